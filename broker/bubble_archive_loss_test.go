@@ -60,7 +60,7 @@ func (b *memBucket) offsetsIn(keys ...string) (offsets []int) {
 // expectLostChunk checks both signs of a lost chunk: the reason, and the text that older gateways look for.
 func (a *archived) expectLostChunk(from int) {
 	a.c.t.Helper()
-	a.expectRefusal(from, metadata.GiveUpCommand)
+	a.expectRefusal(from, metadata.AcceptLossCommand)
 	if _, _, err := a.read(from); stream.ReasonOf(err) != stream.ChunkLost {
 		a.c.t.Fatalf("a read from %d fails with the reason %d: %v", from, stream.ReasonOf(err), err)
 	}

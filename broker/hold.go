@@ -17,7 +17,7 @@ type hold struct {
 
 // next returns the hold of a node that wants one, and had h at its previous start.
 func (h hold) next(state *metadata.State, nowMs int64) (hold, error) {
-	if old := metadata.Lacking(state.Brokers(), metadata.OldestHeldLevel); old != nil {
+	if old := metadata.BrokerBelowLevel(state.Brokers(), metadata.OldestHeldLevel); old != nil {
 		return h, fmt.Errorf("--hold-upgrade needs a cluster of release %s or later, and broker %s last ran an older one: "+
 			"upgrade to %[1]s first, or start without the flag", metadata.Releases[0].Version, old.NodeId)
 	}

@@ -166,7 +166,7 @@ func (b *Broker) seedSuccessor(dir string, next identity.Identity) error {
 	if state.Broker(node) == nil {
 		return fmt.Errorf("the metadata on this disk does not know node %s: delete %s, and recover without this node", node, refoundFile)
 	}
-	state = state.Refound(metadata.Refounding{
+	state = state.NewSuccessorState(metadata.SuccessorConfig{
 		ClusterID: next.ClusterID, NowMs: b.clock.Wall(), FeatureLevel: state.HeldLevel(), Founder: node, HasArchive: b.cfg.Archive.Bucket != nil,
 	})
 	return raftfsm.Seed(dir, raftfsm.ServerID(node, next.DiskID), state)
@@ -175,7 +175,7 @@ func (b *Broker) seedSuccessor(dir string, next identity.Identity) error {
 // Restore creates the data directory of one node of a restored cluster. It passes the cluster's
 // first state to fill, which writes the node's records. The directory must be empty or absent, and
 // no node starts on it unless Restore has succeeded.
-func Restore(dir, node string, state *metadata.State, r metadata.Refounding, fill func(*metadata.State) error) error {
+func Restore(dir, node string, state *metadata.State, r metadata.SuccessorConfig, fill func(*metadata.State) error) error {
 	if err := datadir.MakeDir(dir); err != nil {
 		return err
 	}
@@ -194,7 +194,7 @@ func Restore(dir, node string, state *metadata.State, r metadata.Refounding, fil
 	}
 	defer locked.Close()                                                // the process's end releases the lock too
 	r.NowMs, r.FeatureLevel = time.Now().UnixMilli(), state.HeldLevel() // brokers without a hold raise it at their start
-	state = state.Refound(r)
+	state = state.NewSuccessorState(r)
 	if err := fill(state); err != nil {
 		return err
 	}

@@ -167,22 +167,22 @@ func (d *draft) setBrokerState(node string, to pb.BrokerState, reason string) {
 	d.putBroker(b)
 }
 
-// place is a shard's position in the state.
-type place struct {
+// shardPosition is a shard's position in the state.
+type shardPosition struct {
 	stream uint64
 	shard  uint32
 }
 
-func (d *draft) at(p place) *pb.Shard { return d.Shard(p.stream, p.shard) }
+func (d *draft) at(p shardPosition) *pb.Shard { return d.Shard(p.stream, p.shard) }
 
 // shardsOn returns the shards that have a replica on the node, in a deterministic order.
-func (d *draft) shardsOn(node string) []place {
-	var found []place
+func (d *draft) shardsOn(node string) []shardPosition {
+	var found []shardPosition
 	d.each(func(e *entry) {
 		for _, sh := range e.shards {
 			for _, r := range sh.GetReplicas() {
 				if r.GetNodeId() == node {
-					found = append(found, place{e.stream.GetId(), sh.GetNumber()})
+					found = append(found, shardPosition{e.stream.GetId(), sh.GetNumber()})
 					break
 				}
 			}

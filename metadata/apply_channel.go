@@ -277,9 +277,9 @@ func (d *draft) expireCursors(id uint64, expired []*pb.Shard) {
 	}
 }
 
-// refoundChannels returns the channels of a successor's stream. It drops planned rounds, whose records
+// successorChannels returns the channels of a successor's stream. It drops planned rounds, whose records
 // may be lost. The cursors stay: each shard gets a recovery, which ChannelStart takes into account.
-func refoundChannels(old []*pb.Channel) (channels []*pb.Channel) {
+func successorChannels(old []*pb.Channel) (channels []*pb.Channel) {
 	for _, ch := range old {
 		ch = proto.CloneOf(ch)
 		ch.Rounds, ch.Round, ch.TransitionAfterMs = ch.GetRounds()+roundsSkipped, nil, 0

@@ -239,7 +239,7 @@ func TestRestoreSkipsNoRecord_D1(t *testing.T) {
 	w.must(c.plan(1, "g", offsets(0, 0, 80), offsets(1, 0, 20)))
 	w.must(c.finish(1, 100))
 	w.must(c.plan(2, "g", offsets(1, 20, 70)))
-	w.s = w.s.Refound(Refounding{
+	w.s = w.s.NewSuccessorState(SuccessorConfig{
 		ClusterID: "next", NowMs: w.now, FeatureLevel: FeatureChannels, Founder: "a", Nodes: []string{"a"},
 		Restored: func(*pb.Shard) (string, uint64) { return "a", 50 },
 	})

@@ -427,18 +427,18 @@ func TestADiskFromAnEarlierTimeIsAnotherDisk_I8(t *testing.T) {
 	}
 }
 
-// TestDropDamagedMemberAtMinInSync checks that a new replica replaces the damaged member, but only
-// once all brokers have FeatureSwapDamaged.
-func TestDropDamagedMemberAtMinInSync(t *testing.T) {
+// TestDropCorruptMemberAtMinInSync checks that a new replica replaces the damaged member, but only
+// once all brokers have FeatureSwapCorrupt.
+func TestDropCorruptMemberAtMinInSync(t *testing.T) {
 	w := newCluster(t, "a", "b")
 	id := w.active("s", 1, "a", "b")
 	w.must(suspect("b", 1, w.refs(id, "b")...))
-	damaged := changeOf(w.s.Shard(id, 0), "b")
-	w.yields("WRONG_STATE", drop(damaged)) // with older brokers
+	corrupt := changeOf(w.s.Shard(id, 0), "b")
+	w.yields("WRONG_STATE", drop(corrupt)) // with older brokers
 	for i, node := range []string{"a", "b"} {
-		w.must(w.atLevel(node, FeatureSwapDamaged))
-		damaged.Version = w.s.Shard(id, 0).GetVersion()
-		if got, want := w.items(drop(damaged)), []string{"WRONG_STATE", "NONE"}[i]; got != want {
+		w.must(w.atLevel(node, FeatureSwapCorrupt))
+		corrupt.Version = w.s.Shard(id, 0).GetVersion()
+		if got, want := w.items(drop(corrupt)), []string{"WRONG_STATE", "NONE"}[i]; got != want {
 			t.Fatalf("after %s was updated: %s", node, got)
 		}
 	}
@@ -449,11 +449,11 @@ func TestDropDamagedMemberAtMinInSync(t *testing.T) {
 	w.looks(id, "a* b")
 }
 
-// newUpdatedCluster returns a cluster whose brokers have FeatureSwapDamaged.
+// newUpdatedCluster returns a cluster whose brokers have FeatureSwapCorrupt.
 func newUpdatedCluster(t *testing.T, nodes ...string) *world {
 	w := newCluster(t)
 	for _, node := range nodes {
-		w.must(w.atLevel(node, FeatureSwapDamaged))
+		w.must(w.atLevel(node, FeatureSwapCorrupt))
 	}
 	return w
 }
@@ -472,14 +472,14 @@ func TestAcceptLossRefusesReplicatedShards_I2(t *testing.T) {
 func TestRecoverShardFromASwappedCopy(t *testing.T) {
 	w := newUpdatedCluster(t, "a", "b")
 	id := w.active("s", 1, "a", "b")
-	damaged := on(w.s.Shard(id, 0), "b").GetId()
+	corrupt := on(w.s.Shard(id, 0), "b").GetId()
 	w.must(suspect("b", 1, w.refs(id, "b")...))
 	w.items(drop(changeOf(w.s.Shard(id, 0), "b")))
 	w.must(fence("a", 1))
-	w.must(recovery(w.s.Shard(id, 0), "b", damaged, 1))
+	w.must(recovery(w.s.Shard(id, 0), "b", corrupt, 1))
 	w.looks(id, "b*")
-	if got := w.s.Shard(id, 0).GetLeader(); got != damaged {
-		t.Errorf("leader is %d, want %d", got, damaged)
+	if got := w.s.Shard(id, 0).GetLeader(); got != corrupt {
+		t.Errorf("leader is %d, want %d", got, corrupt)
 	}
 }
 

@@ -126,7 +126,7 @@ func (d *draft) dropReplica(c *pb.ReplicaChange) stream.Kind {
 	}
 	r := sh.GetReplicas()[i]
 	member := slices.Contains(sh.GetInSync(), r.GetId())
-	if r.GetState() == pb.ReplicaState_REPLICA_STATE_SUSPECT && member && !AboveMinInSync(sh) && sh.GetLeader() != 0 && d.AllHave(FeatureSwapDamaged) {
+	if r.GetState() == pb.ReplicaState_REPLICA_STATE_SUSPECT && member && !AboveMinInSync(sh) && sh.GetLeader() != 0 && d.AllHave(FeatureSwapCorrupt) {
 		d.void(sh, r.GetNodeId())
 		return 0
 	}

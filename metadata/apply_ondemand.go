@@ -74,7 +74,7 @@ func (s *State) planList(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandResu
 	}
 	plan := &reshardPlan{made: r.made}
 	for _, p := range open {
-		if p.passing {
+		if p.intermediate {
 			plan.parents = append(plan.parents, p.number)
 		}
 	}

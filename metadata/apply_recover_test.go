@@ -75,7 +75,7 @@ func TestRecoverShardSkipsFencedBrokers(t *testing.T) {
 	w.looks(id, "c* [b?]") // the fenced broker a gets no replica
 }
 
-func TestRecoverShardDamage(t *testing.T) {
+func TestRecoverShardCorruption(t *testing.T) {
 	w := newCluster(t, "a")
 	id := w.active("s", 1, "a")
 	w.must(suspect("a", 1, w.refs(id, "a")...))

@@ -63,7 +63,7 @@ func (d *draft) acceptLoss(c *pb.AcceptLoss) *pb.CommandResult {
 			return refuse(stream.NotFound, "no replica %d of shard %d/%d", lost.GetReplica().GetReplicaId(),
 				lost.GetReplica().GetStreamId(), lost.GetReplica().GetShard())
 		}
-		if len(sh.GetReplicas()) > 1 && d.AllHave(FeatureSwapDamaged) {
+		if len(sh.GetReplicas()) > 1 && d.AllHave(FeatureSwapCorrupt) {
 			return refuse(stream.WrongState, "shard %d/%d has other replicas, from which damage is repaired: if they are lost, use `shardstream cluster recover`",
 				lost.GetReplica().GetStreamId(), lost.GetReplica().GetShard())
 		}

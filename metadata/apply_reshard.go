@@ -47,7 +47,7 @@ func (d *draft) reshard(c *pb.Reshard) *pb.CommandResult {
 		if p.sourceCreatedS != 0 {
 			sh.Mirrored, sh.CreatedMs = true, SourceCreatedMs(p.sourceCreatedS)
 		}
-		if p.passing {
+		if p.intermediate {
 			s.Reshard.Passing = append(s.Reshard.Passing, p.number)
 		} else {
 			d.placeShard(sh, c.GetPlacement()[len(s.Reshard.Children)].GetNodeIds())
@@ -84,7 +84,7 @@ type reshardPlan struct {
 }
 
 func (p *reshardPlan) children() []*piece {
-	return slices.DeleteFunc(slices.Clone(p.made), func(p *piece) bool { return p.passing })
+	return slices.DeleteFunc(slices.Clone(p.made), func(p *piece) bool { return p.intermediate })
 }
 
 // planReshard checks and plans a reshard. The checks run in AWS's order: state,
@@ -221,7 +221,7 @@ func (s *State) planCount(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandRes
 	}
 	plan := &reshardPlan{made: scale(open, NextNumber(e.shards), int(target))}
 	for _, p := range open {
-		if p.passing {
+		if p.intermediate {
 			plan.parents = append(plan.parents, p.number)
 		}
 	}

@@ -284,7 +284,7 @@ func TestScalingWithoutEqualRanges(t *testing.T) {
 	}
 }
 
-func TestPassingShards(t *testing.T) {
+func TestIntermediateShards(t *testing.T) {
 	w := newCluster(t, "a")
 	id := w.active("s", 2, "a")
 	w.now = 3000
@@ -299,7 +299,7 @@ func TestPassingShards(t *testing.T) {
 		t.Errorf("a passing shard has replicas: %v", sh)
 	}
 	place := placeOn(w.s.Shard(id, 3), "a")
-	w.yields("WRONG_STATE", add(place)) // adding a replica to a passing shard
+	w.yields("WRONG_STATE", add(place)) // adding a replica to an intermediate shard
 	w.createdAll(id)
 	w.must(sealParents(id))
 	w.sealAll(id)

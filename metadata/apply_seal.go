@@ -119,7 +119,7 @@ func (d *draft) seal(node string, c *pb.Seal) stream.Kind {
 //
 // A shard is open from CreatedMs through ClosedMs, and its children start 1 ms
 // later. So each hash key has exactly one open shard in every millisecond.
-// Passing shards get a millisecond of their own.
+// Intermediate shards get a millisecond of their own.
 //
 // Children start in a later second than their parents, because sequence numbers begin with that
 // second and must increase across the reshard. The children's start can therefore be in the future

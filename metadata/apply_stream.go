@@ -279,7 +279,7 @@ func (d *draft) removeStream(c *pb.RemoveStream) *pb.CommandResult {
 	if s == nil {
 		return refuse(stream.NotFound, "no stream %d", c.GetStreamId())
 	}
-	if IsKept(s) {
+	if IsSoftDeleted(s) {
 		return d.hide(s)
 	}
 	if s.GetStatus() != pb.StreamStatus_STREAM_STATUS_DELETING || d.now < s.GetTransitionAfterMs() {

@@ -42,9 +42,9 @@ func lastSpan(a *pb.ShardArchive) *pb.ArchiveSpan {
 	return nil
 }
 
-// ArchiveIsFree reports whether another archive may replace the cluster's archive, because no shard
+// ArchiveIsUnused reports whether another archive may replace the cluster's archive, because no shard
 // needs it, and no broker except node has access to it.
-func (s *State) ArchiveIsFree(node string) bool {
+func (s *State) ArchiveIsUnused(node string) bool {
 	free := !slices.ContainsFunc(s.cluster.GetArchive().GetNodes(), func(n string) bool { return n != node && s.isMember(n) })
 	s.each(func(e *entry) {
 		free = free && !slices.ContainsFunc(e.shards, func(sh *pb.Shard) bool { return len(sh.GetArchive().GetSpans()) > 0 })
@@ -68,7 +68,7 @@ func (d *draft) joinArchive(c *pb.JoinArchive) *pb.CommandResult {
 		return &pb.CommandResult{}
 	case id == "" || id == old.GetId():
 		a.Nodes = slices.DeleteFunc(slices.Clone(old.GetNodes()), func(n string) bool { return n == c.GetNodeId() || !d.isMember(n) })
-	case d.ArchiveIsFree(c.GetNodeId()):
+	case d.ArchiveIsUnused(c.GetNodeId()):
 		a.Id, a.Location = id, c.GetLocation()
 	default:
 		return refuse(stream.Stale, "the cluster already has the archive %s", old.GetLocation())
@@ -107,9 +107,9 @@ func (d *draft) stampArchive(c *pb.StampArchive) *pb.CommandResult {
 	return &pb.CommandResult{}
 }
 
-// GiveUpCommand is the command that ends the errors for a lost chunk. Only those errors name it,
+// AcceptLossCommand is the command that ends the errors for a lost chunk. Only those errors name it,
 // because gateways of releases 1.0.0 and 1.1.0 recognise them by it.
-const GiveUpCommand = "shardstream archive give-up"
+const AcceptLossCommand = "shardstream archive give-up"
 
 // giveUpChunks records the loss of archived ranges. The leader must measure the shard's archive again.
 func (d *draft) giveUpChunks(c *pb.GiveUpChunks) *pb.CommandResult {
@@ -119,7 +119,7 @@ func (d *draft) giveUpChunks(c *pb.GiveUpChunks) *pb.CommandResult {
 		if lost.GetStart() >= lost.GetEnd() || lost.GetEnd() > ArchivedEnd(sh) {
 			return refuse(stream.Stale, "the offsets [%d,%d) of shard %d/%d are not archived", lost.GetStart(), lost.GetEnd(), lost.GetStreamId(), lost.GetShard())
 		}
-		if given, until := GivenUp(sh, lost.GetStart()); given && until >= lost.GetEnd() {
+		if given, until := IsLossAccepted(sh, lost.GetStart()); given && until >= lost.GetEnd() {
 			continue // the command is a repeat
 		}
 		sh = d.editShard(sh.GetStreamId(), sh.GetNumber())
@@ -132,9 +132,9 @@ func (d *draft) giveUpChunks(c *pb.GiveUpChunks) *pb.CommandResult {
 	return &pb.CommandResult{}
 }
 
-// GivenUp reports whether an operator has given up the archived record at an offset. The answer also
+// IsLossAccepted reports whether an operator has given up the archived record at an offset. The answer also
 // holds for the later offsets below until.
-func GivenUp(sh *pb.Shard, o uint64) (given bool, until uint64) {
+func IsLossAccepted(sh *pb.Shard, o uint64) (given bool, until uint64) {
 	until = math.MaxUint64
 	for _, r := range sh.GetRecoveries() {
 		switch {
@@ -151,7 +151,7 @@ func GivenUp(sh *pb.Shard, o uint64) (given bool, until uint64) {
 // RecordsIn returns the number of offsets in [from, to) whose records no operator has given up in the archive.
 func RecordsIn(sh *pb.Shard, from, to uint64) (n uint64) {
 	for from < to {
-		given, until := GivenUp(sh, from)
+		given, until := IsLossAccepted(sh, from)
 		if until = min(until, to); !given {
 			n += until - from
 		}
@@ -211,9 +211,9 @@ func (d *draft) archiveShard(node string, c *pb.ArchiveChange) stream.Kind {
 	return 0
 }
 
-// refoundArchive marks a shard's archive as unsure. The previous cluster may have archived and trimmed
+// successorArchive marks a shard's archive as unsure. The previous cluster may have archived and trimmed
 // more records than this metadata knows, and they must not count as expired.
-func (d *draft) refoundArchive(sh *pb.Shard, ledger bool, r Refounding) {
+func (d *draft) successorArchive(sh *pb.Shard, ledger bool, r SuccessorConfig) {
 	old := sh.GetArchive()
 	switch {
 	case r.Restored != nil:

@@ -85,17 +85,17 @@ func TestGivenUpChunks(t *testing.T) {
 	w.must(giveUp(0, 2, 5))
 	w.must(giveUp(0, 2, 5))
 	sh := w.s.Shard(id, 0)
-	if given, until := GivenUp(sh, 2); !given || until != 5 || len(sh.Recoveries) != 1 || Era(sh) != 0 || w.s.HasHole(sh) {
+	if given, until := IsLossAccepted(sh, 2); !given || until != 5 || len(sh.Recoveries) != 1 || Era(sh) != 0 || w.s.HasHole(sh) {
 		t.Errorf("the shard is %v", sh)
 	}
 	for _, archive := range []*pb.ShardArchive{nil, sh.Archive} {
-		restored := w.s.Refound(Refounding{
+		restored := w.s.NewSuccessorState(SuccessorConfig{
 			ClusterID: "next", NowMs: w.s.now(), Founder: "a", Nodes: []string{"a"}, Restored: func(*pb.Shard) (string, uint64) { return "a", 10 },
 			Archived: map[stream.ShardID]*pb.ShardArchive{{Stream: stream.StreamID(id)}: archive},
 		})
 		sh := copyShard(restored.Shard(id, 0))
 		sh.Leader = sh.InSync[0]
-		if given, _ := GivenUp(sh, 2); given || restored.HasHole(sh) != (archive == nil) {
+		if given, _ := IsLossAccepted(sh, 2); given || restored.HasHole(sh) != (archive == nil) {
 			t.Errorf("the restored shard is %v", sh)
 		}
 	}

@@ -42,7 +42,7 @@ func TestBackupNotes(t *testing.T) {
 	if c := w.s.Cluster(); len(c.Backups) != maxBackupLocations || BackupNote(c, "0") != nil || c.LatestBackup != "2" {
 		t.Errorf("got %v", c.Backups)
 	}
-	if c := w.s.Refound(Refounding{ClusterID: "next", Founder: "a"}).Cluster(); len(c.Backups) > 0 {
+	if c := w.s.NewSuccessorState(SuccessorConfig{ClusterID: "next", Founder: "a"}).Cluster(); len(c.Backups) > 0 {
 		t.Errorf("a successor has inherited %v", c.Backups)
 	}
 }

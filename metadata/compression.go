@@ -15,7 +15,7 @@ func CodecOf(s *pb.Stream, brokers []*pb.Broker, standard pb.Compression, encryp
 		standard = pb.Compression_COMPRESSION_OFF
 	}
 	switch setting := cmp.Or(s.GetCompression(), standard); {
-	case setting == pb.Compression_COMPRESSION_OFF || Lacking(brokers, FeatureCompression) != nil:
+	case setting == pb.Compression_COMPRESSION_OFF || BrokerBelowLevel(brokers, FeatureCompression) != nil:
 		return stream.NoCodec
 	case setting == pb.Compression_COMPRESSION_SMALL:
 		return stream.Zstd

@@ -22,7 +22,7 @@ const hiddenPrefix = "deleted/"
 // older gaps.
 const MaxKeep = maxRetentionHours * time.Hour
 
-// These limits apply to the total of all short-lived kept streams; see KeptOverLimit.
+// These limits apply to the total of all short-lived kept streams; see SoftDeletedOverLimit.
 const (
 	maxKeptStreams = 100
 	maxKeptShards  = 5_000
@@ -34,13 +34,13 @@ func IsDeleted(s *pb.Stream) bool {
 	return s.GetStatus() == pb.StreamStatus_STREAM_STATUS_DELETING || s.GetDeletion() != nil
 }
 
-// IsKept reports whether s is deleted, and an operator can bring it back.
-func IsKept(s *pb.Stream) bool {
+// IsSoftDeleted reports whether s is deleted, and an operator can bring it back.
+func IsSoftDeleted(s *pb.Stream) bool {
 	return s.GetDeletion() != nil && s.GetStatus() != pb.StreamStatus_STREAM_STATUS_DELETING
 }
 
 // HoldsName reports whether s is a kept stream that clients still see as DELETING.
-func HoldsName(s *pb.Stream) bool { return IsKept(s) && !isHidden(s) }
+func HoldsName(s *pb.Stream) bool { return IsSoftDeleted(s) && !isHidden(s) }
 
 // isHidden reports whether RemoveStream has renamed s. For clients, such a stream does not exist.
 func isHidden(s *pb.Stream) bool {
@@ -55,26 +55,26 @@ func ClientStatus(s *pb.Stream) pb.StreamStatus {
 	return s.GetStatus()
 }
 
-// KeptUntil returns the time (Unix ms) at which a kept stream is due for its purge, if no gap comes
+// SoftDeletedUntil returns the time (Unix ms) at which a kept stream is due for its purge, if no gap comes
 // after nowMs.
-func KeptUntil(c *pb.ClusterInfo, s *pb.Stream, nowMs int64) int64 {
-	return nowMs + s.GetDeletion().GetKeepMs() - Lived(c, s.GetDeletion().GetAtMs(), nowMs).Milliseconds()
+func SoftDeletedUntil(c *pb.ClusterInfo, s *pb.Stream, nowMs int64) int64 {
+	return nowMs + s.GetDeletion().GetKeepMs() - Uptime(c, s.GetDeletion().GetAtMs(), nowMs).Milliseconds()
 }
 
-// KeptOverLimit returns the kept streams that the controller must purge early, so that a loop of
+// SoftDeletedOverLimit returns the kept streams that the controller must purge early, so that a loop of
 // CreateStream and DeleteStream can't fill the cluster.
 //
 // Only streams that lived for less than their keep time count. The others all existed at the same
 // moment, so the quotas have limited them. The streams that lived longest stay, and the first of
 // them always does. So a loop pushes out its own streams, and not a stream that somebody misses.
 // Replaced streams never count, because only an operator can replace a stream.
-func (s *State) KeptOverLimit() (over []*pb.Stream) {
+func (s *State) SoftDeletedOverLimit() (over []*pb.Stream) {
 	lifetime := func(e *entry) int64 {
-		return Lived(s.cluster, e.stream.GetCreatedMs(), e.stream.GetDeletion().GetAtMs()).Milliseconds()
+		return Uptime(s.cluster, e.stream.GetCreatedMs(), e.stream.GetDeletion().GetAtMs()).Milliseconds()
 	}
 	var short []*entry
 	s.each(func(e *entry) {
-		if IsKept(e.stream) && !MayBeReplaced(e.stream) && lifetime(e) < e.stream.GetDeletion().GetKeepMs() {
+		if IsSoftDeleted(e.stream) && !MayBeReplaced(e.stream) && lifetime(e) < e.stream.GetDeletion().GetKeepMs() {
 			short = append(short, e)
 		}
 	})
@@ -102,7 +102,7 @@ func (d *draft) checkDeleted(c *pb.Command) *pb.CommandResult {
 	switch {
 	case isHidden(s):
 		return refuse(stream.NotFound, "no stream %d", s.GetId())
-	case IsKept(s):
+	case IsSoftDeleted(s):
 		return wrongState(s)
 	}
 	return nil
@@ -158,7 +158,7 @@ func (d *draft) undeleteStream(c *pb.UndeleteStream) *pb.CommandResult {
 	switch {
 	case s != nil && s == holder && !IsDeleted(s): // the command is a repeat
 		return &pb.CommandResult{StreamId: s.GetId()}
-	case !IsKept(s):
+	case !IsSoftDeleted(s):
 		return refuse(stream.NotFound, "the cluster keeps no deleted stream with the id %d", c.GetStreamId())
 	case name == "" || strings.Contains(name, "/"):
 		return refuse(stream.Invalid, "%q is not a stream's name", name)
@@ -195,7 +195,7 @@ func (d *draft) purgeStream(c *pb.PurgeStream) *pb.CommandResult {
 	if mirror := c.GetCaughtUpMirror(); mirror != "" && mirror == AwaitedMirror(s) {
 		s = d.noteCaughtUp(s.GetId(), c.GetKeepMs())
 	}
-	if IsKept(s) && (!c.GetIfDue() || KeptUntil(d.cluster, s, d.now) <= d.now) {
+	if IsSoftDeleted(s) && (!c.GetIfDue() || SoftDeletedUntil(d.cluster, s, d.now) <= d.now) {
 		s = d.editStream(s.GetId())
 		s.Status, s.TransitionAfterMs = pb.StreamStatus_STREAM_STATUS_DELETING, s.GetDeletion().GetTransitionAfterMs()
 	}

@@ -212,7 +212,7 @@ func TestKeepTimeCountsOnlyLivedTime(t *testing.T) {
 		w.now += clock.afterwards
 		w.must(purge(id, true))
 		for lived := time.Minute; lived <= keepMs*time.Millisecond; lived += time.Minute {
-			if !IsKept(w.s.Stream(id)) {
+			if !IsSoftDeleted(w.s.Stream(id)) {
 				t.Fatalf("the clock %s: purged before %v", name, lived)
 			}
 			w.now += time.Minute.Milliseconds()
@@ -243,7 +243,7 @@ func TestLoopsPushOutOnlyTheirOwnStreams(t *testing.T) {
 			w.must(setPolicy(id, nil, policy))
 			w.keep(id)
 		}
-		over := w.s.KeptOverLimit()
+		over := w.s.SoftDeletedOverLimit()
 		if len(over) != c.over || slices.ContainsFunc(over, func(s *pb.Stream) bool { return s.GetDeletion().GetName() != "loop" }) {
 			t.Errorf("%+v: %d streams are over the limit", c, len(over))
 		}

@@ -75,7 +75,7 @@ func (d *draft) electOffline(sh *pb.Shard) {
 }
 
 // finished reports whether a shard will never have replicas again, because it
-// has expired or is a passing shard of a reshard.
+// has expired or is an intermediate shard of a reshard.
 func finished(sh *pb.Shard) bool {
 	return sh.GetState() == pb.ShardState_SHARD_STATE_EXPIRED || sh.GetReplicationFactor() == 0 && len(sh.GetReplicas()) == 0
 }

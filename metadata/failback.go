@@ -96,7 +96,7 @@ func KeepReplaced(s *pb.Stream, keepDeleted time.Duration) time.Duration {
 
 // AwaitedMirror returns the id of the mirror that has replaced a kept stream and has yet to catch up, or "".
 func AwaitedMirror(s *pb.Stream) string {
-	if !IsKept(s) {
+	if !IsSoftDeleted(s) {
 		return ""
 	}
 	return s.GetDeletion().GetReplacement().GetAwaitedMirror()
@@ -105,7 +105,7 @@ func AwaitedMirror(s *pb.Stream) string {
 // MayBeReplaced reports whether s is a kept stream that another one may have replaced. Below FeatureUndoReplace, only its
 // fence shows that.
 func MayBeReplaced(s *pb.Stream) bool {
-	return IsKept(s) && (s.GetFencedMs() != 0 || s.GetDeletion().GetReplacement() != nil)
+	return IsSoftDeleted(s) && (s.GetFencedMs() != 0 || s.GetDeletion().GetReplacement() != nil)
 }
 
 // noteCaughtUp gives a replaced stream the keep time of any deleted stream, and returns the changed stream.

@@ -80,7 +80,7 @@ func TestMirrorReplacesOnlyAFencedStream(t *testing.T) {
 			t.Errorf("the mirror has lost configuration: %v", s)
 		}
 		w.s = decode(t, encode(t, w.s))
-		if replaced := w.s.Stream(old); !IsDeleted(replaced) || IsKept(replaced) != (keepMs > 0) || w.s.StreamByName("m").Id != id {
+		if replaced := w.s.Stream(old); !IsDeleted(replaced) || IsSoftDeleted(replaced) != (keepMs > 0) || w.s.StreamByName("m").Id != id {
 			t.Errorf("the replaced stream is %v", replaced)
 		}
 	}
@@ -109,14 +109,14 @@ func TestUnmarkedBreakIsResumableIfTheCopyIsIntact(t *testing.T) {
 			w.must(acceptLoss(&pb.LostRange{Replica: w.refs(id, "a")[0], Start: 5, End: 9}))
 		},
 		"restored": func(w *world, _ uint64) {
-			w.s = w.s.Refound(Refounding{
+			w.s = w.s.NewSuccessorState(SuccessorConfig{
 				ClusterID: "next", Founder: "a", Nodes: []string{"a"}, FeatureLevel: FeatureMirrorTrims,
 				Restored: func(*pb.Shard) (string, uint64) { return "a", 5 },
 			})
 			w.index = w.s.Index()
 		},
 		"recovered": func(w *world, _ uint64) {
-			w.s = w.s.Refound(Refounding{ClusterID: "next", Founder: "a", FeatureLevel: FeatureMirrorTrims})
+			w.s = w.s.NewSuccessorState(SuccessorConfig{ClusterID: "next", Founder: "a", FeatureLevel: FeatureMirrorTrims})
 			w.index = w.s.Index()
 		},
 	} {
@@ -130,7 +130,7 @@ func TestUnmarkedBreakIsResumableIfTheCopyIsIntact(t *testing.T) {
 				}
 			}
 			w.must(follow(&pb.FollowSource{StreamId: id, Broken: "the source no longer has the last copied record"}))
-			refusesWith(UntilUpdated)
+			refusesWith(UntilUpgraded)
 			upgrade := rejoin("a", "disk-a", 1)
 			upgrade.GetRegisterBroker().Broker.FeatureLevel = FeatureMirrorTrims
 			w.must(upgrade)
@@ -171,12 +171,12 @@ func TestReplacedStreamWaitsForItsOwnMirror_M10(t *testing.T) {
 		t.Errorf("the mirror has the size limit %d", got)
 	}
 	for _, mirror := range []string{"", "another", w.s.Stream(id).Mirror.Id} {
-		if !IsKept(w.s.Stream(old)) {
+		if !IsSoftDeleted(w.s.Stream(old)) {
 			t.Fatalf("the stream was purged before the report of mirror %q", mirror)
 		}
 		w.must(&pb.Command{Op: &pb.Command_PurgeStream{PurgeStream: &pb.PurgeStream{StreamId: old, IfDue: true, CaughtUpMirror: mirror}}})
 	}
-	if IsKept(w.s.Stream(old)) {
+	if IsSoftDeleted(w.s.Stream(old)) {
 		t.Error("the stream is still kept")
 	}
 }

@@ -25,11 +25,11 @@ const (
 	// FeatureExpected is the feature level that adds
 	// RegisterBroker.expected_incarnation.
 	FeatureExpected = 4
-	// FeatureSwapDamaged is the feature level that adds two rules: dropReplica
+	// FeatureSwapCorrupt is the feature level that adds two rules: dropReplica
 	// replaces a damaged replica even at min-in-sync, and acceptLoss refuses shards
 	// with several replicas. The rules apply only once all brokers have this level,
 	// because the nodes' states would otherwise diverge.
-	FeatureSwapDamaged = FeatureExpected
+	FeatureSwapCorrupt = FeatureExpected
 	// FeatureGaps is the feature level that adds gaps and lets the cluster's
 	// time go back.
 	FeatureGaps = 5
@@ -79,8 +79,8 @@ func CommandName(c *pb.Command) string {
 	return name[strings.LastIndexByte(name, '_')+1:]
 }
 
-// Lacking returns a broker that lacks a feature level, or nil if all have it. Removed brokers do not count.
-func Lacking(brokers []*pb.Broker, level uint32) *pb.Broker {
+// BrokerBelowLevel returns a broker that lacks a feature level, or nil if all have it. Removed brokers do not count.
+func BrokerBelowLevel(brokers []*pb.Broker, level uint32) *pb.Broker {
 	for _, b := range brokers {
 		if b.GetFeatureLevel() < level && b.GetState() != pb.BrokerState_BROKER_STATE_GONE {
 			return b
@@ -90,7 +90,7 @@ func Lacking(brokers []*pb.Broker, level uint32) *pb.Broker {
 }
 
 // AllHave reports whether all brokers of the cluster have a feature level.
-func (s *State) AllHave(level uint32) bool { return Lacking(s.brokers, level) == nil }
+func (s *State) AllHave(level uint32) bool { return BrokerBelowLevel(s.brokers, level) == nil }
 
 // AllWillHave reports whether all brokers will have a feature level when a command is applied. The
 // command may register the last broker to reach that level.
@@ -112,7 +112,7 @@ func (s *State) CheckFeature(c *pb.Command) error {
 	if level == 0 || s.AllHave(level) {
 		return nil
 	}
-	return stream.Errorf(stream.Stale, "broker.propose", "%s is not possible %s", CommandName(c), UntilUpdated)
+	return stream.Errorf(stream.Stale, "broker.propose", "%s is not possible %s", CommandName(c), UntilUpgraded)
 }
 
 // levelOfOp returns the feature level that a command needs because of its type, or 0.

@@ -107,8 +107,8 @@ func TestForgettingChangesNoOtherShard(t *testing.T) {
 			check(c)
 		}
 		forgot = decode(t, encode(t, forgot))
-		successor := Refounding{ClusterID: "next", NowMs: whole.now(), Founder: "a"}
-		whole, forgot = whole.Refound(successor), forgot.Refound(successor)
+		successor := SuccessorConfig{ClusterID: "next", NowMs: whole.now(), Founder: "a"}
+		whole, forgot = whole.NewSuccessorState(successor), forgot.NewSuccessorState(successor)
 		check("a refounding")
 	}
 }

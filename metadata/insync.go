@@ -87,8 +87,8 @@ func ReplicaOn(sh *pb.Shard, node stream.NodeID) *pb.Replica {
 	return nil
 }
 
-// IsSoundMember reports whether a replica is in the shard's in-sync set, and neither new, suspect nor lost.
-func IsSoundMember(sh *pb.Shard, r *pb.Replica) bool {
+// IsIntactMember reports whether a replica is in the shard's in-sync set, and neither new, suspect nor lost.
+func IsIntactMember(sh *pb.Shard, r *pb.Replica) bool {
 	return r.GetState() == pb.ReplicaState_REPLICA_STATE_CREATED && slices.Contains(sh.GetInSync(), r.GetId())
 }
 

@@ -280,7 +280,7 @@ func (d *draft) updateMirror(s *pb.Stream, u *pb.MirrorUpdate) *pb.CommandResult
 			return refuse(stream.Invalid, "the mirror can't resume: this cluster was recovered or restored, or has lost records of the mirror")
 		}
 		if !m.GetResumable() && !d.AllHave(FeatureMirrorTrims) {
-			return refuse(stream.Invalid, "the mirror can't resume %s", UntilUpdated)
+			return refuse(stream.Invalid, "the mirror can't resume %s", UntilUpgraded)
 		}
 		m.Broken, m.Resumable = "", false
 	}

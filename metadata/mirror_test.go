@@ -193,14 +193,14 @@ func TestPromotion_M6(t *testing.T) {
 	}
 }
 
-func TestRefoundBreaksAMirror_I24(t *testing.T) {
+func TestSuccessorBreaksAMirror_I24(t *testing.T) {
 	for name, begun := range map[string]func(uint64) *pb.Reshard{"at rest": nil, "in a reshard": splitOf7, "in a promotion": promote} {
 		t.Run(name, func(t *testing.T) {
 			w, id := mirrorWorld(t, 20)
 			if begun != nil {
 				w.must(w.placed(begun(id), "a"))
 			}
-			w.s = decode(t, encode(t, w.s.Refound(Refounding{
+			w.s = decode(t, encode(t, w.s.NewSuccessorState(SuccessorConfig{
 				ClusterID: "next", NowMs: w.now, Founder: "a", Nodes: []string{"a"}, Restored: func(*pb.Shard) (string, uint64) { return "a", 5 },
 			})))
 			w.index = w.s.Index()

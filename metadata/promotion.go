@@ -51,7 +51,7 @@ func (d *draft) endMirror(id uint64) {
 }
 
 // planPromotion replaces each open mirrored shard. The new shards begin in a later second, so their numbers are
-// higher than all copied ones (M6). After Refound, no such shard is left.
+// higher than all copied ones (M6). After NewSuccessorState, no such shard is left.
 func planPromotion(e *entry) (*reshardPlan, *pb.CommandResult) {
 	if e.stream.GetMirror() == nil {
 		return nil, refuse(stream.Invalid, "stream %q is no mirror", e.stream.GetName())

@@ -156,7 +156,7 @@ func TestScalingToTheCurrentCount(t *testing.T) {
 	}
 }
 
-// TestScalingAtTheQuotas checks that passing shards do not keep a full account or tenant from scaling down.
+// TestScalingAtTheQuotas checks that intermediate shards do not keep a full account or tenant from scaling down.
 func TestScalingAtTheQuotas(t *testing.T) {
 	w := &world{tb: t, s: NewState(), now: 1000}
 	w.must(initCmd(&pb.Limits{Shards: 8}))

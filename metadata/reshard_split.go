@@ -13,9 +13,9 @@ type piece struct {
 	number  uint32
 	keys    stream.HashRange
 	parents []uint32
-	// passing is set if this reshard splits or merges the piece. A new piece that
+	// intermediate is set if this reshard splits or merges the piece. A new piece that
 	// is passing never takes a record.
-	passing bool
+	intermediate bool
 	// sourceCreatedS is the piece's second of creation at a mirror's source, or 0.
 	sourceCreatedS int64
 }
@@ -56,7 +56,7 @@ func rescale(open []*piece, next uint32, target int) []*piece {
 func (r *rescaling) add(keys stream.HashRange, parents ...*piece) *piece {
 	p := &piece{number: r.next, keys: keys}
 	for _, parent := range parents {
-		parent.passing = true
+		parent.intermediate = true
 		p.parents = append(p.parents, parent.number)
 	}
 	r.next++

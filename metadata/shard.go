@@ -44,7 +44,7 @@ func IsReadable(c *pb.ClusterInfo, s *pb.Stream, sh *pb.Shard) bool {
 	return !sh.Forgotten && sh.ClosedMs < s.GetTrimmedBeforeMs() && sh.ClosedMs >= RetainedSince(c, s, c.GetNowMs())
 }
 
-// IsClosedEmpty reports whether a shard was closed without a record, as every passing shard is.
+// IsClosedEmpty reports whether a shard was closed without a record, as every intermediate shard is.
 // Readers must not ask for its leader.
 func IsClosedEmpty(s *pb.Shard) bool {
 	return s.State == pb.ShardState_SHARD_STATE_CLOSED && s.FinalOffset == 0
@@ -82,7 +82,7 @@ func CreatedSecond(s *pb.Shard) int64 { return s.CreatedMs / 1000 }
 // LiveInSync returns how many in-sync replicas of a shard can confirm records now: their
 // nodes are live, and their disks have lost nothing. Puts need MinInSync of them.
 func LiveInSync(s *pb.Shard, live map[string]bool) int {
-	return CountReplicas(s, func(s *pb.Shard, r *pb.Replica) bool { return live[r.NodeId] && IsSoundMember(s, r) })
+	return CountReplicas(s, func(s *pb.Shard, r *pb.Replica) bool { return live[r.NodeId] && IsIntactMember(s, r) })
 }
 
 // IsUnderReplicated reports whether LiveInSync is below the shard's replication factor.

@@ -12,7 +12,7 @@ import (
 func TestOfflineShardsAfterARestore(t *testing.T) {
 	w := newCluster(t, "a")
 	id := w.active("s", 1, "a")
-	w.s = w.s.Refound(Refounding{
+	w.s = w.s.NewSuccessorState(SuccessorConfig{
 		ClusterID: "next", NowMs: w.now, FeatureLevel: FeatureRecovery, Founder: "a", Nodes: []string{"a"},
 		Restored: func(*pb.Shard) (string, uint64) { return "a", 7 },
 	})

@@ -52,7 +52,7 @@ func TestSnapshotNewerFormat(t *testing.T) {
 	}
 }
 
-func TestSnapshotDamage(t *testing.T) {
+func TestSnapshotCorruption(t *testing.T) {
 	data := encode(t, smallWorld(t).s)
 	for i := range data {
 		for bit := range 8 {

@@ -193,7 +193,7 @@ func TestReplacementMakesStandbysOfANewGeneration(t *testing.T) {
 func TestRestoreKeepsStandbys(t *testing.T) {
 	w, id := standbyWorld(t)
 	w.must(moveAll(id, map[uint32]uint64{7: 3}))
-	w.s = decode(t, encode(t, w.s.Refound(Refounding{
+	w.s = decode(t, encode(t, w.s.NewSuccessorState(SuccessorConfig{
 		ClusterID: "next", NowMs: w.now, Founder: "a", Nodes: []string{"a"}, Restored: func(*pb.Shard) (string, uint64) { return "a", 5 },
 	})))
 	w.index = w.s.Index()

@@ -110,7 +110,7 @@ func decode(t rapid.TB, data []byte) *State {
 func TestStateProperties(tb *testing.T) {
 	rapid.Check(tb, func(t *rapid.T) {
 		s, _ := NewState().Apply(1, initCmd(&pb.Limits{Shards: 12, OnDemandStreams: 2}))
-		level := rapid.SampledFrom([]uint32{FeatureIncarnation, FeatureSwapDamaged}).Draw(t, "feature level")
+		level := rapid.SampledFrom([]uint32{FeatureIncarnation, FeatureSwapCorrupt}).Draw(t, "feature level")
 		for i, node := range []string{"a", "b", "c", "d"} {
 			c := rejoin(node, "d1", 0)
 			c.GetRegisterBroker().Broker.FeatureLevel = level

@@ -52,27 +52,27 @@ func ExpiredBefore(c *pb.ClusterInfo, s *pb.Stream, nowMs int64) int64 {
 	if IsLedger(s) {
 		return 0 // only the queue leader knows which records of a ledger are obsolete
 	}
-	return max(LivedSince(c, nowMs, time.Duration(s.GetRetentionHours())*time.Hour), s.GetExpiredBeforeMs(), s.GetTrimmedBeforeMs())
+	return max(SubtractUptime(c, nowMs, time.Duration(s.GetRetentionHours())*time.Hour), s.GetExpiredBeforeMs(), s.GetTrimmedBeforeMs())
 }
 
 // RetainedSince is like ExpiredBefore, but ignores trims. A shard that closed at or after that time stays listed, because
 // consumers find its children only through it.
 func RetainedSince(c *pb.ClusterInfo, s *pb.Stream, nowMs int64) int64 {
-	since := LivedSince(c, nowMs, time.Duration(s.GetRetentionHours())*time.Hour)
+	since := SubtractUptime(c, nowMs, time.Duration(s.GetRetentionHours())*time.Hour)
 	if s.GetExpiredBeforeMs() > s.GetTrimmedBeforeMs() { // otherwise a change of the retention may have saved a trim's time there
 		since = max(since, s.GetExpiredBeforeMs())
 	}
 	return since
 }
 
-// LivedSince subtracts a duration from nowMs, skipping gaps. The result is in
+// SubtractUptime subtracts a duration from nowMs, skipping gaps. The result is in
 // Unix ms.
-func LivedSince(c *pb.ClusterInfo, nowMs int64, lived time.Duration) int64 {
+func SubtractUptime(c *pb.ClusterInfo, nowMs int64, lived time.Duration) int64 {
 	return livedSince(nowMs, lived.Milliseconds(), c.GetGapsMs())
 }
 
-// Lived returns the time between fromMs and toMs, not counting gaps.
-func Lived(c *pb.ClusterInfo, fromMs, toMs int64) time.Duration {
+// Uptime returns the time between fromMs and toMs, not counting gaps.
+func Uptime(c *pb.ClusterInfo, fromMs, toMs int64) time.Duration {
 	lived := toMs - fromMs
 	for gap := range slices.Chunk(c.GetGapsMs(), 2) {
 		lived -= max(0, min(gap[1], toMs)-max(gap[0], fromMs))
@@ -80,10 +80,10 @@ func Lived(c *pb.ClusterInfo, fromMs, toMs int64) time.Duration {
 	return time.Duration(lived) * time.Millisecond
 }
 
-// LivedUntil adds a duration to fromMs, skipping gaps. The result is in Unix ms, and a later gap
+// AddUptime adds a duration to fromMs, skipping gaps. The result is in Unix ms, and a later gap
 // postpones it. If the metadata is much older than nowMs, the cluster is in an outage that the next
 // command will record, so that span counts as a gap too.
-func LivedUntil(c *pb.ClusterInfo, fromMs int64, lived time.Duration, nowMs int64) int64 {
+func AddUptime(c *pb.ClusterInfo, fromMs int64, lived time.Duration, nowMs int64) int64 {
 	gaps := c.GetGapsMs()
 	if last := c.GetNowMs(); last != 0 && nowMs-last > MaxStep.Milliseconds() {
 		gaps = append(slices.Clip(gaps), last, nowMs)
@@ -100,7 +100,7 @@ func LivedUntil(c *pb.ClusterInfo, fromMs int64, lived time.Duration, nowMs int6
 // PeriodUsed returns the share of its stream's retention period that a record has used up. ageMs is the
 // time from the record's arrival to nowMs, including gaps.
 func PeriodUsed(c *pb.ClusterInfo, s *pb.Stream, ageMs, nowMs int64) float64 {
-	return Lived(c, nowMs-ageMs, nowMs).Hours() / float64(s.GetRetentionHours())
+	return Uptime(c, nowMs-ageMs, nowMs).Hours() / float64(s.GetRetentionHours())
 }
 
 // RetentionUsed is like PeriodUsed, but allows for a size limit that is already trimming the stream. Only a measurement

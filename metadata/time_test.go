@@ -256,7 +256,7 @@ func TestLivedUntil(t *testing.T) {
 		"an outage is in progress":    {55, 24, 100, 119},
 		"over before the last outage": {55, 2, 100, 57},
 	} {
-		if got := LivedUntil(c, h.from*hourMs, time.Duration(h.lived)*time.Hour, h.now*hourMs); got != h.want*hourMs {
+		if got := AddUptime(c, h.from*hourMs, time.Duration(h.lived)*time.Hour, h.now*hourMs); got != h.want*hourMs {
 			t.Errorf("%s: got hour %v, want %d", name, float64(got)/hourMs, h.want)
 		}
 	}

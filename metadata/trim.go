@@ -95,7 +95,7 @@ func (s *State) TrimObstacle(of *pb.Stream) string {
 	case of.GetProtected():
 		return "stream " + name + " is protected: an operator can run 'shardstream stream unprotect " + name + "'"
 	case of.GetMirror() != nil && !s.AllHave(FeatureMirrorTrims):
-		return "stream " + name + " is a mirror, which can't be trimmed " + UntilUpdated
+		return "stream " + name + " is a mirror, which can't be trimmed " + UntilUpgraded
 	}
 	return ""
 }

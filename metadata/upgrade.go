@@ -22,9 +22,9 @@ type Release struct {
 // Releases lists the earlier releases from OldestHeldLevel on, the oldest first.
 var Releases = []Release{{"1.0.0", FeatureCopies}, {"1.1.0", FeatureVerdicts}, {"1.2.0", FeatureBackupLevels}}
 
-// UntilUpdated ends the refusal of a feature that needs FeatureLevel. A gateway can't tell a broker that
+// UntilUpgraded ends the refusal of a feature that needs FeatureLevel. A gateway can't tell a broker that
 // holds the update from one of the previous release.
-const UntilUpdated = "until all brokers are updated and the update is finished, which also waits for the gateways: " +
+const UntilUpgraded = "until all brokers are updated and the update is finished, which also waits for the gateways: " +
 	"see 'shardstream cluster upgrade status'"
 
 // LevelOf returns the feature level that all brokers have, or 0 without brokers. Removed brokers do not count.
@@ -47,7 +47,7 @@ func (s *State) HeldLevel() uint32 {
 // finishUpgrade raises the level of all brokers. It refuses nothing: the previous release stops at this
 // command, so a refusal would not keep the way back open. The operator's command checks the brokers beforehand.
 func (d *draft) finishUpgrade(c *pb.FinishUpgrade) *pb.CommandResult {
-	for b := Lacking(d.brokers, c.GetLevel()); b != nil; b = Lacking(d.brokers, c.GetLevel()) {
+	for b := BrokerBelowLevel(d.brokers, c.GetLevel()); b != nil; b = BrokerBelowLevel(d.brokers, c.GetLevel()) {
 		b = proto.CloneOf(b)
 		b.FeatureLevel = c.GetLevel()
 		d.putBroker(b)

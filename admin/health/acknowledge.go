@@ -34,7 +34,7 @@ func (x *examiner) acknowledge() {
 			nodes[setting], brokers = append(nodes[setting], b.NodeId), brokers+1
 		}
 	}
-	switch older := metadata.Lacking(x.v.Meta.Brokers, metadata.FeatureCopies); {
+	switch older := metadata.BrokerBelowLevel(x.v.Meta.Brokers, metadata.FeatureCopies); {
 	case len(nodes["two"]) == 0:
 	case older != nil:
 		x.find(Note, "finish the upgrade; until then, puts wait for all in-sync replicas", "--acknowledge two is not in force until all brokers are upgraded, such as %s", older.NodeId)

@@ -78,7 +78,7 @@ func (x *examiner) lackingLeaders() {
 			remedy[f.NodeId] = "if this lasts, restart the leader, broker " + metadata.LeaderNode(shard)
 			if down := x.downHolders(shard); len(down) > 0 {
 				remedy[f.NodeId] = "start " + someOf(len(down), down)
-			} else if metadata.Lacking(x.v.Meta.Brokers, metadata.FeatureVerdicts) != nil {
+			} else if metadata.BrokerBelowLevel(x.v.Meta.Brokers, metadata.FeatureVerdicts) != nil {
 				remedy[f.NodeId] = finish
 			}
 		}

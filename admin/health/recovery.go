@@ -95,7 +95,7 @@ func Losses(v *View, damage map[string][]*pb.Damage, gone []string) []*Loss {
 		for _, r := range s.Replicas {
 			// With a spare, a sound member can run while its shard is offline.
 			runs := s.Spare > 0 && slices.ContainsFunc(l.Copies, func(c Copy) bool { return c.Replica == r.Id })
-			if metadata.IsSoundMember(s, r) && !runs && !slices.Contains(gone, r.NodeId) {
+			if metadata.IsIntactMember(s, r) && !runs && !slices.Contains(gone, r.NodeId) {
 				l.Waits = append(l.Waits, r.NodeId)
 			}
 		}

@@ -84,7 +84,7 @@ func (x *examiner) replacement(node string, ref *pb.ReplicaRef, damaged map[uint
 	if s := x.v.Meta.Stream(ref.GetStreamId()); s != nil {
 		shard = s.Shard(ref.GetShard())
 	}
-	sound := metadata.CountReplicas(shard, func(sh *pb.Shard, r *pb.Replica) bool { return metadata.IsSoundMember(sh, r) && !damaged[r.Id] })
+	sound := metadata.CountReplicas(shard, func(sh *pb.Shard, r *pb.Replica) bool { return metadata.IsIntactMember(sh, r) && !damaged[r.Id] })
 	if sound <= int(shard.GetSpare()) || len(x.v.Meta.Brokers) == 1 {
 		return "see shardstream cluster recover --broker " + x.brokers[node].GetGrpcAddress()
 	}

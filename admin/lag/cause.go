@@ -29,7 +29,7 @@ func LastRemoval(m *metadata.View, s *metadata.Stream) Removal {
 	if s == nil {
 		return Removal{}
 	}
-	expiredMs := metadata.LivedSince(m.Cluster, m.Cluster.GetNowMs(), time.Duration(s.RetentionHours)*time.Hour)
+	expiredMs := metadata.SubtractUptime(m.Cluster, m.Cluster.GetNowMs(), time.Duration(s.RetentionHours)*time.Hour)
 	switch {
 	case metadata.TrimmedBefore(s.Stream) <= max(0, expiredMs), metadata.TrimmedBefore(s.Stream) < s.ExpiredBeforeMs:
 		return Removal{ByRetention, s.Stream}

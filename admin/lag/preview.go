@@ -56,7 +56,7 @@ func (c Cluster) Preview(ctx context.Context, s *metadata.Stream, d Deletion, no
 			p.Deleted.Partial, p.Problem = true, "a part of the stream can't be measured"
 		}
 	case d.RetentionHours > 0:
-		cuts = c.measureCuts(ctx, s, metadata.LivedSince(c.Meta.Cluster, nowMs, time.Duration(d.RetentionHours)*time.Hour), true, p)
+		cuts = c.measureCuts(ctx, s, metadata.SubtractUptime(c.Meta.Cluster, nowMs, time.Duration(d.RetentionHours)*time.Hour), true, p)
 	default:
 		cuts = c.measureCuts(ctx, s, d.BeforeMs, false, p)
 		p.MirrorBehind = s.Mirror != nil && !slices.ContainsFunc(c.Mirrors(ctx), func(m *Mirror) bool {

@@ -230,7 +230,7 @@ func (a *Archive) join(ctx context.Context) error {
 		a.noteOwnership(cluster, markers)
 	case a.cfg.Bucket != nil && cluster.GetArchive().GetUnmarked():
 		c.ArchiveId, err = cluster.Archive.Id, a.put(ctx, markerOf(cluster), []byte(markerText))
-	case a.cfg.Bucket != nil && state.ArchiveIsFree(a.control.Node):
+	case a.cfg.Bucket != nil && state.ArchiveIsUnused(a.control.Node):
 		if a.newID == cluster.GetArchive().GetId() {
 			a.newID = uuid.NewString() // the bucket was emptied, so it is another archive
 		}
@@ -276,5 +276,5 @@ func (a *Archive) propose(ctx context.Context, c *pb.Command) error {
 // inUse reports whether the node has a bucket, or the cluster needs one.
 func (a *Archive) inUse(state *metadata.State) bool {
 	known := state.Cluster().GetArchive()
-	return a.cfg.Bucket != nil || known != nil && (len(known.Nodes) > 0 || !state.ArchiveIsFree(""))
+	return a.cfg.Bucket != nil || known != nil && (len(known.Nodes) > 0 || !state.ArchiveIsUnused(""))
 }

@@ -112,7 +112,7 @@ func pick(objects []object, dir string, sh *pb.Shard, o uint64) object {
 	} else if c.LastMs == 0 { // neither it nor a later chunk has batches
 		c.firstMs, c.LastMs = span.LastMs, span.LastMs
 	}
-	givenUp, until := metadata.GivenUp(sh, o)
+	givenUp, until := metadata.IsLossAccepted(sh, o)
 	c.dir, c.From, c.To, c.givenUp = dir, max(c.From, from), min(c.To, span.End, until), givenUp
 	return c
 }

@@ -301,7 +301,7 @@ var (
 )
 
 // remedy is what an operator can do about a missing or damaged chunk.
-const remedy = "restore it from a copy of the bucket, or accept the loss of its records with `" + metadata.GiveUpCommand + "`"
+const remedy = "restore it from a copy of the bucket, or accept the loss of its records with `" + metadata.AcceptLossCommand + "`"
 
 // lostChunk adds the remedy and the reason to the error of a read that has met a missing or corrupt chunk.
 func lostChunk(err error) error {

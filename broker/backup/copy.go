@@ -64,7 +64,7 @@ func (c *creator) copyAll(ctx context.Context, view *metadata.View, parts []*par
 func (c *creator) dropMendedHoles(ctx context.Context, shard *pb.Shard, p *part) {
 	dir := p.dir(c.series)
 	for i, o := range slices.Backward(c.have[dir]) {
-		if givenUp, _ := metadata.GivenUp(shard, o.From); !givenUp || !o.isHole() || o.To <= p.Start || p.Omission != "" {
+		if givenUp, _ := metadata.IsLossAccepted(shard, o.From); !givenUp || !o.isHole() || o.To <= p.Start || p.Omission != "" {
 			continue
 		}
 		c.tryArchive(ctx, func(ctx context.Context) error {

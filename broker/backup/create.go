@@ -65,7 +65,7 @@ func Create(ctx context.Context, b bucket.Bucket, source Source, o Options, prog
 	if err != nil {
 		return r, err
 	}
-	c.mayCompress = metadata.Lacking(view.Brokers, metadata.FeatureCompression) == nil
+	c.mayCompress = metadata.BrokerBelowLevel(view.Brokers, metadata.FeatureCompression) == nil
 	warnings, err := c.chooseSeries(ctx, all, view)
 	if err == nil {
 		err = c.have.dropUnreadable(ctx, b)

@@ -121,7 +121,7 @@ func (c *Cluster) noteTaker(ctx context.Context) (_ pb.ClusterClient, address st
 	if err != nil {
 		return nil, "", err
 	}
-	if metadata.Lacking(view.Brokers, metadata.FeatureCopies) != nil {
+	if metadata.BrokerBelowLevel(view.Brokers, metadata.FeatureCopies) != nil {
 		return nil, "", ErrNoNotes
 	}
 	c.mu.Lock()
@@ -134,5 +134,5 @@ func (c *Cluster) noteTaker(ctx context.Context) (_ pb.ClusterClient, address st
 func (c *Cluster) allHave(level uint32) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return metadata.Lacking(c.view.Meta.Brokers, level) == nil
+	return metadata.BrokerBelowLevel(c.view.Meta.Brokers, level) == nil
 }

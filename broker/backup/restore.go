@@ -247,7 +247,7 @@ func (k *Backup) Restore(ctx context.Context, dir, cluster, node string, nodes [
 		}
 	}
 	progress.Total.Store(countRecords(mine))
-	r := metadata.Refounding{
+	r := metadata.SuccessorConfig{
 		ClusterID: cluster, Founder: nodes[0], Nodes: nodes, TokenKey: make([]byte, 32),
 		Restored: func(sh *pb.Shard) (string, uint64) {
 			return cmp.Or(homes[metadata.ShardID(sh)], nodes[0]), parts[metadata.ShardID(sh)].End

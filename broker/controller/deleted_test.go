@@ -50,7 +50,7 @@ func TestKeptStreamsAreLimited(t *testing.T) {
 		w.deleteAndKeep(id, time.Hour, 0)
 		w.settle()
 	}
-	if all := w.state.Streams(); len(all) != 100 || !slices.ContainsFunc(all, metadata.IsKept) {
+	if all := w.state.Streams(); len(all) != 100 || !slices.ContainsFunc(all, metadata.IsSoftDeleted) {
 		t.Errorf("the cluster has %d streams", len(all))
 	}
 }
@@ -60,7 +60,7 @@ func TestNothingIsKeptWithAnOlderBroker(t *testing.T) {
 	w.apply(registerCommand("a", "disk of a", metadata.FeatureRecovery-1))
 	id := w.create("s", 1)
 	w.settle()
-	if w.deleteAndKeep(id, time.Hour, 0); metadata.IsKept(w.state.Stream(id)) {
+	if w.deleteAndKeep(id, time.Hour, 0); metadata.IsSoftDeleted(w.state.Stream(id)) {
 		t.Error("the older broker would stop at this DeleteStream")
 	}
 	if w.state.CheckFeature(&pb.Command{Op: &pb.Command_ProtectStream{}}) == nil {

@@ -302,7 +302,7 @@ func TestFullDiskHaltsTheMovesToGroups(t *testing.T) {
 func TestRestoredClusterEndsInGroups(t *testing.T) {
 	w, _ := settledStream(t, 20, "a", "b", "c", "d")
 	nodes := []string{"u1", "v1", "w2", "x2", "y3", "z3"}
-	w.state = w.state.Refound(metadata.Refounding{
+	w.state = w.state.NewSuccessorState(metadata.SuccessorConfig{
 		ClusterID: "next", NowMs: w.nowMs, FeatureLevel: metadata.FeatureLevel, Founder: nodes[0], Nodes: nodes,
 		Restored: func(shard *pb.Shard) (string, uint64) { return nodes[shard.Number%6], 1 },
 	})

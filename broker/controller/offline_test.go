@@ -13,7 +13,7 @@ import (
 func restoredOnB(t *testing.T) (*planWorld, uint64) {
 	nodes := []string{"a", "b", "c"}
 	w, id := settledStream(t, 1, nodes...)
-	w.state = w.state.Refound(metadata.Refounding{
+	w.state = w.state.NewSuccessorState(metadata.SuccessorConfig{
 		ClusterID: "next", NowMs: w.nowMs, FeatureLevel: metadata.FeatureLevel, Founder: "a", Nodes: nodes,
 		Restored: func(*pb.Shard) (string, uint64) { return "b", 50 },
 	})

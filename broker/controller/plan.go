@@ -315,11 +315,11 @@ func (p *planner) stream(s *pb.Stream) {
 // checks the time again, because only a command reveals a jump of the clock as a gap.
 func (p *planner) purge() {
 	for _, s := range p.changeable {
-		if metadata.IsKept(s) && p.dueOrSchedule(metadata.KeptUntil(p.state.Cluster(), s, p.view.nowMs)) {
+		if metadata.IsSoftDeleted(s) && p.dueOrSchedule(metadata.SoftDeletedUntil(p.state.Cluster(), s, p.view.nowMs)) {
 			p.purges = append(p.purges, purgeCommand(s.Id, true))
 		}
 	}
-	for _, s := range p.state.KeptOverLimit() {
+	for _, s := range p.state.SoftDeletedOverLimit() {
 		p.purges = append(p.purges, purgeCommand(s.Id, false))
 	}
 }
@@ -526,7 +526,7 @@ func (p *planner) giveUpBrokers() {
 			away = max(away, unchanged(p.state, b, p.view.nowMs))
 		}
 		if b.MaintenanceChangedMs != 0 { // the time in maintenance does not count
-			away = min(away, metadata.Lived(p.state.Cluster(), b.MaintenanceChangedMs, p.view.nowMs))
+			away = min(away, metadata.Uptime(p.state.Cluster(), b.MaintenanceChangedMs, p.view.nowMs))
 		}
 		// The whole cluster may have been down before this process started. An outage of up to
 		// MaxStep leaves no gap in the metadata, so that much of the earlier time does not count.
@@ -539,7 +539,7 @@ func (p *planner) giveUpBrokers() {
 // which the whole cluster was down. So after a power cut, brokers that start a little later than
 // the others keep their replicas.
 func unchanged(state *metadata.State, b *pb.Broker, nowMs int64) time.Duration {
-	return metadata.Lived(state.Cluster(), b.ChangedMs, nowMs)
+	return metadata.Uptime(state.Cluster(), b.ChangedMs, nowMs)
 }
 
 // staysIn reports whether a replica of this shard needs no replacement. If the shard has a replica
@@ -634,7 +634,7 @@ func isAdded(shard *pb.Shard, r *pb.Replica) bool {
 
 // healthy reports whether a replica is undamaged and in sync, and its broker is live.
 func (p *planner) healthy(shard *pb.Shard, r *pb.Replica) bool {
-	return metadata.IsSoundMember(shard, r) &&
+	return metadata.IsIntactMember(shard, r) &&
 		p.brokers[r.NodeId].GetState() == pb.BrokerState_BROKER_STATE_LIVE
 }
 

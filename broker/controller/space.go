@@ -36,7 +36,7 @@ func (p *planner) sizeOf(shard *pb.Shard) (bytes int64) {
 func (p *planner) urgency(shard *pb.Shard) placement.Urgency {
 	switch serving := metadata.CountReplicas(shard, func(shard *pb.Shard, r *pb.Replica) bool {
 		state := p.brokers[r.NodeId].GetState()
-		return metadata.IsSoundMember(shard, r) && (state == pb.BrokerState_BROKER_STATE_LIVE || state == pb.BrokerState_BROKER_STATE_DRAINING)
+		return metadata.IsIntactMember(shard, r) && (state == pb.BrokerState_BROKER_STATE_LIVE || state == pb.BrokerState_BROKER_STATE_DRAINING)
 	}); {
 	case serving < int(shard.MinInSync):
 		return placement.Blocked

@@ -156,7 +156,7 @@ func (s *Service) copyBefore(ctx context.Context, sh *pb.Shard, offset uint64) (
 func (s *Service) checkCopyTimes(ctx context.Context, shards []*pb.Shard, offsets map[uint32]*pb.TrimOffset, ms int64) *pb.CommandResult {
 	for _, sh := range shards {
 		if b, err := s.copyBefore(ctx, sh, offsets[sh.Number].Offset); err != nil || b != nil && b.Arrival() >= ms {
-			return refuseTrim(errors.New("a mirror has copied older records after that time, and a trim can't select them " + metadata.UntilUpdated))
+			return refuseTrim(errors.New("a mirror has copied older records after that time, and a trim can't select them " + metadata.UntilUpgraded))
 		}
 	}
 	return nil

@@ -54,7 +54,7 @@ func (k *Keeper) RestoreTables(ctx context.Context, streamID uint64) string {
 func (k *Keeper) settle(ctx context.Context, store mirrorstate.Store, saved mirrorstate.Snapshot) error {
 	state := k.Meta.State()
 	switch s := state.Stream(saved.StreamID); {
-	case metadata.IsKept(s), saved.StreamID >= state.Cluster().GetNextStreamId(): // a deposed leader may not know the stream
+	case metadata.IsSoftDeleted(s), saved.StreamID >= state.Cluster().GetNextStreamId(): // a deposed leader may not know the stream
 		return nil
 	case s == nil || metadata.IsDeleted(s):
 		return store.DeleteSnapshot(ctx, saved)

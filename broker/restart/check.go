@@ -134,7 +134,7 @@ func (v *Verdict) checkShards(f Facts, others int) {
 				r.Examples = append(r.Examples, s.Name+"/"+stream.ShardName(shard.Number))
 			}
 			for _, other := range shard.Replicas {
-				if other.NodeId != f.Node && (!metadata.IsSoundMember(shard, other) || !staysUp(f.State.Broker(other.NodeId))) {
+				if other.NodeId != f.Node && (!metadata.IsIntactMember(shard, other) || !staysUp(f.State.Broker(other.NodeId))) {
 					r.waitFor(other.NodeId)
 				}
 			}
@@ -155,7 +155,7 @@ func shardRisk(f Facts, shard *pb.Shard) (kind Kind, need int) {
 	mine, copies, running := false, 0, 0
 	for _, r := range shard.Replicas {
 		switch {
-		case !metadata.IsSoundMember(shard, r):
+		case !metadata.IsIntactMember(shard, r):
 		case r.NodeId == f.Node:
 			mine = true
 		default:

@@ -179,7 +179,7 @@ func (s *Data) appendOne(sb *pb.ShardBatch, options replica.AppendOptions, r *ap
 	// A gateway with old metadata must not store records in a deleted stream. Reads stay possible,
 	// for backups.
 	of := s.Host.meta.State().Stream(uint64(shard.Stream))
-	if metadata.IsKept(of) {
+	if metadata.IsSoftDeleted(of) {
 		return stream.Errorf(stream.NotFound, "broker.Append", "the stream of shard %s is deleted", shard)
 	}
 	if m := of.GetMirror(); m != nil && !b.HasOrigins() {

@@ -58,7 +58,7 @@ func newEnv(node stream.NodeID, incarnation uint64, c *link.Clock, ctl *link.Con
 func (e *env) Now() int64 { return e.clock.ArrivalMs() }
 func (e *env) Recent() int64 {
 	state := e.control.Meta.State()
-	return metadata.LivedSince(state.Cluster(), e.clock.ClusterMsBy(link.TimeOf(state)), stream.RepeatWindow)
+	return metadata.SubtractUptime(state.Cluster(), e.clock.ClusterMsBy(link.TimeOf(state)), stream.RepeatWindow)
 }
 
 func (e *env) Elapsed() time.Duration { return e.clock.Since() }

@@ -289,7 +289,7 @@ func propose(c *operation.Call, ch operation.Channel) (createdMs int64, _ *kines
 	}}})
 	switch {
 	case (err != nil || r.Error != pb.ErrorKind_ERROR_KIND_NONE) &&
-		metadata.Lacking(c.Metacache.Load().Brokers, metadata.FeatureChannels) != nil:
+		metadata.BrokerBelowLevel(c.Metacache.Load().Brokers, metadata.FeatureChannels) != nil:
 		return 0, kinesis.ChannelsNeedUpdate()
 	case err != nil:
 		return 0, c.Fail(err, s)

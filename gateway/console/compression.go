@@ -41,8 +41,8 @@ func setCompression(c *operation.Call, r Request) (any, *kinesis.Error) {
 		return nil, kinesis.StreamNotFound(name, account)
 	}
 	c.AuditResources("stream", []string{name + "/compression/" + metadata.CompressionName(setting)})
-	if metadata.Lacking(m.Brokers, metadata.FeatureCompression) != nil {
-		return nil, kinesis.InvalidArgument("Compression is not available " + metadata.UntilUpdated + ".")
+	if metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureCompression) != nil {
+		return nil, kinesis.InvalidArgument("Compression is not available " + metadata.UntilUpgraded + ".")
 	}
 	subject, set := operation.Subject{Name: name, Account: account}, &pb.SetCompression{Name: name, Compression: setting}
 	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_SetCompression{SetCompression: set}})

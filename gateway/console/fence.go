@@ -43,10 +43,10 @@ func setFence(c *operation.Call, r Request) (any, *kinesis.Error) {
 	fence := &pb.FenceStream{Name: name, Fenced: *in.Fenced, StopConsumers: in.StopConsumers, All: !isNamed}
 	c.AuditResources("stream", []string{cmp.Or(name, "*") + "/" + fenceVerb(fence)})
 	switch {
-	case metadata.Lacking(m.Brokers, metadata.FeatureFailover) != nil:
-		return nil, kinesis.InvalidArgument("Fences are not available " + metadata.UntilUpdated + ".")
-	case (fence.All || fence.StopConsumers) && metadata.Lacking(m.Brokers, metadata.FeatureSiteFence) != nil:
-		return nil, kinesis.InvalidArgument("A fence's --all and --stop-consumers are not available " + metadata.UntilUpdated + ".")
+	case metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureFailover) != nil:
+		return nil, kinesis.InvalidArgument("Fences are not available " + metadata.UntilUpgraded + ".")
+	case (fence.All || fence.StopConsumers) && metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureSiteFence) != nil:
+		return nil, kinesis.InvalidArgument("A fence's --all and --stop-consumers are not available " + metadata.UntilUpgraded + ".")
 	}
 	subject := operation.Subject{Name: name, Account: m.Cluster.AccountId}
 	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_FenceStream{FenceStream: fence}})

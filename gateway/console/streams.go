@@ -164,7 +164,7 @@ func setProtection(c *operation.Call, r Request) (any, *kinesis.Error) {
 		verb = "protect"
 	}
 	c.AuditResources("stream", []string{name + "/" + verb})
-	if metadata.Lacking(m.Brokers, metadata.FeatureRecovery) != nil {
+	if metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureRecovery) != nil {
 		return nil, kinesis.InvalidArgument("Protection is not available until all brokers of this Shardstream cluster are updated.")
 	}
 	subject := operation.Subject{Name: name, Account: account}

@@ -23,7 +23,7 @@ func (c cause) Error() string { return string(c) }
 
 // WhyOffline returns the message for a shard without a leader.
 func WhyOffline(s *pb.Shard) string {
-	sound := uint32(metadata.CountReplicas(s, metadata.IsSoundMember))
+	sound := uint32(metadata.CountReplicas(s, metadata.IsIntactMember))
 	why := "The brokers that have all its records are down."
 	switch {
 	case metadata.AwaitsCopy(s) || !metadata.IsFormed(s):
@@ -45,7 +45,7 @@ func CauseOf(err error) string {
 	}
 	switch {
 	case isLostChunk(err):
-		return "The archive has lost records of this shard. An operator must restore them, or run '" + metadata.GiveUpCommand + "'."
+		return "The archive has lost records of this shard. An operator must restore them, or run '" + metadata.AcceptLossCommand + "'."
 	case stream.ReasonOf(err) == stream.ArchiveLoading:
 		return "The records are being downloaded from the archive. Retry the call."
 	case rpc.KindOf(err) == stream.Corrupt:

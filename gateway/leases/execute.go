@@ -109,7 +109,7 @@ func createLedger(c *operation.Call, m *metadata.View) (*metadata.View, *kinesis
 // requireLevel refuses a call unless all brokers have a feature level, because each of them can become
 // the store's leader. An older broker can't join afterwards.
 func requireLevel(m *metadata.View, level uint32, what string) *kinesis.Error {
-	if metadata.Lacking(m.Brokers, level) == nil {
+	if metadata.BrokerBelowLevel(m.Brokers, level) == nil {
 		return nil
 	}
 	return &kinesis.Error{

@@ -18,7 +18,7 @@ func (q *Quotas) ownerOf(stream string, op kinesis.Op) Payer {
 // onlyCountsMappings reports whether quotas must not slow mappings yet. Release 1.0.0 does not charge mappings, and a slowed
 // mapping can exceed its age limit. A trial of a later release must not cost records.
 func (q *Quotas) onlyCountsMappings() bool {
-	return metadata.Lacking(q.cfg.Metacache.Load().Brokers, metadata.FeatureMappingQuotas) != nil
+	return metadata.BrokerBelowLevel(q.cfg.Metacache.Load().Brokers, metadata.FeatureMappingQuotas) != nil
 }
 
 // ChargeMapping charges a mapping's read to the tenant of its stream, or returns how long to wait. It charges at most one

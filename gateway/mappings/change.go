@@ -65,7 +65,7 @@ func create(c call) (any, *kinesis.Error) {
 		return nil, failure
 	}
 	// Only a new mapping unpacks, because the handlers of 1.0.0's mappings expect aggregates.
-	s.Unpacks = s.Consumer != "" && metadata.Lacking(m.Brokers, metadata.FeatureVerdicts) == nil
+	s.Unpacks = s.Consumer != "" && metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureVerdicts) == nil
 	if s.Consumer != "" && !s.Unpacks {
 		c.Log.Warn("a new event source mapping will not deaggregate KPL records; for that, create it when the upgrade is finished", "stream", v.Name)
 	}
@@ -167,7 +167,7 @@ func (c call) checkStandby(m *metadata.View, v *metadata.Stream) *kinesis.Error 
 
 // checkRoom refuses another mapping of a stream if the cluster could not keep it or its checkpoints.
 func checkRoom(m *metadata.View, v *metadata.Stream) *kinesis.Error {
-	if older := metadata.Lacking(m.Brokers, metadata.FeatureCopies); older != nil {
+	if older := metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureCopies); older != nil {
 		return invalid("Event source mappings are not available until all brokers of this Shardstream cluster are updated.")
 	}
 	checkpoints := len(v.Shards)

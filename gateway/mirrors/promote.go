@@ -138,7 +138,7 @@ func Ready(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 
 // KeepsShards reports whether a promotion can keep a mirror's shards open.
 func KeepsShards(m *metadata.View) bool {
-	return metadata.Lacking(m.Brokers, metadata.FeatureFailover) == nil
+	return metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureFailover) == nil
 }
 
 // promotion returns the command that promotes a mirror. During a held upgrade it replaces the shards, so that a failover stays possible.

@@ -56,9 +56,9 @@ func checkReplacement(c *operation.Call, t leaders.Target, from *source.Stream, 
 	if denied := c.Require(kinesis.DeleteStream, t.Stream.Name); denied != nil {
 		return denied
 	}
-	if in.KeepProtection && t.Stream.Protected && metadata.Lacking(t.Metadata.Brokers, metadata.FeatureUndoReplace) != nil {
+	if in.KeepProtection && t.Stream.Protected && metadata.BrokerBelowLevel(t.Metadata.Brokers, metadata.FeatureUndoReplace) != nil {
 		return conflict(kinesis.CodeResourceInUse, "A mirror can't replace a protected stream %s. Run 'shardstream stream unprotect %s'.",
-			metadata.UntilUpdated, t.Stream.Name)
+			metadata.UntilUpgraded, t.Stream.Name)
 	}
 	discards, failure := compare(c, t, from, mirror, in)
 	if failure != nil {
@@ -210,7 +210,7 @@ func countDeadLetters(c *operation.Call, t leaders.Target) (count uint64, _ erro
 // consumerPositions returns where the mappings, queues and channels of a stream resume if an operator undoes its replacement.
 // A consumer whose position is unreadable, or does not fit into the command, resumes at the oldest record.
 func consumerPositions(c *operation.Call, m *metadata.View, v *metadata.Stream) []*pb.StandbyPosition {
-	if metadata.Lacking(m.Brokers, metadata.FeatureUndoReplace) != nil {
+	if metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureUndoReplace) != nil {
 		return nil
 	}
 	ctx, cluster, deliveries := c.Context(), lagCluster(c, m), m.Deliveries(v)

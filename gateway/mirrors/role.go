@@ -42,8 +42,8 @@ func CoverRole(c *operation.Call, roles *deliveryroles.Set, role string, dryRun 
 	if failure != nil {
 		return nil, failure
 	}
-	if metadata.Lacking(m.Brokers, metadata.FeatureFailover) != nil {
-		return nil, kinesis.InvalidArgument("Mirrors of all streams of a role are not available " + metadata.UntilUpdated + ". Create each mirror by its name.")
+	if metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureFailover) != nil {
+		return nil, kinesis.InvalidArgument("Mirrors of all streams of a role are not available " + metadata.UntilUpgraded + ". Create each mirror by its name.")
 	}
 	arn := roleARN(role, m.Cluster.AccountId)
 	c.AuditResources("role", []string{role})

@@ -136,7 +136,7 @@ func proposeLedger(c *operation.Call, s operation.Subject, command *pb.CreateStr
 	}
 	switch {
 	case failure != nil && failure.Code != kinesis.CodeAccessDenied &&
-		metadata.Lacking(c.Metacache.Load().Brokers, metadata.FeatureQueues) != nil:
+		metadata.BrokerBelowLevel(c.Metacache.Load().Brokers, metadata.FeatureQueues) != nil:
 		return nil, kinesis.QueuesNeedUpdate()
 	case failure != nil:
 		return nil, failure

@@ -18,8 +18,8 @@ const (
 
 // shortDays changes the retention, and the delays after which the cluster frees what has expired.
 var shortDays = mutants.Mutant{Name: "short-days", Edits: []mutants.Edit{
-	shorten("metadata/time.go", "max(LivedSince(c, nowMs, time.Duration(s.GetRetentionHours())*", "time.Hour", hour),
-	shorten("metadata/time.go", ":= LivedSince(c, nowMs, time.Duration(s.GetRetentionHours())*", "time.Hour", hour),
+	shorten("metadata/time.go", "max(SubtractUptime(c, nowMs, time.Duration(s.GetRetentionHours())*", "time.Hour", hour),
+	shorten("metadata/time.go", ":= SubtractUptime(c, nowMs, time.Duration(s.GetRetentionHours())*", "time.Hour", hour),
 	shorten("metadata/forget.go", "ForgetAfter = ", "time.Hour", hour),
 	{"metadata/apply_update.go", "dayMs = 24 * 3600 * 1000", fmt.Sprint("dayMs = ", day.Milliseconds())},
 	shorten("broker/shards/background.go", "(s.RetentionHours) * ", "time.Hour", hour),

@@ -51,7 +51,7 @@ func (c *archiveCheckCmd) Run(e *cli.Env) error {
 	if c.JSON {
 		err = cli.PrintLine(e.Stdout, report)
 	} else if err = c.print(e.Stdout, report); report.Records > 0 {
-		fmt.Fprintf(e.Stdout, "\nRestore these objects from a copy of the bucket, or run '%s'.\n", e.Advice(metadata.GiveUpCommand))
+		fmt.Fprintf(e.Stdout, "\nRestore these objects from a copy of the bucket, or run '%s'.\n", e.Advice(metadata.AcceptLossCommand))
 	}
 	if err == nil && (report.Records > 0 || len(report.Unchecked) > 0) {
 		err = cli.ErrSaid

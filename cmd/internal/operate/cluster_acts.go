@@ -99,10 +99,10 @@ func (c *removeCmd) Run(e *cli.Env) error {
 		return err
 	}
 	// If no broker answers, Change says so.
-	if v, err := c.Look(e.Ctx); err == nil && metadata.Lacking(v.Meta.Brokers, metadata.FeatureLevel) != nil {
+	if v, err := c.Look(e.Ctx); err == nil && metadata.BrokerBelowLevel(v.Meta.Brokers, metadata.FeatureLevel) != nil {
 		v.AskNodes(e.Ctx, &pb.NodeStatusRequest{Replicas: true})
 		// From this level on, the metadata refuses the removal of a last copy.
-		if metadata.Lacking(v.Meta.Brokers, metadata.FeatureVerdicts) != nil {
+		if metadata.BrokerBelowLevel(v.Meta.Brokers, metadata.FeatureVerdicts) != nil {
 			if err := checkNotAhead(v, c.Node); err != nil {
 				return err
 			}

@@ -98,7 +98,7 @@ func (f *maintenanceFlags) propose(e *cli.Env, cmd *pb.Command) (index uint64, e
 	if err != nil {
 		return 0, err
 	}
-	if b := metadata.Lacking(v.Meta.Brokers, metadata.FeatureRecovery); b != nil { // an older broker's own refusal would not say what to do
+	if b := metadata.BrokerBelowLevel(v.Meta.Brokers, metadata.FeatureRecovery); b != nil { // an older broker's own refusal would not say what to do
 		return 0, fmt.Errorf("broker %s runs a release without maintenance: upgrade one broker at a time, "+
 			"and wait for a healthy 'shardstream cluster status' in between", b.NodeId)
 	}

@@ -122,8 +122,8 @@ func rowsWithSizes(ctx context.Context, v *health.View, streams ...*metadata.Str
 	for i, s := range streams {
 		rows[i] = rowOf(s)
 		rows[i].setSize(sizes[s.Id])
-		if metadata.Lacking(v.Meta.Brokers, metadata.FeatureCompression) != nil {
-			rows[i].compressionInUse = "off " + metadata.UntilUpdated
+		if metadata.BrokerBelowLevel(v.Meta.Brokers, metadata.FeatureCompression) != nil {
+			rows[i].compressionInUse = "off " + metadata.UntilUpgraded
 		}
 	}
 	return rows
@@ -435,7 +435,7 @@ func dataKeyRows(c *pb.ClusterInfo, s *pb.Stream, now time.Time) []dataKeyRow {
 		r := dataKeyRow{ID: k.Id, KeyID: k.KeyId, Created: text.Time(k.CreatedMs)}
 		if k.RetiredMs != 0 {
 			needed := time.Duration(s.RetentionHours)*time.Hour + keyMargin
-			r.Retired, r.Needed = text.Time(k.RetiredMs), text.Time(metadata.LivedUntil(c, k.RetiredMs, needed, now.UnixMilli()))
+			r.Retired, r.Needed = text.Time(k.RetiredMs), text.Time(metadata.AddUptime(c, k.RetiredMs, needed, now.UnixMilli()))
 		}
 		rows = append(rows, r)
 	}

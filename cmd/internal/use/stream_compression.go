@@ -72,8 +72,8 @@ func (c *streamCompressionCmd) askBrokers(e *cli.Env, v *health.View, setting pb
 	}
 	if c.Setting == "" {
 		setting = s.Compression
-	} else if metadata.Lacking(v.Meta.Brokers, metadata.FeatureCompression) != nil {
-		err = fmt.Errorf("compression is not available %s", metadata.UntilUpdated)
+	} else if metadata.BrokerBelowLevel(v.Meta.Brokers, metadata.FeatureCompression) != nil {
+		err = fmt.Errorf("compression is not available %s", metadata.UntilUpgraded)
 	} else {
 		set := &pb.SetCompression{Name: s.Name, Compression: setting}
 		_, err = c.Brokers().Propose(e.Ctx, &pb.Command{Op: &pb.Command_SetCompression{SetCompression: set}})

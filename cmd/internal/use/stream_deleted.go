@@ -74,7 +74,7 @@ func (c *streamUnprotectCmd) Run(e *cli.Env) error { return c.set(e, false, "is 
 // their deletion.
 func keptStreams(m *metadata.View) (kept []*metadata.Stream) {
 	for s := range m.All {
-		if metadata.IsKept(s.Stream) {
+		if metadata.IsSoftDeleted(s.Stream) {
 			kept = append(kept, s)
 		}
 	}
@@ -96,7 +96,7 @@ type deletedRow struct {
 func (c *streamListCmd) printDeleted(e *cli.Env, m *metadata.View) error {
 	rows := []deletedRow{}
 	for _, s := range keptStreams(m) {
-		until := metadata.LivedUntil(m.Cluster, s.Deletion.AtMs, time.Duration(s.Deletion.KeepMs)*time.Millisecond, time.Now().UnixMilli())
+		until := metadata.AddUptime(m.Cluster, s.Deletion.AtMs, time.Duration(s.Deletion.KeepMs)*time.Millisecond, time.Now().UnixMilli())
 		r := deletedRow{rowOf(s), text.Time(s.Deletion.AtMs), text.Time(until), metadata.AwaitedMirror(s.Stream) != ""}
 		r.Name, r.Status = s.Deletion.Name, "DELETED"
 		rows = append(rows, r)

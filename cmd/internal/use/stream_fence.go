@@ -50,8 +50,8 @@ func (f *fenceFlags) set(e *cli.Env, fenced, stopConsumers bool, result string) 
 		return err
 	}
 	// An older broker would ignore these fields.
-	if v != nil && (f.All || stopConsumers) && metadata.Lacking(v.Meta.Brokers, metadata.FeatureSiteFence) != nil {
-		return errors.New("--all and --stop-consumers are not available " + metadata.UntilUpdated + ": name the streams, and pause their mappings")
+	if v != nil && (f.All || stopConsumers) && metadata.BrokerBelowLevel(v.Meta.Brokers, metadata.FeatureSiteFence) != nil {
+		return errors.New("--all and --stop-consumers are not available " + metadata.UntilUpgraded + ": name the streams, and pause their mappings")
 	}
 	change := func(given string) (err error) {
 		var changed []string

@@ -60,7 +60,7 @@ func (c *comparer) follow(ctx context.Context, inventory source.Inventory, began
 		return nil
 	}
 	located, locateErr := c.locate(ctx, v, standbys)
-	marksFollowed := metadata.Lacking(view.Brokers, metadata.FeatureMirrorTrims) == nil
+	marksFollowed := metadata.BrokerBelowLevel(view.Brokers, metadata.FeatureMirrorTrims) == nil
 	var moved []*pb.StandbyPosition
 	var complete []string
 	for _, s := range standbys {

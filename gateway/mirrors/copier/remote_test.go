@@ -223,7 +223,7 @@ func (sh *remoteShard) cut(sinceMs int64) {
 	})
 }
 
-// restore returns to an earlier time, and replaces each shard that was open then, as metadata.Refound does.
+// restore returns to an earlier time, and replaces each shard that was open then, as metadata.NewSuccessorState does.
 func (r *remote) restore(toMs int64) {
 	for _, sh := range r.shards {
 		if sh.cut(toMs); sh.closedMs-r.skewMs >= toMs {

@@ -10,9 +10,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// TestRefound_I24 refounds random states, by a restore or by a recovery. It then does what brokers
+// TestSuccessorState_I24 refounds random states, by a restore or by a recovery. It then does what brokers
 // and operators would do. No shard that may have had records must take records again.
-func TestRefound_I24(tb *testing.T) {
+func TestSuccessorState_I24(tb *testing.T) {
 	rapid.Check(tb, func(t *rapid.T) {
 		nodes := []string{"a", "b", "c", "d"}
 		w := newCluster(tb, nodes...)
@@ -28,11 +28,11 @@ func TestRefound_I24(tb *testing.T) {
 			t.Fatal("the view's state differs")
 		}
 		w.now = old.now() + 5000
-		r := Refounding{ClusterID: "next", NowMs: w.now, FeatureLevel: FeatureRecovery, Founder: "a"}
+		r := SuccessorConfig{ClusterID: "next", NowMs: w.now, FeatureLevel: FeatureRecovery, Founder: "a"}
 		if rapid.Bool().Draw(t, "restore") {
 			r.Nodes, r.Restored = nodes[:2], func(sh *pb.Shard) (string, uint64) { return nodes[sh.Number%2], 1 }
 		}
-		w.s = decode(t, encode(t, old.Refound(r)))
+		w.s = decode(t, encode(t, old.NewSuccessorState(r)))
 		w.index = w.s.Index()
 		if !bytes.Equal(encode(t, old), oldBytes) {
 			t.Fatal("Refound changed the previous state")

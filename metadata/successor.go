@@ -18,8 +18,8 @@ const (
 	epochsSkipped     = 1 << 16
 )
 
-// Refounding describes the successor of a cluster that has lost its majority or all its disks.
-type Refounding struct {
+// SuccessorConfig describes the successor of a cluster that has lost its majority or all its disks.
+type SuccessorConfig struct {
 	ClusterID    string
 	NowMs        int64
 	FeatureLevel uint32
@@ -40,13 +40,13 @@ type Refounding struct {
 	Archived map[stream.ShardID]*pb.ShardArchive
 }
 
-// Refound returns the first state of a successor of the cluster. All its brokers are FENCED until
+// NewSuccessorState returns the first state of a successor of the cluster. All its brokers are FENCED until
 // they register.
 //
 // Clients may have seen records that the successor lacks. So each open shard is closed where its
 // copy ends, and a descendant with the same hash keys takes the new records (I24). A restore knows each
 // shard's copy. Otherwise all shards are offline until RecoverShard chooses their copies.
-func (s *State) Refound(r Refounding) *State {
+func (s *State) NewSuccessorState(r SuccessorConfig) *State {
 	d := newDraft(s, s.index+1, &pb.Command{TimeMs: r.NowMs, TimeMayJump: true})
 	c := d.editCluster()
 	c.OriginId, c.Id, c.RebalancingSinceMs = OriginID(c), r.ClusterID, 0
@@ -56,13 +56,13 @@ func (s *State) Refound(r Refounding) *State {
 		c.TokenKey = r.TokenKey
 	}
 	c.Backups, c.LatestBackup, c.RestoredFrom = nil, "", r.From
-	if r.Restored != nil || s.ArchiveIsFree("") {
+	if r.Restored != nil || s.ArchiveIsUnused("") {
 		c.Archive = r.Archive // a backup has all records, and the previous cluster may still delete its chunks
 		if r.HasArchive {
 			c.Archive = &pb.Archive{Id: r.ClusterID, Unmarked: true}
 		}
 	}
-	d.refoundBrokers(r)
+	d.successorBrokers(r)
 
 	var brokers []placement.Broker
 	for _, b := range d.brokers {
@@ -77,7 +77,7 @@ func (s *State) Refound(r Refounding) *State {
 			d.remove(e.stream.GetId())
 			continue
 		}
-		empty := d.refoundStream(e.stream.GetId(), r) // the shards that have no records yet
+		empty := d.successorStream(e.stream.GetId(), r) // the shards that have no records yet
 		for i, nodes := range placer.Place(len(empty), nil) {
 			d.placeShard(empty[i], NodeIDs(nodes))
 			empty[i].Epoch += epochsSkipped
@@ -90,13 +90,13 @@ func (s *State) Refound(r Refounding) *State {
 // recovery depend on this id, such as wrapped data keys.
 func OriginID(c *pb.ClusterInfo) string { return cmp.Or(c.GetOriginId(), c.GetId()) }
 
-// AwaitsCopy reports whether Refound has taken the shard offline, and no operator has chosen its
+// AwaitsCopy reports whether NewSuccessorState has taken the shard offline, and no operator has chosen its
 // copy since.
 func AwaitsCopy(sh *pb.Shard) bool { return len(sh.GetLastInSync()) > 0 }
 
-func (d *draft) refoundedFactor() uint32 { return uint32(min(3, len(d.brokers))) }
+func (d *draft) successorFactor() uint32 { return uint32(min(3, len(d.brokers))) }
 
-func (d *draft) refoundBrokers(r Refounding) {
+func (d *draft) successorBrokers(r SuccessorConfig) {
 	old := d.brokers
 	d.brokers = nil
 	if r.Nodes != nil {
@@ -116,8 +116,8 @@ func (d *draft) refoundBrokers(r Refounding) {
 	}
 }
 
-// refoundStream changes one stream for Refound, and returns the shards that need a placement.
-func (d *draft) refoundStream(id uint64, r Refounding) (empty []*pb.Shard) {
+// successorStream changes one stream for NewSuccessorState, and returns the shards that need a placement.
+func (d *draft) successorStream(id uint64, r SuccessorConfig) (empty []*pb.Shard) {
 	d.breakMirror(id, "was recovered or restored")
 	s := d.editStream(id)
 	e := d.editShards(id)
@@ -144,8 +144,8 @@ func (d *draft) refoundStream(id uint64, r Refounding) (empty []*pb.Shard) {
 			re.Parents = append(re.Parents, sh.GetNumber())
 			plan.renew(pieceOf(sh))
 		}
-		d.refoundArchive(sh, IsLedger(s), r)
-		d.refoundShard(sh, IsLedger(s), r)
+		d.successorArchive(sh, IsLedger(s), r)
+		d.successorShard(sh, IsLedger(s), r)
 	}
 	for _, p := range plan.made {
 		sh := &pb.Shard{
@@ -154,7 +154,7 @@ func (d *draft) refoundStream(id uint64, r Refounding) (empty []*pb.Shard) {
 			// A queue's ledger may be newer than this metadata, and know a lost shard with this number.
 			Recoveries: []*pb.Recovery{{AtMs: d.now, Reason: "the cluster was recovered", BehindEnd: true}},
 		}
-		if e.shards = append(e.shards, sh); p.passing {
+		if e.shards = append(e.shards, sh); p.intermediate {
 			re.Passing = append(re.Passing, p.number)
 		} else {
 			re.Children, empty = append(re.Children, p.number), append(empty, sh)
@@ -164,7 +164,7 @@ func (d *draft) refoundStream(id uint64, r Refounding) (empty []*pb.Shard) {
 		s.Status, s.Reshard = pb.StreamStatus_STREAM_STATUS_UPDATING, re
 	}
 	s.TransitionAfterMs, s.NextShardNumber = 0, NextNumber(e.shards)
-	s.Channels = refoundChannels(s.GetChannels())
+	s.Channels = successorChannels(s.GetChannels())
 	d.recount(e)
 	return empty
 }
@@ -180,11 +180,11 @@ func (r *rescaling) renew(p *piece) {
 	r.merge(halves[0], halves[1])
 }
 
-// refoundShard replaces the replicas of a shard that may have records.
-func (d *draft) refoundShard(sh *pb.Shard, ledger bool, r Refounding) {
+// successorShard replaces the replicas of a shard that may have records.
+func (d *draft) successorShard(sh *pb.Shard, ledger bool, r SuccessorConfig) {
 	// A stream's shard takes no more records, so it can end on a single copy. Otherwise puts to its
 	// child would wait until another broker has copied the whole shard.
-	sh.ReplicationFactor, sh.MinInSync = d.refoundedFactor(), 1
+	sh.ReplicationFactor, sh.MinInSync = d.successorFactor(), 1
 	if ledger {
 		sh.MinInSync = min(2, sh.GetReplicationFactor())
 	}

@@ -75,9 +75,9 @@ func (w *boltWalk) meta() (root uint64, err error) {
 	}
 	switch {
 	case !found:
-		return 0, damaged(w.path, "both meta pages fail their checksum")
+		return 0, corrupt(w.path, "both meta pages fail their checksum")
 	case w.pageSize < 512 || w.pages > uint64(len(w.data))/w.pageSize:
-		return 0, damaged(w.path, "%d bytes are too few for %d pages", len(w.data), w.pages)
+		return 0, corrupt(w.path, "%d bytes are too few for %d pages", len(w.data), w.pages)
 	}
 	return root, nil
 }
@@ -86,19 +86,19 @@ func (w *boltWalk) meta() (root uint64, err error) {
 // keys must be below limit. A nil bound is not checked.
 func (w *boltWalk) page(id uint64, first, limit []byte, depth int) error {
 	if id < 2 || id >= w.pages || depth > boltMaxDepth {
-		return damaged(w.path, "invalid reference to page %d", id)
+		return corrupt(w.path, "invalid reference to page %d", id)
 	}
 	body := w.data[id*w.pageSize:]
 	if got := binary.LittleEndian.Uint64(body); got != id {
-		return damaged(w.path, "page %d has id %d", id, got)
+		return corrupt(w.path, "page %d has id %d", id, got)
 	}
 	overflow := uint64(binary.LittleEndian.Uint32(body[12:]))
 	if overflow >= w.pages || id+overflow >= w.pages {
-		return damaged(w.path, "page %d ends outside the file", id)
+		return corrupt(w.path, "page %d ends outside the file", id)
 	}
 	for i := id; i <= id+overflow; i++ {
 		if w.reached[i] {
-			return damaged(w.path, "page %d is used twice", i)
+			return corrupt(w.path, "page %d is used twice", i)
 		}
 		w.reached[i] = true
 	}
@@ -108,7 +108,7 @@ func (w *boltWalk) page(id uint64, first, limit []byte, depth int) error {
 		return err
 	}
 	if used > uint64(len(body)) || used+w.pageSize < uint64(len(body)) {
-		return damaged(w.path, "page %d has %d bytes in %d overflow pages", id, used, overflow)
+		return corrupt(w.path, "page %d has %d bytes in %d overflow pages", id, used, overflow)
 	}
 	return nil
 }
@@ -119,11 +119,11 @@ func (w *boltWalk) elements(id uint64, body, first, limit []byte, depth int) (us
 	le := binary.LittleEndian
 	flags, count := le.Uint16(body[8:]), uint64(le.Uint16(body[10:]))
 	if flags != boltBranch && flags != boltLeaf {
-		return 0, damaged(w.path, "page %d has flags %#x", id, flags)
+		return 0, corrupt(w.path, "page %d has flags %#x", id, flags)
 	}
 	used = boltHeader + count*boltElem
 	if count == 0 && (flags == boltBranch || first != nil) || used > uint64(len(body)) {
-		return 0, damaged(w.path, "page %d has %d elements", id, count)
+		return 0, corrupt(w.path, "page %d has %d elements", id, count)
 	}
 	var before, childKey []byte
 	var child uint64 // page that the previous branch element points to
@@ -137,7 +137,7 @@ func (w *boltWalk) elements(id uint64, body, first, limit []byte, depth int) (us
 			pos, ksize, vsize = uint64(le.Uint32(elem[4:])), uint64(le.Uint32(elem[8:])), uint64(le.Uint32(elem[12:]))
 		}
 		if at+pos != used || used+ksize+vsize > uint64(len(body)) {
-			return 0, damaged(w.path, "page %d: element %d is out of place", id, i)
+			return 0, corrupt(w.path, "page %d: element %d is out of place", id, i)
 		}
 		key, value := body[used:used+ksize], body[used+ksize:used+ksize+vsize]
 		used += ksize + vsize
@@ -145,7 +145,7 @@ func (w *boltWalk) elements(id uint64, body, first, limit []byte, depth int) (us
 		case i == 0 && first != nil && !bytes.Equal(first, key),
 			i > 0 && bytes.Compare(before, key) >= 0,
 			limit != nil && bytes.Compare(key, limit) >= 0:
-			return 0, damaged(w.path, "page %d: key %d is out of order", id, i)
+			return 0, corrupt(w.path, "page %d: key %d is out of order", id, i)
 		}
 		before = key
 		switch elemFlags := le.Uint32(elem); {
@@ -157,7 +157,7 @@ func (w *boltWalk) elements(id uint64, body, first, limit []byte, depth int) (us
 		case elemFlags == boltSubBucket:
 			err = w.bucket(id, value, depth)
 		case elemFlags != 0:
-			err = damaged(w.path, "page %d: element %d has flags %#x", id, i, elemFlags)
+			err = corrupt(w.path, "page %d: element %d has flags %#x", id, i, elemFlags)
 		}
 		if err != nil {
 			return 0, err
@@ -173,22 +173,22 @@ func (w *boltWalk) elements(id uint64, body, first, limit []byte, depth int) (us
 // is 0, the bucket's only page follows inline.
 func (w *boltWalk) bucket(id uint64, value []byte, depth int) error {
 	if len(value) < 16 {
-		return damaged(w.path, "page %d: a bucket of %d bytes", id, len(value))
+		return corrupt(w.path, "page %d: a bucket of %d bytes", id, len(value))
 	}
 	root := binary.LittleEndian.Uint64(value)
 	if root != 0 {
 		if len(value) != 16 {
-			return damaged(w.path, "page %d: a bucket of %d bytes", id, len(value))
+			return corrupt(w.path, "page %d: a bucket of %d bytes", id, len(value))
 		}
 		return w.page(root, nil, nil, depth+1)
 	}
 	inline := value[16:]
 	if len(inline) < boltHeader {
-		return damaged(w.path, "page %d: an inline bucket of %d bytes", id, len(inline))
+		return corrupt(w.path, "page %d: an inline bucket of %d bytes", id, len(inline))
 	}
 	used, err := w.elements(id, inline, nil, nil, depth+1)
 	if err == nil && used != uint64(len(inline)) {
-		err = damaged(w.path, "page %d: an inline bucket has %d of %d bytes", id, used, len(inline))
+		err = corrupt(w.path, "page %d: an inline bucket has %d of %d bytes", id, used, len(inline))
 	}
 	return err
 }

@@ -446,13 +446,13 @@ func TestAnswerToASnapshotIsLost(t *testing.T) {
 	})
 }
 
-// cutAtNoop calls cut when the node stores the no-op entry that begins a term.
-type cutAtNoop struct {
+// truncateAtNoop calls cut when the node stores the no-op entry that begins a term.
+type truncateAtNoop struct {
 	boltStore
 	cut func()
 }
 
-func (s cutAtNoop) StoreLogs(logs []*raft.Log) error {
+func (s truncateAtNoop) StoreLogs(logs []*raft.Log) error {
 	if logs[0].Type == raft.LogNoop {
 		s.cut()
 	}
@@ -470,7 +470,7 @@ func TestClusterReplacesTheEntryAfterASnapshot(t *testing.T) {
 		must(t, lead.raft.Snapshot().Error())
 		addr := c.addrs[away]
 		c.config[away].onStore = func(s *store) {
-			s.bolt = cutAtNoop{s.bolt, sync.OnceFunc(func() { c.net.silence(addr, true) })}
+			s.bolt = truncateAtNoop{s.bolt, sync.OnceFunc(func() { c.net.silence(addr, true) })}
 		}
 		c.open(away)
 		n := c.nodes[away]

@@ -73,7 +73,7 @@ func openMark(path string, isNew bool) (*mark, error) {
 			return nil, err
 		}
 	} else if errors.Is(err, os.ErrNotExist) {
-		return nil, damaged(path, "it is missing")
+		return nil, corrupt(path, "it is missing")
 	} else if err != nil {
 		return nil, err
 	}
@@ -94,7 +94,7 @@ func readMark(path string, f markDisk) (*mark, error) {
 		page := make([]byte, slotStep)
 		n, err := f.ReadAt(page, i*slotStep)
 		if i < 2 && n < slotSize { // previous releases wrote no copies
-			return nil, damaged(path, "slot %d: %w", i, err)
+			return nil, corrupt(path, "slot %d: %w", i, err)
 		}
 		if err != nil && !errors.Is(err, io.EOF) {
 			return nil, err
@@ -106,7 +106,7 @@ func readMark(path string, f markDisk) (*mark, error) {
 		}
 	}
 	if m.gen == 0 {
-		return nil, damaged(path, "both slots fail their checksum")
+		return nil, corrupt(path, "both slots fail their checksum")
 	}
 	// After a kill or a failed sync, the page may be only in the page cache. Write
 	// it again before anything depends on it.

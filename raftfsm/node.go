@@ -351,7 +351,7 @@ func bootstrap(conf *raft.Config, logs *store, snaps *snapStore, trans raft.Tran
 		return err
 	}
 	if term > 1 {
-		return damaged(logs.path, "it has no entry, but is in term %d", term)
+		return corrupt(logs.path, "it has no entry, but is in term %d", term)
 	}
 	if term == 1 {
 		if err := logs.SetUint64([]byte(stableKeys[0]), 0); err != nil {

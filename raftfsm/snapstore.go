@@ -180,7 +180,7 @@ func (s *snapStore) open(id string) (_ *snapFile, err error) {
 		return nil, err
 	}
 	if want := snapName(meta.Term, meta.Index); id != want {
-		return nil, damaged(path, "it holds the snapshot %s", want)
+		return nil, corrupt(path, "it holds the snapshot %s", want)
 	}
 	sum := crc32.New(castagnoli)
 	if _, err := io.Copy(sum, io.NewSectionReader(file, 0, head+meta.Size)); err != nil {
@@ -191,7 +191,7 @@ func (s *snapStore) open(id string) (_ *snapFile, err error) {
 		return nil, err
 	}
 	if binary.BigEndian.Uint32(want[:]) != sum.Sum32() {
-		return nil, damaged(path, "it fails its checksum")
+		return nil, corrupt(path, "it fails its checksum")
 	}
 	body := io.NewSectionReader(file, head, meta.Size)
 	return &snapFile{Reader: bufio.NewReader(body), File: file, meta: meta}, nil
@@ -206,28 +206,28 @@ func readSnapHead(f *os.File, id string) (*raft.SnapshotMeta, int64, error) {
 	}
 	start := make([]byte, len(snapMagic)+4)
 	if _, err := io.ReadFull(f, start); err != nil {
-		return nil, 0, damaged(f.Name(), "header: %w", err)
+		return nil, 0, corrupt(f.Name(), "header: %w", err)
 	}
 	n := binary.BigEndian.Uint32(start[len(snapMagic):])
 	if string(start[:len(snapMagic)]) != snapMagic || n > maxMeta {
-		return nil, 0, damaged(f.Name(), "it does not begin like a snapshot")
+		return nil, 0, corrupt(f.Name(), "it does not begin like a snapshot")
 	}
 	rest := make([]byte, n+4)
 	if _, err := io.ReadFull(f, rest); err != nil {
-		return nil, 0, damaged(f.Name(), "header: %w", err)
+		return nil, 0, corrupt(f.Name(), "header: %w", err)
 	}
 	text := rest[:n]
 	if crc32.Update(crc32.Checksum(start, castagnoli), castagnoli, text) != binary.BigEndian.Uint32(rest[n:]) {
-		return nil, 0, damaged(f.Name(), "its header fails its checksum")
+		return nil, 0, corrupt(f.Name(), "its header fails its checksum")
 	}
 	var m snapMeta
 	if err := json.Unmarshal(text, &m); err != nil {
-		return nil, 0, damaged(f.Name(), "header: %w", err)
+		return nil, 0, corrupt(f.Name(), "header: %w", err)
 	}
 	head := int64(len(start) + len(rest))
 	size := info.Size() - head - 4
 	if size < 0 {
-		return nil, 0, damaged(f.Name(), "it is too short")
+		return nil, 0, corrupt(f.Name(), "it is too short")
 	}
 	return &raft.SnapshotMeta{
 		Version: m.Version, ID: id, Index: m.Index, Term: m.Term,

@@ -123,7 +123,7 @@ func openStoreWith(cfg Config, fatal func(error)) (_ *store, err error) {
 		s.mark.file = unsynced{s.mark.file}
 	}
 	if isNew && s.mark.marks != (marks{}) {
-		return nil, damaged(s.path, "it is missing, and %s says that it had entries up to %d", markFile, s.mark.last)
+		return nil, corrupt(s.path, "it is missing, and %s says that it had entries up to %d", markFile, s.mark.last)
 	}
 	if !isNew {
 		err := checkBolt(s.path)
@@ -175,10 +175,10 @@ func (s *store) scan() error {
 			return err
 		}
 		if s.last < s.mark.last {
-			return damaged(s.path, "it ends at entry %d, but held entry %d", s.last, s.mark.last)
+			return corrupt(s.path, "it ends at entry %d, but held entry %d", s.last, s.mark.last)
 		}
 		if s.mark.last > 0 && s.first > s.mark.first {
-			return damaged(s.path, "it begins at entry %d, but held entry %d", s.first, s.mark.first)
+			return corrupt(s.path, "it begins at entry %d, but held entry %d", s.first, s.mark.first)
 		}
 		var log raft.Log
 		for i := s.first; i > 0 && i <= s.last; i++ {
@@ -186,7 +186,7 @@ func (s *store) scan() error {
 				return err
 			}
 			if i == s.mark.last && log.Term != s.mark.term {
-				return damaged(s.path, "entry %d has term %d, but had term %d", i, log.Term, s.mark.term)
+				return corrupt(s.path, "entry %d has term %d, but had term %d", i, log.Term, s.mark.term)
 			}
 		}
 		for i, key := range stableKeys {
@@ -197,7 +197,7 @@ func (s *store) scan() error {
 			s.bolted[i] = count
 			if count < s.mark.stable[i] {
 				if val, count = s.mark.values[i], s.mark.stable[i]; val == nil {
-					return damaged(s.path, "the value of %s is older than the mark records", key)
+					return corrupt(s.path, "the value of %s is older than the mark records", key)
 				}
 			}
 			s.values[i], s.counts[i] = val, count
@@ -280,13 +280,13 @@ func (s *store) read(index uint64, log *raft.Log) error {
 	err := s.bolt.GetLog(index, log)
 	switch {
 	case errors.Is(err, raft.ErrLogNotFound):
-		return damaged(s.path, "entry %d is missing", index)
+		return corrupt(s.path, "entry %d is missing", index)
 	case err != nil:
-		return damaged(s.path, "entry %d: %w", index, err)
+		return corrupt(s.path, "entry %d: %w", index, err)
 	case log.Index != index:
-		return damaged(s.path, "entry %d has index %d", index, log.Index)
+		return corrupt(s.path, "entry %d has index %d", index, log.Index)
 	case !sealed(log):
-		return damaged(s.path, "entry %d fails its checksum", index)
+		return corrupt(s.path, "entry %d fails its checksum", index)
 	}
 	return nil
 }
@@ -313,7 +313,7 @@ func (s *store) StoreLogs(logs []*raft.Log) error {
 				"raft entry %d arrived with a bad checksum", log.Index))
 		}
 		if want := last + 1 + uint64(i); last > 0 && log.Index != want {
-			return s.fail(damaged(s.path, "entry %d would follow entry %d", log.Index, want-1))
+			return s.fail(corrupt(s.path, "entry %d would follow entry %d", log.Index, want-1))
 		}
 	}
 	if last == 0 {
@@ -368,7 +368,7 @@ func (s *store) startAfter(index, term uint64) error {
 	first, last, _ := s.bounds()
 	switch {
 	case first > index+1:
-		return damaged(s.path, "it begins at entry %d, but the newest snapshot ends at %d", first, index)
+		return corrupt(s.path, "it begins at entry %d, but the newest snapshot ends at %d", first, index)
 	case last == 0 || first > index:
 		return nil
 	case last >= index:
@@ -554,7 +554,7 @@ func (s *store) GetUint64(key []byte) (uint64, error) {
 		return 0, err
 	}
 	if len(val) != 8 {
-		return 0, s.fail(damaged(s.path, "the value of %s has %d bytes", key, len(val)))
+		return 0, s.fail(corrupt(s.path, "the value of %s has %d bytes", key, len(val)))
 	}
 	return binary.BigEndian.Uint64(val), nil
 }
@@ -568,7 +568,7 @@ func (s *store) stable(key string) (val []byte, seq uint64, err error) {
 	case err != nil:
 		return nil, 0, err
 	case len(buf) < 12 || stableSum([]byte(key), buf[:len(buf)-4]) != binary.BigEndian.Uint32(buf[len(buf)-4:]):
-		return nil, 0, damaged(s.path, "the value of %s fails its checksum", key)
+		return nil, 0, corrupt(s.path, "the value of %s fails its checksum", key)
 	}
 	return buf[8 : len(buf)-4], binary.BigEndian.Uint64(buf), nil
 }
@@ -617,7 +617,7 @@ func trap(path string, f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
-			err = damaged(path, "%v", p)
+			err = corrupt(path, "%v", p)
 		}
 	}()
 	if err = f(); err == nil {
@@ -630,13 +630,13 @@ func trap(path string, f func() error) (err error) {
 	switch {
 	case errors.Is(err, bolterrors.ErrInvalid), errors.Is(err, bolterrors.ErrChecksum), errors.Is(err, bolterrors.ErrVersionMismatch),
 		errors.Is(err, bolterrors.ErrIncompatibleValue): // damage turned a bucket into a value, or the reverse
-		return damaged(path, "%w", err)
+		return corrupt(path, "%w", err)
 	}
 	return stream.Errorf(stream.Internal, "raftfsm", "%s: %w", path, err)
 }
 
-// damaged returns an error of Kind Corrupt, unless the reason is a failed file operation.
-func damaged(path, format string, args ...any) error {
+// corrupt returns an error of Kind Corrupt, unless the reason is a failed file operation.
+func corrupt(path, format string, args ...any) error {
 	return fileErrorOr(stream.Errorf(stream.Corrupt, "raftfsm", "%s is corrupt: %w", path, fmt.Errorf(format, args...)))
 }
 

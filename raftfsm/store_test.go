@@ -111,7 +111,7 @@ func TestStoreReopens(t *testing.T) {
 	}
 }
 
-func TestStoreCutsTheEnd(t *testing.T) {
+func TestStoreTruncatesTheEnd(t *testing.T) {
 	dir := filledDir(t, 100)
 	s := openTestStore(t, dir)
 	must(t, s.DeleteRange(90, 100))
@@ -449,9 +449,9 @@ func TestStoreMarkErrorIsFatal(t *testing.T) {
 	_ = s.Close()
 }
 
-// TestTrapClassifiesDamage lists the bbolt errors that mean damage. For example, a flipped flag
+// TestTrapClassifiesCorruption lists the bbolt errors that mean damage. For example, a flipped flag
 // turns a bucket into a value and causes ErrIncompatibleValue.
-func TestTrapClassifiesDamage(t *testing.T) {
+func TestTrapClassifiesCorruption(t *testing.T) {
 	for _, err := range []error{bolterrors.ErrInvalid, bolterrors.ErrChecksum, bolterrors.ErrVersionMismatch, bolterrors.ErrIncompatibleValue} {
 		if got := trap("f", func() error { return err }); stream.KindOf(got) != stream.Corrupt {
 			t.Errorf("%v: %v", err, got)

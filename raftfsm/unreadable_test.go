@@ -11,7 +11,7 @@ import (
 )
 
 // A broker gives up a disk whose metadata is corrupt, so a failed read must have another Kind.
-func TestFailedReadIsNoDamage_I27(t *testing.T) {
+func TestFailedReadIsNoCorruption_I27(t *testing.T) {
 	dir := t.TempDir()
 	unreadable, err := os.Open(dir) // each read of a directory fails
 	must(t, err)

@@ -36,7 +36,7 @@ var adviceTests = map[string]string{
 	"last_copy.go: cluster salvage":       "TestAdviceSalvagesALastCopy_I29",
 	"last_copy.go: cluster upgrade":       "TestSalvageWaitsForTheEndOfAHold_I29",
 	"maintenance.go: cluster maintenance": "TestMaintenance",
-	"majority.go: cluster recover":        "TestDisasters",
+	"quorum.go: cluster recover":          "TestDisasters",
 	"mirrors.go: mirror list":             onlyShows,
 	"movement.go: cluster rebalance":      "TestAdviceReplacesBrokers",
 	"movement.go: cluster status":         onlyShows,

@@ -19,11 +19,11 @@ func (x *examiner) nodes() {
 		switch {
 		case b.State == pb.BrokerState_BROKER_STATE_GONE:
 			continue
-		case !n.Answers() && b.Maintenance: // reported below
-		case !n.Answers() && b.State == pb.BrokerState_BROKER_STATE_STOPPING:
+		case !n.Responds() && b.Maintenance: // reported below
+		case !n.Responds() && b.State == pb.BrokerState_BROKER_STATE_STOPPING:
 			x.find(Warning, x.orRetire("start it again when its maintenance is over", b), "%s was stopped on purpose", name)
 		case mtls.MentionsExpiry(n.Problem): // see expiredPeers
-		case !n.Answers():
+		case !n.Responds():
 			x.find(Warning, x.orRetire("start it, or check its log and its network", b), "%s at %s does not respond: %s%s", name, at, n.Problem, fenced(b))
 		case n.Status.GetMetadataCheck().GetOutvoted(): // see metadataCheck
 		case b.State == pb.BrokerState_BROKER_STATE_FENCED:
@@ -83,7 +83,7 @@ func (x *examiner) nodes() {
 
 // orRetire extends the remedy for a broker that is down by the next step that replaces the broker.
 func (x *examiner) orRetire(start string, b *pb.Broker) string {
-	if x.noMajority { // no command can change the metadata
+	if x.noQuorum { // no command can change the metadata
 		return start
 	}
 	if x.v.AwaitsCopies() { // the metadata does not list the broker's copies yet

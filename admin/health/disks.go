@@ -65,8 +65,10 @@ func (d *DiskUsage) Percent(bytes int64) int {
 	return int(min(100, 100*float64(bytes)/float64(d.Capacity)))
 }
 
-// IsAboveMark reports whether the disk is above its high-water mark.
-func (d *DiskUsage) IsAboveMark() bool { return !d.space().Fits(0, float64(d.HighWaterPercent)/100) }
+// IsAboveHighWater reports whether the disk is above its high-water mark.
+func (d *DiskUsage) IsAboveHighWater() bool {
+	return !d.space().Fits(0, float64(d.HighWaterPercent)/100)
+}
 
 // String returns the usage, the forecast and the largest streams.
 func (d *DiskUsage) String() string {
@@ -125,7 +127,7 @@ func (x *examiner) disks() {
 	for _, b := range x.v.Meta.Brokers {
 		switch d := x.v.Disk(b.NodeId); {
 		case d == nil, x.v.Nodes[b.NodeId].isFull(), d.evicts && d.FullInSeconds == 0:
-		case d.IsAboveMark():
+		case d.IsAboveHighWater():
 			x.noteLowDisk("the disk of broker %s is above its high-water mark: %s", b.NodeId, d)
 		case d.FullInSeconds > 0 && d.space().Usage() >= forecastFrom:
 			x.noteLowDisk("the disk of broker %s is filling up: %s", b.NodeId, d)

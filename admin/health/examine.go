@@ -11,9 +11,9 @@ import (
 
 // Examination is what the brokers' disks have of the shards that can't recover without an operator.
 type Examination struct {
-	Silent  []string `json:"silent"`  // brokers that did not answer or are fenced: their disks may have more
-	Reading []string `json:"reading"` // brokers that are still reading their files: there may be more damage
-	Shards  []*Loss  `json:"shards"`
+	Unresponsive []string `json:"silent"`  // brokers that did not answer or are fenced: their disks may have more
+	Reading      []string `json:"reading"` // brokers that are still reading their files: there may be more damage
+	Shards       []*Loss  `json:"shards"`
 	// Starting names the silent brokers that run, but accept no calls yet.
 	Starting []string `json:"starting,omitempty"`
 }
@@ -21,8 +21,8 @@ type Examination struct {
 // Examine asks all brokers for their copies and their damage. gone names the brokers whose disks are lost for good.
 func (v *View) Examine(ctx context.Context, gone []string) Examination {
 	v.AskNodes(ctx, &pb.NodeStatusRequest{Replicas: true, OnDisk: true})
-	report := Examination{Silent: []string{}, Reading: []string{}}
-	damage := make(map[string][]*pb.Damage)
+	report := Examination{Unresponsive: []string{}, Reading: []string{}}
+	corruption := make(map[string][]*pb.Damage)
 	for _, b := range v.Meta.Brokers {
 		if b.State == pb.BrokerState_BROKER_STATE_GONE {
 			continue
@@ -33,15 +33,15 @@ func (v *View) Examine(ctx context.Context, gone []string) Examination {
 		}
 		if err != nil || !v.showsCopies(b) {
 			v.Nodes[b.NodeId].Status = nil // a copy whose damage is unknown can't be compared
-			report.Silent = append(report.Silent, b.NodeId)
+			report.Unresponsive = append(report.Unresponsive, b.NodeId)
 			continue
 		}
 		if !list.GetScanComplete() {
 			report.Reading = append(report.Reading, b.NodeId)
 		}
-		damage[b.NodeId] = list.GetDamage()
+		corruption[b.NodeId] = list.GetDamage()
 	}
-	report.Shards = Losses(v, damage, gone)
+	report.Shards = Losses(v, corruption, gone)
 	return report
 }
 

@@ -64,7 +64,7 @@ func Examine(v *View) *Report {
 	x.troubles = make(map[Consumer]int)
 	for _, b := range v.Meta.Brokers {
 		x.brokers[b.NodeId] = b
-		x.answers[b.NodeId] = v.Nodes[b.NodeId].Answers()
+		x.answers[b.NodeId] = v.Nodes[b.NodeId].Responds()
 		x.live[b.NodeId] = x.answers[b.NodeId] && b.State != pb.BrokerState_BROKER_STATE_FENCED
 	}
 	x.lacksSpace = len(v.Placement().GetShortages()) > 0
@@ -117,7 +117,7 @@ type examiner struct {
 	growingLags map[string]*pb.GrowingLag
 
 	lacksSpace bool             // some copies wait for disk space
-	noMajority bool             // the metadata can't change
+	noQuorum   bool             // the metadata can't change
 	troubles   map[Consumer]int // the number of consumers with each kind and reason
 }
 

@@ -387,8 +387,8 @@ func TestMovement(t *testing.T) {
 
 func TestLosses(t *testing.T) {
 	v := healthtest.LostShard()
-	damage := map[string][]*pb.Damage{"node-3": {{Replica: &pb.ReplicaRef{StreamId: 1, ReplicaId: 3}, Start: 10, End: 14}}}
-	losses := health.Losses(v, damage, nil)
+	corruption := map[string][]*pb.Damage{"node-3": {{Replica: &pb.ReplicaRef{StreamId: 1, ReplicaId: 3}, Start: 10, End: 14}}}
+	losses := health.Losses(v, corruption, nil)
 	if len(losses) != 1 {
 		t.Fatalf("%d shards", len(losses))
 	}
@@ -421,9 +421,9 @@ func TestRecoveryTakesTheCopyThatLacksLeast(t *testing.T) {
 		return table
 	}
 	type disk struct {
-		hw, end uint64
-		epochs  []*pb.EpochStart
-		damage  [2]uint64
+		hw, end    uint64
+		epochs     []*pb.EpochStart
+		corruption [2]uint64
 	}
 	for _, c := range []struct {
 		name              string
@@ -465,18 +465,18 @@ func TestRecoveryTakesTheCopyThatLacksLeast(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			v := healthtest.LostShard()
 			v.Nodes["node-1"].Status.OnDisk = nil
-			damage := map[string][]*pb.Damage{}
+			corruption := map[string][]*pb.Damage{}
 			for id, d := range map[uint64]disk{1: c.one, 3: c.three} {
 				node := fmt.Sprintf("node-%d", id)
 				ref := &pb.ReplicaRef{StreamId: 1, ReplicaId: id}
 				v.Nodes[node].Status.Replicas = []*pb.ReplicaStatus{{
 					Replica: ref, LastEpoch: d.epochs[len(d.epochs)-1].Epoch, Epochs: d.epochs, HighWatermark: d.hw, DurableEnd: d.end, End: d.end,
 				}}
-				if d.damage[1] > 0 {
-					damage[node] = []*pb.Damage{{Replica: ref, Start: d.damage[0], End: d.damage[1]}}
+				if d.corruption[1] > 0 {
+					corruption[node] = []*pb.Damage{{Replica: ref, Start: d.corruption[0], End: d.corruption[1]}}
 				}
 			}
-			l := health.Losses(v, damage, nil)[0]
+			l := health.Losses(v, corruption, nil)[0]
 			if best := l.Copies[0]; best.Node != c.best || l.Known != c.known || l.Most != c.most || best.Shared != c.from {
 				t.Errorf("the copy of %s, good up to %d, lacks %d for certain and %d at most", best.Node, best.Shared, l.Known, l.Most)
 			}

@@ -54,7 +54,7 @@ func (v *View) Gateways() []Gateway {
 		g := Gateway{Name: text.Printable([]byte(r.Name)), Version: text.Printable([]byte(r.Version)), Detours: []Detour{}}
 		for _, d := range r.Detours {
 			isLive := func(b *pb.Broker) bool { return b.NodeId == d.NodeId && b.State == pb.BrokerState_BROKER_STATE_LIVE }
-			if v.Nodes[d.NodeId].Answers() || slices.ContainsFunc(v.Meta.Brokers, isLive) { // otherwise the broker is the problem
+			if v.Nodes[d.NodeId].Responds() || slices.ContainsFunc(v.Meta.Brokers, isLive) { // otherwise the broker is the problem
 				g.Detours = append(g.Detours, Detour{d.NodeId, text.Printable([]byte(d.Via)), d.Slow})
 			}
 		}

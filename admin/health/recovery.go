@@ -50,7 +50,7 @@ type Copy struct {
 	HW        uint64   `json:"highWatermark"`
 	End       uint64   `json:"end"`
 	Last      string   `json:"lastArrival,omitempty"`
-	Damaged   []uint64 `json:"damaged,omitempty"` // pairs of start and end
+	Corrupt   []uint64 `json:"damaged,omitempty"` // pairs of start and end
 	Lacks     uint64   `json:"lacks"`             // missing records, up to the highest known end
 	// WasInSync means that the copy was in the in-sync set when the cluster lost its majority.
 	WasInSync bool `json:"wasInSync,omitempty"`
@@ -61,11 +61,11 @@ type Copy struct {
 	lastMs      int64
 	incarnation uint64
 	epochs      []*pb.EpochStart
-	damage      []*pb.Damage
+	corruption  []*pb.Damage
 }
 
-func (c *Copy) DamagedRecords() (n uint64) {
-	for _, d := range c.damage {
+func (c *Copy) CorruptRecords() (n uint64) {
+	for _, d := range c.corruption {
 		n += Records(d.GetStart(), d.GetEnd())
 	}
 	return n
@@ -81,9 +81,9 @@ func Records(start, end uint64) uint64 {
 
 // Losses returns the offline shards and what each of their copies has. damage lists the damaged
 // ranges by node. gone names the nodes whose disks will not return.
-func Losses(v *View, damage map[string][]*pb.Damage, gone []string) []*Loss {
+func Losses(v *View, corruption map[string][]*pb.Damage, gone []string) []*Loss {
 	losses := []*Loss{}
-	copies := copiesOf(v, damage)
+	copies := copiesOf(v, corruption)
 	eachShard(v, func(s *pb.Shard) {
 		if !metadata.IsOffline(s) || !metadata.IsFormed(s) {
 			return
@@ -155,7 +155,7 @@ func (l *Loss) Recoverable() bool { return len(l.Waits) == 0 && len(l.Copies) > 
 // ReadOnly reports whether the recovered shard will accept no puts: followers can't copy a damaged
 // range, so the shard never has enough in-sync replicas.
 func (l *Loss) ReadOnly() bool {
-	return l.Recoverable() && l.Copies[0].DamagedRecords() > 0 && l.shard.MinInSync > 1
+	return l.Recoverable() && l.Copies[0].CorruptRecords() > 0 && l.shard.MinInSync > 1
 }
 
 // compare computes how many records each copy lacks, and sorts the best copy first.
@@ -190,7 +190,7 @@ func (l *Loss) compare(trimmed uint64) {
 	}
 	slices.SortFunc(l.Copies, func(x, y Copy) int {
 		// In a tie, less damage wins, because followers can't copy a hole.
-		return cmp.Or(cmp.Compare(x.Lacks, y.Lacks), cmp.Compare(x.DamagedRecords(), y.DamagedRecords()),
+		return cmp.Or(cmp.Compare(x.Lacks, y.Lacks), cmp.Compare(x.CorruptRecords(), y.CorruptRecords()),
 			cmp.Compare(x.rank(), y.rank()), cmp.Compare(x.Node, y.Node), cmp.Compare(x.Replica, y.Replica))
 	})
 	l.Most = l.Copies[0].Lacks
@@ -227,7 +227,7 @@ func recordedEnd(s *pb.Shard) (end uint64, final bool) {
 func (l *Loss) showEnd(set []uint64) bool {
 	n := uint32(0)
 	for _, c := range l.Copies {
-		hidden := slices.ContainsFunc(c.damage, func(d *pb.Damage) bool { return d.End > c.End })
+		hidden := slices.ContainsFunc(c.corruption, func(d *pb.Damage) bool { return d.End > c.End })
 		if slices.Contains(set, c.Replica) && (c.State != "" || c.WasInSync) && !hidden { // a LOST replica has no State
 			n++
 		}
@@ -247,7 +247,7 @@ func (l *Loss) contradicted(c Copy) bool {
 // qualify notes where the records that the best copy lacks may be: in a backup, or expired.
 func (l *Loss) qualify(m *metadata.View) {
 	r := onlyRestored(l.shard)
-	if r != nil && len(l.Waits) == 0 && !slices.ContainsFunc(l.Copies, func(c Copy) bool { return c.Replica == r.Id && len(c.damage) == 0 }) {
+	if r != nil && len(l.Waits) == 0 && !slices.ContainsFunc(l.Copies, func(c Copy) bool { return c.Replica == r.Id && len(c.corruption) == 0 }) {
 		l.Unrestored = r.NodeId
 		// The broker's restore also writes the shard's chunks, so the archive may lack them.
 		l.Most += metadata.ArchivedEnd(l.shard) - l.shard.Archive.GetStart()
@@ -298,7 +298,7 @@ func (c *Copy) endOf(epoch uint32) uint64 {
 // has lost or never had.
 func (c *Copy) lacks(start, end uint64) uint64 {
 	n := Records(max(start, c.Start, c.Shared), end)
-	for _, d := range c.damage {
+	for _, d := range c.corruption {
 		n += Records(max(start, d.Start), min(d.End, c.Shared, end))
 	}
 	return n
@@ -312,7 +312,7 @@ func (l *Loss) highest(of func(*Copy) uint64) (h uint64) {
 }
 
 // copiesOf returns the offline shards' copies on disks of brokers that are up.
-func copiesOf(v *View, damage map[string][]*pb.Damage) map[*pb.Shard][]Copy {
+func copiesOf(v *View, corruption map[string][]*pb.Damage) map[*pb.Shard][]Copy {
 	copies := make(map[*pb.Shard][]Copy)
 	for _, b := range v.Meta.Brokers {
 		if !v.showsCopies(b) {
@@ -341,10 +341,10 @@ func copiesOf(v *View, damage map[string][]*pb.Damage) map[*pb.Shard][]Copy {
 					c.State = ReplicaState(listed.State)
 				}
 			}
-			for _, d := range damage[b.NodeId] {
+			for _, d := range corruption[b.NodeId] {
 				if d.GetReplica().GetReplicaId() == c.Replica {
-					c.damage = append(c.damage, d)
-					c.Damaged = append(c.Damaged, d.Start, d.End)
+					c.corruption = append(c.corruption, d)
+					c.Corrupt = append(c.Corrupt, d.Start, d.End)
 				}
 			}
 			copies[shard] = append(copies[shard], c)
@@ -361,7 +361,7 @@ func (l *Loss) Command(by, reason string) *pb.Command {
 		Incarnation: best.incarnation, By: by, Reason: reason, LostFrom: best.End,
 		LostTo: max(l.end, l.highest(func(c *Copy) uint64 { return c.End })),
 	}
-	for _, d := range best.damage {
+	for _, d := range best.corruption {
 		c.Damage = append(c.Damage, &pb.LostRange{Replica: d.Replica, Start: d.Start, End: d.End, Reason: d.Reason})
 	}
 	return &pb.Command{Op: &pb.Command_RecoverShard{RecoverShard: c}}

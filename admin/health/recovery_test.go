@@ -131,13 +131,13 @@ func TestRecoveryAfterQuorumLossWaitsForEveryDisk(t *testing.T) {
 func TestRecoveryAwaitsASurvivorThatTheMetadataLacks(t *testing.T) {
 	v := healthtest.LostShard()
 	healthtest.Silence(v, 2, 3)
-	m := health.LostMajority{Disks: []*health.Disk{
+	m := health.QuorumLoss{Disks: []*health.Disk{
 		{Node: "node-1", State: health.DiskSound},
 		{Node: "node-4", State: health.DiskRecords},
 		{Node: "node-5", State: health.DiskEmpty},
 		{Node: "node-6", State: health.DiskSilent},
 	}}
-	got := strings.Join(m.Awaited(v, []string{"node-2"}), ", ")
+	got := strings.Join(m.AwaitedBrokers(v, []string{"node-2"}), ", ")
 	if want := "node-3 (connection refused), node-4 (it has not joined yet)"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -28,7 +28,7 @@ func (x *examiner) obstacle(shard *pb.Shard, leader *pb.ReplicaStatus) string {
 		return do
 	}
 	switch {
-	case x.noMajority:
+	case x.noQuorum:
 		return "start voters until the metadata has a quorum"
 	case shard.Leader == 0:
 		return "bring the shard online first"
@@ -79,12 +79,12 @@ func (x *examiner) places(shard *pb.Shard) (n int) {
 
 // replacement returns the remedy for a damaged replica on a node. damaged has the ids of all damaged replicas,
 // which the metadata may not know yet.
-func (x *examiner) replacement(node string, ref *pb.ReplicaRef, damaged map[uint64]bool) string {
+func (x *examiner) replacement(node string, ref *pb.ReplicaRef, corrupt map[uint64]bool) string {
 	var shard *pb.Shard
 	if s := x.v.Meta.Stream(ref.GetStreamId()); s != nil {
 		shard = s.Shard(ref.GetShard())
 	}
-	sound := metadata.CountReplicas(shard, func(sh *pb.Shard, r *pb.Replica) bool { return metadata.IsIntactMember(sh, r) && !damaged[r.Id] })
+	sound := metadata.CountReplicas(shard, func(sh *pb.Shard, r *pb.Replica) bool { return metadata.IsIntactMember(sh, r) && !corrupt[r.Id] })
 	if sound <= int(shard.GetSpare()) || len(x.v.Meta.Brokers) == 1 {
 		return "see shardstream cluster recover --broker " + x.brokers[node].GetGrpcAddress()
 	}

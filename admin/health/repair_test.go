@@ -17,12 +17,12 @@ func TestPromisesOfRepair(t *testing.T) {
 		shard    *pb.Shard
 		follower *pb.FollowerStatus
 	}
-	damage := func(s scene, replicas ...*pb.Replica) {
+	markCorrupt := func(s scene, replicas ...*pb.Replica) {
 		for _, r := range replicas {
 			s.Nodes[r.NodeId].Status.Replicas = []*pb.ReplicaStatus{{Replica: &pb.ReplicaRef{StreamId: 1, ReplicaId: r.Id}, Damaged: true}}
 		}
 	}
-	const under, damaged = "fewer in-sync replicas", "failed their checksums"
+	const under, corrupt = "fewer in-sync replicas", "failed their checksums"
 	for name, c := range map[string]struct {
 		change   func(scene)
 		what, do string
@@ -36,8 +36,8 @@ func TestPromisesOfRepair(t *testing.T) {
 		"hole": {func(s scene) {
 			s.shard.InSync, s.shard.Recoveries = s.shard.InSync[:1], []*pb.Recovery{{ReplicaId: 1, End: 5}}
 		}, under, "can't copy"},
-		"one damaged": {func(s scene) { damage(s, s.shard.Replicas[1]) }, damaged, "intact copies"},
-		"all damaged": {func(s scene) { damage(s, s.shard.Replicas[:2]...) }, damaged, "cluster recover"},
+		"one damaged": {func(s scene) { markCorrupt(s, s.shard.Replicas[1]) }, corrupt, "intact copies"},
+		"all damaged": {func(s scene) { markCorrupt(s, s.shard.Replicas[:2]...) }, corrupt, "cluster recover"},
 		"alarm": {func(s scene) {
 			s.Nodes["node-1"].Status.Alarms = []*pb.Alarm{{Suspect: "node-3", StreamId: 1}}
 		}, "broker node-3 had an incomplete copy of orders/", "snapshot"},

@@ -24,8 +24,8 @@ func lacksShare(s *pb.Shard) bool {
 	return r != nil && r.State != pb.ReplicaState_REPLICA_STATE_CREATED
 }
 
-// RestoreAgain returns the remedy for a broker that lacks its share of a restore.
-func RestoreAgain(node, cluster string) string {
+// RestoreRemedy returns the remedy for a broker that lacks its share of a restore.
+func RestoreRemedy(node, cluster string) string {
 	return fmt.Sprintf("while the other brokers run, stop broker %s, move its data directory aside, run its 'shardstream restore' again "+
 		"with the same --backup and with --cluster-id %s, and start it; when all brokers have their shares, run: shardstream cluster recover", node, cluster)
 }
@@ -40,7 +40,7 @@ func (x *examiner) shares() {
 		}
 	})
 	for _, node := range sortedKeys(missing) {
-		t, cause, do := missing[node], "lacks its share of the restore", "the backup has the records: "+RestoreAgain(node, x.v.Meta.Cluster.GetId())
+		t, cause, do := missing[node], "lacks its share of the restore", "the backup has the records: "+RestoreRemedy(node, x.v.Meta.Cluster.GetId())
 		if newDisk[node] { // the metadata can't know whether the operator has restored this disk
 			cause, do = "has a new disk, and no broker has copied its share of the restore", "if you have restored this disk, run: shardstream cluster recover; otherwise "+do
 		}

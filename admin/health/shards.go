@@ -217,7 +217,7 @@ func (x *examiner) reportUnresponsiveLeaders(problems *shardProblems) {
 	for _, key := range sortedKeys(problems.leaderSilent) {
 		t := problems.leaderSilent[key]
 		do := "wait a few seconds: another broker takes over"
-		if x.noMajority {
+		if x.noQuorum {
 			do = "start voters until the metadata has a quorum, or start broker " + key
 		} else if problems.irreplaceable[key] {
 			do = "start broker " + key
@@ -247,7 +247,7 @@ func (x *examiner) stalls() map[uint64]*pb.ReplicaStatus {
 }
 
 func (x *examiner) stallRemedy(shard *pb.Shard, leader *pb.ReplicaStatus) string {
-	if x.noMajority {
+	if x.noQuorum {
 		return "start voters until the metadata has a quorum"
 	}
 	var awaited []string
@@ -339,13 +339,13 @@ func (x *examiner) barred() {
 // progress reports replicas that are catching up or damaged, and a rebalance in progress.
 func (x *examiner) progress() {
 	behind := make(map[string]*CatchUp)
-	damaged, damagedIDs := make(map[string][]*pb.ReplicaRef), make(map[uint64]bool)
+	corrupt, corruptIDs := make(map[string][]*pb.ReplicaRef), make(map[uint64]bool)
 	for _, node := range sortedKeys(x.v.Nodes) {
 		status := x.v.Nodes[node].Status
 		for _, r := range slices.Concat(status.GetReplicas(), status.GetOnDisk()) {
 			if r.Damaged {
-				damaged[node] = append(damaged[node], r.Replica)
-				damagedIDs[r.Replica.GetReplicaId()] = true
+				corrupt[node] = append(corrupt[node], r.Replica)
+				corruptIDs[r.Replica.GetReplicaId()] = true
 			}
 			for _, f := range r.Followers {
 				if !f.CatchingUp {
@@ -373,10 +373,10 @@ func (x *examiner) progress() {
 	if m := Rebalance(x.v); !m.Done {
 		x.find(Note, "", "replicas are being rebalanced: %s", m)
 	}
-	for _, node := range sortedKeys(damaged) {
+	for _, node := range sortedKeys(corrupt) {
 		remedies := make(map[string]int)
-		for _, ref := range damaged[node] {
-			remedies[x.replacement(node, ref, damagedIDs)]++
+		for _, ref := range corrupt[node] {
+			remedies[x.replacement(node, ref, corruptIDs)]++
 		}
 		for _, do := range sortedKeys(remedies) {
 			x.find(Warning, do, "broker %s has stored records that are unreadable or failed their checksums, in %s", node, text.Plural(remedies[do], "replica"))

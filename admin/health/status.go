@@ -91,7 +91,7 @@ func StatusOf(v *View, h *Report) Status {
 		}
 		n := v.Nodes[b.NodeId]
 		r.Nodes = append(r.Nodes, NodeStatus{
-			Node: b.NodeId, State: BrokerState(b.State), Reason: b.Reason, Reachable: n.Answers(), Problem: n.Problem,
+			Node: b.NodeId, State: BrokerState(b.State), Reason: b.Reason, Reachable: n.Responds(), Problem: n.Problem,
 			Zone: b.Zone, Address: b.GrpcAddress, RaftRole: raft.Role(b.NodeId),
 			Leads: leads[b.NodeId], Replicas: replicas[b.NodeId], InSync: inSync[b.NodeId],
 			DiskFree: n.Status.GetDiskFree(), Applied: n.Status.GetRaft().GetAppliedIndex(), Version: n.Status.GetVersion(), StartedMs: n.Status.GetStartedMs(),

@@ -143,8 +143,8 @@ func misreadMappings(meta *metadata.View) (risks []string) {
 	return risks
 }
 
-// EndsWithout reports whether the removal of a broker would raise the level of a held cluster.
-func (u Upgrade) EndsWithout(node string) bool {
+// RemovalEndsHold reports whether the removal of a broker would raise the level of a held cluster.
+func (u Upgrade) RemovalEndsHold(node string) bool {
 	return u.State == UpgradeHeld && !slices.ContainsFunc(u.Brokers, func(b UpgradeBroker) bool {
 		return b.Node != node && b.level == u.Level && (b.Holds || b.Knows <= u.Level)
 	})

@@ -100,7 +100,7 @@ func TestUpgradeNamesTheReleasesForARollback(t *testing.T) {
 
 func TestRemovalThatEndsAHold(t *testing.T) {
 	for brokers, want := range map[string]bool{"hnn": true, "hhn": false, "hno": false, "hnd": false, "nhn": false, "onn": false, "nnn": false} {
-		if got := health.UpgradeOf(updating(brokers)).EndsWithout("node-1"); got != want {
+		if got := health.UpgradeOf(updating(brokers)).RemovalEndsHold("node-1"); got != want {
 			t.Errorf("%s: got %t", brokers, got)
 		}
 	}

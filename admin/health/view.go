@@ -36,7 +36,7 @@ type View struct {
 	Nodes   map[string]*Node // by node id, all brokers in the metadata
 	// ClockAhead is how far this machine's clock is ahead of the cluster's time; 0 if unknown.
 	ClockAhead time.Duration
-	Lost       *LostMajority // nil unless the caller has found one
+	Lost       *QuorumLoss // nil unless the caller has found one
 	// Consumers is the caller's own measurement. If it is nil, the diagnosis uses the one that a node has reported.
 	Consumers []*lag.Consumer
 	Channels  []*lag.Consumer // the same for the channels with troubles
@@ -51,14 +51,14 @@ type Node struct {
 // OlderRelease is the Problem of a broker that runs, but refuses a gateway's question.
 const OlderRelease = "its older release does not report to gateways"
 
-// Answers reports whether the node has answered, with its status or with a refusal.
-func (n *Node) Answers() bool { return n.Status != nil || n.Problem == OlderRelease }
+// Responds reports whether the node has answered, with its status or with a refusal.
+func (n *Node) Responds() bool { return n.Status != nil || n.Problem == OlderRelease }
 
 func (n *Node) isFull() bool { return n != nil && n.Status.GetDiskFull() }
 
-// Look reads the metadata from the first address that answers. View.Nodes stays nil until AskNodes
-// is called. Look also resolves the brokers' names, so that slow DNS does not use up the deadlines of later calls.
-func Look(ctx context.Context, tls *mtls.Identity, addresses []string) (*View, error) {
+// FetchView reads the metadata from the first address that answers. View.Nodes stays nil until AskNodes
+// is called. FetchView also resolves the brokers' names, so that slow DNS does not use up the deadlines of later calls.
+func FetchView(ctx context.Context, tls *mtls.Identity, addresses []string) (*View, error) {
 	var errs []error
 	starting := false
 	dns.System.Prefetch(addresses...)

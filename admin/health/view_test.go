@@ -22,7 +22,7 @@ func TestLookAdvisesOnBrokersThatNeverStart(t *testing.T) {
 	}))
 	go func() { _ = server.Serve(l) }() // ends with Stop
 	defer server.Stop()
-	if _, err := health.Look(t.Context(), nil, []string{l.Addr().String()}); err == nil || !strings.Contains(err.Error(), "After a restore") {
+	if _, err := health.FetchView(t.Context(), nil, []string{l.Addr().String()}); err == nil || !strings.Contains(err.Error(), "After a restore") {
 		t.Error(err)
 	}
 }

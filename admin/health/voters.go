@@ -47,11 +47,11 @@ func (x *examiner) raft() {
 	answering := len(voters) - len(silent)
 	switch {
 	case !slices.ContainsFunc(x.v.Meta.Brokers, func(b *pb.Broker) bool { return x.answers[b.NodeId] }):
-		x.noMajority = true
+		x.noQuorum = true
 		x.find(Critical, "start the brokers; if they run, check the network between them and this machine", "no broker responds")
 	case len(voters) == 0:
 	case answering < need:
-		x.noMajority = true
+		x.noQuorum = true
 		do := "start " + someOf(min(need-answering, len(startable)), startable)
 		if len(startable) < need-answering {
 			do = "bring back the lost disk of " + strings.Join(lost, ", ")

@@ -100,7 +100,7 @@ func (c *Cluster) refreshLocked(ctx context.Context) error {
 		}
 		var v *health.View
 		for err == nil && (v == nil || v.Meta.Index < index.Index) {
-			v, err = health.Look(call, c.TLS, []string{address})
+			v, err = health.FetchView(call, c.TLS, []string{address})
 		}
 		cancel()
 		if err == nil && c.view != nil && v.Meta.Cluster.GetId() != c.view.Meta.Cluster.GetId() {

@@ -95,7 +95,7 @@ func TestRecoverNamesBrokersThatItLeavesOut(t *testing.T) {
 			if err := json.Unmarshal([]byte(out), &report); err != nil {
 				t.Fatalf("%v in %s", err, out)
 			}
-			if !slices.Contains(report.Silent, "node-3") || len(report.Shards) != 1 || report.Shards[0].Copies[0].Node != "node-1" {
+			if !slices.Contains(report.Unresponsive, "node-3") || len(report.Shards) != 1 || report.Shards[0].Copies[0].Node != "node-1" {
 				t.Errorf("node-3 is compared with the others, or is missing from the silent brokers:\n%s", out)
 			}
 		})

@@ -66,7 +66,7 @@ func (s *site) sampleStorage(ctx context.Context, n *cluster.Node, note func(str
 	kib, entries := diskUse(n.Dir)
 	note("disk, KiB", kib)
 	note("files and folders", entries)
-	view, err := health.Look(ctx, s.operator, []string{n.GRPC})
+	view, err := health.FetchView(ctx, s.operator, []string{n.GRPC})
 	if err != nil {
 		return err
 	}

@@ -149,7 +149,7 @@ func (c *cluster) awaitGossip(t *testing.T) {
 				return err
 			}
 		}
-		v, err := health.Look(t.Context(), id, strings.Split(c.Addresses(), ","))
+		v, err := health.FetchView(t.Context(), id, strings.Split(c.Addresses(), ","))
 		if err != nil {
 			return err
 		}

@@ -155,7 +155,7 @@ func (r *reading) put(letters string) {
 }
 
 func (r *reading) view() *metadata.View {
-	v, err := health.Look(r.t.Context(), nil, []string{r.broker})
+	v, err := health.FetchView(r.t.Context(), nil, []string{r.broker})
 	must(r.t, err)
 	return v.Meta
 }

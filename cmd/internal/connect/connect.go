@@ -206,9 +206,9 @@ func (f *BrokerFlags) Look(ctx context.Context) (*health.View, error) {
 	if err != nil {
 		return nil, err
 	}
-	v, err := health.Look(ctx, id, f.Broker)
+	v, err := health.FetchView(ctx, id, f.Broker)
 	if err != nil { // brokers that start without a majority serve no metadata
-		if lost := health.FindLostMajority(ctx, id, f.Broker); lost != nil {
+		if lost := health.FindQuorumLoss(ctx, id, f.Broker); lost != nil {
 			err = fmt.Errorf("%s. To do: %s", lost.Finding().What, lost.Finding().Do)
 		} else if strings.Contains(err.Error(), "connection refused") && f.from.Text != "" {
 			err = fmt.Errorf("%w; the address is %s: name a running broker with --broker", err, f.from.Text)
@@ -224,7 +224,7 @@ func (f *BrokerFlags) LookAround(ctx context.Context, replicas bool) (*health.Vi
 	if err == nil {
 		v.AskNodes(ctx, &pb.NodeStatusRequest{Replicas: replicas, Lag: replicas})
 		if v.Raft().Leader == "" {
-			v.Lost = health.FindLostMajority(ctx, v.TLS, f.Broker)
+			v.Lost = health.FindQuorumLoss(ctx, v.TLS, f.Broker)
 		}
 	}
 	return v, err

@@ -107,7 +107,7 @@ func (c *removeCmd) Run(e *cli.Env) error {
 				return err
 			}
 		}
-		if health.UpgradeOf(v).EndsWithout(c.Node) {
+		if health.UpgradeOf(v).RemovalEndsHold(c.Node) {
 			return fmt.Errorf("only broker %s holds the upgrade, so removing it would make a rollback impossible: "+
 				"restart another broker with --hold-upgrade, or run 'shardstream cluster upgrade finish'", c.Node)
 		}

@@ -28,7 +28,7 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 		}
 		_, err := fmt.Fprintf(w, "The recovery waits for %s, whose disks may have records. Start them. "+
 			"Only if the disks are permanently lost, run: %s\n",
-			strings.Join(l.Waits, " and "), cli.Advice(w, health.RecoverCommand(report.Silent)))
+			strings.Join(l.Waits, " and "), cli.Advice(w, health.RecoverCommand(report.Unresponsive)))
 		return err
 	}
 	complete, alone := 0, 0
@@ -64,7 +64,7 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 	printUncountedLosses(w, report)
 	for _, node := range unrestored {
 		fmt.Fprintf(w, "Broker %s lacks its share of the restore. THE BACKUP HAS THESE RECORDS: %s\n",
-			node, health.RestoreAgain(node, report.cluster))
+			node, health.RestoreRemedy(node, report.cluster))
 	}
 	return nil
 }
@@ -116,7 +116,7 @@ func printShardCopies(w io.Writer, l *health.Loss) error {
 		}
 		fmt.Fprintf(table, "  %s\tbroker %s\t%s\toffsets %d to %d\thigh watermark %d\tepoch %d\tlast record %s\t%s damaged\tlacks %s\n",
 			mark, c.Node, cmp.Or(c.State, "removed before"), c.Start, c.End, c.HW, c.LastEpoch, cmp.Or(c.Last, "?"),
-			text.Count(c.DamagedRecords()), text.Count(c.Lacks))
+			text.Count(c.CorruptRecords()), text.Count(c.Lacks))
 	}
 	return table.Flush()
 }
@@ -142,9 +142,9 @@ func printLossNotes(w io.Writer, l *health.Loss) {
 
 // printUncountedLosses warns of losses that the report's figures may not include.
 func printUncountedLosses(w io.Writer, report *clusterRecovery) {
-	if len(report.Silent) > 0 {
+	if len(report.Unresponsive) > 0 {
 		fmt.Fprintf(w, "No answer from broker %s, or it is fenced: records that only its disk has would be lost too.\n",
-			strings.Join(report.Silent, ", "))
+			strings.Join(report.Unresponsive, ", "))
 	}
 	printUnreadFiles(w, report)
 	if slices.ContainsFunc(report.Shards, func(l *health.Loss) bool { return l.Recoverable() && !l.EndKnown }) {

@@ -26,11 +26,11 @@ const successorProgress = 10 * time.Second
 
 // forceMajority is the first step of `cluster recover` if the metadata has lost its majority. It
 // returns when the surviving brokers serve in the recovered cluster.
-func (c *recoverCmd) forceMajority(e *cli.Env, id *mtls.Identity, m *health.LostMajority) error {
+func (c *recoverCmd) forceMajority(e *cli.Env, id *mtls.Identity, m *health.QuorumLoss) error {
 	if len(m.Obstacles) > 0 {
 		return fmt.Errorf("nothing was changed: %s; then run this command again", strings.Join(m.Obstacles, "; "))
 	}
-	silent := m.Silent()
+	silent := m.Unresponsive()
 	for _, node := range c.Gone {
 		if i := slices.IndexFunc(m.Disks, func(d *health.Disk) bool { return d.Node == node }); i < 0 {
 			return cli.Usagef("--gone %s: there is no such broker", node)
@@ -57,7 +57,7 @@ func (c *recoverCmd) forceMajority(e *cli.Env, id *mtls.Identity, m *health.Lost
 	}
 	ctx, cancel := context.WithTimeout(e.Ctx, successorTimeout)
 	defer cancel()
-	if err := m.Refound(ctx, id); err != nil {
+	if err := m.MoveToSuccessor(ctx, id); err != nil {
 		return fmt.Errorf("%w; run this command again", err)
 	}
 	c.Broker = nil
@@ -73,14 +73,14 @@ func (c *recoverCmd) forceMajority(e *cli.Env, id *mtls.Identity, m *health.Lost
 }
 
 // awaitSuccessor waits until all surviving brokers respond in the recovered cluster.
-func (c *recoverCmd) awaitSuccessor(ctx context.Context, progress io.Writer, id *mtls.Identity, m *health.LostMajority) error {
+func (c *recoverCmd) awaitSuccessor(ctx context.Context, progress io.Writer, id *mtls.Identity, m *health.QuorumLoss) error {
 	reported := time.Now()
 	for {
 		awaited := "the brokers to start"
-		v, err := health.Look(ctx, id, c.Broker)
+		v, err := health.FetchView(ctx, id, c.Broker)
 		if err == nil && v.Meta.Cluster.GetId() == m.Successor {
 			v.AskNodes(ctx, &pb.NodeStatusRequest{})
-			brokers := m.Awaited(v, c.Gone)
+			brokers := m.AwaitedBrokers(v, c.Gone)
 			if len(brokers) == 0 && health.AllCopiesKnown(v, c.Gone) {
 				// The next step asks this broker first, because the others may still have older metadata.
 				c.Broker = slices.Insert(c.Broker, 0, v.AskedAt)
@@ -98,7 +98,7 @@ func (c *recoverCmd) awaitSuccessor(ctx context.Context, progress io.Writer, id 
 	}
 }
 
-func printDisks(w io.Writer, m *health.LostMajority) error {
+func printDisks(w io.Writer, m *health.QuorumLoss) error {
 	fmt.Fprint(w, "The metadata has lost its majority.\n\n")
 	table := cli.NewTable(w)
 	fmt.Fprintln(table, "  NODE\tDISK\tMETADATA AS OF")

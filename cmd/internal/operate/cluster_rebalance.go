@@ -44,7 +44,7 @@ func (c *rebalanceCmd) Run(e *cli.Env) error {
 	w.movement = func(v *health.View) health.Movement {
 		m := health.Rebalance(v)
 		for _, b := range v.Meta.Brokers {
-			if d := v.Disk(b.NodeId); m.Done && d != nil && d.IsAboveMark() {
+			if d := v.Disk(b.NodeId); m.Done && d != nil && d.IsAboveHighWater() {
 				fmt.Fprintf(e.Stderr, "warning: the disk of broker %s is still above its high-water mark: %s\n", b.NodeId, d)
 			}
 		}

@@ -68,7 +68,7 @@ func (c *recoverCmd) Run(e *cli.Env) error {
 		return err
 	}
 	e.Stdin = bufio.NewReader(e.Stdin) // two questions must share one buffer
-	if lost := health.FindLostMajority(e.Ctx, id, c.Broker); lost != nil {
+	if lost := health.FindQuorumLoss(e.Ctx, id, c.Broker); lost != nil {
 		if err := c.forceMajority(e, id, lost); err != nil {
 			return err
 		}

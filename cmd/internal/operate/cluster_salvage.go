@@ -91,7 +91,7 @@ func (c *salvageCmd) view(ctx context.Context) (*health.View, error) {
 	if err != nil {
 		return nil, err
 	}
-	return health.Look(ctx, id, c.Broker)
+	return health.FetchView(ctx, id, c.Broker)
 }
 
 func (c *salvageCmd) salvage(e *cli.Env, v *health.View, report *salvageReport) error {

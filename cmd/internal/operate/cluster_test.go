@@ -88,7 +88,7 @@ func TestRecoverAfterQuorumLossWarnsOfUnreadDisks(t *testing.T) {
 	for gone, want := range map[string][]string{"": {starting}, "node-3": {starting, "Not all files are read yet by broker node-1"}} {
 		var out strings.Builder
 		must(t, printLosses(&out, &clusterRecovery{Examination: health.Examination{
-			Shards: health.Losses(v, nil, []string{gone}), Silent: []string{"node-3"}, Starting: []string{"node-3"}, Reading: []string{"node-1"},
+			Shards: health.Losses(v, nil, []string{gone}), Unresponsive: []string{"node-3"}, Starting: []string{"node-3"}, Reading: []string{"node-1"},
 		}}))
 		lacks := func(text string) bool { return !strings.Contains(out.String(), text) }
 		if slices.ContainsFunc(want, lacks) || !lacks("--gone") {

@@ -58,6 +58,6 @@ func dialWorking(ctx context.Context, brokers []string) net.Conn {
 func serves(ctx context.Context, address string) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	_, err := health.Look(ctx, nil, []string{address})
+	_, err := health.FetchView(ctx, nil, []string{address})
 	return err == nil
 }

@@ -41,7 +41,7 @@ func TestForwardSkipsKilledAndStartingBrokers(t *testing.T) {
 	running.Go(func() {
 		forward(ctx, front, []string{killed.Addr().String(), starting.Addr().String(), serving.Addr().String()})
 	})
-	if v, err := health.Look(ctx, nil, []string{front.Addr().String()}); err != nil || v.Meta.Index != 7 {
+	if v, err := health.FetchView(ctx, nil, []string{front.Addr().String()}); err != nil || v.Meta.Index != 7 {
 		t.Errorf("got %v, %v", v, err)
 	}
 }

@@ -87,7 +87,7 @@ func Acknowledge(shard *pb.Shard) string { return health.Acknowledge(shard.Spare
 func (c *Cluster) liveNodes() map[string]bool {
 	live := make(map[string]bool)
 	for _, b := range c.view.Meta.Brokers {
-		live[b.NodeId] = c.view.Nodes[b.NodeId].Answers() && b.State != pb.BrokerState_BROKER_STATE_FENCED
+		live[b.NodeId] = c.view.Nodes[b.NodeId].Responds() && b.State != pb.BrokerState_BROKER_STATE_FENCED
 	}
 	return live
 }

@@ -40,8 +40,8 @@ type Disk struct {
 	answer *pb.InspectResponse
 }
 
-// LostMajority describes a cluster whose running brokers can't elect a raft leader.
-type LostMajority struct {
+// QuorumLoss describes a cluster whose running brokers can't elect a raft leader.
+type QuorumLoss struct {
 	Disks   []*Disk `json:"disks"`   // by node id
 	Founder string  `json:"founder"` // the broker with the newest metadata
 	// Successor is the id of the recovered cluster. If an earlier recovery was interrupted, it is the
@@ -54,9 +54,9 @@ type LostMajority struct {
 	startable      []string // voters that do not answer
 }
 
-// FindLostMajority asks the brokers at the addresses, and those that they know by gossip, about their
+// FindQuorumLoss asks the brokers at the addresses, and those that they know by gossip, about their
 // disks. It returns nil unless their cluster has lost its majority.
-func FindLostMajority(ctx context.Context, tls *mtls.Identity, addresses []string) *LostMajority {
+func FindQuorumLoss(ctx context.Context, tls *mtls.Identity, addresses []string) *QuorumLoss {
 	var disks []*Disk
 	var obstacles []string
 	asked := make(map[string]bool)
@@ -108,7 +108,7 @@ func inspect(ctx context.Context, tls *mtls.Identity, address string) (*pb.Inspe
 
 // judgeDisks returns nil if no disk has metadata, or if the disks have a majority of the votes. The
 // first disk with metadata decides which cluster is meant.
-func judgeDisks(disks []*Disk) *LostMajority {
+func judgeDisks(disks []*Disk) *QuorumLoss {
 	var newest *pb.InspectResponse
 	for _, d := range disks {
 		// As in an election, the newest log has every entry that one of the other nodes has applied.
@@ -121,7 +121,7 @@ func judgeDisks(disks []*Disk) *LostMajority {
 		return nil
 	}
 	source := newest.ClusterId + newest.DiskId
-	m := &LostMajority{Founder: newest.NodeId, Successor: NewSuccessorID(source), voters: len(newest.Voters)}
+	m := &QuorumLoss{Founder: newest.NodeId, Successor: NewSuccessorID(source), voters: len(newest.Voters)}
 	if i := slices.IndexFunc(disks, func(d *Disk) bool { return d.answer.LastIndex == 0 && IsSuccessorID(d.answer.ClusterId, source) }); i >= 0 {
 		m.Successor = disks[i].answer.ClusterId
 	}
@@ -171,8 +171,8 @@ func IsSuccessorID(id, source string) bool {
 
 func sourceSum(source string) string { return fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(source))) }
 
-// Silent returns the brokers that do not answer.
-func (m *LostMajority) Silent() (nodes []string) {
+// Unresponsive returns the brokers that do not answer.
+func (m *QuorumLoss) Unresponsive() (nodes []string) {
 	for _, d := range m.Disks {
 		if d.State == DiskSilent {
 			nodes = append(nodes, d.Node)
@@ -182,10 +182,10 @@ func (m *LostMajority) Silent() (nodes []string) {
 }
 
 // needsRecovery reports whether the majority stays lost even if all brokers are started.
-func (m *LostMajority) needsRecovery() bool { return 2*(m.usable+len(m.startable)) <= m.voters }
+func (m *QuorumLoss) needsRecovery() bool { return 2*(m.usable+len(m.startable)) <= m.voters }
 
 // Finding names the disks that are missing from a majority, and the remedy.
-func (m *LostMajority) Finding() Finding {
+func (m *QuorumLoss) Finding() Finding {
 	phrases := map[DiskState]string{
 		DiskOldCopy: "runs on an old copy of its disk", DiskRecords: "has lost its metadata", DiskEmpty: "has an empty disk", DiskSilent: "does not respond",
 	}
@@ -195,7 +195,7 @@ func (m *LostMajority) Finding() Finding {
 			causes = append(causes, d.Node+" "+phrases[d.State])
 		}
 	}
-	do := "continue from the disks that are left: " + RecoverCommand(m.Silent())
+	do := "continue from the disks that are left: " + RecoverCommand(m.Unresponsive())
 	if !m.needsRecovery() {
 		do = "start " + someOf(m.voters/2+1-m.usable, m.startable) + "; only if the disks are permanently lost, " + do
 	}
@@ -209,9 +209,9 @@ func RecoverCommand(gone []string) string {
 	return strings.Join(append([]string{"shardstream cluster recover"}, gone...), " --gone ")
 }
 
-// Refound moves the disks to the successor. The founder is last, because a repeated call needs a
+// MoveToSuccessor moves the disks to the successor. The founder is last, because a repeated call needs a
 // cluster that still has no raft leader.
-func (m *LostMajority) Refound(ctx context.Context, tls *mtls.Identity) error {
+func (m *QuorumLoss) MoveToSuccessor(ctx context.Context, tls *mtls.Identity) error {
 	founder := slices.IndexFunc(m.Disks, func(d *Disk) bool { return d.Node == m.Founder })
 	for _, d := range slices.Concat(m.Disks[:founder], m.Disks[founder+1:], m.Disks[founder:founder+1]) {
 		if id := d.answer.GetClusterId(); id == "" || id == m.Successor {
@@ -229,9 +229,9 @@ func (m *LostMajority) Refound(ctx context.Context, tls *mtls.Identity) error {
 	return nil
 }
 
-// Awaited names the brokers whose disks the successor can't examine yet, each with the reason. v is a view of the
+// AwaitedBrokers names the brokers whose disks the successor can't examine yet, each with the reason. v is a view of the
 // successor, after AskNodes.
-func (m *LostMajority) Awaited(v *View, gone []string) (brokers []string) {
+func (m *QuorumLoss) AwaitedBrokers(v *View, gone []string) (brokers []string) {
 	const unregistered = "it has not joined yet"
 	for _, node := range unexaminedBrokers(v, gone) {
 		brokers = append(brokers, fmt.Sprintf("%s (%s)", node, cmp.Or(v.Nodes[node].Problem, unregistered)))

@@ -9,7 +9,7 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-func TestLostMajority(t *testing.T) {
+func TestQuorumLoss(t *testing.T) {
 	all := []string{"a", "b", "c"}
 	disk := func(node string, term, index uint64, change ...func(*pb.InspectResponse)) *Disk {
 		a := &pb.InspectResponse{NodeId: node, DiskId: node, ClusterId: "x", LastTerm: term, LastIndex: index, Brokers: all, Voters: all, Votes: true}

@@ -72,8 +72,8 @@ type Mirror struct {
 	ComparedMs  *int64       `json:"comparedMs,omitempty"`
 	NonStandbys []NonStandby `json:"nonStandbys,omitempty"`
 
-	Standbys []MirrorStandby `json:"standbys,omitempty"`
-	Lacks    []MirrorLack    `json:"lacks,omitempty"`
+	Standbys []MirrorStandby   `json:"standbys,omitempty"`
+	Lacks    []MissingResource `json:"lacks,omitempty"`
 	// LacksUnknown says why Lacks may be incomplete.
 	LacksUnknown string          `json:"lacksUnknown,omitempty"`
 	Coverage     *MirrorCoverage `json:"coverage,omitempty"` // only one mirror of a role has it
@@ -103,8 +103,8 @@ type MirrorStandby struct {
 	Error string `json:"error,omitempty"`
 }
 
-// MirrorLack is a consumer, a lease table or a policy that the source has, and the mirror does not.
-type MirrorLack struct {
+// MissingResource is a consumer, a lease table or a policy that the source has, and the mirror does not.
+type MissingResource struct {
 	Kind string `json:"kind"`
 	Name string `json:"name,omitempty"` // empty for the policy, and if the caller may not see it
 	Fix  string `json:"fix"`            // the command that adds it

@@ -16,19 +16,19 @@ import (
 
 // This file shows how ready a mirror is for a failover: its standby consumers, what it lacks, and its role's coverage.
 
-// These are the kinds of a MirrorLack, besides those of metadata.Delivery.
+// These are the kinds of a MissingResource, besides those of metadata.Delivery.
 const (
-	LackFanOut = definition.KindFanOut
-	LackTable  = "lease table"
-	LackPolicy = "policy"
+	MissingFanOut = definition.KindFanOut
+	MissingTable  = "lease table"
+	MissingPolicy = "policy"
 )
 
 // SkipsTable is a part of each warning about a lease table that a new mirror leaves out.
 const SkipsTable = "does not copy lease table"
 
-// LackKinds returns all kinds of a MirrorLack.
-func LackKinds() []string {
-	return []string{metadata.KindMapping, metadata.KindQueue, metadata.KindChannel, LackFanOut, LackTable, LackPolicy}
+// MissingKinds returns all kinds of a MissingResource.
+func MissingKinds() []string {
+	return []string{metadata.KindMapping, metadata.KindQueue, metadata.KindChannel, MissingFanOut, MissingTable, MissingPolicy}
 }
 
 // Counterpart says whether the source has a consumer with the kind and the name of a standby consumer.
@@ -46,7 +46,7 @@ func MirrorWithStandbys(s *metadata.Stream, deliveries []metadata.Delivery, save
 	inventory := saved.GetInventory()
 	m.addConsumers(s, deliveries, inventory)
 	for _, lack := range inventory.GetLacks() {
-		m.Lacks = append(m.Lacks, MirrorLack{Kind: lack.Kind, Name: lack.Name, Fix: m.fixFor(lack, inventory.Settings != nil)})
+		m.Lacks = append(m.Lacks, MissingResource{Kind: lack.Kind, Name: lack.Name, Fix: m.fixFor(lack, inventory.Settings != nil)})
 	}
 	m.LacksUnknown = m.whyLacksUnknown(inventory)
 	m.UnassignedTables = inventory.GetUnassignedTables()
@@ -79,7 +79,7 @@ func CreateMirrorCommand(streams, role string) string {
 func (s MirrorStandby) Title() string { return strings.TrimSpace(s.Kind + " " + s.Name) }
 
 // Title returns the kind and the name of what the mirror lacks.
-func (l MirrorLack) Title() string { return strings.TrimSpace(l.Kind + " " + l.Name) }
+func (l MissingResource) Title() string { return strings.TrimSpace(l.Kind + " " + l.Name) }
 
 func (m *Mirror) standbyOf(d metadata.Delivery, inventory *pb.MirrorInventory) MirrorStandby {
 	followedMs, hasCounterpart := inventory.GetFollowedMs()[d.ID]
@@ -107,7 +107,7 @@ func (m *Mirror) standbyOf(d metadata.Delivery, inventory *pb.MirrorInventory) M
 
 // fixFor returns the command that gives the mirror what it lacks. Words in capitals stand for values that only the source has.
 func (m *Mirror) fixFor(lack *pb.MirrorLack, sourceReportsSettings bool) string {
-	if sourceReportsSettings && lack.Kind != LackTable {
+	if sourceReportsSettings && lack.Kind != MissingTable {
 		return m.copySettingsCommand()
 	}
 	name := cmp.Or(lack.Name, "NAME")
@@ -122,9 +122,9 @@ func (m *Mirror) fixFor(lack *pb.MirrorLack, sourceReportsSettings bool) string 
 		return "shardstream queue create " + name + " " + m.Stream + " --standby"
 	case metadata.KindChannel:
 		return "shardstream channel create " + name + " " + m.Stream + " --standby --bucket BUCKET"
-	case LackTable:
+	case MissingTable:
 		return "shardstream mirror update " + m.Stream + " --add-leases " + name
-	case LackFanOut:
+	case MissingFanOut:
 		return "aws kinesis register-stream-consumer --consumer-name " + name + " --stream-arn MIRROR_ARN"
 	}
 	return "aws kinesis put-resource-policy --resource-arn MIRROR_ARN --policy file://POLICY"
@@ -141,7 +141,7 @@ func (m *Mirror) whyLacksUnknown(inventory *pb.MirrorInventory) string {
 		return "no gateway has compared the mirror with its source yet"
 	case age > mirrorSlack:
 		return fmt.Sprintf("the last comparison with the source is %v old", age.Round(time.Second))
-	case slices.Equal(inventory.Unknown, []string{LackTable}):
+	case slices.Equal(inventory.Unknown, []string{MissingTable}):
 		return "the source can't tell whether a lease table belongs to this stream, or does not show all tables to the role's key. " +
 			"If 'shardstream consumers list --endpoint SOURCE_URL' shows an unknown stream, give that table the tag " + StreamTag
 	case len(inventory.Unknown) > 0:

@@ -22,7 +22,7 @@ func TestPromotionWarnsOfAllButTheUsualLag(t *testing.T) {
 		"no position from":           func(m *Mirror) { m.Standbys[0].FollowedMs = 0 },
 		"queue jobs in the last 10m": func(m *Mirror) { m.Standbys[0].AgeSeconds, m.Standbys[0].OutOfOrder.Records = 600, 0 },
 		"stays paused":               func(m *Mirror) { m.Standbys[0].Paused = true },
-		"source's policy":            func(m *Mirror) { m.Lacks = []MirrorLack{{Kind: "policy"}} },
+		"source's policy":            func(m *Mirror) { m.Lacks = []MissingResource{{Kind: "policy"}} },
 		"denied":                     func(m *Mirror) { m.LacksUnknown, m.CoversRole = "denied", true },
 		"a stalled mirror":           func(m *Mirror) { m.SourceIsMirror, m.SourceIsStalled = true, true },
 		"after a dead letter":        func(m *Mirror) { m.Standbys[0].OutOfOrder.Failed = true },

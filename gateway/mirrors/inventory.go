@@ -39,15 +39,15 @@ func Inventory(c *operation.Call, survey Survey, name string) (*source.Inventory
 		RecoveryAgeMs:   recoveryAgeMs(v, c.Clock.NowMs()),
 		MaxBytes:        metadata.SizeLimit(v.Stream),
 		FanOutConsumers: []string{},
-		HasPolicy:       v.Policy != "" && w.seesAll(lag.LackPolicy),
-		Hidden:          slices.DeleteFunc(lag.LackKinds(), w.seesAll),
+		HasPolicy:       v.Policy != "" && w.seesAll(lag.MissingPolicy),
+		Hidden:          slices.DeleteFunc(lag.MissingKinds(), w.seesAll),
 	}
 	if v.Mirror != nil {
 		shown, _ := describe(c, v)
 		inventory.Stalled = shown[0].IsStalled()
 	}
 	inventory.ConsumersStopped = metadata.ConsumersStopped(v.Stream)
-	if w.seesAll(lag.LackFanOut) {
+	if w.seesAll(lag.MissingFanOut) {
 		for _, consumer := range v.Consumers {
 			inventory.FanOutConsumers = append(inventory.FanOutConsumers, consumer.Name)
 		}
@@ -57,7 +57,7 @@ func Inventory(c *operation.Call, survey Survey, name string) (*source.Inventory
 
 	tables, err := survey.LeaseTables(c.Context())
 	if err != nil {
-		inventory.Unreadable = []string{lag.LackTable}
+		inventory.Unreadable = []string{lag.MissingTable}
 	}
 	visible := func(shared []string) []string {
 		return slices.DeleteFunc(append([]string{}, shared...), func(table string) bool { return !w.seesTable(table) })

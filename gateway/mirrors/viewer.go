@@ -56,7 +56,7 @@ func (w viewer) seesResource(r definition.Resource) bool {
 	case definition.KindStream: // the route has checked it
 		return true
 	case definition.KindFanOut:
-		return w.seesAll(lag.LackFanOut)
+		return w.seesAll(lag.MissingFanOut)
 	}
 	return w.seesDelivery(r.Kind, r.ID)
 }
@@ -89,11 +89,11 @@ func (w viewer) seesTable(name string) bool {
 // seesAll reports whether the caller's permissions cover each item of a kind, whichever items exist.
 func (w viewer) seesAll(kind string) bool {
 	switch kind {
-	case lag.LackFanOut:
+	case lag.MissingFanOut:
 		return w.call.May(kinesis.ListStreamConsumers, w.stream.Name)
-	case lag.LackTable:
+	case lag.MissingTable:
 		return w.seesTable("*") // only the pattern * matches this name
-	case lag.LackPolicy:
+	case lag.MissingPolicy:
 		return w.call.May(kinesis.GetResourcePolicy, w.stream.Name)
 	}
 	return w.seesDelivery(kind, permission.AnyID)
@@ -108,7 +108,7 @@ func (w viewer) redactNames(status *pb.MirrorStatus, deliveries []metadata.Deliv
 		}
 	}
 	for _, lack := range status.GetInventory().GetLacks() {
-		isVisible := w.seesAll(lack.Kind) || lack.Kind == lag.LackTable && w.seesTable(lack.Name)
+		isVisible := w.seesAll(lack.Kind) || lack.Kind == lag.MissingTable && w.seesTable(lack.Name)
 		if !isVisible {
 			lack.Name = ""
 		}

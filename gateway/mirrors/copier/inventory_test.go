@@ -191,7 +191,7 @@ func TestLacksOfAMirror(t *testing.T) {
 func TestSourceWithoutInventoryGetsFewCalls(t *testing.T) {
 	inSites(t, func(s *sites) {
 		s.step(4*time.Minute, func() { s.inventoryErr, s.policyErr = source.ErrNoInventory, errors.New("denied") })
-		s.expectLacks("", strings.Join(lag.LackKinds(), ", "))
+		s.expectLacks("", strings.Join(lag.MissingKinds(), ", "))
 		if inventories, listings := s.count("inventory"), s.count("public"); inventories != 1 || listings != 0 {
 			t.Errorf("%d requests for the inventory, and %d listings", inventories, listings)
 		}

@@ -23,27 +23,27 @@ func findLacks(view *metadata.View, v *metadata.Stream, inventory source.Invento
 		lacks = append(lacks, &pb.MirrorLack{Kind: kind, Name: name})
 	}
 	if inventory.HasPolicy && v.Policy == "" {
-		add(lag.LackPolicy, "")
+		add(lag.MissingPolicy, "")
 	}
 	local := view.Deliveries(v)
 	for _, d := range inventory.Deliveries {
 		isPresent := slices.ContainsFunc(local, func(l metadata.Delivery) bool { return l.Kind == d.Kind && l.Name == d.Name })
-		if !isPresent && slices.Contains(lag.LackKinds(), d.Kind) {
+		if !isPresent && slices.Contains(lag.MissingKinds(), d.Kind) {
 			add(d.Kind, d.Name)
 		}
 	}
 	for _, table := range UncopiedTables(view, inventory.LeaseTables) {
-		add(lag.LackTable, table)
+		add(lag.MissingTable, table)
 	}
 	if slices.ContainsFunc(inventory.AmbiguousTables, func(table string) bool { return !hasTable(view, table) }) {
-		incomplete = append(incomplete, lag.LackTable)
+		incomplete = append(incomplete, lag.MissingTable)
 	}
 	for _, name := range inventory.FanOutConsumers {
 		if !slices.ContainsFunc(v.Consumers, func(c *pb.Consumer) bool { return c.Name == name }) {
-			add(lag.LackFanOut, name)
+			add(lag.MissingFanOut, name)
 		}
 	}
-	return lacks, slices.DeleteFunc(lag.LackKinds(), func(kind string) bool { return !slices.Contains(incomplete, kind) })
+	return lacks, slices.DeleteFunc(lag.MissingKinds(), func(kind string) bool { return !slices.Contains(incomplete, kind) })
 }
 
 // unassignedTables returns the first uncopied tables that belong to no stream. Only one mirror of a role reports them.

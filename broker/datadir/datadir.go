@@ -129,7 +129,7 @@ func (d *Dir) Settle() error {
 // Check returns an error if the next start would not find what this process uses.
 func (d *Dir) Check() error {
 	for name, found := range d.places {
-		if err := vfs.CheckPlace(name, found); err != nil {
+		if err := vfs.CheckSameFile(name, found); err != nil {
 			return err
 		}
 	}

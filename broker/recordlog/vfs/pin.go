@@ -8,9 +8,9 @@ import (
 	"syscall"
 )
 
-// CheckPlace returns an error if name no longer leads to the file that was found there (I28). If found
-// is nil, any file will do. An I/O error proves nothing about the name, so CheckPlace ignores it.
-func CheckPlace(name string, found fs.FileInfo) error {
+// CheckSameFile returns an error if name no longer leads to the file that was found there (I28). If found
+// is nil, any file will do. An I/O error proves nothing about the name, so CheckSameFile ignores it.
+func CheckSameFile(name string, found fs.FileInfo) error {
 	if found != nil && surelyAt(name, found) {
 		return nil
 	}
@@ -47,5 +47,5 @@ func (f pinnedFile) Sync() error {
 	if err := f.diskFile.Sync(); err != nil {
 		return err
 	}
-	return CheckPlace(f.name, f.found)
+	return CheckSameFile(f.name, f.found)
 }

@@ -185,13 +185,13 @@ func (s *clusterService) ReadIndex(ctx context.Context, _ *pb.ReadIndexRequest) 
 func (s *clusterService) ListDamage(context.Context, *pb.ListDamageRequest) (*pb.ListDamageResponse, error) {
 	response := &pb.ListDamageResponse{ScanComplete: s.records.Stats().ScrubRounds > 0}
 	state := s.meta.State()
-	for _, d := range s.records.Damage() {
+	for _, d := range s.records.Corruption() {
 		response.Damage = append(response.Damage, damageMessage(state, d))
 	}
 	return response, nil
 }
 
-func damageMessage(state *metadata.State, d recordlog.Damage) *pb.Damage {
+func damageMessage(state *metadata.State, d recordlog.Corruption) *pb.Damage {
 	m := &pb.Damage{
 		Replica: &pb.ReplicaRef{StreamId: uint64(d.Key.Shard.Stream), Shard: d.Key.Shard.Number, ReplicaId: uint64(d.Key.Replica)},
 		Start:   uint64(d.Range.Start), End: uint64(d.Range.End),
@@ -208,8 +208,8 @@ func damageMessage(state *metadata.State, d recordlog.Damage) *pb.Damage {
 // between, the host finishes after the restart.
 func (s *clusterService) AcceptDamage(ctx context.Context, req *pb.AcceptDamageRequest) (*pb.AcceptDamageResponse, error) {
 	const op = "broker.AcceptDamage"
-	known := make(map[recordlog.Damage]bool)
-	for _, d := range s.records.Damage() {
+	known := make(map[recordlog.Corruption]bool)
+	for _, d := range s.records.Corruption() {
 		known[withoutDetails(d)] = true
 	}
 	c := &pb.AcceptLoss{By: req.By}
@@ -233,12 +233,12 @@ func (s *clusterService) AcceptDamage(ctx context.Context, req *pb.AcceptDamageR
 }
 
 // withoutDetails returns only the fields that identify damage.
-func withoutDetails(d recordlog.Damage) recordlog.Damage {
-	return recordlog.Damage{Key: d.Key, Range: d.Range}
+func withoutDetails(d recordlog.Corruption) recordlog.Corruption {
+	return recordlog.Corruption{Key: d.Key, Range: d.Range}
 }
 
-func damageOf(d *pb.Damage) recordlog.Damage {
-	return recordlog.Damage{
+func damageOf(d *pb.Damage) recordlog.Corruption {
+	return recordlog.Corruption{
 		Key:   shards.KeyOf(d.Replica),
 		Range: stream.OffsetRange{Start: stream.Offset(d.Start), End: stream.Offset(d.End)},
 	}

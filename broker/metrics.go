@@ -32,7 +32,7 @@ var metrics = []struct {
 	{"shardstream_log_tail_bytes", "Bytes of recent batches kept in memory.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.log.RecentBytes) }},
 	{"shardstream_log_checkpoints_total", "Checkpoints, which free old journal files.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.log.Checkpoints) }},
 	{"shardstream_log_open_files", "Segment files held open.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.log.OpenSegments) }},
-	{"shardstream_log_damage_found_total", "Ranges of stored records that failed their checksum when they were read or scrubbed, including those that were repaired since.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.log.Damage) }},
+	{"shardstream_log_damage_found_total", "Ranges of stored records that failed their checksum when they were read or scrubbed, including those that were repaired since.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.log.Corruption) }},
 	{"shardstream_log_shared_bytes", "Bytes of the files in which the records of slow shards wait for a write of their own. From 3 GiB on, puts slow down.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.log.SharedBytes) }},
 	{"shardstream_log_scrubbed_bytes_total", "Bytes of cold segments that the scrub has read and verified.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.log.ScrubbedBytes) }},
 	{"shardstream_disk_free_bytes", "Free bytes on the fullest file system that the node writes to.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.log.DiskFree) }},
@@ -48,7 +48,7 @@ var metrics = []struct {
 		return float64(max(s.b.host.ReadMemory.InUse(), s.b.host.TipMemory.InUse())) / float64(s.b.host.ReadMemory.Size)
 	}},
 	{"shardstream_disk_full", "1 while puts are refused because the free disk is below --disk-reserve, or inodes or a disk quota are exhausted.", prometheus.GaugeValue, func(s scrape) float64 { return float64(toInt(s.b.records.DiskFull())) }},
-	{"shardstream_damaged_ranges", "Ranges of stored records that failed their checksum and await `shardstream cluster recover`.", prometheus.GaugeValue, func(s scrape) float64 { return float64(len(s.b.records.Damage())) }},
+	{"shardstream_damaged_ranges", "Ranges of stored records that failed their checksum and await `shardstream cluster recover`.", prometheus.GaugeValue, func(s scrape) float64 { return float64(len(s.b.records.Corruption())) }},
 	{"shardstream_shards_leading", "Shards that this node leads.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.b.host.Leading()) }},
 	{"shardstream_load_ratio", "This node's load in the last second. At 1 or more, the node is busy, and shard leaders move to brokers that have room. 0 on a lone node.", prometheus.GaugeValue, func(s scrape) float64 { return s.b.load.Ratio() }},
 	{"shardstream_groups_gathered", "On the raft leader: groups of brokers in which one broker leads all shards.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.leaders.GetGathered()) }},

@@ -266,7 +266,7 @@ func (b *Broker) reportRecovery() {
 	if r.TornBytes > 0 {
 		b.logger.Warn("removed an unfinished write from the journal's end; it was never acknowledged, unless the disk corrupted it", "bytes", r.TornBytes)
 	}
-	for _, d := range b.records.Damage() {
+	for _, d := range b.records.Corruption() {
 		b.logger.Error("stored records are corrupt, so their shard is offline; see `shardstream cluster recover`",
 			"shard", d.Key.Shard, "offsets", d.Range.String(), "file", d.File, "position", d.Pos, "reason", d.Reason)
 	}
@@ -303,7 +303,7 @@ func (b *Broker) newSession(incarnation uint64) *link.Session {
 		Control: b.control, Incarnation: incarnation, ReportsDisk: true,
 		Health: func() link.Health {
 			return link.Health{
-				Stalled: b.watchdog.Stalled(), Full: b.records.DiskFull(), Crowded: b.records.Crowded(), Stopping: b.stopping.Load(),
+				Stalled: b.watchdog.Stalled(), Full: b.records.DiskFull(), Crowded: b.records.IsLowOnSpace(), Stopping: b.stopping.Load(),
 				Slow: b.host.Slow().IsSlow(b.identity.NodeID),
 			}
 		},

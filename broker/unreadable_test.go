@@ -71,10 +71,10 @@ func TestBubbleUnreadableJournal_I27(t *testing.T) {
 		n.restart()
 		n.expectErrors()
 		n.awaitUp()
-		if len(n.broker().records.Recovery().Damage) == 0 {
+		if len(n.broker().records.Recovery().Corruption) == 0 {
 			t.Error("the bad sectors have damaged nothing")
 		}
-		c.await("the damage is repaired", func() bool { return len(n.broker().records.Damage()) == 0 && c.healthy() })
+		c.await("the damage is repaired", func() bool { return len(n.broker().records.Corruption()) == 0 && c.healthy() })
 		l.expectWritesWithin(time.Now(), afterRestart)
 	})
 }

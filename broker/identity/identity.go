@@ -82,7 +82,7 @@ func Load(dir string, explicit, fallback stream.NodeID, lone bool) (id Identity,
 func create(dir, path string, explicit, fallback stream.NodeID, lone bool) (Identity, error) {
 	// If there is data without identity.json, the file was lost. This disk must not become
 	// a new, empty node. An empty folder is a mount point or a link to a new disk.
-	noData := []string{"lost+found", datadir.OwnerName, recordlog.PairedName}
+	noData := []string{"lost+found", datadir.OwnerName, recordlog.MountMarkerName}
 	for _, sub := range []string{"journal", "raft", "shards"} {
 		entries, err := os.ReadDir(filepath.Join(dir, sub))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -40,7 +40,7 @@ func TestSetAside(t *testing.T) {
 	}
 	must(t, l.Close())
 	l = open(t, small(fs))
-	if r := l.Recovery(); len(r.Damage) > 0 || l.Replica(key(0)) != nil || l.Replica(key(1)).End() != 100 {
+	if r := l.Recovery(); len(r.Corruption) > 0 || l.Replica(key(0)) != nil || l.Replica(key(1)).End() != 100 {
 		t.Errorf("after a restart: %+v, %v, %v", r, l.Replica(key(0)), l.Replica(key(1)))
 	}
 	if got := asideBytes(fs); got < bytes {
@@ -139,7 +139,7 @@ func TestStartWithoutSpaceForTrash(t *testing.T) {
 	must(t, fs.Rename(l.segmentPath(r.key, 0), l.segmentPath(r.key, 1000)))
 	noSpaceForTrash(fs)
 	l = open(t, small(fs))
-	if len(l.Damage()) == 0 {
+	if len(l.Corruption()) == 0 {
 		t.Error("no damage is recorded")
 	}
 }

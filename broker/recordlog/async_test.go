@@ -49,12 +49,12 @@ func TestAsyncOrder(t *testing.T) {
 	if b, err := r.Read(4, r.End(), 1000); err != nil || len(b) != 1 || b[0].Base() != 4 {
 		t.Fatalf("Read did not return the unsynced batch: %v %v", b, err)
 	}
-	must(t, r.CutAsync(2, x.want("cut 2")))
+	must(t, r.TruncateAsync(2, x.want("cut 2")))
 	if r.End() != 2 || r.DurableEnd() != 2 {
 		t.Fatalf("after the cut: end %d, durable end %d", r.End(), r.DurableEnd())
 	}
 	must(t, r.Append(batch(shard, 1, 2, 1001, 1, 10), x.want("append 2")))
-	must(t, r.CutAsync(3, x.want("cut at the end")))
+	must(t, r.TruncateAsync(3, x.want("cut at the end")))
 	must(t, r.Adopt(1, x.want("adopt 1")))
 	must(t, r.Append(batch(shard, 1, 3, 1001, 1, 10), x.want("append 3")))
 	must(t, r.Restart(50, x.want("restart 50")))
@@ -151,9 +151,9 @@ func TestFrameOfManyEntries(t *testing.T) {
 	}
 }
 
-// TestCutIntoFile cuts among batches that are only on disk. Each case then runs
+// TestTruncationIntoFile cuts among batches that are only on disk. Each case then runs
 // an operation before the flusher has located the cut.
-func TestCutIntoFile(t *testing.T) {
+func TestTruncationIntoFile(t *testing.T) {
 	for _, then := range []string{"read", "find", "append", "cut", "checkpoint", "crash", "checkpoint and crash", "roll, checkpoint and crash", "restart", "trim"} {
 		t.Run(then, func(t *testing.T) {
 			fs := vfs.NewMem()
@@ -168,9 +168,9 @@ func TestCutIntoFile(t *testing.T) {
 			unlock := sync.OnceFunc(l.resume)
 			defer unlock()
 			done := make(chan error, 1)
-			must(t, r.CutAsync(37, func(err error) { done <- err }))
+			must(t, r.TruncateAsync(37, func(err error) { done <- err }))
 			r.mu.Lock()
-			pending := r.beforeCut != nil
+			pending := r.beforeTruncation != nil
 			r.mu.Unlock()
 			if !pending {
 				t.Fatal("the test does not reach a cut whose place is unknown")
@@ -190,7 +190,7 @@ func TestCutIntoFile(t *testing.T) {
 				want = append(want[:37:37], more)
 				must(t, l.flushReplica(r))
 			case "cut":
-				must(t, r.CutAsync(20, func(error) {}))
+				must(t, r.TruncateAsync(20, func(error) {}))
 				want = all[:20]
 			case "restart":
 				must(t, r.Restart(20, func(error) {}))
@@ -228,7 +228,7 @@ func TestCutIntoFile(t *testing.T) {
 			for range 2 {
 				must(t, l.Close())
 				v, err := Verify("/data", fs.Clone(), nil)
-				if err != nil || len(v.Damage) > 0 {
+				if err != nil || len(v.Corruption) > 0 {
 					t.Fatalf("%v %+v", err, v)
 				}
 				l = open(t, cfg)
@@ -238,7 +238,7 @@ func TestCutIntoFile(t *testing.T) {
 	}
 }
 
-func TestCutDuringSpill(t *testing.T) {
+func TestTruncationDuringSpill(t *testing.T) {
 	for _, fresh := range []bool{true, false} {
 		for _, to := range []stream.Offset{0, 5, 10, 13, 20} {
 			t.Run(fmt.Sprint(fresh, to), func(t *testing.T) {
@@ -253,7 +253,7 @@ func TestCutDuringSpill(t *testing.T) {
 				var want []stream.Batch
 				spill := func() {
 					t.Helper()
-					if err := flushNow(r); err != nil && !errors.Is(err, errCut) {
+					if err := flushNow(r); err != nil && !errors.Is(err, errTruncated) {
 						t.Fatal(err)
 					}
 				}
@@ -270,7 +270,7 @@ func TestCutDuringSpill(t *testing.T) {
 				var once sync.Once
 				fs.OnWrite(func() {
 					once.Do(func() {
-						if err := r.CutAsync(to, func(err error) { done <- err }); err != nil {
+						if err := r.TruncateAsync(to, func(err error) { done <- err }); err != nil {
 							done <- err
 						}
 						want = want[:to]
@@ -292,7 +292,7 @@ func TestCutDuringSpill(t *testing.T) {
 	}
 }
 
-func TestFilesWaitForTheCut(t *testing.T) {
+func TestFilesWaitForTheTruncation(t *testing.T) {
 	for _, to := range []stream.Offset{0, 3, 12, 25} {
 		fs := vfs.NewMem()
 		cfg := small(fs)
@@ -312,9 +312,9 @@ func TestFilesWaitForTheCut(t *testing.T) {
 		gate := make(chan struct{})
 		fs.OnWrite(func() { <-gate })
 		done := make(chan error, 1)
-		must(t, r.CutAsync(to, func(err error) { done <- err }))
+		must(t, r.TruncateAsync(to, func(err error) { done <- err }))
 		l.pause()
-		must(t, l.cutFiles(r))
+		must(t, l.truncateFiles(r))
 		left := fs.Clone()
 		l.resume()
 		fs.OnWrite(nil)
@@ -325,8 +325,8 @@ func TestFilesWaitForTheCut(t *testing.T) {
 	}
 }
 
-// TestIndexAfterCut checks that reads do not use the index entries of removed batches.
-func TestIndexAfterCut(t *testing.T) {
+// TestIndexAfterTruncation checks that reads do not use the index entries of removed batches.
+func TestIndexAfterTruncation(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	cfg.SegmentSize = 4 << 20
 	l := open(t, cfg)
@@ -336,7 +336,7 @@ func TestIndexAfterCut(t *testing.T) {
 		want = append(want, add(t, r, int64(i), 1000))
 	}
 	onlyOnDisk(t, r)
-	must(t, r.Cut(100))
+	must(t, r.Truncate(100))
 	want = want[:100]
 	for i := range 900 {
 		want = append(want, add(t, r, int64(400+i), 300))
@@ -352,26 +352,26 @@ func TestIndexAfterCut(t *testing.T) {
 	}
 }
 
-// TestCutInsideBatchInFile cuts inside a batch that is only on disk, which CutAsync cannot detect.
+// TestTruncationInsideBatchInFile cuts inside a batch that is only on disk, which TruncateAsync cannot detect.
 // Read must report the rest of the batch as damage.
-func TestCutInsideBatchInFile(t *testing.T) {
+func TestTruncationInsideBatchInFile(t *testing.T) {
 	l := open(t, small(vfs.NewMem()))
 	r := create(t, l, key(1))
 	for i := range 10 {
 		must(t, appendWait(r, batch(r.key.Shard, 1, r.End(), int64(i), 3, 100)))
 	}
-	if err := r.CutAsync(10, func(error) {}); !errors.Is(err, stream.Invalid) {
+	if err := r.TruncateAsync(10, func(error) {}); !errors.Is(err, stream.Invalid) {
 		t.Fatalf("a cut inside of a batch in memory: %v", err)
 	}
 	onlyOnDisk(t, r)
-	must(t, r.CutAsync(10, func(error) {}))
+	must(t, r.TruncateAsync(10, func(error) {}))
 	if _, err := r.Read(9, 10, 1000); !errors.Is(err, stream.Corrupt) {
 		t.Fatalf("the part of a batch before the cut: %v", err)
 	}
 	if got, err := r.Read(0, 9, 10_000); err != nil || len(got) != 3 {
 		t.Fatal(len(got), err)
 	}
-	if d := l.Damage(); len(d) != 1 || d[0].Range != (stream.OffsetRange{Start: 9, End: 10}) {
+	if d := l.Corruption(); len(d) != 1 || d[0].Range != (stream.OffsetRange{Start: 9, End: 10}) {
 		t.Fatalf("damage %v", d)
 	}
 }
@@ -396,7 +396,7 @@ func TestHighWatermarkHint(t *testing.T) {
 	if n := l.Stats().Fdatasyncs - syncs; n != 0 {
 		t.Fatalf("%d fdatasyncs for a hint", n)
 	}
-	must(t, r.Cut(6))
+	must(t, r.Truncate(6))
 	for range 3 {
 		add(t, r, 1, 10)
 	}
@@ -528,9 +528,9 @@ func TestAdmitTimesOut(t *testing.T) {
 	x.wg.Wait()
 }
 
-// TestReaderFromBeforeACut looks up a sealed segment before a cut and opens it afterwards. The
+// TestReaderFromBeforeATruncation looks up a sealed segment before a cut and opens it afterwards. The
 // flusher must still be able to append to the cached file.
-func TestReaderFromBeforeACut(t *testing.T) {
+func TestReaderFromBeforeATruncation(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	cfg.SegmentSize = 16 << 10
 	l := open(t, cfg)
@@ -539,7 +539,7 @@ func TestReaderFromBeforeACut(t *testing.T) {
 	if !sealed.sealed {
 		t.Fatal("the first segment is not full")
 	}
-	must(t, r.Cut(sealed.end-3))
+	must(t, r.Truncate(sealed.end-3))
 	l.catchUp()
 	if _, _, err := l.readSegment(nil, r.key, sealed, 0, 1, 1); err != nil {
 		t.Fatal(err)

@@ -97,7 +97,7 @@ func (l *Log) unpin(first uint64) error {
 	}
 	return l.flushEach(slices.DeleteFunc(pinned, free), func(r *Replica) error {
 		for {
-			if err := l.flushReplica(r); err != nil && !errors.Is(err, errCut) {
+			if err := l.flushReplica(r); err != nil && !errors.Is(err, errTruncated) {
 				return err
 			}
 			if free(r) {
@@ -181,13 +181,13 @@ func (l *Log) snapshot(first uint64) *manifest {
 }
 
 func (r *Replica) metaLocked() replicaMeta {
-	if r.beforeCut != nil {
-		return *r.beforeCut // recovery replays the cut from the journal
+	if r.beforeTruncation != nil {
+		return *r.beforeTruncation // recovery replays the cut from the journal
 	}
 	m := replicaMeta{
 		key: r.key, hw: r.hwLocked(), epoch: r.epoch, start: r.start, end: r.end, startMs: r.startMs, lastMs: r.lastMs,
-		lastCut: max(r.lastCut, r.log.lastLost),
-		epochs:  slices.Clone(r.epochs), holes: slices.Clone(r.holes), damage: slices.Clone(r.damage), segs: slices.Clone(r.segs),
+		lastTruncation: max(r.lastTruncation, r.log.lastLost),
+		epochs:         slices.Clone(r.epochs), holes: slices.Clone(r.holes), corruption: slices.Clone(r.corruption), segs: slices.Clone(r.segs),
 	}
 	// Describe the last segment as of its latest sync. Recovery takes the unsynced
 	// batches from the journal.

@@ -108,7 +108,7 @@ func (s *script) use(l *Log) (err error) {
 
 	// Only the segment's file shows where this cut ends.
 	s.unsure[key(2)] = true
-	if try(l.Replica(key(2)).Cut(5)) {
+	if try(l.Replica(key(2)).Truncate(5)) {
 		s.acked[key(2)], s.unsure[key(2)] = s.acked[key(2)][:5], false
 	}
 	for range 2 { // seals a segment
@@ -140,7 +140,7 @@ func (s *script) losses(fs *vfs.Mem) (records, replicas int) {
 		var got []stream.Batch
 		if err != nil || l.Replica(k) == nil {
 			replicas++
-		} else if got, _ = readAll(l.Replica(k)); l.Replica(k).Damaged() {
+		} else if got, _ = readAll(l.Replica(k)); l.Replica(k).Corrupt() {
 			replicas++
 		}
 		for _, b := range want {

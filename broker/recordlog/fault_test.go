@@ -110,7 +110,7 @@ func (s *script) write(l *Log) error {
 		case 12:
 			k := keys[1]
 			s.unsure[k] = true
-			if err := l.Replica(k).Cut(7); err != nil {
+			if err := l.Replica(k).Truncate(7); err != nil {
 				return err
 			}
 			s.acked[k], s.unsure[k] = s.acked[k][:7], false
@@ -144,7 +144,7 @@ func (s *script) check(fs *vfs.Mem) error {
 	if err := l.SetAside(s.leaving); err != nil {
 		return err
 	}
-	if d := l.Damage(); len(d) > 0 {
+	if d := l.Corruption(); len(d) > 0 {
 		return fmt.Errorf("damage: %v", d)
 	}
 	for k, want := range s.acked {
@@ -513,9 +513,9 @@ func TestFlippedBits(t *testing.T) {
 	}
 }
 
-// TestWritingAfterDamage damages a directory, then repeatedly appends and
+// TestWritingAfterCorruption damages a directory, then repeatedly appends and
 // crashes. Later recoveries must not lose more batches than the first.
-func TestWritingAfterDamage(t *testing.T) {
+func TestWritingAfterCorruption(t *testing.T) {
 	t.Parallel()
 	fs, want := writtenDir(t)
 	var names []string
@@ -633,7 +633,7 @@ func judge(fs *vfs.Mem, want map[stream.ReplicaKey][]stream.Batch) (outcome stri
 		lost = lost || n > 0
 	}
 	switch {
-	case lost && len(v.Damage) == 0:
+	case lost && len(v.Corruption) == 0:
 		return "", errors.New("records are lost, and Verify does not see it")
 	case lost:
 		return "damage", nil
@@ -653,7 +653,7 @@ func judgeReplica(l *Log, r *Replica, want []stream.Batch) (lost int, err error)
 		case err == nil && len(got) == 1 && bytes.Equal(got[0], b):
 		case errors.Is(err, stream.Corrupt):
 			lost++
-			if !known(stream.OffsetRange{Start: b.Base(), End: b.Base() + 1}, l.Damage(), nil) {
+			if !known(stream.OffsetRange{Start: b.Base(), End: b.Base() + 1}, l.Corruption(), nil) {
 				return 0, fmt.Errorf("replica %s at %d: %w, but no damage is recorded", r.key, b.Base(), err)
 			}
 			if start := r.TrimBefore(b.Arrival(), r.End()); start > b.Base() {
@@ -694,7 +694,7 @@ func TestTornLastFrame(t *testing.T) {
 	cfg.FS = left
 	l := open(t, cfg)
 	rec := l.Recovery()
-	if rec.TornFrames != 1 || len(rec.Torn) != 1 || !strings.Contains(rec.Torn[0], "[1,2)") || len(rec.Damage) != 0 {
+	if rec.TornFrames != 1 || len(rec.Torn) != 1 || !strings.Contains(rec.Torn[0], "[1,2)") || len(rec.Corruption) != 0 {
 		t.Fatalf("%+v", rec)
 	}
 	if end := l.Replica(key(1)).End(); end != 1 {
@@ -705,7 +705,7 @@ func TestTornLastFrame(t *testing.T) {
 // TestFrameAfterATornOne checks that recovery prefers an acknowledged frame to the torn frame with
 // the same number.
 func TestFrameAfterATornOne(t *testing.T) {
-	for name, damage := range map[string]func(left *vfs.Mem, torn string, page []byte, pos int64) error{
+	for name, corrupt := range map[string]func(left *vfs.Mem, torn string, page []byte, pos int64) error{
 		"the new frame's head is damaged": func(left *vfs.Mem, _ string, _ []byte, _ int64) error {
 			return left.Flip(journalPath(2), 300)
 		},
@@ -730,7 +730,7 @@ func TestFrameAfterATornOne(t *testing.T) {
 			want := []stream.Batch{add(t, l.Replica(other.key), 1, 500), add(t, l.Replica(other.key), 1, 500)}
 			waitIdle(t, l)
 			left = left.Clone()
-			must(t, damage(left, torn, page, pos))
+			must(t, corrupt(left, torn, page, pos))
 			cfg.FS = left
 			wantBatches(t, open(t, cfg).Replica(other.key), want)
 		})
@@ -780,7 +780,7 @@ func TestLostFrameStaysLost(t *testing.T) {
 		if _, after := l.Position(); after < before {
 			t.Errorf("start %d: frame %d was durable, the journal ends at %d", start, before, after)
 		}
-		if d := l.Damage(); len(d) != 1 || d[0].Range.Start != 1 {
+		if d := l.Corruption(); len(d) != 1 || d[0].Range.Start != 1 {
 			t.Errorf("start %d: damage %v", start, d)
 		}
 		must(t, l.Adopt([]Adoption{{r.key, stream.Epoch(start + 2)}}))
@@ -803,13 +803,13 @@ func TestLostFrameIsJudgedOnce(t *testing.T) {
 	fs.BreakBlock(journalPath(1), lost)
 	l = crashed(t, l, cfg)
 	cfg.FS = l.fs
-	before := l.Damage()
+	before := l.Corruption()
 	late := create(t, l, key(3))
 	add(t, late, 1, 100)
 	must(t, l.Adopt([]Adoption{{r.key, 2}}))
 	must(t, writeManifest(l.fs, l.journalDir(), l.snapshot(1)))
 	l = crashed(t, l, cfg)
-	if after := l.Damage(); !slices.Equal(after, before) {
+	if after := l.Corruption(); !slices.Equal(after, before) {
 		t.Errorf("the damage was %v, and is now %v", before, after)
 	}
 	wantBatches(t, l.Replica(r.key), want)
@@ -910,14 +910,14 @@ func TestTornFrameStaysRemoved_I13(t *testing.T) {
 	add(t, l.Replica(other.key), 1, 500)
 	add(t, l.Replica(r.key), 1, 500)
 	left.BreakBlock(journalPath(2), 0)
-	if other = crashed(t, l, cfg).Replica(other.key); !other.Damaged() {
+	if other = crashed(t, l, cfg).Replica(other.key); !other.Corrupt() {
 		t.Errorf("the log ends at %d, and nothing is damaged", other.End())
 	}
 }
 
-// TestDestroyedCut_I13 destroys the frame of a cut that the manifest includes. The removed batch is
+// TestDestroyedTruncation_I13 destroys the frame of a cut that the manifest includes. The removed batch is
 // still in the journal, and must not stand in for its replacement.
-func TestDestroyedCut_I13(t *testing.T) {
+func TestDestroyedTruncation_I13(t *testing.T) {
 	for _, c := range []struct {
 		removed stream.Epoch
 		queued  bool // the cut is not yet durable when the checkpoint describes the replica
@@ -929,22 +929,22 @@ func TestDestroyedCut_I13(t *testing.T) {
 		r := create(t, l, key(1))
 		want := []stream.Batch{add(t, r, 1, 100)}
 		err := errors.Join(l.Adopt([]Adoption{{r.key, 4}}), appendWait(r, batch(r.key.Shard, c.removed, 1, 1, 1, 100)))
-		cut := l.journal.pos
+		truncation := l.journal.pos
 		want = append(want, batch(r.key.Shard, 2, 1, 1, 1, 100))
-		err = errors.Join(err, r.Cut(1), appendWait(r, want[1]))
+		err = errors.Join(err, r.Truncate(1), appendWait(r, want[1]))
 		want = append(want, add(t, r, 1, 100))
 		m := l.snapshot(1)
 		if c.queued {
-			m.replicas[0].lastCut = 0
+			m.replicas[0].lastTruncation = 0
 		}
 		must(t, err, writeManifest(fs, l.journalDir(), m))
 		want = append(want, add(t, r, 1, 100))
 		for i := range 2 { // the second round also destroys the replacement
-			fs.BreakBlock(journalPath(1), cut+int64(i)*pageSize)
+			fs.BreakBlock(journalPath(1), truncation+int64(i)*pageSize)
 			cfg.FS = fs.Clone()
 			r := open(t, cfg).Replica(r.key)
 			if lost, err := countLost(r, want); lost != i || err != nil {
-				t.Errorf("%+v, %d frames destroyed: %d batches lost, damaged %v: %v", c, i+1, lost, r.Damaged(), err)
+				t.Errorf("%+v, %d frames destroyed: %d batches lost, damaged %v: %v", c, i+1, lost, r.Corrupt(), err)
 			}
 		}
 	}
@@ -999,11 +999,11 @@ func TestDeletedStandbys(t *testing.T) {
 	}
 }
 
-// TestDestroyedFrameAfterACheckpointedCut_I13 destroys a batch that ends where the log ended before
+// TestDestroyedFrameAfterACheckpointedTruncation_I13 destroys a batch that ends where the log ended before
 // a cut. Recovery must not conclude that the next batch follows without a gap.
-func TestDestroyedFrameAfterACheckpointedCut_I13(t *testing.T) {
+func TestDestroyedFrameAfterACheckpointedTruncation_I13(t *testing.T) {
 	for name, empty := range map[string]func(*Replica, stream.Offset, func(error)) error{
-		"cut": (*Replica).CutAsync, "Restart": (*Replica).Restart,
+		"cut": (*Replica).TruncateAsync, "Restart": (*Replica).Restart,
 	} {
 		fs := vfs.NewMem()
 		cfg := givingUp(fs)
@@ -1017,9 +1017,9 @@ func TestDestroyedFrameAfterACheckpointedCut_I13(t *testing.T) {
 		add(t, r, 1, 100)
 		lost := l.journal.pos - 1
 		add(t, r, 1, 100)
-		must(t, err, r.Cut(1))
+		must(t, err, r.Truncate(1))
 		fs.BreakBlock(journalPath(1), lost)
-		if r = crashed(t, l, cfg).Replica(r.key); !r.Damaged() {
+		if r = crashed(t, l, cfg).Replica(r.key); !r.Corrupt() {
 			t.Errorf("%s: the log ends at %d, and nothing is damaged", name, r.End())
 		}
 	}
@@ -1052,8 +1052,8 @@ func TestCrowded(t *testing.T) {
 		t.Fatal(err)
 	}
 	for free, want := range map[int64]bool{50_000: true, 200_000: false} {
-		if l.free.Store(free); l.Crowded() != want || l.DiskFull() {
-			t.Errorf("with %d bytes free: crowded %v, full %v", free, l.Crowded(), l.DiskFull())
+		if l.free.Store(free); l.IsLowOnSpace() != want || l.DiskFull() {
+			t.Errorf("with %d bytes free: crowded %v, full %v", free, l.IsLowOnSpace(), l.DiskFull())
 		}
 	}
 }

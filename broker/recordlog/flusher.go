@@ -11,7 +11,7 @@ import (
 	"shardstream/stream"
 )
 
-// runFlusher does the background work of all replicas. It spills remainders, evicts
+// runFlusher does the background work of all replicas. It spills unflushed tails, evicts
 // cached batches, and deletes the files of trimmed, cut and dropped records.
 func (l *Log) runFlusher(stop <-chan struct{}) {
 	tick := time.NewTicker(l.cfg.flushTick)
@@ -37,7 +37,7 @@ func (l *Log) flush() {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
 	l.deleteDropped()
-	if l.cutAllFiles() != nil {
+	if l.truncateAllFiles() != nil {
 		return
 	}
 	for range l.spillsDue() { // replicas queued during this loop wake the flusher again
@@ -60,8 +60,8 @@ func (l *Log) wakeFlusher() {
 // crowded reports whether makeRoom has work.
 func (l *Log) crowded() bool { return l.unspilled.Load() > l.cfg.TailCache/2 }
 
-// makeRoom writes remainders to the disk if they take more than half of TailCache: all small remainders
-// together if they are a large part of that, and then the largest remainders.
+// makeRoom writes unflushed tails to the disk if they take more than half of TailCache: all small unflushed tails
+// together if they are a large part of that, and then the largest unflushed tails.
 func (l *Log) makeRoom() error {
 	if !l.crowded() {
 		return nil
@@ -194,8 +194,8 @@ func (l *Log) deleteFiles(r *Replica) {
 	r.mu.Lock()
 	r.dropRecentLocked(len(r.recent))
 	segs := r.segs
-	r.segs, r.dirty, r.dirtyFile, r.damage = nil, false, 0, nil
-	r.cutAway, r.overlong, r.beforeCut = nil, 0, nil
+	r.segs, r.dirty, r.dirtyFile, r.corruption = nil, false, 0, nil
+	r.truncatedAway, r.overlong, r.beforeTruncation = nil, 0, nil
 	r.mu.Unlock()
 	for _, s := range own(segs) {
 		l.cache.forget(s.id(r.key))

@@ -53,7 +53,7 @@ import (
 //	 21    3  zero
 //	 24    4  epoch
 //	 28    4  the batch's checksum
-//	 32    8  base offset; Cut: the new end; Trim: the new start; Restart: both;
+//	 32    8  base offset; Truncate: the new end; Trim: the new start; Restart: both;
 //	          HW: the high watermark
 //	 40    8  end offset (Append, Hole)
 //	 48    4  position of the batch in the payload
@@ -82,13 +82,13 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 type entryType uint8
 
 const (
-	entryAppend entryType = 1
-	entryCut    entryType = 2 // the log ends at base
-	entryAdopt  entryType = 3 // the replica adopts the epoch
-	entryTrim   entryType = 4 // the log starts at base
-	entryCreate entryType = 5
-	entryDrop   entryType = 6
-	entryHole   entryType = 7 // [base, end) becomes a hole
+	entryAppend   entryType = 1
+	entryTruncate entryType = 2 // the log ends at base
+	entryAdopt    entryType = 3 // the replica adopts the epoch
+	entryTrim     entryType = 4 // the log starts at base
+	entryCreate   entryType = 5
+	entryDrop     entryType = 6
+	entryHole     entryType = 7 // [base, end) becomes a hole
 
 	entryRestart entryType = 8 // the log becomes empty and begins at base
 	entryHW      entryType = 9 // the high watermark is at least base

@@ -131,9 +131,9 @@ func TestCloseOnFullDisk(t *testing.T) {
 	}
 }
 
-// TestNoSpaceToCut checks that spills wait if a full disk prevents the truncation after a cut.
+// TestNoSpaceToTruncate checks that spills wait if a full disk prevents the truncation after a cut.
 // Otherwise readers would get the removed batches.
-func TestNoSpaceToCut(t *testing.T) {
+func TestNoSpaceToTruncate(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := small(fs)
 	cfg.SegmentSize = 1 << 20
@@ -142,7 +142,7 @@ func TestNoSpaceToCut(t *testing.T) {
 	before, err := readAll(r)
 	must(t, err)
 	fs.SetCapacity(fs.Used())
-	must(t, r.Cut(10))
+	must(t, r.Truncate(10))
 	l.catchUp()
 	fs.SetCapacity(0)
 	waitFor(t, func() bool { return !l.DiskFull() })
@@ -168,7 +168,7 @@ func TestShardsOnAnotherDisk(t *testing.T) {
 	l := open(t, small(fs))
 	r := spilledReplica(t, l, 300)
 	full := fs.Used()
-	must(t, r.Cut(200))
+	must(t, r.Truncate(200))
 	r.TrimTo(150)
 	l.catchUp()
 	must(t, l.Drop([]stream.ReplicaKey{r.key}))
@@ -296,10 +296,10 @@ func TestLostSegmentIsNotWrittenTo(t *testing.T) {
 				l = open(t, cfg)
 				r = l.Replica(r.key)
 			}
-			if d := l.Damage(); len(d) != 1 || d[0].Range != (stream.OffsetRange{Start: 0, End: 20}) {
+			if d := l.Corruption(); len(d) != 1 || d[0].Range != (stream.OffsetRange{Start: 0, End: 20}) {
 				t.Fatalf("damage %v", d)
 			}
-			must(t, l.GiveUp(l.Damage()))
+			must(t, l.AcceptLoss(l.Corruption()))
 			var want []stream.Batch
 			for range 3 {
 				for range 20 {
@@ -310,7 +310,7 @@ func TestLostSegmentIsNotWrittenTo(t *testing.T) {
 				l = open(t, cfg)
 				r = l.Replica(r.key)
 				wantBatches(t, r, want)
-				if d := l.Damage(); len(d) > 0 {
+				if d := l.Corruption(); len(d) > 0 {
 					t.Fatalf("damage %v", d)
 				}
 			}
@@ -364,9 +364,9 @@ func (f fullTrashFS) Rename(from, to string) error {
 	return f.Mem.Rename(from, to)
 }
 
-// TestDamagedJournalFileOnAFullDisk checks that a checkpoint frees the other journal files even if
+// TestCorruptJournalFileOnAFullDisk checks that a checkpoint frees the other journal files even if
 // it cannot move a damaged file to trash/.
-func TestDamagedJournalFileOnAFullDisk(t *testing.T) {
+func TestCorruptJournalFileOnAFullDisk(t *testing.T) {
 	fs := vfs.NewMem()
 	l := open(t, small(fullTrashFS{fs}))
 	r := create(t, l, key(1))

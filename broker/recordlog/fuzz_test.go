@@ -109,10 +109,10 @@ func (readerFile) DropCache()                         {}
 // FuzzManifest checks that any accepted manifest survives a round trip.
 func FuzzManifest(f *testing.F) {
 	m := &manifest{firstFile: 3, firstFrame: 9, replicas: []replicaMeta{{
-		key: key(1), epoch: 4, start: 1, flushed: 5, end: 9, hw: 7, startMs: 1, lastMs: 2, lastCut: 3,
+		key: key(1), epoch: 4, start: 1, flushed: 5, end: 9, hw: 7, startMs: 1, lastMs: 2, lastTruncation: 3,
 		epochs: []EpochStart{{1, 0}, {4, 3}}, holes: []stream.OffsetRange{{Start: 2, End: 3}},
-		damage: []Damage{{Key: key(1), Range: stream.OffsetRange{Start: 4, End: 5}, File: "f", Reason: "r"}},
-		segs:   []segment{{base: 0, end: 5, bytes: 5000, sealed: true}},
+		corruption: []Corruption{{Key: key(1), Range: stream.OffsetRange{Start: 4, End: 5}, File: "f", Reason: "r"}},
+		segs:       []segment{{base: 0, end: 5, bytes: 5000, sealed: true}},
 	}}}
 	f.Add(m.encode())
 	m.shared = true

@@ -92,10 +92,10 @@ func appendWait(r *Replica, b stream.Batch) error {
 	return <-done
 }
 
-// Cut calls CutAsync and waits until the cut is durable.
-func (r *Replica) Cut(to stream.Offset) error {
+// Truncate calls TruncateAsync and waits until the cut is durable.
+func (r *Replica) Truncate(to stream.Offset) error {
 	done := make(chan error, 1)
-	if err := r.CutAsync(to, func(err error) { done <- err }); err != nil {
+	if err := r.TruncateAsync(to, func(err error) { done <- err }); err != nil {
 		return err
 	}
 	return <-done

@@ -112,7 +112,7 @@ func TestWrongHint(t *testing.T) {
 	}
 	onlyOnDisk(t, r)
 	page := content(t, fs.Mem, l.segmentPath(r.key, 0))[:pageSize]
-	must(t, r.Cut(5))
+	must(t, r.Truncate(5))
 	for want = want[:5]; len(want) < 100; {
 		want = append(want, add(t, r, 1, 13_000))
 	}
@@ -132,11 +132,11 @@ func TestSealedIndexSuitsOlderReleases(t *testing.T) {
 	for range 40 {
 		add(t, r, 0, 10_000)
 	}
-	must(t, flushNow(r), r.Cut(2))
+	must(t, flushNow(r), r.Truncate(2))
 	for range 300 {
 		add(t, r, 0, 1000)
 	}
-	must(t, h.spill(r), r.Cut(r.End()-1))
+	must(t, h.spill(r), r.Truncate(r.End()-1))
 	add(t, r, 0, 1000)
 	must(t, flushNow(r))
 	h.now.Add(h.cfg.SegmentAge.Milliseconds())

@@ -1,6 +1,6 @@
 // Package recordlog stores the record batches of all replicas on one node. One
 // journal makes all waiting batches durable with a single fdatasync. Each
-// replica has segment files that serve reads; small remainders wait in shared files
+// replica has segment files that serve reads; small unflushed tails wait in shared files
 // until they are worth a write of their own. Checkpoints free old journal
 // files, and recovery replays the rest after a crash.
 //
@@ -95,9 +95,9 @@ type Config struct {
 	flushTick    time.Duration // interval between checks of the free space
 	noteEvery    time.Duration // interval between notes of the journal's end
 	patience     time.Duration // how long reads must fail before the records count as damaged
-	giveUp       bool          // what is unreadable counts as damaged at once, also in Open
+	acceptLoss   bool          // what is unreadable counts as damaged at once, also in Open
 	spillAt      int64         // unspilled bytes at which a replica joins the spill queue
-	shareBelow   int64         // unspilled bytes below which a remainder is small
+	shareBelow   int64         // unspilled bytes below which an unflushed tail is small
 	sharedBudget int64         // size of the shared files at which the mover empties them
 	mutantNoSync bool          // skips fdatasync, to check that the tests notice
 }
@@ -173,7 +173,7 @@ type Log struct {
 	unspilled     atomic.Int64 // part of recentBytes that is not yet in a segment
 	gaveUp        atomic.Bool  // damage has ended, so a checkpoint is due
 	inherited     atomic.Bool  // a replica has inherited epochs, which only a manifest can store
-	onSound       atomic.Pointer[func()]
+	onIntact      atomic.Pointer[func()]
 	standbyNumber atomic.Int64
 	removedNumber atomic.Int64 // number of the newest entry in removed/
 	closed        sync.Once
@@ -193,14 +193,14 @@ type Log struct {
 	fewestCached int // the lowest length of cached since evict has checked all runs; flushMu guards it
 
 	// queueMu guards the fields below. Lock it after Replica.mu, never before.
-	queueMu    sync.Mutex
-	spillQueue []*Replica
-	trimQueue  []*Replica
-	dropQueue  []*Replica // dropped replicas that still have files
-	cutQueue   []*Replica // replicas whose files do not yet reflect a cut
-	hintQueue  []*Replica // replicas whose high watermark is not yet in the journal
-	cached     []cachedRun
-	dirtyDirs  map[string]bool // directories that the next checkpoint must sync
+	queueMu         sync.Mutex
+	spillQueue      []*Replica
+	trimQueue       []*Replica
+	dropQueue       []*Replica // dropped replicas that still have files
+	truncationQueue []*Replica // replicas whose files do not yet reflect a cut
+	hintQueue       []*Replica // replicas whose high watermark is not yet in the journal
+	cached          []cachedRun
+	dirtyDirs       map[string]bool // directories that the next checkpoint must sync
 }
 
 // semaphore is a mutex whose holder may wait for the journal. Simulated time passes while others wait for it.
@@ -242,7 +242,7 @@ func Open(cfg Config) (_ *Log, err error) {
 	if err := l.recover(); err != nil {
 		return nil, err
 	}
-	if err := l.markPaired(); err != nil {
+	if err := l.createMountMarkers(); err != nil {
 		return nil, err
 	}
 	l.openedAt = l.journal.frame

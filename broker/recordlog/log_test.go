@@ -35,7 +35,7 @@ func TestAppendReadReopen(t *testing.T) {
 	for range 3 {
 		must(t, l.Close())
 		l = open(t, small(fs))
-		if r := l.Recovery(); len(r.Damage) > 0 || r.TornFrames > 0 {
+		if r := l.Recovery(); len(r.Corruption) > 0 || r.TornFrames > 0 {
 			t.Fatalf("recovery after a clean stop: %+v", r)
 		}
 		check(l)

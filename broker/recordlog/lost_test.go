@@ -9,9 +9,9 @@ import (
 	"shardstream/stream"
 )
 
-// TestLostCutHidesRemovedBatches_I13 destroys the frame of a cut that no checkpoint includes. Readers
+// TestLostTruncationHidesRemovedBatches_I13 destroys the frame of a cut that no checkpoint includes. Readers
 // must not get the removed batches instead of their replacements, even after the damage is given up.
-func TestLostCutHidesRemovedBatches_I13(t *testing.T) {
+func TestLostTruncationHidesRemovedBatches_I13(t *testing.T) {
 	for _, lostAdoption := range []bool{false, true} {
 		cfg := small(vfs.NewMem())
 		l := open(t, cfg)
@@ -25,7 +25,7 @@ func TestLostCutHidesRemovedBatches_I13(t *testing.T) {
 		if !lostAdoption {
 			_, from = l.Position()
 		}
-		must(t, r.Cut(2))
+		must(t, r.Truncate(2))
 		_, to := l.Position()
 		add(t, r, 1, 100)
 		waitIdle(t, l)
@@ -37,7 +37,7 @@ func TestLostCutHidesRemovedBatches_I13(t *testing.T) {
 		if got, err := readAll(r); !errors.Is(err, stream.Corrupt) || equal(got, committed) != nil {
 			t.Errorf("lost adoption %v: read %d batches and %v, want the committed ones and an error", lostAdoption, len(got), err)
 		}
-		must(t, l.GiveUp(l.Damage()))
+		must(t, l.AcceptLoss(l.Corruption()))
 		l.catchUp()
 		wantBatches(t, crashed(t, l, cfg).Replica(r.key), committed)
 	}
@@ -64,7 +64,7 @@ func TestLostRestart_I13(t *testing.T) {
 		destroyFrames(t, left, from+1, to)
 		cfg.FS = left
 		r = open(t, cfg).Replica(r.key)
-		if !r.Damaged() {
+		if !r.Corrupt() {
 			t.Errorf("%d records destroyed: the log begins at %d, and nothing is damaged", lostRecords, r.Start())
 		}
 		if _, err := r.Read(8, 12, 1); lostRecords == 1 && !errors.Is(err, stream.Corrupt) {

@@ -44,19 +44,19 @@ type manifest struct {
 }
 
 type replicaMeta struct {
-	key     stream.ReplicaKey
-	epoch   stream.Epoch
-	start   stream.Offset
-	flushed stream.Offset // recovery takes batches at or after this offset from the journal
-	end     stream.Offset
-	startMs int64
-	lastMs  int64
-	hw      stream.Offset
-	lastCut uint64 // journal frame of the last cut or Restart, or the last lost frame, that this entry includes
-	epochs  []EpochStart
-	holes   []stream.OffsetRange
-	damage  []Damage
-	segs    []segment
+	key            stream.ReplicaKey
+	epoch          stream.Epoch
+	start          stream.Offset
+	flushed        stream.Offset // recovery takes batches at or after this offset from the journal
+	end            stream.Offset
+	startMs        int64
+	lastMs         int64
+	hw             stream.Offset
+	lastTruncation uint64 // journal frame of the last cut or Restart, or the last lost frame, that this entry includes
+	epochs         []EpochStart
+	holes          []stream.OffsetRange
+	corruption     []Corruption
+	segs           []segment
 }
 
 type encoder struct{ b []byte }
@@ -89,10 +89,10 @@ func (e *encoder) putReplica(m *replicaMeta, shared bool) {
 	e.u64(uint64(m.startMs))
 	e.u64(uint64(m.lastMs))
 	e.u64(uint64(m.hw))
-	e.u64(m.lastCut)
+	e.u64(m.lastTruncation)
 	e.u32(uint32(len(m.epochs)))
 	e.u32(uint32(len(m.holes)))
-	e.u32(uint32(len(m.damage)))
+	e.u32(uint32(len(m.corruption)))
 	e.u32(uint32(len(m.segs)))
 	for _, s := range m.epochs {
 		e.u32(uint32(s.Epoch))
@@ -101,8 +101,8 @@ func (e *encoder) putReplica(m *replicaMeta, shared bool) {
 	for _, h := range m.holes {
 		e.putRange(h)
 	}
-	for i := range m.damage {
-		d := &m.damage[i]
+	for i := range m.corruption {
+		d := &m.corruption[i]
 		e.putRange(d.Range)
 		e.u64(uint64(d.Pos))
 		e.u64(uint64(d.AfterMs))
@@ -268,10 +268,10 @@ func (d *decoder) replica(shared bool) (m replicaMeta) {
 	m.epoch = stream.Epoch(d.u32())
 	m.start, m.flushed, m.end = d.offset(), d.offset(), d.offset()
 	m.startMs, m.lastMs = int64(d.u64()), int64(d.u64())
-	m.hw, m.lastCut = d.offset(), d.u64()
+	m.hw, m.lastTruncation = d.offset(), d.u64()
 	m.epochs = make([]EpochStart, d.count(12))
 	m.holes = make([]stream.OffsetRange, d.count(16))
-	m.damage = make([]Damage, d.count(48))
+	m.corruption = make([]Corruption, d.count(48))
 	m.segs = make([]segment, d.count(minSegment))
 	for i := range m.epochs {
 		m.epochs[i] = EpochStart{stream.Epoch(d.u32()), d.offset()}
@@ -279,8 +279,8 @@ func (d *decoder) replica(shared bool) (m replicaMeta) {
 	for i := range m.holes {
 		m.holes[i] = d.offsets()
 	}
-	for i := range m.damage {
-		x := &m.damage[i]
+	for i := range m.corruption {
+		x := &m.corruption[i]
 		x.Key, x.Range = m.key, d.offsets()
 		x.Pos, x.AfterMs, x.BeforeMs = int64(d.u64()), int64(d.u64()), int64(d.u64())
 		x.File, x.Reason = d.text(), d.text()
@@ -335,7 +335,7 @@ func decodeManifest(b []byte) (*manifest, error) {
 
 // readManifest returns the manifest and the paths of its damaged copies. It
 // returns nil without an error if neither copy exists.
-func readManifest(fsys vfs.FS, dir string) (m *manifest, damaged []string, err error) {
+func readManifest(fsys vfs.FS, dir string) (m *manifest, corrupt []string, err error) {
 	var first error
 	for _, name := range manifestNames {
 		name = path.Join(dir, name)
@@ -354,7 +354,7 @@ func readManifest(fsys vfs.FS, dir string) (m *manifest, damaged []string, err e
 			return nil, nil, err
 		}
 		if err != nil {
-			damaged = append(damaged, name)
+			corrupt = append(corrupt, name)
 			if first == nil {
 				first = fmt.Errorf("%s: %w", name, err)
 			}
@@ -367,9 +367,9 @@ func readManifest(fsys vfs.FS, dir string) (m *manifest, damaged []string, err e
 		}
 	}
 	if m == nil && first != nil {
-		return nil, damaged, first
+		return nil, corrupt, first
 	}
-	return m, damaged, nil
+	return m, corrupt, nil
 }
 
 // mendManifest rewrites each copy of the manifest that differs from good, the copy that recovery uses.

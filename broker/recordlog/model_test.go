@@ -70,7 +70,7 @@ func (s *modelState) apply(step modelStep) {
 	switch step.what {
 	case entryAppend:
 		s.batches = append(slices.Clip(s.batches), step.batch)
-	case entryCut:
+	case entryTruncate:
 		n := 0
 		for n < len(s.batches) && s.batches[n].End() <= step.at {
 			n++
@@ -121,7 +121,7 @@ func (m *model) compare(l *Log) error {
 	if len(l.Replicas()) != len(m.replicas) {
 		return fmt.Errorf("%d replicas, want %d", len(l.Replicas()), len(m.replicas))
 	}
-	if d := l.Damage(); len(d) > 0 {
+	if d := l.Corruption(); len(d) > 0 {
 		return fmt.Errorf("damage: %v", d)
 	}
 	for k, d := range m.replicas {
@@ -306,7 +306,7 @@ func modelRun(mutant bool) func(t *rapid.T) {
 			b := batch(r.key.Shard, epoch, d.end(), d.time, rapid.IntRange(1, 4).Draw(t, "records"), rapid.IntRange(0, 5000).Draw(t, "size"))
 			must(t, r.Append(b, ask(t, d, modelStep{what: entryAppend, batch: b})))
 		}
-		cut := func(t *rapid.T, r *Replica, d *modelReplica) (to stream.Offset) {
+		truncation := func(t *rapid.T, r *Replica, d *modelReplica) (to stream.Offset) {
 			visible := d.now.from(d.start())
 			to = d.start()
 			if n := rapid.IntRange(0, len(visible)).Draw(t, "n"); n > 0 {
@@ -319,8 +319,8 @@ func modelRun(mutant bool) func(t *rapid.T) {
 			for range rapid.IntRange(1, 8).Draw(t, "n") {
 				switch rapid.IntRange(0, 11).Draw(t, "what") {
 				case 0, 1:
-					to := cut(t, r, d)
-					must(t, r.CutAsync(to, ask(t, d, modelStep{what: entryCut, at: to})))
+					to := truncation(t, r, d)
+					must(t, r.TruncateAsync(to, ask(t, d, modelStep{what: entryTruncate, at: to})))
 				case 2:
 					at := d.end() + stream.Offset(rapid.IntRange(-5, 20).Draw(t, "at"))
 					if int64(at) < 0 {
@@ -428,9 +428,9 @@ func modelRun(mutant bool) func(t *rapid.T) {
 			},
 			"cut": func(t *rapid.T) {
 				r, d := pick(t)
-				to := cut(t, r, d)
-				must(t, r.Cut(to))
-				d.now.apply(modelStep{what: entryCut, at: to})
+				to := truncation(t, r, d)
+				must(t, r.Truncate(to))
+				d.now.apply(modelStep{what: entryTruncate, at: to})
 				settle()
 				if d.end() != to {
 					t.Fatal("the model can't cut there")

@@ -156,11 +156,11 @@ func (l *Log) moveAll(below uint32, stop <-chan struct{}) error {
 // reports what it can't read as damage. The caller holds r.files.
 func (l *Log) movePieces(r *Replica, below uint32) error {
 	for len(r.firstPieces(below).pieces) > 0 {
-		if err := l.cutFiles(r); err != nil {
+		if err := l.truncateFiles(r); err != nil {
 			return l.mustNotFail(err)
 		}
 		if next := r.firstPieces(below); next.settled && len(next.pieces) > 0 {
-			if err := l.moveRun(r, next); err != nil && !errors.Is(err, errCut) {
+			if err := l.moveRun(r, next); err != nil && !errors.Is(err, errTruncated) {
 				return l.mustNotFail(err)
 			}
 		}
@@ -173,13 +173,13 @@ type pieceRun struct {
 	pieces  []segment
 	size    int64
 	gen     uint32
-	settled bool // false if cutFiles must run first
+	settled bool // false if truncateFiles must run first
 }
 
 func (r *Replica) firstPieces(below uint32) pieceRun {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	run := pieceRun{gen: r.gen, settled: !r.cutPendingLocked()}
+	run := pieceRun{gen: r.gen, settled: !r.truncatePendingLocked()}
 	pieces, n := r.segs[len(own(r.segs)):], 0
 	for ; n < len(pieces) && pieces[n].shared < below && run.size < spillChunk && !r.dropped; n++ {
 		run.size += pieces[n].size()
@@ -188,8 +188,8 @@ func (r *Replica) firstPieces(below uint32) pieceRun {
 	return run
 }
 
-// place is the end of a batch in a piece.
-type place struct {
+// batchEnd is the end of a batch in a piece.
+type batchEnd struct {
 	offset stream.Offset
 	pos    int64
 }
@@ -200,7 +200,7 @@ func (l *Log) moveRun(r *Replica, from pieceRun) error {
 	memory := takeBuffer(int(from.size))
 	defer memory.release()
 	free := memory.bytes
-	run := spillRun{gen: from.gen, moved: &place{offset: from.pieces[0].base}}
+	run := spillRun{gen: from.gen, moved: &batchEnd{offset: from.pieces[0].base}}
 	for _, s := range from.pieces {
 		if s.base != run.moved.offset {
 			break
@@ -221,11 +221,11 @@ func (l *Log) moveRun(r *Replica, from pieceRun) error {
 	return l.writeRun(r, run)
 }
 
-// readPiece adds a piece's batches to a run, until some are lost. Then Damage.Pos is the position after them.
-func (l *Log) readPiece(key stream.ReplicaKey, s segment, memory []byte, run *spillRun) (*Damage, error) {
+// readPiece adds a piece's batches to a run, until some are lost. Then Corruption.Pos is the position after them.
+func (l *Log) readPiece(key stream.ReplicaKey, s segment, memory []byte, run *spillRun) (*Corruption, error) {
 	f, err := l.cache.get(key, s)
 	if err != nil {
-		if lost := l.openDamage(key, s, err); lost != nil {
+		if lost := l.openCorruption(key, s, err); lost != nil {
 			return &lost[0], nil
 		}
 		return nil, err
@@ -240,32 +240,32 @@ func (l *Log) readPiece(key stream.ReplicaKey, s segment, memory []byte, run *sp
 			return &lost, nil
 		}
 		run.batches, run.size = append(run.batches, step.batch), run.size+int64(len(step.batch))
-		*run.moved = place{sc.next, sc.pos}
+		*run.moved = batchEnd{sc.next, sc.pos}
 	}
 	return nil, nil
 }
 
 // losePiece records the damage at the start of the replica's first piece, and removes that part. If the
 // records may still be there, the piece stays (I27).
-func (l *Log) losePiece(r *Replica, s segment, gen uint32, lost Damage) error {
+func (l *Log) losePiece(r *Replica, s segment, gen uint32, lost Corruption) error {
 	if !r.unchanged(gen, s) {
-		return errCut
+		return errTruncated
 	}
-	l.foundDamage(r, []Damage{lost})
+	l.foundCorruption(r, []Corruption{lost})
 	if r.mayReturn(lost) {
 		return errHeld
 	}
-	l.shared.damaged.Store(s.shared, nil)
+	l.shared.corrupt.Store(s.shared, nil)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.gen == gen {
-		r.dropPiecesLocked(place{lost.Range.End, lost.Pos})
+		r.dropPiecesLocked(batchEnd{lost.Range.End, lost.Pos})
 	}
 	return nil
 }
 
 // dropPiecesLocked removes the part of the replica's pieces that is before a place.
-func (r *Replica) dropPiecesLocked(to place) {
+func (r *Replica) dropPiecesLocked(to batchEnd) {
 	first := len(own(r.segs))
 	n := first
 	for n < len(r.segs) && r.segs[n].end <= to.offset {

@@ -53,7 +53,7 @@ func TestUnusedSharedFilesLeaveAFullDisk(t *testing.T) {
 	}
 }
 
-func TestDamagedSharedFileIsKeptAfterARestart(t *testing.T) {
+func TestCorruptSharedFileIsKeptAfterARestart(t *testing.T) {
 	h := newThin(t, 3, manual)
 	h.rounds(t, 2)
 	r := h.Replica(key(1))
@@ -62,7 +62,7 @@ func TestDamagedSharedFileIsKeptAfterARestart(t *testing.T) {
 	h.Log = open(t, h.cfg)
 	must(t, moveNow(h.Log))
 	if n, _ := h.files("/trash/"); n != 1 {
-		t.Errorf("%d files in trash/; damage: %v", n, h.Damage())
+		t.Errorf("%d files in trash/; damage: %v", n, h.Corruption())
 	}
 }
 
@@ -79,16 +79,16 @@ func TestSharedCopyOfALostBatchIsKept_I16(t *testing.T) {
 	at := strings.Index(string(content(t, h.fs, journalPath(seq))), string(b))
 	must(t, overwrite(h.fs, journalPath(seq), []byte("broken"), int64(at+500)))
 	h.Log = open(t, h.cfg)
-	if len(h.Damage()) == 0 {
+	if len(h.Corruption()) == 0 {
 		t.Fatal("no damage")
 	}
 	must(t, moveNow(h.Log))
 	if n, _ := h.files("/trash/shared"); n != 1 {
-		t.Errorf("the shared file had the only good copy and is deleted: %v", h.Damage())
+		t.Errorf("the shared file had the only good copy and is deleted: %v", h.Corruption())
 	}
 }
 
-func TestCutAfterMovedDamage(t *testing.T) {
+func TestTruncationAfterMovedCorruption(t *testing.T) {
 	for _, move := range []bool{false, true} {
 		h := newThin(t, 1, manual)
 		h.rounds(t, 4)
@@ -97,7 +97,7 @@ func TestCutAfterMovedDamage(t *testing.T) {
 		if move {
 			must(t, moveNow(h.Log))
 		}
-		if err := r.Cut(2); err != nil {
+		if err := r.Truncate(2); err != nil {
 			t.Errorf("moved %v: %v", move, err)
 		}
 	}
@@ -161,8 +161,8 @@ func TestMoverLeavesSpace(t *testing.T) {
 	}
 }
 
-// TestDamagedPiece_I13 checks that the mover neither copies nor hides damage, and saves the rest.
-func TestDamagedPiece_I13(t *testing.T) {
+// TestCorruptPiece_I13 checks that the mover neither copies nor hides damage, and saves the rest.
+func TestCorruptPiece_I13(t *testing.T) {
 	h := newThin(t, 3)
 	h.append(t)
 	h.append(t)
@@ -176,7 +176,7 @@ func TestDamagedPiece_I13(t *testing.T) {
 	cfg := h.cfg
 	cfg.FS = h.fs.CrashClone(1, false)
 	for _, l := range []*Log{h.Log, open(t, cfg)} {
-		if d := l.Damage(); len(d) != 1 || d[0].Key != r.key || d[0].Range != (stream.OffsetRange{Start: 1, End: 2}) {
+		if d := l.Corruption(); len(d) != 1 || d[0].Key != r.key || d[0].Range != (stream.OffsetRange{Start: 1, End: 2}) {
 			t.Fatalf("damage: %v", d)
 		}
 		if lost, err := countLost(l.Replica(r.key), h.want[r.key]); lost != 1 || err != nil {

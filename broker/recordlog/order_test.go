@@ -47,7 +47,7 @@ func TestTrimBeforeARestartOfTheLog(t *testing.T) {
 	wantBatches(t, r, want)
 }
 
-func TestGiveUpAfterACut(t *testing.T) {
+func TestAcceptLossAfterATruncation(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	cfg.SegmentSize = 1 << 20
 	l := open(t, cfg)
@@ -57,10 +57,10 @@ func TestGiveUpAfterACut(t *testing.T) {
 	if _, err := r.Read(0, 20, 1); err == nil {
 		t.Fatal("the damage is not found")
 	}
-	damage := l.Damage()
-	must(t, r.Cut(0))
+	corruption := l.Corruption()
+	must(t, r.Truncate(0))
 	want := []stream.Batch{add(t, r, 5000, 10), add(t, r, 5000, 10)}
-	must(t, l.GiveUp(damage))
+	must(t, l.AcceptLoss(corruption))
 	for range 2 {
 		wantBatches(t, r, want)
 		if r.End() != 2 {
@@ -87,8 +87,8 @@ func TestLostSegmentDoesNotExpire_I17(t *testing.T) {
 	if o, err := r.FindTime(1010); !errors.Is(err, stream.Corrupt) {
 		t.Errorf("FindTime = %d, %v, want Corrupt", o, err)
 	}
-	if len(l.Damage()) != 1 {
-		t.Errorf("damage %v", l.Damage())
+	if len(l.Corruption()) != 1 {
+		t.Errorf("damage %v", l.Corruption())
 	}
 }
 
@@ -102,7 +102,7 @@ func TestRetentionPassesALostSegment(t *testing.T) {
 	l.cache.closeAll()
 	must(t, cfg.FS.Remove(l.segmentPath(r.key, r.segs[len(r.segs)-1].base)))
 	l.scrub(nil)
-	if !r.Damaged() {
+	if !r.Corrupt() {
 		t.Fatal("the damage is not found")
 	}
 	if start := r.TrimBefore(r.LastArrival()+1, r.End()); start != r.End() {
@@ -161,10 +161,10 @@ func TestHoleSurvivesRecovery(t *testing.T) {
 	r := spilledReplica(t, l, 20)
 	must(t, cfg.FS.(*vfs.Mem).Flip(l.segmentPath(r.key, 0), r.segs[0].bytes/2*8))
 	l.scrub(nil)
-	if len(l.Damage()) != 1 {
-		t.Fatalf("damage %v", l.Damage())
+	if len(l.Corruption()) != 1 {
+		t.Fatalf("damage %v", l.Corruption())
 	}
-	must(t, l.GiveUp(l.Damage()))
+	must(t, l.AcceptLoss(l.Corruption()))
 	want, err := readAll(r)
 	if err != nil || len(want) != 19 {
 		t.Fatalf("%d batches: %v", len(want), err)
@@ -188,8 +188,8 @@ func TestManifestCopyAfterACrash(t *testing.T) {
 	must(t, replaceFile(fs, "/data/journal", "MANIFEST.copy", older))
 	must(t, open(t, cfg).Close())
 	must(t, fs.Flip("/data/journal/MANIFEST", 800))
-	if l = open(t, cfg); l.Replica(r.key).End() != 60 || len(l.Damage()) > 0 {
-		t.Errorf("the log ends at %d, damage %v", l.Replica(r.key).End(), l.Damage())
+	if l = open(t, cfg); l.Replica(r.key).End() != 60 || len(l.Corruption()) > 0 {
+		t.Errorf("the log ends at %d, damage %v", l.Replica(r.key).End(), l.Corruption())
 	}
 }
 
@@ -219,17 +219,17 @@ func TestLastFrameBeforeAStop_I13(t *testing.T) {
 			must(t, left.Flip(journal, (last+200)*8))
 			cfg.FS = left
 			l = open(t, cfg)
-			if d := l.Damage(); len(d) != 1 || d[0].Range.Start != 1 || l.Replica(r.key).End() != 2 {
+			if d := l.Corruption(); len(d) != 1 || d[0].Range.Start != 1 || l.Replica(r.key).End() != 2 {
 				t.Errorf("the log ends at %d, damage: %v", l.Replica(r.key).End(), d)
 			}
 		})
 	}
 }
 
-// TestLostCut_I5 destroys the frames that cut and rewrote a follower's log. The next record follows
+// TestLostTruncation_I5 destroys the frames that cut and rewrote a follower's log. The next record follows
 // the old records without a gap, but the old records differ from the leader's. Recovery must report
 // damage.
-func TestLostCut_I5(t *testing.T) {
+func TestLostTruncation_I5(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	l := open(t, cfg)
 	r := create(t, l, key(1))
@@ -238,7 +238,7 @@ func TestLostCut_I5(t *testing.T) {
 	}
 	_, from := l.Position()
 	must(t, l.Adopt([]Adoption{{r.key, 2}}))
-	must(t, r.Cut(5))
+	must(t, r.Truncate(5))
 	for range 5 {
 		add(t, r, 1, 600)
 	}
@@ -253,7 +253,7 @@ func TestLostCut_I5(t *testing.T) {
 	if r.Epoch() < 2 {
 		t.Errorf("the adopted epoch is %d, want 2 (I6)", r.Epoch())
 	}
-	if !r.Damaged() {
+	if !r.Corrupt() {
 		got, err := readAll(r)
 		t.Errorf("nothing is damaged, and the log has %d batches: %v", len(got), err)
 	}
@@ -271,15 +271,15 @@ func destroyFrames(t *testing.T, fs *vfs.Mem, from, to uint64) {
 	}
 }
 
-// TestGiveUpOfADroppedReplica gives up a replica's damage while the journal writes the replica's
+// TestAcceptLossOfADroppedReplica gives up a replica's damage while the journal writes the replica's
 // drop. Recovery must not bring the replica back.
-func TestGiveUpOfADroppedReplica(t *testing.T) {
+func TestAcceptLossOfADroppedReplica(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	l := open(t, cfg)
 	r := spilledReplica(t, l, 20)
 	must(t, cfg.FS.(*vfs.Mem).Flip(l.segmentPath(r.key, 0), r.segs[0].bytes/2*8))
 	l.scrub(nil)
-	damage := l.Damage()
+	corruption := l.Corruption()
 	waitIdle(t, l)
 	release := holdSyncs(cfg.FS.(*vfs.Mem))
 	defer release()
@@ -290,7 +290,7 @@ func TestGiveUpOfADroppedReplica(t *testing.T) {
 		defer r.mu.Unlock()
 		return r.dropped
 	})
-	must(t, r.giveUp(damage[0].Range))
+	must(t, r.acceptLoss(corruption[0].Range))
 	release()
 	must(t, <-dropped, l.journal.barrier())
 	if crashed(t, l, cfg).Replica(r.key) != nil {
@@ -336,8 +336,8 @@ func TestPositionAfterABadLastSector(t *testing.T) {
 	fs.BreakBlock(journalPath(1), l.journal.pos-1)
 	cfg.idleFrame = time.Hour
 	l = crashed(t, l, cfg)
-	if _, after := l.Position(); after < before || len(l.Damage()) > 0 {
-		t.Errorf("the position is %d and was %d, damage: %v", after, before, l.Damage())
+	if _, after := l.Position(); after < before || len(l.Corruption()) > 0 {
+		t.Errorf("the position is %d and was %d, damage: %v", after, before, l.Corruption())
 	}
 }
 
@@ -353,13 +353,13 @@ func TestLostFrameIsGivenUpOnce(t *testing.T) {
 	must(t, l.Close())
 	destroyFrames(t, cfg.FS.(*vfs.Mem), lost, lost)
 	l = open(t, cfg)
-	if len(l.Damage()) == 0 {
+	if len(l.Corruption()) == 0 {
 		t.Fatal("the damage is not found")
 	}
-	must(t, l.GiveUp(l.Damage()))
+	must(t, l.AcceptLoss(l.Corruption()))
 	add(t, l.Replica(r.key), 1, 500)
 	l.catchUp()
-	if d := crashed(t, l, cfg).Damage(); len(d) > 0 {
+	if d := crashed(t, l, cfg).Corruption(); len(d) > 0 {
 		t.Error(d)
 	}
 }
@@ -376,7 +376,7 @@ func TestLostCreation_I13(t *testing.T) {
 	r.SetHW(1)
 	must(t, l.Close())
 	destroyFrames(t, cfg.FS.(*vfs.Mem), 1, lost)
-	if r = open(t, cfg).Replica(r.key); !r.Damaged() {
+	if r = open(t, cfg).Replica(r.key); !r.Corrupt() {
 		t.Errorf("the log ends at %d, and nothing is damaged", r.End())
 	}
 }

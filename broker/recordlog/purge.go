@@ -113,7 +113,7 @@ func (l *Log) erase(stop <-chan struct{}) error {
 		return errFull
 	}
 	// After a checkpoint, it would no longer help to put the journal's file back (I27).
-	if l.recovery.DamagedFrames > 0 && slices.ContainsFunc(l.Damage(), func(d Damage) bool { return !d.inSegment() }) {
+	if l.recovery.CorruptFrames > 0 && slices.ContainsFunc(l.Corruption(), func(d Corruption) bool { return !d.inSegment() }) {
 		return errors.New("the journal has corruption that is neither repaired nor given up")
 	}
 	if err := l.replaceShared(stop); err != nil {

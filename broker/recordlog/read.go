@@ -79,13 +79,13 @@ func (r *Replica) readOne(alloc func(int) []byte, from, limit stream.Offset, max
 		}
 		from, limit = max(from, r.start), min(limit, r.end)
 		from = r.skipHolesLocked(from)
-		if d := r.damageAtLocked(from); d != nil && from < limit {
+		if d := r.corruptionAtLocked(from); d != nil && from < limit {
 			err := d.err() // d points into r.damage
 			r.mu.Unlock()
 			return nil, false, gen, err
 		}
-		for i := range r.damage {
-			if s := r.damage[i].Range.Start; s > from {
+		for i := range r.corruption {
+			if s := r.corruption[i].Range.Start; s > from {
 				limit = min(limit, s)
 			}
 		}
@@ -99,10 +99,10 @@ func (r *Replica) readOne(alloc func(int) []byte, from, limit stream.Offset, max
 			return batches, false, gen, nil
 		}
 		s, ok := r.segmentAtLocked(from)
-		cut := r.beforeCut != nil
+		truncated := r.beforeTruncation != nil
 		r.mu.Unlock()
-		if cut {
-			if err := r.locateCut(); err != nil {
+		if truncated {
+			if err := r.locateTruncation(); err != nil {
 				return nil, false, gen, stream.Errorf(stream.Unavailable, "recordlog.Read", "%w", err)
 			}
 			continue
@@ -110,20 +110,20 @@ func (r *Replica) readOne(alloc func(int) []byte, from, limit stream.Offset, max
 		if !ok {
 			return nil, false, gen, nil
 		}
-		batches, damage, err := r.log.readSegment(alloc, r.key, s, max(from, s.base), limit, maxBytes)
-		if err == nil && len(damage) == 0 {
+		batches, corruption, err := r.log.readSegment(alloc, r.key, s, max(from, s.base), limit, maxBytes)
+		if err == nil && len(corruption) == 0 {
 			return batches, s.shared != 0 && len(batches) > 0 && batches[len(batches)-1].End() == s.end, gen, nil
 		}
 		if !r.unchanged(gen, s) {
 			continue // a cut, trim or move ran during the read
 		}
-		if d := r.log.foundDamage(r, damage); d != nil && len(batches) == 0 {
+		if d := r.log.foundCorruption(r, corruption); d != nil && len(batches) == 0 {
 			err = d.err()
 		}
 		if err != nil {
 			return nil, false, gen, err
 		}
-		if at := (stream.OffsetRange{Start: from, End: from + 1}); len(batches) > 0 || !known(at, damage, nil) {
+		if at := (stream.OffsetRange{Start: from, End: from + 1}); len(batches) > 0 || !known(at, corruption, nil) {
 			return batches, false, gen, nil
 		}
 		// The next iteration returns the damage as an error, or skips the range if it is a hole.
@@ -182,10 +182,10 @@ func (r *Replica) skipHolesLocked(o stream.Offset) stream.Offset {
 // readSegment reads batches from one segment. It also returns the damage that it
 // finds before the first returned batch. It stops at later damage, which the
 // next read reports.
-func (l *Log) readSegment(alloc func(int) []byte, key stream.ReplicaKey, s segment, from, limit stream.Offset, maxBytes int) (batches []stream.Batch, damage []Damage, err error) {
+func (l *Log) readSegment(alloc func(int) []byte, key stream.ReplicaKey, s segment, from, limit stream.Offset, maxBytes int) (batches []stream.Batch, corruption []Corruption, err error) {
 	f, err := l.cache.get(key, s)
 	if err != nil {
-		return nil, l.openDamage(key, s, err), onlyShortage(err)
+		return nil, l.openCorruption(key, s, err), onlyShortage(err)
 	}
 	defer l.cache.release(f)
 	sc := newScanner(f.file, key, s)
@@ -200,7 +200,7 @@ func (l *Log) readSegment(alloc func(int) []byte, key stream.ReplicaKey, s segme
 			// Read no further chunk for a batch that the caller has no room for.
 			sc.chunk = max(min(sc.chunk, maxBytes-size), 0)
 			if sc.next >= limit || size+sc.peekLength() > maxBytes {
-				return batches, damage, nil
+				return batches, corruption, nil
 			}
 		}
 		step := sc.step()
@@ -208,26 +208,26 @@ func (l *Log) readSegment(alloc func(int) []byte, key stream.ReplicaKey, s segme
 			if len(batches) > 0 {
 				return batches, nil, nil
 			}
-			damage = append(damage, l.lostIn(key, s, step))
+			corruption = append(corruption, l.lostIn(key, s, step))
 			if step.lost.Start <= from && from < step.lost.End {
-				return nil, damage, nil
+				return nil, corruption, nil
 			}
 		}
 		b := step.batch
 		if b == nil || b.End() > limit {
-			return batches, damage, nil
+			return batches, corruption, nil
 		}
 		if b.End() <= from {
 			continue
 		}
 		if size += len(b); size > maxBytes && len(batches) > 0 {
-			return batches, damage, nil
+			return batches, corruption, nil
 		}
 		batches = append(batches, b)
 	}
 }
 
-// onlyShortage returns the error of an open, unless openDamage makes damage of it.
+// onlyShortage returns the error of an open, unless openCorruption makes damage of it.
 func onlyShortage(err error) error {
 	if !vfs.IsNoSpace(err) {
 		return nil
@@ -283,7 +283,7 @@ func (r *Replica) findTime(ms int64) (stream.Offset, int64, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if o > r.start {
-		if d := r.damageAtLocked(o - 1); d != nil && (d.BeforeMs == 0 || d.BeforeMs >= ms) {
+		if d := r.corruptionAtLocked(o - 1); d != nil && (d.BeforeMs == 0 || d.BeforeMs >= ms) {
 			return 0, 0, d.err()
 		}
 	}
@@ -299,9 +299,9 @@ func (r *Replica) searchTime(ms int64) (stream.Offset, int64, error) {
 			r.mu.Unlock()
 			return 0, 0, stream.Errorf(stream.NotFound, "recordlog.FindTime", "replica %s is dropped", r.key)
 		}
-		if r.beforeCut != nil {
+		if r.beforeTruncation != nil {
 			r.mu.Unlock()
-			if err := r.locateCut(); err != nil {
+			if err := r.locateTruncation(); err != nil {
 				return 0, 0, stream.Errorf(stream.Unavailable, "recordlog.FindTime", "%w", err)
 			}
 			continue
@@ -325,7 +325,7 @@ func (r *Replica) searchTime(ms int64) (stream.Offset, int64, error) {
 		if !r.unchanged(gen, s) {
 			continue
 		}
-		if d := r.log.foundDamage(r, lost); d != nil {
+		if d := r.log.foundCorruption(r, lost); d != nil {
 			err = d.err()
 		}
 		if err != nil {
@@ -335,8 +335,8 @@ func (r *Replica) searchTime(ms int64) (stream.Offset, int64, error) {
 	}
 }
 
-func known(lost stream.OffsetRange, damage []Damage, holes []stream.OffsetRange) bool {
-	for _, d := range damage {
+func known(lost stream.OffsetRange, corruption []Corruption, holes []stream.OffsetRange) bool {
+	for _, d := range corruption {
 		holes = append(holes, d.Range)
 	}
 	for _, h := range holes {
@@ -349,10 +349,10 @@ func known(lost stream.OffsetRange, damage []Damage, holes []stream.OffsetRange)
 
 // findInSegment finds the segment's first visible batch that arrived at or after
 // ms. It also returns the damage that it skipped.
-func (l *Log) findInSegment(key stream.ReplicaKey, s segment, ms int64, start stream.Offset) (o stream.Offset, at int64, lost []Damage, err error) {
+func (l *Log) findInSegment(key stream.ReplicaKey, s segment, ms int64, start stream.Offset) (o stream.Offset, at int64, lost []Corruption, err error) {
 	f, err := l.cache.get(key, s)
 	if err != nil {
-		return s.end, 0, l.openDamage(key, s, err), onlyShortage(err)
+		return s.end, 0, l.openCorruption(key, s, err), onlyShortage(err)
 	}
 	defer l.cache.release(f)
 	sc := newScanner(f.file, key, s)

@@ -88,7 +88,7 @@ func (l *Log) punchShared(m *manifest, below uint32) {
 	l.shared.mu.Lock()
 	defer l.shared.mu.Unlock()
 	for n, file := range l.shared.files {
-		if _, damaged := l.shared.damaged.Load(n); damaged || n >= below {
+		if _, corrupt := l.shared.corrupt.Load(n); corrupt || n >= below {
 			continue
 		}
 		gaps, size := pagesBetween(pieces[n], file.size)

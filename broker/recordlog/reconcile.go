@@ -28,20 +28,20 @@ func (s *state) reconcile(r *rebuilt) (live []pendingBatch) {
 		return 1
 	})
 	end := m.flushed
-	missing := func(to stream.Offset, d Damage) {
-		s.addDamage(m, end, to, d)
+	missing := func(to stream.Offset, d Corruption) {
+		s.addCorruption(m, end, to, d)
 		end = max(end, to)
 	}
 	after := int64(0)
 	if n := len(m.segs); n > 0 {
 		after = m.segs[n-1].lastMs
 	}
-	if r.cut {
+	if r.truncated {
 		m.lastMs = after
 	}
 	for _, p := range r.pending {
 		e := &p.entry
-		where := Damage{File: s.scan.files[p.file].name, Pos: p.pos, AfterMs: after, BeforeMs: p.arrival}
+		where := Corruption{File: s.scan.files[p.file].name, Pos: p.pos, AfterMs: after, BeforeMs: p.arrival}
 		if e.end <= end {
 			m.noteTrimmed(e, p.arrival)
 			continue
@@ -60,33 +60,33 @@ func (s *state) reconcile(r *rebuilt) (live []pendingBatch) {
 		live = append(live, p)
 	}
 	if end < m.end {
-		missing(m.end, Damage{File: "journal", AfterMs: after, Reason: "the records are missing from the journal"})
+		missing(m.end, Corruption{File: "journal", AfterMs: after, Reason: "the records are missing from the journal"})
 	}
 	if r.suspect {
 		d := r.suspectAt
 		d.Range = stream.OffsetRange{Start: max(end, d.Range.Start), End: max(end, d.Range.Start) + d.Range.End - d.Range.Start}
 		d.AfterMs = after
 		missing(d.Range.End, d)
-		if r.suspectCut {
+		if r.suspectTruncation {
 			d.AfterMs, d.Reason = 0, "an unreadable journal frame may have replaced these records"
 			// Damage in segments can end, so it must not stand in for this damage.
-			inSegments := slices.DeleteFunc(slices.Clone(m.damage), func(d Damage) bool { return !d.inSegment() })
-			m.damage = slices.DeleteFunc(m.damage, Damage.inSegment)
-			s.addDamage(m, r.suspectHW, r.suspectEnd, d)
-			m.damage = append(m.damage, inSegments...)
+			inSegments := slices.DeleteFunc(slices.Clone(m.corruption), func(d Corruption) bool { return !d.inSegment() })
+			m.corruption = slices.DeleteFunc(m.corruption, Corruption.inSegment)
+			s.addCorruption(m, r.suspectHW, r.suspectEnd, d)
+			m.corruption = append(m.corruption, inSegments...)
 		}
 	}
 	m.end = end
-	sort.SliceStable(m.damage, func(i, j int) bool { return m.damage[i].Range.Start < m.damage[j].Range.Start })
+	sort.SliceStable(m.corruption, func(i, j int) bool { return m.corruption[i].Range.Start < m.corruption[j].Range.Start })
 	return live
 }
 
-// addDamage records the offsets [from, to) as damage, unless they are trimmed, holes or known damage.
-func (s *state) addDamage(m *replicaMeta, from, to stream.Offset, d Damage) {
-	for _, lost := range subtract(stream.OffsetRange{Start: max(from, m.start), End: to}, m.holes, m.damage) {
+// addCorruption records the offsets [from, to) as damage, unless they are trimmed, holes or known damage.
+func (s *state) addCorruption(m *replicaMeta, from, to stream.Offset, d Corruption) {
+	for _, lost := range subtract(stream.OffsetRange{Start: max(from, m.start), End: to}, m.holes, m.corruption) {
 		d.Key, d.Range = m.key, lost
-		m.damage = append(m.damage, d)
-		s.report.Damage = append(s.report.Damage, d)
+		m.corruption = append(m.corruption, d)
+		s.report.Corruption = append(s.report.Corruption, d)
 	}
 }
 
@@ -100,9 +100,9 @@ func (m *replicaMeta) noteTrimmed(e *entry, arrival int64) {
 }
 
 // subtract returns the parts of a range that no hole and no damage covers.
-func subtract(r stream.OffsetRange, holes []stream.OffsetRange, damage []Damage) (rest []stream.OffsetRange) {
+func subtract(r stream.OffsetRange, holes []stream.OffsetRange, corruption []Corruption) (rest []stream.OffsetRange) {
 	covered := slices.Clone(holes)
-	for _, d := range damage {
+	for _, d := range corruption {
 		covered = append(covered, d.Range)
 	}
 	slices.SortFunc(covered, func(a, b stream.OffsetRange) int { return cmp.Compare(a.Start, b.Start) })
@@ -136,24 +136,24 @@ func (s *state) checkSegments(r *rebuilt) error {
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		cutAt := seg.end
-		if i == len(m.segs)-1 && r.cut {
-			cutAt = min(seg.end, max(m.flushed, seg.base))
+		truncateAt := seg.end
+		if i == len(m.segs)-1 && r.truncated {
+			truncateAt = min(seg.end, max(m.flushed, seg.base))
 		}
-		if err == nil && info.Size >= seg.bytes && cutAt == seg.end {
+		if err == nil && info.Size >= seg.bytes && truncateAt == seg.end {
 			continue
 		}
-		d := Damage{Key: m.key, File: name, AfterMs: seg.firstMs, BeforeMs: seg.lastMs, Reason: fileMissing}
+		d := Corruption{Key: m.key, File: name, AfterMs: seg.firstMs, BeforeMs: seg.lastMs, Reason: fileMissing}
 		from := seg.base
 		seg.sealed = seg.sealed || err != nil // new batches go to another file
 		if err == nil {
 			d.Reason = "the file is too short"
-			if from, d.Pos, err = s.readableUntil(name, m.key, seg, cutAt); err != nil {
+			if from, d.Pos, err = s.readableUntil(name, m.key, seg, truncateAt); err != nil {
 				return err
 			}
 		}
-		seg.end = cutAt
-		s.addDamage(m, from, cutAt, d)
+		seg.end = truncateAt
+		s.addCorruption(m, from, truncateAt, d)
 	}
 	return nil
 }
@@ -174,7 +174,7 @@ func (s *state) stat(key stream.ReplicaKey, seg *segment) (string, vfs.Entry, er
 // readableUntil returns the end offset and the end position of the last readable
 // batch before cutAt. If cutAt is inside the segment, it updates seg to end at
 // that position.
-func (s *state) readableUntil(name string, key stream.ReplicaKey, seg *segment, cutAt stream.Offset) (_ stream.Offset, _ int64, err error) {
+func (s *state) readableUntil(name string, key stream.ReplicaKey, seg *segment, truncateAt stream.Offset) (_ stream.Offset, _ int64, err error) {
 	f, err := s.fs.Open(name, vfs.ReadOnly)
 	if err != nil {
 		return 0, 0, err
@@ -183,15 +183,15 @@ func (s *state) readableUntil(name string, key stream.ReplicaKey, seg *segment, 
 	sc := newScanner(f, key, *seg)
 	sc.reuse = true
 	last, lastMs, end := int64(seg.pos), seg.firstMs, seg.base
-	for end < cutAt {
+	for end < truncateAt {
 		step := sc.step()
-		if step.batch == nil || step.batch.Base() >= cutAt {
+		if step.batch == nil || step.batch.Base() >= truncateAt {
 			break
 		}
 		last, lastMs, end = step.pos+int64(len(step.batch)), step.batch.Arrival(), step.batch.End()
 	}
-	if cutAt < seg.end {
-		if end < cutAt {
+	if truncateAt < seg.end {
+		if end < truncateAt {
 			s.failed = cmp.Or(s.failed, sc.bad)
 		}
 		seg.bytes, seg.lastMs, seg.sealed = last, lastMs, false

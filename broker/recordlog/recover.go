@@ -23,16 +23,16 @@ type RecoveryReport struct {
 	TornPos    int64
 	Torn       []string // replica and offsets of each unreadable batch in the frame
 
-	DamagedFrames  int // durable frames that are partly or wholly unreadable
+	CorruptFrames  int // durable frames that are partly or wholly unreadable
 	RepairedFrames int // frames with a damaged head that recovery read through their tail
-	Damage         []Damage
+	Corruption     []Corruption
 	ManifestCopies []string // paths of damaged copies of the manifest
 
-	damagedFiles []uint64
+	corruptFiles []uint64
 	lostRecords  stream.Offset // how many records fit into the destroyed frames
 }
 
-// Recovery returns what Open found. For damage found since then, see Damage.
+// Recovery returns what Open found. For damage found since then, see Corruption.
 func (l *Log) Recovery() RecoveryReport { return l.recovery }
 
 func (l *Log) recover() error {
@@ -118,7 +118,7 @@ func (l *Log) logRecovery() {
 	if r.RepairedFrames > 0 {
 		l.logger.Error("journal frames have a corrupt head; using the head's second copy", slog.Int("frames", r.RepairedFrames))
 	}
-	for _, d := range r.Damage {
+	for _, d := range r.Corruption {
 		l.logger.Error("stored records are corrupt", slog.String("replica", d.Key.String()), slog.String("records", d.Range.String()),
 			slog.String("file", d.File), slog.Int64("pos", d.Pos), slog.String("reason", d.Reason))
 	}
@@ -130,7 +130,7 @@ func (l *Log) takeReplica(s *state, from *rebuilt, live []pendingBatch) error {
 	m := &from.meta
 	r := &Replica{
 		log: l, key: m.key, epoch: m.epoch, adopting: m.epoch, start: m.start, logged: m.start, durable: m.end, end: m.end,
-		startMs: m.startMs, lastMs: m.lastMs, holes: m.holes, damage: m.damage, segs: m.segs, lastCut: m.lastCut, hw: m.hw,
+		startMs: m.startMs, lastMs: m.lastMs, holes: m.holes, corruption: m.corruption, segs: m.segs, lastTruncation: m.lastTruncation, hw: m.hw,
 		spilled: m.end,
 	}
 	first := m.end
@@ -146,12 +146,12 @@ func (l *Log) takeReplica(s *state, from *rebuilt, live []pendingBatch) error {
 	if last := r.lastOwnLocked(); last != nil {
 		r.synced = *last
 		if !r.synced.sealed {
-			// Make cutFiles truncate the segment to its synced end before the next
+			// Make truncateFiles truncate the segment to its synced end before the next
 			// write. The journal has the batches after that end.
 			r.gen, r.durableGen, r.overlong = 1, 1, 1
 		}
 	}
-	if from.cut && m.start >= m.flushed {
+	if from.truncated && m.start >= m.flushed {
 		r.startMs = 0
 	}
 	l.mu.Lock()

@@ -12,12 +12,12 @@ import (
 
 // registry holds the replicas of a Log.
 type registry struct {
-	// mu guards replicas, sorted, keys and onDamage.
-	mu       sync.RWMutex
-	replicas map[stream.ReplicaKey]*Replica
-	sorted   []*Replica                       // cached result of Replicas; nil after a change
-	keys     *btree.BTreeG[stream.ReplicaKey] // the keys of replicas; nil until its first use, after recovery
-	onDamage []func(Damage)
+	// mu guards replicas, sorted, keys and onCorruption.
+	mu           sync.RWMutex
+	replicas     map[stream.ReplicaKey]*Replica
+	sorted       []*Replica                       // cached result of Replicas; nil after a change
+	keys         *btree.BTreeG[stream.ReplicaKey] // the keys of replicas; nil until its first use, after recovery
+	onCorruption []func(Corruption)
 
 	suspects suspects
 }

@@ -12,26 +12,26 @@ import (
 func TestLookupsVisitNoOtherReplicas(t *testing.T) {
 	l := open(t, small(vfs.NewMem()))
 	healthy, second, first := create(t, l, key(0)), create(t, l, key(2)), create(t, l, key(1))
-	if d := l.Damage(); len(d) > 0 || !l.Holds(7) || l.Holds(6) || l.Holds(8) {
+	if d := l.Corruption(); len(d) > 0 || !l.Holds(7) || l.Holds(6) || l.Holds(8) {
 		t.Fatalf("damage %v, or the log holds the wrong streams", d)
 	}
 	for _, r := range []*Replica{second, first} {
 		add(t, r, 1, 30)
-		l.foundDamage(r, []Damage{{Key: r.key, Range: stream.OffsetRange{End: 1}}})
+		l.foundCorruption(r, []Corruption{{Key: r.key, Range: stream.OffsetRange{End: 1}}})
 	}
 	successor := stream.ReplicaKey{Shard: first.key.Shard, Replica: 999}
 	create(t, l, successor)
 
 	healthy.mu.Lock()
-	damage, keys := l.Damage(), l.KeysOf(first.key.Shard)
+	corruption, keys := l.Corruption(), l.KeysOf(first.key.Shard)
 	healthy.mu.Unlock()
-	if len(damage) != 2 || damage[0].Key != first.key || !slices.Equal(keys, []stream.ReplicaKey{first.key, successor}) {
-		t.Errorf("damage %v, keys %v", damage, keys)
+	if len(corruption) != 2 || corruption[0].Key != first.key || !slices.Equal(keys, []stream.ReplicaKey{first.key, successor}) {
+		t.Errorf("damage %v, keys %v", corruption, keys)
 	}
 
-	must(t, l.Drop([]stream.ReplicaKey{first.key}), l.GiveUp(damage[1:]))
-	if damage, keys := l.Damage(), l.KeysOf(first.key.Shard); len(damage) > 0 || !slices.Equal(keys, []stream.ReplicaKey{successor}) {
-		t.Errorf("after a drop: damage %v, keys %v", damage, keys)
+	must(t, l.Drop([]stream.ReplicaKey{first.key}), l.AcceptLoss(corruption[1:]))
+	if corruption, keys := l.Corruption(), l.KeysOf(first.key.Shard); len(corruption) > 0 || !slices.Equal(keys, []stream.ReplicaKey{successor}) {
+		t.Errorf("after a drop: damage %v, keys %v", corruption, keys)
 	}
 	for r := range l.suspects.Range {
 		t.Errorf("replica %s is still a suspect", r.(*Replica).key)

@@ -16,22 +16,22 @@ import (
 // rebuilt is a replica during recovery: its manifest entry plus the journal
 // entries replayed so far.
 type rebuilt struct {
-	meta    replicaMeta
-	pending []pendingBatch
-	end     stream.Offset // log end after the entries replayed so far
-	cut     bool          // replay has applied a cut or Restart to meta
-	known   uint64        // the manifest includes all frames up to this one; see replicaMeta.lastCut
-	listed  stream.Offset // meta.epochs describes the records below this offset
+	meta      replicaMeta
+	pending   []pendingBatch
+	end       stream.Offset // log end after the entries replayed so far
+	truncated bool          // replay has applied a cut or Restart to meta
+	known     uint64        // the manifest includes all frames up to this one; see replicaMeta.lastTruncation
+	listed    stream.Offset // meta.epochs describes the records below this offset
 
 	// suspect is set if an unreadable frame may have held batches of this replica.
 	suspect      bool
 	suspectEnd   stream.Offset
 	suspectEpoch stream.Epoch // epoch of the record before suspectEnd; 0 if there is none
-	suspectAt    Damage
+	suspectAt    Corruption
 	// A lost frame may also have held a cut, if the replica has adopted a newer epoch than that of its
 	// last record. Such a cut is at or after suspectHW (I7).
-	suspectCut bool
-	suspectHW  stream.Offset
+	suspectTruncation bool
+	suspectHW         stream.Offset
 }
 
 // pendingBatch locates a batch that recovery found in the journal.
@@ -79,7 +79,7 @@ func loadState(fsys vfs.FS, dir string, sync bool) (_ *state, err error) {
 		dropped: map[stream.ReplicaKey]bool{}, fileHas: map[uint64]uint64{}, shared: map[uint32]vfs.Entry{},
 	}
 	for _, meta := range m.replicas {
-		s.replicas[meta.key] = &rebuilt{meta: meta, end: meta.end, known: meta.lastCut, listed: meta.end}
+		s.replicas[meta.key] = &rebuilt{meta: meta, end: meta.end, known: meta.lastTruncation, listed: meta.end}
 	}
 	if s.scan, err = openScan(fsys, journal, m.uuid, m.firstFile, sync); err != nil {
 		return nil, err
@@ -169,8 +169,8 @@ func (s *state) applyFrame(f *scannedFrame) error {
 			r.pending = append(r.pending, p)
 			r.end = max(r.end, e.end)
 			r.meta.epoch = max(r.meta.epoch, e.epoch) // the adoption may be in a lost frame
-		case entryCut:
-			r.applyCut(e.base, f.h.frame)
+		case entryTruncate:
+			r.applyTruncation(e.base, f.h.frame)
 		case entryRestart:
 			r.applyRestart(e.base, f.h.frame)
 		case entryAdopt:
@@ -190,8 +190,8 @@ func (s *state) applyFrame(f *scannedFrame) error {
 
 // judgeLoss concludes from a batch after a lost frame what that frame has held of a suspect replica.
 func (r *rebuilt) judgeLoss(e *entry, frame uint64) {
-	restarted := r.suspectEpoch == 0 && r.suspectEnd > 0  // empty since a Restart
-	r.suspectCut = r.suspectCut || e.epoch > r.meta.epoch // the adoption is lost too
+	restarted := r.suspectEpoch == 0 && r.suspectEnd > 0                // empty since a Restart
+	r.suspectTruncation = r.suspectTruncation || e.epoch > r.meta.epoch // the adoption is lost too
 	switch {
 	case restarted && e.base < r.meta.start && frame > r.known:
 		// Another Restart went to an unknown, lower offset. The offsets before e are missing, not trimmed.
@@ -211,7 +211,7 @@ func (r *rebuilt) applyOffset(e *entry) {
 	case entryHW:
 		r.meta.hw = max(r.meta.hw, e.base)
 	case entryHole:
-		r.meta.giveUp(stream.OffsetRange{Start: e.base, End: e.end})
+		r.meta.acceptLoss(stream.OffsetRange{Start: e.base, End: e.end})
 		r.end = max(r.end, e.end)
 	}
 }
@@ -224,31 +224,31 @@ func (r *rebuilt) applyRestart(at stream.Offset, frame uint64) {
 		r.end = r.meta.end
 		return
 	}
-	r.meta = replicaMeta{key: r.meta.key, epoch: r.meta.epoch, start: at, flushed: at, end: at, hw: at, lastCut: frame}
-	r.cut, r.end, r.suspect, r.listed = true, at, false, 0
+	r.meta = replicaMeta{key: r.meta.key, epoch: r.meta.epoch, start: at, flushed: at, end: at, hw: at, lastTruncation: frame}
+	r.truncated, r.end, r.suspect, r.listed = true, at, false, 0
 }
 
-func (m *replicaMeta) giveUp(hole stream.OffsetRange) {
+func (m *replicaMeta) acceptLoss(hole stream.OffsetRange) {
 	if !known(hole, nil, m.holes) {
 		m.holes = append(m.holes, hole)
 		sort.Slice(m.holes, func(i, j int) bool { return m.holes[i].Start < m.holes[j].Start })
 	}
-	m.damage = slices.DeleteFunc(m.damage, func(d Damage) bool { return known(d.Range, nil, m.holes) })
+	m.corruption = slices.DeleteFunc(m.corruption, func(d Corruption) bool { return known(d.Range, nil, m.holes) })
 	m.end = max(m.end, hole.End)
 }
 
-// applyCut replays a cut. It discards the replayed batches after the offset, and
+// applyTruncation replays a cut. It discards the replayed batches after the offset, and
 // cuts meta unless the manifest already includes the cut.
-func (r *rebuilt) applyCut(to stream.Offset, frame uint64) {
+func (r *rebuilt) applyTruncation(to stream.Offset, frame uint64) {
 	r.pending = slices.DeleteFunc(r.pending, func(p pendingBatch) bool { return p.entry.end > to })
 	m := &r.meta
 	if frame <= r.known {
 		r.end = max(m.end, to) // a queued cut may have lowered m.end further
 		return
 	}
-	m.lastCut, r.cut, r.listed = frame, true, min(r.listed, to)
+	m.lastTruncation, r.truncated, r.listed = frame, true, min(r.listed, to)
 	m.flushed, m.end, m.hw, r.end = min(m.flushed, to), min(m.end, to), min(m.hw, to), to
-	m.holes, m.damage = cutRanges(m.holes, m.damage, to)
+	m.holes, m.corruption = truncateRanges(m.holes, m.corruption, to)
 	for len(m.epochs) > 0 && m.epochs[len(m.epochs)-1].First >= to {
 		m.epochs = m.epochs[:len(m.epochs)-1]
 	}
@@ -282,15 +282,15 @@ func (s *state) applyLost(frame, last uint64, file string, pos, bytes int64) err
 		}
 		if r.suspect {
 			r.suspectAt.Range.End += most
-			r.suspectCut = r.suspectCut || r.meta.epoch > r.suspectEpoch
+			r.suspectTruncation = r.suspectTruncation || r.meta.epoch > r.suspectEpoch
 			continue
 		}
 		r.suspect, r.suspectEnd, r.suspectEpoch = true, r.end, r.lastEpoch()
-		r.suspectCut, r.suspectHW = r.meta.epoch > r.suspectEpoch, r.meta.hw
+		r.suspectTruncation, r.suspectHW = r.meta.epoch > r.suspectEpoch, r.meta.hw
 		if frame <= r.known { // the manifest has the result of any cut in the frame
 			r.suspectHW = r.end
 		}
-		r.suspectAt = Damage{
+		r.suspectAt = Corruption{
 			Key: r.meta.key, File: file, Pos: pos, Range: stream.OffsetRange{Start: r.end, End: r.end + most},
 			Reason: fmt.Sprintf("journal frame %d is unreadable and may have held records of this replica", frame),
 		}

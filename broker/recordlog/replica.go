@@ -35,46 +35,46 @@ type Replica struct {
 
 	mu sync.Mutex
 	// These fields hold the logical state. Invariant: start <= durable <= end.
-	dropped      bool         // calls fail with NotFound
-	removed      bool         // the drop is queued in the journal, so manifests omit the replica
-	gen          uint32       // counts cuts and calls of Restart
-	durableGen   uint32       // gen of the last durable cut or Restart
-	epoch        stream.Epoch // highest epoch whose adoption is durable
-	adopting     stream.Epoch // highest epoch passed to Adopt
-	epochs       []EpochStart
-	start        stream.Offset
-	logged       stream.Offset // last log start recorded in the journal or the manifest
-	durable      stream.Offset
-	end          stream.Offset
-	hw           stream.Offset // high watermark from SetHW; only a hint
-	hinted       bool          // the replica is in hintQueue
-	startMs      int64         // arrival time (Unix ms) of the batch at start; 0 if unknown
-	lastMs       int64         // arrival time (Unix ms) of the newest batch, even if trimmed; 0 if none
-	lastMsUnsure bool          // after a cut, lastMs is only an upper bound
-	examined     bool          // Sound need not verify the segments again
-	leaving      bool          // SetAside has begun
-	holes        []stream.OffsetRange
-	damage       []Damage
-	doubts       []doubt
-	tallies      tallies
+	dropped          bool         // calls fail with NotFound
+	removed          bool         // the drop is queued in the journal, so manifests omit the replica
+	gen              uint32       // counts cuts and calls of Restart
+	durableGen       uint32       // gen of the last durable cut or Restart
+	epoch            stream.Epoch // highest epoch whose adoption is durable
+	adopting         stream.Epoch // highest epoch passed to Adopt
+	epochs           []EpochStart
+	start            stream.Offset
+	logged           stream.Offset // last log start recorded in the journal or the manifest
+	durable          stream.Offset
+	end              stream.Offset
+	hw               stream.Offset // high watermark from SetHW; only a hint
+	hinted           bool          // the replica is in hintQueue
+	startMs          int64         // arrival time (Unix ms) of the batch at start; 0 if unknown
+	lastMs           int64         // arrival time (Unix ms) of the newest batch, even if trimmed; 0 if none
+	lastMsUnsure     bool          // after a cut, lastMs is only an upper bound
+	examined         bool          // Intact need not verify the segments again
+	leaving          bool          // SetAside has begun
+	holes            []stream.OffsetRange
+	corruption       []Corruption
+	unreadableRanges []unreadableRange
+	tallies          compressionTallies
 
 	// The segments hold the batches below spilled: first the replica's own files, then its pieces of
 	// shared files. recent holds the newest batches in memory, including all from spilled to end.
-	segs      []segment
-	spilled   stream.Offset
-	recent    []recentBatch
-	unspilled int64   // size of the remainder: the recent batches that are not yet in a segment
-	dirty     bool    // the last segment has unsynced bytes; the replica then has no pieces
-	dirtyFile uint64  // oldest journal file that may hold the unsynced bytes
-	synced    segment // state of the last segment at its latest sync
-	queued    bool    // the replica is in spillQueue
-	lastCut   uint64  // journal frame of the last cut or Restart
+	segs           []segment
+	spilled        stream.Offset
+	recent         []recentBatch
+	unspilled      int64   // size of the unflushed tail: the recent batches that are not yet in a segment
+	dirty          bool    // the last segment has unsynced bytes; the replica then has no pieces
+	dirtyFile      uint64  // oldest journal file that may hold the unsynced bytes
+	synced         segment // state of the last segment at its latest sync
+	queued         bool    // the replica is in spillQueue
+	lastTruncation uint64  // journal frame of the last cut or Restart
 
-	// These fields track the file changes that a cut still needs. See cut.go.
-	cutAway   []cutSegment // segments to delete
-	overlong  uint32       // gen of the cut that must truncate the last segment; 0 if none
-	beforeCut *replicaMeta // state before a cut; set until locateCut finds the cut's position
-	cutFile   uint64       // oldest journal file that may hold the cut, while beforeCut is set
+	// These fields track the file changes that a cut still needs. See truncate.go.
+	truncatedAway    []removedSegment // segments to delete
+	overlong         uint32           // gen of the cut that must truncate the last segment; 0 if none
+	beforeTruncation *replicaMeta     // state before a cut; set until locateTruncation finds the cut's position
+	truncateFile     uint64           // oldest journal file that may hold the cut, while beforeTruncation is set
 }
 
 type recentBatch struct {
@@ -131,11 +131,11 @@ func (r *Replica) EpochTable() []EpochStart {
 	return slices.Clone(r.epochs)
 }
 
-// Damaged reports whether the replica has known damage. Holes do not count.
-func (r *Replica) Damaged() bool {
+// Corrupt reports whether the replica has known damage. Holes do not count.
+func (r *Replica) Corrupt() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return len(r.damage) > 0
+	return len(r.corruption) > 0
 }
 
 // UseReserve lets Append use half of the disk reserve. The caller must bound the replica's size.
@@ -284,7 +284,7 @@ func (r *Replica) addLocked(b stream.Batch, file uint64) {
 	r.log.unspilled.Add(int64(len(b)))
 }
 
-// appendDurable advances the durable end, and queues a spill if the remainder is
+// appendDurable advances the durable end, and queues a spill if the unflushed tail is
 // large enough.
 func (r *Replica) appendDurable(o *op) {
 	r.mu.Lock()
@@ -339,8 +339,8 @@ func (r *Replica) pinLocked() uint64 {
 	if r.dirty {
 		pin = r.dirtyFile
 	}
-	if r.beforeCut != nil && (pin == 0 || r.cutFile < pin) {
-		pin = r.cutFile
+	if r.beforeTruncation != nil && (pin == 0 || r.truncateFile < pin) {
+		pin = r.truncateFile
 	}
 	for i := r.recentAt(r.spilled); i < len(r.recent); i++ {
 		if file := r.recent[i].file; pin == 0 || file < pin {

@@ -62,7 +62,7 @@ func (l *Log) continueJournal(s *state) error {
 	j := l.journal
 	j.uuid, j.frame, j.prev, j.synced, j.durable = s.manifest.uuid, s.frame, s.crc, s.frame, s.frame
 	j.empty.Store(false) // the last frame may still need an empty frame after it
-	for _, seq := range s.report.damagedFiles {
+	for _, seq := range s.report.corruptFiles {
 		j.keep[seq] = true
 	}
 	files := s.scan.files

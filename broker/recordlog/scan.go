@@ -61,7 +61,7 @@ type scannedFrame struct {
 	pos     int64
 	entries []entry
 	batches []stream.Batch // one per entry; nil if the entry has no valid batch
-	damaged bool
+	corrupt bool
 }
 
 // at returns n bytes at pos, or fewer at the end of the file. Unreadable blocks
@@ -100,7 +100,7 @@ func (f *scanFile) fill() {
 // unsure returns a read error without which walk might have found more (I27).
 func (s *journalScan) unsure() error {
 	for _, f := range s.files {
-		if f.failed != nil && (s.blind || f.bad[0] || s.report.DamagedFrames+s.report.TornFrames > 0) {
+		if f.failed != nil && (s.blind || f.bad[0] || s.report.CorruptFrames+s.report.TornFrames > 0) {
 			return f.failed
 		}
 	}
@@ -172,7 +172,7 @@ func (s *journalScan) read(i int, pos int64, h head) *scannedFrame {
 		}
 		b, err := h.batch(bytes, e)
 		if err != nil {
-			fr.damaged = true
+			fr.corrupt = true
 			continue
 		}
 		fr.batches[n] = b
@@ -212,12 +212,12 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 				return 0, 0, err
 			}
 			if ok2 && (!chained || h2.prev == prev) {
-				if fr2 := s.read(i+1, 0, h2); fr2 != nil && !fr2.damaged {
+				if fr2 := s.read(i+1, 0, h2); fr2 != nil && !fr2.corrupt {
 					i, pos, h, fr = i+1, 0, h2, fr2
 				}
 			}
 		}
-		if fr == nil || fr.damaged {
+		if fr == nil || fr.corrupt {
 			if !s.searched {
 				s.search(i, pos, next)
 				// Retry if the search found this frame's tail, or its replacement in a
@@ -249,7 +249,7 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 			if to-1 == s.end.last && s.end.crc != 0 {
 				lastCRC = s.end.crc
 			}
-			s.report.DamagedFrames += int(to - next)
+			s.report.CorruptFrames += int(to - next)
 			if err := s.reportLost(i, pos, next, to); err != nil {
 				return 0, 0, err
 			}
@@ -257,18 +257,18 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 			// new frame and overlook the loss.
 			last, next, chained = to-1, to, false
 			continue
-		case fr.damaged:
-			s.report.DamagedFrames++
-			s.report.damagedFiles = append(s.report.damagedFiles, s.files[i].seq)
+		case fr.corrupt:
+			s.report.CorruptFrames++
+			s.report.corruptFiles = append(s.report.corruptFiles, s.files[i].seq)
 		case seen && c.tailOnly:
 			s.report.RepairedFrames++
-			s.report.damagedFiles = append(s.report.damagedFiles, s.files[i].seq)
+			s.report.corruptFiles = append(s.report.corruptFiles, s.files[i].seq)
 		}
 		if err := s.onFrame(fr); err != nil {
 			return 0, 0, err
 		}
 		pos += int64(h.length)
-		prev, chained = h.crc, !fr.damaged
+		prev, chained = h.crc, !fr.corrupt
 		covered = !slices.ContainsFunc(fr.entries, func(e entry) bool { return e.typ == entryAppend })
 		last, lastCRC = next, h.crc
 		next++
@@ -309,7 +309,7 @@ func (s *journalScan) reportLost(i int, pos int64, from, to uint64) error {
 		if i == end.file {
 			size = end.pos - pos
 		}
-		s.report.damagedFiles = append(s.report.damagedFiles, f.seq)
+		s.report.corruptFiles = append(s.report.corruptFiles, f.seq)
 		if err := s.onLost(from, to-1, f.name, pos, size); err != nil {
 			return err
 		}

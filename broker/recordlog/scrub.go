@@ -74,13 +74,13 @@ func (l *Log) scrub(stop <-chan struct{}) bool {
 					l.writeBookmark(here)
 					unmarked = 0
 				}
-				damage, ok, _ := l.scrubSegment(r.key, s, wait) // after a shortage of files, the next round tries again
+				corruption, ok, _ := l.scrubSegment(r.key, s, wait) // after a shortage of files, the next round tries again
 				if !ok {
 					l.writeBookmark(here)
 					return false
 				}
-				if len(damage) > 0 && r.unchanged(gen, s) {
-					l.foundDamage(r, damage)
+				if len(corruption) > 0 && r.unchanged(gen, s) {
+					l.foundCorruption(r, corruption)
 				}
 			}
 		}
@@ -118,41 +118,41 @@ func (l *Log) writeBookmark(m bookmark) {
 }
 
 // scrubSegment is scrubFile for a segment whose file is not open. A missing file is damage, not an error.
-func (l *Log) scrubSegment(key stream.ReplicaKey, s segment, pace func(int64) bool) (damage []Damage, ok bool, _ error) {
+func (l *Log) scrubSegment(key stream.ReplicaKey, s segment, pace func(int64) bool) (corruption []Corruption, ok bool, _ error) {
 	f, err := l.fs.Open(l.pathOf(key, s), vfs.ReadOnly)
 	if err != nil {
-		return l.openDamage(key, s, err), true, ignoreMissing(err)
+		return l.openCorruption(key, s, err), true, ignoreMissing(err)
 	}
-	damage, ok = scrubFile(f, key, s, pace)
-	for i := range damage {
-		damage[i].File = l.pathOf(key, s)
+	corruption, ok = scrubFile(f, key, s, pace)
+	for i := range corruption {
+		corruption[i].File = l.pathOf(key, s)
 	}
-	return damage, ok, f.Close()
+	return corruption, ok, f.Close()
 }
 
 // scrubFile verifies every batch of a segment and returns the damage. It calls
 // pace after each scrubStep bytes, and stops if pace returns false.
-func scrubFile(f vfs.File, key stream.ReplicaKey, s segment, pace func(bytes int64) bool) (damage []Damage, ok bool) {
+func scrubFile(f vfs.File, key stream.ReplicaKey, s segment, pace func(bytes int64) bool) (corruption []Corruption, ok bool) {
 	sc := newScanner(f, key, s)
 	sc.reuse = true
 	last, afterMs := sc.pos, int64(0)
 	for {
 		step := sc.step()
 		if step.lost.Start < step.lost.End {
-			d := Damage{Key: key, Range: step.lost, Pos: step.pos, Reason: step.reason, AfterMs: afterMs, BeforeMs: s.lastMs, unread: step.unread}
+			d := Corruption{Key: key, Range: step.lost, Pos: step.pos, Reason: step.reason, AfterMs: afterMs, BeforeMs: s.lastMs, unread: step.unread}
 			if step.batch != nil {
 				d.BeforeMs = step.batch.Arrival()
 			}
-			damage = append(damage, d)
+			corruption = append(corruption, d)
 		}
 		if step.batch == nil || sc.pos-last >= scrubStep {
 			if !pace(sc.pos - last) {
-				return damage, false
+				return corruption, false
 			}
 			last = sc.pos
 		}
 		if step.batch == nil {
-			return damage, true
+			return corruption, true
 		}
 		afterMs = step.batch.Arrival()
 	}

@@ -23,7 +23,7 @@ func TestScrubContinuesAfterARestart(t *testing.T) {
 	must(t, checkpointNow(l), fs.Flip(l.segmentPath(key(3), 0), 8*10_000))
 	stopped := make(chan struct{})
 	close(stopped)
-	for starts := 0; len(l.Damage()) == 0; starts++ {
+	for starts := 0; len(l.Corruption()) == 0; starts++ {
 		if starts == 10 {
 			t.Fatal("no scrub gets to the last replica")
 		}
@@ -32,7 +32,7 @@ func TestScrubContinuesAfterARestart(t *testing.T) {
 		l.scrub(stopped)
 	}
 	must(t, fs.Flip(l.segmentPath(key(0), 0), 8*10_000))
-	if l.scrub(nil); len(l.Damage()) != 2 {
-		t.Errorf("damage after a whole scrub: %v", l.Damage())
+	if l.scrub(nil); len(l.Corruption()) != 2 {
+		t.Errorf("damage after a whole scrub: %v", l.Corruption())
 	}
 }

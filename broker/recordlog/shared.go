@@ -15,7 +15,7 @@ import (
 	"shardstream/stream"
 )
 
-// A shared file, shards/shared/NUMBER.tails, holds the small remainders of many replicas, so that they cost
+// A shared file, shards/shared/NUMBER.tails, holds the small unflushed tails of many replicas, so that they cost
 // one write and one sync together. It has only batches, back to back and sorted by replica within each
 // write. A write is zero-padded to a whole page. What one write holds of one replica is a piece. Only the
 // manifest lists the pieces, and a piece is durable before a replica lists it.
@@ -24,7 +24,7 @@ type sharedFiles struct {
 	changed atomic.Bool   // pieces were added or removed since the mover last counted them
 	bytes   atomic.Int64  // size of all files
 	current atomic.Uint32 // number of the file that takes the next write; it may not exist yet
-	damaged sync.Map      // numbers of the files that go to trash/ instead of being deleted
+	corrupt sync.Map      // numbers of the files that go to trash/ instead of being deleted
 
 	reclaimed int64 // unused bytes at the last reclaim; only the mover uses it
 
@@ -38,7 +38,7 @@ type sharedFile struct {
 	created int64 // Unix ms; for a file of an earlier process, the arrival time of its oldest batch
 }
 
-// AllowSharedFiles lets the log keep small remainders in shared files. From the next checkpoint on, this is
+// AllowSharedFiles lets the log keep small unflushed tails in shared files. From the next checkpoint on, this is
 // permanent, and releases without shared files refuse the directory.
 func (l *Log) AllowSharedFiles() { l.shared.allowed.Store(true) }
 
@@ -78,10 +78,10 @@ func (l *Log) takeShared(s *state) error {
 	for n := range needed {
 		last = max(last, n)
 	}
-	damaged := map[string]bool{}
+	corrupt := map[string]bool{}
 	for _, r := range s.replicas {
-		for _, d := range r.meta.damage {
-			damaged[d.File] = true
+		for _, d := range r.meta.corruption {
+			corrupt[d.File] = true
 		}
 	}
 	newestNeeded := last
@@ -89,8 +89,8 @@ func (l *Log) takeShared(s *state) error {
 		now := l.cfg.Now().UnixMilli()
 		sh.files[n] = &sharedFile{size: size, created: min(now, cmp.Or(needed[n], now))}
 		// What was written after the manifest may be the only copy of records that the journal has lost.
-		if damaged[sharedPath(l.cfg.Dir, n)] || n >= newestNeeded && s.report.DamagedFrames > 0 {
-			sh.damaged.Store(n, nil)
+		if corrupt[sharedPath(l.cfg.Dir, n)] || n >= newestNeeded && s.report.CorruptFrames > 0 {
+			sh.corrupt.Store(n, nil)
 		}
 		sh.bytes.Add(size)
 		last = max(last, n)
@@ -115,11 +115,11 @@ func (m *manifest) sharedFiles() map[uint32]int64 {
 	return oldest
 }
 
-// smallLocked reports whether the replica's remainder belongs in a shared file. It does not if the replica's
+// smallLocked reports whether the replica's unflushed tail belongs in a shared file. It does not if the replica's
 // segment needs a sync anyway, or if the mover is far behind: then slower spills hold the puts back.
 func (r *Replica) smallLocked() bool {
 	l := r.log
-	return r.unspilled > 0 && r.unspilled < l.cfg.shareBelow && !r.dirty && r.beforeCut == nil &&
+	return r.unspilled > 0 && r.unspilled < l.cfg.shareBelow && !r.dirty && r.beforeTruncation == nil &&
 		l.shared.allowed.Load() && l.shared.bytes.Load() < 3*l.cfg.sharedBudget
 }
 
@@ -131,8 +131,8 @@ type newPiece struct {
 	segment
 }
 
-// share writes the small remainders among the replicas to the current shared file. It skips a replica whose
-// files or remainder change meanwhile.
+// share writes the small unflushed tails among the replicas to the current shared file. It skips a replica whose
+// files or unflushed tail change meanwhile.
 func (l *Log) share(replicas []*Replica) error {
 	l.shared.mu.Lock()
 	defer l.shared.mu.Unlock()
@@ -269,7 +269,7 @@ func (l *Log) deleteShared(m *manifest, below uint32) error {
 		}
 		var err error
 		name := sharedPath(l.cfg.Dir, n)
-		if _, damaged := sh.damaged.Load(n); damaged {
+		if _, corrupt := sh.corrupt.Load(n); corrupt {
 			err = l.toTrash(name, "shared-"+path.Base(name))
 		} else {
 			err = l.discard(name)

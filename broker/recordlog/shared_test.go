@@ -109,7 +109,7 @@ func TestSmallTailsShareOneWriteAndSync(t *testing.T) {
 		must(t, checkpointNow(h.Log))
 		cost[n] = h.fs.Writes() + h.fs.Syncs() - before
 		stored := h.Stats().AppendBytes
-		if files, bytes := h.files("/shards/"); files != 2 || bytes < stored || bytes > stored+pageSize { // one file is PairedName
+		if files, bytes := h.files("/shards/"); files != 2 || bytes < stored || bytes > stored+pageSize { // one file is MountMarkerName
 			t.Errorf("%d replicas: %d bytes are in %d files of %d bytes", n, stored, files, bytes)
 		}
 		h.check(t)
@@ -150,7 +150,7 @@ func TestLostSharedFile_I13(t *testing.T) {
 		must(t, h.fs.Remove(sharedPath("/data", 1)))
 		if restart {
 			must(t, h.Close())
-			h.cfg.giveUp = true
+			h.cfg.acceptLoss = true
 			h.Log = open(t, h.cfg)
 		}
 		h.rounds(t, 1)

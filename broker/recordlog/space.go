@@ -49,8 +49,8 @@ func (l *Log) DiskFull() bool { return l.lacks(l.cfg.DiskReserve) }
 
 func (l *Log) lacks(bytes int64) bool { return l.full.Load() || l.free.Load() < bytes }
 
-// Crowded reports whether the free space above the reserve is less than a quarter of the replicas' size at the last Measure.
-func (l *Log) Crowded() bool { return l.lacks(l.cfg.DiskReserve + l.stored.Load()/4) }
+// IsLowOnSpace reports whether the free space above the reserve is less than a quarter of the replicas' size at the last Measure.
+func (l *Log) IsLowOnSpace() bool { return l.lacks(l.cfg.DiskReserve + l.stored.Load()/4) }
 
 // Usage is the space of the replicas on the disk that holds their segments, in bytes.
 type Usage struct {
@@ -59,7 +59,7 @@ type Usage struct {
 	Replicas map[uint64]int64 // by replica id, without empty replicas
 }
 
-// Measure adds up the sizes of all replicas. Crowded and the size of new segments follow the result.
+// Measure adds up the sizes of all replicas. IsLowOnSpace and the size of new segments follow the result.
 func (l *Log) Measure() Usage {
 	l.mu.RLock()
 	all := slices.Collect(maps.Values(l.replicas))

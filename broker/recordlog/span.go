@@ -19,15 +19,15 @@ func (r *Replica) Span(from, limit stream.Offset, maxBytes int64) (end stream.Of
 	return r.spanLocked(from, limit, float64(maxBytes), nil)
 }
 
-// UnpackedSpan is like Span, but counts the bytes that the records would have without compression. For
+// UncompressedSpan is like Span, but counts the bytes that the records would have without compression. For
 // records from before the start, call Sample first.
-func (r *Replica) UnpackedSpan(from, limit stream.Offset, maxBytes int64) (end stream.Offset, bytes int64) {
+func (r *Replica) UncompressedSpan(from, limit stream.Offset, maxBytes int64) (end stream.Offset, bytes int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.spanLocked(from, limit, float64(maxBytes), r.tallies)
 }
 
-func (r *Replica) spanLocked(from, limit stream.Offset, maxBytes float64, savings tallies) (stream.Offset, int64) {
+func (r *Replica) spanLocked(from, limit stream.Offset, maxBytes float64, savings compressionTallies) (stream.Offset, int64) {
 	end, bytes := from, 0.0
 	// extend adds the records below an offset, and reports whether the span has room for more.
 	extend := func(to stream.Offset, stored float64) bool {

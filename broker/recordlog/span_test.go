@@ -38,7 +38,7 @@ func TestSpanFollowsTheSizesOfRecords(t *testing.T) {
 	}
 }
 
-func TestUnpackedSpanCountsTheRecordsOwnBytes(t *testing.T) {
+func TestUncompressedSpanCountsTheRecordsOwnBytes(t *testing.T) {
 	const size, want = 16 << 10, 10 * 16 << 10
 	cfg := small(vfs.NewMem())
 	cfg.JournalBudget = 64 << 20
@@ -62,13 +62,13 @@ func TestUnpackedSpanCountsTheRecordsOwnBytes(t *testing.T) {
 		}
 		// A span can be wrong by the segments at its ends, and by the distance between two samples.
 		for from := r.Start(); from+30 < r.End(); from++ {
-			if end, bytes := r.UnpackedSpan(from, r.End(), want); end < from+4 || end > from+25 || bytes < want {
+			if end, bytes := r.UncompressedSpan(from, r.End(), want); end < from+4 || end > from+25 || bytes < want {
 				t.Fatalf("%s: the span [%d,%d) has %d bytes, want about 10 records", when, from, end, bytes)
 			}
 		}
 	}
 	fill(60, true)
-	must(t, r.Cut(30))
+	must(t, r.Truncate(30))
 	fill(50, false)
 	fill(100, true)
 	check("after a cut", 0)

@@ -16,8 +16,8 @@ import (
 // memory and in the journal.
 var errFull = errors.New("the disk is full")
 
-// errCut means that a cut, a drop or a lost segment interrupted a spill or sync.
-var errCut = errors.New("the log was cut")
+// errTruncated means that a cut, a drop or a lost segment interrupted a spill or sync.
+var errTruncated = errors.New("the log was cut")
 
 // spillChunk limits the bytes of one write to a segment, unless a single batch is larger.
 const spillChunk = 4 << 20
@@ -39,20 +39,20 @@ func (l *Log) spillFiles(r *Replica) error {
 		return err
 	}
 	for {
-		if err := l.cutFiles(r); err != nil {
+		if err := l.truncateFiles(r); err != nil {
 			return l.mustNotFail(err)
 		}
 		r.mu.Lock()
-		settled := r.dropped || !r.cutPendingLocked()
+		settled := r.dropped || !r.truncatePendingLocked()
 		run := r.unspilledDurableLocked(nil)
 		r.mu.Unlock()
 		if !settled {
-			continue // a cut arrived after cutFiles
+			continue // a cut arrived after truncateFiles
 		}
 		if len(run.batches) == 0 || run.batches[0].Base() >= until {
 			return nil
 		}
-		if err := l.writeRun(r, run); err != nil && !errors.Is(err, errCut) {
+		if err := l.writeRun(r, run); err != nil && !errors.Is(err, errTruncated) {
 			return l.mustNotFail(err)
 		}
 	}
@@ -108,9 +108,9 @@ func (l *Log) mustNotFail(err error) error {
 type spillRun struct {
 	batches []stream.Batch
 	size    int64
-	file    uint64 // oldest journal file that may hold one of the batches
-	gen     uint32 // Replica.gen when the run began; a later cut invalidates the run
-	moved   *place // if the batches come from pieces, the place after the last batch
+	file    uint64    // oldest journal file that may hold one of the batches
+	gen     uint32    // Replica.gen when the run began; a later cut invalidates the run
+	moved   *batchEnd // if the batches come from pieces, the place after the last batch
 }
 
 // unspilledDurableLocked returns the next batches to spill. It reuses the memory of list.
@@ -192,7 +192,7 @@ func (l *Log) writeRun(r *Replica, run spillRun) error {
 	}
 	if !r.wroteRun(s, fresh, run, positions) {
 		l.cache.forget(f.id)
-		return errCut
+		return errTruncated
 	}
 	l.counters.spills.Add(1)
 	if run.moved == nil {
@@ -218,13 +218,13 @@ func (l *Log) writeFile(f *segFile, buf []byte, at int64) (err error) {
 }
 
 // wroteRun records a written run in the replica. If a cut happened during the
-// write, it returns false and leaves the written bytes for cutFiles to remove.
+// write, it returns false and leaves the written bytes for truncateFiles to remove.
 func (r *Replica) wroteRun(s segment, fresh bool, run spillRun, positions []int64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.gen != run.gen {
 		if last := r.lastOwnLocked(); fresh {
-			r.cutAway = append(r.cutAway, cutSegment{base: s.base})
+			r.truncatedAway = append(r.truncatedAway, removedSegment{base: s.base})
 		} else if last != nil && last.base == s.base && r.overlong == 0 {
 			r.overlong = 1
 		}
@@ -285,12 +285,12 @@ func (l *Log) segmentFor(r *Replica, run spillRun) (s segment, fresh bool, err e
 	if p := r.lastOwnLocked(); p != nil {
 		last = *p
 	}
-	cut := r.gen != run.gen || r.dropped
+	truncated := r.gen != run.gen || r.dropped
 	// A slow ledger can go without a trim for years, and would get a file for each SegmentAge.
 	ages := time.Duration(r.retention.Load()) != UntilTrimmed || r.start > last.base
 	r.mu.Unlock()
-	if cut {
-		return s, false, errCut
+	if truncated {
+		return s, false, errTruncated
 	}
 	now := l.cfg.Now().UnixMilli()
 	isOld := ages && max(now-last.created, last.created-now) >= r.segmentAge().Milliseconds()
@@ -307,7 +307,7 @@ func (l *Log) segmentFor(r *Replica, run spillRun) (s segment, fresh bool, err e
 	s = segment{base: base, end: base, pos: pageSize, bytes: pageSize, firstMs: arrival, created: now}
 	for _, old := range l.dropped() {
 		if old == r {
-			return s, false, errCut
+			return s, false, errTruncated
 		}
 		if old.key == r.key {
 			l.deleteFiles(old) // it may still own the directory
@@ -357,7 +357,7 @@ func (l *Log) seal(r *Replica, s segment, gen uint32) error {
 
 // lostSegment handles a failure to open the last segment. If the file is missing
 // and was fully synced, it seals the segment, reports the damage, and returns
-// errCut so that the spill retries with a new file. Otherwise it returns err,
+// errTruncated so that the spill retries with a new file. Otherwise it returns err,
 // and the next start recovers unsynced batches from the journal.
 func (l *Log) lostSegment(r *Replica, s segment, err error) error {
 	r.mu.Lock()
@@ -369,12 +369,12 @@ func (l *Log) lostSegment(r *Replica, s segment, err error) error {
 	last.sealed = true
 	r.synced = *last
 	r.mu.Unlock()
-	l.foundDamage(r, l.openDamage(r.key, s, err))
-	return errCut
+	l.foundCorruption(r, l.openCorruption(r.key, s, err))
+	return errTruncated
 }
 
 // syncSegment syncs the replica's last segment, and marks it as sealed on
-// request. It returns errCut and leaves the state alone if a cut intervened.
+// request. It returns errTruncated and leaves the state alone if a cut intervened.
 func (l *Log) syncSegment(r *Replica, f *segFile, gen uint32, sealed bool) error {
 	if err := l.syncFile(f); err != nil {
 		return err
@@ -383,7 +383,7 @@ func (l *Log) syncSegment(r *Replica, f *segFile, gen uint32, sealed bool) error
 	defer r.mu.Unlock()
 	last := r.lastOwnLocked()
 	if r.gen != gen || last == nil || last.base != f.id.base {
-		return errCut
+		return errTruncated
 	}
 	last.sealed = last.sealed || sealed
 	r.dirty, r.dirtyFile, r.synced = false, 0, *last

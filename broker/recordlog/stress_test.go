@@ -112,7 +112,7 @@ func (s *stressed) step() error {
 		if n := len(now.batches); n > 0 {
 			to = max(to, now.batches[s.rng.IntN(n)].End())
 		}
-		return r.CutAsync(to, s.ask(modelStep{what: entryCut, at: to}))
+		return r.TruncateAsync(to, s.ask(modelStep{what: entryTruncate, at: to}))
 	case what == 8:
 		at := stream.Offset(s.rng.IntN(int(now.end()) + 3))
 		s.mu.Lock()

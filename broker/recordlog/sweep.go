@@ -87,7 +87,7 @@ func (l *Log) sweepReplica(m *replicaMeta, dir string) error {
 		base, ok := parseSegmentName(e.Name)
 		i := slices.IndexFunc(own(m.segs), func(s segment) bool { return ok && s.base == base })
 		switch {
-		case ok && i < 0 && (len(m.damage) == 0 || base < m.start):
+		case ok && i < 0 && (len(m.corruption) == 0 || base < m.start):
 			err = l.fs.Remove(name)
 		case i < 0:
 			// The file may hold the only copy of records that the journal has lost.

@@ -60,13 +60,13 @@ func (r *Replica) trim(o stream.Offset, arrival int64) {
 	for len(r.holes) > 0 && r.holes[0].End <= o {
 		r.holes = r.holes[1:]
 	}
-	damage := r.damage[:0:0]
-	for _, d := range r.damage {
+	corruption := r.corruption[:0:0]
+	for _, d := range r.corruption {
 		if d.Range.End > o {
-			damage = append(damage, d)
+			corruption = append(corruption, d)
 		}
 	}
-	r.damage = damage
+	r.corruption = corruption
 	if len(r.segs) > 0 && r.segs[0].end <= o {
 		r.log.queueTrim(r)
 	}

@@ -23,43 +23,43 @@ import (
 	"shardstream/stream"
 )
 
-// doubt is a range of records that the log must read again.
-type doubt struct {
+// unreadableRange is a range of records that the log must read again.
+type unreadableRange struct {
 	stream.OffsetRange
 	since time.Time // of the first failed read; zero if no read has failed
 }
 
-// doubtLocked notes that records can't be read.
-func (r *Replica) doubtLocked(d Damage) {
+// noteUnreadableLocked notes that records can't be read.
+func (r *Replica) noteUnreadableLocked(d Corruption) {
 	var noted []stream.OffsetRange
-	for _, old := range r.doubts {
+	for _, old := range r.unreadableRanges {
 		noted = append(noted, old.OffsetRange)
 	}
-	for _, part := range subtract(d.Range, append(noted, r.holes...), r.damage) {
-		r.doubts = append(r.doubts, doubt{part, time.Now()})
+	for _, part := range subtract(d.Range, append(noted, r.holes...), r.corruption) {
+		r.unreadableRanges = append(r.unreadableRanges, unreadableRange{part, time.Now()})
 		r.log.suspects.Store(r, nil)
 	}
 }
 
-// Sound reports whether the replica has no damage, and whether a verdict on it can end. An earlier
+// Intact reports whether the replica has no damage, and whether a verdict on it can end. An earlier
 // process may have found damage that no manifest has. So unless this process has seen the damage end,
-// the first call starts to verify all segments. The OnSound function runs when that has succeeded.
-func (r *Replica) Sound() bool {
+// the first call starts to verify all segments. The OnIntact function runs when that has succeeded.
+func (r *Replica) Intact() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.examined && len(r.damage) == 0 {
+	if !r.examined && len(r.corruption) == 0 {
 		r.examined = true
 		for _, s := range r.segs {
-			r.doubts = append(r.doubts, doubt{OffsetRange: stream.OffsetRange{Start: s.base, End: s.end}})
+			r.unreadableRanges = append(r.unreadableRanges, unreadableRange{OffsetRange: stream.OffsetRange{Start: s.base, End: s.end}})
 		}
 		r.log.suspects.Store(r, nil)
 		signal(r.log.recheckNow)
 	}
-	return len(r.damage)+len(r.doubts) == 0
+	return len(r.corruption)+len(r.unreadableRanges) == 0
 }
 
-// OnSound sets a function that runs when a replica's last damage or doubt has ended. It must not block.
-func (l *Log) OnSound(f func()) { l.onSound.Store(&f) }
+// OnIntact sets a function that runs when a replica's last damage or doubt has ended. It must not block.
+func (l *Log) OnIntact(f func()) { l.onIntact.Store(&f) }
 
 // runRechecks reads doubted and damaged records again and again. A bad sector can keep the disk
 // busy for seconds, so rounds without progress take only a small share of the time.
@@ -74,7 +74,7 @@ func (l *Log) runRechecks(stop <-chan struct{}) {
 		case <-l.recheckNow:
 		}
 		began, progress := time.Now(), false
-		l.Damage() // updates suspects
+		l.Corruption() // updates suspects
 		for r := range l.suspects.Range {
 			progress = r.(*Replica).recheck() || progress
 		}
@@ -85,77 +85,77 @@ func (l *Log) runRechecks(stop <-chan struct{}) {
 	}
 }
 
-// doubtsPerRound keeps a large replica from delaying the rechecks of the others.
-const doubtsPerRound = 16
+// rechecksPerRound keeps a large replica from delaying the rechecks of the others.
+const rechecksPerRound = 16
 
 // recheck reports whether it has ended any doubt or damage.
 func (r *Replica) recheck() (progress bool) {
 	r.mu.Lock()
-	doubts, damage := slices.Clone(r.doubts[:min(len(r.doubts), doubtsPerRound)]), slices.Clone(r.damage)
+	unreadableRanges, corruption := slices.Clone(r.unreadableRanges[:min(len(r.unreadableRanges), rechecksPerRound)]), slices.Clone(r.corruption)
 	r.mu.Unlock()
-	for _, d := range doubts {
-		progress = r.recheckDoubt(d) || progress
+	for _, d := range unreadableRanges {
+		progress = r.recheckUnreadable(d) || progress
 	}
-	for _, d := range damage {
-		progress = d.inSegment() && r.recheckDamage(d) || progress
+	for _, d := range corruption {
+		progress = d.inSegment() && r.recheckCorruption(d) || progress
 	}
 	r.mu.Lock()
-	sound := len(r.damage)+len(r.doubts) == 0
+	intact := len(r.corruption)+len(r.unreadableRanges) == 0
 	r.mu.Unlock()
-	if f := r.log.onSound.Load(); progress && sound && f != nil {
+	if f := r.log.onIntact.Load(); progress && intact && f != nil {
 		(*f)()
 	}
 	return progress
 }
 
-func (r *Replica) recheckDoubt(d doubt) (ended bool) {
+func (r *Replica) recheckUnreadable(d unreadableRange) (ended bool) {
 	bad, _, ok := r.probe(d.OffsetRange)
 	if !ok {
 		return false
 	}
 	since := cmp.Or(d.since, time.Now())
-	ended = time.Since(since) >= r.log.cfg.patience || !slices.ContainsFunc(bad, func(d Damage) bool { return d.unread })
+	ended = time.Since(since) >= r.log.cfg.patience || !slices.ContainsFunc(bad, func(d Corruption) bool { return d.unread })
 	if ended {
 		for i := range bad {
 			bad[i].unread = false
 		}
-		r.log.foundDamage(r, bad)
+		r.log.foundCorruption(r, bad)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if i := slices.Index(r.doubts, d); ended { // only this goroutine removes doubts
-		r.doubts = slices.Concat(r.doubts[:i], r.doubts[i+1:])
+	if i := slices.Index(r.unreadableRanges, d); ended { // only this goroutine removes doubts
+		r.unreadableRanges = slices.Concat(r.unreadableRanges[:i], r.unreadableRanges[i+1:])
 	} else {
-		r.doubts[i].since = since
+		r.unreadableRanges[i].since = since
 	}
 	return ended
 }
 
-// recheckDamage reduces damage to the records that still do not verify.
-func (r *Replica) recheckDamage(d Damage) (reduced bool) {
+// recheckCorruption reduces damage to the records that still do not verify.
+func (r *Replica) recheckCorruption(d Corruption) (reduced bool) {
 	l := r.log
 	r.mu.Lock()
 	gen := r.gen
 	r.mu.Unlock()
 	bad, good, ok := r.probe(d.Range)
 	r.mu.Lock()
-	i := slices.Index(r.damage, d)
+	i := slices.Index(r.corruption, d)
 	if !ok || len(good) == 0 || i < 0 || r.gen != gen {
 		r.mu.Unlock()
 		return false
 	}
-	r.damage, r.examined = slices.Delete(r.damage, i, i+1), true
+	r.corruption, r.examined = slices.Delete(r.corruption, i, i+1), true
 	for _, d.Range = range subtract(stream.OffsetRange{Start: max(d.Range.Start, r.start), End: d.Range.End}, good, nil) {
 		if len(bad) > 0 {
 			d.Pos, d.Reason = bad[0].Pos, bad[0].Reason
 		}
-		r.addDamageLocked(d)
+		r.addCorruptionLocked(d)
 	}
 	r.mu.Unlock()
 	l.logger.Warn("records that counted as corrupt are readable again; check the disk", slog.String("replica", r.key.String()),
 		slog.Any("records", good), slog.String("file", d.File))
 	// The manifest may have the damage. But a checkpoint would make the loss of journal frames final.
-	if l.recovery.DamagedFrames == 0 {
+	if l.recovery.CorruptFrames == 0 {
 		l.gaveUp.Store(true)
 	}
 	return true
@@ -163,7 +163,7 @@ func (r *Replica) recheckDamage(d Damage) (reduced bool) {
 
 // probe reads a range from the segments, and returns the parts that fail and the parts that verify.
 // It returns false if the result says nothing, for example because a cut has come between.
-func (r *Replica) probe(o stream.OffsetRange) (bad []Damage, good []stream.OffsetRange, ok bool) {
+func (r *Replica) probe(o stream.OffsetRange) (bad []Corruption, good []stream.OffsetRange, ok bool) {
 	for {
 		select {
 		case <-r.log.stop:
@@ -187,12 +187,12 @@ func (r *Replica) probe(o stream.OffsetRange) (bad []Damage, good []stream.Offse
 	}
 }
 
-func (r *Replica) probeSegment(s segment, part stream.OffsetRange) (lost []Damage, err error) {
+func (r *Replica) probeSegment(s segment, part stream.OffsetRange) (lost []Corruption, err error) {
 	l := r.log
 	l.cache.forget(s.id(r.key)) // another file may have the name now
 	f, err := l.cache.get(r.key, s)
 	if err != nil {
-		return l.openDamage(r.key, s, err), err
+		return l.openCorruption(r.key, s, err), err
 	}
 	defer l.cache.release(f)
 	sc := newScanner(f.file, r.key, s)
@@ -206,7 +206,7 @@ func (r *Replica) probeSegment(s segment, part stream.OffsetRange) (lost []Damag
 		// An older copy of the file may have batches that a cut has replaced since.
 		if b := step.batch; b != nil && b.End() > part.Start {
 			if want := r.EpochOf(b.End()); want != 0 && b.Epoch() != want {
-				lost = append(lost, l.damageIn(r.key, s, stream.OffsetRange{Start: b.Base(), End: b.End()}, step.pos, "the file is an older copy"))
+				lost = append(lost, l.corruptionIn(r.key, s, stream.OffsetRange{Start: b.Base(), End: b.End()}, step.pos, "the file is an older copy"))
 			}
 		}
 	}
@@ -217,14 +217,14 @@ func (r *Replica) probeSegment(s segment, part stream.OffsetRange) (lost []Damag
 var errHeld = errors.New("a piece is unreadable")
 
 // mayReturn reports whether the replica needs lost records of a piece, and a later read may find them.
-func (r *Replica) mayReturn(lost Damage) bool {
+func (r *Replica) mayReturn(lost Corruption) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	lost.Range.Start = max(lost.Range.Start, r.start)
 	return (lost.unread || lost.Reason == fileMissing) && !r.leaving && len(subtract(lost.Range, r.holes, nil)) > 0
 }
 
-// shareIfHeld handles the result of a spill. After errHeld, the replica's remainder can't go to a segment,
+// shareIfHeld handles the result of a spill. After errHeld, the replica's unflushed tail can't go to a segment,
 // so it becomes more pieces. Otherwise one bad sector would stop all checkpoints.
 func (l *Log) shareIfHeld(r *Replica, err error) error {
 	if !errors.Is(err, errHeld) {
@@ -235,7 +235,7 @@ func (l *Log) shareIfHeld(r *Replica, err error) error {
 	for until := r.DurableEnd(); ; {
 		r.files.Lock() // wait for the mover, or addPiece would refuse one copy after another
 		r.mu.Lock()
-		run, spilled, changed := r.unspilledDurableLocked(nil), r.spilled, r.dirty || r.beforeCut != nil
+		run, spilled, changed := r.unspilledDurableLocked(nil), r.spilled, r.dirty || r.beforeTruncation != nil
 		r.mu.Unlock()
 		r.files.Unlock()
 		if changed || len(run.batches) == 0 || spilled >= until {
@@ -260,7 +260,7 @@ func (l *Log) load() (*state, error) {
 			}
 			return nil, err
 		}
-		if !l.cfg.giveUp {
+		if !l.cfg.acceptLoss {
 			err = l.checkFolders(s)
 		}
 		for _, key := range slices.SortedFunc(maps.Keys(s.replicas), compareKeys) {
@@ -269,7 +269,7 @@ func (l *Log) load() (*state, error) {
 			}
 		}
 		failed, repairable := cmp.Or(s.scan.unsure(), s.failed), l.cfg.Replicated && s.scan.onlySectors()
-		if err == nil && (failed == nil || l.cfg.giveUp || repairable && waited) {
+		if err == nil && (failed == nil || l.cfg.acceptLoss || repairable && waited) {
 			return s, nil
 		}
 		if err == nil && !repairable {
@@ -296,7 +296,7 @@ func (l *Log) checkFolders(s *state) error {
 	for _, r := range s.replicas {
 		m := &r.meta
 		wanted := func(seg segment) bool {
-			return len(subtract(stream.OffsetRange{Start: max(seg.base, m.start), End: seg.end}, m.holes, m.damage)) > 0
+			return len(subtract(stream.OffsetRange{Start: max(seg.base, m.start), End: seg.end}, m.holes, m.corruption)) > 0
 		}
 		if dir := path.Dir(l.replicaDir(m.key)); !needed[dir] && slices.ContainsFunc(own(m.segs), wanted) && !l.isAside(m.key) {
 			needed[dir] = true
@@ -317,18 +317,18 @@ func (l *Log) checkFolders(s *state) error {
 			return l.refuseStart(errors.New(dir + " is missing or empty, but should have records"))
 		}
 	}
-	return l.checkPaired()
+	return l.checkMountMarkers()
 }
 
-// GiveUpUnreadable lets a stopped node start again after Open has refused. It turns what is unreadable
+// AcceptUnreadableLoss lets a stopped node start again after Open has refused. It turns what is unreadable
 // or missing into damage, and returns all damage. Damaged journal files go to trash/.
-func GiveUpUnreadable(dir string, fsys vfs.FS) ([]Damage, error) {
-	l, err := Open(Config{Dir: dir, FS: fsys, giveUp: true})
+func AcceptUnreadableLoss(dir string, fsys vfs.FS) ([]Corruption, error) {
+	l, err := Open(Config{Dir: dir, FS: fsys, acceptLoss: true})
 	if err != nil {
 		return nil, err
 	}
 	l.checkpointMu.Lock()
 	err = l.checkpoint(0)
 	l.checkpointMu.Unlock()
-	return l.Damage(), errors.Join(err, l.Close())
+	return l.Corruption(), errors.Join(err, l.Close())
 }

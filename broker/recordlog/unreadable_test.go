@@ -18,7 +18,7 @@ import (
 // givingUp is like small, but what is unreadable counts as destroyed at once.
 func givingUp(fs vfs.FS) Config {
 	cfg := small(fs)
-	cfg.giveUp = true
+	cfg.acceptLoss = true
 	return cfg
 }
 
@@ -78,27 +78,27 @@ func TestFailedReadsOfASegment_I27(t *testing.T) {
 			end := failOn(cfg.FS, op, ".seg")
 			_, readErr := readAll(r)
 			_, findErr := r.FindTime(1020)
-			if !errors.Is(readErr, stream.Unavailable) || !errors.Is(findErr, stream.Unavailable) || r.TrimBefore(1020, r.End()) > 0 || r.Damaged() {
-				t.Fatalf("%s: %v; %v; start %d; damage %v", op, readErr, findErr, r.Start(), r.log.Damage())
+			if !errors.Is(readErr, stream.Unavailable) || !errors.Is(findErr, stream.Unavailable) || r.TrimBefore(1020, r.End()) > 0 || r.Corrupt() {
+				t.Fatalf("%s: %v; %v; start %d; damage %v", op, readErr, findErr, r.Start(), r.log.Corruption())
 			}
 			end()
 			wantBatches(t, r, want)
 			time.Sleep(time.Second)
-			if n := r.log.counters.damage.Load(); n > 0 {
+			if n := r.log.counters.corruption.Load(); n > 0 {
 				t.Errorf("%s: a short error has caused damage", op)
 			}
 
 			// An error that lasts is damage, also in the manifest, but only until it ends.
 			end = failOn(cfg.FS, op, ".seg")
 			r.log.scrub(nil)
-			waitFor(t, r.Damaged)
+			waitFor(t, r.Corrupt)
 			must(t, checkpointNow(r.log), r.log.Close())
 			end()
 			if v, err := Verify(cfg.Dir, cfg.FS, nil); err != nil || !v.OK() {
 				t.Errorf("%s: Verify: %+v, %v", op, v, err)
 			}
 			r = open(t, cfg).Replica(r.key)
-			waitFor(t, r.Sound)
+			waitFor(t, r.Intact)
 			wantBatches(t, r, want)
 		})
 	}
@@ -115,19 +115,19 @@ func TestSegmentThatIsPutBack_I27(t *testing.T) {
 		}
 		must(t, checkpointNow(r.log), fs.Flip("/away", 8*(pageSize+1000)), fs.Rename("/away", name))
 		time.Sleep(time.Second)
-		if lost, err := countLost(r, want); lost != 1 || err != nil || r.Sound() {
+		if lost, err := countLost(r, want); lost != 1 || err != nil || r.Intact() {
 			t.Fatalf("%d batches are lost, want the one with a flipped bit: %v", lost, err)
 		}
 	})
 }
 
-func TestOlderCopyOfASegmentStaysDamaged_I27(t *testing.T) {
+func TestOlderCopyOfASegmentStaysCorrupt_I27(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewMem()
 		r, want := inSegments(t, small(fs))
 		name := r.log.segmentPath(r.key, 0)
 		older := content(t, fs, name)
-		must(t, r.log.Adopt([]Adoption{{r.key, 2}}), r.Cut(39))
+		must(t, r.log.Adopt([]Adoption{{r.key, 2}}), r.Truncate(39))
 		want[39] = add(t, r, 2000, 500)
 		onlyOnDisk(t, r)
 		must(t, fs.Rename(name, "/away"))
@@ -141,20 +141,20 @@ func TestOlderCopyOfASegmentStaysDamaged_I27(t *testing.T) {
 }
 
 // A restart forgets damage that no manifest has, and must not end the verdict with that.
-func TestSoundVerifiesFirst_I27(t *testing.T) {
+func TestIntactVerifiesFirst_I27(t *testing.T) {
 	fs := vfs.NewMem()
 	r, _ := inSegments(t, small(fs))
 	must(t, fs.Flip(r.log.segmentPath(r.key, 0), 8*(pageSize+1000)))
 	waitFor(t, func() bool {
-		if r.Sound() {
+		if r.Intact() {
 			t.Fatal("the replica counts as sound")
 		}
-		return r.Damaged()
+		return r.Corrupt()
 	})
 }
 
 func TestUnreadablePiecesStay_I27(t *testing.T) {
-	for _, giveUp := range []bool{false, true} {
+	for _, acceptLoss := range []bool{false, true} {
 		h := newThin(t, 2)
 		h.rounds(t, 2)
 		r := h.Replica(key(1))
@@ -165,27 +165,27 @@ func TestUnreadablePiecesStay_I27(t *testing.T) {
 		for range 60 { // twice the journal's budget, so checkpoints must continue
 			h.want[r.key] = append(h.want[r.key], add(t, r, r.LastArrival(), 20_000))
 		}
-		waitFor(t, r.Damaged)
-		if giveUp {
+		waitFor(t, r.Corrupt)
+		if acceptLoss {
 			waitFor(t, func() bool {
-				must(t, h.GiveUp(h.Damage()))
+				must(t, h.AcceptLoss(h.Corruption()))
 				return moveNow(h.Log) == nil
 			})
 			wantBatches(t, r, h.want[r.key][2:])
 			continue
 		}
 		end()
-		waitFor(t, r.Sound)
+		waitFor(t, r.Intact)
 		must(t, moveNow(h.Log))
 		wantBatches(t, r, h.want[r.key])
 	}
 }
 
-func TestFailedReadDuringACut_I27(t *testing.T) {
+func TestFailedReadDuringATruncation_I27(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	r, want := inSegments(t, cfg)
 	end := failOn(cfg.FS, "read", ".seg")
-	must(t, r.Cut(20))
+	must(t, r.Truncate(20))
 	r.log.flush()
 	r.log.Close()
 	wantRefusal(t, cfg)
@@ -222,7 +222,7 @@ func TestBadSectorInTheJournal_I27(t *testing.T) {
 		fs.BreakBlock(journalPath(1), int64(bytes.Index(content(t, fs, journalPath(1)), want[3])))
 		if cfg.Replicated = replicated; !replicated {
 			wantRefusal(t, cfg)
-			_, err := GiveUpUnreadable(cfg.Dir, fs)
+			_, err := AcceptUnreadableLoss(cfg.Dir, fs)
 			must(t, err)
 		}
 		if lost, err := countLost(open(t, cfg).Replica(key(1)), want); lost != 1 || err != nil {
@@ -238,13 +238,13 @@ func TestLateMount_I27(t *testing.T) {
 	for _, cfg.Replicated = range []bool{true, false} {
 		wantRefusal(t, cfg)
 	}
-	_, err := GiveUpUnreadable(cfg.Dir, cfg.FS)
+	_, err := AcceptUnreadableLoss(cfg.Dir, cfg.FS)
 	must(t, err)
-	if r = open(t, cfg).Replica(r.key); !r.Damaged() {
+	if r = open(t, cfg).Replica(r.key); !r.Corrupt() {
 		t.Fatal("nothing is damaged")
 	}
 	must(t, cfg.FS.Rename("/away", "/data/shards/7"))
-	waitFor(t, r.Sound)
+	waitFor(t, r.Intact)
 	wantBatches(t, r, want)
 }
 
@@ -259,7 +259,7 @@ func TestLostEndOfTheJournal_I13(t *testing.T) {
 			rest = append(rest, make([]byte, len(whole)-len(rest))...)
 		}
 		must(t, replaceFile(fs, "/data/journal", journalName(1), rest))
-		if v, err := Verify(cfg.Dir, fs, nil); err != nil || len(v.Damage) == 0 {
+		if v, err := Verify(cfg.Dir, fs, nil); err != nil || len(v.Corruption) == 0 {
 			t.Errorf("zeroed %v: Verify: %+v, %v", zeroed, v, err)
 		}
 		for start := range 2 {
@@ -273,8 +273,8 @@ func TestLostEndOfTheJournal_I13(t *testing.T) {
 		must(t, replaceFile(fs, "/data/journal", journalName(1), whole))
 		l := open(t, cfg)
 		wantBatches(t, l.Replica(key(1)), want)
-		if len(l.Replicas()) != 3 || len(l.Damage()) > 0 {
-			t.Errorf("with the file put back: %d replicas, damage %v", len(l.Replicas()), l.Damage())
+		if len(l.Replicas()) != 3 || len(l.Corruption()) > 0 {
+			t.Errorf("with the file put back: %d replicas, damage %v", len(l.Replicas()), l.Corruption())
 		}
 	}
 }
@@ -302,8 +302,8 @@ func TestLateMountBeforeTheFirstSegment_I27(t *testing.T) {
 	wantRefusal(t, cfg)
 	must(t, cfg.FS.Mkdir("/data/shards/lost+found"))
 	wantRefusal(t, cfg)
-	if damage, err := GiveUpUnreadable(cfg.Dir, cfg.FS); err != nil || len(damage) > 0 {
-		t.Fatal(damage, err)
+	if corruption, err := AcceptUnreadableLoss(cfg.Dir, cfg.FS); err != nil || len(corruption) > 0 {
+		t.Fatal(corruption, err)
 	}
 	wantBatches(t, open(t, cfg).Replica(key(1)), want)
 }

@@ -13,17 +13,17 @@ import (
 
 // VerifyReport describes what Verify checked and the faults that it found.
 type VerifyReport struct {
-	Recovery RecoveryReport // what Open would find in the journal
-	Replicas int
-	Segments int
-	Batches  int64
-	Bytes    int64    // segment bytes verified
-	Damage   []Damage // records that are lost
-	Problems []string // faults without a range of records, such as a bad index or an unknown file
+	Recovery   RecoveryReport // what Open would find in the journal
+	Replicas   int
+	Segments   int
+	Batches    int64
+	Bytes      int64        // segment bytes verified
+	Corruption []Corruption // records that are lost
+	Problems   []string     // faults without a range of records, such as a bad index or an unknown file
 }
 
 // OK reports whether Verify found no faults. A torn last frame is not a fault.
-func (r *VerifyReport) OK() bool { return len(r.Damage) == 0 && len(r.Problems) == 0 }
+func (r *VerifyReport) OK() bool { return len(r.Corruption) == 0 && len(r.Problems) == 0 }
 
 // Verify checks the data directory of a stopped node for bad checksums and
 // missing records. It changes nothing. If progress is not nil, it receives the
@@ -49,7 +49,7 @@ func Verify(dir string, fsys vfs.FS, progress func(done, total int64)) (VerifyRe
 	v := verifier{fs: fsys, dir: dir, report: &report, progress: progress}
 	var replicas []*rebuilt
 	for _, r := range s.replicas {
-		r.meta.damage = slices.DeleteFunc(r.meta.damage, r.meta.canRecheck) // the checks below find what is left of it
+		r.meta.corruption = slices.DeleteFunc(r.meta.corruption, r.meta.canRecheck) // the checks below find what is left of it
 		if err := s.checkSegments(r); err != nil {
 			return report, err
 		}
@@ -63,7 +63,7 @@ func Verify(dir string, fsys vfs.FS, progress func(done, total int64)) (VerifyRe
 	for _, r := range replicas {
 		report.Replicas++
 		report.Batches += int64(len(r.pending))
-		report.Damage = append(report.Damage, r.meta.damage...)
+		report.Corruption = append(report.Corruption, r.meta.corruption...)
 		for _, seg := range r.meta.segs {
 			if err := v.segment(&r.meta, seg); err != nil {
 				return report, err
@@ -79,7 +79,7 @@ func Verify(dir string, fsys vfs.FS, progress func(done, total int64)) (VerifyRe
 	if err := cmp.Or(s.scan.unsure(), s.failed); err != nil {
 		v.problem("%v: check the disk; if the error stays, run: shardstream log give-up %s", err, dir)
 	}
-	if n := s.report.DamagedFrames; n > 0 && len(s.replicas) == 0 {
+	if n := s.report.CorruptFrames; n > 0 && len(s.replicas) == 0 {
 		v.problem("%d journal frames are lost, with all replicas that they had", n)
 	}
 	report.Recovery = s.report
@@ -87,7 +87,7 @@ func Verify(dir string, fsys vfs.FS, progress func(done, total int64)) (VerifyRe
 }
 
 // canRecheck reports whether reading the segments shows if damage still exists.
-func (m *replicaMeta) canRecheck(d Damage) bool {
+func (m *replicaMeta) canRecheck(d Corruption) bool {
 	return d.inSegment() && slices.ContainsFunc(m.segs, func(s segment) bool { return s.base <= d.Range.Start && d.Range.End <= s.end })
 }
 
@@ -117,7 +117,7 @@ func (v *verifier) segment(m *replicaMeta, seg segment) (err error) {
 	if seg.shared == 0 {
 		v.headerAndIndex(f, name, m.key, seg)
 	}
-	damage, _ := scrubFile(f, m.key, seg, func(bytes int64) bool {
+	corruption, _ := scrubFile(f, m.key, seg, func(bytes int64) bool {
 		v.done += bytes
 		v.report.Bytes += bytes
 		if v.progress != nil {
@@ -125,10 +125,10 @@ func (v *verifier) segment(m *replicaMeta, seg segment) (err error) {
 		}
 		return true
 	})
-	for _, d := range damage {
-		for _, lost := range subtract(stream.OffsetRange{Start: max(d.Range.Start, m.start), End: d.Range.End}, m.holes, m.damage) {
+	for _, d := range corruption {
+		for _, lost := range subtract(stream.OffsetRange{Start: max(d.Range.Start, m.start), End: d.Range.End}, m.holes, m.corruption) {
 			d.File, d.Range = name, lost
-			v.report.Damage = append(v.report.Damage, d)
+			v.report.Corruption = append(v.report.Corruption, d)
 		}
 	}
 	return nil

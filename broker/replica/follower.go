@@ -146,7 +146,7 @@ func (r *Replica) HandleCut(from stream.NodeID, m *pb.Cut) {
 		r.up.cutting = true
 		r.repeats.cut(to)
 		end, lastArrival := r.log.End(), r.log.LastArrival()
-		err = r.log.CutAsync(to, done)
+		err = r.log.TruncateAsync(to, done)
 		if err == nil && to < end {
 			r.env.Dropped(r.key, to, end, lastArrival)
 		}

@@ -33,8 +33,8 @@ type Log interface {
 	AppendToReserve(b stream.Batch, done func(error)) error
 	// Adopt makes the epoch durable (I6).
 	Adopt(epoch stream.Epoch, done func(error)) error
-	// CutAsync drops all records from an offset on. End returns that offset at once.
-	CutAsync(to stream.Offset, done func(error)) error
+	// TruncateAsync drops all records from an offset on. End returns that offset at once.
+	TruncateAsync(to stream.Offset, done func(error)) error
 	// Restart drops all records. The empty log begins at the given offset.
 	Restart(at stream.Offset, done func(error)) error
 	// InheritEpochs takes the epochs before the log's start from a log with the same history.

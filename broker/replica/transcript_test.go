@@ -401,7 +401,7 @@ func (l *memoryLog) Adopt(epoch stream.Epoch, done func(error)) error {
 	return l.write(func(c *content) { c.epoch = epoch }, done)
 }
 
-func (l *memoryLog) CutAsync(to stream.Offset, done func(error)) error {
+func (l *memoryLog) TruncateAsync(to stream.Offset, done func(error)) error {
 	l.durableEnd = min(l.durableEnd, to)
 	return l.write(func(c *content) {
 		c.batches = slices.DeleteFunc(slices.Clone(c.batches), func(b stream.Batch) bool { return b.End() > to })

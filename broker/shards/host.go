@@ -206,8 +206,8 @@ func newHost(node stream.NodeID, incarnation uint64, records *recordlog.Log, met
 		leftovers: make(map[stream.ReplicaKey]*pb.KeepCopy), wakeLeftovers: make(chan struct{}, 1),
 		pending: make(map[stream.ShardID]struct{}), suspected: make(map[stream.ShardID]struct{}),
 	}
-	records.OnSound(func() { wait.Wake(h.wakeDamage) })
-	records.OnDamage(func(d recordlog.Damage) {
+	records.OnIntact(func() { wait.Wake(h.wakeDamage) })
+	records.OnCorruption(func(d recordlog.Corruption) {
 		logger.Error("stored records are corrupt", "shard", d.Key.Shard, "offsets", d.Range.String(), "file", d.File, "position", d.Pos, "reason", d.Reason)
 		wait.Wake(h.wakeDamage)
 	})

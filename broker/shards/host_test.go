@@ -288,9 +288,9 @@ func TestLastCopiesAreKept_I16(t *testing.T) {
 		damaged, gone bool
 	}{{1, false, false}, {2, false, true}, {2, true, false}, {3, true, true}} {
 		shard := &pb.Shard{Leader: 11, ReplicationFactor: 3, MinInSync: 1, InSync: []uint64{11, 12, 13}[:c.inSync]}
-		damaged := map[stream.ReplicaKey][]recordlog.Damage{}
+		damaged := map[stream.ReplicaKey][]recordlog.Corruption{}
 		if c.damaged {
-			damaged[unlisted] = []recordlog.Damage{{}}
+			damaged[unlisted] = []recordlog.Corruption{{}}
 		}
 		if gone := superseded(h.meta.State(), shard, []stream.ReplicaKey{unlisted}, damaged); (len(gone) > 0) != c.gone {
 			t.Errorf("%+v: deletes %v", c, gone)

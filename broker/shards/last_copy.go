@@ -177,8 +177,8 @@ func (s Salvage) ReadCopy(_ context.Context, req *pb.ReadCopyRequest) (*pb.ReadC
 	}
 	from := stream.Offset(max(req.From, last.Start))
 	batches, err := log.Read(from, log.End(), copyReadBytes)
-	for errors.Is(err, stream.Corrupt) && log.SkipDamage(from) > from {
-		from = log.SkipDamage(from)
+	for errors.Is(err, stream.Corrupt) && log.SkipCorruption(from) > from {
+		from = log.SkipCorruption(from)
 		batches, err = log.Read(from, log.End(), copyReadBytes)
 	}
 	response, room := &pb.ReadCopyResponse{}, copyReadBytes

@@ -93,7 +93,7 @@ func (c *progressCall) shard(ctx context.Context, q *pb.ProgressQuery, nowMs int
 	}
 	if from := max(start, log.Start()); q.Stored && from < end && log.Sample(from, end, c.maySample) {
 		_, stored := log.Span(from, end, maxSpanBytes)
-		_, unpacked := log.UnpackedSpan(from, end, maxSpanBytes)
+		_, unpacked := log.UncompressedSpan(from, end, maxSpanBytes)
 		p.LogBytes, p.SavedBytes = uint64(stored), uint64(max(0, unpacked-stored))
 	}
 	read := make(map[stream.Offset]int64) // arrival times from the disk
@@ -148,9 +148,9 @@ func (c *progressCall) span(log *recordlog.Replica, o, end stream.Offset, q *pb.
 	}
 	// Without any sample, a span can be a thousand times too large. So the first one gets more time.
 	log.Sample(o, o+1, func() bool { return time.Since(c.began) < maxProgressTime })
-	guess, _ := log.UnpackedSpan(o, end, maxBytes)
+	guess, _ := log.UncompressedSpan(o, end, maxBytes)
 	log.Sample(o, guess, c.maySample)
-	return log.UnpackedSpan(o, end, maxBytes)
+	return log.UncompressedSpan(o, end, maxBytes)
 }
 
 func (c *progressCall) maySample() bool {

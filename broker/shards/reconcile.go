@@ -132,7 +132,7 @@ func (h *Host) updateStream(state *metadata.State, s *pb.Stream) {
 // checkDamaged adds the shards whose damage may have begun or ended to pending.
 func (h *Host) checkDamaged() {
 	maps.Copy(h.pending, h.suspected)
-	for _, d := range h.records.Damage() {
+	for _, d := range h.records.Corruption() {
 		h.pending[d.Key.Shard] = struct{}{}
 	}
 }
@@ -146,7 +146,7 @@ type plan struct {
 	purge   []stream.ReplicaKey // replicas of deleted streams
 	aside   []stream.ReplicaKey // copies that must be set aside before they are dropped
 	suspect []*pb.ReplicaRef    // to report to the metadata as damaged
-	giveUp  []recordlog.Damage
+	giveUp  []recordlog.Corruption
 	serve   []hosting
 	stop    []stream.ShardID // replicas that must not be served any more
 }
@@ -177,8 +177,8 @@ func (h *Host) reconcileShards(ctx context.Context, state *metadata.State) error
 	if len(h.pending) == 0 {
 		return nil
 	}
-	damaged := make(map[stream.ReplicaKey][]recordlog.Damage)
-	for _, d := range h.records.Damage() {
+	damaged := make(map[stream.ReplicaKey][]recordlog.Corruption)
+	for _, d := range h.records.Corruption() {
 		damaged[d.Key] = append(damaged[d.Key], d)
 	}
 	var p plan
@@ -195,7 +195,7 @@ func (h *Host) reconcileShards(ctx context.Context, state *metadata.State) error
 	return nil
 }
 
-func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, damaged map[stream.ReplicaKey][]recordlog.Damage) {
+func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, damaged map[stream.ReplicaKey][]recordlog.Corruption) {
 	delete(h.suspected, id)
 	shard := state.Shard(uint64(id.Stream), id.Number)
 	if shard == nil {
@@ -260,7 +260,7 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, dama
 	}
 	if mine.State == pb.ReplicaState_REPLICA_STATE_SUSPECT {
 		// The verdict ends with its reason (I27). If the shard has a leader, a new copy replaces this one.
-		if shard.Leader == 0 && state.AllHave(metadata.FeatureVerdicts) && onDisk.Sound() {
+		if shard.Leader == 0 && state.AllHave(metadata.FeatureVerdicts) && onDisk.Intact() {
 			ref.Verified = true
 			p.report = append(p.report, ref)
 		}
@@ -282,7 +282,7 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, dama
 //
 // A damaged copy stays until the shard has all its replicas again. The other in-sync replicas may
 // be on dead brokers that the controller has not fenced yet.
-func superseded(state *metadata.State, shard *pb.Shard, onDisk []stream.ReplicaKey, damaged map[stream.ReplicaKey][]recordlog.Damage) (gone []stream.ReplicaKey) {
+func superseded(state *metadata.State, shard *pb.Shard, onDisk []stream.ReplicaKey, damaged map[stream.ReplicaKey][]recordlog.Corruption) (gone []stream.ReplicaKey) {
 	if shard.Leader == 0 || len(shard.InSync) < int(max(shard.MinInSync, min(2, shard.ReplicationFactor))) {
 		return nil
 	}
@@ -365,13 +365,13 @@ func (h *Host) execute(ctx context.Context, p *plan) error {
 		failed = append(failed, h.records.Create(p.create))
 	}
 	if len(p.giveUp) > 0 {
-		failed = append(failed, h.records.GiveUp(p.giveUp))
+		failed = append(failed, h.records.AcceptLoss(p.giveUp))
 	}
 	for _, s := range p.serve {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if r := h.records.Replica(s.key); r == nil || r.Damaged() {
+		if r := h.records.Replica(s.key); r == nil || r.Corrupt() {
 			failed = append(failed, stream.Errorf(stream.Unavailable, "shards.execute", "replica %s can't be served yet", s.key))
 			continue
 		}
@@ -464,7 +464,7 @@ func (h *Host) stopServing(id stream.ShardID) {
 }
 
 // accepted reports whether an operator has given up the whole damaged range.
-func accepted(shard *pb.Shard, d recordlog.Damage) bool {
+func accepted(shard *pb.Shard, d recordlog.Corruption) bool {
 	for _, r := range shard.Recoveries {
 		if !r.BehindEnd && r.ReplicaId == uint64(d.Key.Replica) && r.Start <= uint64(d.Range.Start) && uint64(d.Range.End) <= r.End {
 			return true

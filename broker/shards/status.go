@@ -29,11 +29,11 @@ func (h *Host) Status(req *pb.NodeStatusRequest) (served, others []*pb.ReplicaSt
 			}
 		})
 	}
-	if req.OnDisk || req.Replicas && len(h.records.Damage()) > 0 {
+	if req.OnDisk || req.Replicas && len(h.records.Corruption()) > 0 {
 		for _, log := range h.records.Replicas() {
 			key := log.Key()
 			hosted := h.shard(key.Shard)
-			if (req.StreamId == 0 || stream.StreamID(req.StreamId) == key.Shard.Stream) && (hosted == nil || hosted.Key() != key) && (req.OnDisk || log.Damaged()) {
+			if (req.StreamId == 0 || stream.StreamID(req.StreamId) == key.Shard.Stream) && (hosted == nil || hosted.Key() != key) && (req.OnDisk || log.Corrupt()) {
 				others = append(others, copyStatus(log))
 			}
 		}
@@ -70,7 +70,7 @@ func epochMessages(log *recordlog.Replica) (epochs []*pb.EpochStart) {
 
 // describeLog sets the fields that come from the record log.
 func describeLog(m *pb.ReplicaStatus, log *recordlog.Replica) {
-	m.Damaged, m.Bytes = log.Damaged(), uint64(max(0, log.Bytes()))
+	m.Damaged, m.Bytes = log.Corrupt(), uint64(max(0, log.Bytes()))
 	if epochs := log.EpochTable(); len(epochs) > 0 {
 		m.LastEpoch, m.LastArrivalMs = uint32(epochs[len(epochs)-1].Epoch), log.LastArrival()
 	}

@@ -146,7 +146,7 @@ func (l *log) Adopt(epoch stream.Epoch, done func(error)) error {
 	return nil
 }
 
-func (l *log) CutAsync(to stream.Offset, done func(error)) error {
+func (l *log) TruncateAsync(to stream.Offset, done func(error)) error {
 	cut := func(c *content) {
 		c.batches = slices.DeleteFunc(c.batches, func(b stream.Batch) bool { return b.End() > to })
 	}

@@ -11,7 +11,7 @@ import (
 
 const unreadable = "broker/recordlog/unreadable.go"
 
-var verdictStays = mutants.Edit{"broker/shards/reconcile.go", "onDisk.Sound()", "false"}
+var verdictStays = mutants.Edit{"broker/shards/reconcile.go", "onDisk.Intact()", "false"}
 
 // defects lists the mutants, each with the tests of the short form that must find it.
 var defects = []struct {
@@ -19,10 +19,10 @@ var defects = []struct {
 	tests string
 }{
 	{mutants.Mutant{Name: "unreadable-journal", Rule: "a start fails if it can't read the journal (I27)", Edits: []mutants.Edit{
-		{unreadable, "(failed == nil || l.cfg.giveUp || repairable && waited)", "(true || waited)"}, verdictStays,
+		{unreadable, "(failed == nil || l.cfg.acceptLoss || repairable && waited)", "(true || waited)"}, verdictStays,
 	}}, "TestDev/reads/start,read,journal"},
 	{mutants.Mutant{Name: "unreadable-segment", Rule: "a failed read is no lasting damage (I27)", Edits: []mutants.Edit{
-		{"broker/recordlog/damage.go", "case d.unread && !l.cfg.giveUp:", "case false:"}, verdictStays,
+		{"broker/recordlog/corruption.go", "case d.unread && !l.cfg.acceptLoss:", "case false:"}, verdictStays,
 	}}, "TestDev/reads/shards"},
 	{mutants.Mutant{Name: "late-mount", Rule: "a missing folder is no lasting damage (I27)", Edits: []mutants.Edit{
 		{unreadable, "err = l.checkFolders(s)", "err = nil"}, verdictStays,

@@ -59,7 +59,7 @@ func (c *logVerifyCmd) Run(e *cli.Env) error {
 	}
 	if !report.OK() {
 		return fmt.Errorf("%s is corrupt: %s, %s",
-			c.Dir, text.Plural(len(report.Damage), "lost range"), text.Plural(len(report.Problems), "other problem"))
+			c.Dir, text.Plural(len(report.Corruption), "lost range"), text.Plural(len(report.Problems), "other problem"))
 	}
 	return nil
 }
@@ -82,7 +82,7 @@ func (c *logVerifyCmd) print(e *cli.Env, r *recordlog.VerifyReport) error {
 		OK: r.OK(), Replicas: r.Replicas, Segments: r.Segments, Batches: r.Batches, Bytes: r.Bytes,
 		TornTail: r.Recovery.TornBytes, Damage: []damagedRange{}, Problems: append([]string{}, r.Problems...), Directory: c.Dir,
 	}
-	for _, d := range r.Damage {
+	for _, d := range r.Corruption {
 		out.Damage = append(out.Damage, damagedRange{
 			StreamID: uint64(d.Key.Shard.Stream), Shard: stream.ShardName(d.Key.Shard.Number), Replica: uint64(d.Key.Replica),
 			Start: uint64(d.Range.Start), End: uint64(d.Range.End), Records: health.Records(uint64(d.Range.Start), uint64(d.Range.End)),
@@ -149,7 +149,7 @@ func (c *logGiveUpCmd) Run(e *cli.Env) error {
 	if err := c.ConfirmIfInteractive(e, loss); err != nil {
 		return err
 	}
-	damage, err := recordlog.GiveUpUnreadable(c.Dir, nil)
+	damage, err := recordlog.AcceptUnreadableLoss(c.Dir, nil)
 	if err != nil {
 		return err
 	}

@@ -130,8 +130,8 @@ func TestRecordLog(t *testing.T) {
 		l = openLog(t, p.Path())
 		report := l.Recovery()
 		t.Logf("round %d: %d batches, then ends %v, %d frames torn", round, count, ends, report.TornFrames)
-		if len(report.Damage) > 0 {
-			t.Errorf("round %d: damage %+v", round, report.Damage)
+		if len(report.Corruption) > 0 {
+			t.Errorf("round %d: damage %+v", round, report.Corruption)
 		}
 		if err := missing(l, ends); err != nil {
 			t.Fatalf("round %d: %v", round, err)

@@ -9,18 +9,18 @@ import (
 	"shardstream/broker/recordlog/vfs"
 )
 
-// PairedName is an empty file in shards/ and in journal/. The one in journal/ proves that shards/ is
+// MountMarkerName is an empty file in shards/ and in journal/. The one in journal/ proves that shards/ is
 // not empty, so a start notices a missing mount even if the manifest lists no file there (I27).
-const PairedName = "PAIRED"
+const MountMarkerName = "PAIRED"
 
-// markPaired creates the files of PairedName. On a full disk, it leaves that to a later start.
-func (l *Log) markPaired() error {
+// createMountMarkers creates the files of MountMarkerName. On a full disk, it leaves that to a later start.
+func (l *Log) createMountMarkers() error {
 	if l.cfg.Lazy { // the syncs would slow each reset
 		return nil
 	}
 	for _, folder := range []string{"shards", "journal"} {
 		dir := path.Join(l.cfg.Dir, folder)
-		f, err := l.fs.Open(path.Join(dir, PairedName), vfs.Create)
+		f, err := l.fs.Open(path.Join(dir, MountMarkerName), vfs.Create)
 		if err == nil {
 			err = errors.Join(f.Close(), l.fs.SyncDir(dir))
 		}
@@ -33,9 +33,9 @@ func (l *Log) markPaired() error {
 	return nil
 }
 
-// checkPaired fails if shards/ is empty, although an earlier start has marked it.
-func (l *Log) checkPaired() error {
-	if _, err := l.fs.Stat(path.Join(l.journalDir(), PairedName)); err != nil {
+// checkMountMarkers fails if shards/ is empty, although an earlier start has marked it.
+func (l *Log) checkMountMarkers() error {
+	if _, err := l.fs.Stat(path.Join(l.journalDir(), MountMarkerName)); err != nil {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}

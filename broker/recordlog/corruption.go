@@ -13,8 +13,8 @@ import (
 	"shardstream/stream"
 )
 
-// Damage is a part of a replica's log that the disk has lost, or can't read any more.
-type Damage struct {
+// Corruption is a part of a replica's log that the disk has lost, or can't read any more.
+type Corruption struct {
 	Key    stream.ReplicaKey
 	Range  stream.OffsetRange // records that are or may be lost
 	File   string             // path of the damaged file
@@ -31,75 +31,77 @@ const fileMissing = "the file is missing"
 
 // inSegment reports whether the damage was found in a segment, and not in the journal. Only such
 // damage can end while the log runs.
-func (d Damage) inSegment() bool { return path.Ext(d.File) == ".seg" || path.Ext(d.File) == ".tails" }
+func (d Corruption) inSegment() bool {
+	return path.Ext(d.File) == ".seg" || path.Ext(d.File) == ".tails"
+}
 
-func (d Damage) String() string {
+func (d Corruption) String() string {
 	return fmt.Sprintf("replica %s lost records %s: %s at byte %d: %s", d.Key, d.Range, d.File, d.Pos, d.Reason)
 }
 
-func (d *Damage) err() error {
+func (d *Corruption) err() error {
 	if d.unread {
 		return stream.Errorf(stream.Unavailable, "recordlog.Read", "can't read records %s of replica %s now: %s", d.Range, d.Key, d.Reason)
 	}
 	return stream.Errorf(stream.Corrupt, "recordlog.Read", "%s", d.String())
 }
 
-func (l *Log) damageIn(key stream.ReplicaKey, s segment, lost stream.OffsetRange, pos int64, reason string) Damage {
-	return Damage{
+func (l *Log) corruptionIn(key stream.ReplicaKey, s segment, lost stream.OffsetRange, pos int64, reason string) Corruption {
+	return Corruption{
 		Key: key, Range: lost, File: l.pathOf(key, s), Pos: pos, Reason: reason,
 		AfterMs: s.firstMs, BeforeMs: s.lastMs,
 	}
 }
 
 // lostIn returns the records that a scanner's step has missed.
-func (l *Log) lostIn(key stream.ReplicaKey, s segment, step found) Damage {
-	d := l.damageIn(key, s, step.lost, step.pos, step.reason)
+func (l *Log) lostIn(key stream.ReplicaKey, s segment, step found) Corruption {
+	d := l.corruptionIn(key, s, step.lost, step.pos, step.reason)
 	if d.unread = step.unread; step.batch != nil {
 		d.BeforeMs = step.batch.Arrival()
 	}
 	return d
 }
 
-// openDamage returns the whole segment as damage, because its file does not open. It returns nil
+// openCorruption returns the whole segment as damage, because its file does not open. It returns nil
 // if err is a shortage, which says nothing about the file.
-func (l *Log) openDamage(key stream.ReplicaKey, s segment, err error) []Damage {
+func (l *Log) openCorruption(key stream.ReplicaKey, s segment, err error) []Corruption {
 	if onlyShortage(err) != nil {
 		return nil
 	}
-	d := l.damageIn(key, s, stream.OffsetRange{Start: s.base, End: s.end}, 0, fileMissing)
+	d := l.corruptionIn(key, s, stream.OffsetRange{Start: s.base, End: s.end}, 0, fileMissing)
 	if ignoreMissing(err) != nil {
 		d.Reason, d.unread = err.Error(), true
 	}
-	return []Damage{d}
+	return []Corruption{d}
 }
 
-func (r *Replica) damageAtLocked(o stream.Offset) *Damage {
-	for i := range r.damage {
-		if d := r.damage[i].Range; d.Start <= o && o < d.End {
-			return &r.damage[i]
+func (r *Replica) corruptionAtLocked(o stream.Offset) *Corruption {
+	for i := range r.corruption {
+		if d := r.corruption[i].Range; d.Start <= o && o < d.End {
+			return &r.corruption[i]
 		}
 	}
 	return nil
 }
 
-// foundDamage records damage found after recovery and calls the OnDamage
+// foundCorruption records damage found after recovery and calls the OnCorruption
 // functions. It ignores known damage, holes and trimmed records. After a failed read, it
 // records only a doubt, and returns the last such range.
-func (l *Log) foundDamage(r *Replica, found []Damage) (doubted *Damage) {
-	var fresh []Damage
+func (l *Log) foundCorruption(r *Replica, found []Corruption) (doubted *Corruption) {
+	var fresh []Corruption
 	r.mu.Lock()
-	first := len(r.doubts) == 0
+	first := len(r.unreadableRanges) == 0
 	for _, d := range found {
 		d.Range.Start = max(d.Range.Start, r.start)
-		for _, d.Range = range subtract(d.Range, r.holes, r.damage) {
+		for _, d.Range = range subtract(d.Range, r.holes, r.corruption) {
 			switch {
 			case r.dropped:
-			case d.unread && !l.cfg.giveUp:
+			case d.unread && !l.cfg.acceptLoss:
 				doubted = new(d)
-				r.doubtLocked(d)
+				r.noteUnreadableLocked(d)
 			default:
 				d.unread = false
-				r.addDamageLocked(d)
+				r.addCorruptionLocked(d)
 				fresh = append(fresh, d)
 			}
 		}
@@ -110,23 +112,23 @@ func (l *Log) foundDamage(r *Replica, found []Damage) (doubted *Damage) {
 			slog.String("records", doubted.Range.String()), slog.String("file", doubted.File), slog.String("reason", doubted.Reason))
 	}
 	for _, d := range fresh {
-		l.counters.damage.Add(1)
+		l.counters.corruption.Add(1)
 		l.logger.Error("stored records are corrupt", slog.String("replica", r.key.String()),
 			slog.String("records", d.Range.String()), slog.String("file", d.File), slog.Int64("pos", d.Pos), slog.String("reason", d.Reason))
 		l.mu.RLock()
-		onDamage := l.onDamage
+		onCorruption := l.onCorruption
 		l.mu.RUnlock()
-		for _, f := range onDamage {
+		for _, f := range onCorruption {
 			f(d)
 		}
 	}
 	return doubted
 }
 
-func (r *Replica) addDamageLocked(d Damage) {
+func (r *Replica) addCorruptionLocked(d Corruption) {
 	r.log.suspects.Store(r, nil)
-	r.damage = append(r.damage, d)
-	sort.SliceStable(r.damage, func(i, j int) bool { return r.damage[i].Range.Start < r.damage[j].Range.Start })
+	r.corruption = append(r.corruption, d)
+	sort.SliceStable(r.corruption, func(i, j int) bool { return r.corruption[i].Range.Start < r.corruption[j].Range.Start })
 }
 
 // suspects is the set of replicas that may have damage or doubts. A replica joins and leaves under its own lock.
@@ -135,12 +137,12 @@ type suspects struct {
 	recovered sync.Once // adds the replicas that recovery has found damaged
 }
 
-// Damage returns all known damage, sorted by replica and offset. It omits holes. Only the first call
+// Corruption returns all known damage, sorted by replica and offset. It omits holes. Only the first call
 // visits healthy replicas.
-func (l *Log) Damage() (all []Damage) {
+func (l *Log) Corruption() (all []Corruption) {
 	l.suspects.recovered.Do(func() {
 		for _, r := range l.Replicas() {
-			if r.Damaged() {
+			if r.Corrupt() {
 				l.suspects.Store(r, nil)
 			}
 		}
@@ -149,23 +151,23 @@ func (l *Log) Damage() (all []Damage) {
 		r := key.(*Replica)
 		present := l.Replica(r.key) == r
 		r.mu.Lock()
-		if present && len(r.damage)+len(r.doubts) > 0 {
-			all = append(all, r.damage...)
+		if present && len(r.corruption)+len(r.unreadableRanges) > 0 {
+			all = append(all, r.corruption...)
 		} else {
 			l.suspects.Delete(r)
 		}
 		r.mu.Unlock()
 	}
-	slices.SortStableFunc(all, func(a, b Damage) int { return compareKeys(a.Key, b.Key) })
+	slices.SortStableFunc(all, func(a, b Corruption) int { return compareKeys(a.Key, b.Key) })
 	return all
 }
 
-// OnDamage registers f to receive the damage that the log finds from now on. f
+// OnCorruption registers f to receive the damage that the log finds from now on. f
 // must not block and must be safe for concurrent use.
-func (l *Log) OnDamage(f func(Damage)) {
+func (l *Log) OnCorruption(f func(Corruption)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.onDamage = append(slices.Clip(l.onDamage), f)
+	l.onCorruption = append(slices.Clip(l.onCorruption), f)
 }
 
 // KnownEnd returns End, or the start of the last records if the journal has lost them. Their epochs are unknown.
@@ -173,7 +175,7 @@ func (r *Replica) KnownEnd() stream.Offset {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	end := r.end
-	for _, d := range slices.Backward(r.damage) {
+	for _, d := range slices.Backward(r.corruption) {
 		if !d.inSegment() && d.Range.End >= end {
 			end = min(end, d.Range.Start)
 		}
@@ -181,13 +183,13 @@ func (r *Replica) KnownEnd() stream.Offset {
 	return max(end, r.start)
 }
 
-// SkipDamage returns the first offset from o on that is neither in known damage nor in a hole.
-func (r *Replica) SkipDamage(o stream.Offset) stream.Offset {
+// SkipCorruption returns the first offset from o on that is neither in known damage nor in a hole.
+func (r *Replica) SkipCorruption(o stream.Offset) stream.Offset {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for {
 		o = r.skipHolesLocked(o)
-		d := r.damageAtLocked(o)
+		d := r.corruptionAtLocked(o)
 		if d == nil {
 			return o
 		}
@@ -197,46 +199,46 @@ func (r *Replica) SkipDamage(o stream.Offset) stream.Offset {
 
 // AddLost adds a replica that the journal has lost as a whole, so that an operator can give it up. All
 // offsets that the replica may have used are damage (I4). As with other damage, only a checkpoint stores that.
-func (l *Log) AddLost(key stream.ReplicaKey) Damage {
+func (l *Log) AddLost(key stream.ReplicaKey) Corruption {
 	end := cmp.Or(l.recovery.lostRecords, stream.Offset(l.cfg.JournalBudget/stream.RecordHeaderSize))
-	d := Damage{Key: key, Range: stream.OffsetRange{End: end}, File: l.journalDir(), Reason: "the whole replica is missing; the range is only an upper bound"}
-	r := &Replica{log: l, key: key, end: end, durable: end, spilled: end, damage: []Damage{d}}
+	d := Corruption{Key: key, Range: stream.OffsetRange{End: end}, File: l.journalDir(), Reason: "the whole replica is missing; the range is only an upper bound"}
+	r := &Replica{log: l, key: key, end: end, durable: end, spilled: end, corruption: []Corruption{d}}
 	l.add(r)
 	l.suspects.Store(r, nil)
 	return d
 }
 
-// GiveUp durably turns damaged ranges into holes, which reads skip. It ignores damage that a cut or
+// AcceptLoss durably turns damaged ranges into holes, which reads skip. It ignores damage that a cut or
 // Restart has removed, because new records may have the same offsets. It returns NotFound or the
 // error kinds of Create.
-func (l *Log) GiveUp(ds []Damage) error {
+func (l *Log) AcceptLoss(ds []Corruption) error {
 	for _, d := range ds {
 		r := l.Replica(d.Key)
 		if r == nil {
 			return stream.Errorf(stream.NotFound, "recordlog.GiveUp", "replica %s is not on this node", d.Key)
 		}
-		if err := r.giveUp(d.Range); err != nil {
+		if err := r.acceptLoss(d.Range); err != nil {
 			return err
 		}
 	}
 	// Ask for a checkpoint: while the journal holds a destroyed frame, each Open reports new damage.
-	l.gaveUp.Store(l.recovery.DamagedFrames > 0)
+	l.gaveUp.Store(l.recovery.CorruptFrames > 0)
 	l.wakeFlusher()
 	return l.journal.doUnless(l.journal.starving(), op{})
 }
 
-// giveUp turns damage into a hole. It holds the lock while it queues the entry,
+// acceptLoss turns damage into a hole. It holds the lock while it queues the entry,
 // so that the journal and memory order the hole and a cut in the same way.
-func (r *Replica) giveUp(lost stream.OffsetRange) error {
+func (r *Replica) acceptLoss(lost stream.OffsetRange) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.dropped || !known(lost, r.damage, nil) {
+	if r.dropped || !known(lost, r.corruption, nil) {
 		return nil
 	}
 	if _, err := r.log.journal.push(op{key: r.key, typ: entryHole, base: lost.Start, end: lost.End}); err != nil {
 		return err
 	}
-	r.giveUpLocked(lost)
+	r.acceptLossLocked(lost)
 	return nil
 }
 
@@ -250,18 +252,18 @@ func (r *Replica) Skip(to stream.Offset) error {
 	hole := stream.OffsetRange{Start: r.end, End: to}
 	_, err := r.log.journal.push(op{key: r.key, typ: entryHole, base: hole.Start, end: hole.End})
 	if err == nil {
-		r.giveUpLocked(hole)
+		r.acceptLossLocked(hole)
 		r.end, r.durable = to, to
 	}
 	r.mu.Unlock()
 	return errors.Join(err, r.log.journal.do(op{}))
 }
 
-// giveUpLocked adds a hole and removes the damage that the hole covers.
-func (r *Replica) giveUpLocked(hole stream.OffsetRange) {
+// acceptLossLocked adds a hole and removes the damage that the hole covers.
+func (r *Replica) acceptLossLocked(hole stream.OffsetRange) {
 	if !known(hole, nil, r.holes) {
 		r.holes = append(r.holes, hole)
 		sort.Slice(r.holes, func(i, j int) bool { return r.holes[i].Start < r.holes[j].Start })
 	}
-	r.damage = slices.DeleteFunc(r.damage, func(d Damage) bool { return known(d.Range, nil, r.holes) })
+	r.corruption = slices.DeleteFunc(r.corruption, func(d Corruption) bool { return known(d.Range, nil, r.holes) })
 }

@@ -11,30 +11,30 @@ import (
 )
 
 // A cut removes all batches from an offset on. The cut updates memory and queues its journal entry
-// under one lock, so appends can follow at once. cutFiles adjusts the segment files later, before
+// under one lock, so appends can follow at once. truncateFiles adjusts the segment files later, before
 // the next write to them.
 //
-// If the cut falls among batches that are only on disk, locateCut must first find the cut's position
+// If the cut falls among batches that are only on disk, locateTruncation must first find the cut's position
 // in the file. Until then, a checkpoint records the replica's state before the cut, and keeps the
 // journal file that holds the cut.
 
-// cutSegment is a segment that a cut has removed but whose file still exists.
-type cutSegment struct {
+// removedSegment is a segment that a cut has removed but whose file still exists.
+type removedSegment struct {
 	base stream.Offset
-	gen  uint32 // cutFiles deletes the file when this generation is durable
+	gen  uint32 // truncateFiles deletes the file when this generation is durable
 }
 
-// CutAsync removes all batches from an offset on. End moves at once, so appends
-// may follow. CutAsync calls done, as Append does, when the cut is durable. The
+// TruncateAsync removes all batches from an offset on. End moves at once, so appends
+// may follow. TruncateAsync calls done, as Append does, when the cut is durable. The
 // caller must check that the cut is allowed (I7).
 //
-// The offset must be the log start or the end of a batch. CutAsync does not read the disk to check
+// The offset must be the log start or the end of a batch. TruncateAsync does not read the disk to check
 // the offset. If the cut falls inside a batch that is only on disk, the rest of that batch becomes
 // damage.
 //
 // Kinds: Invalid (outside [Start, End], or inside a batch), NotFound (dropped),
 // Unavailable, Internal.
-func (r *Replica) CutAsync(to stream.Offset, done func(error)) error {
+func (r *Replica) TruncateAsync(to stream.Offset, done func(error)) error {
 	const where = "recordlog.Cut"
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -48,25 +48,25 @@ func (r *Replica) CutAsync(to stream.Offset, done func(error)) error {
 		_, err := r.log.journal.push(op{done: done})
 		return err
 	}
-	at, ok := r.cutPointLocked(to)
+	at, ok := r.truncationPointLocked(to)
 	if !ok {
 		return stream.Errorf(stream.Invalid, where, "%d is not the end of a batch", to)
 	}
-	before := r.beforeCut
+	before := r.beforeTruncation
 	if at.inFile && before == nil {
 		m := r.metaLocked()
 		before = &m
 	}
 	// Push under the lock, so that the journal and memory order the cut and
 	// concurrent appends in the same way.
-	file, err := r.log.journal.push(r.cutOpLocked(entryCut, to, done))
+	file, err := r.log.journal.push(r.truncationOpLocked(entryTruncate, to, done))
 	if err != nil {
 		return err
 	}
-	if at.inFile && r.beforeCut == nil {
-		r.beforeCut, r.cutFile = before, file
+	if at.inFile && r.beforeTruncation == nil {
+		r.beforeTruncation, r.truncateFile = before, file
 	}
-	r.cutLocked(to, at)
+	r.truncateLocked(to, at)
 	return nil
 }
 
@@ -81,61 +81,61 @@ func (r *Replica) Restart(at stream.Offset, done func(error)) error {
 	if r.dropped {
 		return stream.Errorf(stream.NotFound, "recordlog.Restart", "replica %s is dropped", r.key)
 	}
-	if _, err := r.log.journal.push(r.cutOpLocked(entryRestart, at, done)); err != nil {
+	if _, err := r.log.journal.push(r.truncationOpLocked(entryRestart, at, done)); err != nil {
 		return err
 	}
 	r.gen++
 	r.dropRecentLocked(len(r.recent))
-	r.cutAwayLocked(r.segs)
-	r.segs, r.dirty, r.dirtyFile, r.synced, r.overlong, r.beforeCut = nil, false, 0, segment{}, 0, nil
+	r.truncatedAwayLocked(r.segs)
+	r.segs, r.dirty, r.dirtyFile, r.synced, r.overlong, r.beforeTruncation = nil, false, 0, segment{}, 0, nil
 	r.start, r.end, r.durable, r.spilled, r.logged, r.hw = at, at, at, at, at, at
 	r.startMs, r.lastMs, r.lastMsUnsure = 0, 0, false
-	r.epochs, r.holes, r.damage = nil, nil, nil
+	r.epochs, r.holes, r.corruption = nil, nil, nil
 	return nil
 }
 
-// cutOpLocked returns the journal op for a cut or a Restart. Call cutOpLocked before incrementing
+// truncationOpLocked returns the journal op for a cut or a Restart. Call truncationOpLocked before incrementing
 // r.gen.
-func (r *Replica) cutOpLocked(typ entryType, to stream.Offset, done func(error)) op {
+func (r *Replica) truncationOpLocked(typ entryType, to stream.Offset, done func(error)) op {
 	gen := r.gen + 1
 	return op{key: r.key, typ: typ, base: to, done: func(err error) {
 		if err == nil {
-			r.cutDurable(gen, to)
+			r.truncationDurable(gen, to)
 		}
 		done(err)
 	}}
 }
 
-// cutDurable records that a cut is durable, and asks the flusher to adjust the
+// truncationDurable records that a cut is durable, and asks the flusher to adjust the
 // files. It runs in the writer's goroutine.
-func (r *Replica) cutDurable(gen uint32, to stream.Offset) {
+func (r *Replica) truncationDurable(gen uint32, to stream.Offset) {
 	r.mu.Lock()
-	r.durableGen, r.lastCut = gen, r.log.journal.frame
+	r.durableGen, r.lastTruncation = gen, r.log.journal.frame
 	if r.gen == gen {
 		r.durable = max(r.durable, to)
 	}
-	queue := len(r.cutAway) > 0 || r.overlong != 0 || r.beforeCut != nil
+	queue := len(r.truncatedAway) > 0 || r.overlong != 0 || r.beforeTruncation != nil
 	r.mu.Unlock()
 	if queue {
 		l := r.log
 		l.queueMu.Lock()
-		l.cutQueue = append(l.cutQueue, r)
+		l.truncationQueue = append(l.truncationQueue, r)
 		l.queueMu.Unlock()
 		l.wakeFlusher()
 	}
 }
 
-// cutPoint describes the last batch that a cut keeps.
-type cutPoint struct {
+// truncationPoint describes the last batch that a cut keeps.
+type truncationPoint struct {
 	arrival int64 // arrival time of the batch; 0 if the cut keeps no batch
 	bytes   int64 // end position of the batch in its segment, if spilled
 	unsure  bool  // the arrival time is unknown
 	inFile  bool  // only the segment file can show the end position
 }
 
-// cutPointLocked looks up the batch that ends at the offset. It returns false if
+// truncationPointLocked looks up the batch that ends at the offset. It returns false if
 // memory shows that the offset is not a batch boundary.
-func (r *Replica) cutPointLocked(to stream.Offset) (at cutPoint, ok bool) {
+func (r *Replica) truncationPointLocked(to stream.Offset) (at truncationPoint, ok bool) {
 	n := sort.Search(len(r.recent), func(i int) bool { return r.recent[i].end >= to })
 	inRecent := n < len(r.recent) && r.recent[n].base < to
 	if inRecent {
@@ -152,8 +152,8 @@ func (r *Replica) cutPointLocked(to stream.Offset) (at cutPoint, ok bool) {
 	switch {
 	case i < len(r.segs) && r.segs[i].base < to:
 		s := r.segs[i]
-		if s.end == to && (r.beforeCut == nil || i < len(r.segs)-1) {
-			return cutPoint{arrival: s.lastMs, bytes: s.bytes}, true
+		if s.end == to && (r.beforeTruncation == nil || i < len(r.segs)-1) {
+			return truncationPoint{arrival: s.lastMs, bytes: s.bytes}, true
 		}
 		if at.bytes == 0 {
 			at.unsure, at.inFile = !inRecent, true
@@ -163,12 +163,12 @@ func (r *Replica) cutPointLocked(to stream.Offset) (at cutPoint, ok bool) {
 		return at, true
 	}
 	hole := slices.ContainsFunc(r.holes, func(h stream.OffsetRange) bool { return h.End == to })
-	lost := slices.ContainsFunc(r.damage, func(d Damage) bool { return d.Range.End == to })
+	lost := slices.ContainsFunc(r.corruption, func(d Corruption) bool { return d.Range.End == to })
 	return at, to <= r.start || hole || lost || i > 0 && r.segs[i-1].end == to
 }
 
-// cutLocked applies a cut to the replica's state in memory.
-func (r *Replica) cutLocked(to stream.Offset, at cutPoint) {
+// truncateLocked applies a cut to the replica's state in memory.
+func (r *Replica) truncateLocked(to stream.Offset, at truncationPoint) {
 	r.gen++
 	r.end, r.durable, r.hw = to, min(r.durable, to), min(r.hw, to)
 	if r.lastMsUnsure = at.unsure; !r.lastMsUnsure {
@@ -178,19 +178,19 @@ func (r *Replica) cutLocked(to stream.Offset, at cutPoint) {
 		r.startMs = 0
 	}
 	n := sort.Search(len(r.recent), func(i int) bool { return r.recent[i].end > to })
-	r.cutRecentLocked(n)
+	r.truncateRecentLocked(n)
 	r.spilled = min(r.spilled, to)
 	for len(r.epochs) > 0 && r.epochs[len(r.epochs)-1].First >= to {
 		r.epochs = r.epochs[:len(r.epochs)-1]
 	}
-	r.holes, r.damage = cutRanges(r.holes, r.damage, to)
+	r.holes, r.corruption = truncateRanges(r.holes, r.corruption, to)
 	r.segs = slices.Clone(r.segs)
 	last := len(r.segs)
 	for last > 0 && r.segs[last-1].base >= to {
 		last--
 	}
 	removed := r.segs[last:]
-	r.cutAwayLocked(removed)
+	r.truncatedAwayLocked(removed)
 	if r.segs = r.segs[:last]; len(own(removed)) > 0 {
 		r.dirty, r.dirtyFile, r.overlong, r.synced = false, 0, 0, segment{}
 		if last > 0 {
@@ -198,7 +198,7 @@ func (r *Replica) cutLocked(to stream.Offset, at cutPoint) {
 		}
 	}
 	if len(removed) > 0 && !at.inFile {
-		r.beforeCut = nil // this cut removed the segment that locateCut had to search
+		r.beforeTruncation = nil // this cut removed the segment that locateTruncation had to search
 	}
 	if last == 0 || r.segs[last-1].end <= to {
 		return
@@ -217,7 +217,7 @@ func (r *Replica) cutLocked(to stream.Offset, at cutPoint) {
 	}
 }
 
-func (r *Replica) cutRecentLocked(n int) {
+func (r *Replica) truncateRecentLocked(n int) {
 	var bytes int64
 	for i := n; i < len(r.recent); i++ {
 		b := r.recent[i].batch
@@ -232,27 +232,27 @@ func (r *Replica) cutRecentLocked(n int) {
 	r.recent = r.recent[:n:n]
 }
 
-func (r *Replica) cutAwayLocked(segs []segment) {
+func (r *Replica) truncatedAwayLocked(segs []segment) {
 	r.log.shared.changed.Store(true)
 	for _, s := range own(segs) {
-		r.cutAway = append(r.cutAway, cutSegment{s.base, r.gen})
+		r.truncatedAway = append(r.truncatedAway, removedSegment{s.base, r.gen})
 	}
 }
 
-func cutRanges(holes []stream.OffsetRange, damage []Damage, to stream.Offset) ([]stream.OffsetRange, []Damage) {
+func truncateRanges(holes []stream.OffsetRange, corruption []Corruption, to stream.Offset) ([]stream.OffsetRange, []Corruption) {
 	var keptHoles []stream.OffsetRange
 	for _, h := range holes {
 		if h.End = min(h.End, to); h.Start < h.End {
 			keptHoles = append(keptHoles, h)
 		}
 	}
-	var keptDamage []Damage
-	for _, d := range damage {
+	var keptCorruption []Corruption
+	for _, d := range corruption {
 		if d.Range.End = min(d.Range.End, to); d.Range.Start < d.Range.End {
-			keptDamage = append(keptDamage, d)
+			keptCorruption = append(keptCorruption, d)
 		}
 	}
-	return keptHoles, keptDamage
+	return keptHoles, keptCorruption
 }
 
 // fileEnd holds the end position and the arrival time of a batch in a segment.
@@ -291,13 +291,13 @@ func (l *Log) endInFile(key stream.ReplicaKey, s segment, to stream.Offset) (fil
 	}
 }
 
-// locateCut finds the file position at which the last segment ends after a cut.
+// locateTruncation finds the file position at which the last segment ends after a cut.
 // It reports unreadable records just before the cut as damage.
-func (r *Replica) locateCut() error {
+func (r *Replica) locateTruncation() error {
 	for {
 		r.mu.Lock()
-		if r.beforeCut == nil || len(r.segs) == 0 {
-			r.beforeCut = nil
+		if r.beforeTruncation == nil || len(r.segs) == 0 {
+			r.beforeTruncation = nil
 			r.mu.Unlock()
 			return nil
 		}
@@ -310,9 +310,9 @@ func (r *Replica) locateCut() error {
 		}
 		r.mu.Lock()
 		n := len(r.segs)
-		if r.gen != gen || r.beforeCut == nil || n == 0 || r.segs[n-1].base != s.base || r.segs[n-1].shared != s.shared {
+		if r.gen != gen || r.beforeTruncation == nil || n == 0 || r.segs[n-1].base != s.base || r.segs[n-1].shared != s.shared {
 			r.mu.Unlock()
-			continue // a concurrent cut, trim or locateCut changed the state
+			continue // a concurrent cut, trim or locateTruncation changed the state
 		}
 		last := &r.segs[n-1]
 		if missing {
@@ -326,44 +326,44 @@ func (r *Replica) locateCut() error {
 		if r.lastMsUnsure {
 			r.lastMs, r.lastMsUnsure = end.arrival, false
 		}
-		r.beforeCut = nil
+		r.beforeTruncation = nil
 		start := r.start
 		r.mu.Unlock()
 		if !end.exact && start < s.end {
-			return r.damagedCut(s)
+			return r.corruptTruncation(s)
 		}
 		return nil
 	}
 }
 
-// damagedCut scans a segment in which no readable batch ends at the cut, and
+// corruptTruncation scans a segment in which no readable batch ends at the cut, and
 // reports the damage.
-func (r *Replica) damagedCut(s segment) error {
-	damage, _, err := r.log.scrubSegment(r.key, s, func(int64) bool { return true })
-	r.log.foundDamage(r, damage)
+func (r *Replica) corruptTruncation(s segment) error {
+	corruption, _, err := r.log.scrubSegment(r.key, s, func(int64) bool { return true })
+	r.log.foundCorruption(r, corruption)
 	return err
 }
 
-// cutPendingLocked reports whether cutFiles must run before the next spill.
-func (r *Replica) cutPendingLocked() bool {
-	return r.beforeCut != nil || r.overlong != 0 && r.overlong <= r.durableGen ||
-		slices.ContainsFunc(r.cutAway, func(d cutSegment) bool { return d.gen <= r.durableGen })
+// truncatePendingLocked reports whether truncateFiles must run before the next spill.
+func (r *Replica) truncatePendingLocked() bool {
+	return r.beforeTruncation != nil || r.overlong != 0 && r.overlong <= r.durableGen ||
+		slices.ContainsFunc(r.truncatedAway, func(d removedSegment) bool { return d.gen <= r.durableGen })
 }
 
-// cutFiles deletes and truncates segment files to match the durable cuts. It
+// truncateFiles deletes and truncates segment files to match the durable cuts. It
 // must run before any write to the replica's segments. The caller holds r.files.
-func (l *Log) cutFiles(r *Replica) error {
-	if err := r.locateCut(); err != nil {
+func (l *Log) truncateFiles(r *Replica) error {
+	if err := r.locateTruncation(); err != nil {
 		return err
 	}
 	r.mu.Lock()
-	if len(r.cutAway) == 0 && r.overlong == 0 || r.dropped {
+	if len(r.truncatedAway) == 0 && r.overlong == 0 || r.dropped {
 		r.mu.Unlock()
 		return nil
 	}
 	durable := r.durableGen
 	var bases []stream.Offset
-	r.cutAway = slices.DeleteFunc(r.cutAway, func(d cutSegment) bool {
+	r.truncatedAway = slices.DeleteFunc(r.truncatedAway, func(d removedSegment) bool {
 		// Keep the file until its cut is durable.
 		if done := d.gen <= durable; done {
 			bases = append(bases, d.base)
@@ -371,15 +371,15 @@ func (l *Log) cutFiles(r *Replica) error {
 		}
 		return false
 	})
-	if len(r.cutAway) == 0 {
-		r.cutAway = nil
+	if len(r.truncatedAway) == 0 {
+		r.truncatedAway = nil
 	}
 	if r.lastOwnLocked() == nil {
 		r.overlong = 0 // a trim removed the segment
 	}
 	var last *segment
 	overlong := r.overlong
-	if overlong != 0 && overlong <= durable && r.beforeCut == nil {
+	if overlong != 0 && overlong <= durable && r.beforeTruncation == nil {
 		s := *r.lastOwnLocked()
 		last = &s
 	}
@@ -411,15 +411,15 @@ func (l *Log) cutFiles(r *Replica) error {
 	return nil
 }
 
-// cutAllFiles runs cutFiles for each replica in cutQueue.
-func (l *Log) cutAllFiles() error {
+// truncateAllFiles runs truncateFiles for each replica in truncationQueue.
+func (l *Log) truncateAllFiles() error {
 	l.queueMu.Lock()
-	queue := l.cutQueue
-	l.cutQueue = nil
+	queue := l.truncationQueue
+	l.truncationQueue = nil
 	l.queueMu.Unlock()
 	for _, r := range queue {
 		r.files.Lock()
-		err := l.cutFiles(r)
+		err := l.truncateFiles(r)
 		r.files.Unlock()
 		if err != nil {
 			return l.mustNotFail(err)

@@ -16,23 +16,23 @@ const (
 	sampleBytes       = 64 << 10
 )
 
-// tally sums up consecutive batches. Its average also stands for the records up to the next tally.
-type tally struct {
-	base, end       stream.Offset
-	unpacked, saved int64
-	firstMs         int64
+// compressionTally sums up consecutive batches. Its average also stands for the records up to the next tally.
+type compressionTally struct {
+	base, end           stream.Offset
+	uncompressed, saved int64
+	firstMs             int64
 }
 
-func (t *tally) add(b stream.Batch) {
+func (t *compressionTally) add(b stream.Batch) {
 	n := b.UncompressedLen()
-	t.end, t.unpacked, t.saved = b.End(), t.unpacked+int64(n), t.saved+int64(max(0, n-len(b)))
+	t.end, t.uncompressed, t.saved = b.End(), t.uncompressed+int64(n), t.saved+int64(max(0, n-len(b)))
 }
 
-// tallies is sorted by base.
-type tallies []tally
+// compressionTallies is sorted by base.
+type compressionTallies []compressionTally
 
 // around returns the index of the first tally that begins after o, and that tally's base.
-func (ts tallies) around(o stream.Offset) (next int, base stream.Offset) {
+func (ts compressionTallies) around(o stream.Offset) (next int, base stream.Offset) {
 	if next = sort.Search(len(ts), func(i int) bool { return ts[i].base > o }); next < len(ts) {
 		return next, ts[next].base
 	}
@@ -40,7 +40,7 @@ func (ts tallies) around(o stream.Offset) (next int, base stream.Offset) {
 }
 
 // savedAt returns the saved bytes for each record in [o, until).
-func (ts tallies) savedAt(o stream.Offset) (saved float64, until stream.Offset) {
+func (ts compressionTallies) savedAt(o stream.Offset) (saved float64, until stream.Offset) {
 	next, until := ts.around(o)
 	if next == 0 {
 		return 0, until
@@ -53,7 +53,7 @@ func (ts tallies) savedAt(o stream.Offset) (saved float64, until stream.Offset) 
 func (r *Replica) tallyLocked(b stream.Batch) {
 	if n := len(r.tallies); n > 0 {
 		t := &r.tallies[n-1]
-		if t.end == b.Base() && t.unpacked < r.log.cfg.SegmentSize/talliesPerSegment && b.Arrival()-t.firstMs < r.segmentAge().Milliseconds() {
+		if t.end == b.Base() && t.uncompressed < r.log.cfg.SegmentSize/talliesPerSegment && b.Arrival()-t.firstMs < r.segmentAge().Milliseconds() {
 			t.add(b)
 			return
 		}
@@ -65,12 +65,12 @@ func (r *Replica) tallyLocked(b stream.Batch) {
 	for len(kept) > 0 && kept[len(kept)-1].base >= b.Base() {
 		kept = kept[:len(kept)-1]
 	}
-	t := tally{base: b.Base(), firstMs: b.Arrival()}
+	t := compressionTally{base: b.Base(), firstMs: b.Arrival()}
 	t.add(b)
 	r.tallies = append(kept, t)
 }
 
-// Sample prepares UnpackedSpan for [from, to): it reads some batches wherever the replica knows too little
+// Sample prepares UncompressedSpan for [from, to): it reads some batches wherever the replica knows too little
 // about that range. It asks mayRead before each read, and reports whether it has all samples.
 func (r *Replica) Sample(from, to stream.Offset, mayRead func() bool) bool {
 	stride := (to - from) / samplesPerRange
@@ -97,7 +97,7 @@ func (r *Replica) Sample(from, to stream.Offset, mayRead func() bool) bool {
 }
 
 func (r *Replica) addSample(batches []stream.Batch, gen uint32) {
-	t := tally{base: batches[0].Base(), firstMs: batches[0].Arrival()}
+	t := compressionTally{base: batches[0].Base(), firstMs: batches[0].Arrival()}
 	for _, b := range batches {
 		t.add(b)
 	}

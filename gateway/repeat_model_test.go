@@ -165,7 +165,7 @@ type modelWorld struct {
 	lost            map[[16]byte][]int64 // by invocation, when leaders that knew of a retry stopped
 	broker          *fakeBroker
 	stream          uint64
-	memory          replica.Memory
+	memory          replica.DedupBudget
 	running         sync.WaitGroup
 
 	mu     sync.Mutex // protects shards, logs

@@ -33,10 +33,10 @@ func (r *Replica) compare() {
 	var source *cursor
 	for _, c := range l.cursors {
 		switch {
-		case c.state != replied || c.damaged || !slices.Contains(l.inSync.members, c.replica):
+		case c.state != replied || c.corrupt || !slices.Contains(l.inSync.members, c.replica):
 		case !continues(own, *c.theirs):
 			witnesses++
-		case source == nil || c.handAt > source.handAt: // the member that has answered last is alive
+		case source == nil || c.handshakeAt > source.handshakeAt: // the member that has answered last is alive
 			source = c
 		}
 	}
@@ -90,7 +90,7 @@ func (r *Replica) endComparison(own logSummary) {
 	r.role, l.epochStart, l.elected = leading, own.end, own
 	for _, c := range l.cursors {
 		if c.state == replied {
-			r.cut(c)
+			r.truncate(c)
 		}
 	}
 }
@@ -100,7 +100,7 @@ func (r *Replica) endComparison(own logSummary) {
 func (r *Replica) skipTo(start stream.Offset) {
 	l := r.lead
 	l.restarting, r.hw = true, start
-	r.repeats.cut(0)
+	r.dedup.truncate(0)
 	_ = r.log.Restart(start, func(err error) { // after an error, the log is closed or the process ends
 		r.mu.Lock()
 		defer r.unlock()
@@ -129,8 +129,8 @@ func (r *Replica) HandleFetched(from stream.NodeID, m *pb.Fetched) {
 		}
 	}
 	if r.log.End() > before {
-		c.handAt = r.env.Elapsed()
-		r.lead.fetchedAt = c.handAt
+		c.handshakeAt = r.env.Elapsed()
+		r.lead.fetchedAt = c.handshakeAt
 		for _, c := range r.lead.cursors {
 			c.fetching = false
 		}
@@ -143,7 +143,7 @@ func (r *Replica) HandleFetch(from stream.NodeID, m *pb.Fetch) {
 	r.mu.Lock()
 	defer r.unlock()
 	uncut := func() bool {
-		return r.attached(from, stream.Epoch(m.Epoch), m.Session) && !r.up.cutting && !r.up.reconciled
+		return r.attached(from, stream.Epoch(m.Epoch), m.Session) && !r.up.truncating && !r.up.reconciled
 	}
 	if !uncut() {
 		return
@@ -161,5 +161,5 @@ func (r *Replica) HandleFetch(from stream.NodeID, m *pb.Fetch) {
 	for _, b := range batches {
 		r.up.fetched.Batches = append(r.up.fetched.Batches, b)
 	}
-	r.env.AnswerReady(from, r)
+	r.env.ResponseReady(from, r)
 }

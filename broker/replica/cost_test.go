@@ -12,7 +12,7 @@ import (
 type countingLog struct {
 	emptyLog
 	end     stream.Offset
-	damaged stream.OffsetRange
+	corrupt stream.OffsetRange
 
 	searches, batchesRead int
 }
@@ -26,7 +26,7 @@ func (l *countingLog) FindTime(ms int64) (stream.Offset, error) {
 }
 
 func (l *countingLog) Read(from, _ stream.Offset, _ int) ([]stream.Batch, error) {
-	if l.damaged.Start <= from && from < l.damaged.End {
+	if l.corrupt.Start <= from && from < l.corrupt.End {
 		return nil, errors.New("damaged")
 	}
 	l.batchesRead++
@@ -34,7 +34,7 @@ func (l *countingLog) Read(from, _ stream.Offset, _ int) ([]stream.Batch, error)
 }
 
 func leaderOf(log Log, env Env) *Replica {
-	r := New(stream.ReplicaKey{Replica: 1}, "n", 1, log, env, &Memory{})
+	r := New(stream.ReplicaKey{Replica: 1}, "n", 1, log, env, &DedupBudget{})
 	r.role, r.lead, r.hw = leading, &leadership{}, log.End()
 	return r
 }
@@ -45,7 +45,7 @@ func TestOnlyReadersOfExpiredRecordsSearchTheCutoff_I17(t *testing.T) {
 		from, first stream.Offset // first is end if there are no batches
 		searches    int
 	}{{0, cutoff, 1}, {5, cutoff, 1}, {15, cutoff, 1}, {cutoff - 1, cutoff, 1}, {cutoff, cutoff, 0}, {end - 1, end - 1, 0}, {end, end, 0}} {
-		log := &countingLog{end: end, damaged: stream.OffsetRange{Start: 10, End: 20}}
+		log := &countingLog{end: end, corrupt: stream.OffsetRange{Start: 10, End: 20}}
 		res, err := leaderOf(log, &stillEnv{}).Read(c.from, cutoff, 3, 1<<20)
 		first := stream.Offset(end)
 		if len(res.Batches) > 0 {
@@ -84,10 +84,10 @@ func TestRestoreReadsOnlyRecentBatches_I22(t *testing.T) {
 	}{{30, 0, 30, 1}, {1000, 990, 10, 1}, {100_000, 99_990, 10, 1}, {1000, 1000, 0, 0}} {
 		log := &countingLog{end: c.end}
 		r := leaderOf(log, &laterEnv{recent: c.recent})
-		if err := r.Restore(); err != nil || log.batchesRead != c.read || log.searches > c.lookups || r.repeats.from != 0 {
+		if err := r.Restore(); err != nil || log.batchesRead != c.read || log.searches > c.lookups || r.dedup.from != 0 {
 			t.Errorf("%+v: read %d batches after %d searches; error: %v", c, log.batchesRead, log.searches, err)
 		}
-		if n := r.repeats.list.len(); c.read > 0 && r.repeats.list.at(n-1).end != c.end {
+		if n := r.dedup.list.len(); c.read > 0 && r.dedup.list.at(n-1).end != c.end {
 			t.Errorf("%+v: the newest batch is not remembered", c)
 		}
 	}

@@ -15,7 +15,7 @@ type cursorState uint8
 const (
 	handshaking cursorState = iota // waits for the follower's answer to a Hand
 	replied                        // has the answer, which waits until the leader has all committed records
-	cutting                        // has compared the logs, and waits until the follower has cut its log
+	truncating                     // has compared the logs, and waits until the follower has cut its log
 	pushing                        // the follower's log is a prefix of the leader's and gets batches
 )
 
@@ -27,7 +27,7 @@ type cursor struct {
 	replica stream.ReplicaID
 	node    stream.NodeID
 	// eligible, damaged and registered come from the metadata; see Member.
-	eligible, damaged bool
+	eligible, corrupt bool
 	registered        uint64
 
 	state cursorState
@@ -35,12 +35,12 @@ type cursor struct {
 	// than registered.
 	session, incarnation uint64
 
-	sendHand, sendFetch, sendCut bool // the next Fill sends the message
-	handAt                       time.Duration
-	theirs                       *logSummary // the follower's log, from its reply until its cut
-	fetching                     bool        // the leader has asked for the batches after its log's end
-	restart                      bool        // see reconcile
-	matched                      bool        // the follower has durably cut its log in this epoch
+	sendHandshake, sendFetch, sendTruncate bool // the next Fill sends the message
+	handshakeAt                            time.Duration
+	theirs                                 *logSummary // the follower's log, from its reply until its cut
+	fetching                               bool        // the leader has asked for the batches after its log's end
+	restart                                bool        // see reconcile
+	matched                                bool        // the follower has durably cut its log in this epoch
 
 	lane     Lane
 	next     stream.Offset // offset of the next batch to send; while cutting, also of the cut
@@ -88,8 +88,8 @@ type sent struct {
 // shakeHands begins a new handshake.
 func (c *cursor) shakeHands(r *Replica) {
 	c.state, c.acked = handshaking, false
-	c.sendHand, c.sendFetch, c.sendCut = true, false, false
-	c.handAt = r.env.Elapsed()
+	c.sendHandshake, c.sendFetch, c.sendTruncate = true, false, false
+	c.handshakeAt = r.env.Elapsed()
 	c.stopPushing()
 	c.lane = Recent
 	r.env.PushReady(c.node, Recent, r)
@@ -105,7 +105,7 @@ func (c *cursor) stopPushing() {
 // message counts as lost. The time that a batch has waited for its lane does not count.
 func (c *cursor) overdue(now time.Duration) bool {
 	if c.state != pushing {
-		return now-c.handAt >= repeatAfter<<c.doublings
+		return now-c.handshakeAt >= repeatAfter<<c.doublings
 	}
 	return len(c.inFlight) > 0 && now-max(c.progressAt, c.inFlight[0].at) >= lostAfter<<c.doublings
 }
@@ -148,14 +148,14 @@ func (r *Replica) HandleReply(from stream.NodeID, m *pb.HandReply) {
 	if follower.end < c.highest {
 		r.env.Alarm(r, c.node, "as a follower, it lacked records that it had confirmed")
 	}
-	if (r.role == leading || r.lead.inSync.spare == 0) && lacked(r.summary(), follower) != nil {
+	if (r.role == leading || r.lead.inSync.spare == 0) && missingCommitted(r.summary(), follower) != nil {
 		r.env.Alarm(r, r.node, leaderLacks)
 	}
-	c.state, c.theirs, c.handAt, c.sendFetch, c.fetching, c.sendCut = replied, &follower, r.env.Elapsed(), false, false, false
+	c.state, c.theirs, c.handshakeAt, c.sendFetch, c.fetching, c.sendTruncate = replied, &follower, r.env.Elapsed(), false, false, false
 	if r.role == comparing {
 		r.compare()
 	} else {
-		r.cut(c)
+		r.truncate(c)
 	}
 	if r.role == leading && c.state == replied {
 		r.changeInSync()
@@ -167,8 +167,8 @@ func (r *Replica) summary() logSummary {
 	return logSummary{start: r.log.Start(), end: r.log.End(), epochs: r.log.EpochTable()}
 }
 
-// cut compares the log in a follower's reply with the leader's, and sends the offset for its cut.
-func (r *Replica) cut(c *cursor) {
+// truncate compares the log in a follower's reply with the leader's, and sends the offset for its cut.
+func (r *Replica) truncate(c *cursor) {
 	r.inheritEpochs()
 	if spared, _ := r.spares(c); spared {
 		return
@@ -182,8 +182,8 @@ func (r *Replica) cut(c *cursor) {
 		}
 		to, restart = r.log.Start(), true
 	}
-	c.state, c.theirs, c.next, c.restart, c.sendFetch, c.sendCut = cutting, nil, to, restart, false, true
-	c.handAt = r.env.Elapsed()
+	c.state, c.theirs, c.next, c.restart, c.sendFetch, c.sendTruncate = truncating, nil, to, restart, false, true
+	c.handshakeAt = r.env.Elapsed()
 	r.env.PushReady(c.node, Recent, r)
 }
 
@@ -203,14 +203,14 @@ func (r *Replica) HandleAck(from stream.NodeID, m *pb.Ack) {
 	r.mu.Lock()
 	defer r.unlock()
 	c := r.cursorFor(from, m.Epoch, m.Replica)
-	if c == nil || c.state < cutting || c.session != m.Session || c.incarnation != m.Incarnation {
+	if c == nil || c.state < truncating || c.session != m.Session || c.incarnation != m.Incarnation {
 		return // the ack is from another handshake, or from an earlier process (I7, I11)
 	}
 	durable := stream.Offset(m.DurableEnd)
 	now := r.env.Elapsed()
-	begins := c.state == cutting
+	begins := c.state == truncating
 	if begins {
-		if c.sendCut {
+		if c.sendTruncate {
 			return
 		}
 		c.state, c.matched, c.hwSent = pushing, true, 0
@@ -267,8 +267,8 @@ func (r *Replica) HandleNack(from stream.NodeID, m *pb.Nack) {
 	// The follower's disk is full or damaged, or the follower is closed. Tick repeats the
 	// handshake.
 	c.stopPushing()
-	c.state, c.acked, c.sendHand, c.sendFetch, c.sendCut = handshaking, false, false, false, false
-	c.handAt = r.env.Elapsed()
+	c.state, c.acked, c.sendHandshake, c.sendFetch, c.sendTruncate = handshaking, false, false, false, false
+	c.handshakeAt = r.env.Elapsed()
 	c.mustReach = min(expected+1, r.log.End())
 	if expected >= r.hw {
 		c.doublings = 0 // writes may be waiting for this follower, which is alive
@@ -303,8 +303,8 @@ func (r *Replica) Fill(to stream.NodeID, lane Lane, f *pb.PushFrame, budget int)
 // fillHandshake returns about the size of the table of epochs that it has added.
 func (r *Replica) fillHandshake(c *cursor, f *pb.PushFrame) (used int) {
 	id := r.key.Shard
-	if c.sendHand {
-		c.sendHand = false
+	if c.sendHandshake {
+		c.sendHandshake = false
 		f.Hands = append(f.Hands, &pb.Hand{
 			StreamId: uint64(id.Stream), Shard: id.Number, Epoch: uint32(r.epoch), Leader: uint64(r.key.Replica), Target: uint64(c.replica),
 		})
@@ -316,8 +316,8 @@ func (r *Replica) fillHandshake(c *cursor, f *pb.PushFrame) (used int) {
 			Session: c.session, From: uint64(r.log.End()),
 		})
 	}
-	if c.sendCut {
-		c.sendCut = false
+	if c.sendTruncate {
+		c.sendTruncate = false
 		f.Cuts = append(f.Cuts, &pb.Cut{
 			StreamId: uint64(id.Stream), Shard: id.Number, Epoch: uint32(r.epoch), Target: uint64(c.replica),
 			Session: c.session, To: uint64(c.next), Restart: c.restart, Epochs: epochMessages(r.log.EpochTable()),

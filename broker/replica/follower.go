@@ -13,12 +13,12 @@ type upstream struct {
 	node    stream.NodeID
 	session uint64 // increases with each handshake; messages of other sessions are ignored (I7)
 
-	replying   bool          // the next FillAnswer answers the Hand
-	cutting    bool          // the session's cut is not durable yet
+	replying   bool          // the next FillResponse answers the Hand
+	truncating bool          // the session's cut is not durable yet
 	reconciled bool          // the cut is durable, so the follower accepts batches
-	ackDue     bool          // the next FillAnswer acknowledges the durable end, even if it is the same as before
+	ackDue     bool          // the next FillResponse acknowledges the durable end, even if it is the same as before
 	acked      stream.Offset // the durable end that was acknowledged last
-	fetched    *pb.Fetched   // the next FillAnswer sends it
+	fetched    *pb.Fetched   // the next FillResponse sends it
 
 	nacks []nackTo // for any node, not only the leader's
 }
@@ -55,12 +55,12 @@ func (r *Replica) refuse(to stream.NodeID, epoch stream.Epoch, session uint64, k
 		StreamId: uint64(r.key.Shard.Stream), Shard: r.key.Shard.Number, Epoch: uint32(epoch), Replica: uint64(r.key.Replica),
 		Session: session, Error: pb.ErrorKind(kind), CurrentEpoch: uint32(r.epoch), Expected: uint64(r.log.End()), Detail: detail,
 	}})
-	r.env.AnswerReady(to, r)
+	r.env.ResponseReady(to, r)
 }
 
-// HandleHand begins to follow a leader. The replica refuses all messages of older epochs and
+// HandleHandshake begins to follow a leader. The replica refuses all messages of older epochs and
 // handshakes from now on. It answers with its log's end when the epoch is durable.
-func (r *Replica) HandleHand(from stream.NodeID, m *pb.Hand) {
+func (r *Replica) HandleHandshake(from stream.NodeID, m *pb.Hand) {
 	r.mu.Lock()
 	defer r.unlock()
 	epoch := stream.Epoch(m.Epoch)
@@ -82,7 +82,7 @@ func (r *Replica) HandleHand(from stream.NodeID, m *pb.Hand) {
 	if epoch > r.epoch {
 		r.adopt(epoch)
 	} else if !r.adopting {
-		r.env.AnswerReady(from, r)
+		r.env.ResponseReady(from, r)
 	}
 	r.deposeLeader(previous, previousEpoch)
 }
@@ -106,12 +106,12 @@ func (r *Replica) attached(from stream.NodeID, epoch stream.Epoch, session uint6
 	return r.role == following && epoch == r.epoch && !r.adopting && r.up.node == from && r.up.session == session && !r.up.replying
 }
 
-// HandleCut cuts the log, so that it becomes a prefix of the leader's. It does so once in each
+// HandleTruncate cuts the log, so that it becomes a prefix of the leader's. It does so once in each
 // session.
-func (r *Replica) HandleCut(from stream.NodeID, m *pb.Cut) {
+func (r *Replica) HandleTruncate(from stream.NodeID, m *pb.Cut) {
 	r.mu.Lock()
 	defer r.unlock()
-	if !r.attached(from, stream.Epoch(m.Epoch), m.Session) || r.up.reconciled || r.up.cutting {
+	if !r.attached(from, stream.Epoch(m.Epoch), m.Session) || r.up.reconciled || r.up.truncating {
 		return
 	}
 	to, session, epochs := stream.Offset(m.To), m.Session, epochTable(m.Epochs)
@@ -122,16 +122,16 @@ func (r *Replica) HandleCut(from stream.NodeID, m *pb.Cut) {
 			return
 		}
 		r.log.InheritEpochs(epochs)
-		r.up.cutting, r.up.reconciled, r.up.ackDue = false, true, true
-		r.env.AnswerReady(r.up.node, r)
+		r.up.truncating, r.up.reconciled, r.up.ackDue = false, true, true
+		r.env.ResponseReady(r.up.node, r)
 	}
 	var err error
 	switch {
 	case m.Restart && to > r.hw:
 		// All records here are below the start of the leader's log.
-		r.up.cutting = true
+		r.up.truncating = true
 		r.hw = to
-		r.repeats.cut(0)
+		r.dedup.truncate(0)
 		err = r.log.Restart(to, done)
 	case to < r.hw:
 		// The leader lacks committed records, so a disk has lost data (I7). Only a leader of an older
@@ -143,8 +143,8 @@ func (r *Replica) HandleCut(from stream.NodeID, m *pb.Cut) {
 	default:
 		// Even if there is nothing to cut, done must wait for the cut of an earlier session. Until
 		// that cut is durable, a crash would bring the old records back.
-		r.up.cutting = true
-		r.repeats.cut(to)
+		r.up.truncating = true
+		r.dedup.truncate(to)
 		end, lastArrival := r.log.End(), r.log.LastArrival()
 		err = r.log.TruncateAsync(to, done)
 		if err == nil && to < end {
@@ -178,7 +178,7 @@ func (r *Replica) HandleAppend(from stream.NodeID, m *pb.AppendBatch) {
 		return
 	case b.Base() < end: // a duplicate batch, so the acknowledgement may have been lost
 		r.up.ackDue = true
-		r.env.AnswerReady(from, r)
+		r.env.ResponseReady(from, r)
 	case m.PrevEpoch != 0 && r.log.EpochOf(end) != stream.Epoch(m.PrevEpoch) && end > r.log.Start():
 		r.refuse(from, r.epoch, m.Session, stream.Corrupt, "the record before the batch is of another epoch")
 		return
@@ -190,29 +190,29 @@ func (r *Replica) HandleAppend(from stream.NodeID, m *pb.AppendBatch) {
 		r.noteRequest(b)
 		r.unconfirmed = r.unconfirmed && b.Epoch() != r.epoch
 	}
-	r.learnMark(stream.Offset(m.HighWatermark), stream.Offset(m.Start))
+	r.learnWatermark(stream.Offset(m.HighWatermark), stream.Offset(m.Start))
 }
 
 // noteRequest remembers the request of a batch from another replica, if a client may still repeat it (I22).
 func (r *Replica) noteRequest(b stream.Batch) {
 	if b.Arrival() >= r.env.Recent() {
-		r.repeats.add(b, r.env.Elapsed())
+		r.dedup.add(b, r.env.Elapsed())
 	}
 }
 
-// HandleMark learns the leader's high watermark and log start.
-func (r *Replica) HandleMark(from stream.NodeID, m *pb.HighWatermark) {
+// HandleWatermark learns the leader's high watermark and log start.
+func (r *Replica) HandleWatermark(from stream.NodeID, m *pb.HighWatermark) {
 	r.mu.Lock()
 	defer r.unlock()
 	if r.attached(from, stream.Epoch(m.Epoch), m.Session) && r.up.reconciled {
 		r.unconfirmed = r.unconfirmed && stream.Offset(m.HighWatermark) != r.log.End()
-		r.learnMark(stream.Offset(m.HighWatermark), stream.Offset(m.Start))
+		r.learnWatermark(stream.Offset(m.HighWatermark), stream.Offset(m.Start))
 	}
 }
 
-// learnMark applies the leader's high watermark and log start, as far as this log has the
+// learnWatermark applies the leader's high watermark and log start, as far as this log has the
 // records. Expired records are deleted only below the high watermark (I17).
-func (r *Replica) learnMark(hw, start stream.Offset) {
+func (r *Replica) learnWatermark(hw, start stream.Offset) {
 	if hw = min(hw, r.log.End()); hw > r.hw {
 		r.hw = hw
 		r.log.SetHW(hw)
@@ -222,8 +222,8 @@ func (r *Replica) learnMark(hw, start stream.Offset) {
 	}
 }
 
-// FillAnswer adds the replica's answers for a node to a frame.
-func (r *Replica) FillAnswer(to stream.NodeID, f *pb.AnswerFrame) {
+// FillResponse adds the replica's answers for a node to a frame.
+func (r *Replica) FillResponse(to stream.NodeID, f *pb.AnswerFrame) {
 	r.mu.Lock()
 	defer r.unlock()
 	kept := r.up.nacks[:0]
@@ -243,7 +243,7 @@ func (r *Replica) FillAnswer(to stream.NodeID, f *pb.AnswerFrame) {
 	}
 	if r.up.replying {
 		r.up.replying = false
-		f.Replies = append(f.Replies, r.handReply())
+		f.Replies = append(f.Replies, r.handshakeReply())
 		return
 	}
 	if r.up.fetched != nil {
@@ -262,7 +262,7 @@ func (r *Replica) FillAnswer(to stream.NodeID, f *pb.AnswerFrame) {
 	}
 }
 
-func (r *Replica) handReply() *pb.HandReply {
+func (r *Replica) handshakeReply() *pb.HandReply {
 	return &pb.HandReply{
 		StreamId: uint64(r.key.Shard.Stream), Shard: r.key.Shard.Number, Epoch: uint32(r.epoch), Replica: uint64(r.key.Replica),
 		Incarnation: r.incarnation, Session: r.up.session,

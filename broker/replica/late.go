@@ -6,7 +6,7 @@ import (
 )
 
 // This file decides when a member gets new batches late. If a commit can do without a member, that
-// member gets its batches with the next high watermark (Env.MarkReady). So it writes and answers once
+// member gets its batches with the next high watermark (Env.WatermarkReady). So it writes and answers once
 // for many puts. Wrong decisions can make writes slow, but can't lose records.
 
 // HedgeEvery is the time between two calls of Hedge, and how long a put waits for the prompt members
@@ -29,7 +29,7 @@ func (r *Replica) pushOrDelay(c *cursor) {
 		r.env.PushReady(c.node, c.lane, r)
 		return
 	}
-	r.env.MarkReady(c.node, Recent, r)
+	r.env.WatermarkReady(c.node, Recent, r)
 	if !r.hedging {
 		r.hedging = true
 		r.env.NeedHedge(r)

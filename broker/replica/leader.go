@@ -153,7 +153,7 @@ func (l *leadership) setView(r *Replica, v View) {
 			c.doublings = 0
 			c.shakeHands(r)
 		}
-		c.eligible, c.damaged, c.registered = m.Eligible, m.Damaged, m.Incarnation
+		c.eligible, c.corrupt, c.registered = m.Eligible, m.Corrupt, m.Incarnation
 		kept = append(kept, c)
 	}
 	l.cursors = kept
@@ -222,7 +222,7 @@ func (r *Replica) durableEnd(id stream.ReplicaID) (stream.Offset, bool) {
 	if id == r.key.Replica {
 		return r.log.DurableEnd(), true // not End: the disk may lack the last batches (I2)
 	}
-	if c := r.lead.cursorOf(id); c != nil && c.acked && !(c.damaged && r.lead.inSync.spare > 0) {
+	if c := r.lead.cursorOf(id); c != nil && c.acked && !(c.corrupt && r.lead.inSync.spare > 0) {
 		return c.durable, true
 	}
 	return 0, false
@@ -288,7 +288,7 @@ func (r *Replica) advance() {
 	}
 	for _, c := range l.cursors {
 		if c.state == pushing {
-			r.env.MarkReady(c.node, c.lane, r)
+			r.env.WatermarkReady(c.node, c.lane, r)
 		}
 	}
 	r.seal()
@@ -351,10 +351,10 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 	}
 	l := r.lead
 	now := r.env.Elapsed()
-	switch first, records := r.repeats.find(b, o.Part); records {
+	switch first, records := r.dedup.find(b, o.Part); records {
 	case 0:
 	case b.Count():
-		r.repeats.memory.answers.Add(1)
+		r.dedup.memory.duplicates.Add(1)
 		l.await(r, &waiter{end: first.base + stream.Offset(records), since: now, done: done})
 		return first.base, first.arrival, nil
 	default: // the log has only a part; the client may know already that the other records failed
@@ -366,10 +366,10 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 	if err := r.checkNumbering(b); err != nil {
 		return 0, 0, err
 	}
-	if r.repeats.from > 0 && (o.Repeat || b.Attempt() > 1) {
+	if r.dedup.from > 0 && (o.Repeat || b.Attempt() > 1) {
 		return 0, 0, stream.Errorf(stream.Unavailable, op, "shard %s is still reading the ids of earlier requests", r.key.Shard)
 	}
-	if r.repeats.takenOverAfter(b.InvocationID(), b.Attempt()) { // the SDK no longer waits for b
+	if r.dedup.takenOverAfter(b.InvocationID(), b.Attempt()) { // the SDK no longer waits for b
 		return 0, 0, errThrottled(op, r.key.Shard, 0, b)
 	}
 	if b.HasOrigins() && b.Base() != r.log.End() {
@@ -382,11 +382,11 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 		return 0, 0, stream.Errorf(stream.Throttled, op, "%d bytes of shard %s wait for its followers", l.uncommitted, r.key.Shard)
 	}
 	if o.Admit != nil {
-		if r.repeats.overtaken(b) {
+		if r.dedup.overtaken(b) {
 			return 0, 0, errThrottled(op, r.key.Shard, 0, b)
 		}
 		if n := o.Admit(b); n < b.Count() {
-			r.repeats.addRefusal(b, r.log.End(), now)
+			r.dedup.addRefusal(b, r.log.End(), now)
 			return 0, 0, errThrottled(op, r.key.Shard, n, b)
 		}
 	}
@@ -400,7 +400,7 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 	if err := r.log.Append(b, r.onDurable); err != nil {
 		return 0, 0, err
 	}
-	r.repeats.add(b, now)
+	r.dedup.add(b, now)
 	if b.HasOrigins() {
 		l.copyEnd = b.End()
 	}

@@ -23,7 +23,7 @@ func Prefetch(replicas []*Replica, batches []stream.Batch) {
 				continue
 			}
 			if depth == 0 && batches != nil {
-				r.repeats.prefetch(batches[i])
+				r.dedup.prefetch(batches[i])
 			}
 			r.prefetch(depth)
 			r.mu.Unlock()
@@ -49,7 +49,7 @@ func (r *Replica) prefetch(depth int) {
 }
 
 // prefetch loads what find and add need for b, which is not verified yet.
-func (t *repeats) prefetch(b stream.Batch) {
+func (t *dedupTable) prefetch(b stream.Batch) {
 	if len(b) < stream.BatchHeaderSize || len(t.slots) == 0 {
 		return
 	}

@@ -18,13 +18,13 @@ func (r *Replica) serving(op string) (hw stream.Offset, settled bool, err error)
 	return r.hw, r.hw >= r.lead.epochStart, nil
 }
 
-// Unopposed reports whether this replica leads, and no newer leader had committed a record at a
+// LeadershipConfirmed reports whether this replica leads, and no newer leader had committed a record at a
 // certain moment. confirmed reports whether a node has answered a ping from that moment or later.
 //
 // The next leader is one of the replicas in the commit set, even if a change of the in-sync set
 // is pending. It deposes its previous leader before it commits a record, and before its node
 // answers another ping.
-func (r *Replica) Unopposed(confirmed func(stream.NodeID) bool) bool {
+func (r *Replica) LeadershipConfirmed(confirmed func(stream.NodeID) bool) bool {
 	r.mu.Lock()
 	defer r.unlock()
 	if r.role != leading {
@@ -49,7 +49,7 @@ func (r *Replica) FurthestFollower(suits func(stream.NodeID) bool) (node stream.
 		return "", 0
 	}
 	for _, c := range r.lead.cursors {
-		isIntactMember := !c.damaged && slices.Contains(r.lead.inSync.members, c.replica)
+		isIntactMember := !c.corrupt && slices.Contains(r.lead.inSync.members, c.replica)
 		if isIntactMember && c.acked && c.durable > end && suits(c.node) {
 			node, end = c.node, c.durable
 		}
@@ -108,7 +108,7 @@ func (r *Replica) Start(cutoff int64) (stream.Offset, error) {
 // old requests, because they use the memory that all shards share.
 func (r *Replica) Expire(cutoff int64) {
 	r.mu.Lock()
-	r.repeats.expire(r.env.Elapsed())
+	r.dedup.expire(r.env.Elapsed())
 	r.unlock()
 	r.TrimBefore(cutoff, ^stream.Offset(0))
 }
@@ -158,7 +158,7 @@ func (r *Replica) sendStart(start stream.Offset) {
 	}
 	for _, c := range r.lead.cursors {
 		if c.state == pushing && c.startSent < start {
-			r.env.MarkReady(c.node, c.lane, r)
+			r.env.WatermarkReady(c.node, c.lane, r)
 		}
 	}
 }

@@ -81,14 +81,14 @@ type Env interface {
 	Elapsed() time.Duration
 	// PushReady asks for a call of Fill, which has messages for a node.
 	PushReady(to stream.NodeID, lane Lane, r *Replica)
-	// MarkReady asks for a call of Fill within a few milliseconds. Fill has a newer high
+	// WatermarkReady asks for a call of Fill within a few milliseconds. Fill has a newer high
 	// watermark or late batches for a node. If a batch is sent before that, they go with it.
-	MarkReady(to stream.NodeID, lane Lane, r *Replica)
+	WatermarkReady(to stream.NodeID, lane Lane, r *Replica)
 	// Deferred reports the size of a new batch that a node gets later, because its follower is
 	// on the CatchUp lane.
 	Deferred(to stream.NodeID, bytes int)
-	// AnswerReady asks for a call of FillAnswer, which has answers for a node.
-	AnswerReady(to stream.NodeID, r *Replica)
+	// ResponseReady asks for a call of FillResponse, which has answers for a node.
+	ResponseReady(to stream.NodeID, r *Replica)
 	// ProposeInSync proposes a change of the in-sync set to the raft leader. The replica reads the
 	// outcome from the metadata, and repeats the proposal until the outcome is known.
 	ProposeInSync(r *Replica, c *pb.InSyncChange)
@@ -141,7 +141,7 @@ type Member struct {
 	ID       stream.ReplicaID
 	Node     stream.NodeID
 	Eligible bool // may join the in-sync set (metadata.State.MayJoin)
-	Damaged  bool
+	Corrupt  bool
 	// Incarnation identifies the node's current process. The replica may join only if it has caught
 	// up in this process (I11).
 	Incarnation uint64
@@ -188,18 +188,18 @@ type Replica struct {
 	// recalled has the epoch that this replica has begun to fetch from a follower. It does so once for each.
 	recalled map[stream.ReplicaID]stream.Epoch
 
-	up      upstream    // used while following
-	lead    *leadership // nil unless comparing or leading
-	repeats repeats
+	up    upstream    // used while following
+	lead  *leadership // nil unless comparing or leading
+	dedup dedupTable
 
 	saving atomic.Int32 // the share that compression saved in the last read; the next read asks the log for that much less
 }
 
 // New returns a replica on a node with the given incarnation. All replicas of a node share the
 // memory. The replica does nothing until SetView is called or a leader begins a handshake.
-func New(key stream.ReplicaKey, node stream.NodeID, incarnation uint64, log Log, env Env, memory *Memory) *Replica {
+func New(key stream.ReplicaKey, node stream.NodeID, incarnation uint64, log Log, env Env, memory *DedupBudget) *Replica {
 	r := &Replica{key: key, node: node, incarnation: incarnation, log: log, env: env, epoch: log.Epoch()}
-	r.repeats = repeats{memory: memory, from: log.End()}
+	r.dedup = dedupTable{memory: memory, from: log.End()}
 	r.hw = max(log.HW(), log.Start())
 	r.unconfirmed = r.epoch > 0
 	// The same process may have closed this replica before. Session numbers must be higher than
@@ -276,7 +276,7 @@ func (r *Replica) adopt(epoch stream.Epoch) {
 		case preparing:
 			r.takeOver()
 		case following:
-			r.env.AnswerReady(r.up.node, r)
+			r.env.ResponseReady(r.up.node, r)
 		}
 	})
 	if err != nil { // the log is closed or has failed, so the process ends
@@ -310,9 +310,9 @@ func (r *Replica) Close() {
 	}
 	r.stepDown("the replica is closed")
 	r.up.detach()
-	r.repeats.cut(0)
-	for r.repeats.list.len() > 0 { // refusals at offset 0
-		r.repeats.forgetFirst()
+	r.dedup.truncate(0)
+	for r.dedup.list.len() > 0 { // refusals at offset 0
+		r.dedup.forgetFirst()
 	}
 	r.epoch = closed
 }
@@ -331,7 +331,7 @@ func (r *Replica) durable(err error) {
 			r.changeInSync()
 		}
 	case following:
-		r.env.AnswerReady(r.up.node, r)
+		r.env.ResponseReady(r.up.node, r)
 	}
 }
 

@@ -9,7 +9,7 @@ import "shardstream/stream"
 // takeoverKey returns a key that differs from the other keys of the id.
 func takeoverKey(id [16]byte) uint64 { return hashID(id) ^ 0x5555555555555555 }
 
-func (t *repeats) takeoverOf(invocation [16]byte) (remembered, bool) {
+func (t *dedupTable) takeoverOf(invocation [16]byte) (remembered, bool) {
 	if !t.hadTakeover {
 		return remembered{}, false
 	}
@@ -18,7 +18,7 @@ func (t *repeats) takeoverOf(invocation [16]byte) (remembered, bool) {
 }
 
 // takenOverAfter reports whether a later attempt has taken over the call.
-func (t *repeats) takenOverAfter(invocation [16]byte, attempt uint16) bool {
+func (t *dedupTable) takenOverAfter(invocation [16]byte, attempt uint16) bool {
 	s, ok := t.takeoverOf(invocation)
 	return ok && s.attempt > attempt
 }
@@ -36,15 +36,15 @@ func (r *Replica) TakeOver(invocation, taker [16]byte, attempt uint16, closed bo
 	const op = "replica.Claim"
 	r.mu.Lock()
 	defer r.unlock()
-	switch s, ok := r.repeats.takeoverOf(invocation); {
+	switch s, ok := r.dedup.takeoverOf(invocation); {
 	case r.role != leading:
 		return stream.Errorf(stream.NotLeader, op, "this node does not lead shard %s", r.key.Shard)
 	case !r.view.Open && !closed:
 		return stream.Errorf(stream.Unavailable, op, "shard %s is not open", r.key.Shard)
 	case !ok || s.attempt < attempt:
 		end := r.log.End()
-		r.repeats.hadTakeover = true
-		r.repeats.push(remembered{takeover: true, request: taker, invocation: invocation, attempt: attempt, base: end, end: end}, r.env.Elapsed())
+		r.dedup.hadTakeover = true
+		r.dedup.push(remembered{takeover: true, request: taker, invocation: invocation, attempt: attempt, base: end, end: end}, r.env.Elapsed())
 	case s.request != taker:
 		return errTakenOver(op, r.key.Shard)
 	}

@@ -225,7 +225,7 @@ func (m *machine) start() {
 	m.life++
 	m.pushes, m.marks, m.answers = make(map[stream.NodeID]bool), make(map[stream.NodeID]bool), make(map[stream.NodeID]bool)
 	key := stream.ReplicaKey{Shard: stream.ShardID{Stream: 1}, Replica: m.id}
-	m.replica = New(key, m.name, m.life, m.log, m, &Memory{})
+	m.replica = New(key, m.name, m.life, m.log, m, &DedupBudget{})
 }
 
 // send delivers the replica's messages to the other nodes. It reports whether there were any.
@@ -246,7 +246,7 @@ func (m *machine) send() (sent bool) {
 		}
 		for _, h := range f.Hands {
 			say("follow me in epoch %d", h.Epoch)
-			peer.replica.HandleHand(m.name, h)
+			peer.replica.HandleHandshake(m.name, h)
 		}
 		for _, t := range f.Fetches {
 			say("send me your batches from %d on", t.From)
@@ -254,7 +254,7 @@ func (m *machine) send() (sent bool) {
 		}
 		for _, c := range f.Cuts {
 			say("cut your log at %d", c.To)
-			peer.replica.HandleCut(m.name, c)
+			peer.replica.HandleTruncate(m.name, c)
 		}
 		for _, a := range f.Appends {
 			b := stream.Batch(slices.Clone(a.Batch))
@@ -264,7 +264,7 @@ func (m *machine) send() (sent bool) {
 		}
 		for _, w := range f.Marks {
 			say("high watermark %d", w.HighWatermark)
-			peer.replica.HandleMark(m.name, w)
+			peer.replica.HandleWatermark(m.name, w)
 		}
 	}
 	for _, to := range slices.Sorted(maps.Keys(m.answers)) {
@@ -274,7 +274,7 @@ func (m *machine) send() (sent bool) {
 			continue
 		}
 		f := new(pb.AnswerFrame)
-		m.replica.FillAnswer(to, f)
+		m.replica.FillResponse(to, f)
 		say := func(format string, args ...any) {
 			sent = true
 			m.stage.say("%s -> %s: "+format, append([]any{m.name, to}, args...)...)
@@ -309,14 +309,14 @@ func (m *machine) Now() int64                                     { return 1 }
 func (m *machine) Recent() int64                                  { return 0 }
 func (m *machine) Elapsed() time.Duration                         { return m.stage.elapsed }
 func (m *machine) PushReady(to stream.NodeID, _ Lane, _ *Replica) { m.pushes[to] = true }
-func (m *machine) AnswerReady(to stream.NodeID, _ *Replica)       { m.answers[to] = true }
+func (m *machine) ResponseReady(to stream.NodeID, _ *Replica)     { m.answers[to] = true }
 func (m *machine) Deferred(stream.NodeID, int)                    {}
 func (m *machine) NeedHedge(*Replica)                             { m.hedging = true }
 func (m *machine) Waited(stream.NodeID, Wait)                     {}
 func (m *machine) IsSlow(stream.NodeID) bool                      { return false }
 func (m *machine) NeedTick(*Replica)                              {}
 
-func (m *machine) MarkReady(to stream.NodeID, _ Lane, _ *Replica) {
+func (m *machine) WatermarkReady(to stream.NodeID, _ Lane, _ *Replica) {
 	if m.stage.view.MaySpare {
 		m.marks[to] = true
 	} else {

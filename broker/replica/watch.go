@@ -29,9 +29,9 @@ func (r *Replica) Await(w *Watch, from stream.Offset) (bool, error) {
 	return false, nil
 }
 
-// Mark returns the epoch and the high watermark, if this replica leads. Then w.C gets a value at the
+// Watermark returns the epoch and the high watermark, if this replica leads. Then w.C gets a value at the
 // next change, as with Await.
-func (r *Replica) Mark(w *Watch) (epoch stream.Epoch, hw stream.Offset, leads bool) {
+func (r *Replica) Watermark(w *Watch) (epoch stream.Epoch, hw stream.Offset, leads bool) {
 	r.mu.Lock()
 	defer r.unlock()
 	if r.role != leading {

@@ -49,7 +49,7 @@ func (h *Host) Alarms() (recent []*pb.Alarm) {
 // plus the shards of its UnlistedCopies.
 func (h *Host) Lacking() (n int) {
 	h.each(func(s *hosted) {
-		if s.Lacks() {
+		if s.IsMissingCommitted() {
 			n++
 		}
 	})

@@ -67,13 +67,13 @@ func (e *env) PushReady(to stream.NodeID, lane replica.Lane, r *replica.Replica)
 	e.peers.peer(to).pushes[lane].add(r)
 }
 
-func (e *env) MarkReady(to stream.NodeID, lane replica.Lane, r *replica.Replica) {
+func (e *env) WatermarkReady(to stream.NodeID, lane replica.Lane, r *replica.Replica) {
 	e.peers.peer(to).marks[lane].add(r)
 }
 
 func (e *env) Deferred(to stream.NodeID, bytes int) { e.peers.peer(to).deferred.Add(int64(bytes)) }
 
-func (e *env) AnswerReady(to stream.NodeID, r *replica.Replica) { e.peers.peer(to).answers.add(r) }
+func (e *env) ResponseReady(to stream.NodeID, r *replica.Replica) { e.peers.peer(to).answers.add(r) }
 
 func (e *env) Waited(node stream.NodeID, w replica.Wait) {
 	if !gray.IsShort(w) {

@@ -42,8 +42,8 @@ type Host struct {
 	wakeTrims    chan struct{} // capacity 1; has a value if a stream has been trimmed
 	clock        *link.Clock
 	logger       *slog.Logger
-	wakeRestore  chan struct{}   // capacity 1; has a value if unrestored has replicas
-	Memory       *replica.Memory // memory for the requests by which replicas recognise repeats (I22)
+	wakeRestore  chan struct{}        // capacity 1; has a value if unrestored has replicas
+	Memory       *replica.DedupBudget // memory for the requests by which replicas recognise repeats (I22)
 	Archive      *archive.Archive
 	archiveAfter time.Duration        // when records leave the disk for the archive; 0 without an archive
 	Limits       *Limits              // nil if shards have no limits
@@ -198,7 +198,7 @@ func (h *Host) Wait() { h.env.peers.wait() }
 func newHost(node stream.NodeID, incarnation uint64, records *recordlog.Log, meta link.Metadata, e *env, logger *slog.Logger) *Host {
 	h := &Host{
 		node: node, incarnation: incarnation, records: records, meta: meta, env: e, clock: e.clock, logger: logger,
-		Memory: &replica.Memory{Limit: requestMemory}, wakeRestore: make(chan struct{}, 1),
+		Memory: &replica.DedupBudget{Limit: requestMemory}, wakeRestore: make(chan struct{}, 1),
 		wakeDamage: make(chan struct{}, 1), wakeTrims: make(chan struct{}, 1),
 		ReadMemory: membudget.New(memplan.ForBroker(0).Reads / 2), TipMemory: membudget.New(memplan.ForBroker(0).Reads / 2),
 		shards:    make(shardTable),
@@ -255,7 +255,7 @@ func (h *Host) reading(id stream.ShardID) (*hosted, error) {
 	if err != nil || h.answered == nil || h.answered() < link.ReadLease {
 		return s, err
 	}
-	if !s.Unopposed(func(node stream.NodeID) bool { return h.env.peers.confirmed(node, link.ReadLease) }) {
+	if !s.LeadershipConfirmed(func(node stream.NodeID) bool { return h.env.peers.confirmed(node, link.ReadLease) }) {
 		return nil, stream.Errorf(stream.Unavailable, "broker.reading", "node %s can't tell whether it still leads shard %s", h.node, id)
 	}
 	return s, nil

@@ -121,7 +121,7 @@ func (h *Host) compareLeftovers(ctx context.Context, leader string, id stream.St
 		if theirs.GetRole() != pb.ReplicaRole_REPLICA_ROLE_LEADER || theirs.Epoch != shard.Epoch {
 			continue
 		}
-		last := replica.Lacked(theirs, own)
+		last := replica.MissingCommitted(theirs, own)
 		if from, end := replica.OnlyFrom(theirs, own), stream.Offset(own.End); last == nil && from < end {
 			h.env.Dropped(KeyOf(own.Replica), from, end, own.LastArrivalMs)
 		}

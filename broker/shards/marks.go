@@ -105,7 +105,7 @@ func (h *Host) WatchMarks(ctx context.Context, streamID uint64, send func(*pb.Ma
 // addMark adds a shard's mark to the event if the mark has changed. It reports whether m.watch will
 // signal the next change.
 func (h *Host) addMark(event *pb.MarksEvent, s *hosted, m *marked, period time.Duration) bool {
-	epoch, hw, leads := s.Mark(&m.watch)
+	epoch, hw, leads := s.Watermark(&m.watch)
 	if !leads {
 		return false
 	}

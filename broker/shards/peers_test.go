@@ -50,9 +50,9 @@ func TestAnswersLeaveOnTheNewestStream(t *testing.T) {
 		h := &Host{}
 		e := newEnv("n1", 1, link.NewClock(), nil, slog.New(slog.DiscardHandler))
 		e.peers = newPeers(t.Context(), "n1", "c", 1, h, nil, e.Elapsed, 1, e.logger)
-		r := replica.New(key, "n1", 1, log, e, &replica.Memory{})
+		r := replica.New(key, "n1", 1, log, e, &replica.DedupBudget{})
 		refuse := func() { // makes the replica queue an answer for n2
-			r.HandleHand("n2", &pb.Hand{StreamId: 1, Epoch: 1, Leader: 2, Target: 99})
+			r.HandleHandshake("n2", &pb.Hand{StreamId: 1, Epoch: 1, Leader: 2, Target: 99})
 		}
 		p := e.peers.peer("n2")
 		open := func(s *answerStream) context.CancelFunc {
@@ -210,8 +210,8 @@ func TestAnswersKeepToTheSizeOfAMessage(t *testing.T) {
 		const followers = 20
 		for shard := range uint32(followers) {
 			key := stream.ReplicaKey{Shard: stream.ShardID{Stream: 1, Number: shard}, Replica: 1}
-			r := replica.New(key, "n1", 1, oldLog{}, e, &replica.Memory{})
-			r.HandleHand("n2", &pb.Hand{StreamId: 1, Shard: shard, Epoch: 20_000, Leader: 2, Target: 1})
+			r := replica.New(key, "n1", 1, oldLog{}, e, &replica.DedupBudget{})
+			r.HandleHandshake("n2", &pb.Hand{StreamId: 1, Shard: shard, Epoch: 20_000, Leader: 2, Target: 1})
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		s := &sizedStream{}
@@ -291,7 +291,7 @@ func TestBusyStreamPings_I12(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := newEnv("n1", 1, link.NewClock(), nil, slog.New(slog.DiscardHandler))
 		e.peers = newPeers(t.Context(), "n1", "c", 1, &Host{}, nil, e.Elapsed, 1, e.logger)
-		r := replica.New(stream.ReplicaKey{Shard: stream.ShardID{Stream: 1}, Replica: 1}, "n1", 1, busyLog{}, e, &replica.Memory{})
+		r := replica.New(stream.ReplicaKey{Shard: stream.ShardID{Stream: 1}, Replica: 1}, "n1", 1, busyLog{}, e, &replica.DedupBudget{})
 		r.SetView(replica.View{
 			Version: 1, Epoch: 20_001, Leader: 1, MinInSync: 2, InSync: []stream.ReplicaID{1, 2},
 			Members: []replica.Member{{ID: 1, Node: "n1", Eligible: true}, {ID: 2, Node: "n2", Eligible: true}},

@@ -332,7 +332,7 @@ func ViewOf(state *metadata.State, shard *pb.Shard, acknowledgeTwo bool) replica
 		}
 		v.Members = append(v.Members, replica.Member{
 			ID: stream.ReplicaID(r.Id), Node: stream.NodeID(r.NodeId), Incarnation: state.Broker(r.NodeId).GetIncarnation(),
-			Eligible: state.MayJoin(r), Damaged: r.State == pb.ReplicaState_REPLICA_STATE_SUSPECT,
+			Eligible: state.MayJoin(r), Corrupt: r.State == pb.ReplicaState_REPLICA_STATE_SUSPECT,
 		})
 	}
 	return v

@@ -124,9 +124,9 @@ func (i *inbound) receive(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		deliver(host, from, f.Hands, (*replica.Replica).HandleHand)
+		deliver(host, from, f.Hands, (*replica.Replica).HandleHandshake)
 		deliver(host, from, f.Fetches, (*replica.Replica).HandleFetch)
-		deliver(host, from, f.Cuts, (*replica.Replica).HandleCut)
+		deliver(host, from, f.Cuts, (*replica.Replica).HandleTruncate)
 		for n, r := range withReplicas(host, f.Appends, func(m *pb.AppendBatch) (stream.ShardID, stream.Batch) {
 			return stream.ShardID{Stream: stream.StreamID(m.StreamId), Number: m.Shard}, m.Batch
 		}) {
@@ -141,7 +141,7 @@ func (i *inbound) receive(ctx context.Context) error {
 			}
 			r.HandleAppend(from, m)
 		}
-		deliver(host, from, f.Marks, (*replica.Replica).HandleMark)
+		deliver(host, from, f.Marks, (*replica.Replica).HandleWatermark)
 		if f.Ping > 0 {
 			i.ping.Store(f.Ping)
 			wait.Wake(i.pinged)
@@ -198,7 +198,7 @@ func (i *inbound) fill(ctx context.Context, f *pb.AnswerFrame) (all, ok bool) {
 		}
 		i.peer.answers.prefetch(n)
 		replies, fetched := len(f.Replies), len(f.Fetched)
-		i.peer.answers.take().FillAnswer(i.peer.node, f)
+		i.peer.answers.take().FillResponse(i.peer.node, f)
 		for _, r := range f.Replies[replies:] { // other answers are small
 			size += proto.Size(r)
 		}

@@ -82,7 +82,7 @@ func (w *world) checkReads() {
 			}
 			asked := w.events
 			tip, err := r.Read(0, 0, 0, 0)
-			if err != nil || tip.Settling || !r.Unopposed(func(other stream.NodeID) bool {
+			if err != nil || tip.Settling || !r.LeadershipConfirmed(func(other stream.NodeID) bool {
 				asked = min(asked, n.confirmed[other])
 				return n.confirmed[other] > 0
 			}) {

@@ -43,7 +43,7 @@ var allMutants = []mutant{
 		{"metadata/apply_broker.go", "\t\td.vacate(d.at(at), b.GetNodeId())\n", "\t\tif gone {\n\t\t\td.vacate(d.at(at), b.GetNodeId())\n\t\t}\n"},
 	}},
 	{"truncate-to-hw", "a follower cuts its log where it differs from the leader's, not at its high watermark (I5)", []mutants.Edit{
-		{cursorFile, "\t\tr.cut(c)\n", "\t\tr.cut(c)\n\t\tc.next, c.restart = stream.Offset(m.HighWatermark), false\n"},
+		{cursorFile, "\t\tr.truncate(c)\n", "\t\tr.truncate(c)\n\t\tc.next, c.restart = stream.Offset(m.HighWatermark), false\n"},
 	}},
 	{"truncate-by-offset-only", "a leader compares logs by epoch and offset, not only by offset (I5)", []mutants.Edit{
 		{rulesFile, "if to, common := agreement(leader, follower); common &&", "if to, common := min(leader.end, follower.end), true; common &&"},
@@ -66,7 +66,7 @@ var allMutants = []mutant{
 		{inSyncFile, "c.durable >= r.hw && c.durable >= l.epochStart", "c.durable >= r.hw"},
 	}},
 	{"cut-without-session", "a follower ignores the cuts of earlier handshakes (I7)", []mutants.Edit{
-		{followerFile, "if !r.attached(from, stream.Epoch(m.Epoch), m.Session) || r.up.reconciled || r.up.cutting {", "if !r.attached(from, stream.Epoch(m.Epoch), r.up.session) || r.up.cutting {"},
+		{followerFile, "if !r.attached(from, stream.Epoch(m.Epoch), m.Session) || r.up.reconciled || r.up.truncating {", "if !r.attached(from, stream.Epoch(m.Epoch), r.up.session) || r.up.truncating {"},
 	}},
 	{"session-is-length", "each handshake has a new session number (I7)", []mutants.Edit{
 		{followerFile, "\tr.up.session++\n", "\tr.up.session = uint64(r.log.End()) + 1\n"},
@@ -85,7 +85,7 @@ var allMutants = []mutant{
 		{leaderFile, "known && hw == end && r.hw == end", "known && hw <= end"},
 	}},
 	{"ack-before-the-cut", "a follower acknowledges nothing until its cut is durable (I2)", []mutants.Edit{
-		{followerFile, "\tcase to < r.hw:", "\tcase to == r.log.End():\n\t\tr.up.reconciled, r.up.ackDue = true, true\n\t\tr.env.AnswerReady(from, r)\n\tcase to < r.hw:"},
+		{followerFile, "\tcase to < r.hw:", "\tcase to == r.log.End():\n\t\tr.up.reconciled, r.up.ackDue = true, true\n\t\tr.env.ResponseReady(from, r)\n\tcase to < r.hw:"},
 	}},
 	{"idle-member-never-stalls", "the leader of a sealing shard evicts members that it can't reach", []mutants.Edit{
 		{inSyncFile, "waiting := r.hw < end || r.view.Sealing", "waiting := r.hw < end"},
@@ -119,13 +119,13 @@ var allMutants = []mutant{
 		{"broker/replica/read.go", "range r.lead.commitSet", "range r.lead.inSync.members"},
 	}},
 	{"cut-keeps-requests", "a repeat is acknowledged only if the log still has the request's records (I22)", []mutants.Edit{
-		{followerFile, "\t\tr.repeats.cut(to)\n", ""},
+		{followerFile, "\t\tr.dedup.truncate(to)\n", ""},
 	}},
 	{"followers-forget-requests", "followers remember which requests are in their logs (I22)", []mutants.Edit{
-		{followerFile, "\t\tr.repeats.add(b, r.env.Elapsed())\n", ""},
+		{followerFile, "\t\tr.dedup.add(b, r.env.Elapsed())\n", ""},
 	}},
 	{"repeat-before-restore", "a leader refuses repeats until Restore has ended (I22)", []mutants.Edit{
-		{leaderFile, "r.repeats.from > 0 && (o.Repeat || b.Attempt() > 1)", "false"},
+		{leaderFile, "r.dedup.from > 0 && (o.Repeat || b.Attempt() > 1)", "false"},
 	}},
 	{"narrow-on-refusal", "the commit set becomes smaller only when the metadata has the new in-sync set (I3)", []mutants.Edit{
 		{leaderFile, "\t\tl.proposedAt = now\n\t\tr.env.ProposeInSync(r, l.pending)\n", "\t\tl.pending, l.commitSet, l.next = nil, l.inSync.members, quorum{}\n\t\treturn true\n"},

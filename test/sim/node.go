@@ -94,7 +94,7 @@ func (n *node) register() {
 }
 
 func (n *node) open(key stream.ReplicaKey) *replica.Replica {
-	r := replica.New(key, n.id, n.incarnation, n.logs[key], env{n, n.life}, &replica.Memory{})
+	r := replica.New(key, n.id, n.incarnation, n.logs[key], env{n, n.life}, &replica.DedupBudget{})
 	n.replicas[key] = r
 	return r
 }
@@ -237,20 +237,20 @@ func (n *node) sendPush(p push) {
 		wire.frames = append(wire.frames, d)
 	}
 	for _, m := range f.Hands {
-		add(m, func(_ *node, r *replica.Replica) { r.HandleHand(n.id, m) })
+		add(m, func(_ *node, r *replica.Replica) { r.HandleHandshake(n.id, m) })
 	}
 	for _, m := range f.Fetches {
 		add(m, func(_ *node, r *replica.Replica) { r.HandleFetch(n.id, m) })
 	}
 	for _, m := range f.Cuts {
-		add(m, func(_ *node, r *replica.Replica) { r.HandleCut(n.id, m) })
+		add(m, func(_ *node, r *replica.Replica) { r.HandleTruncate(n.id, m) })
 	}
 	for _, m := range f.Appends {
 		m := proto.Clone(m).(*pb.AppendBatch)
 		add(m, func(_ *node, r *replica.Replica) { r.HandleAppend(n.id, m) })
 	}
 	for _, m := range f.Marks {
-		add(m, func(_ *node, r *replica.Replica) { r.HandleMark(n.id, m) })
+		add(m, func(_ *node, r *replica.Replica) { r.HandleWatermark(n.id, m) })
 	}
 }
 
@@ -318,7 +318,7 @@ func (n *node) sendAnswer(p push) {
 		return
 	}
 	f := &pb.AnswerFrame{}
-	r.FillAnswer(p.to, f)
+	r.FillResponse(p.to, f)
 	wire := n.w.wires[[2]int{n.index, to.index}]
 	add := func(m proto.Message, what func(r *replica.Replica)) {
 		n.w.logf("%s -> %s: %T %v", n.id, p.to, m, m)

@@ -163,7 +163,7 @@ func TestOlderLeaderHandsOver_I29(t *testing.T) {
 		o.run(time.Second, true)
 		if hints {
 			o.boot(outsider)
-			if o.run(time.Second, true); !older.only().Lacks() || o.alarms[older.id] == 0 {
+			if o.run(time.Second, true); !older.only().IsMissingCommitted() || o.alarms[older.id] == 0 {
 				t.Errorf("the leader does not report that it lacks records; alarms: %v", o.alarms)
 			}
 			o.boot(member)
@@ -215,7 +215,7 @@ func TestOlderFollowerCatchesUp_I29(t *testing.T) {
 	}
 }
 
-const proofFile = "broker/replica/proof.go"
+const proofFile = "broker/replica/missing_committed.go"
 
 var olderMutants = []mutant{
 	{"trusts-its-disk", "a leader compares a log that no leader has confirmed since the start", []mutants.Edit{

@@ -21,16 +21,16 @@ var twoMutants = []mutant{
 		{compareFile, " || !slices.Contains(l.inSync.members, c.replica):", " || slices.Contains(l.inSync.members, 0):"},
 	}},
 	{"damaged-witness", "a new leader does not rely on a damaged member's log (I13)", []mutants.Edit{
-		{compareFile, " || c.damaged", ""},
+		{compareFile, " || c.corrupt", ""},
 	}},
 	{"damaged-disk-commits", "a damaged member's disk does not count for a commit (I1)", []mutants.Edit{
-		{leaderFile, " && !(c.damaged && r.lead.inSync.spare > 0)", ""},
+		{leaderFile, " && !(c.corrupt && r.lead.inSync.spare > 0)", ""},
 	}},
 	{"fenced-member-stays", "a leader evicts a member that is down at once", []mutants.Edit{
 		{inSyncFile, " || o.down", ""},
 	}},
 	{"cuts-while-comparing", "a new leader cuts nobody before it has all committed records (I7)", []mutants.Edit{
-		{cursorFile, "\t\tr.compare()\n", "\t\tr.compare()\n\t\tif c.state == replied {\n\t\t\tr.cut(c)\n\t\t}\n"},
+		{cursorFile, "\t\tr.compare()\n", "\t\tr.compare()\n\t\tif c.state == replied {\n\t\t\tr.truncate(c)\n\t\t}\n"},
 	}},
 	{"puts-while-comparing", "a new leader takes no put before it has all committed records (I2)", []mutants.Edit{
 		{leaderFile, "if r.role != leading || o.Epoch", "if r.lead == nil || o.Epoch"},

@@ -296,13 +296,13 @@ func (e env) PushReady(to stream.NodeID, lane replica.Lane, r *replica.Replica) 
 	}
 }
 
-func (e env) MarkReady(to stream.NodeID, lane replica.Lane, r *replica.Replica) {
+func (e env) WatermarkReady(to stream.NodeID, lane replica.Lane, r *replica.Replica) {
 	e.PushReady(to, lane, r)
 }
 
 func (e env) Deferred(stream.NodeID, int) {}
 
-func (e env) AnswerReady(to stream.NodeID, r *replica.Replica) {
+func (e env) ResponseReady(to stream.NodeID, r *replica.Replica) {
 	if e.alive() {
 		e.n.answers[push{to, 0, r.Key()}] = true
 	}
@@ -335,7 +335,7 @@ func (e env) NeedTick(r *replica.Replica) {
 	}
 }
 
-// NeedHedge does nothing, because MarkReady sends late batches at any time.
+// NeedHedge does nothing, because WatermarkReady sends late batches at any time.
 func (e env) NeedHedge(*replica.Replica) {}
 
 func (e env) Waited(stream.NodeID, replica.Wait) {}

@@ -44,7 +44,7 @@ var (
 		Name: "verdict-older-leader", Rule: "proof that a leader lacks committed records changes the leader (I29)",
 		Edits: []mutants.Edit{
 			{"broker/replica/replica.go", "r.unconfirmed = r.epoch > 0", "r.unconfirmed = false"},
-			{"broker/replica/proof.go", "if other.hw <= to {", "if true {"},
+			{"broker/replica/missing_committed.go", "if other.hw <= to {", "if true {"},
 		},
 	}
 )
@@ -99,8 +99,8 @@ func All() []Saboteur {
 		{mutants.Mutant{
 			Name: "truncate-to-hw", Rule: "a follower's log is cut where its epochs differ from the leader's, not at its high watermark (I5)",
 			Edits: []mutants.Edit{{
-				"broker/replica/cursor.go", "\t\tr.cut(c)\n",
-				"\t\tr.cut(c)\n\t\tc.next, c.restart = stream.Offset(m.HighWatermark), false\n",
+				"broker/replica/cursor.go", "\t\tr.truncate(c)\n",
+				"\t\tr.truncate(c)\n\t\tc.next, c.restart = stream.Offset(m.HighWatermark), false\n",
 			}},
 		}, []string{"mute-then-kill-twice"}},
 		{mutants.Mutant{

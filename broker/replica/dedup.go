@@ -13,29 +13,29 @@ import (
 // rememberedSize is the approximate size of one remembered batch, in bytes.
 const rememberedSize = 128
 
-// Memory limits how many batches all replicas of a node remember to recognise repeats (I22). Each
+// DedupBudget limits how many batches all replicas of a node remember to recognise repeats (I22). Each
 // replica may use an equal share of Limit, even if others exceed their shares. Otherwise a busy
 // shard would make the others forget their batches.
-type Memory struct {
-	Limit   int64        // bytes, 0 for no limit; twice as much may be used while the shares change
-	used    atomic.Int64 // remembered batches
-	sharers atomic.Int64 // replicas that remember at least one batch
-	early   atomic.Int64 // see Early
-	answers atomic.Int64 // see Answers
+type DedupBudget struct {
+	Limit      int64        // bytes, 0 for no limit; twice as much may be used while the shares change
+	used       atomic.Int64 // remembered batches
+	sharers    atomic.Int64 // replicas that remember at least one batch
+	early      atomic.Int64 // see EarlyEvictions
+	duplicates atomic.Int64 // see Duplicates
 }
 
 // Used returns the bytes in use.
-func (m *Memory) Used() int64 { return m.used.Load() * rememberedSize }
+func (m *DedupBudget) Used() int64 { return m.used.Load() * rememberedSize }
 
-// Early returns how many batches were forgotten early because the memory was full.
-func (m *Memory) Early() int64 { return m.early.Load() }
+// EarlyEvictions returns how many batches were forgotten early because the memory was full.
+func (m *DedupBudget) EarlyEvictions() int64 { return m.early.Load() }
 
-// Answers returns how many repeats were recognised, and not stored again.
-func (m *Memory) Answers() int64 { return m.answers.Load() }
+// Duplicates returns how many repeats were recognised, and not stored again.
+func (m *DedupBudget) Duplicates() int64 { return m.duplicates.Load() }
 
 // full reports whether a replica that remembers the given number of batches must forget one
 // before it remembers another.
-func (m *Memory) full(batches int) bool {
+func (m *DedupBudget) full(batches int) bool {
 	if m.Limit == 0 || batches == 0 || m.Used() < m.Limit {
 		return false
 	}
@@ -43,7 +43,7 @@ func (m *Memory) full(batches int) bool {
 }
 
 // newest trims a list to the newest batches that fit Limit, once the list uses twice as much.
-func (m *Memory) newest(list []remembered) []remembered {
+func (m *DedupBudget) newest(list []remembered) []remembered {
 	most := int(m.Limit / rememberedSize)
 	if most == 0 || len(list) < 2*most {
 		return list
@@ -65,11 +65,11 @@ type remembered struct {
 	ordinals
 }
 
-// repeats is a table of the batches that the log got in the last minutes, by the ids of their
+// dedupTable is a table of the batches that the log got in the last minutes, by the ids of their
 // requests (I22). Leaders and followers add each batch when they append it, and remove it when
 // they cut it. So a follower that is elected has the table already.
-type repeats struct {
-	memory      *Memory
+type dedupTable struct {
+	memory      *DedupBudget
 	list        chunkedList   // in the order of their offsets; their numbers are consecutive
 	first       uint32        // number of list[0]; numbers wrap around
 	slots       []slot        // finds the newest entry with an id
@@ -130,7 +130,7 @@ func (o ordinals) consecutive(n int) bool { return int(o.last-o.first) == n-1 }
 // find returns the batch that b repeats, and how many of b's leading records that batch has. It returns
 // 0 if b is not a repeat. The SDK's invocation id counts only if one of the two batches is marked as a
 // retry. Otherwise a client that sends the same id with all requests would lose records.
-func (t *repeats) find(b stream.Batch, part bool) (remembered, int) {
+func (t *dedupTable) find(b stream.Batch, part bool) (remembered, int) {
 	if t.list.len() == 0 {
 		return remembered{}, 0
 	}
@@ -194,11 +194,11 @@ func beginsWith(b stream.Batch, n, bytes int) bool {
 }
 
 // add adds a batch that was appended to the log.
-func (t *repeats) add(b stream.Batch, now time.Duration) { t.push(describe(b), now) }
+func (t *dedupTable) add(b stream.Batch, now time.Duration) { t.push(describe(b), now) }
 
 // addRefusal notes that an SDK retry exceeded the shard's limits. The table stores the refusal as a
 // batch without records at the log's end.
-func (t *repeats) addRefusal(b stream.Batch, end stream.Offset, now time.Duration) {
+func (t *dedupTable) addRefusal(b stream.Batch, end stream.Offset, now time.Duration) {
 	if b.Attempt() > 1 {
 		t.push(remembered{invocation: b.InvocationID(), base: end, end: end, attempt: b.Attempt()}, now)
 	}
@@ -206,7 +206,7 @@ func (t *repeats) addRefusal(b stream.Batch, end stream.Offset, now time.Duratio
 
 // overtaken reports whether a later attempt of the same invocation was refused. The SDK no longer
 // waits for b, and has told its caller that the records are not stored.
-func (t *repeats) overtaken(b stream.Batch) bool {
+func (t *dedupTable) overtaken(b stream.Batch) bool {
 	s, ok := t.at(invocationKey(b.InvocationID()))
 	return ok && s.invocation == b.InvocationID() && s.refused() && b.Attempt() < s.attempt
 }
@@ -215,7 +215,7 @@ func (t *repeats) overtaken(b stream.Batch) bool {
 func (s remembered) refused() bool { return s.base == s.end }
 
 // push adds s as the newest entry, unless it has no id.
-func (t *repeats) push(s remembered, now time.Duration) {
+func (t *dedupTable) push(s remembered, now time.Duration) {
 	t.expire(now)
 	if s.request == [16]byte{} && s.invocation == [16]byte{} {
 		return
@@ -232,16 +232,16 @@ func (t *repeats) push(s remembered, now time.Duration) {
 }
 
 // makeRoom forgets the oldest batches while the memory is full.
-func (t *repeats) makeRoom() {
+func (t *dedupTable) makeRoom() {
 	for t.memory.full(t.list.len()) {
 		t.memory.early.Add(1)
 		t.forgetFirst()
 	}
 }
 
-// count updates the shared Memory after n batches were added to the list, or removed if n is
+// count updates the shared DedupBudget after n batches were added to the list, or removed if n is
 // negative.
-func (t *repeats) count(n int) {
+func (t *dedupTable) count(n int) {
 	t.memory.used.Add(int64(n))
 	switch t.list.len() {
 	case n: // the list was empty
@@ -251,13 +251,13 @@ func (t *repeats) count(n int) {
 	}
 }
 
-func (t *repeats) forgetFirst() {
+func (t *dedupTable) forgetFirst() {
 	t.list.dropFirst()
 	t.first++
 	t.count(-1)
 }
 
-func (t *repeats) expire(now time.Duration) {
+func (t *dedupTable) expire(now time.Duration) {
 	for t.list.len() > 0 && t.oldest < now-stream.RepeatWindow {
 		if t.oldest = t.list.at(0).since; t.oldest >= now-stream.RepeatWindow || t.awaitsReplay(t.list.at(0), now) {
 			break
@@ -271,12 +271,12 @@ func (t *repeats) expire(now time.Duration) {
 
 // awaitsReplay reports whether to keep s after RepeatWindow, because its signature may still be
 // valid. It returns false once half of the memory is in use, to leave room for retries.
-func (t *repeats) awaitsReplay(s *remembered, now time.Duration) bool {
+func (t *dedupTable) awaitsReplay(s *remembered, now time.Duration) bool {
 	return s.request == stream.SignedID(s.request) && s.since >= now-stream.ReplayWindow && t.memory.Used() < t.memory.Limit/2
 }
 
 // rebuild allocates the list and the slots at the size that they need now. Neither shrinks by itself.
-func (t *repeats) rebuild() {
+func (t *dedupTable) rebuild() {
 	t.peak = t.list.len()
 	t.list.shrink()
 	t.slots, t.taken = nil, 0
@@ -285,8 +285,8 @@ func (t *repeats) rebuild() {
 	}
 }
 
-// cut forgets the batches after an offset at which the log is cut.
-func (t *repeats) cut(to stream.Offset) {
+// truncate forgets the batches after an offset at which the log is cut.
+func (t *dedupTable) truncate(to stream.Offset) {
 	for n := t.list.len(); n > 0 && t.list.at(n-1).end > to; n-- {
 		t.unindex(n - 1)
 		t.list.dropLast()
@@ -296,7 +296,7 @@ func (t *repeats) cut(to stream.Offset) {
 }
 
 // restore adds the batches that the log had when the process started, oldest first. It changes the slice.
-func (t *repeats) restore(old []remembered, now time.Duration) {
+func (t *dedupTable) restore(old []remembered, now time.Duration) {
 	old = slices.DeleteFunc(old, func(s remembered) bool { return s.end > t.from })
 	if len(old) > 0 {
 		if t.list.len() > 0 {
@@ -318,7 +318,7 @@ func (t *repeats) restore(old []remembered, now time.Duration) {
 
 // findRequest returns the stored batch of a request. Unlike find, it matches only ids, because the
 // caller does not know which of the request's records went to this shard.
-func (t *repeats) findRequest(request, invocation [16]byte, attempt uint16) (remembered, bool) {
+func (t *dedupTable) findRequest(request, invocation [16]byte, attempt uint16) (remembered, bool) {
 	if request != [16]byte{} {
 		if s, ok := t.at(requestKey(request)); ok && s.request == request {
 			return s, true
@@ -360,10 +360,10 @@ func (r *Replica) Retried() (ids []byte, err error) {
 	if r.role != leading {
 		return nil, stream.Errorf(stream.NotLeader, op, "this node does not lead shard %s", r.key.Shard)
 	}
-	if r.repeats.from > 0 {
+	if r.dedup.from > 0 {
 		return nil, stream.Errorf(stream.Unavailable, op, "shard %s is still reading the ids of earlier requests", r.key.Shard)
 	}
-	for s := range r.repeats.list.all() {
+	for s := range r.dedup.list.all() {
 		if s.attempt > 1 && s.invocation != [16]byte{} && (s.takeover || !s.refused()) {
 			ids = append(ids, s.invocation[:]...)
 		}
@@ -378,13 +378,13 @@ func (r *Replica) findCommitted(op string, request, invocation [16]byte, attempt
 	if r.role != leading {
 		return remembered{}, stream.Errorf(stream.NotLeader, op, "this node does not lead shard %s", r.key.Shard)
 	}
-	s, found := r.repeats.findRequest(request, invocation, attempt)
+	s, found := r.dedup.findRequest(request, invocation, attempt)
 	switch {
-	case r.repeats.takenOverAfter(invocation, attempt):
+	case r.dedup.takenOverAfter(invocation, attempt):
 		return s, errTakenOver(op, r.key.Shard)
 	case r.view.Stranded: // only one disk has the batch
 		return s, stream.Errorf(stream.NotFound, op, "shard %s has a single replica, which has a hole", r.key.Shard)
-	case !found && r.repeats.from > 0:
+	case !found && r.dedup.from > 0:
 		return s, stream.Errorf(stream.Unavailable, op, "shard %s is still reading the ids of earlier requests", r.key.Shard)
 	case !found:
 		return s, stream.Errorf(stream.NotFound, op, "shard %s has no records of the request", r.key.Shard)
@@ -399,7 +399,7 @@ func (r *Replica) findCommitted(op string, request, invocation [16]byte, attempt
 // Unavailable. Restore waits for the disk.
 func (r *Replica) Restore() error {
 	r.mu.Lock()
-	from := r.repeats.from
+	from := r.dedup.from
 	r.unlock()
 	if from == 0 {
 		return nil
@@ -420,13 +420,13 @@ func (r *Replica) Restore() error {
 			}
 			at = b.End()
 		}
-		old = r.repeats.memory.newest(old)
+		old = r.dedup.memory.newest(old)
 	}
 	if err != nil {
 		return err
 	}
 	r.mu.Lock()
 	defer r.unlock()
-	r.repeats.restore(old, r.env.Elapsed())
+	r.dedup.restore(old, r.env.Elapsed())
 	return nil
 }

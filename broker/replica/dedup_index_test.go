@@ -17,7 +17,7 @@ func numberedID(n uint64) (id [16]byte) {
 // TestIndexIsLikeAMap_I22 pushes, forgets and cuts entries while their numbers wrap around.
 func TestIndexIsLikeAMap_I22(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		table := repeats{memory: &Memory{}, first: ^uint32(0) - 20}
+		table := dedupTable{memory: &DedupBudget{}, first: ^uint32(0) - 20}
 		newest, end := map[uint64]stream.Offset{}, stream.Offset(0)
 		drop := func(s remembered) {
 			for key := range s.keys {
@@ -42,7 +42,7 @@ func TestIndexIsLikeAMap_I22(t *testing.T) {
 			default:
 				drop(*table.list.at(table.list.len() - 1))
 				end--
-				table.cut(end)
+				table.truncate(end)
 			}
 			table.peak = 0 // a rebuild would also find the older entries of an id whose newest entry was cut
 			for id := range uint64(61) {
@@ -65,7 +65,7 @@ func TestIDsWithTheSameTagStayApart_I22(t *testing.T) {
 		}
 		seen[tag] = n
 	}
-	table := repeats{memory: &Memory{}}
+	table := dedupTable{memory: &DedupBudget{}}
 	for _, n := range ids {
 		table.push(remembered{request: numberedID(n), end: stream.Offset(n)}, 0)
 	}
@@ -77,7 +77,7 @@ func TestIDsWithTheSameTagStayApart_I22(t *testing.T) {
 }
 
 func TestIndexDoesNotGrowWithForgottenEntries(t *testing.T) {
-	table := repeats{memory: &Memory{Limit: 50 * rememberedSize}}
+	table := dedupTable{memory: &DedupBudget{Limit: 50 * rememberedSize}}
 	for n := range uint64(10_000) {
 		table.push(remembered{request: numberedID(n + 1), invocation: numberedID(n + 1)}, 0)
 	}

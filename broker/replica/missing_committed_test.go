@@ -13,10 +13,10 @@ func TestEpochThatBeginsInAHoleIsNoProof_I29(t *testing.T) {
 	leader := logSummary{end: 40, epochs: epochs{{Epoch: 1}, {Epoch: 2, First: 10}, {Epoch: 3, First: 20}, {Epoch: 5, First: 30}}}
 	for _, table := range []epochs{{{Epoch: 1}, {Epoch: 2, First: 15}, {Epoch: 3, First: 20}}, {{Epoch: 1}, {Epoch: 3, First: 25}}} {
 		for _, leader.start = range []stream.Offset{0, 38} {
-			if proof := lacked(leader, logSummary{end: 30, hw: 30, epochs: table}); proof != nil {
+			if proof := missingCommitted(leader, logSummary{end: 30, hw: 30, epochs: table}); proof != nil {
 				t.Errorf("%v, leader from %d: a prefix gives the proof %v", table, leader.start, proof)
 			}
-			if proof := lacked(leader, logSummary{end: 33, hw: 33, epochs: table}); proof.GetStart() != 30 {
+			if proof := missingCommitted(leader, logSummary{end: 33, hw: 33, epochs: table}); proof.GetStart() != 30 {
 				t.Errorf("%v, leader from %d: got the proof %v, want it from 30", table, leader.start, proof)
 			}
 		}
@@ -28,7 +28,7 @@ func TestSkippedEpochIsProof_I29(t *testing.T) {
 	leader := logSummary{end: 20, epochs: []recordlog.EpochStart{{Epoch: 1}, {Epoch: 3, First: 10}}}
 	other := logSummary{end: 8, hw: 8, epochs: []recordlog.EpochStart{{Epoch: 1}, {Epoch: 2, First: 5}}}
 	for _, leader.start = range []stream.Offset{0, 12} {
-		if proof := lacked(leader, other); proof.GetStart() != 5 {
+		if proof := missingCommitted(leader, other); proof.GetStart() != 5 {
 			t.Errorf("leader from %d: got the proof %v, want it from 5", leader.start, proof)
 		}
 	}

@@ -36,7 +36,7 @@ func (s *remembered) keys(yield func(uint64) bool) {
 }
 
 // entry returns the entry of a slot, or nil if the table no longer has it.
-func (t *repeats) entry(s slot) *remembered {
+func (t *dedupTable) entry(s slot) *remembered {
 	if i := uint64(s.number - t.first); s.tag > cutSlot && i < uint64(t.list.len()) {
 		return t.list.at(int(i))
 	}
@@ -44,7 +44,7 @@ func (t *repeats) entry(s slot) *remembered {
 }
 
 // probe returns the slot of a key, or the empty slot that the key would take.
-func (t *repeats) probe(key uint64, tag uint32) *slot {
+func (t *dedupTable) probe(key uint64, tag uint32) *slot {
 	for i := home(tag, t.slots); ; i++ {
 		if i == len(t.slots) {
 			i = 0
@@ -64,7 +64,7 @@ func (t *repeats) probe(key uint64, tag uint32) *slot {
 }
 
 // at returns the newest entry with a key.
-func (t *repeats) at(key uint64) (remembered, bool) {
+func (t *dedupTable) at(key uint64) (remembered, bool) {
 	if len(t.slots) > 0 {
 		if e := t.entry(*t.probe(key, tagOf(key))); e != nil {
 			return *e, true
@@ -74,7 +74,7 @@ func (t *repeats) at(key uint64) (remembered, bool) {
 }
 
 // index makes list[i] the newest entry with its keys.
-func (t *repeats) index(i int) {
+func (t *dedupTable) index(i int) {
 	for key := range t.list.at(i).keys {
 		if 4*t.taken >= 3*len(t.slots) {
 			t.rehash()
@@ -89,7 +89,7 @@ func (t *repeats) index(i int) {
 }
 
 // unindex frees the slots of list[i], before a cut removes it.
-func (t *repeats) unindex(i int) {
+func (t *dedupTable) unindex(i int) {
 	for key := range t.list.at(i).keys {
 		if s := t.probe(key, tagOf(key)); t.entry(*s) == t.list.at(i) {
 			s.tag = cutSlot
@@ -98,7 +98,7 @@ func (t *repeats) unindex(i int) {
 }
 
 // rehash moves the slots that still have an entry to a new table, of which they fill a third.
-func (t *repeats) rehash() {
+func (t *dedupTable) rehash() {
 	old := t.slots[:0]
 	for _, s := range t.slots {
 		if t.entry(s) != nil {

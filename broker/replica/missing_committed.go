@@ -13,20 +13,20 @@ import (
 // leaderLacks is the text of an alarm.
 const leaderLacks = "as a leader, it lacked records that a follower knew to be committed"
 
-// lacked returns the records that only the other log has, if its high watermark proves that some of them
+// missingCommitted returns the records that only the other log has, if its high watermark proves that some of them
 // were committed. Otherwise it returns nil.
-func lacked(leader, other logSummary) *pb.LastCopy {
-	to := parting(leader, other)
+func missingCommitted(leader, other logSummary) *pb.LastCopy {
+	to := divergenceOffset(leader, other)
 	if other.hw <= to {
 		return nil
 	}
 	return &pb.LastCopy{Start: uint64(max(to, other.start)), Committed: uint64(other.hw), End: uint64(other.end)}
 }
 
-// parting returns the offset from which the other log's records are not in the leader's history. Where the
+// divergenceOffset returns the offset from which the other log's records are not in the leader's history. Where the
 // leader has trimmed its records, its epochs still tell, as far back as both tables reach.
 // Before the end of a common epoch, tables differ only because damage has hidden the first batches of an epoch (I5).
-func parting(leader, other logSummary) stream.Offset {
+func divergenceOffset(leader, other logSummary) stream.Offset {
 	to, _, _ := reconcile(leader, other, false)
 	if len(leader.epochs) == 0 || len(other.epochs) == 0 {
 		return to
@@ -48,21 +48,21 @@ func (r *Replica) inheritEpochs() {
 	}
 }
 
-// Lacked returns the records that only a copy has, if some were committed, and otherwise nil. It is for a copy
+// MissingCommitted returns the records that only a copy has, if some were committed, and otherwise nil. It is for a copy
 // that has left its shard, and gets no handshake. Both statuses must have their epochs.
-func Lacked(leader, other *pb.ReplicaStatus) *pb.LastCopy {
-	return lacked(summaryOf(leader), summaryOf(other))
+func MissingCommitted(leader, other *pb.ReplicaStatus) *pb.LastCopy {
+	return missingCommitted(summaryOf(leader), summaryOf(other))
 }
 
 // OnlyFrom returns the offset from which only such a copy has its records, whether they were committed or not.
 func OnlyFrom(leader, other *pb.ReplicaStatus) stream.Offset {
-	return max(parting(summaryOf(leader), summaryOf(other)), stream.Offset(other.Start))
+	return max(divergenceOffset(summaryOf(leader), summaryOf(other)), stream.Offset(other.Start))
 }
 
 // offers reports whether the leader may append the rest of a follower's log to a log of its own. A replica
 // outside the in-sync set can have another history, or records after the end of a closed shard.
 func (r *Replica) offers(c *cursor, own logSummary) bool {
-	if c.theirs == nil || c.damaged || !continues(own, *c.theirs) {
+	if c.theirs == nil || c.corrupt || !continues(own, *c.theirs) {
 		return false
 	}
 	if slices.Contains(r.lead.inSync.members, c.replica) {
@@ -76,7 +76,7 @@ func (r *Replica) offers(c *cursor, own logSummary) bool {
 // change of the metadata can end that, spares returns it too.
 func (r *Replica) spares(c *cursor) (bool, *pb.InSyncChange) {
 	l := r.lead
-	proof := lacked(r.summary(), *c.theirs)
+	proof := missingCommitted(r.summary(), *c.theirs)
 	if !r.view.MayYield {
 		return proof != nil, nil
 	}
@@ -112,7 +112,7 @@ func (r *Replica) yield() bool {
 		}
 		switch spared, change := r.spares(c); {
 		case !spared:
-			r.cut(c)
+			r.truncate(c)
 		case change != nil:
 			if change.Successor == uint64(r.key.Replica) {
 				r.recall(c.replica)
@@ -138,12 +138,12 @@ func (r *Replica) ahead(c *cursor) uint64 {
 	if r.role != leading || c.theirs == nil {
 		return 0
 	}
-	proof := lacked(r.summary(), *c.theirs)
+	proof := missingCommitted(r.summary(), *c.theirs)
 	return proof.GetEnd() - proof.GetStart()
 }
 
-// Lacks reports whether the replica leads although a follower has committed records that it lacks.
-func (r *Replica) Lacks() bool {
+// IsMissingCommitted reports whether the replica leads although a follower has committed records that it lacks.
+func (r *Replica) IsMissingCommitted() bool {
 	r.mu.Lock()
 	defer r.unlock()
 	return r.lead != nil && slices.ContainsFunc(r.lead.cursors, func(c *cursor) bool { return r.ahead(c) > 0 })

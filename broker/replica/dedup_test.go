@@ -104,7 +104,7 @@ func TestRepeats_I22(t *testing.T) {
 		{"more encrypted records with fewer bytes", encrypted(other(batchOf(1, 7, 1, 0, 0, 3))), encrypted(batchOf(2, 7, 2, 0, 0, 5)), !part, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			table := repeats{memory: &Memory{}}
+			table := dedupTable{memory: &DedupBudget{}}
 			table.add(c.in, 0)
 			if _, got := table.find(c.repeat, c.part); got != c.want {
 				t.Errorf("%d records are stored, want %d", got, c.want)
@@ -117,7 +117,7 @@ func TestRepeats_I22(t *testing.T) {
 // all recent batches of the log.
 func TestRepeatsMatchTheLog_I22(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		table := repeats{memory: &Memory{}}
+		table := dedupTable{memory: &DedupBudget{}}
 		var log []stream.Batch
 		now := 1000 * time.Second
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {
@@ -131,7 +131,7 @@ func TestRepeatsMatchTheLog_I22(t *testing.T) {
 				if n := len(log); n > 0 {
 					to = log[rapid.IntRange(0, n-1).Draw(t, "to")].Base()
 				}
-				table.cut(to)
+				table.truncate(to)
 				log = slices.DeleteFunc(log, func(b stream.Batch) bool { return b.End() > to })
 			case 1:
 				now += time.Duration(rapid.Int64Range(0, stream.RepeatWindow.Milliseconds()).Draw(t, "pass")) * time.Millisecond
@@ -160,7 +160,7 @@ func TestRepeatsMatchTheLog_I22(t *testing.T) {
 // TestSimilarIDs_I22 uses ids that differ only in one half, as UUIDs from one machine can.
 func TestSimilarIDs_I22(t *testing.T) {
 	for half := range 2 {
-		table := repeats{memory: &Memory{}}
+		table := dedupTable{memory: &DedupBudget{}}
 		var batches []stream.Batch
 		for i := range 50 {
 			b := batchOf(0, 1, 2, stream.Offset(i), 0, 1)
@@ -177,22 +177,22 @@ func TestSimilarIDs_I22(t *testing.T) {
 }
 
 func TestFullMemoryForgetsTheOldestRequests(t *testing.T) {
-	table := repeats{memory: &Memory{Limit: 10 * rememberedSize}}
+	table := dedupTable{memory: &DedupBudget{Limit: 10 * rememberedSize}}
 	for i := range 25 {
 		table.add(batchOf(byte(i+1), 0, 0, stream.Offset(i), 0, 1), 0)
 	}
-	if _, found := table.find(batchOf(25, 0, 0, 0, 0, 1), false); found == 0 || table.memory.Early() != 15 || table.list.len() != 10 {
-		t.Fatalf("%d found, %d early, %d kept", found, table.memory.Early(), table.list.len())
+	if _, found := table.find(batchOf(25, 0, 0, 0, 0, 1), false); found == 0 || table.memory.EarlyEvictions() != 15 || table.list.len() != 10 {
+		t.Fatalf("%d found, %d early, %d kept", found, table.memory.EarlyEvictions(), table.list.len())
 	}
 }
 
 // TestBusyShardLeavesMemoryToOthers_I22 checks that a shard keeps its share of the memory although
 // another shard has used up the limit.
 func TestBusyShardLeavesMemoryToOthers_I22(t *testing.T) {
-	memory := &Memory{Limit: 1000 * rememberedSize}
-	busy, quiet := repeats{memory: memory}, repeats{memory: memory}
+	memory := &DedupBudget{Limit: 1000 * rememberedSize}
+	busy, quiet := dedupTable{memory: memory}, dedupTable{memory: memory}
 	n := uint64(0)
-	put := func(t *repeats) stream.Batch {
+	put := func(t *dedupTable) stream.Batch {
 		n++
 		b := batchOf(1, 0, 0, stream.Offset(n), 0, 1)
 		binary.LittleEndian.PutUint64(b[56:], n)
@@ -215,15 +215,15 @@ func TestBusyShardLeavesMemoryToOthers_I22(t *testing.T) {
 	if memory.Used() > memory.Limit+rememberedSize {
 		t.Errorf("%d bytes are used of %d", memory.Used(), memory.Limit)
 	}
-	busy.cut(0)
-	quiet.cut(0)
+	busy.truncate(0)
+	quiet.truncate(0)
 	if used, sharers := memory.used.Load(), memory.sharers.Load(); used != 0 || sharers != 0 {
 		t.Errorf("%d batches of %d shards are still counted", used, sharers)
 	}
 }
 
 func BenchmarkRepeats(b *testing.B) {
-	table := repeats{memory: &Memory{}}
+	table := dedupTable{memory: &DedupBudget{}}
 	batch := batchOf(1, 2, 1, 0, 0, 1)
 	now := time.Duration(0)
 	for b.Loop() {
@@ -243,23 +243,23 @@ func BenchmarkRepeats(b *testing.B) {
 // TestIdleShardForgetsRequests_I22 checks that a shard without puts frees its memory for others.
 func TestIdleShardForgetsRequests_I22(t *testing.T) {
 	env := &stillEnv{}
-	memory := &Memory{Limit: 4 * rememberedSize}
+	memory := &DedupBudget{Limit: 4 * rememberedSize}
 	idle := New(stream.ReplicaKey{Replica: 1}, "n", 1, emptyLog{}, env, memory)
 	busy := New(stream.ReplicaKey{Replica: 2}, "n", 1, emptyLog{}, env, memory)
 	for i := range 4 {
-		idle.repeats.add(batchOf(byte(i+1), 0, 0, stream.Offset(i), 0, 1), 0)
+		idle.dedup.add(batchOf(byte(i+1), 0, 0, stream.Offset(i), 0, 1), 0)
 	}
 	env.elapsed = stream.RepeatWindow + 1
 	idle.Expire(0)
 	for i := range 4 {
-		busy.repeats.add(batchOf(byte(i+1), 0, 0, stream.Offset(i), 0, 1), env.elapsed)
+		busy.dedup.add(batchOf(byte(i+1), 0, 0, stream.Offset(i), 0, 1), env.elapsed)
 	}
-	if busy.repeats.list.len() != 4 || memory.Early() != 0 {
-		t.Fatalf("the busy shard remembers %d of 4, %d were forgotten early", busy.repeats.list.len(), memory.Early())
+	if busy.dedup.list.len() != 4 || memory.EarlyEvictions() != 0 {
+		t.Fatalf("the busy shard remembers %d of 4, %d were forgotten early", busy.dedup.list.len(), memory.EarlyEvictions())
 	}
 }
 
-// TestForgottenRequestsFreeTheirMemory makes shards busy one after the other. Memory does not count
+// TestForgottenRequestsFreeTheirMemory makes shards busy one after the other. DedupBudget does not count
 // their forgotten requests, so the heap must not keep room for them.
 func TestForgottenRequestsFreeTheirMemory(t *testing.T) {
 	heap := func() int64 {
@@ -268,8 +268,8 @@ func TestForgottenRequestsFreeTheirMemory(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return int64(m.HeapAlloc)
 	}
-	memory := &Memory{Limit: 1 << 20}
-	tables, b, before := make([]repeats, 20), batchOf(1, 0, 0, 0, 0, 1), heap()
+	memory := &DedupBudget{Limit: 1 << 20}
+	tables, b, before := make([]dedupTable, 20), batchOf(1, 0, 0, 0, 0, 1), heap()
 	for i := range tables {
 		tables[i].memory = memory
 		for n := range uint64(memory.Limit / rememberedSize) {
@@ -308,7 +308,7 @@ func (emptyLog) LastArrival() int64   { return 0 }
 // TestOvertakenAttempts_I22 throttles an SDK's second attempt. The table must then refuse only a
 // late first attempt, because the SDK has told its caller that nothing is stored.
 func TestOvertakenAttempts_I22(t *testing.T) {
-	table := repeats{memory: &Memory{}}
+	table := dedupTable{memory: &DedupBudget{}}
 	table.add(batchOf(9, 9, 1, 0, 0, 3), 0)
 	table.addRefusal(batchOf(2, 7, 2, 0, 0, 1), 3, 0)
 	for attempt, want := range map[uint16]bool{1: true, 2: false, 3: false} {
@@ -325,7 +325,7 @@ func TestOvertakenAttempts_I22(t *testing.T) {
 		t.Error("the third attempt is not found")
 	}
 	table.addRefusal(batchOf(5, 8, 2, 0, 0, 1), 4, 0)
-	table.cut(3)
+	table.truncate(3)
 	if table.list.len() != 2 || table.memory.used.Load() != 2 {
 		t.Errorf("%d entries after the cut", table.list.len())
 	}
@@ -346,7 +346,7 @@ func (l fullLog) Read(from, limit stream.Offset, _ int) ([]stream.Batch, error) 
 // TestRestoreKeepsTheMemoryLimit_I22 restarts a node with more recent requests than fit in the
 // memory.
 func TestRestoreKeepsTheMemoryLimit_I22(t *testing.T) {
-	memory := &Memory{Limit: 20 * rememberedSize}
+	memory := &DedupBudget{Limit: 20 * rememberedSize}
 	var log fullLog
 	for i := range 200 {
 		log.batches = append(log.batches, batchOf(byte(i+1), 0, 0, stream.Offset(i), 0, 1))
@@ -358,7 +358,7 @@ func TestRestoreKeepsTheMemoryLimit_I22(t *testing.T) {
 	if memory.Used() > memory.Limit {
 		t.Errorf("%d bytes are used of %d", memory.Used(), memory.Limit)
 	}
-	if _, found := r.repeats.find(log.batches[199], false); found == 0 {
+	if _, found := r.dedup.find(log.batches[199], false); found == 0 {
 		t.Error("the newest request is not remembered")
 	}
 }
@@ -376,7 +376,7 @@ func TestSignedBatchesStayWhileTheirSignatureIsValid(t *testing.T) {
 		{signed, stream.RepeatWindow + 1, 2, false},
 		{[16]byte{1}, stream.RepeatWindow + 1, 10, false},
 	} {
-		table := repeats{memory: &Memory{Limit: c.room * rememberedSize}}
+		table := dedupTable{memory: &DedupBudget{Limit: c.room * rememberedSize}}
 		table.push(remembered{request: c.id, end: 1}, 0)
 		table.expire(c.age)
 		if _, kept := table.findRequest(c.id, [16]byte{}, 1); kept != c.kept {

@@ -936,7 +936,7 @@ func TestArchiveMutants(t *testing.T) {
 		{"successor skips", "SuccessorLacks", mutants.Edit{upload, "case afterMs >= j.Cutoff || j.allowed:", "case false:"}},
 		{"one era", "RecoveredShard", mutants.Edit{"metadata/archive.go", "if r.BehindEnd {", "if r == nil {"}},
 		{"no comparison", "BackInTime", mutants.Edit{upload, "err == nil && differs", "err == nil && differs && false"}},
-		{"marks of the log", "Readers", mutants.Edit{"broker/shards/marks.go", "h.Archive.Start(h.whole(s))", "s.Start(h.cutoff(s))"}},
+		{"marks of the log", "Readers", mutants.Edit{"broker/shards/watermarks.go", "h.Archive.Start(h.whole(s))", "s.Start(h.cutoff(s))"}},
 		{"copy taken for the bucket", "RollingMove", mutants.Edit{stamps, `case answer.GetProblem() != "":`, "case false:"}},
 		{"newest chunks unchecked", "MoveLacks", mutants.Edit{check, `case c.key != "":`, "case true:"}},
 		{"trim without the check", "MoveLacks", mutants.Edit{upload, "&& j.verified && ctx.Err()", "&& ctx.Err()"}},

@@ -118,7 +118,7 @@ func TestBubbleLastCopyDuringAHold_I29(t *testing.T) {
 					c.await(what, func() bool {
 						all, got := health.Examine(c.view()).Findings, 0
 						for _, n := range c.nodes {
-							got += n.broker().host.Lacking()
+							got += n.broker().host.CountMissingCommitted()
 						}
 						return len(all) > 0 && strings.Contains(all[0].What, what) && strings.Contains(all[0].Do, do) && got == lacking
 					})

@@ -45,9 +45,9 @@ func (h *Host) Alarms() (recent []*pb.Alarm) {
 	return recent
 }
 
-// Lacking returns how many shards this node leads although a follower has committed records that it lacks,
+// CountMissingCommitted returns how many shards this node leads although a follower has committed records that it lacks,
 // plus the shards of its UnlistedCopies.
-func (h *Host) Lacking() (n int) {
+func (h *Host) CountMissingCommitted() (n int) {
 	h.each(func(s *hosted) {
 		if s.IsMissingCommitted() {
 			n++

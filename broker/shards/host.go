@@ -30,27 +30,27 @@ import (
 // have deleted its stream, expired its shard, or removed the replica from the shard.
 type Host struct {
 	// Set once.
-	node         stream.NodeID
-	incarnation  uint64
-	records      *recordlog.Log
-	meta         link.Metadata
-	env          *env
-	ReadMemory   *membudget.Budget // for the responses to readers of a backlog
-	TipMemory    *membudget.Budget // for those with recent batches, which must not queue behind large reads
-	loads        *loadReporter
-	disk         *diskReporter
-	wakeTrims    chan struct{} // capacity 1; has a value if a stream has been trimmed
-	clock        *link.Clock
-	logger       *slog.Logger
-	wakeRestore  chan struct{}        // capacity 1; has a value if unrestored has replicas
-	Memory       *replica.DedupBudget // memory for the requests by which replicas recognise repeats (I22)
-	Archive      *archive.Archive
-	archiveAfter time.Duration        // when records leave the disk for the archive; 0 without an archive
-	Limits       *Limits              // nil if shards have no limits
-	answered     func() time.Duration // see Config.Answered
-	wakeDamage   chan struct{}        // capacity 1; has a value if there is new damage
-	notifier     notifier
-	lagTrend     lagTrend
+	node           stream.NodeID
+	incarnation    uint64
+	records        *recordlog.Log
+	meta           link.Metadata
+	env            *env
+	ReadMemory     *membudget.Budget // for the responses to readers of a backlog
+	TipMemory      *membudget.Budget // for those with recent batches, which must not queue behind large reads
+	loads          *loadReporter
+	disk           *diskReporter
+	wakeTrims      chan struct{} // capacity 1; has a value if a stream has been trimmed
+	clock          *link.Clock
+	logger         *slog.Logger
+	wakeRestore    chan struct{}        // capacity 1; has a value if unrestored has replicas
+	Memory         *replica.DedupBudget // memory for the requests by which replicas recognise repeats (I22)
+	Archive        *archive.Archive
+	archiveAfter   time.Duration        // when records leave the disk for the archive; 0 without an archive
+	Limits         *Limits              // nil if shards have no limits
+	answered       func() time.Duration // see Config.Answered
+	wakeCorruption chan struct{}        // capacity 1; has a value if there is new damage
+	notifier       notifier
+	lagTrend       lagTrend
 	// wakeLeftovers has capacity 1, and a value if leftovers has copies.
 	wakeLeftovers chan struct{}
 	// acknowledgeTwo is Config.AcknowledgeTwo.
@@ -199,17 +199,17 @@ func newHost(node stream.NodeID, incarnation uint64, records *recordlog.Log, met
 	h := &Host{
 		node: node, incarnation: incarnation, records: records, meta: meta, env: e, clock: e.clock, logger: logger,
 		Memory: &replica.DedupBudget{Limit: requestMemory}, wakeRestore: make(chan struct{}, 1),
-		wakeDamage: make(chan struct{}, 1), wakeTrims: make(chan struct{}, 1),
+		wakeCorruption: make(chan struct{}, 1), wakeTrims: make(chan struct{}, 1),
 		ReadMemory: membudget.New(memplan.ForBroker(0).Reads / 2), TipMemory: membudget.New(memplan.ForBroker(0).Reads / 2),
 		shards:    make(shardTable),
 		streams:   make(map[stream.StreamID]*hostedStream),
 		leftovers: make(map[stream.ReplicaKey]*pb.KeepCopy), wakeLeftovers: make(chan struct{}, 1),
 		pending: make(map[stream.ShardID]struct{}), suspected: make(map[stream.ShardID]struct{}),
 	}
-	records.OnIntact(func() { wait.Wake(h.wakeDamage) })
+	records.OnIntact(func() { wait.Wake(h.wakeCorruption) })
 	records.OnCorruption(func(d recordlog.Corruption) {
 		logger.Error("stored records are corrupt", "shard", d.Key.Shard, "offsets", d.Range.String(), "file", d.File, "position", d.Pos, "reason", d.Reason)
-		wait.Wake(h.wakeDamage)
+		wait.Wake(h.wakeCorruption)
 	})
 	return h
 }

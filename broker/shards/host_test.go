@@ -285,14 +285,14 @@ func TestLastCopiesAreKept_I16(t *testing.T) {
 	unlisted := stream.ReplicaKey{Replica: 1}
 	for _, c := range []struct {
 		inSync        int
-		damaged, gone bool
+		corrupt, gone bool
 	}{{1, false, false}, {2, false, true}, {2, true, false}, {3, true, true}} {
 		shard := &pb.Shard{Leader: 11, ReplicationFactor: 3, MinInSync: 1, InSync: []uint64{11, 12, 13}[:c.inSync]}
-		damaged := map[stream.ReplicaKey][]recordlog.Corruption{}
-		if c.damaged {
-			damaged[unlisted] = []recordlog.Corruption{{}}
+		corrupt := map[stream.ReplicaKey][]recordlog.Corruption{}
+		if c.corrupt {
+			corrupt[unlisted] = []recordlog.Corruption{{}}
 		}
-		if gone := superseded(h.meta.State(), shard, []stream.ReplicaKey{unlisted}, damaged); (len(gone) > 0) != c.gone {
+		if gone := superseded(h.meta.State(), shard, []stream.ReplicaKey{unlisted}, corrupt); (len(gone) > 0) != c.gone {
 			t.Errorf("%+v: deletes %v", c, gone)
 		}
 	}

@@ -34,8 +34,8 @@ func (h *Host) run(ctx context.Context) {
 			return
 		case <-changed:
 		case <-timer.C:
-		case <-h.wakeDamage:
-			h.checkDamaged()
+		case <-h.wakeCorruption:
+			h.checkCorrupt()
 		}
 	}
 }
@@ -62,7 +62,7 @@ func (h *Host) findChanges(state *metadata.State) {
 			if !sameBrokers(h.seen, state) {
 				// A broker's state and incarnation decide which replicas may join an in-sync set.
 				h.each(func(s *hosted) { h.pending[s.Key().Shard] = struct{}{} })
-				h.checkDamaged() // the last broker may have been updated
+				h.checkCorrupt() // the last broker may have been updated
 			}
 		}
 		for _, s := range e.Streams {
@@ -129,8 +129,8 @@ func (h *Host) updateStream(state *metadata.State, s *pb.Stream) {
 	}
 }
 
-// checkDamaged adds the shards whose damage may have begun or ended to pending.
-func (h *Host) checkDamaged() {
+// checkCorrupt adds the shards whose damage may have begun or ended to pending.
+func (h *Host) checkCorrupt() {
 	maps.Copy(h.pending, h.suspected)
 	for _, d := range h.records.Corruption() {
 		h.pending[d.Key.Shard] = struct{}{}
@@ -177,16 +177,16 @@ func (h *Host) reconcileShards(ctx context.Context, state *metadata.State) error
 	if len(h.pending) == 0 {
 		return nil
 	}
-	damaged := make(map[stream.ReplicaKey][]recordlog.Corruption)
+	corrupt := make(map[stream.ReplicaKey][]recordlog.Corruption)
 	for _, d := range h.records.Corruption() {
-		damaged[d.Key] = append(damaged[d.Key], d)
+		corrupt[d.Key] = append(corrupt[d.Key], d)
 	}
 	var p plan
 	for id := range h.pending {
 		if ctx.Err() != nil {
 			return ctx.Err() // because 100,000 shards take seconds, which would delay a stop
 		}
-		h.planShard(&p, state, id, damaged)
+		h.planShard(&p, state, id, corrupt)
 	}
 	if err := h.execute(ctx, &p); err != nil {
 		return err // all shards stay pending, because each step can be repeated
@@ -195,7 +195,7 @@ func (h *Host) reconcileShards(ctx context.Context, state *metadata.State) error
 	return nil
 }
 
-func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, damaged map[stream.ReplicaKey][]recordlog.Corruption) {
+func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, corrupt map[stream.ReplicaKey][]recordlog.Corruption) {
 	delete(h.suspected, id)
 	shard := state.Shard(uint64(id.Stream), id.Number)
 	if shard == nil {
@@ -211,7 +211,7 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, dama
 		p.drop = append(p.drop, h.records.KeysOf(id)...)
 		return
 	}
-	gone := superseded(state, shard, h.records.KeysOf(id), damaged)
+	gone := superseded(state, shard, h.records.KeysOf(id), corrupt)
 	h.planSuperseded(p, state, shard, gone)
 	mine := metadata.ReplicaOn(shard, h.node)
 	if mine == nil {
@@ -236,7 +236,7 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, dama
 	case onDisk == nil:
 		h.logger.Error("a replica is missing from this node's disk", "shard", id, "replica", mine.Id)
 		if len(state.Brokers()) == 1 { // nobody has a copy, so the operator must be able to accept the loss
-			damaged[key] = append(damaged[key], h.records.AddLost(key))
+			corrupt[key] = append(corrupt[key], h.records.AddLost(key))
 			onDisk = h.records.Replica(key)
 			break
 		}
@@ -246,7 +246,7 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, dama
 		p.stop = append(p.stop, id)
 		return
 	}
-	for _, d := range damaged[key] {
+	for _, d := range corrupt[key] {
 		if accepted(shard, d) {
 			p.giveUp = append(p.giveUp, d)
 		} else {
@@ -282,7 +282,7 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, dama
 //
 // A damaged copy stays until the shard has all its replicas again. The other in-sync replicas may
 // be on dead brokers that the controller has not fenced yet.
-func superseded(state *metadata.State, shard *pb.Shard, onDisk []stream.ReplicaKey, damaged map[stream.ReplicaKey][]recordlog.Corruption) (gone []stream.ReplicaKey) {
+func superseded(state *metadata.State, shard *pb.Shard, onDisk []stream.ReplicaKey, corrupt map[stream.ReplicaKey][]recordlog.Corruption) (gone []stream.ReplicaKey) {
 	if shard.Leader == 0 || len(shard.InSync) < int(max(shard.MinInSync, min(2, shard.ReplicationFactor))) {
 		return nil
 	}
@@ -294,7 +294,7 @@ func superseded(state *metadata.State, shard *pb.Shard, onDisk []stream.ReplicaK
 		}
 	}
 	for _, key := range onDisk {
-		if len(damaged[key]) > 0 && len(shard.InSync) < int(shard.ReplicationFactor) {
+		if len(corrupt[key]) > 0 && len(shard.InSync) < int(shard.ReplicationFactor) {
 			continue
 		}
 		if id := uint64(key.Replica); !listed[id] && id < state.Cluster().GetNextReplicaId() {

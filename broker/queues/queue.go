@@ -96,7 +96,7 @@ func (s *Service) keepWatching(ctx context.Context, q *queue, node string) {
 		q.with(func(l *dispatch.Leader) {
 			delete(q.unreachable, node)
 			for _, m := range e.Marks {
-				l.SetMark(m)
+				l.SetWatermark(m)
 			}
 		})
 		return nil

@@ -241,7 +241,7 @@ func (q *queue) setMark(m *pb.Mark) {
 	for _, n := range q.nodes {
 		if n.queueLeader != nil {
 			q.logf("%s gets the mark %v", n.id, m)
-			n.queueLeader.SetMark(m)
+			n.queueLeader.SetWatermark(m)
 		}
 	}
 }

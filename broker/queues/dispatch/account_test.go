@@ -27,9 +27,9 @@ func TestEachExpiredRecordCountsOnce(t *testing.T) {
 		r.do(acknowledge, r.expect(peek, "0/0#1 0/1#1 0/2#1")[0], 0)
 		r.do(acknowledge, r.expect(peek, "0/1#2 0/2#2")[1], 0)
 		r.expect(peek, "")
-		r.SetMark(&pb.Mark{Epoch: 1, LogStart: 1, HighWatermark: 20})
+		r.SetWatermark(&pb.Mark{Epoch: 1, LogStart: 1, HighWatermark: 20})
 		r.expectLost(0)
-		r.SetMark(&pb.Mark{Epoch: 1, LogStart: 5, HighWatermark: 20})
+		r.SetWatermark(&pb.Mark{Epoch: 1, LogStart: 5, HighWatermark: 20})
 		r.expectLost(3) // a dead letter and two fresh records
 
 		held := r.expect(&pb.ReceiveRequest{Limit: 2, VisibilityMs: 60_000}, "0/5#1 0/6#1")
@@ -44,7 +44,7 @@ func TestEachExpiredRecordCountsOnce(t *testing.T) {
 		for range 20 {
 			r.do(acknowledge, held[1], 0)
 		}
-		r.SetMark(&pb.Mark{Epoch: 1, LogStart: 10, HighWatermark: 20}) // a late mark
+		r.SetWatermark(&pb.Mark{Epoch: 1, LogStart: 10, HighWatermark: 20}) // a late mark
 		r.expectLost(17)
 	}
 }
@@ -52,10 +52,10 @@ func TestEachExpiredRecordCountsOnce(t *testing.T) {
 func TestRecordsBeforeTheTrimHorizonAreNoLoss(t *testing.T) {
 	r := newRig(t, DefaultLimits, 4)
 	r.SetMetadata(&pb.Queue{Position: "TRIM_HORIZON"}, r.cfg.Shards)
-	r.SetMark(&pb.Mark{Shard: 1, Epoch: 1, LogStart: 100, HighWatermark: 110})
+	r.SetWatermark(&pb.Mark{Shard: 1, Epoch: 1, LogStart: 100, HighWatermark: 110})
 	r.expectLost(0)
-	r.SetMark(&pb.Mark{Shard: 1, Epoch: 1, LogStart: 101, HighWatermark: 110})
-	r.SetMark(&pb.Mark{Epoch: 1, LogStart: 2, HighWatermark: 4})
+	r.SetWatermark(&pb.Mark{Shard: 1, Epoch: 1, LogStart: 101, HighWatermark: 110})
+	r.SetWatermark(&pb.Mark{Epoch: 1, LogStart: 2, HighWatermark: 4})
 	r.expectLost(3)
 }
 

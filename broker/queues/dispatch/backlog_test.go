@@ -40,11 +40,11 @@ func TestBacklog(t *testing.T) {
 	r.expect(peek, "0/1#2 0/2#2 0/3#2")
 	r.expect(peek, "")
 	r.expect(&pb.ReceiveRequest{Limit: 1, VisibilityMs: 60_000, Dead: true}, "0/1#3")
-	r.SetMark(&pb.Mark{Epoch: 1, HighWatermark: 13})
+	r.SetWatermark(&pb.Mark{Epoch: 1, HighWatermark: 13})
 	r.expect(hold, "0/4#1 0/5#1 0/6#1 0/7#1")
 	r.failOver()
 	expect("visible:5 in_flight:4 dead_visible:2 dead_in_flight:1", "oldest_offset:4 oldest_dead_offset:1", true)
-	r.SetMark(&pb.Mark{Epoch: 1, LogStart: 13, HighWatermark: 13})
+	r.SetWatermark(&pb.Mark{Epoch: 1, LogStart: 13, HighWatermark: 13})
 	r.pass(0)
 	expect("", "", false)
 	if _, err := New(r.cfg).Snapshot(); err == nil {

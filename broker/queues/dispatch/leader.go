@@ -150,8 +150,8 @@ func (l *Leader) SetStopped(stopped bool) {
 	}
 }
 
-// SetMark notes which records a shard has. Marks may come late, twice and in any order.
-func (l *Leader) SetMark(m *pb.Mark) {
+// SetWatermark notes which records a shard has. Marks may come late, twice and in any order.
+func (l *Leader) SetWatermark(m *pb.Mark) {
 	h := l.shard(m.Shard)
 	old := h.mark
 	if m.Epoch < old.GetEpoch() || m.Epoch == old.GetEpoch() && cmp.Or(cmp.Compare(m.HighWatermark, old.GetHighWatermark()), cmp.Compare(m.LogStart, old.GetLogStart())) < 0 {

@@ -59,7 +59,7 @@ func newRig(t rapid.TB, limits Limits, records uint64) *rig {
 		Log: &r.log, Epoch: 1, Queue: &pb.Queue{MaxReceives: 2}, Limits: limits, Held: new(atomic.Int64), Wake: func() { r.woken = true },
 		Shards: []*pb.Shard{{Leader: 1, Epoch: 1}, {Number: 1, Leader: 2, Epoch: 1}},
 	})
-	r.SetMark(&pb.Mark{Epoch: 1, HighWatermark: records})
+	r.SetWatermark(&pb.Mark{Epoch: 1, HighWatermark: records})
 	r.pass(0)
 	return r
 }
@@ -85,7 +85,7 @@ func (r *rig) failOver() {
 	r.Leader = New(cfg)
 	for _, h := range old.shards {
 		if h.mark != nil {
-			r.SetMark(h.mark)
+			r.SetWatermark(h.mark)
 		}
 	}
 	r.pass(24 * time.Hour)
@@ -261,7 +261,7 @@ func TestScatteredRecordsFitTheNodesMemory_Q8(t *testing.T) {
 func TestRecordsAndShardsTakeTurns_Q9(t *testing.T) {
 	r := newRig(t, DefaultLimits, 100)
 	r.SetMetadata(&pb.Queue{}, r.cfg.Shards)
-	r.SetMark(&pb.Mark{Shard: 1, Epoch: 1, HighWatermark: 100})
+	r.SetWatermark(&pb.Mark{Shard: 1, Epoch: 1, HighWatermark: 100})
 	for _, want := range []string{"1/0#1", "0/0#1", "1/0#2", "1/1#1", "0/0#2", "0/1#1"} {
 		r.expect(&pb.ReceiveRequest{Limit: 1}, want)
 	}
@@ -272,7 +272,7 @@ func TestRecoveryAndExpiry_Q1(t *testing.T) {
 	r.do(acknowledge, r.expect(hold, "0/0#1 0/1#1 0/2#1")[2], 0)
 	r.SetMetadata(r.cfg.Queue, []*pb.Shard{{Leader: 1, Epoch: 2, Recoveries: []*pb.Recovery{{Start: 2, End: 3, BehindEnd: true}}}})
 	r.expect(hold, "")
-	r.SetMark(&pb.Mark{Epoch: 2, LogStart: 1, HighWatermark: 3})
+	r.SetWatermark(&pb.Mark{Epoch: 2, LogStart: 1, HighWatermark: 3})
 	r.do(acknowledge, r.expect(hold, "0/2#1")[0], 0)
 	r.failOver()
 	r.pass(time.Minute)
@@ -288,7 +288,7 @@ func TestRecoveryAndExpiry_Q1(t *testing.T) {
 // TestShardOfALostReshard_Q1 recovers a cluster from metadata that lacks a shard which the ledger knows.
 func TestShardOfALostReshard_Q1(t *testing.T) {
 	r := newRig(t, DefaultLimits, 0)
-	r.SetMark(&pb.Mark{Shard: 1, Epoch: 1, HighWatermark: 1})
+	r.SetWatermark(&pb.Mark{Shard: 1, Epoch: 1, HighWatermark: 1})
 	r.do(acknowledge, r.expect(hold, "1/0#1")[0], 0)
 	recovered := []*pb.Shard{{Recoveries: []*pb.Recovery{{BehindEnd: true}}}}
 	r.SetMetadata(r.cfg.Queue, recovered)
@@ -333,7 +333,7 @@ func TestReplayEqualsMemoryAcrossCompactions_Q2(t *testing.T) {
 		limits := DefaultLimits
 		limits.EntryRuns, limits.LedgerRuns = 4, 1
 		r := newRig(t, limits, 12)
-		r.SetMark(&pb.Mark{Shard: 1, Epoch: 1, HighWatermark: 12})
+		r.SetWatermark(&pb.Mark{Shard: 1, Epoch: 1, HighWatermark: 12})
 		got := r.call(&Call{Receive: peek}).Deliveries
 		t.Repeat(map[string]func(*rapid.T){
 			"receive": func(t *rapid.T) {

@@ -44,7 +44,7 @@ func TestStandbyKeepsNothingOfEarlierStarts(t *testing.T) {
 		}
 		r.follow(startingAt(2), 0)
 		r.SetMetadata(r.cfg.Queue, append(r.cfg.Shards, &pb.Shard{Number: 2, Leader: 1, Epoch: 1}))
-		r.SetMark(&pb.Mark{Shard: 2, Epoch: 1, HighWatermark: 1})
+		r.SetWatermark(&pb.Mark{Shard: 2, Epoch: 1, HighWatermark: 1})
 		r.expect(peek, "")
 		if failsOver {
 			r.failOver()
@@ -85,8 +85,8 @@ func TestNewGenerationDropsTheEarlierState(t *testing.T) {
 func TestWaitForThePromotionIsNoLossAndNoNeglect(t *testing.T) {
 	r := newRig(t, DefaultLimits, 5)
 	r.replace(startingAt(1))
-	r.SetMark(&pb.Mark{Epoch: 1, LogStart: 3, HighWatermark: 5})
-	r.SetMark(&pb.Mark{Shard: 1, Epoch: 1})
+	r.SetWatermark(&pb.Mark{Epoch: 1, LogStart: 3, HighWatermark: 5})
+	r.SetWatermark(&pb.Mark{Shard: 1, Epoch: 1})
 	r.pass(time.Hour)
 	snapshot, err := r.Snapshot()
 	if b := snapshot.Backlog(); err != nil || !b.Standby || b.Total.Visible != 2 || b.Total.Incomplete {

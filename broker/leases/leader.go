@@ -173,7 +173,7 @@ func (l *leader) Step() (time.Duration, error) {
 	if !l.log.Ready() {
 		return l.log.Replay(l.apply)
 	}
-	if err := l.log.AnswerCommitted(); err != nil || !l.log.HasRoom() {
+	if err := l.log.RespondToCommitted(); err != nil || !l.log.HasRoom() {
 		return idle, err
 	}
 	entry := &pb.LeaseEntry{}

@@ -66,7 +66,7 @@ type entry struct {
 	outcome atomic.Pointer[error] // set by the log
 }
 
-// NewWriter returns a Writer that calls wake when AnswerCommitted has work. wake must not wait.
+// NewWriter returns a Writer that calls wake when RespondToCommitted has work. wake must not wait.
 func NewWriter(log Log, epoch stream.Epoch, wake func()) *Writer {
 	return &Writer{log: log, epoch: epoch, wake: wake}
 }
@@ -129,7 +129,7 @@ func (w *Writer) BeginCompaction() { w.began = w.end }
 // trims the entries before the compaction.
 func (w *Writer) EndCompaction() { w.compacted = true }
 
-// Append appends an entry. AnswerCommitted or Close calls answer later. If Append fails, the entry
+// Append appends an entry. RespondToCommitted or Close calls answer later. If Append fails, the entry
 // has no effect, and nobody calls answer.
 func (w *Writer) Append(m proto.Message, answer func(error)) error {
 	data, err := proto.Marshal(m)
@@ -154,8 +154,8 @@ func (w *Writer) Append(m proto.Message, answer func(error)) error {
 	return err
 }
 
-// AnswerCommitted answers for the committed entries, in order. It fails if an entry has failed.
-func (w *Writer) AnswerCommitted() error {
+// RespondToCommitted answers for the committed entries, in order. It fails if an entry has failed.
+func (w *Writer) RespondToCommitted() error {
 	for len(w.uncommitted) > 0 {
 		e := w.uncommitted[0]
 		outcome := e.outcome.Load()

@@ -268,7 +268,7 @@ func (l *Leader) apply(data []byte) bool {
 }
 
 func (l *Leader) serve() (time.Duration, error) {
-	if err := l.log.AnswerCommitted(); err != nil || !l.log.HasRoom() {
+	if err := l.log.RespondToCommitted(); err != nil || !l.log.HasRoom() {
 		return tick, err
 	}
 	l.attempts.expire(l.now)

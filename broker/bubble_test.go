@@ -207,7 +207,7 @@ func TestBubblePartition(t *testing.T) {
 					ctx, cancel := context.WithCancel(context.Background())
 					stale := make(chan []string)
 					// The node may answer reads for ReadLease after its last answered beat or ping.
-					go func() { stale <- l.writeThrough(ctx, n, fault.Add(link.ReadLease+link.BeatEvery)) }()
+					go func() { stale <- l.writeThrough(ctx, n, fault.Add(link.ReadLease+link.HeartbeatEvery)) }()
 					l.expectWritesWithin(fault, bound)
 					time.Sleep(3 * time.Second)
 					cancel()

@@ -124,7 +124,7 @@ func TestBubbleIdleBrokersCompare(t *testing.T) {
 		n := c.follower().broker()
 		time.Sleep(2 * controller.NoteEvery) // until the metadata has the journals' last frames
 		last := c.state().Index()
-		if took := c.await("a new comparison", func() bool { return n.comparer.Last().Index > last }); took > controller.SampleEvery+link.BeatEvery {
+		if took := c.await("a new comparison", func() bool { return n.comparer.Last().Index > last }); took > controller.SampleEvery+link.HeartbeatEvery {
 			t.Errorf("the next comparison took %v", took)
 		}
 		for release, want := range map[string]bool{n.comparer.Release(): true, "another": false} {

@@ -32,7 +32,7 @@ func (b *Broker) CaughtUp(limit time.Duration) error {
 
 // RestartFacts returns what this node knows for a restart check.
 func (b *Broker) RestartFacts() restart.Facts {
-	stale := b.session != nil && b.session.SinceAnswered() > link.ReadLease // read first: it vouches only for states read later
+	stale := b.session != nil && b.session.SinceResponse() > link.ReadLease // read first: it vouches only for states read later
 	return restart.Facts{Node: string(b.identity.NodeID), State: b.meta.State(), Servers: b.meta.Servers(), Stale: stale, NowMs: b.clock.ClusterMs()}
 }
 

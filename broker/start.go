@@ -285,7 +285,7 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 	}
 	if b.group != nil {
 		b.session = b.newSession(incarnation)
-		cfg.Answered = b.session.SinceAnswered
+		cfg.Answered = b.session.SinceResponse
 		b.comparer = metacheck.NewComparer(b.meta, b.control, b.cfg.Version, b.logger)
 		b.controller.DigestAt, b.cluster.comparer = b.comparer.DigestAt, b.comparer
 	}
@@ -329,7 +329,7 @@ func (b *Broker) connectServices(running context.Context, incarnation uint64) {
 	b.cluster.finisher = &autoupgrade.Finisher{Control: b.control, Status: b.statusOf, Logger: b.logger}
 	b.cluster.incarnation, b.cluster.stalled = incarnation, b.watchdog.Stalled
 	if b.group != nil {
-		b.cluster.answered = b.session.SinceAnswered
+		b.cluster.answered = b.session.SinceResponse
 		b.cluster.votersWait, b.cluster.leaders = b.controller.VotersWait, b.controller.Leaders
 		b.cluster.members = func() []*pb.Member { return memberMessages(b.group.Members()) }
 	}

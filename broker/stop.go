@@ -39,7 +39,7 @@ func (b *Broker) handOver(ctx context.Context) {
 	var judged *metadata.State // the last state checked; each check scans all shards
 	for {
 		state, changed := b.meta.Watch()
-		if b.session.SinceAnswered() > handOverPatience || state != judged && !b.stillNeeded(state) {
+		if b.session.SinceResponse() > handOverPatience || state != judged && !b.stillNeeded(state) {
 			break
 		}
 		judged = state

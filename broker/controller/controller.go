@@ -246,7 +246,7 @@ func (c *controller) untilNextLook(now time.Time, state *metadata.State) time.Du
 	next := time.Second
 	if len(state.Brokers()) > 1 || c.servers != nil && len(c.servers.Servers()) > 1 {
 		c.mu.Lock()
-		next = min(c.detector.pause, link.UntilBeat())
+		next = min(c.detector.pause, link.UntilHeartbeat())
 		c.mu.Unlock()
 	}
 	for _, s := range []*schedule{&c.urgent, &c.full} {

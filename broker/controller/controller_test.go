@@ -52,7 +52,7 @@ func TestFrozenBrokerIsFencedAndReadmitted(t *testing.T) {
 		if took := w.awaitState("b", stateLive); took > 3*time.Second {
 			t.Fatalf("unfenced after %v", took)
 		}
-		w.await("the broker gets answers again", func() bool { return b.session.SinceAnswered() < 200*time.Millisecond })
+		w.await("the broker gets answers again", func() bool { return b.session.SinceResponse() < 200*time.Millisecond })
 		if w.raft.times("FenceBroker") != 1 || w.raft.times("UnfenceBroker") != 1 {
 			t.Fatal(w.raft.commands)
 		}
@@ -103,7 +103,7 @@ func TestRaftLeaderThatAnswersNoBeatsIsSuspected(t *testing.T) {
 		}
 		w.nodes["a"].mute.Store(true)
 		defer w.nodes["a"].mute.Store(false)
-		if took := w.await("b suspects a", w.nodes["b"].suspects.Load); took < 500*time.Millisecond || took > silenceLimit+link.BeatEvery {
+		if took := w.await("b suspects a", w.nodes["b"].suspects.Load); took < 500*time.Millisecond || took > silenceLimit+link.HeartbeatEvery {
 			t.Fatalf("suspected after %v", took)
 		}
 	})
@@ -158,7 +158,7 @@ func TestLiveRaftLeaderIsNotFencedAfterAnElection(t *testing.T) {
 			t.Fatal(w.raft.commands)
 		}
 		for name, n := range w.nodes {
-			if since := n.session.SinceAnswered(); since > 200*time.Millisecond {
+			if since := n.session.SinceResponse(); since > 200*time.Millisecond {
 				t.Errorf("%s was answered %v ago", name, since)
 			}
 		}
@@ -173,7 +173,7 @@ func TestAnswersStopWithTheLeader(t *testing.T) {
 		w.raft.appoint("")
 		pass(500 * time.Millisecond)
 		for name, n := range w.nodes {
-			if since := n.session.SinceAnswered(); since < 400*time.Millisecond {
+			if since := n.session.SinceResponse(); since < 400*time.Millisecond {
 				t.Errorf("%s was answered %v ago, although there is no raft leader", name, since)
 			}
 		}

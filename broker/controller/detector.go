@@ -250,7 +250,7 @@ func (d *detector) retry(node string) {
 
 // tick decides about all brokers. It may be called early.
 func (d *detector) tick(now time.Time) verdict {
-	d.lag, d.lastTick, d.pause = d.totalLag(now), now, link.BeatEvery
+	d.lag, d.lastTick, d.pause = d.totalLag(now), now, link.HeartbeatEvery
 	var v verdict
 	var dead []decision
 	for _, node := range slices.Sorted(maps.Keys(d.nodes)) {
@@ -265,7 +265,7 @@ func (d *detector) tick(now time.Time) verdict {
 			}
 		case node == d.self:
 		case w.alive():
-			if d.silence(w, now) > 2*link.BeatEvery {
+			if d.silence(w, now) > 2*link.HeartbeatEvery {
 				d.pause = tickEvery
 			}
 			if reason := d.judge(w, now); reason != "" && !w.pending {

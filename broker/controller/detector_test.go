@@ -89,7 +89,7 @@ func (w *detectorWorld) tick() verdict {
 func (w *detectorWorld) run(d time.Duration) {
 	for end := w.now.Add(d); w.now.Before(end); {
 		w.now = w.now.Add(tickEvery)
-		if w.now.Sub(w.start)%link.BeatEvery == 0 {
+		if w.now.Sub(w.start)%link.HeartbeatEvery == 0 {
 			for _, b := range w.brokers {
 				if !w.silent[b.NodeId] {
 					w.beat(b.NodeId, 0)
@@ -287,7 +287,7 @@ func TestFencedNodeIsReadmittedAfterTwoBeats(t *testing.T) {
 		t.Fatal("readmitted after one beat, which may be from before the fence")
 	}
 	w.silent["b"] = false
-	w.run(3 * link.BeatEvery)
+	w.run(3 * link.HeartbeatEvery)
 	if !slices.Equal(w.readmitted, []string{"b"}) {
 		t.Fatalf("readmitted: %v", w.readmitted)
 	}
@@ -302,7 +302,7 @@ func TestFencedNodeWithAStalledDiskStaysFenced(t *testing.T) {
 	w.set("b", stateFenced, 1)
 	w.silent["b"] = true
 	for range 10 {
-		w.now = w.now.Add(link.BeatEvery)
+		w.now = w.now.Add(link.HeartbeatEvery)
 		w.d.beat(w.now, beat{node: "b", incarnation: 1, health: link.Health{Stalled: true}})
 		w.tick()
 	}
@@ -316,7 +316,7 @@ func TestFencedNodeWithAStalledDiskStaysFenced(t *testing.T) {
 func TestDetectorTicksOftenOnlyWhileABrokerIsLate(t *testing.T) {
 	w := newDetectorWorld(t, 3, "")
 	w.run(time.Second)
-	if w.d.pause != link.BeatEvery {
+	if w.d.pause != link.HeartbeatEvery {
 		t.Errorf("the detector pauses for %v although no broker is late", w.d.pause)
 	}
 	from := w.now

@@ -53,8 +53,8 @@ func NewClock() *Clock {
 	}
 }
 
-// observe stores the agreed time from the raft leader's answer to a beat. sent is the reading of
-// Since when the beat left. clusterMs is 0 if the raft leader does not know the time.
+// observe stores the agreed time from the raft leader's answer to a heartbeat. sent is the reading of
+// Since when the heartbeat left. clusterMs is 0 if the raft leader does not know the time.
 func (c *Clock) observe(clusterMs int64, sent time.Duration) {
 	if clusterMs == 0 {
 		return

@@ -1,4 +1,4 @@
-// Package link connects a node to the raft leader and to other brokers. It sends beats, commands
+// Package link connects a node to the raft leader and to other brokers. It sends heartbeats, commands
 // and metadata queries, and keeps the cluster's time.
 package link
 

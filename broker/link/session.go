@@ -19,22 +19,22 @@ import (
 )
 
 const (
-	// BeatEvery is how often a node sends a beat to the raft leader.
-	BeatEvery = 100 * time.Millisecond
+	// HeartbeatEvery is how often a node sends a heartbeat to the raft leader.
+	HeartbeatEvery = 100 * time.Millisecond
 	// answerTimeout is how long a session continues without an answer. The timeout is long, so that
 	// a slow raft leader keeps its sessions.
 	answerTimeout = 2 * time.Second
 	// suspectAfter is the number of refused dials in a row after which a node considers the
 	// raft leader dead.
 	suspectAfter = 2
-	// suspectBeats is the number of unanswered beats in a row after which a node considers the raft
-	// leader dead. A count of beats, unlike a timeout, ignores pauses of this process.
-	suspectBeats = int(600 * time.Millisecond / BeatEvery)
+	// suspectHeartbeats is the number of unanswered heartbeats in a row after which a node considers the raft
+	// leader dead. A count of heartbeats, unlike a timeout, ignores pauses of this process.
+	suspectHeartbeats = int(600 * time.Millisecond / HeartbeatEvery)
 	// lagFactor times this process's lag extends that limit, because the leader may be just as busy.
 	lagFactor = 4
-	// maxAhead limits the answers that wait for this node's metadata to catch up. That many beats
+	// maxAhead limits the answers that wait for this node's metadata to catch up. That many heartbeats
 	// span one read lease.
-	maxAhead = int(ReadLease / BeatEvery)
+	maxAhead = int(ReadLease / HeartbeatEvery)
 	// VerifyTimeout limits how long the raft leader takes to verify that it still leads.
 	VerifyTimeout = 300 * time.Millisecond
 )
@@ -43,7 +43,7 @@ const (
 // lease only limits how old an answer can be: a leader that was replaced cannot commit.
 const ReadLease = 400 * time.Millisecond
 
-// Health is the state of a node that its beats report.
+// Health is the state of a node that its heartbeats report.
 type Health struct {
 	Stalled  bool // the disk hangs
 	Full     bool // the disk is almost full
@@ -53,7 +53,7 @@ type Health struct {
 }
 
 // SessionConfig configures a Session. Its functions must be safe for concurrent use. They must not
-// wait for records or their locks, because a busy node must still send beats.
+// wait for records or their locks, because a busy node must still send heartbeats.
 type SessionConfig struct {
 	Control     *Control
 	Incarnation uint64
@@ -69,7 +69,7 @@ type SessionConfig struct {
 	SlowEvidence func() *pb.SlowEvidence
 	SlowVerdicts func(*pb.SlowVerdicts)
 	// LeaderSuspect is called while nothing listens at the raft leader's address, or the leader
-	// answers no beats.
+	// answers no heartbeats.
 	LeaderSuspect func()
 	// Superseded is called when another process has registered as this node. This process
 	// must then end.
@@ -77,7 +77,7 @@ type SessionConfig struct {
 	Logger     *slog.Logger
 }
 
-// Session shows the raft leader that this node is alive. It sends a beat every 100 ms, on
+// Session shows the raft leader that this node is alive. It sends a heartbeat every 100 ms, on
 // its own connection and goroutines. From the answers, the node learns the cluster's time,
 // whether it is fenced, and that the raft leader still hears it.
 type Session struct {
@@ -85,8 +85,8 @@ type Session struct {
 	control *Control
 	pulse   pulse
 
-	// answered is when this node sent the last beat whose answer counts. An answer counts
-	// when this node's metadata is as new as the raft leader's was. So until that beat,
+	// answered is when this node sent the last heartbeat whose answer counts. An answer counts
+	// when this node's metadata is as new as the raft leader's was. So until that heartbeat,
 	// this node's metadata was right about its shards.
 	answered atomic.Pointer[time.Time]
 	fenced   atomic.Bool
@@ -95,15 +95,15 @@ type Session struct {
 }
 
 type sentAnswer struct {
-	sent  time.Time // when the beat was sent
+	sent  time.Time // when the heartbeat was sent
 	index uint64    // index of the raft leader's metadata
 }
 
 func NewSession(cfg SessionConfig) *Session { return &Session{cfg: cfg, control: cfg.Control} }
 
-// SinceAnswered returns how long ago this node sent the last beat whose answer counts (see
-// answered). It returns an hour if there is no such beat.
-func (s *Session) SinceAnswered() time.Duration {
+// SinceResponse returns how long ago this node sent the last heartbeat whose answer counts (see
+// answered). It returns an hour if there is no such heartbeat.
+func (s *Session) SinceResponse() time.Duration {
 	if at := s.answered.Load(); at != nil {
 		return time.Since(*at)
 	}
@@ -126,7 +126,7 @@ func (s *Session) Run(ctx context.Context) {
 		case "":
 			s.pulse.wait(ctx, nil)
 		case s.control.Node:
-			s.beatLocally(ctx)
+			s.heartbeatLocally(ctx)
 		default:
 			err := s.connect(ctx, leader)
 			if !errors.Is(err, syscall.ECONNREFUSED) {
@@ -142,12 +142,12 @@ func (s *Session) Run(ctx context.Context) {
 	}
 }
 
-// beatLocally sends beats to the controller in this process while this node leads raft.
-func (s *Session) beatLocally(ctx context.Context) {
+// heartbeatLocally sends heartbeats to the controller in this process while this node leads raft.
+func (s *Session) heartbeatLocally(ctx context.Context) {
 	for number := uint64(1); ctx.Err() == nil && s.control.leader() == s.control.Node; number++ {
 		sent, at := time.Now(), s.control.Clock.Since()
 		verify, cancel := context.WithTimeout(ctx, VerifyTimeout)
-		answer, err := s.control.Here.Beat(verify, s.beat(number))
+		answer, err := s.control.Here.Beat(verify, s.heartbeat(number))
 		cancel()
 		if err == nil {
 			s.take(answer, sent, at)
@@ -179,25 +179,25 @@ func (s *Session) connect(ctx context.Context, leader string) error {
 	return s.exchange(ctx, cancel, leader, calls)
 }
 
-// sentBeats remembers when the last beats were sent.
-type sentBeats struct {
+// sentHeartbeats remembers when the last heartbeats were sent.
+type sentHeartbeats struct {
 	mu sync.Mutex
-	at [128]sentBeat // by number modulo 128
+	at [128]sentHeartbeat // by number modulo 128
 }
 
-type sentBeat struct {
+type sentHeartbeat struct {
 	number uint64
 	at     time.Time
 	since  time.Duration
 }
 
-func (b *sentBeats) add(s sentBeat) {
+func (b *sentHeartbeats) add(s sentHeartbeat) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.at[s.number%uint64(len(b.at))] = s
 }
 
-func (b *sentBeats) get(number uint64) (sentBeat, bool) {
+func (b *sentHeartbeats) get(number uint64) (sentHeartbeat, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := b.at[number%uint64(len(b.at))]
@@ -205,7 +205,7 @@ func (b *sentBeats) get(number uint64) (sentBeat, bool) {
 }
 
 func (s *Session) exchange(ctx context.Context, cancel context.CancelFunc, leader string, calls grpc.BidiStreamingClient[pb.Beat, pb.BeatAnswer]) error {
-	var sent sentBeats
+	var sent sentHeartbeats
 	broken := make(chan struct{})
 	heard := make(chan struct{}, 1)
 	var recvErr error // written before broken is closed
@@ -235,9 +235,9 @@ func (s *Session) exchange(ctx context.Context, cancel context.CancelFunc, leade
 		if s.control.leader() != leader {
 			return nil
 		}
-		b := s.beat(number)
-		sent.add(sentBeat{number, time.Now(), s.control.Clock.Since()})
-		// Send does not wait, even if nobody reads, because beats are far smaller than the
+		b := s.heartbeat(number)
+		sent.add(sentHeartbeat{number, time.Now(), s.control.Clock.Since()})
+		// Send does not wait, even if nobody reads, because heartbeats are far smaller than the
 		// flow-control window.
 		if err := calls.Send(b); err != nil {
 			<-broken // the reason is in recvErr
@@ -253,7 +253,7 @@ func (s *Session) exchange(ctx context.Context, cancel context.CancelFunc, leade
 		case <-heard:
 			lastHeard, unanswered = time.Now(), 0
 		default:
-			if unanswered++; unanswered >= suspectBeats+int(lagFactor*s.Lag()/BeatEvery) {
+			if unanswered++; unanswered >= suspectHeartbeats+int(lagFactor*s.Lag()/HeartbeatEvery) {
 				s.cfg.LeaderSuspect()
 			}
 			if time.Since(lastHeard) > answerTimeout+s.Lag() {
@@ -272,27 +272,27 @@ func (s *Session) checkSuperseded(err error) error {
 	return err
 }
 
-func (s *Session) beat(number uint64) *pb.Beat {
+func (s *Session) heartbeat(number uint64) *pb.Beat {
 	h := s.cfg.Health()
-	beat := &pb.Beat{
+	heartbeat := &pb.Beat{
 		ClusterId: s.control.ClusterID(), NodeId: s.control.Node, Incarnation: s.cfg.Incarnation,
 		Number: number, ClockMs: s.control.Clock.Wall(), LagUs: s.Lag().Microseconds(),
 		DiskStalled: h.Stalled, DiskFull: h.Full, DiskCrowded: h.Crowded, Stopping: h.Stopping, ReportsDisk: s.cfg.ReportsDisk,
 		LinkSlow: h.Slow,
 	}
 	if s.cfg.Frame != nil {
-		beat.JournalFrame = s.cfg.Frame()
+		heartbeat.JournalFrame = s.cfg.Frame()
 	}
 	if s.cfg.Load != nil {
-		beat.Load = s.cfg.Load()
+		heartbeat.Load = s.cfg.Load()
 	}
 	if s.cfg.SlowEvidence != nil {
-		beat.SlowEvidence = s.cfg.SlowEvidence()
+		heartbeat.SlowEvidence = s.cfg.SlowEvidence()
 	}
-	return beat
+	return heartbeat
 }
 
-// take handles the answer to a beat. sent and at are when the beat was sent, by the
+// take handles the answer to a heartbeat. sent and at are when the heartbeat was sent, by the
 // system's clock and by Clock.Since.
 func (s *Session) take(answer *pb.BeatAnswer, sent time.Time, at time.Duration) {
 	s.control.Clock.observe(answer.ClusterMs, at)
@@ -312,7 +312,7 @@ func (s *Session) take(answer *pb.BeatAnswer, sent time.Time, at time.Duration) 
 	}
 }
 
-// pulse waits between beats, and measures how late it wakes up.
+// pulse waits between heartbeats, and measures how late it wakes up.
 type pulse struct {
 	meter    lagMeter // only used by the goroutine that calls wait
 	reported atomic.Int64
@@ -326,9 +326,9 @@ const (
 	pulseBroken
 )
 
-// wait returns when the next beat is due, ctx ends, or broken is closed.
+// wait returns when the next heartbeat is due, ctx ends, or broken is closed.
 func (p *pulse) wait(ctx context.Context, broken <-chan struct{}) pulseEnd {
-	due := time.Now().Add(UntilBeat())
+	due := time.Now().Add(UntilHeartbeat())
 	timer := time.NewTimer(time.Until(due))
 	defer timer.Stop()
 	select {
@@ -343,14 +343,14 @@ func (p *pulse) wait(ctx context.Context, broken <-chan struct{}) pulseEnd {
 	}
 }
 
-// UntilBeat returns the time until the clock's next multiple of BeatEvery. Periodic work waits for
+// UntilHeartbeat returns the time until the clock's next multiple of HeartbeatEvery. Periodic work waits for
 // that moment, because an idle process spends most of its processor time on waking up.
-func UntilBeat() time.Duration {
+func UntilHeartbeat() time.Duration {
 	now := time.Now()
-	return now.Truncate(BeatEvery).Add(BeatEvery).Sub(now)
+	return now.Truncate(HeartbeatEvery).Add(HeartbeatEvery).Sub(now)
 }
 
-// lagWindow is the number of beats over which the lag is measured. These beats span 10 s.
+// lagWindow is the number of heartbeats over which the lag is measured. These heartbeats span 10 s.
 const lagWindow = 100
 
 // lagMeter measures how late a goroutine wakes up. It is not safe for concurrent use.

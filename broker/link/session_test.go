@@ -36,16 +36,16 @@ func TestAnswersAheadOfTheMetadataDoNotCount_I12(t *testing.T) {
 }
 
 // TestAnswersCountWhileTheMetadataIsBehind keeps a node's metadata behind, as in a busy cluster.
-// The node must still know when its beats were answered. Otherwise, its records never expire.
+// The node must still know when its heartbeats were answered. Otherwise, its records never expire.
 func TestAnswersCountWhileTheMetadataIsBehind(t *testing.T) {
 	meta := &followerOf{}
 	s := NewSession(SessionConfig{Control: &Control{Meta: meta, Clock: NewClock()}, Logger: slog.New(slog.DiscardHandler)})
 	const behind = 2 * maxAhead // the metadata's lag, in answers
-	const limit = time.Duration(3*behind) * BeatEvery
+	const limit = time.Duration(3*behind) * HeartbeatEvery
 	began := time.Now()
 	for i := range 10 * behind {
 		meta.state, _ = metadata.NewState().Apply(uint64(max(1, i-behind)), &pb.Command{})
-		sent := began.Add(time.Duration(i) * BeatEvery)
+		sent := began.Add(time.Duration(i) * HeartbeatEvery)
 		s.take(&pb.BeatAnswer{RaftIndex: uint64(i)}, sent, 0)
 		if at := s.answered.Load(); i > 4*behind && (at == nil || sent.Sub(*at) > limit) {
 			t.Fatalf("after %d answers, the last that counts is %v", i, at)
@@ -53,7 +53,7 @@ func TestAnswersCountWhileTheMetadataIsBehind(t *testing.T) {
 	}
 }
 
-func TestLagIs99thPercentileOfLastBeats(t *testing.T) {
+func TestLagIs99thPercentileOfLastHeartbeats(t *testing.T) {
 	var m lagMeter
 	if m.p99() != 0 {
 		t.Fatal("there is lag before the first beat")
@@ -82,13 +82,13 @@ func TestLagIs99thPercentileOfLastBeats(t *testing.T) {
 	}
 }
 
-// TestBeatsKeepInStep checks that goroutines which start at different times wake up together.
-func TestBeatsKeepInStep(t *testing.T) {
+// TestHeartbeatsKeepInStep checks that goroutines which start at different times wake up together.
+func TestHeartbeatsKeepInStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		began := time.Now() // a multiple of BeatEvery
-		time.Sleep(BeatEvery / 3)
+		began := time.Now() // a multiple of HeartbeatEvery
+		time.Sleep(HeartbeatEvery / 3)
 		new(pulse).wait(t.Context(), nil)
-		if at := time.Since(began); at != BeatEvery {
+		if at := time.Since(began); at != HeartbeatEvery {
 			t.Errorf("the beat is due at %v", at)
 		}
 	})

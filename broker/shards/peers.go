@@ -252,7 +252,7 @@ func (p *peers) openStream(ctx context.Context, cancel context.CancelCauseFunc, 
 
 // push sends the local leaders' messages on one lane to a peer.
 func (p *peers) push(ctx context.Context, q *peer, lane replica.Lane, out grpc.BidiStreamingClient[pb.PushFrame, pb.AnswerFrame]) error {
-	pinging := time.NewTimer(link.UntilBeat())
+	pinging := time.NewTimer(link.UntilHeartbeat())
 	defer pinging.Stop()
 	queue, marks := q.pushes[lane], q.marks[lane]
 	marking := time.NewTimer(time.Hour)
@@ -276,7 +276,7 @@ func (p *peers) push(ctx context.Context, q *peer, lane replica.Lane, out grpc.B
 			}
 		case <-queue.wake:
 		case <-pinging.C:
-			pinging.Reset(link.UntilBeat())
+			pinging.Reset(link.UntilHeartbeat())
 			if lane != replica.Recent || !p.needsPings() && p.elapsed() < pingDue {
 				continue
 			}
@@ -343,7 +343,7 @@ func (p *peers) takeAnswers(q *peer, lane replica.Lane, in grpc.BidiStreamingCli
 // depend on pings; see Host.reading. A ping's answer comes after all answers that were pending on
 // the other node.
 func (p *peers) needsPings() bool {
-	return p.host.answered == nil || p.host.answered() > link.BeatEvery*3/2
+	return p.host.answered == nil || p.host.answered() > link.HeartbeatEvery*3/2
 }
 
 // confirmed reports whether a node has answered a ping that was sent within the given time.

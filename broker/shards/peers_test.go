@@ -270,11 +270,11 @@ func (s *pingCounter) Send(*pb.PushFrame) error {
 // TestPingsBeginBeforeTheReadLeaseEnds checks that an idle stream is silent while the raft leader
 // answers, and has a ping on its way before reads depend on one.
 func TestPingsBeginBeforeTheReadLeaseEnds(t *testing.T) {
-	for answered, want := range map[time.Duration]bool{link.BeatEvery: false, 2 * link.BeatEvery: true} {
+	for answered, want := range map[time.Duration]bool{link.HeartbeatEvery: false, 2 * link.HeartbeatEvery: true} {
 		synctest.Test(t, func(t *testing.T) {
 			e := newEnv("n1", 1, link.NewClock(), nil, slog.New(slog.DiscardHandler))
 			p := newPeers(t.Context(), "n1", "c", 1, &Host{answered: func() time.Duration { return answered }}, nil, e.Elapsed, 1, e.logger)
-			ctx, cancel := context.WithTimeout(t.Context(), 2*link.BeatEvery+time.Millisecond)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*link.HeartbeatEvery+time.Millisecond)
 			defer cancel()
 			s := &pingCounter{}
 			_ = p.push(ctx, p.peer("n2"), replica.Recent, s)

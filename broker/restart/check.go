@@ -19,7 +19,7 @@ type Kind string
 
 const (
 	Doubt       Kind = "doubt"       // the broker's metadata may be outdated
-	Majority    Kind = "majority"    // the metadata would lose its majority
+	Quorum      Kind = "majority"    // the metadata would lose its majority
 	OnlyCopy    Kind = "only-copy"   // the other disks are not known to have all acknowledged records
 	Unavailable Kind = "unavailable" // no running broker could lead the shard
 	Writes      Kind = "writes"      // too few in-sync replicas would run to acknowledge a put
@@ -70,7 +70,7 @@ func Check(f Facts) Verdict {
 				others++
 			}
 		}
-		v.checkMajority(f, others)
+		v.checkQuorum(f, others)
 		v.checkShards(f, others)
 	}
 	v.Safe = len(v.Risks) == 0
@@ -84,7 +84,7 @@ func staysUp(b *pb.Broker) bool {
 	return !b.GetMaintenance() && (b.GetState() == pb.BrokerState_BROKER_STATE_LIVE || b.GetState() == pb.BrokerState_BROKER_STATE_DRAINING)
 }
 
-func (v *Verdict) checkMajority(f Facts, others int) {
+func (v *Verdict) checkQuorum(f Facts, others int) {
 	voters, left, votes := 0, 0, false
 	var missing []string
 	for _, s := range f.Servers {
@@ -104,7 +104,7 @@ func (v *Verdict) checkMajority(f Facts, others int) {
 		}
 	}
 	if need := voters/2 + 1; votes && left < need {
-		r := v.risk(Majority, others < 2)
+		r := v.risk(Quorum, others < 2)
 		r.What = fmt.Sprintf("the metadata would lose its quorum: %d of %s would run, and it needs %d", left, text.Plural(voters, "voter"), need)
 		r.waitFor(missing...)
 	}

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// retrial is the pause after probes have cleared a suspect. It keeps probes a small share of the traffic under overload.
-	retrial = 5 * time.Second
+	// recheckPause is the pause after probes have cleared a suspect. It keeps probes a small share of the traffic under overload.
+	recheckPause = 5 * time.Second
 	// roomFactor is how many times this node's traffic a path must carry to count as better.
 	roomFactor = 3
 	// echoTraffic sizes an echo: it has the bytes that this node sends in this time.
@@ -47,11 +47,11 @@ type Config struct {
 // A Detector collects this node's evidence for the Judge: its slow followers, whether its own link is slow, and the latency of
 // its disk. It finds nothing unless Run runs. Its methods may be called concurrently.
 type Detector struct {
-	cfg      Config
-	accusals chan [2]stream.NodeID // capacity 1; the peers with which to compare this node's link
-	disk     atomic.Pointer[pb.DiskLatency]
-	written  int64                                            // Disk.Written at the last measurement; owned by Run
-	slow     atomic.Pointer[map[stream.NodeID]*pb.SlowBroker] // never nil; the map never changes
+	cfg        Config
+	linkChecks chan [2]stream.NodeID // capacity 1; the peers with which to compare this node's link
+	disk       atomic.Pointer[pb.DiskLatency]
+	written    int64                                            // Disk.Written at the last measurement; owned by Run
+	slow       atomic.Pointer[map[stream.NodeID]*pb.SlowBroker] // never nil; the map never changes
 
 	mu        sync.Mutex // guards followers, and serializes the changes of slow
 	followers map[stream.NodeID]*Follower
@@ -59,7 +59,7 @@ type Detector struct {
 
 // New returns a detector that has found nothing.
 func New() *Detector {
-	d := &Detector{accusals: make(chan [2]stream.NodeID, 1), followers: make(map[stream.NodeID]*Follower)}
+	d := &Detector{linkChecks: make(chan [2]stream.NodeID, 1), followers: make(map[stream.NodeID]*Follower)}
 	d.slow.Store(&map[stream.NodeID]*pb.SlowBroker{})
 	return d
 }
@@ -93,10 +93,10 @@ func (d *Detector) Evidence() *pb.SlowEvidence {
 	return evidence
 }
 
-// Accuse asks for a comparison of this node's link with the path between two peers.
-func (d *Detector) Accuse(peers [2]stream.NodeID) {
+// RequestLinkCheck asks for a comparison of this node's link with the path between two peers.
+func (d *Detector) RequestLinkCheck(peers [2]stream.NodeID) {
 	select {
-	case d.accusals <- peers:
+	case d.linkChecks <- peers:
 	default:
 	}
 }
@@ -107,14 +107,14 @@ func (d *Detector) Run(ctx context.Context, cfg Config) {
 	suspects := make(chan suspect) // a trial in progress makes the next one wait
 	var trials sync.WaitGroup
 	defer trials.Wait()
-	trials.Go(func() { d.tryFollowers(ctx, suspects) })
-	trials.Go(func() { d.tryOwnLink(ctx) })
+	trials.Go(func() { d.checkFollowers(ctx, suspects) })
+	trials.Go(func() { d.checkOwnLink(ctx) })
 	for wait.For(ctx, untilNextSecond()) == nil {
 		d.measureDisk()
 		all := d.endSecond()
 		d.reviewFollowers(all, suspects)
 		if peers, ok := slowToTwo(all); ok {
-			d.Accuse(peers)
+			d.RequestLinkCheck(peers)
 		}
 	}
 }

@@ -35,19 +35,19 @@ func (d *Detector) reviewFollowers(all map[stream.NodeID]waits, suspects chan<- 
 	}
 }
 
-func (d *Detector) tryFollowers(ctx context.Context, suspects <-chan suspect) {
+func (d *Detector) checkFollowers(ctx context.Context, suspects <-chan suspect) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case s := <-suspects:
-			d.try(ctx, s)
+			d.checkFollower(ctx, s)
 		}
 	}
 }
 
-// try begins or ends the finding about a follower.
-func (d *Detector) try(ctx context.Context, s suspect) {
+// checkFollower begins or ends the finding about a follower.
+func (d *Detector) checkFollower(ctx context.Context, s suspect) {
 	if d.hasFinding(s.node) {
 		if !d.cfg.Network.Suspect(ctx, s.node, [2]stream.NodeID{}) { // a lossy link can be lucky for some seconds
 			d.set(s.node, nil)
@@ -65,7 +65,7 @@ func (d *Detector) try(ctx context.Context, s suspect) {
 	sent := traffic(d.cfg.Sent())
 	path, err := d.cfg.Network.Measure(ctx, d.cfg.Node, s.evidence.Peer, sent.echoBytes())
 	if err != nil || !sent.fitsIn(path) {
-		_ = wait.For(ctx, retrial)
+		_ = wait.For(ctx, recheckPause)
 		return
 	}
 	d.set(s.node, d.findingOf(s.node, s.evidence))

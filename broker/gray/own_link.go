@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// acquittals is how many comparisons in a row must find nothing before this node's link counts as good again.
-	acquittals = 2
+	// goodChecksToClear is how many comparisons in a row must find nothing before this node's link counts as good again.
+	goodChecksToClear = 2
 	// minStall is a little below the time after which TCP retransmits a lost packet.
 	minStall = 150 * time.Millisecond
-	// maxInconclusive is how many comparisons may fail before a finding ends without an acquittal. A peer may be gone.
+	// maxInconclusive is how many comparisons may fail before a finding ends without a good check. A peer may be gone.
 	maxInconclusive = 12
 )
 
@@ -34,31 +34,31 @@ func slowToTwo(all map[stream.NodeID]waits) (peers [2]stream.NodeID, ok bool) {
 	return peers, first.recurs() && second.total() > 0
 }
 
-// tryOwnLink handles accusals until ctx ends. Two comparisons in a row must agree.
-func (d *Detector) tryOwnLink(ctx context.Context) {
+// checkOwnLink handles requests for link checks until ctx ends. Two comparisons in a row must agree.
+func (d *Detector) checkOwnLink(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case peers := <-d.accusals:
+		case peers := <-d.linkChecks:
 			sent := traffic(d.cfg.Sent()) // before the probes add to it
 			finding, _ := d.compare(ctx, peers, sent)
 			if finding != nil {
 				finding, _ = d.compare(ctx, peers, sent)
 			}
 			if finding != nil {
-				d.standAside(ctx, peers, sent, finding)
+				d.reportOwnLink(ctx, peers, sent, finding)
 			}
-			_ = wait.For(ctx, retrial)
+			_ = wait.For(ctx, recheckPause)
 		}
 	}
 }
 
-// standAside reports this node as slow until its link is good.
-func (d *Detector) standAside(ctx context.Context, peers [2]stream.NodeID, sent traffic, finding *pb.SlowBroker) {
+// reportOwnLink reports this node as slow until its link is good.
+func (d *Detector) reportOwnLink(ctx context.Context, peers [2]stream.NodeID, sent traffic, finding *pb.SlowBroker) {
 	d.set(d.cfg.Node, finding)
 	defer d.set(d.cfg.Node, nil)
-	for good, failed := 0, 0; good < acquittals && failed < maxInconclusive && wait.For(ctx, retrial) == nil; {
+	for good, failed := 0, 0; good < goodChecksToClear && failed < maxInconclusive && wait.For(ctx, recheckPause) == nil; {
 		switch finding, err := d.compare(ctx, peers, sent); {
 		case err != nil:
 			failed++

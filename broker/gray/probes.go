@@ -73,7 +73,7 @@ func (s *Service) Measure(ctx context.Context, r *pb.MeasureRequest) (*pb.PathTi
 // Suspect makes this broker examine its own link.
 func (s *Service) Suspect(_ context.Context, r *pb.SuspectRequest) (*pb.SuspectResponse, error) {
 	if r.FirstPeer != "" {
-		s.Detector.Accuse([2]stream.NodeID{stream.NodeID(r.FirstPeer), stream.NodeID(r.SecondPeer)})
+		s.Detector.RequestLinkCheck([2]stream.NodeID{stream.NodeID(r.FirstPeer), stream.NodeID(r.SecondPeer)})
 	}
 	return &pb.SuspectResponse{Slow: s.Detector.hasFinding(stream.NodeID(s.Brokers.Control.Node))}, nil
 }

@@ -78,8 +78,8 @@ type Node struct {
 	forming bool // this node forms the cluster of its list, and can't give up the list any more
 }
 
-// Place is the cluster that a node belongs to.
-type Place struct {
+// Membership is the cluster that a node belongs to.
+type Membership struct {
 	ClusterID string
 	// Bootstrap is raft's first configuration if this node must write it, else nil. The
 	// broker calls Formed when the configuration is on its disk.
@@ -136,7 +136,7 @@ func (f *Node) view(members []member.Member, stable bool) view {
 
 // Find waits until it knows the node's cluster, and logs what it waits for. It returns an
 // error only if ctx ends, the disk fails, or an operator must act.
-func (f *Node) Find(ctx context.Context) (Place, error) {
+func (f *Node) Find(ctx context.Context) (Membership, error) {
 	var (
 		since  time.Time // when the members last changed
 		last   []member.Member
@@ -145,7 +145,7 @@ func (f *Node) Find(ctx context.Context) (Place, error) {
 	)
 	for {
 		if err := f.tellGossip(); err != nil {
-			return Place{}, err
+			return Membership{}, err
 		}
 		members, changed := f.gossip.Watch()
 		now := time.Now()
@@ -168,7 +168,7 @@ func (f *Node) Find(ctx context.Context) (Place, error) {
 				err = f.tellGossip()
 			}
 			if err != nil {
-				return Place{}, err
+				return Membership{}, err
 			}
 			return *found, nil
 		}
@@ -177,7 +177,7 @@ func (f *Node) Find(ctx context.Context) (Place, error) {
 		select {
 		case <-ctx.Done():
 			timer.Stop()
-			return Place{}, stream.Errorf(stream.Unavailable, "broker.form", "%s: %w", told, context.Cause(ctx))
+			return Membership{}, stream.Errorf(stream.Unavailable, "broker.form", "%s: %w", told, context.Cause(ctx))
 		case <-changed:
 		case <-f.wake:
 		case <-timer.C:
@@ -187,7 +187,7 @@ func (f *Node) Find(ctx context.Context) (Place, error) {
 }
 
 // perform does one step. It returns the place, or why the place is not known yet.
-func (f *Node) perform(ctx context.Context, step step, members []member.Member) (*Place, string, error) {
+func (f *Node) perform(ctx context.Context, step step, members []member.Member) (*Membership, string, error) {
 	switch step.action {
 	case stepResume:
 		return f.resume()
@@ -199,7 +199,7 @@ func (f *Node) perform(ctx context.Context, step step, members []member.Member) 
 		if err := f.formed(step.cluster); err != nil {
 			return nil, "", err
 		}
-		return &Place{ClusterID: step.cluster, Bootstrap: step.list}, "", nil
+		return &Membership{ClusterID: step.cluster, Bootstrap: step.list}, "", nil
 	case stepFound:
 		return f.found(ctx, step.list, members)
 	case stepAbandon:
@@ -213,7 +213,7 @@ func (f *Node) perform(ctx context.Context, step step, members []member.Member) 
 
 // resume returns the cluster of the raft state on the disk. The cluster id is missing if the process
 // crashed after it wrote raft's first configuration; resume then takes the id from the promise.
-func (f *Node) resume() (*Place, string, error) {
+func (f *Node) resume() (*Membership, string, error) {
 	f.mu.Lock()
 	cluster := f.cluster
 	if cluster == "" && f.promise != nil {
@@ -226,7 +226,7 @@ func (f *Node) resume() (*Place, string, error) {
 	if err := f.formed(cluster); err != nil {
 		return nil, "", err
 	}
-	return &Place{ClusterID: cluster}, "", nil
+	return &Membership{ClusterID: cluster}, "", nil
 }
 
 // Formed saves the cluster id and publishes it by gossip. The caller has written raft's
@@ -269,7 +269,7 @@ func (f *Node) abandon() error {
 }
 
 // join asks the nodes of a cluster to admit this node. Only the raft leader can admit nodes.
-func (f *Node) join(ctx context.Context, cluster string, members []member.Member) (*Place, string, error) {
+func (f *Node) join(ctx context.Context, cluster string, members []member.Member) (*Membership, string, error) {
 	req := &pb.JoinRequest{NodeId: string(f.self.NodeID), DiskId: f.self.DiskID, RaftAddress: f.self.Raft, FeatureLevel: metadata.FeatureLevel}
 	f.mu.Lock()
 	req.ClusterId = f.cluster
@@ -300,7 +300,7 @@ func (f *Node) join(ctx context.Context, cluster string, members []member.Member
 		if err := f.formed(cluster); err != nil {
 			return nil, "", err
 		}
-		return &Place{ClusterID: cluster}, "", nil
+		return &Membership{ClusterID: cluster}, "", nil
 	}
 	switch {
 	case idTaken == nil:
@@ -318,7 +318,7 @@ func (f *Node) join(ctx context.Context, cluster string, members []member.Member
 
 // found binds this node to its list if necessary, and asks the other nodes for their promises. Once
 // all have promised, this node may form the cluster.
-func (f *Node) found(ctx context.Context, list []*pb.Founder, members []member.Member) (*Place, string, error) {
+func (f *Node) found(ctx context.Context, list []*pb.Founder, members []member.Member) (*Membership, string, error) {
 	p, err := f.bind(list)
 	if err != nil || p == nil {
 		return nil, "", err
@@ -335,7 +335,7 @@ func (f *Node) found(ctx context.Context, list []*pb.Founder, members []member.M
 		return nil, "", nil // Promise has bound this node to the list of a smaller founder
 	}
 	f.forming = true
-	return &Place{ClusterID: p.ClusterID, Bootstrap: p.voters()}, "", nil
+	return &Membership{ClusterID: p.ClusterID, Bootstrap: p.voters()}, "", nil
 }
 
 // bind returns this node's own list. If the node is not bound yet, bind saves the given list. It

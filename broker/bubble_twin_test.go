@@ -32,7 +32,7 @@ func TestBubbleCopyGivesWayToRunningBroker_I28(t *testing.T) {
 		}
 		old := n.cloneTo("10.0.0.8")
 		refused(n.cloneTo("10.0.0.7"))
-		if seen := n.broker().group.Namesakes(); len(seen) > 0 {
+		if seen := n.broker().group.DuplicateNodes(); len(seen) > 0 {
 			c.t.Errorf("the copy has joined gossip: %v", seen)
 		}
 

@@ -28,7 +28,7 @@ func (b *Broker) refuseRegisteredTwin(ctx context.Context, ownHost string) error
 
 // refuseMovedTwin finds by gossip a twin that has changed its address since the copy was made.
 func (b *Broker) refuseMovedTwin(ctx context.Context) error {
-	for _, m := range b.group.Namesakes() {
+	for _, m := range b.group.DuplicateNodes() {
 		if m.GRPC == b.recovery.disk.GRPCAddress || m.GRPC == b.group.Self().GRPC {
 			continue
 		}

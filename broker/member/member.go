@@ -239,8 +239,8 @@ func (g *Group) Watch() ([]Member, <-chan struct{}) {
 	return members, g.changed
 }
 
-// Namesakes returns the other processes with this node's id that gossip takes for alive.
-func (g *Group) Namesakes() (others []Member) {
+// DuplicateNodes returns the other processes with this node's id that gossip takes for alive.
+func (g *Group) DuplicateNodes() (others []Member) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for name, m := range g.seen {

@@ -74,7 +74,7 @@ type Archive struct {
 	logger      *slog.Logger
 	cache       *cache
 	waits       waits
-	damaged     keySet                           // the chunks that failed their checksums at their last load
+	corrupt     keySet                           // the chunks that failed their checksums at their last load
 	failed      keySet                           // those whose last download has failed
 	encoding    chan struct{}                    // has one element per chunk that is being encoded
 	uploads     chan struct{}                    // has one element per running upload

@@ -46,7 +46,7 @@ type cache struct {
 	stop      context.CancelFunc
 	// spilled tells giveWay that the disk has files. Its capacity is 1.
 	spilled chan struct{}
-	repeats repeats
+	repeats redownloads
 
 	mu           sync.Mutex // guards the fields below; release it with unlock
 	entries      map[string]*entry

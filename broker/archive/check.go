@@ -21,11 +21,11 @@ const (
 	checkTime = 2 * time.Second
 	// verifyAgain is the pause before a leader looks again for a missing chunk.
 	verifyAgain = 5 * time.Second
-	// maxDamaged limits the damaged chunks that a node remembers.
-	maxDamaged = 1000
+	// maxCorrupt limits the damaged chunks that a node remembers.
+	maxCorrupt = 1000
 )
 
-// keySet has the newest maxDamaged keys of chunks with a problem.
+// keySet has the newest maxCorrupt keys of chunks with a problem.
 type keySet struct {
 	mu   sync.Mutex
 	keys []string
@@ -35,7 +35,7 @@ func (d *keySet) set(key string, member bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.keys = slices.DeleteFunc(d.keys, func(k string) bool { return k == key }); member {
-		d.keys = append(d.keys[max(0, len(d.keys)+1-maxDamaged):], key)
+		d.keys = append(d.keys[max(0, len(d.keys)+1-maxCorrupt):], key)
 	}
 }
 
@@ -140,7 +140,7 @@ func (a *Archive) Check(ctx context.Context, s Shard, req *pb.CheckArchiveReques
 		if c.key != "" {
 			answer.Chunks++
 			afterMs = c.firstMs
-			if err := a.readBack(ctx, c, req.Read); !errors.Is(err, errDamaged) {
+			if err := a.readBack(ctx, c, req.Read); !errors.Is(err, errCorrupt) {
 				afterMs = c.LastMs
 				return err
 			}
@@ -168,7 +168,7 @@ func (a *Archive) Check(ctx context.Context, s Shard, req *pb.CheckArchiveReques
 
 // readBack verifies a chunk's checksums if a reader has found it damaged, or if always is set.
 func (a *Archive) readBack(ctx context.Context, c object, always bool) error {
-	if !always && !a.damaged.has(c.key) {
+	if !always && !a.corrupt.has(c.key) {
 		return nil
 	}
 	ctx, cancel := bucket.UntilStalled(ctx, callTimeout)

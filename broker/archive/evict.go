@@ -41,8 +41,8 @@ func (a *Archive) outlasts(s *pb.Stream) bool {
 	return time.Duration(s.RetentionHours)*time.Hour > a.cfg.After
 }
 
-// Works reports whether the last round has succeeded.
-func (a *Archive) Works() bool { return a.roundFailure.Load() == nil }
+// IsHealthy reports whether the last round has succeeded.
+func (a *Archive) IsHealthy() bool { return a.roundFailure.Load() == nil }
 
 // evictBefore returns the latest time that a broker of a shard asks for, or 0.
 func (a *Archive) evictBefore(sh *pb.Shard) (ms int64) {
@@ -58,7 +58,7 @@ func (a *Archive) evictBefore(sh *pb.Shard) (ms int64) {
 func (a *Archive) rest(ctx context.Context, pause time.Duration) error {
 	timer := time.NewTimer(pause)
 	defer timer.Stop()
-	if !a.Works() && wait.For(ctx, min(pause, time.Second)) != nil {
+	if !a.IsHealthy() && wait.For(ctx, min(pause, time.Second)) != nil {
 		return ctx.Err()
 	}
 	select {

@@ -8,8 +8,8 @@ import (
 	"shardstream/stream"
 )
 
-// Mark stores the marker of the archive of a cluster that is being restored.
-func Mark(ctx context.Context, b bucket.Bucket, cluster *pb.ClusterInfo) error {
+// WriteMarker stores the marker of the archive of a cluster that is being restored.
+func WriteMarker(ctx context.Context, b bucket.Bucket, cluster *pb.ClusterInfo) error {
 	return b.Put(ctx, markerOf(cluster), []byte(markerText))
 }
 

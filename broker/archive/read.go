@@ -297,7 +297,7 @@ func spanAt(sh *pb.Shard, o uint64) (_ *pb.ArchiveSpan, from uint64) {
 
 var (
 	errUnsure  = errors.New("the recovered cluster has not found the archive's end yet")
-	errDamaged = errors.New("fails its checksum")
+	errCorrupt = errors.New("fails its checksum")
 )
 
 // remedy is what an operator can do about a missing or damaged chunk.
@@ -340,7 +340,7 @@ func (a *Archive) objectAt(ctx context.Context, p part, o uint64) (object, error
 func (a *Archive) load(ctx context.Context, id stream.ShardID, c object) (e *entry, err error) {
 	if c.key == "" {
 		err = lostChunk(fmt.Errorf("the chunk for the offsets %d-%d is missing below %s", c.From, c.To-1, c.dir))
-	} else if e, err = a.fetch(ctx, id, a.loadOf(c)); !errors.Is(err, errDamaged) {
+	} else if e, err = a.fetch(ctx, id, a.loadOf(c)); !errors.Is(err, errCorrupt) {
 		return e, err
 	}
 	if c.givenUp {
@@ -357,7 +357,7 @@ func (a *Archive) fetch(ctx context.Context, id stream.ShardID, l load) (*entry,
 		return e, err
 	}
 	a.waits.refused(l.key, id)
-	if time.Since(time.UnixMilli(a.progressMs.Load())) < recentProgress && !a.damaged.has(l.key) && !a.failed.has(l.key) {
+	if time.Since(time.UnixMilli(a.progressMs.Load())) < recentProgress && !a.corrupt.has(l.key) && !a.failed.has(l.key) {
 		err = stream.WithReason(err, stream.ArchiveLoading)
 	}
 	return nil, err
@@ -384,8 +384,8 @@ func (a *Archive) loadOf(c object) load {
 		a.downloaded.Add(int64(len(content)))
 		var ok bool
 		e.batches, ok = c.Batches(content)
-		if a.damaged.set(c.key, !ok); !ok {
-			return 0, lostChunk(fmt.Errorf("%s %w", c.key, errDamaged))
+		if a.corrupt.set(c.key, !ok); !ok {
+			return 0, lostChunk(fmt.Errorf("%s %w", c.key, errCorrupt))
 		}
 		for _, b := range e.batches {
 			e.bytes += b.UncompressedLen()

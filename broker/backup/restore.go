@@ -275,7 +275,7 @@ func (k *Backup) Restore(ctx context.Context, dir, cluster, node string, nodes [
 	}
 	return broker.Restore(dir, node, k.state, r, func(state *metadata.State) error {
 		if r.Archive != nil && node == r.Founder { // only once, so that brokers notice if they do not share the location
-			if err := archive.Mark(ctx, k.archive, state.Cluster()); err != nil {
+			if err := archive.WriteMarker(ctx, k.archive, state.Cluster()); err != nil {
 				return err
 			}
 		}

@@ -70,7 +70,7 @@ func (h *Host) DiskStatus() *pb.DiskStatus {
 		return nil
 	}
 	disk := placement.Disk{Capacity: usage.Capacity, Used: usage.Used}
-	archiveKeepsUp := h.Archive.Works() && disk.Fits(0, h.disk.highWater+evictionDepth/2)
+	archiveKeepsUp := h.Archive.IsHealthy() && disk.Fits(0, h.disk.highWater+evictionDepth/2)
 	streams := h.growth(archiveKeepsUp)
 	seconds := fullIn(streams, usage.Capacity-usage.Used)
 	status := &pb.DiskStatus{

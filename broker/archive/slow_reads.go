@@ -17,15 +17,15 @@ const (
 	retryGap = 25 * time.Second
 )
 
-// repeats counts the downloads of chunks that the cache has evicted before their readers had finished them.
-type repeats struct {
+// redownloads counts the downloads of chunks that the cache has evicted before their readers had finished them.
+type redownloads struct {
 	mu      sync.Mutex // guards the fields below
 	evicted map[string]time.Time
 	recent  []time.Time
 	total   int64
 }
 
-func (r *repeats) noteEviction(key string) {
+func (r *redownloads) noteEviction(key string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.evicted == nil || len(r.evicted) >= maxRemembered {
@@ -34,7 +34,7 @@ func (r *repeats) noteEviction(key string) {
 	r.evicted[key] = time.Now()
 }
 
-func (r *repeats) noteLoad(key string) {
+func (r *redownloads) noteLoad(key string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if time.Since(r.evicted[key]) < unfinishedLife {
@@ -45,7 +45,7 @@ func (r *repeats) noteLoad(key string) {
 }
 
 // counts returns the repeated downloads of the last minute, and of all time.
-func (r *repeats) counts() (recent int, total int64) {
+func (r *redownloads) counts() (recent int, total int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.recent = slices.DeleteFunc(r.recent, func(at time.Time) bool { return time.Since(at) >= time.Minute })

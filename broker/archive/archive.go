@@ -107,7 +107,7 @@ type failure struct {
 func New(cfg Config, control *link.Control, incarnation uint64, logger *slog.Logger) *Archive {
 	cfg.CacheBytes, cfg.ChunkBytes = cmp.Or(cfg.CacheBytes, 256<<20), cmp.Or(cfg.ChunkBytes, defaultChunkBytes)
 	a := &Archive{cfg: cfg, control: control, incarnation: incarnation, logger: logger, cache: newCache(cfg.CacheBytes, cfg.DiskCache), newID: uuid.NewString()}
-	a.encoding = make(chan struct{}, chunk.AtOnce())
+	a.encoding = make(chan struct{}, chunk.Concurrency())
 	a.uploads = make(chan struct{}, maxSending)
 	a.wake = make(chan struct{}, 1)
 	a.doubt.Store(&failure{err: postponed("it has just started")})

@@ -74,7 +74,7 @@ func Encode(from, to uint64, batches []stream.Batch, mayCompress bool) (Chunk, [
 // Batches returns the batches in an object's content, and reports whether all checksums are right (I14).
 // Each batch is the one that Encode got, or its Plain form.
 func (c Chunk) Batches(content []byte) (batches []stream.Batch, ok bool) {
-	if content, ok = unpack(content); !ok {
+	if content, ok = decompress(content); !ok {
 		return nil, false
 	}
 	var sum uint32

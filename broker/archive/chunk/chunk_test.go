@@ -55,7 +55,7 @@ func TestEachFormReturnsItsBatches_T3(t *testing.T) {
 		{"encrypted", stamped(batchOf(noise, 0).EncryptCopy(aead, 1)), true, false, true},
 		{"random and compressed", stamped(batchOf(noise, 0), batchOf(text, stream.S2)), true, false, false},
 		{"does not unpack", stamped(batchOf(text, 0), broken), true, false, false},
-		{"too large to unpack", slices.Repeat(stamped(batchOf(make([]byte, 1<<20), stream.S2)), maxUnpacked>>20), true, false, false},
+		{"too large to unpack", slices.Repeat(stamped(batchOf(make([]byte, 1<<20), stream.S2)), maxUncompressed>>20), true, false, false},
 	} {
 		made, content := Encode(0, 40, c.batches, c.mayCompress)
 		if got, ok := Parse(made.Name()); !ok || got != made || (strings.Count(made.Name(), "-") == 3) != c.oldName {
@@ -86,14 +86,14 @@ func TestOtherNamesAreIgnored(t *testing.T) {
 	}
 }
 
-func TestAnyDamageIsFound_I14(t *testing.T) {
+func TestAnyCorruptionIsFound_I14(t *testing.T) {
 	c, content := Encode(0, 2, stamped(batchOf(text, 0), batchOf(text, stream.S2)), true)
 	for bit := range 8 * len(content) {
 		flipped := slices.Clone(content)
 		flipped[bit/8] ^= 1 << (bit % 8)
-		for _, damaged := range [][]byte{flipped, content[:bit/8]} {
-			if _, ok := c.Batches(damaged); ok {
-				t.Errorf("%d bytes with damage at bit %d pass", len(damaged), bit)
+		for _, corrupt := range [][]byte{flipped, content[:bit/8]} {
+			if _, ok := c.Batches(corrupt); ok {
+				t.Errorf("%d bytes with damage at bit %d pass", len(corrupt), bit)
 			}
 		}
 	}
@@ -101,7 +101,7 @@ func TestAnyDamageIsFound_I14(t *testing.T) {
 
 func TestStatedSizeBoundsTheMemory(t *testing.T) {
 	c, content := Encode(0, 1, stamped(batchOf(make([]byte, 4<<20), 0)), true)
-	for _, size := range []uint32{0, 1000, maxUnpacked + 1, math.MaxUint32} {
+	for _, size := range []uint32{0, 1000, maxUncompressed + 1, math.MaxUint32} {
 		var ok bool
 		if n := testkit.Allocated(func() { _, ok = c.Batches(finish(content, size)) }); ok || n > 1<<20 {
 			t.Fatalf("the size %d costs %d bytes, and ok is %v", size, n, ok)
@@ -116,7 +116,7 @@ func FuzzBatches(f *testing.F) {
 	f.Fuzz(func(t *testing.T, frame []byte, size uint16) {
 		Chunk{}.Batches(frame)
 		content := finish(append(make([]byte, headerSize), frame...), uint32(size))
-		raw, _ := unpack(content)
+		raw, _ := decompress(content)
 		if batches, ok := (Chunk{CRC: crc32.Checksum(raw, castagnoli)}).Batches(content); ok && len(slices.Concat(batches...)) != int(size) {
 			t.Fatalf("the batches do not have the stated %d bytes", size)
 		}

@@ -23,21 +23,21 @@ const (
 	magic      = "SSZ1"
 	headerSize = 12
 
-	// maxUnpacked limits the size of the unpacked frame. A backup's chunk can have 16 MiB and one more batch.
-	maxUnpacked = 32 << 20
+	// maxUncompressed limits the size of the unpacked frame. A backup's chunk can have 16 MiB and one more batch.
+	maxUncompressed = 32 << 20
 	// minGain is the least share that compression must save to be worth the readers' time: one byte in minGain.
 	minGain = 16
 	// decodeSlack is the spare capacity that zstd's fastest decoder needs.
 	decodeSlack = 32
 )
 
-// AtOnce returns how many chunks a broker should compress or unpack at once. A chunk occupies a core for
+// Concurrency returns how many chunks a broker should compress or unpack at once. A chunk occupies a core for
 // many milliseconds, and puts need the other cores.
-func AtOnce() int { return max(1, runtime.GOMAXPROCS(0)/2) }
+func Concurrency() int { return max(1, runtime.GOMAXPROCS(0)/2) }
 
 // The constructors fail only for wrong options. Chunks have their own decoder, so that no batch waits for a chunk.
 var (
-	decoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(AtOnce()), zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderMaxMemory(maxUnpacked))
+	decoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(Concurrency()), zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderMaxMemory(maxUncompressed))
 	encoders   = sync.Pool{New: func() any {
 		e, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
 			zstd.WithEncoderCRC(false), zstd.WithWindowSize(1<<20))
@@ -56,7 +56,7 @@ func compress(space []byte, batches []stream.Batch, limit int) (content []byte, 
 			size += b.UncompressedLen()
 		}
 	}
-	if ciphertext >= limit || size > maxUnpacked {
+	if ciphertext >= limit || size > maxUncompressed {
 		return nil, 0, false
 	}
 	// EncodeAll would create a channel, which tests in virtual time can't share.
@@ -88,13 +88,13 @@ func finish(content []byte, size uint32) []byte {
 	return content
 }
 
-// unpack returns the bytes of the batches in an object of either form. ok is false if it finds damage.
-func unpack(content []byte) (_ []byte, ok bool) {
+// decompress returns the bytes of the batches in an object of either form. ok is false if it finds damage.
+func decompress(content []byte) (_ []byte, ok bool) {
 	if len(content) < headerSize || string(content[:len(magic)]) != magic {
 		return content, true
 	}
 	size := binary.LittleEndian.Uint32(content[8:])
-	if size > maxUnpacked || crc32.Checksum(content[8:], castagnoli) != binary.LittleEndian.Uint32(content[4:]) {
+	if size > maxUncompressed || crc32.Checksum(content[8:], castagnoli) != binary.LittleEndian.Uint32(content[4:]) {
 		return nil, false
 	}
 	out, err := decoder.DecodeAll(content[headerSize:], make([]byte, 0, size+decodeSlack))

@@ -255,7 +255,7 @@ func TestShortAbsencesKeepTheGroups(t *testing.T) {
 	})
 }
 
-func TestDrainAndDamageEndInGroups(t *testing.T) {
+func TestDrainAndCorruptionEndInGroups(t *testing.T) {
 	inBothModes(t, "a b c d e f g", func(t *testing.T, w *planWorld) {
 		id := w.create("s", 42)
 		w.settle()
@@ -265,7 +265,7 @@ func TestDrainAndDamageEndInGroups(t *testing.T) {
 		w.apply(&pb.Command{Op: &pb.Command_RemoveBroker{RemoveBroker: &pb.RemoveBroker{NodeId: "g"}}})
 		w.calm()
 		for i, shard := range w.state.Shards(id) {
-			w.damage(shard, shard.Replicas[i%3].NodeId)
+			w.corrupt(shard, shard.Replicas[i%3].NodeId)
 		}
 		w.settle()
 		w.check()

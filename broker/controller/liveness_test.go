@@ -46,7 +46,7 @@ func (w *planWorld) emptyDisk(node string) {
 	w.try(registerCommand(node, fmt.Sprint("disk of ", w.state.Index()), metadata.FeatureLevel))
 }
 
-func (w *planWorld) damage(shard *pb.Shard, node string) {
+func (w *planWorld) corrupt(shard *pb.Shard, node string) {
 	for _, r := range shard.GetReplicas() {
 		if r.NodeId == node {
 			w.try(&pb.Command{Op: &pb.Command_MarkSuspect{MarkSuspect: &pb.MarkSuspect{
@@ -78,7 +78,7 @@ func (w *planWorld) recover() {
 // left, and then adds brokers.
 func TestRecoveredShardGetsReplicasOnNewBrokers(t *testing.T) {
 	w, id := settledStream(t, 1, "a", "b")
-	w.damage(w.state.Shard(id, 0), "a")
+	w.corrupt(w.state.Shard(id, 0), "a")
 	w.fence("b") // b never returns
 	w.recover()
 	if shard := w.state.Shard(id, 0); metadata.LeaderNode(shard) != "a" || len(shard.Replicas) != 1 {
@@ -89,16 +89,16 @@ func TestRecoveredShardGetsReplicasOnNewBrokers(t *testing.T) {
 	w.check()
 }
 
-// TestStreamFormsWithoutADamagedReplica damages a broker's journal while a stream is being
+// TestStreamFormsWithoutACorruptReplica damages a broker's journal while a stream is being
 // created. The broker then reports its new replicas as damaged, although they are empty.
-func TestStreamFormsWithoutADamagedReplica(t *testing.T) {
+func TestStreamFormsWithoutACorruptReplica(t *testing.T) {
 	w := newPlanWorld(t, "a", "b", "c")
 	id := w.create("s", 1)
 	shard := w.state.Shard(id, 0)
 	w.apply(&pb.Command{Op: &pb.Command_ReplicasCreated{ReplicasCreated: &pb.ReplicasCreated{
 		NodeId: "a", Incarnation: 1, Replicas: []*pb.ReplicaRef{{StreamId: id, ReplicaId: metadata.ReplicaOn(shard, "a").Id}},
 	}}})
-	w.damage(shard, "a")
+	w.corrupt(shard, "a")
 	w.settle()
 	w.checkActive(id)
 	w.check()
@@ -148,7 +148,7 @@ func withHoles(t *testing.T, shards int, first []string) (*planWorld, uint64) {
 	w.settle()
 	for _, shard := range w.state.Shards(id) {
 		for _, r := range shard.Replicas {
-			w.damage(shard, r.NodeId)
+			w.corrupt(shard, r.NodeId)
 		}
 		w.apply(&pb.Command{Op: &pb.Command_RecoverShard{RecoverShard: &pb.RecoverShard{
 			StreamId: id, Shard: shard.Number, Version: w.state.Shard(id, shard.Number).Version, ReplicaId: metadata.ReplicaOn(shard, "a").Id,
@@ -310,11 +310,11 @@ func (w *planWorld) randomEvent(rt *rapid.T, node string, created *int) {
 	case "emptied":
 		w.emptyDisk(node)
 	case "damage":
-		w.damage(shard, node)
+		w.corrupt(shard, node)
 		if rapid.Bool().Draw(rt, "and the new copy") {
 			w.step()
 			w.makeReplicas()
-			w.damage(w.state.Shard(shard.GetStreamId(), shard.GetNumber()), node)
+			w.corrupt(w.state.Shard(shard.GetStreamId(), shard.GetNumber()), node)
 		}
 	case "recover":
 		w.recover()

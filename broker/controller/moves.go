@@ -105,15 +105,15 @@ func (p *planner) planMoves(goal placement.Goal) []placement.Relocation {
 	goal.HighWater = p.view.highWater
 	goal.Movable = func(id stream.ShardID) bool { return movable[id] && !p.hasMoved(p.shardOf(id)) }
 	goal.Brokers, _ = p.targets()
-	bySize := p.balancer().Plan(goal)
+	bySize := p.diskBalancer().Plan(goal)
 
-	p.mover().Assume(bySize)
+	p.countBalancer().Assume(bySize)
 	isLight := func(id stream.ShardID) bool {
-		return movable[id] && !p.balancer().Decides(id) && (goal.Rebalance || goal.Regroups(id))
+		return movable[id] && !p.diskBalancer().Decides(id) && (goal.Rebalance || goal.Regroups(id))
 	}
 	// Equal numbers of shards would overload the small ones among disks of different sizes.
 	evensCounts := goal.Rebalance && (len(p.weights) == 0 || !placement.SizesMatter(p.storedBytes, p.capacities()))
-	return append(bySize, p.mover().Plan(evensCounts, isLight, goal.Brokers, p.space)...)
+	return append(bySize, p.countBalancer().Plan(evensCounts, isLight, goal.Brokers, p.space)...)
 }
 
 // hasMoved reports whether a shard has reached a group during the running rebalance.
@@ -157,20 +157,20 @@ func (p *planner) startMoves(moves []placement.Relocation, perNode int) {
 	})
 }
 
-// mover returns the plan's CountBalancer. Only a plan that has something to move pays for it.
-func (p *planner) mover() *placement.CountBalancer {
-	if p.shardMover == nil {
-		p.shardMover = placement.NewCountBalancer(p.placedShards(), p.groups)
+// countBalancer returns the plan's CountBalancer. Only a plan that has something to move pays for it.
+func (p *planner) countBalancer() *placement.CountBalancer {
+	if p.byCount == nil {
+		p.byCount = placement.NewCountBalancer(p.placedShards(), p.groups)
 	}
-	return p.shardMover
+	return p.byCount
 }
 
-// balancer is like mover for the plan's DiskBalancer.
-func (p *planner) balancer() *placement.DiskBalancer {
-	if p.shardBalancer == nil {
-		p.shardBalancer = placement.NewDiskBalancer(p.placedShards(), p.groups, p.capacities())
+// diskBalancer is like mover for the plan's DiskBalancer.
+func (p *planner) diskBalancer() *placement.DiskBalancer {
+	if p.byDisk == nil {
+		p.byDisk = placement.NewDiskBalancer(p.placedShards(), p.groups, p.capacities())
 	}
-	return p.shardBalancer
+	return p.byDisk
 }
 
 func (p *planner) placedShards() (shards []placement.Shard) {
@@ -187,10 +187,10 @@ func (p *planner) placedShards() (shards []placement.Shard) {
 
 // home returns the group that a shard is in or going to, or nil.
 func (p *planner) home(id stream.ShardID) placement.Group {
-	if p.balancer().Decides(id) {
-		return p.balancer().Home(id)
+	if p.diskBalancer().Decides(id) {
+		return p.diskBalancer().Home(id)
 	}
-	return p.mover().Home(id)
+	return p.countBalancer().Home(id)
 }
 
 // finishMove plans the next step of a shard that has replicas in a whole group and elsewhere. It waits

@@ -62,7 +62,7 @@ func TestMissingShareCanBeRecovered(t *testing.T) {
 			w, id := restoredOnB(t)
 			w.register("b")
 			between(w)
-			w.damage(w.state.Shard(id, 0), "b")
+			w.corrupt(w.state.Shard(id, 0), "b")
 			w.settle()
 			w.recoverEmpty(id)
 		})

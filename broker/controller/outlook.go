@@ -63,7 +63,7 @@ func previewRebalance(state *metadata.State, view planView) *pb.PlacementStatus 
 	p := newPlanner(state, view)
 	p.examine()
 	p.repair()
-	used := p.balancer().Used()
+	used := p.diskBalancer().Used()
 	moves := p.planMoves(placement.Goal{Rebalance: true})
 	for _, move := range moves {
 		for _, node := range move.Added() {

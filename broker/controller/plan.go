@@ -138,11 +138,11 @@ type planner struct {
 	incomplete []*pb.Shard     // shards that need another replica
 	steady     []*pb.Shard     // shards that need no change
 
-	groups        []placement.Group        // of the brokers that stay; only the full plan sets them
-	shardMover    *placement.CountBalancer // see mover
-	weights       map[string]int64         // of the groups
-	shardBalancer *placement.DiskBalancer  // see balancer
-	waitingMoves  []placement.Relocation
+	groups       []placement.Group        // of the brokers that stay; only the full plan sets them
+	byCount      *placement.CountBalancer // see mover
+	weights      map[string]int64         // of the groups
+	byDisk       *placement.DiskBalancer  // see balancer
+	waitingMoves []placement.Relocation
 
 	space       *placement.Space // nil if no disk is known
 	storedBytes int64            // of one replica of each shard

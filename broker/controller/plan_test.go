@@ -723,9 +723,9 @@ func TestUrgentPlanCostsWhatChanges(t *testing.T) {
 	looksAt("a broker stops")
 }
 
-// TestDamageIsRepairedFromAReplica_I13 uses only three nodes. So the new replica must be on the
+// TestCorruptionIsRepairedFromAReplica_I13 uses only three nodes. So the new replica must be on the
 // same node as the damaged replica.
-func TestDamageIsRepairedFromAReplica_I13(t *testing.T) {
+func TestCorruptionIsRepairedFromAReplica_I13(t *testing.T) {
 	w, id := settledStream(t, 1, "n1", "n2", "n3")
 	shard := w.state.Shard(id, 0)
 	for _, r := range shard.Replicas[:2] { // the first replica is the leader
@@ -746,16 +746,16 @@ func TestDamageIsRepairedFromAReplica_I13(t *testing.T) {
 	}
 }
 
-// TestDamageAtMinInSyncIsRepaired_I13 damages a replica that min-in-sync keeps in the
+// TestCorruptionAtMinInSyncIsRepaired_I13 damages a replica that min-in-sync keeps in the
 // in-sync set, because there are only two live brokers. Puts wait until the replica is
 // replaced.
-func TestDamageAtMinInSyncIsRepaired_I13(t *testing.T) {
+func TestCorruptionAtMinInSyncIsRepaired_I13(t *testing.T) {
 	for _, nodes := range [][]string{{"a", "b"}, {"a", "b", "c"}} {
 		w, id := settledStream(t, 1, nodes...)
 		if len(nodes) == 3 {
 			w.fence("c")
 		}
-		w.damage(w.state.Shard(id, 0), "b")
+		w.corrupt(w.state.Shard(id, 0), "b")
 		w.step()
 		if shard := w.state.Shard(id, 0); len(shard.InSync) != 2 || metadata.LeaderNode(shard) != "a" {
 			t.Fatalf("the in-sync set is too small (I1): %v", shard)
@@ -770,14 +770,14 @@ func TestDamageAtMinInSyncIsRepaired_I13(t *testing.T) {
 	}
 }
 
-// TestSecondDamageAtMinInSyncIsRepaired_I13 also damages the new replica before it has caught up.
+// TestSecondCorruptionAtMinInSyncIsRepaired_I13 also damages the new replica before it has caught up.
 // Only the same broker can host the next replacement.
-func TestSecondDamageAtMinInSyncIsRepaired_I13(t *testing.T) {
+func TestSecondCorruptionAtMinInSyncIsRepaired_I13(t *testing.T) {
 	w, id := settledStream(t, 1, "a", "b")
-	w.damage(w.state.Shard(id, 0), "b")
+	w.corrupt(w.state.Shard(id, 0), "b")
 	w.step()
 	w.makeReplicas()
-	w.damage(w.state.Shard(id, 0), "b")
+	w.corrupt(w.state.Shard(id, 0), "b")
 	w.settle()
 	w.check()
 }

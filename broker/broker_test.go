@@ -195,9 +195,9 @@ func TestOutsideCallersCannotProposeBrokersCommands(t *testing.T) {
 	}
 }
 
-// TestDamagedShardIsOfflineUntilItsLossIsAccepted_I13 checks that damage in the journal takes a shard
+// TestCorruptShardIsOfflineUntilItsLossIsAccepted_I13 checks that damage in the journal takes a shard
 // offline. Once an operator accepts the loss, the shard serves its other records again (I13, I14).
-func TestDamagedShardIsOfflineUntilItsLossIsAccepted_I13(t *testing.T) {
+func TestCorruptShardIsOfflineUntilItsLossIsAccepted_I13(t *testing.T) {
 	dir := t.TempDir()
 	b := open(t, dir)
 	s := streamNamed(t, b, "hurt", 2)

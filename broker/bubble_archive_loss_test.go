@@ -76,9 +76,9 @@ func TestBubbleArchiveGiveUp_T3(t *testing.T) {
 		a.add(65, time.Millisecond)
 		a.awaitTrimmed(65)
 		keys := b.keys("chunks/")
-		first, damaged, later, last := keys[0], keys[2], keys[3], keys[len(keys)-1]
-		lostOffsets, kept := b.offsetsIn(first, damaged, last), b.offsetsIn(slices.Concat(keys[1:2], keys[3:len(keys)-1])...)
-		inDamaged, inLater := b.offsetsIn(damaged)[0], b.offsetsIn(later)[0]
+		first, corrupt, later, last := keys[0], keys[2], keys[3], keys[len(keys)-1]
+		lostOffsets, kept := b.offsetsIn(first, corrupt, last), b.offsetsIn(slices.Concat(keys[1:2], keys[3:len(keys)-1])...)
+		inCorrupt, inLater := b.offsetsIn(corrupt)[0], b.offsetsIn(later)[0]
 		var saved map[string][]byte
 		b.edit(func() { saved = maps.Clone(b.objects) })
 
@@ -95,9 +95,9 @@ func TestBubbleArchiveGiveUp_T3(t *testing.T) {
 			b.edit(func() { b.objects, b.fault = maps.Clone(saved), nil })
 		}
 
-		b.edit(func() { delete(b.objects, first); delete(b.objects, last); b.objects[damaged] = b.objects[later] })
+		b.edit(func() { delete(b.objects, first); delete(b.objects, last); b.objects[corrupt] = b.objects[later] })
 		a.expectLostChunk(0)
-		a.expectLostChunk(inDamaged)
+		a.expectLostChunk(inCorrupt)
 		lost, err := a.check(false)
 		must(c.t, err)
 		var listed []int
@@ -115,7 +115,7 @@ func TestBubbleArchiveGiveUp_T3(t *testing.T) {
 		if got := a.readAll(); !slices.Equal(got, kept) {
 			c.t.Errorf("a reader gets %v, want %v", got, kept)
 		}
-		if got := a.locate(pb.Position_POSITION_AT_TIME, a.times[inDamaged+1]); got < inDamaged || got > inLater {
+		if got := a.locate(pb.Position_POSITION_AT_TIME, a.times[inCorrupt+1]); got < inCorrupt || got > inLater {
 			c.t.Errorf("a time in the damaged chunk is at offset %d", got)
 		}
 		if lost, err := a.check(true); len(lost) > 0 || err != nil {
@@ -126,8 +126,8 @@ func TestBubbleArchiveGiveUp_T3(t *testing.T) {
 		a.add(15, 0)
 		a.awaitTrimmed(80)
 
-		b.edit(func() { delete(b.objects, later); delete(b.objects, damaged) })
-		a.expectLostChunk(inDamaged) // nobody has given up the later chunk
+		b.edit(func() { delete(b.objects, later); delete(b.objects, corrupt) })
+		a.expectLostChunk(inCorrupt) // nobody has given up the later chunk
 		b.edit(func() { maps.Copy(b.objects, saved) })
 		time.Sleep(time.Minute) // until the cache is empty
 		a.expect(0)

@@ -795,9 +795,9 @@ func TestBubbleArchiveDivergedCopy_T3(t *testing.T) {
 	}, withArchive(new(memBucket), time.Minute))
 }
 
-// TestBubbleArchiveHasDamagedRecords_T3 damages a record that is archived, but still in the log. Readers
+// TestBubbleArchiveHasCorruptRecords_T3 damages a record that is archived, but still in the log. Readers
 // must not skip it after an operator has accepted the damage.
-func TestBubbleArchiveHasDamagedRecords_T3(t *testing.T) {
+func TestBubbleArchiveHasCorruptRecords_T3(t *testing.T) {
 	t.Parallel()
 	inBubbleCluster(t, 1, func(c *bubbleCluster) {
 		a, n := c.archivedShard(), c.nodes[0]
@@ -943,7 +943,7 @@ func TestArchiveMutants(t *testing.T) {
 		{"copy of the disks uploads", "CopyOfDisks", mutants.Edit{stamps, `if unknownStamp(cluster, keys) != "" {`, "if false {"}},
 		{"copy of the disks deletes", "CopyOfDisks", mutants.Edit{sweep, "return false, nil // the rounds", "return true, nil // the rounds"}},
 		{"objection ignored", "Objection", mutants.Edit{sweep, "rival == nil || time.Since(rival.at) >= grace", "rival == nil || true"}},
-		{"archive unknown to a successor", "OlderMetadata", mutants.Edit{"broker/refound.go", "b.cfg.Archive.Bucket != nil", "false"}},
+		{"archive unknown to a successor", "OlderMetadata", mutants.Edit{"broker/successor.go", "b.cfg.Archive.Bucket != nil", "false"}},
 		{"loss taken for expiry", "MissingUnlessExpired", mutants.Edit{upload, "j.Cutoff || j.allowed:", "j.Cutoff:"}},
 		{"outage taken for a loss", "GiveUp", mutants.Edit{check, "err = a.noMarker(cluster)", "err = nil"}},
 		{"more skipped than given up", "GiveUp", mutants.Edit{keys, "min(c.To, span.End, until)", "min(c.To, span.End, max(until, c.To))"}},

@@ -595,9 +595,9 @@ func TestBubbleRaftDirectoryFromACopy_I18(t *testing.T) {
 	})
 }
 
-// TestBubbleDamagedFile checks that a node starts although peers.json or incarnation.json
+// TestBubbleCorruptFile checks that a node starts although peers.json or incarnation.json
 // is damaged, because the other brokers know its content.
-func TestBubbleDamagedFile(t *testing.T) {
+func TestBubbleCorruptFile(t *testing.T) {
 	for _, file := range []string{recall.FileName, incarnationFile} {
 		t.Run(file, func(t *testing.T) {
 			inBubbleCluster(t, 3, func(c *bubbleCluster) {
@@ -682,9 +682,9 @@ func testPreviousOnlyVoter(t *testing.T, noPeers bool) {
 	}, spares(1))
 }
 
-// TestBubbleDamagedCopyAtTheFloor_I13 reports all replicas of followers as damaged. The shards have
+// TestBubbleCorruptCopyAtTheFloor_I13 reports all replicas of followers as damaged. The shards have
 // no third replica, so a damaged replica stays in the in-sync set until its node has a new replica.
-func TestBubbleDamagedCopyAtTheFloor_I13(t *testing.T) {
+func TestBubbleCorruptCopyAtTheFloor_I13(t *testing.T) {
 	inLoadedCluster(t, 2, func(c *bubbleCluster, l *bubbleLoad) {
 		state := c.state()
 		suspects := make(map[string][]*pb.ReplicaRef)

@@ -186,12 +186,12 @@ func (s *clusterService) ListDamage(context.Context, *pb.ListDamageRequest) (*pb
 	response := &pb.ListDamageResponse{ScanComplete: s.records.Stats().ScrubRounds > 0}
 	state := s.meta.State()
 	for _, d := range s.records.Corruption() {
-		response.Damage = append(response.Damage, damageMessage(state, d))
+		response.Damage = append(response.Damage, corruptionMessage(state, d))
 	}
 	return response, nil
 }
 
-func damageMessage(state *metadata.State, d recordlog.Corruption) *pb.Damage {
+func corruptionMessage(state *metadata.State, d recordlog.Corruption) *pb.Damage {
 	m := &pb.Damage{
 		Replica: &pb.ReplicaRef{StreamId: uint64(d.Key.Shard.Stream), Shard: d.Key.Shard.Number, ReplicaId: uint64(d.Key.Replica)},
 		Start:   uint64(d.Range.Start), End: uint64(d.Range.End),
@@ -214,7 +214,7 @@ func (s *clusterService) AcceptDamage(ctx context.Context, req *pb.AcceptDamageR
 	}
 	c := &pb.AcceptLoss{By: req.By}
 	for _, d := range req.Damage {
-		if d.Replica == nil || !known[damageOf(d)] {
+		if d.Replica == nil || !known[corruptionOf(d)] {
 			return nil, stream.Errorf(stream.Stale, op, "node %s does not have this corrupt range any more: stream %q, offsets [%d,%d); list the corrupt ranges again", s.control.Node, d.StreamName, d.Start, d.End)
 		}
 		c.Ranges = append(c.Ranges, &pb.LostRange{Replica: d.Replica, Start: d.Start, End: d.End, Reason: d.Reason})
@@ -237,7 +237,7 @@ func withoutDetails(d recordlog.Corruption) recordlog.Corruption {
 	return recordlog.Corruption{Key: d.Key, Range: d.Range}
 }
 
-func damageOf(d *pb.Damage) recordlog.Corruption {
+func corruptionOf(d *pb.Damage) recordlog.Corruption {
 	return recordlog.Corruption{
 		Key:   shards.KeyOf(d.Replica),
 		Range: stream.OffsetRange{Start: stream.Offset(d.Start), End: stream.Offset(d.End)},

@@ -20,7 +20,7 @@ func makePrivate(dir string) error {
 		switch e.Name() {
 		case "raft", newRaftDir, "journal", "shards", "removed", "trash", spill.Name:
 			err = errors.Join(err, os.Chmod(filepath.Join(dir, e.Name()), 0o700))
-		case "LOCK", ballast.Name, "identity.json", "incarnation.json", "promise.json", "peers.json", refoundFile, "keyring.yaml", "tls", "lost+found":
+		case "LOCK", ballast.Name, "identity.json", "incarnation.json", "promise.json", "peers.json", successorOrderFile, "keyring.yaml", "tls", "lost+found":
 		default:
 			shared = true
 		}

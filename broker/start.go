@@ -146,7 +146,7 @@ func (b *Broker) finishPendingChanges() error {
 			return fmt.Errorf("can't finish the start on a new disk id: %w", err)
 		}
 	}
-	if err := b.refound(); err != nil {
+	if err := b.moveToSuccessor(); err != nil {
 		return fmt.Errorf("can't move this node to the recovered cluster: %w", err)
 	}
 	return nil
@@ -172,7 +172,7 @@ func (b *Broker) reportForgottenShards() {
 // faster. A node with peers must contact its peers in between.
 func (b *Broker) openStores(ctx context.Context) (err error) {
 	if b.cfg.Lone {
-		raftConfig, err := b.findPlace(ctx)
+		raftConfig, err := b.findCluster(ctx)
 		if err != nil {
 			return err
 		}
@@ -191,7 +191,7 @@ func (b *Broker) openStores(ctx context.Context) (err error) {
 	if err := b.openRecords(); err != nil {
 		return err
 	}
-	raftConfig, err := b.findPlace(ctx)
+	raftConfig, err := b.findCluster(ctx)
 	if err != nil {
 		return err
 	}
@@ -202,7 +202,7 @@ func (b *Broker) openRecords() (err error) {
 	cfg := b.cfg
 	replicated := !cfg.Lone && slices.ContainsFunc(b.recalls.Known(), func(node string) bool { return node != string(b.identity.NodeID) })
 	mark, err := loadIncarnation(cfg.DataDir)
-	if err != nil && !errors.Is(err, stream.Corrupt) { // findPlace and register handle damage
+	if err != nil && !errors.Is(err, stream.Corrupt) { // findCluster and register handle damage
 		return err
 	}
 	b.cfg.Archive.DiskCache = spill.Open(cfg.DataDir, cfg.ArchiveDiskCache, cfg.DiskReserve, b.logger)

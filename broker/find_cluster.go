@@ -17,9 +17,9 @@ import (
 	"shardstream/stream"
 )
 
-// findPlace returns raft's configuration. On a node with peers, it first waits until the node's
+// findCluster returns raft's configuration. On a node with peers, it first waits until the node's
 // cluster is known, which can take a long time.
-func (b *Broker) findPlace(ctx context.Context) (raftfsm.Config, error) {
+func (b *Broker) findCluster(ctx context.Context) (raftfsm.Config, error) {
 	c := raftfsm.Config{
 		Dir: b.raftDir(), NodeID: string(b.identity.NodeID), DiskID: b.identity.DiskID, Logger: b.cfg.Logger, OnFatal: b.fail,
 		OnSync: b.syncs.ObserveRaft,
@@ -59,7 +59,7 @@ func (b *Broker) contactPeers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := b.refuseRegisteredTwin(ctx, self.Host); err != nil {
+	if err := b.refuseRegisteredDuplicate(ctx, self.Host); err != nil {
 		return err
 	}
 	if err := b.joinGossip(self, local.hasRaft); err != nil {
@@ -137,7 +137,7 @@ func (b *Broker) serveWhileStarting(local localMetadata) {
 }
 
 // mustRenewDisk reports whether the node must continue as a new disk, because its metadata is corrupt or the disk
-// is an old copy. It fails if no other voter has the metadata, or if a twin runs.
+// is an old copy. It fails if no other voter has the metadata, or if a duplicate runs.
 func (b *Broker) mustRenewDisk(ctx context.Context, local localMetadata) (bool, error) {
 	self := string(b.identity.NodeID)
 	corrupt, hasOtherVoters := local.corruption != nil, b.recalls.HasOtherVoters(self)
@@ -163,7 +163,7 @@ func (b *Broker) mustRenewDisk(ctx context.Context, local localMetadata) (bool, 
 		return false, err
 	}
 	if !local.neverRegistered {
-		if err := b.refuseMovedTwin(ctx); err != nil {
+		if err := b.refuseMovedDuplicate(ctx); err != nil {
 			return false, err
 		}
 	}

@@ -69,7 +69,7 @@ func TestBubbleKilledWhileRefounding(t *testing.T) {
 			restore = n.copyData()
 			steps := 0
 			kill := func(path string) error {
-				if _, err := os.Stat(n.dir + "/" + refoundFile); err == nil && strings.HasPrefix(path, n.dir) {
+				if _, err := os.Stat(n.dir + "/" + successorOrderFile); err == nil && strings.HasPrefix(path, n.dir) {
 					if steps++; steps == last {
 						return errKilledThere
 					}

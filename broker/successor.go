@@ -35,12 +35,12 @@ import (
 var ErrRestart = errors.New("an operator has moved this node to a recovered cluster, so it starts again")
 
 const (
-	refoundFile = "refound.json"
-	newRaftDir  = "raft.new"
+	successorOrderFile = "refound.json"
+	newRaftDir         = "raft.new"
 )
 
-// refoundOrder is the content of refound.json. The next start carries it out.
-type refoundOrder struct {
+// successorOrder is the content of refound.json. The next start carries it out.
+type successorOrder struct {
 	ClusterID string `json:"cluster_id"`
 	Founder   bool   `json:"founder"`
 }
@@ -104,9 +104,9 @@ func (s *recoveryService) Refound(ctx context.Context, req *pb.RefoundRequest) (
 	case req.Founder && now.LastIndex == 0:
 		return nil, stream.Errorf(stream.WrongState, op, "node %s has no metadata", now.NodeId)
 	}
-	text, err := json.Marshal(refoundOrder{req.SuccessorId, req.Founder})
+	text, err := json.Marshal(successorOrder{req.SuccessorId, req.Founder})
 	if err == nil {
-		err = datadir.WriteFile(filepath.Join(s.dir, refoundFile), append(text, '\n'))
+		err = datadir.WriteFile(filepath.Join(s.dir, successorOrderFile), append(text, '\n'))
 	}
 	if err != nil {
 		return nil, err
@@ -115,16 +115,16 @@ func (s *recoveryService) Refound(ctx context.Context, req *pb.RefoundRequest) (
 	return &pb.RefoundResponse{}, nil
 }
 
-// refound carries out the order in refound.json, if there is one. The node keeps
+// moveToSuccessor carries out the order in refound.json, if there is one. The node keeps
 // its records, and continues as a new disk. After a crash, the next start repeats the remaining steps.
-func (b *Broker) refound() error {
+func (b *Broker) moveToSuccessor() error {
 	dir := b.cfg.DataDir
-	path, newRaft := filepath.Join(dir, refoundFile), filepath.Join(dir, newRaftDir)
+	path, newRaft := filepath.Join(dir, successorOrderFile), filepath.Join(dir, newRaftDir)
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	var order refoundOrder
+	var order successorOrder
 	if err := errors.Join(err, json.Unmarshal(text, &order)); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
@@ -164,7 +164,7 @@ func (b *Broker) seedSuccessor(dir string, next identity.Identity) error {
 	}
 	node := string(next.NodeID)
 	if state.Broker(node) == nil {
-		return fmt.Errorf("the metadata on this disk does not know node %s: delete %s, and recover without this node", node, refoundFile)
+		return fmt.Errorf("the metadata on this disk does not know node %s: delete %s, and recover without this node", node, successorOrderFile)
 	}
 	state = state.NewSuccessorState(metadata.SuccessorConfig{
 		ClusterID: next.ClusterID, NowMs: b.clock.Wall(), FeatureLevel: state.HeldLevel(), Founder: node, HasArchive: b.cfg.Archive.Bucket != nil,

@@ -59,7 +59,7 @@ func TestGainsWaitForAnIssuersFile(t *testing.T) {
 			t.Helper()
 			time.Sleep(time.Minute)
 			s := current()
-			if free := s.Find([]byte("K")).IsFree(""); free != complete || (s.Missing == nil) != complete || s.HasOwner("GONE") {
+			if free := s.Find([]byte("K")).IsLocalAndUnrestricted(""); free != complete || (s.Missing == nil) != complete || s.HasOwner("GONE") {
 				t.Errorf("complete %v: %d keys, K is free: %v, missing values %v", complete, s.Len(), free, s.Missing)
 			}
 		}
@@ -82,7 +82,7 @@ func TestOnlyAnOverwrittenFileCanBeCutOff(t *testing.T) {
 	isFree := func(text string) bool {
 		s, err := parse([][]byte{[]byte(text)})
 		must(t, err)
-		return s.Find([]byte("A")).IsFree("")
+		return s.Find([]byte("A")).IsLocalAndUnrestricted("")
 	}
 	writeFile(t, path, "")
 	if isFree(short+"  actions: []\n") || isFree(short) {

@@ -100,8 +100,8 @@ func (c *Credential) Principal(account string) (arn, of string) {
 
 func (c *Credential) hasARN() bool { return strings.HasPrefix(c.user, "arn:") }
 
-// IsFree reports whether the credential belongs to this account and has no restrictions.
-func (c *Credential) IsFree(account string) bool {
+// IsLocalAndUnrestricted reports whether the credential belongs to this account and has no restrictions.
+func (c *Credential) IsLocalAndUnrestricted(account string) bool {
 	if c.actions != nil || c.streams != nil {
 		return false
 	}
@@ -112,7 +112,7 @@ func (c *Credential) IsFree(account string) bool {
 	return of == account
 }
 
-// IsUnrestricted is like IsFree, but also requires that the credential has no tenant and no list of leases or roles.
+// IsUnrestricted is like IsLocalAndUnrestricted, but also requires that the credential has no tenant and no list of leases or roles.
 func (c *Credential) IsUnrestricted(account string) bool {
-	return c.IsFree(account) && c.Tenant == "" && c.leases == nil && c.roles == nil
+	return c.IsLocalAndUnrestricted(account) && c.Tenant == "" && c.leases == nil && c.roles == nil
 }

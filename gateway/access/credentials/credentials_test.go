@@ -95,8 +95,8 @@ keys:
 		"A3": {"arn:aws:iam::000000000000:user/A3", account, false},
 	} {
 		c := s.Find([]byte(key))
-		if arn, of := c.Principal(account); arn != want.arn || of != want.account || c.IsFree(account) != want.free {
-			t.Errorf("%s: %s of %s, free %v", key, arn, of, c.IsFree(account))
+		if arn, of := c.Principal(account); arn != want.arn || of != want.account || c.IsLocalAndUnrestricted(account) != want.free {
+			t.Errorf("%s: %s of %s, free %v", key, arn, of, c.IsLocalAndUnrestricted(account))
 		}
 	}
 	if s.Find([]byte("A4")) != nil {

@@ -155,7 +155,7 @@ func (s *Set) setRoles(entries []identityEntry) error {
 			r.keys = slices.DeleteFunc(r.keys, func(key string) bool { return s.byKey[key] == nil })
 			s.Warnings = append(s.Warnings, r.idleActions()...)
 			if !e.ConfirmWide {
-				s.Warnings = append(s.Warnings, r.wideWarnings()...)
+				s.Warnings = append(s.Warnings, r.broadPatternWarnings()...)
 			}
 		}
 		if err != nil {

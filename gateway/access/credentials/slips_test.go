@@ -127,7 +127,7 @@ func abilities(s *Set) map[ability]bool {
 }
 
 func (a ability) isIn(c Change) bool {
-	return c.Who == a.who && slices.ContainsFunc(c.Gains, func(r Right) bool {
+	return c.Who == a.who && slices.ContainsFunc(c.Gains, func(r Permission) bool {
 		if a.action == "" {
 			return strings.Contains(r.What, a.target)
 		}

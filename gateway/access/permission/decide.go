@@ -117,7 +117,7 @@ func (a *Authorizer) mayAddShards(who *credentials.Credential, stream string) bo
 func (a *Authorizer) decideWithPolicies(q Query, scope Scope) Verdict {
 	who, r, ours := q.Caller, q.Resource, q.clusterAccount()
 	texts := r.policyTexts(q.Metadata)
-	if who.IsFree(ours) && (texts.isEmpty() || q.Action == kinesis.DeleteResourcePolicy) {
+	if who.IsLocalAndUnrestricted(ours) && (texts.isEmpty() || q.Action == kinesis.DeleteResourcePolicy) {
 		return byLists(who.WhyAction("*"))
 	}
 
@@ -155,7 +155,7 @@ func (a *Authorizer) decideWithPolicies(q Query, scope Scope) Verdict {
 }
 
 // askLists returns what the lists of the caller's key or role say.
-func askLists(q Query, action string, arns credentials.Resource) credentials.Ground {
+func askLists(q Query, action string, arns credentials.Resource) credentials.Decision {
 	if q.Action == kinesis.ListQueues || q.Action == kinesis.ListChannels || q.Resource.IsUnknown() {
 		// These lists filter their responses. A deleted queue or channel has no stream, and its
 		// clients must learn that it is gone. Nobody can guess a future id.

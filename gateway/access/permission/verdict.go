@@ -26,9 +26,9 @@ const (
 // Verdict is the result of Decide. It has no text, so that an allowed call builds none.
 type Verdict struct {
 	reason    reason
-	ground    credentials.Ground // set if the caller's lists decide
-	statement int                // the deciding statement of a policy, from 1; 0 if there is none
-	inherited bool               // the statement is in the policy of the resource's stream
+	ground    credentials.Decision // set if the caller's lists decide
+	statement int                  // the deciding statement of a policy, from 1; 0 if there is none
+	inherited bool                 // the statement is in the policy of the resource's stream
 }
 
 // Allows reports whether the caller has the permission.
@@ -41,7 +41,7 @@ func allowIf(ok bool, otherwise reason) Verdict {
 	return Verdict{reason: otherwise}
 }
 
-func byLists(g credentials.Ground) Verdict {
+func byLists(g credentials.Decision) Verdict {
 	v := allowIf(g.Allowed, notListed)
 	v.ground = g
 	return v

@@ -31,7 +31,7 @@ func TestActionsForEachStream(t *testing.T) {
 		if got := strings.Join(append(got, strings.Fields(rightsOf(s))...), " "); got != want {
 			t.Errorf("with %q: %s, want %s", more, got, want)
 		}
-		if c.IsFree(account) || c.AllowsAction("kinesis:PutResourcePolicy") || c.AllowsAction("lambda:ListTags") {
+		if c.IsLocalAndUnrestricted(account) || c.AllowsAction("kinesis:PutResourcePolicy") || c.AllowsAction("lambda:ListTags") {
 			t.Errorf("with %q, the key has an action that no stream lists", more)
 		}
 	}
@@ -46,7 +46,7 @@ func TestActionsForEachStream(t *testing.T) {
 	}
 }
 
-func TestGroundsNameTheirLines(t *testing.T) {
+func TestDecisionsNameTheirLines(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
 		{keyK, "2: k has no list that limits this"},
 		{keyK + "    actions:\n    - Get*\n    - Put*", "6: actions of k has kinesis:Put*"},

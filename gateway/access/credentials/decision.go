@@ -9,9 +9,9 @@ import (
 	"shardstream/gateway/access/policy"
 )
 
-// Ground is an answer of a credential's lists, with the part of the file that decides it.
+// Decision is an answer of a credential's lists, with the part of the file that decides it.
 // Only its methods allocate.
-type Ground struct {
+type Decision struct {
 	Allowed bool
 	Member  string // actions, streams, tenant, leases, roles or user; "" if the entry has no list that applies
 	Pattern string // the item of Member that matches, if any
@@ -21,7 +21,7 @@ type Ground struct {
 }
 
 // Line returns the line of the credentials file that decides.
-func (g Ground) Line() int {
+func (g Decision) Line() int {
 	if g.of == nil {
 		return 0
 	}
@@ -30,7 +30,7 @@ func (g Ground) Line() int {
 }
 
 // String returns the reason without its line, such as "streams of WRITER has orders".
-func (g Ground) String() string {
+func (g Decision) String() string {
 	switch {
 	case g.of == nil:
 		return ""
@@ -52,18 +52,18 @@ func (g Ground) String() string {
 	return list + " has no entry that matches"
 }
 
-func (c *rights) search(member string, list []string, matches func(pattern string) bool) Ground {
+func (c *rights) search(member string, list []string, matches func(pattern string) bool) Decision {
 	if i := slices.IndexFunc(list, matches); i >= 0 {
-		return Ground{Allowed: true, Member: member, Pattern: list[i], of: c}
+		return Decision{Allowed: true, Member: member, Pattern: list[i], of: c}
 	}
-	return Ground{Member: member, of: c}
+	return Decision{Member: member, of: c}
 }
 
 // AllowsAction reports whether the credential's lists allow an action. It does not ask for which resource.
 func (c *rights) AllowsAction(action string) bool { return c.WhyAction(action).Allowed }
 
 // WhyAction is AllowsAction with its reason.
-func (c *rights) WhyAction(action string) Ground {
+func (c *rights) WhyAction(action string) Decision {
 	g := c.inActions(action)
 	if !g.Allowed || c.actionsOn == nil || slices.Contains(otherActions, action) {
 		return g
@@ -76,9 +76,9 @@ func (c *rights) HasActionEverywhere(action string) bool {
 	return c.actionsOn == nil && c.inActions(action).Allowed
 }
 
-func (c *rights) inActions(action string) Ground {
+func (c *rights) inActions(action string) Decision {
 	if c.actions == nil {
-		return Ground{Allowed: true, of: c}
+		return Decision{Allowed: true, of: c}
 	}
 	return c.search("actions", c.actions, func(p string) bool { return policy.Grants(p, action) })
 }
@@ -100,19 +100,19 @@ func (c *Credential) LacksFullName(action string) bool {
 func (c *Credential) Allows(action string, r Resource) bool { return c.Why(action, r).Allowed }
 
 // Why is Allows with its reason.
-func (c *Credential) Why(action string, r Resource) Ground {
+func (c *Credential) Why(action string, r Resource) Decision {
 	g := c.inActions(action)
 	switch {
 	case !g.Allowed || c.streams == nil:
 		return g
 	case r.Account && c.actions == nil:
-		return Ground{Member: c.streamsMember(), of: &c.rights, says: "is limited to streams, and has no list of actions with this one"}
+		return Decision{Member: c.streamsMember(), of: &c.rights, says: "is limited to streams, and has no list of actions with this one"}
 	case r.Account && c.Tenant != "" && action == "kinesis:UpdateAccountSettings":
-		return Ground{Member: "tenant", of: &c.rights, says: "has a tenant, and the account's settings apply to all tenants"}
+		return Decision{Member: "tenant", of: &c.rights, says: "has a tenant, and the account's settings apply to all tenants"}
 	case r.Account:
 		return g
 	}
-	g = Ground{Member: c.streamsMember(), of: &c.rights}
+	g = Decision{Member: c.streamsMember(), of: &c.rights}
 	for _, p := range c.streams {
 		if !r.matches(p) {
 			continue
@@ -147,7 +147,7 @@ func (c *Credential) HasLeases(application, account string) bool {
 }
 
 // WhyLeases is HasLeases with its reason.
-func (c *Credential) WhyLeases(application, account string) Ground {
+func (c *Credential) WhyLeases(application, account string) Decision {
 	if c.leases == nil {
 		return c.withoutList(account, "is limited to streams, and has no list of leases")
 	}
@@ -155,14 +155,14 @@ func (c *Credential) WhyLeases(application, account string) Ground {
 }
 
 // withoutList decides on leases or roles if the entry does not list them.
-func (c *Credential) withoutList(account, ifLimited string) Ground {
+func (c *Credential) withoutList(account, ifLimited string) Decision {
 	if c.streams != nil {
-		return Ground{Member: c.streamsMember(), of: &c.rights, says: ifLimited}
+		return Decision{Member: c.streamsMember(), of: &c.rights, says: ifLimited}
 	}
 	if _, of := c.Principal(account); of != account {
-		return Ground{Member: "user", of: &c.rights, says: "belongs to another account, and has no list that allows this"}
+		return Decision{Member: "user", of: &c.rights, says: "belongs to another account, and has no list that allows this"}
 	}
-	return Ground{Allowed: true, of: &c.rights}
+	return Decision{Allowed: true, of: &c.rights}
 }
 
 // passRole is the action that lets a caller give a role to a channel.
@@ -175,7 +175,7 @@ func (c *Credential) MayPassRole(arn, account string) bool {
 }
 
 // WhyPassRole is MayPassRole with its reason.
-func (c *Credential) WhyPassRole(arn, account string) Ground {
+func (c *Credential) WhyPassRole(arn, account string) Decision {
 	if g := c.WhyAction(passRole); !g.Allowed {
 		return g
 	}

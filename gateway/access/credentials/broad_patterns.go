@@ -36,8 +36,8 @@ var publicIssuers = map[string]map[string]*regexp.Regexp{
 	"https://accounts.google.com": {"sub": exact, "hd": exact, "email": regexp.MustCompile(`^[^*?]+$|@[^*?]+\.iam\.gserviceaccount\.com$`)},
 }
 
-// wideWarnings returns a warning for each pattern that admits more callers than its author may think.
-func (r *role) wideWarnings() (warnings []string) {
+// broadPatternWarnings returns a warning for each pattern that admits more callers than its author may think.
+func (r *role) broadPatternWarnings() (warnings []string) {
 	warn := func(member, pattern, whom string) {
 		warnings = append(warnings, fmt.Sprintf("line %d: %s admits %s; narrow its subjects or claims, or add confirm-wide: true",
 			r.place.LineOf(member, pattern), r.Owner, whom))

@@ -14,18 +14,18 @@ import (
 
 // Change lists what a key, a role or a tenant gains and loses with a new file. It has no secrets.
 type Change struct {
-	Who    string  `json:"who"` // an access key, role/NAME or tenant/NAME
-	Gains  []Right `json:"gains"`
-	Losses []Right `json:"losses"`
+	Who    string       `json:"who"` // an access key, role/NAME or tenant/NAME
+	Gains  []Permission `json:"gains"`
+	Losses []Permission `json:"losses"`
 }
 
-// Right is some actions on a target, or something else that the file allows.
-type Right struct {
+// Permission is some actions on a target, or something else that the file allows.
+type Permission struct {
 	Actions []string `json:"actions,omitempty"`
 	What    string   `json:"what"`
 }
 
-func (r Right) String() string {
+func (r Permission) String() string {
 	switch {
 	case r.Actions == nil:
 		return r.What
@@ -54,7 +54,7 @@ func (s *Set) ChangesSince(old *Set) []Change {
 	changes := []Change{}
 	for _, who := range slices.Sorted(maps.Keys(everyone)) {
 		if len(gains[who])+len(losses[who]) > 0 {
-			changes = append(changes, Change{who, append([]Right{}, gains[who]...), append([]Right{}, losses[who]...)})
+			changes = append(changes, Change{who, append([]Permission{}, gains[who]...), append([]Permission{}, losses[who]...)})
 		}
 	}
 	return changes
@@ -63,7 +63,7 @@ func (s *Set) ChangesSince(old *Set) []Change {
 // Holders returns the sorted keys and roles whose lists allow an action on some resource.
 func (s *Set) Holders(action string) (holders []string) {
 	for who, rights := range s.beyond(&Set{}) {
-		if slices.ContainsFunc(rights, func(r Right) bool { return slices.Contains(r.Actions, action) }) {
+		if slices.ContainsFunc(rights, func(r Permission) bool { return slices.Contains(r.Actions, action) }) {
 			holders = append(holders, who)
 		}
 	}
@@ -71,18 +71,18 @@ func (s *Set) Holders(action string) (holders []string) {
 	return holders
 }
 
-type rightList []Right
+type permissionList []Permission
 
-func (l *rightList) addIf(gained bool, format string, args ...any) {
+func (l *permissionList) addIf(gained bool, format string, args ...any) {
 	if gained {
-		*l = append(*l, Right{What: fmt.Sprintf(format, args...)})
+		*l = append(*l, Permission{What: fmt.Sprintf(format, args...)})
 	}
 }
 
-func (l *rightList) addAction(action, what string) {
-	switch i := slices.IndexFunc(*l, func(r Right) bool { return r.What == what }); {
+func (l *permissionList) addAction(action, what string) {
+	switch i := slices.IndexFunc(*l, func(r Permission) bool { return r.What == what }); {
 	case i < 0:
-		*l = append(*l, Right{[]string{action}, what})
+		*l = append(*l, Permission{[]string{action}, what})
 	case !slices.Contains((*l)[i].Actions, action):
 		(*l)[i].Actions = append((*l)[i].Actions, action)
 	}
@@ -92,14 +92,14 @@ func (l *rightList) addAction(action, what string) {
 var noRights = rights{actions: []string{}}
 
 // beyond returns what s allows and old does not, by Change.Who.
-func (s *Set) beyond(old *Set) map[string]rightList {
-	all := make(map[string]rightList)
+func (s *Set) beyond(old *Set) map[string]permissionList {
+	all := make(map[string]permissionList)
 	for key, c := range s.byKey {
 		was := old.byKey[key]
 		all[key] = append(c.signInBeyond(was), c.listsBeyond(cmp.Or(was, &Credential{rights: noRights}))...)
 	}
 	for name, r := range s.roles {
-		var l rightList
+		var l permissionList
 		was, had := old.roles[name], noRights
 		for _, callers := range r.admitsBeyond(was) {
 			l.addIf(true, "use by %s", callers)
@@ -116,7 +116,7 @@ func (s *Set) beyond(old *Set) map[string]rightList {
 	return all
 }
 
-func (c *Credential) signInBeyond(old *Credential) (l rightList) {
+func (c *Credential) signInBeyond(old *Credential) (l permissionList) {
 	l.addIf(old == nil || c.user != old.user, "access as the user %s", c.user) // policies name users
 	if old == nil {
 		return l
@@ -130,7 +130,7 @@ func (c *Credential) signInBeyond(old *Credential) (l rightList) {
 	return l
 }
 
-func (c *Credential) listsBeyond(old *Credential) (l rightList) {
+func (c *Credential) listsBeyond(old *Credential) (l permissionList) {
 	if c.user == old.user && c.equal(&old.rights) {
 		return nil
 	}
@@ -153,7 +153,7 @@ func (c *Credential) listsBeyond(old *Credential) (l rightList) {
 			}
 		}
 		operates = operates || c.IsUnrestricted(account) && !old.IsUnrestricted(account)
-		unlocks = unlocks || c.IsFree(account) && !old.IsFree(account)
+		unlocks = unlocks || c.IsLocalAndUnrestricted(account) && !old.IsLocalAndUnrestricted(account)
 	}
 	l.addIf(operates, "unrestricted access")
 	l.addIf(unlocks && !operates, "the deletion of any policy, despite a Deny")
@@ -202,7 +202,7 @@ func anyCovers(patterns []string, narrow string) bool {
 }
 
 // quotasBeyond returns how a tenant's quotas have become looser. t is nil if the tenant is gone.
-func quotasBeyond(t, old *quota.Tenant) (l rightList) {
+func quotasBeyond(t, old *quota.Tenant) (l permissionList) {
 	limitsStreams := false
 	for k := range quota.Kinds {
 		limit := old.Limits[k]

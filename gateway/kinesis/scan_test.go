@@ -480,7 +480,7 @@ func TestAllocations(t *testing.T) {
 	const records, size, perBatch = 500, 1024, 10
 	data := bytes.Repeat([]byte("da\xfb\xff"), size/4)
 	put := &PutRecordsInput{StreamName: new("orders")}
-	read := &GetRecordsAnswer{RecordRun: RecordRun{To: records}, NextShardIterator: "i"}
+	read := &GetRecordsResponse{RecordRun: RecordRun{To: records}, NextShardIterator: "i"}
 	for base := 0; base < records; base += perBatch {
 		b := stream.NewBatch(nil, stream.ShardID{Stream: 1}, [16]byte{}, [16]byte{}, 0)
 		for i := range perBatch {

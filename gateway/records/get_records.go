@@ -212,7 +212,7 @@ func answerRead(
 		return run, 0, failure
 	}
 	next := stream.Offset(run.End)
-	answer := kinesis.GetRecordsAnswer{RecordRun: RunOf(t.Shard, run), MillisBehindLatest: MillisBehind(c, run), Trim: trim}
+	answer := kinesis.GetRecordsResponse{RecordRun: RunOf(t.Shard, run), MillisBehindLatest: MillisBehind(c, run), Trim: trim}
 	if run.Records == 0 && IsAtEnd(t.Shard, next) {
 		answer.ChildShards = ChildShards(t.Stream, t.Shard.Number)
 	}

@@ -26,7 +26,7 @@ type RecordRun struct {
 	From, To stream.Offset
 }
 
-type GetRecordsAnswer struct {
+type GetRecordsResponse struct {
 	RecordRun
 	NextShardIterator  string // "" at the end of a closed shard
 	MillisBehindLatest int64
@@ -142,7 +142,7 @@ var (
 	cborKeyShardID        = append(appendCBORHead(appendCBORString(nil, "ShardId"), cborText, uint64(len("shardId-"))+shardDigits), "shardId-"...)
 )
 
-func AppendGetRecordsOutput(dst []byte, f Format, a *GetRecordsAnswer) []byte {
+func AppendGetRecordsOutput(dst []byte, f Format, a *GetRecordsResponse) []byte {
 	if f == CBOR {
 		members := uint64(2)
 		for _, there := range [...]bool{a.NextShardIterator != "", a.ChildShards != nil} {

@@ -120,7 +120,7 @@ func TestReadAnswers(t *testing.T) {
 			}
 			run.Batches = append(run.Batches, b)
 		}
-		a := GetRecordsAnswer{RecordRun: run, MillisBehindLatest: *want.MillisBehindLatest}
+		a := GetRecordsResponse{RecordRun: run, MillisBehindLatest: *want.MillisBehindLatest}
 		if rapid.Bool().Draw(t, "end") {
 			a.ChildShards = []ChildShard{{ShardId: "shardId-000000000001", ParentShards: []string{"shardId-000000000000"}, HashKeyRange: &HashKeyRange{"0", "1"}}}
 			want.ChildShards = a.ChildShards
@@ -153,7 +153,7 @@ func TestAnswersWithOtherDecoders(t *testing.T) {
 	batch := stream.NewBatch(nil, stream.ShardID{}, [16]byte{}, [16]byte{}, 0).AppendRecord(stream.Record{PartitionKey: []byte("k<"), Data: []byte{0xfb}})
 	stream.FinishBatch(batch, 1)
 	batch.Stamp(1, 21689507109, 1777320018250)
-	a := &GetRecordsAnswer{RecordRun: RecordRun{Shard: 3076, Created: 1777319237, Batches: []stream.Batch{batch}, To: 1 << 40}, NextShardIterator: "i"}
+	a := &GetRecordsResponse{RecordRun: RecordRun{Shard: 3076, Created: 1777319237, Batches: []stream.Batch{batch}, To: 1 << 40}, NextShardIterator: "i"}
 	text = AppendGetRecordsOutput(nil, JSON, a)
 	if got := `{"MillisBehindLatest":0,"NextShardIterator":"i","Records":[{"ApproximateArrivalTimestamp":1777320018.250,"Data":"+w==","PartitionKey":"k<","SequenceNumber":"` + want + `"}]}`; got != string(text) {
 		t.Errorf("got %s", text)
@@ -187,7 +187,7 @@ func TestAnswersWithOtherDecoders(t *testing.T) {
 func BenchmarkDrain(b *testing.B) {
 	const records, size = 125, 1024
 	for _, batches := range []int{1, 320} {
-		a := GetRecordsAnswer{RecordRun: RecordRun{To: stream.Offset(batches * records)}}
+		a := GetRecordsResponse{RecordRun: RecordRun{To: stream.Offset(batches * records)}}
 		for i := range batches {
 			batch := stream.NewBatch(nil, stream.ShardID{}, [16]byte{}, [16]byte{}, 0)
 			for range records {

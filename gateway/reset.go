@@ -17,7 +17,7 @@ type gated struct{ *Gateway }
 func (g gated) Serve(r *transport.Request) transport.Reply {
 	g.gate.RLock()
 	defer g.gate.RUnlock()
-	return g.service.Answer(r)
+	return g.service.Respond(r)
 }
 
 func (g gated) Screen(r *transport.Request) string {
@@ -38,10 +38,10 @@ func (g gated) Serves(r *http.Request) bool {
 	return g.console.Serves(r)
 }
 
-func (g gated) Answer(r *transport.Request) transport.Reply {
+func (g gated) Respond(r *transport.Request) transport.Reply {
 	g.gate.RLock()
 	defer g.gate.RUnlock()
-	return g.console.Answer(r)
+	return g.console.Respond(r)
 }
 
 // reset implements console.Console.Reset. Its caller is a request, and so holds the gate for reading.

@@ -92,8 +92,8 @@ func (s *Console) Serves(r *http.Request) bool {
 	return strings.HasPrefix(r.URL.Path, apiPath) || strings.HasPrefix(r.URL.Path+"/", PagePath)
 }
 
-// Answer answers a request that the console serves.
-func (s *Console) Answer(r *transport.Request) (reply transport.Reply) {
+// Respond answers a request that the console serves.
+func (s *Console) Respond(r *transport.Request) (reply transport.Reply) {
 	if path, ok := strings.CutPrefix(r.Path, apiPath); ok {
 		reply = s.answerAPI(r, path)
 		reply.Fields = append(reply.Fields, transport.Field{Name: "Cache-Control", Value: "no-store"})

@@ -36,7 +36,7 @@ func (c *Call) authenticate() *kinesis.Error {
 		return &c.who.Secret
 	}, now)
 	if refusal == nil {
-		c.Prove(c.who.Owner)
+		c.MarkAuthenticated(c.who.Owner)
 		return nil
 	}
 	if tooEarly {

@@ -24,9 +24,9 @@ const (
 	coralUnknown       = `{"Output":{"__type":"com.amazon.coral.service#UnknownOperationException"},"Version":"1.0"}`
 )
 
-// Answer checks and runs a request. The reply uses the request's buffers, so
+// Respond checks and runs a request. The reply uses the request's buffers, so
 // the caller must write the reply before it releases them.
-func (s *Service) Answer(r *transport.Request) transport.Reply {
+func (s *Service) Respond(r *transport.Request) transport.Reply {
 	c := &Call{Request: r, Service: s}
 	defer c.StopWaiting()
 	t := parseTarget(c.Header.Get("X-Amz-Target"))

@@ -51,6 +51,6 @@ func (c *Call) resumeSession() *kinesis.Error {
 		return notSignedIn
 	}
 	c.inSession = true
-	c.Prove(c.who.Owner)
+	c.MarkAuthenticated(c.who.Owner)
 	return nil
 }

@@ -88,9 +88,9 @@ type body struct {
 	held  int64
 	large int64
 	owner string // whose shares those bytes count against
-	// unproven is the bytes that the body has reserved from the share of source in Server.unproven.
-	unproven int64
-	source   string
+	// unauthenticated is the bytes that the body has reserved from the share of source in Server.unauthenticated.
+	unauthenticated int64
+	source          string
 	// window is how many bytes of an HTTP/2 connection's window the body can use while the server is
 	// not reading. The value is 0 for HTTP/1.1.
 	window int64
@@ -103,8 +103,8 @@ func (s *Server) releaseBody(b *body) {
 	}
 	s.cfg.Memory.For(b.owner).Release(b.held)
 	s.large.For(b.owner).Release(b.large)
-	s.unproven.For(b.source).Release(b.unproven)
-	b.held, b.large, b.unproven = 0, 0, 0
+	s.unauthenticated.For(b.source).Release(b.unauthenticated)
+	b.held, b.large, b.unauthenticated = 0, 0, 0
 }
 
 type bodyReader interface {

@@ -15,30 +15,30 @@ import (
 	"shardstream/internal/membudget"
 )
 
-// guard limits the memory and processor time of unproven connections. A connection is unproven until
+// guard limits the memory and processor time of unauthenticated connections. A connection is unauthenticated until
 // it has carried a valid signature. A server without authentication has no guard.
 type guard struct {
-	metrics *metrics.Metrics
-	proven  *membudget.Budget // counts the proven connections of each access key
-	turns   *turns
-	maxCost int64 // of all unproven connections, in bytes
+	metrics       *metrics.Metrics
+	authenticated *membudget.Budget // counts the proven connections of each access key
+	turns         *turns
+	maxCost       int64 // of all unauthenticated connections, in bytes
 
-	mu       sync.Mutex // protects the fields below
-	unproven map[*peer]struct{}
-	cost     int64 // the total of unproven
-	arrivals int64 // counts connections, as a clock for their age
+	mu              sync.Mutex // protects the fields below
+	unauthenticated map[*peer]struct{}
+	cost            int64 // the total of unauthenticated
+	arrivals        int64 // counts connections, as a clock for their age
 }
 
 func newGuard(connections int, maxCost int64, m *metrics.Metrics) *guard {
 	return &guard{
-		metrics: m, proven: membudget.New(int64(connections)), turns: newTurns(), maxCost: maxCost, unproven: make(map[*peer]struct{}),
+		metrics: m, authenticated: membudget.New(int64(connections)), turns: newTurns(), maxCost: maxCost, unauthenticated: make(map[*peer]struct{}),
 	}
 }
 
-func (g *guard) countUnproven() int {
+func (g *guard) countUnauthenticated() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return len(g.unproven)
+	return len(g.unauthenticated)
 }
 
 // peer is a guarded connection, below TLS. The methods that requests call accept a nil peer.
@@ -47,7 +47,7 @@ type peer struct {
 	guard   *guard
 	source  string                 // see sourceOf
 	hasTLS  bool                   // the listener has put TLS on top of the connection
-	key     atomic.Pointer[string] // the access key of the latest valid signature; nil while unproven
+	key     atomic.Pointer[string] // the access key of the latest valid signature; nil while unauthenticated
 	inBody  atomic.Bool            // a handler is reading an HTTP/1.1 body
 	pending context.Context        // ends when the connection is proven or closed
 	settle  context.CancelFunc
@@ -60,7 +60,7 @@ type peer struct {
 	// guard.mu protects these fields.
 	arrival int64
 	cost    int64  // an estimate of the connection's memory
-	counted string // the owner in guard.proven, or ""
+	counted string // the owner in guard.authenticated, or ""
 }
 
 func addrPort(a net.Addr) netip.AddrPort {
@@ -83,32 +83,32 @@ func (g *guard) add(c net.Conn) *peer {
 	g.mu.Lock()
 	g.arrivals++
 	p.arrival = g.arrivals
-	g.unproven[p] = struct{}{}
+	g.unauthenticated[p] = struct{}{}
 	p.setCostLocked(connCost)
 	g.mu.Unlock()
 	return p
 }
 
-func (p *peer) isUnproven() bool { return p != nil && p.key.Load() == nil }
+func (p *peer) isUnauthenticated() bool { return p != nil && p.key.Load() == nil }
 
-// provenKey returns the access key of the connection's latest valid signature, or "".
-func (p *peer) provenKey() string {
-	if p == nil || p.isUnproven() {
+// authenticatedKey returns the access key of the connection's latest valid signature, or "".
+func (p *peer) authenticatedKey() string {
+	if p == nil || p.isUnauthenticated() {
 		return ""
 	}
 	return *p.key.Load()
 }
 
-// charge adds to the cost and the work of an unproven connection. cost may be negative. charge returns
+// charge adds to the cost and the work of an unauthenticated connection. cost may be negative. charge returns
 // false if the connection was closed.
 func (p *peer) charge(cost, work int) bool {
-	if !p.isUnproven() {
+	if !p.isUnauthenticated() {
 		return true
 	}
 	p.debt.Add(int64(work))
 	g := p.guard
 	g.mu.Lock()
-	_, there := g.unproven[p]
+	_, there := g.unauthenticated[p]
 	if there {
 		p.setCostLocked(max(connCost, p.cost+int64(cost)))
 	}
@@ -117,7 +117,7 @@ func (p *peer) charge(cost, work int) bool {
 	if full {
 		g.evict(g.maxCost)
 	}
-	return there || !p.isUnproven()
+	return there || !p.isUnauthenticated()
 }
 
 func (p *peer) setCostLocked(cost int64) {
@@ -127,11 +127,11 @@ func (p *peer) setCostLocked(cost int64) {
 
 func (p *peer) removeLocked() {
 	p.setCostLocked(0)
-	delete(p.guard.unproven, p)
+	delete(p.guard.unauthenticated, p)
 	p.settle()
 }
 
-// evict closes unproven connections if their total cost is above limit. It frees a sixteenth of the
+// evict closes unauthenticated connections if their total cost is above limit. It frees a sixteenth of the
 // cost, so that few calls have to sort the connections.
 //
 // A connection's score is its cost times its age, plus the score of the next younger connection from
@@ -147,8 +147,8 @@ func (g *guard) evict(limit int64) {
 		g.mu.Unlock()
 		return
 	}
-	all := make([]candidate, 0, len(g.unproven))
-	for p := range g.unproven {
+	all := make([]candidate, 0, len(g.unauthenticated))
+	for p := range g.unauthenticated {
 		all = append(all, candidate{peer: p})
 	}
 	slices.SortFunc(all, func(a, b candidate) int { return cmp.Compare(b.arrival, a.arrival) })
@@ -169,19 +169,19 @@ func (g *guard) evict(limit int64) {
 	}
 }
 
-// prove records a valid signature. If the key has used up its share of the connections, the
-// connection stays unproven, but counts as new.
-func (p *peer) prove(key string) {
-	if p == nil || p.provenKey() == key {
+// markAuthenticated records a valid signature. If the key has used up its share of the connections, the
+// connection stays unauthenticated, but counts as new.
+func (p *peer) markAuthenticated(key string) {
+	if p == nil || p.authenticatedKey() == key {
 		return
 	}
 	g := p.guard
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if _, there := g.unproven[p]; there {
+	if _, there := g.unauthenticated[p]; there {
 		g.turns.refund(p)
 		p.arrival = g.arrivals
-		if !g.proven.For(key).TryAcquire(1) {
+		if !g.authenticated.For(key).TryAcquire(1) {
 			p.setCostLocked(connCost)
 			return
 		}
@@ -192,7 +192,7 @@ func (p *peer) prove(key string) {
 }
 
 func (p *peer) Read(b []byte) (int, error) {
-	if !p.isUnproven() {
+	if !p.isUnauthenticated() {
 		return p.Conn.Read(b)
 	}
 	p.awaitTurn()
@@ -206,7 +206,7 @@ func (p *peer) Close() error {
 	g.mu.Lock()
 	p.removeLocked()
 	if p.counted != "" {
-		g.proven.For(p.counted).Release(1)
+		g.authenticated.For(p.counted).Release(1)
 		p.counted = ""
 	}
 	g.mu.Unlock()

@@ -19,7 +19,7 @@ import (
 	"shardstream/internal/membudget"
 )
 
-const maxUnproven = 256 << 20
+const maxUnauthenticated = 256 << 20
 
 // endless is a connection that always has bytes to read.
 type endless struct {
@@ -36,11 +36,11 @@ func (endless) Close() error               { return nil }
 func testGuard(t *testing.T) *guard {
 	m, err := metrics.New(nil, nil)
 	must(t, err)
-	return newGuard(100, maxUnproven, m)
+	return newGuard(100, maxUnauthenticated, m)
 }
 
 func TestEvictionSparesOtherAddresses(t *testing.T) {
-	const fit = maxUnproven / connCost
+	const fit = maxUnauthenticated / connCost
 	for _, c := range []struct {
 		name, attackers string
 		goodAt          int // how many attackers connect before the good client
@@ -58,8 +58,8 @@ func TestEvictionSparesOtherAddresses(t *testing.T) {
 			g.add(endless{from: fmt.Sprintf(c.attackers, i)})
 		}
 		g.evict(0)
-		if good.pending.Err() != nil || len(g.unproven) > fit {
-			t.Errorf("%s: %d connections remain; the good client: %v", c.name, len(g.unproven), good.pending.Err())
+		if good.pending.Err() != nil || len(g.unauthenticated) > fit {
+			t.Errorf("%s: %d connections remain; the good client: %v", c.name, len(g.unauthenticated), good.pending.Err())
 		}
 	}
 }
@@ -74,7 +74,7 @@ func readTime(p *peer, length int) time.Duration {
 	return time.Since(began)
 }
 
-func TestOnlyUnprovenConnectionsWaitDuringAFlood(t *testing.T) {
+func TestOnlyUnauthenticatedConnectionsWaitDuringAFlood(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, known, unknown := testGuard(t), endless{from: "192.0.2.1"}, endless{from: "192.0.2.2"}
 		check := func(what string, p *peer, length int, want bool) {
@@ -85,7 +85,7 @@ func TestOnlyUnprovenConnectionsWaitDuringAFlood(t *testing.T) {
 		for range 10 {
 			p := g.add(known)
 			check("signed bodies", p, workBurst/2, false)
-			p.prove("key")
+			p.markAuthenticated("key")
 		}
 		check("a body that never ends", g.add(unknown), 2*workBurst, true)
 		check("known address", g.add(known), 1<<20, false)
@@ -93,7 +93,7 @@ func TestOnlyUnprovenConnectionsWaitDuringAFlood(t *testing.T) {
 		if _, _ = good.Read(make([]byte, SmallBody)); time.Since(began) > 0 {
 			t.Error("a small first request waited")
 		}
-		good.prove("key")
+		good.markAuthenticated("key")
 		check("proven", good, 2*workBurst, false)
 	})
 }
@@ -169,9 +169,9 @@ func TestUnknownAddressesLeaveMemoryForKnownAddresses(t *testing.T) {
 	})
 	grow := func(from string) bool {
 		p := s.guard.add(endless{from: from})
-		return s.growUnproven(&Request{peer: p, From: addrPort(p.RemoteAddr())}, &body{})
+		return s.growUnauthenticated(&Request{peer: p, From: addrPort(p.RemoteAddr())}, &body{})
 	}
-	s.guard.add(endless{from: "192.0.2.1"}).prove("key")
+	s.guard.add(endless{from: "192.0.2.1"}).markAuthenticated("key")
 	for i := range 200 {
 		grow(fmt.Sprint("198.51.100.", i))
 	}
@@ -232,14 +232,14 @@ func TestSignedBodiesLeaveTheirAddressShare(t *testing.T) {
 		r := httpBody{strings.NewReader(strings.Repeat("x", size)), http.NewResponseController(httptest.NewRecorder())}
 		must(t, s.receive(c, r, size))
 		bodies[i] = &c.body
-		if c.Prove("key"); c.Body == nil {
+		if c.MarkAuthenticated("key"); c.Body == nil {
 			t.Fatalf("body %d got no memory", i)
 		}
 	}
 	for i := range bodies {
 		s.releaseBody(bodies[i])
 	}
-	if s.cfg.Memory.InUse() > 0 || s.unproven.InUse() != 0 {
+	if s.cfg.Memory.InUse() > 0 || s.unauthenticated.InUse() != 0 {
 		t.Errorf("memory remains reserved: %v", s.cfg.Memory.InUse())
 	}
 }
@@ -273,7 +273,7 @@ func TestTenantsShareTheMemoryForHeads(t *testing.T) {
 				}
 			}()
 			p := s.guard.add(endless{from: "192.0.2.1"})
-			p.prove(key)
+			p.markAuthenticated(key)
 			ctx := context.WithValue(t.Context(), peerKey{}, p)
 			s.route(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodGet, "/_shardstream/healthz", nil))
 		})
@@ -283,7 +283,7 @@ func TestTenantsShareTheMemoryForHeads(t *testing.T) {
 // largePage answers each request with 256 KiB.
 type largePage struct{ Site }
 
-func (largePage) Answer(*Request) Reply { return Reply{Body: make([]byte, 256<<10)} }
+func (largePage) Respond(*Request) Reply { return Reply{Body: make([]byte, 256<<10)} }
 
 func TestPublicFilesArePaidBeforeTheyAreSent(t *testing.T) {
 	s := New(Config{Site: largePage{}, Memory: membudget.New(0), Log: slog.New(slog.DiscardHandler)})

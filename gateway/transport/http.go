@@ -55,7 +55,7 @@ type Request struct {
 	// DroppedHash is the SHA-256 of a body that got no memory, or nil. If it is set, Body is nil, and
 	// Config.Serve must refuse the request.
 	DroppedHash []byte
-	Owner       string // the access key that Prove has recorded, or ""
+	Owner       string // the access key that MarkAuthenticated has recorded, or ""
 
 	Events *Events // if set, replaces the Reply; the quick path does not support it
 	Out    []byte  // the answer's body; starts empty, may be replaced
@@ -136,7 +136,7 @@ func (s *Server) serveRequest(w http.ResponseWriter, r *http.Request, p *peer, f
 	}
 	defer s.releaseBody(b)
 	c.From, _ = netip.ParseAddrPort(r.RemoteAddr)
-	if p.isUnproven() && r.ProtoMajor == 1 {
+	if p.isUnauthenticated() && r.ProtoMajor == 1 {
 		p.inBody.Store(true)
 		defer p.inBody.Store(false)
 	}

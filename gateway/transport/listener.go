@@ -117,11 +117,11 @@ func (l *listener) makeRoom() error {
 	}
 }
 
-// evict closes some idle or unproven connections, if there are any. Many unproven connections are a flood, and go first.
+// evict closes some idle or unauthenticated connections, if there are any. Many unauthenticated connections are a flood, and go first.
 // A few are probably new clients that need time to send a signature, and go last.
 func (l *listener) evict(limit int) {
 	g, closed := l.server.guard, 0
-	if g == nil || g.countUnproven() <= limit/16 {
+	if g == nil || g.countUnauthenticated() <= limit/16 {
 		closed = l.closeIdle(1 + limit/64) // several, so that few calls have to sort the connections
 	}
 	if g != nil && closed == 0 {

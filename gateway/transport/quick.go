@@ -192,7 +192,7 @@ func (q *quickConn) Read(p []byte) (n int, err error) {
 	} else {
 		n, err = q.Conn.Read(p)
 	}
-	if q.peer.isUnproven() {
+	if q.peer.isUnauthenticated() {
 		q.peer.awaitTurn() // one TLS record can hold many frames
 		cost := q.meter.cost(p[:n], q.peer.inBody.Load())
 		if !q.peer.charge(cost, min(cost, requestCost)) {
@@ -238,7 +238,7 @@ func (q *quickConn) serve() error {
 			return err
 		}
 		q.served = true
-		if q.peer.isUnproven() {
+		if q.peer.isUnauthenticated() {
 			q.peer.awaitTurn() // one read can hold many requests
 		}
 	}

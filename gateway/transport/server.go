@@ -33,7 +33,7 @@ type Config struct {
 
 	// Screen checks a signature as far as it can without the body. It returns the access key, or "" if
 	// the signature cannot be valid. Screen is nil without authentication. Otherwise Serve must call
-	// Request.Prove for each valid signature.
+	// Request.MarkAuthenticated for each valid signature.
 	Screen func(*Request) string
 
 	Site Site // may be nil
@@ -51,7 +51,7 @@ type Config struct {
 // have any method, and Config.CORSOrigins does not apply to them.
 type Site interface {
 	Serves(*http.Request) bool
-	Answer(*Request) Reply
+	Respond(*Request) Reply
 }
 
 // The requests of an HTTP/2 connection share its window, and net/http buffers what they have not
@@ -85,10 +85,10 @@ type Server struct {
 	leaving atomic.Bool // set by AnnounceShutdown
 
 	// Only a server with authentication uses these fields.
-	guard    *guard
-	unproven *membudget.Budget // the part of Memory for unproven bodies, by address
-	heads    *membudget.Budget // for the headCost of requests on proven connections
-	retries  retries
+	guard           *guard
+	unauthenticated *membudget.Budget // the part of Memory for unauthenticated bodies, by address
+	heads           *membudget.Budget // for the headCost of requests on proven connections
+	retries         retries
 }
 
 // New returns a server. Start it with Serve and stop it with Shutdown.
@@ -97,7 +97,7 @@ func New(cfg Config) *Server {
 	if cfg.Screen != nil {
 		plan := memplan.ForGateway(memplan.Limits{Process: cfg.ProcessMemory})
 		s.guard = newGuard(cfg.MaxConnections, plan.Unauthenticated, cfg.Metrics)
-		s.unproven, s.heads = membudget.New(cfg.Memory.Size/2), membudget.New(plan.Headers)
+		s.unauthenticated, s.heads = membudget.New(cfg.Memory.Size/2), membudget.New(plan.Headers)
 		s.retries.seed = maphash.MakeSeed()
 	}
 	protocols := new(http.Protocols)
@@ -198,7 +198,7 @@ func (s *Server) Handler() http.Handler {
 
 func (s *Server) route(w http.ResponseWriter, r *http.Request) *Events {
 	p, _ := r.Context().Value(peerKey{}).(*peer)
-	if key := p.provenKey(); key != "" {
+	if key := p.authenticatedKey(); key != "" {
 		share, cost := s.heads.For(key), headCost(r)
 		if !share.TryAcquire(cost) {
 			s.cfg.Metrics.Observe("none", kinesis.CodeServiceUnavailable, time.Now())

@@ -52,7 +52,7 @@ func TestClientLearnsThatItsBodyIsTooLarge(t *testing.T) {
 	}
 }
 
-// An unproven connection's turn depends on the size of its body, so that smaller bodies go first.
+// An unauthenticated connection's turn depends on the size of its body, so that smaller bodies go first.
 func TestTooLargeBodyTakesItsTurnBySize(t *testing.T) {
 	const limit = 1 << 20
 	m, err := metrics.New(nil, nil)
@@ -62,7 +62,7 @@ func TestTooLargeBodyTakesItsTurnBySize(t *testing.T) {
 		AppendDate: func(b []byte) []byte { return b },
 	})
 	conn, _ := net.Pipe()
-	p := newGuard(1, maxUnproven, m).add(conn)
+	p := newGuard(1, maxUnauthenticated, m).add(conn)
 	defer p.Close()
 	s.serveRequest(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/", bytes.NewReader(make([]byte, 2*limit))), p, false)
 	if rank := p.declared.Load(); rank < 2*limit {

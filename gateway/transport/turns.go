@@ -13,7 +13,7 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Work estimates processor time, in received bytes. Unproven connections pay for their work from an
+// Work estimates processor time, in received bytes. Unauthenticated connections pay for their work from an
 // allowance, and a valid signature refunds the payment. So only wasted work uses up an allowance.
 const (
 	workRate    = 16 << 20 // an allowance grows by this much per second and processor
@@ -23,7 +23,7 @@ const (
 	refusalWork = 2 * turnWork
 )
 
-// turns decides when unproven connections may read.
+// turns decides when unauthenticated connections may read.
 type turns struct {
 	// Addresses that have sent a valid signature have a separate allowance, so that floods from other
 	// addresses do not delay them.
@@ -67,7 +67,7 @@ func (t *turns) refund(p *peer) {
 
 // declare records the length of a large body, and makes the connection pay before it reads on.
 func (p *peer) declare(length int64) {
-	if p.isUnproven() {
+	if p.isUnauthenticated() {
 		p.declared.Add(max(0, length) + 2*turnWork)
 		p.debt.Add(turnWork)
 	}

@@ -13,8 +13,8 @@ import (
 // memory is part of connCost and requestCost.
 const SmallBody = 16 << 10
 
-// unprovenOwner owns all unproven bodies in Config.Memory. No access key contains a slash.
-const unprovenOwner = "/unproven"
+// unauthenticatedOwner owns all unauthenticated bodies in Config.Memory. No access key contains a slash.
+const unauthenticatedOwner = "/unproven"
 
 // receive reads a request's body into c.body, and sets c.Body or c.DroppedHash. The caller must call
 // releaseBody. The errors are those of readBody.
@@ -27,17 +27,17 @@ func (s *Server) receive(c *Request, r bodyReader, length int64) (err error) {
 	case s.guard == nil || length == 0 || length > int64(s.cfg.MaxBody):
 		err = s.readBody(c.Client, r, length, b)
 	case 0 < length && length <= SmallBody:
-		err = s.readUnproven(c, r, length, b, false)
+		err = s.readUnauthenticated(c, r, length, b, false)
 	default:
 		key := s.cfg.Screen(c)
-		if key != "" && (key == c.peer.provenKey() || s.retries.take(key, c)) {
-			c.peer.prove(key)
+		if key != "" && (key == c.peer.authenticatedKey() || s.retries.take(key, c)) {
+			c.peer.markAuthenticated(key)
 			b.owner = key
 			err = s.readBody(c.Client, r, length, b)
 			break
 		}
 		c.peer.declare(length)
-		err = s.readUnproven(c, r, length, b, key != "")
+		err = s.readUnauthenticated(c, r, length, b, key != "")
 	}
 	if c.DroppedHash == nil {
 		c.Body = b.bytes
@@ -45,15 +45,15 @@ func (s *Server) receive(c *Request, r bodyReader, length int64) (err error) {
 	return err
 }
 
-// readUnproven reads a body without ever waiting for memory. If grow is set, the buffer grows as bytes
-// arrive, within the share of the client's address. If the body does not fit, readUnproven keeps only
+// readUnauthenticated reads a body without ever waiting for memory. If grow is set, the buffer grows as bytes
+// arrive, within the share of the client's address. If the body does not fit, readUnauthenticated keeps only
 // its hash, which is enough to verify the signature.
-func (s *Server) readUnproven(c *Request, r bodyReader, length int64, b *body, grow bool) error {
+func (s *Server) readUnauthenticated(c *Request, r bodyReader, length int64, b *body, grow bool) error {
 	b.bytes = GetBuffer(SmallBody)
 	var dropped hash.Hash
 	pace := s.newPace()
 	for total := 0; int64(total) != length; {
-		if len(b.bytes) == cap(b.bytes) && (dropped != nil || !grow || !s.growUnproven(c, b)) {
+		if len(b.bytes) == cap(b.bytes) && (dropped != nil || !grow || !s.growUnauthenticated(c, b)) {
 			if dropped == nil {
 				dropped = sha256.New()
 			}
@@ -83,20 +83,20 @@ func (s *Server) readUnproven(c *Request, r bodyReader, length int64, b *body, g
 	return nil
 }
 
-// growUnproven moves a body to the next larger buffer, and reports whether there was memory for it.
-func (s *Server) growUnproven(c *Request, b *body) bool {
+// growUnauthenticated moves a body to the next larger buffer, and reports whether there was memory for it.
+func (s *Server) growUnauthenticated(c *Request, b *body) bool {
 	size := BufferSize(cap(b.bytes) + 1)
 	if sizeClass(int(size)) == len(bufferSizes) {
 		return false
 	}
-	if c.peer != nil && c.peer.allowance == s.guard.turns.unknown && !s.unproven.Has(s.unproven.Size/4) {
+	if c.peer != nil && c.peer.allowance == s.guard.turns.unknown && !s.unauthenticated.Has(s.unauthenticated.Size/4) {
 		return false // the last quarter is for known addresses
 	}
-	b.owner, b.source = unprovenOwner, sourceOf(c.From.Addr())
-	if !s.unproven.For(b.source).TryAcquire(size - b.unproven) {
+	b.owner, b.source = unauthenticatedOwner, sourceOf(c.From.Addr())
+	if !s.unauthenticated.For(b.source).TryAcquire(size - b.unauthenticated) {
 		return false
 	}
-	b.unproven = size
+	b.unauthenticated = size
 	if !s.cfg.Memory.For(b.owner).TryAcquire(size - b.held) {
 		return false
 	}
@@ -105,16 +105,16 @@ func (s *Server) growUnproven(c *Request, b *body) bool {
 	return true
 }
 
-// Prove records that the request has a valid signature of this access key. From then on, the body,
+// MarkAuthenticated records that the request has a valid signature of this access key. From then on, the body,
 // the answer and the connection use the key's shares.
-func (c *Request) Prove(key string) {
+func (c *Request) MarkAuthenticated(key string) {
 	c.Owner = key
-	c.peer.prove(key)
-	if s, b := c.server, &c.body; b.unproven > 0 && b.held <= firstRead && s.cfg.Memory.For(key).TryAcquire(b.held) {
+	c.peer.markAuthenticated(key)
+	if s, b := c.server, &c.body; b.unauthenticated > 0 && b.held <= firstRead && s.cfg.Memory.For(key).TryAcquire(b.held) {
 		// A larger body stays in its address's share, because it has reserved nothing from Server.large.
 		s.cfg.Memory.For(b.owner).Release(b.held)
-		s.unproven.For(b.source).Release(b.unproven)
-		b.owner, b.unproven = key, 0
+		s.unauthenticated.For(b.source).Release(b.unauthenticated)
+		b.owner, b.unauthenticated = key, 0
 	}
 	if c.DroppedHash != nil {
 		c.server.retries.expect(key, c)
@@ -124,14 +124,14 @@ func (c *Request) Prove(key string) {
 // serve answers a request, and informs the guard if the request had no valid signature.
 func (s *Server) serve(c *Request) (reply Reply) {
 	if c.ForSite {
-		reply = s.cfg.Site.Answer(c)
+		reply = s.cfg.Site.Respond(c)
 	} else {
 		reply = s.cfg.Serve(c)
 	}
 	if c.Owner == "" {
 		c.peer.charge(0, refusalWork)
 	}
-	if c.Owner == "" && c.ForSite && c.peer.isUnproven() {
+	if c.Owner == "" && c.ForSite && c.peer.isUnauthenticated() {
 		// Pay now, because one read can bring hundreds of requests for a large public file.
 		c.peer.charge(0, len(reply.Body))
 		c.peer.awaitTurn()

@@ -218,7 +218,7 @@ func TestShardThatTheGatewayDoesNotKnowIsNotGone(t *testing.T) {
 	q.delivers(q.receive(), "", "RETURN 2/0")
 }
 
-func TestReceiveDeliversTheRecordsBeforeDamage(t *testing.T) {
+func TestReceiveDeliversTheRecordsBeforeCorruption(t *testing.T) {
 	q := newQueueEnv(t, func(_ *Config, f *fakeBroker) {
 		f.onRead = func(stream.ShardID) stream.Kind {
 			if f.reads[len(f.reads)-1].MaxRecords > 1 {

@@ -216,7 +216,7 @@ func TestKeyServiceRefusals(t *testing.T) {
 		s.DataKeys = []*pb.DataKey{{Id: 1, KeyId: k.KeyId, Wrapped: bytes.Repeat([]byte{9}, 40)}}
 	})
 	p.set(nil)
-	e.call("GetRecords", m{"ShardIterator": second}).mustBe(t, 500, "InternalFailure", damagedMessage)
+	e.call("GetRecords", m{"ShardIterator": second}).mustBe(t, 500, "InternalFailure", corruptMessage)
 }
 
 // TestStartEncryptionChecks checks that the gateway validates a request in AWS's order, before it
@@ -354,7 +354,7 @@ func TestDataKeyInNewerMetadata(t *testing.T) {
 	known := e.broker.streams[id]
 	e.broker.editStream(id, func(s *pb.Stream) { s.DataKeys, s.DataKey = nil, 0 })
 	it := e.iterator("s", "0", "TRIM_HORIZON", nil)
-	e.call("GetRecords", m{"ShardIterator": it}).mustBe(t, 500, "InternalFailure", damagedMessage)
+	e.call("GetRecords", m{"ShardIterator": it}).mustBe(t, 500, "InternalFailure", corruptMessage)
 	e.broker.mu.Lock()
 	e.broker.lags = true
 	e.broker.streams[id] = known

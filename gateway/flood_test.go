@@ -58,7 +58,7 @@ func patient(c *Config, _ *fakeBroker) {
 	c.HeaderTimeout, c.IdleTimeout, c.BodyGrace, c.RequestTimeout = time.Hour, time.Hour, time.Hour, time.Hour
 }
 
-func TestUnprovenMemoryFollowsBytesReceived(t *testing.T) {
+func TestUnauthenticatedMemoryFollowsBytesReceived(t *testing.T) {
 	e := newSignedEnv(t, patient)
 	const declared = 1 << 20
 	e.as("UNKNOWN").send(e.dial(), e.listing(declared), 1)
@@ -138,8 +138,8 @@ func TestIdleConnectionsLockNobodyOut(t *testing.T) {
 	e.expect(proven, e.listing(2), 200)
 }
 
-// TestUnprovenHTTP2StreamsAreLimited opens streams and never sends their bodies.
-func TestUnprovenHTTP2StreamsAreLimited(t *testing.T) {
+// TestUnauthenticatedHTTP2StreamsAreLimited opens streams and never sends their bodies.
+func TestUnauthenticatedHTTP2StreamsAreLimited(t *testing.T) {
 	c := newSignedEnv(t, patient).dial()
 	out := []byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00")
 	for id := 1; id < 6000; id += 2 {

@@ -357,9 +357,9 @@ func TestEndOfShardInHole(t *testing.T) {
 	}
 }
 
-// TestDamagedBatchIsNotServed checks that the gateway verifies each batch's checksum before serving
+// TestCorruptBatchIsNotServed checks that the gateway verifies each batch's checksum before serving
 // it (I14).
-func TestDamagedBatchIsNotServed(t *testing.T) {
+func TestCorruptBatchIsNotServed(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)
 	e.put("s", "k", "good")
@@ -367,7 +367,7 @@ func TestDamagedBatchIsNotServed(t *testing.T) {
 	log := e.broker.logs[stream.ShardID{Stream: 1}]
 	log.batches[1][len(log.batches[1])-1] ^= 1
 	text := e.iterator("s", shard0, "TRIM_HORIZON", nil)
-	e.call("GetRecords", m{"ShardIterator": text}).mustBe(t, 500, "InternalFailure", damagedMessage)
+	e.call("GetRecords", m{"ShardIterator": text}).mustBe(t, 500, "InternalFailure", corruptMessage)
 	if got := dataOf(t, e.read(text, m{"Limit": 1})); got != "good" {
 		t.Errorf("read %q", got)
 	}
@@ -388,7 +388,7 @@ func TestReadFailures(t *testing.T) {
 	}{
 		{stream.Throttled, 400, "ProvisionedThroughputExceededException", "Rate exceeded for shard shardId-000000000000 in stream s under account 123456789012."},
 		{stream.NotFound, 503, "ServiceUnavailable", "The cluster changed during the request."}, // the metadata has the shard
-		{stream.Corrupt, 500, "InternalFailure", damagedMessage},
+		{stream.Corrupt, 500, "InternalFailure", corruptMessage},
 		{stream.NotLeader, 503, "ServiceUnavailable", "The leader of the shard is not known yet."},
 	} {
 		kind = c.kind
@@ -431,7 +431,7 @@ func TestIteratorOfAnotherStream(t *testing.T) {
 		"Shard shardId-000000000000 in stream lost under account "+testAccount+" does not exist")
 }
 
-const damagedMessage = "Stored records are corrupt, or their data key is missing. The gateway's log has the details."
+const corruptMessage = "Stored records are corrupt, or their data key is missing. The gateway's log has the details."
 
 // putSpaced puts the records 0, 1 and so on into the stream s, 10 seconds apart.
 func (e *env) putSpaced(n int) (numbers []string, times []time.Time) {

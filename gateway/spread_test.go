@@ -105,8 +105,8 @@ func TestLaggingGatewayLearnsOfAuto_I22(t *testing.T) {
 	}
 }
 
-// TestSurveyFailsAfterThrottledShardCloses gives up on a record that the last round did not route.
-func TestSurveyFailsAfterThrottledShardCloses(t *testing.T) {
+// TestDedupQueryFailsAfterThrottledShardCloses gives up on a record that the last round did not route.
+func TestDedupQueryFailsAfterThrottledShardCloses(t *testing.T) {
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.OfflineWait = time.Millisecond })
 	id, batches := e.create("s", 2), 0
 	e.broker.switchDistribution(id)

@@ -661,7 +661,7 @@ func TestNothingAboveTheHighWatermark_I12(t *testing.T) {
 	s.stop()
 }
 
-func TestDamagedBatchIsNotDelivered_I14(t *testing.T) {
+func TestCorruptBatchIsNotDelivered_I14(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 1)
 	e.put("s", "k", "x")

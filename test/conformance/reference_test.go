@@ -16,7 +16,7 @@ var withoutRow = map[string]string{
 	"1.5 malformed/unknown service or operation as application/json, older recordings": "waived: the newer recordings contradict them, and application/json, good body is theirs",
 	"1.6 types/Long":                                           "waived: no input has one",
 	"1.8 status/503 ServiceUnavailable":                        "gateway: TestPutFailures, TestReadFailures",
-	"1.8 status/InternalFailureException":                      "gateway: TestDamagedBatchIsNotDelivered_I14, TestSubscriptionToAnOfflineShard: it is known in streams only",
+	"1.8 status/InternalFailureException":                      "gateway: TestCorruptBatchIsNotDelivered_I14, TestSubscriptionToAnOfflineShard: it is known in streams only",
 	"1.9 resource policies/all elements":                       "gateway: authorize_test.go; gateway/access/policy",
 	"1.10 endpoints/host names of AWS":                         "waived: SDKs make them, and none with a custom endpoint",
 	"2.1 transport/many streams on one connection":             "shardstream bench subscribe holds 1,000",

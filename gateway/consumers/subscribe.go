@@ -196,7 +196,7 @@ func (s *subscription) start() *kinesis.Error {
 		return nil // at the end of a closed shard, the metadata alone can answer
 	}
 	c := s.c
-	patience := c.Leaders.Patience(s.t.Stream.Id)
+	backoff := c.Leaders.Backoff(s.t.Stream.Id)
 	for {
 		m := c.Metacache.Load()
 		e, err := s.receive(c.Deadline.Add(-tails.Grace))
@@ -217,7 +217,7 @@ func (s *subscription) start() *kinesis.Error {
 			s.metrics.RateExceeded.Inc()
 			return kinesis.SubscribeRateExceeded(s.consumer.Name, stream.ShardName(s.t.Shard.Number), s.t.Stream.Name, s.t.Account)
 		default:
-			if !leaders.MayRetry(kind) || !patience.Wait(c.Context(), m, kind) {
+			if !leaders.MayRetry(kind) || !backoff.Wait(c.Context(), m, kind) {
 				return c.Fail(err, operation.SubjectOf(s.t))
 			}
 		}
@@ -239,7 +239,7 @@ func (s *subscription) run(w *transport.EventWriter) {
 	if !w.Write(transport.InitialFrame()) {
 		return
 	}
-	var outage *leaders.Patience
+	var outage *leaders.Backoff
 	for failure == nil && s.ctx.Err() == nil && !w.Failed {
 		var m *metadata.View
 		if m, failure = s.look(); failure != nil {
@@ -340,10 +340,10 @@ func (s *subscription) heard(e *pb.TailEvent) {
 
 // newOutage starts a new backoff, which waits up to RequestTimeout for a
 // leader.
-func (s *subscription) newOutage() *leaders.Patience {
+func (s *subscription) newOutage() *leaders.Backoff {
 	c := s.c
 	c.WaitAgain(s.ctx)
-	return new(c.Leaders.Patience(s.t.Stream.Id))
+	return new(c.Leaders.Backoff(s.t.Stream.Id))
 }
 
 const (

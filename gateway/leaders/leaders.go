@@ -63,7 +63,7 @@ func (c *Client) AcceptsReferrals(leader *pb.Broker) bool {
 
 // Call makes attempts at the shard's leader, while MayRetry allows that and until ctx ends.
 func (c *Client) Call(ctx context.Context, t Target, attempt Attempt) error {
-	patience := c.Patience(t.Stream.Id)
+	backoff := c.Backoff(t.Stream.Id)
 	var previous error // the last one that was no timeout
 	for {
 		m := c.Metacache.Load()
@@ -83,7 +83,7 @@ func (c *Client) Call(ctx context.Context, t Target, attempt Attempt) error {
 		if isLostChunk(err) {
 			kind = stream.Offline // only an operator can help, so the wait is as short
 		}
-		if !patience.Wait(ctx, m, kind) {
+		if !backoff.Wait(ctx, m, kind) {
 			if kind == stream.Timeout && previous != nil {
 				return previous // the deadline has cut the last attempt short, and must not hide the cause
 			}

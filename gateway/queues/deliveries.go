@@ -40,7 +40,7 @@ func (c queueCall) current() (operation.Queue, error) {
 
 // atQueueLeader works like Call.AtLeader, but returns errDeleted as soon as the queue is DELETING.
 func (c queueCall) atQueueLeader(f func(context.Context, pb.DataClient) (pb.ErrorKind, string, error)) error {
-	patience := c.Leaders.Patience(c.ledger)
+	backoff := c.Leaders.Backoff(c.ledger)
 	for {
 		q, err := c.current()
 		if err != nil {
@@ -54,7 +54,7 @@ func (c queueCall) atQueueLeader(f func(context.Context, pb.DataClient) (pb.Erro
 			}
 		}
 		kind := operation.KindOf(err)
-		if !leaders.MayRetry(kind) || c.Client.Err() != nil || !patience.Wait(c.Context(), c.Metacache.Load(), kind) {
+		if !leaders.MayRetry(kind) || c.Client.Err() != nil || !backoff.Wait(c.Context(), c.Metacache.Load(), kind) {
 			return err
 		}
 	}

@@ -30,7 +30,7 @@ func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, acco
 	if (p.attempt > 1 || !v.Settled(forgotten(c)) || p.faults != nil) && !p.decodes() {
 		return false
 	}
-	patience := c.Leaders.Patience(v.Id)
+	backoff := c.Leaders.Backoff(v.Id)
 	for {
 		parts, again := p.parts, p.place(c, m, v, account)
 		if again == 0 && !p.overtaken {
@@ -48,7 +48,7 @@ func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, acco
 			}
 			return true
 		}
-		waited := patience.Wait(c.Context(), m, again)
+		waited := backoff.Wait(c.Context(), m, again)
 		m = c.Metacache.Load()
 		next := m.Stream(v.Id)
 		gone := !v.IsSame(next)

@@ -29,23 +29,23 @@ func MayRetry(k stream.Kind) bool {
 	return false
 }
 
-// Patience holds the backoff of one request while it retries calls to shard leaders.
-type Patience struct {
+// Backoff holds the backoff of one request while it retries calls to shard leaders.
+type Backoff struct {
 	client  *Client
 	stream  uint64 // id of the shards' stream
 	pause   time.Duration
 	offline time.Time // when the request first found the shards offline; zero otherwise
 }
 
-// Patience returns the backoff for a request to the shards of a stream.
-func (c *Client) Patience(streamID uint64) Patience { return Patience{client: c, stream: streamID} }
+// Backoff returns the backoff for a request to the shards of a stream.
+func (c *Client) Backoff(streamID uint64) Backoff { return Backoff{client: c, stream: streamID} }
 
 // Wait waits until the stream has changed since m, or until the next attempt is
 // due. It returns false if ctx has ended or OfflineWait has passed.
 //
 // Wait ignores changes to other streams. A broker's failure causes many changes
 // per second, and each attempt of a put resends its records.
-func (p *Patience) Wait(ctx context.Context, m *metadata.View, why stream.Kind) bool {
+func (p *Backoff) Wait(ctx context.Context, m *metadata.View, why stream.Kind) bool {
 	p.client.Retries.WithLabelValues(why.String()).Inc()
 	p.pause = wait.Backoff{First: minRetryPause, Max: maxRetryPause}.Next(p.pause)
 	// Add jitter, so that a dead leader's requests do not all retry at once.

@@ -87,14 +87,14 @@ func (c *Call) Fail(err error, s Subject) *kinesis.Error {
 	default:
 		c.Log.Debug("request refused", attrs...)
 	}
-	answer := AnswerKind(kind, s)
+	answer := ResponseKind(kind, s)
 	if message := leaders.CauseOf(err); message != "" {
 		answer.Message = message
 	}
 	return answer
 }
 
-func AnswerKind(kind stream.Kind, s Subject) *kinesis.Error {
+func ResponseKind(kind stream.Kind, s Subject) *kinesis.Error {
 	if answer := answers[kind]; answer != nil {
 		return answer(s)
 	}

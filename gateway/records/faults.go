@@ -59,7 +59,7 @@ func readFault(c *operation.Call, t leaders.Target) *kinesis.Error {
 		now := c.Clock.Now()
 		return kinesis.ExpiredIterator(now.Add(-kinesis.TokenLifetime-time.Second), now)
 	case faults.Throttle:
-		return operation.AnswerKind(stream.Throttled, operation.SubjectOf(t))
+		return operation.ResponseKind(stream.Throttled, operation.SubjectOf(t))
 	case faults.InternalError:
 		return kinesis.InternalFailure()
 	}

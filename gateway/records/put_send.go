@@ -311,7 +311,7 @@ func (p *put) giveUp(v *metadata.Stream, account string, why stream.Kind) {
 func (p *put) fail(i int, kind stream.Kind, s operation.Subject) {
 	p.records[i].done = true
 	p.failed++
-	p.failure = operation.AnswerKind(kind, s)
+	p.failure = operation.ResponseKind(kind, s)
 	p.results[i] = kinesis.PutResult{ErrorCode: kinesis.CodeInternalFailure, ErrorMessage: kinesis.RecordFailureMessage}
 	switch kind {
 	case stream.Throttled:

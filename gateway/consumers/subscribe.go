@@ -432,7 +432,7 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 	counts := s.c.Metrics.OfStream(s.t.Stream.Name)
 	counts.OutRecords.Add(float64(run.Records))
 	counts.OutBytes.Add(float64(run.Bytes))
-	counts.Shard(s.t.Shard.Number).Gave(run.Records, run.Bytes)
+	counts.Shard(s.t.Shard.Number).CountRead(run.Records, run.Bytes)
 	return nil
 }
 

@@ -25,8 +25,8 @@ func (s *shardCounts) reset(metric pb.ShardMetric) {
 	}
 }
 
-// Wrote counts a stored record.
-func (s *shardCounts) Wrote(bytes int) {
+// CountWrite counts a stored record.
+func (s *shardCounts) CountWrite(bytes int) {
 	if s != nil {
 		s.values[pb.ShardMetric_SHARD_METRIC_INCOMING_RECORDS].Add(1)
 		s.values[pb.ShardMetric_SHARD_METRIC_INCOMING_BYTES].Add(int64(bytes))
@@ -40,8 +40,8 @@ func (s *shardCounts) WriteExceeded() {
 	}
 }
 
-// Gave counts records that were returned to a reader.
-func (s *shardCounts) Gave(records, bytes int) {
+// CountRead counts records that were returned to a reader.
+func (s *shardCounts) CountRead(records, bytes int) {
 	if s != nil {
 		s.values[pb.ShardMetric_SHARD_METRIC_OUTGOING_RECORDS].Add(int64(records))
 		s.values[pb.ShardMetric_SHARD_METRIC_OUTGOING_BYTES].Add(int64(bytes))

@@ -139,7 +139,7 @@ func read(c *operation.Call, t leaders.Target, i token.Iterator, limit int) *kin
 		return failure
 	}
 	op.Get(c.Started, run.Records, run.Bytes, "")
-	shard.Gave(run.Records, run.Bytes)
+	shard.CountRead(run.Records, run.Bytes)
 	shard.Behind(behindMs)
 	counts.OutRecords.Add(float64(run.Records))
 	counts.OutBytes.Add(float64(run.Bytes))

@@ -277,7 +277,7 @@ func (p *put) succeed(m *metrics.Stream, i int, at stream.SequenceNumber) {
 	size := r.size()
 	p.stored++
 	p.storedBytes += size
-	m.Shard(at.Shard).Wrote(size)
+	m.Shard(at.Shard).CountWrite(size)
 }
 
 // giveUp fails the unfinished records. Their messages have the cause after AWS's text.

@@ -19,7 +19,7 @@ import (
 // An SDK repeats a PutRecords if the answer is lost. The repeat must fail the same records, or the
 // leader would not recognise the batch (I22). A PutRecord gets a new chance with each attempt,
 // because the SDK repeats it after the injected error. With FailWholeBatches, so does a PutRecords,
-// and the survey prevents duplicates.
+// and the dedup query prevents duplicates.
 func (p *put) takeFaults(c *operation.Call, v *metadata.Stream) {
 	switch p.faults = c.Config.Faults.OfStream(v.Name); {
 	case p.faults == nil:

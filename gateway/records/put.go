@@ -115,11 +115,11 @@ type put struct {
 	held       []bool // for each route, whether its records wait for a parent's FindRepeat
 	parts      int    // number of attempts in which a leader admitted only part of a batch
 
-	auto      bool             // the stream's record distribution was AUTO when the put began
-	placed    bool             // all records have their hash keys
-	places    []stream.HashKey // the hash keys that spread has chosen, by record
-	survey    survey
-	overtaken bool // another attempt has taken over the call, so this attempt stops
+	auto       bool             // the stream's record distribution was AUTO when the put began
+	placed     bool             // all records have their hash keys
+	places     []stream.HashKey // the hash keys that spread has chosen, by record
+	dedupQuery dedupQuery
+	overtaken  bool // another attempt has taken over the call, so this attempt stops
 
 	faults    faults.Rates // nil unless a user has injected faults
 	faultSeed uint64       // selects the records that fail
@@ -142,7 +142,7 @@ func (p *put) recycle() {
 	p.stored, p.storedBytes, p.failed, p.failure = 0, 0, 0, nil
 	p.key, p.keyID = nil, 0
 	p.doubt, p.asked, p.parts = false, p.asked[:0], 0
-	p.places, p.survey, p.overtaken = p.places[:0], survey{}, false
+	p.places, p.dedupQuery, p.overtaken = p.places[:0], dedupQuery{}, false
 	puts.Put(p)
 }
 

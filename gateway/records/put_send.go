@@ -23,7 +23,7 @@ func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, acco
 	defer p.count(c, v)
 	p.request = c.BatchID()
 	p.takeFaults(c, v)
-	p.placed, p.survey.needed = false, p.attempt > 1 && needsSurvey(c, v)
+	p.placed, p.dedupQuery.needed = false, p.attempt > 1 && needsDedupQuery(c, v)
 	// Normally build finds invalid data before anything is sent. After an SDK's
 	// retry, a reshard or an injected fault, the first build may skip records, so
 	// check all data now.

@@ -50,7 +50,7 @@ func forgotten(c *operation.Call) int64 {
 func askParents(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream) (again stream.Kind) {
 	p.held = p.held[:0]
 	fromSDK := p.invocation != [16]byte{} && (p.attempt > 1 || v.ClosedMs >= forgotten(c))
-	if !fromSDK && !p.doubt || p.survey.needed { // a survey includes the parents
+	if !fromSDK && !p.doubt || p.dedupQuery.needed { // a dedup query includes the parents
 		return 0
 	}
 	p.held = slices.Grow(p.held, len(v.Routes))[:len(v.Routes)]
@@ -145,7 +145,7 @@ func findRepeat(c *operation.Call, m *metadata.View, v *metadata.Stream, request
 func (p *put) found(counts *metrics.Stream, s *pb.Shard, r *pb.FindRepeatResponse) {
 	offset := stream.Offset(r.BaseOffset)
 	for _, ordinal := range r.Ordinals {
-		if i := int(ordinal); i < len(p.records) && !p.records[i].done && (p.survey.needed || metadata.HashRange(s).Contains(p.records[i].hash)) {
+		if i := int(ordinal); i < len(p.records) && !p.records[i].done && (p.dedupQuery.needed || metadata.HashRange(s).Contains(p.records[i].hash)) {
 			p.succeed(counts, i, stream.RecordSequence(s.Number, metadata.SecondOfPuts(s), offset, r.ArrivalMs/1000))
 		}
 		offset++

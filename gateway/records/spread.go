@@ -109,7 +109,7 @@ func (bs *balances) place(p *put, m *metadata.View, v *metadata.Stream, now time
 			}
 		default:
 			if to == nil || max(r.size(), least) > room {
-				to, room, least = b.choose(v, p.survey.taken), runBytes, 1
+				to, room, least = b.choose(v, p.dedupQuery.taken), runBytes, 1
 				if m.Broker(to.Node).GetShardLimits() {
 					room, least = limitedRunBytes, limitedRecordBytes
 				}

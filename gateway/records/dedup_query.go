@@ -13,14 +13,14 @@ import (
 )
 
 // This file prevents duplicates on AUTO streams (I22), where an SDK's retry cannot compute which
-// shards the earlier attempts chose. So the retry surveys the stream: it asks every shard for the
+// shards the earlier attempts chose. So the retry queries the stream: it asks every shard for the
 // call's records, and sends only the records that no shard has.
 //
 // With its question, the retry takes over the call at the shard. The leader then refuses earlier attempts
 // that are still on their way, so its answer stays true. gateway/DESIGN.md lists the limits.
 
-// survey is what a retry knows about the other attempts of its call.
-type survey struct {
+// dedupQuery is what a retry knows about the other attempts of its call.
+type dedupQuery struct {
 	needed  bool
 	of      *metadata.Stream // the version of the stream that pending refers to
 	pending []*pb.Shard      // the shards that have not answered
@@ -28,22 +28,22 @@ type survey struct {
 }
 
 const (
-	// surveyWidth is how many shards a survey asks at a time.
-	surveyWidth = 16
+	// dedupQueryWidth is how many shards a dedup query asks at a time.
+	dedupQueryWidth = 16
 	// refreshWait is how long a retry waits for up-to-date metadata.
 	refreshWait = time.Second
 )
 
-// needsSurvey reports whether a retry may build other batches than the earlier attempts did. That
+// needsDedupQuery reports whether a retry may build other batches than the earlier attempts did. That
 // happens if no key routes the records, or if an injected fault begins or ends between the attempts.
-func needsSurvey(c *operation.Call, v *metadata.Stream) bool {
+func needsDedupQuery(c *operation.Call, v *metadata.Stream) bool {
 	return v.AutoDistribution || v.AutoEndedMs != 0 && v.AutoEndedMs >= forgotten(c) || c.Config.Faults.IsRecent(v.Name)
 }
 
 // mayRemember reports whether a closed shard may remember a batch or a takeover. The shards between
 // the parents and the children of a reshard have no replicas to ask.
 func mayRemember(c *operation.Call, v *metadata.Stream, s *pb.Shard) bool {
-	return s.FinalOffset > 0 || s.Leader != 0 && needsSurvey(c, v)
+	return s.FinalOffset > 0 || s.Leader != 0 && needsDedupQuery(c, v)
 }
 
 // refresh updates the cached metadata for a retry, because the first attempt's gateway may have
@@ -58,7 +58,7 @@ func refresh(c *operation.Call) {
 // Otherwise it returns the reason to wait.
 func (p *put) place(c *operation.Call, m *metadata.View, v *metadata.Stream, account string) (again stream.Kind) {
 	switch {
-	case p.survey.needed:
+	case p.dedupQuery.needed:
 		again = p.askAll(c, m, v)
 	case p.auto && !p.placed && p.request != c.ID:
 		again = p.takeOverSignature(c, m, v)
@@ -70,7 +70,7 @@ func (p *put) place(c *operation.Call, m *metadata.View, v *metadata.Stream, acc
 	if p.auto {
 		p.spread(c, m, v)
 	}
-	if len(p.survey.taken) > 0 {
+	if len(p.dedupQuery.taken) > 0 {
 		p.refuseTaken(v, account)
 	}
 	return 0
@@ -80,7 +80,7 @@ func (p *put) place(c *operation.Call, m *metadata.View, v *metadata.Stream, acc
 // remembers one batch per call, so a second batch would hide the first from the next retry.
 func (p *put) refuseTaken(v *metadata.Stream, account string) {
 	for i := range p.records {
-		if to := v.Route(p.records[i].hash); !p.records[i].done && to != nil && slices.Contains(p.survey.taken, to.Shard.Number) {
+		if to := v.Route(p.records[i].hash); !p.records[i].done && to != nil && slices.Contains(p.dedupQuery.taken, to.Shard.Number) {
 			p.fail(i, stream.Throttled, operation.Subject{Name: v.Name, Account: account, Shard: stream.ShardName(to.Shard.Number)})
 		}
 	}
@@ -89,33 +89,33 @@ func (p *put) refuseTaken(v *metadata.Stream, account string) {
 // askAll takes over the call at all open and recently closed shards, and marks the records that they have
 // as stored. It returns 0 if all shards have answered, or if no record is left.
 func (p *put) askAll(c *operation.Call, m *metadata.View, v *metadata.Stream) (again stream.Kind) {
-	if p.survey.of != v { // new leaders and new shards lack the takeover
+	if p.dedupQuery.of != v { // new leaders and new shards lack the takeover
 		since := forgotten(c)
-		p.survey.of, p.survey.pending = v, nil
+		p.dedupQuery.of, p.dedupQuery.pending = v, nil
 		for _, r := range v.Routes {
-			p.survey.pending = append(p.survey.pending, r.Shard)
+			p.dedupQuery.pending = append(p.dedupQuery.pending, r.Shard)
 		}
 		for _, s := range v.Shards {
 			if s.State == pb.ShardState_SHARD_STATE_CLOSED && s.ClosedMs >= since && mayRemember(c, v, s) && !slices.Contains(p.asked, s.Number) {
-				p.survey.pending = append(p.survey.pending, s)
+				p.dedupQuery.pending = append(p.dedupQuery.pending, s)
 			}
 		}
 	}
-	shards := p.survey.pending
+	shards := p.dedupQuery.pending
 	answers, kinds := make([]*pb.FindRepeatResponse, len(shards)), make([]stream.Kind, len(shards))
-	parallel.Each(shards, surveyWidth, func(i int, s *pb.Shard) {
+	parallel.Each(shards, dedupQueryWidth, func(i int, s *pb.Shard) {
 		answers[i], kinds[i] = findRepeat(c, m, v, p.takeover(c, s, p.invocation))
 	})
-	p.survey.pending = nil
+	p.dedupQuery.pending = nil
 	for i, s := range shards {
 		switch {
 		case kinds[i] == stream.AlreadyExists:
 			p.overtaken = true
 		case kinds[i] != 0:
-			again, p.survey.pending = longer(again, kinds[i]), append(p.survey.pending, s)
+			again, p.dedupQuery.pending = longer(again, kinds[i]), append(p.dedupQuery.pending, s)
 		case answers[i] != nil:
 			p.found(c.Metrics.OfStream(v.Name), s, answers[i])
-			p.survey.taken = append(p.survey.taken, s.Number)
+			p.dedupQuery.taken = append(p.dedupQuery.taken, s.Number)
 		}
 		if kinds[i] == 0 && s.State == pb.ShardState_SHARD_STATE_CLOSED {
 			p.asked = append(p.asked, s.Number)

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// BeatEvery is the longest pause between two rounds of the loop.
-	BeatEvery = 3 * time.Second
+	// HeartbeatEvery is the longest pause between two rounds of the loop.
+	HeartbeatEvery = 3 * time.Second
 	// Grace is how long a gateway that gives up an assignment waits for running calls and their checkpoints.
 	Grace = 5 * time.Second
 	// RotateAfter is how long a task's target may be unreachable before the task moves to a gateway that could not
@@ -31,7 +31,7 @@ type Metadata interface {
 
 // Config connects a loop to one kind of task. The loop calls the functions from its own goroutine.
 type Config struct {
-	Name     string // of the beat; differs from that of each other loop, also in the same process
+	Name     string // of the heartbeat; differs from that of each other loop, also in the same process
 	Kind     Kind
 	Log      *slog.Logger
 	Metadata Metadata
@@ -72,7 +72,7 @@ type Task struct {
 	// Stream is stored with the assignment, for Config.BlockedStreams. It must be 0 unless the task is a mapping.
 	Stream uint64
 
-	// CanRun means that this gateway can run the task. Its beat then offers the task's capability.
+	// CanRun means that this gateway can run the task. Its heartbeat then offers the task's capability.
 	CanRun bool
 	// Capability is what another gateway must offer to get the task. The kinds of tasks must use different values.
 	Capability string

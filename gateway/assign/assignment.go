@@ -59,13 +59,13 @@ func (a *Assignment) Stop() { a.stop() }
 // Roster returns the newest roster that the loop has read.
 func (a *Assignment) Roster() *Roster { return a.loop.roster.Load() }
 
-// Calling returns the context for running calls. It ends with the grace period of a gateway that exits.
-func (a *Assignment) Calling() context.Context { return a.loop.calling }
+// CallContext returns the context for running calls. It ends with the grace period of a gateway that exits.
+func (a *Assignment) CallContext() context.Context { return a.loop.calling }
 
-// Leaving returns the context for a worker's last writes. It ends a little later than that of Calling.
+// Leaving returns the context for a worker's last writes. It ends a little later than that of CallContext.
 func (a *Assignment) Leaving() context.Context { return a.loop.leaving }
 
-// Store returns the lease store for the task's writes. The next beats publish what it refuses for lack of room.
+// Store returns the lease store for the task's writes. The next heartbeats publish what it refuses for lack of room.
 func (a *Assignment) Store() ownstore.Store {
 	return func(ctx context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		response, err := a.loop.cfg.Store(ctx, request)
@@ -105,6 +105,6 @@ func (a *Assignment) end(write func(context.Context, assignments.Store)) {
 	a.ended.Store(true)
 }
 
-// Keep keeps the gateway from freeing its assignments at exit, so that successors wait until its beat has lapsed.
+// Keep keeps the gateway from freeing its assignments at exit, so that successors wait until its heartbeat has lapsed.
 // A worker may call it only after the context of Leaving has ended.
 func (a *Assignment) Keep() { a.loop.mustLapse.Store(true) }

@@ -20,10 +20,10 @@ import (
 const (
 	// leaveTimeout is how long after the grace period the workers of a gateway that exits may still write.
 	leaveTimeout = 2 * time.Second
-	// freeTimeout limits each attempt to free assignments. After a failure, a later round frees them, or the beat lapses.
+	// freeTimeout limits each attempt to free assignments. After a failure, a later round frees them, or the heartbeat lapses.
 	freeTimeout = time.Second
-	// spareLapsedFor is how long after an outage of the lease store the other gateways get to beat again.
-	spareLapsedFor = 2 * BeatEvery
+	// spareLapsedFor is how long after an outage of the lease store the other gateways get to heartbeat again.
+	spareLapsedFor = 2 * HeartbeatEvery
 )
 
 // loop is a gateway's state for the assignments of one kind of task.
@@ -43,9 +43,9 @@ type loop struct {
 	yielded     map[string]time.Time   // when the gateway left a task to the others, by the task's id
 	bans        map[string]ban         // by target
 	workers     sync.WaitGroup
-	beatAt      time.Time // zero before the first beat
-	steadySince time.Time // the beat has not lapsed since
-	outageAt    time.Time // when the lease store last kept a beat waiting or failed it
+	heartbeatAt time.Time // zero before the first heartbeat
+	steadySince time.Time // the heartbeat has not lapsed since
+	outageAt    time.Time // when the lease store last kept a heartbeat waiting or failed it
 }
 
 // Run competes for tasks until ctx ends. It then waits for its workers, and frees its assignments. An outage of the
@@ -70,15 +70,15 @@ func Run(ctx context.Context, cfg Config) {
 	defer graceTimer.Stop()
 	leaveTimer := time.AfterFunc(Grace+leaveTimeout, endLeaving)
 	defer leaveTimer.Stop()
-	var beating sync.WaitGroup
-	beating.Go(func() {
+	var heartbeating sync.WaitGroup
+	heartbeating.Go(func() {
 		for wait.For(calling, time.Second) == nil {
 			_ = l.store.Heartbeat(calling, cfg.Name) // keeps the assignments, and withdraws the offer
 		}
 	})
 	l.workers.Wait()
 	endCalling()
-	beating.Wait()
+	heartbeating.Wait()
 	l.leave()
 }
 
@@ -98,9 +98,9 @@ func (l *loop) compete(ctx context.Context) {
 	}
 }
 
-// awaitChange waits until the next beat is due, or a task has changed since the view seen.
+// awaitChange waits until the next heartbeat is due, or a task has changed since the view seen.
 func (l *loop) awaitChange(ctx context.Context, seen *metadata.View) {
-	ctx, cancel := context.WithTimeout(ctx, BeatEvery)
+	ctx, cancel := context.WithTimeout(ctx, HeartbeatEvery)
 	defer cancel()
 	_, _ = l.cfg.Metadata.Await(ctx, func(view *metadata.View) bool {
 		for before, after := range view.Changes(seen) {
@@ -113,32 +113,32 @@ func (l *loop) awaitChange(ctx context.Context, seen *metadata.View) {
 	})
 }
 
-// leave deletes the gateway's beat, which frees all its assignments.
+// leave deletes the gateway's heartbeat, which frees all its assignments.
 func (l *loop) leave() {
-	if l.beatAt.IsZero() || l.mustLapse.Load() {
+	if l.heartbeatAt.IsZero() || l.mustLapse.Load() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(l.leaving, freeTimeout)
 	defer cancel()
-	_ = l.store.Leave(ctx, l.cfg.Name) // otherwise the beat lapses
+	_ = l.store.Leave(ctx, l.cfg.Name) // otherwise the heartbeat lapses
 }
 
 // round renews this gateway's assignments, starts a worker for each free task, and starts the moves. Without a task that
-// this gateway can run and without a worker, it makes no call, and the beat lapses.
+// this gateway can run and without a worker, it makes no call, and the heartbeat lapses.
 func (l *loop) round(ctx context.Context, view *metadata.View) error {
 	maps.DeleteFunc(l.held, func(_ string, a *Assignment) bool { return a.ended.Load() })
-	maps.DeleteFunc(l.yielded, func(_ string, at time.Time) bool { return time.Since(at) > Grace+BeatEvery })
+	maps.DeleteFunc(l.yielded, func(_ string, at time.Time) bool { return time.Since(at) > Grace+HeartbeatEvery })
 	tasks := make(map[string]Task)
-	needsBeat := len(l.held) > 0
+	needsHeartbeat := len(l.held) > 0
 	for _, t := range l.cfg.Tasks(view) {
 		tasks[t.ID] = t
-		needsBeat = needsBeat || t.CanRun
+		needsHeartbeat = needsHeartbeat || t.CanRun
 	}
 	l.stopUnwanted(tasks)
-	if !needsBeat {
+	if !needsHeartbeat {
 		return nil
 	}
-	if err := l.beat(ctx, tasks); err != nil {
+	if err := l.heartbeat(ctx, tasks); err != nil {
 		return err
 	}
 	epochs := l.heldEpochs() // before the read, whose response can lack a later take
@@ -162,13 +162,13 @@ func (l *loop) stopUnwanted(tasks map[string]Task) {
 	}
 }
 
-// beat renews all assignments of this gateway, unless it has just done that.
-func (l *loop) beat(ctx context.Context, tasks map[string]Task) error {
+// heartbeat renews all assignments of this gateway, unless it has just done that.
+func (l *loop) heartbeat(ctx context.Context, tasks map[string]Task) error {
 	began := time.Now()
-	if began.Sub(l.beatAt) < BeatEvery/2 {
+	if began.Sub(l.heartbeatAt) < HeartbeatEvery/2 {
 		return nil
 	}
-	if began.Sub(l.beatAt) >= assignments.HeartbeatLife {
+	if began.Sub(l.heartbeatAt) >= assignments.HeartbeatLife {
 		l.steadySince = began
 	}
 	offer := l.offer(tasks)
@@ -180,8 +180,8 @@ func (l *loop) beat(ctx context.Context, tasks map[string]Task) error {
 		}
 	}
 	if err == nil {
-		l.beatAt = began
-	} else if !l.beatAt.IsZero() {
+		l.heartbeatAt = began
+	} else if !l.heartbeatAt.IsZero() {
 		l.outageAt = time.Now()
 	}
 	return err
@@ -206,7 +206,7 @@ func (l *loop) readRoster(ctx context.Context) (*Roster, error) {
 	}
 	roster := &Roster{Roster: stored, ReadAt: time.Now()}
 	l.roster.Store(roster)
-	if time.Since(l.beatAt) > BeatEvery {
+	if time.Since(l.heartbeatAt) > HeartbeatEvery {
 		l.outageAt = time.Now()
 	}
 	return roster, nil
@@ -241,7 +241,7 @@ func (l *loop) takeFree(ctx context.Context, view *metadata.View, tasks map[stri
 		stored := roster.Assignments[id]
 		switch {
 		case l.held[id] != nil || !t.CanRun || blocked[t.Stream]:
-		case stored.Lapsed && time.Since(l.outageAt) < spareLapsedFor: // its owner could not beat either
+		case stored.Lapsed && time.Since(l.outageAt) < spareLapsedFor: // its owner could not heartbeat either
 		case stored.Owner == l.cfg.Name: // after a move, or after a take whose response was lost
 			l.start(ctx, t, stored.Epoch)
 		case stored.Owner == "" && l.yielded[id].IsZero():
@@ -252,7 +252,7 @@ func (l *loop) takeFree(ctx context.Context, view *metadata.View, tasks map[stri
 
 // cleanUp frees this gateway's assignments that have no worker, and calls Config.CleanUp.
 func (l *loop) cleanUp(ctx context.Context, view *metadata.View, tasks map[string]Task, roster *Roster) error {
-	ctx, cancel := context.WithTimeout(ctx, freeTimeout) // the next beat must not wait
+	ctx, cancel := context.WithTimeout(ctx, freeTimeout) // the next heartbeat must not wait
 	defer cancel()
 	var firstErr error
 	for id, stored := range roster.Assignments {

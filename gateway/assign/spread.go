@@ -13,18 +13,18 @@ import (
 // This file decides which tasks move to another gateway. Only an assignment's owner moves it.
 
 const (
-	// minUptime is how long a gateway beats before it accepts tasks, so that one in a crash loop gets none.
+	// minUptime is how long a gateway heartbeats before it accepts tasks, so that one in a crash loop gets none.
 	minUptime = 10 * time.Second
 	// unreachableAfter is how long all calls may miss a target before another gateway tries.
 	unreachableAfter = 15 * time.Second
 	// These bound how long a gateway that could not reach a target gets none of its tasks for balance.
 	firstBan, longestBan = 10 * time.Minute, 24 * time.Hour
 
-	// refusalLife is how long beats publish a refusal. A worker retries a refused write at least every 5 s.
+	// refusalLife is how long heartbeats publish a refusal. A worker retries a refused write at least every 5 s.
 	refusalLife = 10 * time.Second
-	// maxRefusals keeps a beat small.
+	// maxRefusals keeps a heartbeat small.
 	maxRefusals = 100
-	// maxCapabilities keeps a beat below the lease store's limit for an item, although each mirror is a capability.
+	// maxCapabilities keeps a heartbeat below the lease store's limit for an item, although each mirror is a capability.
 	maxCapabilities = 4000
 )
 

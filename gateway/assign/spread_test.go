@@ -12,7 +12,7 @@ import (
 	"shardstream/test/harness/testkit"
 )
 
-func TestBeatFitsTheLeaseStoreWithAnyNumberOfMirrors(t *testing.T) {
+func TestHeartbeatFitsTheLeaseStoreWithAnyNumberOfMirrors(t *testing.T) {
 	leases := leasestore.NewStore(leasestore.DefaultLimits)
 	store := ownstore.Store(func(_ context.Context, r *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		response, _ := leases.Execute(r, 1)

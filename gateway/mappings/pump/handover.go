@@ -112,7 +112,7 @@ func (a *activity) state() assign.WorkerState {
 // handOver gives up the assignment after the shards were told to stop. It posts a notice of the calls that outlast the
 // grace period, so that only their shards wait. handOver returns when those calls have ended, or the gateway exits.
 func (w *worker) handOver() {
-	idle, calling := w.whenIdle(), w.assignment.Calling()
+	idle, calling := w.whenIdle(), w.assignment.CallContext()
 	awaitIdle := func(limit time.Duration) (busy bool) {
 		select {
 		case <-idle.Done():
@@ -140,7 +140,7 @@ func (w *worker) handOver() {
 	w.release()
 	busy = calling.Err() == nil
 	for busy {
-		busy = awaitIdle(assign.BeatEvery)
+		busy = awaitIdle(assign.HeartbeatEvery)
 		w.postNotice() // shortens the notice, and deletes it after the last call
 	}
 }

@@ -238,7 +238,7 @@ func TestPlannedChangeDelaysOnlyTheSlowShard_E9(t *testing.T) {
 				c.change(f, g)
 				f.after(12*time.Second, func() { f.put(8, "beside") })
 				f.after(time.Second, func() { f.expectCalls("slow|beside") })
-				f.after(c.within+2*assign.BeatEvery-time.Since(began), func() { f.expectCalls("slow|beside|" + c.rest) })
+				f.after(c.within+2*assign.HeartbeatEvery-time.Since(began), func() { f.expectCalls("slow|beside|" + c.rest) })
 			})
 		})
 	}
@@ -266,7 +266,7 @@ func TestAssignmentWithoutAWorkerIsFreed(t *testing.T) {
 			f.enable(false)
 		})
 		f.after(4*time.Second, func() { f.expectOwner(g.name) })
-		f.after(2*assign.BeatEvery, func() { f.expectOwner(""); f.replace("other", "new") })
+		f.after(2*assign.HeartbeatEvery, func() { f.expectOwner(""); f.replace("other", "new") })
 		f.after(time.Second, func() {
 			if c, exists := f.assignments()["other"]; exists {
 				t.Errorf("a deleted mapping has the assignment %v", c)
@@ -282,7 +282,7 @@ func TestOutageOfTheStoreMovesNoAssignment_E9(t *testing.T) {
 		f.after(2*time.Second, func() { f.join() })
 		f.after(2*time.Second, func() {
 			began := time.Now()
-			f.fails = func(*pb.LeaseRequest) bool { return time.Since(began) < 10*assign.BeatEvery } // the other gateway is back first
+			f.fails = func(*pb.LeaseRequest) bool { return time.Since(began) < 10*assign.HeartbeatEvery } // the other gateway is back first
 		})
 		f.after(time.Minute, func() { f.expectOwner(g.name); f.expectCalls("slow") })
 	})
@@ -352,8 +352,8 @@ func (f *fleet) besideOlder(d time.Duration) {
 		item.Attributes = slices.DeleteFunc(item.Attributes, func(a *pb.Attribute) bool { return a.Name == "json" })
 		return f.store()(ctx, r)
 	})
-	for range d / assign.BeatEvery {
-		f.after(assign.BeatEvery, func() {
+	for range d / assign.HeartbeatEvery {
+		f.after(assign.HeartbeatEvery, func() {
 			err := assignments.Store(s).Heartbeat(f.T.Context(), "older")
 			if c := f.assignments()[mappingID]; err == nil && c.Owner == "" {
 				_, err = assignments.Store(s).Take(f.T.Context(), mappingID, c.Epoch, "older")
@@ -404,7 +404,7 @@ func TestRefusalOfTheStoreShowsWithTheAssignment(t *testing.T) {
 		limits := leasestore.DefaultLimits
 		limits.TableItems = 1
 		w.leases = leasestore.NewStore(limits)
-		w.run(2*assign.BeatEvery, func() {
+		w.run(2*assign.HeartbeatEvery, func() {
 			if c := newFleet(w).assignments()[mappingID]; !strings.Contains(c.Refusal, "1 items in a table") {
 				t.Errorf("got %+v", c)
 			}

@@ -231,7 +231,7 @@ func TestAssignmentMovesAtOnceAfterAStopAndSoonAfterADeath(t *testing.T) {
 		second := w.run(time.Minute, func() {})
 		first.stop()
 		w.Do(func() { w.put(0, "2") })
-		w.after(assign.BeatEvery+time.Second, func() { w.expectCalls("1|2") })
+		w.after(assign.HeartbeatEvery+time.Second, func() { w.expectCalls("1|2") })
 		w.run(time.Minute, func() {
 			second.Dead = true
 			w.put(0, "3")
@@ -348,7 +348,7 @@ func TestIdleWorkerNoticesARewind(t *testing.T) {
 		w.run(time.Second, func() {
 			w.rewind(&pb.MappingCheckpoint{Version: 2, ShardCreatedMs: w.shardOf(0).CreatedMs, Cursor: &pb.ChannelCursor{}})
 		})
-		w.after(3*assign.BeatEvery, func() { w.expectCalls("1|1") })
+		w.after(3*assign.HeartbeatEvery, func() { w.expectCalls("1|1") })
 	})
 }
 

@@ -46,7 +46,7 @@ func TestLowerTimeoutEndsTheWaitForGood(t *testing.T) {
 		var g *member
 		f.after(time.Minute+assign.Grace, func() { f.timeout = time.Minute; g = f.join() })
 		f.after(2*time.Second, func() { f.expectCalls("slow|slow") })
-		f.after(assign.BeatEvery, g.cancel)
+		f.after(assign.HeartbeatEvery, g.cancel)
 		f.after(time.Second, func() { f.timeout = slowTimeout; f.join(); f.put(0, "next") })
 		f.after(2*time.Second, func() { f.expectCalls("slow|slow|next") })
 	})

@@ -49,7 +49,7 @@ func (p *pump) newWorker(a *assign.Assignment) assign.Worker {
 // Run delivers until ctx ends, the assignment is lost, or the mapping stops. It then gives up the assignment.
 func (w *worker) Run(ctx context.Context) {
 	defer w.goroutines.Wait()
-	finishing, abort := context.WithCancel(w.assignment.Calling())
+	finishing, abort := context.WithCancel(w.assignment.CallContext())
 	defer abort()
 	if err := w.runJobs(ctx, finishing); err != nil {
 		w.logLeaving(err)

@@ -132,7 +132,7 @@ var spreadMutants = []mutants.Mutant{
 	{Name: "role-ignored", Rule: "a successor has the role", Edits: []mutants.Edit{{dir + "copier.go", `"mirror/" + v.Mirror.Id`, `"mirror"`}}},
 	{Name: "moves-never-end", Rule: "a move narrows a difference", Edits: []mutants.Edit{{assignDir + "spread.go", "load[next.name] >= 2", "load[next.name] >= 0"}}},
 	{Name: "stream-noted", Rule: "a mirror's assignment names no stream", Edits: []mutants.Edit{{dir + "copier.go", "v.Name,", "v.Name, Stream: v.Id,"}}},
-	{Name: "lapsed-not-spared", Rule: "an outage moves no assignment", Edits: []mutants.Edit{{assignDir + "loop.go", "= 2 * BeatEvery", "= 0"}}},
+	{Name: "lapsed-not-spared", Rule: "an outage moves no assignment", Edits: []mutants.Edit{{assignDir + "loop.go", "= 2 * HeartbeatEvery", "= 0"}}},
 	{Name: "unreachable-source-kept", Rule: "mirrors move for reach", Edits: []mutants.Edit{{dir + "copier.go", ", Unreachable: m.unreachableFor()", ""}}},
 	{Name: "mirrors-rotate", Rule: "an outage of the source ends the moves", Edits: []mutants.Edit{{assignDir + "spread.go", " && l.cfg.Misses == nil", ""}}},
 	{Name: "source-not-probed", Rule: "a ban ends with a response", Edits: []mutants.Edit{{dir + "reach.go", "probeEvery = 10 * time.Second", "probeEvery = time.Hour"}}},

@@ -101,7 +101,7 @@ func call(t *testing.T, store *leasestore.Store, op, body string) string {
 			t.Errorf("%s makes %d changes, but reports changes %t and tables %q", op, len(changes), r.Changes(), r.Tables())
 		}
 		if f = r.Failure(resp); f == nil {
-			got = r.AppendAnswer(nil, resp, "arn:aws:dynamodb:r:1:table/")
+			got = r.AppendResponse(nil, resp, "arn:aws:dynamodb:r:1:table/")
 		}
 	}
 	if f != nil {

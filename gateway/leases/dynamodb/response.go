@@ -10,9 +10,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// AppendAnswer appends the JSON for a response that has neither an error nor a failure. arnPrefix
+// AppendResponse appends the JSON for a response that has neither an error nor a failure. arnPrefix
 // is a table's ARN without the name.
-func (r *Request) AppendAnswer(dst []byte, resp *pb.LeaseResponse, arnPrefix string) []byte {
+func (r *Request) AppendResponse(dst []byte, resp *pb.LeaseResponse, arnPrefix string) []byte {
 	switch call := r.Lease.Call.(type) {
 	case *pb.LeaseRequest_Get:
 		if dst = append(dst, '{'); len(resp.Items) > 0 {

@@ -40,8 +40,8 @@ type Round struct {
 	Read func(context.Context, *pb.ChannelRange) iter.Seq2[Record, error]
 	// Progress reports that the attempt is not stuck. A read of records also counts as progress.
 	Progress func()
-	// LastMark is the Mark of the previous round's Result.
-	LastMark *pb.ChannelMark
+	// LastMarker is the Marker of the previous round's Result.
+	LastMarker *pb.ChannelMark
 	// Warn shows a cause and its cure in the channel's status. forked means that another history of this
 	// cluster has delivered. Warn succeeds only while the round is unfinished, so whatever the sink has
 	// seen before the call does not come from a later round of this cluster.
@@ -60,7 +60,7 @@ type Result struct {
 	Totals     *pb.ChannelTotals
 	LastObject string
 	Reason     string          // the Message of the last DeadLetter; "" if another attempt has written them
-	Mark       *pb.ChannelMark // the channel's newest mark in the destination; nil if unknown
+	Marker     *pb.ChannelMark // the channel's newest mark in the destination; nil if unknown
 }
 
 // Fatal is an error that no retry and no operator can mend. It makes the channel FAILED.

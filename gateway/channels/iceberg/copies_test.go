@@ -27,7 +27,7 @@ func (h *branch) next(n int) delivery.Round {
 		records = append(records, fmt.Sprintf(`{"n":%d,"at":"2026-01-01T00:00:00Z"}`, (n-1)*perRound+i))
 	}
 	r := roundOf(h.rounds+1, h.rounds*perRound, records...)
-	r.Cluster, r.Plan.Id, r.LastMark = h.cluster, uint64(n), h.mark
+	r.Cluster, r.Plan.Id, r.LastMarker = h.cluster, uint64(n), h.mark
 	r.Warn = func(_ context.Context, text string, _ bool) error {
 		h.warning = text
 		return nil
@@ -42,7 +42,7 @@ func (h *branch) deliver(l *smallLake, n int, warning string) {
 	if err != nil || !strings.Contains(h.warning, warning) || warning == "" && h.warning != "" {
 		l.t.Errorf("D11: delivery %d: got %v and the warning %q, want %q", n, err, h.warning, warning)
 	}
-	h.rounds, h.mark = h.rounds+1, result.Mark
+	h.rounds, h.mark = h.rounds+1, result.Marker
 }
 
 func TestCommitBesideCopyOfTheCluster(t *testing.T) {

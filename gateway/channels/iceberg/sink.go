@@ -110,7 +110,7 @@ func (s *sink) Deliver(ctx context.Context, r delivery.Round) (delivery.Result, 
 		return delivery.Result{}, err
 	}
 	if len(a.files) == 0 {
-		return delivery.Result{Totals: a.totals, Reason: a.reason, Mark: r.LastMark}, nil
+		return delivery.Result{Totals: a.totals, Reason: a.reason, Marker: r.LastMarker}, nil
 	}
 	done, err = a.commit(ctx)
 	return a.result(done), err
@@ -122,7 +122,7 @@ func (a *attempt) result(m *mark) delivery.Result {
 	}
 	result := delivery.Result{Totals: m.totals, Reason: a.reason, LastObject: fmt.Sprintf("%s, snapshot %d", a.name(), m.snapshot)}
 	if m.Sequence > 0 {
-		result.Mark = m.ChannelMark
+		result.Marker = m.ChannelMark
 	}
 	return result
 }

@@ -297,7 +297,7 @@ func TestMutants(t *testing.T) {
 			{commit, "texts = append(texts, s.Summary[key])", "_ = s"},
 		}},
 		{Name: "zombie-goes-on", Rule: "only an unfinished round commits after a later one (D1)", Edits: []mutants.Edit{
-			{"gateway/channels/delivery/marks.go", "return cmp.Or(own, next), err", "return cmp.Or(own, next), nil"},
+			{"gateway/channels/delivery/commit_markers.go", "return cmp.Or(own, next), err", "return cmp.Or(own, next), nil"},
 		}},
 		{Name: "shared-manifests", Rule: "a manifest stays while a snapshot uses it", Edits: []mutants.Edit{
 			{growth, "delete(manifests, m.Path())", "_ = m"},

@@ -198,8 +198,8 @@ func TestStoresWithFewRightsOrFeatures_D10(t *testing.T) {
 			sink, want := s.sink(t), []string{"1\n", "22\n", "3\n"}
 			for _, data := range want {
 				round := roundOf(0, data, "bad")
-				if result, _ := deliver(t, sink, round); (result.Mark == nil) != s.noMarks {
-					t.Errorf("got the mark %v", result.Mark)
+				if result, _ := deliver(t, sink, round); (result.Marker == nil) != s.noMarks {
+					t.Errorf("got the mark %v", result.Marker)
 				}
 				deliver(t, sink, round)
 			}

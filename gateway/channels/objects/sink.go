@@ -41,7 +41,7 @@ func (s Sink) Deliver(ctx context.Context, round delivery.Round) (result deliver
 		result, err = s.deliverRanges(ctx, round)
 	}
 	if err == nil {
-		result.Mark = marks.add(ctx)
+		result.Marker = marks.add(ctx)
 	}
 	return result, err
 }

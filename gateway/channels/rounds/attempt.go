@@ -83,7 +83,7 @@ func (a *attempt) deliverAssigned(ctx context.Context, m *metadata.View, jobs in
 	renewing.Go(func() { stop(a.renew(work)) })
 	result, err := sink.Deliver(work, delivery.Round{
 		Cluster: a.cluster, Number: a.channel.Rounds + 1, Plan: a.channel.Round, Jobs: jobs, Read: a.records, Progress: progress,
-		LastMark: a.channel.Mark, Warn: a.warn,
+		LastMarker: a.channel.Mark, Warn: a.warn,
 	})
 	if err == nil {
 		a.noteLetters(work, result)
@@ -106,7 +106,7 @@ func (a *attempt) noteLetters(ctx context.Context, result delivery.Result) {
 // finish tries to move the cursors until work ends. Its proposals use ctx, because their success ends work.
 func (a *attempt) finish(ctx, work context.Context, result delivery.Result) error {
 	for {
-		finish := &pb.ChannelFinish{Number: a.channel.Rounds + 1, Totals: result.Totals, LastObject: strings.ToValidUTF8(result.LastObject, ""), Mark: result.Mark}
+		finish := &pb.ChannelFinish{Number: a.channel.Rounds + 1, Totals: result.Totals, LastObject: strings.ToValidUTF8(result.LastObject, ""), Mark: result.Marker}
 		err := a.propose(ctx, &pb.ChangeChannel{Change: &pb.ChangeChannel_Finish{Finish: finish}})
 		if errors.Is(err, errRefused) {
 			return errLost

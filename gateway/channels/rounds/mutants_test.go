@@ -29,8 +29,8 @@ var allMutants = []mutants.Mutant{
 	{Name: "any-object-counts", Rule: "D10", Edits: []mutants.Edit{{"gateway/channels/objects/sink.go", "return d.isIn(ctx, key)", "return true, nil"}}},
 	{Name: "any-letters-count", Rule: "D10", Edits: []mutants.Edit{{"gateway/channels/objects/letters.go", "return stored[d.record()]", "return stored != nil"}}},
 	{Name: "repeat-takes-next-key", Rule: "D1", Edits: []mutants.Edit{{"gateway/channels/objects/sink.go", "m.result(d.totals.Expired == 0)", "m.result(true)"}}},
-	{Name: "older-copy-accepted", Rule: "D11", Edits: []mutants.Edit{{"gateway/channels/delivery/marks.go", "case behind && len(found) > 0:", "case false:"}}},
-	{Name: "fork-unnoticed", Rule: "D11", Edits: []mutants.Edit{{"gateway/channels/delivery/marks.go", "case forked:", "case false:"}}},
+	{Name: "older-copy-accepted", Rule: "D11", Edits: []mutants.Edit{{"gateway/channels/delivery/commit_markers.go", "case behind && len(found) > 0:", "case false:"}}},
+	{Name: "fork-unnoticed", Rule: "D11", Edits: []mutants.Edit{{"gateway/channels/delivery/commit_markers.go", "case forked:", "case false:"}}},
 }
 
 // TestMutants checks that each mutant fits the code. With SHARDSTREAM_LONG, it also runs them.

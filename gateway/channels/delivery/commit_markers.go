@@ -26,11 +26,11 @@ func HashRanges(plan *pb.ChannelRound) uint64 {
 // PlanID distinguishes the round's plan from those that copies of the cluster have made under the same number.
 func (r Round) PlanID() uint64 { return cmp.Or(r.Plan.GetId(), HashRanges(r.Plan)) }
 
-// Inspect compares the marks of a destination with the channel's last one, and returns the mark for
+// Inspect compares the markers of a destination with the channel's last one, and returns the marker for
 // this round (D11). It warns of other writers. It returns an error if the destination is an older copy.
-// place names the destination, and removal tells an operator how to remove its marks.
+// place names the destination, and removal tells an operator how to remove its markers.
 func (r Round) Inspect(ctx context.Context, found []*pb.ChannelMark, place, removal string) (own *pb.ChannelMark, err error) {
-	last := r.LastMark
+	last := r.LastMarker
 	next := &pb.ChannelMark{Sequence: last.GetSequence() + 1, Cluster: r.Cluster, Round: r.Number, Plan: r.PlanID()}
 	var newest uint64 // the highest sequence of this cluster
 	for _, m := range found {

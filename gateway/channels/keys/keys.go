@@ -46,9 +46,9 @@ func DefaultErrorPrefix(name, id string) string {
 	return "kinesis-channel/errors/" + segment(name) + "/" + id + "/"
 }
 
-// Marks returns the prefix of the empty objects whose names record a channel's last rounds. Query
+// MarkerPrefix returns the prefix of the empty objects whose names record a channel's last rounds. Query
 // engines skip a directory that begins with an underscore.
-func Marks(id string) string { return "kinesis-channel/_marks/of-" + id + "/" }
+func MarkerPrefix(id string) string { return "kinesis-channel/_marks/of-" + id + "/" }
 
 // Check returns an error if the channel's template or its prefix for dead letters is invalid. The
 // error's text is the API's message.

@@ -85,7 +85,7 @@ func (b Bucket) resembles(ctx context.Context, key string, want bucket.Found, c 
 	if err != nil || found.Size != want.Size || found == want || b.Forked.Load() {
 		return err == nil && found == want, unlessRefused(err)
 	}
-	probe := keys.Marks(c.Id) + "etag-test"
+	probe := keys.MarkerPrefix(c.Id) + "etag-test"
 	if want.Size > bucket.PartSize {
 		probe += "-parts" // the two kinds of test can run at once
 	}

@@ -33,10 +33,10 @@ func (s Sink) Check(ctx context.Context) error {
 		return definite(err, "OutputKeyTemplate")
 	}
 	// A round works without marks, but not if their listing fails for another reason than a missing right.
-	if _, err = s.Bucket.ListAfter(ctx, keys.Marks(c.Id), ""); unlessRefused(err) != nil {
+	if _, err = s.Bucket.ListAfter(ctx, keys.MarkerPrefix(c.Id), ""); unlessRefused(err) != nil {
 		return definite(err, "")
 	}
-	mark := keys.Marks(c.Id) + s.Bucket.TestName()
+	mark := keys.MarkerPrefix(c.Id) + s.Bucket.TestName()
 	if err == nil {
 		err = s.Bucket.touch(ctx, mark, c)
 	}

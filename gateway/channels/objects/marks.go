@@ -28,7 +28,7 @@ type marks struct {
 }
 
 func (s Sink) inspect(ctx context.Context, round delivery.Round) (m marks, err error) {
-	m = marks{Sink: s, prefix: keys.Marks(s.Keys.Channel.Id)}
+	m = marks{Sink: s, prefix: keys.MarkerPrefix(s.Keys.Channel.Id)}
 	listed, err := s.Bucket.ListAfter(ctx, m.prefix, "")
 	if err != nil {
 		return m, unlessRefused(err)

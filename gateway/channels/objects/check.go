@@ -32,17 +32,17 @@ func (s Sink) Check(ctx context.Context) error {
 	if err != nil {
 		return definite(err, "OutputKeyTemplate")
 	}
-	// A round works without marks, but not if their listing fails for another reason than a missing right.
+	// A round works without markers, but not if their listing fails for another reason than a missing right.
 	if _, err = s.Bucket.ListAfter(ctx, keys.MarkerPrefix(c.Id), ""); unlessRefused(err) != nil {
 		return definite(err, "")
 	}
-	mark := keys.MarkerPrefix(c.Id) + s.Bucket.TestName()
+	marker := keys.MarkerPrefix(c.Id) + s.Bucket.TestName()
 	if err == nil {
-		err = s.Bucket.touch(ctx, mark, c)
+		err = s.Bucket.touch(ctx, marker, c)
 	}
 	if err != nil {
 		s.Bucket.lack(fmt.Errorf("without marks, the channel misses copies of the cluster or of the bucket: %w", err))
-	} else if err := s.Bucket.Delete(ctx, mark); err != nil {
+	} else if err := s.Bucket.Delete(ctx, marker); err != nil {
 		s.Bucket.lack(fmt.Errorf("each delivery will leave an empty mark: %w", err))
 	}
 	return nil

@@ -41,7 +41,7 @@ func TestOtherRecordsUnderTheSameKey_D10(t *testing.T) {
 				if i%2 == 1 {
 					round = roundOf(c.expired, c.second...)
 				}
-				round.Plan.Id = 1 // so that the marks show nothing
+				round.Plan.Id = 1 // so that the markers show nothing
 				if _, warning := deliver(t, sink, round); (warning != "") != (i%2 == 1) {
 					t.Errorf("%s, %s, %s: delivery %d has the warning %q", name, format, compression, i, warning)
 				}
@@ -86,7 +86,7 @@ func TestOtherDeadLettersUnderTheSameKey_D10(t *testing.T) {
 
 // smallS3 is a server with one bucket. A multipart upload has one part.
 type smallS3 struct {
-	noRead, noList, noMarks, noConditions, ignoresConditions, randomETags bool
+	noRead, noList, noMarkers, noConditions, ignoresConditions, randomETags bool
 
 	// refuse returns a status other than 0 to refuse a request. For a listing, key is the prefix.
 	refuse func(r *http.Request, key string) int
@@ -126,7 +126,7 @@ func (s *smallS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	content, exists := s.objects[key]
 	switch {
-	case key == "" && s.noList, key != "" && !put && s.noRead, put && s.noMarks && strings.Contains(key, "/"):
+	case key == "" && s.noList, key != "" && !put && s.noRead, put && s.noMarkers && strings.Contains(key, "/"):
 		w.WriteHeader(http.StatusForbidden)
 	case key == "":
 		fmt.Fprint(w, "<ListBucketResult>")
@@ -192,13 +192,13 @@ func TestStoresWithFewRightsOrFeatures_D10(t *testing.T) {
 		"refused conditions": {noConditions: true},
 		"ignored conditions": {ignoresConditions: true},
 		"neither":            {noRead: true, noConditions: true},
-		"only its own keys":  {noMarks: true},
+		"only its own keys":  {noMarkers: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sink, want := s.sink(t), []string{"1\n", "22\n", "3\n"}
 			for _, data := range want {
 				round := roundOf(0, data, "bad")
-				if result, _ := deliver(t, sink, round); (result.Marker == nil) != s.noMarks {
+				if result, _ := deliver(t, sink, round); (result.Marker == nil) != s.noMarkers {
 					t.Errorf("got the mark %v", result.Marker)
 				}
 				deliver(t, sink, round)
@@ -210,7 +210,7 @@ func TestStoresWithFewRightsOrFeatures_D10(t *testing.T) {
 	}
 }
 
-// With KMS and without the right to read, only the marks tell two objects of one size apart.
+// With KMS and without the right to read, only the markers tell two objects of one size apart.
 func TestOpaqueETags_D10(t *testing.T) {
 	s := &smallS3{noRead: true, randomETags: true}
 	sink, other := s.sink(t), roundOf(0, "2")

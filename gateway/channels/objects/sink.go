@@ -36,12 +36,12 @@ type Sink struct {
 }
 
 func (s Sink) Deliver(ctx context.Context, round delivery.Round) (result delivery.Result, err error) {
-	marks, err := s.inspect(ctx, round)
+	markers, err := s.inspect(ctx, round)
 	if err == nil {
 		result, err = s.deliverRanges(ctx, round)
 	}
 	if err == nil {
-		result.Marker = marks.add(ctx)
+		result.Marker = markers.add(ctx)
 	}
 	return result, err
 }

@@ -26,31 +26,31 @@ const (
 	cleanUpTimeout = 30 * time.Second
 )
 
-// mark is the value of the table property that names the last committed round (D6).
-type mark struct {
+// marker is the value of the table property that names the last committed round (D6).
+type marker struct {
 	*pb.ChannelMark
 	snapshot int64
 	ranges   uint64 // their hash
 	totals   *pb.ChannelTotals
 }
 
-// An older release writes and reads only the first shortMark values of markFormat.
+// An older release writes and reads only the first shortMarker values of markerFormat.
 const (
-	markFormat = "%d/%d/%x/%d/%d/%d/%d/%d/%d/%x"
-	shortMark  = 8
+	markerFormat = "%d/%d/%x/%d/%d/%d/%d/%d/%d/%x"
+	shortMarker  = 8
 )
 
-func (m *mark) String() string {
+func (m *marker) String() string {
 	t := m.totals
-	return fmt.Sprintf(markFormat, m.Round, m.snapshot, m.ranges, t.Records, t.BytesIn, t.BytesOut, t.DeadLetters, t.Expired, m.Sequence, m.Plan)
+	return fmt.Sprintf(markerFormat, m.Round, m.snapshot, m.ranges, t.Records, t.BytesIn, t.BytesOut, t.DeadLetters, t.Expired, m.Sequence, m.Plan)
 }
 
-// parseMark returns nil if the text is invalid. A short mark has the sequence 0.
-func parseMark(cluster, text string) *mark {
+// parseMarker returns nil if the text is invalid. A short marker has the sequence 0.
+func parseMarker(cluster, text string) *marker {
 	t := new(pb.ChannelTotals)
-	m := &mark{ChannelMark: &pb.ChannelMark{Cluster: cluster}, totals: t}
-	n, err := fmt.Sscanf(text, markFormat, &m.Round, &m.snapshot, &m.ranges, &t.Records, &t.BytesIn, &t.BytesOut, &t.DeadLetters, &t.Expired, &m.Sequence, &m.Plan)
-	if n == shortMark {
+	m := &marker{ChannelMark: &pb.ChannelMark{Cluster: cluster}, totals: t}
+	n, err := fmt.Sscanf(text, markerFormat, &m.Round, &m.snapshot, &m.ranges, &t.Records, &t.BytesIn, &t.BytesOut, &t.DeadLetters, &t.Expired, &m.Sequence, &m.Plan)
+	if n == shortMarker {
 		m.Plan = m.ranges
 	} else if err != nil {
 		return nil
@@ -58,34 +58,34 @@ func parseMark(cluster, text string) *mark {
 	return m
 }
 
-// markProperty has the cluster's id, because two restores of one backup use the same numbers for their rounds.
-func (s *sink) markProperty(cluster string) string {
+// markerProperty has the cluster's id, because two restores of one backup use the same numbers for their rounds.
+func (s *sink) markerProperty(cluster string) string {
 	return "shardstream.commit." + s.Channel.GetId() + "." + cluster
 }
 
-// committed returns the round's mark if the table has the round. Otherwise it returns nil, and sets a.next.
-func (a *attempt) committed(ctx context.Context) (_ *mark, err error) {
-	table, key, ranges := cmp.Or(a.table, new(catalog.Table)), a.markProperty(a.round.Cluster), delivery.HashRanges(a.round.Plan)
+// committed returns the round's marker if the table has the round. Otherwise it returns nil, and sets a.next.
+func (a *attempt) committed(ctx context.Context) (_ *marker, err error) {
+	table, key, ranges := cmp.Or(a.table, new(catalog.Table)), a.markerProperty(a.round.Cluster), delivery.HashRanges(a.round.Plan)
 	texts := []string{table.Properties[key]}
 	for _, s := range table.Snapshots { // a copy of the cluster may have overwritten the property
 		texts = append(texts, s.Summary[key])
 	}
 	for _, text := range texts {
-		if m := parseMark(a.round.Cluster, text); m != nil && m.Round == a.round.Number && m.ranges == ranges && (m.Sequence == 0 || m.Plan == a.round.PlanID()) {
+		if m := parseMarker(a.round.Cluster, text); m != nil && m.Round == a.round.Number && m.ranges == ranges && (m.Sequence == 0 || m.Plan == a.round.PlanID()) {
 			return m, nil
 		}
 	}
 	var found []*pb.ChannelMark
 	for name, text := range table.Properties {
-		if cluster, ok := strings.CutPrefix(name, a.markProperty("")); ok {
-			if m := parseMark(cluster, text); m != nil {
+		if cluster, ok := strings.CutPrefix(name, a.markerProperty("")); ok {
+			if m := parseMarker(cluster, text); m != nil {
 				found = append(found, m.ChannelMark)
 			} else if name == key {
 				return nil, fmt.Errorf("the property %s of %s is invalid; restore its value from the summary of the channel's last snapshot", key, a.name())
 			}
 		}
 	}
-	a.next, err = a.round.Inspect(ctx, found, a.name(), "remove the table properties that begin with "+a.markProperty(""))
+	a.next, err = a.round.Inspect(ctx, found, a.name(), "remove the table properties that begin with "+a.markerProperty(""))
 	return nil, err
 }
 
@@ -97,7 +97,7 @@ type try struct {
 }
 
 // commit adds the uploaded files to the table, unless another attempt has committed the round.
-func (a *attempt) commit(ctx context.Context) (done *mark, err error) {
+func (a *attempt) commit(ctx context.Context) (done *marker, err error) {
 	var tries []*try
 	uncertain := false // whether a try may be in the table, now or later
 	defer func() {
@@ -122,7 +122,7 @@ func (a *attempt) commit(ctx context.Context) (done *mark, err error) {
 			uncertain = true
 			if after, failure = a.send(ctx, t); failure == nil {
 				a.table = after
-				return a.mark(t), nil
+				return a.marker(t), nil
 			}
 			refused = catalog.Refused(failure)
 		}
@@ -140,8 +140,8 @@ func (a *attempt) commit(ctx context.Context) (done *mark, err error) {
 	}
 }
 
-func (a *attempt) mark(t *try) *mark {
-	return &mark{a.next, t.snapshot.ID, delivery.HashRanges(a.round.Plan), a.totals}
+func (a *attempt) marker(t *try) *marker {
+	return &marker{a.next, t.snapshot.ID, delivery.HashRanges(a.round.Plan), a.totals}
 }
 
 // prepare uploads the manifests and the manifest list of a snapshot that follows the table's head.
@@ -196,9 +196,9 @@ func (a *attempt) prepare(ctx context.Context, t *try, maintain bool) error {
 	return a.store.put(ctx, t.snapshot.ManifestList, content)
 }
 
-// summary returns the figures that query planners read, and the mark for people.
+// summary returns the figures that query planners read, and the marker for people.
 func (a *attempt) summary(t *try, parent *catalog.Snapshot) map[string]string {
-	summary := map[string]string{"operation": "append", a.markProperty(a.round.Cluster): a.mark(t).String()}
+	summary := map[string]string{"operation": "append", a.markerProperty(a.round.Cluster): a.marker(t).String()}
 	for name, added := range map[string]uint64{
 		"data-files": uint64(len(a.files)), "records": a.totals.Records, "files-size": a.totals.BytesOut,
 		"delete-files": 0, "position-deletes": 0, "equality-deletes": 0,
@@ -220,7 +220,7 @@ func (a *attempt) send(ctx context.Context, t *try) (*catalog.Table, error) {
 	for _, s := range t.expired {
 		remove = append(remove, s.ID)
 	}
-	properties := map[string]string{a.markProperty(a.round.Cluster): a.mark(t).String()}
+	properties := map[string]string{a.markerProperty(a.round.Cluster): a.marker(t).String()}
 	if ids := a.numbered.IDs(); a.table.Properties[idsProperty] == "" && !slices.Equal(ids, a.schema.IDs()) {
 		text, _ := json.Marshal(ids) // numbers are always valid
 		properties[idsProperty] = string(text)
@@ -229,7 +229,7 @@ func (a *attempt) send(ctx context.Context, t *try) (*catalog.Table, error) {
 }
 
 // cleanUp deletes the attempt's files that the table will never have. done is nil if no try can succeed.
-func (a *attempt) cleanUp(ctx context.Context, tries []*try, done *mark) {
+func (a *attempt) cleanUp(ctx context.Context, tries []*try, done *marker) {
 	ctx, cancel := context.WithTimeout(ctx, cleanUpTimeout)
 	defer cancel()
 	var unused []string

@@ -16,7 +16,7 @@ import (
 type branch struct {
 	cluster string
 	rounds  uint64
-	mark    *pb.ChannelMark
+	marker  *pb.ChannelMark
 	warning string
 }
 
@@ -27,7 +27,7 @@ func (h *branch) next(n int) delivery.Round {
 		records = append(records, fmt.Sprintf(`{"n":%d,"at":"2026-01-01T00:00:00Z"}`, (n-1)*perRound+i))
 	}
 	r := roundOf(h.rounds+1, h.rounds*perRound, records...)
-	r.Cluster, r.Plan.Id, r.LastMarker = h.cluster, uint64(n), h.mark
+	r.Cluster, r.Plan.Id, r.LastMarker = h.cluster, uint64(n), h.marker
 	r.Warn = func(_ context.Context, text string, _ bool) error {
 		h.warning = text
 		return nil
@@ -42,7 +42,7 @@ func (h *branch) deliver(l *smallLake, n int, warning string) {
 	if err != nil || !strings.Contains(h.warning, warning) || warning == "" && h.warning != "" {
 		l.t.Errorf("D11: delivery %d: got %v and the warning %q, want %q", n, err, h.warning, warning)
 	}
-	h.rounds, h.mark = h.rounds+1, result.Marker
+	h.rounds, h.marker = h.rounds+1, result.Marker
 }
 
 func TestCommitBesideCopyOfTheCluster(t *testing.T) {
@@ -63,7 +63,7 @@ func TestCommitBesideCopyOfTheCluster(t *testing.T) {
 func TestCommitBesideRestoredCluster(t *testing.T) {
 	l, production := newLake(t), branch{cluster: "production"}
 	production.deliver(l, 1, "")
-	drill := branch{cluster: "drill", rounds: 1 << 32, mark: production.mark}
+	drill := branch{cluster: "drill", rounds: 1 << 32, marker: production.marker}
 	production.deliver(l, 2, "")
 	drill.deliver(l, 3, "")
 	production.deliver(l, 4, "cluster drill delivers")
@@ -80,7 +80,7 @@ func TestCommitToOlderCopyOfTheTable(t *testing.T) {
 	l.edit(func() { l.table = &old })
 	_, err := l.Deliver(t.Context(), h.next(3))
 	wantRetryable(t, err, "remove the table properties that begin with shardstream.commit.channel-1.")
-	l.edit(func() { delete(old.Properties, l.markProperty(h.cluster)) })
+	l.edit(func() { delete(old.Properties, l.markerProperty(h.cluster)) })
 	h.deliver(l, 3, "has no mark")
 	h.deliver(l, 4, "")
 	l.wantRounds(1, 3, 4)
@@ -89,15 +89,15 @@ func TestCommitToOlderCopyOfTheTable(t *testing.T) {
 // Gateways of two releases can repeat each other's rounds.
 func TestCommitOfOlderRelease(t *testing.T) {
 	l, h := newLake(t), branch{cluster: "cluster-1"}
-	repeat, key := h, l.markProperty(h.cluster)
+	repeat, key := h, l.markerProperty(h.cluster)
 	h.deliver(l, 1, "")
 	l.edit(func() {
-		var v [shortMark]uint64
+		var v [shortMarker]uint64
 		_, err := fmt.Sscanf(l.table.Properties[key], "%d/%d/%x/%d/%d/%d/%d/%d", &v[0], &v[1], &v[2], &v[3], &v[4], &v[5], &v[6], &v[7])
 		if err != nil || v[0] != 1 || v[2] != delivery.HashRanges(repeat.next(1).Plan) {
 			t.Errorf("the older release reads %v, %v", v, err)
 		}
-		short := strings.Join(strings.Split(l.table.Properties[key], "/")[:shortMark], "/")
+		short := strings.Join(strings.Split(l.table.Properties[key], "/")[:shortMarker], "/")
 		l.table.Properties[key], l.table.Snapshots[0].Summary[key] = short, short
 	})
 	repeat.deliver(l, 1, "")

@@ -116,7 +116,7 @@ func (s *sink) Deliver(ctx context.Context, r delivery.Round) (delivery.Result, 
 	return a.result(done), err
 }
 
-func (a *attempt) result(m *mark) delivery.Result {
+func (a *attempt) result(m *marker) delivery.Result {
 	if m == nil {
 		return delivery.Result{}
 	}

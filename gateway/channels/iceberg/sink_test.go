@@ -164,7 +164,7 @@ func TestTableChanges(t *testing.T) {
 		"no partition spec":                 func(l *smallLake) { l.table.Specs[0].Fields[0].Transform = "day" },
 		`may not use the bucket "secret"`:   func(l *smallLake) { l.table.Location = "s3://secret/t" },
 		"only s3://BUCKET/KEY":              func(l *smallLake) { l.table.Location = "s3://warehouse/../secret" },
-		"is invalid":                        func(l *smallLake) { l.table.Properties[l.markProperty("cluster-1")] = "1" },
+		"is invalid":                        func(l *smallLake) { l.table.Properties[l.markerProperty("cluster-1")] = "1" },
 		"":                                  func(l *smallLake) { evolve(l, at+`,{"id":3,"name":"new","type":"int"}`) },
 	} {
 		t.Run(want, func(t *testing.T) {

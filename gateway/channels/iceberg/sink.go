@@ -90,7 +90,7 @@ func (s *sink) Check(ctx context.Context) error {
 			return a.store.try(ctx, location, a.ownPrefix()+s.TestName)
 		}
 	}
-	if catalog.Lasting(err) {
+	if catalog.IsPermanent(err) {
 		return delivery.FatalOf(err)
 	}
 	return err

@@ -124,7 +124,7 @@ func TestSigV4(t *testing.T) {
 				got += fmt.Sprintf(" %q", table.Location)
 			}
 		}
-		if !strings.Contains(got, c.want) || err != nil && !Lasting(err) {
+		if !strings.Contains(got, c.want) || err != nil && !IsPermanent(err) {
 			t.Errorf("%+v: got %s", c, got)
 		}
 	}

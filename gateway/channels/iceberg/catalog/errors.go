@@ -68,8 +68,8 @@ func Refused(err error) bool {
 	return status >= 300 && status < 499 && status != http.StatusConflict && status != http.StatusRequestTimeout
 }
 
-// Lasting reports whether a call will fail in the same way until somebody changes a setting or a right.
-func Lasting(err error) bool {
+// IsPermanent reports whether a call will fail in the same way until somebody changes a setting or a right.
+func IsPermanent(err error) bool {
 	if a, ok := errors.AsType[*advice](err); ok && a.lasting {
 		return true
 	}
@@ -122,7 +122,7 @@ func adviseOnGrant(err error) error {
 		return &advice{err, "set catalog.scope in the role; Polaris needs PRINCIPAL_ROLE:ALL", true}
 	case e.wrongAddress() || e.Status == http.StatusNotImplemented:
 		return &advice{err, checkTokenURL, true}
-	case Lasting(err):
+	case IsPermanent(err):
 		return &advice{err, "check catalog.credential (ID:SECRET) and catalog.scope in the role", true}
 	}
 	return err
@@ -155,7 +155,7 @@ func adviseOnConfig(err error) error {
 		return &advice{err, checkWarehouse, e.Status == http.StatusInternalServerError && strings.Contains(foreign.Reveal(e.Message), "not known")}
 	case e.wrongAddress():
 		return &advice{err, checkURL, true}
-	case Lasting(err):
+	case IsPermanent(err):
 		return &advice{err, checkWarehouse, true}
 	}
 	return err

@@ -35,8 +35,8 @@ func TestErrorsNameCauseAndCure(t *testing.T) {
 		{Config{}, 500, `{"error":{"message":"the database is down"}}`, "500 the database is down", false},
 	} {
 		c.cfg.URL = serve(t, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, c.body, c.status) })
-		if _, err := Connect(t.Context(), c.cfg, "n", "t"); err == nil || !strings.Contains(foreign.Reveal(err), c.want) || Lasting(err) != c.lasting {
-			t.Errorf("got %v (lasting: %v), want %s (%v)", err, Lasting(err), c.want, c.lasting)
+		if _, err := Connect(t.Context(), c.cfg, "n", "t"); err == nil || !strings.Contains(foreign.Reveal(err), c.want) || IsPermanent(err) != c.lasting {
+			t.Errorf("got %v (lasting: %v), want %s (%v)", err, IsPermanent(err), c.want, c.lasting)
 		}
 	}
 }
@@ -46,7 +46,7 @@ func TestUnknownAuthorityIsLasting(t *testing.T) {
 	server.Config.ErrorLog = log.New(io.Discard, "", 0)
 	server.StartTLS()
 	defer server.Close()
-	if _, err := Connect(t.Context(), Config{URL: server.URL}, "n", "t"); !Lasting(err) || !strings.Contains(err.Error(), "SSL_CERT_FILE") {
+	if _, err := Connect(t.Context(), Config{URL: server.URL}, "n", "t"); !IsPermanent(err) || !strings.Contains(err.Error(), "SSL_CERT_FILE") {
 		t.Error(err)
 	}
 }

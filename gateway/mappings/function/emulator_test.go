@@ -20,10 +20,10 @@ func TestWebServiceFailsOnlyWithLambdasHeaderOrErrorDocument(t *testing.T) {
 		want           Outcome
 		warning        string
 	}{
-		{"http", "/events", 200, "", `{"accepted":10}`, Answered, ""},
-		{"http", "/events", 200, "", report, Answered, takenForSuccess},
-		{"http", "/events", 202, "", "Task timed out, but is queued", Answered, takenForSuccess},
-		{"http", "/events", 200, "Error-Type", "", Answered, takenForSuccess},
+		{"http", "/events", 200, "", `{"accepted":10}`, Responded, ""},
+		{"http", "/events", 200, "", report, Responded, takenForSuccess},
+		{"http", "/events", 202, "", "Task timed out, but is queued", Responded, takenForSuccess},
+		{"http", "/events", 200, "Error-Type", "", Responded, takenForSuccess},
 		{"http", "/events", 200, "X-Amz-Function-Error", "", Failed, ""},
 		{"http", "/events", 200, "X-Amz-Function-Error", report, Failed, ""},
 		{"http", "/events", 503, "X-Amz-Function-Error", "", Failed, ""},
@@ -31,7 +31,7 @@ func TestWebServiceFailsOnlyWithLambdasHeaderOrErrorDocument(t *testing.T) {
 		{"http", "/events", 502, "", report, NotReached, ""},
 		{"http", emulatorPath, 200, "", report, Failed, takenForFailure},
 		{"http", emulatorPath, 200, "X-Amz-Function-Error", "", Failed, ""},
-		{"http-status", emulatorPath, 200, "X-Amz-Function-Error", document, Answered, ""},
+		{"http-status", emulatorPath, 200, "X-Amz-Function-Error", document, Responded, ""},
 		{"http-status", "/events", 502, "", document, NotReached, ""},
 		{"http-status", "/events", 500, "", "", Failed, ""},
 	} {
@@ -56,11 +56,11 @@ func TestRuntimeErrorWithoutItsHeaderIsAFailure_E1(t *testing.T) {
 		`{"errorMessage":"no"}`:                                  Failed,
 		` {"errorMessage" : "no", "stackTrace": []}`:             Failed,
 		`Task timed out after 3.00 seconds`:                      Failed,
-		`"Task timed out"`:                                       Answered,
-		`{"errorMessage":"","errorType":null}`:                   Answered,
-		`{"errorMessage":"2 were empty","batchItemFailures":[]}`: Answered,
-		`{"state":{"errorType":"x"}}`:                            Answered,
-		`[{"errorType":"x"}]`:                                    Answered,
+		`"Task timed out"`:                                       Responded,
+		`{"errorMessage":"","errorType":null}`:                   Responded,
+		`{"errorMessage":"2 were empty","batchItemFailures":[]}`: Responded,
+		`{"state":{"errorType":"x"}}`:                            Responded,
+		`[{"errorType":"x"}]`:                                    Responded,
 	} {
 		for _, protocol := range []string{"", "invoke", "http", "rie"} {
 			f := serve(t, Config{Protocol: protocol, URL: emulatorPath}, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, body) })

@@ -42,7 +42,7 @@ func check(t *testing.T, name string, r Result, want Outcome, problem string) {
 	t.Helper()
 	r.Problem = foreign.Reveal(r.Err())
 	isPlain := len(r.Problem) < 1000 && !strings.ContainsAny(r.Problem, "\n\x1b") && !strings.Contains(r.Problem, "127.0.0.1") && !strings.Contains(r.Problem, "hush")
-	if r.Outcome != want || !strings.Contains(r.Problem, problem) || !isPlain || (r.Problem == "") != (want == Answered) {
+	if r.Outcome != want || !strings.Contains(r.Problem, problem) || !isPlain || (r.Problem == "") != (want == Responded) {
 		t.Errorf("%s: got outcome %d and %q, want %d and %q", name, r.Outcome, r.Problem, want, problem)
 	}
 }
@@ -56,11 +56,11 @@ func TestAnswers_E5(t *testing.T) {
 		want         Outcome
 		problem      string
 	}{
-		{"invoke", 200, "X-Amz-Executed-Version=1", thrown, Answered, ""},
+		{"invoke", 200, "X-Amz-Executed-Version=1", thrown, Responded, ""},
 		{"invoke", 502, "", `{"errorType":"Runtime.ExitError"}`, Failed, "Runtime.ExitError"},
 		{"invoke", 502, "", "", NotReached, "502"},
 		{"invoke", 404, "", "404 page not found\n", NotReached, "NAME=rie+URL"},
-		{"invoke", 200, "", strings.Repeat("x", maxAnswer), Answered, ""},
+		{"invoke", 200, "", strings.Repeat("x", maxAnswer), Responded, ""},
 		{"invoke", 200, "", strings.Repeat("x", maxAnswer+1), Failed, "more than 6 MiB"},
 		{"invoke", 200, "X-Amz-Function-Error=Unhandled", thrown, Failed, `the function failed: KeyError: no\nid`},
 		{"invoke", 200, "X-Amz-Function-Error=Unhandled", "\x1b" + strings.Repeat("ä", 5000), Failed, "ä..."},
@@ -72,15 +72,15 @@ func TestAnswers_E5(t *testing.T) {
 		{"invoke", 500, "", "<html>hush", NotReached, "500"},
 		{"http", 200, "X-Amz-Function-Error=Unhandled", thrown, Failed, "failed"},
 		{"http", 502, "", thrown, Failed, "KeyError"},
-		{"http", 204, "", "", Answered, ""},
+		{"http", 204, "", "", Responded, ""},
 		{"http", 307, "Location=/other", "", Failed, "no redirect"},
 		{"http", 400, "", "bad order\n", Failed, "with status 400: bad order"},
 		{"http", 500, "", thrown, Failed, "KeyError"},
 		{"http", 429, "", "", NotReached, "429"},
 		{"http", 502, "", "", NotReached, "502"},
 		{"http", 503, "", "", NotReached, "503"},
-		{"rie", 200, "", `{"state":{"errorType":"x"}}`, Answered, ""},
-		{"rie", 200, "", `"Task timed out"`, Answered, ""},
+		{"rie", 200, "", `{"state":{"errorType":"x"}}`, Responded, ""},
+		{"rie", 200, "", `"Task timed out"`, Responded, ""},
 		{"rie", 200, "", thrown, Failed, "KeyError"},
 		{"rie", 200, "", "Task timed out after 3.00 seconds", Failed, "after 3.00 seconds"},
 		{"rie", 200, "Error-Type=Runtime.Unknown", "", Failed, "failed"},
@@ -98,7 +98,7 @@ func TestAnswers_E5(t *testing.T) {
 			_, _ = io.WriteString(w, c.body)
 		}).Invoke(t.Context(), Call{})
 		check(t, fmt.Sprint("row ", i+1), r, c.want, c.problem)
-		if c.want == Answered && string(r.Body) != c.body || (r.FunctionError != "") != (c.want == Failed) || r.Status != c.status {
+		if c.want == Responded && string(r.Body) != c.body || (r.FunctionError != "") != (c.want == Failed) || r.Status != c.status {
 			t.Errorf("row %d: status %d, function error %q, %d bytes", i+1, r.Status, r.FunctionError, len(r.Body))
 		}
 	}
@@ -162,7 +162,7 @@ func TestClosedIdleConnectionIsNoCrash_E5(t *testing.T) {
 		}
 	})
 	for range 4 {
-		check(t, "call", f.Invoke(t.Context(), Call{Event: []byte("{}")}), Answered, "")
+		check(t, "call", f.Invoke(t.Context(), Call{Event: []byte("{}")}), Responded, "")
 	}
 }
 

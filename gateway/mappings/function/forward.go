@@ -114,14 +114,14 @@ func (f *forwarder) call(ctx context.Context, c Call) Result {
 			pending = append(pending, p)
 		}
 		if len(pending) == 0 {
-			return Result{Outcome: Answered, Status: http.StatusOK}
+			return Result{Outcome: Responded, Status: http.StatusOK}
 		}
 		r, retry := f.put(ctx, deadline, choose(pending))
 		before := len(pending)
 		if pending = slices.DeleteFunc(pending, func(p *part) bool { return p.stored }); len(pending) < before {
 			deadline = time.Now().Add(f.timeout)
 		}
-		if r.Outcome == Answered {
+		if r.Outcome == Responded {
 			pause = 0
 			continue
 		}
@@ -148,7 +148,7 @@ func choose(pending []*part) (chosen []*part) {
 	return chosen
 }
 
-// put calls PutRecords, and marks the stored parts. The outcome is Answered if these are all parts.
+// put calls PutRecords, and marks the stored parts. The outcome is Responded if these are all parts.
 // retry means that the destination works, and may take the others after a pause.
 func (f *forwarder) put(ctx context.Context, deadline time.Time, parts []*part) (r Result, retry bool) {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
@@ -172,9 +172,9 @@ func (f *forwarder) put(ctx context.Context, deadline time.Time, parts []*part) 
 	if json.Unmarshal(a.body, &out) != nil || len(out.Records) != len(parts) {
 		return Result{Problem: "the destination's response is not that of PutRecords: check the function's URL"}, false
 	}
-	r.Outcome = Answered
+	r.Outcome = Responded
 	for i, o := range out.Records {
-		if parts[i].stored = o.SequenceNumber != "" && o.ErrorCode == ""; !parts[i].stored && r.Outcome == Answered {
+		if parts[i].stored = o.SequenceNumber != "" && o.ErrorCode == ""; !parts[i].stored && r.Outcome == Responded {
 			r = Result{Problem: "the destination has not taken a record", Quote: outcall.Quote(o.ErrorCode, o.ErrorMessage), Status: a.status}
 		}
 	}

@@ -60,7 +60,7 @@ func TestForwardingKeepsTheOrderOfEachKey_E4(t *testing.T) {
 	}
 	throttled := map[string]bool{"0003": true, "0704": true}
 	s := &remote{refuses: func(data string) bool { defer delete(throttled, data); return throttled[data] }}
-	check(t, "call", serve(t, toOrders, s.ServeHTTP).Invoke(t.Context(), records(pairs...)), Answered, "")
+	check(t, "call", serve(t, toOrders, s.ServeHTTP).Invoke(t.Context(), records(pairs...)), Responded, "")
 	byKey := func(a, b string) int { return strings.Compare(a[:len(a)-4], b[:len(b)-4]) }
 	slices.SortStableFunc(pairs, byKey)
 	if slices.SortStableFunc(s.stored, byKey); !slices.Equal(s.stored, pairs) || s.requests > 15 {
@@ -85,7 +85,7 @@ func TestForwardedParts(t *testing.T) {
 		{toOrders, records("x=" + pack.Aggregate("a=1", strings.Repeat("k", 257)+"=2")), "x=" + pack.Aggregate("a=1")[:8], 1},
 	} {
 		var s remote
-		check(t, c.want, serve(t, c.config, s.ServeHTTP).Invoke(t.Context(), c.call), Answered, "")
+		check(t, c.want, serve(t, c.config, s.ServeHTTP).Invoke(t.Context(), c.call), Responded, "")
 		if got := strings.Join(s.stored, " "); got != c.want || s.requests != c.requests {
 			t.Errorf("got %q in %d requests, want %q in %d", got, s.requests, c.want, c.requests)
 		}
@@ -142,7 +142,7 @@ func TestLostAnswerGetsTheSameRequestAgain_I22(t *testing.T) {
 		r.Body = io.NopCloser(bytes.NewReader(body))
 		s.ServeHTTP(w, r)
 	})
-	check(t, "call", f.Invoke(t.Context(), records("a=1", "a=1")), Answered, "")
+	check(t, "call", f.Invoke(t.Context(), records("a=1", "a=1")), Responded, "")
 	if len(attempts) != 4 {
 		t.Fatalf("%d attempts", len(attempts))
 	}

@@ -58,17 +58,17 @@ const (
 	NotReached Outcome = iota
 	// Failed is an error, a crash or a timeout of the function.
 	Failed
-	// Answered means that the function has returned Result.Body.
-	Answered
+	// Responded means that the function has returned Result.Body.
+	Responded
 )
 
 // Result is what became of a call.
 type Result struct {
 	Outcome Outcome
 	Body    []byte
-	// Done is how many of the first records a forwarding function has finished, although the outcome is not Answered.
+	// Done is how many of the first records a forwarding function has finished, although the outcome is not Responded.
 	Done int
-	// Problem explains an outcome other than Answered. It is one short line without secrets or addresses.
+	// Problem explains an outcome other than Responded. It is one short line without secrets or addresses.
 	Problem string
 	// Quote is what the server has said about the problem, as one short line.
 	Quote foreign.Text
@@ -99,7 +99,7 @@ func (r Result) Cause() string {
 		return "the function is busy or unavailable"
 	case r.Outcome == Failed:
 		return "the function has failed"
-	case r.Outcome == Answered:
+	case r.Outcome == Responded:
 		return "the function's response reports a failure, or is not valid"
 	case r.Status == http.StatusOK:
 		return "the server responds, but does not take all records"

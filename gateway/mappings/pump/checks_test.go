@@ -37,7 +37,7 @@ type event struct {
 }
 
 func answer(body string) function.Result {
-	return function.Result{Outcome: function.Answered, Body: []byte(body)}
+	return function.Result{Outcome: function.Responded, Body: []byte(body)}
 }
 
 var (
@@ -75,7 +75,7 @@ func (p *process) invoke(ctx context.Context, c function.Call) (result function.
 		}
 		w.events, result = append(w.events, e), w.handler(e)
 		done := 0
-		if result.Outcome == function.Answered {
+		if result.Outcome == function.Responded {
 			if done = len(e.records); len(e.records) > 0 && w.settings().ReportsFailures {
 				if i := slices.IndexFunc(e.records, func(r *record) bool {
 					return string(e.reporting(slices.Index(e.records, r)).Body) == string(result.Body)

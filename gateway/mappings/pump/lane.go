@@ -139,7 +139,7 @@ func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, failed *fun
 // interpret reads the response to a batch, and keeps the window's state. It sets the response's Problem if the
 // body reports one.
 func (s *shard) interpret(b batch, response *function.Result) result {
-	if response.Outcome != function.Answered {
+	if response.Outcome != function.Responded {
 		return result{reached: response.Outcome == function.Failed, done: response.Done, ok: !b.final && response.Done == len(b.entries)}
 	}
 	done, state, err := readResponse(s.job.settings, response.Body, len(b.entries), func(sequence string) int {

@@ -34,7 +34,7 @@ func (a answer) success() Result {
 		r.Problem, r.Quote = "the function's response has more than 6 MiB", foreign.Text{}
 		return r
 	}
-	return Result{Outcome: Answered, Body: a.body, Status: a.status, Version: a.version()}
+	return Result{Outcome: Responded, Body: a.body, Status: a.status, Version: a.version()}
 }
 
 func (a answer) failure(kind string) Result {

@@ -16,7 +16,7 @@ import (
 const (
 	// maxCached is the part of the mappings' memory that events can't use.
 	maxCached = memplan.MappingCache
-	// cacheLife is how long a step that does not end keeps its batches.
+	// cacheLife is how long a cycle that does not end keeps its batches.
 	cacheLife = time.Minute
 )
 

@@ -62,7 +62,7 @@ func (s *shard) discard(ctx context.Context, b batch, condition string, calls in
 	}
 	s.cfg.Log.Warn("an event source mapping has discarded records",
 		"mapping", s.worker.id, "shard", shard, "records", len(b.entries), "condition", condition)
-	s.finish(b.entries, fateDiscarded)
+	s.finish(b.entries, outcomeDiscarded)
 	s.change(func(c *pb.MappingCheckpoint) {
 		c.LastFailureRecord = string(plain)
 		checkpoints.NoteDiscard(c, now.UnixMilli(), condition == skippedByOperator)

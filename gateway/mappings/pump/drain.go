@@ -9,23 +9,23 @@ import (
 	"shardstream/metadata"
 )
 
-// When a fence stops a mapping, another site continues from its checkpoints. Within a step, a checkpoint covers only
-// the slowest lane, so the shards first finish their steps.
+// When a fence stops a mapping, another site continues from its checkpoints. Within a cycle, a checkpoint covers only
+// the slowest lane, so the shards first finish their cycles.
 
 const (
-	drainTimeout = 30 * time.Second // the step of a failing function never ends
+	drainTimeout = 30 * time.Second // the cycle of a failing function never ends
 	drainPoll    = 50 * time.Millisecond
 )
 
-// stepGate counts the running steps of a job. The zero value is open.
-type stepGate struct {
+// cycleGate counts the running cycles of a job. The zero value is open.
+type cycleGate struct {
 	running atomic.Int32
 	closed  atomic.Bool
 }
 
-// run runs a step. If the gate is closed, it waits until ctx ends instead.
-func (g *stepGate) run(ctx context.Context, step func() error) error {
-	g.running.Add(1) // before the check, so that drain misses no step
+// run runs a cycle. If the gate is closed, it waits until ctx ends instead.
+func (g *cycleGate) run(ctx context.Context, step func() error) error {
+	g.running.Add(1) // before the check, so that drain misses no cycle
 	if g.closed.Load() {
 		g.running.Add(-1)
 		<-ctx.Done()
@@ -35,8 +35,8 @@ func (g *stepGate) run(ctx context.Context, step func() error) error {
 	return step()
 }
 
-// drain closes the gate, and waits for the running steps, at most for drainTimeout.
-func (g *stepGate) drain(ctx context.Context) {
+// drain closes the gate, and waits for the running cycles, at most for drainTimeout.
+func (g *cycleGate) drain(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
 	g.closed.Store(true)

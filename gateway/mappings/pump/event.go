@@ -35,7 +35,7 @@ type job struct {
 	digest    uint64 // for replays
 	ownReads  chan struct{}
 	finishing context.Context // for calls and checkpoints; ends a grace after the job
-	steps     stepGate
+	cycles    cycleGate
 
 	cluster, account     string
 	streamARN, sourceARN string

@@ -14,8 +14,8 @@ import (
 
 // This file calls the function with the batches of a lane.
 
-// settle works on a lane's batches in order, until each record has succeeded or is discarded (E1).
-func (s *shard) settle(ctx context.Context, batches []batch) error {
+// process works on a lane's batches in order, until each record has succeeded or is discarded (E1).
+func (s *shard) process(ctx context.Context, batches []batch) error {
 	for len(batches) > 0 {
 		if ctx.Err() != nil { // pauses end at once now, and not every attempt notices
 			return context.Cause(ctx)
@@ -34,7 +34,7 @@ func (s *shard) settle(ctx context.Context, batches []batch) error {
 			err = s.reportError(failed.Cause(), failed.Err())
 		case stoppedFailing:
 			err = s.save()
-		case len(batches) > 0, ctx.Err() != nil: // otherwise the step saves
+		case len(batches) > 0, ctx.Err() != nil: // otherwise the cycle saves
 			err = s.saveProgress()
 		}
 		if err != nil {
@@ -51,7 +51,7 @@ func (s *shard) settle(ctx context.Context, batches []batch) error {
 	return nil
 }
 
-// restartLargeWindow ends a window whose state leaves no room for the step's next batches, and opens another for them.
+// restartLargeWindow ends a window whose state leaves no room for the cycle's next batches, and opens another for them.
 func (s *shard) restartLargeWindow(ctx context.Context, batches []batch) error {
 	w := s.window
 	if w == nil || len(w.state) <= maxState || batches[0].final {
@@ -114,7 +114,7 @@ func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, failed *fun
 	if !r.ok && s.job.finishing.Err() != nil { // the function is not to blame
 		return nil, nil, s.job.finishing.Err()
 	}
-	s.finish(b.entries[:r.done], fateHandled)
+	s.finish(b.entries[:r.done], outcomeHandled)
 	s.change(func(c *pb.MappingCheckpoint) {
 		if r.done > 0 {
 			c.HandledMs = s.cfg.NowMs()
@@ -187,7 +187,7 @@ func (s *shard) call(ctx context.Context, f *function.Function, b *batch) (respo
 		return function.Result{}, err
 	}
 	if len(present) < len(b.entries) {
-		s.finish(without(b.entries, present), fateExpired)
+		s.finish(without(b.entries, present), outcomeExpired)
 	}
 	b.entries = present
 	if len(present) == 0 && !b.final {

@@ -8,84 +8,84 @@ import (
 
 // This file counts each stored record once: in the same write in which the cursor passes it (E1).
 
-// place is a position in a shard. part counts within an aggregate that the mapping unpacks.
-type place struct {
+// position is a point in a shard. part counts within an aggregate that the mapping unpacks.
+type position struct {
 	offset uint64
 	part   uint32
 }
 
-func (p place) compare(q place) int {
+func (p position) compare(q position) int {
 	return cmp.Or(cmp.Compare(p.offset, q.offset), cmp.Compare(p.part, q.part))
 }
 
-func (p place) before(q place) bool { return p.compare(q) < 0 }
+func (p position) before(q position) bool { return p.compare(q) < 0 }
 
-// fate is what has become of a record. An aggregate has the highest fate of its parts. Checkpoints store these numbers.
-type fate uint8
+// outcome is what has become of a record. An aggregate has the highest outcome of its parts. Checkpoints store these numbers.
+type outcome uint8
 
 const (
-	fateWaiting fate = iota
-	fateFiltered
-	fateNotJSON // filtered for that reason
-	fateHandled
-	fateExpired
-	fateDiscarded
+	outcomeWaiting outcome = iota
+	outcomeFiltered
+	outcomeNotJSON // filtered for that reason
+	outcomeHandled
+	outcomeExpired
+	outcomeDiscarded
 )
 
-// tally counts stored records by their fate.
-type tally [fateDiscarded + 1]uint64
+// tally counts stored records by their outcome.
+type tally [outcomeDiscarded + 1]uint64
 
 // progress follows a shard's records from the cursor to the first unfinished one.
 type progress struct {
-	at     place // of the first unfinished record
-	begun  fate  // of the parts before it in its aggregate
-	sums   tally // from the cursor to at
+	at     position // of the first unfinished record
+	begun  outcome  // of the parts before it in its aggregate
+	sums   tally    // from the cursor to at
 	replay replay
 
-	// The place of the cursor within an aggregate, and the fate of the parts before it.
-	cursorPart uint32
-	cursorFate fate
+	// The place of the cursor within an aggregate, and the outcome of the parts before it.
+	cursorPart    uint32
+	cursorOutcome outcome
 
-	step step
-	next int // the step's first unfinished entry
+	cycle cycle
+	next  int // the cycle's first unfinished entry
 }
 
-// begin replaces a finished step.
-func (pr *progress) begin(st step, inWindow bool) {
-	pr.step, pr.next = st, 0
+// begin replaces a finished cycle.
+func (pr *progress) begin(st cycle, inWindow bool) {
+	pr.cycle, pr.next = st, 0
 	if st.restExpired {
-		pr.begun = max(pr.begun, fateExpired)
+		pr.begun = max(pr.begun, outcomeExpired)
 	}
 	pr.advance(inWindow)
 }
 
 // advance passes the records that are finished.
 func (pr *progress) advance(inWindow bool) {
-	for st := &pr.step; ; pr.next++ {
+	for st := &pr.cycle; ; pr.next++ {
 		if len(st.passed) > 0 && st.passed[0].before == pr.next {
 			for f, n := range st.passed[0].tally {
 				pr.sums[f] += n
 			}
 			st.passed = st.passed[1:]
 		}
-		to, f := st.end, fateWaiting
+		to, f := st.end, outcomeWaiting
 		if pr.next < len(st.entries) {
-			to, f = st.entries[pr.next].place, st.fates[pr.next]
+			to, f = st.entries[pr.next].position, st.outcomes[pr.next]
 		}
-		if to.offset > pr.at.offset && pr.begun != fateWaiting {
+		if to.offset > pr.at.offset && pr.begun != outcomeWaiting {
 			pr.sums[pr.begun]++
-			pr.begun = fateWaiting
+			pr.begun = outcomeWaiting
 		}
 		// If the filters have dropped the first parts of an aggregate, its first entry has a part above 0. Stop at part 0
-		// nevertheless. A successor ends a step where the replay ends, and it can't do that before an aggregate's first entry.
-		if pr.begun == fateWaiting {
+		// nevertheless. A successor ends a cycle where the replay ends, and it can't do that before an aggregate's first entry.
+		if pr.begun == outcomeWaiting {
 			to.part = 0
 		}
 		pr.at = to
 		if inWindow {
 			pr.replay.note(to, f)
 		}
-		if f == fateWaiting {
+		if f == outcomeWaiting {
 			return
 		}
 		pr.begun = max(pr.begun, f)
@@ -94,10 +94,10 @@ func (pr *progress) advance(inWindow bool) {
 
 // loseWindow counts the open window's records as discarded, because their result has reached nobody.
 func (pr *progress) loseWindow() {
-	pr.sums[fateDiscarded] += pr.sums[fateHandled]
-	pr.sums[fateHandled] = 0
-	if pr.begun == fateHandled {
-		pr.begun = fateDiscarded
+	pr.sums[outcomeDiscarded] += pr.sums[outcomeHandled]
+	pr.sums[outcomeHandled] = 0
+	if pr.begun == outcomeHandled {
+		pr.begun = outcomeDiscarded
 	}
 }
 
@@ -109,21 +109,21 @@ func (pr *progress) commit(c *pb.MappingCheckpoint, nowMs int64) {
 			*total, *grewMs = *total+n, nowMs
 		}
 	}
-	add(&c.Totals.Filtered, &c.FilteredMs, pr.sums[fateFiltered]+pr.sums[fateNotJSON])
-	add(&c.Totals.Expired, &c.ExpiredMs, pr.sums[fateExpired])
-	c.Totals.NotJson += pr.sums[fateNotJSON]
-	c.Totals.Handled += pr.sums[fateHandled] // these two have the times of their calls
-	c.Totals.Discarded += pr.sums[fateDiscarded]
+	add(&c.Totals.Filtered, &c.FilteredMs, pr.sums[outcomeFiltered]+pr.sums[outcomeNotJSON])
+	add(&c.Totals.Expired, &c.ExpiredMs, pr.sums[outcomeExpired])
+	c.Totals.NotJson += pr.sums[outcomeNotJSON]
+	c.Totals.Handled += pr.sums[outcomeHandled] // these two have the times of their calls
+	c.Totals.Discarded += pr.sums[outcomeDiscarded]
 	pr.sums = tally{}
-	pr.cursorPart, pr.cursorFate = pr.at.part, pr.begun
+	pr.cursorPart, pr.cursorOutcome = pr.at.part, pr.begun
 	pr.replay.forget(pr.at)
 }
 
-// finish notes the fate of some entries of the step.
-func (s *shard) finish(entries []entry, f fate) {
+// finish notes the outcome of some entries of the cycle.
+func (s *shard) finish(entries []entry, f outcome) {
 	s.change(func(*pb.MappingCheckpoint) {
 		for _, e := range entries {
-			s.progress.step.fates[e.index] = f
+			s.progress.cycle.outcomes[e.index] = f
 		}
 		s.progress.advance(s.window != nil)
 	})

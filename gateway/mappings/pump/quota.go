@@ -10,14 +10,14 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// This file keeps a mapping to the read rate of its stream's tenant. A step pays for a record when it scans the record, so
+// This file keeps a mapping to the read rate of its stream's tenant. A cycle pays for a record when it scans the record, so
 // reading ahead and retries cost nothing. It waits without a slot, so other tenants' mappings go on.
 
 // throttledEvery is how often a long wait stores its time, so that users see the quota and no standstill.
 const throttledEvery = 10 * time.Second
 
-// awaitQuota waits until the tenant's rate has room for the bytes that a step has scanned since scannedMs.
-func (s *shard) awaitQuota(ctx context.Context, st *step, scannedMs int64) error {
+// awaitQuota waits until the tenant's rate has room for the bytes that a cycle has scanned since scannedMs.
+func (s *shard) awaitQuota(ctx context.Context, st *cycle, scannedMs int64) error {
 	for savedMs := scannedMs; s.cfg.ChargeRead != nil && st.unpaid > 0; {
 		charged, delay := s.cfg.ChargeRead(path.Base(s.job.streamARN), st.unpaid)
 		st.unpaid -= charged
@@ -50,5 +50,5 @@ func (s *shard) agedUntil(b batch, nowMs int64) int64 {
 	if b.attempts+b.misses > 0 {
 		return nowMs
 	}
-	return cmp.Or(s.progress.step.heldMs, nowMs)
+	return cmp.Or(s.progress.cycle.heldMs, nowMs)
 }

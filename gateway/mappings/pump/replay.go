@@ -18,47 +18,47 @@ const maxEdges = 512
 
 // replay is what has happened to the records of an open window.
 type replay struct {
-	reached place   // the records before it are finished
-	edges   []place // where runs of discarded records begin and end, in turns
-	timely  uint64  // the records below it have passed the age limit, maybe with other filters or another function
+	reached position   // the records before it are finished
+	edges   []position // where runs of discarded records begin and end, in turns
+	timely  uint64     // the records below it have passed the age limit, maybe with other filters or another function
 }
 
-// note extends the replay to a place, whose record has a fate.
-func (r *replay) note(p place, f fate) {
+// note extends the replay to a position, whose record has an outcome.
+func (r *replay) note(p position, f outcome) {
 	if p.before(r.reached) {
 		return
 	}
 	r.reached, r.timely = p, max(r.timely, p.offset+uint64(min(p.part, 1)))
-	if inRun := len(r.edges)%2 == 1; f != fateWaiting && inRun != (f == fateDiscarded) {
+	if inRun := len(r.edges)%2 == 1; f != outcomeWaiting && inRun != (f == outcomeDiscarded) {
 		r.edges = append(r.edges, p)
 	}
 }
 
-// edgesBefore returns the number of edges before a place.
-func (r *replay) edgesBefore(p place) int {
-	n, _ := slices.BinarySearchFunc(r.edges, p, place.compare)
+// edgesBefore returns the number of edges before a position.
+func (r *replay) edgesBefore(p position) int {
+	n, _ := slices.BinarySearchFunc(r.edges, p, position.compare)
 	return n
 }
 
-// fateOf returns the fate with which an entry begins. What a window has discarded stays out of it.
-func (r *replay) fateOf(p place) fate {
-	if p.before(r.reached) && r.edgesBefore(place{p.offset, p.part + 1})%2 == 1 {
-		return fateDiscarded
+// outcomeOf returns the outcome with which an entry begins. What a window has discarded stays out of it.
+func (r *replay) outcomeOf(p position) outcome {
+	if p.before(r.reached) && r.edgesBefore(position{p.offset, p.part + 1})%2 == 1 {
+		return outcomeDiscarded
 	}
-	return fateWaiting
+	return outcomeWaiting
 }
 
 // forget drops what the cursor has passed.
-func (r *replay) forget(cursor place) {
+func (r *replay) forget(cursor position) {
 	r.edges = r.edges[r.edgesBefore(cursor)/2*2:]
 	if !cursor.before(r.reached) {
-		r.reached, r.edges = place{}, nil
+		r.reached, r.edges = position{}, nil
 	}
 }
 
-// limits returns the settings for a step that begins at a place. A record that has been part of a window's state
+// limits returns the settings for a cycle that begins at a position. A record that has been part of a window's state
 // must become part of it again, however long that takes.
-func (r *replay) limits(s *pb.MappingSettings, first place) *pb.MappingSettings {
+func (r *replay) limits(s *pb.MappingSettings, first position) *pb.MappingSettings {
 	if first.offset >= r.timely {
 		return s
 	}
@@ -71,7 +71,7 @@ func (r *replay) limits(s *pb.MappingSettings, first place) *pb.MappingSettings 
 }
 
 // separates reports whether the records at two places have different limits.
-func (r *replay) separates(p, q place) bool {
+func (r *replay) separates(p, q position) bool {
 	return p.offset < r.timely && (q.offset >= r.timely || p.before(r.reached) != q.before(r.reached))
 }
 
@@ -87,7 +87,7 @@ func (pr *progress) store(c *pb.MappingCheckpoint, digest uint64) {
 		return
 	}
 	c.Replay = &pb.MappingReplay{
-		Version: c.Version, Part: pr.cursorPart, Fate: uint32(pr.cursorFate), Timely: pr.replay.timely, Digest: digest,
+		Version: c.Version, Part: pr.cursorPart, Fate: uint32(pr.cursorOutcome), Timely: pr.replay.timely, Digest: digest,
 	}
 	var previous uint64
 	for _, p := range append(slices.Clip(pr.replay.edges), pr.replay.reached) {
@@ -98,7 +98,7 @@ func (pr *progress) store(c *pb.MappingCheckpoint, digest uint64) {
 
 // resume returns the progress at a checkpoint.
 func (j *job) resume(c *pb.MappingCheckpoint, sh *pb.Shard) *progress {
-	pr := &progress{at: place{offset: metadata.MappingPosition(j.mapping, c, sh)}}
+	pr := &progress{at: position{offset: metadata.MappingPosition(j.mapping, c, sh)}}
 	stored := c.Replay
 	if stored == nil || stored.Version != c.Version || c.ShardCreatedMs != sh.CreatedMs {
 		return pr
@@ -109,8 +109,8 @@ func (j *job) resume(c *pb.MappingCheckpoint, sh *pb.Shard) *progress {
 		return pr
 	}
 	if stored.Part > 0 {
-		pr.at.part, pr.begun = stored.Part, max(fateFiltered, min(fate(stored.Fate), fateDiscarded))
-		pr.cursorPart, pr.cursorFate = pr.at.part, pr.begun
+		pr.at.part, pr.begun = stored.Part, max(outcomeFiltered, min(outcome(stored.Fate), outcomeDiscarded))
+		pr.cursorPart, pr.cursorOutcome = pr.at.part, pr.begun
 	}
 	r := &pr.replay
 	r.timely = min(stored.Timely, end)
@@ -118,11 +118,11 @@ func (j *job) resume(c *pb.MappingCheckpoint, sh *pb.Shard) *progress {
 		return pr
 	}
 	for p := stored.Places; len(p) >= 2; p = p[2:] {
-		r.reached = place{r.reached.offset + p[0], uint32(p[1])}
+		r.reached = position{r.reached.offset + p[0], uint32(p[1])}
 		r.edges = append(r.edges, r.reached)
 	}
 	if r.reached.offset >= end {
-		r.reached = place{offset: end}
+		r.reached = position{offset: end}
 	}
 	r.edges = r.edges[:r.edgesBefore(r.reached)]
 	return pr

@@ -187,7 +187,7 @@ func TestWindowEndsWhenIdleOrTooLarge(t *testing.T) {
 	})
 }
 
-func TestLargeStateEndsItsWindowWithinAStep(t *testing.T) {
+func TestLargeStateEndsItsWindowWithinACycle(t *testing.T) {
 	data := []string{"a" + strings.Repeat("-", 2<<20), "b" + strings.Repeat("-", 3<<20)}
 	scenario(t, func(s *pb.MappingSettings) { s.TumblingWindowS = 60 }, data, func(w *world) {
 		w.handler = func(e event) function.Result {

@@ -16,10 +16,10 @@ import (
 	"shardstream/stream"
 )
 
-// This file reads a shard. A step keeps only places. Each attempt gets its records from the cache, or reads them again (E7).
+// This file reads a shard. A cycle keeps only positions. Each attempt gets its records from the cache, or reads them again (E7).
 
 const (
-	// maxScanMs is how long a step may pass over records that no filter accepts.
+	// maxScanMs is how long a cycle may pass over records that no filter accepts.
 	maxScanMs = 1000
 	// maxIdle is how long a shard trusts an unresponsive leader.
 	maxIdle = time.Minute
@@ -27,10 +27,10 @@ const (
 
 // entry is a record, or a part of an aggregate, that has passed the filters.
 type entry struct {
-	place
+	position
 	arrival
 	size  int32 // in an event
-	index int32 // in its step
+	index int32 // in its cycle
 	lane  uint8
 }
 
@@ -41,18 +41,18 @@ type arrival struct {
 	origin    stream.Origin
 }
 
-// step has the entries up to a place.
-type step struct {
+// cycle has the entries up to a position.
+type cycle struct {
 	entries               []entry
-	fates                 []fate // of the entries
+	outcomes              []outcome // of the entries
 	passed                []passed
-	end                   place
-	restExpired           bool // of the aggregate within which the step begins
+	end                   position
+	restExpired           bool // of the aggregate within which the cycle begins
 	endsWindow, endsShard bool
 	bytes                 int
 	windowMs              int64 // the start of the tumbling window; 0 if there is none yet
 	unpaid                int   // bytes that the tenant's quota has not counted yet
-	heldMs                int64 // when the step began to wait for that quota, or 0
+	heldMs                int64 // when the cycle began to wait for that quota, or 0
 }
 
 // passed counts stored records without an entry.
@@ -61,7 +61,7 @@ type passed struct {
 	tally
 }
 
-func (st *step) pass(f fate, records uint64) {
+func (st *cycle) pass(f outcome, records uint64) {
 	if len(st.passed) == 0 || st.passed[len(st.passed)-1].before != len(st.entries) {
 		st.passed = append(st.passed, passed{before: len(st.entries)})
 	}
@@ -69,7 +69,7 @@ func (st *step) pass(f fate, records uint64) {
 }
 
 // skipTo passes over records that no longer exist.
-func (st *step) skipTo(offset uint64) {
+func (st *cycle) skipTo(offset uint64) {
 	if offset <= st.end.offset {
 		return
 	}
@@ -77,23 +77,23 @@ func (st *step) skipTo(offset uint64) {
 		st.restExpired = true
 		st.end.offset++
 	}
-	st.pass(fateExpired, offset-st.end.offset)
-	st.end = place{offset: offset}
+	st.pass(outcomeExpired, offset-st.end.offset)
+	st.end = position{offset: offset}
 }
 
-// scan waits until the step that begins at a place is due.
-func (s *shard) scan(ctx context.Context, from place) (step, error) {
+// scan waits until the cycle that begins at a position is due.
+func (s *shard) scan(ctx context.Context, from position) (cycle, error) {
 	s.cache.dropBelow(from.offset)
-	st := step{end: from, entries: make([]entry, 0, len(s.progress.step.entries))}
+	st := cycle{end: from, entries: make([]entry, 0, len(s.progress.cycle.entries))}
 	if s.window != nil {
 		st.windowMs = s.window.startMs
 	}
-	var movedMs, dueMs int64 // when the step got its first record, and when its first entry has waited enough
+	var movedMs, dueMs int64 // when the cycle got its first record, and when its first entry has waited enough
 	for {
 		var full, behind, settled bool
 		nowMs := s.cfg.NowMs()
 		err := s.retry(ctx, "read the shard", func() error {
-			// The more records the filters drop, the more the step asks for.
+			// The more records the filters drop, the more the cycle asks for.
 			records := max(uint64(int(s.job.settings.Lanes*s.job.settings.BatchSize)-len(st.entries)), st.end.offset-from.offset)
 			return s.read(ctx, st.end.offset, records, s.readAhead(), func(p shardread.Page, sh *pb.Shard) (err error) {
 				full, err = s.add(ctx, &st, p)
@@ -129,7 +129,7 @@ func (s *shard) scan(ctx context.Context, from place) (step, error) {
 			st.endsWindow = settled && nowMs >= closesMs
 			untilMs = min(untilMs, max(closesMs, nowMs+longestSettling.Milliseconds()))
 		}
-		// An empty step ends a failure of the previous holder, if no record is left to do that.
+		// An empty cycle ends a failure of the previous holder, if no record is left to do that.
 		clearsFailure := st.end == from && settled && !behind && s.checkpoint.Error.GetFailures() > 0
 		if st.endsWindow || clearsFailure || nowMs >= untilMs {
 			return st, nil
@@ -148,8 +148,8 @@ func (s *shard) readAhead() uint64 {
 	return uint64(s.cache.room() / 2 / s.recordBytes)
 }
 
-// add adds a page to a step until that is full. It caches the batches that this step or the next one needs.
-func (s *shard) add(ctx context.Context, st *step, p shardread.Page) (full bool, err error) {
+// add adds a page to a cycle until that is full. It caches the batches that this cycle or the next one needs.
+func (s *shard) add(ctx context.Context, st *cycle, p shardread.Page) (full bool, err error) {
 	var scratch []byte
 	st.skipTo(p.From)
 	for _, b := range p.Batches {
@@ -171,7 +171,7 @@ func (s *shard) add(ctx context.Context, st *step, p shardread.Page) (full bool,
 	return full, nil
 }
 
-func (s *shard) addBatch(ctx context.Context, st *step, b stream.Batch, scratch *[]byte) (full bool, err error) {
+func (s *shard) addBatch(ctx context.Context, st *cycle, b stream.Batch, scratch *[]byte) (full bool, err error) {
 	arrivalMs := b.Arrival()
 	exempt := s.isQuotaExempt(arrivalMs)
 	for o, record := range b.Records() {
@@ -194,10 +194,10 @@ func (s *shard) addBatch(ctx context.Context, st *step, b stream.Batch, scratch 
 	return false, nil
 }
 
-// addRecord adds the stored record at the step's end. The step can become full within an aggregate.
-func (s *shard) addRecord(ctx context.Context, st *step, record stream.Record, at arrival, scratch *[]byte) (err error) {
+// addRecord adds the stored record at the cycle's end. The cycle can become full within an aggregate.
+func (s *shard) addRecord(ctx context.Context, st *cycle, record stream.Record, at arrival, scratch *[]byte) (err error) {
 	first, entries := st.end, len(st.entries)
-	var dropped fate
+	var dropped outcome
 	if parts := s.job.partsOf(record); parts == nil {
 		dropped, err = s.addEntry(ctx, st, record, at, scratch)
 		if err != nil {
@@ -205,19 +205,19 @@ func (s *shard) addRecord(ctx context.Context, st *step, record stream.Record, a
 		}
 	} else {
 		dropped, err = s.addParts(ctx, st, parts, at, scratch)
-		if st.end.offset == first.offset { // the step ends within the aggregate
+		if st.end.offset == first.offset { // the cycle ends within the aggregate
 			return err
 		}
 	}
-	st.end = place{offset: first.offset + 1}
+	st.end = position{offset: first.offset + 1}
 	if first.part == 0 && len(st.entries) == entries {
 		st.pass(dropped, 1) // otherwise its entries count for it
 	}
 	return err
 }
 
-// addParts adds the parts of an aggregate from the step's end on, and returns the highest fate of those that the filters drop.
-func (s *shard) addParts(ctx context.Context, st *step, all parts, at arrival, scratch *[]byte) (dropped fate, _ error) {
+// addParts adds the parts of an aggregate from the cycle's end on, and returns the highest outcome of those that the filters drop.
+func (s *shard) addParts(ctx context.Context, st *cycle, all parts, at arrival, scratch *[]byte) (dropped outcome, _ error) {
 	entries := len(st.entries)
 	for i, part := range all {
 		if i < st.end.part {
@@ -233,17 +233,17 @@ func (s *shard) addParts(ctx context.Context, st *step, all parts, at arrival, s
 			return dropped, err
 		}
 	}
-	st.end = place{offset: st.end.offset + 1}
+	st.end = position{offset: st.end.offset + 1}
 	return dropped, nil
 }
 
-// addEntry adds an entry at the step's end, or returns why the filters drop its record.
-func (s *shard) addEntry(ctx context.Context, st *step, record stream.Record, at arrival, scratch *[]byte) (dropped fate, _ error) {
+// addEntry adds an entry at the cycle's end, or returns why the filters drop its record.
+func (s *shard) addEntry(ctx context.Context, st *cycle, record stream.Record, at arrival, scratch *[]byte) (dropped outcome, _ error) {
 	switch verdict, err := s.job.filters.Judge(ctx, record, scratch); {
 	case err != nil, verdict == Differs:
-		return fateFiltered, err
+		return outcomeFiltered, err
 	case verdict == NotJSON:
-		return fateNotJSON, nil
+		return outcomeNotJSON, nil
 	}
 	lane := st.end.offset // records without a key have no order
 	if len(record.PartitionKey) > 0 {
@@ -251,16 +251,16 @@ func (s *shard) addEntry(ctx context.Context, st *step, record stream.Record, at
 	}
 	e := entry{st.end, at, s.job.sizeOf(record, scratch), int32(len(st.entries)), uint8(lane % uint64(s.job.settings.Lanes))}
 	st.entries = append(st.entries, e)
-	st.fates = append(st.fates, s.progress.replay.fateOf(e.place))
+	st.outcomes = append(st.outcomes, s.progress.replay.outcomeOf(e.position))
 	st.bytes += int(e.size)
 	st.windowMs = s.job.windowOf(at.arrivalMs)
-	return fateWaiting, nil
+	return outcomeWaiting, nil
 }
 
-func (s *shard) isFull(st *step) bool {
+func (s *shard) isFull(st *cycle) bool {
 	n, lanes := len(st.entries), int(s.job.settings.Lanes)
 	return n >= lanes*int(s.job.settings.BatchSize) || st.bytes >= lanes*s.job.maxRecords ||
-		n > 0 && s.progress.replay.separates(st.entries[0].place, st.end)
+		n > 0 && s.progress.replay.separates(st.entries[0].position, st.end)
 }
 
 // parts are the user's records in an aggregate, with their numbers.

@@ -24,10 +24,10 @@ const maxProblem = 500 // bytes
 // retryBackoff has the pauses after a failed read, checkpoint or failure record.
 var retryBackoff = wait.Backoff{First: 10 * time.Millisecond, Max: 5 * time.Second}
 
-// errRecovered ends a step, because its offsets may now belong to other records.
+// errRecovered ends a cycle, because its offsets may now belong to other records.
 var errRecovered = errors.New("the shard had a recovery")
 
-// shard advances a mapping in one shard, in steps.
+// shard advances a mapping in one shard, in cycles.
 type shard struct {
 	cfg    *Config
 	pump   *pump   // shared by all mappings of the gateway
@@ -41,16 +41,16 @@ type shard struct {
 	route   atomic.Pointer[route]
 	caller  *caller
 
-	recoveries  uint32              // of the shard when the current step began
+	recoveries  uint32              // of the shard when the current cycle began
 	window      *window             // the open tumbling window, or nil
-	limits      *pb.MappingSettings // with the limits of age and retries for the step's records
+	limits      *pb.MappingSettings // with the limits of age and retries for the cycle's records
 	cache       readCache
 	recordBytes int // the mean of the last batch that was scanned
 
 	lock       chan struct{} // capacity 1; guards the fields below, also while they are saved
 	checkpoint *pb.MappingCheckpoint
 	progress   *progress // nil while the shard waits to begin
-	saved      place     // how far the progress was at the last save
+	saved      position  // how far the progress was at the last save
 	failing    []*pb.FailingBatch
 }
 
@@ -119,7 +119,7 @@ func (s *shard) run(ctx context.Context) error {
 	}
 }
 
-// advance makes steps from the checkpoint to the shard's end.
+// advance makes cycles from the checkpoint to the shard's end.
 func (s *shard) advance(ctx context.Context) error {
 	_, _, sh, err := s.locate()
 	if err != nil {
@@ -144,30 +144,30 @@ func (s *shard) advance(ctx context.Context) error {
 	for ended := metadata.EndsAt(sh, next.offset); !ended; {
 		st, err := s.scan(ctx, next)
 		if err == nil {
-			err = s.job.steps.run(ctx, func() error { return s.step(ctx, st) })
+			err = s.job.cycles.run(ctx, func() error { return s.runCycle(ctx, st) })
 		}
 		if err != nil {
 			return err
 		}
 		next, ended = st.end, st.endsShard
 	}
-	if s.checkpoint.Error.GetFailures() > 0 { // a finished shard has no step that would end the problem of a wait
+	if s.checkpoint.Error.GetFailures() > 0 { // a finished shard has no cycle that would end the problem of a wait
 		s.change(clearFailures)
 		return s.save()
 	}
 	return nil
 }
 
-// step settles the records of a step, and then moves the checkpoint.
-func (s *shard) step(ctx context.Context, st step) error {
+// runCycle settles the records of a cycle, and then moves the checkpoint.
+func (s *shard) runCycle(ctx context.Context, st cycle) error {
 	if len(st.entries) > 0 {
-		s.limits = s.progress.replay.limits(s.job.settings, st.entries[0].place)
+		s.limits = s.progress.replay.limits(s.job.settings, st.entries[0].position)
 		if s.job.settings.TumblingWindowS > 0 {
 			s.window = s.window.with(st.entries, s.job.windowOf(st.entries[0].arrivalMs))
 		}
 	}
 	s.progress.begin(st, s.window != nil)
-	if err := s.settleLanes(ctx, st); err != nil {
+	if err := s.processLanes(ctx, st); err != nil {
 		return err
 	}
 	crowded := s.progress.replay.edgesBefore(st.end) >= maxEdges
@@ -181,19 +181,19 @@ func (s *shard) step(ctx context.Context, st step) error {
 	return s.save()
 }
 
-// settleLanes runs the lanes of a step at once.
-func (s *shard) settleLanes(ctx context.Context, st step) error {
+// processLanes runs the lanes of a cycle at once.
+func (s *shard) processLanes(ctx context.Context, st cycle) error {
 	lanes := make([][]entry, s.job.settings.Lanes)
 	for i := range lanes {
 		lanes[i] = make([]entry, 0, len(st.entries)/len(lanes))
 	}
 	for i, e := range st.entries {
-		if st.fates[i] == fateWaiting {
+		if st.outcomes[i] == outcomeWaiting {
 			lanes[e.lane] = append(lanes[e.lane], e)
 		}
 	}
 	if len(lanes) == 1 {
-		return s.settle(ctx, s.job.splitBatches(lanes[0]))
+		return s.process(ctx, s.job.splitBatches(lanes[0]))
 	}
 	errs := make([]error, len(lanes))
 	ctx, stop := context.WithCancelCause(ctx)
@@ -201,7 +201,7 @@ func (s *shard) settleLanes(ctx context.Context, st step) error {
 	var running sync.WaitGroup
 	for lane, entries := range lanes {
 		running.Go(func() {
-			errs[lane] = s.settle(ctx, s.job.splitBatches(entries))
+			errs[lane] = s.process(ctx, s.job.splitBatches(entries))
 			if errs[lane] != nil {
 				stop(errs[lane])
 			}
@@ -215,7 +215,7 @@ func (s *shard) settleLanes(ctx context.Context, st step) error {
 func (s *shard) endWindow(ctx context.Context) error {
 	err := s.saveProgress()
 	if err == nil {
-		err = s.settle(ctx, []batch{{final: true}})
+		err = s.process(ctx, []batch{{final: true}})
 	}
 	if err == nil {
 		s.window = nil

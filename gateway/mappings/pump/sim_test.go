@@ -143,7 +143,7 @@ const dir = "gateway/mappings/pump/"
 
 // The rule of each mutant is the invariant that TestSchedules must report.
 var allMutants = []mutants.Mutant{
-	{Name: "checkpoint-passes-waiting", Rule: "E1", Edits: []mutants.Edit{{dir + "progress.go", "if f == fateWaiting {", "if to == st.end {"}}},
+	{Name: "checkpoint-passes-waiting", Rule: "E1", Edits: []mutants.Edit{{dir + "progress.go", "if f == outcomeWaiting {", "if to == st.end {"}}},
 	{Name: "checkpoint-inside-window", Rule: "E1", Edits: []mutants.Edit{{dir + "shard.go", "if s.window == nil {", "if true {"}}},
 	{Name: "settling-leader-ends-window", Rule: "E1", Edits: []mutants.Edit{{dir + "scan.go", "settled && nowMs >= closesMs", "(settled || true) && nowMs >= closesMs"}}},
 	{Name: "recovery-unnoticed", Rule: "E1", Edits: []mutants.Edit{{"metadata/mapping.go", "surviving(sh, cursor.GetOffset(), cursor.GetRecoveries())", "cursor.GetOffset()"}}},
@@ -159,7 +159,7 @@ var allMutants = []mutants.Mutant{
 	{Name: "replacement-comes-early", Rule: "E9", Edits: []mutants.Edit{{dir + "notices.go", "streams[c.Stream] = true", ""}}},
 	{Name: "totals-count-again", Rule: "E1", Edits: []mutants.Edit{{dir + "progress.go", "pr.sums = tally{}", ""}}},
 	{Name: "replay-gives-up", Rule: "E10", Edits: []mutants.Edit{{dir + "replay.go", "s.MaxRetries = -1", ""}}},
-	{Name: "replay-forgets-discards", Rule: "E10", Edits: []mutants.Edit{{dir + "replay.go", "return fateDiscarded", ""}}},
+	{Name: "replay-forgets-discards", Rule: "E10", Edits: []mutants.Edit{{dir + "replay.go", "return outcomeDiscarded", ""}}},
 	{Name: "last-call-before-save", Rule: "E10", Edits: []mutants.Edit{{dir + "shard.go", "err := s.saveProgress()", "var err error"}}},
 	{Name: "miss-counts", Rule: "E5", Edits: []mutants.Edit{{dir + "rules.go", "case !r.reached: // E5", "case !r.reached && b.attempts >= 1:"}}},
 }

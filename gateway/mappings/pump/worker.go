@@ -171,7 +171,7 @@ func (w *worker) deliver(ctx, finishing context.Context, m *metadata.View, v *me
 		v, now = w.find(m)
 		if !proto.Equal(now.GetSettings(), j.settings) || m.Cluster.GetId() != j.cluster {
 			if j.settings.Lanes > 1 && w.isStopped() {
-				j.steps.drain(ctx)
+				j.cycles.drain(ctx)
 			}
 			return nil
 		}

@@ -67,7 +67,7 @@ type copier struct {
 // Run works on mirrors until ctx ends, and then frees its assignments. An assignment only avoids duplicate work, so
 // the copy of records continues while the lease store is down.
 func Run(ctx context.Context, cfg Config) {
-	c := &copier{cfg: &cfg, responses: membudget.New(source.MaxAnswer), rechecks: membudget.New(source.MaxAnswer), missed: make(map[string]bool)}
+	c := &copier{cfg: &cfg, responses: membudget.New(source.MaxResponse), rechecks: membudget.New(source.MaxResponse), missed: make(map[string]bool)}
 	var probing sync.WaitGroup
 	defer probing.Wait()
 	probing.Go(func() { c.keepProbing(ctx) })

@@ -374,7 +374,7 @@ func (p *process) Records(ctx context.Context, id string, limit int, reserve sou
 		return source.Page{}, errRefused
 	})
 	if err == nil && len(page.Records) > 0 { // so that a copier stops if it does not return its budget
-		err = reserve(ctx, source.MaxAnswer/3)
+		err = reserve(ctx, source.MaxResponse/3)
 		time.Sleep(time.Duration(len(page.Records)) * p.w.source.transferTime)
 	}
 	return page, err

@@ -254,7 +254,7 @@ func (s *shard) readPage(ctx context.Context, from Source, began time.Time, bega
 func (s *shard) reservation(budget *membudget.Budget) (_ source.Reserve, release func()) {
 	share, reserved := budget.For(s.mirror.stored.Id), int64(0)
 	reserve := func(ctx context.Context, n int64) error {
-		n = min(responseCopies*n, source.MaxAnswer)
+		n = min(responseCopies*n, source.MaxResponse)
 		if err := share.Acquire(ctx, n); err != nil {
 			return err
 		}

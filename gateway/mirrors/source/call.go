@@ -25,8 +25,8 @@ import (
 )
 
 const (
-	// MaxAnswer is the size of the largest answer.
-	MaxAnswer = memplan.MirrorResponse
+	// MaxResponse is the size of the largest answer.
+	MaxResponse = memplan.MirrorResponse
 	// headerTimeout ends a call to a silent source. callTimeout leaves a slow link the time for the largest answer.
 	headerTimeout, callTimeout = 10 * time.Second, 2 * time.Minute
 	// freeAnswer is the size up to which an answer needs no reservation.
@@ -168,13 +168,13 @@ func (s *Server) exchange(ctx context.Context, r request) (*http.Response, []byt
 		return nil, nil, err
 	}
 	defer response.Body.Close()
-	size := min(response.ContentLength, MaxAnswer)
+	size := min(response.ContentLength, MaxResponse)
 	var head []byte
 	if size < 0 { // only a large answer of unknown size needs a reservation
 		if head, err = io.ReadAll(io.LimitReader(response.Body, freeAnswer)); len(head) < freeAnswer {
 			return response, head, err
 		}
-		size = MaxAnswer
+		size = MaxResponse
 	}
 	if size > freeAnswer && r.reserve != nil {
 		if err := r.reserve(ctx, size); err != nil {

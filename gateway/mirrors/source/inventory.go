@@ -132,7 +132,7 @@ func (s *Server) getFromConsole(ctx context.Context, path string) (status int, b
 		return 0, nil, err
 	}
 	defer response.Body.Close()
-	body, err = io.ReadAll(io.LimitReader(response.Body, MaxAnswer))
+	body, err = io.ReadAll(io.LimitReader(response.Body, MaxResponse))
 	return response.StatusCode, body, err
 }
 

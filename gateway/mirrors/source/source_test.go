@@ -152,7 +152,7 @@ func TestLargeAnswersAreReserved_M8(t *testing.T) {
 		padding int
 		chunked bool
 		want    int64
-	}{{0, false, 0}, {0, true, 0}, {1 << 20, false, 1<<20 + 14}, {1 << 20, true, MaxAnswer}} {
+	}{{0, false, 0}, {0, true, 0}, {1 << 20, false, 1<<20 + 14}, {1 << 20, true, MaxResponse}} {
 		s := serve(t, func(w http.ResponseWriter, _ string, _ map[string]any) {
 			if !c.chunked {
 				w.Header().Set("Content-Length", fmt.Sprint(c.padding+14))

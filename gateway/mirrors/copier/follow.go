@@ -126,7 +126,7 @@ func (c *comparer) matchStandbys(inventory source.Inventory, next *pb.MirrorInve
 func (c *comparer) awaitCopy(ctx context.Context, ms int64) (copiedMs int64) {
 	ctx, cancel := context.WithTimeout(ctx, copyPatience)
 	defer cancel()
-	wait.Wake(c.surveyNow)
+	wait.Wake(c.refreshNow)
 	_ = c.await(ctx, func() bool {
 		c.sumLocked()
 		copiedMs = max(c.status.CompleteMs, c.stored.CreatedMs)

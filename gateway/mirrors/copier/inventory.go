@@ -18,7 +18,7 @@ import (
 )
 
 // The copier compares a mirror's consumers with the inventory of its source. That moves the standby consumers
-// (follow.go), and finds what the mirror lacks (lacks.go).
+// (follow.go), and finds what the mirror lacks (missing_resources.go).
 
 const (
 	inventoryEvery = 10 * time.Second
@@ -119,7 +119,7 @@ func (c *comparer) compare(ctx context.Context, v *metadata.Stream) {
 	if hasInventory {
 		next.NonStandbys, next.SourceIsStalled = findNonStandbys(view.Deliveries(v), inventory), inventory.Stalled
 		next.AtMs = beganMs
-		next.Lacks, next.Unknown = findLacks(view, v, inventory)
+		next.Lacks, next.Unknown = findMissing(view, v, inventory)
 		next.Settings, next.UnassignedTables = compareSettings(view, v, inventory), c.unassignedTables(view, inventory)
 	}
 	next.Error = c.noteError("cannot compare a mirror's consumers with those of its source", err, previous.GetError(), beganMs)

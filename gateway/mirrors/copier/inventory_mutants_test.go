@@ -15,7 +15,7 @@ var inventoryMutants = []mutants.Mutant{
 	{Name: "late-position-proposed", Rule: "TestStaleCopier", Edits: []mutants.Edit{{dir + "follow.go", "-beganMs > maxPositionAge.Milliseconds()", " < 0"}}},
 	{Name: "followed-ignores-copy", Rule: "TestFollowedTime", Edits: []mutants.Edit{{dir + "follow.go", "min(beganMs, copiedMs)", "beganMs"}}},
 	{Name: "refused-call-repeated", Rule: "TestSourceWithoutInventory", Edits: []mutants.Edit{{dir + "inventory.go", "time.Now().Before(c.retryAt)", "false"}}},
-	{Name: "ambiguous-table-ignored", Rule: "TestLacksOfAMirror", Edits: []mutants.Edit{{dir + "lacks.go", "{ return !hasTable(view, table) }", "{ return false }"}}},
+	{Name: "ambiguous-table-ignored", Rule: "TestMissingResourcesOfAMirror", Edits: []mutants.Edit{{dir + "missing_resources.go", "{ return !hasTable(view, table) }", "{ return false }"}}},
 	{Name: "any-role-covers", Rule: "TestCoverageOfARole", Edits: []mutants.Edit{{dir + "coverage.go", "v.Mirror.RoleArn == role && ", ""}}},
 }
 

@@ -152,7 +152,7 @@ func TestFollowedTimeIsNoLaterThanTheCopy(t *testing.T) {
 	})
 }
 
-func (s *sites) expectLacks(want, wantUnknown string) {
+func (s *sites) expectMissing(want, wantUnknown string) {
 	s.T.Helper()
 	m := s.shown()
 	var got []string
@@ -164,7 +164,7 @@ func (s *sites) expectLacks(want, wantUnknown string) {
 	}
 }
 
-func TestLacksOfAMirror(t *testing.T) {
+func TestMissingResourcesOfAMirror(t *testing.T) {
 	inSites(t, func(s *sites) {
 		s.step(round, func() {
 			s.counterpartAt(0)
@@ -172,7 +172,7 @@ func TestLacksOfAMirror(t *testing.T) {
 			s.inventory.LeaseTables = []string{leaseTable, "audit", "shared"}
 			s.inventory.FanOutConsumers, s.inventory.HasPolicy = []string{"reader"}, true
 		})
-		s.expectLacks("policy, mapping charge, queue charge, lease table audit, lease table shared, fan-out consumer reader", "")
+		s.expectMissing("policy, mapping charge, queue charge, lease table audit, lease table shared, fan-out consumer reader", "")
 		s.expectTroubles()
 		s.step(round, func() {
 			s.addStandby("charge")
@@ -181,27 +181,27 @@ func TestLacksOfAMirror(t *testing.T) {
 			s.inventory.Hidden, s.inventory.AmbiguousTables = []string{metadata.KindChannel}, []string{"twin"}
 		})
 		const remaining = "policy, queue charge, lease table audit, fan-out consumer reader"
-		s.expectLacks(remaining, ": channel, lease table")
+		s.expectMissing(remaining, ": channel, lease table")
 		s.expectTroubles(lag.Incomplete)
 		s.step(round, func() { s.inventoryErr = errors.New("no response") })
-		s.expectLacks(remaining, "no response")
+		s.expectMissing(remaining, "no response")
 	})
 }
 
 func TestSourceWithoutInventoryGetsFewCalls(t *testing.T) {
 	inSites(t, func(s *sites) {
 		s.step(4*time.Minute, func() { s.inventoryErr, s.policyErr = source.ErrNoInventory, errors.New("denied") })
-		s.expectLacks("", strings.Join(lag.MissingKinds(), ", "))
+		s.expectMissing("", strings.Join(lag.MissingKinds(), ", "))
 		if inventories, listings := s.count("inventory"), s.count("public"); inventories != 1 || listings != 0 {
 			t.Errorf("%d requests for the inventory, and %d listings", inventories, listings)
 		}
 		s.step(4*time.Minute, s.coverRole)
-		s.expectLacks("fan-out consumer reader", ": mapping, queue, channel, lease table, policy")
+		s.expectMissing("fan-out consumer reader", ": mapping, queue, channel, lease table, policy")
 		if inventories, listings := s.count("inventory"), s.count("public"); inventories != 1 || listings != 1 {
 			t.Errorf("%d requests for the inventory, and %d listings", inventories, listings)
 		}
 		s.step(3*time.Minute, func() { s.inventoryErr = nil })
-		s.expectLacks("", "")
+		s.expectMissing("", "")
 
 		s.count("inventory")
 		s.step(5*time.Minute, func() { s.inventoryErr = source.ErrInventoryDenied })

@@ -68,7 +68,7 @@ func checkPassedOver(v *metadata.Stream, listed []source.Shard) error {
 	isOpen := func(number uint32) bool { return v.Shard(number).GetState() == pb.ShardState_SHARD_STATE_OPEN }
 	for _, sh := range listed {
 		if sh.Number < next && v.Shard(sh.Number) == nil && slices.ContainsFunc(sh.Parents, isOpen) {
-			return contradiction("the source has listed " + stream.ShardName(sh.Number) + " only after shards with higher numbers, so the mirror can't add it")
+			return divergence("the source has listed " + stream.ShardName(sh.Number) + " only after shards with higher numbers, so the mirror can't add it")
 		}
 	}
 	return nil

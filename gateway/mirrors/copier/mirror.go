@@ -25,7 +25,7 @@ const (
 	firstPause, throttlePause, longestPause = 250 * time.Millisecond, time.Second, 10 * time.Second
 	// An error is shown once it has lasted this long. A throttle is usual while a backlog is copied.
 	errorGraceMs, throttleGraceMs = 1000, 30_000
-	// confirmMs is how long a contradiction must last, unless it comes from a listing that can lag.
+	// confirmMs is how long a divergence must last, unless it comes from a listing that can lag.
 	confirmMs = 5000
 )
 
@@ -38,34 +38,34 @@ type mirror struct {
 	epoch  string
 	log    *slog.Logger
 
-	calls     chan struct{} // has a value for each shard that polls
-	surveyNow chan struct{} // asks for an early survey
-	saving    chan struct{} // has a value during a save, which keeps an older status from overwriting a newer one
+	calls      chan struct{} // has a value for each shard that polls
+	refreshNow chan struct{} // asks for an early refresh
+	saving     chan struct{} // has a value during a save, which keeps an older status from overwriting a newer one
 
-	mu       sync.Mutex
-	status   *pb.MirrorStatus
-	shards   map[uint32]*shard // those that are not closed here
-	failures map[*attempts]failure
-	logged   string // the last error in the log, until no attempt fails
-	surveyed surveyed
-	// All surveys between these times have missed the source. They are zero after any other result.
+	mu          sync.Mutex
+	status      *pb.MirrorStatus
+	shards      map[uint32]*shard // those that are not closed here
+	failures    map[*attempts]failure
+	logged      string // the last error in the log, until no attempt fails
+	sourceState sourceState
+	// All refreshes between these times have missed the source. They are zero after any other result.
 	firstMiss, lastMiss time.Time
 }
 
 func newMirror(c *copier, v *metadata.Stream, epoch string, saved *pb.MirrorStatus) *mirror {
 	m := &mirror{
-		cfg:       c.cfg,
-		copier:    c,
-		id:        v.Id,
-		stored:    v.Mirror,
-		epoch:     epoch,
-		log:       c.cfg.Log.With("mirror", v.Name),
-		calls:     make(chan struct{}, maxCalls),
-		surveyNow: make(chan struct{}, 1),
-		saving:    make(chan struct{}, 1),
-		status:    &pb.MirrorStatus{Tables: make(map[string]*pb.MirrorTable)},
-		shards:    make(map[uint32]*shard),
-		failures:  make(map[*attempts]failure),
+		cfg:        c.cfg,
+		copier:     c,
+		id:         v.Id,
+		stored:     v.Mirror,
+		epoch:      epoch,
+		log:        c.cfg.Log.With("mirror", v.Name),
+		calls:      make(chan struct{}, maxCalls),
+		refreshNow: make(chan struct{}, 1),
+		saving:     make(chan struct{}, 1),
+		status:     &pb.MirrorStatus{Tables: make(map[string]*pb.MirrorTable)},
+		shards:     make(map[uint32]*shard),
+		failures:   make(map[*attempts]failure),
 	}
 	proto.Merge(m.status, saved)
 	if m.isAhead() {
@@ -74,12 +74,12 @@ func newMirror(c *copier, v *metadata.Stream, epoch string, saved *pb.MirrorStat
 	return m
 }
 
-// run owns the mirror's goroutines: one for the survey, one for the status, and one for each table and shard.
+// run owns the mirror's goroutines: one for the refresh, one for the status, and one for each table and shard.
 func (m *mirror) run(ctx context.Context) {
 	m.log.Info("this gateway copies a mirror", "source", m.stored.Source)
 	var workers sync.WaitGroup
 	defer workers.Wait()
-	workers.Go(func() { m.keepSurveying(ctx) })
+	workers.Go(func() { m.keepRefreshing(ctx) })
 	workers.Go(func() { m.keepSaving(ctx) })
 	workers.Go(func() { m.keepTables(ctx) })
 	if m.cfg.Inventory != nil {
@@ -127,13 +127,13 @@ func (m *mirror) propose(ctx context.Context, c *pb.Command) error {
 	return err
 }
 
-// contradiction says how the source differs from what the mirror has copied (M7).
-type contradiction string
+// divergence says how the source differs from what the mirror has copied (M7).
+type divergence string
 
-func (c contradiction) Error() string { return string(c) }
+func (c divergence) Error() string { return string(c) }
 
-// PublicText marks a contradiction as public for package redact.
-func (c contradiction) PublicText() string { return string(c) }
+// PublicText marks a divergence as public for package redact.
+func (c divergence) PublicText() string { return string(c) }
 
 // failure is the error of a series of attempts.
 type failure struct {
@@ -147,7 +147,7 @@ type attempts struct {
 	mirror         *mirror
 	pause          time.Duration // 0 after a success
 	sinceMs        int64
-	contradictedMs int64 // the first contradiction since the last success
+	contradictedMs int64 // the first divergence since the last success
 	patienceMs     int64 // replaces confirmMs if it is longer
 }
 
@@ -180,8 +180,8 @@ func (a *attempts) fail(ctx context.Context, err error, beganMs int64) time.Dura
 		f.showMs = a.sinceMs + throttleGraceMs
 	}
 	a.publish(f, err)
-	if why, ok := errors.AsType[contradiction](err); ok {
-		a.noteContradiction(ctx, why, beganMs)
+	if why, ok := errors.AsType[divergence](err); ok {
+		a.noteDivergence(ctx, why, beganMs)
 	}
 	return a.pause + rand.N(a.pause/8)
 }
@@ -201,8 +201,8 @@ func (a *attempts) publish(f failure, err error) {
 	}
 }
 
-// noteContradiction breaks the mirror if the attempts have found contradictions for confirmMs.
-func (a *attempts) noteContradiction(ctx context.Context, why contradiction, beganMs int64) {
+// noteDivergence breaks the mirror if the attempts have found contradictions for confirmMs.
+func (a *attempts) noteDivergence(ctx context.Context, why divergence, beganMs int64) {
 	m := a.mirror
 	if a.contradictedMs == 0 {
 		a.contradictedMs = m.cfg.NowMs()

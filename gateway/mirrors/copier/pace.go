@@ -49,7 +49,7 @@ func (m *mirror) settings() *pb.Mirror {
 func (m *mirror) described() source.Summary {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.surveyed.described
+	return m.sourceState.described
 }
 
 // rate returns the bytes a second that the copy may read, or 0 without a limit.
@@ -155,7 +155,7 @@ func (s *shard) shortPause() time.Duration {
 func (s *shard) pollInterval(page *polledPage) time.Duration {
 	switch {
 	case page.atEnd:
-		return surveyPause
+		return refreshPause
 	case page.isFull:
 		return 0
 	case page.hasCaughtUp() || page.atTip && !page.isFirst:

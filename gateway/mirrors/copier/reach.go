@@ -21,7 +21,7 @@ const probeEvery = 10 * time.Second
 // targetOf returns the assign.Task.Target of a mirror. A role has one endpoint.
 func targetOf(m *pb.Mirror) string { return "mirror/" + m.RoleArn }
 
-// noteReach records the result of a survey that began at a time.
+// noteReach records the result of a refresh that began at a time.
 func (m *mirror) noteReach(err error, began time.Time) {
 	isMissed := errors.Is(err, source.ErrUnreachable)
 	m.copier.noteReach(targetOf(m.stored), isMissed)
@@ -37,7 +37,7 @@ func (m *mirror) noteReach(err error, began time.Time) {
 	m.lastMiss = time.Now()
 }
 
-// unreachableFor returns for how long all surveys have missed the source.
+// unreachableFor returns for how long all refreshes have missed the source.
 func (m *mirror) unreachableFor() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()

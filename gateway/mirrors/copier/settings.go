@@ -25,7 +25,7 @@ func compareSettings(view *metadata.View, v *metadata.Stream, inventory source.I
 		byClass := make(map[definition.Class]*pb.MirrorDifference)
 		for _, d := range p.Differences {
 			if p.Local.Kind == definition.KindStream && d.Setting == definition.Policy && v.Policy == "" {
-				continue // findLacks reports it
+				continue // findMissing reports it
 			}
 			entry := byClass[d.Class]
 			if entry == nil {

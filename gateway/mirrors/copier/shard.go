@@ -43,9 +43,9 @@ type shard struct {
 	found bool          // end and last are those of the log
 
 	reader  reader
-	dropped *doubtedPage // the last one at end
-	missed  *copied      // equal to last if the source seems to lack that record
-	nearMs  int64        // if the next page has records, the shard had caught up at this time
+	dropped *untrustedPage // the last one at end
+	missed  *copied        // equal to last if the source seems to lack that record
+	nearMs  int64          // if the next page has records, the shard had caught up at this time
 	pace    pace
 	passed  uint64 // a trimmed source's records below this offset are copied, counted as a gap, or not owed
 
@@ -103,7 +103,7 @@ func beginsCopy(v *metadata.Stream, sh *pb.Shard) bool {
 // run continues after the shard's end, because a restore of the source can give the shard another one (M4).
 func (s *shard) run(ctx context.Context) {
 	defer s.attempts.succeed()
-	hasWork := func() bool { return s.mirror.surveyed.listed != nil && !s.hasEnded(s.mirror.surveyed.listed) }
+	hasWork := func() bool { return s.mirror.sourceState.listed != nil && !s.hasEnded(s.mirror.sourceState.listed) }
 	var pause time.Duration
 	for wait.For(ctx, pause) == nil {
 		if err := s.mirror.await(ctx, hasWork); err != nil {
@@ -128,7 +128,7 @@ func (s *shard) run(ctx context.Context) {
 			s.awaitRate(ctx, began)
 			continue
 		}
-		if s.reader.joined { // an empty page must not end a contradiction
+		if s.reader.joined { // an empty page must not end a divergence
 			s.attempts.succeed()
 		}
 		s.awaitRate(ctx, began)
@@ -180,7 +180,7 @@ func (s *shard) poll(ctx context.Context, began time.Time, beganMs int64) (every
 	}
 	s.notePage(page, len(records) > 0)
 	if page.atEnd {
-		wait.Wake(s.mirror.surveyNow)
+		wait.Wake(s.mirror.refreshNow)
 	}
 	return s.pollInterval(page), nil
 }
@@ -188,13 +188,13 @@ func (s *shard) poll(ctx context.Context, began time.Time, beganMs int64) (every
 // polledPage is a page with what its poll has found out.
 type polledPage struct {
 	source.Page
-	beganMs   int64     // the page shows the source as it was after this time
-	began     time.Time // the same by the gateway's clock
-	isFirst   bool      // its iterator had not joined the log
-	isDoubted bool      // its iterator may have moved
-	isFull    bool
-	atEnd     bool // of a closed shard
-	atTip     bool // of an open shard: the page is neither full nor behind
+	beganMs     int64     // the page shows the source as it was after this time
+	began       time.Time // the same by the gateway's clock
+	isFirst     bool      // its iterator had not joined the log
+	isUntrusted bool      // its iterator may have moved
+	isFull      bool
+	atEnd       bool // of a closed shard
+	atTip       bool // of an open shard: the page is neither full nor behind
 }
 
 func (p *polledPage) hasCaughtUp() bool { return p.atTip && len(p.Records) == 0 }
@@ -209,14 +209,14 @@ func (s *shard) prepareIterator(ctx context.Context, from Source) (err error) {
 	isUsable := s.reader.iterator != ""
 	// A new iterator repeats the last record. If that fills a page, the next page would be doubted too.
 	if isUsable && s.reader.advanced && s.pace.recordBytes < pageBytes {
-		s.updateDoubt()
-		isUsable = !s.reader.doubted
+		s.updateTrust()
+		isUsable = !s.reader.untrusted
 	}
 	if isUsable {
 		return nil
 	}
 	s.mirror.mu.Lock()
-	s.reader = reader{listedEnd: source.Find(s.mirror.surveyed.listed, s.number).End}
+	s.reader = reader{listedEnd: source.Find(s.mirror.sourceState.listed, s.number).End}
 	s.mirror.mu.Unlock()
 	s.reader.iterator, err = from.Iterator(ctx, s.number, s.position())
 	return err
@@ -234,16 +234,16 @@ func (s *shard) readPage(ctx context.Context, from Source, began time.Time, bega
 	if err != nil {
 		return nil, releaseMemory, err
 	}
-	s.updateDoubt() // the call itself can take long
+	s.updateTrust() // the call itself can take long
 	s.notePace(response)
 	page := &polledPage{
-		Page:      response,
-		began:     began,
-		beganMs:   beganMs,
-		isFirst:   !s.reader.joined,
-		isDoubted: s.reader.doubted,
-		isFull:    len(response.Records) >= limit,
-		atEnd:     response.Next == "",
+		Page:        response,
+		began:       began,
+		beganMs:     beganMs,
+		isFirst:     !s.reader.joined,
+		isUntrusted: s.reader.untrusted,
+		isFull:      len(response.Records) >= limit,
+		atEnd:       response.Next == "",
 	}
 	page.atTip = !page.atEnd && !page.isFull && page.BehindMs == 0
 	s.reader.iterator, s.reader.polledMs = page.Next, beganMs
@@ -277,9 +277,9 @@ func (s *shard) passEmptyPage(ctx context.Context, from Source, page *polledPage
 // if only a new one can continue. For a doubted page, it may lower the times at which the poll began.
 func (s *shard) acceptPage(ctx context.Context, from Source, page *polledPage) (_ []source.Record, accepted bool, _ error) {
 	switch {
-	case page.isDoubted && s.recheckLast(ctx, from):
-		s.reader.doubted = false
-	case page.isDoubted:
+	case page.isUntrusted && s.recheckLast(ctx, from):
+		s.reader.untrusted = false
+	case page.isUntrusted:
 		confirmed := s.confirm(page)
 		if confirmed == nil {
 			s.reader = reader{}
@@ -287,7 +287,7 @@ func (s *shard) acceptPage(ctx context.Context, from Source, page *polledPage) (
 		}
 		page.began, page.beganMs = confirmed.began, confirmed.beganMs // the source may have changed since
 	case page.isFirst:
-		records, err := s.join(ctx, page.Page)
+		records, err := s.checkContinuity(ctx, page.Page)
 		return records, s.reader.joined, err
 	}
 	return page.Records, true, nil
@@ -339,7 +339,7 @@ func (s *shard) store(ctx context.Context, records []source.Record) error {
 				break
 			}
 			if r.Number.Shard != s.number || o.Created < s.created || previous != nil && !previous.precedes(r.Number) {
-				return contradiction("the source has a record in " + stream.ShardName(s.number) + " whose number does not follow the copied ones")
+				return divergence("the source has a record in " + stream.ShardName(s.number) + " whose number does not follow the copied ones")
 			}
 			if previous != nil {
 				o.ArrivalMs = max(o.ArrivalMs, previous.ArrivalMs)
@@ -349,7 +349,7 @@ func (s *shard) store(ctx context.Context, records []source.Record) error {
 			size += stream.RecordHeaderSize + len(r.Key) + len(r.Data)
 		}
 		n := len(origins)
-		if err := s.renew(ctx, origins[n-1].Created); err != nil {
+		if err := s.adoptCreationSecond(ctx, origins[n-1].Created); err != nil {
 			return err
 		}
 		b := stream.NewMirroredBatch(s.mirror.shardID(s.number), uuid.New(), s.end, origins, size)
@@ -367,17 +367,17 @@ func (s *shard) store(ctx context.Context, records []source.Record) error {
 	return nil
 }
 
-// renew prepares for records whose numbers have a later second of creation. A new stream of the same name has
-// such numbers too, so a survey after that second must show that the source is still the same (M7).
-func (s *shard) renew(ctx context.Context, created int64) error {
+// adoptCreationSecond prepares for records whose numbers have a later second of creation. A new stream of the same name has
+// such numbers too, so a refresh after that second must show that the source is still the same (M7).
+func (s *shard) adoptCreationSecond(ctx context.Context, created int64) error {
 	if created <= s.renewed {
 		return nil
 	}
 	sinceMs := s.cfg.NowMs()
 	isConfirmed := func() bool {
-		return s.mirror.surveyed.confirmedMs > sinceMs || s.mirror.surveyed.confirmedAt.UnixMilli() > created*1000+2*clockSlackMs
+		return s.mirror.sourceState.confirmedMs > sinceMs || s.mirror.sourceState.confirmedAt.UnixMilli() > created*1000+2*clockSlackMs
 	}
-	if err := s.awaitSurvey(ctx, isConfirmed); err != nil {
+	if err := s.awaitRefresh(ctx, isConfirmed); err != nil {
 		return redact.Public(errors.New("cannot confirm that the source is still the same stream"))
 	}
 	renewed := &pb.FollowSource{StreamId: s.mirror.id, Renewed: &pb.SourceShard{Number: s.number, CreatedS: created}}

@@ -52,7 +52,7 @@ func (m *mirror) save(ctx context.Context) error {
 func (m *mirror) isAhead() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	latestMs := max(m.status.AtMs, m.status.CompleteMs, m.status.ThroughMs, m.status.CopiedMs, m.surveyed.matchedMs)
+	latestMs := max(m.status.AtMs, m.status.CompleteMs, m.status.ThroughMs, m.status.CopiedMs, m.sourceState.matchedMs)
 	for _, s := range m.shards {
 		latestMs = max(latestMs, s.throughMs)
 	}
@@ -84,13 +84,13 @@ func (m *mirror) sumLocked() {
 	if len(m.shards) == 0 {
 		return
 	}
-	throughMs, completeMs := int64(math.MaxInt64), m.surveyed.matchedMs
-	checkedMs := m.surveyed.confirmedAt.UnixMilli() // later polls may have read another stream
+	throughMs, completeMs := int64(math.MaxInt64), m.sourceState.matchedMs
+	checkedMs := m.sourceState.confirmedAt.UnixMilli() // later polls may have read another stream
 	for _, s := range m.shards {
 		throughMs = min(throughMs, s.throughMs)
 		checkedMs = min(checkedMs, s.checkedMs)
 	}
-	for _, number := range m.surveyed.open {
+	for _, number := range m.sourceState.open {
 		if s := m.shards[number]; s != nil {
 			completeMs = min(completeMs, s.caughtUpMs)
 		} else {

@@ -137,7 +137,7 @@ func (t *table) copyOnce(ctx context.Context, beganMs int64, status *pb.MirrorTa
 		status.ActiveMs = beganMs
 	}
 
-	wait.Wake(t.surveyNow)
+	wait.Wake(t.refreshNow)
 	if err := t.await(ctx, func() bool {
 		t.sumLocked()
 		return t.mirror.status.CompleteMs > scannedMs

@@ -15,18 +15,18 @@ import (
 	"shardstream/stream"
 )
 
-// A survey compares the source's description and shards with the mirror's, and repeats the source's changes.
+// A refresh compares the source's description and shards with the mirror's, and repeats the source's changes.
 
 const (
-	// An early survey waits for surveyPause.
-	surveyEvery, surveyPause = 5 * time.Second, time.Second
+	// An early refresh waits for refreshPause.
+	refreshEvery, refreshPause = 5 * time.Second, time.Second
 	// An account at AWS has only 20 descriptions a second, whereas each stream has its own quota of listings. So a mirror
 	// rarely describes an unchanged source, and all mirrors of a cluster together do that at most once in describeSpacing.
 	describeEvery, describeSpacing = 30 * time.Second, 500 * time.Millisecond
 )
 
-// surveyed is what the last surveys have found.
-type surveyed struct {
+// sourceState is what the last refreshes have found.
+type sourceState struct {
 	described   source.Summary
 	describedMs int64
 	wantedMs    int64 // a shard waits for a description from this time or later
@@ -44,11 +44,11 @@ func retentionMs(described source.Summary) int64 {
 	return int64(described.Settings.GetRetentionHours()) * time.Hour.Milliseconds()
 }
 
-func (m *mirror) keepSurveying(ctx context.Context) {
+func (m *mirror) keepRefreshing(ctx context.Context) {
 	a := &attempts{mirror: m}
 	for ctx.Err() == nil {
 		began, beganMs := time.Now(), m.cfg.NowMs()
-		err := m.survey(ctx, began, beganMs)
+		err := m.refresh(ctx, began, beganMs)
 		if ctx.Err() != nil {
 			return
 		}
@@ -60,16 +60,16 @@ func (m *mirror) keepSurveying(ctx context.Context) {
 			continue
 		}
 		a.succeed()
-		_ = wait.For(ctx, surveyPause)
+		_ = wait.For(ctx, refreshPause)
 		select {
-		case <-m.surveyNow:
-		case <-time.After(surveyEvery - surveyPause):
+		case <-m.refreshNow:
+		case <-time.After(refreshEvery - refreshPause):
 		case <-ctx.Done():
 		}
 	}
 }
 
-func (m *mirror) survey(ctx context.Context, began time.Time, beganMs int64) error {
+func (m *mirror) refresh(ctx context.Context, began time.Time, beganMs int64) error {
 	view := m.cfg.Metadata.Load() // before the listing, which must not be older
 	v := view.Stream(m.id)
 	from, err := m.cfg.Source(m.stored)
@@ -81,14 +81,14 @@ func (m *mirror) survey(ctx context.Context, began time.Time, beganMs int64) err
 		return err
 	}
 	// Only this goroutine writes these fields. A new stream of the same name would have another listing.
-	hasChanged := !sameListing(listed, m.surveyed.listed)
+	hasChanged := !sameListing(listed, m.sourceState.listed)
 	if hasChanged || m.needsDescription(view, beganMs) {
 		if err := m.describe(ctx, from); err != nil {
 			return err
 		}
 	}
-	if m.surveyed.described.CreatedMs/1000 != v.CreatedMs/1000 {
-		return contradiction("the source is a new stream with the same name")
+	if m.sourceState.described.CreatedMs/1000 != v.CreatedMs/1000 {
+		return divergence("the source is a new stream with the same name")
 	}
 	ended := m.endedShards(listed)
 	open, matches, err := compare(v, listed, ended)
@@ -96,19 +96,19 @@ func (m *mirror) survey(ctx context.Context, began time.Time, beganMs int64) err
 		return err
 	}
 	m.mu.Lock()
-	m.surveyed.confirmedMs, m.surveyed.confirmedAt = beganMs, began
-	m.surveyed.listed = listed
+	m.sourceState.confirmedMs, m.sourceState.confirmedAt = beganMs, began
+	m.sourceState.listed = listed
 	if hasChanged {
-		m.surveyed.listedSince = began
+		m.sourceState.listedSince = began
 	}
 	if matches {
-		m.surveyed.matchedMs, m.surveyed.open = beganMs, open
+		m.sourceState.matchedMs, m.sourceState.open = beganMs, open
 	}
 	m.mu.Unlock()
 	if len(ended) > 0 {
-		wait.Wake(m.surveyNow)
+		wait.Wake(m.refreshNow)
 	}
-	isSettled := began.Sub(m.surveyed.listedSince) >= m.listingLag()
+	isSettled := began.Sub(m.sourceState.listedSince) >= m.listingLag()
 	if r := nextReshard(v, withoutEarlyChildren(listed, metadata.NextNumber(v.Shards), isSettled), ended); r != nil {
 		if err := m.propose(ctx, &pb.Command{Op: &pb.Command_Reshard{Reshard: r}}); err != nil {
 			return redact.InCluster("cannot repeat the source's reshard", err)
@@ -117,7 +117,7 @@ func (m *mirror) survey(ctx context.Context, began time.Time, beganMs int64) err
 	return m.takeSettings(ctx, v)
 }
 
-// needsDescription reports whether a survey describes the source although its listing is unchanged.
+// needsDescription reports whether a refresh describes the source although its listing is unchanged.
 func (m *mirror) needsDescription(view *metadata.View, nowMs int64) bool {
 	var spaced time.Duration
 	for range view.Mirrors {
@@ -125,7 +125,7 @@ func (m *mirror) needsDescription(view *metadata.View, nowMs int64) bool {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	s := &m.surveyed
+	s := &m.sourceState
 	isOtherStream := s.described.CreatedMs/1000 != view.Stream(m.id).CreatedMs/1000
 	return s.described.IsShardstream || isOtherStream || s.describedMs < s.wantedMs || nowMs-s.describedMs >= max(describeEvery, spaced).Milliseconds()
 }
@@ -138,7 +138,7 @@ func (m *mirror) describe(ctx context.Context, from Source) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.surveyed.described, m.surveyed.describedMs = described, beganMs
+	m.sourceState.described, m.sourceState.describedMs = described, beganMs
 	m.status.SourceIsMirror = described.IsMirror
 	return nil
 }
@@ -178,19 +178,19 @@ func compare(v *metadata.Stream, listed []source.Shard, ended map[uint32]string)
 		switch isOpen := sh.State == pb.ShardState_SHARD_STATE_OPEN; {
 		case !sh.Mirrored:
 		case there.SourceShard == nil && isOpen && ended[sh.Number] == "":
-			return nil, false, contradiction("the source no longer has " + name + ", whose end is not copied: it has expired, or the source was restored")
+			return nil, false, divergence("the source no longer has " + name + ", whose end is not copied: it has expired, or the source was restored")
 		case there.SourceShard == nil:
 		case there.CreatedS != metadata.CreatedSecond(sh):
-			return nil, false, contradiction("the source has another " + name + " now: it was replaced or restored")
+			return nil, false, divergence("the source has another " + name + " now: it was replaced or restored")
 		case sh.SourceEnd != "" && there.End == "":
-			return nil, false, contradiction("the source has opened " + name + " again: it was restored")
+			return nil, false, divergence("the source has opened " + name + " again: it was restored")
 		case isOpen:
 			open, matches = append(open, sh.Number), matches && there.End == ""
 		}
 	}
 	for _, sh := range listed {
 		if sh.Number >= next && slices.ContainsFunc(sh.Parents, func(p uint32) bool { return p >= next && source.Find(listed, p).SourceShard == nil }) {
-			return nil, false, contradiction("a parent of " + stream.ShardName(sh.Number) + " has expired at the source before its copy")
+			return nil, false, divergence("a parent of " + stream.ShardName(sh.Number) + " has expired at the source before its copy")
 		}
 	}
 	return open, matches, checkPassedOver(v, listed)

@@ -10,13 +10,13 @@ import (
 )
 
 // These limits bound the status, which is one item of the lease store.
-const maxLacks, maxLackName = 100, 400
+const maxMissing, maxMissingName = 100, 400
 
-// findLacks returns what a source has and its mirror does not, and the kinds for which that list may be incomplete.
-func findLacks(view *metadata.View, v *metadata.Stream, inventory source.Inventory) (lacks []*pb.MirrorLack, unknown []string) {
+// findMissing returns what a source has and its mirror does not, and the kinds for which that list may be incomplete.
+func findMissing(view *metadata.View, v *metadata.Stream, inventory source.Inventory) (lacks []*pb.MirrorLack, unknown []string) {
 	incomplete := slices.Concat(inventory.Hidden, inventory.Unreadable)
 	add := func(kind, name string) {
-		if len(lacks) == maxLacks || len(name) > maxLackName {
+		if len(lacks) == maxMissing || len(name) > maxMissingName {
 			incomplete = append(incomplete, kind)
 			return
 		}
@@ -51,8 +51,8 @@ func (m *mirror) unassignedTables(view *metadata.View, inventory source.Inventor
 	if !m.reportsCoverage(view) {
 		return nil
 	}
-	names := slices.DeleteFunc(UncopiedTables(view, inventory.UnassignedTables), func(name string) bool { return len(name) > maxLackName })
-	return names[:min(len(names), maxLacks)]
+	names := slices.DeleteFunc(UncopiedTables(view, inventory.UnassignedTables), func(name string) bool { return len(name) > maxMissingName })
+	return names[:min(len(names), maxMissing)]
 }
 
 // UncopiedTables returns the lease tables that no mirror copies or has released.

@@ -33,7 +33,7 @@ type reader struct {
 	polledMs   int64  // when the call began that has returned the iterator
 	listedEnd  string // the shard's end in a listing that is older than the iterator
 	joined     bool   // the iterator has continued the log
-	doubted    bool   // it may have moved since then
+	untrusted  bool   // it may have moved since then
 	advanced   bool   // it has brought records or caught up, so a new one would not just repeat its pages
 	emptyPages int    // how many of its latest pages were empty and behind
 }
@@ -46,11 +46,11 @@ func (s *shard) owedMs() int64 {
 	return max(s.throughMs, s.created*1000)
 }
 
-// updateDoubt notes whether the source may have dropped or replaced records at the iterator.
-func (s *shard) updateDoubt() {
+// updateTrust notes whether the source may have dropped or replaced records at the iterator.
+func (s *shard) updateTrust() {
 	nowMs := s.cfg.NowMs()
 	if s.reader.joined && (nowMs-s.reader.polledMs > trustMs || s.owedMs() < nowMs-safeAgeMs) {
-		s.reader.doubted = true
+		s.reader.untrusted = true
 	}
 }
 
@@ -84,8 +84,8 @@ func (s *shard) recheckLast(ctx context.Context, from Source) bool {
 	return false
 }
 
-// doubtedPage is what remains of a page that was dropped.
-type doubtedPage struct {
+// untrustedPage is what remains of a page that was dropped.
+type untrustedPage struct {
 	first   stream.SequenceNumber // zero if the page was empty
 	began   time.Time
 	beganMs int64
@@ -93,9 +93,9 @@ type doubtedPage struct {
 
 // confirm returns the previous doubted page if this one begins as that did, or else nil. In between, a new iterator has
 // found the last copied record, so that page had not moved. Without this rule, a slow source could stop the copy.
-func (s *shard) confirm(page *polledPage) *doubtedPage {
+func (s *shard) confirm(page *polledPage) *untrustedPage {
 	previous := s.dropped
-	s.dropped = &doubtedPage{began: page.began, beganMs: page.beganMs}
+	s.dropped = &untrustedPage{began: page.began, beganMs: page.beganMs}
 	if len(page.Records) > 0 {
 		s.dropped.first = page.Records[0].Number
 	}
@@ -113,9 +113,9 @@ type overlap struct {
 	needsOldest       bool            // only an iterator at the source's oldest record can decide
 }
 
-// join checks the first page of an iterator that has records or reaches the end. It returns the records to store.
+// checkContinuity checks the first page of an iterator that has records or reaches the end. It returns the records to store.
 // It drops the iterator if only a new one can decide.
-func (s *shard) join(ctx context.Context, page source.Page) ([]source.Record, error) {
+func (s *shard) checkContinuity(ctx context.Context, page source.Page) ([]source.Record, error) {
 	nowMs := s.cfg.NowMs()
 	view := s.cfg.Metadata.Load()
 	v := view.Stream(s.mirror.id)
@@ -161,14 +161,14 @@ func (s *shard) findOverlap(page source.Page, nowMs, expiredMs int64) (overlap, 
 		}
 	case len(records) > 0 && !s.last.precedes(records[0].Number):
 		if !s.isLast(records[0]) {
-			return o, contradiction("the source has other records in place of the last copied one of " + name + ": it was recovered or restored")
+			return o, divergence("the source has other records in place of the last copied one of " + name + ": it was recovered or restored")
 		}
 		o.records = records[1:]
 		o.mayLack = false
 	case s.isLastTrimmed(page.Trim):
 		o.mayLack = false // countTrimmed decides
 	case s.last.ArrivalMs >= nowMs-safeAgeMs:
-		return o, contradiction("the source no longer has the last copied record of " + name + ", which can't have expired: it was recovered or restored")
+		return o, divergence("the source no longer has the last copied record of " + name + ", which can't have expired: it was recovered or restored")
 	case s.last.ArrivalMs < s.horizonMs(expiredMs): // it has expired
 	case s.missed != s.last:
 		// The retention may have been lower once. But records expire in order, so the source must have no earlier one.
@@ -194,7 +194,7 @@ func (s *shard) followsLast(records []source.Record) bool {
 	return s.last != nil && len(records) > 0 && records[0].Number.Created == s.last.Created && records[0].Number.Counter == s.last.Counter+1
 }
 
-// hasGap reports whether records may have expired at the source before their copy. It may wait for a survey, because
+// hasGap reports whether records may have expired at the source before their copy. It may wait for a refresh, because
 // only a new description has the source's present retention.
 func (s *shard) hasGap(ctx context.Context, o overlap, nowMs, expiredMs int64) (bool, error) {
 	if !o.mayLack || s.followsLast(o.records) {
@@ -204,9 +204,9 @@ func (s *shard) hasGap(ctx context.Context, o overlap, nowMs, expiredMs int64) (
 		return true, nil
 	}
 	s.mirror.mu.Lock()
-	s.mirror.surveyed.wantedMs = max(s.mirror.surveyed.wantedMs, nowMs)
+	s.mirror.sourceState.wantedMs = max(s.mirror.sourceState.wantedMs, nowMs)
 	s.mirror.mu.Unlock()
-	if err := s.awaitSurvey(ctx, func() bool { return s.mirror.surveyed.describedMs >= nowMs }); err != nil {
+	if err := s.awaitRefresh(ctx, func() bool { return s.mirror.sourceState.describedMs >= nowMs }); err != nil {
 		return false, redact.Public(errors.New("cannot read the source's retention"))
 	}
 	return s.owedMs() < s.horizonMs(expiredMs), nil
@@ -226,14 +226,14 @@ func (s *shard) gapBefore(records []source.Record, nowMs int64) *pb.MirrorGap {
 func (s *shard) horizonMs(expiredMs int64) int64 {
 	s.mirror.mu.Lock()
 	defer s.mirror.mu.Unlock()
-	return max(s.cfg.NowMs()-retentionMs(s.mirror.surveyed.described), expiredMs) + 2*clockSlackMs
+	return max(s.cfg.NowMs()-retentionMs(s.mirror.sourceState.described), expiredMs) + 2*clockSlackMs
 }
 
-// awaitSurvey asks for a survey, and waits until ok returns true under the mirror's lock.
-func (s *shard) awaitSurvey(ctx context.Context, ok func() bool) error {
+// awaitRefresh asks for a refresh, and waits until ok returns true under the mirror's lock.
+func (s *shard) awaitRefresh(ctx context.Context, ok func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, longestPause) // the caller holds a page
 	defer cancel()
-	wait.Wake(s.mirror.surveyNow)
+	wait.Wake(s.mirror.refreshNow)
 	return s.mirror.await(ctx, ok)
 }
 

@@ -58,7 +58,7 @@ func (s *Console) compareWithSource(c *operation.Call, r Request) (any, *kinesis
 	return mirrors.Compare(c, s.Roles(), r.Path["stream"], in)
 }
 
-func (s *Console) coverRole(c *operation.Call, r Request) (any, *kinesis.Error) {
+func (s *Console) trackRoleStreams(c *operation.Call, r Request) (any, *kinesis.Error) {
 	var in struct {
 		Role   string `json:"role"`
 		DryRun bool   `json:"dryRun"`
@@ -66,6 +66,6 @@ func (s *Console) coverRole(c *operation.Call, r Request) (any, *kinesis.Error) 
 	if failure := r.Decode(&in); failure != nil {
 		return nil, failure
 	}
-	streams, failure := mirrors.CoverRole(c, s.Roles(), in.Role, in.DryRun)
+	streams, failure := mirrors.TrackRoleStreams(c, s.Roles(), in.Role, in.DryRun)
 	return map[string]any{"streams": streams}, failure
 }

@@ -51,7 +51,7 @@ func (s *Console) routes() []route {
 		{pattern: "POST streams/{stream}/mirror", name: "CreateMirror", serve: s.createMirror, needs: toCreateMirror},
 		{pattern: "POST streams/{stream}/mirror/update", name: "UpdateMirror", serve: s.updateMirror, needs: toCreateMirror},
 		{pattern: "POST streams/{stream}/mirror/settings", name: "GetMirrorSettings", serve: s.getMirrorSettings, needs: operator, readOnly: true},
-		{pattern: "POST mirrors/cover", name: "CoverRole", serve: s.coverRole, needs: operator},
+		{pattern: "POST mirrors/cover", name: "CoverRole", serve: s.trackRoleStreams, needs: operator},
 		{pattern: "POST streams/{stream}/mirror/compare", name: "CompareWithSource", serve: s.compareWithSource, needs: operator},
 		{pattern: "POST streams/{stream}/mirror/release", name: "ReleaseMirrorTable", serve: mirrorStep(mirrors.Release), needs: toSeeMirror},
 		{pattern: "POST streams/{stream}/mirror/promote", name: "PromoteMirror", serve: mirrorStep(mirrors.Promote), needs: toPromote},

@@ -35,9 +35,9 @@ type RoleStream struct {
 	Taken  bool   `json:"taken,omitempty"`  // it has no mirror, and a stream of this cluster has its name
 }
 
-// CoverRole lists the streams that a role may mirror, so that the caller can create the missing mirrors. Unless dryRun
+// TrackRoleStreams lists the streams that a role may mirror, so that the caller can create the missing mirrors. Unless dryRun
 // is set, it marks the role's mirrors, and their status then reports each stream without one. The caller is unrestricted.
-func CoverRole(c *operation.Call, roles *deliveryroles.Set, role string, dryRun bool) ([]RoleStream, *kinesis.Error) {
+func TrackRoleStreams(c *operation.Call, roles *deliveryroles.Set, role string, dryRun bool) ([]RoleStream, *kinesis.Error) {
 	m, failure := c.Linearizable()
 	if failure != nil {
 		return nil, failure

@@ -141,8 +141,8 @@ type RoleStream struct {
 	Taken  bool   // it has no mirror, and a stream of the cluster has its name
 }
 
-// CoverRole lists the streams of a role's source. Unless dryRun is set, the role's mirrors then report each stream without a mirror.
-func CoverRole(ctx context.Context, client *kinesis.Client, role string, dryRun bool) ([]RoleStream, error) {
+// TrackRoleStreams lists the streams of a role's source. Unless dryRun is set, the role's mirrors then report each stream without a mirror.
+func TrackRoleStreams(ctx context.Context, client *kinesis.Client, role string, dryRun bool) ([]RoleStream, error) {
 	var response struct{ Streams []RoleStream }
 	in := map[string]any{"role": role, "dryRun": dryRun}
 	err := callConsoleWithin(ctx, mirrorTimeout, client, http.MethodPost, "mirrors/cover", in, &response)

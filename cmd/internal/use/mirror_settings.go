@@ -22,7 +22,7 @@ import (
 // selectStreams returns the streams for which to make a plan: those of the role, or the one that the command names.
 func (c *mirrorCreateCmd) selectStreams(e *cli.Env, client *kinesis.Client) ([]sdk.RoleStream, error) {
 	if c.All {
-		return sdk.CoverRole(e.Ctx, client, c.Role, c.DryRun)
+		return sdk.TrackRoleStreams(e.Ctx, client, c.Role, c.DryRun)
 	}
 	named := sdk.RoleStream{Source: c.Name}
 	switch local, err := sdk.FindStream(e.Ctx, client, c.Name); {

@@ -177,7 +177,7 @@ func TestMissingResourcesOfAMirror(t *testing.T) {
 		s.step(round, func() {
 			s.addStandby("charge")
 			s.addMirror("other", &pb.Mirror{Tables: []string{"shared"}})
-			s.coverRole()
+			s.trackRoleStreams()
 			s.inventory.Hidden, s.inventory.AmbiguousTables = []string{metadata.KindChannel}, []string{"twin"}
 		})
 		const remaining = "policy, queue charge, lease table audit, fan-out consumer reader"
@@ -195,7 +195,7 @@ func TestSourceWithoutInventoryGetsFewCalls(t *testing.T) {
 		if inventories, listings := s.count("inventory"), s.count("public"); inventories != 1 || listings != 0 {
 			t.Errorf("%d requests for the inventory, and %d listings", inventories, listings)
 		}
-		s.step(4*time.Minute, s.coverRole)
+		s.step(4*time.Minute, s.trackRoleStreams)
 		s.expectMissing("fan-out consumer reader", ": mapping, queue, channel, lease table, policy")
 		if inventories, listings := s.count("inventory"), s.count("public"); inventories != 1 || listings != 1 {
 			t.Errorf("%d requests for the inventory, and %d listings", inventories, listings)
@@ -241,7 +241,7 @@ func TestCoverageOfARole(t *testing.T) {
 		}
 		var second uint64
 		s.step(150*time.Second, func() {
-			s.coverRole()
+			s.trackRoleStreams()
 			second = s.addMirror("copy", &pb.Mirror{Source: "arn:aws:kinesis:eu-west-1:111122223333:stream/renamed", CoversRole: true})
 			s.addMirror("elsewhere", &pb.Mirror{Source: "elsewhere", RoleArn: "another role"})
 			s.addStream("local", nil)

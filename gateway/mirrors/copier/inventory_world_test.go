@@ -176,7 +176,7 @@ func (s *sites) counterpartAt(offsets ...int) {
 	s.inventory.Deliveries = []source.Delivery{d}
 }
 
-func (s *sites) coverRole() {
+func (s *sites) trackRoleStreams() {
 	update := &pb.MirrorUpdate{CoversRole: proto.Bool(true)}
 	s.Must(&pb.Command{Op: &pb.Command_FollowSource{FollowSource: &pb.FollowSource{StreamId: s.ID, Update: update}}})
 }

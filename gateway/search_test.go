@@ -23,7 +23,7 @@ import (
 
 // searchAnswer is the answer of a step, or its error.
 type searchAnswer struct {
-	search.Answer
+	search.Response
 	Message string
 	status  int
 }

@@ -57,7 +57,7 @@ func putOrders(t *testing.T, endpoint string, count int) {
 }
 
 // searchOrders makes one step of a search.
-func searchOrders(c *caller, r *search.Request) (out search.Answer) {
+func searchOrders(c *caller, r *search.Request) (out search.Response) {
 	body, _ := json.Marshal(r)
 	answer := c.call("POST streams/orders/search", string(body))
 	if json.Unmarshal([]byte(strings.TrimPrefix(answer, "200 ")), &out) != nil || out.Problem != "" {
@@ -111,7 +111,7 @@ func TestMeasureSearch(t *testing.T) {
 		}
 		note("drain: seconds", drain.Seconds)
 		for _, q := range queries {
-			began, matches, r, out := time.Now(), 0, search.Request{Query: q.Query}, search.Answer{}
+			began, matches, r, out := time.Now(), 0, search.Request{Query: q.Query}, search.Response{}
 			for !out.Done {
 				out = searchOrders(c, &r)
 				matches += len(out.Records)

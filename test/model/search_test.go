@@ -68,7 +68,7 @@ func searches(w *world) {
 }
 
 // searchStep makes one step of a search, signed with an access key.
-func (w *world) searchStep(key string, s *stream, r search.Request) (out search.Answer, err error) {
+func (w *world) searchStep(key string, s *stream, r search.Request) (out search.Response, err error) {
 	err = w.callAPI(key, s, "search", r, &out)
 	return out, err
 }

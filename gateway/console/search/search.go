@@ -67,8 +67,8 @@ type Totals struct {
 	ByKey        bool   `json:"byKey"`     // the search leaves out shards because of the key's hash
 }
 
-// Answer is the result of a step.
-type Answer struct {
+// Response is the result of a step.
+type Response struct {
 	Records []Record `json:"records"`
 	Cursor  []byte   `json:"cursor"`
 	Done    bool     `json:"done"`
@@ -99,18 +99,18 @@ type step struct {
 	linger  *time.Timer // starts with the first match
 
 	mu       sync.Mutex // protects the fields below while workers run
-	answer   Answer
+	answer   Response
 	weight   int     // about the size of answer.Records in bytes
 	otherKey *string // a partition key that did not match
 }
 
 // Step authorizes the caller, and runs one step of a search.
-func Step(c *operation.Call, budget *Budget, name string, r Request) (*Answer, *kinesis.Error) {
+func Step(c *operation.Call, budget *Budget, name string, r Request) (*Response, *kinesis.Error) {
 	if failure := budget.admit(c.Owner); failure != nil {
 		return nil, failure
 	}
 	defer budget.leave(c.Owner)
-	s := &step{call: c, budget: budget, request: r, answer: Answer{Records: []Record{}, Unreadable: []uint32{}}}
+	s := &step{call: c, budget: budget, request: r, answer: Response{Records: []Record{}, Unreadable: []uint32{}}}
 	if failure := s.open(name); failure != nil {
 		return nil, failure
 	}

@@ -13,7 +13,7 @@ import (
 	"shardstream/stream"
 )
 
-func (e *env) pollTail(name string, in tail.Request) (out tail.Answer, status int) {
+func (e *env) pollTail(name string, in tail.Request) (out tail.Response, status int) {
 	e.t.Helper()
 	body, _ := json.Marshal(in)
 	r := e.request("", "application/json", body)

@@ -25,8 +25,8 @@ type Request struct {
 	FromMs *int64 `json:"fromMs"`
 }
 
-// Answer is the result of a poll. Its counts treat an aggregate as one record.
-type Answer struct {
+// Response is the result of a poll. Its counts treat an aggregate as one record.
+type Response struct {
 	Records    []Record `json:"records"`
 	Cursor     []byte   `json:"cursor"`
 	Skipped    uint64   `json:"skipped"`    // records that this poll passed over to stay live
@@ -44,7 +44,7 @@ type poll struct {
 	stream *metadata.Stream
 	cursor cursor
 	shards []*shard // indexed by number, so parents precede their children
-	answer Answer
+	answer Response
 	cost   int // bytes to charge to the rate caps
 }
 
@@ -71,7 +71,7 @@ func (s *shard) isFinished() bool {
 }
 
 // Poll authorizes the caller and returns the next records of a stream.
-func Poll(c *operation.Call, caps *Caps, name string, r Request) (*Answer, *kinesis.Error) {
+func Poll(c *operation.Call, caps *Caps, name string, r Request) (*Response, *kinesis.Error) {
 	p, failure := admitPoll(c, caps, name, r)
 	if failure != nil {
 		return nil, failure
@@ -130,7 +130,7 @@ func newPoll(c *operation.Call, name string, r Request) (*poll, *kinesis.Error) 
 	}
 	p := &poll{call: c, view: m, stream: v, cursor: cursor{stream: v.Id, fromMs: c.Clock.NowMs()}}
 	// The cost of findEnds grows with the number of shards.
-	p.answer = Answer{Records: []Record{}, Unreadable: []uint32{}, PauseMs: 1000 + len(v.Routes)/2}
+	p.answer = Response{Records: []Record{}, Unreadable: []uint32{}, PauseMs: 1000 + len(v.Routes)/2}
 	switch {
 	case len(r.Cursor) > 0:
 		var ok bool

@@ -17,8 +17,8 @@ import (
 	"shardstream/internal/foreign"
 )
 
-// ErrSaid ends a command with exit status 1 if its output already says why.
-var ErrSaid = errors.New("not healthy")
+// ErrReported ends a command with exit status 1 if its output already says why.
+var ErrReported = errors.New("not healthy")
 
 // Parser takes a command's settings from flags, variables and the file of --config. It serves one command line.
 type Parser struct {
@@ -75,7 +75,7 @@ func (p *Parser) Finish(ctx context.Context, command *kong.Context, err error) (
 		return ExitOK
 	case errors.As(err, new(usageError)):
 		return failUsage(adviceWriter{p.Stderr, p.Env}, p.file.addOrigin(command, err), path)
-	case errors.Is(err, ErrSaid):
+	case errors.Is(err, ErrReported):
 		return ExitFailure
 	case ctx.Err() != nil && errors.Is(err, context.Canceled):
 		return ExitOK // asked to stop

@@ -54,7 +54,7 @@ func (c *archiveCheckCmd) Run(e *cli.Env) error {
 		fmt.Fprintf(e.Stdout, "\nRestore these objects from a copy of the bucket, or run '%s'.\n", e.Advice(metadata.AcceptLossCommand))
 	}
 	if err == nil && (report.Records > 0 || len(report.Unchecked) > 0) {
-		err = cli.ErrSaid
+		err = cli.ErrReported
 	}
 	return err
 }
@@ -103,7 +103,7 @@ func (c *archiveGiveUpCmd) Run(e *cli.Env) error {
 		_, err = fmt.Fprintf(e.Stdout, "Gave up %s. Readers continue after them.\n", text.Plural(report.Records, "record"))
 	}
 	if err == nil && len(report.Unchecked) > 0 {
-		err = cli.ErrSaid
+		err = cli.ErrReported
 	}
 	return err
 }

@@ -43,7 +43,7 @@ func (c *recoverCmd) forceMajority(e *cli.Env, id *mtls.Identity, m *health.Quor
 			return err
 		}
 	} else if !c.ForceMajority {
-		return errors.Join(cli.PrintJSON(e.Stdout, m), cli.ErrSaid)
+		return errors.Join(cli.PrintJSON(e.Stdout, m), cli.ErrReported)
 	}
 	if slices.ContainsFunc(silent, func(node string) bool { return !slices.Contains(c.Gone, node) }) {
 		return fmt.Errorf("nothing was changed: start %s; only if the disks are permanently lost, run: %s",

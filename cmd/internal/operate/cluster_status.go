@@ -105,7 +105,7 @@ func (c *clusterStatusCmd) once(e *cli.Env) error {
 		err = printStatus(e.Report(), v, h)
 	}
 	if err == nil && (!h.Healthy() || c.Consumers && (h.ConsumersInTrouble() || h.ConsumersUnknown())) {
-		err = cli.ErrSaid
+		err = cli.ErrReported
 	}
 	return err
 }

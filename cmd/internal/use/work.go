@@ -99,7 +99,7 @@ func (c *WorkCmd) Run(e *cli.Env) error {
 	case e.Ctx.Err() != nil:
 		return errInterrupted
 	case n.Failed > 0:
-		return cli.ErrSaid
+		return cli.ErrReported
 	}
 	return nil
 }

@@ -56,7 +56,7 @@ func TestStandbysFollowBetweenTwoNodes(t *testing.T) {
 	here("mirror status orders --wait", exitOK)
 
 	look := func() (*metadata.View, *metadata.Stream) {
-		v, err := broker.Look(t.Context())
+		v, err := broker.FetchView(t.Context())
 		must(t, err)
 		return v.Meta, v.Meta.StreamByName("orders")
 	}

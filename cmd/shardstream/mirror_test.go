@@ -218,7 +218,7 @@ func TestMirrorBetweenTwoNodes(t *testing.T) {
 	cli("tail orders --no-follow --from "+last, exitOK, "^last\n")
 
 	// The source does not report its cluster, and its stream has the mirror's name and time of creation.
-	v, err := (&connect.BrokerFlags{Broker: []string{n.broker}}).Look(t.Context())
+	v, err := (&connect.BrokerFlags{Broker: []string{n.broker}}).FetchView(t.Context())
 	must(t, err)
 	client, err := connect.EndpointFlags{Endpoint: source.endpoint, Region: "us-east-1"}.Client(t.Context())
 	must(t, err)

@@ -132,7 +132,7 @@ func TestSupportBundleHasNoSecrets(t *testing.T) {
 	}
 	g.printed(`console:CollectSupport.*support/log`) // the audit log
 
-	v, err := (&connect.BrokerFlags{Broker: []string{address}, Certs: "certs/alice"}).Look(t.Context())
+	v, err := (&connect.BrokerFlags{Broker: []string{address}, Certs: "certs/alice"}).FetchView(t.Context())
 	must(t, err)
 	secrets := []string{"planted", base64.StdEncoding.EncodeToString([]byte("planted-record"))}
 	for _, key := range [][]byte{v.Meta.Cluster.TokenKey, v.Meta.StreamByName("s").DataKeys[0].Wrapped} {

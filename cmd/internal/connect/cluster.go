@@ -89,7 +89,7 @@ func (f *ClusterFlags) Reach(e *cli.Env, n Need) (*health.View, *kinesis.Client,
 		return viaEndpoint()
 	}
 	f.usesBrokers = true
-	v, err := f.brokers.Look(e.Ctx)
+	v, err := f.brokers.FetchView(e.Ctx)
 	if err != nil && n == ToOperate && endpoint > brokers {
 		err = fmt.Errorf("this command needs the brokers, because gateways give no access to deleted streams: %w", err)
 	}
@@ -131,7 +131,7 @@ func (f *ClusterFlags) Gateway(e *cli.Env, mayIgnore cli.Rank) (*kinesis.Client,
 	dns.System.Await(e.Ctx, f.brokers.Broker...)
 	ctx, cancel := context.WithTimeout(e.Ctx, compareTimeout)
 	defer cancel()
-	v, doubt := f.brokers.Look(ctx)
+	v, doubt := f.brokers.FetchView(ctx)
 	if doubt == nil {
 		var same bool
 		if same, doubt = f.compare(e.Ctx, v); !same && doubt == nil {

@@ -197,8 +197,8 @@ func (f *BrokerFlags) Identity() (*mtls.Identity, error) {
 	return OpenCerts(mtls.Config{Dir: f.Certs, Roles: []mtls.Role{mtls.Operator, mtls.Broker}})
 }
 
-// Look reads the metadata from the first broker that answers.
-func (f *BrokerFlags) Look(ctx context.Context) (*health.View, error) {
+// FetchView reads the metadata from the first broker that answers.
+func (f *BrokerFlags) FetchView(ctx context.Context) (*health.View, error) {
 	if len(f.Broker) == 0 {
 		return nil, cli.Usagef("--broker: no broker is named")
 	}
@@ -217,10 +217,10 @@ func (f *BrokerFlags) Look(ctx context.Context) (*health.View, error) {
 	return v, err
 }
 
-// LookAround reads the metadata and asks every node for its status, which includes the node's
+// FetchViewAndStatus reads the metadata and asks every node for its status, which includes the node's
 // replicas and its measurement of the consumers if replicas is true.
-func (f *BrokerFlags) LookAround(ctx context.Context, replicas bool) (*health.View, error) {
-	v, err := f.Look(ctx)
+func (f *BrokerFlags) FetchViewAndStatus(ctx context.Context, replicas bool) (*health.View, error) {
+	v, err := f.FetchView(ctx)
 	if err == nil {
 		v.AskNodes(ctx, &pb.NodeStatusRequest{Replicas: replicas, Lag: replicas})
 		if v.Raft().Leader == "" {

@@ -158,7 +158,7 @@ type lostRange struct {
 
 // check asks the leaders of the archived shards, one shard after the other.
 func (f *archiveCheckFlags) check(ctx context.Context) (*archiveReport, error) {
-	v, err := f.Look(ctx)
+	v, err := f.FetchView(ctx)
 	if err != nil {
 		return nil, err
 	}

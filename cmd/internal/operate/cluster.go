@@ -61,7 +61,7 @@ type memberRow struct {
 }
 
 func (c *clusterMembersCmd) Run(e *cli.Env) error {
-	v, err := c.LookAround(e.Ctx, false)
+	v, err := c.FetchViewAndStatus(e.Ctx, false)
 	if err != nil {
 		return err
 	}

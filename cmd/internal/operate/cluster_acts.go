@@ -99,7 +99,7 @@ func (c *removeCmd) Run(e *cli.Env) error {
 		return err
 	}
 	// If no broker answers, Change says so.
-	if v, err := c.Look(e.Ctx); err == nil && metadata.BrokerBelowLevel(v.Meta.Brokers, metadata.FeatureLevel) != nil {
+	if v, err := c.FetchView(e.Ctx); err == nil && metadata.BrokerBelowLevel(v.Meta.Brokers, metadata.FeatureLevel) != nil {
 		v.AskNodes(e.Ctx, &pb.NodeStatusRequest{Replicas: true})
 		// From this level on, the metadata refuses the removal of a last copy.
 		if metadata.BrokerBelowLevel(v.Meta.Brokers, metadata.FeatureVerdicts) != nil {
@@ -133,7 +133,7 @@ func (c *removeCmd) Run(e *cli.Env) error {
 // checkRecovery protects a broker during a recovery from quorum loss, when the metadata does not list its copies.
 // An unresponsive broker only causes a warning, because its disk may be one of the lost ones.
 func (c *removeCmd) checkRecovery(e *cli.Env) (keepDisk bool, _ error) {
-	v, err := c.Look(e.Ctx)
+	v, err := c.FetchView(e.Ctx)
 	if err != nil || !v.AwaitsCopies() {
 		return false, nil // Change reports an unreachable cluster
 	}
@@ -160,10 +160,10 @@ const removeTimeout = 2 * time.Minute
 
 const removeEvery = 500 * time.Millisecond
 
-// follow passes views with the metadata's index to show: one, or with --wait until show is done. replicas is as for LookAround.
+// follow passes views with the metadata's index to show: one, or with --wait until show is done. replicas is as for FetchViewAndStatus.
 func (f *actFlags) follow(e *cli.Env, w waitFlags, index uint64, replicas bool, show func(*health.View) (done bool, _ error)) error {
 	for {
-		switch v, err := f.LookAround(e.Ctx, replicas); {
+		switch v, err := f.FetchViewAndStatus(e.Ctx, replicas); {
 		case e.Ctx.Err() != nil, err != nil && !w.Wait:
 			return cmp.Or(e.Ctx.Err(), err)
 		case err != nil:

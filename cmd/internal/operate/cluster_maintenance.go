@@ -94,7 +94,7 @@ func (f *maintenanceFlags) run(e *cli.Env, cmd *pb.Command, state, done string, 
 
 // propose sends cmd. With --wait, it repeats cmd while the cluster refuses it for now.
 func (f *maintenanceFlags) propose(e *cli.Env, cmd *pb.Command) (index uint64, err error) {
-	v, err := f.Look(e.Ctx)
+	v, err := f.FetchView(e.Ctx)
 	if err != nil {
 		return 0, err
 	}

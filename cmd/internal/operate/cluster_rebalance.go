@@ -69,7 +69,7 @@ type diskPreview struct {
 }
 
 func (c *rebalanceCmd) preview(e *cli.Env) error {
-	v, err := c.Look(e.Ctx)
+	v, err := c.FetchView(e.Ctx)
 	if err != nil {
 		return err
 	}

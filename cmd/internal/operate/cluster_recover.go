@@ -73,7 +73,7 @@ func (c *recoverCmd) Run(e *cli.Env) error {
 			return err
 		}
 	}
-	v, err := c.Look(e.Ctx)
+	v, err := c.FetchView(e.Ctx)
 	if err != nil {
 		return err
 	}

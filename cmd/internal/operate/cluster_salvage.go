@@ -83,7 +83,7 @@ func (c *salvageCmd) Run(e *cli.Env) error {
 func (c *salvageCmd) view(ctx context.Context) (*health.View, error) {
 	switch {
 	case c.To == "" || c.Certs == "":
-		return c.Look(ctx)
+		return c.FetchView(ctx)
 	case c.Release:
 		return nil, cli.Usagef("with TLS, first run --to with a backup's certificate, and then --release with an operator's")
 	}

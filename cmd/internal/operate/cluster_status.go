@@ -81,7 +81,7 @@ func (c *clusterStatusCmd) Run(e *cli.Env) error {
 }
 
 func (c *clusterStatusCmd) view(e *cli.Env) (*health.View, error) {
-	v, err := c.LookAround(e.Ctx, true)
+	v, err := c.FetchViewAndStatus(e.Ctx, true)
 	if err == nil && c.Consumers {
 		data, disconnect := v.DataClients()
 		defer disconnect()

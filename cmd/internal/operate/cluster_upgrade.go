@@ -33,7 +33,7 @@ type upgradeFlags struct {
 
 // look asks all brokers about the update.
 func (f *upgradeFlags) look(e *cli.Env) (health.Upgrade, error) {
-	v, err := f.LookAround(e.Ctx, false)
+	v, err := f.FetchViewAndStatus(e.Ctx, false)
 	if err != nil {
 		return health.Upgrade{}, err
 	}

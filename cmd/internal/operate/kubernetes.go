@@ -121,7 +121,7 @@ func (c *scaleDownCmd) Run(e *cli.Env) error {
 // drainAll drains those of the nodes that are members of the cluster. It starts all drains before
 // it waits, so that no replica moves to a broker that leaves too.
 func drainAll(e *cli.Env, flags actFlags, nodes []string) error {
-	v, err := flags.Look(e.Ctx)
+	v, err := flags.FetchView(e.Ctx)
 	if err != nil {
 		return err
 	}

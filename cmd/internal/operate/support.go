@@ -114,7 +114,7 @@ type bundleReport struct {
 
 // addCluster adds the metadata and the status, and returns the brokers to ask.
 func (c *SupportBundleCmd) addCluster(ctx context.Context, b *support.Bundle, id *mtls.Identity) (brokers []support.Process) {
-	v, err := c.Look(ctx)
+	v, err := c.FetchView(ctx)
 	if err != nil {
 		b.Add("metadata.json, status.txt, status.json", nil, err)
 		for _, address := range c.Broker { // a broker that waits for its cluster still has a log

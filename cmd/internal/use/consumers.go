@@ -324,7 +324,7 @@ func (c *consumersRewindCmd) plan(e *cli.Env, to values.StreamPosition) (steps [
 		return err
 	})
 	return steps, func() ([]lag.Step, error) {
-		now, err := c.Brokers().Look(e.Ctx) // the store's leader may have changed while the operator read the plan
+		now, err := c.Brokers().FetchView(e.Ctx) // the store's leader may have changed while the operator read the plan
 		if err != nil {
 			return nil, err
 		} else if now.Meta.Cluster.GetId() != v.Meta.Cluster.GetId() {

@@ -264,7 +264,7 @@ func (c *streamPurgeCmd) Run(e *cli.Env) error {
 
 // amounts returns a sentence with the size of the streams, to append to the question, or "" if the size is unknown.
 func (c *streamPurgeCmd) amounts(e *cli.Env, streams []*metadata.Stream) string {
-	v, err := c.Brokers().Look(e.Ctx)
+	v, err := c.Brokers().FetchView(e.Ctx)
 	if err != nil || slices.ContainsFunc(streams, func(s *metadata.Stream) bool { return v.Meta.Stream(s.Id) == nil }) {
 		return ""
 	}

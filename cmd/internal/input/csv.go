@@ -31,7 +31,7 @@ var errLong = errors.New("the row is above the limit")
 
 // A row holds the cells of a row. readRow reuses its memory.
 type row struct {
-	Place
+	LineRange
 	text []byte // all cells, without quotes and separators
 	ends []int  // of each cell in text
 }
@@ -77,7 +77,7 @@ func (f *file) readCSV() error {
 		case f.failure() != nil:
 			return cmp.Or(b.resume(), f.failure())
 		case bad != nil:
-			err = b.addBad(r.Place, bad)
+			err = b.addBad(r.LineRange, bad)
 		case r.isBlank():
 			b.afterGap = true
 			continue
@@ -92,7 +92,7 @@ func (f *file) readCSV() error {
 		return err
 	}
 	if h.isInFile && !hasRows {
-		f.warn(h.Place, "the file has a header but no rows; if it has no header, name its columns with --columns")
+		f.warn(h.LineRange, "the file has a header but no rows; if it has no header, name its columns with --columns")
 	}
 	return f.failure()
 }
@@ -107,7 +107,7 @@ func (f *file) nextHeader(separator byte) (*header, error) {
 		case f.failure() != nil:
 			return nil, f.failure()
 		case bad != nil:
-			return nil, fmt.Errorf("%s: can't read the header: %w", r.Place, bad)
+			return nil, fmt.Errorf("%s: can't read the header: %w", r.LineRange, bad)
 		case !r.isBlank():
 			return f.readHeader(r)
 		}
@@ -120,7 +120,7 @@ func (f *file) nextHeader(separator byte) (*header, error) {
 // must not swallow the following rows. That, and the bound on memory, is what encoding/csv lacks.
 func (f *file) readRow(r *row, separator byte, isPadded bool) error {
 	const plain, quoted, closed = 0, 1, 2
-	r.Place, r.text, r.ends, f.held = f.here(), r.text[:0], r.ends[:0], f.held[:0]
+	r.LineRange, r.text, r.ends, f.held = f.here(), r.text[:0], r.ends[:0], f.held[:0]
 	state, start := plain, 0 // of the cell
 	var previous byte
 	for {
@@ -176,16 +176,16 @@ func (f *file) dropRow(r *row, cause error) error {
 }
 
 func (f *file) acceptRow(h *header, r *row, raw []byte) error {
-	decode, err := f.decoder(r.Place, raw)
+	decode, err := f.decoder(r.LineRange, raw)
 	if err != nil {
-		return f.refuse(r.Place, err)
+		return f.refuse(r.LineRange, err)
 	}
 	cells := len(r.ends)
 	for cells > len(h.names) && len(r.cell(cells-1)) == 0 {
 		cells--
 	}
 	if cells > len(h.names) || cells < h.required {
-		return f.refuse(r.Place, fmt.Errorf("%s for %s", text.Plural(cells, "cell"), text.Plural(len(h.names), "column")))
+		return f.refuse(r.LineRange, fmt.Errorf("%s for %s", text.Plural(cells, "cell"), text.Plural(len(h.names), "column")))
 	}
 	var key []byte
 	isHeader := h.isInFile && cells > 1
@@ -195,7 +195,7 @@ func (f *file) acceptRow(h *header, r *row, raw []byte) error {
 		isHeader = isHeader && string(cell) == h.names[i]
 		if n := h.notations[i]; n != nil && !isHeader {
 			if cell, err = n.plain(cell); err != nil {
-				return f.refuse(r.Place, err)
+				return f.refuse(r.LineRange, err)
 			}
 		}
 		if i == h.key {
@@ -214,15 +214,15 @@ func (f *file) acceptRow(h *header, r *row, raw []byte) error {
 		}
 		object, err = appendNumber(object, cell)
 		if err != nil {
-			return f.refuse(r.Place, err)
+			return f.refuse(r.LineRange, err)
 		}
 	}
 	if isHeader {
 		f.Counts.LeftOut.Add(1)
-		f.warn(r.Place, "skipped, because it repeats the header")
+		f.warn(r.LineRange, "skipped, because it repeats the header")
 		return nil
 	}
-	return f.accept(r.Place, append(object, '}'), key)
+	return f.accept(r.LineRange, append(object, '}'), key)
 }
 
 // AppendString appends UTF-8 text as a JSON string. Unlike encoding/json, it escapes only what it must.

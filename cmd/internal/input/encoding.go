@@ -186,7 +186,7 @@ func (f *file) skipLine() {
 }
 
 // decoder returns the function that converts the parts of a record to UTF-8. raw is the whole record.
-func (f *file) decoder(at Place, raw []byte) (func([]byte) []byte, error) {
+func (f *file) decoder(at LineRange, raw []byte) (func([]byte) []byte, error) {
 	if utf8.Valid(raw) {
 		f.isUTF8 = f.isUTF8 || utf8.RuneCount(raw) < len(raw)
 		return func(b []byte) []byte { return b }, nil

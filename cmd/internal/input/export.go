@@ -82,7 +82,7 @@ func decodeBase64(field string, value []byte) ([]byte, error) {
 }
 
 // warnOfExport warns if the first record of a file in another format is an envelope.
-func (f *file) warnOfExport(at Place, data []byte) {
+func (f *file) warnOfExport(at LineRange, data []byte) {
 	if f.hasRecord || f.Format == Lines || f.Format == CSV {
 		return
 	}
@@ -94,7 +94,7 @@ func (f *file) warnOfExport(at Place, data []byte) {
 }
 
 // acceptExported yields the record inside an envelope.
-func (f *file) acceptExported(at Place, object []byte) error {
+func (f *file) acceptExported(at LineRange, object []byte) error {
 	if err := f.checkEnvelope(object); err != nil {
 		return f.refuse(at, err)
 	}
@@ -113,7 +113,7 @@ func (f *file) acceptExported(at Place, object []byte) error {
 		data = f.compress(data)
 	}
 	if len(data) > f.Limit {
-		return f.send(Record{Place: at, Err: fmt.Errorf(
+		return f.send(Record{LineRange: at, Err: fmt.Errorf(
 			"longer than the stream's record limit of %s: 'shardstream stream record-size' changes the limit", text.Bytes(f.Limit))})
 	}
 	if len(data) == 0 {
@@ -122,7 +122,7 @@ func (f *file) acceptExported(at Place, object []byte) error {
 	key := f.exportedKey(at, jsonscan.Text(e.key), data)
 	f.warnOfAggregate(at, key, data)
 	f.accepted++
-	return f.send(Record{Place: at, Data: data, Key: key})
+	return f.send(Record{LineRange: at, Data: data, Key: key})
 }
 
 // checkEnvelope fails unless object is intact JSON. It guesses no encoding, because a wrong guess would change the data.
@@ -143,7 +143,7 @@ func (f *file) checkEnvelope(object []byte) error {
 
 // selectStream reports whether the records of a source stream are wanted. A salvage writes all streams into one file,
 // and their records must not be mixed by accident. Other exports name no stream.
-func (f *file) selectStream(at Place, name string) (bool, error) {
+func (f *file) selectStream(at LineRange, name string) (bool, error) {
 	f.firstStream = cmp.Or(f.firstStream, name)
 	switch {
 	case f.SourceStream != "" && name == "":
@@ -160,7 +160,7 @@ func (f *file) selectStream(at Place, name string) (bool, error) {
 }
 
 // exportedKey returns the original partition key, or a hash if the stream would reject that key.
-func (f *file) exportedKey(at Place, key, data []byte) string {
+func (f *file) exportedKey(at LineRange, key, data []byte) string {
 	switch {
 	case len(key) == 0 && !f.Keys.Optional:
 		f.Counts.WithoutKey.Add(1)
@@ -175,7 +175,7 @@ func (f *file) exportedKey(at Place, key, data []byte) string {
 
 // warnOfAggregate warns of an aggregate whose user records may belong to other shards. The KPL routes an aggregate
 // by an explicit hash key, which readers never see.
-func (f *file) warnOfAggregate(at Place, key string, data []byte) {
+func (f *file) warnOfAggregate(at LineRange, key string, data []byte) {
 	if !payload.LooksAggregated(data) {
 		return
 	}

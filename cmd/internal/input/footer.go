@@ -112,11 +112,11 @@ func (b *body) add(r *row, raw []byte) error {
 		}
 		fallthrough
 	case aRule:
-		b.leaveOutRow(r.Place, raw, what)
+		b.leaveOutRow(r.LineRange, raw, what)
 		return nil
 	case aTotal, aNote:
 		if len(b.footer) < maxFooterRows {
-			held := row{r.Place, slices.Clone(r.text), slices.Clone(r.ends)}
+			held := row{r.LineRange, slices.Clone(r.text), slices.Clone(r.ends)}
 			b.footer = append(b.footer, footerRow{held, slices.Clone(raw), what, isData})
 			return nil
 		}
@@ -129,7 +129,7 @@ func (b *body) add(r *row, raw []byte) error {
 }
 
 // addBad takes a row that readRow has refused.
-func (b *body) addBad(at Place, cause error) error {
+func (b *body) addBad(at LineRange, cause error) error {
 	if err := b.resume(); err != nil {
 		return err
 	}
@@ -146,7 +146,7 @@ func (b *body) measure(r *row) {
 			c.hasEmpty = true
 		} else if a, ok := parseAmount(cell); ok {
 			c.sum, c.part, c.hasNumber = c.sum.plus(a), c.part.plus(a), true
-			b.questionNumber(r.Place, i, cell)
+			b.questionNumber(r.LineRange, i, cell)
 		} else {
 			c.hasText = true
 		}
@@ -156,7 +156,7 @@ func (b *body) measure(r *row) {
 // resume yields the rows that looked like a footer, because the table continues.
 func (b *body) resume() error {
 	for _, r := range b.footer {
-		b.warn(r.Place, "read as a row, although it looks like %s, because the table does not end here", r.what)
+		b.warn(r.LineRange, "read as a row, although it looks like %s, because the table does not end here", r.what)
 		b.measure(&r.row)
 		if err := b.acceptRow(b.header, &r.row, r.raw); err != nil {
 			return err
@@ -170,7 +170,7 @@ func (b *body) resume() error {
 func (b *body) end() error {
 	for _, r := range b.footer {
 		if !r.isData {
-			b.leaveOutRow(r.Place, r.raw, r.what)
+			b.leaveOutRow(r.LineRange, r.raw, r.what)
 		} else if err := b.keepTotal(&r.row, r.raw); err != nil {
 			return err
 		}
@@ -190,7 +190,7 @@ func (b *body) isStatedData(r *row) bool {
 
 // keepTotal yields a row without adding it to the sums, so that a later total still adds up.
 func (b *body) keepTotal(r *row, raw []byte) error {
-	b.warn(r.Place, "read as a row, although it looks like a total; --skip-totals leaves it out, and --all-rows ends this warning")
+	b.warn(r.LineRange, "read as a row, although it looks like a total; --skip-totals leaves it out, and --all-rows ends this warning")
 	return b.acceptRow(b.header, r, raw)
 }
 
@@ -210,7 +210,7 @@ func (b *body) survey(r *row) (first, filled int, hasHole bool) {
 	return first, filled, hasHole
 }
 
-func (b *body) leaveOutRow(at Place, raw []byte, what string) {
+func (b *body) leaveOutRow(at LineRange, raw []byte, what string) {
 	b.leaveOut(at, raw, "it looks like "+what+"; --all-rows reads it as a row")
 }
 

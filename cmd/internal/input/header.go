@@ -117,7 +117,7 @@ func shapes(b []byte) (rows []rowShape) {
 
 // A header names the columns of a CSV file.
 type header struct {
-	Place
+	LineRange
 	isInFile  bool
 	isPadded  bool        // a space follows each separator, and is no part of the cell
 	names     []string    // "" for a column without a name
@@ -130,31 +130,31 @@ type header struct {
 }
 
 func (f *file) readHeader(r *row) (*header, error) {
-	decode, err := f.decoder(r.Place, f.held)
+	decode, err := f.decoder(r.LineRange, f.held)
 	if err != nil || bytes.IndexByte(r.text, 0) >= 0 {
-		return nil, fmt.Errorf("%s: the header is not text in UTF-8, UTF-16 or Windows-1252: save the file as CSV in UTF-8", r.Place)
+		return nil, fmt.Errorf("%s: the header is not text in UTF-8, UTF-16 or Windows-1252: save the file as CSV in UTF-8", r.LineRange)
 	}
 	var names []string
 	for i := range r.ends {
 		names = append(names, string(decode(r.cell(i))))
 	}
 	if len(names) > 2 && strings.Join(names[1:], "") == "" {
-		return nil, fmt.Errorf("%s: only the first column has a name: skip a title with --skip-lines", r.Place)
+		return nil, fmt.Errorf("%s: only the first column has a name: skip a title with --skip-lines", r.LineRange)
 	}
-	h, err := f.newHeader(r.Place, names)
+	h, err := f.newHeader(r.LineRange, names)
 	if err != nil {
 		return nil, err
 	}
 	h.isInFile = true
 	h.isPadded = len(names) > 1 && !slices.ContainsFunc(names[1:], func(name string) bool { return !strings.HasPrefix(name, " ") })
 	if i := slices.IndexFunc(h.names, valueSyntax().MatchString); i >= 0 {
-		f.warn(r.Place, "read as the header, although %s looks like data; if the file has no header, name its columns with --columns", h.names[i])
+		f.warn(r.LineRange, "read as the header, although %s looks like data; if the file has no header, name its columns with --columns", h.names[i])
 	}
 	return h, nil
 }
 
-func (f *file) newHeader(at Place, names []string) (*header, error) {
-	h := &header{Place: at, size: len("{}"), notations: make([]*notation, len(names))}
+func (f *file) newHeader(at LineRange, names []string) (*header, error) {
+	h := &header{LineRange: at, size: len("{}"), notations: make([]*notation, len(names))}
 	taken, repeats := map[string]bool{}, map[string]int{}
 	for _, name := range names {
 		name = strings.TrimSpace(name)

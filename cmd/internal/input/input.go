@@ -33,22 +33,22 @@ const (
 	Export = "export" // the JSON output of tail, search and cluster salvage
 )
 
-// A Place is a range of lines in a file, counted from 1.
-type Place struct {
+// A LineRange is a range of lines in a file, counted from 1.
+type LineRange struct {
 	File       string
 	Line, Last int64
 }
 
-func (p Place) String() string {
+func (p LineRange) String() string {
 	if p.Last > p.Line {
 		return fmt.Sprintf("%s, lines %d to %d", p.File, p.Line, p.Last)
 	}
 	return fmt.Sprintf("%s, line %d", p.File, p.Line)
 }
 
-// A Record owns its Data. If Err is set, the input at Place is no valid record.
+// A Record owns its Data. If Err is set, the input at LineRange is no valid record.
 type Record struct {
-	Place
+	LineRange
 	Data []byte
 	Key  string // empty only with Keys.Optional
 	Err  error
@@ -222,7 +222,7 @@ func (f *file) grow(b []byte, n int) []byte {
 }
 
 // here returns the place of the next byte.
-func (f *file) here() Place { return Place{File: f.name, Line: f.line} }
+func (f *file) here() LineRange { return LineRange{File: f.name, Line: f.line} }
 
 func (f *file) hasMore() bool { return f.err == nil || len(f.unread) > 0 }
 
@@ -235,7 +235,7 @@ func (f *file) failure() error {
 }
 
 // warn reports the first warning with this format.
-func (f *file) warn(at Place, format string, args ...any) {
+func (f *file) warn(at LineRange, format string, args ...any) {
 	if !f.warned[format] {
 		f.warned[format] = true
 		f.Warn(at.String() + ": " + fmt.Sprintf(format, args...))
@@ -243,13 +243,13 @@ func (f *file) warn(at Place, format string, args ...any) {
 }
 
 // leaveOut reports a line that is no part of the table.
-func (f *file) leaveOut(at Place, line []byte, why string) {
+func (f *file) leaveOut(at LineRange, line []byte, why string) {
 	f.Counts.LeftOut.Add(1)
 	f.Warn(fmt.Sprintf("%s: left out %.80q, because %s", at, line, why))
 }
 
 // accept yields a record. cell is its key's cell in CSV.
-func (f *file) accept(at Place, data, cell []byte) error {
+func (f *file) accept(at LineRange, data, cell []byte) error {
 	f.warnOfExport(at, data)
 	f.hasRecord = true
 	if len(data) > f.Limit {
@@ -263,11 +263,11 @@ func (f *file) accept(at Place, data, cell []byte) error {
 		return f.refuse(at, err)
 	}
 	f.accepted++
-	return f.send(Record{Place: at, Data: data, Key: key})
+	return f.send(Record{LineRange: at, Data: data, Key: key})
 }
 
-func (f *file) refuse(at Place, cause error) error {
-	if err := f.send(Record{Place: at, Err: cause}); err != nil {
+func (f *file) refuse(at LineRange, cause error) error {
+	if err := f.send(Record{LineRange: at, Err: cause}); err != nil {
 		return err
 	}
 	if f.refused++; f.refused == maxRefused && f.accepted == 0 {
@@ -276,8 +276,8 @@ func (f *file) refuse(at Place, cause error) error {
 	return nil
 }
 
-func (f *file) refuseLong(at Place) error {
-	return f.send(Record{Place: at, Err: fmt.Errorf("longer than the stream's record limit of %s", text.Bytes(f.Limit))})
+func (f *file) refuseLong(at LineRange) error {
+	return f.send(Record{LineRange: at, Err: fmt.Errorf("longer than the stream's record limit of %s", text.Bytes(f.Limit))})
 }
 
 func (f *file) send(r Record) error {

@@ -45,7 +45,7 @@ func read(r *Reader, in io.Reader) (events []string) {
 	r.Stdin, r.Warn = in, func(s string) { events = append(events, "warning: "+s) }
 	err := r.Read(func(record Record) bool {
 		if record.Err != nil {
-			events = append(events, fmt.Sprintf("%s: %v", record.Place, record.Err))
+			events = append(events, fmt.Sprintf("%s: %v", record.LineRange, record.Err))
 		} else {
 			events = append(events, record.Key+"="+string(record.Data))
 		}
@@ -294,7 +294,7 @@ func TestBinaryLinesThatStartLikeUTF16StayExact(t *testing.T) {
 	check(t, fixed, encode(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), "上海\nb"), "warning: …put as UTF-8", "k=上海", "k=b")
 }
 
-func TestDamagedUTF16IsNotPut(t *testing.T) {
+func TestCorruptUTF16IsNotPut(t *testing.T) {
 	wide := func(s string) string { return encode(unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM), s) }
 	check(t, lines(Keys{Fixed: "k"}), wide("\ufeffa\n")+"appended\n", "warning: …UTF-16", "k=a", "stdin, line 2: …not valid UTF-16")
 	check(t, byPath("a"), wide("\ufeff"+`{"a":"`)+"\x00\xd8"+wide(`"}`+"\n"+`{"a":1}`), "stdin, line 1: …not valid UTF-16", `1={"a":1}`)

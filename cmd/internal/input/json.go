@@ -55,7 +55,7 @@ func (f *file) startsText(first byte) bool {
 }
 
 // readText yields a line of a log that only starts with indented JSON. f.held has its indentation.
-func (f *file) readText(at Place, first byte) error {
+func (f *file) readText(at LineRange, first byte) error {
 	for c, ok := first, true; ok && c != '\n'; c, ok = f.next() {
 		f.hold(c)
 	}
@@ -65,7 +65,7 @@ func (f *file) readText(at Place, first byte) error {
 	return f.acceptText(at, f.held)
 }
 
-func (f *file) acceptText(at Place, line []byte) error {
+func (f *file) acceptText(at LineRange, line []byte) error {
 	f.warn(at, "not JSON, so the line is put as text")
 	return f.accept(at, bytes.Clone(line), nil)
 }
@@ -106,7 +106,7 @@ func (f *file) startsRecords() bool {
 
 // readValue yields the value that starts with first. A value on a line of its own stays as written, and others
 // lose their white space.
-func (f *file) readValue(at Place, first byte, inArray bool) error {
+func (f *file) readValue(at LineRange, first byte, inArray bool) error {
 	at.Last = f.scanValue(first, inArray)
 	if err := f.failure(); err != nil {
 		return err

@@ -54,7 +54,7 @@ const maxPartitionKey = 256
 
 // key returns the partition key of a record. If Kinesis would refuse the key, it returns a hash of the key, so that
 // records with equal keys stay together.
-func (f *file) key(at Place, data, cell []byte) (string, error) {
+func (f *file) key(at LineRange, data, cell []byte) (string, error) {
 	var key []byte
 	switch k := &f.Keys; {
 	case k.Fixed != "":
@@ -103,7 +103,7 @@ func (f *file) key(at Place, data, cell []byte) (string, error) {
 }
 
 // questionFixedKey warns if the key for all records is the name of a field in this record.
-func (f *file) questionFixedKey(at Place, data []byte) {
+func (f *file) questionFixedKey(at LineRange, data []byte) {
 	key, name, flag := f.Keys.Fixed, "", "--key-column"
 	if doc := jsonscan.Trim(data); jsonscan.IsObject(doc) && jsonscan.Valid(doc) {
 		for member := range jsonscan.Members(doc) {
@@ -153,7 +153,7 @@ func hashName(b []byte) string {
 }
 
 // field returns the key's field of the line, or nil if the line has too few fields.
-func (f *file) field(at Place, line []byte) []byte {
+func (f *file) field(at LineRange, line []byte) []byte {
 	separator := []byte(f.Keys.Separator)
 	if f.Keys.Separator == `\t` && (bytes.IndexByte(line, '\t') >= 0 || !bytes.Contains(line, separator)) {
 		separator = []byte("\t")

@@ -237,7 +237,7 @@ func (f *file) skipTitles(separator byte) error {
 			return nil
 		}
 		if v == no && f.Keys.Column == "" && l.isOneColumnOfText() {
-			f.warn(Place{File: f.name, Line: l[0][0].line}, "%.60q is read as the header of the only column; "+
+			f.warn(LineRange{File: f.name, Line: l[0][0].line}, "%.60q is read as the header of the only column; "+
 				"--skip-lines %d skips it as a title, and --skip-lines %d ends this warning", l[0][0].text, l[0][0].line, l[0][0].line-1)
 		}
 		switch first := l[0][0]; {
@@ -246,7 +246,7 @@ func (f *file) skipTitles(separator byte) error {
 		case v == no:
 			return f.checkSingleColumn(l[0])
 		case v == unlikely && !isBelowTitle:
-			f.warn(Place{File: f.name, Line: first.line}, "read as the header, although line %d (%.60q) may be one; "+
+			f.warn(LineRange{File: f.name, Line: first.line}, "read as the header, although line %d (%.60q) may be one; "+
 				"--skip-lines %d starts there, and --skip-lines %d ends this warning", header.line, header.text, header.line-1, first.line-1)
 			return nil
 		case v != yes:

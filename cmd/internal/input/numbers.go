@@ -59,7 +59,7 @@ func (n *notation) assign(h *header, names []string) error {
 func (h *header) columnOf(flag, name string) (int, error) {
 	i := slices.Index(h.names, strings.TrimSpace(name))
 	if i < 0 {
-		return 0, fmt.Errorf("%s: %s: no column %q among %.60q", h.Place, flag, name, h.names[:min(len(h.names), 50)])
+		return 0, fmt.Errorf("%s: %s: no column %q among %.60q", h.LineRange, flag, name, h.names[:min(len(h.names), 50)])
 	}
 	return i, nil
 }
@@ -90,7 +90,7 @@ func appendNumber(b, cell []byte) ([]byte, error) {
 }
 
 // questionNumber warns once for each column that has numbers with commas, which a search does not compare.
-func (b *body) questionNumber(at Place, i int, cell []byte) {
+func (b *body) questionNumber(at LineRange, i int, cell []byte) {
 	if b.columns[i].isQuestioned || b.header.notations[i] != nil || bytes.IndexByte(cell, ',') < 0 {
 		return
 	}

@@ -195,19 +195,19 @@ func decidingRowRule(r rowFacts) *rowRule {
 }
 
 func (b *body) warnOfUnits(r *row) {
-	b.warn(r.Place, "read as a row, although it may hold units; to leave it out, give --skip-lines %d and --columns", r.Last)
+	b.warn(r.LineRange, "read as a row, although it may hold units; to leave it out, give --skip-lines %d and --columns", r.Last)
 }
 
 func (b *body) warnOfTotal(r *row) {
-	b.warn(r.Place, "read as a row, although it may be a total")
+	b.warn(r.LineRange, "read as a row, although it may be a total")
 }
 
 func (b *body) warnOfHeader(r *row) {
-	b.warn(r.Place, "read as a row, although it may be the header of another table")
+	b.warn(r.LineRange, "read as a row, although it may be the header of another table")
 }
 
 func (b *body) warnOfNote(r *row) {
-	b.warn(r.Place, "read as a row, although it may be a note")
+	b.warn(r.LineRange, "read as a row, although it may be a note")
 }
 
 // rowFacts holds what the rules know of a row. Each row pays for the fields, so the costly facts are methods.

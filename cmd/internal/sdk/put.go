@@ -164,7 +164,7 @@ func (p *Put) Run(ctx context.Context, read func(yield func(input.Record) bool) 
 	switch n := p.n; {
 	case p.cause != nil:
 		return fmt.Errorf("gave up, %s of the %s records read could not be put, the first at %s: %w",
-			text.Count(n.failed), text.Count(n.read), p.dropped.Place, p.cause)
+			text.Count(n.failed), text.Count(n.read), p.dropped.LineRange, p.cause)
 	case err == nil && n.failed > 0:
 		return fmt.Errorf("%s of %s could not be put", text.Count(n.failed), text.Plural(n.read, "record"))
 	}
@@ -174,7 +174,7 @@ func (p *Put) Run(ctx context.Context, read func(yield func(input.Record) bool) 
 // distribute sends the records to the lanes, and returns the place of the last one. A separate
 // goroutine reads them, because a read from a terminal or pipe can't be interrupted. This
 // goroutine may outlive Run, blocked in Read.
-func (p *Put) distribute(ctx context.Context, read func(yield func(input.Record) bool) error) (last input.Place, err error) {
+func (p *Put) distribute(ctx context.Context, read func(yield func(input.Record) bool) error) (last input.LineRange, err error) {
 	records, failed := make(chan input.Record, 256), make(chan error, 1)
 	left := fmt.Errorf("%w before the end of the input", ErrInterrupted)
 	go func() {
@@ -211,7 +211,7 @@ func (p *Put) distribute(ctx context.Context, read func(yield func(input.Record)
 			}
 			p.add(func(n *putCounts) { n.read++ })
 			if r.Err != nil {
-				p.refuse(r.Place, r.Err)
+				p.refuse(r.LineRange, r.Err)
 				continue
 			}
 			to := int(i / int64(p.Batch) % int64(len(p.lanes))) // keyless records fill one batch after the other
@@ -220,7 +220,7 @@ func (p *Put) distribute(ctx context.Context, read func(yield func(input.Record)
 			}
 			select {
 			case p.lanes[to] <- queued{r, i}:
-				last = r.Place
+				last = r.LineRange
 			case <-ctx.Done():
 				return last, left
 			}
@@ -274,7 +274,7 @@ func (p *Put) put(running context.Context, batch []queued) {
 		out, err := p.send(ctx, batch, o.observe)
 		switch i := invalidRecord(err); {
 		case 0 <= i && i < len(batch):
-			p.refuse(batch[i].Place, PlainError(err))
+			p.refuse(batch[i].LineRange, PlainError(err))
 			batch = slices.Delete(batch, i, i+1)
 		case err != nil && ctx.Err() != nil:
 			p.abort(batch, p.timeIsUp(ctx, o.cause))
@@ -283,7 +283,7 @@ func (p *Put) put(running context.Context, batch []queued) {
 			o.failed(fmt.Errorf("got no credentials: %v", PlainError(err)))
 			_ = wait.For(ctx, time.Second) // the next call notices the end of ctx
 		case err != nil && needsPutRecord(batch): // PutRecords has its own permission, so the other records may succeed
-			p.refuse(batch[0].Place, PlainError(err))
+			p.refuse(batch[0].LineRange, PlainError(err))
 			return
 		case err != nil: // the error is permanent, so later records would fail too
 			p.abort(batch, PlainError(err))
@@ -387,7 +387,7 @@ func (p *Put) failedOf(batch []queued, results []types.PutRecordsResultEntry) (f
 }
 
 // refuse reports a record that can't be put. The other records continue.
-func (p *Put) refuse(at input.Place, err error) {
+func (p *Put) refuse(at input.LineRange, err error) {
 	p.add(func(n *putCounts) { n.failed++ })
 	p.report(fmt.Sprintf("%s: not put: %v", at, err))
 }

@@ -89,7 +89,7 @@ func TestPutSendsWithoutWaitingAndSaysWhereItStopped(t *testing.T) {
 	put, problems := putTo(t, refusing("", stored))
 	ctx, interrupt := context.WithCancel(t.Context())
 	err := put.Run(ctx, func(yield func(input.Record) bool) error {
-		yield(input.Record{Place: input.Place{File: "f", Line: 7}, Data: []byte("a"), Key: "k"})
+		yield(input.Record{LineRange: input.LineRange{File: "f", Line: 7}, Data: []byte("a"), Key: "k"})
 		<-stored
 		interrupt()
 		return nil

@@ -86,13 +86,13 @@ func (c *PutCmd) dryRun(e *cli.Env, in *input.Reader) error {
 func (p *putPreview) add(r input.Record, problems io.Writer) {
 	if r.Err != nil {
 		p.Failed++
-		fmt.Fprintf(problems, "%s: not put: %v\n", r.Place, r.Err)
+		fmt.Fprintf(problems, "%s: not put: %v\n", r.LineRange, r.Err)
 		return
 	}
 	if len(r.Data) > defaultRecordLimit && p.Largest <= defaultRecordLimit {
 		fmt.Fprintf(problems, "warning: %s: this record has %s, but a stream's default limit is %s; raise the limit with "+
 			"'shardstream stream record-size', or split an array inside a JSON object with jq -c '.FIELD[]'\n",
-			r.Place, text.Bytes(len(r.Data)), text.Bytes(defaultRecordLimit))
+			r.LineRange, text.Bytes(len(r.Data)), text.Bytes(defaultRecordLimit))
 	}
 	p.Records, p.Bytes, p.Largest = p.Records+1, p.Bytes+int64(len(r.Data)), max(p.Largest, len(r.Data))
 	if len(p.First) < previewRecords {

@@ -27,7 +27,7 @@ type ArchiveCmd struct {
 }
 
 type archiveCheckFlags struct {
-	actFlags
+	changeFlags
 	Stream string `arg:"" optional:"" help:"Name or ARN of the stream (default: all streams)."`
 	Read   bool   `env:"-" help:"Download every chunk and verify its checksums. Otherwise only readers find corrupt chunks."`
 }

@@ -31,7 +31,7 @@ Examples:
 }
 
 type maintenanceFlags struct {
-	actFlags
+	changeFlags
 	Wait     bool          `env:"-" help:"Wait until the change is complete, and show what blocks it. After Ctrl-C, the exit status is 1."`
 	Interval time.Duration `default:"1s" want:"more than 0" help:"How often to check with --wait (${default})."`
 	Node     string        `arg:"" help:"The broker, by its node id."`

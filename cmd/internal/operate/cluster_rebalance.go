@@ -12,7 +12,7 @@ import (
 )
 
 type rebalanceCmd struct {
-	actFlags
+	changeFlags
 	waitFlags
 	Stop   bool `env:"-" help:"Stop a rebalance. Unfinished copies are dropped, and replicas that have moved stay."`
 	DryRun bool `env:"-" help:"Only show the bytes to move, and each disk's resulting usage."`
@@ -40,7 +40,7 @@ func (c *rebalanceCmd) Run(e *cli.Env) error {
 	case c.Stop:
 		return c.Change(e, c.JSON, cmd, "rebalancing is stopped")
 	}
-	w := &moveWatch{actFlags: c.actFlags, waitFlags: c.waitFlags, started: "the cluster is being rebalanced", done: "the cluster is balanced"}
+	w := &moveWatch{changeFlags: c.changeFlags, waitFlags: c.waitFlags, started: "the cluster is being rebalanced", done: "the cluster is balanced"}
 	w.movement = func(v *health.View) health.Movement {
 		m := health.Rebalance(v)
 		for _, b := range v.Meta.Brokers {

@@ -111,11 +111,11 @@ func (c *recoverCmd) recoverNode(e *cli.Env, v *health.View) error {
 	if err != nil {
 		return admin.BrokerError(v.AskedAt, err)
 	}
-	report := recoverReport{ScanComplete: list.GetScanComplete(), Damage: damagedRanges(list.GetDamage()), Accepted: []damagedRange{}}
+	report := recoverReport{ScanComplete: list.GetScanComplete(), Corruption: corruptRanges(list.GetDamage()), Accepted: []corruptRange{}}
 	if !c.JSON {
-		printRanges(e.Stdout, "", report.Damage)
-		for i, d := range report.Damage {
-			if title := v.LedgerTitle(d.StreamID); title != "" && (i == 0 || d.StreamID != report.Damage[i-1].StreamID) {
+		printRanges(e.Stdout, "", report.Corruption)
+		for i, d := range report.Corruption {
+			if title := v.LedgerTitle(d.StreamID); title != "" && (i == 0 || d.StreamID != report.Corruption[i-1].StreamID) {
 				fmt.Fprintf(e.Stdout, "%s: %s\n", title, ledgerLoss(v.Meta.Stream(d.StreamID).Name))
 			}
 		}
@@ -124,16 +124,16 @@ func (c *recoverCmd) recoverNode(e *cli.Env, v *health.View) error {
 		}
 	}
 	v.AskNodes(ctx, &pb.NodeStatusRequest{})
-	if offline := health.Losses(v, nil, nil); len(report.Damage) == 0 && len(offline) > 0 {
+	if offline := health.Losses(v, nil, nil); len(report.Corruption) == 0 && len(offline) > 0 {
 		return cmp.Or(c.printJSON(e.Stdout, report),
 			fmt.Errorf("%s is offline, but has no corrupt records to discard: see the node's log", offline[0].Title))
 	}
-	if len(report.Damage) == 0 || c.JSON && !c.Yes {
+	if len(report.Corruption) == 0 || c.JSON && !c.Yes {
 		return c.printJSON(e.Stdout, report)
 	}
 	if !c.Yes {
 		records := uint64(0)
-		for _, d := range report.Damage {
+		for _, d := range report.Corruption {
 			records += d.Records
 		}
 		if err := confirm(e, records, ""); err != nil {
@@ -146,7 +146,7 @@ func (c *recoverCmd) recoverNode(e *cli.Env, v *health.View) error {
 	if err != nil {
 		return admin.BrokerError(v.AskedAt, err)
 	}
-	report.Accepted = damagedRanges(answer.GetAccepted())
+	report.Accepted = corruptRanges(answer.GetAccepted())
 	if !c.JSON {
 		fmt.Fprintln(e.Stdout, "Given up:")
 		printRanges(e.Stdout, "  ", report.Accepted)
@@ -183,12 +183,12 @@ func (c *recoverCmd) printJSON(w io.Writer, report any) error {
 // recoverReport is what --json prints for a single node.
 type recoverReport struct {
 	ScanComplete bool           `json:"scanComplete"`
-	Damage       []damagedRange `json:"damage"`
-	Accepted     []damagedRange `json:"accepted"`
+	Corruption   []corruptRange `json:"damage"`
+	Accepted     []corruptRange `json:"accepted"`
 }
 
-// damagedRange is one damaged range as recover and log verify print it.
-type damagedRange struct {
+// corruptRange is one damaged range as recover and log verify print it.
+type corruptRange struct {
 	Stream   string `json:"stream,omitempty"` // the stream's name, if known
 	StreamID uint64 `json:"streamId"`
 	Shard    string `json:"shard"`
@@ -203,10 +203,10 @@ type damagedRange struct {
 	Reason   string `json:"reason"`
 }
 
-func damagedRanges(damage []*pb.Damage) []damagedRange {
-	ranges := []damagedRange{}
-	for _, d := range damage {
-		ranges = append(ranges, damagedRange{
+func corruptRanges(corruption []*pb.Damage) []corruptRange {
+	ranges := []corruptRange{}
+	for _, d := range corruption {
+		ranges = append(ranges, corruptRange{
 			Stream: d.GetStreamName(), StreamID: d.GetReplica().GetStreamId(),
 			Shard: stream.ShardName(d.GetReplica().GetShard()), Replica: d.GetReplica().GetReplicaId(),
 			Start: d.GetStart(), End: d.GetEnd(), Records: health.Records(d.GetStart(), d.GetEnd()),
@@ -217,7 +217,7 @@ func damagedRanges(damage []*pb.Damage) []damagedRange {
 	return ranges
 }
 
-func printRanges(w io.Writer, indent string, ranges []damagedRange) {
+func printRanges(w io.Writer, indent string, ranges []corruptRange) {
 	if len(ranges) == 0 {
 		fmt.Fprintln(w, indent+"no damage found")
 		return

@@ -47,8 +47,8 @@ func TestRecoverWarnsOfMissingRecords(t *testing.T) {
 	for floor, warns := range map[uint32]bool{1: false, 2: true} {
 		v := healthtest.LostShard()
 		v.Meta.Stream(1).Shards[0].MinInSync = floor
-		damage := map[string][]*pb.Damage{"node-3": {{Replica: &pb.ReplicaRef{StreamId: 1, ReplicaId: 3}, Start: 10, End: 14}}}
-		out := expectLosses(t, health.Losses(v, damage, nil))
+		corruption := map[string][]*pb.Damage{"node-3": {{Replica: &pb.ReplicaRef{StreamId: 1, ReplicaId: 3}, Start: 10, End: 14}}}
+		out := expectLosses(t, health.Losses(v, corruption, nil))
 		if strings.Contains(out, "accept no puts. Split it") != warns {
 			t.Errorf("floor %d:\n%s", floor, out)
 		}

@@ -93,7 +93,7 @@ func (c *scaleDownCmd) Run(e *cli.Env) error {
 			fmt.Fprintln(e.Stdout, "no broker has to leave")
 			return nil
 		}
-		flags := actFlags{BrokerFlags: connect.BrokerFlags{Certs: c.Certs}}
+		flags := changeFlags{BrokerFlags: connect.BrokerFlags{Certs: c.Certs}}
 		var surplus []string
 		for i := range have {
 			if pod := fmt.Sprintf("%s-%d", brokerSet, i); i < c.Replicas {
@@ -107,7 +107,7 @@ func (c *scaleDownCmd) Run(e *cli.Env) error {
 		}
 		for _, pod := range surplus {
 			// The claim is deleted only after raft has confirmed that the cluster does not need the disk.
-			if err := (&removeCmd{actFlags: flags, ConfirmFlag: cli.ConfirmFlag{Yes: true}, Node: pod}).Run(e); err != nil && !errors.As(err, new(admin.NotFound)) {
+			if err := (&removeCmd{changeFlags: flags, ConfirmFlag: cli.ConfirmFlag{Yes: true}, Node: pod}).Run(e); err != nil && !errors.As(err, new(admin.NotFound)) {
 				return err
 			}
 			if err := k.DeleteClaim(e.Ctx, "data-"+pod); err != nil {
@@ -120,7 +120,7 @@ func (c *scaleDownCmd) Run(e *cli.Env) error {
 
 // drainAll drains those of the nodes that are members of the cluster. It starts all drains before
 // it waits, so that no replica moves to a broker that leaves too.
-func drainAll(e *cli.Env, flags actFlags, nodes []string) error {
+func drainAll(e *cli.Env, flags changeFlags, nodes []string) error {
 	v, err := flags.FetchView(e.Ctx)
 	if err != nil {
 		return err

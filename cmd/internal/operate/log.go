@@ -66,24 +66,24 @@ func (c *logVerifyCmd) Run(e *cli.Env) error {
 
 // verifyReport is what --json prints.
 type verifyReport struct {
-	OK        bool           `json:"ok"`
-	Replicas  int            `json:"replicas"`
-	Segments  int            `json:"segments"`
-	Batches   int64          `json:"batches"`  // batches that are only in the journal
-	Bytes     int64          `json:"bytes"`    // total size of the segments
-	TornTail  int64          `json:"tornTail"` // bytes of an unfinished write at the journal's end; not damage
-	Damage    []damagedRange `json:"damage"`
-	Problems  []string       `json:"problems"`
-	Directory string         `json:"directory"`
+	OK         bool           `json:"ok"`
+	Replicas   int            `json:"replicas"`
+	Segments   int            `json:"segments"`
+	Batches    int64          `json:"batches"`  // batches that are only in the journal
+	Bytes      int64          `json:"bytes"`    // total size of the segments
+	TornTail   int64          `json:"tornTail"` // bytes of an unfinished write at the journal's end; not damage
+	Corruption []corruptRange `json:"damage"`
+	Problems   []string       `json:"problems"`
+	Directory  string         `json:"directory"`
 }
 
 func (c *logVerifyCmd) print(e *cli.Env, r *recordlog.VerifyReport) error {
 	out := verifyReport{
 		OK: r.OK(), Replicas: r.Replicas, Segments: r.Segments, Batches: r.Batches, Bytes: r.Bytes,
-		TornTail: r.Recovery.TornBytes, Damage: []damagedRange{}, Problems: append([]string{}, r.Problems...), Directory: c.Dir,
+		TornTail: r.Recovery.TornBytes, Corruption: []corruptRange{}, Problems: append([]string{}, r.Problems...), Directory: c.Dir,
 	}
 	for _, d := range r.Corruption {
-		out.Damage = append(out.Damage, damagedRange{
+		out.Corruption = append(out.Corruption, corruptRange{
 			StreamID: uint64(d.Key.Shard.Stream), Shard: stream.ShardName(d.Key.Shard.Number), Replica: uint64(d.Key.Replica),
 			Start: uint64(d.Range.Start), End: uint64(d.Range.End), Records: health.Records(uint64(d.Range.Start), uint64(d.Range.End)),
 			After: text.Time(d.AfterMs), Before: text.Time(d.BeforeMs), File: d.File, Position: d.Pos, Reason: d.Reason,
@@ -102,8 +102,8 @@ func (out verifyReport) show(w io.Writer) {
 	if out.OK {
 		fmt.Fprintln(w, "nothing is wrong")
 	}
-	if len(out.Damage) > 0 {
-		printRanges(w, "", out.Damage)
+	if len(out.Corruption) > 0 {
+		printRanges(w, "", out.Corruption)
 	}
 	for _, p := range out.Problems {
 		fmt.Fprintln(w, p)
@@ -149,16 +149,16 @@ func (c *logGiveUpCmd) Run(e *cli.Env) error {
 	if err := c.ConfirmIfInteractive(e, loss); err != nil {
 		return err
 	}
-	damage, err := recordlog.AcceptUnreadableLoss(c.Dir, nil)
+	corruption, err := recordlog.AcceptUnreadableLoss(c.Dir, nil)
 	if err != nil {
 		return err
 	}
-	found := text.Plural(len(damage), "damaged range")
-	if len(damage) == 0 { // only the metadata knows of replicas that are missing as a whole
+	found := text.Plural(len(corruption), "damaged range")
+	if len(corruption) == 0 { // only the metadata knows of replicas that are missing as a whole
 		found = "no damaged range, but may lack whole replicas"
 	}
 	report := struct {
-		DamagedRanges int `json:"damagedRanges"`
-	}{len(damage)}
+		CorruptRanges int `json:"damagedRanges"`
+	}{len(corruption)}
 	return c.Printf(e, report, "%s has %s: start the node, and see `shardstream cluster status`", c.Dir, found)
 }

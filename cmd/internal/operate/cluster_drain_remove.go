@@ -18,8 +18,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// actFlags are the flags of the commands that change a cluster.
-type actFlags struct {
+// changeFlags are the flags of the commands that change a cluster.
+type changeFlags struct {
 	connect.BrokerFlags
 	JSON bool `name:"json" help:"Print JSON: one object per line, and with --wait one line per check."`
 
@@ -33,7 +33,7 @@ type waitFlags struct {
 }
 
 type drainCmd struct {
-	actFlags
+	changeFlags
 	waitFlags
 	Node string `arg:"" help:"The broker, by its node id."`
 }
@@ -50,7 +50,7 @@ Examples:
 
 func (c *drainCmd) Run(e *cli.Env) error {
 	w := &moveWatch{
-		actFlags: c.actFlags, waitFlags: c.waitFlags,
+		changeFlags: c.changeFlags, waitFlags: c.waitFlags,
 		movement: func(v *health.View) health.Movement { return health.Drain(v, c.Node) },
 		started:  fmt.Sprintf("broker %s is being drained", c.Node),
 		done:     fmt.Sprintf("broker %s is drained: it holds no replicas; remove it with: shardstream cluster remove %s", c.Node, c.Node),
@@ -59,7 +59,7 @@ func (c *drainCmd) Run(e *cli.Env) error {
 }
 
 type undrainCmd struct {
-	actFlags
+	changeFlags
 	Node string `arg:"" help:"The broker, by its node id."`
 }
 
@@ -73,7 +73,7 @@ func (c *undrainCmd) Run(e *cli.Env) error {
 }
 
 type removeCmd struct {
-	actFlags
+	changeFlags
 	cli.ConfirmFlag
 	Node string `arg:"" help:"The broker, by its node id."`
 }
@@ -161,7 +161,7 @@ const removeTimeout = 2 * time.Minute
 const removeEvery = 500 * time.Millisecond
 
 // follow passes views with the metadata's index to show: one, or with --wait until show is done. replicas is as for FetchViewAndStatus.
-func (f *actFlags) follow(e *cli.Env, w waitFlags, index uint64, replicas bool, show func(*health.View) (done bool, _ error)) error {
+func (f *changeFlags) follow(e *cli.Env, w waitFlags, index uint64, replicas bool, show func(*health.View) (done bool, _ error)) error {
 	for {
 		switch v, err := f.FetchViewAndStatus(e.Ctx, replicas); {
 		case e.Ctx.Err() != nil, err != nil && !w.Wait:
@@ -182,7 +182,7 @@ func (f *actFlags) follow(e *cli.Env, w waitFlags, index uint64, replicas bool, 
 }
 
 // printNews prints a line of progress unless it is the same as the last one, because a log needs no repeated lines.
-func (f *actFlags) printNews(e *cli.Env, line string) (err error) {
+func (f *changeFlags) printNews(e *cli.Env, line string) (err error) {
 	if line != f.shown {
 		_, err = fmt.Fprintln(cli.JSONFlag{JSON: f.JSON}.Notes(e), e.Advice(line))
 	}
@@ -192,7 +192,7 @@ func (f *actFlags) printNews(e *cli.Env, line string) (err error) {
 
 // moveWatch shows the progress of a command that moves replicas.
 type moveWatch struct {
-	actFlags
+	changeFlags
 	waitFlags
 	movement      func(*health.View) health.Movement
 	started, done string

@@ -72,7 +72,7 @@ func channels(w *world) {
 			deliver(s)
 		}
 	})
-	w.promise("a bucket gets each record once, and keeps it", func() {
+	w.guarantee("a bucket gets each record once, and keeps it", func() {
 		for name, b := range buckets {
 			if s := w.streams[b.stream]; s != nil {
 				for _, r := range s.records {

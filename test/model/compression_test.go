@@ -14,7 +14,7 @@ var padding = strings.Repeat("_", 250)
 // of the seeds that find the mutants.
 func compression(w *world) {
 	checked := false
-	w.promise("a new stream compresses, and any stream takes another setting", func() {
+	w.guarantee("a new stream compresses, and any stream takes another setting", func() {
 		for _, s := range w.live() {
 			if checked = checked || s.encrypted; !checked { // a mirror can be encrypted from its start
 				w.await(func() error {

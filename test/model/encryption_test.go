@@ -44,7 +44,7 @@ func encryption(w *world) {
 		w.must(err)
 		s.encrypted = false
 	})
-	w.promise("backups and the archive never have an encrypted record in plain form", func() {
+	w.guarantee("backups and the archive never have an encrypted record in plain form", func() {
 		for path, content := range w.objects(w.path("copies")) {
 			if bytes.Contains(w.unpacked(path, content), []byte(secretMark)) {
 				w.failf("%s has one", path)

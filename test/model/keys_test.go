@@ -104,7 +104,7 @@ func keys(w *world) {
 		}
 	})
 
-	w.promise("a key reads exactly what it may", func() {
+	w.guarantee("a key reads exactly what it may", func() {
 		for _, s := range w.live() {
 			shard := w.openShards(s)[0].ShardId
 			latest, err := w.api.GetShardIterator(ctx, &kinesis.GetShardIteratorInput{StreamName: &s.name, ShardId: shard, ShardIteratorType: types.ShardIteratorTypeLatest})

@@ -61,7 +61,7 @@ func leases(w *world) {
 			w.consume(s, apps[s.name])
 		}
 	})
-	w.promise("an application's lag is its number of records after the checkpoints", func() {
+	w.guarantee("an application's lag is its number of records after the checkpoints", func() {
 		for _, s := range w.where(has) {
 			w.awaitLag(s, apps[s.name].table, apps[s.name].done)
 		}

@@ -60,7 +60,7 @@ func limits(w *world) {
 		w.limit(s)
 		w.awaitLimit(s)
 	})
-	w.promise("a stream keeps its size limit", func() {
+	w.guarantee("a stream keeps its size limit", func() {
 		for _, s := range w.live() {
 			if got := w.describe(s).MaxBytes; got != s.maxBytes {
 				w.failf("%s has the size limit %d, want %d", s.name, got, s.maxBytes)

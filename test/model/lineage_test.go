@@ -30,7 +30,7 @@ func lineage(w *world) {
 			w.resume(s, all[s.name])
 		}
 	})
-	w.promise("a lineage consumer can start on a new stream", func() {
+	w.guarantee("a lineage consumer can start on a new stream", func() {
 		for _, s := range w.live() {
 			if all[s.name] == nil && w.readable(s) {
 				all[s.name] = &follower{leases: map[string]string{}, done: set{}.with(values(s.records)...)}

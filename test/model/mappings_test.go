@@ -118,13 +118,13 @@ func mappings(w *world) {
 			deliver(s)
 		}
 	})
-	w.promise("a paused mapping's lag is its number of records after the checkpoints", func() {
+	w.guarantee("a paused mapping's lag is its number of records after the checkpoints", func() {
 		for _, s := range w.where(paused) {
 			w.awaitLag(s, all[s.name].uuid, all[s.name].done)
 		}
 	})
 	checked := map[string]int{} // deliveries, by the mapping's name
-	w.promise("a handler gets each record with its shard and sequence number", func() {
+	w.guarantee("a handler gets each record with its shard and sequence number", func() {
 		for _, s := range w.where(has) {
 			m := all[s.name]
 			got := h.deliveries(m)[checked[m.name]:]
@@ -138,7 +138,7 @@ func mappings(w *world) {
 		}
 	})
 	var seen, vanished set // a restore can bring a lost record back, after the handler has got later ones
-	w.promise("a handler first gets the records of a key in order", func() {
+	w.guarantee("a handler first gets the records of a key in order", func() {
 		var present set
 		for _, s := range w.streams {
 			present = present.with(values(s.records)...)

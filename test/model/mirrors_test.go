@@ -130,7 +130,7 @@ func mirrors(w *world) {
 		delete(w.streams, s.name)
 	})
 
-	w.promise("a mirror equals its source, and takes no put", func() {
+	w.guarantee("a mirror equals its source, and takes no put", func() {
 		for _, s := range w.live() {
 			if w.awaitCopy(s); !s.isMirror() {
 				continue
@@ -147,7 +147,7 @@ func mirrors(w *world) {
 			}
 		}
 	})
-	w.promise("the status names exactly the broken mirrors", func() {
+	w.guarantee("the status names exactly the broken mirrors", func() {
 		if len(w.where(func(s *stream) bool { return s.origin != nil })) > 0 {
 			w.await(w.checkBroken)
 		}

@@ -41,7 +41,7 @@ func queues(w *world) {
 			w.work(s, 0)
 		}
 	})
-	w.promise("a queue's lag is its number of unacknowledged records", func() {
+	w.guarantee("a queue's lag is its number of unacknowledged records", func() {
 		for _, s := range w.where(has) {
 			w.awaitLag(s, w.queues[s.name].name, w.queues[s.name].done)
 		}

@@ -74,7 +74,7 @@ func records(w *world) {
 		}
 		w.meet("fan-out", s, got...)
 	})
-	w.promise("a reader gets each acknowledged record once and in order, or an error", func() {
+	w.guarantee("a reader gets each acknowledged record once and in order, or an error", func() {
 		for _, s := range w.live() {
 			w.verify(s)
 			s.closed = len(w.inClosedShards(s)) > 0

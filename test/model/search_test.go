@@ -21,7 +21,7 @@ import (
 // searches looks for records after each step: for all of them, or for those of one key, of one sequence
 // number, or since a time.
 func searches(w *world) {
-	w.promise("a search finds each record once, and in the order of its key", func() {
+	w.guarantee("a search finds each record once, and in the order of its key", func() {
 		for _, s := range w.live() {
 			if !w.readable(s) || len(s.records) == 0 {
 				continue

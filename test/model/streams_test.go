@@ -94,7 +94,7 @@ func streams(w *world) {
 		delete(w.streams, s.name)
 	}))
 
-	w.promise("the cluster has exactly its streams", func() {
+	w.guarantee("the cluster has exactly its streams", func() {
 		var want []string
 		for _, s := range w.live() {
 			want = append(want, s.name)

@@ -38,7 +38,7 @@ func trims(w *world) {
 			w.trimAheadOfMirror(s)
 		}
 	})
-	w.promise("a mirror has gaps only for trimmed records that it lacks", func() {
+	w.guarantee("a mirror has gaps only for trimmed records that it lacks", func() {
 		for _, s := range w.live() {
 			if s.stage == copying {
 				w.await(func() error { return w.checkGaps(s) })

@@ -28,7 +28,7 @@ type world struct {
 	watcher *verdict.Watcher
 
 	operations  []*operation
-	promises    []promise
+	guarantees  []guarantee
 	endings     []func()
 	detachers   []func(*stream) // each deletes a stream's consumer of one kind, if there is one
 	entrySavers []func(name string) (putBack func())
@@ -71,7 +71,7 @@ type operation struct {
 	took   time.Duration // with the checks after it
 }
 
-type promise struct {
+type guarantee struct {
 	name  string
 	check func()
 }
@@ -120,9 +120,9 @@ func (w *world) offerDetach(name string, has func(*stream) bool, remove func(*st
 	})
 }
 
-// promise adds a check that runs after each step.
-func (w *world) promise(name string, check func()) {
-	w.promises = append(w.promises, promise{name, check})
+// guarantee adds a check that runs after each step.
+func (w *world) guarantee(name string, check func()) {
+	w.guarantees = append(w.guarantees, guarantee{name, check})
 }
 
 // atEnd adds work that follows the last step, such as a wait for all deliveries.
@@ -189,7 +189,7 @@ func (w *world) note(format string, args ...any) {
 func (w *world) check() {
 	w.checking = "the cluster serves again"
 	w.settle()
-	for _, p := range w.promises {
+	for _, p := range w.guarantees {
 		if w.checking = p.name; !omitted(p.name) {
 			p.check()
 		}

@@ -77,9 +77,9 @@ func TestAckWaitsForCut_I2(t *testing.T) {
 	}
 }
 
-// TestOldCutIsIgnored_I7 replaces a follower's last batch with a committed one, which has the same length
+// TestOldTruncationIsIgnored_I7 replaces a follower's last batch with a committed one, which has the same length
 // for some seeds. The handshake and the cut then arrive again, and must not cut the new batch.
-func TestOldCutIsIgnored_I7(t *testing.T) {
+func TestOldTruncationIsIgnored_I7(t *testing.T) {
 	defer report(t)
 	for seed := range uint64(8) {
 		w := newWorld(seed, Options{Nodes: 3, Shards: 1})

@@ -162,17 +162,17 @@ func TestTwoOutsiderIsNoWitness_I2(t *testing.T) {
 	}
 }
 
-func TestTwoDamagedMemberIsNoWitness_I13(t *testing.T) {
+func TestTwoCorruptMemberIsNoWitness_I13(t *testing.T) {
 	defer report(t)
-	w, old, next, damaged := newWorldWithSpare(3)
+	w, old, next, corrupt := newWorldWithSpare(3)
 	w.commitWithout(old, next)
-	w.breakLink(old, damaged)
+	w.breakLink(old, corrupt)
 	old.deaf = true
-	w.markSuspect(damaged)
-	damaged.crash()
-	damaged.disk.durable[sortedKeys(damaged.disk.durable)[0]].batches = nil
-	damaged.start()
-	damaged.register()
+	w.markSuspect(corrupt)
+	corrupt.crash()
+	corrupt.disk.durable[sortedKeys(corrupt.disk.durable)[0]].batches = nil
+	corrupt.start()
+	corrupt.register()
 	w.appoint(next)
 	w.watch(time.Second)
 	w.mend()
@@ -181,12 +181,12 @@ func TestTwoDamagedMemberIsNoWitness_I13(t *testing.T) {
 	}
 }
 
-func TestTwoDamagedMemberDoesNotCommit_I1(t *testing.T) {
+func TestTwoCorruptMemberDoesNotCommit_I1(t *testing.T) {
 	defer report(t)
-	w, leader, slow, damaged := newWorldWithSpare(3)
+	w, leader, slow, corrupt := newWorldWithSpare(3)
 	slow.disk.hangs = w.step + 1000
 	w.acknowledges(leader)
-	w.markSuspect(damaged)
+	w.markSuspect(corrupt)
 	if w.watch(3 * time.Second); w.acknowledges(leader) {
 		t.Error("a put is acknowledged by one sound disk")
 	}

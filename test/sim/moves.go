@@ -575,8 +575,8 @@ func (w *world) recoverWithLoss(sh *pb.Shard, from stream.Offset, holes ...*pb.L
 	n, r := w.leaderOf(sh)
 	key, end := r.Key(), r.Status().End
 	for _, m := range w.nodes {
-		for _, damaged := range m.replicaOf(key.Shard, 0) {
-			damaged.Close()
+		for _, corrupt := range m.replicaOf(key.Shard, 0) {
+			corrupt.Close()
 		}
 	}
 	for _, rep := range sh.Replicas {

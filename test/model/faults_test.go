@@ -141,7 +141,7 @@ func (w *world) cutJournal(s *stream) {
 	}
 	n := pick(w, w.Brokers)
 	w.stop(n)
-	w.must(datadir.CutJournal(n.Dir, w.chance(2)))
+	w.must(datadir.TruncateJournal(n.Dir, w.chance(2)))
 	if w.isCluster() {
 		return
 	}

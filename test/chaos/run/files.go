@@ -223,7 +223,7 @@ func cutJournal(ctx context.Context, w *World) error {
 	}
 	w.Events.Add("journal cut", b.Name)
 	w.impair(b)
-	return errors.Join(datadir.CutJournal(b.Disk.Path(), w.Rand.IntN(2) == 0), w.revive(ctx))
+	return errors.Join(datadir.TruncateJournal(b.Disk.Path(), w.Rand.IntN(2) == 0), w.revive(ctx))
 }
 
 func startLinkedCopy(ctx context.Context, w *World) error {

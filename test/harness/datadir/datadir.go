@@ -66,9 +66,9 @@ func LinkJournal(dir string) (undo func() error, _ error) {
 	return func() error { return Replace(path, away) }, errors.Join(os.Rename(path, away), os.Symlink(target, path))
 }
 
-// CutJournal cuts off the second half of what the newest journal file contains. With zeros, the file keeps
+// TruncateJournal cuts off the second half of what the newest journal file contains. With zeros, the file keeps
 // its size.
-func CutJournal(dir string, zeros bool) error {
+func TruncateJournal(dir string, zeros bool) error {
 	const page = 4096
 	files, _ := filepath.Glob(filepath.Join(dir, "journal", "J-*.log")) // a bad pattern finds no file
 	if len(files) == 0 {

@@ -49,7 +49,7 @@ func (m *Mount) execute(o command) (a answer) {
 	case "flip":
 		a.Flip, err = m.FlipBit(o.Pattern, o.Seed)
 	case "cut":
-		a.Cut, err = m.CutFile(o.Pattern, o.Seed)
+		a.Cut, err = m.TruncateFile(o.Pattern, o.Seed)
 	case "waiting":
 		a.Waiting = m.Waiting()
 	default:
@@ -120,7 +120,7 @@ func (p *Process) FlipBit(pattern string, seed uint64) (Flip, error) {
 	return a.Flip, err
 }
 
-func (p *Process) CutFile(pattern string, seed uint64) (Cut, error) {
+func (p *Process) TruncateFile(pattern string, seed uint64) (Cut, error) {
 	a, err := p.do(command{Do: "cut", Pattern: pattern, Seed: seed})
 	return a.Cut, err
 }

@@ -173,8 +173,8 @@ func (m *Mount) FlipBit(pattern string, seed uint64) (Flip, error) {
 	return flip, err
 }
 
-// CutFile shortens a file on the platter. It selects the file like FlipBit.
-func (m *Mount) CutFile(pattern string, seed uint64) (Cut, error) {
+// TruncateFile shortens a file on the platter. It selects the file like FlipBit.
+func (m *Mount) TruncateFile(pattern string, seed uint64) (Cut, error) {
 	if _, err := path.Match(pattern, ""); err != nil {
 		return Cut{}, fmt.Errorf("pattern %q: %w", pattern, err)
 	}

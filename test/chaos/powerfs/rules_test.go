@@ -365,8 +365,8 @@ func waiting(t *testing.T, p *Process) {
 	}
 }
 
-// TestDamage checks that readers see flipped bits and cut files.
-func TestDamage(t *testing.T) {
+// TestCorruption checks that readers see flipped bits and cut files.
+func TestCorruption(t *testing.T) {
 	p := mounted(t)
 	whole := strings.Repeat("0123456789abcdef", 1024)
 	for i := range 3 {
@@ -399,7 +399,7 @@ func TestDamage(t *testing.T) {
 	if same != flip || string(text) != whole {
 		t.Errorf("the same seed selects %+v and then %+v", flip, same)
 	}
-	cut, err := p.CutFile("f-*", 8)
+	cut, err := p.TruncateFile("f-*", 8)
 	must(t, err)
 	info, err := os.Stat(filepath.Join(p.Dir, cut.Path))
 	must(t, err)

@@ -259,14 +259,14 @@ func diskNemeses() []Nemesis {
 			Strike: func(ctx context.Context, w *World) error {
 				wait.For(ctx, w.span(time.Second, 4*time.Second))
 				return w.damage(ctx, func(d *powerfs.Process) (string, error) {
-					c, err := d.CutFile("shards/shared/*", w.Rand.Uint64())
+					c, err := d.TruncateFile("shards/shared/*", w.Rand.Uint64())
 					return fmt.Sprintf("%s from %d to %d", c.Path, c.Old, c.New), err
 				})
 			},
 		},
 		{Name: "cut-files", Needs: Disks, What: "a file of one broker loses its end while the broker is down", Strike: func(ctx context.Context, w *World) error {
 			return w.damage(ctx, func(d *powerfs.Process) (string, error) {
-				c, err := d.CutFile(w.file(), w.Rand.Uint64())
+				c, err := d.TruncateFile(w.file(), w.Rand.Uint64())
 				return fmt.Sprintf("%s from %d to %d", c.Path, c.Old, c.New), err
 			})
 		}},

@@ -18,8 +18,8 @@ const (
 	// roundBytes limits the work that a failure repeats. roundRanges limits the size of a plan.
 	roundBytes  = 512 << 20
 	roundRanges = 1000
-	// maxLook is the longest time between two looks at a channel's shards.
-	maxLook = 5 * time.Second
+	// maxPollPause is the longest time between two polls of a channel's shards.
+	maxPollPause = 5 * time.Second
 
 	assignmentTime = 10 * time.Second
 	// yieldTime is how long a worker leaves a failed round to the others, whose settings or network may be better.
@@ -43,7 +43,7 @@ type backlog struct {
 //
 // After the cluster's time was ahead, arrival times can stay in the future for years (I20). Such records
 // have no known age, so they wait from the last round (deliveredMs) on, and join any round.
-func plan(backlogs []backlog, freshness time.Duration, deliveredMs, nowMs int64) (ranges []*pb.ChannelRange, look time.Duration) {
+func plan(backlogs []backlog, freshness time.Duration, deliveredMs, nowMs int64) (ranges []*pb.ChannelRange, poll time.Duration) {
 	backlogs = slices.SortedFunc(slices.Values(backlogs), func(a, b backlog) int {
 		return cmp.Or(cmp.Compare(a.next.FirstMs, b.next.FirstMs), cmp.Compare(a.next.Shard, b.next.Shard))
 	})
@@ -63,7 +63,7 @@ func plan(backlogs []backlog, freshness time.Duration, deliveredMs, nowMs int64)
 		}
 	}
 	if len(ranges) == 0 {
-		return nil, min(left, maxLook)
+		return nil, min(left, maxPollPause)
 	}
 	slices.SortFunc(ranges, func(a, b *pb.ChannelRange) int { return cmp.Compare(a.Shard, b.Shard) })
 	return ranges, 0
@@ -73,9 +73,9 @@ func freshnessOf(c *pb.Channel) time.Duration {
 	return time.Duration(max(1, c.Settings.FreshnessS)) * time.Second
 }
 
-// lookEvery returns the time between two looks at a channel that has no round to expect soon. So a
+// pollEvery returns the time between two polls of a channel that has no round to expect soon. So a
 // gateway sees each record before it is due.
-func lookEvery(freshness time.Duration) time.Duration { return min(freshness, maxLook) }
+func pollEvery(freshness time.Duration) time.Duration { return min(freshness, maxPollPause) }
 
 // pause returns how long a worker must leave a channel alone. It is not positive if the worker may
 // check the destination, take the planned round, or plan a round.

@@ -25,10 +25,10 @@ func TestPlan(t *testing.T) {
 	for name, c := range map[string]struct {
 		backlogs []backlog
 		shards   []uint32
-		look     time.Duration
+		poll     time.Duration
 	}{
-		"nothing":                          {nil, nil, maxLook},
-		"young":                            {[]backlog{of(0, 10, 1, false)}, nil, maxLook},
+		"nothing":                          {nil, nil, maxPollPause},
+		"young":                            {[]backlog{of(0, 10, 1, false)}, nil, maxPollPause},
 		"from the future":                  {[]backlog{of(0, -999_000, 1, false)}, nil, 2 * time.Second},
 		"the future joins any round":       {[]backlog{of(2, 0, 1, true), of(1, -999_000, 1, false)}, []uint32{1, 2}, 0},
 		"almost due":                       {[]backlog{of(0, 10, 1, false), of(1, 59_999, 1, false)}, nil, time.Millisecond},
@@ -37,17 +37,17 @@ func TestPlan(t *testing.T) {
 		"the oldest fill a round's bytes":  {full[:10], first[2:10], 0},
 		"a round has at most roundRanges ": {many, first[:roundRanges], 0},
 	} {
-		ranges, look := plan(c.backlogs, freshness, now-58_000, now)
+		ranges, poll := plan(c.backlogs, freshness, now-58_000, now)
 		var shards []uint32
 		for _, r := range ranges {
 			shards = append(shards, r.Shard)
 		}
-		if !slices.Equal(shards, c.shards) || look != c.look {
-			t.Errorf("%s: got %v, %v; want %v, %v", name, shards, look, c.shards, c.look)
+		if !slices.Equal(shards, c.shards) || poll != c.poll {
+			t.Errorf("%s: got %v, %v; want %v, %v", name, shards, poll, c.shards, c.poll)
 		}
 	}
-	if _, look := plan(nil, time.Second, 0, now); look != time.Second {
-		t.Errorf("with a freshness of 1 s, the next look comes after %v", look)
+	if _, poll := plan(nil, time.Second, 0, now); poll != time.Second {
+		t.Errorf("with a freshness of 1 s, the next look comes after %v", poll)
 	}
 }
 

@@ -71,21 +71,21 @@ func (r *runner) step(ctx context.Context) time.Duration {
 	ranges := c.Round.GetRanges()
 	var estimated []*pb.ChannelRange
 	if !creating && c.Round == nil {
-		var look time.Duration
-		backlogs := r.look(ctx, m, v, c)
-		ranges, look = plan(backlogs, freshnessOf(c), c.DeliveredMs, r.NowMs())
-		if look == lookEvery(freshnessOf(c)) {
-			r.scout.await(ctx, r, look)
+		var poll time.Duration
+		backlogs := r.poll(ctx, m, v, c)
+		ranges, poll = plan(backlogs, freshnessOf(c), c.DeliveredMs, r.NowMs())
+		if poll == pollEvery(freshnessOf(c)) {
+			r.idlePoller.await(ctx, r, poll)
 			return 0
 		}
 		if ranges == nil {
-			return look
+			return poll
 		}
 		estimated = estimatedRanges(c, backlogs, ranges)
 	}
 	switch {
 	case r.leavesToOthers(c):
-		return maxLook
+		return maxPollPause
 	case creating:
 		return r.check(ctx, m, v, c)
 	}

@@ -20,18 +20,18 @@ import (
 )
 
 const (
-	// lookTimeout limits how long a silent broker delays the shards of the other brokers.
-	lookTimeout = 2 * time.Second
-	// shardsPerLook is below the number of arrival times that a broker reads from its disk for one call.
-	shardsPerLook = 500
+	// pollTimeout limits how long a silent broker delays the shards of the other brokers.
+	pollTimeout = 2 * time.Second
+	// shardsPerPoll is below the number of arrival times that a broker reads from its disk for one call.
+	shardsPerPoll = 500
 
 	// readPatience is how long an attempt waits for a failover.
 	readPatience = 30 * time.Second
 	readPause    = 100 * time.Millisecond
 )
 
-// look returns a channel's backlogs.
-func (w *worker) look(ctx context.Context, m *metadata.View, v *metadata.Stream, c *pb.Channel) (backlogs []backlog) {
+// poll returns a channel's backlogs.
+func (w *worker) poll(ctx context.Context, m *metadata.View, v *metadata.Stream, c *pb.Channel) (backlogs []backlog) {
 	var mu sync.Mutex
 	asked := make(questions)
 	asked.add(v, c, func(b backlog) {
@@ -76,7 +76,7 @@ func (w *worker) ask(ctx context.Context, m *metadata.View, q questions) (silent
 	var asking sync.WaitGroup
 	for node, all := range byNode {
 		asking.Go(func() {
-			for cursors := range slices.Chunk(all, shardsPerLook) {
+			for cursors := range slices.Chunk(all, shardsPerPoll) {
 				response, err := w.progress(ctx, m, node, cursors)
 				if err != nil || len(response.Shards) != len(cursors) {
 					w.Log.Debug("a broker did not report the ends of its shards", "node", node, "error", err)
@@ -111,7 +111,7 @@ func (w *worker) progress(ctx context.Context, m *metadata.View, node string, cu
 	for i, at := range cursors {
 		queries[i] = &pb.ProgressQuery{Shard: &pb.ShardRef{StreamId: at.shard.StreamId, Shard: at.shard.Number}, Offsets: []uint64{at.offset}, SpanBytes: rangeBytes}
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	return data.Progress(ctx, &pb.ProgressRequest{Shards: queries, LazyStart: true})
 }

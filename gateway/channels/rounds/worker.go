@@ -38,9 +38,9 @@ type worker struct {
 	Decrypt      func(context.Context, *metadata.View, *metadata.Stream, stream.Batch) (stream.Batch, error)
 	Destinations func() *deliveryroles.Set
 
-	slots    slots
-	scout    scout
-	channels atomic.Int32 // how many channels the worker follows
+	slots      slots
+	idlePoller idlePoller
+	channels   atomic.Int32 // how many channels the worker follows
 }
 
 // Run delivers until ctx ends, and then releases its assignments.
@@ -58,7 +58,7 @@ func Run(ctx context.Context, s *operation.Service, destinations func() *deliver
 func (w *worker) run(ctx context.Context) {
 	var runners sync.WaitGroup
 	defer runners.Wait()
-	runners.Go(func() { w.runScout(ctx) })
+	runners.Go(func() { w.runIdlePoller(ctx) })
 	type key struct {
 		stream  uint64
 		channel string

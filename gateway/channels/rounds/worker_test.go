@@ -125,7 +125,7 @@ func TestBackfillDoesNotWaitForFreshness(t *testing.T) {
 				w.put(sh, true)
 			}
 		})
-		w.after(maxLook+5*time.Second, func() { w.checkDelivered("lake") })
+		w.after(maxPollPause+5*time.Second, func() { w.checkDelivered("lake") })
 	})
 }
 

@@ -65,11 +65,11 @@ func (w *world) addIdleStream(name, node string, channels int, freshness uint32)
 	}
 }
 
-func TestIdleChannelsShareTheirLooks(t *testing.T) {
+func TestIdleChannelsShareTheirPolls(t *testing.T) {
 	for _, c := range []struct {
 		streams   int64
 		freshness uint32
-		looks     int64 // in a minute
+		polls     int64 // in a minute
 	}{{1, 300, 12}, {20, 300, 12}, {20, 1, 60}, {20, 3, 20}} {
 		synctest.Test(t, func(t *testing.T) {
 			w, broker := newWorld(t, 1), &observedBroker{}
@@ -80,7 +80,7 @@ func TestIdleChannelsShareTheirLooks(t *testing.T) {
 			time.Sleep(10*time.Second + time.Second/2)
 			calls, shards := broker.calls.Load(), broker.shards.Load()
 			time.Sleep(time.Minute)
-			if calls, shards = broker.calls.Load()-calls, broker.shards.Load()-shards; calls != c.looks || shards != c.looks*c.streams {
+			if calls, shards = broker.calls.Load()-calls, broker.shards.Load()-shards; calls != c.polls || shards != c.polls*c.streams {
 				t.Errorf("%+v: a minute took %d calls for %d shards", c, calls, shards)
 			}
 		})
@@ -105,7 +105,7 @@ func TestRestingChannelKeepsItsFreshness(t *testing.T) {
 }
 
 // A broker with a slow disk may answer each channel in time, but never all of them in one call.
-func TestChannelLooksForItselfIfTheScoutGetsNoAnswer(t *testing.T) {
+func TestChannelPollsForItselfIfTheIdlePollerGetsNoResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const others = 10
 		w := newWorld(t, 1)
@@ -113,27 +113,27 @@ func TestChannelLooksForItselfIfTheScoutGetsNoAnswer(t *testing.T) {
 			w.addIdleStream(fmt.Sprint("s", i), "n", 1, 900)
 		}
 		w.create("lake", 5)
-		w.Do(func() { w.start((&observedBroker{perShard: lookTimeout / others}).as("n")) })
+		w.Do(func() { w.start((&observedBroker{perShard: pollTimeout / others}).as("n")) })
 		w.after(time.Minute, func() { w.put(w.openShard(), true) })
-		w.after(3*maxLook, func() { w.checkDelivered("lake") })
+		w.after(3*maxPollPause, func() { w.checkDelivered("lake") })
 	})
 }
 
 func TestRestingChannelFollowsTheMetadata(t *testing.T) {
 	scenario(t, 900, func(w *world, _ *process) {
-		// A closed shard's rest is due at once, and the children are new to the scout.
+		// A closed shard's rest is due at once, and the children are new to the idle poller.
 		w.after(time.Minute, func() {
 			sh := w.openShard()
 			w.put(sh, true)
 			w.Split(sh)
 		})
-		w.after(maxLook+time.Second, func() { w.checkDelivered("lake") })
+		w.after(maxPollPause+time.Second, func() { w.checkDelivered("lake") })
 		w.after(time.Minute, func() {
 			for range 16 {
 				w.put(w.State.Shard(w.ID, 3), true)
 			}
 		})
-		w.after(maxLook+time.Second, func() { w.checkDelivered("lake") })
+		w.after(maxPollPause+time.Second, func() { w.checkDelivered("lake") })
 
 		// Another gateway has planned a round that is not due, and has died.
 		w.after(time.Minute, func() {
@@ -141,12 +141,12 @@ func TestRestingChannelFollowsTheMetadata(t *testing.T) {
 			round := &pb.ChannelRound{Worker: "dead", KeyVersion: 1, Ranges: []*pb.ChannelRange{{Shard: 2, End: 1, FirstMs: time.Now().UnixMilli()}}}
 			w.change(&pb.ChangeChannel{Change: &pb.ChangeChannel_Plan{Plan: &pb.ChannelPlan{Number: w.channel("lake").Rounds + 1, Round: round}}})
 		})
-		w.after(maxLook+time.Second, func() { w.checkDelivered("lake") })
+		w.after(maxPollPause+time.Second, func() { w.checkDelivered("lake") })
 
 		w.Do(func() {
 			w.change(&pb.ChangeChannel{Change: &pb.ChangeChannel_Update{Update: &pb.ChannelUpdate{FreshnessS: 1}}})
 		})
-		time.Sleep(maxLook)
+		time.Sleep(maxPollPause)
 		for range 5 {
 			w.after(2*time.Second, func() { w.put(w.openShard(), true) })
 			w.after(time.Second+time.Second/2, func() { w.checkDelivered("lake") })
@@ -167,7 +167,7 @@ func TestUnrelatedChangeVisitsNoChannel(t *testing.T) {
 				w.addIdleStream(fmt.Sprint("s", i), "n", 10, 300)
 			}
 			w.Do(func() { w.start() })
-			time.Sleep(10*time.Second + time.Second/2) // the scout's next look is 4.5 s away
+			time.Sleep(10*time.Second + time.Second/2) // the idle poller's next look is 4.5 s away
 			var before, after runtime.MemStats
 			for i := range 20 {
 				// The worker runs once the world's lock is free.
@@ -196,7 +196,7 @@ func TestDeletedChannelLosesItsRunner(t *testing.T) {
 		w.Do(func() { w.start(func(started *worker) { gateway = started }) })
 		w.after(time.Minute, func() { w.change(&pb.ChangeChannel{Change: &pb.ChangeChannel_Delete{Delete: &pb.ChannelDelete{}}}) })
 		synctest.Wait()
-		if followed, resting := gateway.channels.Load(), len(gateway.scout.due(0)); followed != 1 || resting != 1 {
+		if followed, resting := gateway.channels.Load(), len(gateway.idlePoller.due(0)); followed != 1 || resting != 1 {
 			t.Errorf("the gateway follows %d channels, and %d rest", followed, resting)
 		}
 	})

@@ -10,21 +10,21 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// scout looks at the shards of all channels that have no work soon, with one call per broker and
-// shardsPerLook shards. It only wakes their runners, which then look and plan for themselves.
-type scout struct {
+// idlePoller polls the shards of all channels that have no work soon, with one call per broker and
+// shardsPerPoll shards. It only wakes their runners, which then look and plan for themselves.
+type idlePoller struct {
 	mu      sync.Mutex
 	resting map[*runner]rest
 }
 
-// rest is a runner's wait for the scout.
+// rest is a runner's wait for the idle poller.
 type rest struct {
 	every time.Duration // between two looks; whole seconds
 	over  chan struct{}
 }
 
-// await returns when the runner's channel may need a round before the scout's next look, or when ctx ends.
-func (s *scout) await(ctx context.Context, r *runner, every time.Duration) {
+// await returns when the runner's channel may need a round before the idle poller's next look, or when ctx ends.
+func (s *idlePoller) await(ctx context.Context, r *runner, every time.Duration) {
 	wait := rest{every, make(chan struct{})}
 	s.mu.Lock()
 	if s.resting == nil {
@@ -39,7 +39,7 @@ func (s *scout) await(ctx context.Context, r *runner, every time.Duration) {
 	}
 }
 
-func (s *scout) wake(r *runner) {
+func (s *idlePoller) wake(r *runner) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if wait, found := s.resting[r]; found {
@@ -48,8 +48,8 @@ func (s *scout) wake(r *runner) {
 	}
 }
 
-// due returns the runners whose channels need a look at this time since the scout's start.
-func (s *scout) due(elapsed time.Duration) map[*runner]time.Duration {
+// due returns the runners whose channels need a poll at this time since the idle poller's start.
+func (s *idlePoller) due(elapsed time.Duration) map[*runner]time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	due := make(map[*runner]time.Duration)
@@ -61,11 +61,11 @@ func (s *scout) due(elapsed time.Duration) map[*runner]time.Duration {
 	return due
 }
 
-// runScout looks for the resting runners until ctx ends. A look does not wait for the previous one, so a
+// runIdlePoller looks for the resting runners until ctx ends. A poll does not wait for the previous one, so a
 // silent broker delays only its own shards.
-func (w *worker) runScout(ctx context.Context) {
-	var looks sync.WaitGroup
-	defer looks.Wait()
+func (w *worker) runIdlePoller(ctx context.Context) {
+	var polls sync.WaitGroup
+	defer polls.Wait()
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
 	for elapsed := time.Second; ; elapsed += time.Second {
@@ -74,26 +74,26 @@ func (w *worker) runScout(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		if due := w.scout.due(elapsed); len(due) > 0 {
-			looks.Go(func() { w.lookFor(ctx, due) })
+		if due := w.idlePoller.due(elapsed); len(due) > 0 {
+			polls.Go(func() { w.pollFor(ctx, due) })
 		}
 	}
 }
 
-// lookFor wakes the runners that must not rest any longer. One shard is enough to decide that.
-func (w *worker) lookFor(ctx context.Context, due map[*runner]time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, maxLook) // bounds the number of running looks
+// pollFor wakes the runners that must not rest any longer. One shard is enough to decide that.
+func (w *worker) pollFor(ctx context.Context, due map[*runner]time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, maxPollPause) // bounds the number of running looks
 	defer cancel()
 	m, asked := w.Metadata.Load(), make(questions)
 	for r, every := range due {
 		v, c := r.find(m)
-		if !metadata.Delivers(c) || c.Round != nil || lookEvery(freshnessOf(c)) != every {
-			w.scout.wake(r)
+		if !metadata.Delivers(c) || c.Round != nil || pollEvery(freshnessOf(c)) != every {
+			w.idlePoller.wake(r)
 			continue
 		}
 		asked.add(v, c, func(b backlog) {
-			if _, look := plan([]backlog{b}, freshnessOf(c), c.DeliveredMs, w.NowMs()); look < every {
-				w.scout.wake(r)
+			if _, poll := plan([]backlog{b}, freshnessOf(c), c.DeliveredMs, w.NowMs()); poll < every {
+				w.idlePoller.wake(r)
 			}
 		})
 	}
@@ -105,7 +105,7 @@ func (w *worker) lookFor(ctx context.Context, due map[*runner]time.Duration) {
 	unanswered := func(sh *pb.Shard) bool { return slices.Contains(silent, metadata.LeaderNode(sh)) }
 	for r := range due {
 		if v, _ := r.find(m); v != nil && slices.ContainsFunc(v.Shards, unanswered) {
-			w.scout.wake(r)
+			w.idlePoller.wake(r)
 		}
 	}
 }

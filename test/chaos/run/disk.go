@@ -213,7 +213,7 @@ func diskNemeses() []Nemesis {
 			return w.badDisk(ctx, "full disk", func(d *powerfs.Process) error { return d.Full(w.Rand.Int64N(64 << 10)) }, w.span(time.Second, 6*time.Second))
 		}},
 		{Name: "rot", Needs: Disks, What: "a bit in a file of one broker flips while the broker is down", Strike: func(ctx context.Context, w *World) error {
-			return w.damage(ctx, func(d *powerfs.Process) (string, error) {
+			return w.corrupt(ctx, func(d *powerfs.Process) (string, error) {
 				f, err := d.FlipBit(w.file(), w.Rand.Uint64())
 				return fmt.Sprintf("%s at %d", f.Path, f.Offset), err
 			})
@@ -222,25 +222,25 @@ func diskNemeses() []Nemesis {
 			Name: "rot-live", Needs: Disks, Padding: 8 << 10, Args: []string{"--scrub-interval", "2s", "--tail-cache", "1048576"},
 			What: "bits in segments of one broker flip while it runs; a read or the scrub must find them, and the broker must get the records from others",
 			Strike: func(ctx context.Context, w *World) error {
-				if w.damaged == nil {
-					w.damaged = w.anyBroker() // damage only one disk
+				if w.corrupted == nil {
+					w.corrupted = w.anyBroker() // damage only one disk
 				}
-				f, err := disk(w.damaged).FlipBit("shards/*/*/*.seg", w.Rand.Uint64())
+				f, err := disk(w.corrupted).FlipBit("shards/*/*/*.seg", w.Rand.Uint64())
 				if err != nil {
 					wait.For(ctx, time.Second)
 					return nil // there is no segment yet
 				}
 				w.flips++
-				w.Events.Add("damage", fmt.Sprintf("%s %s at %d", w.damaged.Name, f.Path, f.Offset))
+				w.Events.Add("damage", fmt.Sprintf("%s %s at %d", w.corrupted.Name, f.Path, f.Offset))
 				wait.For(ctx, w.span(time.Second, 4*time.Second))
 				return nil
 			},
 			Check: func(ctx context.Context, w *World) string {
-				if w.damaged == nil {
+				if w.corrupted == nil {
 					return "no bit was flipped"
 				}
-				found, err := w.damaged.Metric(ctx, "shardstream_log_damage_found_total")
-				open, err2 := w.damaged.Metric(ctx, "shardstream_damaged_ranges")
+				found, err := w.corrupted.Metric(ctx, "shardstream_log_damage_found_total")
+				open, err2 := w.corrupted.Metric(ctx, "shardstream_damaged_ranges")
 				w.Events.Add("found by checksum", fmt.Sprintf("%.0f ranges of %d flipped bits", found, w.flips))
 				switch {
 				case errors.Join(err, err2) != nil:
@@ -258,14 +258,14 @@ func diskNemeses() []Nemesis {
 			What: "a file with the small tails of many shards loses its end while its broker is down",
 			Strike: func(ctx context.Context, w *World) error {
 				wait.For(ctx, w.span(time.Second, 4*time.Second))
-				return w.damage(ctx, func(d *powerfs.Process) (string, error) {
+				return w.corrupt(ctx, func(d *powerfs.Process) (string, error) {
 					c, err := d.TruncateFile("shards/shared/*", w.Rand.Uint64())
 					return fmt.Sprintf("%s from %d to %d", c.Path, c.Old, c.New), err
 				})
 			},
 		},
 		{Name: "cut-files", Needs: Disks, What: "a file of one broker loses its end while the broker is down", Strike: func(ctx context.Context, w *World) error {
-			return w.damage(ctx, func(d *powerfs.Process) (string, error) {
+			return w.corrupt(ctx, func(d *powerfs.Process) (string, error) {
 				c, err := d.TruncateFile(w.file(), w.Rand.Uint64())
 				return fmt.Sprintf("%s from %d to %d", c.Path, c.Old, c.New), err
 			})
@@ -321,9 +321,9 @@ func (w *World) restartLateExits(ctx context.Context, except *lab.Broker) error 
 	return nil
 }
 
-// damage kills a broker, damages one of its files and starts the broker again. The cluster must
+// corrupt kills a broker, damages one of its files and starts the broker again. The cluster must
 // become healthy without help.
-func (w *World) damage(ctx context.Context, do func(*powerfs.Process) (string, error)) error {
+func (w *World) corrupt(ctx context.Context, do func(*powerfs.Process) (string, error)) error {
 	b := w.anyBroker()
 	if err := w.killAndAwaitCopies(ctx, b); err != nil {
 		return err

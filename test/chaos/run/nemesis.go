@@ -83,9 +83,9 @@ type World struct {
 	finished   []judge.Mapping // their histories, in the same order
 	unreported error           // their troubles that the cluster has not reported
 
-	damaged  *lab.Broker // for rot-live: the broker whose segments get damaged
-	flips    int         // for rot-live: number of flipped bits
-	renewals int         // for certificates: number of strikes so far
+	corrupted *lab.Broker // for rot-live: the broker whose segments get damaged
+	flips     int         // for rot-live: number of flipped bits
+	renewals  int         // for certificates: number of strikes so far
 }
 
 // span returns a random duration in a range.

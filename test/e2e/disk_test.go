@@ -191,16 +191,16 @@ func flip(t *testing.T, path, value string) {
 	t.Logf("flipped a bit of byte %d of %s", at, path)
 }
 
-// damage is a range in the output of `cluster recover --json` and `log verify --json`.
-type damage struct {
+// corruption is a range in the output of `cluster recover --json` and `log verify --json`.
+type corruption struct {
 	Stream, Shard, File, Reason string
 	Start, End, Records         uint64
 }
 
-func recoverJSON(t *testing.T, n *node, args ...string) (found, accepted []damage) {
+func recoverJSON(t *testing.T, n *node, args ...string) (found, accepted []corruption) {
 	t.Helper()
 	out := succeeds(t, append([]string{"cluster", "recover", "--broker", n.operator, "--json"}, args...)...)
-	var report struct{ Damage, Accepted []damage }
+	var report struct{ Damage, Accepted []corruption }
 	if err := json.Unmarshal([]byte(out), &report); err != nil {
 		t.Fatalf("%v in %s", err, out)
 	}
@@ -225,7 +225,7 @@ func TestFlippedBitInSegment(t *testing.T) {
 
 	n.restart(t)
 	acknowledged, _ := h.Counts()
-	var found []damage
+	var found []corruption
 	proctest.Eventually(t, func() error { // the scrub finds the damage in the background
 		if reads, err := history.ReadAll(t.Context(), client(n.endpoint, once), "flipped"); err == nil && len(reads) == acknowledged {
 			t.Fatal("damaged records were served")

@@ -26,10 +26,10 @@ func TestMissingShardsFolder_I27(t *testing.T) {
 		t.Errorf("log give-up: %s", out)
 	}
 	n.restart(t)
-	awaitStatus := func(damaged bool) {
+	awaitStatus := func(corrupt bool) {
 		proctest.Eventually(t, func() error {
 			out, stderr, status := proctest.Command(program, nil, "cluster", "status", "--broker", n.operator)
-			if (status != 0) != damaged || strings.Contains(out, "stored records") != damaged {
+			if (status != 0) != corrupt || strings.Contains(out, "stored records") != corrupt {
 				return fmt.Errorf("cluster status: %d: %s%s", status, out, stderr)
 			}
 			return nil

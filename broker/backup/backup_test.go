@@ -276,7 +276,7 @@ func TestReshardDuringABackup_I25(t *testing.T) {
 	restore(t, b, "", time.Time{}).has("0a||||")
 }
 
-func TestDamageIsNamedAndRepaired(t *testing.T) {
+func TestCorruptionIsNamedAndRepaired(t *testing.T) {
 	n, b := start(t, t.TempDir()), bucket.Dir(t.TempDir())
 	for _, letter := range []string{"a", "b", "c"} {
 		n.put(first, letter)

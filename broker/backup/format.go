@@ -153,10 +153,10 @@ func (m *manifest) write(ctx context.Context, b bucket.Bucket, name string) erro
 
 func labelOf(series, name string) string { return seriesDir + series + "/" + name }
 
-var errDamaged = errors.New("is corrupt")
+var errCorrupt = errors.New("is corrupt")
 
 // isLost reports whether a manifest can't be read, now or at a retry.
-func isLost(err error) bool { return errors.Is(err, errDamaged) || bucket.Refused(err) }
+func isLost(err error) bool { return errors.Is(err, errCorrupt) || bucket.Refused(err) }
 
 func readManifest(ctx context.Context, b bucket.Bucket, name string) (*manifest, error) {
 	content, err := b.Get(ctx, manifestsDir+name)
@@ -173,7 +173,7 @@ func readManifest(ctx context.Context, b bucket.Bucket, name string) (*manifest,
 	}
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("%s%s %w: %w; delete it, and use another backup", manifestsDir, name, errDamaged, err)
+		return nil, fmt.Errorf("%s%s %w: %w; delete it, and use another backup", manifestsDir, name, errCorrupt, err)
 	case m.Format > formatWithLevel:
 		return nil, fmt.Errorf("a newer release wrote the backup %s: use that release", name)
 	}

@@ -131,7 +131,7 @@ func (b *Broker) serveWhileStarting(local localMetadata) {
 	b.recovery.recalls = b.recalls
 	b.controller.Founding, b.controller.Remembered = &b.promises, b.recalls.Respond
 	if local.corruption != nil {
-		b.recalls.SetDamaged(true)
+		b.recalls.SetCorrupt(true)
 	}
 	b.serveGRPC(b.cfg.GRPCListener)
 }
@@ -182,7 +182,7 @@ func (b *Broker) rejoinAsNewDisk(self advertise.Address) error {
 		return err
 	}
 	b.recovery.oldCopy.Store(false)
-	b.recalls.SetDamaged(false)
+	b.recalls.SetCorrupt(false)
 	return nil
 }
 

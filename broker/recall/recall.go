@@ -49,9 +49,9 @@ type Peer struct {
 // Memory is what this node remembers of the other nodes, in memory and in peers.json.
 type Memory struct {
 	dir string
-	// damaged is set while the metadata on this disk or peers.json is damaged. This node
+	// corrupt is set while the metadata on this disk or peers.json is damaged. This node
 	// must not count towards a recall majority then.
-	damaged atomic.Bool
+	corrupt atomic.Bool
 
 	mu      sync.Mutex
 	nodes   map[string]Peer
@@ -72,15 +72,15 @@ func Load(dir string) (*Memory, error) {
 	}
 	if err := json.Unmarshal(text, &r.nodes); err != nil {
 		r.nodes = nil
-		r.damaged.Store(true)
+		r.corrupt.Store(true)
 		return r, stream.Errorf(stream.Corrupt, "broker.Open", "%s is corrupt: %w", path, err)
 	}
 	r.written = r.nodes
 	return r, nil
 }
 
-// SetDamaged makes Respond fail, or work again.
-func (r *Memory) SetDamaged(damaged bool) { r.damaged.Store(damaged) }
+// SetCorrupt makes Respond fail, or work again.
+func (r *Memory) SetCorrupt(corrupt bool) { r.corrupt.Store(corrupt) }
 
 // Get returns what this node remembers of a peer, or the zero value.
 func (r *Memory) Get(node string) Peer {
@@ -91,7 +91,7 @@ func (r *Memory) Get(node string) Peer {
 
 // Respond serves a peer's Recall request. It fails while this node's own memory is damaged.
 func (r *Memory) Respond(node string) (*pb.RecallResponse, error) {
-	if r.damaged.Load() {
+	if r.corrupt.Load() {
 		return nil, stream.Errorf(stream.Unavailable, "broker.Recall", "what this node remembers is corrupt")
 	}
 	known := r.Get(node)
@@ -177,7 +177,7 @@ func (r *Memory) learn(now map[string]Peer) error {
 	same := maps.Equal(now, r.written)
 	r.nodes = now
 	r.mu.Unlock()
-	r.damaged.Store(false)
+	r.corrupt.Store(false)
 	if same {
 		return nil
 	}

@@ -34,15 +34,15 @@ func TestOldCopiesOfADiskAreRecognised_I8_I18(t *testing.T) {
 	}
 }
 
-// TestDamagedNodesDoNotAnswer checks that a node with damaged metadata refuses Recall. Otherwise,
+// TestCorruptNodesDoNotAnswer checks that a node with damaged metadata refuses Recall. Otherwise,
 // two such nodes could form a majority although neither has the metadata.
-func TestDamagedNodesDoNotAnswer(t *testing.T) {
+func TestCorruptNodesDoNotAnswer(t *testing.T) {
 	r, err := Load(t.TempDir())
 	must(t, err)
-	for _, damaged := range []bool{true, false} {
-		r.damaged.Store(damaged)
-		if _, err := r.Respond("a"); damaged != (stream.KindOf(err) == stream.Unavailable) || !damaged && err != nil {
-			t.Errorf("damaged %v: %v", damaged, err)
+	for _, corrupt := range []bool{true, false} {
+		r.corrupt.Store(corrupt)
+		if _, err := r.Respond("a"); corrupt != (stream.KindOf(err) == stream.Unavailable) || !corrupt && err != nil {
+			t.Errorf("damaged %v: %v", corrupt, err)
 		}
 	}
 }

@@ -166,13 +166,13 @@ func (s *schema) append(b []byte, value any) (_ []byte, err error) {
 	return nil, fmt.Errorf("%T is not an Avro %s", value, s.Type)
 }
 
-var errDamaged = errors.New("the Avro file is corrupt or too large")
+var errCorrupt = errors.New("the Avro file is corrupt or too large")
 
 // Read returns the records of a file. It fails if they would take more than about limit bytes of memory.
 func Read(file []byte, limit int64) ([]Record, error) {
 	d := &decoder{rest: file, room: limit}
 	if string(d.take(int64(len(magic)))) != magic {
-		return nil, errDamaged
+		return nil, errCorrupt
 	}
 	header := make(map[string][]byte)
 	d.blocks(func() {
@@ -183,20 +183,20 @@ func Read(file []byte, limit int64) ([]Record, error) {
 	sync := d.take(syncSize)
 	var s schema
 	if d.err != nil || len(header["avro.schema"]) > maxSchema || json.Unmarshal(header["avro.schema"], &s) != nil || s.Type != "record" {
-		return nil, errDamaged
+		return nil, errCorrupt
 	}
 	var records []Record
 	for unpacked := 0; len(d.rest) > 0; {
 		count, packed := d.long(), d.bytes()
 		if !bytes.Equal(d.take(syncSize), sync) {
-			return nil, errDamaged
+			return nil, errCorrupt
 		}
 		block, err := unpack(string(header["avro.codec"]), packed)
 		if err != nil {
 			return nil, err
 		}
 		if unpacked += len(block); unpacked > maxUnpacked {
-			return nil, errDamaged
+			return nil, errCorrupt
 		}
 		next := d.rest
 		for d.rest = block; count > 0 && d.err == nil; count-- {
@@ -204,7 +204,7 @@ func Read(file []byte, limit int64) ([]Record, error) {
 			records = append(records, r)
 		}
 		if len(d.rest) > 0 {
-			d.fail(errDamaged)
+			d.fail(errCorrupt)
 		}
 		if d.rest = next; d.err != nil {
 			return nil, d.err
@@ -223,7 +223,7 @@ func unpack(codec string, packed []byte) ([]byte, error) {
 	case "snappy":
 		const checksum = 4
 		if size, err := snappy.DecodedLen(packed); err != nil || size > maxUnpacked || len(packed) < checksum {
-			return nil, errDamaged
+			return nil, errCorrupt
 		}
 		return snappy.Decode(nil, packed[:len(packed)-checksum])
 	case "zstandard":
@@ -238,7 +238,7 @@ func unpack(codec string, packed []byte) ([]byte, error) {
 	}
 	block, err := io.ReadAll(io.LimitReader(r, maxUnpacked+1))
 	if len(block) > maxUnpacked {
-		return nil, errDamaged
+		return nil, errCorrupt
 	}
 	return block, err
 }
@@ -258,7 +258,7 @@ func (d *decoder) fail(err error) {
 
 func (d *decoder) take(n int64) (b []byte) {
 	if n < 0 || n > int64(len(d.rest)) {
-		d.fail(errDamaged)
+		d.fail(errCorrupt)
 		return nil
 	}
 	b, d.rest = d.rest[:n], d.rest[n:]
@@ -268,7 +268,7 @@ func (d *decoder) take(n int64) (b []byte) {
 func (d *decoder) long() int64 {
 	v, n := binary.Varint(d.rest)
 	if n <= 0 {
-		d.fail(errDamaged)
+		d.fail(errCorrupt)
 		return 0
 	}
 	d.rest = d.rest[n:]
@@ -280,7 +280,7 @@ func (d *decoder) bytes() []byte { return d.take(d.long()) }
 // reserve reports whether there is room for n more bytes.
 func (d *decoder) reserve(n int) bool {
 	if d.room -= int64(n); d.room < 0 {
-		d.fail(errDamaged)
+		d.fail(errCorrupt)
 	}
 	return d.err == nil
 }
@@ -308,7 +308,7 @@ func (d *decoder) blocks(item func()) {
 
 func (d *decoder) pairs(item *schema) (p Pairs) {
 	if item == nil || len(item.Fields) != 2 {
-		d.fail(errDamaged)
+		d.fail(errCorrupt)
 		return p
 	}
 	d.blocks(func() {
@@ -325,7 +325,7 @@ func (d *decoder) pairs(item *schema) (p Pairs) {
 
 func (d *decoder) value(s *schema) any {
 	if s == nil || !d.reserve(valueBytes) {
-		d.fail(errDamaged)
+		d.fail(errCorrupt)
 		return nil
 	}
 	switch s.Type {
@@ -348,7 +348,7 @@ func (d *decoder) value(s *schema) any {
 		if i := d.long(); i >= 0 && i < int64(len(s.union)) {
 			return d.value(&s.union[i])
 		}
-		d.fail(errDamaged)
+		d.fail(errCorrupt)
 	case "array":
 		if s.LogicalType == "map" {
 			return d.pairs(s.Items)

@@ -52,7 +52,7 @@ func TestRecordsAreRecognised(t *testing.T) {
 		_, _ = rand.NewChaCha8([32]byte{1}).Read(shared)
 		for name, c := range map[string]struct {
 			data              []byte
-			damaged, ofAnyRun bool
+			corrupt, ofAnyRun bool
 		}{
 			"as sent":      {sent[0], false, true},
 			"cut":          {sent[0][:size-1], true, true},
@@ -60,7 +60,7 @@ func TestRecordsAreRecognised(t *testing.T) {
 			"of a release": {slices.Concat(stamp, shared), true, true},
 		} {
 			data := base64.StdEncoding.AppendEncode(nil, c.data)
-			if _, ours := f.Read(data); !ours || f.IsDamaged(data) != c.damaged || client.IsOfAnyRun(data) != c.ofAnyRun {
+			if _, ours := f.Read(data); !ours || f.IsDamaged(data) != c.corrupt || client.IsOfAnyRun(data) != c.ofAnyRun {
 				t.Errorf("%d bytes, %s: ours %v, damaged %v, of any run %v", size, name, ours, f.IsDamaged(data), client.IsOfAnyRun(data))
 			}
 		}

@@ -23,7 +23,7 @@ type Verified struct {
 	Misplaced    int64    `json:"misplaced"`  // shard or sequence number differs from the acknowledgement
 	Disordered   int64    `json:"disordered"` // found after a later record of their key
 	NotRising    int64    `json:"notRising"`  // sequence number not above the previous one in the shard
-	Damaged      int64    `json:"damaged"`    // data or key differs from what was put
+	Corrupt      int64    `json:"damaged"`    // data or key differs from what was put
 	Examples     []string `json:"examples,omitempty"`
 }
 
@@ -33,7 +33,7 @@ func (v *Verified) String() string {
 		s += ": none lost, none twice, all in order and where they were acknowledged"
 	} else {
 		s += fmt.Sprintf(": %s LOST, %s TWICE, %s OUT OF ORDER, %s MISPLACED, %s DAMAGED, %s NUMBERS NOT RISING",
-			text.Count(v.Lost), text.Count(v.Twice), text.Count(v.Disordered), text.Count(v.Misplaced), text.Count(v.Damaged), text.Count(v.NotRising))
+			text.Count(v.Lost), text.Count(v.Twice), text.Count(v.Disordered), text.Count(v.Misplaced), text.Count(v.Corrupt), text.Count(v.NotRising))
 	}
 	if v.Unknown > 0 {
 		s += fmt.Sprintf("; %s stored without an answer", text.Count(v.Unknown))
@@ -99,7 +99,7 @@ func (p *puts) verify(ctx context.Context) (*Verified, error) {
 			}
 		}
 	}
-	c.v.OK = c.v.Lost+c.v.Twice+c.v.Misplaced+c.v.Disordered+c.v.NotRising+c.v.Damaged == 0
+	c.v.OK = c.v.Lost+c.v.Twice+c.v.Misplaced+c.v.Disordered+c.v.NotRising+c.v.Corrupt == 0
 	return &c.v, nil
 }
 
@@ -138,7 +138,7 @@ func (c *verifier) recordLocked(shard string, g client.Got) {
 	}
 	if int(stamp.Writer) >= len(c.found) || stamp.Seq >= uint64(len(c.found[stamp.Writer])) || int(stamp.Key) >= c.puts.Keys ||
 		c.puts.format.IsDamaged(g.Data) || string(g.PartitionKey) != key {
-		c.v.Damaged++
+		c.v.Corrupt++
 		c.example("%s: record %s differs from what was put", shard, g.SequenceNumber)
 		return
 	}

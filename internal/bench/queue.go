@@ -105,7 +105,7 @@ func (w *kinesisWorker) Receive(ctx context.Context, limit int, wait time.Durati
 	w.handles = w.handles[:0]
 	_, ok := client.ScanGetRecords(answer, func(g client.Got) {
 		stamp, ours := w.format.Read(g.Data)
-		if !ours || w.format.IsDamaged(g.Data) {
+		if !ours || w.format.IsCorrupt(g.Data) {
 			err = errors.New("a record is corrupt, or another program puts into the stream")
 		}
 		numbers, w.handles = append(numbers, int(stamp.Seq)), append(w.handles, g.ReceiptHandle)

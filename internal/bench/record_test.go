@@ -60,8 +60,8 @@ func TestRecordsAreRecognised(t *testing.T) {
 			"of a release": {slices.Concat(stamp, shared), true, true},
 		} {
 			data := base64.StdEncoding.AppendEncode(nil, c.data)
-			if _, ours := f.Read(data); !ours || f.IsDamaged(data) != c.corrupt || client.IsOfAnyRun(data) != c.ofAnyRun {
-				t.Errorf("%d bytes, %s: ours %v, damaged %v, of any run %v", size, name, ours, f.IsDamaged(data), client.IsOfAnyRun(data))
+			if _, ours := f.Read(data); !ours || f.IsCorrupt(data) != c.corrupt || client.IsOfAnyRun(data) != c.ofAnyRun {
+				t.Errorf("%d bytes, %s: ours %v, damaged %v, of any run %v", size, name, ours, f.IsCorrupt(data), client.IsOfAnyRun(data))
 			}
 		}
 	}

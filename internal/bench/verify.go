@@ -137,7 +137,7 @@ func (c *verifier) recordLocked(shard string, g client.Got) {
 		key = client.PartitionKey(stamp.Writer, stamp.Key)
 	}
 	if int(stamp.Writer) >= len(c.found) || stamp.Seq >= uint64(len(c.found[stamp.Writer])) || int(stamp.Key) >= c.puts.Keys ||
-		c.puts.format.IsDamaged(g.Data) || string(g.PartitionKey) != key {
+		c.puts.format.IsCorrupt(g.Data) || string(g.PartitionKey) != key {
 		c.v.Corrupt++
 		c.example("%s: record %s differs from what was put", shard, g.SequenceNumber)
 		return

@@ -81,8 +81,8 @@ func (f *Format) Read(data []byte) (s Stamp, ok bool) {
 	return s, s.Run == f.Run
 }
 
-// IsDamaged reports whether the rest of a record differs from what was sent with its stamp. data is in base64.
-func (f *Format) IsDamaged(data []byte) bool {
+// IsCorrupt reports whether the rest of a record differs from what was sent with its stamp. data is in base64.
+func (f *Format) IsCorrupt(data []byte) bool {
 	if len(data) != stampBase64+f.tailSize {
 		return true
 	}
@@ -107,7 +107,7 @@ func IsOfAnyRun(data []byte) bool {
 	}
 	f := NewFormat(len(raw))
 	s, _ := f.Read(data)
-	intact := !f.IsDamaged(data) || isReleasedTail(raw[StampSize:])
+	intact := !f.IsCorrupt(data) || isReleasedTail(raw[StampSize:])
 	return intact && s.Run != 0 && s.Writer < 1<<24 && s.Seq < 1<<40 // the smallest records have only a stamp
 }
 

@@ -43,8 +43,8 @@ func TestParts(t *testing.T) {
 
 func TestGunzip(t *testing.T) {
 	long := strings.Repeat("0123456789", 10_000)
-	damaged := []byte(pack.Gzip(long))
-	damaged[len(damaged)-6]++
+	corrupt := []byte(pack.Gzip(long))
+	corrupt[len(corrupt)-6]++
 	for name, c := range map[string]struct {
 		data string
 		want string
@@ -56,7 +56,7 @@ func TestGunzip(t *testing.T) {
 		"two members":             {pack.Gzip(long[1:]) + pack.Gzip("x"), long[1:] + "x", true},
 		"above the limit":         {data: pack.Gzip(long + "x")},
 		"members above the limit": {data: pack.Gzip(long) + pack.Gzip("x")},
-		"wrong checksum":          {data: string(damaged)},
+		"wrong checksum":          {data: string(corrupt)},
 		"cut":                     {data: pack.Gzip(long)[:40] + "\x01\x00\x00\x00"},
 		"plain":                   {data: long},
 	} {

@@ -15,9 +15,9 @@ func TestEmptiedDirectory(t *testing.T) {
 	})
 }
 
-// TestDamagedMetadata damages the mark of a node's raft log. The node must recover by itself,
+// TestCorruptMetadata damages the mark of a node's raft log. The node must recover by itself,
 // because the other nodes have the whole log.
-func TestDamagedMetadata(t *testing.T) {
+func TestCorruptMetadata(t *testing.T) {
 	lostDisk(t, func(t *testing.T, dir string) {
 		name := filepath.Join(dir, "raft", "raft.mark")
 		raw, err := os.ReadFile(name)
@@ -31,7 +31,7 @@ func TestDamagedMetadata(t *testing.T) {
 
 // lostDisk kills a node under load, damages its disk and restarts it. Then it kills another node
 // and checks that no acknowledged record is lost.
-func lostDisk(t *testing.T, damage func(t *testing.T, dir string)) {
+func lostDisk(t *testing.T, corrupt func(t *testing.T, dir string)) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	l := c.createWithLoad(t, shards, writers)
@@ -39,7 +39,7 @@ func lostDisk(t *testing.T, damage func(t *testing.T, dir string)) {
 
 	victim := c.Brokers[2]
 	victim.Kill(t)
-	damage(t, victim.Dir)
+	corrupt(t, victim.Dir)
 	l.writable(t, "without it")
 	victim.StartAndWait(t)
 	s := c.awaitHealthy(t)

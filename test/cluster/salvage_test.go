@@ -22,13 +22,13 @@ import (
 // TestAdviceSalvagesALastCopy_I29 lets an encrypted stream continue without the only broker that has its last records.
 func TestAdviceSalvagesALastCopy_I29(t *testing.T) { salvage(t, false) }
 
-// TestSalvageOfADamagedLastCopy_I29 does the same without encryption, and flips a bit in the second of these records.
-func TestSalvageOfADamagedLastCopy_I29(t *testing.T) { salvage(t, true) }
+// TestSalvageOfACorruptLastCopy_I29 does the same without encryption, and flips a bit in the second of these records.
+func TestSalvageOfACorruptLastCopy_I29(t *testing.T) { salvage(t, true) }
 
 // TestSalvageWaitsForTheEndOfAHold_I29 checks that no command takes the records for safe meanwhile.
 func TestSalvageWaitsForTheEndOfAHold_I29(t *testing.T) { salvage(t, false, "--hold-upgrade") }
 
-func salvage(t *testing.T, damaged bool, hold ...string) {
+func salvage(t *testing.T, corrupt bool, hold ...string) {
 	t.Parallel()
 	dir := t.TempDir()
 	keyring, file := filepath.Join(dir, "keys.yaml"), filepath.Join(dir, "saved.jsonl")
@@ -38,7 +38,7 @@ func salvage(t *testing.T, damaged bool, hold ...string) {
 	d.cluster = c
 	c.createStream(t, stream, 1)
 	k := c.client()
-	if !damaged {
+	if !corrupt {
 		if _, err := k.StartStreamEncryption(t.Context(), &kinesis.StartStreamEncryptionInput{
 			StreamName: aws.String(stream), EncryptionType: "KMS", KeyId: aws.String("alias/aws/kinesis"),
 		}); err != nil {
@@ -48,7 +48,7 @@ func salvage(t *testing.T, damaged bool, hold ...string) {
 	put := func(data string) (sequence string) {
 		proctest.Eventually(t, func() error {
 			out, err := k.PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: aws.String(stream), PartitionKey: aws.String("key of " + data), Data: []byte(data)})
-			if err != nil || !damaged && out.EncryptionType != "KMS" {
+			if err != nil || !corrupt && out.EncryptionType != "KMS" {
 				return fmt.Errorf("no encrypted put: %v", err)
 			}
 			sequence = *out.SequenceNumber
@@ -78,7 +78,7 @@ func salvage(t *testing.T, damaged bool, hold ...string) {
 	older.Start(t)
 	late.StartAndWait(t)
 	put("new")
-	if damaged {
+	if corrupt {
 		flipInJournal(t, intact.Dir, "key of b")
 		maps.DeleteFunc(want, func(_, data string) bool { return data == "b" })
 	}
@@ -98,7 +98,7 @@ func salvage(t *testing.T, damaged bool, hold ...string) {
 	args[slices.Index(args, "--to")+1] = file
 	c.refused(t, "cluster salvage", "recover")
 	obstacle, cure := "--kms-keyring", append(slices.Clone(args), "--kms-keyring", keyring)
-	if damaged {
+	if corrupt {
 		obstacle, cure = "saved 2 of 3", []string{"cluster", "salvage", "--release", "--yes"}
 	}
 	for why, args := range map[string][]string{obstacle: args, "not confirmed": {"cluster", "salvage", "--release"}} {

@@ -21,7 +21,7 @@ generate.docs: build
 generate.manifests: $(KUBERNETES_BIN)/helm
 	$(WITH_KUBERNETES) deploy/helm/render.sh
 
-## Save pictures of all views of the console under load.
+## Save pictures of all views of the console under load, and replace those in docs/images. Commit the latter.
 generate.screenshots: build $(WEB)/node_modules/installed
 	SHARDSTREAM_BROWSER='$(SHARDSTREAM_BROWSER)' SHARDSTREAM_SCREENSHOTS=$(CACHE)/screenshots node $(WEB)/test/screenshots.mjs
 	@echo "The pictures are in $(CACHE)/screenshots."

@@ -1,12 +1,15 @@
-// `make generate ONLY=screenshots` saves every view and main dialog under real load: light and dark, wide and narrow.
-// It fails if a page is wider than the screen. Look at the pictures after you change a view.
+// `make screenshots` saves every view and main dialog under real load: light and dark, wide and narrow.
+// It also replaces the screenshots in docs/images, and fails if a page is wider than the screen.
+// Look at the pictures after you change a view.
 
 import { test } from "node:test";
+import { fileURLToPath } from "node:url";
 import { createChannel } from "./clients.mjs";
 import { screenshot, signIn, startDev, startPlayground, startWithKey } from "./harness.mjs";
 import { change, putOrders, repeat, startShop } from "./scene.mjs";
 
 const press = (page, name) => page.getByRole("button", { name }).first().press("Enter");
+const card = (page, name) => page.getByRole("region", { name }).first();
 
 /** Goes to a route, waits for a text, and saves the page. */
 async function view(page, name, route, text) {
@@ -20,6 +23,18 @@ async function dialog(page, name, button, prepare) {
   await prepare?.();
   await screenshot(page, name);
   await page.keyboard.press("Escape");
+}
+
+/** Saves the page, down to the given element, as one of the manual's screenshots. */
+async function saveForManual(page, name, last) {
+  const path = fileURLToPath(new URL(`../../../../docs/images/console-${name}.png`, import.meta.url));
+  const viewport = page.viewportSize();
+  await page.setViewportSize({ ...viewport, height: 2000 }); // moves the floating list of faults out of the picture
+  await page.evaluate(() => scrollTo(0, 0));
+  const { y, height } = await last.boundingBox();
+  const clip = { x: 0, y: 0, width: viewport.width, height: y + height + 6 };
+  await page.screenshot({ path, clip, caret: "initial" });
+  await page.setViewportSize(viewport);
 }
 
 test("a shop on three nodes", async (t) => {
@@ -39,6 +54,7 @@ test("a shop on three nodes", async (t) => {
     "streams/orders/search?from=15m&json=$.items[*].price+>+195&column=status&column=items[*].price",
     /^Found \d/,
   );
+  await saveForManual(page, "records", page.getByRole("row").nth(8));
   await dialog(page, "search-download", "Download", () => page.getByText(/^Saved/).waitFor());
   await dialog(page, "search-command", "CLI command");
   await view(page, "search-none", "streams/orders/search?key=customer-7&text=refund", "Found no record.");
@@ -50,11 +66,14 @@ test("a shop on three nodes", async (t) => {
   await view(page, "queue", "queues/send-receipt", "Lag per shard");
   await view(page, "consumers", "consumers", "billing");
   await view(page, "consumer", "streams/orders/consumers?name=billing&kind=kcl", "worker-1");
+  await page.getByText("Measuring the trend").waitFor({ state: "hidden" });
+  await saveForManual(page, "consumer", card(page, "Lag per shard").getByRole("row").nth(6));
   await dialog(page, "rewind", "Rewind");
   await page.getByRole("link", { name: "Map", exact: true }).click();
   await page.getByLabel("Find a partition key").fill("customer-42");
   await page.getByRole("cell", { name: "customer-42", exact: true }).waitFor();
   await view(page, "map", "streams/orders/map", "is hot");
+  await saveForManual(page, "map", card(page, "Busiest keys"));
   await dialog(page, "map-split", "Split…", () => press(page, "Balance the load"));
   await dialog(page, "map-merge", "Merge with");
   await view(page, "metrics", "streams/orders/metrics", "This stream receives");
@@ -64,8 +83,12 @@ test("a shop on three nodes", async (t) => {
   await press(page, "Kill node-2");
   await page.getByText(/^Acknowledged([3-9]\d\d|\d,)/).waitFor();
   await view(page, "cluster-killed", "cluster", "node-2 is down. Puts and reads continue.");
+  await saveForManual(page, "cluster", card(page, "Nodes"));
+  await view(page, "attention", "", "Voter node-2 does not respond");
+  await saveForManual(page, "attention", card(page, "5 streams"));
+  await page.goBack();
   await press(page, "Kill node-3");
-  await view(page, "cluster-no-majority", "cluster", "no quorum");
+  await view(page, "cluster-no-quorum", "cluster", "no quorum");
 });
 
 test("empty and troubled states", async (t) => {

@@ -19,7 +19,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/test/harness/cluster"
-	"shardstream/test/harness/form"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 )
@@ -64,7 +63,6 @@ type failoverSite struct {
 	*site
 	handled *handled
 	lake    string // the folder of its bucket
-	kcl     []*proctest.Process
 }
 
 // newFailoverSites returns two sites, each with a role for the other one.
@@ -115,9 +113,7 @@ func (s *failoverSite) work(streams []string) {
 		case byQueue:
 			workers.Go(func() { s.workOnQueue(name) })
 		case byLeases:
-			if !withKCL() {
-				workers.Go(func() { s.workOnLeases(name) })
-			}
+			workers.Go(func() { s.workOnLeases(name) })
 		}
 	}
 	workers.Wait()
@@ -251,27 +247,23 @@ func (s *failoverSite) countRecords(streams []string) (n int) {
 	return n
 }
 
-// TestSiteFailoverAndFailback follows the manual: it loses a site under load, takes over all its streams, and returns.
-func TestSiteFailoverAndFailback(t *testing.T) {
+// TestFailbackWithReleasedCommands follows the procedure of release 1.2.0. Package failback tests the current one.
+func TestFailbackWithReleasedCommands(t *testing.T) {
 	t.Parallel()
 	a, b := newFailoverSites(t)
 	var streams []string
-	for i := range form.Size(consumerKinds, 50) {
+	for i := range consumerKinds {
 		name := fmt.Sprint("s", i)
 		streams = append(streams, name)
 		a.run("stream create " + name + " --shards 2")
-		if i%consumerKinds == byLeases && !withKCL() {
+		if i%consumerKinds == byLeases {
 			a.createLeaseTables("app-" + name)
 			a.tagTable("app-"+name, name)
 		}
 	}
 	a.createConsumers(streams, "")
-	a.startKCL(streams)
 	a.putToEach(streams, "early")
 	a.awaitHandled(streams, b)
-	if withKCL() { // all streams get the same load, so their records can't tell them apart
-		a.tagTable("kcl2", streams[byLeases])
-	}
 	early := history.MustReadAll(t, a.k, streams[0])
 
 	// Protect the first site.
@@ -299,14 +291,10 @@ func TestSiteFailoverAndFailback(t *testing.T) {
 
 	// Lose it.
 	a.Kill(t)
-	a.killKCL()
 	load.Stop()
-	began := time.Now()
 	must(t, lacks(b.run("mirror promote --all --force --yes"), fmt.Sprintf("%d of %[1]d streams are promoted", len(streams))))
 	copied := b.countRecords(streams)
 	b.putToEach(streams, "at-b")
-	t.Logf("%d streams have taken puts %v after the command began", len(streams), time.Since(began).Round(time.Millisecond))
-	b.startKCL(streams)
 	twice, total := b.awaitHandled(streams, a)
 	t.Logf("of %d records, %d were processed at both sites", total, twice)
 	if b.handled.count(early[0].Value) > 0 || strings.Contains(b.delivered(), early[0].Value) {
@@ -333,10 +321,8 @@ func TestSiteFailoverAndFailback(t *testing.T) {
 	// Fail back as planned.
 	b.putToEach(streams, "late-at-b")
 	b.awaitHandled(streams, a)
-	b.killKCL()
 	b.run("stream fence " + strings.Join(streams, " "))
 	a.run("mirror promote --all --yes")
-	a.startKCL(streams)
 	for _, name := range streams {
 		if here, there := history.MustReadAll(t, a.k, name), history.MustReadAll(t, b.k, name); !slices.Equal(here, there) {
 			t.Fatalf("%s has %d records at the first site, and %d at the second", name, len(here), len(there))

@@ -95,6 +95,7 @@ func suites() []suite {
 		chaos("two"),
 		part("test-outside", "junit", ""),
 		part("test-outside", "failover", ""),
+		part("test-long", "failback", ""),
 		{
 			name: "clients", list: "grep -rh '^func Test' test/realclients", steps: matches(`^func (Test\w+)\(t `),
 			command: `make test-outside ONLY=clients RUN="^$1\z"`, proof: goTestPassed,

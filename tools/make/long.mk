@@ -22,6 +22,10 @@ test-long.disasters:
 	SHARDSTREAM_ROUNDS=$(ROUNDS) $(OWN_NETWORK) test/with_s3.sh $(GO) test -v -count=1 -timeout 60m \
 	  -run 'TestBuckets|TestDisasters|TestDeletedStream' ./internal/bucket ./test/cluster
 
+## Follow the disaster recovery page, and kill either site during each step.
+test-long.failback:
+	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 60m -run 'TestKillDuringEachStep' ./test/failback
+
 # Needs root. SHARDSTREAM_MINUTES shortens the three runs without a fault.
 ## Measure the recovery from bad links and slow disks, and check for false alarms (an hour).
 test-long.links:

@@ -14,11 +14,11 @@ test-outside.clients: clients $(if $(filter .,$(RUN)),test-outside.failover)
 	$(GO) list -deps -test ./cmd/shardstream ./test/realclients >/dev/null # downloads the modules
 	SHARDSTREAM_CLIENTS=1 $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 150m -run '$(RUN)' ./test/realclients
 
-## Fail over to a second site and back, with applications of KCL 2 and 3.
-test-outside.failover: clients
-	@test/clients/install.sh kcl2 kcl3
-	$(GO) list -deps -test ./cmd/shardstream ./test/e2e >/dev/null # downloads the modules
-	SHARDSTREAM_CLIENTS=1 $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 20m -run TestSiteFailoverAndFailback ./test/e2e
+## Follow the disaster recovery page with 50 streams, and with applications of KCL 2, KCL 3 and Spring.
+test-outside.failover:
+	@test/clients/install.sh kcl2 kcl3 spring
+	$(GO) list -deps -test ./cmd/shardstream ./test/failback >/dev/null # downloads the modules
+	SHARDSTREAM_CLIENTS=1 $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 30m -run TestProcedure ./test/failback
 
 ORACLES := $(CACHE)/oracles
 ## Compare the lease store with dynalite and moto on generated requests, and a mirror with kinesalite (four minutes).

@@ -28,7 +28,7 @@ GOTEST_EACH = $(call gotestsum,testname) -- -vet=off -timeout $(if $(SHORT),20m,
 
 # UNITS lists the packages that have tests and no part of their own.
 UNITS = $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... \
-  | grep -vE '/test/(model|sweep|compat|recipes|conformance|e2e|cluster|flood|chaos|chaos/powerfs)$$'
+  | grep -vE '/test/(model|sweep|compat|recipes|conformance|e2e|failback|cluster|flood|chaos|chaos/powerfs)$$'
 
 # $(call packages-with,PATTERN) returns the packages in whose tests a line matches.
 packages-with = $(addprefix ./,$(sort $(dir $(shell git grep --no-index --exclude-standard -l '$1' -- '*_test.go'))))
@@ -68,7 +68,7 @@ test.conformance: build $(GOTESTSUM)
 ## Test the binary with real clients: AWS CLI, boto3, Go and JS SDKs. Kill it with kill -9.
 test.e2e: build $(GOTESTSUM)
 	@$(MAKE) --no-print-directory clients
-	@$(GOTEST_EACH) $(SHORT) -count=1 $(if $(SHORT),-parallel 4) ./test/e2e
+	@$(GOTEST_EACH) $(SHORT) -count=1 $(if $(SHORT),-parallel 4) ./test/e2e ./test/failback
 
 ## Kill, pause and break clusters of real processes under load.
 test.cluster: build $(GOTESTSUM)

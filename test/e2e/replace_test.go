@@ -86,6 +86,16 @@ func TestUndoReplaceResumesEveryConsumer_M10(t *testing.T) {
 	consume(20)
 }
 
+func TestUndoReplaceFindsItsStreamAmongOthersOfThatName(t *testing.T) {
+	t.Parallel()
+	a, _ := sitesWithOrders(t, "--keep-deleted", "1h")
+	a.run("stream fence orders")
+	for range 2 { // the first undo leaves a deleted mirror
+		a.run(replaceOrders)
+		must(t, lacks(a.operate("stream undelete orders --undo-replace"), "stream orders is back"))
+	}
+}
+
 func TestReplacedStreamOutlivesAnUnfinishedMirror_M10(t *testing.T) {
 	t.Parallel()
 	for name, steps := range map[string][]string{

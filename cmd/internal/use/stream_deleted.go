@@ -122,8 +122,9 @@ type keptFlags struct {
 }
 
 // find returns the kept streams that have the name and the id; an empty name matches all. It fails
-// if there is none, or if there are several and several is false.
-func (f *keptFlags) find(e *cli.Env, name string, several bool) ([]*metadata.Stream, error) {
+// if there is none, or if there are several and several is false. With replaced, it prefers the
+// stream that the name's current holder has replaced.
+func (f *keptFlags) find(e *cli.Env, name string, several, replaced bool) ([]*metadata.Stream, error) {
 	v, _, err := f.Reach(e, connect.ToOperate)
 	if err != nil {
 		return nil, err
@@ -132,6 +133,13 @@ func (f *keptFlags) find(e *cli.Env, name string, several bool) ([]*metadata.Str
 	found := slices.DeleteFunc(keptStreams(v.Meta), func(s *metadata.Stream) bool {
 		return name != "" && s.Deletion.Name != name || f.ID != 0 && s.Id != f.ID
 	})
+	if holder := v.Meta.StreamByName(name); replaced && holder != nil {
+		for _, s := range found {
+			if s.Deletion.GetReplacement().GetStreamId() == holder.Id {
+				return []*metadata.Stream{s}, nil
+			}
+		}
+	}
 	const see = "(see 'shardstream stream list --deleted')"
 	if len(found) > 1 && !several {
 		return nil, fmt.Errorf("%d deleted streams have the name %s: choose one with --id %s", len(found), name, see)
@@ -184,7 +192,7 @@ func (c *streamUndeleteCmd) Run(e *cli.Env) error {
 	if given != "" && !cli.ValidName(name) {
 		return cli.Usagef("%q: a stream's name is 1 to 128 letters, digits, '_', '.' or '-'", name)
 	}
-	found, err := c.find(e, c.Name, false)
+	found, err := c.find(e, c.Name, false, c.UndoReplace)
 	if err != nil {
 		return err
 	}
@@ -244,7 +252,7 @@ func (c *streamPurgeCmd) Run(e *cli.Env) error {
 	if c.Name == "" && c.ID == 0 && !c.All {
 		return cli.Usagef("name a deleted stream, or add --all (see 'shardstream stream list --deleted')")
 	}
-	found, err := c.find(e, c.Name, c.All)
+	found, err := c.find(e, c.Name, c.All, false)
 	if err != nil {
 		return err
 	}

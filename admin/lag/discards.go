@@ -1,6 +1,7 @@
 package lag
 
 import (
+	"slices"
 	"strings"
 
 	words "shardstream/internal/text"
@@ -26,6 +27,9 @@ type ShardDiscards struct {
 	InGaps        uint64 `json:"inGaps"`                  // between records that both have
 	GapsUnknown   bool   `json:"-"`
 
+	// MaybeCopied means that Diverged may include records that the source had copied, and has deleted since.
+	MaybeCopied bool `json:"maybeCopied,omitempty"`
+
 	Ranges []RecordRange `json:"ranges,omitempty"` // of all these records, in order
 }
 
@@ -35,6 +39,11 @@ type RecordRange struct {
 	Last    string `json:"last,omitempty"` // empty if an operator has given up the last record
 	Records uint64 `json:"records"`
 	Older   bool   `json:"older,omitempty"` // see ShardDiscards
+}
+
+// MaybeCopied reports whether the source may once have had some of the diverged records.
+func (d *Discards) MaybeCopied() bool {
+	return slices.ContainsFunc(d.Shards, func(s ShardDiscards) bool { return s.MaybeCopied })
 }
 
 // NeverCopied returns the number of records that have diverged or lie in gaps.

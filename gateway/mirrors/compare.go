@@ -33,6 +33,8 @@ type sourceRecord struct {
 	ordinal uint64 // counts the shard's records from 1; 0 if the source does not report it
 	// lastCopy is the sequence number of a trimmed copy right before this position, or "". It can be set even if there is no record.
 	lastCopy string
+	// hasPredecessors reports whether the shard has ever had records before this position, which may have no record.
+	hasPredecessors bool
 }
 
 // shared returns the offsets [from, to) of the local records that the source has too, apart from gaps in its copy.
@@ -187,9 +189,9 @@ func firstAtSource(ctx context.Context, from *source.Stream, shard uint32, p sou
 		case err != nil:
 			return r, false, fmt.Errorf("%s: %w", stream.ShardName(shard), err)
 		case len(page.Records) > 0:
-			return sourceRecord{page.Records[0].Number, page.Trim.Ordinal, page.Trim.LastCopy}, true, nil
+			return sourceRecord{page.Records[0].Number, page.Trim.Ordinal, page.Trim.LastCopy, page.Trim.Ordinal > 1}, true, nil
 		case page.Next == "" || page.BehindMs == 0:
-			return sourceRecord{lastCopy: page.Trim.LastCopy}, false, nil
+			return sourceRecord{lastCopy: page.Trim.LastCopy, hasPredecessors: page.Trim.Ordinal > 1}, false, nil
 		}
 		iterator = page.Next
 		pages++

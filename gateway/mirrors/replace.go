@@ -182,6 +182,13 @@ func compareShard(c *operation.Call, t leaders.Target, from *source.Stream, ther
 			return result, err
 		}
 	}
+	if result.Diverged > 0 && sharedTo == start { // a source that has deleted all its copies no longer knows where they ended
+		oldest, _, err := comparison.firstFrom(source.Position{})
+		if err != nil {
+			return result, err
+		}
+		result.MaybeCopied = oldest.hasPredecessors
+	}
 	if result.Diverged > 0 {
 		first, err := comparison.numberAt(sharedTo)
 		result.FirstDiverged = first.String()

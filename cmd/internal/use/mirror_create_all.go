@@ -146,6 +146,9 @@ func (c *mirrorCreateCmd) confirmDiscards(e *cli.Env, client *kinesis.Client, pl
 			total += p.Discards.Total()
 			fmt.Fprintf(e.Stderr, "replacing %s discards %s\n", p.Stream, p.Discards)
 		}
+		if p.Discards != nil && p.Discards.MaybeCopied() {
+			fmt.Fprintf(e.Stderr, "warning: the source has deleted its old records of %s, so it may have processed some that count as diverged\n", p.Stream)
+		}
 	}
 	if slices.ContainsFunc(plan, func(p plannedMirror) bool { return p.Discards != nil && p.Discards.GapsUnknown }) {
 		fmt.Fprintln(e.Stderr, "warning: the source does not report whether its copy has gaps, so the count omits the records in gaps; "+

@@ -210,7 +210,7 @@ func TestAdviceFinishesARecovery(t *testing.T) {
 	args = append(d.advised(t, what, "cluster recover"), "--broker", d.Addresses())
 	const finish = "cluster recover --gone node-1 --gone node-2"
 	proctest.Eventually(t, func() error {
-		if out, errs, code := proctest.Command(program, nil, args...); code != 1 || !strings.Contains(out, finish+"\n") {
+		if out, errs, code := proctest.Command(program, nil, args...); code != 1 || !strings.Contains(out, finish+" --broker "+d.Addresses()+"\n") {
 			return fmt.Errorf("cluster recover exits with %d: %s%s", code, out, errs)
 		}
 		return nil

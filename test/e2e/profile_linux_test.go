@@ -61,6 +61,6 @@ func TestProfileReachesItsClusterOrNamesTheMistake(t *testing.T) {
 	paste(t, "shardstream stream mode orders 2>&1 >/dev/null", 0, "^$")
 	useAWSFile(t, "AWS_CONFIG_FILE", profile)
 	paste(t, "shardstream stream mode orders >/dev/null", 0, "^warning: .*127.0.0.1:4567.*AWS_PROFILE.*\n$")
-	paste(t, "shardstream cluster members --broker 127.0.0.1 >/dev/null", 0, "^warning: .*127.0.0.1:7070.*AWS_PROFILE.*\n$")
+	paste(t, "shardstream cluster members --broker 127.0.0.1:7070 >/dev/null", 0, "^warning: .*127.0.0.1:7070.*AWS_PROFILE.*\n$")
 	paste(t, "AWS_ACCESS_KEY_ID= AWS_SECRET_ACCESS_KEY= shardstream stream mode staged --endpoint "+n.endpoint+" >/dev/null", 0, "^$")
 }

@@ -185,7 +185,7 @@ func TestConcurrentInitsLoseNoMachine(t *testing.T) {
 	var runs sync.WaitGroup
 	for i := range 3 {
 		runs.Go(func() {
-			line := "cluster init"
+			line := "cluster init 10.0.0.1"
 			for j := range 9 {
 				line += fmt.Sprintf(" 10.1.%d.%d", i, j+1)
 			}

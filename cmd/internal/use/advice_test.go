@@ -27,9 +27,9 @@ var indirectAdvice = map[string]string{
 	"mappingSkipCmd.skip":        "Printf",
 	"olderGatewaysText":          "mirrorPromoteCmd.drill",
 	"printReadiness":             "stderr",
+	"printUndelete":              "Advice, or stderr",
 	"putPreview.add":             "stderr",
 	"queueRow.setBacklog":        "stderr, or queueDetails.print",
-	"streamDeleteCmd.Run":        "Printf",
 	"streamDeleteCmd.obstacles":  "an error",
 }
 

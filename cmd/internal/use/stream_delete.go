@@ -2,6 +2,7 @@ package use
 
 import (
 	"fmt"
+	"io"
 	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -79,11 +80,23 @@ func (c *streamDeleteCmd) Run(e *cli.Env) error {
 	if err := waitFor(e, "deleting stream "+name, func() error { return s.Delete(e.Ctx, c.WithConsumers) }); err != nil {
 		return err
 	}
-	undo := "\nIf the cluster keeps deleted streams (--keep-deleted), an operator can undo this: shardstream stream undelete " + name
-	if c.Endpoint == "aws" {
-		undo = ""
+	return c.Print(e, map[string]any{"name": name, "arn": *s.StreamARN, "status": "DELETED"}, func(w io.Writer) {
+		fmt.Fprintf(w, "deleted stream %s%s\n", name, mappings)
+		if c.Endpoint != "aws" {
+			printUndelete(e, w, name)
+		}
+	})
+}
+
+// printUndelete suggests how to undo a deletion. Scripts may compare this result, so they get the cluster's flags on stderr.
+func printUndelete(e *cli.Env, w io.Writer, name string) {
+	command := "shardstream stream undelete " + name
+	if text.IsTerminal(e.Stdout) {
+		command = e.Advice(command)
+	} else if e.Advice(command) != command {
+		fmt.Fprintln(e.Stderr, "note: to undo the deletion, name this cluster:", command)
 	}
-	return c.Printf(e, map[string]any{"name": name, "arn": *s.StreamARN, "status": "DELETED"}, "deleted stream %s%s%s", name, mappings, undo)
+	fmt.Fprintln(w, "If the cluster keeps deleted streams (--keep-deleted), an operator can undo this:", command)
 }
 
 // andMappings continues a sentence about a stream with the functions of its mappings. It returns "" if there are none.

@@ -139,6 +139,7 @@ var (
 	passing = regexp.MustCompile(`\.(leader|epoch|inSync|replicas|archived|oldestSeconds|seconds|estimated|active|workers|renewedMs|unattended|receiptHandle|receiveCount|neededUntil)$` +
 		`|shardList\[\d+\]\.start$|^stream .*\.(records|bytes|partial|compressionRatio)$` +
 		`|^mirror .*\.(gateway|nowMs|lagSeconds|caughtUpMs|error|errorSinceMs|troubles)$` +
+		`|^mirror status \w+\.(comparedMs|differences|settingsUnknown)$` + // from the mirror's latest comparison with its source
 		`|\.(expiresInSeconds|furthestBehind)$`) // the order of equally old shards depends on when each is measured
 	// advice matches the fields that a release may reword. The problem of this queue repeats its troubles with their advice.
 	advice = regexp.MustCompile(`\.troubles\[\d+\]\.do$|^queue describe failing\.problem$`)

@@ -55,6 +55,10 @@ func TestProfileReachesItsClusterOrNamesTheMistake(t *testing.T) {
 		})
 	}
 
+	useAWSFile(t, "AWS_CONFIG_FILE", edit("endpoint_url", "endpoint-url")) // only the brokers' address is intact
+	paste(t, "shardstream stream mode staged --profile staging", 2, block)
+	paste(t, "shardstream cluster members --profile staging", 0, "")
+
 	useAWSFile(t, "AWS_CONFIG_FILE", "[profile staging]\ns3 =\n  endpoint_url = http://127.0.0.1:1\n")
 	paste(t, "shardstream stream mode orders --profile staging", 0, "warning: profile staging names no endpoint.*127.0.0.1:4567")
 	t.Setenv("AWS_PROFILE", "staging")

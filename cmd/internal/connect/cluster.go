@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"time"
 
@@ -124,6 +125,9 @@ func (f *ClusterFlags) Reach(e *cli.Env, n Need) (*health.View, *kinesis.Client,
 // the brokers of another cluster. It also fails if it can't tell, and the brokers are named more
 // firmly than the endpoint and than mayIgnore.
 func (f *ClusterFlags) Gateway(e *cli.Env, mayIgnore cli.Rank) (*kinesis.Client, error) {
+	if err := f.EndpointFlags.CheckProfile(io.Discard); err != nil { // Run may have checked only the brokers' addresses
+		return nil, err
+	}
 	endpoint, brokers := f.strengths()
 	if brokers == cli.ByDefault || brokers < endpoint || f.invalid != nil {
 		return f.Client(e.Ctx)

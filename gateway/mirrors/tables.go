@@ -239,7 +239,7 @@ func (cl *claim) replaceClients(ctx context.Context, old *pb.Table) (done bool, 
 	if old.Protected && !cl.replace.protected {
 		return false, conflict(kinesis.CodeResourceInUse, "The table %s is protected against deletion, so a mirror can't replace it. Disable its deletion protection first.", old.Name)
 	}
-	if err := cl.checkNotInUse(ctx); err != nil {
+	if err := cl.checkNotInUse(ctx, old); err != nil {
 		return false, err
 	}
 	if err := cl.preserve(ctx, old); err != nil {
@@ -251,7 +251,7 @@ func (cl *claim) replaceClients(ctx context.Context, old *pb.Table) (done bool, 
 
 // checkNotInUse refuses to discard the checkpoints of a stream that takes puts. Its application only shares the table's name.
 // A discovered table also stays for a stream that the source does not have, because `fence --all` fences those too.
-func (cl *claim) checkNotInUse(ctx context.Context) error {
+func (cl *claim) checkNotInUse(ctx context.Context, old *pb.Table) error {
 	streams, err := lagCluster(cl.c, cl.c.Metacache.Load()).StreamsOf(ctx, cl.table.Name)
 	for _, v := range streams {
 		if v.Mirror == nil && v.FencedMs == 0 {
@@ -262,6 +262,10 @@ func (cl *claim) checkNotInUse(ctx context.Context) error {
 	d := cl.discovered
 	if err != nil && d.isOptional(cl.table) {
 		return conflict(kinesis.CodeResourceInUse, "Cannot determine the streams of this cluster's table %s: %v.", cl.table.Name, err)
+	}
+	if d.isOptional(cl.table) && len(streams) == 0 && old.Items > 0 && old.Tags[lag.StreamTag] != cl.streamName {
+		return conflict(kinesis.CodeResourceInUse, "This cluster's table has items that belong to no known stream. "+
+			"To replace them, run 'shardstream mirror update %s --add-leases %s --replace'.", cl.streamName, cl.table.Name)
 	}
 	for _, v := range streams {
 		if (d.isOptional(cl.table) || d.has(cl.table) && v.FencedWithAll) && !d.isAtSource(ctx, v) {

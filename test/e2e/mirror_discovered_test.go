@@ -12,11 +12,15 @@ import (
 func (s *site) startSpringApplication(stream string) {
 	s.run("stream create " + stream + " --shards 1")
 	s.put(stream, "r", 1)
-	s.dynamo("CreateTable", `{"TableName":"spring","BillingMode":"PAY_PER_REQUEST",
-		"KeySchema":[{"AttributeName":"metadataKey","KeyType":"HASH"}],"AttributeDefinitions":[{"AttributeName":"metadataKey","AttributeType":"S"}]}`)
+	s.createSpringTable()
 	checkpoint := history.MustReadAll(s.t, s.k, stream)[0].SequenceNumber
 	item := fmt.Sprintf(`{"metadataKey":{"S":"app:%s:%s"},"metadataValue":{"S":%q}}`, stream, shard0, checkpoint)
 	must(s.t, lacks(s.dynamo("PutItem", `{"TableName":"spring","Item":`+item+`}`), "200 "))
+}
+
+func (s *site) createSpringTable() {
+	s.dynamo("CreateTable", `{"TableName":"spring","BillingMode":"PAY_PER_REQUEST",
+		"KeySchema":[{"AttributeName":"metadataKey","KeyType":"HASH"}],"AttributeDefinitions":[{"AttributeName":"metadataKey","AttributeType":"S"}]}`)
 }
 
 const scanSpring = `{"TableName":"spring"}`
@@ -62,4 +66,19 @@ func TestReplacementKeepsTheCheckpointsOfUnmirroredStreams(t *testing.T) {
 			must(t, lacks(a.dynamo("Scan", scanSpring), "app:local:"))
 		})
 	}
+}
+
+func TestReplacementKeepsAnUnrelatedTableOfTheSameName(t *testing.T) {
+	t.Parallel()
+	a, b := newFailoverSites(t)
+	a.startSpringApplication("orders")
+	b.run(mirrorAll)
+	proctest.Eventually(t, func() error { return lacks(b.dynamo("Scan", scanSpring), "app:orders:") })
+	b.run("mirror promote --all --force --yes")
+	must(t, lacks(a.dynamo("DeleteTable", scanSpring), "200 "))
+	a.createSpringTable()
+	must(t, lacks(a.dynamo("PutItem", `{"TableName":"spring","Item":{"metadataKey":{"S":"unrelated"}}}`), "200 "))
+	a.run("stream fence --all")
+	a.fails(mirrorAllSettings+" --replace --save-diverged "+t.TempDir(), "belong to no known stream")
+	must(t, lacks(a.dynamo("Scan", scanSpring), "unrelated"))
 }

@@ -40,7 +40,7 @@ func (b *Broker) refuseMovedDuplicate(ctx context.Context) error {
 	return nil
 }
 
-// duplicateAt returns the answer of a process of this node at a gRPC address, or nil.
+// duplicateAt returns the response of a process of this node at a gRPC address, or nil.
 func (b *Broker) duplicateAt(ctx context.Context, address string) *pb.InspectResponse {
 	dns.System.Await(ctx, address)
 	ctx, cancel := context.WithTimeout(ctx, duplicateTimeout)

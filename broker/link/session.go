@@ -85,7 +85,7 @@ type Session struct {
 	control *Control
 	pulse   pulse
 
-	// answered is when this node sent the last heartbeat whose answer counts. An answer counts
+	// answered is when this node sent the last heartbeat whose response counts. A response counts
 	// when this node's metadata is as new as the raft leader's was. So until that heartbeat,
 	// this node's metadata was right about its shards.
 	answered atomic.Pointer[time.Time]
@@ -101,7 +101,7 @@ type sentAnswer struct {
 
 func NewSession(cfg SessionConfig) *Session { return &Session{cfg: cfg, control: cfg.Control} }
 
-// SinceResponse returns how long ago this node sent the last heartbeat whose answer counts (see
+// SinceResponse returns how long ago this node sent the last heartbeat whose response counts (see
 // answered). It returns an hour if there is no such heartbeat.
 func (s *Session) SinceResponse() time.Duration {
 	if at := s.answered.Load(); at != nil {
@@ -292,7 +292,7 @@ func (s *Session) heartbeat(number uint64) *pb.Beat {
 	return heartbeat
 }
 
-// take handles the answer to a heartbeat. sent and at are when the heartbeat was sent, by the
+// take handles the response to a heartbeat. sent and at are when the heartbeat was sent, by the
 // system's clock and by Clock.Since.
 func (s *Session) take(answer *pb.BeatAnswer, sent time.Time, at time.Duration) {
 	s.control.Clock.observe(answer.ClusterMs, at)

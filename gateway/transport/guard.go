@@ -15,7 +15,7 @@ import (
 	"shardstream/internal/membudget"
 )
 
-// guard limits the memory and processor time of unauthenticated connections. A connection is unauthenticated until
+// guard limits the memory and CPU time of unauthenticated connections. A connection is unauthenticated until
 // it has carried a valid signature. A server without authentication has no guard.
 type guard struct {
 	metrics       *metrics.Metrics

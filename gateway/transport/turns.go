@@ -13,7 +13,7 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Work estimates processor time, in received bytes. Unauthenticated connections pay for their work from an
+// Work estimates CPU time, in received bytes. Unauthenticated connections pay for their work from an
 // allowance, and a valid signature refunds the payment. So only wasted work uses up an allowance.
 const (
 	workRate    = 16 << 20 // an allowance grows by this much per second and processor

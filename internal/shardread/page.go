@@ -27,7 +27,7 @@ type Page struct {
 	From, End    uint64
 	Records      int
 	Bytes        int   // of the data and the partition keys
-	Uncompressed int   // bytes of the batches that were compressed, in addition to the answer's
+	Uncompressed int   // bytes of the batches that were compressed, in addition to the response's
 	ArrivalMs    int64 // of the last record
 	More         bool  // the answer has records after End
 }

@@ -9,7 +9,7 @@ import (
 	"shardstream/gateway/access/policy"
 )
 
-// Decision is an answer of a credential's lists, with the part of the file that decides it.
+// Decision is the result of a credential's lists, with the part of the file that decides it.
 // Only its methods allocate.
 type Decision struct {
 	Allowed bool

@@ -210,7 +210,7 @@ func TestStoresWithFewRightsOrFeatures_D10(t *testing.T) {
 	}
 }
 
-// With KMS and without the right to read, only the markers tell two objects of one size apart.
+// With KMS and without permission to read, only the markers tell two objects of one size apart.
 func TestOpaqueETags_D10(t *testing.T) {
 	s := &smallS3{noRead: true, randomETags: true}
 	sink, other := s.sink(t), roundOf(0, "2")

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -34,6 +35,9 @@ type result struct {
 	Outcome      outcome
 	Why          string `json:",omitempty"`
 	Duration     time.Duration
+	Ended        time.Time
+	Seed         int
+	CodeHash     string // of the commit; see tree
 	Log          string
 	Steps        []string `json:",omitempty"` // what the listing found
 
@@ -84,6 +88,31 @@ func (j journal) last(step string) result {
 func (j journal) unchanged(step, commit string) bool {
 	list, fingerprint := j.last(listing), j.last(step).Fingerprint
 	return list.Commit == commit && fingerprint != "" && fingerprint == list.Fingerprints[step]
+}
+
+// current reports whether a step's last result holds for the tree, because nothing that the step reads has changed.
+func (j journal) current(s suite, step string, t tree) bool {
+	last := j.last(step)
+	sameCode := last.CodeHash == t.codeHash
+	return last.Commit == t.head() || sameCode && !s.readsMarkdown(step) || j.unchanged(step, t.head())
+}
+
+// seed returns a new seed for a step, unless its last run did not pass. Another seed could hide that failure.
+func (j journal) seed(step string) int {
+	if last := j.last(step); last.Seed != 0 && last.Outcome != passed {
+		return last.Seed
+	}
+	return 1 + rand.N(1_000_000_000)
+}
+
+// lastRun returns when a step last ended, or the zero time.
+func (j journal) lastRun() (latest time.Time) {
+	for step := range j {
+		if ended := j.last(step).Ended; ended.After(latest) {
+			latest = ended
+		}
+	}
+	return latest
 }
 
 // appendTo begins with the line break, so that a cut line does not spoil the next one.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"shardstream/test/harness/testkit"
 )
@@ -22,6 +23,8 @@ func enterRoot(t *testing.T) {
 		testkit.Must(t, err)
 	}
 }
+
+func suites() []suite { return qualifier{gate: gate(), rotation: rotation()}.suites() }
 
 func stepsOf(t *testing.T, name string) []string {
 	t.Helper()
@@ -49,12 +52,40 @@ func TestEveryPartIsInASuite(t *testing.T) {
 	parts, _ := matches(`^((?:bench|test-long|test-outside)\..*)`)(shell(t, "make list-PARTS"))
 	for _, part := range parts {
 		if !slices.Contains(covered, part) {
-			t.Errorf("no suite runs %s: add it to suites.go", part)
+			t.Errorf("no suite runs %s: add it to rotation.go", part)
 		}
 	}
 	for _, part := range covered {
 		if !slices.Contains(parts, part) {
 			t.Errorf("a suite runs %s, which does not exist", part)
+		}
+	}
+}
+
+func TestLimitsFitTheirRuns(t *testing.T) {
+	for _, s := range suites() {
+		if s.limit <= 0 {
+			t.Errorf("the suite %s has no time limit", s.name)
+		}
+	}
+	for _, s := range rotation() {
+		var total time.Duration
+		for _, member := range s.suites {
+			total += member.limit
+		}
+		if total > 330*time.Minute {
+			t.Errorf("the slice %s may take %s, but the workflow ends after six hours, including its setup", s.name, total)
+		}
+	}
+}
+
+func TestSuitesOfReleasesKeepTheirNames(t *testing.T) {
+	const released = `ci upgrade-held proxies statefulset floods overload disasters e2e bench rehearsal repeats oracles install portable
+		arm64 hosts replays lake packages kubernetes links chaos-all chaos-two junit failover clients fuzz aging soak soak-all soak-two
+		saboteurs mutants`
+	for name := range strings.FieldsSeq(released) {
+		if !slices.ContainsFunc(suites(), named(name)) {
+			t.Errorf("make qualify ONLY=%s no longer works", name)
 		}
 	}
 }
@@ -72,6 +103,7 @@ func TestEveryBenchmarkHasAShortRun(t *testing.T) {
 func TestListingsFindTheirSteps(t *testing.T) {
 	enterRoot(t)
 	for name, want := range map[string]string{
+		"gate-models": "sim-all model", "gate-clients": "TestKPL",
 		"ci": "site test", "repeats": "unit releases", "rehearsal": "1 2 3", "links": "RaiseNoFalseAlarm",
 		"soak": "race-broker model", "soak-all": "kills-all", "soak-two": "kills-two",
 		"clients": "TestKCL TestPromotionWithDefaults",

@@ -17,7 +17,7 @@ const guardScript = `trap '' TERM HUP; read -r line; kill -TERM 0; kill -CONT 0;
 
 // execute runs a shell command in a new process group, of which no process outlives the call. The group's guard
 // holds the lock too, so that the next run waits for the processes of a killed one.
-func (q qualifier) execute(ctx context.Context, command string, args []string, log, lock *os.File) error {
+func (q qualifier) execute(ctx context.Context, command string, args []string, seed int, log, lock *os.File) error {
 	env, err := q.environment()
 	if err != nil {
 		return err
@@ -31,11 +31,14 @@ func (q qualifier) execute(ctx context.Context, command string, args []string, l
 	if err := guard.Start(); err != nil {
 		return err
 	}
-	stop := context.AfterFunc(ctx, func() { alive.Close() })
 	cmd := exec.Command("sh", append([]string{"-c", command, "sh"}, args...)...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pgid: guard.Process.Pid}
-	cmd.Env, cmd.Stdout, cmd.Stderr = append(env, "LOG="+log.Name()), log, log
-	err = cmd.Run()
+	cmd.Env, cmd.Stdout, cmd.Stderr = append(env, "LOG="+log.Name(), fmt.Sprint("SEED=", seed)), log, log
+	err = cmd.Start()
+	stop := context.AfterFunc(ctx, func() { alive.Close() }) // only now, so that the guard's signals reach the command
+	if err == nil {
+		err = cmd.Wait()
+	}
 	if stop() {
 		_ = syscall.Kill(-guard.Process.Pid, syscall.SIGKILL) // the group exists until the guard is waited for
 	}

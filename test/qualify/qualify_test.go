@@ -11,16 +11,17 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"shardstream/test/harness/testkit"
 )
 
-// TestMain is the program with fakeSuites, if a test has started it.
+// TestMain is the program with fake suites, if a test has started it.
 func TestMain(m *testing.M) {
 	if only := os.Getenv("QUALIFY_TEST_ONLY"); only != "" {
 		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 		defer stop()
-		if (qualifier{suites: fakeSuites(), out: os.Stdout}).command(ctx, only) != nil {
+		if fakeQualifier(os.Stdout).command(ctx, only) != nil {
 			os.Exit(1)
 		}
 		return
@@ -28,13 +29,30 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// fakeSuites have the steps x, and a, b and c. Each notes that it ran, and runs the script in its variable, such as $DO_x.
-// $SUM_a and $SUM_b are the fingerprints of a and b.
-func fakeSuites() []suite {
+// fakeQualifier has a gate with the steps x, and a, b and c, of which c reads Markdown. Its rotation has the slices pq and r.
+// Each step notes that it ran, and runs the script in its variable, such as $DO_x. $SUM_a, $SUM_b and $SUM_r are fingerprints.
+// The suite in $EXPIRED, or the gate, has no time.
+func fakeQualifier(out io.Writer) qualifier {
 	const step = `printf $1 >>.cache/ran; eval "eval \"\$DO_$1\""; echo tested`
-	return []suite{
-		{name: "short", command: "set x; " + step, proof: "tested"},
-		{name: "long", command: step, proof: "tested", list: `eval "$DO_list"; printf '%s\n' a$SUM_a b$SUM_b c`, steps: matches(`^(\w)(\d*)$`)},
+	limit := func(name string) time.Duration {
+		if os.Getenv("EXPIRED") == name {
+			return 0
+		}
+		return time.Hour
+	}
+	single := func(name, letter string) suite {
+		return suite{name: name, limit: limit(name), command: "set " + letter + "; " + step, proof: "tested"}
+	}
+	listed := func(name, list string) suite {
+		return suite{name: name, limit: limit(name), command: step, proof: "tested", list: list, steps: matches(`^(\w)(\d*)$`), markdown: "c"}
+	}
+	return qualifier{
+		out: out, gateLimit: limit("gate"),
+		gate: []suite{single("short", "x"), listed("long", `eval "$DO_list"; printf '%s\n' a$SUM_a b$SUM_b c`)},
+		rotation: []slice{
+			{"pq", []suite{single("first", "p"), single("second", "q")}},
+			{"r", []suite{listed("third", "echo r$SUM_r")}},
+		},
 	}
 }
 
@@ -47,7 +65,10 @@ func shell(t *testing.T, script string) string {
 	return strings.TrimSpace(string(out))
 }
 
-const commit = "git add . && git -c user.name=test -c user.email= commit -q --allow-empty -m test && git rev-parse --short=8 HEAD"
+const (
+	commitFiles = "git add . && git -c user.name=test -c user.email= commit -q -m test && git rev-parse --short=8 HEAD"
+	commit      = "echo >>code && " + commitFiles
+)
 
 // enterRepository changes to a new repository, and returns its commit.
 func enterRepository(t *testing.T) string {
@@ -65,8 +86,10 @@ func expect(t *testing.T, args, ran string, succeeds bool, patterns ...string) {
 	t.Helper()
 	shell(t, ": >.cache/ran")
 	var out strings.Builder
-	only, keep := strings.CutSuffix(args, " keep")
-	err := qualifier{suites: fakeSuites(), out: &out, keep: keep}.command(t.Context(), only)
+	q := fakeQualifier(&out)
+	only, option, _ := strings.Cut(args, " ")
+	q.keep, q.nightly = option == "keep", option == "nightly"
+	err := q.command(t.Context(), only)
 	if got := shell(t, "cat .cache/ran"); got != ran || (err == nil) != succeeds {
 		t.Fatalf("%s ran %q, want %q. Its error is %v:\n%s", args, got, ran, err, &out)
 	}
@@ -103,7 +126,7 @@ func TestEarlierCommits(t *testing.T) {
 	expect(t, "table keep", "", false, "long +FAIL.* "+second)
 	t.Setenv("DO_b", "")
 	t.Setenv("DO_list", "echo d")
-	expect(t, "all keep", "db", true, `pass \(4/4\) +`+third+","+second, "only 0 of 2")
+	expect(t, " keep", "db", true, `pass \(4/4\) +`+third+","+second, "only 0 of 2")
 	expect(t, "", "xac", true, third+" is qualified")
 	shell(t, "git checkout -q "+second)
 	expect(t, "table", "", false, "short +pass +"+first, "long +FAIL")
@@ -116,9 +139,9 @@ func TestUnchangedStepKeepsItsPass(t *testing.T) {
 	expect(t, "", "xabc", true)
 	second := shell(t, commit)
 	t.Setenv("SUM_b", "2")
-	expect(t, "", "xbc", true, `pass \(3/3\) +`+first+","+second, "long: 1 of 3 steps passed on earlier", "qualified: .* or on an earlier commit")
+	expect(t, "", "xbc", true, `pass \(3/3\) +`+first+","+second, "long: 1 of 3 steps passed on earlier", second+" is qualified")
 	third := shell(t, commit)
-	expect(t, "table", "", false, `\n\nAll suites passed, but only 0 of 2`) // this commit's fingerprints are not known yet
+	expect(t, "table", "", false, `\n\nAll suites of the gate passed, but only 0 of 2`) // this commit's fingerprints are not known yet
 	expect(t, "", "xc", true, first+","+second+","+third, "long: 2 of 3 steps")
 }
 
@@ -129,6 +152,69 @@ func TestUnchangedStepRerunsAfterAFailure(t *testing.T) {
 	expect(t, "long", "abc", false)
 	shell(t, commit)
 	expect(t, "long", "abc", false)
+}
+
+func TestMarkdownRepeatsOnlyItsReaders(t *testing.T) {
+	enterRepository(t)
+	expect(t, "", "xabc", true)
+	head := shell(t, "echo >README.md; "+commitFiles)
+	expect(t, "table", "", false, "only 1 of 2")
+	expect(t, "", "c", true, head+" is qualified", "long: 2 of 3 steps passed on earlier")
+	for _, change := range []string{"echo >>README.md; echo >>code", "chmod +x code", "mv code code.md", "mkdir testdata; echo >testdata/a.md"} {
+		shell(t, change+"; "+commitFiles)
+		expect(t, "", "xabc", true)
+	}
+}
+
+func TestTimeLimits(t *testing.T) {
+	for expired, want := range map[string]string{
+		"short": `(?s)short +FAIL.*long +pass.*the suite exceeded its time limit`,
+		"gate":  `(?s)short +FAIL.*long +not run.*the gate exceeded its time limit`,
+	} {
+		t.Run(expired, func(t *testing.T) {
+			enterRepository(t)
+			t.Setenv("EXPIRED", expired)
+			t.Setenv("DO_x", "trap 'echo tested; exit 0' TERM; sleep 3600 & wait")
+			var out strings.Builder
+			err := fakeQualifier(&out).command(t.Context(), "")
+			if err == nil || !regexp.MustCompile(want).MatchString(out.String()) {
+				t.Errorf("got the error %v, and want %q in:\n%s", err, want, &out)
+			}
+		})
+	}
+}
+
+func TestNightlyRunsTheStalestSlice(t *testing.T) {
+	enterRepository(t)
+	t.Setenv("SUM_r", "1")
+	t.Setenv("DO_q", "exit 1")
+	expect(t, " nightly", "pq", false, "stalest slice is pq")
+	expect(t, " nightly", "r", true)
+	expect(t, "", "xabc", true, "is qualified", "The rotation has failures")
+	t.Setenv("DO_q", "")
+	expect(t, " nightly", "pq", true)
+	expect(t, " nightly", "", true, "stalest slice is r") // its step has not changed
+	shell(t, commit)
+	expect(t, "first", "p", true)
+	expect(t, " nightly", "pq", true)
+	expect(t, "pq nightly", "pq", true)
+	expect(t, "typo nightly", "", false)
+	shell(t, commit)
+	expect(t, "all", "xabcpq", true)
+}
+
+func TestSeedIsNewUnlessItsStepFailed(t *testing.T) {
+	enterRepository(t)
+	run := func(status string) string {
+		shell(t, commit)
+		t.Setenv("DO_p", "echo $SEED >.cache/seed; echo tested; exit "+status)
+		expect(t, "pq nightly", "pq", status == "0")
+		return shell(t, "cat .cache/seed")
+	}
+	first, failing, fixed, next := run("0"), run("1"), run("0"), run("0")
+	if failing == first || fixed != failing || next == fixed {
+		t.Errorf("got the seeds %s, %s, %s and %s, want only the second and third to be equal", first, failing, fixed, next)
+	}
 }
 
 func TestSuiteWithoutStepsIsNoPass(t *testing.T) {

@@ -10,7 +10,25 @@ import (
 	"time"
 )
 
-// runSuite runs the steps that have not passed. It returns an error only if no other suite should run.
+func withTimeLimit(ctx context.Context, subject string, limit time.Duration) (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(ctx, limit, fmt.Errorf("%s exceeded its time limit of %s", subject, limit))
+}
+
+// runSuites returns an error if it stopped early.
+func (q qualifier) runSuites(ctx context.Context, suites []suite) error {
+	for _, s := range suites {
+		err := q.runSuite(ctx, s)
+		if ctx.Err() != nil {
+			return fmt.Errorf("%w. `make qualify ONLY=SUITE` continues a suite, and `make qualify` the gate", context.Cause(ctx))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// runSuite runs the steps that are due. It returns an error only if no other suite should run.
 func (q qualifier) runSuite(ctx context.Context, s suite) error {
 	if err := os.MkdirAll(s.dir(), 0o755); err != nil {
 		return err
@@ -27,11 +45,14 @@ func (q qualifier) runSuite(ctx context.Context, s suite) error {
 	if err != nil {
 		return err
 	}
+	ctx, cancel := withTimeLimit(ctx, "the suite", s.limit)
+	defer cancel()
 	steps := []string{""}
 	if s.list != "" {
 		r := j.last(listing)
-		if r.Outcome != passed || r.Commit != q.tree.head() {
-			if r, err = q.runStep(ctx, s, listing, "", s.name+" "+listing, file); err != nil {
+		// A nightly run always lists, so that it leaves a result even if no step is due.
+		if q.nightly || r.Outcome != passed || r.Commit != q.tree.head() {
+			if r, err = q.runStep(ctx, s, j, listing, s.name+" "+listing, file); err != nil {
 				return err
 			}
 			j[listing] = []result{r}
@@ -39,18 +60,32 @@ func (q qualifier) runSuite(ctx context.Context, s suite) error {
 		steps = r.Steps
 	}
 	for i, step := range steps {
-		if r := j.last(step); r.Outcome == passed && (q.keep || r.Commit == q.tree.head() || j.unchanged(step, q.tree.head())) {
+		if !q.isDue(s, j, step) {
 			continue
 		}
 		title := s.name
 		if step != "" {
 			title = fmt.Sprintf("%s %d/%d %s", s.name, i+1, len(steps), step)
 		}
-		if _, err := q.runStep(ctx, s, step, j.last(listing).Fingerprints[step], title, file); err != nil {
+		r, err := q.runStep(ctx, s, j, step, title, file)
+		if err != nil || r.Outcome == failed && ctx.Err() != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (q qualifier) isDue(s suite, j journal, step string) bool {
+	switch {
+	case j.last(step).Outcome != passed:
+		return true
+	case q.keep:
+		return false
+	case q.nightly:
+		return !j.unchanged(step, q.tree.head())
+	default:
+		return !j.current(s, step, q.tree)
+	}
 }
 
 // lock waits until no other process runs the suite. The lock ends when all copies of the file are closed.
@@ -71,7 +106,7 @@ func (q qualifier) lock(ctx context.Context, s suite, journalFile *os.File) erro
 }
 
 // runStep runs one step, and adds its result to the journal. An interrupted step has no result.
-func (q qualifier) runStep(ctx context.Context, s suite, step, fingerprint, title string, journalFile *os.File) (result, error) {
+func (q qualifier) runStep(ctx context.Context, s suite, j journal, step, title string, journalFile *os.File) (result, error) {
 	log, err := os.CreateTemp(s.dir(), fmt.Sprintf("%.8s-*.log", q.tree.head()))
 	if err != nil {
 		return result{}, err
@@ -82,12 +117,22 @@ func (q qualifier) runStep(ctx context.Context, s suite, step, fingerprint, titl
 	if step == listing {
 		command = s.list
 	}
+	r := result{
+		Commit: q.tree.head(), CodeHash: q.tree.codeHash, Fingerprint: j.last(listing).Fingerprints[step],
+		Step: step, Seed: j.seed(step), Outcome: passed, Log: log.Name(),
+	}
 	began := time.Now()
-	failure := q.execute(ctx, command, strings.Fields(step), log, journalFile)
-	r := result{Commit: q.tree.head(), Step: step, Fingerprint: fingerprint, Outcome: passed, Duration: time.Since(began), Log: log.Name()}
-	changed := q.tree.unchanged(ctx)
+	failure := q.execute(ctx, command, strings.Fields(step), r.Seed, log, journalFile)
+	r.Ended, r.Duration = time.Now(), time.Since(began)
+	if ctx.Err() != nil {
+		failure = context.Cause(ctx) // a step may exit with status 0 after SIGTERM
+	}
+	changed := q.tree.unchanged(context.WithoutCancel(ctx))
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return result{}, ctx.Err()
+	}
 	output, err := os.ReadFile(log.Name())
-	if err := errors.Join(err, ctx.Err()); err != nil {
+	if err != nil {
 		return result{}, err
 	}
 	switch {

@@ -19,17 +19,18 @@ type row struct {
 	earlier       bool // a result is from an earlier commit, and its step may have changed since
 	reused        int  // passes from earlier commits, of steps that have not changed since
 	duration      time.Duration
+	lastRun       time.Time
 	notes         []string
 }
 
-func summarize(s suite, j journal, head string) row {
+func summarize(s suite, j journal, t tree) row {
 	steps := []string{""}
 	if list := j.last(listing); s.list != "" {
 		if steps = list.Steps; list.Outcome != passed {
 			steps = []string{listing}
 		}
 	}
-	r := row{name: s.name, steps: len(steps)}
+	r := row{name: s.name, steps: len(steps), lastRun: j.lastRun()}
 	for _, step := range steps {
 		last := j.last(step)
 		if last.Commit == "" {
@@ -37,8 +38,8 @@ func summarize(s suite, j journal, head string) row {
 		}
 		r.duration += last.Duration
 		switch {
-		case last.Commit == head:
-		case last.Outcome == passed && j.unchanged(step, head):
+		case last.Commit == t.head():
+		case last.Outcome == passed && j.current(s, step, t):
 			r.reused++
 		default:
 			r.earlier = true
@@ -51,7 +52,7 @@ func summarize(s suite, j journal, head string) row {
 			if r.outcome != failed {
 				r.outcome = last.Outcome
 			}
-			r.notes = append(r.notes, fmt.Sprintf("%s: %s, see %s", title, last.Why, last.Log))
+			r.notes = append(r.notes, fmt.Sprintf("%s: %s, with SEED=%d, see %s", title, last.Why, last.Seed, last.Log))
 			continue
 		}
 		r.passes++
@@ -73,49 +74,65 @@ func summarize(s suite, j journal, head string) row {
 	return r
 }
 
-func printTable(out io.Writer, rows []row, t tree) {
+// printTable prints the rows, their notes, and the verdict of the gate.
+func printTable(out io.Writer, gate, rotation []row, t tree) {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "\nsuite\tresult\tcommit\tduration")
-	var notes []string
-	var open, earlier, reusing int
+	printRows(w, "rotation", rotation)
+	printRows(w, "gate", gate)
+	fmt.Fprintln(w)
+	w.Flush()
+	for _, r := range slices.Concat(rotation, gate) {
+		for _, note := range r.notes {
+			fmt.Fprintln(out, note)
+		}
+		if r.reused > 0 {
+			fmt.Fprintf(out, "%s: %d of %d steps passed on earlier commits, and have not changed since\n", r.name, r.reused, r.steps)
+		}
+	}
+	fmt.Fprintln(out, verdict(gate, t))
+	if slices.ContainsFunc(rotation, func(r row) bool { return r.outcome == failed || r.outcome == void }) {
+		fmt.Fprintln(out, "The rotation has failures. Find their causes before a release.")
+	}
+	if t.changes != "" {
+		fmt.Fprintln(out, "No suite has tested the uncommitted changes of this tree.")
+	}
+}
+
+func printRows(w io.Writer, title string, rows []row) {
+	fmt.Fprintf(w, "\n%s\tresult\tcommit\tduration\tlast run\n", title)
 	for _, r := range rows {
-		text, duration := string(r.outcome), "-"
+		text, duration, date := string(r.outcome), "-", "-"
 		if r.steps > 1 {
 			text += fmt.Sprintf(" (%d/%d)", r.passes, r.steps)
 		}
 		if r.outcome != notRun {
 			duration = r.duration.Round(time.Second).String()
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", r.name, text, cmp.Or(strings.Join(r.commits, ","), "-"), duration)
-		notes = append(notes, r.notes...)
-		if r.reused > 0 {
-			notes = append(notes, fmt.Sprintf("%s: %d of %d steps passed on earlier commits, with the same mutated packages and tests", r.name, r.reused, r.steps))
+		if !r.lastRun.IsZero() {
+			date = r.lastRun.Format(time.DateOnly)
 		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", r.name, text, cmp.Or(strings.Join(r.commits, ","), "-"), duration, date)
+	}
+}
+
+func verdict(gate []row, t tree) string {
+	var open, earlier int
+	var total time.Duration
+	for _, r := range gate {
+		total += r.duration
 		switch {
 		case r.outcome != passed:
 			open++
 		case r.earlier:
 			earlier++
-		case r.reused > 0:
-			reusing++
 		}
-	}
-	fmt.Fprintln(w)
-	w.Flush()
-	for _, note := range notes {
-		fmt.Fprintln(out, note)
 	}
 	switch {
 	case open > 0:
-		fmt.Fprintf(out, "%.8s is not qualified. Suites without a pass: %d of %d.\n", t.head(), open, len(rows))
+		return fmt.Sprintf("%.8s is not qualified. Suites of the gate without a pass: %d of %d.", t.head(), open, len(gate))
 	case earlier > 0:
-		fmt.Fprintf(out, "All suites passed, but only %d of %d wholly on %.8s.\n", len(rows)-earlier-reusing, len(rows), t.head())
-	case reusing > 0:
-		fmt.Fprintf(out, "%.8s is qualified: each step passed on it, or on an earlier commit with the same mutated packages and tests.\n", t.head())
+		return fmt.Sprintf("All suites of the gate passed, but only %d of %d wholly on %.8s.", len(gate)-earlier, len(gate), t.head())
 	default:
-		fmt.Fprintf(out, "%.8s is qualified: all suites passed on it.\n", t.head())
-	}
-	if t.changes != "" {
-		fmt.Fprintln(out, "No suite has tested the uncommitted changes of this tree.")
+		return fmt.Sprintf("%.8s is qualified: the gate passed in %s.", t.head(), total.Round(time.Second))
 	}
 }

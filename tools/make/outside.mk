@@ -6,11 +6,11 @@ test-outside:
 	@$(MAKE) -k -j1 $(call parts,all)
 
 # Everything is installed below .cache/ and test/clients. Clients that can't be installed
-# are named and skipped. RUN selects tests. Clients call AWS by default, so the tests get a network
+# are named and skipped. RUN selects tests, and CLIENTS what to install. Clients call AWS by default, so the tests get a network
 # of their own if Linux allows it.
 ## Test with SDKs, the KCL, the KPL and tools such as Flink and Terraform, and print a table of what works.
 test-outside.clients: clients $(if $(filter .,$(RUN)),test-outside.failover)
-	@test/clients/install.sh
+	@test/clients/install.sh $(CLIENTS)
 	$(GO) list -deps -test ./cmd/shardstream ./test/realclients >/dev/null # downloads the modules
 	SHARDSTREAM_CLIENTS=1 $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 150m -run '$(RUN)' ./test/realclients
 

@@ -28,22 +28,25 @@ soak-workers:
 	$(SOAK_TEST) -run TestWorkSurvives ./test/e2e
 
 soak-channels:
-	$(SOAK_TEST) -run '^TestEachRecordOnce$$' ./gateway/channels/rounds -runs=2000
+	$(SOAK_TEST) -run '^TestEachRecordOnce$$' ./gateway/channels/rounds -runs=2000 -from=$(SEED)
 
 soak-mappings:
-	$(SOAK_TEST) -run '^TestSchedules$$' ./gateway/mappings/pump -runs=2000
+	$(SOAK_TEST) -run '^TestSchedules$$' ./gateway/mappings/pump -runs=2000 -from=$(SEED)
 
 soak-mirrors:
-	$(SOAK_TEST) -run '^TestSchedules$$' ./gateway/mirrors/copier -runs=2000
+	$(SOAK_TEST) -run '^TestSchedules$$' ./gateway/mirrors/copier -runs=2000 -from=$(SEED)
+
+# The simulation's seeds begin at SEED. SCHEDULES overrides their number.
+SIM_FLAGS = -from=$(SEED) $(SCHEDULES:%=-runs=%)
 
 soak-sim-all:
-	$(SOAK_TEST) -run '^TestSchedules$$' ./test/sim
+	$(SOAK_TEST) -run '^TestSchedules$$' ./test/sim $(SIM_FLAGS)
 
 soak-sim-two:
-	$(SOAK_TEST) -run '^TestSchedulesWithTwo$$' ./test/sim
+	$(SOAK_TEST) -run '^TestSchedulesWithTwo$$' ./test/sim $(SIM_FLAGS)
 
 soak-sim-others:
-	$(SOAK_TEST) -skip 'Mutant|^TestSchedules(WithTwo)?$$' ./test/sim
+	$(SOAK_TEST) -skip 'Mutant|^TestSchedules(WithTwo)?$$' ./test/sim $(SIM_FLAGS)
 
 # The cluster tests that have a long form run in both acknowledgement modes.
 SOAK_KILLS     := TestClusterSurvivesKills|TestSubscriptionsSurviveKills|TestRollingRestart|TestMappingsUnderFaults|TestForwardingSurvives

@@ -16,12 +16,15 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-var runs = flag.Int("runs", 60, "how many random schedules TestEachRecordOnce runs")
+var (
+	runs = flag.Int("runs", 60, "how many random schedules TestEachRecordOnce runs")
+	from = flag.Uint64("from", 0, "the first seed")
+)
 
 // TestEachRecordOnce runs three gateways whose calls fail, lose their answers, pause and kill them, while
 // shards split, records expire, and recoveries reuse offsets. The world checks D1, D2, D3 and D5.
 func TestEachRecordOnce(t *testing.T) {
-	for seed := range uint64(*runs) {
+	for seed := *from; seed < *from+uint64(*runs); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runSchedule(t, seed) }) })
 		if t.Failed() {
 			return

@@ -15,13 +15,16 @@ import (
 	"shardstream/test/harness/mutants"
 )
 
-var runs = flag.Int("runs", 16, "how many random schedules TestSchedules runs")
+var (
+	runs = flag.Int("runs", 16, "how many random schedules TestSchedules runs")
+	from = flag.Uint64("from", 0, "the first seed")
+)
 
 // TestSchedules runs three gateways whose calls fail, lose their answers, pause and kill them, while the
 // function fails, shards split, records expire, and recoveries reuse offsets. The world checks E1 to E5, and E10.
 // Schedules with only planned changes check E9 too.
 func TestSchedules(t *testing.T) {
-	for seed := range uint64(*runs) {
+	for seed := *from; seed < *from+uint64(*runs); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runSchedule(t, seed) }) })
 		if seed%2 == 0 {
 			t.Run(fmt.Sprint("planned=", seed/2), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runPlannedSchedule(t, seed/2) }) })

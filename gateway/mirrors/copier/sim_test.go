@@ -14,7 +14,10 @@ import (
 	"shardstream/stream"
 )
 
-var runs = flag.Int("runs", 80, "how many random schedules TestSchedules runs")
+var (
+	runs = flag.Int("runs", 80, "how many random schedules TestSchedules runs")
+	from = flag.Uint64("from", 0, "the first seed")
+)
 
 const tick = time.Second / 2
 
@@ -46,7 +49,7 @@ var stories = []struct {
 // TestSchedules runs gateways whose calls fail, come late, pause and kill them, while the source takes records,
 // reshards and throttles. Each schedule also tells one story. The world checks M1 to M9, and the status.
 func TestSchedules(t *testing.T) {
-	for seed := range uint64(*runs) {
+	for seed := *from; seed < *from+uint64(*runs); seed++ {
 		story := stories[int(seed)%len(stories)]
 		t.Run(fmt.Sprint(story.name, "/seed=", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

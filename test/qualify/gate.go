@@ -43,7 +43,7 @@ func gate() []suite {
 		{
 			name: "gate-clients", limit: 25 * time.Minute,
 			list: `printf '%s\n' TestAWSCLI TestKPL 'TestKCL 3' TestKCLAcrossReshardAndTrim`, steps: eachLine,
-			command: `make test-outside ONLY=clients CLIENTS='kcl3 kpl' RUN="^$1\z/$2"`, proof: goTestPassed,
+			command: `make test-outside ONLY=clients CLIENTS='kcl2 kcl3 kpl' RUN="^$1\z/$2"`, proof: goTestPassed,
 		},
 		{
 			name: "gate-lake", limit: 15 * time.Minute, proof: goTestPassed + "TestLakeUnderFaults ", excused: "no tests to run",

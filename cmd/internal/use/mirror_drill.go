@@ -33,6 +33,11 @@ func (c *mirrorPromoteCmd) drill(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
+	return c.drillMirrors(e, client, list)
+}
+
+// drillMirrors prints the risks of the listed mirrors, and fails if one of them is unusual.
+func (c *mirrorPromoteCmd) drillMirrors(e *cli.Env, client *kinesis.Client, list sdk.MirrorList) error {
 	late, err := c.awaitComparisons(e, client, list.Mirrors)
 	if err != nil {
 		return err

@@ -1,0 +1,61 @@
+package use
+
+import (
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/credentials"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/admin/lag"
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/sdk"
+)
+
+// fixedResponse is an HTTP client that responds to each request with the same JSON.
+type fixedResponse struct{ body any }
+
+func (f fixedResponse) Do(*http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	err := json.NewEncoder(w).Encode(f.body)
+	return w.Result(), err
+}
+
+func TestDrillFailsIfTheComparisonIsLate(t *testing.T) {
+	const startMs = 1000
+	for name, c := range map[string]struct {
+		comparedMs  int64
+		coversRole  bool
+		timeout     time.Duration
+		late, fails bool
+	}{
+		"in time":            {startMs, true, time.Minute, false, false},
+		"late":               {startMs - 1, true, time.Minute, true, true},
+		"late single mirror": {startMs - 1, false, time.Minute, true, false},
+		"short timeout":      {startMs - 1, true, time.Second, true, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			list := func(comparedMs int64) sdk.MirrorList {
+				m := &lag.Mirror{Stream: "orders", State: lag.MirrorCopying, NowMs: startMs, ComparedMs: &comparedMs, CoversRole: c.coversRole}
+				return sdk.MirrorList{Mirrors: []*lag.Mirror{m}, KeepsShards: true}
+			}
+			client := kinesis.New(kinesis.Options{
+				BaseEndpoint: new("http://127.0.0.1"), HTTPClient: fixedResponse{list(c.comparedMs)},
+				Credentials: credentials.NewStaticCredentialsProvider("key", "secret", ""),
+			})
+			var cmd mirrorPromoteCmd
+			cmd.Timeout = c.timeout
+			var out strings.Builder
+			err := cmd.drillMirrors(&cli.Env{Ctx: t.Context(), Stdout: &out, Stderr: io.Discard}, client, list(0))
+			if (err != nil) != c.fails || strings.Contains(out.String(), "not finished in time") != c.late {
+				t.Errorf("%s: got %v and:\n%s", name, err, &out)
+			}
+		})
+	}
+}

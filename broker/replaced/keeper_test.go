@@ -56,7 +56,7 @@ func TestTableSurvivesACrashAtEachCall_M10(t *testing.T) {
 	ctx, orders := t.Context(), &pb.Stream{Id: 1, Name: "orders"}
 	view := new(metadata.View).Apply([]*pb.MetadataEvent{{Streams: []*pb.Stream{orders}}})
 	k := &Keeper{Cluster: func() lag.Cluster { return lag.Cluster{Meta: view} }, Logger: slog.New(slog.DiscardHandler)}
-	content := &pb.TableSnapshot{Table: &pb.Table{Key: []*pb.KeyPart{{Name: "key", Type: pb.Value_TYPE_S}}}}
+	content := &pb.TableSnapshot{Table: &pb.Table{Protected: true, Key: []*pb.KeyPart{{Name: "key", Type: pb.Value_TYPE_S}}}}
 	for i := range 150 {
 		attributes := []*pb.Attribute{ownstore.Text("key", fmt.Sprint(i)), ownstore.Text("state", strings.Repeat("x", 5000))}
 		content.Items = append(content.Items, &pb.Item{Attributes: attributes})
@@ -78,14 +78,15 @@ func TestTableSurvivesACrashAtEachCall_M10(t *testing.T) {
 
 		leases.callsLeft = calls
 		_, err = store.SaveSnapshot(ctx, orders, &pb.TableSnapshot{Table: original, Items: content.Items})
-		_ = errors.Join(err, store.Copy("", "app").Delete(ctx), store.Copy("m", "app").Create(ctx, original), restoreAll())
+		old := store.Copy("", "app")
+		_ = errors.Join(err, old.Protect(ctx, false), old.Delete(ctx), store.Copy("m", "app").Create(ctx, original), restoreAll())
 		finished = leases.callsLeft > 0
 
 		leases.callsLeft = -1
 		testkit.Must(t, restoreAll())
 		table, _ := store.Copy("", "app").Describe(ctx)
 		left, _ := store.Copy("", ownstore.TableOf(ownstore.SnapshotsGroup)).Describe(ctx)
-		if table.GetItems() != original.Items || table.GetMirror() != "" || left.GetItems() > 0 {
+		if table.GetItems() != original.Items || table.GetMirror() != "" || !table.GetProtected() || left.GetItems() > 0 {
 			t.Fatalf("after a crash at call %d, the table is %v, and snapshots have %d items", calls, table, left.GetItems())
 		}
 	}

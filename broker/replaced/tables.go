@@ -97,6 +97,11 @@ func (k *Keeper) restore(ctx context.Context, store mirrorstate.Store, saved mir
 	case err != nil:
 		return "", err
 	case local.GetCreatedMs() == content.Table.CreatedMs && local.GetMirror() == content.Table.Mirror:
+		if content.Table.Protected && !local.GetProtected() { // the replacement was interrupted just before the deletion
+			if err := store.Copy(local.GetMirror(), name).Protect(ctx, true); err != nil {
+				return "", err
+			}
+		}
 		return "", store.DeleteSnapshot(ctx, saved)
 	case owner.Name == saved.StreamName && hasContent(ctx, store, local, content): // another stream of the table has restored it
 		return name, store.DeleteSnapshot(ctx, saved)

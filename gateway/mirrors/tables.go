@@ -10,6 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"shardstream/admin/lag"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/leases"
@@ -147,6 +149,9 @@ func (cl *claim) run() *kinesis.Error {
 
 // try makes one attempt. It is not done if a concurrent request is in the way.
 func (cl *claim) try(ctx context.Context) (done bool, _ error) {
+	if err := cl.recoverProtection(ctx); err != nil {
+		return false, err
+	}
 	name := cl.table.Name
 	old, err := cl.store.Copy(cl.mirror.Id, name).Describe(ctx)
 	switch {
@@ -179,12 +184,33 @@ func (cl *claim) try(ctx context.Context) (done bool, _ error) {
 	return cl.recreate(ctx, old)
 }
 
+// recoverProtection finds out whether an interrupted replacement of the same stream has removed the table's deletion protection.
+func (cl *claim) recoverProtection(ctx context.Context) error {
+	if !cl.replace.protected {
+		return nil
+	}
+	snapshots, err := cl.store.Snapshots(ctx)
+	for _, saved := range snapshots {
+		if saved.StreamID != cl.replace.stream.Id || saved.Table != cl.table.Name {
+			continue
+		}
+		content, err := cl.store.LoadSnapshot(ctx, saved)
+		if err != nil && !errors.Is(err, mirrorstate.ErrIncomplete) {
+			return err
+		}
+		cl.isProtected = cl.isProtected || content.GetTable().GetProtected()
+	}
+	return err
+}
+
 // preserve reads a table for undo. For a replaced stream, it also saves the table in the lease store (M10).
 func (cl *claim) preserve(ctx context.Context, old *pb.Table) error {
 	content, err := cl.store.ReadTable(ctx, old)
 	if err != nil {
 		return err
 	}
+	content.Table = proto.CloneOf(old)
+	content.Table.Protected = old.Protected || cl.isProtected
 	// If a concurrent request has replaced the table meanwhile, the content may be partial, and that request has all of it.
 	if now, err := cl.store.Copy("", old.Name).Describe(ctx); err != nil || now == nil || now.Mirror != "" && now.Mirror != old.Mirror {
 		return err

@@ -1,0 +1,35 @@
+package mirrors
+
+import (
+	"context"
+	"testing"
+
+	"shardstream/internal/leasestore"
+	"shardstream/internal/ownstore/mirrorstate"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/test/harness/testkit"
+)
+
+// The first attempt was killed after it had deleted the table. The snapshot of another stream may be much older, and does not count.
+func TestRetriedReplacementKeepsDeletionProtection(t *testing.T) {
+	for streamID, want := range map[uint64]bool{1: true, 2: false} {
+		ctx, leases := t.Context(), leasestore.NewStore(leasestore.DefaultLimits)
+		store := mirrorstate.Store(func(_ context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
+			response, _ := leases.Execute(request, 1)
+			return response, nil
+		})
+		key := []*pb.KeyPart{{Name: "key", Type: pb.Value_TYPE_S}}
+		_, err := store.SaveSnapshot(ctx, &pb.Stream{Id: 1, Name: "orders"}, &pb.TableSnapshot{Table: &pb.Table{Name: "app", Key: key, Protected: true}})
+		testkit.Must(t, err)
+
+		retry := &claim{
+			store: store, mirror: &pb.Mirror{Id: "m"}, table: &pb.Table{Name: "app", Key: key},
+			replace: replacing{tables: true, protected: true, stream: &pb.Stream{Id: streamID}},
+		}
+		_, err = retry.try(ctx)
+		testkit.Must(t, err)
+		if table, err := store.Copy("m", "app").Describe(ctx); table == nil || table.Protected != want {
+			t.Errorf("stream %d: got %v, %v", streamID, table, err)
+		}
+	}
+}

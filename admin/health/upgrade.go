@@ -39,6 +39,8 @@ type Upgrade struct {
 	// These do not support TargetLevel. Such a gateway keeps the level from rising by itself.
 	OlderGateways []OlderProgram `json:"olderGateways"`
 	OlderBackups  []OlderProgram `json:"olderBackups"`
+	// RollbackUnknown means that RollbackTo is empty because the metadata may be stale: the upgrade may be finished already.
+	RollbackUnknown bool `json:"rollbackUnknown,omitempty"`
 }
 
 // UpgradeBroker is one broker's part in an update.
@@ -108,6 +110,9 @@ func UpgradeOf(v *View) Upgrade {
 			u.RollbackTo = append(u.RollbackTo, r.Version)
 		}
 	}
+	if len(u.RollbackTo) > 0 && !v.hasLeaderAndQuorum() {
+		u.RollbackTo, u.RollbackUnknown = []string{}, true
+	}
 	for _, b := range u.Brokers {
 		switch {
 		case u.State == UpgradeFinished:
@@ -157,6 +162,10 @@ func (u Upgrade) WaitsForGateways() bool {
 
 // Summary returns the state in one line.
 func (u Upgrade) Summary() string {
+	if u.RollbackUnknown {
+		return fmt.Sprintf("%s at metadata level %d when last seen; whether you can roll back is unknown until a Raft leader and a quorum respond",
+			u.State, u.Level)
+	}
 	switch u.State {
 	case UpgradeHeld:
 		since := time.UnixMilli(u.HeldSinceMs).UTC().Format(time.RFC3339)

@@ -116,3 +116,12 @@ func TestMappingOfADeletedStreamIsNoRisk(t *testing.T) {
 		t.Error(risks)
 	}
 }
+
+func TestNoRollbackIsPromisedWithoutAQuorum(t *testing.T) {
+	for brokers, want := range map[string]bool{"hhd": true, "nnd": true, "hdd": false, "ddh": false, "ndd": false, "dhh": false} {
+		u := health.UpgradeOf(updating(brokers)) // the first broker is the Raft leader
+		if (len(u.RollbackTo) > 0) != want || strings.Contains(u.Summary(), "unknown") == want {
+			t.Errorf("%s: rollback to %v, summary %q", brokers, u.RollbackTo, u.Summary())
+		}
+	}
+}

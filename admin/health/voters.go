@@ -71,6 +71,21 @@ func (x *examiner) raft() {
 	}
 }
 
+// hasLeaderAndQuorum reports whether the Raft leader and a quorum of the voters respond. Otherwise the metadata may be stale.
+func (v *View) hasLeaderAndQuorum() bool {
+	responds := func(node string) bool { return v.Nodes[node] != nil && v.Nodes[node].Responds() }
+	raft, voters, responding := v.Raft(), 0, 0
+	for _, s := range raft.Servers {
+		if s.Voter {
+			voters++
+			if responds(s.NodeId) {
+				responding++
+			}
+		}
+	}
+	return responds(raft.Leader) && 2*responding > voters
+}
+
 // wantedVoters returns how many voters the cluster should have.
 func (x *examiner) wantedVoters() int {
 	staying, draining := 0, 0

@@ -72,6 +72,9 @@ func (x *examiner) gateways() {
 	const check = "check the network, its MTU and the firewall between the two"
 	for _, g := range x.v.Gateways() {
 		for _, d := range g.Detours {
+			if !x.answers[d.Node] && (d.Relay == "" || !x.v.hasLeaderAndQuorum()) {
+				continue // nothing shows that the broker runs, and it has its own finding
+			}
 			if d.Relay == "" {
 				x.find(Warning, check+"; until then, this gateway fails for the shards that the broker leads", "gateway %s %s", g.Name, d)
 			} else {

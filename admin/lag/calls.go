@@ -55,6 +55,7 @@ var (
 	errNoTable = errors.New("the table was deleted")
 	errTooMany = errors.New("the cluster has too many consumers to measure at once: select one by name")
 	errChanged = errors.New("a lease has changed since the plan: stop all workers")
+	errCopied  = errors.New("the lease table is a mirror's copy, and is read-only until an operator runs 'shardstream mirror release' or 'mirror promote'")
 )
 
 func (c Cluster) lease(ctx context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
@@ -68,6 +69,8 @@ func (c Cluster) lease(ctx context.Context, request *pb.LeaseRequest) (*pb.Lease
 		return nil, fmt.Errorf("lease store: %w", err)
 	case r.Failure.GetCode() == codeNoTable:
 		return nil, errNoTable
+	case r.Failure.GetCopied() != nil:
+		return nil, errCopied
 	case slices.ContainsFunc(r.Failure.GetReasons(), func(f *pb.LeaseFailure) bool { return strings.HasPrefix(f.GetCode(), "ConditionalCheckFailed") }):
 		return nil, errChanged
 	case r.Failure != nil || r.Error != pb.ErrorKind_ERROR_KIND_NONE:

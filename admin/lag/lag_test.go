@@ -284,6 +284,20 @@ func TestRewind(t *testing.T) {
 	}
 }
 
+func TestRewindOfAMirroredTableIsRefused(t *testing.T) {
+	w := newWorld(t)
+	table := &pb.Table{Name: "app", Mirror: "m", Key: []*pb.KeyPart{{Name: "leaseKey", Type: pb.Value_TYPE_S}}}
+	w.store.Execute(&pb.LeaseRequest{Mirror: "m", Call: &pb.LeaseRequest_CreateTable{CreateTable: table}}, 1)
+	writes := []*pb.WriteItem{{Kind: pb.WriteItem_KIND_PUT, Table: "app", Item: kcl(3, after(3, 5))}}
+	w.store.Execute(&pb.LeaseRequest{Mirror: "m", Call: &pb.LeaseRequest_Write{Write: &pb.WriteItems{Writes: writes}}}, 1)
+	steps, err := w.PlanRewind(t.Context(), Filter{Name: "app"}, toOldest, 0)
+	w.must(err)
+	err = w.Rewind(t.Context(), steps)
+	if !errors.As(err, new(Refusal)) || !strings.Contains(err.Error(), "mirror promote") || strings.Contains(err.Error(), "retry") {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestRewindRefusals(t *testing.T) {
 	w := newWorld(t)
 	refused := func(f Filter, to values.StreamPosition, want string) {

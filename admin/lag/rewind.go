@@ -30,7 +30,7 @@ type Step struct {
 	move  *move         // of a mapping
 }
 
-// A Refusal is an error of PlanRewind that reveals only what the application's own table contains.
+// A Refusal means that a rewind has changed nothing. It reveals only what the application's own table contains.
 // Other errors can name nodes and other streams.
 type Refusal struct {
 	error
@@ -258,7 +258,11 @@ func (c Cluster) Rewind(ctx context.Context, steps []Step) error {
 		for _, s := range some {
 			transaction.Writes = append(transaction.Writes, s.write)
 		}
-		if _, err := c.lease(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_Write{Write: transaction}}); err != nil {
+		_, err := c.lease(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_Write{Write: transaction}})
+		if done == 0 && errors.Is(err, errCopied) {
+			return Refusal{error: err}
+		}
+		if err != nil {
 			return fmt.Errorf("the rewind stopped after %d of %d leases: %w; retry the rewind before you start a worker", done, len(steps), err)
 		}
 		done += len(some)

@@ -190,7 +190,9 @@ func (s *Console) rewindConsumer(c *operation.Call, r Request) (any, *kinesis.Er
 	}
 	if in.DryRun {
 		c.AuditResources(kind, []string{resource + "/plan"})
-	} else if err := cluster.Rewind(c.Context(), steps); err != nil {
+	} else if err := cluster.Rewind(c.Context(), steps); errors.As(err, new(lag.Refusal)) {
+		return nil, refuseRewind(c, err)
+	} else if err != nil {
 		return nil, refuse(http.StatusServiceUnavailable, kinesis.CodeServiceUnavailable,
 			"The rewind may be incomplete, so retry it before you start a worker or resume the mapping: %s.", showProblem(c, err.Error()))
 	}

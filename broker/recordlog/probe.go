@@ -2,6 +2,7 @@ package recordlog
 
 import (
 	"cmp"
+	"errors"
 	"log/slog"
 	"path"
 
@@ -10,7 +11,11 @@ import (
 
 // Free bytes do not prove that a write succeeds, because inodes or a quota can be exhausted. So the log tries a write.
 
-const probeName = "probe.tmp"
+const (
+	probeName = "probe.tmp"
+	// probeBytesPerCheck limits the average size of failed probes on a file system where they must write zeros.
+	probeBytesPerCheck = 8 << 20
+)
 
 // WriteError returns why the log can't write to a disk that has enough free bytes, or nil.
 func (l *Log) WriteError() error { return *l.writeError.Load() }
@@ -25,6 +30,10 @@ func (l *Log) setWriteError(err error) {
 // probeDisks clears l.full if writes succeed again, and returns the new result of WriteError. It writes nothing to healthy disks.
 func (l *Log) probeDisks() error {
 	if l.full.Load() {
+		if l.probeBackoff.Load() > 0 {
+			l.probeBackoff.Add(-1)
+			return l.WriteError()
+		}
 		if err := l.probeNextWrites(); err != nil {
 			return err
 		}
@@ -56,7 +65,15 @@ func (l *Log) probe(folder string, size int64) error {
 	name := path.Join(folder, probeName)
 	file, err := l.fs.Open(name, vfs.Write|vfs.Create)
 	if err == nil {
-		err = cmp.Or(allocate(file, size), file.Close())
+		err = vfs.Allocate(file, size)
+		writesZeros := errors.Is(err, errors.ErrUnsupported)
+		if writesZeros {
+			err = allocate(file, size)
+		}
+		if err = cmp.Or(err, file.Close()); writesZeros && vfs.IsFull(err) {
+			written, _ := l.fs.Stat(name) // after an error, the size is 0
+			l.probeBackoff.Store(written.Size / probeBytesPerCheck)
+		}
 		_ = l.fs.Remove(name) // the next probe reuses a leftover
 	}
 	if !vfs.IsFull(err) {

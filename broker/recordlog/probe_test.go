@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"golang.org/x/sys/unix"
 
@@ -48,6 +49,44 @@ func TestQuotaKeepsTheDiskFullUntilAWriteSucceeds(t *testing.T) {
 	if files := fmt.Sprint(disk.Files()); strings.Contains(files, probeName) {
 		t.Errorf("a probe is left in %s", files)
 	}
+}
+
+// probeCountingFS counts the probes of the journal's directory.
+type probeCountingFS struct {
+	quotaFS
+	probes atomic.Int64
+}
+
+func (f *probeCountingFS) Open(name string, mode vfs.Mode) (vfs.File, error) {
+	if strings.HasSuffix(name, "journal/"+probeName) {
+		f.probes.Add(1)
+	}
+	return f.quotaFS.Open(name, mode)
+}
+
+func TestLargeProbesBackOffWithoutAllocate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := &probeCountingFS{quotaFS: quotaFS{vfs.NewMem()}}
+		cfg := reserving(disk)
+		cfg.JournalFileSize = 20 << 20
+		disk.SetCapacity(39 << 20) // too small for two standby files
+		l := open(t, cfg)
+		synctest.Wait()
+		disk.SetCapacity(disk.Used() + 17<<20) // each probe writes this much, so two checks skip theirs
+		for range 6 {
+			if l.checkSpace(); !l.DiskFull() || !vfs.IsFull(l.WriteError()) {
+				t.Fatalf("disk full: %v, write error: %v", l.DiskFull(), l.WriteError())
+			}
+		}
+		if n := disk.probes.Load(); n != 2 {
+			t.Errorf("got %d probes in 6 checks, want 2", n)
+		}
+		disk.SetCapacity(0)
+		if l.checkSpace(); l.DiskFull() {
+			t.Error("the disk is still full")
+		}
+		must(t, l.WriteError(), l.Close())
+	})
 }
 
 // inodelessFS always reports that it has no free inodes, as some network file systems do.

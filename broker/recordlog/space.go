@@ -40,6 +40,9 @@ type space struct {
 
 	writeError atomic.Pointer[error] // see WriteError; the first checkSpace sets it
 
+	// probeBackoff is the number of checks of the free space that skip the probe.
+	probeBackoff atomic.Int64
+
 	// outOfFiles is the number of checks of the free space for which OutOfFiles still holds.
 	outOfFiles atomic.Int64
 }

@@ -146,10 +146,10 @@ func (p *Pair) compareStream(source, local Stream) {
 
 func (p *Pair) compareMapping(source, local Mapping) {
 	p.note("filters", critical, !slices.Equal(canonicalFilters(source.Filters), canonicalFilters(local.Filters)))
-	p.note("batch size", critical, source.BatchSize != local.BatchSize)
-	p.note("batch window", critical, source.BatchWindowSeconds != local.BatchWindowSeconds)
+	p.note("batch size", minor, source.BatchSize != local.BatchSize)
+	p.note("batch window", minor, source.BatchWindowSeconds != local.BatchWindowSeconds)
 	p.note("tumbling window", critical, source.TumblingWindowSeconds != local.TumblingWindowSeconds)
-	p.note("parallelization factor", critical, source.Parallel != local.Parallel)
+	p.note("parallelization factor", minor, source.Parallel != local.Parallel)
 	p.note("retries", critical, source.Retries != local.Retries)
 	p.note("maximum record age", critical, source.MaxAgeSeconds != local.MaxAgeSeconds)
 	p.note("bisection", critical, source.Bisect != local.Bisect)
@@ -161,7 +161,8 @@ func (p *Pair) compareMapping(source, local Mapping) {
 }
 
 func (p *Pair) compareQueue(source, local Queue) {
-	p.note("visibility timeout", critical, source.VisibilitySeconds != local.VisibilitySeconds)
+	p.note("visibility timeout", critical, local.VisibilitySeconds < source.VisibilitySeconds) // records return while a worker has them
+	p.note("visibility timeout", minor, local.VisibilitySeconds > source.VisibilitySeconds)
 	p.note("maximum receives", critical, source.MaxReceives != local.MaxReceives)
 }
 

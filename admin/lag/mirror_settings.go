@@ -60,7 +60,7 @@ func (m *Mirror) settingsRisks() (risks []Risk) {
 		risks = append(risks, Risk{Effect: RiskChanges, What: d.Title(), Routine: !d.Critical})
 	}
 	if m.SettingsUnknown != "" {
-		risks = append(risks, Risk{Effect: RiskUnknown, What: "the source's settings: " + m.SettingsUnknown, Routine: !m.CoversRole})
+		risks = append(risks, Risk{Effect: RiskUnknown, What: "the source's settings: " + m.SettingsUnknown, Routine: true, Unverified: m.CoversRole})
 	}
 	if m.TagsUnknown {
 		risks = append(risks, Risk{Effect: RiskUnknown, What: "the source's tags, which the role's key may not list", Routine: true})

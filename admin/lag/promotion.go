@@ -18,6 +18,8 @@ type Risk struct {
 	What   string     `json:"what"`
 	// Routine means that a healthy mirror has this risk too, because its copy is asynchronous.
 	Routine bool `json:"routine,omitempty"`
+	// Unverified marks a routine risk that stands for a check which could not run. It is a warning, and fails a strict drill.
+	Unverified bool `json:"unverified,omitempty"`
 	// Consumer is the kind and the name of the consumer whose position causes the risk, if there is one.
 	Consumer string `json:"consumer,omitempty"`
 	Records  uint64 `json:"records,omitempty"` // the number of records, if What has one
@@ -25,8 +27,11 @@ type Risk struct {
 	catchesUp bool // a planned promotion waits until this risk is gone
 }
 
-// AffectsPlannedPromotion reports whether the risk is unusual, and remains after the wait for the source.
-func (r Risk) AffectsPlannedPromotion() bool { return !r.Routine && !r.catchesUp }
+// NeedsWarning reports whether the risk is unusual or unverified.
+func (r Risk) NeedsWarning() bool { return !r.Routine || r.Unverified }
+
+// AffectsPlannedPromotion reports whether the risk needs a warning, and remains after the wait for the source.
+func (r Risk) AffectsPlannedPromotion() bool { return r.NeedsWarning() && !r.catchesUp }
 
 // RiskEffect is what a Risk does to records.
 type RiskEffect string
@@ -73,7 +78,7 @@ func (m *Mirror) recordRisks() (risks []Risk) {
 	if m.SourceIsStalled {
 		risks = append(risks, Risk{Effect: RiskLoses, What: "an unknown number of records, because the source is a stalled mirror"})
 	} else if m.SourceIsMirror {
-		risks = append(risks, Risk{Effect: RiskUnknown, What: "the lag of the source, which is a mirror itself"})
+		risks = append(risks, Risk{Effect: RiskUnknown, What: "the lag of the source, which is a mirror itself", Routine: true, Unverified: true})
 	}
 	if m.Gaps > 0 {
 		risks = append(risks, Risk{Effect: RiskLoses, What: "the records of " + words.Plural(m.Gaps, "gap") + " in the copy"})
@@ -160,7 +165,7 @@ func (m *Mirror) repeatRisks(s MirrorStandby) (risks []Risk) {
 	switch o := s.OutOfOrder; {
 	case o == nil && isQueue && s.FollowedMs != 0 && s.Error == "":
 		what := "how many acknowledged records " + s.Title() + " repeats: both sites need release 1.3.0 to count them"
-		risks = append(risks, Risk{Effect: RiskUnknown, What: what, Routine: !m.CoversRole})
+		risks = append(risks, Risk{Effect: RiskUnknown, What: what, Routine: true, Unverified: m.CoversRole})
 	case o == nil || o.Records == 0:
 	case o.Failed && isQueue:
 		add(o.Records, false, "after a dead letter or an undeliverable record: restore or acknowledge the dead letters at the source")
@@ -188,10 +193,10 @@ func (n NonStandby) risk() Risk {
 	return Risk{Effect: RiskUnknown, Consumer: title, What: "what " + title + " skips or repeats, because it is not a standby: create it again with --standby"}
 }
 
-// PromotionWarnings returns the risks of a promotion with this status that are not routine.
+// PromotionWarnings returns the risks of a promotion with this status that need a warning.
 func (m *Mirror) PromotionWarnings() (warnings []string) {
 	for _, r := range m.Risks() {
-		if !r.Routine {
+		if r.NeedsWarning() {
 			warnings = append(warnings, r.String())
 		}
 	}

@@ -49,6 +49,22 @@ func TestPromotionWarnsOfAllButTheUsualLag(t *testing.T) {
 	}
 }
 
+// Release 1.2.0 passes the drill of such a mirror.
+func TestChecksThatCannotRunOnlyWarn(t *testing.T) {
+	m := &Mirror{
+		State: MirrorCopying, CoversRole: true, SourceIsMirror: true, SettingsUnknown: "no permission",
+		Standbys: []MirrorStandby{{Kind: "queue", Name: "jobs", FollowedMs: 9}},
+	}
+	for _, r := range m.Risks() {
+		if !r.Routine {
+			t.Errorf("the drill fails: %s", r)
+		}
+	}
+	if got := m.PromotionWarnings(); len(got) != 3 {
+		t.Errorf("got %q, want 3 warnings", got)
+	}
+}
+
 func TestFailingMappingIsOutOfOrderOnlyWithSeveralLanes(t *testing.T) {
 	saved := map[uint32]*pb.MappingCheckpoint{0: {}, 1: {Error: &pb.ChannelError{Failures: 3}}}
 	for lanes, want := range map[uint32]OutOfOrder{1: {}, 4: {Records: 400, Failed: true}} {

@@ -42,7 +42,7 @@ var drillChanges = []drillChange{
 	{consumer: "queue", name: "trim", counted: true, apply: (*drillCase).trimMirror},
 	{consumer: "application", name: "retention", apply: atEitherSite("stream retention STREAM --max-size 10GiB --yes")},
 	{consumer: "queue", name: "new standby", harmless: true, apply: func(c *drillCase) { c.recreate(c.b, "--standby --from latest") }},
-	{consumer: "mapping", name: "batch size", apply: atEitherSite("mapping update ID --batch-size 3")},
+	{consumer: "mapping", name: "batch size", harmless: true, apply: atEitherSite("mapping update ID --batch-size 3")},
 	{consumer: "application", name: "progress", harmless: true, apply: func(c *drillCase) { c.finishWork(c.a) }},
 	{consumer: "mapping", name: "split", harmless: true, apply: (*drillCase).splitSource},
 }

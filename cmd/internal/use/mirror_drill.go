@@ -43,10 +43,13 @@ func (c *mirrorPromoteCmd) drillMirrors(e *cli.Env, client *kinesis.Client, list
 		return err
 	}
 	rows := append(c.risks(e, client, list), late...)
-	unusual := 0
+	unusual, unverified := 0, 0
 	for _, r := range rows {
-		if !r.Routine {
+		switch {
+		case !r.Routine, r.Unverified && c.Strict:
 			unusual++
+		case r.Unverified:
+			unverified++
 		}
 	}
 
@@ -55,12 +58,17 @@ func (c *mirrorPromoteCmd) drillMirrors(e *cli.Env, client *kinesis.Client, list
 		fmt.Fprint(w, "STREAM\tUSUAL\tEFFECT\tWHAT\n")
 		for _, r := range rows {
 			usual := "NO"
-			if r.Routine {
+			if r.Unverified {
+				usual = "?"
+			} else if r.Routine {
 				usual = "yes"
 			}
 			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", cmp.Or(r.Stream, "-"), usual, r.Effect, e.Advice(cell(r.What)))
 		}
 	})
+	if unverified > 0 {
+		fmt.Fprintf(e.Stderr, "warning: %s could not run, so a failover may cost more; to fail in that case, add --strict\n", text.Plural(unverified, "check"))
+	}
 	if err == nil && unusual > 0 {
 		return fmt.Errorf("a failover has %s beyond the usual lag; 'shardstream mirror status NAME' has the fixes", text.Plural(unusual, "risk"))
 	}
@@ -96,8 +104,8 @@ func (c *mirrorPromoteCmd) awaitComparisons(e *cli.Env, client *kinesis.Client, 
 		if isOld(m) {
 			what := "the latest changes of consumers, because the comparison with the source has not finished in time"
 			onlyCopyIsLate := *m.ComparedMs >= sinceMs[m.Stream] // as with a long poll interval; other rows judge its age
-			routine := onlyCopyIsLate || !m.CoversRole || c.Timeout < comparisonTimeout
-			rows = append(rows, drillRow{m.Stream, lag.Risk{Effect: lag.RiskUnknown, What: what, Routine: routine}})
+			unverified := !onlyCopyIsLate && m.CoversRole && c.Timeout >= comparisonTimeout
+			rows = append(rows, drillRow{m.Stream, lag.Risk{Effect: lag.RiskUnknown, What: what, Routine: true, Unverified: unverified}})
 		}
 	}
 	return rows, nil

@@ -21,6 +21,7 @@ type mirrorPromoteCmd struct {
 	Role      string `env:"-" placeholder:"NAME" help:"With --all, promote only the mirrors of this role."`
 	Force     bool   `env:"-" help:"Do not wait for the source. Records and checkpoints that were not copied yet stay there."`
 	DryRun    bool   `env:"-" help:"Change nothing, and report what a forced promotion would lose or redeliver now."`
+	Strict    bool   `env:"-" help:"With --dry-run, also fail if a check could not run, such as the comparison of settings."`
 	NewShards bool   `env:"-" help:"Close each open shard, and continue in new shards, as release 1.1.0 does. Some consumers then skip records."`
 	yesFlag
 }
@@ -34,7 +35,7 @@ A promotion can't be undone. To see the numbers again, repeat the command with t
 --all prints its warnings before it asks, and promotes nothing until every mirror is ready, unless you add --force.
 
 --dry-run is the failover drill. It waits up to 25 seconds for a new comparison of each consumer with the source. It exits
-with 1 if a failover would cost more than the usual lag of a healthy mirror, or if it can't tell.
+with 1 if a failover would cost more than the usual lag of a healthy mirror.
 
 Examples:
   shardstream mirror promote orders
@@ -49,6 +50,8 @@ func (c *mirrorPromoteCmd) Run(e *cli.Env) error {
 	switch {
 	case c.Role != "" && !c.All:
 		return cli.Usagef("--role needs --all")
+	case c.Strict && !c.DryRun:
+		return cli.Usagef("--strict needs --dry-run")
 	case c.DryRun:
 		return c.drill(e)
 	case c.All:

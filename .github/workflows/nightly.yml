@@ -53,5 +53,7 @@ jobs:
         if: always()
         with:
           name: logs
-          path: .cache/qualify
+          path: |
+            .cache/qualify
+            **/testdata/fuzz
           include-hidden-files: true

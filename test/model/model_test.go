@@ -3,6 +3,7 @@
 package model
 
 import (
+	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -10,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -100,6 +102,8 @@ func TestMain(m *testing.M) {
 	os.Exit(proctest.Run(&program, m.Run))
 }
 
+var firstSeed = flag.Uint64("from", uint64(rand.Uint32()), "the first seed with SHARDSTREAM_LONG")
+
 // TestModel runs the seed in SHARDSTREAM_SEED, or with SHARDSTREAM_LONG new seeds for
 // SHARDSTREAM_MINUTES, or else shortSeeds.
 func TestModel(t *testing.T) {
@@ -119,11 +123,12 @@ func TestModel(t *testing.T) {
 	case os.Getenv("SHARDSTREAM_SEED") != "":
 		play(proctest.Seed(t), steps)
 	case os.Getenv("SHARDSTREAM_LONG") != "":
+		var started atomic.Uint64
 		end := time.Now().Add(time.Duration(proctest.Count(t, "SHARDSTREAM_MINUTES", 30)) * time.Minute)
 		for range proctest.Count(t, "SHARDSTREAM_JOBS", 3) {
 			players.Go(func() {
 				for !t.Failed() && time.Now().Before(end) {
-					play(uint64(rand.Uint32()), steps)
+					play(*firstSeed+started.Add(1)-1, steps)
 				}
 			})
 		}

@@ -12,7 +12,8 @@ const gateNemeses = "power-torn power-thin lag-then-power " +
 	"membership-kill upgrade everything"
 
 // gate returns the suites that a release must pass. They have either found faults of the product, or are the only check of
-// something that users get. The suite ci installs tools that later suites use.
+// something that users get. Their seeds are fixed, so that an urgent fix does not wait for an old, rare fault.
+// The suite ci installs tools that later suites use.
 func gate() []suite {
 	return []suite{
 		{
@@ -33,11 +34,11 @@ func gate() []suite {
 			name: "gate-chaos", limit: 40 * time.Minute, proof: episodePassed,
 			list: `for nemesis in ` + gateNemeses + `; do echo $nemesis all; echo $nemesis two; done`, steps: eachLine,
 			command: `make test-long ONLY=chaos ACKNOWLEDGE=$2 ` +
-				`CHAOS="--once --length 20 --queues --leases --nemesis $1 --seed $SEED --report $LOG.html"`,
+				`CHAOS="--once --length 20 --queues --leases --nemesis $1 --seed 1 --report $LOG.html"`,
 		},
 		{
 			name: "gate-models", limit: 15 * time.Minute, list: `printf '%s\n' sim-all sim-two model`, steps: eachLine,
-			command: "SHARDSTREAM_MINUTES=3 make test-long ONLY=soak SOAK=$1 SCHEDULES=1000", proof: somePassed,
+			command: "SHARDSTREAM_MINUTES=3 make test-long ONLY=soak SOAK=$1 SEED=1 SCHEDULES=1000", proof: somePassed,
 		},
 		{name: "disasters", limit: 15 * time.Minute, command: "make " + minio + "/minio test-long ONLY=disasters", proof: goTestPassed},
 		{
@@ -47,7 +48,7 @@ func gate() []suite {
 		},
 		{
 			name: "gate-lake", limit: 15 * time.Minute, proof: goTestPassed + "TestLakeUnderFaults ", excused: "no tests to run",
-			command: "make test-outside ONLY=lake RUN=UnderFaults RECORDS=500000",
+			command: "SHARDSTREAM_SEED=1 make test-outside ONLY=lake RUN=UnderFaults RECORDS=500000",
 		},
 		part("test-long", "overload", 10*time.Minute),
 		part("test-outside", "proxies", 10*time.Minute),

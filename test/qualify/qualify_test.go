@@ -195,8 +195,11 @@ func TestNightlyRunsTheStalestSlice(t *testing.T) {
 	expect(t, " nightly", "pq", true)
 	expect(t, " nightly", "", true, "stalest slice is r") // its step has not changed
 	shell(t, commit)
-	expect(t, "first", "p", true)
-	expect(t, " nightly", "pq", true)
+	t.Setenv("DO_p", "touch new")
+	expect(t, " nightly", "p", false, "first +VOID")
+	t.Setenv("DO_p", "")
+	shell(t, "rm new")
+	expect(t, " nightly", "", true, "stalest slice is r")
 	expect(t, "pq nightly", "pq", true)
 	expect(t, "typo nightly", "", false)
 	shell(t, commit)

@@ -74,7 +74,8 @@ func operationSuites() []suite {
 func platformSuites() []suite {
 	return []suite{
 		{
-			name: "lake", limit: 2 * time.Hour, markdown: everyStep, command: "make test-outside ONLY=lake", proof: goTestPassed,
+			name: "lake", limit: 2 * time.Hour, markdown: everyStep, proof: goTestPassed,
+			command: "SHARDSTREAM_SEED=$SEED make test-outside ONLY=lake",
 			excused: `SKIP: TestBuckets/s3 `, // the suite disasters runs it
 		},
 		{name: "oracles", limit: 30 * time.Minute, command: "SHARDSTREAM_SEED=$SEED make test-outside ONLY=oracles", proof: goTestPassed},
@@ -93,15 +94,16 @@ func repeatSuites() []suite {
 		{
 			name: "repeats", limit: 2 * time.Hour, markdown: `^unit$`,
 			list: "make list-REPEATS | grep -vx race", steps: eachLine, // the soak includes all of race
-			command: "make test-long ONLY=repeats REPEATS=$1", proof: gotestsumDone + "|" + nodePassed, excused: leftToOthers,
-		},
-		{
-			name: "fuzz", limit: 75 * time.Minute, list: "make fuzz-targets", steps: matches(`^(\S+:Fuzz\w*)$`),
-			command: "make fuzz FUZZTIME=1m FUZZ=$1", proof: `^fuzz: .* execs: [1-9]`,
+			command: "GOFLAGS=-count=1 make test-long ONLY=repeats REPEATS=$1", proof: gotestsumDone + "|" + nodePassed, excused: leftToOthers,
 		},
 		{
 			name: "bench", limit: 75 * time.Minute, list: "make list-PARTS", steps: matches(`^bench\.(\S+)$`),
 			command: "make bench ONLY=$1 QUICK=1", proof: goTestPassed + "|" + pytestPassed + "|" + figures,
+		},
+		// It is last, because a failing input changes the tree, which ends the run.
+		{
+			name: "fuzz", limit: 75 * time.Minute, list: "make fuzz-targets", steps: matches(`^(\S+:Fuzz\w*)$`),
+			command: "make fuzz FUZZTIME=1m FUZZ=$1", proof: `^fuzz: .* execs: [1-9]`,
 		},
 	}
 }

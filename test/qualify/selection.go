@@ -58,20 +58,18 @@ func (q qualifier) lookUp(name string) ([]suite, error) {
 	return all[i : i+1], nil
 }
 
-// stalestSlice returns the slice of the suite that has not run for the longest time. A failure counts as a run, so that
-// a broken suite does not stop the rotation.
+// stalestSlice returns the slice whose first suite has not run for the longest time. So a slice that fails or ends
+// early does not stop the rotation.
 func (q qualifier) stalestSlice() ([]suite, error) {
 	var stalest slice
 	var oldest time.Time
 	for _, candidate := range q.rotation {
-		for _, s := range candidate.suites {
-			j, err := readJournal(s, q.tree)
-			if err != nil {
-				return nil, err
-			}
-			if ran := j.lastRun(); stalest.name == "" || ran.Before(oldest) {
-				stalest, oldest = candidate, ran
-			}
+		j, err := readJournal(candidate.suites[0], q.tree)
+		if err != nil {
+			return nil, err
+		}
+		if ran := j.lastRun(); stalest.name == "" || ran.Before(oldest) {
+			stalest, oldest = candidate, ran
 		}
 	}
 	q.progress("the stalest slice is %s", stalest.name)

@@ -52,7 +52,10 @@ func summarize(s suite, j journal, t tree) row {
 			if r.outcome != failed {
 				r.outcome = last.Outcome
 			}
-			r.notes = append(r.notes, fmt.Sprintf("%s: %s, with SEED=%d, see %s", title, last.Why, last.Seed, last.Log))
+			if strings.Contains(s.command, "$SEED") {
+				title += fmt.Sprintf(" (SEED=%d)", last.Seed)
+			}
+			r.notes = append(r.notes, fmt.Sprintf("%s: %s, see %s", title, last.Why, last.Log))
 			continue
 		}
 		r.passes++

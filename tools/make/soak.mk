@@ -21,7 +21,11 @@ soak-packages:
 soak-broker:
 	$(call long-forms,./broker)
 
-soak-conformance soak-model soak-sweep: soak-%:
+# Unless you set SEED, the model test chooses its seeds.
+soak-model:
+	$(SOAK_TEST) ./test/model $(if $(filter-out file,$(origin SEED)),-from=$(SEED))
+
+soak-conformance soak-sweep: soak-%:
 	$(SOAK_TEST) ./test/$*
 
 soak-workers:
@@ -37,7 +41,7 @@ soak-mirrors:
 	$(SOAK_TEST) -run '^TestSchedules$$' ./gateway/mirrors/copier -runs=2000 -from=$(SEED)
 
 # The simulation's seeds begin at SEED. SCHEDULES overrides their number.
-SIM_FLAGS = -from=$(SEED) $(SCHEDULES:%=-runs=%)
+SIM_FLAGS = -from=$(SEED) $(addprefix -runs=,$(SCHEDULES))
 
 soak-sim-all:
 	$(SOAK_TEST) -run '^TestSchedules$$' ./test/sim $(SIM_FLAGS)

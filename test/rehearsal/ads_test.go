@@ -47,14 +47,14 @@ func openAds(s *site, log *logbook) *ads {
 	admin := s.client(s.endpoint(), s.links.Clients, keyOf("ADMIN"))
 	const perRequest = 128
 	for range backlog / logRecord / perRequest {
-		testkit.Must(s.t, a.put(s.t.Context(), admin, incompressible(perRequest)...))
+		testkit.Must(s.t, a.put(s.t.Context(), admin, incompressible(perRequest, logRecord)...))
 	}
 	return a
 }
 
-func incompressible(count int) (records [][]byte) {
+func incompressible(count, size int) (records [][]byte) {
 	for range count {
-		data := make([]byte, logRecord)
+		data := make([]byte, size)
 		rand.Read(data)
 		records = append(records, data)
 	}
@@ -63,7 +63,7 @@ func incompressible(count int) (records [][]byte) {
 
 func (a *ads) send(ctx context.Context, k *kinesis.Client, count int) {
 	began := time.Now()
-	err := a.put(ctx, k, incompressible(count)...)
+	err := a.put(ctx, k, incompressible(count, logRecord)...)
 	throttled := err != nil && strings.Contains(err.Error(), "tenant ads")
 	if throttled {
 		a.throttled.Add(1)
@@ -132,8 +132,7 @@ func (a *ads) replayShard(ctx context.Context, shard types.Shard) (reads []histo
 			continue
 		}
 		for _, r := range out.Records {
-			place := history.Place{ShardID: *shard.ShardId, SequenceNumber: *r.SequenceNumber}
-			reads = append(reads, history.Read{Place: place, Key: *r.PartitionKey, Value: digest(r.Data)})
+			reads = append(reads, readOf(*shard.ShardId, r))
 		}
 		if *out.MillisBehindLatest == 0 {
 			break

@@ -4,10 +4,7 @@ package rehearsal
 
 import (
 	"context"
-	"math/rand/v2"
-	"os"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -17,70 +14,50 @@ import (
 )
 
 // shift is the time between the starts of two incidents. Each lasts for two shifts, and so outlasts --replace-after.
-const shift = 50 * time.Second
+const shift = 45 * time.Second
 
 // An incident lasts until its context ends, and then removes its cause.
-type incident struct {
-	name string
-	run  func(context.Context) error
-}
+type incident func(context.Context) error
 
 // week has the targets of the incidents.
 type week struct {
 	*site
-	log  *logbook
-	shop *shop
-	ads  *ads
+	schedule schedule
+	log      *logbook
+	shop     *shop
+	ads      *ads
 }
 
-// plan draws the order and the victims. SHARDSTREAM_INCIDENTS replaces the order with a list of names.
-func (w week) plan(seed uint64) []incident {
-	rnd := rand.New(rand.NewPCG(seed, 0))
-	dark := zones[rnd.IntN(len(zones))]
-	others := slices.DeleteFunc(slices.Clone(w.Brokers), func(n *cluster.Node) bool { return n.Zone == dark })
-	slow := others[rnd.IntN(len(others))]
-	all := []incident{
-		{"runaway", w.ads.runAway},
-		{"zone", func(ctx context.Context) error { return w.loseZone(ctx, dark) }},
-		{"link", func(ctx context.Context) error { return w.slowDown(ctx, slow) }},
-		{"bucket", w.loseBucket},
-		{"replay", w.ads.replay},
-		{"keys", w.rotateKeys},
-		{"brokers", w.addBrokers},
+func (w week) incidents() map[string]incident {
+	return map[string]incident{
+		"runaway":   w.ads.runAway,
+		"zone":      w.loseZone,
+		"link":      w.slowDownLink,
+		"bucket":    w.loseBucket,
+		"replay":    w.ads.replay,
+		"keys":      w.rotateKeys,
+		"brokers":   w.addBrokers,
+		"full-disk": w.fillDisk,
+		"slow-disk": w.slowDownDisk,
 	}
-	rnd.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-	w.t.Logf("the zone outage hits zone %s, and the slow link broker %s", dark, slow.Name)
-	names := os.Getenv("SHARDSTREAM_INCIDENTS")
-	if names == "" {
-		return all
-	}
-	var chosen []incident
-	for name := range strings.SplitSeq(names, ",") {
-		i := slices.IndexFunc(all, func(i incident) bool { return i.name == name })
-		if i < 0 {
-			w.t.Fatalf("SHARDSTREAM_INCIDENTS: there is no incident %q", name)
-		}
-		chosen = append(chosen, all[i])
-	}
-	return chosen
 }
 
 // play overlaps each incident with the previous one, and then with the next one. It returns when each one ran.
-func (w week) play(plan []incident) map[string]span {
+func (w week) play() map[string]span {
 	times := make(map[string]span)
 	var running sync.WaitGroup
 	defer running.Wait()
-	for _, i := range plan {
+	for _, name := range w.schedule.order {
 		at := span{time.Now(), time.Now().Add(2 * shift)}
-		times[i.name] = at
+		times[name] = at
 		running.Go(func() {
 			ctx, cancel := context.WithDeadline(w.t.Context(), at.to)
 			defer cancel()
-			tell(w.t, "BEGIN %s", i.name)
-			if err := i.run(ctx); err != nil {
-				w.t.Errorf("%s: %v", i.name, err)
+			tell(w.t, "BEGIN %s", name)
+			if err := w.incidents()[name](ctx); err != nil {
+				w.t.Errorf("%s: %v", name, err)
 			}
-			tell(w.t, "END %s", i.name)
+			tell(w.t, "END %s", name)
 		})
 		_ = wait.For(w.t.Context(), shift)
 	}
@@ -100,13 +77,15 @@ func (w week) hold(ctx context.Context, begin, end func(*machines), symptoms ...
 	return w.change(end)
 }
 
-func (w week) loseZone(ctx context.Context, zone string) error {
+func (w week) loseZone(ctx context.Context) error {
+	zone := w.schedule.darkZone
 	down := func(node string) symptom { return symptom{node + " is down", "broker " + node + " .*does not respond"} }
 	return w.hold(ctx, func(m *machines) { m.darkZone = zone }, func(m *machines) { m.darkZone = "" }, down(zone+"1"), down(zone+"2"))
 }
 
-// slowDown has no symptom of its own, because a link that carries its traffic in time degrades nothing.
-func (w week) slowDown(ctx context.Context, broker *cluster.Node) error {
+// slowDownLink has no symptom of its own, because a link that carries its traffic in time degrades nothing.
+func (w week) slowDownLink(ctx context.Context) error {
+	broker := w.broker(w.schedule.slowLink)
 	return w.hold(ctx, func(m *machines) { m.slow = broker }, func(m *machines) { m.slow = nil })
 }
 

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -21,6 +22,8 @@ const anyAlarm = `^(warning|critical) `
 
 var (
 	slowOrders    = symptom{"the shop's puts fail or are slow", anyAlarm}
+	failingViews  = symptom{"the puts to the stream with a size limit fail", anyAlarm}
+	lateFanOut    = symptom{"enhanced fan-out fails or is late", anyAlarm}
 	lateMirror    = symptom{"the mirror lacks recent records", `^critical |^second site: .*mirror`}
 	throttledLogs = symptom{"a quota rejects the puts of ads", `tenant ads`}
 	failingLogs   = symptom{"the puts of ads fail", anyAlarm}
@@ -47,7 +50,7 @@ type report struct {
 	findings string
 }
 
-// logbook compares what clients experience with what the status says. Only observe and add may run concurrently.
+// logbook compares what clients experience with what the status says. Only observe, add and reportedSince may run concurrently.
 type logbook struct {
 	mu      sync.Mutex
 	windows map[symptom]map[time.Time]*tally
@@ -82,6 +85,13 @@ func (l *logbook) add(r report) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.reports = append(l.reports, r)
+}
+
+// reportedSince reports whether a status that began after a time has a finding with the text.
+func (l *logbook) reportedSince(since time.Time, text string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.ContainsFunc(l.reports, func(r report) bool { return r.from.After(since) && strings.Contains(r.findings, text) })
 }
 
 // degradations joins degraded windows. A window without observations does not end a degradation, because calls may hang.

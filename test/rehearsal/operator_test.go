@@ -93,7 +93,7 @@ func (o *operator) enlarge(broker string) bool {
 		if n.Name == broker && diskSize+o.enlarged[broker] < largestDisk {
 			o.enlarged[broker] += diskSize / 2
 			tell(o.t, "the operator enlarges the disk of %s", broker)
-			if err := n.ResizeDisk(diskSize + o.enlarged[broker]); err != nil {
+			if err := o.resizeDisk(n, diskSize+o.enlarged[broker]); err != nil {
 				o.t.Error(err)
 			}
 			return true

@@ -7,7 +7,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"math/rand/v2"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -25,9 +24,8 @@ const putPatience = time.Minute
 // A producer writes to one stream. It sends each record in only one call of the SDK, so a second copy is a duplicate.
 type producer struct {
 	stream  string
-	shards  []types.Shard
+	shards  []types.Shard // before any reshard
 	history *history.History
-	next    atomic.Int64
 }
 
 func newProducer(t *testing.T, k *kinesis.Client, stream string, shards int32) *producer {
@@ -38,13 +36,26 @@ func newProducer(t *testing.T, k *kinesis.Client, stream string, shards int32) *
 // digest is what the history stores of a record's data.
 func digest(data []byte) string { return fmt.Sprintf("%.12x", sha256.Sum256(data)) }
 
-// put fails unless all records were acknowledged. The first shard gets a quarter of the records in addition to its share.
+// digested replaces the values of reads with their digests.
+func digested(reads []history.Read) []history.Read {
+	for i := range reads {
+		reads[i].Value = digest([]byte(reads[i].Value))
+	}
+	return reads
+}
+
+func readOf(shard string, r types.Record) history.Read {
+	return history.Read{Place: history.Place{ShardID: shard, SequenceNumber: *r.SequenceNumber}, Key: *r.PartitionKey, Value: digest(r.Data)}
+}
+
+// put gives each record a random partition key, and fails unless all records were acknowledged.
+// The first shard gets a quarter of the records in addition to its share.
 func (p *producer) put(ctx context.Context, k *kinesis.Client, records ...[]byte) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), putPatience)
 	defer cancel()
 	in := &kinesis.PutRecordsInput{StreamName: &p.stream}
 	for _, data := range records {
-		entry := types.PutRecordsRequestEntry{PartitionKey: new(fmt.Sprint(p.next.Add(1))), Data: data}
+		entry := types.PutRecordsRequestEntry{PartitionKey: new(fmt.Sprintf("%016x", rand.Uint64())), Data: data}
 		if rand.IntN(4) == 0 {
 			entry.ExplicitHashKey = new("0")
 		}
@@ -90,10 +101,7 @@ func (p *producer) verify(t *testing.T, k *kinesis.Client) (all []history.Read) 
 	for _, shard := range p.shards {
 		reads, err := history.ReadShard(t.Context(), proctest.Retrying(k), p.oldest(shard))
 		testkit.Must(t, err)
-		for _, r := range reads {
-			r.Value = digest([]byte(r.Value))
-			all = append(all, r)
-		}
+		all = append(all, digested(reads)...)
 	}
 	violations := p.history.Check(all)
 	history.Report(t, p.stream, violations)

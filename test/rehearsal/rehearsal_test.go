@@ -5,6 +5,9 @@ package rehearsal
 import (
 	"context"
 	"fmt"
+	"os"
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -22,18 +25,29 @@ func TestRehearsal(t *testing.T) {
 	if seed == 0 {
 		t.Skip("make test-long ONLY=rehearsal runs it")
 	}
-	s, log := startSite(t), newLogbook()
-	w := week{site: s, log: log, ads: openAds(s, log), shop: openShop(s, log)}
-	plan, watcher := w.plan(seed), s.watch()
+	plan, only := newSchedule(seed), os.Getenv("SHARDSTREAM_INCIDENTS")
+	if only != "" {
+		plan.order = strings.Split(only, ",")
+	}
+	for _, name := range plan.order {
+		if !slices.Contains(incidentNames, name) {
+			t.Fatalf("SHARDSTREAM_INCIDENTS: there is no incident %q", name)
+		}
+	}
+	t.Logf("seed %d: %+v", seed, plan)
+	s, log := startSite(t, plan.slowDisk), newLogbook()
+	w := week{site: s, schedule: plan, log: log, ads: openAds(s, log), shop: openShop(s, log)}
+	views, watcher := openViews(s, log, w.shop.key), s.watch()
 	events := startApplication(s, watcher, load.Config{
 		Stream: "shop-events", Key: w.shop.key, Seed: seed, Style: load.Style{Queue: true, Leases: true, Mappings: true},
 	})
 	clicks := startApplication(s, watcher, load.Config{Stream: "ads-clicks", Key: keyOf("ADS"), Seed: seed + 1})
 	stopOperator := background(t, (&operator{site: s, log: log}).work)
-	stopTraffic := background(t, w.shop.takeOrders, w.shop.watchMirror, w.ads.shipLogs, events.keepResharding, clicks.keepResharding)
+	stopTraffic := background(t, w.shop.takeOrders, w.shop.watchMirror, w.ads.shipLogs, views.write,
+		views.keepResharding, events.keepResharding, clicks.keepResharding)
 
 	_ = wait.For(t.Context(), shift/2) // brokers measure their usual latencies
-	times := w.play(plan)
+	times := w.play()
 	if _, err := s.AwaitStatus(t.Context(), healthyAndAllInUse); err != nil {
 		t.Errorf("the cluster does not recover under load: %v", err)
 	}
@@ -44,6 +58,10 @@ func TestRehearsal(t *testing.T) {
 
 	w.ads.checkRecords()
 	w.shop.checkRecords()
+	trimmedPastReshard := views.checkRecords()
+	if !trimmedPastReshard && only == "" { // a few incidents take too little time
+		t.Error("the size limit has deleted no records past a reshard")
+	}
 	events.checkRecords()
 	clicks.checkRecords()
 	checkCure(t, watcher)
@@ -62,16 +80,24 @@ func healthyAndAllInUse(s cluster.Status) error {
 	return cluster.Healthy(s)
 }
 
-// withoutSpace returns the times in which a disk was full because the bucket could not take the runaway producer's records.
-// No other pair of incidents leaves the cluster without space, and none leaves it without a quorum.
+// withoutSpace returns the times in which a full disk may leave a shard with only one writable replica: while a zone is down,
+// and while the bucket can't take the runaway producer's records. At other times, puts must survive a full disk.
 func withoutSpace(reports []report, times map[string]span) (excused []span) {
-	outage, runaway := times["bucket"], times["runaway"]
-	if outage.from.Sub(runaway.from).Abs() > 3*shift/2 {
-		return nil
+	var outages []span
+	meet := func(a, b string, shifts time.Duration) bool {
+		return times[a].from.Sub(times[b].from).Abs() < shifts*shift+shift/2
 	}
-	outage.to = outage.to.Add(verdict.MaxSilence) // uploads need time to catch up
+	if meet("bucket", "runaway", 1) {
+		outages = append(outages, times["bucket"])
+	}
+	if meet("zone", "full-disk", 2) { // the disk can fill just as the zone returns
+		outages = append(outages, times["zone"])
+	}
+	for i := range outages {
+		outages[i].to = outages[i].to.Add(verdict.MaxSilence) // uploads and replicas need time to catch up
+	}
 	for _, r := range reports {
-		if r.overlaps(outage) && fullDisk.MatchString(r.findings) {
+		if slices.ContainsFunc(outages, r.overlaps) && fullDisk.MatchString(r.findings) {
 			excused = append(excused, span{r.from.Add(-lookEvery), r.to.Add(lookEvery)})
 		}
 	}

@@ -28,13 +28,14 @@ const (
 	lateCopy    = 15 * time.Second
 )
 
-// shop is the well-behaved tenant's encrypted stream of orders, with a channel and a mirror.
+// shop is the well-behaved tenant's encrypted stream of orders, with a channel, a mirror and enhanced fan-out applications.
 type shop struct {
 	*site
 	*producer
 	log           *logbook
 	key           *accessKey
 	api, atMirror *kinesis.Client
+	subscribers   []*subscriber
 
 	mu    sync.Mutex
 	calls []call
@@ -53,6 +54,9 @@ func openShop(s *site, log *logbook) *shop {
 	s.mustRun("stream", "encryption", orders, "on")
 	s.mustRun("channel", "create", "orders", orders, "--role", "shop", "--bucket", "s3://lake/orders", "--from", "trim-horizon", "--freshness", "10s")
 	s.mustRun("mirror", "create", orders, "--role", "first-site", "--endpoint", s.mirror.Endpoint())
+	for _, name := range []string{"billing", "shipping", "fraud"} {
+		p.subscribers = append(p.subscribers, startSubscriber(s.t, s.client(s.endpoint(), s.links.Clients, p.key), log, p.producer, name))
+	}
 	return p
 }
 
@@ -62,7 +66,11 @@ func (p *shop) takeOrders(ctx context.Context) {
 	defer open.Wait()
 	every(ctx, orderPace, func(n int) {
 		open.Go(func() {
-			records := make([][]byte, 1+n%2*3)
+			count := 1 + n%2*3
+			if n%20 == 19 {
+				count = 100
+			}
+			records := make([][]byte, count)
 			for i := range records {
 				records[i] = fmt.Appendf(nil, `{"order":%q,"number":%d}`+"\n", rand.Text(), n)
 			}
@@ -118,9 +126,12 @@ func (p *shop) checkAvailability(excused []span) {
 	}
 }
 
-// checkRecords checks the stream, and that the bucket and the second site have each of its records once.
+// checkRecords checks the stream, and that the subscribers, the bucket and the second site have each of its records once.
 func (p *shop) checkRecords() {
 	stored := p.verify(p.t, p.api)
+	for _, s := range p.subscribers {
+		s.checkRecords(stored)
+	}
 
 	p.mustRun("channel", "status", "orders", "--wait")
 	var want []string

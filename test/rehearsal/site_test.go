@@ -14,6 +14,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"shardstream/test/chaos/network"
+	"shardstream/test/chaos/powerfs"
 	"shardstream/test/harness/cluster"
 	"shardstream/test/harness/lake"
 	"shardstream/test/harness/proctest"
@@ -37,15 +38,19 @@ type site struct {
 	gateways, spares     []*cluster.Node // one of each in each zone
 	proxy, store, mirror *cluster.Node
 	batchHost            *network.Host // of the runaway producer and the replay
+	slowDisk             *powerfs.Mount
+	onSlowDisk           *cluster.Node
 	machines             machines
 }
 
-func startSite(t *testing.T) *site {
+// startSite starts the deployment. Only one broker gets a disk that can become slow, because FUSE costs CPU time.
+func startSite(t *testing.T, withSlowDisk string) *site {
 	s := &site{Cluster: cluster.New(t, proctest.Build(t)), t: t}
 	s.machines.peaks = make(map[string]int)
 	s.addNodes()
 	s.createSecrets()
 	s.configureServers()
+	s.mountSlowDisk(s.broker(withSlowDisk))
 	s.configureProxy()
 	s.startStore()
 	s.machines.inService = slices.Concat(s.Brokers, s.gateways, []*cluster.Node{s.mirror})
@@ -59,8 +64,8 @@ func startSite(t *testing.T) *site {
 }
 
 func (s *site) addNodes() {
-	for _, n := range s.AddFounders("a1", "a2", "b1", "b2", "c1", "c2") {
-		n.Zone = n.Name[:1]
+	for _, n := range s.AddFounders(founders...) {
+		n.Zone = zoneOf(n.Name)
 	}
 	for _, zone := range zones {
 		gateway, spare := s.Add(cluster.Gateway, "gateway-"+zone), s.Add(cluster.Broker, zone+"3")
@@ -147,6 +152,10 @@ func (s *site) s3() *s3.Client {
 		Region: "us-east-1", BaseEndpoint: new(s.store.Endpoint()), UsePathStyle: true, HTTPClient: s.HTTP,
 		Credentials: credentials.NewStaticCredentialsProvider(lake.AccessKey, lake.SecretKey, ""),
 	})
+}
+
+func (s *site) broker(name string) *cluster.Node {
+	return s.Brokers[slices.IndexFunc(s.Brokers, func(n *cluster.Node) bool { return n.Name == name })]
 }
 
 func (s *site) endpoint() string { return "https://" + s.proxy.API }

@@ -127,6 +127,13 @@ func (m *Mount) Full(left int64) {
 	m.disk.room = m.disk.used + left
 }
 
+// Resize is like Full, but limits the total size of all files.
+func (m *Mount) Resize(bytes int64) {
+	m.disk.mu.Lock()
+	defer m.disk.mu.Unlock()
+	m.disk.room = bytes
+}
+
 // Lie makes syncs do nothing and report success.
 func (m *Mount) Lie(on bool) {
 	m.disk.mu.Lock()

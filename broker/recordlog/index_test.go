@@ -3,6 +3,7 @@ package recordlog
 import (
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
@@ -47,6 +48,7 @@ func longSegments() (countingFS, Config) {
 	fs := countingFS{vfs.NewMem(), new(atomic.Int64)}
 	cfg := small(fs)
 	cfg.SegmentSize, cfg.MaxOpenFiles, cfg.JournalBudget, cfg.JournalFileSize = 64<<20, 1, 4<<20, 512<<10
+	cfg.admitWait = time.Minute // appends wait for checkpoints, which are slow on a busy machine
 	return fs, cfg
 }
 

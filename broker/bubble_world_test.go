@@ -83,7 +83,7 @@ func inBubbleCluster(t *testing.T, nodes int, f func(c *bubbleCluster), options 
 	}
 	dir := t.TempDir()
 	if raceDetector && os.Getenv("SHARDSTREAM_LONG") == "" && !slices.Contains(underRaceDetector, t.Name()) {
-		t.Skip("too slow with the race detector; `make test` runs this without it, and SHARDSTREAM_LONG=1 with it")
+		t.Skip("too slow with the race detector; `make test ONLY=unit` runs this without it, and SHARDSTREAM_LONG=1 with it")
 	}
 	synctest.Test(t, func(t *testing.T) {
 		c := &bubbleCluster{t: t, net: newBubbleNet(), gossip: new(memnet.Network), logger: slog.New(slog.DiscardHandler)}

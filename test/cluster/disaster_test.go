@@ -30,7 +30,7 @@ type disaster struct {
 var disasters = []struct {
 	name  string
 	zones string // one letter for each broker
-	short bool   // make test plays it
+	short bool   // make test-slow plays it
 	play  func(*disaster)
 }{
 	{"one disk", "abc", false, func(d *disaster) {

@@ -1,6 +1,6 @@
 # The tests of each change.
 
-.PHONY: test-quick test clients
+.PHONY: test-quick test test-slow fast-units smoke clients
 
 # ACKNOWLEDGE=two runs the tests' brokers with `--acknowledge two`. They inherit the flag's variable.
 ifdef ACKNOWLEDGE
@@ -17,14 +17,31 @@ JOBS  := 3
 # Some unit tests wait, so more packages run at once than there are cores.
 PACKAGES = -p $$(($$(getconf _NPROCESSORS_ONLN) + 2))
 
+# `make test` and `make test-slow` divide the tests by package, and each test runs in one of them. The slow packages are
+# those that match SLOW, except for the parts conformance and compat. Of their tests, `make test` runs only the smoke tests.
+# `make test ONLY=PART` ignores this division, and runs the whole part.
+SLOW := ^shardstream/(broker|broker/controller|cmd/shardstream|gateway/(channels/rounds|mappings/pump|mirrors/copier)|test|test/.*)$$
+
+SMOKE_PACKAGES := ./test/cluster ./test/e2e ./broker ./test
+SMOKE_TESTS := TestClusterSurvivesKills TestRollingRestart \
+  TestKillUnderLoad TestReshardUnderLoad TestGoSDKSubscribes TestSignedGoSDK TestSignedBoto3 TestSignedJSSDK TestSignedAWSCLI \
+  TestRecordsAndStreamsSurviveARestart_I1 TestBubblePowerCutOfAll_I1 TestBubblePartition TestUnknownPeersAreRefused_I23 TestRoles_I23 \
+  TestDocsLinks TestBannedImports TestImportsRunDown TestPackageComments TestEachSmokeTestRunsOnce
+SMOKE := ^($(subst $() ,|,$(SMOKE_TESTS)))$$
+
+# `make test-slow` sets this, so that its parts omit what `make test` runs.
+SLOW_ONLY :=
+
 # Most processes of a test live for moments, and need not collect their garbage.
-test-quick test.unit test.conformance test.e2e test.cluster test.chaos test.model test.sweep test.console test.compat: export GOGC := 400
+test-quick fast-units smoke: export GOGC := 400
+test.unit test.conformance test.e2e test.cluster test.chaos test.model test.sweep test.console test.compat: export GOGC := 400
 
 # GOTEST prints a line when a package ends, and GOTEST_EACH when a test ends. Both repeat the failures at the
 # end. FORMAT=standard-verbose shows all that the tests log. `make lint` runs vet.
 gotestsum   = $(GOTESTSUM) --format $(or $(FORMAT),$1) --hide-summary skipped $(if $(REPORTS),--jsonfile $(REPORTS)/$@.$$$$.json)
-GOTEST      = $(call gotestsum,standard-quiet) -- -vet=off -timeout $(if $(SHORT),20m,60m)
-GOTEST_EACH = $(call gotestsum,testname) -- -vet=off -timeout $(if $(SHORT),20m,60m)
+TEST_FLAGS  = -vet=off -timeout $(if $(SHORT),20m,60m) $(if $(SLOW_ONLY),-skip '$(SMOKE)')
+GOTEST      = $(call gotestsum,standard-quiet) -- $(TEST_FLAGS)
+GOTEST_EACH = $(call gotestsum,testname) -- $(TEST_FLAGS)
 
 # UNITS lists the packages that have tests and no part of their own.
 UNITS = $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... \
@@ -48,14 +65,25 @@ with-summary = reports=$$(mktemp -d) && trap 'rm -rf "$$reports"' EXIT || exit; 
   awk -v status=$$status -f tools/make/skipped.awk "$$reports"/*; \
   test $$status = 0
 
-# The suites that mostly wait run beside those that mostly compute.
-## * Run all tests in their short form, and list what a missing tool left out.
+## * Run the unit, conformance, compatibility and smoke tests. `make test-slow` runs the slow tests that this omits.
 test:
-	+@$(call with-summary,-j$(JOBS) $(call parts,unit cluster e2e console model sweep conformance compat packages chaos))
+	+@$(call with-summary,-j$(JOBS) $(if $(ONLY),,fast-units smoke) $(call parts,compat conformance))
+
+# The four longest parts start together, so that those that mostly wait run beside those that mostly compute.
+test-slow: JOBS := 4
+test-slow:
+	@$(MAKE) --no-print-directory test SLOW_ONLY=1 JOBS=$(JOBS) ONLY=unit,cluster,e2e,console,model,sweep,packages,chaos
+
+fast-units: build $(GOTESTSUM)
+	@$(GOTEST) $(SHORT) $(PACKAGES) $$($(UNITS) | grep -vE '$(SLOW)')
+
+smoke: build $(GOTESTSUM)
+	@$(MAKE) --no-print-directory clients
+	@$(GOTEST_EACH) $(SHORT) -count=1 -run '$(SMOKE)' $(SMOKE_PACKAGES)
 
 ## The tests of every package, and the simulations.
 test.unit: build $(GOTESTSUM)
-	@$(GOTEST) $(SHORT) $(PACKAGES) $$($(UNITS))
+	@$(GOTEST) $(SHORT) $(PACKAGES) $$($(UNITS) $(if $(SLOW_ONLY),| grep -E '$(SLOW)'))
 
 # The suites below share bin/shardstream. They need -count=1, because the test cache does not notice changes of that file.
 # Their tests mostly wait, so -parallel does not follow the number of cores.
@@ -64,7 +92,7 @@ test.unit: build $(GOTESTSUM)
 test.conformance: build $(GOTESTSUM)
 	@$(GOTEST) $(SHORT) -count=1 ./test/conformance
 
-# With clients as a prerequisite, `make test` would start this suite last.
+# With clients as a prerequisite, make would start this suite last.
 ## Test the binary with real clients: AWS CLI, boto3, Go and JS SDKs. Kill it with kill -9.
 test.e2e: build $(GOTESTSUM)
 	@$(MAKE) --no-print-directory clients

@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [site, check, lint, race, releases, test]
+        stage: [site, check, lint, race, releases, test, slow]
     steps:
       - uses: actions/checkout@v5
         with:

@@ -69,10 +69,9 @@ with-summary = reports=$$(mktemp -d) && trap 'rm -rf "$$reports"' EXIT || exit; 
 test:
 	+@$(call with-summary,-j$(JOBS) $(if $(ONLY),,fast-units smoke) $(call parts,compat conformance))
 
-# The four longest parts start together, so that those that mostly wait run beside those that mostly compute.
-test-slow: JOBS := 4
+# The suites that mostly wait run beside those that mostly compute.
 test-slow:
-	@$(MAKE) --no-print-directory test SLOW_ONLY=1 JOBS=$(JOBS) ONLY=unit,cluster,e2e,console,model,sweep,packages,chaos
+	@$(MAKE) --no-print-directory test SLOW_ONLY=1 ONLY=unit,cluster,e2e,console,model,sweep,packages,chaos
 
 fast-units: build $(GOTESTSUM)
 	@$(GOTEST) $(SHORT) $(PACKAGES) $$($(UNITS) | grep -vE '$(SLOW)')

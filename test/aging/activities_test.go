@@ -2,6 +2,7 @@ package aging
 
 import (
 	"encoding/xml"
+	"fmt"
 	"net/url"
 	"os"
 	"strings"
@@ -27,6 +28,7 @@ var activities = []activity{
 	{"streams", 5 * time.Second, useStream},
 	{"consumers", 4 * time.Second, useConsumer},
 	{"queues", 6 * time.Second, useQueue},
+	{"lasting-queues", 3 * time.Second, useLastingQueue},
 	{"mappings", 8 * time.Second, useMapping},
 	{"channels", 10 * time.Second, useChannel},
 	{"mirrors", 12 * time.Second, useMirror},
@@ -45,9 +47,12 @@ func settle(c *client) {
 	c.console("PUT", "streams/history/compression", m{"compression": "small"})
 	c.createStream("shifting", m{"ShardCount": 1})
 	c.change("IncreaseStreamRetentionPeriod", "shifting", m{"RetentionPeriodHours": 48})
+	for i := range c.shiftingQueues {
+		c.shiftingQueues[i] = c.createQueue("shifting", fmt.Sprint("shifting-", i))
+	}
 	c.createStream("steady", m{"ShardCount": 2})
 	c.change("EnableEnhancedMonitoring", "steady", m{"ShardLevelMetrics": []string{"ALL"}})
-	c.steadyQueue, c.steadyConsumer = c.createQueue("steady"), c.createConsumer("steady")
+	c.steadyQueue, c.steadyConsumer = c.createQueue("steady", c.name), c.createConsumer("steady")
 	c.createMapping("steady")
 	c.createChannel("steady", "steady")
 	c.createMirror("steady-copy", "steady")
@@ -96,9 +101,16 @@ func useConsumer(c *client) {
 
 func useQueue(c *client) {
 	stream := c.someStream()
-	arn := c.createQueue(stream)
+	arn := c.createQueue(stream, c.name)
 	c.put(stream, 15)
 	c.work(arn)
+}
+
+// useLastingQueue passes large records through several queues, so that a leak per ledger or per cached record shows in a short run.
+func useLastingQueue(c *client) {
+	data := encode(m{"mark": c.name, "note": strings.Repeat("x", 24<<10)})
+	c.kinesis("PutRecord", m{"StreamName": "shifting", "PartitionKey": c.name, "Data": data})
+	c.work(c.shiftingQueues[c.round%len(c.shiftingQueues)])
 }
 
 // useMapping takes a new stream, because the function can't tell two mappings of one stream apart.
@@ -185,7 +197,7 @@ func readOldest(c *client) {
 		for _, r := range records {
 			arrival, _ := at(r, "ApproximateArrivalTimestamp").(float64)
 			age := began.Sub(time.Unix(int64(arrival), 0))
-			c.expect(age < 2*day+time.Minute, "a record is %v old", age)
+			c.expect(age < 2*c.day+time.Minute, "a record is %v old", age)
 		}
 		return len(records) > 0
 	})

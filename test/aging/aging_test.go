@@ -18,7 +18,7 @@ import (
 	"shardstream/test/harness/testkit"
 )
 
-const samplesPerWindow = 20
+const samplesPerWindow = 30
 
 func TestAging(t *testing.T) {
 	setting := os.Getenv("SHARDSTREAM_AGING")
@@ -29,7 +29,7 @@ func TestAging(t *testing.T) {
 	if err != nil || length < time.Minute {
 		t.Fatalf("SHARDSTREAM_AGING=%s: want a duration of at least 1m", setting)
 	}
-	s := startSite(t)
+	s := startSite(t, dayOf(length))
 	testkit.Must(t, s.visit(t.Context(), "lasting", 0, settle))
 
 	r := run{site: s, began: time.Now(), window: length / windows}
@@ -86,7 +86,7 @@ func (r run) watch(t *testing.T) (samples [windows][]sample) {
 				samples[w] = append(samples[w], s)
 			}
 			// A fixed pause would always meet the same phase of an activity.
-			pause := max(r.window/samplesPerWindow, 10*time.Second)
+			pause := r.window / samplesPerWindow
 			_ = wait.For(t.Context(), min(pause/2+rand.N(pause), time.Until(end)))
 		}
 		if err := r.keepProfiles(t.Context(), filepath.Join(dir, fmt.Sprint(w+1))); err != nil {

@@ -8,16 +8,20 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/admin/health"
+	"shardstream/internal/parallel"
 	"shardstream/test/harness/cluster"
 )
 
 // A gauge is one quantity of one process.
 type gauge struct{ quantity, role, process string }
+
+const liveHeap = "live heap, KiB"
 
 type sample map[gauge]float64
 
@@ -26,17 +30,21 @@ func (s *site) sample(ctx context.Context) (sample, error) {
 	defer cancel()
 	all := make(sample)
 	all[gauge{"disk, KiB", "archive", "archive"}], all[gauge{"files and folders", "archive", "archive"}] = diskUse(s.path("archive"))
-	for _, n := range s.Nodes() {
-		note := func(quantity string, value float64) { all[gauge{quantity, string(n.Role), n.Name}] = value }
-		err := sampleProcess(ctx, n, note)
-		if err == nil && n.Role == cluster.Broker {
-			err = s.sampleStorage(ctx, n, note)
+	var mu sync.Mutex
+	nodes := s.Nodes()
+	errs := make([]error, len(nodes))
+	parallel.Each(nodes, len(nodes), func(i int, n *cluster.Node) {
+		note := func(quantity string, value float64) {
+			mu.Lock()
+			defer mu.Unlock()
+			all[gauge{quantity, string(n.Role), n.Name}] = value
 		}
-		if err != nil {
-			return nil, err
+		errs[i] = sampleProcess(ctx, n, note)
+		if errs[i] == nil && n.Role == cluster.Broker {
+			errs[i] = s.sampleStorage(ctx, n, note)
 		}
-	}
-	return all, nil
+	})
+	return all, errors.Join(errs...)
 }
 
 func sampleProcess(ctx context.Context, n *cluster.Node, note func(string, float64)) error {
@@ -53,8 +61,7 @@ func sampleProcess(ctx context.Context, n *cluster.Node, note func(string, float
 		}
 		return value
 	}
-	get("/debug/pprof/heap?gc=1") // only the second collection empties the pools
-	note("live heap, KiB", number(get("/debug/pprof/heap?gc=1&debug=1"), "# HeapAlloc =")/1024)
+	note(liveHeap, number("\n"+get("/debug/live-heap"), "bytes")/1024)
 	metrics := "\n" + get("/metrics")
 	note("goroutines", number(metrics, "go_goroutines"))
 	note("open files", number(metrics, "process_open_fds"))

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"shardstream/internal/mtls"
 	"shardstream/test/harness/cluster"
@@ -53,6 +54,7 @@ identities:
 // site is three brokers and two gateways with all features, and the servers that they call.
 type site struct {
 	*cluster.Cluster
+	day      time.Duration // of retention
 	gateways []*cluster.Node
 	tls      *tls.Config
 	operator *mtls.Identity
@@ -61,11 +63,12 @@ type site struct {
 	handled sync.Map     // the marks of the records that the function has got
 	exports atomic.Int64 // calls of the trace collector
 
-	steadyQueue, steadyConsumer string // ARNs
+	steadyQueue, steadyConsumer string    // ARNs
+	shiftingQueues              [4]string // ARNs
 }
 
-func startSite(t *testing.T) *site {
-	s := &site{Cluster: cluster.New(t, build(t)), issuer: idp.Start(t)}
+func startSite(t *testing.T, day time.Duration) *site {
+	s := &site{Cluster: cluster.New(t, build(t, day)), day: day, issuer: idp.Start(t)}
 	s.AddFounders(cluster.Names(3)...)
 	s.gateways = []*cluster.Node{s.Add(cluster.Gateway, "gateway-1"), s.Add(cluster.Gateway, "gateway-2")}
 	function := httptest.NewServer(http.HandlerFunc(s.handle))
@@ -80,9 +83,9 @@ func startSite(t *testing.T) *site {
 	s.createSecrets(t)
 	testkit.Must(t, os.Mkdir(s.path("archive"), 0o700))
 	testkit.Must(t, os.Mkdir(s.path("buckets"), 0o700))
-	// The caches and the journal are small, so that they are full before the first window.
+	// The caches and the journal are small, so that they are full before the third window.
 	s.BrokerFlags = []string{
-		"--journal-budget", "16MiB", "--disk-reserve", "16MiB", "--tail-cache", "4MiB", "--scrub-interval", day.String(),
+		"--journal-budget", "16MiB", "--disk-reserve", "16MiB", "--tail-cache", "1MiB", "--scrub-interval", day.String(),
 		"--keep-deleted", "30s", "--archive", s.path("archive"), "--archive-after", day.String(),
 	}
 	s.GatewayFlags = []string{

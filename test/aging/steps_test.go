@@ -144,8 +144,8 @@ func (c *client) subscribe(consumer string, p place) {
 	})
 }
 
-func (c *client) createQueue(stream string) (arn string) {
-	in := m{"QueueName": c.name, "StreamConfigurationList": []m{{"StreamARN": arnOf(stream)}}}
+func (c *client) createQueue(stream, name string) (arn string) {
+	in := m{"QueueName": name, "StreamConfigurationList": []m{{"StreamARN": arnOf(stream)}}}
 	arn = text(c.kinesis("CreateQueue", in), "QueueDescription.QueueARN")
 	c.cleanup(func() { c.kinesis("DeleteQueue", m{"QueueARN": arn}) })
 	c.awaitActive("DescribeQueue", m{"QueueARN": arn}, "QueueDescription.QueueStatus")

@@ -10,36 +10,62 @@ import (
 	"shardstream/test/harness/mutants"
 )
 
-// The shortest retention is a day. So that records expire, the test builds a program in which these times are shorter.
-const (
-	day  = 3 * time.Minute
-	hour = day / 24
-)
+// dayOf returns how long a day of retention lasts in a run. The cluster needs three such days to reach its steady state,
+// and must do so before the third window. With less than a minute, records would expire before a slow client reads them.
+func dayOf(length time.Duration) time.Duration {
+	return min(max(length/10, time.Minute), 3*time.Minute)
+}
 
-// shortDays changes the retention, and the delays after which the cluster frees what has expired.
-var shortDays = mutants.Mutant{Name: "short-days", Edits: []mutants.Edit{
-	shorten("metadata/time.go", "max(SubtractUptime(c, nowMs, time.Duration(s.GetRetentionHours())*", "time.Hour", hour),
-	shorten("metadata/time.go", ":= SubtractUptime(c, nowMs, time.Duration(s.GetRetentionHours())*", "time.Hour", hour),
-	shorten("metadata/forget.go", "ForgetAfter = ", "time.Hour", hour),
-	{"metadata/apply_update.go", "dayMs = 24 * 3600 * 1000", fmt.Sprint("dayMs = ", day.Milliseconds())},
-	shorten("broker/shards/background.go", "(s.RetentionHours) * ", "time.Hour", hour),
-	shorten("broker/shards/background.go", "trimSlack = ", "10 * time.Minute", hour),
-	shorten("broker/recordlog/log.go", "c.SegmentAge, 3*", "time.Hour", hour),
-	shorten("broker/archive/evict.go", "(s.RetentionHours)*", "time.Hour", hour),
-	shorten("broker/archive/upload.go", "expireEvery = ", "10 * time.Minute", hour),
-	shorten("broker/archive/sweep.go", "grace = ", "time.Hour", time.Minute), // it must outlast a read
-}}
+// shortDays returns the source edits that make a cluster reach its steady state within three days of the given length.
+func shortDays(day time.Duration) mutants.Mutant {
+	hour := day / 24
+	return mutants.Mutant{Name: "short-days", Edits: []mutants.Edit{
+		// The retention, and the delays after which the cluster frees what has expired.
+		shorten("metadata/time.go", "max(SubtractUptime(c, nowMs, time.Duration(s.GetRetentionHours())*", "time.Hour", hour),
+		shorten("metadata/time.go", ":= SubtractUptime(c, nowMs, time.Duration(s.GetRetentionHours())*", "time.Hour", hour),
+		shorten("metadata/forget.go", "ForgetAfter = ", "time.Hour", hour),
+		{"metadata/apply_update.go", "dayMs = 24 * 3600 * 1000", fmt.Sprint("dayMs = ", day.Milliseconds())},
+		shorten("broker/shards/background.go", "(s.RetentionHours) * ", "time.Hour", hour),
+		shorten("broker/shards/background.go", "trimSlack = ", "10 * time.Minute", hour),
+		shorten("broker/recordlog/log.go", "c.SegmentAge, 3*", "time.Hour", hour),
+		shorten("broker/archive/evict.go", "(s.RetentionHours)*", "time.Hour", hour),
+		shorten("broker/archive/upload.go", "expireEvery = ", "10 * time.Minute", hour),
+		shorten("broker/archive/sweep.go", "grace = ", "time.Hour", day/4), // it must outlast a read
+
+		// Bounded stores that would still be filling up in the third window.
+		shorten("broker/archive/entry.go", "unfinishedLife = ", "5 * time.Minute", day/2),
+		shorten("broker/replica/dedup.go", "s.since >= now-", "stream.ReplayWindow", 5*day/2),
+		{"broker/leases/leader.go", "minGrowth = 4 << 20", "minGrowth = 128 << 10"},
+
+		// Periodic work must run many times in a window, or the window's level would depend on the phase.
+		shorten("broker/shards/background.go", "trimEvery = ", "time.Minute", day/6),
+		shorten("broker/archive/upload.go", "return ", "max(a.cfg.After, minQuiet)", day/6),
+		{"broker/recordlog/purge.go", "purgeGap = 45", fmt.Sprint("purgeGap = ", int(day.Seconds()/6))},
+		{"broker/recordlog/purge.go", "purgePause = 20", "purgePause = 2"},
+
+		// A heap profile costs too much CPU for each sample. Only the second collection empties the pools.
+		{"cmd/internal/serve/admin.go", `"net/http/pprof"`, `"net/http/pprof"; "fmt"; "runtime"`},
+		{"cmd/internal/serve/admin.go", "pprof.Index)", `pprof.Index)
+			mux.HandleFunc("GET /debug/live-heap", func(w http.ResponseWriter, _ *http.Request) {
+				runtime.GC()
+				runtime.GC()
+				var stats runtime.MemStats
+				runtime.ReadMemStats(&stats)
+				fmt.Fprintln(w, "bytes", stats.HeapAlloc)
+			})`},
+	}}
+}
 
 // shorten returns the edit that replaces a duration after a prefix.
 func shorten(file, prefix, duration string, to time.Duration) mutants.Edit {
 	return mutants.Edit{file, prefix + duration, fmt.Sprintf("%stime.Duration(%d)", prefix, to)}
 }
 
-func TestShortDaysFitTheCode(t *testing.T) { shortDays.Apply(t) }
+func TestShortDaysFitTheCode(t *testing.T) { shortDays(time.Minute).Apply(t) }
 
-func build(t *testing.T) (program string) {
+func build(t *testing.T, day time.Duration) (program string) {
 	program = filepath.Join(t.TempDir(), "shardstream")
-	cmd := exec.CommandContext(t.Context(), "go", "build", "-overlay", shortDays.Apply(t), "-o", program, "shardstream/cmd/shardstream")
+	cmd := exec.CommandContext(t.Context(), "go", "build", "-overlay", shortDays(day).Apply(t), "-o", program, "shardstream/cmd/shardstream")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}

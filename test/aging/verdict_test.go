@@ -25,13 +25,17 @@ func judgeGrowth(table io.Writer, samples [windows][]sample) (findings []string)
 	sumOf := func(g gauge) gauge { return gauge{g.quantity, g.role, "sum of " + g.role + "s"} }
 	var means [windows]sample
 	for w := range means {
-		means[w] = make(sample)
+		series := make(map[gauge][]float64)
 		for _, s := range samples[w] {
 			for g, value := range s {
-				means[w][g] += value / float64(len(samples[w]))
-				if g.process != g.role {
-					means[w][sumOf(g)] += value / float64(len(samples[w]))
-				}
+				series[g] = append(series[g], value)
+			}
+		}
+		means[w] = make(sample)
+		for g, values := range series {
+			means[w][g] = meanOf(g, values)
+			if g.process != g.role {
+				means[w][sumOf(g)] += means[w][g]
 			}
 		}
 	}
@@ -53,6 +57,18 @@ func judgeGrowth(table io.Writer, samples [windows][]sample) (findings []string)
 		}
 	}
 	return findings
+}
+
+// meanOf returns the mean of a gauge in a window. For the heap, it uses the lower half of the values: buffers in use add
+// megabytes to some samples, more often on a busy machine, while a leak raises all samples.
+func meanOf(g gauge, values []float64) (mean float64) {
+	if g.quantity == liveHeap {
+		values = slices.Sorted(slices.Values(values))[:(len(values)+1)/2]
+	}
+	for _, value := range values {
+		mean += value / float64(len(values))
+	}
+	return mean
 }
 
 // tally counts the rounds of an activity.
@@ -89,6 +105,16 @@ func TestVerdictOnGrowth(t *testing.T) {
 	} {
 		if got := fmt.Sprint(judgeGrowth(io.Discard, [windows][]sample{early: of(100, 50), late: c.late})); got != c.want {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestVerdictIgnoresHeapSpikes(t *testing.T) {
+	g := gauge{liveHeap, "broker", "a"}
+	for lowest, passes := range map[float64]bool{100: true, 125: false} {
+		findings := judgeGrowth(io.Discard, [windows][]sample{early: {{g: 100}, {g: 150}}, late: {{g: 300}, {g: lowest}}})
+		if (len(findings) == 0) != passes {
+			t.Errorf("from 100 to %v: got %v", lowest, findings)
 		}
 	}
 }

@@ -6,7 +6,7 @@ import "time"
 const gateLimit = 150 * time.Minute
 
 // gateNemeses has three nemeses each for power failures, disk failures, partitions, and changes of the cluster.
-const gateNemeses = "power-torn power-thin lag-then-power " +
+const gateNemeses = "power-torn power-pause lag-then-power " +
 	"failing-disk full-disk lag-then-wipe " +
 	"isolate-from-brokers halves pause-then-kill " +
 	"membership-kill upgrade everything"

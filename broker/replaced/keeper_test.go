@@ -78,8 +78,7 @@ func TestTableSurvivesACrashAtEachCall_M10(t *testing.T) {
 
 		leases.callsLeft = calls
 		_, err = store.SaveSnapshot(ctx, orders, &pb.TableSnapshot{Table: original, Items: content.Items})
-		old := store.Copy("", "app")
-		_ = errors.Join(err, old.Protect(ctx, false), old.Delete(ctx), store.Copy("m", "app").Create(ctx, original), restoreAll())
+		_ = errors.Join(err, store.DeleteTable(ctx, original), store.Copy("m", "app").Create(ctx, original), restoreAll())
 		finished = leases.callsLeft > 0
 
 		leases.callsLeft = -1

@@ -97,11 +97,6 @@ func (k *Keeper) restore(ctx context.Context, store mirrorstate.Store, saved mir
 	case err != nil:
 		return "", err
 	case local.GetCreatedMs() == content.Table.CreatedMs && local.GetMirror() == content.Table.Mirror:
-		if content.Table.Protected && !local.GetProtected() { // the replacement was interrupted just before the deletion
-			if err := store.Copy(local.GetMirror(), name).Protect(ctx, true); err != nil {
-				return "", err
-			}
-		}
 		return "", store.DeleteSnapshot(ctx, saved)
 	case owner.Name == saved.StreamName && hasContent(ctx, store, local, content): // another stream of the table has restored it
 		return name, store.DeleteSnapshot(ctx, saved)
@@ -112,13 +107,10 @@ func (k *Keeper) restore(ctx context.Context, store mirrorstate.Store, saved mir
 		}
 	}
 	if !isInUse(m, local) { // otherwise an interrupted attempt has restored it
-		if local.GetProtected() { // an abandoned copy, which has inherited the protection
-			if err := store.Copy(local.Mirror, name).Protect(ctx, false); err != nil {
+		if local != nil {
+			if err := store.DeleteTable(ctx, local); err != nil {
 				return "", err
 			}
-		}
-		if err := store.Copy(local.GetMirror(), name).Delete(ctx); err != nil {
-			return "", err
 		}
 		if err := store.RestoreTable(ctx, name, content); err != nil {
 			return "", fmt.Errorf("table %s: %w", name, err)

@@ -184,7 +184,7 @@ func (cl *claim) try(ctx context.Context) (done bool, _ error) {
 	return cl.recreate(ctx, old)
 }
 
-// recoverProtection finds out whether an interrupted replacement of the same stream has removed the table's deletion protection.
+// recoverProtection finds out whether an interrupted replacement of the same stream has deleted a protected table.
 func (cl *claim) recoverProtection(ctx context.Context) error {
 	if !cl.replace.protected {
 		return nil
@@ -228,13 +228,8 @@ func (cl *claim) preserve(ctx context.Context, old *pb.Table) error {
 
 // recreate deletes a table unless its owner has changed, and creates the mirror's copy.
 func (cl *claim) recreate(ctx context.Context, old *pb.Table) (done bool, _ error) {
-	if old.Protected {
-		cl.isProtected = true
-		if err := cl.store.Copy(old.Mirror, old.Name).Protect(ctx, false); err != nil {
-			return false, err
-		}
-	}
-	if err := cl.store.Copy(old.Mirror, old.Name).Delete(ctx); err != nil {
+	cl.isProtected = cl.isProtected || old.Protected
+	if err := cl.store.DeleteTable(ctx, old); err != nil {
 		return false, err
 	}
 	return cl.create(ctx)
@@ -312,8 +307,8 @@ func (cl *claim) share(ctx context.Context, owner *metadata.Stream) error {
 	if err := cl.shareSnapshot(ctx); err != nil {
 		return fmt.Errorf("cannot save its checkpoints: %w", err)
 	}
-	if cl.isProtected { // the owner may have seen the old table only without its protection
-		if err := cl.store.Copy(owner.Mirror.Id, cl.table.Name).Protect(ctx, true); err != nil {
+	if cl.isProtected { // the owner may never have seen the old table
+		if err := cl.store.Copy(owner.Mirror.Id, cl.table.Name).Protect(ctx); err != nil {
 			return err
 		}
 	}
@@ -357,10 +352,8 @@ func (cl *claim) undo() {
 		}
 		return
 	}
-	if cl.isProtected {
-		_ = cl.store.Copy(cl.mirror.Id, cl.table.Name).Protect(ctx, false) // otherwise the restore fails, and warns
-	}
-	_ = cl.store.Copy(cl.mirror.Id, cl.table.Name).Delete(ctx) // otherwise the next mirror or client takes it
+	created := &pb.Table{Name: cl.table.Name, Mirror: cl.mirror.Id, Protected: cl.isProtected}
+	_ = cl.store.DeleteTable(ctx, created) // otherwise the next mirror or client takes it
 	if cl.replaced == nil {
 		return
 	}

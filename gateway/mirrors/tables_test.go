@@ -33,3 +33,27 @@ func TestRetriedReplacementKeepsDeletionProtection(t *testing.T) {
 		}
 	}
 }
+
+// A gateway can be killed after any call, so none may leave the table without its protection.
+func TestTableStaysProtectedThroughoutItsReplacement(t *testing.T) {
+	ctx, leases := t.Context(), leasestore.NewStore(leasestore.DefaultLimits)
+	store := mirrorstate.Store(func(_ context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
+		response, _ := leases.Execute(request, 1)
+		after, _ := leases.Execute(&pb.LeaseRequest{Call: &pb.LeaseRequest_DescribeTable{DescribeTable: "app"}}, 1)
+		if len(after.Tables) > 0 && !after.Tables[0].Protected {
+			t.Errorf("the table is unprotected after %v", request)
+		}
+		return response, nil
+	})
+	key := []*pb.KeyPart{{Name: "key", Type: pb.Value_TYPE_S}}
+	old := &pb.Table{Name: "app", Key: key, Protected: true}
+	testkit.Must(t, store.Copy("", "app").Create(ctx, old))
+	cl := &claim{store: store, mirror: &pb.Mirror{Id: "m"}, table: &pb.Table{Name: "app", Key: key}}
+
+	if done, err := cl.recreate(ctx, &pb.Table{Name: "app", Key: key}); done || err != nil {
+		t.Fatalf("a request that saw the table before it was protected: got %v, %v", done, err)
+	}
+	if done, err := cl.recreate(ctx, old); !done || err != nil {
+		t.Fatalf("a request that saw the protection: got %v, %v", done, err)
+	}
+}

@@ -55,7 +55,7 @@ func (s *Store) Execute(request *pb.LeaseRequest, nowMs int64) (*pb.LeaseRespons
 	case *pb.LeaseRequest_UpdateTable:
 		changes, f = s.updateTable(r.UpdateTable, out)
 	case *pb.LeaseRequest_DeleteTable:
-		changes, f = s.deleteTable(r.DeleteTable, out)
+		changes, f = s.deleteTable(r.DeleteTable, request.IgnoreProtection, out)
 	case *pb.LeaseRequest_DescribeTable:
 		f = s.describeTable(r.DescribeTable, out)
 	case *pb.LeaseRequest_ListTables:
@@ -230,11 +230,11 @@ func (s *Store) admit(name string, table, growth, total usage, useReserve bool) 
 		s.used.admit(total, usage{s.limits.Items, s.limits.Bytes}, useReserve, "in all tables"))
 }
 
-func (s *Store) deleteTable(name string, out *pb.LeaseResponse) ([]*pb.LeaseChange, *pb.LeaseFailure) {
+func (s *Store) deleteTable(name string, ignoreProtection bool, out *pb.LeaseResponse) ([]*pb.LeaseChange, *pb.LeaseFailure) {
 	if f := s.describeTable(name, out); f != nil {
 		return nil, f
 	}
-	if s.tables[name].def.Protected {
+	if s.tables[name].def.Protected && !ignoreProtection {
 		return nil, invalid("Resource cannot be deleted as it is currently protected against deletion. Disable deletion protection first.")
 	}
 	s.dropTable(name)

@@ -37,14 +37,23 @@ func (s Store) RestoreTable(ctx context.Context, name string, snapshot *pb.Table
 	return c.Unlock(ctx)
 }
 
+// DeleteTable deletes a table that the caller has seen, even if it was protected then. It does nothing if the table has
+// changed its owner or has been protected since.
+func (s Store) DeleteTable(ctx context.Context, seen *pb.Table) error {
+	return s.Copy(seen.Mirror, seen.Name).ifLocked(ctx, &pb.LeaseRequest{
+		Call:             &pb.LeaseRequest_DeleteTable{DeleteTable: seen.Name},
+		IgnoreProtection: seen.Protected,
+	})
+}
+
 // Tag adds tags to the table, if it is still the mirror's.
 func (c Copy) Tag(ctx context.Context, tags map[string]string) error {
 	return c.ifLocked(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_UpdateTable{UpdateTable: &pb.UpdateTable{Name: c.table, Tags: tags}}})
 }
 
-// Protect turns the table's deletion protection on or off, if the table is still the mirror's.
-func (c Copy) Protect(ctx context.Context, protected bool) error {
-	return c.ifLocked(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_UpdateTable{UpdateTable: &pb.UpdateTable{Name: c.table, Protected: &protected}}})
+// Protect enables the table's deletion protection, if the table is still the mirror's.
+func (c Copy) Protect(ctx context.Context) error {
+	return c.ifLocked(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_UpdateTable{UpdateTable: &pb.UpdateTable{Name: c.table, Protected: new(true)}}})
 }
 
 // writeInParts makes the writes in as many transactions as they need. Each transaction includes the conditions.

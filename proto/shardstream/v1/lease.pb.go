@@ -1109,9 +1109,11 @@ type LeaseRequest struct {
 	Backups bool                `protobuf:"varint,9,opt,name=backups,proto3" json:"backups,omitempty"` // of an operation on backups, which has its own error for a missing table
 	Caller  string              `protobuf:"bytes,10,opt,name=caller,proto3" json:"caller,omitempty"`   // callers take turns at the leader
 	// The id of the mirror that makes the call. It may change no client's table. Feature level 12.
-	Mirror        string `protobuf:"bytes,11,opt,name=mirror,proto3" json:"mirror,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Mirror string `protobuf:"bytes,11,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	// Lets delete_table delete a protected table. No call of the DynamoDB API sets it. Feature level 14.
+	IgnoreProtection bool `protobuf:"varint,12,opt,name=ignore_protection,json=ignoreProtection,proto3" json:"ignore_protection,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *LeaseRequest) Reset() {
@@ -1242,6 +1244,13 @@ func (x *LeaseRequest) GetMirror() string {
 		return x.Mirror
 	}
 	return ""
+}
+
+func (x *LeaseRequest) GetIgnoreProtection() bool {
+	if x != nil {
+		return x.IgnoreProtection
+	}
+	return false
 }
 
 type isLeaseRequest_Call interface {
@@ -2400,7 +2409,7 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\x03all\x18\x03 \x01(\bR\x03all\x12\x1a\n" +
 	"\bincluded\x18\x04 \x03(\tR\bincluded\x12\x14\n" +
 	"\x05items\x18\x05 \x01(\x04R\x05items\x12\x14\n" +
-	"\x05bytes\x18\x06 \x01(\x04R\x05bytes\"\xe7\x03\n" +
+	"\x05bytes\x18\x06 \x01(\x04R\x05bytes\"\x94\x04\n" +
 	"\fLeaseRequest\x12:\n" +
 	"\fcreate_table\x18\x01 \x01(\v2\x15.shardstream.v1.TableH\x00R\vcreateTable\x12@\n" +
 	"\fupdate_table\x18\x02 \x01(\v2\x1b.shardstream.v1.UpdateTableH\x00R\vupdateTable\x12#\n" +
@@ -2414,7 +2423,8 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\abackups\x18\t \x01(\bR\abackups\x12\x16\n" +
 	"\x06caller\x18\n" +
 	" \x01(\tR\x06caller\x12\x16\n" +
-	"\x06mirror\x18\v \x01(\tR\x06mirrorB\x06\n" +
+	"\x06mirror\x18\v \x01(\tR\x06mirror\x12+\n" +
+	"\x11ignore_protection\x18\f \x01(\bR\x10ignoreProtectionB\x06\n" +
 	"\x04call\"\xad\x04\n" +
 	"\vUpdateTable\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12A\n" +

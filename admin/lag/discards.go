@@ -13,7 +13,6 @@ type Discards struct {
 	DeadLetters uint64          `json:"deadLetters"`
 	// GapsUnknown is set if the source can't tell whether its copy has gaps. The counts then omit the records in gaps.
 	GapsUnknown bool `json:"gapsUnknown"`
-	Protected   bool `json:"protected,omitempty"` // the stream has deletion protection
 	// FencedMs identifies the fence under which the shards' ranges are valid. It is 0 unless the caller has asked for them.
 	FencedMs int64 `json:"fencedMs,omitempty"`
 }

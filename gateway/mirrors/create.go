@@ -131,8 +131,7 @@ func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request
 	command.Name = name
 	var replace replacing
 	if replaced != nil {
-		isUpgraded := metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureUndoReplace) == nil
-		replace = replacing{tables: true, stream: replaced.Stream, protected: in.KeepProtection && isUpgraded}
+		replace = replacing{tables: true, stream: replaced.Stream, protected: in.KeepProtection}
 		command.NewMirror.KeepsProtection = replaced.Protected // checkReplacement has allowed it
 		command.NewMirror.Replaces, command.NewMirror.FencedMs = replaced.Id, replaced.FencedMs
 		command.NewMirror.Positions = consumerPositions(c, m, replaced)

@@ -56,10 +56,6 @@ func checkReplacement(c *operation.Call, t leaders.Target, from *source.Stream, 
 	if denied := c.Require(kinesis.DeleteStream, t.Stream.Name); denied != nil {
 		return denied
 	}
-	if in.KeepProtection && t.Stream.Protected && metadata.BrokerBelowLevel(t.Metadata.Brokers, metadata.FeatureUndoReplace) != nil {
-		return conflict(kinesis.CodeResourceInUse, "A mirror can't replace a protected stream %s. Run 'shardstream stream unprotect %s'.",
-			metadata.UntilUpgraded, t.Stream.Name)
-	}
 	discards, failure := compare(c, t, from, mirror, in)
 	if failure != nil {
 		return failure
@@ -76,12 +72,19 @@ func checkReplacement(c *operation.Call, t leaders.Target, from *source.Stream, 
 	return nil
 }
 
+func canReplaceProtected(m *metadata.View) bool {
+	return metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureUndoReplace) == nil
+}
+
 func compare(c *operation.Call, t leaders.Target, from *source.Stream, mirror *pb.Mirror, in Request) (*lag.Discards, *kinesis.Error) {
 	switch obstacle := metadata.ReplaceObstacle(t.Stream.Stream, in.KeepProtection); {
 	case mirror.FromMs != 0:
 		return nil, kinesis.InvalidArgument("A mirror that replaces a stream must start at the trim horizon, so that it gets the stream's records back.")
 	case obstacle != "":
 		return nil, conflict(kinesis.CodeResourceInUse, "Nothing was changed, because %s.", obstacle)
+	case t.Stream.Protected && !canReplaceProtected(t.Metadata):
+		return nil, conflict(kinesis.CodeResourceInUse, "A mirror can't replace a protected stream %s. Run 'shardstream stream unprotect %s'.",
+			metadata.UntilUpgraded, t.Stream.Name)
 	}
 	c.Within(c.Client, time.Now().Add(compareTimeout))
 	listed, err := listActiveSource(c.Context(), from, t.Stream)
@@ -101,7 +104,7 @@ func compare(c *operation.Call, t leaders.Target, from *source.Stream, mirror *p
 	}
 	gapsUnknown := slices.ContainsFunc(results, func(s lag.ShardDiscards) bool { return s.GapsUnknown })
 	discards := &lag.Discards{Shards: slices.DeleteFunc(results, func(s lag.ShardDiscards) bool { return s.Diverged+s.Older+s.InGaps == 0 })}
-	discards.GapsUnknown, discards.Protected = gapsUnknown, t.Stream.Protected
+	discards.GapsUnknown = gapsUnknown
 	if in.WithRanges {
 		discards.FencedMs = t.Stream.FencedMs
 	}

@@ -173,6 +173,11 @@ func (cl *claim) try(ctx context.Context) (done bool, _ error) {
 	if age := cl.c.Clock.NowMs() - old.CreatedMs; old.Items == 0 && max(age, -age) < cl.c.Config.RequestTimeout.Milliseconds() {
 		return false, nil
 	}
+	if old.Items > 0 {
+		if err := cl.checkProtection(old); err != nil {
+			return false, err
+		}
+	}
 	if cl.replace.tables { // an interrupted replacement has moved the tags here
 		cl.table.Tags = old.Tags
 	}
@@ -257,8 +262,8 @@ func (cl *claim) replaceClients(ctx context.Context, old *pb.Table) (done bool, 
 	if failure := mayUse(cl.c, cl.mirror, cl.c.Metacache.Load().Cluster.AccountId, deleteTable, old.Name); failure != nil {
 		return false, failure
 	}
-	if old.Protected && !cl.replace.protected {
-		return false, conflict(kinesis.CodeResourceInUse, "The table %s is protected against deletion, so a mirror can't replace it. Disable its deletion protection first.", old.Name)
+	if err := cl.checkProtection(old); err != nil {
+		return false, err
 	}
 	if err := cl.checkNotInUse(ctx, old); err != nil {
 		return false, err
@@ -268,6 +273,19 @@ func (cl *claim) replaceClients(ctx context.Context, old *pb.Table) (done bool, 
 	}
 	cl.table.Tags = old.Tags
 	return cl.recreate(ctx, old)
+}
+
+// checkProtection refuses to delete a protected table, unless the request keeps its protection and its checkpoints.
+func (cl *claim) checkProtection(old *pb.Table) error {
+	switch {
+	case !old.Protected:
+		return nil
+	case !cl.replace.protected:
+		return conflict(kinesis.CodeResourceInUse, "The table %s is protected against deletion, so a mirror can't replace it. Disable its deletion protection first.", old.Name)
+	case !canReplaceProtected(cl.c.Metacache.Load()):
+		return conflict(kinesis.CodeResourceInUse, "A mirror can't replace the protected table %s %s.", old.Name, metadata.UntilUpgraded)
+	}
+	return nil
 }
 
 // checkNotInUse refuses to discard the checkpoints of a stream that takes puts. Its application only shares the table's name.

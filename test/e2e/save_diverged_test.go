@@ -40,7 +40,8 @@ func TestSaveDivergedKeepsEachRecordOnceAndAllProtection(t *testing.T) {
 
 	const replace = "mirror create --replace --role " + proctest.SourceRole
 	a.run("stream fence --all --stop-consumers")
-	must(t, lacks(a.run(replace+" --all --dry-run"), "60 records that the source never got", "it is protected"))
+	must(t, lacks(a.run(replace+" --all --dry-run --save-diverged "+dir), "60 records that the source never got"))
+	a.fails(replace+" --all --dry-run", "is protected")
 	a.fails(replace+" --all --discard 100", "is protected")
 	obstacle := filepath.Join(dir, "older")
 	must(t, os.WriteFile(obstacle, nil, 0o600))
@@ -64,4 +65,29 @@ func TestSaveDivergedKeepsEachRecordOnceAndAllProtection(t *testing.T) {
 	if got := contents(b); !slices.Equal(got, want) {
 		t.Errorf("the other site has %q, want %q", got, want)
 	}
+}
+
+func TestNewMirrorKeepsTheProtectedTableOfADeletedMirror(t *testing.T) {
+	t.Parallel()
+	a, b := newFailoverSites(t)
+	a.run("stream create orders --shards 2")
+	a.put("orders", "shared", 50)
+	b.mirror("orders", "")
+	b.awaitRecords("orders", 50)
+	b.run("mirror promote orders --force --yes")
+	for _, s := range []*failoverSite{a, b} {
+		s.createLeaseTables("app-orders")
+		s.tagTable("app-orders", "orders")
+		s.workOnLeases("orders")
+	}
+	must(t, lacks(a.dynamo("UpdateTable", `{"TableName":"app-orders","DeletionProtectionEnabled":true}`), "200 "))
+	a.run("stream fence --all --stop-consumers")
+	const create = "mirror create --role " + proctest.SourceRole
+	a.run(create + " orders --replace --save-diverged " + t.TempDir())
+	hasLeases := func() error { return lacks(a.dynamo("Scan", `{"TableName":"app-orders"}`), "shardId-") }
+	proctest.Eventually(t, hasLeases)
+	a.run("stream delete orders --yes")
+
+	a.fails(create+" other --source orders --leases app-orders", "is protected against deletion")
+	must(t, hasLeases())
 }

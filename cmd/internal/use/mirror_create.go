@@ -110,7 +110,7 @@ func (c *mirrorCreateCmd) settings(e *cli.Env) (s sdk.MirrorSettings, err error)
 	s = sdk.MirrorSettings{
 		Role: c.Role, Source: c.Source, Latest: from == sdk.Latest, FromMs: max(0, from.Time().UnixMilli()),
 		PollMs: c.Poll.Milliseconds(), KMSKey: c.KMSKey, ShardRate: rate, CoversRole: c.All, Replace: c.Replace,
-		WithRanges: c.SaveDiverged != "", KeepProtection: c.SaveDiverged != "" || c.DryRun,
+		WithRanges: c.SaveDiverged != "", KeepProtection: c.SaveDiverged != "",
 	}
 	for _, table := range c.Leases {
 		s.Leases = append(s.Leases, strings.TrimSpace(table))

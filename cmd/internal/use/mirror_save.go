@@ -111,9 +111,5 @@ func (c *mirrorCreateCmd) describeDiscards(p plannedMirror) string {
 		}
 		return ", saving " + cmp.Or(d.String(), "nothing")
 	}
-	result := ", discarding " + cmp.Or(d.String(), "nothing")
-	if d.Protected {
-		result += "; it is protected, so add --save-diverged"
-	}
-	return result
+	return ", discarding " + cmp.Or(d.String(), "nothing")
 }

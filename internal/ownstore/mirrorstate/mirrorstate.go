@@ -101,11 +101,6 @@ func (c Copy) own(ctx context.Context) (*pb.Table, error) {
 	return t, err
 }
 
-// Delete deletes the table, if it is still the mirror's.
-func (c Copy) Delete(ctx context.Context) error {
-	return c.ifLocked(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_DeleteTable{DeleteTable: c.table}})
-}
-
 // Unlock gives the table to clients for good, if it is still the mirror's.
 func (c Copy) Unlock(ctx context.Context) error {
 	return c.ifLocked(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_UpdateTable{UpdateTable: &pb.UpdateTable{Name: c.table, Release: true}}})

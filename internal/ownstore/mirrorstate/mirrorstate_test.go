@@ -97,18 +97,19 @@ func TestCopyChangesOnlyItsOwnTable_M5(t *testing.T) {
 	testkit.Must(t, s.copy.Replace(ctx, s.epoch, leases(0, 1, "copied")))
 	fails(ownstore.ErrLost, s.copy.Replace(ctx, "an earlier epoch", nil))
 
+	deleteTable := func(c Copy) error { return s.DeleteTable(ctx, &pb.Table{Name: c.table, Mirror: c.mirror}) }
 	other := s.Copy("other", "app")
 	fails(ErrNotCopy, other.Create(ctx, appTable))
-	testkit.Must(t, errors.Join(other.Unlock(ctx), other.Delete(ctx)))
+	testkit.Must(t, errors.Join(other.Unlock(ctx), deleteTable(other)))
 	testkit.Must(t, s.copy.Replace(ctx, s.epoch, leases(0, 1, "last")))
 
-	testkit.Must(t, errors.Join(s.copy.Unlock(ctx), s.copy.Unlock(ctx), s.copy.Delete(ctx)))
+	testkit.Must(t, errors.Join(s.copy.Unlock(ctx), s.copy.Unlock(ctx), deleteTable(s.copy)))
 	fails(ErrNotCopy, s.copy.Replace(ctx, s.epoch, nil))
 	fails(ErrNotCopy, s.copy.Create(ctx, appTable))
 	s.has(t, leases(0, 1, "last"))
 
 	gone := s.Copy("m", "gone")
-	testkit.Must(t, errors.Join(gone.Create(ctx, appTable), gone.Delete(ctx), gone.Delete(ctx), gone.Unlock(ctx)))
+	testkit.Must(t, errors.Join(gone.Create(ctx, appTable), deleteTable(gone), deleteTable(gone), gone.Unlock(ctx)))
 	fails(ErrNotCopy, gone.Replace(ctx, s.epoch, nil))
 }
 

@@ -398,27 +398,31 @@ func TestScanAgrees(t *testing.T) {
 		for _, single := range []bool{false, true} {
 			t.Run(fmt.Sprintf("format %d single %v", f, single), func(t *testing.T) {
 				var s PutScan
-				taken, drawn := 0, 0
-				rapid.Check(t, func(t *rapid.T) {
-					g := bodies{t: t, single: single, odd: rapid.Bool().Draw(t, "oddities")}
-					var body []byte
+				draw := func(t *rapid.T, odd bool) []byte {
+					g := bodies{t: t, single: single, odd: odd}
 					if f == JSON {
-						body = g.json(nil, g.request())
-					} else {
-						body = g.cbor(nil, g.request())
+						return g.json(nil, g.request())
 					}
-					whole := len(body)
+					return g.cbor(nil, g.request())
+				}
+				rapid.Check(t, func(t *rapid.T) {
+					body := draw(t, rapid.Bool().Draw(t, "oddities"))
 					if rapid.Bool().Draw(t, "broken") {
 						for range rapid.IntRange(1, 3).Draw(t, "breaks") {
 							body = breakBytes(t, body)
 						}
-					} else if !g.odd {
-						drawn++
 					}
-					if checkScan(t, &s, f, body, single) && !g.odd && len(body) == whole {
+					checkScan(t, &s, f, body, single)
+				})
+
+				// A scan that declined every body would agree too. The seeds are fixed, because a few random bodies may all be declined.
+				const drawn = 100
+				good, taken := rapid.Custom(func(t *rapid.T) []byte { return draw(t, false) }), 0
+				for seed := range drawn {
+					if checkScan(t, &s, f, good.Example(seed), single) {
 						taken++
 					}
-				})
+				}
 				if taken*2 < drawn {
 					t.Errorf("only %d of %d good bodies were scanned", taken, drawn)
 				}

@@ -328,13 +328,18 @@ func TestRunsEqualAList(t *testing.T) {
 }
 
 func TestReplayEqualsMemoryAcrossCompactions_Q2(t *testing.T) {
-	trimmed := false
 	rapid.Check(t, func(t *rapid.T) {
 		limits := DefaultLimits
 		limits.EntryRuns, limits.LedgerRuns = 4, 1
 		r := newRig(t, limits, 12)
 		r.SetWatermark(&pb.Mark{Shard: 1, Epoch: 1, HighWatermark: 12})
 		got := r.call(&Call{Receive: peek}).Deliveries
+		checkReplay := func(t *rapid.T) {
+			want := r.dump()
+			if r.failOver(); !slices.Equal(r.dump(), want) {
+				t.Fatalf("replayed %v, want %v", r.dump(), want)
+			}
+		}
 		t.Repeat(map[string]func(*rapid.T){
 			"receive": func(t *rapid.T) {
 				got = append(got, r.call(&Call{Receive: []*pb.ReceiveRequest{peek, hold, deadLetters}[rapid.IntRange(0, 2).Draw(t, "kind")]}).Deliveries...)
@@ -343,18 +348,18 @@ func TestReplayEqualsMemoryAcrossCompactions_Q2(t *testing.T) {
 				r.do(pb.Settlement_Action(rapid.IntRange(1, 5).Draw(t, "action")), got[rapid.IntRange(0, len(got)-1).Draw(t, "delivery")], time.Second)
 			},
 			"wait": func(*rapid.T) { r.pass(time.Minute) },
-			"": func(t *rapid.T) {
-				want := r.dump()
-				if r.failOver(); !slices.Equal(r.dump(), want) {
-					t.Fatalf("replayed %v, want %v", r.dump(), want)
-				}
-			},
+			"":     checkReplay,
 		})
-		trimmed = trimmed || r.log.start > 0
+
+		// The random steps may be too few for a compaction.
+		for entries := 0; r.log.start == 0; entries++ {
+			if entries == 200 {
+				t.Fatal("the ledger was not compacted")
+			}
+			r.do(acknowledge, &pb.Delivery{Receipt: &pb.Receipt{}}, 0)
+		}
+		checkReplay(t)
 	})
-	if !trimmed {
-		t.Error("no ledger was compacted")
-	}
 }
 
 func FuzzEntry(f *testing.F) {

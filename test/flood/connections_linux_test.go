@@ -1,7 +1,7 @@
 package flood
 
 import (
-	"context"
+	"bufio"
 	"crypto/tls"
 	"fmt"
 	"io"
@@ -12,8 +12,8 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
+	"time"
 
 	"shardstream/test/harness/proctest"
 )
@@ -23,7 +23,6 @@ type smallNode struct {
 	*proctest.Process
 	endpoint  string
 	transport *http.Transport // the template for its clients
-	dials     atomic.Int64
 }
 
 func startSmallNode(t *testing.T, http2OverTLS bool, flags ...string) *smallNode {
@@ -32,10 +31,6 @@ func startSmallNode(t *testing.T, http2OverTLS bool, flags ...string) *smallNode
 		flags = append(flags, "--tls")
 		n.transport.TLSClientConfig = &tls.Config{InsecureSkipVerify: true} // the node signs its own certificate
 		n.transport.ForceAttemptHTTP2 = true
-	}
-	n.transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
-		n.dials.Add(1)
-		return new(net.Dialer).DialContext(ctx, network, address)
 	}
 	cmd := exec.Command(program, "dev", "--data-dir", filepath.Join(dir, "data"), "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0",
 		"--transition-delay", "0", "--stream", "s:1")
@@ -90,14 +85,35 @@ func (n *smallNode) put(c *http.Client) error {
 	return err
 }
 
+// singleConnection sends all requests over one connection, and fails once the server has closed it. An http.Transport
+// can't show that, because it also drops connections itself on a busy machine.
+type singleConnection struct{ net.Conn }
+
+func (c singleConnection) RoundTrip(r *http.Request) (*http.Response, error) {
+	if err := c.SetDeadline(time.Now().Add(proctest.MaxWait)); err != nil {
+		return nil, err
+	}
+	if err := r.Write(c); err != nil {
+		return nil, err
+	}
+	return http.ReadResponse(bufio.NewReader(c), r)
+}
+
 func TestConnectionsThatFitInMemoryStayOpen(t *testing.T) {
 	n := startSmallNode(t, false)
-	producers := n.producers(t, 2500)
-	n.putFromEach(t, producers)
-	n.putFromEach(t, producers)
-	if dials := int(n.dials.Load()); dials != len(producers) {
-		t.Errorf("%d producers connected %d times", len(producers), dials)
+	var producers []*http.Client
+	for len(producers) < 2500 {
+		var added []*http.Client // few at a time, because a connection without a request times out
+		for range 100 {
+			conn, err := net.DialTimeout("tcp", strings.TrimPrefix(n.endpoint, "http://"), proctest.MaxWait)
+			must(t, err)
+			t.Cleanup(func() { conn.Close() })
+			added = append(added, &http.Client{Transport: singleConnection{conn}})
+		}
+		n.putFromEach(t, added)
+		producers = append(producers, added...)
 	}
+	n.putFromEach(t, producers)
 }
 
 func TestProducersBeyondTheConnectionLimitAreServedWithinTheMemoryLimit(t *testing.T) {

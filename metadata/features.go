@@ -68,10 +68,12 @@ const (
 	FeatureUndoReplace = FeatureMirrorTrims
 	// FeatureSiteFence is the feature level that adds fences of all streams, and fences that stop consumers.
 	FeatureSiteFence = FeatureMirrorTrims
+	// FeatureCarriedPositions is the feature level from which the consumers of a replaced stream keep their positions in its mirror.
+	FeatureCarriedPositions = 15
 )
 
 // FeatureLevel is the feature level of this release.
-const FeatureLevel = FeatureMirrorTrims
+const FeatureLevel = FeatureCarriedPositions
 
 // CommandName returns a command's name for logs and errors.
 func CommandName(c *pb.Command) string {

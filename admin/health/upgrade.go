@@ -72,6 +72,9 @@ var newFeatures = map[uint32][]string{
 		"trims and size limits of mirrors, and of the records that a promoted stream has copied",
 		"stream undelete --undo-replace, and the purge of a replaced stream once its mirror has caught up",
 	},
+	metadata.FeatureCarriedPositions: {
+		"failbacks that keep the position of a consumer which the other site lacks",
+	},
 }
 
 // UpgradeOf compares the cluster's level with those that the brokers' programs know.

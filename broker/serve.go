@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"shardstream/admin/mirrorcheck"
 	"shardstream/broker/ballast"
 	"shardstream/broker/collectors"
 	"shardstream/broker/controller"
@@ -47,7 +48,7 @@ func (b *Broker) startPeerTasks(running context.Context) context.Context {
 // exportMetrics registers the node's collectors, and starts to measure the lag of consumers.
 func (b *Broker) exportMetrics(running context.Context) {
 	lags := &b.cluster.lags
-	lags.Leads, lags.Cluster = b.meta.IsLeader, b.lagCluster()
+	lags.Leads, lags.Cluster, lags.Mirrors = b.meta.IsLeader, b.lagCluster(), mirrorcheck.Meter{}
 	b.cfg.Registerer.MustRegister(
 		collector{b},
 		collectors.Channels{Node: b.identity.NodeID, State: b.meta.State, Clock: b.clock, Progress: b.data.Progress},

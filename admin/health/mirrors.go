@@ -2,6 +2,7 @@ package health
 
 import (
 	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -18,7 +19,7 @@ func (x *examiner) mirrors() {
 				totals = reported
 			}
 		}
-		if list = lag.MirrorsFromTotals(x.v.Meta, totals); totals == nil && len(list) > 0 {
+		if list = mirrorcheck.MirrorsFromTotals(x.v.Meta, totals); totals == nil && len(list) > 0 {
 			x.noteOn(Consumer{Kind: lag.MirrorKind, Reason: Unmeasured}, listMirrors,
 				"the state of mirrors is unknown: the leader of the metadata has not measured them")
 		}

@@ -8,6 +8,7 @@ import (
 	"shardstream/admin/health"
 	"shardstream/admin/health/healthtest"
 	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -41,7 +42,7 @@ func TestTroublesOfMirrorsLeaveTheClusterHealthy(t *testing.T) {
 	expect(true, false, "mirror "+s.Name+" fails; mend it")
 
 	for i := range 7 { // the caller's own measurement replaces the leader's
-		v.Mirrors = append(v.Mirrors, &lag.Mirror{Stream: fmt.Sprint("m", i), Troubles: []lag.Trouble{{Reason: lag.Behind}}})
+		v.Mirrors = append(v.Mirrors, &mirrorcheck.Mirror{Stream: fmt.Sprint("m", i), Troubles: []lag.Trouble{{Reason: lag.Behind}}})
 	}
 	expect(true, false, "m0", "m1", "m2", "m3", "m4", "2 other mirrors with a problem: behind; see 'shardstream mirror list'")
 }

@@ -17,6 +17,7 @@ import (
 
 	"shardstream/admin"
 	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/internal/dns"
 	"shardstream/internal/mtls"
 	"shardstream/internal/parallel"
@@ -39,8 +40,8 @@ type View struct {
 	Lost       *QuorumLoss // nil unless the caller has found one
 	// Consumers is the caller's own measurement. If it is nil, the diagnosis uses the one that a node has reported.
 	Consumers []*lag.Consumer
-	Channels  []*lag.Consumer // the same for the channels with troubles
-	Mirrors   []*lag.Mirror   // the same for mirrors
+	Channels  []*lag.Consumer       // the same for the channels with troubles
+	Mirrors   []*mirrorcheck.Mirror // the same for mirrors
 }
 
 type Node struct {

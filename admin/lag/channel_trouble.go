@@ -61,10 +61,10 @@ func (p *Channel) troubles(ch *pb.Channel, missed bool, removal Removal, nowMs i
 	case len(p.Shards) > 0 && p.Shards[0].Problem != "" && !ch.Standby:
 		n.trouble(Stalled, "see "+status, "can't read some shards")
 	}
-	if missed || isRecent(ch.ExpiredMs, nowMs) {
+	if missed || IsRecent(ch.ExpiredMs, nowMs) {
 		n.Troubles = append(n.Troubles, removal.loss(words.Plural(p.Expired, "record"), "before delivery", "let the channel catch up"))
 	}
-	if isRecent(ch.DeadLetterMs, nowMs) {
+	if IsRecent(ch.DeadLetterMs, nowMs) {
 		n.trouble(Discarded, status+" shows why; read the records from the stream before they expire",
 			"has made %s, most recently at %s", words.Plural(p.DeadLetters, "dead letter"), words.Time(ch.DeadLetterMs))
 	}

@@ -6,8 +6,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"shardstream/internal/ownstore/mirrorstate"
-	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -39,17 +37,6 @@ func TestPreparedLeasesOmitWhatNewWorkersWouldWaitFor(t *testing.T) {
 		got, err := PrepareLeases(tableWithKey(c.key...), c.in, "orders", createdAtSource)
 		if err != nil || !slices.EqualFunc(got.Items, c.want, func(a, b *pb.Item) bool { return proto.Equal(a, b) }) {
 			t.Errorf("%s: got %v, %v", name, got.Items, err)
-		}
-	}
-}
-
-func TestAnEarlierCopyDoesNotVouchForAnAddedTable(t *testing.T) {
-	s := &pb.Stream{Mirror: &pb.Mirror{CreatedMs: 1, Tables: []string{"app"}, AddedMs: map[string]int64{"app": 98_000}}}
-	for addedMs, want := range map[int64]MirrorTable{0: {AgeSeconds: 2}, 98_000: {AgeSeconds: 1, ScannedMs: 99_000}} {
-		status := &pb.MirrorStatus{AtMs: 100_000, Gateway: "g", Tables: map[string]*pb.MirrorTable{"app": {ScannedMs: 99_000, AddedMs: addedMs}}}
-		got := MirrorOf(&metadata.Stream{Stream: s}, mirrorstate.SavedMirror{MirrorStatus: status}, nil, 100_000).Tables[0]
-		if got.ScannedMs != want.ScannedMs || got.AgeSeconds != want.AgeSeconds {
-			t.Errorf("a status for the table of %d: got %+v, want %+v", addedMs, got, want)
 		}
 	}
 }

@@ -76,7 +76,7 @@ func TestExporterFindsAChannelThatNobodyPlans(t *testing.T) {
 		{Name: "done", Status: active, Cursors: map[uint32]*pb.ChannelCursor{0: {Offset: 10}}}, {Name: "raw", Status: active},
 	}
 	e := &Exporter{Leads: func() bool { return true }, Cluster: func() Cluster { return w.Cluster }}
-	e.measure(t.Context())
+	e.Refresh(t.Context())
 	if got := ChannelsFromTotals(e.Totals()); len(got) != 1 || got[0].Name != "raw" || listReasons(got[0].Troubles) != "[unattended]" {
 		t.Errorf("got %v", e.Totals())
 	}

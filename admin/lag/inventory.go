@@ -51,7 +51,7 @@ func (c Cluster) queuePositions(ctx context.Context, id string) (map[uint32]uint
 	ledger := c.Meta.StreamByName(metadata.LedgerName(id))
 	request := &pb.BacklogRequest{Ledger: ledger.Id, Positions: true}
 	response, _ := call(ctx, c, metadata.LeaderNode(ledger.Shard(0)), pb.DataClient.Backlog, request) // after an error, all are unknown
-	return response.GetPositions(), outOfOrderOf(response.GetOutOfOrder())
+	return response.GetPositions(), OutOfOrderOf(response.GetOutOfOrder())
 }
 
 // LeaseTables has the sorted names of the lease tables of each stream, by the stream's name.

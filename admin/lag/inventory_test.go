@@ -42,14 +42,3 @@ func TestUnreadablePositionsAreOmitted(t *testing.T) {
 	w.Data = func(context.Context, string) (pb.DataClient, error) { return nil, errors.New("down") }
 	expect("mappingmap[] queuemap[] channelmap[0:7] ")
 }
-
-func TestUnknownLagIsNeverASmallFigure(t *testing.T) {
-	for seconds, wantGauge := range map[float64]bool{5: false, 600: true} {
-		var known, unknown measurement
-		known.addMirror(&Mirror{Stream: "s", LagSeconds: seconds}, "id")
-		unknown.addMirror(&Mirror{Stream: "s", LagSeconds: seconds, LagIsUnknown: true}, "id")
-		if hasGauge := len(unknown.metrics) == len(known.metrics); hasGauge != wantGauge {
-			t.Errorf("an unknown lag of at least %v s has a gauge: %t", seconds, hasGauge)
-		}
-	}
-}

@@ -261,7 +261,7 @@ func (c Cluster) measureReaders(ctx context.Context, readers []*Consumer, only s
 			for _, r := range p.answer.Subscriptions {
 				row := Shard{Number: shard.Number, State: Started, RenewedMs: r.SubscribedMs, Active: r.Running, Lag: p.lag(r, 0)}
 				row.next, row.missed, row.positioned = r.Offset, p.missed(r), true
-				if isRecent(r.SkippedMs, p.nowMs) {
+				if IsRecent(r.SkippedMs, p.nowMs) {
 					row.skipped = r.Skipped
 				}
 				if isEnd(shard, r.Offset) {

@@ -340,7 +340,7 @@ func TestOnlyTheLeaderExportsFreshValues(t *testing.T) {
 				t.Errorf("got %v, %v; want %d metrics", got, err, want)
 			}
 		}
-		e.measure(t.Context())
+		e.Refresh(t.Context())
 		expect(7)
 		list, _ := w.Measure(t.Context(), Filter{})
 		list[0].Shards = nil
@@ -353,7 +353,7 @@ func TestOnlyTheLeaderExportsFreshValues(t *testing.T) {
 		time.Sleep(maxAge)
 		expect(0)
 		w.offline = true
-		e.measure(t.Context())
+		e.Refresh(t.Context())
 		expect(2)
 	})
 }
@@ -372,7 +372,7 @@ func TestOnlyTheWorstShardsAreExported(t *testing.T) {
 			}
 			e := &Exporter{Leads: func() bool { return true }, Cluster: func() Cluster { return w.Cluster }}
 			registry.MustRegister(e)
-			e.measure(t.Context())
+			e.Refresh(t.Context())
 			families, err := registry.Gather()
 			if err != nil {
 				t.Fatal(err)

@@ -120,7 +120,7 @@ func (n *mapping) blameQuota() {
 		atMs = max(atMs, c.ThrottledMs)
 	}
 	for i, t := range n.Troubles {
-		if isRecent(atMs, n.nowMs) && (t.Reason == Discarded || t.Reason == Expired) {
+		if IsRecent(atMs, n.nowMs) && (t.Reason == Discarded || t.Reason == Expired) {
 			n.Troubles[i].What += "; it last waited for " + readQuota + " at " + words.Time(atMs)
 		}
 	}
@@ -149,14 +149,14 @@ func (n *mapping) stalls() (shards int, longest time.Duration) {
 }
 
 func (n *mapping) findLosses(p *MappingProgress, missed uint64, removal Removal) {
-	if missed > 0 || isRecent(p.ExpiredMs, n.nowMs) {
+	if missed > 0 || IsRecent(p.ExpiredMs, n.nowMs) {
 		do := "let the mapping catch up"
 		if !n.stored.Enabled {
 			do = "run " + n.command("resume") + " or delete the mapping"
 		}
 		n.Troubles = append(n.Troubles, removal.loss(words.Plural(p.Expired, "record"), "before delivery", do))
 	}
-	if isRecent(p.automaticDiscardMs, n.nowMs) {
+	if IsRecent(p.automaticDiscardMs, n.nowMs) {
 		what := words.Plural(p.Discarded, "record")
 		if p.Discarded == 0 { // they count when the checkpoint passes them
 			what = "records"

@@ -131,7 +131,7 @@ func TestEachRecordOfAMappingIsAccountedFor(t *testing.T) {
 			e := &Exporter{Leads: func() bool { return true }, Cluster: func() Cluster { return s.Cluster }}
 			registry := prometheus.NewPedanticRegistry()
 			registry.MustRegister(e)
-			e.measure(ctx)
+			e.Refresh(ctx)
 			families, err := registry.Gather()
 			s.must(err)
 			records, series := 0.0, 0

@@ -105,7 +105,7 @@ func TestProgressOfMapping(t *testing.T) {
 	}
 	e, registry := &Exporter{Leads: func() bool { return true }, Cluster: func() Cluster { return w.Cluster }}, prometheus.NewPedanticRegistry()
 	registry.MustRegister(e)
-	e.measure(t.Context())
+	e.Refresh(t.Context())
 	families, err := registry.Gather()
 	w.must(err)
 	exported := make(map[string]float64)
@@ -193,6 +193,6 @@ func BenchmarkExportMappings(b *testing.B) {
 	}
 	e := &Exporter{Cluster: func() Cluster { return w.Cluster }}
 	for b.Loop() {
-		e.measure(b.Context())
+		e.Refresh(b.Context())
 	}
 }

@@ -64,6 +64,7 @@ type Exporter struct {
 	// Leads reports whether this process is the one in the cluster that exports the lag.
 	Leads   func() bool
 	Cluster func() Cluster
+	Mirrors MirrorMeter // may be nil
 
 	last atomic.Pointer[measurement]
 }
@@ -87,20 +88,21 @@ func (e *Exporter) Run(ctx context.Context) {
 			return
 		case <-time.After(pause):
 			if pause = minPause; e.Leads() {
-				e.measure(ctx)
+				e.Refresh(ctx)
 				pause = e.last.Load().pause
 			}
 		}
 	}
 }
 
-func (e *Exporter) measure(ctx context.Context) {
+// Refresh replaces the exported measurement.
+func (e *Exporter) Refresh(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, maxAge)
 	defer cancel()
 	m := &measurement{began: time.Now()}
 	add, cluster := m.gauge, e.Cluster()
-	mirrors := make(chan []*Mirror, 1) // a silent lease store must not delay the measurement once more
-	go func() { mirrors <- cluster.Mirrors(ctx) }()
+	mirrors := make(chan []MirrorMeasurement, 1) // a silent lease store must not delay the measurement once more
+	go func() { mirrors <- e.measureMirrors(ctx, cluster) }()
 	list, err := cluster.Measure(ctx, Filter{})
 	var partial float64
 	if err != nil || len(list) > maxExported {
@@ -177,14 +179,10 @@ func (m *measurement) addTroubles(meta *metadata.View, n *Consumer) {
 	}
 }
 
-func (m *measurement) add(d *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
-	if metric, err := prometheus.NewConstMetric(d, kind, value, labels...); err == nil { // a name may be invalid UTF-8
+func (m *measurement) gauge(d *prometheus.Desc, value float64, labels ...string) {
+	if metric, err := prometheus.NewConstMetric(d, prometheus.GaugeValue, value, labels...); err == nil { // a name may be invalid UTF-8
 		m.metrics = append(m.metrics, metric)
 	}
-}
-
-func (m *measurement) gauge(d *prometheus.Desc, value float64, labels ...string) {
-	m.add(d, prometheus.GaugeValue, value, labels...)
 }
 
 // shardLag is a shard in which a consumer has unfinished records.
@@ -219,10 +217,12 @@ func (e *Exporter) fresh() *measurement {
 func (e *Exporter) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		descSeconds, descRecords, descUsed, descUnknown, descPartial, descShardSeconds, descShardRecords, descUnattended, descFailing, descDiscarded, descExpired,
-		descTrouble, descHandled, descFiltered, descNotJSON, descSkipped, descStalled, descMirrorLag, descMirrorGaps, descMirrorBroken, descLeaseAge,
-		descCause, descLimitUsed,
+		descTrouble, descHandled, descFiltered, descNotJSON, descSkipped, descStalled, descCause, descLimitUsed,
 	} {
 		out <- d
+	}
+	if e.Mirrors != nil {
+		e.Mirrors.Describe(out)
 	}
 }
 

@@ -3,9 +3,9 @@ package lag
 import (
 	"context"
 	"math"
-	"slices"
 	"time"
 
+	"shardstream/internal/ownstore/mirrorstate"
 	"shardstream/metadata"
 )
 
@@ -59,9 +59,10 @@ func (c Cluster) Preview(ctx context.Context, s *metadata.Stream, d Deletion, no
 		cuts = c.measureCuts(ctx, s, metadata.SubtractUptime(c.Meta.Cluster, nowMs, time.Duration(d.RetentionHours)*time.Hour), true, p)
 	default:
 		cuts = c.measureCuts(ctx, s, d.BeforeMs, false, p)
-		p.MirrorBehind = s.Mirror != nil && !slices.ContainsFunc(c.Mirrors(ctx), func(m *Mirror) bool {
-			return m.Stream == s.Name && m.CaughtUpMs >= d.BeforeMs
-		})
+		if s.Mirror != nil {
+			saved, err := mirrorstate.Store(c.OwnStore()).Mirrors(ctx)
+			p.MirrorBehind = err != nil || saved[s.Mirror.Id].GetCompleteMs() < d.BeforeMs
+		}
 	}
 	if len(cuts) == 0 {
 		return p

@@ -22,7 +22,7 @@ func QueueTroubles(name string, b *pb.Backlog, removal Removal) []Trouble {
 	longAgo := func(ms int64) bool {
 		return ms > 0 && min(a.NowMs-ms, t.GetOldestAgeMs()) > queuePatience.Milliseconds()
 	}
-	if lost := b.GetLosses(); isRecent(lost.GetExpiredMs(), a.GetNowMs()) {
+	if lost := b.GetLosses(); IsRecent(lost.GetExpiredMs(), a.GetNowMs()) {
 		const catchUp = "add workers and restore dead letters sooner"
 		n.Troubles = append(n.Troubles, removal.loss(words.Plural(lost.Expired, "record"), "without an acknowledgement", catchUp))
 	}

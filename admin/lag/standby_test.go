@@ -71,7 +71,7 @@ func TestStandbyExportsNoLag(t *testing.T) {
 	for _, standby := range []bool{true, false} {
 		m.Standby = standby
 		e := &Exporter{Cluster: func() Cluster { return w.Cluster }}
-		e.measure(t.Context())
+		e.Refresh(t.Context())
 		isLag := func(metric prometheus.Metric) bool { return metric.Desc() == descSeconds }
 		if slices.ContainsFunc(e.last.Load().metrics, isLag) == standby {
 			t.Errorf("standby %t: got %d metrics", standby, len(e.last.Load().metrics))

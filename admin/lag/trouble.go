@@ -40,5 +40,5 @@ func (n *Consumer) trouble(reason Reason, do, what string, args ...any) {
 	n.Troubles = append(n.Troubles, Trouble{reason, fmt.Sprintf(what, args...), do})
 }
 
-// isRecent reports whether a loss at a time is still a trouble.
-func isRecent(atMs, nowMs int64) bool { return atMs > 0 && nowMs-atMs < LossShown.Milliseconds() }
+// IsRecent reports whether a loss at a time is still a trouble.
+func IsRecent(atMs, nowMs int64) bool { return atMs > 0 && nowMs-atMs < LossShown.Milliseconds() }

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/gateway/mirrors/source"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
@@ -129,7 +129,7 @@ func (c shardComparison) gaps(from, to stream.Offset) ([]offsetRange, error) {
 }
 
 // recordRanges returns the ranges of a shard's records that the source lacks. shared is the result of that method.
-func (c shardComparison) recordRanges(sh *pb.Shard, shared offsetRange, hasGaps bool) (ranges []lag.RecordRange, err error) {
+func (c shardComparison) recordRanges(sh *pb.Shard, shared offsetRange, hasGaps bool) (ranges []mirrorcheck.RecordRange, err error) {
 	var gaps []offsetRange
 	if hasGaps {
 		if gaps, err = c.gaps(shared.from, shared.to-1); err != nil {
@@ -146,7 +146,7 @@ func (c shardComparison) recordRanges(sh *pb.Shard, shared offsetRange, hasGaps 
 		if err := cmp.Or(errFirst, errLast); err != nil {
 			return nil, err
 		}
-		next := lag.RecordRange{First: first.String(), Records: records, Older: i == 0}
+		next := mirrorcheck.RecordRange{First: first.String(), Records: records, Older: i == 0}
 		if last.Compare(first) >= 0 {
 			next.Last = last.String()
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/leaders"
 	"shardstream/gateway/mirrors/source"
@@ -39,15 +40,15 @@ func Inventory(c *operation.Call, survey Survey, name string) (*source.Inventory
 		RecoveryAgeMs:   recoveryAgeMs(v, c.Clock.NowMs()),
 		MaxBytes:        metadata.SizeLimit(v.Stream),
 		FanOutConsumers: []string{},
-		HasPolicy:       v.Policy != "" && w.seesAll(lag.MissingPolicy),
-		Hidden:          slices.DeleteFunc(lag.MissingKinds(), w.seesAll),
+		HasPolicy:       v.Policy != "" && w.seesAll(mirrorcheck.MissingPolicy),
+		Hidden:          slices.DeleteFunc(mirrorcheck.MissingKinds(), w.seesAll),
 	}
 	if v.Mirror != nil {
 		shown, _ := describe(c, v)
 		inventory.Stalled = shown[0].IsStalled()
 	}
 	inventory.ConsumersStopped = metadata.ConsumersStopped(v.Stream)
-	if w.seesAll(lag.MissingFanOut) {
+	if w.seesAll(mirrorcheck.MissingFanOut) {
 		for _, consumer := range v.Consumers {
 			inventory.FanOutConsumers = append(inventory.FanOutConsumers, consumer.Name)
 		}
@@ -57,7 +58,7 @@ func Inventory(c *operation.Call, survey Survey, name string) (*source.Inventory
 
 	tables, err := survey.LeaseTables(c.Context())
 	if err != nil {
-		inventory.Unreadable = []string{lag.MissingTable}
+		inventory.Unreadable = []string{mirrorcheck.MissingTable}
 	}
 	visible := func(shared []string) []string {
 		return slices.DeleteFunc(append([]string{}, shared...), func(table string) bool { return !w.seesTable(table) })

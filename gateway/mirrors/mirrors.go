@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/leaders"
@@ -41,7 +41,7 @@ func locate(c *operation.Call, name string) (leaders.Target, *kinesis.Error) {
 }
 
 // List returns the mirrors that the caller may describe, by name. It works without a majority of the brokers.
-func List(c *operation.Call) ([]*lag.Mirror, *kinesis.Error) {
+func List(c *operation.Call) ([]*mirrorcheck.Mirror, *kinesis.Error) {
 	m, failure := c.Cached()
 	if failure != nil {
 		return nil, failure
@@ -57,7 +57,7 @@ func List(c *operation.Call) ([]*lag.Mirror, *kinesis.Error) {
 }
 
 // Status returns one mirror.
-func Status(c *operation.Call, name string) (*lag.Mirror, *kinesis.Error) {
+func Status(c *operation.Call, name string) (*mirrorcheck.Mirror, *kinesis.Error) {
 	t, failure := locate(c, name)
 	if failure != nil {
 		return nil, failure
@@ -70,9 +70,9 @@ func Status(c *operation.Call, name string) (*lag.Mirror, *kinesis.Error) {
 }
 
 // describe also returns the saved statuses, by the mirrors' ids.
-func describe(c *operation.Call, streams ...*metadata.Stream) (shown []*lag.Mirror, saved map[string]mirrorstate.SavedMirror) {
+func describe(c *operation.Call, streams ...*metadata.Stream) (shown []*mirrorcheck.Mirror, saved map[string]mirrorstate.SavedMirror) {
 	var err error
-	if shown = []*lag.Mirror{}; len(streams) > 0 {
+	if shown = []*mirrorcheck.Mirror{}; len(streams) > 0 {
 		saved, err = mirrorstate.Store(leases.OwnStore(c.Service)).Mirrors(c.Context())
 	}
 	if err != nil && !c.IsUnrestricted() {

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
-	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/gateway/access/permission"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/leaders"
@@ -55,11 +55,11 @@ type Step struct {
 	// Warnings say what the caller may lose or repeat. Only the step that makes the change has them.
 	Warnings []string `json:"warnings,omitempty"`
 	// The members below belong to a promotion. Released, Gaps and Before are only in the step that has begun it.
-	Shards     []LastRecord `json:"shards,omitempty"`
-	KeptShards bool         `json:"keptShards,omitempty"` // the promotion has closed no shard
-	Released   []string     `json:"released,omitzero"`
-	Gaps       *uint64      `json:"gaps,omitempty"`   // nil if the status can't be read
-	Before     *lag.Mirror  `json:"before,omitempty"` // the mirror's last status
+	Shards     []LastRecord        `json:"shards,omitempty"`
+	KeptShards bool                `json:"keptShards,omitempty"` // the promotion has closed no shard
+	Released   []string            `json:"released,omitzero"`
+	Gaps       *uint64             `json:"gaps,omitempty"`   // nil if the status can't be read
+	Before     *mirrorcheck.Mirror `json:"before,omitempty"` // the mirror's last status
 }
 
 // LastRecord is the last record that a shard has copied before its promotion.
@@ -150,7 +150,7 @@ func promotion(t leaders.Target, keepShards bool) *pb.Command {
 }
 
 // awaitQuiet returns what a promotion must wait for, or "".
-func awaitQuiet(c *operation.Call, m *lag.Mirror, saved *pb.MirrorStatus, sinceMs int64, tables []string) (waitsFor string, _ *kinesis.Error) {
+func awaitQuiet(c *operation.Call, m *mirrorcheck.Mirror, saved *pb.MirrorStatus, sinceMs int64, tables []string) (waitsFor string, _ *kinesis.Error) {
 	waitsFor, failure := awaitTables(c, m, sinceMs, tables...)
 	switch {
 	case failure != nil || m.NowMs > c.Clock.NowMs()+copier.AheadMs:
@@ -171,9 +171,9 @@ func awaitQuiet(c *operation.Call, m *lag.Mirror, saved *pb.MirrorStatus, sinceM
 
 // awaitStandbys returns what a promotion must wait for until the standby consumers have their counterparts' positions
 // of a time, or "". An old position only repeats work, so it stops waiting after a while, and the promotion warns.
-func awaitStandbys(m *lag.Mirror, sinceMs int64) (waitsFor string) {
+func awaitStandbys(m *mirrorcheck.Mirror, sinceMs int64) (waitsFor string) {
 	for _, s := range m.Standbys {
-		if s.Counterpart == lag.CounterpartFound && s.FollowedMs < sinceMs && m.NowMs < sinceMs+3*patienceMs {
+		if s.Counterpart == mirrorcheck.CounterpartFound && s.FollowedMs < sinceMs && m.NowMs < sinceMs+3*patienceMs {
 			return "the position of the source's " + s.Kind + " " + s.Name
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/gateway/access/permission"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/leaders"
@@ -59,7 +60,7 @@ func Release(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 func stopCopy(c *operation.Call, t leaders.Target, in Wait, step *Step) (failure *kinesis.Error) {
 	shown, _ := describe(c, t.Stream)
 	m := shown[0]
-	table := m.Tables[slices.IndexFunc(m.Tables, func(t lag.MirrorTable) bool { return t.Name == in.Table })]
+	table := m.Tables[slices.IndexFunc(m.Tables, func(t mirrorcheck.MirrorTable) bool { return t.Name == in.Table })]
 	if !in.Force {
 		step.WaitsFor, failure = awaitTables(c, m, step.SinceMs, in.Table)
 		if failure == nil && step.WaitsFor == "" && needsAnotherScan(table, step.SinceMs) {
@@ -83,7 +84,7 @@ func stopCopy(c *operation.Call, t leaders.Target, in Wait, step *Step) (failure
 }
 
 // needsAnotherScan reports whether the scans so far leave open if a worker has written to a table since a time.
-func needsAnotherScan(t lag.MirrorTable, sinceMs int64) bool {
+func needsAnotherScan(t mirrorcheck.MirrorTable, sinceMs int64) bool {
 	if t.ComparedMs == 0 {
 		return t.ScannedMs < sinceMs+copier.ScanEvery.Milliseconds() // a gateway of 1.1.0 never compares
 	}
@@ -91,15 +92,15 @@ func needsAnotherScan(t lag.MirrorTable, sinceMs int64) bool {
 }
 
 // isActive reports whether the last scan of a table showed a write.
-func isActive(t lag.MirrorTable) bool { return t.ActiveMs != 0 && t.ActiveMs >= t.ScannedMs }
+func isActive(t mirrorcheck.MirrorTable) bool { return t.ActiveMs != 0 && t.ActiveMs >= t.ScannedMs }
 
-func activityWarning(m *lag.Mirror, t lag.MirrorTable) string {
+func activityWarning(m *mirrorcheck.Mirror, t mirrorcheck.MirrorTable) string {
 	return fmt.Sprintf("a scan %d s ago showed that a worker at the source writes to the table %s. While it runs, both sites can process each record",
 		max(0, m.NowMs-t.ActiveMs)/1000, t.Name)
 }
 
 // tableWarnings returns what an operator must know who gives a table to clients now.
-func tableWarnings(m *lag.Mirror, t lag.MirrorTable) (warnings []string) {
+func tableWarnings(m *mirrorcheck.Mirror, t mirrorcheck.MirrorTable) (warnings []string) {
 	switch {
 	case t.Released:
 		return nil
@@ -163,11 +164,11 @@ func unlock(c *operation.Call, t leaders.Target, table string) *kinesis.Error {
 }
 
 // awaitTables returns what a caller must wait for until tables show a scan since a time. It fails if that can't come.
-func awaitTables(c *operation.Call, m *lag.Mirror, sinceMs int64, tables ...string) (waitsFor string, _ *kinesis.Error) {
+func awaitTables(c *operation.Call, m *mirrorcheck.Mirror, sinceMs int64, tables ...string) (waitsFor string, _ *kinesis.Error) {
 	refuse := func(problem string) (string, *kinesis.Error) {
 		return "", conflict("MirrorFails", "Nothing was changed, because the mirror %s %s. If the source is lost, promote the mirror with --force.", m.Stream, problem)
 	}
-	if m.State == lag.MirrorCopying && m.NowMs > c.Clock.NowMs()+copier.AheadMs {
+	if m.State == mirrorcheck.MirrorCopying && m.NowMs > c.Clock.NowMs()+copier.AheadMs {
 		return "a new status, because the cluster time was turned back", nil
 	}
 	isOverdue := m.NowMs-sinceMs >= patienceMs

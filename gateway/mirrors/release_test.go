@@ -4,25 +4,25 @@ import (
 	"strings"
 	"testing"
 
-	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 )
 
 func TestTableWarnings(t *testing.T) {
 	for name, c := range map[string]struct {
 		problem string
-		table   lag.MirrorTable
+		table   mirrorcheck.MirrorTable
 		want    []string
 	}{
-		"idle":         {table: lag.MirrorTable{ScannedMs: 30, ComparedMs: 20, ActiveMs: 20}},
-		"released":     {table: lag.MirrorTable{Released: true}},
-		"active":       {table: lag.MirrorTable{ScannedMs: 30, ComparedMs: 20, ActiveMs: 30}, want: []string{"a worker at the source writes"}},
-		"one scan":     {table: lag.MirrorTable{ScannedMs: 30}, want: []string{"unknown whether"}},
+		"idle":         {table: mirrorcheck.MirrorTable{ScannedMs: 30, ComparedMs: 20, ActiveMs: 20}},
+		"released":     {table: mirrorcheck.MirrorTable{Released: true}},
+		"active":       {table: mirrorcheck.MirrorTable{ScannedMs: 30, ComparedMs: 20, ActiveMs: 30}, want: []string{"a worker at the source writes"}},
+		"one scan":     {table: mirrorcheck.MirrorTable{ScannedMs: 30}, want: []string{"unknown whether"}},
 		"never copied": {want: []string{"never copied", "unknown whether"}},
-		"old":          {table: lag.MirrorTable{ScannedMs: 30, ComparedMs: 20, AgeSeconds: 90}, want: []string{"1m30s old", "unknown whether"}},
+		"old":          {table: mirrorcheck.MirrorTable{ScannedMs: 30, ComparedMs: 20, AgeSeconds: 90}, want: []string{"1m30s old", "unknown whether"}},
 		"no status":    {problem: "down", want: []string{"unknown whether the table"}},
-		"unmirrored":   {table: lag.MirrorTable{ScannedMs: 30, ComparedMs: 20, Unmirrored: []string{"a", "b"}}, want: []string{"without a mirror: a, b"}},
+		"unmirrored":   {table: mirrorcheck.MirrorTable{ScannedMs: 30, ComparedMs: 20, Unmirrored: []string{"a", "b"}}, want: []string{"without a mirror: a, b"}},
 	} {
-		got := tableWarnings(&lag.Mirror{Problem: c.problem}, c.table)
+		got := tableWarnings(&mirrorcheck.Mirror{Problem: c.problem}, c.table)
 		fits := len(got) == len(c.want)
 		for i := 0; fits && i < len(got); i++ {
 			fits = strings.Contains(got[i], c.want[i])
@@ -45,7 +45,7 @@ func TestReleaseWaitsUntilScansShowWhetherAWorkerRuns(t *testing.T) {
 		"the first scan":            {0, 105_000, 0, true},
 		"a copier of 1.1.0":         {0, 115_000, 0, false},
 	} {
-		if got := needsAnotherScan(lag.MirrorTable{ComparedMs: c.comparedMs, ScannedMs: c.scannedMs, ActiveMs: c.activeMs}, sinceMs); got != c.waits {
+		if got := needsAnotherScan(mirrorcheck.MirrorTable{ComparedMs: c.comparedMs, ScannedMs: c.scannedMs, ActiveMs: c.activeMs}, sinceMs); got != c.waits {
 			t.Errorf("%s: waits: %t", name, got)
 		}
 	}

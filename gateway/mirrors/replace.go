@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/leaders"
@@ -35,7 +36,7 @@ const (
 
 // Compare returns what a mirror of a source would discard if it replaced a stream. It changes nothing.
 // The caller is unrestricted.
-func Compare(c *operation.Call, roles *deliveryroles.Set, name string, in Request) (*lag.Discards, *kinesis.Error) {
+func Compare(c *operation.Call, roles *deliveryroles.Set, name string, in Request) (*mirrorcheck.Discards, *kinesis.Error) {
 	t, failure := locate(c, name)
 	if failure != nil {
 		return nil, failure
@@ -76,7 +77,7 @@ func canReplaceProtected(m *metadata.View) bool {
 	return metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureUndoReplace) == nil
 }
 
-func compare(c *operation.Call, t leaders.Target, from *source.Stream, mirror *pb.Mirror, in Request) (*lag.Discards, *kinesis.Error) {
+func compare(c *operation.Call, t leaders.Target, from *source.Stream, mirror *pb.Mirror, in Request) (*mirrorcheck.Discards, *kinesis.Error) {
 	switch obstacle := metadata.ReplaceObstacle(t.Stream.Stream, in.KeepProtection); {
 	case mirror.FromMs != 0:
 		return nil, kinesis.InvalidArgument("A mirror that replaces a stream must start at the trim horizon, so that it gets the stream's records back.")
@@ -93,7 +94,7 @@ func compare(c *operation.Call, t leaders.Target, from *source.Stream, mirror *p
 	}
 
 	shards := slices.DeleteFunc(slices.Clone(t.Stream.Shards), func(sh *pb.Shard) bool { return !metadata.IsListed(sh) })
-	results, errs := make([]lag.ShardDiscards, len(shards)), make([]error, len(shards))
+	results, errs := make([]mirrorcheck.ShardDiscards, len(shards)), make([]error, len(shards))
 	parallel.Each(shards, compareWidth, func(i int, sh *pb.Shard) {
 		local := t
 		local.Shard = sh
@@ -102,8 +103,8 @@ func compare(c *operation.Call, t leaders.Target, from *source.Stream, mirror *p
 	if err := cmp.Or(errs...); err != nil {
 		return nil, cannotMirror(c, http.StatusFailedDependency, err)
 	}
-	gapsUnknown := slices.ContainsFunc(results, func(s lag.ShardDiscards) bool { return s.GapsUnknown })
-	discards := &lag.Discards{Shards: slices.DeleteFunc(results, func(s lag.ShardDiscards) bool { return s.Diverged+s.Older+s.InGaps == 0 })}
+	gapsUnknown := slices.ContainsFunc(results, func(s mirrorcheck.ShardDiscards) bool { return s.GapsUnknown })
+	discards := &mirrorcheck.Discards{Shards: slices.DeleteFunc(results, func(s mirrorcheck.ShardDiscards) bool { return s.Diverged+s.Older+s.InGaps == 0 })}
 	discards.GapsUnknown = gapsUnknown
 	if in.WithRanges {
 		discards.FencedMs = t.Stream.FencedMs
@@ -139,8 +140,8 @@ func listActiveSource(ctx context.Context, from *source.Stream, local *metadata.
 	return listed, err
 }
 
-func compareShard(c *operation.Call, t leaders.Target, from *source.Stream, there source.Shard, withRanges bool) (lag.ShardDiscards, error) {
-	result := lag.ShardDiscards{Shard: stream.ShardName(t.Shard.Number)}
+func compareShard(c *operation.Call, t leaders.Target, from *source.Stream, there source.Shard, withRanges bool) (mirrorcheck.ShardDiscards, error) {
+	result := mirrorcheck.ShardDiscards{Shard: stream.ShardName(t.Shard.Number)}
 	start, noStart := records.Position(c, t, kinesis.ShardIteratorTypeTrimHorizon, nil, nil)
 	end, noEnd := records.Position(c, t, kinesis.ShardIteratorTypeLatest, nil, nil)
 	if failure := cmp.Or(noStart, noEnd); failure != nil {

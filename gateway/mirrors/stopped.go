@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -33,10 +34,10 @@ func finishingDeliveries(ctx context.Context, cluster lag.Cluster, v *metadata.S
 
 // awaitFinalPositions is like awaitStandbys for a source whose consumers are stopped. It never gives up, because the
 // operator has asked for a switch without duplicates.
-func awaitFinalPositions(m *lag.Mirror, inventory *pb.MirrorInventory, sinceMs int64) (waitsFor string) {
+func awaitFinalPositions(m *mirrorcheck.Mirror, inventory *pb.MirrorInventory, sinceMs int64) (waitsFor string) {
 	for _, s := range m.Standbys {
-		isUnmatched := s.Counterpart == lag.CounterpartUnknown && inventory.GetAtMs() < sinceMs
-		if isUnmatched || s.Counterpart == lag.CounterpartFound && s.FollowedMs < sinceMs {
+		isUnmatched := s.Counterpart == mirrorcheck.CounterpartUnknown && inventory.GetAtMs() < sinceMs
+		if isUnmatched || s.Counterpart == mirrorcheck.CounterpartFound && s.FollowedMs < sinceMs {
 			return "the last delivery of the source's " + s.Title() + " (if it is stuck, unfence and fence the source again, or use --force)"
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/leaders"
@@ -30,7 +30,7 @@ type Change struct {
 
 // Updated is the response to a Request or a Change.
 type Updated struct {
-	*lag.Mirror
+	*mirrorcheck.Mirror
 	Warnings []string `json:"warnings,omitempty"`
 }
 
@@ -105,7 +105,7 @@ func Update(c *operation.Call, roles *deliveryroles.Set, name string, in Change)
 		return nil, failure
 	}
 	for _, table := range requested {
-		if !slices.Contains(u.AddTables, table) && !slices.ContainsFunc(status.Tables, func(t lag.MirrorTable) bool { return t.Name == table && !t.Released }) {
+		if !slices.Contains(u.AddTables, table) && !slices.ContainsFunc(status.Tables, func(t mirrorcheck.MirrorTable) bool { return t.Name == table && !t.Released }) {
 			warnings = append(warnings, "another mirror of the role copies the table "+table+" already")
 		}
 	}

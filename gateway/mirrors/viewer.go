@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"shardstream/admin/definition"
-	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/gateway/access/permission"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
@@ -56,7 +56,7 @@ func (w viewer) seesResource(r definition.Resource) bool {
 	case definition.KindStream: // the route has checked it
 		return true
 	case definition.KindFanOut:
-		return w.seesAll(lag.MissingFanOut)
+		return w.seesAll(mirrorcheck.MissingFanOut)
 	}
 	return w.seesDelivery(r.Kind, r.ID)
 }
@@ -89,11 +89,11 @@ func (w viewer) seesTable(name string) bool {
 // seesAll reports whether the caller's permissions cover each item of a kind, whichever items exist.
 func (w viewer) seesAll(kind string) bool {
 	switch kind {
-	case lag.MissingFanOut:
+	case mirrorcheck.MissingFanOut:
 		return w.call.May(kinesis.ListStreamConsumers, w.stream.Name)
-	case lag.MissingTable:
+	case mirrorcheck.MissingTable:
 		return w.seesTable("*") // only the pattern * matches this name
-	case lag.MissingPolicy:
+	case mirrorcheck.MissingPolicy:
 		return w.call.May(kinesis.GetResourcePolicy, w.stream.Name)
 	}
 	return w.seesDelivery(kind, permission.AnyID)
@@ -108,7 +108,7 @@ func (w viewer) redactNames(status *pb.MirrorStatus, deliveries []metadata.Deliv
 		}
 	}
 	for _, lack := range status.GetInventory().GetLacks() {
-		isVisible := w.seesAll(lack.Kind) || lack.Kind == lag.MissingTable && w.seesTable(lack.Name)
+		isVisible := w.seesAll(lack.Kind) || lack.Kind == mirrorcheck.MissingTable && w.seesTable(lack.Name)
 		if !isVisible {
 			lack.Name = ""
 		}
@@ -135,13 +135,13 @@ func (w viewer) redactNames(status *pb.MirrorStatus, deliveries []metadata.Deliv
 }
 
 // describe returns the mirror as the caller may see it. It changes saved.
-func (w viewer) describe(saved mirrorstate.SavedMirror, err error) *lag.Mirror {
+func (w viewer) describe(saved mirrorstate.SavedMirror, err error) *mirrorcheck.Mirror {
 	deliveries := w.view.Deliveries(w.stream)
 	isRestricted := !w.call.IsUnrestricted()
 	if isRestricted {
 		w.redactNames(saved.MirrorStatus, deliveries)
 	}
-	m := lag.MirrorWithStandbys(w.stream, deliveries, saved, err, w.call.Clock.NowMs())
+	m := mirrorcheck.MirrorWithStandbys(w.stream, deliveries, saved, err, w.call.Clock.NowMs())
 	if m.Coverage != nil {
 		m.Coverage.Partial = isRestricted
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	harness "shardstream/test/harness/cluster"
 	"shardstream/test/harness/form"
 	"shardstream/test/harness/history"
@@ -30,7 +30,7 @@ func mirrorCommand(t *testing.T, gateway *process, verb string, flags ...string)
 	return operator.Run(t.Context(), append([]string{"mirror", verb, stream, "--json", "--endpoint", gateway.Endpoint()}, flags...)...)
 }
 
-func mustMirror(t *testing.T, gateway *process, verb string, flags ...string) (m lag.Mirror) {
+func mustMirror(t *testing.T, gateway *process, verb string, flags ...string) (m mirrorcheck.Mirror) {
 	t.Helper()
 	out, err := mirrorCommand(t, gateway, verb, flags...)
 	must(t, err)
@@ -193,7 +193,7 @@ func TestMirrorThroughFaults_M1_M2_M3_M4(t *testing.T) {
 	}
 	compare := func(source *cluster, mirror *process, least int) int {
 		t.Helper()
-		if m := mustMirror(t, mirror, "status", "--wait", "--timeout", proctest.MaxWait.String()); m.State != lag.MirrorCopying || m.Gaps > 0 {
+		if m := mustMirror(t, mirror, "status", "--wait", "--timeout", proctest.MaxWait.String()); m.State != mirrorcheck.MirrorCopying || m.Gaps > 0 {
 			t.Fatalf("the mirror at %s is %+v", mirror.Name, m)
 		}
 		t.Logf("%s has caught up after %v", mirror.Name, time.Since(began).Round(time.Second))

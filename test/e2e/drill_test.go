@@ -10,7 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/internal/parallel"
 	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
@@ -65,9 +65,9 @@ func (c *drillCase) run() {
 		c.apply(c)
 	}
 	out, err := c.b.try(drill)
-	var report struct{ Risks []lag.Risk }
+	var report struct{ Risks []mirrorcheck.Risk }
 	must(c.t, json.Unmarshal([]byte(out), &report))
-	said := map[lag.RiskEffect]int{}
+	said := map[mirrorcheck.RiskEffect]int{}
 	for _, r := range report.Risks {
 		said[r.Effect] += int(r.Records)
 		if !r.Routine {
@@ -86,8 +86,8 @@ func (c *drillCase) run() {
 	}
 
 	lost, repeated := c.failOver()
-	c.t.Logf("the failover loses %d records and repeats %d; the drill said %d and %d", lost, repeated, said[lag.RiskLoses], said[lag.RiskRepeats])
-	if lost > said[lag.RiskLoses] || repeated > said[lag.RiskRepeats] {
+	c.t.Logf("the failover loses %d records and repeats %d; the drill said %d and %d", lost, repeated, said[mirrorcheck.RiskLoses], said[mirrorcheck.RiskRepeats])
+	if lost > said[mirrorcheck.RiskLoses] || repeated > said[mirrorcheck.RiskRepeats] {
 		c.t.Errorf("the failover costs more than the drill said: %s", out)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/test/harness/cluster"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
@@ -121,10 +122,10 @@ func (s *site) mirror(name string, flags ...string) {
 }
 
 // catchUp waits until a mirror has all that its source has now, and requires that it has no trouble.
-func (s *site) catchUp(name string) (m lag.Mirror) {
+func (s *site) catchUp(name string) (m mirrorcheck.Mirror) {
 	s.t.Helper()
 	must(s.t, json.Unmarshal([]byte(s.run("mirror status --wait --json "+name)), &m))
-	if m.State != lag.MirrorCopying || m.Gaps > 0 {
+	if m.State != mirrorcheck.MirrorCopying || m.Gaps > 0 {
 		s.t.Fatalf("the mirror is %+v", m)
 	}
 	return m

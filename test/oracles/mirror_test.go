@@ -12,6 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/stream"
 	"shardstream/test/harness/cluster"
 	"shardstream/test/harness/history"
@@ -116,9 +117,9 @@ func (m *mirroring) copyUnderLoad(t *testing.T) {
 	records, err := history.CompareMirror(t.Context(), m.source, m.mirror, mirrored, time.Time{})
 	testkit.Must(t, err)
 	m.history.VerifyAsConsumer(t, m.mirror, mirrored)
-	var status lag.Mirror
+	var status mirrorcheck.Mirror
 	testkit.Must(t, json.Unmarshal(m.command(t, "mirror", "status", mirrored), &status))
-	if status.State != lag.MirrorCopying || status.Gaps != 0 {
+	if status.State != mirrorcheck.MirrorCopying || status.Gaps != 0 {
 		t.Fatalf("the status is %+v, want COPYING without gaps", status)
 	}
 	t.Logf("%d records in %d shards are equal", records, len(proctest.Shards(t, m.mirror, mirrored)))

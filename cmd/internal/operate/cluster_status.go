@@ -11,6 +11,7 @@ import (
 
 	"shardstream/admin/health"
 	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/internal/mtls"
@@ -88,7 +89,7 @@ func (c *clusterStatusCmd) view(e *cli.Env) (*health.View, error) {
 		// An error means that applications are missing. Each mapping and queue has its own Problem.
 		v.Consumers, _ = lag.Cluster{Meta: v.Meta, Data: data}.Measure(e.Ctx, lag.Filter{})
 		v.Channels = lag.Cluster{Meta: v.Meta, Data: data}.TroubledChannels(e.Ctx)
-		v.Mirrors = lag.Cluster{Meta: v.Meta, Data: data}.Mirrors(e.Ctx)
+		v.Mirrors = mirrorcheck.Mirrors(e.Ctx, lag.Cluster{Meta: v.Meta, Data: data})
 	}
 	return v, err
 }

@@ -8,14 +8,14 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/internal/values"
 	"shardstream/stream"
 )
 
 // Export reads a range of the stream that the mirror will replace, and passes each record to save as a line of an export.
 // It omits records that have expired since the comparison, and fails unless it reaches the end of the range.
-func (m Mirror) Export(ctx context.Context, r lag.RecordRange, log io.Writer, save func(line []byte) error) error {
+func (m Mirror) Export(ctx context.Context, r mirrorcheck.RecordRange, log io.Writer, save func(line []byte) error) error {
 	first, err := values.SequencePosition(r.First)
 	if err != nil {
 		return err

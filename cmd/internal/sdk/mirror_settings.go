@@ -11,6 +11,7 @@ import (
 
 	"shardstream/admin/definition"
 	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/metadata"
 )
 
@@ -71,18 +72,18 @@ func (c *SettingsCopy) pending() (items []string) {
 }
 
 func settingsTitle(p definition.Pair, settings ...string) string {
-	return lag.MirrorDifference{Kind: p.Source.Kind, Name: p.Source.Name, Settings: settings}.Title()
+	return mirrorcheck.MirrorDifference{Kind: p.Source.Kind, Name: p.Source.Name, Settings: settings}.Title()
 }
 
 // Create is like Mirror.Create after a Load, but encrypts the mirror from its first record if the source is encrypted.
 // It copies the stream's other settings at once, because its policy and size limit must not wait for other mirrors.
 // It drops the gateway's warnings about missing settings: CopyAll retries what has failed, and reports what is left.
-func (c *SettingsCopy) Create(ctx context.Context, settings MirrorSettings) (_ *lag.Mirror, warnings []string, _ error) {
+func (c *SettingsCopy) Create(ctx context.Context, settings MirrorSettings) (_ *mirrorcheck.Mirror, warnings []string, _ error) {
 	if c.Sites.Local.KMSKey() == "" { // otherwise the mirror inherits the key of the stream that it replaces
 		settings.KMSKey = cmp.Or(settings.KMSKey, c.Sites.Source.KMSKey())
 	}
 	made, warnings, err := c.Mirror.Create(ctx, settings)
-	warnings = slices.DeleteFunc(warnings, func(w string) bool { return !strings.Contains(w, lag.SkipsTable) })
+	warnings = slices.DeleteFunc(warnings, func(w string) bool { return !strings.Contains(w, mirrorcheck.SkipsTable) })
 	if err != nil || c.loadMirror(ctx) != nil {
 		return made, warnings, err
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 )
 
 // TableIsActive is the code of the error for a release with IfIdle, while a worker at the source writes to the table.
@@ -51,9 +51,9 @@ type MirrorChange struct {
 }
 
 // Update changes the mirror, and returns its status and the gateway's warnings.
-func (m Mirror) Update(ctx context.Context, change MirrorChange) (_ *lag.Mirror, warnings []string, _ error) {
+func (m Mirror) Update(ctx context.Context, change MirrorChange) (_ *mirrorcheck.Mirror, warnings []string, _ error) {
 	var updated struct {
-		lag.Mirror
+		mirrorcheck.Mirror
 		Warnings []string
 	}
 	err := m.repeat(ctx, func() (bool, error) {

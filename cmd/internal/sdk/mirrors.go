@@ -11,7 +11,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
-	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
 )
@@ -53,10 +53,10 @@ type Promotion struct {
 		LastSequenceNumber string `json:"lastSequenceNumber"` // empty if the shard has no record
 	} `json:"shards"`
 	// Only the answer that begins a promotion has these members. They are nil if they are unknown.
-	Released []string    `json:"released"`
-	Gaps     *uint64     `json:"gaps"`
-	Before   *lag.Mirror `json:"before,omitempty"` // the mirror's last status
-	Warnings []string    `json:"warnings,omitempty"`
+	Released []string            `json:"released"`
+	Gaps     *uint64             `json:"gaps"`
+	Before   *mirrorcheck.Mirror `json:"before,omitempty"` // the mirror's last status
+	Warnings []string            `json:"warnings,omitempty"`
 	// KeptShards is false if the promotion has replaced the open shards.
 	KeptShards bool `json:"keptShards"`
 }
@@ -71,12 +71,12 @@ type Mirror struct {
 
 // MirrorList has the mirrors that the key may describe.
 type MirrorList struct {
-	Mirrors     []*lag.Mirror
+	Mirrors     []*mirrorcheck.Mirror
 	KeepsShards bool // a promotion can keep the shards open
 }
 
 // ListMirrors returns the mirrors that the key may describe.
-func ListMirrors(ctx context.Context, client *kinesis.Client) ([]*lag.Mirror, error) {
+func ListMirrors(ctx context.Context, client *kinesis.Client) ([]*mirrorcheck.Mirror, error) {
 	list, err := GetMirrorList(ctx, client)
 	return list.Mirrors, err
 }
@@ -95,24 +95,24 @@ func CountOlderGateways(ctx context.Context, client *kinesis.Client) (int, error
 }
 
 // Status returns the mirror's state.
-func (m Mirror) Status(ctx context.Context) (status *lag.Mirror, err error) {
-	status = new(lag.Mirror)
+func (m Mirror) Status(ctx context.Context) (status *mirrorcheck.Mirror, err error) {
+	status = new(mirrorcheck.Mirror)
 	return status, CallConsole(ctx, m.Client, http.MethodGet, m.route(""), nil, status)
 }
 
 // Create creates the mirror, and waits until clients can read it. It never repeats the request, because the
 // gateway would refuse the second one.
-func (m Mirror) Create(ctx context.Context, settings MirrorSettings) (_ *lag.Mirror, warnings []string, _ error) {
-	made := new(lag.Mirror)
+func (m Mirror) Create(ctx context.Context, settings MirrorSettings) (_ *mirrorcheck.Mirror, warnings []string, _ error) {
+	made := new(mirrorcheck.Mirror)
 	response := struct {
-		*lag.Mirror
+		*mirrorcheck.Mirror
 		Warnings []string `json:"warnings"`
 	}{Mirror: made}
 	if err := callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route(""), settings, &response); err != nil {
 		return nil, nil, err
 	}
 	err := m.repeat(ctx, func() (bool, error) {
-		if made.State != lag.MirrorCreating {
+		if made.State != mirrorcheck.MirrorCreating {
 			return true, nil
 		}
 		m.WaitsFor("its shards are being created")
@@ -120,7 +120,7 @@ func (m Mirror) Create(ctx context.Context, settings MirrorSettings) (_ *lag.Mir
 		if err == nil {
 			made = status
 		}
-		return made.State != lag.MirrorCreating, err
+		return made.State != mirrorcheck.MirrorCreating, err
 	})
 	if CallCode(err) == "AccessDeniedException" { // the creation does not need the right to describe
 		err = nil
@@ -129,8 +129,8 @@ func (m Mirror) Create(ctx context.Context, settings MirrorSettings) (_ *lag.Mir
 }
 
 // Compare returns what the mirror would discard if it replaced the stream of its name.
-func (m Mirror) Compare(ctx context.Context, settings MirrorSettings) (*lag.Discards, error) {
-	discards := new(lag.Discards)
+func (m Mirror) Compare(ctx context.Context, settings MirrorSettings) (*mirrorcheck.Discards, error) {
+	discards := new(mirrorcheck.Discards)
 	return discards, callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route("/compare"), settings, discards)
 }
 
@@ -150,13 +150,13 @@ func TrackRoleStreams(ctx context.Context, client *kinesis.Client, role string, 
 }
 
 // AwaitCaughtUp waits until the mirror has all records that its source had at the start of the wait, and a copy of each table.
-func (m Mirror) AwaitCaughtUp(ctx context.Context) (status *lag.Mirror, err error) {
+func (m Mirror) AwaitCaughtUp(ctx context.Context) (status *mirrorcheck.Mirror, err error) {
 	var targetMs int64
 	err = m.repeat(ctx, func() (done bool, err error) {
 		if status, err = m.Status(ctx); err != nil {
 			return false, err
 		}
-		if status.State == lag.MirrorBroken {
+		if status.State == mirrorcheck.MirrorBroken {
 			return true, nil
 		}
 		if targetMs == 0 {
@@ -167,10 +167,10 @@ func (m Mirror) AwaitCaughtUp(ctx context.Context) (status *lag.Mirror, err erro
 		} else {
 			m.WaitsFor(fmt.Sprintf("its lag is %.0f s", status.LagSeconds))
 		}
-		isMissing := func(t lag.MirrorTable) bool { return !t.Released && (t.ScannedMs == 0 || t.Error != "") }
+		isMissing := func(t mirrorcheck.MirrorTable) bool { return !t.Released && (t.ScannedMs == 0 || t.Error != "") }
 		return status.CaughtUpMs >= max(1, targetMs) && !slices.ContainsFunc(status.Tables, isMissing), nil
 	})
-	if err == nil && status.State == lag.MirrorBroken {
+	if err == nil && status.State == mirrorcheck.MirrorBroken {
 		err = fmt.Errorf("mirror %s is broken, and will never catch up: %s", m.Name, text.Printable([]byte(status.Broken)))
 	}
 	return status, err

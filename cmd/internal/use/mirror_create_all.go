@@ -11,7 +11,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
-	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/diverged"
 	"shardstream/cmd/internal/sdk"
@@ -30,9 +30,9 @@ const (
 
 // plannedMirror is what `mirror create` does for one stream of the source.
 type plannedMirror struct {
-	Stream   string        `json:"stream"`
-	Action   string        `json:"action"`
-	Discards *lag.Discards `json:"discards,omitempty"` // of a replacement
+	Stream   string                `json:"stream"`
+	Action   string                `json:"action"`
+	Discards *mirrorcheck.Discards `json:"discards,omitempty"` // of a replacement
 	warnings []string
 	Tables   []string `json:"tables,omitempty"` // of a mirror that the command has created
 

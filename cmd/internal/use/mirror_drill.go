@@ -11,7 +11,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
-	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
@@ -24,7 +24,7 @@ const comparisonTimeout = 25 * time.Second
 // drillRow is one risk of a failover. Stream is empty if the risk concerns no single mirror.
 type drillRow struct {
 	Stream string `json:"stream,omitempty"`
-	lag.Risk
+	mirrorcheck.Risk
 }
 
 // drill is `mirror promote --dry-run`. It only reads the mirrors' status.
@@ -77,12 +77,12 @@ func (c *mirrorPromoteCmd) drillMirrors(e *cli.Env, client *kinesis.Client, list
 
 // awaitComparisons updates the mirrors until they show all changes that were made before the command, at either site.
 // It returns a row for each mirror that takes too long.
-func (c *mirrorPromoteCmd) awaitComparisons(e *cli.Env, client *kinesis.Client, mirrors []*lag.Mirror) (rows []drillRow, _ error) {
+func (c *mirrorPromoteCmd) awaitComparisons(e *cli.Env, client *kinesis.Client, mirrors []*mirrorcheck.Mirror) (rows []drillRow, _ error) {
 	index, sinceMs := make(map[string]int), make(map[string]int64)
 	for i, m := range mirrors {
 		index[m.Stream], sinceMs[m.Stream] = i, m.NowMs
 	}
-	isOld := func(m *lag.Mirror) bool { return m.AwaitsComparison(sinceMs[m.Stream]) }
+	isOld := func(m *mirrorcheck.Mirror) bool { return m.AwaitsComparison(sinceMs[m.Stream]) }
 	stop := text.Progress(e.Stderr, func(time.Duration) string { return "comparing the mirrors with their sources" })
 	defer stop()
 	deadline := time.Now().Add(min(c.Timeout, comparisonTimeout))
@@ -105,7 +105,7 @@ func (c *mirrorPromoteCmd) awaitComparisons(e *cli.Env, client *kinesis.Client, 
 			what := "the latest changes of consumers, because the comparison with the source has not finished in time"
 			onlyCopyIsLate := *m.ComparedMs >= sinceMs[m.Stream] // as with a long poll interval; other rows judge its age
 			unverified := !onlyCopyIsLate && m.CoversRole && c.Timeout >= comparisonTimeout
-			rows = append(rows, drillRow{m.Stream, lag.Risk{Effect: lag.RiskUnknown, What: what, Routine: true, Unverified: unverified}})
+			rows = append(rows, drillRow{m.Stream, mirrorcheck.Risk{Effect: mirrorcheck.RiskUnknown, What: what, Routine: true, Unverified: unverified}})
 		}
 	}
 	return rows, nil
@@ -114,14 +114,14 @@ func (c *mirrorPromoteCmd) awaitComparisons(e *cli.Env, client *kinesis.Client, 
 // risks returns the risks of a forced promotion of the listed mirrors.
 func (c *mirrorPromoteCmd) risks(e *cli.Env, client *kinesis.Client, list sdk.MirrorList) (rows []drillRow) {
 	if !list.KeepsShards && !c.NewShards {
-		rows = append(rows, drillRow{Risk: lag.Risk{Effect: lag.RiskLoses, What: "the shard ids: it " + closesShards}})
+		rows = append(rows, drillRow{Risk: mirrorcheck.Risk{Effect: mirrorcheck.RiskLoses, What: "the shard ids: it " + closesShards}})
 	}
 	if list.KeepsShards && !c.NewShards {
 		switch older, err := sdk.CountOlderGateways(e.Ctx, client); {
 		case err != nil:
-			rows = append(rows, drillRow{Risk: lag.Risk{Effect: lag.RiskUnknown, What: "whether all gateways can serve a promoted shard: " + err.Error()}})
+			rows = append(rows, drillRow{Risk: mirrorcheck.Risk{Effect: mirrorcheck.RiskUnknown, What: "whether all gateways can serve a promoted shard: " + err.Error()}})
 		case older > 0:
-			rows = append(rows, drillRow{Risk: lag.Risk{Effect: lag.RiskLoses, What: olderGatewaysText(older)}})
+			rows = append(rows, drillRow{Risk: mirrorcheck.Risk{Effect: mirrorcheck.RiskLoses, What: olderGatewaysText(older)}})
 		}
 	}
 	for _, m := range list.Mirrors {
@@ -143,18 +143,18 @@ func olderGatewaysText(count int) string {
 }
 
 // coverageRisks returns the risks of the streams of a mirror's role that have no mirror.
-func coverageRisks(m *lag.Mirror) (risks []lag.Risk) {
+func coverageRisks(m *mirrorcheck.Mirror) (risks []mirrorcheck.Risk) {
 	c := m.Coverage
 	if c == nil {
 		return nil
 	}
 	if c.Count > 0 {
 		what := fmt.Sprintf("%s of %s without a mirror: %s", text.Plural(int(c.Count), "stream"), m.Role, strings.Join(c.Streams, ", "))
-		risks = append(risks, lag.Risk{Effect: lag.RiskLoses, What: strings.TrimSuffix(what, ": ")})
+		risks = append(risks, mirrorcheck.Risk{Effect: mirrorcheck.RiskLoses, What: strings.TrimSuffix(what, ": ")})
 	}
 	if c.AtMs == 0 || c.Error != "" {
 		what := "whether each stream of " + m.Role + " has a mirror: " + cmp.Or(c.Error, "they were not listed yet")
-		risks = append(risks, lag.Risk{Effect: lag.RiskUnknown, What: what})
+		risks = append(risks, mirrorcheck.Risk{Effect: mirrorcheck.RiskUnknown, What: what})
 	}
 	return risks
 }

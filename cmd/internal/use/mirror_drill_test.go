@@ -13,7 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
-	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
 )
@@ -42,8 +42,8 @@ func TestStrictDrillFailsIfTheComparisonIsLate(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			list := func(comparedMs int64) sdk.MirrorList {
-				m := &lag.Mirror{Stream: "orders", State: lag.MirrorCopying, NowMs: startMs, ComparedMs: &comparedMs, CoversRole: c.coversRole}
-				return sdk.MirrorList{Mirrors: []*lag.Mirror{m}, KeepsShards: true}
+				m := &mirrorcheck.Mirror{Stream: "orders", State: mirrorcheck.MirrorCopying, NowMs: startMs, ComparedMs: &comparedMs, CoversRole: c.coversRole}
+				return sdk.MirrorList{Mirrors: []*mirrorcheck.Mirror{m}, KeepsShards: true}
 			}
 			client := kinesis.New(kinesis.Options{
 				BaseEndpoint: new("http://127.0.0.1"), HTTPClient: fixedResponse{list(c.comparedMs)},

@@ -10,7 +10,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
-	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
 )
@@ -82,7 +82,7 @@ const closesShards = "closes the open shards, because the cluster has not finish
 	"Programs must list the shards again, and a consumer that starts new shards at LATEST skips records"
 
 func (c *mirrorPromoteCmd) warningsOf(r promotionRow) []string {
-	if !r.KeptShards && !c.NewShards && r.Released != nil && (r.Before == nil || r.Before.State != lag.MirrorBroken) {
+	if !r.KeptShards && !c.NewShards && r.Released != nil && (r.Before == nil || r.Before.State != mirrorcheck.MirrorBroken) {
 		return append(slices.Clone(r.Warnings), "the promotion "+closesShards)
 	}
 	return r.Warnings
@@ -104,7 +104,7 @@ func (c *mirrorPromoteCmd) selected(e *cli.Env) (*kinesis.Client, sdk.MirrorList
 	if err != nil {
 		return nil, list, err
 	}
-	list.Mirrors = slices.DeleteFunc(list.Mirrors, func(m *lag.Mirror) bool {
+	list.Mirrors = slices.DeleteFunc(list.Mirrors, func(m *mirrorcheck.Mirror) bool {
 		return !c.All && m.Stream != one.Name || c.Role != "" && m.Role != c.Role && !strings.HasSuffix(m.Role, ":role/"+c.Role)
 	})
 	if len(list.Mirrors) == 0 {

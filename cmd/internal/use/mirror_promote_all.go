@@ -11,7 +11,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
-	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
@@ -28,7 +28,7 @@ const (
 type sitePromotion struct {
 	*mirrorPromoteCmd
 	client  *kinesis.Client
-	mirrors []*lag.Mirror
+	mirrors []*mirrorcheck.Mirror
 	names   []string
 	sinceMs []int64         // for each mirror: when the wait for its source began, or 0
 	warned  map[string]bool // the lines that were printed
@@ -83,7 +83,7 @@ func (p *sitePromotion) checkAll(e *cli.Env, wait bool) error {
 	refused, refuse := context.WithCancel(context.Background())
 	defer refuse()
 	failures := p.eachMirror(e, p.client, p.names, promoteWidth, "checked", func(ctx context.Context, i int, m sdk.Mirror) error {
-		if status := p.mirrors[i]; status.State == lag.MirrorBroken {
+		if status := p.mirrors[i]; status.State == mirrorcheck.MirrorBroken {
 			return fmt.Errorf("the mirror is broken: %q. See 'shardstream mirror status %s'", status.Broken, m.Name)
 		}
 		ctx, cancel := context.WithCancel(ctx)

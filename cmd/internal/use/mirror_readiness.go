@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/internal/text"
 )
 
@@ -55,7 +55,7 @@ func (r mirrorRow) printCoverage(line func(name, value string)) {
 	}
 }
 
-func coverageText(c *lag.MirrorCoverage) string {
+func coverageText(c *mirrorcheck.MirrorCoverage) string {
 	var parts []string
 	if c.Error != "" || c.AtMs == 0 {
 		parts = append(parts, "unknown: "+cmp.Or(c.Error, "the role's streams are not listed yet"))
@@ -86,7 +86,7 @@ func printReadiness(w io.Writer, rows []mirrorRow) {
 		for _, lack := range r.Lacks {
 			note("mirror %s lacks the source's %s; run: %s", r.Stream, lack.Title(), lack.Fix)
 		}
-		if slices.ContainsFunc(r.Standbys, func(s lag.MirrorStandby) bool { return s.FollowedMs == 0 }) {
+		if slices.ContainsFunc(r.Standbys, func(s mirrorcheck.MirrorStandby) bool { return s.FollowedMs == 0 }) {
 			note("mirror %s has a standby without a position from the source; see: shardstream mirror status %[1]s", r.Stream)
 		}
 		if r.LacksUnknown != "" {

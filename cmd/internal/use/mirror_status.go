@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
@@ -16,7 +17,7 @@ import (
 )
 
 // mirrorRow prints a mirror. --json prints it as the console's API sends it.
-type mirrorRow struct{ *lag.Mirror }
+type mirrorRow struct{ *mirrorcheck.Mirror }
 
 type mirrorListCmd struct {
 	connect.ClusterFlags
@@ -139,7 +140,7 @@ func (r mirrorRow) print(w io.Writer) {
 		line("table", strings.TrimSuffix(t.Name+": "+state+": "+t.Error, ": "))
 		if len(t.Unmirrored) > 0 {
 			line("", "it has checkpoints of streams without a mirror: "+strings.Join(t.Unmirrored, ", "))
-			line("do", lag.CreateMirrorCommand(t.Unmirrored[0], r.Role))
+			line("do", mirrorcheck.CreateMirrorCommand(t.Unmirrored[0], r.Role))
 		}
 	}
 	r.printStandbys(line)

@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/gateway/mirrors/source"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -294,7 +294,7 @@ func TestAWSQuietShardHidesNoLag(t *testing.T) {
 		w.createMirror(0, 1000)
 		w.pass(10 * time.Second)
 		w.Do(func() {
-			if m := lag.MirrorOf(&metadata.Stream{Stream: w.stream()}, w.saved(), nil, nowMs()); m.LagSeconds < (5*day).Seconds() || m.LagSeconds > (7*day).Seconds() {
+			if m := mirrorcheck.MirrorOf(&metadata.Stream{Stream: w.stream()}, w.saved(), nil, nowMs()); m.LagSeconds < (5*day).Seconds() || m.LagSeconds > (7*day).Seconds() {
 				t.Errorf("the lag is %.0f s, want about 6 days", m.LagSeconds)
 			}
 		})

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/internal/leasestore"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -251,7 +252,7 @@ func (w *world) checkStatus(s *pb.MirrorStatus) {
 
 // troubles omits gaps, which are no reason to wait.
 func (w *world) troubles() []lag.Trouble {
-	return slices.DeleteFunc(lag.MirrorOf(&metadata.Stream{Stream: w.stream()}, w.saved(), nil, nowMs()).Troubles, func(t lag.Trouble) bool { return t.Reason == lag.Expired })
+	return slices.DeleteFunc(mirrorcheck.MirrorOf(&metadata.Stream{Stream: w.stream()}, w.saved(), nil, nowMs()).Troubles, func(t lag.Trouble) bool { return t.Reason == lag.Expired })
 }
 
 // checkShown requires that a mirror with a bad source shows a trouble. While its gateways fail, that may be only the lag.

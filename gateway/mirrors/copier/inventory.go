@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/gateway/mirrors/redact"
 	"shardstream/gateway/mirrors/source"
 	"shardstream/internal/foreign"
@@ -157,15 +157,15 @@ func (c *comparer) fetch(ctx context.Context, v *metadata.Stream, hasFollowed bo
 func (c *comparer) publicInventory(ctx context.Context, v *metadata.Stream) source.Inventory {
 	from, err := c.cfg.Inventory.Open(c.stored.RoleArn, c.stored.Source)
 	if err != nil || !v.Mirror.GetCoversRole() {
-		return source.Inventory{Hidden: lag.MissingKinds()}
+		return source.Inventory{Hidden: mirrorcheck.MissingKinds()}
 	}
 	if time.Since(c.publicAt) < rarely {
 		return c.public
 	}
 	consumers, consumersErr := from.FanOutConsumers(ctx)
 	hasPolicy, policyErr := from.HasPolicy(ctx)
-	hidden := slices.DeleteFunc(lag.MissingKinds(), func(kind string) bool {
-		return kind == lag.MissingFanOut && consumersErr == nil || kind == lag.MissingPolicy && policyErr == nil
+	hidden := slices.DeleteFunc(mirrorcheck.MissingKinds(), func(kind string) bool {
+		return kind == mirrorcheck.MissingFanOut && consumersErr == nil || kind == mirrorcheck.MissingPolicy && policyErr == nil
 	})
 	c.public, c.publicAt = source.Inventory{FanOutConsumers: consumers, HasPolicy: hasPolicy, Hidden: hidden}, time.Now()
 	return c.public

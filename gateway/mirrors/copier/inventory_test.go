@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/gateway/mirrors/source"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -33,7 +34,7 @@ func TestStandbyFollowsItsCounterpart(t *testing.T) {
 		s.count("propose")
 		idleMs := nowMs()
 		s.step(round, func() {})
-		if standby := s.shown().Standbys[0]; s.count("propose") > 0 || standby.FollowedMs < idleMs || standby.Counterpart != lag.CounterpartFound {
+		if standby := s.shown().Standbys[0]; s.count("propose") > 0 || standby.FollowedMs < idleMs || standby.Counterpart != mirrorcheck.CounterpartFound {
 			t.Errorf("an unchanged position must cost no command, and must count as followed: %+v", standby)
 		}
 		s.step(round, func() { s.counterpartAt(2) })
@@ -191,7 +192,7 @@ func TestMissingResourcesOfAMirror(t *testing.T) {
 func TestSourceWithoutInventoryGetsFewCalls(t *testing.T) {
 	inSites(t, func(s *sites) {
 		s.step(4*time.Minute, func() { s.inventoryErr, s.policyErr = source.ErrNoInventory, errors.New("denied") })
-		s.expectMissing("", strings.Join(lag.MissingKinds(), ", "))
+		s.expectMissing("", strings.Join(mirrorcheck.MissingKinds(), ", "))
 		if inventories, listings := s.count("inventory"), s.count("public"); inventories != 1 || listings != 0 {
 			t.Errorf("%d requests for the inventory, and %d listings", inventories, listings)
 		}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/gateway/mirrors/source"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -182,11 +183,11 @@ func (s *sites) trackRoleStreams() {
 }
 
 // shown takes the world's lock, as do the methods below.
-func (s *sites) shown() *lag.Mirror {
+func (s *sites) shown() *mirrorcheck.Mirror {
 	s.Lock()
 	defer s.Unlock()
 	v := s.View.Stream(s.ID)
-	return lag.MirrorWithStandbys(v, s.View.Deliveries(v), s.saved(), nil, nowMs())
+	return mirrorcheck.MirrorWithStandbys(v, s.View.Deliveries(v), s.saved(), nil, nowMs())
 }
 
 func (s *sites) count(call string) (n int) {

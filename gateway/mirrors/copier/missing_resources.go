@@ -3,7 +3,7 @@ package copier
 import (
 	"slices"
 
-	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/gateway/mirrors/source"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -23,27 +23,27 @@ func findMissing(view *metadata.View, v *metadata.Stream, inventory source.Inven
 		lacks = append(lacks, &pb.MirrorLack{Kind: kind, Name: name})
 	}
 	if inventory.HasPolicy && v.Policy == "" {
-		add(lag.MissingPolicy, "")
+		add(mirrorcheck.MissingPolicy, "")
 	}
 	local := view.Deliveries(v)
 	for _, d := range inventory.Deliveries {
 		isPresent := slices.ContainsFunc(local, func(l metadata.Delivery) bool { return l.Kind == d.Kind && l.Name == d.Name })
-		if !isPresent && slices.Contains(lag.MissingKinds(), d.Kind) {
+		if !isPresent && slices.Contains(mirrorcheck.MissingKinds(), d.Kind) {
 			add(d.Kind, d.Name)
 		}
 	}
 	for _, table := range UncopiedTables(view, inventory.LeaseTables) {
-		add(lag.MissingTable, table)
+		add(mirrorcheck.MissingTable, table)
 	}
 	if slices.ContainsFunc(inventory.AmbiguousTables, func(table string) bool { return !hasTable(view, table) }) {
-		incomplete = append(incomplete, lag.MissingTable)
+		incomplete = append(incomplete, mirrorcheck.MissingTable)
 	}
 	for _, name := range inventory.FanOutConsumers {
 		if !slices.ContainsFunc(v.Consumers, func(c *pb.Consumer) bool { return c.Name == name }) {
-			add(lag.MissingFanOut, name)
+			add(mirrorcheck.MissingFanOut, name)
 		}
 	}
-	return lacks, slices.DeleteFunc(lag.MissingKinds(), func(kind string) bool { return !slices.Contains(incomplete, kind) })
+	return lacks, slices.DeleteFunc(mirrorcheck.MissingKinds(), func(kind string) bool { return !slices.Contains(incomplete, kind) })
 }
 
 // unassignedTables returns the first uncopied tables that belong to no stream. Only one mirror of a role reports them.

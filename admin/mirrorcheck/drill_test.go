@@ -1,10 +1,10 @@
-package lag
+package mirrorcheck
 
 import (
 	"strings"
 	"testing"
 
-	pb "shardstream/proto/shardstream/v1"
+	"shardstream/admin/lag"
 )
 
 func TestPromotionWarnsOfAllButTheUsualLag(t *testing.T) {
@@ -39,7 +39,7 @@ func TestPromotionWarnsOfAllButTheUsualLag(t *testing.T) {
 			Tables:   []MirrorTable{{Name: "billing", ScannedMs: 9, AgeSeconds: 5}, {Name: "moved", Released: true}},
 			Standbys: []MirrorStandby{{Kind: "queue", Name: "jobs", FollowedMs: 9, AgeSeconds: 5}},
 		}
-		m.Standbys[0].OutOfOrder = &OutOfOrder{Records: 7, AgeMs: 2000}
+		m.Standbys[0].OutOfOrder = &lag.OutOfOrder{Records: 7, AgeMs: 2000}
 		m.NonStandbys = []NonStandby{{Kind: "mapping", Name: "charge"}}
 		change(m)
 		got := m.PromotionWarnings()
@@ -62,15 +62,5 @@ func TestChecksThatCannotRunOnlyWarn(t *testing.T) {
 	}
 	if got := m.PromotionWarnings(); len(got) != 3 {
 		t.Errorf("got %q, want 3 warnings", got)
-	}
-}
-
-func TestFailingMappingIsOutOfOrderOnlyWithSeveralLanes(t *testing.T) {
-	saved := map[uint32]*pb.MappingCheckpoint{0: {}, 1: {Error: &pb.ChannelError{Failures: 3}}}
-	for lanes, want := range map[uint32]OutOfOrder{1: {}, 4: {Records: 400, Failed: true}} {
-		m := &pb.Mapping{Settings: &pb.MappingSettings{Lanes: lanes, BatchSize: 100}}
-		if got := mappingOutOfOrder(m, saved); *got != want {
-			t.Errorf("%d lanes: got %+v, want %+v", lanes, got, want)
-		}
 	}
 }

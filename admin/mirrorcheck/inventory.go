@@ -1,4 +1,4 @@
-package lag
+package mirrorcheck
 
 import (
 	"cmp"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"shardstream/admin/definition"
+	"shardstream/admin/lag"
 	"shardstream/internal/ownstore/mirrorstate"
 	words "shardstream/internal/text"
 	"shardstream/metadata"
@@ -143,15 +144,15 @@ func (m *Mirror) whyLacksUnknown(inventory *pb.MirrorInventory) string {
 		return fmt.Sprintf("the last comparison with the source is %v old", age.Round(time.Second))
 	case slices.Equal(inventory.Unknown, []string{MissingTable}):
 		return "the source can't tell whether a lease table belongs to this stream, or does not show all tables to the role's key. " +
-			"If 'shardstream consumers list --endpoint SOURCE_URL' shows an unknown stream, give that table the tag " + StreamTag
+			"If 'shardstream consumers list --endpoint SOURCE_URL' shows an unknown stream, give that table the tag " + lag.StreamTag
 	case len(inventory.Unknown) > 0:
 		return "the source does not report all items of these kinds to the role's key: " + strings.Join(inventory.Unknown, ", ")
 	}
 	return ""
 }
 
-func (m *Mirror) addTrouble(reason Reason, do, what string, args ...any) {
-	m.Troubles = append(m.Troubles, Trouble{reason, fmt.Sprintf(what, args...), do})
+func (m *Mirror) addTrouble(reason lag.Reason, do, what string, args ...any) {
+	m.Troubles = append(m.Troubles, lag.Trouble{Reason: reason, What: fmt.Sprintf(what, args...), Do: do})
 }
 
 // hasLasted reports whether attempts have failed for longer than a mirror may be behind.
@@ -172,19 +173,19 @@ func (m *Mirror) findStalledStandby(e *pb.MirrorError) {
 	if s.Counterpart == CounterpartMissing {
 		do = "create the " + s.Kind + " at the source again, or delete the standby with 'shardstream " + s.Kind + " delete'"
 	}
-	m.addTrouble(Stalled, do, "has a standby %s that does not follow the source: %s", s.Title(), cmp.Or(s.Error, "its position is old"))
+	m.addTrouble(lag.Stalled, do, "has a standby %s that does not follow the source: %s", s.Title(), cmp.Or(s.Error, "its position is old"))
 }
 
 func (m *Mirror) findIncomplete(e *pb.MirrorError) {
 	switch status := "shardstream mirror status " + m.Stream; {
 	case len(m.Lacks) == 1:
-		m.addTrouble(Incomplete, m.Lacks[0].Fix, "lacks the source's %s", m.Lacks[0].Title())
+		m.addTrouble(lag.Incomplete, m.Lacks[0].Fix, "lacks the source's %s", m.Lacks[0].Title())
 	case len(m.Lacks) > 1:
-		m.addTrouble(Incomplete, "run the commands that "+status+" shows", "lacks the source's %s, and %d more", m.Lacks[0].Title(), len(m.Lacks)-1)
+		m.addTrouble(lag.Incomplete, "run the commands that "+status+" shows", "lacks the source's %s, and %d more", m.Lacks[0].Title(), len(m.Lacks)-1)
 	case len(m.Differences) > 0 && m.Differences[0].Critical:
-		m.addTrouble(Incomplete, m.Differences[0].Fix, "differs from its source in %s", m.Differences[0].Title())
+		m.addTrouble(lag.Incomplete, m.Differences[0].Fix, "differs from its source in %s", m.Differences[0].Title())
 	case m.Error == "" && m.hasLasted(e) && m.LacksUnknown == e.Text:
-		m.addTrouble(Incomplete, "fix the cause, and see "+status, "can't list the source's consumers: %s", e.Text)
+		m.addTrouble(lag.Incomplete, "fix the cause, and see "+status, "can't list the source's consumers: %s", e.Text)
 	}
 }
 
@@ -193,12 +194,12 @@ func (m *Mirror) findUnprotected() {
 	table := slices.IndexFunc(m.Tables, func(t MirrorTable) bool { return len(t.Unmirrored) > 0 })
 	switch {
 	case c.Error != "":
-		m.addTrouble(Unprotected, "fix the cause; the role's key needs the permission ListStreams", "can't list the streams of its role: %s", c.Error)
+		m.addTrouble(lag.Unprotected, "fix the cause; the role's key needs the permission ListStreams", "can't list the streams of its role: %s", c.Error)
 	case len(c.Streams) > 0:
-		m.addTrouble(Unprotected, c.Fix, "covers a role that has %s without a mirror, such as %s", words.Plural(int(c.Count), "stream"), c.Streams[0])
+		m.addTrouble(lag.Unprotected, c.Fix, "covers a role that has %s without a mirror, such as %s", words.Plural(int(c.Count), "stream"), c.Streams[0])
 	case table >= 0:
 		t := m.Tables[table]
-		m.addTrouble(Unprotected, CreateMirrorCommand(t.Unmirrored[0], m.Role),
+		m.addTrouble(lag.Unprotected, CreateMirrorCommand(t.Unmirrored[0], m.Role),
 			"copies the table %s, whose stream %s has no mirror", t.Name, t.Unmirrored[0])
 	}
 }

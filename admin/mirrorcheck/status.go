@@ -1,4 +1,6 @@
-package lag
+// Package mirrorcheck reports whether mirrors are ready for a failover. It derives a mirror's status from the metadata and
+// from what the copier has saved (status.go, inventory.go), and the risks that the failover drill lists (drill.go).
+package mirrorcheck
 
 import (
 	"cmp"
@@ -7,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"shardstream/admin/lag"
 	"shardstream/internal/ownstore/mirrorstate"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -66,7 +69,7 @@ type Mirror struct {
 	Gaps         uint64        `json:"gaps"`
 	LastGaps     []MirrorGap   `json:"lastGaps,omitempty"`
 	Tables       []MirrorTable `json:"tables"`
-	Troubles     []Trouble     `json:"troubles,omitempty"`
+	Troubles     []lag.Trouble `json:"troubles,omitempty"`
 
 	// ComparedMs is when the last comparison with the source's consumers began, or 0. It is nil while the comparisons fail.
 	ComparedMs  *int64       `json:"comparedMs,omitempty"`
@@ -151,7 +154,7 @@ type MirrorTable struct {
 }
 
 // Mirrors returns all mirrors, by name. It calls the lease store only if there are some.
-func (c Cluster) Mirrors(ctx context.Context) []*Mirror {
+func Mirrors(ctx context.Context, c lag.Cluster) []*Mirror {
 	streams := sortedMirrors(c.Meta)
 	if len(streams) == 0 {
 		return nil
@@ -239,8 +242,8 @@ func (m *Mirror) limitSeconds() float64 {
 
 // findTroubles adds why a mirror does not follow its source, and its recent losses. It omits a lag that an error explains.
 func (m *Mirror) findTroubles(attended bool) {
-	add := func(reason Reason, do, what string, args ...any) {
-		m.Troubles = append(m.Troubles, Trouble{reason, fmt.Sprintf(what, args...), do})
+	add := func(reason lag.Reason, do, what string, args ...any) {
+		m.Troubles = append(m.Troubles, lag.Trouble{Reason: reason, What: fmt.Sprintf(what, args...), Do: do})
 	}
 	status := "shardstream mirror status " + m.Stream
 	limit := m.limitSeconds()
@@ -249,36 +252,36 @@ func (m *Mirror) findTroubles(attended bool) {
 	old := slices.IndexFunc(m.Tables, func(t MirrorTable) bool { return t.AgeSeconds > limit && t.Error == "" })
 	switch {
 	case m.State == MirrorBroken && m.Resumable:
-		add(Broken, "if the source has the copied history again: shardstream mirror update "+m.Stream+" --resume; otherwise delete the stream "+
+		add(lag.Broken, "if the source has the copied history again: shardstream mirror update "+m.Stream+" --resume; otherwise delete the stream "+
 			"and create the mirror again, or keep its records with: shardstream mirror promote "+m.Stream+" --force", "has stopped: %s", m.Broken)
 	case m.State == MirrorBroken:
-		add(Broken, "delete the stream and create the mirror again, or keep its records with: shardstream mirror promote "+m.Stream+" --force",
+		add(lag.Broken, "delete the stream and create the mirror again, or keep its records with: shardstream mirror promote "+m.Stream+" --force",
 			"has stopped permanently: %s", m.Broken)
 	case m.State != MirrorCopying:
 	case m.Problem != "":
-		add(Unattended, "bring back the brokers of the lease store", "has an unknown state: %s", m.Problem)
+		add(lag.Unattended, "bring back the brokers of the lease store", "has an unknown state: %s", m.Problem)
 	case !attended:
-		add(Unattended, "start a gateway without --no-deliver whose --delivery-roles lets "+m.Role+" read "+m.Source, "is copied by no gateway")
+		add(lag.Unattended, "start a gateway without --no-deliver whose --delivery-roles lets "+m.Role+" read "+m.Source, "is copied by no gateway")
 	case m.Error != "":
-		add(Failing, "fix the cause, and the mirror continues; if the source is lost: shardstream mirror promote "+m.Stream+" --force",
+		add(lag.Failing, "fix the cause, and the mirror continues; if the source is lost: shardstream mirror promote "+m.Stream+" --force",
 			"fails: %s", m.Error)
 	default:
 		if failing >= 0 {
-			add(Failing, "fix the cause, or keep the last copy with: shardstream mirror release "+m.Stream+" "+m.Tables[failing].Name+" --force",
+			add(lag.Failing, "fix the cause, or keep the last copy with: shardstream mirror release "+m.Stream+" "+m.Tables[failing].Name+" --force",
 				"can't copy the table %s: %s", m.Tables[failing].Name, m.Tables[failing].Error)
 		}
 		if m.LagSeconds > limit && m.LagIsUnknown {
-			add(Behind, "see "+status, "has an unknown lag: a shard has not reported its position for %v", length(m.LagSeconds))
+			add(lag.Behind, "see "+status, "has an unknown lag: a shard has not reported its position for %v", length(m.LagSeconds))
 		} else if m.LagSeconds > limit {
-			add(Behind, "watch whether the lag falls: "+status+" --wait", "is %v behind its source", length(m.LagSeconds))
+			add(lag.Behind, "watch whether the lag falls: "+status+" --wait", "is %v behind its source", length(m.LagSeconds))
 		} else if m.SourceIsStalled {
-			add(Behind, "see that mirror's problem: shardstream mirror list --endpoint SOURCE_URL", "has an unknown lag: its source is a stalled mirror")
+			add(lag.Behind, "see that mirror's problem: shardstream mirror list --endpoint SOURCE_URL", "has an unknown lag: its source is a stalled mirror")
 		} else if old >= 0 {
-			add(Behind, "see "+status, "has a copy of the table %s that is %v old", m.Tables[old].Name, length(m.Tables[old].AgeSeconds))
+			add(lag.Behind, "see "+status, "has a copy of the table %s that is %v old", m.Tables[old].Name, length(m.Tables[old].AgeSeconds))
 		}
 	}
-	if n := len(m.LastGaps); n > 0 && isRecent(m.LastGaps[n-1].AtMs, m.NowMs) {
-		add(Expired, "raise the source's retention; for the positions of the gaps, see "+status,
+	if n := len(m.LastGaps); n > 0 && lag.IsRecent(m.LastGaps[n-1].AtMs, m.NowMs) {
+		add(lag.Expired, "raise the source's retention; for the positions of the gaps, see "+status,
 			"may lack records of %s, which expired at the source before their copy", m.LastGaps[n-1].Shard)
 	}
 }

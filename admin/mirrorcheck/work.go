@@ -1,25 +1,18 @@
-package lag
+package mirrorcheck
 
 import (
 	"slices"
 
+	"shardstream/admin/lag"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
 // This file shows how the work that remains at a mirror differs from the work that remains at its source.
 
-// OutOfOrder describes the records that a consumer has finished beyond its position. A standby has only the position, so
-// it repeats them.
-type OutOfOrder struct {
-	Records uint64 `json:"records"`          // an upper bound
-	AgeMs   int64  `json:"ageMs,omitempty"`  // none of them was finished longer ago, unless Failed is set
-	Failed  bool   `json:"failed,omitempty"` // some follow a record whose delivery has failed, such as a dead letter
-}
-
 // StandbyWork is the difference between the remaining work of a standby consumer and that of its counterpart.
 type StandbyWork struct {
-	OutOfOrder *OutOfOrder `json:"outOfOrder,omitempty"` // of the counterpart; nil if the source does not report it
+	OutOfOrder *lag.OutOfOrder `json:"outOfOrder,omitempty"` // of the counterpart; nil if the source does not report it
 	// AheadOfParents counts the records that the counterpart has finished in shards whose parents it has not finished.
 	AheadOfParents uint64 `json:"aheadOfParents,omitempty"`
 	// BeforeStart means that the counterpart may have unfinished records that are older than the mirror's FromMs.
@@ -36,29 +29,10 @@ type NonStandby struct {
 	Paused bool   `json:"paused,omitempty"`
 }
 
-func outOfOrderOf(o *pb.OutOfOrder) *OutOfOrder {
-	if o == nil {
-		return nil
-	}
-	return &OutOfOrder{Records: o.Records, AgeMs: o.AgeMs, Failed: o.Failed}
-}
-
-// mappingOutOfOrder returns what a mapping's other lanes may have finished while one lane retries a batch.
-func mappingOutOfOrder(m *pb.Mapping, saved map[uint32]*pb.MappingCheckpoint) *OutOfOrder {
-	o, s := &OutOfOrder{}, m.GetSettings()
-	for _, c := range saved {
-		if s.GetLanes() > 1 && c.GetGeneration() == m.GetGeneration() && c.GetError().GetFailures() > 0 {
-			o.Records += uint64(s.Lanes) * uint64(s.BatchSize)
-			o.Failed = true
-		}
-	}
-	return o
-}
-
 func standbyWorkOf(s *metadata.Stream, id string, inventory *pb.MirrorInventory) StandbyWork {
 	w := inventory.GetWork()[id]
 	return StandbyWork{
-		OutOfOrder: outOfOrderOf(w.GetOutOfOrder()), AheadOfParents: w.GetAheadOfParents(), BeforeStart: w.GetBeforeStart(),
+		OutOfOrder: lag.OutOfOrderOf(w.GetOutOfOrder()), AheadOfParents: w.GetAheadOfParents(), BeforeStart: w.GetBeforeStart(),
 		WindowSeconds: metadata.MappingByID(s.Stream, id).GetSettings().GetTumblingWindowS(), CounterpartPaused: w.GetCounterpartPaused(),
 	}
 }
@@ -80,13 +54,13 @@ func (m *Mirror) addConsumers(s *metadata.Stream, deliveries []metadata.Delivery
 	}
 }
 
-func (m *Mirror) hasTrouble(reason Reason) bool {
-	return slices.ContainsFunc(m.Troubles, func(t Trouble) bool { return t.Reason == reason })
+func (m *Mirror) hasTrouble(reason lag.Reason) bool {
+	return slices.ContainsFunc(m.Troubles, func(t lag.Trouble) bool { return t.Reason == reason })
 }
 
 // isFollowing reports whether the mirror keeps up with its direct source, or is about to begin.
 func (m *Mirror) isFollowing() bool {
-	return m.State != MirrorBroken && !m.hasTrouble(Unattended) && m.Error == "" && m.LagSeconds <= m.limitSeconds()
+	return m.State != MirrorBroken && !m.hasTrouble(lag.Unattended) && m.Error == "" && m.LagSeconds <= m.limitSeconds()
 }
 
 // IsStalled reports whether new records fail to reach the mirror in time, also because of an earlier mirror in a chain.

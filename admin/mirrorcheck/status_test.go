@@ -1,4 +1,4 @@
-package lag
+package mirrorcheck
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"google.golang.org/protobuf/encoding/prototext"
 
+	"shardstream/admin/lag"
 	"shardstream/internal/ownstore/assignments"
 	"shardstream/internal/ownstore/mirrorstate"
 	"shardstream/metadata"
@@ -111,11 +112,11 @@ func TestMetricsOfMirrors(t *testing.T) {
 	w.addMirror("right", &pb.Mirror{Broken: "the source is a new stream"}, &pb.MirrorStatus{ThroughMs: 60_000, Gaps: 2})
 	w.addMirror("left", &pb.Mirror{Tables: []string{"billing"}, Released: []string{"audit"}},
 		&pb.MirrorStatus{ThroughMs: 99_500, Tables: map[string]*pb.MirrorTable{"billing": {ScannedMs: 93_000}}})
-	e := &Exporter{Leads: func() bool { return true }, Cluster: func() Cluster { return w.Cluster }}
+	e := &lag.Exporter{Leads: func() bool { return true }, Cluster: func() lag.Cluster { return w.Cluster }, Mirrors: Meter{}}
 	registry.MustRegister(e)
 	expect := func(troubles, want string) {
 		t.Helper()
-		e.measure(t.Context())
+		e.Refresh(t.Context())
 		families, err := registry.Gather()
 		w.must(err)
 		var all strings.Builder
@@ -136,7 +137,7 @@ func TestMetricsOfMirrors(t *testing.T) {
 		for _, m := range MirrorsFromTotals(w.Meta, e.Totals()) {
 			got += m.Stream + listReasons(m.Troubles)
 		}
-		if got != troubles || len(ChannelsFromTotals(e.Totals())) > 0 {
+		if got != troubles || len(lag.ChannelsFromTotals(e.Totals())) > 0 {
 			t.Errorf("got %s from the totals %v", got, e.Totals())
 		}
 	}
@@ -165,8 +166,8 @@ func TestMetadataOverridesAnOlderMeasurementOfMirrors(t *testing.T) {
 	for _, name := range []string{"left", "orders", "right"} {
 		w.addMirror(name, &pb.Mirror{}, &pb.MirrorStatus{Error: &pb.MirrorError{Text: "no answer"}, LastGaps: []*pb.MirrorGap{{AtMs: 1}}})
 	}
-	e := &Exporter{Leads: func() bool { return true }, Cluster: func() Cluster { return w.Cluster }}
-	e.measure(t.Context())
+	e := &lag.Exporter{Leads: func() bool { return true }, Cluster: func() lag.Cluster { return w.Cluster }, Mirrors: Meter{}}
+	e.Refresh(t.Context())
 	w.Meta.StreamByName("left").Mirror.Broken = "the source was restored"
 	w.Meta.StreamByName("orders").Mirror.Id = "created again"
 	w.Meta.StreamByName("right").Mirror = nil
@@ -185,7 +186,28 @@ func TestNoMirrorsCostNoCall(t *testing.T) {
 		t.Error("a node was called")
 		return w, nil
 	}
-	if all := w.Mirrors(t.Context()); len(all) > 0 {
+	if all := Mirrors(t.Context(), w.Cluster); len(all) > 0 {
 		t.Error(all)
+	}
+}
+
+func TestAnEarlierCopyDoesNotVouchForAnAddedTable(t *testing.T) {
+	s := &pb.Stream{Mirror: &pb.Mirror{CreatedMs: 1, Tables: []string{"app"}, AddedMs: map[string]int64{"app": 98_000}}}
+	for addedMs, want := range map[int64]MirrorTable{0: {AgeSeconds: 2}, 98_000: {AgeSeconds: 1, ScannedMs: 99_000}} {
+		status := &pb.MirrorStatus{AtMs: 100_000, Gateway: "g", Tables: map[string]*pb.MirrorTable{"app": {ScannedMs: 99_000, AddedMs: addedMs}}}
+		got := MirrorOf(&metadata.Stream{Stream: s}, mirrorstate.SavedMirror{MirrorStatus: status}, nil, 100_000).Tables[0]
+		if got.ScannedMs != want.ScannedMs || got.AgeSeconds != want.AgeSeconds {
+			t.Errorf("a status for the table of %d: got %+v, want %+v", addedMs, got, want)
+		}
+	}
+}
+
+func TestUnknownLagIsNeverASmallFigure(t *testing.T) {
+	for seconds, wantGauge := range map[float64]bool{5: false, 600: true} {
+		known := &Mirror{Stream: "s", LagSeconds: seconds}
+		unknown := &Mirror{Stream: "s", LagSeconds: seconds, LagIsUnknown: true}
+		if hasGauge := len(unknown.metrics()) == len(known.metrics()); hasGauge != wantGauge {
+			t.Errorf("an unknown lag of at least %v s has a gauge: %t", seconds, hasGauge)
+		}
 	}
 }

@@ -21,6 +21,14 @@ const (
 	ShardMetrics = "shard-level metrics"
 )
 
+const (
+	// PolicyRanges replaces Policy if two policies differ only in their values of aws:SourceIp. Each site may have its own
+	// network, but the source may also have revoked a range.
+	PolicyRanges = "IP ranges in the policy"
+	// FailureDestination is a setting of a mapping.
+	FailureDestination = "failure destination"
+)
+
 // Class says how much a difference matters, and whether a copy of the settings removes it.
 type Class struct {
 	// Critical means that a failover would change how records are kept or processed, or who can read them.
@@ -71,7 +79,6 @@ func Compare(source, local Set) []Pair {
 		}
 	}
 	toLocalIDs := strings.NewReplacer(ids...)
-	sameARN := source.Account == local.Account && source.Stream == local.Stream
 	for i := range pairs {
 		p := &pairs[i]
 		if p.Missing || p.Local.Active {
@@ -83,9 +90,29 @@ func Compare(source, local Set) []Pair {
 		p.compareMapping(p.Source.Mapping, p.Local.Mapping)
 		p.compareQueue(p.Source.Queue, p.Local.Queue)
 		p.compareChannel(p.Source.Channel, p.Local.Channel)
-		p.comparePolicy(sameARN, local.CoversRole)
+		p.comparePolicy(haveSameARN(source, local), local.CoversRole)
 	}
 	return pairs
+}
+
+// CompareExtra returns a pair without a Source for each consumer that only the mirror has, except active ones. It skips
+// the kinds of which the source's list is incomplete.
+func CompareExtra(source, local Set, incomplete []string) (pairs []Pair) {
+	for _, r := range local.Resources {
+		if _, found := source.Find(r.Kind, r.Name); found || r.Active || slices.Contains(incomplete, r.Kind) {
+			continue
+		}
+		p := Pair{Local: r}
+		if r.grantsAccess() { // deleting the consumer at the source has revoked that access
+			p.comparePolicy(haveSameARN(source, local), local.CoversRole)
+		}
+		pairs = append(pairs, p)
+	}
+	return pairs
+}
+
+func haveSameARN(source, local Set) bool {
+	return source.Account == local.Account && source.Stream == local.Stream
 }
 
 // Copyable returns the names of the differences that a copy removes, in the order in which to copy them.
@@ -116,14 +143,17 @@ func (p *Pair) compareTags() {
 
 // comparePolicy treats a policy as copyable only between streams with the same ARN. Otherwise a Deny might no longer match.
 func (p *Pair) comparePolicy(sameARN, coversRole bool) {
+	const sourceIP = "aws:sourceip"
 	source, local := p.Source.Policy, p.Local.Policy
 	switch {
 	case source == "" && sameARN && coversRole: // it may grant revoked access, but deleting it could remove a Deny
 		p.note(Policy, manual, local != "")
 	case source == "":
 		p.note(Policy, kept, local != "")
+	case sameARN && canonicalPolicy(source, sourceIP) == canonicalPolicy(local, sourceIP):
+		p.note(PolicyRanges, minor, canonicalPolicy(source) != canonicalPolicy(local))
 	case sameARN:
-		p.note(Policy, critical, withoutRegions(canonicalJSON(source)) != withoutRegions(canonicalJSON(local)))
+		p.note(Policy, critical, true)
 	case local == "":
 		p.note(Policy, manual, true)
 	default:
@@ -135,13 +165,34 @@ func (p *Pair) compareStream(source, local Stream) {
 	p.note(Encryption, critical, source.KMSKey != "" && local.KMSKey == "")
 	p.note("encryption key", kept, source.KMSKey != local.KMSKey && local.KMSKey != "")
 	// The size limit comes before the protection, which prevents a lower limit.
-	p.note(SizeLimit, Class{Critical: metadata.Tightens(source.MaxBytes, local.MaxBytes), Copyable: true}, source.MaxBytes != local.MaxBytes)
+	p.note(SizeLimit, sizeLimitClass(source, local), source.MaxBytes != local.MaxBytes)
 	p.note(Protection, minor, source.Protected && !local.Protected)
 	p.note(Protection, kept, !source.Protected && local.Protected)
 	p.note(Compression, minor, source.Compression != local.Compression)
 	p.note(ShardMetrics, minor, !slices.Equal(source.ShardMetrics, local.ShardMetrics))
 	p.note("retention", kept, source.RetentionHours < local.RetentionHours) // the copier adopts a longer one
 	p.note("warm throughput", kept, source.WarmMiBps != local.WarmMiBps)    // a mirror rejects it
+}
+
+func sizeLimitClass(source, local Stream) Class {
+	switch {
+	case metadata.Tightens(source.MaxBytes, local.MaxBytes): // the mirror deletes records that the source keeps
+		return critical
+	case local.Protected:
+		return kept
+	}
+	return minor
+}
+
+func failureDestinationClass(source, local Mapping) Class {
+	isBucket := func(arn string) bool { return strings.HasPrefix(withoutRegions(arn), "arn::s3:") }
+	switch {
+	case local.OnFailure == "":
+		return critical
+	case isBucket(source.OnFailure) && isBucket(local.OnFailure): // the source's bucket may be lost with its site
+		return kept
+	}
+	return minor
 }
 
 func (p *Pair) compareMapping(source, local Mapping) {
@@ -154,7 +205,7 @@ func (p *Pair) compareMapping(source, local Mapping) {
 	p.note("maximum record age", critical, source.MaxAgeSeconds != local.MaxAgeSeconds)
 	p.note("bisection", critical, source.Bisect != local.Bisect)
 	p.note("partial failures", critical, source.PartialFailures != local.PartialFailures)
-	p.note("failure destination", critical, withoutRegions(source.OnFailure) != withoutRegions(local.OnFailure))
+	p.note(FailureDestination, failureDestinationClass(source, local), withoutRegions(source.OnFailure) != withoutRegions(local.OnFailure))
 	p.note("deaggregation", manual, source.Deaggregates != local.Deaggregates)
 	p.note("paused state", minor, source.Enabled != local.Enabled) // a paused standby is a risk of its own
 	p.note("metrics", minor, !slices.Equal(source.Metrics, local.Metrics))
@@ -190,8 +241,7 @@ func canonicalJSON(text string) string {
 	if decoder.Decode(&value) != nil {
 		return text
 	}
-	encoded, _ := json.Marshal(value) // decoded JSON always encodes
-	return string(encoded)
+	return encode(value)
 }
 
 func canonicalFilters(patterns []string) (sorted []string) {

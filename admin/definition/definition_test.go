@@ -168,6 +168,20 @@ func TestCompare(t *testing.T) {
 		},
 		"a lower size limit":  {func(_, local *pb.Stream) { local.MaxBytes = 1 }, []Difference{{SizeLimit, critical}}},
 		"a higher size limit": {func(source, _ *pb.Stream) { source.MaxBytes = 1 }, []Difference{{SizeLimit, minor}}},
+		"a protected mirror with a higher size limit": {
+			func(source, local *pb.Stream) { source.MaxBytes, source.Protected, local.Protected = 1, true, true }, []Difference{{SizeLimit, kept}},
+		},
+		"a protected mirror with a lower size limit": {
+			func(source, local *pb.Stream) { local.MaxBytes, source.Protected, local.Protected = 1, true, true }, []Difference{{SizeLimit, critical}},
+		},
+		"equivalent statements": {edit: statements(
+			`[{"Sid":"a","Action":["x","y"]},{"Principal":{"AWS":"1"}}]`, `[{"Principal":{"AWS":["1"]}},{"Sid":"b","Action":["y","x"]}]`)},
+		"another principal":      {statements(`{"Principal":"1"}`, `{"Principal":["1","2"]}`), []Difference{{Policy, critical}}},
+		"another IP range":       {conditions("IpAddress", "aws:SourceIp", "10.1.0.0/16", "10.2.0.0/16"), []Difference{{PolicyRanges, minor}}},
+		"another condition":      {conditions("Bool", "aws:SecureTransport", "true", "false"), []Difference{{Policy, critical}}},
+		"no failure destination": {onFailure("arn:aws:s3:::a", ""), []Difference{{FailureDestination, critical}}},
+		"another failure bucket": {onFailure("arn:aws:s3:::a", "arn:aws:s3:::b"), []Difference{{FailureDestination, kept}}},
+		"a removed destination":  {onFailure("", "arn:aws:s3:::b"), []Difference{{FailureDestination, minor}}},
 		"an unchecked destination": {
 			func(_, local *pb.Stream) { local.Channels[0].Status = pb.ChannelStatus_CHANNEL_STATUS_CREATING }, []Difference{{"CREATING status", critical}},
 		},
@@ -181,6 +195,46 @@ func TestCompare(t *testing.T) {
 		}
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func statements(atSource, atMirror string) func(source, local *pb.Stream) {
+	return func(source, local *pb.Stream) {
+		source.Policy, local.Policy = `{"Statement":`+atSource+`}`, `{"Statement":`+atMirror+`}`
+	}
+}
+
+func conditions(operator, key, atSource, atMirror string) func(source, local *pb.Stream) {
+	const format = `{"Condition":{%q:{%q:%q}}}`
+	return statements(fmt.Sprintf(format, operator, key, atSource), fmt.Sprintf(format, operator, key, atMirror))
+}
+
+func onFailure(atSource, atMirror string) func(source, local *pb.Stream) {
+	return func(source, local *pb.Stream) {
+		source.Mappings[0].Settings.OnFailure, local.Mappings[0].Settings.OnFailure = atSource, atMirror
+	}
+}
+
+func TestCompareExtra(t *testing.T) {
+	for _, c := range []struct {
+		effect     string
+		coversRole bool
+		incomplete []string
+		want       []Difference
+	}{
+		{"Allow", true, nil, []Difference{{Policy, manual}}},
+		{"Allow", false, nil, []Difference{{Policy, kept}}},
+		{"Allow", true, []string{KindFanOut}, nil},
+		{"Deny", true, nil, nil},
+	} {
+		consumer := Resource{Kind: KindFanOut, Name: "partner", Policy: `{"Statement":{"Effect":"` + c.effect + `"}}`}
+		var got []Difference
+		for _, p := range CompareExtra(Set{}, Set{CoversRole: c.coversRole, Resources: []Resource{consumer}}, c.incomplete) {
+			got = append(got, p.Differences...)
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%+v: got %v", c, got)
 		}
 	}
 }

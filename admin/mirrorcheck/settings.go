@@ -1,6 +1,7 @@
 package mirrorcheck
 
 import (
+	"slices"
 	"strings"
 
 	"shardstream/admin/definition"
@@ -25,6 +26,11 @@ func (d MirrorDifference) Title() string {
 	return "the " + strings.Join(d.Settings, ", ") + " of " + definition.Resource{Kind: d.Kind, Name: d.Name}.Title()
 }
 
+// hasPolicyRanges reports whether the policies name different networks. Only the operator knows whether they should.
+func (d MirrorDifference) hasPolicyRanges() bool {
+	return slices.Contains(d.Settings, definition.PolicyRanges)
+}
+
 // copySettingsCommand returns the command that copies the source's settings and consumers.
 func (m *Mirror) copySettingsCommand() string {
 	return CreateMirrorCommand(m.Stream, m.Role) + " --with-settings"
@@ -35,7 +41,7 @@ func (m *Mirror) addSettings(inventory *pb.MirrorInventory) {
 	settings := inventory.GetSettings()
 	for _, d := range settings.GetDifferences() {
 		difference := MirrorDifference{Kind: d.Kind, Name: d.Name, Settings: d.Settings, Critical: d.Critical}
-		if d.Copyable {
+		if d.Copyable && !difference.hasPolicyRanges() {
 			difference.Fix = m.copySettingsCommand()
 		} else if d.Critical {
 			difference.Fix = m.copySettingsCommand() + " --dry-run" // it explains the manual steps
@@ -57,7 +63,7 @@ func (m *Mirror) addSettings(inventory *pb.MirrorInventory) {
 // settingsRisks returns the risks of differing settings, and of lease tables that belong to no known stream.
 func (m *Mirror) settingsRisks() (risks []Risk) {
 	for _, d := range m.Differences {
-		risks = append(risks, Risk{Effect: RiskChanges, What: d.Title(), Routine: !d.Critical})
+		risks = append(risks, Risk{Effect: RiskChanges, What: d.Title(), Routine: !d.Critical, Unverified: d.hasPolicyRanges()})
 	}
 	if m.SettingsUnknown != "" {
 		risks = append(risks, Risk{Effect: RiskUnknown, What: "the source's settings: " + m.SettingsUnknown, Routine: true, Unverified: m.CoversRole})

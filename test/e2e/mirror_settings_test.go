@@ -218,10 +218,13 @@ func TestMirrorCopiesEachSetting(t *testing.T) {
 	a.run("mapping update charge --batch-size 9")
 	failBack(a, b)
 
-	// A protected mirror gets a lower size limit too.
+	// A protected mirror gets a lower size limit only after an operator has lifted its protection.
 	a.run("stream unprotect orders")
 	a.run("stream retention orders --max-size 32MiB --yes")
 	a.run("stream protect orders")
+	b.run(mirrorAllSettings)
+	must(t, lacks(b.run("stream retention orders"), "64MiB"))
+	b.run("stream unprotect orders")
 	b.run("mirror create orders --with-settings --role " + proctest.SourceRole)
 	expectSameDefinitions(t, a, b)
 

@@ -21,25 +21,38 @@ type SettingsCopy struct {
 	Mirror       Mirror
 	Role, Source string
 	KMSKey       string // if set, it replaces the source's encryption key
-	// SetProtected changes a stream's deletion protection, which may need an operator's connection to the brokers.
-	SetProtected func(ctx context.Context, stream string, protected bool) error
+	// Protect turns on a stream's deletion protection, which may need an operator's connection to the brokers.
+	Protect func(ctx context.Context, stream string) error
 
 	Sites    definition.Sites // as of the last Load
 	Copied   []string
 	Warnings []string
 	problems []string
+
+	// NewSizeLimit is the size limit that the copy will set, or 0. It sets no other, so the caller can preview this one.
+	NewSizeLimit int64
 }
 
 // Load fetches the definitions of both sites. The mirror need not exist yet.
 func (c *SettingsCopy) Load(ctx context.Context) error {
+	err := c.fetch(ctx)
+	for _, p := range c.pairs() {
+		if slices.Contains(p.Copyable(), definition.SizeLimit) {
+			c.NewSizeLimit = p.Source.Stream.MaxBytes
+		}
+	}
+	return err
+}
+
+func (c *SettingsCopy) fetch(ctx context.Context) error {
 	c.Sites = definition.Sites{}
 	in := MirrorSettings{Role: c.Role, Source: c.Source}
 	return callConsoleWithin(ctx, mirrorTimeout, c.Mirror.Client, http.MethodPost, c.Mirror.route("/settings"), in, &c.Sites)
 }
 
-// loadMirror is like Load, but fails after a promotion, from which on the source's settings no longer apply.
+// loadMirror fetches the definitions again. It fails after a promotion, from which on the source's settings no longer apply.
 func (c *SettingsCopy) loadMirror(ctx context.Context) error {
-	err := c.Load(ctx)
+	err := c.fetch(ctx)
 	if err == nil && !c.Sites.IsMirror {
 		return errors.New("the stream is no longer a mirror")
 	}
@@ -53,6 +66,9 @@ func (c *SettingsCopy) pairs() []definition.Pair {
 // Preview sets Copied to what CopyAll would copy, and returns the problems that are known in advance.
 func (c *SettingsCopy) Preview() error {
 	c.Copied = c.pending()
+	for _, p := range c.pairs() {
+		c.warnOfReplacedRanges(p)
+	}
 	return c.review()
 }
 
@@ -72,7 +88,7 @@ func (c *SettingsCopy) pending() (items []string) {
 }
 
 func settingsTitle(p definition.Pair, settings ...string) string {
-	return mirrorcheck.MirrorDifference{Kind: p.Source.Kind, Name: p.Source.Name, Settings: settings}.Title()
+	return mirrorcheck.MirrorDifference{Kind: p.Local.Kind, Name: p.Local.Name, Settings: settings}.Title()
 }
 
 // Create is like Mirror.Create after a Load, but encrypts the mirror from its first record if the source is encrypted.
@@ -156,7 +172,8 @@ func (c *SettingsCopy) update(ctx context.Context, p definition.Pair) {
 		switch {
 		case setting == definition.Tags:
 			c.record(settingsTitle(p, setting), c.copyTags(ctx, p))
-		case setting == definition.Policy:
+		case setting == definition.Policy, setting == definition.PolicyRanges:
+			c.warnOfReplacedRanges(p)
 			c.record(settingsTitle(p, setting), c.copyPolicy(ctx, p))
 		case p.Source.Kind == definition.KindStream:
 			c.record(settingsTitle(p, setting), c.copyStreamSetting(ctx, setting, p.Source.Stream, p.Local.Stream))
@@ -188,16 +205,21 @@ func (c *SettingsCopy) warn(format string, args ...any) {
 	c.Warnings = append(c.Warnings, "mirror "+c.Mirror.Name+" "+fmt.Sprintf(format, args...))
 }
 
+func (c *SettingsCopy) warnOfReplacedRanges(p definition.Pair) {
+	if slices.Contains(p.Copyable(), definition.PolicyRanges) {
+		c.warn("takes %s from the source: if this site's clients have other addresses, add them to the source's policy",
+			settingsTitle(p, definition.PolicyRanges))
+	}
+}
+
 // review reports what a copy leaves as it is, or can't determine. It returns all problems so far.
 func (c *SettingsCopy) review() error {
 	for _, p := range c.pairs() {
 		c.reviewPair(p)
 	}
-	for _, r := range c.Sites.Local.Resources {
-		_, found := c.Sites.Source.Find(r.Kind, r.Name)
-		if !found && !r.Active && !slices.Contains(c.Sites.Incomplete, r.Kind) {
-			c.warn("keeps %s, which the source does not have: delete it, unless you need it after the promotion", r.Title())
-		}
+	for _, p := range definition.CompareExtra(c.Sites.Source, c.Sites.Local, c.Sites.Incomplete) {
+		c.warn("keeps %s, which the source does not have: delete it, unless you need it after the promotion", p.Local.Title())
+		c.reviewPair(p)
 	}
 	for _, table := range c.Sites.AmbiguousTables {
 		c.fail("cannot determine the stream of lease table %s: at the source, name the stream in the table's tag %s", table, lag.StreamTag)
@@ -227,6 +249,9 @@ func (c *SettingsCopy) reviewPair(p definition.Pair) {
 	for _, d := range p.Differences {
 		switch title := settingsTitle(p, d.Setting); {
 		case d.Copyable:
+		case d.Setting == definition.SizeLimit:
+			c.warn("is protected, so it keeps its size limit: the source's limit could delete records. To copy that limit, "+
+				"run 'shardstream stream unprotect %s', and repeat the command", c.Mirror.Name)
 		case !d.Critical:
 			c.warn("keeps %s, which differs from the source's", title)
 		case d.Setting == definition.Policy && p.Source.Policy == "":

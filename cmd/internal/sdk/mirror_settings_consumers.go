@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
@@ -50,7 +51,11 @@ func (c *SettingsCopy) updateStandby(ctx context.Context, p definition.Pair) err
 	switch p.Local.Kind {
 	case metadata.KindMapping:
 		mapping := &Mapping{UUID: p.Local.ID, client: client}
-		return mapping.Update(ctx, mappingFields(p.Source.Mapping))
+		settings := p.Source.Mapping
+		if !slices.Contains(p.Copyable(), definition.FailureDestination) {
+			settings.OnFailure = p.Local.Mapping.OnFailure
+		}
+		return mapping.Update(ctx, mappingFields(settings))
 	case metadata.KindQueue:
 		_, err := Call(ctx, client.UpdateQueue, &kinesis.UpdateQueueInput{QueueARN: c.arnOf(p.Local), QueueAttributes: queueAttributes(p.Source.Queue)})
 		return err

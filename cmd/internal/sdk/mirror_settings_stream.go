@@ -58,9 +58,9 @@ func (c *SettingsCopy) copyStreamSetting(ctx context.Context, setting string, so
 	case definition.Encryption:
 		return c.startEncryption(ctx, cmp.Or(c.KMSKey, source.KMSKey))
 	case definition.SizeLimit:
-		return c.copySizeLimit(ctx, source, local)
+		return c.copySizeLimit(ctx, source.MaxBytes)
 	case definition.Protection:
-		return c.SetProtected(ctx, c.Mirror.Name, true)
+		return c.Protect(ctx, c.Mirror.Name)
 	case definition.Compression:
 		return c.putSetting(ctx, "compression", map[string]any{"compression": cmp.Or(source.Compression, "default")})
 	case definition.ShardMetrics:
@@ -85,20 +85,11 @@ func (c *SettingsCopy) startEncryption(ctx context.Context, keyID string) error 
 	return nil
 }
 
-// copySizeLimit lifts the deletion protection to lower a limit, as an operator has done at the source. It does so only
-// if the source is protected too, because a repeated copy then restores the protection after a crash.
-func (c *SettingsCopy) copySizeLimit(ctx context.Context, source, local definition.Stream) error {
-	set := func() error { return c.putSetting(ctx, "max-size", map[string]any{"maxBytes": source.MaxBytes}) }
-	if !local.Protected || !source.Protected || !metadata.Tightens(local.MaxBytes, source.MaxBytes) {
-		return set()
+func (c *SettingsCopy) copySizeLimit(ctx context.Context, limit int64) error {
+	if limit != 0 && limit != c.NewSizeLimit {
+		return errors.New("the settings have changed since the command checked them")
 	}
-	if err := c.SetProtected(ctx, c.Mirror.Name, false); err != nil {
-		return err
-	}
-	err := set()
-	restoring, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
-	defer cancel()
-	return errors.Join(err, c.SetProtected(restoring, c.Mirror.Name, true))
+	return c.putSetting(ctx, "max-size", map[string]any{"maxBytes": limit})
 }
 
 func (c *SettingsCopy) copyShardMetrics(ctx context.Context, source, local []string) error {

@@ -62,11 +62,11 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 	for i, s := range streams {
 		names[i] = cmp.Or(s.Mirror, s.Source)
 	}
-	setProtected := c.protector(e, client)
+	protect := c.protector(e, client)
 	failures := c.eachMirror(e, client, names, createWidth, "checked", func(ctx context.Context, i int, m sdk.Mirror) (err error) {
 		plan[i] = plannedMirror{Stream: m.Name, Action: creates}
 		if c.WithSettings {
-			plan[i].settings = &sdk.SettingsCopy{Mirror: m, Role: c.Role, Source: c.Source, KMSKey: c.KMSKey, SetProtected: setProtected}
+			plan[i].settings = &sdk.SettingsCopy{Mirror: m, Role: c.Role, Source: c.Source, KMSKey: c.KMSKey, Protect: protect}
 			if err := plan[i].settings.Load(ctx); err != nil {
 				return err
 			}
@@ -83,6 +83,9 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 		return err
 	})
 	plan = withoutFailed(plan, failures)
+	if err := c.confirmSizeLimits(e, client, plan); err != nil {
+		return err
+	}
 
 	if !c.DryRun {
 		if err := c.confirmDiscards(e, client, plan); err != nil {

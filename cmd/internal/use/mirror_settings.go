@@ -11,9 +11,12 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
+	"shardstream/admin/lag"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/text"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -37,14 +40,14 @@ func (c *mirrorCreateCmd) selectStreams(e *cli.Env, client *kinesis.Client) ([]s
 	return []sdk.RoleStream{named}, nil
 }
 
-// protector returns a function that changes deletion protection with the same access as `stream protect`.
-func (c *mirrorCreateCmd) protector(e *cli.Env, client *kinesis.Client) func(context.Context, string, bool) error {
+// protector returns a function that turns on deletion protection with the same access as `stream protect`.
+func (c *mirrorCreateCmd) protector(e *cli.Env, client *kinesis.Client) func(context.Context, string) error {
 	reachesBrokers := sync.OnceValues(func() (bool, error) {
 		view, _, err := c.Reach(e, connect.ToChange)
 		return view != nil, err
 	})
 	var mu sync.Mutex // the flags are not safe for concurrent use
-	return func(ctx context.Context, name string, protected bool) error {
+	return func(ctx context.Context, name string) error {
 		mu.Lock()
 		defer mu.Unlock()
 		viaBrokers, err := reachesBrokers()
@@ -52,11 +55,50 @@ func (c *mirrorCreateCmd) protector(e *cli.Env, client *kinesis.Client) func(con
 			return err
 		}
 		if !viaBrokers {
-			return adviseBrokers(sdk.Protect(ctx, client, name, protected))
+			return adviseBrokers(sdk.Protect(ctx, client, name, true))
 		}
-		_, err = c.Brokers().Propose(ctx, &pb.Command{Op: &pb.Command_ProtectStream{ProtectStream: &pb.ProtectStream{Name: name, Protected: protected}}})
+		_, err = c.Brokers().Propose(ctx, &pb.Command{Op: &pb.Command_ProtectStream{ProtectStream: &pb.ProtectStream{Name: name, Protected: true}}})
 		return err
 	}
+}
+
+// confirmSizeLimits warns about the records that copied size limits would delete, and asks an interactive user.
+func (c *mirrorCreateCmd) confirmSizeLimits(e *cli.Env, client *kinesis.Client, plan []plannedMirror) error {
+	var losers []string
+	for _, p := range plan {
+		if p.Action != exists || p.settings == nil || p.settings.NewSizeLimit == 0 {
+			continue // a new mirror gets only records that its source has kept
+		}
+		s, err := sdk.FindStream(e.Ctx, client, p.Stream)
+		if err != nil {
+			return err
+		}
+		if newTrimTarget(e, s, c.Endpoint).previewCopiedLimit(e, p.settings.NewSizeLimit) {
+			losers = append(losers, p.Stream)
+		}
+	}
+	if len(losers) == 0 || c.DryRun {
+		return nil
+	}
+	return cli.ConfirmFlag{}.ConfirmIfInteractive(e, func() string {
+		return fmt.Sprintf("This permanently deletes the oldest records of %s at %s", strings.Join(losers, ", "), c.Endpoint)
+	})
+}
+
+// previewCopiedLimit reports whether a size limit may delete records of a mirror now, and warns if so.
+func (s *trimTarget) previewCopiedLimit(e *cli.Env, limit int64) bool {
+	if !metadata.Tightens(s.MaxBytes, limit) {
+		return false
+	}
+	d := lag.Deletion{MaxBytes: limit}
+	p := s.measure(e, d)
+	if p.Deleted.Records == 0 && !p.Deleted.Partial {
+		return false
+	}
+	fmt.Fprintf(e.Stderr, "warning: the source's size limit of %s permanently deletes the oldest records of mirror %s. %s. "+
+		"To keep them, first run 'shardstream stream protect %[2]s'\n", text.Bytes(limit), s.Name, amountsText(p, d))
+	s.warnOfLosses(e, p)
+	return true
 }
 
 // copySettings runs once all mirrors exist, because a mapping can send its failure records to any of them.

@@ -18,6 +18,11 @@ import (
 // to the question, and the consumers' names.
 func (s *trimTarget) preview(e *cli.Env, d lag.Deletion) (amounts string, names []string) {
 	p := s.measure(e, d)
+	return ". " + amountsText(p, d), s.warnOfLosses(e, p)
+}
+
+// warnOfLosses prints the warnings of a preview, and returns the names of the affected consumers.
+func (s *trimTarget) warnOfLosses(e *cli.Env, p *lag.Preview) (names []string) {
 	if p.Problem != "" {
 		fmt.Fprintln(e.Stderr, "warning: can't check all consumers:", p.Problem)
 	}
@@ -32,7 +37,7 @@ func (s *trimTarget) preview(e *cli.Env, d lag.Deletion) (amounts string, names 
 		names = append(names, a.Name)
 		fmt.Fprintf(e.Stderr, "warning: %s (%s) %s\n", text.Printable([]byte(a.Name)), a.Kind, lossText(a))
 	}
-	return ". " + amountsText(p, d), names
+	return names
 }
 
 func lossText(a lag.Affected) string {

@@ -93,7 +93,7 @@ func (c *streamRetentionCmd) setHours(e *cli.Env, s *sdk.Stream, hours int32) er
 	if hours < *s.RetentionPeriodHours {
 		loss := fmt.Sprintf("Stream %s at %s keeps records for %s. This deletes those older than %s permanently",
 			*s.StreamName, c.Endpoint, retentionText(int(*s.RetentionPeriodHours)), retentionText(int(hours)))
-		if target := c.targetOf(e, s); target.id != 0 { // AWS and gateways without a console report neither sizes nor consumers
+		if target := newTrimTarget(e, s, c.Endpoint); target.id != 0 { // AWS and gateways without a console report neither sizes nor consumers
 			amounts, _ := target.preview(e, lag.Deletion{RetentionHours: hours})
 			loss += amounts
 		}

@@ -93,16 +93,16 @@ func (f *streamFlags) findToTrim(e *cli.Env) (*trimTarget, error) {
 	if err != nil {
 		return nil, err
 	}
-	return f.targetOf(e, s), nil
+	return newTrimTarget(e, s, f.Endpoint), nil
 }
 
-func (f *streamFlags) targetOf(e *cli.Env, s *sdk.Stream) *trimTarget {
+func newTrimTarget(e *cli.Env, s *sdk.Stream, endpoint string) *trimTarget {
 	overview, _ := s.Overview(e.Ctx) // it needs a permission that the change does not
 	if overview.MaxBytesWaits {
 		overview.MaxBytes = 0
 	}
 	row := retentionRow{*s.StreamName, uint32(*s.RetentionPeriodHours), overview.MaxBytes}
-	return &trimTarget{retentionRow: row, id: overview.ID, place: f.Endpoint, client: s.Client(), stream: s}
+	return &trimTarget{retentionRow: row, id: overview.ID, place: endpoint, client: s.Client(), stream: s}
 }
 
 func (s *trimTarget) change(e *cli.Env, atBrokers *pb.Command, atGateway func() error) (err error) {

@@ -19,7 +19,9 @@ func compareSettings(view *metadata.View, v *metadata.Stream, inventory source.I
 	}
 	result := &pb.MirrorSettings{SourceIsNewer: inventory.Definitions.Version > definition.Version}
 	var critical, minor []*pb.MirrorDifference
-	for _, p := range definition.Compare(*inventory.Definitions, definition.Of(view, v)) {
+	local := definition.Of(view, v)
+	extra := definition.CompareExtra(*inventory.Definitions, local, slices.Concat(inventory.Hidden, inventory.Unreadable))
+	for _, p := range append(definition.Compare(*inventory.Definitions, local), extra...) {
 		result.TagsHidden = result.TagsHidden || slices.Contains(p.Hidden, definition.Tags)
 		result.PolicyHidden = result.PolicyHidden || slices.Contains(p.Hidden, definition.Policy)
 		byClass := make(map[definition.Class]*pb.MirrorDifference)

@@ -3,6 +3,7 @@ package stream
 import (
 	"cmp"
 	"encoding/binary"
+	"slices"
 )
 
 // A batch with FlagOrigins has copies of another service's records. Their origins extend its header, so they
@@ -16,7 +17,7 @@ import (
 //
 // The shard gives the other parts of the number. The batch's own arrival time is that of the copy, and
 // decides when the records expire.
-const originSize = 32
+const OriginSize = 32
 
 // A batch with FlagPromotedSecond has records that clients have put after a mirror's promotion. PromotedSecondSize bytes extend its
 // header: the creation second of their sequence numbers, which is later than that of each copied record (M6). Each batch
@@ -42,7 +43,7 @@ func (o Origin) Sequence(shard uint32, created int64) SequenceNumber {
 // NewMirroredBatch returns the header of an unstamped batch that a leader stores only at the offset base (M3).
 // The caller adds a record for each origin with AppendRecord, and then calls FinishBatch.
 func NewMirroredBatch(shard ShardID, request [16]byte, base Offset, origins []Origin, recordBytes int) Batch {
-	b := NewBatch(make([]byte, 0, BatchHeaderSize+len(origins)*originSize+recordBytes), shard, request, [16]byte{}, 0)
+	b := NewBatch(make([]byte, 0, BatchHeaderSize+len(origins)*OriginSize+recordBytes), shard, request, [16]byte{}, 0)
 	b[13] = FlagOrigins
 	binary.LittleEndian.PutUint64(b[32:], uint64(base))
 	for _, o := range origins {
@@ -76,6 +77,14 @@ func (b Batch) PromotedSecond() int64 {
 // HasOrigins reports whether the batch has copies of a source's records.
 func (b Batch) HasOrigins() bool { return b[13]&FlagOrigins != 0 }
 
+// WithoutOrigins returns a copy of a batch with origins that omits them. The copy is only for measuring, and has no valid checksum.
+func (b Batch) WithoutOrigins() Batch {
+	bare := slices.Concat(b[:BatchHeaderSize], b[b.headerLen():])
+	bare[13] &^= FlagOrigins
+	FinishBatch(bare, b.Count())
+	return bare
+}
+
 // fixedLen returns the length of the header without its origins.
 func (b Batch) fixedLen() int {
 	if b.HasPromotedSecond() {
@@ -87,7 +96,7 @@ func (b Batch) fixedLen() int {
 // headerLen returns the length of the header with its origins.
 func (b Batch) headerLen() int {
 	if b.HasOrigins() {
-		return BatchHeaderSize + originSize*b.Count()
+		return BatchHeaderSize + OriginSize*b.Count()
 	}
 	return b.fixedLen()
 }
@@ -98,7 +107,7 @@ func (b Batch) Origin(o Offset) Origin {
 	if !b.HasOrigins() {
 		return Origin{Counter: uint64(o) + 1, Second: b.Arrival() / 1000, ArrivalMs: b.Arrival(), Created: b.PromotedSecond()}
 	}
-	at := b[BatchHeaderSize+originSize*int(o-b.Base()):]
+	at := b[BatchHeaderSize+OriginSize*int(o-b.Base()):]
 	return Origin{
 		Counter: binary.LittleEndian.Uint64(at), Second: int64(binary.LittleEndian.Uint64(at[8:])),
 		ArrivalMs: int64(binary.LittleEndian.Uint64(at[16:])), Created: int64(binary.LittleEndian.Uint64(at[24:])),

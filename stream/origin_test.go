@@ -54,7 +54,7 @@ func TestExcerptKeepsRecordsWithTheirOrigins(t *testing.T) {
 		b, each := build(ShardID{1, 2}, records), 0
 		if mirrored {
 			b, _ = buildMirrored(10, records)
-			each = originSize
+			each = OriginSize
 		}
 		b.Stamp(1, 10, 3)
 		from, limit := Offset(rapid.IntRange(9, 16).Draw(t, "from")), rapid.IntRange(0, len(b)+1).Draw(t, "limit")
@@ -90,7 +90,7 @@ func TestChangedOriginsAreRefused(t *testing.T) {
 				t.Errorf("flags %#x: a batch without room for its origins passes", form.Flags())
 			}
 		}
-		encrypted[BatchHeaderSize+originSize-1] ^= 1
+		encrypted[BatchHeaderSize+OriginSize-1] ^= 1
 		if _, err := encrypted.Decrypt(nil, aead); KindOf(err) != Corrupt {
 			t.Errorf("flags %#x: a changed origin decrypts: %v", encrypted.Flags(), err)
 		}

@@ -13,17 +13,18 @@ import (
 // records of an archived stream count with the size of their chunks wherever they are stored: also before their
 // upload, and after a restore has written them to the log.
 
-// LimitBytes returns the size of a shard's visible records. A caller raises the shard's Cutoff or Trimmed to learn what a
-// trim would leave. The result is a lower bound, also after an error. It omits a partly visible batch or chunk, and loads no chunk.
-func (a *Archive) LimitBytes(ctx context.Context, s Shard, pending *PendingChunks) (uint64, error) {
+// LimitBytes returns the size of a shard's visible records without their origins. A caller raises the shard's Cutoff or
+// Trimmed to learn what a trim would leave. The result is a lower bound, also after an error. It omits a partly visible
+// batch or chunk, and loads no chunk.
+func (a *Archive) LimitBytes(ctx context.Context, s Shard, origins Origins, pending *PendingChunks) (uint64, error) {
 	sh := a.shardOf(s.Key().Shard)
-	local, localErr := a.logBytes(ctx, s, sh, pending)
-	archived, archiveErr := a.chunkBytes(ctx, s, sh)
+	local, localErr := a.logBytes(ctx, s, sh, origins, pending)
+	archived, archiveErr := a.chunkBytes(ctx, s, sh, origins)
 	return local + archived, errors.Join(localErr, archiveErr)
 }
 
 // logBytes measures the visible records after the measured chunks.
-func (a *Archive) logBytes(ctx context.Context, s Shard, sh *pb.Shard, pending *PendingChunks) (uint64, error) {
+func (a *Archive) logBytes(ctx context.Context, s Shard, sh *pb.Shard, origins Origins, pending *PendingChunks) (uint64, error) {
 	from, err := s.Replica.FindTime(s.Cutoff, s.Cutoff)
 	if err != nil {
 		return 0, err
@@ -37,13 +38,13 @@ func (a *Archive) logBytes(ctx context.Context, s Shard, sh *pb.Shard, pending *
 		}
 	}
 	bytes := uint64(s.Log.BytesFrom(from))
+	end := s.Log.End() // in this order, a concurrent append can only lower the result
 	if metadata.RestoredSize(sh) != nil {
-		return min(bytes, restoredSizeFrom(sh, uint64(from)).GetBytes()), nil
+		bytes = min(bytes, restoredSizeFrom(sh, uint64(from)).GetBytes())
+	} else if bytes > 0 && a.Uploads(a.control.Meta.State().Stream(sh.GetStreamId())) {
+		bytes, err = a.pendingBytes(ctx, s, pending, unarchived, bytes)
 	}
-	if bytes > 0 && a.Uploads(a.control.Meta.State().Stream(sh.GetStreamId())) {
-		return a.pendingBytes(ctx, s, pending, unarchived, bytes)
-	}
-	return bytes, nil
+	return origins.subtractFrom(bytes, sh, uint64(from), uint64(end)), err
 }
 
 // restoredSizeFrom returns the share of metadata.RestoredSize that belongs to the records from an offset on, or nil.
@@ -57,7 +58,7 @@ func restoredSizeFrom(sh *pb.Shard, from uint64) *pb.ArchiveSize {
 }
 
 // chunkBytes measures the chunks whose records are all visible.
-func (a *Archive) chunkBytes(ctx context.Context, s Shard, sh *pb.Shard) (uint64, error) {
+func (a *Archive) chunkBytes(ctx context.Context, s Shard, sh *pb.Shard, origins Origins) (uint64, error) {
 	size, from := archivedSize(sh), uint64(s.Trimmed)
 	if size.GetBytes() == 0 || s.Cutoff > metadata.ArchivedMs(sh) || from >= size.End {
 		return 0, nil
@@ -69,38 +70,40 @@ func (a *Archive) chunkBytes(ctx context.Context, s Shard, sh *pb.Shard) (uint64
 	if sh.Archive.FirstMs == 0 && sh.Archive.Start > 0 {
 		from = max(from, sh.Archive.Start+1)
 	}
-	older, err := a.bytesBefore(ctx, sh, from, s.Cutoff)
+	older, from, err := a.bytesBefore(ctx, sh, from, s.Cutoff)
 	if err != nil {
 		return 0, err
 	}
-	return size.Bytes - min(size.Bytes, older), nil
+	return origins.subtractFrom(size.Bytes-min(size.Bytes, older), sh, from, size.End), nil
 }
 
-// bytesBefore adds up the chunks from the archive's start on that begin before an offset or an arrival time.
-func (a *Archive) bytesBefore(ctx context.Context, sh *pb.Shard, from uint64, ms int64) (bytes uint64, _ error) {
-	for o := sh.Archive.Start; (ms > sh.Archive.FirstMs || o < from) && o < metadata.ArchivedEnd(sh); {
+// bytesBefore adds up the chunks from the archive's start on that begin before an offset or an arrival time. It also
+// returns the offset after those chunks.
+func (a *Archive) bytesBefore(ctx context.Context, sh *pb.Shard, from uint64, ms int64) (bytes, end uint64, _ error) {
+	o := sh.Archive.Start
+	for (ms > sh.Archive.FirstMs || o < from) && o < metadata.ArchivedEnd(sh) {
 		span, _ := spanAt(sh, o)
 		chunks, sizes, err := a.listSizes(ctx, dirOf(span.ClusterId, metadata.ShardID(sh), span.Era), o)
 		if err != nil {
-			return 0, err
+			return 0, 0, err
 		}
 		if len(chunks) == 0 {
 			if !isGivenUp(sh, o, span.End) {
-				return 0, errUnlisted
+				return 0, 0, errUnlisted
 			}
 			o = span.End
 		}
 		for _, c := range chunks {
 			if !isGivenUp(sh, o, c.From) {
-				return 0, errUnlisted
+				return 0, 0, errUnlisted
 			}
 			if c.firstMs >= ms && o >= from {
-				return bytes, nil
+				return bytes, o, nil
 			}
 			bytes, o = bytes+uint64(sizes[c.key]), min(c.To, span.End)
 		}
 	}
-	return bytes, nil
+	return bytes, o, nil
 }
 
 // errUnlisted keeps missing chunks from counting as newer records, for which a size limit would trim intact ones.

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sort"
 	"sync"
+	"sync/atomic"
 
 	"shardstream/broker/archive"
 	"shardstream/stream"
@@ -14,6 +15,8 @@ type recordMemo struct {
 	recoveries int
 	landmarks  landmarks
 	pending    archive.PendingChunks
+	origins    archive.OriginSample
+	copyEnd    atomic.Pointer[stream.Offset] // the result of endOfCopy, once it is known
 }
 
 // memoOf returns a shard's memo. It starts a new one after a recovery, which can give offsets to other records.

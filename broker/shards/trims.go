@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"shardstream/broker/archive"
 	"shardstream/internal/parallel"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
@@ -127,6 +128,26 @@ func (h *Host) shardBytesSince(ctx context.Context, s *hosted, ms int64) (uint64
 		}
 		left.Trimmed = max(left.Trimmed, from)
 	}
-	bytes, err := h.Archive.LimitBytes(ctx, left, &memo.pending)
-	return bytes, cmp.Or(findErr, err)
+	origins, originsErr := h.originsSince(ctx, s, ms)
+	bytes, err := h.Archive.LimitBytes(ctx, left, origins, &memo.pending)
+	return bytes, cmp.Or(findErr, originsErr, err)
+}
+
+// originsSince describes the origins among a shard's records from an arrival time on. After an error, it overestimates them.
+func (h *Host) originsSince(ctx context.Context, s *hosted, ms int64) (archive.Origins, error) {
+	sh, memo := h.metadataOf(s), h.memoOf(s)
+	if !metadata.CopiesReach(sh, ms) {
+		return archive.Origins{}, nil
+	}
+	if !sh.Promoted {
+		return h.Archive.Origins(ctx, h.whole(s), stream.MaxCounter, &memo.origins)
+	}
+	if memo.copyEnd.Load() == nil {
+		end, _, err := h.endOfCopy(ctx, s)
+		if err != nil {
+			return archive.Origins{End: stream.MaxCounter, Size: stream.OriginSize}, err
+		}
+		memo.copyEnd.Store(&end)
+	}
+	return h.Archive.Origins(ctx, h.whole(s), *memo.copyEnd.Load(), &memo.origins)
 }

@@ -80,8 +80,8 @@ func (m *Mirror) recordRisks() (risks []Risk) {
 	} else if m.SourceIsMirror {
 		risks = append(risks, Risk{Effect: RiskUnknown, What: "the lag of the source, which is a mirror itself", Routine: true, Unverified: true})
 	}
-	if m.Gaps > 0 {
-		risks = append(risks, Risk{Effect: RiskLoses, What: "the records of " + words.Plural(m.Gaps, "gap") + " in the copy"})
+	if m.Gaps > m.ExpiredGaps {
+		risks = append(risks, Risk{Effect: RiskLoses, What: "the records of " + words.Plural(m.Gaps-m.ExpiredGaps, "gap") + " in the copy"})
 	}
 	return risks
 }
@@ -194,10 +194,31 @@ func (n NonStandby) risk() Risk {
 }
 
 // PromotionWarnings returns the risks of a promotion with this status that need a warning.
-func (m *Mirror) PromotionWarnings() (warnings []string) {
-	for _, r := range m.Risks() {
+func (m *Mirror) PromotionWarnings() []string { return warningsOf(m.Risks()) }
+
+func warningsOf(risks []Risk) (warnings []string) {
+	for _, r := range risks {
 		if r.NeedsWarning() {
 			warnings = append(warnings, r.String())
+		}
+	}
+	return warnings
+}
+
+// IsActive reports whether the last scan of the table showed a write.
+func (t MirrorTable) IsActive() bool { return t.ActiveMs != 0 && t.ActiveMs >= t.ScannedMs }
+
+// ActivityWarning returns the warning for an active table.
+func (m *Mirror) ActivityWarning(t MirrorTable) string {
+	return fmt.Sprintf("a scan %d s ago showed that a worker at the source writes to the table %s. While it runs, both sites can process each record",
+		max(0, m.NowMs-t.ActiveMs)/1000, t.Name)
+}
+
+// ActivityWarnings returns a warning for each copied table that is active.
+func (m *Mirror) ActivityWarnings() (warnings []string) {
+	for _, t := range m.Tables {
+		if t.IsActive() {
+			warnings = append(warnings, m.ActivityWarning(t))
 		}
 	}
 	return warnings

@@ -67,6 +67,7 @@ type Mirror struct {
 	Error        string        `json:"error,omitempty"` // why attempts fail now
 	ErrorSinceMs int64         `json:"errorSinceMs,omitempty"`
 	Gaps         uint64        `json:"gaps"`
+	ExpiredGaps  uint64        `json:"expiredGaps,omitempty"` // those of Gaps that precede the retained records
 	LastGaps     []MirrorGap   `json:"lastGaps,omitempty"`
 	Tables       []MirrorTable `json:"tables"`
 	Troubles     []lag.Trouble `json:"troubles,omitempty"`
@@ -197,6 +198,7 @@ func MirrorOf(v *metadata.Stream, saved mirrorstate.SavedMirror, err error, nowM
 	}
 	since := func(ms int64) float64 { return float64(max(0, atMs-cmp.Or(ms, stored.CreatedMs))) / 1000 }
 	m.LagSeconds = since(saved.GetThroughMs())
+	m.ExpiredGaps = countExpiredGaps(v, saved.MirrorStatus, m.NowMs)
 	for _, g := range saved.GetLastGaps() {
 		m.LastGaps = append(m.LastGaps, MirrorGap{stream.ShardName(g.Shard), g.After, g.Before, g.AtMs})
 	}

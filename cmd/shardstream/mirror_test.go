@@ -20,7 +20,7 @@ import (
 )
 
 // scriptedGateway gives its answers in order, and then repeats the last one. An answer is a status and a body, or "cut".
-// The count of older gateways is not part of the script.
+// The count of older gateways and the check of a source are not part of the script.
 type scriptedGateway struct {
 	*httptest.Server
 	mu       sync.Mutex
@@ -32,6 +32,10 @@ func startScript(t *testing.T, answers ...string) *scriptedGateway {
 	g.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/_shardstream/api/mirrors/gateways" {
 			fmt.Fprint(w, `{"older":0}`)
+			return
+		}
+		if strings.HasSuffix(r.URL.Path, "/mirror/source") {
+			fmt.Fprint(w, `{}`)
 			return
 		}
 		body, _ := io.ReadAll(r.Body)

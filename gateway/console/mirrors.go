@@ -39,6 +39,14 @@ func (s *Console) updateMirror(c *operation.Call, r Request) (any, *kinesis.Erro
 	return mirrors.Update(c, s.Roles(), r.Path["stream"], in)
 }
 
+func (s *Console) checkMirrorSource(c *operation.Call, r Request) (any, *kinesis.Error) {
+	return mirrors.CheckSource(c, s.Roles(), r.Path["stream"])
+}
+
+func (s *Console) promoteMirror(c *operation.Call, name string, in mirrors.Wait) (*mirrors.Step, *kinesis.Error) {
+	return mirrors.Promote(c, s.Roles(), name, in)
+}
+
 // mirrorStep serves a call that its caller repeats until it is done.
 func mirrorStep(step func(*operation.Call, string, mirrors.Wait) (*mirrors.Step, *kinesis.Error)) handler {
 	return func(c *operation.Call, r Request) (any, *kinesis.Error) {

@@ -48,13 +48,14 @@ func (s *Console) routes() []route {
 		{pattern: "GET mirrors", name: "ListMirrors", serve: listMirrors, needs: toSeeStreams},
 		{pattern: "GET mirrors/gateways", name: "CountOlderGateways", serve: s.countOlderGateways, needs: toSeeStreams},
 		{pattern: "GET streams/{stream}/mirror", name: "GetMirror", serve: getMirror, needs: toSeeMirror},
+		{pattern: "GET streams/{stream}/mirror/source", name: "CheckMirrorSource", serve: s.checkMirrorSource, needs: toSeeMirror},
 		{pattern: "POST streams/{stream}/mirror", name: "CreateMirror", serve: s.createMirror, needs: toCreateMirror},
 		{pattern: "POST streams/{stream}/mirror/update", name: "UpdateMirror", serve: s.updateMirror, needs: toCreateMirror},
 		{pattern: "POST streams/{stream}/mirror/settings", name: "GetMirrorSettings", serve: s.getMirrorSettings, needs: operator, readOnly: true},
 		{pattern: "POST mirrors/cover", name: "CoverRole", serve: s.trackRoleStreams, needs: operator},
 		{pattern: "POST streams/{stream}/mirror/compare", name: "CompareWithSource", serve: s.compareWithSource, needs: operator},
 		{pattern: "POST streams/{stream}/mirror/release", name: "ReleaseMirrorTable", serve: mirrorStep(mirrors.Release), needs: toSeeMirror},
-		{pattern: "POST streams/{stream}/mirror/promote", name: "PromoteMirror", serve: mirrorStep(mirrors.Promote), needs: toPromote},
+		{pattern: "POST streams/{stream}/mirror/promote", name: "PromoteMirror", serve: mirrorStep(s.promoteMirror), needs: toPromote},
 		{pattern: "POST streams/{stream}/mirror/ready", name: "CheckMirrorReady", serve: mirrorStep(mirrors.Ready), needs: toPromote, readOnly: true},
 
 		// Cluster

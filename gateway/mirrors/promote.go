@@ -3,9 +3,11 @@ package mirrors
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"shardstream/admin/mirrorcheck"
 	"shardstream/gateway/access/permission"
+	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/leaders"
 	"shardstream/gateway/mirrors/copier"
@@ -70,7 +72,7 @@ type LastRecord struct {
 
 // Promote makes a mirror an ordinary stream. Unless it is forced, it first waits until the source is quiet and copied.
 // For a promoted stream, it responds as it did at the end. The caller has checked the permissions on the stream.
-func Promote(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
+func Promote(c *operation.Call, roles *deliveryroles.Set, name string, in Wait) (*Step, *kinesis.Error) {
 	t, failure := locate(c, name)
 	if failure != nil {
 		return nil, failure
@@ -111,11 +113,6 @@ func Promote(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 	c.AuditResources("stream", []string{fmt.Sprint(name, "/promoted/force=", in.Force)})
 	step.Released = append([]string{}, mirror.Tables...)
 	step.Warnings = status.PromotionWarnings()
-	for _, table := range status.Tables {
-		if !in.Force && !table.Released && isActive(table) { // a lost site's last scan always shows its workers
-			step.Warnings = append(step.Warnings, activityWarning(status, table))
-		}
-	}
 	if c.May(kinesis.DescribeStreamSummary, name) {
 		step.Before = status
 	}
@@ -127,13 +124,16 @@ func Promote(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 			break // a client's first write does it too
 		}
 	}
+	if !in.Force { // a lost site does not respond, and its last scan always shows its workers
+		step.Warnings = slices.Concat(step.Warnings, status.ActivityWarnings(), trimWarnings(c, roles, t, status))
+	}
 	return step, nil
 }
 
 // Ready waits and fails like a planned promotion, but changes nothing. It has its own route, because an older gateway
 // would ignore a new field of the request, and promote.
 func Ready(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
-	return Promote(c, name, Wait{SinceMs: in.SinceMs, checkOnly: true})
+	return Promote(c, nil, name, Wait{SinceMs: in.SinceMs, checkOnly: true})
 }
 
 // KeepsShards reports whether a promotion can keep a mirror's shards open.

@@ -71,8 +71,8 @@ func stopCopy(c *operation.Call, t leaders.Target, in Wait, step *Step) (failure
 			return failure
 		}
 	}
-	if in.IfIdle && isActive(table) {
-		return conflict("TableIsActive", "The table is not released yet, because %s.", activityWarning(m, table))
+	if in.IfIdle && table.IsActive() {
+		return conflict("TableIsActive", "The table is not released yet, because %s.", m.ActivityWarning(table))
 	}
 	c.WaitAgain(c.Client) // a lease store that is down must not use up the time
 	follow := &pb.FollowSource{StreamId: t.Stream.Id, Release: in.Table}
@@ -88,15 +88,7 @@ func needsAnotherScan(t mirrorcheck.MirrorTable, sinceMs int64) bool {
 	if t.ComparedMs == 0 {
 		return t.ScannedMs < sinceMs+copier.ScanEvery.Milliseconds() // a gateway of 1.1.0 never compares
 	}
-	return isActive(t) && t.ComparedMs < sinceMs // the change may be the last checkpoint of a worker that has stopped
-}
-
-// isActive reports whether the last scan of a table showed a write.
-func isActive(t mirrorcheck.MirrorTable) bool { return t.ActiveMs != 0 && t.ActiveMs >= t.ScannedMs }
-
-func activityWarning(m *mirrorcheck.Mirror, t mirrorcheck.MirrorTable) string {
-	return fmt.Sprintf("a scan %d s ago showed that a worker at the source writes to the table %s. While it runs, both sites can process each record",
-		max(0, m.NowMs-t.ActiveMs)/1000, t.Name)
+	return t.IsActive() && t.ComparedMs < sinceMs // the change may be the last checkpoint of a worker that has stopped
 }
 
 // tableWarnings returns what an operator must know who gives a table to clients now.
@@ -114,8 +106,8 @@ func tableWarnings(m *mirrorcheck.Mirror, t mirrorcheck.MirrorTable) (warnings [
 		warnings = append(warnings, fmt.Sprintf("the copy of the table %s is %v old, so its application repeats the work since then", t.Name, time.Duration(t.AgeSeconds)*time.Second))
 	}
 	switch {
-	case isActive(t):
-		warnings = append(warnings, activityWarning(m, t))
+	case t.IsActive():
+		warnings = append(warnings, m.ActivityWarning(t))
 	case t.ComparedMs == 0 || isOld:
 		warnings = append(warnings, fmt.Sprintf("it is unknown whether the application of the table %s still runs at the source", t.Name))
 	}

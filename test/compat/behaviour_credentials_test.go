@@ -27,6 +27,7 @@ var newGrants = map[string]string{
 	"DEPLOYER POST streams/{stream}/mirror/update":    updateByCreator,
 	"GET mirrors/gateways":                            mirrorMetadata,
 	"CONSUMER GET streams/{stream}/inventory":         mirrorMetadata,
+	"CONSUMER GET streams/{stream}/mirror/source":     sourceCheck,
 	"CONSUMER POST streams/{stream}/deletion-preview": deletionPreview,
 }
 

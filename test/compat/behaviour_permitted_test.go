@@ -33,6 +33,7 @@ const (
 	trimByDeleter         = "credentials: a trim by a key that may delete the stream"
 	updateByCreator       = "credentials: a mirror's update by a key that may create it"
 	mirrorMetadata        = "credentials: metadata for mirrors"
+	sourceCheck           = "credentials: the drill's check of a source by a key that may describe the mirror"
 	deletionPreview       = "credentials: a deletion preview by a key that may list the shards"
 	promotedShards        = "mirror: the shards after a promotion"
 )
@@ -88,6 +89,9 @@ var permittedDifferences = []difference{
 	// These new routes give an old access key no more than it had.
 	{"1.1.0", updateByCreator, "", "It lacked the route. The key could already create a mirror with any settings."},
 	{"1.1.0", mirrorMetadata, "", "It lacked the routes, which change nothing and return no records."},
+	{"1.1.0", sourceCheck, "", "It lacked the route, which changes nothing and returns no records."},
+	{"1.2.0", sourceCheck, "", "It lacked the route, which changes nothing and returns no records."},
+	{"1.3.0", sourceCheck, "", "It lacked the route, which changes nothing and returns no records."},
 	{"1.1.0", deletionPreview, "", "It lacked the route, which changes nothing and returns no records."},
 	{"1.2.0", deletionPreview, "", "It lacked the route, which changes nothing and returns no records."},
 }

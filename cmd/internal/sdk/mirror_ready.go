@@ -3,6 +3,8 @@ package sdk
 import (
 	"context"
 	"net/http"
+
+	"shardstream/admin/mirrorcheck"
 )
 
 // Readiness says whether a planned promotion could begin.
@@ -31,4 +33,14 @@ func (m Mirror) CheckReady(ctx context.Context, sinceMs int64, wait bool) (Readi
 		return r, nil
 	}
 	return r, err
+}
+
+// CheckSource compares the mirror with the present state of its source. A failure is part of the result, because it does
+// not prevent a promotion. The result is empty if the stream is not a mirror.
+func (m Mirror) CheckSource(ctx context.Context) (check mirrorcheck.SourceCheck) {
+	err := callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodGet, m.route("/source"), nil, &check)
+	if code := CallCode(err); err != nil && code != NotAMirror && code != "ResourceNotFoundException" {
+		return mirrorcheck.SourceCheck{Error: err.Error(), Unsupported: code == errOlderGateway.Code}
+	}
+	return check
 }

@@ -27,9 +27,9 @@ type drillRow struct {
 	mirrorcheck.Risk
 }
 
-// drill is `mirror promote --dry-run`. It only reads the mirrors' status.
+// drill is `mirror promote --dry-run`. It changes nothing.
 func (c *mirrorPromoteCmd) drill(e *cli.Env) error {
-	client, list, err := c.selected(e)
+	client, list, err := c.selected(e, newPromotionLog(e))
 	if err != nil {
 		return err
 	}
@@ -42,7 +42,8 @@ func (c *mirrorPromoteCmd) drillMirrors(e *cli.Env, client *kinesis.Client, list
 	if err != nil {
 		return err
 	}
-	rows := append(c.risks(e, client, list), late...)
+	atSources := sourceRisks(e, client, list.Mirrors)
+	rows := slices.Concat(c.risks(e, client, list), atSources, late)
 	unusual, unverified := 0, 0
 	for _, r := range rows {
 		switch {
@@ -70,17 +71,48 @@ func (c *mirrorPromoteCmd) drillMirrors(e *cli.Env, client *kinesis.Client, list
 		fmt.Fprintf(e.Stderr, "warning: %s could not run, so a failover may cost more; to fail in that case, add --strict\n", text.Plural(unverified, "check"))
 	}
 	if err == nil && unusual > 0 {
-		return fmt.Errorf("a failover has %s beyond the usual lag; 'shardstream mirror status NAME' has the fixes", text.Plural(unusual, "risk"))
+		return fmt.Errorf("a failover has %s beyond the usual lag; see the list, and 'shardstream mirror status NAME' for more fixes", text.Plural(unusual, "risk"))
 	}
 	return err
+}
+
+// sourceRisks checks the mirrors' sources, and updates their coverage. A gateway that can't check a source does not fail the drill.
+func sourceRisks(e *cli.Env, client *kinesis.Client, mirrors []*mirrorcheck.Mirror) (rows []drillRow) {
+	log := newPromotionLog(e)
+	for i, check := range checkSources(e.Ctx, client, mirrors) {
+		if check.Unsupported {
+			log.warn("", check.Warnings()...)
+			continue
+		}
+		for _, r := range check.Risks() {
+			rows = append(rows, drillRow{mirrors[i].Stream, r})
+		}
+	}
+	return rows
+}
+
+// refreshMirrors replaces each status with the latest one.
+func refreshMirrors(e *cli.Env, client *kinesis.Client, mirrors []*mirrorcheck.Mirror) error {
+	listed, err := sdk.ListMirrors(e.Ctx, client)
+	if err != nil {
+		return fmt.Errorf("the comparison with the sources has not finished: %v", err)
+	}
+	latest := make(map[string]*mirrorcheck.Mirror)
+	for _, m := range listed {
+		latest[m.Stream] = m
+	}
+	for i, m := range mirrors {
+		mirrors[i] = cmp.Or(latest[m.Stream], m)
+	}
+	return nil
 }
 
 // awaitComparisons updates the mirrors until they show all changes that were made before the command, at either site.
 // It returns a row for each mirror that takes too long.
 func (c *mirrorPromoteCmd) awaitComparisons(e *cli.Env, client *kinesis.Client, mirrors []*mirrorcheck.Mirror) (rows []drillRow, _ error) {
-	index, sinceMs := make(map[string]int), make(map[string]int64)
-	for i, m := range mirrors {
-		index[m.Stream], sinceMs[m.Stream] = i, m.NowMs
+	sinceMs := make(map[string]int64)
+	for _, m := range mirrors {
+		sinceMs[m.Stream] = m.NowMs
 	}
 	isOld := func(m *mirrorcheck.Mirror) bool { return m.AwaitsComparison(sinceMs[m.Stream]) }
 	stop := text.Progress(e.Stderr, func(time.Duration) string { return "comparing the mirrors with their sources" })
@@ -90,14 +122,8 @@ func (c *mirrorPromoteCmd) awaitComparisons(e *cli.Env, client *kinesis.Client, 
 		if wait.For(e.Ctx, time.Second) != nil {
 			return nil, errors.New("the comparison with the sources was interrupted")
 		}
-		latest, err := sdk.ListMirrors(e.Ctx, client)
-		if err != nil {
-			return nil, fmt.Errorf("the comparison with the sources has not finished: %v", err)
-		}
-		for _, m := range latest {
-			if i, isSelected := index[m.Stream]; isSelected {
-				mirrors[i] = m
-			}
+		if err := refreshMirrors(e, client, mirrors); err != nil {
+			return nil, err
 		}
 	}
 	for _, m := range mirrors {

@@ -21,7 +21,7 @@ type mirrorPromoteCmd struct {
 	Role      string `env:"-" placeholder:"NAME" help:"With --all, promote only the mirrors of this role."`
 	Force     bool   `env:"-" help:"Do not wait for the source. Records and checkpoints that were not copied yet stay there."`
 	DryRun    bool   `env:"-" help:"Change nothing, and report what a forced promotion would lose or redeliver now."`
-	Strict    bool   `env:"-" help:"With --dry-run, also fail if a check could not run, such as the comparison of settings."`
+	Strict    bool   `env:"-" help:"Promote nothing if there is a warning. With --dry-run, also fail if a check could not run."`
 	NewShards bool   `env:"-" help:"Close each open shard, and continue in new shards, as release 1.1.0 does. Some consumers then skip records."`
 	yesFlag
 }
@@ -33,6 +33,7 @@ last copied sequence number. If the source still receives records or does not re
 A promotion can't be undone. To see the numbers again, repeat the command with the stream's name.
 
 --all prints its warnings before it asks, and promotes nothing until every mirror is ready, unless you add --force.
+--strict stops at any warning, such as an unfenced source, or old records that only the source still has.
 
 --dry-run is the failover drill. It waits up to 25 seconds for a new comparison of each consumer with the source. It exits
 with 1 if a failover would cost more than the usual lag of a healthy mirror.
@@ -40,6 +41,7 @@ with 1 if a failover would cost more than the usual lag of a healthy mirror.
 Examples:
   shardstream mirror promote orders
   shardstream mirror promote --all --dry-run
+  shardstream mirror promote --all --yes --strict
   shardstream mirror promote --all --force --yes --json > last-copied.json`
 }
 
@@ -50,8 +52,6 @@ func (c *mirrorPromoteCmd) Run(e *cli.Env) error {
 	switch {
 	case c.Role != "" && !c.All:
 		return cli.Usagef("--role needs --all")
-	case c.Strict && !c.DryRun:
-		return cli.Usagef("--strict needs --dry-run")
 	case c.DryRun:
 		return c.drill(e)
 	case c.All:
@@ -61,19 +61,19 @@ func (c *mirrorPromoteCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	if err := c.confirm(e, m); err != nil {
+	log := newPromotionLog(e)
+	sinceMs, err := c.prepareOne(e, m, log)
+	if err != nil {
 		return err
 	}
 	result := promotionRow{Stream: m.Name}
 	if err := c.await(e, m, "has not confirmed the promotion", func(ctx context.Context, m sdk.Mirror) (err error) {
-		result.Promotion, err = m.Promote(ctx, 0, c.Force, c.NewShards)
+		result.Promotion, err = m.Promote(ctx, sinceMs, c.Force, c.NewShards)
 		return err
 	}); err != nil {
 		return err
 	}
-	for _, warning := range c.warningsOf(result) {
-		fmt.Fprintf(e.Stderr, "warning: %s: %s\n", m.Name, cell(warning))
-	}
+	log.warn(m.Name, c.warningsOf(result)...)
 	return c.Print(e, result, result.print)
 }
 
@@ -89,7 +89,7 @@ func (c *mirrorPromoteCmd) warningsOf(r promotionRow) []string {
 }
 
 // selected returns the mirrors that the command names. It fails if there is none, because the endpoint may be the wrong site's.
-func (c *mirrorPromoteCmd) selected(e *cli.Env) (*kinesis.Client, sdk.MirrorList, error) {
+func (c *mirrorPromoteCmd) selected(e *cli.Env, log *promotionLog) (*kinesis.Client, sdk.MirrorList, error) {
 	var one sdk.Mirror
 	var err error
 	if c.All {
@@ -112,13 +112,31 @@ func (c *mirrorPromoteCmd) selected(e *cli.Env) (*kinesis.Client, sdk.MirrorList
 			"If a stream is promoted already, 'shardstream mirror promote NAME' shows the result again", c.Endpoint)
 	}
 	if c.All && sdk.IsRestricted(e.Ctx, one.Client) {
-		fmt.Fprintln(e.Stderr, "warning: your access key may not see all mirrors")
+		log.warn("", "your access key may not see all mirrors")
 	}
 	return one.Client, list, nil
 }
 
+// prepareOne warns and asks before the promotion of one mirror. It returns when the wait for the source began, or 0.
+func (c *mirrorPromoteCmd) prepareOne(e *cli.Env, m sdk.Mirror, log *promotionLog) (sinceMs int64, _ error) {
+	if !c.Strict {
+		if !c.Force {
+			log.reportSource(m.Name, m.CheckSource(e.Ctx))
+		}
+		return 0, c.confirm(e, m, log)
+	}
+	if _, err := m.Status(e.Ctx); sdk.CallCode(err) == sdk.NotAMirror { // the promotion only repeats its result, or fails
+		return 0, nil
+	}
+	p, err := c.prepare(e, log)
+	if err != nil {
+		return 0, err
+	}
+	return p.sinceMs[0], nil
+}
+
 // confirm asks the user, unless the stream is not a mirror. Then a promotion only repeats its result, or fails.
-func (c *mirrorPromoteCmd) confirm(e *cli.Env, m sdk.Mirror) error {
+func (c *mirrorPromoteCmd) confirm(e *cli.Env, m sdk.Mirror, log *promotionLog) error {
 	if c.Yes {
 		return nil
 	}
@@ -133,6 +151,12 @@ func (c *mirrorPromoteCmd) confirm(e *cli.Env, m sdk.Mirror) error {
 		loss += fmt.Sprintf(". Its lag is %s, and the records that it lacks stay at the source", mirrorRow{status}.lagText())
 	case c.Force:
 		loss += ". The records that it lacks stay at the source"
+	case err == nil:
+		for _, r := range status.Risks() {
+			if r.AffectsPlannedPromotion() {
+				log.warn(m.Name, r.String())
+			}
+		}
 	}
 	return c.ask(e, loss, "yes")
 }

@@ -24,56 +24,72 @@ const (
 	refusalGrace = 5 * time.Second
 )
 
-// sitePromotion is one run of `mirror promote --all`.
+// sitePromotion is one run of `mirror promote --all`. A strict promotion of one mirror shares its preparation.
 type sitePromotion struct {
 	*mirrorPromoteCmd
 	client  *kinesis.Client
-	mirrors []*mirrorcheck.Mirror
+	list    sdk.MirrorList
 	names   []string
-	sinceMs []int64         // for each mirror: when the wait for its source began, or 0
-	warned  map[string]bool // the lines that were printed
+	sinceMs []int64 // for each mirror: when the wait for its source began, or 0
+	log     *promotionLog
 }
 
 func (c *mirrorPromoteCmd) promoteAll(e *cli.Env) error {
-	client, list, err := c.selected(e)
-	if err != nil {
-		return err
-	}
-	p := &sitePromotion{mirrorPromoteCmd: c, client: client, mirrors: list.Mirrors, sinceMs: make([]int64, len(list.Mirrors)), warned: map[string]bool{}}
-	for _, m := range list.Mirrors {
-		p.names = append(p.names, m.Stream)
-	}
-	loss := fmt.Sprintf("This permanently ends the copy of %s at %s", text.Plural(len(p.names), "mirror"), c.Endpoint)
-	if c.Force {
-		err = c.ask(e, loss+". The records that they lack stay at their sources; --dry-run lists them", "yes")
-	} else {
-		err = p.prepare(e, list, loss)
-	}
+	p, err := c.prepare(e, newPromotionLog(e))
 	if err != nil {
 		return err
 	}
 	return p.promote(e)
 }
 
-// prepare warns, asks, and waits until every mirror can be promoted, so that no application is split between the sites.
-func (p *sitePromotion) prepare(e *cli.Env, list sdk.MirrorList, loss string) error {
+// prepare runs all steps before the promotion of the selected mirrors.
+func (c *mirrorPromoteCmd) prepare(e *cli.Env, log *promotionLog) (*sitePromotion, error) {
+	client, list, err := c.selected(e, log)
+	if err != nil {
+		return nil, err
+	}
+	p := &sitePromotion{mirrorPromoteCmd: c, client: client, list: list, sinceMs: make([]int64, len(list.Mirrors)), log: log}
+	for _, m := range list.Mirrors {
+		p.names = append(p.names, m.Stream)
+	}
+	loss := fmt.Sprintf("This permanently ends the copy of %s at %s", text.Plural(len(p.names), "mirror"), c.Endpoint)
+	if c.Force {
+		return p, p.prepareForced(e, loss)
+	}
+	return p, p.preparePlanned(e, loss)
+}
+
+func (p *sitePromotion) prepareForced(e *cli.Env, loss string) error {
+	if p.Strict {
+		if err := p.review(e, nil, mirrorcheck.Risk.NeedsWarning); err != nil {
+			return err
+		}
+	}
+	return p.ask(e, loss+". The records that they lack stay at their sources; --dry-run lists them", "yes")
+}
+
+// preparePlanned warns, asks, and waits until every mirror can be promoted, so that no application is split between the sites.
+func (p *sitePromotion) preparePlanned(e *cli.Env, loss string) error {
 	if err := p.checkAll(e, false); err != nil {
 		return err
 	}
-	late, err := p.awaitComparisons(e, p.client, list.Mirrors)
+	late, err := p.awaitComparisons(e, p.client, p.list.Mirrors)
 	if err != nil {
 		return err
 	}
-	for _, r := range append(p.risks(e, p.client, list), late...) {
-		if r.AffectsPlannedPromotion() {
-			p.warnOnce(e, r.Stream, r.String())
-		}
+	if err := p.review(e, late, mirrorcheck.Risk.AffectsPlannedPromotion); err != nil {
+		return err
 	}
 	if err := p.ask(e, loss, "yes"); err != nil {
 		return err
 	}
 	if err := p.checkAll(e, true); err != nil {
 		return err
+	}
+	if p.Strict {
+		if err := p.reviewAfterWait(e); err != nil {
+			return err
+		}
 	}
 	return p.checkAll(e, true) // a mirror that was ready early may have failed while the command waited for another
 }
@@ -83,7 +99,7 @@ func (p *sitePromotion) checkAll(e *cli.Env, wait bool) error {
 	refused, refuse := context.WithCancel(context.Background())
 	defer refuse()
 	failures := p.eachMirror(e, p.client, p.names, promoteWidth, "checked", func(ctx context.Context, i int, m sdk.Mirror) error {
-		if status := p.mirrors[i]; status.State == mirrorcheck.MirrorBroken {
+		if status := p.list.Mirrors[i]; status.State == mirrorcheck.MirrorBroken {
 			return fmt.Errorf("the mirror is broken: %q. See 'shardstream mirror status %s'", status.Broken, m.Name)
 		}
 		ctx, cancel := context.WithCancel(ctx)
@@ -103,8 +119,17 @@ func (p *sitePromotion) checkAll(e *cli.Env, wait bool) error {
 	if len(failures) == 0 {
 		return nil
 	}
-	err := p.print(e, []promotionRow{}, failures)
-	return cmp.Or(err, fmt.Errorf("nothing was promoted, because %w", reportFailures(e, failures, len(p.names), "ready")))
+	return p.refuse(e, failures, reportFailures(e, failures, len(p.names), "ready"))
+}
+
+// refuse ends a command that has promoted nothing.
+func (p *sitePromotion) refuse(e *cli.Env, failures []mirrorFailure, cause error) error {
+	if p.All {
+		if err := p.print(e, []promotionRow{}, failures); err != nil {
+			return err
+		}
+	}
+	return fmt.Errorf("nothing was promoted, because %w", cause)
 }
 
 func (p *sitePromotion) promote(e *cli.Env) error {
@@ -118,27 +143,14 @@ func (p *sitePromotion) promote(e *cli.Env) error {
 	})
 	rows = slices.DeleteFunc(rows, func(r promotionRow) bool { return r.Stream == "" })
 	for _, r := range rows {
-		for _, warning := range p.warningsOf(r) {
-			p.warnOnce(e, r.Stream, warning)
-		}
+		p.log.warn(r.Stream, p.warningsOf(r)...)
 	}
-	for _, m := range p.mirrors {
+	for _, m := range p.list.Mirrors {
 		for _, r := range coverageRisks(m) {
-			p.warnOnce(e, "", r.String())
+			p.log.warn("", r.String())
 		}
 	}
 	return cmp.Or(p.print(e, rows, failures), reportFailures(e, failures, len(p.names), "promoted"))
-}
-
-// warnOnce prints a warning, unless it has appeared before the prompt. stream may be empty.
-func (p *sitePromotion) warnOnce(e *cli.Env, stream, warning string) {
-	if stream != "" {
-		warning = stream + ": " + warning
-	}
-	if !p.warned[warning] {
-		p.warned[warning] = true
-		fmt.Fprintln(e.Stderr, "warning:", cell(warning))
-	}
 }
 
 func (p *sitePromotion) print(e *cli.Env, rows []promotionRow, failures []mirrorFailure) error {

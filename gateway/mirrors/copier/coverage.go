@@ -29,6 +29,20 @@ type streamListing struct {
 	err         *pb.MirrorError
 }
 
+func (l streamListing) coverage(view *metadata.View, role string) *pb.MirrorCoverage {
+	names := unmirrored(view, role, l.names)
+	return &pb.MirrorCoverage{AtMs: l.atMs, Error: l.err, Count: uint32(len(names)), Streams: names[:min(len(names), shownUnmirrored)]}
+}
+
+// ListCoverage lists a role's streams now, and returns those without a mirror.
+func ListCoverage(ctx context.Context, cfg *InventoryConfig, view *metadata.View, role string, nowMs int64) (*pb.MirrorCoverage, error) {
+	names, err := cfg.streamsToMirror(ctx, view, role)
+	if err != nil {
+		return nil, err
+	}
+	return streamListing{atMs: nowMs, names: names}.coverage(view, role), nil
+}
+
 func (m *mirror) keepCovering(ctx context.Context) {
 	var listing streamListing
 	for pause := time.Duration(0); wait.For(ctx, pause) == nil; pause = coverEvery {
@@ -37,10 +51,7 @@ func (m *mirror) keepCovering(ctx context.Context) {
 			if time.Since(listing.attemptedAt) >= listEvery {
 				m.listStreams(ctx, &listing)
 			}
-			names := unmirrored(m.cfg.Metadata.Load(), m.stored.RoleArn, listing.names)
-			coverage = &pb.MirrorCoverage{
-				AtMs: listing.atMs, Error: listing.err, Count: uint32(len(names)), Streams: names[:min(len(names), shownUnmirrored)],
-			}
+			coverage = listing.coverage(m.cfg.Metadata.Load(), m.stored.RoleArn)
 		}
 		if ctx.Err() == nil {
 			m.mu.Lock()
@@ -69,7 +80,7 @@ func (m *mirror) reportsCoverage(view *metadata.View) bool {
 // listStreams updates a listing. After a failure, the listing keeps its names.
 func (m *mirror) listStreams(ctx context.Context, listing *streamListing) {
 	beganMs := m.cfg.NowMs()
-	names, err := m.cfg.Inventory.Streams(ctx, m.stored.RoleArn)
+	names, err := m.cfg.Inventory.streamsToMirror(ctx, m.cfg.Metadata.Load(), m.stored.RoleArn)
 	if ctx.Err() != nil {
 		return
 	}
@@ -79,17 +90,26 @@ func (m *mirror) listStreams(ctx context.Context, listing *streamListing) {
 		return
 	}
 	listing.atMs = beganMs
-	listing.names = slices.DeleteFunc(names, func(name string) bool { return m.isMirroredFromHere(ctx, name) })
+	listing.names = names
+}
+
+// streamsToMirror returns the names of a role's streams that need a mirror at this site.
+func (cfg *InventoryConfig) streamsToMirror(ctx context.Context, view *metadata.View, role string) ([]string, error) {
+	names, err := cfg.Streams(ctx, role)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return cfg.isMirroredFromHere(ctx, view, role, name) }), nil
 }
 
 // isMirroredFromHere reports whether a source's stream is a mirror of the local stream of that name, so that it needs no
 // mirror here. Any other local stream of that name leaves the source's records unprotected.
-func (m *mirror) isMirroredFromHere(ctx context.Context, name string) bool {
-	v := m.cfg.Metadata.Load().StreamByName(name)
+func (cfg *InventoryConfig) isMirroredFromHere(ctx context.Context, view *metadata.View, role, name string) bool {
+	v := view.StreamByName(name)
 	if v == nil || v.Mirror != nil || metadata.IsDeleted(v.Stream) || wasPromoted(v) {
 		return false
 	}
-	from, err := m.cfg.Inventory.Open(m.stored.RoleArn, name)
+	from, err := cfg.Open(role, name)
 	if err != nil {
 		return false
 	}

@@ -91,7 +91,7 @@ var (
 
 // Inventory asks a Shardstream source for the stream's consumers. It makes no call to AWS.
 func (s *Stream) Inventory(ctx context.Context) (Inventory, error) {
-	if s.isAWS() {
+	if s.IsAWS() {
 		return Inventory{}, ErrNoInventory
 	}
 	status, body, err := s.getFromConsole(ctx, "streams/"+s.Name+"/inventory")
@@ -108,8 +108,8 @@ func (s *Stream) Inventory(ctx context.Context) (Inventory, error) {
 	return inventory, nil
 }
 
-// isAWS also recognizes the URLs of VPC endpoints and FIPS endpoints.
-func (s *Server) isAWS() bool {
+// IsAWS reports whether the endpoint belongs to AWS. It also recognizes the URLs of VPC endpoints and FIPS endpoints.
+func (s *Server) IsAWS() bool {
 	parsed, err := url.Parse(outcall.Server(s.URL, kinesisAPI.service, s.Region))
 	return err == nil && slices.ContainsFunc([]string{".amazonaws.com", ".amazonaws.com.cn", ".api.aws"}, func(domain string) bool {
 		return strings.HasSuffix(strings.ToLower(parsed.Hostname()), domain)

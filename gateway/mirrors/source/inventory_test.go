@@ -50,7 +50,7 @@ func TestAWSIsRecognizedByItsURL(t *testing.T) {
 		"aws": true, "https://vpce-1.kinesis.eu-west-1.vpce.amazonaws.com:443": true, "https://kinesis.eu-west-1.api.aws": true,
 		"https://site-a.example:4567": false,
 	} {
-		if got := (&Server{Config: Config{URL: url, Region: "eu-west-1"}}).isAWS(); got != want {
+		if got := (&Server{Config: Config{URL: url, Region: "eu-west-1"}}).IsAWS(); got != want {
 			t.Errorf("%s: got %t", url, got)
 		}
 	}

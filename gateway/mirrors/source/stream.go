@@ -95,7 +95,7 @@ func (s *Stream) Describe(ctx context.Context) (Summary, error) {
 	if d.StreamModeDetails.StreamMode == "ON_DEMAND" {
 		settings.Mode = pb.StreamMode_STREAM_MODE_ON_DEMAND
 	}
-	summary := Summary{CreatedMs: millis(d.StreamCreationTimestamp), Settings: settings, HasShardLimits: s.isAWS(), IsEncrypted: d.EncryptionType == "KMS"}
+	summary := Summary{CreatedMs: millis(d.StreamCreationTimestamp), Settings: settings, HasShardLimits: s.IsAWS(), IsEncrypted: d.EncryptionType == "KMS"}
 	if facts := out.ShardstreamSource; facts != nil {
 		summary.IsShardstream = true
 		summary.IsMirror, summary.IsFenced, summary.HasShardLimits = facts.IsMirror, facts.IsFenced, facts.HasShardLimits

@@ -1,0 +1,166 @@
+package mirrors
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"shardstream/admin/mirrorcheck"
+	"shardstream/gateway/deliveryroles"
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/leaders"
+	"shardstream/gateway/mirrors/copier"
+	"shardstream/gateway/mirrors/source"
+	"shardstream/gateway/operation"
+	"shardstream/internal/parallel"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// The copier does not repeat these checks in the background, because the source's oldest records can be in its archive.
+// Their errors name no node or other stream of this cluster, so a restricted caller may see them.
+
+// oldestReads limits the shards whose oldest records a process reads at a time, and so the memory of the responses.
+var oldestReads = make(chan struct{}, 8)
+
+// CheckSource compares a mirror with the present state of its source. It changes nothing.
+func CheckSource(c *operation.Call, roles *deliveryroles.Set, name string) (*mirrorcheck.SourceCheck, *kinesis.Error) {
+	t, failure := locate(c, name)
+	if failure != nil {
+		return nil, failure
+	}
+	mirror := t.Stream.Mirror
+	if mirror == nil {
+		return nil, notAMirror(name)
+	}
+	shown, statuses := describe(c, t.Stream)
+	status, saved := shown[0], statuses[mirror.Id]
+	if status.Error != "" || status.State == mirrorcheck.MirrorBroken { // calls to a lost source would only delay the command
+		return &mirrorcheck.SourceCheck{Error: "the mirror does not follow its source"}, nil
+	}
+
+	c.Within(c.Client, time.Now().Add(compareTimeout))
+	check, err := checkStream(c, roles, t, status)
+	if err == nil && status.Coverage != nil {
+		config := inventoryConfig(c.Service, func() *deliveryroles.Set { return roles })
+		saved.Coverage, err = copier.ListCoverage(c.Context(), config, t.Metadata, mirror.RoleArn, c.Clock.NowMs())
+		check.Coverage = viewer{c, t.Metadata, t.Stream}.describe(saved, nil).Coverage
+	}
+	if err != nil {
+		check.Error = err.Error()
+	}
+	return &check, nil
+}
+
+// trimWarnings returns the warnings about records that a promoted mirror had trimmed. t has the metadata from before the promotion.
+func trimWarnings(c *operation.Call, roles *deliveryroles.Set, t leaders.Target, status *mirrorcheck.Mirror) []string {
+	if len(trimmedShards(t.Stream)) == 0 {
+		return nil
+	}
+	c.Within(c.Client, time.Now().Add(examineTimeout))
+	check, err := checkStream(c, roles, t, status)
+	if err != nil {
+		return mirrorcheck.SourceCheck{Error: err.Error()}.Warnings()
+	}
+	return mirrorcheck.SourceCheck{Trimmed: check.Trimmed}.Warnings()
+}
+
+// checkStream checks the fence and the oldest records of a mirror's source. After an error, it returns what it has found so far.
+func checkStream(c *operation.Call, roles *deliveryroles.Set, t leaders.Target, status *mirrorcheck.Mirror) (check mirrorcheck.SourceCheck, _ error) {
+	v := t.Stream
+	from, err := roles.Source(v.Mirror.RoleArn, v.Mirror.Source)
+	if err != nil {
+		return mirrorcheck.SourceCheck{Unsupported: true}, err // only other gateways have the role
+	}
+	from.MirrorID = v.Mirror.Id
+	var described source.Summary
+	if !from.IsAWS() { // the copier needs the few calls that AWS allows
+		if described, err = from.Describe(c.Context()); err != nil {
+			return check, err
+		}
+	}
+
+	startMs := v.Mirror.FromMs
+	if !described.IsShardstream { // it has no size limit or trim that the mirror's could be meant to match
+		startMs = max(startMs, metadata.TrimmedBefore(v.Stream))
+	}
+	if startMs > metadata.RetainedSince(t.Metadata.Cluster, v.Stream, c.Clock.NowMs()) {
+		check.OmitsBeforeMs = startMs
+	}
+	if !described.IsShardstream {
+		return check, nil
+	}
+
+	check.Unfenced = !described.IsFenced && !described.IsMirror
+	hasCounterpart := func(s mirrorcheck.MirrorStandby) bool { return s.Counterpart == mirrorcheck.CounterpartFound }
+	if described.IsFenced && slices.ContainsFunc(status.Standbys, hasCounterpart) {
+		inventory, err := from.Inventory(c.Context())
+		if err != nil {
+			return check, err
+		}
+		check.ConsumersRun = !inventory.ConsumersStopped
+	}
+	check.Trimmed, err = compareOldest(c, t, from)
+	return check, err
+}
+
+func trimmedShards(v *metadata.Stream) []*pb.Shard {
+	return slices.DeleteFunc(slices.Clone(v.Shards), func(sh *pb.Shard) bool { return metadata.TrimmedOffset(sh) == 0 })
+}
+
+// compareOldest finds the records that a mirror has deleted before its source. It reads only trimmed shards, because a mirror's
+// retention period is at least that of its source, and counts from the time of the copy.
+func compareOldest(c *operation.Call, t leaders.Target, from *source.Stream) (result mirrorcheck.TrimmedRecords, _ error) {
+	ctx, v, shards := c.Context(), t.Stream, trimmedShards(t.Stream)
+	if len(shards) == 0 {
+		return result, nil
+	}
+	listed, err := from.Shards(ctx)
+	if err != nil {
+		return result, err
+	}
+	shards = slices.DeleteFunc(shards, func(sh *pb.Shard) bool { return source.Find(listed, sh.Number).SourceShard == nil })
+	counts, sourceDeletes, errs := make([]uint64, len(shards)), make([]bool, len(shards)), make([]error, len(shards))
+	parallel.Each(shards, cap(oldestReads), func(i int, sh *pb.Shard) {
+		counts[i], sourceDeletes[i], errs[i] = countTrimmedAtSource(ctx, from, v, sh)
+	})
+	for _, count := range counts {
+		result.Records += count
+	}
+	if result.Records > 0 {
+		result.Kept = lagCluster(c, t.Metadata).MeasureSizes(ctx, v)[v.Id].Records
+		result.SourceDeletes = slices.Contains(sourceDeletes, true)
+		result.Deliberate = !v.Mirror.CoversRole && v.LastTrim.GetForMaxBytes() == 0
+	}
+	return result, cmp.Or(errs...)
+}
+
+// countTrimmedAtSource returns how many of a shard's trimmed records the source has, and whether the source has deleted any record.
+func countTrimmedAtSource(ctx context.Context, from *source.Stream, v *metadata.Stream, sh *pb.Shard) (count uint64, sourceDeletes bool, _ error) {
+	select {
+	case oldestReads <- struct{}{}:
+		defer func() { <-oldestReads }()
+	case <-ctx.Done():
+		return 0, false, errors.New("reading the oldest records takes too long")
+	}
+	oldest, found, err := firstAtSource(ctx, from, sh.Number, source.Position{})
+	if err != nil || !found {
+		return 0, oldest.hasPredecessors, err
+	}
+	lastTrimmed, isKnown := stream.ParseExactSequence(sh.Trimmed.LastCopy) // unknown if the record had expired or was unreadable
+	if !isKnown && oldest.number.Arrival < metadata.TrimmedBefore(v.Stream)/1000 {
+		return 0, false, errors.New("cannot count the records of " + stream.ShardName(sh.Number) + " that precede the mirror's last trim")
+	}
+	if !isKnown || oldest.number.Compare(lastTrimmed) > 0 {
+		return 0, oldest.hasPredecessors, nil
+	}
+	last, found, err := firstAtSource(ctx, from, sh.Number, source.Position{Number: lastTrimmed.String()})
+	if err != nil || !found || last.number != lastTrimmed { // the source has deleted the records meanwhile
+		return 0, true, err
+	}
+	// The source can also have records from before the mirror's start time.
+	return min(last.ordinal-oldest.ordinal+1, metadata.TrimmedOffset(sh)), oldest.hasPredecessors, nil
+}

@@ -69,7 +69,9 @@ func (c *drillCase) run() {
 	must(c.t, json.Unmarshal([]byte(out), &report))
 	said := map[mirrorcheck.RiskEffect]int{}
 	for _, r := range report.Risks {
-		said[r.Effect] += int(r.Records)
+		if r.Consumer != "" { // the count of all trimmed records would hide a wrong count for the consumer
+			said[r.Effect] += int(r.Records)
+		}
 		if !r.Routine {
 			c.t.Log(r)
 		}

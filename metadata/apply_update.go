@@ -3,6 +3,8 @@ package metadata
 import (
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -223,7 +225,8 @@ func (d *draft) retireKeys(s *pb.Stream) []*pb.DataKey {
 			continue
 		}
 		if k.GetRetiredMs() == 0 {
-			k = &pb.DataKey{Id: k.GetId(), KeyId: k.GetKeyId(), Wrapped: k.GetWrapped(), CreatedMs: k.GetCreatedMs(), RetiredMs: retired}
+			k = proto.CloneOf(k)
+			k.RetiredMs = retired
 		}
 		kept = append(kept, k)
 	}

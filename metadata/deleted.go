@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -155,6 +157,8 @@ func (d *draft) protectStream(c *pb.ProtectStream) *pb.CommandResult {
 func (d *draft) undeleteStream(c *pb.UndeleteStream) *pb.CommandResult {
 	s, name := d.Stream(c.GetStreamId()), c.GetName()
 	holder, renames := d.StreamByName(name), name != s.GetDeletion().GetName()
+	// A live stream needs the name of a replaced one, so another name is the only way to read both.
+	unbinds := renames && s.GetDeletion().GetReplacement() != nil && d.AllHave(FeatureRenameReplaced)
 	switch {
 	case s != nil && s == holder && !IsDeleted(s): // the command is a repeat
 		return &pb.CommandResult{StreamId: s.GetId()}
@@ -162,9 +166,9 @@ func (d *draft) undeleteStream(c *pb.UndeleteStream) *pb.CommandResult {
 		return refuse(stream.NotFound, "the cluster keeps no deleted stream with the id %d", c.GetStreamId())
 	case name == "" || strings.Contains(name, "/"):
 		return refuse(stream.Invalid, "%q is not a stream's name", name)
-	case renames && len(s.GetDataKeys()) > 0:
+	case renames && !unbinds && len(s.GetDataKeys()) > 0:
 		return refuse(stream.Invalid, "the stream's data keys work only under the name %s: undelete it without --as", s.GetDeletion().GetName())
-	case renames && hasPolicy(s):
+	case renames && !unbinds && hasPolicy(s):
 		return refuse(stream.Invalid, "the stream's resource policies work only under the name %s: undelete it without --as", s.GetDeletion().GetName())
 	case holder != nil && holder == d.ReplacementOf(s) && !renames:
 		if refusal := d.deleteReplacement(holder, c); refusal != nil {
@@ -176,9 +180,29 @@ func (d *draft) undeleteStream(c *pb.UndeleteStream) *pb.CommandResult {
 	if !renames {
 		d.returnConsumers(s)
 	}
+	if unbinds {
+		d.unbindFromName(s.GetId())
+	}
 	d.rename(s.GetId(), name).Deletion = nil
 	d.recount(d.entry(s.GetId()))
 	return &pb.CommandResult{StreamId: s.GetId()}
+}
+
+// unbindFromName prepares a replaced stream for another name. It drops the resource policy, which has the old name's ARN.
+// Such a stream has no consumers.
+func (d *draft) unbindFromName(id uint64) {
+	s := d.editStream(id)
+	s.Policy = ""
+	s.DataKeys = slices.Clone(s.GetDataKeys())
+	for i, k := range s.DataKeys {
+		s.DataKeys[i] = proto.CloneOf(k)
+		s.DataKeys[i].StreamName = WrappedFor(s, k)
+	}
+}
+
+// WrappedFor returns the stream name in the encryption context of one of a stream's data keys.
+func WrappedFor(s *pb.Stream, k *pb.DataKey) string {
+	return cmp.Or(k.GetStreamName(), s.GetDeletion().GetName(), s.GetName())
 }
 
 func hasPolicy(s *pb.Stream) bool {

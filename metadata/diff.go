@@ -239,7 +239,9 @@ func consumerSize(c *pb.Consumer) int {
 	return 64 + len(c.GetName()) + tagsSize(c.GetTags()) + len(c.GetPolicy())
 }
 
-func dataKeySize(k *pb.DataKey) int { return 48 + len(k.GetKeyId()) + len(k.GetWrapped()) }
+func dataKeySize(k *pb.DataKey) int {
+	return 48 + len(k.GetKeyId()) + len(k.GetWrapped()) + len(k.GetStreamName())
+}
 
 func tagsSize(tags map[string]string) int {
 	size := 0

@@ -70,6 +70,8 @@ const (
 	FeatureSiteFence = FeatureMirrorTrims
 	// FeatureCarriedPositions is the feature level from which the consumers of a replaced stream keep their positions in its mirror.
 	FeatureCarriedPositions = 15
+	// FeatureRenameReplaced is the feature level from which any replaced stream can come back under another name.
+	FeatureRenameReplaced = FeatureCarriedPositions
 )
 
 // FeatureLevel is the feature level of this release.

@@ -73,6 +73,7 @@ var newFeatures = map[uint32][]string{
 		"stream undelete --undo-replace, and the purge of a replaced stream once its mirror has caught up",
 	},
 	metadata.FeatureCarriedPositions: {
+		"stream undelete --as for a replaced stream or mirror that is encrypted or has a resource policy",
 		"failbacks that keep the position of a consumer which the other site lacks",
 	},
 }

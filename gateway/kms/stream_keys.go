@@ -23,7 +23,7 @@ func (s StreamKeys) Open(ctx func() context.Context, m *metadata.View, v *metada
 	}
 	return s.Get(ctx, DataKey{
 		KeyID: k.KeyId, Wrapped: k.Wrapped,
-		Context: Context{Cluster: metadata.OriginID(m.Cluster), Stream: v.Name},
+		Context: Context{Cluster: metadata.OriginID(m.Cluster), Stream: metadata.WrappedFor(v.Stream, k)},
 	})
 }
 

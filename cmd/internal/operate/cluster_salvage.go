@@ -223,7 +223,8 @@ func (s *salvager) decrypt(ctx context.Context, l health.LastCopy, b stream.Batc
 	of := s.view.Meta.Stream(l.Ref.StreamId)
 	k := of.FindDataKey(b.DataKey())
 	key, err := s.keys.Get(func() context.Context { return ctx }, kms.DataKey{
-		KeyID: k.GetKeyId(), Wrapped: k.GetWrapped(), Context: kms.Context{Cluster: metadata.OriginID(s.view.Meta.Cluster), Stream: of.Name},
+		KeyID: k.GetKeyId(), Wrapped: k.GetWrapped(),
+		Context: kms.Context{Cluster: metadata.OriginID(s.view.Meta.Cluster), Stream: metadata.WrappedFor(of.Stream, k)},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("the records are encrypted, so this command needs the gateways' --kms-keyring or --kms-endpoint: %w", err)

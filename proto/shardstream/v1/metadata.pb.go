@@ -2609,7 +2609,8 @@ type DataKey struct {
 	KeyId         string                 `protobuf:"bytes,2,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"` // of the wrapping key, as the client named it
 	Wrapped       []byte                 `protobuf:"bytes,3,opt,name=wrapped,proto3" json:"wrapped,omitempty"`
 	CreatedMs     int64                  `protobuf:"varint,4,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
-	RetiredMs     int64                  `protobuf:"varint,5,opt,name=retired_ms,json=retiredMs,proto3" json:"retired_ms,omitempty"` // when the stream stopped using it for new records; 0: in use
+	RetiredMs     int64                  `protobuf:"varint,5,opt,name=retired_ms,json=retiredMs,proto3" json:"retired_ms,omitempty"`   // when the stream stopped using it for new records; 0: in use
+	StreamName    string                 `protobuf:"bytes,6,opt,name=stream_name,json=streamName,proto3" json:"stream_name,omitempty"` // for which the key was wrapped; empty unless the stream was renamed since. Feature level 15.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2677,6 +2678,13 @@ func (x *DataKey) GetRetiredMs() int64 {
 		return x.RetiredMs
 	}
 	return 0
+}
+
+func (x *DataKey) GetStreamName() string {
+	if x != nil {
+		return x.StreamName
+	}
+	return ""
 }
 
 // Resharding is a reshard under way. Until all parents are sealed, ListShards returns
@@ -3580,7 +3588,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\x06policy\x18\x06 \x01(\tR\x06policy\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x88\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa9\x01\n" +
 	"\aDataKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x15\n" +
 	"\x06key_id\x18\x02 \x01(\tR\x05keyId\x12\x18\n" +
@@ -3588,7 +3596,9 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\n" +
 	"created_ms\x18\x04 \x01(\x03R\tcreatedMs\x12\x1d\n" +
 	"\n" +
-	"retired_ms\x18\x05 \x01(\x03R\tretiredMs\"{\n" +
+	"retired_ms\x18\x05 \x01(\x03R\tretiredMs\x12\x1f\n" +
+	"\vstream_name\x18\x06 \x01(\tR\n" +
+	"streamName\"{\n" +
 	"\n" +
 	"Resharding\x12\x18\n" +
 	"\aparents\x18\x01 \x03(\rR\aparents\x12\x1a\n" +

@@ -15,7 +15,19 @@ type Discards struct {
 	GapsUnknown bool `json:"gapsUnknown"`
 	// FencedMs identifies the fence under which the shards' ranges are valid. It is 0 unless the caller has asked for them.
 	FencedMs int64 `json:"fencedMs,omitempty"`
+	// Relation is empty if the gateway runs a release before 1.4.0.
+	Relation Relation `json:"relation,omitempty"`
 }
+
+// Relation says how a stream relates to the source of the mirror that would replace it.
+type Relation string
+
+// These are the values of a Relation.
+const (
+	SourcePromotedLast Relation = "sourcePromotedLast" // as in a failback
+	LocalPromotedLast  Relation = "localPromotedLast"  // the failover is abandoned, or this is the wrong site
+	Unrelated          Relation = "unrelated"          // neither stream began as a copy of the other
+)
 
 // ShardDiscards counts the records of a shard that the mirror's source lacks.
 type ShardDiscards struct {
@@ -49,6 +61,12 @@ func (d *Discards) MaybeCopied() bool {
 func (d *Discards) NeverCopied() uint64 {
 	diverged, _, inGaps := d.records()
 	return diverged + inGaps
+}
+
+// Older returns the number of records before the source's oldest ones.
+func (d *Discards) Older() uint64 {
+	_, older, _ := d.records()
+	return older
 }
 
 // Total returns the number of records and dead letters.

@@ -41,6 +41,7 @@ var irreversibleCommands = map[string]string{
 	"stream purge":           "yes",
 	"stream retention":       "yes",
 	"stream trim":            "yes",
+	"stream undelete":        "yes", // the records that --undo-replace hides expire unread
 }
 
 // unconfirmedCommands lists all other commands, by the reason why they need no confirmation.
@@ -53,7 +54,7 @@ var unconfirmedCommands = map[string][]string{
 	},
 	"only adds": {
 		"archive check", "certs init", "channel create", "keyring add", "keyring init", "keyring rotate", "mapping create", "put",
-		"access create-key", "queue create", "queue restore", "restore", "stream create", "stream undelete", "support-bundle",
+		"access create-key", "queue create", "queue restore", "restore", "stream create", "support-bundle",
 	},
 	"can be changed back": {
 		"certs issue", "certs renew", "channel update", "cluster drain", "cluster maintenance enter", "cluster maintenance leave",

@@ -172,7 +172,7 @@ func (in Request) check(c *operation.Call, m *metadata.View, name string, mirror
 		return kinesis.InvalidArgument("A mirror's --all, --replace and --rate are not available " + metadata.UntilUpgraded + ".")
 	case m.StreamByName(name) != nil && !in.Replace:
 		return conflict(kinesis.CodeResourceInUse, "Stream %s exists. Choose another name, and name the source. "+
-			"After a failover, fence the stream and add --replace.", name)
+			"If your clients now use the source, fence the stream and add --replace --strict.", name)
 	}
 	return nil
 }

@@ -88,7 +88,11 @@ func compare(c *operation.Call, t leaders.Target, from *source.Stream, mirror *p
 			metadata.UntilUpgraded, t.Stream.Name)
 	}
 	c.Within(c.Client, time.Now().Add(compareTimeout))
-	listed, err := listActiveSource(c.Context(), from, t.Stream)
+	described, err := from.Describe(c.Context())
+	if err != nil {
+		return nil, cannotMirror(c, http.StatusFailedDependency, err)
+	}
+	listed, err := listActiveSource(c.Context(), from, described, t.Stream)
 	if err != nil {
 		return nil, cannotMirror(c, http.StatusFailedDependency, err)
 	}
@@ -109,6 +113,10 @@ func compare(c *operation.Call, t leaders.Target, from *source.Stream, mirror *p
 	if in.WithRanges {
 		discards.FencedMs = t.Stream.FencedMs
 	}
+	discards.Relation, err = relationTo(c.Context(), t.Stream, from, described, listed)
+	if err != nil {
+		return nil, cannotMirror(c, http.StatusFailedDependency, err)
+	}
 	discards.DeadLetters, err = countDeadLetters(c, t)
 	if err != nil {
 		return nil, cannotMirror(c, http.StatusServiceUnavailable, err)
@@ -118,11 +126,8 @@ func compare(c *operation.Call, t leaders.Target, from *source.Stream, mirror *p
 
 // listActiveSource returns the shards of a source that takes puts. Any other source may be the very stream that the
 // mirror would replace, or depend on it.
-func listActiveSource(ctx context.Context, from *source.Stream, local *metadata.Stream) ([]source.Shard, error) {
-	described, err := from.Describe(ctx)
+func listActiveSource(ctx context.Context, from *source.Stream, described source.Summary, local *metadata.Stream) ([]source.Shard, error) {
 	switch {
-	case err != nil:
-		return nil, err
 	case described.IsMirror:
 		return nil, errors.New("the source is a mirror itself: promote it first")
 	case described.IsFenced:
@@ -147,10 +152,10 @@ func compareShard(c *operation.Call, t leaders.Target, from *source.Stream, ther
 	if failure := cmp.Or(noStart, noEnd); failure != nil {
 		return result, failure
 	}
-	comparison := shardComparison{
-		start: start,
-		end:   end,
-		numberAt: func(o stream.Offset) (stream.SequenceNumber, error) {
+	comparison := mirrorcheck.ShardComparison{
+		Start: start,
+		End:   end,
+		NumberAt: func(o stream.Offset) (stream.SequenceNumber, error) {
 			text, failure := records.NumberBefore(c, t, o+1)
 			if failure != nil {
 				return stream.SequenceNumber{}, failure
@@ -159,18 +164,18 @@ func compareShard(c *operation.Call, t leaders.Target, from *source.Stream, ther
 			n.Behind = false
 			return n.SequenceNumber, err
 		},
-		firstFrom: func(p source.Position) (sourceRecord, bool, error) {
+		FirstFrom: func(number string) (mirrorcheck.SourceRecord, bool, error) {
 			if there.GetCreatedS() != metadata.CreatedSecond(t.Shard) { // each site has made its own shard of this number, or only this one
-				return sourceRecord{}, false, nil
+				return mirrorcheck.SourceRecord{}, false, nil
 			}
-			return firstAtSource(c.Context(), from, t.Shard.Number, p)
+			return firstAtSource(c.Context(), from, t.Shard.Number, number)
 		},
 	}
-	sharedFrom, sharedTo, err := comparison.shared()
+	sharedFrom, sharedTo, err := comparison.Shared()
 	if err != nil {
 		return result, err
 	}
-	copied, known, err := comparison.countAtSource(sharedFrom, sharedTo)
+	copied, known, err := comparison.CountAtSource(sharedFrom, sharedTo)
 	if err != nil {
 		return result, err
 	}
@@ -181,20 +186,20 @@ func compareShard(c *operation.Call, t leaders.Target, from *source.Stream, ther
 	result.Older = metadata.RecordsIn(t.Shard, uint64(start), uint64(sharedFrom))
 	result.Diverged = metadata.RecordsIn(t.Shard, uint64(sharedTo), uint64(end))
 	if withRanges {
-		result.Ranges, err = comparison.recordRanges(t.Shard, offsetRange{sharedFrom, sharedTo}, result.InGaps > 0)
+		result.Ranges, err = comparison.RecordRanges(t.Shard, sharedFrom, sharedTo, result.InGaps > 0)
 		if err != nil {
 			return result, err
 		}
 	}
 	if result.Diverged > 0 && sharedTo == start { // a source that has deleted all its copies no longer knows where they ended
-		oldest, _, err := comparison.firstFrom(source.Position{})
+		oldest, _, err := comparison.FirstFrom("")
 		if err != nil {
 			return result, err
 		}
-		result.MaybeCopied = oldest.hasPredecessors
+		result.MaybeCopied = oldest.HasPredecessors
 	}
 	if result.Diverged > 0 {
-		first, err := comparison.numberAt(sharedTo)
+		first, err := comparison.NumberAt(sharedTo)
 		result.FirstDiverged = first.String()
 		return result, err
 	}

@@ -146,21 +146,21 @@ func countTrimmedAtSource(ctx context.Context, from *source.Stream, v *metadata.
 	case <-ctx.Done():
 		return 0, false, errors.New("reading the oldest records takes too long")
 	}
-	oldest, found, err := firstAtSource(ctx, from, sh.Number, source.Position{})
+	oldest, found, err := firstAtSource(ctx, from, sh.Number, "")
 	if err != nil || !found {
-		return 0, oldest.hasPredecessors, err
+		return 0, oldest.HasPredecessors, err
 	}
 	lastTrimmed, isKnown := stream.ParseExactSequence(sh.Trimmed.LastCopy) // unknown if the record had expired or was unreadable
-	if !isKnown && oldest.number.Arrival < metadata.TrimmedBefore(v.Stream)/1000 {
+	if !isKnown && oldest.Number.Arrival < metadata.TrimmedBefore(v.Stream)/1000 {
 		return 0, false, errors.New("cannot count the records of " + stream.ShardName(sh.Number) + " that precede the mirror's last trim")
 	}
-	if !isKnown || oldest.number.Compare(lastTrimmed) > 0 {
-		return 0, oldest.hasPredecessors, nil
+	if !isKnown || oldest.Number.Compare(lastTrimmed) > 0 {
+		return 0, oldest.HasPredecessors, nil
 	}
-	last, found, err := firstAtSource(ctx, from, sh.Number, source.Position{Number: lastTrimmed.String()})
-	if err != nil || !found || last.number != lastTrimmed { // the source has deleted the records meanwhile
+	last, found, err := firstAtSource(ctx, from, sh.Number, lastTrimmed.String())
+	if err != nil || !found || last.Number != lastTrimmed { // the source has deleted the records meanwhile
 		return 0, true, err
 	}
 	// The source can also have records from before the mirror's start time.
-	return min(last.ordinal-oldest.ordinal+1, metadata.TrimmedOffset(sh)), oldest.hasPredecessors, nil
+	return min(last.Ordinal-oldest.Ordinal+1, metadata.TrimmedOffset(sh)), oldest.HasPredecessors, nil
 }

@@ -59,6 +59,7 @@ type File struct {
 	Path    string `json:"path"`
 	Records uint64 `json:"records"`
 	Earlier uint64 `json:"earlier"` // those of Records that earlier commands have saved
+	IsOlder bool   `json:"-"`
 }
 
 // digest identifies a whole line, because a restored cluster can give a sequence number to another record.
@@ -89,6 +90,7 @@ func Open(dir, stream string) (*Writer, error) {
 	}
 	w := &Writer{earlier: make(map[digest]struct{})}
 	w.diverged.Path, w.older.Path = filepath.Join(dir, name), filepath.Join(dir, "older", name)
+	w.older.IsOlder = true
 	if err := errors.Join(w.diverged.load(stream, w.earlier), w.older.load(stream, w.earlier)); err != nil {
 		_, _ = w.Close() // it has no new record
 		return nil, err

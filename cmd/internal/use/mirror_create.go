@@ -28,6 +28,8 @@ type mirrorCreateCmd struct {
 
 	WithSettings bool   `env:"-" help:"Copy the settings of a Shardstream source, and create its consumers as standbys. Also updates existing mirrors."`
 	SaveDiverged string `env:"-" placeholder:"DIR" help:"With --replace, save the records that the source lacks in this directory instead of asking. Also replaces protected streams, whose mirrors stay protected."`
+	SkipOlder    bool   `env:"-" help:"With --save-diverged, do not save the records from before the source's oldest one."`
+	lossFlags
 }
 
 func (mirrorCreateCmd) Help() string {
@@ -38,13 +40,14 @@ With --all, each mirror also copies the lease tables that a Shardstream source r
 With --replace, the command first counts the records that only this cluster has, and asks before it discards them.
 --save-diverged writes them to DIR/STREAM.jsonl, unencrypted, for 'put --format export'. Records from before the source's
 oldest one go to DIR/older. Another run adds only what the files lack.
+If this site was promoted later than the source, the command warns, and asks at an interactive shell.
 Until the mirror has caught up, and for --keep-deleted, 'stream undelete --undo-replace' brings the old stream back.
 
 Examples:
   shardstream mirror create orders --role aws-prod --leases billing,shipping
   shardstream mirror create trial --role aws-prod --source orders --from 1h
   shardstream mirror create --all --role site-a --with-settings
-  shardstream mirror create --all --role site-b --with-settings --replace --save-diverged diverged`
+  shardstream mirror create --all --role site-b --with-settings --replace --save-diverged diverged --strict`
 }
 
 func (c *mirrorCreateCmd) Run(e *cli.Env) error {
@@ -67,11 +70,11 @@ func (c *mirrorCreateCmd) Run(e *cli.Env) error {
 		}); err != nil {
 			return err
 		}
+		if err := c.confirmPlan(e, m.Client, plan); err != nil {
+			return err
+		}
 		if c.DryRun {
 			return c.printPlan(e, plan, nil)
-		}
-		if err := c.confirmDiscards(e, m.Client, plan); err != nil {
-			return err
 		}
 		settings = plan[0].accepting(settings)
 	}
@@ -133,6 +136,8 @@ func (c *mirrorCreateCmd) checkFlags() error {
 		return cli.Usagef("--save-diverged needs --replace")
 	case c.SaveDiverged != "" && c.Discard > 0:
 		return cli.Usagef("--save-diverged saves any number of records, so it takes no --discard")
+	case c.SkipOlder && c.SaveDiverged == "":
+		return cli.Usagef("--skip-older needs --save-diverged")
 	case c.DryRun && !c.All && !c.Replace && !c.WithSettings:
 		return cli.Usagef("--dry-run needs --all, --replace or --with-settings")
 	}

@@ -7,9 +7,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strconv"
-
-	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
@@ -43,7 +40,8 @@ type plannedMirror struct {
 	Copied   []string          `json:"copied,omitempty"` // the settings and consumers
 }
 
-var errNameTaken = errors.New("this cluster has a stream of that name, which is no mirror of it. After a failover, fence the stream and add --replace")
+var errNameTaken = errors.New("this cluster has a stream of that name, which is no mirror of it. " +
+	"If your clients now use the source, fence the stream and add --replace --strict")
 
 // createAll is `mirror create` with --all or --with-settings. A stream that fails does not stop the others.
 func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) error {
@@ -87,10 +85,10 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 		return err
 	}
 
+	if err := c.confirmPlan(e, client, plan); err != nil {
+		return err
+	}
 	if !c.DryRun {
-		if err := c.confirmDiscards(e, client, plan); err != nil {
-			return err
-		}
 		names = names[:0]
 		for _, p := range plan {
 			names = append(names, p.Stream)
@@ -138,36 +136,6 @@ func (p *plannedMirror) carryOut(ctx context.Context, m sdk.Mirror, settings sdk
 		p.Tables = append(p.Tables, t.Name)
 	}
 	return nil
-}
-
-// confirmDiscards returns an error unless the records that a plan discards are saved, or the user accepts their number.
-// Unlike other questions it has no --yes, because a script must not accept a number that it has not seen.
-func (c *mirrorCreateCmd) confirmDiscards(e *cli.Env, client *kinesis.Client, plan []plannedMirror) error {
-	var total uint64
-	for _, p := range plan {
-		if p.Discards != nil && p.Discards.Total() > 0 && c.SaveDiverged == "" {
-			total += p.Discards.Total()
-			fmt.Fprintf(e.Stderr, "replacing %s discards %s\n", p.Stream, p.Discards)
-		}
-		if p.Discards != nil && p.Discards.MaybeCopied() {
-			fmt.Fprintf(e.Stderr, "warning: the source has deleted its old records of %s, so it may have processed some that count as diverged\n", p.Stream)
-		}
-	}
-	if slices.ContainsFunc(plan, func(p plannedMirror) bool { return p.Discards != nil && p.Discards.GapsUnknown }) {
-		fmt.Fprintln(e.Stderr, "warning: the source does not report whether its copy has gaps, so the count omits the records in gaps; "+
-			"upgrade its gateways to count them")
-	}
-	if c.SaveDiverged != "" {
-		return c.saveDiverged(e, client, plan)
-	}
-	if total <= c.Discard {
-		return nil
-	}
-	loss := fmt.Sprintf("This permanently discards %s at %s. To save them first, add --save-diverged DIR", text.Plural(total, "record"), c.Endpoint)
-	if !text.IsTerminal(e.Stdin) {
-		return fmt.Errorf("%s. There is no terminal to ask you, so nothing was replaced: add --discard %d", loss, total)
-	}
-	return yesFlag{}.ask(e, loss, strconv.FormatUint(total, 10))
 }
 
 func (c *mirrorCreateCmd) printPlan(e *cli.Env, plan []plannedMirror, failures []mirrorFailure) error {

@@ -6,9 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"sync/atomic"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
+	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/diverged"
 	"shardstream/cmd/internal/sdk"
@@ -22,21 +25,83 @@ func (c *mirrorCreateCmd) saveDiverged(e *cli.Env, client *kinesis.Client, plan 
 		return fmt.Errorf("--save-diverged: %w; nothing was replaced", err)
 	}
 	defer unlock()
+	// The diverged records of all streams come first, so that the older ones can't take their disk space.
+	if err := c.saveAll(e, client, plan, false); err != nil {
+		return err
+	}
+	if !c.SkipOlder {
+		if err := c.saveAll(e, client, plan, true); err != nil {
+			return fmt.Errorf("%w. The diverged records are saved: to continue without the older ones, add --skip-older", err)
+		}
+	}
+	c.printSaved(e.Stderr, plan)
+	return nil
+}
+
+// saveAll prints the size of either the older or the diverged records of a plan, and then saves them.
+func (c *mirrorCreateCmd) saveAll(e *cli.Env, client *kinesis.Client, plan []plannedMirror, older bool) error {
 	names := make([]string, len(plan))
 	for i, p := range plan {
 		names[i] = p.Stream
 	}
-	failures := c.eachMirror(e, client, names, createWidth, "saved", func(ctx context.Context, i int, m sdk.Mirror) error {
-		return plan[i].save(ctx, m, c.SaveDiverged, e.Stderr)
+	var records, bytes atomic.Uint64
+	failures := c.eachMirror(e, client, names, createWidth, "measured", func(ctx context.Context, i int, m sdk.Mirror) error {
+		for _, r := range plan[i].ranges(older) {
+			size, err := estimateExport(ctx, m, r)
+			if err != nil {
+				return err
+			}
+			records.Add(r.Records)
+			bytes.Add(size)
+		}
+		return nil
 	})
-	if len(failures) > 0 {
-		return reportFailures(e, failures, len(plan), "saved, so nothing was replaced")
+	if len(failures) == 0 {
+		printExportSize(e.Stderr, records.Load(), bytes.Load(), older)
+		failures = c.eachMirror(e, client, names, createWidth, "saved", func(ctx context.Context, i int, m sdk.Mirror) error {
+			return plan[i].save(ctx, m, c.SaveDiverged, older, e.Stderr)
+		})
 	}
-	printSaved(e.Stderr, plan)
-	return nil
+	return reportFailures(e, failures, len(plan), "saved, so nothing was replaced")
 }
 
-func (p *plannedMirror) save(ctx context.Context, m sdk.Mirror, dir string, log io.Writer) (err error) {
+// ranges returns the ranges of either the older or the diverged records.
+func (p *plannedMirror) ranges(older bool) (ranges []mirrorcheck.RecordRange) {
+	if p.Discards == nil {
+		return nil
+	}
+	for _, shard := range p.Discards.Shards {
+		ranges = append(ranges, shard.Ranges...)
+	}
+	return slices.DeleteFunc(ranges, func(r mirrorcheck.RecordRange) bool { return r.Older != older })
+}
+
+// estimateExport returns the size of a range's export, judging by its first records. The stored size would mislead, because
+// an export is not compressed.
+func estimateExport(ctx context.Context, m sdk.Mirror, r mirrorcheck.RecordRange) (uint64, error) {
+	const sampleRecords = 20
+	sample := r
+	sample.Records = min(r.Records, sampleRecords)
+	var bytes uint64
+	err := m.Export(ctx, sample, io.Discard, func(line []byte) error {
+		bytes += uint64(len(line)) + 1
+		return nil
+	})
+	return bytes * r.Records / max(1, sample.Records), err
+}
+
+func printExportSize(w io.Writer, records, bytes uint64, older bool) {
+	switch {
+	case records == 0:
+	case older:
+		fmt.Fprintf(w, "saving %s (about %s); to omit records from before the source's oldest one, add --skip-older\n",
+			text.Plural(records, "older record"), text.Bytes(bytes))
+	default:
+		fmt.Fprintf(w, "saving %s (about %s)\n", text.Plural(records, "diverged record"), text.Bytes(bytes))
+	}
+}
+
+func (p *plannedMirror) save(ctx context.Context, m sdk.Mirror, dir string, older bool, log io.Writer) (err error) {
 	if p.Action != replaces {
 		return nil
 	}
@@ -49,26 +114,25 @@ func (p *plannedMirror) save(ctx context.Context, m sdk.Mirror, dir string, log 
 	}
 	defer func() {
 		files, errClose := w.Close()
-		p.Saved, err = files, cmp.Or(err, errClose)
+		files = slices.DeleteFunc(files, func(f diverged.File) bool { return f.IsOlder != older })
+		p.Saved, err = append(p.Saved, files...), cmp.Or(err, errClose)
 	}()
-	p.Expired = p.Discards.Total() - p.Discards.DeadLetters // until they are read
-	for _, shard := range p.Discards.Shards {
-		m.WaitsFor("it is saving " + shard.Shard)
-		for _, r := range shard.Ranges {
-			add := func(line []byte) error {
-				p.Expired -= min(1, p.Expired)
-				return w.Add(line, r.Older)
-			}
-			if err := m.Export(ctx, r, log, add); err != nil {
-				return err
-			}
+	m.WaitsFor("it is saving records")
+	for _, r := range p.ranges(older) {
+		p.Expired += r.Records // until they are read
+		add := func(line []byte) error {
+			p.Expired--
+			return w.Add(line, older)
+		}
+		if err := m.Export(ctx, r, log, add); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-func printSaved(w io.Writer, plan []plannedMirror) {
-	advice := "there are no records to save"
+func (c *mirrorCreateCmd) printSaved(w io.Writer, plan []plannedMirror) {
+	advice := fmt.Sprintf("this run has saved no records; any files that earlier runs saved in %q are unchanged", c.SaveDiverged)
 	for _, p := range plan {
 		for _, f := range p.Saved {
 			earlier := ""
@@ -81,8 +145,9 @@ func printSaved(w io.Writer, plan []plannedMirror) {
 		if p.Expired > 0 {
 			fmt.Fprintf(w, "warning: could not save %s of %s, which expired or were trimmed during the command\n", text.Plural(p.Expired, "record"), p.Stream)
 		}
-		if p.Discards != nil && p.Discards.GapsUnknown {
-			fmt.Fprintf(w, "warning: any records of %s in gaps of the source's copy are not saved\n", p.Stream)
+		if p.Discards != nil && p.Discards.Older() > 0 && c.SkipOlder {
+			fmt.Fprintf(w, "note: --skip-older leaves %s of %s only in the replaced stream, until the cluster purges it\n",
+				text.Plural(p.Discards.Older(), "older record"), p.Stream)
 		}
 		if p.Discards != nil && p.Discards.DeadLetters > 0 {
 			fmt.Fprintf(w, "note: the queues of %s forget %s; the records themselves are saved, or are at the source\n",
@@ -104,12 +169,16 @@ func (p *plannedMirror) accepting(s sdk.MirrorSettings) sdk.MirrorSettings {
 // describeDiscards returns the end of a replacement's line in the result.
 func (c *mirrorCreateCmd) describeDiscards(p plannedMirror) string {
 	d := *p.Discards
-	if c.SaveDiverged != "" {
-		d.DeadLetters = 0 // they are not saved separately
-		if p.Expired > 0 {
-			return ", saving " + d.String() + ", except " + text.Count(p.Expired) + " that expired first"
-		}
-		return ", saving " + cmp.Or(d.String(), "nothing")
+	if c.SaveDiverged == "" {
+		return ", discarding " + cmp.Or(d.String(), "nothing")
 	}
-	return ", discarding " + cmp.Or(d.String(), "nothing")
+	d.DeadLetters = 0 // they are not saved separately
+	result := ", saving " + cmp.Or(d.String(), "nothing")
+	if c.SkipOlder && d.Older() > 0 {
+		result = ", skipping " + text.Plural(d.Older(), "older record") + ", saving " + text.Plural(d.NeverCopied(), "diverged record")
+	}
+	if p.Expired > 0 {
+		result += ", except " + text.Count(p.Expired) + " that expired first"
+	}
+	return result
 }

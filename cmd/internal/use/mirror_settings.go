@@ -77,10 +77,13 @@ func (c *mirrorCreateCmd) confirmSizeLimits(e *cli.Env, client *kinesis.Client, 
 			losers = append(losers, p.Stream)
 		}
 	}
+	if len(losers) > 0 && c.Strict {
+		return errStrict
+	}
 	if len(losers) == 0 || c.DryRun {
 		return nil
 	}
-	return cli.ConfirmFlag{}.ConfirmIfInteractive(e, func() string {
+	return c.ConfirmIfInteractive(e, func() string {
 		return fmt.Sprintf("This permanently deletes the oldest records of %s at %s", strings.Join(losers, ", "), c.Endpoint)
 	})
 }

@@ -160,9 +160,10 @@ func (f *keptFlags) find(e *cli.Env, name string, several, replaced bool) ([]*me
 type streamUndeleteCmd struct {
 	keptFlags
 	Name string `arg:"" optional:"" help:"The name that the stream had."`
-	As   string `env:"-" placeholder:"NAME" help:"Bring the stream back under this name. Not possible if it has data keys or resource policies."`
+	As   string `env:"-" placeholder:"NAME" help:"Bring the stream back under this name. If it has data keys or resource policies, this works only after a replacement or its undo."`
 
 	UndoReplace bool `env:"-" help:"Undo 'mirror create --replace': delete the mirror, and give its name and consumers back to the stream."`
+	lossFlags
 }
 
 func (streamUndeleteCmd) Help() string {
@@ -171,13 +172,14 @@ deleted stream for --keep-deleted (24 hours), and its records continue to expire
 name, delete the new stream first, or use --as.
 
 A stream that a mirror has replaced comes back fenced, and with its lease tables. After --undo-replace, the brokers keep
-the mirror as a deleted stream.
+the mirror as a deleted stream for at least its retention period, and --as brings it back. If the mirror has records that
+the old stream lacks, the command warns first, and asks at an interactive shell.
 
 Examples:
   shardstream stream list --deleted
   shardstream stream undelete orders
   shardstream stream undelete orders --id 7 --as orders-old
-  shardstream stream undelete orders --undo-replace`
+  shardstream stream undelete orders --undo-replace --strict`
 }
 
 func (c *streamUndeleteCmd) Run(e *cli.Env) error {
@@ -186,6 +188,9 @@ func (c *streamUndeleteCmd) Run(e *cli.Env) error {
 	}
 	if c.UndoReplace && c.As != "" {
 		return cli.Usagef("--undo-replace brings the stream back under its own name, so it takes no --as")
+	}
+	if c.Strict && !c.UndoReplace {
+		return cli.Usagef("--strict needs --undo-replace")
 	}
 	given := cmp.Or(c.As, c.Name)
 	name, _ := parseStreamARN(given)
@@ -197,6 +202,11 @@ func (c *streamUndeleteCmd) Run(e *cli.Env) error {
 		return err
 	}
 	name = cmp.Or(name, found[0].Deletion.Name)
+	if found[0].Deletion.Replacement != nil && name == found[0].Deletion.Name {
+		if err := c.confirmUndo(e, found[0].Id); err != nil {
+			return err
+		}
+	}
 	undelete := &pb.UndeleteStream{StreamId: found[0].Id, Name: name, UndoReplace: c.UndoReplace}
 	result, err := c.Brokers().Propose(e.Ctx, &pb.Command{Op: &pb.Command_UndeleteStream{UndeleteStream: undelete}})
 	if err != nil {
@@ -212,6 +222,9 @@ func (c *streamUndeleteCmd) Run(e *cli.Env) error {
 	}
 	if tables := result.GetDetail(); tables != "" {
 		back += "; " + tables
+	}
+	if found[0].Policy != "" && name != found[0].Deletion.Name {
+		fmt.Fprintf(e.Stderr, "warning: stream %s has no resource policy, because its policy applied only to the old name\n", name)
 	}
 	if found[0].FencedMs != 0 {
 		fmt.Fprintf(e.Stderr, "the stream is fenced; to accept puts: shardstream stream unfence %s\n", name)

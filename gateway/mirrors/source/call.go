@@ -69,6 +69,8 @@ type Error struct {
 	Text      string
 	Quote     foreign.Text // what the source has said
 	Throttled bool
+
+	code string
 }
 
 func (e *Error) Error() string { return e.Text }
@@ -77,6 +79,12 @@ func (e *Error) Error() string { return e.Text }
 func IsThrottle(err error) bool {
 	e, ok := errors.AsType[*Error](err)
 	return ok && e.Throttled
+}
+
+// IsInvalidArgument reports whether the source has rejected a value, such as a sequence number that it can't have issued.
+func IsInvalidArgument(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.code == "InvalidArgumentException"
 }
 
 // Detail adds what the source has said to an error.
@@ -189,7 +197,7 @@ func (s *Server) exchange(ctx context.Context, r request) (*http.Response, []byt
 // refusal names the cause of an error, and its remedy.
 func (s *Server) refusal(r request, response *http.Response, body []byte) error {
 	code, message := outcall.APIError(response.Header, body)
-	e := &Error{Quote: outcall.Quote(code, strings.TrimSuffix(message, ".")), Throttled: outcall.IsThrottle(response.StatusCode, code)}
+	e := &Error{Quote: outcall.Quote(code, strings.TrimSuffix(message, ".")), Throttled: outcall.IsThrottle(response.StatusCode, code), code: code}
 	switch {
 	case e.Throttled:
 		e.Text = "the source throttles " + r.op + " for the " + r.about + ": other consumers may use up its limits"

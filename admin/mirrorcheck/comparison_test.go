@@ -1,25 +1,24 @@
-package mirrors
+package mirrorcheck
 
 import (
 	"slices"
 	"testing"
 
-	"shardstream/gateway/mirrors/source"
 	"shardstream/stream"
 )
 
 func number(o stream.Offset) stream.SequenceNumber { return stream.RecordSequence(0, 100, o, 200) }
 
-func comparisonWith(start, end stream.Offset, there []stream.SequenceNumber) shardComparison {
-	return shardComparison{
-		start: start, end: end,
-		numberAt: func(o stream.Offset) (stream.SequenceNumber, error) { return number(o), nil },
-		firstFrom: func(p source.Position) (sourceRecord, bool, error) {
-			i := slices.IndexFunc(there, func(n stream.SequenceNumber) bool { return n.String() >= p.Number })
+func comparisonWith(start, end stream.Offset, there []stream.SequenceNumber) ShardComparison {
+	return ShardComparison{
+		Start: start, End: end,
+		NumberAt: func(o stream.Offset) (stream.SequenceNumber, error) { return number(o), nil },
+		FirstFrom: func(number string) (SourceRecord, bool, error) {
+			i := slices.IndexFunc(there, func(n stream.SequenceNumber) bool { return n.String() >= number })
 			if i < 0 {
-				return sourceRecord{}, false, nil
+				return SourceRecord{}, false, nil
 			}
-			return sourceRecord{number: there[i], ordinal: uint64(i) + 1}, true, nil
+			return SourceRecord{Number: there[i], Ordinal: uint64(i) + 1}, true, nil
 		},
 	}
 }
@@ -39,8 +38,8 @@ func TestComparisonNeverCountsTooFew(t *testing.T) {
 			}
 		}
 		c := comparisonWith(start, end, there)
-		from, to, _ := c.shared()
-		kept, known, err := c.countAtSource(from, to)
+		from, to, _ := c.Shared()
+		kept, known, err := c.CountAtSource(from, to)
 		if hasLast := subset>>(end-1) == 1; err != nil || !known || kept > common || hasLast && kept != common {
 			t.Fatalf("copy %012b: %d records count as kept, and the source has %d; known %t, %v", subset, kept, common, known, err)
 		}
@@ -65,7 +64,7 @@ func TestComparisonFindsTheSharedRecords(t *testing.T) {
 				if wantFrom >= wantTo { // all count as diverged
 					wantFrom, wantTo = start, start
 				}
-				if from, to, err := c.shared(); from != wantFrom || to != wantTo || err != nil {
+				if from, to, err := c.Shared(); from != wantFrom || to != wantTo || err != nil {
 					t.Errorf("the source has [%d, %d) and %d own: got [%d, %d), %v", copiedFrom, copiedTo, own, from, to, err)
 				}
 			}
@@ -84,8 +83,8 @@ func TestRangesHaveEachMissingRecordOnce(t *testing.T) {
 			}
 		}
 		c := comparisonWith(0, end, there)
-		from, to, _ := c.shared()
-		ranges, err := c.recordRanges(nil, offsetRange{from, to}, from < to)
+		from, to, _ := c.Shared()
+		ranges, err := c.RecordRanges(nil, from, to, from < to)
 		for o := range stream.Offset(end) {
 			got, want := 0, 0
 			for _, r := range ranges {

@@ -12,6 +12,8 @@ import (
 type need struct {
 	on      resource
 	actions []kinesis.Op
+	// permissionOnly leaves the further checks of DeleteStream to the handler, which knows whether the call destroys records.
+	permissionOnly bool
 }
 
 type resource int
@@ -23,7 +25,7 @@ const (
 	eachItem            // that the handler shows or changes; only the handler knows them, so it must ask
 )
 
-func needs(on resource, actions ...kinesis.Op) need { return need{on, actions} }
+func needs(on resource, actions ...kinesis.Op) need { return need{on: on, actions: actions} }
 
 var (
 	anyKey   = needs(theCaller, permission.Identify)
@@ -33,6 +35,7 @@ var (
 	toSeeShards  = needs(theStream, kinesis.DescribeStreamSummary, kinesis.ListShards)
 	toSeeTraffic = needs(theStream, trafficRight)
 	toDelete     = needs(theStream, kinesis.DeleteStream)
+	toLimitSize  = need{on: theStream, actions: toDelete.actions, permissionOnly: true}
 
 	// A change of a mirror also needs rights to its role and its tables, which only the handler knows.
 	toSeeMirror    = needs(theStream, kinesis.DescribeStreamSummary)
@@ -59,8 +62,12 @@ func (n need) check(c *operation.Call, stream string) *kinesis.Error {
 			return nil
 		}
 	case theStream:
+		require := c.Require
+		if n.permissionOnly {
+			require = c.RequirePermission
+		}
 		for _, op := range n.actions {
-			if denied := c.Require(op, stream); denied != nil {
+			if denied := require(op, stream); denied != nil {
 				return denied
 			}
 		}

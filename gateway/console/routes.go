@@ -21,7 +21,7 @@ func (s *Console) routes() []route {
 		{pattern: "PUT streams/{stream}/fence", name: "SetFence", serve: setFence, needs: operator},
 		{pattern: "PUT fence", name: "SetAllFences", serve: setFence, needs: operator},
 		{pattern: "POST streams/{stream}/trim", name: "TrimStream", serve: trimStream, needs: toDelete},
-		{pattern: "PUT streams/{stream}/max-size", name: "SetMaxSize", serve: setMaxSize, needs: toDelete},
+		{pattern: "PUT streams/{stream}/max-size", name: "SetMaxSize", serve: setMaxSize, needs: toLimitSize},
 
 		// Live tail
 		{pattern: "POST streams/{stream}/tail", name: "Tail", serve: s.pollTail, needs: toRead, readOnly: true},

@@ -1,8 +1,10 @@
 package console
 
 import (
+	"cmp"
 	"fmt"
 
+	"shardstream/gateway/access/permission"
 	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
@@ -38,7 +40,8 @@ func setMaxSize(c *operation.Call, r Request) (any, *kinesis.Error) {
 		ID       uint64 `json:"id,omitempty"`
 		MaxBytes *int64 `json:"maxBytes"`
 	}
-	if failure := r.Decode(&in); failure != nil {
+	malformed := r.Decode(&in)
+	if failure := cmp.Or(authorizeLimit(c, r.Path["stream"], in.MaxBytes), malformed); failure != nil {
 		return nil, failure
 	}
 	if in.MaxBytes == nil {
@@ -47,6 +50,19 @@ func setMaxSize(c *operation.Call, r Request) (any, *kinesis.Error) {
 	return in, giveUpRecords(c, r.Path["stream"], in.ID, fmt.Sprint("max-size/", *in.MaxBytes), func(id uint64) *pb.Command {
 		return &pb.Command{Op: &pb.Command_SetMaxSize{SetMaxSize: &pb.SetMaxSize{StreamId: id, MaxBytes: *in.MaxBytes}}}
 	})
+}
+
+// authorizeLimit applies all checks of DeleteStream, unless the new size limit keeps each record that the current one keeps.
+func authorizeLimit(c *operation.Call, name string, limit *int64) *kinesis.Error {
+	m, failure := c.Linearizable()
+	if failure != nil {
+		return failure
+	}
+	v, _ := address.Stream{Name: name}.Find(m)
+	if v == nil || limit == nil || metadata.Tightens(metadata.SizeLimit(v.Stream), *limit) {
+		return c.Require(kinesis.DeleteStream, name)
+	}
+	return c.Authorize(kinesis.DeleteStream, permission.Stream(name), m)
 }
 
 // giveUpRecords proposes a command for a stream, which must have the id unless that is 0.

@@ -36,12 +36,17 @@ func (c *Call) Authorize(action kinesis.Op, r permission.ResourceRef, m *metadat
 //
 // Whatever destroys a stream's records requires DeleteStream, and then passes all checks of that operation.
 func (c *Call) Require(op kinesis.Op, streamName string) *kinesis.Error {
-	c.AuditStream(streamName)
-	denied := c.authorizeCached(op, streamName)
+	denied := c.RequirePermission(op, streamName)
 	if denied != nil || op != kinesis.DeleteStream || c.who == nil {
 		return denied
 	}
 	return c.authorizeAll(op, []permission.ResourceRef{permission.Stream(streamName)}, c.Metacache.Load())
+}
+
+// RequirePermission is like Require, but omits the further checks of DeleteStream. Use it for a call that destroys nothing.
+func (c *Call) RequirePermission(op kinesis.Op, streamName string) *kinesis.Error {
+	c.AuditStream(streamName)
+	return c.authorizeCached(op, streamName)
 }
 
 // May reports whether the cached metadata lets the caller use op on a stream. Use it to filter lists.

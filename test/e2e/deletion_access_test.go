@@ -33,6 +33,9 @@ func TestWhoeverCannotDeleteAStreamCannotDestroyItsRecords(t *testing.T) {
 		team.fails(command, "DeleteResourcePolicy")
 	}
 	must(t, lacks(s.run(explain), "!a trim"))
+	s.run("stream retention orders --max-size 2MiB --yes")
+	team.run("stream retention orders --max-size 3MiB")
+	team.fails("stream retention orders --max-size 2MiB --yes", "DeleteResourcePolicy")
 
 	team.fails("stream fence --all --stop-consumers", "full access")
 	s.run("stream fence orders")
@@ -40,6 +43,7 @@ func TestWhoeverCannotDeleteAStreamCannotDestroyItsRecords(t *testing.T) {
 	team.fails(save, "full access")
 
 	deny("DeleteStream")
+	team.fails("stream retention orders --max-size off", "kinesis:DeleteStream")
 	s.fails("mirror create orders --replace --discard 10 --role "+proctest.SourceRole, "kinesis:DeleteStream")
 	s.awaitRecords("orders", 10)
 }

@@ -342,6 +342,7 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 		Gateways: s.relay.Gateways(), FinishesUpgrade: s.finishesUpgrade,
 	}
 	s.older.addTo(response)
+	s.finisher.HideLevel(response)
 	if disks := s.records.Disks(); len(disks) > 1 {
 		response.DiskFolder = strings.ToValidUTF8(disks[0].Folder, "?")
 	}

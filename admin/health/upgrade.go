@@ -74,6 +74,7 @@ var newFeatures = map[uint32][]string{
 	},
 	metadata.FeatureCarriedPositions: {
 		"stream undelete --as for a replaced stream or mirror that is encrypted or has a resource policy",
+		"repeated copies of settings that do not bring back a revoked consumer after a failback",
 		"failbacks that keep the position of a consumer which the other site lacks",
 	},
 }
@@ -87,7 +88,7 @@ func UpgradeOf(v *View) Upgrade {
 		}
 		row := UpgradeBroker{Node: b.NodeId, level: b.FeatureLevel}
 		if s := v.Nodes[b.NodeId].Status; s != nil && s.Incarnation == b.Incarnation {
-			row.Version, row.Knows = s.Version, cmp.Or(s.FeatureLevel, b.FeatureLevel)
+			row.Version, row.Knows = s.Version, cmp.Or(s.FeatureLevel, s.HiddenFeatureLevel, b.FeatureLevel)
 			if row.Holds = row.Knows > b.FeatureLevel && !s.FinishesUpgrade; row.Holds {
 				u.State, u.HeldSinceMs = UpgradeHeld, min(cmp.Or(u.HeldSinceMs, s.HeldSinceMs), s.HeldSinceMs)
 			}

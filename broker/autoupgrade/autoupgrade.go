@@ -3,9 +3,11 @@
 package autoupgrade
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"shardstream/broker/link"
@@ -31,6 +33,8 @@ type Finisher struct {
 	Control *link.Control
 	Status  func(ctx context.Context, node string) (*pb.NodeStatusResponse, error)
 	Logger  *slog.Logger
+
+	looksHeld atomic.Bool // older commands report a hold because of another broker
 }
 
 // Run calls Try while the node is the raft leader, until the upgrade is finished or ctx ends.
@@ -38,12 +42,15 @@ func (f *Finisher) Run(ctx context.Context) {
 	for !f.Control.Meta.State().AllHave(metadata.FeatureLevel) && wait.For(ctx, retryPause) == nil {
 		if f.Control.Meta.IsLeader() {
 			f.Try(ctx)
+		} else {
+			f.checkHolders(ctx)
 		}
 	}
 }
 
 // Try raises the level if it can. It returns as soon as it finds an obstacle.
 func (f *Finisher) Try(ctx context.Context) {
+	f.checkHolders(ctx)
 	level := uint32(metadata.FeatureLevel)
 	for i := range surveys {
 		if i > 0 && wait.For(ctx, surveyPause) != nil {
@@ -74,7 +81,7 @@ func (f *Finisher) survey(ctx context.Context) uint32 {
 		if !status.GetFinishesUpgrade() { // older releases never set that field
 			return 0
 		}
-		level = min(level, status.FeatureLevel)
+		level = min(level, cmp.Or(status.FeatureLevel, status.HiddenFeatureLevel))
 		for _, w := range status.GatewayWatches {
 			level = min(level, w.FeatureLevel)
 		}

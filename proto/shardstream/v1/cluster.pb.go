@@ -588,12 +588,14 @@ type NodeStatusResponse struct {
 	OlderGateways  []string         `protobuf:"bytes,45,rep,name=older_gateways,json=olderGateways,proto3" json:"older_gateways,omitempty"`    // addresses of those that watch this node, and can't serve a promoted shard
 	GatewayWatches []*GatewayWatch  `protobuf:"bytes,46,rep,name=gateway_watches,json=gatewayWatches,proto3" json:"gateway_watches,omitempty"` // of the gateways whose release is older than the node's
 	// The node holds the upgrade only until all brokers and gateways support a higher level, and not until an operator finishes it.
-	FinishesUpgrade bool             `protobuf:"varint,47,opt,name=finishes_upgrade,json=finishesUpgrade,proto3" json:"finishes_upgrade,omitempty"`
-	Disk            *DiskStatus      `protobuf:"bytes,41,opt,name=disk,proto3" json:"disk,omitempty"`                                        // only if the request has replicas; absent if the node's release is older
-	Placement       *PlacementStatus `protobuf:"bytes,42,opt,name=placement,proto3" json:"placement,omitempty"`                              // only from the raft leader, once it knows the disks
-	LeadersStatus   *LeadersStatus   `protobuf:"bytes,40,opt,name=leaders_status,json=leadersStatus,proto3" json:"leaders_status,omitempty"` // only from the raft leader; absent on a lone node, and if its release is older
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	FinishesUpgrade bool `protobuf:"varint,47,opt,name=finishes_upgrade,json=finishesUpgrade,proto3" json:"finishes_upgrade,omitempty"`
+	// It replaces feature_level while the commands of 1.1.0 and 1.2.0 would mistake that field for a hold.
+	HiddenFeatureLevel uint32           `protobuf:"varint,82,opt,name=hidden_feature_level,json=hiddenFeatureLevel,proto3" json:"hidden_feature_level,omitempty"`
+	Disk               *DiskStatus      `protobuf:"bytes,41,opt,name=disk,proto3" json:"disk,omitempty"`                                        // only if the request has replicas; absent if the node's release is older
+	Placement          *PlacementStatus `protobuf:"bytes,42,opt,name=placement,proto3" json:"placement,omitempty"`                              // only from the raft leader, once it knows the disks
+	LeadersStatus      *LeadersStatus   `protobuf:"bytes,40,opt,name=leaders_status,json=leadersStatus,proto3" json:"leaders_status,omitempty"` // only from the raft leader; absent on a lone node, and if its release is older
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *NodeStatusResponse) Reset() {
@@ -876,6 +878,13 @@ func (x *NodeStatusResponse) GetFinishesUpgrade() bool {
 		return x.FinishesUpgrade
 	}
 	return false
+}
+
+func (x *NodeStatusResponse) GetHiddenFeatureLevel() uint32 {
+	if x != nil {
+		return x.HiddenFeatureLevel
+	}
+	return 0
 }
 
 func (x *NodeStatusResponse) GetDisk() *DiskStatus {
@@ -2404,7 +2413,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\x12#\n" +
 	"\ronly_troubled\x18\x04 \x01(\bR\fonlyTroubled\x12\x10\n" +
 	"\x03lag\x18\x05 \x01(\bR\x03lag\x12*\n" +
-	"\x11rebalance_dry_run\x18\x06 \x01(\bR\x0frebalanceDryRun\"\xf1\r\n" +
+	"\x11rebalance_dry_run\x18\x06 \x01(\bR\x0frebalanceDryRun\"\xa3\x0e\n" +
 	"\x12NodeStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2446,7 +2455,8 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\bgateways\x18, \x03(\v2\x1d.shardstream.v1.GatewayReportR\bgateways\x12%\n" +
 	"\x0eolder_gateways\x18- \x03(\tR\rolderGateways\x12E\n" +
 	"\x0fgateway_watches\x18. \x03(\v2\x1c.shardstream.v1.GatewayWatchR\x0egatewayWatches\x12)\n" +
-	"\x10finishes_upgrade\x18/ \x01(\bR\x0ffinishesUpgrade\x12.\n" +
+	"\x10finishes_upgrade\x18/ \x01(\bR\x0ffinishesUpgrade\x120\n" +
+	"\x14hidden_feature_level\x18R \x01(\rR\x12hiddenFeatureLevel\x12.\n" +
 	"\x04disk\x18) \x01(\v2\x1a.shardstream.v1.DiskStatusR\x04disk\x12=\n" +
 	"\tplacement\x18* \x01(\v2\x1f.shardstream.v1.PlacementStatusR\tplacement\x12D\n" +
 	"\x0eleaders_status\x18( \x01(\v2\x1d.shardstream.v1.LeadersStatusR\rleadersStatus\"M\n" +

@@ -74,6 +74,18 @@ func (tr *trial) checkWhoMayDelete() {
 	}
 }
 
+// relaxSizeLimit keeps, raises and removes a size limit with a key for which the policy denies another action.
+func (tr *trial) relaxSizeLimit() {
+	tr.startWithOldKeys()
+	tr.run(tr.t, "stream", "retention", "orders", "--max-size", "1GiB", "--yes")
+	for _, limit := range []int64{1 << 30, 2 << 30, 0} {
+		body := fmt.Sprintf(`{"maxBytes":%d}`, limit)
+		url := tr.endpoint + "/_shardstream/api/streams/orders/max-size"
+		status, _ := tr.send(tr.t, request{method: http.MethodPut, url: url, body: body, key: "RESTRICTED", service: "kinesis"})
+		tr.note(relaxedLimit, body, fmt.Sprint(status))
+	}
+}
+
 // startWithOldKeys starts the site with the stream orders and its policy. It returns the UUID of the stream's mapping.
 func (tr *trial) startWithOldKeys() string {
 	file := keys

@@ -36,6 +36,9 @@ const (
 	sourceCheck           = "credentials: the drill's check of a source by a key that may describe the mirror"
 	deletionPreview       = "credentials: a deletion preview by a key that may list the shards"
 	promotedShards        = "mirror: the shards after a promotion"
+	relaxedLimit          = "limits: a size limit that deletes no more, with an unrelated Deny"
+	handMadeSite          = "sites: a secondary site with its own failure bucket and Sid"
+	upgradeWithoutHold    = "upgrade: from 1.1.0, without a hold"
 )
 
 // knownBreaks lists the correct results of its predecessor that each release has changed. The test must find them, which
@@ -43,6 +46,7 @@ const (
 var knownBreaks = map[string][]string{
 	"1.1.0": {responseMentionsError, totalWithNamedColumns, numberAgainstText, unnamedColumns},
 	"1.2.0": {ownTerminal, releaseInScript, functionErrorHeader, manyConnections, trimAgainstPolicy, mappingOfAlias},
+	"1.3.0": {relaxedLimit, handMadeSite, upgradeWithoutHold},
 }
 
 var permittedDifferences = []difference{
@@ -85,6 +89,11 @@ var permittedDifferences = []difference{
 		"1.1.0", trimByDeleter, "",
 		"It had no trims, so an operator could undo all that this key did. But credentials files for 1.2.0 grant trims by DeleteStream.",
 	},
+
+	// 1.2.0 and 1.3.0 contradict each other, and the result of 1.2.0 stays.
+	{"1.3.0", relaxedLimit, "", "It denied a call that deletes no record and removes no Deny."},
+	{"1.3.0", handMadeSite, "", "It failed a site whose failover would lose, repeat and expose nothing."},
+	{"1.3.0", upgradeWithoutHold, "", "Its brokers made older commands promise a rollback that the next restart could end."},
 
 	// These new routes give an old access key no more than it had.
 	{"1.1.0", updateByCreator, "", "It lacked the route. The key could already create a mirror with any settings."},

@@ -39,16 +39,21 @@ var scenarios = []scenario{
 	{"memory", "1.1.0", (*trial).runWithMemoryLimit},
 	{"credentials", "1.1.0", (*trial).callRoutesWithOldKeys},
 	{"unfinished", "1.1.0", (*trial).continueUnfinishedWork},
+	{"limits", "1.2.0", (*trial).relaxSizeLimit},
+	{"sites", "1.2.0", (*trial).drillHandMadeSite},
+	{"rolling-from-1.1.0", "1.1.0", func(tr *trial) { tr.checkRollingUpgrade(upgradeWithoutHold) }},
+	{"rolling-from-1.3.0", "1.3.0", func(tr *trial) { tr.checkRollingUpgrade("upgrade: from 1.3.0, without a hold") }},
 }
 
 // A trial runs one scenario with one program, and collects the observations.
 type trial struct {
 	*site
-	t       *testing.T
-	random  *rand.Rand
-	version string
-	oldest  program // the oldest release in the scenario
-	seen    []observation
+	t        *testing.T
+	random   *rand.Rand
+	version  string
+	oldest   program   // the oldest release in the scenario
+	released []program // all releases in the scenario
+	seen     []observation
 }
 
 // TestBehaviourOfReleases compares the program under test with the releases in each scenario.
@@ -99,7 +104,7 @@ func (sc scenario) observe(t *testing.T, programs []program) []*trial {
 			t.Run(filepath.Base(string(p)), func(t *testing.T) {
 				tr := &trial{
 					site: newSite(t, p, features{channels: true, mappings: true, mirrors: true}), t: t,
-					random: rand.New(rand.NewPCG(seed, 0)), version: p.version(t), oldest: programs[0],
+					random: rand.New(rand.NewPCG(seed, 0)), version: p.version(t), oldest: programs[0], released: programs[:len(programs)-1],
 				}
 				sc.run(tr)
 				must(t, tr.Terminate(t.Context()))

@@ -49,6 +49,7 @@ func (d *draft) replaceStream(mirror *pb.Stream, n *pb.NewMirror) {
 	old := d.Stream(n.GetReplaces())
 	mirror.Tags, mirror.Policy, mirror.ShardMetrics = old.GetTags(), old.GetPolicy(), old.GetShardMetrics()
 	mirror.Compression, mirror.MaxBytes, mirror.Protected = old.GetCompression(), old.GetMaxBytes(), old.GetProtected()
+	mirror.Mirror.HasReplaced = d.AllHave(FeatureMarkedReplacements)
 	if old.GetMaxBytes() > 0 && d.AllHave(FeatureMirrorTrims) {
 		mirror.Mirror.SizeLimited = true
 	}

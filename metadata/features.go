@@ -68,6 +68,8 @@ const (
 	FeatureUndoReplace = FeatureMirrorTrims
 	// FeatureSiteFence is the feature level that adds fences of all streams, and fences that stop consumers.
 	FeatureSiteFence = FeatureMirrorTrims
+	// FeatureMarkedReplacements is the feature level from which a mirror remembers that it has replaced a stream.
+	FeatureMarkedReplacements = FeatureCarriedPositions
 	// FeatureCarriedPositions is the feature level from which the consumers of a replaced stream keep their positions in its mirror.
 	FeatureCarriedPositions = 15
 	// FeatureRenameReplaced is the feature level from which any replaced stream can come back under another name.

@@ -54,9 +54,11 @@ type Difference struct {
 // Pair is a resource of the source with its counterpart at the mirror.
 type Pair struct {
 	// Source has a policy that refers to the mirror's consumers.
-	Source      Resource
-	Local       Resource
-	Missing     bool // the mirror has no counterpart
+	Source  Resource
+	Local   Resource
+	Missing bool // the mirror has no counterpart
+	// Revoked marks a missing consumer that grants access, and that this site seems to have deleted before a failover.
+	Revoked     bool
 	Differences []Difference
 	Hidden      []string // the settings that could not be compared
 }
@@ -81,6 +83,7 @@ func Compare(source, local Set) []Pair {
 	toLocalIDs := strings.NewReplacer(ids...)
 	for i := range pairs {
 		p := &pairs[i]
+		p.Revoked = p.Missing && local.HasReplaced && p.Source.PredatesPromotion && p.Source.grantsAccess()
 		if p.Missing || p.Local.Active {
 			continue
 		}
@@ -114,6 +117,9 @@ func CompareExtra(source, local Set, incomplete []string) (pairs []Pair) {
 func haveSameARN(source, local Set) bool {
 	return source.Account == local.Account && source.Stream == local.Stream
 }
+
+// NeedsCreation reports whether a copy creates the counterpart.
+func (p Pair) NeedsCreation() bool { return p.Missing && !p.Revoked }
 
 // Copyable returns the names of the differences that a copy removes, in the order in which to copy them.
 func (p Pair) Copyable() (settings []string) {

@@ -22,6 +22,8 @@ type Set struct {
 	Stream  string `json:"stream"`
 	// CoversRole marks a mirror that `mirror create --all` has set up to stand in for its source.
 	CoversRole bool `json:"coversRole,omitempty"`
+	// HasReplaced marks a mirror that has taken over the consumers of a stream in a failback.
+	HasReplaced bool `json:"hasReplaced,omitempty"`
 	// Resources has the stream, then its fan-out consumers, and then its other consumers.
 	Resources []Resource `json:"resources"`
 }
@@ -34,6 +36,8 @@ type Resource struct {
 	ID string `json:"id,omitempty"`
 	// Active marks a mapping, a queue or a channel of a mirror that is not a standby.
 	Active bool `json:"active,omitempty"`
+	// PredatesPromotion marks a fan-out consumer or a queue that a promoted stream already had as a mirror.
+	PredatesPromotion bool `json:"predatesPromotion,omitempty"`
 	// Creating and Failed mark a channel whose destination has not passed its check.
 	Creating bool `json:"creating,omitempty"`
 	Failed   bool `json:"failed,omitempty"`

@@ -14,11 +14,14 @@ const startTag = "shardstream:from"
 
 // Of returns the definitions of a stream and its consumers. They share maps and slices with the metadata.
 func Of(m *metadata.View, v *metadata.Stream) Set {
+	promotedMs := promotionMs(v)
 	all := []Resource{{Kind: KindStream, Tags: v.Tags, Policy: v.Policy, Stream: streamOf(v.Stream)}}
 	for _, c := range v.Consumers {
 		if c.Status != pb.ConsumerStatus_CONSUMER_STATUS_DELETING {
 			id := fmt.Sprintf("%s:%d", c.Name, c.CreatedMs/1000)
-			all = append(all, Resource{Kind: KindFanOut, Name: c.Name, ID: id, Tags: c.Tags, Policy: c.Policy})
+			all = append(all, Resource{
+				Kind: KindFanOut, Name: c.Name, ID: id, Tags: c.Tags, Policy: c.Policy, PredatesPromotion: c.CreatedMs < promotedMs,
+			})
 		}
 	}
 	for _, d := range m.Deliveries(v) {
@@ -30,6 +33,7 @@ func Of(m *metadata.View, v *metadata.Stream) Set {
 		case metadata.KindQueue:
 			ledger := m.StreamByName(metadata.LedgerName(d.ID))
 			r.Tags, r.Policy = ledger.Tags, ledger.Policy
+			r.PredatesPromotion = ledger.CreatedMs < promotedMs
 			r.Queue = Queue{VisibilitySeconds: ledger.Queue.GetVisibilityS(), MaxReceives: ledger.Queue.GetMaxReceives()}
 		case metadata.KindChannel:
 			channel := metadata.ChannelByID(v.Stream, d.ID)
@@ -40,7 +44,25 @@ func Of(m *metadata.View, v *metadata.Stream) Set {
 		}
 		all = append(all, r)
 	}
-	return Set{Version: Version, Account: m.Cluster.GetAccountId(), Stream: v.Name, CoversRole: v.Mirror.GetCoversRole(), Resources: all}
+	return Set{
+		Version: Version, Account: m.Cluster.GetAccountId(), Stream: v.Name, Resources: all,
+		CoversRole: v.Mirror.GetCoversRole(), HasReplaced: v.Mirror.GetHasReplaced(),
+	}
+}
+
+// promotionMs returns when a stream was promoted, rounded up, or 0 if its shards show no promotion.
+func promotionMs(v *metadata.Stream) (ms int64) {
+	if v.Mirror != nil {
+		return 0
+	}
+	for _, sh := range v.Shards {
+		if sh.Promoted {
+			ms = max(ms, metadata.PromotedSecond(sh)*1000)
+		} else if sh.Mirrored { // a promotion with new shards has closed the last ones
+			ms = max(ms, sh.ClosedMs)
+		}
+	}
+	return ms
 }
 
 func streamOf(s *pb.Stream) Stream {

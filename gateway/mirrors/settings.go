@@ -102,7 +102,7 @@ func settingsWarnings(c *operation.Call, from *source.Stream, name string, sourc
 		warnings = append(warnings, fmt.Sprintf("the source of %s has a size limit of %s, and the mirror has none: "+
 			"set one with 'shardstream stream retention %[1]s --max-size SIZE'", name, text.Bytes(inventory.MaxBytes)))
 	}
-	needsCopy := func(p definition.Pair) bool { return p.Missing || len(p.Copyable()) > 0 }
+	needsCopy := func(p definition.Pair) bool { return p.NeedsCreation() || len(p.Copyable()) > 0 }
 	if inventory.Definitions != nil && slices.ContainsFunc(definition.Compare(*inventory.Definitions, definition.Of(m, v)), needsCopy) {
 		warnings = append(warnings, fmt.Sprintf("mirror %s does not have all settings and consumers of its source: "+
 			"to copy them, repeat the command with --with-settings", name))

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"os/exec"
 	"strings"
@@ -41,6 +42,7 @@ func TestCopiedSizeLimitDeletesNothingSilently(t *testing.T) {
 	a.run("stream protect orders")
 	preview := []string{"has 20 records", "deletes about", "stream protect orders"}
 	b.warnsOf(mirrorAllSettings+" --dry-run", preview...)
+	b.fails(mirrorAllSettings+" --strict", preview...)
 
 	b.run("stream protect orders")
 	b.warnsOf(mirrorAllSettings, "keeps its size limit", "!deletes about")
@@ -62,13 +64,42 @@ func (s *site) admitPartner(name string) string {
 	return arn
 }
 
+func (s *site) deregister(arn, name string) {
+	c := newCaller(s.t, s.Endpoint())
+	c.expect("DeregisterStreamConsumer", fmt.Sprintf(`{"ConsumerARN":%q}`, arn), "200 ")
+	proctest.Eventually(s.t, func() error {
+		return lacks(c.expect("ListStreamConsumers", `{"StreamARN":"`+kinesisARNPrefix+`stream/orders"}`, "200 "), "!"+name)
+	})
+}
+
 func TestRevokedConsumerIsReportedAndDoesNotReturn(t *testing.T) {
 	t.Parallel()
 	a, b := newSettingsSites(t)
 	a.run("stream create orders --shards 1")
 	arn := a.admitPartner("partner")
 	b.run(mirrorAllSettings)
-	newCaller(t, a.Endpoint()).expect("DeregisterStreamConsumer", fmt.Sprintf(`{"ConsumerARN":%q}`, arn), "200 ")
+	a.deregister(arn, "partner")
 	b.fails(mirrorAllSettings, "only the mirror has the policy of fan-out consumer partner")
 	b.awaitOutput("mirror status orders", "PROBLEM", "the policy of fan-out consumer partner")
+
+	b.run("mirror promote --all --force --yes")
+	proctest.Eventually(t, func() error { // the time of a promotion is rounded up to a second
+		arn := b.admitPartner("newcomer")
+		if r, _ := b.definitions().Find(definition.KindFanOut, "newcomer"); !r.PredatesPromotion {
+			return nil
+		}
+		b.deregister(arn, "newcomer")
+		return errors.New("the consumer is as old as the promotion")
+	})
+	a.run("stream fence orders")
+	replace := mirrorAllSettings + " --replace --save-diverged " + t.TempDir()
+	for _, line := range []string{replace + " --dry-run", replace, mirrorAllSettings} {
+		a.warnsOf(line, "does not get fan-out consumer partner", "!newcomer")
+		if a.consumerID(definition.KindFanOut, "partner") != "" {
+			t.Fatalf("%s has brought the consumer back", line)
+		}
+	}
+	a.admitPartner("partner")
+	a.warnsOf(mirrorAllSettings, "!partner")
+	expectSameDefinitions(t, b, a)
 }

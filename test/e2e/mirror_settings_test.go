@@ -152,7 +152,7 @@ func expectSameDefinitions(t *testing.T, source, mirror *site) {
 	for _, want := range source.definitions().Resources {
 		got, _ := copies.Find(want.Kind, want.Name)
 		want.Policy = strings.ReplaceAll(want.Policy, want.ID, got.ID)
-		want.ID = got.ID
+		want.ID, want.PredatesPromotion = got.ID, got.PredatesPromotion
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("%s:\n got %+v\nwant %+v", want.Title(), got, want)
 		}
@@ -165,6 +165,7 @@ func TestMirrorCopiesEachSetting(t *testing.T) {
 	a.useEachSetting()
 	used := map[string]bool{".Active": true, ".Creating": true, ".Failed": true, ".Hidden": true, ".Stream.WarmMiBps": true} // these are not copied
 
+	used[".PredatesPromotion"] = true          // it is no setting
 	used[".Channel.Destination.KMSKey"] = true // a bucket in a directory rejects it
 	for _, r := range a.definitions().Resources {
 		noteUsedFields(used, "", reflect.ValueOf(r))

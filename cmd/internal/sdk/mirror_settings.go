@@ -21,6 +21,7 @@ type SettingsCopy struct {
 	Mirror       Mirror
 	Role, Source string
 	KMSKey       string // if set, it replaces the source's encryption key
+	Replaces     bool   // the mirror is about to replace a stream
 	// Protect turns on a stream's deletion protection, which may need an operator's connection to the brokers.
 	Protect func(ctx context.Context, stream string) error
 
@@ -60,7 +61,9 @@ func (c *SettingsCopy) loadMirror(ctx context.Context) error {
 }
 
 func (c *SettingsCopy) pairs() []definition.Pair {
-	return definition.Compare(c.Sites.Source, c.Sites.Local)
+	local := c.Sites.Local
+	local.HasReplaced = local.HasReplaced || c.Replaces
+	return definition.Compare(c.Sites.Source, local)
 }
 
 // Preview sets Copied to what CopyAll would copy, and returns the problems that are known in advance.
@@ -75,7 +78,7 @@ func (c *SettingsCopy) Preview() error {
 // pending lists what a copy has yet to do.
 func (c *SettingsCopy) pending() (items []string) {
 	for _, p := range c.pairs() {
-		if p.Missing {
+		if p.NeedsCreation() {
 			items = append(items, p.Source.Title())
 		} else if settings := p.Copyable(); len(settings) > 0 {
 			items = append(items, settingsTitle(p, settings...))
@@ -146,7 +149,7 @@ func (c *SettingsCopy) addTables(ctx context.Context) {
 
 func (c *SettingsCopy) registerConsumers(ctx context.Context) {
 	for _, p := range c.pairs() {
-		if p.Missing && p.Source.Kind == definition.KindFanOut {
+		if p.NeedsCreation() && p.Source.Kind == definition.KindFanOut {
 			c.record(p.Source.Title(), c.registerConsumer(ctx, p.Source))
 		}
 	}
@@ -154,7 +157,7 @@ func (c *SettingsCopy) registerConsumers(ctx context.Context) {
 
 func (c *SettingsCopy) createStandbys(ctx context.Context) {
 	for _, p := range c.pairs() {
-		if p.Missing && p.Source.Kind != definition.KindFanOut {
+		if p.NeedsCreation() && p.Source.Kind != definition.KindFanOut {
 			c.record(p.Source.Title(), c.createStandby(ctx, p.Source))
 		}
 	}
@@ -237,6 +240,10 @@ func (c *SettingsCopy) review() error {
 }
 
 func (c *SettingsCopy) reviewPair(p definition.Pair) {
+	if p.Revoked {
+		c.warn("does not get %s, whose policy may grant access that you revoked here before the failover: "+
+			"delete it at the source, or create it here and repeat the command", p.Source.Title())
+	}
 	if p.Local.Active {
 		c.warn("keeps %s as it is, because it is not a standby: both sites process its records", p.Local.Title())
 	}

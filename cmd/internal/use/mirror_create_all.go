@@ -65,6 +65,7 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 		plan[i] = plannedMirror{Stream: m.Name, Action: creates}
 		if c.WithSettings {
 			plan[i].settings = &sdk.SettingsCopy{Mirror: m, Role: c.Role, Source: c.Source, KMSKey: c.KMSKey, Protect: protect}
+			plan[i].settings.Replaces = streams[i].Taken
 			if err := plan[i].settings.Load(ctx); err != nil {
 				return err
 			}

@@ -38,10 +38,11 @@ type Mirror struct {
 	Promoting bool                   `protobuf:"varint,9,opt,name=promoting,proto3" json:"promoting,omitempty"` // the end of the stream's reshard is the end of the mirror
 	Released  []string               `protobuf:"bytes,10,rep,name=released,proto3" json:"released,omitempty"`   // the lease tables that it no longer copies
 	// The fields below need feature level 13.
-	ShardRate  int64            `protobuf:"varint,11,opt,name=shard_rate,json=shardRate,proto3" json:"shard_rate,omitempty"`                                                                     // bytes of records a second that the copy may read from each shard; 0: the default; -1: no limit
-	CoversRole bool             `protobuf:"varint,12,opt,name=covers_role,json=coversRole,proto3" json:"covers_role,omitempty"`                                                                  // the operator wants a mirror of each stream that the role may read
-	Resumable  bool             `protobuf:"varint,13,opt,name=resumable,proto3" json:"resumable,omitempty"`                                                                                      // the source has broken the mirror, and this cluster still has the whole copy
-	AddedMs    map[string]int64 `protobuf:"bytes,14,rep,name=added_ms,json=addedMs,proto3" json:"added_ms,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by name: when an update last added a table that the mirror copies
+	ShardRate   int64            `protobuf:"varint,11,opt,name=shard_rate,json=shardRate,proto3" json:"shard_rate,omitempty"`                                                                     // bytes of records a second that the copy may read from each shard; 0: the default; -1: no limit
+	CoversRole  bool             `protobuf:"varint,12,opt,name=covers_role,json=coversRole,proto3" json:"covers_role,omitempty"`                                                                  // the operator wants a mirror of each stream that the role may read
+	Resumable   bool             `protobuf:"varint,13,opt,name=resumable,proto3" json:"resumable,omitempty"`                                                                                      // the source has broken the mirror, and this cluster still has the whole copy
+	AddedMs     map[string]int64 `protobuf:"bytes,14,rep,name=added_ms,json=addedMs,proto3" json:"added_ms,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by name: when an update last added a table that the mirror copies
+	HasReplaced bool             `protobuf:"varint,16,opt,name=has_replaced,json=hasReplaced,proto3" json:"has_replaced,omitempty"`                                                               // it has taken over the consumers of a stream that it replaced. Feature level 15.
 	// The stream's size limit is in force. Otherwise it waits for the promotion. Feature level 14.
 	SizeLimited   bool `protobuf:"varint,15,opt,name=size_limited,json=sizeLimited,proto3" json:"size_limited,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -174,6 +175,13 @@ func (x *Mirror) GetAddedMs() map[string]int64 {
 		return x.AddedMs
 	}
 	return nil
+}
+
+func (x *Mirror) GetHasReplaced() bool {
+	if x != nil {
+		return x.HasReplaced
+	}
+	return false
 }
 
 func (x *Mirror) GetSizeLimited() bool {
@@ -1125,7 +1133,7 @@ var File_shardstream_v1_mirror_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\x1bshardstream/v1/mirror.proto\x12\x0eshardstream.v1\"\x83\x04\n" +
+	"\x1bshardstream/v1/mirror.proto\x12\x0eshardstream.v1\"\xa6\x04\n" +
 	"\x06Mirror\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x19\n" +
 	"\brole_arn\x18\x02 \x01(\tR\aroleArn\x12\x16\n" +
@@ -1145,6 +1153,7 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"coversRole\x12\x1c\n" +
 	"\tresumable\x18\r \x01(\bR\tresumable\x12>\n" +
 	"\badded_ms\x18\x0e \x03(\v2#.shardstream.v1.Mirror.AddedMsEntryR\aaddedMs\x12!\n" +
+	"\fhas_replaced\x18\x10 \x01(\bR\vhasReplaced\x12!\n" +
 	"\fsize_limited\x18\x0f \x01(\bR\vsizeLimited\x1a:\n" +
 	"\fAddedMsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +

@@ -150,8 +150,9 @@ func (d *draft) returnConsumers(replaced *pb.Stream) {
 		return
 	}
 	s := d.editStream(replaced.GetId())
+	positions := UndoPositions(replaced, deliveriesOf(replacement, d.Stream))
 	d.moveConsumers(replacement.GetId(), s)
-	d.setStandbyStarts(s, s.GetDeletion().GetReplacement().GetPositions())
+	d.setStandbyStarts(s, positions)
 	d.activateStandbys(s.GetId())
 }
 

@@ -161,6 +161,8 @@ func levelOfFields(c *pb.Command) uint32 {
 	inSyncChanges := c.GetAlterInSync().GetChanges()
 	_, setsDistribution := update.GetChange().(*pb.UpdateStream_AutoDistribution)
 	switch {
+	case hasCarriedFields(c):
+		return FeatureCarriedPositions
 	case len(c.GetTrimStream().GetOffsets()) > 0:
 		return FeatureMirrorTrims
 	case len(create.GetNewMirror().GetPositions()) > 0, c.GetUndeleteStream().GetUndoReplace(), c.GetPurgeStream().GetCaughtUpMirror() != "":

@@ -31,14 +31,31 @@ type Delivery struct {
 	Paused  bool // only a mapping can be
 	// Starts has the offsets at which a standby consumer will begin. Other shards begin at offset 0.
 	Starts map[uint32]uint64
-	// Followed means that Starts came from the counterpart. It is false below FeatureMirrorTrims.
+	// Followed means that Starts came from the counterpart, or from Carried. It is false below FeatureMirrorTrims.
 	Followed bool
 	// Trimmed counts the records from Starts on that trims have deleted, if a standby has followed its counterpart.
 	Trimmed uint64
+	// Carried is a standby's position in the stream that its mirror has replaced, or nil.
+	Carried *pb.CarriedPosition
 }
 
 // Deliveries returns the mappings, queues and channels of a stream, except those that are being deleted.
-func (m *View) Deliveries(v *Stream) (all []Delivery) {
+func (m *View) Deliveries(v *Stream) []Delivery {
+	all := deliveriesOf(v.Stream, func(id uint64) *pb.Stream {
+		if ledger := m.Stream(id); ledger != nil {
+			return ledger.Stream
+		}
+		return nil
+	})
+	for i := range all {
+		all[i].Trimmed = trimmedAhead(all[i], v.Shards)
+		all[i].Carried = v.GetMirror().GetCarried()[all[i].ID]
+	}
+	return all
+}
+
+// deliveriesOf is like View.Deliveries, but sets neither Trimmed nor Carried.
+func deliveriesOf(v *pb.Stream, streamByID func(uint64) *pb.Stream) (all []Delivery) {
 	for _, mapping := range v.GetMappings() {
 		if !IsDeletingMapping(mapping) {
 			all = append(all, Delivery{
@@ -48,10 +65,10 @@ func (m *View) Deliveries(v *Stream) (all []Delivery) {
 		}
 	}
 	for _, id := range v.GetLedgers() {
-		if ledger := m.Stream(id); ledger != nil && !IsDeleted(ledger.Stream) {
+		if ledger := streamByID(id); ledger != nil && !IsDeleted(ledger) {
 			q := ledger.GetQueue()
 			all = append(all, Delivery{
-				Kind: KindQueue, ID: QueueID(ledger.Stream), Name: q.GetName(),
+				Kind: KindQueue, ID: QueueID(ledger), Name: q.GetName(),
 				Standby: q.GetStandby(), Starts: offsetsOf(q.GetStarts()), Followed: q.GetFollowed(),
 			})
 		}
@@ -63,9 +80,6 @@ func (m *View) Deliveries(v *Stream) (all []Delivery) {
 				Standby: ch.GetStandby(), Starts: offsetsOf(ch.GetCursors()), Followed: ch.GetFollowed(),
 			})
 		}
-	}
-	for i := range all {
-		all[i].Trimmed = trimmedAhead(all[i], v.Shards)
 	}
 	return all
 }
@@ -190,8 +204,11 @@ func (d *draft) editStandbys(s *pb.Stream, edit standbyEdits) {
 // moveStandbys replaces the starting offsets of standby consumers. It ignores other consumers, and unknown shards.
 func (d *draft) moveStandbys(s *pb.Stream, positions []*pb.StandbyPosition) *pb.CommandResult {
 	sizeBefore := streamSize(s)
+	positions = d.updateCarried(s.GetId(), positions)
+	cursors := d.cursorsAt(s, positions)
+	d.forgetRewound(s, cursors)
 	edited := d.editStream(s.GetId())
-	d.setStandbyStarts(edited, d.cursorsAt(s, positions))
+	d.setStandbyStarts(edited, cursors)
 	return mayGrow(s, streamSize(edited)-sizeBefore)
 }
 
@@ -253,6 +270,7 @@ func (d *draft) activateStandbys(id uint64) {
 
 // carryAsStandbys gives a stream the mappings, queues and channels of the stream that it replaces. They keep their ids and
 // settings. They begin a new generation at offset 0, because the old stream's offsets mean nothing in another stream.
+// A counterpart or a carried position moves them later.
 func (d *draft) carryAsStandbys(old, next *pb.Stream) {
 	for _, mapping := range old.GetMappings() {
 		m := proto.CloneOf(mapping)

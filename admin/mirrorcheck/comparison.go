@@ -40,7 +40,7 @@ func (c ShardComparison) Shared() (from, to stream.Offset, err error) {
 		return 0, 0, err
 	}
 	if last, ok := stream.ParseExactSequence(oldest.LastCopy); ok { // the records up to there are only older, and have not diverged
-		c.Start, err = firstOffset(c.Start, c.End, func(o stream.Offset) (bool, error) {
+		c.Start, err = FirstOffset(c.Start, c.End, func(o stream.Offset) (bool, error) {
 			n, err := c.NumberAt(o)
 			return n.Compare(last) > 0, err
 		})
@@ -48,7 +48,7 @@ func (c ShardComparison) Shared() (from, to stream.Offset, err error) {
 	if err != nil || !found {
 		return c.Start, c.Start, err
 	}
-	from, err = firstOffset(c.Start, c.End, func(o stream.Offset) (bool, error) {
+	from, err = FirstOffset(c.Start, c.End, func(o stream.Offset) (bool, error) {
 		n, err := c.NumberAt(o)
 		return n.Compare(oldest.Number) >= 0, err
 	})
@@ -72,7 +72,7 @@ func (c ShardComparison) Shared() (from, to stream.Offset, err error) {
 			return 0, 0, err
 		}
 		if !missing {
-			to, err = firstOffset(probe+1, to, isMissing)
+			to, err = FirstOffset(probe+1, to, isMissing)
 			return from, to, err
 		}
 		to = probe
@@ -148,8 +148,8 @@ func (c ShardComparison) RecordRanges(sh *pb.Shard, from, to stream.Offset, hasG
 	return ranges, nil
 }
 
-// firstOffset returns the first offset in [lo, hi) for which reached is true, or hi. reached must stay true from there on.
-func firstOffset(lo, hi stream.Offset, reached func(stream.Offset) (bool, error)) (stream.Offset, error) {
+// FirstOffset returns the first offset in [lo, hi) for which reached is true, or hi. reached must stay true from there on.
+func FirstOffset(lo, hi stream.Offset, reached func(stream.Offset) (bool, error)) (stream.Offset, error) {
 	for lo < hi {
 		middle := lo + (hi-lo)/2
 		ok, err := reached(middle)

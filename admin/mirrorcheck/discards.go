@@ -37,6 +37,7 @@ type ShardDiscards struct {
 	Older         uint64 `json:"older"`                   // before the source's oldest record
 	InGaps        uint64 `json:"inGaps"`                  // between records that both have
 	GapsUnknown   bool   `json:"-"`
+	SharedEnd     uint64 `json:"-"` // the offset at which the diverged records begin
 
 	// MaybeCopied means that Diverged may include records that the source had copied, and has deleted since.
 	MaybeCopied bool `json:"maybeCopied,omitempty"`

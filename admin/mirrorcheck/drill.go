@@ -135,13 +135,17 @@ func (m *Mirror) standbyRisks(s MirrorStandby) []Risk {
 		risks = append(risks, trimmedRisk(s.Trimmed, s.Title()))
 	}
 	if s.Paused {
-		risks = append(risks, Risk{Effect: RiskStalls, What: "the work of " + s.Title() + ", which stays paused until you resume it", Routine: s.CounterpartPaused})
+		isIntended := s.CounterpartPaused || s.Carried != "" && s.Counterpart == CounterpartMissing // it runs at neither site
+		risks = append(risks, Risk{Effect: RiskStalls, What: "the work of " + s.Title() + ", which stays paused until you resume it", Routine: isIntended})
 	}
 	return risks
 }
 
 // positionRisk returns the work that a counterpart has done since the standby got its position.
 func (m *Mirror) positionRisk(s MirrorStandby) Risk {
+	if s.Carried != "" {
+		return s.carriedRisk()
+	}
 	r := Risk{Effect: RiskRepeats, catchesUp: s.Counterpart == CounterpartFound && s.Error == ""}
 	if s.FollowedMs == 0 {
 		r.What = "all records from the start of " + s.Title() + ", which has no position from the source"
@@ -151,6 +155,9 @@ func (m *Mirror) positionRisk(s MirrorStandby) Risk {
 	}
 	if !r.Routine && s.Error != "" {
 		r.What += ": " + s.Error
+	}
+	if s.Counterpart == CounterpartMissing {
+		r.What += s.withoutCounterpartFix()
 	}
 	return r
 }

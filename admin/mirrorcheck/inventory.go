@@ -88,6 +88,9 @@ func (m *Mirror) standbyOf(d metadata.Delivery, inventory *pb.MirrorInventory) M
 	if d.Name != "" {
 		s.ID = d.ID
 	}
+	if !hasCounterpart {
+		s.Carried = carriedOf(d.Carried)
+	}
 	if followedMs != 0 {
 		s.AgeSeconds = float64(max(0, m.NowMs-followedMs)) / 1000
 	}

@@ -102,6 +102,8 @@ type MirrorStandby struct {
 	AgeSeconds float64 `json:"ageSeconds"` // of that position
 	// Trimmed counts the records after that position that the mirror has trimmed.
 	Trimmed uint64 `json:"trimmed,omitempty"`
+	// Carried is empty unless the position comes from the stream that the mirror has replaced.
+	Carried Carried `json:"carried,omitempty"`
 	StandbyWork
 	// Error says why the standby does not follow, if that is known.
 	Error string `json:"error,omitempty"`

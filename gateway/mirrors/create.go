@@ -110,12 +110,15 @@ func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request
 		return nil, cannotMirror(c, http.StatusBadRequest, err)
 	}
 	replaced := m.StreamByName(name)
+	var sourcePositions []*pb.StandbyPosition
 	if replaced != nil {
 		c.AuditResources("stream", []string{fmt.Sprint(name, "/replaced/", mirror.Source, "/discard=", in.Discard)})
 		t := leaders.Target{Metadata: m, Stream: replaced, Account: subject.Account}
-		if failure := checkReplacement(c, t, from, mirror, in); failure != nil {
+		discards, failure := checkReplacement(c, t, from, mirror, in)
+		if failure != nil {
 			return nil, failure
 		}
+		sourcePositions = carryPositions(c, t, from, discards, mirror)
 	}
 
 	discovered := &discovery{roles: roles, mirror: mirror, streamName: name}
@@ -134,7 +137,7 @@ func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request
 		replace = replacing{tables: true, stream: replaced.Stream, protected: in.KeepProtection}
 		command.NewMirror.KeepsProtection = replaced.Protected // checkReplacement has allowed it
 		command.NewMirror.Replaces, command.NewMirror.FencedMs = replaced.Id, replaced.FencedMs
-		command.NewMirror.Positions = consumerPositions(c, m, replaced)
+		command.NewMirror.Positions = append(consumerPositions(c, m, replaced), sourcePositions...)
 	}
 	if in.KMSKey != "" {
 		wrapped, err := c.Keys.Generate(c.Context(), in.KMSKey, kms.Context{Cluster: metadata.OriginID(m.Cluster), Stream: name, First: !m.HasDataKeys()})

@@ -106,7 +106,7 @@ func withPositions(c *operation.Call, cluster lag.Cluster, t leaders.Target, del
 		for i := range all {
 			var after string
 			if offset, known := offsets[i][sh.Number]; known {
-				after = numberBefore(fork, target, offset)
+				after = reportedPosition(fork, target, offset)
 			}
 			all[i].Positions[j] = source.ShardPosition{Shard: sh.Number, After: after, Unknown: after == ""}
 		}
@@ -114,19 +114,39 @@ func withPositions(c *operation.Call, cluster lag.Cluster, t leaders.Target, del
 	return all
 }
 
-// numberBefore returns a sequence number after which the record at an offset comes, or "" if the shard is unreadable.
-// Only a position inside a mirrored or promoted shard needs a call.
-func numberBefore(c *operation.Call, t leaders.Target, offset uint64) string {
-	sh, created := t.Shard, metadata.CreatedSecond(t.Shard)
-	switch {
-	case !sh.Mirrored || offset == 0:
-		return stream.ContinuationSequence(sh.Number, created, stream.Offset(offset), 0).String()
-	case metadata.EndsAt(sh, offset):
-		return stream.EndSequence(sh.Number, max(created, sh.RenewedS), 0).String()
+// reportedPosition is like numberBefore, but needs no call for a finished shard.
+func reportedPosition(c *operation.Call, t leaders.Target, offset uint64) string {
+	if sh := t.Shard; sh.Mirrored && offset > 0 && metadata.EndsAt(sh, offset) {
+		return stream.EndSequence(sh.Number, max(metadata.CreatedSecond(sh), sh.RenewedS), 0).String()
 	}
-	number, failure := records.NumberBefore(c, t, stream.Offset(offset))
+	return numberBefore(c, t, offset)
+}
+
+// numberBefore returns a sequence number after which the record at an offset comes, or "" if the shard is unreadable.
+// Only a position inside a mirrored or promoted shard needs a call. If such a shard has no record left from which to
+// tell the number, the result is the shard's StartingSequenceNumber.
+func numberBefore(c *operation.Call, t leaders.Target, offset uint64) string {
+	sh, next := t.Shard, stream.Offset(offset)
+	if !sh.Mirrored || offset == 0 {
+		return stream.ContinuationSequence(sh.Number, metadata.CreatedSecond(sh), next, 0).String()
+	}
+	if n, ok := stream.ParseExactSequence(metadata.TrimmedCopyBefore(sh, offset)); ok {
+		n.Behind = true
+		return n.String()
+	}
+	number, failure := records.NumberBefore(c, t, next)
 	if failure != nil {
 		return ""
 	}
-	return number
+	if n, _ := stream.ParseExactSequence(number); n.Behind || !sh.Promoted {
+		return number
+	}
+	end, failure := records.Position(c, t, kinesis.ShardIteratorTypeLatest, nil, nil)
+	switch {
+	case failure != nil:
+		return ""
+	case next < end:
+		return number
+	}
+	return stream.ContinuationSequence(sh.Number, metadata.PromotedSecond(sh), next, 0).String() // the next put has this offset
 }

@@ -163,6 +163,7 @@ func awaitQuiet(c *operation.Call, m *mirrorcheck.Mirror, saved *pb.MirrorStatus
 		return "10 s without a new record at the source", nil
 	}
 	positionsMs := max(sinceMs, saved.CopiedMs+quietMs/2)
+	waitsFor = cmp.Or(waitsFor, awaitCarried(m, positionsMs))
 	if saved.Inventory.GetConsumersStopped() {
 		return cmp.Or(waitsFor, awaitFinalPositions(m, saved.Inventory, positionsMs)), nil
 	}

@@ -53,24 +53,24 @@ func Compare(c *operation.Call, roles *deliveryroles.Set, name string, in Reques
 }
 
 // checkReplacement refuses a replacement unless the caller may delete the stream, and has accepted what it discards.
-func checkReplacement(c *operation.Call, t leaders.Target, from *source.Stream, mirror *pb.Mirror, in Request) *kinesis.Error {
+func checkReplacement(c *operation.Call, t leaders.Target, from *source.Stream, mirror *pb.Mirror, in Request) (*mirrorcheck.Discards, *kinesis.Error) {
 	if denied := c.Require(kinesis.DeleteStream, t.Stream.Name); denied != nil {
-		return denied
+		return nil, denied
 	}
 	discards, failure := compare(c, t, from, mirror, in)
 	if failure != nil {
-		return failure
+		return nil, failure
 	}
 	if in.SavedFencedMs != 0 { // the older records can become more at any time, but only by records that the source had
 		if in.SavedFencedMs != t.Stream.FencedMs || discards.NeverCopied() > in.Discard {
-			return conflict("WouldDiscard", "Nothing was changed, because the stream or its source has changed since the records were saved. Try again.")
+			return nil, conflict("WouldDiscard", "Nothing was changed, because the stream or its source has changed since the records were saved. Try again.")
 		}
-		return nil
+		return discards, nil
 	}
 	if discards.Total() > in.Discard {
-		return conflict("WouldDiscard", "Nothing was changed, because the replacement would discard %s.", discards)
+		return nil, conflict("WouldDiscard", "Nothing was changed, because the replacement would discard %s.", discards)
 	}
-	return nil
+	return discards, nil
 }
 
 func canReplaceProtected(m *metadata.View) bool {
@@ -183,6 +183,7 @@ func compareShard(c *operation.Call, t leaders.Target, from *source.Stream, ther
 		result.InGaps = here - copied
 	}
 	result.GapsUnknown = !known
+	result.SharedEnd = uint64(sharedTo)
 	result.Older = metadata.RecordsIn(t.Shard, uint64(start), uint64(sharedFrom))
 	result.Diverged = metadata.RecordsIn(t.Shard, uint64(sharedTo), uint64(end))
 	if withRanges {

@@ -28,6 +28,8 @@ func (r mirrorRow) printStandbys(line func(name, value string)) {
 		state := "has not got its position from the source"
 		if s.FollowedMs != 0 {
 			state = fmt.Sprintf("has the source's position of %v ago", ageOf(s.AgeSeconds))
+		} else if s.Carried != "" {
+			state = s.Carried.Text()
 		}
 		line("standby", strings.TrimSuffix(s.Title()+": "+state+": "+s.Error, ": "))
 	}
@@ -86,7 +88,9 @@ func printReadiness(w io.Writer, rows []mirrorRow) {
 		for _, lack := range r.Lacks {
 			note("mirror %s lacks the source's %s; run: %s", r.Stream, lack.Title(), lack.Fix)
 		}
-		if slices.ContainsFunc(r.Standbys, func(s mirrorcheck.MirrorStandby) bool { return s.FollowedMs == 0 }) {
+		if slices.ContainsFunc(r.Standbys, func(s mirrorcheck.MirrorStandby) bool {
+			return s.FollowedMs == 0 && s.Carried != mirrorcheck.CarriedComplete
+		}) {
 			note("mirror %s has a standby without a position from the source; see: shardstream mirror status %[1]s", r.Stream)
 		}
 		if r.LacksUnknown != "" {

@@ -37,7 +37,18 @@ func (c *streamUndeleteCmd) confirmUndo(e *cli.Env, id uint64) error {
 	case !c.UndoReplace, holder.Id != replacementID, holder.Mirror == nil && holder.FencedMs == 0:
 		return nil // the brokers refuse the command
 	}
+	warnOfRestarts(e, old, v.Meta.Deliveries(holder))
 	return c.confirm(e, undoWarnings(e.Ctx, v, old, holder), "This deletes the current stream "+holder.Name+", and brings back the old one")
+}
+
+// warnOfRestarts names the consumers that have no position in the old stream. They lose nothing, so --strict ignores them.
+func warnOfRestarts(e *cli.Env, old *metadata.Stream, consumers []metadata.Delivery) {
+	positions := metadata.UndoPositions(old.Stream, consumers)
+	for _, c := range consumers {
+		if positions[c.ID] == nil {
+			fmt.Fprintf(e.Stderr, "warning: %s %q has no position in the old stream, so it starts at the oldest record after the undo\n", c.Kind, c.Name)
+		}
+	}
 }
 
 // undoWarnings says which records an undo hides, and how to keep them. It returns nothing if the old stream has them all.

@@ -39,6 +39,7 @@ type numberInShard struct {
 type standby struct {
 	metadata.Delivery
 	counterparts []source.Delivery
+	hasFollowed  bool // Starts came from a counterpart
 }
 
 // follow moves the standby consumers to the positions of an inventory whose fetch began at beganMs. It notes the results
@@ -65,7 +66,7 @@ func (c *comparer) follow(ctx context.Context, inventory source.Inventory, began
 	var complete []string
 	for _, s := range standbys {
 		offsets, unknown := s.offsets(v, located)
-		isFirst := marksFollowed && !s.Followed && len(unknown) == 0 // the counterpart may be at offset 0
+		isFirst := marksFollowed && (!s.Followed || s.Carried != nil) && len(unknown) == 0 // the counterpart may be at offset 0
 		if isFirst || !maps.Equal(offsets, s.Starts) {
 			moved = append(moved, &pb.StandbyPosition{Id: s.ID, Offsets: offsets})
 		}
@@ -109,7 +110,8 @@ func (c *comparer) matchStandbys(inventory source.Inventory, next *pb.MirrorInve
 		})
 		switch {
 		case len(counterparts) > 0:
-			matched = append(matched, standby{d, counterparts})
+			hasFollowed := d.Followed && d.Carried == nil || previous[d.ID] != 0
+			matched = append(matched, standby{d, counterparts, hasFollowed})
 		case slices.Contains(inventory.Hidden, d.Kind):
 			err = redact.Public(fmt.Errorf("the role's key may not see the source's %ss", d.Kind))
 		default:
@@ -223,7 +225,7 @@ func (s standby) offsets(v *metadata.Stream, located map[numberInShard]uint64) (
 func (s standby) lowestOffset(sh *pb.Shard, located map[numberInShard]uint64) (lowest uint64, allKnown bool) {
 	lowest, allKnown = stream.MaxCounter, true
 	for _, counterpart := range s.counterparts {
-		if offset, known := offsetOf(counterpart, sh, located); known {
+		if offset, known := s.offsetOf(counterpart, sh, located); known {
 			lowest = min(lowest, offset)
 		} else {
 			allKnown = false
@@ -232,18 +234,28 @@ func (s standby) lowestOffset(sh *pb.Shard, located map[numberInShard]uint64) (l
 	return lowest, allKnown
 }
 
-func offsetOf(counterpart source.Delivery, sh *pb.Shard, located map[numberInShard]uint64) (offset uint64, known bool) {
+func (s standby) offsetOf(counterpart source.Delivery, sh *pb.Shard, located map[numberInShard]uint64) (offset uint64, known bool) {
 	positions := counterpart.Positions
 	i, isListed := slices.BinarySearchFunc(positions, sh.Number, func(p source.ShardPosition, n uint32) int { return cmp.Compare(p.Shard, n) })
 	switch {
 	case isListed:
 		offset, known = located[numberInShard{sh.Number, positions[i].After}]
+		if s.hasFollowed && isAmongDeleted(positions[i].After) {
+			offset = max(offset, s.Starts[sh.Number])
+		}
 		return offset, known
 	case i == len(positions): // the shard is newer than the inventory
 		return 0, i > 0
 	}
 	// The shard has expired at the source, so the counterpart has left it.
 	return sh.FinalOffset, sh.State == pb.ShardState_SHARD_STATE_CLOSED
+}
+
+// isAmongDeleted reports whether a position is a shard's StartingSequenceNumber. A source reports that for a position whose
+// sequence number it no longer knows. For a consumer at offset 0, it reports a number between records.
+func isAmongDeleted(after string) bool {
+	n, err := stream.ParseSequence(after)
+	return err == nil && n.Counter == 0 && !n.Behind
 }
 
 // moveStandbys proposes new positions, unless they are old, or another gateway has taken the mirror. That gateway may

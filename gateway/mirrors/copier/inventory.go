@@ -112,6 +112,7 @@ func (c *comparer) compare(ctx context.Context, v *metadata.Stream) {
 			err = nil
 		}
 	}
+	err = cmp.Or(err, c.followCarried(ctx, inventory, next))
 	view := c.cfg.Metadata.Load()
 	if v = view.Stream(c.id); ctx.Err() != nil || v == nil {
 		return

@@ -272,3 +272,15 @@ func TestCoverageOfARole(t *testing.T) {
 		expect("")
 	})
 }
+
+func TestStandbyStaysIfItsCounterpartIsAmongDeletedRecords(t *testing.T) {
+	following(t, func(s *sites) {
+		s.step(round, func() {
+			s.counterpartAt(6)
+			s.inventory.Deliveries[0].Positions[0].After = stream.StartSequence(0, s.source.shard(0).CreatedS).String()
+		})
+		s.expectStarts("a position without a sequence number", 6)
+		s.step(round, func() { s.counterpartAt(0) })
+		s.expectStarts("a rewind to the start", 0)
+	})
+}

@@ -1987,6 +1987,7 @@ type StandbyPosition struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`                                                                                       // of a mapping, a queue or a channel
 	Offsets       map[uint32]uint64      `protobuf:"bytes,2,rep,name=offsets,proto3" json:"offsets,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by shard; other shards begin at offset 0
+	Carried       *CarriedPosition       `protobuf:"bytes,3,opt,name=carried,proto3" json:"carried,omitempty"`                                                                             // the state of the carried position, if the offsets come from it. Feature level 15.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2031,6 +2032,13 @@ func (x *StandbyPosition) GetId() string {
 func (x *StandbyPosition) GetOffsets() map[uint32]uint64 {
 	if x != nil {
 		return x.Offsets
+	}
+	return nil
+}
+
+func (x *StandbyPosition) GetCarried() *CarriedPosition {
+	if x != nil {
+		return x.Carried
 	}
 	return nil
 }
@@ -7452,10 +7460,11 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\v_shard_rateB\n" +
 	"\n" +
 	"\b_poll_msB\x0e\n" +
-	"\f_covers_role\"\xa5\x01\n" +
+	"\f_covers_role\"\xe0\x01\n" +
 	"\x0fStandbyPosition\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12F\n" +
-	"\aoffsets\x18\x02 \x03(\v2,.shardstream.v1.StandbyPosition.OffsetsEntryR\aoffsets\x1a:\n" +
+	"\aoffsets\x18\x02 \x03(\v2,.shardstream.v1.StandbyPosition.OffsetsEntryR\aoffsets\x129\n" +
+	"\acarried\x18\x03 \x01(\v2\x1f.shardstream.v1.CarriedPositionR\acarried\x1a:\n" +
 	"\fOffsetsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x9b\x01\n" +
@@ -8026,21 +8035,22 @@ var file_shardstream_v1_command_proto_goTypes = []any{
 	(StreamMode)(0),            // 102: shardstream.v1.StreamMode
 	(*Mirror)(nil),             // 103: shardstream.v1.Mirror
 	(*HashRange)(nil),          // 104: shardstream.v1.HashRange
-	(*Queue)(nil),              // 105: shardstream.v1.Queue
-	(Compression)(0),           // 106: shardstream.v1.Compression
-	(ShardMetric)(0),           // 107: shardstream.v1.ShardMetric
-	(*Quota)(nil),              // 108: shardstream.v1.Quota
-	(*LastCopy)(nil),           // 109: shardstream.v1.LastCopy
-	(*DemandPeak)(nil),         // 110: shardstream.v1.DemandPeak
-	(*ArchiveSize)(nil),        // 111: shardstream.v1.ArchiveSize
-	(*ArchiveStamp)(nil),       // 112: shardstream.v1.ArchiveStamp
-	(*Grouping)(nil),           // 113: shardstream.v1.Grouping
-	(ErrorKind)(0),             // 114: shardstream.v1.ErrorKind
-	(StreamStatus)(0),          // 115: shardstream.v1.StreamStatus
-	(*Stream)(nil),             // 116: shardstream.v1.Stream
-	(*Shard)(nil),              // 117: shardstream.v1.Shard
-	(*ClusterInfo)(nil),        // 118: shardstream.v1.ClusterInfo
-	(*TrimOffset)(nil),         // 119: shardstream.v1.TrimOffset
+	(*CarriedPosition)(nil),    // 105: shardstream.v1.CarriedPosition
+	(*Queue)(nil),              // 106: shardstream.v1.Queue
+	(Compression)(0),           // 107: shardstream.v1.Compression
+	(ShardMetric)(0),           // 108: shardstream.v1.ShardMetric
+	(*Quota)(nil),              // 109: shardstream.v1.Quota
+	(*LastCopy)(nil),           // 110: shardstream.v1.LastCopy
+	(*DemandPeak)(nil),         // 111: shardstream.v1.DemandPeak
+	(*ArchiveSize)(nil),        // 112: shardstream.v1.ArchiveSize
+	(*ArchiveStamp)(nil),       // 113: shardstream.v1.ArchiveStamp
+	(*Grouping)(nil),           // 114: shardstream.v1.Grouping
+	(ErrorKind)(0),             // 115: shardstream.v1.ErrorKind
+	(StreamStatus)(0),          // 116: shardstream.v1.StreamStatus
+	(*Stream)(nil),             // 117: shardstream.v1.Stream
+	(*Shard)(nil),              // 118: shardstream.v1.Shard
+	(*ClusterInfo)(nil),        // 119: shardstream.v1.ClusterInfo
+	(*TrimOffset)(nil),         // 120: shardstream.v1.TrimOffset
 }
 var file_shardstream_v1_command_proto_depIdxs = []int32{
 	3,   // 0: shardstream.v1.Command.init_cluster:type_name -> shardstream.v1.InitCluster
@@ -8122,66 +8132,67 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	9,   // 76: shardstream.v1.FollowSource.update:type_name -> shardstream.v1.MirrorUpdate
 	10,  // 77: shardstream.v1.FollowSource.standbys:type_name -> shardstream.v1.StandbyPosition
 	91,  // 78: shardstream.v1.StandbyPosition.offsets:type_name -> shardstream.v1.StandbyPosition.OffsetsEntry
-	105, // 79: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
-	14,  // 80: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
-	92,  // 81: shardstream.v1.TrimStream.offsets:type_name -> shardstream.v1.TrimStream.OffsetsEntry
-	106, // 82: shardstream.v1.SetCompression.compression:type_name -> shardstream.v1.Compression
-	93,  // 83: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
-	28,  // 84: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	28,  // 85: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	94,  // 86: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
-	28,  // 87: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
-	28,  // 88: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
-	35,  // 89: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
-	34,  // 90: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
-	36,  // 91: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
-	37,  // 92: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
-	38,  // 93: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
-	39,  // 94: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
-	102, // 95: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
-	107, // 96: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
-	108, // 97: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
-	14,  // 98: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
-	45,  // 99: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
-	14,  // 100: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
-	49,  // 101: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
-	109, // 102: shardstream.v1.InSyncChange.retire:type_name -> shardstream.v1.LastCopy
-	109, // 103: shardstream.v1.KeepCopy.copy:type_name -> shardstream.v1.LastCopy
-	54,  // 104: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
-	56,  // 105: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
-	54,  // 106: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
-	60,  // 107: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
-	62,  // 108: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
-	0,   // 109: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
-	12,  // 110: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
-	64,  // 111: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
-	7,   // 112: shardstream.v1.Reshard.children:type_name -> shardstream.v1.SourceShard
-	95,  // 113: shardstream.v1.Reshard.source_ends:type_name -> shardstream.v1.Reshard.SourceEndsEntry
-	66,  // 114: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
-	110, // 115: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
-	69,  // 116: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
-	72,  // 117: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
-	111, // 118: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
-	112, // 119: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
-	75,  // 120: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
-	113, // 121: shardstream.v1.SetGrouping.grouping:type_name -> shardstream.v1.Grouping
-	45,  // 122: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
-	114, // 123: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
-	115, // 124: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
-	114, // 125: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
-	1,   // 126: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
-	88,  // 127: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
-	116, // 128: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
-	117, // 129: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
-	101, // 130: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
-	89,  // 131: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
-	118, // 132: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
-	119, // 133: shardstream.v1.TrimStream.OffsetsEntry.value:type_name -> shardstream.v1.TrimOffset
-	134, // [134:134] is the sub-list for method output_type
-	134, // [134:134] is the sub-list for method input_type
-	134, // [134:134] is the sub-list for extension type_name
-	134, // [134:134] is the sub-list for extension extendee
-	0,   // [0:134] is the sub-list for field type_name
+	105, // 79: shardstream.v1.StandbyPosition.carried:type_name -> shardstream.v1.CarriedPosition
+	106, // 80: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
+	14,  // 81: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
+	92,  // 82: shardstream.v1.TrimStream.offsets:type_name -> shardstream.v1.TrimStream.OffsetsEntry
+	107, // 83: shardstream.v1.SetCompression.compression:type_name -> shardstream.v1.Compression
+	93,  // 84: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
+	28,  // 85: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	28,  // 86: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	94,  // 87: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
+	28,  // 88: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
+	28,  // 89: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
+	35,  // 90: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
+	34,  // 91: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
+	36,  // 92: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
+	37,  // 93: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
+	38,  // 94: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
+	39,  // 95: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
+	102, // 96: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
+	108, // 97: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
+	109, // 98: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
+	14,  // 99: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
+	45,  // 100: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
+	14,  // 101: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
+	49,  // 102: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
+	110, // 103: shardstream.v1.InSyncChange.retire:type_name -> shardstream.v1.LastCopy
+	110, // 104: shardstream.v1.KeepCopy.copy:type_name -> shardstream.v1.LastCopy
+	54,  // 105: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
+	56,  // 106: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
+	54,  // 107: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
+	60,  // 108: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
+	62,  // 109: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
+	0,   // 110: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
+	12,  // 111: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
+	64,  // 112: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
+	7,   // 113: shardstream.v1.Reshard.children:type_name -> shardstream.v1.SourceShard
+	95,  // 114: shardstream.v1.Reshard.source_ends:type_name -> shardstream.v1.Reshard.SourceEndsEntry
+	66,  // 115: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
+	111, // 116: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
+	69,  // 117: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
+	72,  // 118: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
+	112, // 119: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
+	113, // 120: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
+	75,  // 121: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
+	114, // 122: shardstream.v1.SetGrouping.grouping:type_name -> shardstream.v1.Grouping
+	45,  // 123: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
+	115, // 124: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
+	116, // 125: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
+	115, // 126: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
+	1,   // 127: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
+	88,  // 128: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
+	117, // 129: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
+	118, // 130: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
+	101, // 131: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
+	89,  // 132: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
+	119, // 133: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
+	120, // 134: shardstream.v1.TrimStream.OffsetsEntry.value:type_name -> shardstream.v1.TrimOffset
+	135, // [135:135] is the sub-list for method output_type
+	135, // [135:135] is the sub-list for method input_type
+	135, // [135:135] is the sub-list for extension type_name
+	135, // [135:135] is the sub-list for extension extendee
+	0,   // [0:135] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_command_proto_init() }

@@ -2165,7 +2165,7 @@ type Replacement struct {
 	state         protoimpl.MessageState   `protogen:"open.v1"`
 	StreamId      uint64                   `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`                                                            // of the mirror
 	AwaitedMirror string                   `protobuf:"bytes,2,opt,name=awaited_mirror,json=awaitedMirror,proto3" json:"awaited_mirror,omitempty"`                                              // the mirror's id; empty once it has caught up
-	Positions     map[string]*ShardCursors `protobuf:"bytes,3,rep,name=positions,proto3" json:"positions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // in the replaced stream, by the id of a mapping, a queue or a channel
+	Positions     map[string]*ShardCursors `protobuf:"bytes,3,rep,name=positions,proto3" json:"positions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // in the replaced stream, by a consumer's id or by metadata.CounterpartKey
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -44,7 +44,9 @@ type Mirror struct {
 	AddedMs     map[string]int64 `protobuf:"bytes,14,rep,name=added_ms,json=addedMs,proto3" json:"added_ms,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by name: when an update last added a table that the mirror copies
 	HasReplaced bool             `protobuf:"varint,16,opt,name=has_replaced,json=hasReplaced,proto3" json:"has_replaced,omitempty"`                                                               // it has taken over the consumers of a stream that it replaced. Feature level 15.
 	// The stream's size limit is in force. Otherwise it waits for the promotion. Feature level 14.
-	SizeLimited   bool `protobuf:"varint,15,opt,name=size_limited,json=sizeLimited,proto3" json:"size_limited,omitempty"`
+	SizeLimited bool `protobuf:"varint,15,opt,name=size_limited,json=sizeLimited,proto3" json:"size_limited,omitempty"`
+	// By the id of a standby consumer, until it follows a counterpart. Feature level 15.
+	Carried       map[string]*CarriedPosition `protobuf:"bytes,17,rep,name=carried,proto3" json:"carried,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -191,6 +193,75 @@ func (x *Mirror) GetSizeLimited() bool {
 	return false
 }
 
+func (x *Mirror) GetCarried() map[string]*CarriedPosition {
+	if x != nil {
+		return x.Carried
+	}
+	return nil
+}
+
+// CarriedPosition is the position that a consumer had in the stream which a mirror has replaced.
+type CarriedPosition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// By shard: the sequence number after which the consumer continues, or "" if that is unknown. Other shards begin at the oldest record.
+	After         map[uint32]string `protobuf:"bytes,1,rep,name=after,proto3" json:"after,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Located       bool              `protobuf:"varint,2,opt,name=located,proto3" json:"located,omitempty"` // the consumer's starting offsets are final, and after is empty
+	Partial       bool              `protobuf:"varint,3,opt,name=partial,proto3" json:"partial,omitempty"` // the consumer may have finished later records too
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CarriedPosition) Reset() {
+	*x = CarriedPosition{}
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CarriedPosition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CarriedPosition) ProtoMessage() {}
+
+func (x *CarriedPosition) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CarriedPosition.ProtoReflect.Descriptor instead.
+func (*CarriedPosition) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *CarriedPosition) GetAfter() map[uint32]string {
+	if x != nil {
+		return x.After
+	}
+	return nil
+}
+
+func (x *CarriedPosition) GetLocated() bool {
+	if x != nil {
+		return x.Located
+	}
+	return false
+}
+
+func (x *CarriedPosition) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
 // MirrorStatus is what the gateway that copies a mirror knows. The lease store holds it. Times are the cluster's, Unix ms.
 type MirrorStatus struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -219,7 +290,7 @@ type MirrorStatus struct {
 
 func (x *MirrorStatus) Reset() {
 	*x = MirrorStatus{}
-	mi := &file_shardstream_v1_mirror_proto_msgTypes[1]
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -231,7 +302,7 @@ func (x *MirrorStatus) String() string {
 func (*MirrorStatus) ProtoMessage() {}
 
 func (x *MirrorStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_mirror_proto_msgTypes[1]
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -244,7 +315,7 @@ func (x *MirrorStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorStatus.ProtoReflect.Descriptor instead.
 func (*MirrorStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{1}
+	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *MirrorStatus) GetGateway() string {
@@ -364,7 +435,7 @@ type MirrorError struct {
 
 func (x *MirrorError) Reset() {
 	*x = MirrorError{}
-	mi := &file_shardstream_v1_mirror_proto_msgTypes[2]
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -376,7 +447,7 @@ func (x *MirrorError) String() string {
 func (*MirrorError) ProtoMessage() {}
 
 func (x *MirrorError) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_mirror_proto_msgTypes[2]
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -389,7 +460,7 @@ func (x *MirrorError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorError.ProtoReflect.Descriptor instead.
 func (*MirrorError) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{2}
+	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *MirrorError) GetText() string {
@@ -427,7 +498,7 @@ type MirrorGap struct {
 
 func (x *MirrorGap) Reset() {
 	*x = MirrorGap{}
-	mi := &file_shardstream_v1_mirror_proto_msgTypes[3]
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -439,7 +510,7 @@ func (x *MirrorGap) String() string {
 func (*MirrorGap) ProtoMessage() {}
 
 func (x *MirrorGap) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_mirror_proto_msgTypes[3]
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -452,7 +523,7 @@ func (x *MirrorGap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorGap.ProtoReflect.Descriptor instead.
 func (*MirrorGap) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{3}
+	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *MirrorGap) GetShard() uint32 {
@@ -507,7 +578,7 @@ type MirrorTable struct {
 
 func (x *MirrorTable) Reset() {
 	*x = MirrorTable{}
-	mi := &file_shardstream_v1_mirror_proto_msgTypes[4]
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -519,7 +590,7 @@ func (x *MirrorTable) String() string {
 func (*MirrorTable) ProtoMessage() {}
 
 func (x *MirrorTable) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_mirror_proto_msgTypes[4]
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -532,7 +603,7 @@ func (x *MirrorTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorTable.ProtoReflect.Descriptor instead.
 func (*MirrorTable) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{4}
+	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *MirrorTable) GetScannedMs() int64 {
@@ -619,7 +690,7 @@ type MirrorInventory struct {
 
 func (x *MirrorInventory) Reset() {
 	*x = MirrorInventory{}
-	mi := &file_shardstream_v1_mirror_proto_msgTypes[5]
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -631,7 +702,7 @@ func (x *MirrorInventory) String() string {
 func (*MirrorInventory) ProtoMessage() {}
 
 func (x *MirrorInventory) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_mirror_proto_msgTypes[5]
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -644,7 +715,7 @@ func (x *MirrorInventory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorInventory.ProtoReflect.Descriptor instead.
 func (*MirrorInventory) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{5}
+	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MirrorInventory) GetAtMs() int64 {
@@ -742,7 +813,7 @@ type MirrorLack struct {
 
 func (x *MirrorLack) Reset() {
 	*x = MirrorLack{}
-	mi := &file_shardstream_v1_mirror_proto_msgTypes[6]
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -754,7 +825,7 @@ func (x *MirrorLack) String() string {
 func (*MirrorLack) ProtoMessage() {}
 
 func (x *MirrorLack) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_mirror_proto_msgTypes[6]
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -767,7 +838,7 @@ func (x *MirrorLack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorLack.ProtoReflect.Descriptor instead.
 func (*MirrorLack) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{6}
+	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *MirrorLack) GetKind() string {
@@ -797,7 +868,7 @@ type MirrorCoverage struct {
 
 func (x *MirrorCoverage) Reset() {
 	*x = MirrorCoverage{}
-	mi := &file_shardstream_v1_mirror_proto_msgTypes[7]
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -809,7 +880,7 @@ func (x *MirrorCoverage) String() string {
 func (*MirrorCoverage) ProtoMessage() {}
 
 func (x *MirrorCoverage) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_mirror_proto_msgTypes[7]
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -822,7 +893,7 @@ func (x *MirrorCoverage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorCoverage.ProtoReflect.Descriptor instead.
 func (*MirrorCoverage) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{7}
+	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *MirrorCoverage) GetAtMs() int64 {
@@ -866,7 +937,7 @@ type StandbyWork struct {
 
 func (x *StandbyWork) Reset() {
 	*x = StandbyWork{}
-	mi := &file_shardstream_v1_mirror_proto_msgTypes[8]
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -878,7 +949,7 @@ func (x *StandbyWork) String() string {
 func (*StandbyWork) ProtoMessage() {}
 
 func (x *StandbyWork) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_mirror_proto_msgTypes[8]
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -891,7 +962,7 @@ func (x *StandbyWork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyWork.ProtoReflect.Descriptor instead.
 func (*StandbyWork) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *StandbyWork) GetOutOfOrder() *OutOfOrder {
@@ -934,7 +1005,7 @@ type OutOfOrder struct {
 
 func (x *OutOfOrder) Reset() {
 	*x = OutOfOrder{}
-	mi := &file_shardstream_v1_mirror_proto_msgTypes[9]
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -946,7 +1017,7 @@ func (x *OutOfOrder) String() string {
 func (*OutOfOrder) ProtoMessage() {}
 
 func (x *OutOfOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_mirror_proto_msgTypes[9]
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -959,7 +1030,7 @@ func (x *OutOfOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutOfOrder.ProtoReflect.Descriptor instead.
 func (*OutOfOrder) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *OutOfOrder) GetRecords() uint64 {
@@ -996,7 +1067,7 @@ type MirrorSettings struct {
 
 func (x *MirrorSettings) Reset() {
 	*x = MirrorSettings{}
-	mi := &file_shardstream_v1_mirror_proto_msgTypes[10]
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1008,7 +1079,7 @@ func (x *MirrorSettings) String() string {
 func (*MirrorSettings) ProtoMessage() {}
 
 func (x *MirrorSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_mirror_proto_msgTypes[10]
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1021,7 +1092,7 @@ func (x *MirrorSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorSettings.ProtoReflect.Descriptor instead.
 func (*MirrorSettings) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *MirrorSettings) GetDifferences() []*MirrorDifference {
@@ -1066,7 +1137,7 @@ type MirrorDifference struct {
 
 func (x *MirrorDifference) Reset() {
 	*x = MirrorDifference{}
-	mi := &file_shardstream_v1_mirror_proto_msgTypes[11]
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1078,7 +1149,7 @@ func (x *MirrorDifference) String() string {
 func (*MirrorDifference) ProtoMessage() {}
 
 func (x *MirrorDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_mirror_proto_msgTypes[11]
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1091,7 +1162,7 @@ func (x *MirrorDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorDifference.ProtoReflect.Descriptor instead.
 func (*MirrorDifference) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *MirrorDifference) GetKind() string {
@@ -1133,7 +1204,7 @@ var File_shardstream_v1_mirror_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\x1bshardstream/v1/mirror.proto\x12\x0eshardstream.v1\"\xa6\x04\n" +
+	"\x1bshardstream/v1/mirror.proto\x12\x0eshardstream.v1\"\xc2\x05\n" +
 	"\x06Mirror\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x19\n" +
 	"\brole_arn\x18\x02 \x01(\tR\aroleArn\x12\x16\n" +
@@ -1154,10 +1225,22 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"\tresumable\x18\r \x01(\bR\tresumable\x12>\n" +
 	"\badded_ms\x18\x0e \x03(\v2#.shardstream.v1.Mirror.AddedMsEntryR\aaddedMs\x12!\n" +
 	"\fhas_replaced\x18\x10 \x01(\bR\vhasReplaced\x12!\n" +
-	"\fsize_limited\x18\x0f \x01(\bR\vsizeLimited\x1a:\n" +
+	"\fsize_limited\x18\x0f \x01(\bR\vsizeLimited\x12=\n" +
+	"\acarried\x18\x11 \x03(\v2#.shardstream.v1.Mirror.CarriedEntryR\acarried\x1a:\n" +
 	"\fAddedMsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xc6\x05\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a[\n" +
+	"\fCarriedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x125\n" +
+	"\x05value\x18\x02 \x01(\v2\x1f.shardstream.v1.CarriedPositionR\x05value:\x028\x01\"\xc1\x01\n" +
+	"\x0fCarriedPosition\x12@\n" +
+	"\x05after\x18\x01 \x03(\v2*.shardstream.v1.CarriedPosition.AfterEntryR\x05after\x12\x18\n" +
+	"\alocated\x18\x02 \x01(\bR\alocated\x12\x18\n" +
+	"\apartial\x18\x03 \x01(\bR\apartial\x1a8\n" +
+	"\n" +
+	"AfterEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc6\x05\n" +
 	"\fMirrorStatus\x12\x18\n" +
 	"\agateway\x18\x01 \x01(\tR\agateway\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x1d\n" +
@@ -1273,48 +1356,54 @@ func file_shardstream_v1_mirror_proto_rawDescGZIP() []byte {
 	return file_shardstream_v1_mirror_proto_rawDescData
 }
 
-var file_shardstream_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_shardstream_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_shardstream_v1_mirror_proto_goTypes = []any{
 	(*Mirror)(nil),           // 0: shardstream.v1.Mirror
-	(*MirrorStatus)(nil),     // 1: shardstream.v1.MirrorStatus
-	(*MirrorError)(nil),      // 2: shardstream.v1.MirrorError
-	(*MirrorGap)(nil),        // 3: shardstream.v1.MirrorGap
-	(*MirrorTable)(nil),      // 4: shardstream.v1.MirrorTable
-	(*MirrorInventory)(nil),  // 5: shardstream.v1.MirrorInventory
-	(*MirrorLack)(nil),       // 6: shardstream.v1.MirrorLack
-	(*MirrorCoverage)(nil),   // 7: shardstream.v1.MirrorCoverage
-	(*StandbyWork)(nil),      // 8: shardstream.v1.StandbyWork
-	(*OutOfOrder)(nil),       // 9: shardstream.v1.OutOfOrder
-	(*MirrorSettings)(nil),   // 10: shardstream.v1.MirrorSettings
-	(*MirrorDifference)(nil), // 11: shardstream.v1.MirrorDifference
-	nil,                      // 12: shardstream.v1.Mirror.AddedMsEntry
-	nil,                      // 13: shardstream.v1.MirrorStatus.TablesEntry
-	nil,                      // 14: shardstream.v1.MirrorInventory.FollowedMsEntry
-	nil,                      // 15: shardstream.v1.MirrorInventory.WorkEntry
+	(*CarriedPosition)(nil),  // 1: shardstream.v1.CarriedPosition
+	(*MirrorStatus)(nil),     // 2: shardstream.v1.MirrorStatus
+	(*MirrorError)(nil),      // 3: shardstream.v1.MirrorError
+	(*MirrorGap)(nil),        // 4: shardstream.v1.MirrorGap
+	(*MirrorTable)(nil),      // 5: shardstream.v1.MirrorTable
+	(*MirrorInventory)(nil),  // 6: shardstream.v1.MirrorInventory
+	(*MirrorLack)(nil),       // 7: shardstream.v1.MirrorLack
+	(*MirrorCoverage)(nil),   // 8: shardstream.v1.MirrorCoverage
+	(*StandbyWork)(nil),      // 9: shardstream.v1.StandbyWork
+	(*OutOfOrder)(nil),       // 10: shardstream.v1.OutOfOrder
+	(*MirrorSettings)(nil),   // 11: shardstream.v1.MirrorSettings
+	(*MirrorDifference)(nil), // 12: shardstream.v1.MirrorDifference
+	nil,                      // 13: shardstream.v1.Mirror.AddedMsEntry
+	nil,                      // 14: shardstream.v1.Mirror.CarriedEntry
+	nil,                      // 15: shardstream.v1.CarriedPosition.AfterEntry
+	nil,                      // 16: shardstream.v1.MirrorStatus.TablesEntry
+	nil,                      // 17: shardstream.v1.MirrorInventory.FollowedMsEntry
+	nil,                      // 18: shardstream.v1.MirrorInventory.WorkEntry
 }
 var file_shardstream_v1_mirror_proto_depIdxs = []int32{
-	12, // 0: shardstream.v1.Mirror.added_ms:type_name -> shardstream.v1.Mirror.AddedMsEntry
-	2,  // 1: shardstream.v1.MirrorStatus.error:type_name -> shardstream.v1.MirrorError
-	3,  // 2: shardstream.v1.MirrorStatus.last_gaps:type_name -> shardstream.v1.MirrorGap
-	13, // 3: shardstream.v1.MirrorStatus.tables:type_name -> shardstream.v1.MirrorStatus.TablesEntry
-	5,  // 4: shardstream.v1.MirrorStatus.inventory:type_name -> shardstream.v1.MirrorInventory
-	7,  // 5: shardstream.v1.MirrorStatus.coverage:type_name -> shardstream.v1.MirrorCoverage
-	2,  // 6: shardstream.v1.MirrorTable.error:type_name -> shardstream.v1.MirrorError
-	2,  // 7: shardstream.v1.MirrorInventory.error:type_name -> shardstream.v1.MirrorError
-	6,  // 8: shardstream.v1.MirrorInventory.lacks:type_name -> shardstream.v1.MirrorLack
-	14, // 9: shardstream.v1.MirrorInventory.followed_ms:type_name -> shardstream.v1.MirrorInventory.FollowedMsEntry
-	10, // 10: shardstream.v1.MirrorInventory.settings:type_name -> shardstream.v1.MirrorSettings
-	15, // 11: shardstream.v1.MirrorInventory.work:type_name -> shardstream.v1.MirrorInventory.WorkEntry
-	2,  // 12: shardstream.v1.MirrorCoverage.error:type_name -> shardstream.v1.MirrorError
-	9,  // 13: shardstream.v1.StandbyWork.out_of_order:type_name -> shardstream.v1.OutOfOrder
-	11, // 14: shardstream.v1.MirrorSettings.differences:type_name -> shardstream.v1.MirrorDifference
-	4,  // 15: shardstream.v1.MirrorStatus.TablesEntry.value:type_name -> shardstream.v1.MirrorTable
-	8,  // 16: shardstream.v1.MirrorInventory.WorkEntry.value:type_name -> shardstream.v1.StandbyWork
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	13, // 0: shardstream.v1.Mirror.added_ms:type_name -> shardstream.v1.Mirror.AddedMsEntry
+	14, // 1: shardstream.v1.Mirror.carried:type_name -> shardstream.v1.Mirror.CarriedEntry
+	15, // 2: shardstream.v1.CarriedPosition.after:type_name -> shardstream.v1.CarriedPosition.AfterEntry
+	3,  // 3: shardstream.v1.MirrorStatus.error:type_name -> shardstream.v1.MirrorError
+	4,  // 4: shardstream.v1.MirrorStatus.last_gaps:type_name -> shardstream.v1.MirrorGap
+	16, // 5: shardstream.v1.MirrorStatus.tables:type_name -> shardstream.v1.MirrorStatus.TablesEntry
+	6,  // 6: shardstream.v1.MirrorStatus.inventory:type_name -> shardstream.v1.MirrorInventory
+	8,  // 7: shardstream.v1.MirrorStatus.coverage:type_name -> shardstream.v1.MirrorCoverage
+	3,  // 8: shardstream.v1.MirrorTable.error:type_name -> shardstream.v1.MirrorError
+	3,  // 9: shardstream.v1.MirrorInventory.error:type_name -> shardstream.v1.MirrorError
+	7,  // 10: shardstream.v1.MirrorInventory.lacks:type_name -> shardstream.v1.MirrorLack
+	17, // 11: shardstream.v1.MirrorInventory.followed_ms:type_name -> shardstream.v1.MirrorInventory.FollowedMsEntry
+	11, // 12: shardstream.v1.MirrorInventory.settings:type_name -> shardstream.v1.MirrorSettings
+	18, // 13: shardstream.v1.MirrorInventory.work:type_name -> shardstream.v1.MirrorInventory.WorkEntry
+	3,  // 14: shardstream.v1.MirrorCoverage.error:type_name -> shardstream.v1.MirrorError
+	10, // 15: shardstream.v1.StandbyWork.out_of_order:type_name -> shardstream.v1.OutOfOrder
+	12, // 16: shardstream.v1.MirrorSettings.differences:type_name -> shardstream.v1.MirrorDifference
+	1,  // 17: shardstream.v1.Mirror.CarriedEntry.value:type_name -> shardstream.v1.CarriedPosition
+	5,  // 18: shardstream.v1.MirrorStatus.TablesEntry.value:type_name -> shardstream.v1.MirrorTable
+	9,  // 19: shardstream.v1.MirrorInventory.WorkEntry.value:type_name -> shardstream.v1.StandbyWork
+	20, // [20:20] is the sub-list for method output_type
+	20, // [20:20] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_mirror_proto_init() }
@@ -1328,7 +1417,7 @@ func file_shardstream_v1_mirror_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_mirror_proto_rawDesc), len(file_shardstream_v1_mirror_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,64 @@
+package mirrorcheck
+
+import (
+	"fmt"
+
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// Carried says how much a standby without a counterpart has of its position in the stream that the mirror has replaced.
+type Carried string
+
+const (
+	CarriedPending  Carried = "pending" // the copy may not have reached that position yet
+	CarriedComplete Carried = "complete"
+	CarriedPartial  Carried = "partial" // the standby may begin before records that it had finished
+)
+
+func carriedOf(p *pb.CarriedPosition) Carried {
+	switch {
+	case p == nil:
+		return ""
+	case !p.Located:
+		return CarriedPending
+	case p.Partial:
+		return CarriedPartial
+	}
+	return CarriedComplete
+}
+
+// Text returns the state as a predicate of the standby.
+func (c Carried) Text() string {
+	const position = "its position from before the replacement"
+	switch c {
+	case CarriedPending:
+		return "waits for the copy to reach " + position
+	case CarriedPartial:
+		return "has only a part of " + position
+	}
+	return "has " + position
+}
+
+// carriedRisk is positionRisk for a standby with a carried position.
+func (s MirrorStandby) carriedRisk() Risk {
+	r := Risk{Effect: RiskRepeats, What: "some finished work of " + s.Title() + ", which " + s.Carried.Text()}
+	switch {
+	case s.Counterpart != CounterpartMissing:
+		r.What = "any work that the source has done for " + s.Title() + ", which " + s.Carried.Text()
+		if s.Error != "" {
+			r.What += ": " + s.Error
+		}
+	case s.Carried == CarriedPending:
+		r.catchesUp = true
+	case s.Carried == CarriedPartial:
+		r.What += s.withoutCounterpartFix()
+	default:
+		r.What, r.Routine = "only the work that "+s.Title()+" had not checkpointed before the replacement", true
+	}
+	return r
+}
+
+// withoutCounterpartFix returns the end of a risk's text for a standby whose counterpart is missing.
+func (s MirrorStandby) withoutCounterpartFix() string {
+	return fmt.Sprintf("; to choose its position, create the %s at the source with --from, or delete the standby and create it after the promotion", s.Kind)
+}

@@ -180,3 +180,24 @@ func TestReplacedStreamWaitsForItsOwnMirror_M10(t *testing.T) {
 		t.Error("the stream is still kept")
 	}
 }
+
+func TestReplacedStreamWithAPolicyGetsAnotherNameOnlyAfterTheUpgrade(t *testing.T) {
+	w, old := mirrorWorld(t, 20)
+	upgradeTo := func(level uint32) {
+		upgrade := rejoin("a", "disk-a", 1)
+		upgrade.GetRegisterBroker().Broker.FeatureLevel = level
+		w.must(upgrade)
+	}
+	upgradeTo(FeatureUndoReplace)
+	w.must(follow(&pb.FollowSource{StreamId: old, Promote: true}))
+	w.must(&pb.Command{Op: &pb.Command_SetPolicy{SetPolicy: &pb.SetPolicy{StreamId: old, Policy: "{}"}}})
+	w.must(fenceStream("m", true))
+	w.must(replaceWithMirror(old, MaxKeep.Milliseconds()))
+	rename := &pb.Command{Op: &pb.Command_UndeleteStream{UndeleteStream: &pb.UndeleteStream{StreamId: old, Name: "other"}}}
+	w.refuses(stream.Invalid, rename)
+	upgradeTo(FeatureRenameReplaced)
+	w.must(rename)
+	if s := w.s.StreamByName("other"); s.GetId() != old || s.GetPolicy() != "" {
+		t.Errorf("got %v", s)
+	}
+}

@@ -100,6 +100,22 @@ func TestDeletionsAskOnATerminal(t *testing.T) {
 	expectQuestion(t, "stream purge --all --broker "+n.broker, `2 deleted streams:\n  orders .*\n  other `)
 }
 
+func TestDoubtfulReplacementAsksOnlyAtAnInteractiveShell(t *testing.T) {
+	t.Parallel()
+	replace := func(relation string) string {
+		g := startScript(t, copyingMirror+`"relation":"`+relation+`"}`) // serves as the comparison and as the new mirror
+		return "mirror create orders --role other --replace --endpoint " + g.URL
+	}
+	expectNoQuestion(t, replace("sourcePromotedLast"))
+	expectQuestion(t, replace(""), "gateway is of an earlier release")
+	line := replace("localPromotedLast")
+	expectQuestion(t, line, "was promoted later")
+	expectNoQuestion(t, line+" --yes")
+	if status, _, errs := runInSession(t, `"$@"; exit`, line, "no"); status != exitOK || !strings.Contains(errs, "was promoted later") {
+		t.Errorf("in a script: status %d:\n%s", status, errs)
+	}
+}
+
 func TestClusterChangesAskOnATerminal(t *testing.T) {
 	v := healthtest.ThreeNodes(6)
 	for _, b := range v.Meta.Brokers {

@@ -60,9 +60,9 @@ var flagGroups = map[string][]cli.Group{
 		{Title: "Permissions and encryption", Names: "role bucket-owner kms-key"},
 	},
 	"mirror create": {
-		{Title: common, Names: "role all with-settings leases dry-run timeout json"},
+		{Title: common, Names: "role all with-settings leases dry-run strict yes timeout json"},
 		{Title: "The copy", Names: "source from poll rate kms-key"},
-		{Title: "Failback", Names: "replace save-diverged discard"},
+		{Title: "Failback", Names: "replace save-diverged skip-older discard"},
 	},
 	"mapping create": {
 		{Title: common, Names: "stream create-stream from paused standby json"},

@@ -3,8 +3,6 @@ package e2e
 import (
 	"errors"
 	"fmt"
-	"os/exec"
-	"strings"
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
@@ -16,13 +14,7 @@ import (
 // warnsOf requires a command to succeed, and lacks to accept its stderr.
 func (s *site) warnsOf(line string, parts ...string) {
 	s.t.Helper()
-	cmd := exec.CommandContext(s.t.Context(), program, append(strings.Fields(line), "--endpoint", s.Endpoint())...)
-	var stderr strings.Builder
-	cmd.Env, cmd.Stderr = s.operator.Env, &stderr
-	if err := cmd.Run(); err != nil {
-		s.t.Fatalf("%s: %v\n%s", line, err, &stderr)
-	}
-	must(s.t, lacks(stderr.String(), parts...))
+	must(s.t, lacks(s.stderrOf(line), parts...))
 }
 
 func TestCopiedSizeLimitDeletesNothingSilently(t *testing.T) {

@@ -1,0 +1,168 @@
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/test/harness/proctest"
+)
+
+const replaceAndSave = "mirror create --all --poll 200ms --replace --role " + proctest.SourceRole + " --save-diverged "
+
+// stderrOf requires a command to succeed, and returns its stderr.
+func (s *site) stderrOf(line string) string {
+	s.t.Helper()
+	var stderr strings.Builder
+	cmd := exec.CommandContext(s.t.Context(), program, append(strings.Fields(line), "--endpoint", s.Endpoint())...)
+	cmd.Env, cmd.Stderr = s.operator.Env, &stderr
+	if err := cmd.Run(); err != nil {
+		s.t.Fatalf("%s: %v: %s", line, err, &stderr)
+	}
+	return stderr.String()
+}
+
+func expectExported(t *testing.T, dir string, want int) {
+	t.Helper()
+	content, err := os.ReadFile(filepath.Join(dir, "orders.jsonl"))
+	if got := strings.Count(string(content), "\n"); err != nil || got != want {
+		t.Errorf("the export has %d records, want %d: %v", got, want, err)
+	}
+}
+
+// TestReplacementWarnsAtTheSitePromotedLast abandons a failover, first from the original stream and then from a promoted one.
+func TestReplacementWarnsAtTheSitePromotedLast(t *testing.T) {
+	t.Parallel()
+	for name, flags := range map[string]string{"same shards": "", "new shards": " --new-shards"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a, b := newFailoverSites(t)
+			promote := "mirror promote orders --force --yes" + flags
+			abandon := func(primary, secondary *failoverSite, records int) {
+				secondary.awaitRecords("orders", records)
+				secondary.run(promote)
+				secondary.put("orders", "stray", 5)
+				primary.put("orders", "later", 10)
+				secondary.run("stream fence orders")
+				dir := t.TempDir()
+				warning := []string{"warning: stream orders: this site was promoted later", "removes 5 records", "stream unfence orders"}
+				secondary.fails(replaceAndSave+dir+" --strict --dry-run", warning...)
+				secondary.fails(replaceAndSave+dir+" --strict --yes", warning...)
+				secondary.fails(replaceOrders+" --strict", warning...)
+				secondary.awaitRecords("orders", records+5)
+
+				must(t, lacks(secondary.stderrOf(replaceAndSave+dir), warning...))
+				must(t, lacks(secondary.stderrOf(replaceAndSave+dir), "earlier runs", "!no records to save", "!promoted"))
+				expectExported(t, dir, 5)
+				secondary.awaitRecords("orders", records+10)
+			}
+			a.run("stream create orders --shards 2")
+			a.put("orders", "early", 10)
+			b.mirror("orders")
+			abandon(a, b, 10)
+
+			b.run(promote)
+			b.put("orders", "outage", 10)
+			b.run("stream scale orders 1")
+			a.run("stream fence orders")
+			a.run(replaceAndSave + t.TempDir() + " --strict")
+			a.catchUp("orders")
+			abandon(b, a, 30)
+		})
+	}
+}
+
+func TestStrictReplacementRefusesAnUnrelatedSource(t *testing.T) {
+	t.Parallel()
+	a, b := newFailoverSites(t)
+	a.run("stream create orders --shards 1")
+	a.put("orders", "early", 10)
+	b.mirror("orders")
+	b.awaitRecords("orders", 10)
+	b.run("mirror promote orders --force --yes")
+	b.run("stream fence orders")
+	proctest.Eventually(t, func() error { // until the creation times differ
+		a.run("stream delete orders --yes")
+		a.run("stream create orders --shards 1")
+		return lacks(b.stderrOf(replaceOrders+" --dry-run"), "only has the same name")
+	})
+	b.fails(replaceOrders+" --strict", "removes 10 records")
+}
+
+// TestUndoWarnsAndKeepsWhatItHides_M10 uses an encrypted stream with a policy. The sites run with --keep-deleted 0.
+func TestUndoWarnsAndKeepsWhatItHides_M10(t *testing.T) {
+	t.Parallel()
+	keyring := filepath.Join(t.TempDir(), "keyring.yaml")
+	succeeds(t, "keyring", "init", keyring)
+	a, b := newFailoverSites(t, "--kms-keyring", keyring)
+	a.run("stream create orders --shards 2")
+	a.run("stream encryption orders on")
+	a.run("stream protect orders") // or the cluster would purge it once the mirror has caught up
+	const arn = "arn:aws:kinesis:us-east-1:000000000000:stream/orders"
+	const policy = `{"Statement":[{"Effect":"Allow","Principal":{"AWS":"111122223333"},"Action":"kinesis:GetRecords","Resource":"` + arn + `"}]}`
+	_, err := a.k.PutResourcePolicy(t.Context(), &kinesis.PutResourcePolicyInput{ResourceARN: new(arn), Policy: new(policy)})
+	must(t, err)
+	a.put("orders", "early", 10)
+	b.mirror("orders")
+	b.awaitRecords("orders", 10)
+	b.run("mirror promote orders --force --yes")
+	a.put("orders", "diverged", 3)
+	a.run("stream fence orders")
+
+	const undo = "stream undelete orders --undo-replace"
+	broker := " --broker " + a.GRPC
+	a.run(replaceAndSave + t.TempDir())
+	a.awaitRecords("orders", 10)
+	must(t, lacks(a.stderrOf(undo+" --strict"+broker), "!warning"))
+	a.operate("stream purge orders")
+
+	b.put("orders", "outage", 12)
+	b.run("stream scale orders 1")
+	b.put("orders", "child", 8)
+	a.run(replaceAndSave + t.TempDir())
+	a.catchUp("orders")
+	b.Kill(t)
+	warning := []string{"hides 20 records", "brings back 3 records", "mirror promote orders --force"}
+	must(t, lacks(a.operate(undo+" --strict"), append(warning, "exit status 1")...))
+	a.awaitRecords("orders", 30)
+	stderr := a.stderrOf(undo + broker)
+	must(t, lacks(stderr, warning...))
+	a.awaitRecords("orders", 13)
+	must(t, lacks(a.operate(undo), "already undone", "!delete that stream"))
+
+	recovery := regexp.MustCompile(`stream undelete --id \d+ --as orders-mirror`).FindString(stderr)
+	must(t, lacks(a.stderrOf(recovery+broker), "has no resource policy"))
+	a.run("mirror promote orders-mirror --force --yes")
+	a.run("stream encryption orders-mirror on") // retires the key of the old name
+	a.put("orders-mirror", "renamed", 1)
+	a.Kill(t) // the gateway has cached the unwrapped keys
+	a.StartAndWait(t)
+	a.awaitRecords("orders-mirror", 31)
+	a.awaitRecords("orders", 13)
+}
+
+func TestSkipOlderSavesOnlyTheDivergedRecords(t *testing.T) {
+	t.Parallel()
+	a, b := newFailoverSites(t)
+	a.run("stream create orders --shards 1")
+	a.put("orders", "older", 7)
+	b.mirror("orders", "--from latest")
+	a.put("orders", "shared", 10)
+	b.awaitRecords("orders", 10)
+	b.run("mirror promote orders --force --yes")
+	a.put("orders", "diverged", 5)
+	a.run("stream fence orders")
+
+	dir := t.TempDir()
+	must(t, os.Symlink("missing", filepath.Join(dir, "older"))) // no file can be created there
+	a.fails(replaceAndSave+dir, "saving 7 older records (about ", "nothing was replaced", "add --skip-older")
+	expectExported(t, dir, 5)
+	must(t, lacks(a.stderrOf(replaceAndSave+dir+" --skip-older --strict"), "leaves 7 older records"))
+	expectExported(t, dir, 5)
+	a.awaitRecords("orders", 10)
+}

@@ -33,6 +33,17 @@ func (w *world) stored(s *site, streams ...stream) map[record]int {
 	return counts
 }
 
+// awaitStored waits until the streams of a site have exactly the wanted records.
+func (w *world) awaitStored(s *site, want map[record]int, streams ...stream) {
+	w.t.Helper()
+	proctest.Eventually(w.t, func() error {
+		if got := w.stored(s, streams...); !maps.Equal(got, want) {
+			return fmt.Errorf("%s has %v, want %v", s.name, got, want)
+		}
+		return nil
+	})
+}
+
 // exported returns how often each record is in the operator's files that match a pattern.
 // It omits the output of Spring, which repeats the data of other streams.
 func (w *world) exported(pattern string) map[record]int {

@@ -21,7 +21,7 @@ func TestKillDuringEachStep_M10(t *testing.T) {
 	for i, name := range []string{"site-a", "site-b"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := newWorld(t, 1, 2*len(consumers))
+			w := newWorld(t, currentPage, 1, 2*len(consumers))
 			k := killer{w, []*site{w.a, w.b}[i], rand.New(rand.NewPCG(seed, uint64(i))), map[*site]holdings{}}
 			w.followPage(k.step)
 		})
@@ -122,8 +122,8 @@ func (s *site) mirrors() (names []string) {
 
 // undoReplacements brings the replaced streams back with the page's command. They stay fenced, so the step can be repeated.
 func (k killer) undoReplacements(s *site) {
-	example := commands(k.t, "Undo a replacement", 2)[0]
+	example := k.page.commands(k.t, "Undo a replacement", 3)[0]
 	for _, name := range s.mirrors() {
-		k.run(strings.NewReplacer("orders", name, "site-a", s.name).Replace(example))
+		k.run(strings.NewReplacer("orders", name, "site-a", s.name, " --strict", "").Replace(example))
 	}
 }

@@ -9,28 +9,34 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-const pagePath = "docs/operate/disaster-recovery.md"
+// page is the path of a version of the disaster recovery page.
+type page string
+
+const (
+	currentPage  page = "docs/operate/disaster-recovery.md"
+	releasedPage page = "test/failback/testdata/page-1.3.0.txt"
+)
 
 // codeBlocks returns the page's code blocks in one language, between a heading and the next one.
-func codeBlocks(t *testing.T, heading, language string) (blocks []string) {
+func (p page) codeBlocks(t *testing.T, heading, language string) (blocks []string) {
 	t.Helper()
-	page, err := os.ReadFile(proctest.Repository(pagePath))
+	content, err := os.ReadFile(proctest.Repository(string(p)))
 	must(t, err)
-	_, section, _ := strings.Cut(string(page), "# "+heading+"\n")
+	_, section, _ := strings.Cut(string(content), "# "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n##")
 	for _, match := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(section, -1) {
 		blocks = append(blocks, match[1])
 	}
 	if len(blocks) == 0 {
-		t.Fatalf("%s has no %s block below the heading %q", pagePath, language, heading)
+		t.Fatalf("%s has no %s block below the heading %q", p, language, heading)
 	}
 	return blocks
 }
 
 // commands returns the command lines below a heading. It requires their number, and that each names its site.
-func commands(t *testing.T, heading string, want int) (lines []string) {
+func (p page) commands(t *testing.T, heading string, want int) (lines []string) {
 	t.Helper()
-	for line := range strings.Lines(strings.Join(codeBlocks(t, heading, "sh"), "")) {
+	for line := range strings.Lines(strings.Join(p.codeBlocks(t, heading, "sh"), "")) {
 		line = strings.TrimSpace(line)
 		if line == "" {
 			continue

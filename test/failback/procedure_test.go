@@ -18,7 +18,8 @@ import (
 
 // TestProcedure requires each command to succeed at the first attempt, and a second attempt to change no saved file.
 func TestProcedure(t *testing.T) {
-	w := newWorld(t, form.Size(1, 3), form.Size(len(consumers), 50))
+	t.Parallel()
+	w := newWorld(t, currentPage, form.Size(1, 3), form.Size(len(consumers), 50))
 	w.outgrowsLimit = true
 	w.followPage(func(line string) {
 		began := time.Now()
@@ -37,15 +38,85 @@ func TestProcedure(t *testing.T) {
 	w.checkOnce(switching, byMapping, byChannel)
 }
 
+// TestCommandsOfRelease130 runs the command lines that users have copied from that release's page.
+func TestCommandsOfRelease130(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it repeats the whole procedure")
+	}
+	t.Parallel()
+	w := newWorld(t, releasedPage, 1, len(consumers))
+	w.followPage(func(line string) { w.run(line) })
+	w.checkOnce(switching, byMapping, byChannel)
+	w.run(strings.ReplaceAll(w.page.commands(t, "Standby consumers", 1)[0], "orders", springOutput)) // which has no mapping yet
+
+	w.run(w.page.commands(t, "Fail over", 1)[0])
+	w.putToEach(w.b, outage)
+	before := w.stored(w.a, w.streams[0])
+	w.loseSiteBDuringFailback()
+	for _, line := range w.page.commands(t, "Undo a replacement", 2) {
+		w.run(line)
+	}
+	w.awaitStored(w.a, before, w.streams[0])
+}
+
+// TestUnfinishedFailovers abandons one failover, and loses site B during the failback of the next one.
+func TestUnfinishedFailovers(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, currentPage, 1, 2)
+	a, b, idle, busy := w.a, w.b, w.streams[0], w.streams[1]
+	failOver := func() {
+		w.awaitStored(b, w.stored(a, w.streams...), w.streams...)
+		w.run(w.page.commands(t, "Fail over", 1)[0])
+	}
+	w.putToEach(a, early)
+	w.run(w.page.commands(t, "Protect the primary site", 1)[0])
+	failOver()
+	w.putToEach(b, outage)
+	want := w.stored(b, w.streams...)
+	for _, line := range w.page.commands(t, "Abandon a failover", 2) {
+		w.run(line)
+	}
+	got := w.exported("abandoned-b/*.jsonl")
+	maps.Copy(got, w.stored(a, w.streams...))
+	if !maps.Equal(got, want) {
+		t.Errorf("site A and the exports have %v, want %v", got, want)
+	}
+
+	failOver()
+	must(t, w.put(a, idle, protected, paid))
+	proctest.Eventually(t, func() error { return w.put(b, busy, outage, paid) })
+	want = w.stored(a, idle)
+	maps.Copy(want, w.stored(b, busy))
+	w.loseSiteBDuringFailback()
+	undo := w.page.commands(t, "Undo a replacement", 3)
+	w.run(undo[0])
+	if _, err := w.shell(t.Context(), strings.ReplaceAll(undo[0], idle.name, busy.name)); !strings.Contains(fmt.Sprint(err), "hides 1 record ") {
+		t.Errorf("the undo of a mirror with a record of the outage has returned %v", err)
+	}
+	w.run(undo[1])
+	w.run(undo[2])
+	w.awaitStored(a, want, w.streams...)
+	w.putToEach(a, switching)
+}
+
+// loseSiteBDuringFailback runs the first two steps of a failback, and kills site B once site A has its records.
+func (w *world) loseSiteBDuringFailback() {
+	for _, line := range w.page.commands(w.t, "Fail back", 6)[:2] {
+		w.run(line)
+	}
+	w.awaitStored(w.a, w.stored(w.b, w.streams...), w.streams...)
+	w.b.kill()
+}
+
 // followPage protects site A, loses it under load, and fails back under load. step runs each command that changes a site.
 func (w *world) followPage(step func(line string)) {
 	t, a, b := w.t, w.a, w.b
 	stopApplications := w.startApplications(a)
 	w.putToEach(a, early)
 	w.awaitProcessed(a)
-	step(commands(t, "Protect the primary site", 1)[0])
+	step(w.page.commands(t, "Protect the primary site", 1)[0])
 	stopProducers := w.startProducers(a, protected)
-	w.retry(commands(t, "Run a failover drill", 1)[0])
+	w.retry(w.page.commands(t, "Run a failover drill", 1)[0])
 	w.checkSettings(b)
 	w.checkIdle(b)
 
@@ -54,7 +125,7 @@ func (w *world) followPage(step func(line string)) {
 	stopProducers()
 	stopApplications()
 	w.acceptsPoison.Store(true)
-	step(commands(t, "Fail over", 1)[0])
+	step(w.page.commands(t, "Fail over", 1)[0])
 	stopApplications = w.startApplications(b)
 	w.changeStreams(b)
 	w.putToEach(b, outage)
@@ -63,7 +134,7 @@ func (w *world) followPage(step func(line string)) {
 		w.exceedSizeLimit(b, w.streams[0])
 	}
 
-	failback := commands(t, "Fail back", 6)
+	failback := w.page.commands(t, "Fail back", 6)
 	stopProducers = w.startProducers(b, switching)
 	cluster.Serve(t, a.Brokers...)
 	step(failback[0])
@@ -85,7 +156,7 @@ func (w *world) followPage(step func(line string)) {
 	w.checkLedger()
 	w.checkOnce(early, byMapping, byChannel, byKCL, bySpring)
 	w.checkOnce(outage, byMapping, byChannel, byKCL, bySpring)
-	w.retry(commands(t, "Run a failover drill", 1)[0])
+	w.retry(w.page.commands(t, "Run a failover drill", 1)[0])
 	for _, s := range []*site{a, b} {
 		w.checkSettings(s)
 		w.checkAuditLog(s)
@@ -158,7 +229,7 @@ func (w *world) exceedSizeLimit(s *site, st stream) {
 
 // loadExports puts the saved records back, with the page's command.
 func (w *world) loadExports() {
-	example := commands(w.t, "Load the saved records", 1)[0]
+	example := w.page.commands(w.t, "Load the saved records", 1)[0]
 	for _, st := range w.streams {
 		w.run(strings.ReplaceAll(example, "orders", st.name))
 		stored := w.stored(w.a, st)

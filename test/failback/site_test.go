@@ -50,7 +50,7 @@ func newSite(t *testing.T, name string, brokers int) *site {
 	keyring := filepath.Join(s.Dir, "keyring")
 	_, err := s.Run(t.Context(), "keyring", "init", keyring, "--alias", "alias/shop")
 	must(t, err)
-	keys := codeBlocks(t, "Connect the sites", "yaml")[0] + fmt.Sprintf("  - {access-key: %s, secret-key: %s}\n", adminKey, s.secret())
+	keys := currentPage.codeBlocks(t, "Connect the sites", "yaml")[0] + fmt.Sprintf("  - {access-key: %s, secret-key: %s}\n", adminKey, s.secret())
 	dir := ca.Folder("gateway", mtls.Gateway, year)
 	s.gateway = s.Add(cluster.Gateway, name+"-gateway", "--certs", dir, "--tls-cert", dir+"/tls.crt", "--tls-key", dir+"/tls.key",
 		"--auth", "sigv4", "--credentials", writeFile(t, keys), "--kms-keyring", keyring, "--audit-log", "stream:audit", "--queues-on-provisioned")
@@ -79,7 +79,7 @@ func (s *site) secret() string   { return "the-secret-of-" + s.name }
 
 // rolesFile returns the page's delivery roles file, with which the other site reads this one.
 func (s *site) rolesFile() string {
-	example := codeBlocks(s.t, "Connect the sites", "yaml")[1]
+	example := currentPage.codeBlocks(s.t, "Connect the sites", "yaml")[1]
 	return strings.NewReplacer("https://site-a.example.org:4567", s.endpoint(), "/etc/site-a.crt", s.caFile(), "site-a", s.name).Replace(example)
 }
 

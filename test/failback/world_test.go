@@ -34,6 +34,7 @@ type stream struct {
 type world struct {
 	*ledger
 	t        *testing.T
+	page     page
 	a, b     *site
 	handlers map[*site]*handler
 	streams  []stream
@@ -45,9 +46,9 @@ type world struct {
 }
 
 // newWorld starts both sites. Only site A has streams.
-func newWorld(t *testing.T, brokers, streams int) *world {
+func newWorld(t *testing.T, p page, brokers, streams int) *world {
 	w := &world{
-		t: t, a: newSite(t, "site-a", brokers), b: newSite(t, "site-b", brokers), handlers: map[*site]*handler{}, workDir: t.TempDir(),
+		t: t, page: p, a: newSite(t, "site-a", brokers), b: newSite(t, "site-b", brokers), handlers: map[*site]*handler{}, workDir: t.TempDir(),
 		ledger: &ledger{bucket: filepath.Join(t.TempDir(), "lake"), numbers: map[record]string{}, processed: map[record]int{}},
 	}
 	bin := t.TempDir()

@@ -45,7 +45,7 @@ GOTEST_EACH = $(call gotestsum,testname) -- $(TEST_FLAGS)
 
 # UNITS lists the packages that have tests and no part of their own.
 UNITS = $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... \
-  | grep -vE '/test/(model|sweep|compat|recipes|conformance|e2e|failback|cluster|flood|chaos|chaos/powerfs)$$'
+  | grep -vE '/test/(model|model/sites|sweep|compat|recipes|conformance|e2e|failback|cluster|flood|chaos|chaos/powerfs)$$'
 
 # $(call packages-with,PATTERN) returns the packages in whose tests a line matches.
 packages-with = $(addprefix ./,$(sort $(dir $(shell git grep --no-index --exclude-standard -l '$1' -- '*_test.go'))))
@@ -109,7 +109,7 @@ test.chaos: build $(GOTESTSUM) | $(filter-out test.chaos,$(filter test.%,$(MAKEC
 
 ## Combine all features and operators' mistakes from fixed seeds, and compare the binary with a model.
 test.model: build $(GOTESTSUM)
-	@$(GOTEST_EACH) $(SHORT) -count=1 ./test/model
+	@$(GOTEST_EACH) $(SHORT) -count=1 ./test/model/...
 
 ## Fail a seeded sample of the binary's file operations, restart it, and count the records.
 test.sweep: build $(GOTESTSUM)

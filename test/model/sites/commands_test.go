@@ -1,0 +1,139 @@
+package sites
+
+import (
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"shardstream/test/harness/proctest"
+	"shardstream/test/harness/testkit"
+)
+
+// This file has the operator's actions. The product may refuse any of them.
+
+const protectCommand = "mirror create --all --with-settings --role " + proctest.SourceRole
+
+func protect(w *world, s *site)  { w.runMaybeStrict(s, protectCommand) }
+func drill(w *world, s *site)    { w.runMaybeStrict(s, "mirror promote --all --dry-run") }
+func failOver(w *world, s *site) { w.runMaybeStrict(s, "mirror promote --all --force --yes") }
+func fence(w *world, s *site)    { w.run(s, "stream fence --all --stop-consumers") }
+func unfence(w *world, s *site)  { w.run(s, "stream unfence --all") }
+func promote(w *world, s *site)  { w.runMaybeStrict(s, plannedPromotion) }
+
+const plannedPromotion = "mirror promote --all --yes"
+
+func replace(w *world, s *site) {
+	dir := fmt.Sprint("diverged-", w.step)
+	if oneIn(w.details, 3) {
+		dir = "reused"
+	}
+	w.runMaybeStrict(s, protectCommand+" --replace --save-diverged "+filepath.Join(w.exports, dir))
+}
+
+// repair tries to make a site the protected primary site. Without it, most procedures after a mistake would find no mirror.
+func repair(w *world, s *site) {
+	bringBack(w, s)
+	bringBack(w, s.peer)
+	if len(s.writable()) < len(streamNames) {
+		unfence(w, s)
+	}
+	if !s.peer.isMirror(meters) || !s.peer.isMirror(orders) {
+		fence(w, s.peer)
+		replace(w, s.peer)
+	}
+}
+
+func undoReplace(w *world, s *site) {
+	for _, name := range streamNames {
+		w.runMaybeStrict(s, "stream undelete "+name+" --undo-replace")
+	}
+}
+
+func loadSaved(w *world, s *site) {
+	files, err := filepath.Glob(filepath.Join(w.exports, "*", orders+".jsonl"))
+	testkit.Must(w.t, err)
+	if len(files) > 0 && s.acceptsPuts(orders) {
+		w.run(s, "put "+orders+" "+pick(w.details, files)+" --format export")
+	}
+}
+
+// suggestion matches a suggested command for the same site, which ends with that site's profile.
+var suggestion = regexp.MustCompile(`shardstream ([^;,'\n]+?) --profile site-`)
+
+// applyFix runs one of the commands that `mirror status` prints for each mirror.
+func applyFix(w *world, s *site) {
+	began := time.Now()
+	for _, name := range streamNames {
+		if s.isLost || !s.isMirror(name) {
+			continue
+		}
+		s.awaitComparison(name, began)
+		fixes := suggestion.FindAllStringSubmatch(s.run("mirror status "+name).stdout, -1)
+		if len(fixes) == 0 {
+			continue
+		}
+		fix := pick(w.details, fixes)[1]
+		if strings.HasPrefix(fix, "mirror promote") {
+			fix += " --yes"
+		}
+		w.run(s, fix)
+	}
+}
+
+const limitCommand = "stream retention " + meters + " --yes --max-size "
+
+// toggleLimit sets or removes the size limit deliberately, for which it lifts any deletion protection.
+func toggleLimit(w *world, s *site) {
+	switch current := s.live[meters]; {
+	case current == nil:
+	case current.MaxBytes > 0:
+		w.run(s, limitCommand+"off")
+	case current.Protected:
+		w.run(s, "stream unprotect "+meters)
+		w.run(s, fmt.Sprint(limitCommand, sizeLimit))
+		w.run(s, "stream protect "+meters)
+	default:
+		w.run(s, fmt.Sprint(limitCommand, sizeLimit))
+	}
+}
+
+func toggleProtection(w *world, s *site) {
+	name := pick(w.details, streamNames)
+	if current := s.live[name]; current != nil && current.Protected {
+		w.run(s, "stream unprotect "+name)
+	} else {
+		w.run(s, "stream protect "+name)
+	}
+}
+
+// runMaybeStrict sometimes adds --strict. If the command then fails, the operator usually insists.
+func (w *world) runMaybeStrict(s *site, command string) {
+	strict, insists := oneIn(w.details, 3), !oneIn(w.details, 4)
+	if strict && w.hasStrict {
+		succeeded := w.run(s, command+" --strict")
+		if succeeded || !insists {
+			return
+		}
+	}
+	w.run(s, command)
+}
+
+// run runs a command unless the site is lost, audits its effects, and reports whether it has succeeded.
+func (w *world) run(s *site, command string) bool {
+	if s.isLost {
+		return false
+	}
+	w.begin("%s$ %s", s.name, command)
+	r := s.run(command)
+	w.note(r.stderr)
+	if r.status != 0 {
+		w.note(fmt.Sprint("exit status ", r.status))
+	}
+	if r.status != 0 && r.status != 1 {
+		w.t.Fatalf("%s is invalid, has crashed or has timed out: %s", w.event, r.stderr)
+	}
+	w.audit(r)
+	return r.status == 0
+}

@@ -188,11 +188,17 @@ func (d *draft) undeleteStream(c *pb.UndeleteStream) *pb.CommandResult {
 	return &pb.CommandResult{StreamId: s.GetId()}
 }
 
-// unbindFromName prepares a replaced stream for another name. It drops the resource policy, which has the old name's ARN.
-// Such a stream has no consumers.
+// LockedPolicy denies everything except the calls that repair a policy. Commands store it, so its text must never change.
+const LockedPolicy = `{"Statement":{"Effect":"Deny","Principal":"*","Resource":"*",` +
+	`"NotAction":["kinesis:GetResourcePolicy","kinesis:PutResourcePolicy","kinesis:DeleteResourcePolicy"]}}`
+
+// unbindFromName prepares a replaced stream, which has no consumers, for another name. A Deny in its resource policy
+// would not match that name, so the stream stays locked until someone sets or deletes the policy.
 func (d *draft) unbindFromName(id uint64) {
 	s := d.editStream(id)
-	s.Policy = ""
+	if s.GetPolicy() != "" {
+		s.Policy = LockedPolicy
+	}
 	s.DataKeys = slices.Clone(s.GetDataKeys())
 	for i, k := range s.DataKeys {
 		s.DataKeys[i] = proto.CloneOf(k)

@@ -24,6 +24,8 @@ var gatewayFailures = map[uint32]string{
 	metadata.FeatureMirrors:     "it can't read mirrors or records that are both compressed and encrypted, and misreads newer filters of mappings",
 	metadata.FeatureFailover:    "it can't serve promoted streams, runs no former standby consumers, and ignores mirror update",
 	metadata.FeatureMirrorTrims: "it can return trimmed records of a mirror or a promoted stream, and does not report those trims to other sites",
+
+	metadata.FeatureCarriedPositions: "it can't decrypt a stream that was undeleted under another name, and keeps no positions in a failback",
 }
 
 // releaseAt names the release with a feature level.

@@ -136,7 +136,12 @@ func TestUndoWarnsAndKeepsWhatItHides_M10(t *testing.T) {
 	must(t, lacks(a.operate(undo), "already undone", "!delete that stream"))
 
 	recovery := regexp.MustCompile(`stream undelete --id \d+ --as orders-mirror`).FindString(stderr)
-	must(t, lacks(a.stderrOf(recovery+broker), "has no resource policy"))
+	must(t, lacks(a.stderrOf(recovery+broker), "denies all access"))
+	locked, err := a.k.GetResourcePolicy(t.Context(), &kinesis.GetResourcePolicyInput{ResourceARN: new(arn + "-mirror")})
+	must(t, err)
+	must(t, lacks(*locked.Policy, `"Effect":"Deny","Principal":"*","Resource":"*"`))
+	_, err = a.k.DeleteResourcePolicy(t.Context(), &kinesis.DeleteResourcePolicyInput{ResourceARN: new(arn + "-mirror")})
+	must(t, err)
 	a.run("mirror promote orders-mirror --force --yes")
 	a.run("stream encryption orders-mirror on") // retires the key of the old name
 	a.put("orders-mirror", "renamed", 1)

@@ -224,7 +224,8 @@ func (c *streamUndeleteCmd) Run(e *cli.Env) error {
 		back += "; " + tables
 	}
 	if found[0].Policy != "" && name != found[0].Deletion.Name {
-		fmt.Fprintf(e.Stderr, "warning: stream %s has no resource policy, because its policy applied only to the old name\n", name)
+		fmt.Fprintf(e.Stderr, "warning: stream %s denies all access, because its resource policy applied only to the old name. "+
+			"To open it, call DeleteResourcePolicy or PutResourcePolicy with an unrestricted access key\n", name)
 	}
 	if found[0].FencedMs != 0 {
 		fmt.Fprintf(e.Stderr, "the stream is fenced; to accept puts: shardstream stream unfence %s\n", name)

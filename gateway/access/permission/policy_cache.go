@@ -22,8 +22,7 @@ const maxPolicies = 10_000
 // locked replaces a policy that does not parse. That policy may contain a Deny,
 // so locked denies everything except the calls that repair a policy.
 var locked = func() *policy.Document {
-	d, err := policy.Parse(`{"Statement":{"Effect":"Deny","Principal":"*","Resource":"*",
-		"NotAction":["kinesis:GetResourcePolicy","kinesis:PutResourcePolicy","kinesis:DeleteResourcePolicy"]}}`)
+	d, err := policy.Parse(metadata.LockedPolicy)
 	if err != nil {
 		panic(err)
 	}

@@ -8,13 +8,24 @@ const withKeys = <T,>(items: T[]): Row<T>[] => items.map((item, i) => ({ ...item
 
 const title = ({ kind, name = "" }: Standby | Lack) => <span class="breakable">{`${kind} ${name}`}</span>;
 
+const carriedText = {
+  pending: "Waits for the copy to reach its position from before the replacement",
+  complete: "Has its position from before the replacement",
+  partial: "Has only a part of its position from before the replacement",
+};
+
+function position(s: Standby): string {
+  if (s.followedMs) return `${formatDuration(s.ageSeconds * 1000)} old`;
+  return s.carried ? carriedText[s.carried] : "None";
+}
+
 const standbyColumns: Column<Row<Standby>>[] = [
   { title: "Standby", cell: title },
   {
     title: "Position from the source",
     cell: (s) => (
       <>
-        {s.followedMs ? `${formatDuration(s.ageSeconds * 1000)} old` : "None"}
+        {position(s)}
         {s.error && <p class="tone-warn breakable">{s.error}</p>}
       </>
     ),

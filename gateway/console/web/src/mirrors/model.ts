@@ -33,6 +33,7 @@ export interface Standby {
   name: string;
   followedMs: number;
   ageSeconds: number;
+  carried?: "pending" | "complete" | "partial";
   error?: string;
 }
 

@@ -247,3 +247,22 @@ func (s *shard) position() source.Position {
 	}
 	return source.Position{Number: s.lastNumber()}
 }
+
+// newIterator returns an iterator at a position. A Shardstream source rejects a sequence number that its shard can't have
+// issued, as after the undo of a replacement, which is a divergence. AWS has no undo, so its rejection is an ordinary error.
+func (s *shard) newIterator(ctx context.Context, from Source, at source.Position) (string, error) {
+	iterator, err := from.Iterator(ctx, s.number, at)
+	if at.Number == "" || !source.IsInvalidArgument(err) || !s.mirror.described().IsShardstream {
+		return iterator, err
+	}
+	// The source's gateway may have stale metadata. A listing is linearizable, so it either updates the metadata or fails.
+	if _, err := from.Shards(ctx); err != nil {
+		return "", err
+	}
+	iterator, err = from.Iterator(ctx, s.number, at)
+	if source.IsInvalidArgument(err) {
+		return "", divergence("the source rejects the last copied sequence number of " + stream.ShardName(s.number) +
+			": it was restored, or its replacement was undone")
+	}
+	return iterator, err
+}

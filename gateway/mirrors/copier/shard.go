@@ -218,7 +218,7 @@ func (s *shard) prepareIterator(ctx context.Context, from Source) (err error) {
 	s.mirror.mu.Lock()
 	s.reader = reader{listedEnd: source.Find(s.mirror.sourceState.listed, s.number).End}
 	s.mirror.mu.Unlock()
-	s.reader.iterator, err = from.Iterator(ctx, s.number, s.position())
+	s.reader.iterator, err = s.newIterator(ctx, from, s.position())
 	return err
 }
 

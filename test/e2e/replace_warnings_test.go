@@ -171,3 +171,47 @@ func TestSkipOlderSavesOnlyTheDivergedRecords(t *testing.T) {
 	expectExported(t, dir, 5)
 	a.awaitRecords("orders", 10)
 }
+
+// TestUndoAtTheSourceBreaksItsMirror_M7 also follows the advice that `mirror create` gives for the broken mirror.
+func TestUndoAtTheSourceBreaksItsMirror_M7(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a mirror takes several seconds to confirm a divergence")
+	}
+	t.Parallel()
+	a, b := newFailoverSites(t)
+	const promote = "mirror promote orders --force --yes"
+	const protect = "mirror create --all --with-settings --role " + proctest.SourceRole
+	a.run("stream create orders --shards 1")
+	a.run("stream protect orders") // or the cluster would purge it once the mirror has caught up
+	a.put("orders", "early", 10)
+	b.mirror("orders")
+	b.awaitRecords("orders", 10)
+	b.run(promote)
+	a.run("stream fence orders")
+	a.run(replaceAndSave + t.TempDir())
+	a.awaitRecords("orders", 10)
+	b.run("stream fence orders")
+	a.run(promote)
+	a.put("orders", "later", 5)
+	b.run(replaceAndSave + t.TempDir())
+	b.awaitRecords("orders", 15)
+	b.warnsOf(protect, "!broken")
+
+	a.run("stream fence orders")
+	a.stderrOf("stream undelete orders --undo-replace --broker " + a.GRPC)
+	proctest.Eventually(t, func() error { return lacks(b.run("mirror list --json"), "BROKEN", "rejects the last copied") })
+	warning := []string{"warning: mirror orders is broken", "only copy", "mirror promote orders --force"}
+	for _, line := range []string{protect, protect + " --replace", protect + " --dry-run", strings.Replace(protect, "--all", "orders", 1)} {
+		b.warnsOf(line, warning...)
+		b.fails(line+" --strict", warning...)
+	}
+
+	a.run("stream unfence orders")
+	dir := t.TempDir()
+	b.run(promote)
+	b.run("stream fence orders --stop-consumers")
+	b.run(protect + " --replace --save-diverged " + dir)
+	expectExported(t, dir, 5)
+	b.awaitRecords("orders", 10)
+	b.warnsOf(protect+" --strict", "!broken")
+}

@@ -37,6 +37,7 @@ func (mirrorCreateCmd) Help() string {
 continues after the command has ended. Each poll counts towards the source's limit of five reads a second for each shard.
 
 With --all, each mirror also copies the lease tables that a Shardstream source reports. You can run it again at any time.
+With --all or --with-settings, the command warns about an existing mirror that is broken, and --strict then fails.
 With --replace, the command first counts the records that only this cluster has, and asks before it discards them.
 --save-diverged writes them to DIR/STREAM.jsonl, unencrypted, for 'put --format export'. Records from before the source's
 oldest one go to DIR/older. Another run adds only what the files lack.

@@ -61,6 +61,7 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 		names[i] = cmp.Or(s.Mirror, s.Source)
 	}
 	protect := c.protector(e, client)
+	brokenWarnings := make([][]string, len(streams))
 	failures := c.eachMirror(e, client, names, createWidth, "checked", func(ctx context.Context, i int, m sdk.Mirror) (err error) {
 		plan[i] = plannedMirror{Stream: m.Name, Action: creates}
 		if c.WithSettings {
@@ -73,6 +74,7 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 		switch {
 		case streams[i].Mirror != "":
 			plan[i].Action = exists
+			brokenWarnings[i] = brokenMirrorWarnings(ctx, m)
 		case streams[i].Taken && !c.Replace:
 			return errNameTaken
 		case streams[i].Taken:
@@ -82,6 +84,9 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 		return err
 	})
 	plan = withoutFailed(plan, failures)
+	if err := c.warn(e, slices.Concat(brokenWarnings...)); err != nil {
+		return err
+	}
 	if err := c.confirmSizeLimits(e, client, plan); err != nil {
 		return err
 	}
@@ -108,6 +113,21 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 		printMirrorWarnings(e, p.warnings)
 	}
 	return cmp.Or(c.printPlan(e, plan, failures), reportFailures(e, failures, len(streams), goal))
+}
+
+// brokenMirrorWarnings returns a warning if an existing mirror is broken, or if its state is unknown.
+func brokenMirrorWarnings(ctx context.Context, m sdk.Mirror) []string {
+	status, err := m.Status(ctx)
+	if err != nil {
+		return []string{fmt.Sprintf("cannot check whether mirror %s is broken: %v", m.Name, err)}
+	}
+	if status.State != mirrorcheck.MirrorBroken {
+		return nil
+	}
+	return []string{fmt.Sprintf("mirror %s is broken, so its source stays unprotected: %s. The mirror may have the only copy of some records. "+
+		"To save them and copy the source again, run these commands at this site: 'shardstream mirror promote %[1]s --force', which starts "+
+		"its standby consumers, then 'shardstream stream fence %[1]s --stop-consumers', and then this command with --replace --save-diverged DIR "+
+		"and without --strict", m.Name, status.Broken)}
 }
 
 func withoutFailed(plan []plannedMirror, failures []mirrorFailure) []plannedMirror {

@@ -48,6 +48,26 @@ func (w *world) awaitHoldings(s *site, earlier holdings) (h holdings) {
 	return h
 }
 
+// awaitMappingCheckpoints waits until the mappings have checkpointed the records of a phase. The handler counts a record
+// before it responds, so a site that is killed earlier rightly delivers the record again.
+func (w *world) awaitMappingCheckpoints(s *site, p phase) {
+	w.t.Helper()
+	proctest.Eventually(w.t, func() error {
+		h := w.awaitHoldings(s, holdings{})
+		for read := range h.records {
+			for _, r := range recordsIn(read.Value) {
+				checkpoint := h.checkpoints[checkpointKey(string(byMapping), r.Stream, read.ShardID)]
+				if r.Consumer == byMapping && r.Phase == p && r.isDue() && history.Compare(checkpoint, read.SequenceNumber) < 0 {
+					return fmt.Errorf("the mapping has not checkpointed %+v", r)
+				}
+			}
+		}
+		return nil
+	})
+}
+
+func checkpointKey(kind, stream, shard string) string { return kind + " of " + stream + " in " + shard }
+
 // addStream adds a stream's records, and the last record that each of its mappings, queues and channels has finished.
 func (h holdings) addStream(s *site, name string) error {
 	reads, err := history.ReadAll(s.t.Context(), s.k, name)
@@ -61,7 +81,7 @@ func (h holdings) addStream(s *site, name string) error {
 		for _, d := range inventory.Deliveries {
 			for _, p := range d.Positions {
 				if r.ShardID == fmt.Sprintf("shardId-%012d", p.Shard) && history.Compare(r.SequenceNumber, p.After) <= 0 {
-					h.checkpoints[d.Kind+" of "+name+" in "+r.ShardID] = r.SequenceNumber
+					h.checkpoints[checkpointKey(d.Kind, name, r.ShardID)] = r.SequenceNumber
 				}
 			}
 		}

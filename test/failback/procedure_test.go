@@ -130,6 +130,7 @@ func (w *world) followPage(step func(line string)) {
 	w.changeStreams(b)
 	w.putToEach(b, outage)
 	w.awaitProcessed(b)
+	w.awaitMappingCheckpoints(b, outage)
 	if w.outgrowsLimit {
 		w.exceedSizeLimit(b, w.streams[0])
 	}

@@ -30,7 +30,7 @@ type SourceCheck struct {
 type TrimmedRecords struct {
 	Records uint64 `json:"records"`
 	Kept    uint64 `json:"kept"` // the records that the mirror has
-	// SourceDeletes means that the source has deleted old records too.
+	// SourceDeletes means that the source has deleted old records too, and by its size limit if the mirror has.
 	SourceDeletes bool `json:"sourceDeletes,omitempty"`
 	// Deliberate means that an operator has trimmed a mirror that does not protect a whole site.
 	Deliberate bool `json:"deliberate,omitempty"`
@@ -45,7 +45,7 @@ func (c SourceCheck) Risks() (risks []Risk) {
 	if t := c.Trimmed; t.Records > 0 {
 		what := fmt.Sprintf("the source's oldest %s, which a trim or the size limit has deleted from the mirror", words.Plural(t.Records, "record"))
 		if !t.isUsual() {
-			what += ": create the mirror again with a higher size limit, or trim the source too"
+			what += ": trim the source too, or see 'Trims and size limits' in the manual's page on mirrors"
 		}
 		risks = append(risks, Risk{Effect: RiskLoses, What: what, Records: t.Records, Routine: t.isUsual()})
 	}

@@ -39,6 +39,7 @@ func Inventory(c *operation.Call, survey Survey, name string) (*source.Inventory
 		MirrorID:        v.Mirror.GetId(),
 		RecoveryAgeMs:   recoveryAgeMs(v, c.Clock.NowMs()),
 		MaxBytes:        metadata.SizeLimit(v.Stream),
+		WithinLimit:     v.LastTrim.GetForMaxBytes() == 0,
 		FanOutConsumers: []string{},
 		HasPolicy:       v.Policy != "" && w.seesAll(mirrorcheck.MissingPolicy),
 		Hidden:          slices.DeleteFunc(mirrorcheck.MissingKinds(), w.seesAll),

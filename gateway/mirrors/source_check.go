@@ -135,6 +135,12 @@ func compareOldest(c *operation.Call, t leaders.Target, from *source.Stream) (re
 		result.SourceDeletes = slices.Contains(sourceDeletes, true)
 		result.Deliberate = !v.Mirror.CoversRole && v.LastTrim.GetForMaxBytes() == 0
 	}
+	if result.SourceDeletes && v.LastTrim.GetForMaxBytes() != 0 { // expiry at the source does not excuse the mirror's limit
+		inventory, err := from.Inventory(ctx)
+		if err == nil && (inventory.WithinLimit || inventory.MaxBytes == 0) {
+			result.SourceDeletes = false
+		}
+	}
 	return result, cmp.Or(errs...)
 }
 

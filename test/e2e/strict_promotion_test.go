@@ -117,3 +117,24 @@ func TestDrillAndPromotionCompareTheOldestRecords(t *testing.T) {
 	b.expectExit(strictPromotion, 1, loss, "nothing was promoted")
 	b.expectExit("mirror promote orders --yes --json", 0, "warning: orders: "+loss, `"`+loss)
 }
+
+func TestDrillToleratesNoLossToALimitThatTheSourceFits(t *testing.T) {
+	t.Parallel()
+	const total = 42
+	a := startSite(t, "--stream", "orders:1")
+	b := startMirrorSite(t, a.Endpoint(), "--compression=off")
+	a.put("orders", "gone", 1)
+	a.trim("orders", nextSecond())
+	b.run(mirrorAll)
+	for range total {
+		data := []byte("reading-" + strings.Repeat("x", 100<<10))
+		_, err := a.k.PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: new("orders"), PartitionKey: new("k"), Data: data})
+		must(t, err)
+	}
+	b.catchUp("orders")
+	for _, s := range []*site{a, b} {
+		s.run("stream retention orders --max-size 4MiB --yes")
+	}
+	b.awaitFewer("orders", "reading", total)
+	b.expectExit("mirror promote --all --dry-run", 1, "the source's oldest")
+}

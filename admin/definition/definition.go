@@ -146,6 +146,12 @@ func (s Set) KMSKey() string {
 	return r.Stream.KMSKey
 }
 
+// MaxBytes returns the stream's size limit, or 0.
+func (s Set) MaxBytes() int64 {
+	r, _ := s.Find(KindStream, "")
+	return r.Stream.MaxBytes
+}
+
 // Title returns the resource's kind and name.
 func (r Resource) Title() string {
 	if r.Name == "" {

@@ -15,6 +15,8 @@ type Discards struct {
 	GapsUnknown bool `json:"gapsUnknown"`
 	// FencedMs identifies the fence under which the shards' ranges are valid. It is 0 unless the caller has asked for them.
 	FencedMs int64 `json:"fencedMs,omitempty"`
+	// LowerLimit means that the mirror would inherit a size limit below that of its source.
+	LowerLimit bool `json:"lowerLimit,omitempty"`
 	// Relation is empty if the gateway runs a release before 1.4.0.
 	Relation Relation `json:"relation,omitempty"`
 }

@@ -117,6 +117,10 @@ func compare(c *operation.Call, t leaders.Target, from *source.Stream, mirror *p
 	if err != nil {
 		return nil, cannotMirror(c, http.StatusFailedDependency, err)
 	}
+	if t.Stream.MaxBytes > 0 {
+		inventory, _ := from.Inventory(c.Context()) // a source that reports no limit counts as unlimited
+		discards.LowerLimit = metadata.Tightens(inventory.MaxBytes, t.Stream.MaxBytes)
+	}
 	discards.DeadLetters, err = countDeadLetters(c, t)
 	if err != nil {
 		return nil, cannotMirror(c, http.StatusServiceUnavailable, err)

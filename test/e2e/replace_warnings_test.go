@@ -215,3 +215,21 @@ func TestUndoAtTheSourceBreaksItsMirror_M7(t *testing.T) {
 	b.awaitRecords("orders", 10)
 	b.warnsOf(protect+" --strict", "!broken")
 }
+
+func TestReplacementDoesNotInheritALowerLimitSilently(t *testing.T) {
+	t.Parallel()
+	a, b := newFailoverSites(t)
+	a.run("stream create orders --shards 1")
+	a.run("stream retention orders --max-size 1MiB --yes")
+	a.run("stream protect orders") // or the cluster would purge it once the mirror has caught up
+	b.mirror("orders")
+	b.run("mirror promote orders --force --yes")
+	b.run("stream retention orders --max-size 8MiB --yes")
+	a.run("stream fence orders")
+	replace := replaceAndSave + t.TempDir() + " --strict"
+	a.expectExit(replace, 1, "inherits a size limit below")
+	a.expectExit(replace+" --with-settings", 0, "the size limit of the stream")
+
+	a.stderrOf("stream undelete orders --as old --broker " + a.GRPC)
+	must(t, lacks(a.run("stream retention old"), "8MiB")) // the limit rose before the replacement
+}

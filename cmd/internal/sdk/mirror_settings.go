@@ -101,6 +101,13 @@ func (c *SettingsCopy) Create(ctx context.Context, settings MirrorSettings) (_ *
 	if c.Sites.Local.KMSKey() == "" { // otherwise the mirror inherits the key of the stream that it replaces
 		settings.KMSKey = cmp.Or(settings.KMSKey, c.Sites.Source.KMSKey())
 	}
+	// The mirror inherits the old stream's size limit, which must not delete copies if the command ends before its next step.
+	if limit := c.Sites.Source.MaxBytes(); c.Replaces && metadata.Tightens(limit, c.Sites.Local.MaxBytes()) {
+		if err := c.copySizeLimit(ctx, limit); err != nil {
+			return nil, nil, fmt.Errorf("cannot raise the size limit to that of the source: %w", err)
+		}
+		c.Copied = append(c.Copied, mirrorcheck.MirrorDifference{Kind: definition.KindStream, Settings: []string{definition.SizeLimit}}.Title())
+	}
 	made, warnings, err := c.Mirror.Create(ctx, settings)
 	warnings = slices.DeleteFunc(warnings, func(w string) bool { return !strings.Contains(w, mirrorcheck.SkipsTable) })
 	if err != nil || c.loadMirror(ctx) != nil {

@@ -77,6 +77,10 @@ func (p plannedMirror) replacementWarnings() (warnings []string) {
 			"If your clients use this site, run 'shardstream stream unfence %[1]s' instead, and replace the stream at the other site",
 			p.Stream, doubt, cmp.Or(p.Discards.String(), "no record that the source lacks")))
 	}
+	if p.Discards.LowerLimit && p.settings == nil {
+		warnings = append(warnings, "stream "+p.Stream+": the mirror inherits a size limit below that of the source, which can delete "+
+			"copied records. Raise the limit first, or add --with-settings")
+	}
 	if p.Discards.GapsUnknown {
 		warnings = append(warnings, "stream "+p.Stream+": the source does not report whether its copy has gaps, so the records in gaps "+
 			"are neither counted nor saved; upgrade its gateways to count them")

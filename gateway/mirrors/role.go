@@ -33,6 +33,8 @@ type RoleStream struct {
 	Source string `json:"source"`
 	Mirror string `json:"mirror,omitempty"` // the name of its mirror
 	Taken  bool   `json:"taken,omitempty"`  // it has no mirror, and a stream of this cluster has its name
+	// Fenced means that a fenced stream of this cluster has its name, and is not its mirror.
+	Fenced bool `json:"fenced,omitempty"`
 }
 
 // TrackRoleStreams lists the streams that a role may mirror, so that the caller can create the missing mirrors. Unless dryRun
@@ -73,8 +75,11 @@ func TrackRoleStreams(c *operation.Call, roles *deliveryroles.Set, role string, 
 	}
 	all := []RoleStream{}
 	for _, name := range names {
-		mirror := mirrorOf[name]
-		all = append(all, RoleStream{Source: name, Mirror: mirror, Taken: mirror == "" && m.StreamByName(name) != nil})
+		s := RoleStream{Source: name, Mirror: mirrorOf[name]}
+		if local := m.StreamByName(name); local != nil {
+			s.Taken, s.Fenced = s.Mirror == "", local.Mirror == nil && local.FencedMs != 0
+		}
+		all = append(all, s)
 	}
 	return all, nil
 }

@@ -233,3 +233,13 @@ func TestReplacementDoesNotInheritALowerLimitSilently(t *testing.T) {
 	a.stderrOf("stream undelete orders --as old --broker " + a.GRPC)
 	must(t, lacks(a.run("stream retention old"), "8MiB")) // the limit rose before the replacement
 }
+
+func TestReplacementWarnsOfAMirrorWithAnotherName(t *testing.T) {
+	t.Parallel()
+	a, b := newFailoverSites(t)
+	a.run("stream create orders --shards 1")
+	b.run("stream create orders --shards 1")
+	a.mirror("orders-mirror", "--source orders")
+	a.run("stream fence orders")
+	a.expectExit(replaceAndSave+t.TempDir()+" --strict", 1, "stream orders is not replaced", "mirror orders-mirror")
+}

@@ -139,6 +139,7 @@ type RoleStream struct {
 	Source string
 	Mirror string // empty if it has none
 	Taken  bool   // it has no mirror, and a stream of the cluster has its name
+	Fenced bool   // a fenced stream of the cluster has its name
 }
 
 // TrackRoleStreams lists the streams of a role's source. Unless dryRun is set, the role's mirrors then report each stream without a mirror.

@@ -61,7 +61,7 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 		names[i] = cmp.Or(s.Mirror, s.Source)
 	}
 	protect := c.protector(e, client)
-	brokenWarnings := make([][]string, len(streams))
+	existingWarnings := make([][]string, len(streams))
 	failures := c.eachMirror(e, client, names, createWidth, "checked", func(ctx context.Context, i int, m sdk.Mirror) (err error) {
 		plan[i] = plannedMirror{Stream: m.Name, Action: creates}
 		if c.WithSettings {
@@ -74,7 +74,7 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 		switch {
 		case streams[i].Mirror != "":
 			plan[i].Action = exists
-			brokenWarnings[i] = brokenMirrorWarnings(ctx, m)
+			existingWarnings[i] = append(brokenMirrorWarnings(ctx, m), c.skippedReplacementWarnings(streams[i])...)
 		case streams[i].Taken && !c.Replace:
 			return errNameTaken
 		case streams[i].Taken:
@@ -84,7 +84,7 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 		return err
 	})
 	plan = withoutFailed(plan, failures)
-	if err := c.warn(e, slices.Concat(brokenWarnings...)); err != nil {
+	if err := c.warn(e, slices.Concat(existingWarnings...)); err != nil {
 		return err
 	}
 	if err := c.confirmSizeLimits(e, client, plan); err != nil {

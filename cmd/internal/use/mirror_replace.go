@@ -9,6 +9,7 @@ import (
 
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
 )
 
@@ -86,4 +87,13 @@ func (p plannedMirror) replacementWarnings() (warnings []string) {
 			"are neither counted nor saved; upgrade its gateways to count them")
 	}
 	return warnings
+}
+
+// skippedReplacementWarnings returns a warning if a mirror with another name keeps a fenced stream from being replaced.
+func (c *mirrorCreateCmd) skippedReplacementWarnings(s sdk.RoleStream) []string {
+	if !c.Replace || !s.Fenced {
+		return nil
+	}
+	return []string{fmt.Sprintf("stream %s is not replaced, and gets none of its source's records, because mirror %s already copies that source. "+
+		"Export what you need from that mirror, delete it, and repeat the command", s.Source, s.Mirror)}
 }

@@ -86,7 +86,7 @@ func undoWarnings(ctx context.Context, v *health.View, old, mirror *metadata.Str
 
 // recoveryAdvice says how to bring back the mirror that an undo deletes.
 func recoveryAdvice(m *metadata.View, mirror *metadata.Stream, name string) string {
-	advice := fmt.Sprintf("run 'shardstream stream undelete --id %d --as %.120s-mirror'", mirror.Id, name)
+	advice := fmt.Sprintf("run 'shardstream stream undelete --id %d --as %.120s-mirror', export them, and remove that copy", mirror.Id, name)
 	needsItsName := len(mirror.DataKeys) > 0 || mirror.Policy != ""
 	if needsItsName && metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureRenameReplaced) != nil {
 		return "finish the cluster's upgrade to release 1.4.0 or later, and then " + advice

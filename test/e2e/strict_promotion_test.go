@@ -126,10 +126,13 @@ func TestDrillToleratesNoLossToALimitThatTheSourceFits(t *testing.T) {
 	a.put("orders", "gone", 1)
 	a.trim("orders", nextSecond())
 	b.run(mirrorAll)
-	for range total {
+	for i := range total {
 		data := []byte("reading-" + strings.Repeat("x", 100<<10))
 		_, err := a.k.PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: new("orders"), PartitionKey: new("k"), Data: data})
 		must(t, err)
+		if i < 3 { // a limit trims whole batches
+			b.awaitRecords("orders", i+1)
+		}
 	}
 	b.catchUp("orders")
 	for _, s := range []*site{a, b} {

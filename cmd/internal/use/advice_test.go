@@ -31,6 +31,11 @@ var indirectAdvice = map[string]string{
 	"putPreview.add":             "stderr",
 	"queueRow.setBacklog":        "stderr, or queueDetails.print",
 	"streamDeleteCmd.obstacles":  "an error",
+
+	"brokenMirrorWarnings":              "lossFlags.warn",
+	"plannedMirror.replacementWarnings": "lossFlags.warn",
+	"recoveryAdvice":                    "lossFlags.warn",
+	"undoWarnings":                      "lossFlags.warn",
 }
 
 // TestAllAdviceNamesItsCluster fails if a command can print a suggested command without the flags of its cluster.

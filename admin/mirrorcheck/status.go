@@ -250,17 +250,18 @@ func (m *Mirror) findTroubles(attended bool) {
 		m.Troubles = append(m.Troubles, lag.Trouble{Reason: reason, What: fmt.Sprintf(what, args...), Do: do})
 	}
 	status := "shardstream mirror status " + m.Stream
+	keep := "keep its records, which may be the only copy, with: shardstream mirror promote " + m.Stream + " --force; " +
+		"if you do not need them, delete the stream and create the mirror again"
 	limit := m.limitSeconds()
 	length := func(seconds float64) time.Duration { return time.Duration(seconds) * time.Second }
 	failing := slices.IndexFunc(m.Tables, func(t MirrorTable) bool { return t.Error != "" })
 	old := slices.IndexFunc(m.Tables, func(t MirrorTable) bool { return t.AgeSeconds > limit && t.Error == "" })
 	switch {
 	case m.State == MirrorBroken && m.Resumable:
-		add(lag.Broken, "if the source has the copied history again: shardstream mirror update "+m.Stream+" --resume; otherwise delete the stream "+
-			"and create the mirror again, or keep its records with: shardstream mirror promote "+m.Stream+" --force", "has stopped: %s", m.Broken)
+		add(lag.Broken, "if the source has the copied history again: shardstream mirror update "+m.Stream+" --resume; otherwise "+keep,
+			"has stopped: %s", m.Broken)
 	case m.State == MirrorBroken:
-		add(lag.Broken, "delete the stream and create the mirror again, or keep its records with: shardstream mirror promote "+m.Stream+" --force",
-			"has stopped permanently: %s", m.Broken)
+		add(lag.Broken, keep, "has stopped permanently: %s", m.Broken)
 	case m.State != MirrorCopying:
 	case m.Problem != "":
 		add(lag.Unattended, "bring back the brokers of the lease store", "has an unknown state: %s", m.Problem)

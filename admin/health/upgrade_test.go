@@ -87,7 +87,9 @@ func TestFiltersThatThePreviousReleaseMisreads(t *testing.T) {
 }
 
 func TestUpgradeNamesTheReleasesForARollback(t *testing.T) {
-	for level, want := range map[uint32]string{11: "[1.0.0 1.1.0 1.2.0]", 12: "[1.1.0 1.2.0]", 13: "[1.2.0]", metadata.FeatureLevel: "[]"} {
+	for level, want := range map[uint32]string{
+		11: "[1.0.0 1.1.0 1.2.0 1.3.0]", 12: "[1.1.0 1.2.0 1.3.0]", 13: "[1.2.0 1.3.0]", 14: "[1.3.0]", metadata.FeatureLevel: "[]",
+	} {
 		v := updating("hhh")
 		for _, b := range v.Meta.Brokers {
 			b.FeatureLevel = level

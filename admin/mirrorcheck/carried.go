@@ -53,7 +53,9 @@ func (s MirrorStandby) carriedRisk() Risk {
 	case s.Carried == CarriedPartial:
 		r.What += s.withoutCounterpartFix()
 	default:
-		r.What, r.Routine = "only the work that "+s.Title()+" had not checkpointed before the replacement", true
+		r.Effect, r.Routine, r.Unverified = RiskUnknown, true, true
+		r.What = "whether " + s.Title() + " should resume, because the source does not have it. If you deleted it there, delete it here too. " +
+			"Otherwise omit --strict: it " + s.Carried.Text()
 	}
 	return r
 }

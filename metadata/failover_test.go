@@ -197,7 +197,7 @@ func TestReplacedStreamWithAPolicyGetsAnotherNameOnlyAfterTheUpgrade(t *testing.
 	w.refuses(stream.Invalid, rename)
 	upgradeTo(FeatureRenameReplaced)
 	w.must(rename)
-	if s := w.s.StreamByName("other"); s.GetId() != old || s.GetPolicy() != "" {
+	if s := w.s.StreamByName("other"); s.GetId() != old || s.GetPolicy() != LockedPolicy {
 		t.Errorf("got %v", s)
 	}
 }

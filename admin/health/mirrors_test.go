@@ -33,7 +33,7 @@ func TestTroublesOfMirrorsLeaveTheClusterHealthy(t *testing.T) {
 	mirror.Broken = "the source is a new stream"
 	expect(true, true, "is unknown", "mirror "+s.Name+" has stopped: the source is a new stream; if the source has the copied history again")
 	mirror.Broken = "this cluster was restored"
-	expect(true, true, "is unknown", "mirror "+s.Name+" has stopped permanently: this cluster was restored; delete the stream")
+	expect(true, true, "is unknown", "mirror "+s.Name+" has stopped permanently: this cluster was restored; keep its records")
 
 	totals := &pb.LagTotals{HasTroubles: true}
 	mirror.Broken, v.Nodes[v.Meta.Brokers[1].NodeId].Status.Lag = "", totals

@@ -294,7 +294,7 @@ func runReadModel(t *testing.T, seed uint64) {
 	f.onTail = func(string, *pb.TailRequest) stream.Kind { return fails() }
 	g, err := New(Config{
 		Cluster: f, Data: f.data, WatchSilence: time.Hour, KeyProvider: &testProvider{}, NoConsole: true,
-		SubscriptionLife: 10 * time.Second, SubscriptionBeat: time.Second,
+		SubscriptionLife: 10 * time.Second, SubscriptionBeat: time.Second, FanOutInterval: 100 * time.Millisecond,
 	}, nil)
 	must(t, err)
 	w.handler = g.Handler()

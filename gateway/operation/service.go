@@ -86,7 +86,7 @@ func (s *Service) connect() {
 	}
 	s.Tokens = token.NewSealer(s.Clock, s.Log)
 	s.ReadMemory = readmemory.New(cfg.MemoryPlan())
-	s.Tails = tails.NewClient(s.Leaders, s.ReadMemory.Feeds)
+	s.Tails = tails.NewClient(s.Leaders, s.ReadMemory.Feeds, cfg.FanOutInterval)
 	countKeyCall := func(call, outcome string) { s.Metrics.KeyCalls.WithLabelValues(call, outcome).Inc() }
 	s.Keys = kms.StreamKeys{Keys: kms.NewKeys(cfg.KeyProvider, cfg.Now, countKeyCall), UpToDate: s.Metacache.Linearizable}
 }

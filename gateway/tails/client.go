@@ -8,6 +8,7 @@ import (
 	"context"
 	"io"
 	"sync"
+	"time"
 
 	"shardstream/gateway/leaders"
 	"shardstream/internal/membudget"
@@ -18,10 +19,10 @@ import (
 
 // A Client has the streams of a gateway. It opens them on demand.
 type Client struct {
-	leaders *leaders.Client
-	memory  *membudget.Budget // for the batches that readers hold
-	pacer   *pacer
-	running sync.WaitGroup // the goroutines of the links
+	leaders  *leaders.Client
+	memory   *membudget.Budget // for the batches that readers hold
+	interval time.Duration     // between the events of a busy reader
+	running  sync.WaitGroup    // the goroutines of the links
 
 	mu     sync.Mutex
 	links  map[linkKey]*link
@@ -38,9 +39,9 @@ var (
 	errOutdated = stream.Errorf(stream.Unavailable, "tails", "the broker has restarted or was removed")
 )
 
-// NewClient returns a client. The caller must call Close.
-func NewClient(leaders *leaders.Client, memory *membudget.Budget) *Client {
-	return &Client{leaders: leaders, memory: memory, pacer: newPacer(), links: make(map[linkKey]*link)}
+// NewClient returns a client whose busy readers get one event per interval. The caller must call Close.
+func NewClient(leaders *leaders.Client, memory *membudget.Budget, interval time.Duration) *Client {
+	return &Client{leaders: leaders, memory: memory, interval: interval, links: make(map[linkKey]*link)}
 }
 
 // Close ends all streams. Their readers fail.

@@ -38,7 +38,7 @@ type link struct {
 	cursors    map[uint64]*cursor
 	lastID     uint64
 	urgent     map[*cursor]struct{} // cursors whose credit is not sent yet
-	paced      map[*cursor]struct{} // the same, for credits that wait for the pacer
+	paced      map[*cursor]struct{} // the same, for credits that wait for the end of the interval
 	pacedSince time.Time            // when the oldest of them was queued
 	closed     []uint64             // cursors that the broker still has
 }
@@ -171,7 +171,7 @@ func (l *link) take() (request *pb.TailsRequest, pause time.Duration) {
 	}
 	addAll(l.urgent)
 	if len(l.paced) > 0 && !l.isOlder {
-		pause = l.client.pacer.pause(l.pacedSince)
+		pause = l.client.interval - time.Since(l.pacedSince)
 	}
 	if pause <= 0 {
 		addAll(l.paced)
@@ -250,19 +250,12 @@ func withoutRecords(e *pb.TailEvent) *pb.TailEvent {
 // Replays resolve their own referrals, so that their disk reads run in parallel.
 func (l *link) deliver(deliveries []delivery) {
 	byFollower := make(map[string][]delivery)
-	events := 0
 	for _, d := range deliveries {
-		if !l.replay && gainsFromPause(d.event) {
-			events += len(d.cursors)
-		}
 		if r := d.event.Referral; r != nil && !l.replay {
 			byFollower[r.NodeId] = append(byFollower[r.NodeId], d)
 		} else {
 			d.post()
 		}
-	}
-	if !l.replay {
-		l.client.pacer.count(events)
 	}
 	for node, referred := range byFollower {
 		l.running.Go(func() { l.resolve(node, referred) })

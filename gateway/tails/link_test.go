@@ -11,7 +11,7 @@ import (
 )
 
 func newTestLink(memory int64) *link {
-	return newLink(NewClient(nil, membudget.New(memory)), new(pb.Broker), nil, false)
+	return newLink(NewClient(nil, membudget.New(memory), testInterval), new(pb.Broker), nil, false)
 }
 
 func addCursor(l *link, c credit) *cursor {
@@ -32,8 +32,8 @@ func TestPacedCreditsTravelTogether(t *testing.T) {
 		}
 		addCursor(l, credit{paced: true})
 		addCursor(l, credit{})
-		expect("at first", 1, minPause)
-		time.Sleep(minPause)
+		expect("at first", 1, testInterval)
+		time.Sleep(testInterval)
 		addCursor(l, credit{paced: true})
 		expect("after the pause", 2, 0)
 
@@ -97,7 +97,7 @@ func TestOnlyEventsOfSmallRecordsCausePauses(t *testing.T) {
 
 // A first credit must be small, because thousands of replays can start at once, and start on the live stream.
 func TestSizesOfCredits(t *testing.T) {
-	client := NewClient(nil, membudget.New(64<<20))
+	client := NewClient(nil, membudget.New(64<<20), testInterval)
 	expect := func(name string, r *Reader, atTip bool, bytes int, reserves bool) {
 		t.Helper()
 		if c, got := r.nextCredit(Position{AtTip: atTip}); c.maxBytes != bytes || got != reserves {

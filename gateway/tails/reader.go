@@ -53,6 +53,7 @@ type Reader struct {
 	cfg          ReaderConfig
 	tip, backlog membudget.Share
 	timer        *time.Timer
+	pace         pace
 
 	cursor     *cursor        // nil while disconnected
 	credited   bool           // the cursor has a credit
@@ -67,7 +68,7 @@ type Reader struct {
 // NewReader returns a reader that connects at the first call of Next. The caller must call Close.
 func (c *Client) NewReader(cfg ReaderConfig) *Reader {
 	return &Reader{
-		client: c, cfg: cfg, timer: time.NewTimer(time.Hour),
+		client: c, cfg: cfg, timer: time.NewTimer(time.Hour), pace: pace{interval: c.interval},
 		tip: c.memory.ForReader(cfg.Owner, true), backlog: c.memory.ForReader(cfg.Owner, false),
 	}
 }
@@ -142,7 +143,7 @@ func (r *Reader) grant(ctx context.Context, at Position, due time.Time) error {
 		}
 	}
 	if r.canContinue(at) {
-		c.paced = !r.endedEarly && !reserves
+		c.paced = r.pace.isBusy() && !r.endedEarly && !reserves
 	} else if err := r.connect(ctx, at); err != nil {
 		c.hold.Release()
 		return err
@@ -184,6 +185,9 @@ func (r *Reader) receive(at Position, due time.Time) (*pb.TailEvent, error) {
 		r.batchBytes = withMargin(int(e.NeedsBytes))
 	} else if bytes := shardread.EventBytes(e); bytes > 0 {
 		r.batchBytes = min(r.batchBytes, withMargin(bytes))
+	}
+	if !r.endedEarly && gainsFromPause(e) {
+		r.pace.count()
 	}
 	r.readAhead(at)
 	if e.Referral != nil {

@@ -45,7 +45,7 @@ func (b scriptedBroker) serve(call grpc.BidiStreamingServer[pb.TailsRequest, pb.
 
 // scriptedCursor returns a cursor on a running link.
 func scriptedCursor(t *testing.T, deliveries ...*pb.TailDelivery) *cursor {
-	client := NewClient(new(leaders.Client), membudget.New(1<<20))
+	client := NewClient(new(leaders.Client), membudget.New(1<<20), testInterval)
 	l := newLink(client, new(pb.Broker), scriptedBroker{deliveries: deliveries}, false)
 	client.links[linkKey{}] = l
 	client.running.Go(l.run)
@@ -71,7 +71,7 @@ func TestPacedCreditsGetEventsUntilTheStreamBreaks(t *testing.T) {
 }
 
 func TestLinksEndWithTheirBrokers(t *testing.T) {
-	client := NewClient(nil, nil)
+	client := NewClient(nil, nil, testInterval)
 	for _, node := range []string{"forgotten", "removed", "restarted", "running"} {
 		client.links[linkKey{node: node}] = newLink(client, &pb.Broker{NodeId: node, Incarnation: 1}, nil, false)
 	}

@@ -25,6 +25,7 @@ import (
 	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/faults"
 	"shardstream/gateway/rejections"
+	"shardstream/gateway/tails"
 	"shardstream/internal/mtls"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -59,6 +60,8 @@ type gatewayFlags struct {
 	CORSOrigin     []string      `name:"cors-origin" placeholder:"ORIGIN" help:"Let web pages of these origins call the API, such as https://app.example.com. '*' allows all, as AWS does (default: none)."`
 
 	FailedBatchStatus string `enum:"200,503" default:"200" help:"HTTP status of a PutRecords call in which no record succeeded, unless all were throttled. With 200, the producer must retry the failed records. With 503, its SDK retries the call, and the retry is deduplicated."`
+
+	FanOutInterval time.Duration `default:"100ms" help:"Time between the events of a busy fan-out subscription. Raise it if consumers need longer for each batch. 0 gives the lowest latency. At most 2s."`
 
 	memoryLimit, processMemory int64 // see fitMemory
 }
@@ -144,6 +147,9 @@ func (p *kinesisPort) open(e *cli.Env, f *gatewayFlags) error {
 			return cli.Usagef("--stream-metrics %q: want a stream's name, which may contain * and ?", pattern)
 		}
 	}
+	if f.FanOutInterval < 0 || f.FanOutInterval > tails.MaxInterval {
+		return cli.Usagef("--fan-out-interval %v: want a duration from 0 to %v", f.FanOutInterval, tails.MaxInterval)
+	}
 	service := connect.KeyService{Keyring: f.KMSKeyring, Endpoint: f.KMSEndpoint, Region: f.KMSRegion, DefaultKey: f.KMSDefaultKey}
 	keys, err := service.Open(e.Ctx, p.ownKeyring, e.Log)
 	if err != nil {
@@ -190,7 +196,7 @@ func (p *kinesisPort) open(e *cli.Env, f *gatewayFlags) error {
 		TransitionDelay: f.TransitionDelay, AwaitTransitions: f.TransitionDelay == 0,
 		RequestTimeout: f.RequestTimeout, MaxInFlight: f.MaxInFlight, CORSOrigins: f.CORSOrigin, Credentials: credentials,
 		SigningRegion: f.AuthRegion, StreamMetrics: f.StreamMetrics, Logger: e.Log, MemoryLimit: f.memoryLimit,
-		MaxConnections: f.MaxConnections, ProcessMemory: f.processMemory,
+		MaxConnections: f.MaxConnections, ProcessMemory: f.processMemory, FanOutInterval: f.FanOutInterval,
 	}
 	p.config.NoConsole, p.config.ConsoleHosts, p.config.Version = f.Console == "off", f.ConsoleHost, e.Build.Short()
 	p.config.Support, p.config.Tracer = e.Support, e.Tracer

@@ -15,8 +15,8 @@ import (
 const shareFactor = 3
 
 // Budget limits the total bytes that requests hold in memory. If too few bytes are free, callers
-// wait. The owner that holds the least goes first, and its callers go in order of arrival. The
-// budget's own methods act for the owner "", who may use everything.
+// wait. The owner that holds the least goes first, and within it the part that holds the least. A part's
+// callers go in order of arrival. The budget's own methods act for the owner "", who may use everything.
 type Budget struct {
 	Share
 	Size int64 // total bytes; never changes
@@ -24,8 +24,9 @@ type Budget struct {
 	mu struct {
 		sync.Mutex
 		used    int64
-		held    map[string]int64      // by owner, except ""
-		waiters map[string]*list.List // by owner; elements are *budgetWaiter, and no list is empty
+		held    map[string]int64            // by owner, except ""
+		parts   map[string]map[string]int64 // bytes by owner and part; no map is empty
+		waiters map[Share]*list.List        // elements are *budgetWaiter, and no list is empty
 	}
 }
 
@@ -33,6 +34,7 @@ type Budget struct {
 type Share struct {
 	budget *Budget
 	owner  string
+	part   string // "" for the whole share
 }
 
 type budgetWaiter struct {
@@ -44,12 +46,14 @@ type budgetWaiter struct {
 func New(size int64) *Budget {
 	b := &Budget{Size: size}
 	b.Share = b.For("")
-	b.mu.held, b.mu.waiters = make(map[string]int64), make(map[string]*list.List)
+	b.mu.held = make(map[string]int64)
+	b.mu.parts = make(map[string]map[string]int64)
+	b.mu.waiters = make(map[Share]*list.List)
 	return b
 }
 
 // For returns the share of an owner, such as an access key or an address.
-func (b *Budget) For(owner string) Share { return Share{b, owner} }
+func (b *Budget) For(owner string) Share { return Share{budget: b, owner: owner} }
 
 // TryAcquire reserves n bytes without waiting, and reports whether it
 // succeeded.
@@ -72,7 +76,14 @@ func (s Share) Has(n int64) bool {
 
 func (s Share) hasLocked(n int64) bool {
 	next, queue := s.budget.nextLocked()
-	return (queue == nil || s.heldLocked() < next.heldLocked()) && s.fitsLocked(n)
+	return (queue == nil || s.precedesLocked(next)) && s.fitsLocked(n) && !s.isPartFullLocked()
+}
+
+func (s Share) precedesLocked(other Share) bool {
+	if held, otherHeld := s.heldLocked(), other.heldLocked(); held != otherHeld {
+		return held < otherHeld
+	}
+	return s.partHeldLocked() < other.partHeldLocked()
 }
 
 func (s Share) heldLocked() int64 { return s.budget.mu.held[s.owner] }
@@ -85,6 +96,7 @@ func (s Share) fitsLocked(n int64) bool {
 func (s Share) addLocked(n int64) {
 	b := s.budget
 	b.mu.used += n
+	s.addToPartLocked(n)
 	if s.owner == "" {
 		return
 	}
@@ -103,11 +115,11 @@ func (s Share) Acquire(ctx context.Context, n int64) error {
 		b.mu.Unlock()
 		return nil
 	}
-	if b.mu.waiters[s.owner] == nil {
-		b.mu.waiters[s.owner] = list.New()
+	if b.mu.waiters[s] == nil {
+		b.mu.waiters[s] = list.New()
 	}
 	w := &budgetWaiter{n: n, ready: make(chan struct{})}
-	place := b.mu.waiters[s.owner].PushBack(w)
+	place := b.mu.waiters[s].PushBack(w)
 	b.mu.Unlock()
 	select {
 	case <-w.ready:
@@ -127,9 +139,9 @@ func (s Share) Acquire(ctx context.Context, n int64) error {
 }
 
 func (s Share) dequeueLocked(place *list.Element) {
-	queue := s.budget.mu.waiters[s.owner]
+	queue := s.budget.mu.waiters[s]
 	if queue.Remove(place); queue.Len() == 0 {
-		delete(s.budget.mu.waiters, s.owner)
+		delete(s.budget.mu.waiters, s)
 	}
 }
 
@@ -143,10 +155,10 @@ func (s Share) Release(n int64) {
 	s.budget.mu.Unlock()
 }
 
-// nextLocked returns the waiting owner that holds the least. The queue is nil if nobody waits.
+// nextLocked returns the waiting share that goes first, or a nil queue. It skips full parts, so that they block nobody.
 func (b *Budget) nextLocked() (next Share, queue *list.List) {
-	for owner, q := range b.mu.waiters {
-		if s := b.For(owner); queue == nil || s.heldLocked() < next.heldLocked() {
+	for s, q := range b.mu.waiters {
+		if (queue == nil || s.precedesLocked(next)) && !s.isPartFullLocked() {
 			next, queue = s, q
 		}
 	}

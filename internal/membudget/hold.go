@@ -46,6 +46,9 @@ func (h *Hold) Release() {
 	h.bytes = 0
 }
 
+// IsContended reports whether the reservation holds bytes of a budget for which callers are waiting.
+func (h *Hold) IsContended() bool { return h.bytes > 0 && h.share.budget.Waiting() > 0 }
+
 // Holds collects reservations that end together. The zero value holds nothing.
 type Holds struct{ all []Hold }
 

@@ -545,23 +545,6 @@ func (e *env) awaitTails(n int) {
 	eventually(e.t, fmt.Sprint(n, " tails are open"), func() bool { return e.broker.openTails() == n })
 }
 
-// TestSlowSubscriberIsCutOff checks that the gateway disconnects a subscriber that stops reading,
-// once the network buffers are full.
-func TestSlowSubscriberIsCutOff(t *testing.T) {
-	overAll(t, func(t *testing.T, e *env) {
-		id := e.create("s", 1)
-		e.broker.fill(t, id, 20)
-		s := e.subscribe(e.consumer("c", id), shard0, "TRIM_HORIZON", nil)
-		e.awaitTails(0)
-		if err := e.g.service.ReadMemory.LargeEvents.Acquire(t.Context(), e.g.service.ReadMemory.LargeEvents.Size); err != nil { // succeeds once the subscription has released its memory
-			t.Fatal(err)
-		}
-		s.stop()
-	}, func(c *Config, _ *fakeBroker) {
-		c.BodyGrace, c.BodyRate, c.SubscriptionBeat = 500*time.Millisecond, 1<<30, time.Millisecond
-	})
-}
-
 // TestLargeBatchIsSplitIntoEvents checks that the gateway splits a large batch into events of at most
 // 1 MiB, in order.
 func TestLargeBatchIsSplitIntoEvents(t *testing.T) {

@@ -33,6 +33,7 @@ import (
 //   - The last event of a closed shard has ChildShards and no records.
 //   - After five minutes the event stream ends cleanly, and the client
 //     subscribes again.
+//   - A client may pause until then, unless other subscriptions need its memory.
 //   - Only an ACTIVE consumer may subscribe. If the consumer or the stream is
 //     deleted, the event stream ends with ResourceNotFound.
 //   - If the caller loses its key or its right, the event stream ends cleanly
@@ -98,7 +99,7 @@ func subscribeToShard(c *operation.Call) *kinesis.Error {
 		s.close()
 		return failure
 	}
-	c.Events = &transport.Events{Silence: c.Config.SubscriptionBeat + tails.Grace, Run: s.run}
+	c.Events = &transport.Events{Run: s.run, CheckStall: s.checkStall, Disconnected: s.reportDisconnect}
 	return nil
 }
 
@@ -145,6 +146,7 @@ type subscription struct {
 	c        *operation.Call
 	consumer *pb.ConsumerRef
 	arn      string
+	part     string // of the access key's memory; each host of a consumer has its own
 	metrics  *metrics.Consumer
 	reader   *tails.Reader
 	ctx      context.Context // ends on disconnect, on shutdown, or after SubscriptionLife
@@ -158,6 +160,7 @@ type subscription struct {
 	pending *pb.TailEvent // the leader's message, until the client has all its records
 	ended   bool          // the leader has reported the end of the shard
 	refusal *kinesis.Error
+	hold    membudget.Hold // for the event that the client is reading
 
 	tip   shardread.Tip // from the leader's latest message
 	atTip bool          // the last event was not far behind
@@ -169,9 +172,10 @@ type subscription struct {
 
 func newSubscription(c *operation.Call, t leaders.Target, ref *pb.ConsumerRef, arn string, from stream.Offset) *subscription {
 	s := &subscription{c: c, t: t, consumer: ref, arn: arn, next: from}
+	s.part = arn + " " + c.From.Addr().String()
 	s.metrics = c.Metrics.OfConsumer(t.Stream.Name, ref.Name)
 	s.reader = c.Tails.NewReader(tails.ReaderConfig{
-		Shard: t.ID(), Owner: c.Owner, MaxSilence: c.Config.SubscriptionBeat, Subscription: s.identity, Stays: s.stays,
+		Shard: t.ID(), Owner: c.Owner, Part: s.part, MaxSilence: c.Config.SubscriptionBeat, Subscription: s.identity, Stays: s.stays,
 	})
 	s.ctx, s.cancel = context.WithTimeout(c.Client, c.Config.SubscriptionLife)
 	s.unhook = context.AfterFunc(c.Draining, s.cancel)
@@ -245,8 +249,7 @@ func (s *subscription) run(w *transport.EventWriter) {
 		if m, failure = s.look(); failure != nil {
 			break
 		}
-		consumer := permission.ResourceRef{Stream: address.Stream{Name: s.t.Stream.Name, Account: s.t.Account}, Consumer: s.consumer}
-		if s.c.Reauthorize(consumer, s.t.Metadata) != nil {
+		if !s.isAuthorized() {
 			return
 		}
 		if s.pending != nil {
@@ -293,6 +296,11 @@ func (s *subscription) run(w *transport.EventWriter) {
 	if failure != nil && s.ctx.Err() == nil {
 		w.Write(transport.ExceptionFrame(failure))
 	}
+}
+
+func (s *subscription) isAuthorized() bool {
+	consumer := permission.ResourceRef{Stream: address.Stream{Name: s.t.Stream.Name, Account: s.t.Account}, Consumer: s.consumer}
+	return s.c.Reauthorize(consumer, s.t.Metadata) == nil
 }
 
 // look updates s.t from the current metadata. It returns an error if the
@@ -393,15 +401,14 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 		if size+raw > largeEvent {
 			budget = s.c.ReadMemory.LargeEvents
 		}
-		var hold membudget.Hold
 		waiting, cancel := context.WithDeadline(s.ctx, w.Spoke.Add(s.c.Config.SubscriptionBeat))
-		err := hold.Set(waiting, budget.ForReader(s.c.Owner, s.atTip), transport.BufferSize(size)+int64(raw))
+		err := s.hold.Set(waiting, budget.ForReader(s.c.Owner, s.atTip).Part(s.part), transport.BufferSize(size)+int64(raw))
 		cancel()
 		if err != nil { // no memory is free; send an empty event and retry
 			s.speak(w)
 			return nil
 		}
-		defer hold.Release()
+		defer s.hold.Release()
 	}
 	if run.Uncompressed > 0 {
 		if run, err = stored.Open(run.From, limits, decrypt); err != nil {

@@ -441,6 +441,7 @@ var consumerLabels = []string{"stream", "consumer"}
 type consumerVecs struct {
 	open                                        *prometheus.GaugeVec
 	begun, events, records, bytes, rateExceeded *prometheus.CounterVec
+	disconnects                                 *prometheus.CounterVec
 	behind                                      *prometheus.GaugeVec
 }
 
@@ -458,18 +459,20 @@ func newConsumerVecs() consumerVecs {
 		records:      counter("subscribe_records_total", "Records written to subscriptions."),
 		bytes:        counter("subscribe_bytes_total", "Bytes of data and partition keys written to subscriptions."),
 		rateExceeded: counter("subscribe_rate_exceeded_total", "Calls of SubscribeToShard refused because the consumer called too often."),
+		disconnects:  counter("subscribe_slow_disconnects_total", "Subscriptions that were disconnected while their client was not reading."),
 		behind:       gauge("subscribe_behind_seconds", "How far behind now the latest event of a consumer ended, 0 at the tip."),
 	}
 }
 
 // counts returns all vectors except behind.
 func (v consumerVecs) counts() []prometheus.Collector {
-	return []prometheus.Collector{v.open, v.begun, v.events, v.records, v.bytes, v.rateExceeded}
+	return []prometheus.Collector{v.open, v.begun, v.events, v.records, v.bytes, v.rateExceeded, v.disconnects}
 }
 
 type Consumer struct {
 	Open, Behind                                prometheus.Gauge
 	Begun, Events, Records, Bytes, RateExceeded prometheus.Counter
+	Disconnects                                 prometheus.Counter
 }
 
 // OfConsumer returns the series of a consumer, and creates them on first use.
@@ -491,6 +494,7 @@ func (m *Metrics) OfConsumer(stream, consumer string) *Consumer {
 			Open: v.open.WithLabelValues(labels...), Behind: behind.WithLabelValues(stream, consumer),
 			Begun: v.begun.WithLabelValues(labels...), Events: v.events.WithLabelValues(labels...), Records: v.records.WithLabelValues(labels...),
 			Bytes: v.bytes.WithLabelValues(labels...), RateExceeded: v.rateExceeded.WithLabelValues(labels...),
+			Disconnects: v.disconnects.WithLabelValues(labels...),
 		}
 		byName[consumer] = c
 		m.unchecked = append(m.unchecked, stream)

@@ -163,6 +163,7 @@ func answerRead(
 	var stored shardread.Response
 	held, about := 0, operation.SubjectOf(t)
 	atTip := c.ReadMemory.Tips.Has(t.ID(), i.Offset)
+	c.MemoryPart = memoryPart(atTip)
 	reads, large := c.ReadMemory.Reads.ForReader(c.Owner, atTip), c.ReadMemory.LargeBatch(c.Owner, atTip)
 	release := func() {
 		reads.Release(int64(held))
@@ -229,6 +230,14 @@ func answerRead(
 	}
 	c.Out = kinesis.AppendGetRecordsOutput(c.Out[:0], c.Format, &answer)
 	return run, answer.MillisBehindLatest, nil
+}
+
+// memoryPart separates the responses of live polls from those of a backlog, which slow clients can hold for minutes.
+func memoryPart(atTip bool) string {
+	if atTip {
+		return "tip"
+	}
+	return "backlog"
 }
 
 // holdRead reserves memory for a read, and returns how many records and bytes

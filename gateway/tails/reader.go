@@ -31,6 +31,7 @@ const (
 type ReaderConfig struct {
 	Shard      stream.ShardID
 	Owner      string        // whose share of the memory the events take
+	Part       string        // which part of that share
 	MaxSilence time.Duration // after which the leader sends an empty event
 	// Subscription identifies the reader each time it connects to a leader.
 	Subscription func() *pb.Subscription
@@ -69,7 +70,7 @@ type Reader struct {
 func (c *Client) NewReader(cfg ReaderConfig) *Reader {
 	return &Reader{
 		client: c, cfg: cfg, timer: time.NewTimer(time.Hour), pace: pace{interval: c.interval},
-		tip: c.memory.ForReader(cfg.Owner, true), backlog: c.memory.ForReader(cfg.Owner, false),
+		tip: c.memory.ForReader(cfg.Owner, true).Part(cfg.Part), backlog: c.memory.ForReader(cfg.Owner, false).Part(cfg.Part),
 	}
 }
 

@@ -89,19 +89,23 @@ func ExceptionFrame(e *kinesis.Error) []byte {
 // EventWriter writes an event stream to a client, and flushes after each frame.
 type EventWriter struct {
 	server *Server
+	events *Events
 	w      http.ResponseWriter
 	rc     *http.ResponseController
 	conn   *combiningConn
-	grace  time.Duration
+	stall  *stallWatch
 	Spoke  time.Time // when the last frame was written
-	by     time.Time // the current write deadline
 	Failed bool      // a write has failed
 }
 
 // Events is an answer in the form of an event stream.
 type Events struct {
-	Silence time.Duration // the longest time between two frames
-	Run     func(*EventWriter)
+	Run func(*EventWriter)
+	// CheckStall returns why the server must stop waiting for a client that does not read, or nil. The server calls it
+	// repeatedly while a Write is overdue. It runs in another goroutine, but Write does not return during the call.
+	CheckStall func() error
+	// Disconnected reports that a client has lost its event stream while it was not reading.
+	Disconnected func(reason error)
 }
 
 func (s *Server) serveEvents(w http.ResponseWriter, r *http.Request, e *Events) {
@@ -109,37 +113,41 @@ func (s *Server) serveEvents(w http.ResponseWriter, r *http.Request, e *Events) 
 	h["Content-Type"] = []string{contentTypeEventStream}
 	h["X-Accel-Buffering"] = []string{"no"} // nginx would hold events back until its buffer is full
 	ew := &EventWriter{
-		server: s, w: w, rc: http.NewResponseController(w),
+		server: s, events: e, w: w, rc: http.NewResponseController(w),
 		conn: new(combiningConn), // has no effect, for a request that did not come through the listener
-		// Allow for the silence between frames, because HTTP/2 resets even an idle
-		// stream at its write deadline.
-		grace: max(s.cfg.BodyGrace, 2*e.Silence),
 	}
+	ew.stall = &stallWatch{check: e.CheckStall, rc: ew.rc, interval: s.cfg.BodyGrace / stallChecksPerGrace}
 	if q, ok := r.Context().Value(connKey{}).(*quickConn); ok {
 		tcp.LimitUnsent(q.socket)
 		ew.conn = q.combiner
 	}
 	w.WriteHeader(http.StatusOK)
 	e.Run(ew)
+	if !ew.Failed {
+		_ = ew.rc.SetWriteDeadline(s.newPace().deadline(0)) // net/http still has to write the end of the response
+	}
 }
 
 // Write writes one frame. It returns false if the client has disconnected or
-// reads too slowly. The caller must then end the event stream.
+// Events.CheckStall has ended the wait. The caller must then end the event stream.
 func (w *EventWriter) Write(frame []byte) bool {
-	now := time.Now()
-	// The deadline disconnects a client that stops reading. It includes some
-	// slack, so that most writes need not move it.
-	by := pace{now, w.grace, w.server.cfg.BodyRate}.deadline(len(frame))
-	if left := w.by.Sub(by); left < 0 || left > w.grace {
-		w.by = by.Add(w.grace / 2)
-		_ = w.rc.SetWriteDeadline(w.by)
-	}
+	pace := w.server.newPace()
+	w.stall.start(pace.deadline(len(frame)))
 	w.conn.beginEvent()
 	_, err := w.w.Write(frame)
 	if err == nil {
 		err = w.rc.Flush()
 	}
 	err = cmp.Or(err, w.conn.endEvent())
+	reason := w.stall.stop()
+	// net/http closes an HTTP/2 connection that accepts no bytes for BodyGrace. This write may have begun within that time.
+	if reason == nil && err != nil && time.Since(pace.start) > pace.grace/2 {
+		reason = errClosedInStall
+	}
+	if reason != nil {
+		w.events.Disconnected(reason)
+		err = reason
+	}
 	if err != nil {
 		w.server.cfg.Log.Debug("cannot write an event to the client", "error", err)
 		w.Failed = true

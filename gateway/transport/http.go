@@ -62,6 +62,8 @@ type Request struct {
 	// held and large are the bytes that the answer has reserved from
 	// Config.Memory and Server.large.
 	held, large int64
+	// MemoryPart names the part of the owner's share that pays for the response. It must not change after Reserve.
+	MemoryPart string
 }
 
 // Host returns the host, with any port, that the client has asked for.
@@ -159,8 +161,8 @@ func (s *Server) serveRequest(w http.ResponseWriter, r *http.Request, p *peer, f
 func (c *Request) freeAnswer() {
 	PutBuffer(c.Out)
 	c.Out = nil
-	c.server.cfg.Memory.For(c.Owner).Release(c.held)
-	c.server.large.For(c.Owner).Release(c.large)
+	c.server.cfg.Memory.For(c.Owner).Part(c.MemoryPart).Release(c.held)
+	c.server.large.For(c.Owner).Part(c.MemoryPart).Release(c.large)
 	c.held, c.large = 0, 0
 }
 
@@ -173,13 +175,13 @@ func (c *Request) Reserve(ctx func() context.Context, n int) error {
 	c.freeAnswer() // waiting while holding memory could deadlock
 	if n > firstRead {
 		need := min(BufferSize(n), c.server.large.Size)
-		if err := c.server.acquire(ctx, c.server.large.For(c.Owner), need); err != nil {
+		if err := c.server.acquire(ctx, c.server.large.For(c.Owner).Part(c.MemoryPart), need); err != nil {
 			return err
 		}
 		c.large = need
 	}
 	need := min(BufferSize(n), c.server.cfg.Memory.Size)
-	if err := c.server.acquire(ctx, c.server.cfg.Memory.For(c.Owner), need); err != nil {
+	if err := c.server.acquire(ctx, c.server.cfg.Memory.For(c.Owner).Part(c.MemoryPart), need); err != nil {
 		return err
 	}
 	c.held = need
@@ -189,7 +191,7 @@ func (c *Request) Reserve(ctx func() context.Context, n int) error {
 
 // HasRoom reports whether a large answer of n bytes could be reserved without waiting.
 func (c *Request) HasRoom(n int) bool {
-	return c.server.large.For(c.Owner).Has(min(BufferSize(n), c.server.large.Size))
+	return c.server.large.For(c.Owner).Part(c.MemoryPart).Has(min(BufferSize(n), c.server.large.Size))
 }
 
 // maxDiscarded limits discardBody, as a multiple of Config.MaxBody.

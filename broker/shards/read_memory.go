@@ -65,6 +65,8 @@ func (h *Host) readShare(s *hosted, isRecent bool) membudget.Share {
 	return budget.For(strconv.FormatUint(uint64(s.Key().Shard.Stream), 10))
 }
 
+var errNoReadMemory = stream.Errorf(stream.Unavailable, "broker.Read", "other reads are using this broker's memory")
+
 func reserve(ctx context.Context, hold *membudget.Hold, share membudget.Share, bytes int) error {
 	if hold.TrySet(share, int64(bytes)) {
 		return nil
@@ -72,7 +74,7 @@ func reserve(ctx context.Context, hold *membudget.Hold, share membudget.Share, b
 	ctx, cancel := context.WithTimeout(ctx, readMemoryWait)
 	defer cancel()
 	if hold.Set(ctx, share, int64(bytes)) != nil {
-		return stream.Errorf(stream.Unavailable, "broker.Read", "other reads are using this broker's memory")
+		return errNoReadMemory
 	}
 	return nil
 }

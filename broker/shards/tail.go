@@ -2,6 +2,7 @@ package shards
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"shardstream/broker/replica"
@@ -227,6 +228,10 @@ func (t *tailReader) read(ctx context.Context, always bool, records int) (*pb.Ta
 	room := t.credit.maxBytes
 	q := boundedRead{from: t.from, maxRecords: records, maxBytes: min(room, maxTailBytes), knownFlags: t.knownFlags}
 	r, err := t.host.readBounded(ctx, h, q, &t.hold)
+	if errors.Is(err, errNoReadMemory) && records > 0 {
+		// Events that wait for a full link can hold the memory for long. The reader stays open, and learns that it is behind.
+		return t.read(ctx, true, 0)
+	}
 	if err != nil {
 		return nil, err
 	}

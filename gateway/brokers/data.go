@@ -31,8 +31,12 @@ type dataClient struct {
 
 func (p *Pool) dialData(address string) (*dataConn, error) {
 	var all []*grpc.ClientConn
-	for _, window := range []int32{streamWindow, streamWindow, streamWindow, rpc.TailWindow, rpc.TailWindow} {
-		conn, err := p.dial(address, grpc.WithInitialWindowSize(window))
+	liveActivity, replayActivity := newActivity(), newActivity()
+	smallWindow := grpc.WithInitialWindowSize(rpc.TailWindow)
+	for _, option := range []grpc.DialOption{
+		grpc.EmptyDialOption{}, p.reportingTo(liveActivity), p.reportingTo(replayActivity), smallWindow, smallWindow,
+	} {
+		conn, err := p.dial(address, option)
 		if err != nil {
 			closeAll(all)
 			return nil, err
@@ -42,14 +46,37 @@ func (p *Pool) dialData(address string) (*dataConn, error) {
 	calls, live, replays, olderLive, olderReplays := all[0], all[1], all[2], all[3], all[4]
 	client := dataClient{
 		DataClient:   pb.NewDataClient(calls),
-		live:         pb.NewDataClient(live),
-		replays:      pb.NewDataClient(replays),
+		live:         watchedClient{pb.NewDataClient(live), liveActivity},
+		replays:      watchedClient{pb.NewDataClient(replays), replayActivity},
 		olderLive:    pb.NewDataClient(olderLive),
 		olderReplays: pb.NewDataClient(olderReplays),
 		appends:      &appender{pool: p, conn: calls},
 		isRelayed:    func() bool { return p.isRelayed(address) },
 	}
 	return &dataConn{calls: calls, all: all, client: client}, nil
+}
+
+func (p *Pool) reportingTo(a *activity) grpc.DialOption {
+	return grpc.WithContextDialer(p.tls.Dialer(a.watch(p.connect)))
+}
+
+// A watchedClient adds the method LastReceived to its Tails streams.
+type watchedClient struct {
+	pb.DataClient
+	activity *activity
+}
+
+type watchedTails struct {
+	pb.Data_TailsClient
+	*activity
+}
+
+func (c watchedClient) Tails(ctx context.Context, o ...grpc.CallOption) (pb.Data_TailsClient, error) {
+	call, err := c.DataClient.Tails(ctx, o...)
+	if err != nil {
+		return nil, err
+	}
+	return watchedTails{call, c.activity}, nil
 }
 
 func (c dataClient) forRead(o []grpc.CallOption) pb.DataClient {

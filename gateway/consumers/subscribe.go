@@ -162,8 +162,9 @@ type subscription struct {
 	refusal *kinesis.Error
 	hold    membudget.Hold // for the event that the client is reading
 
-	tip   shardread.Tip // from the leader's latest message
-	atTip bool          // the last event was not far behind
+	tip    shardread.Tip // from the leader's latest message
+	atTip  bool          // the last event was not far behind
+	behind int64         // the last MillisBehindLatest; 1 if the subscription has started without a message
 
 	second int64  // the time in the last continuation number, Unix s
 	before string // in a mirrored shard, the continuation number of next
@@ -195,6 +196,8 @@ func (s *subscription) close() {
 // start opens the subscription at the shard's leader and waits for the first
 // message. A returned error becomes the HTTP answer. A conflict with another
 // subscription goes to s.refusal instead, and run sends it as an event.
+//
+// If a full link delays the first message, the subscription starts without it. A retry would only wait in the same queue again.
 func (s *subscription) start() *kinesis.Error {
 	if records.IsAtEnd(s.t.Shard, s.next) {
 		return nil // at the end of a closed shard, the metadata alone can answer
@@ -209,6 +212,10 @@ func (s *subscription) start() *kinesis.Error {
 			s.heard(e)
 			return nil
 		}
+		if s.reader.IsQueued() {
+			s.began, s.behind = time.Now(), 1
+			return nil
+		}
 		if operation.KindOf(err) == stream.NotFound {
 			err = c.Leaders.ConfirmMissing(c.Context(), s.t, err)
 			c.NoteIfDeleted(s.t, err)
@@ -218,14 +225,19 @@ func (s *subscription) start() *kinesis.Error {
 			s.refusal = s.another()
 			return nil
 		case stream.LimitExceeded:
-			s.metrics.RateExceeded.Inc()
-			return kinesis.SubscribeRateExceeded(s.consumer.Name, stream.ShardName(s.t.Shard.Number), s.t.Stream.Name, s.t.Account)
+			return s.rateExceeded()
 		default:
 			if !leaders.MayRetry(kind) || !backoff.Wait(c.Context(), m, kind) {
 				return c.Fail(err, operation.SubjectOf(s.t))
 			}
 		}
 	}
+}
+
+// rateExceeded counts a call that the leader has refused as too frequent, and returns its error.
+func (s *subscription) rateExceeded() *kinesis.Error {
+	s.metrics.RateExceeded.Inc()
+	return kinesis.SubscribeRateExceeded(s.consumer.Name, stream.ShardName(s.t.Shard.Number), s.t.Stream.Name, s.t.Account)
 }
 
 // another returns the error for a conflict with another subscription of the
@@ -274,6 +286,11 @@ func (s *subscription) run(w *transport.EventWriter) {
 			case s.ctx.Err() != nil:
 				return
 			case errors.Is(err, tails.ErrNotYet): // the client gets an empty event
+				if s.reader.IsQueued() {
+					outage = nil
+				}
+			case kind == stream.LimitExceeded:
+				failure = s.rateExceeded()
 			case kind == stream.WrongState, kind == stream.AlreadyExists:
 				failure = s.another()
 			case leaders.MayRetry(kind), kind == stream.NotFound:
@@ -385,8 +402,9 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 		recordsFollow := s.pending.NeedsBytes > 0
 		s.pending, s.next = nil, stream.Offset(run.End)
 		// Each reconnection can start with an empty message. Skip it if the client got
-		// an event recently.
-		if (s.given || recordsFollow) && time.Since(w.Spoke) < s.c.Config.SubscriptionBeat/2 {
+		// an event recently, or is about to get records.
+		quiet, beat := time.Since(w.Spoke), s.c.Config.SubscriptionBeat
+		if s.given && quiet < beat/2 || recordsFollow && quiet < beat {
 			return nil
 		}
 	}
@@ -415,7 +433,7 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 			return s.c.Fail(err, operation.SubjectOf(s.t))
 		}
 	}
-	next, behind := stream.Offset(run.End), records.MillisBehind(s.c, run)
+	next, behind := stream.Offset(run.End), s.millisBehind(run)
 	if s.t.Shard.Mirrored && run.Records > 0 {
 		n := run.Batches[len(run.Batches)-1].Origin(next-1).Sequence(s.t.Shard.Number, metadata.CreatedSecond(s.t.Shard))
 		n.Behind = true
@@ -429,7 +447,7 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 	if w.Failed {
 		return nil
 	}
-	s.next = next
+	s.next, s.behind = next, behind
 	if !run.More {
 		s.pending = nil
 	}
@@ -443,12 +461,18 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 	return nil
 }
 
-// speak writes an empty event, so that the client does not time out.
+// speak writes an empty event, so that the client does not time out. The client has made no progress, so its lag does not fall.
 func (s *subscription) speak(w *transport.EventWriter) {
+	s.behind = max(s.behind, s.millisBehind(shardread.Page{Tip: s.tip, End: uint64(s.next)}))
 	s.event(w, 0, &kinesis.SubscribeEvent{
 		ContinuationSequenceNumber: s.continuation(s.next),
-		MillisBehindLatest:         records.MillisBehind(s.c, shardread.Page{Tip: s.tip, End: uint64(s.next)}),
+		MillisBehindLatest:         s.behind,
 	})
+}
+
+// millisBehind returns the lag after a page. The page's high watermark is outdated if a full link has delayed the leader's message.
+func (s *subscription) millisBehind(p shardread.Page) int64 {
+	return max(records.MillisBehind(s.c, p), s.reader.Delay().Milliseconds())
 }
 
 // awaitEnd waits until the metadata shows the shard as closed. The leader

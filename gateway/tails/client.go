@@ -1,7 +1,7 @@
 // Package tails follows shards at their leaders, for subscriptions and event source mappings.
 //
-// All readers of a gateway share two streams to each broker: one for live reads and one for replays. A reader gets one
-// event for each credit that it sends, so a slow reader delays no other. See the gateway's DESIGN.md.
+// All readers of a gateway share three streams to each broker: for small live events, large live events and replays. A reader
+// gets one event for each credit that it sends, so a slow reader delays no other. See the gateway's DESIGN.md.
 package tails
 
 import (
@@ -30,8 +30,8 @@ type Client struct {
 }
 
 type linkKey struct {
-	node   string
-	replay bool
+	node string
+	lane lane
 }
 
 var (
@@ -72,7 +72,7 @@ func (c *Client) link(key linkKey) (*link, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := newLink(c, broker, data, key.replay)
+	l := newLink(c, broker, data, key.lane)
 	c.links[key] = l
 	c.running.Go(func() {
 		l.run()
@@ -107,7 +107,7 @@ func (c *Client) forget(key linkKey, l *link) {
 // AwaitRecord waits until a shard's leader has committed an offset. It transfers no records, and returns io.EOF if the
 // shard ends before that offset.
 func (c *Client) AwaitRecord(ctx context.Context, shard stream.ShardID, offset stream.Offset) error {
-	cursor, err := c.open(ctx, &pb.TailRequest{Shard: refOf(shard), Offset: uint64(offset)}, nil, false)
+	cursor, err := c.open(ctx, &pb.TailRequest{Shard: refOf(shard), Offset: uint64(offset)}, nil, liveLane)
 	if err != nil {
 		return err
 	}

@@ -43,13 +43,13 @@ type credit struct {
 }
 
 // open returns a cursor at the shard's leader. The leader learns of it with the first credit. stays may be nil.
-func (c *Client) open(ctx context.Context, request *pb.TailRequest, stays func(*metadata.Stream) bool, replay bool) (*cursor, error) {
+func (c *Client) open(ctx context.Context, request *pb.TailRequest, stays func(*metadata.Stream) bool, lane lane) (*cursor, error) {
 	m := c.leaders.Metacache.Load()
 	v, shard, node, err := leaders.LeaderOf(m, stream.ShardID{Stream: stream.StreamID(request.Shard.StreamId), Number: request.Shard.Shard})
 	if err != nil {
 		return nil, err
 	}
-	l, err := c.link(linkKey{node, replay})
+	l, err := c.link(linkKey{node, lane})
 	if err != nil {
 		return nil, err
 	}

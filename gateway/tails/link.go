@@ -25,7 +25,7 @@ type link struct {
 	client  *Client
 	broker  *pb.Broker
 	data    pb.DataClient
-	replay  bool
+	lane    lane
 	ctx     context.Context // ends when the stream breaks; the cause says why
 	cancel  context.CancelCauseFunc
 	wake    chan struct{}  // capacity 1; has a value if a request may be due
@@ -33,6 +33,8 @@ type link struct {
 	// isOlder is set before the sender starts. An older broker sends events without waiting for credits, so a late
 	// credit would only let them pile up.
 	isOlder bool
+
+	liveness liveness
 
 	mu         sync.Mutex
 	cursors    map[uint64]*cursor
@@ -43,21 +45,13 @@ type link struct {
 	closed     []uint64             // cursors that the broker still has
 }
 
-func newLink(c *Client, broker *pb.Broker, data pb.DataClient, replay bool) *link {
+func newLink(c *Client, broker *pb.Broker, data pb.DataClient, lane lane) *link {
 	l := &link{
-		client: c, broker: broker, data: data, replay: replay, wake: make(chan struct{}, 1),
+		client: c, broker: broker, data: data, lane: lane, wake: make(chan struct{}, 1),
 		cursors: make(map[uint64]*cursor), urgent: make(map[*cursor]struct{}), paced: make(map[*cursor]struct{}),
 	}
 	l.ctx, l.cancel = context.WithCancelCause(context.Background())
 	return l
-}
-
-// lane returns the option that chooses the connection for the link's calls.
-func (l *link) lane() grpc.CallOption {
-	if l.replay {
-		return rpc.Replay
-	}
-	return rpc.Live
 }
 
 // run serves the stream until it breaks, and then ends all cursors.
@@ -77,13 +71,14 @@ func (l *link) run() {
 }
 
 func (l *link) connect() (tailsCall, error) {
-	call, err := l.data.Tails(l.ctx, l.lane())
+	call, err := l.data.Tails(l.ctx, l.lane.connection())
 	if err == nil {
+		l.liveness.watch(call)
 		_, err = call.Recv()
 	}
 	if status.Code(err) == codes.Unimplemented {
 		l.isOlder = true
-		return rpc.Pipe(l.ctx, olderBroker{data: l.data, lane: l.lane(), memory: l.client.memory}.tails), nil
+		return rpc.Pipe(l.ctx, olderBroker{data: l.data, lane: l.lane.connection(), memory: l.client.memory}.tails), nil
 	}
 	return call, err
 }
@@ -186,6 +181,7 @@ func (l *link) receive(call tailsCall) error {
 		if err != nil {
 			return err
 		}
+		l.liveness.noteMessage()
 		deliveries, err := l.accept(response)
 		if err != nil {
 			return err
@@ -251,7 +247,7 @@ func withoutRecords(e *pb.TailEvent) *pb.TailEvent {
 func (l *link) deliver(deliveries []delivery) {
 	byFollower := make(map[string][]delivery)
 	for _, d := range deliveries {
-		if r := d.event.Referral; r != nil && !l.replay {
+		if r := d.event.Referral; r != nil && l.lane != replayLane {
 			byFollower[r.NodeId] = append(byFollower[r.NodeId], d)
 		} else {
 			d.post()

@@ -11,7 +11,7 @@ import (
 )
 
 func newTestLink(memory int64) *link {
-	return newLink(NewClient(nil, membudget.New(memory), testInterval), new(pb.Broker), nil, false)
+	return newLink(NewClient(nil, membudget.New(memory), testInterval), new(pb.Broker), nil, liveLane)
 }
 
 func addCursor(l *link, c credit) *cursor {
@@ -128,7 +128,7 @@ func TestLeaderGetsItsFullTimeAfterAWaitForMemory(t *testing.T) {
 		if _, err := r.await(began); err != ErrNotYet || time.Since(began) != Grace {
 			t.Errorf("a reader that is due got %v after %v", err, time.Since(began))
 		}
-		if _, err := r.await(time.Now().Add(2 * silence)); err != errSilent || time.Since(began) != silence+Grace {
+		if _, err := r.await(began.Add(silence)); err != errSilent || time.Since(began) != silence+Grace {
 			t.Errorf("the next call got %v after %v", err, time.Since(began))
 		}
 	})

@@ -22,7 +22,8 @@ var ErrNotYet = stream.Errorf(stream.Timeout, "gateway.subscription", "the next 
 
 // These are the sizes of credits. Memory is ample while half of the budget is free.
 const (
-	liveBytes   = 1 << 20   // for a live reader while memory is ample; otherwise it gets freeBytes
+	liveBytes   = 64 << 10  // for a live reader while memory is ample; otherwise it gets freeBytes
+	bulkBytes   = 1 << 20   // the same, in bulkLane
 	replayBytes = 256 << 10 // for a replay while memory is ample
 	scarceBytes = 64 << 10  // for a replay otherwise
 )
@@ -58,12 +59,14 @@ type Reader struct {
 
 	cursor     *cursor        // nil while disconnected
 	credited   bool           // the cursor has a credit
-	silentAt   time.Time      // when the leader's event is overdue; zero until Next waits for it
+	waitBegan  time.Time      // when Next began to wait for the credit's event; zero until then
+	delay      time.Duration  // see Delay
 	held       membudget.Hold // for the last event
-	started    bool           // an event has arrived
+	started    bool           // an event has shown the caller how far behind it is
 	endedEarly bool           // the leader had more records than the last event
 	lacksRoom  bool           // the next batch did not fit, so the cursor has ended
 	batchBytes int            // the least credit with which the next batch is likely to fit
+	bulkUntil  time.Time      // the first event after this time ends the stay in bulkLane; zero outside of it
 }
 
 // NewReader returns a reader that connects at the first call of Next. The caller must call Close.
@@ -85,14 +88,14 @@ func (r *Reader) disconnect() {
 	if r.cursor != nil {
 		r.cursor.close()
 	}
-	r.cursor, r.credited, r.silentAt = nil, false, time.Time{}
+	r.cursor, r.credited, r.waitBegan = nil, false, time.Time{}
 }
 
 // Next returns the next event, which the caller must not change. The caller must have finished with all records of the
 // previous event, and must pass the same ctx each time. After an error, the next call continues at its position.
 //
-// Next returns ErrNotYet if it has no event by Grace after due. It fails with Kind Timeout if the leader has been
-// silent for too long.
+// Next returns ErrNotYet if it has no event by Grace after due. It fails with Kind Timeout if nothing has arrived from
+// the leader for too long, neither for this reader nor for another.
 func (r *Reader) Next(ctx context.Context, at Position, due time.Time) (*pb.TailEvent, error) {
 	r.held.Release()
 	if !r.credited {
@@ -110,6 +113,16 @@ func (r *Reader) Next(ctx context.Context, at Position, due time.Time) (*pb.Tail
 
 func (r *Reader) isReplay(at Position) bool { return r.started && !at.AtTip }
 
+func (r *Reader) lane(at Position) lane {
+	switch {
+	case r.isReplay(at):
+		return replayLane
+	case !r.bulkUntil.IsZero():
+		return bulkLane
+	}
+	return liveLane
+}
+
 // nextCredit returns the credit for the next event, and whether its memory must be reserved before it is sent.
 func (r *Reader) nextCredit(at Position) (c credit, reserves bool) {
 	c.share = r.backlog
@@ -118,10 +131,14 @@ func (r *Reader) nextCredit(at Position) (c credit, reserves bool) {
 	}
 	reserves = r.lacksRoom || r.isReplay(at)
 	switch isAmple := r.hasAmple(c.share); {
+	case reserves && !r.started: // one batch shows whether the reader is a replay
+		c.maxBytes = r.batchBytes
 	case reserves && isAmple:
 		c.maxBytes = max(replayBytes, r.batchBytes)
 	case reserves:
 		c.maxBytes = max(scarceBytes, r.batchBytes)
+	case isAmple && r.lane(at) == bulkLane:
+		c.maxBytes = bulkBytes
 	case isAmple && r.started: // before its first event, the reader may be one of thousands of replays
 		c.maxBytes = liveBytes
 	default:
@@ -162,7 +179,7 @@ func (r *Reader) memoryFor(c credit) int64 {
 }
 
 func (r *Reader) canContinue(at Position) bool {
-	return r.cursor != nil && !r.lacksRoom && r.cursor.link.replay == r.isReplay(at)
+	return r.cursor != nil && !r.lacksRoom && r.cursor.link.serves(r.lane(at))
 }
 
 func (r *Reader) connect(ctx context.Context, at Position) (err error) {
@@ -171,7 +188,7 @@ func (r *Reader) connect(ctx context.Context, at Position) (err error) {
 		Shard: refOf(r.cfg.Shard), Offset: uint64(at.Offset), Subscription: r.cfg.Subscription(),
 		MaxSilenceMs: uint32(r.cfg.MaxSilence.Milliseconds()),
 	}
-	r.cursor, err = r.client.open(ctx, request, r.cfg.Stays, r.isReplay(at))
+	r.cursor, err = r.client.open(ctx, request, r.cfg.Stays, r.lane(at))
 	return err
 }
 
@@ -180,13 +197,8 @@ func (r *Reader) receive(at Position, due time.Time) (*pb.TailEvent, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.held, r.credited, r.started = r.cursor.takeHold(), false, true
-	r.endedEarly, r.lacksRoom = shardread.EndsEarly(e), e.NeedsBytes > 0
-	if r.lacksRoom {
-		r.batchBytes = withMargin(int(e.NeedsBytes))
-	} else if bytes := shardread.EventBytes(e); bytes > 0 {
-		r.batchBytes = min(r.batchBytes, withMargin(bytes))
-	}
+	r.held, r.credited = r.cursor.takeHold(), false
+	r.noteSize(e)
 	if !r.endedEarly && gainsFromPause(e) {
 		r.pace.count()
 	}
@@ -197,20 +209,60 @@ func (r *Reader) receive(at Position, due time.Time) (*pb.TailEvent, error) {
 	return e, nil
 }
 
-// await gives the leader its full time, even if the wait for memory has used up the caller's. Otherwise, while memory is
-// scarce, most readers would get it just before they are due, and would then give up on an event that is on its way.
-func (r *Reader) await(due time.Time) (*pb.TailEvent, error) {
-	if r.silentAt.IsZero() {
-		r.silentAt = time.Now().Add(max(r.cfg.MaxSilence, time.Until(due)) + Grace)
+// noteSize records what an event implies for the next credit and its lane.
+func (r *Reader) noteSize(e *pb.TailEvent) {
+	bytes := shardread.EventBytes(e)
+	r.endedEarly, r.lacksRoom = shardread.EndsEarly(e), e.NeedsBytes > 0
+	if bytes > 0 || !r.lacksRoom { // the size of a batch does not show its age
+		r.started = true
 	}
-	r.timer.Reset(min(time.Until(r.silentAt), time.Until(due)+Grace))
-	e, err := r.cursor.receive(r.timer.C)
-	if err == errSilent && time.Now().Before(r.silentAt) {
-		return nil, ErrNotYet
+	if r.lacksRoom {
+		r.batchBytes = withMargin(int(e.NeedsBytes))
+	} else if bytes > 0 {
+		r.batchBytes = min(r.batchBytes, withMargin(bytes))
 	}
-	r.silentAt = time.Time{}
-	return e, err
+	if now := time.Now(); r.lacksRoom || bytes > bulkEventBytes {
+		r.bulkUntil = now.Add(bulkPeriod)
+	} else if now.After(r.bulkUntil) {
+		r.bulkUntil = time.Time{}
+	}
 }
+
+// await waits for the event of the last credit. It keeps the cursor as long as the link receives bytes, because a new
+// cursor would start at the back of the leader's queue. The leader gets its full time even if the wait for memory has used
+// up the caller's.
+func (r *Reader) await(due time.Time) (*pb.TailEvent, error) {
+	if r.waitBegan.IsZero() {
+		r.waitBegan, r.delay = time.Now(), 0
+	}
+	r.timer.Reset(time.Until(due) + Grace)
+	e, err := r.cursor.receive(r.timer.C)
+	if err != errSilent {
+		r.waitBegan = time.Time{}
+		return e, err
+	}
+	overdue := time.Since(r.waitBegan) - r.cfg.MaxSilence
+	if overdue > Grace/2 { // less than Grace, because the caller's time began before waitBegan
+		if !r.IsQueued() {
+			return nil, errSilent
+		}
+		r.delay = overdue
+	}
+	return nil, ErrNotYet
+}
+
+// IsQueued reports whether the reader waits for an event while other data arrives from its leader.
+func (r *Reader) IsQueued() bool {
+	if r.waitBegan.IsZero() {
+		return false
+	}
+	received := r.cursor.link.liveness.lastReceived()
+	return received.After(r.waitBegan) && time.Since(received) < r.cfg.MaxSilence+Grace
+}
+
+// Delay returns the least time for which a full link has delayed the event that Next last returned or waited for. The
+// caller is at least that far behind.
+func (r *Reader) Delay() time.Duration { return r.delay }
 
 func withMargin(bytes int) int { return bytes + bytes/4 }
 
@@ -231,7 +283,7 @@ func (r *Reader) resolve(e *pb.TailEvent, due time.Time) (*pb.TailEvent, error) 
 	ctx, cancel := context.WithTimeout(r.cursor.ctx, max(time.Until(due), 0)+Grace)
 	defer cancel()
 	l := r.cursor.link
-	batches, err := r.client.leaders.ZoneReads.Resolve(ctx, l.data, e.Referral, []grpc.CallOption{l.lane()})
+	batches, err := r.client.leaders.ZoneReads.Resolve(ctx, l.data, e.Referral, []grpc.CallOption{l.lane.connection()})
 	if err != nil {
 		return nil, err
 	}

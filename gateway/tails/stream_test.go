@@ -46,7 +46,7 @@ func (b scriptedBroker) serve(call grpc.BidiStreamingServer[pb.TailsRequest, pb.
 // scriptedCursor returns a cursor on a running link.
 func scriptedCursor(t *testing.T, deliveries ...*pb.TailDelivery) *cursor {
 	client := NewClient(new(leaders.Client), membudget.New(1<<20), testInterval)
-	l := newLink(client, new(pb.Broker), scriptedBroker{deliveries: deliveries}, false)
+	l := newLink(client, new(pb.Broker), scriptedBroker{deliveries: deliveries}, liveLane)
 	client.links[linkKey{}] = l
 	client.running.Go(l.run)
 	t.Cleanup(client.Close)
@@ -73,7 +73,7 @@ func TestPacedCreditsGetEventsUntilTheStreamBreaks(t *testing.T) {
 func TestLinksEndWithTheirBrokers(t *testing.T) {
 	client := NewClient(nil, nil, testInterval)
 	for _, node := range []string{"forgotten", "removed", "restarted", "running"} {
-		client.links[linkKey{node: node}] = newLink(client, &pb.Broker{NodeId: node, Incarnation: 1}, nil, false)
+		client.links[linkKey{node: node}] = newLink(client, &pb.Broker{NodeId: node, Incarnation: 1}, nil, liveLane)
 	}
 	client.endOutdatedLocked(&metadata.View{Brokers: []*pb.Broker{
 		{NodeId: "removed", Incarnation: 1, State: pb.BrokerState_BROKER_STATE_GONE},

@@ -1,10 +1,13 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	crand "crypto/rand"
 	"fmt"
 	"math/rand/v2"
+	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"sync"
@@ -16,6 +19,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/internal/wait"
+	"shardstream/test/chaos/network"
+	harness "shardstream/test/harness/cluster"
 	"shardstream/test/harness/proctest"
 )
 
@@ -28,6 +33,9 @@ type catchUp struct {
 	t        *testing.T
 	seed     uint64
 	owner    *kinesis.Client
+	links    *harness.Links // nil without root
+	readers  *http.Client   // has small socket buffers
+	frozen   sync.RWMutex   // locked while all subscribers pause
 	keysFile string
 	key      atomic.Pointer[string] // the subscribers' current access key
 	calm     atomic.Bool            // subscribers no longer pause
@@ -54,8 +62,8 @@ type receipt struct {
 
 type trim struct{ before, began time.Time }
 
-// TestSubscribersMoveBetweenLiveReadsAndReplays runs failovers, reshards, trims and revocations in a random order. No subscriber
-// may repeat or reorder a record, or skip one that was not trimmed. SHARDSTREAM_ROUNDS repeats the events.
+// TestSubscribersMoveBetweenLiveReadsAndReplays runs failovers, reshards, trims, revocations, full links and pauses of all clients
+// in a random order. No subscriber may repeat or reorder a record, or skip one that was not trimmed. SHARDSTREAM_ROUNDS repeats the events.
 func TestSubscribersMoveBetweenLiveReadsAndReplays(t *testing.T) {
 	t.Parallel()
 	c := startCatchUp(t)
@@ -71,7 +79,7 @@ func TestSubscribersMoveBetweenLiveReadsAndReplays(t *testing.T) {
 	var writing sync.WaitGroup
 	writing.Go(func() { c.write(ctx) })
 	random := rand.New(rand.NewPCG(c.seed, 0))
-	events := []func(*rand.Rand){c.failOver, c.failOver, c.reshard, c.trim, c.revokeKey}
+	events := []func(*rand.Rand){c.failOver, c.failOver, c.reshard, c.trim, c.revokeKey, c.fillLinks, c.pauseClients}
 	for range proctest.Count(t, "SHARDSTREAM_ROUNDS", 1) {
 		for _, i := range random.Perm(len(events)) {
 			c.awaitRecords(1000)
@@ -101,10 +109,24 @@ func startCatchUp(t *testing.T) *catchUp {
 		b.Zone = "zone-of-" + b.Name
 	}
 	c.addGateway(append([]string{"--auth", "sigv4", "--credentials", c.keysFile, "--zone", c.Brokers[0].Zone}, patientGateway...)...)
+	c.readers = smallBuffers
+	if harness.CanUseLinks() {
+		c.links = c.UseLinks(t)
+		c.endpoint = c.gateway.Endpoint()
+		c.readers = &http.Client{Transport: &http.Transport{DialContext: c.dialWithSmallBuffer}}
+	}
 	c.up(t)
-	c.owner = proctest.Retrying(kinesis.New(c.client().Options(), signedBy("AKIDOWNER")))
+	c.owner = proctest.Retrying(proctest.Client(c.endpoint, cmp.Or(c.HTTP, smallBuffers), signedBy("AKIDOWNER")))
 	proctest.CreateStream(t, c.owner, stream, 2)
 	return c
+}
+
+func (c *catchUp) dialWithSmallBuffer(ctx context.Context, protocol, address string) (net.Conn, error) {
+	conn, err := c.links.Clients.Dial(ctx, protocol, address)
+	if err != nil {
+		return nil, err
+	}
+	return conn, conn.(*net.TCPConn).SetReadBuffer(64 << 10)
 }
 
 func (c *catchUp) setKey(key string) {
@@ -117,7 +139,7 @@ func (c *catchUp) setKey(key string) {
 }
 
 func (c *catchUp) subscriber(key string) *kinesis.Client {
-	return proctest.Client(c.endpoint, smallBuffers, signedBy(key))
+	return proctest.Client(c.endpoint, c.readers, signedBy(key))
 }
 
 func (c *catchUp) revokeKey(*rand.Rand) {
@@ -137,6 +159,42 @@ func (c *catchUp) failOver(random *rand.Rand) {
 	c.awaitRecords(100)
 	f.end(victim, c.t)
 	c.awaitHealthy(c.t)
+}
+
+// fillLinks limits what the brokers send to the gateway, until the subscribers have received some more records.
+func (c *catchUp) fillLinks(random *rand.Rand) {
+	if c.links == nil {
+		c.t.Log("full links need root and /dev/net/tun")
+		return
+	}
+	rule := network.Rule{Rate: (64 + random.IntN(64)) << 10}
+	for _, b := range c.Brokers {
+		c.links.Set(c.links.Hosts[b], c.links.Hosts[c.gateway], rule)
+	}
+	defer c.links.Heal()
+	want := c.countReceived() + 2000
+	proctest.Eventually(c.t, func() error {
+		if got := c.countReceived(); got < want {
+			return fmt.Errorf("on full links, %d of %d records have arrived", got, want)
+		}
+		return nil
+	})
+}
+
+func (c *catchUp) countReceived() (n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, receipts := range c.received {
+		n += len(receipts)
+	}
+	return n
+}
+
+// pauseClients stops all subscribers at once, like a frozen worker.
+func (c *catchUp) pauseClients(random *rand.Rand) {
+	c.frozen.Lock()
+	defer c.frozen.Unlock()
+	c.awaitRecords(1000 + random.IntN(3000))
 }
 
 func (c *catchUp) reshard(*rand.Rand) {
@@ -237,11 +295,13 @@ func (c *catchUp) subscribeOnce(ctx context.Context, id consumerShard, position 
 	wasBehind := false
 	for e := range events.Events() {
 		event := e.(*types.SubscribeToShardEventStreamMemberSubscribeToShardEvent).Value
+		c.frozen.RLock()
 		c.mu.Lock()
 		for _, r := range event.Records {
 			c.received[id] = append(c.received[id], receipt{*r.SequenceNumber, *r.PartitionKey, time.Now()})
 		}
 		c.mu.Unlock()
+		c.frozen.RUnlock()
 		if len(event.ChildShards) > 0 {
 			return event.ChildShards
 		}

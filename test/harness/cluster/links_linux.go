@@ -16,11 +16,17 @@ type Links struct {
 	Hosts   map[*Node]*network.Host
 }
 
+// CanUseLinks reports whether this process may create a private network.
+func CanUseLinks() bool {
+	_, err := os.Stat("/dev/net/tun")
+	return err == nil && os.Geteuid() == 0
+}
+
 // UseLinks moves the nodes of a cluster that has never run to a private network. Clients must then use c.HTTP, and commands
 // must go through c.Run. It skips the test without root.
 func (c *Cluster) UseLinks(t *testing.T) *Links {
 	t.Helper()
-	if _, err := os.Stat("/dev/net/tun"); err != nil || os.Geteuid() != 0 {
+	if !CanUseLinks() {
 		t.Skip("needs root and /dev/net/tun for network namespaces")
 	}
 	l := &Links{Network: network.New(1), Hosts: make(map[*Node]*network.Host)}

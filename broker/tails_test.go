@@ -107,3 +107,23 @@ func TestReadersOfOneStreamAreIndependent(t *testing.T) {
 		}
 	})
 }
+
+// Events that wait for a full link can hold all of the broker's read memory.
+func TestTailStaysOpenWithoutReadMemory(t *testing.T) {
+	b := open(t, t.TempDir())
+	defer closeBroker(t, b)
+	s := streamNamed(t, b, "s", 1)
+	put(t, b, s, 0, "0")
+	recent, stored := b.host.TipMemory, b.host.ReadMemory
+	must(t, recent.Acquire(t.Context(), recent.Size))
+	must(t, stored.Acquire(t.Context(), stored.Size))
+	r := startTail(t, b.Data(), s)
+	if e := r.event(); len(e.Batches) > 0 || e.HighWatermark != 1 {
+		t.Fatalf("the event without memory is %v, want only the high watermark", e)
+	}
+	recent.Release(recent.Size)
+	stored.Release(stored.Size)
+	if got := r.records(1); got != "0" {
+		t.Errorf("got the records %q", got)
+	}
+}

@@ -22,7 +22,7 @@ type process struct {
 
 // launch starts a program, and calls line for each line that it prints, from one
 // goroutine. If line is nil, the lines go to the log. The end of the test kills the program.
-func launch(t *testing.T, name string, env []string, line func(string), argv ...string) *process {
+func launch(t testing.TB, name string, env []string, line func(string), argv ...string) *process {
 	t.Helper()
 	log := proctest.Repository(".cache", "clients", "log", strings.ReplaceAll(t.Name(), "/", "-")+"-"+name+".log")
 	cmd := exec.Command(argv[0], argv[1:]...)

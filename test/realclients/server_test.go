@@ -32,13 +32,13 @@ type server struct {
 
 // startServer starts `shardstream dev` on free ports and waits until it accepts requests. Requests
 // must be signed with the credentials in clientEnv. Streams stay CREATING or UPDATING for 100 ms.
-func startServer(t *testing.T, args ...string) *server {
+func startServer(t testing.TB, args ...string) *server {
 	t.Helper()
 	return startNamedServer(t, "shardstream", args...)
 }
 
 // startNamedServer works like startServer, for a test that needs the logs of several servers.
-func startNamedServer(t *testing.T, name string, args ...string) *server {
+func startNamedServer(t testing.TB, name string, args ...string) *server {
 	t.Helper()
 	admin := proctest.Addresses(t, 1)[0]
 	args = append([]string{program, "dev", "--http-listen", admin, "--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0", "--transition-delay", "100ms", "--auth", "sigv4", "--credentials", writeKeys(t)}, args...)
@@ -50,7 +50,7 @@ func startNamedServer(t *testing.T, name string, args ...string) *server {
 const workerKey = "AKIDWORKER"
 
 // writeKeys writes a file with workerKey and the credentials in clientEnv, and returns its path.
-func writeKeys(t *testing.T) string {
+func writeKeys(t testing.TB) string {
 	t.Helper()
 	keys := filepath.Join(t.TempDir(), "keys.yaml")
 	const text = `keys:
@@ -61,7 +61,7 @@ func writeKeys(t *testing.T) string {
 	return keys
 }
 
-func (s *server) client(t *testing.T) *kinesis.Client {
+func (s *server) client(t testing.TB) *kinesis.Client {
 	t.Helper()
 	options := kinesis.Options{
 		Region: "us-east-1", BaseEndpoint: aws.String(s.endpoint),

@@ -38,7 +38,7 @@ func Retrying(k *kinesis.Client) *kinesis.Client {
 }
 
 // CreateStream creates a stream and waits until it is ACTIVE.
-func CreateStream(t *testing.T, k *kinesis.Client, name string, shards int32) {
+func CreateStream(t testing.TB, k *kinesis.Client, name string, shards int32) {
 	t.Helper()
 	if _, err := k.CreateStream(t.Context(), &kinesis.CreateStreamInput{StreamName: &name, ShardCount: &shards}); err != nil {
 		t.Fatal(err)
@@ -57,7 +57,7 @@ func CreateOnDemand(t *testing.T, k *kinesis.Client, name string) {
 }
 
 // AwaitActive waits until a stream is ACTIVE, and returns its summary.
-func AwaitActive(t *testing.T, k *kinesis.Client, name string) (s *types.StreamDescriptionSummary) {
+func AwaitActive(t testing.TB, k *kinesis.Client, name string) (s *types.StreamDescriptionSummary) {
 	t.Helper()
 	Eventually(t, func() error {
 		out, err := k.DescribeStreamSummary(t.Context(), &kinesis.DescribeStreamSummaryInput{StreamName: &name})

@@ -44,7 +44,7 @@ func allFree(first, n int) bool {
 func Loopback(port int) string { return "127.0.0.1:" + strconv.Itoa(port) }
 
 // Addresses returns n loopback addresses that stay reserved until the test ends.
-func Addresses(t *testing.T, n int) (free []string) {
+func Addresses(t testing.TB, n int) (free []string) {
 	t.Helper()
 	first, release, err := ReservePorts(n)
 	if err != nil {

@@ -25,7 +25,7 @@ type Process struct {
 
 // Start starts cmd and appends its stderr to the file log. Stdout goes there too, unless cmd.Stdout
 // is set. The test's cleanup calls Close.
-func Start(t *testing.T, name, log string, cmd *exec.Cmd) *Process {
+func Start(t testing.TB, name, log string, cmd *exec.Cmd) *Process {
 	t.Helper()
 	p, err := Launch(name, log, cmd)
 	if err != nil {
@@ -184,7 +184,7 @@ func (p *Process) Dump() string {
 
 // Serves waits until `shardstream dev` has printed its banner or has ended, and reports whether it
 // printed the banner. The log must not contain an earlier run.
-func (p *Process) Serves(t *testing.T) bool {
+func (p *Process) Serves(t testing.TB) bool {
 	t.Helper()
 	for deadline := time.Now().Add(MaxWait); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
 		ended := p.Err() != nil
@@ -198,7 +198,7 @@ func (p *Process) Serves(t *testing.T) bool {
 
 // Banner returns a value from the banner of `shardstream dev`, such as "endpoint", or "" if the
 // banner has no such line. It fails the test if the process ends before it serves.
-func (p *Process) Banner(t *testing.T, name string) string {
+func (p *Process) Banner(t testing.TB, name string) string {
 	t.Helper()
 	if !p.Serves(t) {
 		t.Fatal(p.Err())

@@ -59,7 +59,7 @@ func build(dir string, env ...string) (program string, err error) {
 }
 
 // Eventually calls check until it returns nil. After MaxWait it fails the test with the last error.
-func Eventually(t *testing.T, check func() error) {
+func Eventually(t testing.TB, check func() error) {
 	t.Helper()
 	deadline := time.Now().Add(MaxWait)
 	for {

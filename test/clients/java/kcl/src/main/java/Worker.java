@@ -3,7 +3,9 @@ import java.net.URI;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.TimeUnit;
 
+import com.google.common.util.concurrent.Uninterruptibles;
 import software.amazon.awssdk.arns.Arn;
 import software.amazon.awssdk.regions.Region;
 import software.amazon.awssdk.services.cloudwatch.CloudWatchAsyncClient;
@@ -43,6 +45,7 @@ import software.amazon.kinesis.retrieval.polling.PollingConfig;
  *   leased SHARD                        it starts reading the shard
  *   record SHARD NUMBER SUB KEY VALUE   it has processed a record, and checkpoints it next; SUB is the record's
  *                                       position in an aggregated record, 0 for others
+ *   batch SIZE MILLIS_BEHIND            only with the system property workMillis: it has spent that long on a batch
  *   ended SHARD                         it has read the closed shard to its end, and checkpointed that
  *   lost SHARD                          another worker has taken the shard over
  * </pre>
@@ -146,6 +149,11 @@ public final class Worker {
 
         @Override
         public void processRecords(ProcessRecordsInput in) {
+            Long workMillis = Long.getLong("workMillis");
+            if (workMillis != null) {
+                Uninterruptibles.sleepUninterruptibly(workMillis, TimeUnit.MILLISECONDS);
+                say("batch " + in.records().size() + " " + in.millisBehindLatest());
+            }
             StringBuilder events = new StringBuilder();
             for (KinesisClientRecord r : in.records()) {
                 events.append(events.length() == 0 ? "" : "\n").append("record ").append(shard).append(' ')

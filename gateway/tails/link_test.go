@@ -7,7 +7,6 @@ import (
 
 	"shardstream/internal/membudget"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/stream"
 )
 
 func newTestLink(memory int64) *link {
@@ -72,26 +71,6 @@ func TestEventsAreChargedWhenTheyArrive(t *testing.T) {
 	l.remove(first)
 	if request, _ := l.take(); memory.InUse() != 0 || len(request.Closed) != 1 {
 		t.Errorf("after a close, %d bytes are held, and the broker learns of %d closed readers", memory.InUse(), len(request.Closed))
-	}
-}
-
-func TestOnlyEventsOfSmallRecordsCausePauses(t *testing.T) {
-	for size, want := range map[int]bool{700: true, 25_000: false} {
-		batch := stream.NewBatch(nil, stream.ShardID{Stream: 1}, [16]byte{}, [16]byte{}, 0).AppendRecordHeader([]byte("k"), 0, false, size)
-		batch = append(batch, make([]byte, size)...)
-		stream.FinishBatch(batch, 1)
-		batch.Stamp(1, 0, 1)
-		for _, e := range []*pb.TailEvent{
-			{Batches: [][]byte{batch}},
-			{Referral: &pb.Referral{Start: 100, End: 150, DecompressedBytes: uint32(50 * size)}},
-		} {
-			if got := gainsFromPause(e); got != want {
-				t.Errorf("records of %d bytes, with the referral %v: got %v", size, e.Referral, got)
-			}
-		}
-	}
-	if gainsFromPause(new(pb.TailEvent)) {
-		t.Error("an empty event counts")
 	}
 }
 

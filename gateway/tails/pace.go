@@ -1,11 +1,6 @@
 package tails
 
-import (
-	"time"
-
-	"shardstream/internal/shardread"
-	pb "shardstream/proto/shardstream/v1"
-)
+import "time"
 
 // Many consumers have a fixed cost per event, such as a checkpoint. Their buffers can hold hundreds of small events, which
 // nobody can merge any more. So a busy reader asks for only one event per interval, and its events grow instead.
@@ -15,8 +10,6 @@ const (
 	MaxInterval = 2 * time.Second
 	// burstEvents is the number of events in quick succession that a reader gets without a pause.
 	burstEvents = 5
-	// largeRecord is the size in bytes from which a record fills its event, as a KPL aggregate does.
-	largeRecord = 8 << 10
 )
 
 // A pace decides whether one reader is busy. It is a leaky bucket that fills with the reader's events.
@@ -29,7 +22,7 @@ type pace struct {
 // keeps sharing its messages with other readers.
 func (p *pace) cost() time.Duration { return p.interval * 3 / 2 }
 
-// count notes an event that gains from a pause.
+// count notes an event that has records, and room for more.
 func (p *pace) count() {
 	now := time.Now()
 	level := max(p.emptyAt.Sub(now), 0) + p.cost()
@@ -38,9 +31,3 @@ func (p *pace) count() {
 
 // isBusy reports whether the reader's next credit should wait for the end of its link's interval.
 func (p *pace) isBusy() bool { return time.Until(p.emptyAt) > burstEvents*p.cost() }
-
-// gainsFromPause reports whether an event has small records.
-func gainsFromPause(e *pb.TailEvent) bool {
-	size := shardread.MeanRecordBytes(e)
-	return size > 0 && size < largeRecord
-}

@@ -199,7 +199,7 @@ func (r *Reader) receive(at Position, due time.Time) (*pb.TailEvent, error) {
 	}
 	r.held, r.credited = r.cursor.takeHold(), false
 	r.noteSize(e)
-	if !r.endedEarly && gainsFromPause(e) {
+	if !r.endedEarly && shardread.EventBytes(e) > 0 {
 		r.pace.count()
 	}
 	r.readAhead(at)

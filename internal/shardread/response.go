@@ -133,21 +133,6 @@ func EventBytes(e *pb.TailEvent) int {
 	return OfEvent(e, nil).Size() + int(e.GetReferral().GetStoredBytes())
 }
 
-// MeanRecordBytes estimates the uncompressed size of an event's records from its first ones. It returns 0 if it finds none.
-func MeanRecordBytes(e *pb.TailEvent) int {
-	if r := e.Referral; r != nil && r.End > r.Start {
-		return int(uint64(r.DecompressedBytes) / (r.End - r.Start))
-	}
-	if len(e.Batches) == 0 {
-		return 0
-	}
-	b, err := stream.CheckBatch(e.Batches[0])
-	if err != nil { // Open reports it
-		return 0
-	}
-	return b.UncompressedLen() / max(b.Count(), 1)
-}
-
 // OfEvent returns the answer in an event of a subscription. An event without batches does not prove a hole
 // up to the high watermark, because a leader also sends it while it holds records back for the rate limit.
 // Open unpacks into the loan, which may be nil.

@@ -401,6 +401,9 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 	if run.Records == 0 {
 		recordsFollow := s.pending.NeedsBytes > 0
 		s.pending, s.next = nil, stream.Offset(run.End)
+		if !recordsFollow {
+			s.behind = s.millisBehind(run) // or speak would repeat the lag of a catch-up that has ended
+		}
 		// Each reconnection can start with an empty message. Skip it if the client got
 		// an event recently, or is about to get records.
 		quiet, beat := time.Since(w.Spoke), s.c.Config.SubscriptionBeat

@@ -19,8 +19,7 @@ const (
 )
 
 const (
-	// bulkEventBytes is the size above which an event moves its reader to bulkLane. It is half of a live credit, so a
-	// reader that this credit limits always moves.
+	// bulkEventBytes is the size above which an event moves its reader to bulkLane.
 	bulkEventBytes = liveBytes / 2
 	// bulkPeriod is how long a reader stays there after its last large event, because each move costs a round trip.
 	bulkPeriod = 15 * time.Second

@@ -213,6 +213,7 @@ func (r *Reader) receive(at Position, due time.Time) (*pb.TailEvent, error) {
 func (r *Reader) noteSize(e *pb.TailEvent) {
 	bytes := shardread.EventBytes(e)
 	r.endedEarly, r.lacksRoom = shardread.EndsEarly(e), e.NeedsBytes > 0
+	isFull := r.started && r.endedEarly // compressed batches can fill a credit with few stored bytes
 	if bytes > 0 || !r.lacksRoom { // the size of a batch does not show its age
 		r.started = true
 	}
@@ -221,7 +222,7 @@ func (r *Reader) noteSize(e *pb.TailEvent) {
 	} else if bytes > 0 {
 		r.batchBytes = min(r.batchBytes, withMargin(bytes))
 	}
-	if now := time.Now(); r.lacksRoom || bytes > bulkEventBytes {
+	if now := time.Now(); r.lacksRoom || isFull || bytes > bulkEventBytes {
 		r.bulkUntil = now.Add(bulkPeriod)
 	} else if now.After(r.bulkUntil) {
 		r.bulkUntil = time.Time{}

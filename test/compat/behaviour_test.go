@@ -62,7 +62,9 @@ func TestBehaviourOfReleases(t *testing.T) {
 	t.Parallel()
 	for _, sc := range scenarios {
 		t.Run(sc.name, func(t *testing.T) {
-			t.Parallel()
+			if sc.name != "memory" { // beside all other scenarios, its clients can run into timeouts
+				t.Parallel()
+			}
 			trials := sc.observe(t, append(sc.releases(t, binaries), today))
 			released, current := trials[:len(trials)-1], trials[len(trials)-1]
 			for i, release := range released {

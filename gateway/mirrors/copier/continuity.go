@@ -256,8 +256,12 @@ func (s *shard) newIterator(ctx context.Context, from Source, at source.Position
 		return iterator, err
 	}
 	// The source's gateway may have stale metadata. A listing is linearizable, so it either updates the metadata or fails.
-	if _, err := from.Shards(ctx); err != nil {
-		return "", err
+	listed, listErr := from.Shards(ctx)
+	if listErr != nil {
+		return "", listErr
+	}
+	if source.Find(listed, s.number).GetCreatedS() != s.created {
+		return "", err // it is another shard, and the next refresh names the cause
 	}
 	iterator, err = from.Iterator(ctx, s.number, at)
 	if source.IsInvalidArgument(err) {

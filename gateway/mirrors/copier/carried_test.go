@@ -22,12 +22,12 @@ func (s *sites) carry(offset int) {
 	})
 }
 
-func (s *sites) expectCarried(want mirrorcheck.Carried, wantWarning bool) {
+func (s *sites) expectCarried(want mirrorcheck.Carried, wantFailure bool) {
 	s.T.Helper()
 	m := s.shown()
-	warns := slices.ContainsFunc(m.Risks(), func(r mirrorcheck.Risk) bool { return r.Consumer == "mapping charge" && r.NeedsWarning() })
-	if got := m.Standbys[0].Carried; got != want || warns != wantWarning {
-		s.T.Errorf("the carried position is %q with the risks %v; want %q, and a warning: %t", got, m.Risks(), want, wantWarning)
+	fails := slices.ContainsFunc(m.Risks(), func(r mirrorcheck.Risk) bool { return r.Consumer == "mapping charge" && !r.Routine })
+	if got := m.Standbys[0].Carried; got != want || fails != wantFailure {
+		s.T.Errorf("the carried position is %q with the risks %v; want %q, and a failed drill: %t", got, m.Risks(), want, wantFailure)
 	}
 }
 

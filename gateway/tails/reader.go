@@ -214,7 +214,7 @@ func (r *Reader) noteSize(e *pb.TailEvent) {
 	bytes := shardread.EventBytes(e)
 	r.endedEarly, r.lacksRoom = shardread.EndsEarly(e), e.NeedsBytes > 0
 	isFull := r.started && r.endedEarly // compressed batches can fill a credit with few stored bytes
-	if bytes > 0 || !r.lacksRoom { // the size of a batch does not show its age
+	if bytes > 0 || !r.lacksRoom {      // the size of a batch does not show its age
 		r.started = true
 	}
 	if r.lacksRoom {

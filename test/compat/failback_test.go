@@ -18,6 +18,13 @@ func (w *work) startFailback(t *testing.T, s *site) {
 	s.run(t, "stream", "fence", "replaced")
 	s.run(t, "mirror", "create", "replaced", "--role", "self", "--source", "source", "--replace", "--discard", fmt.Sprint(batch))
 	s.awaitMirror(t, "replaced")
+	// The Raft leader notices a few seconds later. That changes the list, and must not happen between two views.
+	s.await(t, func() error {
+		if list := string(s.run(t, "stream", "list", "--deleted", "--json")); strings.Contains(list, "awaitsMirror") {
+			return fmt.Errorf("the replaced stream still awaits its mirror: %s", list)
+		}
+		return nil
+	})
 }
 
 func (s *site) checkFence(t *testing.T) {

@@ -26,6 +26,8 @@ type Data struct {
 	Stopped <-chan struct{} // closed when the broker stops
 	Queues  Queues
 	Leases  Leases
+
+	groups appendGroups
 }
 
 // Leases serves the calls for the lease store.
@@ -76,6 +78,10 @@ func (s *Data) Append(ctx context.Context, req *pb.AppendRequest) (*pb.AppendRes
 		}
 	}
 	began := time.Now()
+	if isScattered(req.Batches) {
+		s.groups.enter()
+		defer s.groups.leave()
+	}
 	refusal := s.Host.records.Admit(ctx, sizeOf(req.Batches)) // the only call here that blocks on a busy disk
 	s.submit(req.Batches, results, began, refusal, finish)
 	finish(nil)

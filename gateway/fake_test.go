@@ -88,6 +88,7 @@ type fakeBroker struct {
 	// onTail can fail a Tail by returning a non-zero kind. silentTails makes all
 	// tails send nothing.
 	onTail      func(node string, in *pb.TailRequest) stream.Kind
+	onEvent     func(*pb.TailEvent) // may change an event of a Tail call
 	silentTails bool
 	tails       []*pb.TailRequest // received requests
 	tailing     map[*fakeTail]bool
@@ -948,6 +949,9 @@ func (t *fakeTail) look(speak bool) (*pb.TailEvent, error) {
 	}
 	if len(e.Batches) == 0 && !e.Ended && !speak || f.silentTails {
 		return nil, nil
+	}
+	if f.onEvent != nil {
+		f.onEvent(e)
 	}
 	return e, nil
 }

@@ -373,6 +373,34 @@ func TestIdleSubscriptionSendsEvents(t *testing.T) {
 	}
 }
 
+// TestLagFallsAfterACatchUp checks that the gateway's own empty events use the lag of a message that the client did not get.
+func TestLagFallsAfterACatchUp(t *testing.T) {
+	e := newEnv(t, func(c *Config, f *fakeBroker) {
+		c.SubscriptionBeat = 300 * time.Millisecond
+		f.onEvent = func(event *pb.TailEvent) {
+			if len(event.Batches) > 0 {
+				event.HighWatermark++
+			} else {
+				f.silentTails = true
+			}
+		}
+	})
+	id := e.create("s", 1)
+	e.put("s", "k", "x")
+	e.clock.advance(time.Minute)
+	s := e.subscribe(e.consumer("c", id), shard0, "TRIM_HORIZON", nil)
+	if _, event := s.records(1); event["MillisBehindLatest"] == json.Number("0") {
+		t.Fatal("the catch-up has no lag")
+	}
+	e.broker.breakTails(stream.Unavailable) // the gateway reconnects, and skips the leader's empty message
+	for range 3 {
+		if s.event()["MillisBehindLatest"] == json.Number("0") {
+			return
+		}
+	}
+	t.Error("the idle subscription keeps the lag of its catch-up")
+}
+
 // TestSilentLeaderIsAskedAgain checks that if the leader is silent, the gateway opens a new Tail that
 // resumes the same subscription.
 func TestSilentLeaderIsAskedAgain(t *testing.T) {

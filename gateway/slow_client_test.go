@@ -2,12 +2,14 @@ package gateway
 
 import (
 	"encoding/json"
+	"fmt"
 	"testing"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 // pausedBacklog is more records of 1 MiB than a client's buffers take.
@@ -108,4 +110,68 @@ func TestPollerAtTheTipGetsItsRecordsBesideSlowDownloads(t *testing.T) {
 	if got := len(e.ok("GetRecords", m{"ShardIterator": iterator})["Records"].([]any)); got != 2 {
 		t.Errorf("the poll returned %d of 2 records", got)
 	}
+}
+
+// neverOverdue gives the write of a large event days to finish.
+func neverOverdue(c *Config, _ *fakeBroker) { c.BodyGrace, c.BodyRate = 2*time.Second, 1 }
+
+// pauseMany pauses more consumers of a new stream than the memory for events allows, and returns the stream's id.
+func (e *env) pauseMany(t *testing.T) uint64 {
+	const consumers = 19
+	id := e.create("busy", 1)
+	e.broker.fill(t, id, 2)
+	for i := range consumers {
+		e.subscribe(e.consumer(fmt.Sprint("paused", i), id), shard0, "TRIM_HORIZON", nil)
+	}
+	eventually(t, "consumers wait for memory", func() bool { return e.g.service.ReadMemory.LargeEvents.Waiting() > 0 })
+	return id
+}
+
+func TestPausedConsumersLeaveMemoryForAnotherStream(t *testing.T) {
+	e := newEnv(t, endlessGrace)
+	e.pauseMany(t)
+	id := e.create("other", 1)
+	e.broker.fill(t, id, 2)
+	e.subscribe(e.consumer("c", id), shard0, "TRIM_HORIZON", nil).records(2)
+}
+
+func TestPausedConsumersYieldToAStarvedConsumer(t *testing.T) {
+	e := newEnv(t, neverOverdue)
+	id := e.pauseMany(t)
+	e.subscribe(e.consumer("c", id), shard0, "TRIM_HORIZON", nil).records(1)
+}
+
+func TestShutdownDoesNotWaitUntilAWriteIsOverdue(t *testing.T) {
+	e := newEnv(t, neverOverdue)
+	id := e.create("s", 1)
+	e.pause(t, id, e.consumer("c", id))
+	must(t, e.g.Shutdown(t.Context()))
+}
+
+// A leader reports a takeover only in response to a credit, and a paused subscription sends none.
+func TestPausedSubscriptionEndsAfterATakeover(t *testing.T) {
+	overAll(t, func(t *testing.T, e *env) {
+		id := e.create("s", 1)
+		e.pause(t, id, e.consumer("c", id))
+		e.broker.mu.Lock()
+		e.broker.onTail = func(string, *pb.TailRequest) stream.Kind { return stream.WrongState }
+		e.broker.mu.Unlock()
+		e.broker.breakTails(stream.WrongState)
+		eventually(t, "the subscription ends", func() bool { return e.g.service.ReadMemory.Subscriptions.InUse() == 0 })
+	}, shortGrace)
+}
+
+func TestCheckForATakeoverLosesNoRecord(t *testing.T) {
+	e := newEnv(t, shortGrace)
+	id := e.create("s", 1)
+	s := e.pause(t, id, e.consumer("c", id))
+	e.put("s", "k", "during")
+	eventually(t, "the gateway asks the leader", func() bool {
+		e.broker.mu.Lock()
+		defer e.broker.mu.Unlock()
+		return e.broker.tails[len(e.broker.tails)-1].MaxEventBytes == 1
+	})
+	e.put("s", "k", "after")
+	s.records(pausedBacklog)
+	s.delivers("during after")
 }

@@ -2,16 +2,24 @@ package consumers
 
 import (
 	"errors"
+	"time"
 
+	"shardstream/gateway/operation"
+	"shardstream/gateway/tails"
+	"shardstream/gateway/transport"
 	"shardstream/stream"
 )
 
 // checkStall implements transport.Events.CheckStall.
-func (s *subscription) checkStall() error {
+func (s *subscription) checkStall(stall transport.Stall) error {
 	_, gone := s.look()
 	switch {
 	case s.c.Draining.Err() != nil:
 		return errors.New("the gateway is shutting down")
+	case stall.Paused && s.hold.StarvesOthers():
+		return errors.New("another consumer gets no memory")
+	case !stall.Overdue:
+		return nil
 	case s.ctx.Err() != nil:
 		return errors.New("the subscription has ended")
 	case gone != nil:
@@ -20,8 +28,25 @@ func (s *subscription) checkStall() error {
 		return errors.New("the client has lost its permission")
 	case s.hold.IsContended(), s.c.ReadMemory.Feeds.Waiting() > 0:
 		return errors.New("other subscriptions are waiting for memory")
+	case s.isReplaced():
+		return errors.New("another subscription of the consumer has taken over")
 	}
 	return nil
+}
+
+// isReplaced asks the leader whether a newer subscription has taken over. That costs a read, so it asks only twice per BodyGrace.
+func (s *subscription) isReplaced() bool {
+	if s.began.IsZero() || time.Since(s.probed) < s.c.Config.BodyGrace/2 {
+		return false
+	}
+	s.probed = time.Now()
+	at := tails.Position{Offset: s.next, AtTip: s.atTip}
+	for _, batch := range s.pending.GetBatches() {
+		if len(batch) >= stream.BatchHeaderSize { // deliver may not have verified it yet
+			at.Offset = stream.Batch(batch).End()
+		}
+	}
+	return operation.KindOf(s.reader.Probe(s.ctx, at)) == stream.WrongState
 }
 
 func (s *subscription) reportDisconnect(reason error) {

@@ -146,7 +146,7 @@ type subscription struct {
 	c        *operation.Call
 	consumer *pb.ConsumerRef
 	arn      string
-	part     string // of the access key's memory; each host of a consumer has its own
+	part     string // of the stream's memory; each host of a consumer has its own
 	metrics  *metrics.Consumer
 	reader   *tails.Reader
 	ctx      context.Context // ends on disconnect, on shutdown, or after SubscriptionLife
@@ -161,6 +161,7 @@ type subscription struct {
 	ended   bool          // the leader has reported the end of the shard
 	refusal *kinesis.Error
 	hold    membudget.Hold // for the event that the client is reading
+	probed  time.Time      // when isReplaced last asked the leader
 
 	tip    shardread.Tip // from the leader's latest message
 	atTip  bool          // the last event was not far behind
@@ -176,7 +177,8 @@ func newSubscription(c *operation.Call, t leaders.Target, ref *pb.ConsumerRef, a
 	s.part = arn + " " + c.From.Addr().String()
 	s.metrics = c.Metrics.OfConsumer(t.Stream.Name, ref.Name)
 	s.reader = c.Tails.NewReader(tails.ReaderConfig{
-		Shard: t.ID(), Owner: c.Owner, Part: s.part, MaxSilence: c.Config.SubscriptionBeat, Subscription: s.identity, Stays: s.stays,
+		Shard: t.ID(), Owner: c.Owner, Stream: t.Stream.Name, Part: s.part,
+		MaxSilence: c.Config.SubscriptionBeat, Subscription: s.identity, Stays: s.stays,
 	})
 	s.ctx, s.cancel = context.WithTimeout(c.Client, c.Config.SubscriptionLife)
 	s.unhook = context.AfterFunc(c.Draining, s.cancel)
@@ -423,7 +425,8 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 			budget = s.c.ReadMemory.LargeEvents
 		}
 		waiting, cancel := context.WithDeadline(s.ctx, w.Spoke.Add(s.c.Config.SubscriptionBeat))
-		err := s.hold.Set(waiting, budget.ForReader(s.c.Owner, s.atTip).Part(s.part), transport.BufferSize(size)+int64(raw))
+		share := budget.ForReader(s.c.Owner, s.atTip).Part(s.t.Stream.Name).Part(s.part)
+		err := s.hold.Set(waiting, share, transport.BufferSize(size)+int64(raw))
 		cancel()
 		if err != nil { // no memory is free; send an empty event and retry
 			s.speak(w)

@@ -32,7 +32,8 @@ const (
 type ReaderConfig struct {
 	Shard      stream.ShardID
 	Owner      string        // whose share of the memory the events take
-	Part       string        // which part of that share
+	Stream     string        // which part of that share
+	Part       string        // which part of the stream's part
 	MaxSilence time.Duration // after which the leader sends an empty event
 	// Subscription identifies the reader each time it connects to a leader.
 	Subscription func() *pb.Subscription
@@ -73,7 +74,8 @@ type Reader struct {
 func (c *Client) NewReader(cfg ReaderConfig) *Reader {
 	return &Reader{
 		client: c, cfg: cfg, timer: time.NewTimer(time.Hour), pace: pace{interval: c.interval},
-		tip: c.memory.ForReader(cfg.Owner, true).Part(cfg.Part), backlog: c.memory.ForReader(cfg.Owner, false).Part(cfg.Part),
+		tip:     c.memory.ForReader(cfg.Owner, true).Part(cfg.Stream).Part(cfg.Part),
+		backlog: c.memory.ForReader(cfg.Owner, false).Part(cfg.Stream).Part(cfg.Part),
 	}
 }
 

@@ -102,8 +102,8 @@ type EventWriter struct {
 type Events struct {
 	Run func(*EventWriter)
 	// CheckStall returns why the server must stop waiting for a client that does not read, or nil. The server calls it
-	// repeatedly while a Write is overdue. It runs in another goroutine, but Write does not return during the call.
-	CheckStall func() error
+	// repeatedly while a Write is stalled. It runs in another goroutine, but Write does not return during the call.
+	CheckStall func(Stall) error
 	// Disconnected reports that a client has lost its event stream while it was not reading.
 	Disconnected func(reason error)
 }
@@ -116,10 +116,10 @@ func (s *Server) serveEvents(w http.ResponseWriter, r *http.Request, e *Events) 
 		server: s, events: e, w: w, rc: http.NewResponseController(w),
 		conn: new(combiningConn), // has no effect, for a request that did not come through the listener
 	}
-	ew.stall = &stallWatch{check: e.CheckStall, rc: ew.rc, interval: s.cfg.BodyGrace / stallChecksPerGrace}
+	ew.stall = &stallWatch{check: e.CheckStall, rc: ew.rc, threshold: s.cfg.BodyGrace / stallsPerGrace}
 	if q, ok := r.Context().Value(connKey{}).(*quickConn); ok {
 		tcp.LimitUnsent(q.socket)
-		ew.conn = q.combiner
+		ew.conn, ew.stall.socket = q.combiner, q.socket
 	}
 	w.WriteHeader(http.StatusOK)
 	e.Run(ew)
@@ -132,9 +132,9 @@ func (s *Server) serveEvents(w http.ResponseWriter, r *http.Request, e *Events) 
 // Events.CheckStall has ended the wait. The caller must then end the event stream.
 func (w *EventWriter) Write(frame []byte) bool {
 	pace := w.server.newPace()
-	w.stall.start(pace.deadline(len(frame)))
+	w.stall.start(pace.start, pace.deadline(len(frame)))
 	w.conn.beginEvent()
-	_, err := w.w.Write(frame)
+	err := w.stall.write(w.w, frame)
 	if err == nil {
 		err = w.rc.Flush()
 	}

@@ -2,45 +2,74 @@ package transport
 
 import (
 	"errors"
+	"io"
 	"net/http"
 	"sync"
 	"time"
 )
 
-// stallChecksPerGrace gives one check per second with the default BodyGrace.
-const stallChecksPerGrace = 20
+const (
+	// With the default BodyGrace, a write counts as stalled after 5 s, and is then checked once per second.
+	stallsPerGrace = 4
+	checksPerStall = 5
+	// progressBytes is how much a client must accept to show that it is reading.
+	progressBytes = 64 << 10
+)
 
 var errClosedInStall = errors.New("the connection has timed out or was closed")
 
-// A stallWatch aborts an overdue write once check returns a reason. An ordinary write deadline cannot do that, because
-// the response is lost as soon as the deadline passes.
-type stallWatch struct {
-	check    func() error
-	rc       *http.ResponseController
-	interval time.Duration
-
-	mu     sync.Mutex
-	timer  *time.Timer
-	due    time.Time // zero between writes
-	reason error     // why the write was aborted
+// A Stall describes a write that has lasted for at least a quarter of BodyGrace.
+type Stall struct {
+	Paused  bool // the client has made no progress for that long
+	Overdue bool // the write has taken longer than BodyGrace and BodyRate allow
 }
 
-func (s *stallWatch) start(due time.Time) {
+// A stallWatch aborts a stalled write once check returns a reason. An ordinary write deadline cannot do that, because
+// the response is lost as soon as the deadline passes.
+type stallWatch struct {
+	check     func(Stall) error
+	rc        *http.ResponseController
+	socket    io.Closer     // nil for a request that did not come through the listener
+	threshold time.Duration // after which a write counts as stalled
+
+	mu         sync.Mutex
+	timer      *time.Timer
+	began      time.Time // zero between writes
+	progressed time.Time
+	due        time.Time
+	reason     error // why the write was aborted
+}
+
+func (s *stallWatch) start(now, due time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.due = due
+	s.began, s.progressed, s.due = now, now, due
 	if s.timer == nil {
-		s.timer = time.AfterFunc(time.Until(due), s.poll)
+		s.timer = time.AfterFunc(s.threshold, s.poll)
 	} else {
-		s.timer.Reset(time.Until(due))
+		s.timer.Reset(s.threshold)
 	}
+}
+
+// write writes a frame in pieces, to tell a slow client from a paused one.
+func (s *stallWatch) write(w io.Writer, frame []byte) error {
+	for ; len(frame) > progressBytes; frame = frame[progressBytes:] {
+		if _, err := w.Write(frame[:progressBytes]); err != nil {
+			return err
+		}
+		s.mu.Lock()
+		s.progressed = time.Now()
+		s.mu.Unlock()
+	}
+	_, err := w.Write(frame)
+	return err
 }
 
 // stop returns why the write was aborted, or nil. No check runs after it has returned.
 func (s *stallWatch) stop() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.due = time.Time{}
+	s.began = time.Time{}
 	s.timer.Stop()
 	return s.reason
 }
@@ -48,14 +77,20 @@ func (s *stallWatch) stop() error {
 func (s *stallWatch) poll() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.due.IsZero() || time.Now().Before(s.due) { // the timer fired for an earlier write
+	if s.began.IsZero() || time.Since(s.began) < s.threshold { // the timer fired for an earlier write
 		return
 	}
-	reason := s.check()
-	if reason == nil {
-		s.timer.Reset(s.interval)
+	if s.reason != nil {
+		s.socket.Close() // the HTTP/2 connection has not even accepted the reset of the stream
 		return
 	}
-	s.reason = reason
+	s.reason = s.check(Stall{Paused: time.Since(s.progressed) >= s.threshold, Overdue: time.Now().After(s.due)})
+	if s.reason == nil {
+		s.timer.Reset(s.threshold / checksPerStall)
+		return
+	}
 	_ = s.rc.SetWriteDeadline(time.Now().Add(-time.Second))
+	if s.socket != nil {
+		s.timer.Reset(s.threshold)
+	}
 }

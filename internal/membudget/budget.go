@@ -24,17 +24,18 @@ type Budget struct {
 	mu struct {
 		sync.Mutex
 		used    int64
-		held    map[string]int64            // by owner, except ""
-		parts   map[string]map[string]int64 // bytes by owner and part; no map is empty
-		waiters map[Share]*list.List        // elements are *budgetWaiter, and no list is empty
+		held    map[string]int64     // by owner, except ""
+		parts   map[Share]partUsage  // no value is zero
+		waiters map[Share]*list.List // elements are *budgetWaiter, and no list is empty
 	}
 }
 
 // Share is one owner's access to a Budget.
 type Share struct {
-	budget *Budget
-	owner  string
-	part   string // "" for the whole share
+	budget  *Budget
+	owner   string
+	part    string // "" for the whole share
+	subpart string // "" for the whole part
 }
 
 type budgetWaiter struct {
@@ -47,7 +48,7 @@ func New(size int64) *Budget {
 	b := &Budget{Size: size}
 	b.Share = b.For("")
 	b.mu.held = make(map[string]int64)
-	b.mu.parts = make(map[string]map[string]int64)
+	b.mu.parts = make(map[Share]partUsage)
 	b.mu.waiters = make(map[Share]*list.List)
 	return b
 }
@@ -81,6 +82,9 @@ func (s Share) hasLocked(n int64) bool {
 
 func (s Share) precedesLocked(other Share) bool {
 	if held, otherHeld := s.heldLocked(), other.heldLocked(); held != otherHeld {
+		return held < otherHeld
+	}
+	if held, otherHeld := s.outerPartHeldLocked(), other.outerPartHeldLocked(); held != otherHeld {
 		return held < otherHeld
 	}
 	return s.partHeldLocked() < other.partHeldLocked()

@@ -49,6 +49,9 @@ func (h *Hold) Release() {
 // IsContended reports whether the reservation holds bytes of a budget for which callers are waiting.
 func (h *Hold) IsContended() bool { return h.bytes > 0 && h.share.budget.Waiting() > 0 }
 
+// StarvesOthers reports whether the reservation holds bytes for which a part that holds nothing is waiting.
+func (h *Hold) StarvesOthers() bool { return h.bytes > 0 && h.share.starvesOthers() }
+
 // Holds collects reservations that end together. The zero value holds nothing.
 type Holds struct{ all []Hold }
 

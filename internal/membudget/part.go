@@ -1,27 +1,71 @@
 package membudget
 
-// Part returns a part of an owner's share, such as that of one consumer. All parts count against the share, so an owner
+// partUsage describes a part, or a share that has parts.
+type partUsage struct {
+	bytes int64 // unused for a whole share
+	parts int64 // how many of its own parts hold bytes
+}
+
+// Part returns a part of an owner's share, such as that of one stream. All parts count against the share, so an owner
 // gains nothing from having many. The last quarter of the share is kept for the parts that hold little.
+//
+// A part can be divided once more by the same rule, such as among the stream's consumers.
 func (s Share) Part(name string) Share {
-	s.part = name
+	if s.part == "" {
+		s.part = name
+	} else {
+		s.subpart = name
+	}
 	return s
 }
 
-func (s Share) partHeldLocked() int64 { return s.budget.mu.parts[s.owner][s.part] }
+func (s Share) isPart() bool { return s.part != "" }
 
-// isPartFullLocked reports whether a part must leave the rest of the share to other parts. That is so if the owner holds more
-// than shareFactor times that rest, and would also do so if each of its parts held as much as this part.
-func (s Share) isPartFullLocked() bool {
-	if s.part == "" {
-		return false
+// parent returns the share or the part that s is a part of.
+func (s Share) parent() Share {
+	if s.subpart == "" {
+		s.part = ""
 	}
-	held, rest := s.usageLocked()
-	parts := int64(len(s.budget.mu.parts[s.owner]))
-	return min(held, parts*s.partHeldLocked())/shareFactor > rest
+	s.subpart = ""
+	return s
 }
 
-// usageLocked returns how many bytes the owner holds, and how many more it can take before its share is used up.
+func (s Share) partHeldLocked() int64 { return s.budget.mu.parts[s].bytes }
+
+// outerPartHeldLocked is like partHeldLocked, but includes the other subparts of the same part.
+func (s Share) outerPartHeldLocked() int64 {
+	s.subpart = ""
+	return s.partHeldLocked()
+}
+
+// isPartFullLocked reports whether a part must leave the rest of the share to other parts.
+func (s Share) isPartFullLocked() bool {
+	if !s.isPart() {
+		return false
+	}
+	_, rest := s.usageLocked()
+	return rest < 0
+}
+
+// usageLocked returns how many bytes a share or a part holds, and how many more it can take. The rest is negative for a full
+// part. A part is full if its parent is. It is also full if the parent holds more than shareFactor times the parent's rest,
+// and would also do so if each of its parts held as much as this part.
 func (s Share) usageLocked() (held, rest int64) {
+	if !s.isPart() {
+		return s.ownerUsageLocked()
+	}
+	held = s.partHeldLocked()
+	parentHeld, parentRest := s.parent().usageLocked()
+	if parentRest < 0 {
+		return held, parentRest
+	}
+	parts := s.budget.mu.parts[s.parent()].parts
+	untilLastQuarter := (shareFactor*parentRest - parentHeld) / (shareFactor + 1)
+	untilEqualPart := (shareFactor*parentRest - parts*held) / (shareFactor + parts)
+	return held, max(untilLastQuarter, untilEqualPart)
+}
+
+func (s Share) ownerUsageLocked() (held, rest int64) {
 	used := s.budget.mu.used
 	free := s.budget.Size - used
 	if s.owner == "" {
@@ -33,19 +77,37 @@ func (s Share) usageLocked() (held, rest int64) {
 }
 
 func (s Share) addToPartLocked(n int64) {
-	if s.part == "" {
-		return
+	for ; s.isPart(); s = s.parent() {
+		own, parent := s.budget.mu.parts[s], s.budget.mu.parts[s.parent()]
+		if own.bytes == 0 {
+			parent.parts++
+		}
+		own.bytes += n
+		if own.bytes == 0 {
+			parent.parts--
+		}
+		s.setUsageLocked(own)
+		s.parent().setUsageLocked(parent)
 	}
-	parts := s.budget.mu.parts[s.owner]
-	if parts == nil {
-		parts = make(map[string]int64)
-		s.budget.mu.parts[s.owner] = parts
+}
+
+func (s Share) setUsageLocked(u partUsage) {
+	if u == (partUsage{}) {
+		delete(s.budget.mu.parts, s)
+	} else {
+		s.budget.mu.parts[s] = u
 	}
-	parts[s.part] += n
-	if parts[s.part] == 0 {
-		delete(parts, s.part)
+}
+
+// starvesOthers reports whether s is in the way of a waiting part that holds nothing.
+func (s Share) starvesOthers() bool {
+	s.budget.mu.Lock()
+	defer s.budget.mu.Unlock()
+	for waiter := range s.budget.mu.waiters {
+		// A waiter within a full part needs the memory of its siblings, and no other.
+		if waiter.partHeldLocked() == 0 && (waiter.parent() == s.parent() || !waiter.isPartFullLocked()) {
+			return true
+		}
 	}
-	if len(parts) == 0 {
-		delete(s.budget.mu.parts, s.owner)
-	}
+	return false
 }

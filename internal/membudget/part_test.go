@@ -60,3 +60,36 @@ func TestWaitingPartBlocksNobody(t *testing.T) {
 		}
 	})
 }
+
+func TestSubpartsLeaveRoomAtBothLevels(t *testing.T) {
+	key := New(10_000).For("key")
+	for i := range 100 {
+		if got := fill(key.Part("busy").Part(fmt.Sprint(i))); i < 6 && got < 20 {
+			t.Errorf("subpart %d got %d bytes", i, got)
+		}
+	}
+	if got := fill(key.Part("other").Part("0")); got < 500 {
+		t.Errorf("another part got %d bytes", got)
+	}
+}
+
+func TestHoldStarvesOnlyPartsThatNeedItsMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		key := New(1000).For("key")
+		await := func(s Share) {
+			go func() { _ = s.Acquire(t.Context(), 1) }()
+			synctest.Wait()
+		}
+		var large, unrelated Hold
+		unrelated.TrySet(key.Part("other").Part("a"), 10)
+		large.TrySet(key.Part("busy").Part("a"), 600)
+		await(key.Part("busy").Part("a"))
+		if large.StarvesOthers() {
+			t.Error("a part starves itself")
+		}
+		await(key.Part("busy").Part("b"))
+		if !large.StarvesOthers() || unrelated.StarvesOthers() {
+			t.Errorf("got %t for the sibling and %t for another part", large.StarvesOthers(), unrelated.StarvesOthers())
+		}
+	})
+}

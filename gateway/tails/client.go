@@ -1,6 +1,6 @@
 // Package tails follows shards at their leaders, for subscriptions and event source mappings.
 //
-// All readers of a gateway share three streams to each broker: for small live events, large live events and replays. A reader
+// All readers of a gateway share a few streams to each broker: for small live events, large live events and replays. A reader
 // gets one event for each credit that it sends, so a slow reader delays no other. See the gateway's DESIGN.md.
 package tails
 
@@ -23,6 +23,7 @@ type Client struct {
 	memory   *membudget.Budget // for the batches that readers hold
 	interval time.Duration     // between the events of a busy reader
 	running  sync.WaitGroup    // the goroutines of the links
+	bulk     *bulkSlots
 
 	mu     sync.Mutex
 	links  map[linkKey]*link
@@ -32,6 +33,7 @@ type Client struct {
 type linkKey struct {
 	node string
 	lane lane
+	slot int // 0 outside of bulkLane
 }
 
 var (
@@ -41,7 +43,7 @@ var (
 
 // NewClient returns a client whose busy readers get one event per interval. The caller must call Close.
 func NewClient(leaders *leaders.Client, memory *membudget.Budget, interval time.Duration) *Client {
-	return &Client{leaders: leaders, memory: memory, interval: interval, links: make(map[linkKey]*link)}
+	return &Client{leaders: leaders, memory: memory, interval: interval, bulk: newBulkSlots(), links: make(map[linkKey]*link)}
 }
 
 // Close ends all streams. Their readers fail.
@@ -53,6 +55,15 @@ func (c *Client) Close() {
 	}
 	c.mu.Unlock()
 	c.running.Wait()
+}
+
+// chooseLink returns the key of the link for a new cursor, which must call release once when it closes.
+func (c *Client) chooseLink(node string, lane lane, id stream.StreamID) (key linkKey, release func()) {
+	if lane != bulkLane {
+		return linkKey{node: node, lane: lane}, func() {}
+	}
+	slot, release := c.bulk.acquire(id)
+	return linkKey{node: node, lane: lane, slot: slot}, release
 }
 
 // link returns the link to a node. A restarted broker gets a new link, because it may run another release.

@@ -20,6 +20,7 @@ var errSilent = stream.Errorf(stream.Timeout, "gateway.subscription", "timed out
 // error, and after an event with NeedsBytes.
 type cursor struct {
 	link    *link
+	release func() // from chooseLink
 	id      uint64
 	call    *leaders.NodeCall
 	ctx     context.Context // ends if the link breaks or the shard gets another leader; the cause says why
@@ -45,19 +46,22 @@ type credit struct {
 // open returns a cursor at the shard's leader. The leader learns of it with the first credit. stays may be nil.
 func (c *Client) open(ctx context.Context, request *pb.TailRequest, stays func(*metadata.Stream) bool, lane lane) (*cursor, error) {
 	m := c.leaders.Metacache.Load()
-	v, shard, node, err := leaders.LeaderOf(m, stream.ShardID{Stream: stream.StreamID(request.Shard.StreamId), Number: request.Shard.Shard})
+	id := stream.ShardID{Stream: stream.StreamID(request.Shard.StreamId), Number: request.Shard.Shard}
+	v, shard, node, err := leaders.LeaderOf(m, id)
 	if err != nil {
 		return nil, err
 	}
-	l, err := c.link(linkKey{node, lane})
+	key, release := c.chooseLink(node, lane, id.Stream)
+	l, err := c.link(key)
 	if err != nil {
+		release()
 		return nil, err
 	}
 	request.KnownFlags = stream.KnownFlags
 	if c.leaders.AcceptsReferrals(l.broker) {
 		request.Zone = c.leaders.ZoneReads.Zone
 	}
-	u := &cursor{link: l, request: request, events: make(chan *pb.TailEvent, 1), copies: 1}
+	u := &cursor{link: l, release: release, request: request, events: make(chan *pb.TailEvent, 1), copies: 1}
 	if len(v.DataKeys) > 0 {
 		u.copies = 2
 	}
@@ -74,6 +78,7 @@ func (c *Client) open(ctx context.Context, request *pb.TailRequest, stays func(*
 func (u *cursor) close() {
 	u.link.client.leaders.Inflight.End(u.call)
 	u.link.remove(u)
+	u.release()
 }
 
 // grant asks for the next event. The cursor takes over the credit's reservation.

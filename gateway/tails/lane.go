@@ -8,7 +8,7 @@ import (
 	"shardstream/internal/rpc"
 )
 
-// A lane is one of the Tails streams to a broker. A stream sends one message at a time, so events of different sizes and
+// A lane is a class of Tails streams to a broker. A stream sends one message at a time, so events of different sizes and
 // urgency need different streams.
 type lane int
 

@@ -15,6 +15,7 @@ import (
 	"shardstream/broker/shards"
 	"shardstream/internal/membudget"
 	"shardstream/internal/rpc"
+	"shardstream/internal/tcp"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -55,6 +56,9 @@ func (b *Broker) serveGRPC(l net.Listener) {
 			}
 			if err := b.admit(ss.Context()); err != nil {
 				return rpc.ToStatus(err)
+			}
+			if info.FullMethod == pb.Data_Tails_FullMethodName { // small events cannot overtake the bytes in a send buffer
+				tcp.LimitUnsent(access.Socket(ss.Context()))
 			}
 			return rpc.ToStatus(handler(srv, ss))
 		}),

@@ -127,11 +127,12 @@ func isForOwners(c *pb.Command) bool {
 	return c.GetSetCompression() != nil || c.GetTrimStream() != nil || c.GetSetMaxSize() != nil || c.GetFenceStream() != nil
 }
 
-// Caller identifies the client of a gRPC connection. It is empty for a client without TLS.
+// Caller identifies the client of a gRPC connection. A client without TLS has no name and no role.
 type Caller struct {
 	Name   string // role and common name, such as "operator alice"
 	role   mtls.Role
 	expiry time.Time
+	socket net.Conn
 }
 
 func (Caller) AuthType() string { return "mtls" }
@@ -157,8 +158,8 @@ func (s serverTLS) ServerHandshake(socket net.Conn) (_ net.Conn, _ credentials.A
 		cert, err = c.Peer()
 	}
 	if cert == nil {
-		return conn, Caller{}, err
+		return conn, Caller{socket: socket}, err
 	}
 	role := mtls.RoleOf(cert)
-	return conn, Caller{string(role) + " " + cert.Subject.CommonName, role, cert.NotAfter}, nil
+	return conn, Caller{string(role) + " " + cert.Subject.CommonName, role, cert.NotAfter, socket}, nil
 }

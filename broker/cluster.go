@@ -339,7 +339,7 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 		AcknowledgeTwo: s.acknowledgeTwo, Alarms: s.host.Alarms(), ForgottenNote: s.forgotten(),
 		FeatureLevel: metadata.FeatureLevel, HeldSinceMs: s.heldSinceMs, UnlistedCopies: s.host.UnlistedCopies(),
 		SlowBrokers: s.host.Gray().Findings(), SlowVerdicts: s.host.Slow().Verdicts(), GrowingLags: s.host.GrowingLags(),
-		Gateways: s.relay.Gateways(), FinishesUpgrade: s.finishesUpgrade,
+		Gateways: s.relay.Gateways(), FinishesUpgrade: s.finishesUpgrade, DedupWindowMs: s.host.Memory.Window().Milliseconds(),
 	}
 	s.older.addTo(response)
 	s.finisher.HideLevel(response)

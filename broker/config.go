@@ -81,6 +81,8 @@ type Config struct {
 	SpreadLeaders bool
 	// MemoryLimit is the bytes that the broker may use, or 0. It sizes the budget for reads.
 	MemoryLimit int64
+	// DedupMemory is the bytes for recognising retries of puts. The default is that of a broker without a memory limit.
+	DedupMemory int64
 	// KeepSlowBrokers turns off the detection of brokers that are far slower than their peers.
 	KeepSlowBrokers bool
 	// HighWater is the share of its capacity above which a disk sheds load. The default is placement.DefaultHighWater.

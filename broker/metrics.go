@@ -72,6 +72,7 @@ var metrics = []struct {
 	{"shardstream_epochs", "Sum of all shards' epochs. It increases with each election of a shard leader, and decreases when a stream is deleted.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.shards.epochs) }},
 	{"shardstream_repeats_total", "Puts that were recognised as retries of stored ones, and not stored again.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.b.host.Memory.Duplicates()) }},
 	{"shardstream_requests_forgotten_early_total", "Requests that were forgotten early because the memory for them is limited. Their retries are stored again.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.b.host.Memory.EarlyEvictions()) }},
+	{"shardstream_deduplication_window_seconds", "For how long this broker recognises retries of puts. Below 120, it gets more batches than it can remember.", prometheus.GaugeValue, func(s scrape) float64 { return s.b.host.Memory.Window().Seconds() }},
 	{"shardstream_disk_stalled", "1 while a call to the disk takes longer than a second.", prometheus.GaugeValue, func(s scrape) float64 { return float64(toInt(s.b.watchdog.Stalled())) }},
 	{"shardstream_clock_skew_seconds", "By how much this node's clock is ahead of the cluster's.", prometheus.GaugeValue, func(s scrape) float64 { return s.b.clock.Skew().Seconds() }},
 	{"shardstream_metadata_index", "Raft index of this node's copy of the metadata.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.b.meta.State().Index()) }},

@@ -282,6 +282,7 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 		Control: b.control, Incarnation: incarnation, Records: b.records, ShardLimits: b.cfg.ShardLimits, CatchUpRate: b.cfg.CatchUpRate,
 		AcknowledgeTwo: b.cfg.AcknowledgeTwo, HighWater: b.cfg.HighWater, ReadMemory: memplan.ForBroker(b.cfg.MemoryLimit).Reads,
 		LoadsEvery: b.cfg.OnDemand.Interval / controller.ReportsPerInterval, Archive: b.cfg.Archive, Logger: b.logger,
+		DedupMemory: b.cfg.DedupMemory,
 	}
 	if b.group != nil {
 		b.session = b.newSession(incarnation)

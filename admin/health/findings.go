@@ -27,7 +27,7 @@ type Finding struct {
 	Consumer *Consumer `json:"consumer,omitempty"`
 	// LowDisk marks a note that warns of too little disk space.
 	LowDisk bool `json:"lowDisk,omitempty"`
-	// Topic marks other notes that need an operator's attention. It is "backup" or "gateway".
+	// Topic marks other notes that need an operator's attention. It is "backup", "gateway" or "broker".
 	Topic string `json:"topic,omitempty"`
 }
 
@@ -87,6 +87,7 @@ func Examine(v *View) *Report {
 	x.gateways()
 	x.barred()
 	x.fallingBehind()
+	x.dedupWindows()
 	x.progress()
 	x.regrouping()
 	x.disks()

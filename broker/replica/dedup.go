@@ -4,54 +4,10 @@ import (
 	"encoding/binary"
 	"math/bits"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"shardstream/stream"
 )
-
-// rememberedSize is the approximate size of one remembered batch, in bytes.
-const rememberedSize = 128
-
-// DedupBudget limits how many batches all replicas of a node remember to recognise repeats (I22). Each
-// replica may use an equal share of Limit, even if others exceed their shares. Otherwise a busy
-// shard would make the others forget their batches.
-type DedupBudget struct {
-	Limit      int64        // bytes, 0 for no limit; twice as much may be used while the shares change
-	used       atomic.Int64 // remembered batches
-	sharers    atomic.Int64 // replicas that remember at least one batch
-	early      atomic.Int64 // see EarlyEvictions
-	duplicates atomic.Int64 // see Duplicates
-}
-
-// Used returns the bytes in use.
-func (m *DedupBudget) Used() int64 { return m.used.Load() * rememberedSize }
-
-// EarlyEvictions returns how many batches were forgotten early because the memory was full.
-func (m *DedupBudget) EarlyEvictions() int64 { return m.early.Load() }
-
-// Duplicates returns how many repeats were recognised, and not stored again.
-func (m *DedupBudget) Duplicates() int64 { return m.duplicates.Load() }
-
-// full reports whether a replica that remembers the given number of batches must forget one
-// before it remembers another.
-func (m *DedupBudget) full(batches int) bool {
-	if m.Limit == 0 || batches == 0 || m.Used() < m.Limit {
-		return false
-	}
-	return int64(batches) >= m.Limit/rememberedSize/m.sharers.Load() || m.Used() >= 2*m.Limit
-}
-
-// newest trims a list to the newest batches that fit Limit, once the list uses twice as much.
-func (m *DedupBudget) newest(list []remembered) []remembered {
-	most := int(m.Limit / rememberedSize)
-	if most == 0 || len(list) < 2*most {
-		return list
-	}
-	forgotten := len(list) - most
-	m.early.Add(int64(forgotten))
-	return slices.Delete(list, 0, forgotten)
-}
 
 // remembered has the fields of a batch by which a repeat is recognised.
 type remembered struct {
@@ -234,7 +190,7 @@ func (t *dedupTable) push(s remembered, now time.Duration) {
 // makeRoom forgets the oldest batches while the memory is full.
 func (t *dedupTable) makeRoom() {
 	for t.memory.full(t.list.len()) {
-		t.memory.early.Add(1)
+		t.memory.noteEviction(t.list.at(0))
 		t.forgetFirst()
 	}
 }
@@ -264,15 +220,20 @@ func (t *dedupTable) expire(now time.Duration) {
 		}
 		t.forgetFirst()
 	}
+	// Old batches from a restart or a catch-up must not displace the recent batches of other shards. Arrival
+	// times decide only if memory is short, because their clock can jump.
+	for t.list.len() > 0 && t.memory.nearlyFull() && t.memory.age(t.list.at(0)) > stream.RepeatWindow+arrivalSlack {
+		t.forgetFirst()
+	}
 	if t.list.len() < t.peak/4 {
 		t.rebuild()
 	}
 }
 
 // awaitsReplay reports whether to keep s after RepeatWindow, because its signature may still be
-// valid. It returns false once half of the memory is in use, to leave room for retries.
+// valid. It returns false once maxReplayBytes or half of the memory is in use, to leave room for retries.
 func (t *dedupTable) awaitsReplay(s *remembered, now time.Duration) bool {
-	return s.request == stream.SignedID(s.request) && s.since >= now-stream.ReplayWindow && t.memory.Used() < t.memory.Limit/2
+	return s.request == stream.SignedID(s.request) && s.since >= now-stream.ReplayWindow && t.memory.Used() < min(t.memory.Limit/2, maxReplayBytes)
 }
 
 // rebuild allocates the list and the slots at the size that they need now. Neither shrinks by itself.

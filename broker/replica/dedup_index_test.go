@@ -77,7 +77,7 @@ func TestIDsWithTheSameTagStayApart_I22(t *testing.T) {
 }
 
 func TestIndexDoesNotGrowWithForgottenEntries(t *testing.T) {
-	table := dedupTable{memory: &DedupBudget{Limit: 50 * rememberedSize}}
+	table := dedupTable{memory: &DedupBudget{Limit: 50 * rememberedSize, Clock: &stillEnv{}}}
 	for n := range uint64(10_000) {
 		table.push(remembered{request: numberedID(n + 1), invocation: numberedID(n + 1)}, 0)
 	}

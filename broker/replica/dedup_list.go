@@ -5,8 +5,9 @@ import (
 	"slices"
 )
 
-// chunkLen is the number of entries from which a chunkedList grows by chunks.
-const chunkLen = 256
+// chunkLen is the number of entries from which a chunkedList grows by chunks. A chunk fills 4 KiB. It is small
+// because DedupBudget does not count the unused parts of each list's first and last chunk.
+const chunkLen = 51
 
 // A chunkedList is a queue of remembered batches that grows without copying more than one chunk. With random partition keys,
 // the lists of all shards grow in step, so plain slices would all be copied at the same moment, on every broker.
@@ -67,7 +68,8 @@ func (l *chunkedList) dropFirst() {
 	l.head = l.head[1:]
 	if len(l.head) == 0 && len(l.rest) > 0 {
 		l.head = l.rest[0]
-		l.rest = slices.Delete(l.rest, 0, 1)
+		l.rest[0] = nil
+		l.rest = l.rest[1:]
 	}
 }
 

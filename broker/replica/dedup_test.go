@@ -5,7 +5,6 @@ import (
 	"crypto/cipher"
 	"encoding/binary"
 	"math/rand/v2"
-	"runtime"
 	"slices"
 	"testing"
 	"time"
@@ -177,7 +176,7 @@ func TestSimilarIDs_I22(t *testing.T) {
 }
 
 func TestFullMemoryForgetsTheOldestRequests(t *testing.T) {
-	table := dedupTable{memory: &DedupBudget{Limit: 10 * rememberedSize}}
+	table := dedupTable{memory: &DedupBudget{Limit: 10 * rememberedSize, Clock: &stillEnv{}}}
 	for i := range 25 {
 		table.add(batchOf(byte(i+1), 0, 0, stream.Offset(i), 0, 1), 0)
 	}
@@ -189,7 +188,7 @@ func TestFullMemoryForgetsTheOldestRequests(t *testing.T) {
 // TestBusyShardLeavesMemoryToOthers_I22 checks that a shard keeps its share of the memory although
 // another shard has used up the limit.
 func TestBusyShardLeavesMemoryToOthers_I22(t *testing.T) {
-	memory := &DedupBudget{Limit: 1000 * rememberedSize}
+	memory := &DedupBudget{Limit: 1000 * rememberedSize, Clock: &stillEnv{}}
 	busy, quiet := dedupTable{memory: memory}, dedupTable{memory: memory}
 	n := uint64(0)
 	put := func(t *dedupTable) stream.Batch {
@@ -243,7 +242,7 @@ func BenchmarkRepeats(b *testing.B) {
 // TestIdleShardForgetsRequests_I22 checks that a shard without puts frees its memory for others.
 func TestIdleShardForgetsRequests_I22(t *testing.T) {
 	env := &stillEnv{}
-	memory := &DedupBudget{Limit: 4 * rememberedSize}
+	memory := &DedupBudget{Limit: 4 * rememberedSize, Clock: &stillEnv{}}
 	idle := New(stream.ReplicaKey{Replica: 1}, "n", 1, emptyLog{}, env, memory)
 	busy := New(stream.ReplicaKey{Replica: 2}, "n", 1, emptyLog{}, env, memory)
 	for i := range 4 {
@@ -262,14 +261,8 @@ func TestIdleShardForgetsRequests_I22(t *testing.T) {
 // TestForgottenRequestsFreeTheirMemory makes shards busy one after the other. DedupBudget does not count
 // their forgotten requests, so the heap must not keep room for them.
 func TestForgottenRequestsFreeTheirMemory(t *testing.T) {
-	heap := func() int64 {
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&m)
-		return int64(m.HeapAlloc)
-	}
-	memory := &DedupBudget{Limit: 1 << 20}
-	tables, b, before := make([]dedupTable, 20), batchOf(1, 0, 0, 0, 0, 1), heap()
+	memory := &DedupBudget{Limit: 1 << 20, Clock: &stillEnv{}}
+	tables, b, before := make([]dedupTable, 20), batchOf(1, 0, 0, 0, 0, 1), liveHeap()
 	for i := range tables {
 		tables[i].memory = memory
 		for n := range uint64(memory.Limit / rememberedSize) {
@@ -279,7 +272,7 @@ func TestForgottenRequestsFreeTheirMemory(t *testing.T) {
 		tables[i].add(b, stream.RepeatWindow)
 		tables[i].expire(stream.RepeatWindow + 1)
 	}
-	if kept := heap() - before; kept > memory.Limit {
+	if kept := liveHeap() - before; kept > memory.Limit {
 		t.Errorf("the heap keeps %d bytes, and %d are counted", kept, memory.Used())
 	}
 	if _, found := tables[0].find(b, false); found == 0 {
@@ -346,7 +339,7 @@ func (l fullLog) Read(from, limit stream.Offset, _ int) ([]stream.Batch, error) 
 // TestRestoreKeepsTheMemoryLimit_I22 restarts a node with more recent requests than fit in the
 // memory.
 func TestRestoreKeepsTheMemoryLimit_I22(t *testing.T) {
-	memory := &DedupBudget{Limit: 20 * rememberedSize}
+	memory := &DedupBudget{Limit: 20 * rememberedSize, Clock: &stillEnv{}}
 	var log fullLog
 	for i := range 200 {
 		log.batches = append(log.batches, batchOf(byte(i+1), 0, 0, stream.Offset(i), 0, 1))
@@ -376,7 +369,7 @@ func TestSignedBatchesStayWhileTheirSignatureIsValid(t *testing.T) {
 		{signed, stream.RepeatWindow + 1, 2, false},
 		{[16]byte{1}, stream.RepeatWindow + 1, 10, false},
 	} {
-		table := dedupTable{memory: &DedupBudget{Limit: c.room * rememberedSize}}
+		table := dedupTable{memory: &DedupBudget{Limit: c.room * rememberedSize, Clock: &stillEnv{}}}
 		table.push(remembered{request: c.id, end: 1}, 0)
 		table.expire(c.age)
 		if _, kept := table.findRequest(c.id, [16]byte{}, 1); kept != c.kept {

@@ -142,6 +142,7 @@ type Config struct {
 	CatchUpRate int64         // bytes per second for followers that are behind
 	LoadsEvery  time.Duration // time between two reports of the load of on-demand streams
 	ReadMemory  int64         // bytes of responses that are being read or sent
+	DedupMemory int64         // bytes of the tables that recognise retries
 	HighWater   float64       // the usage above which archived records leave the disk early
 	Logger      *slog.Logger
 	// AcknowledgeTwo lets the shards that this node leads commit on any two of three disks.
@@ -169,6 +170,9 @@ func Open(ctx, running context.Context, cfg Config) (*Host, error) {
 	}
 	if cfg.ReadMemory > 0 {
 		h.ReadMemory, h.TipMemory = membudget.New(cfg.ReadMemory/2), membudget.New(cfg.ReadMemory/2)
+	}
+	if cfg.DedupMemory > 0 {
+		h.Memory.Limit = cfg.DedupMemory
 	}
 	h.disk = &diskReporter{host: h, control: ctl, highWater: cfg.HighWater}
 	e.peers = newPeers(running, node, ctl.ClusterID(), cfg.Incarnation, h, ctl.Conns, ctl.Clock.Since, cfg.CatchUpRate, cfg.Logger)
@@ -198,7 +202,7 @@ func (h *Host) Wait() { h.env.peers.wait() }
 func newHost(node stream.NodeID, incarnation uint64, records *recordlog.Log, meta link.Metadata, e *env, logger *slog.Logger) *Host {
 	h := &Host{
 		node: node, incarnation: incarnation, records: records, meta: meta, env: e, clock: e.clock, logger: logger,
-		Memory: &replica.DedupBudget{Limit: requestMemory}, wakeRestore: make(chan struct{}, 1),
+		Memory: &replica.DedupBudget{Limit: memplan.ForBroker(0).Dedup, Clock: e}, wakeRestore: make(chan struct{}, 1),
 		wakeCorruption: make(chan struct{}, 1), wakeTrims: make(chan struct{}, 1),
 		ReadMemory: membudget.New(memplan.ForBroker(0).Reads / 2), TipMemory: membudget.New(memplan.ForBroker(0).Reads / 2),
 		shards:    make(shardTable),
@@ -242,10 +246,6 @@ func (h *Host) serving(id stream.ShardID) (*hosted, error) {
 	s.servedAt.Store(state.Index())
 	return s, nil
 }
-
-// requestMemory limits the bytes that the node uses to recognise repeats. A metric counts requests
-// that were forgotten early.
-const requestMemory = 64 << 20
 
 // reading returns a shard if this node may answer reads. The node must lead the shard. Unless it is
 // a lone node, it also needs proof from the last 400 ms (link.ReadLease) that it still leads: the

@@ -205,6 +205,13 @@ groups:
           summary: "The journal (write-ahead log) of {{ $labels.instance }} is far above its budget. A restart would take longer."
           runbook_url: docs/runbooks/alerts.md#shardstreamjournalgrows
 
+      - alert: ShardstreamDeduplicationWindowShort
+        expr: shardstream_deduplication_window_seconds < 120
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} deduplicates retries for only {{ $value | humanizeDuration }} instead of 2 minutes. Give it more memory, add brokers, or split a hot shard."
+          runbook_url: docs/runbooks/alerts.md#shardstreamdeduplicationwindowshort
+
       - alert: ShardstreamOpenFiles
         expr: process_open_fds{job=~"shardstream-.+"} / process_max_fds > 0.8
         for: 5m

@@ -36,3 +36,18 @@ tests:
             exp_annotations:
               summary: "A tenant's quota keeps mapping m of stream orders behind."
               runbook_url: docs/runbooks/alerts.md#shardstreammappingthrottled
+
+  - name: a short deduplication window alerts with its length
+    interval: 1m
+    input_series:
+      - series: shardstream_deduplication_window_seconds{job="b", instance="1"}
+        values: 120 41 41 120
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: ShardstreamDeduplicationWindowShort
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: b, instance: "1"}
+            exp_annotations:
+              summary: "1 deduplicates retries for only 41s instead of 2 minutes. Give it more memory, add brokers, or split a hot shard."
+              runbook_url: docs/runbooks/alerts.md#shardstreamdeduplicationwindowshort
+      - {eval_time: 3m, alertname: ShardstreamDeduplicationWindowShort, exp_alerts: []}

@@ -1,6 +1,6 @@
 // Package memplan computes the sizes of all memory budgets of a server from its memory limit.
 //
-// The budgets are ceilings for different kinds of load, which rarely peak together, so their sum exceeds the limit.
+// The budgets are ceilings for different kinds of load, which rarely peak together, so a gateway's sum exceeds its limit.
 // A test bounds that overcommit. docs/reference/limits.md lists the sizes for operators.
 package memplan
 
@@ -99,6 +99,7 @@ type Broker struct {
 	Reads        int64 // responses to readers, half of it for recent records
 	TailCache    int64
 	ArchiveCache int64
+	Dedup        int64 // the tables that recognise retries of puts
 }
 
 // ForBroker returns the plan of a broker with a limit in bytes. Zero means no limit.
@@ -108,7 +109,16 @@ func ForBroker(limit int64) Broker {
 		Reads:        min(limit/8, 512<<20),
 		TailCache:    between(minBudget, limit/16, 64<<20),
 		ArchiveCache: between(MinArchiveCache, limit/4, 256<<20),
+		Dedup:        dedupBytes(limit),
 	}
+}
+
+// dedupBytes gives a small broker a larger share, because a shortage stores retries twice.
+func dedupBytes(limit int64) int64 {
+	if limit < 128<<20 { // the smallest sizes of the caches leave no more
+		return limit / 8
+	}
+	return between(min(limit/4, 64<<20), limit/8, 4<<30)
 }
 
 func between(least, bytes, most int64) int64 { return min(max(bytes, least), most) }

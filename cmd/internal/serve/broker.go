@@ -322,7 +322,7 @@ type storageFlags struct {
 
 	OnDemand onDemandFlags `embed:"" prefix:"on-demand-"`
 
-	memoryLimit int64 // see fitMemory
+	memoryLimit, dedupMemory int64 // see fitMemory
 }
 
 func (f *storageFlags) config(e *cli.Env) (broker.Config, error) {
@@ -331,7 +331,7 @@ func (f *storageFlags) config(e *cli.Env) (broker.Config, error) {
 		ShardLimits: f.ShardLimits == "aws", TailCache: f.TailCache, ScrubInterval: f.ScrubInterval,
 		OnDemand: ondemand.Rules{SplitRate: o.SplitRate, MaxShards: o.MaxShards, PeakWindow: o.PeakWindow, Quiet: o.Quiet, Interval: o.Interval},
 		Version:  e.Build.Short(), Logger: e.Log, Account: f.AccountID, HoldUpgrade: f.HoldUpgrade,
-		HighWater: float64(f.DiskHighWater) / 100, MemoryLimit: f.memoryLimit, ArchiveDiskCache: f.ArchiveDiskCache,
+		HighWater: float64(f.DiskHighWater) / 100, MemoryLimit: f.memoryLimit, DedupMemory: f.dedupMemory, ArchiveDiskCache: f.ArchiveDiskCache,
 	}
 	if f.DiskHighWater < 20 || f.DiskHighWater > 90 {
 		return cfg, cli.Usagef("--disk-high-water %d: want a percentage from 20 to 90", f.DiskHighWater)

@@ -37,6 +37,7 @@ func fitMemory(e *cli.Env, command *kong.Context, g *gatewayFlags, s *storageFla
 		membudget.SetMinHeap(memplan.MinHeap(usable))
 	} else {
 		s.memoryLimit = limit
+		s.dedupMemory = memplan.ForBroker(usable).Dedup
 		fit("tail-cache", &s.TailCache, memplan.ForBroker(limit).TailCache) // puts wait for it
 		fit("archive-cache", &s.ArchiveCache, memplan.ForBroker(usable).ArchiveCache)
 	}

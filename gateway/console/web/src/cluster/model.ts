@@ -8,7 +8,7 @@ export interface Finding {
   consumer?: { kind?: string; name?: string; reason: string };
   lowDisk?: boolean;
   /** Set on other notes that need attention. */
-  topic?: "backup" | "gateway";
+  topic?: "backup" | "gateway" | "broker";
 }
 
 export interface Gateway {

@@ -10,6 +10,7 @@ QUICK_COMPARE     := -rounds 1 -duration 400ms -confirm 1s -journal-budget 83886
 QUICK.compare     := $(QUICK_COMPARE) -tables cluster,node,stall,burst,drain -only all,node,jetstream
 QUICK.compression := $(QUICK_COMPARE) -only all,node,jetstream -memory-gb 0.4
 QUICK.deployed    := $(QUICK_COMPARE) -tables pipeline,agents,aggregates,ingest,keys,singles,latency,shards -only all -shards 4
+QUICK.volumes     := $(QUICK_COMPARE) -only all -rebuild-mib 16
 QUICK.growth      := -quick
 QUICK.queues      := -duration 200ms -idle 100 -long-poll 2s
 QUICK.leases      := -duration 1s -few-leases
@@ -28,7 +29,7 @@ NATS         := $(PEERS)/nats-v2.15.4/nats-server
 KINESALITE   := $(PEERS)/kinesalite-3.3.3/node_modules/.bin/kinesalite
 FERROKINESIS := $(PEERS)/ferrokinesis-0.7.0/bin/ferrokinesis
 EARTHQUAKES  := $(PEERS)/vega-datasets-3.2.1/node_modules/vega-datasets/data/earthquakes.json
-# KAFKA=1 adds Apache Kafka to the parts compare, compression and deployed. It needs Java 17 and Maven.
+# KAFKA=1 adds Apache Kafka to the parts compare, compression, volumes and deployed. It needs Java 17 and Maven.
 KAFKA_JARS   := $(if $(KAFKA),$(PEERS)/kafka/installed)
 
 $(PEERS)/nats-%/nats-server:
@@ -75,6 +76,10 @@ bench.compare: bin/compare
 ## Measure the compression of real JSON beside NATS JetStream, and the memory of readers (15 minutes, 11 GB).
 bench.compression: bin/compare
 	@$(call RUN_COMPARE,-tables json$(comma)memory$(comma)memory-zeros) $(COMPARE)
+
+## Measure puts beside a replay, a rebuild, a backup and restarts on slow volumes (root, FUSE, loop devices, 20 minutes).
+bench.volumes: bin/compare
+	@$(call RUN_COMPARE,-tables volumes) $(COMPARE)
 
 # GROWTH passes flags, such as GROWTH='-only shards,age -short -profiles /tmp/profiles'. GROWTH=-help lists them.
 ## Measure how costs grow with shards, streams, queues, channels, stored bytes, age and brokers (45 minutes, 6 GB).

@@ -4,6 +4,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"time"
 
@@ -50,4 +51,16 @@ func (t *trial) readCPU() (times cpuTimes, err error) {
 		}
 	}
 	return times, errors.Join(errServers, errClients, errDelay, errKafka)
+}
+
+// idleCPUSeconds returns the time for which the machine's cores have been idle or waiting for I/O.
+func idleCPUSeconds() (float64, error) {
+	const ticksPerSecond = 100
+	stat, err := os.ReadFile("/proc/stat")
+	if err != nil {
+		return 0, err
+	}
+	var unused, idle, waiting float64
+	_, err = fmt.Sscanf(string(stat), "cpu %f %f %f %f %f", &unused, &unused, &unused, &idle, &waiting)
+	return (idle + waiting) / ticksPerSecond, err
 }

@@ -27,7 +27,7 @@ var (
 	kinesalite   = flag.String("kinesalite", "", "the program of that emulator")
 
 	tableNames = flag.String("tables", "pipeline,agents,aggregates,ingest",
-		"the tables to print; there are also keys, singles, latency, shards, cluster, node, stall, burst, drain, json, memory and memory-zeros")
+		"the tables to print; there are also keys, singles, latency, shards, cluster, node, stall, burst, drain, json, volumes, memory and memory-zeros")
 	only = flag.String("only", "", "the systems to measure instead of each table's usual ones: all, two, leader-reads, before, all-spread, "+
 		"two-spread, small, off, node, node-before, kafka, kafka-default, kafka-synced, jetstream, ferrokinesis, kinesalite")
 	rounds   = flag.Int("rounds", 3, "how often each system is started and measured")
@@ -37,8 +37,13 @@ var (
 	profiles = flag.String("profiles", "", "a directory for CPU profiles of Shardstream's servers, from an extra turn after each measured one")
 
 	roundTrip = flag.Duration("round-trip", time.Millisecond, "the round trip between two zones")
-	shards    = flag.Int("shards", 0, "shards of the stream and partitions of the topic, instead of 64 in three zones and 4 otherwise")
+	shards    = flag.Int("shards", 0, "shards of the stream and partitions of the topic, instead of 64 in three zones, 32 on volumes and 4 otherwise")
 	memoryGB  = flag.Float64("memory-gb", 10, "gigabytes of records in the tables memory and memory-zeros")
+
+	caseNames  = flag.String("cases", "alone,replay,rebuild,backup,restart,ingest", "the cases of the table volumes; relative figures need alone")
+	volumeMiB  = flag.Int("volume-mib", defaultVolumeMiB, "MiB per second of each volume in the table volumes; 0 uses this machine's disk without limits")
+	volumeIOPS = flag.Int("volume-iops", 1000, "I/O operations per second of each volume")
+	rebuildMiB = flag.Int("rebuild-mib", 64, "MiB of old records in the case rebuild")
 )
 
 func split(list string) []string {
@@ -50,8 +55,13 @@ func selectTables(all []table) (selected []table, err error) {
 	if flag.NArg() > 0 {
 		return nil, fmt.Errorf("unexpected argument %q", flag.Arg(0))
 	}
-	if *rounds < 1 || *duration <= 0 || *confirm <= 0 || *memoryGB <= 0 || *rate < 0 || *shards < 0 {
+	if *rounds < 1 || *duration <= 0 || *confirm <= 0 || *memoryGB <= 0 || *rate < 0 || *shards < 0 || *volumeMiB < 0 || *volumeIOPS < 1 || *rebuildMiB < 1 {
 		return nil, errors.New("counts, rates and durations must be positive")
+	}
+	for _, name := range split(*caseNames) {
+		if !slices.ContainsFunc(volumeCases(""), func(c volumeCase) bool { return c.name == name }) {
+			return nil, fmt.Errorf("-cases: there is no case %q", name)
+		}
 	}
 	unused := split(*only)
 	for _, name := range split(*tableNames) {

@@ -1,8 +1,9 @@
 //go:build linux
 
 // Command compare measures Shardstream beside another build, Apache Kafka, NATS JetStream and Kinesis emulators.
-// It prints Markdown tables, and its progress goes to stderr. The parts deployed, compare and compression of
-// `make bench` run it. It needs Linux. The tables with three zones also need root and iptables.
+// It prints Markdown tables, and its progress goes to stderr. The parts deployed, compare, compression and volumes of
+// `make bench` run it. It needs Linux. The tables with three zones also need root and iptables,
+// and the table volumes needs root, FUSE and loop devices.
 package main
 
 import (
@@ -21,6 +22,7 @@ import (
 	"shardstream/test/bench/servers"
 	"shardstream/test/bench/systems"
 	"shardstream/test/bench/workload"
+	"shardstream/test/harness/volume"
 	"shardstream/test/harness/zones"
 )
 
@@ -30,6 +32,7 @@ var (
 )
 
 func main() {
+	volume.ServeIfChild()
 	flag.Parse()
 	sharedKafka.Jars = *kafkaJars
 	json, err := workload.ReadFeatures(*features)
@@ -41,6 +44,12 @@ func main() {
 	if err != nil {
 		fmt.Fprintf(os.Stderr, "%v; see -help\n", err)
 		os.Exit(2)
+	}
+	if slices.ContainsFunc(tables, func(t table) bool { return t.mountsVolumes }) {
+		if err := volume.Isolate(); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
 	}
 	zoned := slices.ContainsFunc(tables, func(t table) bool { return t.zoned })
 	runAll := func() int {

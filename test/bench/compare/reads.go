@@ -25,7 +25,7 @@ const (
 // fill sends full batches until the stream has at least that many records.
 func (t *trial) fill(ctx context.Context, records int, oneKey bool) error {
 	defer syscall.Sync() // readers must not compete with the writes
-	l := fullBatches(t.producers, time.Second/4)
+	l := fullBatches(batchProducers, time.Second/4)
 	l.OneKey = oneKey
 	for t.traffic.Sent() < records {
 		if _, err := t.traffic.Run(ctx, l); err != nil {

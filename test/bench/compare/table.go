@@ -23,6 +23,7 @@ type table struct {
 	columns       []column // the ratios divide the first by the others
 	zoned         bool     // three zones with TLS and authentication, instead of 127.0.0.1
 	shards        int      // 0: the default for zoned
+	mountsVolumes bool     // the program must run in a private mount namespace
 	unavailable   error    // why this machine cannot run the table
 
 	records      func() workload.Records
@@ -34,6 +35,8 @@ type table struct {
 	// score returns a rate by which to choose among a column's candidates.
 	score   func(context.Context, *trial) (float64, error)
 	measure func(context.Context, *trial) error
+	// round replaces measure in a table that starts a system several times in each round.
+	round func(context.Context, *comparison, column, systems.System) error
 }
 
 // A comparison is a running table.
@@ -57,6 +60,10 @@ func (t table) run(ctx context.Context, site *servers.Site) error {
 	if !slices.ContainsFunc(t.columns, func(c column) bool { return c.program == *kafkaJars }) {
 		sharedKafka.Close()
 	}
+	if t.prepare != nil { // no other table has these disks
+		sharedKafka.Close()
+		defer sharedKafka.Close()
+	}
 	c := t.newComparison(site)
 	var failures []error
 	chosen := make([]systems.System, len(t.columns))
@@ -73,7 +80,7 @@ func (t table) run(ctx context.Context, site *servers.Site) error {
 		for turn := range t.columns {
 			i := (round + turn) % len(t.columns)
 			progress("%s, round %d: %s", t.name, round+1, t.columns[i].name)
-			failures = append(failures, c.try(ctx, t.columns[i], chosen[i], t.measure))
+			failures = append(failures, c.runRound(ctx, t.columns[i], chosen[i]))
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
@@ -106,6 +113,13 @@ func (t table) newComparison(site *servers.Site) *comparison {
 		warmUpLeft: *kafkaWarmUp,
 		lastRates:  make(map[string]float64),
 	}
+}
+
+func (c *comparison) runRound(ctx context.Context, col column, s systems.System) error {
+	if c.round != nil {
+		return c.round(ctx, c, col, s)
+	}
+	return c.try(ctx, col, s, c.measure)
 }
 
 // choose prints the score of each of a column's candidates, and returns the best one. The rounds measure it again,

@@ -115,7 +115,7 @@ func (t *trial) runOnce(ctx context.Context, l workload.Load) (u turn, err error
 	line := fmt.Sprintf("  %s records/s of %s for %.1f s, put p99 %.0f ms",
 		text.Count(int(u.Rate())), text.Count(int(l.Rate)), u.Took.Seconds(), u.Put.Percentile(99))
 	for i, latency := range u.PutToGet {
-		line += fmt.Sprintf(", %s p99 %.0f ms", t.applications[i], latency.Percentile(99))
+		line += fmt.Sprintf(", %s p99 %.0f ms", t.traffic.Applications[i].Kind, latency.Percentile(99))
 	}
 	progress("%s, JIT %.0f %%", line, u.percentOfCore(u.cpu.compilers))
 	return u, nil

@@ -48,13 +48,9 @@ type Cluster struct {
 	topics    int
 }
 
-// Start starts a cluster from a folder of jars. site may be nil. The caller must close the cluster.
-func Start(ctx context.Context, jars string, site *servers.Site) (*Cluster, error) {
-	g, err := servers.NewGroup("java")
-	if err != nil {
-		return nil, err
-	}
-	g.Site = site
+// Start starts a cluster from a folder of jars. It takes over g, an empty group for the program java.
+// The caller must close the cluster.
+func Start(ctx context.Context, jars string, g *servers.Group) (*Cluster, error) {
 	c := &Cluster{Group: g}
 	if err := c.start(ctx, jars); err != nil {
 		c.Close()
@@ -77,7 +73,7 @@ func (c *Cluster) start(ctx context.Context, jars string) error {
 	}
 	common := []string{"-cp", filepath.Join(jars, "*"), "-Djava.io.tmpdir=" + c.Dir, "-Djava.net.preferIPv4Stack=true", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"}
 	for id := range brokers {
-		dir := c.DataDir(id)
+		dir := c.DataDir(id + 1)
 		file := dir + ".properties"
 		properties := fmt.Appendf([]byte(listeners), config, id, c.addresses[id], controllers[id], strings.Join(voters[:], ","), dir)
 		if err := os.WriteFile(file, properties, 0o600); err != nil {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+
+	"github.com/twmb/franz-go/pkg/kadm"
 )
 
 // CreateTopic creates a topic with three replicas, waits for its leaders, and returns its name.
@@ -27,16 +29,25 @@ func (c *Cluster) CreateTopic(ctx context.Context, partitions int, synced bool) 
 	})
 }
 
+// EndOffsets returns the high watermark of each partition of a topic.
+func (c *Cluster) EndOffsets(ctx context.Context, topic string) (kadm.ListedOffsets, error) {
+	ends, err := c.admin.ListEndOffsets(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	return ends, ends.Error()
+}
+
 // Records returns the number of committed records in a topic.
 func (c *Cluster) Records(ctx context.Context, topic string) (sum int64, err error) {
-	ends, err := c.admin.ListEndOffsets(ctx, topic)
+	ends, err := c.EndOffsets(ctx, topic)
 	if err != nil {
 		return 0, err
 	}
 	for _, end := range ends[topic] {
 		sum += end.Offset
 	}
-	return sum, ends.Error()
+	return sum, nil
 }
 
 // DeleteTopic deletes a topic, and waits until its files are gone.

@@ -88,13 +88,18 @@ func (g *Group) FileBytes(pattern string) (sum float64, err error) {
 }
 
 // AppendedBytes returns the bytes that Shardstream's brokers have appended to their logs.
-func (g *Group) AppendedBytes(ctx context.Context) (sum float64, err error) {
+func (g *Group) AppendedBytes(ctx context.Context) (float64, error) {
+	return g.SumMetric(ctx, "shardstream_log_appended_bytes_total")
+}
+
+// SumMetric returns the sum of a metric over Shardstream's brokers.
+func (g *Group) SumMetric(ctx context.Context, name string) (sum float64, err error) {
 	for _, n := range g.Brokers {
-		bytes, err := n.Metric(ctx, "shardstream_log_appended_bytes_total")
+		value, err := n.Metric(ctx, name)
 		if err != nil {
 			return 0, err
 		}
-		sum += bytes
+		sum += value
 	}
 	return sum, nil
 }

@@ -53,12 +53,16 @@ func (k Kafka) Settings() string {
 }
 
 // Start implements System.
-func (k Kafka) Start(ctx context.Context, s Setup) (_ Deployment, err error) {
+func (k Kafka) Start(ctx context.Context, s Setup) (Deployment, error) {
 	if k.Shared.Cluster != nil && k.Shared.Cluster.Site != s.Site {
 		k.Shared.Close()
 	}
 	if k.Shared.Cluster == nil {
-		k.Shared.Cluster, err = kafka.Start(ctx, k.Shared.Jars, s.Site)
+		g, err := s.newGroup("java")
+		if err != nil {
+			return nil, err
+		}
+		k.Shared.Cluster, err = kafka.Start(ctx, k.Shared.Jars, g)
 		if err != nil {
 			return nil, err
 		}
@@ -124,9 +128,16 @@ func (p *kafkaProducer) Flush() (err error) {
 }
 
 // Consume polls by letting the brokers hold each fetch for the interval. A mapping is a plain consumer.
-func (t *kafkaTopic) Consume(_ context.Context, zone zones.Zone, a *workload.Application) error {
+func (t *kafkaTopic) Consume(ctx context.Context, zone zones.Zone, a *workload.Application) error {
 	const fullFetch = 8 << 20 // bytes
 	options := []kgo.Opt{kgo.ConsumeTopics(t.name)}
+	if a.FromLatest {
+		ends, err := t.cluster.EndOffsets(ctx, t.name)
+		if err != nil {
+			return err
+		}
+		options = []kgo.Opt{kgo.ConsumePartitions(ends.KOffsets())}
+	}
 	wait := t.FetchWait
 	if a.Kind == workload.Polling {
 		wait = workload.PollInterval

@@ -66,11 +66,15 @@ func (k *Kinesis) subscribe(ctx context.Context, stream *bench.Stream, a *worklo
 	}
 	subscriber := stream.Target.NewEventClient(true)
 	k.onClose(subscriber.Close)
+	start := `{"Type":"TRIM_HORIZON"}`
+	if a.FromLatest {
+		start = `{"Type":"LATEST"}`
+	}
 	for number, shard := range stream.ShardIDs() {
 		open := func(position string) (*client.Events, error) {
 			return subscriber.Subscribe(k.ctx, fmt.Appendf(nil, `{"ConsumerARN":%q,"ShardId":%q,"StartingPosition":%s}`, arn, shard, position))
 		}
-		events, err := open(`{"Type":"TRIM_HORIZON"}`)
+		events, err := open(start)
 		if err != nil {
 			return err
 		}

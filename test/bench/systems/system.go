@@ -25,7 +25,7 @@ type Setup struct {
 	Site    *servers.Site // three zones with TLS and authentication; nil for 127.0.0.1 without them
 	Shards  int
 	Mapping bool                       // an application of the kind workload.Mapping will read the stream; it needs a site
-	Prepare func(*servers.Group) error // if set, it runs before the servers start; Kafka does not support it
+	Prepare func(*servers.Group) error // if set, it runs before the servers start
 }
 
 // A Deployment is a running system with one stream. Closing it also ends its clients.
@@ -33,7 +33,7 @@ type Deployment interface {
 	Servers() *servers.Group
 	// Producer connects a producer on a client machine, which is in the zone zones.Of(machine).
 	Producer(machine int) (workload.Producer, error)
-	// Consume delivers the whole stream to an application in a zone.
+	// Consume delivers the stream to an application in a zone. Only Kafka and enhanced fan-out support FromLatest.
 	Consume(context.Context, zones.Zone, *workload.Application) error
 	// StoredBytes returns the size of the records on all servers, without write-ahead logs.
 	StoredBytes(context.Context) (float64, error)
@@ -96,17 +96,25 @@ type ownServers struct {
 	group *servers.Group
 }
 
-func (s Setup) newServers(ctx context.Context, program string) (ownServers, error) {
+func (s Setup) newGroup(program string) (*servers.Group, error) {
 	g, err := servers.NewGroup(program)
 	if err != nil {
-		return ownServers{}, err
+		return nil, err
 	}
 	g.Site = s.Site
 	if s.Prepare != nil {
 		if err := s.Prepare(g); err != nil {
 			g.Close()
-			return ownServers{}, err
+			return nil, err
 		}
+	}
+	return g, nil
+}
+
+func (s Setup) newServers(ctx context.Context, program string) (ownServers, error) {
+	g, err := s.newGroup(program)
+	if err != nil {
+		return ownServers{}, err
 	}
 	return ownServers{newClients(ctx), g}, nil
 }

@@ -29,8 +29,9 @@ const PollInterval = 250 * time.Millisecond
 // An Application must get each record of a stream exactly once and unchanged. Within a shard, it must get
 // the records of each producer in order.
 type Application struct {
-	Kind    Kind
-	traffic *Traffic
+	Kind       Kind
+	FromLatest bool // it starts after the records that the stream already has
+	traffic    *Traffic
 
 	mu   sync.Mutex
 	seen []bool            // by serial
@@ -54,9 +55,9 @@ type deliveries struct {
 	abort     func() // ends the turn's puts
 }
 
-// AddApplication adds an application. It must precede the first turn.
+// AddApplication adds an application, which gets the records of all later turns.
 func (t *Traffic) AddApplication(kind Kind) *Application {
-	a := &Application{Kind: kind, traffic: t, next: make(map[source]uint64)}
+	a := &Application{Kind: kind, FromLatest: t.Sent() > 0, traffic: t, next: make(map[source]uint64)}
 	a.begin(Load{}, func() {})
 	t.Applications = append(t.Applications, a)
 	return a
@@ -137,7 +138,7 @@ func (a *Application) await(ctx context.Context, records int) (_ *Latency, late 
 		a.mu.Lock()
 		turn, err := a.turn, a.err
 		a.mu.Unlock()
-		if err != nil || turn.count == records {
+		if err != nil || turn.count >= records { // a failed call may have stored its records
 			return turn.latency, turn.late, err
 		}
 		if err := wait.For(ctx, 5*time.Millisecond); err != nil {

@@ -29,6 +29,11 @@ type Load struct {
 	// The turn ends as soon as it is certain that more than LatePercent of an application's deliveries are late.
 	Limit       time.Duration
 	LatePercent int
+
+	// Background, if set, runs beside the puts, which end when it returns.
+	Background func(context.Context) error
+	// CountFailures lets the turn continue after a failed call. The traffic is unusable after a turn with such a call.
+	CountFailures bool
 }
 
 // Traffic holds the clients of one stream, from its creation through several turns.
@@ -37,7 +42,8 @@ type Traffic struct {
 	Producers    []Producer
 	Applications []*Application
 
-	serials atomic.Uint64 // counts the records that have been sent
+	serials     atomic.Uint64 // counts the records that have been sent
+	failedCalls atomic.Int64  // of the current turn
 }
 
 // Sent returns the number of records of all turns.
@@ -45,7 +51,8 @@ func (t *Traffic) Sent() int { return int(t.serials.Load()) }
 
 // A Result holds the figures of one turn.
 type Result struct {
-	Records     int
+	Records     int // acknowledged
+	FailedCalls int
 	Took        time.Duration // until the last acknowledgement
 	Put         *Latency
 	PutToGet    []*Latency // by application
@@ -76,10 +83,19 @@ func (t *Traffic) Run(ctx context.Context, l Load) (Result, error) {
 			}
 		})
 	}
+	var errBackground error
+	if l.Background != nil {
+		err := l.Background(sending)
+		if sending.Err() == nil { // otherwise the reason for the interruption says more
+			errBackground = err
+		}
+		stop()
+	}
 	producing.Wait()
 	r.Took = time.Since(began)
-	r.Records = t.Sent() - before
-	for _, err := range append(errs, ctx.Err()) {
+	r.FailedCalls = int(t.failedCalls.Swap(0))
+	r.Records = t.Sent() - before - r.FailedCalls*l.Batch
+	for _, err := range append(errs, errBackground, ctx.Err()) {
 		if err != nil {
 			return r, err
 		}
@@ -122,7 +138,10 @@ func (t *Traffic) produce(ctx context.Context, l Load, producer int, began time.
 			p.Add(key, t.Records.at(serial))
 		}
 		if err := p.Flush(); err != nil {
-			return err
+			if !l.CountFailures {
+				return err
+			}
+			t.failedCalls.Add(1)
 		}
 		latency.add(time.Since(due))
 	}

@@ -2,6 +2,8 @@ package workload
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -96,5 +98,35 @@ func TestLatencyCountsFromTheSchedule(t *testing.T) {
 				t.Errorf("%+v: the p99 of %v ms omits the delayed calls", c, p99)
 			}
 		}
+	}
+}
+
+// flakyProducer fails every fourth call.
+type flakyProducer struct{ calls int }
+
+func (*flakyProducer) Add(_, _ []byte) {}
+
+func (p *flakyProducer) Flush() error {
+	p.calls++
+	if p.calls%4 == 0 {
+		return errors.New("unavailable")
+	}
+	return nil
+}
+
+func TestFailedCallsAreCountedUntilBackgroundWorkEnds(t *testing.T) {
+	for _, outcome := range []error{nil, errors.New("the backup failed")} {
+		synctest.Test(t, func(t *testing.T) {
+			traffic := &Traffic{Records: Random(10), Producers: []Producer{new(flakyProducer)}}
+			load := Load{Producers: 1, Batch: 2, Rate: 2, Duration: time.Hour, CountFailures: true}
+			load.Background = func(context.Context) error {
+				time.Sleep(7500 * time.Millisecond)
+				return outcome
+			}
+			r, err := traffic.Run(t.Context(), load)
+			if !errors.Is(err, outcome) || r.FailedCalls != 2 || r.Records != 12 {
+				t.Errorf("got %d failed calls, %d records and the error %v, want 2, 12 and %v", r.FailedCalls, r.Records, err, outcome)
+			}
+		})
 	}
 }

@@ -1,0 +1,203 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"shardstream/test/bench/servers"
+	"shardstream/test/bench/workload"
+	"shardstream/test/harness/cluster"
+	"shardstream/test/harness/volume"
+)
+
+const slowVerdictsMetric = "shardstream_slow_broker_findings_total"
+
+// A volumeTrial is the trial of one case of the table volumes.
+type volumeTrial struct {
+	*trial
+	label   string
+	group   *servers.Group
+	volumes []*volume.Volume // none on the unlimited disk
+	inSync  *servers.InSyncWatch
+	alone   *volumeResult // of this round; zero unless that case has run
+
+	oldRecords      fileSizes
+	earlierVerdicts float64 // the slow verdicts of processes that have ended
+}
+
+// storeOldRecords fills the stream while the volumes have no limits. Then it sets the limits, and drops the records from the page cache.
+func (v *volumeTrial) storeOldRecords(ctx context.Context, bytes int) (err error) {
+	if err := v.setLimits(volume.Limits{}); err != nil {
+		return err
+	}
+	if err := v.fill(ctx, bytes/volumeRecord, false); err != nil {
+		return err
+	}
+	if err := v.setLimits(volume.Limits{Throughput: float64(*volumeMiB * mib), IOPS: float64(*volumeIOPS)}); err != nil {
+		return err
+	}
+	v.oldRecords, err = listFiles(v.group.Dir, ".seg", ".tails", ".log")
+	if err != nil {
+		return err
+	}
+	if err := v.oldRecords.dropFromCache(); err != nil {
+		return err
+	}
+	progress("  stored %d MiB of old records", v.traffic.Sent()*volumeRecord/mib)
+	return v.awaitInSync(ctx)
+}
+
+func (v *volumeTrial) setLimits(l volume.Limits) (err error) {
+	for _, disk := range v.volumes {
+		err = errors.Join(err, disk.SetLimits(l))
+	}
+	return err
+}
+
+// startLiveLoad starts the live consumer, and warms up the live load.
+func (v *volumeTrial) startLiveLoad(ctx context.Context) error {
+	if err := v.deployment.Consume(ctx, 0, v.traffic.AddApplication(workload.FanOut)); err != nil {
+		return err
+	}
+	return v.warm(ctx, liveLoad())
+}
+
+// restart stops a broker with SIGTERM, calls whileStopped, and waits until the broker is ready again.
+func (v *volumeTrial) restart(ctx context.Context, broker *cluster.Node, whileStopped func() error) error {
+	verdicts, err := broker.Metric(ctx, slowVerdictsMetric)
+	if err != nil {
+		return err
+	}
+	v.earlierVerdicts += verdicts
+	v.inSync.SetStopped(broker.Name)
+	defer v.inSync.SetStopped("")
+	progress("  stopping %s", broker.Name)
+	if err := broker.Terminate(ctx); err != nil {
+		return err
+	}
+	if err := whileStopped(); err != nil {
+		return err
+	}
+	progress("  starting %s", broker.Name)
+	return cluster.Up(ctx, broker)
+}
+
+func (v *volumeTrial) awaitInSync(ctx context.Context) error {
+	return cluster.Poll(ctx, cluster.CommandPause, func(ctx context.Context) error {
+		if err := v.inSync.AllInSync(); err != nil {
+			return err
+		}
+		for _, broker := range v.group.Brokers {
+			if _, err := broker.Get(ctx, "/readyz/in-sync"); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// volumeCounters holds the counters of a trial at one time.
+type volumeCounters struct {
+	at                               time.Time
+	devices                          []volume.Counters
+	slowVerdicts, evictions, idleCPU float64
+}
+
+func (v *volumeTrial) readCounters(ctx context.Context) (volumeCounters, error) {
+	c := volumeCounters{at: time.Now(), evictions: float64(v.inSync.Evictions())}
+	for _, disk := range v.volumes {
+		device, err := disk.Counters()
+		if err != nil {
+			return c, err
+		}
+		c.devices = append(c.devices, device)
+	}
+	idle, errIdle := idleCPUSeconds()
+	verdicts, errVerdicts := v.group.SumMetric(ctx, slowVerdictsMetric)
+	c.idleCPU = idle
+	c.slowVerdicts = v.earlierVerdicts + verdicts
+	return c, errors.Join(errIdle, errVerdicts)
+}
+
+// A volumeResult holds the figures of a measured turn.
+type volumeResult struct {
+	workload.Result
+	seconds             float64 // that the background work took
+	meanUsage, maxUsage float64 // of the volumes, as fractions of their throughput
+}
+
+// measureTurn runs a load until work returns, and notes the figures that all cases have.
+func (v *volumeTrial) measureTurn(ctx context.Context, l workload.Load, work func(context.Context) error) (volumeResult, error) {
+	var start, end volumeCounters
+	l.Duration = time.Hour
+	l.CountFailures = true
+	l.Background = func(ctx context.Context) (err error) {
+		start, err = v.readCounters(ctx)
+		if err != nil {
+			return err
+		}
+		if err := work(ctx); err != nil {
+			return err
+		}
+		end, err = v.readCounters(ctx)
+		return err
+	}
+	u, err := v.run(ctx, l)
+	if err != nil {
+		return volumeResult{}, err
+	}
+	r := volumeResult{Result: u.Result, seconds: end.at.Sub(start.at).Seconds()}
+	for i, last := range end.devices {
+		first := start.devices[i]
+		reads := (last.ReadBytes - first.ReadBytes) / r.seconds
+		writes := (last.WrittenBytes - first.WrittenBytes) / r.seconds
+		progress("  volume %d: reads %.1f MB/s, writes %.1f MB/s, %.0f IOPS", i+1, reads/1e6, writes/1e6, (last.Requests-first.Requests)/r.seconds)
+		usage := (reads + writes) / float64(volumeScale())
+		r.meanUsage += usage / float64(len(end.devices))
+		r.maxUsage = max(r.maxUsage, usage)
+	}
+	v.noteCase("put p50, ms", r.Put.Percentile(50))
+	v.noteCase("put p99, ms", r.Put.Percentile(99))
+	v.noteCase("failed puts", float64(r.FailedCalls))
+	if len(v.group.Brokers) > 0 {
+		v.noteCase("slow verdicts", end.slowVerdicts-start.slowVerdicts)
+		v.noteCase("evicted replicas of running brokers", end.evictions-start.evictions)
+	}
+	v.conditions.Add(v.label+": idle CPU, % of a core", v.column.name, 100*(end.idleCPU-start.idleCPU)/r.seconds)
+	return r, nil
+}
+
+// measureBeside runs the live load until work returns, and compares it with the case alone.
+func (v *volumeTrial) measureBeside(ctx context.Context, work func(context.Context) error) (volumeResult, error) {
+	r, err := v.measureTurn(ctx, liveLoad(), work)
+	if err != nil {
+		return r, err
+	}
+	v.noteCase("put to consumer p99, ms", r.PutToGet[0].Percentile(99))
+	if v.alone.Put == nil {
+		return r, nil
+	}
+	for _, p := range []float64{50, 99} {
+		v.noteCase(fmt.Sprintf("put p%g relative to alone", p), r.Put.Percentile(p)/v.alone.Put.Percentile(p))
+	}
+	if len(v.volumes) > 0 {
+		v.noteCase("% of the busiest volume's spare throughput", 100*(r.maxUsage-v.alone.meanUsage)/(1-v.alone.meanUsage))
+	}
+	return r, nil
+}
+
+func (v *volumeTrial) noteCase(row string, value float64) { v.note(v.label+": "+row, value) }
+
+func (v *volumeTrial) noteRate(row string, bytes float64, r volumeResult) {
+	v.noteCase(row+", MB/s", bytes/r.seconds/1e6)
+}
+
+func (v *volumeTrial) noteUsage(r volumeResult) {
+	if len(v.volumes) > 0 {
+		v.noteCase("% of the volumes' throughput", 100*r.meanUsage)
+	}
+}

@@ -150,6 +150,9 @@ func (v *volumeTrial) measureTurn(ctx context.Context, l workload.Load, work fun
 	if err != nil {
 		return volumeResult{}, err
 	}
+	if u.LastFailure != nil {
+		progress("  the last failed put: %v", u.LastFailure)
+	}
 	r := volumeResult{Result: u.Result, seconds: end.at.Sub(start.at).Seconds()}
 	for i, last := range end.devices {
 		first := start.devices[i]

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"shardstream/internal/bench/client"
@@ -81,6 +82,7 @@ type kafkaTopic struct {
 	name         string
 	machines     map[int]*kgo.Client
 	acknowledged atomic.Int64
+	liveStart    kadm.ListedOffsets // where the application with FromLatest began
 }
 
 func (t *kafkaTopic) Servers() *servers.Group { return t.cluster.Group }
@@ -136,6 +138,7 @@ func (t *kafkaTopic) Consume(ctx context.Context, zone zones.Zone, a *workload.A
 		if err != nil {
 			return err
 		}
+		t.liveStart = ends
 		options = []kgo.Opt{kgo.ConsumePartitions(ends.KOffsets())}
 	}
 	wait := t.FetchWait

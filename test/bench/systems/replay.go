@@ -1,6 +1,7 @@
 package systems
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 	"time"
@@ -30,6 +31,7 @@ func (k *Kinesis) Replay(ctx context.Context, shards, recordSize int) (int64, er
 	return r.Bytes, err
 }
 
+// Replay ends where a live consumer began, because a long warm-up leaves many newer records in the page cache.
 func (t *kafkaTopic) Replay(ctx context.Context, shards, _ int) (int64, error) {
 	var bytes atomic.Int64
 	var readers errgroup.Group
@@ -58,7 +60,7 @@ func (t *kafkaTopic) replayPartition(ctx context.Context, partition int32, bytes
 		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
 			for _, r := range p.Records {
 				bytes.Add(int64(len(r.Value)))
-				atEnd = r.Offset+1 >= p.HighWatermark
+				atEnd = r.Offset+1 >= cmp.Or(t.liveStart[t.name][partition].Offset, p.HighWatermark)
 			}
 		})
 	}

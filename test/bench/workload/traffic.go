@@ -44,6 +44,7 @@ type Traffic struct {
 
 	serials     atomic.Uint64 // counts the records that have been sent
 	failedCalls atomic.Int64  // of the current turn
+	lastFailure atomic.Pointer[error]
 }
 
 // Sent returns the number of records of all turns.
@@ -53,6 +54,7 @@ func (t *Traffic) Sent() int { return int(t.serials.Load()) }
 type Result struct {
 	Records     int // acknowledged
 	FailedCalls int
+	LastFailure error         // of those calls
 	Took        time.Duration // until the last acknowledgement
 	Put         *Latency
 	PutToGet    []*Latency // by application
@@ -94,6 +96,9 @@ func (t *Traffic) Run(ctx context.Context, l Load) (Result, error) {
 	producing.Wait()
 	r.Took = time.Since(began)
 	r.FailedCalls = int(t.failedCalls.Swap(0))
+	if r.FailedCalls > 0 {
+		r.LastFailure = *t.lastFailure.Load()
+	}
 	r.Records = t.Sent() - before - r.FailedCalls*l.Batch
 	for _, err := range append(errs, errBackground, ctx.Err()) {
 		if err != nil {
@@ -142,6 +147,7 @@ func (t *Traffic) produce(ctx context.Context, l Load, producer int, began time.
 				return err
 			}
 			t.failedCalls.Add(1)
+			t.lastFailure.Store(new(err))
 		}
 		latency.add(time.Since(due))
 	}

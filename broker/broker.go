@@ -91,6 +91,7 @@ type Broker struct {
 	running  sync.WaitGroup
 	failed   chan error // capacity 1; holds the first fatal error
 
+	hasFailed        atomic.Bool // stays set when the caller of Failed has taken the error
 	nothingForgotten atomic.Bool // see forgottenNote
 }
 
@@ -123,6 +124,7 @@ func (b *Broker) addresses() (grpcAddress, raftAddress, gossipAddress string) {
 // fail records an error after which the process must end (I15). Only the first error counts. fail
 // also aborts a start that is still running.
 func (b *Broker) fail(err error) {
+	b.hasFailed.Store(true)
 	select {
 	case b.failed <- err:
 		b.logger.Error("this node must stop", "error", err)

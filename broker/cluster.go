@@ -181,9 +181,18 @@ func (s *clusterService) ReadIndex(ctx context.Context, _ *pb.ReadIndexRequest) 
 	return &pb.ReadIndexResponse{Index: index}, nil
 }
 
-// ListDamage returns the damaged ranges of records on this node's disk.
-func (s *clusterService) ListDamage(context.Context, *pb.ListDamageRequest) (*pb.ListDamageResponse, error) {
-	response := &pb.ListDamageResponse{ScanComplete: s.records.Stats().ScrubRounds > 0}
+// scanWait is how long ListDamage waits for the scrub, so that a small node's first response is complete.
+const scanWait = time.Second
+
+// ListDamage returns the corrupt ranges of records on this node's disk. It makes the scrub finish its first pass at full speed.
+func (s *clusterService) ListDamage(ctx context.Context, _ *pb.ListDamageRequest) (*pb.ListDamageResponse, error) {
+	limit := scanWait
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(deadline)/4)
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	response := &pb.ListDamageResponse{ScanComplete: s.records.CompleteScan(ctx)}
 	state := s.meta.State()
 	for _, d := range s.records.Corruption() {
 		response.Damage = append(response.Damage, corruptionMessage(state, d))

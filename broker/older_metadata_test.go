@@ -21,7 +21,7 @@ func olderCopy(t *testing.T, first, second func(*Broker)) string {
 	must(t, os.CopyFS(copied, os.DirFS(dir)))
 	b = open(t, dir)
 	second(b)
-	closeBroker(t, b)
+	must(t, b.shutDown(t.Context())) // after a checkpoint, the next start would already fail for the missing segments
 	journal := filepath.Join(copied, "journal")
 	must(t, errors.Join(os.RemoveAll(journal), os.CopyFS(journal, os.DirFS(filepath.Join(dir, "journal")))))
 	return copied

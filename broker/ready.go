@@ -14,7 +14,7 @@ import (
 const DefaultCatchUpLimit = 10 * time.Minute
 
 // CaughtUp returns nil when the next node can be restarted, even with an empty disk: this node's
-// replicas have caught up since its start, and the metadata has all its voters. From then on, or
+// replicas have caught up since its start and can deduplicate retries, and the metadata has all its voters. From then on, or
 // once the node has run for limit, it always returns nil.
 func (b *Broker) CaughtUp(limit time.Duration) error {
 	if b.caughtUp.Load() || time.Since(b.opened) >= limit {
@@ -22,6 +22,9 @@ func (b *Broker) CaughtUp(limit time.Duration) error {
 	}
 	if n := controller.Behind(b.meta.State(), string(b.identity.NodeID)); n > 0 {
 		return fmt.Errorf("%d replicas are catching up", n)
+	}
+	if n := b.host.Restoring(); n > 0 {
+		return fmt.Errorf("%d replicas are reading their recent records to deduplicate retries", n)
 	}
 	if replacesVoter(b.meta.Servers(), b.meta.ID()) {
 		return errors.New("raft is still replacing the vote of a lost disk")

@@ -11,11 +11,38 @@ import (
 	"shardstream/stream"
 )
 
-// Close hands over the node's leaderships and stops the node. ctx limits the wait for other nodes
-// and for running calls.
+// Close hands over the node's leaderships and stops the node. ctx limits the wait for other nodes,
+// for running calls and for the final checkpoint.
 func (b *Broker) Close(ctx context.Context) error {
 	b.handOver(ctx)
-	return errors.Join(b.dir.Check(), b.shutDown(ctx))
+	err := errors.Join(b.dir.Check(), b.stopParts(ctx))
+	if err != nil || b.hasFailed.Load() || b.cfg.Ephemeral || ctx.Err() != nil {
+		return errors.Join(err, b.dir.Close())
+	}
+	return b.checkpointAndUnlock(ctx)
+}
+
+// checkpointAndUnlock spares the next start the journal replay. All records are already durable, so a failed checkpoint
+// does not fail the shutdown. If ctx ends first, the data directory stays locked until the checkpoint or the process ends.
+func (b *Broker) checkpointAndUnlock(ctx context.Context) error {
+	unlocked := make(chan error, 1)
+	go func() { // outlives Close on a slow or hung disk
+		err := b.dir.Check() // the directory's watcher has stopped (I28)
+		if err == nil {
+			err = b.records.FinalCheckpoint(ctx)
+		}
+		if err != nil && ctx.Err() == nil {
+			b.logger.Warn("can't checkpoint the journal; the next start will replay it", "error", err)
+		}
+		unlocked <- b.dir.Close()
+	}()
+	select {
+	case err := <-unlocked:
+		return err
+	case <-ctx.Done():
+		b.logger.Warn("the journal checkpoint did not finish within --shutdown-timeout; the next start will replay the journal")
+		return nil
+	}
 }
 
 // drainTimeout is how long a stop waits for running calls.
@@ -102,8 +129,17 @@ func couldJoin(state *metadata.State, shard *pb.Shard) bool {
 	})
 }
 
-// shutDown stops all parts that have started. It also cleans up after a failed Open.
+// shutDown stops the node without a handover or a checkpoint. It cleans up after a failed Open.
 func (b *Broker) shutDown(ctx context.Context) error {
+	err := b.stopParts(ctx)
+	if b.dir == nil {
+		return err
+	}
+	return errors.Join(err, b.dir.Close())
+}
+
+// stopParts stops all parts that have started. The data directory stays locked.
+func (b *Broker) stopParts(ctx context.Context) error {
 	close(b.stopped)
 	b.stop() // also ends the streams from other brokers, for which GracefulStop waits
 	left := make(chan struct{})
@@ -161,7 +197,7 @@ func (b *Broker) leaveGossip(ctx context.Context) {
 	}
 }
 
-// release closes the stores, gossip and the lock. It keeps gossip open until left is closed.
+// release closes the stores and gossip. It keeps gossip open until left is closed.
 func (b *Broker) release(left <-chan struct{}) error {
 	var errs []error
 	if b.meta != nil {
@@ -173,9 +209,6 @@ func (b *Broker) release(left <-chan struct{}) error {
 	}
 	if b.records != nil {
 		errs = append(errs, b.records.Close())
-	}
-	if b.dir != nil {
-		errs = append(errs, b.dir.Close())
 	}
 	return errors.Join(errs...)
 }

@@ -71,11 +71,16 @@ func (l *Log) checkpoint(keep int64) error {
 	if err := j.barrier(); err != nil {
 		return err
 	}
+	return l.commit(m, complete)
+}
+
+// commit writes a manifest, and frees the journal files and the shared files below complete that it does not need.
+func (l *Log) commit(m *manifest, complete uint32) error {
 	if err := l.spend("journal", func() error { return writeManifest(l.fs, l.journalDir(), m) }); err != nil {
 		return l.mustNotFail(err)
 	}
 	l.counters.checkpoints.Add(1)
-	if err := j.retire(m.firstFile); err != nil {
+	if err := l.journal.retire(m.firstFile); err != nil {
 		return l.mustNotFail(err)
 	}
 	if err := l.deleteShared(m, complete); err != nil {

@@ -64,8 +64,8 @@ type Config struct {
 	// Borrowed returns the bytes on a folder's file system that a cache gives up as the disk fills. They
 	// count as free. It may be nil.
 	Borrowed func(folder string) int64
-	// ScrubInterval is the pause between two scrubs of all segments. The first
-	// scrub begins at Open, where the previous process has stopped. Zero disables the scrub.
+	// ScrubInterval is the time over which the scrub spreads one pass over all segments,
+	// across restarts. Zero disables the scrub.
 	ScrubInterval time.Duration
 
 	// Replicated means that other nodes have copies of the records. Open then takes a sector that stays
@@ -184,6 +184,7 @@ type Log struct {
 
 	shared sharedFiles
 	purges purges
+	scan   fullScan
 
 	// The lock order is flushMu or checkpointMu, sharedFiles.mu, Replica.files, Replica.mu, journal.mu.
 	flushMu      semaphore // held during a round of the flusher
@@ -230,6 +231,7 @@ func Open(cfg Config) (_ *Log, err error) {
 		starved: make(chan struct{}), wake: make(chan struct{}, 1), freed: make(chan struct{}, 1), prepare: make(chan struct{}, 1),
 	}
 	l.journal.empty.Store(true)
+	l.scan = fullScan{wanted: make(chan struct{}, 1), complete: make(chan struct{})}
 	defer func() {
 		if err != nil {
 			l.cache.closeAll()
@@ -255,6 +257,7 @@ func Open(cfg Config) (_ *Log, err error) {
 	l.background.Go(func() { l.runMover(l.stop) })
 	l.background.Go(func() { l.journal.prepareStandbys(l.stop) })
 	l.background.Go(func() { l.runUnlink(l.stop) })
+	l.background.Go(l.verifyNewest)
 	if cfg.ScrubInterval > 0 {
 		l.background.Go(func() { l.runScrub(l.stop) })
 	}
@@ -273,6 +276,7 @@ func (l *Log) Close() error {
 		l.journal.close()
 		l.writer.Wait()
 		l.journal.noteLastEnd()
+		l.cache.closeIdle() // unlike closeAll, it keeps the indexes for FinalCheckpoint
 		l.cache.closeAll()
 		if f := l.journal.file; f != nil {
 			if err := f.Close(); err != nil {

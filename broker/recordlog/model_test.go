@@ -491,6 +491,11 @@ func modelRun(mutant bool) func(t *rapid.T) {
 			"kill": func(t *rapid.T) { reopen(t, fs.Clone(), func() {}) },
 			"stop": func(t *rapid.T) {
 				must(t, l.Close())
+				if rapid.Bool().Draw(t, "final checkpoint") {
+					if err := l.FinalCheckpoint(t.Context()); !errors.Is(err, errFull) {
+						must(t, err)
+					}
+				}
 				l, err = Open(cfg)
 				must(t, err)
 			},

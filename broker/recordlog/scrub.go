@@ -2,97 +2,195 @@ package recordlog
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"path"
-	"slices"
+	"sort"
 	"time"
 
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
 )
 
-// scrubRate limits the scrub's reads, in bytes per second.
-const scrubRate = 32 << 20
-
-// scrubStep is the number of bytes that the scrub reads between two pauses.
+// scrubStep is the number of bytes that the scrub reads before it checks whether it must stop.
 const scrubStep = 1 << 20
 
-// scrubLeast is what a segment counts at least towards scrubRate, because each costs an open and a read.
+// scrubLeast is what a segment counts at least towards the scrub's schedule, because each costs an open and a read.
 const scrubLeast = 16 << 10
 
-// runScrub periodically verifies all segments at a limited rate. It finds damage
-// in unread data while other replicas still have good copies.
+// fullScan is the state of this process's first pass over all segments.
+type fullScan struct {
+	wanted   chan struct{} // capacity 1; makes the scrub finish the pass at full speed
+	complete chan struct{} // closed after the pass
+}
+
+// CompleteScan reports whether the scrub has verified all segments since Open. If not, the scrub does the rest at full
+// speed, and CompleteScan waits for it until ctx ends. It returns false at once if the scrub is disabled.
+func (l *Log) CompleteScan(ctx context.Context) bool {
+	if l.cfg.ScrubInterval == 0 {
+		return false
+	}
+	signal(l.scan.wanted)
+	select {
+	case <-l.scan.complete:
+	case <-ctx.Done():
+	}
+	return isClosed(l.scan.complete)
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// runScrub verifies all segments once per ScrubInterval. It finds corruption in unread data while other replicas still have
+// good copies.
 func (l *Log) runScrub(stop <-chan struct{}) {
-	for {
-		if !l.scrub(stop) {
-			return
+	// Corruption seldom comes alone, and an operator must know all of it before accepting a loss.
+	l.OnCorruption(func(Corruption) { signal(l.scan.wanted) })
+	isUrgent := len(l.Corruption()) > 0
+	tick := time.NewTicker(min(max(l.cfg.ScrubInterval/100, 10*time.Millisecond), time.Minute))
+	defer tick.Stop()
+	for s := l.newScrubber(stop); ; {
+		s.run(isUrgent)
+		if s.isComplete() && !isClosed(l.scan.complete) {
+			close(l.scan.complete)
 		}
-		l.counters.scrubRounds.Add(1)
 		select {
 		case <-stop:
 			return
-		case <-time.After(l.cfg.ScrubInterval):
+		case <-tick.C:
+		case <-l.scan.wanted:
+			isUrgent = true
 		}
 	}
 }
 
-// scrub verifies all segments once. It begins at the bookmark and wraps around, so that a node that
-// often restarts still gets to every segment. It returns false if stop closes first.
-func (l *Log) scrub(stop <-chan struct{}) bool {
-	pace := time.NewTimer(0)
-	defer pace.Stop()
-	var unpaced, unmarked int64
-	wait := func(bytes int64) bool {
-		l.counters.scrubbedBytes.Add(bytes)
-		unmarked += bytes
-		if unpaced += max(bytes, scrubLeast); unpaced < scrubStep {
-			return true
+// A scrubber cycles through the replicas. It takes each replica's segments from the newest to the oldest, because it would
+// never reach the end of a replica that grows faster than the scrub reads.
+type scrubber struct {
+	log    *Log
+	stop   <-chan struct{}
+	mark   bookmark
+	saved  bookmark
+	origin bookmark // where this process began
+	wraps  int      // how often it has passed the last replica since then
+}
+
+func (l *Log) newScrubber(stop <-chan struct{}) *scrubber {
+	mark := l.readBookmark()
+	return &scrubber{log: l, stop: stop, mark: mark, saved: mark, origin: mark}
+}
+
+// isComplete reports whether the scrubber has come back to its origin.
+func (s *scrubber) isComplete() bool {
+	return cmp.Or(cmp.Compare(s.wraps, 1), compareKeys(s.mark.key, s.origin.key), cmp.Compare(s.origin.offset, s.mark.offset)) >= 0
+}
+
+// run verifies the segments that are due. Each segment is due when its share of the interval has passed since the previous
+// segment was due. If isUrgent is set, the rest of the first pass is due now.
+func (s *scrubber) run(isUrgent bool) {
+	l := s.log
+	now, interval := l.cfg.Now().UnixNano(), int64(l.cfg.ScrubInterval)
+	s.mark.due = min(max(cmp.Or(s.mark.due, now), now-interval), now) // the clock or the interval may have changed
+	total, unsaved := l.scrubCost(), int64(0)
+	for !isClosed(s.stop) {
+		r, seg, gen := s.next()
+		if r == nil {
+			return
 		}
-		pace.Reset(time.Duration(float64(unpaced) / scrubRate * float64(time.Second)))
-		unpaced = 0
-		select {
-		case <-stop:
-			return false
-		case <-pace.C:
-			return true
+		cost := seg.scrubCost()
+		due := s.mark.due + int64(math.Ceil(float64(interval)*float64(cost)/float64(max(total, cost))))
+		if due >= now && (!isUrgent || s.isComplete()) {
+			break
+		}
+		if !s.verify(r, seg, gen) {
+			break
+		}
+		s.mark.offset, s.mark.due = seg.base, min(due, now)
+		unsaved += cost
+		if unsaved >= l.cfg.SegmentSize {
+			s.save()
+			unsaved = 0
 		}
 	}
-	mark := l.readBookmark()
-	for _, wrapped := range []bool{false, true} {
-		for _, r := range l.Replicas() {
-			r.mu.Lock()
-			segs, gen := slices.Clone(r.segs), r.gen
-			r.mu.Unlock()
-			for _, s := range segs {
-				// A segment that has grown around the mark belongs to the first part.
-				if before := cmp.Or(compareKeys(r.key, mark.key), cmp.Compare(s.end-1, mark.offset)) < 0; before != wrapped {
-					continue
-				}
-				here := bookmark{r.key, s.base}
-				if unmarked >= l.cfg.SegmentSize {
-					l.writeBookmark(here)
-					unmarked = 0
-				}
-				corruption, ok, _ := l.scrubSegment(r.key, s, wait) // after a shortage of files, the next round tries again
-				if !ok {
-					l.writeBookmark(here)
-					return false
-				}
-				if len(corruption) > 0 && r.unchanged(gen, s) {
-					l.foundCorruption(r, corruption)
-				}
+	s.save()
+}
+
+// next moves the mark to the next replica with work, and returns that replica's next segment and its generation. The replica
+// is nil if the log has no segments.
+func (s *scrubber) next() (*Replica, segment, uint32) {
+	replicas := s.log.Replicas()
+	for range 2 {
+		first := sort.Search(len(replicas), func(i int) bool { return compareKeys(replicas[i].key, s.mark.key) >= 0 })
+		for _, r := range replicas[first:] {
+			if r.key != s.mark.key {
+				s.mark.key, s.mark.offset = r.key, math.MaxInt64
+			}
+			if seg, gen, ok := r.segmentBelow(s.mark.offset); ok {
+				return r, seg, gen
 			}
 		}
+		s.mark = bookmark{due: s.mark.due}
+		s.wraps++
 	}
-	return true
+	return nil, segment{}, 0
 }
 
-// bookmark is the place at which the next scrub begins. Its file is never synced, and needs no checksum:
-// any place is safe.
+// segmentBelow returns the last segment that begins below an offset.
+func (r *Replica) segmentBelow(o stream.Offset) (_ segment, gen uint32, ok bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	n := sort.Search(len(r.segs), func(i int) bool { return r.segs[i].base >= o })
+	if n == 0 {
+		return segment{}, 0, false
+	}
+	return r.segs[n-1], r.gen, true
+}
+
+// verify returns false if the scrub had to stop first.
+func (s *scrubber) verify(r *Replica, seg segment, gen uint32) bool {
+	corruption, ok, _ := s.log.scrubSegment(r.key, seg, func(bytes int64) bool { // after a shortage of files, the next pass tries again
+		s.log.counters.scrubbedBytes.Add(bytes)
+		return !isClosed(s.stop)
+	})
+	if len(corruption) > 0 && r.unchanged(gen, seg) {
+		s.log.foundCorruption(r, corruption)
+	}
+	return ok
+}
+
+func (s *scrubber) save() {
+	if s.mark != s.saved {
+		s.log.writeBookmark(s.mark)
+		s.saved = s.mark
+	}
+}
+
+func (s *segment) scrubCost() int64 { return max(s.size(), scrubLeast) }
+
+func (l *Log) scrubCost() (total int64) {
+	for _, r := range l.Replicas() {
+		r.mu.Lock()
+		for i := range r.segs {
+			total += r.segs[i].scrubCost()
+		}
+		r.mu.Unlock()
+	}
+	return total
+}
+
+// bookmark is the scrub's progress. Its file is never synced, and needs no checksum: any value is safe.
 type bookmark struct {
 	key    stream.ReplicaKey
-	offset stream.Offset
+	offset stream.Offset // the scrub continues below this offset
+	due    int64         // when the previous segment was due, in Unix nanoseconds; older releases omit and ignore it
 }
 
 func (l *Log) bookmarkPath() string { return path.Join(l.journalDir(), "SCRUB") }
@@ -100,13 +198,14 @@ func (l *Log) bookmarkPath() string { return path.Join(l.journalDir(), "SCRUB") 
 func (l *Log) readBookmark() bookmark {
 	b, _ := readFile(l.fs, l.bookmarkPath()) // without the file, all numbers are 0
 	d := decoder{b: b}
-	return bookmark{d.key(), d.offset()}
+	return bookmark{d.key(), d.offset(), int64(d.u64())}
 }
 
 func (l *Log) writeBookmark(m bookmark) {
 	var e encoder
 	e.putKey(m.key)
 	e.u64(uint64(m.offset))
+	e.u64(uint64(m.due))
 	f, err := l.fs.Open(l.bookmarkPath(), vfs.Create|vfs.Write)
 	if err == nil {
 		_, err = f.WriteAt(e.b, 0)

@@ -12,7 +12,6 @@ type Stats struct {
 	Checkpoints   int64
 	Spills        int64 // writes to segments and shared files
 	ScrubbedBytes int64
-	ScrubRounds   int64
 	Corruption    int64 // damaged ranges found since Open
 
 	Replicas     int64
@@ -25,8 +24,8 @@ type Stats struct {
 }
 
 type counters struct {
-	appends, appendBytes, throttled, frames, fdatasyncs         atomic.Int64
-	checkpoints, spills, scrubbedBytes, scrubRounds, corruption atomic.Int64
+	appends, appendBytes, throttled, frames, fdatasyncs atomic.Int64
+	checkpoints, spills, scrubbedBytes, corruption      atomic.Int64
 }
 
 func (l *Log) Stats() Stats {
@@ -37,7 +36,7 @@ func (l *Log) Stats() Stats {
 	return Stats{
 		Appends: c.appends.Load(), AppendBytes: c.appendBytes.Load(), Throttled: c.throttled.Load(),
 		Frames: c.frames.Load(), Fdatasyncs: c.fdatasyncs.Load(), Checkpoints: c.checkpoints.Load(), Spills: c.spills.Load(),
-		ScrubbedBytes: c.scrubbedBytes.Load(), ScrubRounds: c.scrubRounds.Load(), Corruption: c.corruption.Load(),
+		ScrubbedBytes: c.scrubbedBytes.Load(), Corruption: c.corruption.Load(),
 		Replicas: int64(replicas), OpenSegments: int64(l.cache.size()), RecentBytes: l.recentBytes.Load(),
 		JournalSize: l.journal.liveBytes(), SharedBytes: l.shared.bytes.Load(), DiskFree: l.free.Load(), DiskFull: l.DiskFull(),
 	}

@@ -51,6 +51,7 @@ type Host struct {
 	wakeCorruption chan struct{}        // capacity 1; has a value if there is new damage
 	notifier       notifier
 	lagTrend       lagTrend
+	restoring      atomic.Int64 // see Restoring
 	// wakeLeftovers has capacity 1, and a value if leftovers has copies.
 	wakeLeftovers chan struct{}
 	// acknowledgeTwo is Config.AcknowledgeTwo.

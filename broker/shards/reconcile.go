@@ -414,6 +414,7 @@ func (h *Host) serve(key stream.ReplicaKey) *hosted {
 	}
 	h.shards.put(key.Shard, s)
 	h.unrestored = append(h.unrestored, s)
+	h.restoring.Add(1)
 	wait.Wake(h.wakeRestore)
 	return s
 }
@@ -435,6 +436,7 @@ func (h *Host) restoreRequests(ctx context.Context) {
 		case <-again.C:
 		}
 		h.mu.Lock()
+		added := len(h.unrestored)
 		unread := append(failed, h.unrestored...)
 		h.unrestored, failed = nil, nil
 		h.mu.Unlock()
@@ -451,8 +453,13 @@ func (h *Host) restoreRequests(ctx context.Context) {
 				again.Reset(restoreAgain)
 			}
 		}
+		h.restoring.Add(-int64(added))
 	}
 }
+
+// Restoring returns the number of replicas that wait for their first round of restoreRequests. Retries do not count, or
+// one unreadable replica would block a rolling restart.
+func (h *Host) Restoring() int { return int(h.restoring.Load()) }
 
 func (h *Host) stopServing(id stream.ShardID) {
 	h.mu.Lock()

@@ -140,7 +140,10 @@ func (w *world) cutJournal(s *stream) {
 		w.put(s, 1)
 	}
 	n := pick(w, w.Brokers)
+	unblock, err := datadir.BlockFinalCheckpoint(n.Dir)
+	w.must(err)
 	w.stop(n)
+	w.must(unblock())
 	w.must(datadir.TruncateJournal(n.Dir, w.chance(2)))
 	if w.isCluster() {
 		return

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"shardstream/test/harness/datadir"
 	"shardstream/test/harness/fileerrors"
 	"shardstream/test/harness/form"
 	"shardstream/test/harness/mutants"
@@ -62,13 +63,15 @@ func build(dir string, edits ...mutants.Edit) (program string, err error) {
 
 func never() bool { return false }
 
-// used returns a stopped cluster whose first node has every kind of file.
+// used returns a stopped cluster whose first node has every kind of file, and records in its journal.
 func used(t *testing.T, brokers int) *cluster {
 	c := newCluster(t, brokers, nil)
 	proctest.Eventually(t, func() error {
 		c.start(nil)
 		c.do(never, slices.Concat([]step{c.ready, c.create(kept, shards)}, c.fill(), c.fill())...)
+		unblock, err := datadir.BlockFinalCheckpoint(c.nodes[0].Dir)
 		c.stop()
+		must(t, err, unblock())
 		// With two snapshots, the next one removes a file.
 		for pattern, want := range map[string]int{"raft/snapshots/*.snap": 2, "shards/1/*/*.seg": 1, "shards/shared/*.tails": 1} {
 			if found, _ := filepath.Glob(filepath.Join(c.nodes[0].Dir, pattern)); len(found) < want {

@@ -63,7 +63,7 @@ type BrokerCmd struct {
 	KeepDeleted      time.Duration `default:"24h" placeholder:"TIME" want:"0s to 8760h" help:"How long 'shardstream stream undelete' can bring a deleted stream back. Its records use disk space meanwhile. Give all brokers the same value; 0s deletes at once (${default})."`
 	CatchUpRate      int64         `default:"67108864" placeholder:"BYTES" help:"Total bytes per second that this node sends to replicas that are behind, in addition to what clients write to their shards (${default})."`
 	ShutdownDelay    time.Duration `default:"0s" help:"With --gateway-listen: how long the process keeps serving after SIGTERM, while /readyz returns 503 and responses ask clients to reconnect. Other brokers learn of the stop only afterwards."`
-	ShutdownTimeout  time.Duration `default:"30s" help:"How long a shutdown may take to hand over shard leadership and finish requests in flight."`
+	ShutdownTimeout  time.Duration `default:"30s" help:"How long a shutdown may take to hand over shard leadership, finish requests in flight and checkpoint the journal."`
 
 	InPlayground bool `hidden:"" env:"-" help:"Take network faults from the playground that started this process."`
 }
@@ -309,7 +309,7 @@ type storageFlags struct {
 	ShardLimits   string        `enum:"aws,off" default:"off" help:"Enforce AWS's limits per shard and second (aws): 1 MiB and 1,000 records written, 2 MiB read, five calls of GetRecords and of GetShardIterator. The shard leader counts the traffic of all gateways. Give all brokers the same value."`
 	TailCache     int64         `default:"67108864" placeholder:"BYTES" help:"Memory for recent records (${default})."`
 	DiskHighWater int           `default:"80" placeholder:"PERCENT" help:"Disk usage, from 20 to 90, above which archived records leave the disk early, and shards go to other brokers. Give all brokers the same value (${default})."`
-	ScrubInterval time.Duration `default:"168h" help:"How often the node reads and verifies all stored records. At startup, the node resumes the previous pass."`
+	ScrubInterval time.Duration `default:"168h" help:"How often the node reads and verifies all stored records. The node spreads the reads over this time, across restarts."`
 
 	Archive string `placeholder:"LOCATION" help:"Tiered storage: move older records to s3://BUCKET/PREFIX, or to a directory that all brokers share. S3 takes its credentials and region from the AWS environment variables and profiles. Give all brokers the same value. Off when empty."`
 	connect.ArchiveFlags

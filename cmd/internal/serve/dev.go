@@ -49,10 +49,10 @@ type DevCmd struct {
 	NodeID     string `placeholder:"NAME" help:"Name of this node in a new data directory (default: the hostname)."`
 
 	storageFlags
-	JournalBudget   int64         `default:"268435456" placeholder:"BYTES" help:"Size of the journal (write-ahead log) that triggers a checkpoint. A restart replays at most about this much (${default})."`
+	JournalBudget   int64         `default:"268435456" placeholder:"BYTES" help:"Size of the journal (write-ahead log) that triggers a checkpoint. A start after a crash replays at most about this much (${default})."`
 	DiskReserve     int64         `default:"268435456" placeholder:"BYTES" help:"Free disk space below which puts fail with a retryable error. Reads continue (${default})."`
 	KeepDeleted     time.Duration `default:"0s" placeholder:"TIME" want:"0s to 8760h" help:"How long 'shardstream stream undelete' can bring a deleted stream back. Its records use disk space meanwhile (${default})."`
-	ShutdownTimeout time.Duration `default:"30s" help:"How long a shutdown waits for requests in flight (${default})."`
+	ShutdownTimeout time.Duration `default:"30s" help:"How long a shutdown waits for requests in flight and for the journal checkpoint (${default})."`
 }
 
 func (DevCmd) Help() string {

@@ -218,7 +218,8 @@ func (w *World) stop(ctx context.Context, b *lab.Broker) error {
 
 func cutJournal(ctx context.Context, w *World) error {
 	b := w.anyBroker()
-	if err := errors.Join(w.stop(ctx, b), w.killAndAwaitCopies(ctx, b)); err != nil {
+	unblock, err := datadir.BlockFinalCheckpoint(b.Disk.Path())
+	if err := errors.Join(err, w.stop(ctx, b), unblock(), w.killAndAwaitCopies(ctx, b)); err != nil {
 		return err
 	}
 	w.Events.Add("journal cut", b.Name)

@@ -66,6 +66,13 @@ func LinkJournal(dir string) (undo func() error, _ error) {
 	return func() error { return Replace(path, away) }, errors.Join(os.Rename(path, away), os.Symlink(target, path))
 }
 
+// BlockFinalCheckpoint makes a clean stop leave the newest records in the journal, as it does on a slow disk. It puts
+// a directory in the place of a file that the checkpoint must write.
+func BlockFinalCheckpoint(dir string) (undo func() error, _ error) {
+	path := filepath.Join(dir, "journal", "VERIFY")
+	return func() error { return os.Remove(path) }, errors.Join(os.RemoveAll(path), os.Mkdir(path, 0o755))
+}
+
 // TruncateJournal cuts off the second half of what the newest journal file contains. With zeros, the file keeps
 // its size.
 func TruncateJournal(dir string, zeros bool) error {

@@ -42,11 +42,13 @@ type cursor struct {
 	restart                                bool        // see reconcile
 	matched                                bool        // the follower has durably cut its log in this epoch
 
-	lane     Lane
-	next     stream.Offset // offset of the next batch to send; while cutting, also of the cut
-	hole     stream.Offset // if above next, the leader's log lacks the records from next to here
-	inFlight []sent        // sent, but not acknowledged
-	bytes    int64         // total size of inFlight
+	lane Lane
+	// hasBacklog keeps a follower on the CatchUp lane until the leader has sent it everything once, even from memory.
+	hasBacklog bool
+	next       stream.Offset // offset of the next batch to send; while cutting, also of the cut
+	hole       stream.Offset // if above next, the leader's log lacks the records from next to here
+	inFlight   []sent        // sent, but not acknowledged
+	bytes      int64         // total size of inFlight
 	// A read from the disk runs without the lock. If generation changes during the read, the leader
 	// discards the batches.
 	generation uint64
@@ -107,7 +109,11 @@ func (c *cursor) overdue(now time.Duration) bool {
 	if c.state != pushing {
 		return now-c.handshakeAt >= repeatAfter<<c.doublings
 	}
-	return len(c.inFlight) > 0 && now-max(c.progressAt, c.inFlight[0].at) >= lostAfter<<c.doublings
+	timeout := lostAfter << c.doublings
+	if c.lane == CatchUp { // these batches wait in the follower's buffers until its disk has room
+		timeout = max(timeout, catchUpLostAfter)
+	}
+	return len(c.inFlight) > 0 && now-max(c.progressAt, c.inFlight[0].at) >= timeout
 }
 
 // mayJoin reports whether the metadata would probably let the follower join the in-sync set. The
@@ -215,6 +221,7 @@ func (r *Replica) HandleAck(from stream.NodeID, m *pb.Ack) {
 		}
 		c.state, c.matched, c.hwSent = pushing, true, 0
 		c.progressAt = now
+		c.hasBacklog = c.next < r.log.End() && r.isFarBehind(c.next)
 	}
 	if !c.acked || durable > c.durable {
 		c.durable, c.acked, c.progressAt = durable, true, now
@@ -231,7 +238,7 @@ func (r *Replica) HandleAck(from stream.NodeID, m *pb.Ack) {
 	c.inFlight = slices.Delete(c.inFlight, 0, i)
 	// Fill would change the lane too, but only after the old batches of all other shards. By then
 	// the follower may be in the in-sync set, and puts wait for it.
-	caughtUp := c.lane == CatchUp && len(c.inFlight) == 0 && c.next >= r.log.RecentStart()
+	caughtUp := c.lane == CatchUp && len(c.inFlight) == 0 && r.laneFor(c) == Recent
 	if caughtUp {
 		c.lane = Recent
 	}
@@ -335,14 +342,11 @@ func (r *Replica) fillAppends(c *cursor, f *pb.PushFrame, budget int) (used int,
 		c.shakeHands(r)
 		return 0, false
 	}
-	if far := c.next < r.log.RecentStart(); c.next < end && far != (c.lane == CatchUp) {
+	if lane := r.laneFor(c); c.next < end && lane != c.lane {
 		if len(c.inFlight) > 0 {
 			return 0, false // batches on two lanes could arrive in the wrong order
 		}
-		c.lane = Recent
-		if far {
-			c.lane = CatchUp
-		}
+		c.lane, c.hasBacklog = lane, lane == CatchUp
 		r.env.PushReady(c.node, c.lane, r)
 		return 0, false
 	}
@@ -365,6 +369,7 @@ func (r *Replica) fillAppends(c *cursor, f *pb.PushFrame, budget int) (used int,
 			c.inFlight = append(c.inFlight, sent{b.End(), n, now})
 		}
 		c.hwSent, c.startSent = r.hw, r.log.Start()
+		c.hasBacklog = c.hasBacklog && c.next < end
 		return used, used > 0 && c.next < r.log.End() && c.bytes < pushWindow
 	}
 	if start := r.log.Start(); r.hw > c.hwSent || start > c.startSent {

@@ -29,6 +29,8 @@ const (
 	repeatAfter = 500 * time.Millisecond
 	// lostAfter is the time until batches that a follower does not acknowledge count as lost.
 	lostAfter = 2 * time.Second
+	// catchUpLostAfter is the least such time on the CatchUp lane.
+	catchUpLostAfter = 8 * lostAfter
 	// mostDoublings limits how often repeatAfter and lostAfter double for a follower that does not
 	// answer in time. Without doubling, a slow link or disk would get the same batches forever.
 	mostDoublings = 4

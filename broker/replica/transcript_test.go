@@ -59,14 +59,7 @@ func TestTranscripts(t *testing.T) {
 
 // play runs the commands of a transcript, and returns the transcript with the replicas' new output.
 func play(t *testing.T, text string) string {
-	s := &stage{t: t, nodes: make(map[stream.NodeID]*machine), view: View{MinInSync: 2, Open: true}}
-	for i, name := range []stream.NodeID{"a", "b", "c"} {
-		id := stream.ReplicaID(i + 1)
-		s.view.InSync = append(s.view.InSync, id)
-		s.view.Members = append(s.view.Members, Member{ID: id, Node: name, Eligible: true, Incarnation: 1})
-		s.nodes[name] = &machine{stage: s, name: name, id: id, log: &memoryLog{}}
-		s.nodes[name].start()
-	}
+	s := newStage(t)
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
 		if command, is := strings.CutPrefix(line, "> "); is {
@@ -88,6 +81,18 @@ type stage struct {
 	pending *pb.InSyncChange
 	elapsed time.Duration
 	puts    int
+}
+
+func newStage(t *testing.T) *stage {
+	s := &stage{t: t, nodes: make(map[stream.NodeID]*machine), view: View{MinInSync: 2, Open: true}}
+	for i, name := range []stream.NodeID{"a", "b", "c"} {
+		id := stream.ReplicaID(i + 1)
+		s.view.InSync = append(s.view.InSync, id)
+		s.view.Members = append(s.view.Members, Member{ID: id, Node: name, Eligible: true, Incarnation: 1})
+		s.nodes[name] = &machine{stage: s, name: name, id: id, log: &memoryLog{}}
+		s.nodes[name].start()
+	}
+	return s
 }
 
 func (s *stage) say(format string, args ...any) { fmt.Fprintf(&s.out, "  "+format+"\n", args...) }
@@ -417,6 +422,8 @@ func (l *memoryLog) HW() stream.Offset          { return l.hw }
 func (l *memoryLog) SetHW(o stream.Offset)      { l.hw = o }
 func (l *memoryLog) RecentStart() stream.Offset { return 0 }
 
+func (l *memoryLog) FindTime(int64) (stream.Offset, error) { return 0, nil }
+
 func (l *memoryLog) InheritEpochs([]recordlog.EpochStart) {}
 
 func (l *memoryLog) EpochTable() (table []recordlog.EpochStart) {
@@ -437,10 +444,11 @@ func (l *memoryLog) EpochOf(o stream.Offset) stream.Epoch {
 	return 0
 }
 
-func (l *memoryLog) Read(from, _ stream.Offset, _ int) (batches []stream.Batch, _ error) {
+func (l *memoryLog) Read(from, _ stream.Offset, maxBytes int) (batches []stream.Batch, _ error) {
 	for _, b := range l.now.batches {
-		if b.Base() >= from {
+		if b.Base() >= from && maxBytes > 0 {
 			batches = append(batches, b)
+			maxBytes -= len(b)
 		}
 	}
 	return batches, nil

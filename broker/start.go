@@ -217,6 +217,7 @@ func (b *Broker) openRecords() (err error) {
 	if err != nil {
 		return fmt.Errorf("can't open the record log: %w", err)
 	}
+	b.cfg.Archive.DiskCache.IO = b.records.IO()
 	b.reportRecovery()
 	return nil
 }

@@ -65,6 +65,11 @@ func (s Shard) readLog(from, limit stream.Offset, maxBytes int) ([]stream.Batch,
 	return s.Log.ReadInto(s.Alloc, from, limit, maxBytes)
 }
 
+// readChunk reads the committed batches for one chunk from the local log.
+func (s Shard) readChunk(from stream.Offset, size int) (replica.ReadResult, error) {
+	return s.ReadWith(replica.Source{Read: s.readLog}, from, 0, size, size)
+}
+
 // Archive is a node's access to the cluster's archive. A node without a bucket has an Archive too,
 // which refuses reads of archived records.
 type Archive struct {

@@ -21,6 +21,8 @@ const (
 	listedAhead = 128
 	// recentProgress is how long after their last bytes downloads count as running.
 	recentProgress = 10 * time.Second
+	// shortReadAfter is how long a read collects batches from a busy disk. If its caller timed out, all of them would be wasted.
+	shortReadAfter = time.Second
 	// unknownSize is the size that Examine assumes for a record if its chunk is not in the cache.
 	unknownSize = 4 << 10
 )
@@ -117,7 +119,7 @@ func (a *Archive) Read(ctx context.Context, s Shard, from stream.Offset, maxReco
 			if visible < logStart {
 				r, err = s.Replica.Read(visible, s.Cutoff, 0, 0)
 			} else {
-				r, err = s.Replica.ReadWith(s.readLog, visible, s.Cutoff, maxRecords, maxBytes)
+				r, err = s.Replica.ReadWith(replica.Source{Read: s.readLog, Timeout: shortReadAfter}, visible, s.Cutoff, maxRecords, maxBytes)
 			}
 			return err
 		})

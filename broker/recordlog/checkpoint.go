@@ -100,7 +100,7 @@ func (l *Log) unpin(first uint64) error {
 	if err := l.share(pinned); err != nil {
 		return err
 	}
-	return l.flushEach(slices.DeleteFunc(pinned, free), func(r *Replica) error {
+	return inParallel(parallelSyncs, slices.DeleteFunc(pinned, free), func(r *Replica) error {
 		for {
 			if err := l.flushReplica(r); err != nil && !errors.Is(err, errTruncated) {
 				return err

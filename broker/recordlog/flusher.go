@@ -95,30 +95,22 @@ func (l *Log) makeRoom() error {
 		largest = append(largest, large[i].r)
 		excess -= large[i].bytes
 	}
-	return l.flushEach(largest, l.spill)
-}
-
-// maxSerialFlush bounds the time that flushEach adds on a disk with high latency.
-const maxSerialFlush = time.Second
-
-// flushEach calls flush for each replica, and stops at the first error. Parallel writes fill the disk's queue, and then the
-// journal's syncs, and so all puts, wait behind them. So it works on one replica at a time, unless that is too slow.
-func (l *Log) flushEach(replicas []*Replica, flush func(*Replica) error) error {
-	began := time.Now()
-	for i, r := range replicas {
-		if l.isFlushBehind() || time.Since(began) >= maxSerialFlush {
-			return inParallel(parallelSyncs, replicas[i:], flush)
-		}
-		if err := flush(r); err != nil {
-			return err
-		}
-	}
-	return nil
+	return inParallel(parallelSyncs, largest, l.spill)
 }
 
 // isFlushBehind reports whether the memory or the journal has kept filling since flushing began, at half of its budget.
 func (l *Log) isFlushBehind() bool {
-	return l.unspilled.Load() > l.cfg.TailCache*5/8 || l.journal.liveBytes() >= l.cfg.JournalBudget*3/4
+	return l.unspilled.Load() > l.recentBound()*5/8 || l.journal.exceeds(l.cfg.JournalBudget*3/4)
+}
+
+// isFlushUrgent reports whether Admit will soon hold back puts, or Close is waiting.
+func (l *Log) isFlushUrgent() bool {
+	select {
+	case <-l.stop:
+		return true
+	default:
+		return l.unspilled.Load() > l.recentBound()*3/4 || l.journal.exceeds(l.cfg.JournalBudget*7/8)
+	}
 }
 
 func (l *Log) queueSpill(r *Replica) {

@@ -195,6 +195,13 @@ func (j *journal) liveBytes() int64 {
 	return j.liveBytesLocked()
 }
 
+// exceeds reports whether the journal is larger than a size, and has more files than a checkpoint may have to keep.
+func (j *journal) exceeds(size int64) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return len(j.files) > 2 && j.liveBytesLocked() > size
+}
+
 func (j *journal) liveBytesLocked() (total int64) {
 	for _, f := range j.files {
 		total += f.size
@@ -369,6 +376,7 @@ func (j *journal) write(b *frameBuf) error {
 	}
 	h := head{uuid: j.uuid, file: j.seq, frame: j.frame + 1, synced: j.synced, prev: j.prev}
 	bytes, crc := b.finish(h)
+	j.log.io.BeginJournalWrite()
 	began := time.Now() // with O_DIRECT, the write waits for the disk too
 	if _, err := j.file.WriteAt(bytes, j.pos); err != nil {
 		return err
@@ -378,8 +386,10 @@ func (j *journal) write(b *frameBuf) error {
 			return err
 		}
 	}
+	took := time.Since(began)
+	j.log.io.EndJournalWrite(took)
 	if observe := j.log.cfg.OnSync; observe != nil {
-		observe(time.Since(began))
+		observe(took)
 	}
 	j.frame++
 	j.synced, j.prev = j.frame, crc

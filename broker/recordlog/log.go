@@ -27,6 +27,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"shardstream/broker/recordlog/iosched"
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
 )
@@ -157,6 +158,7 @@ type Log struct {
 	logger     *slog.Logger
 	journal    *journal
 	cache      *segCache
+	io         *iosched.Scheduler // admits all I/O of records except the journal's
 	recovery   RecoveryReport
 	lastLost   uint64 // recovery has judged the unreadable frames up to this one
 	openedAt   uint64 // number of the last frame before Open
@@ -210,6 +212,9 @@ type semaphore chan struct{}
 func (s semaphore) Lock()   { s <- struct{}{} }
 func (s semaphore) Unlock() { <-s }
 
+// IO returns the scheduler for other background I/O on the log's disk.
+func (l *Log) IO() *iosched.Scheduler { return l.io }
+
 func (l *Log) journalDir() string { return path.Join(l.cfg.Dir, "journal") }
 
 // Open recovers the log in cfg.Dir, or creates a log if the directory has none.
@@ -223,6 +228,7 @@ func Open(cfg Config) (_ *Log, err error) {
 		unlinkNow: make(chan struct{}, 1), checkNow: make(chan struct{}, 1), flushMu: make(semaphore, 1), checkpointMu: make(semaphore, 1),
 		registry: newRegistry(), dirtyDirs: map[string]bool{}, recheckNow: make(chan struct{}, 1), foldersMu: make(semaphore, 1),
 	}
+	l.io = iosched.New(l.isFlushUrgent)
 	l.shared.files = map[uint32]*sharedFile{}
 	l.shared.current.Store(1)
 	l.cache = newSegCache(l, cfg.MaxOpenFiles)

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"shardstream/broker/recordlog/iosched"
 	"shardstream/stream"
 )
 
@@ -128,7 +129,7 @@ func (l *Log) moveAll(below uint32, stop <-chan struct{}) error {
 			return errStopped
 		default:
 		}
-		// One replica at a time leaves most of the disk to the journal. Hurry only if the puts are faster.
+		// One replica at a time leaves the flusher its turns at the disk. Hurry only if the puts are faster.
 		workers := 1
 		if l.shared.bytes.Load() >= 2*l.cfg.sharedBudget {
 			workers = parallelSyncs
@@ -231,7 +232,7 @@ func (l *Log) readPiece(key stream.ReplicaKey, s segment, memory []byte, run *sp
 		return nil, err
 	}
 	defer l.cache.release(f)
-	sc := newScanner(f.file, key, s)
+	sc := newScanner(l.io.File(f.file, iosched.Flush), key, s)
 	sc.buf, sc.chunk, sc.reuse = memory[:0], len(memory), true // the first step reads the whole piece
 	for sc.next < s.end {
 		step := sc.step()

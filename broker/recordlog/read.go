@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"sort"
 
+	"shardstream/broker/recordlog/iosched"
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
 )
@@ -18,14 +19,24 @@ import (
 // Kinds: Corrupt (the batch at from is damaged; Read records the damage),
 // Unavailable (the disk can't read it now), NotFound (dropped), Internal.
 func (r *Replica) Read(from, limit stream.Offset, maxBytes int) ([]stream.Batch, error) {
-	return r.ReadInto(nil, from, limit, maxBytes)
+	return r.read(readOptions{class: iosched.Repair}, from, limit, maxBytes)
 }
 
-// ReadInto is like Read, but reads the disk into memory from alloc, unless alloc is nil.
+// ReadInto is like Read for consumers, backups and the archive, which yield the disk to repairs. It reads the disk into
+// memory from alloc, unless alloc is nil.
 func (r *Replica) ReadInto(alloc func(n int) []byte, from, limit stream.Offset, maxBytes int) ([]stream.Batch, error) {
+	return r.read(readOptions{class: iosched.Replay, alloc: alloc}, from, limit, maxBytes)
+}
+
+type readOptions struct {
+	class iosched.Class
+	alloc func(n int) []byte // if set, it replaces make
+}
+
+func (r *Replica) read(options readOptions, from, limit stream.Offset, maxBytes int) ([]stream.Batch, error) {
 	for {
 		hole := r.holeAfter(from)
-		batches, err := r.readWhole(alloc, from, min(limit, hole.Start), maxBytes)
+		batches, err := r.readWhole(options, from, min(limit, hole.Start), maxBytes)
 		if err != nil || len(batches) > 0 || hole.Start >= limit {
 			return batches, err
 		}
@@ -48,8 +59,8 @@ func (r *Replica) holeAfter(o stream.Offset) stream.OffsetRange {
 }
 
 // readWhole is Read for a range in which no hole begins.
-func (r *Replica) readWhole(alloc func(int) []byte, from, limit stream.Offset, maxBytes int) ([]stream.Batch, error) {
-	all, piece, gen, err := r.readOne(alloc, from, limit, maxBytes)
+func (r *Replica) readWhole(options readOptions, from, limit stream.Offset, maxBytes int) ([]stream.Batch, error) {
+	all, piece, gen, err := r.readOne(options, from, limit, maxBytes)
 	// A piece is short, so continue with what follows it. The next Read reports any error.
 	for next := all; piece && len(next) > 0; all = append(all, next...) {
 		for _, b := range next {
@@ -59,7 +70,7 @@ func (r *Replica) readWhole(alloc func(int) []byte, from, limit stream.Offset, m
 			break
 		}
 		var nextGen uint32
-		next, piece, nextGen, _ = r.readOne(alloc, from, limit, maxBytes)
+		next, piece, nextGen, _ = r.readOne(options, from, limit, maxBytes)
 		if len(next) == 0 || nextGen != gen || next[0].Base() != from || len(next[0]) > maxBytes {
 			break
 		}
@@ -69,7 +80,7 @@ func (r *Replica) readWhole(alloc func(int) []byte, from, limit stream.Offset, m
 
 // readOne reads from memory or from one segment. It also returns whether it has read to the end of a
 // piece, and the replica's generation.
-func (r *Replica) readOne(alloc func(int) []byte, from, limit stream.Offset, maxBytes int) (_ []stream.Batch, piece bool, gen uint32, _ error) {
+func (r *Replica) readOne(options readOptions, from, limit stream.Offset, maxBytes int) (_ []stream.Batch, piece bool, gen uint32, _ error) {
 	for {
 		r.mu.Lock()
 		gen = r.gen
@@ -110,7 +121,7 @@ func (r *Replica) readOne(alloc func(int) []byte, from, limit stream.Offset, max
 		if !ok {
 			return nil, false, gen, nil
 		}
-		batches, corruption, err := r.log.readSegment(alloc, r.key, s, max(from, s.base), limit, maxBytes)
+		batches, corruption, err := r.log.readSegment(options, r.key, s, max(from, s.base), limit, maxBytes)
 		if err == nil && len(corruption) == 0 {
 			return batches, s.shared != 0 && len(batches) > 0 && batches[len(batches)-1].End() == s.end, gen, nil
 		}
@@ -182,15 +193,18 @@ func (r *Replica) skipHolesLocked(o stream.Offset) stream.Offset {
 // readSegment reads batches from one segment. It also returns the damage that it
 // finds before the first returned batch. It stops at later damage, which the
 // next read reports.
-func (l *Log) readSegment(alloc func(int) []byte, key stream.ReplicaKey, s segment, from, limit stream.Offset, maxBytes int) (batches []stream.Batch, corruption []Corruption, err error) {
+func (l *Log) readSegment(options readOptions, key stream.ReplicaKey, s segment, from, limit stream.Offset, maxBytes int) (batches []stream.Batch, corruption []Corruption, err error) {
 	f, err := l.cache.get(key, s)
 	if err != nil {
 		return nil, l.openCorruption(key, s, err), onlyShortage(err)
 	}
 	defer l.cache.release(f)
-	sc := newScanner(f.file, key, s)
+	sc := newScanner(l.io.File(f.file, options.class), key, s)
+	if options.class == iosched.Replay { // many readers share a busy disk, and each must get something before its timeout
+		maxBytes = min(maxBytes, 2*l.io.Window())
+	}
 	// A chunk has at most 1 MiB, because pools round up to a power of two.
-	sc.chunk, sc.alloc = min(max(maxBytes, 32<<10), 1<<20-indexEvery)+indexEvery, alloc
+	sc.chunk, sc.alloc = min(max(maxBytes, 32<<10), 1<<20-indexEvery)+indexEvery, options.alloc
 	sc.reuse = true // until the first batch to return
 	f.seek(sc, s, atOrBefore(from))
 	size := 0
@@ -355,7 +369,7 @@ func (l *Log) findInSegment(key stream.ReplicaKey, s segment, ms int64, start st
 		return s.end, 0, l.openCorruption(key, s, err), onlyShortage(err)
 	}
 	defer l.cache.release(f)
-	sc := newScanner(f.file, key, s)
+	sc := newScanner(l.io.File(f.file, iosched.Repair), key, s)
 	sc.chunk, sc.reuse = indexEvery, true
 	f.seek(sc, s, func(e indexEntry) bool { return e.ms < ms || e.offset <= start })
 	for {

@@ -10,6 +10,7 @@ import (
 	"sort"
 	"time"
 
+	"shardstream/broker/recordlog/iosched"
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
 )
@@ -218,11 +219,11 @@ func (l *Log) writeBookmark(m bookmark) {
 
 // scrubSegment is scrubFile for a segment whose file is not open. A missing file is damage, not an error.
 func (l *Log) scrubSegment(key stream.ReplicaKey, s segment, pace func(int64) bool) (corruption []Corruption, ok bool, _ error) {
-	f, err := l.fs.Open(l.pathOf(key, s), vfs.ReadOnly)
+	f, err := l.fs.Open(l.pathOf(key, s), vfs.ReadOnly|readMode(s))
 	if err != nil {
 		return l.openCorruption(key, s, err), true, ignoreMissing(err)
 	}
-	corruption, ok = scrubFile(f, key, s, pace)
+	corruption, ok = scrubFile(l.io.File(f, iosched.Replay), key, s, pace)
 	for i := range corruption {
 		corruption[i].File = l.pathOf(key, s)
 	}

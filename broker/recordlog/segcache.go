@@ -64,7 +64,7 @@ func (c *segCache) get(key stream.ReplicaKey, s segment) (*segFile, error) {
 	}
 	// Open for writing even if s is sealed. A cut may have unsealed the segment
 	// since the caller looked it up, and spills share this file.
-	f.once.Do(func() { f.file, f.err = c.openFile(f.name) })
+	f.once.Do(func() { f.file, f.err = c.openFile(f.name, vfs.Write|vfs.Pinned|readMode(s)) })
 	if f.err != nil {
 		err := f.err
 		c.forget(id)
@@ -74,11 +74,20 @@ func (c *segCache) get(key stream.ReplicaKey, s segment) (*segFile, error) {
 	return f, nil
 }
 
-func (c *segCache) openFile(name string) (vfs.File, error) {
-	file, err := c.log.fs.Open(name, vfs.Write|vfs.Pinned)
+// readMode turns off the kernel's readahead, which would escape admission. Shared files keep it, because the mover reads
+// them from front to back in small pieces.
+func readMode(s segment) vfs.Mode {
+	if s.shared != 0 {
+		return 0
+	}
+	return vfs.NoReadahead
+}
+
+func (c *segCache) openFile(name string, mode vfs.Mode) (vfs.File, error) {
+	file, err := c.log.fs.Open(name, mode)
 	if vfs.IsOutOfFiles(err) {
 		c.closeIdle()
-		if file, err = c.log.fs.Open(name, vfs.Write|vfs.Pinned); vfs.IsOutOfFiles(err) {
+		if file, err = c.log.fs.Open(name, mode); vfs.IsOutOfFiles(err) {
 			c.log.setFull(err)
 		}
 	}

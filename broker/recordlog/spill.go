@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"shardstream/broker/recordlog/iosched"
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
 )
@@ -202,8 +203,8 @@ func (l *Log) writeRun(r *Replica, run spillRun) error {
 }
 
 // directSpill is the smallest write, in bytes, that bypasses the page cache. Filling new cache pages
-// is slower than writing to the disk (see DESIGN.md).
-const directSpill = 256 << 10
+// is slower than writing to the disk (see DESIGN.md), and the kernel would later write them in bursts that nothing admits.
+const directSpill = 64 << 10
 
 func (l *Log) writeFile(f *segFile, buf []byte, at int64) (err error) {
 	w := f.file
@@ -213,7 +214,7 @@ func (l *Log) writeFile(f *segFile, buf []byte, at int64) (err error) {
 		}
 		defer func() { err = errors.Join(err, w.Close()) }()
 	}
-	_, err = w.WriteAt(buf, at)
+	_, err = l.io.File(w, iosched.Flush).WriteAt(buf, at)
 	return err
 }
 
@@ -392,7 +393,7 @@ func (l *Log) syncSegment(r *Replica, f *segFile, gen uint32, sealed bool) error
 
 // syncFile stops the log if the sync fails, even on a full disk (I15).
 func (l *Log) syncFile(f *segFile) error {
-	err := f.file.Sync()
+	err := l.io.File(f.file, iosched.Flush).Sync()
 	if err != nil {
 		l.journal.fail(err)
 	}

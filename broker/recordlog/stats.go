@@ -1,6 +1,9 @@
 package recordlog
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+	"time"
+)
 
 // Stats holds the log's gauges, and its counters since Open.
 type Stats struct {
@@ -21,6 +24,9 @@ type Stats struct {
 	SharedBytes  int64 // size of the shared files
 	DiskFree     int64
 	DiskFull     bool
+
+	BackgroundWindow int // bytes of background I/O that may be in flight
+	BackgroundWait   time.Duration
 }
 
 type counters struct {
@@ -39,5 +45,6 @@ func (l *Log) Stats() Stats {
 		ScrubbedBytes: c.scrubbedBytes.Load(), Corruption: c.corruption.Load(),
 		Replicas: int64(replicas), OpenSegments: int64(l.cache.size()), RecentBytes: l.recentBytes.Load(),
 		JournalSize: l.journal.liveBytes(), SharedBytes: l.shared.bytes.Load(), DiskFree: l.free.Load(), DiskFull: l.DiskFull(),
+		BackgroundWindow: l.io.Window(), BackgroundWait: l.io.Waited(),
 	}
 }

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"slices"
+	"time"
 
 	"shardstream/stream"
 )
@@ -197,13 +198,19 @@ const savingUnit = 256
 // If the offset is below the first visible offset, the batches begin there. If the offset is at or above
 // the high watermark, the result has no batches. Kinds: NotLeader, and those of the log.
 func (r *Replica) Read(from stream.Offset, cutoff int64, maxRecords, maxBytes int) (ReadResult, error) {
-	return r.ReadWith(r.log.Read, from, cutoff, maxRecords, maxBytes)
+	return r.ReadWith(Source{Read: r.log.Read}, from, cutoff, maxRecords, maxBytes)
 }
 
-// ReadWith is like Read, but calls readLog instead of the log's Read.
-func (r *Replica) ReadWith(readLog func(from, limit stream.Offset, maxBytes int) ([]stream.Batch, error),
-	from stream.Offset, cutoff int64, maxRecords, maxBytes int,
-) (ReadResult, error) {
+// A Source says how ReadWith reads the log.
+type Source struct {
+	Read func(from, limit stream.Offset, maxBytes int) ([]stream.Batch, error)
+	// Timeout is the time after which ReadWith returns as soon as it has a batch. Zero means no timeout.
+	Timeout time.Duration
+}
+
+// ReadWith is like Read, but reads the log through a source.
+func (r *Replica) ReadWith(source Source, from stream.Offset, cutoff int64, maxRecords, maxBytes int) (ReadResult, error) {
+	began := r.env.Elapsed()
 	hw, settled, err := r.serving("replica.Read")
 	if err != nil {
 		return ReadResult{}, err
@@ -219,7 +226,7 @@ func (r *Replica) ReadWith(readLog func(from, limit stream.Offset, maxBytes int)
 	recordSize := 1 << 10 // a guess until the first batch is read
 	for from < hw && maxRecords > 0 && (maxBytes > 0 || len(res.Batches) == 0) {
 		want := min(maxBytes, min(maxRecords, readStep/recordSize+1)*recordSize)
-		batches, err := readLog(from, hw, want-want*int(r.saving.Load())/savingUnit)
+		batches, err := source.Read(from, hw, want-want*int(r.saving.Load())/savingUnit)
 		if !searched && len(res.Batches) == 0 && (len(batches) == 0 || batches[0].Base() > from || batches[0].Arrival() < cutoff) {
 			if res.Start, searched = r.firstVisible(cutoff, hw), true; res.Start > from {
 				from = res.Start
@@ -246,6 +253,9 @@ func (r *Replica) ReadWith(readLog func(from, limit stream.Offset, maxBytes int)
 			maxBytes -= b.UncompressedLen()
 			maxRecords -= int(b.End() - max(from, b.Base()))
 			from, recordSize = b.End(), b.UncompressedLen()/b.Count()+1
+		}
+		if source.Timeout > 0 && r.env.Elapsed()-began > source.Timeout {
+			break
 		}
 	}
 	return res, nil

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"testing"
+	"time"
 
 	"shardstream/stream"
 )
@@ -33,6 +34,22 @@ func TestReadTakesFewMoreRecordsThanItReturns(t *testing.T) {
 		res, err := r.Read(0, 0, limit, 10<<20)
 		if err != nil || len(res.Batches) != limit || *log.read > limit+limit/10 {
 			t.Errorf("limit %d: returned %d records and read %d; error: %v", limit, len(res.Batches), *log.read, err)
+		}
+	}
+}
+
+func TestSlowReadReturnsWhatItHas(t *testing.T) {
+	s := newStage(t)
+	s.runAll("elect a; sync a b c a b c; put a; put a; put a; sync a b c")
+	leader := s.nodes["a"]
+	readOne := func(from, limit stream.Offset, _ int) ([]stream.Batch, error) {
+		s.elapsed += 2 * time.Second
+		return leader.log.Read(from, limit, 1)
+	}
+	for timeout, want := range map[time.Duration]int{0: 3, time.Second: 1, 3 * time.Second: 2} {
+		res, err := leader.replica.ReadWith(Source{Read: readOne, Timeout: timeout}, 0, 0, 100, 1<<20)
+		if err != nil || len(res.Batches) != want || res.Start != 0 {
+			t.Errorf("timeout %s: %d batches from %d, want %d; error: %v", timeout, len(res.Batches), res.Start, want, err)
 		}
 	}
 }

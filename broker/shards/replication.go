@@ -41,7 +41,7 @@ func (s *Replication) Push(in grpc.BidiStreamingServer[pb.PushFrame, pb.AnswerFr
 	defer stop()
 
 	p := s.Host.env.peers.peer(stream.NodeID(hello.FromNode))
-	i := &inbound{service: s, peer: p, in: in, pinged: make(chan struct{}, 1)}
+	i := &inbound{service: s, peer: p, in: in, isCatchUp: hello.CatchUp, pinged: make(chan struct{}, 1)}
 	var answering sync.WaitGroup
 	defer answering.Wait()
 	if !hello.CatchUp {
@@ -92,11 +92,12 @@ func (q *peer) replaceInbound(cancel context.CancelFunc) {
 
 // inbound is a stream from another node.
 type inbound struct {
-	service *Replication
-	peer    *peer
-	in      grpc.BidiStreamingServer[pb.PushFrame, pb.AnswerFrame]
-	ping    atomic.Uint64
-	pinged  chan struct{} // capacity 1; has a value if ping must be answered
+	service   *Replication
+	peer      *peer
+	in        grpc.BidiStreamingServer[pb.PushFrame, pb.AnswerFrame]
+	isCatchUp bool
+	ping      atomic.Uint64
+	pinged    chan struct{} // capacity 1; has a value if ping must be answered
 }
 
 // deliver passes messages from another node to the local replicas.
@@ -116,6 +117,10 @@ func deliver[M interface {
 // receive passes the messages of a stream to the local replicas.
 func (i *inbound) receive(ctx context.Context) error {
 	host, from := i.service.Host, i.peer.node
+	store := i.append
+	if i.isCatchUp {
+		store = i.appendInBackground
+	}
 	for {
 		f, err := i.in.Recv()
 		if err != nil {
@@ -127,19 +132,8 @@ func (i *inbound) receive(ctx context.Context) error {
 		deliver(host, from, f.Hands, (*replica.Replica).HandleHandshake)
 		deliver(host, from, f.Fetches, (*replica.Replica).HandleFetch)
 		deliver(host, from, f.Cuts, (*replica.Replica).HandleTruncate)
-		for n, r := range withReplicas(host, f.Appends, func(m *pb.AppendBatch) (stream.ShardID, stream.Batch) {
-			return stream.ShardID{Stream: stream.StreamID(m.StreamId), Number: m.Shard}, m.Batch
-		}) {
-			m := f.Appends[n]
-			if r == nil {
-				continue
-			}
-			// If the journal is full, this stream waits, and so does the sender. If the log then
-			// refuses the batch, HandleAppend tells the leader.
-			if err := i.service.Host.records.Admit(ctx, len(m.Batch)); err != nil && ctx.Err() != nil {
-				return ctx.Err()
-			}
-			r.HandleAppend(from, m)
+		if err := store(ctx, f.Appends); err != nil {
+			return err
 		}
 		deliver(host, from, f.Marks, (*replica.Replica).HandleWatermark)
 		if f.Ping > 0 {
@@ -147,6 +141,45 @@ func (i *inbound) receive(ctx context.Context) error {
 			wait.Wake(i.pinged)
 		}
 	}
+}
+
+// append passes batches to their followers. It fails only if ctx has ended.
+func (i *inbound) append(ctx context.Context, batches []*pb.AppendBatch) error {
+	host := i.service.Host
+	for n, r := range withReplicas(host, batches, func(m *pb.AppendBatch) (stream.ShardID, stream.Batch) {
+		return stream.ShardID{Stream: stream.StreamID(m.StreamId), Number: m.Shard}, m.Batch
+	}) {
+		m := batches[n]
+		if r == nil {
+			continue
+		}
+		// If the journal is full, this stream waits, and so does the sender. If the log then
+		// refuses the batch, HandleAppend tells the leader.
+		if err := host.records.Admit(ctx, len(m.Batch)); err != nil && ctx.Err() != nil {
+			return ctx.Err()
+		}
+		r.HandleAppend(i.peer.node, m)
+	}
+	return nil
+}
+
+// appendInBackground is like append, but passes on only as much at a time as leaves the journal fast for live batches.
+func (i *inbound) appendInBackground(ctx context.Context, batches []*pb.AppendBatch) error {
+	records := i.service.Host.records
+	for len(batches) > 0 && ctx.Err() == nil {
+		n, bytes, slice := 1, len(batches[0].Batch), records.CatchUpSlice()
+		for ; n < len(batches) && bytes+len(batches[n].Batch) <= slice; n++ {
+			bytes += len(batches[n].Batch)
+		}
+		appended := records.AdmitCatchUp(ctx, bytes)
+		err := i.append(ctx, batches[:n])
+		appended()
+		if err != nil {
+			return err
+		}
+		batches = batches[n:]
+	}
+	return ctx.Err()
 }
 
 // answer sends the answers of the followers on this node. The answer to a ping comes after

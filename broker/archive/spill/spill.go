@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"shardstream/broker/recordlog/iosched"
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
 )
@@ -35,11 +36,13 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Folder holds the files. A nil Folder has no room.
 type Folder struct {
+	// IO admits the reads and writes. The owner may replace it before the first Write.
+	IO *iosched.Scheduler
+
 	path           string
 	limit, reserve int64
 	logger         *slog.Logger
 	reading        chan struct{} // has one element per running read
-	writer         chan struct{} // has an element while a file is written
 	written        atomic.Int64  // bytes of complete files
 	writing        atomic.Int64  // bytes of the other files
 	failedAt       atomic.Pointer[time.Time]
@@ -49,7 +52,7 @@ type Folder struct {
 // bytes, and at most half of the space that would otherwise be free above reserve.
 func Open(dataDir string, limit, reserve int64, logger *slog.Logger) *Folder {
 	f := &Folder{path: filepath.Join(dataDir, Name), limit: limit, reserve: reserve, logger: logger, reading: make(chan struct{}, readsAtOnce)}
-	f.writer = make(chan struct{}, 1)
+	f.IO = iosched.New(func() bool { return false })
 	entries, _ := os.ReadDir(f.path) // the first file creates the folder
 	for _, e := range entries {
 		if ours, _ := filepath.Match(filePattern, e.Name()); ours {
@@ -151,11 +154,7 @@ func (f *Folder) Write(batches []stream.Batch) *File {
 	return file
 }
 
-// write syncs one file at a time, although no file must be durable. Otherwise the kernel would collect gigabytes and write
-// them at once, while the journal and raft wait for their syncs.
 func (f *File) write(batches []stream.Batch) (err error) {
-	f.folder.writer <- struct{}{}
-	defer func() { <-f.folder.writer }()
 	if err := (vfs.Disk{}).Mkdir(f.folder.path); err != nil {
 		return err
 	}
@@ -165,7 +164,7 @@ func (f *File) write(batches []stream.Batch) (err error) {
 	}
 	defer func() { err = errors.Join(err, out.Close()) }()
 	f.path = out.Name()
-	var pos int64
+	var pos, synced int64
 	var content []byte
 	for i, b := range batches {
 		content = append(content, b...)
@@ -178,7 +177,21 @@ func (f *File) write(batches []stream.Batch) (err error) {
 		f.blocks = append(f.blocks, block{pos, len(content), crc32.Checksum(content, castagnoli), b.End(), b.Arrival()})
 		pos += int64(len(content))
 		content = content[:0]
+		if unsynced := int(pos - synced); unsynced >= f.folder.IO.Slice(iosched.Replay) || pos == f.size {
+			if err := f.folder.sync(out, unsynced); err != nil {
+				return err
+			}
+			synced = pos
+		}
 	}
+	return nil
+}
+
+// sync writes a slice from the page cache to the disk, although no file must be durable. Otherwise the kernel would collect
+// gigabytes and write them at once, while the journal and Raft wait for their syncs.
+func (f *Folder) sync(out *os.File, bytes int) error {
+	done := f.IO.Admit(iosched.Replay, bytes)
+	defer done()
 	return out.Sync()
 }
 
@@ -211,7 +224,7 @@ func (f *File) Batches(wants Start) iter.Seq2[stream.Batch, error] {
 }
 
 func (f *File) read(wants Start, yield func(stream.Batch, error) bool) error {
-	in, err := os.Open(f.path)
+	in, err := vfs.Disk{}.Open(f.path, vfs.NoReadahead)
 	if err != nil {
 		return err
 	}
@@ -219,7 +232,7 @@ func (f *File) read(wants Start, yield func(stream.Batch, error) bool) error {
 	first := sort.Search(len(f.blocks), func(i int) bool { return wants(f.blocks[i].end, f.blocks[i].lastMs) })
 	for _, block := range f.blocks[first:] {
 		content := make([]byte, block.size)
-		if _, err := in.ReadAt(content, block.pos); err != nil {
+		if _, err := f.folder.IO.File(in, iosched.Replay).ReadAt(content, block.pos); err != nil {
 			return err
 		}
 		if crc32.Checksum(content, castagnoli) != block.crc {

@@ -23,6 +23,8 @@ func (f diskFile) Sync() error {
 
 func (f diskFile) DropCache() { _ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }
 
+func (f diskFile) disableReadahead() { _ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_RANDOM) }
+
 // available returns the free bytes. Linux counts in units of Frsize: Bsize is only the best size for a
 // write, and is larger on some file systems.
 func available(s *unix.Statfs_t) int64 { return int64(s.Bavail) * int64(cmp.Or(s.Frsize, s.Bsize)) }

@@ -17,6 +17,8 @@ func (f diskFile) Sync() error { return f.File.Sync() }
 
 func (diskFile) DropCache() {}
 
+func (diskFile) disableReadahead() {}
+
 func available(s *unix.Statfs_t) int64 { return int64(s.Bavail) * int64(s.Bsize) }
 
 func surelyAt(string, fs.FileInfo) bool { return false }

@@ -42,6 +42,8 @@ const (
 	Direct
 	// Pinned makes Sync fail if the name no longer leads to the file. Only Disk checks that.
 	Pinned
+	// NoReadahead asks the kernel to read only the requested bytes. Only Linux offers that.
+	NoReadahead
 )
 
 type Entry struct {
@@ -92,6 +94,9 @@ func (d Disk) Open(name string, mode Mode) (File, error) {
 	f, err := os.OpenFile(name, flags, 0o644)
 	if err != nil {
 		return nil, err
+	}
+	if mode&NoReadahead != 0 {
+		diskFile{f}.disableReadahead()
 	}
 	return diskFile{f}, nil
 }

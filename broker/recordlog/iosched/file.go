@@ -1,0 +1,38 @@
+package iosched
+
+import "shardstream/broker/recordlog/vfs"
+
+// File returns a file whose reads, writes and syncs wait for admission.
+func (s *Scheduler) File(f vfs.File, class Class) vfs.File { return file{f, s, class} }
+
+type file struct {
+	vfs.File
+	scheduler *Scheduler
+	class     Class
+}
+
+func (f file) ReadAt(b []byte, pos int64) (int, error)  { return f.inSlices(f.File.ReadAt, b, pos) }
+func (f file) WriteAt(b []byte, pos int64) (int, error) { return f.inSlices(f.File.WriteAt, b, pos) }
+
+// syncCost stands for the small writes that are still in the page cache, and for the file system's metadata.
+const syncCost = minWindow
+
+func (f file) Sync() error {
+	done := f.scheduler.Admit(f.class, syncCost)
+	defer done()
+	return f.File.Sync()
+}
+
+func (f file) inSlices(transfer func([]byte, int64) (int, error), b []byte, pos int64) (total int, _ error) {
+	for total < len(b) {
+		size := min(len(b)-total, f.scheduler.Slice(f.class))
+		done := f.scheduler.Admit(f.class, size)
+		n, err := transfer(b[total:total+size], pos+int64(total))
+		done()
+		total += n
+		if err != nil {
+			return total, err
+		}
+	}
+	return total, nil
+}

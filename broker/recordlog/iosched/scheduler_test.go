@@ -1,0 +1,156 @@
+package iosched
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"shardstream/broker/recordlog/vfs"
+)
+
+// volume serves requests in their order of arrival, on the simulated clock.
+type volume struct {
+	bytesPerSecond int
+	latency        time.Duration
+
+	mu     sync.Mutex
+	freeAt time.Time
+}
+
+func (v *volume) transfer(bytes int) {
+	v.mu.Lock()
+	queued := max(time.Until(v.freeAt), 0) + time.Duration(bytes)*time.Second/time.Duration(v.bytesPerSecond)
+	v.freeAt = time.Now().Add(queued)
+	v.mu.Unlock()
+	time.Sleep(queued + v.latency)
+}
+
+type volumeFile struct {
+	vfs.File
+	volume *volume
+	read   *atomic.Int64
+}
+
+func (f volumeFile) ReadAt(b []byte, _ int64) (int, error) {
+	f.volume.transfer(len(b))
+	f.read.Add(int64(len(b)))
+	return len(b), nil
+}
+
+func never() bool { return false }
+
+// runLoad writes the journal continuously beside callers of each class. It returns the journal's p99 latency, and each
+// class's share of the volume's throughput.
+func runLoad(v *volume, callers [classes]int) (p99 time.Duration, shares [classes]float64) {
+	const warmUp, length = 15 * time.Second, 5 * time.Second
+	s := New(never)
+	ctx, stop := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer stop()
+	var read [classes]atomic.Int64
+	buffer := make([]byte, 1<<20)
+	for class, n := range callers {
+		file := s.File(volumeFile{volume: v, read: &read[class]}, Class(class))
+		for range n {
+			running.Go(func() {
+				for ctx.Err() == nil {
+					_, _ = file.ReadAt(buffer, 0)
+				}
+			})
+		}
+	}
+	writeFor := func(length time.Duration) (times []time.Duration) {
+		for began := time.Now(); time.Since(began) < length; {
+			s.BeginJournalWrite()
+			at := time.Now()
+			v.transfer(pageSize)
+			times = append(times, time.Since(at))
+			s.EndJournalWrite(time.Since(at))
+		}
+		return times
+	}
+	writeFor(warmUp)
+	for class := range read {
+		read[class].Store(0)
+	}
+	times := writeFor(length)
+	for class := range read {
+		shares[class] = float64(read[class].Load()) / length.Seconds() / float64(v.bytesPerSecond)
+	}
+	slices.Sort(times)
+	return times[len(times)*99/100], shares
+}
+
+func TestReplayFillsTheVolumeWithoutDelayingTheJournal(t *testing.T) {
+	for name, c := range map[string]struct {
+		readers, megabytes int
+		latency, maxP99    time.Duration
+	}{
+		"cloud volume":      {32, 125, time.Millisecond, 6 * time.Millisecond},
+		"one reader":        {1, 125, time.Millisecond, 6 * time.Millisecond},
+		"very many readers": {320, 125, time.Millisecond, 6 * time.Millisecond},
+		"fast volume":       {32, 1000, time.Millisecond, 6 * time.Millisecond},
+		"distant volume":    {32, 125, 15 * time.Millisecond, 36 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p99, shares := runLoad(&volume{bytesPerSecond: c.megabytes << 20, latency: c.latency}, [classes]int{Replay: c.readers})
+				if p99 > c.maxP99 || shares[Replay] < 0.7 {
+					t.Errorf("the journal's p99 is %s, and the replay uses %.2f of the volume", p99, shares[Replay])
+				}
+			})
+		})
+	}
+}
+
+func TestRepairComesBeforeReplayAndNothingStarves(t *testing.T) {
+	for _, callers := range [][classes]int{{Repair: 1, Replay: 32}, {Flush: 16, Repair: 8, Replay: 1}} {
+		synctest.Test(t, func(t *testing.T) {
+			_, shares := runLoad(&volume{bytesPerSecond: 125 << 20, latency: time.Millisecond}, callers)
+			if shares[Repair] < 1.5*shares[Replay] || shares[Replay] < 0.1 {
+				t.Errorf("the callers %v get the shares %.2f", callers, shares)
+			}
+		})
+	}
+}
+
+func TestWhoWaitsForAFullWindow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		isUrgent := false
+		s := New(func() bool { return isUrgent })
+		wantWait := func(situation string, class Class, want time.Duration) {
+			t.Helper()
+			before := s.Waited()
+			s.Admit(class, maxWindow) // never ends
+			if got := s.Waited() - before; got != want {
+				t.Errorf("%s: waited for %s, want %s", situation, got, want)
+			}
+		}
+		wantWait("an idle disk", Flush, 0)
+		wantWait("the first of its class", Replay, 0)
+		wantWait("behind a hung request", Flush, hungAfter)
+		isUrgent = true
+		wantWait("an urgent flush", Flush, 0)
+	})
+}
+
+func TestIdleJournalLeavesTheWholeDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := New(never)
+		s.Admit(Replay, minWindow)
+		for range 10 {
+			s.BeginJournalWrite()
+			s.EndJournalWrite(time.Second)
+		}
+		busy := s.Window()
+		time.Sleep(2 * idleAfter)
+		if busy != minWindow || s.Window() != maxWindow {
+			t.Errorf("the window is %d beside slow writes, and %d without writes", busy, s.Window())
+		}
+	})
+}

@@ -1,0 +1,73 @@
+package iosched
+
+import "time"
+
+const (
+	// The window's bounds are in bytes. The smallest window takes 1 ms of a volume with 125 MB/s.
+	minWindow     = 128 << 10
+	initialWindow = 512 << 10
+	maxWindow     = 8 << 20
+	// Background I/O may double the journal's latency, but add at least minDelay and at most maxDelay.
+	minDelay = 3 * time.Millisecond
+	maxDelay = 20 * time.Millisecond
+	// idleAfter is the time without a journal write after which background I/O gets the largest window.
+	idleAfter = 10 * time.Second
+	// If every journal write for pauseEvery has met background I/O, reads and catch-up pause until one write has run
+	// alone. The pause ends anyway after pauseMargin and the time of two writes, or after pauseEvery.
+	pauseEvery  = time.Second
+	pauseMargin = 50 * time.Millisecond
+)
+
+// A window finds the most background I/O that the journal hardly notices, as delay-based congestion control does for a
+// network. It compares each journal write with the baseline, which is the latency of the writes that had the disk to
+// themselves. So a disk that is merely slow does not shrink the window.
+type window struct {
+	size        int
+	baseline    time.Duration // a moving average
+	peak        int           // the most bytes in flight during the current journal write
+	wroteAt     time.Time
+	pauseAt     time.Time // zero if the last journal write ran alone
+	pausedUntil time.Time
+}
+
+func (w *window) limit() int {
+	if time.Since(w.wroteAt) > idleAfter {
+		return maxWindow
+	}
+	return w.size
+}
+
+func (w *window) isPaused() bool { return time.Now().Before(w.pausedUntil) }
+
+func (w *window) beginWrite(inFlight int) {
+	w.wroteAt, w.peak = time.Now(), inFlight
+}
+
+func (w *window) noteInFlight(bytes int) { w.peak = max(w.peak, bytes) }
+
+func (w *window) endWrite(took time.Duration) {
+	target := w.baseline + min(max(w.baseline, minDelay), maxDelay)
+	if w.peak == 0 {
+		w.baseline += (min(took, 4*target) - w.baseline) / 4 // one stall must not raise it far
+		w.pauseAt, w.pausedUntil = time.Time{}, time.Time{}
+		return
+	}
+	switch {
+	case took > target:
+		factor := max(0.9*target.Seconds()/took.Seconds(), 0.5)
+		w.size = max(int(float64(w.size)*factor), minWindow)
+	case w.peak >= w.size/5: // a window that is hardly used proves nothing
+		w.size = min(w.size+w.size/16, maxWindow)
+	}
+	w.pauseIfDue(took)
+}
+
+// pauseIfDue keeps the baseline current while background I/O never stops.
+func (w *window) pauseIfDue(took time.Duration) {
+	switch now := time.Now(); {
+	case w.pauseAt.IsZero():
+		w.pauseAt = now.Add(pauseEvery)
+	case now.After(w.pauseAt):
+		w.pauseAt, w.pausedUntil = time.Time{}, now.Add(min(2*took+pauseMargin, pauseEvery))
+	}
+}

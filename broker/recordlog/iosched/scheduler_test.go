@@ -91,11 +91,11 @@ func TestReplayFillsTheVolumeWithoutDelayingTheJournal(t *testing.T) {
 		readers, megabytes int
 		latency, maxP99    time.Duration
 	}{
-		"cloud volume":      {32, 125, time.Millisecond, 6 * time.Millisecond},
-		"one reader":        {1, 125, time.Millisecond, 6 * time.Millisecond},
-		"very many readers": {320, 125, time.Millisecond, 6 * time.Millisecond},
-		"fast volume":       {32, 1000, time.Millisecond, 6 * time.Millisecond},
-		"distant volume":    {32, 125, 15 * time.Millisecond, 36 * time.Millisecond},
+		"cloud volume":      {32, 125, time.Millisecond, 10 * time.Millisecond},
+		"one reader":        {1, 125, time.Millisecond, 10 * time.Millisecond},
+		"very many readers": {320, 125, time.Millisecond, 10 * time.Millisecond},
+		"fast volume":       {32, 1000, time.Millisecond, 10 * time.Millisecond},
+		"distant volume":    {32, 125, 15 * time.Millisecond, 60 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

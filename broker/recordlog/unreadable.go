@@ -19,6 +19,7 @@ import (
 	"slices"
 	"time"
 
+	"shardstream/broker/recordlog/iosched"
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
 )
@@ -195,7 +196,7 @@ func (r *Replica) probeSegment(s segment, part stream.OffsetRange) (lost []Corru
 		return l.openCorruption(r.key, s, err), err
 	}
 	defer l.cache.release(f)
-	sc := newScanner(f.file, r.key, s)
+	sc := newScanner(l.io.File(f.file, iosched.Replay), r.key, s)
 	sc.reuse = true
 	f.seek(sc, s, atOrBefore(part.Start))
 	for sc.next < part.End {

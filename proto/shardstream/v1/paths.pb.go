@@ -537,7 +537,8 @@ func (x *DiskLatency) GetBytesPerSecond() int64 {
 type SlowVerdicts struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Brokers       []*SlowBroker          `protobuf:"bytes,1,rep,name=brokers,proto3" json:"brokers,omitempty"`
-	ProbeDisks    bool                   `protobuf:"varint,2,opt,name=probe_disks,json=probeDisks,proto3" json:"probe_disks,omitempty"` // idle brokers must sync too, so that the disks can be compared
+	ProbeDisks    bool                   `protobuf:"varint,2,opt,name=probe_disks,json=probeDisks,proto3" json:"probe_disks,omitempty"`   // idle brokers must sync too, so that the disks can be compared
+	LoadedDisks   []*LoadedDisk          `protobuf:"bytes,3,rep,name=loaded_disks,json=loadedDisks,proto3" json:"loaded_disks,omitempty"` // none from 1.3.0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -586,6 +587,90 @@ func (x *SlowVerdicts) GetProbeDisks() bool {
 	return false
 }
 
+func (x *SlowVerdicts) GetLoadedDisks() []*LoadedDisk {
+	if x != nil {
+		return x.LoadedDisks
+	}
+	return nil
+}
+
+// LoadedDisk is a disk that may be slow only because of the shards that its broker leads.
+type LoadedDisk struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	SyncNs        int64                  `protobuf:"varint,2,opt,name=sync_ns,json=syncNs,proto3" json:"sync_ns,omitempty"`             // the latency that the load explains
+	Moves         uint32                 `protobuf:"varint,3,opt,name=moves,proto3" json:"moves,omitempty"`                             // how many moves of shard leaders the latency has followed to this disk
+	AgeSeconds    uint32                 `protobuf:"varint,4,opt,name=age_seconds,json=ageSeconds,proto3" json:"age_seconds,omitempty"` // since the disk last had that latency while its broker led shards
+	Saturated     bool                   `protobuf:"varint,5,opt,name=saturated,proto3" json:"saturated,omitempty"`                     // the load counts as the cause at present, so the cluster does not avoid the broker
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LoadedDisk) Reset() {
+	*x = LoadedDisk{}
+	mi := &file_shardstream_v1_paths_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LoadedDisk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LoadedDisk) ProtoMessage() {}
+
+func (x *LoadedDisk) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_paths_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LoadedDisk.ProtoReflect.Descriptor instead.
+func (*LoadedDisk) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *LoadedDisk) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *LoadedDisk) GetSyncNs() int64 {
+	if x != nil {
+		return x.SyncNs
+	}
+	return 0
+}
+
+func (x *LoadedDisk) GetMoves() uint32 {
+	if x != nil {
+		return x.Moves
+	}
+	return 0
+}
+
+func (x *LoadedDisk) GetAgeSeconds() uint32 {
+	if x != nil {
+		return x.AgeSeconds
+	}
+	return 0
+}
+
+func (x *LoadedDisk) GetSaturated() bool {
+	if x != nil {
+		return x.Saturated
+	}
+	return false
+}
+
 // GrowingLag describes a broker whose out-of-sync replicas fall further behind the reporting broker's shard leaders.
 type GrowingLag struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -598,7 +683,7 @@ type GrowingLag struct {
 
 func (x *GrowingLag) Reset() {
 	*x = GrowingLag{}
-	mi := &file_shardstream_v1_paths_proto_msgTypes[9]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -610,7 +695,7 @@ func (x *GrowingLag) String() string {
 func (*GrowingLag) ProtoMessage() {}
 
 func (x *GrowingLag) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_paths_proto_msgTypes[9]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -623,7 +708,7 @@ func (x *GrowingLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrowingLag.ProtoReflect.Descriptor instead.
 func (*GrowingLag) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GrowingLag) GetNodeId() string {
@@ -662,7 +747,7 @@ type GatewayReport struct {
 
 func (x *GatewayReport) Reset() {
 	*x = GatewayReport{}
-	mi := &file_shardstream_v1_paths_proto_msgTypes[10]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -674,7 +759,7 @@ func (x *GatewayReport) String() string {
 func (*GatewayReport) ProtoMessage() {}
 
 func (x *GatewayReport) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_paths_proto_msgTypes[10]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -687,7 +772,7 @@ func (x *GatewayReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GatewayReport.ProtoReflect.Descriptor instead.
 func (*GatewayReport) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GatewayReport) GetId() string {
@@ -753,7 +838,7 @@ type GatewayFile struct {
 
 func (x *GatewayFile) Reset() {
 	*x = GatewayFile{}
-	mi := &file_shardstream_v1_paths_proto_msgTypes[11]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -765,7 +850,7 @@ func (x *GatewayFile) String() string {
 func (*GatewayFile) ProtoMessage() {}
 
 func (x *GatewayFile) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_paths_proto_msgTypes[11]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -778,7 +863,7 @@ func (x *GatewayFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GatewayFile.ProtoReflect.Descriptor instead.
 func (*GatewayFile) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GatewayFile) GetFlag() string {
@@ -825,7 +910,7 @@ type Rejections struct {
 
 func (x *Rejections) Reset() {
 	*x = Rejections{}
-	mi := &file_shardstream_v1_paths_proto_msgTypes[12]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -837,7 +922,7 @@ func (x *Rejections) String() string {
 func (*Rejections) ProtoMessage() {}
 
 func (x *Rejections) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_paths_proto_msgTypes[12]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -850,7 +935,7 @@ func (x *Rejections) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rejections.ProtoReflect.Descriptor instead.
 func (*Rejections) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Rejections) GetOperation() string {
@@ -907,7 +992,7 @@ type Detour struct {
 
 func (x *Detour) Reset() {
 	*x = Detour{}
-	mi := &file_shardstream_v1_paths_proto_msgTypes[13]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -919,7 +1004,7 @@ func (x *Detour) String() string {
 func (*Detour) ProtoMessage() {}
 
 func (x *Detour) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_paths_proto_msgTypes[13]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -932,7 +1017,7 @@ func (x *Detour) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Detour.ProtoReflect.Descriptor instead.
 func (*Detour) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Detour) GetNodeId() string {
@@ -964,7 +1049,7 @@ type GatewayReportAnswer struct {
 
 func (x *GatewayReportAnswer) Reset() {
 	*x = GatewayReportAnswer{}
-	mi := &file_shardstream_v1_paths_proto_msgTypes[14]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -976,7 +1061,7 @@ func (x *GatewayReportAnswer) String() string {
 func (*GatewayReportAnswer) ProtoMessage() {}
 
 func (x *GatewayReportAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_paths_proto_msgTypes[14]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -989,7 +1074,7 @@ func (x *GatewayReportAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GatewayReportAnswer.ProtoReflect.Descriptor instead.
 func (*GatewayReportAnswer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{15}
 }
 
 var File_shardstream_v1_paths_proto protoreflect.FileDescriptor
@@ -1029,11 +1114,20 @@ const file_shardstream_v1_paths_proto_rawDesc = "" +
 	"\vDiskLatency\x12\x17\n" +
 	"\async_ns\x18\x01 \x01(\x03R\x06syncNs\x12\x15\n" +
 	"\x06lag_ns\x18\x02 \x01(\x03R\x05lagNs\x12(\n" +
-	"\x10bytes_per_second\x18\x03 \x01(\x03R\x0ebytesPerSecond\"e\n" +
+	"\x10bytes_per_second\x18\x03 \x01(\x03R\x0ebytesPerSecond\"\xa4\x01\n" +
 	"\fSlowVerdicts\x124\n" +
 	"\abrokers\x18\x01 \x03(\v2\x1a.shardstream.v1.SlowBrokerR\abrokers\x12\x1f\n" +
 	"\vprobe_disks\x18\x02 \x01(\bR\n" +
-	"probeDisks\"e\n" +
+	"probeDisks\x12=\n" +
+	"\floaded_disks\x18\x03 \x03(\v2\x1a.shardstream.v1.LoadedDiskR\vloadedDisks\"\x93\x01\n" +
+	"\n" +
+	"LoadedDisk\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x17\n" +
+	"\async_ns\x18\x02 \x01(\x03R\x06syncNs\x12\x14\n" +
+	"\x05moves\x18\x03 \x01(\rR\x05moves\x12\x1f\n" +
+	"\vage_seconds\x18\x04 \x01(\rR\n" +
+	"ageSeconds\x12\x1c\n" +
+	"\tsaturated\x18\x05 \x01(\bR\tsaturated\"e\n" +
 	"\n" +
 	"GrowingLag\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x14\n" +
@@ -1096,7 +1190,7 @@ func file_shardstream_v1_paths_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_paths_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardstream_v1_paths_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_shardstream_v1_paths_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_shardstream_v1_paths_proto_goTypes = []any{
 	(SlowSignal)(0),             // 0: shardstream.v1.SlowSignal
 	(*Payload)(nil),             // 1: shardstream.v1.Payload
@@ -1108,12 +1202,13 @@ var file_shardstream_v1_paths_proto_goTypes = []any{
 	(*SlowEvidence)(nil),        // 7: shardstream.v1.SlowEvidence
 	(*DiskLatency)(nil),         // 8: shardstream.v1.DiskLatency
 	(*SlowVerdicts)(nil),        // 9: shardstream.v1.SlowVerdicts
-	(*GrowingLag)(nil),          // 10: shardstream.v1.GrowingLag
-	(*GatewayReport)(nil),       // 11: shardstream.v1.GatewayReport
-	(*GatewayFile)(nil),         // 12: shardstream.v1.GatewayFile
-	(*Rejections)(nil),          // 13: shardstream.v1.Rejections
-	(*Detour)(nil),              // 14: shardstream.v1.Detour
-	(*GatewayReportAnswer)(nil), // 15: shardstream.v1.GatewayReportAnswer
+	(*LoadedDisk)(nil),          // 10: shardstream.v1.LoadedDisk
+	(*GrowingLag)(nil),          // 11: shardstream.v1.GrowingLag
+	(*GatewayReport)(nil),       // 12: shardstream.v1.GatewayReport
+	(*GatewayFile)(nil),         // 13: shardstream.v1.GatewayFile
+	(*Rejections)(nil),          // 14: shardstream.v1.Rejections
+	(*Detour)(nil),              // 15: shardstream.v1.Detour
+	(*GatewayReportAnswer)(nil), // 16: shardstream.v1.GatewayReportAnswer
 }
 var file_shardstream_v1_paths_proto_depIdxs = []int32{
 	0,  // 0: shardstream.v1.SlowBroker.signal:type_name -> shardstream.v1.SlowSignal
@@ -1121,24 +1216,25 @@ var file_shardstream_v1_paths_proto_depIdxs = []int32{
 	6,  // 2: shardstream.v1.SlowEvidence.link:type_name -> shardstream.v1.SlowBroker
 	8,  // 3: shardstream.v1.SlowEvidence.disk:type_name -> shardstream.v1.DiskLatency
 	6,  // 4: shardstream.v1.SlowVerdicts.brokers:type_name -> shardstream.v1.SlowBroker
-	14, // 5: shardstream.v1.GatewayReport.detours:type_name -> shardstream.v1.Detour
-	13, // 6: shardstream.v1.GatewayReport.rejections:type_name -> shardstream.v1.Rejections
-	12, // 7: shardstream.v1.GatewayReport.files:type_name -> shardstream.v1.GatewayFile
-	1,  // 8: shardstream.v1.Probes.Echo:input_type -> shardstream.v1.Payload
-	2,  // 9: shardstream.v1.Probes.Measure:input_type -> shardstream.v1.MeasureRequest
-	4,  // 10: shardstream.v1.Probes.Suspect:input_type -> shardstream.v1.SuspectRequest
-	11, // 11: shardstream.v1.Relay.Report:input_type -> shardstream.v1.GatewayReport
-	1,  // 12: shardstream.v1.Relay.Tunnel:input_type -> shardstream.v1.Payload
-	1,  // 13: shardstream.v1.Probes.Echo:output_type -> shardstream.v1.Payload
-	3,  // 14: shardstream.v1.Probes.Measure:output_type -> shardstream.v1.PathTimes
-	5,  // 15: shardstream.v1.Probes.Suspect:output_type -> shardstream.v1.SuspectResponse
-	15, // 16: shardstream.v1.Relay.Report:output_type -> shardstream.v1.GatewayReportAnswer
-	1,  // 17: shardstream.v1.Relay.Tunnel:output_type -> shardstream.v1.Payload
-	13, // [13:18] is the sub-list for method output_type
-	8,  // [8:13] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	10, // 5: shardstream.v1.SlowVerdicts.loaded_disks:type_name -> shardstream.v1.LoadedDisk
+	15, // 6: shardstream.v1.GatewayReport.detours:type_name -> shardstream.v1.Detour
+	14, // 7: shardstream.v1.GatewayReport.rejections:type_name -> shardstream.v1.Rejections
+	13, // 8: shardstream.v1.GatewayReport.files:type_name -> shardstream.v1.GatewayFile
+	1,  // 9: shardstream.v1.Probes.Echo:input_type -> shardstream.v1.Payload
+	2,  // 10: shardstream.v1.Probes.Measure:input_type -> shardstream.v1.MeasureRequest
+	4,  // 11: shardstream.v1.Probes.Suspect:input_type -> shardstream.v1.SuspectRequest
+	12, // 12: shardstream.v1.Relay.Report:input_type -> shardstream.v1.GatewayReport
+	1,  // 13: shardstream.v1.Relay.Tunnel:input_type -> shardstream.v1.Payload
+	1,  // 14: shardstream.v1.Probes.Echo:output_type -> shardstream.v1.Payload
+	3,  // 15: shardstream.v1.Probes.Measure:output_type -> shardstream.v1.PathTimes
+	5,  // 16: shardstream.v1.Probes.Suspect:output_type -> shardstream.v1.SuspectResponse
+	16, // 17: shardstream.v1.Relay.Report:output_type -> shardstream.v1.GatewayReportAnswer
+	1,  // 18: shardstream.v1.Relay.Tunnel:output_type -> shardstream.v1.Payload
+	14, // [14:19] is the sub-list for method output_type
+	9,  // [9:14] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_paths_proto_init() }
@@ -1152,7 +1248,7 @@ func file_shardstream_v1_paths_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_paths_proto_rawDesc), len(file_shardstream_v1_paths_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -930,6 +930,7 @@ type AnswerFrame struct {
 	Nacks         []*Nack                `protobuf:"bytes,3,rep,name=nacks,proto3" json:"nacks,omitempty"`
 	Pong          uint64                 `protobuf:"varint,4,opt,name=pong,proto3" json:"pong,omitempty"`
 	Fetched       []*Fetched             `protobuf:"bytes,5,rep,name=fetched,proto3" json:"fetched,omitempty"`
+	SyncNs        int64                  `protobuf:"varint,6,opt,name=sync_ns,json=syncNs,proto3" json:"sync_ns,omitempty"` // the sender's DiskLatency.sync_ns; 0 from 1.3.0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -997,6 +998,13 @@ func (x *AnswerFrame) GetFetched() []*Fetched {
 		return x.Fetched
 	}
 	return nil
+}
+
+func (x *AnswerFrame) GetSyncNs() int64 {
+	if x != nil {
+		return x.SyncNs
+	}
+	return 0
 }
 
 // Ack confirms that all records below durable_end are on the replica's disk.
@@ -2517,13 +2525,14 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\x06target\x18\x04 \x01(\x04R\x06target\x12\x18\n" +
 	"\asession\x18\x05 \x01(\x04R\asession\x12%\n" +
 	"\x0ehigh_watermark\x18\x06 \x01(\x04R\rhighWatermark\x12\x14\n" +
-	"\x05start\x18\a \x01(\x04R\x05start\"\xde\x01\n" +
+	"\x05start\x18\a \x01(\x04R\x05start\"\xf7\x01\n" +
 	"\vAnswerFrame\x123\n" +
 	"\areplies\x18\x01 \x03(\v2\x19.shardstream.v1.HandReplyR\areplies\x12'\n" +
 	"\x04acks\x18\x02 \x03(\v2\x13.shardstream.v1.AckR\x04acks\x12*\n" +
 	"\x05nacks\x18\x03 \x03(\v2\x14.shardstream.v1.NackR\x05nacks\x12\x12\n" +
 	"\x04pong\x18\x04 \x01(\x04R\x04pong\x121\n" +
-	"\afetched\x18\x05 \x03(\v2\x17.shardstream.v1.FetchedR\afetched\"\xc5\x01\n" +
+	"\afetched\x18\x05 \x03(\v2\x17.shardstream.v1.FetchedR\afetched\x12\x17\n" +
+	"\async_ns\x18\x06 \x01(\x03R\x06syncNs\"\xc5\x01\n" +
 	"\x03Ack\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x14\n" +

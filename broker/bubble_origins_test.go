@@ -12,12 +12,14 @@ import (
 // limitBytes returns what a size limit counts of the records from an arrival time on.
 func (m mirrored) limitBytes(sinceMs int64) int {
 	m.t.Helper()
-	cluster := m.nodes[0].broker().lagCluster()()
-	bytes, problem := cluster.BytesSince(m.t.Context(), cluster.Meta.Stream(m.ref.StreamId), sinceMs)
-	if problem != "" {
-		m.t.Fatal(problem)
-	}
-	return int(bytes)
+	var total int
+	m.await("the leaders report their sizes", func() bool { // a new leader first needs its read lease
+		cluster := m.nodes[0].broker().lagCluster()()
+		bytes, problem := cluster.BytesSince(m.t.Context(), cluster.Meta.Stream(m.ref.StreamId), sinceMs)
+		total = int(bytes)
+		return problem == ""
+	})
+	return total
 }
 
 func TestBubbleSizeLimitOmitsOrigins_I32(t *testing.T) {

@@ -75,9 +75,9 @@ spec:
       # The time for preStop and --shutdown-timeout, and a margin. After SIGTERM, a broker hands
       # over its shards, finishes running calls and syncs its disk.
       #
-      # Keep this period short. Karpenter deletes a pod this long before its node's deadline, regardless
-      # of the disruption budget. The long wait for a broker that is catching up is in the readiness probe.
-      terminationGracePeriodSeconds: 345
+      # Keep this period far below a Karpenter node's terminationGracePeriod. Karpenter deletes a pod this
+      # long before its node's deadline, regardless of the disruption budget.
+      terminationGracePeriodSeconds: 3945
       automountServiceAccountToken: false
       # Without this, Kubernetes sets environment variables named after Services. The broker
       # would read SHARDSTREAM_... as its own settings.
@@ -146,8 +146,12 @@ spec:
           lifecycle:
             # Kubernetes sends SIGTERM after this call. The broker answers when its stop would
             # neither lose records nor block a shard, or when the wait has ended.
+            #
+            # catch-up extends the wait while a broker that has to take over is still copying records.
+            # Readiness does not cover that case: a broker that falls behind without a restart stays
+            # ready, and a rollout can start while a pod is unready.
             preStop:
-              httpGet: {path: "/v1/restart-check?wait=300s", port: admin}
+              httpGet: {path: "/v1/restart-check?wait=300s&catch-up=3600s", port: admin}
           # The probes need no certificate, because the admin port serves plain HTTP.
           #
           # This probe succeeds as long as the process runs, even during a long recovery. It
@@ -158,6 +162,8 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            # A hung broker does not respond to preStop, so it would use up the pod's whole grace period.
+            terminationGracePeriodSeconds: 345
           # A broker becomes ready when it serves and its replicas have caught up. Before that,
           # no other broker may stop, or shards could lose too many replicas. After catch-up,
           # the broker becomes ready anyway, so that a slow disk does not block updates. It stays

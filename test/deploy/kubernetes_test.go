@@ -95,6 +95,7 @@ type container struct {
 	LivenessProbe, ReadinessProbe *struct {
 		HTTPGet                         struct{ Path, Port string }
 		PeriodSeconds, FailureThreshold int
+		TerminationGracePeriodSeconds   int
 	}
 	Resources    struct{ Limits map[string]string }
 	VolumeMounts []mount
@@ -245,16 +246,21 @@ func checkWorkload(t *testing.T, w object, all []object) (problems []string) {
 	preStop := time.Duration(c.Lifecycle.PreStop.Sleep.Seconds) * time.Second
 	if cmd.name == "broker" {
 		hook := c.Lifecycle.PreStop.HTTPGet
-		preStop, err = time.ParseDuration(strings.TrimPrefix(hook.Path, "/v1/restart-check?wait="))
-		if err != nil || hook.Port != "admin" {
+		var wait, catchUp int
+		_, _ = fmt.Sscanf(hook.Path, "/v1/restart-check?wait=%ds&catch-up=%ds", &wait, &catchUp) // a missing limit stays 0
+		if wait == 0 || hook.Port != "admin" {
 			bad("stops without the restart check of the admin port")
 		}
+		if catchUp < 3600 {
+			bad("waits only %d s for a broker that is catching up", wait+catchUp)
+		}
+		preStop = time.Duration(wait+catchUp) * time.Second
 	}
 	delay, _ := time.ParseDuration(flagsOf(t, cmd.name)["shutdown-delay"]) // 0 for a broker
 	if least := preStop + delay + cmd.shutdownTimeout(t) + 5*time.Second; time.Duration(pod.TerminationGracePeriodSeconds)*time.Second < least {
 		bad("is killed after %d s, preStop, --shutdown-timeout and a margin need %s", pod.TerminationGracePeriodSeconds, least)
 	}
-	if pod.TerminationGracePeriodSeconds > 600 {
+	if pod.TerminationGracePeriodSeconds > 2*3600 {
 		bad("Karpenter would bypass its disruption budget %d s before a node's deadline", pod.TerminationGracePeriodSeconds)
 	}
 	problems = append(problems, checkPorts(t, w, c, cmd, all)...)
@@ -430,6 +436,8 @@ func checkProbes(w object, c container) (problems []string) {
 		bad("its liveness is not /healthz of the admin port")
 	case l.PeriodSeconds*l.FailureThreshold < 30:
 		bad("it is killed after %d s without an answer", l.PeriodSeconds*l.FailureThreshold)
+	case cmp.Or(l.TerminationGracePeriodSeconds, w.Spec.Template.Spec.TerminationGracePeriodSeconds) > 600:
+		bad("a hung process keeps running for more than 10 minutes")
 	}
 	ready := "/readyz"
 	if w.Kind == "StatefulSet" {
@@ -553,8 +561,11 @@ func TestKubernetes(t *testing.T) {
 		{"a port that the network policy blocks", "        - {port: raft}\n", "", "opens"},
 		{"killed during the shutdown", "terminationGracePeriodSeconds: 45", "terminationGracePeriodSeconds: 30", "is killed after 30 s"},
 		{"a shutdown longer than the grace period", "--shutdown-timeout=30s", "--shutdown-timeout=60s", "is killed after 45 s"},
-		{"killed during the restart check", "wait=300s", "wait=330s", "is killed after 345 s"},
-		{"a grace period of a day", "terminationGracePeriodSeconds: 345", "terminationGracePeriodSeconds: 86745", "Karpenter"},
+		{"killed during the restart check", "wait=300s", "wait=330s", "is killed after 3945 s"},
+		{"killed during a catch-up", "catch-up=3600s", "catch-up=3630s", "is killed after 3945 s"},
+		{"no wait for a catch-up", "&catch-up=3600s", "", "waits only 300 s"},
+		{"the pod's grace period for a hung broker", "terminationGracePeriodSeconds: 345", "", "a hung process"},
+		{"a grace period of a day", "terminationGracePeriodSeconds: 3945", "terminationGracePeriodSeconds: 86745", "Karpenter"},
 		{"a protocol by the port's name", ", appProtocol: tcp", "", "Istio"},
 		{"no restart check", "/v1/restart-check?wait=300s", "/healthz", "without the restart check"},
 		{"liveness that depends on the cluster", "path: /healthz", "path: /readyz", "liveness"},

@@ -43,8 +43,13 @@ broker:
   holdUpgrade: false
   # Before a broker stops, it waits up to this long until all shards can stay available without it.
   restartCheckSeconds: 300
-  # How long a broker that is catching up stays unready, which holds back rollouts and node drains. At the
-  # default --catch-up-rate, a day is enough to rebuild about 5 TB.
+  # How much longer it waits while a broker that has to take over is catching up. catchUpSeconds also limits
+  # this wait. Both waits add to the pod's grace period. With Karpenter, keep their sum far below the nodes'
+  # terminationGracePeriod.
+  preStopCatchUpSeconds: 3600
+  # How long a restarted broker stays unready while it catches up. That holds back node drains and the rollout
+  # that restarted the broker, but a new rollout can still start. At the default --catch-up-rate, a day is
+  # enough to rebuild about 5 TB.
   catchUpSeconds: 86400
   # To reach the archive without static access keys, set one of the next two values.
   # The first names your own ServiceAccount. With

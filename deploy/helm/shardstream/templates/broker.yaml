@@ -74,12 +74,15 @@ spec:
         prometheus.io/path: /metrics
         {{- include "shardstream.accountChecksum" .Values.broker }}
     spec:
+      {{- /* --reuse-values of an older release lacks these values. */}}
+      {{- $catchUp := int (dig "catchUpSeconds" 86400 .Values.broker) }}
+      {{- $preStopCatchUp := min $catchUp (int (dig "preStopCatchUpSeconds" 3600 .Values.broker)) }}
       # The time for preStop and --shutdown-timeout, and a margin. After SIGTERM, a broker hands
       # over its shards, finishes running calls and syncs its disk.
       #
-      # Keep this period short. Karpenter deletes a pod this long before its node's deadline, regardless
-      # of the disruption budget. The long wait for a broker that is catching up is in the readiness probe.
-      terminationGracePeriodSeconds: {{ add .Values.broker.restartCheckSeconds 45 }}
+      # Keep this period far below a Karpenter node's terminationGracePeriod. Karpenter deletes a pod this
+      # long before its node's deadline, regardless of the disruption budget.
+      terminationGracePeriodSeconds: {{ add .Values.broker.restartCheckSeconds $preStopCatchUp 45 }}
       {{- include "shardstream.placement" (list . .Values.broker) }}
       {{- with and .Values.restore.enabled (include "shardstream.account" (list . "backup")) | default (include "shardstream.account" (list . "broker")) }}
       {{- include "shardstream.useAccount" . | nindent 6 }}
@@ -184,8 +187,12 @@ spec:
           lifecycle:
             # Kubernetes sends SIGTERM after this call. The broker answers when its stop would
             # neither lose records nor block a shard, or when the wait has ended.
+            #
+            # catch-up extends the wait while a broker that has to take over is still copying records.
+            # Readiness does not cover that case: a broker that falls behind without a restart stays
+            # ready, and a rollout can start while a pod is unready.
             preStop:
-              httpGet: {path: "/v1/restart-check?wait={{ .Values.broker.restartCheckSeconds }}s", port: admin}
+              httpGet: {path: "/v1/restart-check?wait={{ .Values.broker.restartCheckSeconds }}s&catch-up={{ $preStopCatchUp }}s", port: admin}
           # The probes need no certificate, because the admin port serves plain HTTP.
           #
           # This probe succeeds as long as the process runs, even during a long recovery. It
@@ -196,13 +203,14 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            # A hung broker does not respond to preStop, so it would use up the pod's whole grace period.
+            terminationGracePeriodSeconds: {{ add .Values.broker.restartCheckSeconds 45 }}
           # A broker becomes ready when it serves and its replicas have caught up. Before that,
           # no other broker may stop, or shards could lose too many replicas. After catch-up,
           # the broker becomes ready anyway, so that a slow disk does not block updates. It stays
           # ready if a replica falls behind later.
           readinessProbe:
-            {{- /* --reuse-values of an older release has no such value. */}}
-            httpGet: {path: "/readyz/in-sync?catch-up={{ int (dig "catchUpSeconds" 86400 .Values.broker) }}s", port: admin}
+            httpGet: {path: "/readyz/in-sync?catch-up={{ $catchUp }}s", port: admin}
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 2

@@ -734,12 +734,12 @@ func TestBubbleCaughtUp(t *testing.T) {
 			t.Error("CaughtUp returns nil as soon as the node serves")
 		}
 		c.await("the node has caught up", func() bool { return n.broker().CaughtUp(DefaultCatchUpLimit) == nil })
-		if late := controller.Behind(c.state(), n.name); late > 0 {
+		if late := controller.Behind(c.state(), nil, n.name); late > 0 {
 			t.Errorf("%d replicas are not in sync", late)
 		}
 		n.broker().caughtUp.Store(false)
 		n.partition(true, true, true)
-		c.await("the node is not in sync", func() bool { return controller.Behind(c.state(), n.name) > 0 })
+		c.await("the node is not in sync", func() bool { return controller.Behind(c.state(), nil, n.name) > 0 })
 		n.partition(true, true, false)
 		n.broker().opened = time.Now().Add(-DefaultCatchUpLimit)
 		if err := n.broker().CaughtUp(DefaultCatchUpLimit); err != nil {

@@ -1,10 +1,12 @@
 package broker
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
 
+	"shardstream/admin/avoided"
 	"shardstream/broker/controller"
 	"shardstream/broker/link"
 	"shardstream/broker/restart"
@@ -20,7 +22,8 @@ func (b *Broker) CaughtUp(limit time.Duration) error {
 	if b.caughtUp.Load() || time.Since(b.opened) >= limit {
 		return nil
 	}
-	if n := controller.Behind(b.meta.State(), string(b.identity.NodeID)); n > 0 {
+	avoidedReplicas := b.findAvoided()
+	if n := controller.Behind(b.meta.State(), avoidedReplicas, string(b.identity.NodeID)); n > 0 {
 		return fmt.Errorf("%d replicas are catching up", n)
 	}
 	if n := b.host.Restoring(); n > 0 {
@@ -35,8 +38,16 @@ func (b *Broker) CaughtUp(limit time.Duration) error {
 
 // RestartFacts returns what this node knows for a restart check.
 func (b *Broker) RestartFacts() restart.Facts {
+	avoidedReplicas := b.findAvoided()                                      // can take a while, so it comes before the other facts
 	stale := b.session != nil && b.session.SinceResponse() > link.ReadLease // read first: it vouches only for states read later
-	return restart.Facts{Node: string(b.identity.NodeID), State: b.meta.State(), Servers: b.meta.Servers(), Stale: stale, NowMs: b.clock.ClusterMs()}
+	return restart.Facts{
+		Node: string(b.identity.NodeID), State: b.meta.State(), Servers: b.meta.Servers(), Stale: stale, NowMs: b.clock.ClusterMs(),
+		Avoided: avoidedReplicas,
+	}
+}
+
+func (b *Broker) findAvoided() avoided.Set {
+	return b.controller.Avoided.Find(context.Background(), b.meta.State()) // Find has its own deadline
 }
 
 // CheckMetadata returns an error if the voters have outvoted this node's metadata. A gateway in this

@@ -114,12 +114,16 @@ func (b *Broker) finishUpgrade(ctx, running context.Context) {
 }
 
 func (b *Broker) statusOf(ctx context.Context, node string) (*pb.NodeStatusResponse, error) {
+	return b.requestStatus(ctx, node, new(pb.NodeStatusRequest))
+}
+
+func (b *Broker) requestStatus(ctx context.Context, node string, req *pb.NodeStatusRequest) (*pb.NodeStatusResponse, error) {
 	if node == b.control.Node {
-		return b.cluster.NodeStatus(ctx, &pb.NodeStatusRequest{})
+		return b.cluster.NodeStatus(ctx, req)
 	}
 	conn, err := b.conns.To(ctx, node, b.grpcAddressOf(node))
 	if err != nil {
 		return nil, err
 	}
-	return pb.NewClusterClient(conn).NodeStatus(ctx, &pb.NodeStatusRequest{})
+	return pb.NewClusterClient(conn).NodeStatus(ctx, req)
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"shardstream/admin/avoided"
 	"shardstream/broker/archive/spill"
 	"shardstream/broker/autoupgrade"
 	"shardstream/broker/ballast"
@@ -331,6 +332,7 @@ func (b *Broker) connectServices(running context.Context, incarnation uint64) {
 	b.cluster.finisher = &autoupgrade.Finisher{Control: b.control, Status: b.statusOf, Logger: b.logger}
 	b.cluster.incarnation, b.cluster.stalled = incarnation, b.watchdog.Stalled
 	if b.group != nil {
+		b.controller.Avoided = avoided.NewFinder(b.requestStatus)
 		b.cluster.answered = b.session.SinceResponse
 		b.cluster.votersWait, b.cluster.leaders = b.controller.VotersWait, b.controller.Leaders
 		b.cluster.members = func() []*pb.Member { return memberMessages(b.group.Members()) }

@@ -294,3 +294,14 @@ func BenchmarkPreferredLeaders100kShards(b *testing.B) {
 		PreferredLeaders(shards)
 	}
 }
+
+func TestRepairChoosesASlowBrokerLast(t *testing.T) {
+	shards := []Shard{{Factor: 3, Replicas: []Replica{{Node: "a", Zone: "x"}, {Node: "b", Zone: "y"}}}}
+	for zone, want := range map[string]stream.NodeID{"z": "fast", "x": "slow"} {
+		brokers := []Broker{{Node: "slow", Zone: "z", Slow: true}, {Node: "fast", Zone: zone, Replicas: 100}}
+		got := Repair(shards, []Group{{"a", "b", "slow"}}, brokers, nil, Limits{Total: 1, PerBroker: 1})
+		if len(got) != 1 || got[0].Node != want {
+			t.Errorf("with the fast broker in zone %s: got %v, want %s", zone, got, want)
+		}
+	}
+}

@@ -20,6 +20,7 @@ type Broker struct {
 	Replicas int    // how many replicas the broker has
 	Leaders  int    // how many shards have the broker as preferred leader
 	Weight   int64  // the broker's share is proportional to this; 0 for all brokers if their shares are equal
+	Slow     bool   // the broker is far slower than its peers; only Repair reads this
 }
 
 // Each group of a stream adds a round of messages and syncs to a PutRecords, so a stream gets only as

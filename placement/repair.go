@@ -29,6 +29,8 @@ type Limits struct {
 // that is in a group with most of the other replicas, and then to the one with the fewest replicas. If
 // all such brokers are busy, the shard waits, because a replica elsewhere would have to move again.
 //
+// A slow broker is the last choice among equally good zones.
+//
 // Brokers without room do not count. But a planned copy waits for room instead of going to a worse zone.
 func Repair(shards []Shard, groups []Group, brokers []Broker, underway map[stream.NodeID]int, limits Limits) []Place {
 	shards = slices.SortedFunc(slices.Values(shards), func(x, y Shard) int {
@@ -90,6 +92,7 @@ func (r *repairer) place(sh Shard) (stream.NodeID, bool) {
 	isBetter := func(b, than *Broker) bool {
 		return than == nil || cmp.Or(
 			cmp.Compare(inZone[b.Zone], inZone[than.Zone]),
+			compareBool(b.Slow, than.Slow),
 			-cmp.Compare(mates[b.Node], mates[than.Node]),
 			compareBool(r.busy[b.Node] >= r.limit, r.busy[than.Node] >= r.limit),
 			cmp.Compare(fill(b), fill(than)),

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"shardstream/admin/avoided"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -69,6 +70,7 @@ func Examine(v *View) *Report {
 	}
 	x.lacksSpace = len(v.Placement().GetShortages()) > 0
 	x.slow = v.slowVerdicts()
+	x.avoided = v.avoidedReplicas()
 	x.growingLags = v.growingLags()
 	x.expiredPeers()
 	x.raft()
@@ -115,6 +117,7 @@ type examiner struct {
 	live    map[string]bool // nodes that answered and are not fenced
 
 	slow        map[string]*pb.SlowBroker
+	avoided     avoided.Set
 	growingLags map[string]*pb.GrowingLag
 
 	lacksSpace bool             // some copies wait for disk space

@@ -10,21 +10,27 @@ import (
 )
 
 // HandOverLeft returns what a broker in maintenance still has to hand over, or "" if it leads no shard
-// that another broker could lead.
+// that another broker could lead, and no shard waits for a replica to take its place in the in-sync set.
 func HandOverLeft(v *View, node string) string {
-	n := 0
+	n, needed := 0, 0
 	eachShard(v, func(shard *pb.Shard) {
 		if metadata.LeaderNode(shard) == node && len(shard.InSync) > 1 {
 			n++
+		}
+		if v.awaitsJoin(shard, node) {
+			needed++
 		}
 	})
 	if n > 0 {
 		return "it still leads " + text.Plural(n, "shard")
 	}
+	if needed > 0 {
+		return "puts to " + text.Plural(needed, "shard") + " need it until another replica has joined the in-sync set"
+	}
 	return ""
 }
 
-// ReturnLeft returns what keeps a broker from being back in service, or "" if it runs and is in sync.
+// ReturnLeft returns what keeps a broker from being back in service, or "" if it runs and has caught up.
 // It ignores replicas that can't catch up.
 func ReturnLeft(v *View, node string) string {
 	b := v.Meta.Broker(node)
@@ -33,9 +39,9 @@ func ReturnLeft(v *View, node string) string {
 		b.GetState() != pb.BrokerState_BROKER_STATE_LIVE && b.GetState() != pb.BrokerState_BROKER_STATE_DRAINING {
 		return "it is not up: start it, or check its log"
 	}
-	n := 0
+	n, avoided := 0, v.avoidedReplicas()
 	eachShard(v, func(shard *pb.Shard) {
-		behind := func(r *pb.Replica) bool { return r.NodeId == node && !slices.Contains(shard.InSync, r.Id) }
+		behind := func(r *pb.Replica) bool { return r.NodeId == node && avoided.IsBehind(shard, r) }
 		if shard.Leader != 0 && !metadata.Stranded(shard) && slices.ContainsFunc(shard.Replicas, behind) {
 			n++
 		}

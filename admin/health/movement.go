@@ -28,7 +28,7 @@ type Movement struct {
 // Drain returns what the drain of a broker still has to move.
 func Drain(v *View, node string) Movement {
 	m := Movement{Seconds: -1, Blocked: []string{}}
-	leaders := v.Leaders()
+	leaders, avoided := v.Leaders(), v.avoidedReplicas()
 	need := make(map[uint32]int) // number of shards by replication factor
 	offline := 0
 	eachShard(v, func(shard *pb.Shard) {
@@ -37,7 +37,7 @@ func Drain(v *View, node string) Movement {
 			switch {
 			case r.NodeId == node:
 				mine = r
-			case !slices.Contains(shard.InSync, r.Id):
+			case avoided.IsBehind(shard, r):
 				coming = r
 			}
 		}
@@ -57,7 +57,7 @@ func Drain(v *View, node string) Movement {
 		case coming != nil:
 			m.UnderWay++
 			m.Bytes += remaining(report, coming)
-		case len(shard.InSync) <= int(shard.ReplicationFactor):
+		case len(shard.InSync)+metadata.CountReplicas(shard, avoided.Has) <= int(shard.ReplicationFactor):
 			m.Bytes += report.GetBytes()
 		}
 	})
@@ -91,7 +91,7 @@ func Rebalance(v *View) Movement {
 	if m.Done {
 		return m
 	}
-	leaders := v.Leaders()
+	leaders, avoided := v.Leaders(), v.avoidedReplicas()
 	counts := make(map[string]int)
 	for _, b := range v.Meta.Brokers {
 		if b.State == pb.BrokerState_BROKER_STATE_LIVE {
@@ -119,7 +119,7 @@ func Rebalance(v *View) Movement {
 			}
 			counts[r.NodeId]++
 			total++
-			if !slices.Contains(shard.InSync, r.Id) {
+			if avoided.IsBehind(shard, r) {
 				m.UnderWay++
 				m.Bytes += remaining(report, r)
 			}
@@ -147,7 +147,7 @@ func Rebalance(v *View) Movement {
 // to a farther group than the nearest one, so the figures are the least.
 func Regroup(v *View) Movement {
 	m := Movement{Seconds: -1, Blocked: []string{}}
-	groups, leaders := metadata.Groups(v.Meta.Cluster), v.Leaders()
+	groups, leaders, avoided := metadata.Groups(v.Meta.Cluster), v.Leaders(), v.avoidedReplicas()
 	for s := range v.Meta.All {
 		for _, shard := range s.Shards {
 			if len(groups) < 2 || !metadata.Regroups(s.Stream, shard) || metadata.InGroup(shard, groups) {
@@ -160,7 +160,7 @@ func Regroup(v *View) Movement {
 			m.Replicas += lacking
 			m.Bytes += uint64(lacking) * leaders[shard.Leader].GetBytes()
 			for _, r := range shard.Replicas {
-				if lacking == 0 && !slices.Contains(shard.InSync, r.Id) && v.Meta.Broker(r.NodeId).GetState() == pb.BrokerState_BROKER_STATE_LIVE {
+				if lacking == 0 && avoided.IsBehind(shard, r) && v.Meta.Broker(r.NodeId).GetState() == pb.BrokerState_BROKER_STATE_LIVE {
 					m.Replicas++
 					m.UnderWay++
 					m.Bytes += remaining(leaders[shard.Leader], r)

@@ -57,6 +57,8 @@ func (x *examiner) obstacle(shard *pb.Shard, leader *pb.ReplicaStatus) string {
 		case slices.Contains(shard.InSync, r.Id):
 		case x.growingLags[r.NodeId] != nil:
 			return "fix or replace broker " + r.NodeId + ", whose lag grows; if another broker fails, puts stop until the missing records are copied"
+		case x.avoided.Has(shard, r):
+			return "see the finding about broker " + r.NodeId + "; its replicas have caught up, and rejoin whenever a restart, a move or a failure requires them"
 		case x.slow[r.NodeId] != nil:
 			return "see the finding about broker " + r.NodeId
 		}

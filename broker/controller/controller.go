@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"shardstream/admin/avoided"
 	"shardstream/broker/gray"
 	"shardstream/broker/link"
 	"shardstream/internal/wait"
@@ -60,7 +61,8 @@ type Config struct {
 	Lag    func() time.Duration
 	Logger *slog.Logger
 
-	started time.Time // when this process began to serve; Lead sets it
+	started time.Time       // when this process began to serve; Lead sets it
+	avoided *avoided.Finder // Lead sets it
 }
 
 // controller works for one term of this node as raft leader. It receives the brokers'
@@ -90,6 +92,7 @@ type controller struct {
 	healthChanged  bool // a broker's health or disk usage has changed since the last plan
 	voters         voterKeeper
 	disks          diskTable
+	avoided        avoided.Set // replaced, never changed
 	rebalance      rebalanceStart
 	loads          map[string]*pb.BrokerLoad // of each node's last beat; nil if its release is older
 	groups         placement.LeaderGroups    // of the last plan that could balance; nil before the first
@@ -196,6 +199,9 @@ func (c *controller) run(ctx context.Context) {
 	}
 	c.cfg.Logger.Log(ctx, level, "this node is the raft leader and controls the cluster", "term", c.term, "previous", c.previousLeader)
 	defer c.cfg.Logger.Log(ctx, level, "this node no longer controls the cluster", "term", c.term)
+	if c.servers != nil {
+		c.tasks.Go(func() { c.watchAvoided(ctx) })
+	}
 	timer := time.NewTimer(tickEvery)
 	defer timer.Stop()
 	for c.control.Meta.IsLeader() && c.control.Meta.Status().Term == c.term {
@@ -391,7 +397,7 @@ func (c *controller) sharedView(now time.Time, state *metadata.State) (view plan
 		waiting = waiting || b.State == pb.BrokerState_BROKER_STATE_LIVE && !view.eligible[b.NodeId]
 	}
 	c.rebalance.follow(state)
-	view.rebalance = c.rebalance
+	view.rebalance, view.avoided = c.rebalance, c.avoided
 	view.disks, view.awaitsDisks = c.disks.current(now, state, view.nowMs)
 	return view, waiting
 }

@@ -180,7 +180,7 @@ func TestRepairContinuesBesideShardsWithHoles(t *testing.T) {
 		if w.state.Cluster().RebalancingSinceMs != 0 {
 			t.Error("the rebalance does not end")
 		}
-		if n := Behind(w.state, "b"); n != 0 {
+		if n := Behind(w.state, nil, "b"); n != 0 {
 			t.Errorf("a rolling update waits for %d replicas", n)
 		}
 		w.nowMs += (24 * time.Hour).Milliseconds() + 1

@@ -46,16 +46,16 @@ func TestMaintenanceWaitsForOtherBrokers(t *testing.T) {
 	w, _ := settledStream(t, 3, "a", "b", "c")
 	var s Service
 	w.apply(enterCommand("b"))
-	if s.refuseMaintenance(w.state, "a") == nil || s.refuseMaintenance(w.state, "b") != nil {
+	if s.refuseMaintenance(w.state, nil, "a") == nil || s.refuseMaintenance(w.state, nil, "b") != nil {
 		t.Error("want a refusal for a, and none for the repeat of b")
 	}
 	w.register("b")
 	w.apply(leaveCommand("b"))
-	if got := s.refuseMaintenance(w.state, "a").GetDetail(); !strings.Contains(got, "3 shards") || !strings.Contains(got, "waiting for b") {
+	if got := s.refuseMaintenance(w.state, nil, "a").GetDetail(); !strings.Contains(got, "3 shards") || !strings.Contains(got, "waiting for b") {
 		t.Errorf("while b catches up: %q", got)
 	}
 	w.settle()
-	if got := s.refuseMaintenance(w.state, "a"); got != nil {
+	if got := s.refuseMaintenance(w.state, nil, "a"); got != nil {
 		t.Error(got)
 	}
 }

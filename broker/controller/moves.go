@@ -23,7 +23,7 @@ const (
 func (p *planner) moveShards() {
 	if p.rebalancing() {
 		p.startMoves(p.planMoves(placement.Goal{Rebalance: true}), addsPerNode)
-		if p.copying() == 0 && !p.awaitsBroker() && len(p.commands())+len(p.waitingMoves) == 0 {
+		if p.copying()+p.joining == 0 && !p.awaitsBroker() && len(p.commands())+len(p.waitingMoves) == 0 {
 			p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_Rebalance{Rebalance: &pb.Rebalance{End: true, SinceMs: p.state.Cluster().GetRebalancingSinceMs()}}})
 		}
 		return
@@ -99,7 +99,7 @@ func (p *planner) planMoves(goal placement.Goal) []placement.Relocation {
 	movable := make(map[stream.ShardID]bool)
 	for _, shard := range p.steady {
 		// A replica on a full disk can't catch up, and the move relieves that disk.
-		lags := func(r *pb.Replica) bool { return !p.healthy(shard, r) && !p.full(r.NodeId) }
+		lags := func(r *pb.Replica) bool { return !p.healthy(shard, r) && !p.isAvoided(shard, r) && !p.full(r.NodeId) }
 		movable[metadata.ShardID(shard)] = canCatchUp(p.state, shard) && !slices.ContainsFunc(shard.Replicas, lags)
 	}
 	goal.HighWater = p.view.highWater

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"shardstream/admin/avoided"
 	"shardstream/broker/link"
 	"shardstream/metadata"
 	"shardstream/placement"
@@ -32,6 +33,7 @@ type planView struct {
 	replaceAfter time.Duration
 	eligible     map[string]bool // leaderships may move to these brokers to balance the cluster
 	health       map[string]link.Health
+	avoided      avoided.Set
 	// away is how long each broker has been away. Short returns don't end an absence. So a broker
 	// that crashes soon after each start can be away and LIVE.
 	away   map[string]time.Duration
@@ -135,6 +137,7 @@ type planner struct {
 	changeable []*pb.Stream    // streams that no urgent command changes as a whole
 	replicas   map[string]int  // how many replicas each broker has
 	catchingUp map[string]int  // how many replicas each broker is still copying
+	joining    int             // how many avoided replicas must join their in-sync sets to finish a move
 	incomplete []*pb.Shard     // shards that need another replica
 	steady     []*pb.Shard     // shards that need no change
 
@@ -381,7 +384,12 @@ func (p *planner) countReplicas() {
 				if p.stays(r) {
 					p.replicas[r.NodeId]++
 				}
-				if !inSync(shard, r) && canCatchUp(p.state, shard) && p.brokers[r.NodeId].GetState() == pb.BrokerState_BROKER_STATE_LIVE {
+				switch {
+				case p.isAvoided(shard, r):
+					if len(shard.Replicas) > int(shard.ReplicationFactor) {
+						p.joining++
+					}
+				case !inSync(shard, r) && canCatchUp(p.state, shard) && p.brokers[r.NodeId].GetState() == pb.BrokerState_BROKER_STATE_LIVE:
 					p.catchingUp[r.NodeId]++
 				}
 			}
@@ -638,12 +646,12 @@ func (p *planner) healthy(shard *pb.Shard, r *pb.Replica) bool {
 		p.brokers[r.NodeId].GetState() == pb.BrokerState_BROKER_STATE_LIVE
 }
 
-// Behind returns how many replicas on a node are not in sync yet but can catch up.
-func Behind(state *metadata.State, node string) (n int) {
+// Behind returns how many replicas on a node are neither in sync nor avoided, but can catch up.
+func Behind(state *metadata.State, avoidedReplicas avoided.Set, node string) (n int) {
 	for _, s := range state.Streams() {
 		for _, shard := range state.Shards(s.Id) {
 			r := metadata.ReplicaOn(shard, stream.NodeID(node))
-			if r != nil && !inSync(shard, r) && s.Status != pb.StreamStatus_STREAM_STATUS_DELETING && canCatchUp(state, shard) {
+			if r != nil && avoidedReplicas.IsBehind(shard, r) && s.Status != pb.StreamStatus_STREAM_STATUS_DELETING && canCatchUp(state, shard) {
 				n++
 			}
 		}

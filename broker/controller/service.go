@@ -11,6 +11,7 @@ import (
 	grpchealth "google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"shardstream/admin/avoided"
 	"shardstream/broker/link"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -40,7 +41,8 @@ type Service struct {
 	pb.UnimplementedControllerServer
 	Control  *link.Control
 	Servers  raftServers
-	Founding promiser // nil on a lone node
+	Avoided  *avoided.Finder // nil on a lone node
+	Founding promiser        // nil on a lone node
 	// Remembered returns what this node remembers about another node's disk. It is nil if
 	// this node has no peers.
 	Remembered func(node string) (*pb.RecallResponse, error)
@@ -217,7 +219,8 @@ func (s *Service) Propose(ctx context.Context, cmd *pb.Command) (*pb.CommandResu
 		if _, err := s.leading("broker.EnterMaintenance"); err != nil {
 			return nil, err
 		}
-		if refusal := s.refuseMaintenance(state, enter.NodeId); refusal != nil {
+		avoidedReplicas := s.Avoided.Find(ctx, state) // can take a while, so the check reads the state again
+		if refusal := s.refuseMaintenance(s.Control.Meta.State(), avoidedReplicas, enter.NodeId); refusal != nil {
 			return refusal, nil
 		}
 	}
@@ -345,7 +348,7 @@ func (s *Service) Promise(ctx context.Context, req *pb.PromiseRequest) (*pb.Prom
 // Lead runs a controller whenever this node is the raft leader. It returns when the context
 // is cancelled.
 func (s *Service) Lead(ctx context.Context, cfg Config) {
-	cfg.started = time.Now()
+	cfg.started, cfg.avoided = time.Now(), s.Avoided
 	s.loads.spreadLeaders.Store(cfg.SpreadLeaders)
 	previousLeader := ""
 	for ctx.Err() == nil {

@@ -40,7 +40,7 @@ func (p *planner) urgency(shard *pb.Shard) placement.Urgency {
 	}); {
 	case serving < int(shard.MinInSync):
 		return placement.Blocked
-	case serving < int(shard.ReplicationFactor):
+	case serving+metadata.CountReplicas(shard, p.isAvoided) < int(shard.ReplicationFactor):
 		return placement.Degraded
 	}
 	return placement.Planned

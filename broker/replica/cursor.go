@@ -66,9 +66,10 @@ type cursor struct {
 	// goal was the end of the leader's log at goalAt. Until the follower has reached it, it lags since then.
 	goal   stream.Offset
 	goalAt time.Duration
+	pace   pace // unlike goal, it also covers the time outside the in-sync set
 
 	// awaited is how many more ticks the high watermark waits for this follower. The follower
-	// may join, and was less than one tick behind. In a busy shard, a follower that is slower than
+	// may join, and is close (see ticksToAwait). In a busy shard, a follower that is slower than
 	// the members would otherwise never reach the high watermark.
 	awaited int
 	// mustReach is the durable end from which a follower may join after it has refused a batch.

@@ -73,15 +73,19 @@ func (r *Replica) candidates(others []candidate, now time.Duration) []candidate 
 	awake := min(now, l.tickedAt+TickEvery) // now, without a pause of this process
 	for _, c := range l.cursors {
 		member := slices.Contains(l.inSync.members, c.replica)
-		stalls := (!c.acked || c.durable < end) && awake-c.progressAt >= stallLimit
+		barred, outlier, limit := r.isBarred(c, now), r.isOutlier(c), stallLimit
+		if barred && r.isRequired(c, now) { // with the usual limit, a slow disk would keep joining and leaving
+			barred, outlier, limit = false, false, lagLimit
+		}
+		stalls := (!c.acked || c.durable < end) && awake-c.progressAt >= limit
 		o := candidate{
 			id: c.replica, member: member, down: !c.eligible, stalled: member && stalls && waiting,
 			// A ready follower has all committed records, and all records that the leader had at its
 			// election. Some of these records may be committed without the leader knowing it (I9).
 			ready:  !member && c.mayJoin(now) && !stalls && c.durable >= r.hw && c.durable >= l.epochStart,
-			barred: r.isBarred(c, now),
+			barred: barred,
 		}
-		if member && l.inSync.spare == 0 && r.isOutlier(c) { // with a spare, no commit waits for it
+		if member && l.inSync.spare == 0 && outlier { // with a spare, no commit waits for it
 			o.stalled = true
 		}
 		if member && l.inSync.spare > 0 {

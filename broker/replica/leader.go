@@ -15,7 +15,8 @@ const (
 	// progress while the leader waits for it.
 	stallLimit = 400 * time.Millisecond
 	// lagLimit is how far a member may lag if commits do not need it. Until it is evicted, each new
-	// record is on two disks only, and a new leader may have to fetch that much.
+	// record is on two disks only, and a new leader may have to fetch that much. It also limits how long
+	// commits wait for a barred follower that the shard requires.
 	lagLimit = 2 * time.Second
 	// TickEvery is the time between two calls of Tick. If more time has passed, the leader's own
 	// process was paused. That time does not count against its followers, because their answers
@@ -146,7 +147,7 @@ func (l *leadership) setView(r *Replica, v View) {
 		if i >= 0 {
 			c = l.cursors[i]
 		} else {
-			c = &cursor{replica: m.ID, node: m.Node, progressAt: now, goalAt: now}
+			c = &cursor{replica: m.ID, node: m.Node, progressAt: now, goalAt: now, pace: pace{end: r.log.End(), since: now}}
 			c.shakeHands(r)
 		}
 		if m.Eligible && !c.eligible && c.state == handshaking {
@@ -503,16 +504,17 @@ func (r *Replica) Tick() bool {
 		}
 		member := slices.Contains(l.inSync.members, c.replica)
 		c.followLag(member, end, now, paused)
+		c.pace.measure(c.durable, end, now)
 		if c.eligible && len(c.inFlight) > 0 { // on a very slow link, acknowledgements are too rare to judge by
 			r.reportWait(c, now-max(c.progressAt, c.inFlight[0].at), now)
 		}
 		switch {
-		case member || l.pending != nil || !c.mayJoin(now) || r.isBarred(c, now) || c.durable >= r.hw:
+		case member || l.pending != nil || !c.mayJoin(now) || c.durable >= r.hw || r.isBarred(c, now) && !r.isRequired(c, now):
 			c.awaited = 0
 		case c.awaited > 0:
 			c.awaited--
-		case c.durable >= l.tickedHW:
-			c.awaited = awaitTicks
+		default:
+			c.awaited = r.ticksToAwait(c, now)
 		}
 		quiet = quiet && c.acked && c.durable >= end && member
 	}

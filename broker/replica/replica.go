@@ -134,6 +134,9 @@ type View struct {
 	// more (see metadata.Stranded). It can only be read and closed. Repeats are not acknowledged
 	// either, because only one disk has their records.
 	Stranded bool
+	// MoveTargets has the replicas that may remain when the controller drops a surplus replica. It is empty if the shard has
+	// no surplus, or too few other replicas.
+	MoveTargets []stream.ReplicaID
 }
 
 // Member describes one of the shard's replicas.
@@ -142,6 +145,8 @@ type Member struct {
 	Node     stream.NodeID
 	Eligible bool // may join the in-sync set (metadata.State.MayJoin)
 	Corrupt  bool
+	// Maintenance reports that the node is in maintenance, and may stop at any time.
+	Maintenance bool
 	// Incarnation identifies the node's current process. The replica may join only if it has caught
 	// up in this process (I11).
 	Incarnation uint64
@@ -387,7 +392,7 @@ type FollowerStatus struct {
 	Replica    stream.ReplicaID
 	Node       stream.NodeID
 	Attached   bool // has acknowledged its log since the last handshake began
-	CatchingUp bool // gets old batches, from the leader's disk
+	CatchingUp bool // see isCatchingUp
 	DurableEnd stream.Offset
 	// Barred is how much longer the follower may join the in-sync set only if writes need it. The
 	// follower was evicted for stalling.
@@ -407,7 +412,7 @@ func (r *Replica) Status() Status {
 		now := r.env.Elapsed()
 		for _, c := range r.lead.cursors {
 			s.Followers = append(s.Followers, FollowerStatus{
-				Replica: c.replica, Node: c.node, Attached: c.acked, CatchingUp: c.lane == CatchUp, DurableEnd: c.durable,
+				Replica: c.replica, Node: c.node, Attached: c.acked, CatchingUp: r.isCatchingUp(c, now), DurableEnd: c.durable,
 				Barred: max(0, c.barredUntil-now), Ahead: r.ahead(c),
 			})
 		}

@@ -45,7 +45,71 @@ func (r *Replica) isOutlier(c *cursor) bool {
 	})
 }
 
-// isBarred reports whether a follower may join the in-sync set only if writes need it.
+// isBarred reports whether a follower may join the in-sync set only if the shard requires it.
 func (r *Replica) isBarred(c *cursor, now time.Duration) bool {
 	return now < c.barredUntil || r.isOutlier(c)
+}
+
+// isRequired reports whether a follower belongs in the in-sync set even if it slows down puts.
+func (r *Replica) isRequired(c *cursor, now time.Duration) bool {
+	return r.lastingMembersWithout(c) < r.view.MinInSync || r.completesMove(c, now)
+}
+
+// lastingMembersWithout counts the other members of the in-sync set whose brokers are not down, stopping or in maintenance.
+func (r *Replica) lastingMembersWithout(c *cursor) (n int) {
+	for _, m := range r.view.Members {
+		if m.ID != c.replica && m.Eligible && !m.Maintenance && slices.Contains(r.lead.inSync.members, m.ID) {
+			n++
+		}
+	}
+	return n
+}
+
+// completesMove reports whether the controller waits for a follower to join, so that it can drop another replica. While a
+// copy is still running, the follower would slow down puts for nothing. A copy to a full disk does not count as running.
+func (r *Replica) completesMove(c *cursor, now time.Duration) bool {
+	isCopying := func(other *cursor) bool {
+		isMember := slices.Contains(r.lead.inSync.members, other.replica)
+		return !isMember && other.eligible && other.durable >= other.mustReach && !r.isCaughtUp(other, now)
+	}
+	return slices.Contains(r.view.MoveTargets, c.replica) && !slices.ContainsFunc(r.lead.cursors, isCopying)
+}
+
+// isCaughtUp reports whether a follower could join the in-sync set if commits paused for at most lagLimit.
+func (r *Replica) isCaughtUp(c *cursor, now time.Duration) bool {
+	return c.mayJoin(now) && (c.durable >= r.hw || c.lane == Recent && c.pace.isKept)
+}
+
+// isCatchingUp reports whether a follower gets old batches, or is barred and also too far behind to join.
+func (r *Replica) isCatchingUp(c *cursor, now time.Duration) bool {
+	isOutside := c.eligible && c.acked && !slices.Contains(r.lead.inSync.members, c.replica)
+	return c.lane == CatchUp || isOutside && r.isBarred(c, now) && !r.isCaughtUp(c, now)
+}
+
+// pace measures again and again how long a follower takes to reach the end of the leader's log.
+type pace struct {
+	end    stream.Offset // of the leader's log, when the running measurement began
+	since  time.Duration
+	isKept bool // neither the last measurement nor the running one has taken lagLimit
+}
+
+func (p *pace) measure(durable, end stream.Offset, now time.Duration) {
+	inTime := now-p.since < lagLimit
+	if durable >= p.end {
+		*p = pace{end: end, since: now, isKept: inTime}
+	} else if !inTime {
+		p.isKept = false
+	}
+}
+
+// ticksToAwait returns how long the high watermark should wait for a follower, so that it can join. It returns 0 if the
+// follower is too far behind.
+func (r *Replica) ticksToAwait(c *cursor, now time.Duration) int {
+	switch {
+	case r.isCaughtUp(c, now) && r.isRequired(c, now):
+		return int(lagLimit / TickEvery)
+	case c.durable >= r.lead.tickedHW:
+		return awaitTicks
+	}
+	return 0
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"shardstream/admin/avoided"
 	"shardstream/internal/text"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -51,6 +52,7 @@ type Facts struct {
 	Node    string
 	State   *metadata.State // nil while the broker starts
 	Servers []raftfsm.Server
+	Avoided avoided.Set
 	Stale   bool  // the raft leader has not confirmed State lately
 	NowMs   int64 // the cluster's time
 }
@@ -151,10 +153,15 @@ func (v *Verdict) checkShards(f Facts, others int) {
 
 // shardRisk returns the worst risk for a shard, or "". need is how many other brokers it takes to
 // remove that risk.
+//
+// An avoided replica counts for puts, because a stopping broker waits until that replica has joined the in-sync set. It does
+// not count as a copy of the acknowledged records.
 func shardRisk(f Facts, shard *pb.Shard) (kind Kind, need int) {
-	mine, copies, running := false, 0, 0
+	mine, copies, running, joining := false, 0, 0, 0
 	for _, r := range shard.Replicas {
 		switch {
+		case f.Avoided.Has(shard, r) && staysUp(f.State.Broker(r.NodeId)):
+			joining++
 		case !metadata.IsIntactMember(shard, r):
 		case r.NodeId == f.Node:
 			mine = true
@@ -172,7 +179,7 @@ func shardRisk(f Facts, shard *pb.Shard) (kind Kind, need int) {
 		return OnlyCopy, whole
 	case running < whole:
 		return Unavailable, whole
-	case running < int(shard.MinInSync):
+	case running+joining < int(shard.MinInSync):
 		return Writes, int(shard.MinInSync)
 	}
 	return "", 0

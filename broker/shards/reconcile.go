@@ -96,10 +96,11 @@ func (h *Host) logTimeJump(old, now *metadata.State) {
 	}
 }
 
-// sameBrokers reports whether old and now have the same brokers, with the same incarnations, states and levels.
+// sameBrokers reports whether old and now have the same brokers, with the same incarnations, states, levels and maintenance.
 func sameBrokers(old, now *metadata.State) bool {
 	return old != nil && slices.EqualFunc(old.Brokers(), now.Brokers(), func(a, b *pb.Broker) bool {
-		return a.NodeId == b.NodeId && a.State == b.State && a.Incarnation == b.Incarnation && a.FeatureLevel == b.FeatureLevel
+		return a.NodeId == b.NodeId && a.State == b.State && a.Incarnation == b.Incarnation && a.FeatureLevel == b.FeatureLevel &&
+			a.Maintenance == b.Maintenance
 	})
 }
 
@@ -319,6 +320,7 @@ func ViewOf(state *metadata.State, shard *pb.Shard, acknowledgeTwo bool) replica
 		Spare: int(shard.Spare), Alone: shard.Spare > 0 && !state.CanElect(shard),
 		MaySpare: acknowledgeTwo && state.MaySpare(shard),
 		MayYield: state.AllHave(metadata.FeatureVerdicts), Final: stream.Offset(shard.FinalOffset),
+		MoveTargets: moveTargets(state, shard),
 	}
 	if metadata.Stranded(shard) {
 		v.Stranded, v.Open, v.MinInSync = true, false, len(shard.InSync)
@@ -333,9 +335,30 @@ func ViewOf(state *metadata.State, shard *pb.Shard, acknowledgeTwo bool) replica
 		v.Members = append(v.Members, replica.Member{
 			ID: stream.ReplicaID(r.Id), Node: stream.NodeID(r.NodeId), Incarnation: state.Broker(r.NodeId).GetIncarnation(),
 			Eligible: state.MayJoin(r), Corrupt: r.State == pb.ReplicaState_REPLICA_STATE_SUSPECT,
+			Maintenance: state.Broker(r.NodeId).GetMaintenance(),
 		})
 	}
 	return v
+}
+
+// moveTargets returns a shard's replica.View.MoveTargets.
+func moveTargets(state *metadata.State, shard *pb.Shard) (targets []stream.ReplicaID) {
+	if len(shard.Replicas) <= int(shard.ReplicationFactor) {
+		return nil
+	}
+	for _, r := range shard.Replicas {
+		switch {
+		case state.Broker(r.NodeId).GetState() != pb.BrokerState_BROKER_STATE_LIVE:
+		case r.State == pb.ReplicaState_REPLICA_STATE_NEW: // its copy has not even begun
+			return nil
+		case r.State == pb.ReplicaState_REPLICA_STATE_CREATED:
+			targets = append(targets, stream.ReplicaID(r.Id))
+		}
+	}
+	if len(targets) < int(shard.ReplicationFactor) {
+		return nil
+	}
+	return targets
 }
 
 // Holds reports whether this node's disk has a replica of a stream.

@@ -23,7 +23,7 @@ func (h *Host) Status(req *pb.NodeStatusRequest) (served, others []*pb.ReplicaSt
 				if log := h.records.Replica(s.Key()); log != nil && req.OnDisk {
 					status.Epochs = epochMessages(log)
 				}
-				if !req.OnlyTroubled || isTroubled(status) || slices.ContainsFunc(status.Followers, h.isCutOff) {
+				if !req.OnlyTroubled || isTroubled(status) || slices.ContainsFunc(status.Followers, h.isCutOff) || slices.ContainsFunc(status.Followers, h.isSlow) {
 					served = append(served, status)
 				}
 			}
@@ -44,6 +44,8 @@ func (h *Host) Status(req *pb.NodeStatusRequest) (served, others []*pb.ReplicaSt
 func isTroubled(r *pb.ReplicaStatus) bool {
 	return r.Damaged || r.StalledMs > 0 || slices.ContainsFunc(r.Followers, func(f *pb.FollowerStatus) bool { return f.CatchingUp || f.BarredMs > 0 || f.Ahead > 0 })
 }
+
+func (h *Host) isSlow(f *pb.FollowerStatus) bool { return h.env.IsSlow(stream.NodeID(f.NodeId)) }
 
 // isCutOff reports whether a follower on a live broker has not finished its handshake.
 func (h *Host) isCutOff(f *pb.FollowerStatus) bool {

@@ -96,6 +96,7 @@ var allMutants = []mutant{
 	}},
 	{"barred-at-the-floor", "a barred replica joins if writes need it", []mutants.Edit{
 		{rulesFile, "if ready == 0 && healthy < minInSync {", "if false {"},
+		{inSyncFile, "if barred && r.isRequired(c, now) {", "if false {"},
 	}},
 	{"append-while-sealing", "the leader of a sealing shard accepts no more records (I21)", []mutants.Edit{
 		{leaderFile, "if !r.view.Open &&", "if !r.view.Open && !r.view.Sealing &&"},

@@ -56,7 +56,7 @@ func (c *enterCmd) Run(e *cli.Env) error {
 type leaveCmd struct{ maintenanceFlags }
 
 func (leaveCmd) Help() string {
-	return `Ends the maintenance at once. With --wait, the command then waits until the broker runs and its replicas are in sync.
+	return `Ends the maintenance at once. With --wait, the command then waits until the broker runs and its replicas have caught up.
 Shard leaders move back automatically. If the broker stays down, other brokers replace it after --replace-after.
 
 Examples:
@@ -83,11 +83,15 @@ func (f *maintenanceFlags) run(e *cli.Env, cmd *pb.Command, state, done string, 
 		return err
 	}
 	prefix := fmt.Sprintf("broker %s %s: ", f.Node, state)
-	return f.follow(e, waitFlags{f.Wait, f.Interval}, index, false, func(v *health.View) (bool, error) {
-		if v.Meta.Broker(f.Node).GetMaintenance() != (cmd.GetEnterMaintenance() != nil) {
+	leaves := cmd.GetLeaveMaintenance() != nil
+	return f.follow(e, waitFlags{f.Wait, f.Interval}, index, leaves, func(v *health.View) (bool, error) {
+		if v.Meta.Broker(f.Node).GetMaintenance() == leaves {
 			return false, fmt.Errorf("somebody else has changed the maintenance of broker %s: see 'shardstream cluster status'", f.Node)
 		}
 		rest := left(v, f.Node)
+		if rest == "" && leaves && health.IsAvoided(v, f.Node) {
+			done = "it has caught up, but puts avoid it because it is slow"
+		}
 		return rest == "", f.show(e, rest == "", prefix+cmp.Or(rest, done))
 	})
 }

@@ -1,0 +1,51 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+
+	"shardstream/admin/avoided"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// avoidedReplicas returns the replicas that are caught up, but avoided.
+func (v *View) avoidedReplicas() avoided.Set {
+	set := avoided.Set{}
+	for _, n := range v.Nodes {
+		set.Add(n.Status)
+	}
+	return set
+}
+
+// IsAvoided reports whether a broker has a replica that is caught up, but avoided.
+func IsAvoided(v *View, node string) (found bool) {
+	set := v.avoidedReplicas()
+	eachShard(v, func(shard *pb.Shard) {
+		found = found || slices.ContainsFunc(shard.Replicas, func(r *pb.Replica) bool { return r.NodeId == node && set.Has(shard, r) })
+	})
+	return found
+}
+
+// awaitsJoin reports whether a shard's puts need a broker in maintenance until another replica has joined the in-sync set.
+func (v *View) awaitsJoin(shard *pb.Shard, node string) bool {
+	leader := v.Nodes[metadata.LeaderNode(shard)]
+	if leader == nil || v.Meta.HasHole(shard) {
+		return false
+	}
+	if s := leader.Status; s != nil && !avoided.IsSupportedAt(cmp.Or(s.FeatureLevel, s.HiddenFeatureLevel)) {
+		return false // the replica joins only when the broker stops
+	}
+	isMember, others, joining := false, 0, 0
+	for _, r := range shard.Replicas {
+		switch state := v.Meta.Broker(r.NodeId).GetState(); {
+		case r.NodeId == node:
+			isMember = isMember || metadata.IsIntactMember(shard, r)
+		case metadata.IsIntactMember(shard, r):
+			others++
+		case state != pb.BrokerState_BROKER_STATE_GONE:
+			joining++
+		}
+	}
+	return isMember && others < int(shard.MinInSync) && others+joining >= int(shard.MinInSync)
+}

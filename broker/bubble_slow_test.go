@@ -2,9 +2,12 @@ package broker
 
 import (
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"shardstream/admin/health"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -121,4 +124,58 @@ func TestBubbleEquallySlowDisksChangeNothing(t *testing.T) {
 			c.t.Errorf("%d elections and %d verdicts", elections, c.slowVerdicts())
 		}
 	}, withoutCheckpoints)
+}
+
+func TestBubbleSlowerHealthyDiskStaysInSync(t *testing.T) {
+	inLoadedCluster(t, 3, func(c *bubbleCluster, _ *bubbleLoad) {
+		n := c.follower()
+		n.disk.OnSync(func() { time.Sleep(45 * time.Millisecond) })
+		time.Sleep(10 * time.Second)
+		if c.slowVerdicts() > 0 || !c.healthy() {
+			c.t.Errorf("%d verdicts; healthy: %t", c.slowVerdicts(), c.healthy())
+		}
+		n.disk.OnSync(nil)
+	}, withoutCheckpoints)
+}
+
+func TestBubbleSlowSyncsFollowTheLeader(t *testing.T) {
+	for name, option := range map[string]func(*bubbleCluster){"spread": func(*bubbleCluster) {}, "gathered": withLeadersByLoad} {
+		t.Run(name, func(t *testing.T) {
+			inLoadedCluster(t, 3, func(c *bubbleCluster, l *bubbleLoad) {
+				l.slow.Store(true)
+				var loaded atomic.Pointer[bubbleNode]
+				for _, n := range c.nodes {
+					n.disk.OnSync(func() {
+						if loaded.Load() == n {
+							time.Sleep(slowSync)
+						}
+					})
+				}
+				loadLeader := func(seconds int) {
+					for range seconds {
+						loaded.Store(c.node(metadata.LeaderNode(c.state().Shard(l.stream.Id, 0))))
+						time.Sleep(time.Second)
+					}
+				}
+				isReported := func() bool {
+					return slices.ContainsFunc(health.Examine(c.view()).Findings, func(f health.Finding) bool {
+						return strings.Contains(f.What, "the disks are saturated")
+					})
+				}
+				loadLeader(90)
+				epochs := countShards(c.state()).epochs
+				loadLeader(70)
+				elections := countShards(c.state()).epochs - epochs
+				inSync := c.state().Shard(l.stream.Id, 0).InSync // in other shards, the loaded broker can be too slow a follower to rejoin
+				if elections > 0 || c.slowVerdicts() > 2 || len(inSync) < 3 || !isReported() {
+					c.t.Errorf("%d late elections and %d verdicts; status: %v", elections, c.slowVerdicts(), health.Examine(c.view()).Findings)
+				}
+				loaded.Store(nil)
+				time.Sleep(15 * time.Second)
+				if isReported() || c.raftLeader().broker().host.Slow().SaturatedDisks() > 0 {
+					c.t.Error("the disks count as saturated after the load has ended")
+				}
+			}, option, withoutCheckpoints)
+		})
+	}
 }

@@ -46,6 +46,7 @@ var metrics = []struct {
 		return bytes
 	}},
 	{"shardstream_slow_broker_findings_total", "Times that this node has found a broker, or itself, far slower than its peers.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.b.host.Slow().Decided()) }},
+	{"shardstream_saturated_disks", "Disks of the cluster that are slow because of the load on their brokers' shard leaders.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.b.host.Slow().SaturatedDisks()) }},
 	{"shardstream_read_memory_ratio", "Share of the memory for responses to readers that is in use. From 0.75, reads may wait.", prometheus.GaugeValue, func(s scrape) float64 {
 		return float64(max(s.b.host.ReadMemory.InUse(), s.b.host.TipMemory.InUse())) / float64(s.b.host.ReadMemory.Size)
 	}},

@@ -173,6 +173,10 @@ func (x *examiner) disk(node string, sync time.Duration) {
 	if sync < slowSync || x.slow[node] != nil {
 		return
 	}
+	if x.v.isSaturated(node) {
+		x.saturatedDisk(node, sync)
+		return
+	}
 	var others []time.Duration
 	for name, n := range x.v.Nodes {
 		if ns := n.Status.GetFsyncNs(); ns > 0 && name != node {

@@ -19,6 +19,7 @@ const ms = time.Millisecond
 // scene describes the leader a, which sends 1 MB/s, and its followers b and c.
 type scene struct {
 	ackB, ackC     time.Duration
+	syncB          time.Duration
 	distance       time.Duration // to both
 	ownEcho        time.Duration // an echo between b and c takes 1 ms
 	saturated      bool          // no path carries more than a sends
@@ -55,6 +56,7 @@ func (n *fakeNetwork) play(d *Detector, s scene, length time.Duration) {
 	b, c := s.ackB, s.ackC
 	for end := time.Now().Add(length); time.Now().Before(end); time.Sleep(cmp.Or(s.every, 50*ms)) {
 		now := time.Duration(time.Now().UnixNano())
+		d.Follower("b").SetSyncTime(s.syncB)
 		d.Follower("b").Pinged(s.distance)
 		d.Follower("c").Pinged(s.distance)
 		d.Follower("b").Waited(replica.Wait{Now: now, Took: b, Peer: "c", PeerTook: c, Lane: s.lane})
@@ -72,6 +74,10 @@ func TestOnlyAnOutlierIsSlow(t *testing.T) {
 		"a leader whose probes time out":  {ackB: 160 * ms, ackC: 160 * ms, ownEcho: time.Minute, slow: "a"},
 		"a follower loses packets":        {ackB: 200 * ms, ackC: 2 * ms, every: time.Second, admitsSlowLink: true, slow: "b"},
 		"a leader loses packets":          {ackB: 200 * ms, ackC: 2 * ms, every: time.Second, takeTurns: true, ownEcho: 20 * ms, slow: "a"},
+		"a slower, but healthy disk":      {ackB: 100 * ms, ackC: 2 * ms, syncB: 49 * ms},
+		"a follower's disk is slow":       {ackB: 160 * ms, ackC: 2 * ms, syncB: 160 * ms, slow: "b"},
+		"a slow link to a fast disk":      {ackB: 45 * ms, ackC: 2 * ms, syncB: ms, slow: "b"},
+		"a lossy link to a slower disk":   {ackB: 250 * ms, ackC: 2 * ms, syncB: 49 * ms, every: time.Second, admitsSlowLink: true, slow: "b"},
 		"a follower further away":         {ackB: 160 * ms, ackC: 2 * ms, distance: 70 * ms},
 		"a leader further away":           {ackB: 160 * ms, ackC: 160 * ms, ownEcho: 90 * ms, distance: 25 * ms},
 		"all links are saturated":         {ackB: 160 * ms, ackC: 160 * ms, ownEcho: 90 * ms, saturated: true},
@@ -92,6 +98,7 @@ func TestOnlyAnOutlierIsSlow(t *testing.T) {
 				// The judge gets no verdicts and no other evidence, as under a Raft leader of an older release.
 				go judge.Run(t.Context(), JudgeConfig{
 					Node: "a", Evidence: d.Evidence, Brokers: func() []*pb.Broker { return liveBrokers(3) }, Logger: slog.New(slog.DiscardHandler),
+					Leads: func() map[string]int { return nil },
 				})
 				network.play(d, s, time.Second)
 				if len(d.Findings()) > 0 {

@@ -43,6 +43,14 @@ func (d *Detector) measureDisk() {
 	}
 }
 
+// SyncTime returns the recent latency of this node's disk, or 0 if it is unknown. It takes no lock.
+func (d *Detector) SyncTime() time.Duration { return time.Duration(d.disk.Load().GetSyncNs()) }
+
+// syncTimeOf returns a disk's latency without the scheduling delay.
+func syncTimeOf(disk *pb.DiskLatency) time.Duration {
+	return time.Duration(max(0, disk.GetSyncNs()-disk.GetLagNs()))
+}
+
 // reviewDiskLocked counts one round, and returns a finding if a broker's disk has been an outlier for long enough.
 func (j *Judge) reviewDiskLocked(node string) *pb.SlowBroker {
 	b, faster := j.brokers[node], j.fasterDisksLocked(node)
@@ -66,7 +74,7 @@ func (j *Judge) reviewDiskLocked(node string) *pb.SlowBroker {
 // fasterDisksLocked returns the brokers that sync far faster than a broker, if most of those with a comparable load do.
 func (j *Judge) fasterDisksLocked(node string) (faster []string) {
 	own := j.brokers[node].evidence.GetDisk()
-	took := time.Duration(own.GetSyncNs() - own.GetLagNs())
+	took := syncTimeOf(own)
 	if took < minSlowSync {
 		return nil
 	}

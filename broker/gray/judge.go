@@ -29,6 +29,7 @@ type JudgeConfig struct {
 	Node     string
 	Evidence func() *pb.SlowEvidence // this node's own
 	Brokers  func() []*pb.Broker     // from the current metadata
+	Leads    func() map[string]int   // how many shards each broker leads
 	Logger   *slog.Logger
 }
 
@@ -43,6 +44,7 @@ type Judge struct {
 	mu        sync.Mutex
 	cfg       JudgeConfig
 	brokers   map[string]*brokerState
+	load      loadTracker
 	adoptedAt time.Time
 }
 
@@ -98,13 +100,24 @@ func (j *Judge) Adopt(verdicts *pb.SlowVerdicts) {
 	for node := range j.brokers {
 		j.setLocked(node, verdictOn(verdicts, node))
 	}
-	j.verdicts.Store(verdicts)
+	j.load.adopt(verdicts.LoadedDisks)
+	j.publishLocked(verdicts)
+}
+
+func (j *Judge) publishLocked(verdicts *pb.SlowVerdicts) {
+	before := j.verdicts.Swap(verdicts)
+	switch was, is := countSaturated(before) > 0, countSaturated(verdicts) > 0; {
+	case is && !was:
+		j.cfg.Logger.Warn("the disks are saturated: high fsync latency follows the shard leaders, so the cluster stops moving them")
+	case was && !is:
+		j.cfg.Logger.Info("the disks no longer count as saturated")
+	}
 }
 
 // Run reviews the verdicts once a second, until ctx ends.
 func (j *Judge) Run(ctx context.Context, cfg JudgeConfig) {
 	j.mu.Lock()
-	j.cfg = cfg
+	j.cfg, j.load = cfg, make(loadTracker)
 	j.mu.Unlock()
 	for ctx.Err() == nil {
 		j.Report(cfg.Node, cfg.Evidence())
@@ -117,11 +130,14 @@ func (j *Judge) review() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.updateBrokersLocked()
+	j.load.observe(j.brokers, j.cfg.Leads())
 	if time.Since(j.adoptedAt) < maxAge {
 		return
 	}
+	j.load.review()
 	j.decideLocked()
-	verdicts := new(pb.SlowVerdicts)
+	verdicts := &pb.SlowVerdicts{LoadedDisks: j.load.disks()}
+	verdicts.ProbeDisks = countSaturated(verdicts) > 0
 	for _, b := range j.brokers {
 		if b.verdict != nil {
 			verdicts.Brokers = append(verdicts.Brokers, b.verdict)
@@ -130,7 +146,7 @@ func (j *Judge) review() {
 			verdicts.ProbeDisks = true
 		}
 	}
-	j.verdicts.Store(verdicts)
+	j.publishLocked(verdicts)
 }
 
 // updateBrokersLocked follows the metadata, and drops outdated evidence.
@@ -159,7 +175,7 @@ func (j *Judge) decideLocked() {
 	nodes := slices.Sorted(maps.Keys(j.brokers))
 	found := make(map[string]bool)
 	accept := func(finding *pb.SlowBroker) {
-		if finding != nil && !found[finding.NodeId] {
+		if finding != nil && !found[finding.NodeId] && !j.load.explains(finding) {
 			found[finding.NodeId] = true
 			j.confirmLocked(finding)
 		}
@@ -195,6 +211,7 @@ func (j *Judge) confirmLocked(finding *pb.SlowBroker) {
 		j.decided.Add(1)
 	}
 	j.setLocked(finding.NodeId, finding)
+	j.load.track(finding.NodeId)
 }
 
 // makeRoomLocked ends another kind of verdict in favour of a finding about a link, and reports whether it did. A bad link

@@ -21,6 +21,8 @@ func liveBrokers(n int) (brokers []*pb.Broker) {
 
 func newJudge(brokers []*pb.Broker) *Judge {
 	j := &Judge{cfg: JudgeConfig{Brokers: func() []*pb.Broker { return brokers }, Logger: slog.New(slog.DiscardHandler)}}
+	j.load = make(loadTracker)
+	j.lead(0, 0, 0)
 	j.review()
 	return j
 }

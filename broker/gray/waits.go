@@ -2,6 +2,7 @@ package gray
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"shardstream/broker/replica"
@@ -9,8 +10,10 @@ import (
 )
 
 const (
-	// minLate is the least delay of an acknowledgement that counts as long, beyond the round trips to the follower.
+	// minLate is the least delay of an acknowledgement that counts as long, beyond the round trips to the follower and its syncs.
 	minLate = 30 * time.Millisecond
+	// syncsPerAck is how many syncs an acknowledgement can wait for: the one in progress, and its own.
+	syncsPerAck = 2
 	// Long waits persist if they occur in persistSeconds of the last windowSeconds, and cover persistTime.
 	windowSeconds  = 5
 	persistSeconds = 4
@@ -68,6 +71,8 @@ type waits struct {
 
 // A Follower collects the waits for one node. Its methods may be called concurrently.
 type Follower struct {
+	syncNs atomic.Int64 // the latency of the node's disk, up to minSlowSync
+
 	mu    sync.Mutex
 	waits waits
 }
@@ -80,7 +85,8 @@ func (f *Follower) Waited(w replica.Wait) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	roundTrip := f.waits.distance.RoundTrip()
-	if !netpath.IsFarSlower(w.Took-minLate, 0, roundTrip) {
+	syncs := syncsPerAck * time.Duration(f.syncNs.Load())
+	if !netpath.IsFarSlower(w.Took-syncs-minLate, 0, roundTrip) {
 		return
 	}
 	if w.Lane == replica.Recent {
@@ -95,6 +101,9 @@ func (f *Follower) Waited(w replica.Wait) {
 		f.waits.outlying.add(w)
 	}
 }
+
+// SetSyncTime stores the latency that the node reports for its disk. As much of it as a healthy disk may have makes no wait long.
+func (f *Follower) SetSyncTime(took time.Duration) { f.syncNs.Store(int64(min(took, minSlowSync))) }
 
 // Pinged counts a round trip that has touched no disk.
 func (f *Follower) Pinged(took time.Duration) {

@@ -320,6 +320,7 @@ func (p *peers) push(ctx context.Context, q *peer, lane replica.Lane, out grpc.B
 
 // takeAnswers passes the followers' answers to the local leaders.
 func (p *peers) takeAnswers(q *peer, lane replica.Lane, in grpc.BidiStreamingClient[pb.PushFrame, pb.AnswerFrame]) error {
+	follower := p.host.Gray().Follower(q.node)
 	for {
 		f, err := in.Recv()
 		if err != nil {
@@ -328,13 +329,14 @@ func (p *peers) takeAnswers(q *peer, lane replica.Lane, in grpc.BidiStreamingCli
 		if lane != replica.Recent {
 			continue
 		}
+		follower.SetSyncTime(time.Duration(f.SyncNs))
 		deliver(p.host, q.node, f.Replies, (*replica.Replica).HandleReply)
 		deliver(p.host, q.node, f.Fetched, (*replica.Replica).HandleFetched)
 		deliver(p.host, q.node, f.Acks, (*replica.Replica).HandleAck)
 		deliver(p.host, q.node, f.Nacks, (*replica.Replica).HandleNack)
 		if f.Pong > 0 {
 			q.confirmed.Store(int64(f.Pong))
-			p.host.Gray().Follower(q.node).Pinged(p.elapsed() - time.Duration(f.Pong))
+			follower.Pinged(p.elapsed() - time.Duration(f.Pong))
 		}
 	}
 }

@@ -58,7 +58,7 @@ func TestAnswersLeaveOnTheNewestStream(t *testing.T) {
 		open := func(s *answerStream) context.CancelFunc {
 			ctx, cancel := context.WithCancel(t.Context())
 			p.replaceInbound(cancel)
-			i := &inbound{peer: p, in: s, pinged: make(chan struct{}, 1)}
+			i := &inbound{detector: e.gray, peer: p, in: s, pinged: make(chan struct{}, 1)}
 			go i.answer(ctx)
 			return cancel
 		}
@@ -215,7 +215,7 @@ func TestAnswersKeepToTheSizeOfAMessage(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		s := &sizedStream{}
-		i := &inbound{peer: e.peers.peer("n2"), in: s, pinged: make(chan struct{}, 1)}
+		i := &inbound{detector: e.gray, peer: e.peers.peer("n2"), in: s, pinged: make(chan struct{}, 1)}
 		i.ping.Store(1)
 		go i.answer(ctx)
 		synctest.Wait()

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"shardstream/broker/gray"
 	"shardstream/broker/replica"
 	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
@@ -41,7 +42,7 @@ func (s *Replication) Push(in grpc.BidiStreamingServer[pb.PushFrame, pb.AnswerFr
 	defer stop()
 
 	p := s.Host.env.peers.peer(stream.NodeID(hello.FromNode))
-	i := &inbound{service: s, peer: p, in: in, isCatchUp: hello.CatchUp, pinged: make(chan struct{}, 1)}
+	i := &inbound{service: s, detector: s.Host.Gray(), peer: p, in: in, isCatchUp: hello.CatchUp, pinged: make(chan struct{}, 1)}
 	var answering sync.WaitGroup
 	defer answering.Wait()
 	if !hello.CatchUp {
@@ -93,6 +94,7 @@ func (q *peer) replaceInbound(cancel context.CancelFunc) {
 // inbound is a stream from another node.
 type inbound struct {
 	service   *Replication
+	detector  *gray.Detector
 	peer      *peer
 	in        grpc.BidiStreamingServer[pb.PushFrame, pb.AnswerFrame]
 	isCatchUp bool
@@ -197,7 +199,7 @@ func (i *inbound) answer(ctx context.Context) {
 		for {
 			runtime.Gosched() // let other followers add answers that can share this frame
 			ping = max(ping, i.ping.Swap(0))
-			f := &pb.AnswerFrame{}
+			f := &pb.AnswerFrame{SyncNs: int64(i.detector.SyncTime())}
 			all, ok := i.fill(ctx, f)
 			if !ok {
 				wait.Wake(queue.wake) // pass the signal on to the next stream

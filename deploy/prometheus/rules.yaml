@@ -83,7 +83,15 @@ groups:
           runbook_url: docs/runbooks/alerts.md#shardstreamputswait
 
       - alert: ShardstreamUnderReplicated
-        expr: max by (job) (shardstream_shards_under_replicated) > 0
+        # The second part bridges the gaps in a condition that has held for over 15 minutes of the last hour.
+        # It does not count the 15 minutes after a broker's start, so that a rolling restart does not add up.
+        expr: >-
+          max by (job) (shardstream_shards_under_replicated) > 0
+          or max by (job) (max_over_time(shardstream_shards_under_replicated[5m])) > 0
+          and count_over_time((
+            max by (job) (shardstream_shards_under_replicated) > 0
+            unless on (job) time() - process_start_time_seconds{job="shardstream-broker"} < 15 * 60
+          )[1h:15s]) * 15 > 15 * 60
         # After a restart, replicas usually catch up in less time.
         for: 15m
         labels: {severity: ticket}
@@ -110,12 +118,24 @@ groups:
           runbook_url: docs/runbooks/alerts.md#shardstreamdiskslow
 
       - alert: ShardstreamBrokerSlow
-        expr: max by (job, broker) (shardstream_slow_broker_ratio) > 0
+        # The second part bridges the gaps in a condition that has held for over 5 minutes of the last hour.
+        expr: >-
+          max by (job, broker) (shardstream_slow_broker_ratio) > 0
+          or max by (job, broker) (max_over_time(shardstream_slow_broker_ratio[5m])) > 0
+          and count_over_time((max by (job, broker) (shardstream_slow_broker_ratio) > 0)[1h:15s]) * 15 > 5 * 60
         for: 2m
         labels: {severity: ticket}
         annotations:
           summary: "Broker {{ $labels.broker }} takes {{ $value | humanize }} times as long as its peers, so puts avoid it."
           runbook_url: docs/runbooks/alerts.md#shardstreambrokerslow
+
+      - alert: ShardstreamDisksSaturated
+        expr: max by (job) (max_over_time(shardstream_saturated_disks[2m])) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The load saturates the disk of whichever broker leads the busy shards, so puts are slow."
+          runbook_url: docs/runbooks/alerts.md#shardstreamdiskssaturated
 
       - alert: ShardstreamGatewayPathBad
         expr: shardstream_gateway_bad_paths > 0

@@ -39,7 +39,7 @@ var foreign = []string{"up", "process_start_time_seconds", "process_open_fds", "
 // words are the keywords and functions of PromQL that the rules and the dashboard use.
 var words = []string{
 	"and", "or", "unless", "by", "on", "changes", "count", "deriv", "histogram_quantile", "max", "min", "predict_linear", "abs", "rate", "sum",
-	"increase", "time", "avg_over_time", "max_over_time", "topk", "label_replace",
+	"increase", "time", "avg_over_time", "count_over_time", "max_over_time", "topk", "label_replace",
 }
 
 // metrics reads the names of all metrics from the sources, because a scrape does not show vectors

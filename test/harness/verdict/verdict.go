@@ -36,7 +36,7 @@ var (
 
 // circumstances matches the findings and alerts that depend on the test's machine, on a balance that
 // takes minutes, or on readers without checkpoints. They may remain after a cure.
-var circumstances = regexp.MustCompile(`an fsync takes|^Shardstream(DiskSlow|DiskFillsUp|PutsSlow|LeadsNothing|ConsumerLagUnknown)$`)
+var circumstances = regexp.MustCompile(`an fsync takes|^Shardstream(DiskSlow|DisksSaturated|DiskFillsUp|PutsSlow|LeadsNothing|ConsumerLagUnknown)$`)
 
 // reminders matches the note and the alert about a disk that has lost writes. They stay for 15 minutes on purpose.
 var reminders = regexp.MustCompile(`^in the last 15 minutes|^ShardstreamCopyLackedRecords$`)

@@ -182,3 +182,25 @@ func TestDialClosesLateConnections(t *testing.T) {
 		}
 	})
 }
+
+func TestShortNameSurvivesFailureOfSearchDomain(t *testing.T) {
+	var lenient, strict response
+	from := func(r *response) lookupFunc {
+		return func(context.Context, string) ([]string, error) {
+			if r.err != nil {
+				return nil, r.err
+			}
+			return []string{r.ips}, nil
+		}
+	}
+	found, failed, missing := response{ips: "10.0.0.1"}, response{err: errServer}, response{err: errNotFound}
+	synctest.Test(t, func(t *testing.T) {
+		f := &fixture{t: t, Resolver: NewResolver(confirmNotFound(from(&lenient), from(&strict)))}
+		lenient, strict = found, failed // an unrelated search domain fails
+		f.expect(found)
+		lenient, strict = missing, failed // the name's own search domain fails
+		f.expect(found)
+		lenient, strict = missing, missing // the name was deleted
+		f.expect(missing)
+	})
+}

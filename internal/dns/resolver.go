@@ -8,7 +8,6 @@ package dns
 import (
 	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -26,9 +25,6 @@ const (
 	maxNames     = 4096
 	warnEvery    = time.Minute
 )
-
-// System is the resolver of this process.
-var System = NewResolver(querySystem)
 
 // Resolver runs at most one query per name at a time, and keeps the last good result of each name.
 type Resolver struct {
@@ -58,14 +54,6 @@ type query struct {
 // NewResolver returns a resolver whose queries call lookupHost, which must return an address or an error.
 func NewResolver(lookupHost func(ctx context.Context, host string) ([]string, error)) *Resolver {
 	return &Resolver{lookupHost: lookupHost, names: make(map[string]*entry), logger: slog.New(slog.DiscardHandler)}
-}
-
-func querySystem(ctx context.Context, host string) (ips []string, err error) {
-	found, err := net.DefaultResolver.LookupIPAddr(ctx, host) // unlike LookupHost, it also ranks the entries of /etc/hosts
-	for _, ip := range found {
-		ips = append(ips, ip.String())
-	}
-	return ips, err
 }
 
 // SetLogger sets the logger for warnings about slow and failed queries.
@@ -206,8 +194,7 @@ func (r *Resolver) run(host string, e *entry, q *query) {
 	q.ips, q.err = r.lookupHost(ctx, host)
 	took := time.Since(q.started)
 	// "No such host" is a response, not a failure. The addresses of a deleted name may belong to someone else by now.
-	dnsErr, ok := errors.AsType[*net.DNSError](q.err)
-	responded := q.err == nil || ok && dnsErr.IsNotFound
+	responded := q.err == nil || isNotFound(q.err)
 
 	r.mu.Lock()
 	defer r.mu.Unlock()

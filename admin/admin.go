@@ -19,6 +19,7 @@ import (
 
 	"shardstream/internal/dns"
 	"shardstream/internal/mtls"
+	"shardstream/internal/rpc"
 )
 
 const (
@@ -32,22 +33,27 @@ const (
 // than 5 s to prepare a response. Tests shorten MaxSilence.
 var MaxSilence = 15 * time.Second
 
-// Dial returns a client for a broker's gRPC port. The client connects on its first call.
+// Dial returns a client for whichever broker has a gRPC address. The client connects on its first call.
 // silence is how long the broker may send nothing before the connection breaks. A broker whose call hangs still sends pings,
 // so a call also fails if its response stalls for that long, unless its context has a deadline.
 func Dial(tls *mtls.Identity, address string, silence time.Duration) (*grpc.ClientConn, error) {
-	return dialWith(func(ctx context.Context, address string) (net.Conn, error) {
-		return dns.Dialer(connectTimeout)(ctx, "tcp", address)
-	}, tls, address, silence)
+	return DialTarget(tls, rpc.Target{Node: rpc.AnyNode, Address: address}, silence)
 }
 
-func dialWith(connect mtls.DialFunc, tls *mtls.Identity, address string, silence time.Duration) (*grpc.ClientConn, error) {
+// DialTarget is like Dial, but brokers other than the target refuse the calls.
+func DialTarget(tls *mtls.Identity, to rpc.Target, silence time.Duration) (*grpc.ClientConn, error) {
+	return dialWith(func(ctx context.Context, address string) (net.Conn, error) {
+		return dns.Dialer(connectTimeout)(ctx, "tcp", address)
+	}, tls, to, silence)
+}
+
+func dialWith(connect mtls.DialFunc, tls *mtls.Identity, to rpc.Target, silence time.Duration) (*grpc.ClientConn, error) {
 	deadline := &defaultDeadline{timeout: silence}
 	dial := tls.Dialer(func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := connect(ctx, address)
 		return &noSilenceConn{conn, min(greetTimeout, silence), silence, &deadline.received}, err
 	})
-	return grpc.NewClient("passthrough:///"+address, grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()),
+	return rpc.NewClient(to, grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64<<20)), grpc.WithUnaryInterceptor(deadline.unary), grpc.WithStreamInterceptor(deadline.stream))
 }
 

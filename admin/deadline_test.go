@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 
+	"shardstream/internal/rpc"
 	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/test/harness/testkit"
@@ -59,7 +60,7 @@ func (b slowBroker) connect(t *testing.T) pb.ClusterClient {
 	conn, err := dialWith(func(ctx context.Context, _ string) (net.Conn, error) {
 		conn, err := listener.DialContext(ctx)
 		return slowLink{conn}, err
-	}, nil, "broker", MaxSilence)
+	}, nil, rpc.Target{Address: "broker"}, MaxSilence)
 	testkit.Must(t, err)
 	t.Cleanup(func() { conn.Close() })
 	return pb.NewClusterClient(conn)

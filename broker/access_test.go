@@ -97,7 +97,7 @@ func TestRoles_I23(t *testing.T) {
 		mtls.Operator: `Data/(Backlog|Progress|CheckArchive|Lease)|Cluster/(WatchMetadata|ReadIndex|NodeStatus|ListDamage|AcceptDamage)|Recovery/|Support/|^command`,
 		mtls.Broker:   `(Data|Appends|Salvage|Replication|Controller|Health|Relay|Probes)/|Cluster/(Propose|WatchMetadata|ReadIndex|NodeStatus|ListDamage)|Recovery/Inspect`,
 	} {
-		conn, err := link.NewConns(a.Identity(role, mtls.Require).Dialer(tcp.Dial)).Open(b.group.Self().GRPC)
+		conn, err := link.NewConns(a.Identity(role, mtls.Require).Dialer(tcp.Dial)).Open(string(b.identity.NodeID), b.group.Self().GRPC)
 		must(t, err)
 		defer conn.Close()
 		check := func(name, method string, request any) {

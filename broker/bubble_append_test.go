@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"shardstream/broker/link"
+	"shardstream/internal/rpc"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -104,7 +105,7 @@ func inExchange(t *testing.T, f func(n *bubbleNode, shard *pb.Shard, x bubbleExc
 		c.ensureStream("s", 1)
 		n, shard := c.nodes[0], c.state().Shard(1, 0)
 		c.await("the record is stored", func() bool { return n.appendTo(1, shard)[0] == 0 })
-		conn, err := link.NewConns(c.net.dialer(bubbleClientMachine)).Open(n.machine + ":7070")
+		conn, err := link.NewConns(c.net.dialer(bubbleClientMachine)).Open(rpc.AnyNode, n.machine+":7070")
 		must(c.t, err)
 		defer conn.Close()
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)

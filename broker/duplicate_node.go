@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"shardstream/internal/dns"
+	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -45,7 +46,7 @@ func (b *Broker) duplicateAt(ctx context.Context, address string) *pb.InspectRes
 	dns.System.Await(ctx, address)
 	ctx, cancel := context.WithTimeout(ctx, duplicateTimeout)
 	defer cancel()
-	conn, end, err := b.conns.DialOnce(ctx, address)
+	conn, end, err := b.conns.DialOnce(ctx, rpc.AnyNode, address) // the response names the node
 	if err != nil {
 		return nil
 	}

@@ -26,8 +26,10 @@ const callWorkers = 64
 
 func (b *Broker) serveGRPC(l net.Listener) {
 	guard := access.Guard{TLS: b.cfg.TLS, Logger: b.logger}
+	node := &nodeCheck{self: string(b.identity.NodeID), logger: b.logger}
 	b.grpc = grpc.NewServer(rpc.ServerOptions(
 		grpc.Creds(guard.Credentials()),
+		grpc.InTapHandle(node.admit),
 		grpc.MaxRecvMsgSize(rpc.MaxMessage), grpc.MaxSendMsgSize(rpc.MaxMessage),
 		grpc.InitialWindowSize(4<<20), grpc.InitialConnWindowSize(16<<20),
 		// If a peer's machine is gone, nothing else closes its connections.
@@ -126,6 +128,7 @@ func (b *Broker) admit(ctx context.Context) error {
 		return stream.WithReason(stream.Errorf(stream.Unavailable, "broker", "this broker is starting"), stream.BrokerStarting)
 	}
 	if id := grpcmetadata.ValueFromIncomingContext(ctx, rpc.ClusterHeader); len(id) > 0 && id[0] != b.identity.ClusterID {
+		closeMisdirected(ctx) // two clusters can have the same node ids
 		return stream.Errorf(stream.Unavailable, "broker", "this broker belongs to cluster %s, not %s", b.identity.ClusterID, id[0])
 	}
 	return nil

@@ -25,7 +25,7 @@ func TestOnlyGatewaysGetSessionKeys(t *testing.T) {
 	must(t, err)
 	b := openWithTLS(t, a, func(c *Config) { c.GossipKeys = gossip })
 	for role, want := range map[mtls.Role]int{mtls.Gateway: 2, mtls.Broker: 2, mtls.Operator: 0, mtls.Backup: 0} {
-		conn, err := link.NewConns(a.Identity(role, mtls.Require).Dialer(tcp.Dial)).Open(b.group.Self().GRPC)
+		conn, err := link.NewConns(a.Identity(role, mtls.Require).Dialer(tcp.Dial)).Open(string(b.identity.NodeID), b.group.Self().GRPC)
 		must(t, err)
 		defer conn.Close()
 		watch, err := pb.NewClusterClient(conn).WatchMetadata(t.Context(), &pb.WatchMetadataRequest{WithSessionKeys: true}, grpc.WaitForReady(true))

@@ -48,7 +48,7 @@ func TestStoredErrorsReachOnlyReaders_I31(t *testing.T) {
 	}
 
 	for _, role := range []mtls.Role{mtls.Operator, mtls.Gateway} { // in this order, to show that the stored texts stay
-		conn, err := link.NewConns(a.Identity(role, mtls.Require).Dialer(tcp.Dial)).Open(b.group.Self().GRPC)
+		conn, err := link.NewConns(a.Identity(role, mtls.Require).Dialer(tcp.Dial)).Open(string(b.identity.NodeID), b.group.Self().GRPC)
 		must(t, err)
 		defer conn.Close()
 		check := func(answer any, err error) {

@@ -3,7 +3,6 @@ package health
 import (
 	"context"
 
-	"shardstream/admin"
 	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -27,7 +26,7 @@ func (v *View) Examine(ctx context.Context, gone []string) Examination {
 		if b.State == pb.BrokerState_BROKER_STATE_GONE {
 			continue
 		}
-		list, err := listDamage(ctx, v, b.GrpcAddress)
+		list, err := listDamage(ctx, v, b)
 		if rpc.ReasonOf(err) == stream.BrokerStarting {
 			report.Starting = append(report.Starting, b.NodeId)
 		}
@@ -47,12 +46,12 @@ func (v *View) Examine(ctx context.Context, gone []string) Examination {
 
 // IsRunning reports whether a broker responds, if only to say that it is starting.
 func (v *View) IsRunning(ctx context.Context, b *pb.Broker) bool {
-	_, err := listDamage(ctx, v, b.GrpcAddress)
+	_, err := listDamage(ctx, v, b)
 	return err == nil || rpc.ReasonOf(err) == stream.BrokerStarting
 }
 
-func listDamage(ctx context.Context, v *View, address string) (*pb.ListDamageResponse, error) {
-	conn, err := admin.Dial(v.TLS, address, admin.MaxSilence)
+func listDamage(ctx context.Context, v *View, b *pb.Broker) (*pb.ListDamageResponse, error) {
+	conn, err := v.Dial(b)
 	if err != nil {
 		return nil, err
 	}

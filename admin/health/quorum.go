@@ -16,6 +16,7 @@ import (
 	"shardstream/admin"
 	"shardstream/internal/dns"
 	"shardstream/internal/mtls"
+	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -217,7 +218,7 @@ func (m *QuorumLoss) MoveToSuccessor(ctx context.Context, tls *mtls.Identity) er
 		if id := d.answer.GetClusterId(); id == "" || id == m.Successor {
 			continue
 		}
-		conn, err := admin.Dial(tls, d.Address, admin.MaxSilence)
+		conn, err := admin.DialTarget(tls, rpc.Target{Node: d.Node, Address: d.Address}, admin.MaxSilence)
 		if err == nil {
 			_, err = pb.NewClusterRecoveryClient(conn).Refound(ctx, &pb.RefoundRequest{DiskId: d.answer.DiskId, SuccessorId: m.Successor, Founder: d.Node == m.Founder})
 			_ = conn.Close()

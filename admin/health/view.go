@@ -147,7 +147,7 @@ func (v *View) Loads() (leaders, replicas, inSync map[string]int) {
 
 // AskNodes fills v.Nodes with the status of each broker. It asks the brokers concurrently.
 func (v *View) AskNodes(ctx context.Context, req *pb.NodeStatusRequest) {
-	v.AskNodesWith(func(b *pb.Broker) (*pb.NodeStatusResponse, string) { return v.askNode(ctx, v.Address(b), req) })
+	v.AskNodesWith(func(b *pb.Broker) (*pb.NodeStatusResponse, string) { return v.askNode(ctx, b, req) })
 }
 
 // AskNodesWith is like AskNodes for a caller that has its own connections.
@@ -174,11 +174,16 @@ func (v *View) Address(b *pb.Broker) string {
 	return b.GrpcAddress
 }
 
+// Dial returns a client for one broker of the metadata. The caller closes it.
+func (v *View) Dial(b *pb.Broker) (*grpc.ClientConn, error) {
+	return admin.DialTarget(v.TLS, rpc.Target{Node: b.NodeId, Address: v.Address(b)}, admin.MaxSilence)
+}
+
 // DataClients returns a function that returns a node's client, and a function that closes all clients.
 func (v *View) DataClients() (data func(context.Context, string) (pb.DataClient, error), disconnect func()) {
 	conns := make(map[string]*grpc.ClientConn)
 	for _, b := range v.Meta.Brokers {
-		if conn, err := admin.Dial(v.TLS, v.Address(b), admin.MaxSilence); err == nil {
+		if conn, err := v.Dial(b); err == nil {
 			conns[b.NodeId] = conn
 		}
 	}
@@ -200,7 +205,7 @@ func (v *View) AskBacklog(ctx context.Context, node string, ledger uint64) *pb.B
 	if n := v.Nodes[node]; n == nil || n.Status == nil {
 		return nil
 	}
-	conn, err := admin.Dial(v.TLS, v.Address(v.Meta.Broker(node)), admin.MaxSilence)
+	conn, err := v.Dial(v.Meta.Broker(node))
 	if err != nil {
 		return nil
 	}
@@ -209,11 +214,11 @@ func (v *View) AskBacklog(ctx context.Context, node string, ledger uint64) *pb.B
 	return answer.GetBacklog()
 }
 
-func (v *View) askNode(ctx context.Context, address string, req *pb.NodeStatusRequest) (*pb.NodeStatusResponse, string) {
-	if address == "" {
+func (v *View) askNode(ctx context.Context, b *pb.Broker, req *pb.NodeStatusRequest) (*pb.NodeStatusResponse, string) {
+	if v.Address(b) == "" {
 		return nil, "its address is unknown"
 	}
-	conn, err := admin.Dial(v.TLS, address, admin.MaxSilence)
+	conn, err := v.Dial(b)
 	if err != nil {
 		return nil, err.Error()
 	}

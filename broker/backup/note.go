@@ -13,6 +13,7 @@ import (
 	"unicode"
 
 	"shardstream/admin"
+	"shardstream/internal/rpc"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -126,7 +127,7 @@ func (c *Cluster) noteTaker(ctx context.Context) (_ pb.ClusterClient, address st
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	conn, err := c.connLocked(c.view.AskedAt)
+	conn, err := c.connLocked(rpc.AnyNode, c.view.AskedAt)
 	return pb.NewClusterClient(conn), c.view.AskedAt, err
 }
 

@@ -14,6 +14,7 @@ import (
 	"shardstream/admin/health"
 	"shardstream/internal/dns"
 	"shardstream/internal/mtls"
+	"shardstream/internal/rpc"
 	"shardstream/internal/shardread"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
@@ -61,7 +62,7 @@ type Cluster struct {
 
 	mu    sync.Mutex
 	view  *health.View
-	conns map[string]*grpc.ClientConn // by address
+	conns map[rpc.Target]*grpc.ClientConn
 }
 
 func (c *Cluster) Close() {
@@ -90,7 +91,7 @@ func (c *Cluster) refreshLocked(ctx context.Context) error {
 	for _, address := range c.Brokers {
 		dns.System.Await(ctx, address)
 		call, cancel := context.WithTimeout(ctx, admin.MaxSilence)
-		conn, err := c.connLocked(address)
+		conn, err := c.connLocked(rpc.AnyNode, address)
 		var index *pb.ReadIndexResponse
 		if err == nil {
 			index, err = pb.NewClusterClient(conn).ReadIndex(call, &pb.ReadIndexRequest{})
@@ -118,15 +119,16 @@ func (c *Cluster) refreshLocked(ctx context.Context) error {
 	return admin.OneLine(errs...)
 }
 
-func (c *Cluster) connLocked(address string) (conn *grpc.ClientConn, err error) {
-	if conn = c.conns[address]; conn != nil {
+func (c *Cluster) connLocked(node, address string) (conn *grpc.ClientConn, err error) {
+	to := rpc.Target{Node: node, Address: address}
+	if conn = c.conns[to]; conn != nil {
 		return conn, nil
 	}
-	if conn, err = admin.Dial(c.TLS, address, patience); err == nil {
+	if conn, err = admin.DialTarget(c.TLS, to, patience); err == nil {
 		if c.conns == nil {
-			c.conns = make(map[string]*grpc.ClientConn)
+			c.conns = make(map[rpc.Target]*grpc.ClientConn)
 		}
-		c.conns[address] = conn
+		c.conns[to] = conn
 	}
 	return conn, err
 }
@@ -148,7 +150,8 @@ func (c *Cluster) leader(ctx context.Context, id stream.ShardID, failed *health.
 	if metadata.IsOffline(shard) {
 		return nil, c.view, errOffline
 	}
-	conn, err := c.connLocked(c.view.Address(c.view.Meta.Broker(metadata.LeaderNode(shard))))
+	node := metadata.LeaderNode(shard)
+	conn, err := c.connLocked(node, c.view.Address(c.view.Meta.Broker(node)))
 	return pb.NewDataClient(conn), c.view, err
 }
 

@@ -49,7 +49,7 @@ func (c *controller) call(ctx context.Context, node string) probeOutcome {
 		return probeSilent
 	}
 	for {
-		outcome := c.callOnce(ctx, address)
+		outcome := c.callOnce(ctx, node, address)
 		if outcome != probeSilent || ctx.Err() != nil {
 			return outcome
 		}
@@ -57,8 +57,8 @@ func (c *controller) call(ctx context.Context, node string) probeOutcome {
 	}
 }
 
-func (c *controller) callOnce(ctx context.Context, address string) probeOutcome {
-	conn, end, err := c.control.Conns.DialOnce(ctx, address)
+func (c *controller) callOnce(ctx context.Context, node, address string) probeOutcome {
+	conn, end, err := c.control.Conns.DialOnce(ctx, node, address)
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		return probeRefused
 	}

@@ -282,7 +282,7 @@ func (n *formNode) call(ctx context.Context, address string, do func(*Node) erro
 	return err
 }
 
-func (n *formNode) Promise(ctx context.Context, address string, req *pb.PromiseRequest) (answer *pb.PromiseResponse, err error) {
+func (n *formNode) Promise(ctx context.Context, _, address string, req *pb.PromiseRequest) (answer *pb.PromiseResponse, err error) {
 	err = n.call(ctx, address, func(f *Node) (err error) {
 		answer, err = f.Promise(ctx, req)
 		return err
@@ -290,7 +290,7 @@ func (n *formNode) Promise(ctx context.Context, address string, req *pb.PromiseR
 	return answer, err
 }
 
-func (n *formNode) Join(ctx context.Context, address string, req *pb.JoinRequest) (answer *pb.JoinResponse, err error) {
+func (n *formNode) Join(ctx context.Context, _, address string, req *pb.JoinRequest) (answer *pb.JoinResponse, err error) {
 	err = n.call(ctx, address, func(*Node) error {
 		w := n.world
 		w.mu.Lock()

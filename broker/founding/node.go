@@ -31,10 +31,10 @@ type Gossip interface {
 	UpdateFacts(func(*member.Facts)) error
 }
 
-// peers calls other nodes by their gRPC address.
+// peers calls other nodes by their id and gRPC address.
 type peers interface {
-	Promise(ctx context.Context, address string, req *pb.PromiseRequest) (*pb.PromiseResponse, error)
-	Join(ctx context.Context, address string, req *pb.JoinRequest) (*pb.JoinResponse, error)
+	Promise(ctx context.Context, node, address string, req *pb.PromiseRequest) (*pb.PromiseResponse, error)
+	Join(ctx context.Context, node, address string, req *pb.JoinRequest) (*pb.JoinResponse, error)
 }
 
 // store saves what a node must not forget. Each change is durable when its method returns.
@@ -282,7 +282,7 @@ func (f *Node) join(ctx context.Context, cluster string, members []member.Member
 		}
 		asked++
 		call, cancel := context.WithTimeout(ctx, callTimeout)
-		answer, err := f.peers.Join(call, m.GRPC, req)
+		answer, err := f.peers.Join(call, string(m.NodeID), m.GRPC, req)
 		cancel()
 		if err != nil {
 			if stream.KindOf(err) == stream.AlreadyExists {
@@ -372,7 +372,7 @@ func (f *Node) askAll(ctx context.Context, p *promise, members []member.Member, 
 			refusals[i] = fmt.Sprintf("gossip shows no living node %s, which is on the list", n.NodeId)
 			return
 		}
-		answer, err := f.peers.Promise(ctx, address, &pb.PromiseRequest{ClusterId: p.ClusterID, Founders: p.Founders})
+		answer, err := f.peers.Promise(ctx, n.NodeId, address, &pb.PromiseRequest{ClusterId: p.ClusterID, Founders: p.Founders})
 		switch {
 		case accept(answer, err):
 		case err != nil:
@@ -408,7 +408,7 @@ func (f *Node) askFounder(ctx context.Context, members []member.Member) (why str
 	}
 	call, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	answer, err := f.peers.Promise(call, address, &pb.PromiseRequest{ClusterId: p.ClusterID, Founders: p.Founders})
+	answer, err := f.peers.Promise(call, p.founder().NodeId, address, &pb.PromiseRequest{ClusterId: p.ClusterID, Founders: p.Founders})
 	reason := answer.GetDetail()
 	switch {
 	case errors.Is(err, stream.Stale):
@@ -487,8 +487,8 @@ func grpcOf(members []member.Member, id string) string {
 // and the addresses may change.
 type client struct{ conns *link.Conns }
 
-func (c client) Promise(ctx context.Context, address string, req *pb.PromiseRequest) (*pb.PromiseResponse, error) {
-	conn, err := c.conns.Open(address)
+func (c client) Promise(ctx context.Context, node, address string, req *pb.PromiseRequest) (*pb.PromiseResponse, error) {
+	conn, err := c.conns.Open(node, address)
 	if err != nil {
 		return nil, err
 	}
@@ -497,8 +497,8 @@ func (c client) Promise(ctx context.Context, address string, req *pb.PromiseRequ
 	return answer, rpc.FromStatus("broker.Promise", err)
 }
 
-func (c client) Join(ctx context.Context, address string, req *pb.JoinRequest) (*pb.JoinResponse, error) {
-	conn, err := c.conns.Open(address)
+func (c client) Join(ctx context.Context, node, address string, req *pb.JoinRequest) (*pb.JoinResponse, error) {
+	conn, err := c.conns.Open(node, address)
 	if err != nil {
 		return nil, err
 	}

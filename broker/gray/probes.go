@@ -30,7 +30,7 @@ func (b Brokers) Measure(ctx context.Context, from, to stream.NodeID, bytes int6
 	if address == "" {
 		return nil, stream.Errorf(stream.NotFound, "broker.Measure", "node %q is not known", to)
 	}
-	conn, err := b.Control.Conns.Open(address)
+	conn, err := b.Control.Conns.Open(string(to), address)
 	if err != nil {
 		return nil, err
 	}

@@ -87,7 +87,7 @@ func (c *Conns) conn(node, address string) (*grpc.ClientConn, error) {
 		_ = n.conn.Close()
 		delete(c.byNode, node)
 	}
-	conn, err := c.Open(address)
+	conn, err := c.Open(node, address)
 	if err != nil {
 		return nil, err
 	}
@@ -105,12 +105,12 @@ func (c *Conns) Close() {
 	clear(c.byNode)
 }
 
-// Open returns a new connection, which dials when it is first used. The caller closes it.
+// Open returns a new connection to a node, which dials when it is first used. The caller closes it.
 //
 // Open sets both window sizes, because gRPC would leave an unset window at 64 KiB. The connection
 // redials quickly, because a broker that restarts is back within a second.
-func (c *Conns) Open(address string) (*grpc.ClientConn, error) {
-	return grpc.NewClient("passthrough:///"+address, rpc.DialOptions(
+func (c *Conns) Open(node, address string) (*grpc.ClientConn, error) {
+	return rpc.NewClient(rpc.Target{Node: node, Address: address}, rpc.DialOptions(
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // the dialer adds TLS
 		grpc.WithContextDialer(c.dial),
 		grpc.WithConnectParams(grpc.ConnectParams{
@@ -124,7 +124,7 @@ func (c *Conns) Open(address string) (*grpc.ClientConn, error) {
 
 // DialOnce connects once. The connection never redials, so the caller learns the result of this
 // attempt. The caller must call end.
-func (c *Conns) DialOnce(ctx context.Context, address string) (conn *grpc.ClientConn, end func(), err error) {
+func (c *Conns) DialOnce(ctx context.Context, node, address string) (conn *grpc.ClientConn, end func(), err error) {
 	raw, err := c.dial(ctx, address)
 	if err != nil {
 		return nil, nil, err
@@ -135,7 +135,7 @@ func (c *Conns) DialOnce(ctx context.Context, address string) (conn *grpc.Client
 			return nil, net.ErrClosed
 		}
 		return raw, nil
-	}).Open(address)
+	}).Open(node, address)
 	if err != nil {
 		_ = raw.Close()
 		return nil, nil, err

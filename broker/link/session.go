@@ -164,7 +164,7 @@ func (s *Session) connect(ctx context.Context, leader string) error {
 		return stream.Errorf(stream.Unavailable, "broker.session", "the address of the raft leader %s is not known yet", leader)
 	}
 	dialing, cancelDial := context.WithTimeout(ctx, dialTimeout)
-	conn, end, err := s.control.Conns.DialOnce(dialing, address)
+	conn, end, err := s.control.Conns.DialOnce(dialing, leader, address)
 	cancelDial()
 	if err != nil {
 		return err

@@ -69,7 +69,7 @@ func Ask(ctx context.Context, conns *link.Conns, self *identity.Identity, m memb
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	conn, err := conns.Open(m.GRPC)
+	conn, err := conns.Open(string(m.NodeID), m.GRPC)
 	if err != nil {
 		return nil
 	}

@@ -109,14 +109,14 @@ func isRunning(b *pb.Broker) bool {
 // useRelay offers a connection through one relay to the callers of To, until it fails or is no longer needed.
 func (r *Routes) useRelay(node, via string) error {
 	tunnel := func(ctx context.Context, address string) (net.Conn, error) {
-		relay, err := r.control.Conns.Open(r.control.Address(via))
+		relay, err := r.control.Conns.Open(via, r.control.Address(via))
 		if err != nil {
 			return nil, err
 		}
 		return netpath.DialThrough(ctx, relay, address)
 	}
 	// A relay knows a broker only by its address in the metadata.
-	conn, err := link.NewConns(r.tls.Dialer(tunnel)).Open(r.control.Meta.State().Broker(node).GetGrpcAddress())
+	conn, err := link.NewConns(r.tls.Dialer(tunnel)).Open(node, r.control.Meta.State().Broker(node).GetGrpcAddress())
 	if err != nil {
 		return err
 	}

@@ -191,7 +191,7 @@ func TestClosedTailsLeaveNoWatches(t *testing.T) {
 	defer serving.Wait()
 	defer server.Stop()
 	conns := link.NewConns(func(ctx context.Context, _ string) (net.Conn, error) { return l.DialContext(ctx) })
-	conn, err := conns.Open("test")
+	conn, err := conns.Open("test", "test")
 	must(t, err)
 	defer conn.Close()
 	for _, data := range []pb.DataClient{service.Client(), pb.NewDataClient(conn)} {

@@ -201,7 +201,7 @@ func (p *peers) connect(q *peer, address string, changed <-chan struct{}) (opene
 	defer cancel(nil)
 	var lanes [2]grpc.BidiStreamingClient[pb.PushFrame, pb.AnswerFrame]
 	for lane := range lanes {
-		conn, err := p.conns.Open(address)
+		conn, err := p.conns.Open(string(q.node), address)
 		if err != nil {
 			return false, err
 		}

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -16,7 +17,7 @@ const (
 	promptReports = 10
 	promptWithin  = 200 * time.Millisecond
 	// maxSmallReport keeps a report and its headers in one packet at an MTU of 1,280 bytes.
-	maxSmallReport = 900
+	maxSmallReport = 800
 )
 
 // watchForBlackHole sends the gateway's reports over a spare connection while a route has no usable path. They keep the
@@ -24,8 +25,8 @@ const (
 //
 // The connection is opened in advance, because a TLS handshake needs full-sized packets. It carries nothing else, because
 // one dropped packet blocks all later messages.
-func (p *Pool) watchForBlackHole(ctx context.Context, r *route) {
-	spare, err := p.dialPath(r.address, "")
+func (p *Pool) watchForBlackHole(ctx context.Context, r *route, to rpc.Target) {
+	spare, err := p.dialPath(to, "")
 	if err != nil {
 		return // the address is invalid, as each call reports
 	}

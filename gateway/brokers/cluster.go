@@ -48,7 +48,7 @@ func (p *Pool) eachBroker(ctx context.Context, f func(ctx context.Context, c *gr
 	last := error(stream.Errorf(stream.Unavailable, "brokers", "no broker is known"))
 	for {
 		for _, address := range p.candidates(ctx, false) {
-			conn, err := p.controlConn(address)
+			conn, err := p.controlConn(anyBrokerAt(address))
 			if err != nil {
 				return err
 			}
@@ -136,7 +136,7 @@ func (p *Pool) WatchMetadata(ctx context.Context, in *pb.WatchMetadataRequest, o
 		return nil, stream.Errorf(stream.Unavailable, "brokers.WatchMetadata", "no broker is known")
 	}
 	address := list[0]
-	conn, err := p.controlConn(address)
+	conn, err := p.controlConn(anyBrokerAt(address))
 	if err != nil {
 		return nil, err
 	}

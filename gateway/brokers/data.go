@@ -29,14 +29,14 @@ type dataClient struct {
 	isRelayed               func() bool
 }
 
-func (p *Pool) dialData(address string) (*dataConn, error) {
+func (p *Pool) dialData(to rpc.Target) (*dataConn, error) {
 	var all []*grpc.ClientConn
 	liveActivity, replayActivity := newActivity(), newActivity()
 	smallWindow := grpc.WithInitialWindowSize(rpc.TailWindow)
 	for _, option := range []grpc.DialOption{
 		grpc.EmptyDialOption{}, p.reportingTo(liveActivity), p.reportingTo(replayActivity), smallWindow, smallWindow,
 	} {
-		conn, err := p.dial(address, option)
+		conn, err := p.dial(to, option)
 		if err != nil {
 			closeAll(all)
 			return nil, err
@@ -51,7 +51,7 @@ func (p *Pool) dialData(address string) (*dataConn, error) {
 		olderLive:    pb.NewDataClient(olderLive),
 		olderReplays: pb.NewDataClient(olderReplays),
 		appends:      &appender{pool: p, conn: calls},
-		isRelayed:    func() bool { return p.isRelayed(address) },
+		isRelayed:    func() bool { return p.isRelayed(to.Address) },
 	}
 	return &dataConn{calls: calls, all: all, client: client}, nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"shardstream/internal/netpath"
 	"shardstream/internal/parallel"
+	"shardstream/internal/rpc"
 	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -38,8 +39,9 @@ const (
 // A pathfinder keeps one route on a good path. Its reports to the broker share the connection of the puts, and so show
 // when the paths should be compared.
 type pathfinder struct {
-	pool  *Pool
-	route *route
+	pool   *Pool
+	route  *route
+	target rpc.Target
 
 	distance   netpath.Distance
 	late       uint8     // a bit for each of the last reports
@@ -96,7 +98,7 @@ func serves(b *pb.Broker) bool { return b.State != pb.BrokerState_BROKER_STATE_F
 
 // probe sends the gateway's report, and returns whether the route can carry records.
 func (f *pathfinder) probe(ctx context.Context) bool {
-	conn, err := f.pool.dataConn(f.route.address)
+	conn, err := f.pool.dataConn(f.target)
 	if err != nil {
 		return false
 	}
@@ -195,7 +197,7 @@ func (f *pathfinder) candidates(via string) []path {
 }
 
 func (f *pathfinder) measure(ctx context.Context, p path) path {
-	conn, err := f.pool.dialPath(f.route.address, p.via())
+	conn, err := f.pool.dialPath(f.target, p.via())
 	if err != nil {
 		return p
 	}

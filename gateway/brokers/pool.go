@@ -1,5 +1,5 @@
 // Package brokers manages a gateway's connections to the brokers of a cluster. Calls about
-// records go to the broker at a given address. Calls about metadata, and commands, go to
+// records go to one particular broker. Calls about metadata, and commands, go to
 // any broker that answers.
 //
 // The package does not know which broker leads a shard; its callers decide that. The pool retries
@@ -23,6 +23,7 @@ import (
 	"shardstream/gateway/rejections"
 	"shardstream/internal/dns"
 	"shardstream/internal/mtls"
+	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -70,13 +71,13 @@ type Pool struct {
 	cluster string // id of the cluster whose metadata the gateway has; "" if none
 	// successor is the newest recovered cluster that the pool has seen, or nil.
 	successor *pb.ClusterInfo
-	data      map[string]*dataConn        // by address
-	control   map[string]*grpc.ClientConn // by address
-	routes    map[string]*route           // by address
-	members   []string                    // addresses of the brokers in the metadata
-	current   string                      // address of the broker that is watched; "" if none
-	tried     map[string]uint64           // the value of choices at each address's latest try
-	choices   uint64                      // number of tries so far
+	data      map[rpc.Target]*dataConn
+	control   map[rpc.Target]*grpc.ClientConn
+	routes    map[string]*route // by address
+	members   []string          // addresses of the brokers in the metadata
+	current   string            // address of the broker that is watched; "" if none
+	tried     map[string]uint64 // the value of choices at each address's latest try
+	choices   uint64            // number of tries so far
 
 	fruitless int // number of tries since a broker last answered a call or sent an event
 }
@@ -100,7 +101,7 @@ func New(cfg Config) (*Pool, error) {
 	p := &Pool{
 		seeds: cfg.Seeds, tls: cfg.TLS, resolver: cmp.Or(cfg.Resolver, dns.System), log: cfg.Logger, zone: cfg.Zone,
 		id: rand.Text(), name: cfg.Name, version: cfg.Version, rejections: cfg.Rejections, files: cfg.Files, routes: make(map[string]*route),
-		data: make(map[string]*dataConn), control: make(map[string]*grpc.ClientConn), tried: make(map[string]uint64),
+		data: make(map[rpc.Target]*dataConn), control: make(map[rpc.Target]*grpc.ClientConn), tried: make(map[string]uint64),
 	}
 	p.options = append(dialOptions(cfg.TLS.Dialer(p.connect)), p.identify()...)
 	if p.log == nil {
@@ -109,18 +110,18 @@ func New(cfg Config) (*Pool, error) {
 	return p, nil
 }
 
-// Data returns the Data client for a broker's address. Its signature matches gateway.Config.Data.
-func (p *Pool) Data(_, address string) (pb.DataClient, error) {
-	c, err := p.dataConn(address)
+// Data returns the Data client for one broker. Its signature matches gateway.Config.Data.
+func (p *Pool) Data(node, address string) (pb.DataClient, error) {
+	c, err := p.dataConn(rpc.Target{Node: node, Address: address})
 	if err != nil {
 		return nil, err
 	}
 	return c.client, nil
 }
 
-func (p *Pool) dataConn(address string) (*dataConn, error) {
+func (p *Pool) dataConn(to rpc.Target) (*dataConn, error) {
 	const op = "brokers.Data"
-	if address == "" {
+	if to.Address == "" {
 		return nil, stream.Errorf(stream.Unavailable, op, "the broker has no address yet")
 	}
 	p.mu.Lock()
@@ -128,47 +129,48 @@ func (p *Pool) dataConn(address string) (*dataConn, error) {
 	if p.closed {
 		return nil, stream.Errorf(stream.Unavailable, op, "closed")
 	}
-	c := p.data[address]
+	c := p.data[to]
 	if c == nil {
 		var err error
-		if c, err = p.dialData(address); err != nil {
+		if c, err = p.dialData(to); err != nil {
 			return nil, err
 		}
-		p.data[address] = c
+		p.data[to] = c
 	}
 	return c, nil
 }
 
-// Node returns the Cluster client for a broker's address. Its signature matches gateway.Config.Node.
-func (p *Pool) Node(_, address string) (pb.ClusterClient, error) {
-	conn, err := p.controlConn(address)
+// Node returns the Cluster client for one broker. Its signature matches gateway.Config.Node.
+func (p *Pool) Node(node, address string) (pb.ClusterClient, error) {
+	conn, err := p.controlConn(rpc.Target{Node: node, Address: address})
 	return pb.NewClusterClient(conn), err
 }
 
+func anyBrokerAt(address string) rpc.Target { return rpc.Target{Node: rpc.AnyNode, Address: address} }
+
 // controlConn returns a separate connection for metadata and commands, so that records cannot delay
 // them.
-func (p *Pool) controlConn(address string) (*grpc.ClientConn, error) {
+func (p *Pool) controlConn(to rpc.Target) (*grpc.ClientConn, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
 		return nil, stream.Errorf(stream.Unavailable, "brokers.control", "closed")
 	}
-	c := p.control[address]
+	c := p.control[to]
 	if c == nil {
 		var err error
-		if c, err = p.dial(address); err != nil {
+		if c, err = p.dial(to); err != nil {
 			return nil, err
 		}
-		p.control[address] = c
+		p.control[to] = c
 	}
 	return c, nil
 }
 
-func (p *Pool) dial(address string, more ...grpc.DialOption) (*grpc.ClientConn, error) {
-	// With passthrough, each dial resolves the name again.
-	c, err := grpc.NewClient("passthrough:///"+address, append(slices.Clip(p.options), more...)...)
+func (p *Pool) dial(to rpc.Target, more ...grpc.DialOption) (*grpc.ClientConn, error) {
+	c, err := rpc.NewClient(to, append(slices.Clip(p.options), more...)...)
 	if err != nil {
-		return nil, stream.Errorf(stream.Invalid, "brokers.dial", "%s: %w", address, err)
+		return nil, stream.Errorf(stream.Invalid, "brokers.dial", "%s: %w", to.Address, err)
 	}
 	return c, nil
 }
@@ -191,23 +193,28 @@ func (p *Pool) learn(list []*pb.Broker) {
 			bad = append(bad, b.GrpcAddress)
 		}
 	}
+	isListed := func(to rpc.Target) bool {
+		return slices.ContainsFunc(list, func(b *pb.Broker) bool {
+			return b.GrpcAddress == to.Address && b.State != pb.BrokerState_BROKER_STATE_GONE && (to.Node == rpc.AnyNode || to.Node == b.NodeId)
+		})
+	}
 	var dropped []*grpc.ClientConn
 	p.mu.Lock()
 	p.members = append(good, bad...)
 	p.updateRoutesLocked(known)
-	for address, c := range p.data {
-		if known[address] == nil {
+	for to, c := range p.data {
+		if !isListed(to) {
 			dropped = append(dropped, c.all...)
-			delete(p.data, address)
+			delete(p.data, to)
 		}
 	}
-	for address, c := range p.control {
+	for to, c := range p.control {
 		// Keep the connection of the current watch. Its address may come from a seed, and
 		// the metadata may have another address for the same broker.
-		if known[address] == nil && address != p.current {
+		if !isListed(to) && to != anyBrokerAt(p.current) {
 			dropped = append(dropped, c)
-			delete(p.control, address)
-			delete(p.tried, address)
+			delete(p.control, to)
+			delete(p.tried, to.Address)
 		}
 	}
 	p.mu.Unlock()

@@ -12,6 +12,7 @@ import (
 
 	"shardstream/internal/mtls"
 	"shardstream/internal/netpath"
+	"shardstream/internal/rpc"
 	"shardstream/internal/tcp"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -21,7 +22,7 @@ import (
 // tell the difference, so permissions and the deduplication of retries work the same way on both.
 type route struct {
 	address string
-	stop    context.CancelFunc // ends its goroutines
+	stop    context.CancelFunc // ends its goroutines; Pool.mu protects it
 	prompt  atomic.Int64       // see promptReports
 
 	mu      sync.Mutex
@@ -96,6 +97,16 @@ func (p *Pool) routeTo(address string) *route {
 	return p.routes[address]
 }
 
+// brokerAt returns the broker to which the route for an address leads.
+func (p *Pool) brokerAt(address string) rpc.Target {
+	r := p.routeTo(address)
+	if r == nil {
+		return anyBrokerAt(address)
+	}
+	b, _, _ := r.state()
+	return rpc.Target{Node: b.NodeId, Address: address}
+}
+
 func (p *Pool) isRelayed(address string) bool {
 	r := p.routeTo(address)
 	if r == nil {
@@ -136,7 +147,7 @@ func (p *Pool) through(via string) mtls.DialFunc {
 		return tcp.Dial
 	}
 	return func(ctx context.Context, address string) (net.Conn, error) {
-		relay, err := p.dialPath(via, "")
+		relay, err := p.dialPath(p.brokerAt(via), "")
 		if err != nil {
 			return nil, err
 		}
@@ -145,8 +156,8 @@ func (p *Pool) through(via string) mtls.DialFunc {
 }
 
 // dialPath returns a new connection that takes one path, whatever the route is.
-func (p *Pool) dialPath(address, via string) (*grpc.ClientConn, error) {
-	return p.dial(address, grpc.WithContextDialer(p.tls.Dialer(p.through(via))))
+func (p *Pool) dialPath(to rpc.Target, via string) (*grpc.ClientConn, error) {
+	return p.dial(to, grpc.WithContextDialer(p.tls.Dialer(p.through(via))))
 }
 
 // updateRoutesLocked keeps a route with a pathfinder for each of the brokers, which are by address.
@@ -161,18 +172,28 @@ func (p *Pool) updateRoutesLocked(brokers map[string]*pb.Broker) {
 		return
 	}
 	for address, b := range brokers {
-		if r := p.routes[address]; r != nil {
-			r.mu.Lock()
-			r.broker = b
-			r.mu.Unlock()
-			continue
+		r := p.routes[address]
+		if r == nil {
+			r = &route{address: address, stop: func() {}, sockets: make(map[*routedConn]struct{})}
+			p.routes[address] = r
 		}
-		ctx, stop := context.WithCancel(context.Background())
-		r := &route{address: address, stop: stop, broker: b, sockets: make(map[*routedConn]struct{})}
-		p.routes[address] = r
-		p.running.Go(func() { (&pathfinder{pool: p, route: r}).run(ctx) })
-		p.running.Go(func() { p.watchForBlackHole(ctx, r) })
+		r.mu.Lock()
+		previous := r.broker
+		r.broker = b
+		r.mu.Unlock()
+		if previous == nil || previous.NodeId != b.NodeId {
+			p.restartProbesLocked(r, rpc.Target{Node: b.NodeId, Address: address})
+		}
 	}
+}
+
+// restartProbesLocked starts a route's goroutines, and stops those for the broker that had the address before.
+func (p *Pool) restartProbesLocked(r *route, to rpc.Target) {
+	r.stop()
+	ctx, stop := context.WithCancel(context.Background())
+	r.stop = stop
+	p.running.Go(func() { (&pathfinder{pool: p, route: r, target: to}).run(ctx) })
+	p.running.Go(func() { p.watchForBlackHole(ctx, r, to) })
 }
 
 func (p *Pool) allRoutes() []*route {

@@ -17,6 +17,7 @@ import (
 	"shardstream/cmd/internal/connect"
 	"shardstream/gateway/kms"
 	"shardstream/internal/mtls"
+	"shardstream/internal/rpc"
 	"shardstream/internal/shardread"
 	"shardstream/internal/text"
 	"shardstream/metadata"
@@ -182,7 +183,7 @@ type salvager struct {
 // read writes the intact records of a copy. It fails unless these are all.
 func (s *salvager) read(ctx context.Context, l health.LastCopy) error {
 	address := s.view.Meta.Broker(l.Node).GetGrpcAddress()
-	conn, err := admin.Dial(s.view.TLS, address, admin.MaxSilence)
+	conn, err := admin.DialTarget(s.view.TLS, rpc.Target{Node: l.Node, Address: address}, admin.MaxSilence)
 	if err != nil {
 		return err
 	}

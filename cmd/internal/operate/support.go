@@ -23,6 +23,7 @@ import (
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/mtls"
+	"shardstream/internal/rpc"
 	"shardstream/internal/text"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -118,7 +119,7 @@ func (c *SupportBundleCmd) addCluster(ctx context.Context, b *support.Bundle, id
 	if err != nil {
 		b.Add("metadata.json, status.txt, status.json", nil, err)
 		for _, address := range c.Broker { // a broker that waits for its cluster still has a log
-			brokers = append(brokers, brokerProcess(id, address, address))
+			brokers = append(brokers, brokerProcess(id, rpc.AnyNode, address))
 		}
 		return brokers
 	}
@@ -155,9 +156,9 @@ func (c *SupportBundleCmd) addCluster(ctx context.Context, b *support.Bundle, id
 	return brokers
 }
 
-func brokerProcess(id *mtls.Identity, name, address string) support.Process {
+func brokerProcess(id *mtls.Identity, node, address string) support.Process {
 	collect := func(ctx context.Context, part support.Part, d time.Duration) ([]byte, error) {
-		conn, err := admin.Dial(id, address, admin.MaxSilence)
+		conn, err := admin.DialTarget(id, rpc.Target{Node: node, Address: address}, admin.MaxSilence)
 		if err != nil {
 			return nil, err
 		}
@@ -170,7 +171,7 @@ func brokerProcess(id *mtls.Identity, name, address string) support.Process {
 		}
 		return answer.Gzip, nil
 	}
-	return support.Process{Dir: support.Dir("brokers", name), Collect: collect}
+	return support.Process{Dir: support.Dir("brokers", cmp.Or(node, address)), Collect: collect}
 }
 
 func (c *SupportBundleCmd) gateways(ctx context.Context) (list []support.Process, err error) {

@@ -257,6 +257,15 @@ func (f *newFile) WriteAt(frame []byte, pos int64) (int, error) {
 	return n, err
 }
 
+// roundTrips estimates how many consecutive requests to the disk make a frame durable. If the frame reaches unwritten
+// blocks, the file system also writes its own journal, and then a commit record.
+func roundTrips(file vfs.File, frameBytes int) int {
+	if _, isNew := file.(*newFile); isNew && frameBytes > zeroAhead/4 {
+		return 3
+	}
+	return 1
+}
+
 // standbysWanted is the number of standby files to keep: one for the next roll, and
 // one for a full disk.
 const standbysWanted = 2

@@ -199,7 +199,7 @@ func (l *Log) readSegment(options readOptions, key stream.ReplicaKey, s segment,
 		return nil, l.openCorruption(key, s, err), onlyShortage(err)
 	}
 	defer l.cache.release(f)
-	sc := newScanner(l.io.File(f.file, options.class), key, s)
+	sc := newScanner(l.io.FileOf(uint64(key.Shard.Stream), f.file, options.class), key, s)
 	if options.class == iosched.Replay { // many readers share a busy disk, and each must get something before its timeout
 		maxBytes = min(maxBytes, 2*l.io.Window())
 	}

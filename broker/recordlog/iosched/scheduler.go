@@ -48,6 +48,8 @@ type Scheduler struct {
 type request struct {
 	class    Class
 	cost     int
+	owner uint64
+	round int // each owner has one request in a round of its class
 	since    time.Time     // when it began to wait, and then when it was admitted
 	admitted chan struct{} // closed when it may run
 }
@@ -58,8 +60,10 @@ func New(isUrgent func() bool) *Scheduler {
 }
 
 // Admit waits until an operation of about one Slice may run. The caller must call done when the operation has ended.
-func (s *Scheduler) Admit(class Class, bytes int) (done func()) {
-	r := &request{class: class, cost: max(bytes, minCost), since: time.Now(), admitted: make(chan struct{})}
+func (s *Scheduler) Admit(class Class, bytes int) (done func()) { return s.admit(class, 0, bytes) }
+
+func (s *Scheduler) admit(class Class, owner uint64, bytes int) (done func()) {
+	r := &request{class: class, owner: owner, cost: max(bytes, minCost), since: time.Now(), admitted: make(chan struct{})}
 	done = func() { s.finish(r) }
 	if s.enqueue(r, class == Flush && s.isUrgent()) {
 		return done
@@ -82,12 +86,29 @@ func (s *Scheduler) Admit(class Class, bytes int) (done func()) {
 func (s *Scheduler) enqueue(r *request, isUrgent bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.waiting[r.class] = append(s.waiting[r.class], r)
+	s.waiting[r.class] = insertInTurn(s.waiting[r.class], r)
 	for isUrgent && len(s.waiting[r.class]) > 0 {
 		s.startLocked(r.class)
 	}
 	s.dispatchLocked()
 	return len(s.waiting[r.class]) == 0
+}
+
+// insertInTurn puts a request at the end of the first later round that has none of its owner's requests.
+func insertInTurn(queue []*request, r *request) []*request {
+	if len(queue) > 0 {
+		r.round = queue[0].round + 1 // owners that keep returning must not hold the current round open
+	}
+	at := 0
+	for i, other := range queue {
+		if other.owner == r.owner {
+			r.round = other.round + 1
+		}
+		if other.round <= r.round {
+			at = i + 1
+		}
+	}
+	return slices.Insert(queue, at, r)
 }
 
 func (s *Scheduler) finish(r *request) {
@@ -178,10 +199,15 @@ func (s *Scheduler) BeginJournalWrite() {
 	s.window.beginWrite(s.inFlightLocked())
 }
 
-// EndJournalWrite reports how long that write took to become durable.
-func (s *Scheduler) EndJournalWrite(took time.Duration) {
+// EndJournalWrite reports that write's size, and how long it took to become durable.
+func (s *Scheduler) EndJournalWrite(bytes int, took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.window.endWrite(took)
+	for _, r := range s.running {
+		if r.class == Repair { // a follower's catch-up is part of the write
+			bytes -= r.cost
+		}
+	}
+	s.window.endWrite(took, max(bytes, 0))
 	s.dispatchLocked()
 }

@@ -70,7 +70,7 @@ func runLoad(v *volume, callers [classes]int) (p99 time.Duration, shares [classe
 			at := time.Now()
 			v.transfer(pageSize)
 			times = append(times, time.Since(at))
-			s.EndJournalWrite(time.Since(at))
+			s.EndJournalWrite(pageSize, time.Since(at))
 		}
 		return times
 	}
@@ -145,7 +145,7 @@ func TestIdleJournalLeavesTheWholeDisk(t *testing.T) {
 		s.Admit(Replay, minWindow)
 		for range 10 {
 			s.BeginJournalWrite()
-			s.EndJournalWrite(time.Second)
+			s.EndJournalWrite(pageSize, time.Second)
 		}
 		busy := s.Window()
 		time.Sleep(2 * idleAfter)
@@ -153,4 +153,32 @@ func TestIdleJournalLeavesTheWholeDisk(t *testing.T) {
 			t.Errorf("the window is %d beside slow writes, and %d without writes", busy, s.Window())
 		}
 	})
+}
+
+func TestLargePutsDoNotShrinkTheWindow(t *testing.T) {
+	s := New(never)
+	s.BeginJournalWrite()
+	s.EndJournalWrite(pageSize, time.Millisecond)
+	s.Admit(Replay, initialWindow/2)
+	s.BeginJournalWrite()
+	s.EndJournalWrite(1500_000, 15*time.Millisecond) // both at 125 MB/s
+	if s.Window() <= initialWindow {
+		t.Errorf("the window is %d", s.Window())
+	}
+}
+
+func TestOwnersTakeTurns(t *testing.T) {
+	var queue []*request
+	for _, owner := range append(make([]uint64, 100), 1, 2) {
+		queue = insertInTurn(queue, &request{owner: owner})
+	}
+	var turns [3]int
+	for range 300 {
+		owner := queue[0].owner
+		turns[owner]++
+		queue = insertInTurn(queue[1:], &request{owner: owner})
+	}
+	if slices.Min(turns[:]) < 60 {
+		t.Errorf("owners with 100, 1 and 1 callers get %v turns", turns)
+	}
 }

@@ -1,6 +1,9 @@
 package iosched
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 const (
 	// The window's bounds are in bytes. The smallest window takes 1 ms of a volume with 125 MB/s.
@@ -45,16 +48,20 @@ func (w *window) beginWrite(inFlight int) {
 
 func (w *window) noteInFlight(bytes int) { w.peak = max(w.peak, bytes) }
 
-func (w *window) endWrite(took time.Duration) {
-	target := w.baseline + min(max(w.baseline, minDelay), maxDelay)
+// endWrite adapts the window to a journal write, which had liveBytes beside any catch-up.
+func (w *window) endWrite(took time.Duration, liveBytes int) {
+	allowed := min(max(w.baseline, minDelay), maxDelay)
 	if w.peak == 0 {
-		w.baseline += (min(took, 4*target) - w.baseline) / 4 // one stall must not raise it far
+		w.baseline = cmp.Or(w.baseline, min(took, maxDelay))
+		w.baseline += (min(took, 4*(w.baseline+allowed)) - w.baseline) / 4 // one stall must not raise it far
 		w.pauseAt, w.pausedUntil = time.Time{}, time.Time{}
 		return
 	}
+	// A large write is slow by itself, so background I/O accounts only for its share of the bytes.
+	delay := (took - w.baseline).Seconds() * float64(w.peak) / float64(w.peak+liveBytes)
 	switch {
-	case took > target:
-		factor := max(0.9*target.Seconds()/took.Seconds(), 0.5)
+	case delay > allowed.Seconds():
+		factor := max(0.9*(w.baseline+allowed).Seconds()/(w.baseline.Seconds()+delay), 0.5)
 		w.size = max(int(float64(w.size)*factor), minWindow)
 	case w.peak >= w.size/5: // a window that is hardly used proves nothing
 		w.size = min(w.size+w.size/16, maxWindow)

@@ -281,6 +281,7 @@ func (l *Log) Close() error {
 		l.logOffsets()
 		l.journal.close()
 		l.writer.Wait()
+		l.io.JournalClosed()
 		l.journal.noteLastEnd()
 		l.cache.closeIdle() // unlike closeAll, it keeps the indexes for FinalCheckpoint
 		l.cache.closeAll()

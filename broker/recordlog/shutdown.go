@@ -36,6 +36,11 @@ func (l *Log) FinalCheckpoint(ctx context.Context) error {
 	if err := l.flushAll(ctx, first); err != nil {
 		return err
 	}
+	if !l.cfg.Replicated { // no other node could repair a segment
+		if err := verifySegments(ctx, ranges); err != nil {
+			return err
+		}
+	}
 	if err := l.saveUnverified(ranges); err != nil {
 		return err
 	}
@@ -76,6 +81,16 @@ func (l *Log) checkJournalIsRedundant(ranges []replicaRange) error {
 		}
 	}
 	return nil
+}
+
+// verifySegments returns an error unless the ranges are intact in their segments.
+func verifySegments(ctx context.Context, ranges []replicaRange) error {
+	return inParallel(parallelSyncs, ranges, func(o replicaRange) error {
+		if bad, _, ok := o.replica.probe(ctx.Done(), o.OffsetRange); !ok || len(bad) > 0 {
+			return fmt.Errorf("can't verify the newest records of replica %s", o.replica.key)
+		}
+		return nil
+	})
 }
 
 func (r *Replica) hasReadProblems() bool {

@@ -141,6 +141,7 @@ func TestFinalCheckpointKeepsAJournalThatRepairsSegments(t *testing.T) {
 			must(t, err)
 			must(t, f.Truncate(pageSize), f.Close())
 		},
+		"silently corrupt": func(j *journaled, segment string) { j.flipIn(t, segment, j.batches[0][0]) },
 		"corrupt": func(j *journaled, segment string) {
 			j.flipIn(t, segment, j.batches[0][0])
 			j.scrub(nil)

@@ -110,7 +110,7 @@ func (r *Replica) recheck() (progress bool) {
 }
 
 func (r *Replica) recheckUnreadable(d unreadableRange) (ended bool) {
-	bad, _, ok := r.probe(d.OffsetRange)
+	bad, _, ok := r.probe(r.log.stop, d.OffsetRange)
 	if !ok {
 		return false
 	}
@@ -138,7 +138,7 @@ func (r *Replica) recheckCorruption(d Corruption) (reduced bool) {
 	r.mu.Lock()
 	gen := r.gen
 	r.mu.Unlock()
-	bad, good, ok := r.probe(d.Range)
+	bad, good, ok := r.probe(r.log.stop, d.Range)
 	r.mu.Lock()
 	i := slices.Index(r.corruption, d)
 	if !ok || len(good) == 0 || i < 0 || r.gen != gen {
@@ -164,10 +164,10 @@ func (r *Replica) recheckCorruption(d Corruption) (reduced bool) {
 
 // probe reads a range from the segments, and returns the parts that fail and the parts that verify.
 // It returns false if the result says nothing, for example because a cut has come between.
-func (r *Replica) probe(o stream.OffsetRange) (bad []Corruption, good []stream.OffsetRange, ok bool) {
+func (r *Replica) probe(stop <-chan struct{}, o stream.OffsetRange) (bad []Corruption, good []stream.OffsetRange, ok bool) {
 	for {
 		select {
-		case <-r.log.stop:
+		case <-stop:
 			return nil, nil, false
 		default:
 		}

@@ -79,7 +79,7 @@ func (l *Log) verifyNewest() {
 
 func (r *Replica) verifyRange(o stream.OffsetRange) {
 	for range verifyAttempts {
-		if bad, _, ok := r.probe(o); ok {
+		if bad, _, ok := r.probe(r.log.stop, o); ok {
 			r.log.foundCorruption(r, bad)
 			return
 		}

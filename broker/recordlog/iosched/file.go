@@ -6,13 +6,15 @@ import "shardstream/broker/recordlog/vfs"
 func (s *Scheduler) File(f vfs.File, class Class) vfs.File { return s.FileOf(0, f, class) }
 
 // FileOf is like File. Within a class, owners take turns, however many callers each has.
-func (s *Scheduler) FileOf(owner uint64, f vfs.File, class Class) vfs.File { return file{f, s, class, owner} }
+func (s *Scheduler) FileOf(owner uint64, f vfs.File, class Class) vfs.File {
+	return file{f, s, class, owner}
+}
 
 type file struct {
 	vfs.File
 	scheduler *Scheduler
 	class     Class
-	owner uint64
+	owner     uint64
 }
 
 func (f file) ReadAt(b []byte, pos int64) (int, error)  { return f.inSlices(f.File.ReadAt, b, pos) }

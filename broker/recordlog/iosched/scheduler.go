@@ -48,8 +48,8 @@ type Scheduler struct {
 type request struct {
 	class    Class
 	cost     int
-	owner uint64
-	round int // each owner has one request in a round of its class
+	owner    uint64
+	round    int           // each owner has one request in a round of its class
 	since    time.Time     // when it began to wait, and then when it was admitted
 	admitted chan struct{} // closed when it may run
 }
@@ -190,6 +190,13 @@ func (s *Scheduler) Waited() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.waited
+}
+
+// JournalClosed reports that no more journal writes follow, so other I/O may use the whole disk.
+func (s *Scheduler) JournalClosed() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.window = window{}
 }
 
 // BeginJournalWrite reports that the journal starts a write. Its writes must not overlap.

@@ -17,6 +17,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"shardstream/test/chaos/powerfs"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 )
@@ -31,6 +32,8 @@ type installation struct {
 	clients
 	nodes nodes
 	table *tabwriter.Writer
+
+	faultyDisk *powerfs.Mount // set by useFaultyDisk
 }
 
 func TestScenarios(t *testing.T) {
@@ -56,6 +59,7 @@ func TestScenarios(t *testing.T) {
 		{name: "scale up", play: in.scaleUp},
 		{name: "scale down", play: in.scaleDown},
 		{name: "scale up and roll back", play: in.scaleBack},
+		{name: "rollout with a slow broker", before: in.useFaultyDisk, play: in.updateWithSlowBroker},
 		{name: "lost volume", play: in.loseVolume},
 		{name: "two lost volumes", play: in.loseTwoVolumes, outage: true},
 		{name: "backup, lose all volumes, restore", play: in.restore},

@@ -11,6 +11,9 @@ ip route add 10.96.0.0/16 dev br0
 for n in 1 2 3; do ip route add 10.91.$n.0/24 via 10.90.0.1$n; done
 printf 'nameserver 10.90.0.1\nsearch cluster.local\noptions ndots:5\n' >resolv.conf
 mount --bind resolv.conf /etc/resolv.conf
+# Running nodes see the file systems that the test mounts below this directory.
+mkdir mounts
+mount --bind --make-shared mounts mounts
 
 openssl genrsa -out accounts.key 2048
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout api.key -out api.crt \

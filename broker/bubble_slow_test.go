@@ -166,7 +166,7 @@ func TestBubbleSlowSyncsFollowTheLeader(t *testing.T) {
 				epochs := countShards(c.state()).epochs
 				loadLeader(70)
 				elections := countShards(c.state()).epochs - epochs
-				inSync := c.state().Shard(l.stream.Id, 0).InSync // in other shards, the loaded broker can be too slow a follower to rejoin
+				inSync := c.state().Shard(l.stream.Id, 0).InSync // in other shards, the loaded broker can be barred after a stall
 				if elections > 0 || c.slowVerdicts() > 2 || len(inSync) < 3 || !isReported() {
 					c.t.Errorf("%d late elections and %d verdicts; status: %v", elections, c.slowVerdicts(), health.Examine(c.view()).Findings)
 				}

@@ -88,19 +88,26 @@ func (r *Replica) isCatchingUp(c *cursor, now time.Duration) bool {
 
 // pace measures again and again how long a follower takes to reach the end of the leader's log.
 type pace struct {
-	end    stream.Offset // of the leader's log, when the running measurement began
-	since  time.Duration
-	isKept bool // neither the last measurement nor the running one has taken lagLimit
+	end      stream.Offset // of the leader's log, when the running measurement began
+	since    time.Duration
+	isKept   bool          // neither the last measurement nor the running one has taken lagLimit
+	missedAt time.Duration // the last time at which isKept was false
 }
 
 func (p *pace) measure(durable, end stream.Offset, now time.Duration) {
+	if !p.isKept {
+		p.missedAt = now
+	}
 	inTime := now-p.since < lagLimit
 	if durable >= p.end {
-		*p = pace{end: end, since: now, isKept: inTime}
+		p.end, p.since, p.isKept = end, now, inTime
 	} else if !inTime {
 		p.isKept = false
 	}
 }
+
+// steadyAfter is the time after which a follower that keeps pace is not expected to come any closer by itself.
+const steadyAfter = 10 * time.Second
 
 // ticksToAwait returns how long the high watermark should wait for a follower, so that it can join. It returns 0 if the
 // follower is too far behind.
@@ -110,6 +117,8 @@ func (r *Replica) ticksToAwait(c *cursor, now time.Duration) int {
 		return int(lagLimit / TickEvery)
 	case c.durable >= r.lead.tickedHW:
 		return awaitTicks
+	case r.isCaughtUp(c, now) && now-max(c.pace.missedAt, c.handshakeAt) >= steadyAfter:
+		return int(lagLimit / TickEvery)
 	}
 	return 0
 }

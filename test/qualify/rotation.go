@@ -12,6 +12,7 @@ type slice struct {
 func rotation() []slice {
 	return []slice{
 		{"chaos", []suite{chaosSuite("all"), chaosSuite("two")}},
+		{"healing", []suite{healingSuite("all"), healingSuite("two")}},
 		{"links", linkSuites()},
 		{"clients", clientSuites()},
 		{"hosts", []suite{part("test-outside", "hosts", time.Hour).withMarkdown()}},
@@ -33,8 +34,17 @@ func rotation() []slice {
 func chaosSuite(mode string) suite {
 	return suite{
 		name: "chaos-" + mode, limit: 160 * time.Minute, proof: episodePassed,
-		list: chaosProgram + " --nemesis list", steps: matches(`^([a-z0-9-]+) `),
+		list: chaosProgram + " --nemesis list | grep -v ^lasting-", steps: matches(`^([a-z0-9-]+) `),
 		command: "make test-long ONLY=chaos ACKNOWLEDGE=" + mode + ` CHAOS="--once --length 20 --nemesis $1 --seed $SEED --report $LOG.html"`,
+	}
+}
+
+// healingSuite has the nemeses whose fault lasts. Leaders must stay for longer than the longest cool-down of a slow broker.
+func healingSuite(mode string) suite {
+	return suite{
+		name: "healing-" + mode, limit: 90 * time.Minute, proof: episodePassed,
+		list: chaosProgram + " --nemesis list", steps: matches(`^(lasting-[a-z-]+) `),
+		command: "make test-long ONLY=chaos ACKNOWLEDGE=" + mode + ` CHAOS="--once --length 90 --nemesis $1 --seed $SEED --report $LOG.html"`,
 	}
 }
 

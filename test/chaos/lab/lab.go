@@ -323,6 +323,11 @@ func (l *Lab) Consumers(ctx context.Context, command string, args ...string) (st
 
 func (l *Lab) Status(ctx context.Context) (cluster.Status, error) { return l.nodes.Status(ctx) }
 
+// Shards returns the shards of a stream, as `stream describe` shows them.
+func (l *Lab) Shards(ctx context.Context, stream string) ([]cluster.Shard, error) {
+	return l.nodes.Shards(ctx, stream)
+}
+
 // Leaders returns the leader's node for each shard of a stream.
 func (l *Lab) Leaders(ctx context.Context, stream string) (map[string]string, error) {
 	shards, err := l.nodes.Shards(ctx, stream)

@@ -25,6 +25,9 @@ import (
 	"shardstream/test/harness/verdict"
 )
 
+// DefaultHealing is the default of Config.Healing.
+const DefaultHealing = 90 * time.Second
+
 type Config struct {
 	Dir     string // gets one directory per episode, kept only after a failure or a long stall
 	Program string // the binary to test
@@ -35,7 +38,7 @@ type Config struct {
 	Shards  int32
 	Writers int
 	Length  time.Duration  // how long the nemesis causes faults
-	Healing time.Duration  // how long the cluster may take to become healthy afterwards; default 90 s
+	Healing time.Duration  // how long the cluster may take to become healthy afterwards
 	Probe   time.Duration  // see load.Config
 	Tell    func(string)   // gets a line for each event; may be nil
 	Rules   *verdict.Rules // nil: alerts are not checked
@@ -117,7 +120,8 @@ const stream = "chaos"
 // Episode runs one nemesis. It returns an error if the episode could not run.
 func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, error) {
 	started := time.Now()
-	cfg.Shards, cfg.Healing = cmp.Or(n.Shards, cfg.Shards), cmp.Or(cfg.Healing, 90*time.Second)
+	cfg.Shards, cfg.Healing = cmp.Or(n.Shards, cfg.Shards), cmp.Or(cfg.Healing, DefaultHealing)
+	cfg.Brokers = cmp.Or(n.Brokers, cfg.Brokers)
 	style, settings := drawStyle(cfg, n, seed), drawSettings(cfg, n, seed)
 	r := &Result{Nemesis: n.Name, What: n.What, Seed: seed, Load: style.String(), Settings: settings.String(), TLS: "off"}
 	dir := filepath.Join(cfg.Dir, fmt.Sprintf("%s-%d", n.Name, seed))
@@ -286,6 +290,7 @@ func (w *World) strike(ctx context.Context, cfg Config, n Nemesis, r *Result) {
 	wait.For(over, time.Second) // the time line begins with a second without faults
 	for w.aim(over); over.Err() == nil; w.aim(over) {
 		if err := n.Strike(over, w); err != nil {
+			w.Events.Add("failed", err.Error())
 			r.Problems = append(r.Problems, fmt.Sprintf("%s could not be healed: %v", n.Name, err))
 			return
 		}

@@ -23,7 +23,8 @@ type Nemesis struct {
 	Name string
 	What string // description in one line
 	// Strike causes the fault once and heals it before it returns, even if ctx ends. It
-	// returns an error if something could not be healed.
+	// returns an error if something could not be healed. A strike that outlasts ctx is the last
+	// one, and may leave the healing of disks and links to the episode.
 	Strike func(ctx context.Context, w *World) error
 	Needs  Need
 	// Planned means that no process, disk or link of the cluster fails, so the calls of a mapping must not overlap.
@@ -34,6 +35,9 @@ type Nemesis struct {
 	Padding int
 	Args    []string
 	Shards  int32 // if set, it replaces Config.Shards
+	Brokers int   // if set, it replaces Config.Brokers
+	// Light makes the clients only put and read, at a low rate, so that many shards need little CPU time.
+	Light bool
 	// Names and LogPipes set the fields of lab.Config.
 	Names    lab.Names
 	LogPipes bool
@@ -221,7 +225,8 @@ func (w *World) startGateway(ctx context.Context, g *lab.Process) error {
 func Nemeses() []Nemesis {
 	all := slices.Concat(fileNemeses(), lagNemeses(), clockNemeses(), linkNemeses(), powerNemeses(), processNemeses(), networkNemeses(), diskNemeses(), lifeNemeses())
 	all = slices.Concat(all, grayNemeses(), hostNemeses(), mappingNemeses())
-	return append(all, together(without(slices.Concat(processNemeses(), powerNemeses(), diskNemeses()), "none"), networkNemeses()))
+	all = append(all, together(without(slices.Concat(processNemeses(), powerNemeses(), diskNemeses()), "none"), networkNemeses()))
+	return append(all, lastingNemeses()...)
 }
 
 func processNemeses() []Nemesis {

@@ -26,6 +26,9 @@ func drawStyle(cfg Config, n Nemesis, seed uint64) load.Style {
 	if n.Needs == Keys {
 		s.Encrypted, s.Quiet, s.KeysAway = true, true, true
 	}
+	if n.Light {
+		s.Quiet, s.Auto = true, false // an on-demand stream would choose its own number of shards
+	}
 	return s
 }
 
@@ -89,11 +92,20 @@ func labConfig(cfg Config, n Nemesis, seed uint64, dir string, style load.Style,
 	return c
 }
 
+// These values of load.Config apply with Nemesis.Light.
+const (
+	lightSlowdown = 20
+	lightProbe    = 4 * time.Second
+)
+
 // loadConfig describes the clients of an episode.
 func (w *World) loadConfig(n Nemesis, seed uint64, style load.Style) load.Config {
 	c := load.Config{
 		Stream: stream, Shards: w.cfg.Shards, HTTP: w.HTTP(30 * time.Second), Writers: w.cfg.Writers, Seed: seed,
 		Padding: n.Padding, Probe: w.cfg.Probe, Style: style, Observe: w.watcher.Observe,
+	}
+	if n.Light {
+		c.Slowdown, c.Probe = lightSlowdown, lightProbe
 	}
 	for i := range w.Gateways {
 		c.Endpoints = append(c.Endpoints, w.Endpoint(i))

@@ -46,7 +46,7 @@ type options struct {
 	leaders          string
 	saboteurs        string
 	before           string
-	probe            time.Duration
+	probe, healing   time.Duration
 	root             string // of the repository
 }
 
@@ -66,6 +66,7 @@ func command(args []string) int {
 	f.BoolVar(&o.once, "once", false, "run each nemesis once, whatever --hours is")
 	f.StringVar(&o.saboteurs, "saboteurs", "", "check that the run detects builds that lack one protection each: \"all\", or names separated by commas; \"list\" prints all")
 	f.DurationVar(&o.probe, "probe", 500*time.Millisecond, "time between two puts to each shard through each gateway, which measure how long shards accept no writes")
+	f.DurationVar(&o.healing, "healing", run.DefaultHealing, "time limit for the cluster to become healthy, and for each step of the nemeses lasting-*")
 	f.StringVar(&o.before, "before", "", "binary of the previous release, for nemeses that update the cluster")
 	f.BoolVar(&o.insecure, "insecure", false, "run without TLS between the nodes")
 	f.BoolVar(&o.queues, "queues", false, "add a queue and its workers")
@@ -149,7 +150,7 @@ func (o options) config() run.Config {
 	cfg := run.Config{
 		Dir: o.dir, Program: o.program, Before: o.before,
 		Brokers: o.brokers, Shards: int32(o.shards), Writers: o.writers,
-		Length: time.Duration(o.length * float64(time.Second)), Probe: o.probe,
+		Length: time.Duration(o.length * float64(time.Second)), Probe: o.probe, Healing: o.healing,
 		Insecure: o.insecure, Aim: o.aim, Acknowledge: o.acknowledge, Leaders: o.leaders,
 		Queues: o.queues, Leases: o.leases, Auto: o.auto, Mappings: o.mappings,
 	}

@@ -63,7 +63,10 @@ func (w *window) endWrite(took time.Duration, liveBytes int) {
 	case delay > allowed.Seconds():
 		factor := max(0.9*(w.baseline+allowed).Seconds()/(w.baseline.Seconds()+delay), 0.5)
 		w.size = max(int(float64(w.size)*factor), minWindow)
-	case w.peak >= w.size/5: // a window that is hardly used proves nothing
+	case w.peak < w.size/5: // a window that is hardly used proves nothing
+	case delay < allowed.Seconds()/2:
+		w.size = min(w.size+w.size/4, maxWindow)
+	default:
 		w.size = min(w.size+w.size/16, maxWindow)
 	}
 	w.pauseIfDue(took)

@@ -330,7 +330,7 @@ func (b *Broker) connectServices(running context.Context, incarnation uint64) {
 	b.cluster.meta, b.cluster.control, b.cluster.records, b.cluster.host = b.meta, b.control, b.records, b.host
 	b.cluster.syncs, b.cluster.placement = b.syncs, b.controller.Placement
 	b.cluster.finisher = &autoupgrade.Finisher{Control: b.control, Status: b.statusOf, Logger: b.logger}
-	b.cluster.incarnation, b.cluster.stalled = incarnation, b.watchdog.Stalled
+	b.cluster.incarnation, b.cluster.stalled = incarnation, b.watchdog.StalledRecently
 	if b.group != nil {
 		b.controller.Avoided = avoided.NewFinder(b.requestStatus)
 		b.cluster.answered = b.session.SinceResponse

@@ -5,7 +5,9 @@
 package avoided
 
 import (
+	"cmp"
 	"slices"
+	"time"
 
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -14,11 +16,33 @@ import (
 // maxLagBytes is the most that a leader has in flight to one follower.
 const maxLagBytes = 4 << 20
 
+// syncLimit is the fsync latency from which a disk can't serve puts. A batch can wait for two syncs, and a leader evicts
+// even a required replica after 2 s.
+const syncLimit = time.Second
+
 // A Set has the IDs of the followers that their leaders report as caught up, and as slow or barred. A nil Set is empty.
 type Set map[uint64]bool
 
-// Add adds the followers of the shards that a broker leads. It reads only fields that brokers of 1.3.0 report too.
-func (s Set) Add(leader *pb.NodeStatusResponse) {
+// Statuses has the status reports of brokers by node ID. A broker that has not responded is absent or nil.
+type Statuses map[string]*pb.NodeStatusResponse
+
+// NewSet returns the avoided replicas. A replica counts only if both its leader and its own broker have reported, because
+// the leader of an idle shard can't tell that a follower's disk hangs.
+func NewSet(statuses Statuses) Set {
+	s := Set{}
+	for _, leader := range statuses {
+		if IsSupportedBy(leader) {
+			s.addFollowers(leader, statuses)
+		}
+	}
+	return s
+}
+
+func canServePuts(broker *pb.NodeStatusResponse) bool {
+	return broker != nil && !broker.DiskStalled && !broker.DiskFull && time.Duration(broker.FsyncNs) < syncLimit
+}
+
+func (s Set) addFollowers(leader *pb.NodeStatusResponse, statuses Statuses) {
 	isSlow, fallsBehind := make(map[string]bool), make(map[string]bool)
 	for _, verdict := range leader.GetSlowVerdicts().GetBrokers() {
 		isSlow[verdict.NodeId] = true
@@ -29,7 +53,7 @@ func (s Set) Add(leader *pb.NodeStatusResponse) {
 	for _, r := range leader.GetReplicas() {
 		for _, f := range r.Followers {
 			isCaughtUp := f.Attached && !f.CatchingUp && f.RemainingBytes <= maxLagBytes && !fallsBehind[f.NodeId]
-			if isCaughtUp && (isSlow[f.NodeId] || f.BarredMs > 0) {
+			if isCaughtUp && (isSlow[f.NodeId] || f.BarredMs > 0) && canServePuts(statuses[f.NodeId]) {
 				s[f.ReplicaId] = true
 			}
 		}
@@ -46,6 +70,8 @@ func (s Set) IsBehind(shard *pb.Shard, r *pb.Replica) bool {
 	return !slices.Contains(shard.InSync, r.Id) && !s.Has(shard, r)
 }
 
-// IsSupportedAt reports whether a broker with this feature level adds an avoided replica to the in-sync set before a member
-// leaves, and lists its shard as troubled. An older broker adds the replica only when a member stalls or is down.
-func IsSupportedAt(featureLevel uint32) bool { return featureLevel >= 15 }
+// IsSupportedBy reports whether a leader limits the lag of an avoided replica, and adds the replica to the in-sync set before
+// a member leaves. An older broker adds the replica only when a member stalls or is down.
+func IsSupportedBy(leader *pb.NodeStatusResponse) bool {
+	return cmp.Or(leader.GetFeatureLevel(), leader.GetHiddenFeatureLevel()) >= 15
+}

@@ -22,7 +22,7 @@ const (
 // A StatusFunc requests the status of a broker.
 type StatusFunc func(ctx context.Context, node string, req *pb.NodeStatusRequest) (*pb.NodeStatusResponse, error)
 
-// A Finder asks the shard leaders for their avoided replicas. It is safe for concurrent use. A nil Finder finds none.
+// A Finder asks the brokers for the avoided replicas. It is safe for concurrent use. A nil Finder finds none.
 type Finder struct {
 	status StatusFunc
 
@@ -36,8 +36,8 @@ func NewFinder(status StatusFunc) *Finder {
 	return &Finder{status: status, lock: make(chan struct{}, 1)}
 }
 
-// Find returns the avoided replicas. The caller must not change the result. If a leader does not respond, its out-of-sync
-// followers count as behind. While all replicas on running brokers are in sync, Find sends no request.
+// Find returns the avoided replicas. The caller must not change the result. If a replica's leader or its own broker does
+// not respond, the replica counts as behind. While all replicas on running brokers are in sync, Find sends no request.
 func (f *Finder) Find(ctx context.Context, state *metadata.State) Set {
 	if f == nil {
 		return nil
@@ -47,40 +47,47 @@ func (f *Finder) Find(ctx context.Context, state *metadata.State) Set {
 	if time.Now().Before(f.expires) {
 		return f.found
 	}
-	found, lifetime := Set{}, cacheFor
-	for _, status := range f.askLeaders(ctx, state) {
-		found.Add(status)
+	statuses, lifetime := f.ask(ctx, brokersToAsk(state)), cacheFor
+	for _, status := range statuses {
 		lifetime += time.Duration(len(status.GetReplicas())) * cachePerReplica
 	}
-	f.found, f.expires = found, time.Now().Add(lifetime)
-	return found
+	f.found, f.expires = NewSet(statuses), time.Now().Add(lifetime)
+	return f.found
 }
 
-// askLeaders returns nil in place of the status of a broker that has not responded.
-func (f *Finder) askLeaders(ctx context.Context, state *metadata.State) []*pb.NodeStatusResponse {
+func (f *Finder) ask(ctx context.Context, nodes map[string]bool) Statuses {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	nodes := leadersToAsk(state)
-	statuses := make([]*pb.NodeStatusResponse, len(nodes))
+	statuses := Statuses{}
+	var mu sync.Mutex // guards statuses
 	var requests sync.WaitGroup
-	for i, node := range nodes {
-		req := &pb.NodeStatusRequest{Replicas: true, OnlyTroubled: IsSupportedAt(state.Broker(node).GetFeatureLevel())}
-		requests.Go(func() { statuses[i], _ = f.status(ctx, node, req) })
+	for node := range nodes {
+		requests.Go(func() {
+			status, err := f.status(ctx, node, &pb.NodeStatusRequest{Replicas: true, OnlyTroubled: true})
+			if err != nil {
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			statuses[node] = status
+		})
 	}
 	requests.Wait()
 	return statuses
 }
 
-// leadersToAsk returns the brokers that lead a shard with an out-of-sync replica on a running broker.
-func leadersToAsk(state *metadata.State) (nodes []string) {
+// brokersToAsk returns the running brokers that have an out-of-sync replica, and the leaders of those replicas.
+func brokersToAsk(state *metadata.State) map[string]bool {
+	nodes := make(map[string]bool)
 	for _, s := range state.Streams() {
 		for _, shard := range state.Shards(s.Id) {
 			if len(shard.InSync) == len(shard.Replicas) || shard.Leader == 0 {
 				continue
 			}
-			couldJoin := func(r *pb.Replica) bool { return !slices.Contains(shard.InSync, r.Id) && state.MayJoin(r) }
-			if node := metadata.LeaderNode(shard); !slices.Contains(nodes, node) && slices.ContainsFunc(shard.Replicas, couldJoin) {
-				nodes = append(nodes, node)
+			for _, r := range shard.Replicas {
+				if !slices.Contains(shard.InSync, r.Id) && state.MayJoin(r) {
+					nodes[r.NodeId], nodes[metadata.LeaderNode(shard)] = true, true
+				}
 			}
 		}
 	}

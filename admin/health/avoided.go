@@ -1,7 +1,6 @@
 package health
 
 import (
-	"cmp"
 	"slices"
 
 	"shardstream/admin/avoided"
@@ -11,11 +10,11 @@ import (
 
 // avoidedReplicas returns the replicas that are caught up, but avoided.
 func (v *View) avoidedReplicas() avoided.Set {
-	set := avoided.Set{}
-	for _, n := range v.Nodes {
-		set.Add(n.Status)
+	statuses := avoided.Statuses{}
+	for node, n := range v.Nodes {
+		statuses[node] = n.Status
 	}
-	return set
+	return avoided.NewSet(statuses)
 }
 
 // IsAvoided reports whether a broker has a replica that is caught up, but avoided.
@@ -33,7 +32,7 @@ func (v *View) awaitsJoin(shard *pb.Shard, node string) bool {
 	if leader == nil || v.Meta.HasHole(shard) {
 		return false
 	}
-	if s := leader.Status; s != nil && !avoided.IsSupportedAt(cmp.Or(s.FeatureLevel, s.HiddenFeatureLevel)) {
+	if s := leader.Status; s != nil && !avoided.IsSupportedBy(s) {
 		return false // the replica joins only when the broker stops
 	}
 	isMember, others, joining := false, 0, 0

@@ -3,6 +3,7 @@ package health_test
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"shardstream/admin/health"
 	"shardstream/admin/health/healthtest"
@@ -34,6 +35,7 @@ func TestOnlyCaughtUpReplicasCountAsAvoided(t *testing.T) {
 		"slow":           {func(*status, *pb.FollowerStatus) {}, true},
 		"barred":         {func(s *status, f *pb.FollowerStatus) { s.SlowVerdicts, f.BarredMs = nil, 1 }, true},
 		"about to join":  {func(s *status, _ *pb.FollowerStatus) { s.SlowVerdicts = nil }, false},
+		"older leader":   {func(s *status, _ *pb.FollowerStatus) { s.FeatureLevel = 14 }, false},
 		"detached":       {func(_ *status, f *pb.FollowerStatus) { f.Attached = false }, false},
 		"catching up":    {func(_ *status, f *pb.FollowerStatus) { f.CatchingUp = true }, false},
 		"far behind":     {func(_ *status, f *pb.FollowerStatus) { f.RemainingBytes = 5 << 20 }, false},
@@ -46,6 +48,21 @@ func TestOnlyCaughtUpReplicasCountAsAvoided(t *testing.T) {
 		}
 		if drain := health.Drain(v, "node-2"); (drain.UnderWay == 0) != c.want {
 			t.Errorf("%s: the drain has %s", name, drain)
+		}
+	}
+}
+
+func TestReplicasOnFailingBrokersDoNotCountAsAvoided(t *testing.T) {
+	for name, status := range map[string]*pb.NodeStatusResponse{
+		"no response":  nil,
+		"stalled disk": {DiskStalled: true},
+		"full disk":    {DiskFull: true},
+		"long syncs":   {FsyncNs: int64(time.Second)},
+	} {
+		v, _ := withAvoidedReplica()
+		v.Nodes["node-3"].Status = status
+		if health.IsAvoided(v, "node-3") {
+			t.Errorf("%s: the replica counts as avoided", name)
 		}
 	}
 }

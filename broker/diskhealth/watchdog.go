@@ -19,6 +19,8 @@ const (
 	StallFatal = 10 * time.Second
 	// CheckEvery is the interval between two checks.
 	CheckEvery = 250 * time.Millisecond
+	// stallMemory covers the time from the end of one stalled call until the watchdog notices the next.
+	stallMemory = 3 * time.Second
 )
 
 // Watchdog measures how long calls to the disk take. A disk that hangs returns no error, so only
@@ -31,12 +33,17 @@ type Watchdog struct {
 	Fail       func(error)          // ends the process
 
 	isStalled   atomic.Bool
+	wasStalled  atomic.Bool // within stallMemory
+	lastStall   time.Time
 	lastCheck   time.Time
 	stalledTime time.Duration // how long the disk has hung, without pauses of this process
 }
 
 // Stalled reports whether the disk hangs now.
 func (w *Watchdog) Stalled() bool { return w.isStalled.Load() }
+
+// StalledRecently is like Stalled, but stays true between the calls to a disk on which every call stalls.
+func (w *Watchdog) StalledRecently() bool { return w.wasStalled.Load() }
 
 // Run checks the disk until ctx ends.
 func (w *Watchdog) Run(ctx context.Context) {
@@ -54,6 +61,10 @@ func (w *Watchdog) check(now time.Time) {
 	}
 	w.lastCheck = now
 	w.isStalled.Store(w.stalledTime > CheckEvery)
+	if w.Stalled() {
+		w.lastStall = now
+	}
+	w.wasStalled.Store(now.Sub(w.lastStall) < stallMemory)
 	if d > StallFatal && w.stalledTime > StallFatal-StallNoticed-2*CheckEvery {
 		w.Fail(stream.Errorf(stream.Internal, "broker.watchdog", "the disk has not responded for %s", d.Round(time.Second)))
 	}

@@ -46,3 +46,18 @@ func TestWatchdogIgnoresPausesOfTheProcess(t *testing.T) {
 		})
 	}
 }
+
+func TestWatchdogRemembersAStallUntilTheNextOne(t *testing.T) {
+	const syncTakes, recoversAt = 6 * time.Second, 18 * time.Second
+	var elapsed time.Duration
+	w := &Watchdog{StalledFor: func() time.Duration { return min(elapsed, recoversAt) % syncTakes }}
+	for ; elapsed <= recoversAt+stallMemory; elapsed += CheckEvery {
+		w.check(time.Unix(1000, 0).Add(elapsed))
+		if elapsed >= 2*StallNoticed && elapsed < recoversAt && !w.StalledRecently() {
+			t.Fatalf("the disk looks healthy after %s", elapsed)
+		}
+	}
+	if w.StalledRecently() {
+		t.Error("the disk looks stalled after it has recovered")
+	}
+}

@@ -80,6 +80,8 @@ type cursor struct {
 	barredUntil time.Duration
 	barredFor   time.Duration // length of the last bar
 	barredAt    time.Duration
+	// isBarStrict means that the follower earned its last bar although it had the longer stall limit of a required replica.
+	isBarStrict bool
 }
 
 type sent struct {

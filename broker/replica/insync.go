@@ -50,7 +50,12 @@ func (r *Replica) changeInSync() {
 	for _, c := range l.cursors {
 		// A member that was replaced is not barred: the set has its minimum size, and may need
 		// the replica again soon.
-		if added == 0 && slices.Contains(l.inSync.members, c.replica) && !slices.Contains(set, c.replica) && c.acked && c.eligible {
+		if added != 0 || !slices.Contains(l.inSync.members, c.replica) || slices.Contains(set, c.replica) || !c.eligible {
+			continue
+		}
+		// A required replica may stall for so long that a new handshake has reset acked.
+		if isStrict := r.isBarred(c, now) && r.isRequired(c, now); c.acked || isStrict {
+			c.isBarStrict = isStrict
 			c.bar(now)
 		}
 	}

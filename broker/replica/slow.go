@@ -52,13 +52,38 @@ func (r *Replica) isBarred(c *cursor, now time.Duration) bool {
 
 // isRequired reports whether a follower belongs in the in-sync set even if it slows down puts.
 func (r *Replica) isRequired(c *cursor, now time.Duration) bool {
-	return r.lastingMembersWithout(c) < r.view.MinInSync || r.completesMove(c, now)
+	isMember := slices.Contains(r.lead.inSync.members, c.replica)
+	running, lasting := r.membersWithout(c)
+	if !isMember && c.isBarStrict && now < c.barredUntil {
+		return running < r.view.MinInSync
+	}
+	if isMember && r.env.IsSlow(c.node) {
+		lasting += r.replacements(now)
+	}
+	return lasting < r.view.MinInSync || r.completesMove(c, now)
 }
 
-// lastingMembersWithout counts the other members of the in-sync set whose brokers are not down, stopping or in maintenance.
-func (r *Replica) lastingMembersWithout(c *cursor) (n int) {
+// membersWithout counts the other members of the in-sync set. A running member's broker is neither down nor stopping. A
+// lasting member's broker is not in maintenance either.
+func (r *Replica) membersWithout(c *cursor) (running, lasting int) {
 	for _, m := range r.view.Members {
-		if m.ID != c.replica && m.Eligible && !m.Maintenance && slices.Contains(r.lead.inSync.members, m.ID) {
+		if m.ID == c.replica || !m.Eligible || !slices.Contains(r.lead.inSync.members, m.ID) {
+			continue
+		}
+		running++
+		if !m.Maintenance {
+			lasting++
+		}
+	}
+	return running, lasting
+}
+
+// replacements counts the followers outside the in-sync set that could take the place of a slow member, even if they are barred.
+func (r *Replica) replacements(now time.Duration) (n int) {
+	for _, m := range r.view.Members {
+		c := r.lead.cursorOf(m.ID)
+		isOutside := c != nil && !slices.Contains(r.lead.inSync.members, m.ID)
+		if isOutside && !m.Maintenance && !r.env.IsSlow(c.node) && r.isCaughtUp(c, now) {
 			n++
 		}
 	}

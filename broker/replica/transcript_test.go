@@ -81,6 +81,7 @@ type stage struct {
 	pending *pb.InSyncChange
 	elapsed time.Duration
 	puts    int
+	slow    stream.NodeID // the node that the cluster avoids, if any
 }
 
 func newStage(t *testing.T) *stage {
@@ -318,7 +319,7 @@ func (m *machine) ResponseReady(to stream.NodeID, _ *Replica)     { m.answers[to
 func (m *machine) Deferred(stream.NodeID, int)                    {}
 func (m *machine) NeedHedge(*Replica)                             { m.hedging = true }
 func (m *machine) Waited(stream.NodeID, Wait)                     {}
-func (m *machine) IsSlow(stream.NodeID) bool                      { return false }
+func (m *machine) IsSlow(node stream.NodeID) bool                 { return node == m.stage.slow }
 func (m *machine) NeedTick(*Replica)                              {}
 
 func (m *machine) WatermarkReady(to stream.NodeID, _ Lane, _ *Replica) {

@@ -191,6 +191,8 @@ func TestMissingResourcesOfAMirror(t *testing.T) {
 
 func TestSourceWithoutInventoryGetsFewCalls(t *testing.T) {
 	inSites(t, func(s *sites) {
+		s.step(time.Second, func() {}) // the first comparison would race with the next step
+		s.count("inventory")
 		s.step(4*time.Minute, func() { s.inventoryErr, s.policyErr = source.ErrNoInventory, errors.New("denied") })
 		s.expectMissing("", strings.Join(mirrorcheck.MissingKinds(), ", "))
 		if inventories, listings := s.count("inventory"), s.count("public"); inventories != 1 || listings != 0 {

@@ -387,7 +387,7 @@ func (j *journal) write(b *frameBuf) error {
 		}
 	}
 	took := time.Since(began)
-	j.log.io.EndJournalWrite(len(bytes), took/time.Duration(roundTrips(j.file, len(bytes))))
+	j.log.io.EndJournalWrite(len(bytes), took, roundTrips(j.file, len(bytes)))
 	if observe := j.log.cfg.OnSync; observe != nil {
 		observe(took)
 	}

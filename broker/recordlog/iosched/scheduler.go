@@ -206,15 +206,20 @@ func (s *Scheduler) BeginJournalWrite() {
 	s.window.beginWrite(s.inFlightLocked())
 }
 
-// EndJournalWrite reports that write's size, and how long it took to become durable.
-func (s *Scheduler) EndJournalWrite(bytes int, took time.Duration) {
+// EndJournalWrite reports that write's size, how long it took to become durable, and how many consecutive requests it needed.
+func (s *Scheduler) EndJournalWrite(bytes int, took time.Duration, roundTrips int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	liveBytes := bytes
 	for _, r := range s.running {
 		if r.class == Repair { // a follower's catch-up is part of the write
-			bytes -= r.cost
+			liveBytes -= r.cost
 		}
 	}
-	s.window.endWrite(took, max(bytes, 0))
+	// Catch-up never runs alone, so the baseline does not include its further round trips.
+	if liveBytes < bytes/2 {
+		took /= time.Duration(roundTrips)
+	}
+	s.window.endWrite(took, max(liveBytes, 0))
 	s.dispatchLocked()
 }

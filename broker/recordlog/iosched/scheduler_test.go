@@ -70,7 +70,7 @@ func runLoad(v *volume, callers [classes]int) (p99 time.Duration, shares [classe
 			at := time.Now()
 			v.transfer(pageSize)
 			times = append(times, time.Since(at))
-			s.EndJournalWrite(pageSize, time.Since(at))
+			s.EndJournalWrite(pageSize, time.Since(at), 1)
 		}
 		return times
 	}
@@ -145,7 +145,7 @@ func TestIdleJournalLeavesTheWholeDisk(t *testing.T) {
 		s.Admit(Replay, minWindow)
 		for range 10 {
 			s.BeginJournalWrite()
-			s.EndJournalWrite(pageSize, time.Second)
+			s.EndJournalWrite(pageSize, time.Second, 1)
 		}
 		busy := s.Window()
 		time.Sleep(2 * idleAfter)
@@ -158,10 +158,10 @@ func TestIdleJournalLeavesTheWholeDisk(t *testing.T) {
 func TestLargePutsDoNotShrinkTheWindow(t *testing.T) {
 	s := New(never)
 	s.BeginJournalWrite()
-	s.EndJournalWrite(pageSize, time.Millisecond)
+	s.EndJournalWrite(pageSize, time.Millisecond, 1)
 	s.Admit(Replay, initialWindow/2)
 	s.BeginJournalWrite()
-	s.EndJournalWrite(1500_000, 15*time.Millisecond) // both at 125 MB/s
+	s.EndJournalWrite(1500_000, 15*time.Millisecond, 1) // both at 125 MB/s
 	if s.Window() <= initialWindow {
 		t.Errorf("the window is %d", s.Window())
 	}

@@ -65,7 +65,7 @@ func (w *window) endWrite(took time.Duration, liveBytes int) {
 		w.size = max(int(float64(w.size)*factor), minWindow)
 	case w.peak < w.size/5: // a window that is hardly used proves nothing
 	case delay < allowed.Seconds()/2:
-		w.size = min(w.size+w.size/4, maxWindow)
+		w.size = min(w.size+w.size/8, maxWindow)
 	default:
 		w.size = min(w.size+w.size/16, maxWindow)
 	}

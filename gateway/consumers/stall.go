@@ -7,6 +7,7 @@ import (
 	"shardstream/gateway/operation"
 	"shardstream/gateway/tails"
 	"shardstream/gateway/transport"
+	"shardstream/internal/shardread"
 	"shardstream/stream"
 )
 
@@ -40,12 +41,7 @@ func (s *subscription) isReplaced() bool {
 		return false
 	}
 	s.probed = time.Now()
-	at := tails.Position{Offset: s.next, AtTip: s.atTip}
-	for _, batch := range s.pending.GetBatches() {
-		if len(batch) >= stream.BatchHeaderSize { // deliver may not have verified it yet
-			at.Offset = stream.Batch(batch).End()
-		}
-	}
+	at := tails.Position{Offset: max(s.next, shardread.EndOf(s.pending.GetBatches())), AtTip: s.atTip}
 	return operation.KindOf(s.reader.Probe(s.ctx, at)) == stream.WrongState
 }
 

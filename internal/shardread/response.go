@@ -150,3 +150,15 @@ func (a Response) Size() (bytes int) {
 	}
 	return bytes
 }
+
+// EndOf returns the offset after the last of some stored batches. It returns 0 if there is none, or if that batch is corrupt.
+func EndOf(batches [][]byte) stream.Offset {
+	if len(batches) == 0 {
+		return 0
+	}
+	last, err := stream.CheckBatch(batches[len(batches)-1])
+	if err != nil {
+		return 0
+	}
+	return last.End()
+}

@@ -7,6 +7,15 @@ import (
 	"slices"
 )
 
+// A checkpoint frees journal files, and checkpointMu allows one at a time. A journal file passes through these states:
+//   - Standby: it is prepared, and waits in journal.standbys until the writer needs a new file.
+//   - Active: it is the last of journal.files, and the writer appends to it.
+//   - Full: the writer has moved on, but recovery would still read it. A replica pins the file while it may need a batch or
+//     a truncation from it. In unpin, a checkpoint makes those durable in segments or shared files.
+//   - Retired: commit has written a manifest that begins at a later file, so recovery no longer reads it.
+//
+// See "Journal checkpoints" in DESIGN.md for the order of the steps, and shutdown.go for the checkpoint after Close.
+
 // parallelSyncs is the number of files that a checkpoint, the flusher or the mover works on at a time. The file system
 // combines syncs that overlap.
 const parallelSyncs = 16

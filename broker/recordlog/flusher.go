@@ -11,6 +11,17 @@ import (
 	"shardstream/stream"
 )
 
+// The flusher is the goroutine that frees the memory of appended batches. A put's acknowledgement does not depend on it,
+// but Admit holds back new puts if it falls too far behind. A batch in memory is in one of two states:
+//   - Unspilled: it is in its replica's unflushed tail, and can't be evicted. When a tail reaches Config.spillAt, the
+//     journal's writer adds the replica to spillQueue, and the flusher spills the tail: it writes the durable batches to a
+//     segment (spill.go). Checkpoints write tails too.
+//   - Cached: a segment or a shared file has it, and Log.cached lists it. It serves reads until evict needs the memory.
+//
+// As the tails grow, the log is first crowded, so makeRoom also writes tails that are not queued. Next, flushing is behind
+// (isFlushBehind), which slows down catch-up. Finally it is urgent (isFlushUrgent), and skips the I/O scheduler's queue.
+// A growing journal also causes the last two. See "Admitting background I/O" in DESIGN.md.
+
 // runFlusher does the background work of all replicas. It spills unflushed tails, evicts
 // cached batches, and deletes the files of trimmed, cut and dropped records.
 func (l *Log) runFlusher(stop <-chan struct{}) {

@@ -36,6 +36,15 @@ func (o *op) entry() entry {
 // journal makes ops durable in the order of their pushes. One goroutine, the
 // writer, writes and syncs a frame while new ops collect in a second frame. No
 // timer delays a write: frames grow because syncs take time.
+//
+// A pushed op joins fill, or waiting if fill lacks room or other ops already wait. Both belong to the holder of mu. In take,
+// the writer becomes the owner of the filled frame. It writes the frame and runs the callbacks without mu, and complete
+// then returns the buffer as other. The journal itself is in one of these states:
+//   - Running: when no more ops arrive, the writer adds a cover. That is a frame without batches, which proves to recovery
+//     that the previous frame was durable. See "Crash recovery" in DESIGN.md.
+//   - Starved: the writer needs a new file, and waits for disk space. Ops stay queued, and do not fail.
+//   - Closing: pushes fail. The writer finishes the queued ops, calls writeLastCover, and returns.
+//   - Failed: a disk error has stopped the log permanently. Pushes fail, and the writer fails the queued ops and returns.
 type journal struct {
 	log *Log
 

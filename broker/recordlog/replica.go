@@ -20,6 +20,16 @@ type EpochStart struct {
 // caller should append at a time.
 //
 // An idle replica needs no goroutine, timer, open file or buffer.
+//
+// An appended batch passes through these states:
+//   - Queued, from durable to end: Append has added it to recent and to the journal's queue. A crash may lose it.
+//   - Durable, below durable: the journal's writer has synced it. The journal has its only copy on the disk.
+//   - Spilled, below spilled: it is also in a segment, or in a piece of a shared file (shared.go). The flusher may now
+//     evict it from recent. The replica is dirty until that segment is synced; a piece is synced from the start.
+//   - Synced in its segment or piece: it no longer pins its journal file (pinLocked), so a checkpoint may free that file.
+//
+// Writes run without mu, so a truncation (a cut) can happen during any of them. Each write therefore notes gen beforehand,
+// and moves no offset if gen has changed. See "The write path" in DESIGN.md.
 type Replica struct {
 	log *Log
 	key stream.ReplicaKey

@@ -23,6 +23,14 @@ const (
 const pushWindow = 4 << 20
 
 // cursor is what a leader knows about a follower in one epoch. All times are by Env.Elapsed.
+//
+// The leadership has a cursor for each other replica, in sync or not, and Replica.mu guards it. A cursor starts as
+// handshaking. HandleReply moves it to replied, truncate to truncating, and the follower's next acknowledgement to pushing.
+// It returns to handshaking if a response is overdue, the node reconnects, the next batch has expired, or the follower
+// rejects a message. If the follower only reports a gap, the cursor keeps pushing, from the end of the follower's log.
+//
+// A cursor holds no batches. While it is pushing, the follower has synced the records below durable, those from there to
+// next are in flight, and Fill reads the rest from the log. See "Catching up a follower" in DESIGN.md for the lanes.
 type cursor struct {
 	replica stream.ReplicaID
 	node    stream.NodeID

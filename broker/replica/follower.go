@@ -9,6 +9,15 @@ import (
 )
 
 // upstream is what a follower knows about its leader.
+//
+// Replica.mu guards it. Each accepted handshake begins a new session, which passes through these states:
+//   - Replying: once the leader's epoch is durable, FillResponse describes the follower's log to the leader.
+//   - Waiting: the reply is sent, and the leader has not asked for a truncation (a Cut). Only now may it fetch batches.
+//   - Truncating: HandleTruncate has made the log a prefix of the leader's, but that is not durable yet.
+//   - Reconciled: HandleAppend accepts batches, and FillResponse acknowledges the log's durable end.
+//
+// A handler sends nothing itself. It notes what is due and calls Env.ResponseReady, and the node then calls FillResponse.
+// So one acknowledgement can cover many batches. See "Starting a new leader epoch" in DESIGN.md for the messages.
 type upstream struct {
 	node    stream.NodeID
 	session uint64 // increases with each handshake; messages of other sessions are ignored (I7)

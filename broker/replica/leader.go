@@ -47,6 +47,16 @@ const (
 )
 
 // leadership is the state of a leader in one epoch.
+//
+// It lasts from takeOver to stepDown, and Replica.mu guards it. A put that Append accepts has a waiter, in one of these states:
+//   - Uncommitted: the waiter is in the list from first to last. The log writes the batch while the cursors send it to the
+//     followers. A retry of a batch in the log appends nothing, and waits for the original records.
+//   - Committed: the high watermark has reached the waiter's end. Each sync of the leader's log and each acknowledgement
+//     of a follower calls advance, which moves the high watermark towards the offset that is durable on the quorum.
+//   - Failed: the leader has stepped down, or the shard is stranded. The batch stays in the log, and may still be committed.
+//
+// A committed or failed waiter moves to Replica.done, and unlock runs its callback without the lock. A waiter has no
+// timeout of its own. See "The write path" in DESIGN.md.
 type leadership struct {
 	stranded   bool          // in the last view
 	restarting bool          // see skipTo

@@ -163,6 +163,16 @@ const (
 )
 
 // Replica is this node's copy of a shard. Its methods may be called concurrently.
+//
+// A replica has one role at a time, and starts idle. Its callers and the log's callbacks change the role, under mu:
+//   - It becomes preparing when SetView names it the leader of an epoch that it has not adopted yet.
+//   - When that epoch is durable, takeOver creates lead. The replica is comparing while it may lack committed records
+//     (compare.go), and leading otherwise. Only a leading replica accepts puts.
+//   - It becomes following, from any role, when HandleHandshake accepts a leader. Its state as a follower is in up.
+//   - An elected replica becomes idle when the metadata or a follower reports a newer epoch, and a follower does when it
+//     can't truncate its log as asked. After Close, a replica stays idle.
+//
+// See "Terms" and "Starting a new leader epoch" in DESIGN.md.
 type Replica struct {
 	// Set once.
 	key         stream.ReplicaKey

@@ -20,6 +20,11 @@ import (
 // that are still on their way, so its answer stays true. gateway/DESIGN.md lists the limits.
 
 // dedupQuery is what a retry knows about the other attempts of its call.
+//
+// Each open shard, and each closed shard that may remember the call, starts in pending. It leaves when it responds, and
+// joins taken if it has a batch of the call. The put sends nothing while a shard is pending. When the stream's metadata
+// changes, the shards are pending again, except for closed shards that have responded (put.asked). If a leader reports
+// that another attempt has taken over the call, the put is overtaken and stops.
 type dedupQuery struct {
 	needed  bool
 	of      *metadata.Stream // the version of the stream that pending refers to

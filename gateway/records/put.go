@@ -21,6 +21,19 @@ import (
 // calls Append once per node. It decodes the data from the body directly into
 // the batches.
 
+// A put is retried at two levels. An SDK's call (put.invocation) has one or more attempts (put.attempt), and each is an
+// HTTP request with a put of its own. Within a put, the gateway retries in rounds; see put_send.go. A record is in one of
+// these states:
+//   - Unfinished: done is not set. In each round, route adds the record to its shard's putGroup, or leaves it waiting.
+//   - In doubt: it is unfinished, and the shard in perhapsIn may already have it, for example after a lost response. That
+//     shard's leader deduplicates a retry. If a reshard routes the record elsewhere, that shard is asked first (repeat.go).
+//   - Stored: a leader has confirmed the record, and succeed has set done and the sequence number. This state is final.
+//   - Failed: fail has set done and the error, although a shard may have the record. If its shard closes while the put
+//     waits for other records, resumeRefused puts the record in doubt.
+//
+// The request's goroutine owns the put until recycle. The goroutines that send starts change only their own node's groups,
+// and end before send returns. A group lasts for one round, and its batch belongs to the broker once it is sent.
+
 // putRecordState tracks one record of a put across attempts.
 type putRecordState struct {
 	key      []byte

@@ -15,6 +15,19 @@ import (
 	"shardstream/stream"
 )
 
+// This file has a put's retry loop. Once place has prepared the records, a round checks closed shards for them (askParents),
+// groups the unfinished records by shard (route), builds and sends the batches, and applies the outcomes (settle). A step
+// that needs a retry returns the reason as an error kind, which is named again. The put then continues in one of these ways:
+//   - It is overtaken: another attempt of the SDK's call, or a copy of this request, has taken over (dedup_query.go).
+//     No further round begins, and the whole request fails with an error that SDKs retry.
+//   - It waits, because again is not 0, and then starts a round with the newest cached metadata. If its time has run out,
+//     or the stream is deleted or fenced, giveUp fails the unfinished records instead.
+//   - It sends a part at once. A part is the leading records of a throttled batch that fit the shard's limits. The leader
+//     has only counted them, so they need a batch of their own. The batch's other records have failed.
+//   - It ends, because each record is stored or has failed.
+//
+// See "Retries" in gateway/DESIGN.md for the timeouts, and for why a retry is safe.
+
 // store sends the records to their shards' leaders and fills p.results. It
 // retries until every record is stored or has failed, or until the request
 // times out. If a record's data does not decode, store returns false before it

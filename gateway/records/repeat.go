@@ -74,6 +74,9 @@ func askParents(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream)
 	return again
 }
 
+// An inquiry is the state of askParents in one round. A closed shard that has responded joins put.asked, and the put does
+// not ask it again. A shard that has failed joins silent, and the next round may ask again. Until then, put.held marks the
+// routes that depend on that shard, and route leaves their records waiting.
 type inquiry struct {
 	c *operation.Call
 	p *put

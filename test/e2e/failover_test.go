@@ -72,13 +72,13 @@ func newFailoverSites(t *testing.T, flags ...string) (a, b *failoverSite) {
 		c := cluster.New(t, program)
 		n := c.Add(cluster.Dev, "dev", slices.Concat(cluster.SmallDisk, []string{"--transition-delay", "0s", "--queues-on-provisioned"}, flags)...)
 		s := &site{n, t, c, &cluster.Cluster{Program: program, Env: clientEnv()}, client(n.Endpoint(), wholeStreams)}
-		sites[i] = &failoverSite{site: s, handled: &handled{counts: map[string]int{}}, lake: t.TempDir()}
-		must(t, os.Mkdir(filepath.Join(sites[i].lake, "lake"), 0o700))
+		sites[i] = &failoverSite{site: s, handled: &handled{counts: map[string]int{}}, lake: filepath.Join(t.TempDir(), "lake")}
+		must(t, os.Mkdir(sites[i].lake, 0o700))
 	}
 	for i, s := range sites {
 		function := httptest.NewServer(s.handled)
 		t.Cleanup(function.Close)
-		lakeRole := fmt.Sprintf(`{arn: "arn:aws:iam::000000000000:role/lake", endpoint: "file://%s", buckets: [lake]}`, s.lake)
+		lakeRole := fmt.Sprintf(`{arn: "arn:aws:iam::000000000000:role/lake", endpoint: "file://%s", buckets: [lake]}`, filepath.Dir(s.lake))
 		s.Flags = append(s.Flags, "--function", "charge="+function.URL, "--delivery-roles", proctest.SourceRoles(t, sites[1-i].Endpoint(), lakeRole))
 		cluster.Serve(t, s.Node)
 	}
@@ -184,7 +184,7 @@ func (s *failoverSite) tagTable(table, stream string) {
 func (s *failoverSite) delivered() string {
 	var all strings.Builder
 	_ = filepath.WalkDir(s.lake, func(path string, _ fs.DirEntry, _ error) error {
-		data, _ := os.ReadFile(path) // a folder, or an object that is being written, adds nothing
+		data, _ := os.ReadFile(path) // a directory adds nothing
 		all.Write(data)
 		return nil
 	})

@@ -65,6 +65,7 @@ type BrokerCmd struct {
 	ShutdownDelay    time.Duration `default:"0s" help:"With --gateway-listen: how long the process keeps serving after SIGTERM, while /readyz returns 503 and responses ask clients to reconnect. Other brokers learn of the stop only afterwards."`
 	ShutdownTimeout  time.Duration `default:"30s" help:"How long a shutdown may take to hand over shard leadership, finish requests in flight and checkpoint the journal."`
 
+	checkFlag
 	InPlayground bool `hidden:"" env:"-" help:"Take network faults from the playground that started this process."`
 }
 
@@ -89,6 +90,10 @@ For a cluster on this machine, to try out: shardstream playground`
 // the node waits for while it looks for its cluster. The broker and its gateway follow.
 // They stop in the reverse order.
 func (c *BrokerCmd) Run(e *cli.Env, command *kong.Context) (err error) {
+	report := cli.StartupReport{AdminAddress: c.HTTPListen, DataDir: c.DataDir, Reloaded: []string{c.GossipKeyFile}}
+	if err := c.printReport(e, report, &c.tlsFlags, &c.gatewayFlags); err != nil {
+		return err
+	}
 	if c.GatewayListen == "" {
 		fitMemory(e, command, nil, &c.storageFlags)
 	} else {
@@ -103,6 +108,9 @@ func (c *BrokerCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 	}
 	if err := c.secure(e, &cfg); err != nil {
 		return err
+	}
+	if c.StartupCheck {
+		return c.checkPorts(e, cfg)
 	}
 	if c.InPlayground {
 		pipe, err := playground.InheritedPipe()
@@ -154,11 +162,7 @@ func (c *BrokerCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 	}
 	var p *kinesisPort // nil without --gateway-listen
 	if c.GatewayListen != "" {
-		p = &kinesisPort{
-			flag: "--gateway-listen", listen: c.GatewayListen, shutdownTimeout: c.ShutdownTimeout, zone: c.zoneFlags,
-			brokers: []string{connect.Reachable(cfg.GRPCListener.Addr().String())}, identity: cfg.TLS, inCluster: true,
-		}
-		if p.tls, err = c.tlsFlags.config(e); err != nil {
+		if p, err = c.newKinesisPort(e, cfg, cfg.GRPCListener.Addr().String()); err != nil {
 			return err
 		}
 		if err := p.open(e, &c.gatewayFlags); err != nil {
@@ -195,6 +199,16 @@ func (c *BrokerCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 	}
 	fmt.Fprintln(e.Stdout, "stopping: handing over and finishing the requests in flight")
 	return nil
+}
+
+// newKinesisPort returns the port of --gateway-listen, which is not open yet.
+func (c *BrokerCmd) newKinesisPort(e *cli.Env, cfg broker.Config, grpcAddress string) (p *kinesisPort, err error) {
+	p = &kinesisPort{
+		flag: "--gateway-listen", listen: c.GatewayListen, shutdownTimeout: c.ShutdownTimeout, zone: c.zoneFlags,
+		brokers: []string{connect.Reachable(grpcAddress)}, identity: cfg.TLS, inCluster: true,
+	}
+	p.tls, err = c.tlsFlags.config(e)
+	return p, err
 }
 
 // config returns the broker's configuration without the listeners.

@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -23,6 +24,7 @@ type GatewayCmd struct {
 
 	HTTPListen string `name:"http-listen" default:":7083" placeholder:"HOST:PORT" help:"Admin port for health and metrics (/healthz, /readyz, /metrics). Off when empty."`
 	adminFlags
+	checkFlag
 
 	ShutdownDelay   time.Duration `default:"5s" help:"How long the gateway keeps serving after SIGTERM, while /readyz returns 503 and responses ask clients to reconnect. Load balancers must drop the gateway in this time (${default})."`
 	ShutdownTimeout time.Duration `default:"30s" help:"How long a shutdown waits for requests in flight."`
@@ -43,6 +45,9 @@ Examples:
 // Run serves until e.Ctx ends. A request that arrives before the gateway knows the cluster
 // waits. The admin port closes last, so that /readyz reports the shutdown.
 func (c *GatewayCmd) Run(e *cli.Env, command *kong.Context) (err error) {
+	if err := c.printReport(e, cli.StartupReport{AdminAddress: c.HTTPListen}, &c.tlsFlags, &c.gatewayFlags); err != nil {
+		return err
+	}
 	fitMemory(e, command, &c.gatewayFlags, nil)
 	p := &kinesisPort{
 		flag: "--listen", listen: c.Listen, brokers: c.Brokers, ownBuckets: c.PlaygroundBuckets, shutdownTimeout: c.ShutdownTimeout,
@@ -53,6 +58,9 @@ func (c *GatewayCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 	}
 	if p.tls, err = c.tlsFlags.config(e); err != nil {
 		return err
+	}
+	if c.StartupCheck {
+		return cmp.Or(p.check(e, &c.gatewayFlags), checkAddress("--http-listen", c.HTTPListen))
 	}
 	if len(c.PlaygroundNodes) > 0 {
 		pipe, err := playground.InheritedPipe()

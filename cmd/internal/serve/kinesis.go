@@ -73,7 +73,7 @@ type zoneFlags struct {
 }
 
 // auditLog returns the sink or the stream that --audit-log names.
-func (f *gatewayFlags) auditLog(e *cli.Env) (sink audit.Sink, stream string, err error) {
+func (f *gatewayFlags) auditLog(e *cli.Env, openFile func(string) (audit.Sink, error)) (sink audit.Sink, stream string, err error) {
 	switch name, isStream := strings.CutPrefix(f.AuditLog, "stream:"); {
 	case isStream && !cli.ValidName(name):
 		err = cli.Usagef("--audit-log %s: a stream's name has 1 to 128 letters, digits, _ . or -", f.AuditLog)
@@ -82,7 +82,7 @@ func (f *gatewayFlags) auditLog(e *cli.Env) (sink audit.Sink, stream string, err
 	case name == "-":
 		sink = audit.Writer(e.DirectStdout)
 	case name != "":
-		if sink, err = audit.File(name); err != nil {
+		if sink, err = openFile(name); err != nil {
 			err = cli.Usagef("--audit-log %s: %w: name a file that this user can read and write, - or stream:NAME", name, err)
 		}
 	}
@@ -136,6 +136,28 @@ type kinesisPort struct {
 // open reads the files that the flags name and opens the port, so that a wrong setting
 // fails before anything runs.
 func (p *kinesisPort) open(e *cli.Env, f *gatewayFlags) error {
+	err := p.configure(e, f, audit.File, func() (address string, err error) {
+		if p.listener, err = listen(p.flag, p.listen); err != nil {
+			return "", err
+		}
+		return p.listener.Addr().String(), nil
+	})
+	if err != nil {
+		if p.listener != nil {
+			_ = p.listener.Close()
+		}
+		return err
+	}
+	p.ready, p.served = make(chan struct{}), make(chan error, 1)
+	p.life, p.end = context.WithCancel(context.Background())
+	return nil
+}
+
+// configure checks the flags, and sets the gateway's configuration. Only its two callbacks may change anything outside the
+// process, because the startup check runs it too.
+func (p *kinesisPort) configure(
+	e *cli.Env, f *gatewayFlags, openAudit func(string) (audit.Sink, error), openPort func() (address string, _ error),
+) error {
 	for _, origin := range f.CORSOrigin {
 		if u, err := url.Parse(origin); origin != "*" && (err != nil || u.Host == "" || strings.Contains(origin, "*") ||
 			origin != strings.ToLower(u.Scheme+"://"+u.Host)) {
@@ -167,15 +189,16 @@ func (p *kinesisPort) open(e *cli.Env, f *gatewayFlags) error {
 	if err != nil {
 		return err
 	}
-	sink, auditStream, err := f.auditLog(e)
+	sink, auditStream, err := f.auditLog(e, openAudit)
 	if err != nil {
 		return err
 	}
-	if p.listener, err = listen(p.flag, p.listen); err != nil {
+	address, err := openPort()
+	if err != nil {
 		return err
 	}
 	host, _ := os.Hostname()
-	_, port, _ := net.SplitHostPort(p.listener.Addr().String())
+	_, port, _ := net.SplitHostPort(address)
 	name := host + ":" + port
 	rejected := new(rejections.Tracker)
 	files := []brokers.File{credentialsFile}
@@ -187,7 +210,6 @@ func (p *kinesisPort) open(e *cli.Env, f *gatewayFlags) error {
 		Files: files,
 	})
 	if err != nil {
-		_ = p.listener.Close()
 		return cli.Usagef("--brokers: %w", err)
 	}
 	p.config = gateway.Config{
@@ -212,8 +234,6 @@ func (p *kinesisPort) open(e *cli.Env, f *gatewayFlags) error {
 		p.config.Faults = faults.NewSet(p.nodes, e.Log)
 	}
 	p.config.Audit, p.config.AuditStream, p.config.Name = sink, auditStream, name
-	p.ready, p.served = make(chan struct{}), make(chan error, 1)
-	p.life, p.end = context.WithCancel(context.Background())
 	return nil
 }
 

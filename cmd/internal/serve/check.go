@@ -1,0 +1,116 @@
+package serve
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"shardstream/broker"
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	"shardstream/gateway/access/audit"
+	"shardstream/internal/awsconfig"
+)
+
+// checkFlag is cli.StartupCheckFlag. With it, a server follows its usual start until it would listen, dial or write.
+type checkFlag struct {
+	StartupCheck bool `hidden:"" env:"-" help:"Check the settings and their files for 'cluster install', and exit."`
+}
+
+// printReport completes a report, and prints it. It comes before the checks, because the operator can skip those.
+func (f checkFlag) printReport(e *cli.Env, r cli.StartupReport, t *tlsFlags, g *gatewayFlags) error {
+	if !f.StartupCheck {
+		return nil
+	}
+	_, awsCredentials := awsconfig.Files()
+	r.Reloaded = append(r.Reloaded, t.Certs, t.TLSCert, t.TLSKey, g.Credentials, g.DeliveryRoles, g.KMSKeyring, g.Schemas, awsCredentials)
+	r.AdminAddress = connect.Reachable(r.AdminAddress)
+	if g.AuditLog != "-" && !strings.HasPrefix(g.AuditLog, "stream:") {
+		r.AuditFile = g.AuditLog
+	}
+	return json.NewEncoder(e.DirectStdout).Encode(r)
+}
+
+// checkPorts replaces the part of Run that opens the ports.
+func (c *BrokerCmd) checkPorts(e *cli.Env, cfg broker.Config) error {
+	err := cmp.Or(
+		checkAddress("--grpc-listen", c.GRPCListen), checkAddress("--raft-listen", c.RaftListen),
+		checkAddress("--gossip-listen", c.GossipListen), checkAddress("--http-listen", c.HTTPListen),
+	)
+	if err != nil || c.GatewayListen == "" {
+		return err
+	}
+	p, err := c.newKinesisPort(e, cfg, c.GRPCListen)
+	if err != nil {
+		return err
+	}
+	return p.check(e, &c.gatewayFlags)
+}
+
+// check returns the error that open or start would return.
+func (p *kinesisPort) check(e *cli.Env, f *gatewayFlags) error {
+	err := p.configure(e, f, checkAuditFile, func() (string, error) { return p.listen, checkAddress(p.flag, p.listen) })
+	if err != nil {
+		return err
+	}
+	defer p.pool.Close()
+	return p.config.WithDefaults().Validate()
+}
+
+// checkAuditFile is like audit.File, but changes no file and returns no sink.
+func checkAuditFile(path string) (audit.Sink, error) {
+	info, err := os.Stat(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, unix.Access(filepath.Dir(path), unix.W_OK)
+	case err == nil && !info.Mode().IsRegular():
+		return nil, errors.New("not a regular file")
+	}
+	return nil, unix.Access(path, unix.R_OK|unix.W_OK)
+}
+
+// checkAddress returns an error for a privileged port, or for another machine's address. The port may be in use, because the
+// server usually runs during its check.
+func checkAddress(flag, address string) error {
+	if address == "" {
+		return nil
+	}
+	if err := tryBind(address); err != nil && !errors.Is(err, unix.EADDRINUSE) {
+		return fmt.Errorf("%s %s: %w", flag, address, err)
+	}
+	return nil
+}
+
+// tryBind binds a socket, and closes it without listening.
+func tryBind(address string) error {
+	at, err := net.ResolveTCPAddr("tcp", address)
+	if err != nil {
+		return err
+	}
+	family, target := unix.AF_INET, unix.Sockaddr(&unix.SockaddrInet4{Port: at.Port})
+	switch {
+	case at.IP == nil || at.IP.IsUnspecified() || at.Zone != "": // only the port is checked
+	case at.IP.To4() != nil:
+		target = &unix.SockaddrInet4{Port: at.Port, Addr: [4]byte(at.IP.To4())}
+	default:
+		family, target = unix.AF_INET6, &unix.SockaddrInet6{Port: at.Port, Addr: [16]byte(at.IP)}
+	}
+	socket, err := unix.Socket(family, unix.SOCK_STREAM, 0)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(socket)
+	// With this option, the socket does not block a server that starts at the same moment.
+	if err := unix.SetsockoptInt(socket, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
+		return err
+	}
+	return unix.Bind(socket, target)
+}

@@ -95,7 +95,8 @@ func TestInitAddsAndRemovesMachines(t *testing.T) {
 		t.Errorf("an added machine could form a cluster:\n%s", config)
 	}
 
-	expectCLI(t, "cluster init --remove 10.0.0.1 --tls-host kinesis.example.org", exitOK)
+	expectCLI(t, "cluster init --remove 10.0.0.1 --tls-host kinesis.example.org", exitOK,
+		"ssh 10.0.0.1 sudo systemctl disable --now shardstream-gateway", "ssh 10.0.0.1 sudo rm -rf /etc/shardstream", "haproxy.cfg has changed")
 	expectCLI(t, "certs list --dir cluster/certs", exitOK, `gateway-10.0.0.2 .*kinesis.example.org`)
 	files := generatedFiles(t)
 	for path, content := range files {
@@ -195,5 +196,33 @@ func TestConcurrentInitsLoseNoMachine(t *testing.T) {
 	runs.Wait()
 	if n := strings.Count(generatedFiles(t)["haproxy.cfg"], ":4567"); n != 30 {
 		t.Errorf("%d machines, want 30", n)
+	}
+}
+
+func TestInitRunsTheStartupChecks(t *testing.T) {
+	t.Chdir(t.TempDir())
+	t.Setenv("SHARDSTREAM_DISK_HIGH_WATER", "1") // the operator's variables do not reach the servers
+	expectCLI(t, initThree, exitOK, "account-id or data-dir")
+	expectCLI(t, "keyring init cluster/files/gateway/keyring.yaml", exitOK)
+	audit := filepath.Join(t.TempDir(), "audit.log")
+	before := generatedFiles(t)
+	for _, c := range []struct{ name, text, warning string }{
+		{"settings.yaml", "gateway: {kms-keyring: /etc/shardstream/files/gateway/keyring.yaml, audit-log: " + audit + "}", ""},
+		{"settings.yaml", "gateway: {tls-cert: /etc/shardstream/by-hand.crt}", "/etc/shardstream/by-hand.crt"},
+		{"settings.yaml", "gateway: {delivery-endpoint: 'http://127.0.0.1:1'}", "--delivery-roles can't be used"},
+		{"settings.yaml", "gateway: {max-in-flight: 1KiB}", "cannot hold a body"},
+		{"settings.yaml", "broker: {data-dir: data, shutdown-timeout: 1m}", "want an absolute path"},
+		{"roles.yaml", "roles: [{arm: x}]", "arm"},
+		{"files/broker/environment", "export SHARDSTREAM_DISK_HIGH_WATER='120'\r\n", "--disk-high-water 120"},
+	} {
+		writeFile(t, "cluster/"+c.name, c.text)
+		status, _, stderr := runCLI(t, "", "cluster", "init")
+		if _, warning, warns := strings.Cut(stderr, "warning: "); status != exitOK || warns != (c.warning != "") || !strings.Contains(warning, c.warning) {
+			t.Errorf("%s: status %d, want the warning %q in: %s", c.text, status, c.warning, stderr)
+		}
+		writeFile(t, "cluster/"+c.name, before[c.name])
+	}
+	if _, err := os.Stat(audit); err == nil {
+		t.Error("the check has created the audit log")
 	}
 }

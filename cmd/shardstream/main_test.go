@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -22,6 +23,14 @@ import (
 var must = testkit.Must
 
 const exitOK, exitFailure, exitUsage = 0, 1, 2
+
+// TestMain stands in for the program when 'cluster init' runs its own binary.
+func TestMain(m *testing.M) {
+	if slices.Contains(os.Args, cli.StartupCheckFlag) {
+		main()
+	}
+	m.Run()
+}
 
 // writeFile replaces a file by a rename, as Kubernetes and many editors do.
 func writeFile(t *testing.T, path, text string) {

@@ -79,7 +79,10 @@ func checkUnit(t *testing.T, name, text, settings string) (problems []string) {
 	if service["UMask"] != "0077" || name == "broker" && service["StateDirectoryMode"] != "0700" {
 		bad("other users can read its files")
 	}
-	if service["Environment"]+service["EnvironmentFile"] != "SHARDSTREAM_WRONG_SETTING_STATUS=78" {
+	if service["EnvironmentFile"] != "-/etc/shardstream/files/"+name+"/environment" {
+		bad("does not read the environment file of a bundle")
+	}
+	if service["Environment"] != "SHARDSTREAM_WRONG_SETTING_STATUS=78" {
 		bad("its environment can override the settings")
 	}
 	var config map[string]map[string]any

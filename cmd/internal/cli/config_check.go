@@ -9,8 +9,9 @@ import (
 	"shardstream/internal/yamlfile"
 )
 
-// CheckConfig returns an error if a config file for other commands of this program has an unknown key or a malformed value.
-func CheckConfig(command *kong.Context, text []byte) error {
+// CheckSyntax returns an error if a config file for other commands of this program has an unknown key or a malformed value.
+// Such a file is wrong on any machine. Whether a server can start is a question for StartupCheckFlag.
+func CheckSyntax(command *kong.Context, text []byte) error {
 	// The running command's parser may have skipped the other commands.
 	parser, err := NewParser(reflect.New(command.Model.Target.Type()).Interface(), HelpGroups{})
 	if err != nil {

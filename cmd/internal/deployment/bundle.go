@@ -1,6 +1,6 @@
 // Package deployment generates the files of a cluster on the operator's workstation, and installs them on its machines.
 //
-// The workstation's directory has the CA, the list of machines, and three files that the operator edits. Generate derives
+// The workstation's directory has the CA, the list of machines, and the files that the operator edits. Generate derives
 // one bundle per machine from them, and Installer applies a bundle. Either completes an interrupted run when it runs again.
 package deployment
 
@@ -33,7 +33,7 @@ const (
 	maxBundleSize = 64 << 20 // decompressed
 )
 
-// owners lists the files of a bundle, each with the only user that may read it.
+// owners lists the files that every bundle has, each with the only user that may read it.
 var owners = map[string]string{
 	BrokerConfig:        brokerUser,
 	"broker/ca.crt":     brokerUser,
@@ -98,7 +98,7 @@ func ReadBundle(r io.Reader) (b Bundle, err error) {
 	}
 	delete(b.Files, manifestFile)
 	for name := range b.Files {
-		if _, known := owners[name]; !known {
+		if ownerOf(name) == "" {
 			return b, fmt.Errorf("the bundle has the unknown file %q: upgrade this machine to the release that created the bundle", name)
 		}
 	}
@@ -131,6 +131,9 @@ func readArchive(r io.Reader) (map[string][]byte, error) {
 		}
 		if err != nil {
 			return nil, err
+		}
+		if header.Typeflag != tar.TypeReg {
+			return nil, fmt.Errorf("%q is not a regular file", header.Name)
 		}
 		files[header.Name], err = io.ReadAll(io.LimitReader(archive, maxBundleSize))
 		if err != nil {

@@ -1,6 +1,7 @@
 package deployment
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
@@ -48,7 +49,10 @@ const (
 // Directory is a deployment on the operator's workstation.
 type Directory struct {
 	Plan
-	path string
+	Warnings Warnings
+
+	path   string
+	sample map[string][]byte // the files of one bundle, after Generate
 }
 
 // Open reads the plan in a directory, or starts a new plan if the directory is absent or empty. It writes nothing.
@@ -90,14 +94,14 @@ func (d *Directory) Path(names ...string) string {
 func (d *Directory) BundlePath(m Machine) string { return d.Path(bundlesDir, m.NodeID()+".tar.gz") }
 
 // Generate saves the plan, and writes the bundles and the clients' files. The caller must have created and locked the
-// directory. checkConfig validates a config file.
-func (d *Directory) Generate(checkConfig func([]byte) error) error {
+// directory. checkSyntax parses a config file.
+func (d *Directory) Generate(checkSyntax func([]byte) error) error {
 	if d.IsNew() {
 		if err := d.create(); err != nil {
 			return err
 		}
 	}
-	in, err := d.readInputs(checkConfig)
+	in, err := d.readInputs(checkSyntax)
 	if err != nil {
 		return err
 	}
@@ -125,7 +129,38 @@ func (d *Directory) Generate(checkConfig func([]byte) error) error {
 			return err
 		}
 	}
+	d.sample = contents[0]
+	for _, s := range services {
+		if err := os.MkdirAll(d.Path(s.filesDir()), 0o700); err != nil {
+			return err
+		}
+		if in.settings[s.role]["shutdown-timeout"] != nil {
+			d.Warnings.add("%s.shutdown-timeout has no effect, because the packaged unit sets that flag", s.role)
+		}
+	}
 	return errors.Join(d.writeProfile(in.keys), durable.WriteFile(d.Path(ProxyFile), d.proxyConfig()))
+}
+
+// CheckServers runs the servers' startup checks on a bundle that Generate has written. A failure is only a warning, because the
+// machines may have files and environment variables that the workstation lacks.
+func (d *Directory) CheckServers(ctx context.Context) error {
+	p := preview{names: slices.Collect(maps.Keys(d.sample)), changes: d.sample}
+	for _, s := range services {
+		_, err := p.check(ctx, s, s.packagedUnit(), Account{UID: os.Geteuid(), Home: "/"})
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err != nil {
+			d.Warnings.add("a %s can't start with its bundle alone: %v. A machine refuses the bundle, unless its own files or "+
+				"environment variables fix this: see docs/reference/bundles.md", s.role, err)
+		}
+	}
+	if dir := dataDirOf(d.sample[BrokerConfig]); dir != "" {
+		if err := checkDataDirName(dir); err != nil {
+			d.Warnings.add("a new machine will refuse data-dir %s: %v", dir, err)
+		}
+	}
+	return nil
 }
 
 func (d *Directory) savePlan() error { return durable.Rewrite(d.Path(PlanFile), toJSON(d.Plan)) }
@@ -161,9 +196,10 @@ type inputs struct {
 	ca          *authority.Authority
 	keys, roles []byte
 	settings    settings
+	extra       map[string][]byte
 }
 
-func (d *Directory) readInputs(checkConfig func([]byte) error) (in inputs, _ error) {
+func (d *Directory) readInputs(checkSyntax func([]byte) error) (in inputs, _ error) {
 	err := errors.Join(
 		d.read(filepath.Join(CertsDir, authority.SecretsFile), func([]byte) (err error) {
 			in.ca, err = authority.Open(d.Path(CertsDir))
@@ -185,10 +221,13 @@ func (d *Directory) readInputs(checkConfig func([]byte) error) (in inputs, _ err
 			if in.settings, err = parseSettings(text); err != nil {
 				return err
 			}
-			return checkConfig(text)
+			return checkSyntax(text)
 		}),
 	)
 	if err != nil {
+		return in, err
+	}
+	if in.extra, err = d.readExtraFiles(); err != nil {
 		return in, err
 	}
 	holders, err := in.ca.Holders()
@@ -220,6 +259,7 @@ func (d *Directory) filesOf(m Machine, in inputs) (map[string][]byte, error) {
 		return nil, err
 	}
 	files[bundledKeys], files[bundledRoles] = in.keys, in.roles
+	maps.Copy(files, in.extra)
 	for _, h := range []authority.Holder{
 		{Name: m.holder(mtls.Broker), Role: mtls.Broker},
 		{Name: m.holder(mtls.Gateway), Role: mtls.Gateway, Hosts: append([]string{m.Host, proxiedName}, d.TLSHosts...)},

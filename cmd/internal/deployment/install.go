@@ -11,26 +11,18 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"shardstream/broker/identity"
+	"shardstream/cmd/internal/cli"
 	"shardstream/deploy"
 	"shardstream/internal/durable"
 )
 
-const (
-	// stateDir has the data directories of the systemd units.
-	stateDir = "/var/lib/shardstream"
-	// backupSuffix marks the previous content of a file that no bundle can restore.
-	backupSuffix = ".replaced"
-)
-
-// services lists the systemd units in the order in which they start.
-var services = []struct{ unit, config string }{{"shardstream-broker", BrokerConfig}, {"shardstream-gateway", GatewayConfig}}
-
 // packaged has the example files that a package installs, which a bundle may always replace.
 var packaged = map[string]string{BrokerConfig: deploy.BrokerConfig, GatewayConfig: deploy.GatewayConfig}
 
-// Installer applies a bundle to a machine. It never touches a broker's data, and never stops or restarts a service.
+// Installer applies a bundle to a machine. It never touches a broker's data.
 type Installer struct {
 	System System
 	Root   string // the machine's root directory
@@ -38,6 +30,11 @@ type Installer struct {
 	Overwrite        bool // replace local edits and newer bundles of the same deployment
 	TakeOver         bool // also replace the configuration of another deployment
 	SkipAddressCheck bool
+	SkipStartupCheck bool
+
+	Restart  bool              // restart the servers that need it
+	Timeout  time.Duration     // for each wait of a restart
+	Progress func(line string) // reports the steps of a restart
 }
 
 // Result says what an installation has done.
@@ -48,6 +45,22 @@ type Result struct {
 	Started      []string `json:"started,omitempty"`      // units
 	NeedsRestart []string `json:"needsRestart,omitempty"` // units that run with the previous settings
 	Stopped      []string `json:"stopped,omitempty"`      // units that were left stopped
+	Removed      []string `json:"removed,omitempty"`      // paths
+	Restarted    []string `json:"restarted,omitempty"`    // units
+	Warnings     Warnings `json:"warnings,omitempty"`
+}
+
+// Warnings lists the problems that do not fail a command.
+type Warnings []string
+
+func (w *Warnings) add(format string, args ...any) { *w = append(*w, fmt.Sprintf(format, args...)) }
+
+// server is a service on this machine.
+type server struct {
+	service
+	Unit
+	account Account
+	report  cli.StartupReport
 }
 
 // receipt records the last installation, in the machine's manifestFile.
@@ -64,9 +77,9 @@ type receipt struct {
 func (in Installer) path(name string) string { return filepath.Join(in.Root, ConfigDir, name) }
 
 // Install writes a bundle's files, and starts the services if this is the machine's first bundle. It makes all its checks
-// before it changes anything.
+// before it changes anything. After an error, the result has what was done until then.
 func (in Installer) Install(ctx context.Context, b Bundle) (result Result, _ error) {
-	running, err := in.runningUnits(ctx)
+	servers, running, err := in.inspectServers(ctx)
 	if err != nil {
 		return result, err
 	}
@@ -74,66 +87,184 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, _ err
 	if err != nil {
 		return result, err
 	}
+	broker := servers[0]
+	hasRun := last.Started || broker.Running
 	if last.Deployment != b.Deployment || last.Host != b.Host {
 		if err := in.checkMachine(ctx, b, last, running); err != nil {
 			return result, err
 		}
 		last = receipt{Files: make(map[string]string)}
 	}
-	changes, err := in.compare(b, last)
+	changes, kept, err := in.compare(b, last)
 	if err != nil {
 		return result, err
 	}
+	result.Kept = kept
 	if err := in.checkConflicts(b, last, changes); err != nil {
 		return result, err
 	}
-
-	next := receipt{Manifest: b.Manifest, Files: last.Files, Pending: make(map[string]string), Started: last.Started}
-	for name, content := range b.Files {
-		next.Pending[name] = digest(content)
-	}
-	if err := in.saveReceipt(next); err != nil {
+	if err := in.checkServers(ctx, servers, b, last, changes, &result.Warnings); err != nil {
 		return result, err
 	}
-	for _, c := range changes {
-		if err := in.apply(c, b.Files[c.name], &result); err != nil {
+	dataDir := dataDirOf(b.Files[BrokerConfig])
+	link, err := in.planDataDir(dataDir, broker, hasRun, &result.Warnings)
+	if err != nil {
+		return result, err
+	}
+
+	if link {
+		if err := in.linkDataDir(ctx, dataDir, broker.account, &result); err != nil {
 			return result, err
 		}
 	}
-	for _, s := range services {
-		switch {
-		case slices.Contains(running, s.unit) && slices.Contains(result.Written, in.path(s.config)):
-			result.NeedsRestart = append(result.NeedsRestart, s.unit)
-		case !slices.Contains(running, s.unit) && last.Started:
-			result.Stopped = append(result.Stopped, s.unit)
-		}
-	}
-	next.Files, next.Pending = next.Pending, nil
-	if err := in.saveReceipt(next); err != nil || next.Started {
+	next, err := in.writeFiles(b, last, changes, &result)
+	if err != nil {
 		return result, err
 	}
-
-	for _, s := range services {
-		if err := in.System.Start(ctx, s.unit); err != nil {
+	for _, s := range servers {
+		if err := in.activate(ctx, s, b, next, &result); err != nil {
 			return result, fmt.Errorf("the files are installed, but %w. Fix the cause, and run this command again", err)
 		}
-		result.Started = append(result.Started, s.unit)
 	}
+	in.warnOfUnmanagedFiles(next, &result.Warnings)
 	next.Started = true
 	return result, in.saveReceipt(next)
 }
 
-func (in Installer) runningUnits(ctx context.Context) (units []string, _ error) {
+func (in Installer) inspectServers(ctx context.Context) (servers []*server, running []string, _ error) {
 	for _, s := range services {
-		running, err := in.System.IsRunning(ctx, s.unit)
+		unit, err := in.System.Unit(ctx, s)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		if running {
-			units = append(units, s.unit)
+		account, err := in.System.LookupUser(unit.User, unit.Groups...)
+		if err != nil {
+			return nil, nil, err
+		}
+		servers = append(servers, &server{service: s, Unit: unit, account: account})
+		if unit.Running {
+			running = append(running, s.unitName())
 		}
 	}
-	return units, nil
+	return servers, running, nil
+}
+
+// checkServers returns an error if a server could not start after the changes. It sets each server's report.
+func (in Installer) checkServers(ctx context.Context, servers []*server, b Bundle, last receipt, changes []change, warnings *Warnings) (err error) {
+	p := preview{
+		base: in.path(""), tempDir: filepath.Join(in.Root, "run"), names: slices.Collect(maps.Keys(b.Files)), changes: make(map[string][]byte),
+	}
+	for _, c := range changes {
+		p.changes[c.name] = c.content
+		p.names = append(p.names, c.name)
+		if c.name == BrokerConfig && last.Started {
+			warnOfAccountChange(c, warnings)
+		}
+	}
+	for _, s := range servers {
+		environment := filepath.Join(ConfigDir, s.environmentFile())
+		if b.Files[s.environmentFile()] != nil && !slices.Contains(s.EnvironmentFiles, environment) {
+			return fmt.Errorf("the unit %s does not read the bundle's environment file. Nothing has changed. "+
+				"Upgrade the package, or add EnvironmentFile=-%s to the unit", s.unitName(), environment)
+		}
+		s.report, err = in.System.Check(ctx, p, s)
+		unused := last.Started && s.Disabled && !s.Running
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case err == nil:
+		case in.SkipStartupCheck || s.Customized || unused:
+			warnings.add("%s may be unable to start: %v", s.unitName(), err)
+		default:
+			return fmt.Errorf("%s could not start with this bundle: %w. Nothing has changed. See docs/reference/bundles.md#startup-checks",
+				s.unitName(), err)
+		}
+	}
+	return nil
+}
+
+// warnOfAccountChange covers a mistake that a broker detects only after it has read the cluster's metadata.
+func warnOfAccountChange(config change, warnings *Warnings) {
+	if account := settingOf(config.content, "account-id"); account != "" && account != settingOf(config.old, "account-id") {
+		warnings.add("account-id has changed: the broker will not start again unless the cluster was created with account %s", account)
+	}
+}
+
+// writeFiles returns the new receipt, which still lists the files that activate must remove.
+func (in Installer) writeFiles(b Bundle, last receipt, changes []change, result *Result) (receipt, error) {
+	next := receipt{Manifest: b.Manifest, Files: last.Files, Pending: make(map[string]string), Started: last.Started}
+	for name, content := range b.Files {
+		next.Pending[name] = digest(content)
+	}
+	// The copies come first, because the bundle no longer counts as outdated once the receipt is saved.
+	for _, c := range changes {
+		if c.content == nil {
+			next.Pending[c.name] = digest(c.old)
+		}
+		if c.old != nil && (c.edited || c.losesKeys || c.content == nil || !b.follows(last.Manifest)) {
+			path, err := in.backUp(c)
+			if err != nil {
+				return next, err
+			}
+			result.Backups = append(result.Backups, path)
+		}
+	}
+	if err := in.saveReceipt(next); err != nil {
+		return next, err
+	}
+	for _, c := range changes {
+		if c.content == nil {
+			continue
+		}
+		if err := in.write(c, result); err != nil {
+			return next, err
+		}
+	}
+	next.Files, next.Pending = next.Pending, nil
+	return next, in.saveReceipt(next)
+}
+
+// activate starts or restarts a server, or reports why it does not. It also removes the server's obsolete files.
+func (in Installer) activate(ctx context.Context, s *server, b Bundle, r receipt, result *Result) error {
+	if err := in.removeObsolete(s, s.environmentFile(), b, r, result); err != nil {
+		return err
+	}
+	pending, err := in.needsRestart(ctx, s, b)
+	if err != nil {
+		return err
+	}
+	if !r.Started {
+		if err := in.System.Start(ctx, s.unitName()); err != nil {
+			return err
+		}
+		result.Started = append(result.Started, s.unitName())
+	}
+	switch {
+	case r.Started && in.Restart && (s.Running || s.WrongSetting && !s.Disabled):
+		if err := in.restart(ctx, s, pending, result); err != nil {
+			return err
+		}
+	case pending:
+		result.NeedsRestart = append(result.NeedsRestart, s.unitName())
+		return nil // the previous settings may still need an obsolete file, such as a keyring
+	case r.Started && !s.Running:
+		result.Stopped = append(result.Stopped, s.unitName())
+	}
+	return in.removeObsolete(s, s.filesDir(), b, r, result)
+}
+
+// removeObsolete removes the files at or below a path that the bundle no longer has, from the machine and from the receipt.
+func (in Installer) removeObsolete(s *server, path string, b Bundle, r receipt, result *Result) error {
+	for _, name := range slices.Sorted(maps.Keys(r.Files)) {
+		if _, bundled := b.Files[name]; bundled || !isWithin(name, path) {
+			continue
+		}
+		if err := in.remove(s, name, result); err != nil {
+			return err
+		}
+		delete(r.Files, name)
+	}
+	return nil
 }
 
 // readReceipt returns the zero receipt if the machine has had no bundle.
@@ -149,7 +280,7 @@ func (in Installer) readReceipt() (r receipt, _ error) {
 		return r, fmt.Errorf("%s is corrupt: delete it, and install the bundle with --take-over", in.path(manifestFile))
 	}
 	for name, pending := range r.Pending {
-		if content, _ := os.ReadFile(in.path(name)); digest(content) == pending {
+		if content, err := os.ReadFile(in.path(name)); err == nil && digest(content) == pending {
 			r.Files[name] = pending
 		}
 	}
@@ -170,7 +301,7 @@ func (in Installer) checkMachine(ctx context.Context, b Bundle, last receipt, ru
 			return fmt.Errorf("this bundle is for %s, but %w: use this machine's bundle, or add --skip-address-check behind NAT", b.Host, err)
 		}
 	}
-	hasData, err := in.checkData(Machine{Host: b.Host}.NodeID())
+	dataDir, err := in.checkData(b)
 	if err != nil {
 		return err
 	}
@@ -184,8 +315,8 @@ func (in Installer) checkMachine(ctx context.Context, b Bundle, last receipt, ru
 		found = "has the bundle of " + last.Host
 	case last.Deployment != "":
 		found = "has a bundle of another cluster"
-	case hasData:
-		found = "has a broker's data in " + stateDir + ", which may belong to another cluster"
+	case dataDir != "":
+		found = "has a broker's data in " + dataDir + ", which may belong to another cluster"
 	case len(running) > 0:
 		found = "already runs " + strings.Join(running, " and ")
 	default:
@@ -198,10 +329,15 @@ func errInUse(found string) error {
 	return fmt.Errorf("this machine %s. Nothing has changed. To replace its configuration and keep any data, add --take-over", found)
 }
 
-// checkData reports whether the machine has a broker's data, and returns an error if that broker has another node id.
-func (in Installer) checkData(nodeID string) (found bool, _ error) {
-	for _, pattern := range []string{"broker", "disk?/broker"} {
-		paths, _ := filepath.Glob(filepath.Join(in.Root, stateDir, pattern, "identity.json"))
+// checkData returns a directory with a broker's data, or "". It returns an error if that broker is not the bundle's.
+func (in Installer) checkData(b Bundle) (found string, _ error) {
+	nodeID := Machine{Host: b.Host}.NodeID()
+	patterns := []string{defaultDataDir, stateDir + "/disk?/broker"}
+	if dir := dataDirOf(b.Files[BrokerConfig]); dir != "" {
+		patterns = append(patterns, dir)
+	}
+	for _, pattern := range patterns {
+		paths, _ := filepath.Glob(filepath.Join(in.Root, pattern, "identity.json"))
 		for _, path := range paths {
 			var id identity.Identity
 			text, err := os.ReadFile(path)
@@ -209,99 +345,14 @@ func (in Installer) checkData(nodeID string) (found bool, _ error) {
 				err = json.Unmarshal(text, &id)
 			}
 			if err != nil {
-				return false, fmt.Errorf("can't tell whose data %s has: %w", filepath.Dir(path), err)
+				return "", fmt.Errorf("can't tell whose data %s has: %w", filepath.Dir(path), err)
 			}
 			if string(id.NodeID) != nodeID {
-				return false, fmt.Errorf("%s has the data of broker %s, but this bundle is for broker %s: "+
+				return "", fmt.Errorf("%s has the data of broker %s, but this bundle is for broker %s: "+
 					"remove the old broker from its cluster, and then move that directory away", filepath.Dir(path), id.NodeID, nodeID)
 			}
-			found = true
+			found = filepath.Dir(path)
 		}
 	}
 	return found, nil
-}
-
-// change is a file that differs between the machine and the bundle.
-type change struct {
-	name     string
-	old      []byte // nil if the file does not exist
-	edited   bool   // on the machine; deleting a file counts, because it may have held a revocation
-	updated  bool   // in the bundle, since the last installation
-	uid, gid int
-}
-
-// mayKeep reports whether a local edit can stay without hiding anything that the bundle brings.
-func (c change) mayKeep() bool { return c.edited && !c.updated && c.old != nil }
-
-func (in Installer) compare(b Bundle, last receipt) (changes []change, _ error) {
-	for _, name := range slices.Sorted(maps.Keys(b.Files)) {
-		old, err := os.ReadFile(in.path(name))
-		c := change{name: name, old: old, updated: digest(b.Files[name]) != last.Files[name]}
-		switch {
-		case errors.Is(err, fs.ErrNotExist):
-			c.edited = last.Files[name] != ""
-		case err != nil:
-			return nil, err
-		case slices.Equal(old, b.Files[name]):
-			continue
-		default:
-			isExample := len(old) > 0 && string(old) == packaged[name]
-			c.edited = digest(old) != last.Files[name] && !isExample
-		}
-		if c.uid, c.gid, err = in.System.LookupUser(owners[name]); err != nil {
-			return nil, err
-		}
-		changes = append(changes, c)
-	}
-	return changes, nil
-}
-
-func (in Installer) checkConflicts(b Bundle, last receipt, changes []change) error {
-	var conflicts []string
-	for _, c := range changes {
-		if c.edited && !c.mayKeep() {
-			conflicts = append(conflicts, in.path(c.name))
-		}
-	}
-	switch {
-	case in.TakeOver:
-	case last.Deployment == "" && len(conflicts) > 0:
-		return errInUse("is already configured, in " + strings.Join(conflicts, ", "))
-	case in.Overwrite:
-	case !b.follows(last.Manifest):
-		return errors.New("this bundle is older than the installed one, or comes from an outdated copy of the cluster's directory, " +
-			"so it may bring back revoked keys. Nothing has changed. Install the current bundle, or add --overwrite")
-	case len(conflicts) > 0:
-		return fmt.Errorf("the bundle would undo changes that were made on this machine to %s. Nothing has changed. "+
-			"Make those changes in the cluster's directory too, run 'cluster init', and install the new bundle with --overwrite",
-			strings.Join(conflicts, ", "))
-	}
-	return nil
-}
-
-func (in Installer) apply(c change, content []byte, result *Result) error {
-	path := in.path(c.name)
-	if c.mayKeep() && !in.Overwrite && !in.TakeOver {
-		result.Kept = append(result.Kept, path)
-		return nil
-	}
-	if c.edited && c.old != nil {
-		if err := durable.WriteFile(path+backupSuffix, c.old); err != nil {
-			return err
-		}
-		result.Backups = append(result.Backups, path+backupSuffix)
-	}
-	if err := makePublicDir(filepath.Dir(path)); err != nil {
-		return err
-	}
-	result.Written = append(result.Written, path)
-	return durable.Replace(path, content, func(f *os.File) error { return f.Chown(c.uid, c.gid) })
-}
-
-// makePublicDir creates a directory that the services can enter, but not change.
-func makePublicDir(path string) error {
-	if err := os.MkdirAll(path, 0o755); err != nil {
-		return err
-	}
-	return durable.SyncDir(filepath.Dir(path))
 }

@@ -11,7 +11,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"shardstream/cmd/internal/cli"
 	"shardstream/test/harness/testkit"
 )
 
@@ -23,11 +25,15 @@ type fakeMachine struct {
 	t        *testing.T
 	running  map[string]bool
 	startErr error
+	checkErr error
+	failed   string // the unit that has exited for a wrong setting
+	upgraded map[string]bool
+	admin    string
 }
 
 func newMachine(t *testing.T) *fakeMachine {
-	m := &fakeMachine{t: t, running: make(map[string]bool)}
-	m.Installer = Installer{System: m, Root: t.TempDir()}
+	m := &fakeMachine{t: t, running: make(map[string]bool), upgraded: make(map[string]bool)}
+	m.Installer = Installer{System: m, Root: t.TempDir(), Timeout: time.Minute, Progress: func(string) {}}
 	for name, text := range packaged {
 		write(t, m.path(name), text)
 	}
@@ -41,18 +47,43 @@ func (m *fakeMachine) CheckAddress(_ context.Context, host string) error {
 	return nil
 }
 
-func (m *fakeMachine) LookupUser(string) (uid, gid int, _ error) {
-	return os.Getuid(), os.Getgid(), nil
+func (m *fakeMachine) LookupUser(string, ...string) (Account, error) {
+	return Account{UID: os.Getuid(), GID: os.Getgid()}, nil
 }
 
-func (m *fakeMachine) IsRunning(_ context.Context, unit string) (bool, error) {
-	return m.running[unit], nil
+func (m *fakeMachine) Unit(_ context.Context, s service) (Unit, error) {
+	u := s.packagedUnit()
+	u.Running, u.WrongSetting = m.running[s.unitName()], m.failed == s.unitName()
+	return u, nil
+}
+
+// startTime is when all fake processes have started. A start moves the service's files to that time.
+var startTime = time.Unix(1e9, 0)
+
+func (m *fakeMachine) Process(_ context.Context, unit string) (Process, error) {
+	if !m.running[unit] {
+		return Process{}, nil
+	}
+	return Process{PID: 1, Started: startTime, BinaryReplaced: m.upgraded[unit]}, nil
+}
+
+func (m *fakeMachine) Check(context.Context, preview, *server) (cli.StartupReport, error) {
+	return cli.StartupReport{AdminAddress: m.admin, DataDir: defaultDataDir, Reloaded: []string{"", ConfigDir + "/" + keyringFile}}, m.checkErr
 }
 
 func (m *fakeMachine) Start(_ context.Context, unit string) error {
-	m.running[unit] = m.startErr == nil
+	m.running[unit], m.upgraded[unit] = m.startErr == nil, false
+	for path := range m.files() {
+		if name, ok := strings.CutPrefix(path, m.path("")); ok && strings.Contains(name, strings.TrimPrefix(unit, "shardstream-")) {
+			must(m.t, os.Chtimes(path, startTime, startTime))
+		}
+	}
 	return m.startErr
 }
+
+func (m *fakeMachine) Restart(ctx context.Context, unit string) error { return m.Start(ctx, unit) }
+
+func (m *fakeMachine) Reload(context.Context) error { return nil }
 
 // accept installs a bundle, and checks that the machine has all its files, except those that the result lists as kept.
 func (m *fakeMachine) accept(b Bundle) Result {
@@ -239,10 +270,13 @@ func TestIncompleteBundle(t *testing.T) {
 			t.Fatalf("accepted %d of %d bytes", n, len(content))
 		}
 	}
-	b.Files["extra.yaml"] = []byte("from a later release")
-	content, err = b.encode()
-	must(t, err)
-	if _, err := ReadBundle(bytes.NewReader(content)); err == nil {
-		t.Error("accepted an unknown file")
+	for _, name := range []string{"extra.yaml", "files/x", "files/broker/../../../x", "/files/broker/x", "files/broker//x", "files/broker/a\nb"} {
+		b.Files[name] = []byte("from a later release")
+		content, err = b.encode()
+		must(t, err)
+		if _, err := ReadBundle(bytes.NewReader(content)); err == nil {
+			t.Errorf("accepted the file %q", name)
+		}
+		delete(b.Files, name)
 	}
 }

@@ -54,6 +54,9 @@ type Plan struct {
 // IsNew reports whether no bundle has been written yet, so that no machine can depend on the secrets.
 func (p *Plan) IsNew() bool { return len(p.Revisions) == 0 }
 
+// Removed returns the machines that Change has removed.
+func (p *Plan) Removed() []Machine { return p.removed }
+
 // Change adds machines in the form HOST[=ZONE], removes machines, and adds names to the gateways' certificates.
 func (p *Plan) Change(add, remove, tlsHosts []string) error {
 	named, before := make(map[string]bool), slices.Clone(p.Machines)

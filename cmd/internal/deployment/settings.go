@@ -12,10 +12,13 @@ import (
 )
 
 const initialSettings = `# The settings of all machines. Each key is a flag of "shardstream broker" or "shardstream gateway".
-# After a change, run "shardstream cluster init", and install the bundles again.
+# After a change, run "shardstream cluster init", and install the bundles with --restart.
+# The machines get the files in files/broker and files/gateway at /etc/shardstream/files: see docs/reference/bundles.md.
 broker:
   # The AWS account in ARNs. It can't change after the cluster's first start.
   # account-id: "123456789012"
+  # A directory on the data disk. It applies only at a machine's first installation.
+  # data-dir: /mnt/data/shardstream
 gateway:
   # The audit log goes to stdout: journalctl -u shardstream-gateway
   audit-log: "-"
@@ -57,6 +60,13 @@ func parseSettings(text []byte) (settings, error) {
 		}
 	}
 	return s, nil
+}
+
+// settingOf returns a scalar of the broker's config file as it is written, or "".
+func settingOf(brokerConfig []byte, key string) string {
+	var file struct{ Broker map[string]yaml.Node }
+	_ = yaml.Unmarshal(brokerConfig, &file) // the startup check reports a malformed file
+	return file.Broker[key].Value
 }
 
 // configsOf returns a machine's config files by name.

@@ -1,16 +1,21 @@
 package deployment
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"os/exec"
 	"os/user"
 	"strconv"
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
+	"shardstream/cmd/internal/cli"
 	"shardstream/internal/dns"
 )
 
@@ -18,11 +23,25 @@ import (
 type System interface {
 	// CheckAddress returns an error unless a name or an IP address leads to this machine.
 	CheckAddress(ctx context.Context, host string) error
-	LookupUser(name string) (uid, gid int, err error)
-	// IsRunning reports whether a unit runs or is about to restart. It returns an error if the unit is not installed.
-	IsRunning(ctx context.Context, unit string) (bool, error)
+	// LookupUser returns a user who is also in these groups.
+	LookupUser(name string, groups ...string) (Account, error)
+	// Unit returns an error if the service's unit is not installed.
+	Unit(ctx context.Context, s service) (Unit, error)
+	Process(ctx context.Context, unit string) (Process, error)
+	// Check runs a server's startup checks.
+	Check(ctx context.Context, p preview, s *server) (cli.StartupReport, error)
 	// Start enables and starts a unit.
 	Start(ctx context.Context, unit string) error
+	Restart(ctx context.Context, unit string) error
+	// Reload makes systemd read the unit files again.
+	Reload(ctx context.Context) error
+}
+
+// Account is a user of the operating system.
+type Account struct {
+	UID, GID int
+	Groups   []uint32
+	Home     string
 }
 
 // Systemd is the System of this machine.
@@ -58,51 +77,143 @@ func (Systemd) CheckAddress(ctx context.Context, host string) error {
 	return fmt.Errorf("this machine does not have the address %s", strings.Join(addresses, " or "))
 }
 
-func (Systemd) LookupUser(name string) (uid, gid int, _ error) {
-	u, err := user.Lookup(name)
+func (Systemd) LookupUser(name string, groups ...string) (Account, error) {
+	lookup := user.Lookup
+	if _, err := strconv.Atoi(name); err == nil {
+		lookup = user.LookupId
+	}
+	u, err := lookup(name)
 	if err != nil {
-		return 0, 0, fmt.Errorf("%w: install the deb or rpm package first", err)
+		return Account{}, fmt.Errorf("%w: install the deb or rpm package first", err)
 	}
 	uid, uidErr := strconv.Atoi(u.Uid)
 	gid, gidErr := strconv.Atoi(u.Gid)
-	return uid, gid, errors.Join(uidErr, gidErr)
+	account := Account{UID: uid, GID: gid, Home: u.HomeDir}
+	own, _ := u.GroupIds() // an unknown group matters only if a file needs it, which the startup check then reports
+	for _, group := range append(own, groups...) {
+		if g, err := user.LookupGroup(group); err == nil {
+			group = g.Gid
+		}
+		if id, err := strconv.ParseUint(group, 10, 32); err == nil {
+			account.Groups = append(account.Groups, uint32(id))
+		}
+	}
+	return account, errors.Join(uidErr, gidErr)
 }
 
-func (Systemd) IsRunning(ctx context.Context, unit string) (bool, error) {
-	state, err := systemctl(ctx, "show", "--property", "LoadState,ActiveState", unit)
+func (d Systemd) Unit(ctx context.Context, s service) (Unit, error) {
+	properties, err := systemctl(ctx, "show", s.unitName())
+	if strings.Contains(properties, "NeedDaemonReload=yes") { // the next boot would use the edited unit
+		if err := d.Reload(ctx); err != nil {
+			return Unit{}, err
+		}
+		properties, err = systemctl(ctx, "show", s.unitName())
+	}
 	if err != nil {
-		return false, fmt.Errorf("this command needs systemd: %w", err)
+		return Unit{}, fmt.Errorf("this command needs systemd: %w", err)
 	}
-	if strings.Contains(state, "=not-found") {
-		return false, fmt.Errorf("this machine has no unit %s: install the deb or rpm package first", unit)
+	if strings.Contains(properties, "LoadState=not-found") {
+		return Unit{}, fmt.Errorf("this machine has no unit %s: install the deb or rpm package first", s.unitName())
 	}
-	return !strings.Contains(state, "=inactive") && !strings.Contains(state, "=failed"), nil
+	u := parseUnit(s, properties)
+	for _, path := range u.DropIns { // systemctl can't print the properties for credentials
+		text, _ := os.ReadFile(path)
+		u.Customized = u.Customized || credentialSetting().Match(text)
+	}
+	shared, err := systemctl(ctx, "show-environment")
+	u.Environment = append(parseEnvironment(strings.ReplaceAll(shared, "=$'", "='")), u.Environment...)
+	return u, err
 }
 
-func (Systemd) Start(ctx context.Context, unit string) error {
+func (Systemd) Process(ctx context.Context, unit string) (Process, error) {
+	text, err := systemctl(ctx, "show", "--value", "--property", "MainPID", unit)
+	if err != nil {
+		return Process{}, err
+	}
+	pid, err := strconv.Atoi(text)
+	if err != nil || pid == 0 {
+		return Process{}, err
+	}
+	return inspectProcess(pid)
+}
+
+// inspectProcess returns the zero Process if the process has exited. It works only on Linux.
+func inspectProcess(pid int) (Process, error) {
+	const (
+		clockBoottime = 7 // CLOCK_BOOTTIME
+		tick          = 10 * time.Millisecond
+		startField    = 19 // counted from the field after the process's name
+	)
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
+		return Process{}, nil
+	}
+	if err != nil {
+		return Process{}, err
+	}
+	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+	ticks, err := strconv.ParseInt(fields[startField], 10, 64)
+	if err != nil {
+		return Process{}, err
+	}
+	var uptime unix.Timespec
+	if err := unix.ClockGettime(clockBoottime, &uptime); err != nil {
+		return Process{}, err
+	}
+	age := time.Duration(uptime.Nano()) - time.Duration(ticks+1)*tick // the kernel rounds the start down
+	binary, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))        // fails while the process exits
+	return Process{PID: pid, Started: time.Now().Add(-age), BinaryReplaced: strings.HasSuffix(binary, " (deleted)")}, nil
+}
+
+func (Systemd) Check(ctx context.Context, p preview, s *server) (cli.StartupReport, error) {
+	return p.check(ctx, s.service, s.Unit, s.account)
+}
+
+func (d Systemd) Start(ctx context.Context, unit string) error {
 	if _, err := systemctl(ctx, "enable", "--now", unit); err != nil {
 		return err
 	}
-	mainPID := func() (string, error) { return systemctl(ctx, "show", "--value", "--property", "MainPID", unit) }
-	first, err := mainPID()
+	return d.watchStartup(ctx, unit)
+}
+
+func (d Systemd) Restart(ctx context.Context, unit string) error {
+	if _, err := systemctl(ctx, "restart", unit); err != nil {
+		return err
+	}
+	return d.watchStartup(ctx, unit)
+}
+
+func (Systemd) Reload(ctx context.Context) error {
+	_, err := systemctl(ctx, "daemon-reload")
+	return err
+}
+
+func (d Systemd) watchStartup(ctx context.Context, unit string) error {
+	first, err := d.Process(ctx, unit)
 	if err != nil {
 		return err
 	}
 	time.Sleep(startupWatch)
-	second, err := mainPID()
-	if err == nil && (second == "0" || second != first) {
-		return fmt.Errorf("%s has exited: 'journalctl --unit %[1]s' shows why", unit)
+	second, err := d.Process(ctx, unit)
+	if err == nil && (second.PID == 0 || second.PID != first.PID) {
+		return errExited(unit)
 	}
 	return err
+}
+
+func errExited(unit string) error {
+	return fmt.Errorf("%s has exited: 'journalctl --unit %[1]s' shows why", unit)
 }
 
 func systemctl(ctx context.Context, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, systemctlTimeout)
 	defer cancel()
-	out, err := exec.CommandContext(ctx, "systemctl", args...).CombinedOutput()
-	text := strings.Join(strings.Fields(string(out)), " ")
+	var stderr strings.Builder
+	cmd := exec.CommandContext(ctx, "systemctl", args...)
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
 	if err != nil { // not wrapped, because an interrupted installation is a failure
-		return "", fmt.Errorf("'systemctl %s' failed (%v) %s", strings.Join(args, " "), err, text)
+		return "", fmt.Errorf("'systemctl %s' failed (%v) %s", strings.Join(args, " "), err, strings.Join(strings.Fields(stderr.String()), " "))
 	}
-	return text, nil
+	return strings.TrimSpace(string(out)), nil
 }

@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"os"
@@ -27,6 +28,9 @@ HAProxy, and one bundle per machine for 'cluster install'. It opens no connectio
 
 Run it again to add a machine, after you renew the certificates, or after you edit keys.yaml, roles.yaml or settings.yaml
 in the directory. It never replaces a secret.
+
+The bundles also carry the directories files/broker and files/gateway, which the machines get at /etc/shardstream/files. In each,
+a file named environment has the server's environment variables.
 
 Examples:
   shardstream cluster init 10.0.0.1 10.0.0.2 10.0.0.3
@@ -66,13 +70,25 @@ func (c *clusterInitCmd) Run(e *cli.Env, command *kong.Context) error {
 	if report.ProfileFile, err = filepath.Abs(d.Path(deployment.ProfileFile)); err != nil {
 		return err
 	}
-	if err := d.Generate(func(text []byte) error { return cli.CheckConfig(command, text) }); err != nil {
+	oldProxy, _ := os.ReadFile(report.ProxyFile) // absent in a new directory
+	if err := d.Generate(func(text []byte) error { return cli.CheckSyntax(command, text) }); err != nil {
 		return err
 	}
 	for _, m := range d.Machines {
 		report.Machines = append(report.Machines, bundleRow{m.Host, m.NodeID(), m.EffectiveZone(), d.BundlePath(m)})
 	}
-	return c.Print(e, report, func(w io.Writer) { report.show(w, c.Dir) })
+	for _, m := range d.Removed() {
+		report.Removed = append(report.Removed, m.Host)
+	}
+	interrupted := d.CheckServers(e.Ctx) // the notes are still due, because a second run would not repeat them
+	newProxy, _ := os.ReadFile(report.ProxyFile)
+	report.ProxyChanged = oldProxy != nil && !bytes.Equal(oldProxy, newProxy)
+	report.Warnings = d.Warnings
+	if err := c.Print(e, report, func(w io.Writer) { report.show(w, c.Dir) }); err != nil {
+		return err
+	}
+	report.showNotes(e.Stderr)
+	return interrupted
 }
 
 // initReport is what --json prints.
@@ -82,6 +98,10 @@ type initReport struct {
 	Profile     string      `json:"profile"`
 	ProfileFile string      `json:"profileFile"`
 	ProxyFile   string      `json:"proxyFile"`
+
+	ProxyChanged bool     `json:"proxyChanged,omitempty"`
+	Removed      []string `json:"removed,omitempty"` // hosts
+	Warnings     []string `json:"warnings,omitempty"`
 }
 
 type bundleRow struct {
@@ -104,3 +124,29 @@ func (r initReport) show(w io.Writer, dir string) {
 	fmt.Fprintf(w, "\nThen check the cluster:\n  export AWS_CONFIG_FILE=%s\n  shardstream cluster status --profile %s\n",
 		advice.Quote(r.ProfileFile), r.Profile)
 }
+
+// showNotes is for stderr, because scripts run the ssh commands on stdout.
+func (r initReport) showNotes(w io.Writer) {
+	if r.Created {
+		fmt.Fprintln(w, "\nThe first installation permanently sets the account ID in ARNs (000000000000) and each machine's data directory\n"+
+			"(/var/lib/shardstream/broker). To choose others, set account-id or data-dir in settings.yaml now, and run this command again.")
+	} else {
+		fmt.Fprintln(w, "\nTo apply changed settings to a running cluster, install with --restart, on one machine after the other.")
+	}
+	if r.ProxyChanged {
+		fmt.Fprintf(w, "\n%s has changed. If you use it, copy it to your load balancers, and reload HAProxy.\n", r.ProxyFile)
+	}
+	for _, host := range r.Removed {
+		fmt.Fprintf(w, removalFormat, host, deployment.ConfigDir)
+	}
+	for _, warning := range r.Warnings {
+		fmt.Fprintf(w, "warning: %s\n", warning)
+	}
+}
+
+const removalFormat = `
+%[1]s gets no more bundles, so it would accept access keys that you revoke later. Stop its gateway and broker, and delete its secrets:
+  ssh %[1]s sudo systemctl disable --now shardstream-gateway shardstream-broker
+  ssh %[1]s sudo rm -rf %[2]s
+This leaves the broker's data directory. Any copy of the machine's certificates works until it expires, or until you rotate the CA.
+`

@@ -6,8 +6,7 @@ import (
 	"io"
 	"os"
 	"syscall"
-
-	"github.com/alecthomas/kong"
+	"time"
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/deployment"
@@ -15,33 +14,33 @@ import (
 )
 
 type clusterInstallCmd struct {
-	Bundle           string `arg:"" help:"This machine's bundle from 'cluster init', or - for stdin."`
-	Overwrite        bool   `env:"-" help:"Replace files that were edited on this machine, and accept an outdated bundle. Either can bring back a revoked key."`
-	TakeOver         bool   `env:"-" help:"Like --overwrite, but also replace the configuration of another cluster. The services must be stopped. The broker keeps its data."`
-	SkipAddressCheck bool   `env:"-" help:"Accept a bundle for an address that no interface of this machine has, as behind NAT."`
+	Bundle           string        `arg:"" help:"This machine's bundle from 'cluster init', or - for stdin."`
+	Restart          bool          `env:"-" help:"Restart the servers whose settings or binary have changed. Wait until that is safe, and then until they are ready."`
+	Timeout          time.Duration `default:"15m" env:"-" want:"more than 0" help:"How long each wait of --restart may take (${default})."`
+	Overwrite        bool          `env:"-" help:"Replace files that were edited on this machine, and accept an outdated bundle. Either can bring back a revoked key. The replaced files are saved as FILE.replaced."`
+	TakeOver         bool          `env:"-" help:"Like --overwrite, but also replace the configuration of another cluster. The services must be stopped. The broker keeps its data."`
+	SkipAddressCheck bool          `env:"-" help:"Accept a bundle for an address that no interface of this machine has, as behind NAT."`
+	SkipStartupCheck bool          `env:"-" help:"Accept a bundle even if a server fails its startup checks with it."`
 	cli.JSONFlag
 }
 
 func (clusterInstallCmd) Help() string {
 	return `Run this as root on a machine that has the deb or rpm package. It writes the bundle's files to /etc/shardstream. With the
-machine's first bundle, it also enables and starts the broker and the gateway.
+machine's first bundle, it also enables and starts the broker and the gateway. It changes nothing if a server fails its startup
+checks with the bundle.
 
-Later bundles restart nothing. Certificates, access keys and delivery roles take effect within seconds, and settings at
-the next restart.
+Certificates, access keys, delivery roles and keyrings take effect within seconds. Settings, environment variables and an upgraded
+package need a restart: add --restart, on one machine after the other.
 
 Examples:
-  shardstream cluster install 10.0.0.1.tar.gz`
+  shardstream cluster install 10.0.0.1.tar.gz
+  shardstream cluster install --restart 10.0.0.1.tar.gz`
 }
 
-func (c *clusterInstallCmd) Run(e *cli.Env, command *kong.Context) error {
+func (c *clusterInstallCmd) Run(e *cli.Env) error {
 	bundle, err := c.read(e)
 	if err != nil {
 		return err
-	}
-	for _, name := range []string{deployment.BrokerConfig, deployment.GatewayConfig} {
-		if err := cli.CheckConfig(command, bundle.Files[name]); err != nil {
-			return fmt.Errorf("this machine's release, %s, can't use the bundle's %s: %w", e.Build.Version, name, err)
-		}
 	}
 	if os.Geteuid() != 0 {
 		return errors.New("only root can install a bundle: run this command with sudo")
@@ -50,24 +49,35 @@ func (c *clusterInstallCmd) Run(e *cli.Env, command *kong.Context) error {
 	defer lockDir(deployment.ConfigDir)()
 	installer := deployment.Installer{
 		System: deployment.Systemd{}, Root: "/", Overwrite: c.Overwrite, TakeOver: c.TakeOver, SkipAddressCheck: c.SkipAddressCheck,
+		SkipStartupCheck: c.SkipStartupCheck, Restart: c.Restart, Timeout: c.Timeout,
+		Progress: func(line string) { fmt.Fprintf(e.Stderr, "%s: %s\n", bundle.Host, line) },
 	}
 	result, err := installer.Install(e.Ctx, bundle)
 	if err != nil {
+		showChanges(e.Stderr, bundle.Host, result)
+		warnOfInstallation(e, result)
 		return err
 	}
 	if err := c.Print(e, result, func(w io.Writer) { showInstallation(w, bundle.Host, result) }); err != nil {
 		return err
 	}
+	warnOfInstallation(e, result)
+	return nil
+}
+
+func warnOfInstallation(e *cli.Env, result deployment.Result) {
+	for _, warning := range result.Warnings {
+		fmt.Fprintf(e.Stderr, "warning: %s\n", warning)
+	}
 	for _, path := range result.Kept {
 		fmt.Fprintf(e.Stderr, "warning: kept %s, which was edited on this machine: make the same change in the cluster's directory\n", path)
 	}
 	for _, unit := range result.NeedsRestart {
-		fmt.Fprintf(e.Stderr, "warning: %s uses its previous settings until it restarts: see docs/operate/operations.md#do-a-rolling-restart-with-maintenance-mode\n", unit)
+		fmt.Fprintf(e.Stderr, "warning: %s uses its previous settings or release until it restarts: run this command with --restart, on one machine after the other\n", unit)
 	}
 	for _, unit := range result.Stopped {
 		fmt.Fprintf(e.Stderr, "warning: %s is stopped; to start it, run: systemctl enable --now %[1]s\n", unit)
 	}
-	return nil
 }
 
 func (c *clusterInstallCmd) read(e *cli.Env) (deployment.Bundle, error) {
@@ -86,9 +96,13 @@ func (c *clusterInstallCmd) read(e *cli.Env) (deployment.Bundle, error) {
 }
 
 func showInstallation(w io.Writer, host string, r deployment.Result) {
-	if len(r.Written)+len(r.Started) == 0 {
+	if len(r.Written)+len(r.Removed)+len(r.Started)+len(r.Restarted) == 0 {
 		fmt.Fprintf(w, "%s: no file has changed. If you expected a change, run 'cluster init' on your workstation first.\n", host)
 	}
+	showChanges(w, host, r)
+}
+
+func showChanges(w io.Writer, host string, r deployment.Result) {
 	list := func(verb string, names []string) {
 		for _, name := range names {
 			fmt.Fprintf(w, "%s: %s %s\n", host, verb, name)
@@ -96,5 +110,7 @@ func showInstallation(w io.Writer, host string, r deployment.Result) {
 	}
 	list("saved the previous file as", r.Backups)
 	list("wrote", r.Written)
+	list("removed", r.Removed)
 	list("started", r.Started)
+	list("restarted", r.Restarted)
 }

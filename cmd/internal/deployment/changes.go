@@ -1,0 +1,206 @@
+package deployment
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"shardstream/gateway/kms"
+	"shardstream/internal/durable"
+)
+
+// backupSuffix marks the previous content of a file that the cluster's directory may no longer have.
+const backupSuffix = ".replaced"
+
+// change is a file that differs between the machine and the bundle.
+type change struct {
+	name      string
+	old       []byte // nil if the file does not exist
+	content   []byte // nil if the bundle no longer has the file
+	edited    bool   // on the machine; deleting a file counts, because it may have held a revocation
+	updated   bool   // in the bundle, since the last installation
+	losesKeys bool   // the file is a keyring with an encryption key that the bundle lacks
+	owner     Account
+}
+
+// mayKeep reports whether a local edit can stay without hiding anything that the bundle brings.
+func (c change) mayKeep() bool { return c.edited && !c.updated && c.old != nil }
+
+// compare returns the changes to make, and the paths of the files that keep their local edits.
+func (in Installer) compare(b Bundle, last receipt) (changes []change, kept []string, _ error) {
+	for _, name := range namesToCompare(b, last) {
+		old, err := os.ReadFile(in.path(name))
+		content, bundled := b.Files[name]
+		_, isExtra := serviceOf(name)
+		c := change{name: name, old: old, content: content, updated: !bundled || digest(content) != last.Files[name]}
+		switch same := bundled && slices.Equal(old, content); {
+		case errors.Is(err, fs.ErrNotExist) && !bundled:
+			continue
+		case errors.Is(err, fs.ErrNotExist):
+			c.edited = last.Files[name] != ""
+		case err != nil:
+			return nil, nil, err
+		case same && isExtra && last.Files[name] == "": // a file that was copied by hand gets its owner and mode
+		case same:
+			continue
+		default:
+			isExample := len(old) > 0 && string(old) == packaged[name]
+			c.edited = digest(old) != last.Files[name] && !isExample
+			c.losesKeys = isExtra && lacksKeys(b, old)
+		}
+		if c.mayKeep() && !in.Overwrite && !in.TakeOver {
+			kept = append(kept, in.path(name))
+			continue
+		}
+		if c.owner, err = in.System.LookupUser(ownerOf(name)); err != nil {
+			return nil, nil, err
+		}
+		changes = append(changes, c)
+	}
+	return changes, kept, nil
+}
+
+// namesToCompare puts the extra files first, so that they are written before the settings that name them.
+func namesToCompare(b Bundle, last receipt) []string {
+	names := slices.AppendSeq(slices.Collect(maps.Keys(b.Files)), maps.Keys(last.Files))
+	names = slices.DeleteFunc(names, func(name string) bool {
+		_, isExtra := serviceOf(name)
+		return !isExtra
+	})
+	slices.Sort(names)
+	return append(slices.Compact(names), slices.Sorted(maps.Keys(owners))...)
+}
+
+// lacksKeys reports whether a file is a keyring with key material that no file of the bundle has.
+func lacksKeys(b Bundle, file []byte) bool {
+	missing := keyMaterial(file)
+	for _, content := range b.Files {
+		if len(missing) == 0 {
+			break
+		}
+		for material := range keyMaterial(content) {
+			delete(missing, material)
+		}
+	}
+	return len(missing) > 0
+}
+
+func keyMaterial(file []byte) map[string]bool {
+	keyring, err := kms.ParseKeyring(file)
+	if err != nil {
+		return nil
+	}
+	material := make(map[string]bool)
+	for _, key := range keyring.Keys {
+		for _, version := range key.Versions {
+			material[version.Material] = true
+		}
+	}
+	return material
+}
+
+func (in Installer) checkConflicts(b Bundle, last receipt, changes []change) error {
+	list := func(matches func(change) bool) string {
+		var paths []string
+		for _, c := range changes {
+			if matches(c) {
+				paths = append(paths, in.path(c.name))
+			}
+		}
+		return strings.Join(paths, ", ")
+	}
+	conflicts := list(func(c change) bool { return c.edited && !c.mayKeep() })
+	keyrings := list(func(c change) bool { return c.losesKeys })
+	switch {
+	case in.TakeOver:
+	case last.Deployment == "" && conflicts != "":
+		return errInUse("is already configured, in " + conflicts)
+	case in.Overwrite:
+	case !b.follows(last.Manifest):
+		return errOutdated(list(func(c change) bool { return c.old != nil }))
+	case conflicts != "":
+		return fmt.Errorf("the bundle would undo changes that were made on this machine to %s. Nothing has changed. "+
+			"Make those changes in the cluster's directory too, run 'cluster init', and install the new bundle with --overwrite", conflicts)
+	case keyrings != "":
+		return fmt.Errorf("the bundle lacks encryption keys of %s, and records that need them would become unreadable. Nothing has changed. "+
+			"Copy that keyring into the cluster's directory and run 'cluster init', or add --overwrite", keyrings)
+	}
+	return nil
+}
+
+func errOutdated(differing string) error {
+	const problem = "this bundle is older than the installed one, or comes from an outdated copy of the cluster's directory, " +
+		"so it may bring back revoked keys and drop newer ones. Nothing has changed. Install the current bundle"
+	if differing == "" {
+		return errors.New(problem + ", or add --overwrite")
+	}
+	return fmt.Errorf("%s. If it is lost, copy this machine's newer keys, roles, settings and extra files into the directory, "+
+		"run 'cluster init', and add --overwrite. These files differ: %s", problem, differing)
+}
+
+// backUp saves a file's content for root alone, and returns the copy's path. It never replaces an earlier copy.
+func (in Installer) backUp(c change) (string, error) {
+	path := in.path(c.name) + backupSuffix
+	for n := 2; ; n++ {
+		earlier, err := os.ReadFile(path)
+		if errors.Is(err, fs.ErrNotExist) {
+			return path, durable.WriteFile(path, c.old)
+		}
+		if err != nil || slices.Equal(earlier, c.old) {
+			return path, err
+		}
+		path = fmt.Sprintf("%s%s.%d", in.path(c.name), backupSuffix, n)
+	}
+}
+
+func (in Installer) write(c change, result *Result) error {
+	path := in.path(c.name)
+	if err := makePublicDir(filepath.Dir(path)); err != nil {
+		return err
+	}
+	result.Written = append(result.Written, path)
+	return durable.Replace(path, c.content, func(f *os.File) error { return f.Chown(c.owner.UID, c.owner.GID) })
+}
+
+// remove deletes an extra file that the bundle no longer has.
+func (in Installer) remove(s *server, name string, result *Result) error {
+	if name == s.environmentFile() { // needsRestart can't see the age of a missing file
+		if err := os.Chtimes(in.path(s.configFile()), time.Time{}, time.Now()); err != nil {
+			return err
+		}
+	}
+	if err := os.Remove(in.path(name)); err != nil {
+		return err
+	}
+	result.Removed = append(result.Removed, in.path(name))
+	return durable.SyncDir(filepath.Dir(in.path(name)))
+}
+
+// warnOfUnmanagedFiles names the files below filesDir that no bundle has installed, including saved copies of secrets.
+func (in Installer) warnOfUnmanagedFiles(r receipt, warnings *Warnings) {
+	_ = fs.WalkDir(os.DirFS(in.path("")), filesDir, func(name string, e fs.DirEntry, err error) error {
+		if err == nil && !e.IsDir() && r.Files[name] == "" {
+			warnings.add("%s is not in the bundle: copy it into the cluster's directory if you need it, or else delete it", in.path(name))
+		}
+		return nil
+	})
+}
+
+// makePublicDir durably creates a directory that the services can enter, but not change.
+func makePublicDir(path string) error {
+	if _, err := os.Stat(filepath.Dir(path)); errors.Is(err, fs.ErrNotExist) {
+		if err := makePublicDir(filepath.Dir(path)); err != nil {
+			return err
+		}
+	}
+	if err := os.MkdirAll(path, 0o755); err != nil {
+		return err
+	}
+	return durable.SyncDir(filepath.Dir(path))
+}

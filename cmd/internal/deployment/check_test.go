@@ -1,0 +1,53 @@
+package deployment
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestFailedStartupCheckChangesNothing(t *testing.T) {
+	m, b := newMachine(t), generate(t, t.TempDir())
+	m.checkErr, m.Overwrite = errors.New("a wrong setting"), true
+	m.refuse(b, "could not start with this bundle: a wrong setting")
+	m.SkipStartupCheck = true
+	m.accept(b)
+}
+
+func TestStageHasWhatTheServiceWouldSee(t *testing.T) {
+	s := stage{dir: filepath.Join(t.TempDir(), "etc"), service: gatewayService, user: Account{UID: os.Getuid()}}
+	s.preview = preview{
+		base:    t.TempDir(),
+		names:   []string{GatewayConfig, BrokerConfig, bundledKeys, keyringFile},
+		changes: map[string][]byte{bundledKeys: []byte("new"), BrokerConfig: []byte("private"), keyringFile: nil},
+	}
+	for name, text := range map[string]string{GatewayConfig: ConfigDir + "/edited", bundledKeys: "old", "keys/own": "by hand", keyringFile: "old"} {
+		write(t, filepath.Join(s.base, name), text)
+	}
+	must(t, s.addDir("."))
+	for name, want := range map[string]string{GatewayConfig: s.dir + "/edited", bundledKeys: "new", "keys/own": "by hand", keyringFile: "", BrokerConfig: ""} {
+		if got, _ := os.ReadFile(filepath.Join(s.dir, name)); string(got) != want {
+			t.Errorf("%s has %q, want %q", name, got, want)
+		}
+	}
+}
+
+func TestUnitWithDropIns(t *testing.T) {
+	const shown = `ExecStart={ path=/usr/bin/shardstream ; argv[]=/usr/bin/shardstream gateway --pprof ; ignore_errors=no }
+Environment=A=b "C=d \"e\""
+EnvironmentFiles=/etc/one (ignore_errors=yes)
+EnvironmentFiles=/etc/two (ignore_errors=no)
+SupplementaryGroups=ssl-cert
+ActiveState=failed
+ExecMainStatus=78
+`
+	u := parseUnit(gatewayService, shown)
+	expect(t, u.Args, "gateway", "--pprof")
+	expect(t, u.Environment, "A=b", `C=d "e"`)
+	expect(t, u.EnvironmentFiles, "/etc/one", "/etc/two")
+	expect(t, u.Groups, "ssl-cert")
+	if u.Running || !u.WrongSetting || u.Customized || !parseUnit(gatewayService, shown+"BindPaths=/a:/b").Customized {
+		t.Errorf("%+v", u)
+	}
+}

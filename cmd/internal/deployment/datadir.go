@@ -1,0 +1,135 @@
+package deployment
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"shardstream/internal/durable"
+	"shardstream/internal/lazy"
+)
+
+// The broker's unit of every release names defaultDataDir. The setting data-dir therefore turns that path into a symbolic link,
+// once. No upgrade, rollback or later setting can then move a broker to an empty directory.
+const (
+	stateDir       = "/var/lib/shardstream"
+	defaultDataDir = stateDir + "/broker"
+
+	dataDropIn       = "/etc/systemd/system/shardstream-broker.service.d/cluster-install.conf"
+	dataDropInFormat = `# Written by "shardstream cluster install", for the target of ` + defaultDataDir + `.
+[Unit]
+RequiresMountsFor=%[1]s
+
+[Service]
+ReadWritePaths=%[1]s
+`
+)
+
+var (
+	// plainPath matches the absolute paths that need no quoting in a unit file.
+	plainPath = lazy.Regexp(`^(/[\w.@+-]+)+$`)
+	// unusableDirs lists the directories that the broker's unit hides, or that a reboot empties.
+	unusableDirs = []string{"/dev", "/home", "/root", "/run", "/tmp", "/var/tmp"}
+)
+
+// dataDirOf returns the setting data-dir, or "" if it is absent or names the default location.
+func dataDirOf(brokerConfig []byte) string {
+	dir := path.Clean(settingOf(brokerConfig, "data-dir"))
+	if dir == "." || dir == defaultDataDir || dir == stateDir {
+		return ""
+	}
+	return dir
+}
+
+func checkDataDirName(dir string) error {
+	switch {
+	case !plainPath().MatchString(dir):
+		return errors.New("want an absolute path without spaces or special characters, such as /mnt/data/shardstream")
+	case isWithinAny(dir, unusableDirs) || isWithin(dir, defaultDataDir):
+		return errors.New("the broker's unit can't keep data there: choose a path such as /mnt/data/shardstream")
+	}
+	return nil
+}
+
+// planDataDir reports whether to link the broker to dir. A broker that has run may have data even if none is visible, because its
+// disk may be unmounted.
+func (in Installer) planDataDir(dir string, broker *server, hasRun bool, warnings *Warnings) (link bool, _ error) {
+	current, wanted := filepath.Join(in.Root, broker.report.DataDir), filepath.Join(in.Root, dir)
+	target, _ := os.Readlink(current)
+	currentInfo, err := os.Stat(current)
+	if target != "" && err != nil {
+		warnings.add("the broker's data directory %s is missing: mount its disk, or see docs/reference/bundles.md#the-data-directory", target)
+	}
+	wantedInfo, _ := os.Stat(wanted)
+	if dir == "" || wanted == current || wanted == target || os.SameFile(currentInfo, wantedInfo) {
+		return false, nil
+	}
+	entries, _ := os.ReadDir(current)
+	if hasRun || target != "" || len(entries) > 0 || broker.report.DataDir != defaultDataDir {
+		warnings.add("data-dir %s applies only to new machines: this broker keeps its data in %s", dir, broker.report.DataDir)
+		return false, nil
+	}
+	if err := in.checkNewDataDir(dir); err != nil {
+		return false, fmt.Errorf("data-dir %s: %w. Nothing has changed", dir, err)
+	}
+	return true, nil
+}
+
+func (in Installer) checkNewDataDir(dir string) error {
+	if err := checkDataDirName(dir); err != nil {
+		return err
+	}
+	if _, err := os.Stat(filepath.Join(in.Root, path.Dir(dir))); err != nil {
+		return fmt.Errorf("%w: mount the disk first", err)
+	}
+	entries, err := os.ReadDir(filepath.Join(in.Root, dir))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	hasFiles := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" })
+	hasIdentity := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == "identity.json" })
+	if hasFiles && !hasIdentity {
+		return errors.New("the directory has files that are not a broker's: name a new directory below it")
+	}
+	return nil
+}
+
+// linkDataDir creates the link last, so that the next run repeats all steps after an interruption.
+func (in Installer) linkDataDir(ctx context.Context, dir string, broker Account, result *Result) error {
+	target, link, dropIn := filepath.Join(in.Root, dir), filepath.Join(in.Root, defaultDataDir), filepath.Join(in.Root, dataDropIn)
+	for _, dir := range []string{filepath.Dir(link), target} {
+		if err := makePublicDir(dir); err != nil {
+			return err
+		}
+		if err := errors.Join(os.Chmod(dir, 0o700), os.Chown(dir, broker.UID, broker.GID)); err != nil {
+			return err
+		}
+	}
+	if err := makePublicDir(filepath.Dir(dropIn)); err != nil {
+		return err
+	}
+	if err := durable.Replace(dropIn, fmt.Appendf(nil, dataDropInFormat, dir), func(f *os.File) error { return f.Chmod(0o644) }); err != nil {
+		return err
+	}
+	if err := in.System.Reload(ctx); err != nil {
+		return err
+	}
+	if err := syscall.Rmdir(link); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("can't replace %s with a link to data-dir: %w", link, err)
+	}
+	if err := os.Symlink(target, link); err != nil {
+		return err
+	}
+	result.Written = append(result.Written, dropIn)
+	var root, data syscall.Stat_t
+	if syscall.Stat(in.Root, &root) == nil && syscall.Stat(target, &data) == nil && root.Dev == data.Dev {
+		result.Warnings.add("data-dir %s is on the root file system: no data disk is mounted there", dir)
+	}
+	return durable.SyncDir(filepath.Dir(link))
+}

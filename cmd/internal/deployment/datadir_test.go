@@ -1,0 +1,49 @@
+package deployment
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+const dataDirSetting = "broker: {data-dir: /mnt/data/broker/}\n"
+
+func TestDataDirOnNewMachine(t *testing.T) {
+	m, dir := newMachine(t), t.TempDir()
+	generate(t, dir)
+	target := filepath.Join(m.Root, "mnt/data/broker")
+	m.refuse(edit(t, dir, settingsFile, "broker: {data-dir: /etc}"), "not a broker's")
+	m.refuse(edit(t, dir, settingsFile, "broker: {data-dir: /home/data}"), "can't keep data there")
+	b := edit(t, dir, settingsFile, dataDirSetting)
+	m.refuse(b, "mount the disk first")
+	write(t, target+"/identity.json", `{"node_id": "10.0.0.1"}`)
+	m.refuse(b, "--take-over")
+	must(t, os.RemoveAll(target))
+	m.accept(b)
+	expect(t, m.accept(b).Warnings)
+	m.accept(edit(t, dir, settingsFile, "broker: {data-dir: /mnt/other}"))
+	link, _ := os.Readlink(filepath.Join(m.Root, defaultDataDir))
+	if link != target || !strings.Contains(m.files()[filepath.Join(m.Root, dataDropIn)], "ReadWritePaths=/mnt/data/broker\n") {
+		t.Errorf("the broker uses %q", link)
+	}
+}
+
+func TestDataDirMovesNoBroker(t *testing.T) {
+	dir := t.TempDir()
+	first := generate(t, dir)
+	b := edit(t, dir, settingsFile, dataDirSetting)
+	for name, prepare := range map[string]func(*fakeMachine){
+		"restored":       func(m *fakeMachine) { m.addData("broker", "10.0.0.1") },
+		"unmounted disk": func(m *fakeMachine) { m.accept(first) },
+	} {
+		m := newMachine(t)
+		prepare(m)
+		clear(m.running)
+		m.TakeOver = true
+		warnings := strings.Join(m.accept(b).Warnings, "\n")
+		if link, _ := os.Readlink(filepath.Join(m.Root, defaultDataDir)); link != "" || !strings.Contains(warnings, "keeps its data") {
+			t.Errorf("%s: link %q, warnings %q", name, link, warnings)
+		}
+	}
+}

@@ -2,7 +2,6 @@ package serve
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -36,7 +35,7 @@ func (f checkFlag) printReport(e *cli.Env, r cli.StartupReport, t *tlsFlags, g *
 	if g.AuditLog != "-" && !strings.HasPrefix(g.AuditLog, "stream:") {
 		r.AuditFile = g.AuditLog
 	}
-	return json.NewEncoder(e.DirectStdout).Encode(r)
+	return cli.PrintJSON(e.DirectStdout, r)
 }
 
 // checkPorts replaces the part of Run that opens the ports.

@@ -132,6 +132,10 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, _ err
 }
 
 func (in Installer) inspectServers(ctx context.Context) (servers []*server, running []string, _ error) {
+	// The next boot would use edited units. NeedDaemonReload can't decide this, because it misses a unit's first drop-in file.
+	if err := in.System.Reload(ctx); err != nil {
+		return nil, nil, fmt.Errorf("this command needs systemd: %w", err)
+	}
 	for _, s := range services {
 		unit, err := in.System.Unit(ctx, s)
 		if err != nil {

@@ -101,16 +101,10 @@ func (Systemd) LookupUser(name string, groups ...string) (Account, error) {
 	return account, errors.Join(uidErr, gidErr)
 }
 
-func (d Systemd) Unit(ctx context.Context, s service) (Unit, error) {
+func (Systemd) Unit(ctx context.Context, s service) (Unit, error) {
 	properties, err := systemctl(ctx, "show", s.unitName())
-	if strings.Contains(properties, "NeedDaemonReload=yes") { // the next boot would use the edited unit
-		if err := d.Reload(ctx); err != nil {
-			return Unit{}, err
-		}
-		properties, err = systemctl(ctx, "show", s.unitName())
-	}
 	if err != nil {
-		return Unit{}, fmt.Errorf("this command needs systemd: %w", err)
+		return Unit{}, err
 	}
 	if strings.Contains(properties, "LoadState=not-found") {
 		return Unit{}, fmt.Errorf("this machine has no unit %s: install the deb or rpm package first", s.unitName())

@@ -12,6 +12,7 @@ import (
 // an error.
 type composeFile struct {
 	Name     string
+	Build    map[string]any `yaml:"x-build"`
 	Image    map[string]any `yaml:"x-image"`
 	Broker   map[string]any `yaml:"x-broker"`
 	Gateway  map[string]any `yaml:"x-gateway"`
@@ -35,7 +36,7 @@ type composeService struct {
 	CapDrop           []string `yaml:"cap_drop"`
 	SecurityOpt       []string `yaml:"security_opt"`
 	StopGracePeriod   string   `yaml:"stop_grace_period"`
-	Ulimits           struct{ Nofile int }
+	PullPolicy        string   `yaml:"pull_policy"`
 	Ports, Volumes    []string
 	Healthcheck       struct {
 		Test              []string
@@ -109,6 +110,25 @@ func checkCompose(t *testing.T, text string) (problems []string) {
 	if count["broker"] != 3 || count["gateway"] != 2 || expect != "3" {
 		bad("%v with --bootstrap-expect=%s, want three brokers and two gateways", count, expect)
 	}
+	return append(problems, f.checkBuilds()...)
+}
+
+// checkBuilds checks that one service builds each image, and that no service pulls a stranger's image of that name.
+func (f composeFile) checkBuilds() (problems []string) {
+	builds := map[string]int{}
+	for _, s := range f.Services {
+		if s.Build.Context != "" {
+			builds[s.Image]++
+		}
+	}
+	for name, s := range f.Services {
+		if builds[s.Image] != 1 {
+			problems = append(problems, fmt.Sprintf("%s: %d services build its image", name, builds[s.Image]))
+		}
+		if s.PullPolicy != "never" {
+			problems = append(problems, name+": may pull its image")
+		}
+	}
 	return problems
 }
 
@@ -149,6 +169,9 @@ func TestCompose(t *testing.T) {
 		{"another role's certificate", `"broker-certs:`, `"operator-certs:`, "mounts the secrets"},
 		{"insecure by a variable", "  read_only:", "  environment: {SHARDSTREAM_INSECURE: 1}\n  read_only:", "--insecure weakens"},
 		{"no wait for the secrets", "service_completed_successfully", "service_started", "before its secrets"},
+		{"competing builds", "  pull_policy:", "  build: *build\n  pull_policy:", "services build its image"},
+		{"an image from a registry", "pull_policy: never", "pull_policy: missing", "may pull"},
+		{"a file limit that a host may refuse", "  read_only:", "  ulimits: {nofile: 65536}\n  read_only:", "ulimits"},
 		{"an unknown key", "stop_grace_period", "stop_grace", "stop_grace"},
 		{"a flag that does not exist", "--advertise=", "--announce=", "no flag --announce"},
 		{"killed during the shutdown", "stop_grace_period: 45s", "stop_grace_period: 10s", "not above --shutdown-timeout"},

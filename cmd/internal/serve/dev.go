@@ -252,7 +252,7 @@ func (c *DevCmd) listenGRPC() (net.Listener, error) {
 }
 
 func (c *DevCmd) banner(out io.Writer, p *kinesisPort, grpc net.Addr, certificate string, node stream.NodeID) {
-	endpoint := p.endpoint()
+	endpoint := reachableURL(p.endpoint())
 	fmt.Fprintf(out, "Shardstream dev, node %s: a durable Kinesis endpoint\n\n", node)
 	fmt.Fprint(out, c.addresses(endpoint))
 	fmt.Fprintf(out, "operator: %s  (shardstream cluster status --broker %s)\n", grpc, grpc)

@@ -126,42 +126,6 @@ func (x *examiner) expiredPeers() {
 	}
 }
 
-// certificates reports certificates that expire soon, and an unfinished move to TLS.
-func (x *examiner) certificates() {
-	var open []string
-	moving := false
-	for _, b := range x.v.Meta.Brokers {
-		s := x.v.Nodes[b.NodeId].Status
-		if s != nil && s.TlsMode != string(mtls.Require) {
-			open = append(open, b.NodeId)
-		}
-		if s.GetTlsMode() != "" {
-			moving = true
-			x.expiry(Warning, "broker "+b.NodeId, time.UnixMilli(s.CertificateExpiryMs))
-		}
-	}
-	if moving && len(open) > 0 {
-		x.find(Note, "finish the move to TLS with --tls-mode require (docs/reference/certificates.md)", "anyone can still call %s without a certificate", strings.Join(open, ", "))
-	}
-	if x.v.TLS != nil {
-		x.expiry(Note, "this command (--certs)", x.v.TLS.Expiry())
-	}
-}
-
-// expiryWarning is how long before its expiry a certificate causes a finding. The alert
-// ShardstreamCertificateExpires uses the same time.
-const expiryWarning = 14 * 24 * time.Hour
-
-func (x *examiner) expiry(s Severity, holder string, at time.Time) {
-	const do = "run 'shardstream certs renew' and copy the new files; no restart is needed"
-	switch left := time.Until(at); {
-	case left < 0:
-		x.find(Critical, do, "the certificate of %s expired at %s: new connections fail", holder, at.UTC().Format(time.RFC3339))
-	case left < expiryWarning:
-		x.find(s, do, "the certificate of %s expires at %s", holder, at.UTC().Format(time.RFC3339))
-	}
-}
-
 // slowSync is the median time of a sync at which a disk causes a finding. A spinning disk needs about
 // 10 ms.
 const slowSync = 50 * time.Millisecond

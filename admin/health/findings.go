@@ -75,7 +75,8 @@ func Examine(v *View) *Report {
 	x.expiredPeers()
 	x.raft()
 	x.nodes()
-	x.certificates()
+	x.optionalTLS()
+	x.expiringCertificates()
 	x.limits()
 	x.acknowledge()
 	x.hold()
@@ -100,6 +101,7 @@ func Examine(v *View) *Report {
 	x.otherTroubles()
 	x.archives()
 	x.backups()
+	x.missingGateways()
 	if v.Lost != nil && v.Lost.needsRecovery() { // the other remedies can't work
 		x.h.Findings = []Finding{v.Lost.Finding()}
 	}

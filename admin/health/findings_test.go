@@ -77,12 +77,18 @@ func TestFindings(t *testing.T) {
 			"note: channel f of stream orders has no gateway|--no-deliver",
 		}, health.ShardCounts{Total: 6}},
 		{"certificates", func(v *health.View) {
-			for node, days := range map[string]int{"node-1": 15, "node-2": 13, "node-3": -1} {
+			for node, days := range map[string]int{"node-1": 61, "node-2": 13, "node-3": -1} {
 				s := v.Nodes[node].Status
 				s.TlsMode, s.CertificateExpiryMs = "require", time.Now().AddDate(0, 0, days).UnixMilli()
 			}
 			v.Nodes["node-1"].Status.TlsMode = "prefer"
 		}, []string{"critical: node-3 expired|certs renew", "warning: node-2 expires|certs renew", "note: call node-1 without|--tls-mode require"}, health.ShardCounts{Total: 6}},
+		{"certificates that expire within 60 days", func(v *health.View) {
+			for node, days := range map[string]int{"node-1": 59, "node-2": 15, "node-3": 40} {
+				s := v.Nodes[node].Status
+				s.TlsMode, s.CertificateExpiryMs = "require", time.Now().AddDate(0, 0, days).UnixMilli()
+			}
+		}, []string{"note: node-2 expires within 60 days|certs renew"}, health.ShardCounts{Total: 6}},
 		{"a slow disk beside a fast one and an older broker", func(v *health.View) {
 			v.Nodes["node-1"].Status.FsyncNs = int64(49 * time.Millisecond)
 			v.Nodes["node-2"].Status.FsyncNs = int64(200 * time.Millisecond)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"shardstream/internal/text"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -82,4 +83,18 @@ func (x *examiner) gateways() {
 			}
 		}
 	}
+}
+
+// missingGateways reports a cluster that no client can use. Gateways before 1.2.0 send no reports, and only the broker that
+// they watch lists them. So all live brokers must respond, and be new enough to list them.
+func (x *examiner) missingGateways() {
+	for _, b := range x.v.Meta.Brokers {
+		s := x.v.Nodes[b.NodeId].Status
+		isUnknown := b.State == pb.BrokerState_BROKER_STATE_LIVE && s.GetFeatureLevel() < metadata.FeatureFailover
+		if isUnknown || len(s.GetGateways())+len(s.GetGatewayWatches())+len(s.GetOlderGateways()) > 0 {
+			return
+		}
+	}
+	x.find(Note, "start a gateway, or look in its log for why it has stopped or can't reach the brokers",
+		"no gateway is connected, so clients can't put or read records")
 }

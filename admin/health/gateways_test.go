@@ -7,6 +7,7 @@ import (
 
 	"shardstream/admin/health"
 	"shardstream/admin/health/healthtest"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -27,6 +28,25 @@ func TestNetworkAdviceIsOnlyForRunningBrokers(t *testing.T) {
 		v.Nodes["node-1"].Status.Gateways = []*pb.GatewayReport{{Id: "g", Number: 1, Detours: []*pb.Detour{{NodeId: "node-3", Via: c.relay}}}}
 		if got := fmt.Sprint(health.Examine(v).Findings); strings.Contains(got, "MTU") != c.want {
 			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
+
+func TestNoteAboutMissingGateways(t *testing.T) {
+	for name, change := range map[string]func(*health.Node){
+		"none":                   func(*health.Node) {},
+		"a report":               func(n *health.Node) { n.Status.Gateways = []*pb.GatewayReport{{Id: "g", Number: 1}} },
+		"only a watch":           func(n *health.Node) { n.Status.GatewayWatches = []*pb.GatewayWatch{{Address: "g"}} },
+		"a broker of 1.1.0":      func(n *health.Node) { n.Status.FeatureLevel = metadata.FeatureMirrors },
+		"an unresponsive broker": func(n *health.Node) { n.Status = nil },
+	} {
+		v := healthtest.ThreeNodes(1)
+		for _, n := range v.Nodes {
+			n.Status.FeatureLevel = metadata.FeatureLevel
+		}
+		change(v.Nodes["node-2"])
+		if got := fmt.Sprint(health.Examine(v).Findings); strings.Contains(got, "no gateway is connected") != (name == "none") {
+			t.Errorf("%s: got %s", name, got)
 		}
 	}
 }

@@ -124,10 +124,14 @@ func (f *pathfinder) probe(ctx context.Context) bool {
 }
 
 func (p *Pool) newReport() *pb.GatewayReport {
-	return &pb.GatewayReport{
+	report := &pb.GatewayReport{
 		Id: p.id, Number: p.reports.Add(1), Name: p.name, Version: p.version, Detours: p.Detours(), Rejections: p.rejections.Lasting(),
 		Files: p.describeFiles(),
 	}
+	if p.tls != nil {
+		report.CertificateExpiryMs = p.tls.Expiry().UnixMilli()
+	}
+	return report
 }
 
 func (p *Pool) sendReport(ctx context.Context, conn *grpc.ClientConn, report *pb.GatewayReport) (took time.Duration, err error) {

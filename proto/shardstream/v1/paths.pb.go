@@ -733,16 +733,17 @@ func (x *GrowingLag) GetBytesPerSecond() int64 {
 }
 
 type GatewayReport struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`          // random, for each process
-	Number        uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"` // increases with each report
-	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	Version       string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
-	Detours       []*Detour              `protobuf:"bytes,5,rep,name=detours,proto3" json:"detours,omitempty"`
-	Rejections    []*Rejections          `protobuf:"bytes,6,rep,name=rejections,proto3" json:"rejections,omitempty"`
-	Files         []*GatewayFile         `protobuf:"bytes,7,rep,name=files,proto3" json:"files,omitempty"` // none from 1.2.0
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state               protoimpl.MessageState `protogen:"open.v1"`
+	Id                  string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`          // random, for each process
+	Number              uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"` // increases with each report
+	Name                string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	Version             string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
+	Detours             []*Detour              `protobuf:"bytes,5,rep,name=detours,proto3" json:"detours,omitempty"`
+	Rejections          []*Rejections          `protobuf:"bytes,6,rep,name=rejections,proto3" json:"rejections,omitempty"`
+	Files               []*GatewayFile         `protobuf:"bytes,7,rep,name=files,proto3" json:"files,omitempty"`                                                           // none from 1.2.0
+	CertificateExpiryMs int64                  `protobuf:"varint,8,opt,name=certificate_expiry_ms,json=certificateExpiryMs,proto3" json:"certificate_expiry_ms,omitempty"` // of its certificate for brokers; 0 without TLS, and from 1.3.0 and earlier
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *GatewayReport) Reset() {
@@ -822,6 +823,13 @@ func (x *GatewayReport) GetFiles() []*GatewayFile {
 		return x.Files
 	}
 	return nil
+}
+
+func (x *GatewayReport) GetCertificateExpiryMs() int64 {
+	if x != nil {
+		return x.CertificateExpiryMs
+	}
+	return 0
 }
 
 // GatewayFile describes a configuration file that should be the same at all gateways.
@@ -1132,7 +1140,7 @@ const file_shardstream_v1_paths_proto_rawDesc = "" +
 	"GrowingLag\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12(\n" +
-	"\x10bytes_per_second\x18\x03 \x01(\x03R\x0ebytesPerSecond\"\x86\x02\n" +
+	"\x10bytes_per_second\x18\x03 \x01(\x03R\x0ebytesPerSecond\"\xba\x02\n" +
 	"\rGatewayReport\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x12\n" +
@@ -1142,7 +1150,8 @@ const file_shardstream_v1_paths_proto_rawDesc = "" +
 	"\n" +
 	"rejections\x18\x06 \x03(\v2\x1a.shardstream.v1.RejectionsR\n" +
 	"rejections\x121\n" +
-	"\x05files\x18\a \x03(\v2\x1b.shardstream.v1.GatewayFileR\x05files\"i\n" +
+	"\x05files\x18\a \x03(\v2\x1b.shardstream.v1.GatewayFileR\x05files\x122\n" +
+	"\x15certificate_expiry_ms\x18\b \x01(\x03R\x13certificateExpiryMs\"i\n" +
 	"\vGatewayFile\x12\x12\n" +
 	"\x04flag\x18\x01 \x01(\tR\x04flag\x12\x16\n" +
 	"\x06absent\x18\x02 \x01(\bR\x06absent\x12\x16\n" +

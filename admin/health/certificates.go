@@ -1,0 +1,84 @@
+package health
+
+import (
+	"strings"
+	"time"
+
+	"shardstream/internal/mtls"
+	"shardstream/internal/text"
+)
+
+const (
+	// expiryNotice is how long before the first expiry the status has a note.
+	expiryNotice = 60 * 24 * time.Hour
+	// expiryWarning is how long before its expiry each certificate has its own finding. The alert
+	// ShardstreamCertificateExpires uses the same time.
+	expiryWarning = 14 * 24 * time.Hour
+
+	renewalAdvice = "run 'shardstream certs renew' and install the new files (docs/deploy/tls.md); no restart is needed"
+)
+
+// A certificate belongs to a broker, a gateway or this command.
+type certificate struct {
+	holder string
+	expiry time.Time
+	// These are the severities within expiryWarning, and after the expiry.
+	expiring, expired Severity
+}
+
+func (v *View) certificates() (all []certificate) {
+	for _, b := range v.Meta.Brokers {
+		if s := v.Nodes[b.NodeId].Status; s.GetTlsMode() != "" {
+			all = append(all, certificate{"broker " + b.NodeId, time.UnixMilli(s.CertificateExpiryMs), Warning, Critical})
+		}
+	}
+	reports := v.gatewayReports()
+	for _, id := range sortedKeys(reports) {
+		if r := reports[id]; r.CertificateExpiryMs != 0 {
+			all = append(all, certificate{"gateway " + text.Printable([]byte(r.Name)), time.UnixMilli(r.CertificateExpiryMs), Note, Note})
+		}
+	}
+	if v.TLS != nil {
+		all = append(all, certificate{"this command (--certs)", v.TLS.Expiry(), Note, Critical})
+	}
+	return all
+}
+
+// expiringCertificates reports certificates that expire soon. Most are issued together, so the early note names only the first.
+func (x *examiner) expiringCertificates() {
+	var first *certificate
+	for _, c := range x.v.certificates() {
+		at := c.expiry.UTC().Format(time.RFC3339)
+		switch left := time.Until(c.expiry); {
+		case left < 0:
+			x.find(c.expired, renewalAdvice, "the certificate of %s expired at %s: new connections fail", c.holder, at)
+		case left < expiryWarning:
+			x.find(c.expiring, renewalAdvice, "the certificate of %s expires at %s", c.holder, at)
+		case left < expiryNotice && (first == nil || c.expiry.Before(first.expiry)):
+			first = &c
+		}
+	}
+	if first != nil {
+		x.find(Note, "unless renewal is automatic, as with cert-manager, "+renewalAdvice,
+			"the certificate of %s expires within 60 days, on %s", first.holder, first.expiry.UTC().Format(time.DateOnly))
+	}
+}
+
+// optionalTLS reports an unfinished move to TLS.
+func (x *examiner) optionalTLS() {
+	var open []string
+	moving := false
+	for _, b := range x.v.Meta.Brokers {
+		s := x.v.Nodes[b.NodeId].Status
+		if s != nil && s.TlsMode != string(mtls.Require) {
+			open = append(open, b.NodeId)
+		}
+		if s.GetTlsMode() != "" {
+			moving = true
+		}
+	}
+	if moving && len(open) > 0 {
+		x.find(Note, "finish the move to TLS with --tls-mode require (docs/reference/certificates.md)",
+			"anyone can still call %s without a certificate", strings.Join(open, ", "))
+	}
+}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"io"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -25,6 +26,14 @@ func TestCommandsPage(t *testing.T) {
 	t.Setenv("SHARDSTREAM_LISTEN", "not:default")
 	if _, again, stderr := runCLI(t, "", "manual", "--format", "markdown"); again != page {
 		t.Errorf("the page depends on the environment %s", stderr)
+	}
+}
+
+func TestCommandsPageIsCurrent(t *testing.T) {
+	committed, err := os.ReadFile("../../docs/reference/commands.md")
+	must(t, err)
+	if _, page, stderr := runCLI(t, "", "manual", "--format", "markdown"); page != string(committed) {
+		t.Errorf("docs/reference/commands.md is stale: run 'make generate ONLY=docs' %s", stderr)
 	}
 }
 

@@ -1,9 +1,9 @@
 # The files that are generated and committed.
 
 .PHONY: generate
-## * Generate the console's assets, the protos' code and the manifests. Commit them.
+## * Generate the console's assets, the protos' code, the command reference and the manifests. Commit them.
 generate:
-	@$(MAKE) -j1 $(call parts,console proto manifests)
+	@$(MAKE) -j1 $(call parts,console proto docs manifests)
 
 ## Build the console's assets from their source. Commit them.
 generate.console: $(WEB)/node_modules/installed
@@ -13,9 +13,9 @@ generate.console: $(WEB)/node_modules/installed
 generate.proto:
 	$(TOOL) buf generate
 
-## Generate bin/commands.md, the site's page of commands, from the program's help.
+## Generate docs/reference/commands.md from the program's help. Commit it.
 generate.docs: build
-	$(BIN) manual --format markdown >bin/commands.md
+	$(BIN) manual --format markdown >docs/reference/commands.md
 
 ## Render deploy/kubernetes and deploy/cert-manager from the Helm chart. Commit them.
 generate.manifests: $(KUBERNETES_BIN)/helm

@@ -18,11 +18,10 @@ $(ZENSICAL)/installed: tools/site/requirements.txt
 
 # Zensical works on a copy, because it takes the folder .cache beside its settings for its own.
 ## Build the pages. A link to a missing page or heading fails.
-site.pages: $(ZENSICAL)/installed generate.docs
+site.pages: $(ZENSICAL)/installed
 	@rm -rf $(SITE) $(CACHE)/site && mkdir -p bin $(CACHE)/site && cp -R docs tools/site/zensical.toml $(CACHE)/site
 	@cp $(WEB)/public/icon.svg tools/site/site.css $(CACHE)/site/docs
 	@for page in docs/*/*.md; do sed -E -f tools/site/pipes.sed $$page >$(CACHE)/site/$$page || exit; done
-	@sed -E -f tools/site/pipes.sed bin/commands.md >$(CACHE)/site/docs/reference/commands.md
 	@for page in $(MOVED_PAGES); do printf '%s\n' --- 'search: {exclude: true}' --- | cat - $$page >$(CACHE)/site/$$page || exit; done
 	$(ZENSICAL)/bin/zensical build --strict --config-file $(CACHE)/site/zensical.toml
 	@mv $(CACHE)/site/site $(SITE)

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// markdown returns the site's page of commands, with a table for each command. It leaves out the examples.
+// markdown returns docs/reference/commands.md, with a table for each command. It leaves out the examples.
 func (m *manual) markdown() string {
 	var b strings.Builder
 	row := func(left, right string) { fmt.Fprintf(&b, "| %s | %s |\n", left, right) }

@@ -13,6 +13,7 @@ import (
 
 	"shardstream/test/chaos/lab"
 	"shardstream/test/chaos/network"
+	"shardstream/test/harness/cluster"
 )
 
 const (
@@ -148,11 +149,16 @@ func (d *degraded) joinAndRebalance(ctx context.Context) error {
 	if err := d.operate(ctx, "rebalance", "--wait"); err != nil {
 		return err
 	}
-	replicas, err := d.countReplicas(ctx)
-	if err == nil && replicas[added.Name] == 0 {
-		return fmt.Errorf("the rebalance has moved no replica to %s", added.Name)
-	}
-	return err
+	// The slow broker may respond with metadata from before the rebalance.
+	ctx, cancel := d.within(ctx, d.cfg.Healing)
+	defer cancel()
+	return cluster.Poll(ctx, checkInterval, func(ctx context.Context) error {
+		replicas, err := d.countReplicas(ctx)
+		if err == nil && replicas[added.Name] == 0 {
+			return fmt.Errorf("the rebalance has moved no replica to %s", added.Name)
+		}
+		return err
+	})
 }
 
 func (d *degraded) replaceSlow(ctx context.Context) error {

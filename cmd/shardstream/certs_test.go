@@ -38,7 +38,33 @@ func TestCertsWithNamesThatDifferInCase(t *testing.T) {
 	expect("certs renew b", exitOK, "broker")
 }
 
-// TestCerts follows docs/deploy/tls.md with one broker and one gateway, and makes an operator's mistakes.
+func TestCertsFindTheCAOfClusterInit(t *testing.T) {
+	expect := inEmptyDir(t)
+	expect(initThree, exitOK, "")
+	expect("certs issue backup backup", exitOK, "cluster/certs/backup")
+	expect("certs renew cluster/certs/backup", exitOK, "cluster init --dir cluster")
+	expect("certs rotate add", exitOK, "'shardstream certs rotate use --dir cluster/certs'")
+	expect("certs list --dir ./certs", exitFailure, "name the directory of the cluster's CA")
+
+	// A second CA remains possible, and takes precedence.
+	expect("certs init", exitOK, "./cluster has its own CA")
+	expect("certs issue broker b", exitOK, "\ncerts/b ")
+	expect("certs renew", exitOK, "add --dir cluster/certs")
+}
+
+// Without --dir, the suggested commands would change the certificates in ./cluster.
+func TestCertsAdviceNamesItsCA(t *testing.T) {
+	expect := inEmptyDir(t)
+	expect("certs init --dir prod/certs", exitOK, "certs issue ROLE NAME --dir prod/certs")
+	expect("certs renew nobody --dir prod/certs", exitFailure, "'shardstream certs list --dir prod/certs'")
+	ca, err := authority.Open("prod/certs")
+	must(t, err)
+	must(t, ca.Issue(authority.Holder{Name: "alice", Role: mtls.Operator, Expiry: time.Now().Add(-time.Hour)}))
+	expect("certs list --dir prod/certs", exitOK, "'shardstream certs renew alice --dir prod/certs'")
+	expect("cluster status --certs prod/certs/alice", exitFailure, "'shardstream certs renew --dir prod/certs'")
+}
+
+// TestCerts follows docs/reference/certificates.md with one broker and one gateway, and makes an operator's mistakes.
 func TestCerts(t *testing.T) {
 	expect := inEmptyDir(t)
 	expect("certs issue broker b", exitFailure, "certs init")

@@ -24,7 +24,8 @@ type Target struct {
 	Profile          string
 	Endpoint, Region string
 	Broker, Certs    string
-	PrefersBrokers   bool // for the commands that can use a gateway or the brokers
+	CADir            string // for the certs commands
+	PrefersBrokers   bool   // for the commands that can use a gateway or the brokers
 }
 
 const (
@@ -107,7 +108,8 @@ func (t Target) addFlags(words []string) []string {
 		return slices.ContainsFunc(words[:end], func(w string) bool { return w == flag || strings.HasPrefix(w, flag+"=") })
 	}
 	route := RouteOf(words)
-	if route == Local || has("--help") || has("--endpoint") || has("--profile") {
+	usesCA := len(words) > 0 && words[0] == "certs"
+	if route == Local && !usesCA || has("--help") || has("--endpoint") || has("--profile") {
 		return words
 	}
 	var flags []string
@@ -119,6 +121,10 @@ func (t Target) addFlags(words []string) []string {
 		default:
 			flags = append(flags, flag, Quote(value))
 		}
+	}
+	if usesCA {
+		add("--dir", t.CADir)
+		return slices.Insert(words, end, flags...)
 	}
 	add("--profile", t.Profile)
 	if route == Brokers || route == Either && t.PrefersBrokers || has("--broker") {

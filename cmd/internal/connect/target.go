@@ -3,6 +3,7 @@ package connect
 import (
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -10,6 +11,7 @@ import (
 
 	"shardstream/cmd/internal/advice"
 	"shardstream/cmd/internal/cli"
+	"shardstream/internal/mtls/authority"
 )
 
 // Command is a command that calls a cluster. It gets these methods by embedding one of this package's structs of flags.
@@ -65,6 +67,9 @@ func (f *BrokerFlags) AdviceTarget() advice.Target {
 	if !f.profile.isOrigin(f.certsFrom) {
 		t.Certs = f.Certs
 	}
+	if parent := filepath.Join(f.Certs, ".."); f.Certs != "" && authority.Exists(parent) {
+		t.CADir = parent
+	}
 	switch {
 	case f.profile.isOrigin(f.from):
 		t.Broker = ""
@@ -88,6 +93,7 @@ func (f *ClusterFlags) AdviceTarget() advice.Target {
 		t.Endpoint, t.Broker = f.Endpoint, advice.UnknownBroker
 	case f.clusters == sameCluster, endpoint == brokers && endpoint >= cli.ByProfile:
 		t.Broker, t.Certs, t.PrefersBrokers = viaBrokers.Broker, viaBrokers.Certs, brokers >= endpoint
+		t.CADir = viaBrokers.CADir
 	case f.usesBrokers, brokers > endpoint:
 		return viaBrokers
 	}

@@ -82,7 +82,7 @@ encrypted; anyone who can read the location can read all other records.
 
 Examples:
   shardstream backup /mnt/backups/shardstream
-  shardstream backup s3://backups/shardstream --certs certs/backup --keep 7d
+  shardstream backup s3://backups/shardstream --profile cluster --certs cluster/certs/backup --keep 7d
   shardstream backup s3://backups/shardstream --s3-endpoint https://minio.example.org --verify`
 }
 
@@ -125,6 +125,9 @@ func (r *backupReport) say(format string, args ...any) {
 	r.lines = append(r.lines, fmt.Sprintf(format, args...))
 }
 
+// backupExpiryWarning is how long before its certificate expires a backup warns. No status or alert covers that certificate.
+const backupExpiryWarning = 14 * 24 * time.Hour
+
 func (c *BackupCmd) Run(e *cli.Env) (err error) {
 	if c.Forget && (c.DryRun || c.Verify || c.Keep != 0 || len(c.DropCluster) > 0) {
 		return cli.Usagef("--forget makes no backup: leave out --dry-run, --verify, --keep and --drop-cluster")
@@ -146,6 +149,10 @@ func (c *BackupCmd) Run(e *cli.Env) (err error) {
 	}
 	if cluster.TLS, err = connect.OpenCerts(mtls.Config{Dir: c.Certs, Roles: roles}); err != nil {
 		return err
+	}
+	if cluster.TLS != nil && time.Until(cluster.TLS.Expiry()) < backupExpiryWarning {
+		fmt.Fprintf(e.Stderr, "warning: the backup certificate expires at %s: run 'shardstream certs renew'\n",
+			cluster.TLS.Expiry().UTC().Format(time.RFC3339))
 	}
 	location := backup.LocationName(c.Location, c.S3Endpoint)
 	if c.Forget {

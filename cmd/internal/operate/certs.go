@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/alecthomas/kong"
+
 	"shardstream/cmd/internal/advice"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/deployment"
@@ -20,33 +22,59 @@ import (
 
 // CertsCmd is `shardstream certs`: a small certificate authority for one cluster.
 type CertsCmd struct {
-	Dir string `default:"./certs" env:"-" placeholder:"DIR" help:"Directory of the certificate authority (${default})."`
+	Dir string `default:"./certs" env:"-" placeholder:"DIR" help:"Directory of the certificate authority (${default}, or ./cluster/certs if only that has a CA)."`
 	cli.JSONFlag
 
-	Init   certsInitCmd   `cmd:"" help:"Create the certificate authority (CA) of a cluster."`
+	Init   certsInitCmd   `cmd:"" help:"Create the certificate authority (CA) of a manually configured cluster."`
 	Issue  certsIssueCmd  `cmd:"" help:"Create certificates for brokers, gateways, operators or backups."`
 	Renew  certsRenewCmd  `cmd:"" help:"Extend the validity of certificates."`
 	List   certsListCmd   `cmd:"" help:"List the certificates and their expiry."`
 	Rotate certsRotateCmd `cmd:"" help:"Replace the CA, all private keys and the gossip key while the cluster runs."`
+
+	dirIsDefault bool
 }
 
 func (CertsCmd) Help() string {
-	return `Each broker, gateway and operator gets a certificate directory for mTLS. Copy it to its machine and pass it to --certs.
+	return `Each broker, gateway, operator and backup job has a certificate directory for mTLS. 'cluster init' creates the CA and the
+servers' certificates. For a manually configured cluster, start with 'certs init', and pass each directory to --certs.
 
 Examples:
-  shardstream certs init
-  shardstream certs issue broker broker-1 broker-2 broker-3
-  shardstream certs issue gateway gateway-1 --host kinesis.example.org
+  shardstream certs list
+  shardstream certs renew
   shardstream certs issue operator alice
+  shardstream certs issue backup backup --dir prod/certs`
+}
 
-Then:
-  shardstream broker --certs certs/broker-1 ...
-  shardstream cluster status --certs certs/alice`
+// clusterCADir is where 'cluster init' creates the CA by default.
+const clusterCADir = "cluster/" + deployment.CertsDir
+
+// AfterApply is called by kong.
+func (c *CertsCmd) AfterApply(command *kong.Context) error {
+	c.dirIsDefault = cli.OriginOf(command, "dir").Rank == cli.ByDefault
+	// Scripts such as setup.sh rely on 'certs init' to create ./certs.
+	if c.overlooksClusterCA() && !authority.Exists(c.Dir) && command.Selected().Name != "init" {
+		c.Dir, c.dirIsDefault = clusterCADir, false
+	}
+	return nil
+}
+
+// overlooksClusterCA reports whether the command uses ./certs by default, although ./cluster has a CA.
+func (c *CertsCmd) overlooksClusterCA() bool { return c.dirIsDefault && authority.Exists(clusterCADir) }
+
+// announceDir makes suggested commands name the CA's directory, and warns if the user may have meant another CA.
+func (c *CertsCmd) announceDir(e *cli.Env) {
+	if c.overlooksClusterCA() {
+		fmt.Fprintf(e.Stderr, "warning: this command uses %s, but ./cluster has its own CA: for that cluster, add --dir %s\n", c.Dir, clusterCADir)
+	}
+	if filepath.Clean(c.Dir) != "certs" {
+		e.SetTarget(func() advice.Target { return advice.Target{CADir: c.Dir} })
+	}
 }
 
 // change opens the authority, calls f, and lists the certificates with these names, or all
 // certificates if names is empty.
 func (c *CertsCmd) change(e *cli.Env, names []string, advice string, f func(*authority.Authority) error) error {
+	c.announceDir(e)
 	defer lockDir(c.Dir)()
 	a, err := authority.Open(c.Dir)
 	if err != nil {
@@ -73,7 +101,7 @@ func (c *CertsCmd) change(e *cli.Env, names []string, advice string, f func(*aut
 	if err := errors.Join(c.Print(e, report, report.show), a.CheckStep(holders)); err != nil {
 		return err
 	}
-	notes := c.Notes(e)
+	notes := new(strings.Builder)
 	for _, h := range holders {
 		if time.Now().After(h.Expiry) {
 			fmt.Fprintf(notes, "The certificate of %s has expired, so no process loads its directory: run 'shardstream certs renew %[1]s', "+
@@ -85,6 +113,7 @@ func (c *CertsCmd) change(e *cli.Env, names []string, advice string, f func(*aut
 		fmt.Fprintf(notes, "A rotation is under way. When all machines have their new files, run 'shardstream certs rotate %s'.\n",
 			report.NextStep)
 	}
+	fmt.Fprint(c.Notes(e), e.Advice(notes.String()))
 	return nil
 }
 
@@ -122,6 +151,7 @@ func (c *CertsCmd) copyAdvice() string {
 type certsInitCmd struct{}
 
 func (certsInitCmd) Run(e *cli.Env, c *CertsCmd) error {
+	c.announceDir(e)
 	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
 		return err
 	}
@@ -135,7 +165,7 @@ func (certsInitCmd) Run(e *cli.Env, c *CertsCmd) error {
 	}
 	return c.Printf(e, authorityReport{secrets, true}, "Created %s. Whoever has this file can join the cluster: keep it safe, "+
 		"and away from the nodes.\n"+
-		"Next: shardstream certs issue broker|gateway|operator NAME...", secrets)
+		"Next, for each broker, gateway and operator: shardstream certs issue ROLE NAME", secrets)
 }
 
 type authorityReport struct {

@@ -54,7 +54,7 @@ func connectionAdvice(err error, endpoint *url.URL) string {
 	switch {
 	case errors.As(err, new(x509.HostnameError)):
 		return "use a name from the certificate in --endpoint, or add this name to the certificate " +
-			"with 'shardstream certs issue --host' or 'shardstream dev --tls-host'"
+			"with 'shardstream cluster init --tls-host', 'shardstream certs issue --host' or 'shardstream dev --tls-host'"
 	case isInvalid && invalid.Reason == x509.Expired:
 		return "check this machine's clock, or renew the gateway's certificate"
 	case errors.As(err, new(*tls.CertificateVerificationError)):

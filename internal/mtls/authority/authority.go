@@ -73,12 +73,19 @@ func Init(dir string) (*Authority, error) {
 	return a, a.save()
 }
 
+// Exists reports whether dir has an authority. An unreadable directory counts, so that no caller passes over it.
+func Exists(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, SecretsFile))
+	return err == nil || errors.Is(err, fs.ErrPermission)
+}
+
 // Open reads the authority in dir.
 func Open(dir string) (*Authority, error) {
 	a, path := &Authority{dir: dir}, filepath.Join(dir, SecretsFile)
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%w: run 'shardstream certs init' first, or name the CA directory with --dir", err)
+		return nil, fmt.Errorf("%w: name the directory of the cluster's CA with --dir, or restore it from your backup. "+
+			"A new CA from 'certs init' is only for a cluster that has no certificates yet", err)
 	}
 	if err != nil {
 		return nil, err

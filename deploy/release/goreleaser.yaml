@@ -61,6 +61,7 @@ nfpms:
       - {src: deploy/systemd/*.yaml, dst: /etc/shardstream/, type: "config|noreplace", file_info: &readable {mode: 0o644}}
       - {src: deploy/systemd/shardstream.sysusers, dst: /usr/lib/sysusers.d/shardstream.conf, file_info: *readable}
       - {src: bin/release/files/*.service, dst: /usr/lib/systemd/system/}
+      - {src: deploy/systemd/*.timer, dst: /usr/lib/systemd/system/, file_info: *readable}
       - {src: bin/release/files/share/bash-completion/completions/*, dst: /usr/share/bash-completion/completions/}
       - {src: bin/release/files/share/fish/vendor_completions.d/*, dst: /usr/share/fish/vendor_completions.d/}
       - {src: bin/release/files/share/zsh/site-functions/*, dst: /usr/share/zsh/site-functions/, packager: rpm}

@@ -157,7 +157,10 @@ func TestSystemdVerify(t *testing.T) {
 		t.Skip("no systemd-analyze on this machine")
 	}
 	dir := t.TempDir()
-	for _, name := range []string{"shardstream-broker.service", "shardstream-broker@.service", "shardstream-gateway.service"} {
+	for _, name := range []string{
+		"shardstream-broker.service", "shardstream-broker@.service", "shardstream-gateway.service",
+		"shardstream-backup@.service", "shardstream-backup@.timer",
+	} {
 		// systemd-analyze requires that the program exists.
 		text := strings.ReplaceAll(read(t, "deploy/systemd/"+name), "/usr/local/bin/shardstream", program)
 		must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644))

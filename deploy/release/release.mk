@@ -137,9 +137,10 @@ $(CACHE)/debian-$(DEBIAN).tar:
 	tar -c -f $@.part -C $@.root --numeric-owner --exclude '*.deb' --exclude './var/lib/apt/lists/*_*' . && mv $@.part $@ && rm -rf $@.root
 
 ## Boot three Debian machines with systemd, follow the manual with the deb, and crash, reboot and update them (root, Debian).
-test-outside.hosts: $(CACHE)/debian-$(DEBIAN).tar $(PREVIOUS_DEB) deb clients
+test-outside.hosts: $(CACHE)/debian-$(DEBIAN).tar $(PREVIOUS_DEB) deb clients $(LAKE)/minio/bin/minio
 	SHARDSTREAM_DEBIAN=$(abspath $<) SHARDSTREAM_DEB=$(abspath $(WORK))/shardstream.deb SHARDSTREAM_PREVIOUS_DEB=$(PREVIOUS_DEB) \
-	  $(GO) test -v -short -count=1 -timeout 40m -run '$(RUN)' -exec 'unshare --mount --net --cgroup --pid --kill-child --mount-proc' ./test/hosts
+	  SHARDSTREAM_LAKE=$(abspath $(LAKE)) \
+	  $(GO) test -v -short -count=1 -timeout 55m -run '$(RUN)' -exec 'unshare --mount --net --cgroup --pid --kill-child --mount-proc' ./test/hosts
 
 # A script starts qemu, so the machine needs no binfmt_misc. Without it, the program can't start itself, so the subtests that
 # run `shardstream work` are left out. The tests of readers and encryption run the assembly of libraries.

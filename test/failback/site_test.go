@@ -80,7 +80,8 @@ func (s *site) secret() string   { return "the-secret-of-" + s.name }
 // rolesFile returns the page's delivery roles file, with which the other site reads this one.
 func (s *site) rolesFile() string {
 	example := currentPage.codeBlocks(s.t, "Connect the sites", "yaml")[1]
-	return strings.NewReplacer("https://site-a.example.org:4567", s.endpoint(), "/etc/site-a.crt", s.caFile(), "site-a", s.name).Replace(example)
+	const caFile = "/etc/shardstream/files/gateway/site-a.crt"
+	return strings.NewReplacer("https://site-a.example.org:4567", s.endpoint(), caFile, s.caFile(), "site-a", s.name).Replace(example)
 }
 
 // profile returns the site's part of the operator's AWS config file.

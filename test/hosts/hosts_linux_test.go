@@ -7,14 +7,14 @@ import (
 	"time"
 )
 
-// TestCluster follows docs/deploy/cluster.md#configure-machines-manually, and gives it the troubles of real machines.
+// TestCluster follows docs/reference/servers.md#configure-machines-manually, and gives it the troubles of real machines.
 func TestCluster(t *testing.T) {
 	s := newSite(t, currentDeb)
 	s.start(t, startCommands(t), "7070")
 	m := s.machines[1]
 	s.step(t, "the manual's checks", func(t *testing.T) {
 		t.Log(s.operator.run(t, "unset SHARDSTREAM_CERTS SHARDSTREAM_BROKER\n"+
-			listing(t, "docs/deploy/cluster.md", "cluster status --certs")))
+			listing(t, serversPage, "cluster status --certs")))
 		s.machines[0].await(t, "journalctl -u shardstream-gateway | grep CreateStream") // the audit log
 	})
 	s.step(t, "sandbox", func(t *testing.T) {
@@ -43,7 +43,7 @@ func TestCluster(t *testing.T) {
 			sed -i 's|audit-log: .*|audit-log: /var/log/shardstream/audit.log|' /etc/shardstream/gateway.yaml
 			systemctl restart $1 || true`, gateway)
 		m.await(t, "journalctl --unit $1 | grep 'read-only file system'", gateway)
-		m.run(t, listing(t, "docs/reference/servers.md", "ReadWritePaths"))
+		m.run(t, listing(t, serversPage, "ReadWritePaths"))
 		m.await(t, "test -f /var/log/shardstream/audit.log")
 	})
 	s.step(t, "renewal", func(t *testing.T) {
@@ -54,7 +54,7 @@ func TestCluster(t *testing.T) {
 		m.awaitLog(t, gateway, "a changed file is now in use")
 	})
 	s.step(t, "maintenance", func(t *testing.T) {
-		s.operator.run(t, strings.ReplaceAll(listing(t, "docs/operate/operations.md", "for node in"), "|| break", "|| exit"))
+		s.follow(t, operationsPage, "maintenance enter", "10.0.0.", "node-", " --profile cluster", "")
 	})
 	s.step(t, "reboot", func(t *testing.T) { reboot(t, m, broker) })
 	s.step(t, "all machines die", func(t *testing.T) {
@@ -79,7 +79,7 @@ func TestSeveralDisks(t *testing.T) {
 			done
 			systemctl daemon-reload; mount --all; cd /etc/shardstream
 			others=$(grep -vE '^broker:|join:|bootstrap-expect:' broker.yaml); echo "$1$others" >broker.yaml
-			sed -i -E 's/([0-9.]+):7070/\1:7170, \1:7270/g' gateway.yaml`, listing(t, "docs/reference/servers.md", "bootstrap-expect: 6"))
+			sed -i -E 's/([0-9.]+):7070/\1:7170, \1:7270/g' gateway.yaml`, listing(t, serversPage, "bootstrap-expect: 6"))
 	}
 	s.start(t, strings.ReplaceAll(startCommands(t), broker, first+" "+second), "7170")
 	m := s.machines[1]
@@ -101,12 +101,12 @@ func TestSeveralDisks(t *testing.T) {
 	s.step(t, "removal", func(t *testing.T) { reinstall(t, m, first, second) })
 }
 
-// TestUpdate follows docs/operate/upgrades.md from the deb of the previous release.
+// TestUpdate upgrades manually configured machines from the deb of the previous release.
 func TestUpdate(t *testing.T) {
 	s := newSite(t, previousDeb)
 	s.start(t, startCommands(t), "7070")
-	commands := strings.ReplaceAll(listing(t, "docs/operate/upgrades.md", "sudo apt install"), "amd64", runtime.GOARCH)
-	file := s.operator.run(t, `dpkg-deb --show --showformat 'shardstream_${Version}_linux_${Architecture}.deb' "$1"`, currentDeb)
+	commands := strings.ReplaceAll(listing(t, serversPage, "sudo apt install"), "amd64", runtime.GOARCH)
+	file := releasedName(t, currentDeb)
 	install := func(t *testing.T, m *machine, deb, commands string) {
 		m.upload(t, deb, file)
 		before := m.property(t, gateway, "MainPID")
@@ -133,6 +133,11 @@ func TestUpdate(t *testing.T) {
 	})
 	s.step(t, "crash", func(t *testing.T) { s.crash(t, s.machines[1], broker, "ABRT") })
 	s.step(t, "reboot", func(t *testing.T) { reboot(t, s.machines[1], broker) })
+}
+
+// releasedName returns the file name that a deb has in a release.
+func releasedName(t *testing.T, deb string) string {
+	return shell{}.run(t, `dpkg-deb --show --showformat 'shardstream_${Version}_linux_${Architecture}.deb' "$1"`, deb)
 }
 
 // checkRelease checks that a unit's process runs the program of a deb.

@@ -7,13 +7,12 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-const clusterPage = "docs/deploy/cluster.md"
-
 // TestInit follows docs/deploy/cluster.md#install-on-machines-with-systemd.
 func TestInit(t *testing.T) {
 	s := newBareSite(t, currentDeb)
 	m, fourth := s.machines[1], s.newMachine(t, currentDeb, 4)
-	setup, check := listing(t, clusterPage, "cluster init 10.0.0.1"), listing(t, clusterPage, "export AWS_CONFIG_FILE")
+	setup := listing(t, clusterPage, "cluster init 10.0.0.1") + listing(t, clusterPage, "ssh 10.0.0.1")
+	check := listing(t, clusterPage, "export AWS_CONFIG_FILE")
 	expectCommands(t, setup+check, 10)
 	s.operator.run(t, "umask 077\n"+setup)
 	s.useProfile(t)
@@ -38,7 +37,8 @@ func TestInit(t *testing.T) {
 		const putAsShop = `grep ^export shop >shop.env; . ./shop.env; aws kinesis put-record --stream-name orders --partition-key k --data eA== \
 			--explicit-hash-key wrong --region us-east-1 --ca-bundle cluster/certs/ca.crt --endpoint-url https://10.0.0.2:4567 2>&1 | grep $1`
 		pid := m.property(t, broker, "MainPID")
-		s.operator.run(t, "cp cluster/keys.yaml keys.before; exec >shop\n"+listing(t, clusterPage, "create-key"))
+		s.operator.run(t, "cp cluster/keys.yaml keys.before; exec >shop\n"+listing(t, accessPage, "create-key shop"))
+		s.follow(t, tlsPage, "certs renew")
 		t.Log(s.operator.run(t, update))
 		m.awaitLog(t, broker, "a changed file is now in use")
 		s.operator.await(t, putAsShop, "ValidationException") // the request is authenticated, and stores nothing
@@ -90,7 +90,7 @@ func TestInitWithIPv6AndNames(t *testing.T) {
 	// A server that can't start fails the installation, and a second run completes it.
 	m := s.machines[0]
 	m.run(t, "mkdir /var/lib/shardstream; touch /var/lib/shardstream/broker")
-	s.operator.fail(t, "shardstream-broker has exited", ". ./install.sh")
+	s.operator.fail(t, "a file is in the way", ". ./install.sh")
 	m.run(t, "rm /var/lib/shardstream/broker; systemctl stop $1", broker)
 	s.operator.run(t, ". ./install.sh")
 

@@ -75,6 +75,13 @@ func (m *machine) kill(t *testing.T) {
 	shell{}.await(t, `find $1 -mindepth 1 -type d -delete; ip link delete vb-$2 || ! ip link show vb-$2`, m.cgroup, m.name)
 }
 
+// erase kills the machine, and deletes its disks.
+func (m *machine) erase(t *testing.T) {
+	t.Helper()
+	m.kill(t)
+	must(t, os.RemoveAll(m.root))
+}
+
 // reboot shuts the machine down in order, and boots it. With --keep-unit, systemd-nspawn leaves the boot to its caller.
 func (m *machine) reboot(t *testing.T) {
 	t.Helper()

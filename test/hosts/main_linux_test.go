@@ -85,17 +85,3 @@ func (s shell) await(t *testing.T, script string, args ...string) (out string) {
 	})
 	return out
 }
-
-// listing returns the first code block of a page that contains a text.
-func listing(t *testing.T, page, text string) string {
-	t.Helper()
-	content, err := os.ReadFile(proctest.Repository(page))
-	must(t, err)
-	for i, block := range strings.Split(string(content), "```") {
-		if _, code, _ := strings.Cut(block, "\n"); i%2 == 1 && strings.Contains(code, text) {
-			return code
-		}
-	}
-	t.Fatalf("%s has no code block with %q", page, text)
-	return ""
-}

@@ -27,6 +27,7 @@ type site struct {
 	operator shell
 	dir      string // the operator's
 	client   *kinesis.Client
+	producer *kinesis.Client // of the load
 	history  *history.History
 }
 
@@ -58,14 +59,14 @@ func (s *site) newMachine(t *testing.T, deb string, n int) *machine {
 	m.upload(t, deb, "shardstream.deb")
 	m.run(t, "apt install ./shardstream.deb")
 	m.expect(t, broker, "ActiveState", "inactive")
-	s.operator.run(t, "ln -s $1.enter $2.enter; ln -s $1.enter $3.enter", m.name, m.address, m.address6)
+	s.operator.run(t, "ln -sf $1.enter $2.enter; ln -sf $1.enter $3.enter", m.name, m.address, m.address6)
 	return m
 }
 
-// newSite configures the machines manually, as docs/deploy/cluster.md shows. The shipped settings already have their addresses.
+// newSite configures the machines manually, as docs/reference/servers.md shows. The shipped settings already have their addresses.
 func newSite(t *testing.T, deb string) *site {
 	s := newBareSite(t, deb)
-	s.operator.run(t, listing(t, "docs/deploy/cluster.md", "deploy/setup.sh"))
+	s.operator.run(t, listing(t, serversPage, "deploy/setup.sh"))
 	for _, m := range s.machines {
 		m.run(t, `sed -i "s/zone: a/zone: rack-$1/" /etc/shardstream/broker.yaml`, m.name)
 	}
@@ -83,7 +84,7 @@ func (s *site) uploadSecrets(t *testing.T) {
 
 // startCommands returns the commands that start a manually configured machine.
 func startCommands(t *testing.T) string {
-	return listing(t, "docs/deploy/cluster.md", "systemctl enable --now")
+	return listing(t, serversPage, "systemctl enable --now")
 }
 
 // start runs the commands on each machine, waits for the cluster, and creates the stream. port is the gRPC port of brokers.
@@ -106,6 +107,7 @@ func (s *site) connect(t *testing.T, caFile, secret string) {
 	s.client = proctest.Client("https://10.0.0.1:4567", https, func(o *kinesis.Options) {
 		o.Credentials = credentials.NewStaticCredentialsProvider("admin", secret, "")
 	})
+	s.producer = s.client
 }
 
 // awaitHealthy waits until all gateways serve, and all brokers are live and in sync.
@@ -121,7 +123,7 @@ func (s *site) awaitHealthy(t *testing.T) {
 // record of all steps exactly once. A failed step ends the test.
 func (s *site) step(t *testing.T, name string, act func(*testing.T)) {
 	passed := t.Run(name, func(t *testing.T) {
-		load := s.history.StartLoad(t, s.client, stream, name, 2)
+		load := s.history.StartLoad(t, s.producer, stream, name, 2)
 		s.history.AwaitMore(t, 100)
 		act(t)
 		s.awaitHealthy(t)

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"shardstream/gateway/kms"
 	"shardstream/internal/durable"
 )
 
@@ -52,7 +51,7 @@ func (in Installer) compare(b Bundle, last receipt) (changes []change, kept []st
 		default:
 			isExample := len(old) > 0 && string(old) == packaged[name]
 			c.edited = digest(old) != last.Files[name] && !isExample
-			c.losesKeys = isExtra && lacksKeys(b, old)
+			c.losesKeys = isExtra && lacksKeys(old, slices.Collect(maps.Values(b.Files))...)
 		}
 		if c.mayKeep() && !in.Overwrite && !in.TakeOver {
 			kept = append(kept, in.path(name))
@@ -75,34 +74,6 @@ func namesToCompare(b Bundle, last receipt) []string {
 	})
 	slices.Sort(names)
 	return append(slices.Compact(names), slices.Sorted(maps.Keys(owners))...)
-}
-
-// lacksKeys reports whether a file is a keyring with key material that no file of the bundle has.
-func lacksKeys(b Bundle, file []byte) bool {
-	missing := keyMaterial(file)
-	for _, content := range b.Files {
-		if len(missing) == 0 {
-			break
-		}
-		for material := range keyMaterial(content) {
-			delete(missing, material)
-		}
-	}
-	return len(missing) > 0
-}
-
-func keyMaterial(file []byte) map[string]bool {
-	keyring, err := kms.ParseKeyring(file)
-	if err != nil {
-		return nil
-	}
-	material := make(map[string]bool)
-	for _, key := range keyring.Keys {
-		for _, version := range key.Versions {
-			material[version.Material] = true
-		}
-	}
-	return material
 }
 
 func (in Installer) checkConflicts(b Bundle, last receipt, changes []change) error {
@@ -128,8 +99,7 @@ func (in Installer) checkConflicts(b Bundle, last receipt, changes []change) err
 		return fmt.Errorf("the bundle would undo changes that were made on this machine to %s. Nothing has changed. "+
 			"Make those changes in the cluster's directory too, run 'cluster init', and install the new bundle with --overwrite", conflicts)
 	case keyrings != "":
-		return fmt.Errorf("the bundle lacks encryption keys of %s, and records that need them would become unreadable. Nothing has changed. "+
-			"Copy that keyring into the cluster's directory and run 'cluster init', or add --overwrite", keyrings)
+		return errLosesKeys(keyrings)
 	}
 	return nil
 }

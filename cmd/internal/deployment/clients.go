@@ -32,6 +32,23 @@ shardstream =
   certs = %[6]s
 `
 
+// The backup job gets its own file, so that it never sees the access key adminKey.
+const (
+	backupProfileFile   = "backup-profile"
+	backupProfileFormat = overwrittenHeader + `[profile %[1]s]
+region = us-east-1
+services = %[1]s
+
+[services %[1]s]
+shardstream =
+  broker = %[2]s
+`
+)
+
+func (d *Directory) writeBackupProfile() error {
+	return durable.WriteFile(d.Path(backupProfileFile), fmt.Appendf(nil, backupProfileFormat, d.Profile(), strings.Join(d.seeds("7070"), ",")))
+}
+
 func (m Machine) gatewayAddress() string { return net.JoinHostPort(m.Host, "4567") }
 
 // Profile returns the name of the profile in ProfileFile, which is the directory's name if possible.

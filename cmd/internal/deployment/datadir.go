@@ -40,7 +40,7 @@ var (
 
 // dataDirOf returns the setting data-dir, or "" if it is absent or names the default location.
 func dataDirOf(brokerConfig []byte) string {
-	dir := path.Clean(settingOf(brokerConfig, "data-dir"))
+	dir := path.Clean(brokerService.setting(brokerConfig, "data-dir"))
 	if dir == "." || dir == defaultDataDir || dir == stateDir {
 		return ""
 	}
@@ -71,17 +71,28 @@ func (in Installer) planDataDir(dir string, broker *server, hasRun bool, warning
 		return false, nil
 	}
 	entries, _ := os.ReadDir(current)
-	if hasRun || target != "" || len(entries) > 0 || broker.report.DataDir != defaultDataDir {
+	canLink := target == "" && len(entries) == 0 && broker.report.DataDir == defaultDataDir && !broker.Running
+	isRestored := hasIdentity(wanted) && !hasIdentity(current)
+	switch {
+	case isRestored && !(canLink && in.TakeOver):
+		return false, fmt.Errorf("data-dir %s has a broker's data, but this machine uses %s, which has none. Nothing has changed. "+
+			"To use that data, stop the services, move %[2]s away, and add --take-over", dir, broker.report.DataDir)
+	case !isRestored && (hasRun || !canLink):
 		warnings.add("data-dir %s applies only to new machines: this broker keeps its data in %s", dir, broker.report.DataDir)
 		return false, nil
 	}
-	if err := in.checkNewDataDir(dir); err != nil {
+	if err := in.checkNewDataDir(dir, broker.account); err != nil {
 		return false, fmt.Errorf("data-dir %s: %w. Nothing has changed", dir, err)
 	}
 	return true, nil
 }
 
-func (in Installer) checkNewDataDir(dir string) error {
+func hasIdentity(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, "identity.json"))
+	return err == nil
+}
+
+func (in Installer) checkNewDataDir(dir string, broker Account) error {
 	if err := checkDataDirName(dir); err != nil {
 		return err
 	}
@@ -93,11 +104,27 @@ func (in Installer) checkNewDataDir(dir string) error {
 		return err
 	}
 	hasFiles := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" })
-	hasIdentity := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == "identity.json" })
-	if hasFiles && !hasIdentity {
+	if hasFiles && !hasIdentity(filepath.Join(in.Root, dir)) {
 		return errors.New("the directory has files that are not a broker's: name a new directory below it")
 	}
+	if in.mayBeUnmounted(dir, broker) {
+		return fmt.Errorf("it is on the root file system: mount the disk first. To keep the records there anyway, run "+
+			"'install -d -o %s %s'", brokerUser, dir)
+	}
 	return nil
+}
+
+// mayBeUnmounted reports whether a later mount could hide dir. An operator who has given dir to the broker means that directory.
+func (in Installer) mayBeUnmounted(dir string, broker Account) bool {
+	var root, data syscall.Stat_t
+	err := syscall.Stat(filepath.Join(in.Root, dir), &data)
+	if err == nil && int(data.Uid) == broker.UID {
+		return false
+	}
+	if err != nil {
+		err = syscall.Stat(filepath.Join(in.Root, path.Dir(dir)), &data)
+	}
+	return err == nil && syscall.Stat(in.Root, &root) == nil && root.Dev == data.Dev
 }
 
 // linkDataDir creates the link last, so that the next run repeats all steps after an interruption.
@@ -127,9 +154,5 @@ func (in Installer) linkDataDir(ctx context.Context, dir string, broker Account,
 		return err
 	}
 	result.Written = append(result.Written, dropIn)
-	var root, data syscall.Stat_t
-	if syscall.Stat(in.Root, &root) == nil && syscall.Stat(target, &data) == nil && root.Dev == data.Dev {
-		result.Warnings.add("data-dir %s is on the root file system: no data disk is mounted there", dir)
-	}
 	return durable.SyncDir(filepath.Dir(link))
 }

@@ -20,6 +20,8 @@ func TestDataDirOnNewMachine(t *testing.T) {
 	write(t, target+"/identity.json", `{"node_id": "10.0.0.1"}`)
 	m.refuse(b, "--take-over")
 	must(t, os.RemoveAll(target))
+	m.refuse(b, "is on the root file system")
+	must(t, os.Mkdir(target, 0o700))
 	m.accept(b)
 	expect(t, m.accept(b).Warnings)
 	m.accept(edit(t, dir, settingsFile, "broker: {data-dir: /mnt/other}"))
@@ -45,5 +47,20 @@ func TestDataDirMovesNoBroker(t *testing.T) {
 		if link, _ := os.Readlink(filepath.Join(m.Root, defaultDataDir)); link != "" || !strings.Contains(warnings, "keeps its data") {
 			t.Errorf("%s: link %q, warnings %q", name, link, warnings)
 		}
+	}
+}
+
+func TestRestoreIntoAnUnusedDataDirIsNotHidden(t *testing.T) {
+	m, dir := newMachine(t), t.TempDir()
+	m.accept(generate(t, dir))
+	clear(m.running)
+	target := filepath.Join(m.Root, "mnt/data/broker")
+	write(t, target+"/identity.json", `{"node_id": "10.0.0.1"}`)
+	b := edit(t, dir, settingsFile, dataDirSetting)
+	m.refuse(b, "--take-over")
+	m.TakeOver = true
+	m.accept(b)
+	if link, _ := os.Readlink(filepath.Join(m.Root, defaultDataDir)); link != target {
+		t.Errorf("the broker uses %q", link)
 	}
 }

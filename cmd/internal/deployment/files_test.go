@@ -62,6 +62,28 @@ func TestKeyringLosesNoKey(t *testing.T) {
 	expect(t, m.accept(b).Backups, m.path(keyringFile)+".replaced")
 }
 
+func TestAnotherKeyringPathLosesNoKey(t *testing.T) {
+	m, dir := newMachine(t), t.TempDir()
+	generate(t, dir)
+	createKeyring := func(path string) {
+		var keyring kms.KeyringFile
+		_, err := keyring.Add(time.Now())
+		must(t, err)
+		must(t, keyring.Write(path, true))
+	}
+	using := func(name string) Bundle {
+		return edit(t, dir, settingsFile, "gateway: {kms-keyring: "+ConfigDir+"/"+name+"}")
+	}
+	createKeyring(m.path("copied.yaml"))
+	m.accept(using("copied.yaml"))
+	createKeyring(filepath.Join(dir, keyringFile))
+	m.refuse(using(keyringFile), "lacks encryption keys")
+	expect(t, m.accept(edit(t, dir, keyringFile, m.files()[m.path("copied.yaml")])).Warnings)
+	if warnings := m.accept(edit(t, dir, settingsFile, "gateway: {}")).Warnings; len(warnings) != 1 {
+		t.Errorf("without a keyring: %q", warnings)
+	}
+}
+
 func TestOverwriteKeepsEachCopy(t *testing.T) {
 	m, dir := newMachine(t), t.TempDir()
 	old := generate(t, dir)
@@ -102,5 +124,15 @@ func expect(t *testing.T, got []string, want ...string) {
 	t.Helper()
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestBackupProfileHasNoAccessKey(t *testing.T) {
+	dir := t.TempDir()
+	generate(t, dir)
+	profile, err := os.ReadFile(filepath.Join(dir, backupProfileFile))
+	must(t, err)
+	if !strings.Contains(string(profile), "broker = 10.0.0.1:7070") || strings.Contains(string(profile), "access_key") {
+		t.Errorf("the profile is %s", profile)
 	}
 }

@@ -106,6 +106,9 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, _ err
 	if err := in.checkServers(ctx, servers, b, last, changes, &result.Warnings); err != nil {
 		return result, err
 	}
+	if err := in.checkKeyringPath(b, changes, &result.Warnings); err != nil {
+		return result, err
+	}
 	dataDir := dataDirOf(b.Files[BrokerConfig])
 	link, err := in.planDataDir(dataDir, broker, hasRun, &result.Warnings)
 	if err != nil {
@@ -128,7 +131,15 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, _ err
 	}
 	in.warnOfUnmanagedFiles(next, &result.Warnings)
 	next.Started = true
-	return result, in.saveReceipt(next)
+	if err := in.saveReceipt(next); err != nil {
+		return result, err
+	}
+	for _, s := range servers {
+		if in.Restart && !s.Disabled && slices.Contains(result.Stopped, s.unitName()) {
+			return result, fmt.Errorf("the files are installed, but %s is stopped: start or disable it, or omit --restart", s.unitName())
+		}
+	}
+	return result, nil
 }
 
 func (in Installer) inspectServers(ctx context.Context) (servers []*server, running []string, _ error) {
@@ -189,7 +200,8 @@ func (in Installer) checkServers(ctx context.Context, servers []*server, b Bundl
 
 // warnOfAccountChange covers a mistake that a broker detects only after it has read the cluster's metadata.
 func warnOfAccountChange(config change, warnings *Warnings) {
-	if account := settingOf(config.content, "account-id"); account != "" && account != settingOf(config.old, "account-id") {
+	account := brokerService.setting(config.content, "account-id")
+	if account != "" && account != brokerService.setting(config.old, "account-id") {
 		warnings.add("account-id has changed: the broker will not start again unless the cluster was created with account %s", account)
 	}
 }

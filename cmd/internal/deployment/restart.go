@@ -34,7 +34,8 @@ func (in Installer) needsRestart(ctx context.Context, s *server, b Bundle) (bool
 	if err != nil || process.PID == 0 {
 		return false, err
 	}
-	files := slices.Concat(s.EnvironmentFiles, s.DropIns, []string{path.Join(ConfigDir, s.configFile())})
+	dropInDir := "/etc/systemd/system/" + s.unitName() + ".service.d" // its time shows a deleted file
+	files := slices.Concat(s.EnvironmentFiles, s.DropIns, []string{dropInDir, path.Join(ConfigDir, s.configFile())})
 	for name := range b.Files {
 		if file := path.Join(ConfigDir, name); isWithin(name, s.filesDir()) && !isWithinAny(file, s.report.Reloaded) {
 			files = append(files, file)
@@ -66,11 +67,23 @@ func (in Installer) restart(ctx context.Context, s *server, pending bool, result
 		result.Warnings.add("%s has no admin port, so its readiness is unknown", s.unitName())
 		return nil
 	}
-	err := in.await(ctx, s, "to be ready", func(ctx context.Context) error { return s.probe(ctx, s.readyPath, probeTimeout) })
+	err := in.await(ctx, s, "to be ready", func(ctx context.Context) error { return in.checkReady(ctx, s) })
 	if err != nil {
 		return fmt.Errorf("%s is not ready: %w", s.unitName(), err)
 	}
 	return nil
+}
+
+// checkReady also looks at the process, because a server keeps exiting while another program responds on its admin port.
+func (in Installer) checkReady(ctx context.Context, s *server) error {
+	if err := s.probe(ctx, s.readyPath, probeTimeout); err != nil {
+		return err
+	}
+	process, err := in.System.Process(ctx, s.unitName())
+	if err == nil && (process.PID == 0 || time.Since(process.Started) < startupWatch) {
+		return errors.New("it has only just started")
+	}
+	return err
 }
 
 func (in Installer) awaitRestartCheck(ctx context.Context, s *server) error {

@@ -67,7 +67,20 @@ func TestRestartWaitsBeforeAndAfter(t *testing.T) {
 
 	clear(m.running)
 	m.failed = gatewayUnit
-	result := m.accept(b)
+	result, err := m.Install(t.Context(), b)
+	if err == nil {
+		t.Error("a stopped broker counts as ready")
+	}
 	expect(t, result.Stopped, brokerUnit)
 	expect(t, result.Restarted, gatewayUnit)
+}
+
+func TestResponseOfAnotherProgramIsNoReadiness(t *testing.T) {
+	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer other.Close()
+	exited := &server{service: gatewayService}
+	exited.report.AdminAddress = other.Listener.Addr().String()
+	if err := newMachine(t).restart(t.Context(), exited, false, new(Result)); err == nil {
+		t.Error("a gateway without a process counts as ready")
+	}
 }

@@ -62,11 +62,11 @@ func parseSettings(text []byte) (settings, error) {
 	return s, nil
 }
 
-// settingOf returns a scalar of the broker's config file as it is written, or "".
-func settingOf(brokerConfig []byte, key string) string {
-	var file struct{ Broker map[string]yaml.Node }
-	_ = yaml.Unmarshal(brokerConfig, &file) // the startup check reports a malformed file
-	return file.Broker[key].Value
+// setting returns a scalar of the service's config file as it is written, or "".
+func (s service) setting(config []byte, key string) string {
+	var sections map[string]map[string]yaml.Node
+	_ = yaml.Unmarshal(config, &sections) // the startup check reports a malformed file
+	return sections[s.role][key].Value
 }
 
 // configsOf returns a machine's config files by name.

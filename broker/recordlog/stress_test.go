@@ -202,8 +202,14 @@ func TestStress(t *testing.T) {
 		rounds = 3000
 	}
 	for round := range rounds {
-		if err := stress(t, uint64(round)); err != nil {
-			t.Fatalf("round %d: %v", round, err)
+		// A test's cleanups keep its logs in memory, so each round is a subtest.
+		passed := t.Run(fmt.Sprint(round), func(t *testing.T) {
+			if err := stress(t, uint64(round)); err != nil {
+				t.Fatal(err)
+			}
+		})
+		if !passed {
+			return
 		}
 	}
 }

@@ -27,8 +27,10 @@ func lifeNemeses() []Nemesis {
 			What: "each broker in turn is stopped with SIGTERM and started again",
 		},
 		{
-			Name: "upgrade", Needs: Previous, Leaves: []string{"until all brokers are (updated|upgraded)"}, Strike: upgradeInTurn,
-			What: "each broker in turn is updated to the new release, and after each update a broker is killed",
+			Name: "upgrade", Needs: Previous, Strike: upgradeInTurn,
+			What: "each broker and then each gateway is upgraded to the new release, and after each upgrade a broker is killed",
+			// A short episode ends in the middle of the upgrade.
+			Leaves: []string{"until all brokers are (updated|upgraded)", "the upgrade waits for these gateways"},
 		},
 		{
 			Name: "certificates", Needs: TLS, Strike: rotateCertificates,
@@ -109,6 +111,25 @@ func upgradeInTurn(ctx context.Context, w *World) error {
 		}
 		b.Use(w.cfg.Program)
 		if err := w.up(ctx, []*lab.Broker{b}); err != nil {
+			return err
+		}
+		if err := w.down(ctx, w.some(1), w.span(0, time.Second)); err != nil {
+			return err
+		}
+	}
+	return upgradeGateways(ctx, w)
+}
+
+// upgradeGateways lets the metadata level rise, which waits for the last gateway.
+func upgradeGateways(ctx context.Context, w *World) error {
+	for _, g := range w.Gateways {
+		if ctx.Err() != nil {
+			return nil
+		}
+		w.Events.Add("upgrade", g.Name)
+		g.Kill()
+		g.Use(w.cfg.Program)
+		if err := w.startGateway(ctx, g); err != nil {
 			return err
 		}
 		if err := w.down(ctx, w.some(1), w.span(0, time.Second)); err != nil {

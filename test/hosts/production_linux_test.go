@@ -103,10 +103,11 @@ func (s *site) newWorkstation(t *testing.T) *machine {
 	return m
 }
 
-// mountDataDisks mounts each machine's /srv/disk at the manual's mount point.
+// mountDataDisks gives each machine a second file system, /srv/disk, and mounts that at the manual's mount point.
 func mountDataDisks(t *testing.T, machines ...*machine) {
 	for _, m := range machines {
-		m.run(t, `mkdir -p /srv/disk/lost+found /mnt/data; echo "/srv/disk /mnt/data none bind,nofail" >>/etc/fstab
+		m.run(t, `mkdir -p /srv/disk /mnt/data; mount -t tmpfs -o mode=755 tmpfs /srv/disk; mkdir /srv/disk/lost+found
+			echo "/srv/disk /mnt/data none bind,nofail" >>/etc/fstab
 			systemctl daemon-reload; mount --all`)
 	}
 }

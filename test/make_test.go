@@ -24,7 +24,7 @@ const releasedTargets = `help:awk run:dev build:bin/shardstream install:755 unin
 	test-compat:TestListsOfReleases test-packages:./test/recipes test-python:pytest test-npm:deploy/npm test-portable:-tags=portable
 	test-releases:TestDataOfReleases test-upgrade:TestTwoReleases test-long:KILL_ROUNDS=100 test-soak:./test/sim test-floods:TestFloods
 	test-disasters:TestDisasters test-chaos:--hours test-saboteurs:--saboteurs test-clients:./test/realclients test-clients:TestJava
-	test-oracles:./test/oracles test-lake:TestLake test-kubernetes:test/kubernetes test-statefulset:./test/statefulset
+	test-oracles:./test/oracles test-lake:TestLake test-kubernetes:test/kubernetes test-statefulset:test/kubernetes
 	test-dist:./test/dist test-junit:TestJava bench:bench.sh bench-compare:bench/compare bench-growth:bench/growth
 	bench-queues:bench/queues bench-leases:-leases bench-failover:SHARDSTREAM_SECONDS bench-search:TestMeasureSearch
 	bench-console:cost.mjs bench-lake:TestMeasureLake bench-fixture:--moto`

@@ -52,6 +52,7 @@ func TestScenarios(t *testing.T) {
 		{name: "broken update", play: in.breakUpdate},
 		{name: "gateway rollout", play: func(t *testing.T) { in.update(t, "Deployment", "gateway") }},
 		{name: "pods without keys", play: in.signInPods},
+		{name: "loss of all broker pods", play: in.loseAllPods, outage: true},
 		{name: "pod loss", play: in.losePod},
 		{name: "node drain", play: in.drainNode},
 		{name: "node loss with a broker", play: func(t *testing.T) { in.loseNode(t, false) }},
@@ -105,7 +106,7 @@ type scenario struct {
 	play   func(*testing.T)
 	// retries turns on the SDK's retries. A gateway that dies can't finish its requests.
 	retries bool
-	// outage allows client errors, because the cluster takes no puts until an operator acts.
+	// outage allows client errors, because the cluster takes no puts for a part of the scenario.
 	outage bool
 }
 
@@ -263,6 +264,25 @@ func (in *installation) losePod(t *testing.T) {
 	killBroker(t, "shardstream-broker-0")
 	run(t, "kubectl delete pod shardstream-broker-0 --force")
 	in.awaitHealthy(t, 3)
+}
+
+// loseAllPods kills all brokers at once. Their new pods have the same disks and other addresses, so the brokers and the running
+// gateways must find each other by the Service's name.
+func (in *installation) loseAllPods(t *testing.T) {
+	brokers, gateways := pods(t, "broker"), containers(t, "gateway")
+	for _, p := range brokers {
+		killBroker(t, p.Metadata.Name)
+	}
+	run(t, "kubectl delete pod -l app.kubernetes.io/component=broker --grace-period=1")
+	in.awaitHealthy(t, 3)
+	for i, p := range pods(t, "broker") {
+		if p.Status.PodIP == brokers[i].Status.PodIP {
+			t.Errorf("%s has kept its address", p.Metadata.Name)
+		}
+	}
+	if !slices.Equal(gateways, containers(t, "gateway")) {
+		t.Error("a gateway has restarted")
+	}
 }
 
 // drainNode takes one broker down for maintenance. Neither an eviction nor a deletion may then stop a second one.

@@ -51,7 +51,8 @@ func TestEveryPartIsInASuite(t *testing.T) {
 	}
 	parts, _ := matches(`^((?:bench|test-long|test-outside)\..*)`)(shell(t, "make list-PARTS"))
 	for _, part := range parts {
-		if !slices.Contains(covered, part) {
+		_, name, _ := strings.Cut(part, ".")
+		if !slices.Contains(covered, part) && aliases[name] == "" {
 			t.Errorf("no suite runs %s: add it to rotation.go", part)
 		}
 	}
@@ -83,9 +84,10 @@ func TestSuitesOfReleasesKeepTheirNames(t *testing.T) {
 	const released = `ci upgrade-held proxies statefulset floods overload disasters e2e bench rehearsal repeats oracles install portable
 		arm64 hosts replays lake packages kubernetes links chaos-all chaos-two junit failover clients fuzz aging soak soak-all soak-two
 		saboteurs mutants`
+	q := qualifier{gate: gate(), rotation: rotation()}
 	for name := range strings.FieldsSeq(released) {
-		if !slices.ContainsFunc(suites(), named(name)) {
-			t.Errorf("make qualify ONLY=%s no longer works", name)
+		if _, err := q.selection(name); err != nil {
+			t.Errorf("make qualify ONLY=%s no longer works: %v", name, err)
 		}
 	}
 }

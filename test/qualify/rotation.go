@@ -16,10 +16,7 @@ func rotation() []slice {
 		{"links", linkSuites()},
 		{"clients", clientSuites()},
 		{"hosts", []suite{part("test-outside", "hosts", time.Hour).withMarkdown()}},
-		{"kubernetes", []suite{
-			part("test-outside", "statefulset", 20*time.Minute),
-			part("test-outside", "kubernetes", 100*time.Minute).withMarkdown(),
-		}},
+		{"kubernetes", []suite{part("test-outside", "kubernetes", 100*time.Minute).withMarkdown()}},
 		{"operations", operationSuites()},
 		{"platforms", platformSuites()},
 		{"repeats", repeatSuites()},

@@ -16,6 +16,9 @@ $(call alias,test-combinations,test.model)
 $(call alias,test-unit,test.unit test.race)
 $(call alias,test-cluster,test.cluster test.chaos)
 
+# A part of releases that another part has replaced.
+test-outside.statefulset: test-outside.kubernetes
+
 .PHONY: race-note
 race-note:
 	@test -n '$(RACE)' || echo "NOTE: no C compiler, so no cgo: the tests run WITHOUT the race detector."

@@ -64,11 +64,6 @@ test-outside.lake: build $(LAKE_TOOLS)
 	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_RECORDS=$(RECORDS) $(OWN_NETWORK) $(GO) test -v -count=1 -p 1 -timeout 60m -run '$(RUN)' ./gateway/channels/... ./internal/bucket
 	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_RECORDS=$(RECORDS) $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 60m -run '^TestLake$(RUN)' ./test/cluster
 
-# Needs root, because it makes network namespaces. They end with the test.
-## Replay the life of the Kubernetes pods in network namespaces (root; a few minutes).
-test-outside.statefulset:
-	SHARDSTREAM_NETNS=1 $(GO) test -v -count=1 -timeout 20m ./test/statefulset
-
 # The programs of Kubernetes come from conda-forge, with micromamba. To use others, name their folder
 # in KUBERNETES_BIN. RUN selects scenarios.
 KUBERNETES     := 1.34.3

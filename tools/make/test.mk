@@ -134,7 +134,7 @@ RACE_ENV = $(if $(RACE),CGO_ENABLED=1 GORACE=atexit_sleep_ms=0)
 # The race detector makes a test up to ten times slower. These packages mostly compute in one goroutine or
 # start processes, so only `make test-long ONLY=soak` runs them with it.
 PLAIN := /(cmd/shardstream|cmd/internal/(cli|connect|serve|use|operate)|admin/lag|metadata|placement.*|stream|internal/leasestore)$$
-PLAIN := $(PLAIN)|/(gateway/kinesis|gateway/channels/iceberg.*|test|test/(sim|deploy|chaos/lab|kubernetes|oracles|realclients|statefulset))$$
+PLAIN := $(PLAIN)|/(gateway/kinesis|gateway/channels/iceberg.*|test|test/(sim|deploy|chaos/lab|kubernetes|oracles|realclients))$$
 # It slows these tests down most.
 LARGE := TestScannedPutsMatchTheExactDecoder|TestShardListsCoverOnce|TestGetRecordsSize|TestLargeBatchIsSplitIntoEvents|TestDistinctNamesCostNothing
 LARGE := $(LARGE)|TestExportsGiveTheSheetOrStopWithACure

@@ -126,6 +126,22 @@ func (s *site) call(t *testing.T, target string, in m) any {
 	return answer
 }
 
+// callIdempotent is like call, but retries a change of the lease store whose outcome is unknown, as an SDK does. The gateway
+// leaves that retry to its client, and a busy machine can delay the store's leader enough to need it.
+func (s *site) callIdempotent(t *testing.T, target string, in m) {
+	t.Helper()
+	s.await(t, func() error {
+		response, code := s.try(t, admin, target, in)
+		if code == "InternalServerError" && strings.Contains(text(response, "message"), "may have taken effect") {
+			return fmt.Errorf("%s: %v", target, response)
+		}
+		if code != "ok" {
+			t.Fatalf("%s: %v", target, response)
+		}
+		return nil
+	})
+}
+
 // change calls an operation on a stream, and waits until the stream is ACTIVE.
 func (s *site) change(t *testing.T, op, stream string, in m) {
 	t.Helper()

@@ -39,6 +39,7 @@ func (f facts) addServers(t *testing.T, p program, routes, targets []string) {
 	for name, answer := range w.view(t, replicated) {
 		f.addOutput(name, answer)
 	}
+	f.addCompressionRatios(t, replicated, w)
 	f.addOperations(t, replicated, targets)
 	f.addRoutes(t, replicated, routes, replicated.Nodes()[0], replicated.Nodes()[len(three)])
 	f.addMetrics(t, replicated, w)
@@ -85,6 +86,32 @@ func (f facts) addOutput(name string, answer any) {
 		}
 	}
 	walk("", answer)
+}
+
+// addCompressionRatios describes the streams again whose view had no compression ratio. The ratio covers only records on
+// the disks, and those move to the archive after a minute. So on a slow machine, a stream needs new records.
+func (f facts) addCompressionRatios(t *testing.T, s *site, w *work) {
+	t.Helper()
+	if !s.compression {
+		return
+	}
+	add := func(line, path, source string) {
+		s.await(t, func() error {
+			if f["output "+line+": "+path] != nil {
+				return nil
+			}
+			w.put(t, s, source)
+			f.addOutput(line, s.json(t, strings.Fields(line)...))
+			return fmt.Errorf("the output of %s lacks %s", line, path)
+		})
+	}
+	add("stream list", ".streams[].compressionRatio", "again")
+	for _, stream := range w.streams() {
+		add("stream describe "+stream, ".compressionRatio", stream)
+	}
+	if s.mirrorTrims {
+		add("stream describe recent", ".compressionRatio", "source")
+	}
 }
 
 // addCommands adds the JSON of the commands that a view does not run.

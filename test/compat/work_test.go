@@ -248,7 +248,7 @@ func startLeases(t *testing.T, s *site) {
 	})
 	s.awaitActive(t, "Table.TableStatus", dynamoDB+"DescribeTable", m{"TableName": "billing"})
 	for _, r := range slices.Backward(s.records(t, "jobs")) {
-		s.call(t, dynamoDB+"PutItem", m{"TableName": "billing", "Item": m{
+		s.callIdempotent(t, dynamoDB+"PutItem", m{"TableName": "billing", "Item": m{
 			"leaseKey": m{"S": text(r, "ShardId")}, "leaseOwner": m{"S": "worker"}, "leaseCounter": m{"N": "7"},
 			"checkpoint": m{"S": text(r, "SequenceNumber")}, "checkpointSubSequenceNumber": m{"N": "0"}, "parentShardId": m{"SS": []string{"none"}},
 		}})

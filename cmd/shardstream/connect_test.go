@@ -46,7 +46,7 @@ func closedPort(t *testing.T) string {
 // parseWith parses a command line after it has set the endpoint and the broker in the places of two ranks.
 // It gives the defaults these addresses too, because other programs may use the real ones.
 func parseWith(t *testing.T, endpoint, broker string, ranks [2]cli.Rank, args ...string) *kong.Context {
-	parser, file := newParser(t, new(commandLine), io.Discard), filepath.Join(t.TempDir(), "config")
+	parser, file := newParser(t, new(commandLine), io.Discard, skipOtherCommands(args)), filepath.Join(t.TempDir(), "config")
 	command, err := kong.Trace(parser.Kong, args)
 	must(t, err)
 	for _, f := range command.Flags() {

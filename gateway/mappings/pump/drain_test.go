@@ -27,6 +27,7 @@ func withSlowCalls(cfg *Config) {
 
 func TestStoppedMappingCheckpointsAllThatItHasHandled(t *testing.T) {
 	const records = 400
+	const settle = 10 * time.Minute // one lane handles a record per second
 	for _, lanes := range []uint32{1, 4} {
 		for stopAfter := time.Second; stopAfter < 20*time.Second; stopAfter += time.Second {
 			scenario(t, func(s *pb.MappingSettings) { s.Lanes, s.BatchSize = lanes, 3 }, nil, func(w *world) {
@@ -35,7 +36,7 @@ func TestStoppedMappingCheckpointsAllThatItHasHandled(t *testing.T) {
 				}
 				w.Do(func() { w.start(withSlowCalls) })
 				w.after(stopAfter, func() { w.Fence(true) })
-				w.after(time.Hour, func() {
+				w.after(settle, func() {
 					var handled uint64
 					for _, e := range w.events {
 						handled += uint64(len(e.records))
@@ -48,7 +49,7 @@ func TestStoppedMappingCheckpointsAllThatItHasHandled(t *testing.T) {
 					}
 					w.Fence(false)
 				})
-				w.after(time.Hour, func() { w.expectTotals(&pb.MappingTotals{Handled: records}) })
+				w.after(settle, func() { w.expectTotals(&pb.MappingTotals{Handled: records}) })
 			})
 		}
 	}

@@ -60,6 +60,15 @@ func TestMakeExplainsItself(t *testing.T) {
 	}
 }
 
+func TestMakeTestNamesWhatItOmits(t *testing.T) {
+	const note = "\n`make test-slow` runs what `make test` omits:\n"
+	for args, want := range map[string]bool{"test TEST_GOALS=test.console NPM=": true, "test ONLY=console NPM=": false} {
+		if out, err := runMake(t, args); err != nil || strings.Contains(out, note) != want {
+			t.Errorf("make %s: %v, want the note: %t\n%s", args, err, want, out)
+		}
+	}
+}
+
 func TestSummaryListsOnlyMissingTools(t *testing.T) {
 	cmd := exec.CommandContext(t.Context(), "awk", "-v", "status=0", "-f", "../tools/make/skipped.awk")
 	cmd.Stdin = strings.NewReader(`{"Action":"pass","Package":"shardstream/a","Test":"TestGood"}

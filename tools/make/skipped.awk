@@ -1,5 +1,6 @@
 # Prints what `make test` skipped for lack of a tool, grouped by the reason, and then one line of totals. It reads the output of
-# `go test -json`, and files PART.skipped with one reason on each line. The variable status is the exit status of the parts.
+# `go test -json`, and files PART.skipped with one reason on each line. The variable status is the exit status of the parts,
+# and the variable note is printed before the totals.
 
 # The reasons of the tests that belong to another part, to a long form or to a benchmark.
 BEGIN {
@@ -43,6 +44,7 @@ FILENAME ~ /\.skipped$/ {
 END {
 	if (count) print "\nSkipped, and why:"
 	for (i = 1; i <= count; i++) print "  " reasons[i] "\n     " names[reasons[i]]
+	if (note) print "\n" note
 	if (status) print "\nSome tests failed. Search the output above for \"=== FAIL\" and \"***\"."
 	if (status && !failed) failed = 1 # a build, or a suite that is not written in Go
 	printf "\n%d passed, %d failed, %d skipped\n", passed, failed, skipped

@@ -1,6 +1,6 @@
 # The tests of each change.
 
-.PHONY: test-quick test test-slow fast-units smoke clients
+.PHONY: test-quick test test-slow fast-units simulations smoke clients
 
 # ACKNOWLEDGE=two runs the tests' brokers with `--acknowledge two`. They inherit the flag's variable.
 ifdef ACKNOWLEDGE
@@ -17,23 +17,31 @@ JOBS  := 3
 # Some unit tests wait, so more packages run at once than there are cores.
 PACKAGES = -p $$(($$(getconf _NPROCESSORS_ONLN) + 2))
 
-# `make test` and `make test-slow` divide the tests by package, and each test runs in one of them. The slow packages are
-# those that match SLOW, except for the parts conformance and compat. Of their tests, `make test` runs only the smoke tests.
+# `make test` and `make test-slow` divide the tests, and no test runs in both. `make test-slow` has the SIMULATIONS, and the suites
+# below test/ except for conformance and compat. Of those, `make test` runs only the smoke tests.
 # `make test ONLY=PART` ignores this division, and runs the whole part.
-SLOW := ^shardstream/(broker|broker/controller|cmd/shardstream|gateway/(channels/rounds|mappings/pump|mirrors/copier)|test|test/.*)$$
+SUITES := ^shardstream/test(/|$$)
+
+# SIMULATIONS matches the tests that run whole clusters, or random schedules of faults, in virtual time.
+SIMULATIONS := ^Test(Bubble|Schedules|EachRecordOnce$$)
+SIMULATED_PACKAGES := ./broker ./broker/controller ./gateway/channels/rounds ./gateway/mappings/pump ./gateway/mirrors/copier
+
+SLOW_PARTS := cluster e2e console model sweep packages chaos
+OMITTED := `make test-slow` runs what `make test` omits:\n  - the simulations of brokers, the controller, channels, mappings and mirrors
+OMITTED := $(OMITTED)\n  - the suites $(subst $() ,$(comma) ,$(SLOW_PARTS)), and the other tests below test/
 
 SMOKE_PACKAGES := ./test/cluster ./test/e2e ./broker ./test
 SMOKE_TESTS := TestClusterSurvivesKills TestRollingRestart \
   TestKillUnderLoad TestReshardUnderLoad TestGoSDKSubscribes TestSignedGoSDK TestSignedBoto3 TestSignedJSSDK TestSignedAWSCLI \
-  TestRecordsAndStreamsSurviveARestart_I1 TestBubblePowerCutOfAll_I1 TestBubblePartition TestUnknownPeersAreRefused_I23 TestRoles_I23 \
-  TestDocsLinks TestBannedImports TestImportsRunDown TestPackageComments TestEachSmokeTestRunsOnce
+  TestBubblePowerCutOfAll_I1 TestBubblePartition \
+  TestDocsLinks TestBannedImports TestImportsRunDown TestPackageComments TestEachTestRunsOnce
 SMOKE := ^($(subst $() ,|,$(SMOKE_TESTS)))$$
 
 # `make test-slow` sets this, so that its parts omit what `make test` runs.
 SLOW_ONLY :=
 
 # Most processes of a test live for moments, and need not collect their garbage.
-test-quick fast-units smoke: export GOGC := 400
+test-quick fast-units simulations smoke: export GOGC := 400
 test.unit test.conformance test.e2e test.cluster test.chaos test.model test.sweep test.console test.compat: export GOGC := 400
 
 # GOTEST prints a line when a package ends, and GOTEST_EACH when a test ends. Both repeat the failures at the
@@ -50,31 +58,35 @@ UNITS = $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}
 # $(call packages-with,PATTERN) returns the packages in whose tests a line matches.
 packages-with = $(addprefix ./,$(sort $(dir $(shell git grep --no-index --exclude-standard -l '$1' -- '*_test.go'))))
 
-# SIMULATIONS matches the tests that run whole clusters in virtual time, build mutants, or try thousands of cases.
-SIMULATIONS := Bubble|Mutants|Sweep|Slips|Schedules|EachRecordOnce|PutsAreStoredOnce|ExplainAgreesWithCalls|ShardListsCoverOnce
+# EXHAUSTIVE matches the tests that build mutants, or try thousands of cases.
+EXHAUSTIVE := Mutants|^TestSweep$$|Slips|SavesEachRecordOnce|PutsAreStoredOnce|ExplainAgreesWithCalls|ShardListsCoverOnce
 
 ## For the edit loop: the fast tests of the product's packages. It repeats only what a change affects.
 test-quick: $(GOTESTSUM)
-	@$(GOTEST) -short $(PACKAGES) -skip '$(SIMULATIONS)' \
+	@$(GOTEST) -short $(PACKAGES) -skip '$(SIMULATIONS)|$(EXHAUSTIVE)' \
 	  $$($(UNITS) | grep -vE '/(test|cmd/shardstream)(/|$$)')
 
-# $(call with-summary,ARGUMENTS) runs make, and then lists what its targets skipped. Each leaves that in the folder REPORTS.
+# $(call with-summary,ARGUMENTS,NOTE) runs make, and then lists what its targets skipped. Each leaves that in the folder REPORTS.
 with-summary = reports=$$(mktemp -d) && trap 'rm -rf "$$reports"' EXIT || exit; \
   $(MAKE) -k REPORTS="$$reports" $1; status=$$?; \
   test -n "$$(ls "$$reports")" || exit $$status; \
-  awk -v status=$$status -f tools/make/skipped.awk "$$reports"/*; \
+  awk -v status=$$status -v note='$2' -f tools/make/skipped.awk "$$reports"/*; \
   test $$status = 0
 
-## * Run the unit, conformance, compatibility and smoke tests. `make test-slow` runs the slow tests that this omits.
+TEST_GOALS = $(if $(ONLY),,fast-units smoke) $(if $(SLOW_ONLY),simulations) $(call parts,compat conformance)
+## * Run the unit, conformance, compatibility and smoke tests. `make test-slow` runs the simulations and the other suites.
 test:
-	+@$(call with-summary,-j$(JOBS) $(if $(ONLY),,fast-units smoke) $(call parts,compat conformance))
+	+@$(call with-summary,-j$(JOBS) $(TEST_GOALS),$(if $(ONLY),,$(OMITTED)))
 
 # The suites that mostly wait run beside those that mostly compute.
 test-slow:
-	@$(MAKE) --no-print-directory test SLOW_ONLY=1 ONLY=unit,cluster,e2e,console,model,sweep,packages,chaos
+	@$(MAKE) --no-print-directory test SLOW_ONLY=1 ONLY='unit $(SLOW_PARTS)'
 
 fast-units: build $(GOTESTSUM)
-	@$(GOTEST) $(SHORT) $(PACKAGES) $$($(UNITS) | grep -vE '$(SLOW)')
+	@$(GOTEST) $(SHORT) $(PACKAGES) -skip '$(SIMULATIONS)' $$($(UNITS) | grep -vE '$(SUITES)')
+
+simulations: $(GOTESTSUM)
+	@$(GOTEST) $(SHORT) -run '$(SIMULATIONS)' $(SIMULATED_PACKAGES)
 
 smoke: build $(GOTESTSUM)
 	@$(MAKE) --no-print-directory clients
@@ -82,7 +94,7 @@ smoke: build $(GOTESTSUM)
 
 ## The tests of every package, and the simulations.
 test.unit: build $(GOTESTSUM)
-	@$(GOTEST) $(SHORT) $(PACKAGES) $$($(UNITS) $(if $(SLOW_ONLY),| grep -E '$(SLOW)'))
+	@$(GOTEST) $(SHORT) $(PACKAGES) $$($(UNITS) $(if $(SLOW_ONLY),| grep -E '$(SUITES)'))
 
 # The suites below share bin/shardstream. They need -count=1, because the test cache does not notice changes of that file.
 # Their tests mostly wait, so -parallel does not follow the number of cores.
@@ -146,6 +158,13 @@ RACE_IN := .
 test.race: $(GOTESTSUM)
 	@$(if $(RACE),$(RACED) $(SHORT) -skip '$(LARGE)|^TestSweep$$' $$($(UNITS) | grep -vE '$(PLAIN)' | grep -E '$(RACE_IN)'),$(call skip,needs a C compiler))
 	@$(if $(RACE),$(RACED) -short -run '^TestSweep$$' ./broker/recordlog)
+
+# In package gateway, these are the tests of subscribe*_test.go, and all others that have subscriptions in their names.
+SUBSCRIPTION_TESTS = Subscri|$(subst $() ,|,$(shell grep -ho '^func Test[A-Za-z0-9_]*' gateway/subscribe*_test.go | cut -d' ' -f2))
+## On request and in CI: the share of race that tests the gateway's subscriptions.
+test.race-fanout: $(GOTESTSUM)
+	@$(if $(RACE),$(RACED) $(SHORT) ./gateway/tails ./gateway/transport ./gateway/zoneread,$(call skip,needs a C compiler))
+	@$(if $(RACE),$(RACED) $(SHORT) -run '$(SUBSCRIPTION_TESTS)' -skip '$(LARGE)' ./gateway)
 
 # The tag is in GOFLAGS, so that it also applies to the program that the tests build.
 ## On request: vet the code for Linux and macOS on arm64, and test the code that macOS uses, on Linux, with the build tag portable.

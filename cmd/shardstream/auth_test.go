@@ -107,8 +107,7 @@ func TestEmptySettingsLiftNoLimit(t *testing.T) {
 func TestFaultyCredentialsFileHasAMetric(t *testing.T) {
 	t.Parallel()
 	flags := withKeys(t, nodeKeys)
-	g := startCommand(t, append(strings.Fields("gateway --brokers 127.0.0.1:1 --listen 127.0.0.1:0 --http-listen 127.0.0.1:0 "+
-		"--shutdown-delay 0"), flags...)...)
+	g := startCommand(t, append(strings.Fields("gateway --brokers 127.0.0.1:1 --listen 127.0.0.1:0 --http-listen 127.0.0.1:0"), flags...)...)
 	metrics := g.printed(`admin: +(http://\S+/metrics)`)
 	for _, c := range [][2]string{{"kyes: []", "1"}, {"keys: []", "0"}, {"keys: [{access-key: A}]", "1"}} {
 		writeFile(t, flags[len(flags)-1], c[0])
@@ -123,8 +122,7 @@ func TestFaultyCredentialsFileHasAMetric(t *testing.T) {
 
 func TestProfilesNeedAFlag(t *testing.T) {
 	for flag, want := range map[string]int{"--log-level=info": http.StatusNotFound, "--pprof": http.StatusOK} {
-		g := startCommand(t, "gateway", "--brokers", "127.0.0.1:1", "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0",
-			"--shutdown-delay", "0", flag)
+		g := startCommand(t, "gateway", "--brokers", "127.0.0.1:1", "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", flag)
 		if got, _ := statusOf(t, g.printed(`admin: +(http://\S+)/metrics`)+"/debug/pprof/cmdline"); got != want {
 			t.Errorf("%s: status %d", flag, got)
 		}

@@ -61,7 +61,7 @@ func TestBenchWarnsOfTheStreamsOfOthers(t *testing.T) {
 var arrivalBenchmarks = []string{"bench e2e", "bench subscribe --consumers 1"}
 
 func TestBenchBatchSpreadsOverShards(t *testing.T) {
-	cli := startNode(t).at(t)
+	cli := startNode(t).at(t) // with a transition delay, so that bench must wait for its stream and its consumer
 	for i, command := range arrivalBenchmarks {
 		// At one record per second, there is time for only one call.
 		cli(fmt.Sprintf("%s --batch 100 --rate 1 -d 100ms --size 30 --shards 8 --keep --stream s%d", command, i), exitOK,
@@ -73,7 +73,7 @@ func TestBenchBatchSpreadsOverShards(t *testing.T) {
 }
 
 func TestBenchBatchKeepsRateInRecords(t *testing.T) {
-	t.Setenv("SHARDSTREAM_ENDPOINT", startNode(t).endpoint)
+	t.Setenv("SHARDSTREAM_ENDPOINT", startNode(t, "--transition-delay=0s").endpoint)
 	for _, command := range arrivalBenchmarks {
 		_, stdout, stderr := runCLI(t, "", strings.Fields(command+" --batch 50 --rate 500 -d 450ms --json")...)
 		var r struct {
@@ -90,14 +90,14 @@ func TestBenchBatchKeepsRateInRecords(t *testing.T) {
 }
 
 func TestBenchBatchVerifies(t *testing.T) {
-	cli := startNode(t).at(t)
+	cli := startNode(t, "--transition-delay=0s").at(t)
 	for _, flags := range []string{"--stream keys", "--stream auto --auto"} {
 		cli("bench e2e --batch 500 --rate 1 -d 100ms --verify "+flags, exitOK, "500 acknowledged: none lost")
 	}
 }
 
 func TestBenchBatchLimits(t *testing.T) {
-	cli := startNode(t).at(t)
+	cli := startNode(t, "--transition-delay=0s").at(t)
 	for i, command := range arrivalBenchmarks {
 		command += fmt.Sprintf(" --stream s%d --rate 1 -d 100ms", i)
 		for _, batch := range []string{"0", "-1", "501"} {
@@ -112,7 +112,7 @@ func TestBenchBatchLimits(t *testing.T) {
 
 // Users of 1.2.0 may have set the variable or the key for other commands, such as put-batch.
 func TestBenchIgnoresBatchSettingOfOtherCommands(t *testing.T) {
-	cli := startNode(t).at(t)
+	cli := startNode(t, "--transition-delay=0s").at(t)
 	config := filepath.Join(t.TempDir(), "config.yaml")
 	writeFile(t, config, "bench: {batch: 7}")
 	for _, command := range arrivalBenchmarks {
@@ -125,7 +125,7 @@ func TestBenchIgnoresBatchSettingOfOtherCommands(t *testing.T) {
 }
 
 func TestBenchBatchFailsIfRecordsDoNotArrive(t *testing.T) {
-	node, err := url.Parse(startNode(t).endpoint)
+	node, err := url.Parse(startNode(t, "--transition-delay=0s").endpoint)
 	must(t, err)
 	proxy := httputil.NewSingleHostReverseProxy(node)
 	lossy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

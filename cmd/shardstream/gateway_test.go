@@ -43,6 +43,9 @@ type started struct {
 
 func startCommand(t *testing.T, args ...string) *started {
 	t.Helper()
+	if args[0] == "gateway" { // no load balancer needs time to drop it. A later flag overrides this one
+		args = append([]string{"gateway", "--shutdown-delay=0s"}, args[1:]...)
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &started{t: t, stop: cancel, ended: make(chan struct{})}
 	go func() {
@@ -98,8 +101,7 @@ func callKinesis(t *testing.T, endpoint, op, body string) (int, string) {
 // and serves the broker's streams.
 func TestGatewayCommand(t *testing.T) {
 	grpc := closedPort(t)
-	g := startCommand(t, "gateway", "--brokers", grpc, "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", "--transition-delay",
-		"0", "--shutdown-delay", "0")
+	g := startCommand(t, "gateway", "--brokers", grpc, "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", "--transition-delay", "0")
 	admin := g.printed(`admin: +(http://\S+)/metrics`)
 	endpoint := g.printed(`endpoint: (\S+)`)
 	if code, why := statusOf(t, admin+"/readyz"); code != http.StatusServiceUnavailable {

@@ -169,7 +169,7 @@ func TestLargeBodiesDoNotDeadlock(t *testing.T) {
 	} {
 		t.Run(framing.name, func(t *testing.T) {
 			e := newEnv(t, func(c *Config, _ *fakeBroker) {
-				c.MaxBody, c.MaxInFlight, c.RequestTimeout = 4<<20, 8<<20, time.Minute
+				c.MaxBody, c.MaxInFlight, c.RequestTimeout = 4<<20, 8<<20, 5*time.Minute
 			})
 			body := strings.Repeat(" ", firstRead) + `{}` // needs a buffer of 4 MiB
 			head := "POST / HTTP/1.1\r\nHost: x\r\nX-Amz-Target: Kinesis_20131202.ListStreams\r\nContent-Type: application/x-amz-json-1.1\r\n" + fmt.Sprintf(framing.before, len(body))

@@ -219,6 +219,7 @@ func (s *Scheduler) EndJournalWrite(bytes int, took time.Duration, roundTrips in
 	// Catch-up never runs alone, so the baseline does not include its further round trips.
 	if liveBytes < bytes/2 {
 		took /= time.Duration(roundTrips)
+		s.window.noteCatchUp(took)
 	}
 	s.window.endWrite(took, max(liveBytes, 0))
 	s.dispatchLocked()

@@ -182,3 +182,21 @@ func TestOwnersTakeTurns(t *testing.T) {
 		t.Errorf("owners with 100, 1 and 1 callers get %v turns", turns)
 	}
 }
+
+func TestCatchUpAloneLearnsThatItsDiskIsSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const syncTime = 100 * time.Millisecond
+		s := New(func() bool { return false })
+		for range 50 {
+			bytes := s.Slice(Repair)
+			done := s.Admit(Repair, bytes)
+			s.BeginJournalWrite()
+			time.Sleep(syncTime) // of the bubble's clock
+			s.EndJournalWrite(bytes, syncTime, 1)
+			done()
+		}
+		if s.Window() < 2*initialWindow {
+			t.Errorf("the window has %d bytes, although its size does not delay the journal", s.Window())
+		}
+	})
+}

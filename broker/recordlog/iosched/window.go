@@ -48,12 +48,26 @@ func (w *window) beginWrite(inFlight int) {
 
 func (w *window) noteInFlight(bytes int) { w.peak = max(w.peak, bytes) }
 
+func (w *window) allowedDelay() time.Duration { return min(max(w.baseline, minDelay), maxDelay) }
+
+func (w *window) learnBaseline(took time.Duration) {
+	w.baseline = cmp.Or(w.baseline, min(took, maxDelay))
+	w.baseline += (min(took, 4*(w.baseline+w.allowedDelay())) - w.baseline) / 4 // one stall must not raise it far
+}
+
+// noteCatchUp learns the baseline of a broker that only catches up, where no write runs alone. A write in the smallest
+// windows comes closest to that.
+func (w *window) noteCatchUp(took time.Duration) {
+	if w.size < 2*minWindow && w.peak <= 2*minWindow {
+		w.learnBaseline(took)
+	}
+}
+
 // endWrite adapts the window to a journal write, which had liveBytes beside any catch-up.
 func (w *window) endWrite(took time.Duration, liveBytes int) {
-	allowed := min(max(w.baseline, minDelay), maxDelay)
+	allowed := w.allowedDelay()
 	if w.peak == 0 {
-		w.baseline = cmp.Or(w.baseline, min(took, maxDelay))
-		w.baseline += (min(took, 4*(w.baseline+allowed)) - w.baseline) / 4 // one stall must not raise it far
+		w.learnBaseline(took)
 		w.pauseAt, w.pausedUntil = time.Time{}, time.Time{}
 		return
 	}

@@ -91,7 +91,8 @@ func (x *examiner) missingGateways() {
 	for _, b := range x.v.Meta.Brokers {
 		s := x.v.Nodes[b.NodeId].Status
 		isUnknown := b.State == pb.BrokerState_BROKER_STATE_LIVE && s.GetFeatureLevel() < metadata.FeatureFailover
-		if isUnknown || len(s.GetGateways())+len(s.GetGatewayWatches())+len(s.GetOlderGateways()) > 0 {
+		isDev := b.RaftAddress == "" // its own gateway does not use the network
+		if isDev || isUnknown || len(s.GetGateways())+len(s.GetGatewayWatches())+len(s.GetOlderGateways()) > 0 {
 			return
 		}
 	}

@@ -44,6 +44,9 @@ func TestNoteAboutMissingGateways(t *testing.T) {
 		for _, n := range v.Nodes {
 			n.Status.FeatureLevel = metadata.FeatureLevel
 		}
+		for _, b := range v.Meta.Brokers {
+			b.RaftAddress = b.NodeId + ":7071"
+		}
 		change(v.Nodes["node-2"])
 		if got := fmt.Sprint(health.Examine(v).Findings); strings.Contains(got, "no gateway is connected") != (name == "none") {
 			t.Errorf("%s: got %s", name, got)

@@ -21,7 +21,6 @@ func updating(brokers string) *health.View {
 		b.FeatureLevel = metadata.OldestHeldLevel
 		s := v.Nodes[b.NodeId].Status
 		s.FeatureLevel, s.HeldSinceMs = metadata.FeatureLevel, time.Now().UnixMilli()
-		s.Gateways = []*pb.GatewayReport{{Id: "g", Number: 1}}
 		switch brokers[i] {
 		case 'o':
 			s.FeatureLevel = 0

@@ -17,3 +17,11 @@ func TestDevOnAllInterfacesPrintsAUsableEndpoint(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusOfDevMissesNoGateway(t *testing.T) {
+	node := startCommand(t, "dev", "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0", "--data-dir", t.TempDir())
+	_, stdout, stderr := runCLI(t, "", "cluster", "status", "--broker", node.printed(`operator: (\S+)`))
+	if stdout == "" || strings.Contains(stdout, "no gateway") {
+		t.Errorf("the status is %s%s", stdout, stderr)
+	}
+}

@@ -218,3 +218,12 @@ func TestRecoverFailsIfNoShardHasACopy(t *testing.T) {
 		t.Errorf("status %d:\n%s%s", code, out, errs)
 	}
 }
+
+func TestRecoverWithoutLossesNamesAnUnfinishedScan(t *testing.T) {
+	fakes := serveView(t, healthtest.ThreeNodes(1))
+	fakes["node-2"].reading = true
+	code, out, errs := runCLI(t, "", "cluster", "recover", "--broker", fakes["node-1"].address)
+	if code != 0 || !strings.Contains(errs, "Not all files are read yet by broker node-2") {
+		t.Errorf("status %d:\n%s%s", code, out, errs)
+	}
+}

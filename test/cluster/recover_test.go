@@ -132,7 +132,8 @@ func TestBothInSyncDisksLost(t *testing.T) {
 	if len(values) != kept+1 {
 		t.Errorf("%d records are read, want %d: %v", len(values), kept+1, values)
 	}
-	if out := c.operate(t, "recover"); out != "no shard needs to be recovered: each has a leader\n" {
-		t.Errorf("after the recovery: %s", out)
+	out, notes, code := proctest.Command(program, nil, "cluster", "recover", "--broker", c.Addresses()) // a scan may still run
+	if code != 0 || out != "no shard needs to be recovered: each has a leader\n" {
+		t.Errorf("after the recovery: status %d\n%s%s", code, out, notes)
 	}
 }

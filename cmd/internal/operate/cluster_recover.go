@@ -268,6 +268,9 @@ func (c *recoverCmd) recoverCluster(e *cli.Env, v *health.View) error {
 			return err
 		}
 	}
+	if !c.JSON && len(report.Shards) == 0 {
+		printUnreadFiles(e.Stderr, &report)
+	}
 	if c.JSON && len(report.Shards) > 0 {
 		printStartingBrokers(e.Stderr, &report)
 	}

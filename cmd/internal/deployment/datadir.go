@@ -72,11 +72,11 @@ func (in Installer) planDataDir(dir string, broker *server, hasRun bool, warning
 	}
 	entries, _ := os.ReadDir(current)
 	canLink := target == "" && len(entries) == 0 && broker.report.DataDir == defaultDataDir && !broker.Running
-	isRestored := hasIdentity(wanted) && !hasIdentity(current)
+	isRestored := hasIdentity(wanted) && (in.TakeOver || !hasIdentity(current))
 	switch {
 	case isRestored && !(canLink && in.TakeOver):
-		return false, fmt.Errorf("data-dir %s has a broker's data, but this machine uses %s, which has none. Nothing has changed. "+
-			"To use that data, stop the services, move %[2]s away, and add --take-over", dir, broker.report.DataDir)
+		return false, fmt.Errorf("data-dir %s has a broker's data, but this machine uses %s. Nothing has changed. "+
+			"To use that data, stop the services, move %[2]s away, and add --take-over. Otherwise remove the setting", dir, broker.report.DataDir)
 	case !isRestored && (hasRun || !canLink):
 		warnings.add("data-dir %s applies only to new machines: this broker keeps its data in %s", dir, broker.report.DataDir)
 		return false, nil
@@ -97,7 +97,7 @@ func (in Installer) checkNewDataDir(dir string, broker Account) error {
 		return err
 	}
 	if _, err := os.Stat(filepath.Join(in.Root, path.Dir(dir))); err != nil {
-		return fmt.Errorf("%w: mount the disk first", err)
+		return fmt.Errorf("%w: mount the disk first, or run 'install -d -o %s %s'", err, brokerUser, dir)
 	}
 	entries, err := os.ReadDir(filepath.Join(in.Root, dir))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -116,15 +116,16 @@ func (in Installer) checkNewDataDir(dir string, broker Account) error {
 
 // mayBeUnmounted reports whether a later mount could hide dir. An operator who has given dir to the broker means that directory.
 func (in Installer) mayBeUnmounted(dir string, broker Account) bool {
-	var root, data syscall.Stat_t
-	err := syscall.Stat(filepath.Join(in.Root, dir), &data)
-	if err == nil && int(data.Uid) == broker.UID {
-		return false
+	var info syscall.Stat_t
+	if syscall.Stat(filepath.Join(in.Root, dir), &info) != nil {
+		return in.isOnRootFileSystem(path.Dir(dir))
 	}
-	if err != nil {
-		err = syscall.Stat(filepath.Join(in.Root, path.Dir(dir)), &data)
-	}
-	return err == nil && syscall.Stat(in.Root, &root) == nil && root.Dev == data.Dev
+	return int(info.Uid) != broker.UID && in.isOnRootFileSystem(dir)
+}
+
+func (in Installer) isOnRootFileSystem(dir string) bool {
+	var root, info syscall.Stat_t
+	return syscall.Stat(in.Root, &root) == nil && syscall.Stat(filepath.Join(in.Root, dir), &info) == nil && root.Dev == info.Dev
 }
 
 // linkDataDir creates the link last, so that the next run repeats all steps after an interruption.
@@ -154,5 +155,8 @@ func (in Installer) linkDataDir(ctx context.Context, dir string, broker Account,
 		return err
 	}
 	result.Written = append(result.Written, dropIn)
+	if in.isOnRootFileSystem(dir) {
+		result.Warnings.add("data-dir %s is on the root file system: a disk that you mount there later would hide the records", dir)
+	}
 	return durable.SyncDir(filepath.Dir(link))
 }

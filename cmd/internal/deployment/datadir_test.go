@@ -59,7 +59,12 @@ func TestRestoreIntoAnUnusedDataDirIsNotHidden(t *testing.T) {
 	b := edit(t, dir, settingsFile, dataDirSetting)
 	m.refuse(b, "--take-over")
 	m.TakeOver = true
-	m.accept(b)
+	m.addData("broker", "10.0.0.1")
+	m.refuse(b, "move "+defaultDataDir+" away")
+	must(t, os.RemoveAll(filepath.Join(m.Root, defaultDataDir)))
+	if warnings := strings.Join(m.accept(b).Warnings, "\n"); !strings.Contains(warnings, "root file system") {
+		t.Errorf("the warnings are %q", warnings)
+	}
 	if link, _ := os.Readlink(filepath.Join(m.Root, defaultDataDir)); link != target {
 		t.Errorf("the broker uses %q", link)
 	}

@@ -223,6 +223,9 @@ func (in Installer) writeFiles(b Bundle, last receipt, changes []change, result 
 				return next, err
 			}
 			result.Backups = append(result.Backups, path)
+			if c.losesKeys {
+				result.Warnings.add("records that need the dropped encryption keys are unreadable; %s still has those keys", path)
+			}
 		}
 	}
 	if err := in.saveReceipt(next); err != nil {

@@ -21,7 +21,7 @@ func (f file) ReadAt(b []byte, pos int64) (int, error)  { return f.inSlices(f.Fi
 func (f file) WriteAt(b []byte, pos int64) (int, error) { return f.inSlices(f.File.WriteAt, b, pos) }
 
 // syncCost stands for the small writes that are still in the page cache, and for the file system's metadata.
-const syncCost = minWindow
+const syncCost = 128 << 10
 
 func (f file) Sync() error {
 	done := f.scheduler.admit(f.class, f.owner, syncCost)

@@ -171,7 +171,7 @@ func (s *Scheduler) Slice(class Class) int {
 	if class == Flush && s.isUrgent() {
 		return maxWindow
 	}
-	slice := s.Window() / 2
+	slice := max(s.Window()/2, minWindow) // smaller slices would use up a volume's operations
 	if class == Replay {
 		slice /= 2
 	}

@@ -6,8 +6,9 @@ import (
 )
 
 const (
-	// The window's bounds are in bytes. The smallest window takes 1 ms of a volume with 125 MB/s.
-	minWindow     = 128 << 10
+	// The window's bounds are in bytes. The smallest window takes 0.5 ms of a volume with 125 MB/s.
+	minWindow     = 64 << 10
+	smallWindow   = 256 << 10
 	initialWindow = 512 << 10
 	maxWindow     = 8 << 20
 	// Background I/O may double the journal's latency, but add at least minDelay and at most maxDelay.
@@ -55,10 +56,10 @@ func (w *window) learnBaseline(took time.Duration) {
 	w.baseline += (min(took, 4*(w.baseline+w.allowedDelay())) - w.baseline) / 4 // one stall must not raise it far
 }
 
-// noteCatchUp learns the baseline of a broker that only catches up, where no write runs alone. A write in the smallest
-// windows comes closest to that.
+// noteCatchUp learns the baseline of a broker that only catches up, where no write runs alone. A write in a small
+// window comes closest to that.
 func (w *window) noteCatchUp(took time.Duration) {
-	if w.size < 2*minWindow && w.peak <= 2*minWindow {
+	if w.size < smallWindow && w.peak <= smallWindow {
 		w.learnBaseline(took)
 	}
 }

@@ -81,7 +81,12 @@ func (w *work) view(t *testing.T, s *site) m {
 		call(kinesis+"DescribeChannel", "", m{"ChannelARN": text(v, "channel status raw.arn")})
 	}
 	if s.mappings {
-		command("mapping", "describe", "charge")
+		for range 5 { // the progress is unknown if a broker responds too late, as on a busy machine
+			command("mapping", "describe", "charge")
+			if described, _ := v["mapping describe charge"].(m); described["lag"] != nil && described["lastResult"] != "" {
+				break
+			}
+		}
 	}
 	mirror := func(name string) {
 		v["records of "+name] = s.records(t, name)

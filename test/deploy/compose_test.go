@@ -113,7 +113,7 @@ func checkCompose(t *testing.T, text string) (problems []string) {
 	return append(problems, f.checkBuilds()...)
 }
 
-// checkBuilds checks that one service builds each image, and that no service pulls a stranger's image of that name.
+// checkBuilds checks that one service builds each image, and that no service pulls an image of that name from a registry.
 func (f composeFile) checkBuilds() (problems []string) {
 	builds := map[string]int{}
 	for _, s := range f.Services {

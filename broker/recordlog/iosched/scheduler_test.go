@@ -200,3 +200,19 @@ func TestCatchUpAloneLearnsThatItsDiskIsSlow(t *testing.T) {
 		}
 	})
 }
+
+func TestOneStallDoesNotOpenTheWindow(t *testing.T) {
+	s := New(never)
+	write := func(milliseconds time.Duration) {
+		s.BeginJournalWrite()
+		s.EndJournalWrite(pageSize, milliseconds*time.Millisecond, 1)
+	}
+	for _, milliseconds := range []time.Duration{3, 3, 3, 40} {
+		write(milliseconds)
+	}
+	s.Admit(Replay, initialWindow)
+	write(10)
+	if s.Window() >= initialWindow {
+		t.Errorf("the window has %d bytes, although it triples the journal's usual latency", s.Window())
+	}
+}

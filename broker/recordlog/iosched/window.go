@@ -1,7 +1,7 @@
 package iosched
 
 import (
-	"cmp"
+	"slices"
 	"time"
 )
 
@@ -11,9 +11,11 @@ const (
 	smallWindow   = 256 << 10
 	initialWindow = 512 << 10
 	maxWindow     = 8 << 20
-	// Background I/O may double the journal's latency, but add at least minDelay and at most maxDelay.
+	// Background I/O may add half of the journal's latency, but at least minDelay and at most maxDelay.
 	minDelay = 3 * time.Millisecond
 	maxDelay = 20 * time.Millisecond
+	// baselineSamples is the number of recent writes that determine the baseline.
+	baselineSamples = 7
 	// idleAfter is the time without a journal write after which background I/O gets the largest window.
 	idleAfter = 10 * time.Second
 	// If every journal write for pauseEvery has met background I/O, reads and catch-up pause until one write has run
@@ -27,8 +29,9 @@ const (
 // themselves. So a disk that is merely slow does not shrink the window.
 type window struct {
 	size        int
-	baseline    time.Duration // a moving average
-	peak        int           // the most bytes in flight during the current journal write
+	baseline    time.Duration   // the median of samples
+	samples     []time.Duration // the oldest first
+	peak        int             // the most bytes in flight during the current journal write
 	wroteAt     time.Time
 	pauseAt     time.Time // zero if the last journal write ran alone
 	pausedUntil time.Time
@@ -49,11 +52,17 @@ func (w *window) beginWrite(inFlight int) {
 
 func (w *window) noteInFlight(bytes int) { w.peak = max(w.peak, bytes) }
 
-func (w *window) allowedDelay() time.Duration { return min(max(w.baseline, minDelay), maxDelay) }
+func (w *window) allowedDelay() time.Duration { return min(max(w.baseline/2, minDelay), maxDelay) }
 
+// learnBaseline takes a median, because one stall would raise an average, and thereby open the window for seconds.
 func (w *window) learnBaseline(took time.Duration) {
-	w.baseline = cmp.Or(w.baseline, min(took, maxDelay))
-	w.baseline += (min(took, 4*(w.baseline+w.allowedDelay())) - w.baseline) / 4 // one stall must not raise it far
+	if len(w.samples) == baselineSamples {
+		w.samples = slices.Delete(w.samples, 0, 1)
+	}
+	w.samples = append(w.samples, took)
+	sorted := append(make([]time.Duration, 0, baselineSamples), w.samples...)
+	slices.Sort(sorted)
+	w.baseline = sorted[(len(sorted)-1)/2]
 }
 
 // noteCatchUp learns the baseline of a broker that only catches up, where no write runs alone. A write in a small

@@ -38,7 +38,7 @@ func (p preview) check(ctx context.Context, s service, u Unit, user Account) (cl
 	if err != nil {
 		return report, err
 	}
-	defer os.RemoveAll(dir)
+	defer removeAtExit(dir)()
 	staged := stage{preview: p, dir: filepath.Join(dir, "etc"), service: s, user: user}
 	if err := staged.addDir("."); err != nil {
 		return report, err
@@ -66,6 +66,22 @@ func (p preview) check(ctx context.Context, s service, u Unit, user Account) (cl
 		}
 	}
 	return report, nil
+}
+
+// removeAtExit returns a function that removes a directory with secrets. If this process is killed before that call, a shell
+// notices that its input has closed, and removes the directory instead. The container image has no shell, and goes without.
+func removeAtExit(dir string) (remove func()) {
+	shell := exec.Command("/bin/sh", "-c", `read -r _; command -p rm -rf -- "$1"`, "sh", dir)
+	shell.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // out of reach of the terminal's signals
+	input, err := shell.StdinPipe()
+	started := err == nil && shell.Start() == nil
+	return func() {
+		_ = os.RemoveAll(dir)
+		if started {
+			_ = input.Close()
+			_ = shell.Wait()
+		}
+	}
 }
 
 // serverError returns the error at the end of a server's log.

@@ -9,6 +9,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 
 	"shardstream/internal/durable"
@@ -21,7 +22,7 @@ const (
 	stateDir       = "/var/lib/shardstream"
 	defaultDataDir = stateDir + "/broker"
 
-	dataDropIn       = "/etc/systemd/system/shardstream-broker.service.d/cluster-install.conf"
+	dataDropIn       = localUnitsDir + "/shardstream-broker.service.d/cluster-install.conf"
 	dataDropInFormat = `# Written by "shardstream cluster install", for the target of ` + defaultDataDir + `.
 [Unit]
 RequiresMountsFor=%[1]s
@@ -130,7 +131,7 @@ func (in Installer) isOnRootFileSystem(dir string) bool {
 
 // linkDataDir creates the link last, so that the next run repeats all steps after an interruption.
 func (in Installer) linkDataDir(ctx context.Context, dir string, broker Account, result *Result) error {
-	target, link, dropIn := filepath.Join(in.Root, dir), filepath.Join(in.Root, defaultDataDir), filepath.Join(in.Root, dataDropIn)
+	target, link := filepath.Join(in.Root, dir), filepath.Join(in.Root, defaultDataDir)
 	for _, dir := range []string{filepath.Dir(link), target} {
 		if err := makePublicDir(dir); err != nil {
 			return err
@@ -139,13 +140,7 @@ func (in Installer) linkDataDir(ctx context.Context, dir string, broker Account,
 			return err
 		}
 	}
-	if err := makePublicDir(filepath.Dir(dropIn)); err != nil {
-		return err
-	}
-	if err := durable.Replace(dropIn, fmt.Appendf(nil, dataDropInFormat, dir), func(f *os.File) error { return f.Chmod(0o644) }); err != nil {
-		return err
-	}
-	if err := in.System.Reload(ctx); err != nil {
+	if err := in.writeDataDropIn(ctx, dir, result); err != nil {
 		return err
 	}
 	if err := syscall.Rmdir(link); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -154,9 +149,33 @@ func (in Installer) linkDataDir(ctx context.Context, dir string, broker Account,
 	if err := os.Symlink(target, link); err != nil {
 		return err
 	}
-	result.Written = append(result.Written, dropIn)
 	if in.isOnRootFileSystem(dir) {
 		result.Warnings.add("data-dir %s is on the root file system: a disk that you mount there later would hide the records", dir)
 	}
 	return durable.SyncDir(filepath.Dir(link))
+}
+
+// restoreDataDropIn repairs a linked broker whose next start would find its data read-only, as after "systemctl revert".
+func (in Installer) restoreDataDropIn(ctx context.Context, broker *server, result *Result) error {
+	target, _ := os.Readlink(filepath.Join(in.Root, broker.report.DataDir))
+	dir := path.Join("/", strings.TrimPrefix(target, in.Root))
+	if !path.IsAbs(target) || checkDataDirName(dir) != nil || broker.Writable == nil || isWithinAny(dir, broker.Writable) {
+		return nil
+	}
+	if _, err := os.Stat(filepath.Join(in.Root, dataDropIn)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return in.writeDataDropIn(ctx, dir, result)
+}
+
+func (in Installer) writeDataDropIn(ctx context.Context, dir string, result *Result) error {
+	dropIn := filepath.Join(in.Root, dataDropIn)
+	if err := makePublicDir(filepath.Dir(dropIn)); err != nil {
+		return err
+	}
+	if err := durable.Replace(dropIn, fmt.Appendf(nil, dataDropInFormat, dir), func(f *os.File) error { return f.Chmod(0o644) }); err != nil {
+		return err
+	}
+	result.Written = append(result.Written, dropIn)
+	return in.System.Reload(ctx)
 }

@@ -69,3 +69,19 @@ func TestRestoreIntoAnUnusedDataDirIsNotHidden(t *testing.T) {
 		t.Errorf("the broker uses %q", link)
 	}
 }
+
+func TestDataDirStaysWritableAfterARevert(t *testing.T) {
+	m, dir := newMachine(t), t.TempDir()
+	generate(t, dir)
+	must(t, os.MkdirAll(filepath.Join(m.Root, "mnt/data/broker"), 0o700))
+	b := edit(t, dir, settingsFile, dataDirSetting)
+	m.accept(b)
+	dropIn := filepath.Join(m.Root, dataDropIn)
+	want := m.files()[dropIn]
+	must(t, os.RemoveAll(filepath.Dir(dropIn)))
+	expect(t, m.accept(b).Written, dropIn)
+	if got := m.files()[dropIn]; got != want {
+		t.Errorf("the drop-in file has %q, want %q", got, want)
+	}
+	expect(t, m.accept(b).Written)
+}

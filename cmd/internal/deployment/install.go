@@ -115,10 +115,16 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, _ err
 		return result, err
 	}
 
+	if err := in.createDropInDirs(); err != nil {
+		result.Warnings.add("a deleted drop-in file will not count as a pending restart: %v", err)
+	}
 	if link {
-		if err := in.linkDataDir(ctx, dataDir, broker.account, &result); err != nil {
-			return result, err
-		}
+		err = in.linkDataDir(ctx, dataDir, broker.account, &result)
+	} else {
+		err = in.restoreDataDropIn(ctx, broker, &result)
+	}
+	if err != nil {
+		return result, err
 	}
 	next, err := in.writeFiles(b, last, changes, &result)
 	if err != nil {

@@ -34,6 +34,7 @@ type fakeMachine struct {
 func newMachine(t *testing.T) *fakeMachine {
 	m := &fakeMachine{t: t, running: make(map[string]bool), upgraded: make(map[string]bool)}
 	m.Installer = Installer{System: m, Root: t.TempDir(), Timeout: time.Minute, Progress: func(string) {}}
+	must(t, os.MkdirAll(filepath.Join(m.Root, "etc/systemd/system"), 0o755))
 	for name, text := range packaged {
 		write(t, m.path(name), text)
 	}
@@ -53,6 +54,7 @@ func (m *fakeMachine) LookupUser(string, ...string) (Account, error) {
 
 func (m *fakeMachine) Unit(_ context.Context, s service) (Unit, error) {
 	u := s.packagedUnit()
+	u.Writable = []string{stateDir}
 	u.Running, u.WrongSetting = m.running[s.unitName()], m.failed == s.unitName()
 	return u, nil
 }
@@ -74,7 +76,7 @@ func (m *fakeMachine) Check(context.Context, preview, *server) (cli.StartupRepor
 func (m *fakeMachine) Start(_ context.Context, unit string) error {
 	m.running[unit], m.upgraded[unit] = m.startErr == nil, false
 	for path := range m.files() {
-		if name, ok := strings.CutPrefix(path, m.path("")); ok && strings.Contains(name, strings.TrimPrefix(unit, "shardstream-")) {
+		if name, ok := strings.CutPrefix(path, filepath.Join(m.Root, "etc")); ok && strings.Contains(name, strings.TrimPrefix(unit, "shardstream-")) {
 			must(m.t, os.Chtimes(path, startTime, startTime))
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
 	"os"
 	"path"
@@ -34,8 +35,7 @@ func (in Installer) needsRestart(ctx context.Context, s *server, b Bundle) (bool
 	if err != nil || process.PID == 0 {
 		return false, err
 	}
-	dropInDir := "/etc/systemd/system/" + s.unitName() + ".service.d" // its time shows a deleted file
-	files := slices.Concat(s.EnvironmentFiles, s.DropIns, []string{dropInDir, path.Join(ConfigDir, s.configFile())})
+	files := slices.Concat(s.EnvironmentFiles, s.DropIns, []string{s.localUnit(), s.dropInDir(), path.Join(ConfigDir, s.configFile())})
 	for name := range b.Files {
 		if file := path.Join(ConfigDir, name); isWithin(name, s.filesDir()) && !isWithinAny(file, s.report.Reloaded) {
 			files = append(files, file)
@@ -46,6 +46,29 @@ func (in Installer) needsRestart(ctx context.Context, s *server, b Bundle) (bool
 		return err == nil && info.ModTime().After(process.Started)
 	}
 	return process.BinaryReplaced || slices.ContainsFunc(files, isNewer), nil
+}
+
+// createDropInDirs lets needsRestart see a deleted drop-in file in the time of its directory. "systemctl revert" deletes the
+// whole directory, so a new directory gets the latest time at which that can have happened.
+func (in Installer) createDropInDirs() error {
+	parent, err := os.Stat(filepath.Join(in.Root, localUnitsDir))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	for _, s := range services {
+		dir := filepath.Join(in.Root, s.dropInDir())
+		err := os.Mkdir(dir, 0o755)
+		if err == nil {
+			err = os.Chtimes(dir, time.Time{}, parent.ModTime())
+		}
+		if err != nil && !errors.Is(err, fs.ErrExist) {
+			return err
+		}
+	}
+	return nil
 }
 
 // restart restarts a server if it needs that. It waits for readiness in any case, so that a repeated loop does not pass a

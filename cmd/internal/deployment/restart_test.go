@@ -18,10 +18,14 @@ func TestRestartIsPendingUntilItHappens(t *testing.T) {
 	m.accept(generate(t, dir))
 	expect(t, m.accept(edit(t, dir, keysFile, otherKey)).NeedsRestart)
 	environment := filepath.Join(dir, gatewayService.environmentFile())
+	unit := filepath.Join(m.Root, "etc/systemd/system/shardstream-gateway.service")
 	for _, change := range []func(){
 		func() { write(t, environment, "A=b") },
 		func() { must(t, os.Remove(environment)) },
 		func() { write(t, filepath.Join(dir, "files/gateway/ca.crt"), "a certificate") },
+		func() { write(t, unit+".d/override.conf", "[Service]") },
+		func() { must(t, os.RemoveAll(unit+".d")) }, // systemctl revert
+		func() { write(t, unit, "[Service]") },      // systemctl edit --full
 		func() { m.upgraded[gatewayUnit] = true },
 	} {
 		change()

@@ -38,3 +38,10 @@ func (s service) packagedUnit() Unit {
 	}
 	return u
 }
+
+// localUnitsDir has the operator's changes to the packaged units.
+const localUnitsDir = "/etc/systemd/system"
+
+func (s service) localUnit() string { return localUnitsDir + "/" + s.unitName() + ".service" }
+
+func (s service) dropInDir() string { return s.localUnit() + ".d" }

@@ -169,6 +169,7 @@ type Log struct {
 	recheckNow chan struct{}  // wakes runRechecks
 	background sync.WaitGroup // all goroutines except the journal's writer
 	writer     sync.WaitGroup
+	unverified []replicaRange // verifyNewest owns it until Close returns
 
 	counters      counters
 	recentBytes   atomic.Int64 // size of all batches in memory

@@ -41,7 +41,7 @@ func (l *Log) FinalCheckpoint(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := l.saveUnverified(ranges); err != nil {
+	if err := l.saveUnverified(slices.Concat(l.unverified, ranges)); err != nil {
 		return err
 	}
 	if err := l.syncDirs(); err != nil {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"path"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -164,4 +165,39 @@ func TestStartVerifiesTheRecordsOfTheFinalCheckpoint(t *testing.T) {
 	j.flipIn(t, sharedPath(j.cfg.Dir, 1), j.batches[1][19])
 	l := open(t, j.cfg)
 	waitFor(t, func() bool { return len(l.Corruption()) == 2 })
+}
+
+// slowVerifyFS delays the verification of the newest records until resume is closed.
+type slowVerifyFS struct {
+	vfs.FS
+	resume <-chan struct{}
+}
+
+func (fs slowVerifyFS) Open(name string, mode vfs.Mode) (vfs.File, error) {
+	if path.Base(name) == "VERIFY" {
+		<-fs.resume
+	}
+	return fs.FS.Open(name, mode)
+}
+
+func TestFinalCheckpointKeepsTheRangesThatAreStillUnverified(t *testing.T) {
+	j := newJournaled(t)
+	must(t, j.FinalCheckpoint(t.Context()))
+	j.flipIn(t, j.segmentPath(key(0), 0), j.batches[0][0])
+
+	resume := make(chan struct{})
+	cfg := j.cfg
+	cfg.FS = slowVerifyFS{j.disk, resume}
+	interrupted := open(t, cfg)
+	go func() {
+		<-interrupted.stop
+		close(resume)
+	}()
+	for len(interrupted.journal.filesNow()) == 1 {
+		add(t, interrupted.Replica(key(1)), 1000, 5000)
+	}
+	must(t, interrupted.FinalCheckpoint(t.Context()))
+
+	l := open(t, j.cfg)
+	waitFor(t, func() bool { return len(l.Corruption()) == 1 })
 }

@@ -65,23 +65,24 @@ func (l *Log) saveUnverified(ranges []replicaRange) error {
 	return errors.Join(err, f.Truncate(int64(len(e.b))), f.Sync(), f.Close())
 }
 
-// verifyNewest verifies the ranges of the last final checkpoint, until the log closes.
+// verifyNewest verifies the ranges of the last final checkpoint, until the log closes. It leaves the rest in l.unverified.
 func (l *Log) verifyNewest() {
 	b, _ := readFile(l.fs, l.unverifiedPath()) // without the file, the records wait for the scrub
 	for d := (decoder{b: b}); len(d.b) > 0 && !d.bad; {
 		r := l.Replica(d.key())
 		o := d.offsets()
-		if r != nil {
-			r.verifyRange(o)
+		if r != nil && !r.verifyRange(o) {
+			l.unverified = append(l.unverified, replicaRange{r, o})
 		}
 	}
 }
 
-func (r *Replica) verifyRange(o stream.OffsetRange) {
+func (r *Replica) verifyRange(o stream.OffsetRange) (finished bool) {
 	for range verifyAttempts {
 		if bad, _, ok := r.probe(r.log.stop, o); ok {
 			r.log.foundCorruption(r, bad)
-			return
+			return true
 		}
 	}
+	return false
 }

@@ -84,7 +84,7 @@ type Replica struct {
 	truncatedAway    []removedSegment // segments to delete
 	overlong         uint32           // gen of the cut that must truncate the last segment; 0 if none
 	beforeTruncation *replicaMeta     // state before a cut; set until locateTruncation finds the cut's position
-	truncateFile     uint64           // oldest journal file that may hold the cut, while beforeTruncation is set
+	truncateFile     uint64           // oldest journal file that beforeTruncation or the cut needs
 }
 
 type recentBatch struct {

@@ -16,7 +16,7 @@ import (
 //
 // If the cut falls among batches that are only on disk, locateTruncation must first find the cut's position
 // in the file. Until then, a checkpoint records the replica's state before the cut, and keeps the
-// journal file that holds the cut.
+// journal files that this state and the cut need.
 
 // removedSegment is a segment that a cut has removed but whose file still exists.
 type removedSegment struct {
@@ -64,6 +64,10 @@ func (r *Replica) TruncateAsync(to stream.Offset, done func(error)) error {
 		return err
 	}
 	if at.inFile && r.beforeTruncation == nil {
+		// The saved state needs its unsynced batches from the journal, even if a running flush syncs them.
+		if pin := r.pinLocked(); pin != 0 {
+			file = min(file, pin)
+		}
 		r.beforeTruncation, r.truncateFile = before, file
 	}
 	r.truncateLocked(to, at)

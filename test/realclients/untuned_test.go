@@ -26,6 +26,7 @@ type untuned struct {
 	forgets            bool // it saves no checkpoints while it runs, so it can't move, and begins at the mirror
 	dropsLowerNumbers  bool // it drops records whose numbers are below its checkpoint
 	checkpointsEarly   bool // it checkpoints records before it processes them, so a kill can lose some
+	exitsAbruptly      bool // it has no graceful shutdown, so each stop is like a kill
 	isTelegraf         bool // it prints metrics, and needs a signal to stop
 }
 
@@ -92,6 +93,7 @@ func untunedConsumers() []untuned {
 		{
 			name: "lifion", client: "lifion-kinesis (JavaScript SDK v2)", wire: "JSON, HTTP/1.1", components: []string{"node"},
 			version: packageVersion("node", "lifion-kinesis"), argv: []string{"node", inClients("node/lifion.js")}, tables: []string{"lifion-kinesis-state"},
+			checkpointsEarly: true, exitsAbruptly: true,
 		},
 		{
 			name: "harlow", client: "harlow/kinesis-consumer (Go SDK v1)", wire: "JSON, HTTP/1.1", components: []string{"harlow"},

@@ -216,3 +216,19 @@ func TestOneStallDoesNotOpenTheWindow(t *testing.T) {
 		t.Errorf("the window has %d bytes, although it triples the journal's usual latency", s.Window())
 	}
 }
+
+func TestCatchUpBesidePutsDoesNotBecomeTheBaseline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := New(never)
+		s.BeginJournalWrite()
+		s.EndJournalWrite(pageSize, 3*time.Millisecond, 1)
+		s.Admit(Repair, 2*minWindow)
+		for range 20 {
+			s.BeginJournalWrite()
+			s.EndJournalWrite(pageSize, 25*time.Millisecond, 1)
+		}
+		if s.Window() != minWindow {
+			t.Errorf("the window has %d bytes, although the catch-up delays the journal", s.Window())
+		}
+	})
+}

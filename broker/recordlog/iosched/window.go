@@ -16,6 +16,8 @@ const (
 	maxDelay = 20 * time.Millisecond
 	// baselineSamples is the number of recent writes that determine the baseline.
 	baselineSamples = 7
+	// baselineExpiry is the time without a write that ran alone, after which writes of catch-up count instead.
+	baselineExpiry = 3 * pauseEvery
 	// idleAfter is the time without a journal write after which background I/O gets the largest window.
 	idleAfter = 10 * time.Second
 	// If every journal write for pauseEvery has met background I/O, reads and catch-up pause until one write has run
@@ -33,6 +35,7 @@ type window struct {
 	samples     []time.Duration // the oldest first
 	peak        int             // the most bytes in flight during the current journal write
 	wroteAt     time.Time
+	ranAloneAt  time.Time
 	pauseAt     time.Time // zero if the last journal write ran alone
 	pausedUntil time.Time
 }
@@ -65,10 +68,10 @@ func (w *window) learnBaseline(took time.Duration) {
 	w.baseline = sorted[(len(sorted)-1)/2]
 }
 
-// noteCatchUp learns the baseline of a broker that only catches up, where no write runs alone. A write in a small
+// noteCatchUp learns the baseline of a broker that only catches up, where no write runs alone. A write in the smallest
 // window comes closest to that.
 func (w *window) noteCatchUp(took time.Duration) {
-	if w.size < smallWindow && w.peak <= smallWindow {
+	if w.size == minWindow && w.peak <= smallWindow && time.Since(w.ranAloneAt) > baselineExpiry {
 		w.learnBaseline(took)
 	}
 }
@@ -78,7 +81,7 @@ func (w *window) endWrite(took time.Duration, liveBytes int) {
 	allowed := w.allowedDelay()
 	if w.peak == 0 {
 		w.learnBaseline(took)
-		w.pauseAt, w.pausedUntil = time.Time{}, time.Time{}
+		w.ranAloneAt, w.pauseAt, w.pausedUntil = time.Now(), time.Time{}, time.Time{}
 		return
 	}
 	// A large write is slow by itself, so background I/O accounts only for its share of the bytes.

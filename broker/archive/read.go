@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -21,11 +22,17 @@ const (
 	listedAhead = 128
 	// recentProgress is how long after their last bytes downloads count as running.
 	recentProgress = 10 * time.Second
-	// shortReadAfter is how long a read collects batches from a busy disk. If its caller timed out, all of them would be wasted.
-	shortReadAfter = time.Second
+	// A read collects batches from a busy disk only for a time between these bounds. If its caller timed out, all of them
+	// would be wasted.
+	minReadTime = 500 * time.Millisecond
+	maxReadTime = 1500 * time.Millisecond
 	// unknownSize is the size that Examine assumes for a record if its chunk is not in the cache.
 	unknownSize = 4 << 10
 )
+
+// randomReadTime spreads the responses of a replay over time. Its readers start together and get equal shares of the disk,
+// so with a fixed time they would also finish together, and puts would wait for the CPU behind each burst of responses.
+func randomReadTime() time.Duration { return minReadTime + rand.N(maxReadTime-minReadTime) }
 
 // part is the range of offsets [start, end) that only the archive has. It is empty if all its records
 // have expired. The offsets [end, logStart) have expired too, or are a hole (T1).
@@ -119,7 +126,7 @@ func (a *Archive) Read(ctx context.Context, s Shard, from stream.Offset, maxReco
 			if visible < logStart {
 				r, err = s.Replica.Read(visible, s.Cutoff, 0, 0)
 			} else {
-				r, err = s.Replica.ReadWith(replica.Source{Read: s.readLog, Timeout: shortReadAfter}, visible, s.Cutoff, maxRecords, maxBytes)
+				r, err = s.Replica.ReadWith(replica.Source{Read: s.readLog, Timeout: randomReadTime()}, visible, s.Cutoff, maxRecords, maxBytes)
 			}
 			return err
 		})

@@ -56,7 +56,7 @@ type request struct {
 
 // New returns a scheduler. While isUrgent returns true, flushes do not wait, because puts would soon have to wait for them.
 func New(isUrgent func() bool) *Scheduler {
-	return &Scheduler{isUrgent: isUrgent, window: window{size: initialWindow}}
+	return &Scheduler{isUrgent: isUrgent, window: window{size: initialWindow, usedAt: time.Now()}}
 }
 
 // Admit waits until an operation of about one Slice may run. The caller must call done when the operation has ended.

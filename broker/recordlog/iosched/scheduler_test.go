@@ -156,15 +156,17 @@ func TestIdleJournalLeavesTheWholeDisk(t *testing.T) {
 }
 
 func TestLargePutsDoNotShrinkTheWindow(t *testing.T) {
-	s := New(never)
-	s.BeginJournalWrite()
-	s.EndJournalWrite(pageSize, time.Millisecond, 1)
-	s.Admit(Replay, initialWindow/2)
-	s.BeginJournalWrite()
-	s.EndJournalWrite(1500_000, 15*time.Millisecond, 1) // both at 125 MB/s
-	if s.Window() <= initialWindow {
-		t.Errorf("the window is %d", s.Window())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := New(never)
+		s.BeginJournalWrite()
+		s.EndJournalWrite(pageSize, time.Millisecond, 1)
+		s.Admit(Replay, initialWindow/2)
+		s.BeginJournalWrite()
+		s.EndJournalWrite(1500_000, 15*time.Millisecond, 1) // both at 125 MB/s
+		if s.Window() <= initialWindow {
+			t.Errorf("the window is %d", s.Window())
+		}
+	})
 }
 
 func TestOwnersTakeTurns(t *testing.T) {
@@ -202,19 +204,21 @@ func TestCatchUpAloneLearnsThatItsDiskIsSlow(t *testing.T) {
 }
 
 func TestOneStallDoesNotOpenTheWindow(t *testing.T) {
-	s := New(never)
-	write := func(milliseconds time.Duration) {
-		s.BeginJournalWrite()
-		s.EndJournalWrite(pageSize, milliseconds*time.Millisecond, 1)
-	}
-	for _, milliseconds := range []time.Duration{3, 3, 3, 40} {
-		write(milliseconds)
-	}
-	s.Admit(Replay, initialWindow)
-	write(10)
-	if s.Window() >= initialWindow {
-		t.Errorf("the window has %d bytes, although it triples the journal's usual latency", s.Window())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := New(never)
+		write := func(milliseconds time.Duration) {
+			s.BeginJournalWrite()
+			s.EndJournalWrite(pageSize, milliseconds*time.Millisecond, 1)
+		}
+		for _, milliseconds := range []time.Duration{3, 3, 3, 40} {
+			write(milliseconds)
+		}
+		s.Admit(Replay, initialWindow)
+		write(10)
+		if s.Window() >= initialWindow {
+			t.Errorf("the window has %d bytes, although it triples the journal's usual latency", s.Window())
+		}
+	})
 }
 
 func TestCatchUpBesidePutsDoesNotBecomeTheBaseline(t *testing.T) {
@@ -229,6 +233,32 @@ func TestCatchUpBesidePutsDoesNotBecomeTheBaseline(t *testing.T) {
 		}
 		if s.Window() != minWindow {
 			t.Errorf("the window has %d bytes, although the catch-up delays the journal", s.Window())
+		}
+	})
+}
+
+func TestOnlyAWindowInUseStaysLarge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := New(never)
+		// Half of the journal's writes meet a read.
+		run := func(readBytes func() int) {
+			for range 100 {
+				done := s.Admit(Replay, readBytes())
+				s.BeginJournalWrite()
+				s.EndJournalWrite(pageSize, time.Millisecond, 1)
+				done()
+				s.BeginJournalWrite()
+				s.EndJournalWrite(pageSize, time.Millisecond, 1)
+				time.Sleep(unusedAfter / 10) // of the bubble's clock
+			}
+		}
+		run(func() int { return s.Slice(Replay) })
+		if s.Window() != maxWindow {
+			t.Errorf("a fast reader has a window of %d bytes", s.Window())
+		}
+		run(func() int { return pageSize })
+		if s.Window() != smallWindow {
+			t.Errorf("the next replay would start with a window of %d bytes", s.Window())
 		}
 	})
 }

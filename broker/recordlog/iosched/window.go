@@ -18,6 +18,9 @@ const (
 	baselineSamples = 7
 	// baselineExpiry is the time without a write that ran alone, after which writes of catch-up count instead.
 	baselineExpiry = 3 * pauseEvery
+	// unusedAfter is the time after which a window that is hardly used becomes small again. Its size may come from cached
+	// reads or from a volume's burst allowance, and the next replay would fill it at once.
+	unusedAfter = time.Second
 	// idleAfter is the time without a journal write after which background I/O gets the largest window.
 	idleAfter = 10 * time.Second
 	// If every journal write for pauseEvery has met background I/O, reads and catch-up pause until one write has run
@@ -34,6 +37,7 @@ type window struct {
 	baseline    time.Duration   // the median of samples
 	samples     []time.Duration // the oldest first
 	peak        int             // the most bytes in flight during the current journal write
+	usedAt      time.Time
 	wroteAt     time.Time
 	ranAloneAt  time.Time
 	pauseAt     time.Time // zero if the last journal write ran alone
@@ -51,9 +55,20 @@ func (w *window) isPaused() bool { return time.Now().Before(w.pausedUntil) }
 
 func (w *window) beginWrite(inFlight int) {
 	w.wroteAt, w.peak = time.Now(), inFlight
+	if !w.isUsedBy(inFlight) && w.wroteAt.Sub(w.usedAt) > unusedAfter {
+		w.size = min(w.size, smallWindow)
+	}
 }
 
-func (w *window) noteInFlight(bytes int) { w.peak = max(w.peak, bytes) }
+func (w *window) noteInFlight(bytes int) {
+	w.peak = max(w.peak, bytes)
+	if w.isUsedBy(bytes) {
+		w.usedAt = time.Now()
+	}
+}
+
+// isUsedBy reports whether the bytes in flight test the window's size. A single reader takes a quarter of it.
+func (w *window) isUsedBy(bytes int) bool { return bytes >= w.size/5 }
 
 func (w *window) allowedDelay() time.Duration { return min(max(w.baseline/2, minDelay), maxDelay) }
 
@@ -90,7 +105,7 @@ func (w *window) endWrite(took time.Duration, liveBytes int) {
 	case delay > allowed.Seconds():
 		factor := max(0.9*(w.baseline+allowed).Seconds()/(w.baseline.Seconds()+delay), 0.5)
 		w.size = max(int(float64(w.size)*factor), minWindow)
-	case w.peak < w.size/5: // a window that is hardly used proves nothing
+	case !w.isUsedBy(w.peak):
 	case delay < allowed.Seconds()/2:
 		w.size = min(w.size+w.size/8, maxWindow)
 	default:

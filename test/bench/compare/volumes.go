@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"slices"
 	"strconv"
 	"time"
@@ -21,17 +22,18 @@ import (
 const (
 	mib = 1 << 20
 
-	defaultVolumeMiB = 16
-	volumeRecord     = 4096 // bytes
+	defaultVolumeMiB    = 8
+	volumeTailCache     = 8 * mib
+	volumeJournalBudget = 32 * mib
+	volumeRecord        = 4096 // bytes
+	extraThreads        = 6
 	// writeAmplification is the ratio of a volume's writes to the record data of the live load. It is a constant, so that
 	// all systems get the same load. The case alone reports the actual writes.
 	writeAmplification = 2.3
 )
 
-// volumeScale returns the throughput in bytes per second to which the load and the brokers' buffers are scaled.
+// volumeScale returns the throughput in bytes per second to which the load is scaled.
 func volumeScale() int { return cmp.Or(*volumeMiB, defaultVolumeMiB) * mib }
-
-func volumeJournalBudget() int { return 2 * volumeScale() }
 
 func volumeShards() int { return cmp.Or(*shards, 32) }
 
@@ -59,7 +61,7 @@ func volumesTable() table {
 		t.mountsVolumes = t.unavailable == nil
 		t.prepare = mounted.mount
 		s.BrokerFlags = append(s.BrokerFlags,
-			"--tail-cache", strconv.Itoa(volumeScale()/2), "--journal-budget", strconv.Itoa(volumeJournalBudget()))
+			"--tail-cache", strconv.Itoa(volumeTailCache), "--journal-budget", strconv.Itoa(volumeJournalBudget))
 	}
 	t.caption += fmt.Sprintf(" The live load is %.0f random records of 4 KiB per second into %d shards, with one consumer.", liveLoad().Rate, t.shards)
 	plain := kafkaSettings{codec: "none"}
@@ -93,6 +95,9 @@ func (m mountedVolumes) mount(g *servers.Group) error {
 
 // round starts the system for each selected case, so that no case inherits the backlog or the slow verdicts of another.
 func (m mountedVolumes) round(ctx context.Context, c *comparison, col column, system systems.System) error {
+	// The replay's readers share this process with the producers, and must not keep them from sending and timing their puts.
+	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + extraThreads)
+	defer runtime.SetDefaultGOMAXPROCS()
 	buckets, err := os.MkdirTemp("", "shardstream-bench-buckets")
 	if err != nil {
 		return err

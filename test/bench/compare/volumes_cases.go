@@ -23,7 +23,7 @@ type volumeCase struct {
 
 // volumeCases returns all cases. The backup and the archive go to the directory buckets.
 func volumeCases(buckets string) []volumeCase {
-	fullJournal := volumeJournalBudget()
+	fullJournal := volumeJournalBudget
 	fullChunks := volumeShards() * 8 * mib // the archive uploads a shard's records once they reach this size
 	return []volumeCase{
 		{name: "alone", oldBytes: fullJournal, withKafka: true, measure: measureAlone},

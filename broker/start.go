@@ -307,7 +307,7 @@ func (b *Broker) newSession(incarnation uint64) *link.Session {
 		Health: func() link.Health {
 			return link.Health{
 				Stalled: b.watchdog.Stalled(), Full: b.records.DiskFull(), Crowded: b.records.IsLowOnSpace(), Stopping: b.stopping.Load(),
-				Slow: b.host.Slow().IsSlow(b.identity.NodeID),
+				Slow: b.host.Slow().IsSlow(b.identity.NodeID), Restoring: b.host.Restoring() > 0,
 			}
 		},
 		Frame:         func() uint64 { _, frame := b.records.Position(); return frame },

@@ -190,6 +190,21 @@ func TestStoppingBrokerBecomesStopping(t *testing.T) {
 	})
 }
 
+// A move of a leader makes gateways retry the puts in flight, and a restoring broker would reject those retries.
+func TestNoLeaderMovesToARestoringBroker(t *testing.T) {
+	inControlWorld(t, func(w *controlWorld) {
+		for _, restoring := range []bool{true, false} {
+			w.nodes["b"].health.Store(&link.Health{Restoring: restoring})
+			pass(2 * returnDelay)
+			service := w.nodes["a"].service
+			view, looksAgain := service.current.Load().sharedView(time.Now(), service.Control.Meta.State())
+			if view.eligible["b"] == restoring || looksAgain != restoring || w.broker("b").State != stateLive {
+				t.Errorf("restoring: %v, eligible: %v, looks again: %v, state: %v", restoring, view.eligible["b"], looksAgain, w.broker("b").State)
+			}
+		}
+	})
+}
+
 func TestStreamBecomesActive(t *testing.T) {
 	inControlWorld(t, func(w *controlWorld) {
 		pass(time.Second)

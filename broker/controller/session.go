@@ -56,7 +56,7 @@ func (c *controller) answerBeat(s *brokerSession, b *pb.Beat) (*pb.BeatAnswer, e
 	now, monotonic := time.Now(), c.control.Clock.Since().Milliseconds()
 	c.cfg.Slow.Report(s.node, b.SlowEvidence)
 	isSlow := c.cfg.Slow.IsSlow(stream.NodeID(s.node)) || b.LinkSlow // 1.2.0 sends no evidence
-	health := link.Health{Stalled: b.DiskStalled, Full: b.DiskFull, Crowded: b.DiskCrowded, Slow: isSlow, Stopping: b.Stopping}
+	health := link.Health{Stalled: b.DiskStalled, Full: b.DiskFull, Crowded: b.DiskCrowded, Slow: isSlow, Stopping: b.Stopping, Restoring: b.Restoring}
 	c.mu.Lock()
 	c.updateBrokersLocked(now, state) // the broker may have registered since the last tick
 	changed := c.detector.healthOf(s.node) != health

@@ -50,6 +50,8 @@ type Health struct {
 	Crowded  bool // the disk has too little room for replicas that nobody has asked for
 	Slow     bool // the node is far slower than its peers
 	Stopping bool // an operator has asked the node to stop
+	// Restoring means that the node is rebuilding its deduplication tables, so as a leader it would reject retries.
+	Restoring bool
 }
 
 // SessionConfig configures a Session. Its functions must be safe for concurrent use. They must not
@@ -278,7 +280,8 @@ func (s *Session) heartbeat(number uint64) *pb.Beat {
 		ClusterId: s.control.ClusterID(), NodeId: s.control.Node, Incarnation: s.cfg.Incarnation,
 		Number: number, ClockMs: s.control.Clock.Wall(), LagUs: s.Lag().Microseconds(),
 		DiskStalled: h.Stalled, DiskFull: h.Full, DiskCrowded: h.Crowded, Stopping: h.Stopping, ReportsDisk: s.cfg.ReportsDisk,
-		LinkSlow: h.Slow,
+		Restoring: h.Restoring,
+		LinkSlow:  h.Slow,
 	}
 	if s.cfg.Frame != nil {
 		heartbeat.JournalFrame = s.cfg.Frame()

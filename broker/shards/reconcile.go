@@ -436,9 +436,11 @@ func (h *Host) serve(key stream.ReplicaKey) *hosted {
 		h.records.Replica(key).UseReserve()
 	}
 	h.shards.put(key.Shard, s)
-	h.unrestored = append(h.unrestored, s)
-	h.restoring.Add(1)
-	wait.Wake(h.wakeRestore)
+	if s.log.End() > 0 { // a new shard must not change the node's health
+		h.unrestored = append(h.unrestored, s)
+		h.restoring.Add(1)
+		wait.Wake(h.wakeRestore)
+	}
 	return s
 }
 

@@ -1751,6 +1751,7 @@ type Beat struct {
 	ReportsDisk   bool                   `protobuf:"varint,13,opt,name=reports_disk,json=reportsDisk,proto3" json:"reports_disk,omitempty"`    // the sender's release calls ReportDisk
 	LinkSlow      bool                   `protobuf:"varint,14,opt,name=link_slow,json=linkSlow,proto3" json:"link_slow,omitempty"`             // the sender considers itself slow; in 1.2.0, only because of its link
 	SlowEvidence  *SlowEvidence          `protobuf:"bytes,15,opt,name=slow_evidence,json=slowEvidence,proto3" json:"slow_evidence,omitempty"`  // absent if the sender's release is older
+	Restoring     bool                   `protobuf:"varint,16,opt,name=restoring,proto3" json:"restoring,omitempty"`                           // the sender is rebuilding its deduplication tables after a restart
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1888,6 +1889,13 @@ func (x *Beat) GetSlowEvidence() *SlowEvidence {
 		return x.SlowEvidence
 	}
 	return nil
+}
+
+func (x *Beat) GetRestoring() bool {
+	if x != nil {
+		return x.Restoring
+	}
+	return false
 }
 
 // BrokerLoad is how busy a broker has been. The broker keeps this history, so that a new raft leader has it at once.
@@ -2590,7 +2598,7 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x121\n" +
 	"\acommand\x18\x03 \x01(\v2\x17.shardstream.v1.CommandR\acommand\"G\n" +
 	"\x0eSubmitResponse\x125\n" +
-	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\x81\x04\n" +
+	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\x9f\x04\n" +
 	"\x04Beat\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2608,7 +2616,8 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\fdisk_crowded\x18\f \x01(\bR\vdiskCrowded\x12!\n" +
 	"\freports_disk\x18\r \x01(\bR\vreportsDisk\x12\x1b\n" +
 	"\tlink_slow\x18\x0e \x01(\bR\blinkSlow\x12A\n" +
-	"\rslow_evidence\x18\x0f \x01(\v2\x1c.shardstream.v1.SlowEvidenceR\fslowEvidence\"[\n" +
+	"\rslow_evidence\x18\x0f \x01(\v2\x1c.shardstream.v1.SlowEvidenceR\fslowEvidence\x12\x1c\n" +
+	"\trestoring\x18\x10 \x01(\bR\trestoring\"[\n" +
 	"\n" +
 	"BrokerLoad\x124\n" +
 	"\aseconds\x18\x01 \x03(\v2\x1a.shardstream.v1.LoadSampleR\aseconds\x12\x17\n" +

@@ -71,7 +71,7 @@ func (p preview) check(ctx context.Context, s service, u Unit, user Account) (cl
 // removeAtExit returns a function that removes a directory with secrets. If this process is killed before that call, a shell
 // notices that its input has closed, and removes the directory instead. The container image has no shell, and goes without.
 func removeAtExit(dir string) (remove func()) {
-	shell := exec.Command("/bin/sh", "-c", `read -r _; command -p rm -rf -- "$1"`, "sh", dir)
+	shell := exec.Command("/bin/sh", "-c", `trap '' HUP INT TERM; read -r _; command -p rm -rf -- "$1"`, "sh", dir)
 	shell.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // out of reach of the terminal's signals
 	input, err := shell.StdinPipe()
 	started := err == nil && shell.Start() == nil

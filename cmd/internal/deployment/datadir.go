@@ -88,6 +88,41 @@ func (in Installer) planDataDir(dir string, broker *server, hasRun bool, warning
 	return true, nil
 }
 
+// checkDataAfterRestart detects a changed or reverted unit, with which a running broker would not get its data back.
+func (in Installer) checkDataAfterRestart(broker *server) error {
+	dir := broker.report.DataDir
+	if !path.IsAbs(dir) {
+		dir = path.Join("/", broker.WorkingDir, dir)
+	}
+	entries, _ := os.ReadDir(filepath.Join(in.Root, dir))
+	if len(entries) == 0 {
+		return fmt.Errorf("the running broker does not use %s, so it would restart without its data: check the unit's --data-dir", dir)
+	}
+	if broker.Writable == nil {
+		return nil
+	}
+	writable := []string{in.resolve(dir)} // see restoreDataDropIn
+	for _, other := range broker.Writable {
+		writable = append(writable, in.resolve(other))
+	}
+	for _, name := range []string{"journal", "raft", "shards"} {
+		if target := in.resolve(path.Join(in.resolve(dir), name)); !isWithinAny(target, writable) {
+			return fmt.Errorf("the unit makes %s read-only, to which %s/ links: add it to ReadWritePaths in a drop-in file", target, name)
+		}
+	}
+	return nil
+}
+
+// resolve follows the symbolic links in a path of the machine. It returns a missing path unchanged.
+func (in Installer) resolve(name string) string {
+	root, errRoot := filepath.EvalSymlinks(filepath.Join(in.Root, "/"))
+	target, err := filepath.EvalSymlinks(filepath.Join(in.Root, name))
+	if errRoot != nil || err != nil {
+		return name
+	}
+	return path.Join("/", strings.TrimPrefix(target, root))
+}
+
 func hasIdentity(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, "identity.json"))
 	return err == nil

@@ -85,3 +85,25 @@ func TestDataDirStaysWritableAfterARevert(t *testing.T) {
 	}
 	expect(t, m.accept(b).Written)
 }
+
+func TestRestartNeedsTheBrokersData(t *testing.T) {
+	m := newMachine(t)
+	b := generate(t, t.TempDir())
+	m.accept(b)
+	m.Installer.Restart = true
+	m.refuse(b, "the running broker does not use "+defaultDataDir)
+
+	write(t, filepath.Join(m.Root, defaultDataDir, "LOCK"), "")
+	for _, name := range []string{"journal", "shards"} {
+		link := filepath.Join(m.Root, defaultDataDir, name)
+		linkTo := func(dir string) {
+			must(t, os.MkdirAll(filepath.Join(m.Root, dir), 0o700))
+			must(t, os.RemoveAll(link))
+			must(t, os.Symlink(filepath.Join(m.Root, dir), link))
+		}
+		linkTo("/mnt/fast")
+		m.refuse(b, "the unit makes /mnt/fast read-only")
+		linkTo(stateDir + "/fast")
+		m.accept(b)
+	}
+}

@@ -70,6 +70,8 @@ type receipt struct {
 	Files map[string]string `json:"files"`
 	// Pending has the digests that an unfinished installation was writing.
 	Pending map[string]string `json:"pending,omitempty"`
+	// LocalUnits lists the full copies of units that the machine had, because their deletion leaves no other trace.
+	LocalUnits []string `json:"localUnits,omitempty"`
 	// Started means that the services have run. Whoever has stopped one since had a reason, such as a repair.
 	Started bool `json:"started"`
 }
@@ -115,8 +117,8 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, _ err
 		return result, err
 	}
 
-	if err := in.createDropInDirs(); err != nil {
-		result.Warnings.add("a deleted drop-in file will not count as a pending restart: %v", err)
+	if err := errors.Join(in.createDropInDirs(), in.noteDeletedUnits(last)); err != nil {
+		result.Warnings.add("a deleted unit or drop-in file will not count as a pending restart: %v", err)
 	}
 	if link {
 		err = in.linkDataDir(ctx, dataDir, broker.account, &result)
@@ -189,6 +191,9 @@ func (in Installer) checkServers(ctx context.Context, servers []*server, b Bundl
 				"Upgrade the package, or add EnvironmentFile=-%s to the unit", s.unitName(), environment)
 		}
 		s.report, err = in.System.Check(ctx, p, s)
+		if err == nil && in.Restart && s.Running && s.service == brokerService {
+			err = in.checkDataAfterRestart(s)
+		}
 		unused := last.Started && s.Disabled && !s.Running
 		switch {
 		case ctx.Err() != nil:
@@ -214,7 +219,7 @@ func warnOfAccountChange(config change, warnings *Warnings) {
 
 // writeFiles returns the new receipt, which still lists the files that activate must remove.
 func (in Installer) writeFiles(b Bundle, last receipt, changes []change, result *Result) (receipt, error) {
-	next := receipt{Manifest: b.Manifest, Files: last.Files, Pending: make(map[string]string), Started: last.Started}
+	next := receipt{Manifest: b.Manifest, Files: last.Files, Pending: make(map[string]string), LocalUnits: in.localUnits(), Started: last.Started}
 	for name, content := range b.Files {
 		next.Pending[name] = digest(content)
 	}

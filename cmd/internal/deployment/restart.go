@@ -71,6 +71,25 @@ func (in Installer) createDropInDirs() error {
 	return nil
 }
 
+func (in Installer) localUnits() (units []string) {
+	for _, s := range services {
+		if _, err := os.Stat(filepath.Join(in.Root, s.localUnit())); err == nil {
+			units = append(units, s.unitName())
+		}
+	}
+	return units
+}
+
+// noteDeletedUnits makes a restart pending for each server whose local unit has been deleted since the last installation.
+func (in Installer) noteDeletedUnits(last receipt) (err error) {
+	for _, s := range services {
+		if slices.Contains(last.LocalUnits, s.unitName()) && !slices.Contains(in.localUnits(), s.unitName()) {
+			err = errors.Join(err, os.Chtimes(filepath.Join(in.Root, s.dropInDir()), time.Time{}, time.Now()))
+		}
+	}
+	return err
+}
+
 // restart restarts a server if it needs that. It waits for readiness in any case, so that a repeated loop does not pass a
 // machine whose restart has failed.
 func (in Installer) restart(ctx context.Context, s *server, pending bool, result *Result) error {

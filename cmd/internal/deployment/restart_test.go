@@ -26,6 +26,7 @@ func TestRestartIsPendingUntilItHappens(t *testing.T) {
 		func() { write(t, unit+".d/override.conf", "[Service]") },
 		func() { must(t, os.RemoveAll(unit+".d")) }, // systemctl revert
 		func() { write(t, unit, "[Service]") },      // systemctl edit --full
+		func() { must(t, os.Remove(unit)) },
 		func() { m.upgraded[gatewayUnit] = true },
 	} {
 		change()
@@ -49,6 +50,7 @@ func TestRestartWaitsBeforeAndAfter(t *testing.T) {
 	defer admin.Close()
 	m.admin, m.Installer.Restart = admin.Listener.Addr().String(), true
 	expect(t, m.accept(generate(t, dir)).Restarted)
+	write(t, filepath.Join(m.Root, defaultDataDir, "LOCK"), "")
 
 	b := edit(t, dir, settingsFile, newSettings)
 	failAt := func(path string) (restarted []string) {

@@ -21,6 +21,7 @@ import (
 const (
 	stateDir       = "/var/lib/shardstream"
 	defaultDataDir = stateDir + "/broker"
+	dataLockName   = "LOCK"
 
 	dataDropIn       = localUnitsDir + "/shardstream-broker.service.d/cluster-install.conf"
 	dataDropInFormat = `# Written by "shardstream cluster install", for the target of ` + defaultDataDir + `.
@@ -89,25 +90,44 @@ func (in Installer) planDataDir(dir string, broker *server, hasRun bool, warning
 }
 
 // checkDataAfterRestart detects a changed or reverted unit, with which a running broker would not get its data back.
-func (in Installer) checkDataAfterRestart(broker *server) error {
+func (in Installer) checkDataAfterRestart(ctx context.Context, broker *server, warnings *Warnings) error {
+	process, err := in.System.Process(ctx, broker.unitName())
+	if err != nil || process.DataLock == nil {
+		return err
+	}
+	switch err := in.checkUnitLeadsTo(process.DataLock, broker); {
+	case err == nil:
+	case in.Restart && !in.SkipStartupCheck && !broker.OpaquePaths:
+		return fmt.Errorf("%s would restart without its data: %w. Nothing has changed", broker.unitName(), err)
+	default:
+		warnings.add("%s may restart without its data: %v", broker.unitName(), err)
+	}
+	return nil
+}
+
+// checkUnitLeadsTo returns an error unless the broker's unit names the directory of a lock file, and lets the broker write there.
+func (in Installer) checkUnitLeadsTo(lock fs.FileInfo, broker *server) error {
 	dir := broker.report.DataDir
 	if !path.IsAbs(dir) {
 		dir = path.Join("/", broker.WorkingDir, dir)
 	}
-	entries, _ := os.ReadDir(filepath.Join(in.Root, dir))
-	if len(entries) == 0 {
-		return fmt.Errorf("the running broker does not use %s, so it would restart without its data: check the unit's --data-dir", dir)
+	if next, _ := os.Stat(filepath.Join(in.Root, dir, dataLockName)); !os.SameFile(lock, next) {
+		return fmt.Errorf("the running broker does not use %s: check the unit's --data-dir", dir)
 	}
 	if broker.Writable == nil {
 		return nil
 	}
-	writable := []string{in.resolve(dir)} // see restoreDataDropIn
-	for _, other := range broker.Writable {
-		writable = append(writable, in.resolve(other))
+	var writable []string
+	for _, name := range broker.Writable {
+		writable = append(writable, in.resolve(name))
 	}
-	for _, name := range []string{"journal", "raft", "shards"} {
-		if target := in.resolve(path.Join(in.resolve(dir), name)); !isWithinAny(target, writable) {
-			return fmt.Errorf("the unit makes %s read-only, to which %s/ links: add it to ReadWritePaths in a drop-in file", target, name)
+	dir = in.resolve(dir)
+	if _, willBeRestored := in.lacksDataDropIn(broker); willBeRestored {
+		writable = append(writable, dir)
+	}
+	for _, name := range []string{".", "journal", "raft", "shards"} {
+		if target := in.resolve(path.Join(dir, name)); !isWithinAny(target, writable) {
+			return fmt.Errorf("the unit makes %s read-only: add it to ReadWritePaths in a drop-in file", target)
 		}
 	}
 	return nil
@@ -190,17 +210,15 @@ func (in Installer) linkDataDir(ctx context.Context, dir string, broker Account,
 	return durable.SyncDir(filepath.Dir(link))
 }
 
-// restoreDataDropIn repairs a linked broker whose next start would find its data read-only, as after "systemctl revert".
-func (in Installer) restoreDataDropIn(ctx context.Context, broker *server, result *Result) error {
+// lacksDataDropIn detects a linked broker whose next start would find its data in dir read-only, as after "systemctl revert".
+func (in Installer) lacksDataDropIn(broker *server) (dir string, lacks bool) {
 	target, _ := os.Readlink(filepath.Join(in.Root, broker.report.DataDir))
-	dir := path.Join("/", strings.TrimPrefix(target, in.Root))
+	dir = path.Join("/", strings.TrimPrefix(target, in.Root))
 	if !path.IsAbs(target) || checkDataDirName(dir) != nil || broker.Writable == nil || isWithinAny(dir, broker.Writable) {
-		return nil
+		return dir, false
 	}
-	if _, err := os.Stat(filepath.Join(in.Root, dataDropIn)); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return in.writeDataDropIn(ctx, dir, result)
+	_, err := os.Stat(filepath.Join(in.Root, dataDropIn))
+	return dir, errors.Is(err, fs.ErrNotExist)
 }
 
 func (in Installer) writeDataDropIn(ctx context.Context, dir string, result *Result) error {

@@ -79,21 +79,59 @@ func TestDataDirStaysWritableAfterARevert(t *testing.T) {
 	dropIn := filepath.Join(m.Root, dataDropIn)
 	want := m.files()[dropIn]
 	must(t, os.RemoveAll(filepath.Dir(dropIn)))
-	expect(t, m.accept(b).Written, dropIn)
+	m.runBrokerIn(defaultDataDir)
+	result := m.accept(b)
+	expect(t, result.Written, dropIn)
+	expect(t, result.Warnings)
 	if got := m.files()[dropIn]; got != want {
 		t.Errorf("the drop-in file has %q, want %q", got, want)
 	}
 	expect(t, m.accept(b).Written)
 }
 
+// runBrokerIn makes the broker's process hold the lock of a data directory.
+func (m *fakeMachine) runBrokerIn(dir string) {
+	name := filepath.Join(m.Root, dir, "LOCK")
+	write(m.t, name, "")
+	var err error
+	m.dataLock, err = os.Stat(name)
+	must(m.t, err)
+}
+
 func TestRestartNeedsTheBrokersData(t *testing.T) {
+	const want = "the running broker does not use " + defaultDataDir
 	m := newMachine(t)
 	b := generate(t, t.TempDir())
 	m.accept(b)
-	m.Installer.Restart = true
-	m.refuse(b, "the running broker does not use "+defaultDataDir)
+	expectWarning := func() {
+		t.Helper()
+		if warnings := m.accept(b).Warnings; !strings.Contains(strings.Join(warnings, "\n"), want) {
+			t.Errorf("the warnings are %q", warnings)
+		}
+	}
+	m.runBrokerIn("/mnt/data")
+	expectWarning()
 
-	write(t, filepath.Join(m.Root, defaultDataDir, "LOCK"), "")
+	m.Installer.Restart = true
+	m.refuse(b, want)
+	write(t, filepath.Join(m.Root, defaultDataDir, "LOCK"), "") // a stale copy
+	m.refuse(b, want)
+	m.editUnit = func(u *Unit) { u.Customized = true }
+	m.refuse(b, want)
+	m.editUnit = func(u *Unit) { u.OpaquePaths = true }
+	expectWarning()
+}
+
+func TestRestartNeedsWritableData(t *testing.T) {
+	m := newMachine(t)
+	b := generate(t, t.TempDir())
+	m.accept(b)
+	m.runBrokerIn(defaultDataDir)
+	m.Installer.Restart = true
+	m.editUnit = func(u *Unit) { u.Writable = []string{"/tmp"} }
+	m.refuse(b, "the unit makes "+defaultDataDir+" read-only")
+
+	m.editUnit = nil
 	for _, name := range []string{"journal", "shards"} {
 		link := filepath.Join(m.Root, defaultDataDir, name)
 		linkTo := func(dir string) {

@@ -108,6 +108,9 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, _ err
 	if err := in.checkServers(ctx, servers, b, last, changes, &result.Warnings); err != nil {
 		return result, err
 	}
+	if err := in.checkDataAfterRestart(ctx, broker, &result.Warnings); err != nil {
+		return result, err
+	}
 	if err := in.checkKeyringPath(b, changes, &result.Warnings); err != nil {
 		return result, err
 	}
@@ -122,8 +125,8 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, _ err
 	}
 	if link {
 		err = in.linkDataDir(ctx, dataDir, broker.account, &result)
-	} else {
-		err = in.restoreDataDropIn(ctx, broker, &result)
+	} else if dir, lacks := in.lacksDataDropIn(broker); lacks {
+		err = in.writeDataDropIn(ctx, dir, &result)
 	}
 	if err != nil {
 		return result, err
@@ -191,9 +194,6 @@ func (in Installer) checkServers(ctx context.Context, servers []*server, b Bundl
 				"Upgrade the package, or add EnvironmentFile=-%s to the unit", s.unitName(), environment)
 		}
 		s.report, err = in.System.Check(ctx, p, s)
-		if err == nil && in.Restart && s.Running && s.service == brokerService {
-			err = in.checkDataAfterRestart(s)
-		}
 		unused := last.Started && s.Disabled && !s.Running
 		switch {
 		case ctx.Err() != nil:

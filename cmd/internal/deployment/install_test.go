@@ -29,6 +29,8 @@ type fakeMachine struct {
 	failed   string // the unit that has exited for a wrong setting
 	upgraded map[string]bool
 	admin    string
+	dataLock fs.FileInfo
+	editUnit func(*Unit)
 }
 
 func newMachine(t *testing.T) *fakeMachine {
@@ -56,6 +58,9 @@ func (m *fakeMachine) Unit(_ context.Context, s service) (Unit, error) {
 	u := s.packagedUnit()
 	u.Writable = []string{stateDir}
 	u.Running, u.WrongSetting = m.running[s.unitName()], m.failed == s.unitName()
+	if m.editUnit != nil {
+		m.editUnit(&u)
+	}
 	return u, nil
 }
 
@@ -66,7 +71,7 @@ func (m *fakeMachine) Process(_ context.Context, unit string) (Process, error) {
 	if !m.running[unit] {
 		return Process{}, nil
 	}
-	return Process{PID: 1, Started: startTime, BinaryReplaced: m.upgraded[unit]}, nil
+	return Process{PID: 1, Started: startTime, BinaryReplaced: m.upgraded[unit], DataLock: m.dataLock}, nil
 }
 
 func (m *fakeMachine) Check(context.Context, preview, *server) (cli.StartupReport, error) {

@@ -50,7 +50,6 @@ func TestRestartWaitsBeforeAndAfter(t *testing.T) {
 	defer admin.Close()
 	m.admin, m.Installer.Restart = admin.Listener.Addr().String(), true
 	expect(t, m.accept(generate(t, dir)).Restarted)
-	write(t, filepath.Join(m.Root, defaultDataDir, "LOCK"), "")
 
 	b := edit(t, dir, settingsFile, newSettings)
 	failAt := func(path string) (restarted []string) {

@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"os"
 	"os/exec"
 	"os/user"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -156,7 +158,18 @@ func inspectProcess(pid int) (Process, error) {
 	}
 	age := time.Duration(uptime.Nano()) - time.Duration(ticks+1)*tick // the kernel rounds the start down
 	binary, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))        // fails while the process exits
-	return Process{PID: pid, Started: time.Now().Add(-age), BinaryReplaced: strings.HasSuffix(binary, " (deleted)")}, nil
+	return Process{PID: pid, Started: time.Now().Add(-age), BinaryReplaced: strings.HasSuffix(binary, " (deleted)"), DataLock: findDataLock(pid)}, nil
+}
+
+func findDataLock(pid int) fs.FileInfo {
+	descriptors, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
+	for _, descriptor := range descriptors {
+		if target, _ := os.Readlink(descriptor); filepath.Base(target) == dataLockName {
+			info, _ := os.Stat(descriptor)
+			return info
+		}
+	}
+	return nil
 }
 
 func (Systemd) Check(ctx context.Context, p preview, s *server) (cli.StartupReport, error) {

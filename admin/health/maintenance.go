@@ -30,7 +30,7 @@ func HandOverLeft(v *View, node string) string {
 	return ""
 }
 
-// ReturnLeft returns what keeps a broker from being back in service, or "" if it runs and has caught up.
+// ReturnLeft returns what keeps a broker from being back in service, or "" if it runs, has caught up and can deduplicate retries.
 // It ignores replicas that can't catch up.
 func ReturnLeft(v *View, node string) string {
 	b := v.Meta.Broker(node)
@@ -47,6 +47,8 @@ func ReturnLeft(v *View, node string) string {
 		}
 	})
 	switch {
+	case n == 0 && v.Nodes[node].Status.GetRestoring():
+		return "it is reading its recent records to deduplicate retries"
 	case n == 0:
 		return ""
 	case v.slowVerdicts()[node] != nil:

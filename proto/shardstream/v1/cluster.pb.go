@@ -585,6 +585,7 @@ type NodeStatusResponse struct {
 	SlowVerdicts   *SlowVerdicts    `protobuf:"bytes,80,opt,name=slow_verdicts,json=slowVerdicts,proto3" json:"slow_verdicts,omitempty"`        // absent if the node's release is older, or it does not avoid slow brokers
 	GrowingLags    []*GrowingLag    `protobuf:"bytes,81,rep,name=growing_lags,json=growingLags,proto3" json:"growing_lags,omitempty"`
 	DedupWindowMs  int64            `protobuf:"varint,90,opt,name=dedup_window_ms,json=dedupWindowMs,proto3" json:"dedup_window_ms,omitempty"` // for how long the node recognises retries of puts; 0 from 1.3.0 and earlier
+	Restoring      bool             `protobuf:"varint,91,opt,name=restoring,proto3" json:"restoring,omitempty"`                                // the node is rebuilding its deduplication tables after a restart
 	Gateways       []*GatewayReport `protobuf:"bytes,44,rep,name=gateways,proto3" json:"gateways,omitempty"`                                   // those that have called in the last seconds
 	OlderGateways  []string         `protobuf:"bytes,45,rep,name=older_gateways,json=olderGateways,proto3" json:"older_gateways,omitempty"`    // addresses of those that watch this node, and can't serve a promoted shard
 	GatewayWatches []*GatewayWatch  `protobuf:"bytes,46,rep,name=gateway_watches,json=gatewayWatches,proto3" json:"gateway_watches,omitempty"` // of the gateways whose release is older than the node's
@@ -858,6 +859,13 @@ func (x *NodeStatusResponse) GetDedupWindowMs() int64 {
 		return x.DedupWindowMs
 	}
 	return 0
+}
+
+func (x *NodeStatusResponse) GetRestoring() bool {
+	if x != nil {
+		return x.Restoring
+	}
+	return false
 }
 
 func (x *NodeStatusResponse) GetGateways() []*GatewayReport {
@@ -2421,7 +2429,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\x12#\n" +
 	"\ronly_troubled\x18\x04 \x01(\bR\fonlyTroubled\x12\x10\n" +
 	"\x03lag\x18\x05 \x01(\bR\x03lag\x12*\n" +
-	"\x11rebalance_dry_run\x18\x06 \x01(\bR\x0frebalanceDryRun\"\xcb\x0e\n" +
+	"\x11rebalance_dry_run\x18\x06 \x01(\bR\x0frebalanceDryRun\"\xe9\x0e\n" +
 	"\x12NodeStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2460,7 +2468,8 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\fslow_brokers\x18+ \x03(\v2\x1a.shardstream.v1.SlowBrokerR\vslowBrokers\x12A\n" +
 	"\rslow_verdicts\x18P \x01(\v2\x1c.shardstream.v1.SlowVerdictsR\fslowVerdicts\x12=\n" +
 	"\fgrowing_lags\x18Q \x03(\v2\x1a.shardstream.v1.GrowingLagR\vgrowingLags\x12&\n" +
-	"\x0fdedup_window_ms\x18Z \x01(\x03R\rdedupWindowMs\x129\n" +
+	"\x0fdedup_window_ms\x18Z \x01(\x03R\rdedupWindowMs\x12\x1c\n" +
+	"\trestoring\x18[ \x01(\bR\trestoring\x129\n" +
 	"\bgateways\x18, \x03(\v2\x1d.shardstream.v1.GatewayReportR\bgateways\x12%\n" +
 	"\x0eolder_gateways\x18- \x03(\tR\rolderGateways\x12E\n" +
 	"\x0fgateway_watches\x18. \x03(\v2\x1c.shardstream.v1.GatewayWatchR\x0egatewayWatches\x12)\n" +

@@ -92,13 +92,14 @@ func (in Installer) planDataDir(dir string, broker *server, hasRun bool, warning
 // checkDataAfterRestart detects a changed or reverted unit, with which a running broker would not get its data back.
 func (in Installer) checkDataAfterRestart(ctx context.Context, broker *server, warnings *Warnings) error {
 	process, err := in.System.Process(ctx, broker.unitName())
-	if err != nil || process.DataLock == nil {
+	if err != nil || process.DataLock == nil || broker.ArgsUnknown {
 		return err
 	}
 	switch err := in.checkUnitLeadsTo(process.DataLock, broker); {
 	case err == nil:
-	case in.Restart && !in.SkipStartupCheck && !broker.OpaquePaths:
-		return fmt.Errorf("%s would restart without its data: %w. Nothing has changed", broker.unitName(), err)
+	case in.Restart && !in.SkipStartupCheck:
+		return fmt.Errorf("%s would restart without its data: %w. Nothing has changed. See docs/reference/bundles.md#startup-checks",
+			broker.unitName(), err)
 	default:
 		warnings.add("%s may restart without its data: %v", broker.unitName(), err)
 	}

@@ -118,8 +118,12 @@ func TestRestartNeedsTheBrokersData(t *testing.T) {
 	m.refuse(b, want)
 	m.editUnit = func(u *Unit) { u.Customized = true }
 	m.refuse(b, want)
-	m.editUnit = func(u *Unit) { u.OpaquePaths = true }
+	m.SkipStartupCheck = true
 	expectWarning()
+
+	m.Installer.Restart = false
+	m.editUnit = func(u *Unit) { u.ArgsUnknown = true }
+	expect(t, m.accept(b).Warnings)
 }
 
 func TestRestartNeedsWritableData(t *testing.T) {

@@ -27,8 +27,8 @@ type Unit struct {
 	Writable         []string // nil if the unit makes no directory read-only
 	// Customized means that the unit gives the server something that a startup check lacks, so a failed check proves nothing.
 	Customized bool
-	// OpaquePaths means that the server's arguments are unknown, or that its paths lead elsewhere than the installer's.
-	OpaquePaths bool
+	// ArgsUnknown means that a wrapper or a variable hides the arguments, so Args has those of the packaged unit.
+	ArgsUnknown bool
 }
 
 // Process is the main process of a unit. It is zero if the unit has none.
@@ -82,11 +82,10 @@ func parseUnit(s service, output string) Unit {
 	u.Environment, u.EnvironmentFiles, u.DropIns = list("Environment"), environmentFiles, list("DropInPaths")
 	u.Customized = slices.ContainsFunc(customizations, func(name string) bool { return properties[name] != "" }) ||
 		properties["DynamicUser"] == "yes" && properties["StateDirectory"] != ""
-	u.OpaquePaths = properties["BindPaths"] != "" || properties["RootDirectory"] != ""
 	if program, args, _ := strings.Cut(command[1], " "); path.Base(program) == "shardstream" && !strings.Contains(args, "$") {
 		u.Args = strings.Fields(args)
 	} else {
-		u.Customized, u.OpaquePaths = true, true
+		u.Customized, u.ArgsUnknown = true, true
 	}
 	if properties["ProtectSystem"] == "strict" {
 		u.Writable = []string{"/tmp", "/var/tmp", "/dev/shm"}

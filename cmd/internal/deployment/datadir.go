@@ -112,6 +112,7 @@ func (in Installer) checkUnitLeadsTo(lock fs.FileInfo, broker *server) error {
 	if !path.IsAbs(dir) {
 		dir = path.Join("/", broker.WorkingDir, dir)
 	}
+	dir = in.followBinds(dir, broker.Binds)
 	if next, _ := os.Stat(filepath.Join(in.Root, dir, dataLockName)); !os.SameFile(lock, next) {
 		return fmt.Errorf("the running broker does not use %s: check the unit's --data-dir", dir)
 	}
@@ -121,6 +122,9 @@ func (in Installer) checkUnitLeadsTo(lock fs.FileInfo, broker *server) error {
 	var writable []string
 	for _, name := range broker.Writable {
 		writable = append(writable, in.resolve(name))
+	}
+	for _, bind := range broker.Binds {
+		writable = append(writable, in.resolve(bind.Source))
 	}
 	dir = in.resolve(dir)
 	if _, willBeRestored := in.lacksDataDropIn(broker); willBeRestored {
@@ -132,6 +136,18 @@ func (in Installer) checkUnitLeadsTo(lock fs.FileInfo, broker *server) error {
 		}
 	}
 	return nil
+}
+
+// followBinds returns the path of the machine that a server with these bind mounts sees at dir. The innermost mount applies.
+func (in Installer) followBinds(dir string, binds []Bind) string {
+	resolved, innermost := in.resolve(dir), ""
+	for _, bind := range binds {
+		if target := in.resolve(bind.Target); isWithin(resolved, target) && len(target) > len(innermost) {
+			innermost = target
+			dir = path.Join(bind.Source, strings.TrimPrefix(resolved, target))
+		}
+	}
+	return dir
 }
 
 // resolve follows the symbolic links in a path of the machine. It returns a missing path unchanged.

@@ -126,6 +126,30 @@ func TestRestartNeedsTheBrokersData(t *testing.T) {
 	expect(t, m.accept(b).Warnings)
 }
 
+func TestRestartFollowsBindMounts(t *testing.T) {
+	m := newMachine(t)
+	b := generate(t, t.TempDir())
+	m.accept(b)
+	m.Installer.Restart = true
+	bind := func(entries string) {
+		binds := parseUnit(brokerService, "ExecStart={ argv[]=shardstream broker ; }\nBindPaths="+entries).Binds
+		m.editUnit = func(u *Unit) { u.Binds = binds }
+	}
+
+	m.runBrokerIn(defaultDataDir)
+	bind("/mnt/empty:" + defaultDataDir + ":rbind")
+	m.refuse(b, "the running broker does not use /mnt/empty")
+
+	m.runBrokerIn("/mnt/data/broker")
+	for _, entries := range []string{
+		"/mnt/data:" + stateDir + ":rbind",
+		"/a:/b:rbind -/mnt/data/broker:" + defaultDataDir + ":rbind /mnt/empty:" + stateDir + ":rbind",
+	} {
+		bind(entries)
+		m.accept(b)
+	}
+}
+
 func TestRestartNeedsWritableData(t *testing.T) {
 	m := newMachine(t)
 	b := generate(t, t.TempDir())

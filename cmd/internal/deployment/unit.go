@@ -25,10 +25,16 @@ type Unit struct {
 	EnvironmentFiles []string
 	DropIns          []string
 	Writable         []string // nil if the unit makes no directory read-only
+	Binds            []Bind
 	// Customized means that the unit gives the server something that a startup check lacks, so a failed check proves nothing.
 	Customized bool
 	// ArgsUnknown means that a wrapper or a variable hides the arguments, so Args has those of the packaged unit.
 	ArgsUnknown bool
+}
+
+// Bind is an entry of BindPaths=. The server sees the machine's path Source at Target.
+type Bind struct {
+	Source, Target string
 }
 
 // Process is the main process of a unit. It is zero if the unit has none.
@@ -86,6 +92,11 @@ func parseUnit(s service, output string) Unit {
 		u.Args = strings.Fields(args)
 	} else {
 		u.Customized, u.ArgsUnknown = true, true
+	}
+	for _, entry := range list("BindPaths") {
+		if fields := strings.Split(strings.TrimPrefix(entry, "-"), ":"); len(fields) > 1 {
+			u.Binds = append(u.Binds, Bind{Source: fields[0], Target: fields[1]})
+		}
 	}
 	if properties["ProtectSystem"] == "strict" {
 		u.Writable = []string{"/tmp", "/var/tmp", "/dev/shm"}

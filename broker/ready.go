@@ -40,9 +40,13 @@ func (b *Broker) CaughtUp(limit time.Duration) error {
 func (b *Broker) RestartFacts() restart.Facts {
 	avoidedReplicas := b.findAvoided()                                      // can take a while, so it comes before the other facts
 	stale := b.session != nil && b.session.SinceResponse() > link.ReadLease // read first: it vouches only for states read later
+	var restoring []string
+	if b.session != nil {
+		restoring = b.session.Restoring()
+	}
 	return restart.Facts{
 		Node: string(b.identity.NodeID), State: b.meta.State(), Servers: b.meta.Servers(), Stale: stale, NowMs: b.clock.ClusterMs(),
-		Avoided: avoidedReplicas,
+		Avoided: avoidedReplicas, Restoring: restoring,
 	}
 }
 

@@ -373,6 +373,17 @@ func (d *detector) heard(node string, incarnation uint64, now time.Time) bool {
 	return w != nil && w.incarnation == incarnation && w.beats > 0 && w.deathReason == "" && d.silence(w, now) <= w.limit()
 }
 
+// restoring returns the brokers that are rebuilding their deduplication tables, in no order.
+func (d *detector) restoring() []string {
+	var nodes []string
+	for node, w := range d.nodes {
+		if w.health.Restoring {
+			nodes = append(nodes, node)
+		}
+	}
+	return nodes
+}
+
 // healthOf returns the health that the broker reported last.
 func (d *detector) healthOf(node string) link.Health {
 	if w := d.nodes[node]; w != nil {

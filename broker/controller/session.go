@@ -71,12 +71,13 @@ func (c *controller) answerBeat(s *brokerSession, b *pb.Beat) (*pb.BeatAnswer, e
 	c.frames.update(s.node, s.incarnation, b.JournalFrame)
 	offset, ok := c.clocks.median(c.clocksExpected, c.control.Clock.ClusterMs()-monotonic)
 	c.healthChanged = c.healthChanged || changed
+	restoring := c.detector.restoring()
 	c.mu.Unlock()
 	fenced := known.State == pb.BrokerState_BROKER_STATE_FENCED
 	if changed || fenced {
 		c.wake()
 	}
-	answer := &pb.BeatAnswer{Number: b.Number, RaftIndex: state.Index(), Fenced: fenced, SlowVerdicts: c.cfg.Slow.Verdicts()}
+	answer := &pb.BeatAnswer{Number: b.Number, RaftIndex: state.Index(), Fenced: fenced, SlowVerdicts: c.cfg.Slow.Verdicts(), Restoring: restoring}
 	if ok {
 		answer.ClusterMs = monotonic + offset
 	}

@@ -90,8 +90,9 @@ type Session struct {
 	// answered is when this node sent the last heartbeat whose response counts. A response counts
 	// when this node's metadata is as new as the raft leader's was. So until that heartbeat,
 	// this node's metadata was right about its shards.
-	answered atomic.Pointer[time.Time]
-	fenced   atomic.Bool
+	answered  atomic.Pointer[time.Time]
+	fenced    atomic.Bool
+	restoring atomic.Pointer[[]string] // see Restoring
 	// ahead holds answers that do not count yet, oldest first. Only take uses it.
 	ahead []sentAnswer
 }
@@ -110,6 +111,14 @@ func (s *Session) SinceResponse() time.Duration {
 		return time.Since(*at)
 	}
 	return time.Hour
+}
+
+// Restoring returns the brokers that were rebuilding their deduplication tables, according to the raft leader's last response.
+func (s *Session) Restoring() []string {
+	if nodes := s.restoring.Load(); nodes != nil {
+		return *nodes
+	}
+	return nil
 }
 
 // Lag returns this process's recent scheduling delay, which grows when the CPU is busy.
@@ -299,6 +308,7 @@ func (s *Session) heartbeat(number uint64) *pb.Beat {
 // system's clock and by Clock.Since.
 func (s *Session) take(answer *pb.BeatAnswer, sent time.Time, at time.Duration) {
 	s.control.Clock.observe(answer.ClusterMs, at)
+	s.restoring.Store(&answer.Restoring)
 	if s.fenced.Swap(answer.Fenced) != answer.Fenced {
 		if answer.Fenced {
 			s.cfg.Logger.Warn("this node was fenced; waiting for readmission")

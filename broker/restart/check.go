@@ -24,6 +24,7 @@ const (
 	OnlyCopy    Kind = "only-copy"   // the other disks are not known to have all acknowledged records
 	Unavailable Kind = "unavailable" // no running broker could lead the shard
 	Writes      Kind = "writes"      // too few in-sync replicas would run to acknowledge a put
+	Retries     Kind = "retries"     // a broker that would reject retried puts could become the shard's leader
 )
 
 // Risk is one kind of harm that a restart would do.
@@ -32,7 +33,7 @@ type Risk struct {
 	What     string   `json:"what"`
 	Shards   int      `json:"shards,omitempty"`
 	Examples []string `json:"examples,omitempty"` // names of the first shards
-	WaitsFor []string `json:"waitsFor,omitempty"` // brokers that are down, in maintenance or not in sync
+	WaitsFor []string `json:"waitsFor,omitempty"` // brokers that are down, in maintenance, not in sync or restoring
 }
 
 const maxExamples = 3
@@ -49,12 +50,13 @@ type Verdict struct {
 
 // Facts is what a broker knows when it checks.
 type Facts struct {
-	Node    string
-	State   *metadata.State // nil while the broker starts
-	Servers []raftfsm.Server
-	Avoided avoided.Set
-	Stale   bool  // the raft leader has not confirmed State lately
-	NowMs   int64 // the cluster's time
+	Node      string
+	State     *metadata.State // nil while the broker starts
+	Servers   []raftfsm.Server
+	Avoided   avoided.Set
+	Restoring []string // the brokers that are rebuilding their deduplication tables
+	Stale     bool     // the raft leader has not confirmed State lately
+	NowMs     int64    // the cluster's time
 }
 
 // Check returns what a restart of the broker would break. It ignores problems that the restart would
@@ -116,6 +118,7 @@ var shardTexts = map[Kind]string{
 	OnlyCopy:    "this broker has the only complete copy of %s",
 	Unavailable: "%s would have no leader",
 	Writes:      "%s would have too few in-sync replicas to accept puts",
+	Retries:     "%s could get a leader that can't deduplicate retried puts yet",
 }
 
 func (v *Verdict) checkShards(f Facts, others int) {
@@ -136,7 +139,7 @@ func (v *Verdict) checkShards(f Facts, others int) {
 				r.Examples = append(r.Examples, s.Name+"/"+stream.ShardName(shard.Number))
 			}
 			for _, other := range shard.Replicas {
-				if other.NodeId != f.Node && (!metadata.IsIntactMember(shard, other) || !staysUp(f.State.Broker(other.NodeId))) {
+				if other.NodeId != f.Node && causes(f, kind, shard, other) {
 					r.waitFor(other.NodeId)
 				}
 			}
@@ -151,6 +154,15 @@ func (v *Verdict) checkShards(f Facts, others int) {
 	}
 }
 
+// causes reports whether another broker's replica is a reason for a shard's risk.
+func causes(f Facts, kind Kind, shard *pb.Shard, r *pb.Replica) bool {
+	runsInSync := metadata.IsIntactMember(shard, r) && staysUp(f.State.Broker(r.NodeId))
+	if kind == Retries {
+		return runsInSync && slices.Contains(f.Restoring, r.NodeId)
+	}
+	return !runsInSync
+}
+
 // shardRisk returns the worst risk for a shard, or "". need is how many other brokers it takes to
 // remove that risk.
 //
@@ -158,6 +170,7 @@ func (v *Verdict) checkShards(f Facts, others int) {
 // not count as a copy of the acknowledged records.
 func shardRisk(f Facts, shard *pb.Shard) (kind Kind, need int) {
 	mine, copies, running, joining := false, 0, 0, 0
+	restoring := false
 	for _, r := range shard.Replicas {
 		switch {
 		case f.Avoided.Has(shard, r) && staysUp(f.State.Broker(r.NodeId)):
@@ -169,6 +182,7 @@ func shardRisk(f Facts, shard *pb.Shard) (kind Kind, need int) {
 			copies++
 			if staysUp(f.State.Broker(r.NodeId)) {
 				running++
+				restoring = restoring || slices.Contains(f.Restoring, r.NodeId)
 			}
 		}
 	}
@@ -181,6 +195,8 @@ func shardRisk(f Facts, shard *pb.Shard) (kind Kind, need int) {
 		return Unavailable, whole
 	case running+joining < int(shard.MinInSync):
 		return Writes, int(shard.MinInSync)
+	case restoring && metadata.LeaderNode(shard) == f.Node:
+		return Retries, 0 // a change of the leader makes gateways retry the puts in flight
 	}
 	return "", 0
 }

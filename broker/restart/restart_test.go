@@ -85,6 +85,11 @@ func (w *world) facts(node string) Facts {
 	return Facts{Node: node, State: w.state, Servers: w.servers}
 }
 
+func restoring(f Facts, nodes ...string) Facts {
+	f.Restoring = nodes
+	return f
+}
+
 // summary formats risks, such as "majority:b writes:b,c".
 func summary(risks []Risk) string {
 	var parts []string
@@ -111,6 +116,11 @@ func TestCheck(t *testing.T) {
 		{"this broker is in maintenance", three().maintain("b").facts("b"), "", ""},
 		{"another catches up", three().start("b", "disk").facts("a"), "writes:b", ""},
 		{"this broker catches up", three().start("b", "disk").facts("b"), "", ""},
+		{"a successor restores", restoring(three().facts("a"), "b"), "retries:b", ""},
+		{"a successor restores, and a third broker is down", restoring(newWorld(t, "abcde", "abcde", "abcd").fence("c").facts("a"), "b", "c"), "retries:b", ""},
+		{"another restores, and this broker leads nothing", restoring(three().facts("c"), "b"), "", ""},
+		{"this broker restores", restoring(three().facts("a"), "a"), "", ""},
+		{"a broker without a shared shard restores", restoring(five().facts("a"), "d"), "", ""},
 		{"another has a new disk", three().start("b", "new").facts("a"), "majority:b writes:b", ""},
 		{"two others are down", five().fence("b").fence("c").facts("a"), "majority:b,c unavailable:b,c", ""},
 		{"two others have new disks", newWorld(t, "abcdef", "def", "abc").start("b", "new").start("c", "new").facts("a"), "only-copy:b,c", ""},

@@ -29,6 +29,7 @@ type Mem struct {
 	dead            bool // Kill was called
 	ignoreSync      bool
 	onSync, onWrite func()
+	onRead          func()
 	failIf          func(op, name string) error
 }
 
@@ -137,6 +138,13 @@ func (m *Mem) OnWrite(f func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.onWrite = f
+}
+
+// OnRead sets a function that each ReadAt calls first.
+func (m *Mem) OnRead(f func()) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.onRead = f
 }
 
 // IgnoreSync sets whether Sync and SyncDir do nothing and report success.
@@ -556,6 +564,7 @@ type memFile struct {
 }
 
 func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
+	f.fs.call(&f.fs.onRead)
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
 	if err := f.fs.faultLocked("read", f.name); err != nil {

@@ -2018,6 +2018,7 @@ type BeatAnswer struct {
 	RaftIndex     uint64                 `protobuf:"varint,3,opt,name=raft_index,json=raftIndex,proto3" json:"raft_index,omitempty"`         // the last committed index
 	Fenced        bool                   `protobuf:"varint,4,opt,name=fenced,proto3" json:"fenced,omitempty"`                                // the sender is fenced
 	SlowVerdicts  *SlowVerdicts          `protobuf:"bytes,5,opt,name=slow_verdicts,json=slowVerdicts,proto3" json:"slow_verdicts,omitempty"` // absent if the raft leader's release is older, or it does not avoid slow brokers
+	Restoring     []string               `protobuf:"bytes,6,rep,name=restoring,proto3" json:"restoring,omitempty"`                           // the brokers that are rebuilding their deduplication tables
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2083,6 +2084,13 @@ func (x *BeatAnswer) GetFenced() bool {
 func (x *BeatAnswer) GetSlowVerdicts() *SlowVerdicts {
 	if x != nil {
 		return x.SlowVerdicts
+	}
+	return nil
+}
+
+func (x *BeatAnswer) GetRestoring() []string {
+	if x != nil {
+		return x.Restoring
 	}
 	return nil
 }
@@ -2629,7 +2637,7 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\n" +
 	"free_cores\x18\x02 \x01(\x01R\tfreeCores\x12\x1d\n" +
 	"\n" +
-	"sent_bytes\x18\x03 \x01(\x01R\tsentBytes\"\xbd\x01\n" +
+	"sent_bytes\x18\x03 \x01(\x01R\tsentBytes\"\xdb\x01\n" +
 	"\n" +
 	"BeatAnswer\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1d\n" +
@@ -2638,7 +2646,8 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\n" +
 	"raft_index\x18\x03 \x01(\x04R\traftIndex\x12\x16\n" +
 	"\x06fenced\x18\x04 \x01(\bR\x06fenced\x12A\n" +
-	"\rslow_verdicts\x18\x05 \x01(\v2\x1c.shardstream.v1.SlowVerdictsR\fslowVerdicts\"d\n" +
+	"\rslow_verdicts\x18\x05 \x01(\v2\x1c.shardstream.v1.SlowVerdictsR\fslowVerdicts\x12\x1c\n" +
+	"\trestoring\x18\x06 \x03(\tR\trestoring\"d\n" +
 	"\rMetadataCheck\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12!\n" +
 	"\fdiffers_from\x18\x02 \x03(\tR\vdiffersFrom\x12\x1a\n" +

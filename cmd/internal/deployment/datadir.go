@@ -138,16 +138,30 @@ func (in Installer) checkUnitLeadsTo(lock fs.FileInfo, broker *server) error {
 	return nil
 }
 
-// followBinds returns the path of the machine that a server with these bind mounts sees at dir. The innermost mount applies.
+// followBinds returns the path of the machine that a server with these bind mounts sees at dir. A mount above dir hides a
+// symbolic link at dir, so it applies before the link is followed.
 func (in Installer) followBinds(dir string, binds []Bind) string {
-	resolved, innermost := in.resolve(dir), ""
-	for _, bind := range binds {
-		if target := in.resolve(bind.Target); isWithin(resolved, target) && len(target) > len(innermost) {
-			innermost = target
-			dir = path.Join(bind.Source, strings.TrimPrefix(resolved, target))
+	for _, name := range []string{path.Join(in.resolve(path.Dir(dir)), path.Base(dir)), in.resolve(dir)} {
+		if source, found := in.bindSource(name, binds); found {
+			return source
 		}
 	}
 	return dir
+}
+
+// bindSource translates a path through the innermost bind mount that contains it.
+func (in Installer) bindSource(name string, binds []Bind) (source string, found bool) {
+	innermost := ""
+	for _, bind := range binds {
+		if _, err := os.Stat(filepath.Join(in.Root, bind.Source)); err != nil && bind.Optional {
+			continue
+		}
+		if target := in.resolve(bind.Target); isWithin(name, target) && len(target) > len(innermost) {
+			innermost = target
+			source = path.Join(bind.Source, strings.TrimPrefix(name, target))
+		}
+	}
+	return source, innermost != ""
 }
 
 // resolve follows the symbolic links in a path of the machine. It returns a missing path unchanged.

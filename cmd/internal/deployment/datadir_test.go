@@ -139,6 +139,8 @@ func TestRestartFollowsBindMounts(t *testing.T) {
 	m.runBrokerIn(defaultDataDir)
 	bind("/mnt/empty:" + defaultDataDir + ":rbind")
 	m.refuse(b, "the running broker does not use /mnt/empty")
+	bind("-/mnt/missing:" + defaultDataDir + ":rbind")
+	m.accept(b)
 
 	m.runBrokerIn("/mnt/data/broker")
 	for _, entries := range []string{
@@ -147,6 +149,14 @@ func TestRestartFollowsBindMounts(t *testing.T) {
 	} {
 		bind(entries)
 		m.accept(b)
+	}
+
+	link := filepath.Join(m.Root, defaultDataDir)
+	must(t, os.RemoveAll(link))
+	must(t, os.Symlink(filepath.Join(m.Root, "/mnt/data/broker"), link))
+	for _, target := range []string{stateDir, "/mnt/data"} { // hides the link, or its target
+		bind("/mnt/empty:" + target + ":rbind")
+		m.refuse(b, "the running broker does not use /mnt/empty/broker")
 	}
 }
 

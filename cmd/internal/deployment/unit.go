@@ -35,6 +35,7 @@ type Unit struct {
 // Bind is an entry of BindPaths=. The server sees the machine's path Source at Target.
 type Bind struct {
 	Source, Target string
+	Optional       bool // systemd skips the entry if Source is missing
 }
 
 // Process is the main process of a unit. It is zero if the unit has none.
@@ -94,8 +95,9 @@ func parseUnit(s service, output string) Unit {
 		u.Customized, u.ArgsUnknown = true, true
 	}
 	for _, entry := range list("BindPaths") {
-		if fields := strings.Split(strings.TrimPrefix(entry, "-"), ":"); len(fields) > 1 {
-			u.Binds = append(u.Binds, Bind{Source: fields[0], Target: fields[1]})
+		paths, optional := strings.CutPrefix(entry, "-")
+		if fields := strings.Split(paths, ":"); len(fields) > 1 {
+			u.Binds = append(u.Binds, Bind{Source: fields[0], Target: fields[1], Optional: optional})
 		}
 	}
 	if properties["ProtectSystem"] == "strict" {

@@ -175,7 +175,7 @@ func TestSkipOlderSavesOnlyTheDivergedRecords(t *testing.T) {
 // TestUndoAtTheSourceBreaksItsMirror_M7 also follows the advice that `mirror create` gives for the broken mirror.
 func TestUndoAtTheSourceBreaksItsMirror_M7(t *testing.T) {
 	if testing.Short() {
-		t.Skip("a mirror takes several seconds to confirm a divergence")
+		t.Skip("a mirror takes several seconds to confirm a divergence; make test-long ONLY=e2e runs it")
 	}
 	t.Parallel()
 	a, b := newFailoverSites(t)

@@ -41,7 +41,7 @@ func TestProcedure(t *testing.T) {
 // TestCommandsOfRelease130 runs the command lines that users have copied from that release's page.
 func TestCommandsOfRelease130(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it repeats the whole procedure")
+		t.Skip("it repeats the whole procedure; make test-long ONLY=e2e runs it")
 	}
 	t.Parallel()
 	w := newWorld(t, releasedPage, 1, len(consumers))

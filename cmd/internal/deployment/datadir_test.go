@@ -1,6 +1,8 @@
 package deployment
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -181,5 +183,55 @@ func TestRestartNeedsWritableData(t *testing.T) {
 		m.refuse(b, "the unit makes /mnt/fast read-only")
 		linkTo(stateDir + "/fast")
 		m.accept(b)
+	}
+}
+
+func TestExitedBrokerStartsOnlyWithItsData(t *testing.T) {
+	m := newMachine(t)
+	b := generate(t, t.TempDir())
+	m.accept(b)
+	m.Installer.Restart, m.failed = true, brokerUnit
+	expectNoStart := func(want string) {
+		t.Helper()
+		m.running[brokerUnit] = false
+		if _, err := m.Install(t.Context(), b); err == nil || !strings.Contains(err.Error(), want) || m.running[brokerUnit] {
+			t.Errorf("got %v, want %q and a stopped broker", err, want)
+		}
+	}
+	expectNoStart(defaultDataDir + " has no broker's data")
+
+	m.addData("broker", "10.0.0.1")
+	expect(t, m.accept(b).Restarted, brokerUnit)
+	m.editUnit = func(u *Unit) { u.Binds = []Bind{{Source: "/mnt/empty", Target: defaultDataDir}} }
+	expectNoStart("/mnt/empty has no broker's data")
+	m.editUnit = func(u *Unit) { u.ArgsUnknown = true }
+	expectNoStart("hides its data directory")
+
+	m.SkipStartupCheck = true
+	expect(t, m.accept(b).Restarted, brokerUnit)
+}
+
+func TestRestartReportsThatAWrapperChangedTheDataDirectory(t *testing.T) {
+	const want = "restarted with another data directory"
+	admin := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer admin.Close()
+	m := newMachine(t)
+	b := generate(t, t.TempDir())
+	m.accept(b)
+	m.admin, m.Installer.Restart = admin.Listener.Addr().String(), true
+	m.editUnit = func(u *Unit) { u.ArgsUnknown = true }
+	m.runBrokerIn("/mnt/data")
+
+	m.upgraded[brokerUnit] = true
+	expect(t, m.accept(b).Warnings)
+
+	m.upgraded[brokerUnit], m.nextDir = true, "/mnt/empty"
+	if _, err := m.Install(t.Context(), b); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want %q", err, want)
+	}
+
+	m.upgraded[brokerUnit], m.nextDir, m.SkipStartupCheck = true, "/mnt/moved", true
+	if warnings := m.accept(b).Warnings; !strings.Contains(strings.Join(warnings, "\n"), want) {
+		t.Errorf("the warnings are %q", warnings)
 	}
 }

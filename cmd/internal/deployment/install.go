@@ -108,7 +108,7 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, _ err
 	if err := in.checkServers(ctx, servers, b, last, changes, &result.Warnings); err != nil {
 		return result, err
 	}
-	if err := in.checkDataAfterRestart(ctx, broker, &result.Warnings); err != nil {
+	if err := in.checkRunningBroker(ctx, broker, &result.Warnings); err != nil {
 		return result, err
 	}
 	if err := in.checkKeyringPath(b, changes, &result.Warnings); err != nil {
@@ -202,8 +202,7 @@ func (in Installer) checkServers(ctx context.Context, servers []*server, b Bundl
 		case in.SkipStartupCheck || s.Customized || unused:
 			warnings.add("%s may be unable to start: %v", s.unitName(), err)
 		default:
-			return fmt.Errorf("%s could not start with this bundle: %w. Nothing has changed. See docs/reference/bundles.md#startup-checks",
-				s.unitName(), err)
+			return fmt.Errorf("%s could not start with this bundle: %w. Nothing has changed. See %s", s.unitName(), err, manualChecks)
 		}
 	}
 	return nil

@@ -31,6 +31,7 @@ type fakeMachine struct {
 	admin    string
 	dataLock fs.FileInfo
 	editUnit func(*Unit)
+	nextDir  string // if set, the broker's data directory after a restart
 }
 
 func newMachine(t *testing.T) *fakeMachine {
@@ -88,7 +89,12 @@ func (m *fakeMachine) Start(_ context.Context, unit string) error {
 	return m.startErr
 }
 
-func (m *fakeMachine) Restart(ctx context.Context, unit string) error { return m.Start(ctx, unit) }
+func (m *fakeMachine) Restart(ctx context.Context, unit string) error {
+	if m.nextDir != "" {
+		m.runBrokerIn(m.nextDir)
+	}
+	return m.Start(ctx, unit)
+}
 
 func (m *fakeMachine) Reload(context.Context) error { return nil }
 

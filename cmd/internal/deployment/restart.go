@@ -1,6 +1,7 @@
 package deployment
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -25,6 +26,7 @@ const (
 	// turnWait is how long a broker may wait for its turn to pass the restart check.
 	turnWait = 2 * time.Minute
 
+	manualChecks  = "docs/reference/bundles.md#startup-checks"
 	manualRestart = "docs/reference/bundles.md#restarts"
 )
 
@@ -98,6 +100,15 @@ func (in Installer) restart(ctx context.Context, s *server, pending bool, result
 			return fmt.Errorf("%s was not restarted: %w; see %s", s.unitName(), err, manualRestart)
 		}
 	}
+	if s.WrongSetting && s.service == brokerService {
+		if err := in.checkExitedBroker(s, &result.Warnings); err != nil {
+			return err
+		}
+	}
+	previous, err := in.System.Process(ctx, s.unitName())
+	if err != nil {
+		return err
+	}
 	if pending || s.WrongSetting {
 		in.Progress("restarting " + s.unitName())
 		if err := in.System.Restart(ctx, s.unitName()); err != nil {
@@ -105,8 +116,14 @@ func (in Installer) restart(ctx context.Context, s *server, pending bool, result
 		}
 		result.Restarted = append(result.Restarted, s.unitName())
 	}
+	unready := in.awaitReady(ctx, s, &result.Warnings)
+	// A changed directory comes first, even after an interruption, because the next run can't detect it.
+	return cmp.Or(in.checkDataUnchanged(context.WithoutCancel(ctx), s, previous, &result.Warnings), unready)
+}
+
+func (in Installer) awaitReady(ctx context.Context, s *server, warnings *Warnings) error {
 	if s.report.AdminAddress == "" {
-		result.Warnings.add("%s has no admin port, so its readiness is unknown", s.unitName())
+		warnings.add("%s has no admin port, so its readiness is unknown", s.unitName())
 		return nil
 	}
 	err := in.await(ctx, s, "to be ready", func(ctx context.Context) error { return in.checkReady(ctx, s) })

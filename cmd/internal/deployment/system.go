@@ -1,21 +1,16 @@
 package deployment
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"os"
 	"os/exec"
 	"os/user"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/internal/dns"
@@ -131,45 +126,6 @@ func (Systemd) Process(ctx context.Context, unit string) (Process, error) {
 		return Process{}, err
 	}
 	return inspectProcess(pid)
-}
-
-// inspectProcess returns the zero Process if the process has exited. It works only on Linux.
-func inspectProcess(pid int) (Process, error) {
-	const (
-		clockBoottime = 7 // CLOCK_BOOTTIME
-		tick          = 10 * time.Millisecond
-		startField    = 19 // counted from the field after the process's name
-	)
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
-		return Process{}, nil
-	}
-	if err != nil {
-		return Process{}, err
-	}
-	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
-	ticks, err := strconv.ParseInt(fields[startField], 10, 64)
-	if err != nil {
-		return Process{}, err
-	}
-	var uptime unix.Timespec
-	if err := unix.ClockGettime(clockBoottime, &uptime); err != nil {
-		return Process{}, err
-	}
-	age := time.Duration(uptime.Nano()) - time.Duration(ticks+1)*tick // the kernel rounds the start down
-	binary, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))        // fails while the process exits
-	return Process{PID: pid, Started: time.Now().Add(-age), BinaryReplaced: strings.HasSuffix(binary, " (deleted)"), DataLock: findDataLock(pid)}, nil
-}
-
-func findDataLock(pid int) fs.FileInfo {
-	descriptors, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
-	for _, descriptor := range descriptors {
-		if target, _ := os.Readlink(descriptor); filepath.Base(target) == dataLockName {
-			info, _ := os.Stat(descriptor)
-			return info
-		}
-	}
-	return nil
 }
 
 func (Systemd) Check(ctx context.Context, p preview, s *server) (cli.StartupReport, error) {

@@ -2,6 +2,7 @@ package deployment
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -19,5 +20,31 @@ func TestProcessShowsItsDataDirectory(t *testing.T) {
 	must(t, err)
 	if !os.SameFile(process.DataLock, want) {
 		t.Errorf("got the lock %v, want the one in %s", process.DataLock, dir)
+	}
+}
+
+func TestProcessIncludesTheServerBelowAWrapper(t *testing.T) {
+	dir := t.TempDir()
+	wrapper := exec.CommandContext(t.Context(), "sh", "-c", `cp /bin/sh server; (./server -c 'exec 3>LOCK; echo; read -r _'; true); true`)
+	wrapper.Dir = dir
+	input, err := wrapper.StdinPipe()
+	must(t, err)
+	output, err := wrapper.StdoutPipe()
+	must(t, err)
+	must(t, wrapper.Start())
+	defer func() {
+		must(t, input.Close())
+		must(t, wrapper.Wait())
+	}()
+	_, err = output.Read(make([]byte, 1))
+	must(t, err)
+	must(t, os.Remove(filepath.Join(dir, "server")))
+
+	want, err := os.Stat(filepath.Join(dir, dataLockName))
+	must(t, err)
+	process, err := inspectProcess(wrapper.Process.Pid)
+	must(t, err)
+	if !os.SameFile(process.DataLock, want) || !process.BinaryReplaced {
+		t.Errorf("got %+v, want the server's lock and a replaced binary", process)
 	}
 }

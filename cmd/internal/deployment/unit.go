@@ -2,11 +2,9 @@ package deployment
 
 import (
 	"cmp"
-	"io/fs"
 	"path"
 	"slices"
 	"strings"
-	"time"
 
 	"shardstream/internal/lazy"
 )
@@ -36,14 +34,6 @@ type Unit struct {
 type Bind struct {
 	Source, Target string
 	Optional       bool // systemd skips the entry if Source is missing
-}
-
-// Process is the main process of a unit. It is zero if the unit has none.
-type Process struct {
-	PID            int
-	Started        time.Time
-	BinaryReplaced bool
-	DataLock       fs.FileInfo // the lock file of the data directory that the process has open, or nil
 }
 
 // customizations lists the properties that make a Unit Customized.

@@ -1,0 +1,106 @@
+package deployment
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Process is the main process of a unit. It is zero if the unit has none.
+type Process struct {
+	PID     int
+	Started time.Time
+
+	// These fields include the process's descendants, because a wrapper may run the server as its child.
+	BinaryReplaced bool
+	DataLock       fs.FileInfo // the open lock file of a data directory, or nil
+}
+
+// These fields of /proc/PID/stat are counted from the field after the process's name.
+const (
+	parentField = 1
+	startField  = 19
+)
+
+// inspectProcess returns the zero Process if the process has exited. It works only on Linux.
+func inspectProcess(pid int) (Process, error) {
+	const (
+		clockBoottime = 7 // CLOCK_BOOTTIME
+		tick          = 10 * time.Millisecond
+	)
+	ticks, err := readStat(pid, startField)
+	if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
+		return Process{}, nil
+	}
+	if err != nil {
+		return Process{}, err
+	}
+	var uptime unix.Timespec
+	if err := unix.ClockGettime(clockBoottime, &uptime); err != nil {
+		return Process{}, err
+	}
+	age := time.Duration(uptime.Nano()) - time.Duration(ticks+1)*tick // the kernel rounds the start down
+	started := time.Now().Add(-age)
+	tree := processTree(pid)
+	return Process{PID: pid, Started: started, BinaryReplaced: slices.ContainsFunc(tree, isBinaryReplaced), DataLock: findDataLock(tree)}, nil
+}
+
+// readStat returns a number from /proc/PID/stat.
+func readStat(pid, field int) (int, error) {
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	if err != nil {
+		return 0, err
+	}
+	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+	if field >= len(fields) {
+		return 0, fmt.Errorf("/proc/%d/stat is incomplete", pid)
+	}
+	return strconv.Atoi(fields[field])
+}
+
+// processTree returns a process and its descendants.
+func processTree(root int) []int {
+	children := make(map[int][]int)
+	entries, _ := os.ReadDir("/proc")
+	for _, entry := range entries {
+		pid, err := strconv.Atoi(entry.Name())
+		if err != nil || pid == root {
+			continue
+		}
+		if parent, err := readStat(pid, parentField); err == nil {
+			children[parent] = append(children[parent], pid)
+		}
+	}
+	tree := []int{root}
+	for i := 0; i < len(tree); i++ {
+		tree = append(tree, children[tree[i]]...)
+	}
+	return tree
+}
+
+func isBinaryReplaced(pid int) bool {
+	binary, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid)) // fails while the process exits
+	return strings.HasSuffix(binary, " (deleted)")
+}
+
+func findDataLock(pids []int) fs.FileInfo {
+	for _, pid := range pids {
+		descriptors, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
+		for _, descriptor := range descriptors {
+			if target, _ := os.Readlink(descriptor); filepath.Base(target) == dataLockName {
+				info, _ := os.Stat(descriptor)
+				return info
+			}
+		}
+	}
+	return nil
+}

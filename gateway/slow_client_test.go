@@ -117,7 +117,7 @@ func neverOverdue(c *Config, _ *fakeBroker) { c.BodyGrace, c.BodyRate = 2*time.S
 
 // pauseMany pauses more consumers of a new stream than the memory for events allows, and returns the stream's id.
 func (e *env) pauseMany(t *testing.T) uint64 {
-	const consumers = 19
+	const consumers = 30
 	id := e.create("busy", 1)
 	e.broker.fill(t, id, 2)
 	for i := range consumers {

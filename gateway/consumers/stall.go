@@ -17,7 +17,7 @@ func (s *subscription) checkStall(stall transport.Stall) error {
 	switch {
 	case s.c.Draining.Err() != nil:
 		return errors.New("the gateway is shutting down")
-	case stall.Paused && s.hold.StarvesOthers():
+	case stall.Paused && (s.hold.StarvesOthers() || s.reader.StarvesOthers()):
 		return errors.New("another consumer gets no memory")
 	case !stall.Overdue:
 		return nil

@@ -12,12 +12,10 @@ import (
 	"shardstream/gateway/leaders"
 	"shardstream/gateway/metrics"
 	"shardstream/gateway/operation"
-	"shardstream/gateway/readmemory"
 	"shardstream/gateway/records"
 	"shardstream/gateway/tails"
 	"shardstream/gateway/transport"
 	"shardstream/internal/membudget"
-	"shardstream/internal/rpc"
 	"shardstream/internal/shardread"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -373,107 +371,13 @@ func (s *subscription) newOutage() *leaders.Backoff {
 	return new(c.Leaders.Backoff(s.t.Stream.Id))
 }
 
-const (
-	maxEventRecords = 10_000
-	// maxEventBytes limits the data and partition keys in one event. A larger
-	// record gets an event of its own, which is still below 16 MiB of JSON.
-	maxEventBytes = 1 << 20
-	// Events of up to smallEvent bytes reserve no memory from a budget.
-	smallEvent = 16 << 10
-	// Events that need more than largeEvent bytes use the LargeEvents budget. A
-	// consumer that keeps up normally gets smaller events.
-	largeEvent = 1 << 20
-)
-
-// deliver sends the client one event with the next pending records.
-func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
-	var loan rpc.Loan
-	defer loan.Return()
-	stored, limits := shardread.OfEvent(s.pending, &loan), shardread.Limits{Records: maxEventRecords, Bytes: s.c.Payer().ReadLimit(maxEventBytes)}
-	decrypt := func(b stream.Batch) (stream.Batch, error) {
-		return s.c.Keys.Decrypt(s.ctx, s.t.Metadata, s.t.Stream, b)
-	}
-	run, err := stored.Measure(uint64(s.next), limits, decrypt)
-	if err != nil {
-		return s.c.Fail(err, operation.SubjectOf(s.t))
-	}
-	if run.Records > 0 || run.End >= run.HighWatermark {
-		s.atTip = records.MillisBehind(s.c, run) < readmemory.TipLag.Milliseconds()
-	}
-	if run.Records == 0 {
-		recordsFollow := s.pending.NeedsBytes > 0
-		s.pending, s.next = nil, stream.Offset(run.End)
-		if !recordsFollow {
-			s.behind = s.millisBehind(run) // or speak would repeat the lag of a catch-up that has ended
-		}
-		// Each reconnection can start with an empty message. Skip it if the client got
-		// an event recently, or is about to get records.
-		quiet, beat := time.Since(w.Spoke), s.c.Config.SubscriptionBeat
-		if s.given && quiet < beat/2 || recordsFollow && quiet < beat {
-			return nil
-		}
-	}
-	if !s.c.Payer().ChargeEvent(s.ctx, w.Spoke.Add(s.c.Config.SubscriptionBeat), run.Bytes) {
-		s.speak(w)
-		return nil
-	}
-	size := run.Bytes*4/3 + run.Records*256 + 1024
-	if max(size, run.Uncompressed) > smallEvent {
-		raw := stored.Size() + run.Uncompressed
-		budget := s.c.ReadMemory.SmallEvents
-		if size+raw > largeEvent {
-			budget = s.c.ReadMemory.LargeEvents
-		}
-		waiting, cancel := context.WithDeadline(s.ctx, w.Spoke.Add(s.c.Config.SubscriptionBeat))
-		share := budget.ForReader(s.c.Owner, s.atTip).Part(s.t.Stream.Name).Part(s.part)
-		err := s.hold.Set(waiting, share, transport.BufferSize(size)+int64(raw))
-		cancel()
-		if err != nil { // no memory is free; send an empty event and retry
-			s.speak(w)
-			return nil
-		}
-		defer s.hold.Release()
-	}
-	if run.Uncompressed > 0 {
-		if run, err = stored.Open(run.From, limits, decrypt); err != nil {
-			return s.c.Fail(err, operation.SubjectOf(s.t))
-		}
-	}
-	next, behind := stream.Offset(run.End), s.millisBehind(run)
-	if s.t.Shard.Mirrored && run.Records > 0 {
-		n := run.Batches[len(run.Batches)-1].Origin(next-1).Sequence(s.t.Shard.Number, metadata.CreatedSecond(s.t.Shard))
-		n.Behind = true
-		s.before = n.String()
-	}
-	s.event(w, size, &kinesis.SubscribeEvent{
-		RecordRun:                  records.RunOf(s.t.Shard, run),
-		ContinuationSequenceNumber: s.continuation(next),
-		MillisBehindLatest:         behind,
-	})
-	if w.Failed {
-		return nil
-	}
-	s.next, s.behind = next, behind
-	if !run.More {
-		s.pending = nil
-	}
-	s.metrics.Records.Add(float64(run.Records))
-	s.metrics.Bytes.Add(float64(run.Bytes))
-	s.metrics.Behind.Set(float64(behind) / 1000)
-	counts := s.c.Metrics.OfStream(s.t.Stream.Name)
-	counts.OutRecords.Add(float64(run.Records))
-	counts.OutBytes.Add(float64(run.Bytes))
-	counts.Shard(s.t.Shard.Number).CountRead(run.Records, run.Bytes)
-	return nil
-}
-
 // speak writes an empty event, so that the client does not time out. The client has made no progress, so its lag does not fall.
 func (s *subscription) speak(w *transport.EventWriter) {
 	s.behind = max(s.behind, s.millisBehind(shardread.Page{Tip: s.tip, End: uint64(s.next)}))
-	s.event(w, 0, &kinesis.SubscribeEvent{
+	s.writeFrame(w, encodeFrame(0, &kinesis.SubscribeEvent{
 		ContinuationSequenceNumber: s.continuation(s.next),
 		MillisBehindLatest:         s.behind,
-	})
+	}))
 }
 
 // millisBehind returns the lag after a page. The page's high watermark is outdated if a full link has delayed the leader's message.
@@ -510,19 +414,8 @@ func (s *subscription) finish(w *transport.EventWriter) *kinesis.Error {
 	if children == nil { // the metadata lists no children to continue with
 		return s.gone()
 	}
-	s.event(w, 0, &kinesis.SubscribeEvent{ChildShards: children})
+	s.writeFrame(w, encodeFrame(0, &kinesis.SubscribeEvent{ChildShards: children}))
 	return nil
-}
-
-func (s *subscription) event(w *transport.EventWriter, size int, e *kinesis.SubscribeEvent) {
-	b := transport.GetBuffer(size)
-	b = kinesis.AppendSubscribeEvent(transport.BeginFrame(b, transport.SubscribeEvent), e)
-	b = transport.EndFrame(b, transport.SubscribeEvent)
-	if w.Write(b) {
-		s.given = true
-		s.metrics.Events.Inc()
-	}
-	transport.PutBuffer(b)
 }
 
 // continuation returns the sequence number at which a client resumes from next.

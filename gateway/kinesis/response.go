@@ -1,6 +1,8 @@
 package kinesis
 
 import (
+	"bytes"
+	"iter"
 	"reflect"
 	"slices"
 	"strconv"
@@ -24,6 +26,8 @@ type RecordRun struct {
 	Created  int64          // creation time of the shard, epoch seconds
 	Batches  []stream.Batch // decrypted
 	From, To stream.Offset
+
+	omitData bool // appendJSON leaves each record's Data empty
 }
 
 type GetRecordsResponse struct {
@@ -181,6 +185,29 @@ func AppendSubscribeEvent(dst []byte, e *SubscribeEvent) []byte {
 	return append(e.appendJSON(append(dst, `"Records":`...)), '}')
 }
 
+// SubscribeEventPieces returns the payload of an event with exactly one record, and the payload's size. It encodes at most
+// pieceSize bytes of the record's data at a time. Each piece is valid until the next.
+func SubscribeEventPieces(e SubscribeEvent, pieceSize int) (size int, pieces iter.Seq[[]byte]) {
+	var data []byte
+	e.records(func(_ stream.Offset, _ stream.Batch, r stream.Record) { data = r.Data })
+	e.omitData = true
+	text := AppendSubscribeEvent(nil, &e)
+	dataAt := bytes.Index(text, []byte(jsonDataField)) + len(jsonDataField)
+
+	return len(text) + base64.StdEncoding.EncodedLen(len(data)), func(yield func([]byte) bool) {
+		if !yield(text[:dataAt]) {
+			return
+		}
+		buffer := make([]byte, 0, pieceSize)
+		for chunk := range slices.Chunk(data, pieceSize/4*3) {
+			if !yield(AppendBase64(buffer, chunk)) {
+				return
+			}
+		}
+		yield(text[dataAt:])
+	}
+}
+
 func appendJSONPosition(dst []byte, children []ChildShard, behind int64) []byte {
 	if children != nil {
 		dst = append(dst, `"ChildShards":`...)
@@ -223,9 +250,14 @@ func (a *RecordRun) size() (count, size int) {
 // recordOverhead is the approximate size in bytes of a record in an answer, without its data and key.
 const recordOverhead = 200
 
+// jsonDataField precedes a record's data, and any text of its producer.
+const jsonDataField = `,"Data":"`
+
 func (a *RecordRun) appendJSON(dst []byte) []byte {
-	count, size := a.size()
-	dst = slices.Grow(dst, count*recordOverhead+size+size/3)
+	if !a.omitData {
+		count, size := a.size()
+		dst = slices.Grow(dst, count*recordOverhead+size+size/3)
+	}
 	dst = append(dst, '[')
 	var w sequenceWriter
 	var opening []byte // the text before the data, which records with the same arrival share
@@ -237,12 +269,14 @@ func (a *RecordRun) appendJSON(dst []byte) []byte {
 		origin := b.Origin(o)
 		if from := len(dst); opening == nil || arrival != origin.ArrivalMs {
 			dst = appendSeconds(append(dst, `{"ApproximateArrivalTimestamp":`...), Timestamp(origin.ArrivalMs))
-			dst = append(dst, `,"Data":"`...)
+			dst = append(dst, jsonDataField...)
 			opening, arrival = dst[from:], origin.ArrivalMs
 		} else {
 			dst = append(dst, opening...)
 		}
-		dst = AppendBase64(dst, r.Data)
+		if !a.omitData {
+			dst = AppendBase64(dst, r.Data)
+		}
 		dst = append(dst, '"')
 		if b.DataKey() != 0 {
 			dst = append(dst, `,"EncryptionType":"`+EncryptionTypeKMS+`"`...)

@@ -267,6 +267,9 @@ func (r *Reader) IsQueued() bool {
 // caller is at least that far behind.
 func (r *Reader) Delay() time.Duration { return r.delay }
 
+// StarvesOthers reports whether the last event holds memory for which a consumer without any is waiting.
+func (r *Reader) StarvesOthers() bool { return r.held.StarvesOthers() }
+
 func withMargin(bytes int) int { return bytes + bytes/4 }
 
 // readAhead lets the leader send the next event of a backlog while the caller works on this one.

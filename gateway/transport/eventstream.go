@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"hash/crc32"
+	"io"
+	"iter"
 	"net/http"
 	"time"
 
@@ -59,10 +61,14 @@ func BeginFrame(dst []byte, h frameHeaders) []byte {
 
 // EndFrame adds the lengths and checksums to a frame from BeginFrame.
 func EndFrame(frame []byte, h frameHeaders) []byte {
-	binary.BigEndian.PutUint32(frame, uint32(len(frame)+frameTrailer))
+	putPrelude(frame, h, len(frame)+frameTrailer)
+	return binary.BigEndian.AppendUint32(frame, crc32.ChecksumIEEE(frame))
+}
+
+func putPrelude(frame []byte, h frameHeaders, frameSize int) {
+	binary.BigEndian.PutUint32(frame, uint32(frameSize))
 	binary.BigEndian.PutUint32(frame[4:], uint32(len(h)))
 	binary.BigEndian.PutUint32(frame[8:], crc32.ChecksumIEEE(frame[:8]))
-	return binary.BigEndian.AppendUint32(frame, crc32.ChecksumIEEE(frame))
 }
 
 // InitialFrame returns the first frame of every event stream.
@@ -131,10 +137,36 @@ func (s *Server) serveEvents(w http.ResponseWriter, r *http.Request, e *Events) 
 // Write writes one frame. It returns false if the client has disconnected or
 // Events.CheckStall has ended the wait. The caller must then end the event stream.
 func (w *EventWriter) Write(frame []byte) bool {
+	return w.send(len(frame), func() error { return w.stall.write(w.w, frame) })
+}
+
+// WritePieces is like Write, for a frame whose payload is never in memory as a whole. Only pieces of at least PieceSize count
+// as the client's progress.
+func (w *EventWriter) WritePieces(h frameHeaders, payloadSize int, payload iter.Seq[[]byte]) bool {
+	head := BeginFrame(nil, h)
+	frameSize := len(head) + payloadSize + frameTrailer
+	putPrelude(head, h, frameSize)
+	return w.send(frameSize, func() error {
+		checksum := crc32.NewIEEE()
+		out := io.MultiWriter(checksum, w.w)
+		if err := w.stall.write(out, head); err != nil {
+			return err
+		}
+		for piece := range payload {
+			if err := w.stall.write(out, piece); err != nil {
+				return err
+			}
+		}
+		return w.stall.write(w.w, checksum.Sum(nil))
+	})
+}
+
+// send calls write under the stall watch, and flushes the frame.
+func (w *EventWriter) send(frameSize int, write func() error) bool {
 	pace := w.server.newPace()
-	w.stall.start(pace.start, pace.deadline(len(frame)))
+	w.stall.start(pace.start, pace.deadline(frameSize))
 	w.conn.beginEvent()
-	err := w.stall.write(w.w, frame)
+	err := write()
 	if err == nil {
 		err = w.rc.Flush()
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 )
@@ -12,8 +13,8 @@ const (
 	// With the default BodyGrace, a write counts as stalled after 5 s, and is then checked once per second.
 	stallsPerGrace = 4
 	checksPerStall = 5
-	// progressBytes is how much a client must accept to show that it is reading.
-	progressBytes = 64 << 10
+	// PieceSize is how many bytes a client must accept to show that it is reading.
+	PieceSize = 64 << 10
 )
 
 var errClosedInStall = errors.New("the connection has timed out or was closed")
@@ -51,18 +52,19 @@ func (s *stallWatch) start(now, due time.Time) {
 	}
 }
 
-// write writes a frame in pieces, to tell a slow client from a paused one.
-func (s *stallWatch) write(w io.Writer, frame []byte) error {
-	for ; len(frame) > progressBytes; frame = frame[progressBytes:] {
-		if _, err := w.Write(frame[:progressBytes]); err != nil {
+// write writes in pieces, to tell a slow client from a paused one.
+func (s *stallWatch) write(w io.Writer, data []byte) error {
+	for piece := range slices.Chunk(data, PieceSize) {
+		if _, err := w.Write(piece); err != nil {
 			return err
 		}
-		s.mu.Lock()
-		s.progressed = time.Now()
-		s.mu.Unlock()
+		if len(piece) == PieceSize {
+			s.mu.Lock()
+			s.progressed = time.Now()
+			s.mu.Unlock()
+		}
 	}
-	_, err := w.Write(frame)
-	return err
+	return nil
 }
 
 // stop returns why the write was aborted, or nil. No check runs after it has returned.

@@ -20,7 +20,7 @@ func TestStallWatchTellsSlowFromPaused(t *testing.T) {
 			go func() {
 				for range accepted {
 					time.Sleep(4 * time.Second)
-					_, _ = io.CopyN(io.Discard, client, progressBytes)
+					_, _ = io.CopyN(io.Discard, client, PieceSize)
 				}
 			}()
 			watch := stallWatch{rc: http.NewResponseController(httptest.NewRecorder()), socket: socket, threshold: 5 * time.Second}
@@ -31,7 +31,7 @@ func TestStallWatchTellsSlowFromPaused(t *testing.T) {
 				return nil
 			}
 			watch.start(time.Now(), time.Now().Add(time.Hour))
-			err := watch.write(socket, make([]byte, pieces*progressBytes))
+			err := watch.write(socket, make([]byte, pieces*PieceSize))
 			if reason := watch.stop(); reason != want || (err == nil) != (want == nil) {
 				t.Errorf("the client read %d pieces: reason %v, error %v", accepted, reason, err)
 			}

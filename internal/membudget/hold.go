@@ -40,6 +40,14 @@ func (h *Hold) Set(ctx context.Context, share Share, n int64) error {
 	return nil
 }
 
+// Shrink releases what the reservation holds above n bytes.
+func (h *Hold) Shrink(n int64) {
+	if n < h.bytes {
+		h.share.Release(h.bytes - n)
+		h.bytes = n
+	}
+}
+
 // Release ends the reservation. The Hold can be used again.
 func (h *Hold) Release() {
 	h.share.Release(h.bytes)

@@ -33,7 +33,7 @@ type preview struct {
 // check runs a server's own startup checks in a child process, with the unit's user, arguments and environment. The child
 // sees a temporary directory in place of ConfigDir. The report is usable even if the checks fail.
 func (p preview) check(ctx context.Context, s service, u Unit, user Account) (cli.StartupReport, error) {
-	report := cli.StartupReport{AdminAddress: s.adminAddress, DataDir: defaultDataDir}
+	report := cli.StartupReport{AdminAddress: s.adminAddress}
 	dir, err := os.MkdirTemp(p.tempDir, "shardstream-check-")
 	if err != nil {
 		return report, err

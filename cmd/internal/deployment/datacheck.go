@@ -1,9 +1,9 @@
 package deployment
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
@@ -13,10 +13,13 @@ import (
 // These checks keep a loop of "cluster install --restart" from moving one broker after another to an empty directory.
 
 // checkRunningBroker detects a changed or reverted unit, with which a running broker would not get its data back.
-func (in Installer) checkRunningBroker(ctx context.Context, broker *server, warnings *Warnings) error {
+func (in Installer) checkRunningBroker(ctx context.Context, broker *server, last receipt, warnings *Warnings) error {
 	process, err := in.System.Process(ctx, broker.unitName())
-	if err != nil || process.DataLock == nil || broker.ArgsUnknown {
+	if err != nil || process.DataLock == nil || broker.DataDirUnknown {
 		return err
+	}
+	if last.DataBeforeRestart != nil && in.checkUnitLeadsTo(last.DataBeforeRestart, broker) == nil {
+		return nil // the unit leads back to the broker's previous data
 	}
 	switch err := in.checkUnitLeadsTo(process.DataLock, broker); {
 	case err == nil:
@@ -29,9 +32,9 @@ func (in Installer) checkRunningBroker(ctx context.Context, broker *server, warn
 }
 
 // checkUnitLeadsTo returns an error unless the broker's unit names the directory of a lock file, and lets the broker write there.
-func (in Installer) checkUnitLeadsTo(lock fs.FileInfo, broker *server) error {
+func (in Installer) checkUnitLeadsTo(lock *DataLock, broker *server) error {
 	dir := in.nextDataDir(broker)
-	if next, _ := os.Stat(filepath.Join(in.Root, dir, dataLockName)); !os.SameFile(lock, next) {
+	if !lock.isSameFile(statDataLock(filepath.Join(in.Root, dir, dataLockName), dir)) {
 		return fmt.Errorf("the running broker does not use %s: check the unit's --data-dir", dir)
 	}
 	if broker.Writable == nil {
@@ -60,8 +63,8 @@ func (in Installer) checkUnitLeadsTo(lock fs.FileInfo, broker *server) error {
 func (in Installer) checkExitedBroker(broker *server, warnings *Warnings) error {
 	var problem string
 	switch dir := in.nextDataDir(broker); {
-	case broker.ArgsUnknown:
-		problem = "a wrapper or a variable in its unit hides its data directory"
+	case broker.DataDirUnknown:
+		problem = "its unit hides its data directory from this check"
 	case !hasIdentity(filepath.Join(in.Root, dir)):
 		problem = dir + " has no broker's data"
 	default:
@@ -71,23 +74,40 @@ func (in Installer) checkExitedBroker(broker *server, warnings *Warnings) error 
 		warnings.add("%s may restart without its data: %s", broker.unitName(), problem)
 		return nil
 	}
-	return fmt.Errorf("%s was not started: %s. Check the unit's --data-dir and its mounts. If they are correct, run 'systemctl start %[1]s'",
+	return fmt.Errorf("%s was not started: %s. If the unit's --data-dir and its mounts are correct, the fix is 'systemctl start %[1]s'",
 		broker.unitName(), problem)
 }
 
-// checkDataUnchanged compares a restarted broker with its previous process. It covers the units whose data directory can't be
-// predicted, such as those with a wrapper.
-func (in Installer) checkDataUnchanged(ctx context.Context, s *server, previous Process, warnings *Warnings) error {
-	current, err := in.System.Process(ctx, s.unitName())
-	if err != nil || previous.DataLock == nil || current.DataLock == nil || os.SameFile(previous.DataLock, current.DataLock) {
+// rememberData saves which data directory a broker has before its restart, unless an earlier restart is still unverified.
+func (in Installer) rememberData(ctx context.Context, r *receipt) error {
+	process, err := in.System.Process(ctx, brokerService.unitName())
+	if err != nil {
 		return err
 	}
-	if in.SkipStartupCheck {
-		warnings.add("%s has restarted with another data directory", s.unitName())
+	r.DataBeforeRestart = cmp.Or(r.DataBeforeRestart, process.DataLock)
+	return in.saveReceipt(*r)
+}
+
+// checkDataUnchanged verifies the broker's last restart, in this run or an earlier one. It covers the units whose data directory
+// can't be predicted, such as those with a wrapper.
+func (in Installer) checkDataUnchanged(ctx context.Context, r *receipt, warnings *Warnings) error {
+	before := r.DataBeforeRestart
+	if before == nil {
 		return nil
 	}
-	return fmt.Errorf("%s has restarted with another data directory: check its unit before you restart another broker; see %s",
-		s.unitName(), manualChecks)
+	process, err := in.System.Process(ctx, brokerService.unitName())
+	if err != nil || process.DataLock == nil {
+		return err
+	}
+	if !before.isSameFile(process.DataLock) {
+		change := fmt.Sprintf("%s has restarted with another data directory (%s, previously %s)", brokerService.unitName(), process.DataLock.Dir, before.Dir)
+		if !in.SkipStartupCheck {
+			return fmt.Errorf("%s: restart it with the previous directory, or accept the change with --skip-startup-check", change)
+		}
+		warnings.add("%s", change)
+	}
+	r.DataBeforeRestart = nil
+	return in.saveReceipt(*r)
 }
 
 // nextDataDir returns the path of the machine at which the broker's next start looks for its data.
@@ -102,10 +122,14 @@ func (in Installer) nextDataDir(broker *server) string {
 // followBinds returns the path of the machine that a server with these bind mounts sees at dir. A mount above dir hides a
 // symbolic link at dir, so it applies before the link is followed.
 func (in Installer) followBinds(dir string, binds []Bind) string {
-	for _, name := range []string{path.Join(in.resolve(path.Dir(dir)), path.Base(dir)), in.resolve(dir)} {
-		if source, found := in.bindSource(name, binds); found {
+	if source, found := in.bindSource(path.Join(in.resolve(path.Dir(dir)), path.Base(dir)), binds); found {
+		if _, err := os.Readlink(filepath.Join(in.Root, source)); err != nil {
 			return source
 		}
+		dir = source
+	}
+	if source, found := in.bindSource(in.resolve(dir), binds); found {
+		return source
 	}
 	return dir
 }

@@ -95,9 +95,7 @@ func TestDataDirStaysWritableAfterARevert(t *testing.T) {
 func (m *fakeMachine) runBrokerIn(dir string) {
 	name := filepath.Join(m.Root, dir, "LOCK")
 	write(m.t, name, "")
-	var err error
-	m.dataLock, err = os.Stat(name)
-	must(m.t, err)
+	m.dataLock = statDataLock(name, dir)
 }
 
 func TestRestartNeedsTheBrokersData(t *testing.T) {
@@ -124,7 +122,7 @@ func TestRestartNeedsTheBrokersData(t *testing.T) {
 	expectWarning()
 
 	m.Installer.Restart = false
-	m.editUnit = func(u *Unit) { u.ArgsUnknown = true }
+	m.editUnit = func(u *Unit) { u.DataDirUnknown = true }
 	expect(t, m.accept(b).Warnings)
 }
 
@@ -160,6 +158,8 @@ func TestRestartFollowsBindMounts(t *testing.T) {
 		bind("/mnt/empty:" + target + ":rbind")
 		m.refuse(b, "the running broker does not use /mnt/empty/broker")
 	}
+	bind(stateDir + ":" + stateDir + ":rbind /mnt/empty:/mnt/data:rbind")
+	m.refuse(b, "the running broker does not use /mnt/empty/broker")
 }
 
 func TestRestartNeedsWritableData(t *testing.T) {
@@ -204,7 +204,12 @@ func TestExitedBrokerStartsOnlyWithItsData(t *testing.T) {
 	expect(t, m.accept(b).Restarted, brokerUnit)
 	m.editUnit = func(u *Unit) { u.Binds = []Bind{{Source: "/mnt/empty", Target: defaultDataDir}} }
 	expectNoStart("/mnt/empty has no broker's data")
-	m.editUnit = func(u *Unit) { u.ArgsUnknown = true }
+	m.editUnit = func(u *Unit) { u.DataDirUnknown = true }
+	expectNoStart("hides its data directory")
+	m.noReport = true
+	m.editUnit = func(u *Unit) { u.Args = []string{"broker", "--data-dir=/mnt/own"} }
+	expectNoStart("/mnt/own has no broker's data")
+	m.editUnit = func(u *Unit) { u.Args = []string{"broker"} }
 	expectNoStart("hides its data directory")
 
 	m.SkipStartupCheck = true
@@ -219,19 +224,25 @@ func TestRestartReportsThatAWrapperChangedTheDataDirectory(t *testing.T) {
 	b := generate(t, t.TempDir())
 	m.accept(b)
 	m.admin, m.Installer.Restart = admin.Listener.Addr().String(), true
-	m.editUnit = func(u *Unit) { u.ArgsUnknown = true }
+	m.editUnit = func(u *Unit) { u.DataDirUnknown = true }
 	m.runBrokerIn("/mnt/data")
 
 	m.upgraded[brokerUnit] = true
 	expect(t, m.accept(b).Warnings)
 
 	m.upgraded[brokerUnit], m.nextDir = true, "/mnt/empty"
-	if _, err := m.Install(t.Context(), b); err == nil || !strings.Contains(err.Error(), want) {
-		t.Errorf("got %v, want %q", err, want)
+	for range 2 {
+		if _, err := m.Install(t.Context(), b); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
 	}
+	m.upgraded[brokerUnit], m.nextDir = true, "/mnt/data"
+	expect(t, m.accept(b).Warnings)
 
 	m.upgraded[brokerUnit], m.nextDir, m.SkipStartupCheck = true, "/mnt/moved", true
 	if warnings := m.accept(b).Warnings; !strings.Contains(strings.Join(warnings, "\n"), want) {
 		t.Errorf("the warnings are %q", warnings)
 	}
+	m.SkipStartupCheck = false
+	expect(t, m.accept(b).Warnings)
 }

@@ -1,6 +1,7 @@
 package deployment
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -72,6 +73,8 @@ type receipt struct {
 	Pending map[string]string `json:"pending,omitempty"`
 	// LocalUnits lists the full copies of units that the machine had, because their deletion leaves no other trace.
 	LocalUnits []string `json:"localUnits,omitempty"`
+	// DataBeforeRestart is set from just before a restart of the broker, until the broker is seen with the same data.
+	DataBeforeRestart *DataLock `json:"dataBeforeRestart,omitempty"`
 	// Started means that the services have run. Whoever has stopped one since had a reason, such as a repair.
 	Started bool `json:"started"`
 }
@@ -108,7 +111,7 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, _ err
 	if err := in.checkServers(ctx, servers, b, last, changes, &result.Warnings); err != nil {
 		return result, err
 	}
-	if err := in.checkRunningBroker(ctx, broker, &result.Warnings); err != nil {
+	if err := in.checkRunningBroker(ctx, broker, last, &result.Warnings); err != nil {
 		return result, err
 	}
 	if err := in.checkKeyringPath(b, changes, &result.Warnings); err != nil {
@@ -136,7 +139,7 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, _ err
 		return result, err
 	}
 	for _, s := range servers {
-		if err := in.activate(ctx, s, b, next, &result); err != nil {
+		if err := in.activate(ctx, s, b, &next, &result); err != nil {
 			return result, fmt.Errorf("the files are installed, but %w. Fix the cause, and run this command again", err)
 		}
 	}
@@ -194,6 +197,10 @@ func (in Installer) checkServers(ctx context.Context, servers []*server, b Bundl
 				"Upgrade the package, or add EnvironmentFile=-%s to the unit", s.unitName(), environment)
 		}
 		s.report, err = in.System.Check(ctx, p, s)
+		s.report.DataDir = cmp.Or(s.report.DataDir, s.flagValue("--data-dir")) // a check that fails early reports nothing
+		if s.service == brokerService && s.report.DataDir == "" {
+			s.report.DataDir, s.DataDirUnknown = defaultDataDir, true
+		}
 		unused := last.Started && s.Disabled && !s.Running
 		switch {
 		case ctx.Err() != nil:
@@ -218,7 +225,10 @@ func warnOfAccountChange(config change, warnings *Warnings) {
 
 // writeFiles returns the new receipt, which still lists the files that activate must remove.
 func (in Installer) writeFiles(b Bundle, last receipt, changes []change, result *Result) (receipt, error) {
-	next := receipt{Manifest: b.Manifest, Files: last.Files, Pending: make(map[string]string), LocalUnits: in.localUnits(), Started: last.Started}
+	next := receipt{
+		Manifest: b.Manifest, Files: last.Files, Pending: make(map[string]string), LocalUnits: in.localUnits(),
+		DataBeforeRestart: last.DataBeforeRestart, Started: last.Started,
+	}
 	for name, content := range b.Files {
 		next.Pending[name] = digest(content)
 	}
@@ -254,7 +264,7 @@ func (in Installer) writeFiles(b Bundle, last receipt, changes []change, result 
 }
 
 // activate starts or restarts a server, or reports why it does not. It also removes the server's obsolete files.
-func (in Installer) activate(ctx context.Context, s *server, b Bundle, r receipt, result *Result) error {
+func (in Installer) activate(ctx context.Context, s *server, b Bundle, r *receipt, result *Result) error {
 	if err := in.removeObsolete(s, s.environmentFile(), b, r, result); err != nil {
 		return err
 	}
@@ -270,7 +280,12 @@ func (in Installer) activate(ctx context.Context, s *server, b Bundle, r receipt
 	}
 	switch {
 	case r.Started && in.Restart && (s.Running || s.WrongSetting && !s.Disabled):
-		if err := in.restart(ctx, s, pending, result); err != nil {
+		if s.service == brokerService {
+			err = in.restartBroker(ctx, s, pending, r, result)
+		} else {
+			err = in.restart(ctx, s, pending, result)
+		}
+		if err != nil {
 			return err
 		}
 	case pending:
@@ -283,7 +298,7 @@ func (in Installer) activate(ctx context.Context, s *server, b Bundle, r receipt
 }
 
 // removeObsolete removes the files at or below a path that the bundle no longer has, from the machine and from the receipt.
-func (in Installer) removeObsolete(s *server, path string, b Bundle, r receipt, result *Result) error {
+func (in Installer) removeObsolete(s *server, path string, b Bundle, r *receipt, result *Result) error {
 	for _, name := range slices.Sorted(maps.Keys(r.Files)) {
 		if _, bundled := b.Files[name]; bundled || !isWithin(name, path) {
 			continue

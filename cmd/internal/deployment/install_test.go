@@ -26,10 +26,11 @@ type fakeMachine struct {
 	running  map[string]bool
 	startErr error
 	checkErr error
+	noReport bool   // the startup check ends before it has read the settings
 	failed   string // the unit that has exited for a wrong setting
 	upgraded map[string]bool
 	admin    string
-	dataLock fs.FileInfo
+	dataLock *DataLock
 	editUnit func(*Unit)
 	nextDir  string // if set, the broker's data directory after a restart
 }
@@ -76,6 +77,9 @@ func (m *fakeMachine) Process(_ context.Context, unit string) (Process, error) {
 }
 
 func (m *fakeMachine) Check(context.Context, preview, *server) (cli.StartupReport, error) {
+	if m.noReport {
+		return cli.StartupReport{}, m.checkErr
+	}
 	return cli.StartupReport{AdminAddress: m.admin, DataDir: defaultDataDir, Reloaded: []string{"", ConfigDir + "/" + keyringFile}}, m.checkErr
 }
 

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -22,7 +21,27 @@ type Process struct {
 
 	// These fields include the process's descendants, because a wrapper may run the server as its child.
 	BinaryReplaced bool
-	DataLock       fs.FileInfo // the open lock file of a data directory, or nil
+	DataLock       *DataLock // nil if no data directory is open
+}
+
+// DataLock identifies a data directory by its lock file, because the same path can lead to another disk.
+type DataLock struct {
+	Dir    string `json:"dir"` // only for messages
+	Device uint64 `json:"device"`
+	Inode  uint64 `json:"inode"`
+}
+
+// statDataLock returns nil if the lock file of dir is missing.
+func statDataLock(file, dir string) *DataLock {
+	var info unix.Stat_t
+	if unix.Stat(file, &info) != nil {
+		return nil
+	}
+	return &DataLock{Dir: dir, Device: uint64(info.Dev), Inode: info.Ino}
+}
+
+func (l *DataLock) isSameFile(other *DataLock) bool {
+	return other != nil && l.Device == other.Device && l.Inode == other.Inode
 }
 
 // These fields of /proc/PID/stat are counted from the field after the process's name.
@@ -92,13 +111,14 @@ func isBinaryReplaced(pid int) bool {
 	return strings.HasSuffix(binary, " (deleted)")
 }
 
-func findDataLock(pids []int) fs.FileInfo {
-	for _, pid := range pids {
+// findDataLock ignores a lock file outside a data directory, such as a wrapper's own.
+func findDataLock(tree []int) *DataLock {
+	for _, pid := range tree {
 		descriptors, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
 		for _, descriptor := range descriptors {
-			if target, _ := os.Readlink(descriptor); filepath.Base(target) == dataLockName {
-				info, _ := os.Stat(descriptor)
-				return info
+			target, _ := os.Readlink(descriptor)
+			if dir := filepath.Dir(target); filepath.Base(target) == dataLockName && hasIdentity(fmt.Sprintf("/proc/%d/root%s", pid, dir)) {
+				return statDataLock(descriptor, dir)
 			}
 		}
 	}

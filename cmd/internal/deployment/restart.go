@@ -92,23 +92,32 @@ func (in Installer) noteDeletedUnits(last receipt) (err error) {
 	return err
 }
 
-// restart restarts a server if it needs that. It waits for readiness in any case, so that a repeated loop does not pass a
-// machine whose restart has failed.
-func (in Installer) restart(ctx context.Context, s *server, pending bool, result *Result) error {
-	if pending && s.service == brokerService {
-		if err := in.awaitRestartCheck(ctx, s); err != nil {
-			return fmt.Errorf("%s was not restarted: %w; see %s", s.unitName(), err, manualRestart)
+// restartBroker is like restart, with the checks that protect a broker's records.
+func (in Installer) restartBroker(ctx context.Context, broker *server, pending bool, r *receipt, result *Result) error {
+	switch {
+	case pending:
+		if err := in.awaitRestartCheck(ctx, broker); err != nil {
+			return fmt.Errorf("%s was not restarted: %w; see %s", broker.unitName(), err, manualRestart)
 		}
-	}
-	if s.WrongSetting && s.service == brokerService {
-		if err := in.checkExitedBroker(s, &result.Warnings); err != nil {
+		if err := in.rememberData(ctx, r); err != nil {
+			return err
+		}
+	case broker.WrongSetting:
+		if err := in.checkExitedBroker(broker, &result.Warnings); err != nil {
 			return err
 		}
 	}
-	previous, err := in.System.Process(ctx, s.unitName())
-	if err != nil {
-		return err
+	err := in.restart(ctx, broker, pending, result)
+	if ctx.Err() != nil {
+		return cmp.Or(err, ctx.Err())
 	}
+	// A changed directory comes first, because it explains why a broker is not ready.
+	return cmp.Or(in.checkDataUnchanged(ctx, r, &result.Warnings), err)
+}
+
+// restart restarts a server if it needs that. It waits for readiness in any case, so that a repeated loop does not pass a
+// machine whose restart has failed.
+func (in Installer) restart(ctx context.Context, s *server, pending bool, result *Result) error {
 	if pending || s.WrongSetting {
 		in.Progress("restarting " + s.unitName())
 		if err := in.System.Restart(ctx, s.unitName()); err != nil {
@@ -116,14 +125,8 @@ func (in Installer) restart(ctx context.Context, s *server, pending bool, result
 		}
 		result.Restarted = append(result.Restarted, s.unitName())
 	}
-	unready := in.awaitReady(ctx, s, &result.Warnings)
-	// A changed directory comes first, even after an interruption, because the next run can't detect it.
-	return cmp.Or(in.checkDataUnchanged(context.WithoutCancel(ctx), s, previous, &result.Warnings), unready)
-}
-
-func (in Installer) awaitReady(ctx context.Context, s *server, warnings *Warnings) error {
 	if s.report.AdminAddress == "" {
-		warnings.add("%s has no admin port, so its readiness is unknown", s.unitName())
+		result.Warnings.add("%s has no admin port, so its readiness is unknown", s.unitName())
 		return nil
 	}
 	err := in.await(ctx, s, "to be ready", func(ctx context.Context) error { return in.checkReady(ctx, s) })

@@ -14,18 +14,18 @@ func TestProcessShowsItsDataDirectory(t *testing.T) {
 	locked, err := datadir.Lock(dir)
 	must(t, err)
 	defer locked.Close()
-	want, err := os.Stat(filepath.Join(dir, dataLockName))
-	must(t, err)
+	write(t, filepath.Join(dir, "identity.json"), "{}")
+	want := statDataLock(filepath.Join(dir, dataLockName), dir)
 	process, err := inspectProcess(os.Getpid())
 	must(t, err)
-	if !os.SameFile(process.DataLock, want) {
+	if !want.isSameFile(process.DataLock) {
 		t.Errorf("got the lock %v, want the one in %s", process.DataLock, dir)
 	}
 }
 
 func TestProcessIncludesTheServerBelowAWrapper(t *testing.T) {
 	dir := t.TempDir()
-	wrapper := exec.CommandContext(t.Context(), "sh", "-c", `cp /bin/sh server; (./server -c 'exec 3>LOCK; echo; read -r _'; true); true`)
+	wrapper := exec.CommandContext(t.Context(), "sh", "-c", `cp /bin/sh server; mkdir own; exec 3>own/LOCK; (./server -c 'exec 3>LOCK; echo; read -r _'; true); true`)
 	wrapper.Dir = dir
 	input, err := wrapper.StdinPipe()
 	must(t, err)
@@ -40,11 +40,11 @@ func TestProcessIncludesTheServerBelowAWrapper(t *testing.T) {
 	must(t, err)
 	must(t, os.Remove(filepath.Join(dir, "server")))
 
-	want, err := os.Stat(filepath.Join(dir, dataLockName))
-	must(t, err)
+	write(t, filepath.Join(dir, "identity.json"), "{}")
+	want := statDataLock(filepath.Join(dir, dataLockName), dir)
 	process, err := inspectProcess(wrapper.Process.Pid)
 	must(t, err)
-	if !os.SameFile(process.DataLock, want) || !process.BinaryReplaced {
+	if !want.isSameFile(process.DataLock) || !process.BinaryReplaced {
 		t.Errorf("got %+v, want the server's lock and a replaced binary", process)
 	}
 }

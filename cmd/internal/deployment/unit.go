@@ -26,8 +26,20 @@ type Unit struct {
 	Binds            []Bind
 	// Customized means that the unit gives the server something that a startup check lacks, so a failed check proves nothing.
 	Customized bool
-	// ArgsUnknown means that a wrapper or a variable hides the arguments, so Args has those of the packaged unit.
-	ArgsUnknown bool
+	// DataDirUnknown means that the unit hides its data directory. With a wrapper or a variable, Args is that of the packaged unit.
+	DataDirUnknown bool
+}
+
+// flagValue returns the last value of a flag in Args, or "".
+func (u Unit) flagValue(flag string) (value string) {
+	for i, arg := range u.Args {
+		if rest, found := strings.CutPrefix(arg, flag+"="); found {
+			value = rest
+		} else if arg == flag && i+1 < len(u.Args) {
+			value = u.Args[i+1]
+		}
+	}
+	return value
 }
 
 // Bind is an entry of BindPaths=. The server sees the machine's path Source at Target.
@@ -82,7 +94,7 @@ func parseUnit(s service, output string) Unit {
 	if program, args, _ := strings.Cut(command[1], " "); path.Base(program) == "shardstream" && !strings.Contains(args, "$") {
 		u.Args = strings.Fields(args)
 	} else {
-		u.Customized, u.ArgsUnknown = true, true
+		u.Customized, u.DataDirUnknown = true, true
 	}
 	for _, entry := range list("BindPaths") {
 		paths, optional := strings.CutPrefix(entry, "-")

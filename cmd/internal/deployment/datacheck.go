@@ -13,13 +13,10 @@ import (
 // These checks keep a loop of "cluster install --restart" from moving one broker after another to an empty directory.
 
 // checkRunningBroker detects a changed or reverted unit, with which a running broker would not get its data back.
-func (in Installer) checkRunningBroker(ctx context.Context, broker *server, last receipt, warnings *Warnings) error {
+func (in Installer) checkRunningBroker(ctx context.Context, broker *server, warnings *Warnings) error {
 	process, err := in.System.Process(ctx, broker.unitName())
 	if err != nil || process.DataLock == nil || broker.DataDirUnknown {
 		return err
-	}
-	if last.DataBeforeRestart != nil && in.checkUnitLeadsTo(last.DataBeforeRestart, broker) == nil {
-		return nil // the unit leads back to the broker's previous data
 	}
 	switch err := in.checkUnitLeadsTo(process.DataLock, broker); {
 	case err == nil:
@@ -74,13 +71,16 @@ func (in Installer) checkExitedBroker(broker *server, warnings *Warnings) error 
 		warnings.add("%s may restart without its data: %s", broker.unitName(), problem)
 		return nil
 	}
-	return fmt.Errorf("%s was not started: %s. If the unit's --data-dir and its mounts are correct, the fix is 'systemctl start %[1]s'",
+	return fmt.Errorf("%s was not started: %s. If the unit's --data-dir and its mounts are correct, run 'systemctl start %[1]s'",
 		broker.unitName(), problem)
 }
 
 // rememberData saves which data directory a broker has before its restart, unless an earlier restart is still unverified.
-func (in Installer) rememberData(ctx context.Context, r *receipt) error {
-	process, err := in.System.Process(ctx, brokerService.unitName())
+func (in Installer) rememberData(ctx context.Context, broker *server, r *receipt) error {
+	if !broker.Customized && !broker.DataDirUnknown {
+		return nil // checkRunningBroker has predicted the directory
+	}
+	process, err := in.System.Process(ctx, broker.unitName())
 	if err != nil {
 		return err
 	}
@@ -100,14 +100,26 @@ func (in Installer) checkDataUnchanged(ctx context.Context, r *receipt, warnings
 		return err
 	}
 	if !before.isSameFile(process.DataLock) {
-		change := fmt.Sprintf("%s has restarted with another data directory (%s, previously %s)", brokerService.unitName(), process.DataLock.Dir, before.Dir)
-		if !in.SkipStartupCheck {
-			return fmt.Errorf("%s: restart it with the previous directory, or accept the change with --skip-startup-check", change)
+		change := describeDataChange(before.Dir, process.DataLock.Dir)
+		if in.Restart && !in.SkipStartupCheck {
+			return fmt.Errorf("%s: correct the unit and run 'systemctl restart %s', or accept the change with --skip-startup-check",
+				change, brokerService.unitName())
 		}
 		warnings.add("%s", change)
+		if !in.SkipStartupCheck {
+			return nil
+		}
 	}
 	r.DataBeforeRestart = nil
 	return in.saveReceipt(*r)
+}
+
+func describeDataChange(before, after string) string {
+	detail := after + " instead of " + before
+	if before == after {
+		detail = after + " was replaced, or is on another mount"
+	}
+	return fmt.Sprintf("%s has restarted with another data directory (%s)", brokerService.unitName(), detail)
 }
 
 // nextDataDir returns the path of the machine at which the broker's next start looks for its data.

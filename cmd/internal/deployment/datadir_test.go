@@ -246,3 +246,30 @@ func TestRestartReportsThatAWrapperChangedTheDataDirectory(t *testing.T) {
 	m.SkipStartupCheck = false
 	expect(t, m.accept(b).Warnings)
 }
+
+func TestFailedRestartDoesNotOutliveARecoveryByHand(t *testing.T) {
+	admin := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer admin.Close()
+	m := newMachine(t)
+	b := generate(t, t.TempDir())
+	m.accept(b)
+	m.admin, m.Installer.Restart = admin.Listener.Addr().String(), true
+	wrap := func(u *Unit) { u.DataDirUnknown = true }
+	m.runBrokerIn(defaultDataDir)
+	m.editUnit, m.upgraded[brokerUnit], m.startErr = wrap, true, errExited(brokerUnit)
+	if _, err := m.Install(t.Context(), b); err == nil {
+		t.Fatal("the failed restart went unnoticed")
+	}
+	m.running[brokerUnit], m.startErr = true, nil
+
+	m.runBrokerIn("/mnt/moved")
+	m.editUnit = nil // leads to the old copy
+	m.refuse(b, "the running broker does not use "+defaultDataDir)
+
+	m.runBrokerIn(defaultDataDir)
+	m.editUnit, m.Installer.Restart = wrap, false
+	m.accept(b)
+	m.runBrokerIn("/mnt/moved")
+	m.Installer.Restart = true
+	expect(t, m.accept(b).Warnings)
+}

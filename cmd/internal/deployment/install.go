@@ -111,7 +111,7 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, _ err
 	if err := in.checkServers(ctx, servers, b, last, changes, &result.Warnings); err != nil {
 		return result, err
 	}
-	if err := in.checkRunningBroker(ctx, broker, last, &result.Warnings); err != nil {
+	if err := in.checkRunningBroker(ctx, broker, &result.Warnings); err != nil {
 		return result, err
 	}
 	if err := in.checkKeyringPath(b, changes, &result.Warnings); err != nil {
@@ -141,6 +141,11 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, _ err
 	for _, s := range servers {
 		if err := in.activate(ctx, s, b, &next, &result); err != nil {
 			return result, fmt.Errorf("the files are installed, but %w. Fix the cause, and run this command again", err)
+		}
+	}
+	if !in.Restart { // an operator may have finished a failed restart by hand
+		if err := in.checkDataUnchanged(ctx, &next, &result.Warnings); err != nil {
+			return result, err
 		}
 	}
 	in.warnOfUnmanagedFiles(next, &result.Warnings)

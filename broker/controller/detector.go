@@ -373,11 +373,12 @@ func (d *detector) heard(node string, incarnation uint64, now time.Time) bool {
 	return w != nil && w.incarnation == incarnation && w.beats > 0 && w.deathReason == "" && d.silence(w, now) <= w.limit()
 }
 
-// restoring returns the brokers that are rebuilding their deduplication tables, in no order.
+// restoring returns the brokers that may be rebuilding their deduplication tables, in no order. That includes a running
+// broker whose first beat has not arrived, as after a Raft election.
 func (d *detector) restoring() []string {
 	var nodes []string
 	for node, w := range d.nodes {
-		if w.health.Restoring {
+		if w.health.Restoring || w.alive() && w.beats == 0 {
 			nodes = append(nodes, node)
 		}
 	}

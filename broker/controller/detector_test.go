@@ -113,6 +113,20 @@ func (w *detectorWorld) until(node string, limit time.Duration) time.Duration {
 	return w.now.Sub(from)
 }
 
+// Otherwise the restart check would pass just after a Raft election.
+func TestBrokerCountsAsRestoringUntilItsFirstBeat(t *testing.T) {
+	w := newDetectorWorld(t, 3, "")
+	w.set("c", stateFenced, 1)
+	w.beat("a", 0)
+	if got := w.d.restoring(); !slices.Equal(got, []string{"b"}) {
+		t.Errorf("before its first beat: got %v, want b", got)
+	}
+	w.beat("b", 0)
+	if got := w.d.restoring(); len(got) != 0 {
+		t.Errorf("after its first beat: got %v, want none", got)
+	}
+}
+
 func TestSilentNodeIsFencedAfterItsLimit(t *testing.T) {
 	for _, c := range []struct {
 		lag, least, most time.Duration

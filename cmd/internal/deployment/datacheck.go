@@ -67,22 +67,30 @@ func (in Installer) checkExitedBroker(broker *server, warnings *Warnings) error 
 	default:
 		return nil
 	}
+	return in.refuseStart(broker, problem, warnings)
+}
+
+// refuseStart returns an error for a broker that may not find its data. With SkipStartupCheck, it only warns.
+func (in Installer) refuseStart(broker *server, problem string, warnings *Warnings) error {
 	if in.SkipStartupCheck {
 		warnings.add("%s may restart without its data: %s", broker.unitName(), problem)
 		return nil
 	}
-	return fmt.Errorf("%s was not started: %s. If the unit's --data-dir and its mounts are correct, run 'systemctl start %[1]s'",
+	return fmt.Errorf("%s was not restarted: %s. If the unit's --data-dir and its mounts are correct, add --skip-startup-check",
 		broker.unitName(), problem)
 }
 
 // rememberData saves which data directory a broker has before its restart, unless an earlier restart is still unverified.
-func (in Installer) rememberData(ctx context.Context, broker *server, r *receipt) error {
+func (in Installer) rememberData(ctx context.Context, broker *server, r *receipt, warnings *Warnings) error {
 	if !broker.Customized && !broker.DataDirUnknown {
 		return nil // checkRunningBroker has predicted the directory
 	}
 	process, err := in.System.Process(ctx, broker.unitName())
 	if err != nil {
 		return err
+	}
+	if process.DataLock == nil && broker.DataDirUnknown && r.DataBeforeRestart == nil {
+		return in.refuseStart(broker, "this command can't see which data directory it uses", warnings)
 	}
 	r.DataBeforeRestart = cmp.Or(r.DataBeforeRestart, process.DataLock)
 	return in.saveReceipt(*r)
@@ -102,7 +110,8 @@ func (in Installer) checkDataUnchanged(ctx context.Context, r *receipt, warnings
 	if !before.isSameFile(process.DataLock) {
 		change := describeDataChange(before.Dir, process.DataLock.Dir)
 		if in.Restart && !in.SkipStartupCheck {
-			return fmt.Errorf("%s: correct the unit and run 'systemctl restart %s', or accept the change with --skip-startup-check",
+			return fmt.Errorf("%s: correct the unit and run 'systemctl daemon-reload && systemctl restart %s', "+
+				"or accept the change with --skip-startup-check",
 				change, brokerService.unitName())
 		}
 		warnings.add("%s", change)

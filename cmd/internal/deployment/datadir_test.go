@@ -273,3 +273,48 @@ func TestFailedRestartDoesNotOutliveARecoveryByHand(t *testing.T) {
 	m.Installer.Restart = true
 	expect(t, m.accept(b).Warnings)
 }
+
+func TestRestartRefusesABrokerThatItCannotSee(t *testing.T) {
+	const want = "can't see which data directory"
+	admin := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer admin.Close()
+	m := newMachine(t)
+	b := generate(t, t.TempDir())
+	m.accept(b)
+	m.admin, m.Installer.Restart = admin.Listener.Addr().String(), true
+	m.editUnit = func(u *Unit) { u.DataDirUnknown = true }
+	m.upgraded[brokerUnit] = true
+	if result, err := m.Install(t.Context(), b); err == nil || !strings.Contains(err.Error(), want) || len(result.Restarted) > 0 {
+		t.Errorf("got %v and the restarts %v, want %q and none", err, result.Restarted, want)
+	}
+
+	m.upgraded[brokerUnit], m.SkipStartupCheck = true, true
+	result := m.accept(b)
+	expect(t, result.Restarted, brokerUnit)
+	if !strings.Contains(strings.Join(result.Warnings, "\n"), want) {
+		t.Errorf("the warnings are %q", result.Warnings)
+	}
+}
+
+func TestRestartAfterAnInstallationThatWasFinishedByHand(t *testing.T) {
+	for want, prepare := range map[string]func(*fakeMachine){
+		"has no broker's data": func(m *fakeMachine) { m.running[brokerUnit], m.failed = false, brokerUnit },
+		"was not restarted":    func(m *fakeMachine) { m.upgraded[brokerUnit] = true },
+	} {
+		m := newMachine(t)
+		b := generate(t, t.TempDir())
+		m.startErr = errExited(brokerUnit)
+		if _, err := m.Install(t.Context(), b); err == nil {
+			t.Fatal("the failed start went unnoticed")
+		}
+		m.startErr = nil
+		for _, s := range services {
+			must(t, m.Start(t.Context(), s.unitName()))
+		}
+		prepare(m)
+		m.Installer.Restart = true
+		if _, err := m.Install(t.Context(), b); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}

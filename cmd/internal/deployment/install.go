@@ -92,7 +92,10 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, _ err
 	if err != nil {
 		return result, err
 	}
-	broker := servers[0]
+	broker, gateway := servers[0], servers[1]
+	if in.Restart && broker.WrongSetting && gateway.Running {
+		last.Started = true // an operator has finished the first installation by hand, so the broker may have data
+	}
 	hasRun := last.Started || broker.Running
 	if last.Deployment != b.Deployment || last.Host != b.Host {
 		if err := in.checkMachine(ctx, b, last, running); err != nil {
@@ -156,6 +159,9 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, _ err
 	for _, s := range servers {
 		if in.Restart && !s.Disabled && slices.Contains(result.Stopped, s.unitName()) {
 			return result, fmt.Errorf("the files are installed, but %s is stopped: start or disable it, or omit --restart", s.unitName())
+		}
+		if in.Restart && slices.Contains(result.NeedsRestart, s.unitName()) {
+			return result, fmt.Errorf("the files are installed, but %s was not restarted: run this command again", s.unitName())
 		}
 	}
 	return result, nil

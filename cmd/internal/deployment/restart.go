@@ -99,7 +99,7 @@ func (in Installer) restartBroker(ctx context.Context, broker *server, pending b
 		if err := in.awaitRestartCheck(ctx, broker); err != nil {
 			return fmt.Errorf("%s was not restarted: %w; see %s", broker.unitName(), err, manualRestart)
 		}
-		if err := in.rememberData(ctx, broker, r); err != nil {
+		if err := in.rememberData(ctx, broker, r, &result.Warnings); err != nil {
 			return err
 		}
 	case broker.WrongSetting:

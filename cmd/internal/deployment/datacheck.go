@@ -89,7 +89,7 @@ func (in Installer) rememberData(ctx context.Context, broker *server, r *receipt
 	if err != nil {
 		return err
 	}
-	if process.DataLock == nil && broker.DataDirUnknown && r.DataBeforeRestart == nil {
+	if process.DataLock == nil && broker.DataDirUnknown {
 		return in.refuseStart(broker, "this command can't see which data directory it uses", warnings)
 	}
 	r.DataBeforeRestart = cmp.Or(r.DataBeforeRestart, process.DataLock)
@@ -97,18 +97,18 @@ func (in Installer) rememberData(ctx context.Context, broker *server, r *receipt
 }
 
 // checkDataUnchanged verifies the broker's last restart, in this run or an earlier one. It covers the units whose data directory
-// can't be predicted, such as those with a wrapper.
-func (in Installer) checkDataUnchanged(ctx context.Context, r *receipt, warnings *Warnings) error {
+// can't be predicted, such as those with a wrapper. A broker that is not ready may not have opened its directory yet.
+func (in Installer) checkDataUnchanged(ctx context.Context, r *receipt, isReady bool, warnings *Warnings) error {
 	before := r.DataBeforeRestart
 	if before == nil {
 		return nil
 	}
 	process, err := in.System.Process(ctx, brokerService.unitName())
-	if err != nil || process.DataLock == nil {
+	if err != nil || process.DataLock == nil && !isReady {
 		return err
 	}
 	if !before.isSameFile(process.DataLock) {
-		change := describeDataChange(before.Dir, process.DataLock.Dir)
+		change := describeDataChange(before, process.DataLock)
 		if in.Restart && !in.SkipStartupCheck {
 			return fmt.Errorf("%s: correct the unit and run 'systemctl daemon-reload && systemctl restart %s', "+
 				"or accept the change with --skip-startup-check",
@@ -123,10 +123,13 @@ func (in Installer) checkDataUnchanged(ctx context.Context, r *receipt, warnings
 	return in.saveReceipt(*r)
 }
 
-func describeDataChange(before, after string) string {
-	detail := after + " instead of " + before
-	if before == after {
-		detail = after + " was replaced, or is on another mount"
+func describeDataChange(before, after *DataLock) string {
+	if after == nil {
+		return fmt.Sprintf("%s has restarted, but this command can't see whether it still uses %s", brokerService.unitName(), before.Dir)
+	}
+	detail := after.Dir + " instead of " + before.Dir
+	if before.Dir == after.Dir {
+		detail = after.Dir + " was replaced, or is on another mount"
 	}
 	return fmt.Sprintf("%s has restarted with another data directory (%s)", brokerService.unitName(), detail)
 }

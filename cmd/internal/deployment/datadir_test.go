@@ -318,3 +318,25 @@ func TestRestartAfterAnInstallationThatWasFinishedByHand(t *testing.T) {
 		}
 	}
 }
+
+func TestRestartReportsThatAWrapperHasDetachedTheBroker(t *testing.T) {
+	admin := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer admin.Close()
+	m := newMachine(t)
+	b := generate(t, t.TempDir())
+	m.accept(b)
+	m.admin, m.Installer.Restart = admin.Listener.Addr().String(), true
+	m.editUnit = func(u *Unit) { u.DataDirUnknown = true }
+	m.runBrokerIn(defaultDataDir)
+	m.detaches = true
+	for _, want := range []string{"has restarted, but this command can't see", "was not restarted"} {
+		m.upgraded[brokerUnit] = true
+		if _, err := m.Install(t.Context(), b); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+	m.SkipStartupCheck = true
+	m.accept(b)
+	m.SkipStartupCheck = false
+	expect(t, m.accept(b).Warnings)
+}

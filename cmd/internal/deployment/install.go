@@ -147,7 +147,7 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, _ err
 		}
 	}
 	if !in.Restart { // an operator may have finished a failed restart by hand
-		if err := in.checkDataUnchanged(ctx, &next, &result.Warnings); err != nil {
+		if err := in.checkDataUnchanged(ctx, &next, false, &result.Warnings); err != nil {
 			return result, err
 		}
 	}

@@ -33,6 +33,7 @@ type fakeMachine struct {
 	dataLock *DataLock
 	editUnit func(*Unit)
 	nextDir  string // if set, the broker's data directory after a restart
+	detaches bool   // a restart leaves the broker outside its unit's process tree
 }
 
 func newMachine(t *testing.T) *fakeMachine {
@@ -96,6 +97,9 @@ func (m *fakeMachine) Start(_ context.Context, unit string) error {
 func (m *fakeMachine) Restart(ctx context.Context, unit string) error {
 	if m.nextDir != "" {
 		m.runBrokerIn(m.nextDir)
+	}
+	if m.detaches {
+		m.dataLock = nil
 	}
 	return m.Start(ctx, unit)
 }

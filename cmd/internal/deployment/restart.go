@@ -111,8 +111,9 @@ func (in Installer) restartBroker(ctx context.Context, broker *server, pending b
 	if ctx.Err() != nil {
 		return cmp.Or(err, ctx.Err())
 	}
+	isReady := err == nil && broker.report.AdminAddress != ""
 	// A changed directory comes first, because it explains why a broker is not ready.
-	return cmp.Or(in.checkDataUnchanged(ctx, r, &result.Warnings), err)
+	return cmp.Or(in.checkDataUnchanged(ctx, r, isReady, &result.Warnings), err)
 }
 
 // restart restarts a server if it needs that. It waits for readiness in any case, so that a repeated loop does not pass a

@@ -105,9 +105,15 @@ func TestSmallTailsShareOneWriteAndSync(t *testing.T) {
 		}
 		waitIdle(t, h.Log)
 		waitForStandbys(t, h.Log)
-		before := h.fs.Writes() + h.fs.Syncs()
+		var calls atomic.Int64
+		h.fs.FailIf(func(op, name string) error {
+			if (op == "write" || op == "sync") && path.Base(name) != endName { // a timer writes that file
+				calls.Add(1)
+			}
+			return nil
+		})
 		must(t, checkpointNow(h.Log))
-		cost[n] = h.fs.Writes() + h.fs.Syncs() - before
+		cost[n] = calls.Load()
 		stored := h.Stats().AppendBytes
 		if files, bytes := h.files("/shards/"); files != 2 || bytes < stored || bytes > stored+pageSize { // one file is MountMarkerName
 			t.Errorf("%d replicas: %d bytes are in %d files of %d bytes", n, stored, files, bytes)

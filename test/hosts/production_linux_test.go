@@ -55,6 +55,7 @@ func TestProduction(t *testing.T) {
 		s.applyChange(t, 0)
 	})
 	s.step(t, "wrong setting", s.tryWrongChange)
+	s.step(t, "failed restart", s.tryFailedRestart)
 	s.step(t, "replacement", func(t *testing.T) { s.replaceThirdMachine(t, spare) })
 	s.step(t, "renewal", func(t *testing.T) { s.renew(t, workstation) })
 
@@ -219,6 +220,19 @@ func (s *site) tryWrongChange(t *testing.T) {
 	}
 	s.write(t, "cluster/settings.yaml", settings)
 	s.applyChange(t, 0)
+}
+
+// tryFailedRestart checks that the loop stops at a broker that exits, and starts it after the correction.
+func (s *site) tryFailedRestart(t *testing.T) {
+	const dropIn = "/etc/systemd/system/" + broker + ".service.d/wrong.conf"
+	// With ExecStartPre, the failed startup check is only a warning.
+	s.machines[0].run(t, `printf '%s\n' '[Service]' ExecStartPre=/bin/true Environment=SHARDSTREAM_LEADERS=wrong >$1`, dropIn)
+	out, err := s.operator.try("set +e\n" + listing(t, clusterPage, "for host in"))
+	if err == nil || strings.Count(out, "has exited") != 1 {
+		t.Fatalf("want exactly one failed restart, got %v:\n%s", err, out)
+	}
+	s.machines[0].run(t, "rm $1", dropIn)
+	s.applyChange(t, 1)
 }
 
 func (s *site) replaceThirdMachine(t *testing.T, spare *machine) {

@@ -41,12 +41,14 @@ EnvironmentFiles=/etc/two (ignore_errors=no)
 SupplementaryGroups=ssl-cert
 ActiveState=failed
 ExecMainStatus=78
+InvocationID=0f3a
 `
 	u := parseUnit(gatewayService, shown)
 	expect(t, u.Args, "gateway", "--pprof")
 	expect(t, u.Environment, "A=b", `C=d "e"`)
 	expect(t, u.EnvironmentFiles, "/etc/one", "/etc/two")
 	expect(t, u.Groups, "ssl-cert")
+	expect(t, []string{u.InvocationID}, "0f3a")
 	if u.Running || !u.WrongSetting || u.Customized || !parseUnit(gatewayService, shown+"BindPaths=/a:/b").Customized {
 		t.Errorf("%+v", u)
 	}

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// These checks keep a loop of "cluster install --restart" from moving one broker after another to an empty directory.
+// These checks keep a loop of "cluster install --restart" from moving one broker after another to an empty directory or an old copy.
 
 // checkRunningBroker detects a changed or reverted unit, with which a running broker would not get its data back.
 func (in Installer) checkRunningBroker(ctx context.Context, broker *server, warnings *Warnings) error {
@@ -31,7 +31,7 @@ func (in Installer) checkRunningBroker(ctx context.Context, broker *server, warn
 // checkUnitLeadsTo returns an error unless the broker's unit names the directory of a lock file, and lets the broker write there.
 func (in Installer) checkUnitLeadsTo(lock *DataLock, broker *server) error {
 	dir := in.nextDataDir(broker)
-	if !lock.isSameFile(statDataLock(filepath.Join(in.Root, dir, dataLockName), dir)) {
+	if !in.isLockOf(lock, dir) {
 		return fmt.Errorf("the running broker does not use %s: check the unit's --data-dir", dir)
 	}
 	if broker.Writable == nil {
@@ -56,14 +56,46 @@ func (in Installer) checkUnitLeadsTo(lock *DataLock, broker *server) error {
 	return nil
 }
 
-// checkExitedBroker returns an error unless a broker without a process would find data at its next start.
-func (in Installer) checkExitedBroker(broker *server, warnings *Warnings) error {
+func (in Installer) isLockOf(lock *DataLock, dir string) bool {
+	return lock.isSameFile(statDataLock(filepath.Join(in.Root, dir, dataLockName), dir))
+}
+
+// failedRestart records which data a broker had before a restart that failed.
+type failedRestart struct {
+	InvocationID string    `json:"invocationId"`
+	Data         *DataLock `json:"data"`
+}
+
+// dataOf returns nil if the broker was started again since, because it may have run with any directory then.
+func (f failedRestart) dataOf(broker *server) *DataLock {
+	if f.InvocationID == "" || f.InvocationID != broker.InvocationID {
+		return nil
+	}
+	return f.Data
+}
+
+// recordFailedRestart lets the next installation start the broker, after the operator has corrected a setting.
+func (in Installer) recordFailedRestart(ctx context.Context, data *DataLock, r *receipt) error {
+	unit, err := in.System.Unit(ctx, brokerService)
+	if err != nil {
+		return err
+	}
+	r.FailedRestart = failedRestart{InvocationID: unit.InvocationID, Data: data}
+	return in.saveReceipt(*r)
+}
+
+// checkExitedBroker returns an error unless the next start of a broker without a process would find the data that it last had.
+func (in Installer) checkExitedBroker(broker *server, data *DataLock, warnings *Warnings) error {
 	var problem string
 	switch dir := in.nextDataDir(broker); {
 	case broker.DataDirUnknown:
 		problem = "its unit hides its data directory from this check"
 	case !hasIdentity(filepath.Join(in.Root, dir)):
 		problem = dir + " has no broker's data"
+	case data == nil:
+		problem = "this command did not see it exit, so " + dir + " may be an old copy of its data"
+	case !in.isLockOf(data, dir):
+		problem = dir + " is not the data directory that it had before it exited"
 	default:
 		return nil
 	}
@@ -81,18 +113,14 @@ func (in Installer) refuseStart(broker *server, problem string, warnings *Warnin
 }
 
 // rememberData saves which data directory a broker has before its restart, unless an earlier restart is still unverified.
-func (in Installer) rememberData(ctx context.Context, broker *server, r *receipt, warnings *Warnings) error {
+func (in Installer) rememberData(broker *server, data *DataLock, r *receipt, warnings *Warnings) error {
 	if !broker.Customized && !broker.DataDirUnknown {
 		return nil // checkRunningBroker has predicted the directory
 	}
-	process, err := in.System.Process(ctx, broker.unitName())
-	if err != nil {
-		return err
-	}
-	if process.DataLock == nil && broker.DataDirUnknown {
+	if data == nil && broker.DataDirUnknown {
 		return in.refuseStart(broker, "this command can't see which data directory it uses", warnings)
 	}
-	r.DataBeforeRestart = cmp.Or(r.DataBeforeRestart, process.DataLock)
+	r.DataBeforeRestart = cmp.Or(r.DataBeforeRestart, data)
 	return in.saveReceipt(*r)
 }
 
@@ -125,7 +153,7 @@ func (in Installer) checkDataUnchanged(ctx context.Context, r *receipt, isReady 
 
 func describeDataChange(before, after *DataLock) string {
 	if after == nil {
-		return fmt.Sprintf("%s has restarted, but this command can't see whether it still uses %s", brokerService.unitName(), before.Dir)
+		return fmt.Sprintf("this command can't see whether %s still uses %s since its restart", brokerService.unitName(), before.Dir)
 	}
 	detail := after.Dir + " instead of " + before.Dir
 	if before.Dir == after.Dir {

@@ -1,6 +1,7 @@
 package deployment
 
 import (
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -186,44 +187,92 @@ func TestRestartNeedsWritableData(t *testing.T) {
 	}
 }
 
-func TestExitedBrokerStartsOnlyWithItsData(t *testing.T) {
-	m := newMachine(t)
-	b := generate(t, t.TempDir())
-	m.accept(b)
-	m.Installer.Restart, m.failed = true, brokerUnit
-	expectNoStart := func(want string) {
-		t.Helper()
-		m.running[brokerUnit] = false
-		if _, err := m.Install(t.Context(), b); err == nil || !strings.Contains(err.Error(), want) || m.running[brokerUnit] {
-			t.Errorf("got %v, want %q and a stopped broker", err, want)
-		}
-	}
-	expectNoStart(defaultDataDir + " has no broker's data")
-
-	m.addData("broker", "10.0.0.1")
-	expect(t, m.accept(b).Restarted, brokerUnit)
-	m.editUnit = func(u *Unit) { u.Binds = []Bind{{Source: "/mnt/empty", Target: defaultDataDir}} }
-	expectNoStart("/mnt/empty has no broker's data")
-	m.editUnit = func(u *Unit) { u.DataDirUnknown = true }
-	expectNoStart("hides its data directory")
-	m.noReport = true
-	m.editUnit = func(u *Unit) { u.Args = []string{"broker", "--data-dir=/mnt/own"} }
-	expectNoStart("/mnt/own has no broker's data")
-	m.editUnit = func(u *Unit) { u.Args = []string{"broker"} }
-	expectNoStart("hides its data directory")
-
-	m.SkipStartupCheck = true
-	expect(t, m.accept(b).Restarted, brokerUnit)
-}
-
-func TestRestartReportsThatAWrapperChangedTheDataDirectory(t *testing.T) {
-	const want = "restarted with another data directory"
+// newRestartingMachine returns a machine that has a bundle, whose next installations restart its servers.
+func newRestartingMachine(t *testing.T) (*fakeMachine, Bundle) {
 	admin := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-	defer admin.Close()
+	t.Cleanup(admin.Close)
 	m := newMachine(t)
 	b := generate(t, t.TempDir())
 	m.accept(b)
 	m.admin, m.Installer.Restart = admin.Listener.Addr().String(), true
+	return m, b
+}
+
+// failRestart makes an installation in which the broker exits for a wrong setting, and then corrects that setting.
+func (m *fakeMachine) failRestart(b Bundle) {
+	m.t.Helper()
+	m.upgraded[brokerUnit], m.startErr = true, errExited(brokerUnit)
+	if _, err := m.Install(m.t.Context(), b); !errors.Is(err, m.startErr) {
+		m.t.Fatalf("got %v, want %v", err, m.startErr)
+	}
+	m.failed, m.startErr = brokerUnit, nil
+}
+
+// expectNoStart checks that an installation fails, and leaves the broker stopped.
+func (m *fakeMachine) expectNoStart(b Bundle, want string) {
+	m.t.Helper()
+	m.running[brokerUnit] = false
+	if _, err := m.Install(m.t.Context(), b); err == nil || !strings.Contains(err.Error(), want) || m.running[brokerUnit] {
+		m.t.Errorf("got %v, want %q and a stopped broker", err, want)
+	}
+}
+
+func TestExitedBrokerStartsOnlyWithItsData(t *testing.T) {
+	m, b := newRestartingMachine(t)
+	m.runBrokerIn(defaultDataDir)
+	m.failRestart(b)
+	m.expectNoStart(b, defaultDataDir+" has no broker's data")
+
+	m.addData("broker", "10.0.0.1")
+	m.editUnit = func(u *Unit) { u.Binds = []Bind{{Source: "/mnt/empty", Target: defaultDataDir}} }
+	m.expectNoStart(b, "/mnt/empty has no broker's data")
+	m.editUnit = func(u *Unit) { u.DataDirUnknown = true }
+	m.expectNoStart(b, "hides its data directory")
+	m.noReport = true
+	m.editUnit = func(u *Unit) { u.Args = []string{"broker", "--data-dir=/mnt/own"} }
+	m.expectNoStart(b, "/mnt/own has no broker's data")
+	m.editUnit = func(u *Unit) { u.Args = []string{"broker"} }
+	m.expectNoStart(b, "hides its data directory")
+
+	m.noReport, m.editUnit = false, nil
+	m.failRestart(b) // a second wrong setting
+	expect(t, m.accept(b).Restarted, brokerUnit)
+}
+
+func TestExitedBrokerDoesNotStartOnAnOldCopy(t *testing.T) {
+	m, b := newRestartingMachine(t)
+	m.addData("broker", "10.0.0.1")
+	m.addData("old", "10.0.0.1")
+	m.runBrokerIn(stateDir + "/old")
+	m.runBrokerIn(defaultDataDir)
+	m.failRestart(b)
+	m.editUnit = func(u *Unit) { u.Binds = []Bind{{Source: stateDir + "/old", Target: defaultDataDir}} }
+	m.expectNoStart(b, stateDir+"/old is not the data directory that it had")
+
+	// A start by hand may have used any directory.
+	m.editUnit = nil
+	must(t, m.Start(t.Context(), brokerUnit))
+	m.expectNoStart(b, defaultDataDir+" may be an old copy")
+
+	m.SkipStartupCheck = true
+	result := m.accept(b)
+	expect(t, result.Restarted, brokerUnit)
+	if !strings.Contains(strings.Join(result.Warnings, "\n"), "may be an old copy") {
+		t.Errorf("the warnings are %q", result.Warnings)
+	}
+}
+
+func TestBrokerThatExitedOutsideAnInstallationStaysStopped(t *testing.T) {
+	m, b := newRestartingMachine(t)
+	m.addData("broker", "10.0.0.1")
+	m.runBrokerIn(defaultDataDir)
+	m.failed = brokerUnit
+	m.expectNoStart(b, defaultDataDir+" may be an old copy")
+}
+
+func TestRestartReportsThatAWrapperChangedTheDataDirectory(t *testing.T) {
+	const want = "restarted with another data directory"
+	m, b := newRestartingMachine(t)
 	m.editUnit = func(u *Unit) { u.DataDirUnknown = true }
 	m.runBrokerIn("/mnt/data")
 
@@ -248,12 +297,7 @@ func TestRestartReportsThatAWrapperChangedTheDataDirectory(t *testing.T) {
 }
 
 func TestFailedRestartDoesNotOutliveARecoveryByHand(t *testing.T) {
-	admin := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-	defer admin.Close()
-	m := newMachine(t)
-	b := generate(t, t.TempDir())
-	m.accept(b)
-	m.admin, m.Installer.Restart = admin.Listener.Addr().String(), true
+	m, b := newRestartingMachine(t)
 	wrap := func(u *Unit) { u.DataDirUnknown = true }
 	m.runBrokerIn(defaultDataDir)
 	m.editUnit, m.upgraded[brokerUnit], m.startErr = wrap, true, errExited(brokerUnit)
@@ -276,12 +320,7 @@ func TestFailedRestartDoesNotOutliveARecoveryByHand(t *testing.T) {
 
 func TestRestartRefusesABrokerThatItCannotSee(t *testing.T) {
 	const want = "can't see which data directory"
-	admin := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-	defer admin.Close()
-	m := newMachine(t)
-	b := generate(t, t.TempDir())
-	m.accept(b)
-	m.admin, m.Installer.Restart = admin.Listener.Addr().String(), true
+	m, b := newRestartingMachine(t)
 	m.editUnit = func(u *Unit) { u.DataDirUnknown = true }
 	m.upgraded[brokerUnit] = true
 	if result, err := m.Install(t.Context(), b); err == nil || !strings.Contains(err.Error(), want) || len(result.Restarted) > 0 {
@@ -320,16 +359,11 @@ func TestRestartAfterAnInstallationThatWasFinishedByHand(t *testing.T) {
 }
 
 func TestRestartReportsThatAWrapperHasDetachedTheBroker(t *testing.T) {
-	admin := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-	defer admin.Close()
-	m := newMachine(t)
-	b := generate(t, t.TempDir())
-	m.accept(b)
-	m.admin, m.Installer.Restart = admin.Listener.Addr().String(), true
+	m, b := newRestartingMachine(t)
 	m.editUnit = func(u *Unit) { u.DataDirUnknown = true }
 	m.runBrokerIn(defaultDataDir)
 	m.detaches = true
-	for _, want := range []string{"has restarted, but this command can't see", "was not restarted"} {
+	for _, want := range []string{"since its restart", "was not restarted"} {
 		m.upgraded[brokerUnit] = true
 		if _, err := m.Install(t.Context(), b); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)

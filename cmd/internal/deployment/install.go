@@ -75,6 +75,8 @@ type receipt struct {
 	LocalUnits []string `json:"localUnits,omitempty"`
 	// DataBeforeRestart is set from just before a restart of the broker, until the broker is seen with the same data.
 	DataBeforeRestart *DataLock `json:"dataBeforeRestart,omitempty"`
+	// FailedRestart needs no removal, because it expires at the broker's next start.
+	FailedRestart failedRestart `json:"failedRestart,omitzero"`
 	// Started means that the services have run. Whoever has stopped one since had a reason, such as a repair.
 	Started bool `json:"started"`
 }
@@ -238,7 +240,7 @@ func warnOfAccountChange(config change, warnings *Warnings) {
 func (in Installer) writeFiles(b Bundle, last receipt, changes []change, result *Result) (receipt, error) {
 	next := receipt{
 		Manifest: b.Manifest, Files: last.Files, Pending: make(map[string]string), LocalUnits: in.localUnits(),
-		DataBeforeRestart: last.DataBeforeRestart, Started: last.Started,
+		DataBeforeRestart: last.DataBeforeRestart, FailedRestart: last.FailedRestart, Started: last.Started,
 	}
 	for name, content := range b.Files {
 		next.Pending[name] = digest(content)

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -34,10 +35,11 @@ type fakeMachine struct {
 	editUnit func(*Unit)
 	nextDir  string // if set, the broker's data directory after a restart
 	detaches bool   // a restart leaves the broker outside its unit's process tree
+	starts   map[string]int
 }
 
 func newMachine(t *testing.T) *fakeMachine {
-	m := &fakeMachine{t: t, running: make(map[string]bool), upgraded: make(map[string]bool)}
+	m := &fakeMachine{t: t, running: make(map[string]bool), upgraded: make(map[string]bool), starts: make(map[string]int)}
 	m.Installer = Installer{System: m, Root: t.TempDir(), Timeout: time.Minute, Progress: func(string) {}}
 	must(t, os.MkdirAll(filepath.Join(m.Root, "etc/systemd/system"), 0o755))
 	for name, text := range packaged {
@@ -61,6 +63,7 @@ func (m *fakeMachine) Unit(_ context.Context, s service) (Unit, error) {
 	u := s.packagedUnit()
 	u.Writable = []string{stateDir}
 	u.Running, u.WrongSetting = m.running[s.unitName()], m.failed == s.unitName()
+	u.InvocationID = strconv.Itoa(m.starts[s.unitName()])
 	if m.editUnit != nil {
 		m.editUnit(&u)
 	}
@@ -86,6 +89,7 @@ func (m *fakeMachine) Check(context.Context, preview, *server) (cli.StartupRepor
 
 func (m *fakeMachine) Start(_ context.Context, unit string) error {
 	m.running[unit], m.upgraded[unit] = m.startErr == nil, false
+	m.starts[unit]++
 	for path := range m.files() {
 		if name, ok := strings.CutPrefix(path, filepath.Join(m.Root, "etc")); ok && strings.Contains(name, strings.TrimPrefix(unit, "shardstream-")) {
 			must(m.t, os.Chtimes(path, startTime, startTime))

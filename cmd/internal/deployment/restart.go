@@ -94,22 +94,32 @@ func (in Installer) noteDeletedUnits(last receipt) (err error) {
 
 // restartBroker is like restart, with the checks that protect a broker's records.
 func (in Installer) restartBroker(ctx context.Context, broker *server, pending bool, r *receipt, result *Result) error {
+	var data *DataLock // what the broker last ran with, if that is known
 	switch {
 	case pending:
 		if err := in.awaitRestartCheck(ctx, broker); err != nil {
 			return fmt.Errorf("%s was not restarted: %w; see %s", broker.unitName(), err, manualRestart)
 		}
-		if err := in.rememberData(ctx, broker, r, &result.Warnings); err != nil {
+		process, err := in.System.Process(ctx, broker.unitName())
+		if err != nil {
+			return err
+		}
+		data = process.DataLock
+		if err := in.rememberData(broker, data, r, &result.Warnings); err != nil {
 			return err
 		}
 	case broker.WrongSetting:
-		if err := in.checkExitedBroker(broker, &result.Warnings); err != nil {
+		data = r.FailedRestart.dataOf(broker)
+		if err := in.checkExitedBroker(broker, data, &result.Warnings); err != nil {
 			return err
 		}
 	}
 	err := in.restart(ctx, broker, pending, result)
 	if ctx.Err() != nil {
 		return cmp.Or(err, ctx.Err())
+	}
+	if err != nil && data != nil {
+		err = errors.Join(err, in.recordFailedRestart(ctx, data, r))
 	}
 	isReady := err == nil && broker.report.AdminAddress != ""
 	// A changed directory comes first, because it explains why a broker is not ready.

@@ -14,6 +14,8 @@ type Unit struct {
 	Running      bool // or about to restart
 	Disabled     bool
 	WrongSetting bool // the server has exited for a wrong setting, so systemd does not restart it
+	// InvocationID identifies the unit's latest start. It stays the same after a failure.
+	InvocationID string
 
 	Args             []string // without the program
 	User             string
@@ -82,6 +84,7 @@ func parseUnit(s service, output string) Unit {
 	u.Running = state != "inactive" && state != "failed"
 	u.Disabled = properties["UnitFileState"] == "disabled" || properties["LoadState"] == "masked"
 	u.WrongSetting = state == "failed" && properties["ExecMainStatus"] == "78"
+	u.InvocationID = properties["InvocationID"]
 	command := execArguments().FindStringSubmatch(properties["ExecStart"])
 	if command == nil { // as for a masked unit
 		return u

@@ -60,42 +60,47 @@ func (in Installer) isLockOf(lock *DataLock, dir string) bool {
 	return lock.isSameFile(statDataLock(filepath.Join(in.Root, dir, dataLockName), dir))
 }
 
-// failedRestart records which data a broker had before a restart that failed.
-type failedRestart struct {
+// failedStart records a start of the broker that has failed, so that the next installation can repeat it.
+type failedStart struct {
 	InvocationID string    `json:"invocationId"`
-	Data         *DataLock `json:"data"`
+	Data         *DataLock `json:"data,omitempty"` // what the broker last ran with, if that is known
+	JournalEnd   string    `json:"journalEnd"`
 }
 
-// dataOf returns nil if the broker was started again since, because it may have run with any directory then.
-func (f failedRestart) dataOf(broker *server) *DataLock {
-	if f.InvocationID == "" || f.InvocationID != broker.InvocationID {
-		return nil
-	}
-	return f.Data
+// isLatest reports whether the broker has not been started since. A later start may have used any directory.
+func (f failedStart) isLatest(broker *server) bool {
+	return f.InvocationID != "" && f.InvocationID == broker.InvocationID
 }
 
-// recordFailedRestart lets the next installation start the broker, after the operator has corrected a setting.
-func (in Installer) recordFailedRestart(ctx context.Context, data *DataLock, r *receipt) error {
+func (in Installer) recordFailedStart(ctx context.Context, broker *server, data *DataLock, r *receipt) error {
 	unit, err := in.System.Unit(ctx, brokerService)
 	if err != nil {
 		return err
 	}
-	r.FailedRestart = failedRestart{InvocationID: unit.InvocationID, Data: data}
+	r.FailedStart = failedStart{InvocationID: unit.InvocationID, Data: data, JournalEnd: in.journalEnd(broker)}
 	return in.saveReceipt(*r)
 }
 
+// journalEnd returns a digest of the file that names the journal's last frame. It reveals a copy that was restored in place.
+func (in Installer) journalEnd(broker *server) string {
+	content, _ := os.ReadFile(filepath.Join(in.Root, in.nextDataDir(broker), "journal", "END"))
+	return digest(content)
+}
+
 // checkExitedBroker returns an error unless the next start of a broker without a process would find the data that it last had.
-func (in Installer) checkExitedBroker(broker *server, data *DataLock, warnings *Warnings) error {
+func (in Installer) checkExitedBroker(broker *server, failed failedStart, warnings *Warnings) error {
 	var problem string
 	switch dir := in.nextDataDir(broker); {
 	case broker.DataDirUnknown:
 		problem = "its unit hides its data directory from this check"
 	case !hasIdentity(filepath.Join(in.Root, dir)):
 		problem = dir + " has no broker's data"
-	case data == nil:
+	case !failed.isLatest(broker) || failed.Data == nil:
 		problem = "this command did not see it exit, so " + dir + " may be an old copy of its data"
-	case !in.isLockOf(data, dir):
+	case !in.isLockOf(failed.Data, dir):
 		problem = dir + " is not the data directory that it had before it exited"
+	case in.journalEnd(broker) != failed.JournalEnd:
+		problem = "the journal in " + dir + " has changed since it exited"
 	default:
 		return nil
 	}

@@ -249,8 +249,11 @@ func TestExitedBrokerDoesNotStartOnAnOldCopy(t *testing.T) {
 	m.editUnit = func(u *Unit) { u.Binds = []Bind{{Source: stateDir + "/old", Target: defaultDataDir}} }
 	m.expectNoStart(b, stateDir+"/old is not the data directory that it had")
 
-	// A start by hand may have used any directory.
 	m.editUnit = nil
+	write(t, filepath.Join(m.Root, defaultDataDir, "journal/END"), "an earlier frame")
+	m.expectNoStart(b, "the journal in "+defaultDataDir+" has changed")
+
+	// A start by hand may have used any directory.
 	must(t, m.Start(t.Context(), brokerUnit))
 	m.expectNoStart(b, defaultDataDir+" may be an old copy")
 
@@ -337,8 +340,8 @@ func TestRestartRefusesABrokerThatItCannotSee(t *testing.T) {
 
 func TestRestartAfterAnInstallationThatWasFinishedByHand(t *testing.T) {
 	for want, prepare := range map[string]func(*fakeMachine){
-		"has no broker's data": func(m *fakeMachine) { m.running[brokerUnit], m.failed = false, brokerUnit },
-		"was not restarted":    func(m *fakeMachine) { m.upgraded[brokerUnit] = true },
+		"was started outside this command":    func(m *fakeMachine) { clear(m.running); m.failed = brokerUnit },
+		"was not restarted: run this command": func(m *fakeMachine) { m.upgraded[brokerUnit] = true },
 	} {
 		m := newMachine(t)
 		b := generate(t, t.TempDir())
@@ -356,6 +359,15 @@ func TestRestartAfterAnInstallationThatWasFinishedByHand(t *testing.T) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
+}
+
+func TestFailedFirstInstallationCanBeRepeatedWithRestart(t *testing.T) {
+	m := newMachine(t)
+	b := generate(t, t.TempDir())
+	m.Installer.Restart, m.failed = true, brokerUnit // the package's example settings have failed too
+	m.failRestart(b)
+	m.failRestart(b)
+	expect(t, m.accept(b).Started, brokerUnit, gatewayUnit)
 }
 
 func TestRestartReportsThatAWrapperHasDetachedTheBroker(t *testing.T) {

@@ -75,8 +75,8 @@ type receipt struct {
 	LocalUnits []string `json:"localUnits,omitempty"`
 	// DataBeforeRestart is set from just before a restart of the broker, until the broker is seen with the same data.
 	DataBeforeRestart *DataLock `json:"dataBeforeRestart,omitempty"`
-	// FailedRestart needs no removal, because it expires at the broker's next start.
-	FailedRestart failedRestart `json:"failedRestart,omitzero"`
+	// FailedStart needs no removal, because it expires at the broker's next start.
+	FailedStart failedStart `json:"failedStart,omitzero"`
 	// Started means that the services have run. Whoever has stopped one since had a reason, such as a repair.
 	Started bool `json:"started"`
 }
@@ -94,16 +94,19 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, _ err
 	if err != nil {
 		return result, err
 	}
-	broker, gateway := servers[0], servers[1]
-	if in.Restart && broker.WrongSetting && gateway.Running {
-		last.Started = true // an operator has finished the first installation by hand, so the broker may have data
-	}
+	broker := servers[0]
 	hasRun := last.Started || broker.Running
 	if last.Deployment != b.Deployment || last.Host != b.Host {
 		if err := in.checkMachine(ctx, b, last, running); err != nil {
 			return result, err
 		}
 		last = receipt{Files: make(map[string]string)}
+	} else if in.Restart && !hasRun && broker.WrongSetting && !last.FailedStart.isLatest(broker) {
+		// An operator may have finished the first installation by hand.
+		if err := in.refuseStart(broker, "it was started outside this command, so it may have data", &result.Warnings); err != nil {
+			return result, err
+		}
+		hasRun = true
 	}
 	changes, kept, err := in.compare(b, last)
 	if err != nil {
@@ -240,7 +243,7 @@ func warnOfAccountChange(config change, warnings *Warnings) {
 func (in Installer) writeFiles(b Bundle, last receipt, changes []change, result *Result) (receipt, error) {
 	next := receipt{
 		Manifest: b.Manifest, Files: last.Files, Pending: make(map[string]string), LocalUnits: in.localUnits(),
-		DataBeforeRestart: last.DataBeforeRestart, FailedRestart: last.FailedRestart, Started: last.Started,
+		DataBeforeRestart: last.DataBeforeRestart, FailedStart: last.FailedStart, Started: last.Started,
 	}
 	for name, content := range b.Files {
 		next.Pending[name] = digest(content)
@@ -287,6 +290,9 @@ func (in Installer) activate(ctx context.Context, s *server, b Bundle, r *receip
 	}
 	if !r.Started {
 		if err := in.System.Start(ctx, s.unitName()); err != nil {
+			if s.service == brokerService {
+				err = errors.Join(err, in.recordFailedStart(ctx, s, nil, r))
+			}
 			return err
 		}
 		result.Started = append(result.Started, s.unitName())

@@ -109,9 +109,11 @@ func (in Installer) restartBroker(ctx context.Context, broker *server, pending b
 			return err
 		}
 	case broker.WrongSetting:
-		data = r.FailedRestart.dataOf(broker)
-		if err := in.checkExitedBroker(broker, data, &result.Warnings); err != nil {
+		if err := in.checkExitedBroker(broker, r.FailedStart, &result.Warnings); err != nil {
 			return err
+		}
+		if r.FailedStart.isLatest(broker) {
+			data = r.FailedStart.Data
 		}
 	}
 	err := in.restart(ctx, broker, pending, result)
@@ -119,7 +121,7 @@ func (in Installer) restartBroker(ctx context.Context, broker *server, pending b
 		return cmp.Or(err, ctx.Err())
 	}
 	if err != nil && data != nil {
-		err = errors.Join(err, in.recordFailedRestart(ctx, data, r))
+		err = errors.Join(err, in.recordFailedStart(ctx, broker, data, r))
 	}
 	isReady := err == nil && broker.report.AdminAddress != ""
 	// A changed directory comes first, because it explains why a broker is not ready.

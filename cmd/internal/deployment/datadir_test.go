@@ -339,24 +339,26 @@ func TestRestartRefusesABrokerThatItCannotSee(t *testing.T) {
 }
 
 func TestRestartAfterAnInstallationThatWasFinishedByHand(t *testing.T) {
-	for want, prepare := range map[string]func(*fakeMachine){
-		"was started outside this command":    func(m *fakeMachine) { clear(m.running); m.failed = brokerUnit },
-		"was not restarted: run this command": func(m *fakeMachine) { m.upgraded[brokerUnit] = true },
+	const refusal = "may have run since the first installation failed"
+	for name, c := range map[string]struct {
+		prepare func(*fakeMachine, Bundle)
+		want    string
+	}{
+		"exited":       {func(m *fakeMachine, _ Bundle) { clear(m.running); m.failed = brokerUnit }, refusal},
+		"stopped":      {func(m *fakeMachine, _ Bundle) { clear(m.running); m.failed = "" }, refusal},
+		"failed again": {func(m *fakeMachine, b Bundle) { clear(m.running); m.failRestart(b) }, refusal},
+		"running":      {func(m *fakeMachine, _ Bundle) { m.upgraded[brokerUnit] = true }, "was not restarted: run this command again"},
 	} {
 		m := newMachine(t)
 		b := generate(t, t.TempDir())
-		m.startErr = errExited(brokerUnit)
-		if _, err := m.Install(t.Context(), b); err == nil {
-			t.Fatal("the failed start went unnoticed")
-		}
-		m.startErr = nil
+		m.failRestart(b)
 		for _, s := range services {
 			must(t, m.Start(t.Context(), s.unitName()))
 		}
-		prepare(m)
+		c.prepare(m, b)
 		m.Installer.Restart = true
-		if _, err := m.Install(t.Context(), b); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want %q", err, want)
+		if _, err := m.Install(t.Context(), b); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: got %v, want %q", name, err, c.want)
 		}
 	}
 }

@@ -62,6 +62,8 @@ type server struct {
 	Unit
 	account Account
 	report  cli.StartupReport
+	// startedByHand means that an operator may have finished a failed first installation, so the broker may have data.
+	startedByHand bool
 }
 
 // receipt records the last installation, in the machine's manifestFile.
@@ -101,9 +103,11 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, _ err
 			return result, err
 		}
 		last = receipt{Files: make(map[string]string)}
-	} else if in.Restart && !hasRun && broker.WrongSetting && !last.FailedStart.isLatest(broker) {
-		// An operator may have finished the first installation by hand.
-		if err := in.refuseStart(broker, "it was started outside this command, so it may have data", &result.Warnings); err != nil {
+	} else {
+		broker.startedByHand = !last.Started && !last.FailedStart.isLatest(broker)
+	}
+	if in.Restart && !hasRun && broker.startedByHand {
+		if err := in.refuseStart(broker, "it may have run since the first installation failed", &result.Warnings); err != nil {
 			return result, err
 		}
 		hasRun = true
@@ -290,7 +294,7 @@ func (in Installer) activate(ctx context.Context, s *server, b Bundle, r *receip
 	}
 	if !r.Started {
 		if err := in.System.Start(ctx, s.unitName()); err != nil {
-			if s.service == brokerService {
+			if s.service == brokerService && !s.startedByHand {
 				err = errors.Join(err, in.recordFailedStart(ctx, s, nil, r))
 			}
 			return err

@@ -30,6 +30,7 @@ type leaseCall struct {
 	uses         bool   // whether the call is a renewal or a checkpoint
 	reads        bool
 	blind        bool   // whether the call is a write without a condition
+	wholeItem    bool   // whether the call replaces the whole item, including its checkpoint
 	checkpoint   string // what the call wrote or read
 }
 
@@ -132,6 +133,7 @@ func (h *leaseHistory) record(c leaseCall, operation string, request, answer []b
 		c.uses = in.Item.holder() != "" && (in.ConditionExpression == "" || in.ExpressionAttributeValues.text(":assigned_to") == c.worker)
 		c.grants = !c.uses
 		c.blind = in.ConditionExpression == ""
+		c.wholeItem = true
 		add(in.Item.shard(), in.Item)
 	}
 	return nil
@@ -143,7 +145,9 @@ func (h *leaseHistory) record(c leaseCall, operation string, request, answer []b
 // other grant succeeded entirely between that grant and the call. A worker that has lost a lease may
 // still process records until it notices; the KCL permits that.
 //
-// Checkpoints survive: a read returns at least each checkpoint that succeeded before the read began.
+// Checkpoints survive: a read returns at least each checkpoint that succeeded before the read began,
+// unless it returns what a takeover wrote. vmware takes a lease by writing the whole item with the
+// checkpoint that it read earlier, and its condition ignores the checkpoint.
 // The lease of a shard that has ended may be deleted.
 func checkLease(calls []leaseCall) error {
 	calls = beforeOverwrite(calls)
@@ -161,7 +165,10 @@ func checkLease(calls []leaseCall) error {
 			continue
 		}
 		for _, w := range calls {
-			if w.uses && w.ended < c.began && history.Compare(position(c.checkpoint), position(w.checkpoint)) < 0 {
+			reverts := func(g leaseCall) bool {
+				return g.wholeItem && g.holder != "" && g.checkpoint == c.checkpoint && w.began < g.ended && g.began < c.ended
+			}
+			if w.uses && w.ended < c.began && history.Compare(position(c.checkpoint), position(w.checkpoint)) < 0 && !slices.ContainsFunc(grants, reverts) {
 				return fmt.Errorf("a checkpoint was lost: written by %+v, then read by %+v", w, c)
 			}
 		}
@@ -253,6 +260,27 @@ func TestCheckLeaseFindsSecondHoldersAndLostCheckpoints(t *testing.T) {
 	} {
 		if err := checkLease(append(before, call)); (err == nil) != legal {
 			t.Errorf("%+v: got %v, want legal: %v", call, err, legal)
+		}
+	}
+}
+
+func TestCheckLeasePermitsATakeoverThatWritesAnOlderCheckpoint(t *testing.T) {
+	before := []leaseCall{
+		{began: 1, ended: 2, grants: true, holder: "w1"},
+		{began: 5, ended: 6, uses: true, worker: "w1", checkpoint: "20"},
+		{began: 9, ended: 10, reads: true, checkpoint: "10"},
+	}
+	for takeover, legal := range map[leaseCall]bool{
+		{began: 7, ended: 8, grants: true, holder: "w2", wholeItem: true, checkpoint: "10"}:   true,
+		{began: 7, ended: 8, grants: true, holder: "w2", wholeItem: true, checkpoint: "20"}:   false,
+		{began: 7, ended: 8, grants: true, holder: "w2", wholeItem: true, checkpoint: "5"}:    false,
+		{began: 7, ended: 8, grants: true, wholeItem: true, checkpoint: "10"}:                 false, // recreates a lost lease
+		{began: 7, ended: 8, grants: true, holder: "w2"}:                                      false,
+		{began: 3, ended: 4, grants: true, holder: "w1", wholeItem: true, checkpoint: "10"}:   false,
+		{began: 11, ended: 12, grants: true, holder: "w2", wholeItem: true, checkpoint: "10"}: false,
+	} {
+		if err := checkLease(append(before, takeover)); (err == nil) != legal {
+			t.Errorf("%+v: got %v, want legal: %v", takeover, err, legal)
 		}
 	}
 }

@@ -13,18 +13,32 @@ import (
 // These checks keep a loop of "cluster install --restart" from moving one broker after another to an empty directory or an old copy.
 
 // checkRunningBroker detects a changed or reverted unit, with which a running broker would not get its data back.
-func (in Installer) checkRunningBroker(ctx context.Context, broker *server, warnings *Warnings) error {
-	process, err := in.System.Process(ctx, broker.unitName())
-	if err != nil || process.DataLock == nil || broker.DataDirUnknown {
-		return err
+func (in Installer) checkRunningBroker(broker *server, warnings *Warnings) error {
+	if broker.firstLock == nil || broker.DataDirUnknown {
+		return nil
 	}
-	switch err := in.checkUnitLeadsTo(process.DataLock, broker); {
+	switch err := in.checkUnitLeadsTo(broker.firstLock, broker); {
 	case err == nil:
 	case in.Restart && !in.SkipStartupCheck:
 		return fmt.Errorf("%s would restart without its data: %w. Nothing has changed. See %s", broker.unitName(), err, manualChecks)
 	default:
 		warnings.add("%s may restart without its data: %v", broker.unitName(), err)
 	}
+	return nil
+}
+
+// checkRestartingBroker reports a broker that systemd was restarting, and that checkRunningBroker could not check. It runs
+// last, because the new files may be what ends the broker's exits.
+func (in Installer) checkRestartingBroker(broker *server, warnings *Warnings) error {
+	wasChecked := broker.firstLock != nil && !broker.DataDirUnknown
+	if !broker.Running || broker.wasStable || wasChecked {
+		return nil
+	}
+	problem := broker.unitName() + " was restarting by itself, so a changed unit may have moved it to another data directory"
+	if in.Restart && !in.SkipStartupCheck {
+		return fmt.Errorf("the files are installed, but %s: check the unit's --data-dir and its mounts, and run this command again", problem)
+	}
+	warnings.add("%s", problem)
 	return nil
 }
 
@@ -78,6 +92,17 @@ func (in Installer) recordFailedStart(ctx context.Context, broker *server, data 
 		return err
 	}
 	r.FailedStart = failedStart{InvocationID: unit.InvocationID, Data: data, JournalEnd: in.journalEnd(broker)}
+	return in.saveReceipt(*r)
+}
+
+// recordFailedFirstStart lets the next installation treat the machine as new, unless the broker may have data. It may after a
+// take-over, or if systemd keeps restarting it.
+func (in Installer) recordFailedFirstStart(ctx context.Context, r *receipt) error {
+	unit, err := in.System.Unit(ctx, brokerService)
+	if err != nil || unit.Running || in.TakeOver {
+		return err
+	}
+	r.FailedStart = failedStart{InvocationID: unit.InvocationID}
 	return in.saveReceipt(*r)
 }
 

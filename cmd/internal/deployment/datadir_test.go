@@ -388,3 +388,39 @@ func TestRestartReportsThatAWrapperHasDetachedTheBroker(t *testing.T) {
 	m.SkipStartupCheck = false
 	expect(t, m.accept(b).Warnings)
 }
+
+func TestRestartReportsABrokerThatSystemdHasRestarted(t *testing.T) {
+	m, b := newRestartingMachine(t)
+	m.onReload = func() { m.looping = false; m.runBrokerIn(defaultDataDir) }
+	m.looping = true
+	if _, err := m.Install(t.Context(), b); err == nil || !strings.Contains(err.Error(), "was restarting by itself") {
+		t.Errorf("got %v for a broker without a process", err)
+	}
+	m.accept(b)
+
+	m.runBrokerIn("/mnt/data") // until the reload, after which it restarts with the changed unit
+	m.refuse(b, "the running broker does not use "+defaultDataDir)
+
+	m.looping, m.Installer.Restart = true, false
+	if warnings := m.accept(b).Warnings; !strings.Contains(strings.Join(warnings, "\n"), "was restarting by itself") {
+		t.Errorf("the warnings are %q", warnings)
+	}
+}
+
+func TestFailedFirstInstallationMayHaveLeftData(t *testing.T) {
+	for name, prepare := range map[string]func(*fakeMachine){
+		"systemd restarts the broker": func(m *fakeMachine) {
+			m.editUnit = func(u *Unit) { u.Running = m.starts[brokerUnit] > 0 }
+		},
+		"take-over": func(m *fakeMachine) { m.addData("broker", "10.0.0.1"); m.TakeOver = true },
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newMachine(t)
+			b := generate(t, t.TempDir())
+			prepare(m)
+			m.failRestart(b)
+			m.editUnit, m.TakeOver, m.Installer.Restart = nil, false, true
+			m.expectNoStart(b, "may have run since the first installation failed")
+		})
+	}
+}

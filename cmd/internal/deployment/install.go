@@ -62,6 +62,9 @@ type server struct {
 	Unit
 	account Account
 	report  cli.StartupReport
+	// These describe the broker's process before the units were reloaded. A later process may run with a changed unit.
+	firstLock *DataLock
+	wasStable bool
 	// startedByHand means that an operator may have finished a failed first installation, so the broker may have data.
 	startedByHand bool
 }
@@ -123,7 +126,7 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, _ err
 	if err := in.checkServers(ctx, servers, b, last, changes, &result.Warnings); err != nil {
 		return result, err
 	}
-	if err := in.checkRunningBroker(ctx, broker, &result.Warnings); err != nil {
+	if err := in.checkRunningBroker(broker, &result.Warnings); err != nil {
 		return result, err
 	}
 	if err := in.checkKeyringPath(b, changes, &result.Warnings); err != nil {
@@ -173,12 +176,18 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, _ err
 			return result, fmt.Errorf("the files are installed, but %s was not restarted: run this command again", s.unitName())
 		}
 	}
-	return result, nil
+	err = in.checkRestartingBroker(broker, &result.Warnings)
+	return result, err
 }
 
 func (in Installer) inspectServers(ctx context.Context) (servers []*server, running []string, _ error) {
-	// The next boot would use edited units. NeedDaemonReload can't decide this, because it misses a unit's first drop-in file.
-	if err := in.System.Reload(ctx); err != nil {
+	process, err := in.System.Process(ctx, brokerService.unitName())
+	wasStable := process.isStable()
+	if err == nil {
+		// The next boot would use edited units. NeedDaemonReload can't decide this, because it misses a unit's first drop-in file.
+		err = in.System.Reload(ctx)
+	}
+	if err != nil {
 		return nil, nil, fmt.Errorf("this command needs systemd: %w", err)
 	}
 	for _, s := range services {
@@ -195,6 +204,7 @@ func (in Installer) inspectServers(ctx context.Context) (servers []*server, runn
 			running = append(running, s.unitName())
 		}
 	}
+	servers[0].firstLock, servers[0].wasStable = process.DataLock, wasStable
 	return servers, running, nil
 }
 
@@ -295,7 +305,7 @@ func (in Installer) activate(ctx context.Context, s *server, b Bundle, r *receip
 	if !r.Started {
 		if err := in.System.Start(ctx, s.unitName()); err != nil {
 			if s.service == brokerService && !s.startedByHand {
-				err = errors.Join(err, in.recordFailedStart(ctx, s, nil, r))
+				err = errors.Join(err, in.recordFailedFirstStart(ctx, r))
 			}
 			return err
 		}

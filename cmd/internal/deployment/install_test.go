@@ -36,6 +36,8 @@ type fakeMachine struct {
 	nextDir  string // if set, the broker's data directory after a restart
 	detaches bool   // a restart leaves the broker outside its unit's process tree
 	starts   map[string]int
+	looping  bool   // the broker keeps exiting, and has no process at the moment
+	onReload func() // what systemd does after a reload
 }
 
 func newMachine(t *testing.T) *fakeMachine {
@@ -74,7 +76,7 @@ func (m *fakeMachine) Unit(_ context.Context, s service) (Unit, error) {
 var startTime = time.Unix(1e9, 0)
 
 func (m *fakeMachine) Process(_ context.Context, unit string) (Process, error) {
-	if !m.running[unit] {
+	if !m.running[unit] || m.looping && unit == brokerUnit {
 		return Process{}, nil
 	}
 	return Process{PID: 1, Started: startTime, BinaryReplaced: m.upgraded[unit], DataLock: m.dataLock}, nil
@@ -108,7 +110,12 @@ func (m *fakeMachine) Restart(ctx context.Context, unit string) error {
 	return m.Start(ctx, unit)
 }
 
-func (m *fakeMachine) Reload(context.Context) error { return nil }
+func (m *fakeMachine) Reload(context.Context) error {
+	if m.onReload != nil {
+		m.onReload()
+	}
+	return nil
+}
 
 // accept installs a bundle, and checks that the machine has all its files, except those that the result lists as kept.
 func (m *fakeMachine) accept(b Bundle) Result {

@@ -24,6 +24,9 @@ type Process struct {
 	DataLock       *DataLock // nil if no data directory is open
 }
 
+// isStable reports whether the process exists, and has outlived its startup.
+func (p Process) isStable() bool { return p.PID != 0 && time.Since(p.Started) >= startupWatch }
+
 // DataLock identifies a data directory by its lock file, because the same path can lead to another disk.
 type DataLock struct {
 	Dir    string `json:"dir"` // only for messages

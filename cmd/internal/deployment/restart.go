@@ -155,7 +155,7 @@ func (in Installer) checkReady(ctx context.Context, s *server) error {
 		return err
 	}
 	process, err := in.System.Process(ctx, s.unitName())
-	if err == nil && (process.PID == 0 || time.Since(process.Started) < startupWatch) {
+	if err == nil && !process.isStable() {
 		return errors.New("it has only just started")
 	}
 	return err

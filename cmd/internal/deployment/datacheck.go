@@ -20,7 +20,8 @@ func (in Installer) checkRunningBroker(broker *server, warnings *Warnings) error
 	switch err := in.checkUnitLeadsTo(broker.firstLock, broker); {
 	case err == nil:
 	case in.Restart && !in.SkipStartupCheck:
-		return fmt.Errorf("%s would restart without its data: %w. Nothing has changed. See %s", broker.unitName(), err, manualChecks)
+		return fmt.Errorf("%s would restart without its data: %w. Nothing was installed, but its next start uses this unit. See %s",
+			broker.unitName(), err, manualChecks)
 	default:
 		warnings.add("%s may restart without its data: %v", broker.unitName(), err)
 	}
@@ -28,15 +29,15 @@ func (in Installer) checkRunningBroker(broker *server, warnings *Warnings) error
 }
 
 // checkRestartingBroker reports a broker that systemd was restarting, and that checkRunningBroker could not check. It runs
-// last, because the new files may be what ends the broker's exits.
+// last, because the new files may repair the broker. It also runs after an error, because the units were reloaded anyway.
 func (in Installer) checkRestartingBroker(broker *server, warnings *Warnings) error {
 	wasChecked := broker.firstLock != nil && !broker.DataDirUnknown
 	if !broker.Running || broker.wasStable || wasChecked {
 		return nil
 	}
-	problem := broker.unitName() + " was restarting by itself, so a changed unit may have moved it to another data directory"
+	problem := broker.unitName() + " was restarting by itself, or had only just started, so a changed unit may move it to another data directory"
 	if in.Restart && !in.SkipStartupCheck {
-		return fmt.Errorf("the files are installed, but %s: check the unit's --data-dir and its mounts, and run this command again", problem)
+		return fmt.Errorf("%s: check the unit's --data-dir and its mounts before you run this command again", problem)
 	}
 	warnings.add("%s", problem)
 	return nil

@@ -424,3 +424,12 @@ func TestFailedFirstInstallationMayHaveLeftData(t *testing.T) {
 		})
 	}
 }
+
+func TestOtherErrorsDoNotHideARestartingBroker(t *testing.T) {
+	m, b := newRestartingMachine(t)
+	m.looping, m.checkErr = true, errors.New("a wrong setting")
+	_, err := m.Install(t.Context(), b)
+	if !errors.Is(err, m.checkErr) || !strings.Contains(err.Error(), "was restarting by itself") {
+		t.Errorf("got %v, want both problems", err)
+	}
+}

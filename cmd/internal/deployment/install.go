@@ -90,16 +90,17 @@ func (in Installer) path(name string) string { return filepath.Join(in.Root, Con
 
 // Install writes a bundle's files, and starts the services if this is the machine's first bundle. It makes all its checks
 // before it changes anything. After an error, the result has what was done until then.
-func (in Installer) Install(ctx context.Context, b Bundle) (result Result, _ error) {
+func (in Installer) Install(ctx context.Context, b Bundle) (result Result, err error) {
 	servers, running, err := in.inspectServers(ctx)
 	if err != nil {
 		return result, err
 	}
+	broker := servers[0]
+	defer func() { err = errors.Join(err, in.checkRestartingBroker(broker, &result.Warnings)) }()
 	last, err := in.readReceipt()
 	if err != nil {
 		return result, err
 	}
-	broker := servers[0]
 	hasRun := last.Started || broker.Running
 	if last.Deployment != b.Deployment || last.Host != b.Host {
 		if err := in.checkMachine(ctx, b, last, running); err != nil {
@@ -176,8 +177,7 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, _ err
 			return result, fmt.Errorf("the files are installed, but %s was not restarted: run this command again", s.unitName())
 		}
 	}
-	err = in.checkRestartingBroker(broker, &result.Warnings)
-	return result, err
+	return result, nil
 }
 
 func (in Installer) inspectServers(ctx context.Context) (servers []*server, running []string, _ error) {

@@ -7,10 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"path"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -93,6 +95,23 @@ func serverError(stderr string, exit error) error {
 	_, last, _ = strings.Cut(last, ": ")
 	last, _, _ = strings.Cut(last, " (see 'shardstream ")
 	return errors.New(strings.TrimSpace(last))
+}
+
+var absolutePath = regexp.MustCompile(`(?:^|[\s"'(])(/[^\s"':;,)]*)`)
+
+// namesLocalFile reports whether a server's error is about a path that the operator manages on the machine, outside the bundles.
+func namesLocalFile(err error, b Bundle) bool {
+	bundled := slices.Collect(maps.Keys(b.Files))
+	for _, match := range absolutePath.FindAllStringSubmatch(err.Error(), -1) {
+		name := strings.TrimSuffix(match[1], ".")
+		if isWithin(name, path.Join(ConfigDir, filesDir)) {
+			continue
+		}
+		if !slices.ContainsFunc(bundled, func(file string) bool { return isWithin(path.Join(ConfigDir, file), name) }) {
+			return true
+		}
+	}
+	return false
 }
 
 // stage is a preview on disk, for one service.

@@ -151,7 +151,7 @@ func (d *Directory) CheckServers(ctx context.Context) error {
 			return ctx.Err()
 		}
 		if err != nil {
-			d.Warnings.add("a %s can't start with its bundle alone: %v. A machine refuses the bundle, unless its own files or "+
+			d.Warnings.add("a %s can't start with its bundle alone: %v. Correct the bundle, unless the machines' own files or "+
 				"environment variables fix this: see docs/reference/bundles.md", s.role, err)
 		}
 	}

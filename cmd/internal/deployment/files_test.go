@@ -82,6 +82,13 @@ func TestAnotherKeyringPathLosesNoKey(t *testing.T) {
 	if warnings := m.accept(edit(t, dir, settingsFile, "gateway: {}")).Warnings; len(warnings) != 1 {
 		t.Errorf("without a keyring: %q", warnings)
 	}
+
+	m.accept(using("missing.yaml")) // the running gateway still has its previous keys
+	m.refuse(using(keyringFile), "missing.yaml is unreadable")
+	m.Overwrite = true
+	if warnings := m.accept(using(keyringFile)).Warnings; len(warnings) != 1 {
+		t.Errorf("after a missing keyring: %q", warnings)
+	}
 }
 
 func TestOverwriteKeepsEachCopy(t *testing.T) {

@@ -22,15 +22,24 @@ func (in Installer) checkKeyringPath(b Bundle, changes []change, warnings *Warni
 	if from == to {
 		return nil
 	}
-	present, _ := os.ReadFile(filepath.Join(in.Root, from)) // a missing file has no keys
 	next, isBundled := b.Files[strings.TrimPrefix(path.Clean(to), ConfigDir+"/")]
+	isRefusable := isBundled && !in.Overwrite && !in.TakeOver
+	present, _ := os.ReadFile(filepath.Join(in.Root, from))
+	if from != "" && keyMaterial(present) == nil { // the running gateway may have the keys of an earlier setting
+		problem := "the previous keyring " + from + " is unreadable, so this command can't check that the gateway keeps all encryption keys"
+		if isRefusable {
+			return fmt.Errorf("%s. Nothing has changed. If the bundle's keyring has them all, add --overwrite", problem)
+		}
+		warnings.add("%s", problem)
+		return nil
+	}
 	if !isBundled {
 		next, _ = os.ReadFile(filepath.Join(in.Root, to))
 	}
 	if !lacksKeys(present, next) {
 		return nil
 	}
-	if isBundled && !in.Overwrite && !in.TakeOver {
+	if isRefusable {
 		return errLosesKeys(from)
 	}
 	warnings.add("after its restart, the gateway lacks encryption keys of %s, and can't read the records that need them", from)

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -41,12 +42,14 @@ type client struct {
 
 // visit runs work with a new client. The rounds take turns at the gateways, and with HTTP/1.1 and HTTP/2.
 func (s *site) visit(ctx context.Context, activity string, round int, work func(*client)) error {
+	ctx, endRound := context.WithCancel(ctx)
+	defer endRound()
+	transport := &http.Transport{DialContext: dialUntil(ctx), TLSClientConfig: s.tls.Clone(), ForceAttemptHTTP2: round%4 < 2}
 	c := &client{
 		site: s, name: fmt.Sprintf("%s-%06d", activity, round), round: round, endpoint: "https://" + s.gateways[round%2].API,
 		key:  aws.Credentials{AccessKeyID: "ADMIN", SecretAccessKey: secret},
-		http: &http.Client{Transport: &http.Transport{TLSClientConfig: s.tls.Clone(), ForceAttemptHTTP2: round%4 < 2}},
+		http: &http.Client{Transport: transport},
 	}
-	defer c.http.CloseIdleConnections()
 	run := func(f func()) error {
 		ctx, cancel := context.WithTimeout(ctx, patience)
 		defer cancel()
@@ -59,6 +62,18 @@ func (s *site) visit(ctx context.Context, activity string, round int, work func(
 		err = cmp.Or(err, run(f))
 	}
 	return err
+}
+
+// dialUntil returns a dial function whose connections close when round ends. CloseIdleConnections would miss some
+// HTTP/2 connections, which the samples would then count as growth of a gateway.
+func dialUntil(round context.Context) func(ctx context.Context, network, address string) (net.Conn, error) {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, address)
+		if err == nil {
+			context.AfterFunc(round, func() { conn.Close() })
+		}
+		return conn, err
+	}
 }
 
 // cleanup registers f for the end of the round, unless the round has already failed.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"path"
@@ -98,27 +99,19 @@ func serverError(stderr string, exit error) error {
 
 var absolutePath = regexp.MustCompile(`(?:^|[\s"'(])(/[^\s"':;,)]*)`)
 
-// canWaitForRestart reports whether a server's error is about a file outside the bundles, which a script may copy before the
-// next restart. Access keys and roles can't wait: the gateway reloads them at once, and after a failure it keeps revoked ones.
-func canWaitForRestart(err error, b Bundle) bool {
-	var paths []string
+// namesLocalFile reports whether a server's error is about a path that the operator manages on the machine, outside the bundles.
+func namesLocalFile(err error, b Bundle) bool {
+	bundled := slices.Collect(maps.Keys(b.Files))
 	for _, match := range absolutePath.FindAllStringSubmatch(err.Error(), -1) {
-		paths = append(paths, strings.TrimSuffix(match[1], "."))
-	}
-	if slices.Contains(paths, path.Join(ConfigDir, bundledKeys)) || slices.Contains(paths, path.Join(ConfigDir, bundledRoles)) {
-		return false
-	}
-	return slices.ContainsFunc(paths, func(name string) bool { return !belongsToBundle(name, b) })
-}
-
-// belongsToBundle reports whether a path of the machine is a bundle's file, one of its directories, or among the extra files.
-func belongsToBundle(name string, b Bundle) bool {
-	for file := range b.Files {
-		if isWithin(path.Join(ConfigDir, file), name) {
+		name := strings.TrimSuffix(match[1], ".")
+		if isWithin(name, path.Join(ConfigDir, filesDir)) {
+			continue
+		}
+		if !slices.ContainsFunc(bundled, func(file string) bool { return isWithin(path.Join(ConfigDir, file), name) }) {
 			return true
 		}
 	}
-	return isWithin(name, path.Join(ConfigDir, filesDir))
+	return false
 }
 
 // stage is a preview on disk, for one service.

@@ -232,12 +232,12 @@ func (in Installer) checkServers(ctx context.Context, servers []*server, b Bundl
 			s.report.DataDir, s.DataDirUnknown = defaultDataDir, true
 		}
 		unused := last.Started && s.Disabled && !s.Running
-		startsLater := last.Started && !in.Restart
+		startsLater := last.Started && !in.Restart // so a script can still copy a file, as with 1.3.0
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case err == nil:
-		case in.SkipStartupCheck || s.Customized || unused || startsLater && canWaitForRestart(err, b):
+		case in.SkipStartupCheck || s.Customized || unused || startsLater && namesLocalFile(err, b):
 			warnings.add("%s may be unable to start: %v", s.unitName(), err)
 		default:
 			return fmt.Errorf("%s could not start with this bundle: %w. Nothing has changed. See %s", s.unitName(), err, manualChecks)

@@ -28,7 +28,8 @@ func (in Installer) checkKeyringPath(b Bundle, changes []change, warnings *Warni
 	if from != "" && keyMaterial(present) == nil { // the running gateway may have the keys of an earlier setting
 		problem := "the previous keyring " + from + " is unreadable, so this command can't check that the gateway keeps all encryption keys"
 		if isRefusable {
-			return fmt.Errorf("%s. Nothing has changed. If the bundle's keyring has them all, add --overwrite", problem)
+			return fmt.Errorf("%s. Nothing has changed. If the bundle's keyring has them all, add --overwrite, "+
+				"which also discards your edits of this machine's files, such as keys.yaml", problem)
 		}
 		warnings.add("%s", problem)
 		return nil

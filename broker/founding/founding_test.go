@@ -265,7 +265,10 @@ func (n *formNode) call(ctx context.Context, address string, do func(*Node) erro
 		return ctx.Err()
 	case <-time.After(delay):
 	}
-	if f == nil {
+	w.mu.Lock()
+	isDown := f == nil || to.running != f // a process that has died during the delay must not write to the disk
+	w.mu.Unlock()
+	if isDown {
 		return errors.New("connection refused")
 	}
 	err := do(f)
@@ -478,6 +481,42 @@ func TestLostFounderFreesNobodyFromAFoundedCluster(t *testing.T) {
 		if err != nil || answer.Promised || answer.Outside != c.outside || keep != nil {
 			t.Errorf("%s: answer %v, keeps %v, error %v", c.name, answer, keep, err)
 		}
+	}
+}
+
+// logHook runs a function for each log line.
+type logHook func(line string)
+
+func (h logHook) Write(line []byte) (int, error) {
+	h(string(line))
+	return len(line), nil
+}
+
+// TestGivingUpAListKeepsANewerPromise lets n2 promise to n1 after it has decided to give up its own list, and before it does.
+func TestGivingUpAListKeepsANewerPromise(t *testing.T) {
+	w := newFormWorld(t, 1, 4, 3)
+	n1, n2 := w.nodes[0], w.nodes[1]
+	n1.facts = member.Facts{NodeID: n1.id, DiskID: n1.disk.id, Expect: 3, Founding: "x", Founder: n1.id}
+	n1.tellLocked(true)
+	n2.disk.promise = foundingList("y", "n2", "n3", "n4")
+	self := member.Facts{NodeID: n2.id, DiskID: n2.disk.id, Expect: 3}
+	f := newNode(self, n2, n2, n2, "", false, n2.disk.promise, nil)
+
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	f.logger = slog.New(slog.NewTextHandler(logHook(func(line string) {
+		f.logger = slog.New(slog.DiscardHandler)
+		response, err := f.Promise(ctx, &pb.PromiseRequest{ClusterId: "x", Founders: foundingList("x", "n1", "n2", "n3").Founders})
+		if !strings.Contains(line, "n1 is already founding") || !response.GetPromised() {
+			t.Errorf("after %q: got %v, %v", line, response, err)
+		}
+		cancel()
+	}), nil))
+	if _, err := f.Find(ctx); !errors.Is(err, context.Canceled) {
+		t.Fatal(err)
+	}
+	if p := n2.disk.promise; p == nil || p.ClusterID != "x" {
+		t.Errorf("the disk has the promise %+v, want that of cluster x", p)
 	}
 }
 

@@ -203,7 +203,7 @@ func (f *Node) perform(ctx context.Context, step step, members []member.Member) 
 	case stepFound:
 		return f.found(ctx, step.list, members)
 	case stepAbandon:
-		return nil, "", f.abandon()
+		return nil, "", f.abandon(step.cluster)
 	case stepAwait:
 		why, err := f.askFounder(ctx, members)
 		return nil, why, err
@@ -259,10 +259,12 @@ func (f *Node) Joined() error {
 	return f.clearPromiseLocked()
 }
 
-func (f *Node) abandon() error {
+// abandon gives up this node's own list, which has this cluster id. Promise may have replaced that list since the decision, and a
+// promise to another founder must stay.
+func (f *Node) abandon(cluster string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.promise == nil || f.forming {
+	if f.promise == nil || f.promise.ClusterID != cluster || f.forming {
 		return nil
 	}
 	return f.clearPromiseLocked()

@@ -109,7 +109,7 @@ const (
 
 type step struct {
 	action  action
-	cluster string        // for stepJoin and stepVote
+	cluster string        // for stepJoin, stepVote and stepAbandon
 	list    []*pb.Founder // for stepVote, the voters; for stepFound, nil if the node is already bound to its list
 	why     string        // logged
 }
@@ -159,18 +159,18 @@ func (v view) stepWithPromise(formed string) step {
 	case mine && formed == p.ClusterID:
 		return lostRaft(formed)
 	case mine && formed != "":
-		return step{action: stepAbandon, why: "a cluster exists already: " + formed}
+		return step{action: stepAbandon, cluster: p.ClusterID, why: "a cluster exists already: " + formed}
 	case mine:
 		for _, m := range v.members {
 			f := p.member(m.NodeID)
 			switch {
 			case m.State != member.Alive:
 			case f != nil && m.DiskID != f.DiskId:
-				return step{action: stepAbandon, why: fmt.Sprintf("node %s has come back with another disk", m.NodeID)}
+				return step{action: stepAbandon, cluster: p.ClusterID, why: fmt.Sprintf("node %s has come back with another disk", m.NodeID)}
 			case m.Founding != "" && m.Founding != p.ClusterID && m.Founder < v.self.NodeID:
 				// The two lists may share a node although neither founder is on the other's list.
 				// So one founder must give way, which is always safe.
-				return step{action: stepAbandon, why: fmt.Sprintf("node %s is already founding a cluster", m.Founder)}
+				return step{action: stepAbandon, cluster: p.ClusterID, why: fmt.Sprintf("node %s is already founding a cluster", m.Founder)}
 			}
 		}
 		return step{action: stepFound, why: "founding a cluster of " + names(p.Founders)}

@@ -22,6 +22,7 @@ func TestFileMayBeCopiedBetweenInstallationAndRestart(t *testing.T) {
 		"--tls-cert /etc/ssl/site.crt: open /etc/ssl/site.key: permission denied":                  true,
 		"--schemas /srv/schemas: there is no such directory":                                       true,
 		`--credentials /etc/shardstream/keys/keys.yaml: can't read "/etc/shardstream/keys/a.jwks"`: true,
+		"--delivery-roles /etc/shardstream/keys/roles.yaml: open /etc/ssl/ca.crt: no such file":    true,
 		"--credentials /etc/shardstream/keys/keys.yaml: unknown field":                             false,
 		"a wrong value in /etc/shardstream/gateway.yaml:3; see /etc/shardstream/gateway.yaml.":     false,
 		"--certs /etc/shardstream/gateway: the certificate has expired":                            false,

@@ -6,12 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
-
-	"shardstream/gateway/kms"
 )
-
-const keyringFile = "files/gateway/keyring.yaml"
 
 func TestExtraFiles(t *testing.T) {
 	m, dir := newMachine(t), t.TempDir()
@@ -37,57 +32,6 @@ func TestExtraFiles(t *testing.T) {
 	expect(t, m.accept(b).Removed, m.path("files/broker/link"))
 	if files := m.files(); files[m.path("files/broker/link.replaced")] != "secret" || files[m.path("files/broker/by-hand")] != "kept" {
 		t.Error("a file is lost")
-	}
-}
-
-func TestKeyringLosesNoKey(t *testing.T) {
-	m, dir := newMachine(t), t.TempDir()
-	generate(t, dir)
-	path := filepath.Join(dir, keyringFile)
-	var keyring kms.KeyringFile
-	key, err := keyring.Add(time.Now())
-	must(t, err)
-	must(t, keyring.Write(path, true))
-	first := generate(t, dir)
-	m.accept(first)
-	key.Rotate(time.Now())
-	must(t, keyring.Write(path, false))
-	expect(t, m.accept(generate(t, dir)).NeedsRestart)
-
-	must(t, os.Remove(path))
-	m.refuse(generate(t, dir), "lacks encryption keys")
-	b := edit(t, dir, keyringFile, string(first.Files[keyringFile]))
-	m.refuse(b, "lacks encryption keys")
-	m.Overwrite = true
-	expect(t, m.accept(b).Backups, m.path(keyringFile)+".replaced")
-}
-
-func TestAnotherKeyringPathLosesNoKey(t *testing.T) {
-	m, dir := newMachine(t), t.TempDir()
-	generate(t, dir)
-	createKeyring := func(path string) {
-		var keyring kms.KeyringFile
-		_, err := keyring.Add(time.Now())
-		must(t, err)
-		must(t, keyring.Write(path, true))
-	}
-	using := func(name string) Bundle {
-		return edit(t, dir, settingsFile, "gateway: {kms-keyring: "+ConfigDir+"/"+name+"}")
-	}
-	createKeyring(m.path("copied.yaml"))
-	m.accept(using("copied.yaml"))
-	createKeyring(filepath.Join(dir, keyringFile))
-	m.refuse(using(keyringFile), "lacks encryption keys")
-	expect(t, m.accept(edit(t, dir, keyringFile, m.files()[m.path("copied.yaml")])).Warnings)
-	if warnings := m.accept(edit(t, dir, settingsFile, "gateway: {}")).Warnings; len(warnings) != 1 {
-		t.Errorf("without a keyring: %q", warnings)
-	}
-
-	m.accept(using("missing.yaml")) // the running gateway still has its previous keys
-	m.refuse(using(keyringFile), "missing.yaml is unreadable")
-	m.Overwrite = true
-	if warnings := m.accept(using(keyringFile)).Warnings; len(warnings) != 1 {
-		t.Errorf("after a missing keyring: %q", warnings)
 	}
 }
 

@@ -78,6 +78,8 @@ type receipt struct {
 	Pending map[string]string `json:"pending,omitempty"`
 	// LocalUnits lists the full copies of units that the machine had, because their deletion leaves no other trace.
 	LocalUnits []string `json:"localUnits,omitempty"`
+	// Keyring describes the gateway's keyring under the installed settings.
+	Keyring keyringState `json:"keyring,omitzero"`
 	// DataBeforeRestart is set from just before a restart of the broker, until the broker is seen with the same data.
 	DataBeforeRestart *DataLock `json:"dataBeforeRestart,omitempty"`
 	// FailedStart needs no removal, because it expires at the broker's next start.
@@ -130,7 +132,8 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, err e
 	if err := in.checkRunningBroker(broker, &result.Warnings); err != nil {
 		return result, err
 	}
-	if err := in.checkKeyringPath(b, changes, &result.Warnings); err != nil {
+	keyring, err := in.checkKeyring(servers[1], b, last.Keyring, changes, &result.Warnings)
+	if err != nil {
 		return result, err
 	}
 	dataDir := dataDirOf(b.Files[BrokerConfig])
@@ -150,7 +153,7 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, err e
 	if err != nil {
 		return result, err
 	}
-	next, err := in.writeFiles(b, last, changes, &result)
+	next, err := in.writeFiles(b, last, keyring, changes, &result)
 	if err != nil {
 		return result, err
 	}
@@ -255,9 +258,9 @@ func warnOfAccountChange(config change, warnings *Warnings) {
 }
 
 // writeFiles returns the new receipt, which still lists the files that activate must remove.
-func (in Installer) writeFiles(b Bundle, last receipt, changes []change, result *Result) (receipt, error) {
+func (in Installer) writeFiles(b Bundle, last receipt, keyring keyringState, changes []change, result *Result) (receipt, error) {
 	next := receipt{
-		Manifest: b.Manifest, Files: last.Files, Pending: make(map[string]string), LocalUnits: in.localUnits(),
+		Manifest: b.Manifest, Files: last.Files, Pending: make(map[string]string), LocalUnits: in.localUnits(), Keyring: keyring,
 		DataBeforeRestart: last.DataBeforeRestart, FailedStart: last.FailedStart, Started: last.Started,
 	}
 	for name, content := range b.Files {

@@ -28,6 +28,7 @@ type fakeMachine struct {
 	startErr error
 	checkErr error
 	noReport bool   // the startup check ends before it has read the settings
+	keyring  string // the gateway's keyring, if an environment variable names it
 	failed   string // the unit that has exited for a wrong setting
 	upgraded map[string]bool
 	admin    string
@@ -86,7 +87,9 @@ func (m *fakeMachine) Check(context.Context, preview, *server) (cli.StartupRepor
 	if m.noReport {
 		return cli.StartupReport{}, m.checkErr
 	}
-	return cli.StartupReport{AdminAddress: m.admin, DataDir: defaultDataDir, Reloaded: []string{"", ConfigDir + "/" + keyringFile}}, m.checkErr
+	return cli.StartupReport{
+		AdminAddress: m.admin, DataDir: defaultDataDir, Keyring: m.keyring, Reloaded: []string{"", ConfigDir + "/" + keyringFile},
+	}, m.checkErr
 }
 
 func (m *fakeMachine) Start(_ context.Context, unit string) error {

@@ -1,0 +1,155 @@
+package deployment
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"shardstream/gateway/kms"
+)
+
+const (
+	keyringFile  = "files/gateway/keyring.yaml"
+	lacksWarning = "lacks encryption keys of " + ConfigDir + "/first.yaml"
+)
+
+func TestKeyringLosesNoKey(t *testing.T) {
+	m, dir := newMachine(t), t.TempDir()
+	generate(t, dir)
+	path := filepath.Join(dir, keyringFile)
+	var keyring kms.KeyringFile
+	key, err := keyring.Add(time.Now())
+	must(t, err)
+	must(t, keyring.Write(path, true))
+	first := generate(t, dir)
+	m.accept(first)
+	key.Rotate(time.Now())
+	must(t, keyring.Write(path, false))
+	expect(t, m.accept(generate(t, dir)).NeedsRestart)
+
+	must(t, os.Remove(path))
+	m.refuse(generate(t, dir), "lacks encryption keys")
+	b := edit(t, dir, keyringFile, string(first.Files[keyringFile]))
+	m.refuse(b, "lacks encryption keys")
+	m.Overwrite = true
+	expect(t, m.accept(b).Backups, m.path(keyringFile)+".replaced")
+}
+
+// keyringMachine runs with first.yaml, a keyring that was copied by hand. Its bundles have an unused keyring with another key.
+type keyringMachine struct {
+	*fakeMachine
+	dir   string
+	first string // the content of first.yaml
+}
+
+func newKeyringMachine(t *testing.T) keyringMachine {
+	m := keyringMachine{fakeMachine: newMachine(t), dir: t.TempDir(), first: newKeyring(t)}
+	admin := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	t.Cleanup(admin.Close)
+	m.admin = admin.Listener.Addr().String()
+	m.runBrokerIn(defaultDataDir)
+	clear(m.running)
+	generate(t, m.dir)
+	write(t, filepath.Join(m.dir, keyringFile), newKeyring(t))
+	write(t, m.path("first.yaml"), m.first)
+	m.accept(m.using("first.yaml"))
+	return m
+}
+
+func newKeyring(t *testing.T) string {
+	var keyring kms.KeyringFile
+	_, err := keyring.Add(time.Now())
+	must(t, err)
+	path := filepath.Join(t.TempDir(), "keyring.yaml")
+	must(t, keyring.Write(path, true))
+	content, err := os.ReadFile(path)
+	must(t, err)
+	return string(content)
+}
+
+// using returns a bundle whose gateway has the keyring with this name, or none.
+func (m keyringMachine) using(name string) Bundle {
+	if name == "" {
+		return edit(m.t, m.dir, settingsFile, "gateway: {}")
+	}
+	return edit(m.t, m.dir, settingsFile, "gateway: {kms-keyring: "+ConfigDir+"/"+name+"}")
+}
+
+func (m keyringMachine) acceptWithWarning(b Bundle, want string) {
+	m.t.Helper()
+	if warnings := m.accept(b).Warnings; len(warnings) != 1 || !strings.Contains(warnings[0], want) {
+		m.t.Fatalf("got the warnings %q, want %q", warnings, want)
+	}
+}
+
+func TestKeyringMovesIntoTheBundle(t *testing.T) {
+	m := newKeyringMachine(t)
+	m.refuse(m.using(keyringFile), lacksWarning)
+	write(t, filepath.Join(m.dir, "files/gateway/first.yaml"), m.first)
+	expect(t, m.accept(m.using("files/gateway/first.yaml")).Warnings)
+}
+
+func TestKeysAreRememberedAcrossOtherSettings(t *testing.T) {
+	m := newKeyringMachine(t)
+	m.acceptWithWarning(m.using("missing.yaml"), lacksWarning)
+	m.refuse(m.using(keyringFile), lacksWarning)
+	m.acceptWithWarning(m.using(""), lacksWarning)
+	m.refuse(m.using(keyringFile), lacksWarning)
+	m.acceptWithWarning(m.using("missing.yaml"), lacksWarning)
+	write(t, filepath.Join(m.dir, "files/gateway/first.yaml"), m.first)
+	expect(t, m.accept(m.using("files/gateway/first.yaml")).Warnings)
+}
+
+func TestKeyringThatIsCopiedLaterIsChecked(t *testing.T) {
+	for _, overwrite := range []bool{false, true} {
+		m := newKeyringMachine(t)
+		b := m.using("later.yaml")
+		m.Overwrite = overwrite // it can't accept a keyring that is not there yet
+		m.acceptWithWarning(b, lacksWarning)
+		m.Overwrite = false
+
+		write(t, m.path("later.yaml"), newKeyring(t))
+		m.acceptWithWarning(edit(t, m.dir, keysFile, noKeys), lacksWarning) // a revocation is not blocked
+		b, m.Installer.Restart = generate(t, m.dir), true
+		m.refuse(b, lacksWarning)
+
+		write(t, m.path("later.yaml"), m.first)
+		result := m.accept(b)
+		expect(t, result.Warnings)
+		expect(t, result.Restarted, gatewayService.unitName())
+	}
+}
+
+func TestOverwriteAcceptsMissingKeysOnce(t *testing.T) {
+	for _, name := range []string{"", keyringFile} {
+		m := newKeyringMachine(t)
+		b := m.using(name)
+		m.Installer.Restart = true
+		m.refuse(b, "add --overwrite, which also discards your edits")
+		m.Overwrite = true
+		m.acceptWithWarning(b, lacksWarning)
+		m.Overwrite = false
+		expect(t, m.accept(b).Warnings)
+	}
+}
+
+func TestKeyringFromAnEnvironmentVariable(t *testing.T) {
+	m := newKeyringMachine(t)
+	b := m.using("")
+	m.keyring = ConfigDir + "/first.yaml"
+	expect(t, m.accept(b).Warnings)
+	m.keyring = ConfigDir + "/" + keyringFile
+	m.refuse(b, lacksWarning)
+}
+
+func TestPreviousKeyringIsUnreadable(t *testing.T) {
+	m := newKeyringMachine(t)
+	must(t, os.Remove(m.path("first.yaml")))
+	m.refuse(m.using(keyringFile), "first.yaml is unreadable")
+	m.Overwrite = true
+	m.acceptWithWarning(m.using(keyringFile), "first.yaml is unreadable")
+}

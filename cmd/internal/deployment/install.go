@@ -78,8 +78,8 @@ type receipt struct {
 	Pending map[string]string `json:"pending,omitempty"`
 	// LocalUnits lists the full copies of units that the machine had, because their deletion leaves no other trace.
 	LocalUnits []string `json:"localUnits,omitempty"`
-	// Keyring describes the gateway's keyring under the installed settings.
-	Keyring keyringState `json:"keyring,omitzero"`
+	// Keyrings is nil after an installation by 1.3.0.
+	Keyrings keyHistory `json:"keyrings,omitzero"`
 	// DataBeforeRestart is set from just before a restart of the broker, until the broker is seen with the same data.
 	DataBeforeRestart *DataLock `json:"dataBeforeRestart,omitempty"`
 	// FailedStart needs no removal, because it expires at the broker's next start.
@@ -132,7 +132,7 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, err e
 	if err := in.checkRunningBroker(broker, &result.Warnings); err != nil {
 		return result, err
 	}
-	keyring, err := in.checkKeyring(servers[1], b, last.Keyring, changes, &result.Warnings)
+	keyrings, err := in.checkKeyring(servers[1], b, last.Keyrings, changes, &result.Warnings)
 	if err != nil {
 		return result, err
 	}
@@ -153,7 +153,7 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, err e
 	if err != nil {
 		return result, err
 	}
-	next, err := in.writeFiles(b, last, keyring, changes, &result)
+	next, err := in.writeFiles(b, last, keyrings, changes, &result)
 	if err != nil {
 		return result, err
 	}
@@ -258,9 +258,9 @@ func warnOfAccountChange(config change, warnings *Warnings) {
 }
 
 // writeFiles returns the new receipt, which still lists the files that activate must remove.
-func (in Installer) writeFiles(b Bundle, last receipt, keyring keyringState, changes []change, result *Result) (receipt, error) {
+func (in Installer) writeFiles(b Bundle, last receipt, keyrings keyHistory, changes []change, result *Result) (receipt, error) {
 	next := receipt{
-		Manifest: b.Manifest, Files: last.Files, Pending: make(map[string]string), LocalUnits: in.localUnits(), Keyring: keyring,
+		Manifest: b.Manifest, Files: last.Files, Pending: make(map[string]string), LocalUnits: in.localUnits(), Keyrings: keyrings,
 		DataBeforeRestart: last.DataBeforeRestart, FailedStart: last.FailedStart, Started: last.Started,
 	}
 	for name, content := range b.Files {

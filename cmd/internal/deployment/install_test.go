@@ -27,9 +27,9 @@ type fakeMachine struct {
 	running  map[string]bool
 	startErr error
 	checkErr error
-	noReport bool   // the startup check ends before it has read the settings
-	keyring  string // the gateway's keyring, if an environment variable names it
-	failed   string // the unit that has exited for a wrong setting
+	noReport bool    // the startup check ends before it has read the settings
+	keyring  *string // the gateway's keyring, if an environment variable names it
+	failed   string  // the unit that has exited for a wrong setting
 	upgraded map[string]bool
 	admin    string
 	dataLock *DataLock

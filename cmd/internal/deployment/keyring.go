@@ -13,61 +13,95 @@ import (
 	"shardstream/gateway/kms"
 )
 
-// keyringState lets an installation check the gateway's keyring against all earlier ones, and not only against the last.
-type keyringState struct {
-	Path string `json:"path,omitempty"`
-	// MissingKeys maps the digest of each key that an earlier keyring had, and this one lacks, to that keyring's path.
-	MissingKeys map[string]string `json:"missingKeys,omitempty"`
-}
-
 const (
 	manualKeyring   = "docs/reference/bundles.md#another-keyring"
 	overwriteAdvice = "add --overwrite, which also discards your edits of this machine's files, such as keys.yaml"
 )
 
-// checkKeyring detects that the gateway would run without keys that it has had. It refuses only a restart and a change to a
-// bundled keyring, because a script for 1.3.0 may copy the keyring between the installation and its own restart.
-func (in Installer) checkKeyring(gateway *server, b Bundle, last keyringState, changes []change, warnings *Warnings) (keyringState, error) {
-	config := path.Join(ConfigDir, GatewayConfig)
-	from := cmp.Or(last.Path, gatewayService.setting(in.contentAfter(nil, config), "kms-keyring"))
-	to := cmp.Or(gateway.report.Keyring, gatewayService.setting(in.contentAfter(changes, config), "kms-keyring"))
-	_, isBundled := b.Files[bundleName(to)]
-	isForced := in.Overwrite || in.TakeOver
-	isRefusable := !isForced && (in.Restart || isBundled && from != to)
+// keySet has the digests of the versions of encryption keys.
+type keySet map[string]bool
 
-	missing := make(map[string]string)
-	maps.Copy(missing, last.MissingKeys)
-	if from != "" && from != to {
-		previous := keyDigests(in.contentAfter(nil, from))
-		for key := range previous {
-			missing[key] = from
+// keyHistory has the path of each keyring that the gateway may have used, with the keys that were seen there. An entry stays until
+// --overwrite accepts a loss, because a gateway keeps using its previous keyring until it restarts.
+type keyHistory map[string]keySet
+
+func (h keyHistory) add(file string, keys keySet) {
+	if file == "" {
+		return
+	}
+	if h[file] == nil {
+		h[file] = keySet{}
+	}
+	maps.Copy(h[file], keys)
+}
+
+// problemWith returns why a gateway with this keyring may be unable to read stored records, or "".
+func (h keyHistory) problemWith(keyring string, keys keySet) string {
+	var lacking, others []string
+	hasKeys := false
+	for _, file := range slices.Sorted(maps.Keys(h)) {
+		hasKeys = hasKeys || len(h[file]) > 0
+		if file != keyring {
+			others = append(others, file)
 		}
-		if previous == nil && len(missing) == 0 {
-			problem := "the previous keyring " + from + " is unreadable, so this command can't check that the gateway keeps all encryption keys"
-			if isRefusable && isBundled {
-				return last, fmt.Errorf("%s. Nothing has changed. If the bundle's keyring has them all, %s", problem, overwriteAdvice)
-			}
-			warnings.add("%s", problem)
+		if slices.ContainsFunc(slices.Collect(maps.Keys(h[file])), func(key string) bool { return !keys[key] }) {
+			lacking = append(lacking, file)
 		}
 	}
-	keys := keyDigests(in.contentAfter(changes, to))
-	maps.DeleteFunc(missing, func(key, _ string) bool { return keys[key] })
-	if len(missing) == 0 {
-		return keyringState{Path: to}, nil
-	}
-
-	problem := fmt.Sprintf("with these settings, the gateway lacks encryption keys of %s, and can't read the records that need them",
-		strings.Join(slices.Compact(slices.Sorted(maps.Values(missing))), ", "))
-	const remedy = "Set kms-keyring to a keyring that has those keys. If no record needs them, " + overwriteAdvice
 	switch {
-	case isRefusable:
-		return last, fmt.Errorf("%s. Nothing has changed. %s", problem, remedy)
-	case isForced && (to == "" || keys != nil): // a keyring that is copied later still needs the check
-		warnings.add("%s", problem)
-		return keyringState{Path: to}, nil
+	case len(lacking) > 0:
+		return "the gateway's keyring lacks encryption keys of " + strings.Join(lacking, " and ") +
+			", so records that need them are unreadable with these settings"
+	case !hasKeys && len(others) > 0:
+		return "the previous keyring " + others[0] + " is unreadable, so this command can't check that the gateway keeps all encryption keys"
 	}
-	warnings.add("%s; see %s", problem, manualKeyring)
-	return keyringState{Path: to, MissingKeys: missing}, nil
+	return ""
+}
+
+// checkKeyring detects that the gateway would run without keys that it has had, and returns the new history. It refuses only a
+// restart and a bundled keyring, because a script for 1.3.0 may copy the keyring between the installation and its own restart.
+func (in Installer) checkKeyring(gateway *server, b Bundle, last keyHistory, changes []change, warnings *Warnings) (keyHistory, error) {
+	config := path.Join(ConfigDir, GatewayConfig)
+	previous := gatewayService.setting(in.contentAfter(nil, config), "kms-keyring")
+	setting := gatewayService.setting(in.contentAfter(changes, config), "kms-keyring")
+	keyring := *cmp.Or(gateway.report.Keyring, &setting)
+	content := in.contentAfter(changes, keyring)
+	keys := keysOf(content)
+
+	history := keyHistory{}
+	for file, seen := range last {
+		history.add(file, seen)
+	}
+	if last == nil || previous != setting { // otherwise the history has it, unless a variable overrides it
+		history.add(previous, nil)
+	}
+	for file := range history {
+		// A wrong copy of the keyring itself is not remembered, so the operator can replace it.
+		if present := in.contentAfter(nil, file); file != keyring || !slices.Equal(present, content) {
+			history.add(file, keysOf(present))
+		}
+	}
+
+	problem := history.problemWith(keyring, keys)
+	bundled, isBundled := b.Files[bundleName(keyring)]
+	isBundled = isBundled && slices.Equal(bundled, content)
+	isForced := in.Overwrite || in.TakeOver
+	mayBeCopiedLater := keyring != "" && keys == nil && !in.Restart
+	switch {
+	case problem == "":
+		history.add(keyring, keys)
+	case isForced && !mayBeCopiedLater:
+		warnings.add("%s", problem)
+		history = keyHistory{}
+		history.add(keyring, keys)
+	case !isForced && (in.Restart || isBundled):
+		return nil, fmt.Errorf("%s. Nothing has changed. Set kms-keyring to a keyring that has those keys. "+
+			"If no record needs a missing key, %s", problem, overwriteAdvice)
+	default:
+		warnings.add("%s; see %s", problem, manualKeyring)
+		history.add(keyring, nil)
+	}
+	return history, nil
 }
 
 // contentAfter returns what a file of the machine will have after the changes, or nil if it is unreadable.
@@ -84,34 +118,34 @@ func bundleName(file string) string { return strings.TrimPrefix(path.Clean(file)
 
 func errLosesKeys(keyrings string) error {
 	return fmt.Errorf("the bundle lacks encryption keys of %s, and records that need them would become unreadable. Nothing has changed. "+
-		"Copy that keyring into the cluster's directory and run 'cluster init', or add --overwrite", keyrings)
+		"Copy that keyring into the cluster's directory and run 'cluster init', or %s", keyrings, overwriteAdvice)
 }
 
 // lacksKeys reports whether a file is a keyring with key material that none of its successors has.
 func lacksKeys(file []byte, successors ...[]byte) bool {
-	missing := keyDigests(file)
+	missing := keysOf(file)
 	for _, content := range successors {
 		if len(missing) == 0 {
 			break
 		}
-		for key := range keyDigests(content) {
+		for key := range keysOf(content) {
 			delete(missing, key)
 		}
 	}
 	return len(missing) > 0
 }
 
-// keyDigests identifies each version of a keyring's keys, without revealing it. It returns nil if the file is no keyring.
-func keyDigests(file []byte) map[string]bool {
+// keysOf returns nil if the file is no keyring.
+func keysOf(file []byte) keySet {
 	keyring, err := kms.ParseKeyring(file)
 	if err != nil {
 		return nil
 	}
-	digests := make(map[string]bool)
+	keys := keySet{}
 	for _, key := range keyring.Keys {
 		for _, version := range key.Versions {
-			digests[digest([]byte(version.Material))] = true
+			keys[digest([]byte(version.Material))] = true
 		}
 	}
-	return digests
+	return keys
 }

@@ -14,6 +14,7 @@ import (
 
 const (
 	keyringFile  = "files/gateway/keyring.yaml"
+	bundledFirst = "files/gateway/first.yaml"
 	lacksWarning = "lacks encryption keys of " + ConfigDir + "/first.yaml"
 )
 
@@ -32,7 +33,7 @@ func TestKeyringLosesNoKey(t *testing.T) {
 	expect(t, m.accept(generate(t, dir)).NeedsRestart)
 
 	must(t, os.Remove(path))
-	m.refuse(generate(t, dir), "lacks encryption keys")
+	m.refuse(generate(t, dir), "add --overwrite, which also discards your edits")
 	b := edit(t, dir, keyringFile, string(first.Files[keyringFile]))
 	m.refuse(b, "lacks encryption keys")
 	m.Overwrite = true
@@ -89,8 +90,8 @@ func (m keyringMachine) acceptWithWarning(b Bundle, want string) {
 func TestKeyringMovesIntoTheBundle(t *testing.T) {
 	m := newKeyringMachine(t)
 	m.refuse(m.using(keyringFile), lacksWarning)
-	write(t, filepath.Join(m.dir, "files/gateway/first.yaml"), m.first)
-	expect(t, m.accept(m.using("files/gateway/first.yaml")).Warnings)
+	write(t, filepath.Join(m.dir, bundledFirst), m.first)
+	expect(t, m.accept(m.using(bundledFirst)).Warnings)
 }
 
 func TestKeysAreRememberedAcrossOtherSettings(t *testing.T) {
@@ -100,8 +101,8 @@ func TestKeysAreRememberedAcrossOtherSettings(t *testing.T) {
 	m.acceptWithWarning(m.using(""), lacksWarning)
 	m.refuse(m.using(keyringFile), lacksWarning)
 	m.acceptWithWarning(m.using("missing.yaml"), lacksWarning)
-	write(t, filepath.Join(m.dir, "files/gateway/first.yaml"), m.first)
-	expect(t, m.accept(m.using("files/gateway/first.yaml")).Warnings)
+	write(t, filepath.Join(m.dir, bundledFirst), m.first)
+	expect(t, m.accept(m.using(bundledFirst)).Warnings)
 }
 
 func TestKeyringThatIsCopiedLaterIsChecked(t *testing.T) {
@@ -139,17 +140,66 @@ func TestOverwriteAcceptsMissingKeysOnce(t *testing.T) {
 
 func TestKeyringFromAnEnvironmentVariable(t *testing.T) {
 	m := newKeyringMachine(t)
+	m.Installer.Restart, m.keyring = true, new("")
+	m.refuse(m.using("first.yaml"), lacksWarning)
+
 	b := m.using("")
-	m.keyring = ConfigDir + "/first.yaml"
+	m.keyring = new(ConfigDir + "/first.yaml")
 	expect(t, m.accept(b).Warnings)
-	m.keyring = ConfigDir + "/" + keyringFile
+	m.keyring = new(ConfigDir + "/" + keyringFile)
 	m.refuse(b, lacksWarning)
 }
 
-func TestPreviousKeyringIsUnreadable(t *testing.T) {
+func TestSpareCopyDoesNotReplaceTheKeyringInUse(t *testing.T) {
 	m := newKeyringMachine(t)
-	must(t, os.Remove(m.path("first.yaml")))
-	m.refuse(m.using(keyringFile), "first.yaml is unreadable")
+	write(t, filepath.Join(m.dir, bundledFirst), m.first)
+	m.accept(m.using(bundledFirst))
+	write(t, filepath.Join(m.dir, "files/gateway/spare.yaml"), m.first)
+	m.refuse(edit(t, m.dir, bundledFirst, newKeyring(t)), "lacks encryption keys")
+}
+
+func TestRunningKeyringGainsAKeyBeforeTheRestart(t *testing.T) {
+	m := newKeyringMachine(t)
+	write(t, filepath.Join(m.dir, bundledFirst), m.first)
+	b := m.using(bundledFirst)
+	m.accept(b)
+	write(t, m.path("first.yaml"), newKeyring(t))
+	m.Installer.Restart = true
+	m.refuse(b, lacksWarning)
+}
+
+func TestLocalEditNamesAnotherKeyring(t *testing.T) {
+	m := newKeyringMachine(t)
+	write(t, m.path("local.yaml"), newKeyring(t))
+	write(t, m.path(GatewayConfig), "gateway: {kms-keyring: "+ConfigDir+"/local.yaml}")
 	m.Overwrite = true
-	m.acceptWithWarning(m.using(keyringFile), "first.yaml is unreadable")
+	m.acceptWithWarning(m.using("first.yaml"), "lacks encryption keys of "+ConfigDir+"/local.yaml")
+}
+
+func TestKeysAreRememberedWithoutTheirFile(t *testing.T) {
+	m := newKeyringMachine(t)
+	must(t, os.Rename(m.path("first.yaml"), m.path("moved.yaml")))
+	write(t, m.path("wrong.yaml"), newKeyring(t))
+	m.Installer.Restart = true
+	m.refuse(m.using("wrong.yaml"), lacksWarning)
+	expect(t, m.accept(m.using("moved.yaml")).Warnings)
+}
+
+func TestUnreadableKeyringOfAnEarlierRelease(t *testing.T) {
+	const unreadable = "first.yaml is unreadable"
+	m := newKeyringMachine(t)
+	last, err := m.readReceipt()
+	must(t, err)
+	must(t, m.saveReceipt(receipt{Manifest: last.Manifest, Files: last.Files, Started: true}))
+	must(t, os.Rename(m.path("first.yaml"), m.path("moved.yaml")))
+
+	m.refuse(m.using(keyringFile), unreadable)
+	b := m.using("moved.yaml")
+	m.acceptWithWarning(b, unreadable)
+	m.Installer.Restart = true
+	m.refuse(b, unreadable)
+	m.Overwrite = true
+	m.acceptWithWarning(b, unreadable)
+	m.Overwrite = false
+	expect(t, m.accept(b).Warnings)
 }

@@ -484,6 +484,29 @@ func TestLostFounderFreesNobodyFromAFoundedCluster(t *testing.T) {
 	}
 }
 
+// TestJoinAsksALeaderWhoseGossipIsLate has n4 see the cluster only in n2's gossip. n1 leads it, and still seems to be founding it.
+func TestJoinAsksALeaderWhoseGossipIsLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newFormWorld(t, 1, 4, 3)
+		w.formed["x"] = []string{"n1", "n2", "n3"}
+		n1, n2, n4 := w.nodes[0], w.nodes[1], w.nodes[3]
+		n1.facts = member.Facts{NodeID: n1.id, GRPC: "n1", Founding: "x", Founder: n1.id}
+		n1.disk.cluster, n1.admits = "x", true
+		n2.facts = member.Facts{NodeID: n2.id, GRPC: "n2", ClusterID: "x"}
+		for _, n := range []*formNode{n1, n2} {
+			n.running = new(Node)
+			n.tellLocked(true)
+		}
+
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		f := newNode(member.Facts{NodeID: n4.id, Expect: 3}, n4, n4, n4, "", false, nil, slog.New(slog.DiscardHandler))
+		if found, err := f.Find(ctx); err != nil || found.ClusterID != "x" {
+			t.Errorf("got %+v, %v", found, err)
+		}
+	})
+}
+
 // logHook runs a function for each log line.
 type logHook func(line string)
 

@@ -279,7 +279,9 @@ func (f *Node) join(ctx context.Context, cluster string, members []member.Member
 	asked, why := 0, ""
 	var idTaken error
 	for _, m := range members {
-		if m.State != member.Alive || m.ClusterID != cluster || m.NodeID == f.self.NodeID {
+		// If gossip has lost an update, the leader seems to be founding the cluster until the next full exchange.
+		isInCluster := m.ClusterID == cluster || m.Founding == cluster
+		if m.State != member.Alive || !isInCluster || m.NodeID == f.self.NodeID {
 			continue
 		}
 		asked++

@@ -21,10 +21,14 @@ const (
 // keySet has the digests of the versions of encryption keys.
 type keySet map[string]bool
 
+// unknownKeys stands in a keySet for the keys of a keyring that was gone when the setting changed.
+const unknownKeys = "unknown"
+
 // keyHistory has the path of each keyring that the gateway may have used, with the keys that were seen there. An entry stays until
-// --overwrite accepts a loss, because a gateway keeps using its previous keyring until it restarts.
+// a forced restart accepts a loss, because a gateway keeps using its previous keyring until it restarts.
 type keyHistory map[string]keySet
 
+// add notes a keyring. keys is nil if its content is unknown, or should not be remembered.
 func (h keyHistory) add(file string, keys keySet) {
 	if file == "" {
 		return
@@ -32,76 +36,89 @@ func (h keyHistory) add(file string, keys keySet) {
 	if h[file] == nil {
 		h[file] = keySet{}
 	}
+	if keys != nil {
+		delete(h[file], unknownKeys)
+	}
 	maps.Copy(h[file], keys)
 }
 
-// problemWith returns why a gateway with this keyring may be unable to read stored records, or "".
-func (h keyHistory) problemWith(keyring string, keys keySet) string {
-	var lacking, others []string
-	hasKeys := false
+func (h keyHistory) hasKeys() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(h)), func(keys keySet) bool { return len(keys) > 0 })
+}
+
+// problemWith returns why a gateway with these keys may be unable to read stored records, or "", and what to do then.
+func (h keyHistory) problemWith(keys keySet) (problem, remedy string) {
 	for _, file := range slices.Sorted(maps.Keys(h)) {
-		hasKeys = hasKeys || len(h[file]) > 0
-		if file != keyring {
-			others = append(others, file)
+		for key := range h[file] {
+			if key != unknownKeys && !keys[key] {
+				return "the gateway's keyring lacks encryption keys of " + file + ", so records that need them are unreadable with these settings",
+					"Set kms-keyring to a keyring that has those keys. If no record needs them"
+			}
 		}
-		if slices.ContainsFunc(slices.Collect(maps.Keys(h[file])), func(key string) bool { return !keys[key] }) {
-			lacking = append(lacking, file)
+		if h[file][unknownKeys] {
+			problem = "the previous keyring " + file + " is unreadable, so this command can't check that the gateway keeps all encryption keys"
+			remedy = "Restore that file. If it had no key that the gateway now lacks"
 		}
 	}
-	switch {
-	case len(lacking) > 0:
-		return "the gateway's keyring lacks encryption keys of " + strings.Join(lacking, " and ") +
-			", so records that need them are unreadable with these settings"
-	case !hasKeys && len(others) > 0:
-		return "the previous keyring " + others[0] + " is unreadable, so this command can't check that the gateway keeps all encryption keys"
-	}
-	return ""
+	return problem, remedy
 }
 
 // checkKeyring detects that the gateway would run without keys that it has had, and returns the new history. It refuses only a
-// restart and a bundled keyring, because a script for 1.3.0 may copy the keyring between the installation and its own restart.
+// restart and a new bundled keyring, because a script for 1.3.0 may copy the keyring between the installation and its own restart.
 func (in Installer) checkKeyring(gateway *server, b Bundle, last keyHistory, changes []change, warnings *Warnings) (keyHistory, error) {
-	config := path.Join(ConfigDir, GatewayConfig)
-	previous := gatewayService.setting(in.contentAfter(nil, config), "kms-keyring")
-	setting := gatewayService.setting(in.contentAfter(changes, config), "kms-keyring")
-	keyring := *cmp.Or(gateway.report.Keyring, &setting)
+	keyring := *cmp.Or(gateway.report.Keyring, new(in.keyringSetting(changes)))
 	content := in.contentAfter(changes, keyring)
 	keys := keysOf(content)
+	history := in.updateHistory(last, keyring, changes)
+	problem, remedy := history.problemWith(keys)
 
-	history := keyHistory{}
-	for file, seen := range last {
-		history.add(file, seen)
-	}
-	if last == nil || previous != setting { // otherwise the history has it, unless a variable overrides it
-		history.add(previous, nil)
-	}
-	for file := range history {
-		// A wrong copy of the keyring itself is not remembered, so the operator can replace it.
-		if present := in.contentAfter(nil, file); file != keyring || !slices.Equal(present, content) {
-			history.add(file, keysOf(present))
-		}
-	}
-
-	problem := history.problemWith(keyring, keys)
-	bundled, isBundled := b.Files[bundleName(keyring)]
-	isBundled = isBundled && slices.Equal(bundled, content)
+	_, isBundled := b.Files[bundleName(keyring)]
+	isNew := last[keyring] == nil || !slices.Equal(in.contentAfter(nil, keyring), content)
 	isForced := in.Overwrite || in.TakeOver
-	mayBeCopiedLater := keyring != "" && keys == nil && !in.Restart
 	switch {
 	case problem == "":
 		history.add(keyring, keys)
-	case isForced && !mayBeCopiedLater:
+	case isForced && in.Restart:
 		warnings.add("%s", problem)
 		history = keyHistory{}
 		history.add(keyring, keys)
-	case !isForced && (in.Restart || isBundled):
-		return nil, fmt.Errorf("%s. Nothing has changed. Set kms-keyring to a keyring that has those keys. "+
-			"If no record needs a missing key, %s", problem, overwriteAdvice)
+	case !isForced && (in.Restart || isBundled && isNew):
+		return nil, fmt.Errorf("%s. Nothing has changed. %s, %s", problem, remedy, overwriteAdvice)
 	default:
 		warnings.add("%s; see %s", problem, manualKeyring)
-		history.add(keyring, nil)
+		history.add(keyring, nil) // a wrong copy is not remembered, so the operator can replace it
 	}
 	return history, nil
+}
+
+// updateHistory returns the last history with the keys that its keyrings have before the changes. It omits those of the next
+// keyring if that file stays as it is.
+func (in Installer) updateHistory(last keyHistory, next string, changes []change) keyHistory {
+	history := keyHistory{}
+	for file, keys := range last {
+		history.add(file, keys)
+	}
+	previous := in.keyringSetting(nil)
+	isSwitch := previous != in.keyringSetting(changes)
+	if last == nil || isSwitch { // otherwise the history has it, unless a variable overrides it
+		history.add(previous, nil)
+	}
+	for file := range history {
+		present := in.contentAfter(nil, file)
+		if file != next || history[file][unknownKeys] || !slices.Equal(present, in.contentAfter(changes, file)) {
+			history.add(file, keysOf(present))
+		}
+	}
+	// An entry without keys was missing or wrong at the last installation, so the keyrings before it are the ones that count.
+	wasUnusable := last[previous] != nil && len(last[previous]) == 0 && history.hasKeys()
+	if isSwitch && !wasUnusable && keysOf(in.contentAfter(nil, previous)) == nil {
+		history.add(previous, keySet{unknownKeys: true})
+	}
+	return history
+}
+
+func (in Installer) keyringSetting(changes []change) string {
+	return gatewayService.setting(in.contentAfter(changes, path.Join(ConfigDir, GatewayConfig)), "kms-keyring")
 }
 
 // contentAfter returns what a file of the machine will have after the changes, or nil if it is unreadable.

@@ -106,23 +106,19 @@ func TestKeysAreRememberedAcrossOtherSettings(t *testing.T) {
 }
 
 func TestKeyringThatIsCopiedLaterIsChecked(t *testing.T) {
-	for _, overwrite := range []bool{false, true} {
-		m := newKeyringMachine(t)
-		b := m.using("later.yaml")
-		m.Overwrite = overwrite // it can't accept a keyring that is not there yet
-		m.acceptWithWarning(b, lacksWarning)
-		m.Overwrite = false
+	m := newKeyringMachine(t)
+	b := m.using("later.yaml")
+	m.acceptWithWarning(b, lacksWarning)
 
-		write(t, m.path("later.yaml"), newKeyring(t))
-		m.acceptWithWarning(edit(t, m.dir, keysFile, noKeys), lacksWarning) // a revocation is not blocked
-		b, m.Installer.Restart = generate(t, m.dir), true
-		m.refuse(b, lacksWarning)
+	write(t, m.path("later.yaml"), newKeyring(t))
+	m.acceptWithWarning(b, lacksWarning)
+	m.Installer.Restart = true
+	m.refuse(b, lacksWarning)
 
-		write(t, m.path("later.yaml"), m.first)
-		result := m.accept(b)
-		expect(t, result.Warnings)
-		expect(t, result.Restarted, gatewayService.unitName())
-	}
+	write(t, m.path("later.yaml"), m.first)
+	result := m.accept(b)
+	expect(t, result.Warnings)
+	expect(t, result.Restarted, gatewayService.unitName())
 }
 
 func TestOverwriteAcceptsMissingKeysOnce(t *testing.T) {
@@ -136,6 +132,18 @@ func TestOverwriteAcceptsMissingKeysOnce(t *testing.T) {
 		m.Overwrite = false
 		expect(t, m.accept(b).Warnings)
 	}
+}
+
+// The flag may be meant for something else, such as a local edit.
+func TestOverwriteWithoutARestartKeepsTheGuard(t *testing.T) {
+	m := newKeyringMachine(t)
+	m.Overwrite = true
+	m.acceptWithWarning(m.using(keyringFile), lacksWarning)
+	m.Overwrite = false
+	b := edit(t, m.dir, keysFile, noKeys)
+	m.acceptWithWarning(b, lacksWarning) // a revocation is not blocked
+	m.Installer.Restart = true
+	m.refuse(b, lacksWarning)
 }
 
 func TestKeyringFromAnEnvironmentVariable(t *testing.T) {
@@ -176,13 +184,23 @@ func TestLocalEditNamesAnotherKeyring(t *testing.T) {
 	m.acceptWithWarning(m.using("first.yaml"), "lacks encryption keys of "+ConfigDir+"/local.yaml")
 }
 
-func TestKeysAreRememberedWithoutTheirFile(t *testing.T) {
+func TestKeyringIsReplacedByHand(t *testing.T) {
+	m := newKeyringMachine(t)
+	write(t, m.path("first.yaml"), newKeyring(t))
+	m.Installer.Restart = true
+	m.refuse(m.using("first.yaml"), lacksWarning)
+}
+
+// The file may have gained a key since the last installation.
+func TestPreviousKeyringMustBeReadable(t *testing.T) {
 	m := newKeyringMachine(t)
 	must(t, os.Rename(m.path("first.yaml"), m.path("moved.yaml")))
-	write(t, m.path("wrong.yaml"), newKeyring(t))
+	b := m.using("moved.yaml")
+	m.acceptWithWarning(b, "first.yaml is unreadable")
 	m.Installer.Restart = true
-	m.refuse(m.using("wrong.yaml"), lacksWarning)
-	expect(t, m.accept(m.using("moved.yaml")).Warnings)
+	m.refuse(b, "Restore that file")
+	write(t, m.path("first.yaml"), m.first)
+	expect(t, m.accept(b).Warnings)
 }
 
 func TestUnreadableKeyringOfAnEarlierRelease(t *testing.T) {
@@ -197,7 +215,7 @@ func TestUnreadableKeyringOfAnEarlierRelease(t *testing.T) {
 	b := m.using("moved.yaml")
 	m.acceptWithWarning(b, unreadable)
 	m.Installer.Restart = true
-	m.refuse(b, unreadable)
+	m.refuse(b, "Restore that file")
 	m.Overwrite = true
 	m.acceptWithWarning(b, unreadable)
 	m.Overwrite = false

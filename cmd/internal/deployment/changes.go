@@ -134,8 +134,11 @@ func (in Installer) write(c change, result *Result) error {
 	if err := makePublicDir(filepath.Dir(path)); err != nil {
 		return err
 	}
+	if err := durable.Replace(path, c.content, func(f *os.File) error { return f.Chown(c.owner.UID, c.owner.GID) }); err != nil {
+		return err
+	}
 	result.Written = append(result.Written, path)
-	return durable.Replace(path, c.content, func(f *os.File) error { return f.Chown(c.owner.UID, c.owner.GID) })
+	return nil
 }
 
 // remove deletes an extra file that the bundle no longer has.

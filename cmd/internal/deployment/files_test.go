@@ -87,3 +87,13 @@ func TestBackupProfileHasNoAccessKey(t *testing.T) {
 		t.Errorf("the profile is %s", profile)
 	}
 }
+
+func TestFailedWriteIsNotReported(t *testing.T) {
+	m := newMachine(t)
+	must(t, os.MkdirAll(m.path("occupied/file"), 0o755))
+	var result Result
+	if err := m.write(change{name: "occupied"}, &result); err == nil {
+		t.Fatal("a directory was replaced")
+	}
+	expect(t, result.Written)
+}

@@ -15,10 +15,11 @@ import (
 
 const (
 	manualKeyring   = "docs/reference/bundles.md#another-keyring"
-	overwriteAdvice = "add --overwrite, which also discards your edits of this machine's files, such as keys.yaml"
+	overwriteAdvice = "use --overwrite --restart, which also discards your edits of this machine's files, such as keys.yaml"
 )
 
-// keySet has the digests of the versions of encryption keys.
+// keySet has the digests of the versions of encryption keys. A digest covers the key's id and the version number too, because a
+// stored data key refers to those.
 type keySet map[string]bool
 
 // unknownKeys stands in a keySet for the keys of a keyring that was gone when the setting changed.
@@ -42,25 +43,32 @@ func (h keyHistory) add(file string, keys keySet) {
 	maps.Copy(h[file], keys)
 }
 
-func (h keyHistory) hasKeys() bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(h)), func(keys keySet) bool { return len(keys) > 0 })
-}
-
 // problemWith returns why a gateway with these keys may be unable to read stored records, or "", and what to do then.
+// It names each such keyring, because a forced restart accepts the loss of all.
 func (h keyHistory) problemWith(keys keySet) (problem, remedy string) {
+	var lacking, unreadable []string
 	for _, file := range slices.Sorted(maps.Keys(h)) {
 		for key := range h[file] {
 			if key != unknownKeys && !keys[key] {
-				return "the gateway's keyring lacks encryption keys of " + file + ", so records that need them are unreadable with these settings",
-					"Set kms-keyring to a keyring that has those keys. If no record needs them"
+				lacking = append(lacking, file)
+				break
 			}
 		}
 		if h[file][unknownKeys] {
-			problem = "the previous keyring " + file + " is unreadable, so this command can't check that the gateway keeps all encryption keys"
-			remedy = "Restore that file. If it had no key that the gateway now lacks"
+			unreadable = append(unreadable, file)
 		}
 	}
-	return problem, remedy
+	var problems, remedies []string
+	if len(lacking) > 0 {
+		problems = append(problems, "the gateway's keyring lacks encryption keys of "+strings.Join(lacking, " and of ")+
+			", so records that need them are unreadable with these settings")
+		remedies = append(remedies, "Set kms-keyring to a keyring that has those keys.")
+	}
+	for _, file := range unreadable {
+		problems = append(problems, "the previous keyring "+file+" is unreadable, so this command can't check that the gateway keeps its keys")
+		remedies = append(remedies, "Restore "+file+".")
+	}
+	return strings.Join(problems, "; "), strings.Join(remedies, " ")
 }
 
 // checkKeyring detects that the gateway would run without keys that it has had, and returns the new history. It refuses only a
@@ -83,7 +91,7 @@ func (in Installer) checkKeyring(gateway *server, b Bundle, last keyHistory, cha
 		history = keyHistory{}
 		history.add(keyring, keys)
 	case !isForced && (in.Restart || isBundled && isNew):
-		return nil, fmt.Errorf("%s. Nothing has changed. %s, %s", problem, remedy, overwriteAdvice)
+		return nil, fmt.Errorf("%s. Nothing has changed. %s If no record needs a key that the gateway then lacks, %s", problem, remedy, overwriteAdvice)
 	default:
 		warnings.add("%s; see %s", problem, manualKeyring)
 		history.add(keyring, nil) // a wrong copy is not remembered, so the operator can replace it
@@ -109,9 +117,7 @@ func (in Installer) updateHistory(last keyHistory, next string, changes []change
 			history.add(file, keysOf(present))
 		}
 	}
-	// An entry without keys was missing or wrong at the last installation, so the keyrings before it are the ones that count.
-	wasUnusable := last[previous] != nil && len(last[previous]) == 0 && history.hasKeys()
-	if isSwitch && !wasUnusable && keysOf(in.contentAfter(nil, previous)) == nil {
+	if isSwitch && keysOf(in.contentAfter(nil, previous)) == nil {
 		history.add(previous, keySet{unknownKeys: true})
 	}
 	return history
@@ -138,7 +144,7 @@ func errLosesKeys(keyrings string) error {
 		"Copy that keyring into the cluster's directory and run 'cluster init', or %s", keyrings, overwriteAdvice)
 }
 
-// lacksKeys reports whether a file is a keyring with key material that none of its successors has.
+// lacksKeys reports whether a file is a keyring with a key version that none of its successors has.
 func lacksKeys(file []byte, successors ...[]byte) bool {
 	missing := keysOf(file)
 	for _, content := range successors {
@@ -161,7 +167,7 @@ func keysOf(file []byte) keySet {
 	keys := keySet{}
 	for _, key := range keyring.Keys {
 		for _, version := range key.Versions {
-			keys[digest([]byte(version.Material))] = true
+			keys[digest(fmt.Appendf(nil, "%s %d %s", key.ID, version.Version, version.Material))] = true
 		}
 	}
 	return keys

@@ -33,7 +33,7 @@ func TestKeyringLosesNoKey(t *testing.T) {
 	expect(t, m.accept(generate(t, dir)).NeedsRestart)
 
 	must(t, os.Remove(path))
-	m.refuse(generate(t, dir), "add --overwrite, which also discards your edits")
+	m.refuse(generate(t, dir), "use --overwrite --restart, which also discards your edits")
 	b := edit(t, dir, keyringFile, string(first.Files[keyringFile]))
 	m.refuse(b, "lacks encryption keys")
 	m.Overwrite = true
@@ -101,8 +101,45 @@ func TestKeysAreRememberedAcrossOtherSettings(t *testing.T) {
 	m.acceptWithWarning(m.using(""), lacksWarning)
 	m.refuse(m.using(keyringFile), lacksWarning)
 	m.acceptWithWarning(m.using("missing.yaml"), lacksWarning)
+	write(t, m.path("missing.yaml"), m.first)
 	write(t, filepath.Join(m.dir, bundledFirst), m.first)
 	expect(t, m.accept(m.using(bundledFirst)).Warnings)
+}
+
+// An operator who knows that one keyring is unused must not take that for the whole loss.
+func TestEachKeyringWithMissingKeysIsNamed(t *testing.T) {
+	m := newKeyringMachine(t)
+	write(t, m.path("dev.yaml"), newKeyring(t))
+	m.acceptWithWarning(m.using("dev.yaml"), lacksWarning)
+	m.acceptWithWarning(m.using("gone.yaml"), "first.yaml")
+	b := m.using(keyringFile)
+	m.Installer.Restart = true
+	for _, name := range []string{"dev.yaml", "first.yaml", "gone.yaml"} {
+		m.refuse(b, name)
+	}
+}
+
+// A stored data key names its master key by id and version, so the same material under another name does not help.
+func TestRenamedKeyCountsAsMissing(t *testing.T) {
+	for _, rename := range []func(*kms.KeyringFile){
+		func(f *kms.KeyringFile) { f.Keys[0].Versions[0].Version++ },
+		func(f *kms.KeyringFile) { f.Default, f.Keys[0].ID = "other", "other" },
+	} {
+		m := newKeyringMachine(t)
+		keyring, err := kms.ParseKeyring([]byte(m.first))
+		must(t, err)
+		rename(keyring)
+		must(t, keyring.Write(filepath.Join(m.dir, bundledFirst), true))
+		m.refuse(m.using(bundledFirst), lacksWarning)
+	}
+}
+
+// The keyring may have arrived after the installation, and gained a key before it was moved.
+func TestKeyringThatWasNeverSeenMayHaveBeenUsed(t *testing.T) {
+	m := newKeyringMachine(t)
+	m.acceptWithWarning(m.using("later.yaml"), lacksWarning)
+	m.Installer.Restart = true
+	m.refuse(m.using("first.yaml"), "later.yaml is unreadable")
 }
 
 func TestKeyringThatIsCopiedLaterIsChecked(t *testing.T) {
@@ -126,7 +163,7 @@ func TestOverwriteAcceptsMissingKeysOnce(t *testing.T) {
 		m := newKeyringMachine(t)
 		b := m.using(name)
 		m.Installer.Restart = true
-		m.refuse(b, "add --overwrite, which also discards your edits")
+		m.refuse(b, "use --overwrite --restart, which also discards your edits")
 		m.Overwrite = true
 		m.acceptWithWarning(b, lacksWarning)
 		m.Overwrite = false
@@ -198,7 +235,7 @@ func TestPreviousKeyringMustBeReadable(t *testing.T) {
 	b := m.using("moved.yaml")
 	m.acceptWithWarning(b, "first.yaml is unreadable")
 	m.Installer.Restart = true
-	m.refuse(b, "Restore that file")
+	m.refuse(b, "Restore "+ConfigDir+"/first.yaml")
 	write(t, m.path("first.yaml"), m.first)
 	expect(t, m.accept(b).Warnings)
 }
@@ -215,7 +252,7 @@ func TestUnreadableKeyringOfAnEarlierRelease(t *testing.T) {
 	b := m.using("moved.yaml")
 	m.acceptWithWarning(b, unreadable)
 	m.Installer.Restart = true
-	m.refuse(b, "Restore that file")
+	m.refuse(b, "Restore "+ConfigDir+"/first.yaml")
 	m.Overwrite = true
 	m.acceptWithWarning(b, unreadable)
 	m.Overwrite = false

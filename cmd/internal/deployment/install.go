@@ -123,17 +123,15 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, err e
 		return result, err
 	}
 	result.Kept = kept
-	if err := in.checkConflicts(b, last, changes); err != nil {
-		return result, err
-	}
+	conflict := in.checkConflicts(b, last, changes)
 	if err := in.checkServers(ctx, servers, b, last, changes, &result.Warnings); err != nil {
-		return result, err
+		return result, cmp.Or(conflict, err)
 	}
 	if err := in.checkRunningBroker(broker, &result.Warnings); err != nil {
-		return result, err
+		return result, cmp.Or(conflict, err)
 	}
 	keyrings, err := in.checkKeyring(servers[1], b, last.Keyrings, changes, &result.Warnings)
-	if err != nil {
+	if err := errors.Join(conflict, err); err != nil { // --overwrite accepts both, so neither may hide the other
 		return result, err
 	}
 	dataDir := dataDirOf(b.Files[BrokerConfig])

@@ -258,3 +258,17 @@ func TestUnreadableKeyringOfAnEarlierRelease(t *testing.T) {
 	m.Overwrite = false
 	expect(t, m.accept(b).Warnings)
 }
+
+// Those refusals advise --overwrite, which would accept the loss of the keys too.
+func TestOtherRefusalsNameMissingKeys(t *testing.T) {
+	m := newKeyringMachine(t)
+	outdated := m.using(keyringFile)
+	m.accept(m.using("first.yaml"))
+	m.refuse(outdated, "older than the installed one")
+	m.refuse(outdated, lacksWarning)
+
+	write(t, filepath.Join(m.dir, keyringFile), newKeyring(t))
+	b := m.using(keyringFile)
+	m.refuse(b, "the bundle lacks encryption keys of "+m.path(keyringFile))
+	m.refuse(b, lacksWarning)
+}

@@ -76,30 +76,29 @@ func namesToCompare(b Bundle, last receipt) []string {
 	return append(slices.Compact(names), slices.Sorted(maps.Keys(owners))...)
 }
 
-func (in Installer) checkConflicts(b Bundle, last receipt, changes []change) error {
-	list := func(matches func(change) bool) string {
-		var paths []string
-		for _, c := range changes {
-			if matches(c) {
-				paths = append(paths, in.path(c.name))
-			}
+// listPaths returns the paths of the matching changes, for a message.
+func (in Installer) listPaths(changes []change, matches func(change) bool) string {
+	var paths []string
+	for _, c := range changes {
+		if matches(c) {
+			paths = append(paths, in.path(c.name))
 		}
-		return strings.Join(paths, ", ")
 	}
-	conflicts := list(func(c change) bool { return c.edited && !c.mayKeep() })
-	keyrings := list(func(c change) bool { return c.losesKeys })
+	return strings.Join(paths, ", ")
+}
+
+func (in Installer) checkConflicts(b Bundle, last receipt, changes []change) error {
+	conflicts := in.listPaths(changes, func(c change) bool { return c.edited && !c.mayKeep() })
 	switch {
 	case in.TakeOver:
 	case last.Deployment == "" && conflicts != "":
 		return errInUse("is already configured, in " + conflicts)
 	case in.Overwrite:
 	case !b.follows(last.Manifest):
-		return errOutdated(list(func(c change) bool { return c.old != nil }))
+		return errOutdated(in.listPaths(changes, func(c change) bool { return c.old != nil }))
 	case conflicts != "":
 		return fmt.Errorf("the bundle would undo changes that were made on this machine to %s. Nothing has changed. "+
 			"Make those changes in the cluster's directory too, run 'cluster init', and install the new bundle with --overwrite", conflicts)
-	case keyrings != "":
-		return errLosesKeys(keyrings)
 	}
 	return nil
 }

@@ -30,6 +30,7 @@ type Installer struct {
 
 	Overwrite        bool // replace local edits and newer bundles of the same deployment
 	TakeOver         bool // also replace the configuration of another deployment
+	AllowKeyLoss     bool // accept that the gateway loses encryption keys
 	SkipAddressCheck bool
 	SkipStartupCheck bool
 
@@ -123,15 +124,17 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, err e
 		return result, err
 	}
 	result.Kept = kept
-	conflict := in.checkConflicts(b, last, changes)
+	if err := in.checkConflicts(b, last, changes); err != nil {
+		return result, err
+	}
 	if err := in.checkServers(ctx, servers, b, last, changes, &result.Warnings); err != nil {
-		return result, cmp.Or(conflict, err)
+		return result, err
 	}
 	if err := in.checkRunningBroker(broker, &result.Warnings); err != nil {
-		return result, cmp.Or(conflict, err)
+		return result, err
 	}
 	keyrings, err := in.checkKeyring(servers[1], b, last.Keyrings, changes, &result.Warnings)
-	if err := errors.Join(conflict, err); err != nil { // --overwrite accepts both, so neither may hide the other
+	if err != nil {
 		return result, err
 	}
 	dataDir := dataDirOf(b.Files[BrokerConfig])

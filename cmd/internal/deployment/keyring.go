@@ -13,20 +13,26 @@ import (
 	"shardstream/gateway/kms"
 )
 
-const (
-	manualKeyring   = "docs/reference/bundles.md#another-keyring"
-	overwriteAdvice = "use --overwrite --restart, which also discards your edits of this machine's files, such as keys.yaml"
-)
+const manualKeyring = "docs/reference/bundles.md#another-keyring"
 
 // keySet has the digests of the versions of encryption keys. A digest covers the key's id and the version number too, because a
 // stored data key refers to those.
 type keySet map[string]bool
 
+func (s keySet) hasAll(other keySet) bool {
+	for key := range other {
+		if !s[key] {
+			return false
+		}
+	}
+	return true
+}
+
 // unknownKeys stands in a keySet for the keys of a keyring that was gone when the setting changed.
 const unknownKeys = "unknown"
 
 // keyHistory has the path of each keyring that the gateway may have used, with the keys that were seen there. An entry stays until
-// a forced restart accepts a loss, because a gateway keeps using its previous keyring until it restarts.
+// the operator allows a loss, because a gateway keeps using its previous keyring until it restarts.
 type keyHistory map[string]keySet
 
 // add notes a keyring. keys is nil if its content is unknown, or should not be remembered.
@@ -43,57 +49,64 @@ func (h keyHistory) add(file string, keys keySet) {
 	maps.Copy(h[file], keys)
 }
 
-// problemWith returns why a gateway with these keys may be unable to read stored records, or "", and what to do then.
-// It names each such keyring, because a forced restart accepts the loss of all.
-func (h keyHistory) problemWith(keys keySet) (problem, remedy string) {
-	var lacking, unreadable []string
+// keyLoss lists why a gateway may be unable to read stored records. It must be complete, because one flag allows all of it.
+type keyLoss struct{ problems, remedies []string }
+
+func (l *keyLoss) add(problem, remedy string) {
+	l.problems = append(l.problems, problem)
+	if !slices.Contains(l.remedies, remedy) {
+		l.remedies = append(l.remedies, remedy)
+	}
+}
+
+func (l keyLoss) String() string { return strings.Join(l.problems, "; ") }
+
+func (l keyLoss) advice() string {
+	return strings.Join(l.remedies, " ") + " If no record needs a key that the gateway then lacks, add --allow-key-loss"
+}
+
+// lossWith returns what a gateway with only these keys would lose.
+func (h keyHistory) lossWith(keys keySet) (loss keyLoss) {
 	for _, file := range slices.Sorted(maps.Keys(h)) {
-		for key := range h[file] {
-			if key != unknownKeys && !keys[key] {
-				lacking = append(lacking, file)
-				break
-			}
+		switch {
+		case h[file][unknownKeys]:
+			loss.add("the previous keyring "+file+" is unreadable, so this command can't check that the gateway keeps its keys",
+				"Restore "+file+".")
+		case !keys.hasAll(h[file]):
+			loss.add("the gateway's keyring lacks encryption keys of "+file+", so records that need them are unreadable with these settings",
+				"Set kms-keyring to a keyring that has those keys.")
 		}
-		if h[file][unknownKeys] {
-			unreadable = append(unreadable, file)
-		}
 	}
-	var problems, remedies []string
-	if len(lacking) > 0 {
-		problems = append(problems, "the gateway's keyring lacks encryption keys of "+strings.Join(lacking, " and of ")+
-			", so records that need them are unreadable with these settings")
-		remedies = append(remedies, "Set kms-keyring to a keyring that has those keys.")
-	}
-	for _, file := range unreadable {
-		problems = append(problems, "the previous keyring "+file+" is unreadable, so this command can't check that the gateway keeps its keys")
-		remedies = append(remedies, "Restore "+file+".")
-	}
-	return strings.Join(problems, "; "), strings.Join(remedies, " ")
+	return loss
 }
 
 // checkKeyring detects that the gateway would run without keys that it has had, and returns the new history. It refuses only a
-// restart and a new bundled keyring, because a script for 1.3.0 may copy the keyring between the installation and its own restart.
+// restart and a change of a bundled keyring, because a script for 1.3.0 may copy the keyring between the installation and its
+// own restart.
 func (in Installer) checkKeyring(gateway *server, b Bundle, last keyHistory, changes []change, warnings *Warnings) (keyHistory, error) {
 	keyring := *cmp.Or(gateway.report.Keyring, new(in.keyringSetting(changes)))
 	content := in.contentAfter(changes, keyring)
 	keys := keysOf(content)
 	history := in.updateHistory(last, keyring, changes)
-	problem, remedy := history.problemWith(keys)
+	loss := history.lossWith(keys)
 
 	_, isBundled := b.Files[bundleName(keyring)]
 	isNew := last[keyring] == nil || !slices.Equal(in.contentAfter(nil, keyring), content)
-	isForced := in.Overwrite || in.TakeOver
+	dropped := in.listPaths(changes, func(c change) bool { return c.losesKeys })
+	if dropped != "" && !in.AllowKeyLoss { // otherwise writeFiles warns
+		loss.add("the bundle lacks encryption keys of "+dropped, "Copy that keyring into the cluster's directory, and run 'cluster init'.")
+	}
 	switch {
-	case problem == "":
+	case loss.problems == nil:
 		history.add(keyring, keys)
-	case isForced && in.Restart:
-		warnings.add("%s", problem)
+	case in.AllowKeyLoss:
+		warnings.add("%s", loss)
 		history = keyHistory{}
 		history.add(keyring, keys)
-	case !isForced && (in.Restart || isBundled && isNew):
-		return nil, fmt.Errorf("%s. Nothing has changed. %s If no record needs a key that the gateway then lacks, %s", problem, remedy, overwriteAdvice)
+	case in.Restart || isBundled && isNew || dropped != "":
+		return nil, fmt.Errorf("%s. Nothing has changed. %s", loss, loss.advice())
 	default:
-		warnings.add("%s; see %s", problem, manualKeyring)
+		warnings.add("%s; see %s", loss, manualKeyring)
 		history.add(keyring, nil) // a wrong copy is not remembered, so the operator can replace it
 	}
 	return history, nil
@@ -138,11 +151,6 @@ func (in Installer) contentAfter(changes []change, file string) []byte {
 
 // bundleName returns the name that a bundle would have for a file of the machine.
 func bundleName(file string) string { return strings.TrimPrefix(path.Clean(file), ConfigDir+"/") }
-
-func errLosesKeys(keyrings string) error {
-	return fmt.Errorf("the bundle lacks encryption keys of %s, and records that need them would become unreadable. Nothing has changed. "+
-		"Copy that keyring into the cluster's directory and run 'cluster init', or %s", keyrings, overwriteAdvice)
-}
 
 // lacksKeys reports whether a file is a keyring with a key version that none of its successors has.
 func lacksKeys(file []byte, successors ...[]byte) bool {

@@ -33,10 +33,12 @@ func TestKeyringLosesNoKey(t *testing.T) {
 	expect(t, m.accept(generate(t, dir)).NeedsRestart)
 
 	must(t, os.Remove(path))
-	m.refuse(generate(t, dir), "use --overwrite --restart, which also discards your edits")
+	m.refuse(generate(t, dir), "add --allow-key-loss")
 	b := edit(t, dir, keyringFile, string(first.Files[keyringFile]))
 	m.refuse(b, "lacks encryption keys")
 	m.Overwrite = true
+	m.refuse(b, "lacks encryption keys")
+	m.Overwrite, m.AllowKeyLoss = false, true
 	expect(t, m.accept(b).Backups, m.path(keyringFile)+".replaced")
 }
 
@@ -158,27 +160,35 @@ func TestKeyringThatIsCopiedLaterIsChecked(t *testing.T) {
 	expect(t, result.Restarted, gatewayService.unitName())
 }
 
-func TestOverwriteAcceptsMissingKeysOnce(t *testing.T) {
+func TestKeyLossIsAllowedOnce(t *testing.T) {
 	for _, name := range []string{"", keyringFile} {
 		m := newKeyringMachine(t)
 		b := m.using(name)
 		m.Installer.Restart = true
-		m.refuse(b, "use --overwrite --restart, which also discards your edits")
-		m.Overwrite = true
+		m.refuse(b, "add --allow-key-loss")
+		m.AllowKeyLoss = true
 		m.acceptWithWarning(b, lacksWarning)
-		m.Overwrite = false
+		m.AllowKeyLoss = false
 		expect(t, m.accept(b).Warnings)
 	}
 }
 
-// The flag may be meant for something else, such as a local edit.
-func TestOverwriteWithoutARestartKeepsTheGuard(t *testing.T) {
+// Those flags may be meant for something else, such as a local edit, or be part of a script.
+func TestOtherFlagsAllowNoKeyLoss(t *testing.T) {
 	m := newKeyringMachine(t)
-	m.Overwrite = true
-	m.acceptWithWarning(m.using(keyringFile), lacksWarning)
-	m.Overwrite = false
+	m.Overwrite, m.TakeOver, m.SkipStartupCheck = true, true, true
+	m.refuse(m.using(keyringFile), lacksWarning)
+	m.Installer.Restart = true
+	m.refuse(m.using(""), lacksWarning)
+}
+
+func TestMissingKeysBlockNoRevocation(t *testing.T) {
+	m := newKeyringMachine(t)
+	write(t, filepath.Join(m.dir, bundledFirst), m.first)
+	m.accept(m.using(bundledFirst))
+	write(t, m.path("first.yaml"), newKeyring(t))
 	b := edit(t, m.dir, keysFile, noKeys)
-	m.acceptWithWarning(b, lacksWarning) // a revocation is not blocked
+	m.acceptWithWarning(b, lacksWarning)
 	m.Installer.Restart = true
 	m.refuse(b, lacksWarning)
 }
@@ -253,20 +263,14 @@ func TestUnreadableKeyringOfAnEarlierRelease(t *testing.T) {
 	m.acceptWithWarning(b, unreadable)
 	m.Installer.Restart = true
 	m.refuse(b, "Restore "+ConfigDir+"/first.yaml")
-	m.Overwrite = true
+	m.AllowKeyLoss = true
 	m.acceptWithWarning(b, unreadable)
-	m.Overwrite = false
+	m.AllowKeyLoss = false
 	expect(t, m.accept(b).Warnings)
 }
 
-// Those refusals advise --overwrite, which would accept the loss of the keys too.
-func TestOtherRefusalsNameMissingKeys(t *testing.T) {
+func TestDroppedKeyringDoesNotHideOtherMissingKeys(t *testing.T) {
 	m := newKeyringMachine(t)
-	outdated := m.using(keyringFile)
-	m.accept(m.using("first.yaml"))
-	m.refuse(outdated, "older than the installed one")
-	m.refuse(outdated, lacksWarning)
-
 	write(t, filepath.Join(m.dir, keyringFile), newKeyring(t))
 	b := m.using(keyringFile)
 	m.refuse(b, "the bundle lacks encryption keys of "+m.path(keyringFile))

@@ -19,6 +19,7 @@ type clusterInstallCmd struct {
 	Timeout          time.Duration `default:"15m" env:"-" want:"more than 0" help:"How long each wait of --restart may take (${default})."`
 	Overwrite        bool          `env:"-" help:"Replace files that were edited on this machine, and accept an outdated bundle. Either can bring back a revoked key. The replaced files are saved as FILE.replaced."`
 	TakeOver         bool          `env:"-" help:"Like --overwrite, but also replace the configuration of another cluster. The services must be stopped. The broker keeps its data."`
+	AllowKeyLoss     bool          `env:"-" help:"Accept that the gateway loses encryption keys that it has had. Records that need those keys become unreadable."`
 	SkipAddressCheck bool          `env:"-" help:"Accept a bundle for an address that no interface of this machine has, as behind NAT."`
 	SkipStartupCheck bool          `env:"-" help:"Accept a bundle even if a server fails its startup checks with it."`
 	cli.JSONFlag
@@ -48,8 +49,8 @@ func (c *clusterInstallCmd) Run(e *cli.Env) error {
 	syscall.Umask(0o022) // a stricter umask would lock the services out of new directories
 	defer lockDir(deployment.ConfigDir)()
 	installer := deployment.Installer{
-		System: deployment.Systemd{}, Root: "/", Overwrite: c.Overwrite, TakeOver: c.TakeOver, SkipAddressCheck: c.SkipAddressCheck,
-		SkipStartupCheck: c.SkipStartupCheck, Restart: c.Restart, Timeout: c.Timeout,
+		System: deployment.Systemd{}, Root: "/", Overwrite: c.Overwrite, TakeOver: c.TakeOver, AllowKeyLoss: c.AllowKeyLoss,
+		SkipAddressCheck: c.SkipAddressCheck, SkipStartupCheck: c.SkipStartupCheck, Restart: c.Restart, Timeout: c.Timeout,
 		Progress: func(line string) { fmt.Fprintf(e.Stderr, "%s: %s\n", bundle.Host, line) },
 	}
 	result, err := installer.Install(e.Ctx, bundle)

@@ -8,6 +8,5 @@ type StartupReport struct {
 	AdminAddress string   // empty if the admin port is off
 	DataDir      string   // empty for a gateway
 	AuditFile    string   // empty unless the audit log is a file
-	Keyring      *string  // empty without a keyring; nil if the server has printed no report
 	Reloaded     []string // the files and directories whose changes need no restart
 }

@@ -228,12 +228,11 @@ func (s stage) command(ctx context.Context, u Unit) (*exec.Cmd, error) {
 			Credential: &syscall.Credential{Uid: uint32(s.user.UID), Gid: uint32(s.user.GID), Groups: s.user.Groups},
 		}
 	}
-	variables := append([]string{"HOME=" + s.user.Home}, u.Environment...)
-	for _, file := range u.EnvironmentFiles {
+	server := u.commandWith(func(file string) string {
 		text, _ := os.ReadFile(s.redirectPaths(file)) // the file may be optional
-		variables = append(variables, parseEnvironment(s.restorePaths(string(text)))...)
-	}
-	for _, variable := range append(variables, "AWS_EC2_METADATA_DISABLED=true") {
+		return s.restorePaths(string(text))
+	})
+	for _, variable := range slices.Concat([]string{"HOME=" + s.user.Home}, server.Environment, []string{"AWS_EC2_METADATA_DISABLED=true"}) {
 		cmd.Env = append(cmd.Env, s.redirectPaths(variable))
 	}
 	for _, arg := range u.Args {

@@ -1,7 +1,6 @@
 package deployment
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -133,7 +132,7 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, err e
 	if err := in.checkRunningBroker(broker, &result.Warnings); err != nil {
 		return result, err
 	}
-	keyrings, err := in.checkKeyring(servers[1], b, last.Keyrings, changes, &result.Warnings)
+	keyrings, err := in.checkKeys(ctx, servers[1], b, last.Keyrings, changes, &result.Warnings)
 	if err != nil {
 		return result, err
 	}
@@ -181,7 +180,10 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, err e
 			return result, fmt.Errorf("the files are installed, but %s was not restarted: run this command again", s.unitName())
 		}
 	}
-	return result, nil
+	if in.Restart {
+		err = in.checkKeysInUse(ctx, keyrings, &result.Warnings)
+	}
+	return result, err
 }
 
 func (in Installer) inspectServers(ctx context.Context) (servers []*server, running []string, _ error) {
@@ -231,7 +233,9 @@ func (in Installer) checkServers(ctx context.Context, servers []*server, b Bundl
 				"Upgrade the package, or add EnvironmentFile=-%s to the unit", s.unitName(), environment)
 		}
 		s.report, err = in.System.Check(ctx, p, s)
-		s.report.DataDir = cmp.Or(s.report.DataDir, s.flagValue("--data-dir")) // a check that fails early reports nothing
+		if s.report.DataDir == "" { // a check that fails early reports nothing
+			s.report.DataDir, _ = s.flag("data-dir")
+		}
 		if s.service == brokerService && s.report.DataDir == "" {
 			s.report.DataDir, s.DataDirUnknown = defaultDataDir, true
 		}

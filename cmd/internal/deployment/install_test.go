@@ -27,9 +27,10 @@ type fakeMachine struct {
 	running  map[string]bool
 	startErr error
 	checkErr error
-	noReport bool    // the startup check ends before it has read the settings
-	keyring  *string // the gateway's keyring, if an environment variable names it
-	failed   string  // the unit that has exited for a wrong setting
+	noReport bool     // the startup check ends before it has read the settings
+	gateway  *Command // of the gateway's process
+	wrapper  []string // the flags that a wrapper adds at the gateway's next start
+	failed   string   // the unit that has exited for a wrong setting
 	upgraded map[string]bool
 	admin    string
 	dataLock *DataLock
@@ -80,7 +81,7 @@ func (m *fakeMachine) Process(_ context.Context, unit string) (Process, error) {
 	if !m.running[unit] || m.looping && unit == brokerUnit {
 		return Process{}, nil
 	}
-	return Process{PID: 1, Started: startTime, BinaryReplaced: m.upgraded[unit], DataLock: m.dataLock}, nil
+	return Process{PID: 1, Started: startTime, BinaryReplaced: m.upgraded[unit], DataLock: m.dataLock, Server: m.gateway}, nil
 }
 
 func (m *fakeMachine) Check(context.Context, preview, *server) (cli.StartupReport, error) {
@@ -88,11 +89,17 @@ func (m *fakeMachine) Check(context.Context, preview, *server) (cli.StartupRepor
 		return cli.StartupReport{}, m.checkErr
 	}
 	return cli.StartupReport{
-		AdminAddress: m.admin, DataDir: defaultDataDir, Keyring: m.keyring, Reloaded: []string{"", ConfigDir + "/" + keyringFile},
+		AdminAddress: m.admin, DataDir: defaultDataDir, Reloaded: []string{"", ConfigDir + "/" + keyringFile},
 	}, m.checkErr
 }
 
-func (m *fakeMachine) Start(_ context.Context, unit string) error {
+func (m *fakeMachine) Start(ctx context.Context, unit string) error {
+	if unit == gatewayService.unitName() {
+		u, err := m.Unit(ctx, gatewayService)
+		must(m.t, err)
+		m.gateway = new(u.commandWith(func(file string) string { return m.files()[filepath.Join(m.Root, file)] }))
+		m.gateway.Args = append(m.gateway.Args, m.wrapper...)
+	}
 	m.running[unit], m.upgraded[unit] = m.startErr == nil, false
 	m.starts[unit]++
 	for path := range m.files() {

@@ -82,6 +82,18 @@ func (m keyringMachine) using(name string) Bundle {
 	return edit(m.t, m.dir, settingsFile, "gateway: {kms-keyring: "+ConfigDir+"/"+name+"}")
 }
 
+// setVariables stands for a drop-in file.
+func (m keyringMachine) setVariables(variables ...string) {
+	m.editUnit = func(u *Unit) { u.Environment = variables }
+}
+
+// forgetKeys leaves the receipt as 1.3.0 writes it.
+func (m keyringMachine) forgetKeys() {
+	last, err := m.readReceipt()
+	must(m.t, err)
+	must(m.t, m.saveReceipt(receipt{Manifest: last.Manifest, Files: last.Files, Started: true}))
+}
+
 func (m keyringMachine) acceptWithWarning(b Bundle, want string) {
 	m.t.Helper()
 	if warnings := m.accept(b).Warnings; len(warnings) != 1 || !strings.Contains(warnings[0], want) {
@@ -195,13 +207,14 @@ func TestMissingKeysBlockNoRevocation(t *testing.T) {
 
 func TestKeyringFromAnEnvironmentVariable(t *testing.T) {
 	m := newKeyringMachine(t)
-	m.Installer.Restart, m.keyring = true, new("")
+	m.Installer.Restart = true
+	m.setVariables("SHARDSTREAM_KMS_KEYRING=")
 	m.refuse(m.using("first.yaml"), lacksWarning)
 
 	b := m.using("")
-	m.keyring = new(ConfigDir + "/first.yaml")
+	m.setVariables("SHARDSTREAM_KMS_KEYRING=" + ConfigDir + "/first.yaml")
 	expect(t, m.accept(b).Warnings)
-	m.keyring = new(ConfigDir + "/" + keyringFile)
+	m.setVariables("SHARDSTREAM_KMS_KEYRING=" + ConfigDir + "/" + keyringFile)
 	m.refuse(b, lacksWarning)
 }
 
@@ -253,9 +266,7 @@ func TestPreviousKeyringMustBeReadable(t *testing.T) {
 func TestUnreadableKeyringOfAnEarlierRelease(t *testing.T) {
 	const unreadable = "first.yaml is unreadable"
 	m := newKeyringMachine(t)
-	last, err := m.readReceipt()
-	must(t, err)
-	must(t, m.saveReceipt(receipt{Manifest: last.Manifest, Files: last.Files, Started: true}))
+	m.forgetKeys()
 	must(t, os.Rename(m.path("first.yaml"), m.path("moved.yaml")))
 
 	m.refuse(m.using(keyringFile), unreadable)

@@ -22,6 +22,7 @@ type Process struct {
 	// These fields include the process's descendants, because a wrapper may run the server as its child.
 	BinaryReplaced bool
 	DataLock       *DataLock // nil if no data directory is open
+	Server         *Command  // nil if none of the processes is a server
 }
 
 // isStable reports whether the process exists, and has outlived its startup.
@@ -73,7 +74,10 @@ func inspectProcess(pid int) (Process, error) {
 	age := time.Duration(uptime.Nano()) - time.Duration(ticks+1)*tick // the kernel rounds the start down
 	started := time.Now().Add(-age)
 	tree := processTree(pid)
-	return Process{PID: pid, Started: started, BinaryReplaced: slices.ContainsFunc(tree, isBinaryReplaced), DataLock: findDataLock(tree)}, nil
+	return Process{
+		PID: pid, Started: started, BinaryReplaced: slices.ContainsFunc(tree, isBinaryReplaced), DataLock: findDataLock(tree),
+		Server: findServer(tree),
+	}, nil
 }
 
 // readStat returns a number from /proc/PID/stat.
@@ -126,4 +130,23 @@ func findDataLock(tree []int) *DataLock {
 		}
 	}
 	return nil
+}
+
+// findServer returns the command of the last server in a tree, because a wrapper comes before its child.
+func findServer(tree []int) *Command {
+	for _, pid := range slices.Backward(tree) {
+		args := readList(pid, "cmdline")
+		isServer := slices.ContainsFunc(services, func(s service) bool { return slices.Contains(args, s.role) })
+		if isServer && strings.HasPrefix(filepath.Base(args[0]), "shardstream") {
+			dir, _ := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid))
+			return &Command{Args: args[1:], Environment: readList(pid, "environ"), WorkingDir: dir}
+		}
+	}
+	return nil
+}
+
+// readList returns the entries of a file in /proc/PID that ends each with a zero byte.
+func readList(pid int, name string) []string {
+	content, _ := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, name)) // fails after the process has exited
+	return strings.Split(strings.TrimSuffix(string(content), "\x00"), "\x00")
 }

@@ -29,8 +29,8 @@ func (s service) environmentFile() string { return path.Join(s.filesDir(), "envi
 // packagedUnit returns the unit as the package ships it.
 func (s service) packagedUnit() Unit {
 	u := Unit{
+		Command:          Command{Args: []string{"--config", path.Join(ConfigDir, s.configFile()), s.role}},
 		User:             s.user,
-		Args:             []string{"--config", path.Join(ConfigDir, s.configFile()), s.role},
 		EnvironmentFiles: []string{path.Join(ConfigDir, s.environmentFile())},
 	}
 	if s == brokerService {

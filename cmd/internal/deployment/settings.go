@@ -62,11 +62,20 @@ func parseSettings(text []byte) (settings, error) {
 	return s, nil
 }
 
-// setting returns a scalar of the service's config file as it is written, or "".
-func (s service) setting(config []byte, key string) string {
-	var sections map[string]map[string]yaml.Node
-	_ = yaml.Unmarshal(config, &sections) // the startup check reports a malformed file
-	return sections[s.role][key].Value
+// setting returns a scalar of the service's config file as it is written, or "". As for the server, the service's section overrides
+// the top level.
+func (s service) setting(config []byte, key string) (value string) {
+	members, _ := yamlfile.Read(config) // the startup check reports a malformed file
+	if i := slices.IndexFunc(members, func(m yamlfile.Member) bool { return m.Name == s.role }); i >= 0 {
+		section, _ := members[i].Members()
+		members = append(members, section...)
+	}
+	for _, m := range members {
+		if m.Name == key {
+			value, _ = m.Text()
+		}
+	}
+	return value
 }
 
 // configsOf returns a machine's config files by name.

@@ -25,26 +25,49 @@ func TestProcessShowsItsDataDirectory(t *testing.T) {
 
 func TestProcessIncludesTheServerBelowAWrapper(t *testing.T) {
 	dir := t.TempDir()
-	wrapper := exec.CommandContext(t.Context(), "sh", "-c", `cp /bin/sh server; mkdir own; exec 3>own/LOCK; (./server -c 'exec 3>LOCK; echo; read -r _'; true); true`)
+	wrapper := exec.Command("sh", "-c", `cp /bin/sh server; mkdir own; exec 3>own/LOCK; (./server -c 'exec 3>LOCK; echo; read -r _'; true); true`)
 	wrapper.Dir = dir
+	pid := startWrapper(t, wrapper)
+	must(t, os.Remove(filepath.Join(dir, "server")))
+
+	write(t, filepath.Join(dir, "identity.json"), "{}")
+	want := statDataLock(filepath.Join(dir, dataLockName), dir)
+	process, err := inspectProcess(pid)
+	must(t, err)
+	if !want.isSameFile(process.DataLock) || !process.BinaryReplaced {
+		t.Errorf("got %+v, want the server's lock and a replaced binary", process)
+	}
+}
+
+func TestProcessShowsTheCommandOfItsServer(t *testing.T) {
+	dir := t.TempDir()
+	must(t, os.Symlink("/bin/sh", filepath.Join(dir, "shardstream")))
+	const script = `SHARDSTREAM_KMS_REGION=eu-west-1 ./shardstream -c 'echo; read -r _' gateway --kms-endpoint aws; true`
+	wrapper := exec.Command("sh", "-c", script, "gateway")
+	wrapper.Dir = dir
+	process, err := inspectProcess(startWrapper(t, wrapper))
+	must(t, err)
+	server := process.Server
+	if server == nil {
+		t.Fatal("found no server")
+	}
+	endpoint, _ := server.override("kms-endpoint")
+	region, _ := server.override("kms-region")
+	expect(t, []string{endpoint, region, server.WorkingDir}, "aws", "eu-west-1", dir)
+}
+
+// startWrapper returns the process id after the first output. The wrapper must exit when its input closes.
+func startWrapper(t *testing.T, wrapper *exec.Cmd) int {
 	input, err := wrapper.StdinPipe()
 	must(t, err)
 	output, err := wrapper.StdoutPipe()
 	must(t, err)
 	must(t, wrapper.Start())
-	defer func() {
+	t.Cleanup(func() {
 		must(t, input.Close())
 		must(t, wrapper.Wait())
-	}()
+	})
 	_, err = output.Read(make([]byte, 1))
 	must(t, err)
-	must(t, os.Remove(filepath.Join(dir, "server")))
-
-	write(t, filepath.Join(dir, "identity.json"), "{}")
-	want := statDataLock(filepath.Join(dir, dataLockName), dir)
-	process, err := inspectProcess(wrapper.Process.Pid)
-	must(t, err)
-	if !want.isSameFile(process.DataLock) || !process.BinaryReplaced {
-		t.Errorf("got %+v, want the server's lock and a replaced binary", process)
-	}
+	return wrapper.Process.Pid
 }

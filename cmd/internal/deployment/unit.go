@@ -17,11 +17,9 @@ type Unit struct {
 	// InvocationID identifies the unit's latest start. It stays the same after a failure.
 	InvocationID string
 
-	Args             []string // without the program
+	Command          // its Environment lacks the variables of EnvironmentFiles
 	User             string
 	Groups           []string // in addition to the user's own
-	WorkingDir       string
-	Environment      []string // NAME=value
 	EnvironmentFiles []string
 	DropIns          []string
 	Writable         []string // nil if the unit makes no directory read-only
@@ -32,16 +30,13 @@ type Unit struct {
 	DataDirUnknown bool
 }
 
-// flagValue returns the last value of a flag in Args, or "".
-func (u Unit) flagValue(flag string) (value string) {
-	for i, arg := range u.Args {
-		if rest, found := strings.CutPrefix(arg, flag+"="); found {
-			value = rest
-		} else if arg == flag && i+1 < len(u.Args) {
-			value = u.Args[i+1]
-		}
+// commandWith returns the server's command, given the content of the unit's environment files.
+func (u Unit) commandWith(contentOf func(file string) string) Command {
+	c := u.Command
+	for _, file := range u.EnvironmentFiles {
+		c.Environment = slices.Concat(c.Environment, parseEnvironment(contentOf(file)))
 	}
-	return value
+	return c
 }
 
 // Bind is an entry of BindPaths=. The server sees the machine's path Source at Target.

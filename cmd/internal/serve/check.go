@@ -32,7 +32,6 @@ func (f checkFlag) printReport(e *cli.Env, r cli.StartupReport, t *tlsFlags, g *
 	_, awsCredentials := awsconfig.Files()
 	r.Reloaded = append(r.Reloaded, t.Certs, t.TLSCert, t.TLSKey, g.Credentials, g.DeliveryRoles, g.KMSKeyring, g.Schemas, awsCredentials)
 	r.AdminAddress = connect.Reachable(r.AdminAddress)
-	r.Keyring = &g.KMSKeyring
 	if g.AuditLog != "-" && !strings.HasPrefix(g.AuditLog, "stream:") {
 		r.AuditFile = g.AuditLog
 	}

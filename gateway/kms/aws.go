@@ -27,13 +27,16 @@ type AWS struct {
 // AWSEndpoint is the value of OpenAWS's endpoint that stands for AWS itself.
 const AWSEndpoint = "aws"
 
+// DefaultRegion applies to a URL without a region, because the SDK needs one for signing, and to find STS.
+const DefaultRegion = "us-east-1"
+
 // OpenAWS returns a provider for a key service. endpoint is AWSEndpoint or a URL. If
 // region is empty, OpenAWS takes it from the environment or the profile. AWS needs a
 // region, a URL does not. OpenAWS does not connect to the service.
 func OpenAWS(ctx context.Context, endpoint, region string) (*AWS, error) {
 	options := []func(*config.LoadOptions) error{config.WithRegion(region)}
 	if endpoint != AWSEndpoint {
-		options = append(options, config.WithDefaultRegion("us-east-1")) // the SDK needs a region for signing, and to find STS
+		options = append(options, config.WithDefaultRegion(DefaultRegion))
 	}
 	cfg, err := awsconfig.Load(ctx, options...)
 	if err != nil {

@@ -78,8 +78,8 @@ type receipt struct {
 	Pending map[string]string `json:"pending,omitempty"`
 	// LocalUnits lists the full copies of units that the machine had, because their deletion leaves no other trace.
 	LocalUnits []string `json:"localUnits,omitempty"`
-	// Keyrings is nil after an installation by 1.3.0.
-	Keyrings keyHistory `json:"keyrings,omitzero"`
+	// Keys has a record for each server's role. It is nil after an installation by 1.3.0.
+	Keys map[string]keyRecord `json:"encryptionKeys,omitempty"`
 	// DataBeforeRestart is set from just before a restart of the broker, until the broker is seen with the same data.
 	DataBeforeRestart *DataLock `json:"dataBeforeRestart,omitempty"`
 	// FailedStart needs no removal, because it expires at the broker's next start.
@@ -108,7 +108,7 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, err e
 		if err := in.checkMachine(ctx, b, last, running); err != nil {
 			return result, err
 		}
-		last = receipt{Files: make(map[string]string)}
+		last = receipt{Files: make(map[string]string), Keys: last.Keys} // the data stays, and still needs its keys
 	} else {
 		broker.startedByHand = !last.Started && !last.FailedStart.isLatest(broker)
 	}
@@ -132,7 +132,7 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, err e
 	if err := in.checkRunningBroker(broker, &result.Warnings); err != nil {
 		return result, err
 	}
-	keyrings, err := in.checkKeys(ctx, servers[1], b, last.Keyrings, changes, &result.Warnings)
+	keys, err := in.checkKeys(ctx, servers, b, last, changes, &result.Warnings)
 	if err != nil {
 		return result, err
 	}
@@ -153,7 +153,7 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, err e
 	if err != nil {
 		return result, err
 	}
-	next, err := in.writeFiles(b, last, keyrings, changes, &result)
+	next, err := in.writeFiles(b, last, keys, changes, &result)
 	if err != nil {
 		return result, err
 	}
@@ -172,18 +172,21 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, err e
 	if err := in.saveReceipt(next); err != nil {
 		return result, err
 	}
+	if !in.Restart {
+		return result, nil
+	}
 	for _, s := range servers {
-		if in.Restart && !s.Disabled && slices.Contains(result.Stopped, s.unitName()) {
+		if !s.Disabled && slices.Contains(result.Stopped, s.unitName()) {
 			return result, fmt.Errorf("the files are installed, but %s is stopped: start or disable it, or omit --restart", s.unitName())
 		}
-		if in.Restart && slices.Contains(result.NeedsRestart, s.unitName()) {
+		if slices.Contains(result.NeedsRestart, s.unitName()) {
 			return result, fmt.Errorf("the files are installed, but %s was not restarted: run this command again", s.unitName())
 		}
+		if err := in.checkKeysInUse(ctx, s, keys[s.role].History, &result.Warnings); err != nil {
+			return result, err
+		}
 	}
-	if in.Restart {
-		err = in.checkKeysInUse(ctx, keyrings, &result.Warnings)
-	}
-	return result, err
+	return result, nil
 }
 
 func (in Installer) inspectServers(ctx context.Context) (servers []*server, running []string, _ error) {
@@ -263,9 +266,9 @@ func warnOfAccountChange(config change, warnings *Warnings) {
 }
 
 // writeFiles returns the new receipt, which still lists the files that activate must remove.
-func (in Installer) writeFiles(b Bundle, last receipt, keyrings keyHistory, changes []change, result *Result) (receipt, error) {
+func (in Installer) writeFiles(b Bundle, last receipt, keys map[string]keyRecord, changes []change, result *Result) (receipt, error) {
 	next := receipt{
-		Manifest: b.Manifest, Files: last.Files, Pending: make(map[string]string), LocalUnits: in.localUnits(), Keyrings: keyrings,
+		Manifest: b.Manifest, Files: last.Files, Pending: make(map[string]string), LocalUnits: in.localUnits(), Keys: keys,
 		DataBeforeRestart: last.DataBeforeRestart, FailedStart: last.FailedStart, Started: last.Started,
 	}
 	for name, content := range b.Files {

@@ -27,10 +27,11 @@ type fakeMachine struct {
 	running  map[string]bool
 	startErr error
 	checkErr error
-	noReport bool     // the startup check ends before it has read the settings
-	gateway  *Command // of the gateway's process
-	wrapper  []string // the flags that a wrapper adds at the gateway's next start
-	failed   string   // the unit that has exited for a wrong setting
+	noReport bool                // the startup check ends before it has read the settings
+	commands map[string]*Command // of the units' processes
+	mounts   string              // the root directory that the servers see, if it is not the machine's
+	wrapper  []string            // the flags that a wrapper adds at the gateway's next start
+	failed   string              // the unit that has exited for a wrong setting
 	upgraded map[string]bool
 	admin    string
 	dataLock *DataLock
@@ -44,6 +45,7 @@ type fakeMachine struct {
 
 func newMachine(t *testing.T) *fakeMachine {
 	m := &fakeMachine{t: t, running: make(map[string]bool), upgraded: make(map[string]bool), starts: make(map[string]int)}
+	m.commands = make(map[string]*Command)
 	m.Installer = Installer{System: m, Root: t.TempDir(), Timeout: time.Minute, Progress: func(string) {}}
 	must(t, os.MkdirAll(filepath.Join(m.Root, "etc/systemd/system"), 0o755))
 	for name, text := range packaged {
@@ -81,7 +83,7 @@ func (m *fakeMachine) Process(_ context.Context, unit string) (Process, error) {
 	if !m.running[unit] || m.looping && unit == brokerUnit {
 		return Process{}, nil
 	}
-	return Process{PID: 1, Started: startTime, BinaryReplaced: m.upgraded[unit], DataLock: m.dataLock, Server: m.gateway}, nil
+	return Process{PID: 1, Started: startTime, BinaryReplaced: m.upgraded[unit], DataLock: m.dataLock, Server: m.commands[unit], ServerRoot: m.mounts}, nil
 }
 
 func (m *fakeMachine) Check(context.Context, preview, *server) (cli.StartupReport, error) {
@@ -94,11 +96,11 @@ func (m *fakeMachine) Check(context.Context, preview, *server) (cli.StartupRepor
 }
 
 func (m *fakeMachine) Start(ctx context.Context, unit string) error {
+	u, err := m.Unit(ctx, services[slices.IndexFunc(services, func(s service) bool { return s.unitName() == unit })])
+	must(m.t, err)
+	m.commands[unit] = new(u.commandWith(func(file string) string { return m.files()[filepath.Join(m.Root, file)] }))
 	if unit == gatewayService.unitName() {
-		u, err := m.Unit(ctx, gatewayService)
-		must(m.t, err)
-		m.gateway = new(u.commandWith(func(file string) string { return m.files()[filepath.Join(m.Root, file)] }))
-		m.gateway.Args = append(m.gateway.Args, m.wrapper...)
+		m.commands[unit].Args = append(m.commands[unit].Args, m.wrapper...)
 	}
 	m.running[unit], m.upgraded[unit] = m.startErr == nil, false
 	m.starts[unit]++

@@ -84,7 +84,15 @@ func (m keyringMachine) using(name string) Bundle {
 
 // setVariables stands for a drop-in file.
 func (m keyringMachine) setVariables(variables ...string) {
-	m.editUnit = func(u *Unit) { u.Environment = variables }
+	m.editGateway(func(u *Unit) { u.Environment = variables })
+}
+
+func (m keyringMachine) editGateway(edit func(*Unit)) {
+	m.editUnit = func(u *Unit) {
+		if u.User == gatewayUser {
+			edit(u)
+		}
+	}
 }
 
 // forgetKeys leaves the receipt as 1.3.0 writes it.
@@ -240,6 +248,7 @@ func TestLocalEditNamesAnotherKeyring(t *testing.T) {
 	m := newKeyringMachine(t)
 	write(t, m.path("local.yaml"), newKeyring(t))
 	write(t, m.path(GatewayConfig), "gateway: {kms-keyring: "+ConfigDir+"/local.yaml}")
+	m.restartGateway()
 	m.Overwrite = true
 	m.acceptWithWarning(m.using("first.yaml"), "lacks encryption keys of "+ConfigDir+"/local.yaml")
 }

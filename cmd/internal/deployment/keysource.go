@@ -2,78 +2,119 @@ package deployment
 
 import (
 	"cmp"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
 	"strings"
+
+	"shardstream/gateway/kms"
+	"shardstream/internal/values"
 )
 
-// keySource is where a gateway gets its master keys: a keyring, or a key service such as AWS KMS. It is zero if there is none.
+// keySource is where a server gets its master keys: a keyring, or a key service such as AWS KMS. It is zero if there is none.
 type keySource struct {
-	keyring  string // an absolute path
-	endpoint string
-	region   string // empty if an AWS profile names it
+	keyring string // an absolute path
+	service string // a description that starts with keyServicePrefix
 }
 
 const keyServicePrefix = "the key service "
 
 // String returns the source's name in messages and in a keyHistory.
-func (s keySource) String() string {
-	switch {
-	case s.endpoint == "":
-		return s.keyring
-	case s.region == "":
-		return keyServicePrefix + s.endpoint
-	}
-	return keyServicePrefix + s.endpoint + " in " + s.region
-}
+func (s keySource) String() string { return s.keyring + s.service }
 
-// serviceKeys returns nil for a keyring. The installer can't list a service's keys, so its address stands for them. The region
-// is a separate entry, so that naming a profile's region in the settings loses nothing.
+// serviceKeys returns nil for a keyring. The installer can't list a service's keys, so its description stands for them.
 func (s keySource) serviceKeys() keySet {
-	if s.endpoint == "" {
+	if s.service == "" {
 		return nil
 	}
-	return keySet{keySource{endpoint: s.endpoint}.String(): true, s.String(): true}
+	return keySet{s.service: true}
 }
 
-// keysIn returns the keys that a source will have after the changes, or nil if they are unknown.
-func (in Installer) keysIn(s keySource, changes []change) keySet {
-	if s.keyring != "" {
-		return keysOf(in.contentAfter(changes, s.keyring))
-	}
-	return s.serviceKeys()
+// keyFinder finds one server's key sources and their keys. Its methods describe the machine after some changes, which may be nil.
+type keyFinder struct {
+	root    string // the machine's root directory
+	server  *server
+	process Process
 }
 
-// keySourceOf returns the source of a gateway that starts with a command after the changes. The command may be nil.
-func (in Installer) keySourceOf(c *Command, changes []change) keySource {
-	if c == nil {
-		return keySource{}
+// sourceOfProcess needs a process with a server. It assumes that the config file is still the one that the server has read.
+func (f keyFinder) sourceOfProcess() keySource { return f.sourceOf(*f.process.Server, nil) }
+
+// sourceOfUnit returns the source that the server would use after a restart.
+func (f keyFinder) sourceOfUnit(changes []change) keySource {
+	c := f.server.commandWith(func(file string) string { return string(f.content(file, changes)) })
+	// A wrapper or a variable hides the command, which probably stays as it is.
+	if running := f.process.Server; f.server.DataDirUnknown && running != nil {
+		c = Command{Args: running.Args, Environment: slices.Concat(running.Environment, c.Environment), WorkingDir: running.WorkingDir}
 	}
+	return f.sourceOf(c, changes)
+}
+
+func (f keyFinder) sourceOf(c Command, changes []change) keySource {
 	configFile, _ := c.override("config")
-	config := in.contentAfter(changes, c.absolute(configFile))
+	config := f.content(c.absolute(configFile), changes)
 	setting := func(key string) string {
 		if value, found := c.override(key); found {
 			return value
 		}
-		return gatewayService.setting(config, key)
+		return f.server.setting(config, key)
 	}
 	if keyring := setting("kms-keyring"); keyring != "" {
 		return keySource{keyring: c.absolute(keyring)}
 	}
-	endpoint := strings.TrimSuffix(setting("kms-endpoint"), "/")
-	if endpoint == "" {
-		return keySource{}
+	if endpoint, err := values.URL(setting("kms-endpoint")); err == nil {
+		return keyService(c, endpoint, setting("kms-region"))
 	}
-	region, _ := c.variable("AWS_REGION")
-	defaultRegion, _ := c.variable("AWS_DEFAULT_REGION")
-	return keySource{endpoint: endpoint, region: cmp.Or(setting("kms-region"), region, defaultRegion)}
+	return keySource{}
 }
 
-// nextKeySource returns the source that the gateway's unit will name after the changes.
-func (in Installer) nextKeySource(gateway *server, changes []change) keySource {
-	command := gateway.commandWith(func(file string) string { return string(in.contentAfter(changes, file)) })
-	return in.keySourceOf(&command, changes)
+// keyService completes the settings as kms.OpenAWS does, except that it reads no AWS profile.
+func keyService(c Command, endpoint, region string) keySource {
+	variable := func(name string) string {
+		value, _ := c.variable(name)
+		return value
+	}
+	region = cmp.Or(region, variable("AWS_REGION"), variable("AWS_DEFAULT_REGION"))
+	if endpoint == kms.AWSEndpoint {
+		endpoint = cmp.Or(variable("AWS_ENDPOINT_URL_KMS"), variable("AWS_ENDPOINT_URL"), endpoint)
+		region = cmp.Or(region, "the profile's region")
+	}
+	return keySource{service: keyServicePrefix + strings.TrimSuffix(endpoint, "/") + " in " + cmp.Or(region, kms.DefaultRegion)}
 }
 
-// configuredKeySource is like nextKeySource, but ignores the unit's flags and variables, which may be newer than the last start.
-func (in Installer) configuredKeySource(gateway *server, changes []change) keySource {
-	return in.keySourceOf(&Command{Args: gatewayService.packagedUnit().Args, WorkingDir: gateway.WorkingDir}, changes)
+// keys returns nil if a source's keys are unknown.
+func (f keyFinder) keys(s keySource, changes []change) keySet {
+	if s.keyring == "" {
+		return s.serviceKeys()
+	}
+	keys := keysOf(f.content(s.keyring, changes))
+	if keys == nil && f.process.ServerRoot != "" && !f.isChanged(s.keyring, changes) { // the unit may mount the file
+		return keysOf(readRegularFile(filepath.Join(f.process.ServerRoot, s.keyring)))
+	}
+	return keys
 }
+
+// content returns nil if a file of the machine is unreadable.
+func (f keyFinder) content(file string, changes []change) []byte {
+	if i := slices.IndexFunc(changes, func(c change) bool { return c.name == bundleName(file) }); i >= 0 {
+		return changes[i].content
+	}
+	return readRegularFile(filepath.Join(f.root, file))
+}
+
+func (f keyFinder) isChanged(file string, changes []change) bool {
+	return !slices.Equal(f.content(file, nil), f.content(file, changes))
+}
+
+// readRegularFile returns nil after an error. It skips a pipe or a device, which may never end.
+func readRegularFile(file string) []byte {
+	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() {
+		return nil
+	}
+	content, _ := os.ReadFile(file)
+	return content
+}
+
+// bundleName returns the name that a bundle would have for a file of the machine.
+func bundleName(file string) string { return strings.TrimPrefix(path.Clean(file), ConfigDir+"/") }

@@ -81,7 +81,7 @@ func TestKeyringThatOnlyTheProcessNames(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := newKeyringMachine(t)
 			write(t, m.path("own.yaml"), "\ufeffschemas: &file "+first+"\r\nkms-keyring: *file\r\n")
-			m.editUnit = dropIn
+			m.editGateway(dropIn)
 			b := m.runWith("gateway: {}")
 			m.forgetKeys()
 			expect(t, m.accept(b).Warnings)
@@ -100,18 +100,83 @@ func TestKeyringThatOnlyTheProcessNames(t *testing.T) {
 	}
 }
 
-func TestWrapperDropsTheKeyringAtTheRestart(t *testing.T) {
-	m := newKeyringMachine(t)
-	m.wrapper = []string{"--kms-keyring="}
+// Two things fail the command: the check after the restart, and then the check before the next one.
+func (m keyringMachine) expectLossAtRestart(b Bundle) {
+	m.t.Helper()
 	m.Installer.Restart, m.upgraded[gatewayService.unitName()] = true, true
-	b := m.using("first.yaml")
-	for range 2 { // a repeated loop must stop here too
-		if _, err := m.Install(t.Context(), b); err == nil || !strings.Contains(err.Error(), lacksWarning) {
-			t.Fatalf("got %v, want %q", err, lacksWarning)
-		}
+	if _, err := m.Install(m.t.Context(), b); err == nil || !strings.Contains(err.Error(), lacksWarning) {
+		m.t.Fatalf("got %v, want %q", err, lacksWarning)
 	}
+	m.refuse(b, lacksWarning)
+}
 
-	m.wrapper = nil
+func TestWrapperNamesTheKeyring(t *testing.T) {
+	m := newKeyringMachine(t)
+	m.editGateway(func(u *Unit) { u.DataDirUnknown = true })
+	m.wrapper = []string{"--kms-keyring=" + ConfigDir + "/first.yaml"}
 	m.restartGateway()
+	b := m.using("")
 	expect(t, m.accept(b).Warnings)
+
+	write(t, m.path("other.yaml"), newKeyring(t))
+	m.wrapper = []string{"--kms-keyring=" + ConfigDir + "/other.yaml"}
+	m.expectLossAtRestart(b)
+}
+
+func TestKeyringThatOnlyTheGatewayCanSee(t *testing.T) {
+	m := newKeyringMachine(t)
+	b := m.using("first.yaml")
+	m.mounts = t.TempDir()
+	mounted := filepath.Join(m.mounts, ConfigDir, "first.yaml")
+	write(t, mounted, m.first)
+	write(t, m.path("first.yaml"), "")
+	expect(t, m.accept(b).Warnings)
+
+	m.Progress = func(string) { write(t, mounted, newKeyring(t)) } // at the restart
+	m.expectLossAtRestart(b)
+}
+
+func TestEndpointVariablesRedirectAWS(t *testing.T) {
+	for _, variable := range []string{"AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_KMS"} {
+		m := newKeyringMachine(t)
+		m.runWith(kmsSettings)
+		m.refuse(edit(t, m.dir, gatewayService.environmentFile(), variable+"=https://other.example"), kmsWarning)
+	}
+}
+
+func TestKeyServiceAtAnAddress(t *testing.T) {
+	m := newKeyringMachine(t)
+	m.runWith("gateway: {kms-endpoint: 'http://127.0.0.1:4601'}")
+	expect(t, m.accept(edit(t, m.dir, settingsFile, "gateway: {kms-endpoint: '127.0.0.1:4601', kms-region: us-east-1}")).Warnings)
+	m.refuse(edit(t, m.dir, settingsFile, "gateway: {kms-endpoint: '127.0.0.1:4601', kms-region: eu-west-1}"), "4601 in us-east-1")
+}
+
+// Until its restart, the gateway has the previous variables, while the config file is already the new one.
+func TestKeySourceChangesInTwoSteps(t *testing.T) {
+	m := newKeyringMachine(t)
+	write(t, filepath.Join(m.dir, gatewayService.environmentFile()), "SHARDSTREAM_KMS_KEYRING="+ConfigDir+"/first.yaml")
+	m.runWith("gateway: {}")
+	write(t, filepath.Join(m.dir, gatewayService.environmentFile()), "AWS_REGION=eu-west-1")
+	b := edit(t, m.dir, settingsFile, "gateway: {kms-endpoint: aws}")
+	m.Installer.Restart, m.AllowKeyLoss = false, true
+	m.acceptWithWarning(b, lacksWarning)
+	m.Installer.Restart, m.AllowKeyLoss = true, false
+	expect(t, m.accept(b).Warnings)
+}
+
+// The broker keeps its data.
+func TestKeysAreRememberedAcrossATakeOver(t *testing.T) {
+	m := newKeyringMachine(t)
+	m.setVariables("SHARDSTREAM_KMS_KEYRING=" + ConfigDir + "/first.yaml")
+	m.runWith("gateway: {}")
+	clear(m.running)
+	m.editUnit, m.TakeOver = nil, true
+	m.refuse(generate(t, t.TempDir()), lacksWarning)
+}
+
+func TestGatewayInsideTheBroker(t *testing.T) {
+	m := newKeyringMachine(t)
+	const keyring = "{kms-keyring: " + ConfigDir + "/first.yaml}"
+	m.runWith("{broker: " + keyring + ", gateway: " + keyring + "}")
+	m.refuse(m.using("first.yaml"), "the broker "+lacksWarning)
 }

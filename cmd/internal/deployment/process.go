@@ -23,6 +23,7 @@ type Process struct {
 	BinaryReplaced bool
 	DataLock       *DataLock // nil if no data directory is open
 	Server         *Command  // nil if none of the processes is a server
+	ServerRoot     string    // leads to the files as that server sees them, with its own mounts
 }
 
 // isStable reports whether the process exists, and has outlived its startup.
@@ -74,10 +75,9 @@ func inspectProcess(pid int) (Process, error) {
 	age := time.Duration(uptime.Nano()) - time.Duration(ticks+1)*tick // the kernel rounds the start down
 	started := time.Now().Add(-age)
 	tree := processTree(pid)
-	return Process{
-		PID: pid, Started: started, BinaryReplaced: slices.ContainsFunc(tree, isBinaryReplaced), DataLock: findDataLock(tree),
-		Server: findServer(tree),
-	}, nil
+	process := Process{PID: pid, Started: started, BinaryReplaced: slices.ContainsFunc(tree, isBinaryReplaced), DataLock: findDataLock(tree)}
+	process.Server, process.ServerRoot = findServer(tree)
+	return process, nil
 }
 
 // readStat returns a number from /proc/PID/stat.
@@ -132,17 +132,17 @@ func findDataLock(tree []int) *DataLock {
 	return nil
 }
 
-// findServer returns the command of the last server in a tree, because a wrapper comes before its child.
-func findServer(tree []int) *Command {
+// findServer returns the command and the root directory of the last server in a tree, because a wrapper comes before its child.
+func findServer(tree []int) (_ *Command, root string) {
 	for _, pid := range slices.Backward(tree) {
 		args := readList(pid, "cmdline")
 		isServer := slices.ContainsFunc(services, func(s service) bool { return slices.Contains(args, s.role) })
 		if isServer && strings.HasPrefix(filepath.Base(args[0]), "shardstream") {
 			dir, _ := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid))
-			return &Command{Args: args[1:], Environment: readList(pid, "environ"), WorkingDir: dir}
+			return &Command{Args: args[1:], Environment: readList(pid, "environ"), WorkingDir: dir}, fmt.Sprintf("/proc/%d/root", pid)
 		}
 	}
-	return nil
+	return nil, ""
 }
 
 // readList returns the entries of a file in /proc/PID that ends each with a zero byte.

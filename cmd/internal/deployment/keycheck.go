@@ -1,0 +1,114 @@
+package deployment
+
+import (
+	"context"
+	"fmt"
+)
+
+const manualKeyring = "docs/reference/bundles.md#another-keyring"
+
+// keyRecord is what a receipt remembers of one server's encryption keys.
+type keyRecord struct {
+	History keyHistory `json:"history"`
+	// InvocationID identifies the server's latest start whose source History has seen.
+	InvocationID string `json:"invocationId"`
+}
+
+// checkKeys detects that a server would run without keys that it has had, and returns the new records by role. The broker
+// counts too, because it can contain a gateway.
+//
+// It refuses only a restart and a change of a bundled keyring, because a script for 1.3.0 may copy the keyring between the
+// installation and its own restart.
+func (in Installer) checkKeys(ctx context.Context, servers []*server, b Bundle, last receipt, changes []change, warnings *Warnings) (map[string]keyRecord, error) {
+	var loss keyLoss
+	mustRefuse := in.Restart
+	dropped := in.listPaths(changes, func(c change) bool { return c.losesKeys })
+	if dropped != "" && !in.AllowKeyLoss { // otherwise writeFiles warns
+		loss.add("the bundle lacks encryption keys of "+dropped, "Copy that keyring into the cluster's directory, and run 'cluster init'.")
+		mustRefuse = true
+	}
+	records := make(map[string]keyRecord)
+	for _, s := range servers {
+		finder, err := in.newKeyFinder(ctx, s)
+		if err != nil {
+			return nil, err
+		}
+		next := finder.sourceOfUnit(changes)
+		history, keys := finder.updateHistory(last.Keys[s.role], next, changes), finder.keys(next, changes)
+		switch loses := loss.addMissing(s.role, history, keys); {
+		case !loses:
+		case in.AllowKeyLoss:
+			history = keyHistory{}
+		default:
+			_, isBundled := b.Files[bundleName(next.keyring)]
+			isNew := last.Keys[s.role].History[next.keyring] == nil || finder.isChanged(next.keyring, changes)
+			mustRefuse = mustRefuse || isBundled && isNew
+			keys = next.serviceKeys() // a wrong copy of a keyring is not remembered, so the operator can replace it
+		}
+		history.add(next.String(), keys)
+		records[s.role] = keyRecord{History: history, InvocationID: s.InvocationID}
+	}
+	switch {
+	case loss.problems == nil:
+	case mustRefuse && !in.AllowKeyLoss:
+		return nil, fmt.Errorf("%s. Nothing has changed. %s", loss, loss.advice())
+	default:
+		warnings.add("%s; see %s", loss, manualKeyring)
+	}
+	return records, nil
+}
+
+func (in Installer) newKeyFinder(ctx context.Context, s *server) (keyFinder, error) {
+	process, err := in.System.Process(ctx, s.unitName())
+	return keyFinder{root: in.Root, server: s, process: process}, err
+}
+
+// updateHistory returns the last history with the previous source, and with the keys that its keyrings have before the changes.
+// It omits those of the next keyring if that file stays as it is.
+func (f keyFinder) updateHistory(last keyRecord, next keySource, changes []change) keyHistory {
+	history := keyHistory{}
+	for source, keys := range last.History {
+		history.add(source, keys)
+	}
+	previous := f.previousSource(last)
+	history.add(previous.String(), previous.serviceKeys())
+	for file := range history {
+		if file != next.keyring || history[file][unknownKeys] || f.isChanged(file, changes) {
+			history.add(file, f.keys(keySource{keyring: file}, nil))
+		}
+	}
+	if previous != next && f.keys(previous, nil) == nil {
+		history.add(previous.String(), keySet{unknownKeys: true})
+	}
+	return history
+}
+
+// previousSource returns the source that the server may have used since the last installation. It asks each process only once,
+// because an installation changes the config file, which then no longer fits the process's variables.
+func (f keyFinder) previousSource(last keyRecord) keySource {
+	switch {
+	case f.process.Server == nil:
+		return f.sourceOfUnit(nil)
+	case last.History == nil || last.InvocationID != f.server.InvocationID:
+		return f.sourceOfProcess()
+	}
+	return keySource{keyring: f.sourceOfUnit(nil).keyring} // only a keyring can have gained keys
+}
+
+// checkKeysInUse covers what checkKeys can't see before a restart, such as an edit of a wrapper.
+func (in Installer) checkKeysInUse(ctx context.Context, s *server, history keyHistory, warnings *Warnings) error {
+	finder, err := in.newKeyFinder(ctx, s)
+	if err != nil || finder.process.Server == nil {
+		return err
+	}
+	var loss keyLoss
+	switch loses := loss.addMissing(s.role, history, finder.keys(finder.sourceOfProcess(), nil)); {
+	case !loses:
+	case in.AllowKeyLoss:
+		warnings.add("%s; see %s", loss, manualKeyring)
+	default:
+		return fmt.Errorf("the files are installed, but %s. Correct the unit's wrapper, variables or mounts, and run 'systemctl restart %s'",
+			loss, s.unitName())
+	}
+	return nil
+}

@@ -55,6 +55,7 @@ func TestProduction(t *testing.T) {
 		s.applyChange(t, 0)
 	})
 	s.step(t, "wrong setting", s.tryWrongChange)
+	s.step(t, "lost keys", s.tryLosingKeys)
 	s.step(t, "failed restart", s.tryFailedRestart)
 	s.step(t, "replacement", func(t *testing.T) { s.replaceThirdMachine(t, spare) })
 	s.step(t, "renewal", func(t *testing.T) { s.renew(t, workstation) })
@@ -219,6 +220,20 @@ func (s *site) tryWrongChange(t *testing.T) {
 		t.Fatalf("want exactly one failed installation, got %v:\n%s", err, out)
 	}
 	s.write(t, "cluster/settings.yaml", settings)
+	s.applyChange(t, 0)
+}
+
+// tryLosingKeys checks that the loop does not drop a key that only the running gateway's environment still names.
+func (s *site) tryLosingKeys(t *testing.T) {
+	const dropIn, keyring = "/etc/systemd/system/" + gateway + ".service.d/keyring.conf", "/etc/shardstream/local.yaml"
+	s.machines[0].run(t, `cp /etc/shardstream/files/gateway/keyring.yaml $2; shardstream keyring add $2; chown shardstream-gateway $2
+		printf '%s\n' '[Service]' Environment=SHARDSTREAM_KMS_KEYRING=$2 >$1
+		systemctl daemon-reload; systemctl restart $3; rm $1`, dropIn, keyring, gateway)
+	out, err := s.operator.try("set +e\n" + listing(t, clusterPage, "for host in", "--restart", "--restart --overwrite"))
+	if err == nil || strings.Count(out, "Nothing has changed") != 1 || !strings.Contains(out, "lacks encryption keys of "+keyring) {
+		t.Fatalf("want exactly one installation that refuses to lose keys, got %v:\n%s", err, out)
+	}
+	s.follow(t, clusterPage, "for host in", "--restart", "--restart --allow-key-loss")
 	s.applyChange(t, 0)
 }
 

@@ -116,6 +116,13 @@ func TestCut(t *testing.T) {
 	}
 }
 
+func TestIdleLinkAcceptsAFrameOfAnySize(t *testing.T) {
+	q, slow := newQueue(), Rule{Rate: mtu / 10}
+	if !q.put(0, make([]byte, 60), 0, slow) || !q.put(0, make([]byte, mtu), 0, slow) {
+		t.Error("the link has dropped a frame, although its queue was short")
+	}
+}
+
 func TestDelayLossAndRate(t *testing.T) {
 	w := newWorld(t)
 	c := w.dial(t)

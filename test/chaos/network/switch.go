@@ -170,10 +170,10 @@ func (q *queue) put(from int, frame []byte, delay time.Duration, r Rule) bool {
 	at := time.Now().Add(delay)
 	if last := q.last[from]; delay > 0 || r.Reorder == 0 {
 		if r.Rate > 0 {
-			last = last.Add(time.Duration(len(frame)) * time.Second / time.Duration(r.Rate))
-			if time.Until(last) > maxWait {
+			if time.Until(last) > maxWait { // whatever the frame's size, or a slow link would be an MTU black hole
 				return false
 			}
+			last = last.Add(time.Duration(len(frame)) * time.Second / time.Duration(r.Rate))
 		}
 		if at.Before(last) {
 			at = last

@@ -182,7 +182,7 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, err e
 		if slices.Contains(result.NeedsRestart, s.unitName()) {
 			return result, fmt.Errorf("the files are installed, but %s was not restarted: run this command again", s.unitName())
 		}
-		if err := in.checkKeysInUse(ctx, s, keys[s.role].History, &result.Warnings); err != nil {
+		if err := in.checkKeysInUse(ctx, s, next, &result.Warnings); err != nil {
 			return result, err
 		}
 	}

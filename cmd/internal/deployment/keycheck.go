@@ -14,8 +14,7 @@ type keyRecord struct {
 	InvocationID string `json:"invocationId"`
 }
 
-// checkKeys detects that a server would run without keys that it has had, and returns the new records by role. The broker
-// counts too, because it can contain a gateway.
+// checkKeys detects that a server would run without keys that it has had, and returns the new records by role.
 //
 // It refuses only a restart and a change of a bundled keyring, because a script for 1.3.0 may copy the keyring between the
 // installation and its own restart.
@@ -34,6 +33,13 @@ func (in Installer) checkKeys(ctx context.Context, servers []*server, b Bundle, 
 			return nil, err
 		}
 		next := finder.sourceOfUnit(changes)
+		if finder.needsProcess(next, changes) {
+			records[s.role] = last.Keys[s.role]
+			continue
+		}
+		if !finder.usesKeys(changes) {
+			continue
+		}
 		history, keys := finder.updateHistory(last.Keys[s.role], next, changes), finder.keys(next, changes)
 		switch loses := loss.addMissing(s.role, history, keys); {
 		case !loses:
@@ -96,19 +102,23 @@ func (f keyFinder) previousSource(last keyRecord) keySource {
 }
 
 // checkKeysInUse covers what checkKeys can't see before a restart, such as an edit of a wrapper.
-func (in Installer) checkKeysInUse(ctx context.Context, s *server, history keyHistory, warnings *Warnings) error {
+func (in Installer) checkKeysInUse(ctx context.Context, s *server, r receipt, warnings *Warnings) error {
 	finder, err := in.newKeyFinder(ctx, s)
 	if err != nil || finder.process.Server == nil {
 		return err
 	}
 	var loss keyLoss
-	switch loses := loss.addMissing(s.role, history, finder.keys(finder.sourceOfProcess(), nil)); {
-	case !loses:
-	case in.AllowKeyLoss:
-		warnings.add("%s; see %s", loss, manualKeyring)
-	default:
+	history, source := r.Keys[s.role].History, finder.sourceOfProcess()
+	keys := finder.keys(source, nil)
+	if !loss.addMissing(s.role, history, keys) {
+		return nil
+	}
+	if !in.AllowKeyLoss {
 		return fmt.Errorf("the files are installed, but %s. Correct the unit's wrapper, variables or mounts, and run 'systemctl restart %s'",
 			loss, s.unitName())
 	}
-	return nil
+	warnings.add("%s; see %s", loss, manualKeyring)
+	clear(history)
+	history.add(source.String(), keys)
+	return in.saveReceipt(r)
 }

@@ -43,23 +43,53 @@ func (f keyFinder) sourceOfProcess() keySource { return f.sourceOf(*f.process.Se
 
 // sourceOfUnit returns the source that the server would use after a restart.
 func (f keyFinder) sourceOfUnit(changes []change) keySource {
-	c := f.server.commandWith(func(file string) string { return string(f.content(file, changes)) })
-	// A wrapper or a variable hides the command, which probably stays as it is.
-	if running := f.process.Server; f.server.DataDirUnknown && running != nil {
-		c = Command{Args: running.Args, Environment: slices.Concat(running.Environment, c.Environment), WorkingDir: running.WorkingDir}
-	}
-	return f.sourceOf(c, changes)
+	return f.sourceOf(f.nextCommand(changes), changes)
 }
 
-func (f keyFinder) sourceOf(c Command, changes []change) keySource {
+// nextCommand assumes that whatever the unit hides stays as it is in the running server.
+func (f keyFinder) nextCommand(changes []change) Command {
+	next, running := f.commandOfUnit(changes), f.process.Server
+	if running == nil || !f.server.DataDirUnknown {
+		return next
+	}
+	next.Args, next.WorkingDir = running.Args, running.WorkingDir
+	if f.server.Wrapped {
+		present := f.commandOfUnit(nil).Environment
+		ofWrapper := slices.DeleteFunc(slices.Clone(running.Environment), func(v string) bool { return slices.Contains(present, v) })
+		next.Environment = append(ofWrapper, next.Environment...)
+	}
+	return next
+}
+
+func (f keyFinder) commandOfUnit(changes []change) Command {
+	return f.server.commandWith(func(file string) string { return string(f.content(file, changes)) })
+}
+
+// settingsOf returns a function that gives the value of a setting.
+func (f keyFinder) settingsOf(c Command, changes []change) func(key string) string {
 	configFile, _ := c.override("config")
 	config := f.content(c.absolute(configFile), changes)
-	setting := func(key string) string {
+	return func(key string) string {
 		if value, found := c.override(key); found {
 			return value
 		}
 		return f.server.setting(config, key)
 	}
+}
+
+// usesKeys is false for a broker without a gateway inside.
+func (f keyFinder) usesKeys(changes []change) bool {
+	return f.server.service == gatewayService || f.settingsOf(f.nextCommand(changes), changes)("gateway-listen") != ""
+}
+
+// needsProcess reports whether the server is stopped, although only its process could show its keys.
+func (f keyFinder) needsProcess(next keySource, changes []change) bool {
+	mayBeMounted := f.server.Customized && next.keyring != "" && f.keys(next, changes) == nil
+	return f.process.PID == 0 && (f.server.DataDirUnknown || mayBeMounted)
+}
+
+func (f keyFinder) sourceOf(c Command, changes []change) keySource {
+	setting := f.settingsOf(c, changes)
 	if keyring := setting("kms-keyring"); keyring != "" {
 		return keySource{keyring: c.absolute(keyring)}
 	}
@@ -88,11 +118,12 @@ func (f keyFinder) keys(s keySource, changes []change) keySet {
 	if s.keyring == "" {
 		return s.serviceKeys()
 	}
-	keys := keysOf(f.content(s.keyring, changes))
-	if keys == nil && f.process.ServerRoot != "" && !f.isChanged(s.keyring, changes) { // the unit may mount the file
-		return keysOf(readRegularFile(filepath.Join(f.process.ServerRoot, s.keyring)))
+	if f.process.ServerRoot != "" && !f.isChanged(s.keyring, changes) { // the unit may mount another file there
+		if keys := keysOf(readRegularFile(filepath.Join(f.process.ServerRoot, s.keyring))); keys != nil {
+			return keys
+		}
 	}
-	return keys
+	return keysOf(f.content(s.keyring, changes))
 }
 
 // content returns nil if a file of the machine is unreadable.

@@ -110,17 +110,51 @@ func (m keyringMachine) expectLossAtRestart(b Bundle) {
 	m.refuse(b, lacksWarning)
 }
 
+// wrap gives the gateway's unit a wrapper that names a keyring at the next start.
+func (m keyringMachine) wrap(keyring string) {
+	m.editGateway(func(u *Unit) { u.DataDirUnknown, u.Customized, u.Wrapped = true, true, true })
+	m.wrapper = []string{"--kms-keyring=" + ConfigDir + "/" + keyring}
+}
+
 func TestWrapperNamesTheKeyring(t *testing.T) {
 	m := newKeyringMachine(t)
-	m.editGateway(func(u *Unit) { u.DataDirUnknown = true })
-	m.wrapper = []string{"--kms-keyring=" + ConfigDir + "/first.yaml"}
+	m.wrap("first.yaml")
 	m.restartGateway()
 	b := m.using("")
 	expect(t, m.accept(b).Warnings)
+	m.running[gatewayService.unitName()] = false
+	expect(t, m.accept(b).Warnings)
+	m.restartGateway()
 
 	write(t, m.path("other.yaml"), newKeyring(t))
-	m.wrapper = []string{"--kms-keyring=" + ConfigDir + "/other.yaml"}
+	m.wrap("other.yaml")
 	m.expectLossAtRestart(b)
+}
+
+func TestLossAtTheRestartIsAllowedOnce(t *testing.T) {
+	m := newKeyringMachine(t)
+	write(t, m.path("other.yaml"), newKeyring(t))
+	m.wrap("other.yaml")
+	b := m.using("first.yaml")
+	m.Installer.Restart, m.AllowKeyLoss, m.upgraded[gatewayService.unitName()] = true, true, true
+	m.acceptWithWarning(b, lacksWarning)
+	m.AllowKeyLoss = false
+	expect(t, m.accept(b).Warnings)
+}
+
+func TestHiddenCommandLosesAVariable(t *testing.T) {
+	const variable = "SHARDSTREAM_KMS_KEYRING=" + ConfigDir + "/first.yaml"
+	m := newKeyringMachine(t)
+	m.editGateway(func(u *Unit) { u.DataDirUnknown, u.Wrapped = true, true })
+	write(t, filepath.Join(m.dir, gatewayService.environmentFile()), variable)
+	m.runWith("gateway: {}")
+	m.refuse(edit(t, m.dir, gatewayService.environmentFile(), "OTHER=1"), lacksWarning)
+
+	m = newKeyringMachine(t)
+	m.editGateway(func(u *Unit) { u.DataDirUnknown, u.Environment = true, []string{variable} })
+	b := m.runWith("gateway: {}")
+	m.editGateway(func(u *Unit) { u.DataDirUnknown = true })
+	m.refuse(b, lacksWarning)
 }
 
 func TestKeyringThatOnlyTheGatewayCanSee(t *testing.T) {
@@ -130,7 +164,12 @@ func TestKeyringThatOnlyTheGatewayCanSee(t *testing.T) {
 	mounted := filepath.Join(m.mounts, ConfigDir, "first.yaml")
 	write(t, mounted, m.first)
 	write(t, m.path("first.yaml"), "")
+	m.editGateway(func(u *Unit) { u.Customized = true })
 	expect(t, m.accept(b).Warnings)
+	m.running[gatewayService.unitName()] = false
+	expect(t, m.accept(b).Warnings)
+	m.restartGateway()
+	write(t, m.path("first.yaml"), m.first) // the mount hides it
 
 	m.Progress = func(string) { write(t, mounted, newKeyring(t)) } // at the restart
 	m.expectLossAtRestart(b)
@@ -175,8 +214,13 @@ func TestKeysAreRememberedAcrossATakeOver(t *testing.T) {
 }
 
 func TestGatewayInsideTheBroker(t *testing.T) {
+	const (
+		keyring = "kms-keyring: " + ConfigDir + "/first.yaml"
+		listen  = "gateway-listen: ':4568'"
+	)
+	settings := func(broker string) string { return "{broker: {" + broker + "}, gateway: {" + keyring + "}}" }
 	m := newKeyringMachine(t)
-	const keyring = "{kms-keyring: " + ConfigDir + "/first.yaml}"
-	m.runWith("{broker: " + keyring + ", gateway: " + keyring + "}")
-	m.refuse(m.using("first.yaml"), "the broker "+lacksWarning)
+	m.runWith(settings(listen + ", " + keyring))
+	m.refuse(edit(t, m.dir, settingsFile, settings(listen)), "the broker "+lacksWarning)
+	expect(t, m.accept(edit(t, m.dir, settingsFile, settings(""))).Warnings)
 }

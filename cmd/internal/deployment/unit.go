@@ -28,6 +28,8 @@ type Unit struct {
 	Customized bool
 	// DataDirUnknown means that the unit hides its data directory. With a wrapper or a variable, Args is that of the packaged unit.
 	DataDirUnknown bool
+	// Wrapped means that another program starts the server, and may set variables.
+	Wrapped bool
 }
 
 // commandWith returns the server's command, given the content of the unit's environment files.
@@ -89,7 +91,9 @@ func parseUnit(s service, output string) Unit {
 	u.Environment, u.EnvironmentFiles, u.DropIns = list("Environment"), environmentFiles, list("DropInPaths")
 	u.Customized = slices.ContainsFunc(customizations, func(name string) bool { return properties[name] != "" }) ||
 		properties["DynamicUser"] == "yes" && properties["StateDirectory"] != ""
-	if program, args, _ := strings.Cut(command[1], " "); path.Base(program) == "shardstream" && !strings.Contains(args, "$") {
+	program, args, _ := strings.Cut(command[1], " ")
+	u.Wrapped = path.Base(program) != "shardstream"
+	if !u.Wrapped && !strings.Contains(args, "$") {
 		u.Args = strings.Fields(args)
 	} else {
 		u.Customized, u.DataDirUnknown = true, true

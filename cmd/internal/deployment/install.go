@@ -172,18 +172,17 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, err e
 	if err := in.saveReceipt(next); err != nil {
 		return result, err
 	}
-	if !in.Restart {
-		return result, nil
-	}
 	for _, s := range servers {
-		if !s.Disabled && slices.Contains(result.Stopped, s.unitName()) {
+		if in.Restart && !s.Disabled && slices.Contains(result.Stopped, s.unitName()) {
 			return result, fmt.Errorf("the files are installed, but %s is stopped: start or disable it, or omit --restart", s.unitName())
 		}
-		if slices.Contains(result.NeedsRestart, s.unitName()) {
+		if in.Restart && slices.Contains(result.NeedsRestart, s.unitName()) {
 			return result, fmt.Errorf("the files are installed, but %s was not restarted: run this command again", s.unitName())
 		}
-		if err := in.checkKeysInUse(ctx, s, next, &result.Warnings); err != nil {
-			return result, err
+		if in.Restart || slices.Contains(result.Started, s.unitName()) {
+			if err := in.checkKeysInUse(ctx, s, next, &result.Warnings); err != nil {
+				return result, err
+			}
 		}
 	}
 	return result, nil

@@ -5,8 +5,6 @@ import (
 	"fmt"
 )
 
-const manualKeyring = "docs/reference/bundles.md#another-keyring"
-
 // keyRecord is what a receipt remembers of one server's encryption keys.
 type keyRecord struct {
 	History keyHistory `json:"history"`
@@ -27,24 +25,30 @@ func (in Installer) checkKeys(ctx context.Context, servers []*server, b Bundle, 
 		mustRefuse = true
 	}
 	records := make(map[string]keyRecord)
+	var inherited keyHistory // of a gateway that the broker no longer contains
 	for _, s := range servers {
 		finder, err := in.newKeyFinder(ctx, s)
 		if err != nil {
 			return nil, err
 		}
 		next := finder.sourceOfUnit(changes)
-		if finder.needsProcess(next, changes) {
-			records[s.role] = last.Keys[s.role]
-			continue
-		}
-		if !finder.usesKeys(changes) {
-			continue
-		}
 		history, keys := finder.updateHistory(last.Keys[s.role], next, changes), finder.keys(next, changes)
+		history.addAll(inherited)
+		if finder.needsProcess(next, changes) {
+			if in.AllowKeyLoss {
+				clear(history)
+			}
+			records[s.role] = keyRecord{History: history}
+			continue
+		}
+		if !finder.hasGateway(finder.nextCommand(changes), changes) {
+			inherited = history
+			continue
+		}
 		switch loses := loss.addMissing(s.role, history, keys); {
 		case !loses:
 		case in.AllowKeyLoss:
-			history = keyHistory{}
+			clear(history)
 		default:
 			_, isBundled := b.Files[bundleName(next.keyring)]
 			isNew := last.Keys[s.role].History[next.keyring] == nil || finder.isChanged(next.keyring, changes)
@@ -59,7 +63,7 @@ func (in Installer) checkKeys(ctx context.Context, servers []*server, b Bundle, 
 	case mustRefuse && !in.AllowKeyLoss:
 		return nil, fmt.Errorf("%s. Nothing has changed. %s", loss, loss.advice())
 	default:
-		warnings.add("%s; see %s", loss, manualKeyring)
+		loss.warn(warnings)
 	}
 	return records, nil
 }
@@ -73,9 +77,7 @@ func (in Installer) newKeyFinder(ctx context.Context, s *server) (keyFinder, err
 // It omits those of the next keyring if that file stays as it is.
 func (f keyFinder) updateHistory(last keyRecord, next keySource, changes []change) keyHistory {
 	history := keyHistory{}
-	for source, keys := range last.History {
-		history.add(source, keys)
-	}
+	history.addAll(last.History)
 	previous := f.previousSource(last)
 	history.add(previous.String(), previous.serviceKeys())
 	for file := range history {
@@ -93,6 +95,8 @@ func (f keyFinder) updateHistory(last keyRecord, next keySource, changes []chang
 // because an installation changes the config file, which then no longer fits the process's variables.
 func (f keyFinder) previousSource(last keyRecord) keySource {
 	switch {
+	case f.process.PID == 0 && f.server.DataDirUnknown && len(last.History) > 0:
+		return keySource{} // the history is better than a guess
 	case f.process.Server == nil:
 		return f.sourceOfUnit(nil)
 	case last.History == nil || last.InvocationID != f.server.InvocationID:
@@ -101,24 +105,28 @@ func (f keyFinder) previousSource(last keyRecord) keySource {
 	return keySource{keyring: f.sourceOfUnit(nil).keyring} // only a keyring can have gained keys
 }
 
-// checkKeysInUse covers what checkKeys can't see before a restart, such as an edit of a wrapper.
+// checkKeysInUse covers what checkKeys can't see before a start, such as an edit of a wrapper. It also remembers those keys.
 func (in Installer) checkKeysInUse(ctx context.Context, s *server, r receipt, warnings *Warnings) error {
 	finder, err := in.newKeyFinder(ctx, s)
-	if err != nil || finder.process.Server == nil {
+	history := r.Keys[s.role].History
+	if err != nil || finder.process.Server == nil || history == nil {
 		return err
 	}
 	var loss keyLoss
-	history, source := r.Keys[s.role].History, finder.sourceOfProcess()
+	source := finder.sourceOfProcess()
 	keys := finder.keys(source, nil)
-	if !loss.addMissing(s.role, history, keys) {
+	switch loses := loss.addMissing(s.role, history, keys); {
+	case !loses:
+	case in.AllowKeyLoss:
+		loss.warn(warnings)
+		clear(history)
+	case in.Restart:
+		return fmt.Errorf("the files are installed, but %s. Correct the environment file, or the unit's wrapper or mounts, "+
+			"and run 'systemctl restart %s'", loss, s.unitName())
+	default:
+		loss.warn(warnings)
 		return nil
 	}
-	if !in.AllowKeyLoss {
-		return fmt.Errorf("the files are installed, but %s. Correct the unit's wrapper, variables or mounts, and run 'systemctl restart %s'",
-			loss, s.unitName())
-	}
-	warnings.add("%s; see %s", loss, manualKeyring)
-	clear(history)
 	history.add(source.String(), keys)
 	return in.saveReceipt(r)
 }

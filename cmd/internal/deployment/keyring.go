@@ -43,6 +43,12 @@ func (h keyHistory) add(source string, keys keySet) {
 	maps.Copy(h[source], keys)
 }
 
+func (h keyHistory) addAll(other keyHistory) {
+	for source, keys := range other {
+		h.add(source, keys)
+	}
+}
+
 // keyLoss lists why a server may be unable to read stored records. It must be complete, because one flag allows all of it.
 type keyLoss struct{ problems, remedies []string }
 
@@ -54,6 +60,13 @@ func (l *keyLoss) add(problem, remedy string) {
 }
 
 func (l keyLoss) String() string { return strings.Join(l.problems, "; ") }
+
+// warn does not repeat what the check before the start has said.
+func (l keyLoss) warn(warnings *Warnings) {
+	if warning := l.String() + "; see docs/reference/bundles.md#another-keyring"; !slices.Contains(*warnings, warning) {
+		warnings.add("%s", warning)
+	}
+}
 
 func (l keyLoss) advice() string {
 	return strings.Join(l.remedies, " ") + " If no record needs the missing keys, add --allow-key-loss"

@@ -77,9 +77,9 @@ func (f keyFinder) settingsOf(c Command, changes []change) func(key string) stri
 	}
 }
 
-// usesKeys is false for a broker without a gateway inside.
-func (f keyFinder) usesKeys(changes []change) bool {
-	return f.server.service == gatewayService || f.settingsOf(f.nextCommand(changes), changes)("gateway-listen") != ""
+// hasGateway is false for a broker without a gateway inside, which needs no keys.
+func (f keyFinder) hasGateway(c Command, changes []change) bool {
+	return f.server.service == gatewayService || f.settingsOf(c, changes)("gateway-listen") != ""
 }
 
 // needsProcess reports whether the server is stopped, although only its process could show its keys.
@@ -89,6 +89,9 @@ func (f keyFinder) needsProcess(next keySource, changes []change) bool {
 }
 
 func (f keyFinder) sourceOf(c Command, changes []change) keySource {
+	if !f.hasGateway(c, changes) {
+		return keySource{}
+	}
 	setting := f.settingsOf(c, changes)
 	if keyring := setting("kms-keyring"); keyring != "" {
 		return keySource{keyring: c.absolute(keyring)}

@@ -222,5 +222,43 @@ func TestGatewayInsideTheBroker(t *testing.T) {
 	m := newKeyringMachine(t)
 	m.runWith(settings(listen + ", " + keyring))
 	m.refuse(edit(t, m.dir, settingsFile, settings(listen)), "the broker "+lacksWarning)
+	m.refuse(m.using(""), "the gateway "+lacksWarning)
 	expect(t, m.accept(edit(t, m.dir, settingsFile, settings(""))).Warnings)
+
+	m.runWith("{broker: {" + listen + ", " + keyring + "}, gateway: {}}")
+	m.refuse(m.using(""), "the gateway "+lacksWarning)
+}
+
+func TestStoppedWrapperIsCheckedAfterItsStart(t *testing.T) {
+	m := newKeyringMachine(t)
+	m.forgetKeys()
+	m.editGateway(func(u *Unit) { u.DataDirUnknown = true })
+	clear(m.running)
+	m.TakeOver, m.Installer.Restart = true, true
+	if _, err := m.Install(t.Context(), generate(t, t.TempDir())); err == nil || !strings.Contains(err.Error(), lacksWarning) {
+		t.Fatalf("got %v, want %q", err, lacksWarning)
+	}
+}
+
+func TestFirstStartShowsTheKeyringOfAWrapper(t *testing.T) {
+	m := newKeyringMachine(t)
+	m.wrap("first.yaml")
+	clear(m.running)
+	m.TakeOver, m.AllowKeyLoss = true, true
+	m.accept(generate(t, t.TempDir()))
+
+	clear(m.running)
+	m.editUnit, m.AllowKeyLoss, m.Installer.Restart = nil, false, true
+	m.refuse(generate(t, t.TempDir()), lacksWarning)
+}
+
+func TestLossIsAllowedWhileAWrapperIsStopped(t *testing.T) {
+	m := newKeyringMachine(t)
+	m.editGateway(func(u *Unit) { u.DataDirUnknown = true })
+	m.running[gatewayService.unitName()], m.AllowKeyLoss = false, true
+	b := m.using(keyringFile)
+	m.accept(b)
+	m.restartGateway()
+	m.AllowKeyLoss = false
+	expect(t, m.accept(b).Warnings)
 }

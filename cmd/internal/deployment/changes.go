@@ -113,18 +113,30 @@ func errOutdated(differing string) error {
 		"run 'cluster init', and add --overwrite. These files differ: %s", problem, differing)
 }
 
-// backUp saves a file's content for root alone, and returns the copy's path. It never replaces an earlier copy.
+// backUp saves a file's content for root alone, and returns the copy's path. An earlier copy at that path gets a number.
 func (in Installer) backUp(c change) (string, error) {
 	path := in.path(c.name) + backupSuffix
+	earlier, err := os.ReadFile(path)
+	if err == nil && !slices.Equal(earlier, c.old) {
+		err = keepNumbered(path, earlier)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return path, err
+	}
+	return path, durable.WriteFile(path, c.old)
+}
+
+// keepNumbered writes content to the first free one of path.2, path.3 and so on, unless one of them has it.
+func keepNumbered(path string, content []byte) error {
 	for n := 2; ; n++ {
-		earlier, err := os.ReadFile(path)
+		numbered := fmt.Sprintf("%s.%d", path, n)
+		present, err := os.ReadFile(numbered)
 		if errors.Is(err, fs.ErrNotExist) {
-			return path, durable.WriteFile(path, c.old)
+			return durable.WriteFile(numbered, content)
 		}
-		if err != nil || slices.Equal(earlier, c.old) {
-			return path, err
+		if err != nil || slices.Equal(present, content) {
+			return err
 		}
-		path = fmt.Sprintf("%s%s.%d", in.path(c.name), backupSuffix, n)
 	}
 }
 

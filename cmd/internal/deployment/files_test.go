@@ -46,7 +46,7 @@ func TestOverwriteKeepsEachCopy(t *testing.T) {
 		m.accept(old)
 	}
 	files, saved := m.files(), m.path(bundledKeys)+".replaced"
-	expect(t, []string{files[saved], files[saved+".2"]}, otherKey, noKeys)
+	expect(t, []string{files[saved], files[saved+".2"]}, noKeys, otherKey) // a script for 1.3.0 finds the latest copy
 }
 
 func TestEnvironmentFile(t *testing.T) {

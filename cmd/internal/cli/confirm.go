@@ -17,10 +17,27 @@ func Confirm(e *Env, loss, answer string) error {
 	return ExpectAnswer(e, answer)
 }
 
-// ConfirmFlag adds --yes to an irreversible command that a release ran without confirmation, and that scripts
-// therefore call without --yes. A new command should instead fail if it can't ask.
+// ConfirmFlag adds --yes to an irreversible command.
 type ConfirmFlag struct {
-	Yes bool `short:"y" env:"-" help:"Do not ask for confirmation. The command asks only if you type it at an interactive shell."`
+	Yes bool `short:"y" env:"-" help:"Do not ask for confirmation. Without a terminal, the command needs this flag."`
+}
+
+// Confirm describes an irreversible action, and returns an error unless the user has passed --yes or types the answer at
+// a terminal. It does not read from a pipe, which may never end.
+func (f ConfirmFlag) Confirm(e *Env, action, answer string) error {
+	if f.Yes {
+		return nil
+	}
+	if !text.IsTerminal(e.Stdin) {
+		return fmt.Errorf("%s. There is no terminal to ask you, so nothing was changed: add --yes", action)
+	}
+	return Confirm(e, action, answer)
+}
+
+// LossFlag adds --accept-loss to a command that stops at a loss. The command passes the names to loss.Check, or to the
+// server that checks. --yes never accepts a loss.
+type LossFlag struct {
+	AcceptLoss []string `env:"-" placeholder:"LOSS" help:"Proceed despite these losses. The command names each loss when it stops."`
 }
 
 // ConfirmIfInteractive asks for "yes" if the command is interactive and lacks --yes. It calls loss only

@@ -213,6 +213,10 @@ func errorReply(failure *kinesis.Error) transport.Reply {
 	case kinesis.CodeResourceNotFound:
 		status = http.StatusNotFound
 	}
-	body, _ := json.Marshal(map[string]string{"code": failure.Code, "message": failure.Message}) // strings always encode
+	fields := map[string]any{"code": failure.Code, "message": failure.Message}
+	if failure.Loss != nil {
+		fields["losses"] = failure.Loss.Losses
+	}
+	body, _ := json.Marshal(fields) // strings always encode
 	return transport.Reply{Status: status, ContentType: "application/json", Body: body}
 }

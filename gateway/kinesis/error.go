@@ -1,6 +1,10 @@
 package kinesis
 
-import "strconv"
+import (
+	"strconv"
+
+	"shardstream/internal/loss"
+)
 
 // Error is an error as a client sees it. It does not contain the cause of an
 // InternalFailure; the gateway logs that.
@@ -9,6 +13,8 @@ type Error struct {
 	Code     string // the exception's class; member "__type"
 	Message  string // if empty, the body has no such member
 	CapitalM bool   // the member is "Message" instead of "message"; type errors need this
+
+	Loss *loss.Error // the losses that have stopped a call of the console's API
 }
 
 func (e *Error) Error() string {

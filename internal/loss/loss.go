@@ -61,11 +61,20 @@ func (e *Error) Names() []string {
 	return names
 }
 
-func (e *Error) Error() string {
-	var message strings.Builder
+// Causes returns a sentence for each loss, and says that nothing was changed.
+func (e *Error) Causes() string {
+	var causes strings.Builder
 	for _, l := range e.Losses {
-		message.WriteString(l.Cause + ". ")
+		causes.WriteString(l.Cause + ". ")
 	}
-	fmt.Fprintf(&message, "Nothing was changed. To proceed anyway, add --accept-loss %s", strings.Join(e.Names(), ","))
-	return message.String()
+	return causes.String() + "Nothing was changed."
+}
+
+func (e *Error) Error() string {
+	return e.Causes() + " To proceed anyway, add --accept-loss " + strings.Join(e.Names(), ",")
+}
+
+// Consent is the part of an HTTP request's body that accepts losses.
+type Consent struct {
+	AcceptLoss []string `json:"acceptLoss,omitempty"`
 }

@@ -16,6 +16,7 @@ import (
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
+	"shardstream/internal/loss"
 	"shardstream/internal/text"
 )
 
@@ -26,7 +27,7 @@ const (
 
 // CallConsole calls the console's API with the client's endpoint, credentials and trusted
 // certificates. It sends in as JSON unless in is nil, and decodes the answer into out. The API's
-// refusals are of the type CallError.
+// refusals are of the type CallError, which wraps a *loss.Error if a loss has stopped the call.
 func CallConsole(ctx context.Context, client *kinesis.Client, method, path string, in, out any) error {
 	return callConsoleWithin(ctx, consoleTimeout, client, method, path, in, out)
 }
@@ -47,15 +48,28 @@ func callConsoleWithin(ctx context.Context, timeout time.Duration, client *kines
 	if response.StatusCode == http.StatusOK {
 		return answer.Decode(out)
 	}
-	var failure struct{ Code, Message string }
+	var failure struct {
+		Code, Message string
+		Losses        []loss.Loss
+	}
 	switch {
 	case answer.Decode(&failure) != nil || failure.Code == "":
 		return fmt.Errorf("the endpoint responds with %s: %w", response.Status, ErrNoConsole)
 	case failure.Code == "UnknownRoute":
 		return errOlderGateway
+	case len(failure.Losses) > 0:
+		return &CallError{Code: failure.Code, Status: response.StatusCode, Err: printableLosses(failure.Losses)}
 	}
 	message := text.Printable([]byte(failure.Code + ": " + failure.Message)) // it can quote a mirror's source
 	return &CallError{Code: failure.Code, Status: response.StatusCode, Err: explainResponse(errors.New(message), failure.Code, response)}
+}
+
+// printableLosses returns a gateway's refusal as the command's own. A cause can quote a mirror's source.
+func printableLosses(losses []loss.Loss) *loss.Error {
+	for i, l := range losses {
+		losses[i] = loss.Loss{Name: text.Printable([]byte(l.Name)), Cause: text.Printable([]byte(l.Cause))}
+	}
+	return &loss.Error{Losses: losses}
 }
 
 // ErrNoConsole means that the endpoint does not serve the console's API.

@@ -20,7 +20,13 @@ type Release struct {
 }
 
 // Releases lists the earlier releases from OldestHeldLevel on, the oldest first.
-var Releases = []Release{{"1.0.0", FeatureCopies}, {"1.1.0", FeatureVerdicts}, {"1.2.0", FeatureBackupLevels}, {"1.3.0", FeatureMirrorTrims}}
+var Releases = []Release{
+	{"1.0.0", FeatureCopies},
+	{"1.1.0", FeatureVerdicts},
+	{"1.2.0", FeatureBackupLevels},
+	{"1.3.0", FeatureMirrorTrims},
+	{"1.4.0", FeatureCarriedPositions},
+}
 
 // UntilUpgraded ends the refusal of a feature that needs FeatureLevel. A gateway can't tell a broker that
 // holds the update from one of the previous release.

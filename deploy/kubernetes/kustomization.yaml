@@ -13,4 +13,4 @@ resources:
 images:
   - name: shardstream
     newName: shardstream
-    newTag: 1.4.0
+    newTag: 2.0.0

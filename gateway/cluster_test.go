@@ -573,6 +573,7 @@ func TestAllBrokersDown(t *testing.T) {
 		in m
 	}{
 		{"PutRecord", m{"StreamName": "s", "PartitionKey": "a", "Data": []byte("y")}},
+		{"PutRecords", m{"StreamName": "s", "Records": []m{{"PartitionKey": "a", "Data": []byte("y")}}}},
 		{"DescribeStreamSummary", m{"StreamName": "s"}},
 		{"CreateStream", m{"StreamName": "t", "ShardCount": 1}},
 	} {
@@ -580,10 +581,6 @@ func TestAllBrokersDown(t *testing.T) {
 		if code := a.body["__type"]; code != "ServiceUnavailable" && code != "InternalFailure" || a.status < 500 {
 			t.Errorf("%s: %d %s", r.op, a.status, a.raw)
 		}
-	}
-	out := ce.ok("PutRecords", m{"StreamName": "s", "Records": []m{{"PartitionKey": "a", "Data": []byte("y")}}})
-	if got := out["Records"].([]any)[0].(m)["ErrorCode"]; got != "InternalFailure" {
-		t.Errorf("%v", out)
 	}
 	for _, n := range ce.nodes {
 		n.start(t)

@@ -10,9 +10,7 @@ import (
 	"shardstream/stream"
 )
 
-func failWholeBatches(c *Config, _ *fakeBroker) { c.FailWholeBatches = true }
-
-func TestFailWholeBatches(t *testing.T) {
+func TestStatusOfFailedBatch(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		shards  [2]stream.Kind // the outcome at each shard
@@ -27,7 +25,7 @@ func TestFailWholeBatches(t *testing.T) {
 		{name: "last throttled", shards: [2]stream.Kind{stream.DiskFull, stream.Throttled}, message: operation.DiskFullMessage},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			e := newEnv(t, failWholeBatches, func(_ *Config, f *fakeBroker) {
+			e := newEnv(t, func(_ *Config, f *fakeBroker) {
 				f.onAppend = func(_ string, s stream.ShardID) (stream.Kind, error) { return c.shards[s.Number], nil }
 			})
 			e.create("s", 2)
@@ -48,7 +46,7 @@ func TestFailWholeBatches(t *testing.T) {
 
 // TestFailedBatchGetsPastInjectedFaults also checks that a further attempt stores nothing new (I22).
 func TestFailedBatchGetsPastInjectedFaults(t *testing.T) {
-	e := newEnv(t, allowFaults, failWholeBatches)
+	e := newEnv(t, allowFaults)
 	e.create("s", 1)
 	e.callFaults(http.MethodPost, faultOf(faults.InternalError, 0.7), 200)
 	in := m{"StreamName": "s", "Records": []m{{"PartitionKey": "k", "Data": []byte("0")}, {"PartitionKey": "k", "Data": []byte("1")}}}

@@ -186,16 +186,14 @@ func TestPutFailures(t *testing.T) {
 	}
 }
 
-// TestPutAllFailed checks that PutRecords returns 200 even if all records fail.
-func TestPutAllFailed(t *testing.T) {
+// TestPutWithUnknownOutcome checks that a put whose response is lost fails with an error that SDKs retry.
+func TestPutWithUnknownOutcome(t *testing.T) {
 	e := newEnv(t, func(_ *Config, f *fakeBroker) {
 		f.onAppend = func(string, stream.ShardID) (stream.Kind, error) { return 0, errors.New("wire cut") }
 	})
 	e.create("s", 2)
-	out := e.ok("PutRecords", m{"StreamName": "s", "Records": []m{{"PartitionKey": "b", "Data": []byte("x")}, {"PartitionKey": "a", "Data": []byte("x")}}})
-	if out["FailedRecordCount"] != json.Number("2") {
-		t.Errorf("%v", out)
-	}
+	records := []m{{"PartitionKey": "b", "Data": []byte("x")}, {"PartitionKey": "a", "Data": []byte("x")}}
+	e.call("PutRecords", m{"StreamName": "s", "Records": records}).mustBe(t, 503, "ServiceUnavailable", "Internal service failure.")
 	e.call("PutRecord", m{"StreamName": "s", "PartitionKey": "a", "Data": []byte("x")}).mustBe(t, 500, "InternalFailure", "")
 }
 
@@ -264,10 +262,8 @@ func TestPutWaitsForALeader(t *testing.T) {
 	if len(e.broker.appends) != 0 {
 		t.Error("the gateway sent records to an offline shard")
 	}
-	out := e.ok("PutRecords", m{"StreamName": "s", "Records": []m{{"PartitionKey": "a", "Data": []byte("x")}}})
-	if want := []any{m{"ErrorCode": "InternalFailure", "ErrorMessage": "Internal service failure. " + offline}}; !reflect.DeepEqual(out["Records"], want) {
-		t.Error(out)
-	}
+	a = e.call("PutRecords", m{"StreamName": "s", "Records": []m{{"PartitionKey": "a", "Data": []byte("x")}}})
+	a.mustBe(t, 503, "ServiceUnavailable", "Internal service failure. "+offline)
 
 	patient := newEnv(t, func(c *Config, _ *fakeBroker) { c.OfflineWait, c.RequestTimeout = time.Hour, time.Hour })
 	id = patient.create("s", 1)

@@ -125,7 +125,7 @@ func TestDedupQueryFailsAfterThrottledShardCloses(t *testing.T) {
 	e.broker.mu.Unlock()
 	a := e.call("PutRecords", m{"StreamName": "s", "Records": slices.Repeat([]m{{"Data": make([]byte, 150<<10)}}, 2)},
 		"Amz-Sdk-Invocation-Id", replayedID, "Amz-Sdk-Request", "attempt=2")
-	if !strings.Contains(string(a.raw), `"FailedRecordCount":2`) {
-		t.Errorf("%d %s, want two failed records", a.status, a.raw)
+	if a.status != 503 {
+		t.Errorf("%d %s, want status 503", a.status, a.raw)
 	}
 }

@@ -14,7 +14,7 @@ type remembered struct {
 	request, invocation [16]byte
 	base, end           stream.Offset
 	arrival             int64
-	since               time.Duration // when the table got the batch, by Env.Elapsed
+	since               time.Duration // when the table got the batch, or last saw it uncommitted, by Env.Elapsed
 	length              uint32        // bytes of the records before encryption
 	attempt             uint16        // see stream.Batch.Attempt
 	takeover            bool          // the entry is a takeover, and request is its taker
@@ -227,6 +227,14 @@ func (t *dedupTable) expire(now time.Duration) {
 	}
 	if t.list.len() < t.peak/4 {
 		t.rebuild()
+	}
+}
+
+// renewUncommitted restarts the window of the batches above the high watermark. Their puts have failed with an unknown
+// outcome, so SDKs retry them for as long as the outage lasts.
+func (t *dedupTable) renewUncommitted(hw stream.Offset, now time.Duration) {
+	for i := t.list.len() - 1; i >= 0 && t.list.at(i).end > hw; i-- {
+		t.list.at(i).since = now
 	}
 }
 

@@ -248,6 +248,7 @@ func TestIdleShardForgetsRequests_I22(t *testing.T) {
 	for i := range 4 {
 		idle.dedup.add(batchOf(byte(i+1), 0, 0, stream.Offset(i), 0, 1), 0)
 	}
+	idle.hw = 4
 	env.elapsed = stream.RepeatWindow + 1
 	idle.Expire(0)
 	for i := range 4 {
@@ -255,6 +256,32 @@ func TestIdleShardForgetsRequests_I22(t *testing.T) {
 	}
 	if busy.dedup.list.len() != 4 || memory.EarlyEvictions() != 0 {
 		t.Fatalf("the busy shard remembers %d of 4, %d were forgotten early", busy.dedup.list.len(), memory.EarlyEvictions())
+	}
+}
+
+// TestUncommittedBatchOutlastsAnOutage_I22 checks that an SDK's retry is recognised however long the first attempt has waited
+// for its commit.
+func TestUncommittedBatchOutlastsAnOutage_I22(t *testing.T) {
+	env := &stillEnv{}
+	r := New(stream.ReplicaKey{Replica: 1}, "n", 1, emptyLog{}, env, &DedupBudget{Limit: 1 << 20, Clock: env})
+	committed, waiting := batchOf(1, 0, 0, 0, 0, 1), batchOf(2, 0, 0, 1, 0, 1)
+	r.dedup.add(committed, 0)
+	r.dedup.add(waiting, 0)
+	remembersAfter := func(minutes int, b stream.Batch) bool {
+		for range minutes {
+			env.elapsed += time.Minute
+			r.Expire(0)
+		}
+		_, records := r.dedup.find(b, false)
+		return records > 0
+	}
+	r.hw = committed.End()
+	if remembersAfter(10, committed) || !remembersAfter(0, waiting) {
+		t.Fatal("during the outage, the shard must remember only the uncommitted batch")
+	}
+	r.hw = waiting.End()
+	if !remembersAfter(2, waiting) || remembersAfter(1, waiting) {
+		t.Error("the shard must remember the batch for two minutes after it was last uncommitted")
 	}
 }
 

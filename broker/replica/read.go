@@ -109,7 +109,9 @@ func (r *Replica) Start(cutoff int64) (stream.Offset, error) {
 // old requests, because they use the memory that all shards share.
 func (r *Replica) Expire(cutoff int64) {
 	r.mu.Lock()
-	r.dedup.expire(r.env.Elapsed())
+	now := r.env.Elapsed()
+	r.dedup.renewUncommitted(r.hw, now)
+	r.dedup.expire(now)
 	r.unlock()
 	r.TrimBefore(cutoff, ^stream.Offset(0))
 }

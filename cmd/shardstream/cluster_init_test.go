@@ -84,7 +84,7 @@ func TestInitAddsAndRemovesMachines(t *testing.T) {
 	expectJSON(t, initThree, `"created":true`)
 	first := bundledFiles(t, "10.0.0.1")
 	expectInFile(t, first["broker.yaml"], "bootstrap-expect: 3", "zone: 10.0.0.1")
-	expectInFile(t, first["gateway.yaml"], "failed-batch-status: 503", "zone: 10.0.0.1", "delivery-roles:")
+	expectInFile(t, first["gateway.yaml"], "audit-log:", "zone: 10.0.0.1", "delivery-roles:")
 
 	long := strings.Repeat("x", 60) + ".example.org"
 	expectJSON(t, initThree+" fd00::4 "+long, `"created":false`)
@@ -160,6 +160,7 @@ func TestInitChecksTheOperatorsFiles(t *testing.T) {
 	expectCLI(t, initThree, exitOK)
 	before := generatedFiles(t)
 	for _, c := range []struct{ name, text, want string }{
+		{"settings.yaml", "gateway:\n  failed-batch-status: 503", "line 2: remove gateway.failed-batch-status: "},
 		{"settings.yaml", "broker:\n  colour: blue", "line 2: unknown key broker.colour"},
 		{"settings.yaml", "gateway: {request-timeout: soon}", "gateway.request-timeout"},
 		{"settings.yaml", "broker: {bootstrap-expect: 1}", "remove bootstrap-expect"},

@@ -109,7 +109,7 @@ func serverGroups(own ...cli.Group) []cli.Group {
 			Names: "node-id hold-upgrade acknowledge leaders tail-cache journal-budget disk-* scrub-interval replace-after catch-up-rate " +
 				"auto-rebalance avoid-slow-brokers",
 		},
-		{Title: "Requests and shutdown", Names: "request-timeout failed-batch-status fan-out-interval max-in-flight max-connections read-from shutdown-*"},
+		{Title: "Requests and shutdown", Names: "request-timeout fan-out-interval max-in-flight max-connections read-from shutdown-*"},
 		{Title: forTests, Names: testFlags},
 	}...)
 }

@@ -60,9 +60,6 @@ type Config struct {
 	// including any wait for a failover. Default 10 s, at most
 	// stream.RepeatWindow.
 	RequestTimeout time.Duration
-	// FailWholeBatches makes a PutRecords fail with status 503 if no record succeeded, unless all were
-	// throttled. Default: status 200, with an error for each record.
-	FailWholeBatches bool
 	// OfflineWait is how long a request waits for an offline shard. It is short
 	// because such a shard has lost all its in-sync replicas, and waiting
 	// requests hold memory that other streams need. Default 3 s.

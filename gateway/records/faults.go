@@ -16,16 +16,11 @@ import (
 
 // takeFaults sets the injected faults for all rounds of a put.
 //
-// An SDK repeats a PutRecords if the answer is lost. The repeat must fail the same records, or the
-// leader would not recognise the batch (I22). A PutRecord gets a new chance with each attempt,
-// because the SDK repeats it after the injected error. With FailWholeBatches, so does a PutRecords,
-// and the dedup query prevents duplicates.
+// Each attempt of an SDK gets a new chance, so that a retry can succeed. The attempts may then build
+// different batches, and the dedup query prevents duplicates (I22).
 func (p *put) takeFaults(c *operation.Call, v *metadata.Stream) {
-	switch p.faults = c.Config.Faults.OfStream(v.Name); {
-	case p.faults == nil:
-	case c.Op == kinesis.PutRecords && p.invocation != [16]byte{} && !c.Config.FailWholeBatches:
-		p.faultSeed = xxhash.Sum64(p.invocation[:])
-	default:
+	p.faults = c.Config.Faults.OfStream(v.Name)
+	if p.faults != nil {
 		p.faultSeed = xxhash.Sum64(p.request[:]) + uint64(p.attempt)
 	}
 }

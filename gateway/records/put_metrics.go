@@ -40,7 +40,7 @@ func (p *put) countFailures(c *operation.Call) (throttled int) {
 	if throttled > 0 && c.Op == kinesis.PutRecords { // Metrics.Observe counts a throttled PutRecord
 		c.Metrics.Throttled.WithLabelValues(string(c.Op)).Add(float64(throttled))
 	}
-	if c.Op == kinesis.PutRecords && p.batchFailure(c) == nil { // Metrics.Observe counts a failed call
+	if c.Op == kinesis.PutRecords && p.batchFailure() == nil { // Metrics.Observe counts a failed call
 		for code := range codes {
 			c.Metrics.Rejections.Failed(string(c.Op), code)
 		}

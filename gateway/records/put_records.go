@@ -17,10 +17,10 @@ import (
 // partition keys. Each record goes to the open shard for its ExplicitHashKey,
 // or for the MD5 of its partition key. Records for one shard keep the request's
 // order.
-//   - The status is 200 even if all records fail. Results are in the request's
-//     order. A stored record has SequenceNumber and ShardId; a failed record
-//     has ErrorCode and ErrorMessage. FailedRecordCount is present even if it
-//     is 0. With Config.FailWholeBatches, see batchFailure.
+//   - The status is 200 even if records fail, except in an outage (see
+//     batchFailure). Results are in the request's order. A stored record has
+//     SequenceNumber and ShardId; a failed record has ErrorCode and
+//     ErrorMessage. FailedRecordCount is present even if it is 0.
 //   - ErrorCode is ProvisionedThroughputExceededException or InternalFailure.
 //     If the broker's disk is almost full or the shard does not serve, ErrorMessage says so.
 //   - A shard at its limits stores the leading records that fit and fails all
@@ -113,7 +113,7 @@ func putAll(c *operation.Call, p *put, name, arn, ordering string) *kinesis.Erro
 	case p.overtaken:
 		return operation.Overtaken
 	case c.Op == kinesis.PutRecords:
-		if failure := p.batchFailure(c); failure != nil {
+		if failure := p.batchFailure(); failure != nil {
 			return failure
 		}
 		c.Out = kinesis.AppendPutRecordsOutput(c.Out[:0], c.Format, p.results, p.encryptionType())
@@ -130,8 +130,8 @@ func putAll(c *operation.Call, p *put, name, arn, ordering string) *kinesis.Erro
 // SDKs retry a failed call, and leaders deduplicate that retry (I22), but no SDK retries failed records.
 // A call with a stored record keeps its results, so that an offline shard does not block the other shards.
 // So does a call that was only throttled, because producers must see that error to slow down.
-func (p *put) batchFailure(c *operation.Call) *kinesis.Error {
-	if p.stored > 0 || !c.Config.FailWholeBatches {
+func (p *put) batchFailure() *kinesis.Error {
+	if p.stored > 0 {
 		return nil
 	}
 	for _, result := range p.results {

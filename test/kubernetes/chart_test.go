@@ -61,7 +61,6 @@ func TestValues(t *testing.T) {
 		{"broker: {preStopCatchUpSeconds: 0}", broker, `"terminationGracePeriodSeconds":345,"topology`, "3600"},
 		{"broker: {preStopCatchUpSeconds: 7200}", broker, `"terminationGracePeriodSeconds":7545,`, "3600"},
 		{"broker: {catchUpSeconds: 2592000}", broker, `"/readyz/in-sync?catch-up=2592000s"`, "2592345"},
-		{"gateway: {failedBatchStatus: 503}", gateway, `"--failed-batch-status=503"`, ""},
 		{"broker: {spreadZones: required}", broker, "DoNotSchedule", ""},
 		{string(threeZones), "Service/shardstream", `"trafficDistribution":"PreferClose"`, ""},
 		{string(threeZones), gateway, "DoNotSchedule", `"replicas":2`},
@@ -130,7 +129,7 @@ func TestValues(t *testing.T) {
 	}
 	for values, want := range map[string]string{
 		"broker: {replicas: 2}":                  "replicas",
-		"gateway: {failedBatchStatus: 500}":      "failedBatchStatus",
+		"gateway: {failedBatchStatus: 503}":      "remove gateway.failedBatchStatus",
 		"broker: {replica: 5}":                   "replica",
 		"backup: {enabled: true}":                "either backup.s3.url or backup.claim",
 		"restore: {enabled: true}":               "either backup.s3.url or backup.claim",

@@ -54,12 +54,10 @@ type gatewayFlags struct {
 
 	StreamMetrics []string `placeholder:"PATTERN" help:"Give only these streams their own series in the gateway's metrics, such as 'orders,team-a-*', or 'none'. The others are added up (default: all streams)."`
 
-	RequestTimeout time.Duration `default:"10s" help:"How long a request waits for a failover before it fails. PutRecords then reports failed records: see --failed-batch-status. At most 2m."`
+	RequestTimeout time.Duration `default:"10s" help:"How long a request waits for a failover before it fails. At most 2m."`
 	MaxInFlight    int64         `default:"268435456" placeholder:"BYTES" help:"Memory for request and response bodies. Further requests wait (${default}, or a quarter of a lower memory limit)."`
 	MaxConnections int           `placeholder:"N" help:"Maximum number of client connections. Further clients replace idle connections, or wait (default: 20000, or fewer under a memory limit)."`
 	CORSOrigin     []string      `name:"cors-origin" placeholder:"ORIGIN" help:"Let web pages of these origins call the API, such as https://app.example.com. '*' allows all, as AWS does (default: none)."`
-
-	FailedBatchStatus string `enum:"200,503" default:"200" help:"HTTP status of a PutRecords call in which no record succeeded, unless all were throttled. With 200, the producer must retry the failed records. With 503, its SDK retries the call, and the retry is deduplicated."`
 
 	FanOutInterval time.Duration `default:"100ms" help:"Time between the events of a busy fan-out subscription. Raise it if consumers need longer for each batch. 0 gives the lowest latency. At most 2s."`
 
@@ -214,7 +212,7 @@ func (p *kinesisPort) configure(
 	}
 	p.config = gateway.Config{
 		Cluster: p.pool, Data: p.pool.Data, KeyProvider: keys, AccountLimits: f.AccountLimits == "aws",
-		QueuesOnProvisioned: f.QueuesOnProvisioned, Rejections: rejected, FailWholeBatches: f.FailedBatchStatus == "503",
+		QueuesOnProvisioned: f.QueuesOnProvisioned, Rejections: rejected,
 		TransitionDelay: f.TransitionDelay, AwaitTransitions: f.TransitionDelay == 0,
 		RequestTimeout: f.RequestTimeout, MaxInFlight: f.MaxInFlight, CORSOrigins: f.CORSOrigin, Credentials: credentials,
 		SigningRegion: f.AuthRegion, StreamMetrics: f.StreamMetrics, Logger: e.Log, MemoryLimit: f.memoryLimit,

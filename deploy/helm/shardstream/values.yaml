@@ -68,9 +68,6 @@ gateway:
   memory: 1Gi
   # As for the brokers: "preferred" or "required".
   spreadZones: preferred
-  # The HTTP status of a PutRecords call in which no record succeeded: 200 or 503. Use 503 in production,
-  # so that SDKs retry the call. See "Retry failed records" in docs/develop/clients.md.
-  failedBatchStatus: 200
   service:
     type: ClusterIP
     # PreferClose sends clients to a gateway in their own zone, if one is ready. It needs Kubernetes 1.31.

@@ -1,3 +1,6 @@
+{{- if .Values.gateway.failedBatchStatus }}
+  {{- fail "remove gateway.failedBatchStatus from your values, or add --set gateway.failedBatchStatus=null: a PutRecords call that stores nothing because of an outage always gets status 503" }}
+{{- end }}
 {{- /* A patch for a misspelt object would silently do nothing. */}}
 {{- $known := list }}
 {{- range list "accounts" "backup" "broker" "certificates" "gateway" "monitoring" "networkpolicy" "operator" "scaledown" "secrets" "tests" }}

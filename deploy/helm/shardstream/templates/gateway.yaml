@@ -113,9 +113,6 @@ spec:
             - --max-in-flight=268435456
             - --shutdown-timeout=30s
             - --log-format=json
-            {{- if eq (toString .Values.gateway.failedBatchStatus) "503" }}
-            - --failed-batch-status=503
-            {{- end }}
             {{- if .Values.channels.secret }}
             - --delivery-roles=/etc/shardstream/channels/roles.yaml
             {{- end }}

@@ -7,7 +7,6 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -17,26 +16,14 @@ import (
 	"shardstream/cmd/internal/cli"
 )
 
-func TestEachCommandDeclaresItsInterruption(t *testing.T) {
+func TestEndlessCommandsExist(t *testing.T) {
 	commands := make(map[string]*kong.Node)
 	for _, n := range kong.Must(new(commandLine)).Model.Leaves(false) {
 		commands[cli.CommandPath(n)] = n
 	}
-	for _, path := range slices.Concat(stoppable, showsWithoutValue, completedByServer) {
+	for _, path := range endless {
 		if commands[path] == nil {
-			t.Fatalf("%q is not a command", path)
-		}
-	}
-	harmless := slices.Concat(unconfirmedCommands["only reads"], unconfirmedCommands["is a server"],
-		unconfirmedCommands["consumes, as any worker does"], []string{"archive check"})
-	for path := range commands {
-		if want := slices.Contains(harmless, path) || strings.HasPrefix(path, "bench "); want != slices.Contains(stoppable, path) {
-			t.Errorf("%q must be in the list stoppable only if it has no change to complete, which is %t", path, want)
-		}
-	}
-	for _, path := range showsWithoutValue {
-		if arguments := commands[path].Positional; len(arguments) != 2 || arguments[1].Required || arguments[1].Target.Len() != 0 {
-			t.Errorf("%q must have a name and an optional value", path)
+			t.Errorf("%q is not a command", path)
 		}
 	}
 }
@@ -51,22 +38,30 @@ func TestStatusAfterInterruption(t *testing.T) {
 		after  string // the signal arrives during the request that follows this operation, or during the first request
 		status int
 	}{
-		{"stream list", "", exitOK},
-		{"stream retention a", "", exitOK},
-		{"stream tags a", "", exitOK},
-		{"mapping create charge a --dry-run", "", exitOK},
+		{"tail a", "", exitOK},
+		{"search a --follow", "GetShardIterator", exitOK},
+		{"tail a --no-follow --json", "GetShardIterator", exitFailure},
+		{"tail a --until +1h", "GetShardIterator", exitFailure},
+		{"tail a -n 5", "", exitFailure},
+		{"search a", "", exitFailure},
+		{"search a --count-by id", "", exitFailure},
+		{"queue dead-letters q", "", exitFailure},
+		{"stream list", "", exitFailure},
+		{"stream retention a", "", exitFailure},
+		{"stream tags a", "", exitFailure},
+		{"mapping create charge a --dry-run", "", exitFailure},
 		{"stream retention a 48h", "", exitFailure},
 		{"stream create new", "", exitFailure},
 		{"consumers rewind app --to latest --yes", "", exitFailure},
 		{"queue restore q --all", "", exitFailure},
-		{"stream create new", "CreateStream", exitOK},
+		{"stream create new", "CreateStream", exitFailure},
 		{"queue create q newer --create-stream", "CreateStream", exitFailure},
-		{"stream scale a 2", "UpdateShardCount", exitOK},
+		{"stream scale a 2", "UpdateShardCount", exitFailure},
 		{"stream scale b 8", "UpdateShardCount", exitFailure},
-		{"stream retention c 48h", "IncreaseStreamRetentionPeriod", exitOK},
+		{"stream retention c 48h", "IncreaseStreamRetentionPeriod", exitFailure},
 		{"stream retention d 48h --max-size 1GiB --yes", "IncreaseStreamRetentionPeriod", exitFailure},
 		{"stream tags e k=v --remove old", "AddTagsToStream", exitFailure},
-		{"stream delete f --yes", "DeleteStream", exitOK},
+		{"stream delete f --yes", "DeleteStream", exitFailure},
 	} {
 		ctx, interrupt := context.WithCancel(t.Context())
 		var isDue atomic.Bool

@@ -95,7 +95,7 @@ const description = `A streaming broker that speaks the API of Amazon Kinesis Da
 Most flags can also be given in the environment (--data-dir as SHARDSTREAM_DATA_DIR)
 and in a YAML file (--config FILE). A flag overrides the environment, and the environment overrides the file.
 
-Exit status: 0 done or asked to stop, 1 failure or interrupted change, 2 bad usage.`
+Exit status: 0 complete, 1 failed or incomplete, 2 bad usage.`
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

@@ -33,7 +33,7 @@ func TestTrimNeedsThePermissionToDelete(t *testing.T) {
 
 func TestTrimAndLimitRefuseSlips(t *testing.T) {
 	for line, want := range map[string]string{
-		"trim s --before=6": "add a unit", "trim s --before=2999-01-01": "in the past",
+		"trim s --before=6": "write 6s for an age", "trim s --before=2999-01-01": "in the past",
 		"retention s --max-size=": "at least 1MiB", "retention s 48h --max-size=500": "at least 1MiB",
 	} {
 		if code, _, errs := runCLI(t, "", strings.Fields("stream "+line+" --yes")...); code != exitUsage || !strings.Contains(errs, want) {

@@ -15,13 +15,20 @@ var (
 	errInstant = errors.New(`want a time like 2027-01-31T12:00:00Z, "2027-01-31 12:00" or 2027-01-31`)
 )
 
+// minBareUnixTime is in 2001. A smaller number without a unit is more likely an offset or an age than a Unix time.
+const minBareUnixTime = 1e9
+
 // Time reads an Instant in now's zone, now, today, yesterday, a time of today such as 14:30, or a duration before now:
 // 10m, -10m or "10m ago".
 func Time(s string, now time.Time) (time.Time, error) {
-	if t, err := Instant(s, now.Location()); err != errInstant {
+	s = strings.TrimSpace(s)
+	t, err := Instant(s, now.Location())
+	if _, notNumber := strconv.ParseFloat(s, 64); err == nil && notNumber == nil && t.UnixMilli() > 0 && t.Unix() < minBareUnixTime {
+		return time.Time{}, fmt.Errorf("this is a Unix time in %d, not an offset: write %ss for an age, or @%[2]s for that time", t.UTC().Year(), s)
+	}
+	if err != errInstant {
 		return t, err
 	}
-	s = strings.TrimSpace(s)
 	if timeOfDay().MatchString(s) {
 		return Instant(now.Format(time.DateOnly)+" "+s, now.Location())
 	}
@@ -45,6 +52,13 @@ func Time(s string, now time.Time) (time.Time, error) {
 		return time.Time{}, errTime
 	}
 	return now.Add(-d), nil
+}
+
+// IsDay reports whether a valid Time names a whole day. As the end of a range, it could mean the day's start or its end.
+func IsDay(s string) bool {
+	s = strings.ToUpper(strings.TrimSpace(s))
+	m := dateForm().FindStringSubmatch(s)
+	return m != nil && m[4] == "" || s == "TODAY" || s == "YESTERDAY"
 }
 
 // Instant reads a date with or without a time and a zone, or Unix seconds or milliseconds.

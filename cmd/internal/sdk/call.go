@@ -79,7 +79,7 @@ func Await(ctx context.Context, state string, check func() (done bool, err error
 // awaitGone calls describe until it no longer finds its resource.
 func awaitGone(ctx context.Context, kind string, describe func(context.Context) error) error {
 	if err := Await(ctx, "the "+kind+" is still DELETING", func() (bool, error) { return false, describe(ctx) }); CallCode(err) != notFound {
-		return Accepted(err)
+		return err
 	}
 	return nil
 }

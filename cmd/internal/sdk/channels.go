@@ -83,7 +83,7 @@ func (c *Channel) Update(ctx context.Context, in *kinesis.UpdateChannelInput) er
 	if _, err := Call(ctx, c.client.UpdateChannel, in); err != nil {
 		return err
 	}
-	return Accepted(c.awaitEnd(ctx, types.ChannelStatusUpdating, func(*Channel) {}))
+	return c.awaitEnd(ctx, types.ChannelStatusUpdating, func(*Channel) {})
 }
 
 func (c *Channel) awaitEnd(ctx context.Context, status types.ChannelStatus, waiting func(*Channel)) error {

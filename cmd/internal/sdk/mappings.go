@@ -174,7 +174,7 @@ func (m *Mapping) Update(ctx context.Context, changes map[string]any) error {
 	if err := m.call(ctx, http.MethodPut, changes); err != nil {
 		return err
 	}
-	return Accepted(m.settle(ctx))
+	return m.settle(ctx)
 }
 
 // Delete deletes the mapping and waits until it is gone.
@@ -184,7 +184,7 @@ func (m *Mapping) Delete(ctx context.Context) error {
 		err = m.call(ctx, http.MethodDelete, nil)
 	}
 	if err == nil {
-		err = Accepted(Await(ctx, "the mapping is still Deleting", func() (bool, error) { return false, m.call(ctx, http.MethodGet, nil) }))
+		err = Await(ctx, "the mapping is still Deleting", func() (bool, error) { return false, m.call(ctx, http.MethodGet, nil) })
 	}
 	if CallCode(err) == notFound {
 		return nil

@@ -67,7 +67,7 @@ func (l *sharedLog) Write(b []byte) (int, error) {
 }
 
 // expectCause lets a command give up after 20 s, and interrupts another run after 20 s. Both must warn
-// of the cause, and soon fail with it.
+// of the cause and soon fail, the first with that cause.
 func expectCause(t *testing.T, cause string, run func(ctx context.Context, giveUpAfter time.Duration, log io.Writer) error) {
 	const soon = 20 * time.Second
 	for giveUpAfter, interruptAfter := range map[time.Duration]time.Duration{soon: time.Hour, time.Hour: soon} {
@@ -78,7 +78,7 @@ func expectCause(t *testing.T, cause string, run func(ctx context.Context, giveU
 			err := run(ctx, giveUpAfter, log)
 			log.Lock()
 			defer log.Unlock()
-			if n := strings.Count(log.text, cause); n < 1 || n > 3 || !strings.Contains(fmt.Sprint(err), cause) || errors.Is(err, context.Canceled) {
+			if n := strings.Count(log.text, cause); n < 1 || n > 3 || err == nil || giveUpAfter == soon && !strings.Contains(err.Error(), cause) {
 				t.Errorf("logged %q, error %v; want %q in both", log.text, err, cause)
 			}
 			if took := time.Since(began); took < soon || took > soon+stopGrace {

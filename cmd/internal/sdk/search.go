@@ -1,6 +1,7 @@
 package sdk
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -16,6 +17,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"golang.org/x/time/rate"
 
+	"shardstream/internal/payload"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
 	"shardstream/stream"
@@ -106,7 +108,21 @@ func (s *Search) Run(ctx context.Context, w io.Writer) error {
 		}
 		fmt.Fprintf(s.Log, "the search is not complete; to continue, repeat the command%s with\n  --continue %s\n", appending, s.token())
 	}
-	return err
+	return cmp.Or(err, s.incomplete())
+}
+
+// incomplete returns an error if the search has passed over records that may have matched.
+func (s *Search) incomplete() error {
+	looksInside := s.Visit != nil || cmp.Or(s.Key, s.Text, s.Regexp, s.Where, s.Pattern) != ""
+	switch {
+	case s.expired > 0:
+		return fmt.Errorf("the result is incomplete, because %s expired before the search reached them", text.Plural(s.expired, "record"))
+	case s.last.Undecoded > 0 && looksInside:
+		return fmt.Errorf("the result is incomplete, because the gateway could not decode %s: the gzip data or the KPL aggregate is corrupt, "+
+			"nested or larger than %s. 'shardstream tail' decodes up to %s",
+			text.Plural(s.last.Undecoded, "record"), text.Bytes(payload.MaxSearched), text.Bytes(payload.MaxPrinted))
+	}
+	return nil
 }
 
 // unreadable returns the error for the shards that the last step could not read.
@@ -214,10 +230,8 @@ func (s *Search) summarize(took time.Duration) {
 	for _, sentence := range s.warnings {
 		note(true, "warning: %s", text.Printable([]byte(sentence)))
 	}
-	note(s.expired > 0, "%s expired before the search reached them", text.Plural(s.expired, "record"))
-	note(a.Undecoded > 0, "searched as stored, because the gzip data or the aggregate is corrupt, too large or nested: %s",
+	note(a.Undecoded > 0 && s.incomplete() == nil, "printed as stored, because the gzip data or the aggregate is corrupt, too large or nested: %s",
 		text.Plural(a.Undecoded, "record"))
-	note(nothing && a.ByKey, "--key reads only the shards of its hash: add --all-shards if the producer sets explicit hash keys")
 	parsed, err := stream.ParseSequence(s.Text)
 	note(nothing && err == nil && parsed.Version == 2, "the text looks like a sequence number: --sequence finds its record")
 }

@@ -27,7 +27,7 @@ type searchRequest struct {
 	ToMs      *int64   `json:"toMs,omitempty"`
 	Shards    []uint32 `json:"shards,omitempty"`
 	Key       string   `json:"key,omitempty"`
-	AllShards bool     `json:"allShards,omitempty"`
+	AllShards bool     `json:"allShards"` // without it, a gateway of 1.4.0 reads only the shards of the key's hash
 	Text      string   `json:"text,omitempty"`
 	Regexp    string   `json:"regexp,omitempty"`
 	Where     string   `json:"where,omitempty"`
@@ -41,7 +41,7 @@ type searchRequest struct {
 type searchAnswer struct {
 	Records                                         []searchMatch
 	Cursor                                          []byte
-	Done, ByKey                                     bool
+	Done                                            bool
 	Scanned, ScannedBytes, Total, Shards, Undecoded uint64 // since the start of the search
 	Expired                                         uint64 // in this step
 	Unreadable                                      []uint32
@@ -61,7 +61,7 @@ type searchMatch struct {
 
 func (s *Search) request() searchRequest {
 	r := searchRequest{
-		FromMs: max(0, s.From.UnixMilli()), Shards: s.Shards, Key: s.Key, AllShards: s.AllShards,
+		FromMs: max(0, s.From.UnixMilli()), Shards: s.Shards, Key: s.Key, AllShards: true,
 		Text: s.Text, Regexp: s.Regexp, Where: s.Where, Pattern: s.Pattern, Sequence: s.Sequence,
 		Limit: maxStepMatches, Whole: true, Cursor: s.last.Cursor,
 	}

@@ -83,7 +83,7 @@ func changeStream[In, Out any](ctx context.Context, s *Stream, operation func(co
 	if _, err := Call(ctx, operation, in); err != nil {
 		return err
 	}
-	return Accepted(s.awaitActive(ctx))
+	return s.awaitActive(ctx)
 }
 
 // SetRetention lengthens or shortens the retention. It decides by the last known retention, so it
@@ -206,13 +206,13 @@ func (s *Stream) Delete(ctx context.Context, withConsumers bool) error {
 	if _, err := Call(ctx, s.client.DeleteStream, in); err != nil {
 		return err
 	}
-	return Accepted(Await(ctx, "stream "+*s.StreamName+" is still being deleted", func() (bool, error) {
+	return Await(ctx, "stream "+*s.StreamName+" is still being deleted", func() (bool, error) {
 		err := s.describe(ctx)
 		if errors.Is(err, ErrNoStream) {
 			return true, nil
 		}
 		return !s.StreamCreationTimestamp.Equal(created), err
-	}))
+	})
 }
 
 // ListStreams returns all streams of the account in the client's region.

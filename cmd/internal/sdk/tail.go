@@ -29,10 +29,7 @@ const commitGrace = 500 * time.Millisecond
 type Selection struct {
 	Until  time.Time // the last arrival time that is included
 	Shards []uint32
-	// Key is a partition key, or a prefix with a final "*". A whole key also selects the shards of its
-	// hash, unless Shards or AllShards is set.
-	Key       string
-	AllShards bool
+	Key    string // a partition key, or a prefix with a final "*"
 }
 
 // A Visitor gets a record with its sequence number. An error ends the tail or the search.
@@ -66,26 +63,25 @@ type Tail struct {
 	end     Position // see EndAt
 	readers sync.WaitGroup
 	sample  recordfilter.Sample
-	matched atomic.Bool           // a record has passed Filter, even if it was not printed
-	walked  atomic.Int64          // records read in the search for the last ones
-	stalled atomic.Pointer[error] // why a reader was waiting when the tail ended
-	skew    time.Duration         // of the endpoint's clock against ours; up to a second too small
-	byKey   bool                  // only the shards of Key's hash are read
+	matched atomic.Bool   // a record has passed Filter, even if it was not printed
+	walked  atomic.Int64  // records read in the search for the last ones
+	skew    time.Duration // of the endpoint's clock against ours; up to a second too small
 
-	mu      sync.Mutex // guards the fields below
-	out     *printer
-	shards  map[string]*tailShard
-	lineage []*tailShard // the same shards, parents before their children
-	stop    context.CancelCauseFunc
-	warned  time.Time
-	hinted  []string
+	mu        sync.Mutex // guards the fields below
+	out       *printer
+	shards    map[string]*tailShard
+	lineage   []*tailShard // the same shards, parents before their children
+	stop      context.CancelCauseFunc
+	warned    time.Time
+	hinted    []string
+	undecoded string // the sequence number of a record that the tail had to decode, but could not
 }
 
 // errDone ends a tail that has printed Count records.
 var errDone = errors.New("done")
 
 // Run prints records to w until ctx ends, Count records are printed, all shards have passed Until, or,
-// with NoFollow, all readers have caught up.
+// with NoFollow, all readers have caught up. It returns nil only if it has printed all that was asked for.
 func (t *Tail) Run(ctx context.Context, w io.Writer) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -121,23 +117,31 @@ func (t *Tail) Run(ctx context.Context, w io.Writer) error {
 		t.mu.Unlock()
 		t.readers.Wait()
 	}
-	switch err := context.Cause(ctx); {
-	case err == nil:
+	if err := context.Cause(ctx); err == nil {
 		t.explainEnd()
-	case errors.Is(err, context.Canceled) && t.stalled.Load() != nil && (t.NoFollow || !t.Until.IsZero()):
-		return *t.stalled.Load() // a script must not take the output for complete
-	case !errors.Is(err, errDone):
+	} else if !t.isFullLocked() {
 		return err
 	}
-	return nil
+	return t.Incomplete()
 }
 
-// explainEnd prints a hint if a tail has printed nothing, or has ended although it should follow.
+// Incomplete returns an error if Run has met a record that it could not decode.
+func (t *Tail) Incomplete() error {
+	if t.undecoded == "" {
+		return nil
+	}
+	return fmt.Errorf("the result is incomplete, because some records could not be decoded, such as %s", t.undecoded)
+}
+
+// noteUndecodedLocked warns of a record that stays compressed or aggregated, and makes the tail fail at its end.
+func (t *Tail) noteUndecodedLocked(r record, warning string) {
+	t.undecoded = cmp.Or(t.undecoded, r.sequence)
+	t.hintLocked(warning)
+}
+
+// explainEnd prints a hint if a tail has ended although it should follow.
 func (t *Tail) explainEnd() {
-	switch {
-	case t.out.printed == 0 && t.NoFollow && t.From == Latest && t.Last == 0:
-		t.hintLocked("tail starts after the newest record: add --last 10 for the newest records, or --from trim-horizon for all")
-	case !t.NoFollow && t.Until.IsZero() && len(t.Shards) > 0:
+	if !t.NoFollow && t.Until.IsZero() && len(t.Shards) > 0 {
 		t.hintLocked("a split or merge has closed the shards of --shard, so they get no further records")
 	}
 }
@@ -198,15 +202,15 @@ func (t *Tail) follow(ctx context.Context, s *tailShard, from Position) {
 // readShard prints the shard's records. It returns ended = true at the end of a closed
 // shard, and false if it has passed Until, or has caught up and NoFollow is set.
 func (t *Tail) readShard(ctx context.Context, s *tailShard) (ended bool, err error) {
-	reader := t.newReader(s, s.from)
+	reader, gaps := t.newReader(s, s.from), t.newGapCheck(s)
 	for {
-		asked, from := t.now(), reader.from
+		asked := t.now()
 		out, err := reader.next(ctx, t.Limit)
 		if err != nil {
 			return false, err
 		}
-		if len(out.Records) > 0 || aws.ToInt64(out.MillisBehindLatest) == 0 {
-			t.warnOfMissingStart(from, out.Records)
+		if err := gaps.check(ctx, out); err != nil {
+			return false, err
 		}
 		stored, passed := t.cutAtUntil(out.Records)
 		if err := t.print(t.keepMatches(ctx, t.unpack(s, stored))); err != nil || passed {
@@ -245,20 +249,21 @@ func (t *Tail) print(records []record) error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	isFull := func() bool { return t.Count > 0 && t.out.printed == t.Count }
 	for _, r := range records {
-		if isFull() {
+		if t.isFullLocked() {
 			break
 		}
 		if err := t.out.print(t.decodeLocked(r)); err != nil {
 			return err
 		}
 	}
-	if err := t.out.Flush(); err != nil || !isFull() {
+	if err := t.out.Flush(); err != nil || !t.isFullLocked() {
 		return err
 	}
 	return errDone
 }
+
+func (t *Tail) isFullLocked() bool { return t.Count > 0 && t.out.printed == t.Count }
 
 // decodeLocked decodes gzip data if the user wants that. On a terminal, it names the flag that makes
 // a record readable.
@@ -270,7 +275,7 @@ func (t *Tail) decodeLocked(r record) record {
 	case !payload.IsGzip(r.data):
 	case t.Gunzip:
 		if r.data, r.gzip = payload.Gunzip(r.data, payload.MaxPrinted); !r.gzip {
-			t.hintLocked("gzip data that is corrupt, or larger than " + text.Bytes(payload.MaxPrinted) + ", is printed as stored")
+			t.noteUndecodedLocked(r, "gzip data that is corrupt, or larger than "+text.Bytes(payload.MaxPrinted)+", is printed as stored")
 		}
 	case t.out.terminal:
 		t.hintLocked("this stream has gzip data: add --gunzip to decode it")

@@ -1,6 +1,7 @@
 package sdk
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -41,7 +42,6 @@ func (f inProcess) client() *kinesis.Client {
 type readableStream struct {
 	mu     sync.Mutex
 	shards []*readableShard
-	auto   bool
 	skew   time.Duration // of the server's clock
 	stride time.Duration // if set, one GetRecords crosses at most this much time, as on AWS
 	before func()        // runs before each call
@@ -55,6 +55,7 @@ type readableShard struct {
 	parents []int
 	created time.Time
 	closed  bool
+	deleted int // how many of the first records are gone
 	records []storedRecord
 }
 
@@ -125,8 +126,6 @@ func (f *readableStream) serve(w http.ResponseWriter, r *http.Request) error {
 	w.Header().Set("Date", now.UTC().Format(http.TimeFormat))
 	var out object
 	switch _, operation, _ := strings.Cut(r.Header.Get("X-Amz-Target"), "."); operation {
-	case "DescribeStreamSummary":
-		out = object{"StreamDescriptionSummary": object{"RecordDistributionStrategy": map[bool]string{true: "AUTO"}[f.auto]}}
 	case "ListShards":
 		out = object{"Shards": f.list()}
 	case "GetShardIterator":
@@ -175,7 +174,7 @@ func (f *readableStream) getRecords(iterator string, limit int, now time.Time) o
 	var reached int64
 	fmt.Sscan(iterator, &n, &offset, &reached)
 	s, records := f.shards[n], []object{}
-	f.read[n] = true
+	f.read[n], offset = true, max(offset, s.deleted)
 	if reached += f.stride.Milliseconds(); f.stride == 0 || reached >= now.UnixMilli() {
 		reached = now.Add(time.Hour).UnixMilli()
 	}
@@ -197,16 +196,20 @@ func (f *readableStream) getRecords(iterator string, limit int, now time.Time) o
 	return out
 }
 
-// run runs a tail of the stream, and returns its lines and its log.
+// run runs a tail of the stream that must succeed, and returns its lines and its log.
 func (f *readableStream) run(t *testing.T, tail *Tail) (lines []string, log string) {
 	t.Helper()
-	var out, logged strings.Builder
-	tail.Client, tail.Stream, tail.Log, tail.Limit, tail.PollInterval = inProcess(f.serve).client(), "s", &logged, 10_000, time.Second
-	if tail.From == (Position{}) {
-		tail.From = Latest
-	}
-	if err := tail.Run(t.Context(), &out); err != nil {
+	lines, log, err := f.try(t, tail)
+	if err != nil {
 		t.Fatal(err)
 	}
-	return strings.Fields(out.String()), logged.String()
+	return lines, log
+}
+
+func (f *readableStream) try(t *testing.T, tail *Tail) (lines []string, log string, _ error) {
+	var out, logged strings.Builder
+	tail.Client, tail.Stream, tail.Log, tail.PollInterval = inProcess(f.serve).client(), "s", &logged, time.Second
+	tail.From, tail.Limit = cmp.Or(tail.From, Latest), cmp.Or(tail.Limit, 10_000)
+	err := tail.Run(t.Context(), &out)
+	return strings.Fields(out.String()), logged.String(), err
 }

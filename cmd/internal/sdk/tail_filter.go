@@ -19,7 +19,7 @@ func (t *Tail) keepMatches(ctx context.Context, records []record) []record {
 		data, _ := payload.Gunzip(r.data, payload.MaxPrinted) // r stays packed, because a decoded page can be huge
 		if payload.IsGzip(r.data) && payload.IsPacked(data) {
 			t.mu.Lock()
-			t.hintLocked("gzip data that is corrupt, too large or nested is tested as stored")
+			t.noteUndecodedLocked(r, "gzip data that is corrupt, too large or nested is tested as stored")
 			t.mu.Unlock()
 		}
 		t.sample.Add(data)

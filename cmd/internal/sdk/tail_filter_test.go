@@ -29,15 +29,43 @@ func TestTailFiltersStoredAndNewRecords(t *testing.T) {
 	})
 }
 
-func TestTailReportsAggregateInsideGzip(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+func TestTailFailsAfterAnUndecodedRecord(t *testing.T) {
+	for name, c := range map[string]struct {
+		data  string
+		tail  *Tail
+		fails bool
+	}{
+		"aggregate inside gzip": {pack.Gzip(pack.Aggregate(`k={"n":1}`)), &Tail{Filter: where(t, "n > 0")}, true},
+		"corrupt aggregate":     {pack.Aggregate("c=x") + "corrupt", &Tail{Selection: Selection{Key: "k"}}, true},
+		"corrupt gzip":          {pack.Gzip("x") + "corrupt", &Tail{Gunzip: true}, true},
+		"copied as stored":      {pack.Gzip("x") + "corrupt", &Tail{}, false},
+	} {
 		f := newReadableStream(1, time.Now().Add(-time.Hour))
-		f.put("k", pack.Gzip(pack.Aggregate(`k={"n":1}`)), time.Now().Add(-time.Minute))
+		f.put("k", c.data, time.Now().Add(-time.Minute))
 		f.put("k", `{"n":2}`, time.Now().Add(-time.Minute))
-		if _, log := f.run(t, &Tail{Filter: where(t, "n > 0"), From: TrimHorizon, NoFollow: true}); !strings.Contains(log, "nested") {
-			t.Errorf("no warning of the record that the filter can't read: %q", log)
+		c.tail.From, c.tail.NoFollow = TrimHorizon, true
+		if got, _, err := f.try(t, c.tail); (err != nil) != c.fails || got[len(got)-1] != `{"n":2}` {
+			t.Errorf("%s: printed %q, error %v", name, got, err)
 		}
-	})
+	}
+}
+
+func TestTailFailsIfATrimOvertakesIt(t *testing.T) {
+	for deleted, want := range map[int]string{1: "a b c d e", 2: "a b c d e", 3: "a b", 5: "a b"} {
+		f := newReadableStream(1, time.Now().Add(-time.Hour))
+		for _, data := range strings.Fields("a b c d e") {
+			f.put("k", data, time.Now().Add(-time.Minute))
+		}
+		f.before = func() {
+			if f.served > 0 {
+				f.shards[0].deleted = deleted
+			}
+		}
+		got, _, err := f.try(t, &Tail{From: TrimHorizon, NoFollow: true, Limit: 2})
+		if wantLines(t, got, want); (err == nil) != (len(got) == 5) {
+			t.Errorf("%d records deleted: printed %q, error %v", deleted, got, err)
+		}
+	}
 }
 
 // TestInterruptedLastIsNoVerdict interrupts a walk that has found a match, but has not printed it yet.

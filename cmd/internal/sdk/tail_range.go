@@ -11,7 +11,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/internal/values"
-	"shardstream/stream"
 )
 
 // compareSequences compares two sequence numbers as integers.
@@ -63,18 +62,4 @@ func (t *Tail) cutAtUntil(page []types.Record) (before []types.Record, passed bo
 		}
 	}
 	return page, false
-}
-
-// warnOfMissingStart warns if from is the sequence number of a record, and the first page does not start with that record.
-func (t *Tail) warnOfMissingStart(from Position, page []types.Record) {
-	if from.kind != types.ShardIteratorTypeAtSequenceNumber || len(page) > 0 && aws.ToString(page[0].SequenceNumber) == from.sequence {
-		return
-	}
-	n, err := stream.ParseSequence(from.sequence)
-	if err != nil || n.Behind || n.Counter == 0 || n.Counter == stream.MaxCounter {
-		return
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.hintLocked("no record has the sequence number of --from: the record may have expired, or a trim may have deleted it")
 }

@@ -74,9 +74,6 @@ func (t *Tail) persist(ctx context.Context, what string, call func(context.Conte
 	if ctx.Err() == nil {
 		return fmt.Errorf("can't read %s for %v (--give-up-after), so records may be missing: %v", what, t.GiveUpAfter, o.cause)
 	}
-	if o.isNoticeable() {
-		t.stalled.Store(new(fmt.Errorf("interrupted while waiting for %s, so records may be missing: %v", what, o.cause)))
-	}
 	return context.Cause(ctx)
 }
 
@@ -133,7 +130,7 @@ func (t *Tail) unpack(s *tailShard, page []types.Record) []record {
 		for i, part := range content.Parts {
 			if payload.LooksAggregated(part.Data) {
 				t.mu.Lock()
-				t.hintLocked("a KPL aggregate that is corrupt, or inside another, counts as one record with its outer key")
+				t.noteUndecodedLocked(r, "a KPL aggregate that is corrupt, or inside another, counts as one record with its outer key")
 				t.mu.Unlock()
 			}
 			if key.Matches(part.PartitionKey) {

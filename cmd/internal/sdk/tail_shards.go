@@ -40,7 +40,7 @@ func (t *Tail) open(ctx context.Context) ([]*tailShard, error) {
 	} else if err != nil {
 		return nil, PlainError(err)
 	}
-	t.skew, t.byKey = skew, t.keySelectsShards(ctx)
+	t.skew = skew
 	t.learnLocked(listed)
 	if id := t.sequenceShard(); id != "" && t.shards[id] == nil {
 		return nil, fmt.Errorf("the sequence number is of %s, which stream %s does not have: the record has expired, or is of another stream", id, t.Stream)
@@ -54,16 +54,6 @@ func (t *Tail) open(ctx context.Context) ([]*tailShard, error) {
 		}
 	}
 	return t.lineage, t.checkEnd(ctx)
-}
-
-// keySelectsShards reports whether the tail reads only the shards of its key's hash. A caller who may
-// not learn the stream's record distribution reads all shards.
-func (t *Tail) keySelectsShards(ctx context.Context) bool {
-	if !stream.ParseKeyFilter(t.Key).IsWhole() || t.AllShards || len(t.Shards) > 0 || t.sequenceShard() != "" {
-		return false
-	}
-	out, err := Call(ctx, t.Client.DescribeStreamSummary, &kinesis.DescribeStreamSummaryInput{StreamName: &t.Stream})
-	return err == nil && out.StreamDescriptionSummary.RecordDistributionStrategy != types.RecordDistributionStrategyAuto
 }
 
 // list returns the shards, and how far the endpoint's clock is at least ahead of ours.
@@ -98,10 +88,7 @@ func (t *Tail) learnLocked(listed []types.Shard) {
 				s.parents, s.descends = append(s.parents, t.shards[*id].index), s.descends || t.shards[*id].descends
 			}
 		}
-		if s.wanted = t.wants(s); t.byKey && !s.wanted { // the API does not show whether a stream was AUTO
-			t.hintLocked("--key reads only the shards of its hash: " +
-				"add --all-shards if the producer sets explicit hash keys, or if the stream was AUTO")
-		}
+		s.wanted = t.wants(s)
 		t.shards[*s.ShardId], t.lineage = s, append(t.lineage, s)
 	}
 }
@@ -113,10 +100,6 @@ func (t *Tail) wants(s *tailShard) bool {
 	case len(t.Shards) > 0:
 		number, ok := stream.ParseShardName(*s.ShardId)
 		return ok && slices.Contains(t.Shards, number)
-	case t.byKey:
-		start, startOK := stream.ParseHashKey(*s.HashKeyRange.StartingHashKey)
-		end, endOK := stream.ParseHashKey(*s.HashKeyRange.EndingHashKey)
-		return !startOK || !endOK || stream.ParseKeyFilter(t.Key).MayBeIn(stream.HashRange{Start: start, End: end})
 	}
 	return true
 }

@@ -259,7 +259,7 @@ Examples:
 }
 
 func (c *consumersRewindCmd) Run(e *cli.Env) error {
-	to, err := positionFlag(e, "--to", c.To)
+	to, err := positionFlag("--to", c.To)
 	if err != nil {
 		return err
 	}

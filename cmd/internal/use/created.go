@@ -11,7 +11,7 @@ import (
 // because a script that repeats the command after a failure would create a second mapping, or fail again.
 func excuseDenied(e *cli.Env, kind string, err error) error {
 	if sdk.CallCode(err) != "AccessDeniedException" {
-		return sdk.Accepted(err)
+		return err
 	}
 	fmt.Fprintf(e.Stderr, "warning: the %s is created, but this key can't see whether it becomes ready: %v\n", kind, err)
 	return nil

@@ -33,7 +33,7 @@ type SearchCmd struct {
 func (SearchCmd) Help() string {
 	return `The gateway reads the stream, also from the archive, and looks into KPL aggregates and gzip. A record must meet all
 conditions. Matches go to stdout as in tail, and the summary to stderr. After Ctrl-C or --count, search prints how to
-continue. If a shard can't be read, the exit status is 1. AWS has no search: use tail there.
+continue. The exit status is 1 if matches may be missing. AWS has no search: use tail there.
 To load the output of --json into a stream, use 'shardstream put --format export'.
 
 Examples:
@@ -65,7 +65,7 @@ func (c *SearchCmd) search(e *cli.Env, visit sdk.Visitor) error {
 		Text: c.Text, Regexp: c.Regexp, Where: c.Where, Pattern: c.Pattern, Sequence: c.Sequence,
 		JSON: c.JSON || c.Format == "json", Count: c.Count, GiveUpAfter: c.GiveUpAfter, Log: e.Stderr, Quiet: c.Quiet, Visit: visit,
 	}
-	from, err := parseStart(e, c.From)
+	from, err := parseStart(c.From)
 	switch {
 	case err != nil:
 		return err
@@ -73,7 +73,7 @@ func (c *SearchCmd) search(e *cli.Env, visit sdk.Visitor) error {
 		return cli.Usagef("--from %s: search reads stored records; add --follow, or use 'shardstream tail' for new ones", c.From)
 	}
 	s.From = from.Time()
-	if s.Selection, err = c.selection(e, s.From); err != nil {
+	if s.Selection, err = c.selection(c.From, s.From); err != nil {
 		return err
 	}
 	if c.Continue != "" {

@@ -1,7 +1,11 @@
 package use
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,11 +26,11 @@ type TailCmd struct {
 	StreamName string `arg:"" name:"stream" help:"Name or ARN of the stream."`
 	connect.EndpointFlags
 	Last int    `env:"-" placeholder:"N" help:"Start with the N newest records of all shards together."`
-	From string `default:"latest" aliases:"since" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), a time such as 10m or 2026-01-31T12:00:00Z, a sequence number, or after:SEQUENCE (${default})."`
+	From string `aliases:"since" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), a time such as 10m or 2026-01-31T12:00:00Z, a sequence number, or after:SEQUENCE (default: latest, or trim-horizon with --no-follow)."`
 	selectionFlags
 	conditionFlags
 	Follow   bool   `short:"f" env:"-" help:"Print new records until Ctrl-C. This is the default."`
-	NoFollow bool   `aliases:"until-caught-up" help:"Stop at the end of every shard."`
+	NoFollow bool   `aliases:"until-caught-up" help:"Print the stored records, and stop at the end of every shard."`
 	Count    int64  `short:"n" placeholder:"N" help:"Stop after N records."`
 	Format   string `enum:"lines,json" default:"lines" help:"lines: the data and a line end. json: an object with partition key, sequence number, shard, arrival time and data (${default})."`
 	cli.JSONFlag
@@ -50,7 +54,7 @@ Examples:
   shardstream tail orders --last 10
   shardstream tail orders --where 'status = failed'
   shardstream tail orders --from 1h --until 30m --key customer-7
-  shardstream tail orders --from trim-horizon --no-follow > orders.txt
+  shardstream tail orders --no-follow > orders.txt
   shardstream tail orders --from 2026-01-31T12:00:00Z --json | jq -r .partitionKey`
 }
 
@@ -58,7 +62,7 @@ func (c *TailCmd) Run(e *cli.Env, command *kong.Context) error {
 	if err := refuseRepeats(command); err != nil {
 		return err
 	}
-	if c.Follow && c.NoFollow && cli.OriginOf(command, "no-follow").Rank == cli.ByFlag {
+	if c.Follow && c.NoFollow {
 		return cli.Usagef("--follow and --no-follow can't be used together")
 	}
 	if c.Count == 0 && cli.OriginOf(command, "limit").Rank == cli.ByFlag {
@@ -68,10 +72,18 @@ func (c *TailCmd) Run(e *cli.Env, command *kong.Context) error {
 	return c.read(e, "tail", nil)
 }
 
+// start returns the value of --from, or its default.
+func (c *TailCmd) start() string {
+	if c.NoFollow {
+		return cmp.Or(c.From, "trim-horizon")
+	}
+	return cmp.Or(c.From, "latest")
+}
+
 // read runs the tail. command is its name in messages, and visit is optional.
 func (c *TailCmd) read(e *cli.Env, command string, visit sdk.Visitor) error {
 	t := &sdk.Tail{
-		Endpoint: c.Endpoint, Last: c.Last, NoFollow: c.NoFollow && !c.Follow, Deaggregate: c.Deaggregate, Gunzip: c.Gunzip,
+		Endpoint: c.Endpoint, Last: c.Last, NoFollow: c.NoFollow, Deaggregate: c.Deaggregate, Gunzip: c.Gunzip,
 		JSON: c.JSON || c.Format == "json", Command: command, Quiet: c.Quiet, Visit: visit,
 		Count: c.Count, PollInterval: c.PollInterval, GiveUpAfter: c.GiveUpAfter, Limit: c.Limit, Log: e.Stderr,
 	}
@@ -81,10 +93,10 @@ func (c *TailCmd) read(e *cli.Env, command string, visit sdk.Visitor) error {
 			return cli.Usagef("can't use %v", err)
 		}
 	}
-	if t.From, err = parseStart(e, c.From); err != nil {
+	if t.From, err = parseStart(c.start()); err != nil {
 		return err
 	}
-	if t.Selection, err = c.selection(e, t.From.Time()); err != nil {
+	if t.Selection, err = c.selection(c.From, t.From.Time()); err != nil {
 		return err
 	}
 	switch {
@@ -100,21 +112,35 @@ func (c *TailCmd) read(e *cli.Env, command string, visit sdk.Visitor) error {
 		return cli.Usagef("--until %s is in the past, but tail starts with new records: add --from or --last, "+
 			"or name a later time such as +10m", c.Until)
 	}
-	if t.Client, err = c.Client(e.Ctx); err != nil {
+	ctx := e.Ctx
+	if !t.NoFollow && (c.Until == "" || t.Until.After(time.Now())) { // the tail may wait for new records
+		ctx = e.UntilOutputCloses()
+	}
+	err = c.connectAndRun(ctx, t, e.Stdout)
+	switch {
+	case ctx.Err() == nil || !errors.Is(err, context.Cause(ctx)) && !errors.Is(err, context.Canceled):
+		return err
+	case !t.NoFollow && c.Until == "" && c.Count == 0: // such a tail has no other end
+		return t.Incomplete()
+	}
+	return cmp.Or(e.Ctx.Err(), cli.ErrOutputClosed)
+}
+
+func (c *TailCmd) connectAndRun(ctx context.Context, t *sdk.Tail, w io.Writer) (err error) {
+	if t.Client, err = c.Client(ctx); err != nil {
 		return err
 	}
-	if t.Stream, err = sdk.StreamName(e.Ctx, t.Client, c.StreamName); err != nil {
+	if t.Stream, err = sdk.StreamName(ctx, t.Client, c.StreamName); err != nil {
 		return err
 	}
-	return t.Run(e.Ctx, e.Stdout)
+	return t.Run(ctx, w)
 }
 
 // selectionFlags choose the records of tail and search.
 type selectionFlags struct {
-	Until     string   `env:"-" placeholder:"TIME" help:"Stop after the records that arrived at this time, such as 10m (ago), +10m (from now) or 2026-01-31T13:00:00Z. With a sequence number, read only its shard, and stop after its record."`
-	Shard     []string `env:"-" placeholder:"SHARD" help:"Read only this shard, as 3 or shardId-000000000003. Repeatable or comma-separated."`
-	Key       *string  `env:"-" placeholder:"KEY" help:"Print only records with this partition key, and read only the shards of its hash. A final * makes it a prefix."`
-	AllShards bool     `env:"-" help:"With --key, read all shards. Records with an explicit hash key need this."`
+	Until string   `env:"-" placeholder:"TIME" help:"Stop after the records that arrived at this time, such as 10m (ago), +10m (from now) or 2026-01-31T13:00:00Z. With a sequence number, read only its shard, and stop after its record."`
+	Shard []string `env:"-" placeholder:"SHARD" help:"Read only this shard, as 3 or shardId-000000000003. Repeatable or comma-separated."`
+	Key   *string  `env:"-" placeholder:"KEY" help:"Print only records with this partition key. A final * makes it a prefix."`
 }
 
 // conditionFlags test the data in tail and search. They have the fields of recordfilter.Conditions.
@@ -142,10 +168,10 @@ func refuseRepeats(command *kong.Context) error {
 	return nil
 }
 
-// selection checks the flags. from is the time of --from, if it has one.
-func (f selectionFlags) selection(e *cli.Env, from time.Time) (s sdk.Selection, err error) {
+// selection checks the flags. start is the value of --from, and from is its time, if it has one.
+func (f selectionFlags) selection(start string, from time.Time) (s sdk.Selection, err error) {
 	if f.Key != nil {
-		if s.Key, s.AllShards = *f.Key, f.AllShards; s.Key == "" {
+		if s.Key = *f.Key; s.Key == "" {
 			return s, cli.Usagef("--key is empty: name a partition key, or leave the flag out")
 		}
 	}
@@ -172,8 +198,9 @@ func (f selectionFlags) selection(e *cli.Env, from time.Time) (s sdk.Selection, 
 	if err != nil {
 		return s, cli.Usagef("--until %s: %v", f.Until, err)
 	}
-	if _, err := time.Parse(time.DateOnly, f.Until); err == nil {
-		fmt.Fprintf(e.Stderr, "note: --until %s is the start of that day; to include the day, name the next one\n", f.Until)
+	if values.IsDay(f.Until) && (values.Word(start) != "yesterday" || values.Word(f.Until) != "today") {
+		return s, cli.Usagef("--until %s can mean the start or the end of that day: write %sT00:00 or %[2]sT23:59:59.999",
+			f.Until, s.Until.Format(time.DateOnly))
 	}
-	return s, checkOffset(e, "--until", f.Until)
+	return s, nil
 }

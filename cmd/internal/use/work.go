@@ -86,7 +86,8 @@ func (c *WorkCmd) Run(e *cli.Env) error {
 	// Ctrl-C also ends the reader of a pipe. The worker must still acknowledge its last records.
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
-	defer context.AfterFunc(e.Ctx, func() {
+	wanted := e.UntilOutputCloses() // the commands share the output, and would fail for each record without it
+	defer context.AfterFunc(wanted, func() {
 		cli.SurviveClosedOutput()
 		stop()
 	})()
@@ -96,7 +97,7 @@ func (c *WorkCmd) Run(e *cli.Env) error {
 	switch {
 	case err != nil || !c.UntilEmpty:
 		return err
-	case e.Ctx.Err() != nil:
+	case wanted.Err() != nil:
 		return errInterrupted
 	case n.Failed > 0:
 		return cli.ErrReported

@@ -8,6 +8,8 @@ import (
 	"path"
 	"path/filepath"
 	"strings"
+
+	"shardstream/internal/loss"
 )
 
 // These checks keep a loop of "cluster install --restart" from moving one broker after another to an empty directory or an old copy.
@@ -17,14 +19,16 @@ func (in Installer) checkRunningBroker(broker *server, warnings *Warnings) error
 	if broker.firstLock == nil || broker.DataDirUnknown {
 		return nil
 	}
-	switch err := in.checkUnitLeadsTo(broker.firstLock, broker); {
-	case err == nil:
-	case in.Restart && !in.SkipStartupCheck:
-		return fmt.Errorf("%s would restart without its data: %w. Nothing was installed, but its next start uses this unit. See %s",
-			broker.unitName(), err, manualChecks)
-	default:
-		warnings.add("%s may restart without its data: %v", broker.unitName(), err)
+	err := in.checkUnitLeadsTo(broker.firstLock, broker)
+	if err == nil {
+		return nil
 	}
+	problem := fmt.Sprintf("%s would restart without its data: %v", broker.unitName(), err)
+	moved := loss.Named(lostDataDir, "%s. Its next start uses this unit in any case. See %s", problem, manualChecks)
+	if err := loss.Check([]loss.Loss{moved}, in.AcceptLoss); err != nil {
+		return err
+	}
+	warnings.add("%s", problem)
 	return nil
 }
 
@@ -36,8 +40,8 @@ func (in Installer) checkRestartingBroker(broker *server, warnings *Warnings) er
 		return nil
 	}
 	problem := broker.unitName() + " was restarting by itself, or had only just started, so a changed unit may move it to another data directory"
-	if in.Restart && !in.SkipStartupCheck {
-		return fmt.Errorf("%s: check the unit's --data-dir and its mounts before you run this command again", problem)
+	if !in.accepts(loss.Unchecked) {
+		return fmt.Errorf("%s: check the unit's --data-dir and its mounts. If they are correct, add --accept-loss %s", problem, loss.Unchecked)
 	}
 	warnings.add("%s", problem)
 	return nil
@@ -116,13 +120,14 @@ func (in Installer) journalEnd(broker *server) string {
 // checkExitedBroker returns an error unless the next start of a broker without a process would find the data that it last had.
 func (in Installer) checkExitedBroker(broker *server, failed failedStart, warnings *Warnings) error {
 	var problem string
+	name := lostDataDir
 	switch dir := in.nextDataDir(broker); {
 	case broker.DataDirUnknown:
-		problem = "its unit hides its data directory from this check"
+		name, problem = loss.Unchecked, "its unit hides its data directory from this check"
 	case !hasIdentity(filepath.Join(in.Root, dir)):
 		problem = dir + " has no broker's data"
 	case !failed.isLatest(broker) || failed.Data == nil:
-		problem = "this command did not see it exit, so " + dir + " may be an old copy of its data"
+		name, problem = loss.Unchecked, "this command did not see it exit, so "+dir+" may be an old copy of its data"
 	case !in.isLockOf(failed.Data, dir):
 		problem = dir + " is not the data directory that it had before it exited"
 	case in.journalEnd(broker) != failed.JournalEnd:
@@ -130,17 +135,17 @@ func (in Installer) checkExitedBroker(broker *server, failed failedStart, warnin
 	default:
 		return nil
 	}
-	return in.refuseStart(broker, problem, warnings)
+	return in.refuseStart(broker, name, problem, warnings)
 }
 
-// refuseStart returns an error for a broker that may not find its data. With SkipStartupCheck, it only warns.
-func (in Installer) refuseStart(broker *server, problem string, warnings *Warnings) error {
-	if in.SkipStartupCheck {
+// refuseStart returns an error for a broker that may not find its data, unless the operator accepts the loss with this name.
+func (in Installer) refuseStart(broker *server, name, problem string, warnings *Warnings) error {
+	if in.accepts(name) {
 		warnings.add("%s may restart without its data: %s", broker.unitName(), problem)
 		return nil
 	}
-	return fmt.Errorf("%s was not restarted: %s. If the unit's --data-dir and its mounts are correct, add --skip-startup-check",
-		broker.unitName(), problem)
+	return fmt.Errorf("%s was not restarted: %s. If the unit's --data-dir and its mounts are correct, add --accept-loss %s",
+		broker.unitName(), problem, name)
 }
 
 // rememberData saves which data directory a broker has before its restart, unless an earlier restart is still unverified.
@@ -149,7 +154,7 @@ func (in Installer) rememberData(broker *server, data *DataLock, r *receipt, war
 		return nil // checkRunningBroker has predicted the directory
 	}
 	if data == nil && broker.DataDirUnknown {
-		return in.refuseStart(broker, "this command can't see which data directory it uses", warnings)
+		return in.refuseStart(broker, loss.Unchecked, "this command can't see which data directory it uses", warnings)
 	}
 	r.DataBeforeRestart = cmp.Or(r.DataBeforeRestart, data)
 	return in.saveReceipt(*r)
@@ -168,29 +173,25 @@ func (in Installer) checkDataUnchanged(ctx context.Context, r *receipt, isReady 
 	}
 	if !before.isSameFile(process.DataLock) {
 		change := describeDataChange(before, process.DataLock)
-		if in.Restart && !in.SkipStartupCheck {
-			return fmt.Errorf("%s: correct the unit and run 'systemctl daemon-reload && systemctl restart %s', "+
-				"or accept the change with --skip-startup-check",
-				change, brokerService.unitName())
+		if !in.accepts(change.Name) {
+			return fmt.Errorf("%s: correct the unit and run 'systemctl daemon-reload && systemctl restart %s', or add --accept-loss %s",
+				change.Cause, brokerService.unitName(), change.Name)
 		}
-		warnings.add("%s", change)
-		if !in.SkipStartupCheck {
-			return nil
-		}
+		warnings.add("%s", change.Cause)
 	}
 	r.DataBeforeRestart = nil
 	return in.saveReceipt(*r)
 }
 
-func describeDataChange(before, after *DataLock) string {
+func describeDataChange(before, after *DataLock) loss.Loss {
 	if after == nil {
-		return fmt.Sprintf("this command can't see whether %s still uses %s since its restart", brokerService.unitName(), before.Dir)
+		return loss.Named(loss.Unchecked, "this command can't see whether %s still uses %s since its restart", brokerService.unitName(), before.Dir)
 	}
 	detail := after.Dir + " instead of " + before.Dir
 	if before.Dir == after.Dir {
 		detail = after.Dir + " was replaced, or is on another mount"
 	}
-	return fmt.Sprintf("%s has restarted with another data directory (%s)", brokerService.unitName(), detail)
+	return loss.Named(lostDataDir, "%s has restarted with another data directory (%s)", brokerService.unitName(), detail)
 }
 
 // nextDataDir returns the path of the machine at which the broker's next start looks for its data.

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"shardstream/internal/loss"
 )
 
 const dataDirSetting = "broker: {data-dir: /mnt/data/broker/}\n"
@@ -104,14 +106,8 @@ func TestRestartNeedsTheBrokersData(t *testing.T) {
 	m := newMachine(t)
 	b := generate(t, t.TempDir())
 	m.accept(b)
-	expectWarning := func() {
-		t.Helper()
-		if warnings := m.accept(b).Warnings; !strings.Contains(strings.Join(warnings, "\n"), want) {
-			t.Errorf("the warnings are %q", warnings)
-		}
-	}
 	m.runBrokerIn("/mnt/data")
-	expectWarning()
+	m.refuse(b, want)
 
 	m.Installer.Restart = true
 	m.refuse(b, want)
@@ -120,9 +116,13 @@ func TestRestartNeedsTheBrokersData(t *testing.T) {
 	m.editUnit = func(u *Unit) { u.Customized = true }
 	m.refuse(b, want)
 	m.SkipStartupCheck = true
-	expectWarning()
+	m.refuse(b, "add --accept-loss data-dir")
+	m.AcceptLoss = []string{lostDataDir}
+	if warnings := m.accept(b).Warnings; !strings.Contains(strings.Join(warnings, "\n"), want) {
+		t.Errorf("the warnings are %q", warnings)
+	}
 
-	m.Installer.Restart = false
+	m.Installer.Restart, m.AcceptLoss = false, nil
 	m.editUnit = func(u *Unit) { u.DataDirUnknown = true }
 	expect(t, m.accept(b).Warnings)
 }
@@ -257,7 +257,7 @@ func TestExitedBrokerDoesNotStartOnAnOldCopy(t *testing.T) {
 	must(t, m.Start(t.Context(), brokerUnit))
 	m.expectNoStart(b, defaultDataDir+" may be an old copy")
 
-	m.SkipStartupCheck = true
+	m.AcceptLoss = []string{loss.Unchecked}
 	result := m.accept(b)
 	expect(t, result.Restarted, brokerUnit)
 	if !strings.Contains(strings.Join(result.Warnings, "\n"), "may be an old copy") {
@@ -291,11 +291,11 @@ func TestRestartReportsThatAWrapperChangedTheDataDirectory(t *testing.T) {
 	m.upgraded[brokerUnit], m.nextDir = true, "/mnt/data"
 	expect(t, m.accept(b).Warnings)
 
-	m.upgraded[brokerUnit], m.nextDir, m.SkipStartupCheck = true, "/mnt/moved", true
+	m.upgraded[brokerUnit], m.nextDir, m.AcceptLoss = true, "/mnt/moved", []string{lostDataDir}
 	if warnings := m.accept(b).Warnings; !strings.Contains(strings.Join(warnings, "\n"), want) {
 		t.Errorf("the warnings are %q", warnings)
 	}
-	m.SkipStartupCheck = false
+	m.AcceptLoss = nil
 	expect(t, m.accept(b).Warnings)
 }
 
@@ -330,7 +330,7 @@ func TestRestartRefusesABrokerThatItCannotSee(t *testing.T) {
 		t.Errorf("got %v and the restarts %v, want %q and none", err, result.Restarted, want)
 	}
 
-	m.upgraded[brokerUnit], m.SkipStartupCheck = true, true
+	m.upgraded[brokerUnit], m.AcceptLoss = true, []string{loss.Unchecked}
 	result := m.accept(b)
 	expect(t, result.Restarted, brokerUnit)
 	if !strings.Contains(strings.Join(result.Warnings, "\n"), want) {
@@ -383,9 +383,9 @@ func TestRestartReportsThatAWrapperHasDetachedTheBroker(t *testing.T) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
-	m.SkipStartupCheck = true
+	m.AcceptLoss = []string{loss.Unchecked}
 	m.accept(b)
-	m.SkipStartupCheck = false
+	m.AcceptLoss = nil
 	expect(t, m.accept(b).Warnings)
 }
 
@@ -402,6 +402,10 @@ func TestRestartReportsABrokerThatSystemdHasRestarted(t *testing.T) {
 	m.refuse(b, "the running broker does not use "+defaultDataDir)
 
 	m.looping, m.Installer.Restart = true, false
+	if _, err := m.Install(t.Context(), b); err == nil || !strings.Contains(err.Error(), "add --accept-loss unchecked") {
+		t.Errorf("got %v without a restart", err)
+	}
+	m.looping, m.AcceptLoss = true, []string{loss.Unchecked}
 	if warnings := m.accept(b).Warnings; !strings.Contains(strings.Join(warnings, "\n"), "was restarting by itself") {
 		t.Errorf("the warnings are %q", warnings)
 	}

@@ -17,6 +17,7 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/deploy"
 	"shardstream/internal/durable"
+	"shardstream/internal/loss"
 )
 
 // packaged has the example files that a package installs, which a bundle may always replace.
@@ -29,9 +30,9 @@ type Installer struct {
 
 	Overwrite        bool // replace local edits and newer bundles of the same deployment
 	TakeOver         bool // also replace the configuration of another deployment
-	AllowKeyLoss     bool // accept that the gateway loses encryption keys
 	SkipAddressCheck bool
 	SkipStartupCheck bool
+	AcceptLoss       []string // the names of the losses that the operator accepts
 
 	Restart  bool              // restart the servers that need it
 	Timeout  time.Duration     // for each wait of a restart
@@ -88,6 +89,14 @@ type receipt struct {
 	Started bool `json:"started"`
 }
 
+// The names of the losses that an installation can cause, besides loss.Unchecked.
+const (
+	lostKeys    = "keys"     // a gateway lacks encryption keys that it has had
+	lostDataDir = "data-dir" // the broker starts without the data that it has had
+)
+
+func (in Installer) accepts(name string) bool { return slices.Contains(in.AcceptLoss, name) }
+
 func (in Installer) path(name string) string { return filepath.Join(in.Root, ConfigDir, name) }
 
 // Install writes a bundle's files, and starts the services if this is the machine's first bundle. It makes all its checks
@@ -113,7 +122,7 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, err e
 		broker.startedByHand = !last.Started && !last.FailedStart.isLatest(broker)
 	}
 	if in.Restart && !hasRun && broker.startedByHand {
-		if err := in.refuseStart(broker, "it may have run since the first installation failed", &result.Warnings); err != nil {
+		if err := in.refuseStart(broker, loss.Unchecked, "it may have run since the first installation failed", &result.Warnings); err != nil {
 			return result, err
 		}
 		hasRun = true
@@ -132,7 +141,7 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, err e
 	if err := in.checkRunningBroker(broker, &result.Warnings); err != nil {
 		return result, err
 	}
-	keys, err := in.checkKeys(ctx, servers, b, last, changes, &result.Warnings)
+	keys, err := in.checkKeys(ctx, servers, last, changes, &result.Warnings)
 	if err != nil {
 		return result, err
 	}

@@ -13,16 +13,11 @@ type keyRecord struct {
 }
 
 // checkKeys detects that a server would run without keys that it has had, and returns the new records by role.
-//
-// It refuses only a restart and a change of a bundled keyring, because a script for 1.3.0 may copy the keyring between the
-// installation and its own restart.
-func (in Installer) checkKeys(ctx context.Context, servers []*server, b Bundle, last receipt, changes []change, warnings *Warnings) (map[string]keyRecord, error) {
-	var loss keyLoss
-	mustRefuse := in.Restart
+func (in Installer) checkKeys(ctx context.Context, servers []*server, last receipt, changes []change, warnings *Warnings) (map[string]keyRecord, error) {
+	var missing keyLoss
 	dropped := in.listPaths(changes, func(c change) bool { return c.losesKeys })
-	if dropped != "" && !in.AllowKeyLoss { // otherwise writeFiles warns
-		loss.add("the bundle lacks encryption keys of "+dropped, "Copy that keyring into the cluster's directory, and run 'cluster init'.")
-		mustRefuse = true
+	if dropped != "" && !in.accepts(lostKeys) { // otherwise writeFiles warns
+		missing.add("the bundle lacks encryption keys of "+dropped, "Copy that keyring into the cluster's directory, and run 'cluster init'.")
 	}
 	records := make(map[string]keyRecord)
 	var inherited keyHistory // of a gateway that the broker no longer contains
@@ -35,7 +30,7 @@ func (in Installer) checkKeys(ctx context.Context, servers []*server, b Bundle, 
 		history, keys := finder.updateHistory(last.Keys[s.role], next, changes), finder.keys(next, changes)
 		history.addAll(inherited)
 		if finder.needsProcess(next, changes) {
-			if in.AllowKeyLoss {
+			if in.accepts(lostKeys) {
 				clear(history)
 			}
 			records[s.role] = keyRecord{History: history}
@@ -45,26 +40,19 @@ func (in Installer) checkKeys(ctx context.Context, servers []*server, b Bundle, 
 			inherited = history
 			continue
 		}
-		switch loses := loss.addMissing(s.role, history, keys); {
-		case !loses:
-		case in.AllowKeyLoss:
-			clear(history)
-		default:
-			_, isBundled := b.Files[bundleName(next.keyring)]
-			isNew := last.Keys[s.role].History[next.keyring] == nil || finder.isChanged(next.keyring, changes)
-			mustRefuse = mustRefuse || isBundled && isNew
-			keys = next.serviceKeys() // a wrong copy of a keyring is not remembered, so the operator can replace it
+		if missing.addMissing(s.role, history, keys) {
+			clear(history) // the installation proceeds only if the operator accepts the loss
 		}
 		history.add(next.String(), keys)
 		records[s.role] = keyRecord{History: history, InvocationID: s.InvocationID}
 	}
-	switch {
-	case loss.problems == nil:
-	case mustRefuse && !in.AllowKeyLoss:
-		return nil, fmt.Errorf("%s. Nothing has changed. %s", loss, loss.advice())
-	default:
-		loss.warn(warnings)
+	if missing.problems == nil {
+		return records, nil
 	}
+	if err := missing.check(in.AcceptLoss); err != nil {
+		return nil, err
+	}
+	missing.warn(warnings)
 	return records, nil
 }
 
@@ -112,20 +100,16 @@ func (in Installer) checkKeysInUse(ctx context.Context, s *server, r receipt, wa
 	if err != nil || finder.process.Server == nil || history == nil {
 		return err
 	}
-	var loss keyLoss
+	var missing keyLoss
 	source := finder.sourceOfProcess()
 	keys := finder.keys(source, nil)
-	switch loses := loss.addMissing(s.role, history, keys); {
-	case !loses:
-	case in.AllowKeyLoss:
-		loss.warn(warnings)
+	if missing.addMissing(s.role, history, keys) {
+		if !in.accepts(lostKeys) {
+			return fmt.Errorf("the files are installed, but %s. Correct the environment file, or the unit's wrapper or mounts, "+
+				"and run 'systemctl restart %s'. If no record needs the missing keys, add --accept-loss %s", missing, s.unitName(), lostKeys)
+		}
+		missing.warn(warnings)
 		clear(history)
-	case in.Restart:
-		return fmt.Errorf("the files are installed, but %s. Correct the environment file, or the unit's wrapper or mounts, "+
-			"and run 'systemctl restart %s'", loss, s.unitName())
-	default:
-		loss.warn(warnings)
-		return nil
 	}
 	history.add(source.String(), keys)
 	return in.saveReceipt(r)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"shardstream/gateway/kms"
+	"shardstream/internal/loss"
 )
 
 // keySet has the digests of the versions of encryption keys. A digest covers the key's id and the version number too, because a
@@ -26,7 +27,7 @@ func (s keySet) hasAll(other keySet) bool {
 const unknownKeys = "unknown"
 
 // keyHistory has the name of each keySource that a server may have used, with the keys that were seen there. An entry stays until
-// the operator allows a loss, because a server keeps using its previous source until it restarts.
+// the operator accepts a loss, because a server keeps using its previous source until it restarts.
 type keyHistory map[string]keySet
 
 // add notes a source. keys is nil if its content is unknown, or should not be remembered.
@@ -49,7 +50,7 @@ func (h keyHistory) addAll(other keyHistory) {
 	}
 }
 
-// keyLoss lists why a server may be unable to read stored records. It must be complete, because one flag allows all of it.
+// keyLoss lists why a server may be unable to read stored records. It must be complete, because one name accepts all of it.
 type keyLoss struct{ problems, remedies []string }
 
 func (l *keyLoss) add(problem, remedy string) {
@@ -68,8 +69,10 @@ func (l keyLoss) warn(warnings *Warnings) {
 	}
 }
 
-func (l keyLoss) advice() string {
-	return strings.Join(l.remedies, " ") + " If no record needs the missing keys, add --allow-key-loss"
+// check returns an error unless the operator accepts the loss.
+func (l keyLoss) check(accepted []string) error {
+	keys := loss.Named(lostKeys, "%s. %s Accept the loss only if no record needs the missing keys", l, strings.Join(l.remedies, " "))
+	return loss.Check([]loss.Loss{keys}, accepted)
 }
 
 // addMissing adds the keys of a server's history that are not among these, and reports whether there are any.

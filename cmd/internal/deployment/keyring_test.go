@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	keyringFile  = "files/gateway/keyring.yaml"
-	bundledFirst = "files/gateway/first.yaml"
-	lacksWarning = "lacks encryption keys of " + ConfigDir + "/first.yaml"
+	keyringFile   = "files/gateway/keyring.yaml"
+	bundledFirst  = "files/gateway/first.yaml"
+	lacksKeysText = "lacks encryption keys of " + ConfigDir + "/first.yaml"
 )
 
 func TestKeyringLosesNoKey(t *testing.T) {
@@ -33,12 +33,12 @@ func TestKeyringLosesNoKey(t *testing.T) {
 	expect(t, m.accept(generate(t, dir)).NeedsRestart)
 
 	must(t, os.Remove(path))
-	m.refuse(generate(t, dir), "add --allow-key-loss")
+	m.refuse(generate(t, dir), "add --accept-loss keys")
 	b := edit(t, dir, keyringFile, string(first.Files[keyringFile]))
 	m.refuse(b, "lacks encryption keys")
 	m.Overwrite = true
 	m.refuse(b, "lacks encryption keys")
-	m.Overwrite, m.AllowKeyLoss = false, true
+	m.Overwrite, m.AcceptLoss = false, []string{lostKeys}
 	expect(t, m.accept(b).Backups, m.path(keyringFile)+".replaced")
 }
 
@@ -111,32 +111,29 @@ func (m keyringMachine) acceptWithWarning(b Bundle, want string) {
 
 func TestKeyringMovesIntoTheBundle(t *testing.T) {
 	m := newKeyringMachine(t)
-	m.refuse(m.using(keyringFile), lacksWarning)
+	m.refuse(m.using(keyringFile), lacksKeysText)
 	write(t, filepath.Join(m.dir, bundledFirst), m.first)
 	expect(t, m.accept(m.using(bundledFirst)).Warnings)
 }
 
-func TestKeysAreRememberedAcrossOtherSettings(t *testing.T) {
+func TestLostKeysAreRefusedWithOrWithoutARestart(t *testing.T) {
 	m := newKeyringMachine(t)
-	m.acceptWithWarning(m.using("missing.yaml"), lacksWarning)
-	m.refuse(m.using(keyringFile), lacksWarning)
-	m.acceptWithWarning(m.using(""), lacksWarning)
-	m.refuse(m.using(keyringFile), lacksWarning)
-	m.acceptWithWarning(m.using("missing.yaml"), lacksWarning)
-	write(t, m.path("missing.yaml"), m.first)
-	write(t, filepath.Join(m.dir, bundledFirst), m.first)
-	expect(t, m.accept(m.using(bundledFirst)).Warnings)
+	for _, m.Installer.Restart = range []bool{false, true} {
+		for _, name := range []string{"missing.yaml", "", keyringFile} {
+			m.refuse(m.using(name), lacksKeysText)
+		}
+	}
 }
 
 // An operator who knows that one keyring is unused must not take that for the whole loss.
 func TestEachKeyringWithMissingKeysIsNamed(t *testing.T) {
 	m := newKeyringMachine(t)
 	write(t, m.path("dev.yaml"), newKeyring(t))
-	m.acceptWithWarning(m.using("dev.yaml"), lacksWarning)
-	m.acceptWithWarning(m.using("gone.yaml"), "first.yaml")
+	m.setVariables("SHARDSTREAM_KMS_KEYRING=" + ConfigDir + "/dev.yaml")
+	m.restartGateway()
+	m.editUnit = nil
 	b := m.using(keyringFile)
-	m.Installer.Restart = true
-	for _, name := range []string{"dev.yaml", "first.yaml", "gone.yaml"} {
+	for _, name := range []string{"dev.yaml", "first.yaml"} {
 		m.refuse(b, name)
 	}
 }
@@ -152,28 +149,18 @@ func TestRenamedKeyCountsAsMissing(t *testing.T) {
 		must(t, err)
 		rename(keyring)
 		must(t, keyring.Write(filepath.Join(m.dir, bundledFirst), true))
-		m.refuse(m.using(bundledFirst), lacksWarning)
+		m.refuse(m.using(bundledFirst), lacksKeysText)
 	}
 }
 
-// The keyring may have arrived after the installation, and gained a key before it was moved.
-func TestKeyringThatWasNeverSeenMayHaveBeenUsed(t *testing.T) {
-	m := newKeyringMachine(t)
-	m.acceptWithWarning(m.using("later.yaml"), lacksWarning)
-	m.Installer.Restart = true
-	m.refuse(m.using("first.yaml"), "later.yaml is unreadable")
-}
-
-func TestKeyringThatIsCopiedLaterIsChecked(t *testing.T) {
+func TestKeyringIsCopiedBeforeTheInstallation(t *testing.T) {
 	m := newKeyringMachine(t)
 	b := m.using("later.yaml")
-	m.acceptWithWarning(b, lacksWarning)
-
+	m.refuse(b, lacksKeysText)
 	write(t, m.path("later.yaml"), newKeyring(t))
-	m.acceptWithWarning(b, lacksWarning)
-	m.Installer.Restart = true
-	m.refuse(b, lacksWarning)
+	m.refuse(b, lacksKeysText)
 
+	m.Installer.Restart = true
 	write(t, m.path("later.yaml"), m.first)
 	result := m.accept(b)
 	expect(t, result.Warnings)
@@ -185,10 +172,10 @@ func TestKeyLossIsAllowedOnce(t *testing.T) {
 		m := newKeyringMachine(t)
 		b := m.using(name)
 		m.Installer.Restart = true
-		m.refuse(b, "add --allow-key-loss")
-		m.AllowKeyLoss = true
-		m.acceptWithWarning(b, lacksWarning)
-		m.AllowKeyLoss = false
+		m.refuse(b, "add --accept-loss keys")
+		m.AcceptLoss = []string{lostKeys}
+		m.acceptWithWarning(b, lacksKeysText)
+		m.AcceptLoss = nil
 		expect(t, m.accept(b).Warnings)
 	}
 }
@@ -197,33 +184,22 @@ func TestKeyLossIsAllowedOnce(t *testing.T) {
 func TestOtherFlagsAllowNoKeyLoss(t *testing.T) {
 	m := newKeyringMachine(t)
 	m.Overwrite, m.TakeOver, m.SkipStartupCheck = true, true, true
-	m.refuse(m.using(keyringFile), lacksWarning)
+	m.refuse(m.using(keyringFile), lacksKeysText)
 	m.Installer.Restart = true
-	m.refuse(m.using(""), lacksWarning)
-}
-
-func TestMissingKeysBlockNoRevocation(t *testing.T) {
-	m := newKeyringMachine(t)
-	write(t, filepath.Join(m.dir, bundledFirst), m.first)
-	m.accept(m.using(bundledFirst))
-	write(t, m.path("first.yaml"), newKeyring(t))
-	b := edit(t, m.dir, keysFile, noKeys)
-	m.acceptWithWarning(b, lacksWarning)
-	m.Installer.Restart = true
-	m.refuse(b, lacksWarning)
+	m.refuse(m.using(""), lacksKeysText)
 }
 
 func TestKeyringFromAnEnvironmentVariable(t *testing.T) {
 	m := newKeyringMachine(t)
 	m.Installer.Restart = true
 	m.setVariables("SHARDSTREAM_KMS_KEYRING=")
-	m.refuse(m.using("first.yaml"), lacksWarning)
+	m.refuse(m.using("first.yaml"), lacksKeysText)
 
 	b := m.using("")
 	m.setVariables("SHARDSTREAM_KMS_KEYRING=" + ConfigDir + "/first.yaml")
 	expect(t, m.accept(b).Warnings)
 	m.setVariables("SHARDSTREAM_KMS_KEYRING=" + ConfigDir + "/" + keyringFile)
-	m.refuse(b, lacksWarning)
+	m.refuse(b, lacksKeysText)
 }
 
 func TestSpareCopyDoesNotReplaceTheKeyringInUse(t *testing.T) {
@@ -241,7 +217,7 @@ func TestRunningKeyringGainsAKeyBeforeTheRestart(t *testing.T) {
 	m.accept(b)
 	write(t, m.path("first.yaml"), newKeyring(t))
 	m.Installer.Restart = true
-	m.refuse(b, lacksWarning)
+	m.refuse(b, lacksKeysText)
 }
 
 func TestLocalEditNamesAnotherKeyring(t *testing.T) {
@@ -250,14 +226,14 @@ func TestLocalEditNamesAnotherKeyring(t *testing.T) {
 	write(t, m.path(GatewayConfig), "gateway: {kms-keyring: "+ConfigDir+"/local.yaml}")
 	m.restartGateway()
 	m.Overwrite = true
-	m.acceptWithWarning(m.using("first.yaml"), "lacks encryption keys of "+ConfigDir+"/local.yaml")
+	m.refuse(m.using("first.yaml"), "lacks encryption keys of "+ConfigDir+"/local.yaml")
 }
 
 func TestKeyringIsReplacedByHand(t *testing.T) {
 	m := newKeyringMachine(t)
 	write(t, m.path("first.yaml"), newKeyring(t))
 	m.Installer.Restart = true
-	m.refuse(m.using("first.yaml"), lacksWarning)
+	m.refuse(m.using("first.yaml"), lacksKeysText)
 }
 
 // The file may have gained a key since the last installation.
@@ -265,7 +241,7 @@ func TestPreviousKeyringMustBeReadable(t *testing.T) {
 	m := newKeyringMachine(t)
 	must(t, os.Rename(m.path("first.yaml"), m.path("moved.yaml")))
 	b := m.using("moved.yaml")
-	m.acceptWithWarning(b, "first.yaml is unreadable")
+	m.refuse(b, "first.yaml is unreadable")
 	m.Installer.Restart = true
 	m.refuse(b, "Restore "+ConfigDir+"/first.yaml")
 	write(t, m.path("first.yaml"), m.first)
@@ -280,12 +256,12 @@ func TestUnreadableKeyringOfAnEarlierRelease(t *testing.T) {
 
 	m.refuse(m.using(keyringFile), unreadable)
 	b := m.using("moved.yaml")
-	m.acceptWithWarning(b, unreadable)
+	m.refuse(b, unreadable)
 	m.Installer.Restart = true
 	m.refuse(b, "Restore "+ConfigDir+"/first.yaml")
-	m.AllowKeyLoss = true
+	m.AcceptLoss = []string{lostKeys}
 	m.acceptWithWarning(b, unreadable)
-	m.AllowKeyLoss = false
+	m.AcceptLoss = nil
 	expect(t, m.accept(b).Warnings)
 }
 
@@ -294,5 +270,5 @@ func TestDroppedKeyringDoesNotHideOtherMissingKeys(t *testing.T) {
 	write(t, filepath.Join(m.dir, keyringFile), newKeyring(t))
 	b := m.using(keyringFile)
 	m.refuse(b, "the bundle lacks encryption keys of "+m.path(keyringFile))
-	m.refuse(b, lacksWarning)
+	m.refuse(b, lacksKeysText)
 }

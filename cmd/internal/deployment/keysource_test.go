@@ -8,17 +8,17 @@ import (
 )
 
 const (
-	kmsSettings = "gateway: {kms-endpoint: aws, kms-region: eu-west-1}"
-	kmsWarning  = "the key service aws in eu-west-1"
+	kmsSettings   = "gateway: {kms-endpoint: aws, kms-region: eu-west-1}"
+	leavesKMSText = "the key service aws in eu-west-1"
 )
 
 // runWith restarts the gateway with these settings, and forgets the keys that it has had before.
 func (m keyringMachine) runWith(settings string) Bundle {
 	b := edit(m.t, m.dir, settingsFile, settings)
-	m.Installer.Restart, m.AllowKeyLoss = true, true
+	m.Installer.Restart, m.AcceptLoss = true, []string{lostKeys}
 	m.restartGateway()
 	m.accept(b)
-	m.AllowKeyLoss = false
+	m.AcceptLoss = nil
 	return b
 }
 
@@ -40,14 +40,13 @@ func TestKeyServiceIsNotLeft(t *testing.T) {
 				m.forgetKeys()
 			}
 			b := edit(t, m.dir, settingsFile, settings)
-			m.refuse(b, kmsWarning)
+			m.refuse(b, leavesKMSText)
 			m.Installer.Restart = false
-			m.acceptWithWarning(b, kmsWarning)
+			m.refuse(b, leavesKMSText)
 			m.Installer.Restart = true
-			m.refuse(b, kmsWarning)
-			m.AllowKeyLoss = true
-			m.acceptWithWarning(b, kmsWarning)
-			m.AllowKeyLoss = false
+			m.AcceptLoss = []string{lostKeys}
+			m.acceptWithWarning(b, leavesKMSText)
+			m.AcceptLoss = nil
 			expect(t, m.accept(b).Warnings)
 		}
 	}
@@ -56,7 +55,7 @@ func TestKeyServiceIsNotLeft(t *testing.T) {
 func TestKeyringIsNotLeftForAKeyService(t *testing.T) {
 	m := newKeyringMachine(t)
 	m.Installer.Restart = true
-	m.refuse(edit(t, m.dir, settingsFile, kmsSettings), lacksWarning)
+	m.refuse(edit(t, m.dir, settingsFile, kmsSettings), lacksKeysText)
 }
 
 func TestRegionOfTheKeyServiceFromTheEnvironment(t *testing.T) {
@@ -65,7 +64,7 @@ func TestRegionOfTheKeyServiceFromTheEnvironment(t *testing.T) {
 	b := m.runWith("gateway: {kms-endpoint: aws}")
 	m.forgetKeys()
 	expect(t, m.accept(b).Warnings)
-	m.refuse(edit(t, m.dir, gatewayService.environmentFile(), "AWS_REGION=us-east-1"), kmsWarning)
+	m.refuse(edit(t, m.dir, gatewayService.environmentFile(), "AWS_REGION=us-east-1"), leavesKMSText)
 	expect(t, m.accept(edit(t, m.dir, settingsFile, kmsSettings)).Warnings)
 }
 
@@ -88,8 +87,8 @@ func TestKeyringThatOnlyTheProcessNames(t *testing.T) {
 
 			m.forgetKeys()
 			m.editUnit = nil
-			m.refuse(b, lacksWarning)
-			m.refuse(m.using(keyringFile), lacksWarning)
+			m.refuse(b, lacksKeysText)
+			m.refuse(m.using(keyringFile), lacksKeysText)
 			write(t, filepath.Join(m.dir, bundledFirst), m.first)
 			b = m.using(bundledFirst)
 			must(t, os.Remove(m.path("first.yaml")))
@@ -104,10 +103,10 @@ func TestKeyringThatOnlyTheProcessNames(t *testing.T) {
 func (m keyringMachine) expectLossAtRestart(b Bundle) {
 	m.t.Helper()
 	m.Installer.Restart, m.upgraded[gatewayService.unitName()] = true, true
-	if _, err := m.Install(m.t.Context(), b); err == nil || !strings.Contains(err.Error(), lacksWarning) {
-		m.t.Fatalf("got %v, want %q", err, lacksWarning)
+	if _, err := m.Install(m.t.Context(), b); err == nil || !strings.Contains(err.Error(), lacksKeysText) {
+		m.t.Fatalf("got %v, want %q", err, lacksKeysText)
 	}
-	m.refuse(b, lacksWarning)
+	m.refuse(b, lacksKeysText)
 }
 
 // wrap gives the gateway's unit a wrapper that names a keyring at the next start.
@@ -136,9 +135,9 @@ func TestLossAtTheRestartIsAllowedOnce(t *testing.T) {
 	write(t, m.path("other.yaml"), newKeyring(t))
 	m.wrap("other.yaml")
 	b := m.using("first.yaml")
-	m.Installer.Restart, m.AllowKeyLoss, m.upgraded[gatewayService.unitName()] = true, true, true
-	m.acceptWithWarning(b, lacksWarning)
-	m.AllowKeyLoss = false
+	m.Installer.Restart, m.AcceptLoss, m.upgraded[gatewayService.unitName()] = true, []string{lostKeys}, true
+	m.acceptWithWarning(b, lacksKeysText)
+	m.AcceptLoss = nil
 	expect(t, m.accept(b).Warnings)
 }
 
@@ -148,13 +147,13 @@ func TestHiddenCommandLosesAVariable(t *testing.T) {
 	m.editGateway(func(u *Unit) { u.DataDirUnknown, u.Wrapped = true, true })
 	write(t, filepath.Join(m.dir, gatewayService.environmentFile()), variable)
 	m.runWith("gateway: {}")
-	m.refuse(edit(t, m.dir, gatewayService.environmentFile(), "OTHER=1"), lacksWarning)
+	m.refuse(edit(t, m.dir, gatewayService.environmentFile(), "OTHER=1"), lacksKeysText)
 
 	m = newKeyringMachine(t)
 	m.editGateway(func(u *Unit) { u.DataDirUnknown, u.Environment = true, []string{variable} })
 	b := m.runWith("gateway: {}")
 	m.editGateway(func(u *Unit) { u.DataDirUnknown = true })
-	m.refuse(b, lacksWarning)
+	m.refuse(b, lacksKeysText)
 }
 
 func TestKeyringThatOnlyTheGatewayCanSee(t *testing.T) {
@@ -179,7 +178,7 @@ func TestEndpointVariablesRedirectAWS(t *testing.T) {
 	for _, variable := range []string{"AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_KMS"} {
 		m := newKeyringMachine(t)
 		m.runWith(kmsSettings)
-		m.refuse(edit(t, m.dir, gatewayService.environmentFile(), variable+"=https://other.example"), kmsWarning)
+		m.refuse(edit(t, m.dir, gatewayService.environmentFile(), variable+"=https://other.example"), leavesKMSText)
 	}
 }
 
@@ -197,9 +196,9 @@ func TestKeySourceChangesInTwoSteps(t *testing.T) {
 	m.runWith("gateway: {}")
 	write(t, filepath.Join(m.dir, gatewayService.environmentFile()), "AWS_REGION=eu-west-1")
 	b := edit(t, m.dir, settingsFile, "gateway: {kms-endpoint: aws}")
-	m.Installer.Restart, m.AllowKeyLoss = false, true
-	m.acceptWithWarning(b, lacksWarning)
-	m.Installer.Restart, m.AllowKeyLoss = true, false
+	m.Installer.Restart, m.AcceptLoss = false, []string{lostKeys}
+	m.acceptWithWarning(b, lacksKeysText)
+	m.Installer.Restart, m.AcceptLoss = true, nil
 	expect(t, m.accept(b).Warnings)
 }
 
@@ -210,7 +209,7 @@ func TestKeysAreRememberedAcrossATakeOver(t *testing.T) {
 	m.runWith("gateway: {}")
 	clear(m.running)
 	m.editUnit, m.TakeOver = nil, true
-	m.refuse(generate(t, t.TempDir()), lacksWarning)
+	m.refuse(generate(t, t.TempDir()), lacksKeysText)
 }
 
 func TestGatewayInsideTheBroker(t *testing.T) {
@@ -221,12 +220,12 @@ func TestGatewayInsideTheBroker(t *testing.T) {
 	settings := func(broker string) string { return "{broker: {" + broker + "}, gateway: {" + keyring + "}}" }
 	m := newKeyringMachine(t)
 	m.runWith(settings(listen + ", " + keyring))
-	m.refuse(edit(t, m.dir, settingsFile, settings(listen)), "the broker "+lacksWarning)
-	m.refuse(m.using(""), "the gateway "+lacksWarning)
+	m.refuse(edit(t, m.dir, settingsFile, settings(listen)), "the broker "+lacksKeysText)
+	m.refuse(m.using(""), "the gateway "+lacksKeysText)
 	expect(t, m.accept(edit(t, m.dir, settingsFile, settings(""))).Warnings)
 
 	m.runWith("{broker: {" + listen + ", " + keyring + "}, gateway: {}}")
-	m.refuse(m.using(""), "the gateway "+lacksWarning)
+	m.refuse(m.using(""), "the gateway "+lacksKeysText)
 }
 
 func TestStoppedWrapperIsCheckedAfterItsStart(t *testing.T) {
@@ -234,9 +233,9 @@ func TestStoppedWrapperIsCheckedAfterItsStart(t *testing.T) {
 	m.forgetKeys()
 	m.editGateway(func(u *Unit) { u.DataDirUnknown = true })
 	clear(m.running)
-	m.TakeOver, m.Installer.Restart = true, true
-	if _, err := m.Install(t.Context(), generate(t, t.TempDir())); err == nil || !strings.Contains(err.Error(), lacksWarning) {
-		t.Fatalf("got %v, want %q", err, lacksWarning)
+	m.TakeOver = true
+	if _, err := m.Install(t.Context(), generate(t, t.TempDir())); err == nil || !strings.Contains(err.Error(), lacksKeysText) {
+		t.Fatalf("got %v, want %q", err, lacksKeysText)
 	}
 }
 
@@ -244,21 +243,21 @@ func TestFirstStartShowsTheKeyringOfAWrapper(t *testing.T) {
 	m := newKeyringMachine(t)
 	m.wrap("first.yaml")
 	clear(m.running)
-	m.TakeOver, m.AllowKeyLoss = true, true
+	m.TakeOver, m.AcceptLoss = true, []string{lostKeys}
 	m.accept(generate(t, t.TempDir()))
 
 	clear(m.running)
-	m.editUnit, m.AllowKeyLoss, m.Installer.Restart = nil, false, true
-	m.refuse(generate(t, t.TempDir()), lacksWarning)
+	m.editUnit, m.AcceptLoss, m.Installer.Restart = nil, nil, true
+	m.refuse(generate(t, t.TempDir()), lacksKeysText)
 }
 
 func TestLossIsAllowedWhileAWrapperIsStopped(t *testing.T) {
 	m := newKeyringMachine(t)
 	m.editGateway(func(u *Unit) { u.DataDirUnknown = true })
-	m.running[gatewayService.unitName()], m.AllowKeyLoss = false, true
+	m.running[gatewayService.unitName()], m.AcceptLoss = false, []string{lostKeys}
 	b := m.using(keyringFile)
 	m.accept(b)
 	m.restartGateway()
-	m.AllowKeyLoss = false
+	m.AcceptLoss = nil
 	expect(t, m.accept(b).Warnings)
 }

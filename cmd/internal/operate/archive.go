@@ -61,14 +61,14 @@ func (c *archiveCheckCmd) Run(e *cli.Env) error {
 
 type archiveGiveUpCmd struct {
 	archiveCheckFlags
-	AcceptLoss *uint64 `env:"-" placeholder:"RECORDS" help:"Confirm without a prompt: the number of lost records, exactly as listed."`
-	Reason     string  `env:"-" placeholder:"TEXT" help:"Reason, kept in the metadata."`
-	By         string  `placeholder:"NAME" help:"Who accepts the loss, kept in the metadata (default: user and host)."`
+	giveUpFlags
+	Reason string `env:"-" placeholder:"TEXT" help:"Reason, kept in the metadata."`
+	By     string `placeholder:"NAME" help:"Who accepts the loss, kept in the metadata (default: user and host)."`
 }
 
 func (archiveGiveUpCmd) Help() string {
 	return `give-up lists what 'shardstream archive check' lists, and asks you to type the number of records. Readers, queues, channels
-and backups then skip these records. With --json and without --accept-loss, it only lists them.
+and backups then skip these records. A script passes that number as --accept-loss. With only --json, the command lists them.
 
 It changes nothing while the bucket is failing, or while the brokers have different copies of the archive. First look for the
 chunks in a previous location or in older versions of the objects. A backup may have the records too.
@@ -88,11 +88,7 @@ func (c *archiveGiveUpCmd) Run(e *cli.Env) error {
 			return err
 		}
 	}
-	switch {
-	case report.Records == 0, c.JSON && c.AcceptLoss == nil:
-	case c.AcceptLoss != nil && *c.AcceptLoss != report.Records:
-		return fmt.Errorf("--accept-loss %d: the archive has lost %s; nothing was changed", *c.AcceptLoss, text.Plural(report.Records, "record"))
-	default:
+	if report.Records > 0 && (!c.JSON || c.isUnattended()) {
 		if err := c.giveUp(e, report); err != nil {
 			return err
 		}
@@ -112,10 +108,8 @@ func (c *archiveGiveUpCmd) Run(e *cli.Env) error {
 const rangesAtOnce = 10_000
 
 func (c *archiveGiveUpCmd) giveUp(e *cli.Env, report *archiveReport) error {
-	if c.AcceptLoss == nil {
-		if err := confirm(e, report.Records, ""); err != nil {
-			return err
-		}
+	if err := c.acceptRecords(e, report.Records, ""); err != nil {
+		return err
 	}
 	by := operatorName(c.By)
 	for some := range slices.Chunk(report.Lost, rangesAtOnce) {

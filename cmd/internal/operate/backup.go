@@ -1,7 +1,6 @@
 package operate
 
 import (
-	"bufio"
 	"cmp"
 	"errors"
 	"fmt"
@@ -63,8 +62,8 @@ type BackupCmd struct {
 
 	AlertAfter  time.Duration `env:"-" default:"25h" placeholder:"DURATION" want:"at least 0" help:"The cluster raises an alert if the location gets no complete backup for this long. 0 means never (${default})."`
 	DropCluster []string      `env:"-" placeholder:"ID" help:"After a complete backup, delete all backups that this other cluster has in the location. It asks first."`
-	Yes         bool          `short:"y" env:"-" help:"With --drop-cluster: do not ask for confirmation."`
 	Forget      bool          `env:"-" help:"Make no backup. The cluster forgets the location, and raises no more alerts for it. The backups stay."`
+	cli.ConfirmFlag
 
 	resolved connect.BrokerFlags
 }
@@ -246,7 +245,6 @@ func (c *BackupCmd) deleteOld(e *cli.Env, b bucket.Bucket, r *backupReport) erro
 			}
 		}
 	}
-	e.Stdin = bufio.NewReader(e.Stdin) // the questions must share one buffer
 	for _, id := range c.DropCluster {
 		if id == r.Cluster {
 			return fmt.Errorf("--drop-cluster %s names this cluster: use --keep for its backups", id)
@@ -278,10 +276,9 @@ func (c *BackupCmd) drop(e *cli.Env, b bucket.Bucket, id string) (backup.Deletio
 		if err != nil || d == (backup.Deletion{}) {
 			return d, err
 		}
-		fmt.Fprintf(e.Stderr, "This deletes %s of cluster %s permanently, %s. Type yes to confirm: ",
-			text.Plural(d.Backups, "backup"), id, text.Bytes(d.Bytes))
-		if cli.ExpectAnswer(e, "yes") != nil {
-			return backup.Deletion{}, fmt.Errorf("--drop-cluster %s was not confirmed; a script needs --yes", id)
+		action := fmt.Sprintf("This deletes %s of cluster %s permanently, %s", text.Plural(d.Backups, "backup"), id, text.Bytes(d.Bytes))
+		if err := c.Confirm(e, action, "yes"); err != nil {
+			return backup.Deletion{}, fmt.Errorf("--drop-cluster: %w", err)
 		}
 	}
 	return backup.Drop(e.Ctx, b, id, c.DryRun)

@@ -254,13 +254,11 @@ broker was stolen, rotate twice.`
 }
 
 func (r *certsRotateCmd) Run(e *cli.Env, c *CertsCmd) error {
-	loss := func() string {
-		return fmt.Sprintf("This permanently deletes the previous CA and gossip key from %s. "+
-			"Nodes with the new files reject any machine that lacks the files of the step 'use'", c.Dir)
-	}
+	action := fmt.Sprintf("This permanently deletes the previous CA and gossip key from %s. "+
+		"Nodes with the new files reject any machine that lacks the files of the step 'use'", c.Dir)
 	return c.change(e, nil, c.copyAdvice(), func(a *authority.Authority) error {
 		if r.Step == authority.Retire && a.LastStep() == authority.Use {
-			if err := r.ConfirmIfInteractive(e, loss); err != nil {
+			if err := r.Confirm(e, action, "yes"); err != nil {
 				return err
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"shardstream/admin/health"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
+	"shardstream/internal/loss"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
@@ -75,6 +76,7 @@ func (c *undrainCmd) Run(e *cli.Env) error {
 type removeCmd struct {
 	changeFlags
 	cli.ConfirmFlag
+	cli.LossFlag
 	Node string `arg:"" help:"The broker, by its node id."`
 }
 
@@ -95,11 +97,14 @@ func (c *removeCmd) Run(e *cli.Env) error {
 		return err
 	}
 	// The question precedes the checks below, so that they do not become stale while the user decides.
-	if err := c.ConfirmIfInteractive(e, c.loss); err != nil {
+	if err := c.Confirm(e, c.action(), "yes"); err != nil {
 		return err
 	}
-	// If no broker answers, Change says so.
-	if v, err := c.FetchView(e.Ctx); err == nil && metadata.BrokerBelowLevel(v.Meta.Brokers, metadata.FeatureLevel) != nil {
+	v, err := c.FetchView(e.Ctx)
+	if err != nil {
+		return err
+	}
+	if metadata.BrokerBelowLevel(v.Meta.Brokers, metadata.FeatureLevel) != nil {
 		v.AskNodes(e.Ctx, &pb.NodeStatusRequest{Replicas: true})
 		// From this level on, the metadata refuses the removal of a last copy.
 		if metadata.BrokerBelowLevel(v.Meta.Brokers, metadata.FeatureVerdicts) != nil {
@@ -131,11 +136,11 @@ func (c *removeCmd) Run(e *cli.Env) error {
 }
 
 // checkRecovery protects a broker during a recovery from quorum loss, when the metadata does not list its copies.
-// An unresponsive broker only causes a warning, because its disk may be one of the lost ones.
+// The operator can accept the risk for an unresponsive broker, because its disk may be one of the lost ones.
 func (c *removeCmd) checkRecovery(e *cli.Env) (keepDisk bool, _ error) {
 	v, err := c.FetchView(e.Ctx)
 	if err != nil || !v.AwaitsCopies() {
-		return false, nil // Change reports an unreachable cluster
+		return false, err
 	}
 	b := v.Meta.Broker(c.Node)
 	if b == nil || b.State == pb.BrokerState_BROKER_STATE_GONE {
@@ -145,11 +150,11 @@ func (c *removeCmd) checkRecovery(e *cli.Env) (keepDisk bool, _ error) {
 	if v.IsRunning(e.Ctx, b) {
 		return true, fmt.Errorf("%s: run '%s' first", risk, health.RecoverCommand(nil))
 	}
-	fmt.Fprintf(e.Stderr, "warning: %s; the recovery ignores a removed broker, so keep that disk if it still exists\n", risk)
-	return true, nil
+	hidden := loss.Named(loss.Unchecked, "%s. The broker does not respond, and the recovery ignores a removed broker", risk)
+	return true, loss.Check([]loss.Loss{hidden}, c.AcceptLoss)
 }
 
-func (c *removeCmd) loss() string {
+func (c *removeCmd) action() string {
 	return fmt.Sprintf("This permanently removes broker %s from the cluster at %s, if it holds no replicas. "+
 		"The broker stops, and can rejoin only with an empty data directory", c.Node, strings.Join(c.Broker, ","))
 }

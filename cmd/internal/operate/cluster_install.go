@@ -19,16 +19,16 @@ type clusterInstallCmd struct {
 	Timeout          time.Duration `default:"15m" env:"-" want:"more than 0" help:"How long each wait of --restart may take (${default})."`
 	Overwrite        bool          `env:"-" help:"Replace files that were edited on this machine, and accept an outdated bundle. Either can bring back a revoked key. The replaced files are saved as FILE.replaced."`
 	TakeOver         bool          `env:"-" help:"Like --overwrite, but also replace the configuration of another cluster. The services must be stopped. The broker keeps its data."`
-	AllowKeyLoss     bool          `env:"-" help:"Accept that the gateway loses encryption keys that it has had. Records that need those keys become unreadable."`
 	SkipAddressCheck bool          `env:"-" help:"Accept a bundle for an address that no interface of this machine has, as behind NAT."`
 	SkipStartupCheck bool          `env:"-" help:"Accept a bundle even if a server fails its startup checks with it."`
+	cli.LossFlag
 	cli.JSONFlag
 }
 
 func (clusterInstallCmd) Help() string {
 	return `Run this as root on a machine that has the deb or rpm package. It writes the bundle's files to /etc/shardstream. With the
 machine's first bundle, it also enables and starts the broker and the gateway. It changes nothing if a server fails its startup
-checks with the bundle.
+checks with the bundle, if a gateway would lose encryption keys, or if the broker would start without its data.
 
 Certificates, access keys, delivery roles and keyrings take effect within seconds. Settings, environment variables and an upgraded
 package need a restart: add --restart, on one machine after the other.
@@ -49,7 +49,7 @@ func (c *clusterInstallCmd) Run(e *cli.Env) error {
 	syscall.Umask(0o022) // a stricter umask would lock the services out of new directories
 	defer lockDir(deployment.ConfigDir)()
 	installer := deployment.Installer{
-		System: deployment.Systemd{}, Root: "/", Overwrite: c.Overwrite, TakeOver: c.TakeOver, AllowKeyLoss: c.AllowKeyLoss,
+		System: deployment.Systemd{}, Root: "/", Overwrite: c.Overwrite, TakeOver: c.TakeOver, AcceptLoss: c.AcceptLoss,
 		SkipAddressCheck: c.SkipAddressCheck, SkipStartupCheck: c.SkipStartupCheck, Restart: c.Restart, Timeout: c.Timeout,
 		Progress: func(line string) { fmt.Fprintf(e.Stderr, "%s: %s\n", bundle.Host, line) },
 	}

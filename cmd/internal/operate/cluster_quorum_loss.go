@@ -12,6 +12,7 @@ import (
 
 	"shardstream/admin/health"
 	"shardstream/cmd/internal/cli"
+	"shardstream/internal/loss"
 	"shardstream/internal/mtls"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
@@ -23,6 +24,9 @@ const successorTimeout = 5 * time.Minute
 
 // successorProgress is the time between two progress messages during that wait.
 const successorProgress = 10 * time.Second
+
+// lostQuorum names the loss of what only the lost disks had.
+const lostQuorum = "quorum"
 
 // forceMajority is the first step of `cluster recover` if the metadata has lost its majority. It
 // returns when the surviving brokers serve in the recovered cluster.
@@ -42,18 +46,16 @@ func (c *recoverCmd) forceMajority(e *cli.Env, id *mtls.Identity, m *health.Quor
 		if err := printDisks(e.Stdout, m); err != nil {
 			return err
 		}
-	} else if !c.ForceMajority {
+	} else if !slices.Contains(c.AcceptLoss, lostQuorum) {
 		return errors.Join(cli.PrintJSON(e.Stdout, m), cli.ErrReported)
 	}
 	if slices.ContainsFunc(silent, func(node string) bool { return !slices.Contains(c.Gone, node) }) {
 		return fmt.Errorf("nothing was changed: start %s; only if the disks are permanently lost, run: %s",
 			strings.Join(silent, " and "), health.RecoverCommand(silent))
 	}
-	if !c.ForceMajority {
-		fmt.Fprintf(e.Stdout, "\nThis can't be undone. Type %s to confirm: ", m.Founder)
-		if err := cli.ExpectAnswer(e, m.Founder); err != nil {
-			return err
-		}
+	newer := loss.Named(lostQuorum, "This permanently gives up all that is newer than the metadata of %s", m.Founder)
+	if err := c.accept(e, newer, m.Founder); err != nil {
+		return err
 	}
 	ctx, cancel := context.WithTimeout(e.Ctx, successorTimeout)
 	defer cancel()

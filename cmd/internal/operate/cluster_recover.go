@@ -1,16 +1,13 @@
 package operate
 
 import (
-	"bufio"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/user"
 	"slices"
-	"strconv"
 	"time"
 
 	"shardstream/admin"
@@ -26,11 +23,10 @@ import (
 // recoverCmd is `shardstream cluster recover`: the only way to accept loss.
 type recoverCmd struct {
 	connect.BrokerFlags
-	AcceptLoss    *uint64       `env:"-" placeholder:"RECORDS" help:"In a cluster, confirm without a prompt: the number of records that may be lost, exactly as listed."`
+	giveUpFlags
 	Gone          []string      `env:"-" placeholder:"NODE" help:"In a cluster: a broker whose disk is permanently lost. Repeatable."`
-	ForceMajority bool          `env:"-" help:"After quorum loss, confirm without a prompt that the cluster continues with the newest metadata."`
-	Yes           bool          `short:"y" env:"-" help:"On a single node: do not ask for confirmation."`
-	JSON          bool          `name:"json" help:"Print JSON. Without --yes or --accept-loss, only list what is corrupt or lost."`
+	ForceMajority bool          `env:"-" help:"The same as --accept-loss quorum."`
+	JSON          bool          `name:"json" help:"Print JSON. Without --accept-loss, only list what is corrupt or lost."`
 	Reason        string        `env:"-" placeholder:"TEXT" help:"Reason, kept in the metadata."`
 	By            string        `placeholder:"NAME" help:"Who accepts the loss, kept in the metadata (default: user and host)."`
 	Timeout       time.Duration `default:"30s" help:"How long the broker may take (${default})."`
@@ -50,7 +46,8 @@ you confirm, the surviving brokers form a new quorum. Then start the other broke
 
 If a broker lacks its share of a restore, restore that broker again first. Then recover loses nothing.
 
-Accepting a loss is permanent, so first copy the disks if the data matters.
+Accepting a loss is permanent, so first copy the disks if the data matters. A script passes the number of records as
+--accept-loss, and after quorum loss also the word quorum.
 
 The exit status is 1 if a shard can't be recovered yet, also with --json.
 
@@ -58,7 +55,7 @@ Examples:
   shardstream cluster recover
   shardstream cluster recover --json
   shardstream cluster recover --gone node-2 --gone node-3
-  shardstream cluster recover --broker 10.0.0.5:7070 --yes --by ops
+  shardstream cluster recover --broker 10.0.0.5:7070 --accept-loss 35 --by ops
   shardstream cluster recover --gone node-2 --accept-loss 120 --by ops --reason "rack 7 burnt"`
 }
 
@@ -67,7 +64,9 @@ func (c *recoverCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	e.Stdin = bufio.NewReader(e.Stdin) // two questions must share one buffer
+	if c.ForceMajority {
+		c.AcceptLoss = append(c.AcceptLoss, lostQuorum)
+	}
 	if lost := health.FindQuorumLoss(e.Ctx, id, c.Broker); lost != nil {
 		if err := c.forceMajority(e, id, lost); err != nil {
 			return err
@@ -80,8 +79,8 @@ func (c *recoverCmd) Run(e *cli.Env) error {
 	if len(v.Meta.Brokers) > 1 {
 		return c.recoverCluster(e, v)
 	}
-	if c.AcceptLoss != nil || len(c.Gone) > 0 {
-		return cli.Usagef("--accept-loss and --gone are for a cluster, and this is a single node")
+	if len(c.Gone) > 0 {
+		return cli.Usagef("--gone is for a cluster, and this is a single node")
 	}
 	return c.recoverNode(e, v)
 }
@@ -128,17 +127,15 @@ func (c *recoverCmd) recoverNode(e *cli.Env, v *health.View) error {
 		return cmp.Or(c.printJSON(e.Stdout, report),
 			fmt.Errorf("%s is offline, but has no corrupt records to discard: see the node's log", offline[0].Title))
 	}
-	if len(report.Corruption) == 0 || c.JSON && !c.Yes {
+	if len(report.Corruption) == 0 || c.JSON && !c.isUnattended() {
 		return c.printJSON(e.Stdout, report)
 	}
-	if !c.Yes {
-		records := uint64(0)
-		for _, d := range report.Corruption {
-			records += d.Records
-		}
-		if err := confirm(e, records, ""); err != nil {
-			return err
-		}
+	records := uint64(0)
+	for _, d := range report.Corruption {
+		records += d.Records
+	}
+	if err := c.acceptRecords(e, records, ""); err != nil {
+		return err
 	}
 	accepting, cancel := context.WithTimeout(e.Ctx, c.Timeout) // the first timeout may have passed while the user typed
 	defer cancel()
@@ -152,13 +149,6 @@ func (c *recoverCmd) recoverNode(e *cli.Env, v *health.View) error {
 		printRanges(e.Stdout, "  ", report.Accepted)
 	}
 	return c.printJSON(e.Stdout, report)
-}
-
-// confirm makes the operator type the number of records, so that nobody confirms by accident.
-// more describes records that the number omits.
-func confirm(e *cli.Env, records uint64, more string) error {
-	fmt.Fprintf(e.Stdout, "\nThis gives up %s%s permanently. Type %d to confirm: ", text.Plural(records, "record"), more, records)
-	return cli.ExpectAnswer(e, strconv.FormatUint(records, 10))
 }
 
 // operatorName returns the value of --by, or USER@HOST.
@@ -244,9 +234,6 @@ type clusterRecovery struct {
 // recoverCluster examines all copies of the shards that can't recover without an operator. Once the
 // operator has accepted the loss, each shard continues with its best copy.
 func (c *recoverCmd) recoverCluster(e *cli.Env, v *health.View) error {
-	if c.Yes {
-		return cli.Usagef("--yes is for a single node; in a cluster say how many records may be lost, with --accept-loss")
-	}
 	for _, node := range c.Gone {
 		if !slices.ContainsFunc(v.Meta.Brokers, func(b *pb.Broker) bool { return b.NodeId == node }) {
 			return cli.Usagef("--gone %s: there is no such broker", node)
@@ -278,18 +265,16 @@ func (c *recoverCmd) recoverCluster(e *cli.Env, v *health.View) error {
 		return cmp.Or(c.printJSON(e.Stdout, report),
 			fmt.Errorf("%s can't be recovered yet; nothing was changed", text.Plural(len(report.Shards), "offline shard")))
 	}
-	if len(ready) == 0 || c.JSON && c.AcceptLoss == nil {
+	if len(ready) == 0 || c.JSON && !c.isUnattended() {
 		return cmp.Or(c.printJSON(e.Stdout, report), unrecovered(v, len(report.Shards)-len(ready)))
 	}
-	if c.AcceptLoss == nil {
-		if err := confirm(e, report.Accepting, uncounted); err != nil && ready[0].Refounded {
-			return errors.New("not confirmed: the recovery is unfinished, and the shards stay offline until you run this command again")
-		} else if err != nil {
-			return err
+	if err := c.acceptRecords(e, report.Accepting, uncounted); err != nil {
+		if ready[0].Refounded {
+			return fmt.Errorf("not confirmed: the recovery is unfinished, and the shards stay offline until you run this command again. "+
+				"It gives up %s%s permanently: confirm that at a terminal, or add --accept-loss %d",
+				text.Plural(report.Accepting, "record"), uncounted, report.Accepting)
 		}
-	} else if *c.AcceptLoss != report.Accepting {
-		return fmt.Errorf("--accept-loss %d, but this gives up %s%s permanently; nothing was changed",
-			*c.AcceptLoss, text.Plural(report.Accepting, "record"), uncounted)
+		return err
 	}
 	for _, l := range ready {
 		name := l.Stream + "/" + l.Shard

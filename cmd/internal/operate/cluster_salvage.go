@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"slices"
+	"strconv"
 	"time"
 
 	"shardstream/admin"
@@ -28,10 +29,10 @@ import (
 // salvageCmd is `shardstream cluster salvage`: the only way to discard a last copy (I29).
 type salvageCmd struct {
 	connect.BrokerFlags
+	cli.ConfirmFlag
 	Node        string `env:"-" placeholder:"NODE" help:"Only the copies on this broker."`
 	To          string `env:"-" placeholder:"FILE" help:"Save the records in this new file, as JSON lines."`
 	Release     bool   `env:"-" help:"Let the brokers move the copies to trash/, which clears the finding in 'cluster status'. Without --to, it asks first."`
-	Yes         bool   `short:"y" env:"-" help:"With --release: do not ask for confirmation."`
 	By          string `placeholder:"NAME" help:"Who releases the copies, kept in the metadata (default: user and host)."`
 	KMSKeyring  string `name:"kms-keyring" placeholder:"FILE" help:"For encrypted streams: the gateways' keyring."`
 	KMSEndpoint string `name:"kms-endpoint" placeholder:"URL" help:"For encrypted streams: the gateways' key service, or 'aws'."`
@@ -119,8 +120,9 @@ func (c *salvageCmd) salvage(e *cli.Env, v *health.View, report *salvageReport) 
 	if !c.Release {
 		return nil
 	}
-	if c.To == "" && !c.Yes {
-		if err := confirm(e, records, ""); err != nil {
+	if c.To == "" {
+		action := fmt.Sprintf("This permanently gives up the last copy of %s. To save them first, add --to FILE", text.Plural(records, "record"))
+		if err := c.Confirm(e, action, strconv.FormatUint(records, 10)); err != nil {
 			return err
 		}
 	}

@@ -101,7 +101,7 @@ and backup jobs, but does not wait for them.
 No broker restarts. You can leave --hold-upgrade set: it has no effect until the next upgrade.
 
 Examples:
-  shardstream backup s3://backups/shardstream && shardstream cluster upgrade finish`
+  shardstream backup s3://backups/shardstream && shardstream cluster upgrade finish --yes`
 }
 
 func (c *upgradeFinishCmd) Run(e *cli.Env) (err error) {
@@ -126,17 +126,17 @@ func (c *upgradeFinishCmd) Run(e *cli.Env) (err error) {
 	return c.Change(e, c.JSON, finish, fmt.Sprintf("the update is finished: the cluster has metadata level %d", u.TargetLevel))
 }
 
-// confirm warns about older programs, and asks an interactive user. It then checks the brokers again,
+// confirm warns about older programs, and asks the user. It then checks the brokers again,
 // because one may be rolled back while the user decides.
 func (c *upgradeFinishCmd) confirm(e *cli.Env, u health.Upgrade) (health.Upgrade, error) {
 	for _, line := range u.OlderPrograms() {
 		fmt.Fprintf(e.Stderr, "warning: not known to support level %d: %s\n", u.TargetLevel, line)
 	}
-	if u.State == health.UpgradeFinished || c.Yes || !e.IsInteractive() {
+	if u.State == health.UpgradeFinished || c.Yes {
 		return u, nil
 	}
-	const loss = "This permanently raises the cluster at %s to metadata level %d. You can then no longer roll back to the previous release"
-	if err := cli.Confirm(e, fmt.Sprintf(loss, strings.Join(c.Broker, ","), u.TargetLevel), "yes"); err != nil {
+	const action = "This permanently raises the cluster at %s to metadata level %d. You can then no longer roll back to the previous release"
+	if err := c.Confirm(e, fmt.Sprintf(action, strings.Join(c.Broker, ","), u.TargetLevel), "yes"); err != nil {
 		return u, err
 	}
 	return c.look(e)

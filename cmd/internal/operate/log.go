@@ -142,11 +142,9 @@ func (c *logGiveUpCmd) Run(e *cli.Env) error {
 	if err := datadir.CheckOwner(c.Dir); err != nil {
 		return err
 	}
-	loss := func() string {
-		return fmt.Sprintf("This permanently gives up this node's copy of all records that are unreadable or missing in %s, "+
-			"even if their disk is only unmounted. 'shardstream log verify' lists them", c.Dir)
-	}
-	if err := c.ConfirmIfInteractive(e, loss); err != nil {
+	action := fmt.Sprintf("This permanently gives up this node's copy of all records that are unreadable or missing in %s, "+
+		"even if their disk is only unmounted. 'shardstream log verify' lists them", c.Dir)
+	if err := c.Confirm(e, action, "yes"); err != nil {
 		return err
 	}
 	corruption, err := recordlog.AcceptUnreadableLoss(c.Dir, nil)

@@ -285,7 +285,7 @@ func (channelDeleteCmd) Help() string {
 the producers and wait for the channel first.
 
 Examples:
-  shardstream channel status raw --wait && shardstream channel delete raw`
+  shardstream channel status raw --wait && shardstream channel delete raw --yes`
 }
 
 func (c *channelDeleteCmd) Run(e *cli.Env) error {
@@ -293,7 +293,7 @@ func (c *channelDeleteCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	return c.remove(e, "channel", *ch.ChannelName, *ch.ChannelARN, func() string { return c.loss(ch) }, ch.Delete)
+	return c.remove(e, "channel", *ch.ChannelName, *ch.ChannelARN, c.loss(ch), ch.Delete)
 }
 
 func (c *channelDeleteCmd) loss(ch *sdk.Channel) string {

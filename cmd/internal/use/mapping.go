@@ -289,9 +289,7 @@ func (c *mappingDeleteCmd) Run(e *cli.Env) error {
 	if !namesMappingExactly(c.Mapping, m.UUID, m.Function()) {
 		return fmt.Errorf("there is no mapping %s, but there is a mapping %s: to delete that, give its full name", c.Mapping, m.Function())
 	}
-	loss := func() string {
-		return fmt.Sprintf("This permanently deletes mapping %s of function %s at %s, with its checkpoints. To keep them, pause the mapping instead",
-			m.UUID, m.Function(), c.Endpoint)
-	}
+	loss := fmt.Sprintf("This permanently deletes mapping %s of function %s at %s, with its checkpoints. To keep them, pause the mapping instead",
+		m.UUID, m.Function(), c.Endpoint)
 	return c.remove(e, "mapping", m.UUID, m.EventSourceMappingArn, loss, m.Delete)
 }

@@ -17,8 +17,8 @@ import (
 type mappingSkipCmd struct {
 	mappingFlags
 	Batch   *string       `env:"-" placeholder:"ID" help:"The batch, as 'shardstream mapping describe' names it (default: the only failing batch)."`
-	Yes     bool          `short:"y" env:"-" help:"Do not ask for confirmation."`
 	Timeout time.Duration `default:"2m" env:"-" want:"more than 0" help:"How long to wait for the mapping to skip the batch (${default})."`
+	cli.ConfirmFlag
 	cli.JSONFlag
 }
 
@@ -106,10 +106,5 @@ func (c *mappingSkipCmd) confirm(e *cli.Env, m *sdk.Mapping, b lag.FailingBatch)
 	if err := table.Flush(); err != nil {
 		return err
 	}
-	fmt.Fprintf(e.Stderr, "Type yes to discard %s that %s has not processed: ", text.Plural(b.Records, "record"), m.Function())
-	err := cli.ExpectAnswer(e, "yes")
-	if err != nil && !text.IsTerminal(e.Stdin) {
-		return fmt.Errorf("%w: without a terminal, add --yes", err)
-	}
-	return err
+	return c.Confirm(e, fmt.Sprintf("This discards %s that %s has not processed", text.Plural(b.Records, "record"), m.Function()), "yes")
 }

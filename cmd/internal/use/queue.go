@@ -281,13 +281,15 @@ func (c *queueDeleteCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	return c.remove(e, "queue", *q.QueueName, *q.QueueARN, func() string { return c.loss(e, q) }, q.Delete)
+	return c.remove(e, "queue", *q.QueueName, *q.QueueARN, c.loss(e, q), q.Delete)
 }
 
 func (c *queueDeleteCmd) loss(e *cli.Env, q *sdk.Queue) string {
 	row := detailsOf(q).queueRow
 	loss := fmt.Sprintf("This permanently deletes queue %s at %s, with its acknowledgements and its list of dead letters", row.Name, c.Endpoint)
-	_ = addBacklogs(e.Ctx, c.EndpointFlags, &row) // the question works without the backlog
+	if !c.Yes {
+		_ = addBacklogs(e.Ctx, c.EndpointFlags, &row) // the question works without the backlog
+	}
 	if b := row.Backlog; b != nil && !b.Incomplete {
 		loss += fmt.Sprintf(". It has %s and %s", text.Plural(b.Visible+b.InFlight, "unacknowledged record"), text.Plural(b.Dead, "dead letter"))
 	}

@@ -71,8 +71,8 @@ type removalFlags struct {
 	cli.JSONFlag
 }
 
-func (f removalFlags) remove(e *cli.Env, kind, name, arn string, loss func() string, remove func(context.Context) error) error {
-	if err := f.ConfirmIfInteractive(e, loss); err != nil {
+func (f removalFlags) remove(e *cli.Env, kind, name, arn, action string, remove func(context.Context) error) error {
+	if err := f.Confirm(e, action, "yes"); err != nil {
 		return err
 	}
 	if err := remove(e.Ctx); err != nil {

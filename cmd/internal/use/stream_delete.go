@@ -32,7 +32,7 @@ func (f yesFlag) ask(e *cli.Env, loss, answer string) error {
 type streamDeleteCmd struct {
 	settingFlags
 	WithConsumers bool `env:"-" help:"Also delete the stream's registered fan-out consumers."`
-	yesFlag
+	cli.ConfirmFlag
 }
 
 func (streamDeleteCmd) Help() string {
@@ -74,7 +74,7 @@ func (c *streamDeleteCmd) Run(e *cli.Env) error {
 		}
 		mappings = andMappings(functions)
 	}
-	if err := c.ask(e, fmt.Sprintf("This deletes stream %s at %s, with %s%s", name, c.Endpoint, records, mappings), name); err != nil {
+	if err := c.Confirm(e, fmt.Sprintf("This deletes stream %s at %s, with %s%s", name, c.Endpoint, records, mappings), name); err != nil {
 		return err
 	}
 	if err := waitFor(e, "deleting stream "+name, func() error { return s.Delete(e.Ctx, c.WithConsumers) }); err != nil {

@@ -5,10 +5,9 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
-	"shardstream/admin/lag"
+	"shardstream/admin/health"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
@@ -121,13 +120,13 @@ type keptFlags struct {
 	ID uint64 `name:"id" env:"-" placeholder:"ID" help:"The stream's id, instead of its name or if several deleted streams have the name. 'shardstream stream list --deleted' shows the ids."`
 }
 
-// find returns the kept streams that have the name and the id; an empty name matches all. It fails
+// find returns a view, and its kept streams that have the name and the id; an empty name matches all. It fails
 // if there is none, or if there are several and several is false. With replaced, it prefers the
 // stream that the name's current holder has replaced.
-func (f *keptFlags) find(e *cli.Env, name string, several, replaced bool) ([]*metadata.Stream, error) {
+func (f *keptFlags) find(e *cli.Env, name string, several, replaced bool) (*health.View, []*metadata.Stream, error) {
 	v, _, err := f.Reach(e, connect.ToOperate)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	name = nameIn(v, name)
 	found := slices.DeleteFunc(keptStreams(v.Meta), func(s *metadata.Stream) bool {
@@ -136,16 +135,16 @@ func (f *keptFlags) find(e *cli.Env, name string, several, replaced bool) ([]*me
 	if holder := v.Meta.StreamByName(name); replaced && holder != nil {
 		for _, s := range found {
 			if s.Deletion.GetReplacement().GetStreamId() == holder.Id {
-				return []*metadata.Stream{s}, nil
+				return v, []*metadata.Stream{s}, nil
 			}
 		}
 	}
 	const see = "(see 'shardstream stream list --deleted')"
 	if len(found) > 1 && !several {
-		return nil, fmt.Errorf("%d deleted streams have the name %s: choose one with --id %s", len(found), name, see)
+		return nil, nil, fmt.Errorf("%d deleted streams have the name %s: choose one with --id %s", len(found), name, see)
 	}
 	if len(found) > 0 {
-		return found, nil
+		return v, found, nil
 	}
 	what := "deleted stream"
 	if name != "" {
@@ -154,7 +153,7 @@ func (f *keptFlags) find(e *cli.Env, name string, several, replaced bool) ([]*me
 	if f.ID != 0 {
 		what += fmt.Sprintf(" with the id %d", f.ID)
 	}
-	return nil, fmt.Errorf("the cluster keeps no %s %s", what, see)
+	return nil, nil, fmt.Errorf("the cluster keeps no %s %s", what, see)
 }
 
 type streamUndeleteCmd struct {
@@ -163,7 +162,8 @@ type streamUndeleteCmd struct {
 	As   string `env:"-" placeholder:"NAME" help:"Bring the stream back under this name. If it has data keys or resource policies, this works only after a replacement or its undo."`
 
 	UndoReplace bool `env:"-" help:"Undo 'mirror create --replace': delete the mirror, and give its name and consumers back to the stream."`
-	lossFlags
+	cli.ConfirmFlag
+	cli.LossFlag
 }
 
 func (streamUndeleteCmd) Help() string {
@@ -173,13 +173,13 @@ name, delete the new stream first, or use --as.
 
 A stream that a mirror has replaced comes back fenced, and with its lease tables. After --undo-replace, the brokers keep
 the mirror as a deleted stream for at least its retention period, and --as brings it back. If the mirror has records that
-the old stream lacks, the command warns first, and asks at an interactive shell.
+the old stream lacks, the command changes nothing until you accept that loss.
 
 Examples:
   shardstream stream list --deleted
   shardstream stream undelete orders
   shardstream stream undelete orders --id 7 --as orders-old
-  shardstream stream undelete orders --undo-replace --strict`
+  shardstream stream undelete orders --undo-replace`
 }
 
 func (c *streamUndeleteCmd) Run(e *cli.Env) error {
@@ -189,21 +189,18 @@ func (c *streamUndeleteCmd) Run(e *cli.Env) error {
 	if c.UndoReplace && c.As != "" {
 		return cli.Usagef("--undo-replace brings the stream back under its own name, so it takes no --as")
 	}
-	if c.Strict && !c.UndoReplace {
-		return cli.Usagef("--strict needs --undo-replace")
-	}
 	given := cmp.Or(c.As, c.Name)
 	name, _ := parseStreamARN(given)
 	if given != "" && !cli.ValidName(name) {
 		return cli.Usagef("%q: a stream's name is 1 to 128 letters, digits, '_', '.' or '-'", name)
 	}
-	found, err := c.find(e, c.Name, false, c.UndoReplace)
+	v, found, err := c.find(e, c.Name, false, c.UndoReplace)
 	if err != nil {
 		return err
 	}
 	name = cmp.Or(name, found[0].Deletion.Name)
 	if found[0].Deletion.Replacement != nil && name == found[0].Deletion.Name {
-		if err := c.confirmUndo(e, found[0].Id); err != nil {
+		if err := c.confirmUndo(e, v, found[0]); err != nil {
 			return err
 		}
 	}
@@ -231,72 +228,4 @@ func (c *streamUndeleteCmd) Run(e *cli.Env) error {
 		fmt.Fprintf(e.Stderr, "the stream is fenced; to accept puts: shardstream stream unfence %s\n", name)
 	}
 	return cli.JSONFlag(c.doneFlag).PrintDone(e, back+"; to prevent another deletion: shardstream stream protect "+name)
-}
-
-type streamPurgeCmd struct {
-	keptFlags
-	Name string `arg:"" optional:"" help:"The name that the stream had."`
-	All  bool   `env:"-" help:"Purge all deleted streams with this name. Without a name, purge all deleted streams."`
-	cli.ConfirmFlag
-}
-
-func (streamPurgeCmd) Help() string {
-	return `Brokers keep a deleted stream for --keep-deleted (24 hours). A purge ends that time now, and nobody can undo it. It
-never affects a stream that clients have not deleted. At an interactive shell, the command lists the streams and asks first.
-
-Examples:
-  shardstream stream list --deleted
-  shardstream stream purge orders
-  shardstream stream purge --all`
-}
-
-func purgeLoss(streams []*metadata.Stream) string {
-	var loss strings.Builder
-	fmt.Fprintf(&loss, "This permanently erases all records of %s:\n", text.Plural(len(streams), "deleted stream"))
-	for _, s := range streams {
-		fmt.Fprintf(&loss, "  %s (id %d), deleted %s\n", s.Deletion.Name, s.Id, text.Time(s.Deletion.AtMs))
-		if metadata.AwaitedMirror(s.Stream) != "" {
-			loss.WriteString("    its mirror has not caught up, so this may be the only copy of its records and checkpoints\n")
-		}
-	}
-	return loss.String() + "You can't undelete a purged stream"
-}
-
-func (c *streamPurgeCmd) Run(e *cli.Env) error {
-	if c.Name == "" && c.ID == 0 && !c.All {
-		return cli.Usagef("name a deleted stream, or add --all (see 'shardstream stream list --deleted')")
-	}
-	found, err := c.find(e, c.Name, c.All, false)
-	if err != nil {
-		return err
-	}
-	if err := c.ConfirmIfInteractive(e, func() string { return purgeLoss(found) + c.amounts(e, found) }); err != nil {
-		return err
-	}
-	for _, s := range found {
-		cmd := &pb.Command{Op: &pb.Command_PurgeStream{PurgeStream: &pb.PurgeStream{StreamId: s.Id}}}
-		message := fmt.Sprintf("deleted stream %s (id %d) is purged: the brokers free its disk space now, "+
-			"and log when they have erased its last records", s.Deletion.Name, s.Id)
-		if err := c.Brokers().Change(e, c.JSON, cmd, message); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// amounts returns a sentence with the size of the streams, to append to the question, or "" if the size is unknown.
-func (c *streamPurgeCmd) amounts(e *cli.Env, streams []*metadata.Stream) string {
-	v, err := c.Brokers().FetchView(e.Ctx)
-	if err != nil || slices.ContainsFunc(streams, func(s *metadata.Stream) bool { return v.Meta.Stream(s.Id) == nil }) {
-		return ""
-	}
-	var total lag.Size
-	for _, row := range rowsWithSizes(e.Ctx, v, streams...) {
-		if row.Size == nil || row.Partial {
-			return ""
-		}
-		total.Records += row.Records
-		total.Bytes += row.Bytes
-	}
-	return ". This erases " + amountText(total)
 }

@@ -17,7 +17,7 @@ type streamRetentionCmd struct {
 	settingFlags
 	Time    string  `arg:"" optional:"" help:"How long to keep records, from 24h to 365d in whole hours."`
 	MaxSize *string `env:"-" placeholder:"SIZE" help:"Also delete the oldest records whenever one copy of all shards exceeds this size, such as 500GiB. 'off' removes the limit."`
-	yesFlag
+	cli.ConfirmFlag
 }
 
 func (streamRetentionCmd) Help() string {
@@ -97,7 +97,7 @@ func (c *streamRetentionCmd) setHours(e *cli.Env, s *sdk.Stream, hours int32) er
 			amounts, _ := target.preview(e, lag.Deletion{RetentionHours: hours})
 			loss += amounts
 		}
-		if err := c.ask(e, loss, "yes"); err != nil {
+		if err := c.Confirm(e, loss, "yes"); err != nil {
 			return err
 		}
 	}
@@ -125,7 +125,7 @@ func (c *streamRetentionCmd) setMaxSize(e *cli.Env, limit int64) (row retentionR
 		amounts, _ := s.preview(e, lag.Deletion{MaxBytes: limit})
 		loss := fmt.Sprintf("Whenever stream %s at %s exceeds %s, this permanently deletes its oldest records, even unread ones",
 			s.Name, s.place, text.Bytes(limit))
-		if err := c.ask(e, loss+amounts, "yes"); err != nil {
+		if err := c.Confirm(e, loss+amounts, "yes"); err != nil {
 			return row, err
 		}
 	}

@@ -20,7 +20,7 @@ import (
 type streamTrimCmd struct {
 	settingFlags
 	Before string `required:"" env:"-" placeholder:"TIME" help:"Delete the records that arrived before this time, such as 6h (ago), 2026-03-01T12:00:00Z or now."`
-	yesFlag
+	cli.ConfirmFlag
 }
 
 func (streamTrimCmd) Help() string {
@@ -50,7 +50,7 @@ func (c *streamTrimCmd) Run(e *cli.Env) error {
 	ms := before.UnixMilli()
 	amounts, losers := s.preview(e, lag.Deletion{BeforeMs: ms})
 	loss := fmt.Sprintf("This permanently deletes the records of stream %s at %s that arrived before %s", s.Name, s.place, text.Time(ms))
-	if err := c.ask(e, loss+amounts, s.Name); err != nil {
+	if err := c.Confirm(e, loss+amounts, s.Name); err != nil {
 		return err
 	}
 	trim := &pb.Command{Op: &pb.Command_TrimStream{TrimStream: &pb.TrimStream{StreamId: s.id, BeforeMs: ms}}}

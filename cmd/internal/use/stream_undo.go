@@ -3,30 +3,25 @@ package use
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"time"
 
 	"shardstream/admin/health"
 	"shardstream/admin/lag"
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
+	"shardstream/internal/loss"
 	"shardstream/internal/text"
 	"shardstream/metadata"
 )
 
-// This file has the preview of `stream undelete --undo-replace`.
+// This file has the checks of `stream undelete --undo-replace`.
 
-const undoPreviewTimeout = time.Minute
+// countTimeout limits the comparison of a replaced stream with its mirror.
+const countTimeout = time.Minute
 
 // confirmUndo returns an error if the return of a replaced stream would hide records, and the user does not accept that.
-func (c *streamUndeleteCmd) confirmUndo(e *cli.Env, id uint64) error {
-	v, err := c.Brokers().FetchView(e.Ctx)
-	if err != nil {
-		return err
-	}
-	old := v.Meta.Stream(id)
-	if old == nil || !metadata.IsSoftDeleted(old.Stream) {
-		return nil // the brokers say what has happened to it
-	}
+func (c *streamUndeleteCmd) confirmUndo(e *cli.Env, v *health.View, old *metadata.Stream) error {
 	holder, replacementID := v.Meta.StreamByName(old.Deletion.Name), old.Deletion.GetReplacement().GetStreamId()
 	switch {
 	case holder == nil:
@@ -38,10 +33,18 @@ func (c *streamUndeleteCmd) confirmUndo(e *cli.Env, id uint64) error {
 		return nil // the brokers refuse the command
 	}
 	warnOfRestarts(e, old, v.Meta.Deliveries(holder))
-	return c.confirm(e, undoWarnings(e.Ctx, v, old, holder), "This deletes the current stream "+holder.Name+", and brings back the old one")
+	hidden := undoLosses(e.Ctx, v, old, holder)
+	if len(hidden) == 0 {
+		return nil
+	}
+	if err := loss.Check(hidden, c.AcceptLoss); err != nil {
+		return err
+	}
+	fmt.Fprintln(e.Stderr, "note: to read the hidden records after the undo, until they expire,", recoveryAdvice(v.Meta, holder, holder.Name))
+	return c.Confirm(e, "This deletes the current stream "+holder.Name+", and brings back the old one", "yes")
 }
 
-// warnOfRestarts names the consumers that have no position in the old stream. They lose nothing, so --strict ignores them.
+// warnOfRestarts names the consumers that have no position in the old stream. They lose nothing.
 func warnOfRestarts(e *cli.Env, old *metadata.Stream, consumers []metadata.Delivery) {
 	positions := metadata.UndoPositions(old.Stream, consumers)
 	for _, c := range consumers {
@@ -51,24 +54,35 @@ func warnOfRestarts(e *cli.Env, old *metadata.Stream, consumers []metadata.Deliv
 	}
 }
 
-// undoWarnings says which records an undo hides, and how to keep them. It returns nothing if the old stream has them all.
-func undoWarnings(ctx context.Context, v *health.View, old, mirror *metadata.Stream) []string {
-	ctx, cancel := context.WithTimeout(ctx, undoPreviewTimeout)
+// countOnlyIn returns how many records of s the other stream lacks.
+func countOnlyIn(ctx context.Context, v *health.View, s, other *metadata.Stream) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
 	data, disconnect := v.DataClients()
 	defer disconnect()
-	describeOnlyIn := func(s, other *metadata.Stream) (amount string, isNone bool) {
-		count, err := mirrorcheck.CountOnlyIn(ctx, lag.Cluster{Meta: v.Meta, Data: data}, s, other)
-		if err != nil {
-			return fmt.Sprintf("an unknown number of records (%v)", err), false
-		}
-		return text.Plural(count, "record"), count == 0
+	return mirrorcheck.CountOnlyIn(ctx, lag.Cluster{Meta: v.Meta, Data: data}, s, other)
+}
+
+func countText(count uint64, err error) string {
+	if err != nil {
+		return fmt.Sprintf("an unknown number of records (%v)", err)
 	}
-	hidden, isNone := describeOnlyIn(mirror, old)
-	if isNone {
+	return text.Plural(count, "record")
+}
+
+// undoLosses says which records an undo hides, and how to keep them. It returns nothing if the old stream has them all.
+func undoLosses(ctx context.Context, v *health.View, old, mirror *metadata.Stream) []loss.Loss {
+	hidden, err := countOnlyIn(ctx, v, mirror, old)
+	name := strconv.FormatUint(hidden, 10)
+	switch {
+	case err != nil:
+		name = loss.Unchecked
+	case hidden == 0:
 		return nil
+	case mirror.Mirror != nil: // the count grows while the mirror copies
+		name = "hidden"
 	}
-	returned, _ := describeOnlyIn(old, mirror)
+	returned := countText(countOnlyIn(ctx, v, old, mirror))
 
 	state, alternative := "has caught up", "shardstream mirror promote "+mirror.Name+" --force"
 	switch {
@@ -77,11 +91,9 @@ func undoWarnings(ctx context.Context, v *health.View, old, mirror *metadata.Str
 	case metadata.AwaitedMirror(old.Stream) != "":
 		state = "is not known to be complete"
 	}
-	return []string{
-		fmt.Sprintf("stream %s: the undo hides %s that the old stream lacks, and brings back %s that the mirror lacks. "+
-			"The mirror %s, and may have the only copy of its records. To keep it instead, run '%s'", mirror.Name, hidden, returned, state, alternative),
-		"to read the hidden records after an undo, until they expire, " + recoveryAdvice(v.Meta, mirror, mirror.Name),
-	}
+	return []loss.Loss{loss.Named(name, "stream %s: the undo hides %s that the old stream lacks, and brings back %s that the mirror lacks. "+
+		"The mirror %s, and may have the only copy of its records. To keep it instead, run '%s'",
+		mirror.Name, countText(hidden, err), returned, state, alternative)}
 }
 
 // recoveryAdvice says how to bring back the mirror that an undo deletes.

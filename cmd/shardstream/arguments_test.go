@@ -58,7 +58,7 @@ func TestPrintedIdentifiersAreAccepted(t *testing.T) {
 	cli("stream delete orders --yes", exitOK)
 	expect("stream undelete --id "+id+brokers, exitOK, "stream orders is back")
 	cli("stream delete orders --yes", exitOK)
-	expect("stream purge --id "+id+brokers, exitOK, "is purged")
+	expect("stream purge --yes --id "+id+brokers, exitOK, "is purged")
 }
 
 func TestChannelDeliversBelowAPrefix(t *testing.T) {

@@ -34,7 +34,7 @@ func (f *fakeBroker) Propose(_ context.Context, req *pb.ProposeRequest) (*pb.Pro
 func TestRemoveWaits(t *testing.T) {
 	at := serveView(t, healthtest.ThreeNodes(6))["node-1"]
 	at.refusals = 2
-	code, out, errs := runCLI(t, "", "cluster", "remove", "node-3", "--broker", at.address)
+	code, out, errs := runCLI(t, "", "cluster", "remove", "node-3", "--yes", "--broker", at.address)
 	want := "the metadata still needs its vote; nothing was changed yet\nbroker node-3 is removed: its process ends by itself; " +
 		"delete its data directory\n"
 	if code != exitOK || out != want || errs != "" {
@@ -58,7 +58,7 @@ func TestCommandsThatChangeACluster(t *testing.T) {
 		},
 		{[]string{"undrain", "node-3"}, "broker node-3 is in use again\n", exitOK},
 		{
-			[]string{"remove", "node-3", "--json"},
+			[]string{"remove", "node-3", "--yes", "--json"},
 			`{"done":true,"message":"broker node-3 is removed: its process ends by itself; delete its data directory",` +
 				`"said":"broker node-3 is removed: its process ends by itself; delete its data directory"}` + "\n", exitOK,
 		},
@@ -107,7 +107,7 @@ func TestRecoverNamesBrokersThatItLeavesOut(t *testing.T) {
 func TestRecoverNamesBrokersThatStillRead(t *testing.T) {
 	fakes := serveView(t, healthtest.LostShard())
 	fakes["node-3"].reading = true
-	_, out, _ := runCLI(t, "no\n", "cluster", "recover", "--broker", fakes["node-1"].address)
+	_, out, _ := runCLI(t, "", "cluster", "recover", "--broker", fakes["node-1"].address)
 	if want := "Not all files are read yet by broker node-3: there may be more damage.\n"; !strings.Contains(out, want) {
 		t.Errorf("%s is not in:\n%s", want, out)
 	}
@@ -138,21 +138,23 @@ func TestRemoveDuringARecoveryFromQuorumLoss(t *testing.T) {
 	starting := rpc.ToStatus(stream.WithReason(stream.Errorf(stream.Unavailable, "broker", "not yet"), stream.BrokerStarting))
 	for name, c := range map[string]struct {
 		response       error
+		accepted       string
 		code, proposed int
 	}{
-		"running":      {nil, 1, 0},
-		"starting":     {starting, 1, 0},
-		"unresponsive": {errors.New("no response"), 0, 1},
+		"running":                {nil, "unchecked", 1, 0},
+		"starting":               {starting, "unchecked", 1, 0},
+		"unresponsive":           {errors.New("no response"), "0", 1, 0},
+		"unresponsive, accepted": {errors.New("no response"), "unchecked", 0, 1},
 	} {
 		v := healthtest.LostShard()
 		v.Meta.Stream(1).Shards[0].LastInSync = []uint64{2, 3}
 		fakes := serveView(t, v)
 		fakes["node-3"].unread = c.response
-		code, out, stderr := runCLI(t, "", "cluster", "remove", "node-3", "--broker", fakes["node-1"].address)
+		code, out, stderr := runCLI(t, "", "cluster", "remove", "node-3", "--yes", "--accept-loss", c.accepted, "--broker", fakes["node-1"].address)
 		if strings.Contains(out, "delete") {
 			t.Errorf("%s: %s", name, out)
 		}
-		if proposed := len(fakes["node-1"].proposed); code != c.code || proposed != c.proposed || !strings.Contains(stderr, "only copy") {
+		if proposed := len(fakes["node-1"].proposed); code != c.code || proposed != c.proposed || strings.Contains(stderr, "only copy") != (code == 1) {
 			t.Errorf("%s: exit status %d, %d commands proposed:\n%s", name, code, proposed, stderr)
 		}
 	}
@@ -173,7 +175,7 @@ func TestStatusDeclaresNoBrokerGoneDuringARecovery(t *testing.T) {
 func TestDeclinedRecoveryFromQuorumLossIsUnfinished(t *testing.T) {
 	v := healthtest.LostShard()
 	v.Meta.Stream(1).Shards[0].LastInSync = []uint64{2, 3}
-	code, _, stderr := runCLI(t, "no\n", "cluster", "recover", "--broker", serveView(t, v)["node-1"].address)
+	code, _, stderr := runCLI(t, "", "cluster", "recover", "--broker", serveView(t, v)["node-1"].address)
 	if code != 1 || !strings.Contains(stderr, "unfinished") || strings.Contains(stderr, "nothing was changed") {
 		t.Errorf("exit status %d: %s", code, stderr)
 	}
@@ -182,13 +184,13 @@ func TestDeclinedRecoveryFromQuorumLossIsUnfinished(t *testing.T) {
 func TestClusterRecover(t *testing.T) {
 	v := healthtest.LostShard()
 	at := serveView(t, v)["node-1"]
-	code, out, errs := runCLI(t, "7\n", "cluster", "recover", "--broker", at.address)
+	code, out, errs := runCLI(t, "10\n", "cluster", "recover", "--broker", at.address)
 	if code != exitFailure || !strings.Contains(out, "up to 10 of those that can be counted") ||
-		!strings.Contains(out, "10 records, and any that only lost disks had,") ||
-		!strings.Contains(errs, "not confirmed, nothing was changed") || len(at.proposed) != 0 {
+		!strings.Contains(errs, "10 records, and any that only lost disks had,") ||
+		!strings.Contains(errs, "add --accept-loss 10") || len(at.proposed) != 0 {
 		t.Errorf("status %d, %d commands:\n%s%s", code, len(at.proposed), out, errs)
 	}
-	code, out, errs = runCLI(t, "10\n", "cluster", "recover", "--broker", at.address, "--by", "op")
+	code, out, errs = runCLI(t, "", "cluster", "recover", "--broker", at.address, "--accept-loss", "10", "--by", "op")
 	if code != exitOK || errs != "" || len(at.proposed) != 1 ||
 		!strings.Contains(out, "orders/shardId-000000000000 continues with the copy of broker node-3, from offset 80") {
 		t.Errorf("status %d, %d commands:\n%s%s", code, len(at.proposed), out, errs)
@@ -198,7 +200,7 @@ func TestClusterRecover(t *testing.T) {
 	if err := json.Unmarshal([]byte(out), &report); err != nil || code != exitOK || report.AcceptLoss != 10 || len(at.proposed) != 1 {
 		t.Errorf("status %d, %v: %s", code, err, out)
 	}
-	expectError(t, "cluster recover --broker "+at.address+" --yes", exitUsage, "--accept-loss")
+	expectError(t, "cluster recover --broker "+at.address+" --yes", exitFailure, "--accept-loss 10")
 }
 
 func TestRecoverCountsAMissingShareOfARestore(t *testing.T) {

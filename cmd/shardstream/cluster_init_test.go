@@ -148,7 +148,7 @@ func TestInitReplacesNoSecret(t *testing.T) {
 	must(t, err)
 	must(t, ca.Issue(authority.Holder{Name: "broker-10.0.0.1", Role: mtls.Broker, Expiry: time.Now().Add(-time.Hour)}))
 	expectCLI(t, "cluster init", exitFailure, "certs renew.*--dir cluster/certs")
-	for _, step := range []string{"renew", "rotate add", "rotate use", "rotate retire"} {
+	for _, step := range []string{"renew", "rotate add", "rotate use", "rotate retire --yes"} {
 		expectCLI(t, "certs --dir cluster/certs "+step, exitOK, "shardstream cluster init --dir cluster")
 		expectCLI(t, "cluster init", exitOK)
 		expectInFile(t, bundledFiles(t, "10.0.0.1")["broker/tls.crt"], generatedFiles(t)["certs/broker-10.0.0.1/tls.crt"])

@@ -26,14 +26,8 @@ func init() {
 	}
 }
 
-// runOnTerminal runs a command line as an interactive shell does. The user types one line.
+// runOnTerminal runs a command line in a new session, whose stdin and stderr are a pseudo-terminal. The user types one line.
 func runOnTerminal(t *testing.T, line, typed string) (status int, stdout, stderr string) {
-	t.Helper()
-	return runInSession(t, `set -m; "$@"; exit`, line, typed) // the exit keeps sh from replacing itself
-}
-
-// runInSession runs a shell script in a new session, whose stdin and stderr are a pseudo-terminal. "$@" is the command line.
-func runInSession(t *testing.T, script, line, typed string) (status int, stdout, stderr string) {
 	t.Helper()
 	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	must(t, err)
@@ -49,7 +43,7 @@ func runInSession(t *testing.T, script, line, typed string) (status int, stdout,
 	program, err := os.Executable()
 	must(t, err)
 	var out output
-	cmd := exec.CommandContext(t.Context(), "sh", append([]string{"-c", script, "sh", program}, strings.Fields(line)...)...)
+	cmd := exec.CommandContext(t.Context(), program, strings.Fields(line)...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, &out, stdin
 	cmd.Env = append(os.Environ(), asProgram+"=1")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
@@ -60,15 +54,26 @@ func runInSession(t *testing.T, script, line, typed string) (status int, stdout,
 	return cmd.ProcessState.ExitCode(), out.String(), strings.ReplaceAll(string(screen), "\r", "")
 }
 
-// expectQuestion checks that a command describes a loss, fails after "no", and then succeeds after "yes".
+// expectQuestion is expectQuestionWith for the answer "yes".
 func expectQuestion(t *testing.T, line, loss string) {
 	t.Helper()
-	question := regexp.MustCompile("(?s)" + loss + ".*Type yes")
-	if status, out, errs := runOnTerminal(t, line, "no"); status != exitFailure || out != "" || !question.MatchString(errs) {
-		t.Errorf("%s, declined: status %d, want %q in:\n%s%s", line, status, loss, out, errs)
+	expectQuestionWith(t, line, loss, "yes", "--yes")
+}
+
+// expectQuestionWith checks that a command describes a loss. Without a terminal, the command must ignore the answer and advise the
+// flag. At a terminal, it must fail after "no", and then succeed after the answer.
+func expectQuestionWith(t *testing.T, line, loss, answer, flag string) {
+	t.Helper()
+	refusal := regexp.MustCompile("(?s)" + loss + ".*add " + flag)
+	if status, out, errs := runCLI(t, answer+"\n", strings.Fields(line)...); status != exitFailure || !refusal.MatchString(errs) {
+		t.Errorf("%s, without a terminal: status %d, want %q in:\n%s%s", line, status, refusal, out, errs)
 	}
-	if status, out, errs := runOnTerminal(t, line, "yes"); status != exitOK || !question.MatchString(errs) {
-		t.Errorf("%s, confirmed: status %d, want %q in:\n%s%s", line, status, loss, out, errs)
+	question := regexp.MustCompile("(?s)" + loss + ".*Type " + answer)
+	if status, out, errs := runOnTerminal(t, line, "no"); status != exitFailure || !question.MatchString(errs) {
+		t.Errorf("%s, declined: status %d, want %q in:\n%s%s", line, status, question, out, errs)
+	}
+	if status, out, errs := runOnTerminal(t, line, answer); status != exitOK || !question.MatchString(errs) {
+		t.Errorf("%s, confirmed: status %d, want %q in:\n%s%s", line, status, question, out, errs)
 	}
 }
 
@@ -86,7 +91,7 @@ func TestDeletionsAskOnATerminal(t *testing.T) {
 	cli("queue create q orders", exitOK)
 	expectNoQuestion(t, "queue delete q --yes"+gateway)
 	cli("queue create j orders", exitOK)
-	expectNoQuestion(t, "queue delete j --json"+gateway)
+	expectQuestion(t, "queue delete j --json"+gateway, "queue j")
 	cli("queue create r orders --from trim-horizon", exitOK)
 	cli("channel create c orders --bucket lake --from trim-horizon --freshness 24h", exitOK)
 	cli("mapping create charge orders --paused", exitOK)
@@ -95,25 +100,13 @@ func TestDeletionsAskOnATerminal(t *testing.T) {
 	expectQuestion(t, "queue delete r"+gateway, "queue r .* 1 unacknowledged record and 0 dead letters")
 	expectQuestion(t, "channel delete c"+gateway, "channel c .* 1 record will not reach s3://lake")
 	expectQuestion(t, "mapping delete charge"+gateway, "function charge .* checkpoints")
-	cli("stream delete orders --yes", exitOK)
+	cli("stream retention orders 48h", exitOK)
+	expectQuestion(t, "stream retention orders 24h"+gateway, "deletes those older than")
+	expectQuestion(t, "stream retention orders --max-size 1GiB"+gateway, "deletes its oldest records")
+	expectQuestionWith(t, "stream trim orders --before 1h"+gateway, "deletes the records of stream orders", "orders", "--yes")
+	expectQuestionWith(t, "stream delete orders"+gateway, "deletes stream orders", "orders", "--yes")
 	cli("stream delete other --yes", exitOK)
 	expectQuestion(t, "stream purge --all --broker "+n.broker, `2 deleted streams:\n  orders .*\n  other `)
-}
-
-func TestDoubtfulReplacementAsksOnlyAtAnInteractiveShell(t *testing.T) {
-	t.Parallel()
-	replace := func(relation string) string {
-		g := startScript(t, copyingMirror+`"relation":"`+relation+`"}`) // serves as the comparison and as the new mirror
-		return "mirror create orders --role other --replace --endpoint " + g.URL
-	}
-	expectNoQuestion(t, replace("sourcePromotedLast"))
-	expectQuestion(t, replace(""), "gateway is of an earlier release")
-	line := replace("localPromotedLast")
-	expectQuestion(t, line, "was promoted later")
-	expectNoQuestion(t, line+" --yes")
-	if status, _, errs := runInSession(t, `"$@"; exit`, line, "no"); status != exitOK || !strings.Contains(errs, "was promoted later") {
-		t.Errorf("in a script: status %d:\n%s", status, errs)
-	}
 }
 
 func TestClusterChangesAskOnATerminal(t *testing.T) {
@@ -131,33 +124,26 @@ func TestClusterChangesAskOnATerminal(t *testing.T) {
 	}
 }
 
+func TestRecoveryAsksForTheNumberOfRecords(t *testing.T) {
+	at := serveView(t, healthtest.LostShard())["node-1"]
+	line := "cluster recover --broker " + at.address
+	for _, flag := range []string{" --yes", " --accept-loss 9"} {
+		if status, _, errs := runOnTerminal(t, line+flag, "10"); status != exitFailure || !strings.Contains(errs, "add --accept-loss 10") {
+			t.Errorf("with%s: status %d:\n%s", flag, status, errs)
+		}
+	}
+	expectQuestionWith(t, line, "gives up 10 records", "10", "--accept-loss 10")
+	if len(at.proposed) != 1 {
+		t.Errorf("after 1 confirmation, the broker got %v", at.proposed)
+	}
+}
+
 func TestRetiringACAAsksOnATerminal(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, line := range []string{"certs init", "certs rotate add", "certs rotate use"} {
 		expectNoQuestion(t, line)
 	}
 	expectQuestion(t, "certs rotate retire", "deletes the previous CA")
-}
-
-func TestUnattendedCommandOnATerminalDoesNotAsk(t *testing.T) {
-	for name, script := range map[string]string{
-		"script":                          `"$@"; exit`,
-		"session leader, as under ssh -t": `exec "$@"`,
-		"redirected stderr":               `set -m; "$@" 2>log; exit`,
-		"background job":                  `set -m; "$@" & wait $!`,
-		"no controlling terminal":         `setsid -w "$@"; exit`,
-		"foreground child of a wrapper":   `cp /bin/sh sudo; ./sudo -c 'set -m; "$@"; exit' sudo "$@"`,
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Chdir(t.TempDir())
-			for _, line := range []string{"certs init", "certs rotate add", "certs rotate use"} {
-				expectCLI(t, line, exitOK)
-			}
-			if status, out, errs := runInSession(t, script, "certs rotate retire", "no"); status != exitOK {
-				t.Errorf("status %d:\n%s%s", status, out, errs)
-			}
-		})
-	}
 }
 
 func TestGivingUpAsksOnATerminalButPruningDoesNot(t *testing.T) {

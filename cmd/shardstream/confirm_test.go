@@ -1,6 +1,8 @@
 package main
 
 import (
+	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -10,38 +12,14 @@ import (
 	"shardstream/cmd/internal/cli"
 )
 
-// irreversibleCommands lists the commands that can destroy something permanently, each with the flag that replaces its confirmation.
-var irreversibleCommands = map[string]string{
-	"archive give-up":        "accept-loss",
-	"backup":                 "yes",
-	"bench ceiling":          "yes", // it stores nothing, but shares the flags of the other benchmarks
-	"bench e2e":              "yes",
-	"bench get":              "yes",
-	"bench put":              "yes",
-	"bench put-batch":        "yes",
-	"bench queue":            "yes",
-	"bench subscribe":        "yes",
-	"certs rotate":           "yes",
-	"channel delete":         "yes",
-	"cluster install":        "overwrite",
-	"cluster recover":        "accept-loss",
-	"cluster remove":         "yes",
-	"cluster salvage":        "yes",
-	"cluster upgrade finish": "yes",
-	"consumers rewind":       "yes",
-	"log give-up":            "yes",
-	"mapping delete":         "yes",
-	"mapping skip":           "yes",
-	"mirror create":          "discard",
-	"mirror promote":         "yes",
-	"mirror release":         "yes",
-	"mirror update":          "yes",
-	"queue delete":           "yes",
-	"stream delete":          "yes",
-	"stream purge":           "yes",
-	"stream retention":       "yes",
-	"stream trim":            "yes",
-	"stream undelete":        "yes", // the records that --undo-replace hides expire unread
+// irreversibleCommands lists the commands that can destroy something permanently.
+var irreversibleCommands = []string{
+	"archive give-up", "backup", "certs rotate", "channel delete", "cluster recover", "cluster remove", "cluster salvage",
+	"cluster upgrade finish", "consumers rewind", "log give-up", "mapping delete", "mapping skip", "mirror create", "mirror promote",
+	"mirror release", "mirror update", "queue delete", "stream delete", "stream purge", "stream retention", "stream trim",
+	"stream undelete", // the records that --undo-replace hides expire unread
+	"bench e2e", "bench get", "bench put", "bench put-batch", "bench queue", "bench subscribe",
+	"bench ceiling", // it stores nothing, but shares the flags of the other benchmarks
 }
 
 // unconfirmedCommands lists all other commands, by the reason why they need no confirmation.
@@ -63,10 +41,11 @@ var unconfirmedCommands = map[string][]string{
 		"stream compression", "stream encryption", "stream fence", "stream mode", "stream protect", "stream record-size",
 		"cluster init", "mapping update", "stream tags", "stream unfence", "stream unprotect",
 	},
-	"keeps all records":               {"cluster rebalance", "stream merge", "stream scale", "stream split"},
-	"consumes, as any worker does":    {"queue receive", "work", "work-guard"},
-	"is a server":                     {"broker", "dev", "function", "gateway", "playground"},
-	"runs as a job of the Helm chart": {"kubernetes scale-down", "kubernetes secrets"},
+	"keeps the files that it replaces": {"cluster install"},
+	"keeps all records":                {"cluster rebalance", "stream merge", "stream scale", "stream split"},
+	"consumes, as any worker does":     {"queue receive", "work", "work-guard"},
+	"is a server":                      {"broker", "dev", "function", "gateway", "playground"},
+	"runs as a job of the Helm chart":  {"kubernetes scale-down", "kubernetes secrets"},
 }
 
 func TestEachIrreversibleCommandHasAConfirmation(t *testing.T) {
@@ -74,23 +53,23 @@ func TestEachIrreversibleCommandHasAConfirmation(t *testing.T) {
 	for _, n := range kong.Must(new(commandLine)).Model.Leaves(false) {
 		unlisted[cli.CommandPath(n)] = n
 	}
-	takeFlags := func(path string) []*kong.Flag {
+	take := func(path string) *kong.Node {
 		n := unlisted[path]
 		if n == nil {
 			t.Fatalf("%s is not a command, or is listed twice", path)
 		}
 		delete(unlisted, path)
-		return n.Flags
+		return n
 	}
-	for path, name := range irreversibleCommands {
-		if !slices.ContainsFunc(takeFlags(path), func(f *kong.Flag) bool { return f.Name == name && f.Tag.Get("env") == "-" }) {
-			t.Errorf("%s must ask for confirmation, unless --%s is on the command line", path, name)
+	for _, path := range irreversibleCommands {
+		if !embeds[cli.ConfirmFlag](take(path)) {
+			t.Errorf("%s must ask for confirmation with cli.ConfirmFlag", path)
 		}
 	}
 	destructive := strings.Fields("delete discard drop give-up purge remove reset rewind skip trim")
 	for reason, paths := range unconfirmedCommands {
 		for _, path := range paths {
-			hasYes := slices.ContainsFunc(takeFlags(path), func(f *kong.Flag) bool { return f.Name == "yes" })
+			hasYes := hasFlag(take(path), "yes")
 			if verb := path[strings.LastIndex(path, " ")+1:]; hasYes || slices.Contains(destructive, verb) {
 				t.Errorf("%s looks irreversible, but the list says that it %s", path, reason)
 			}
@@ -99,4 +78,29 @@ func TestEachIrreversibleCommandHasAConfirmation(t *testing.T) {
 	for path := range unlisted {
 		t.Errorf("add %q to irreversibleCommands or unconfirmedCommands", path)
 	}
+}
+
+func TestEachLossIsAcceptedInOneWay(t *testing.T) {
+	override := regexp.MustCompile(`^(strict|discard|allow-.*loss|.*-anyway)$`)
+	for _, n := range kong.Must(new(commandLine)).Model.Leaves(false) {
+		if hasFlag(n, "accept-loss") && !embeds[cli.LossFlag](n) {
+			t.Errorf("%s must take --accept-loss from cli.LossFlag", cli.CommandPath(n))
+		}
+		for _, f := range n.Flags {
+			if override.MatchString(f.Name) {
+				t.Errorf("%s has --%s: use cli.LossFlag instead", cli.CommandPath(n), f.Name)
+			}
+		}
+	}
+}
+
+func hasFlag(command *kong.Node, name string) bool {
+	return slices.ContainsFunc(command.Flags, func(f *kong.Flag) bool { return f.Name == name })
+}
+
+// embeds reports whether a command's struct embeds Flags, at any depth.
+func embeds[Flags any](command *kong.Node) bool {
+	return slices.ContainsFunc(reflect.VisibleFields(command.Target.Type()), func(f reflect.StructField) bool {
+		return f.Type == reflect.TypeFor[Flags]()
+	})
 }

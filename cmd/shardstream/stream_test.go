@@ -105,7 +105,7 @@ func TestStreamDeleteNamesAllObstacles(t *testing.T) {
 	cli("stream describe orders", exitOK, "records: 3", `jobs +ACTIVE`, "protected: ")
 	cli("stream delete orders --yes", exitFailure, "is protected", "1 queue: jobs", `1 fan-out consumer: audit \(add --with-consumers`)
 	cli("stream unprotect "+ordersARN+" --json", exitOK, `"done":true`)
-	cli("queue delete jobs", exitOK)
+	cli("queue delete jobs --yes", exitOK)
 	cli("stream delete orders --with-consumers", exitFailure, `with 3 records \(\d.*add --yes`)
 	cli("stream delete orders --with-consumers --yes", exitOK, "deleted stream orders", "stream undelete orders")
 	cli("stream delete orders --yes", exitFailure, "there is no stream orders at "+n.endpoint)

@@ -44,17 +44,18 @@ func (c *cluster) awaitNoFinding(t *testing.T, what string) {
 	})
 }
 
-// obey runs an advised command until it succeeds. If the command asks for a confirmation, obey types it.
+// obey runs an advised command until it succeeds. If the command names a flag for its confirmation, obey adds it.
 func (c *cluster) obey(t *testing.T, args []string) {
 	t.Helper()
-	question, answer := regexp.MustCompile(`Type (\S+) to confirm: $`), ""
+	hint := regexp.MustCompile(`add (--yes|--accept-loss \S+)\n`)
+	var consent []string
 	proctest.Eventually(t, func() error {
-		out, errs, code := proctest.Command(program, strings.NewReader(answer), slices.Concat(args, []string{"--broker", c.Addresses()})...)
+		out, errs, code := proctest.Command(program, nil, slices.Concat(args, consent, []string{"--broker", c.Addresses()})...)
 		if code == 0 {
 			return nil
 		}
-		if m := question.FindStringSubmatch(strings.TrimRight(out, "\n")); m != nil {
-			answer = m[1] + "\n"
+		if m := hint.FindStringSubmatch(errs); m != nil {
+			consent = append(consent, strings.Fields(m[1])...)
 		}
 		return fmt.Errorf("%v: status %d: %s%s", args, code, out, errs)
 	})

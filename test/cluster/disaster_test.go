@@ -193,7 +193,7 @@ func (d *disaster) awaitDiagnosis(want string) {
 	})
 }
 
-// recover runs `cluster recover` and types its answers. If founder is empty, it first looks it up.
+// recover runs `cluster recover` and accepts its losses. If founder is empty, it first looks it up.
 func (d *disaster) recover(founder string, args ...string) {
 	d.t.Helper()
 	args = append([]string{"cluster", "recover", "--broker", d.Addresses()}, args...)
@@ -206,16 +206,14 @@ func (d *disaster) recover(founder string, args ...string) {
 		return nil
 	})
 	d.load.Stop()
-	typing := func(answers string) (string, error) {
-		cmd := exec.CommandContext(d.t.Context(), program, args...)
-		cmd.Stdin = strings.NewReader(answers)
-		out, err := cmd.CombinedOutput()
+	runWith := func(flag string) (string, error) {
+		out, err := exec.CommandContext(d.t.Context(), program, append(args, flag)...).CombinedOutput()
 		return string(out), err
 	}
-	if out, err := typing("yes\n"); err == nil || !strings.Contains(out, "nothing was changed") {
-		d.t.Fatalf("a wrong answer: %v\n%s", err, out)
+	if out, err := runWith("--yes"); err == nil || !strings.Contains(out, "add --accept-loss quorum") {
+		d.t.Fatalf("with only --yes: %v\n%s", err, out)
 	}
-	out, err := typing(plan.Founder + "\n0\n")
+	out, err := runWith("--accept-loss=quorum,0")
 	if d.t.Log(out); err != nil {
 		d.t.Fatal(err)
 	}

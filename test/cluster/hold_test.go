@@ -98,7 +98,7 @@ func holdRollBackAndFinish(t *testing.T, rollbacks, before string, between ...st
 	if level < firstCompressingLevel && datadir.HasCompressed(c.Brokers[0].Dir) {
 		t.Error("a batch was compressed during the hold")
 	}
-	c.repeat(t, "upgrade", "finish")
+	c.repeat(t, "upgrade", "finish", "--yes")
 	c.awaitUpgrade(t, "update: none")
 	c.awaitCompressed(t)
 
@@ -123,7 +123,7 @@ func TestPreviousReleaseKeepsItsLastHolder(t *testing.T) {
 		awaitHealthyCluster(t, n)
 	}
 	c.awaitUpgrade(t, fmt.Sprint("update: held at metadata level ", levelOf(t, before)))
-	c.refused(t, "only broker node-1 holds", "remove", "node-1")
+	c.refused(t, "only broker node-1 holds", "remove", "node-1", "--yes")
 	if _, errs, code := proctest.Command(before, nil, "cluster", "remove", "node-1", "--broker", c.Addresses()); code != 1 || !strings.Contains(errs, "only broker node-1 holds") {
 		t.Errorf("the previous release's command has status %d: %s", code, errs)
 	}
@@ -154,7 +154,7 @@ func TestAdviceFinishesAnOldHold(t *testing.T) {
 	l := startLoad(t, c.client(), stream, history.New(), writers)
 	c.follow(t, "the upgrade has been held for 8 days", "cluster upgrade finish")
 	c.awaitCompressed(t)
-	c.repeat(t, "upgrade", "finish")
+	c.repeat(t, "upgrade", "finish", "--yes")
 	restart(t, n, program) // with the flag
 	awaitHealthyCluster(t, n)
 	c.awaitUpgrade(t, "update: none")

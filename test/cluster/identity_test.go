@@ -101,7 +101,7 @@ func TestTemporaryCredentials(t *testing.T) {
 	expect("after a restore", first, "<nil>")
 
 	rotate := func(step string) {
-		a.run(t, "rotate", step)
+		a.run(t, "rotate", step, "--yes")
 		for _, p := range []*process{node, c.gateway, second} {
 			a.install(t, p)
 		}

@@ -69,7 +69,7 @@ func TestScaleLoop(t *testing.T) {
 		for _, n := range all[3:] {
 			operator.Go(func() {
 				c.repeat(t, "drain", n.Name, "--wait")
-				c.repeat(t, "remove", n.Name)
+				c.repeat(t, "remove", n.Name, "--yes")
 			})
 		}
 		kill(2)

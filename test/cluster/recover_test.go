@@ -104,7 +104,7 @@ func TestBothInSyncDisksLost(t *testing.T) {
 	accept := func(n uint64) []string {
 		return []string{"recover", "--gone", away.Name, "--accept-loss", fmt.Sprint(n), "--json"}
 	}
-	c.refused(t, "nothing was changed", accept(plan.AcceptLoss+1)...)
+	c.refused(t, "Nothing was changed", accept(plan.AcceptLoss+1)...)
 	look(append(accept(plan.AcceptLoss), "--reason", "a test")[1:]...)
 	if len(plan.Recovered) != 1 {
 		t.Errorf("recovered is %v", plan.Recovered)

@@ -32,7 +32,7 @@ func TestReplaceDisksAndBrokers(t *testing.T) {
 		by.Join(c.Brokers, 0)
 		by.Start(t)
 		c.repeat(t, "drain", old.Name, "--wait")
-		c.repeat(t, "remove", old.Name)
+		c.repeat(t, "remove", old.Name, "--yes")
 		done(by.Name + " replaces " + old.Name)
 	}
 	lost, running := c.Brokers[0], c.Brokers[1]

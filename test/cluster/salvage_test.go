@@ -87,7 +87,7 @@ func salvage(t *testing.T, corrupt bool, hold ...string) {
 		finish := c.advised(t, "broker node-2 has 3 records that the leader lacks", "cluster upgrade finish")
 		c.refused(t, "cluster upgrade status", "salvage")
 		proctest.Eventually(t, func() error { // a new leader needs a moment to find the records again
-			_, errs, _ := proctest.Command(program, nil, "cluster", "remove", intact.Name, "--broker", c.Addresses())
+			_, errs, _ := proctest.Command(program, nil, "cluster", "remove", intact.Name, "--yes", "--broker", c.Addresses())
 			return oneLine(errs, "records that a leader lacks")
 		})
 		c.obey(t, finish)
@@ -101,7 +101,7 @@ func salvage(t *testing.T, corrupt bool, hold ...string) {
 	if corrupt {
 		obstacle, cure = "saved 2 of 3", []string{"cluster", "salvage", "--release", "--yes"}
 	}
-	for why, args := range map[string][]string{obstacle: args, "not confirmed": {"cluster", "salvage", "--release"}} {
+	for why, args := range map[string][]string{obstacle: args, "add --yes": {"cluster", "salvage", "--release"}} {
 		if _, errs, code := proctest.Command(program, nil, append(args, "--broker", c.Addresses())...); code != 1 || !strings.Contains(errs, why) {
 			t.Errorf("%v: status %d: %s", args, code, errs)
 		}

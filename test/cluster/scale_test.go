@@ -79,7 +79,7 @@ func TestScaleOutAndIn(t *testing.T) {
 	t.Logf("rebalanced after %s", time.Since(began).Round(time.Millisecond))
 	c.awaitEven(t, "node-1", "node-2", "node-3", "node-4", "node-5")
 
-	c.refused(t, `broker "node-1" is in use: drain it first`, "remove", "node-1")
+	c.refused(t, `broker "node-1" is in use: drain it first`, "remove", "--yes", "node-1")
 	c.Brokers[3].Kill(t)
 	for _, node := range []string{"node-1", "node-4"} {
 		out := c.operate(t, "drain", node, "--wait", "--interval", "200ms")
@@ -87,7 +87,7 @@ func TestScaleOutAndIn(t *testing.T) {
 			t.Errorf("drain --wait says:\n%s", out)
 		}
 		t.Logf("%s is drained after %s:\n%s", node, time.Since(began).Round(time.Millisecond), out)
-		c.operate(t, "remove", node)
+		c.operate(t, "remove", "--yes", node)
 	}
 	// The removed broker must exit by itself and print the reason.
 	c.Brokers[0].Wait(t)
@@ -126,13 +126,13 @@ func TestOperatorMistakes(t *testing.T) {
 	c.createStream(t, stream, shards)
 	before := c.streamText(t)
 	c.refused(t, `draining "node-2" would leave 2 brokers that are up, and there are shards that need 3: start or add a broker first`, "drain", "node-2")
-	c.refused(t, `broker "node-2" is in use: drain it first`, "remove", "node-2")
+	c.refused(t, `broker "node-2" is in use: drain it first`, "remove", "--yes", "node-2")
 	c.refused(t, `there is no broker "node-9"`, "drain", "node-9")
-	c.refused(t, `there is no broker "node-9"`, "remove", "node-9")
+	c.refused(t, `there is no broker "node-9"`, "remove", "--yes", "node-9")
 	c.Brokers[1].Kill(t)
 	c.awaitFinding(t, "broker node-2", "start it")
 	proctest.Eventually(t, func() error {
-		_, errs, _ := proctest.Command(program, nil, "cluster", "remove", "node-2", "--broker", c.Addresses())
+		_, errs, _ := proctest.Command(program, nil, "cluster", "remove", "--yes", "node-2", "--broker", c.Addresses())
 		return oneLine(errs, `broker "node-2" still holds replicas of 6 shards: wait until it is drained`)
 	})
 	c.Brokers[1].Start(t)

@@ -92,7 +92,7 @@ func TestMoveToTLSAndRotate(t *testing.T) {
 	}
 
 	rotate := func(step string) {
-		a.run(t, "rotate", step)
+		a.run(t, "rotate", step, "--yes")
 		a.copy(t, "alice")
 		for _, p := range machines {
 			a.install(t, p)

@@ -117,7 +117,7 @@ func (c *cluster) finishBesideOlderGateway(t *testing.T) {
 	if metadata.FeatureLevel > levelOf(t, c.gateway.Program) {
 		c.awaitUpgrade(t, "it finishes when the older gateways are upgraded")
 	}
-	c.repeat(t, "upgrade", "finish")
+	c.repeat(t, "upgrade", "finish", "--yes")
 	c.awaitUpgrade(t, "update: none")
 }
 

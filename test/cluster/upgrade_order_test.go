@@ -205,7 +205,7 @@ func TestPreviousReleaseIsNamedInGatewaysAndBackups(t *testing.T) {
 	c.awaitFinding(t, "the upgrade waits for these gateways", "cluster upgrade status")
 	awaitHealthyCluster(t, c.Brokers[0])
 
-	_, stderr, status := proctest.Command(program, nil, "cluster", "upgrade", "finish", "--broker", c.Addresses())
+	_, stderr, status := proctest.Command(program, nil, "cluster", "upgrade", "finish", "--yes", "--broker", c.Addresses())
 	if status != 0 || !strings.Contains(stderr, gateway) || !strings.Contains(stderr, backup) {
 		t.Errorf("finish has status %d: %s", status, stderr)
 	}

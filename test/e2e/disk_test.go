@@ -240,11 +240,11 @@ func TestFlippedBitInSegment(t *testing.T) {
 		t.Errorf("the damage is reported as %+v", d)
 	}
 	if _, again := recoverJSON(t, n); len(again) != 0 {
-		t.Errorf("cluster recover --json without --yes gave up %v", again)
+		t.Errorf("cluster recover --json without --accept-loss gave up %v", again)
 	}
-	_, stderr, status = proctest.Command(program, strings.NewReader("yes\n"), "cluster", "recover", "--broker", n.operator)
-	if status != 1 || !strings.Contains(stderr, "nothing was changed") {
-		t.Errorf("a wrong confirmation: status %d: %s", status, stderr)
+	_, stderr, status = proctest.Command(program, nil, "cluster", "recover", "--yes", "--broker", n.operator)
+	if status != 1 || !strings.Contains(stderr, "Nothing was changed") {
+		t.Errorf("with only --yes: status %d: %s", status, stderr)
 	}
 
 	awaitAdvice := func(want int) { // of the findings about the offline shard and about the damage
@@ -261,7 +261,7 @@ func TestFlippedBitInSegment(t *testing.T) {
 	for _, d := range found {
 		lost += d.Records
 	}
-	out, stderr, status = proctest.Command(program, strings.NewReader(fmt.Sprintf("%d\n", lost)), "cluster", "recover", "--broker", n.operator)
+	out, stderr, status = proctest.Command(program, nil, "cluster", "recover", "--accept-loss", fmt.Sprint(lost), "--broker", n.operator)
 	if status != 0 || !strings.Contains(out, "Given up") {
 		t.Fatalf("cluster recover: status %d: %s%s", status, out, stderr)
 	}

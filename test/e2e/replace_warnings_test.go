@@ -94,8 +94,8 @@ func TestStrictReplacementRefusesAnUnrelatedSource(t *testing.T) {
 	b.fails(replaceOrders+" --strict", "removes 10 records")
 }
 
-// TestUndoWarnsAndKeepsWhatItHides_M10 uses an encrypted stream with a policy. The sites run with --keep-deleted 0.
-func TestUndoWarnsAndKeepsWhatItHides_M10(t *testing.T) {
+// TestUndoStopsAndKeepsWhatItHides_M10 uses an encrypted stream with a policy. The sites run with --keep-deleted 0.
+func TestUndoStopsAndKeepsWhatItHides_M10(t *testing.T) {
 	t.Parallel()
 	keyring := filepath.Join(t.TempDir(), "keyring.yaml")
 	succeeds(t, "keyring", "init", keyring)
@@ -118,8 +118,8 @@ func TestUndoWarnsAndKeepsWhatItHides_M10(t *testing.T) {
 	broker := " --broker " + a.GRPC
 	a.run(replaceAndSave + t.TempDir())
 	a.awaitRecords("orders", 10)
-	must(t, lacks(a.stderrOf(undo+" --strict"+broker), "!warning"))
-	a.operate("stream purge orders")
+	must(t, lacks(a.stderrOf(undo+broker), "!warning"))
+	must(t, lacks(a.operate("stream purge orders --yes"), "is purged"))
 
 	b.put("orders", "outage", 12)
 	b.run("stream scale orders 1")
@@ -127,11 +127,11 @@ func TestUndoWarnsAndKeepsWhatItHides_M10(t *testing.T) {
 	a.run(replaceAndSave + t.TempDir())
 	a.catchUp("orders")
 	b.Kill(t)
-	warning := []string{"hides 20 records", "brings back 3 records", "mirror promote orders --force"}
-	must(t, lacks(a.operate(undo+" --strict"), append(warning, "exit status 1")...))
+	must(t, lacks(a.operate(undo+" --yes"), "hides 20 records", "brings back 3 records", "mirror promote orders --force", "exit status 1"))
+	must(t, lacks(a.operate(undo+" --accept-loss hidden"), "add --yes", "exit status 1"))
 	a.awaitRecords("orders", 30)
-	stderr := a.stderrOf(undo + broker)
-	must(t, lacks(stderr, warning...))
+	stderr := a.stderrOf(undo + " --yes --accept-loss hidden" + broker)
+	must(t, lacks(a.operate("stream purge --all --yes"), "20 records that the current stream lacks", "--accept-loss uncopied", "exit status 1"))
 	a.awaitRecords("orders", 13)
 	must(t, lacks(a.operate(undo), "already undone", "!delete that stream"))
 
@@ -198,7 +198,8 @@ func TestUndoAtTheSourceBreaksItsMirror_M7(t *testing.T) {
 	b.warnsOf(protect, "!broken")
 
 	a.run("stream fence orders")
-	a.stderrOf("stream undelete orders --undo-replace --broker " + a.GRPC)
+	must(t, lacks(a.operate("stream undelete orders --undo-replace --yes --accept-loss 4"), "add --accept-loss 5", "exit status 1"))
+	a.stderrOf("stream undelete orders --undo-replace --yes --accept-loss 5 --broker " + a.GRPC)
 	proctest.Eventually(t, func() error { return lacks(b.run("mirror list --json"), "BROKEN", "rejects the last copied") })
 	warning := []string{"warning: mirror orders is broken", "only copy", "mirror promote orders --force"}
 	for _, line := range []string{protect, protect + " --replace", protect + " --dry-run", strings.Replace(protect, "--all", "orders", 1)} {

@@ -329,7 +329,7 @@ func TestPreviousReleaseAndItsTrims(t *testing.T) {
 	s.fails(fmt.Sprint("stream trim promoted --yes --before ", cutoff.UnixMilli()), "cluster upgrade status")
 	s.fails("stream trim replaced --yes --before now", "cluster upgrade status")
 
-	succeeds(t, "cluster", "upgrade", "finish", "--broker", s.GRPC)
+	succeeds(t, "cluster", "upgrade", "finish", "--yes", "--broker", s.GRPC)
 	s.awaitLimitCheck()
 	s.expectTags("promoted", "old:7")
 	s.expectTags("replaced", "old:64")

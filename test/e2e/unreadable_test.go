@@ -22,7 +22,7 @@ func TestMissingShardsFolder_I27(t *testing.T) {
 	segment, away := largest(t, n, "shards", ""), filepath.Join(t.TempDir(), "away")
 	folder := filepath.Dir(filepath.Dir(segment))
 	must(t, os.Rename(folder, away))
-	if out := succeeds(t, "log", "give-up", n.dir); !strings.Contains(out, "1 damaged range") {
+	if out := succeeds(t, "log", "give-up", n.dir, "--yes"); !strings.Contains(out, "1 damaged range") {
 		t.Errorf("log give-up: %s", out)
 	}
 	n.restart(t)

@@ -69,7 +69,7 @@ func TestProduction(t *testing.T) {
 	s.step(t, "CA rotation", func(t *testing.T) {
 		s.applyChange(t, 0)
 		for _, step := range []string{"use", "retire"} {
-			s.operator.run(t, "shardstream certs rotate $1", step)
+			s.operator.run(t, "shardstream certs rotate $1 --yes", step)
 			s.applyChange(t, 0)
 		}
 		awaitBackup(t, workstation)
@@ -233,7 +233,7 @@ func (s *site) tryLosingKeys(t *testing.T) {
 	if err == nil || strings.Count(out, "Nothing has changed") != 1 || !strings.Contains(out, "lacks encryption keys of "+keyring) {
 		t.Fatalf("want exactly one installation that refuses to lose keys, got %v:\n%s", err, out)
 	}
-	s.follow(t, clusterPage, "for host in", "--restart", "--restart --allow-key-loss")
+	s.follow(t, clusterPage, "for host in", "--restart", "--restart --accept-loss keys")
 	s.applyChange(t, 0)
 }
 

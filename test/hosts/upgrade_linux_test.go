@@ -38,7 +38,7 @@ func TestBundlesOfThePreviousRelease(t *testing.T) {
 		s.operator.run(t, `dpkg-deb --extract "$1" .`, currentDeb)
 		s.follow(t, tlsPage, "certs renew")
 		s.applyChange(t, 0)
-		t.Log(s.operator.run(t, "shardstream cluster upgrade status; shardstream cluster upgrade finish"))
+		t.Log(s.operator.run(t, "shardstream cluster upgrade status; shardstream cluster upgrade finish --yes"))
 		s.encrypt(t)
 	})
 	// The previous release's bundles had no extra files, so its scripts put those on the machines themselves.

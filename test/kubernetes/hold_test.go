@@ -45,7 +45,7 @@ func (in *installation) holdUpdate(t *testing.T) {
 	shows("cluster upgrade status", "update: held", 1)
 	roll("helm rollback shardstream", previousTree)
 	roll(update, "../..")
-	shows("cluster upgrade finish", "the update is finished", 1)
+	shows("cluster upgrade finish --yes", "the update is finished", 1)
 	in.awaitHealthy(t, 3)
 	shows("cluster upgrade status", "update: none", 1)
 }

@@ -4,9 +4,7 @@ package kubernetes
 
 import (
 	"fmt"
-	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -27,35 +25,8 @@ func (in *installation) loseTwoVolumes(t *testing.T) {
 		t.Log(status)
 		return nil
 	})
-	cmd := exec.CommandContext(t.Context(), "kubectl", strings.Fields("exec -i deploy/shardstream-operator -- /shardstream cluster recover")...)
-	stdin, err := cmd.StdinPipe()
-	must(t, err)
-	p := &person{keyboard: stdin, answers: []string{"shardstream-broker-2", "0"}}
-	cmd.Stdout, cmd.Stderr = p, p
-	err = cmd.Run()
-	t.Log(p.screen)
-	must(t, err)
+	t.Log(run(t, "kubectl exec deploy/shardstream-operator -- /shardstream cluster recover --accept-loss quorum,0"))
 	in.awaitHealthy(t, 3)
-}
-
-// person reads a command's output, and types the next answer after each question.
-type person struct {
-	keyboard io.Writer
-	answers  []string
-	screen   string
-}
-
-func (p *person) Write(output []byte) (n int, err error) {
-	p.screen += string(output)
-	if strings.HasSuffix(p.screen, "to confirm: ") {
-		answer := "no\n"
-		if len(p.answers) > 0 {
-			answer, p.answers = p.answers[0]+"\n", p.answers[1:]
-		}
-		p.screen += answer
-		_, err = io.WriteString(p.keyboard, answer)
-	}
-	return len(output), err
 }
 
 // restore follows "Back up and restore on Kubernetes" in docs/operate/backup.md. The first backup runs under load. The writers

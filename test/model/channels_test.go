@@ -63,7 +63,7 @@ func channels(w *world) {
 	})
 	w.offerOn("await a channel's delivery", 4, has, deliver)
 	w.offerDetach("delete a channel", has, func(s *stream) {
-		w.use("channel", "delete", all[s.name].name)
+		w.use("channel", "delete", all[s.name].name, "--yes")
 		delete(all, s.name)
 		s.attached--
 	})

@@ -134,7 +134,7 @@ func (w *world) forceMajority() {
 			return nil
 		})
 		w.await(func() error {
-			_, err := w.operate(append(recovery, "--force-majority", "--accept-loss", "0")...)
+			_, err := w.operate(append(recovery, "--accept-loss", "quorum,0")...)
 			return err
 		})
 		w.start()

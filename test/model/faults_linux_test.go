@@ -101,7 +101,7 @@ func (w *world) fillDisks(s *stream) {
 		w.follow("stream purge", func(args []string) error {
 			_, err := w.api.DeleteStream(w.t.Context(), &kinesis.DeleteStreamInput{StreamName: &ballast})
 			w.must(err)
-			_, err = w.operate(append(args, ballast)...)
+			_, err = w.operate(append(args, ballast, "--yes")...)
 			return err
 		})
 		w.put(s, 4)

@@ -110,7 +110,7 @@ func mappings(w *world) {
 		m.done, m.since = set{}.with(values(s.filter(func(r record) bool { return r.step < step }))...), len(h.deliveries(m))
 	})
 	w.offerDetach("delete a mapping", has, func(s *stream) {
-		w.use("mapping", "delete", all[s.name].uuid)
+		w.use("mapping", "delete", all[s.name].uuid, "--yes")
 		delete(all, s.name)
 	})
 	w.atEnd(func() {

@@ -32,7 +32,7 @@ func queues(w *world) {
 	})
 	w.offerOn("work on a queue", 4, has, func(s *stream) { w.work(s, w.rand.IntN(10)) })
 	w.offerDetach("delete a queue", has, func(s *stream) {
-		w.use("queue", "delete", w.queues[s.name].arn)
+		w.use("queue", "delete", w.queues[s.name].arn, "--yes")
 		delete(w.queues, s.name)
 		s.attached--
 	})

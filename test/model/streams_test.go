@@ -130,7 +130,7 @@ func (w *world) undelete(s *stream) {
 }
 
 func (w *world) purge(s *stream) {
-	_, err := w.operate("stream", "purge", "--id", fmt.Sprint(s.id))
+	_, err := w.operate("stream", "purge", "--yes", "--accept-loss", "uncopied", "--id", fmt.Sprint(s.id))
 	w.must(err)
 }
 

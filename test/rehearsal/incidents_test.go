@@ -126,7 +126,7 @@ func (w week) rotateKeys(ctx context.Context) error {
 		return func() error { return w.distribute(patient, file, change) }
 	}
 	rotateCA := func(step string) func() error {
-		return edit("certs", command("certs", "rotate", step, "--dir", w.path("certs")))
+		return edit("certs", command("certs", "rotate", step, "--yes", "--dir", w.path("certs")))
 	}
 	for _, step := range []func() error{
 		edit("keys.yaml", func() error { return w.writeKeys("SHOP1", "SHOP2") }),

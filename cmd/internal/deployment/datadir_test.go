@@ -91,6 +91,7 @@ func TestDataDirStaysWritableAfterARevert(t *testing.T) {
 	if got := m.files()[dropIn]; got != want {
 		t.Errorf("the drop-in file has %q, want %q", got, want)
 	}
+	m.editUnit = func(u *Unit) { u.Writable = append(u.Writable, "/mnt/data/broker") } // systemd has read the drop-in file
 	expect(t, m.accept(b).Written)
 }
 

@@ -29,13 +29,14 @@ var indirectAdvice = map[string]string{
 	"printReadiness":             "stderr",
 	"printUndelete":              "Advice, or stderr",
 	"putPreview.add":             "stderr",
+	"purgeLosses":                "an error",
 	"queueRow.setBacklog":        "stderr, or queueDetails.print",
+	"recoveryAdvice":             "stderr, or an error",
+	"undoLosses":                 "an error",
 	"streamDeleteCmd.obstacles":  "an error",
 
 	"brokenMirrorWarnings":              "lossFlags.warn",
 	"plannedMirror.replacementWarnings": "lossFlags.warn",
-	"recoveryAdvice":                    "lossFlags.warn",
-	"undoWarnings":                      "lossFlags.warn",
 }
 
 // TestAllAdviceNamesItsCluster fails if a command can print a suggested command without the flags of its cluster.

@@ -211,7 +211,7 @@ func (d *degraded) decommission(ctx context.Context, b *lab.Broker) error {
 			return err
 		}
 	}
-	if err := d.operate(ctx, "remove", b.Name); err != nil {
+	if err := d.operate(ctx, "remove", b.Name, "--yes"); err != nil {
 		return err
 	}
 	d.Forget(b)

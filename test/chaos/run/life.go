@@ -297,7 +297,7 @@ func rotateCertificates(ctx context.Context, w *World) error {
 	absent := w.some(1)
 	w.kill(absent, w.led(ctx))
 	w.Events.Add("rotate "+step+" and renew", "all certificates")
-	if err := errors.Join(w.Certs(ctx, "rotate", step), w.Certs(ctx, "renew", "--days", fmt.Sprint(days)), w.up(ctx, absent)); err != nil {
+	if err := errors.Join(w.Certs(ctx, "rotate", step, "--yes"), w.Certs(ctx, "renew", "--days", fmt.Sprint(days)), w.up(ctx, absent)); err != nil {
 		return err
 	}
 	if err := w.down(ctx, w.some(1), w.span(0, time.Second)); err != nil {
@@ -406,7 +406,7 @@ func (w *World) replaceBroker(ctx context.Context, meanwhile func(old *lab.Broke
 		if err := old.Stop(ctx); err != nil {
 			return err
 		}
-		_, err := w.Cluster(ctx, args[1], args[2:]...)
+		_, err := w.Cluster(ctx, args[1], append(args[2:], "--yes")...)
 		return err
 	}); err != nil {
 		return err

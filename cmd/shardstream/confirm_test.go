@@ -69,7 +69,7 @@ func TestEachIrreversibleCommandHasAConfirmation(t *testing.T) {
 	destructive := strings.Fields("delete discard drop give-up purge remove reset rewind skip trim")
 	for reason, paths := range unconfirmedCommands {
 		for _, path := range paths {
-			hasYes := hasFlag(take(path), "yes")
+			hasYes := takesFlag(take(path), "yes")
 			if verb := path[strings.LastIndex(path, " ")+1:]; hasYes || slices.Contains(destructive, verb) {
 				t.Errorf("%s looks irreversible, but the list says that it %s", path, reason)
 			}
@@ -83,7 +83,7 @@ func TestEachIrreversibleCommandHasAConfirmation(t *testing.T) {
 func TestEachLossIsAcceptedInOneWay(t *testing.T) {
 	override := regexp.MustCompile(`^(strict|discard|allow-.*loss|.*-anyway)$`)
 	for _, n := range kong.Must(new(commandLine)).Model.Leaves(false) {
-		if hasFlag(n, "accept-loss") && !embeds[cli.LossFlag](n) {
+		if takesFlag(n, "accept-loss") && !embeds[cli.LossFlag](n) {
 			t.Errorf("%s must take --accept-loss from cli.LossFlag", cli.CommandPath(n))
 		}
 		for _, f := range n.Flags {
@@ -94,7 +94,7 @@ func TestEachLossIsAcceptedInOneWay(t *testing.T) {
 	}
 }
 
-func hasFlag(command *kong.Node, name string) bool {
+func takesFlag(command *kong.Node, name string) bool {
 	return slices.ContainsFunc(command.Flags, func(f *kong.Flag) bool { return f.Name == name })
 }
 

@@ -55,7 +55,7 @@ func (s MirrorStandby) carriedRisk() Risk {
 	default:
 		r.Effect, r.Routine, r.Unverified = RiskUnknown, true, true
 		r.What = "whether " + s.Title() + " should resume, because the source does not have it. If you deleted it there, delete it here too. " +
-			"Otherwise omit --strict: it " + s.Carried.Text()
+			"Otherwise accept this: it " + s.Carried.Text()
 	}
 	return r
 }

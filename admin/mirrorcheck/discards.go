@@ -1,9 +1,11 @@
 package mirrorcheck
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
+	"shardstream/internal/loss"
 	words "shardstream/internal/text"
 )
 
@@ -53,6 +55,33 @@ type RecordRange struct {
 	Last    string `json:"last,omitempty"` // empty if an operator has given up the last record
 	Records uint64 `json:"records"`
 	Older   bool   `json:"older,omitempty"` // see ShardDiscards
+}
+
+// Losses returns how the replacement of a stream differs from that of an ordinary failback. It omits the counted records.
+func (d *Discards) Losses(stream string) (losses []loss.Loss) {
+	doubt := func(name, why string) {
+		losses = append(losses, loss.Named(name, "%s. The replacement removes %s. "+
+			"If your clients use this site, run 'shardstream stream unfence %s' instead, and replace the stream at the other site",
+			why, cmp.Or(d.String(), "no record that the source lacks"), stream))
+	}
+	switch d.Relation {
+	case SourcePromotedLast:
+	case LocalPromotedLast:
+		doubt(LossFailover, "this site was promoted later than the source, so replace it only to abandon that failover")
+	case Unrelated:
+		doubt(LossUnrelated, "the source was not promoted from a mirror of this stream, and only has the same name")
+	default:
+		doubt(loss.Unchecked, "the gateway is of an earlier release, and can't tell whether this site was promoted later than the source")
+	}
+	if d.LowerLimit {
+		losses = append(losses, loss.Named(LossLimit, "the mirror inherits a size limit below that of the source, which can delete "+
+			"copied records. Raise the limit first, or add --with-settings"))
+	}
+	if d.GapsUnknown {
+		losses = append(losses, loss.Named(loss.Unchecked, "the source does not report whether its copy has gaps, so the records in gaps "+
+			"are neither counted nor saved. Upgrade its gateways to count them"))
+	}
+	return OfStream(stream, losses)
 }
 
 // MaybeCopied reports whether the source may once have had some of the diverged records.

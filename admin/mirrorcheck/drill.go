@@ -18,20 +18,22 @@ type Risk struct {
 	What   string     `json:"what"`
 	// Routine means that a healthy mirror has this risk too, because its copy is asynchronous.
 	Routine bool `json:"routine,omitempty"`
-	// Unverified marks a routine risk that stands for a check which could not run. It is a warning, and fails a strict drill.
+	// Unverified marks a routine risk that stands for a check which could not run. It counts as a loss.
 	Unverified bool `json:"unverified,omitempty"`
 	// Consumer is the kind and the name of the consumer whose position causes the risk, if there is one.
 	Consumer string `json:"consumer,omitempty"`
 	Records  uint64 `json:"records,omitempty"` // the number of records, if What has one
+	// LossName is set if the effect does not determine the name by which an operator accepts the risk.
+	LossName string `json:"-"`
 
 	catchesUp bool // a planned promotion waits until this risk is gone
 }
 
-// NeedsWarning reports whether the risk is unusual or unverified.
-func (r Risk) NeedsWarning() bool { return !r.Routine || r.Unverified }
+// IsLoss reports whether the risk is unusual or unverified. It then fails a drill, and stops a promotion.
+func (r Risk) IsLoss() bool { return !r.Routine || r.Unverified }
 
-// AffectsPlannedPromotion reports whether the risk needs a warning, and remains after the wait for the source.
-func (r Risk) AffectsPlannedPromotion() bool { return r.NeedsWarning() && !r.catchesUp }
+// AffectsPlannedPromotion reports whether the risk is a loss, and remains after the wait for the source.
+func (r Risk) AffectsPlannedPromotion() bool { return r.IsLoss() && !r.catchesUp }
 
 // RiskEffect is what a Risk does to records.
 type RiskEffect string
@@ -59,7 +61,8 @@ func (m *Mirror) Risks() []Risk {
 		risks = append(risks, n.risk())
 	}
 	for _, lack := range m.Lacks {
-		risks = append(risks, Risk{Effect: RiskLoses, What: strings.TrimSpace("the source's "+lack.Kind+" "+lack.Name) + ", which the mirror lacks"})
+		what := strings.TrimSpace("the source's "+lack.Kind+" "+lack.Name) + ", which the mirror lacks"
+		risks = append(risks, Risk{Effect: RiskLoses, What: what, LossName: LossConsumers})
 	}
 	risks = append(risks, m.settingsRisks()...)
 	if m.LacksUnknown != "" {
@@ -104,7 +107,7 @@ func (m *Mirror) tableRisks(t MirrorTable) []Risk {
 	}
 	if len(t.Unmirrored) > 0 {
 		what = fmt.Sprintf("the streams of application %s that have no mirror: %s", t.Name, strings.Join(t.Unmirrored, ", "))
-		risks = append(risks, Risk{Effect: RiskLoses, What: what})
+		risks = append(risks, Risk{Effect: RiskLoses, What: what, LossName: LossStreams})
 	}
 	return risks
 }
@@ -200,36 +203,16 @@ func (n NonStandby) risk() Risk {
 	return Risk{Effect: RiskUnknown, Consumer: title, What: "what " + title + " skips or repeats, because it is not a standby: create it again with --standby"}
 }
 
-// PromotionWarnings returns the risks of a promotion with this status that need a warning.
-func (m *Mirror) PromotionWarnings() []string { return warningsOf(m.Risks()) }
-
-func warningsOf(risks []Risk) (warnings []string) {
-	for _, r := range risks {
-		if r.NeedsWarning() {
-			warnings = append(warnings, r.String())
-		}
+// PromotionWarnings returns the unusual risks of a promotion with this status, for the report of one that has taken them.
+func (m *Mirror) PromotionWarnings() (warnings []string) {
+	for _, l := range lossesOf(m.Risks()) {
+		warnings = append(warnings, l.Cause)
 	}
 	return warnings
 }
 
 // IsActive reports whether the last scan of the table showed a write.
 func (t MirrorTable) IsActive() bool { return t.ActiveMs != 0 && t.ActiveMs >= t.ScannedMs }
-
-// ActivityWarning returns the warning for an active table.
-func (m *Mirror) ActivityWarning(t MirrorTable) string {
-	return fmt.Sprintf("a scan %d s ago showed that a worker at the source writes to the table %s. While it runs, both sites can process each record",
-		max(0, m.NowMs-t.ActiveMs)/1000, t.Name)
-}
-
-// ActivityWarnings returns a warning for each copied table that is active.
-func (m *Mirror) ActivityWarnings() (warnings []string) {
-	for _, t := range m.Tables {
-		if t.IsActive() {
-			warnings = append(warnings, m.ActivityWarning(t))
-		}
-	}
-	return warnings
-}
 
 // String returns the risk as a clause.
 func (r Risk) String() string {

@@ -3,6 +3,7 @@ package mirrorcheck
 import (
 	"fmt"
 
+	"shardstream/internal/loss"
 	words "shardstream/internal/text"
 )
 
@@ -10,14 +11,18 @@ import (
 // records. A size limit keeps between 90 % and 100 % of its bytes, and each site has its own batches and times of trims.
 const usualTrimmedPercent = 20
 
-// SourceCheck is what a gateway finds when it calls a mirror's source for a drill or a planned promotion.
+// SourceCheck is what a gateway finds when it calls a mirror's source for a drill or a promotion.
 type SourceCheck struct {
 	// Error says why the other fields may be incomplete.
 	Error string `json:"error,omitempty"`
-	// Unsupported means that the gateway that got the request can never run the check. Error says why.
-	Unsupported bool `json:"unsupported,omitempty"`
-	// Unfenced means that the source is a Shardstream stream that accepts puts.
+	// Responds means that a probe has not found the source lost, even if Error is set.
+	Responds bool `json:"responds,omitempty"`
+	// Gone means that a probe has found the source's site without the stream.
+	Gone bool `json:"gone,omitempty"`
+	// Unfenced means that the source is a stream that accepts puts, as far as it tells.
 	Unfenced bool `json:"unfenced,omitempty"`
+	// CannotFence means that the source is not a Shardstream cluster. It always counts as unfenced.
+	CannotFence bool `json:"cannotFence,omitempty"`
 	// ConsumersRun means that the source is fenced, but that the counterparts of standby consumers still deliver.
 	ConsumersRun bool            `json:"consumersRun,omitempty"`
 	Trimmed      TrimmedRecords  `json:"trimmed,omitzero"`
@@ -25,6 +30,9 @@ type SourceCheck struct {
 	// OmitsBeforeMs is set if the source may have earlier records that the operator has chosen not to keep in the mirror.
 	OmitsBeforeMs int64 `json:"omitsBeforeMs,omitempty"`
 }
+
+// IsLost reports whether a probe has found the source, or one of its shards, unavailable.
+func (c SourceCheck) IsLost() bool { return c.Error != "" && !c.Responds }
 
 // TrimmedRecords describes the records that a trim or the size limit has deleted from a mirror, and that its source still has.
 type TrimmedRecords struct {
@@ -56,23 +64,26 @@ func (c SourceCheck) Risks() (risks []Risk) {
 	return risks
 }
 
-// Warnings returns the warnings for a promotion. They include a missing fence, which is usual during a drill.
-func (c SourceCheck) Warnings() []string {
+// Losses returns the reasons to refuse a promotion. They include a missing fence, which is usual during a drill.
+func (c SourceCheck) Losses() []loss.Loss {
 	const fix = "Run 'shardstream stream fence NAME --stop-consumers --endpoint SOURCE_URL'"
-	warnings := warningsOf(c.Risks())
+	losses := lossesOf(c.Risks())
 	switch {
+	case c.CannotFence:
+		losses = append(losses, loss.Named(LossUnfenced, "the source responds and can't be fenced, so any records that it still accepts stay there. "+
+			"Stop its producers, and deny their puts"))
 	case c.Unfenced:
-		warnings = append(warnings, "the source is not fenced, so both sites will accept puts and run their consumers. "+fix)
+		losses = append(losses, loss.Named(LossUnfenced, "the source responds and is not fenced, so both sites would accept puts and run their consumers. "+fix))
 	case c.ConsumersRun:
-		warnings = append(warnings, "the source's fence does not stop its consumers, so both sites can deliver the same records. "+fix)
+		losses = append(losses, loss.Named(LossDuplicates, "the source's fence does not stop its consumers, so both sites can deliver the same records. "+fix))
 	}
-	return warnings
+	return losses
 }
 
-// Notes returns the old records that a promotion leaves at the source without a warning.
+// Notes returns the old records that a promotion leaves at the source, and that are no loss.
 func (c SourceCheck) Notes() (notes []string) {
 	for _, r := range c.Risks() {
-		if !r.NeedsWarning() {
+		if !r.IsLoss() {
 			notes = append(notes, r.String())
 		}
 	}

@@ -10,6 +10,7 @@ func TestDrillFailsOnlyForAnUnusualRisk(t *testing.T) {
 	}
 	startScript(t, list("true", `"lagSeconds":1`)).expect(t, drill, exitOK, "nothing was changed", `orders +yes +loses`)
 	startScript(t, list("true", `"lagSeconds":300`)).expect(t, drill, exitFailure, "1 risk beyond the usual lag")
+	startScript(t, list("true", `"lagSeconds":300`)).expect(t, drill+" --accept-loss records", exitOK, `orders +NO +loses`)
 	startScript(t, list("false", `"lagSeconds":1`)).expect(t, drill, exitFailure, "1 risk beyond the usual lag")
 	startScript(t, list("true", `"coverage":{"atMs":5,"count":1,"streams":["clicks"]}`)).expect(t, drill, exitFailure, "1 risk beyond the usual lag")
 	startScript(t, `200{"mirrors":[]}`).expect(t, drill, exitFailure, "has no such mirror")
@@ -18,11 +19,12 @@ func TestDrillFailsOnlyForAnUnusualRisk(t *testing.T) {
 func TestReplacementNeedsTheNumberOfDiscardedRecords(t *testing.T) {
 	t.Parallel()
 	const replace = "mirror create orders --role far --replace"
-	const discards = `200{"shards":[{"shard":"s0","diverged":5,"firstDiverged":"49"}],"deadLetters":2}`
+	const discards = `200{"relation":"sourcePromotedLast","shards":[{"shard":"s0","diverged":5,"firstDiverged":"49"}],"deadLetters":2}`
 	startScript(t, discards).expect(t, replace+" --dry-run", exitOK, "would replace the stream", `orders +s0 +5 +49`)
-	refused := startScript(t, discards).expect(t, replace+" --discard 6", exitFailure, "nothing was replaced: add --discard 7")
+	refused := startScript(t, discards).expect(t, replace+" --accept-loss 8 --yes", exitFailure, "Nothing was changed.* --accept-loss 7")
 	if len(refused.requests) != 1 {
 		t.Errorf("a refused replacement has sent %q", refused.requests)
 	}
-	startScript(t, discards, copyingMirror+`"role":"far"}`).expect(t, replace+" --discard 7", exitOK, "orders")
+	startScript(t, discards).expect(t, replace+" --accept-loss 7", exitFailure, "add --yes")
+	startScript(t, discards, copyingMirror+`"role":"far"}`).expect(t, replace+" --accept-loss 7 --yes", exitOK, "orders")
 }

@@ -20,7 +20,7 @@ import (
 )
 
 // scriptedGateway gives its answers in order, and then repeats the last one. An answer is a status and a body, or "cut".
-// The count of older gateways and the check of a source are not part of the script.
+// The session, the count of older gateways and the check of a source are not part of the script.
 type scriptedGateway struct {
 	*httptest.Server
 	mu       sync.Mutex
@@ -32,6 +32,10 @@ func startScript(t *testing.T, answers ...string) *scriptedGateway {
 	g.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/_shardstream/api/mirrors/gateways" {
 			fmt.Fprint(w, `{"older":0}`)
+			return
+		}
+		if r.URL.Path == "/_shardstream/api/session" {
+			fmt.Fprint(w, `{"unrestricted":true}`)
 			return
 		}
 		if strings.HasSuffix(r.URL.Path, "/mirror/source") {
@@ -88,7 +92,7 @@ func TestMirrorCreateSendsItsFlags(t *testing.T) {
 		expect(t, create+"--leases a,b --leases c --poll 0.2s --source far --kms-key k --json", exitOK, `^{(?s).*"COPYING"`).
 		got(t, post+`{"role":"r","source":"far","pollMs":200,"leases":["a","b","c"],"kmsKey":"k"}`, getMirror)
 	startScript(t, copyingMirror+`"nowMs":1}`).
-		expect(t, create+"--from latest --leases a", exitOK, "created mirror orders", "warning: .*skips").
+		expect(t, create+"--from latest --leases a", exitOK, "created mirror orders").
 		got(t, post+`{"role":"r","latest":true,"pollMs":1000,"leases":["a"]}`)
 	startScript(t, `503{"code":"ServiceUnavailable","message":"No majority."}`).
 		expect(t, create+"--since 2026-01-31T12:00:00Z", exitFailure, "No majority").
@@ -147,21 +151,22 @@ func TestMirrorWaitEndsWhenTheMirrorHasCaughtUpWithTheFirstAnswer(t *testing.T) 
 
 func TestPromotionKeepsItsTimeThroughAnOutage(t *testing.T) {
 	t.Parallel()
+	const undescribed = `403{"code":"AccessDeniedException"}` // the command then leaves all checks to the gateway
 	const post = `POST streams/orders/mirror/promote {"force":false,"keepShards":true,"sinceMs":`
 	const done = `200{"done":true,"shards":[{"shard":"s0","lastSequenceNumber":"49"},{"shard":"s1"}]}`
-	startScript(t, `200{"sinceMs":7,"gaps":1,"released":["a","b"]}`, "cut", done).
+	startScript(t, undescribed, `200{"sinceMs":7,"gaps":1,"released":["a","b"]}`, "cut", done).
 		expect(t, "mirror promote orders -y", exitOK, "is promoted", `s0 +49\ns1 +-\n`, "released tables: a, b\ngaps: 1 place").
-		got(t, post+"0}", post+"7}", post+"7}")
+		got(t, getMirror, post+"0}", post+"7}", post+"7}")
 	const forced = "mirror promote orders --force -y --json"
-	startScript(t, `200{"sinceMs":7,"released":[]}`, done).expect(t, "mirror promote orders -y", exitOK, "gaps: unknown")
-	startScript(t, `200{"sinceMs":7,"released":[],"gaps":0}`, done).
+	startScript(t, undescribed, `200{"sinceMs":7,"released":[]}`, done).expect(t, "mirror promote orders -y", exitOK, "gaps: unknown")
+	startScript(t, undescribed, `200{"sinceMs":7,"released":[],"gaps":0}`, done).
 		expect(t, forced, exitOK, `"stream": "orders"`, `"lastSequenceNumber": ""`, `"released": \[\]`, `"gaps": 0`)
 	// The command has not seen the promotion begin, and must not claim that there is no gap.
-	startScript(t, done).expect(t, forced, exitOK, `"gaps": null`).got(t, `POST streams/orders/mirror/promote {"force":true,"keepShards":true,"sinceMs":0}`)
-	startScript(t, done).expect(t, "mirror promote orders -y", exitOK, "an earlier request has promoted it")
-	startScript(t, "cut", `200{"sinceMs":7}`, done).expect(t, forced, exitOK, `"gaps": null`)
-	startScript(t, `409{"code":"Conflict","message":"s0 takes records\u001b"}`).
-		expect(t, "mirror promote orders -y", exitFailure, `s0 takes records\\x1b`).got(t, post+"0}")
+	startScript(t, undescribed, done).expect(t, forced, exitOK, `"gaps": null`).got(t, getMirror, `POST streams/orders/mirror/promote {"force":true,"keepShards":true,"sinceMs":0}`)
+	startScript(t, undescribed, done).expect(t, "mirror promote orders -y", exitOK, "an earlier request has promoted it")
+	startScript(t, undescribed, "cut", `200{"sinceMs":7}`, done).expect(t, forced, exitOK, `"gaps": null`)
+	startScript(t, undescribed, `409{"code":"Conflict","message":"s0 takes records\u001b"}`).
+		expect(t, "mirror promote orders -y", exitFailure, `s0 takes records\\x1b`).got(t, getMirror, post+"0}")
 	const release = `POST streams/orders/mirror/release {"force":false,"sinceMs":%d,"table":"a"}`
 	startScript(t, `200{"sinceMs":7}`, `200{"done":true}`).expect(t, "mirror release orders a", exitOK, "released table a").
 		got(t, fmt.Sprintf(release, 0), fmt.Sprintf(release, 7))
@@ -169,7 +174,9 @@ func TestPromotionKeepsItsTimeThroughAnOutage(t *testing.T) {
 
 func TestPromotionNeedsAConfirmation(t *testing.T) {
 	t.Parallel()
-	startScript(t, "200"+failingMirror).expect(t, "mirror promote orders --force", exitFailure, "lag is 1m30s.*add --yes").got(t, getMirror)
+	startScript(t, "200"+failingMirror, `200{"mirrors":[`+failingMirror+`]}`).
+		expect(t, "mirror promote orders --force", exitFailure, "lag is 1m30s.*add --yes").got(t, getMirror, "GET mirrors")
+	startScript(t, "cut").expect(t, "mirror release orders a --accept-loss duplicates", exitFailure, "add --yes").got(t)
 	startScript(t, `403{"code":"AccessDeniedException"}`).expect(t, "mirror promote orders", exitFailure, "add --yes").got(t, getMirror)
 	startScript(t, `409{"code":"NotAMirror"}`, `200{"done":true}`).expect(t, "mirror promote orders", exitOK, "is promoted")
 }
@@ -230,7 +237,8 @@ func TestMirrorBetweenTwoNodes(t *testing.T) {
 		t.Errorf("the source serves the mirror's cluster: %v, %v", same, doubt)
 	}
 
-	cli("mirror promote orders --force --yes", exitOK, "shardId-000000000000 +"+last, "gaps: none")
+	cli("mirror promote orders --force --yes", exitFailure, "--accept-loss unfenced")
+	cli("mirror promote orders --force --yes --accept-loss unfenced", exitOK, "shardId-000000000000 +"+last, "gaps: none")
 	cli("mirror promote orders", exitOK, last)
 	cli("mirror list", exitOK, "no mirrors")
 }

@@ -65,7 +65,7 @@ func TestStandbysBeginAtThePromotion(t *testing.T) {
 	n.until("queue list", `waits +ACTIVE,standby +orders +1 +0`)
 	n.until("consumers list", `(?s)mapping \(charge, standby\).*queue \(standby\)|queue \(standby\).*mapping \(charge, standby\)`)
 
-	cli("mirror promote orders --force --yes", exitOK)
+	cli("mirror promote orders --force --yes --accept-loss unfenced", exitOK)
 	n.until("mapping list", `Enabled +0 +1 +0`)
 	cli("channel status c --wait", exitOK, "ACTIVE, created", "delivered +1 record")
 	cli("queue receive waits", exitOK, "first")

@@ -40,7 +40,7 @@ func (s *Console) updateMirror(c *operation.Call, r Request) (any, *kinesis.Erro
 }
 
 func (s *Console) checkMirrorSource(c *operation.Call, r Request) (any, *kinesis.Error) {
-	return mirrors.CheckSource(c, s.Roles(), r.Path["stream"])
+	return mirrors.CheckSource(c, s.Roles(), r.Path["stream"], r.Query.Get("probe") == "true")
 }
 
 func (s *Console) promoteMirror(c *operation.Call, name string, in mirrors.Wait) (*mirrors.Step, *kinesis.Error) {

@@ -19,6 +19,7 @@ import (
 	"shardstream/gateway/operation"
 	"shardstream/internal/foreign"
 	"shardstream/internal/lazy"
+	"shardstream/internal/loss"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -56,6 +57,7 @@ type Request struct {
 	WithRanges bool `json:"withRanges"`
 	// SavedFencedMs is the FencedMs of a comparison whose records the caller has saved. Discard then counts only those never copied.
 	SavedFencedMs int64 `json:"savedFencedMs"`
+	loss.Consent
 }
 
 // settings checks the request's values.
@@ -175,7 +177,7 @@ func (in Request) check(c *operation.Call, m *metadata.View, name string, mirror
 		return kinesis.InvalidArgument("A mirror's --all, --replace and --rate are not available " + metadata.UntilUpgraded + ".")
 	case m.StreamByName(name) != nil && !in.Replace:
 		return conflict(kinesis.CodeResourceInUse, "Stream %s exists. Choose another name, and name the source. "+
-			"If your clients now use the source, fence the stream and add --replace --strict.", name)
+			"If your clients now use the source, fence the stream and add --replace.", name)
 	}
 	return nil
 }

@@ -3,7 +3,6 @@ package mirrors
 import (
 	"cmp"
 	"fmt"
-	"slices"
 
 	"shardstream/admin/mirrorcheck"
 	"shardstream/gateway/access/permission"
@@ -13,6 +12,7 @@ import (
 	"shardstream/gateway/mirrors/copier"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/records"
+	"shardstream/internal/loss"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -33,10 +33,9 @@ type Wait struct {
 	SinceMs int64  `json:"sinceMs"` // 0 in the first call
 	Table   string `json:"table"`   // to release
 	Force   bool   `json:"force"`   // do not wait for the source
-	// IfIdle makes a release fail while a worker at the source writes to the table.
-	IfIdle bool `json:"ifIdle"`
-	// KeepShards makes a promotion keep the open shards. Without it, a reshard replaces them, as callers of release 1.1.0 expect.
-	KeepShards bool `json:"keepShards"`
+	// KeepShards is true by default. If it is false, a reshard replaces the open shards at a promotion.
+	KeepShards *bool `json:"keepShards"`
+	loss.Consent
 
 	checkOnly bool // see Ready
 }
@@ -54,7 +53,7 @@ type Step struct {
 	Done     bool   `json:"done"`
 	SinceMs  int64  `json:"sinceMs"`
 	WaitsFor string `json:"waitsFor,omitempty"`
-	// Warnings say what the caller may lose or repeat. Only the step that makes the change has them.
+	// Warnings report the losses that the caller has accepted, or that a lost source has caused. Only the step that makes the change has them.
 	Warnings []string `json:"warnings,omitempty"`
 	// The members below belong to a promotion. Released, Gaps and Before are only in the step that has begun it.
 	Shards     []LastRecord        `json:"shards,omitempty"`
@@ -71,6 +70,7 @@ type LastRecord struct {
 }
 
 // Promote makes a mirror an ordinary stream. Unless it is forced, it first waits until the source is quiet and copied.
+// It refuses a loss that the caller has not accepted.
 // For a promoted stream, it responds as it did at the end. The caller has checked the permissions on the stream.
 func Promote(c *operation.Call, roles *deliveryroles.Set, name string, in Wait) (*Step, *kinesis.Error) {
 	t, failure := locate(c, name)
@@ -90,19 +90,26 @@ func Promote(c *operation.Call, roles *deliveryroles.Set, name string, in Wait) 
 	}
 	shown, saved := describe(c, t.Stream)
 	status := shown[0]
+	in.SinceMs = step.SinceMs
+	check := checkForced
 	if !in.Force {
 		step.WaitsFor, failure = awaitQuiet(c, status, saved[mirror.Id].MirrorStatus, step.SinceMs, mirror.Tables)
 		if failure != nil || step.WaitsFor != "" {
 			return step, failure
 		}
+		check = checkPlanned
 	}
 	if in.checkOnly {
 		step.Done = true
 		return step, nil
 	}
+	step.WaitsFor, failure = check(c, roles, t, status, in)
+	if failure != nil || step.WaitsFor != "" {
+		return step, failure
+	}
 
-	c.WaitAgain(c.Client) // a lease store that is down must not use up the time
-	r, failure := propose(c, promotion(t, in.KeepShards), subjectOf(t))
+	c.WaitAgain(c.Client) // a lease store or a source that is down must not use up the time
+	r, failure := propose(c, promotion(t, in.KeepShards == nil || *in.KeepShards), subjectOf(t))
 	step.WaitsFor = "the shards"
 	if stream.Kind(r.GetError()) == stream.WrongState { // another reshard has just begun
 		return step, nil
@@ -124,16 +131,14 @@ func Promote(c *operation.Call, roles *deliveryroles.Set, name string, in Wait) 
 			break // a client's first write does it too
 		}
 	}
-	if !in.Force { // a lost site does not respond, and its last scan always shows its workers
-		step.Warnings = slices.Concat(step.Warnings, status.ActivityWarnings(), trimWarnings(c, roles, t, status))
-	}
 	return step, nil
 }
 
-// Ready waits and fails like a planned promotion, but changes nothing. It has its own route, because an older gateway
+// Ready waits and fails like a promotion, but changes nothing. It has its own route, because an older gateway
 // would ignore a new field of the request, and promote.
 func Ready(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
-	return Promote(c, nil, name, Wait{SinceMs: in.SinceMs, checkOnly: true})
+	in.checkOnly = true
+	return Promote(c, nil, name, in)
 }
 
 // KeepsShards reports whether a promotion can keep a mirror's shards open.
@@ -171,7 +176,7 @@ func awaitQuiet(c *operation.Call, m *mirrorcheck.Mirror, saved *pb.MirrorStatus
 }
 
 // awaitStandbys returns what a promotion must wait for until the standby consumers have their counterparts' positions
-// of a time, or "". An old position only repeats work, so it stops waiting after a while, and the promotion warns.
+// of a time, or "". It stops waiting after a while, and an old position then counts as a loss.
 func awaitStandbys(m *mirrorcheck.Mirror, sinceMs int64) (waitsFor string) {
 	for _, s := range m.Standbys {
 		if s.Counterpart == mirrorcheck.CounterpartFound && s.FollowedMs < sinceMs && m.NowMs < sinceMs+3*patienceMs {

@@ -3,8 +3,6 @@ package mirrors
 import (
 	"fmt"
 	"slices"
-	"strings"
-	"time"
 
 	"shardstream/admin/lag"
 	"shardstream/admin/mirrorcheck"
@@ -13,6 +11,7 @@ import (
 	"shardstream/gateway/leaders"
 	"shardstream/gateway/mirrors/copier"
 	"shardstream/gateway/operation"
+	"shardstream/internal/loss"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -63,24 +62,38 @@ func stopCopy(c *operation.Call, t leaders.Target, in Wait, step *Step) (failure
 	table := m.Tables[slices.IndexFunc(m.Tables, func(t mirrorcheck.MirrorTable) bool { return t.Name == in.Table })]
 	if !in.Force {
 		step.WaitsFor, failure = awaitTables(c, m, step.SinceMs, in.Table)
-		if failure == nil && step.WaitsFor == "" && needsAnotherScan(table, step.SinceMs) {
-			_, failure = awaitTables(c, m, table.ScannedMs+1, in.Table)
-			step.WaitsFor = "a scan that shows whether a worker at the source still writes to the table " + in.Table
+		if failure == nil && step.WaitsFor == "" {
+			step.WaitsFor, failure = awaitAnotherScan(c, m, table, step.SinceMs)
 		}
 		if failure != nil || step.WaitsFor != "" {
 			return failure
 		}
 	}
-	if in.IfIdle && table.IsActive() {
-		return conflict("TableIsActive", "The table is not released yet, because %s.", m.ActivityWarning(table))
+	losses := m.ReleaseLosses(table)
+	if in.Force && (table.Error != "" || m.IsStalled()) { // the source is lost, so the copy is as good as it gets
+		in.AcceptLoss = append(in.AcceptLoss, mirrorcheck.LossDuplicates, loss.Unchecked)
+	}
+	if failure := refuseLosses(m, losses, in); failure != nil {
+		return failure
 	}
 	c.WaitAgain(c.Client) // a lease store that is down must not use up the time
 	follow := &pb.FollowSource{StreamId: t.Stream.Id, Release: in.Table}
 	if _, failure := propose(c, &pb.Command{Op: &pb.Command_FollowSource{FollowSource: follow}}, subjectOf(t)); failure != nil {
 		return failure
 	}
-	step.Warnings = tableWarnings(m, table)
+	for _, l := range losses {
+		step.Warnings = append(step.Warnings, l.Cause)
+	}
 	return nil
+}
+
+// awaitAnotherScan returns what a caller must wait for until it is known whether a worker writes to a table, or "".
+func awaitAnotherScan(c *operation.Call, m *mirrorcheck.Mirror, t mirrorcheck.MirrorTable, sinceMs int64) (waitsFor string, _ *kinesis.Error) {
+	if !needsAnotherScan(t, sinceMs) {
+		return "", nil
+	}
+	_, failure := awaitTables(c, m, t.ScannedMs+1, t.Name)
+	return "a scan that shows whether a worker at the source still writes to the table " + t.Name, failure
 }
 
 // needsAnotherScan reports whether the scans so far leave open if a worker has written to a table since a time.
@@ -89,32 +102,6 @@ func needsAnotherScan(t mirrorcheck.MirrorTable, sinceMs int64) bool {
 		return t.ScannedMs < sinceMs+copier.ScanEvery.Milliseconds() // a gateway of 1.1.0 never compares
 	}
 	return t.IsActive() && t.ComparedMs < sinceMs // the change may be the last checkpoint of a worker that has stopped
-}
-
-// tableWarnings returns what an operator must know who gives a table to clients now.
-func tableWarnings(m *mirrorcheck.Mirror, t mirrorcheck.MirrorTable) (warnings []string) {
-	switch {
-	case t.Released:
-		return nil
-	case m.Problem != "":
-		return []string{fmt.Sprintf("it is unknown whether the table %s was copied, and whether its application still runs at the source: %s", t.Name, m.Problem)}
-	case t.ScannedMs == 0:
-		warnings = append(warnings, fmt.Sprintf("the table %s was never copied, so its application begins at its default position, and may skip records", t.Name))
-	}
-	isOld := t.ScannedMs != 0 && !m.IsFresh(t.AgeSeconds)
-	if isOld {
-		warnings = append(warnings, fmt.Sprintf("the copy of the table %s is %v old, so its application repeats the work since then", t.Name, time.Duration(t.AgeSeconds)*time.Second))
-	}
-	switch {
-	case t.IsActive():
-		warnings = append(warnings, m.ActivityWarning(t))
-	case t.ComparedMs == 0 || isOld:
-		warnings = append(warnings, fmt.Sprintf("it is unknown whether the application of the table %s still runs at the source", t.Name))
-	}
-	if len(t.Unmirrored) > 0 {
-		warnings = append(warnings, fmt.Sprintf("the table %s has checkpoints for streams without a mirror: %s", t.Name, strings.Join(t.Unmirrored, ", ")))
-	}
-	return warnings
 }
 
 // findOwner returns the mirror of the target's role that copies a table, or else one that has released it, or nil.

@@ -61,6 +61,9 @@ func checkReplacement(c *operation.Call, t leaders.Target, from *source.Stream, 
 	if failure != nil {
 		return nil, failure
 	}
+	if failure := operation.CheckLosses(discards.Losses(t.Stream.Name), in.Consent); failure != nil {
+		return nil, failure
+	}
 	if in.SavedFencedMs != 0 { // the older records can become more at any time, but only by records that the source had
 		if in.SavedFencedMs != t.Stream.FencedMs || discards.NeverCopied() > in.Discard {
 			return nil, conflict("WouldDiscard", "Nothing was changed, because the stream or its source has changed since the records were saved. Try again.")

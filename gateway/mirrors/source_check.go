@@ -26,8 +26,12 @@ import (
 // oldestReads limits the shards whose oldest records a process reads at a time, and so the memory of the responses.
 var oldestReads = make(chan struct{}, 8)
 
-// CheckSource compares a mirror with the present state of its source. It changes nothing.
-func CheckSource(c *operation.Call, roles *deliveryroles.Set, name string) (*mirrorcheck.SourceCheck, *kinesis.Error) {
+// probeTimeout is how long a forced promotion waits for a source before that counts as lost.
+const probeTimeout = 5 * time.Second
+
+// CheckSource compares a mirror with the present state of its source. With probe, it first finds out whether the source is lost,
+// as a forced promotion does. It changes nothing.
+func CheckSource(c *operation.Call, roles *deliveryroles.Set, name string, probe bool) (*mirrorcheck.SourceCheck, *kinesis.Error) {
 	t, failure := locate(c, name)
 	if failure != nil {
 		return nil, failure
@@ -38,34 +42,70 @@ func CheckSource(c *operation.Call, roles *deliveryroles.Set, name string) (*mir
 	}
 	shown, statuses := describe(c, t.Stream)
 	status, saved := shown[0], statuses[mirror.Id]
+	if probe {
+		return new(probeSource(c, roles, t, status)), nil
+	}
 	if status.Error != "" || status.State == mirrorcheck.MirrorBroken { // calls to a lost source would only delay the command
 		return &mirrorcheck.SourceCheck{Error: "the mirror does not follow its source"}, nil
 	}
 
-	c.Within(c.Client, time.Now().Add(compareTimeout))
-	check, err := checkStream(c, roles, t, status)
-	if err == nil && status.Coverage != nil {
+	check := checkSource(c, roles, t, status)
+	if check.Error == "" && status.Coverage != nil {
 		config := inventoryConfig(c.Service, func() *deliveryroles.Set { return roles })
-		saved.Coverage, err = copier.ListCoverage(c.Context(), config, t.Metadata, mirror.RoleArn, c.Clock.NowMs())
+		coverage, err := copier.ListCoverage(c.Context(), config, t.Metadata, mirror.RoleArn, c.Clock.NowMs())
+		saved.Coverage = coverage
 		check.Coverage = viewer{c, t.Metadata, t.Stream}.describe(saved, nil).Coverage
-	}
-	if err != nil {
-		check.Error = err.Error()
+		if err != nil {
+			check.Error = err.Error()
+		}
 	}
 	return &check, nil
 }
 
-// trimWarnings returns the warnings about records that a promoted mirror had trimmed. t has the metadata from before the promotion.
-func trimWarnings(c *operation.Call, roles *deliveryroles.Set, t leaders.Target, status *mirrorcheck.Mirror) []string {
-	if len(trimmedShards(t.Stream)) == 0 {
-		return nil
-	}
-	c.Within(c.Client, time.Now().Add(examineTimeout))
+// checkSource is checkStream with a time limit, and with the error in the result.
+func checkSource(c *operation.Call, roles *deliveryroles.Set, t leaders.Target, status *mirrorcheck.Mirror) mirrorcheck.SourceCheck {
+	c.Within(c.Client, time.Now().Add(compareTimeout))
 	check, err := checkStream(c, roles, t, status)
 	if err != nil {
-		return mirrorcheck.SourceCheck{Error: err.Error()}.Warnings()
+		check.Error = err.Error()
 	}
-	return mirrorcheck.SourceCheck{Trimmed: check.Trimmed}.Warnings()
+	return check
+}
+
+// probeSource is like checkSource, but gives up quickly on a source that does not serve all its shards.
+func probeSource(c *operation.Call, roles *deliveryroles.Set, t leaders.Target, status *mirrorcheck.Mirror) mirrorcheck.SourceCheck {
+	mirror := t.Stream.Mirror
+	from, err := roles.Source(mirror.RoleArn, mirror.Source)
+	if err != nil { // only other gateways have the role
+		return mirrorcheck.SourceCheck{Error: err.Error(), Responds: !status.IsStalled()}
+	}
+	from.MirrorID = mirror.Id
+	ctx, cancel := context.WithTimeout(c.Client, probeTimeout)
+	defer cancel()
+	switch err := probe(ctx, from, status); {
+	case source.IsGone(err):
+		return mirrorcheck.SourceCheck{Gone: true}
+	case err != nil:
+		return mirrorcheck.SourceCheck{Error: err.Error(), Responds: source.RejectsCaller(err)}
+	}
+	check := checkSource(c, roles, t, status)
+	check.Responds = true
+	return check
+}
+
+// probe returns an error unless the source, or the original stream at the start of a chain of mirrors, is available.
+func probe(ctx context.Context, from *source.Stream, status *mirrorcheck.Mirror) error {
+	if !from.IsAWS() {
+		if _, err := from.Describe(ctx); err != nil {
+			return err
+		}
+	}
+	if status.SourceIsMirror {
+		if inventory, err := from.Inventory(ctx); err == nil && inventory.Stalled {
+			return errors.New("the source is a stalled mirror")
+		}
+	}
+	return from.Probe(ctx)
 }
 
 // checkStream checks the fence and the oldest records of a mirror's source. After an error, it returns what it has found so far.
@@ -73,7 +113,7 @@ func checkStream(c *operation.Call, roles *deliveryroles.Set, t leaders.Target, 
 	v := t.Stream
 	from, err := roles.Source(v.Mirror.RoleArn, v.Mirror.Source)
 	if err != nil {
-		return mirrorcheck.SourceCheck{Unsupported: true}, err // only other gateways have the role
+		return check, err // only other gateways have the role
 	}
 	from.MirrorID = v.Mirror.Id
 	var described source.Summary
@@ -90,11 +130,12 @@ func checkStream(c *operation.Call, roles *deliveryroles.Set, t leaders.Target, 
 	if startMs > metadata.RetainedSince(t.Metadata.Cluster, v.Stream, c.Clock.NowMs()) {
 		check.OmitsBeforeMs = startMs
 	}
+	check.Unfenced = !described.IsFenced && !described.IsMirror
 	if !described.IsShardstream {
+		check.CannotFence = true
 		return check, nil
 	}
 
-	check.Unfenced = !described.IsFenced && !described.IsMirror
 	hasCounterpart := func(s mirrorcheck.MirrorStandby) bool { return s.Counterpart == mirrorcheck.CounterpartFound }
 	if described.IsFenced && slices.ContainsFunc(status.Standbys, hasCounterpart) {
 		inventory, err := from.Inventory(c.Context())

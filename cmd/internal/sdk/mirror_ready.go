@@ -7,20 +7,19 @@ import (
 	"shardstream/admin/mirrorcheck"
 )
 
-// Readiness says whether a planned promotion could begin.
+// Readiness says whether a promotion could begin.
 type Readiness struct {
 	Done     bool
 	SinceMs  int64 // when the wait began
 	WaitsFor string
 }
 
-// CheckReady changes nothing. It fails if the gateway would refuse a planned promotion whose wait began at sinceMs, or
-// begins now if that is 0. With wait, it returns only when the mirror is ready. A gateway of 1.2.0 can't tell, which
-// counts as ready.
-func (m Mirror) CheckReady(ctx context.Context, sinceMs int64, wait bool) (Readiness, error) {
-	r := Readiness{SinceMs: sinceMs}
+// CheckReady changes nothing. It fails if the gateway would refuse the promotion. With wait, it returns only when the mirror
+// is ready. A gateway of 1.2.0 can't tell, which counts as ready.
+func (m Mirror) CheckReady(ctx context.Context, in PromotionRequest, wait bool) (Readiness, error) {
+	r := Readiness{SinceMs: in.SinceMs}
 	err := m.repeat(ctx, func() (bool, error) {
-		in := map[string]any{"sinceMs": r.SinceMs}
+		in.SinceMs = r.SinceMs
 		if err := callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route("/ready"), in, &r); err != nil {
 			return false, err
 		}
@@ -35,12 +34,18 @@ func (m Mirror) CheckReady(ctx context.Context, sinceMs int64, wait bool) (Readi
 	return r, err
 }
 
-// CheckSource compares the mirror with the present state of its source. A failure is part of the result, because it does
-// not prevent a promotion. The result is empty if the stream is not a mirror.
+// CheckSource compares the mirror with the present state of its source. A failure is part of the result, because an operator
+// can accept it. The result is empty if the stream is not a mirror.
 func (m Mirror) CheckSource(ctx context.Context) (check mirrorcheck.SourceCheck) {
 	err := callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodGet, m.route("/source"), nil, &check)
 	if code := CallCode(err); err != nil && code != NotAMirror && code != "ResourceNotFoundException" {
-		return mirrorcheck.SourceCheck{Error: err.Error(), Unsupported: code == errOlderGateway.Code}
+		return mirrorcheck.SourceCheck{Error: err.Error()}
 	}
 	return check
+}
+
+// ProbeSource is like CheckSource, but first finds out whether the source is lost. An error is that of the mirror's own gateway.
+func (m Mirror) ProbeSource(ctx context.Context) (check mirrorcheck.SourceCheck, err error) {
+	err = callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodGet, m.route("/source?probe=true"), nil, &check)
+	return check, err
 }

@@ -5,17 +5,15 @@ import (
 	"net/http"
 
 	"shardstream/admin/mirrorcheck"
+	"shardstream/internal/loss"
 )
-
-// TableIsActive is the code of the error for a release with IfIdle, while a worker at the source writes to the table.
-const TableIsActive = "TableIsActive"
 
 // TableRelease is the request of Mirror.Release.
 type TableRelease struct {
-	Force   bool   `json:"force"` // omit the last copy
-	IfIdle  bool   `json:"ifIdle,omitempty"`
+	Force   bool   `json:"force"`   // omit the last copy
 	SinceMs int64  `json:"sinceMs"` // set by Release
 	Table   string `json:"table"`
+	loss.Consent
 }
 
 // Release copies a lease table a last time, and opens it for clients. It returns the gateway's warnings.

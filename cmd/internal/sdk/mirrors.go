@@ -12,6 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
 	"shardstream/admin/mirrorcheck"
+	"shardstream/internal/loss"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
 )
@@ -44,6 +45,7 @@ type MirrorSettings struct {
 	KeepProtection bool  `json:"keepProtection,omitempty"`
 	WithRanges     bool  `json:"withRanges,omitempty"`
 	SavedFencedMs  int64 `json:"savedFencedMs,omitempty"`
+	loss.Consent
 }
 
 // Promotion is the result of Mirror.Promote.
@@ -177,15 +179,16 @@ func (m Mirror) AwaitCaughtUp(ctx context.Context) (status *mirrorcheck.Mirror, 
 	return status, err
 }
 
-// Promote makes the mirror an ordinary stream. With force, the gateway does not ask the source. sinceMs is 0, or
-// continues the wait of CheckReady.
-func (m Mirror) Promote(ctx context.Context, sinceMs int64, force, newShards bool) (Promotion, error) {
-	return m.steps(ctx, "/promote", sinceMs, map[string]any{"force": force, "keepShards": !newShards})
+// PromotionRequest is the request of Mirror.Promote and Mirror.CheckReady.
+type PromotionRequest struct {
+	Force      bool  `json:"force"` // do not wait for a quiet source
+	KeepShards bool  `json:"keepShards"`
+	SinceMs    int64 `json:"sinceMs"` // 0, or when an earlier wait began
+	loss.Consent
 }
 
-// steps repeats a request until its answer is done. The gateway keeps nothing, so each request returns its sinceMs.
-func (m Mirror) steps(ctx context.Context, action string, sinceMs int64, in map[string]any) (result Promotion, err error) {
-	in["sinceMs"] = sinceMs
+// Promote makes the mirror an ordinary stream. The gateway keeps nothing, so each request returns the sinceMs of the last response.
+func (m Mirror) Promote(ctx context.Context, in PromotionRequest) (result Promotion, err error) {
 	err = m.repeat(ctx, func() (bool, error) {
 		step := struct {
 			Promotion
@@ -193,10 +196,10 @@ func (m Mirror) steps(ctx context.Context, action string, sinceMs int64, in map[
 			SinceMs  int64
 			WaitsFor string
 		}{Promotion: result}
-		if err := callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route(action), in, &step); err != nil {
+		if err := callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route("/promote"), in, &step); err != nil {
 			return false, err
 		}
-		if in["sinceMs"], result = step.SinceMs, step.Promotion; !step.Done {
+		if in.SinceMs, result = step.SinceMs, step.Promotion; !step.Done {
 			m.WaitsFor("it waits for " + step.WaitsFor)
 		}
 		return step.Done, nil

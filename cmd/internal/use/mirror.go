@@ -12,6 +12,7 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/loss"
 	"shardstream/internal/parallel"
 	"shardstream/internal/text"
 )
@@ -108,6 +109,7 @@ func (f *mirrorOrAllFlags) find(e *cli.Env) (sdk.Mirror, error) {
 type mirrorFailure struct {
 	Stream string `json:"stream"`
 	Error  string `json:"error"`
+	cause  error
 }
 
 // eachMirror calls f for each name, at most width at a time, and shows the progress. It returns the failures in the order
@@ -140,7 +142,7 @@ func (f *mirrorWaitFlags) eachMirror(
 	failures := []mirrorFailure{}
 	for i, err := range errs {
 		if err != nil {
-			failures = append(failures, mirrorFailure{names[i], err.Error()})
+			failures = append(failures, mirrorFailure{names[i], err.Error(), err})
 		}
 	}
 	return failures
@@ -155,4 +157,12 @@ func reportFailures(e *cli.Env, failures []mirrorFailure, total int, participle 
 		return nil
 	}
 	return fmt.Errorf("%d of %d streams are not %s. You can retry the command", len(failures), total, participle)
+}
+
+// checkMirrorLosses is loss.Check for causes that can quote a source.
+func checkMirrorLosses(losses []loss.Loss, accepted []string) error {
+	for i := range losses {
+		losses[i].Cause = text.Printable([]byte(losses[i].Cause))
+	}
+	return loss.Check(losses, accepted)
 }

@@ -9,6 +9,7 @@ import (
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/loss"
 	"shardstream/internal/text"
 )
 
@@ -23,13 +24,12 @@ type mirrorCreateCmd struct {
 	KMSKey  string        `name:"kms-key" env:"-" placeholder:"ID" help:"Encrypt the copy with this key of the mirror's cluster."`
 	Rate    string        `default:"default" env:"-" placeholder:"SIZE" help:"Bytes per second to read from each shard of the source: a size, unlimited, or default, which leaves room for other consumers."`
 	Replace bool          `env:"-" help:"Replace a fenced stream of the same name. The mirror keeps its tags, policy and consumers."`
-	Discard uint64        `env:"-" placeholder:"COUNT" help:"With --replace, discard up to this many records that the source lacks, without a prompt."`
 	DryRun  bool          `env:"-" help:"With --all, --replace or --with-settings, change nothing, and show what the command would create and discard."`
 
 	WithSettings bool   `env:"-" help:"Copy the settings of a Shardstream source, and create its consumers as standbys. Also updates existing mirrors."`
-	SaveDiverged string `env:"-" placeholder:"DIR" help:"With --replace, save the records that the source lacks in this directory instead of asking. Also replaces protected streams, whose mirrors stay protected."`
-	SkipOlder    bool   `env:"-" help:"With --save-diverged, do not save the records from before the source's oldest one."`
-	lossFlags
+	SaveDiverged string `env:"-" placeholder:"DIR" help:"With --replace, save the records that the source lacks in this directory. Also replaces protected streams, whose mirrors stay protected."`
+	cli.LossFlag
+	cli.ConfirmFlag
 }
 
 func (mirrorCreateCmd) Help() string {
@@ -37,18 +37,18 @@ func (mirrorCreateCmd) Help() string {
 continues after the command has ended. Each poll counts towards the source's limit of five reads a second for each shard.
 
 With --all, each mirror also copies the lease tables that a Shardstream source reports. You can run it again at any time.
-With --all or --with-settings, the command warns about an existing mirror that is broken, and --strict then fails.
-With --replace, the command first counts the records that only this cluster has, and asks before it discards them.
---save-diverged writes them to DIR/STREAM.jsonl, unencrypted, for 'put --format export'. Records from before the source's
-oldest one go to DIR/older. Another run adds only what the files lack.
-If this site was promoted later than the source, the command warns, and asks at an interactive shell.
+With --all or --with-settings, the command changes nothing if a mirror is broken, or if a copied size limit would delete records.
+With --replace, it changes nothing if only this cluster has some records, or if this site was promoted later than the source.
+It names each loss for --accept-loss, and asks for 'yes' before an accepted loss removes records.
+--save-diverged writes the records that the source lacks to DIR/STREAM.jsonl, unencrypted, for 'put --format export'. Those from
+before the source's oldest one go to DIR/older, unless you add --accept-loss older. Another run adds only what the files lack.
 Until the mirror has caught up, and for --keep-deleted, 'stream undelete --undo-replace' brings the old stream back.
 
 Examples:
   shardstream mirror create orders --role aws-prod --leases billing,shipping
   shardstream mirror create trial --role aws-prod --source orders --from 1h
   shardstream mirror create --all --role site-a --with-settings
-  shardstream mirror create --all --role site-b --with-settings --replace --save-diverged diverged --strict`
+  shardstream mirror create --all --role site-b --with-settings --replace --save-diverged diverged`
 }
 
 func (c *mirrorCreateCmd) Run(e *cli.Env) error {
@@ -71,17 +71,13 @@ func (c *mirrorCreateCmd) Run(e *cli.Env) error {
 		}); err != nil {
 			return err
 		}
-		if err := c.confirmPlan(e, m.Client, plan); err != nil {
+		if err := c.confirmPlan(e, m.Client, plan, nil); err != nil {
 			return err
 		}
 		if c.DryRun {
 			return c.printPlan(e, plan, nil)
 		}
 		settings = plan[0].accepting(settings)
-	}
-	if len(settings.Leases) > 0 && (settings.Latest || settings.FromMs > 0) {
-		fmt.Fprintf(e.Stderr, "warning: with --from %s the mirror lacks older records, so a consumer with an older checkpoint skips them\n",
-			c.From)
 	}
 	var made mirrorRow
 	var warnings []string
@@ -114,7 +110,7 @@ func (c *mirrorCreateCmd) settings(e *cli.Env) (s sdk.MirrorSettings, err error)
 	s = sdk.MirrorSettings{
 		Role: c.Role, Source: c.Source, Latest: from == sdk.Latest, FromMs: max(0, from.Time().UnixMilli()),
 		PollMs: c.Poll.Milliseconds(), KMSKey: c.KMSKey, ShardRate: rate, CoversRole: c.All, Replace: c.Replace,
-		WithRanges: c.SaveDiverged != "", KeepProtection: c.SaveDiverged != "",
+		WithRanges: c.SaveDiverged != "", KeepProtection: c.SaveDiverged != "", Consent: loss.Consent{AcceptLoss: c.AcceptLoss},
 	}
 	for _, table := range c.Leases {
 		s.Leases = append(s.Leases, strings.TrimSpace(table))
@@ -131,14 +127,8 @@ func (c *mirrorCreateCmd) checkFlags() error {
 		return cli.Usagef("%q: a mirror's name has 1 to 128 letters, digits, _ . or -; --source takes the source's ARN", c.Name)
 	case c.All && (c.Source != "" || len(c.Leases) > 0):
 		return cli.Usagef("--all takes neither --source nor --leases: add a table to its mirror with 'shardstream mirror update'")
-	case c.Discard > 0 && !c.Replace:
-		return cli.Usagef("--discard needs --replace")
 	case c.SaveDiverged != "" && !c.Replace:
 		return cli.Usagef("--save-diverged needs --replace")
-	case c.SaveDiverged != "" && c.Discard > 0:
-		return cli.Usagef("--save-diverged saves any number of records, so it takes no --discard")
-	case c.SkipOlder && c.SaveDiverged == "":
-		return cli.Usagef("--skip-older needs --save-diverged")
 	case c.DryRun && !c.All && !c.Replace && !c.WithSettings:
 		return cli.Usagef("--dry-run needs --all, --replace or --with-settings")
 	}

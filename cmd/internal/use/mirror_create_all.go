@@ -12,6 +12,7 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/diverged"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/loss"
 	"shardstream/internal/text"
 )
 
@@ -41,7 +42,7 @@ type plannedMirror struct {
 }
 
 var errNameTaken = errors.New("this cluster has a stream of that name, which is no mirror of it. " +
-	"If your clients now use the source, fence the stream and add --replace --strict")
+	"If your clients now use the source, fence the stream and add --replace")
 
 // createAll is `mirror create` with --all or --with-settings. A stream that fails does not stop the others.
 func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) error {
@@ -61,7 +62,7 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 		names[i] = cmp.Or(s.Mirror, s.Source)
 	}
 	protect := c.protector(e, client)
-	existingWarnings := make([][]string, len(streams))
+	existingLosses := make([][]loss.Loss, len(streams))
 	failures := c.eachMirror(e, client, names, createWidth, "checked", func(ctx context.Context, i int, m sdk.Mirror) (err error) {
 		plan[i] = plannedMirror{Stream: m.Name, Action: creates}
 		if c.WithSettings {
@@ -74,7 +75,7 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 		switch {
 		case streams[i].Mirror != "":
 			plan[i].Action = exists
-			existingWarnings[i] = append(brokenMirrorWarnings(ctx, m), c.skippedReplacementWarnings(streams[i])...)
+			existingLosses[i] = append(brokenMirrorLosses(ctx, m), c.skippedReplacementLosses(streams[i])...)
 		case streams[i].Taken && !c.Replace:
 			return errNameTaken
 		case streams[i].Taken:
@@ -84,16 +85,14 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 		return err
 	})
 	plan = withoutFailed(plan, failures)
-	if err := c.warn(e, slices.Concat(existingWarnings...)); err != nil {
+	limitLosses, err := c.sizeLimitLosses(e, client, plan)
+	if err != nil {
 		return err
 	}
-	if err := c.confirmSizeLimits(e, client, plan); err != nil {
+	if err := c.confirmPlan(e, client, plan, append(slices.Concat(existingLosses...), limitLosses...)); err != nil {
 		return err
 	}
 
-	if err := c.confirmPlan(e, client, plan); err != nil {
-		return err
-	}
 	if !c.DryRun {
 		names = names[:0]
 		for _, p := range plan {
@@ -115,19 +114,19 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 	return cmp.Or(c.printPlan(e, plan, failures), reportFailures(e, failures, len(streams), goal))
 }
 
-// brokenMirrorWarnings returns a warning if an existing mirror is broken, or if its state is unknown.
-func brokenMirrorWarnings(ctx context.Context, m sdk.Mirror) []string {
+// brokenMirrorLosses returns a loss if an existing mirror is broken, or if its state is unknown.
+func brokenMirrorLosses(ctx context.Context, m sdk.Mirror) []loss.Loss {
 	status, err := m.Status(ctx)
 	if err != nil {
-		return []string{fmt.Sprintf("cannot check whether mirror %s is broken: %v", m.Name, err)}
+		return []loss.Loss{loss.Named(loss.Unchecked, "cannot check whether mirror %s is broken: %v", m.Name, err)}
 	}
 	if status.State != mirrorcheck.MirrorBroken {
 		return nil
 	}
-	return []string{fmt.Sprintf("mirror %s is broken, so its source stays unprotected: %s. The mirror may have the only copy of some records. "+
-		"To save them and copy the source again, run these commands at this site: 'shardstream mirror promote %[1]s --force', which starts "+
-		"its standby consumers, then 'shardstream stream fence %[1]s --stop-consumers', and then this command with --replace --save-diverged DIR "+
-		"and without --strict", m.Name, status.Broken)}
+	return []loss.Loss{loss.Named(mirrorcheck.LossBroken, "mirror %s is broken, so its source stays unprotected: %s. "+
+		"The mirror may have the only copy of some records. To save them and copy the source again, run these commands at this site: "+
+		"'shardstream mirror promote %[1]s --force --accept-loss unfenced', which starts its standby consumers, "+
+		"then 'shardstream stream fence %[1]s --stop-consumers', and then this command with --replace --save-diverged DIR", m.Name, status.Broken)}
 }
 
 func withoutFailed(plan []plannedMirror, failures []mirrorFailure) []plannedMirror {

@@ -14,6 +14,7 @@ import (
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/loss"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
 )
@@ -29,14 +30,14 @@ type drillRow struct {
 
 // drill is `mirror promote --dry-run`. It changes nothing.
 func (c *mirrorPromoteCmd) drill(e *cli.Env) error {
-	client, list, err := c.selected(e, newPromotionLog(e))
+	client, list, err := c.selected(e)
 	if err != nil {
 		return err
 	}
 	return c.drillMirrors(e, client, list)
 }
 
-// drillMirrors prints the risks of the listed mirrors, and fails if one of them is unusual.
+// drillMirrors prints the risks of the listed mirrors, and fails if one of them is a loss that the user has not accepted.
 func (c *mirrorPromoteCmd) drillMirrors(e *cli.Env, client *kinesis.Client, list sdk.MirrorList) error {
 	late, err := c.awaitComparisons(e, client, list.Mirrors)
 	if err != nil {
@@ -44,15 +45,6 @@ func (c *mirrorPromoteCmd) drillMirrors(e *cli.Env, client *kinesis.Client, list
 	}
 	atSources := sourceRisks(e, client, list.Mirrors)
 	rows := slices.Concat(c.risks(e, client, list), atSources, late)
-	unusual, unverified := 0, 0
-	for _, r := range rows {
-		switch {
-		case !r.Routine, r.Unverified && c.Strict:
-			unusual++
-		case r.Unverified:
-			unverified++
-		}
-	}
 
 	err = c.Print(e, map[string]any{"mirrors": len(list.Mirrors), "risks": rows}, func(w io.Writer) {
 		fmt.Fprintf(w, "nothing was changed; a forced promotion of %s now:\n\n", text.Plural(len(list.Mirrors), "mirror"))
@@ -67,23 +59,17 @@ func (c *mirrorPromoteCmd) drillMirrors(e *cli.Env, client *kinesis.Client, list
 			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", cmp.Or(r.Stream, "-"), usual, r.Effect, e.Advice(cell(r.What)))
 		}
 	})
-	if unverified > 0 {
-		fmt.Fprintf(e.Stderr, "warning: %s could not run, so a failover may cost more; to fail in that case, add --strict\n", text.Plural(unverified, "check"))
-	}
-	if err == nil && unusual > 0 {
-		return fmt.Errorf("a failover has %s beyond the usual lag; see the list, and 'shardstream mirror status NAME' for more fixes", text.Plural(unusual, "risk"))
+	refusal, refused := errors.AsType[*loss.Error](loss.Check(lossesOf(rows, mirrorcheck.Risk.IsLoss), c.AcceptLoss))
+	if err == nil && refused {
+		return fmt.Errorf("a failover has %s beyond the usual lag; see the list, and 'shardstream mirror status NAME' for more fixes. "+
+			"To pass anyway, add --accept-loss %s", text.Plural(len(refusal.Losses), "risk"), strings.Join(refusal.Names(), ","))
 	}
 	return err
 }
 
-// sourceRisks checks the mirrors' sources, and updates their coverage. A gateway that can't check a source does not fail the drill.
+// sourceRisks checks the mirrors' sources, and updates their coverage.
 func sourceRisks(e *cli.Env, client *kinesis.Client, mirrors []*mirrorcheck.Mirror) (rows []drillRow) {
-	log := newPromotionLog(e)
 	for i, check := range checkSources(e.Ctx, client, mirrors) {
-		if check.Unsupported {
-			log.warn("", check.Warnings()...)
-			continue
-		}
 		for _, r := range check.Risks() {
 			rows = append(rows, drillRow{mirrors[i].Stream, r})
 		}
@@ -140,27 +126,43 @@ func (c *mirrorPromoteCmd) awaitComparisons(e *cli.Env, client *kinesis.Client, 
 // risks returns the risks of a forced promotion of the listed mirrors.
 func (c *mirrorPromoteCmd) risks(e *cli.Env, client *kinesis.Client, list sdk.MirrorList) (rows []drillRow) {
 	if !list.KeepsShards && !c.NewShards {
-		rows = append(rows, drillRow{Risk: mirrorcheck.Risk{Effect: mirrorcheck.RiskLoses, What: "the shard ids: it " + closesShards}})
+		rows = append(rows, upgradeRisk("the shard ids: it "+closesShards))
 	}
 	if list.KeepsShards && !c.NewShards {
 		switch older, err := sdk.CountOlderGateways(e.Ctx, client); {
 		case err != nil:
 			rows = append(rows, drillRow{Risk: mirrorcheck.Risk{Effect: mirrorcheck.RiskUnknown, What: "whether all gateways can serve a promoted shard: " + err.Error()}})
 		case older > 0:
-			rows = append(rows, drillRow{Risk: mirrorcheck.Risk{Effect: mirrorcheck.RiskLoses, What: olderGatewaysText(older)}})
+			rows = append(rows, upgradeRisk(olderGatewaysText(older)))
 		}
 	}
 	for _, m := range list.Mirrors {
 		for _, r := range m.Risks() {
 			rows = append(rows, drillRow{m.Stream, r})
 		}
-		if c.All {
-			for _, r := range coverageRisks(m) {
-				rows = append(rows, drillRow{Risk: r})
-			}
-		}
+	}
+	for _, r := range c.siteRisks(e, client, list.Mirrors) {
+		rows = append(rows, drillRow{Risk: r})
 	}
 	return rows
+}
+
+// siteRisks returns the risks that --all leaves streams behind.
+func (c *mirrorPromoteCmd) siteRisks(e *cli.Env, client *kinesis.Client, mirrors []*mirrorcheck.Mirror) (risks []mirrorcheck.Risk) {
+	if !c.All {
+		return nil
+	}
+	if sdk.IsRestricted(e.Ctx, client) {
+		risks = append(risks, mirrorcheck.Risk{Effect: mirrorcheck.RiskUnknown, What: "whether these are all mirrors, because your access key may not see all"})
+	}
+	for _, m := range mirrors {
+		risks = append(risks, coverageRisks(m)...)
+	}
+	return risks
+}
+
+func upgradeRisk(what string) drillRow {
+	return drillRow{Risk: mirrorcheck.Risk{Effect: mirrorcheck.RiskLoses, What: what, LossName: mirrorcheck.LossUpgrade}}
 }
 
 func olderGatewaysText(count int) string {
@@ -176,7 +178,7 @@ func coverageRisks(m *mirrorcheck.Mirror) (risks []mirrorcheck.Risk) {
 	}
 	if c.Count > 0 {
 		what := fmt.Sprintf("%s of %s without a mirror: %s", text.Plural(int(c.Count), "stream"), m.Role, strings.Join(c.Streams, ", "))
-		risks = append(risks, mirrorcheck.Risk{Effect: mirrorcheck.RiskLoses, What: strings.TrimSuffix(what, ": ")})
+		risks = append(risks, mirrorcheck.Risk{Effect: mirrorcheck.RiskLoses, What: strings.TrimSuffix(what, ": "), LossName: mirrorcheck.LossStreams})
 	}
 	if c.AtMs == 0 || c.Error != "" {
 		what := "whether each stream of " + m.Role + " has a mirror: " + cmp.Or(c.Error, "they were not listed yet")

@@ -27,7 +27,7 @@ func (f fixedResponse) Do(*http.Request) (*http.Response, error) {
 	return w.Result(), err
 }
 
-func TestStrictDrillFailsIfTheComparisonIsLate(t *testing.T) {
+func TestDrillFailsIfTheComparisonIsLate(t *testing.T) {
 	const startMs = 1000
 	for name, c := range map[string]struct {
 		comparedMs  int64
@@ -50,11 +50,11 @@ func TestStrictDrillFailsIfTheComparisonIsLate(t *testing.T) {
 				Credentials: credentials.NewStaticCredentialsProvider("key", "secret", ""),
 			})
 			var cmd mirrorPromoteCmd
-			cmd.Timeout = c.timeout
+			cmd.Timeout, cmd.AcceptLoss = c.timeout, []string{"unchecked"}
 			if err := cmd.drillMirrors(&cli.Env{Ctx: t.Context(), Stdout: io.Discard, Stderr: io.Discard}, client, list(0)); err != nil {
-				t.Errorf("%s, without --strict: %v", name, err)
+				t.Errorf("%s, with --accept-loss: %v", name, err)
 			}
-			cmd.Strict = true
+			cmd.AcceptLoss = nil
 			var out strings.Builder
 			err := cmd.drillMirrors(&cli.Env{Ctx: t.Context(), Stdout: &out, Stderr: io.Discard}, client, list(0))
 			if (err != nil) != c.fails || strings.Contains(out.String(), "not finished in time") != c.late {

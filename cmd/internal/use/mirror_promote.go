@@ -13,35 +13,39 @@ import (
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/loss"
 )
 
 type mirrorPromoteCmd struct {
 	mirrorOrAllFlags
 	All       bool   `env:"-" help:"Promote all mirrors, in parallel."`
 	Role      string `env:"-" placeholder:"NAME" help:"With --all, promote only the mirrors of this role."`
-	Force     bool   `env:"-" help:"Do not wait for the source. Records and checkpoints that were not copied yet stay there."`
+	Force     bool   `env:"-" help:"Promote although the source is lost. Records and checkpoints that were not copied yet stay there."`
 	DryRun    bool   `env:"-" help:"Change nothing, and report what a forced promotion would lose or redeliver now."`
-	Strict    bool   `env:"-" help:"Promote nothing if there is a warning. With --dry-run, also fail if a check could not run."`
 	NewShards bool   `env:"-" help:"Close each open shard, and continue in new shards, as release 1.1.0 does. Some consumers then skip records."`
-	yesFlag
+	cli.LossFlag
+	cli.ConfirmFlag
 }
 
 func (mirrorPromoteCmd) Help() string {
-	return `Stop the source's producers first. The command asks for 'yes', and waits until the source has received no record for 10
+	return `Fence the source first. The command asks for 'yes', and waits until the source has received no record for 10
 seconds. Then it releases all lease tables, starts the standby consumers, opens the shards for puts, and prints each shard's
 last copied sequence number. If the source still receives records or does not respond, the mirror stays as it is.
 A promotion can't be undone. To see the numbers again, repeat the command with the stream's name.
 
---all prints its warnings before it asks, and promotes nothing until every mirror is ready, unless you add --force.
---strict stops at any warning, such as an unfenced source, or old records that only the source still has.
+The command changes nothing if the source is not fenced, or if the promotion would leave records, streams or consumers behind,
+or process records twice. It names each loss for --accept-loss. --all promotes nothing until every mirror is ready.
+
+--force accepts these losses if the source does not serve all its shards. With --all, that covers all mirrors of the same role.
+To treat a running source as lost, add --accept-loss unfenced.
 
 --dry-run is the failover drill. It waits up to 25 seconds for a new comparison of each consumer with the source. It exits
-with 1 if a failover would cost more than the usual lag of a healthy mirror.
+with 1 if a failover would cost more than the usual lag of a healthy mirror, or if a check could not run.
 
 Examples:
   shardstream mirror promote orders
   shardstream mirror promote --all --dry-run
-  shardstream mirror promote --all --yes --strict
+  shardstream mirror promote --all --yes
   shardstream mirror promote --all --force --yes --json > last-copied.json`
 }
 
@@ -62,18 +66,18 @@ func (c *mirrorPromoteCmd) Run(e *cli.Env) error {
 		return err
 	}
 	log := newPromotionLog(e)
-	sinceMs, err := c.prepareOne(e, m, log)
+	request, err := c.prepareOne(e, m, log)
 	if err != nil {
 		return err
 	}
 	result := promotionRow{Stream: m.Name}
 	if err := c.await(e, m, "has not confirmed the promotion", func(ctx context.Context, m sdk.Mirror) (err error) {
-		result.Promotion, err = m.Promote(ctx, sinceMs, c.Force, c.NewShards)
+		result.Promotion, err = m.Promote(ctx, request)
 		return err
 	}); err != nil {
 		return err
 	}
-	log.warn(m.Name, c.warningsOf(result)...)
+	log.print("warning:", m.Name, c.warningsOf(result)...)
 	return c.Print(e, result, result.print)
 }
 
@@ -89,7 +93,7 @@ func (c *mirrorPromoteCmd) warningsOf(r promotionRow) []string {
 }
 
 // selected returns the mirrors that the command names. It fails if there is none, because the endpoint may be the wrong site's.
-func (c *mirrorPromoteCmd) selected(e *cli.Env, log *promotionLog) (*kinesis.Client, sdk.MirrorList, error) {
+func (c *mirrorPromoteCmd) selected(e *cli.Env) (*kinesis.Client, sdk.MirrorList, error) {
 	var one sdk.Mirror
 	var err error
 	if c.All {
@@ -111,54 +115,29 @@ func (c *mirrorPromoteCmd) selected(e *cli.Env, log *promotionLog) (*kinesis.Cli
 		return nil, list, fmt.Errorf("%s has no such mirror that your access key may describe; see 'shardstream mirror list'. "+
 			"If a stream is promoted already, 'shardstream mirror promote NAME' shows the result again", c.Endpoint)
 	}
-	if c.All && sdk.IsRestricted(e.Ctx, one.Client) {
-		log.warn("", "your access key may not see all mirrors")
-	}
 	return one.Client, list, nil
 }
 
-// prepareOne warns and asks before the promotion of one mirror. It returns when the wait for the source began, or 0.
-func (c *mirrorPromoteCmd) prepareOne(e *cli.Env, m sdk.Mirror, log *promotionLog) (sinceMs int64, _ error) {
-	if !c.Strict {
-		if !c.Force {
-			log.reportSource(m.Name, m.CheckSource(e.Ctx))
-		}
-		return 0, c.confirm(e, m, log)
-	}
-	if _, err := m.Status(e.Ctx); sdk.CallCode(err) == sdk.NotAMirror { // the promotion only repeats its result, or fails
-		return 0, nil
+func (c *mirrorPromoteCmd) request() sdk.PromotionRequest {
+	return sdk.PromotionRequest{Force: c.Force, KeepShards: !c.NewShards, Consent: loss.Consent{AcceptLoss: c.AcceptLoss}}
+}
+
+// prepareOne checks and asks before the promotion of one mirror, and returns its request.
+func (c *mirrorPromoteCmd) prepareOne(e *cli.Env, m sdk.Mirror, log *promotionLog) (sdk.PromotionRequest, error) {
+	_, err := m.Status(e.Ctx)
+	switch sdk.CallCode(err) {
+	case sdk.NotAMirror: // the promotion only repeats its result, or fails
+		return c.request(), nil
+	case "AccessDeniedException": // the promotion does not need the permission to describe, and the gateway checks its losses
+		return c.request(), c.Confirm(e, fmt.Sprintf("This permanently ends the copy of mirror %s at %s", m.Name, c.Endpoint), "yes")
+	case "ResourceNotFoundException":
+		return sdk.PromotionRequest{}, err
 	}
 	p, err := c.prepare(e, log)
 	if err != nil {
-		return 0, err
+		return sdk.PromotionRequest{}, err
 	}
-	return p.sinceMs[0], nil
-}
-
-// confirm asks the user, unless the stream is not a mirror. Then a promotion only repeats its result, or fails.
-func (c *mirrorPromoteCmd) confirm(e *cli.Env, m sdk.Mirror, log *promotionLog) error {
-	if c.Yes {
-		return nil
-	}
-	loss := fmt.Sprintf("This permanently ends the copy of mirror %s at %s", m.Name, c.Endpoint)
-	status, err := m.Status(e.Ctx)
-	switch code := sdk.CallCode(err); {
-	case code == sdk.NotAMirror:
-		return nil
-	case err != nil && code != "AccessDeniedException": // the promotion does not need the right to describe
-		return err
-	case c.Force && err == nil:
-		loss += fmt.Sprintf(". Its lag is %s, and the records that it lacks stay at the source", mirrorRow{status}.lagText())
-	case c.Force:
-		loss += ". The records that it lacks stay at the source"
-	case err == nil:
-		for _, r := range status.Risks() {
-			if r.AffectsPlannedPromotion() {
-				log.warn(m.Name, r.String())
-			}
-		}
-	}
-	return c.ask(e, loss, "yes")
+	return p.requestFor(0), nil
 }
 
 // promotionRow is a promotion as --json prints it.

@@ -14,6 +14,7 @@ import (
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/loss"
 	"shardstream/internal/text"
 )
 
@@ -24,7 +25,7 @@ const (
 	refusalGrace = 5 * time.Second
 )
 
-// sitePromotion is one run of `mirror promote --all`. A strict promotion of one mirror shares its preparation.
+// sitePromotion is one run of `mirror promote --all`. The promotion of one mirror shares its preparation.
 type sitePromotion struct {
 	*mirrorPromoteCmd
 	client  *kinesis.Client
@@ -32,6 +33,8 @@ type sitePromotion struct {
 	names   []string
 	sinceMs []int64 // for each mirror: when the wait for its source began, or 0
 	log     *promotionLog
+	// lostRoles has the roles with a source that a forced promotion has found unavailable.
+	lostRoles map[string]bool
 }
 
 func (c *mirrorPromoteCmd) promoteAll(e *cli.Env) error {
@@ -44,32 +47,58 @@ func (c *mirrorPromoteCmd) promoteAll(e *cli.Env) error {
 
 // prepare runs all steps before the promotion of the selected mirrors.
 func (c *mirrorPromoteCmd) prepare(e *cli.Env, log *promotionLog) (*sitePromotion, error) {
-	client, list, err := c.selected(e, log)
+	client, list, err := c.selected(e)
 	if err != nil {
 		return nil, err
 	}
 	p := &sitePromotion{mirrorPromoteCmd: c, client: client, list: list, sinceMs: make([]int64, len(list.Mirrors)), log: log}
+	p.lostRoles = make(map[string]bool)
 	for _, m := range list.Mirrors {
 		p.names = append(p.names, m.Stream)
 	}
-	loss := fmt.Sprintf("This permanently ends the copy of %s at %s", text.Plural(len(p.names), "mirror"), c.Endpoint)
 	if c.Force {
-		return p, p.prepareForced(e, loss)
+		return p, p.prepareForced(e)
 	}
-	return p, p.preparePlanned(e, loss)
+	return p, p.preparePlanned(e)
 }
 
-func (p *sitePromotion) prepareForced(e *cli.Env, loss string) error {
-	if p.Strict {
-		if err := p.review(e, nil, mirrorcheck.Risk.NeedsWarning); err != nil {
-			return err
-		}
+// requestFor returns the request for the mirror with an index.
+func (p *sitePromotion) requestFor(i int) sdk.PromotionRequest {
+	in := p.request()
+	in.SinceMs = p.sinceMs[i]
+	if p.givesUpSource(p.list.Mirrors[i]) {
+		in.AcceptLoss = []string{mirrorcheck.LossUnfenced}
 	}
-	return p.ask(e, loss+". The records that they lack stay at their sources; --dry-run lists them", "yes")
+	return in
 }
 
-// preparePlanned warns, asks, and waits until every mirror can be promoted, so that no application is split between the sites.
-func (p *sitePromotion) preparePlanned(e *cli.Env, loss string) error {
+// action describes the promotion for the question.
+func (p *sitePromotion) action() string {
+	const ends = "This permanently ends the copy of %s at %s"
+	switch {
+	case p.All && p.Force:
+		return fmt.Sprintf(ends+". The records that they lack stay at their sources; --dry-run lists them", text.Plural(len(p.names), "mirror"), p.Endpoint)
+	case p.All:
+		return fmt.Sprintf(ends, text.Plural(len(p.names), "mirror"), p.Endpoint)
+	case p.Force:
+		return fmt.Sprintf(ends+". Its lag is %s, and the records that it lacks stay at the source",
+			"mirror "+p.names[0], p.Endpoint, mirrorRow{p.list.Mirrors[0]}.lagText())
+	}
+	return fmt.Sprintf(ends, "mirror "+p.names[0], p.Endpoint)
+}
+
+func (p *sitePromotion) prepareForced(e *cli.Env) error {
+	if err := p.reviewForced(e); err != nil {
+		return err
+	}
+	if err := p.Confirm(e, p.action(), "yes"); err != nil {
+		return err
+	}
+	return p.checkAll(e, true)
+}
+
+// preparePlanned checks, asks, and waits until every mirror can be promoted, so that no application is split between the sites.
+func (p *sitePromotion) preparePlanned(e *cli.Env) error {
 	if err := p.checkAll(e, false); err != nil {
 		return err
 	}
@@ -77,19 +106,20 @@ func (p *sitePromotion) preparePlanned(e *cli.Env, loss string) error {
 	if err != nil {
 		return err
 	}
-	if err := p.review(e, late, mirrorcheck.Risk.AffectsPlannedPromotion); err != nil {
+	if err := p.reviewPlanned(e, late, mirrorcheck.Risk.AffectsPlannedPromotion); err != nil {
 		return err
 	}
-	if err := p.ask(e, loss, "yes"); err != nil {
+	if err := p.Confirm(e, p.action(), "yes"); err != nil {
 		return err
 	}
 	if err := p.checkAll(e, true); err != nil {
 		return err
 	}
-	if p.Strict {
-		if err := p.reviewAfterWait(e); err != nil {
-			return err
-		}
+	if err := refreshMirrors(e, p.client, p.list.Mirrors); err != nil {
+		return err
+	}
+	if err := p.reviewPlanned(e, nil, mirrorcheck.Risk.IsLoss); err != nil { // the source may have got a new stream during the wait
+		return err
 	}
 	return p.checkAll(e, true) // a mirror that was ready early may have failed while the command waited for another
 }
@@ -99,13 +129,16 @@ func (p *sitePromotion) checkAll(e *cli.Env, wait bool) error {
 	refused, refuse := context.WithCancel(context.Background())
 	defer refuse()
 	failures := p.eachMirror(e, p.client, p.names, promoteWidth, "checked", func(ctx context.Context, i int, m sdk.Mirror) error {
-		if status := p.list.Mirrors[i]; status.State == mirrorcheck.MirrorBroken {
+		switch status := p.list.Mirrors[i]; {
+		case p.givesUpSource(status):
+			return nil
+		case status.State == mirrorcheck.MirrorBroken && !p.Force:
 			return fmt.Errorf("the mirror is broken: %q. See 'shardstream mirror status %s'", status.Broken, m.Name)
 		}
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(refused, cancel)()
-		ready, err := m.CheckReady(ctx, p.sinceMs[i], wait)
+		ready, err := m.CheckReady(ctx, p.requestFor(i), wait)
 		switch {
 		case errors.Is(err, context.Canceled) && refused.Err() != nil:
 			return nil
@@ -119,23 +152,37 @@ func (p *sitePromotion) checkAll(e *cli.Env, wait bool) error {
 	if len(failures) == 0 {
 		return nil
 	}
-	return p.refuse(e, failures, reportFailures(e, failures, len(p.names), "ready"))
+	return p.refuse(e, failures, p.explain(e, failures))
+}
+
+// explain returns the error for mirrors that are not ready. If the gateway has only found losses, one error names them all.
+func (p *sitePromotion) explain(e *cli.Env, failures []mirrorFailure) error {
+	if !p.All {
+		return failures[0].cause
+	}
+	var losses []loss.Loss
+	for _, f := range failures {
+		refusal, isLoss := errors.AsType[*loss.Error](f.cause)
+		if !isLoss {
+			return fmt.Errorf("nothing was promoted, because %w", reportFailures(e, failures, len(p.names), "ready"))
+		}
+		losses = append(losses, refusal.Losses...)
+	}
+	return &loss.Error{Losses: losses}
 }
 
 // refuse ends a command that has promoted nothing.
 func (p *sitePromotion) refuse(e *cli.Env, failures []mirrorFailure, cause error) error {
 	if p.All {
-		if err := p.print(e, []promotionRow{}, failures); err != nil {
-			return err
-		}
+		return cmp.Or(p.print(e, []promotionRow{}, failures), cause)
 	}
-	return fmt.Errorf("nothing was promoted, because %w", cause)
+	return cause
 }
 
 func (p *sitePromotion) promote(e *cli.Env) error {
 	rows := make([]promotionRow, len(p.names))
 	failures := p.eachMirror(e, p.client, p.names, promoteWidth, "promoted", func(ctx context.Context, i int, m sdk.Mirror) error {
-		promotion, err := m.Promote(ctx, p.sinceMs[i], p.Force, p.NewShards)
+		promotion, err := m.Promote(ctx, p.requestFor(i))
 		if err == nil {
 			rows[i] = promotionRow{m.Name, promotion}
 		}
@@ -143,12 +190,10 @@ func (p *sitePromotion) promote(e *cli.Env) error {
 	})
 	rows = slices.DeleteFunc(rows, func(r promotionRow) bool { return r.Stream == "" })
 	for _, r := range rows {
-		p.log.warn(r.Stream, p.warningsOf(r)...)
+		p.log.print("warning:", r.Stream, p.warningsOf(r)...)
 	}
-	for _, m := range p.list.Mirrors {
-		for _, r := range coverageRisks(m) {
-			p.log.warn("", r.String())
-		}
+	for _, r := range p.siteRisks(e, p.client, p.list.Mirrors) {
+		p.log.print("warning:", "", r.String())
 	}
 	return cmp.Or(p.print(e, rows, failures), reportFailures(e, failures, len(p.names), "promoted"))
 }

@@ -1,46 +1,51 @@
 package use
 
 import (
-	"cmp"
 	"fmt"
-	"strconv"
+	"slices"
+	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/loss"
 	"shardstream/internal/text"
 )
 
-// This file has the warnings and questions that `mirror create` shows before it changes anything.
+// This file has the checks and the question with which `mirror create` begins.
 
-// confirmPlan returns an error unless the user accepts the plan's warnings, and the records that it discards are saved or
-// confirmed. A dry run only warns.
-func (c *mirrorCreateCmd) confirmPlan(e *cli.Env, client *kinesis.Client, plan []plannedMirror) error {
-	var warnings []string
-	var unsaved uint64
+// confirmPlan returns an error unless the user accepts the plan's losses and those of the existing mirrors. It then saves the
+// records that the plan discards, if the user wants that. A dry run only checks.
+func (c *mirrorCreateCmd) confirmPlan(e *cli.Env, client *kinesis.Client, plan []plannedMirror, losses []loss.Loss) error {
 	for _, p := range plan {
 		if p.Discards == nil {
 			continue
 		}
-		warnings = append(warnings, p.replacementWarnings()...)
-		if p.Discards.Total() > 0 && c.SaveDiverged == "" && !c.DryRun {
-			unsaved += p.Discards.Total()
-			fmt.Fprintf(e.Stderr, "replacing %s discards %s\n", p.Stream, p.Discards)
-		}
-		if p.Discards.MaybeCopied() { // this loses no record, so --strict accepts it
+		d := *p.Discards
+		d.LowerLimit = d.LowerLimit && p.settings == nil // the copy of the settings raises the limit first
+		losses = append(losses, d.Losses(p.Stream)...)
+		if d.MaybeCopied() {
 			fmt.Fprintf(e.Stderr, "note: the source has deleted its old records of %s, so it may have processed some that count as diverged\n", p.Stream)
 		}
 	}
-	if c.DryRun {
-		return c.warn(e, warnings)
+	if !c.DryRun { // its result lists these records
+		losses = append(losses, c.unsavedLosses(plan)...)
 	}
-	if unsaved > c.Discard {
-		return c.confirmDiscards(e, warnings, unsaved)
-	}
-	if err := c.confirm(e, warnings, "This changes the streams at "+c.Endpoint+" as the warnings describe"); err != nil {
+	if err := checkMirrorLosses(losses, c.AcceptLoss); err != nil || c.DryRun {
 		return err
+	}
+	for _, l := range losses {
+		fmt.Fprintln(e.Stderr, "warning:", l.Cause)
+	}
+
+	// Without a loss, a replacement can be undone. The command leaves a broken or differently named mirror as it is.
+	removesRecords := func(l loss.Loss) bool { return l.Name != mirrorcheck.LossBroken && l.Name != mirrorcheck.LossStreams }
+	if slices.ContainsFunc(losses, removesRecords) {
+		if err := c.Confirm(e, "This changes the streams at "+c.Endpoint+", with the losses that you have accepted", "yes"); err != nil {
+			return err
+		}
 	}
 	if c.SaveDiverged != "" {
 		return c.saveDiverged(e, client, plan)
@@ -48,52 +53,36 @@ func (c *mirrorCreateCmd) confirmPlan(e *cli.Env, client *kinesis.Client, plan [
 	return nil
 }
 
-// confirmDiscards asks for the number of discarded records. It ignores --yes, because a script must not accept a number that
-// it has not seen.
-func (c *mirrorCreateCmd) confirmDiscards(e *cli.Env, warnings []string, total uint64) error {
-	if err := c.warn(e, warnings); err != nil {
-		return err
+// unsavedLosses returns the records that a plan discards without saving them. The older records have no stable count, because
+// they become more whenever a record expires at the source.
+func (c *mirrorCreateCmd) unsavedLosses(plan []plannedMirror) (losses []loss.Loss) {
+	var older, others uint64
+	var details []string
+	for _, p := range plan {
+		if p.Discards == nil {
+			continue
+		}
+		older += p.Discards.Older()
+		if count := p.Discards.Total() - p.Discards.Older(); count > 0 {
+			others += count
+			details = append(details, "replacing "+p.Stream+" discards "+p.Discards.String())
+		}
 	}
-	loss := fmt.Sprintf("This permanently discards %s at %s. To save them first, add --save-diverged DIR", text.Plural(total, "record"), c.Endpoint)
-	if !text.IsTerminal(e.Stdin) {
-		return fmt.Errorf("%s. There is no terminal to ask you, so nothing was replaced: add --discard %d", loss, total)
+	if others > 0 && c.SaveDiverged == "" {
+		losses = append(losses, loss.Records(others, "%s. To save them first, add --save-diverged DIR", strings.Join(details, "; ")))
 	}
-	return cli.Confirm(e, loss, strconv.FormatUint(total, 10))
+	if older > 0 && (c.SaveDiverged == "" || c.skipsOlder()) {
+		losses = append(losses, loss.Named(mirrorcheck.LossOlder, "the replacement discards %s from before the source's oldest one",
+			text.Plural(older, "record")))
+	}
+	return losses
 }
 
-// replacementWarnings returns how a replacement differs from that of an ordinary failback.
-func (p plannedMirror) replacementWarnings() (warnings []string) {
-	var doubt string
-	switch p.Discards.Relation {
-	case mirrorcheck.SourcePromotedLast:
-	case mirrorcheck.LocalPromotedLast:
-		doubt = "this site was promoted later than the source, so replace it only to abandon that failover"
-	case mirrorcheck.Unrelated:
-		doubt = "the source was not promoted from a mirror of this stream, and only has the same name"
-	default:
-		doubt = "the gateway is of an earlier release, and can't tell whether this site was promoted later than the source"
-	}
-	if doubt != "" {
-		warnings = append(warnings, fmt.Sprintf("stream %s: %s. The replacement removes %s. "+
-			"If your clients use this site, run 'shardstream stream unfence %[1]s' instead, and replace the stream at the other site",
-			p.Stream, doubt, cmp.Or(p.Discards.String(), "no record that the source lacks")))
-	}
-	if p.Discards.LowerLimit && p.settings == nil {
-		warnings = append(warnings, "stream "+p.Stream+": the mirror inherits a size limit below that of the source, which can delete "+
-			"copied records. Raise the limit first, or add --with-settings")
-	}
-	if p.Discards.GapsUnknown {
-		warnings = append(warnings, "stream "+p.Stream+": the source does not report whether its copy has gaps, so the records in gaps "+
-			"are neither counted nor saved; upgrade its gateways to count them")
-	}
-	return warnings
-}
-
-// skippedReplacementWarnings returns a warning if a mirror with another name keeps a fenced stream from being replaced.
-func (c *mirrorCreateCmd) skippedReplacementWarnings(s sdk.RoleStream) []string {
+// skippedReplacementLosses returns a loss if a mirror with another name keeps a fenced stream from being replaced.
+func (c *mirrorCreateCmd) skippedReplacementLosses(s sdk.RoleStream) []loss.Loss {
 	if !c.Replace || !s.Fenced {
 		return nil
 	}
-	return []string{fmt.Sprintf("stream %s is not replaced, and gets none of its source's records, because mirror %s already copies that source. "+
-		"Export what you need from that mirror, delete it, and repeat the command", s.Source, s.Mirror)}
+	return []loss.Loss{loss.Named(mirrorcheck.LossStreams, "stream %s is not replaced, and gets none of its source's records, because mirror %s "+
+		"already copies that source. Export what you need from that mirror, delete it, and repeat the command", s.Source, s.Mirror)}
 }

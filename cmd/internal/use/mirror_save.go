@@ -29,13 +29,18 @@ func (c *mirrorCreateCmd) saveDiverged(e *cli.Env, client *kinesis.Client, plan 
 	if err := c.saveAll(e, client, plan, false); err != nil {
 		return err
 	}
-	if !c.SkipOlder {
+	if !c.skipsOlder() {
 		if err := c.saveAll(e, client, plan, true); err != nil {
-			return fmt.Errorf("%w. The diverged records are saved: to continue without the older ones, add --skip-older", err)
+			return fmt.Errorf("%w. The diverged records are saved: to continue without the older ones, add --accept-loss older", err)
 		}
 	}
 	c.printSaved(e.Stderr, plan)
 	return nil
+}
+
+// skipsOlder reports whether the user has given up the records from before the source's oldest one.
+func (c *mirrorCreateCmd) skipsOlder() bool {
+	return slices.Contains(c.AcceptLoss, mirrorcheck.LossOlder)
 }
 
 // saveAll prints the size of either the older or the diverged records of a plan, and then saves them.
@@ -94,7 +99,7 @@ func printExportSize(w io.Writer, records, bytes uint64, older bool) {
 	switch {
 	case records == 0:
 	case older:
-		fmt.Fprintf(w, "saving %s (about %s); to omit records from before the source's oldest one, add --skip-older\n",
+		fmt.Fprintf(w, "saving %s (about %s); to omit records from before the source's oldest one, add --accept-loss older\n",
 			text.Plural(records, "older record"), text.Bytes(bytes))
 	default:
 		fmt.Fprintf(w, "saving %s (about %s)\n", text.Plural(records, "diverged record"), text.Bytes(bytes))
@@ -145,8 +150,8 @@ func (c *mirrorCreateCmd) printSaved(w io.Writer, plan []plannedMirror) {
 		if p.Expired > 0 {
 			fmt.Fprintf(w, "warning: could not save %s of %s, which expired or were trimmed during the command\n", text.Plural(p.Expired, "record"), p.Stream)
 		}
-		if p.Discards != nil && p.Discards.Older() > 0 && c.SkipOlder {
-			fmt.Fprintf(w, "note: --skip-older leaves %s of %s only in the replaced stream, until the cluster purges it\n",
+		if p.Discards != nil && p.Discards.Older() > 0 && c.skipsOlder() {
+			fmt.Fprintf(w, "note: --accept-loss older leaves %s of %s only in the replaced stream, until the cluster purges it\n",
 				text.Plural(p.Discards.Older(), "older record"), p.Stream)
 		}
 		if p.Discards != nil && p.Discards.DeadLetters > 0 {
@@ -174,7 +179,7 @@ func (c *mirrorCreateCmd) describeDiscards(p plannedMirror) string {
 	}
 	d.DeadLetters = 0 // they are not saved separately
 	result := ", saving " + cmp.Or(d.String(), "nothing")
-	if c.SkipOlder && d.Older() > 0 {
+	if c.skipsOlder() && d.Older() > 0 {
 		result = ", skipping " + text.Plural(d.Older(), "older record") + ", saving " + text.Plural(d.NeverCopied(), "diverged record")
 	}
 	if p.Expired > 0 {

@@ -12,9 +12,11 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
 	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/loss"
 	"shardstream/internal/text"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -62,46 +64,34 @@ func (c *mirrorCreateCmd) protector(e *cli.Env, client *kinesis.Client) func(con
 	}
 }
 
-// confirmSizeLimits warns about the records that copied size limits would delete, and asks an interactive user.
-func (c *mirrorCreateCmd) confirmSizeLimits(e *cli.Env, client *kinesis.Client, plan []plannedMirror) error {
-	var losers []string
+// sizeLimitLosses returns the records that copied size limits would delete.
+func (c *mirrorCreateCmd) sizeLimitLosses(e *cli.Env, client *kinesis.Client, plan []plannedMirror) (losses []loss.Loss, _ error) {
 	for _, p := range plan {
 		if p.Action != exists || p.settings == nil || p.settings.NewSizeLimit == 0 {
 			continue // a new mirror gets only records that its source has kept
 		}
 		s, err := sdk.FindStream(e.Ctx, client, p.Stream)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		if newTrimTarget(e, s, c.Endpoint).previewCopiedLimit(e, p.settings.NewSizeLimit) {
-			losers = append(losers, p.Stream)
-		}
+		losses = append(losses, newTrimTarget(e, s, c.Endpoint).copiedLimitLosses(e, p.settings.NewSizeLimit)...)
 	}
-	if len(losers) > 0 && c.Strict {
-		return errStrict
-	}
-	if len(losers) == 0 || c.DryRun {
-		return nil
-	}
-	return c.ConfirmIfInteractive(e, func() string {
-		return fmt.Sprintf("This permanently deletes the oldest records of %s at %s", strings.Join(losers, ", "), c.Endpoint)
-	})
+	return losses, nil
 }
 
-// previewCopiedLimit reports whether a size limit may delete records of a mirror now, and warns if so.
-func (s *trimTarget) previewCopiedLimit(e *cli.Env, limit int64) bool {
+// copiedLimitLosses returns a loss if a size limit may delete records of a mirror now.
+func (s *trimTarget) copiedLimitLosses(e *cli.Env, limit int64) []loss.Loss {
 	if !metadata.Tightens(s.MaxBytes, limit) {
-		return false
+		return nil
 	}
 	d := lag.Deletion{MaxBytes: limit}
 	p := s.measure(e, d)
 	if p.Deleted.Records == 0 && !p.Deleted.Partial {
-		return false
+		return nil
 	}
-	fmt.Fprintf(e.Stderr, "warning: the source's size limit of %s permanently deletes the oldest records of mirror %s. %s. "+
-		"To keep them, first run 'shardstream stream protect %[2]s'\n", text.Bytes(limit), s.Name, amountsText(p, d))
 	s.warnOfLosses(e, p)
-	return true
+	return []loss.Loss{loss.Named(mirrorcheck.LossLimit, "the source's size limit of %s permanently deletes the oldest records of mirror %s. %s. "+
+		"To keep them, first run 'shardstream stream protect %[2]s'", text.Bytes(limit), s.Name, amountsText(p, d))}
 }
 
 // copySettings runs once all mirrors exist, because a mapping can send its failure records to any of them.

@@ -21,7 +21,7 @@ type mirrorUpdateCmd struct {
 	Poll         *time.Duration `env:"-" placeholder:"DURATION" help:"How often to ask each shard of the source for new records, from 200ms to 1m."`
 	CoversRole   *bool          `env:"-" help:"Whether the status reports the role's streams that have no mirror: --covers-role=true or --covers-role=false."`
 	Resume       bool           `env:"-" help:"Continue a broken mirror whose source has the copied history again."`
-	yesFlag
+	cli.ConfirmFlag
 }
 
 func (mirrorUpdateCmd) Help() string {
@@ -43,8 +43,8 @@ func (c *mirrorUpdateCmd) Run(e *cli.Env) error {
 		return err
 	}
 	if c.Replace {
-		loss := fmt.Sprintf("This replaces the checkpoints in %s at %s with those of the source", cell(strings.Join(change.AddLeases, ", ")), c.Endpoint)
-		if err := c.ask(e, loss, "yes"); err != nil {
+		action := fmt.Sprintf("This replaces the checkpoints in %s at %s with those of the source", cell(strings.Join(change.AddLeases, ", ")), c.Endpoint)
+		if err := c.Confirm(e, action, "yes"); err != nil {
 			return err
 		}
 	}

@@ -1,0 +1,47 @@
+package source
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"shardstream/internal/parallel"
+	"shardstream/stream"
+)
+
+const probeWidth = 16
+
+// Probe returns an error unless each open shard is served. It reads no record.
+func (s *Stream) Probe(ctx context.Context) error {
+	shards, err := s.Shards(ctx)
+	if err != nil {
+		return err
+	}
+	shards = slices.DeleteFunc(shards, func(sh Shard) bool { return sh.End != "" })
+	errs := make([]error, len(shards))
+	parallel.Each(shards, probeWidth, func(i int, sh Shard) {
+		in := map[string]any{"ShardId": stream.ShardName(sh.Number), "ShardIteratorType": "LATEST"}
+		if err := s.call(ctx, s.request("GetShardIterator", in), new(struct{})); !IsThrottle(err) {
+			errs[i] = err
+		}
+	})
+	return cmp.Or(errs...)
+}
+
+// IsGone reports whether the source has responded that it lacks the stream.
+func IsGone(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.code == "ResourceNotFoundException"
+}
+
+// RejectsCaller reports whether a working source has turned the role away, which says nothing about the stream's other clients.
+func RejectsCaller(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	if !ok {
+		return false
+	}
+	return e.Throttled || strings.HasPrefix(e.code, "AccessDenied") || strings.Contains(e.code, "Signature") ||
+		slices.Contains([]string{"UnrecognizedClientException", "InvalidClientTokenId", "ExpiredTokenException"}, e.code)
+}

@@ -80,7 +80,7 @@ func TestSkipNeedsConfirmationAndPermissionsAndIsAudited(t *testing.T) {
 	cli("mapping skip charge --yes", exitFailure, "no failing batch")
 	n.expect("ADMIN", "POST kinesis/PutRecord", putPoison, "200")
 	skip := printedCommand(t, n.until("mapping describe charge", "skip it"), "skip it")
-	cli(skip, exitFailure, "discard 1 record", "no on-failure destination", "add --yes")
+	cli(skip, exitFailure, "discards 1 record", "no on-failure destination", "add --yes")
 	cli("mapping skip charge --yes --batch other", exitFailure, "nothing was skipped")
 	for key, status := range map[string]string{"BLIND": "403 ", "READER": "403 ", "ELSEWHERE": "404 ", "APP": "409 "} {
 		n.expect(key, "POST consumers/skip", `{"name":"`+id+`","shard":0,"batch":"other"}`, status)

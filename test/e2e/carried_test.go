@@ -112,7 +112,7 @@ func TestUndoKeepsPositionsThatOnlyTheSourceHad_M12(t *testing.T) {
 	a.createOneOfEachKind(" --standby")
 	a.awaitFollowed()
 	a.run("queue create new orders --standby")
-	_, stderr, _ := proctest.Command(program, nil, "stream", "undelete", "orders", "--undo-replace", "--broker", a.GRPC)
+	_, stderr, _ := proctest.Command(program, nil, "stream", "undelete", "orders", "--undo-replace", "--yes", "--accept-loss", "hidden", "--broker", a.GRPC)
 	must(t, lacks(stderr, `queue "new" has no position in the old stream`, `!"charge"`))
 	a.run("stream unfence orders")
 	a.consumeOnce(b)

@@ -22,6 +22,17 @@ func (s *site) operate(line string) string {
 	return out
 }
 
+// undoReplace undoes the replacement of a stream, and accepts the loss that the command names.
+func (s *site) undoReplace(name string) string {
+	s.t.Helper()
+	line := "stream undelete --undo-replace " + name
+	out := s.operate(line)
+	if _, names, refused := strings.Cut(out, "add --accept-loss "); refused {
+		return s.operate(line + " --yes --accept-loss " + strings.Fields(names)[0])
+	}
+	return out
+}
+
 func (s *site) scanLeases() string { return s.dynamo("Scan", `{"TableName":"app-orders"}`) }
 
 // sitesWithOrders returns two sites with different streams of the same name. Each has 10 records, which an application has read.
@@ -70,15 +81,16 @@ func TestUndoReplaceResumesEveryConsumer_M10(t *testing.T) {
 	a.awaitOutput("mapping status charge", "10 handled")
 
 	a.replaceSlowly(b)
-	must(t, lacks(a.operate("stream undelete orders --undo-replace"), "lease table app-orders is back;"))
-	a.operate("stream purge orders --yes") // the mirror
+	must(t, lacks(a.undoReplace("orders"), "lease table app-orders is back;"))
+	must(t, lacks(a.operate("stream purge orders --yes --accept-loss uncopied"), "is purged")) // the mirror
 	a.replaceSlowly(b)
 	b.Kill(t)
 	a.Kill(t)
 	a.StartAndWait(t)
 	must(t, lacks(a.operate("stream list --deleted"), "its mirror has not caught up"))
+	must(t, lacks(a.operate("stream purge --all --yes"), "only copy", "add --accept-loss uncopied", "exit status 1"))
 	must(t, lacks(a.operate("stream undelete orders"), "add --undo-replace"))
-	must(t, lacks(a.operate("stream undelete orders --undo-replace"), "lease table app-orders is back;"))
+	must(t, lacks(a.undoReplace("orders"), "lease table app-orders is back;"))
 	must(t, lacks(a.operate("stream list --deleted"), "orders", "!caught up"))
 
 	a.run("stream unfence orders")
@@ -92,7 +104,7 @@ func TestUndoReplaceFindsItsStreamAmongOthersOfThatName(t *testing.T) {
 	a.run("stream fence orders")
 	for range 2 { // the first undo leaves a deleted mirror
 		a.run(replaceOrders)
-		must(t, lacks(a.operate("stream undelete orders --undo-replace"), "stream orders is back"))
+		must(t, lacks(a.undoReplace("orders"), "stream orders is back"))
 	}
 }
 
@@ -110,7 +122,7 @@ func TestReplacedStreamOutlivesAnUnfinishedMirror_M10(t *testing.T) {
 			for _, step := range steps {
 				a.run(step)
 			}
-			must(t, lacks(a.operate("stream undelete orders --undo-replace"), "stream orders is back"))
+			must(t, lacks(a.undoReplace("orders"), "stream orders is back"))
 			a.awaitRecords("orders", 10)
 			must(t, lacks(a.scanLeases(), leases))
 		})
@@ -165,10 +177,10 @@ func TestSharedTableStaysWithEachReplacedStream_M10(t *testing.T) {
 	a.catchUp("two")
 	a.awaitFewer("two", "large", 40) // the mirror has inherited the limit
 
-	a.operate("stream purge one --yes")
+	a.operate("stream purge one --yes --accept-loss uncopied")
 	a.run("stream delete one --yes")
 	for _, name := range []string{"two", "three"} {
-		must(t, lacks(a.operate("stream undelete --undo-replace "+name), "lease table app is back;"))
+		must(t, lacks(a.undoReplace(name), "lease table app is back;"))
 	}
 	a.awaitItem("app", "LATEST")
 }

@@ -104,7 +104,7 @@ func (w *world) replace(s *stream, o *origin) {
 func (w *world) undoReplacement(mirror *stream) {
 	old := w.replaced[mirror.name]
 	w.detach(mirror)
-	_, err := w.operate("stream", "undelete", "--id", fmt.Sprint(old.id), "--undo-replace")
+	_, err := w.operate("stream", "undelete", "--id", fmt.Sprint(old.id), "--undo-replace", "--yes", "--accept-loss", "hidden")
 	if w.expectAccepted(err); err != nil {
 		return
 	}

@@ -33,7 +33,7 @@ func TestBenchWarnsOfTheStreamsOfOthers(t *testing.T) {
 				break
 			}
 		}
-		if got != exitOK || strings.Contains(stderr, "warning: stream") == strings.HasPrefix(want, "stream") || !strings.Contains(stdout+stderr, want) {
+		if got != exitOK || !strings.Contains(stdout+stderr, want) {
 			t.Fatalf("%s: status %d, want %q:\n%s%s", line, got, want, stdout, stderr)
 		}
 	}
@@ -43,18 +43,18 @@ func TestBenchWarnsOfTheStreamsOfOthers(t *testing.T) {
 		t.Errorf("orders has %d bytes after bench get", len(stdout))
 	}
 	for _, mode := range []string{"put", "put-batch", "e2e", "ceiling"} {
-		bench(mode+" --stream orders --rate 100", "warning: stream orders exists and has other records")
+		expectCLI(t, "bench "+mode+" --stream orders", exitFailure, "stream orders exists and has other records", "add --yes")
 	}
 	bench("put --stream orders -y", "stream orders")
 
 	bench("put --stream load --size 30 --rate 100", "stream load")
 	bench("put --stream load --size 100 --rate 100", "stream load")
 	t.Setenv("SHARDSTREAM_STREAM", "idle")
-	bench("put --rate 100", "is empty; its consumers will get bench's random records (the name is from SHARDSTREAM_STREAM")
+	expectCLI(t, "bench put", exitFailure, "is empty; its consumers will get bench's random records (the name is from SHARDSTREAM_STREAM")
 	t.Setenv("SHARDSTREAM_STREAM", "load")
 	bench("put --rate 100", "stream load")
 	put("load", "b3JkZXI=")
-	bench("put --rate 100", "has other records")
+	expectCLI(t, "bench put", exitFailure, "has other records")
 }
 
 // arrivalBenchmarks are the commands that measure the time from a put until its record arrives.

@@ -266,7 +266,7 @@ func (c *cluster) bench(t *testing.T, args string) (rate, cost float64) {
 		return sum
 	}
 	before := used()
-	out, errs, code := proctest.Command(program, nil, append(strings.Fields("bench "+args), "--json", "--stream", stream, "--endpoint", c.endpoint)...)
+	out, errs, code := proctest.Command(program, nil, append(strings.Fields("bench "+args), "--json", "--yes", "--stream", stream, "--endpoint", c.endpoint)...)
 	var r struct {
 		Requests, Seconds float64
 		Errors            map[string]int

@@ -70,7 +70,7 @@ func runRewind(t *testing.T, module, retrieval string) {
 	// The KCL itself deletes the lease only after minutes.
 	s.call(t, "DeleteItem", map[string]any{"TableName": "application", "Key": attributes{"leaseKey": {"S": parent}}}, &struct{}{})
 	rewind := []string{"rewind", "application", "--to", target.Format(time.RFC3339Nano), "--idle", "1s"}
-	await("not confirmed", rewind...)
+	await("add --yes", rewind...)
 	await("Set 3 checkpoints", append(rewind, "--yes")...)
 	await("kcl orders 0 20", "list")
 	work("w2", "map[child:10 late:10]")

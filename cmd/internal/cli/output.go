@@ -1,15 +1,12 @@
 package cli
 
 import (
-	"bufio"
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 	"text/tabwriter"
 
@@ -79,24 +76,6 @@ func PrintLine(w io.Writer, v any) error { return json.NewEncoder(text.JSONWrite
 
 // NewTable returns a writer that aligns the columns between tabs. The caller must flush it.
 func NewTable(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 0, 2, ' ', 0) }
-
-// ExpectAnswer reads a line, and returns an error unless the line is want.
-func ExpectAnswer(e *Env, want string) error {
-	answer := make(chan string, 1)
-	go func() { // ends with the process: a read from a terminal can't be interrupted
-		line, _ := bufio.NewReader(e.Stdin).ReadString('\n')
-		answer <- strings.TrimSpace(line)
-	}()
-	select {
-	case <-e.Ctx.Done():
-		fmt.Fprintln(e.Stderr)
-	case line := <-answer:
-		if line == want {
-			return nil
-		}
-	}
-	return errors.New("not confirmed, nothing was changed")
-}
 
 // Dash returns s, or "-" for an empty cell.
 func Dash(s string) string { return cmp.Or(s, "-") }

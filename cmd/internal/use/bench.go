@@ -61,8 +61,8 @@ type benchTarget struct {
 	Shards     int    `default:"4" help:"Number of shards if the stream is created (${default})."`
 	Auto       bool   `help:"Give a created stream the record distribution AUTO, and put records without keys."`
 	Keep       bool   `help:"Keep a stream that was created."`
-	Yes        bool   `short:"y" env:"-" help:"Put records into an existing stream without a prompt or a warning."`
 	JSON       bool   `name:"json" help:"Print the result as JSON."`
+	cli.ConfirmFlag
 
 	resolved            connect.EndpointFlags
 	streamOnCommandLine bool // a variable or a key of the file may be meant for dev's --stream
@@ -90,7 +90,7 @@ func (f *benchTarget) CheckProfile(warnings io.Writer) error {
 // AdviceTarget implements connect.Command.
 func (f *benchTarget) AdviceTarget() advice.Target { return f.resolved.AdviceTarget() }
 
-// confirmPuts asks before bench puts into a stream that others may use. Without a terminal, it only warns.
+// confirmPuts asks before bench puts into a stream that others may use.
 func (f *benchTarget) confirmPuts(e *cli.Env, s *bench.Stream) error {
 	if f.Yes || s.Created() || f.StreamName == benchStream {
 		return nil
@@ -107,16 +107,11 @@ func (f *benchTarget) confirmPuts(e *cli.Env, s *bench.Stream) error {
 	case contents == bench.Empty:
 		state = "is empty"
 	}
-	risk := fmt.Sprintf("stream %s exists and %s; its consumers will get bench's random records", f.StreamName, state)
+	risk := fmt.Sprintf("The stream %s exists and %s; its consumers will get bench's random records", f.StreamName, state)
 	if !f.streamOnCommandLine {
 		risk += " (the name is from SHARDSTREAM_STREAM or --config)"
 	}
-	if !text.IsTerminal(e.Stdin) {
-		fmt.Fprintf(e.Stderr, "warning: %s; to avoid that, give --stream a new name\n", risk)
-		return nil
-	}
-	fmt.Fprintf(e.Stderr, "The %s.\nType yes to put them: ", risk)
-	return cli.ExpectAnswer(e, "yes")
+	return f.Confirm(e, risk+". To avoid that, give --stream a new name", "yes")
 }
 
 // benchLoad is converted to bench.Load, so both must have the same fields in the same order.

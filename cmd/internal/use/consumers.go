@@ -241,7 +241,7 @@ type consumersRewindCmd struct {
 	To   string `required:"" env:"-" placeholder:"POSITION" help:"Where to continue: trim-horizon, latest, a time like 2026-01-31T12:00:00Z, a time ago like 2h, a sequence number, or after:SEQUENCE."`
 	consumerFlags
 	Idle time.Duration `default:"30s" env:"-" help:"Time without a renewal after which a worker counts as stopped. Use at least the KCL's failover time (${default})."`
-	Yes  bool          `short:"y" env:"-" help:"Do not ask for confirmation."`
+	cli.ConfirmFlag
 	cli.JSONFlag
 }
 
@@ -282,13 +282,8 @@ func (c *consumersRewindCmd) Run(e *cli.Env) error {
 			return err
 		}
 	}
-	if !c.Yes {
-		fmt.Fprintf(c.Notes(e), "Type yes to set %s of %s: ", text.Plural(len(steps), "checkpoint"), c.Name)
-		if err := cli.ExpectAnswer(e, "yes"); err != nil && !text.IsTerminal(e.Stdin) {
-			return fmt.Errorf("%w: without a terminal, add --yes", err)
-		} else if err != nil {
-			return err
-		}
+	if err := c.Confirm(e, fmt.Sprintf("This sets %s of %s", text.Plural(len(steps), "checkpoint"), c.Name), "yes"); err != nil {
+		return err
 	}
 	if steps, err = apply(); err != nil {
 		return err

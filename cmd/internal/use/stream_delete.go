@@ -12,23 +12,6 @@ import (
 	"shardstream/internal/text"
 )
 
-// yesFlag serves the commands that destroy records.
-type yesFlag struct {
-	Yes bool `short:"y" env:"-" help:"Do not ask for confirmation."`
-}
-
-// ask names a loss, and returns an error unless the user types the answer or has passed --yes. It
-// does not read from a pipe, which may never end.
-func (f yesFlag) ask(e *cli.Env, loss, answer string) error {
-	if f.Yes {
-		return nil
-	}
-	if !text.IsTerminal(e.Stdin) {
-		return fmt.Errorf("%s. There is no terminal to ask you, so nothing was changed: add --yes", loss)
-	}
-	return cli.Confirm(e, loss, answer)
-}
-
 type streamDeleteCmd struct {
 	settingFlags
 	WithConsumers bool `env:"-" help:"Also delete the stream's registered fan-out consumers."`

@@ -21,7 +21,7 @@ const releasedTargets = `help:awk run:dev build:bin/shardstream install:755 unin
 	manifests:render.sh screenshots:screenshots.mjs release-lists:TestWriteList lint:staticcheck lint-python:ruff lint-npm:deploy/npm
 	check-console:gzip licences:licences.sh vuln:vuln.sh test-model:kinesisgen test:./test/e2e test-unit:-race test-e2e:./test/e2e
 	test-conformance:./test/conformance test-cluster:./test/cluster test-combinations:./test/model test-console:all.mjs
-	test-compat:TestListsOfReleases test-packages:./test/recipes test-python:pytest test-npm:deploy/npm test-portable:-tags=portable
+	test-compat:TestListOfPreviousRelease test-packages:./test/recipes test-python:pytest test-npm:deploy/npm test-portable:-tags=portable
 	test-releases:TestDataOfReleases test-upgrade:TestTwoReleases test-long:KILL_ROUNDS=100 test-soak:./test/sim test-floods:TestFloods
 	test-disasters:TestDisasters test-chaos:--hours test-saboteurs:--saboteurs test-clients:./test/realclients test-clients:TestJava
 	test-oracles:./test/oracles test-lake:TestLake test-kubernetes:test/kubernetes test-statefulset:test/kubernetes

@@ -49,6 +49,8 @@ queue receive jobs --wait 1s
 queue dead-letters jobs
 queue receive absent
 queue delete jobs --yes
+queue create more work | true
+queue delete more
 mapping create absent orders
 mapping list --json
 channel list --json

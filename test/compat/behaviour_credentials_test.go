@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// oldKeys are access keys as an operator of 1.1.0 wrote them. A policy denies RESTRICTED a shorter retention period of
+// oldKeys are access keys from a credentials file that predates the upgrade. A policy denies RESTRICTED a shorter retention period of
 // orders, and with it the deletion of that stream. DEPLOYER may remove the policy, so it may delete the stream.
 var oldKeys = []struct{ name, grants string }{
 	{"PRODUCER", "actions: [Put*], streams: [orders]"},
@@ -16,19 +16,6 @@ var oldKeys = []struct{ name, grants string }{
 	{"DEPLOYER", "actions: [CreateStream, DeleteStream, DeleteResourcePolicy], streams: [orders]"},
 	{"RESTRICTED", "actions: [DeleteStream], streams: [orders]"},
 	{"NEIGHBOUR", `actions: ["*"], streams: [other]`},
-}
-
-// newGrants gives a kind to each call that a release has newly authorized for an old access key, or for all keys.
-var newGrants = map[string]string{
-	"RESTRICTED POST streams/{stream}/trim":           trimAgainstPolicy,
-	"RESTRICTED PUT streams/{stream}/max-size":        trimAgainstPolicy,
-	"DEPLOYER POST streams/{stream}/trim":             trimByDeleter,
-	"DEPLOYER PUT streams/{stream}/max-size":          trimByDeleter,
-	"DEPLOYER POST streams/{stream}/mirror/update":    updateByCreator,
-	"GET mirrors/gateways":                            mirrorMetadata,
-	"CONSUMER GET streams/{stream}/inventory":         mirrorMetadata,
-	"CONSUMER GET streams/{stream}/mirror/source":     sourceCheck,
-	"CONSUMER POST streams/{stream}/deletion-preview": deletionPreview,
 }
 
 // callRoutesWithOldKeys observes which routes of the console's API each old access key may call. The routes come from
@@ -55,22 +42,10 @@ func (tr *trial) callRoutesWithOldKeys() {
 			isAuthorized := status != http.StatusForbidden && status != http.StatusNotFound
 			call := key.name + " " + route
 			tr.seen = append(tr.seen, observation{
-				kind: cmp.Or(newGrants[call], newGrants[route], "credentials: a route"), input: call,
+				kind:    call,
 				records: []string{fmt.Sprint("authorized: ", isAuthorized)}, stderr: fmt.Sprint(status, " ", string(body)),
 			})
 		}
-	}
-	tr.checkWhoMayDelete()
-}
-
-// checkWhoMayDelete checks the premise of the permitted differences for trims.
-func (tr *trial) checkWhoMayDelete() {
-	in := m{"StreamName": "orders", "EnforceConsumerDeletion": true}
-	if response, code := tr.try(tr.t, "RESTRICTED", kinesis+"DeleteStream", in); code != "AccessDeniedException" {
-		tr.t.Errorf("RESTRICTED must not be allowed to delete the stream: %v", response)
-	}
-	if response, code := tr.try(tr.t, "DEPLOYER", kinesis+"DeleteStream", in); code == "AccessDeniedException" {
-		tr.t.Errorf("DEPLOYER must be allowed to delete the stream: %v", response)
 	}
 }
 
@@ -82,7 +57,7 @@ func (tr *trial) relaxSizeLimit() {
 		body := fmt.Sprintf(`{"maxBytes":%d}`, limit)
 		url := tr.endpoint + "/_shardstream/api/streams/orders/max-size"
 		status, _ := tr.send(tr.t, request{method: http.MethodPut, url: url, body: body, key: "RESTRICTED", service: "kinesis"})
-		tr.note(relaxedLimit, body, fmt.Sprint(status))
+		tr.note("limits: a size limit that deletes no more, with an unrelated Deny", body, fmt.Sprint(status))
 	}
 }
 

@@ -57,14 +57,14 @@ func (tr *trial) functions() (all []*scriptedFunction) {
 		all = append(all, &scriptedFunction{kind: kind, protocol: "invoke", filter: pattern})
 	}
 	for _, status := range []int{200, 502} {
-		respond(responseMentionsError, "http", "/events", status, "", report)
-		respond(responseMentionsError, "http", "/events", status, "Error-Type: none", "")
-		respond(responseIsError, "http", "/events", status, "", document)
-		respond(functionErrorHeader, "http", "/events", status, "X-Amz-Function-Error: Unhandled", extended)
+		respond("http: a response that mentions an error", "http", "/events", status, "", report)
+		respond("http: a response that mentions an error", "http", "/events", status, "Error-Type: none", "")
+		respond("http: a Lambda error document", "http", "/events", status, "", document)
+		respond("http: X-Amz-Function-Error", "http", "/events", status, "X-Amz-Function-Error: Unhandled", extended)
 	}
 	for _, body := range []string{report, document, timeout} {
-		respond(emulatorError, "http", emulator, 200, "", body)
-		respond(invokeError, "invoke", "", 200, "", body)
+		respond("http: an error from the emulator's path", "http", emulator, 200, "", body)
+		respond("invoke: an error without Invoke's headers", "invoke", "", 200, "", body)
 		respond("rie: an error", "rie", "", 200, "", body)
 		respond("invoke: a header decides", "invoke", "", 200, tr.pick("X-Amz-Executed-Version: 1", "X-Amz-Function-Error: Unhandled"), body)
 	}
@@ -74,8 +74,8 @@ func (tr *trial) functions() (all []*scriptedFunction) {
 			respond(protocol+": an ordinary response", protocol, "", status, "", body)
 		}
 	}
-	filter(nestedFilter, `{"data":{"log":{"level":["error"]}}}`)
-	filter(textFilter, `{"data":[{"prefix":"ERROR"}]}`)
+	filter("filter: a nested field, on keys with dots", `{"data":{"log":{"level":["error"]}}}`)
+	filter("filter: plain text", `{"data":[{"prefix":"ERROR"}]}`)
 	for range form.Size(10, 40) {
 		filter("filter: a pattern", `{"data":`+tr.pattern()+tr.pick("", `,"partitionKey":[{"prefix":"eu"}]`)+"}")
 	}
@@ -123,5 +123,5 @@ func (tr *trial) runMappings(functions []*scriptedFunction) {
 // pauseAlias names a function of which only an alias has a mapping.
 func (tr *trial) pauseAlias() {
 	tr.run(tr.t, "mapping", "create", "charge:live", "single")
-	tr.seen = append(tr.seen, tr.execute(mappingOfAlias, "", "mapping", "pause", "charge"))
+	tr.seen = append(tr.seen, tr.execute("mapping: a function of which only an alias has a mapping", "", "mapping", "pause", "charge"))
 }

@@ -53,7 +53,7 @@ func (tr *trial) connectClients(variant string) {
 		connected += tr.countResponses(group)
 	}
 	input := fmt.Sprintf("%d clients %s, %s", clients, variant, memoryLimit)
-	tr.note(manyConnections, input, fmt.Sprint(served, " served"), fmt.Sprint(connected, " still connected"))
+	tr.note("memory: keep-alive connections", input, fmt.Sprint(served, " served"), fmt.Sprint(connected, " still connected"))
 }
 
 // countResponses sends a request on each connection, and counts the successes. The request needs neither a broker nor a disk.

@@ -13,12 +13,12 @@ func (tr *trial) putFiles() {
 	for range form.Size(2, 20) {
 		rows, sum := tr.metrics()
 		table, total := "metric,value\n"+rows, fmt.Sprintf("%s,%d\n", tr.pick("total", "Total", "sum", "Subtotal"), sum)
-		tr.putFile(totalWithNamedColumns, tr.saved(table+total), "--key-column metric")
-		tr.putFile(totalWithNamedColumns, tr.saved(table+total), "--format csv --key-field 1")
-		tr.putFile(totalWithNamedColumns, tr.saved(rows+total), "--format csv --columns metric,value")
-		tr.putFile(totalWithoutNames, tr.saved(table+total), "--format csv")
-		tr.putFile(footerApart, tr.saved(table+"\n"+tr.pick(total, "Source: ERP\n")), "--key-column metric")
-		tr.putFile(titleAboveHeader, tr.saved("Sales report\n"+table), "--key-column metric")
+		tr.putFile("put: a complete total row, with named columns", tr.saved(table+total), "--key-column metric")
+		tr.putFile("put: a complete total row, with named columns", tr.saved(table+total), "--format csv --key-field 1")
+		tr.putFile("put: a complete total row, with named columns", tr.saved(rows+total), "--format csv --columns metric,value")
+		tr.putFile("put: a total row, without named columns", tr.saved(table+total), "--format csv")
+		tr.putFile("put: a total or a note after a blank line", tr.saved(table+"\n"+tr.pick(total, "Source: ERP\n")), "--key-column metric")
+		tr.putFile("put: a title above the header", tr.saved("Sales report\n"+table), "--key-column metric")
 		tr.putFile("put: a skipped title", tr.saved("Sales report\n"+table), "--key-column metric --skip-lines 1")
 		tr.putFile("put: a total that does not add up", tr.saved(table+"Total,1\n"), "--format csv")
 		tr.putFile("put: a bad row", tr.saved(table+tr.pick("a,1,2\n", ",3\n", "\"open,4\n")+rows), "--key-column metric")
@@ -32,12 +32,12 @@ func (tr *trial) putFiles() {
 		tr.putFile("put: JSON lines", strings.Join(documents, tr.pick("\n", "\r\n", "\n\n")), tr.pick("", "--key-json id", "--format json"))
 		tr.putFile("put: a JSON array", array, tr.pick("--key-json id", "--format json", "--format lines"))
 		tr.putFile("put: broken JSON", documents[0]+"\n{\"id\":\n"+documents[1], tr.pick("", "--key-json id"))
-		tr.putFile(indentedJSON, array, "")
+		tr.putFile("put: indented JSON without --format", array, "")
 		for _, flags := range []string{"", "--key-field 2", `--key-regexp user=(\w+)`, "--partition-key k"} {
 			tr.putFile("put: a log", tr.log(), flags)
 		}
 	}
-	tr.putFile(unnamedColumns, ",,state\neu,web,up\neu,db,down\nus,web,up\n", "--format csv")
+	tr.putFile("put: a header whose first two columns have no names", ",,state\neu,web,up\neu,db,down\nus,web,up\n", "--format csv")
 }
 
 func (tr *trial) putFile(kind, content, flags string) {

@@ -39,9 +39,9 @@ func (tr *trial) searchDocuments() {
 	search := func(kind string, args ...string) {
 		tr.seen = append(tr.seen, tr.execute(kind, "", append([]string{"search", "documents"}, args...)...))
 	}
-	search(numberAgainstText, "--where", "version = 1.10")
-	search(numberAgainstText, "--where", "version != 1.10")
-	search(nestedPattern, "--pattern", `{"log":{"level":["error"]}}`)
+	search("search: = or != with a number, on text", "--where", "version = 1.10")
+	search("search: = or != with a number, on text", "--where", "version != 1.10")
+	search("search: a nested pattern, on keys with dots", "--pattern", `{"log":{"level":["error"]}}`)
 	for range form.Size(10, 100) {
 		search("search: a condition", "--where", tr.condition())
 		search("search: two conditions", "--where", tr.condition()+tr.pick(" and ", " or ")+tr.condition())

@@ -44,7 +44,7 @@ func (tr *trial) drillHandMadeSite() {
 		return nil
 	})
 	for _, line := range []string{"mirror promote --all --dry-run", "cluster status --consumers"} {
-		o := tr.execute(handMadeSite, "", strings.Fields(line)...)
+		o := tr.execute("sites: a secondary site with its own failure bucket and Sid", "", strings.Fields(line)...)
 		o.stdout, o.stderr = "", o.stdout+o.stderr // the report has durations
 		tr.seen = append(tr.seen, o)
 	}

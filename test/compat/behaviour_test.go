@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"go/version"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -27,88 +26,51 @@ type observation struct {
 	stderr      string   // not compared, because messages may change
 }
 
-// A scenario gives the same inputs to the program under test, and to all releases since one version.
-type scenario struct {
-	name, since string
-	run         func(*trial)
-}
-
-var scenarios = []scenario{
-	{"inputs", "1.0.0", (*trial).runInputs},
-	{"terminal", "1.1.0", (*trial).runOnTerminals},
-	{"memory", "1.1.0", (*trial).runWithMemoryLimit},
-	{"credentials", "1.1.0", (*trial).callRoutesWithOldKeys},
-	{"unfinished", "1.1.0", (*trial).continueUnfinishedWork},
-	{"limits", "1.2.0", (*trial).relaxSizeLimit},
-	{"sites", "1.2.0", (*trial).drillHandMadeSite},
-	{"rolling-from-1.1.0", "1.1.0", func(tr *trial) { tr.checkRollingUpgrade(upgradeWithoutHold) }},
-	{"rolling-from-1.3.0", "1.3.0", func(tr *trial) { tr.checkRollingUpgrade("upgrade: from 1.3.0, without a hold") }},
+// scenarios give the same inputs to the previous release and to the program under test.
+var scenarios = map[string]func(*trial){
+	"inputs":      (*trial).runInputs,
+	"memory":      (*trial).runWithMemoryLimit,
+	"credentials": (*trial).callRoutesWithOldKeys,
+	"unfinished":  (*trial).continueUnfinishedWork,
+	"limits":      (*trial).relaxSizeLimit,
+	"sites":       (*trial).drillHandMadeSite,
 }
 
 // A trial runs one scenario with one program, and collects the observations.
 type trial struct {
 	*site
-	t        *testing.T
-	random   *rand.Rand
-	version  string
-	oldest   program   // the oldest release in the scenario
-	released []program // all releases in the scenario
-	seen     []observation
+	t      *testing.T
+	random *rand.Rand
+	seen   []observation
 }
 
-// TestBehaviourOfReleases compares the program under test with the releases in each scenario.
-func TestBehaviourOfReleases(t *testing.T) {
+// TestBehaviourOfPreviousRelease compares the program under test with the previous release in each scenario.
+func TestBehaviourOfPreviousRelease(t *testing.T) {
 	binaries := releases(t)
+	previous := program(binaries[len(binaries)-1])
 	t.Parallel()
-	for _, sc := range scenarios {
-		t.Run(sc.name, func(t *testing.T) {
-			if sc.name != "memory" { // beside all other scenarios, its clients can run into timeouts
+	for name, scenario := range scenarios {
+		t.Run(name, func(t *testing.T) {
+			if name != "memory" { // beside all other scenarios, its clients can run into timeouts
 				t.Parallel()
 			}
-			trials := sc.observe(t, append(sc.releases(t, binaries), today))
-			released, current := trials[:len(trials)-1], trials[len(trials)-1]
-			for i, release := range released {
-				breaks, unused := current.compareWith(release)
-				for _, text := range breaks {
-					t.Error(text)
-				}
-				for _, d := range unused {
-					t.Errorf("%q does not differ from %s: remove it from permittedDifferences", d.kind, d.release)
-				}
-				if i > 0 {
-					release.checkKnownBreaks(t, released[i-1])
-				}
-			}
+			trials := observe(t, scenario, previous, today)
+			checkDifferences(t, trials[1].differencesFrom(trials[0]), permittedBehaviour[name])
 		})
 	}
 }
 
-// releases returns the binaries that take part in the scenario.
-func (sc scenario) releases(t *testing.T, binaries []string) (programs []program) {
-	for _, binary := range binaries {
-		if p := program(binary); version.Compare("go"+p.version(t), "go"+sc.since) >= 0 { // our versions sort like Go's
-			programs = append(programs, p)
-		}
-	}
-	if len(programs) == 0 {
-		t.Fatalf("SHARDSTREAM_RELEASES has no release since %s", sc.since)
-	}
-	return programs
-}
-
-// observe runs the scenario with all programs at once.
-func (sc scenario) observe(t *testing.T, programs []program) []*trial {
+// observe runs a scenario with all programs at once.
+func observe(t *testing.T, scenario func(*trial), programs ...program) []*trial {
 	seed := uint64(proctest.Count(t, "SHARDSTREAM_SEED", 1))
 	trials := make([]*trial, len(programs))
 	var wg sync.WaitGroup
 	for i, p := range programs {
 		wg.Go(func() {
 			t.Run(filepath.Base(string(p)), func(t *testing.T) {
-				tr := &trial{
-					site: newSite(t, p, features{channels: true, mappings: true, mirrors: true}), t: t,
-					random: rand.New(rand.NewPCG(seed, 0)), version: p.version(t), oldest: programs[0], released: programs[:len(programs)-1],
-				}
-				sc.run(tr)
+				site := newSite(t, p, features{channels: true, mappings: true, mirrors: true})
+				tr := &trial{site: site, t: t, random: rand.New(rand.NewPCG(seed, 0))}
+				scenario(tr)
 				must(t, tr.Terminate(t.Context()))
 				trials[i] = tr
 			})
@@ -133,39 +95,15 @@ func (tr *trial) runInputs() {
 	tr.pauseAlias()
 }
 
-// compareWith describes each result that differs from a release's without permission.
-func (tr *trial) compareWith(release *trial) (breaks []string, unused []difference) {
-	permitted := slices.DeleteFunc(slices.Clone(permittedDifferences), func(d difference) bool {
-		return d.release != release.version || !tr.hasSeen(d.kind)
-	})
-	unused = slices.Clone(permitted)
+// differencesFrom returns a difference for each result that is not the release's. Its text is the input's kind.
+func (tr *trial) differencesFrom(release *trial) (differences []difference) {
 	for i, got := range tr.seen {
 		was := release.seen[i]
-		if got.status == was.status && keepsOutput(was.stdout, got.stdout) && slices.Equal(got.records, was.records) {
-			continue
-		}
-		applies := func(d difference) bool { return d.kind == got.kind && strings.Contains(got.stderr, d.warning) }
-		unused = slices.DeleteFunc(unused, applies)
-		if !slices.ContainsFunc(permitted, applies) {
-			breaks = append(breaks, fmt.Sprintf("%s: %s\n%s: %s\n%s: %s", got.kind, got.input, release.version, was, tr.version, got))
+		if got.status != was.status || !keepsOutput(was.stdout, got.stdout) || !slices.Equal(got.records, was.records) {
+			differences = append(differences, difference{got.kind, fmt.Sprintf(": %s\nwas: %s\nis:  %s", got.input, was, got)})
 		}
 	}
-	return breaks, unused
-}
-
-// checkKnownBreaks checks that the comparison of a release with its predecessor finds the release's knownBreaks.
-func (tr *trial) checkKnownBreaks(t *testing.T, previous *trial) {
-	breaks, _ := tr.compareWith(previous)
-	for _, kind := range knownBreaks[tr.version] {
-		isFound := slices.ContainsFunc(breaks, func(text string) bool { return strings.HasPrefix(text, kind+": ") })
-		if tr.hasSeen(kind) && !isFound {
-			t.Errorf("the comparison of %s with %s misses %q", tr.version, previous.version, kind)
-		}
-	}
-}
-
-func (tr *trial) hasSeen(kind string) bool {
-	return slices.ContainsFunc(tr.seen, func(o observation) bool { return o.kind == kind })
+	return differences
 }
 
 // note adds an observation that does not come from a command.

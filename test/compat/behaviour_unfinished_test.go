@@ -22,14 +22,15 @@ certs rotate use --dir certs | true
 certs rotate retire --dir certs | true
 cluster status | head -1`
 
-// continueUnfinishedWork kills the oldest release while its work is broken or half finished, and observes how the
+// continueUnfinishedWork kills release 1.1.0 while its work is broken or half finished, and observes how the
 // trial's program continues on the same directories.
 func (tr *trial) continueUnfinishedWork() {
 	t, successor := tr.t, tr.program
+	writer := releaseNamed(t, "1.1.0")
 	tr.handler.failing.Store(true)
-	tr.start(t, tr.oldest)
+	tr.start(t, writer)
 	tr.leaveUnfinishedWork()
-	tr.leaveTransitions()
+	tr.leaveTransitions(writer)
 	tr.handler.failing.Store(false)
 
 	tr.start(t, successor)
@@ -42,7 +43,7 @@ func (tr *trial) continueUnfinishedWork() {
 		tr.noteShards("unfinished: the shards", stream)
 	}
 	tr.runCommandLines(continuingLines)
-	tr.noteShards(promotedShards, "copy")
+	tr.noteShards("mirror: the shards after a promotion", "copy")
 	for _, stream := range []string{"copy", "creating", "splitting"} {
 		tr.note("unfinished: the records", stream, dataOf(t, tr.records(t, stream))...)
 	}
@@ -68,12 +69,12 @@ func (tr *trial) leaveUnfinishedWork() {
 }
 
 // leaveTransitions kills the node while one stream is CREATING and another is UPDATING.
-func (tr *trial) leaveTransitions() {
+func (tr *trial) leaveTransitions(writer program) {
 	t, node := tr.t, tr.Nodes()[0]
 	tr.fillStream("splitting", "first")
 	tr.stop(t, syscall.SIGTERM)
 	node.Flags = []string{"--transition-delay", "5s"}
-	tr.start(t, tr.oldest)
+	tr.start(t, writer)
 	tr.call(t, kinesis+"CreateStream", m{"StreamName": "creating", "ShardCount": 2})
 	tr.call(t, kinesis+"SplitShard", m{"StreamName": "splitting", "ShardToSplit": shardID(0), "NewStartingHashKey": "1000"})
 	tr.stop(t, syscall.SIGKILL)

@@ -1,5 +1,5 @@
-// Package compat tests the two promises to the users of a release: its data opens whole in the
-// program under test, and all that it offered to scripts and operators still works.
+// Package compat tests two promises: the data of every release opens whole in the program under test, and
+// whatever the previous release offered still works, unless the changelog has an upgrade step for it.
 //
 // The tests use the command line, HTTP and the files of the repository. They import no package of the
 // product and name none, so packages can move. CONTRIBUTING.md has the steps for a new release.

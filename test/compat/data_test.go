@@ -25,6 +25,17 @@ func releases(t *testing.T) []string {
 	return binaries
 }
 
+// releaseNamed returns the binary of the release with this version.
+func releaseNamed(t *testing.T, version string) program {
+	for _, binary := range releases(t) {
+		if program(binary).version(t) == version {
+			return program(binary)
+		}
+	}
+	t.Fatalf("SHARDSTREAM_RELEASES lacks %s", version)
+	return ""
+}
+
 // TestDataOfReleases lets each release store data, and opens that data with the program under test.
 func TestDataOfReleases(t *testing.T) {
 	t.Parallel()

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -14,7 +13,7 @@ import (
 // facts is what a program offers. It maps each subject, such as "flag shardstream dev --listen", to its
 // properties, such as "default=127.0.0.1:4567". A later program may add subjects and properties.
 //
-// A release's list in testdata has one line for each subject, with tabs before the properties.
+// The previous release's list in testdata has one line for each subject, with tabs before the properties.
 type facts map[string][]string
 
 func (f facts) add(subject string, properties ...string) {
@@ -49,109 +48,86 @@ func (f facts) property(subject, name string) string {
 	return ""
 }
 
-// exceptions are the secure defaults of release ba39108, which end things that the first release
-// offered. UPGRADING.md has the cure for each. An exception that no longer applies fails the test.
-//
-// One more secure default has no fact, because these tests listen only on loopback: on other addresses,
-// `broker`, `gateway` and `dev` need authentication or --insecure. Their flags' defaults are unchanged.
-var exceptions = map[string]*regexp.Regexp{
-	"profiles need --pprof":           regexp.MustCompile(`^route dev admin GET /debug/pprof/`),
-	"web pages need --cors-origin":    regexp.MustCompile(`^behaviour preflight of any origin$`),
-	"signatures must cover the body":  regexp.MustCompile(`^behaviour signature with UNSIGNED-PAYLOAD$`),
-	"the data directory is mode 0700": regexp.MustCompile(`^behaviour mode of the data directory$`),
-}
-
-// TestListsOfReleases checks that the program and the repository still offer all that each release's
-// list has.
-func TestListsOfReleases(t *testing.T) {
+// TestListOfPreviousRelease checks that the program and the repository still offer all that the previous release's list has,
+// except for what the changelog's upgrade steps take back.
+func TestListOfPreviousRelease(t *testing.T) {
 	paths, _ := filepath.Glob("testdata/*.list")
-	if len(paths) < 2 {
-		t.Fatalf("found only the lists %v", paths)
+	if len(paths) != 1 {
+		t.Fatalf("want only the previous release's list, and found %v", paths)
 	}
-	lists, all := make(map[string]facts), facts{}
-	for _, path := range paths {
-		text, err := os.ReadFile(path)
-		must(t, err)
-		lists[path] = facts{}
-		lists[path].parse(text)
-		all.parse(text)
-	}
-	compare := func(t *testing.T, now facts, kinds ...string) {
-		for path, release := range lists {
-			for _, kind := range kinds {
-				for _, name := range release.named(kind) {
-					subject := kind + " " + name
-					if loss, why := now.lacks(subject, release[subject]), exceptionFor(subject); loss != "" && why == "" {
-						t.Errorf("%s: %s %s", path, subject, loss)
-					} else if loss == "" && why != "" && path == firstList {
-						t.Errorf("%s is as in the first release, but %s", subject, why)
-					}
-				}
-			}
-		}
-	}
+	text, err := os.ReadFile(paths[0])
+	must(t, err)
+	release := facts{}
+	release.parse(text)
 	source := readSource(t, repository)
 	t.Run("command line", func(t *testing.T) {
 		t.Parallel()
 		now := facts{}
 		now.addCommandLine(t, source)
-		compare(t, now, "command", "argument", "flag")
-		for path, release := range lists {
-			for _, subject := range now.newRequirements(release) {
-				t.Errorf("%s: %s is new, but not optional", path, subject)
-			}
+		differences := now.lossesFrom(release, "command", "argument", "flag")
+		for _, subject := range now.newRequirements(release) {
+			differences = append(differences, difference{text: subject + " is new, but not optional"})
 		}
-		checkAccepted(t, today, all)
+		checkDifferences(t, differences, permittedNames["command line"])
+		checkAccepted(t, today, now.keptFrom(release))
 	})
 	t.Run("files", func(t *testing.T) {
 		now := facts{}
 		now.addFiles(t, source)
-		compare(t, now, "variable", "struct", "alert", "chart")
+		checkDifferences(t, now.lossesFrom(release, "variable", "struct", "alert", "chart"), permittedNames["files"])
 	})
 	t.Run("servers", func(t *testing.T) {
 		t.Parallel()
 		now := facts{}
 		var routes []string
-		for _, name := range all.named("route") {
+		for _, name := range release.named("route") {
 			fields := strings.Fields(name)
 			routes = append(routes, strings.Join(fields[2:], " "))
 		}
-		now.addServers(t, today, slices.Compact(slices.Sorted(slices.Values(routes))), all.named("operation"))
-		compare(t, now, "route", "operation", "output", "metric", "behaviour")
+		now.addServers(t, today, slices.Compact(slices.Sorted(slices.Values(routes))), release.named("operation"))
+		checkDifferences(t, now.lossesFrom(release, "route", "operation", "output", "metric", "behaviour"), permittedNames["servers"])
 	})
 }
 
-// firstList is the list of the release before the secure defaults.
-const firstList = "testdata/3d19fef.list"
-
-func exceptionFor(subject string) string {
-	for name, subjects := range exceptions {
-		if subjects.MatchString(subject) {
-			return name
-		}
-	}
-	return ""
-}
-
-// lacks describes what f lacks of a subject with these properties. It returns "" if f lacks nothing.
-func (f facts) lacks(subject string, properties []string) string {
-	missing := func(subject string) []string {
-		return slices.DeleteFunc(slices.Clone(properties), func(p string) bool { return slices.Contains(f[subject], p) })
-	}
-	if strings.HasPrefix(subject, "struct ") { // any struct will do, because types can get other names
-		for _, other := range f.named("struct") {
-			if len(missing("struct "+other)) == 0 {
-				return ""
+// lossesFrom returns a difference for each of a release's subjects of these kinds that f lacks, and for each lost property.
+func (f facts) lossesFrom(release facts, kinds ...string) (losses []difference) {
+	for _, kind := range kinds {
+		for _, name := range release.named(kind) {
+			subject := kind + " " + name
+			if kind == "struct" && f.hasStructWith(release[subject]) {
+				continue
+			}
+			if _, exists := f[subject]; !exists {
+				losses = append(losses, difference{subject + " is gone", fmt.Sprintf("; it had %q", release[subject])})
+				continue
+			}
+			for _, property := range f.missing(subject, release[subject]) {
+				losses = append(losses, difference{subject + " has lost " + property, fmt.Sprintf("; it has %q", f[subject])})
 			}
 		}
 	}
-	if _, exists := f[subject]; !exists {
-		return "is gone"
+	return losses
+}
+
+// hasStructWith reports whether any struct has all these fields. Its name does not matter, because users never see it.
+func (f facts) hasStructWith(fields []string) bool {
+	return slices.ContainsFunc(f.named("struct"), func(name string) bool { return len(f.missing("struct "+name, fields)) == 0 })
+}
+
+// missing returns those of the properties that a subject lacks in f.
+func (f facts) missing(subject string, properties []string) []string {
+	return slices.DeleteFunc(slices.Clone(properties), func(p string) bool { return slices.Contains(f[subject], p) })
+}
+
+// keptFrom returns a release's subjects and properties that f still has.
+func (f facts) keptFrom(release facts) facts {
+	kept := facts{}
+	for subject, properties := range release {
+		if current, exists := f[subject]; exists {
+			kept[subject] = slices.DeleteFunc(slices.Clone(properties), func(p string) bool { return !slices.Contains(current, p) })
+		}
 	}
-	if lost := missing(subject); len(lost) > 0 {
-		return fmt.Sprintf("has lost %q; it has %q", lost, f[subject])
-	}
-	return ""
+	return kept
 }
 
 // TestWriteList writes a release's list, for `make release-lists`. SHARDSTREAM_PROGRAM is the release's

@@ -36,6 +36,8 @@ func readSource(t *testing.T, root string) *source {
 	t.Helper()
 	root, err := filepath.Abs(root)
 	must(t, err)
+	root, err = filepath.EvalSymlinks(root) // an overlay of go build needs the real paths
+	must(t, err)
 	src := &source{root: root}
 	skipped := regexp.MustCompile(`^(\..*|test|testdata|tools|node_modules)$`)
 	must(t, filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
@@ -82,10 +84,8 @@ func (f facts) addFiles(t *testing.T, src *source) {
 
 	read := func(path string) (v any) {
 		text, err := os.ReadFile(filepath.Join(src.root, "deploy", path))
-		if !os.IsNotExist(err) { // the first release has no chart
-			must(t, err)
-			must(t, yaml.Unmarshal(text, &v))
-		}
+		must(t, err)
+		must(t, yaml.Unmarshal(text, &v))
 		return v
 	}
 	for _, group := range list(read("prometheus/rules.yaml"), "groups") {
@@ -93,9 +93,8 @@ func (f facts) addFiles(t *testing.T, src *source) {
 			f.add("alert "+text(rule, "alert"), "severity="+text(rule, "labels.severity"))
 		}
 	}
-	if schema := read("helm/shardstream/values.schema.json"); schema != nil {
-		f.addChartValue("", read("helm/shardstream/values.yaml"), schema, schema)
-	}
+	schema := read("helm/shardstream/values.schema.json")
+	f.addChartValue("", read("helm/shardstream/values.yaml"), schema, schema)
 }
 
 // addStructs adds the members of each struct with JSON or YAML tags. They include the members that only

@@ -30,5 +30,6 @@ test/compat/testdata/%.list: | $(RELEASED)/shardstream-% $(RELEASED)/tree-%
 	SHARDSTREAM_PROGRAM=$(RELEASED)/shardstream-$* SHARDSTREAM_TREE=$(RELEASED)/tree-$* SHARDSTREAM_LIST=$(abspath $@) \
 	  $(GO) test -count=1 -timeout 20m -run '^TestWriteList$$' ./test/compat
 
-## List the commands, flags, routes and metrics of each release that has no list yet. Commit the list.
-generate.release-lists: $(NAMES:%=test/compat/testdata/%.list)
+## List the commands, flags, routes and metrics of the previous release, in place of an earlier release's list.
+generate.release-lists: test/compat/testdata/$(PREVIOUS).list
+	rm -f $(filter-out $<,$(wildcard test/compat/testdata/*.list))

@@ -136,9 +136,9 @@ else
 	SHORT=$(SHORT) SHARDSTREAM_BROWSER='$(SHARDSTREAM_BROWSER)' node --test-reporter=spec $(WEB)/test/all.mjs
 endif
 
-## Check that all in the releases' lists still works. It needs no git history.
+## Compare the commands, flags, routes and metrics with the previous release's list. It needs no git history.
 test.compat: build $(GOTESTSUM)
-	@$(GOTEST) -count=1 -run '^TestListsOfReleases$$' ./test/compat
+	@$(GOTEST) -count=1 -run '^(TestListOfPreviousRelease|TestDifferenceNeedsItsUpgradeStep)$$' ./test/compat
 
 # The race detector needs cgo, and so a C compiler.
 RACE     = $(if $(shell CGO_ENABLED=1 $(GO) env CC | cut -d' ' -f1 | xargs -r which 2>/dev/null),-race)
@@ -180,7 +180,7 @@ ifeq ($(UNKNOWN),)
 ## On request and in CI: open the data and the backups of each release, and compare the protos with each release's.
 test.releases: $(BINARIES) $(NAMES:%=$(RELEASED)/tree-%) | build $(GOTESTSUM)
 	for name in $(NAMES); do $(TOOL) buf breaking --against $(RELEASED)/tree-$$name || exit 1; done
-	SHARDSTREAM_RELEASES='$(BINARIES)' $(GOTEST_EACH) $(SHORT) -count=1 -parallel 8 -run '^(TestDataOfReleases|TestBehaviourOfReleases)$$' ./test/compat
+	SHARDSTREAM_RELEASES='$(BINARIES)' $(GOTEST_EACH) $(SHORT) -count=1 -parallel 8 -run '^(TestDataOfReleases|TestBehaviourOfPreviousRelease)$$' ./test/compat
 
 UPGRADES := TestUpdateAndRollback|TestTwoReleases|TestPreviousRelease.*
 ## On request and in CI: run the previous release and this one in one cluster under load, forwards and back.

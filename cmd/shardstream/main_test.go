@@ -123,15 +123,16 @@ func TestFlagsThatDoNotFitAreRefused(t *testing.T) {
 	t.Setenv("SHARDSTREAM_ENDPOINT", "http://127.0.0.1:1")
 	const sequence = "49579844037727333356165064238440708846556371693205002242"
 	for line, want := range map[string]string{
-		"function --listen :0 -- true":           "not authenticated: listen on 127.0.0.1, or accept that with --insecure",
-		"function --listen 0.0.0.0:0 -- true":    "not authenticated",
-		"function --name a:b -- true":            "want 1 to 64 letters",
-		"function --account-id 12 -- true":       "want 12 digits",
-		"function -j 0 -- true":                  "want 1 to 1000",
-		"function --listen x -- true":            "want HOST:PORT, such as 127.0.0.1:9100",
-		"function --listen ::1 -- true":          "such as [::1]:9100",
-		"function --timeout 0s -- true":          "want more than 0",
-		"function --listen 0 -- no-such-handler": `"no-such-handler": executable file not found`,
+		"function --name f --listen :0 -- true":           "not authenticated: listen on 127.0.0.1, or accept that with --insecure",
+		"function --name f --listen 0.0.0.0:0 -- true":    "not authenticated",
+		"function -- true":                                "--name",
+		"function --name a:b -- true":                     "want 1 to 64 letters",
+		"function --name f --account-id 12 -- true":       "want 12 digits",
+		"function --name f -j 0 -- true":                  "want 1 to 1000",
+		"function --name f --listen x -- true":            "want HOST:PORT, such as 127.0.0.1:9100",
+		"function --name f --listen ::1 -- true":          "such as [::1]:9100",
+		"function --name f --timeout 0s -- true":          "want more than 0",
+		"function --name f --listen 0 -- no-such-handler": `"no-such-handler": executable file not found`,
 
 		"put s --format csv --key-json id":      "use --key-column",
 		"put s --format json --key-column id":   "use --key-json",

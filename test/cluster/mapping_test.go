@@ -119,13 +119,18 @@ func TestMappingsUnderFaults(t *testing.T) {
 	if long() {
 		total, rounds = 1_000_000, 4
 	}
-	h, address := &handlers{windows: map[string]int{}}, proctest.Addresses(t, 1)[0]
+	h, addresses := &handlers{windows: map[string]int{}}, proctest.Addresses(t, 2)
 	server := httptest.NewServer(h)
 	t.Cleanup(server.Close)
-	runner := harness.New(t, program).Add(harness.Other, "function",
-		"function", "--listen", address, "-j", "4", "--", os.Args[0], handlerCommand, server.URL)
-	runner.Start(t)
-	flags := append([]string{"--function", "order=http://" + address, "--function", "sum=http://" + address}, patientGateway...)
+	var runners []*process
+	flags := slices.Clone(patientGateway)
+	for i, name := range []string{"order", "sum"} {
+		runner := harness.New(t, program).Add(harness.Other, name,
+			"function", "--name", name, "--listen", addresses[i], "-j", "4", "--", os.Args[0], handlerCommand, server.URL)
+		runner.Start(t)
+		runners = append(runners, runner)
+		flags = append(flags, "--function", name+"=http://"+addresses[i])
+	}
 	c := startCluster(t, 3, append([]string{"--no-deliver"}, flags...)...)
 	var gateways [2]*process
 	for i := range gateways {
@@ -162,11 +167,15 @@ func TestMappingsUnderFaults(t *testing.T) {
 	}
 	faults := []func(){
 		func() {
-			runner.Kill(t)
+			for _, runner := range runners {
+				runner.Kill(t)
+			}
 			h.mu.Lock()
 			h.doomed += 5
 			h.mu.Unlock()
-			runner.Start(t)
+			for _, runner := range runners {
+				runner.Start(t)
+			}
 		},
 		func() {
 			s := open()[0]

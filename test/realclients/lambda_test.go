@@ -28,7 +28,7 @@ func startHandler(t *testing.T, env []string, command ...string) *handler {
 	t.Helper()
 	h := new(handler)
 	h.process = launch(t, "function", clientEnv(env...), h.keep,
-		append([]string{program, "function", "--listen", "127.0.0.1:0", "-j", "2", "--timeout", "5m", "--"}, command...)...)
+		append([]string{program, "function", "--name", "f", "--listen", "127.0.0.1:0", "-j", "2", "--timeout", "5m", "--"}, command...)...)
 	h.server = startServer(t, "--function", "f="+h.process.Banner(t, "endpoint"), "--stream", "orders,failed")
 	return h
 }

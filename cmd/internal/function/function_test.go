@@ -102,7 +102,7 @@ func start(t *testing.T, change func(*Runner)) *fixture {
 	t.Helper()
 	l, dir := listen(t), t.TempDir()
 	r := &Runner{
-		Args: []string{os.Args[0], dir}, Processes: 1, Timeout: proctest.MaxWait, StartTimeout: proctest.MaxWait, Patience: proctest.MaxWait,
+		Name: "charge", Args: []string{os.Args[0], dir}, Processes: 1, Timeout: proctest.MaxWait, StartTimeout: proctest.MaxWait, Patience: proctest.MaxWait,
 		Guard: io.Discard, Log: slog.New(slog.DiscardHandler),
 	}
 	if change != nil {
@@ -225,29 +225,20 @@ func TestEnvironment(t *testing.T) {
 	t.Setenv("AWS_LAMBDA_MAX_CONCURRENCY", "8")
 	f := start(t, nil)
 	f.expect("context $AWS_LAMBDA_FUNCTION_NAME $AWS_LAMBDA_FUNCTION_MEMORY_SIZE $_HANDLER [$AWS_LAMBDA_MAX_CONCURRENCY]",
-		"200  function 256 "+f.dir+" [] arn:aws:lambda:eu-west-1:000000000000:function:charge:live")
+		"200  charge 256 "+f.dir+" [] arn:aws:lambda:eu-west-1:000000000000:function:charge:live")
 }
 
 func TestNameAndAccount(t *testing.T) {
 	t.Setenv("AWS_REGION", "eu-west-1")
 	t.Setenv("AWS_LAMBDA_FUNCTION_NAME", "inherited")
-	for flag, c := range map[string]struct {
-		name     string
-		warnings int
-	}{"charge": {"charge", 0}, "": {"inherited", 1}} {
-		var log strings.Builder
-		f := start(t, func(r *Runner) {
-			r.Name, r.Account, r.Log = flag, "111122223333", slog.New(slog.NewTextHandler(&log, nil))
-		})
-		for range 2 {
-			f.expect("context $AWS_LAMBDA_FUNCTION_NAME $AWS_LAMBDA_LOG_GROUP_NAME",
-				"200  "+c.name+" /aws/lambda/"+c.name+" arn:aws:lambda:eu-west-1:111122223333:function:charge:live")
-		}
-		f.stop()
-		if err := f.wait(); err != nil || strings.Count(log.String(), "set --name") != c.warnings {
-			t.Errorf("--name %q: want %d warnings, got %q, %v", flag, c.warnings, log.String(), err)
-		}
-	}
+	f := start(t, func(r *Runner) { r.Account = "111122223333" })
+	f.expect("context $AWS_LAMBDA_FUNCTION_NAME $AWS_LAMBDA_LOG_GROUP_NAME",
+		"200  charge /aws/lambda/charge arn:aws:lambda:eu-west-1:111122223333:function:charge:live")
+}
+
+func TestCallOfAnotherFunctionIsRefused(t *testing.T) {
+	f := start(t, func(r *Runner) { r.Name = "ship" })
+	f.expect("context", `404 ResourceNotFoundException {"message":"This port serves the function ship, not charge.`)
 }
 
 func TestBusyThenStop(t *testing.T) {

@@ -28,7 +28,8 @@ const (
 // Runner runs the processes of one handler. Serve may be called once.
 type Runner struct {
 	Args           []string
-	Name, Account  string // in the handler's context; may be empty
+	Name           string // the only function that may be called
+	Account        string // in the function's ARN; may be empty
 	Processes      int
 	Timeout        time.Duration // for one call
 	StartTimeout   time.Duration // until a new process asks for its first event
@@ -40,7 +41,6 @@ type Runner struct {
 	calls      chan *call    // unbuffered: only a process that waits for an event receives
 	admitted   chan struct{} // has an element for each call that runs or waits
 	startFails atomic.Bool   // the latest start of a process has failed
-	misnamed   sync.Once     // warns of a call for another function
 }
 
 // call is one invocation. The process that receives it sends exactly one result.
@@ -134,7 +134,12 @@ func (r *Runner) invoke(serving context.Context, w http.ResponseWriter, req *htt
 		event = []byte("{}")
 	}
 	arn := r.functionARN(req.PathValue("name"), req.URL.Query().Get("Qualifier"))
-	r.checkName(arn)
+	// The caller would count the event as handled by the other function.
+	if called := functionName(arn); called != r.Name {
+		refuse(w, http.StatusNotFound, "ResourceNotFoundException",
+			fmt.Sprintf("This port serves the function %s, not %.64s. Correct the function's URL, or --name of 'shardstream function'.", r.Name, called))
+		return
+	}
 	c := &call{id: uuid.NewString(), arn: arn, event: event, done: make(chan result, 1)}
 	select {
 	case r.calls <- c:

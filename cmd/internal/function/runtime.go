@@ -120,19 +120,11 @@ func (r *Runner) functionARN(name, qualifier string) string {
 	return strings.TrimSuffix(name+":"+qualifier, ":")
 }
 
-func (r *Runner) name() string {
-	return cmp.Or(r.Name, os.Getenv("AWS_LAMBDA_FUNCTION_NAME"), "function")
-}
-
-// checkName warns of the first call whose ARN has another name than the handler.
-func (r *Runner) checkName(arn string) {
-	_, called, _ := strings.Cut(arn, ":function:")
-	if called, _, _ = strings.Cut(called, ":"); called != r.name() {
-		r.misnamed.Do(func() {
-			r.Log.Warn("a call names another function than the handler sees in its context; set --name, "+
-				"because handlers with one name share idempotency keys and metrics", "called", fmt.Sprintf("%.64s", called), "name", r.name())
-		})
-	}
+// functionName returns the name in a function's ARN.
+func functionName(arn string) string {
+	_, qualified, _ := strings.Cut(arn, ":function:")
+	name, _, _ := strings.Cut(qualified, ":")
+	return name
 }
 
 // environment returns Lambda's variables and those of this process. Of two with one name, the later counts.
@@ -142,7 +134,7 @@ func (r *Runner) environment(runtimeAPI string) []string {
 		"AWS_LAMBDA_FUNCTION_VERSION=" + version,
 		"AWS_LAMBDA_FUNCTION_MEMORY_SIZE=1024",
 		"AWS_LAMBDA_INITIALIZATION_TYPE=on-demand",
-		"AWS_LAMBDA_LOG_GROUP_NAME=/aws/lambda/" + r.name(),
+		"AWS_LAMBDA_LOG_GROUP_NAME=/aws/lambda/" + r.Name,
 		"AWS_LAMBDA_LOG_STREAM_NAME=" + runtimeAPI,
 		"AWS_REGION=" + region(),
 		"AWS_DEFAULT_REGION=" + region(),
@@ -151,5 +143,5 @@ func (r *Runner) environment(runtimeAPI string) []string {
 	}
 	// With AWS_LAMBDA_MAX_CONCURRENCY, a client would ask for several events at a time.
 	inherited := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "AWS_LAMBDA_MAX_CONCURRENCY=") })
-	return slices.Concat(defaults, inherited, []string{"AWS_LAMBDA_FUNCTION_NAME=" + r.name(), "AWS_LAMBDA_RUNTIME_API=" + runtimeAPI})
+	return slices.Concat(defaults, inherited, []string{"AWS_LAMBDA_FUNCTION_NAME=" + r.Name, "AWS_LAMBDA_RUNTIME_API=" + runtimeAPI})
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net"
+	"os"
 	"os/exec"
 	"time"
 
@@ -18,7 +19,7 @@ import (
 // FunctionCmd is `shardstream function`.
 type FunctionCmd struct {
 	Command     []string      `arg:"" help:"The handler's runtime client and its arguments, after '--'."`
-	Name        string        `placeholder:"NAME" help:"The function's name in the handler's context (default: AWS_LAMBDA_FUNCTION_NAME, or function)."`
+	Name        string        `placeholder:"NAME" help:"The function's name, which calls must use (default: AWS_LAMBDA_FUNCTION_NAME)."`
 	AccountID   string        `name:"account-id" placeholder:"DIGITS" help:"AWS account in the function's ARN (default: 000000000000)."`
 	Listen      string        `default:"127.0.0.1:9100" placeholder:"HOST:PORT" help:"Address of the Lambda Invoke API. With port 0 the system chooses a free port (${default})."`
 	Concurrency int           `short:"j" default:"1" placeholder:"N" want:"1 to 1000" help:"Processes, each of which handles one call at a time (${default})."`
@@ -27,7 +28,7 @@ type FunctionCmd struct {
 }
 
 func (FunctionCmd) Help() string {
-	return `Serves the Lambda Invoke API under any function name, and passes each event to a process of the command. The command
+	return `Serves the Lambda Invoke API for one function, and passes each event to a process of the command. The command
 is a Lambda runtime client, or a program that contains one. It gets your environment variables and those that Lambda sets.
 
 If a process crashes or exceeds the timeout, its call fails and a new process starts. If no process is free within
@@ -46,7 +47,11 @@ func (c *FunctionCmd) Run(e *cli.Env) error {
 	if err := cli.CheckAccount(c.AccountID); err != nil {
 		return err
 	}
-	if c.Name != "" && !mappingfunction.ValidName(c.Name) {
+	c.Name = cmp.Or(c.Name, os.Getenv("AWS_LAMBDA_FUNCTION_NAME"))
+	if c.Name == "" {
+		return cli.Usagef("give the function's name in --name, as in the server's --function NAME=URL")
+	}
+	if !mappingfunction.ValidName(c.Name) {
 		return cli.Usagef("--name %q: want 1 to 64 letters, digits, _ or -", c.Name)
 	}
 	at, err := net.ResolveTCPAddr("tcp", c.Listen)
@@ -82,6 +87,6 @@ func (c *FunctionCmd) Run(e *cli.Env) error {
 	}
 	return r.Serve(e.Ctx, l, func() {
 		fmt.Fprintf(e.Stderr, "endpoint: http://%s\nThe handler is ready for 'shardstream dev --function %s=http://%[1]s'. Ctrl-C stops it.\n",
-			connect.Reachable(l.Addr().String()), cmp.Or(c.Name, "NAME"))
+			connect.Reachable(l.Addr().String()), c.Name)
 	})
 }

@@ -181,7 +181,8 @@ func TestDryRunExplainsFiltersAndCreatesNothing(t *testing.T) {
 		`"filter": 2,\s+"cause": "differs",\s+"member": "data",\s+"records": 3`)
 	cli(try+filter+" --last 2", exitOK, "1 of the newest 2 records")
 	cli(try+" --filter nonsense", exitFailure, "a pattern is a JSON object")
-	cli(try+` --filter {"partitionKey":[7]}`, exitOK, "always a string", "none of these records")
+	cli(try+` --filter {"partitionKey":["other"]}`, exitOK, "none of these records")
+	cli(try+` --filter {"partitionKey":[7]}`, exitFailure, "always a string")
 	cli("mapping create typo other --dry-run", exitOK, "no records to try", "would fail.*--function typo=URL")
 	cli("mapping create charge absent --dry-run --create-stream", exitFailure, "no stream absent")
 	cli("mapping create charge orders --last 2", exitUsage, "--dry-run")
@@ -191,7 +192,7 @@ func TestDryRunExplainsFiltersAndCreatesNothing(t *testing.T) {
 	cli("mapping create charge orders --from trim-horizon --retries 0"+filter+text, exitOK)
 	n.until("mapping describe charge --json", `(?s)"filtered": 5,.*"discarded": 2,`)
 	cli(try+filter, exitOK, "would fail: the function has a mapping of this stream")
-	cli(`mapping create charge other --filter {"partitionKey":{"id":["7"]}}`, exitOK, "warning: filter 1 .*always a string")
+	cli(`mapping create charge other --filter {"partitionKey":{"id":["7"]}}`, exitFailure, "filter 1 .*always a string")
 
 	useKey(t, "BLIND")
 	cli(try+filter, exitFailure, "reads the stream's records.*not authorized")

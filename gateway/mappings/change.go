@@ -65,13 +65,13 @@ func create(c call) (any, *kinesis.Error) {
 		return nil, failure
 	}
 	// Only a new mapping unpacks, because the handlers of 1.0.0's mappings expect aggregates.
-	s.Unpacks = s.Consumer != "" && metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureVerdicts) == nil
-	if s.Consumer != "" && !s.Unpacks {
-		c.Log.Warn("a new event source mapping will not deaggregate KPL records; for that, create it when the upgrade is finished", "stream", v.Name)
+	s.Unpacks = s.Consumer != ""
+	if s.Unpacks && metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureVerdicts) != nil {
+		return nil, invalid("A mapping of a consumer is not available %s.", metadata.UntilUpgraded)
 	}
 	made := found{m, v, &pb.Mapping{Id: uuid.NewString(), Enabled: in.Enabled == nil || *in.Enabled, Tags: in.Tags, Settings: s}}
 	made.Standby = c.WantsStandby()
-	if failure := c.checkFilters(made); failure != nil {
+	if failure := checkFilters(made); failure != nil {
 		return nil, failure
 	}
 	if made.Starts, failure = locateStarts(c, made); failure != nil {
@@ -231,7 +231,7 @@ func update(c call) (any, *kinesis.Error) {
 		}
 	}
 	if in.FilterCriteria != nil {
-		if failure := c.checkFilters(f); failure != nil {
+		if failure := checkFilters(f); failure != nil {
 			return nil, failure
 		}
 	}

@@ -22,7 +22,7 @@ var indirectAdvice = map[string]string{
 	"consumersRewindCmd.Run":     "Printf",
 	"drainCmd.Run":               "moveWatch.show",
 	"keptFlags.find":             "an error",
-	"mappingCreateCmd.dryRun":    "printWarnings",
+	"mappingCreateCmd.dryRun":    "filterTrial.show",
 	"mappingSkipCmd.choose":      "an error",
 	"mappingSkipCmd.skip":        "Printf",
 	"olderGatewaysText":          "mirrorPromoteCmd.drill",

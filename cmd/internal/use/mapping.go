@@ -14,7 +14,6 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
-	"shardstream/gateway/mappings/pump"
 )
 
 // MappingCmd is `shardstream mapping`.
@@ -150,8 +149,6 @@ func (c *mappingCreateCmd) create(e *cli.Env, client *kinesis.Client, source str
 	if err != nil {
 		return c.explain(err)
 	}
-	filters, _ := pump.ParseFilters(c.Filter) // the endpoint decides what is valid
-	printWarnings(e.Stderr, filters.Warnings())
 	return c.Printf(e, mappingRowOf(m, nil), "%s", m.UUID)
 }
 

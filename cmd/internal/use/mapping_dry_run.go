@@ -46,10 +46,10 @@ type filterReason struct {
 // dryRun tries the filters on the stream's newest records. It reads them as any client does, with the caller's rights.
 func (c *mappingCreateCmd) dryRun(e *cli.Env, client *kinesis.Client, source string, from sdk.Position) error {
 	filters, err := pump.ParseFilters(c.Filter)
-	if err != nil {
+	if err := cmp.Or(err, filters.Check()); err != nil {
 		return fmt.Errorf("--filter: %w", err)
 	}
-	trial := filterTrial{Reasons: []*filterReason{}, Warnings: append([]string{}, filters.Warnings()...)}
+	trial := filterTrial{Reasons: []*filterReason{}, Warnings: []string{}}
 	if trial.Stream, err = sdk.StreamName(e.Ctx, client, source); err != nil {
 		return err
 	}
@@ -114,11 +114,7 @@ func (t filterTrial) show(w io.Writer) {
 	for _, r := range t.Reasons {
 		fmt.Fprintf(w, "%d\t%s\t%s\t%s\n", r.Filter, text.Count(r.Records), r.because(), r.Example)
 	}
-	printWarnings(w, t.Warnings)
-}
-
-func printWarnings(w io.Writer, warnings []string) {
-	for _, warning := range warnings {
+	for _, warning := range t.Warnings {
 		fmt.Fprintln(w, "warning:", cli.Advice(w, warning))
 	}
 }

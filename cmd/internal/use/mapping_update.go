@@ -8,7 +8,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws/arn"
 
 	"shardstream/cmd/internal/cli"
-	"shardstream/gateway/mappings/pump"
 )
 
 type mappingUpdateCmd struct {
@@ -53,8 +52,6 @@ func (c *mappingUpdateCmd) Run(e *cli.Env, command *kong.Context) error {
 	if err := waitFor(e, "updating mapping "+m.UUID, func() error { return m.Update(e.Ctx, c.changes(command, source)) }); err != nil {
 		return err
 	}
-	filters, _ := pump.ParseFilters(c.Filter) // the endpoint decides what is valid
-	printWarnings(e.Stderr, filters.Warnings())
 	return c.Printf(e, mappingRowOf(m, nil), "mapping %s updated", m.UUID)
 }
 

@@ -23,7 +23,11 @@ func (w *world) putAggregate(parts ...string) {
 }
 
 func TestStoredMappingOnAConsumerKeepsAggregates(t *testing.T) {
-	scenario(t, func(s *pb.MappingSettings) { s.Consumer = "c:1" }, nil, func(w *world) {
+	scenario(t, func(*pb.MappingSettings) {}, nil, func(w *world) {
+		w.Must(&pb.Command{Op: &pb.Command_RegisterConsumer{RegisterConsumer: &pb.RegisterConsumer{StreamId: w.ID, Name: "c"}}})
+		consumer := fmt.Sprint("c:", w.State.Stream(w.ID).Consumers[0].CreatedMs/1000)
+		w.putMapping("stored", func(m *pb.Mapping) { m.Settings.Consumer = consumer })
+		w.putMapping(mappingID, func(m *pb.Mapping) { m.Enabled = false })
 		w.putAggregate("a", "b")
 		w.run(time.Second, func() { w.expectCalls(w.all[0].data[:8]) })
 	})

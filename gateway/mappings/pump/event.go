@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -30,6 +31,7 @@ const (
 type job struct {
 	mapping   *pb.Mapping
 	settings  *pb.MappingSettings
+	consumer  *pb.ConsumerRef // nil if the source is the stream
 	filters   Filters
 	unpacks   bool
 	digest    uint64 // for replays
@@ -49,6 +51,7 @@ func newJob(cfg *Config, m *metadata.View, v *metadata.Stream, mapping *pb.Mappi
 		ownReads: make(chan struct{}, maxOwnReads), mapping: mapping, settings: s, cluster: m.Cluster.GetId(), account: account,
 		streamARN: v.ARN(s.Region, account), sourceARN: SourceARN(v, s, account), maxRecords: maxEvent - envelope,
 	}
+	_, j.consumer, _ = address.ParseConsumer(j.sourceARN)
 	j.unpacks, j.digest = s.Unpacks, digestOf(s)
 	role := maxRoleARN
 	if f := cfg.Function(s.Function); f != nil {

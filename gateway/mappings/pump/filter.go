@@ -25,7 +25,7 @@ type filter struct {
 	readsText bool // it lists values for data itself
 }
 
-// ParseFilters parses the patterns of filter criteria. It refuses fields that no record has. Warnings has the other traps.
+// ParseFilters parses the patterns of filter criteria. It refuses fields that no record has.
 func ParseFilters(patterns []string) (all Filters, err error) {
 	for _, pattern := range patterns {
 		var fields map[string]json.RawMessage
@@ -54,18 +54,17 @@ func ParseFilters(patterns []string) (all Filters, err error) {
 	return all, nil
 }
 
-// Warnings describes the tests whose result is the same for every record. Stored mappings can have them, so they are no errors.
-func (all Filters) Warnings() (warnings []string) {
+// Check refuses a test whose result is the same for every record. ParseFilters accepts it, because stored mappings can have it.
+func (all Filters) Check() error {
 	for i, f := range all {
 		for _, field := range f.Fields {
 			if strings.HasPrefix(field.Path, "partitionKey.") || field.Path == "partitionKey" && !field.TakesText {
-				warnings = append(warnings, fmt.Sprintf(
-					`filter %d can find no value for %q, because a partition key is always a string: write {"partitionKey":["7"]}`, i+1, field.Path))
-				break
+				return fmt.Errorf(
+					`filter %d can find no value for %q, because a partition key is always a string: write {"partitionKey":["7"]}`, i+1, field.Path)
 			}
 		}
 	}
-	return warnings
+	return nil
 }
 
 // NewSyntax names a part of the patterns that release 1.0.0 can't parse, or returns "".

@@ -43,16 +43,16 @@ func TestVerdictsOfFilters(t *testing.T) {
 }
 
 func TestTrapsAndNewSyntaxOfFilters(t *testing.T) {
-	for pattern, want := range map[string]struct{ warns, isNew bool }{
-		`{"partitionKey":{"id":["7"]}}`:                      {warns: true},
-		`{"$or":[{"partitionKey":[7,{"numeric":[">",1]}]}]}`: {warns: true},
+	for pattern, want := range map[string]struct{ fails, isNew bool }{
+		`{"partitionKey":{"id":["7"]}}`:                      {fails: true},
+		`{"$or":[{"partitionKey":[7,{"numeric":[">",1]}]}]}`: {fails: true},
 		`{"partitionKey":[7,"7"],"data":{"a.b":["cidr"]}}`:   {},
 		`{"partitionKey":[{"cidr":"10.0.0.0/8"}]}`:           {isNew: true},
 		`{"data":[{"anything-but":{"wildcard":"a*"}}]}`:      {isNew: true},
 		`{"$or":[{"data.a":[1]}]}`:                           {isNew: true},
 	} {
-		if f := filtersOf(t, pattern); (f.Warnings() != nil) != want.warns || (f.NewSyntax() != "") != want.isNew {
-			t.Errorf("%s: got %q and %q", pattern, f.Warnings(), f.NewSyntax())
+		if f := filtersOf(t, pattern); (f.Check() != nil) != want.fails || (f.NewSyntax() != "") != want.isNew {
+			t.Errorf("%s: got %v and %q", pattern, f.Check(), f.NewSyntax())
 		}
 	}
 }

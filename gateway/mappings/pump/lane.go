@@ -74,6 +74,15 @@ func (s *shard) restartLargeWindow(ctx context.Context, batches []batch) error {
 // Users see no failure while a function is only busy: for up to quietMisses calls in a row that are throttled, or end within quietMs.
 const quietMisses, quietMs = 5, 5000
 
+// lacksConsumer reports whether the mapping's source is a consumer that is no longer registered.
+func (s *shard) lacksConsumer() bool {
+	if s.job.consumer == nil {
+		return false
+	}
+	v := s.cfg.Metadata.Load().Stream(s.worker.streamID)
+	return v == nil || v.Consumer(s.job.consumer) == nil
+}
+
 // attempt does the next thing with a batch. It returns the batches that replace it, and a failed call to report.
 func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, failed *function.Result, err error) {
 	if s.mustSkip(b) {
@@ -93,8 +102,13 @@ func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, failed *fun
 	if f != nil && !f.Forwards && len(b.entries) == 1 && int(b.entries[0].size) > s.job.maxRecords {
 		return nil, nil, s.discard(ctx, b, "MaximumPayloadSizeExceeded", 1, nil)
 	}
-	response := function.Result{Problem: "this gateway does not know the function"}
-	if f != nil {
+	var response function.Result
+	switch {
+	case f == nil:
+		response.Problem = "this gateway does not know the function"
+	case s.lacksConsumer():
+		response.Problem = "the mapping's consumer is deregistered; create a mapping with another event source"
+	default:
 		err := s.retry(ctx, "read the shard", func() (err error) {
 			response, err = s.call(ctx, f, &b)
 			return err

@@ -36,15 +36,6 @@ type series struct {
 
 func (s *series) lastName() string { return s.names[len(s.names)-1] }
 
-// continues reports whether s began with everything that another series has. A cluster that does not
-// know its backup, as after a recovery, continues the clusters that have made no backup since.
-func (s *series) continues(other *series) bool {
-	if s.FromBackup != "" {
-		return s.FromCluster == other.Cluster && s.FromBackup == other.lastName() && s.FromUntil.IsZero()
-	}
-	return clusterOf(s.Cluster) != clusterOf(other.Cluster) && s.Refounded.After(TimeOf(other.lastName()))
-}
-
 // catalog describes the backups of a bucket.
 type catalog struct {
 	names      []string          // the oldest first
@@ -130,19 +121,11 @@ func (c *catalog) addLabels(ctx context.Context, b bucket.Bucket) error {
 	})
 }
 
-// heads returns the series that no other series continues. If there are several, each may have records
-// that the others lack.
-func (c *catalog) heads() []*series {
-	return slices.DeleteFunc(slices.Clone(c.series), func(s *series) bool {
-		return slices.ContainsFunc(c.series, func(next *series) bool { return next.continues(s) })
-	})
-}
-
 // Choice selects a backup. If it has no name, it selects the first backup that reaches Until, or else
 // the newest.
 type Choice struct {
 	Name   string
-	Series string // empty: any, unless the bucket's series have diverged
+	Series string // may be empty if the bucket has only one series
 	Until  time.Time
 }
 
@@ -166,12 +149,13 @@ func (o Choice) resolve(ctx context.Context, b bucket.Bucket) (string, error) {
 		names = s.names
 	} else if o.Series != "" {
 		return "", errNoSeries(o.Series)
-	} else if heads := all.heads(); len(heads) > 1 {
+	} else if len(all.series) > 1 {
+		// Nothing tells a cluster that has replaced another one from a test of its restore.
 		var list strings.Builder
-		for _, s := range heads {
+		for _, s := range all.series {
 			fmt.Fprintf(&list, "\n  the last backup is %s for cluster %s", s.lastName(), s.Lineage)
 		}
-		return "", fmt.Errorf("%d clusters have backups here, and each may have records that the others lack: choose with --from-cluster ID or --backup NAME%s", len(heads), &list)
+		return "", fmt.Errorf("%d clusters have backups here, and each may have records that the others lack: choose with --from-cluster ID or --backup NAME%s", len(all.series), &list)
 	}
 	if o.Name != "" {
 		if !slices.Contains(names, o.Name) {

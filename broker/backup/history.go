@@ -168,21 +168,15 @@ func (c *creator) differs(ctx context.Context, shard *pb.Shard, tip object) (dif
 
 // addOthers adds what the catalog from before the backup shows of other clusters.
 func (r *Result) addOthers(all *catalog) {
-	own := all.add(r.Cluster, r.Name)
-	own.Lineage = r.Lineage
-	heads := all.heads()
 	for _, s := range all.series {
-		if s == own {
+		if s.Cluster == r.Cluster {
 			continue
 		}
 		r.Others = append(r.Others, s.Cluster)
-		if len(heads) < 2 || !slices.Contains(heads, s) {
-			continue
+		if at := TimeOf(s.lastName()); s.lastName() != r.FromBackup && at.After(r.Refounded) && time.Since(at) < rivalTime {
+			r.Rival = s.Cluster
+			r.Warnings = append(r.Warnings, fmt.Sprintf(
+				"the location also has backups of cluster %s; the last is %s. If both clusters run, give each its own location", s.Lineage, s.lastName()))
 		}
-		warning := fmt.Sprintf("the location also has backups of cluster %s; the last is %s. A restore from here needs --from-cluster or --backup", s.Lineage, s.lastName())
-		if at := TimeOf(s.lastName()); at.After(own.Refounded) && time.Since(at) < rivalTime {
-			r.Rival, warning = s.Cluster, warning+". If both clusters run, give each its own location"
-		}
-		r.Warnings = append(r.Warnings, warning)
 	}
 }

@@ -57,7 +57,8 @@ func TestDrillBesideProduction(t *testing.T) {
 	if warns(t, r, ""); r.FromBackup != source.Name || r.FromCluster != source.Cluster {
 		t.Errorf("the drill is %v", r.Lineage)
 	}
-	chooses(t, b, Choice{}, r.Name) // so far, the drill looks like a real restore
+	chooses(t, b, Choice{}, "") // nothing tells the drill from a real restore
+	chooses(t, b, Choice{Series: r.Cluster}, r.Name)
 	if n := pruneAll(t, b, r.Cluster); n != 0 {
 		t.Errorf("the drill has deleted %d of production's backups", n)
 	}
@@ -85,31 +86,31 @@ func TestDrillBesideProduction(t *testing.T) {
 	restore(t, b, "", time.Time{}).has("0a 1b|")
 }
 
-func TestRestoreChoosesOnlyAlongOneLine(t *testing.T) {
-	const early, late = "20260101T000000.000Z", "20260103T000000.000Z"
-	between, after := TimeOf(early).Add(time.Hour), TimeOf(late).Add(time.Hour)
+func TestOnlyAClusterThatStillRunsIsARival(t *testing.T) {
+	const layout = "20060102T150405.000Z"
+	now := time.Now().UTC()
+	recent, old := now.Add(-time.Hour).Format(layout), now.Add(-2*rivalTime).Format(layout)
+	before := now.Add(-2 * time.Hour)
 	for name, c := range map[string]struct {
-		others []Lineage // each has made one backup, a day after production's last
-		heads  int
+		theirs  string // the last backup of cluster a
+		own     Lineage
+		isRival bool
 	}{
-		"a restore of the last backup":      {[]Lineage{{Cluster: "b", Refounded: after, FromCluster: "a", FromBackup: late}}, 1},
-		"a restore of an older backup":      {[]Lineage{{Cluster: "b", Refounded: after, FromCluster: "a", FromBackup: early}}, 2},
-		"a restore up to a time":            {[]Lineage{{Cluster: "b", Refounded: after, FromCluster: "a", FromBackup: late, FromUntil: between}}, 2},
-		"a restore with a slow clock":       {[]Lineage{{Cluster: "b", Refounded: between, FromCluster: "a", FromBackup: late}}, 1},
-		"two drills":                        {[]Lineage{{Cluster: "b", FromCluster: "a", FromBackup: late}, {Cluster: "c", FromCluster: "a", FromBackup: late}}, 2},
-		"a recovery":                        {[]Lineage{{Cluster: "b", Refounded: after}}, 1},
-		"an earlier release's drill":        {[]Lineage{{Cluster: "b", Refounded: between}}, 2},
-		"a copy of the disks":               {[]Lineage{{Cluster: "a.1"}}, 2},
-		"a cluster whose manifest was lost": {[]Lineage{{Cluster: "b"}}, 2},
+		"a restore of the last backup":  {recent, Lineage{Refounded: now, FromCluster: "a", FromBackup: recent}, false},
+		"a restore with a slow clock":   {recent, Lineage{Refounded: before, FromCluster: "a", FromBackup: recent}, false},
+		"a drill beside production":     {recent, Lineage{Refounded: before, FromCluster: "a", FromBackup: old}, true},
+		"a recovery":                    {recent, Lineage{Refounded: now}, false},
+		"a copy of the disks":           {recent, Lineage{}, true},
+		"a copy that has stopped since": {old, Lineage{}, false},
 	} {
 		all := new(catalog)
-		all.add("a", early)
-		all.add("a", late)
-		for _, l := range c.others {
-			all.add(l.Cluster, "20260104T000000.000Z").Lineage = l
-		}
-		if got := len(all.heads()); got != c.heads {
-			t.Errorf("%s: %d heads, want %d", name, got, c.heads)
+		all.add("a", c.theirs)
+		var r Result
+		r.Name, r.Lineage = now.Format(layout), c.own
+		r.Cluster = "b"
+		r.addOthers(all)
+		if (r.Rival == "a") != c.isRival {
+			t.Errorf("%s: the rival is %q", name, r.Rival)
 		}
 	}
 }

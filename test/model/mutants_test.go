@@ -32,8 +32,8 @@ var defects = []struct {
 	{mutants.Mutant{Name: "passing-shards-are-offline", Rule: "lag and rewind need no leader for a closed and empty shard", Edits: []mutants.Edit{
 		{"admin/lag/calls.go", "if metadata.IsClosedEmpty(shard) {", "if false {"},
 	}}, 8, `unreadable`},
-	{mutants.Mutant{Name: "restore-takes-the-drill", Rule: "a restore does not choose between clusters that have diverged", Edits: []mutants.Edit{
-		{"broker/backup/catalog.go", "heads := all.heads(); len(heads) > 1 {", "heads := all.heads(); false {"},
+	{mutants.Mutant{Name: "restore-takes-the-drill", Rule: "a restore does not choose between clusters", Edits: []mutants.Edit{
+		{"broker/backup/catalog.go", "} else if len(all.series) > 1 {", "} else if false {"},
 	}}, 3, `is read at \[\]|want \[`},
 	{mutants.Mutant{Name: "channel-replaces-objects", Rule: "a channel never replaces an object that has other records", Edits: []mutants.Edit{
 		{"gateway/channels/objects/bucket.go", "\t\treturn errTaken\n\t} else if", "\t\treturn upload.Commit(true)\n\t} else if"},

@@ -20,7 +20,7 @@ const (
   - arn: ` + billing + `
     functions:
       - {name: charge, url: "http://charge:9100", protocol: invoke, timeout: 30s, concurrency: 4}
-      - {name: refund, url: "refund:9100"}
+      - {name: refund, url: "localhost:9100"}
 `
 )
 
@@ -139,7 +139,7 @@ func TestForwardingIsOrderedByDefault(t *testing.T) {
 }
 
 func TestFlagChoosesAProtocol(t *testing.T) {
-	valid := map[string]int{"rie+http://a:1": 1, "RIE+9000": 1, "http+https://a/b+c": 16, "http://a/rie+b": 16, "rie:9000": 16}
+	valid := map[string]int{"rie+http://a:1": 1, "RIE+9000": 1, "http+https://a/b+c": 16, "http://a/rie+b": 16, "localhost:9000": 16}
 	for url, slots := range valid {
 		if s, err := new(Set).WithFunctions([]string{"f=" + url}, 0); err != nil || s.Function("f").Slots() != slots {
 			t.Errorf("%s: want %d slots; error %v", url, slots, err)

@@ -44,7 +44,8 @@ func Address(s, usualPort string) (hostPort string, err error) {
 func isDigits(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }
 
 // URL reads an HTTP or HTTPS address. Without a scheme, it is HTTPS if the port is 443 or 8443, or if
-// another machine is named without a port. A port alone is a port of 127.0.0.1.
+// another machine is named without a port. Plain HTTP to another machine needs its scheme, so that nothing
+// crosses the network unencrypted by default. A port alone is a port of 127.0.0.1.
 // The word aws, which stands for AWS's own endpoint, is returned in lower case.
 func URL(s string) (string, error) {
 	s = strings.TrimSpace(s)
@@ -66,8 +67,12 @@ func URL(s string) (string, error) {
 	if _, err := strconv.ParseUint(port, 10, 16); port != "" && err != nil {
 		return "", errors.New("want a port from 0 to 65535")
 	}
-	if !hasScheme && (port == "443" || port == "8443" || port == "" && !isLoopback(u.Hostname())) {
+	switch {
+	case hasScheme:
+	case port == "443", port == "8443", port == "" && !isLoopback(u.Hostname()):
 		u.Scheme = "https"
+	case !isLoopback(u.Hostname()):
+		return "", errors.New("want https:// before the address of another machine, or http:// for no encryption")
 	}
 	return u.Scheme + "://" + rest, nil
 }

@@ -130,6 +130,7 @@ func TestURL(t *testing.T) {
 		"http://a:1/b/": "http://a:1/b/", "HTTPS://a": "https://a", "localhost:4567": "http://localhost:4567", "localhost": "http://localhost",
 		"4567": "http://127.0.0.1:4567", ":4567": "http://127.0.0.1:4567", "s3.example.com": "https://s3.example.com", "a:443": "https://a:443",
 		"[::1]:1/b": "http://[::1]:1/b", "AWS": "aws",
+		"gateway:4567": "!https://", "s3.example.com:9000/a": "!https://", "10.0.0.1:80": "!https://",
 		"word": "!http://", "./a": "!http://", "ftp://a": "!http://HOST:PORT", "": "!http://", "a:b": "!http://", "http:/a": "!http://", "a:99999": "!65535", "/tmp/a": "!http://",
 	})
 }

@@ -14,11 +14,11 @@ case ${1:--} in -*)
 esac
 
 [ -e certs/authority.json ] || echo "Creating a new authority. A cluster that already has certificates will not trust it."
-shardstream certs init >/dev/null
+shardstream certs init --dir certs >/dev/null
 echo '*' >certs/.gitignore
-shardstream certs issue broker broker >/dev/null
-shardstream certs issue gateway gateway --host "$(IFS=, && echo "$*")" >/dev/null
-shardstream certs issue operator operator >/dev/null
+shardstream certs issue broker broker --dir certs >/dev/null
+shardstream certs issue gateway gateway --host "$(IFS=, && echo "$*")" --dir certs >/dev/null
+shardstream certs issue operator operator --dir certs >/dev/null
 
 if [ ! -s certs/keys/keys.yaml ]; then
 	secret=$(head -c 30 /dev/urandom | base64)
@@ -27,7 +27,7 @@ if [ ! -s certs/keys/keys.yaml ]; then
 	printf 'keys:\n  - access-key: admin\n    secret-key: "%s"\n' "$secret" >certs/keys/keys.yaml
 fi
 
-shardstream certs list
+shardstream certs list --dir certs
 echo "
 Gateways also need certs/keys, which has the access keys.
 Clients need certs/ca.crt and an access key. The key in certs/admin.env has full access.

@@ -46,10 +46,11 @@ func TestCertsFindTheCAOfClusterInit(t *testing.T) {
 	expect("certs rotate add", exitOK, "'shardstream certs rotate use --dir cluster/certs'")
 	expect("certs list --dir ./certs", exitFailure, "name the directory of the cluster's CA")
 
-	// A second CA remains possible, and takes precedence.
-	expect("certs init", exitOK, "./cluster has its own CA")
-	expect("certs issue broker b", exitOK, "\ncerts/b ")
-	expect("certs renew", exitOK, "add --dir cluster/certs")
+	// With a second CA, a command could renew or revoke the certificates of the wrong cluster.
+	expect("certs init", exitOK, "")
+	expect("certs renew", exitUsage, "choose one with --dir")
+	expect("certs rotate add", exitUsage, "choose one with --dir")
+	expect("certs issue broker b --dir certs", exitOK, "\ncerts/b ")
 }
 
 // Without --dir, the suggested commands would change the certificates in ./cluster.

@@ -22,7 +22,7 @@ import (
 
 // CertsCmd is `shardstream certs`: a small certificate authority for one cluster.
 type CertsCmd struct {
-	Dir string `default:"./certs" env:"-" placeholder:"DIR" help:"Directory of the certificate authority (${default}, or ./cluster/certs if only that has a CA)."`
+	Dir string `default:"./certs" env:"-" placeholder:"DIR" help:"Directory of the certificate authority (${default} or ./cluster/certs, whichever has a CA)."`
 	cli.JSONFlag
 
 	Init   certsInitCmd   `cmd:"" help:"Create the certificate authority (CA) of a manually configured cluster."`
@@ -30,8 +30,6 @@ type CertsCmd struct {
 	Renew  certsRenewCmd  `cmd:"" help:"Extend the validity of certificates."`
 	List   certsListCmd   `cmd:"" help:"List the certificates and their expiry."`
 	Rotate certsRotateCmd `cmd:"" help:"Replace the CA, all private keys and the gossip key while the cluster runs."`
-
-	dirIsDefault bool
 }
 
 func (CertsCmd) Help() string {
@@ -50,22 +48,18 @@ const clusterCADir = "cluster/" + deployment.CertsDir
 
 // AfterApply is called by kong.
 func (c *CertsCmd) AfterApply(command *kong.Context) error {
-	c.dirIsDefault = cli.OriginOf(command, "dir").Rank == cli.ByDefault
-	// Scripts such as setup.sh rely on 'certs init' to create ./certs.
-	if c.overlooksClusterCA() && !authority.Exists(c.Dir) && command.Selected().Name != "init" {
-		c.Dir, c.dirIsDefault = clusterCADir, false
+	switch {
+	case cli.OriginOf(command, "dir").Rank != cli.ByDefault, !authority.Exists(clusterCADir):
+	case authority.Exists(c.Dir):
+		return cli.Usagef("there is a CA in %s and another in ./%s: choose one with --dir", c.Dir, clusterCADir)
+	case command.Selected().Name != "init":
+		c.Dir = clusterCADir
 	}
 	return nil
 }
 
-// overlooksClusterCA reports whether the command uses ./certs by default, although ./cluster has a CA.
-func (c *CertsCmd) overlooksClusterCA() bool { return c.dirIsDefault && authority.Exists(clusterCADir) }
-
-// announceDir makes suggested commands name the CA's directory, and warns if the user may have meant another CA.
+// announceDir makes suggested commands name the CA's directory.
 func (c *CertsCmd) announceDir(e *cli.Env) {
-	if c.overlooksClusterCA() {
-		fmt.Fprintf(e.Stderr, "warning: this command uses %s, but ./cluster has its own CA: for that cluster, add --dir %s\n", c.Dir, clusterCADir)
-	}
 	if filepath.Clean(c.Dir) != "certs" {
 		e.SetTarget(func() advice.Target { return advice.Target{CADir: c.Dir} })
 	}

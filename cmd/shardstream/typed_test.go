@@ -198,12 +198,12 @@ func TestDataBelowADirectoryNamedTildeStaysInUse(t *testing.T) {
 	}
 }
 
-func TestEphemeralWarnsOnlyOfTheFlagDataDir(t *testing.T) {
+func TestEphemeralRefusesOnlyTheFlagDataDir(t *testing.T) {
 	t.Setenv("SHARDSTREAM_DATA_DIR", os.DevNull)
-	for flag, warns := range map[string]bool{"--data-dir=x": true, "": false} {
+	for flag, want := range map[string]string{"--data-dir=x": "--ephemeral keeps no data", "": "--cors-origin x"} {
 		// The last flag ends dev before it opens its data.
-		_, _, stderr := runCLI(t, "", strings.Fields("dev --ephemeral --grpc-listen 0 --cors-origin x "+flag)...)
-		if strings.Contains(stderr, "--data-dir has no effect") != warns || !strings.Contains(stderr, "--cors-origin x") {
+		status, _, stderr := runCLI(t, "", strings.Fields("dev --ephemeral --grpc-listen 0 --cors-origin x "+flag)...)
+		if status != exitUsage || !strings.Contains(stderr, want) {
 			t.Errorf("%q: %s", flag, stderr)
 		}
 	}

@@ -133,7 +133,7 @@ func (c *DevCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 	if c.Ephemeral {
 		// A variable or a key is no mistake: the container image sets one.
 		if cli.OriginOf(command, "data-dir").Rank == cli.ByFlag {
-			e.Log.Warn("--data-dir has no effect with --ephemeral, which keeps no data; to keep the data, remove --ephemeral", "data_dir", c.DataDir)
+			return cli.Usagef("--ephemeral keeps no data, so it can't be used with --data-dir: remove one of them")
 		}
 		if c.DataDir, err = os.MkdirTemp("", "shardstream-"); err != nil {
 			return fmt.Errorf("can't make a temporary data directory: %w", err)

@@ -160,6 +160,23 @@ func TestDataDirectoryIsPrivate(t *testing.T) {
 	startAndCheck(0o755)
 }
 
+// The journal can be a mount point of another owner, whose mode the broker can't change.
+func TestJournalFilesArePrivate(t *testing.T) {
+	dir := t.TempDir()
+	closeBroker(t, open(t, dir))
+	names, err := filepath.Glob(filepath.Join(dir, "journal", "*.log"))
+	if len(names) == 0 {
+		t.Fatalf("the journal has no file: %v", err)
+	}
+	for _, name := range names {
+		info, err := os.Stat(name)
+		must(t, err)
+		if info.Mode().Perm() != 0o600 {
+			t.Errorf("%s has mode %v", name, info.Mode())
+		}
+	}
+}
+
 // TestHostileGateway sends requests that no gateway builds. The broker must refuse them and keep
 // running.
 func TestHostileGateway(t *testing.T) {

@@ -84,14 +84,14 @@ func (d Disk) Open(name string, mode Mode) (File, error) {
 		flags |= os.O_CREATE
 	}
 	if mode&Direct != 0 {
-		if f, err := os.OpenFile(name, flags|directFlag, 0o644); err == nil {
+		if f, err := os.OpenFile(name, flags|directFlag, 0o600); err == nil {
 			return diskFile{f}, nil
 		} else if !errors.Is(err, unix.EINVAL) {
 			return nil, err
 		}
 		// Some file systems, such as tmpfs, reject O_DIRECT. Use the page cache.
 	}
-	f, err := os.OpenFile(name, flags, 0o644)
+	f, err := os.OpenFile(name, flags, 0o600)
 	if err != nil {
 		return nil, err
 	}

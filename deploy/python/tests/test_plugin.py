@@ -63,6 +63,31 @@ def test_early_node_serves_clients_that_conftest_creates(pytester: pytest.Pytest
     assert os.environ["AWS_PROFILE"] == "work"
 
 
+@pytest.mark.usefixtures("users_settings")
+def test_client_from_before_the_fixture_reaches_no_remote_stream(
+    pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # The user's proxy, where nobody answers, would get the call.
+    monkeypatch.setenv("AWS_ENDPOINT_URL_KINESIS", "http://kinesis.production.invalid")
+    monkeypatch.setenv("AWS_USE_FIPS_ENDPOINT", "false")
+    pytester.makepyfile("""
+        import boto3, botocore, pytest
+        from shardstream import Error
+
+        kinesis = boto3.Session().client("kinesis")
+
+        def test_with(shardstream):
+            with pytest.raises(Error, match="kinesis.production.invalid.*shardstream_early"):
+                kinesis.list_streams()
+            assert boto3.client("kinesis").list_streams()["StreamNames"] == []
+
+        def test_without():
+            with pytest.raises(botocore.exceptions.ProxyConnectionError):
+                kinesis.list_streams()
+    """)
+    pytester.runpytest().assert_outcomes(passed=2)
+
+
 def test_only_tests_with_the_fixture_start_a_node(pytester: pytest.Pytester) -> None:
     pytester.makeini("[pytest]\nshardstream_flags = --no-such-flag")
     pytester.makepyfile("def test_without(): pass\ndef test_with(shardstream): pass")

@@ -29,7 +29,7 @@ _REMOVED = re.compile(
 _SIDE_SERVICES = ("cloudwatch", "dynamodb", "lambda", "sts")
 
 # The URL of this machine, or of a container by its name. Any other host could be AWS, also a private address.
-_MOCK_URL = re.compile(
+LOCAL_URL = re.compile(
     r"https?://(127(\.\d+){3}|0\.0\.0\.0|\[::1\]|[a-z][\w-]*|([\w-]+\.)*localhost(\.localstack\.cloud)?"
     r"|host\.docker\.internal)(:\d+)?(/|$)",
     re.ASCII | re.IGNORECASE,
@@ -50,7 +50,7 @@ def for_clients(endpoint: str, operator: str, certificate: str | None, own: Coll
         for name, url in os.environ.items()
         if (service := re.match("AWS_ENDPOINT_URL_(.+)", name))
         and service[1].lower() not in own
-        and _MOCK_URL.match(url)
+        and LOCAL_URL.match(url)
     }
     env = {name: value for name, value in os.environ.items() if name in mocks or not _REMOVED.match(name)}
     direct = env.get("no_proxy") or env.get("NO_PROXY")

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
+from typing import Any
 
 import pytest
 
@@ -68,10 +69,34 @@ def shardstream_node(pytestconfig: pytest.Config) -> Iterator[Node]:
 def shardstream(shardstream_node: Node, _shardstream_boto3: _Boto3Session) -> Iterator[Node]:
     """An empty Kinesis endpoint. The AWS clients that the test creates call it."""
     shardstream_node.reset()
-    with shardstream_node.use_env():
+    with shardstream_node.use_env(), _only_local_streams():
         _shardstream_boto3.swap()
         yield shardstream_node
         _shardstream_boto3.swap()
+
+
+@contextmanager
+def _only_local_streams() -> Iterator[None]:
+    """Fail botocore's calls to a remote Kinesis. A client from before the fixture has the user's endpoint and key."""
+    if not (module := sys.modules.get("botocore.httpsession")):
+        yield
+        return
+    send = module.URLLib3Session.send
+
+    def send_if_local(self: object, request: Any) -> object:  # noqa: ANN401
+        is_kinesis = "Kinesis_" in str(request.headers.get("X-Amz-Target"))
+        if is_kinesis and not _environment.LOCAL_URL.match(request.url):
+            raise Error(
+                f"shardstream keeps this test from calling {request.url}: "
+                "create the client in the test, or set shardstream_early = true in pytest's configuration"
+            )
+        return send(self, request)
+
+    module.URLLib3Session.send = send_if_local
+    try:
+        yield
+    finally:
+        module.URLLib3Session.send = send
 
 
 class _Boto3Session:

@@ -125,11 +125,11 @@ func TestInterruptedRotation(t *testing.T) {
 	expect("certs issue broker a b", exitOK, "")
 	for _, steps := range [][2]string{{"add", "use"}, {"use", "retire"}, {"retire", "add"}} {
 		must(t, os.CopyFS("before", os.DirFS("certs/b")))
-		expect("certs rotate "+steps[0], exitOK, "")
+		expect("certs rotate --yes "+steps[0], exitOK, "")
 		must(t, errors.Join(os.RemoveAll("certs/b"), os.Rename("before", "certs/b")))
 		expect("certs list", exitFailure, "rotate "+steps[0]+"' again")
-		expect("certs rotate "+steps[1], exitFailure, "rotate "+steps[0]+"' again")
-		expect("certs rotate "+steps[0], exitOK, "")
+		expect("certs rotate --yes "+steps[1], exitFailure, "rotate "+steps[0]+"' again")
+		expect("certs rotate --yes "+steps[0], exitOK, "")
 	}
 }
 
@@ -184,7 +184,7 @@ func TestRotationAfterTheAuthorityHasExpired(t *testing.T) {
 	expect("certs rotate add", exitOK, "")
 	expect("certs rotate use", exitOK, "certs renew b")
 	expect("certs renew b", exitOK, "")
-	expect("certs rotate retire", exitOK, "")
+	expect("certs rotate retire --yes", exitOK, "")
 	_, err := mtls.Open(mtls.Config{Dir: "certs/b", Roles: mtls.Roles})
 	must(t, err)
 }

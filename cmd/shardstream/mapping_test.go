@@ -76,7 +76,7 @@ func TestMappingCommands(t *testing.T) {
 	expectCLI(t, "stream undelete orders --broker "+n.broker, exitOK, "is back, with its records and its 1 mapping")
 	cli("mapping resume charge --json", exitOK, `"state": "Enabled"`)
 	n.until("mapping describe "+id, "2 discarded")
-	cli("mapping delete charge", exitOK, "mapping "+id+" deleted")
+	cli("mapping delete charge --yes", exitOK, "mapping "+id+" deleted")
 	cli("mapping pause charge", exitFailure, "there is no mapping charge")
 }
 

@@ -148,6 +148,19 @@ func TestWorkUntilEmptyFailsIfInterrupted(t *testing.T) {
 	}
 }
 
+// A script that repeats a failed run must not take the record that waits for its retry for an empty queue.
+func TestWorkUntilEmptyWaitsForRecordsInFlight(t *testing.T) {
+	t.Parallel()
+	j := startJobs(t, 1)
+	if w := j.work("false", "--until-empty", "--retry-after", "6s"); w.Wait(t) != 1 {
+		t.Fatalf("the failed run ends with:\n%s", w.Output())
+	}
+	w := j.work("true", "--until-empty")
+	if status := w.Wait(t); status != 0 || !strings.Contains(w.Output(), "1 record acknowledged") {
+		t.Errorf("status %d:\n%s", status, w.Output())
+	}
+}
+
 // TestWorkLosesARecord pauses a worker until another receiver has its record. Then it deletes the queue.
 func TestWorkLosesARecord(t *testing.T) {
 	t.Parallel()

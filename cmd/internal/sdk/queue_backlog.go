@@ -44,3 +44,9 @@ func (q *Queue) CheckReadable(ctx context.Context) error {
 	}
 	return nil
 }
+
+// Unfinished returns the number of records that are visible or in flight, or 0 if the endpoint does not report it.
+func (q *Queue) Unfinished(ctx context.Context) uint64 {
+	total := QueueBacklog(ctx, q.client, *q.QueueARN).GetTotal()
+	return total.GetVisible() + total.GetInFlight()
+}

@@ -36,6 +36,7 @@ var ErrCannotRun = errors.New("can't run the command")
 type Queue interface {
 	Receive(ctx context.Context, limit int, wait, visibility time.Duration) ([]sdk.QueueRecord, error)
 	CheckReadable(context.Context) error
+	Unfinished(context.Context) uint64
 	Hide(context.Context, sdk.QueueRecord, time.Duration) error
 	Acknowledge(context.Context, sdk.QueueRecord) error
 }
@@ -148,7 +149,7 @@ func (w *Worker) receive(ctx context.Context) []sdk.QueueRecord {
 			w.callFailed("receive", err)
 			_ = wait.For(ctx, retryCall) // the loop checks ctx
 		case w.UntilEmpty && running == 0:
-			if err := w.Queue.CheckReadable(ctx); err != nil {
+			if err := w.checkEmpty(ctx); err != nil {
 				w.callFailed("receive all records", err)
 				doubt = true
 			} else if doubt {
@@ -157,6 +158,21 @@ func (w *Worker) receive(ctx context.Context) []sdk.QueueRecord {
 				w.stop()
 			}
 		}
+	}
+	return nil
+}
+
+// checkEmpty returns an error if the queue may have more records, although a receive got none. A worker that has
+// failed waits for no records in flight, because it would use up the deliveries of its own failures.
+func (w *Worker) checkEmpty(ctx context.Context) error {
+	w.mu.Lock()
+	hasFailed := w.counts.Failed > 0
+	w.mu.Unlock()
+	if err := w.Queue.CheckReadable(ctx); err != nil || hasFailed {
+		return err
+	}
+	if n := w.Queue.Unfinished(ctx); n > 0 {
+		return fmt.Errorf("%d are with other workers, or wait for a retry", n)
 	}
 	return nil
 }

@@ -49,6 +49,8 @@ func (q *fakeQueue) Receive(ctx context.Context, limit int, _, visibility time.D
 
 func (q *fakeQueue) CheckReadable(context.Context) error { return q.fault("check") }
 
+func (q *fakeQueue) Unfinished(context.Context) uint64 { return 0 }
+
 func (q *fakeQueue) set(ctx context.Context, call string, r sdk.QueueRecord, d time.Duration) error {
 	if err := errors.Join(ctx.Err(), q.fault(call)); err != nil {
 		return err

@@ -148,38 +148,32 @@ func TestSearchKeepsOrderThroughReshardsAndFailures(t *testing.T) {
 	}
 }
 
-func TestSearchByKeyReadsOnlyItsShards(t *testing.T) {
+func TestSearchByKeyReadsAllShards(t *testing.T) {
 	e := newEnv(t)
-	id := e.create("s", 2)
-	const key = "a" // its hash is in the first quarter
+	e.create("s", 2)
+	const key = "a" // its hash is in the first shard
 	e.put("s", key, "1")
-	e.ok("SplitShard", m{"StreamName": "s", "ShardToSplit": "0", "NewStartingHashKey": stream.HashKey{Hi: 1 << 62}.String()})
-	e.put("s", key, "2")
+	e.clock.advance(time.Second)
 	e.ok("PutRecord", m{"StreamName": "s", "PartitionKey": key, "ExplicitHashKey": halfKey, "Data": []byte("elsewhere")})
-	out := e.finds(search.Query{Key: key}, "1 2")
-	for _, r := range e.broker.reads {
-		if r.Shard.Shard != 0 && r.Shard.Shard != 2 {
-			t.Errorf("the search has read shard %d", r.Shard.Shard)
-		}
-	}
-	if !out.ByKey || out.Shards != 2 {
-		t.Errorf("got %+v", out.Totals)
-	}
+	e.finds(search.Query{Key: key}, "1 elsewhere")
 	e.finds(search.Query{Key: key, Shards: []uint32{1}}, "elsewhere")
-	everywhere := func(what string, q search.Query, want bool) {
-		t.Helper()
-		q.Key, q.Text = key, "elsewhere"
-		if out := e.searchOn(&search.Request{Query: q}); (len(out.Records) == 1) != (want && q.FromMs == 0) || out.ByKey == want {
-			t.Errorf("%s: %d records, %+v", what, len(out.Records), out.Totals)
-		}
+}
+
+func TestSearchHasNoGapBeforeItsFirstRecord(t *testing.T) {
+	e := newEnv(t)
+	id := e.create("s", 1)
+	for i := range 4 {
+		e.put("s", "k", strconv.Itoa(i))
 	}
-	everywhere("all shards", search.Query{AllShards: true}, true)
-	e.broker.switchDistribution(id)
-	everywhere("AUTO", search.Query{}, true)
-	e.broker.switchDistribution(id)
-	everywhere("formerly AUTO", search.Query{}, true)
-	e.clock.advance(time.Hour)
-	everywhere("after the time of AUTO", search.Query{FromMs: e.clock.now().UnixMilli()}, false)
+	log := e.broker.logs[stream.ShardID{Stream: stream.StreamID(id)}]
+	log.start = 1
+	var in search.Request
+	e.broker.onRead = func(stream.ShardID) stream.Kind { return stream.Offline }
+	e.searchOn(&in)
+	e.broker.onRead, log.start = nil, 2
+	if out := e.searchOn(&in); !out.Done || out.data() != "2 3" || out.Expired != 0 {
+		t.Errorf("got %q, %+v", out.data(), out)
+	}
 }
 
 func TestSearchBySequenceNumber(t *testing.T) {

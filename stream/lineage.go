@@ -45,19 +45,10 @@ func ParseKeyFilter(s string) KeyFilter {
 	return KeyFilter{text, !isPrefix && text != ""}
 }
 
-// IsWhole reports whether the filter selects a single key.
-func (f KeyFilter) IsWhole() bool { return f.whole }
-
 // Matches reports whether the filter selects a key.
 func (f KeyFilter) Matches(key []byte) bool {
 	if !f.whole {
 		key = key[:min(len(key), len(f.text))]
 	}
 	return string(key) == f.text
-}
-
-// MayBeIn reports whether a selected key hashes into a shard's range. Explicit hash keys and the distribution AUTO put
-// its records into other shards too.
-func (f KeyFilter) MayBeIn(r HashRange) bool {
-	return !f.whole || r.Contains(HashPartitionKey([]byte(f.text)))
 }

@@ -43,12 +43,12 @@ var flagGroups = map[string][]cli.Group{
 		{Title: "Speed and retries", Names: "batch concurrency give-up-after"},
 	},
 	"tail": {
-		{Title: "Which records", Names: "from last until shard key where pattern regexp count follow no-follow"},
+		{Title: "Which records", Names: "from last until shard key invert where pattern regexp count follow no-follow"},
 		{Title: "Output", Names: "format json quiet deaggregate gunzip"},
 		{Title: "Speed and retries", Names: "limit poll-interval give-up-after"},
 	},
 	"search": {
-		{Title: "Which records", Names: "from last until shard key where pattern regexp sequence"},
+		{Title: "Which records", Names: "from last until shard key invert where pattern regexp sequence"},
 		{Title: "Output", Names: "format json count-by quiet"},
 		{Title: "Stop and continue", Names: "count follow continue give-up-after"},
 	},

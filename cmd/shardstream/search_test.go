@@ -30,6 +30,13 @@ func TestSearchAndTailFindAndExplainAlike(t *testing.T) {
 		check(command+"--where totl=5", exitOK, "", "No record has the field totl; 2 have total.")
 		check(command+"-q --where price>10", exitOK, b, `"19,90", which do not count as numbers`)
 		check(command+"total>10", exitOK, "", "--where")
+		check(command+"--where total=250 --invert", exitOK, a, "")
+		check(command+"--where user=x --invert", exitOK, a+b, "")
+		check(command+"--key k --invert", exitOK, "", "")
+		check(command+"--key j --invert", exitOK, a+b, "")
+		check(command+"--key k 250 --invert", exitOK, a, "")
+		check(command+"--key j 250 --invert", exitOK, a+b, "")
+		check(command+"--invert", exitUsage, "", "--invert needs")
 	}
 	check("search orders --from 2020-01-31 --until 2020-01-31", exitUsage, "", "write 2020-01-31T00:00 or 2020-01-31T23:59:59.999")
 	check("tail orders --no-follow --until today", exitUsage, "", "the start or the end of that day")
@@ -120,11 +127,12 @@ func TestCountBy(t *testing.T) {
 
 	var lines strings.Builder
 	fmt.Fprintf(&lines, "{\"id\":%q}\n", strings.Repeat("x", 1024))
-	for i := range 10_003 {
-		fmt.Fprintf(&lines, "{\"id\":%d}\n", i%10_002)
+	for i := range 40_001 {
+		fmt.Fprintf(&lines, "{\"id\":%d}\n", i%40_000+1)
 	}
 	outputOf(t, lines.String(), "put many")
-	expectCLI(t, "search many --count-by id", exitOK, `VALUE\n2 +0\n`, `\n1 +9999\n3 +\(other\)\n`, "first 10,000 distinct values")
+	expectCLI(t, "search many --count-by id", exitOK, `VALUE\n2 +1\n1 +"xxx`, `\n1 +40000\n`, "40,002 matches")
+	expectCLI(t, "search many --count-by id -n 2 --json", exitOK, `"records": 2,`)
 }
 
 func TestNumericFilterOnCSV(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,13 +19,11 @@ import (
 	"golang.org/x/time/rate"
 
 	"shardstream/internal/payload"
+	"shardstream/internal/recordfilter"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
 	"shardstream/stream"
 )
-
-// maxStepMatches is the most matches that a gateway returns in one step.
-const maxStepMatches = 10_000
 
 // Search prints the records that a gateway finds in a stream. A record must meet all conditions.
 type Search struct {
@@ -39,15 +38,17 @@ type Search struct {
 	GiveUpAfter time.Duration // how long the gateway or a shard may fail
 	Log         io.Writer     // gets progress, the summary, warnings, and how to continue
 	Quiet       bool          // leave out progress and summary
-	Visit       Visitor       // if set, gets the matches instead of the output; such a search can't be continued
+	// Counts, if set, gets the matches instead of the output. Such a search can't be continued.
+	Counts *recordfilter.Histogram
 
 	// last is the last step whose matches are all printed. Only its cursor leads on, so a step that
 	// fails or is cancelled can be repeated.
 	last     searchAnswer
 	out      *printer
 	expired  uint64
-	answered bool
-	saw      []string // why nothing has matched
+	found    int64       // the matches of all steps up to last
+	answered atomic.Bool // the gateway has completed a step
+	saw      []string    // why nothing has matched
 	warnings []string
 	status   atomic.Pointer[string] // the progress line
 }
@@ -91,17 +92,16 @@ func (s *Search) Run(ctx context.Context, w io.Writer) error {
 		return errors.New("AWS has no search: give a Shardstream gateway as --endpoint, or filter the output of 'shardstream tail'")
 	}
 	s.out = newPrinter(w, s.JSON)
-	s.out.visit = s.Visit
 	began := time.Now()
-	err := s.runSteps(ctx, isFile(w) || s.Visit != nil)
+	err := s.runSteps(ctx, isFile(w) || s.Counts != nil)
 	if err != nil && ctx.Err() != nil && len(s.last.Unreadable) > 0 {
 		err = s.unreadable()
 	}
-	if s.answered {
+	if s.answered.Load() {
 		s.summarize(time.Since(began))
 	}
 	// After a failed write, the output has an unknown part of the last step.
-	if s.Visit == nil && !s.last.Done && len(s.last.Cursor) > 0 && s.out.Flush() == nil && (s.answered || ctx.Err() != nil) {
+	if s.Counts == nil && !s.last.Done && len(s.last.Cursor) > 0 && s.out.Flush() == nil && (s.answered.Load() || ctx.Err() != nil) {
 		appending := ""
 		if isFile(w) {
 			appending = " (and >> instead of >)"
@@ -113,7 +113,7 @@ func (s *Search) Run(ctx context.Context, w io.Writer) error {
 
 // incomplete returns an error if the search has passed over records that may have matched.
 func (s *Search) incomplete() error {
-	looksInside := s.Visit != nil || cmp.Or(s.Key, s.Text, s.Regexp, s.Where, s.Pattern) != ""
+	looksInside := s.Counts != nil || cmp.Or(s.Key, s.Text, s.Regexp, s.Where, s.Pattern) != ""
 	switch {
 	case s.expired > 0:
 		return fmt.Errorf("the result is incomplete, because %s expired before the search reached them", text.Plural(s.expired, "record"))
@@ -144,22 +144,30 @@ func (s *Search) runSteps(ctx context.Context, offScreen bool) error {
 	stopProgress := s.drawProgress()
 	defer func() { stopProgress() }()
 	warnings := rate.Sometimes{Interval: warnEvery}
-	for advanced := time.Now(); ; {
-		answer, err := s.step(ctx)
-		if err != nil {
-			return err
+	ctx, cancel := context.WithCancel(ctx)
+	steps := make(chan stepResult)
+	var fetcher sync.WaitGroup
+	defer fetcher.Wait()
+	defer cancel()
+	cursor := s.last.Cursor
+	fetcher.Go(func() { s.fetch(ctx, cursor, steps) })
+	advanced := time.Now()
+	for result := range steps {
+		answer := result.answer
+		if result.err != nil {
+			return result.err
 		}
 		if len(answer.Records) > 0 && !offScreen { // the matches may appear where the progress line is
 			stopProgress()
 			stopProgress = s.drawProgress()
 		}
-		if err := s.print(answer.Records); err != nil {
+		if err := s.accept(answer); err != nil {
 			return err
 		}
 		if len(answer.Unreadable) == 0 || len(answer.Records) > 0 || answer.Scanned > s.last.Scanned {
 			advanced = time.Now()
 		}
-		s.last, s.answered, s.expired = answer, true, s.expired+answer.Expired
+		s.last, s.found, s.expired = answer, s.found+answer.matches(), s.expired+answer.Expired
 		if s.saw == nil {
 			s.saw = answer.Saw
 		}
@@ -174,7 +182,7 @@ func (s *Search) runSteps(ctx context.Context, offScreen bool) error {
 		}
 		s.status.Store(&status)
 		switch {
-		case answer.Done || s.Count > 0 && s.out.printed >= s.Count:
+		case s.isLast(answer, s.found):
 			return nil
 		case len(answer.Unreadable) > 0 && time.Since(advanced) > s.GiveUpAfter:
 			return s.unreadable()
@@ -185,10 +193,38 @@ func (s *Search) runSteps(ctx context.Context, offScreen bool) error {
 				stopProgress = s.drawProgress()
 			})
 		}
-		if err := wait.For(ctx, time.Duration(answer.PauseMs)*time.Millisecond); err != nil {
-			return err
+	}
+	return ctx.Err()
+}
+
+type stepResult struct {
+	answer searchAnswer
+	err    error
+}
+
+// fetch sends the results of the steps from a cursor on, and closes the channel. It runs one step ahead, so that the
+// gateway searches while the command prints.
+func (s *Search) fetch(ctx context.Context, cursor []byte, steps chan<- stepResult) {
+	defer close(steps)
+	for found := int64(0); ; {
+		answer, err := s.step(ctx, s.request(cursor, found))
+		if err == nil {
+			s.answered.Store(true)
+		}
+		select {
+		case steps <- stepResult{answer, err}:
+		case <-ctx.Done():
+			return
+		}
+		cursor, found = answer.Cursor, found+answer.matches()
+		if err != nil || s.isLast(answer, found) || wait.For(ctx, time.Duration(answer.PauseMs)*time.Millisecond) != nil {
+			return
 		}
 	}
+}
+
+func (s *Search) isLast(a searchAnswer, found int64) bool {
+	return a.Done || s.Count > 0 && found >= s.Count
 }
 
 func (s *Search) drawProgress() (stop func()) {
@@ -198,8 +234,18 @@ func (s *Search) drawProgress() (stop func()) {
 	return text.Progress(s.Log, func(time.Duration) string { return *s.status.Load() })
 }
 
-func (s *Search) print(matches []searchMatch) error {
-	for _, m := range matches {
+// accept prints or counts the matches of a step.
+func (s *Search) accept(a searchAnswer) error {
+	if s.Counts != nil {
+		if a.Counts != nil {
+			s.Counts.Merge(*a.Counts)
+		}
+		for _, m := range a.Records {
+			s.Counts.Add(m.Data)
+		}
+		return CheckCounts(s.Counts)
+	}
+	for _, m := range a.Records {
 		r := record{shard: stream.ShardName(m.Shard), sequence: m.Sequence, key: m.Key, arrival: time.UnixMilli(m.ArrivalMs), data: m.Data, part: m.Part, gzip: m.Gzip}
 		if err := s.out.print(r); err != nil {
 			return err
@@ -208,12 +254,20 @@ func (s *Search) print(matches []searchMatch) error {
 	return s.out.Flush()
 }
 
+// CheckCounts returns an error if a histogram has had to leave out values.
+func CheckCounts(h *recordfilter.Histogram) error {
+	if h.Overflow {
+		return fmt.Errorf("%s has too many distinct values to count: narrow the search", h.Field())
+	}
+	return nil
+}
+
 func (s *Search) totals() string {
 	scanned := text.Plural(s.last.Scanned, "record")
 	if !s.last.Done {
 		scanned = text.Count(s.last.Scanned) + " of " + text.Plural(s.last.Total, "record")
 	}
-	return text.Plural(s.out.printed, "match") + " in " + scanned
+	return text.Plural(s.found, "match") + " in " + scanned
 }
 
 func (s *Search) summarize(took time.Duration) {
@@ -222,10 +276,10 @@ func (s *Search) summarize(took time.Duration) {
 			fmt.Fprintf(s.Log, format+"\n", args...)
 		}
 	}
-	a, nothing := s.last, s.last.Done && s.out.printed == 0 && !s.Quiet
+	a, nothing := s.last, s.last.Done && s.found == 0 && !s.Quiet
 	note(!s.Quiet, "%s (%s, %s, %.1f s)", s.totals(), text.Bytes(a.ScannedBytes), text.Plural(a.Shards, "shard"), took.Seconds())
 	for _, sentence := range s.saw {
-		note(s.out.printed == 0 && !s.Quiet, "%s", text.Printable([]byte(sentence)))
+		note(s.found == 0 && !s.Quiet || s.found > 0 && s.Counts != nil && s.Counts.Missing == s.found, "%s", text.Printable([]byte(sentence)))
 	}
 	for _, sentence := range s.warnings {
 		note(true, "warning: %s", text.Printable([]byte(sentence)))

@@ -1,15 +1,18 @@
 package sdk
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"net/url"
 	"time"
 
+	"shardstream/internal/recordfilter"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
 )
@@ -36,6 +39,8 @@ type searchRequest struct {
 	Limit     int64    `json:"limit"`
 	Whole     bool     `json:"whole"`
 	Cursor    []byte   `json:"cursor,omitempty"`
+	Invert    bool     `json:"invert,omitempty"`
+	CountBy   string   `json:"countBy,omitempty"`
 }
 
 type searchAnswer struct {
@@ -48,6 +53,8 @@ type searchAnswer struct {
 	Problem                                         string
 	Saw, Warnings                                   []string
 	PauseMs                                         int
+	Inverted                                        bool
+	Counts                                          *recordfilter.Counts // nil if the gateway returns the records instead, as 1.4.0 does
 }
 
 type searchMatch struct {
@@ -59,17 +66,29 @@ type searchMatch struct {
 	Gzip          bool
 }
 
-func (s *Search) request() searchRequest {
+// matches returns how many records have matched in the step.
+func (a searchAnswer) matches() int64 {
+	if a.Counts != nil {
+		return a.Counts.Records
+	}
+	return int64(len(a.Records))
+}
+
+// request returns the request for the step at a cursor. found is the number of matches in the earlier steps.
+func (s *Search) request(cursor []byte, found int64) searchRequest {
 	r := searchRequest{
 		FromMs: max(0, s.From.UnixMilli()), Shards: s.Shards, Key: s.Key, AllShards: true,
-		Text: s.Text, Regexp: s.Regexp, Where: s.Where, Pattern: s.Pattern, Sequence: s.Sequence,
-		Limit: maxStepMatches, Whole: true, Cursor: s.last.Cursor,
+		Text: s.Text, Regexp: s.Regexp, Where: s.Where, Pattern: s.Pattern, Sequence: s.Sequence, Invert: s.Invert,
+		Limit: math.MaxInt32, Whole: true, Cursor: cursor,
 	}
 	if !s.Until.IsZero() {
 		r.ToMs = new(max(0, s.Until.UnixMilli()))
 	}
 	if s.Count > 0 {
-		r.Limit = min(r.Limit, s.Count-s.out.printed)
+		r.Limit = min(r.Limit, s.Count-found)
+	}
+	if s.Counts != nil {
+		r.CountBy = s.Counts.Field()
 	}
 	return r
 }
@@ -84,11 +103,11 @@ const (
 )
 
 // step runs the next step, and repeats it while the gateway is busy or down.
-func (s *Search) step(ctx context.Context) (searchAnswer, error) {
+func (s *Search) step(ctx context.Context, in searchRequest) (searchAnswer, error) {
 	backoff := wait.Backoff{First: 100 * time.Millisecond, Max: 2 * time.Second}
-	pause, heard, reached := backoff.First, time.Now(), s.answered
+	pause, heard, reached := backoff.First, time.Now(), s.answered.Load()
 	for attempt := 1; ; attempt++ {
-		answer, patience, err := s.tryStep(ctx)
+		answer, patience, err := s.tryStep(ctx, in)
 		switch {
 		case err == nil:
 			return answer, nil
@@ -109,10 +128,10 @@ func (s *Search) step(ctx context.Context) (searchAnswer, error) {
 	}
 }
 
-func (s *Search) tryStep(ctx context.Context) (answer searchAnswer, _ patience, _ error) {
+func (s *Search) tryStep(ctx context.Context, in searchRequest) (answer searchAnswer, _ patience, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	request, err := consoleRequest(ctx, s.Client.Options(), http.MethodPost, "streams/"+url.PathEscape(s.Stream)+"/search", s.request())
+	request, err := consoleRequest(ctx, s.Client.Options(), http.MethodPost, "streams/"+url.PathEscape(s.Stream)+"/search", in)
 	if err != nil {
 		return answer, noPatience, err
 	}
@@ -121,11 +140,16 @@ func (s *Search) tryStep(ctx context.Context) (answer searchAnswer, _ patience, 
 		return answer, whileDown, PlainError(err)
 	}
 	defer response.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(response.Body, maxConsoleAnswer))
-	if err != nil {
+	var buffer bytes.Buffer
+	buffer.Grow(int(min(max(response.ContentLength, 0), maxConsoleAnswer)) + bytes.MinRead)
+	if _, err := buffer.ReadFrom(io.LimitReader(response.Body, maxConsoleAnswer)); err != nil {
 		return answer, whileDown, fmt.Errorf("the gateway's response broke off: %w", err)
 	}
-	if response.StatusCode == http.StatusOK && json.Unmarshal(body, &answer) == nil && (answer.Done || len(answer.Cursor) > 0) {
+	body := buffer.Bytes()
+	if response.StatusCode == http.StatusOK && answer.decode(body) == nil && (answer.Done || len(answer.Cursor) > 0) {
+		if in.Invert && !answer.Inverted {
+			return answer, noPatience, errors.New("this gateway can't invert a search: upgrade it, or use 'shardstream tail --no-follow --invert'")
+		}
 		return answer, noPatience, nil
 	}
 	var failure struct{ Code, Message string }
@@ -139,14 +163,12 @@ func (s *Search) tryStep(ctx context.Context) (answer searchAnswer, _ patience, 
 			err = fmt.Errorf("the endpoint responds with %s", response.Status)
 		}
 		return answer, whileDown, err
-	case failure.Code == "UnknownRoute":
-		err = errors.New("this gateway is of a release without search: upgrade it, or filter the output of 'shardstream tail'")
 	case failure.Code == "":
-		err = fmt.Errorf("the endpoint has no search (%s): it runs with --console off, is of an older release, or is not Shardstream; 'shardstream tail' needs only the Kinesis API", response.Status)
+		err = fmt.Errorf("the endpoint has no search (%s): it runs with --console off, or is not Shardstream; 'shardstream tail' needs only the Kinesis API", response.Status)
 	default:
 		return answer, noPatience, explainResponse(err, failure.Code, response)
 	}
-	if s.answered { // a load balancer has chosen another gateway
+	if s.answered.Load() { // a load balancer has chosen another gateway
 		return answer, whileDown, err
 	}
 	return answer, noPatience, err

@@ -14,9 +14,14 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/gateway/console/search"
+	"shardstream/gateway/console/tail"
+	"shardstream/internal/recordfilter"
 )
 
-// answerStep answers a search whose matches are the digits, with at most three in a step.
+// answerStep answers a search whose matches are the digits, with at most three in a step. Like a gateway of
+// 1.4.0, it neither inverts nor counts.
 func answerStep(w http.ResponseWriter, r *http.Request) error {
 	var in searchRequest
 	if err := json.NewDecoder(r.Body).Decode(&in); err != nil {
@@ -27,9 +32,9 @@ func answerStep(w http.ResponseWriter, r *http.Request) error {
 		http.Error(w, `{"code":"InvalidArgumentException","message":"another search"}`, http.StatusBadRequest)
 		return nil
 	}
-	var a searchAnswer
+	var a search.Response
 	for ; next < 10 && len(a.Records) < min(3, int(in.Limit)); next++ {
-		a.Records = append(a.Records, searchMatch{Data: []byte(strconv.Itoa(next))})
+		a.Records = append(a.Records, &search.Record{Payload: tail.Payload{Data: []byte(strconv.Itoa(next))}})
 	}
 	a.Cursor, a.Done, a.Scanned, a.Total = fmt.Append(nil, in.FromMs, next), next == 10, uint64(next), 10
 	return json.NewEncoder(w).Encode(a)
@@ -72,6 +77,37 @@ func TestSearchContinues(t *testing.T) {
 	})
 }
 
+func TestSearchAtAGatewayThatIgnoresNewFields(t *testing.T) {
+	out, _, _, err := runSearch(t.Context(), &Search{Selection: Selection{Key: "k", Invert: true}}, "", answerStep)
+	if out != "" || !strings.Contains(fmt.Sprint(err), "can't invert") {
+		t.Errorf("inverted: printed %q, error %v", out, err)
+	}
+	counts, _ := recordfilter.NewHistogram("$", 1<<20)
+	if _, _, _, err := runSearch(t.Context(), &Search{Counts: counts}, "", answerStep); err != nil || len(counts.Values) != 10 {
+		t.Errorf("counted %+v, error %v", counts.Counts, err)
+	}
+	counts, _ = recordfilter.NewHistogram("$", 300)
+	if _, _, _, err := runSearch(t.Context(), &Search{Counts: counts}, "", answerStep); !strings.Contains(fmt.Sprint(err), "too many") {
+		t.Errorf("with little memory: counted %+v, error %v", counts.Counts, err)
+	}
+}
+
+func TestSearchFailsIfItHasSkippedRecords(t *testing.T) {
+	for _, c := range []struct{ response, text, want string }{
+		{`{"done":true,"expired":2}`, "", "2 records expired"},
+		{`{"done":true,"undecoded":1}`, "x", "could not decode 1 record"},
+		{`{"done":true,"undecoded":1}`, "", "<nil>"}, // an export has such a record as stored
+	} {
+		_, _, _, err := runSearch(t.Context(), &Search{Text: c.text}, "", func(w http.ResponseWriter, _ *http.Request) error {
+			_, err := io.WriteString(w, c.response)
+			return err
+		})
+		if !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%s: got %v, want %s", c.response, err, c.want)
+		}
+	}
+}
+
 func TestSearchFailures(t *testing.T) {
 	answer := func(status int, body string) inProcess {
 		return func(w http.ResponseWriter, _ *http.Request) error {
@@ -86,7 +122,6 @@ func TestSearchFailures(t *testing.T) {
 		_ = json.NewDecoder(r.Body).Decode(&in)
 		return json.NewEncoder(w).Encode(searchAnswer{Cursor: in.Cursor, Scanned: 3, Unreadable: []uint32{2}, Problem: "no leader", PauseMs: 1000})
 	}
-	oldRelease := answer(404, `{"code":"UnknownRoute"}`)
 	for name, c := range map[string]struct {
 		fail    inProcess
 		atStart bool // otherwise the failure begins after the first step
@@ -97,12 +132,10 @@ func TestSearchFailures(t *testing.T) {
 		"quota":           {fail: answer(400, `{"code":"LimitExceededException"}`), lasts: 5 * time.Minute},
 		"restart":         {fail: down, lasts: 30 * time.Second},
 		"proxy":           {fail: answer(502, "<html>"), lasts: 30 * time.Second},
-		"rolling update":  {fail: oldRelease, lasts: 30 * time.Second},
 		"failover":        {fail: unreadable, lasts: 30 * time.Second},
 		"gone":            {fail: down, lasts: time.Hour, want: "connection refused"},
 		"offline shard":   {fail: unreadable, lasts: time.Hour, want: "shardId-000000000002, so matches may be missing: no leader"},
 		"wrong endpoint":  {fail: down, atStart: true, lasts: 5 * time.Second, want: "connection refused"},
-		"old release":     {fail: oldRelease, atStart: true, lasts: time.Second, want: "release without search"},
 		"without console": {fail: answer(403, "<AccessDeniedException/>"), atStart: true, lasts: time.Second, want: "--console off"},
 		"denied":          {fail: answer(403, `{"code":"AccessDeniedException","message":"no"}`), lasts: time.Second, want: "AccessDeniedException: no"},
 	} {

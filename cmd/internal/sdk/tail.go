@@ -30,6 +30,8 @@ type Selection struct {
 	Until  time.Time // the last arrival time that is included
 	Shards []uint32
 	Key    string // a partition key, or a prefix with a final "*"
+	// Invert selects the records that fail the conditions on the key and the data, instead of those that pass them all.
+	Invert bool
 }
 
 // A Visitor gets a record with its sequence number. An error ends the tail or the search.

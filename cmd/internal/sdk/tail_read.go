@@ -117,7 +117,7 @@ func (t *Tail) warn(id string, err error) {
 
 func arrivalOf(r types.Record) time.Time { return aws.ToTime(r.ApproximateArrivalTimestamp) }
 
-// unpack returns the records to print for a page: those with the wanted key, and parts for aggregates.
+// unpack returns the records to print for a page: those that may match by their key, and parts for aggregates.
 func (t *Tail) unpack(s *tailShard, page []types.Record) []record {
 	records, key := make([]record, 0, len(page)), stream.ParseKeyFilter(t.Key)
 	for _, stored := range page {
@@ -133,7 +133,7 @@ func (t *Tail) unpack(s *tailShard, page []types.Record) []record {
 				t.noteUndecodedLocked(r, "a KPL aggregate that is corrupt, or inside another, counts as one record with its outer key")
 				t.mu.Unlock()
 			}
-			if key.Matches(part.PartitionKey) {
+			if t.Invert || key.Matches(part.PartitionKey) {
 				if content.IsAggregate() {
 					r.key, r.data, r.part = string(part.PartitionKey), part.Data, new(int(i))
 				}

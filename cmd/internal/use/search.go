@@ -8,7 +8,9 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/recordfilter"
 	"shardstream/internal/values"
+	"shardstream/stream"
 )
 
 // SearchCmd is `shardstream search`.
@@ -22,7 +24,7 @@ type SearchCmd struct {
 	Last     int     `env:"-" placeholder:"N" want:"at least 1" help:"Print the N newest matches. Reads like tail."`
 	Follow   bool    `short:"f" env:"-" help:"After the stored matches, print new ones until Ctrl-C. Reads like tail."`
 	Count    int64   `short:"n" aliases:"limit" env:"-" placeholder:"N" want:"at least 1" help:"Stop after N matches."`
-	CountBy  *string `env:"-" placeholder:"FIELD" help:"Count the matches by the value of this JSON field, such as type or user.id. Lists up to 10,000 distinct values."`
+	CountBy  *string `env:"-" placeholder:"FIELD" help:"Count the matches by the value of this JSON field, such as type or user.id."`
 	Continue string  `env:"-" placeholder:"TOKEN" help:"Continue a search that has stopped and printed this token. Keep its other flags."`
 	Format   string  `enum:"lines,json" default:"lines" env:"-" help:"lines: the data and a line end. json: an object with partition key, sequence number, shard, arrival time and data (${default})."`
 	cli.JSONFlag
@@ -42,6 +44,7 @@ Examples:
   shardstream search orders --count-by status --from today
   shardstream search orders failed --last 10 --follow
   shardstream search orders --key customer-7 --json > customer-7.jsonl
+  shardstream search orders --where 'user.id = 7' --invert --json > others.jsonl
   shardstream search orders --pattern '{"status":["failed"]}' -n 20
   shardstream search logs --regexp 'timeout after \d+ ms' --from yesterday --until today`
 }
@@ -50,20 +53,23 @@ func (c *SearchCmd) Run(e *cli.Env, command *kong.Context) error {
 	if err := refuseRepeats(command); err != nil {
 		return err
 	}
+	if c.Invert && c.Sequence != "" {
+		return cli.Usagef("--invert and --sequence can't be used together")
+	}
 	if c.CountBy != nil {
 		return c.countBy(e)
 	}
 	return c.search(e, nil)
 }
 
-// search prints the matches, or passes them to visit if that is not nil.
-func (c *SearchCmd) search(e *cli.Env, visit sdk.Visitor) error {
+// search prints the matches, or adds them to counts if that is not nil.
+func (c *SearchCmd) search(e *cli.Env, counts *recordfilter.Histogram) error {
 	if c.Follow || c.Last > 0 || values.IsSequence(c.From) || values.IsSequence(c.Until) {
-		return c.runAsTail(e, visit)
+		return c.runAsTail(e, counts)
 	}
 	s := &sdk.Search{
 		Text: c.Text, Regexp: c.Regexp, Where: c.Where, Pattern: c.Pattern, Sequence: c.Sequence,
-		JSON: c.JSON || c.Format == "json", Count: c.Count, GiveUpAfter: c.GiveUpAfter, Log: e.Stderr, Quiet: c.Quiet, Visit: visit,
+		JSON: c.JSON || c.Format == "json", Count: c.Count, GiveUpAfter: c.GiveUpAfter, Log: e.Stderr, Quiet: c.Quiet, Counts: counts,
 	}
 	from, err := parseStart(c.From)
 	switch {
@@ -73,7 +79,7 @@ func (c *SearchCmd) search(e *cli.Env, visit sdk.Visitor) error {
 		return cli.Usagef("--from %s: search reads stored records; add --follow, or use 'shardstream tail' for new ones", c.From)
 	}
 	s.From = from.Time()
-	if s.Selection, err = c.selection(c.From, s.From); err != nil {
+	if s.Selection, err = c.selection(c.conditionFlags, c.From, s.From); err != nil {
 		return err
 	}
 	if c.Continue != "" {
@@ -91,7 +97,7 @@ func (c *SearchCmd) search(e *cli.Env, visit sdk.Visitor) error {
 }
 
 // runAsTail reads through the Kinesis API, because a gateway searches only forwards, in a fixed time range.
-func (c *SearchCmd) runAsTail(e *cli.Env, visit sdk.Visitor) error {
+func (c *SearchCmd) runAsTail(e *cli.Env, counts *recordfilter.Histogram) error {
 	if c.Sequence != "" || c.Continue != "" {
 		return cli.Usagef("--follow, --last and a range of sequence numbers can't be used with --sequence or --continue")
 	}
@@ -100,5 +106,11 @@ func (c *SearchCmd) runAsTail(e *cli.Env, visit sdk.Visitor) error {
 		From: c.From, Last: c.Last, NoFollow: !c.Follow, Count: c.Count, Format: c.Format, JSONFlag: c.JSONFlag, Quiet: c.Quiet,
 		Deaggregate: true, Gunzip: true, GiveUpAfter: c.GiveUpAfter, PollInterval: 200 * time.Millisecond, Limit: 10_000,
 	}
-	return tail.read(e, "search", visit)
+	if counts == nil {
+		return tail.read(e, "search", nil)
+	}
+	return tail.read(e, "search", func(_ string, r stream.Record) error {
+		counts.Add(r.Data)
+		return sdk.CheckCounts(counts)
+	})
 }

@@ -96,7 +96,7 @@ func (c *TailCmd) read(e *cli.Env, command string, visit sdk.Visitor) error {
 	if t.From, err = parseStart(c.start()); err != nil {
 		return err
 	}
-	if t.Selection, err = c.selection(c.From, t.From.Time()); err != nil {
+	if t.Selection, err = c.selection(c.conditionFlags, c.From, t.From.Time()); err != nil {
 		return err
 	}
 	switch {
@@ -138,9 +138,10 @@ func (c *TailCmd) connectAndRun(ctx context.Context, t *sdk.Tail, w io.Writer) (
 
 // selectionFlags choose the records of tail and search.
 type selectionFlags struct {
-	Until string   `env:"-" placeholder:"TIME" help:"Stop after the records that arrived at this time, such as 10m (ago), +10m (from now) or 2026-01-31T13:00:00Z. With a sequence number, read only its shard, and stop after its record."`
-	Shard []string `env:"-" placeholder:"SHARD" help:"Read only this shard, as 3 or shardId-000000000003. Repeatable or comma-separated."`
-	Key   *string  `env:"-" placeholder:"KEY" help:"Print only records with this partition key. A final * makes it a prefix."`
+	Until  string   `env:"-" placeholder:"TIME" help:"Stop after the records that arrived at this time, such as 10m (ago), +10m (from now) or 2026-01-31T13:00:00Z. With a sequence number, read only its shard, and stop after its record."`
+	Shard  []string `env:"-" placeholder:"SHARD" help:"Read only this shard, as 3 or shardId-000000000003. Repeatable or comma-separated."`
+	Key    *string  `env:"-" placeholder:"KEY" help:"Print only records with this partition key. A final * makes it a prefix."`
+	Invert bool     `help:"Print the records that fail --key, the text, --where, --pattern or --regexp, instead of those that pass them all."`
 }
 
 // conditionFlags test the data in tail and search. They have the fields of recordfilter.Conditions.
@@ -169,7 +170,10 @@ func refuseRepeats(command *kong.Context) error {
 }
 
 // selection checks the flags. start is the value of --from, and from is its time, if it has one.
-func (f selectionFlags) selection(start string, from time.Time) (s sdk.Selection, err error) {
+func (f selectionFlags) selection(conditions conditionFlags, start string, from time.Time) (s sdk.Selection, err error) {
+	if s.Invert = f.Invert; f.Invert && f.Key == nil && conditions == (conditionFlags{}) {
+		return s, cli.Usagef("--invert needs --key, a text, --where, --pattern or --regexp")
+	}
 	if f.Key != nil {
 		if s.Key = *f.Key; s.Key == "" {
 			return s, cli.Usagef("--key is empty: name a partition key, or leave the flag out")

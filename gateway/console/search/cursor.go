@@ -34,14 +34,15 @@ func (s *step) cursor() []byte {
 			b = binary.AppendUvarint(b, field)
 		}
 	}
-	t, byKey := s.answer.Totals, uint64(0)
-	if t.ByKey {
-		byKey = 1
-	}
-	add(t.Scanned, t.ScannedBytes, t.Total, t.Shards, t.Undecoded, byKey)
+	t := s.answer.Totals
+	add(t.Scanned, t.ScannedBytes, t.Total, t.Shards, t.Undecoded, 0) // a gateway of 1.4.0 expects the sixth field
 	for _, sh := range s.shards {
 		b = tail.Field{Value: uint64(sh.Number), Era: sh.era}.Append(b)
-		add(uint64(sh.stage), sh.next, sh.end-sh.next, sh.part)
+		next := sh.next
+		if sh.atOldest {
+			next = 0
+		}
+		add(uint64(sh.stage), next, sh.end-next, sh.part)
 	}
 	return append(s.digest(b), b...)
 }
@@ -62,7 +63,7 @@ func (s *step) resume(name string) *kinesis.Error {
 		return foreign
 	}
 	s.answer.Totals = Totals{
-		Scanned: f[0].Value, ScannedBytes: f[1].Value, Total: f[2].Value, Shards: f[3].Value, Undecoded: f[4].Value, ByKey: f[5].Value != 0,
+		Scanned: f[0].Value, ScannedBytes: f[1].Value, Total: f[2].Value, Shards: f[3].Value, Undecoded: f[4].Value,
 	}
 	s.shards = nil
 	taken := make(map[uint64]bool)
@@ -75,6 +76,7 @@ func (s *step) resume(name string) *kinesis.Error {
 		taken[number] = true
 		s.shards = append(s.shards, &shard{
 			Shard: s.stream.Shard(uint32(number)), stage: stage(at), next: next, end: end, part: f[4].Value, era: f[0].Era,
+			atOldest: next == 0 && f[4].Value == 0,
 		})
 	}
 	return nil

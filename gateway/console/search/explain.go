@@ -15,23 +15,31 @@ func (s *step) explain() {
 	case s.sample == nil:
 	case a.Done && a.Total == 0:
 		a.Saw = []string{s.explainEmptyRange()}
-	case s.sample.IsEmpty() && s.otherKey != nil:
+	case s.counts != nil && s.counts.Records > 0 && s.counts.Missing == s.counts.Records:
+		s.inTurn(func(ctx context.Context) { a.Saw = s.counts.Explain(ctx, a.Done) })
+	case s.sample.IsEmpty() && s.otherKey != nil && !s.request.Invert:
 		subject := "No record"
 		if !a.Done {
 			subject = "None of the first " + text.Plural(a.Scanned, "record")
 		}
 		a.Saw = []string{fmt.Sprintf("%s has the partition key %.60q; one has %.60q.", subject, s.request.Key, *s.otherKey)}
-	case !s.sample.IsEmpty() && (len(a.Records) == 0 || s.request.Where != ""):
-		ctx, cancel := context.WithTimeout(s.call.Context(), stepTime)
-		defer cancel()
-		t := turn{budget: s.budget}
-		if !t.take(ctx.Done()) {
-			return
-		}
+	case !s.sample.IsEmpty() && (s.matches.Load() == 0 || s.request.Where != ""):
+		s.inTurn(func(ctx context.Context) {
+			if a.Warnings = s.filter.Warnings(ctx, s.sample); s.matches.Load() == 0 && !s.request.Invert {
+				a.Saw = s.filter.Explain(ctx, s.sample, a.Done)
+			}
+		})
+	}
+}
+
+// inTurn calls f with a turn of the budget, unless that takes too long.
+func (s *step) inTurn(f func(context.Context)) {
+	ctx, cancel := context.WithTimeout(s.call.Context(), stepTime)
+	defer cancel()
+	t := turn{budget: s.budget}
+	if t.take(ctx.Done()) {
 		defer t.pass()
-		if a.Warnings = s.filter.Warnings(ctx, s.sample); len(a.Records) == 0 {
-			a.Saw = s.filter.Explain(ctx, s.sample, a.Done)
-		}
+		f(ctx)
 	}
 }
 
@@ -40,8 +48,6 @@ func (s *step) explainEmptyRange() string {
 	switch {
 	case q.Sequence != "":
 		return "The record with this sequence number is outside the time range or the chosen shards."
-	case s.answer.ByKey:
-		subject = "The shards of this key have no record"
 	case len(q.Shards) > 0:
 		subject = "The chosen shards have no record"
 	}

@@ -19,10 +19,6 @@ import (
 	"shardstream/stream"
 )
 
-// autoLag is how long after the end of the distribution AUTO a gateway with old metadata may still
-// have chosen shards.
-const autoLag = 10 * time.Minute
-
 // stage is how much a search knows of a shard's range.
 type stage uint8
 
@@ -39,6 +35,9 @@ type shard struct {
 	next, end uint64   // the offsets [next, end) remain
 	era       tail.Era // of next and end
 	part      uint64   // how many parts of the aggregate at next are done
+	// atOldest means that the search has yet to begin at the shard's oldest record, whichever that will be. A busy
+	// shard loses records to its retention all the time, and those leave no gap in the result.
+	atOldest bool
 
 	problem string
 	order   int64 // the highest Record.order of this shard and its ancestors in this step
@@ -71,25 +70,16 @@ func (s *step) begin(name string) *kinesis.Error {
 	if q.Sequence != "" {
 		return s.beginAtSequence()
 	}
-	key, byKey := stream.ParseKeyFilter(q.Key), !q.AllShards && len(q.Shards) == 0
 	for _, sh := range s.stream.Shards {
 		switch {
 		case !metadata.IsListed(sh) || metadata.IsClosedEmpty(sh) || len(q.Shards) > 0 && !named[sh.Number]:
 		case sh.State == pb.ShardState_SHARD_STATE_CLOSED && !sh.Mirrored && sh.LastArrivalMs != 0 && sh.LastArrivalMs < q.FromMs:
-		case byKey && !s.mayHaveAnyKey(sh) && !key.MayBeIn(metadata.HashRange(sh)):
-			s.answer.ByKey = true
 		default:
 			s.shards = append(s.shards, &shard{Shard: sh})
 		}
 	}
 	s.answer.Shards = uint64(len(s.shards))
 	return nil
-}
-
-// mayHaveAnyKey reports whether the distribution AUTO may have put records of the time range into a shard.
-func (s *step) mayHaveAnyKey(sh *pb.Shard) bool {
-	ended := s.stream.AutoEndedMs
-	return s.stream.AutoDistribution || ended != 0 && max(sh.CreatedMs, s.request.FromMs) <= ended+autoLag.Milliseconds()
 }
 
 // beginAtSequence limits the search to the record at which an iterator AT_SEQUENCE_NUMBER starts.
@@ -213,6 +203,8 @@ func (s *step) place(ctx context.Context, sh *shard) error {
 		return err
 	}
 	sh.stage, sh.next, sh.end = placed, min(start, end), end
+	retention := time.Duration(s.stream.RetentionHours) * time.Hour
+	sh.atOldest = s.request.FromMs <= max(0, s.call.Config.Now().Add(-retention).UnixMilli())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.answer.Total += sh.end - sh.next
@@ -256,7 +248,9 @@ func (s *step) dropGone() {
 		case sh.State == pb.ShardState_SHARD_STATE_CLOSED:
 			end = max(sh.next, min(end, sh.FinalOffset))
 		}
-		s.answer.Expired += sh.end - end
+		if !sh.atOldest {
+			s.answer.Expired += sh.end - end
+		}
 		sh.end = end
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 
 	"shardstream/gateway/console/tail"
 	"shardstream/internal/payload"
@@ -24,6 +25,9 @@ const (
 	// An answer is full at its limit of records, or when its records have reached these sizes.
 	defaultLimit, maxLimit        = 500, 10_000
 	answerBytes, wholeAnswerBytes = 768 << 10, 4 << 20
+	// A step stops when one worker's counted values, or those of all finished workers, need fullCountBytes.
+	// maxCountBytes leaves room for the records that the workers are counting then.
+	fullCountBytes, maxCountBytes = 2 << 20, 32 << 20
 )
 
 // scanner reads and examines one shard.
@@ -36,6 +40,7 @@ type scanner struct {
 	space   rpc.Space // has those from this process
 	counted Totals    // what the scanner adds to the totals
 	expired uint64
+	values  *recordfilter.Histogram // what the scanner adds to the step's counts
 
 	skippedKey *string // the first partition key that did not match
 }
@@ -46,6 +51,9 @@ func (s *step) scan(ctx context.Context, sh *shard) (err error) {
 		err = s.place(ctx, sh)
 	}
 	w := &scanner{step: s, shard: sh, turn: turn{budget: s.budget}}
+	if s.counts != nil {
+		w.values = s.counts.Fork()
+	}
 	defer w.close()
 	for err == nil && !sh.isFinished() && w.turn.take(ctx.Done()) && !s.stopped.Load() {
 		err = w.advance(ctx)
@@ -63,6 +71,12 @@ func (w *scanner) close() {
 	w.answer.Undecoded += w.counted.Undecoded
 	w.answer.Expired += w.expired
 	w.otherKey = cmp.Or(w.otherKey, w.skippedKey)
+	if w.values != nil {
+		w.counts.Merge(w.values.Counts)
+		if w.counts.Size() >= fullCountBytes {
+			w.stopped.Store(true)
+		}
+	}
 }
 
 // advance makes one read, and examines its records.
@@ -85,6 +99,7 @@ func (w *scanner) advance(ctx context.Context) error {
 		w.pause()
 		return nil
 	}
+	w.skipDeleted(run.From)
 	for _, b := range run.Batches {
 		for o, r := range b.Records() {
 			if uint64(o) < run.From || uint64(o) >= run.End {
@@ -93,6 +108,7 @@ func (w *scanner) advance(ctx context.Context) error {
 			if w.skipTo(uint64(o)); w.shard.isFinished() {
 				return nil
 			}
+			w.shard.atOldest = false
 			if whole, err := w.examineRecord(ctx, b.Origin(o), r); !whole {
 				return err
 			}
@@ -119,7 +135,7 @@ func (w *scanner) read(ctx context.Context) (shardread.Page, error) {
 		return 0, "", err
 	})
 	if err := cmp.Or(err, stored.Reaches(sh.next)); errors.Is(err, shardread.ErrLost) {
-		return shardread.Page{End: sh.end}, w.confirmLeader(ctx)
+		return shardread.Page{From: sh.end, End: sh.end}, w.confirmLeader(ctx)
 	} else if err != nil {
 		return shardread.Page{}, err
 	}
@@ -142,12 +158,19 @@ func (w *scanner) confirmLeader(ctx context.Context) error {
 	return nil
 }
 
-// skipTo passes over records that have expired, or that a recovery has given up.
+// skipDeleted passes over the records before the shard's start, which have expired or were trimmed.
+func (w *scanner) skipDeleted(start uint64) {
+	sh := w.shard
+	before := sh.next
+	if w.skipTo(start); !sh.atOldest {
+		w.expired += sh.next - before
+	}
+}
+
+// skipTo passes over offsets without records, such as those whose loss an operator has accepted.
 func (w *scanner) skipTo(o uint64) {
 	if sh := w.shard; o > sh.next {
-		o = min(o, sh.end)
-		w.expired += o - sh.next
-		sh.next, sh.part = o, 0
+		sh.next, sh.part = min(o, sh.end), 0
 	}
 }
 
@@ -189,7 +212,9 @@ func (w *scanner) examineRecord(ctx context.Context, origin stream.Origin, r str
 // examine adds a record or a part to the answer if it matches. part is -1 for a record. done is false
 // if a later step must examine it again.
 func (w *scanner) examine(ctx context.Context, origin stream.Origin, key, stored []byte, part int) (done bool, err error) {
-	if w.turn.spend(len(stored)); !w.filter.key.Matches(key) {
+	w.turn.spend(len(stored))
+	hasKey, invert := w.filter.key.Matches(key), w.request.Invert
+	if !hasKey && !invert {
 		if w.skippedKey == nil {
 			w.skippedKey = new(string(key))
 		}
@@ -199,10 +224,21 @@ func (w *scanner) examine(ctx context.Context, origin stream.Origin, key, stored
 	if isGzip {
 		w.turn.spend(len(data))
 	}
-	w.sample.Add(data)
-	matches, err := w.filter.Match(ctx, data, &w.scratch)
-	if err != nil || matches && !w.add(w.newRecord(ctx, origin, key, data, isGzip, part)) {
-		return false, err
+	passes := false
+	if hasKey {
+		w.sample.Add(data)
+		if passes, err = w.filter.Match(ctx, data, &w.scratch); err != nil {
+			return false, err
+		}
+	}
+	switch {
+	case passes == invert:
+	case w.values != nil:
+		if !w.count(data) {
+			return false, nil
+		}
+	case !w.add(w.newRecord(ctx, origin, key, data, isGzip, part)):
+		return false, nil
 	}
 	if payload.IsPacked(data) {
 		w.counted.Undecoded++
@@ -210,19 +246,31 @@ func (w *scanner) examine(ctx context.Context, origin stream.Origin, key, stored
 	return true, nil
 }
 
+// count counts a match, and reports whether the request's limit had room for it.
+func (w *scanner) count(data []byte) bool {
+	n, limit := w.matches.Add(1), cmp.Or(int64(w.request.Limit), math.MaxInt64)
+	if n <= limit {
+		w.values.Add(data)
+	}
+	if n >= limit || w.values.Size() >= fullCountBytes {
+		w.stopped.Store(true)
+	}
+	return n <= limit
+}
+
 // newRecord copies the data, because the batches are on loan.
-func (w *scanner) newRecord(ctx context.Context, origin stream.Origin, key, data []byte, isGzip bool, part int) Record {
+func (w *scanner) newRecord(ctx context.Context, origin stream.Origin, key, data []byte, isGzip bool, part int) *Record {
 	sh, size := w.shard, len(data)
 	var match *recordfilter.Excerpt
 	// The page marks other matches itself. It can't run the regular expression, because a browser may backtrack for hours.
-	if w.request.Locate && (w.request.Regexp != "" || size > tail.MaxData) {
+	if w.request.Locate && !w.request.Invert && (w.request.Regexp != "" || size > tail.MaxData) {
 		match = w.filter.Locate(ctx, data)
 	}
 	if !w.request.Whole {
 		data = data[:min(size, tail.MaxData)]
 	}
 	sh.order = max(sh.order, origin.ArrivalMs)
-	r := Record{
+	r := &Record{
 		Shard: sh.Number, ArrivalMs: origin.ArrivalMs, Match: match, order: sh.order,
 		Sequence: origin.Sequence(sh.Number, metadata.CreatedSecond(sh.Shard)).String(),
 		Payload:  tail.Payload{Key: string(key), Data: bytes.Clone(data), Size: size, Gzip: isGzip},
@@ -239,7 +287,8 @@ func (s *step) isFull() bool {
 }
 
 // add adds a match to the answer, and reports whether there was room.
-func (s *step) add(r Record) bool {
+func (s *step) add(r *Record) bool {
+	s.matches.Add(1)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.isFull() {

@@ -25,15 +25,16 @@ type Query struct {
 	FromMs int64    `json:"fromMs"`
 	ToMs   *int64   `json:"toMs"` // the last arrival time that is included
 	Shards []uint32 `json:"shards"`
-	// Key is a partition key, or a prefix with a final "*". A search for a whole key reads only the
-	// shards of its hash, unless Shards or AllShards is set.
-	Key       string `json:"key"`
+	Key    string   `json:"key"` // a partition key, or a prefix with a final "*"
+	// AllShards selects nothing here. A gateway of 1.4.0 needs it to search all shards for a key, and shares our cursors.
 	AllShards bool   `json:"allShards"`
 	Text      string `json:"text"`
 	Regexp    string `json:"regexp"`
 	Where     string `json:"where"`
 	Pattern   string `json:"pattern"`
 	Sequence  string `json:"sequence"`
+	// Invert selects the records of the range that fail the conditions on the key and the data.
+	Invert bool `json:"invert,omitempty"`
 }
 
 // Request continues a search if it has a cursor, and otherwise starts a search.
@@ -43,6 +44,8 @@ type Request struct {
 	Whole  bool   `json:"whole"`  // do not cut the data
 	Locate bool   `json:"locate"` // set Record.Match
 	Cursor []byte `json:"cursor"`
+	// CountBy is a JSON path. If it is set, the response has Counts instead of the matches.
+	CountBy string `json:"countBy,omitempty"`
 }
 
 // Record is a match: a stored record, or one part of a KPL aggregate. Its data is decoded if Gzip is set.
@@ -64,16 +67,18 @@ type Totals struct {
 	Total        uint64 `json:"total"`     // records in the range, in the shards that have answered
 	Shards       uint64 `json:"shards"`    // how many shards the search reads
 	Undecoded    uint64 `json:"undecoded"` // records and parts that stay packed (payload.IsPacked)
-	ByKey        bool   `json:"byKey"`     // the search leaves out shards because of the key's hash
 }
 
 // Response is the result of a step.
 type Response struct {
-	Records []Record `json:"records"`
-	Cursor  []byte   `json:"cursor"`
-	Done    bool     `json:"done"`
+	Records []*Record `json:"records"`
+	Cursor  []byte    `json:"cursor"`
+	Done    bool      `json:"done"`
 	Totals
-	Expired    uint64   `json:"expired"`    // records that were gone when this step reached them
+	Counts *recordfilter.Counts `json:"counts,omitempty"` // of this step's matches
+	// Inverted confirms Query.Invert, which a gateway of 1.4.0 ignores.
+	Inverted   bool     `json:"inverted,omitempty"`
+	Expired    uint64   `json:"expired"`    // records that were deleted before this step reached them
 	Unreadable []uint32 `json:"unreadable"` // shards that a later step tries again
 	Problem    string   `json:"problem"`    // why the first unreadable shard failed
 	PauseMs    int      `json:"pauseMs"`    // the advised pause before the next step
@@ -95,13 +100,15 @@ type step struct {
 
 	sample *recordfilter.Sample // of the records with the wanted key; nil if an earlier step has examined records
 
-	stopped atomic.Bool // the workers must return
-	linger  *time.Timer // starts with the first match
+	matches atomic.Int64 // how many records have matched, or have tried to enter a full answer
+	stopped atomic.Bool  // the workers must return
+	linger  *time.Timer  // starts with the first match
 
 	mu       sync.Mutex // protects the fields below while workers run
 	answer   Response
-	weight   int     // about the size of answer.Records in bytes
-	otherKey *string // a partition key that did not match
+	counts   *recordfilter.Histogram // nil without CountBy
+	weight   int                     // about the size of answer.Records in bytes
+	otherKey *string                 // a partition key that did not match
 }
 
 // Step authorizes the caller, and runs one step of a search.
@@ -110,7 +117,7 @@ func Step(c *operation.Call, budget *Budget, name string, r Request) (*Response,
 		return nil, failure
 	}
 	defer budget.leave(c.Owner)
-	s := &step{call: c, budget: budget, request: r, answer: Response{Records: []Record{}, Unreadable: []uint32{}}}
+	s := &step{call: c, budget: budget, request: r, answer: Response{Records: []*Record{}, Unreadable: []uint32{}}}
 	if failure := s.open(name); failure != nil {
 		return nil, failure
 	}
@@ -133,6 +140,11 @@ func (s *step) open(name string) (failure *kinesis.Error) {
 	}
 	if s.filter, failure = newFilter(r.Query); failure != nil {
 		return failure
+	}
+	if r.CountBy != "" {
+		if s.counts, failure = newHistogram(r.CountBy); failure != nil {
+			return failure
+		}
 	}
 	if r.Limit < 0 {
 		return kinesis.InvalidArgument("The limit is negative. Leave it out, or pass the most matches that you want in one step.")
@@ -167,7 +179,10 @@ func (s *step) findStream(name string) *kinesis.Error {
 // finish completes the answer.
 func (s *step) finish() {
 	a := &s.answer
-	slices.SortStableFunc(a.Records, func(x, y Record) int { return cmp.Compare(x.order, y.order) })
+	slices.SortStableFunc(a.Records, func(x, y *Record) int { return cmp.Compare(x.order, y.order) })
+	if a.Inverted = s.request.Invert; s.counts != nil {
+		a.Counts = &s.counts.Counts
+	}
 	var healthy, failed []*shard
 	for _, sh := range s.shards {
 		if sh.problem != "" {

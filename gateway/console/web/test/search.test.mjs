@@ -62,8 +62,6 @@ test("a search finds records by each field, and its address repeats it", async (
   assert.equal(await other.getByLabel("From").inputValue(), "2020-01-31 00:00:00");
 
   await search(page, { "Partition key": "user-7" });
-  await page.getByText(/^Read .* in 1 shard/).waitFor();
-  await page.getByRole("link", { name: "search all shards" }).click();
   await page.getByText(/^Read 300 records .* in 2 shards/).waitFor();
 
   await search(page, { Sequence: ` ${Records[123].SequenceNumber}` });

@@ -105,5 +105,5 @@ test("a filter counts the records that it can't look into", async (t) => {
   await page.getByLabel("Partition key").pressSequentially("k*");
   await page.getByLabel("JSON path").pressSequentially("a = 1");
   await page.getByRole("button", { name: "CLI command" }).click();
-  await page.getByText("--key 'k*' --all-shards --where 'a = 1' logs needle").waitFor();
+  await page.getByText("--key 'k*' --where 'a = 1' logs needle").waitFor();
 });

@@ -140,15 +140,6 @@ export function SearchView({ stream }: { stream: string }) {
           </div>
         </div>
       )}
-      {state === "done" && progress?.byKey && (
-        <p class="muted">
-          The search read only the shards of this key's hash. If producers set explicit hash keys,{" "}
-          <a href={streamHref(stream, "search", addressOf({ ...fromAddress(address), shards: "all" }))}>
-            search all shards
-          </a>
-          .
-        </p>
-      )}
       <Gaps search={search} />
       <Reasons search={search} />
       {rows.length > 0 && (

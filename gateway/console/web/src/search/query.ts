@@ -13,7 +13,6 @@ export interface SearchRequest {
   fromMs?: number;
   toMs?: number;
   shards?: number[];
-  allShards?: boolean;
   key?: string;
   text?: string;
   regexp?: string;
@@ -82,11 +81,10 @@ export function toRequest({
   where,
 }: Query): SearchRequest {
   const nowMs = Date.now();
-  const allShards = shards.trim().toLowerCase() === "all" || undefined;
+  const allShards = shards.trim().toLowerCase() === "all";
   return {
     fromMs: parseTime(from, nowMs),
     toMs: parseTime(to, nowMs),
-    allShards,
     shards: allShards
       ? undefined
       : shards.match(/[^\s,]+/g)?.map((shard) => Number(/^(?:shardId-)?0*(\d{1,9})$/i.exec(shard)?.[1])),
@@ -100,7 +98,7 @@ export function toRequest({
 }
 
 export function toCommand(stream: string, query: Query): string {
-  const { shards, allShards, key, text, regexp, where, pattern, sequence } = toRequest(query);
+  const { shards, key, text, regexp, where, pattern, sequence } = toRequest(query);
   const [from, until] = [query.from, query.to].map((time) => asDuration(time) ?? inUTC(time).trim());
   const shard = shards?.join(",");
   const flags = {
@@ -109,7 +107,6 @@ export function toCommand(stream: string, query: Query): string {
     until,
     shard,
     key,
-    "all-shards": key && allShards,
     regexp,
     where,
     pattern,

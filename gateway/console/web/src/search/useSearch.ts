@@ -11,8 +11,6 @@ interface Step {
   scannedBytes: number;
   total: number;
   shards: number;
-  /** The search leaves out the shards that a key's hash does not select. */
-  byKey: boolean;
   undecoded: number;
   expired: number;
   unreadable: number[];
@@ -63,7 +61,9 @@ export function useSearch<Match>(stream: string, { convert, whole, room }: Optio
     setSearch({ state, request, progress });
     while (state === "running" && !signal.aborted) {
       try {
-        const body = { ...request, whole, locate: !whole, limit: limit(), cursor: progress?.cursor };
+        // Without allShards, a gateway of 1.4.0 behind the same address reads only the shards of a key's hash.
+        const options = { allShards: true, whole, locate: !whole, limit: limit() };
+        const body = { ...request, ...options, cursor: progress?.cursor };
         const { records, ...step } = await api<Step>(`streams/${stream}/search`, { body, signal });
         const stuck =
           step.unreadable.length > 0 && step.scanned === progress?.scanned && step.total === progress.total;

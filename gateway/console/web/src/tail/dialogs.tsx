@@ -63,7 +63,6 @@ function tailCommand(stream: string, { key, text, path }: FilterTexts, fromMs?: 
     deaggregate: true,
     gunzip: true,
     key,
-    "all-shards": key !== "",
     where: path.trim(),
     from: fromMs === undefined ? "" : from,
   });

@@ -136,7 +136,8 @@ func useMirror(c *client) {
 	if c.round%3 == 0 {
 		var step any
 		c.await("the promotion", func() bool {
-			step = c.console("POST", "streams/"+mirror+"/mirror/promote", m{"force": true, "keepShards": true, "sinceMs": at(step, "sinceMs")})
+			request := m{"force": true, "acceptLoss": []string{"unfenced"}, "sinceMs": at(step, "sinceMs")}
+			step = c.console("POST", "streams/"+mirror+"/mirror/promote", request)
 			return at(step, "done") == true
 		})
 		c.put(mirror, 1)

@@ -145,7 +145,7 @@ func (u *orderedUpgrade) awaitLevel() {
 }
 
 func (u *orderedUpgrade) operate(g *process, mirror string) {
-	u.expect(g, 0, "mirror promote --force --yes "+mirror)
+	u.expect(g, 0, "mirror promote --force --yes --accept-loss unfenced "+mirror)
 	u.expect(g, metadata.FeatureFailover, "stream fence trimmed")
 	u.expect(g, metadata.FeatureFailover, "stream unfence trimmed")
 	u.expect(g, metadata.FeatureDiskSpace, "stream trim trimmed --before now --yes")

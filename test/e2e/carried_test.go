@@ -16,7 +16,7 @@ func sitesAfterFailover(t *testing.T) (a, b *failoverSite) {
 	a.put("orders", "shared", 10)
 	b.mirror("orders")
 	b.awaitRecords("orders", 10)
-	b.run("mirror promote orders --force --yes")
+	b.run("mirror promote orders --force --yes --accept-loss unfenced")
 	return a, b
 }
 
@@ -75,8 +75,7 @@ func TestReplacementKeepsPositionsThatTheSourceLacks_M12(t *testing.T) {
 			replace := "mirror create --all --with-settings --replace --save-diverged " + t.TempDir() + " --role " + proctest.SourceRole
 			if name == "abandoned failover" { // the local sequence numbers sort above all of the source's
 				local, source = source, local
-			} else {
-				replace += " --strict"
+				replace += " --accept-loss failover --yes"
 			}
 			source.diverge("source", "1")
 			nextSecond()
@@ -88,9 +87,10 @@ func TestReplacementKeepsPositionsThatTheSourceLacks_M12(t *testing.T) {
 			local.run("stream fence --all --stop-consumers")
 			local.run(replace)
 			local.awaitOutput("mirror status orders", "queue q-orders: has its position from before the replacement")
-			local.run("mirror promote --all --dry-run")
+			local.run("mirror promote --all --dry-run --accept-loss unchecked")
 			source.run("stream fence --all --stop-consumers")
-			local.expectExit("mirror promote --all --yes", 0, "whether queue q-orders should resume")
+			local.fails("mirror promote --all --yes", "whether queue q-orders should resume")
+			local.run("mirror promote --all --yes --accept-loss unchecked")
 			local.awaitRecords("orders", 30)
 			local.consumeOnce(source)
 		})
@@ -108,7 +108,7 @@ func TestUndoKeepsPositionsThatOnlyTheSourceHad_M12(t *testing.T) {
 	b.awaitOutput("mapping status charge", "30 handled")
 
 	a.run("stream fence orders")
-	a.run(replaceOrders)
+	a.insist(replaceOrders)
 	a.createOneOfEachKind(" --standby")
 	a.awaitFollowed()
 	a.run("queue create new orders --standby")
@@ -126,13 +126,13 @@ func TestStandbyFollowsInAPromotedSourceWithoutRecords(t *testing.T) {
 	b.consumeOnce(a)
 	b.awaitOutput("mapping status charge", "20 handled")
 	a.run("stream fence orders")
-	a.run(replaceOrders)
+	a.insist(replaceOrders)
 	a.awaitRecords("orders", 20)
 
 	b.trim("orders", nextSecond())
 	a.createOneOfEachKind(" --standby")
 	a.awaitFollowed()
-	a.run("mirror promote orders --force --yes")
+	a.run("mirror promote orders --force --yes --accept-loss unfenced")
 	a.put("orders", "late", 10)
 	a.consumeOnce(b)
 }

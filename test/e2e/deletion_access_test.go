@@ -44,6 +44,6 @@ func TestWhoeverCannotDeleteAStreamCannotDestroyItsRecords(t *testing.T) {
 
 	deny("DeleteStream")
 	team.fails("stream retention orders --max-size off", "kinesis:DeleteStream")
-	s.fails("mirror create orders --replace --discard 10 --role "+proctest.SourceRole, "kinesis:DeleteStream")
+	s.fails("mirror create orders --replace --accept-loss 10,unrelated,limit --yes --role "+proctest.SourceRole, "kinesis:DeleteStream")
 	s.awaitRecords("orders", 10)
 }

@@ -1,13 +1,10 @@
 package e2e
 
 import (
-	"fmt"
 	"os"
-	"strings"
 	"testing"
 
 	"shardstream/test/harness/cluster"
-	"shardstream/test/harness/proctest"
 )
 
 // TestPreviousReleaseAsSourcePassesTheDrill checks that a scheduled drill keeps passing while the sites upgrade in turn.
@@ -28,14 +25,11 @@ func TestPreviousReleaseAsSourcePassesTheDrill(t *testing.T) {
 	m.run("queue create jobs orders --standby --visibility 1m")
 
 	const drill = "mirror promote --all --dry-run"
-	proctest.Eventually(t, func() error {
-		stdout, stderr, status := proctest.Command(program, nil, strings.Fields(drill+" --endpoint "+m.Endpoint())...)
-		return lacks(fmt.Sprintf("status %d: %s%s", status, stdout, stderr), "status 0:", "warning: 2 checks could not run")
-	})
-	m.fails(drill+" --strict", "2 risks")
+	m.runUntilItSucceeds(drill + " --accept-loss unchecked")
+	m.fails(drill, "2 risks")
 
 	node.Kill(t)
 	node.Program = program
 	node.StartAndWait(t)
-	m.runUntilItSucceeds(drill + " --strict") // the longer visibility timeout costs no record
+	m.runUntilItSucceeds(drill) // the longer visibility timeout costs no record
 }

@@ -192,7 +192,7 @@ func (c *drillCase) processed(s *failoverSite) map[string]int {
 // failOver counts the records that only the source's consumer processes from now on, and those that only the mirror's does.
 func (c *drillCase) failOver() (lost, repeated int) {
 	before := c.processed(c.a)
-	c.b.run("mirror promote " + c.stream + " --force --yes")
+	c.b.run("mirror promote " + c.stream + " --force --yes --accept-loss unfenced")
 	if c.resumesStandby {
 		c.b.run("mapping resume " + c.ids[c.b])
 	}
@@ -238,12 +238,13 @@ func TestPlannedPromotionPromotesAllOrNothing(t *testing.T) {
 	a.run("mapping create charge quiet")
 	load := a.startLoad([]string{"busy"}, "a")
 	b.awaitOutput("mirror status quiet", "mapping charge")
-	b.fails("mirror promote --all", "warning: quiet: the promotion loses the source's mapping charge", "add --yes")
-	b.fails("mirror promote --all --yes", "still gets records", "nothing was promoted, because 1 of 2")
+	b.fails("mirror promote --all --yes", "quiet: the promotion loses the source's mapping charge", "--accept-loss unfenced,consumers")
+	const promote = "mirror promote --all --yes --accept-loss unfenced,consumers"
+	b.fails(promote, "still gets records", "nothing was promoted, because 1 of 2")
 	must(t, lacks(b.run("mirror list"), "busy", "quiet"))
 
 	load.Stop()
-	must(t, lacks(b.run("mirror promote --all --yes"), "2 of 2 streams are promoted"))
+	must(t, lacks(b.run(promote), "2 of 2 streams are promoted"))
 }
 
 func TestMirrorOfAStalledMirrorSaysSo(t *testing.T) {

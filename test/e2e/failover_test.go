@@ -313,15 +313,15 @@ func TestFailbackWithReleasedCommands(t *testing.T) {
 	a.run("stream fence " + strings.Join(streams, " "))
 	newCaller(t, a.Endpoint()).expect("PutRecord", `{"StreamName":"s0","PartitionKey":"k","Data":""}`, "is fenced")
 	diverged := a.countRecords(streams) - copied
-	a.fails(createAll+" --replace --discard 6", fmt.Sprint("add --discard ", diverged))
-	a.run(fmt.Sprint(createAll+" --replace --discard ", diverged))
+	a.fails(createAll+" --replace --yes --accept-loss 6", fmt.Sprint("add --accept-loss ", diverged))
+	a.run(fmt.Sprint(createAll+" --replace --yes --accept-loss ", diverged))
 	_, err = b.k.PutResourcePolicy(t.Context(), &kinesis.PutResourcePolicyInput{ResourceARN: arn, Policy: &policy})
 	must(t, err)
 
 	// Fail back as planned.
 	b.putToEach(streams, "late-at-b")
 	b.awaitHandled(streams, a)
-	b.run("stream fence " + strings.Join(streams, " "))
+	b.run("stream fence --stop-consumers " + strings.Join(streams, " "))
 	a.run("mirror promote --all --yes")
 	for _, name := range streams {
 		if here, there := history.MustReadAll(t, a.k, name), history.MustReadAll(t, b.k, name); !slices.Equal(here, there) {
@@ -352,7 +352,7 @@ func TestPromotedStreamSurvivesARestore_M6(t *testing.T) {
 	source.put("orders", "copied", 20)
 	m.mirror("orders")
 	m.awaitRecords("orders", 20)
-	m.promote("orders", "--force")
+	m.promote("orders", "--force --accept-loss unfenced")
 	m.put("orders", "own", 20)
 	want := history.MustReadAll(t, m.k, "orders")
 	m.restore(m.backUp())
@@ -380,7 +380,7 @@ func TestReplacementTakesOnlyTheTablesOfItsStream(t *testing.T) {
 	}
 	a.run("stream create clicks --shards 2")
 	a.run("stream fence orders")
-	const replace = "mirror create orders --replace --discard 4 --role " + proctest.SourceRole
+	const replace = "mirror create orders --replace --yes --accept-loss 4,unrelated --role " + proctest.SourceRole
 
 	must(t, lacks(a.dynamo("DeleteTable", `{"TableName":"app-orders"}`), "200 "))
 	a.createLeaseTables("app-orders")
@@ -409,10 +409,10 @@ func TestFailbackCountsTheRecordsOfAGap(t *testing.T) {
 	a.run("stream trim orders --yes --before " + trimTime.UTC().Format(time.RFC3339Nano))
 	b.StartAndWait(t)
 	b.awaitRecords("orders", 7)
-	b.run("mirror promote orders --force --yes")
+	b.run("mirror promote orders --force --yes --accept-loss unfenced")
 
 	a.restore(backup)
 	a.awaitRecords("orders", 12)
 	a.run("stream fence orders")
-	a.fails("mirror create orders --replace --role "+proctest.SourceRole, "5 records in gaps of the source's copy", "add --discard 5", "!warning")
+	a.fails("mirror create orders --replace --role "+proctest.SourceRole, "5 records in gaps of the source's copy", "add --accept-loss 5", "!warning")
 }

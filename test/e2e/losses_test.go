@@ -111,7 +111,7 @@ func TestLossesAmongCopiedRecords(t *testing.T) {
 	m.run("mapping pause charge")
 	source.Kill(t)
 	m.fails("stream trim orders --before now", "may not have copied")
-	m.run("mirror promote orders --force --yes")
+	m.run("mirror promote orders --force --yes --accept-loss unfenced")
 	m.createLeaseTables("slow", "quick")
 	m.checkpoint("slow", old[1])
 	m.checkpoint("quick", old[4])
@@ -158,7 +158,7 @@ func TestTrimOfAMirrorAheadOfTheSourcesConsumers(t *testing.T) {
 		"!that queue q-orders", "!that queue unmatched", "!that application quick")
 
 	a.Kill(t)
-	must(t, lacks(b.run("mirror promote orders --force --yes --json"), "5 records that mapping charge"))
+	must(t, lacks(b.run("mirror promote orders --force --yes --accept-loss unfenced --json"), "5 records that mapping charge"))
 	b.Kill(t) // the shard leader forgets the offsets of the checkpoints
 	b.StartAndWait(t)
 	b.awaitOutput("consumers list", "(mapping, orders): it has lost 5 records", "idle (queue, orders): it has lost 5 records",

@@ -99,7 +99,7 @@ func TestMirrorRights(t *testing.T) {
 	t.Parallel()
 	source := startSite(t, "--stream", "orders")
 	source.createLeaseTables("billing", "shipping")
-	const create, release, promote = "mirror create orders --role source --leases billing,shipping", "mirror release orders billing", "mirror promote orders --force --yes"
+	const create, release, promote = "mirror create orders --role source --leases billing,shipping", "mirror release orders billing", "mirror promote orders --force --yes --accept-loss unfenced"
 	needs := map[string][]string{
 		create:                 {"CreateStream", "iam:PassRole", "dynamodb:CreateTable"},
 		"mirror status orders": {"DescribeStreamSummary"},

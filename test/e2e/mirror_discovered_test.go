@@ -52,7 +52,7 @@ func TestReplacementKeepsTheCheckpointsOfUnmirroredStreams(t *testing.T) {
 			a.startSpringApplication("clicks")
 			b.run(mirrorAll)
 			proctest.Eventually(t, func() error { return lacks(b.dynamo("Scan", scanSpring), "app:orders:", "app:clicks:") })
-			b.run("mirror promote --all --force --yes")
+			b.run("mirror promote --all --force --yes --accept-loss unfenced")
 			replace := mirrorAllSettings + " --replace --save-diverged " + t.TempDir()
 			if c.warning == "" {
 				a.run("stream fence " + c.fence)
@@ -74,7 +74,7 @@ func TestReplacementKeepsAnUnrelatedTableOfTheSameName(t *testing.T) {
 	a.startSpringApplication("orders")
 	b.run(mirrorAll)
 	proctest.Eventually(t, func() error { return lacks(b.dynamo("Scan", scanSpring), "app:orders:") })
-	b.run("mirror promote --all --force --yes")
+	b.run("mirror promote --all --force --yes --accept-loss unfenced")
 	must(t, lacks(a.dynamo("DeleteTable", scanSpring), "200 "))
 	a.createSpringTable()
 	must(t, lacks(a.dynamo("PutItem", `{"TableName":"spring","Item":{"metadataKey":{"S":"unrelated"}}}`), "200 "))

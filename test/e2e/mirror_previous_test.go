@@ -106,7 +106,7 @@ func TestPreviousReleaseAndMirrors(t *testing.T) {
 		t.Error("the old gateway has put a record into a mirror")
 	}
 	must(t, lacks(gateway.Output(), "is a mirror"))
-	m.promote("orders", "--force --new-shards")
+	m.promote("orders", "--force --accept-loss unfenced --new-shards")
 	check("promoted")
 	must(t, put())
 	m.awaitRecords("orders", 31)
@@ -129,7 +129,7 @@ func TestPreviousReleaseAndKeptShards_M6(t *testing.T) {
 	m.awaitRecords("orders", 10)
 	drill, _ := m.try("mirror promote --all --dry-run")
 	must(t, lacks(drill, "1 gateway of an older release"))
-	m.run("mirror promote orders --force --yes")
+	m.run("mirror promote orders --force --yes --accept-loss unfenced")
 	m.put("orders", "own", 1)
 	status, _, exit := proctest.Command(program, nil, "cluster", "status", "--broker", m.GRPC)
 	if must(t, lacks(status, "gateways of an older release fail for the promoted stream orders")); exit == 0 {

@@ -67,7 +67,7 @@ func promoteUnderLoad(t *testing.T, newShards bool) {
 	m := startMirrorSite(t, source.Endpoint())
 	load := history.New().StartLoad(t, source.k, "orders", "old", 4)
 	m.mirror("orders")
-	m.fails("mirror promote orders --yes", "Nothing was changed", "shardId-00000000000", "still gets records")
+	m.fails("mirror promote orders --yes --accept-loss unfenced", "Nothing was changed", "shardId-00000000000", "still gets records")
 	m.catchUp("orders")
 
 	// This reader has its iterators from before the promotion.
@@ -79,7 +79,7 @@ func promoteUnderLoad(t *testing.T, newShards bool) {
 		return idle
 	}
 	round()
-	last, copied := m.promote("orders", fmt.Sprint("--force --new-shards=", newShards))
+	last, copied := m.promote("orders", fmt.Sprint("--force --accept-loss unfenced --new-shards=", newShards))
 	load.History.AwaitMore(t, 200)
 	load.NoErrors(t)
 	want := slices.DeleteFunc(history.MustReadAll(t, source.k, "orders"), func(r history.Read) bool {
@@ -195,7 +195,8 @@ func TestMirrorTablesAndPlannedMove_M5_M9(t *testing.T) {
 	expect(write(m, "shipping", "LATEST"), "400 ", locked)
 
 	expect(write(source, "shipping", second), "200 ")
-	if last, _ := m.promote("orders", ""); last[shard0] != second {
+	source.run("stream fence orders") // the table trial stays behind
+	if last, _ := m.promote("orders", "--accept-loss consumers"); last[shard0] != second {
 		t.Errorf("the promotion prints %v, want %s", last, second)
 	}
 	expect(scan("billing"), "LATEST")

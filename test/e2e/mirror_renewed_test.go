@@ -79,7 +79,7 @@ func TestMirrorKeepsRenewedNumbers_M2(t *testing.T) {
 	}
 
 	last := numbers[len(numbers)-1]
-	must(t, lacks(m.run("mirror promote orders --force --yes --new-shards"), last))
+	must(t, lacks(m.run("mirror promote orders --force --yes --accept-loss unfenced --new-shards"), last))
 	listed, err := m.k.ListShards(t.Context(), &kinesis.ListShardsInput{StreamName: new("orders")})
 	must(t, err)
 	end, next := aws.ToString(listed.Shards[0].SequenceNumberRange.EndingSequenceNumber), *m.put("orders", "new", 1)[0].SequenceNumber
@@ -96,7 +96,7 @@ func TestCheckpointAboveAPromotedShard_M6(t *testing.T) {
 	source.put("orders", "copied", 3)
 	m.mirror("orders")
 	m.awaitRecords("orders", 3)
-	m.promote("orders", "--force")
+	m.promote("orders", "--force --accept-loss unfenced")
 	m.put("orders", "own", 2)
 	readAfter := func(number, library string) ([]history.Read, error) {
 		k := client(m.Endpoint(), kinesis.WithAPIOptions(middleware.AddUserAgentKey(library)))

@@ -33,8 +33,8 @@ func TestCopiedSizeLimitDeletesNothingSilently(t *testing.T) {
 	a.run("stream retention orders --max-size 1MiB --yes")
 	a.run("stream protect orders")
 	preview := []string{"has 20 records", "deletes about", "stream protect orders"}
-	b.warnsOf(mirrorAllSettings+" --dry-run", preview...)
-	b.fails(mirrorAllSettings+" --strict", preview...)
+	b.fails(mirrorAllSettings+" --dry-run", preview...)
+	b.fails(mirrorAllSettings+" --yes", preview...)
 
 	b.run("stream protect orders")
 	b.warnsOf(mirrorAllSettings, "keeps its size limit", "!deletes about")
@@ -42,7 +42,8 @@ func TestCopiedSizeLimitDeletesNothingSilently(t *testing.T) {
 	b.awaitRecords("orders", 20)
 
 	b.run("stream unprotect orders")
-	b.warnsOf(mirrorAllSettings, preview...)
+	b.fails(mirrorAllSettings+" --accept-loss limit", "add --yes")
+	b.warnsOf(mirrorAllSettings+" --accept-loss limit --yes", preview...)
 	expectSameDefinitions(t, a, b)
 }
 
@@ -74,7 +75,7 @@ func TestRevokedConsumerIsReportedAndDoesNotReturn(t *testing.T) {
 	b.fails(mirrorAllSettings, "only the mirror has the policy of fan-out consumer partner")
 	b.awaitOutput("mirror status orders", "PROBLEM", "the policy of fan-out consumer partner")
 
-	b.run("mirror promote --all --force --yes")
+	b.run("mirror promote --all --force --yes --accept-loss unfenced")
 	proctest.Eventually(t, func() error { // the time of a promotion is rounded up to a second
 		arn := b.admitPartner("newcomer")
 		if r, _ := b.definitions().Find(definition.KindFanOut, "newcomer"); !r.PredatesPromotion {

@@ -192,7 +192,7 @@ func TestMirrorCopiesEachSetting(t *testing.T) {
 
 	// Settings change at the second site after a failover, and the failback brings them along.
 	for _, line := range []string{
-		"mirror promote --all --force --yes",
+		"mirror promote --all --force --yes --accept-loss unfenced",
 		"mapping update charge --clear filter,on-failure,retries --no-bisect --no-partial-failures",
 		"mapping resume charge:live",
 		"channel update raw --freshness 2h",
@@ -215,7 +215,7 @@ func TestMirrorCopiesEachSetting(t *testing.T) {
 		to.awaitRecords("orders", 5)
 	}
 	failBack(b, a)
-	a.run("mirror promote --all --force --yes")
+	a.run("mirror promote --all --force --yes --accept-loss unfenced")
 	a.run("mapping update charge --batch-size 9")
 	failBack(a, b)
 
@@ -230,7 +230,7 @@ func TestMirrorCopiesEachSetting(t *testing.T) {
 	expectSameDefinitions(t, a, b)
 
 	// A failback must not silently bring back what was deleted meanwhile.
-	b.run("mirror promote --all --force --yes")
+	b.run("mirror promote --all --force --yes --accept-loss unfenced")
 	b.run("mapping delete charge:live --yes")
 	c.expect("DeleteResourcePolicy", `{"ResourceARN":"`+kinesisARNPrefix+`stream/orders"}`, "200 ")
 	a.run("stream fence orders rejected")

@@ -75,6 +75,17 @@ func (s *site) run(line string) string {
 	return out
 }
 
+// insist runs a command, and repeats it with the override if it stops at a loss.
+func (s *site) insist(line string) string {
+	s.t.Helper()
+	out, err := s.try(line)
+	if override := proctest.LossOverride(fmt.Sprint(err)); override != "" {
+		return s.run(line + " --yes " + override)
+	}
+	must(s.t, err)
+	return out
+}
+
 // fails requires a command to exit with status 1, and to print each of the parts.
 func (s *site) fails(line string, parts ...string) {
 	s.t.Helper()

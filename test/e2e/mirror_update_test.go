@@ -41,7 +41,7 @@ func TestMirrorUpdateUndoesARelease(t *testing.T) {
 	must(t, lacks(m.run("mirror update orders --covers-role=false --resume --json"), `"pollMs": 300`, "!coversRole"))
 	m.awaitItem("billing", "TRIM_HORIZON")
 
-	m.run("mirror release orders billing --force")
+	m.insist("mirror release orders billing --force")
 	must(t, lacks(m.putLease("billing", shard0, "drill"), "200 "))
 	const arn = `"ResourceArn":"arn:aws:dynamodb:us-east-1:000000000000:table/billing"`
 	must(t, lacks(m.dynamo("TagResource", `{`+arn+`,"Tags":[{"Key":"team","Value":"money"}]}`), "200 "))

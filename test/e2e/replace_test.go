@@ -10,7 +10,7 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-const replaceOrders = "mirror create orders --replace --discard 100 --role " + proctest.SourceRole
+const replaceOrders = "mirror create orders --replace --role " + proctest.SourceRole
 
 // operate runs a command that connects to the site's broker.
 func (s *site) operate(line string) string {
@@ -55,7 +55,7 @@ func (s *failoverSite) replaceSlowly(source *failoverSite) {
 		must(s.t, err)
 	}
 	s.run("stream fence orders")
-	s.run(replaceOrders + " --rate 1KiB")
+	s.insist(replaceOrders + " --rate 1KiB")
 }
 
 // TestUndoReplaceResumesEveryConsumer_M10 loses the source during the copy. The sites run with --keep-deleted 0.
@@ -103,7 +103,7 @@ func TestUndoReplaceFindsItsStreamAmongOthersOfThatName(t *testing.T) {
 	a, _ := sitesWithOrders(t, "--keep-deleted", "1h")
 	a.run("stream fence orders")
 	for range 2 { // the first undo leaves a deleted mirror
-		a.run(replaceOrders)
+		a.insist(replaceOrders)
 		must(t, lacks(a.undoReplace("orders"), "stream orders is back"))
 	}
 }
@@ -112,7 +112,7 @@ func TestReplacedStreamOutlivesAnUnfinishedMirror_M10(t *testing.T) {
 	t.Parallel()
 	for name, steps := range map[string][]string{
 		"deleted":  {"stream delete orders --yes"},
-		"promoted": {"mirror promote orders --force --yes", "stream fence orders"},
+		"promoted": {"mirror promote orders --force --yes --accept-loss unfenced", "stream fence orders"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -133,7 +133,7 @@ func TestReplacedStreamIsPurgedOnceItsMirrorHasCaughtUp(t *testing.T) {
 	t.Parallel()
 	a, _ := sitesWithOrders(t)
 	a.run("stream fence orders")
-	a.run(replaceOrders)
+	a.insist(replaceOrders)
 	proctest.Eventually(t, func() error { return lacks(a.operate("stream list --deleted"), "no deleted streams") })
 	must(t, lacks(a.scanLeases(), "checkpoint"))
 }
@@ -143,7 +143,7 @@ func TestReplacedStreamStaysForKeepDeleted_M10(t *testing.T) {
 	a, _ := sitesWithOrders(t, "--keep-deleted", "1h")
 	leases := a.scanLeases()
 	a.run("stream fence orders")
-	a.run(replaceOrders)
+	a.insist(replaceOrders)
 	proctest.Eventually(t, func() error { return lacks(a.operate("stream list --deleted"), "orders", "!caught up") })
 	must(t, lacks(a.dynamo("ListTables", `{}`), `["app-orders"]`))
 
@@ -172,7 +172,7 @@ func TestSharedTableStaysWithEachReplacedStream_M10(t *testing.T) {
 	b.putLarge("two", "0", "large", 64)
 	for _, name := range []string{"one", "two", "three"} {
 		a.run("stream fence " + name)
-		a.mirror(name, "--replace --leases app")
+		a.insist("mirror create " + name + " --replace --leases app --poll 200ms --role " + proctest.SourceRole)
 	}
 	a.catchUp("two")
 	a.awaitFewer("two", "large", 40) // the mirror has inherited the limit

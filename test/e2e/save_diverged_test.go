@@ -18,7 +18,7 @@ func TestSaveDivergedKeepsEachRecordOnceAndAllProtection(t *testing.T) {
 	b.mirror("orders", "--from latest")
 	a.put("orders", "shared", 50)
 	b.awaitRecords("orders", 50)
-	b.run("mirror promote orders --force --yes")
+	b.run("mirror promote orders --force --yes --accept-loss unfenced")
 	for _, s := range []*failoverSite{a, b} {
 		s.createLeaseTables("app-orders")
 		s.tagTable("app-orders", "orders")
@@ -42,7 +42,7 @@ func TestSaveDivergedKeepsEachRecordOnceAndAllProtection(t *testing.T) {
 	a.run("stream fence --all --stop-consumers")
 	must(t, lacks(a.run(replace+" --all --dry-run --save-diverged "+dir), "60 records that the source never got"))
 	a.fails(replace+" --all --dry-run", "is protected")
-	a.fails(replace+" --all --discard 100", "is protected")
+	a.fails(replace+" --all --yes --accept-loss 60,older", "is protected")
 	obstacle := filepath.Join(dir, "older")
 	must(t, os.WriteFile(obstacle, nil, 0o600))
 	a.fails(replace+" --all --save-diverged "+dir, "nothing was replaced")
@@ -74,7 +74,7 @@ func TestNewMirrorKeepsTheProtectedTableOfADeletedMirror(t *testing.T) {
 	a.put("orders", "shared", 50)
 	b.mirror("orders", "")
 	b.awaitRecords("orders", 50)
-	b.run("mirror promote orders --force --yes")
+	b.run("mirror promote orders --force --yes --accept-loss unfenced")
 	for _, s := range []*failoverSite{a, b} {
 		s.createLeaseTables("app-orders")
 		s.tagTable("app-orders", "orders")

@@ -172,7 +172,7 @@ func TestTrimOfAMirrorReachesEveryReader_I32(t *testing.T) {
 	for _, name := range streams {
 		b.trim(name, cutoff)
 		b.expectTags(name, "kept:5")
-		b.run("mirror promote " + name + " --force --yes")
+		b.run("mirror promote " + name + " --force --yes --accept-loss unfenced")
 	}
 	got, _, err := follow(t.Context(), b.k, proctest.RegisterConsumer(t, b.k, "mapped", "c"), shard0, func(got []string) bool { return len(got) > 0 })
 	if err != nil || len(got) != 5 {
@@ -217,7 +217,7 @@ func TestOtherSitesKnowWhatATrimmedMirrorHadCopied_M1(t *testing.T) {
 	}
 	c.Kill(t)
 	b.trim("orders", nextSecond())
-	must(t, lacks(b.run("mirror promote orders --force --yes"), last))
+	must(t, lacks(b.run("mirror promote orders --force --yes --accept-loss unfenced"), last))
 	c.StartAndWait(t)
 	c.catchUp("orders") // without a gap
 
@@ -264,7 +264,7 @@ func TestSizeLimitDeletesTheOldestCopies_I32(t *testing.T) {
 		}
 	}
 	limit(4)
-	m.run("mirror promote orders --force --yes")
+	m.run("mirror promote orders --force --yes --accept-loss unfenced")
 	limit(2)
 }
 
@@ -311,7 +311,7 @@ func TestPreviousReleaseAndItsTrims(t *testing.T) {
 	cutoff := nextSecond()
 	s.mirror("promoted")
 	s.awaitRecords("promoted", 7)
-	s.run("mirror promote promoted --force --yes")
+	s.run("mirror promote promoted --force --yes --accept-loss unfenced")
 	s.trim("promoted", cutoff) // deletes nothing
 
 	source.run("stream create replaced --shards 1")
@@ -319,7 +319,7 @@ func TestPreviousReleaseAndItsTrims(t *testing.T) {
 	s.run("stream create replaced --shards 1")
 	s.run("stream retention replaced --max-size 1MiB --yes")
 	s.run("stream fence replaced")
-	s.mirror("replaced", "--replace")
+	s.mirror("replaced", "--replace --yes --accept-loss unrelated,limit")
 	s.awaitRecords("replaced", 64)
 
 	s.Kill(t)

@@ -21,7 +21,7 @@ func TestKillDuringEachStep_M10(t *testing.T) {
 	for i, name := range []string{"site-a", "site-b"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := newWorld(t, currentPage, 1, 2*len(consumers))
+			w := newWorld(t, 1, 2*len(consumers))
 			k := killer{w, []*site{w.a, w.b}[i], rand.New(rand.NewPCG(seed, uint64(i))), map[*site]holdings{}}
 			w.followPage(k.step)
 		})
@@ -124,6 +124,6 @@ func (s *site) mirrors() (names []string) {
 func (k killer) undoReplacements(s *site) {
 	example := k.page.commands(k.t, "Undo a replacement", 3)[0]
 	for _, name := range s.mirrors() {
-		k.run(strings.NewReplacer("orders", name, "site-a", s.name, " --strict", "").Replace(example))
+		k.run(strings.NewReplacer("orders", name, "site-a", s.name).Replace(example) + " --yes --accept-loss hidden")
 	}
 }

@@ -9,13 +9,10 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-// page is the path of a version of the disaster recovery page.
+// page is the path of a page of the manual.
 type page string
 
-const (
-	currentPage  page = "docs/operate/disaster-recovery.md"
-	releasedPage page = "test/failback/testdata/page-1.3.0.txt"
-)
+const currentPage page = "docs/operate/disaster-recovery.md"
 
 // codeBlocks returns the page's code blocks in one language, between a heading and the next one.
 func (p page) codeBlocks(t *testing.T, heading, language string) (blocks []string) {

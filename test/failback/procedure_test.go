@@ -16,12 +16,16 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-// TestProcedure requires each command to succeed at the first attempt, and a second attempt to change no saved file.
+// TestProcedure requires each command to succeed at the first attempt and without an override, and a second attempt to change no
+// saved file.
 func TestProcedure(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, currentPage, form.Size(1, 3), form.Size(len(consumers), 50))
+	w := newWorld(t, form.Size(1, 3), form.Size(len(consumers), 50))
 	w.outgrowsLimit = true
 	w.followPage(func(line string) {
+		if strings.Contains(line, "--accept-loss") {
+			t.Errorf("the page accepts a loss: %s", line)
+		}
 		began := time.Now()
 		out := w.run(line + " 2>&1")
 		t.Logf("%v: %s", time.Since(began).Round(100*time.Millisecond), line)
@@ -36,37 +40,17 @@ func TestProcedure(t *testing.T) {
 		}
 	})
 	w.checkOnce(switching, byMapping, byChannel)
-}
-
-// TestCommandsOfRelease130 runs the command lines that users have copied from that release's page.
-func TestCommandsOfRelease130(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it repeats the whole procedure; make test-long ONLY=e2e runs it")
-	}
-	t.Parallel()
-	w := newWorld(t, releasedPage, 1, len(consumers))
-	w.followPage(func(line string) { w.run(line) })
-	w.checkOnce(switching, byMapping, byChannel)
 	w.run(strings.ReplaceAll(w.page.commands(t, "Standby consumers", 1)[0], "orders", springOutput)) // which has no mapping yet
-
-	w.run(w.page.commands(t, "Fail over", 1)[0])
-	w.putToEach(w.b, outage)
-	before := w.stored(w.a, w.streams[0])
-	w.loseSiteBDuringFailback()
-	for _, line := range w.page.commands(t, "Undo a replacement", 2) {
-		w.run(line)
-	}
-	w.awaitStored(w.a, before, w.streams[0])
 }
 
 // TestUnfinishedFailovers abandons one failover, and loses site B during the failback of the next one.
 func TestUnfinishedFailovers(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, currentPage, 1, 2)
+	w := newWorld(t, 1, 2)
 	a, b, idle, busy := w.a, w.b, w.streams[0], w.streams[1]
 	failOver := func() {
 		w.awaitStored(b, w.stored(a, w.streams...), w.streams...)
-		w.run(w.page.commands(t, "Fail over", 1)[0])
+		w.run(w.page.commands(t, "Fail over", 1)[0] + " --accept-loss unfenced") // site A keeps running
 	}
 	w.putToEach(a, early)
 	w.run(w.page.commands(t, "Protect the primary site", 1)[0])
@@ -119,6 +103,10 @@ func (w *world) followPage(step func(line string)) {
 	w.retry(w.page.commands(t, "Run a failover drill", 1)[0])
 	w.checkSettings(b)
 	w.checkIdle(b)
+
+	if _, err := w.shell(t.Context(), w.page.commands(t, "Fail over", 1)[0]); !strings.Contains(fmt.Sprint(err), "--accept-loss unfenced") {
+		t.Fatalf("a failover while site A runs has returned %v", err)
+	}
 
 	w.makeDeadLetters()
 	w.loseSiteA()

@@ -46,9 +46,9 @@ type world struct {
 }
 
 // newWorld starts both sites. Only site A has streams.
-func newWorld(t *testing.T, p page, brokers, streams int) *world {
+func newWorld(t *testing.T, brokers, streams int) *world {
 	w := &world{
-		t: t, page: p, a: newSite(t, "site-a", brokers), b: newSite(t, "site-b", brokers), handlers: map[*site]*handler{}, workDir: t.TempDir(),
+		t: t, page: currentPage, a: newSite(t, "site-a", brokers), b: newSite(t, "site-b", brokers), handlers: map[*site]*handler{}, workDir: t.TempDir(),
 		ledger: &ledger{bucket: filepath.Join(t.TempDir(), "lake"), numbers: map[record]string{}, processed: map[record]int{}},
 	}
 	bin := t.TempDir()

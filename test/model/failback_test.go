@@ -75,7 +75,7 @@ func (w *world) failOver(s *stream) *origin {
 		}
 		return nil
 	})
-	w.upstream.use("mirror", "promote", s.name, "--force", "--yes")
+	w.upstream.use("mirror", "promote", s.name, "--force", "--yes", "--accept-loss", "unfenced")
 	return &origin{stream: &stream{name: s.name, open: s.open, records: s.records}, app: &app}
 }
 
@@ -95,7 +95,8 @@ func (w *world) replace(s *stream, o *origin) {
 	w.apps[s.name].copied = true
 	w.putAtSource(s, 8)
 	w.use("stream", "fence", s.name)
-	w.use("mirror", "create", s.name, "--role", proctest.SourceRole, "--poll", "200ms", "--leases", o.app.table, "--replace", "--discard", fmt.Sprint(diverged))
+	w.use("mirror", "create", s.name, "--role", proctest.SourceRole, "--poll", "200ms", "--leases", o.app.table, "--replace",
+		"--yes", "--accept-loss", fmt.Sprint(diverged))
 	w.use("mirror", "status", s.name, "--wait")
 	w.expectCopy(s)
 }

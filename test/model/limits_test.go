@@ -56,7 +56,7 @@ func limits(w *world) {
 	w.offerOn(promoteBacklog, 1.5, func(s *stream) bool { return copies(s) && unlimited(s) }, func(s *stream) {
 		w.copyBacklog(s)
 		w.verify(s)
-		w.promote(s, "mirror", "promote", s.name, "--force")
+		w.promote(s, "mirror", "promote", s.name, "--force", "--accept-loss", "unfenced")
 		w.limit(s)
 		w.awaitLimit(s)
 	})

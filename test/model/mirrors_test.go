@@ -102,7 +102,7 @@ func mirrors(w *world) {
 	w.offerOn(releaseTable, 2, func(s *stream) bool { return is(copying)(s) && w.isCopied(s) }, w.releaseTable)
 	w.offerOn(promoteMirror, 0.7, is(copying), func(s *stream) {
 		w.finishAtSource(s)
-		w.promote(s, "mirror", "promote", s.name)
+		w.promote(s, "mirror", "promote", s.name, "--accept-loss", "unfenced,"+modelLosses)
 	})
 	w.offerOn(promoteEarly, 1, is(copying), w.promoteEarly)
 	w.offerOn(loseSource, 0.7, is(copying), func(s *stream) {
@@ -298,6 +298,9 @@ func (s *stream) lastIn(shard string) (last record) {
 	return last
 }
 
+// modelLosses names the losses that the model causes on purpose, with trims, late starts and consumers that only one site has.
+const modelLosses = "records,consumers,duplicates,settings,unchecked"
+
 // finishAtSource lets the source's producers and application work a last time. The command that follows must
 // wait for the copy of both.
 func (w *world) finishAtSource(s *stream) {
@@ -309,7 +312,7 @@ func (w *world) finishAtSource(s *stream) {
 
 func (w *world) releaseTable(s *stream) {
 	w.finishAtSource(s)
-	w.use("mirror", "release", s.name, s.origin.app.table)
+	w.use("mirror", "release", s.name, s.origin.app.table, "--yes", "--accept-loss", modelLosses)
 	w.takeOver(s)
 }
 
@@ -356,7 +359,7 @@ func (w *world) promote(s *stream, command ...string) {
 func (w *world) promoteEarly(s *stream) {
 	ended := make(chan error, 1)
 	go func() { // the test's context ends the command
-		_, err := w.tryUse("mirror", "promote", s.name, "--yes")
+		_, err := w.tryUse("mirror", "promote", s.name, "--yes", "--accept-loss", "unfenced,"+modelLosses)
 		ended <- err
 	}()
 	w.await(func() error {

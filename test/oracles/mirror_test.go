@@ -47,7 +47,7 @@ func TestMirrorOfKinesalite(t *testing.T) {
 	t.Run("iterators", m.checkIterators)
 	t.Run("leases", m.checkLeases)
 
-	m.command(t, "mirror", "promote", mirrored, "--yes")
+	m.command(t, "mirror", "promote", mirrored, "--yes", "--accept-loss", "unfenced")
 	load := m.history.StartLoad(t, m.mirror, mirrored, "promoted", 2)
 	m.history.AwaitMore(t, 50)
 	load.NoErrors(t)

@@ -134,6 +134,15 @@ func (m *move) produce(t *testing.T, site string, s *server) {
 	putBatches(m.load, site, m.interval)
 }
 
+// switchOver fences the source, and promotes the mirror without an override.
+func (m *move) switchOver(t *testing.T) {
+	t.Helper()
+	if p := launch(t, "fence", clientEnv(), nil, program, "stream", "fence", movedStream, "--endpoint", m.source.endpoint); p.Wait(t) != 0 {
+		t.Fatal(p.Output())
+	}
+	m.command(t, "promote", movedStream, "--yes")
+}
+
 // command runs `shardstream mirror`.
 func (m *move) command(t *testing.T, args ...string) {
 	t.Helper()
@@ -186,7 +195,7 @@ func (m *move) continueAtMirror(t *testing.T, r *row, checkpoints map[string]str
 	m.awaitProgress(t)
 
 	m.load.NoErrors(t)
-	m.command(t, "promote", movedStream, "--yes")
+	m.switchOver(t)
 	m.produce(t, "promoted", m.mirror)
 	m.checkAll(t, r, m.mirror.client(t), movedStream, m.load)
 	m.workers["new"].finish(t)

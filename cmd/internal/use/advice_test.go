@@ -35,8 +35,8 @@ var indirectAdvice = map[string]string{
 	"undoLosses":                 "an error",
 	"streamDeleteCmd.obstacles":  "an error",
 
-	"brokenMirrorWarnings":              "lossFlags.warn",
-	"plannedMirror.replacementWarnings": "lossFlags.warn",
+	"brokenMirrorLosses":           "an error",
+	"trimTarget.copiedLimitLosses": "an error",
 }
 
 // TestAllAdviceNamesItsCluster fails if a command can print a suggested command without the flags of its cluster.

@@ -33,11 +33,14 @@ func (c *mirrorCreateCmd) confirmPlan(e *cli.Env, client *kinesis.Client, plan [
 	if !c.DryRun { // its result lists these records
 		losses = append(losses, c.unsavedLosses(plan)...)
 	}
-	if err := checkMirrorLosses(losses, c.AcceptLoss); err != nil || c.DryRun {
+	if err := checkMirrorLosses(losses, c.AcceptLoss); err != nil {
 		return err
 	}
 	for _, l := range losses {
 		fmt.Fprintln(e.Stderr, "warning:", l.Cause)
+	}
+	if c.DryRun {
+		return nil
 	}
 
 	// Without a loss, a replacement can be undone. The command leaves a broken or differently named mirror as it is.

@@ -13,7 +13,7 @@ import (
 
 const probeWidth = 16
 
-// Probe returns an error unless each open shard is served. It reads no record.
+// Probe returns an error unless each open shard can be read at its end.
 func (s *Stream) Probe(ctx context.Context) error {
 	shards, err := s.Shards(ctx)
 	if err != nil {
@@ -22,12 +22,28 @@ func (s *Stream) Probe(ctx context.Context) error {
 	shards = slices.DeleteFunc(shards, func(sh Shard) bool { return sh.End != "" })
 	errs := make([]error, len(shards))
 	parallel.Each(shards, probeWidth, func(i int, sh Shard) {
-		in := map[string]any{"ShardId": stream.ShardName(sh.Number), "ShardIteratorType": "LATEST"}
-		if err := s.call(ctx, s.request("GetShardIterator", in), new(struct{})); !IsThrottle(err) {
+		if err := s.probeShard(ctx, sh.Number); !IsThrottle(err) {
 			errs[i] = err
 		}
 	})
 	return cmp.Or(errs...)
+}
+
+func (s *Stream) probeShard(ctx context.Context, shard uint32) error {
+	var out struct{ ShardIterator string }
+	in := map[string]any{"ShardId": stream.ShardName(shard), "ShardIteratorType": "LATEST"}
+	if err := s.call(ctx, s.request("GetShardIterator", in), &out); err != nil {
+		return err
+	}
+	var hasRecord bool
+	_, err := s.Records(ctx, out.ShardIterator, 1, func(context.Context, int64) error {
+		hasRecord = true
+		return errors.New("the probe does not need the record")
+	})
+	if hasRecord {
+		return nil
+	}
+	return err
 }
 
 // IsGone reports whether the source has responded that it lacks the stream.

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -35,14 +36,14 @@ func expectExported(t *testing.T, dir string, want int) {
 	}
 }
 
-// TestReplacementWarnsAtTheSitePromotedLast abandons a failover, first from the original stream and then from a promoted one.
-func TestReplacementWarnsAtTheSitePromotedLast(t *testing.T) {
+// TestReplacementStopsAtTheSitePromotedLast abandons a failover, first from the original stream and then from a promoted one.
+func TestReplacementStopsAtTheSitePromotedLast(t *testing.T) {
 	t.Parallel()
 	for name, flags := range map[string]string{"same shards": "", "new shards": " --new-shards"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a, b := newFailoverSites(t)
-			promote := "mirror promote orders --force --yes" + flags
+			promote := "mirror promote orders --force --yes --accept-loss unfenced" + flags
 			abandon := func(primary, secondary *failoverSite, records int) {
 				secondary.awaitRecords("orders", records)
 				secondary.run(promote)
@@ -50,13 +51,15 @@ func TestReplacementWarnsAtTheSitePromotedLast(t *testing.T) {
 				primary.put("orders", "later", 10)
 				secondary.run("stream fence orders")
 				dir := t.TempDir()
-				warning := []string{"warning: stream orders: this site was promoted later", "removes 5 records", "stream unfence orders"}
-				secondary.fails(replaceAndSave+dir+" --strict --dry-run", warning...)
-				secondary.fails(replaceAndSave+dir+" --strict --yes", warning...)
-				secondary.fails(replaceOrders+" --strict", warning...)
+				warning := []string{"orders: this site was promoted later", "removes 5 records", "stream unfence orders"}
+				secondary.fails(replaceAndSave+dir+" --dry-run", warning...)
+				secondary.fails(replaceAndSave+dir+" --yes", warning...)
+				secondary.fails(replaceOrders, warning...)
+				newCaller(t, secondary.Endpoint()).expect("POST streams/orders/mirror",
+					`{"role":"`+proctest.SourceRole+`","replace":true,"discard":5}`, `"name":"failover"`)
 				secondary.awaitRecords("orders", records+5)
 
-				must(t, lacks(secondary.stderrOf(replaceAndSave+dir), warning...))
+				must(t, lacks(secondary.stderrOf(replaceAndSave+dir+" --accept-loss failover --yes"), warning...))
 				must(t, lacks(secondary.stderrOf(replaceAndSave+dir), "earlier runs", "!no records to save", "!promoted"))
 				expectExported(t, dir, 5)
 				secondary.awaitRecords("orders", records+10)
@@ -70,28 +73,28 @@ func TestReplacementWarnsAtTheSitePromotedLast(t *testing.T) {
 			b.put("orders", "outage", 10)
 			b.run("stream scale orders 1")
 			a.run("stream fence orders")
-			a.run(replaceAndSave + t.TempDir() + " --strict")
+			a.run(replaceAndSave + t.TempDir())
 			a.catchUp("orders")
 			abandon(b, a, 30)
 		})
 	}
 }
 
-func TestStrictReplacementRefusesAnUnrelatedSource(t *testing.T) {
+func TestReplacementRefusesAnUnrelatedSource(t *testing.T) {
 	t.Parallel()
 	a, b := newFailoverSites(t)
 	a.run("stream create orders --shards 1")
 	a.put("orders", "early", 10)
 	b.mirror("orders")
 	b.awaitRecords("orders", 10)
-	b.run("mirror promote orders --force --yes")
+	b.run("mirror promote orders --force --yes --accept-loss unfenced")
 	b.run("stream fence orders")
 	proctest.Eventually(t, func() error { // until the creation times differ
 		a.run("stream delete orders --yes")
 		a.run("stream create orders --shards 1")
-		return lacks(b.stderrOf(replaceOrders+" --dry-run"), "only has the same name")
+		return lacks(fmt.Sprint(b.try(replaceOrders+" --dry-run")), "only has the same name")
 	})
-	b.fails(replaceOrders+" --strict", "removes 10 records")
+	b.fails(replaceOrders, "removes 10 records")
 }
 
 // TestUndoStopsAndKeepsWhatItHides_M10 uses an encrypted stream with a policy. The sites run with --keep-deleted 0.
@@ -110,7 +113,7 @@ func TestUndoStopsAndKeepsWhatItHides_M10(t *testing.T) {
 	a.put("orders", "early", 10)
 	b.mirror("orders")
 	b.awaitRecords("orders", 10)
-	b.run("mirror promote orders --force --yes")
+	b.run("mirror promote orders --force --yes --accept-loss unfenced")
 	a.put("orders", "diverged", 3)
 	a.run("stream fence orders")
 
@@ -142,7 +145,7 @@ func TestUndoStopsAndKeepsWhatItHides_M10(t *testing.T) {
 	must(t, lacks(*locked.Policy, `"Effect":"Deny","Principal":"*","Resource":"*"`))
 	_, err = a.k.DeleteResourcePolicy(t.Context(), &kinesis.DeleteResourcePolicyInput{ResourceARN: new(arn + "-mirror")})
 	must(t, err)
-	a.run("mirror promote orders-mirror --force --yes")
+	a.run("mirror promote orders-mirror --force --yes --accept-loss unfenced")
 	a.run("stream encryption orders-mirror on") // retires the key of the old name
 	a.put("orders-mirror", "renamed", 1)
 	a.Kill(t) // the gateway has cached the unwrapped keys
@@ -151,7 +154,7 @@ func TestUndoStopsAndKeepsWhatItHides_M10(t *testing.T) {
 	a.awaitRecords("orders", 13)
 }
 
-func TestSkipOlderSavesOnlyTheDivergedRecords(t *testing.T) {
+func TestGivingUpOlderRecordsSavesOnlyTheDivergedRecords(t *testing.T) {
 	t.Parallel()
 	a, b := newFailoverSites(t)
 	a.run("stream create orders --shards 1")
@@ -159,15 +162,15 @@ func TestSkipOlderSavesOnlyTheDivergedRecords(t *testing.T) {
 	b.mirror("orders", "--from latest")
 	a.put("orders", "shared", 10)
 	b.awaitRecords("orders", 10)
-	b.run("mirror promote orders --force --yes")
+	b.run("mirror promote orders --force --yes --accept-loss unfenced")
 	a.put("orders", "diverged", 5)
 	a.run("stream fence orders")
 
 	dir := t.TempDir()
 	must(t, os.Symlink("missing", filepath.Join(dir, "older"))) // no file can be created there
-	a.fails(replaceAndSave+dir, "saving 7 older records (about ", "nothing was replaced", "add --skip-older")
+	a.fails(replaceAndSave+dir, "saving 7 older records (about ", "nothing was replaced", "add --accept-loss older")
 	expectExported(t, dir, 5)
-	must(t, lacks(a.stderrOf(replaceAndSave+dir+" --skip-older --strict"), "leaves 7 older records"))
+	must(t, lacks(a.stderrOf(replaceAndSave+dir+" --accept-loss older --yes"), "leaves 7 older records"))
 	expectExported(t, dir, 5)
 	a.awaitRecords("orders", 10)
 }
@@ -179,7 +182,7 @@ func TestUndoAtTheSourceBreaksItsMirror_M7(t *testing.T) {
 	}
 	t.Parallel()
 	a, b := newFailoverSites(t)
-	const promote = "mirror promote orders --force --yes"
+	const promote = "mirror promote orders --force --yes --accept-loss unfenced"
 	const protect = "mirror create --all --with-settings --role " + proctest.SourceRole
 	a.run("stream create orders --shards 1")
 	a.run("stream protect orders") // or the cluster would purge it once the mirror has caught up
@@ -201,20 +204,20 @@ func TestUndoAtTheSourceBreaksItsMirror_M7(t *testing.T) {
 	must(t, lacks(a.operate("stream undelete orders --undo-replace --yes --accept-loss 4"), "add --accept-loss 5", "exit status 1"))
 	a.stderrOf("stream undelete orders --undo-replace --yes --accept-loss 5 --broker " + a.GRPC)
 	proctest.Eventually(t, func() error { return lacks(b.run("mirror list --json"), "BROKEN", "rejects the last copied") })
-	warning := []string{"warning: mirror orders is broken", "only copy", "mirror promote orders --force"}
+	warning := []string{"mirror orders is broken", "only copy", "mirror promote orders --force"}
 	for _, line := range []string{protect, protect + " --replace", protect + " --dry-run", strings.Replace(protect, "--all", "orders", 1)} {
-		b.warnsOf(line, warning...)
-		b.fails(line+" --strict", warning...)
+		b.warnsOf(line+" --accept-loss broken", warning...)
+		b.fails(line, warning...)
 	}
 
 	a.run("stream unfence orders")
 	dir := t.TempDir()
 	b.run(promote)
 	b.run("stream fence orders --stop-consumers")
-	b.run(protect + " --replace --save-diverged " + dir)
+	b.insist(protect + " --replace --save-diverged " + dir)
 	expectExported(t, dir, 5)
 	b.awaitRecords("orders", 10)
-	b.warnsOf(protect+" --strict", "!broken")
+	b.warnsOf(protect, "!broken")
 }
 
 func TestReplacementDoesNotInheritALowerLimitSilently(t *testing.T) {
@@ -224,10 +227,10 @@ func TestReplacementDoesNotInheritALowerLimitSilently(t *testing.T) {
 	a.run("stream retention orders --max-size 1MiB --yes")
 	a.run("stream protect orders") // or the cluster would purge it once the mirror has caught up
 	b.mirror("orders")
-	b.run("mirror promote orders --force --yes")
+	b.run("mirror promote orders --force --yes --accept-loss unfenced")
 	b.run("stream retention orders --max-size 8MiB --yes")
 	a.run("stream fence orders")
-	replace := replaceAndSave + t.TempDir() + " --strict"
+	replace := replaceAndSave + t.TempDir()
 	a.expectExit(replace, 1, "inherits a size limit below")
 	a.expectExit(replace+" --with-settings", 0, "the size limit of the stream")
 
@@ -235,12 +238,12 @@ func TestReplacementDoesNotInheritALowerLimitSilently(t *testing.T) {
 	must(t, lacks(a.run("stream retention old"), "8MiB")) // the limit rose before the replacement
 }
 
-func TestReplacementWarnsOfAMirrorWithAnotherName(t *testing.T) {
+func TestReplacementStopsAtAMirrorWithAnotherName(t *testing.T) {
 	t.Parallel()
 	a, b := newFailoverSites(t)
 	a.run("stream create orders --shards 1")
 	b.run("stream create orders --shards 1")
 	a.mirror("orders-mirror", "--source orders")
 	a.run("stream fence orders")
-	a.expectExit(replaceAndSave+t.TempDir()+" --strict", 1, "stream orders is not replaced", "mirror orders-mirror")
+	a.expectExit(replaceAndSave+t.TempDir(), 1, "stream orders is not replaced", "mirror orders-mirror")
 }

@@ -89,11 +89,18 @@ func Compare(source, local Set) []Pair {
 		}
 		p.Source.Policy = toLocalIDs.Replace(p.Source.Policy)
 		p.compareTags()
+		if !slices.Contains(local.AcceptedLosses, metadata.LossPlaintext) {
+			p.note(Encryption, critical, p.Source.Stream.KMSKey != "" && p.Local.Stream.KMSKey == "")
+		}
 		p.compareStream(p.Source.Stream, p.Local.Stream)
 		p.compareMapping(p.Source.Mapping, p.Local.Mapping)
 		p.compareQueue(p.Source.Queue, p.Local.Queue)
 		p.compareChannel(p.Source.Channel, p.Local.Channel)
-		p.comparePolicy(haveSameARN(source, local), local.CoversRole)
+		if slices.Contains(local.AcceptedLosses, metadata.LossPolicies) {
+			p.Hidden = slices.DeleteFunc(p.Hidden, func(setting string) bool { return setting == Policy })
+		} else {
+			p.comparePolicy(haveSameARN(source, local))
+		}
 	}
 	return pairs
 }
@@ -106,9 +113,7 @@ func CompareExtra(source, local Set, incomplete []string) (pairs []Pair) {
 			continue
 		}
 		p := Pair{Local: r}
-		if r.grantsAccess() { // deleting the consumer at the source has revoked that access
-			p.comparePolicy(haveSameARN(source, local), local.CoversRole)
-		}
+		p.note(Policy, kept, r.grantsAccess())
 		pairs = append(pairs, p)
 	}
 	return pairs
@@ -147,28 +152,26 @@ func (p *Pair) compareTags() {
 	p.note(Tags, minor, differs)
 }
 
-// comparePolicy treats a policy as copyable only between streams with the same ARN. Otherwise a Deny might no longer match.
-func (p *Pair) comparePolicy(sameARN, coversRole bool) {
+// comparePolicy treats a policy as copyable only between streams with the same ARN. Any other mirror gets only the source's
+// restrictions, which its gateway translates.
+func (p *Pair) comparePolicy(sameARN bool) {
 	const sourceIP = "aws:sourceip"
 	source, local := p.Source.Policy, p.Local.Policy
 	switch {
-	case source == "" && sameARN && coversRole: // it may grant revoked access, but deleting it could remove a Deny
-		p.note(Policy, manual, local != "")
 	case source == "":
 		p.note(Policy, kept, local != "")
 	case sameARN && canonicalPolicy(source, sourceIP) == canonicalPolicy(local, sourceIP):
 		p.note(PolicyRanges, minor, canonicalPolicy(source) != canonicalPolicy(local))
 	case sameARN:
 		p.note(Policy, critical, true)
-	case local == "":
-		p.note(Policy, manual, true)
-	default:
+	case p.Local.grantsAccess():
 		p.note(Policy, kept, true)
+	default:
+		p.note(Policy, manual, p.Source.grantsAccess())
 	}
 }
 
 func (p *Pair) compareStream(source, local Stream) {
-	p.note(Encryption, critical, source.KMSKey != "" && local.KMSKey == "")
 	p.note("encryption key", kept, source.KMSKey != local.KMSKey && local.KMSKey != "")
 	// The size limit comes before the protection, which prevents a lower limit.
 	p.note(SizeLimit, sizeLimitClass(source, local), source.MaxBytes != local.MaxBytes)

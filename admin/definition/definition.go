@@ -24,6 +24,8 @@ type Set struct {
 	CoversRole bool `json:"coversRole,omitempty"`
 	// HasReplaced marks a mirror that has taken over the consumers of a stream in a failback.
 	HasReplaced bool `json:"hasReplaced,omitempty"`
+	// AcceptedLosses lists the protection of its source that a mirror is exempt from.
+	AcceptedLosses []string `json:"acceptedLosses,omitempty"`
 	// Resources has the stream, then its fan-out consumers, and then its other consumers.
 	Resources []Resource `json:"resources"`
 }
@@ -138,12 +140,6 @@ func (s Set) Find(kind, name string) (_ Resource, found bool) {
 		return Resource{}, false
 	}
 	return s.Resources[i], true
-}
-
-// KMSKey returns the stream's encryption key, or "".
-func (s Set) KMSKey() string {
-	r, _ := s.Find(KindStream, "")
-	return r.Stream.KMSKey
 }
 
 // MaxBytes returns the stream's size limit, or 0.

@@ -156,16 +156,21 @@ func TestCompare(t *testing.T) {
 		"a policy with the source's ids": {
 			func(source, local *pb.Stream) { source.Policy, local.Policy = atSource, atSource }, []Difference{{Policy, critical}},
 		},
-		"a policy for another name": {
-			func(source, local *pb.Stream) { source.Policy, local.Name = atSource, "trial" }, []Difference{{Policy, manual}},
+		"a grant for another name": {
+			func(source, local *pb.Stream) {
+				source.Policy, local.Name = `{"Statement":{"Effect":"Allow"}}`, "trial"
+			}, []Difference{{Policy, manual}},
 		},
+		"a Deny for another name": {edit: func(source, local *pb.Stream) { source.Policy, local.Name = `{"Statement":{"Effect":"Deny"}}`, "trial" }},
 		"a stricter mirror": {
 			func(source, local *pb.Stream) { source.DataKey, local.Protected, local.Policy = 0, true, atSource },
 			[]Difference{{"encryption key", kept}, {Protection, kept}, {Policy, kept}},
 		},
-		"a revoked policy": {
-			func(_, local *pb.Stream) { local.Mirror, local.Policy = &pb.Mirror{CoversRole: true}, atSource }, []Difference{{Policy, manual}},
-		},
+		"an exempt mirror": {edit: func(source, local *pb.Stream) {
+			source.Policy, local.DataKey = atSource, 0
+			local.Mirror, local.Tags = &pb.Mirror{Id: "m"}, map[string]string{}
+			metadata.TagAccepted.Set(local.Tags, "m", metadata.LossPlaintext+" "+metadata.LossPolicies)
+		}},
 		"a lower size limit":  {func(_, local *pb.Stream) { local.MaxBytes = 1 }, []Difference{{SizeLimit, critical}}},
 		"a higher size limit": {func(source, _ *pb.Stream) { source.MaxBytes = 1 }, []Difference{{SizeLimit, minor}}},
 		"a protected mirror with a higher size limit": {
@@ -219,18 +224,16 @@ func onFailure(atSource, atMirror string) func(source, local *pb.Stream) {
 func TestCompareExtra(t *testing.T) {
 	for _, c := range []struct {
 		effect     string
-		coversRole bool
 		incomplete []string
 		want       []Difference
 	}{
-		{"Allow", true, nil, []Difference{{Policy, manual}}},
-		{"Allow", false, nil, []Difference{{Policy, kept}}},
-		{"Allow", true, []string{KindFanOut}, nil},
-		{"Deny", true, nil, nil},
+		{"Allow", nil, []Difference{{Policy, kept}}},
+		{"Allow", []string{KindFanOut}, nil},
+		{"Deny", nil, nil},
 	} {
 		consumer := Resource{Kind: KindFanOut, Name: "partner", Policy: `{"Statement":{"Effect":"` + c.effect + `"}}`}
 		var got []Difference
-		for _, p := range CompareExtra(Set{}, Set{CoversRole: c.coversRole, Resources: []Resource{consumer}}, c.incomplete) {
+		for _, p := range CompareExtra(Set{}, Set{Resources: []Resource{consumer}}, c.incomplete) {
 			got = append(got, p.Differences...)
 		}
 		if !slices.Equal(got, c.want) {

@@ -15,7 +15,7 @@ const startTag = "shardstream:from"
 // Of returns the definitions of a stream and its consumers. They share maps and slices with the metadata.
 func Of(m *metadata.View, v *metadata.Stream) Set {
 	promotedMs := promotionMs(v)
-	all := []Resource{{Kind: KindStream, Tags: v.Tags, Policy: v.Policy, Stream: streamOf(v.Stream)}}
+	all := []Resource{{Kind: KindStream, Tags: metadata.ClientTags(v.Tags), Policy: v.Policy, Stream: streamOf(v.Stream)}}
 	for _, c := range v.Consumers {
 		if c.Status != pb.ConsumerStatus_CONSUMER_STATUS_DELETING {
 			id := fmt.Sprintf("%s:%d", c.Name, c.CreatedMs/1000)
@@ -46,7 +46,7 @@ func Of(m *metadata.View, v *metadata.Stream) Set {
 	}
 	return Set{
 		Version: Version, Account: m.Cluster.GetAccountId(), Stream: v.Name, Resources: all,
-		CoversRole: v.Mirror.GetCoversRole(), HasReplaced: v.Mirror.GetHasReplaced(),
+		CoversRole: v.Mirror.GetCoversRole(), HasReplaced: v.Mirror.GetHasReplaced(), AcceptedLosses: metadata.AcceptedLosses(v.Stream),
 	}
 }
 

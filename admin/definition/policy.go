@@ -6,19 +6,19 @@ import (
 	"strings"
 )
 
-// A statement is one statement of a resource policy, as decoded JSON.
-type statement = map[string]any
+// A Statement is one statement of a resource policy, as decoded JSON.
+type Statement = map[string]any
 
-// statementsOf returns the statements of a policy, or nil if it is malformed.
-func statementsOf(policy string) (statements []statement) {
+// Statements returns the statements of a policy, or nil if it is malformed.
+func Statements(policy string) (statements []Statement) {
 	decoder := json.NewDecoder(strings.NewReader(policy))
 	decoder.UseNumber()
 	var document struct{ Statement any }
 	if decoder.Decode(&document) != nil {
 		return nil
 	}
-	for _, item := range asList(document.Statement) {
-		s, ok := item.(statement)
+	for _, item := range AsList(document.Statement) {
+		s, ok := item.(Statement)
 		if !ok {
 			return nil
 		}
@@ -29,7 +29,7 @@ func statementsOf(policy string) (statements []statement) {
 
 // grantsAccess reports whether the resource's policy has an Allow.
 func (r Resource) grantsAccess() bool {
-	return slices.ContainsFunc(statementsOf(r.Policy), func(s statement) bool { return s["Effect"] == "Allow" })
+	return slices.ContainsFunc(Statements(r.Policy), func(s Statement) bool { return s["Effect"] == "Allow" })
 }
 
 // canonicalPolicy returns a text that is equal for policies with the same set of statements. It omits the values of
@@ -37,7 +37,7 @@ func (r Resource) grantsAccess() bool {
 func canonicalPolicy(policy string, ignoredKeys ...string) string {
 	policy = withoutRegions(policy)
 	var statements []any
-	for _, s := range statementsOf(policy) {
+	for _, s := range Statements(policy) {
 		delete(s, "Sid")
 		statements = append(statements, s)
 	}
@@ -47,10 +47,15 @@ func canonicalPolicy(policy string, ignoredKeys ...string) string {
 	return canonicalSet(statements, ignoredKeys)
 }
 
+// CanonicalStatement returns a text that is equal for statements that differ only in their Sid, order and regions.
+func CanonicalStatement(s Statement) string {
+	return canonicalPolicy(encode(map[string]any{"Statement": s}))
+}
+
 // canonicalSet encodes a part of a policy, in which each list is a set, and a single value stands for a list of one.
 func canonicalSet(value any, ignoredKeys []string) string {
 	var items []string
-	for _, item := range asList(value) {
+	for _, item := range AsList(value) {
 		if object, ok := item.(map[string]any); ok {
 			items = append(items, canonicalObject(object, ignoredKeys))
 		} else {
@@ -73,7 +78,8 @@ func canonicalObject(object map[string]any, ignoredKeys []string) string {
 	return "{" + strings.Join(fields, ",") + "}"
 }
 
-func asList(value any) []any {
+// AsList returns the values of a field that has either a list or a single value.
+func AsList(value any) []any {
 	if list, ok := value.([]any); ok {
 		return list
 	}

@@ -17,8 +17,9 @@ const (
 	Expired    Reason = "expired"    // records were removed before it got to them; see Cause
 	AtRisk     Reason = "at-risk"    // a warning before Expired; it is never among the Troubles that Measure returns
 	FiltersAll Reason = "filters-all"
-	Broken     Reason = "broken" // a mirror has stopped for good
-	Behind     Reason = "behind" // a mirror lags by more than its polls explain
+	Broken     Reason = "broken"   // a mirror has stopped for good
+	Behind     Reason = "behind"   // a mirror lags by more than its polls explain
+	Withheld   Reason = "withheld" // a mirror serves no records, because it can't follow the policies of its source
 	// Only a mirror that covers its role has these reasons.
 	Incomplete  Reason = "incomplete"  // its source has consumers, lease tables or a policy that it lacks
 	Unprotected Reason = "unprotected" // streams of its role have no mirror, or can't be listed

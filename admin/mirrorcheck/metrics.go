@@ -77,6 +77,7 @@ func MirrorsFromTotals(meta *metadata.View, totals *pb.LagTotals) (all []*Mirror
 	}
 	for _, v := range sortedMirrors(meta) {
 		m, troubles := MirrorOf(v, mirrorstate.SavedMirror{}, nil, 0), measured[v.Mirror.Id]
+		troubles = slices.DeleteFunc(troubles, func(t lag.Trouble) bool { return t.Reason == lag.Withheld }) // the metadata shows it
 		if m.State != MirrorCopying {
 			troubles = slices.DeleteFunc(troubles, func(t lag.Trouble) bool { return t.Reason != lag.Expired })
 		}

@@ -49,6 +49,8 @@ type Mirror struct {
 	ShardRate  int64 `json:"shardRate,omitempty"`
 	CoversRole bool  `json:"coversRole,omitempty"` // each stream of the role should have a mirror
 	Resumable  bool  `json:"resumable,omitempty"`  // an operator can resume the broken mirror
+	// AcceptedLosses lists the protection of its source that the mirror is exempt from.
+	AcceptedLosses []string `json:"acceptedLosses,omitempty"`
 
 	// Problem says why the status can't be read. The members below are unknown then, except for names and troubles.
 	Problem string `json:"problem,omitempty"`
@@ -184,7 +186,7 @@ func MirrorOf(v *metadata.Stream, saved mirrorstate.SavedMirror, err error, nowM
 		CreatedMs: stored.CreatedMs, FromMs: stored.FromMs, PollMs: stored.PollMs, Tables: []MirrorTable{},
 		ShardRate: stored.ShardRate, CoversRole: stored.CoversRole, Resumable: metadata.MirrorCanResume(stored, v.Shards),
 		CaughtUpMs: saved.GetCompleteMs(), Gaps: saved.GetGaps(), LagIsUnknown: saved.GetThroughMs() == 0, SourceIsMirror: saved.GetSourceIsMirror(),
-		SourceIsStalled: saved.GetInventory().GetSourceIsStalled(),
+		SourceIsStalled: saved.GetInventory().GetSourceIsStalled(), AcceptedLosses: metadata.AcceptedLosses(s),
 	}
 	if saved.MirrorStatus == nil {
 		saved.Age = time.Duration(max(0, nowMs-stored.CreatedMs)) * time.Millisecond
@@ -222,6 +224,10 @@ func MirrorOf(v *metadata.Stream, saved mirrorstate.SavedMirror, err error, nowM
 	}
 	if err != nil {
 		m.Problem = err.Error()
+	}
+	if why := metadata.WhyWithheld(s); why != "" {
+		m.addTrouble(lag.Withheld, "fix the cause, and the mirror serves its records again; to serve them under the mirror's own policies: "+
+			"shardstream mirror update "+m.Stream+" --accept-loss "+metadata.LossPolicies, "withholds its records from readers: %s", why)
 	}
 	m.findTroubles(attended)
 	return m

@@ -60,9 +60,14 @@ var flagGroups = map[string][]cli.Group{
 		{Title: "Permissions and encryption", Names: "role bucket-owner kms-key"},
 	},
 	"mirror create": {
-		{Title: common, Names: "role all with-settings leases dry-run strict yes timeout json"},
+		{Title: common, Names: "role all with-settings leases dry-run accept-loss yes timeout json"},
 		{Title: "The copy", Names: "source from poll rate kms-key"},
-		{Title: "Failback", Names: "replace save-diverged skip-older discard"},
+		{Title: "Failback", Names: "replace save-diverged"},
+	},
+	"mirror update": {
+		{Title: common, Names: "rate poll covers-role resume yes timeout json"},
+		{Title: "Lease tables", Names: "add-leases remove-leases replace"},
+		{Title: "Encryption and policies", Names: "accept-loss follow-protection"},
 	},
 	"mapping create": {
 		{Title: common, Names: "stream create-stream from paused standby json"},

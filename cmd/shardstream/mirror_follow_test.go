@@ -19,7 +19,8 @@ import (
 const followKeys = `keys:
 - {access-key: ADMIN, secret-key: s}
 - {access-key: SITE, secret-key: s, streams: [orders, other], leases: [billing],
-   actions: [DescribeStreamSummary, ListShards, ListStreams, GetShardIterator, GetRecords, DescribeQueue, "lambda:GetEventSourceMapping", "dynamodb:Scan"]}
+   actions: [DescribeStreamSummary, ListShards, ListStreams, GetShardIterator, GetRecords, DescribeQueue, "lambda:GetEventSourceMapping", "dynamodb:Scan",
+     GetResourcePolicy, ListStreamConsumers]}
 - {access-key: WATCHER, secret-key: s, streams: [orders], actions: [DescribeStreamSummary]}
 `
 
@@ -42,7 +43,7 @@ func TestStandbysFollowBetweenTwoNodes(t *testing.T) {
 
 	const inventory = "GET streams/orders/inventory"
 	source.expect("SITE", inventory, "", `"name":"charge"`, `"name":"jobs"`, `"leaseTables":["billing"]`,
-		`"hidden":["channel","fan-out consumer","lease table","policy"]`)
+		`"hidden":["channel","lease table"]`)
 	source.expect("WATCHER", inventory, "", `"deliveries":[],"fanOutConsumers":[],"leaseTables":[],"hasPolicy":false`,
 		`"hidden":["mapping","queue","channel","fan-out consumer","lease table","policy"]`)
 	source.expect("WATCHER", "GET streams/secret/inventory", "", "403")

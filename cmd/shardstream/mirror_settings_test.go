@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -42,17 +43,21 @@ func TestCopyOfSettingsRespectsPermissions(t *testing.T) {
 	n := startNode(t, append(withKeys(t, settingsKeys), "--queues-on-provisioned", "--delivery-roles", roles)...)
 	here := n.at(t)
 	n.expect("READER", "POST streams/orders/mirror/settings", `{"role":"SITE"}`, "403")
-	here("mirror create other --role READER --with-settings", exitFailure, "cannot determine all tags", "cannot determine all policies", "mapping, queue")
+	here("mirror create other --role READER --with-settings", exitFailure, "kinesis:GetResourcePolicy", "--accept-loss policies")
+	here("mirror create other --role READER --with-settings --accept-loss policies", exitFailure, "cannot determine all tags", "mapping, queue")
 
 	// This site has neither the function nor the encryption key.
 	const copyOrders = "mirror create orders --role SITE --with-settings"
 	here(copyOrders, exitFailure, "cannot copy mapping charge: .*Function does not exist", "orders +queue jobs", "orders +lease table billing",
-		"orders +the policy of the stream", "orders +fan-out consumer reader")
+		"orders +fan-out consumer reader")
 	there("mapping delete charge --yes", exitOK)
 	there("queue delete jobs --yes", exitOK)
 	here(copyOrders, exitOK, "keeps queue jobs, which the source does not have")
-	here("mirror create trial --source orders --role SITE --with-settings", exitFailure, "cannot copy the policy .* another name")
+	here("mirror create trial --source orders --role SITE --with-settings --dry-run", exitOK, "would be created")
+	grant := strings.Replace(policy, "Deny", "Allow", 1)
+	source.expect("ADMIN", "POST kinesis/PutResourcePolicy", fmt.Sprintf(`{"ResourceARN":%q,"Policy":%q}`, ordersARN, grant), "200")
+	here("mirror create trial --source orders --role SITE --with-settings", exitFailure, "cannot copy the Allow statements .* another name")
 	here("mirror create cards --role SITE --with-settings", exitFailure, "alias/cards")
-	here("mirror create cards --role SITE", exitOK, "created mirror", "warning: .* is encrypted, but the mirror stores its records in plain text")
-	here("mirror create cards --role SITE --with-settings --kms-key alias/aws/kinesis", exitOK, "earlier records stay in plain text")
+	here("mirror create cards --role SITE", exitFailure, "alias/cards", "--accept-loss plaintext")
+	here("mirror create cards --role SITE --with-settings --kms-key alias/aws/kinesis", exitOK, "cards +created")
 }

@@ -41,6 +41,8 @@ var (
 	toSeeMirror    = needs(theStream, kinesis.DescribeStreamSummary)
 	toCreateMirror = needs(theStream, kinesis.CreateStream)
 	toPromote      = needs(theStream, kinesis.UpdateShardCount, kinesis.ListShards)
+	// No Deny that a mirror has taken from its source can refuse this action to an unrestricted key.
+	toExemptMirror = needs(theStream, kinesis.DeleteResourcePolicy)
 
 	toSeeStreams   = needs(eachItem, kinesis.DescribeStreamSummary)
 	toSeePolicies  = needs(eachItem, kinesis.GetResourcePolicy, kinesis.DeleteResourcePolicy)

@@ -51,6 +51,7 @@ func (s *Console) routes() []route {
 		{pattern: "GET streams/{stream}/mirror/source", name: "CheckMirrorSource", serve: s.checkMirrorSource, needs: toSeeMirror},
 		{pattern: "POST streams/{stream}/mirror", name: "CreateMirror", serve: s.createMirror, needs: toCreateMirror},
 		{pattern: "POST streams/{stream}/mirror/update", name: "UpdateMirror", serve: s.updateMirror, needs: toCreateMirror},
+		{pattern: "POST streams/{stream}/mirror/exempt", name: "ExemptMirror", serve: exemptMirror, needs: toExemptMirror},
 		{pattern: "POST streams/{stream}/mirror/settings", name: "GetMirrorSettings", serve: s.getMirrorSettings, needs: operator, readOnly: true},
 		{pattern: "POST mirrors/cover", name: "CoverRole", serve: s.trackRoleStreams, needs: operator},
 		{pattern: "POST streams/{stream}/mirror/compare", name: "CompareWithSource", serve: s.compareWithSource, needs: operator},

@@ -79,7 +79,7 @@ func listStreams(c *operation.Call, r Request) (any, *kinesis.Error) {
 			summary := summarizeStream(c, m, m.StreamByName(name))
 			if r.Query.Has("tags") && c.May(kinesis.ListTagsForStream, name) {
 				summary.Tags = make(map[string]string)
-				maps.Copy(summary.Tags, m.StreamByName(name).Tags)
+				maps.Copy(summary.Tags, metadata.ClientTags(m.StreamByName(name).Tags))
 			}
 			streams = append(streams, summary)
 		}

@@ -75,6 +75,11 @@ func AccessForbidden(user string, op Op, resource string) *Error {
 	return accessDenied(user, op, resource, "with an explicit deny in a resource-based policy")
 }
 
+// RecordsWithheld returns the error for a read of a mirror that can't follow the policies of its source. The text is our own.
+func RecordsWithheld(user string, op Op, resource string) *Error {
+	return accessDenied(user, op, resource, "because the mirror can't follow the policies of its source: see 'shardstream mirror status'")
+}
+
 // FullNameNeeded returns the error for a change of a policy that only a pattern such as Put* matches.
 // The text is our own.
 func FullNameNeeded(user string, op Op, resource string) *Error {

@@ -12,7 +12,6 @@ import (
 
 	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/kms"
 	"shardstream/gateway/leaders"
 	"shardstream/gateway/mirrors/copier"
 	"shardstream/gateway/mirrors/source"
@@ -141,21 +140,22 @@ func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request
 		command.NewMirror.Replaces, command.NewMirror.FencedMs = replaced.Id, replaced.FencedMs
 		command.NewMirror.Positions = append(consumerPositions(c, m, replaced), sourcePositions...)
 	}
-	if in.KMSKey != "" {
-		wrapped, err := c.Keys.Generate(c.Context(), in.KMSKey, kms.Context{Cluster: metadata.OriginID(m.Cluster), Stream: name, First: !m.HasDataKeys()})
-		if err != nil {
-			return nil, c.Fail(err, subject)
-		}
-		command.NewMirror.Encryption = &pb.StartEncryption{KeyId: in.KMSKey, Wrapped: wrapped}
+	protection, failure := prepareProtection(c, m, from, found, replaced, in)
+	if failure != nil {
+		return nil, failure
+	}
+	if err := protection.addTo(c, command); err != nil {
+		return nil, c.Fail(err, subject)
 	}
 	if failure := commit(c, command, tables, discovered, replace, subject); failure != nil {
 		return nil, failure
 	}
+	protection.apply(c, name)
 	status, failure := Status(c, name)
 	if failure != nil {
 		return nil, failure
 	}
-	return &Updated{status, append(discovered.warnings, settingsWarnings(c, from, name, found.isEncrypted)...)}, nil
+	return &Updated{status, append(discovered.warnings, settingsWarnings(c, from, name)...)}, nil
 }
 
 // check refuses a mirror that the caller may not create, that the cluster does not know yet, or whose name is taken.
@@ -211,7 +211,8 @@ func cannotMirror(c *operation.Call, status int, err error) *kinesis.Error {
 type examined struct {
 	command     *pb.CreateStream // without a name
 	tables      []*pb.Table
-	isEncrypted bool
+	described   source.Summary
+	isEncrypted bool // the source encrypts new records, or has encrypted its oldest one
 }
 
 // examine makes each kind of call that a mirror needs. With allTables, the mirror also gets the tables that the source reports.
@@ -228,8 +229,9 @@ func examine(ctx context.Context, from *source.Stream, mirror *pb.Mirror, discov
 	}
 	first := copier.FirstShards(listed, mirror.FromMs)
 	iterator, err := from.Iterator(ctx, first[0].Number, source.Position{})
+	var oldest source.Page
 	if err == nil {
-		_, err = from.Records(ctx, iterator, 1, nil)
+		oldest, err = from.Records(ctx, iterator, 1, nil)
 	}
 	if err != nil && !source.IsThrottle(err) {
 		return nil, err
@@ -246,7 +248,8 @@ func examine(ctx context.Context, from *source.Stream, mirror *pb.Mirror, discov
 		ShardCount: uint32(len(first)), Mode: s.Mode, AutoDistribution: s.AutoDistribution, MaxRecordKib: s.MaxRecordKib, RetentionHours: s.RetentionHours,
 		NewMirror: &pb.NewMirror{Mirror: mirror, SourceCreatedMs: described.CreatedMs, Shards: first},
 	}
-	return &examined{command, append(tables, discovered.tables...), described.IsEncrypted}, nil
+	isEncrypted := described.KeyID != "" || mirror.FromMs == 0 && len(oldest.Records) > 0 && oldest.Records[0].Encrypted
+	return &examined{command, append(tables, discovered.tables...), described, isEncrypted}, nil
 }
 
 // commit creates the tables first, so that no mirror lacks one. After a refusal, it deletes them again.

@@ -70,6 +70,21 @@ func Inventory(c *operation.Call, survey Survey, name string) (*source.Inventory
 	return inventory, nil
 }
 
+// Definitions returns an inventory that has only the definitions. It needs neither shard leaders nor the lease store.
+func Definitions(c *operation.Call, name string) (*source.Inventory, *kinesis.Error) {
+	t, failure := locate(c, name)
+	if failure != nil {
+		return nil, failure
+	}
+	w := viewer{c, t.Metadata, t.Stream}
+	return &source.Inventory{
+		CreatedMs:   t.Stream.CreatedMs,
+		MirrorID:    t.Stream.Mirror.GetId(),
+		Hidden:      slices.DeleteFunc(mirrorcheck.MissingKinds(), w.seesAll),
+		Definitions: new(w.definitions()),
+	}, nil
+}
+
 // recoveryAgeMs returns the time since a recovery or a restore last gave used offsets to new records, or nil.
 func recoveryAgeMs(v *metadata.Stream, nowMs int64) *int64 {
 	var lastMs int64

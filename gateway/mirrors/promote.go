@@ -88,6 +88,9 @@ func Promote(c *operation.Call, roles *deliveryroles.Set, name string, in Wait) 
 		step.WaitsFor = "the new shards"
 		return step, nil
 	}
+	if failure := checkWithheld(c, t.Stream, in.Consent); failure != nil {
+		return nil, failure
+	}
 	shown, saved := describe(c, t.Stream)
 	status := shown[0]
 	in.SinceMs = step.SinceMs

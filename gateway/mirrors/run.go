@@ -21,6 +21,7 @@ const ownAction = "shardstream:Mirror"
 
 // Run copies mirrors with a gateway's service, until ctx ends.
 func Run(ctx context.Context, s *operation.Service, roles func() *deliveryroles.Set) {
+	p := &protector{service: s, roles: roles}
 	copier.Run(ctx, copier.Config{
 		Name: s.Config.Name + "/" + rand.Text()[:8], Log: s.Log, NowMs: s.Clock.NowMs, Metadata: s.Metacache, Store: leases.OwnStore(s),
 		Propose: func(ctx context.Context, c *pb.Command) (*pb.CommandResult, error) {
@@ -38,6 +39,8 @@ func Run(ctx context.Context, s *operation.Service, roles func() *deliveryroles.
 		Append: func(ctx context.Context, b stream.Batch) error {
 			return onShard(ctx, s, b.Shard(), func(c *operation.Call, t leaders.Target) error { return store(c, t, b) })
 		},
+		AppendEncrypted: p.appendEncrypted,
+		Protect:         p.protect,
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/mirrors/copier"
+	"shardstream/gateway/mirrors/restrict"
 	"shardstream/gateway/mirrors/source"
 	"shardstream/gateway/operation"
 	"shardstream/internal/foreign"
@@ -26,7 +27,7 @@ const warningTimeout = 3 * time.Second
 var errNoDefinitions = errors.New("only Shardstream 1.3.0 and later report them, through the console API. " +
 	"Upgrade the source's gateways, or omit --with-settings and configure the mirror by hand")
 
-// Settings returns the definitions of a source and of the local stream, which need not exist. It changes nothing: the
+// Settings returns the definitions of a source and of the local stream, which need not exist. It changes no setting: the
 // caller copies the settings through the ordinary API, with its own permissions. The caller is unrestricted.
 func Settings(c *operation.Call, roles *deliveryroles.Set, name string, in Request) (*definition.Sites, *kinesis.Error) {
 	m, failure := c.Linearizable()
@@ -53,6 +54,9 @@ func Settings(c *operation.Call, roles *deliveryroles.Set, name string, in Reque
 		message := "Cannot determine the source's settings: " + foreign.Reveal(source.Detail(err)) + "."
 		return nil, &kinesis.Error{Status: http.StatusFailedDependency, Code: "CannotMirror", Message: message}
 	}
+	if failure := noteCopyable(c, m, v, inventory); failure != nil {
+		return nil, failure
+	}
 	return &definition.Sites{
 		Source:          *inventory.Definitions,
 		Local:           viewer{c, m, v}.definitions(),
@@ -61,6 +65,20 @@ func Settings(c *operation.Call, roles *deliveryroles.Set, name string, in Reque
 		AmbiguousTables: copier.UncopiedTables(m, inventory.AmbiguousTables),
 		Incomplete:      slices.Concat(inventory.Hidden, inventory.Unreadable),
 	}, nil
+}
+
+// noteCopyable adds what the caller is about to copy to a mirror's history. The source may revoke it before the copier sees it.
+func noteCopyable(c *operation.Call, m *metadata.View, v *metadata.Stream, inventory source.Inventory) *kinesis.Error {
+	if v.Status != pb.StreamStatus_STREAM_STATUS_ACTIVE || inventory.HiddenRestrictions(definition.Of(m, v)) != nil {
+		return nil
+	}
+	c.Within(c.Client, time.Now().Add(c.Config.RequestTimeout))
+	m = c.Metacache.Load()
+	_, err := planRestrictions(c, m, m.Stream(v.Id), restrict.Source{Set: *inventory.Definitions, IsComplete: true})
+	if err != nil && !isDoubt(err) {
+		return c.Fail(err, operation.Subject{Name: v.Name, Account: m.Cluster.AccountId})
+	}
+	return nil
 }
 
 // fetchDefinitions returns an inventory that has definitions.
@@ -82,15 +100,11 @@ func fetchDefinitions(ctx context.Context, roles *deliveryroles.Set, mirror *pb.
 }
 
 // settingsWarnings returns warnings about the source's settings that a new mirror does not have.
-func settingsWarnings(c *operation.Call, from *source.Stream, name string, sourceIsEncrypted bool) (warnings []string) {
+func settingsWarnings(c *operation.Call, from *source.Stream, name string) (warnings []string) {
 	m := c.Metacache.Load()
 	v := m.StreamByName(name)
 	if v == nil {
 		return nil
-	}
-	if sourceIsEncrypted && v.DataKey == 0 {
-		warnings = append(warnings, fmt.Sprintf("the source of %s is encrypted, but the mirror stores its records in plain text: "+
-			"to encrypt them all, create the mirror with --with-settings or --kms-key", name))
 	}
 	ctx, cancel := context.WithTimeout(c.Client, warningTimeout)
 	defer cancel()

@@ -74,7 +74,7 @@ func (r resource) tags() map[string]string {
 	if r.consumer != nil {
 		return r.consumer.Tags
 	}
-	return r.v.Tags
+	return metadata.ClientTags(r.v.Tags)
 }
 
 func (r resource) policy() string {
@@ -207,7 +207,7 @@ func Operations() operation.Table {
 //     which AWS documents for TagResource. As on AWS, "%" gets a different
 //     error from other invalid characters.
 //   - A new key must not begin with "aws:". Such a key can be removed, because
-//     earlier releases stored it.
+//     earlier releases stored it. The system tags of a mirror are hidden, and stay.
 //   - The gateway checks the stream before the characters. Tags can change only
 //     while the stream is ACTIVE or UPDATING.
 //   - Lists are sorted by the keys' code points.
@@ -254,7 +254,7 @@ func listTagsForStream(c *operation.Call, in *kinesis.ListTagsForStreamInput) (*
 	if failure != nil {
 		return nil, failure
 	}
-	tags := tagsAfter(v.Tags, operation.Deref(in.ExclusiveStartTagKey))
+	tags := tagsAfter(metadata.ClientTags(v.Tags), operation.Deref(in.ExclusiveStartTagKey))
 	limit := defaultTagsPage
 	if in.Limit != nil {
 		limit = int(*in.Limit)
@@ -293,13 +293,17 @@ func addTags(c *operation.Call, r resource, tags map[string]string) *kinesis.Err
 	if failure := CheckTags(tags, r.streamName(), r.account); failure != nil {
 		return failure
 	}
+	limit := MaxTags
+	if r.consumer == nil && r.channel.Channel == nil { // system tags do not count
+		limit += len(r.v.Tags) - len(r.tags())
+	}
 	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_AddTags{AddTags: &pb.AddTags{
-		StreamId: r.v.Id, Consumer: r.ref, ChannelId: r.channel.GetId(), Tags: tags, Limit: MaxTags,
+		StreamId: r.v.Id, Consumer: r.ref, ChannelId: r.channel.GetId(), Tags: tags, Limit: uint32(limit),
 	}}})
 	if err != nil {
 		return c.Fail(err, operation.Subject{Name: r.v.Name, Account: r.account})
 	}
-	if stream.Kind(result.Error) == stream.LimitExceeded && result.Limit == MaxTags {
+	if stream.Kind(result.Error) == stream.LimitExceeded && result.Limit == uint64(limit) {
 		if r.queue != nil {
 			return kinesis.TooManyQueueTags(r.v.Queue.Name, r.account, MaxTags)
 		}
@@ -322,7 +326,7 @@ func removeTags(c *operation.Call, r resource, keys []string) *kinesis.Error {
 		return kinesis.IllegalTagsRemoved(r.streamName(), r.account)
 	}
 	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_RemoveTags{RemoveTags: &pb.RemoveTags{
-		StreamId: r.v.Id, Consumer: r.ref, ChannelId: r.channel.GetId(), Keys: keys,
+		StreamId: r.v.Id, Consumer: r.ref, ChannelId: r.channel.GetId(), Keys: slices.DeleteFunc(keys, metadata.IsSystemTag),
 	}}})
 	if err != nil {
 		return c.Fail(err, operation.Subject{Name: r.v.Name, Account: r.account})

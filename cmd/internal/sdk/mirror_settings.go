@@ -1,7 +1,6 @@
 package sdk
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,9 +68,6 @@ func (c *SettingsCopy) pairs() []definition.Pair {
 // Preview sets Copied to what CopyAll would copy, and returns the problems that are known in advance.
 func (c *SettingsCopy) Preview() error {
 	c.Copied = c.pending()
-	for _, p := range c.pairs() {
-		c.warnOfReplacedRanges(p)
-	}
 	return c.review()
 }
 
@@ -94,13 +90,9 @@ func settingsTitle(p definition.Pair, settings ...string) string {
 	return mirrorcheck.MirrorDifference{Kind: p.Local.Kind, Name: p.Local.Name, Settings: settings}.Title()
 }
 
-// Create is like Mirror.Create after a Load, but encrypts the mirror from its first record if the source is encrypted.
-// It copies the stream's other settings at once, because its policy and size limit must not wait for other mirrors.
+// Create is like Mirror.Create after a Load, but also copies the stream's settings, because its size limit must not wait for other mirrors.
 // It drops the gateway's warnings about missing settings: CopyAll retries what has failed, and reports what is left.
 func (c *SettingsCopy) Create(ctx context.Context, settings MirrorSettings) (_ *mirrorcheck.Mirror, warnings []string, _ error) {
-	if c.Sites.Local.KMSKey() == "" { // otherwise the mirror inherits the key of the stream that it replaces
-		settings.KMSKey = cmp.Or(settings.KMSKey, c.Sites.Source.KMSKey())
-	}
 	// The mirror inherits the old stream's size limit, which must not delete copies if the command ends before its next step.
 	if limit := c.Sites.Source.MaxBytes(); c.Replaces && metadata.Tightens(limit, c.Sites.Local.MaxBytes()) {
 		if err := c.copySizeLimit(ctx, limit); err != nil {
@@ -183,7 +175,6 @@ func (c *SettingsCopy) update(ctx context.Context, p definition.Pair) {
 		case setting == definition.Tags:
 			c.record(settingsTitle(p, setting), c.copyTags(ctx, p))
 		case setting == definition.Policy, setting == definition.PolicyRanges:
-			c.warnOfReplacedRanges(p)
 			c.record(settingsTitle(p, setting), c.copyPolicy(ctx, p))
 		case p.Source.Kind == definition.KindStream:
 			c.record(settingsTitle(p, setting), c.copyStreamSetting(ctx, setting, p.Source.Stream, p.Local.Stream))
@@ -213,13 +204,6 @@ func (c *SettingsCopy) fail(format string, args ...any) {
 
 func (c *SettingsCopy) warn(format string, args ...any) {
 	c.Warnings = append(c.Warnings, "mirror "+c.Mirror.Name+" "+fmt.Sprintf(format, args...))
-}
-
-func (c *SettingsCopy) warnOfReplacedRanges(p definition.Pair) {
-	if slices.Contains(p.Copyable(), definition.PolicyRanges) {
-		c.warn("takes %s from the source: if this site's clients have other addresses, add them to the source's policy",
-			settingsTitle(p, definition.PolicyRanges))
-	}
 }
 
 // review reports what a copy leaves as it is, or can't determine. It returns all problems so far.
@@ -268,10 +252,8 @@ func (c *SettingsCopy) reviewPair(p definition.Pair) {
 				"run 'shardstream stream unprotect %s', and repeat the command", c.Mirror.Name)
 		case !d.Critical:
 			c.warn("keeps %s, which differs from the source's", title)
-		case d.Setting == definition.Policy && p.Source.Policy == "":
-			c.fail("only the mirror has %s: call DeleteResourcePolicy for %s, or give the source that policy too", title, *c.arnOf(p.Local))
 		case d.Setting == definition.Policy:
-			c.fail("cannot copy %s to a mirror with another name or account: adapt its ARNs, and call PutResourcePolicy", title)
+			c.fail("cannot copy the Allow statements in %s to a mirror with another name or account: adapt their ARNs, and call PutResourcePolicy", title)
 		case p.Source.Kind == metadata.KindMapping:
 			c.fail("cannot change %s: recreate the older mapping of the two sites", title)
 		default:

@@ -78,11 +78,7 @@ func (c *SettingsCopy) startEncryption(ctx context.Context, keyID string) error 
 	if err != nil {
 		return err
 	}
-	if err := s.Encrypt(ctx, keyID); err != nil {
-		return err
-	}
-	c.warn("encrypts only the records that it copies from now on: earlier records stay in plain text until they expire")
-	return nil
+	return s.Encrypt(ctx, keyID)
 }
 
 func (c *SettingsCopy) copySizeLimit(ctx context.Context, limit int64) error {

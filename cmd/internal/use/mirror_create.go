@@ -21,7 +21,7 @@ type mirrorCreateCmd struct {
 	From    string        `default:"trim-horizon" aliases:"since" env:"-" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), or a time such as 10m or 2026-01-31T12:00:00Z (${default})."`
 	Poll    time.Duration `default:"1s" env:"-" placeholder:"DURATION" want:"200ms to 1m" help:"How often to ask each shard of the source for new records, from 200ms to 1m (${default})."`
 	Leases  []string      `env:"-" placeholder:"TABLE" help:"Lease tables to copy with their checkpoints, repeatable or comma-separated. Up to 20."`
-	KMSKey  string        `name:"kms-key" env:"-" placeholder:"ID" help:"Encrypt the copy with this key of the mirror's cluster."`
+	KMSKey  string        `name:"kms-key" env:"-" placeholder:"ID" help:"Encrypt the copy with this key of the mirror's cluster (default: the name of the source's key, if the source is encrypted)."`
 	Rate    string        `default:"default" env:"-" placeholder:"SIZE" help:"Bytes per second to read from each shard of the source: a size, unlimited, or default, which leaves room for other consumers."`
 	Replace bool          `env:"-" help:"Replace a fenced stream of the same name. The mirror keeps its tags, policy and consumers."`
 	DryRun  bool          `env:"-" help:"With --all, --replace or --with-settings, change nothing, and show what the command would create and discard."`
@@ -35,6 +35,9 @@ type mirrorCreateCmd struct {
 func (mirrorCreateCmd) Help() string {
 	return `The gateway checks the source and the tables first, so a missing permission or a wrong name fails the command. The copy
 continues after the command has ended. Each poll counts towards the source's limit of five reads a second for each shard.
+
+A mirror has the encryption and the access restrictions of its source, or is not created. To get a copy without them, add
+--accept-loss plaintext or --accept-loss policies.
 
 With --all, each mirror also copies the lease tables that a Shardstream source reports. You can run it again at any time.
 With --all or --with-settings, the command changes nothing if a mirror is broken, or if a copied size limit would delete records.

@@ -14,13 +14,15 @@ import (
 
 type mirrorUpdateCmd struct {
 	mirrorFlags
-	AddLeases    []string       `env:"-" placeholder:"TABLE" help:"Also copy these lease tables, repeatable or comma-separated."`
-	RemoveLeases []string       `env:"-" placeholder:"TABLE" help:"Stop copying these lease tables. Their copies stay, and clients can write to them."`
-	Replace      bool           `env:"-" help:"Let --add-leases replace a table that was released or exists here. This discards its checkpoints."`
-	Rate         *string        `env:"-" placeholder:"SIZE" help:"How much the copy may read from each shard in a second, such as 512KiB, or default or unlimited."`
-	Poll         *time.Duration `env:"-" placeholder:"DURATION" help:"How often to ask each shard of the source for new records, from 200ms to 1m."`
-	CoversRole   *bool          `env:"-" help:"Whether the status reports the role's streams that have no mirror: --covers-role=true or --covers-role=false."`
-	Resume       bool           `env:"-" help:"Continue a broken mirror whose source has the copied history again."`
+	AddLeases        []string       `env:"-" placeholder:"TABLE" help:"Also copy these lease tables, repeatable or comma-separated."`
+	RemoveLeases     []string       `env:"-" placeholder:"TABLE" help:"Stop copying these lease tables. Their copies stay, and clients can write to them."`
+	Replace          bool           `env:"-" help:"Let --add-leases replace a table that was released or exists here. This discards its checkpoints."`
+	Rate             *string        `env:"-" placeholder:"SIZE" help:"How much the copy may read from each shard in a second, such as 512KiB, or default or unlimited."`
+	Poll             *time.Duration `env:"-" placeholder:"DURATION" help:"How often to ask each shard of the source for new records, from 200ms to 1m."`
+	CoversRole       *bool          `env:"-" help:"Whether the status reports the role's streams that have no mirror: --covers-role=true or --covers-role=false."`
+	Resume           bool           `env:"-" help:"Continue a broken mirror whose source has the copied history again."`
+	AcceptLoss       []string       `env:"-" enum:"plaintext,policies" placeholder:"LOSS" help:"Stop following the source's encryption (plaintext), or its resource policies and deregistered consumers (policies)."`
+	FollowProtection bool           `env:"-" help:"Follow the source's encryption and resource policies again, after --accept-loss."`
 	cli.ConfirmFlag
 }
 
@@ -51,7 +53,12 @@ func (c *mirrorUpdateCmd) Run(e *cli.Env) error {
 	var updated mirrorRow
 	var warnings []string
 	if err := c.await(e, m, "has not confirmed the update", func(ctx context.Context, m sdk.Mirror) (err error) {
-		updated.Mirror, warnings, err = m.Update(ctx, change)
+		if c.changesProtection() { // it comes first, because a Deny of the source can refuse the other changes
+			updated.Mirror, err = m.Exempt(ctx, c.AcceptLoss, c.FollowProtection)
+		}
+		if err == nil && c.changesSettings() {
+			updated.Mirror, warnings, err = m.Update(ctx, change)
+		}
 		return err
 	}); err != nil {
 		return err
@@ -62,6 +69,14 @@ func (c *mirrorUpdateCmd) Run(e *cli.Env) error {
 	})
 }
 
+func (c *mirrorUpdateCmd) changesSettings() bool {
+	return len(c.AddLeases)+len(c.RemoveLeases) > 0 || c.Rate != nil || c.Poll != nil || c.CoversRole != nil || c.Resume
+}
+
+func (c *mirrorUpdateCmd) changesProtection() bool {
+	return len(c.AcceptLoss) > 0 || c.FollowProtection
+}
+
 func (c *mirrorUpdateCmd) change() (sdk.MirrorChange, error) {
 	change := sdk.MirrorChange{
 		AddLeases: trimTableNames(c.AddLeases), RemoveLeases: trimTableNames(c.RemoveLeases),
@@ -70,8 +85,9 @@ func (c *mirrorUpdateCmd) change() (sdk.MirrorChange, error) {
 	switch {
 	case c.Replace && len(c.AddLeases) == 0:
 		return change, cli.Usagef("--replace needs --add-leases")
-	case len(c.AddLeases)+len(c.RemoveLeases) == 0 && c.Rate == nil && c.Poll == nil && c.CoversRole == nil && !c.Resume:
-		return change, cli.Usagef("nothing to change: give --add-leases, --remove-leases, --rate, --poll, --covers-role or --resume")
+	case !c.changesSettings() && !c.changesProtection():
+		return change, cli.Usagef("nothing to change: give --add-leases, --remove-leases, --rate, --poll, --covers-role, --resume, " +
+			"--accept-loss or --follow-protection")
 	}
 	if c.Poll != nil {
 		if *c.Poll < 200*time.Millisecond || *c.Poll > time.Minute {

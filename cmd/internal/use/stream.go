@@ -92,7 +92,7 @@ func rowOf(s *metadata.Stream) streamRow {
 	r := streamRow{
 		Name: s.Name, ID: &s.Id, Status: strings.TrimPrefix(metadata.ClientStatus(s.Stream).String(), "STREAM_STATUS_"),
 		Shards:  new(int(metadata.NextNumber(s.Shards))),
-		Offline: new(0), Retention: s.RetentionHours, Created: text.Time(s.CreatedMs), Tags: s.Tags, Auto: s.AutoDistribution,
+		Offline: new(0), Retention: s.RetentionHours, Created: text.Time(s.CreatedMs), Tags: metadata.ClientTags(s.Tags), Auto: s.AutoDistribution,
 		Protected: &s.Protected, Mode: modeName(s.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND),
 		Compression: metadata.CompressionName(s.Compression), MaxBytes: s.MaxBytes, FencedMs: s.FencedMs,
 		TrimmedBeforeMs: metadata.TrimmedBefore(s.Stream), StoppedMs: s.ConsumersStoppedMs,

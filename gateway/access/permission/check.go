@@ -20,6 +20,8 @@ func denial(q Query, v Verdict) *kinesis.Error {
 	user, _ := q.Caller.Principal(q.clusterAccount())
 	arn := r.forLists(q.arns(r)).ARN
 	switch {
+	case v.reason == withheld:
+		return kinesis.RecordsWithheld(user, q.Action, arn)
 	case v.reason == notShared:
 		return kinesis.AccessNotShared(user, q.Action, arn)
 	case r.Association == kinesis.AssociateStreamsWithQueue:

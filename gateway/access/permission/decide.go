@@ -9,6 +9,7 @@
 //   - A key of another account needs permission from both.
 //   - A list of streams covers their queues, channels and mappings. So does a
 //     Deny in a stream's policy, which also covers its consumers. An Allow does not.
+//   - A mirror that can't follow the policies of its source gives its records to no key.
 //   - Only a key's own actions can let it change a policy. Those for another stream do not count.
 package permission
 
@@ -98,8 +99,21 @@ func (a *Authorizer) Decide(q Query) Verdict {
 	case r.InList:
 		return byLists(who.Why(actionName(q.Action), q.arns(r)))
 	default:
-		return a.decideWithPolicies(q, scope)
+		v := a.decideWithPolicies(q, scope)
+		if v.Allows() && isWithheld(q) {
+			return Verdict{reason: withheld}
+		}
+		return v
 	}
+}
+
+// isWithheld reports whether a call would hand out records of a mirror whose source may deny them to the caller.
+func isWithheld(q Query) bool {
+	if !handsOutRecords[q.Action] {
+		return false
+	}
+	v := q.Resource.findStream(q.Metadata)
+	return v != nil && metadata.WhyWithheld(v.Stream) != ""
 }
 
 // mayAddShards reports whether a caller's tenant may add shards to a stream. A tenant with a quota of streams or

@@ -143,6 +143,8 @@ func (a *Authorizer) ruling(q Query) Ruling {
 		if a.policies.of(text) == locked {
 			r.Reason, r.Statement = "the gateway can't read the policy of "+r.Policy, 0
 		}
+	case withheld:
+		r.Reason = "the stream is a mirror that can't follow the policies of its source"
 	case policyAllows:
 		r.Reason = statement + " allows it"
 	case shared:

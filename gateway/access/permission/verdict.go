@@ -15,6 +15,7 @@ const (
 	restricted
 	untrusted // the role does not list the caller
 	policyDenies
+	withheld // the stream is a mirror that can't follow the policies of its source
 
 	// All further reasons allow.
 	open // authentication is off, or the action needs no permission

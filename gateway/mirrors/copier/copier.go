@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"shardstream/gateway/assign"
 	"shardstream/gateway/mirrors/source"
@@ -48,6 +49,11 @@ type Config struct {
 	Last func(context.Context, stream.ShardID) (stream.Offset, stream.Batch, error)
 	// Append stores a plain batch at its own offset. After an error, the batch may be stored too.
 	Append func(context.Context, stream.Batch) error
+	// AppendEncrypted is like Append for records that the source stores encrypted. It fails rather than store them in plain text.
+	AppendEncrypted func(context.Context, stream.Batch) error
+	// Protect gives a mirror its source's protection, or withholds the mirror's records. It returns the pause before its next call.
+	// It is nil if the copier should copy only records and lease tables.
+	Protect func(ctx context.Context, streamID uint64) (time.Duration, error)
 	// Inventory is nil if the copier should copy only records and lease tables.
 	Inventory *InventoryConfig
 }

@@ -48,6 +48,7 @@ type mirror struct {
 	failures    map[*attempts]failure
 	logged      string // the last error in the log, until no attempt fails
 	sourceState sourceState
+	mayStore    bool // the mirror has had its source's restrictions, or has withheld its records (M14)
 	// All refreshes between these times have missed the source. They are zero after any other result.
 	firstMiss, lastMiss time.Time
 }
@@ -68,6 +69,7 @@ func newMirror(c *copier, v *metadata.Stream, epoch string, saved *pb.MirrorStat
 		failures:   make(map[*attempts]failure),
 	}
 	proto.Merge(m.status, saved)
+	m.mayStore = c.cfg.Protect == nil || saved.GetCopiedMs() != 0
 	if m.isAhead() {
 		m.status = &pb.MirrorStatus{Gaps: saved.Gaps, LastGaps: m.status.LastGaps, Error: m.status.Error, Tables: make(map[string]*pb.MirrorTable)}
 	}
@@ -82,6 +84,9 @@ func (m *mirror) run(ctx context.Context) {
 	workers.Go(func() { m.keepRefreshing(ctx) })
 	workers.Go(func() { m.keepSaving(ctx) })
 	workers.Go(func() { m.keepTables(ctx) })
+	if m.cfg.Protect != nil {
+		workers.Go(func() { m.keepProtecting(ctx) })
+	}
 	if m.cfg.Inventory != nil {
 		workers.Go(func() { m.keepComparing(ctx) })
 		workers.Go(func() { m.keepCovering(ctx) })

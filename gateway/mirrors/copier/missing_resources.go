@@ -22,7 +22,9 @@ func findMissing(view *metadata.View, v *metadata.Stream, inventory source.Inven
 		}
 		lacks = append(lacks, &pb.MirrorLack{Kind: kind, Name: name})
 	}
-	if inventory.HasPolicy && v.Policy == "" {
+	if metadata.HasAccepted(v.Stream, metadata.LossPolicies) {
+		incomplete = slices.DeleteFunc(incomplete, func(kind string) bool { return kind == mirrorcheck.MissingPolicy })
+	} else if inventory.HasPolicy && v.Policy == "" {
 		add(mirrorcheck.MissingPolicy, "")
 	}
 	local := view.Deliveries(v)

@@ -103,7 +103,9 @@ func beginsCopy(v *metadata.Stream, sh *pb.Shard) bool {
 // run continues after the shard's end, because a restore of the source can give the shard another one (M4).
 func (s *shard) run(ctx context.Context) {
 	defer s.attempts.succeed()
-	hasWork := func() bool { return s.mirror.sourceState.listed != nil && !s.hasEnded(s.mirror.sourceState.listed) }
+	hasWork := func() bool {
+		return s.mirror.mayStore && s.mirror.sourceState.listed != nil && !s.hasEnded(s.mirror.sourceState.listed)
+	}
 	var pause time.Duration
 	for wait.For(ctx, pause) == nil {
 		if err := s.mirror.await(ctx, hasWork); err != nil {
@@ -357,7 +359,13 @@ func (s *shard) store(ctx context.Context, records []source.Record) error {
 			b = b.AppendRecord(stream.Record{PartitionKey: r.Key, Data: r.Data, Ordinal: uint16(i)})
 		}
 		stream.FinishBatch(b, n)
-		if err := s.cfg.Append(ctx, b); err != nil {
+		appendBatch := s.cfg.Append
+		if slices.ContainsFunc(records[:n], func(r source.Record) bool { return r.Encrypted }) {
+			appendBatch = s.cfg.AppendEncrypted
+		}
+		if err := appendBatch(ctx, b); redact.IsMarked(err) {
+			return err
+		} else if err != nil {
 			return redact.InCluster("cannot store records of "+stream.ShardName(s.number), err)
 		}
 		s.end += stream.Offset(n)

@@ -57,6 +57,12 @@ func PublicText(err error) string {
 	return placeholder
 }
 
+// IsMarked reports whether an error has a public text.
+func IsMarked(err error) bool {
+	_, ok := errors.AsType[publicError](err)
+	return ok
+}
+
 // Status changes a status in place into what a restricted caller may see.
 func Status(s *pb.MirrorStatus) {
 	s.Gateway = "a gateway"

@@ -17,6 +17,8 @@ import (
 const (
 	// An account at AWS may make 20 descriptions and 5 listings of streams a second.
 	describesPerSecond, streamListsPerSecond = 4, 1
+	// It may make 5 calls of GetResourcePolicy a second.
+	policiesPerSecond = 3
 	// The quotas of the other calls are those of one stream or table.
 	othersPerSecond = 100
 	// retryFor is how long a throttled control call is retried, unless its context ends earlier.
@@ -27,7 +29,7 @@ var retryPauses = wait.Backoff{First: 200 * time.Millisecond, Max: 2 * time.Seco
 
 // budget paces the control calls to a server.
 type budget struct {
-	describes, streamLists, others *rate.Limiter
+	describes, streamLists, policies, others *rate.Limiter
 	// Calls to a Shardstream cluster are paced only once it has throttled one.
 	isShardstream, hasThrottled atomic.Bool
 }
@@ -36,6 +38,7 @@ func newBudget() *budget {
 	return &budget{
 		describes:   rate.NewLimiter(describesPerSecond, describesPerSecond),
 		streamLists: rate.NewLimiter(streamListsPerSecond, streamListsPerSecond),
+		policies:    rate.NewLimiter(policiesPerSecond, policiesPerSecond),
 		others:      rate.NewLimiter(othersPerSecond, othersPerSecond),
 	}
 }
@@ -73,6 +76,8 @@ func (b *budget) awaitTurn(ctx context.Context, r request) error {
 		limiter = b.describes
 	case "ListStreams":
 		limiter = b.streamLists
+	case "GetResourcePolicy":
+		limiter = b.policies
 	}
 	if limiter.Wait(ctx) != nil {
 		return &Error{Text: "too many calls of " + r.op + " are waiting for the role's share of the source's quota: try again", Throttled: true}

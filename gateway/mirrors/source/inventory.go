@@ -92,11 +92,13 @@ var (
 )
 
 // Inventory asks a Shardstream source for the stream's consumers. It makes no call to AWS.
-func (s *Stream) Inventory(ctx context.Context) (Inventory, error) {
+func (s *Stream) Inventory(ctx context.Context) (Inventory, error) { return s.inventory(ctx, "") }
+
+func (s *Stream) inventory(ctx context.Context, query string) (Inventory, error) {
 	if s.IsAWS() {
 		return Inventory{}, ErrNoInventory
 	}
-	status, body, err := s.getFromConsole(ctx, "streams/"+s.Name+"/inventory")
+	status, body, err := s.getFromConsole(ctx, "streams/"+s.Name+"/inventory"+query)
 	if err != nil {
 		return Inventory{}, fmt.Errorf("cannot reach the source: %w", outcall.Explain(err))
 	}

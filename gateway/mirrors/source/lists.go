@@ -40,10 +40,20 @@ func (s *Stream) FanOutConsumers(ctx context.Context) (names []string, _ error) 
 	if err != nil {
 		return nil, err
 	}
+	consumers, err := s.listConsumers(ctx, arn)
+	for _, c := range consumers {
+		names = append(names, c.ConsumerName)
+	}
+	return names, err
+}
+
+type listedConsumer struct{ ConsumerName, ConsumerARN, ConsumerStatus string }
+
+func (s *Stream) listConsumers(ctx context.Context, arn string) (consumers []listedConsumer, _ error) {
 	r := request{api: kinesisAPI, op: "ListStreamConsumers", about: "stream " + s.Name, in: map[string]any{"StreamARN": arn}}
 	for range maxListPages {
 		var out struct {
-			Consumers []struct{ ConsumerName, ConsumerStatus string }
+			Consumers []listedConsumer
 			NextToken string
 		}
 		if err := s.call(ctx, r, &out); err != nil {
@@ -54,11 +64,11 @@ func (s *Stream) FanOutConsumers(ctx context.Context) (names []string, _ error) 
 		}
 		for _, c := range out.Consumers {
 			if c.ConsumerStatus != "DELETING" {
-				names = append(names, c.ConsumerName)
+				consumers = append(consumers, c)
 			}
 		}
 		if out.NextToken == "" {
-			return names, nil
+			return consumers, nil
 		}
 		r.in = map[string]any{"StreamARN": arn, "NextToken": out.NextToken}
 	}
@@ -71,9 +81,8 @@ func (s *Stream) HasPolicy(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	var out struct{ Policy string }
-	err = s.call(ctx, request{api: kinesisAPI, op: "GetResourcePolicy", about: "stream " + s.Name, in: map[string]any{"ResourceARN": arn}}, &out)
-	return out.Policy != "" && out.Policy != "{}", err // AWS responds with {} for a stream without a policy
+	policy, err := s.policy(ctx, arn, "stream "+s.Name)
+	return policy != "", err
 }
 
 // findARN asks the source, unless the mirror names the stream by its ARN.

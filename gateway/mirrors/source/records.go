@@ -18,6 +18,7 @@ type Record struct {
 	Number    stream.SequenceNumber
 	ArrivalMs int64
 	Key, Data []byte
+	Encrypted bool // the source stores it encrypted
 }
 
 // Page is an answer of GetRecords.
@@ -106,6 +107,8 @@ func parsePage(r request, body []byte) (p Page, err error) {
 				record.ArrivalMs = millis(seconds)
 			case "PartitionKey":
 				record.Key = textOf(value)
+			case "EncryptionType":
+				record.Encrypted = string(textOf(value)) == "KMS"
 			case "Data":
 				data = textOf(value)
 			}

@@ -60,7 +60,10 @@ type Summary struct {
 	IsShardstream, IsMirror, IsFenced bool
 	// HasShardLimits means that the source is known to limit the reads of a shard.
 	HasShardLimits bool
-	IsEncrypted    bool
+
+	ARN string
+	// KeyID names the key with which the source encrypts new records. It is empty if the source does not encrypt them.
+	KeyID string
 }
 
 func millis(seconds float64) int64 { return int64(math.Round(seconds * 1000)) }
@@ -70,7 +73,7 @@ func (s *Stream) Describe(ctx context.Context) (Summary, error) {
 	var out struct {
 		StreamDescriptionSummary struct {
 			StreamStatus, RecordDistributionStrategy string
-			EncryptionType                           string
+			EncryptionType, KeyID, StreamARN         string
 			StreamCreationTimestamp                  float64
 			RetentionPeriodHours, MaxRecordSizeInKiB uint32
 			StreamModeDetails                        struct{ StreamMode string }
@@ -95,7 +98,10 @@ func (s *Stream) Describe(ctx context.Context) (Summary, error) {
 	if d.StreamModeDetails.StreamMode == "ON_DEMAND" {
 		settings.Mode = pb.StreamMode_STREAM_MODE_ON_DEMAND
 	}
-	summary := Summary{CreatedMs: millis(d.StreamCreationTimestamp), Settings: settings, HasShardLimits: s.IsAWS(), IsEncrypted: d.EncryptionType == "KMS"}
+	summary := Summary{CreatedMs: millis(d.StreamCreationTimestamp), Settings: settings, HasShardLimits: s.IsAWS(), ARN: d.StreamARN}
+	if d.EncryptionType == "KMS" {
+		summary.KeyID = d.KeyID
+	}
 	if facts := out.ShardstreamSource; facts != nil {
 		summary.IsShardstream = true
 		summary.IsMirror, summary.IsFenced, summary.HasShardLimits = facts.IsMirror, facts.IsFenced, facts.HasShardLimits

@@ -1,0 +1,111 @@
+package source
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"shardstream/admin/definition"
+	"shardstream/gateway/mirrors/restrict"
+	"shardstream/metadata"
+)
+
+// codeDenied begins the codes with which a source refuses a caller that it knows.
+const codeDenied = "AccessDenied"
+
+// IsDenied reports whether the source has said that the role lacks a permission.
+func IsDenied(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && strings.HasPrefix(e.code, codeDenied)
+}
+
+// Restrictions returns the policies of the stream, and of the consumers that the mirror has too. It prefers a Shardstream
+// source's inventory, which takes one call and also has the queues.
+func (s *Stream) Restrictions(ctx context.Context, described Summary, local definition.Set) (restrict.Source, error) {
+	if described.IsShardstream {
+		inventory, err := s.inventory(ctx, "?only=definitions") // release 1.4.0 sends everything
+		if err == nil && inventory.Definitions != nil && inventory.CheckSourceOf(cmp.Or(s.MirrorID, "new"), described.CreatedMs) == nil {
+			return restrict.Source{Set: *inventory.Definitions, IsComplete: true}, inventory.HiddenRestrictions(local)
+		}
+	}
+	set, err := s.publicRestrictions(ctx, described.ARN, local)
+	return restrict.Source{Set: set}, err
+}
+
+// HiddenRestrictions returns an error if an inventory with definitions hides restrictions that a mirror needs.
+func (i Inventory) HiddenRestrictions(local definition.Set) error {
+	denied := func(op, about string) error {
+		return &Error{Text: fmt.Sprintf("the role lacks the permission kinesis:%s on the %s at the source", op, about), code: codeDenied}
+	}
+	about := "stream " + i.Definitions.Stream
+	for _, r := range local.Resources {
+		counterpart, _ := i.Definitions.Find(r.Kind, r.Name)
+		switch {
+		case slices.Contains(counterpart.Hidden, definition.Policy) && r.Kind == definition.KindStream:
+			return denied("GetResourcePolicy", about)
+		case slices.Contains(counterpart.Hidden, definition.Policy):
+			return denied("GetResourcePolicy", r.Kind+"s of the "+about)
+		case r.Kind == metadata.KindQueue && slices.Contains(i.Hidden, r.Kind):
+			return denied("DescribeQueue", about)
+		}
+	}
+	if slices.Contains(i.Hidden, definition.KindFanOut) {
+		return denied("ListStreamConsumers", about)
+	}
+	return nil
+}
+
+// publicRestrictions asks through the Kinesis API.
+func (s *Stream) publicRestrictions(ctx context.Context, arn string, local definition.Set) (set definition.Set, _ error) {
+	parts := strings.SplitN(arn, ":", 6)
+	if len(parts) < 6 || parts[4] == "" {
+		return set, request{op: "DescribeStreamSummary"}.misfit()
+	}
+	set.Account, set.Stream = parts[4], s.Name
+	policy, err := s.policy(ctx, arn, "stream "+s.Name)
+	if err != nil {
+		return set, err
+	}
+	set.Resources = []definition.Resource{{Kind: definition.KindStream, Policy: policy}}
+	consumers, err := s.listConsumers(ctx, arn)
+	if err != nil && !isUnknownOperation(err) {
+		return set, err
+	}
+	for _, c := range consumers {
+		if _, found := local.Find(definition.KindFanOut, c.ConsumerName); !found {
+			continue
+		}
+		r := definition.Resource{Kind: definition.KindFanOut, Name: c.ConsumerName, ID: c.ConsumerARN[strings.LastIndexByte(c.ConsumerARN, '/')+1:]}
+		if r.Policy, err = s.policy(ctx, c.ConsumerARN, "fan-out consumers of the stream "+s.Name); err != nil {
+			return set, err
+		}
+		set.Resources = append(set.Resources, r)
+	}
+	return set, nil
+}
+
+// policy returns the policy of a resource, or "" if it has none.
+func (s *Stream) policy(ctx context.Context, arn, about string) (string, error) {
+	var out struct{ Policy *string }
+	r := request{api: kinesisAPI, op: "GetResourcePolicy", about: about, in: map[string]any{"ResourceARN": arn}}
+	switch err := s.call(ctx, r, &out); {
+	case isUnknownOperation(err):
+		return "", nil
+	case err != nil:
+		return "", err
+	case out.Policy == nil: // it would pass for a deleted policy
+		return "", r.misfit()
+	case *out.Policy == "{}":
+		return "", nil
+	}
+	return *out.Policy, nil
+}
+
+// isUnknownOperation reports whether the source lacks a feature, as an emulator may.
+func isUnknownOperation(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.code == "UnknownOperationException"
+}

@@ -61,6 +61,9 @@ func ContinuationSequence(shard uint32, created int64, next Offset, second int64
 	return SequenceNumber{Created: created, Shard: shard, Counter: uint64(next), Arrival: second, Behind: true}
 }
 
+// IsOlderThan reports whether the number was certainly issued before a time. An arrival time can be a second behind cluster time.
+func (s SequenceNumber) IsOlderThan(ms int64) bool { return s.Arrival+1 < ms/1000 }
+
 // String returns the 56-digit decimal form.
 func (s SequenceNumber) String() string { return string(s.Append(nil)) }
 

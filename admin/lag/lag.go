@@ -297,7 +297,7 @@ func (n *Consumer) setLag(row *Shard, shard *pb.Shard, p *probe) {
 		if !row.lost && shard.State == pb.ShardState_SHARD_STATE_SEALING { // the shard ends before the checkpoint
 			row.Lag = &Lag{}
 		} else {
-			n.lost = fmt.Sprintf("a recovery has given up the record of its checkpoint in shard %d, so it skips new records: "+
+			n.lost = fmt.Sprintf("a recovery has given up the record of its checkpoint in shard %d, so it can't continue: "+
 				"stop it, and rewind it to a time before the loss", row.Number)
 		}
 	case row.State == Foreign || row.next > p.answer.HighWatermark || row == n.sample && p.contradicts(row):

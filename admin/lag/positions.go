@@ -64,13 +64,9 @@ func (l shardLease) isOfACopy(s *pb.Shard) bool {
 }
 
 // isLost reports whether a recovery has given up the checkpoint's record, and new records take its
-// offset. The consumer would skip these records.
+// offset. Gateways refuse that checkpoint, because the consumer would skip these records.
 func (l shardLease) isLost(s *pb.Shard) bool {
-	return !l.sequence.Behind && slices.ContainsFunc(s.Recoveries, func(r *pb.Recovery) bool {
-		reused := s.State == pb.ShardState_SHARD_STATE_OPEN || s.FinalOffset > r.Start
-		// A new record's arrival time can be a second behind the cluster's time.
-		return reused && endsBelow(r, l.sequence.Counter) && l.sequence.Arrival+1 < r.AtMs/1000
-	})
+	return !l.sequence.Behind && l.sequence.IsOlderThan(metadata.OffsetsReusedAt(s, l.sequence.Counter))
 }
 
 // endsBelow reports whether a recovery or a restore has chosen a copy that ended below an offset.

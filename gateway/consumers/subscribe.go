@@ -75,7 +75,7 @@ func subscribeToShard(c *operation.Call) *kinesis.Error {
 		return tooManySubscriptions(c)
 	}
 	at := in.StartingPosition
-	offset, failure := records.Position(c, t, *at.Type, at.SequenceNumber, at.Timestamp)
+	offset, failure := records.StartOfReader(c, t, *at.Type, at.SequenceNumber, at.Timestamp)
 	if failure != nil {
 		return failure
 	}

@@ -80,6 +80,9 @@ func getRecords(c *operation.Call) *kinesis.Error {
 	if t.Shard.Mirrored && !i.Mirrored {
 		return kinesis.IteratorOfOlderGateway(i.Name)
 	}
+	if i.IssuedMs() < offsetsReusedAt(c, t, i.Offset) {
+		return kinesis.IteratorOfLostRecord()
+	}
 	if c.DryRun {
 		return kinesis.DryRunPassed(c.Op)
 	}

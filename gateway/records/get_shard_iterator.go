@@ -47,7 +47,7 @@ func getShardIterator(c *operation.Call, in *kinesis.GetShardIteratorInput) (*ki
 	if failure != nil {
 		return nil, failure
 	}
-	offset, failure := Position(c, t, *in.ShardIteratorType, in.StartingSequenceNumber, in.Timestamp)
+	offset, failure := StartOfReader(c, t, *in.ShardIteratorType, in.StartingSequenceNumber, in.Timestamp)
 	if failure != nil {
 		return nil, failure
 	}

@@ -21,6 +21,9 @@ type Iterator struct {
 	Mirrored bool
 }
 
+// IssuedMs returns when a gateway sealed the iterator.
+func (i Iterator) IssuedMs() int64 { return i.issuedMs }
+
 // mirroredBit is a bit of the issue time. Release 1.0.0 accepts a time in the future, and then gets a broker's refusal.
 const mirroredBit = 1 << 60
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	harness "shardstream/test/harness/cluster"
 	"shardstream/test/harness/history"
@@ -33,13 +34,16 @@ func TestBothInSyncDisksLost(t *testing.T) {
 	c := startCluster(t, 5, "--request-timeout", "2s")
 	c.createStream(t, stream, 1)
 	k := c.client()
+	var newest *string // the sequence number of the last put
 	put := func(from, to int) error {
 		for i := from; i < to; i++ {
-			if _, err := k.PutRecord(t.Context(), &kinesis.PutRecordInput{
+			out, err := k.PutRecord(t.Context(), &kinesis.PutRecordInput{
 				StreamName: aws.String(stream), PartitionKey: aws.String("key"), Data: fmt.Appendf(nil, "record %d", i),
-			}); err != nil {
+			})
+			if err != nil {
 				return err
 			}
+			newest = out.SequenceNumber
 		}
 		return nil
 	}
@@ -59,7 +63,23 @@ func TestBothInSyncDisksLost(t *testing.T) {
 		}
 		return nil
 	})
+	iteratorAfter := func(number *string) (*string, error) {
+		out, err := k.GetShardIterator(t.Context(), &kinesis.GetShardIteratorInput{
+			StreamName: aws.String(stream), ShardId: aws.String("shardId-000000000000"),
+			ShardIteratorType: types.ShardIteratorTypeAfterSequenceNumber, StartingSequenceNumber: number,
+		})
+		if err != nil {
+			return nil, err
+		}
+		return out.ShardIterator, nil
+	}
+	lastKept := newest
 	must(t, put(kept, kept+lost))
+	lastLost := newest
+	afterKept, err := iteratorAfter(lastKept)
+	must(t, err)
+	afterLost, err := iteratorAfter(lastLost)
+	must(t, err)
 	burnt := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return n == third })
 	c.Named(burnt[0]).Kill(t)
 	c.Named(burnt[1]).Kill(t)
@@ -110,6 +130,24 @@ func TestBothInSyncDisksLost(t *testing.T) {
 		t.Errorf("recovered is %v", plan.Recovered)
 	}
 	proctest.Eventually(t, func() error { return put(kept, kept+1) }) // succeeds only when a second copy is in sync
+
+	// A consumer that has read the lost records would skip the new record, which has the first lost offset.
+	if _, err := k.GetRecords(t.Context(), &kinesis.GetRecordsInput{ShardIterator: afterLost}); proctest.Code(err) != "ExpiredIteratorException" {
+		t.Errorf("an iterator after the lost records: %v", err)
+	}
+	if _, err := iteratorAfter(lastLost); proctest.Code(err) != "InvalidArgumentException" {
+		t.Errorf("a checkpoint after the lost records: %v", err)
+	}
+	if out, err := k.GetRecords(t.Context(), &kinesis.GetRecordsInput{ShardIterator: afterKept}); err != nil || len(out.Records) == 0 {
+		t.Errorf("an iterator before the lost records: %v", err)
+	}
+	for _, number := range []*string{lastKept, newest} {
+		iterator, err := iteratorAfter(number)
+		must(t, err)
+		_, err = k.GetRecords(t.Context(), &kinesis.GetRecordsInput{ShardIterator: iterator})
+		must(t, err)
+	}
+
 	proctest.Eventually(t, func() error {
 		if inSync := c.describe(t, stream)[0].InSync; len(inSync) != 3 {
 			return fmt.Errorf("in sync: %v", inSync)

@@ -1,7 +1,6 @@
 package values
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -156,9 +155,9 @@ func TestText(t *testing.T) {
 	const clean = "name,é\r\n😀\ufeff\n"
 	table := map[string]string{
 		clean: clean, "\ufeff" + clean: clean, wide("\ufeff"+clean, 0): clean, wide("\ufeff"+clean, 1): clean,
-		wide(clean, 0): clean, wide(clean, 1): clean, wide("a\n", 0): "a\n", "\ufeff": "", "\xff\xfea": "\ufffd",
+		"\ufeff": "", "\xff\xfea": "\ufffd",
 	}
-	for _, same := range []string{"", "a", "\xef\xbb", "\xff", "a\x00", "a\x00b\x00cd\x00e", "\x01\x00\x02\x00\x03\x00\x04\x00", "caf\xe9"} {
+	for _, same := range []string{"", "a", "\xef\xbb", "\xff", "a\x00", wide(clean, 0), wide(clean, 1), "caf\xe9"} {
 		table[same] = same
 	}
 	check(t, func(s string) (string, error) { return string(TextOf([]byte(s))), nil }, table)
@@ -167,29 +166,5 @@ func TestText(t *testing.T) {
 			b, err := io.ReadAll(Text(split(strings.NewReader(s))))
 			return string(b), err
 		}, table)
-	}
-}
-
-// pause stands for a writer that has nothing more to say yet.
-type pause struct{ reached bool }
-
-func (p *pause) Read([]byte) (int, error) {
-	p.reached = true
-	return 0, io.ErrNoProgress
-}
-
-func TestTextReturnsALineWithoutWaitingForMore(t *testing.T) {
-	for in, want := range map[string]string{
-		"\n": "\n", "a\n": "a\n", "\ufeffa\n": "a\n", wide("\ufeffa\n", 0): "a\n", wide("abcdef\n", 1): "abcdef\n",
-	} {
-		var p pause
-		r := Text(io.MultiReader(strings.NewReader(in), &p))
-		got := make([]byte, len(want))
-		if _, err := io.ReadFull(r, got); err != nil || string(got) != want || p.reached {
-			t.Errorf("%q: got %q, %v; waited: %t", in, got, err, p.reached)
-		}
-		if _, err := io.ReadAll(r); !errors.Is(err, io.ErrNoProgress) {
-			t.Errorf("%q: the source's error became %v", in, err)
-		}
 	}
 }

@@ -118,8 +118,8 @@ func syntaxError(err error, text []byte) error {
 	line, problem := min(max(line, 1), len(lines)), m[2]
 	find := func(from int, is func(string) bool) { line = from + max(slices.IndexFunc(lines[from-1:], is), 0) }
 	switch noToken := strings.Contains(problem, "cannot start any token"); {
-	case !utf8.Valid(text):
-		find(1, func(l string) bool { return !utf8.ValidString(l) })
+	case slices.ContainsFunc(lines, isNotUTF8):
+		find(1, isNotUTF8)
 		problem = "this is not UTF-8: save the file as UTF-8"
 	case strings.Contains(problem, "tab character") || noToken && strings.Contains(lines[line-1], "\t"):
 		find(line, func(l string) bool { return strings.HasPrefix(strings.TrimLeft(l, " -"), "\t") })
@@ -142,6 +142,9 @@ func syntaxError(err error, text []byte) error {
 	}
 	return fmt.Errorf("line %d: %s", line, problem)
 }
+
+// isNotUTF8 reports whether a line is in another encoding. UTF-16 without a byte order mark has NUL bytes.
+func isNotUTF8(line string) bool { return !utf8.ValidString(line) || strings.Contains(line, "\x00") }
 
 func failsWith(want error, lines []string) bool {
 	d := yaml.NewDecoder(strings.NewReader(strings.Join(lines, "\n") + "\n"))

@@ -37,7 +37,7 @@ func TestSavedFormsGiveTheSameValues(t *testing.T) {
 		wide = append(wide, byte(u), byte(u>>8))
 	}
 	for _, text := range []string{
-		clean, "\ufeff" + clean, strings.ReplaceAll(clean, "\n", "\r\n"), string(wide), "\xff\xfe" + string(wide), "---\n" + clean + "---\n# end\n",
+		clean, "\ufeff" + clean, strings.ReplaceAll(clean, "\n", "\r\n"), "\xff\xfe" + string(wide), "---\n" + clean + "---\n# end\n",
 	} {
 		var s sample
 		if err := Decode([]byte(text), "items", &s); err != nil || fmt.Sprint(s) != want {
@@ -54,6 +54,7 @@ func TestErrorsNameLineAndCause(t *testing.T) {
 		"\titems: []":                                 "line 1: YAML allows no tab",
 		"items: []\n---\nitems: []":                   "line 2: the file has more than one document",
 		"items:\n  - name: caf\xe9":                   "line 2: this is not UTF-8",
+		"i\x00:\x00\n\x00":                            "line 1: this is not UTF-8",
 		"items:\n  - name: *hush":                     "line 2: a value that starts with * needs quotes",
 		"items:\n  - tags: [*]":                       "line 2: a value that starts with one of *",
 		"items:\n  - name: @hush":                     "line 2: a value that starts with one of",

@@ -56,12 +56,18 @@ func (s *Service) Respond(r *transport.Request) transport.Reply {
 		c.Out = failure.AppendBody(c.Out[:0], format)
 	}
 	answer.Body = c.Out
+	if c.WantsOrderedPuts() {
+		answer.Fields = []transport.Field{{Name: kinesis.OrderedPutsHeader, Value: "true"}}
+	}
 	// Measure before writing, so that a slow client does not count as a slow
 	// operation.
 	s.Metrics.Observe(string(t.op), code, c.Started)
 	c.auditCall(t.op, answer.Status, code)
 	return answer
 }
+
+// WantsOrderedPuts reports whether the caller relies on the guarantees of kinesis.OrderedPutsHeader.
+func (c *Call) WantsOrderedPuts() bool { return c.Header.Get(kinesis.OrderedPutsHeader) == "true" }
 
 // refuse counts and audits a request that reaches no operation, and returns its answer.
 func (c *Call) refuse(t target, answer transport.Reply) transport.Reply {

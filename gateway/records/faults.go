@@ -26,10 +26,17 @@ func (p *put) takeFaults(c *operation.Call, v *metadata.Stream) {
 }
 
 // injectFaults fails records before a leader gets them. Each round picks the same records.
+//
+// Only injected faults can fail a record and let a later one into the same shard. So for a caller that
+// relies on the order, they fail all records of an attempt or none.
 func (p *put) injectFaults(c *operation.Call, v *metadata.Stream, account string) {
 	random := rand.New(rand.NewPCG(p.faultSeed, p.faultSeed))
+	ordered, draw := c.WantsOrderedPuts(), 0.0
 	for i := range p.records {
-		fault := p.faults.Pick(random.Float64(), faults.Throttle, faults.InternalError)
+		if i == 0 || !ordered {
+			draw = random.Float64()
+		}
+		fault := p.faults.Pick(draw, faults.Throttle, faults.InternalError)
 		to := v.Route(p.records[i].hash)
 		if fault == "" || p.records[i].done || to == nil {
 			continue

@@ -76,11 +76,10 @@ func TestExportsRoundTrip(t *testing.T) {
 		rapid.StringMatching(`([{}" \\a]*(\n|\r\n|\r))+`),
 		rapid.Map(rapid.SliceOf(rapid.Byte()), func(b []byte) string { return string(b) }),
 	)
-	stored, deaggregated := recordsByKey{}, recordsByKey{}
+	deaggregated := recordsByKey{}
 	put := func(key, data string) {
 		_, err := k.PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: new("source"), PartitionKey: &key, Data: []byte(data)})
 		must(t, err)
-		stored.add(key, data)
 	}
 	putPlain := func(key, data string) {
 		put(key, data)
@@ -109,7 +108,7 @@ func TestExportsRoundTrip(t *testing.T) {
 			t.Errorf("%s:\n got %.40q\nwant %.40q", export, got, want)
 		}
 	}
-	check("tail source --json --from trim-horizon --no-follow", "tailed", stored)
+	check("tail source --json --from trim-horizon --no-follow", "tailed", deaggregated)
 	check("search source --json", "searched", deaggregated)
 }
 
@@ -118,8 +117,8 @@ func TestTruncatedExportSaysWhatWasStored(t *testing.T) {
 	outputOf(t, "a\nb\nc\n", "put source")
 	export := outputOf(t, "", "search source --json")
 	status, _, stderr := runCLI(t, export[:len(export)-4], "put", "copy", "--format", "export", "--quiet")
-	if status != exitFailure || !strings.Contains(stderr, "line 3: not put: the export is truncated") ||
-		!strings.Contains(stderr, "stored 2 records") {
+	if status != exitFailure || !strings.Contains(stderr, "line 3: not put: the file is truncated") ||
+		!strings.Contains(stderr, "1 of 3 records could not be put") {
 		t.Errorf("status %d: %s", status, stderr)
 	}
 	expectCLI(t, "search copy --quiet", exitOK, "^a\nb\n$")

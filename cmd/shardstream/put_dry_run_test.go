@@ -12,11 +12,10 @@ func TestPutDryRunNeedsNoServer(t *testing.T) {
 		fails              bool
 	}{
 		{report, "--key-column k", `5     Total  {"k":"Total","n":"11,5"}`, false},
-		{report, "--key-column k --skip-totals", `3     a    {"k":"a","n":"5"}`, false},
-		{report, "--format csv --shards 2", "would be put into s; 2 lines left out", false},
-		{report, "--format csv --all-rows --decimal-comma n", `{"k":"Total","n":"11.5"}`, false},
+		{report, "--format csv --shards 2", "would be put into s; 1 line left out", false},
+		{report, "--format csv --decimal-comma n", `{"k":"Total","n":"11.5"}`, false},
 		{report, "--format csv --key k -q", `--key-column "k"`, false},
-		{report, "--format csv --skip-lines 0", "the first row has no separator", true},
+		{report, "--format csv --skip-lines 0", "2 cells for 1 column", true},
 		{report, "--format csv --decimal-comma n --numbers n", `{"k":"b","n":6.5}`, false},
 		{report, "--format csv --numbers n", `line 4: not put: --numbers: "6,5" is not`, true},
 		{report, "--format csv --numbers m", `no column "m"`, true},
@@ -25,8 +24,9 @@ func TestPutDryRunNeedsNoServer(t *testing.T) {
 		{strings.Repeat("x", 1<<20+1), "", "stream record-size", false},
 		{indented, "--format export --key k", "leave out the key option", true},
 		{indented, "--source-stream s", "goes with --format export", true},
-		{indented, "", "stdin: json", false},
-		{indented, "--json", `"partitionKey"`, false},
+		{indented, "", "--format json", true},
+		{"", "a.CSV", "--format csv", true},
+		{indented, "--format json --json", `"partitionKey"`, false},
 		{indented, "--format lines", "3 records", false},
 		{indented, "--key-json id", "line 2: not put: no key", true},
 	} {

@@ -2,6 +2,7 @@ package jsonscan
 
 import (
 	"bytes"
+	"fmt"
 	"unicode/utf16"
 	"unicode/utf8"
 )
@@ -64,4 +65,24 @@ func codeUnit(text []byte) (r rune) {
 		r = r<<4 | rune(c&0xf+c>>6*9) // only letters have bit 6, and their low bits count from 1
 	}
 	return r
+}
+
+// AppendString appends UTF-8 text as a JSON string. Unlike encoding/json, it escapes only what it must.
+func AppendString[S string | []byte](b []byte, s S) []byte {
+	b = append(b, '"')
+	for i := range len(s) {
+		switch c := s[i]; {
+		case c == '"' || c == '\\':
+			b = append(b, '\\', c)
+		case c >= ' ':
+			b = append(b, c)
+		case c == '\n':
+			b = append(b, `\n`...)
+		case c == '\t':
+			b = append(b, `\t`...)
+		default:
+			b = fmt.Appendf(b, `\u%04x`, c)
+		}
+	}
+	return append(b, '"')
 }

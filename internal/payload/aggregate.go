@@ -16,8 +16,8 @@ const AggregateMagic = "\xf3\x89\x9a\xc2"
 
 // These field numbers come from the KPL's messages AggregatedRecord and Record.
 const (
-	fieldKeyTable, fieldRecords = 1, 3
-	fieldKeyIndex, fieldData    = 1, 3
+	fieldKeyTable, fieldHashKeyTable, fieldRecords = 1, 2, 3
+	fieldKeyIndex, fieldData                       = 1, 3
 )
 
 const (
@@ -63,6 +63,11 @@ func Open(r stream.Record) Content {
 
 // IsAggregate reports whether the record is a valid aggregate.
 func (c Content) IsAggregate() bool { return c.message != nil }
+
+// HasHashKeys reports whether the record is an aggregate that has explicit hash keys for its parts.
+func (c Content) HasHashKeys() bool {
+	return !eachField(c.message, func(field protowire.Number, _ []byte) bool { return field != fieldHashKeyTable })
+}
 
 // Parts yields the user's records with their indexes: those of an aggregate, or else the stored record alone. They share
 // its memory. A reader passes them to Gunzip only after its test of the key, which is far cheaper.

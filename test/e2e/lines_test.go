@@ -28,7 +28,7 @@ func realLines(t *testing.T, want int) []string {
 		}
 		for line := range strings.Lines(string(text)) {
 			line = strings.TrimSuffix(line, "\n")
-			if len(lines) < want && !strings.HasSuffix(line, "\r") { // put would remove the "\r"
+			if len(lines) < want && hasPlainKey(line) && !strings.HasSuffix(line, "\r") { // put would remove the "\r"
 				lines = append(lines, line)
 			}
 		}
@@ -57,15 +57,19 @@ func realLines(t *testing.T, want int) []string {
 	return lines
 }
 
+// hasPlainKey reports whether `put --key-field 1` accepts a line.
+func hasPlainKey(line string) bool {
+	fields := strings.Fields(line)
+	return len(fields) > 0 && !strings.Contains(fields[0], `"`)
+}
+
 // keyOf returns the partition key that `put --key-field 1` uses for a line.
 func keyOf(line string) string {
-	if fields := strings.Fields(line); len(fields) > 0 {
-		if key := fields[0]; utf8.RuneCountInString(key) <= 256 {
-			return key
-		}
-		line = fields[0]
+	key := strings.Fields(line)[0]
+	if utf8.RuneCountInString(key) <= 256 {
+		return key
 	}
-	sum := md5.Sum([]byte(line))
+	sum := md5.Sum([]byte(key))
 	return hex.EncodeToString(sum[:8])
 }
 
@@ -75,7 +79,7 @@ func TestLinesKeepTheirOrder(t *testing.T) {
 	lines := realLines(t, proctest.Count(t, "SHARDSTREAM_LOG_LINES", form.Size(50_000, 300_000)))
 	n := startIn(t, t.TempDir())
 	_, stderr, status := proctest.Command(program, strings.NewReader(strings.Join(lines, "\n")+"\n"),
-		"put", "lines", "--create", "8", "--key-field", "1", "--endpoint", n.endpoint)
+		"put", "lines", "--format", "lines", "--create", "8", "--key-field", "1", "--endpoint", n.endpoint)
 	if status != 0 {
 		t.Fatalf("put: status %d: %s", status, stderr)
 	}
@@ -146,7 +150,7 @@ func TestPutLoadsFiles(t *testing.T) {
 			}
 		}
 	}
-	expect(put(1, "", "s", table, "missing.csv", "--create-stream"), "can't read missing.csv")
+	expect(put(1, "", "s", table, "missing.csv", "--format", "csv", "--create-stream"), "can't read missing.csv")
 	expect(put(1, "", "s"), "no stream s")
 	expect(put(1, "n,user\n3,ada\n", "s", table, "-", "--key-column", "user", "--create-stream", "--json"),
 		`"records": 2`, `"failed": 1`, "a, b.csv, line 3: not put: no key")
@@ -156,8 +160,8 @@ func TestPutLoadsFiles(t *testing.T) {
 	if want := `{"user":"ada","n":"1"}` + "\n" + `{"n":"3","user":"ada"}` + "\n" + `{"user": "ada"}` + "\n"; out != want {
 		t.Errorf("the stream has:\n%s", out)
 	}
-	expect(put(0, "a\nb\n", "s", "--key-field", "2"), "warning: stdin, line 1: no key", "2 without a key")
-	expect(put(0, "a\nb\n", "s", "--key-field", "1", "--key-separator", ",", "--quiet"), "no separator", "doubtful in 2 records")
+	expect(put(1, "a\nb\n", "s", "--key-field", "2"), "stdin, line 1: not put: no key", "2 FAILED")
+	expect(put(1, "a\nb\n", "s", "--key-field", "1", "--key-separator", ",", "--quiet"), "no separator", "2 of 2 records")
 	expect(put(0, strings.Repeat(strings.Repeat("x", 1<<20)+"\n", 24), "s", "--concurrency", "1"), "24 records (24.0 MiB)")
 	succeeds(t, "queue", "create", "q", "s", "--endpoint", n.endpoint) // needs on-demand mode
 }

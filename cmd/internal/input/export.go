@@ -7,16 +7,11 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"unicode/utf8"
 
 	"shardstream/internal/jsonscan"
 	"shardstream/internal/payload"
-	"shardstream/internal/text"
 	"shardstream/stream"
 )
-
-// maxEnvelope has room for a record of 10 MiB in which every byte is escaped as \u0000.
-const maxEnvelope = 64 << 20
 
 // An envelope is the JSON object around an exported record. Its slices hold JSON values as written, or nil.
 //
@@ -57,10 +52,8 @@ func (e envelope) decode() ([]byte, error) {
 	switch {
 	case e.key != nil && !jsonscan.IsString(e.key):
 		return nil, errors.New(`the field "partitionKey" is not a string`)
-	case e.data == nil && e.dataBase64 == nil:
-		return nil, errors.New(`not an exported record, because it has no field "data" or "dataBase64": export with --json`)
-	case e.data != nil && e.dataBase64 != nil:
-		return nil, errors.New(`the record has both "data" and "dataBase64": remove one of these fields`)
+	case (e.data == nil) == (e.dataBase64 == nil):
+		return nil, errors.New(`not an exported record, which has either the field "data" or "dataBase64": export with --json`)
 	case e.dataBase64 != nil:
 		return decodeBase64("dataBase64", e.dataBase64)
 	case e.isText == e.isSalvaged:
@@ -74,30 +67,25 @@ func (e envelope) decode() ([]byte, error) {
 }
 
 func decodeBase64(field string, value []byte) ([]byte, error) {
-	data, err := base64.StdEncoding.AppendDecode([]byte{}, jsonscan.Text(value)) // the SDK rejects nil data
+	data, err := base64.StdEncoding.AppendDecode(nil, jsonscan.Text(value))
 	if err != nil || !jsonscan.IsString(value) {
 		return nil, fmt.Errorf("the field %q is not a base64 string", field)
 	}
 	return data, nil
 }
 
-// warnOfExport warns if the first record of a file in another format is an envelope.
-func (f *file) warnOfExport(at LineRange, data []byte) {
-	if f.hasRecord || f.Format == Lines || f.Format == CSV {
-		return
+// isExported reports whether a JSON object is an envelope.
+func isExported(object []byte) bool {
+	if !bytes.Contains(object, []byte(`val"`)) { // the end of "arrival": a search for a rare letter is far cheaper than parsing
+		return false
 	}
-	e := parseEnvelope(jsonscan.Trim(data))
-	if _, err := e.decode(); err == nil && e.hasArrival {
-		f.warn(at, "this looks like an export, but each whole JSON object becomes a record; "+
-			"--format export restores the original partition keys and data")
-	}
+	e := parseEnvelope(object)
+	_, err := e.decode()
+	return err == nil && e.hasArrival
 }
 
 // acceptExported yields the record inside an envelope.
 func (f *file) acceptExported(at LineRange, object []byte) error {
-	if err := f.checkEnvelope(object); err != nil {
-		return f.refuse(at, err)
-	}
 	e := parseEnvelope(object)
 	data, err := e.decode()
 	if err != nil {
@@ -108,37 +96,41 @@ func (f *file) acceptExported(at LineRange, object []byte) error {
 		return err
 	}
 	if e.wasGzip {
-		f.warn(at, "the export has decompressed this record, so put compresses it again, and the gzip bytes may differ; "+
-			"tail --json without conditions exports the stored bytes")
 		data = f.compress(data)
 	}
-	if len(data) > f.Limit {
-		return f.send(Record{LineRange: at, Err: fmt.Errorf(
-			"longer than the stream's record limit of %s: 'shardstream stream record-size' changes the limit", text.Bytes(f.Limit))})
-	}
-	if len(data) == 0 {
-		f.Counts.Empty.Add(1)
-	}
-	key := f.exportedKey(at, jsonscan.Text(e.key), data)
-	f.warnOfAggregate(at, key, data)
-	f.accepted++
-	return f.send(Record{LineRange: at, Data: data, Key: key})
-}
-
-// checkEnvelope fails unless object is intact JSON. It guesses no encoding, because a wrong guess would change the data.
-func (f *file) checkEnvelope(object []byte) error {
-	isJSON := jsonscan.Valid(object)
-	switch {
-	case len(object) > maxEnvelope:
-		return fmt.Errorf("longer than the limit of %s for an exported record", text.Bytes(maxEnvelope))
-	case !isJSON && isIncomplete(bytes.TrimSpace(object)):
-		return errors.New("the export is truncated in the middle of this record")
-	case !isJSON:
-		return errors.New("not JSON: the line is corrupt, or was exported without --json")
-	case !utf8.Valid(object) || f.isUTF16 && bytes.ContainsRune(object, utf8.RuneError):
-		return errors.New("the export was converted to another encoding, which can change the data: use the original UTF-8 file")
+	record := stream.Record{PartitionKey: jsonscan.Text(e.key), Data: data}
+	for _, part := range routable(record).Parts {
+		if err := f.acceptPart(at, part); err != nil {
+			return err
+		}
 	}
 	return nil
+}
+
+// routable returns the records to store for an exported record. The KCL drops a user record whose aggregate is in another
+// shard than the user record's own keys select. So an aggregate stays whole only if its key routes all its user records.
+func routable(r stream.Record) payload.Content {
+	content := payload.Open(r)
+	if content.HasHashKeys() {
+		return content
+	}
+	for _, part := range content.Parts {
+		if !bytes.Equal(part.PartitionKey, r.PartitionKey) {
+			return content
+		}
+	}
+	return payload.Whole(r)
+}
+
+func (f *file) acceptPart(at LineRange, r stream.Record) error {
+	if len(r.Data) > f.Limit {
+		return f.refuseLong(at)
+	}
+	key := validKey(r.PartitionKey)
+	if key == "" && !f.Keys.Optional {
+		key = hashName(r.Data)
+	}
+	return f.send(Record{LineRange: at, Data: r.Data, Key: key})
 }
 
 // selectStream reports whether the records of a source stream are wanted. A salvage writes all streams into one file,
@@ -149,7 +141,7 @@ func (f *file) selectStream(at LineRange, name string) (bool, error) {
 	case f.SourceStream != "" && name == "":
 		return false, fmt.Errorf("%s: the record names no stream: --source-stream is only for the file of 'cluster salvage'", at)
 	case f.SourceStream != "" && name != f.SourceStream:
-		f.Counts.LeftOut.Add(1)
+		f.LeftOut.Add(1)
 		f.warn(at, "left out the records of other streams, such as %.128q", name)
 		return false, nil
 	case f.SourceStream == "" && name != "" && name != f.firstStream:
@@ -157,35 +149,6 @@ func (f *file) selectStream(at LineRange, name string) (bool, error) {
 			at, f.firstStream, name)
 	}
 	return true, nil
-}
-
-// exportedKey returns the original partition key, or a hash if the stream would reject that key.
-func (f *file) exportedKey(at LineRange, key, data []byte) string {
-	switch {
-	case len(key) == 0 && !f.Keys.Optional:
-		f.Counts.WithoutKey.Add(1)
-		f.warn(at, "the record has no partition key, so the key is a hash of its data")
-		return hashName(data)
-	case utf8.RuneCount(key) > maxPartitionKey:
-		f.warn(at, "the partition key has more than %d characters, so put replaces it with its hash", maxPartitionKey)
-		return hashName(key)
-	}
-	return string(key)
-}
-
-// warnOfAggregate warns of an aggregate whose user records may belong to other shards. The KPL routes an aggregate
-// by an explicit hash key, which readers never see.
-func (f *file) warnOfAggregate(at LineRange, key string, data []byte) {
-	if !payload.LooksAggregated(data) {
-		return
-	}
-	for _, part := range payload.Open(stream.Record{PartitionKey: []byte(key), Data: data}).Parts {
-		if string(part.PartitionKey) != key {
-			f.warn(at, "this KPL aggregate goes to the shard of its outer partition key, and the KCL drops user records "+
-				"that belong to other shards; if the stream has several shards, export with search or tail --deaggregate")
-			return
-		}
-	}
 }
 
 func (f *file) compress(data []byte) []byte {

@@ -3,7 +3,8 @@ package input
 import (
 	"encoding/base64"
 	"fmt"
-	"io"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -29,35 +30,43 @@ func TestExportEncodings(t *testing.T) {
 		`{"PartitionKey":"k","Data":"aGk="}`:                "…not an exported record",
 		`{"partitionKey":7,"dataBase64":""}`:                "…is not a string",
 		`{"shardId":"0","data":{}}`:                         "…is not a string",
-		`{"data":"","dataBase64":""}`:                       "…has both",
+		`{"data":"","dataBase64":""}`:                       "…has either",
 		`{"dataBase64":"a"}`:                                "…not a base64 string",
 		`{"dataBase64":null}`:                               "…not a base64 string",
 		"{\"shardId\":\"0\",\"data\":\"\xfc\"}":             "…another encoding",
-		"hello":                                             "…without --json",
+		"hello":                                             "…not JSON",
 	} {
 		check(t, r, line, want)
 	}
 	check(t, r, `{"dataBase64":"`+strings.Repeat("A", 136)+`"}`, "…stream record-size")
-	check(t, r, `{"dataBase64":"aGk="}`, "warning: …no partition key", hashName([]byte("hi"))+"=hi")
+	check(t, r, `{"dataBase64":"aGk="}`, hashName([]byte("hi"))+"=hi")
 	check(t, &Reader{Format: Export, Keys: Keys{Optional: true}}, `{"dataBase64":"aGk="}`, "=hi")
-	aggregate := pack.Aggregate("inner=x")
-	line := fmt.Sprintf(`{"partitionKey":"k","dataBase64":%q}`, base64.StdEncoding.EncodeToString([]byte(aggregate)))
-	check(t, r, line, "warning: …--deaggregate", "k="+aggregate)
+}
+
+func TestAggregatesStayWholeOnlyIfTheirKeyRoutesThem(t *testing.T) {
+	whole := pack.Aggregate("k=x", "k=y")
+	for aggregate, want := range map[string][]string{
+		whole:                            {"k=" + whole},
+		pack.Aggregate("k=x", "other=y"): {"k=x", "other=y"},
+		pack.Aggregate("other=x"):        {"other=x"},
+		pack.Seal(pack.Field(1, "k"), pack.Field(2, "7"), pack.Part(0, "x")): {"k=x"},
+	} {
+		line := fmt.Sprintf(`{"partitionKey":"k","dataBase64":%q}`, base64.StdEncoding.EncodeToString([]byte(aggregate)))
+		check(t, &Reader{Format: Export}, line, want...)
+	}
 }
 
 func TestExportTruncatedAtEachByte(t *testing.T) {
 	const line = `{"partitionKey":"ü","shardId":"0","part":10,"gzip":true,"data":"{\"a\":\u0000}"}`
-	const want = "stdin, line 2: the export is truncated…"
 	for end := 1; end < len(line); end++ {
-		check(t, &Reader{Format: Export}, searchedLine+line[:end], "k=aGk=", want)
-		check(t, &Reader{Format: Export}, searchedLine+line[:end]+"\n"+searchedLine, "k=aGk=", want, "k=aGk=")
+		check(t, &Reader{Format: Export}, searchedLine+line[:end], "k=aGk=", "stdin, line 2: the file is truncated…")
 	}
 }
 
-func TestOtherFormatsWarnOfAnExport(t *testing.T) {
+func TestAnExportNeedsItsFormat(t *testing.T) {
 	for _, line := range []string{searchedLine, salvagedLine} {
-		check(t, &Reader{}, line+line, "warning: …--format export", "…={", "…={")
-		check(t, byPath("partitionKey"), line, "warning: …--format export", "k={…")
+		check(t, &Reader{}, line+line, "error: …--format export")
+		check(t, byPath("partitionKey"), line, "k={…")
 		check(t, lines(Keys{}), line, "…={")
 	}
 	check(t, &Reader{}, `{"arrival":"10:00","data":"x"}`, "…={")
@@ -65,8 +74,11 @@ func TestOtherFormatsWarnOfAnExport(t *testing.T) {
 
 func TestSalvagedStreamsAreNotMixed(t *testing.T) {
 	content := salvagedLine + `{"stream":"b","shard":"0","partitionKey":"of b","data":""}`
-	regular := io.NewSectionReader(strings.NewReader(content), 0, int64(len(content)))
-	r := &Reader{Files: []string{"-"}, Stdin: regular, Format: Export, Limit: 100}
+	path := filepath.Join(t.TempDir(), "salvaged.jsonl")
+	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	r := &Reader{Files: []string{path}, Format: Export, Limit: 100}
 	if err := r.Check(); !strings.Contains(fmt.Sprint(err), `line 2: the input has records of the streams "a" and "b"`) {
 		t.Errorf("Check returns %v", err)
 	}

@@ -1,26 +1,18 @@
 // Package input turns files into records and partition keys for the command put.
 //
-// It reads plain lines, JSON, CSV and exports. It first judges a sample of a file's start, and fails before the first record if the
-// sample is ambiguous. It holds no more of a line than the largest record needs. After the sample, only a row that looks like a
-// footer waits for more input. A bad line becomes a Record with an error, and reading continues after it. Each line that
-// is left out gets a warning, unless it is blank.
-//
-// Ordered tables of rules find the titles above a CSV header (header_rules.go), and the totals and notes below it
-// (row_rules.go). Each rule has an example.
+// It reads plain lines, JSON, CSV and exports, in the format that the user states. A bad line becomes a Record with an
+// error, and reading continues after it. Reading stops with an error if a file is ambiguous, or if the start of the next
+// record is unknown. Only empty rows and the title above a CSV header are skipped.
 package input
 
 import (
-	"bufio"
-	"bytes"
 	"cmp"
 	"compress/gzip"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
-	"slices"
-	"unicode/utf8"
+	"sync/atomic"
 
 	"shardstream/internal/text"
 )
@@ -33,7 +25,7 @@ const (
 	Export = "export" // the JSON output of tail, search and cluster salvage
 )
 
-// A LineRange is a range of lines in a file, counted from 1.
+// A LineRange is a range of lines in a file, counted from 1. Last may be 0 for a single line.
 type LineRange struct {
 	File       string
 	Line, Last int64
@@ -66,20 +58,19 @@ type Found struct {
 type Reader struct {
 	Files  []string // "-" is Stdin
 	Stdin  io.Reader
-	Format string // if empty, Lines, or JSON for a file whose values span lines
+	Format string // if empty, lines of text that belong to no other format
 	Table  Table
 	Keys   Keys
-	Limit  int             // maximum size of a record's data, in bytes
-	Warn   func(string)    // gets each kind of warning once for each file
-	Found  func(Found)     // optional; called before the first record of each file
-	Stop   <-chan struct{} // optional; once it is closed, no record waits for later lines
+	Limit  int          // maximum size of a record's data, in bytes
+	Warn   func(string) // gets each kind of warning once for each file
+	Found  func(Found)  // optional; called before the first record of each file
 
 	SourceStream string // optional; selects one stream of a salvage file
 
-	Counts Counts
+	LeftOut atomic.Int64 // counts titles, and records of other streams than SourceStream
 
-	accepted, refused int64
-	firstStream       string // the first source stream that an export names
+	hasAccepted bool
+	firstStream string // the first source stream that an export names
 }
 
 // maxRefused is the number of bad records at the start of the input after which Read assumes wrong options.
@@ -88,42 +79,16 @@ const maxRefused = 20
 // errStop means that the caller wants no more records.
 var errStop = errors.New("stopped")
 
-// Check returns the errors that the start of each file shows: a missing file, an archive, a header without the key's
-// column. It does not read pipes, because they can be read only once. It reads a salvage file to its end, to find a second stream.
+// Check returns the errors that the start of each regular file shows, such as binary data or a header without the key's
+// column. It reads a salvage file to its end, to find a second stream.
 func (r *Reader) Check() error {
-	firstStream := ""
+	trial := Reader{Format: r.Format, Table: r.Table, Keys: r.Keys, Limit: r.Limit, Warn: func(string) {}, SourceStream: r.SourceStream}
 	for _, name := range r.Files {
-		trial := Reader{Format: r.Format, Table: r.Table, Keys: r.Keys, Limit: r.Limit, Warn: func(string) {}}
-		trial.SourceStream, trial.firstStream = r.SourceStream, firstStream
-		if name == "-" {
-			if trial.Stdin = unreadPart(r.Stdin); trial.Stdin == nil {
-				continue
-			}
-		} else if info, err := os.Stat(name); err != nil {
-			return fileError(name, err)
-		} else if info.IsDir() {
-			return fmt.Errorf("%s is a directory: name the files in it", name)
-		} else if !info.Mode().IsRegular() {
-			continue
+		if info, err := os.Stat(name); name == "-" || err == nil && !info.Mode().IsRegular() && !info.IsDir() {
+			continue // a pipe can be read only once
 		}
 		if err := trial.readFile(name, func(Record) bool { return trial.firstStream != "" }); err != nil && err != errStop {
 			return err
-		}
-		firstStream = trial.firstStream
-	}
-	return nil
-}
-
-// unreadPart returns a second reader of the rest of a regular file, or nil for a pipe or a terminal.
-func unreadPart(in io.Reader) io.Reader {
-	switch in := in.(type) {
-	case *io.SectionReader:
-		return new(*in)
-	case *os.File:
-		if info, err := in.Stat(); err == nil && info.Mode().IsRegular() {
-			if at, err := in.Seek(0, io.SeekCurrent); err == nil {
-				return io.NewSectionReader(in, at, info.Size()-at)
-			}
 		}
 	}
 	return nil
@@ -138,100 +103,55 @@ func (r *Reader) Read(yield func(Record) bool) error {
 			return err
 		}
 	}
-	if r.SourceStream != "" && r.accepted == 0 {
+	if r.SourceStream != "" && !r.hasAccepted {
 		return fmt.Errorf("the input has no valid record of the stream %q", r.SourceStream)
 	}
 	return nil
 }
 
-func (r *Reader) readFile(name string, yield func(Record) bool) error {
-	f := &file{Reader: r, name: "stdin", isStdin: name == "-", yield: yield, line: 1, warned: map[string]bool{}}
+func (r *Reader) readFile(name string, yield func(Record) bool) (err error) {
 	in := r.Stdin
-	if !f.isStdin {
+	if name == "-" {
+		name = "stdin"
+	} else {
 		opened, err := os.Open(name)
 		if err != nil {
-			return fileError(name, err)
+			return fmt.Errorf("can't read %s: %w", name, errors.Unwrap(err))
 		}
 		defer opened.Close()
-		f.name, in = name, opened
+		in = opened
 	}
-	f.format, f.isRegular = cmp.Or(r.Format, Lines), unreadPart(in) != nil
-	if err := f.open(in); err != nil {
-		return err
+	f := &file{Reader: r, source: newSource(name, in), yield: yield, warned: map[string]bool{}}
+	if r.Format != Lines {
+		err = f.checkStart()
 	}
-	if r.Format == "" && r.Keys.Field == 0 {
-		if err := f.detectFormat(); err != nil {
-			return err
-		}
+	switch {
+	case err != nil:
+	case r.Format == CSV:
+		err = f.readCSV()
+	case r.Format == JSON, r.Format == Export:
+		err = f.readJSON()
+	default:
+		err = f.readLines()
 	}
-	if f.format == CSV {
-		return f.readCSV()
-	}
-	f.found(Found{})
-	if f.format == JSON || f.format == Export {
-		return f.readJSON()
-	}
-	return f.readLines()
-}
-
-func (f *file) found(details Found) {
-	if details.File, details.Format = f.name, f.format; f.Found != nil {
-		f.Found(details)
-	}
-}
-
-func fileError(name string, err error) error {
-	if path, ok := errors.AsType[*fs.PathError](err); ok {
-		err = path.Err
-	}
-	return fmt.Errorf("can't read %s: %w", name, err)
+	return cmp.Or(f.failure(), err)
 }
 
 // A file is the state of reading one file.
 type file struct {
 	*Reader
-	name      string
-	format    string
-	isStdin   bool
-	isRegular bool // no read waits for a writer
-	yield     func(Record) bool
-	warned    map[string]bool
-	hasRecord bool         // accept was called
-	maxValue  int          // the size limit of a JSON value in the file
-	gzip      *gzip.Writer // reused by compress
-
-	timed  *timedReader // the source of in
-	in     *bufio.Reader
-	err    error  // ended the input; io.EOF at its regular end
-	line   int64  // the line of the next byte
-	held   []byte // the record so far; reused
-	unread []byte // next returns these bytes first
-	sawCR  bool   // the previous byte of in was "\r"
-	isUTF8 bool   // the file has shown that it is not Windows-1252
-
-	isUTF16 bool // in converts the file, and replaces what is not valid by utf8.RuneError
+	*source
+	yield   func(Record) bool
+	yielded int64 // records, good or bad
+	warned  map[string]bool
+	gzip    *gzip.Writer // reused by compress
 }
 
-// grow makes room in b for n more bytes. A large buffer gets its final size at once, because growing in steps
-// would leave several times the limit as garbage.
-func (f *file) grow(b []byte, n int) []byte {
-	if len(b)+n > cap(b) && len(b) >= bufferSize {
-		return slices.Grow(b, max(n, f.Limit+2*bufferSize-len(b)))
+func (f *file) found(details Found) {
+	details.File, details.Format = f.name, cmp.Or(f.Format, Lines)
+	if f.Found != nil {
+		f.Found(details)
 	}
-	return b
-}
-
-// here returns the place of the next byte.
-func (f *file) here() LineRange { return LineRange{File: f.name, Line: f.line} }
-
-func (f *file) hasMore() bool { return f.err == nil || len(f.unread) > 0 }
-
-// failure returns the error that ended the input, or nil.
-func (f *file) failure() error {
-	if f.err == nil || f.err == io.EOF {
-		return nil
-	}
-	return fileError(f.here().String(), f.err)
 }
 
 // warn reports the first warning with this format.
@@ -242,47 +162,34 @@ func (f *file) warn(at LineRange, format string, args ...any) {
 	}
 }
 
-// leaveOut reports a line that is no part of the table.
-func (f *file) leaveOut(at LineRange, line []byte, why string) {
-	f.Counts.LeftOut.Add(1)
-	f.Warn(fmt.Sprintf("%s: left out %.80q, because %s", at, line, why))
-}
-
-// accept yields a record. cell is its key's cell in CSV.
+// accept finds the key of a record, and yields the record. cell is its key's cell in CSV.
 func (f *file) accept(at LineRange, data, cell []byte) error {
-	f.warnOfExport(at, data)
-	f.hasRecord = true
 	if len(data) > f.Limit {
 		return f.refuseLong(at)
 	}
-	if f.isUTF16 && bytes.ContainsRune(data, utf8.RuneError) {
-		return f.refuse(at, errors.New("not valid UTF-16, or has the replacement character U+FFFD: save the file as UTF-8"))
-	}
-	key, err := f.key(at, data, cell)
+	key, err := f.key(data, cell)
 	if err != nil {
 		return f.refuse(at, err)
 	}
-	f.accepted++
 	return f.send(Record{LineRange: at, Data: data, Key: key})
 }
 
 func (f *file) refuse(at LineRange, cause error) error {
-	if err := f.send(Record{LineRange: at, Err: cause}); err != nil {
-		return err
-	}
-	if f.refused++; f.refused == maxRefused && f.accepted == 0 {
-		return fmt.Errorf("stopped at %s, because the first %d records are all bad: check the format and the key option", at, maxRefused)
-	}
-	return nil
+	return f.send(Record{LineRange: at, Err: cause})
 }
 
 func (f *file) refuseLong(at LineRange) error {
-	return f.send(Record{LineRange: at, Err: fmt.Errorf("longer than the stream's record limit of %s", text.Bytes(f.Limit))})
+	return f.refuse(at, fmt.Errorf("longer than the stream's record limit of %s: 'shardstream stream record-size' changes it", text.Bytes(f.Limit)))
 }
 
 func (f *file) send(r Record) error {
-	if !f.yield(r) {
+	f.yielded++
+	f.hasAccepted = f.hasAccepted || r.Err == nil
+	switch {
+	case !f.yield(r):
 		return errStop
+	case f.yielded == maxRefused && !f.hasAccepted:
+		return fmt.Errorf("the first %d records are all bad: check the format and the key option", maxRefused)
 	}
 	return nil
 }

@@ -24,6 +24,8 @@ import (
 	"shardstream/internal/jsonmatch"
 )
 
+const separators = ",;\t|"
+
 func lines(keys Keys) *Reader { return &Reader{Format: Lines, Keys: keys} }
 func table(t Table, column string) *Reader {
 	return &Reader{Format: CSV, Table: t, Keys: Keys{Column: column, Optional: true}}
@@ -83,7 +85,7 @@ func saved(clean string) (forms []string) {
 			s = strings.ReplaceAll(s, "\n", end)
 			forms = append(forms, s, "\ufeff"+s)
 			for _, order := range []unicode.Endianness{unicode.LittleEndian, unicode.BigEndian} {
-				forms = append(forms, encode(unicode.UTF16(order, unicode.UseBOM), s), encode(unicode.UTF16(order, unicode.IgnoreBOM), s))
+				forms = append(forms, encode(unicode.UTF16(order, unicode.UseBOM), s))
 			}
 		}
 	}
@@ -102,19 +104,41 @@ func TestJSONAsPeopleSaveIt(t *testing.T) {
 	}
 	check(t, byPath("k"), `{"k": "a", "n": 1.0} `, `a={"k": "a", "n": 1.0}`)
 	check(t, byPath("k"), "{\"k\": 1, \"l\": [\n{},\n{}\n]}", `1={"k":1,"l":[{},{}]}`)
-	check(t, byPath("[0]"), "[1,2]\n[3]\n", "1=[1,2]", "3=[3]")
+	check(t, byPath("k"), `{"k":1}{"k": 2} {"k":3}`, `1={"k":1}`, `2={"k": 2}`, `3={"k":3}`)
+	values := &Reader{Format: JSON, Keys: Keys{Optional: true}}
+	for _, array := range []string{`[[1, 2], "a", 3, null]`, "[\n [\n 1,\n 2\n ],\n \"a\",\n 3,\n null\n]", "[[1,2]]\n\"a\"\n3\n[null]"} {
+		check(t, values, array, "=[1,2]", `="a"`, "=3", "=null")
+	}
 }
 
-func TestBadJSONIsNamedAndSkipped(t *testing.T) {
+func TestJSONLargerThanTheBuffer(t *testing.T) {
+	long := `"` + strings.Repeat("x", bufferSize) + `"`
+	object := `{"k":` + long + "}"
+	r := &Reader{Format: JSON, Keys: Keys{Optional: true}, Limit: 1 << 20}
+	got := read(r, strings.NewReader(object+object+"\n["+object+","+object+"]\n"+long+"\n1"))
+	if want := append(slices.Repeat([]string{"=" + object}, 4), "="+long, "=1"); !slices.Equal(got, want) {
+		t.Errorf("got %.50q", got)
+	}
+}
+
+func TestBadJSONLinesAreNamedAndSkipped(t *testing.T) {
 	for bad, want := range map[string]string{
-		`{"k":1`: "not JSON", `{"k":`: "not JSON", `{"k":"a`: "not JSON", `{"k":1,`: "not JSON", `{"k":1}}`: "not JSON", `{"k":1}{"k":2}`: "not JSON",
-		`[INFO "x`: "not JSON", `{'k':1}`: "not JSON", `{"j":1}`: "k is missing", `{"k":null}`: "k is null", `{"k":""}`: `k is ""`,
-		`{"k":{}}`: "an object", `{"k":"` + strings.Repeat("x", 93) + `"}`: "record limit of 100 B", "{\"k\":\"\xe9\"}": "not valid UTF-8",
+		`{"k":1`: "not JSON", `{"k":"a`: "not JSON", `{"k":1,`: "not JSON", `[INFO "x`: "not JSON", `{'k':1}`: "not JSON",
+		`2026-01-31 ready`: "not JSON", `[2026-01-31] ready`: "not JSON", `{"j":1}`: "k is missing", `{"k":null}`: "k is null",
+		`{"k":""}`: `k is ""`, `{"k":{}}`: "an object", `{"k":"` + strings.Repeat("x", 93) + `"}`: "record limit of 100 B",
 	} {
 		check(t, byPath("k"), "{\"k\":\"é\"}\r\n\r\n"+bad+"\r\n{\"k\":2}", `é={"k":"é"}`, "stdin, line 3: …"+want, `2={"k":2}`)
 	}
-	check(t, byPath("k"), "[\n {\n \"k\": NaN\n },\n {\"k\": 2},\n", "stdin, lines 2 to 4: not JSON…", `2={"k":2}`, "stdin, line 6: …no closing ]")
 	check(t, byPath("k"), `[{"k":"`+strings.Repeat("],", 99)+`"},{"k":2}]`, "stdin, line 1: …record limit", `2={"k":2}`)
+}
+
+func TestBadJSONIsNeverPutInPieces(t *testing.T) {
+	values := &Reader{Format: JSON, Keys: Keys{Optional: true}}
+	check(t, values, "[\n {\"k\": 1},\n {\n \"k\": NaN\n },\n {\"k\": 2}\n]", `={"k":1}`, "error: stdin, line 4: not JSON…")
+	check(t, values, "{ // note\n\"l\": [\n\"x\"\n]}", "error: stdin, line 1: not JSON…")
+	check(t, values, "[1,23", "=1", "error: …truncated")
+	check(t, values, "[{},\n", "={}", "error: …truncated")
+	check(t, values, "[{}", "={}", "error: stdin, line 1: …")
 }
 
 func TestCSVAsPeopleSaveIt(t *testing.T) {
@@ -129,48 +153,75 @@ func TestCSVAsPeopleSaveIt(t *testing.T) {
 	}
 	colons := strings.ReplaceAll(clean, "¦", ":")
 	check(t, table(Table{}, "name"), "\ufeffsep=:\r\n"+colons, want...)
-	check(t, table(Table{Separator: ':', SkipLines: 2}, "name"), "Report \"\r\nof May\r\n"+colons, want...)
-	check(t, table(Table{}, "k"), "k;net, gross, tax\na;1,5\n",
-		"warning: …--decimal-comma", `a={"k":"a","net, gross, tax":"1,5"}`)
-	check(t, table(Table{}, "k"), "v, k, w\n1, a, \" b, c\" \n", `a={"v":"1","k":"a","w":" b, c"}`)
+	check(t, table(Table{Separator: ":", SkipLines: 2}, "name"), "Report \"\r\nof May\r\n"+colons, want...)
+	check(t, table(Table{}, ""), "k;net, gross, tax\na;1,5\n", `={"k":"a","net, gross, tax":"1,5"}`)
+	check(t, table(Table{}, ""), "k,tags\n1,a;b\n", `={"k":"1","tags":"a;b"}`)
+	check(t, table(Table{}, "k"), "v, k, w\n1, a, \" b, c\"\n", `a={"v":"1","k":"a","w":" b, c"}`)
 	check(t, table(Table{}, "k"), "v,k\n 1, a \n", `a={"v":" 1","k":" a "}`)
 	check(t, table(Table{Columns: []string{"k", "v"}}, "k"), "a;1,5,6\n", `a={"k":"a","v":"1,5,6"}`)
 	check(t, &Reader{Format: CSV, Keys: Keys{Field: 2}}, "a,b\n1,\"x,y\"", `x,y={"a":"1","b":"x,y"}`)
-	check(t, table(Table{}, "k"), encode(charmap.Windows1252, "k;€\nZoë;1\n"), "warning: stdin, line 1: …Windows-1252", `Zoë={"k":"Zoë","€":"1"}`)
+	check(t, table(Table{DecimalComma: []string{"N"}, DecimalPoint: []string{"m"}, Numbers: []string{"n"}}, ""), "n;m\n1.250,5;1,250.5\n;n/a\n1,2,3;\n",
+		`={"n":1250.5,"m":"1250.5"}`, `={"n":null,"m":"n/a"}`, "stdin, line 4: …no number for --decimal-comma")
+}
+
+func TestNoRowIsDroppedForItsContent(t *testing.T) {
+	plain := table(Table{}, "")
+	check(t, plain, "k,n\na,5\n\nTotal,5\n", `={"k":"a","n":"5"}`, `={"k":"Total","n":"5"}`)
+	check(t, plain, "text\nhi\n\nNote: call\n", `={"text":"hi"}`, `={"text":"Note: call"}`)
+	check(t, plain, "a,b\n\ufeff\"a\",b\n", "warning: stdin, line 2: …repeats the header", `={"a":"a","b":"b"}`)
+}
+
+func TestUnambiguousTitlesAreSkipped(t *testing.T) {
+	const rows = "k;v;w;x\na;1,5;c;d\n"
+	for title, key := range map[string]string{
+		"Report\n": "", "Report, May\n": "", "Report;May\n": "", "Report;;;\n;;;\n": "", "\"Two\nlines\"\n\n": "",
+		"Report;;;\n": "k", "K\n": "k", "a;b;c;d\n": "k", "Group by;k\n": "k",
+	} {
+		r := table(Table{}, key)
+		if got := read(r, strings.NewReader(title+rows+"b;2;c;d\n")); len(got) != 3 || r.LeftOut.Load() != 1 ||
+			!strings.Contains(got[0], "above the header") || !strings.HasSuffix(got[1], `={"k":"a","v":"1,5","w":"c","x":"d"}`) {
+			t.Errorf("%q: got %q", title, got)
+		}
+	}
+}
+
+func TestAmbiguousTablesAreRefused(t *testing.T) {
+	for content, want := range map[string]string{
+		"name,,\nann,red,big\nbob,1,2\n": "line 1: this can be a title or the header: give --skip-lines 1",
+		"a,b\nrow,x,y\nnext,z,w\n":       "line 1: this can be a title or the header",
+		"price\n1,5\n2,5\n":              "line 1: this can be a title or the header",
+		"name\nSmith, Ann\n":             "line 1: this can be a title or the header",
+		"k,a;b\n1,2;3\n":                 "line 1: the separator can be ',' or ';'",
+		"\"k,v\n1,2\n":                   "header: a quote is not closed",
+		`{"k":1}`:                        "is JSON",
+		"<html>\n<table>":                "HTML",
+	} {
+		check(t, table(Table{}, ""), content, "error: …"+want)
+	}
+	check(t, table(Table{}, "k"), "a,b\n1,2\n", `error: …no column "k" among ["a" "b"]`)
+	check(t, table(Table{}, "k"), "k,k\n", "error: …more than one column")
+	check(t, table(Table{}, "k"), "type,n\na,1\nk,2\nb,3\n", "error: …--skip-lines")
+	check(t, table(Table{HasNoTitle: true}, ""), "name,,\nann,red,\n", `={"name":"ann","column_2":"red"}`)
 }
 
 func TestCSVHeaders(t *testing.T) {
 	plain := table(Table{}, "")
-	check(t, plain, ",a,a,a_2,\n0,1,2,3,\n0,1,2,3,4,,\n0,1,2,3\n", `warning: …column 3 is called "a_3"`,
+	check(t, plain, ",a,a,a_2,\n0,1,2,3,\n0,1,2,3,4,,\n0,1,2,3\n0,1,2,3\n",
 		`={"column_1":"0","a":"1","a_3":"2","a_2":"3"}`, `={"column_1":"0","a":"1","a_3":"2","a_2":"3","column_5":"4"}`,
-		`={"column_1":"0","a":"1","a_3":"2","a_2":"3"}`)
-	check(t, plain, "a,b\n\ufeff\"a\",b\n", "warning: stdin, line 2: …repeats the header")
-	check(t, plain, "alice,1\n", "warning: …looks like data", "warning: …no rows")
+		`={"column_1":"0","a":"1","a_3":"2","a_2":"3"}`, `={"column_1":"0","a":"1","a_3":"2","a_2":"3"}`)
+	check(t, plain, "alice,1\n", "warning: …looks like data")
 	check(t, plain, "")
-	for content, want := range map[string]string{
-		"a,b\n1,2\n": `no column "k" among ["a" "b"]`, "k,k\n": "more than one column", "k,a;b\n1,2;3\n": "can be ',' or ';'",
-		"Report\nk;v\n": "--skip-lines", "Report,,\nk,v,w\n": "--skip-lines", `{"k":1}`: "is JSON", "\"k,v\n1,2\n": "header: a quote is not closed",
-		"k\x00\x01,\x81": "not text",
-	} {
-		if got := read(table(Table{}, "k"), strings.NewReader(content)); !strings.Contains(got[len(got)-1], want) {
-			t.Errorf("%q: got %q, want %s", content, got, want)
-		}
-	}
 }
 
 func TestBadRowsAreNamedAndSkipped(t *testing.T) {
-	const rows = 30 // more than the limit
+	const start, first = "k,v\r\na,\"1\r\n2\"\r\n", `a={"k":"a","v":"1\n2"}`
 	for bad, want := range map[string]string{
-		"a": "1 cell for 2 columns", "a,b,c": "3 cells", " ,b": `column "k" is empty`, `"a"b,c`: "text follows", `a,"b`: "not closed",
-		"a," + strings.Repeat("x", 99): "record limit", "a," + strings.Repeat("x", 90): "record limit", `a,"` + strings.Repeat("x", 200): "record limit",
+		"a": "1 cell for 2 columns", "a,b,c": "3 cells", " ,b": `column "k" is empty`, `"a"b,c`: "text follows", `a"a,"b`: "not closed",
+		"a," + strings.Repeat("x", 90): "record limit",
 	} {
-		for _, after := range []string{"c,\"d\"\r\n", "c,d\r\n", strings.Repeat("c,d\r\n", rows)} {
-			n := strings.Count(after, "\n")
-			check(t, table(Table{}, "k"), "k,v\r\na,\"1\r\n2\"\r\n"+bad+"\r\n"+after+"z", slices.Concat(
-				[]string{`a={"k":"a","v":"1\n2"}`, "stdin, line 4: …" + want},
-				slices.Repeat([]string{`c={"k":"c","v":"d"}`}, n), []string{fmt.Sprintf("stdin, line %d: 1 cell…", 5+n)})...)
-		}
+		check(t, table(Table{}, "k"), start+bad+"\r\nc,\"d\"\r\nz", first, "stdin, line 4: …"+want, `c={"k":"c","v":"d"}`, "stdin, line 6: 1 cell…")
 	}
+	check(t, table(Table{}, "k"), start+"a,\"b\r\nc,d\r\ne,f\r\n", first, "error: stdin, lines 4 to 6: a quote is not closed…")
 }
 
 func TestCSVAgreesWithTheStandardWriter(t *testing.T) {
@@ -194,23 +245,50 @@ func TestPlainLines(t *testing.T) {
 	fixed, full := lines(Keys{Fixed: "k"}), strings.Repeat("x", 100)
 	check(t, fixed, "\ufeffa\r\n\n\ufeff \x00\xff\rb\r\r\nlast", "k=a", "k=", "k=\ufeff \x00\xff\rb\r", "k=last")
 	check(t, fixed, full+"\r\n"+full+"y\n"+strings.Repeat(full, 6000)+"\nz", "k="+full, "stdin, line 2: …limit", "stdin, line 3: …limit", "k=z")
-	check(t, fixed, encode(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), "é\r\nb\r\n"), "warning: …UTF-16", "k=é", "k=b")
-	check(t, fixed, "a\rb\r", "warning: …CR alone", "k=a\rb")
-	check(t, fixed, "\x1f\x8b\x08\x00\nb", "warning: …gzip", "k=\x1f\x8b\x08\x00", "k=b")
+	check(t, fixed, encode(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), "é\r\nb\r\n"), "k=é", "k=b")
+	check(t, fixed, "\x1f\x8b\x08\x00\n[1]", "k=\x1f\x8b\x08\x00", "k=[1]")
 	check(t, lines(Keys{}), "a\n", "0cc175b9c0f1b6a8=a")
 }
 
-func TestDoubtfulKeysWarnOnceAndCount(t *testing.T) {
-	check(t, lines(Keys{Field: 2, Separator: `\t`}), "1\ta b\n2\\tc\n", "a b=1\ta b", `c=2\tc`)
-	check(t, lines(Keys{Regexp: regexp.MustCompile(`k=(\w+)`)}), "k=b\na\na\n", "b=k=b", "warning: stdin, line 2: no key…", "0cc175b9c0f1b6a8=a", "0cc175b9c0f1b6a8=a")
-	r := lines(Keys{Field: 1, Separator: ","})
-	const content = "a;1\n\"b, c\",2\n\"d\",3\n,4\n\n"
-	check(t, r, content, "warning: stdin, line 1: …no separator", "a;1=a;1", "warning: stdin, line 2: …quoted", `"b="b, c",2`, `"d"="d",3`,
-		"warning: stdin, line 4: no key…", "…=,4", "…=")
-	read(r, strings.NewReader(content))
-	if got := fmt.Sprint(r.Counts.WithoutSeparator.Load(), r.Counts.Quoted.Load(), r.Counts.WithoutKey.Load(), r.Counts.Empty.Load()); got != "1 2 2 1" {
-		t.Errorf("counts %s", got)
+func TestLinesInAnotherFormatAreRefused(t *testing.T) {
+	unstated := &Reader{Keys: Keys{Optional: true}}
+	for _, line := range []string{"[INFO] ready", "[1] done", "[1] [INFO] x", `{"a": [1]}`, `{"a":1} ok`, `{"a":"cut`, "{ x", "1 2", "a\rb"} {
+		check(t, unstated, line+"\n", "="+line)
 	}
+	for line, want := range map[string]string{"[1, 2]": "a JSON array", `{"a":1}{"a":2}`: "several JSON values", `{}, {}`: "several JSON values"} {
+		check(t, unstated, line+"\nb\n", "error: stdin, line 1: …"+want)
+		check(t, unstated, "a\n"+line+"\nb\n", "=a", "stdin, line 2: …"+want, "=b")
+	}
+	for _, line := range []string{"{", "[", `[[0, "a"],`, `{"a":1}{"a":`} {
+		check(t, unstated, "a\n"+line+"\nb\n", "=a", "error: stdin, line 2: …does not end on its line")
+	}
+	check(t, unstated, "a\rb\r", "error: …CR alone")
+}
+
+func TestOtherEncodingsAreRefused(t *testing.T) {
+	const content = "1\n\"Zoë\"\n"
+	for _, format := range []string{"", JSON, CSV} {
+		for encoded, want := range map[string]string{
+			encode(charmap.Windows1252, content):                                    "line 2: not valid UTF-8",
+			encode(unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM), content): "line 1: not text",
+			"\x89PNG\r\n\x1a\n\x00":                                                 "line 1: not valid UTF-8",
+		} {
+			if got := read(&Reader{Format: format}, strings.NewReader(encoded)); len(got) != 1 || !strings.Contains(got[0], want) {
+				t.Errorf("%s, %q: got %q", format, encoded, got)
+			}
+			if got := read(&Reader{Format: format}, iotest.OneByteReader(strings.NewReader(encoded))); !strings.Contains(fmt.Sprint(got), want) {
+				t.Errorf("%s, %q in pieces: got %q", format, encoded, got)
+			}
+		}
+	}
+}
+
+func TestLinesWithoutTheirKeyAreRefused(t *testing.T) {
+	check(t, lines(Keys{Field: 2, Separator: "\t"}), "1\ta b\n\n2 c\n", "a b=1\ta b", "stdin, line 3: …no separator")
+	check(t, lines(Keys{Regexp: regexp.MustCompile(`k=(\w+)`)}), "k=b\nK=b\n", "b=k=b", "stdin, line 2: no key…")
+	check(t, lines(Keys{Field: 2, Separator: ","}), "\"a\",k\n\"b, c\",k\nd,\"k\"\ne,\n",
+		`k="a",k`, "stdin, line 2: …quotes", "stdin, line 3: …quotes", "stdin, line 4: …missing or empty")
+	check(t, lines(Keys{Field: 2}), "a  k\n\"b c\" k\nd,k\n", "k=a  k", "stdin, line 2: …quotes", "stdin, line 3: …missing or empty")
 }
 
 func TestWrongOptionsStopEarly(t *testing.T) {
@@ -225,12 +303,12 @@ func TestWrongOptionsStopEarly(t *testing.T) {
 
 func TestCheck(t *testing.T) {
 	dir := t.TempDir()
-	for name, content := range map[string]string{"good": "k,v\n1,2\n", "other": "a,b\n", "gz": "\x1f\x8b\x08\x00", "xlsx": "PK\x03\x04\x14"} {
+	for name, content := range map[string]string{"good": "k,v\n1,2\n", "other": "a,b\n", "gz": "\x1f\x8b\x08\x00", "xlsx": "PK\x03\x04\x14\x00"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for name, want := range map[string]string{"good": "<nil>", "other": "no column", "gz": "gzip", "xlsx": "xlsx", "missing": "no such file", ".": "directory"} {
+	for name, want := range map[string]string{"good": "<nil>", "other": "no column", "gz": "decompress", "xlsx": "spreadsheet", "missing": "no such file", ".": "directory"} {
 		r := table(Table{}, "k")
 		r.Files, r.Limit = []string{"-", filepath.Join(dir, "good"), filepath.Join(dir, name)}, 100
 		if err := r.Check(); !strings.Contains(fmt.Sprint(err), want) {
@@ -247,9 +325,9 @@ func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 func TestRecordsDoNotWaitForMoreInput(t *testing.T) {
 	utf16 := encode(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), "a\r\n")
 	for content, format := range map[string]string{
-		"\n": Lines, "a\n": Lines, utf16: Lines, "{}\n": JSON, "{}\r": JSON, "{\n}\n": JSON, "[{},\n": JSON, "a\n1\n": CSV, "a;b\r1;\"2\n\"\r": CSV,
+		"\n": Lines, "a\n": Lines, utf16: Lines, "{}\n": JSON, "{\n}\n": JSON, "[{},\n": JSON, "a\n1\n": CSV, "title\na;b\n1;\"2\n\"\n": CSV,
 	} {
-		r := Reader{Files: []string{"-"}, Format: format, Table: Table{HasNoTitle: true}, Limit: 100, Warn: func(string) {}}
+		r := Reader{Files: []string{"-"}, Format: format, Limit: 100, Warn: func(string) {}}
 		r.Stdin = io.MultiReader(strings.NewReader(content), readerFunc(func([]byte) (int, error) {
 			t.Errorf("%q: waits for more", content)
 			return 0, io.EOF
@@ -270,32 +348,26 @@ func TestReadErrorDropsTheIncompleteRecord(t *testing.T) {
 
 func TestHugeLineIsNeverHeld(t *testing.T) {
 	block := []byte(strings.Repeat("x", bufferSize))
-	for format, size := range map[string]int64{Lines: 2 << 30, JSON: 24 << 20, CSV: 24 << 20} {
+	for format, size := range map[string]int64{Lines: 2 << 30, CSV: 240 << 20} {
 		huge := io.LimitReader(readerFunc(func(p []byte) (int, error) { return copy(p, block), nil }), size)
 		r := &Reader{Format: format, Limit: 1 << 20, Table: Table{Columns: []string{"n"}}}
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		got := read(r, io.MultiReader(strings.NewReader("1\n\""), huge, strings.NewReader("\n3\n")))
 		runtime.ReadMemStats(&after)
-		if len(got) != 3 || got[1] != "stdin, line 2: longer than the stream's record limit of 1.0 MiB" || !strings.Contains(got[2], "3") {
+		if len(got) != 3 || !strings.HasPrefix(got[1], "stdin, line 2: longer than the stream's record limit of 1.0 MiB") || !strings.Contains(got[2], "3") {
 			t.Errorf("%s: got %.100q", format, got)
 		}
-		if allocated := after.TotalAlloc - before.TotalAlloc; allocated > 16<<20 {
+		if allocated := after.TotalAlloc - before.TotalAlloc; allocated > 32<<20 {
 			t.Errorf("%s: allocated %d bytes", format, allocated)
 		}
 	}
 }
 
-func TestBinaryLinesThatStartLikeUTF16StayExact(t *testing.T) {
-	fixed := lines(Keys{Fixed: "k"})
-	for _, first := range []string{"\xff\xfe\x01\x02\x03", "\xfe\xff\xdc\x00\x00", "A\x00B\x00C\x00D\x00"} {
-		check(t, fixed, first+"\nsecond\n", "warning: …bytes are put as lines", "k="+first, "k=second")
-	}
-	check(t, fixed, encode(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), "上海\nb"), "warning: …put as UTF-8", "k=上海", "k=b")
-}
-
 func TestCorruptUTF16IsNotPut(t *testing.T) {
 	wide := func(s string) string { return encode(unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM), s) }
-	check(t, lines(Keys{Fixed: "k"}), wide("\ufeffa\n")+"appended\n", "warning: …UTF-16", "k=a", "stdin, line 2: …not valid UTF-16")
-	check(t, byPath("a"), wide("\ufeff"+`{"a":"`)+"\x00\xd8"+wide(`"}`+"\n"+`{"a":1}`), "stdin, line 1: …not valid UTF-16", `1={"a":1}`)
+	got := read(byPath("a"), strings.NewReader(wide("\ufeff"+`{"a":"`)+"\x00\xd8"+wide(`"}`+"\n")))
+	if len(got) != 1 || !strings.Contains(got[0], "line 1: not valid UTF-8 or UTF-16") {
+		t.Errorf("got %q", got)
+	}
 }

@@ -6,183 +6,148 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
+
+	"shardstream/internal/jsonscan"
+	"shardstream/internal/text"
 )
 
-// readJSON yields JSON lines, objects that span lines, and the elements of arrays of objects.
+// maxValue bounds the memory for one JSON value. It has room for an exported record of 10 MiB in which every byte is
+// escaped as \u0000.
+const maxValue = 64 << 20
+
+const jsonSpace = " \t\r\n"
+
+// A syntaxError describes JSON that can't be decoded. Other errors of this file come from the consumer of the records.
+type syntaxError struct{ error }
+
+// readJSON yields each top-level value, and each element of a top-level array.
 func (f *file) readJSON() error {
-	f.maxValue = f.Limit
-	if f.format == Export {
-		f.maxValue = maxEnvelope
-	} else if f.isRegular {
-		if err := f.checkEncoding(); err != nil {
+	f.found(Found{})
+	f.acceptCR()
+	isJSONLines := false // the last valid value had a line of its own
+	for f.skipSpace() {
+		line, yielded := f.line, f.yielded
+		startsLine := f.startsLine && len(bytes.TrimLeft(f.chunk[:f.used], jsonSpace)) == 0
+		value := bytes.TrimRight(f.chunk[f.used:], jsonSpace)
+		if startsLine && f.endsLine && !jsonscan.IsArray(value) && jsonscan.Valid(value) { // most input needs no decoder
+			f.used, isJSONLines = len(f.chunk), true
+			if err := f.acceptValue(f.here(), value); err != nil {
+				return err
+			}
+			continue
+		}
+		err := f.decodeValue()
+		if syntax, ok := errors.AsType[syntaxError](err); ok {
+			err = f.skipBadValue(line, syntax.error, isJSONLines && startsLine && f.yielded == yielded)
+		} else {
+			isJSONLines = startsLine && f.line == line
+		}
+		if err != nil {
 			return err
 		}
 	}
-	inArray := false
-	for {
-		c, ok := f.nextToken()
-		at := f.here()
-		switch {
-		case !ok && inArray && f.failure() == nil:
-			return f.refuse(at, errors.New("the array has no closing ]: the file may be incomplete"))
-		case !ok:
-			return f.failure()
-		case inArray && (c == ',' || c == ']'):
-			inArray = c == ','
-		case !inArray && f.Format == "" && f.startsText(c):
-			if err := f.readText(at, c); err != nil {
-				return err
-			}
-		case !inArray && c == '[' && f.startsRecords():
-			inArray = true
-		default:
-			if err := f.readValue(at, c, inArray); err != nil {
-				return err
-			}
+	return nil
+}
+
+// skipSpace consumes white space, and reports whether more input follows.
+func (f *file) skipSpace() bool {
+	for f.fill() {
+		f.used = len(f.chunk) - len(bytes.TrimLeft(f.chunk[f.used:], jsonSpace))
+		if f.used < len(f.chunk) {
+			return true
 		}
 	}
+	return false
 }
 
-// startsText reports whether the line that starts with first can't be JSON.
-func (f *file) startsText(first byte) bool {
-	rest := f.peek(hasLine)
-	if i := bytes.IndexAny(rest, "\r\n"); i >= 0 {
-		rest = rest[:i]
+// decodeValue yields the next top-level value, or its elements, and consumes nothing after it.
+func (f *file) decodeValue() error {
+	rest, decoder := f.chunk[f.used:], json.NewDecoder(f.source)
+	f.startRecord(maxValue)
+	var err error
+	switch {
+	case jsonscan.IsArray(rest):
+		err = f.decodeElements(decoder)
+	case jsonscan.IsObject(rest), jsonscan.IsString(rest) && !f.endsLine:
+		err = f.decodeRecord(decoder, false)
+	default: // the decoder would take "2026-01-31 ready" for several numbers
+		err = syntaxError{fmt.Errorf("%.40q is neither an object nor an array, nor a value on a line of its own", bytes.TrimSpace(rest))}
 	}
-	_, _, err := scanJSON(append([]byte{first}, rest...))
-	return err != nil && err != io.ErrUnexpectedEOF
-}
-
-// readText yields a line of a log that only starts with indented JSON. f.held has its indentation.
-func (f *file) readText(at LineRange, first byte) error {
-	for c, ok := first, true; ok && c != '\n'; c, ok = f.next() {
-		f.hold(c)
+	if err == nil {
+		unread, _ := io.Copy(io.Discard, decoder.Buffered())
+		f.used -= int(unread)
 	}
-	if err := f.failure(); err != nil {
-		return err
-	}
-	return f.acceptText(at, f.held)
+	return err
 }
 
-func (f *file) acceptText(at LineRange, line []byte) error {
-	f.warn(at, "not JSON, so the line is put as text")
-	return f.accept(at, bytes.Clone(line), nil)
-}
-
-// hold adds c to f.held, up to one byte above the limit.
-func (f *file) hold(c byte) {
-	if len(f.held) <= f.maxValue {
-		f.held = append(f.grow(f.held, 1), c)
-	}
-}
-
-func isSpace(c byte) bool { return c == ' ' || c == '\t' || c == '\n' }
-
-// nextToken returns the next byte after white space, and after the BOM of an appended file. It leaves the indentation in f.held.
-func (f *file) nextToken() (c byte, ok bool) {
-	f.held = f.held[:0]
-	for {
-		if c, ok = f.next(); ok && c == utf8BOM[0] {
-			if rest, _ := f.in.Peek(2); string(rest) == utf8BOM[1:] {
-				_, _ = f.in.Discard(2)
-				continue
-			}
+func (f *file) decodeElements(decoder *json.Decoder) error {
+	_, _ = decoder.Token() // the caller has seen the bracket
+	for decoder.More() {
+		if err := f.decodeRecord(decoder, true); err != nil {
+			return err
 		}
-		if !ok || !isSpace(c) {
-			return c, ok
-		}
-		if f.hold(c); c == '\n' {
-			f.held = f.held[:0]
+		f.startRecord(maxValue)
+	}
+	if _, err := decoder.Token(); err != nil {
+		return syntaxError{err}
+	}
+	return nil
+}
+
+// decodeRecord yields the decoder's next value. An element, or a value that spans lines, loses its white space.
+func (f *file) decodeRecord(decoder *json.Decoder, isElement bool) error {
+	var value json.RawMessage
+	if err := decoder.Decode(&value); err != nil {
+		return syntaxError{err}
+	}
+	if jsonscan.IsNumber(value) { // the decoder ends a number at any other byte, and at the end of a truncated file
+		var next [1]byte
+		if n, _ := decoder.Buffered().Read(next[:]); n == 0 {
+			return syntaxError{io.ErrUnexpectedEOF}
+		} else if !bytes.ContainsAny(next[:], ",]"+jsonSpace) {
+			return syntaxError{fmt.Errorf("invalid character %q after a number", next[0])}
 		}
 	}
+	at := f.from(f.line - int64(bytes.Count(value, []byte("\n"))))
+	if isElement || at.Last > at.Line {
+		var compact bytes.Buffer
+		_ = json.Compact(&compact, value) // the value is valid
+		value = compact.Bytes()
+	}
+	return f.acceptValue(at, value)
 }
 
-// startsRecords reports whether the array that just opened holds records. An array such as [1,2] is a record itself.
-func (f *file) startsRecords() bool {
-	rest := bytes.TrimLeft(f.peek(func(b []byte) bool { return len(bytes.TrimLeft(b, " \t")) > 0 }), " \t")
-	return len(rest) == 0 || strings.IndexByte("{]\r\n", rest[0]) >= 0
-}
-
-// readValue yields the value that starts with first. A value on a line of its own stays as written, and others
-// lose their white space.
-func (f *file) readValue(at LineRange, first byte, inArray bool) error {
-	at.Last = f.scanValue(first, inArray)
-	if err := f.failure(); err != nil {
-		return err
-	}
-	if f.format == Export {
-		return f.acceptExported(at, f.held)
-	}
-	if len(f.held) > f.Limit {
-		return f.refuseLong(at)
-	}
-	decode, err := f.decoder(at, f.held)
-	if err != nil {
+// acceptValue yields the record of a valid JSON value. It keeps no reference to the value.
+func (f *file) acceptValue(at LineRange, value []byte) error {
+	if err := f.checkText(value); err != nil {
 		return f.refuse(at, err)
 	}
-	value := decode(bytes.TrimRight(f.held, " \t\n"))
-	if !inArray && at.Last == at.Line && json.Valid(value) {
-		return f.accept(at, bytes.Clone(value), nil)
+	if f.Format == Export {
+		return f.acceptExported(at, value)
 	}
-	var compact bytes.Buffer
-	if err := json.Compact(&compact, value); err != nil {
-		if f.Format == "" && !inArray && at.Last == at.Line {
-			return f.acceptText(at, value)
-		}
-		return f.refuse(at, fmt.Errorf("not JSON: %w", err))
-	}
-	return f.accept(at, compact.Bytes(), nil)
+	return f.accept(at, bytes.Clone(value), nil)
 }
 
-// scanValue reads a value into f.held, up to one byte above the limit, and returns the number of its last line. It
-// only finds the value's end. An incomplete object ends before a line that starts another one.
-func (f *file) scanValue(first byte, inArray bool) (lastLine int64) {
-	var (
-		objects, arrays   int // open ones
-		inString, escaped bool
-		previous          byte // the last byte that is not white space
-		compact           = inArray
-	)
-	f.held = f.held[:0]
-	for c, ok := first, true; ok; c, ok = f.next() {
-		switch {
-		case c == '\n':
-			if !inArray && (first != '{' || objects <= 0 || f.startsObject(arrays > 0 && !inString && (previous == '[' || previous == ','))) {
-				return lastLine
-			}
-			inString, escaped, compact = false, false, true
-		case inString:
-			inString, escaped = escaped || c != '"', !escaped && c == '\\'
-		case inArray && objects <= 0 && arrays <= 0 && (c == ',' || c == ']'):
-			f.back(c)
-			return lastLine
-		case c == '"':
-			inString = true
-		case c == '{':
-			objects++
-		case c == '}':
-			objects--
-		case c == '[':
-			arrays++
-		case c == ']':
-			arrays--
-		}
-		if !isSpace(c) {
-			previous, lastLine = c, f.line
-		} else if compact && !inString && c != '\n' && strings.IndexByte("{[,:\n ", f.held[len(f.held)-1]) >= 0 {
-			continue // indentation does not count towards the limit
-		}
-		f.hold(c)
+// skipBadValue reports a syntax error in the top-level value that starts at a line. Reading continues only among JSON
+// lines. Elsewhere, the following lines could be pieces of the bad value.
+func (f *file) skipBadValue(line int64, cause error, amongLines bool) error {
+	switch {
+	case errors.Is(cause, errLong):
+		cause = fmt.Errorf("a JSON value is longer than %s", text.Bytes(maxValue))
+	case errors.Is(cause, io.ErrUnexpectedEOF), errors.Is(cause, io.EOF), len(f.chunk) == 0:
+		cause = errors.New("the file is truncated in the middle of a JSON value")
+	default:
+		cause = fmt.Errorf("not JSON: %w", cause)
 	}
-	return lastLine
-}
-
-// startsObject reports whether the next line starts a new record, unless the open value expects an element.
-func (f *file) startsObject(expectsElement bool) bool {
-	c, ok := f.next()
-	if ok {
-		f.back(c)
+	switch {
+	case f.failure() != nil:
+		return f.failure()
+	case amongLines && f.line == line:
+		f.finishLine()
+	case amongLines && f.line == line+1 && f.startsLine && jsonscan.IsObject(f.chunk):
+		f.used, cause = 0, errors.New("not JSON: the line ends in the middle of a value")
+	default:
+		return fmt.Errorf("%s: %w", f.here(), cause)
 	}
-	return !expectsElement && (c == '{' || f.Format == "" && (c == '[' || logLine.Match([]byte{c})))
+	return f.refuse(LineRange{File: f.name, Line: line}, cause)
 }

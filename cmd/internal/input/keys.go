@@ -4,12 +4,11 @@ import (
 	"bytes"
 	"crypto/md5"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"regexp"
 	"strconv"
-	"strings"
-	"sync/atomic"
 	"unicode/utf8"
 
 	"shardstream/internal/jsonmatch"
@@ -22,10 +21,8 @@ type Keys struct {
 	Random bool
 
 	// A record that lacks one of these keys is refused.
-	JSON   *JSONKey
-	Column string
-
-	// A record that lacks one of these keys is counted, and gets the hash.
+	JSON      *JSONKey
+	Column    string
 	Field     int    // counted from 1; a column in CSV
 	Separator string // between the fields of a line; any white space if empty
 	Regexp    *regexp.Regexp
@@ -39,96 +36,52 @@ type JSONKey struct {
 	Text string
 }
 
-// Counts counts the records that were accepted, but may not be what the user meant.
-type Counts struct {
-	WithoutKey       atomic.Int64
-	WithoutSeparator atomic.Int64 // the whole line is the key
-	Quoted           atomic.Int64 // the key is in or after a field with quotes
-	Empty            atomic.Int64
-
-	LeftOut atomic.Int64 // lines that are no records: titles, totals, notes and repeated headers
-}
-
 // maxPartitionKey is Kinesis's limit, in characters.
 const maxPartitionKey = 256
 
-// key returns the partition key of a record. If Kinesis would refuse the key, it returns a hash of the key, so that
-// records with equal keys stay together.
-func (f *file) key(at LineRange, data, cell []byte) (string, error) {
+// key returns the partition key of a record. cell is the key's cell in CSV.
+func (f *file) key(data, cell []byte) (string, error) {
 	var key []byte
+	var err error
 	switch k := &f.Keys; {
 	case k.Fixed != "":
-		if f.accepted == 0 {
-			f.questionFixedKey(at, data)
-		}
 		return k.Fixed, nil
 	case k.Random:
 		return strconv.FormatUint(rand.Uint64(), 16), nil
 	case k.JSON != nil:
-		var err error
-		if key, err = k.JSON.find(data); err != nil {
-			return "", err
-		}
+		key, err = k.JSON.find(data)
 	case k.Column != "":
 		if key = bytes.TrimSpace(cell); len(key) == 0 {
-			return "", fmt.Errorf("no key: the column %q is empty", k.Column)
+			err = fmt.Errorf("no key: the column %q is empty", k.Column)
 		}
 	case k.Field > 0:
 		if key = cell; f.Format != CSV {
-			key = f.field(at, data)
+			key, err = k.field(data)
 		}
-		if len(key) == 0 {
-			f.warn(at, "no key: field %d is missing or empty, so the key is a hash of the line", k.Field)
+		if err == nil && len(key) == 0 {
+			err = fmt.Errorf("no key: field %d is missing or empty; --key-separator sets what separates the fields of a line", k.Field)
 		}
 	case k.Regexp != nil:
 		if m := k.Regexp.FindSubmatch(data); m != nil {
 			key = m[min(1, len(m)-1)]
 		}
 		if len(key) == 0 {
-			f.warn(at, "no key: --key-regexp finds nothing, so the key is a hash of the line; for JSON, use --key-json")
+			err = errors.New("no key: --key-regexp finds nothing")
 		}
 	case k.Optional:
 		return "", nil
 	default:
 		return hashName(data), nil
 	}
-	switch {
-	case len(key) == 0:
-		f.Counts.WithoutKey.Add(1)
-		return hashName(data), nil
-	case !utf8.Valid(key) || utf8.RuneCount(key) > maxPartitionKey:
-		return hashName(key), nil
-	}
-	return string(key), nil
+	return validKey(key), err
 }
 
-// questionFixedKey warns if the key for all records is the name of a field in this record.
-func (f *file) questionFixedKey(at LineRange, data []byte) {
-	key, name, flag := f.Keys.Fixed, "", "--key-column"
-	if doc := jsonscan.Trim(data); jsonscan.IsObject(doc) && jsonscan.Valid(doc) {
-		for member := range jsonscan.Members(doc) {
-			if member := string(jsonscan.Text(member)); strings.EqualFold(member, key) {
-				name = member
-			}
-		}
-		if path, err := jsonmatch.ParsePath(key); err == nil {
-			if _, ok := path.Find(doc); ok {
-				name = key
-			}
-		}
-		if f.format != CSV {
-			flag = "--key-json"
-		}
-	} else if f.Format == "" { // perhaps the header of CSV
-		for _, separator := range []byte(separators) {
-			if g := parseGrid(data, separator, 1); len(g) > 0 && len(g[0].filled) > 1 && g[0].hasName(key) && !g[0].hasValue() {
-				name = key
-			}
-		}
+// validKey returns key, or its hash if Kinesis would refuse it. So records with equal keys stay together.
+func validKey(key []byte) string {
+	if !utf8.Valid(key) || utf8.RuneCount(key) > maxPartitionKey {
+		return hashName(key)
 	}
-	if name != "" {
-		f.warn(at, "all records get the same key %q, and go to one shard; to use the field of that name, give %s %q", key, flag, name)
-	}
+	return string(key)
 }
 
 func (k *JSONKey) find(doc []byte) ([]byte, error) {
@@ -152,32 +105,28 @@ func hashName(b []byte) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// field returns the key's field of the line, or nil if the line has too few fields.
-func (f *file) field(at LineRange, line []byte) []byte {
-	separator := []byte(f.Keys.Separator)
-	if f.Keys.Separator == `\t` && (bytes.IndexByte(line, '\t') >= 0 || !bytes.Contains(line, separator)) {
-		separator = []byte("\t")
-	}
+// field returns the key's field of a line, or nil if the line has too few fields. Like cut and awk, it knows no quoting,
+// so it fails if quotes would change the result.
+func (k *Keys) field(line []byte) ([]byte, error) {
+	separator := []byte(k.Separator)
 	fields := bytes.FieldsSeq(line)
 	if len(separator) > 0 {
+		if !bytes.Contains(line, separator) {
+			return nil, fmt.Errorf("no key: the line has no separator %q", separator)
+		}
 		fields = bytes.SplitSeq(line, separator)
 	}
-	n, quoted := 0, false
+	n := 0
 	for field := range fields {
-		quoted = quoted || bytes.HasPrefix(field, []byte(`"`))
-		if n++; n < f.Keys.Field {
-			continue
-		}
+		n++
+		startsQuote := bytes.HasPrefix(bytes.TrimLeft(field, " "), []byte(`"`))
+		isPiece := bytes.Count(field, []byte(`"`))%2 == 1 && (startsQuote || bytes.HasSuffix(field, []byte(`"`)))
 		switch {
-		case len(separator) == 0 || len(field) == 0:
-		case len(field) == len(line):
-			f.Counts.WithoutSeparator.Add(1)
-			f.warn(at, "the line has no separator %q, so the whole line is the key; --format csv detects the separator", separator)
-		case quoted:
-			f.Counts.Quoted.Add(1)
-			f.warn(at, "the line has quoted fields, but the key %.60q ignores quoting; for CSV, use --format csv", field)
+		case n == k.Field && isPiece, len(separator) > 0 && startsQuote && (isPiece || n == k.Field):
+			return nil, fmt.Errorf("no key: --key-field can't read the quotes in %.60q; use --format csv or --key-regexp", field)
+		case n == k.Field:
+			return field, nil
 		}
-		return field
 	}
-	return nil
+	return nil, nil
 }

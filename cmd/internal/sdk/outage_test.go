@@ -93,19 +93,20 @@ func TestPutNamesTheCauseAndStops(t *testing.T) {
 		expectCause(t, f.cause, func(ctx context.Context, giveUpAfter time.Duration, log io.Writer) error {
 			client := inMemory(func(string, *http.Request) (int, string) { return f.status, f.body }).client()
 			put := &Put{Client: client, Stream: "s", Batch: 1, Concurrency: 1, GiveUpAfter: giveUpAfter, Progress: io.Discard, Problems: log}
+			put.guarantees.deduplicates.Store(true)
 			return put.Run(ctx, linesOf("a\nb\nc\n"))
 		})
 	}
 }
 
-func TestInterruptedPutFailsOnlyWithInputLeft(t *testing.T) {
-	for lines, want := range map[int]error{3: nil, 100: ErrInterrupted} {
+func TestInterruptedPutSendsWhatItHasReadAndFails(t *testing.T) {
+	for _, lines := range []int{3, 100} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, interrupt := context.WithCancel(t.Context())
 			time.AfterFunc(time.Millisecond, interrupt)
 			client := inMemory(func(string, *http.Request) (int, string) { return 200, `{"Records":[{}]}` }).client()
 			put := &Put{Client: client, Stream: "s", Batch: 1, Concurrency: 1, GiveUpAfter: time.Hour, Progress: io.Discard, Problems: io.Discard}
-			if err := put.Run(ctx, linesOf(strings.Repeat("a\n", lines))); !errors.Is(err, want) || put.counts().put != 3 {
+			if err := put.Run(ctx, linesOf(strings.Repeat("a\n", lines))); !errors.Is(err, ErrInterrupted) || put.counts().put != 3 {
 				t.Errorf("%d lines: %+v, error %v", lines, put.counts(), err)
 			}
 		})

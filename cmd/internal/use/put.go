@@ -3,6 +3,7 @@ package use
 import (
 	"cmp"
 	"fmt"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -17,7 +18,7 @@ import (
 	"shardstream/cmd/internal/input"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/jsonmatch"
-	"shardstream/internal/text"
+	"shardstream/internal/jsonscan"
 )
 
 // PutCmd is `shardstream put`.
@@ -32,19 +33,16 @@ type PutCmd struct {
 	connect.EndpointFlags
 	Batch       int           `default:"500" want:"1 to 500" help:"Maximum number of records in one PutRecords, 1 to 500 (${default})."`
 	Concurrency int           `default:"8" want:"1 to 1000" help:"PutRecords calls in flight (${default}; 1 for one shard and no key option). All lines with the same key go through the same sender, in order."`
-	GiveUpAfter time.Duration `default:"2m" help:"How long put retries a batch before it gives up (${default})."`
+	GiveUpAfter time.Duration `default:"2m" help:"How long put retries a record before it gives up (${default})."`
 	Quiet       bool          `short:"q" help:"Print no progress and no summary, only warnings and errors."`
 	cli.JSONFlag
 }
 
 type formatFlags struct {
-	Format    string   `enum:"lines,json,csv,export" default:"lines" env:"-" help:"What becomes a record: lines (each line), json (each value), csv (each row, as a JSON object) or export (each record that tail --json, search --json or cluster salvage wrote). The default is lines, or json for indented JSON."`
-	Separator string   `env:"-" placeholder:"CHARACTER" help:"Separator of the cells in CSV, such as ';' or '\\t'. By default, put detects it."`
+	Format    string   `enum:"lines,json,csv,export" default:"lines" env:"-" help:"What becomes a record: lines (each line), json (each value), csv (each row, as a JSON object) or export (each record that tail --json, search --json or cluster salvage wrote). Without this flag, put reads lines of text, and refuses input in another format."`
+	Separator string   `env:"-" placeholder:"CHARACTER" help:"Separator of the cells in CSV, such as ';' or '\\t'. By default, the separator of the header."`
 	Columns   []string `env:"-" placeholder:"NAME" help:"Names of the columns, for CSV without a header."`
-	SkipLines int      `env:"-" placeholder:"N" want:"at least 0" help:"Number of lines above the header of each CSV file. By default, put finds the header below titles."`
-	AllRows   bool     `env:"-" help:"Read totals and notes below the header of CSV as rows. By default, put names them and leaves most out."`
-
-	SkipTotals bool `env:"-" help:"Leave out all totals of CSV. By default, with --columns or a key column, put stores a total that is a complete row."`
+	SkipLines int      `env:"-" placeholder:"N" want:"at least 0" help:"Number of lines above the header of each CSV file. By default, put skips a title only if it is unambiguous."`
 
 	DecimalComma []string `env:"-" placeholder:"COLUMN" help:"Columns of CSV with numbers such as 1.250,50. put stores 1250.50, which a search can compare."`
 	DecimalPoint []string `env:"-" placeholder:"COLUMN" help:"The same for numbers such as 1,250.50."`
@@ -64,13 +62,13 @@ type keyFlags struct {
 }
 
 func (PutCmd) Help() string {
-	return `Each line becomes one record, without its line end. With --format json, put reads JSON lines, indented objects or an array of objects. With --format csv, each row becomes a JSON object with the names of the header, and put names the titles, totals and notes that it leaves out. With --format export, put restores the partition keys and data of exported records. Records can't be taken back, so try a new file with --dry-run.
+	return `Each line becomes one record, without its line end. With --format json, each JSON value or element of an array becomes a record. With --format csv, each row becomes a JSON object with the names of the header. With --format export, put restores the partition keys and data of exported records. Records can't be taken back, so try a new file with --dry-run.
 
 The partition key selects the shard, and records with the same key keep their order. Without a --key option the key is a hash of the record, which spreads records evenly. If the stream's record distribution is AUTO, records have no order, and no key without a --key option.
 
-Failed records are retried before any later record with their key. If a line is malformed, is above the stream's record limit, or lacks the key of --key-json or --key-column, put names the line and continues. The exit status is then 1.
+If a line is malformed, is above the stream's record limit, or lacks its key, put names the line, continues, and exits with status 1. A retry changes neither the number nor the order of records. If put can't know whether lines were stored, it stops and names them.
 
-After Ctrl-C or SIGTERM, put stops reading, and gives up at the first batch that takes another 5 s. The exit status is 1 if input is left that is not put.
+After Ctrl-C or SIGTERM, put stops reading, sends the lines that it has read for up to 5 s, says what it has stored, and exits with status 1.
 
 Examples:
   echo hello | shardstream put greetings --create-stream
@@ -89,6 +87,9 @@ func (c *PutCmd) Run(e *cli.Env, command *kong.Context) error {
 		return err
 	}
 	if in.Format == input.Lines && cli.OriginOf(command, "format").Rank == cli.ByDefault {
+		if i := slices.IndexFunc(c.Files, hasTableName); i >= 0 {
+			return cli.Usagef("%s is named as a table: --format csv puts each row as a JSON object, and --format lines puts each line as it is", c.Files[i])
+		}
 		in.Format = ""
 	}
 	in.Table.HasNoTitle = cli.OriginOf(command, "skip-lines").Rank != cli.ByDefault
@@ -111,39 +112,58 @@ func (c *PutCmd) Run(e *cli.Env, command *kong.Context) error {
 	} else if err != nil {
 		return err
 	}
+	switch hasKeyOption := c.keyFlags != (keyFlags{}); {
+	case p.Auto, c.KeyRandom:
+		p.Order = sdk.AnyOrder
+	case hasKeyOption, c.Format == input.Export:
+		p.Order = sdk.KeyOrder
+	default: // only equal records have the same key
+		p.Order = sdk.AnyOrder
+	}
 	if p.Shards == 1 && c.keyFlags == (keyFlags{}) && cli.OriginOf(command, "concurrency").Rank == cli.ByDefault {
 		p.Concurrency = 1 // the shard then has the lines in their order
+		if p.Order == sdk.AnyOrder && !p.Auto {
+			p.Order = sdk.InputOrder
+		}
 	}
 	in.Limit, in.Keys.Optional, in.Warn = p.Limit, p.Auto, p.Warn
 	if !c.Quiet && p.Auto && (c.keyFlags != (keyFlags{}) || c.Format == input.Export) {
 		fmt.Fprintf(e.Stderr, "stream %s has the record distribution AUTO, so lines with the same key do not keep their order\n", c.StreamName)
 	}
-	err = p.Run(e.Ctx, in.Read)
-	summary := p.Summary(&in.Counts)
-	if c.Format == input.Export {
-		err = importError(summary, err)
-	}
+	err = p.Run(e.Ctx, c.read(in))
+	summary := p.Summary(in.LeftOut.Load())
 	if c.JSON {
 		err = cmp.Or(err, cli.PrintJSON(e.Stdout, summary))
 	} else if !c.Quiet {
 		fmt.Fprintln(e.Stderr, summary)
-	} else if n := summary.WithoutKey + summary.WithoutSeparator + summary.Quoted; n > 0 {
-		fmt.Fprintf(e.Stderr, "warning: the key is missing or doubtful in %s\n", text.Plural(n, "record"))
 	}
 	return err
 }
 
-// importError returns the error for an export that was not loaded completely and in order. err is the error of the put.
-func importError(s sdk.PutSummary, err error) error {
-	switch {
-	case err != nil && s.Records == 0:
-		return fmt.Errorf("%w; stored 0 records", err)
-	case err != nil:
-		return fmt.Errorf("%w; stored %s, which loading the whole export again would duplicate", err, text.Plural(s.Records, "record"))
-	case s.Disordered > 0:
-		return fmt.Errorf("stored all records, but %s out of order for their partition key; --batch 1 prevents this", text.Count(s.Disordered))
+func hasTableName(file string) bool {
+	extension := strings.ToLower(filepath.Ext(file))
+	return extension == ".csv" || extension == ".tsv"
+}
+
+// read returns in.Read, with a warning if the key for all records is the name of a field in the first record.
+func (c *PutCmd) read(in *input.Reader) func(func(input.Record) bool) error {
+	if c.PartitionKey == "" {
+		return in.Read
 	}
-	return nil
+	flag := "--key-json"
+	if in.Format == input.CSV {
+		flag = "--key-column"
+	}
+	return func(yield func(input.Record) bool) error {
+		isFirst := true
+		return in.Read(func(r input.Record) bool {
+			if isFirst && jsonscan.Member(jsonscan.Trim(r.Data), c.PartitionKey) != nil {
+				in.Warn(fmt.Sprintf("all records get the same key %q, and go to one shard; to use the field of that name, give %s %[1]q", c.PartitionKey, flag))
+			}
+			isFirst = false
+			return yield(r)
+		})
+	}
 }
 
 // creation returns the request that creates a missing stream, or nil.
@@ -187,9 +207,9 @@ func (c *PutCmd) reader(e *cli.Env) (*input.Reader, error) {
 		files = []string{"-"}
 	}
 	return &input.Reader{
-		Files: files, Stdin: e.Stdin, Format: format, Keys: keys, Limit: sdk.MaxRecord, Stop: e.Ctx.Done(), SourceStream: c.SourceStream,
+		Files: files, Stdin: e.Stdin, Format: format, Keys: keys, Limit: sdk.MaxRecord, SourceStream: c.SourceStream,
 		Table: input.Table{
-			Separator: separator, Columns: c.Columns, SkipLines: c.SkipLines, AllRows: c.AllRows, SkipTotals: c.SkipTotals,
+			Separator: separator, Columns: c.Columns, SkipLines: c.SkipLines,
 			DecimalComma: c.DecimalComma, DecimalPoint: c.DecimalPoint, Numbers: c.Numbers,
 		},
 	}, nil
@@ -226,12 +246,10 @@ func (c *PutCmd) checkTableFlags(format string) error {
 	switch {
 	case format != input.CSV && (c.Separator != "" || len(c.Columns) > 0 || c.SkipLines != 0):
 		return cli.Usagef("--separator, --columns and --skip-lines go with --format csv")
-	case format != input.CSV && (c.AllRows || c.SkipTotals || len(c.DecimalComma)+len(c.DecimalPoint) > 0):
-		return cli.Usagef("--all-rows, --skip-totals, --decimal-comma and --decimal-point go with --format csv")
-	case format != input.CSV && len(c.Numbers) > 0:
-		return cli.Usagef("--numbers goes with --format csv")
-	case c.AllRows && c.SkipTotals:
-		return cli.Usagef("--all-rows and --skip-totals contradict each other: choose one")
+	case format != input.CSV && len(c.DecimalComma)+len(c.DecimalPoint)+len(c.Numbers) > 0:
+		return cli.Usagef("--decimal-comma, --decimal-point and --numbers go with --format csv")
+	case slices.ContainsFunc(c.DecimalComma, func(name string) bool { return slices.Contains(c.DecimalPoint, name) }):
+		return cli.Usagef("a column can't have both --decimal-comma and --decimal-point")
 	}
 	return nil
 }
@@ -240,6 +258,9 @@ func (c *PutCmd) checkTableFlags(format string) error {
 func (c *PutCmd) inputKeys() (input.Keys, error) {
 	keys := input.Keys{
 		Fixed: c.PartitionKey, Random: c.KeyRandom, Column: c.KeyColumn, Field: c.KeyField, Separator: c.KeySeparator, Regexp: c.KeyRegexp,
+	}
+	if keys.Separator == `\t` {
+		keys.Separator = "\t"
 	}
 	if c.KeyJSON != "" {
 		path, err := jsonmatch.ParsePath(c.KeyJSON)
@@ -251,16 +272,16 @@ func (c *PutCmd) inputKeys() (input.Keys, error) {
 	return keys, nil
 }
 
-// cellSeparator returns the separator of CSV cells, or 0 if the flags name none.
-func (c *PutCmd) cellSeparator(format string) (byte, error) {
+// cellSeparator returns the separator of CSV cells, or "" if the flags name none.
+func (c *PutCmd) cellSeparator(format string) (string, error) {
 	separator := cmp.Or(c.Separator, c.KeySeparator)
 	switch {
 	case format != input.CSV || separator == "":
-		return 0, nil
+		return "", nil
 	case separator == `\t` || strings.EqualFold(separator, "tab"):
-		return '\t', nil
+		return "\t", nil
 	case len(separator) > 1 || strings.ContainsAny(separator, "\"\r\n"):
-		return 0, cli.Usagef(`separator %q: want one ASCII character that is no quote, such as ';' or '\t'`, separator)
+		return "", cli.Usagef(`separator %q: want one ASCII character that is no quote, such as ';' or '\t'`, separator)
 	}
-	return separator[0], nil
+	return separator, nil
 }

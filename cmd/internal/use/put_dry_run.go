@@ -61,7 +61,7 @@ func (c *PutCmd) dryRun(e *cli.Env, in *input.Reader) error {
 	var err error
 	ended := false
 	go func() {
-		result := in.Read(func(r input.Record) bool { return do(func() { p.add(r, e.Stderr) }) })
+		result := c.read(in)(func(r input.Record) bool { return do(func() { p.add(r, e.Stderr) }) })
 		do(func() { ended, err = true, result })
 	}()
 	for !ended && e.Ctx.Err() == nil {
@@ -79,7 +79,7 @@ func (c *PutCmd) dryRun(e *cli.Env, in *input.Reader) error {
 	case p.Failed > 0:
 		err = fmt.Errorf("%s of %s could not be put", text.Count(p.Failed), text.Plural(p.Records+p.Failed, "record"))
 	}
-	p.LeftOut = in.Counts.LeftOut.Load()
+	p.LeftOut = in.LeftOut.Load()
 	return cmp.Or(c.Print(e, p, p.show), err)
 }
 

@@ -21,6 +21,17 @@ tests:
       - {eval_time: 4m, expr: ALERTS, exp_samples: []}
       - {eval_time: 40m, expr: count(ALERTS), exp_samples: [{value: 1}]}
 
+  - name: withheld records alert at once
+    interval: 1m
+    input_series:
+      - {series: 'shardstream_consumer_trouble{job="b", stream="orders", consumer="orders", kind="mirror", reason="withheld"}', values: _x5 1x5}
+    promql_expr_test:
+      - {eval_time: 4m, expr: ALERTS, exp_samples: []}
+      - eval_time: 5m
+        expr: count by (alertname, stream) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="ShardstreamMirrorWithholdsRecords", stream="orders"}', value: 1}
+
   - name: a lasting failure or an unknown state alerts once, across a change of the raft leader
     interval: 1m
     input_series:

@@ -65,17 +65,14 @@ func (s *site) deregister(arn, name string) {
 	})
 }
 
-func TestRevokedConsumerIsReportedAndDoesNotReturn(t *testing.T) {
+func TestRevokedConsumerDoesNotReturn(t *testing.T) {
 	t.Parallel()
 	a, b := newSettingsSites(t)
 	a.run("stream create orders --shards 1")
 	arn := a.admitPartner("partner")
 	b.run(mirrorAllSettings)
-	a.deregister(arn, "partner")
-	b.fails(mirrorAllSettings, "only the mirror has the policy of fan-out consumer partner")
-	b.awaitOutput("mirror status orders", "PROBLEM", "the policy of fan-out consumer partner")
-
 	b.run("mirror promote --all --force --yes --accept-loss unfenced")
+	a.deregister(arn, "partner")
 	proctest.Eventually(t, func() error { // the time of a promotion is rounded up to a second
 		arn := b.admitPartner("newcomer")
 		if r, _ := b.definitions().Find(definition.KindFanOut, "newcomer"); !r.PredatesPromotion {

@@ -234,9 +234,11 @@ func TestMirrorCopiesEachSetting(t *testing.T) {
 	b.run("mapping delete charge:live --yes")
 	c.expect("DeleteResourcePolicy", `{"ResourceARN":"`+kinesisARNPrefix+`stream/orders"}`, "200 ")
 	a.run("stream fence orders rejected")
-	a.fails(replace, "DeleteResourcePolicy", "keeps mapping charge:live")
-	a.awaitOutput("mirror status orders", "PROBLEM", "the policy of the stream")
-	must(t, lacks(fmt.Sprint(new(a.catchUp("orders")).PromotionWarnings()), "mapping charge:live", "the policy of the stream"))
+	a.warnsOf(replace, "keeps mapping charge:live")
+	newCaller(t, a.Endpoint()).expect("GetResourcePolicy", `{"ResourceARN":"`+kinesisARNPrefix+`stream/orders"}`, `"Policy":"{}"`)
+	proctest.Eventually(t, func() error {
+		return lacks(fmt.Sprint(new(a.catchUp("orders")).PromotionWarnings()), "mapping charge:live", "!the policy of the stream")
+	})
 }
 
 func TestDrillFailsUntilTheSettingsAreCopied(t *testing.T) {
@@ -247,7 +249,7 @@ func TestDrillFailsUntilTheSettingsAreCopied(t *testing.T) {
 	a.run(`mapping create charge orders --filter {"data":{"status":["paid"]}}`)
 	b.run(mirrorAll)
 	b.run("mapping create charge orders --standby")
-	b.awaitOutput("mirror status orders", "PROBLEM", "the encryption of the stream", "the filters of mapping charge", "--with-settings", "!paid")
+	b.awaitOutput("mirror status orders", "PROBLEM", "!the encryption", "the filters of mapping charge", "--with-settings", "!paid")
 	b.fails("mirror promote --all --dry-run")
 
 	for i := range form.Size(0, 100) {

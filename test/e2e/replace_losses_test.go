@@ -107,7 +107,7 @@ func TestUndoStopsAndKeepsWhatItHides_M10(t *testing.T) {
 	a.run("stream encryption orders on")
 	a.run("stream protect orders") // or the cluster would purge it once the mirror has caught up
 	const arn = "arn:aws:kinesis:us-east-1:000000000000:stream/orders"
-	const policy = `{"Statement":[{"Effect":"Allow","Principal":{"AWS":"111122223333"},"Action":"kinesis:GetRecords","Resource":"` + arn + `"}]}`
+	const policy = `{"Statement":[{"Effect":"Deny","Principal":{"AWS":"111122223333"},"Action":"kinesis:GetRecords","Resource":"` + arn + `"}]}`
 	_, err := a.k.PutResourcePolicy(t.Context(), &kinesis.PutResourcePolicyInput{ResourceARN: new(arn), Policy: new(policy)})
 	must(t, err)
 	a.put("orders", "early", 10)

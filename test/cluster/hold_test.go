@@ -42,12 +42,12 @@ func (c *cluster) awaitCompressed(t *testing.T) {
 
 func TestPreviousReleaseAfterAHold(t *testing.T) {
 	oldest, second, previous := release100(t), releaseIn(t, "SHARDSTREAM_110"), previousRelease(t)
-	third := releaseIn(t, "SHARDSTREAM_120")
+	third, fourth := releaseIn(t, "SHARDSTREAM_120"), releaseIn(t, "SHARDSTREAM_130")
 	t.Parallel()
 	t.Run("from 1.0.0", func(t *testing.T) { holdRollBackAndFinish(t, "1.0.0 or 1.1.0 or 1.2.0 or 1.3.0", oldest, previous) })
 	t.Run("from 1.1.0", func(t *testing.T) { holdRollBackAndFinish(t, "1.1.0 or 1.2.0 or 1.3.0", second) })
 	t.Run("from 1.2.0", func(t *testing.T) { holdRollBackAndFinish(t, "1.2.0 or 1.3.0", third) })
-	t.Run("from 1.3.0", func(t *testing.T) { holdRollBackAndFinish(t, "1.3.0", previous) })
+	t.Run("from 1.3.0", func(t *testing.T) { holdRollBackAndFinish(t, "1.3.0", fourth) })
 }
 
 // holdRollBackAndFinish takes all brokers and gateways of a held cluster from one release through those between to this build,
@@ -114,7 +114,7 @@ func holdRollBackAndFinish(t *testing.T, rollbacks, before string, between ...st
 }
 
 func TestPreviousReleaseKeepsItsLastHolder(t *testing.T) {
-	before := previousRelease(t)
+	before := releaseIn(t, "SHARDSTREAM_130") // the newest release with a lower level
 	t.Parallel()
 	c := startClusterFrom(t, before, 3, nil, patientGateway...)
 	c.Brokers[0].Env = []string{"SHARDSTREAM_HOLD_UPGRADE=true"}

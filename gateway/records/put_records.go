@@ -116,7 +116,11 @@ func putAll(c *operation.Call, p *put, name, arn, ordering string) *kinesis.Erro
 		if failure := p.batchFailure(); failure != nil {
 			return failure
 		}
-		c.Out = kinesis.AppendPutRecordsOutput(c.Out[:0], c.Format, p.results, p.encryptionType())
+		results, encryption := p.results, p.encryptionType()
+		if p.failed == 0 && c.WantsOrderedPuts() && c.Header.Get("Prefer") == "return=minimal" {
+			results, encryption = nil, "" // see kinesis.OrderedPutsHeader
+		}
+		c.Out = kinesis.AppendPutRecordsOutput(c.Out[:0], c.Format, results, encryption)
 	case p.failed > 0:
 		return p.failure
 	default:

@@ -155,7 +155,7 @@ func TestPutLoadsFiles(t *testing.T) {
 	expect(put(1, "n,user\n3,ada\n", "s", table, "-", "--key-column", "user", "--create-stream", "--json"),
 		`"records": 2`, `"failed": 1`, "a, b.csv, line 3: not put: no key")
 	const arn = "arn:aws:kinesis:us-east-1:000000000000:stream/s"
-	expect(put(1, strings.Repeat("x", 1<<20+1)+"\n"+`{"user": "ada"}`, arn, "--key-json", "user"), "stdin, line 1: not put: longer than", "1 record (")
+	expect(put(1, `"`+strings.Repeat("x", 1<<20)+"\"\n"+`{"user": "ada"}`, arn, "--key-json", "user"), "stdin, line 1: not put: longer than", "1 record (")
 	out := succeeds(t, "tail", "s", "--from", "trim-horizon", "--no-follow", "--endpoint", n.endpoint)
 	if want := `{"user":"ada","n":"1"}` + "\n" + `{"n":"3","user":"ada"}` + "\n" + `{"user": "ada"}` + "\n"; out != want {
 		t.Errorf("the stream has:\n%s", out)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptrace"
@@ -18,11 +17,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 	"github.com/aws/smithy-go"
-	"github.com/aws/smithy-go/middleware"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
-	"github.com/segmentio/asm/base64"
 
-	"shardstream/internal/jsonscan"
 	"shardstream/stream"
 )
 
@@ -35,6 +31,9 @@ const repeatWithin = stream.RepeatWindow - 20*time.Second
 const (
 	throttled      = "ProvisionedThroughputExceededException"
 	maxPutResponse = 4 << 20 // bytes
+
+	// minimalResponse is how a gateway says that it has stored all records.
+	minimalResponse = `{"FailedRecordCount":0,"Records":[]}`
 )
 
 var errRepeatsExpired = errors.New("the endpoint no longer deduplicates the call")
@@ -84,8 +83,7 @@ type putCall struct {
 	next       kinesis.HTTPClient
 	guarantees *guarantees
 	records    []*queued
-	isSingle   bool          // the call is PutRecord
-	response   *bytes.Buffer // holds the body of the last response
+	isSingle   bool // the call is PutRecord
 
 	attempts   int
 	doubtSince time.Time // when the first attempt began that left a record in doubt
@@ -93,66 +91,36 @@ type putCall struct {
 	refusal    error     // why the last response has not stored a record
 }
 
-// send makes the call. body is the request of PutRecords, or nil to send the only record with PutRecord.
+// send makes the call. body is the request of PutRecords in CBOR, or nil to let the SDK encode the records.
 func (c *putCall) send(ctx context.Context, p *Put, body []byte, o *outage) (err error) {
-	name, arn := p.address()
 	intercept := func(options *kinesis.Options) {
 		c.Retryer, c.next = options.Retryer, options.HTTPClient
 		options.Retryer, options.HTTPClient = c, c
 	}
-	c.isSingle = body == nil
-	if c.isSingle {
-		in := &kinesis.PutRecordInput{StreamName: name, StreamARN: arn, Data: c.records[0].Data, PartitionKey: &c.records[0].Key}
-		_, err = p.Client.PutRecord(ctx, in, c.guarantees.ask, intercept, o.observe)
-		return err
-	}
+	options := []func(*kinesis.Options){c.guarantees.ask, intercept, o.observe}
+	name, arn := p.address()
 	in := &kinesis.PutRecordsInput{StreamName: name, StreamARN: arn, Records: []types.PutRecordsRequestEntry{}}
-	_, err = p.Client.PutRecords(ctx, in, c.guarantees.ask, intercept, o.observe, withBody(body))
+	switch {
+	case c.isSingle:
+		r := c.records[0]
+		_, err = p.Client.PutRecord(ctx, &kinesis.PutRecordInput{StreamName: name, StreamARN: arn, Data: r.Data, PartitionKey: &r.Key}, options...)
+		return err
+	case body != nil:
+		options = append(options, withCBOR(body))
+	default:
+		for _, r := range c.records {
+			entry := types.PutRecordsRequestEntry{Data: r.Data}
+			if r.Data == nil { // the SDK rejects nil
+				entry.Data = []byte{}
+			}
+			if r.Key != "" {
+				entry.PartitionKey = &r.Key
+			}
+			in.Records = append(in.Records, entry)
+		}
+	}
+	_, err = p.Client.PutRecords(ctx, in, options...)
 	return err
-}
-
-// appendPutRecords appends the request of PutRecords. The SDK's own encoding of the records, and its decoding of their
-// results, would take most of put's CPU time.
-func appendPutRecords(b []byte, p *Put, records []*queued) []byte {
-	if name, _ := p.address(); name != nil {
-		b = append(b, `{"StreamName":`...)
-	} else {
-		b = append(b, `{"StreamARN":`...)
-	}
-	b = append(jsonscan.AppendString(b, p.Stream), `,"Records":[`...)
-	for i, r := range records {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = append(appendBase64(append(b, `{"Data":"`...), r.Data), '"')
-		if r.Key != "" {
-			b = jsonscan.AppendString(append(b, `,"PartitionKey":`...), r.Key)
-		}
-		b = append(b, '}')
-	}
-	return append(b, "]}"...)
-}
-
-func appendBase64(b, data []byte) []byte {
-	size := base64.StdEncoding.EncodedLen(len(data))
-	b = slices.Grow(b, size)[:len(b)+size]
-	base64.StdEncoding.Encode(b[len(b)-size:], data)
-	return b
-}
-
-// withBody returns an option that replaces the body of a call, before the SDK signs it.
-func withBody(body []byte) func(*kinesis.Options) {
-	replace := func(ctx context.Context, in middleware.SerializeInput, next middleware.SerializeHandler) (middleware.SerializeOutput, middleware.Metadata, error) {
-		request, err := in.Request.(*smithyhttp.Request).SetStream(bytes.NewReader(body))
-		if err != nil {
-			return middleware.SerializeOutput{}, middleware.Metadata{}, err
-		}
-		request.ContentLength, in.Request = int64(len(body)), request
-		return next.HandleSerialize(ctx, in)
-	}
-	return kinesis.WithAPIOptions(func(stack *middleware.Stack) error {
-		return stack.Serialize.Add(middleware.SerializeMiddlewareFunc("EncodedRecords", replace), middleware.After)
-	})
 }
 
 // Do makes an attempt. It consumes a successful response, and gives the SDK an empty one.
@@ -172,13 +140,14 @@ func (c *putCall) Do(r *http.Request) (*http.Response, error) {
 		GotConn: func(httptrace.GotConnInfo) { connecting.Store(false) },
 	})
 	c.attempts++
+	r.Header.Set("Prefer", "return=minimal")
 	response, body, err := c.exchange(r.WithContext(ctx))
 	switch {
 	case err != nil && connecting.Load(): // nothing was sent
 	case err != nil, response.StatusCode >= http.StatusInternalServerError:
 		c.doubtAll()
 	case response.StatusCode == http.StatusOK:
-		err = c.settle(r, body)
+		err = c.settle(response, body)
 		body = []byte("{}")
 	}
 	if c.doubtSince.IsZero() && c.hasDoubt() {
@@ -197,15 +166,17 @@ func (c *putCall) exchange(r *http.Request) (*http.Response, []byte, error) {
 		return nil, nil, err
 	}
 	defer response.Body.Close()
-	c.response.Reset()
-	_, err = c.response.ReadFrom(io.LimitReader(response.Body, maxPutResponse))
-	return response, c.response.Bytes(), err
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxPutResponse))
+	if err == nil {
+		body, err = asJSON(response, body)
+	}
+	return response, body, err
 }
 
 // settle applies the results of a response with status 200. It fails if they leave a record in doubt.
-func (c *putCall) settle(r *http.Request, body []byte) (doubt error) {
+func (c *putCall) settle(response *http.Response, body []byte) (doubt error) {
 	c.refusal = nil
-	if c.isSingle || hasNoFailure(body, len(c.records)) {
+	if c.isSingle || response.Header.Get(orderedPutsHeader) == "true" && string(body) == minimalResponse {
 		for _, record := range c.records {
 			record.outcome = stored
 		}
@@ -216,7 +187,7 @@ func (c *putCall) settle(r *http.Request, body []byte) (doubt error) {
 	}
 	if err := json.Unmarshal(body, &out); err != nil || len(out.Records) != len(c.records) {
 		c.doubtAll()
-		return fmt.Errorf("the response of %s does not have a result for each record", r.URL.Host)
+		return errors.New("the response does not have a result for each record")
 	}
 	for i, result := range out.Records {
 		switch record := c.records[i]; {
@@ -230,11 +201,6 @@ func (c *putCall) settle(r *http.Request, body []byte) (doubt error) {
 		}
 	}
 	return doubt
-}
-
-// hasNoFailure reports whether a response plainly says that all records are stored. It is far cheaper than decoding.
-func hasNoFailure(body []byte, records int) bool {
-	return bytes.Contains(body[:min(len(body), 64)], []byte(`"FailedRecordCount":0,`)) && bytes.Count(body, []byte("}")) == records+1
 }
 
 func (c *putCall) doubtAll() {

@@ -1,7 +1,6 @@
 package sdk
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -23,10 +22,9 @@ type lane struct {
 	pending []queued // taken from in, and not stored yet; at most Batch
 
 	// These are reused by each call.
-	batch    []*queued // points into pending
-	keys     map[string]bool
-	body     []byte
-	response bytes.Buffer
+	batch []*queued // points into pending
+	keys  map[string]bool
+	body  []byte
 }
 
 // run puts records until in closes. After a failure it puts no more, so that no record overtakes a failed one.
@@ -99,11 +97,11 @@ func (l *lane) call(ctx context.Context, o *outage) (*putCall, error) {
 		l.pending = append(l.pending, <-l.in)
 	}
 	l.selectBatch()
+	call := &putCall{guarantees: &l.guarantees, records: l.batch, isSingle: needsPutRecord(l.batch)}
 	var body []byte
-	if !needsPutRecord(l.batch) {
+	if isGateway := l.guarantees.deduplicates.Load(); isGateway && !call.isSingle {
 		body = appendPutRecords(l.body[:0], l.Put, l.batch)
 	}
-	call := &putCall{guarantees: &l.guarantees, records: l.batch, response: &l.response}
 	err := call.send(ctx, l.Put, body, o)
 	l.body = nil
 	if err == nil && call.attempts == 1 { // the transport may still read the body of a failed attempt

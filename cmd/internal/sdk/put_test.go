@@ -56,7 +56,9 @@ func (s *scriptedShard) Do(r *http.Request) (*http.Response, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var in struct{ Records []struct{ Data []byte } }
-	_ = json.NewDecoder(r.Body).Decode(&in)
+	body, _ := io.ReadAll(r.Body)
+	body, _ = asJSON(&http.Response{Header: r.Header}, body)
+	_ = json.Unmarshal(body, &in)
 	s.calls++
 	var results []string
 	for _, record := range in.Records {

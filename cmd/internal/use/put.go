@@ -19,7 +19,11 @@ import (
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/jsonmatch"
 	"shardstream/internal/jsonscan"
+	"shardstream/internal/membudget"
 )
+
+// putHeap is how many bytes of garbage put lets accumulate, because it keeps little of what it allocates.
+const putHeap = 32 << 20
 
 // PutCmd is `shardstream put`.
 type PutCmd struct {
@@ -130,6 +134,7 @@ func (c *PutCmd) Run(e *cli.Env, command *kong.Context) error {
 	if !c.Quiet && p.Auto && (c.keyFlags != (keyFlags{}) || c.Format == input.Export) {
 		fmt.Fprintf(e.Stderr, "stream %s has the record distribution AUTO, so lines with the same key do not keep their order\n", c.StreamName)
 	}
+	membudget.SetMinHeap(putHeap)
 	err = p.Run(e.Ctx, c.read(in))
 	summary := p.Summary(in.LeftOut.Load())
 	if c.JSON {

@@ -11,6 +11,7 @@ QUICK.compare     := $(QUICK_COMPARE) -tables cluster,node,stall,burst,drain -on
 QUICK.compression := $(QUICK_COMPARE) -only all,node,jetstream -memory-gb 0.4
 QUICK.deployed    := $(QUICK_COMPARE) -tables pipeline,agents,aggregates,ingest,keys,singles,latency,shards -only all -shards 4
 QUICK.volumes     := $(QUICK_COMPARE) -only all -rebuild-mib 16
+QUICK.commands    := -records 5000 -rounds 1
 QUICK.growth      := -quick
 QUICK.queues      := -duration 200ms -idle 100 -long-poll 2s
 QUICK.leases      := -duration 1s -few-leases
@@ -107,6 +108,10 @@ bench.failover: build
 ## Compare a search of 5 million records with a drain, and time puts beside it (6 GB, four minutes).
 bench.search:
 	$(MEASURE) -timeout 30m -run '^TestMeasureSearch$$' ./test/e2e
+
+## Time put, an import, tail and search on 500,000 records, and compare put with the previous release (two minutes).
+bench.commands: build $(BEFORE)
+	$(GO) run ./test/bench/commands -shardstream $(BIN) -before '$(BEFORE)' $(quick)
 
 ## Measure the peak memory of an export and an import, at 100 MB and at 1 GB (4 GB of disk).
 bench.export:

@@ -44,7 +44,7 @@ func TestPrintedIdentifiersAreAccepted(t *testing.T) {
 			cli(kind+" describe "+form, exitOK, kind+" first:")
 		}
 		cli(kind+" describe "+id[1:], exitFailure, "there is no "+kind)
-		cli(kind+" delete "+id, exitOK, "first deleted")
+		cli(kind+" delete --yes "+id, exitOK, "first deleted")
 	}
 	const foreignARN = "arn:aws:kinesis:us-east-1:111122223333:stream/orders"
 	cli("bench put -d 100ms --stream "+ordersARN, exitOK)

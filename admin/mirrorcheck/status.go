@@ -256,7 +256,7 @@ func (m *Mirror) findTroubles(attended bool) {
 		m.Troubles = append(m.Troubles, lag.Trouble{Reason: reason, What: fmt.Sprintf(what, args...), Do: do})
 	}
 	status := "shardstream mirror status " + m.Stream
-	keep := "keep its records, which may be the only copy, with: shardstream mirror promote " + m.Stream + " --force; " +
+	keep := "keep its records, which may be the only copy, with: shardstream mirror promote " + m.Stream + " --force --accept-loss unfenced; " +
 		"if you do not need them, delete the stream and create the mirror again"
 	limit := m.limitSeconds()
 	length := func(seconds float64) time.Duration { return time.Duration(seconds) * time.Second }

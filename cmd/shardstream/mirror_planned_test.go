@@ -1,6 +1,9 @@
 package main
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 // listOfOneMirror returns a response to GET mirrors.
 func listOfOneMirror(fields string) string {
@@ -41,4 +44,13 @@ func TestPlannedPromotionChecksFirst(t *testing.T) {
 	broken := listOfOneMirror(`"state":"BROKEN"`)
 	startScript(t, broken).expect(t, promote+" --yes", exitFailure, "nothing was promoted").got(t, "GET mirrors")
 	startScript(t, broken, ready).expect(t, promote+" --yes --force", exitOK, "1 of 1")
+}
+
+func TestForcedPromotionSendsAllAcceptedLosses(t *testing.T) {
+	t.Parallel()
+	g := startScript(t, listOfOneMirror(`"lagSeconds":1`), `200{"done":true}`).
+		expect(t, "mirror promote --all --force --yes --accept-loss policies,unfenced", exitOK, "1 of 1")
+	if last := g.requests[len(g.requests)-1]; !strings.Contains(last, `"policies"`) {
+		t.Errorf("the promotion is %s", last)
+	}
 }

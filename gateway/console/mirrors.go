@@ -47,6 +47,10 @@ func (s *Console) promoteMirror(c *operation.Call, name string, in mirrors.Wait)
 	return mirrors.Promote(c, s.Roles(), name, in)
 }
 
+func (s *Console) checkMirrorReady(c *operation.Call, name string, in mirrors.Wait) (*mirrors.Step, *kinesis.Error) {
+	return mirrors.Ready(c, s.Roles(), name, in)
+}
+
 // mirrorStep serves a call that its caller repeats until it is done.
 func mirrorStep(step func(*operation.Call, string, mirrors.Wait) (*mirrors.Step, *kinesis.Error)) handler {
 	return func(c *operation.Call, r Request) (any, *kinesis.Error) {

@@ -57,7 +57,7 @@ func (s *Console) routes() []route {
 		{pattern: "POST streams/{stream}/mirror/compare", name: "CompareWithSource", serve: s.compareWithSource, needs: operator},
 		{pattern: "POST streams/{stream}/mirror/release", name: "ReleaseMirrorTable", serve: mirrorStep(mirrors.Release), needs: toSeeMirror},
 		{pattern: "POST streams/{stream}/mirror/promote", name: "PromoteMirror", serve: mirrorStep(s.promoteMirror), needs: toPromote},
-		{pattern: "POST streams/{stream}/mirror/ready", name: "CheckMirrorReady", serve: mirrorStep(mirrors.Ready), needs: toPromote, readOnly: true},
+		{pattern: "POST streams/{stream}/mirror/ready", name: "CheckMirrorReady", serve: mirrorStep(s.checkMirrorReady), needs: toPromote, readOnly: true},
 
 		// Cluster
 		{pattern: "GET cluster", name: "GetCluster", serve: s.getCluster, needs: operator},

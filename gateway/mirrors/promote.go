@@ -102,13 +102,13 @@ func Promote(c *operation.Call, roles *deliveryroles.Set, name string, in Wait) 
 		}
 		check = checkPlanned
 	}
-	if in.checkOnly {
-		step.Done = true
-		return step, nil
-	}
 	step.WaitsFor, failure = check(c, roles, t, status, in)
 	if failure != nil || step.WaitsFor != "" {
 		return step, failure
+	}
+	if in.checkOnly {
+		step.Done = true
+		return step, nil
 	}
 
 	c.WaitAgain(c.Client) // a lease store or a source that is down must not use up the time
@@ -139,9 +139,9 @@ func Promote(c *operation.Call, roles *deliveryroles.Set, name string, in Wait) 
 
 // Ready waits and fails like a promotion, but changes nothing. It has its own route, because an older gateway
 // would ignore a new field of the request, and promote.
-func Ready(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
+func Ready(c *operation.Call, roles *deliveryroles.Set, name string, in Wait) (*Step, *kinesis.Error) {
 	in.checkOnly = true
-	return Promote(c, nil, name, in)
+	return Promote(c, roles, name, in)
 }
 
 // KeepsShards reports whether a promotion can keep a mirror's shards open.

@@ -67,7 +67,7 @@ func (p *sitePromotion) requestFor(i int) sdk.PromotionRequest {
 	in := p.request()
 	in.SinceMs = p.sinceMs[i]
 	if p.givesUpSource(p.list.Mirrors[i]) {
-		in.AcceptLoss = []string{mirrorcheck.LossUnfenced}
+		in.AcceptLoss = append(slices.Clone(in.AcceptLoss), mirrorcheck.LossUnfenced)
 	}
 	return in
 }

@@ -15,12 +15,12 @@ import (
 
 const protectCommand = "mirror create --all --with-settings --role " + proctest.SourceRole
 
-func protect(w *world, s *site)  { w.runMaybeStrict(s, protectCommand) }
-func drill(w *world, s *site)    { w.runMaybeStrict(s, "mirror promote --all --dry-run") }
-func failOver(w *world, s *site) { w.runMaybeStrict(s, "mirror promote --all --force --yes") }
+func protect(w *world, s *site)  { w.runMaybeInsisting(s, protectCommand) }
+func drill(w *world, s *site)    { w.runMaybeInsisting(s, "mirror promote --all --dry-run") }
+func failOver(w *world, s *site) { w.runMaybeInsisting(s, "mirror promote --all --force --yes") }
 func fence(w *world, s *site)    { w.run(s, "stream fence --all --stop-consumers") }
 func unfence(w *world, s *site)  { w.run(s, "stream unfence --all") }
-func promote(w *world, s *site)  { w.runMaybeStrict(s, plannedPromotion) }
+func promote(w *world, s *site)  { w.runMaybeInsisting(s, plannedPromotion) }
 
 const plannedPromotion = "mirror promote --all --yes"
 
@@ -29,7 +29,7 @@ func replace(w *world, s *site) {
 	if oneIn(w.details, 3) {
 		dir = "reused"
 	}
-	w.runMaybeStrict(s, protectCommand+" --replace --save-diverged "+filepath.Join(w.exports, dir))
+	w.runMaybeInsisting(s, protectCommand+" --replace --save-diverged "+filepath.Join(w.exports, dir))
 }
 
 // repair tries to make a site the protected primary site. Without it, most procedures after a mistake would find no mirror.
@@ -47,7 +47,7 @@ func repair(w *world, s *site) {
 
 func undoReplace(w *world, s *site) {
 	for _, name := range streamNames {
-		w.runMaybeStrict(s, "stream undelete "+name+" --undo-replace")
+		w.runMaybeInsisting(s, "stream undelete "+name+" --undo-replace")
 	}
 }
 
@@ -108,22 +108,22 @@ func toggleProtection(w *world, s *site) {
 	}
 }
 
-// runMaybeStrict sometimes adds --strict. If the command then fails, the operator usually insists.
-func (w *world) runMaybeStrict(s *site, command string) {
-	strict, insists := oneIn(w.details, 3), !oneIn(w.details, 4)
-	if strict && w.hasStrict {
-		succeeded := w.run(s, command+" --strict")
-		if succeeded || !insists {
-			return
-		}
+// runMaybeInsisting runs a command. If that stops at a loss, the operator usually accepts the loss.
+func (w *world) runMaybeInsisting(s *site, command string) {
+	reconsiders, insists := oneIn(w.details, 3), !oneIn(w.details, 4)
+	refusal := w.runAfter("", s, command).stderr
+	if override := proctest.LossOverride(refusal); override != "" && (insists || !reconsiders) {
+		w.runAfter(refusal, s, command+" --yes "+override)
 	}
-	w.run(s, command)
 }
 
 // run runs a command unless the site is lost, audits its effects, and reports whether it has succeeded.
-func (w *world) run(s *site, command string) bool {
+func (w *world) run(s *site, command string) bool { return w.runAfter("", s, command).status == 0 }
+
+// runAfter is like run, but returns the result. The command accepts the losses of the refusal, if that is not empty.
+func (w *world) runAfter(refusal string, s *site, command string) result {
 	if s.isLost {
-		return false
+		return result{status: 1}
 	}
 	w.begin("%s$ %s", s.name, command)
 	r := s.run(command)
@@ -134,6 +134,8 @@ func (w *world) run(s *site, command string) bool {
 	if r.status != 0 && r.status != 1 {
 		w.t.Fatalf("%s is invalid, has crashed or has timed out: %s", w.event, r.stderr)
 	}
+	w.accepted = consent{s, refusal}
 	w.audit(r)
-	return r.status == 0
+	w.accepted = consent{}
+	return r
 }

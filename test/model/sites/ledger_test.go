@@ -10,11 +10,11 @@ import (
 
 // These are the violations that the ledger reports.
 const (
-	lastCopyGone       = "the last readable copy is gone, and no warning covers it"
+	lastCopyGone       = "the last readable copy is gone, and nobody has accepted that"
 	trimmedWithinLimit = "records are missing although the stream fits its size limit"
 	protectedTrimmed   = "a protected stream has lost records to a limit that nobody set there"
-	recordsMissing     = "records are missing, and no setting or warning covers it"
-	leftBehind         = "a planned promotion has left records behind without a warning"
+	recordsMissing     = "records are missing, and no setting or accepted loss covers it"
+	leftBehind         = "a planned promotion has left records behind without consent"
 )
 
 // stream is one site's copy of a stream. A replacement creates another one, and an undo brings the earlier one back.
@@ -30,7 +30,7 @@ type stream struct {
 
 	// What the model expects.
 	expected recordSet // readable at the last audit, or received since then
-	covered  recordSet // may be missing because of a setting or a warning, or already reported
+	covered  recordSet // may be missing because of a setting or an accepted loss, or already reported
 }
 
 func newStream(at *site) *stream {
@@ -72,9 +72,9 @@ func (w *world) audit(r result) {
 	}
 	for s, old := range before {
 		if s.site.live[s.Name] != s {
-			w.auditRemoval(s, r)
+			w.auditRemoval(s)
 		} else if old.mirror != nil && s.mirror == nil && strings.HasPrefix(r.command, plannedPromotion) {
-			w.auditPromotion(s, r)
+			w.auditPromotion(s)
 		}
 	}
 	w.noteState()
@@ -84,7 +84,7 @@ func (w *world) audit(r result) {
 func (w *world) auditStream(s *stream, wasProtected bool, r result) {
 	missing := s.expected.without(s.readable, s.covered)
 	isDeliberate := r.site == s.site && strings.HasPrefix(r.command, limitCommand)
-	if isDeliberate || !wasProtected && r.warnsOfLoss(s, len(missing)) {
+	if isDeliberate || !wasProtected && w.accepted.covers(s, len(missing)) {
 		s.coverExcess()
 		missing = missing.without(s.covered)
 	}
@@ -103,18 +103,18 @@ func (w *world) auditStream(s *stream, wasProtected bool, r result) {
 
 // auditRemoval checks that the records of a replaced or deleted stream are readable elsewhere. A lost site does not count,
 // because it may never return.
-func (w *world) auditRemoval(s *stream, r result) {
+func (w *world) auditRemoval(s *stream) {
 	gone := s.expected.without(w.exported)
 	for _, other := range w.reachable() {
 		gone = gone.without(other.readable)
 	}
-	if len(gone) > 0 && !r.warnsOfLoss(s, len(gone)) {
+	if len(gone) > 0 && !w.accepted.covers(s, len(gone)) {
 		w.violate(lastCopyGone, s, gone)
 	}
 }
 
 // auditPromotion checks that clients find the source's records after a planned switch.
-func (w *world) auditPromotion(s *stream, r result) {
+func (w *world) auditPromotion(s *stream) {
 	source := s.site.peer.live[s.Name]
 	if source == nil {
 		return
@@ -124,7 +124,7 @@ func (w *world) auditPromotion(s *stream, r result) {
 	if source.MaxBytes > 0 {
 		missing = missing.without(source.readable.trimmable())
 	}
-	if len(missing) > 0 && len(r.lossWarnings(s)) == 0 {
+	if len(missing) > 0 && len(w.accepted.losses(s)) == 0 {
 		w.violate(leftBehind, s, missing)
 	}
 }

@@ -30,13 +30,13 @@ type world struct {
 	plans   *rand.Rand // chooses the steps
 	details *rand.Rand // new for each step, so that the outcome of one step does not shift the choices of the next
 
-	hasStrict bool      // the binary accepts --strict outside a drill
-	exports   string    // the parent of the directories for --save-diverged
-	exported  recordSet // what those directories had after the last replacement
-	lastID    recordID
+	exports  string    // the parent of the directories for --save-diverged
+	exported recordSet // what those directories had after the last replacement
+	lastID   recordID
 
 	step       int
-	event      string // the last thing that the operator or a producer did
+	event      string  // the last thing that the operator or a producer did
+	accepted   consent // by that event
 	transcript strings.Builder
 	violations []string
 }
@@ -49,9 +49,6 @@ func newWorld(t *testing.T, program string, seed uint64) *world {
 	keyring := filepath.Join(t.TempDir(), "keyring.yaml")
 	_, err := a.Run(t.Context(), "keyring", "init", keyring)
 	testkit.Must(t, err)
-	help, err := a.Run(t.Context(), "mirror", "create", "--help")
-	testkit.Must(t, err)
-	w.hasStrict = strings.Contains(help, "--strict")
 
 	a.connect(b, keyring)
 	b.connect(a, keyring)

@@ -81,8 +81,8 @@ func (f *file) readHeader(rows rowReader, titles int) (*columns, error) {
 	} else if header.err != nil {
 		return nil, fmt.Errorf("%s: can't read the header: %w", header.LineRange, header.err)
 	}
-	if i := slices.IndexFunc(header.cells, isNumeric); i >= 0 {
-		f.warn(header.LineRange, "read as the header, although %s looks like data; if the file has no header, name its columns with --columns", header.cells[i])
+	if header.hasNumber() {
+		f.warn(header.LineRange, "read as the header, although it looks like data; if the file has no header, name its columns with --columns")
 	}
 	// The spaces after a separator are part of a cell, unless the header has them everywhere too.
 	padded := bytes.Count(f.chunk, []byte(string(rows.Comma)+" "))

@@ -20,7 +20,6 @@ import (
 type envelope struct {
 	key, data, dataBase64, stream []byte
 	isText, isSalvaged, wasGzip   bool
-	hasArrival                    bool
 }
 
 func parseEnvelope(object []byte) (e envelope) {
@@ -40,8 +39,6 @@ func parseEnvelope(object []byte) (e envelope) {
 			e.isSalvaged = true
 		case "gzip":
 			e.wasGzip = string(value) == "true"
-		case "arrival":
-			e.hasArrival = true
 		}
 	}
 	return e
@@ -79,9 +76,8 @@ func isExported(object []byte) bool {
 	if !bytes.Contains(object, []byte(`val"`)) { // the end of "arrival": a search for a rare letter is far cheaper than parsing
 		return false
 	}
-	e := parseEnvelope(object)
-	_, err := e.decode()
-	return err == nil && e.hasArrival
+	_, err := parseEnvelope(object).decode()
+	return err == nil && jsonscan.Member(object, "arrival") != nil
 }
 
 // acceptExported yields the record inside an envelope.

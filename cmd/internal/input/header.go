@@ -18,15 +18,16 @@ type layout struct {
 	titles        int   // rows above the header
 	rows, misfits int   // all rows below the header, and those with another width
 	lacksKey      bool  // the header does not have the column of the partition key
+	isSettled     bool  // enough rows of a pipe have arrived
 	ambiguity     error // why the user must choose the header or the separator
 }
 
 // findLayout reads the first rows with each of the separators, and returns the reading that is better than all others.
-// It consumes nothing. Of a pipe, it waits only for the header and one row.
+// It consumes nothing. Of a pipe, it usually waits only for the header and one row.
 func (f *file) findLayout(separators string) (best layout) {
 	sample, isFinal := f.peek(func(b []byte) bool {
 		best = f.chooseLayout(b[:bytes.LastIndexByte(b, '\n')+1], separators)
-		return best.rows > 0 && !best.lacksKey || best.titles+1+best.rows >= sampleRows
+		return best.isSettled
 	})
 	if isFinal {
 		best = f.chooseLayout(sample, separators)
@@ -79,17 +80,16 @@ func (f *file) layoutOf(sample []byte, separator rune) layout {
 	if len(rows) == 0 {
 		return l
 	}
+	l.width = len(rows[0].cells)
 	if len(names) == 0 {
 		l.titles = f.headerIndex(rows)
 		l.ambiguity = f.checkTitles(rows, l.titles)
-		rows = rows[l.titles:]
-	}
-	l.width = len(rows[0].cells)
-	if len(names) == 0 {
-		l.lacksKey = f.Keys.Column != "" && !f.hasKeyColumn(rows[0])
-		names, rows = rows[0].cells, rows[1:]
+		l.lacksKey = f.Keys.Column != "" && !f.hasKeyColumn(rows[l.titles])
+		names, rows = rows[l.titles].cells, rows[l.titles+1:]
+		l.width = len(names)
 	}
 	l.rows = len(rows)
+	l.isSettled = !l.lacksKey && (l.rows > 1 || l.rows == 1 && !rows[0].afterGap) || l.titles+1+l.rows >= sampleRows
 	l.misfits = len(slices.DeleteFunc(rows, func(r row) bool { return fits(r.cells, names) }))
 	return l
 }
@@ -121,25 +121,34 @@ func (f *file) headerIndex(rows []row) int {
 
 // checkTitles fails unless the rows above rows[header] are certainly no part of the table.
 func (f *file) checkTitles(rows []row, header int) error {
-	h := rows[header]
+	h, below := rows[header], rows[header+1:]
+	if !f.Table.HasNoTitle && !f.hasKeyColumn(h) && len(below) > 1 && below[0].afterGap && !below[0].hasNumber() && below[1].hasNumber() {
+		return ambiguousTitle(h, below[0]) // a title can be as wide as its table
+	}
 	for i, r := range rows[:header] {
 		// A spreadsheet pads a title with separators. Then only an empty row tells it from a header with unnamed columns.
 		isApart := slices.ContainsFunc(rows[i+1:header+1], func(r row) bool { return r.afterGap })
 		// Some programs write a header with one name less than the rows have cells.
 		isShort := len(r.cells) == 1 || len(r.cells) < len(h.cells)-1
-		isTitle := r.err == nil && (isApart || isShort) && header+1 < len(rows) && !slices.ContainsFunc(h.cells, isNumeric)
+		isTitle := r.err == nil && (isApart || isShort) && len(below) > 0 && !h.hasNumber()
 		if f.hasKeyColumn(h) { // several full rows would be a table in which a cell equals the column's name
 			isTitle = i == 0 || isApart || filledWidth(r.cells) < filledWidth(h.cells)
 		}
 		if !isTitle {
-			return fmt.Errorf("%s: this can be a title or the header: give --skip-lines %d if the header is in line %d, or else --skip-lines %d",
-				r.LineRange, h.Line-1, h.Line, r.Line-1)
+			return ambiguousTitle(r, h)
 		}
 	}
 	return nil
 }
 
-// isNumeric reports whether a cell is a number or a date, which few columns are called.
-func isNumeric(cell string) bool {
-	return strings.ContainsAny(cell, "0123456789") && strings.Trim(cell, "0123456789+-.,:/ ") == ""
+func ambiguousTitle(upper, lower row) error {
+	return fmt.Errorf("%s: this can be a title or the header: give --skip-lines %d if the header is in line %d, or else --skip-lines %d",
+		upper.LineRange, lower.Line-1, lower.Line, upper.Line-1)
+}
+
+// hasNumber reports whether a cell is a number or a date, which few columns are called.
+func (r row) hasNumber() bool {
+	return slices.ContainsFunc(r.cells, func(cell string) bool {
+		return strings.ContainsAny(cell, "0123456789") && strings.Trim(cell, "0123456789+-.,:/ ") == ""
+	})
 }

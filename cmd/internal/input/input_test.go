@@ -190,6 +190,7 @@ func TestAmbiguousTablesAreRefused(t *testing.T) {
 		"name,,\nann,red,big\nbob,1,2\n": "line 1: this can be a title or the header: give --skip-lines 1",
 		"a,b\nrow,x,y\nnext,z,w\n":       "line 1: this can be a title or the header",
 		"price\n1,5\n2,5\n":              "line 1: this can be a title or the header",
+		"Sales,May\n\nk,n\na,1\n":        "line 1: this can be a title or the header: give --skip-lines 2",
 		"name\nSmith, Ann\n":             "line 1: this can be a title or the header",
 		"k,a;b\n1,2;3\n":                 "line 1: the separator can be ',' or ';'",
 		"\"k,v\n1,2\n":                   "header: a quote is not closed",
@@ -284,7 +285,7 @@ func TestOtherEncodingsAreRefused(t *testing.T) {
 }
 
 func TestLinesWithoutTheirKeyAreRefused(t *testing.T) {
-	check(t, lines(Keys{Field: 2, Separator: "\t"}), "1\ta b\n\n2 c\n", "a b=1\ta b", "stdin, line 3: …no separator")
+	check(t, lines(Keys{Field: 2, Separator: "\t"}), "1\ta b\n \n2 c\n", "a b=1\ta b", "stdin, line 3: …no separator")
 	check(t, lines(Keys{Regexp: regexp.MustCompile(`k=(\w+)`)}), "k=b\nK=b\n", "b=k=b", "stdin, line 2: no key…")
 	check(t, lines(Keys{Field: 2, Separator: ","}), "\"a\",k\n\"b, c\",k\nd,\"k\"\ne,\n",
 		`k="a",k`, "stdin, line 2: …quotes", "stdin, line 3: …quotes", "stdin, line 4: …missing or empty")

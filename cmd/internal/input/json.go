@@ -101,10 +101,9 @@ func (f *file) decodeRecord(decoder *json.Decoder, isElement bool) error {
 		return syntaxError{err}
 	}
 	if jsonscan.IsNumber(value) { // the decoder ends a number at any other byte, and at the end of a truncated file
-		var next [1]byte
-		if n, _ := decoder.Buffered().Read(next[:]); n == 0 {
+		if next, _ := io.ReadAll(io.LimitReader(decoder.Buffered(), 1)); len(next) == 0 {
 			return syntaxError{io.ErrUnexpectedEOF}
-		} else if !bytes.ContainsAny(next[:], ",]"+jsonSpace) {
+		} else if !bytes.ContainsAny(next, ",]"+jsonSpace) {
 			return syntaxError{fmt.Errorf("invalid character %q after a number", next[0])}
 		}
 	}

@@ -108,8 +108,7 @@ func hashName(b []byte) string {
 // field returns the key's field of a line, or nil if the line has too few fields. Like cut and awk, it knows no quoting,
 // so it fails if quotes would change the result.
 func (k *Keys) field(line []byte) ([]byte, error) {
-	separator := []byte(k.Separator)
-	fields := bytes.FieldsSeq(line)
+	separator, fields := []byte(k.Separator), bytes.FieldsSeq(line)
 	if len(separator) > 0 {
 		if !bytes.Contains(line, separator) {
 			return nil, fmt.Errorf("no key: the line has no separator %q", separator)

@@ -42,7 +42,7 @@ func (f *file) readLines() error {
 
 func (f *file) acceptLine(line []byte) error {
 	at := f.here()
-	if len(line) == 0 && (f.Keys.Field > 0 || f.Keys.Regexp != nil) {
+	if (f.Keys.Field > 0 || f.Keys.Regexp != nil) && len(bytes.TrimSpace(line)) == 0 {
 		return nil // an empty row has no key, and is skipped as in JSON and CSV
 	}
 	err := f.checkLine(line)
@@ -66,14 +66,13 @@ func (f *file) checkLine(line []byte) error {
 	if f.line == 1 && f.err == io.EOF && bytes.IndexByte(line, '\r') >= 0 {
 		return errCarriageEnd
 	}
-	line = jsonscan.Trim(line)
-	if jsonscan.IsObject(line) && jsonscan.Valid(line) {
-		if isExported(line) {
-			return errExported
-		}
-		return nil
+	switch line = jsonscan.Trim(line); {
+	case !jsonscan.IsObject(line) || !jsonscan.Valid(line):
+		return checkNotJSON(line)
+	case isExported(line):
+		return errExported
 	}
-	return checkNotJSON(line)
+	return nil
 }
 
 // checkNotJSON fails if a line consists of JSON objects and arrays, of which the last may be incomplete. A line such as

@@ -14,7 +14,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
 	"shardstream/internal/dns"
@@ -53,7 +52,7 @@ func dialWith(connect mtls.DialFunc, tls *mtls.Identity, to rpc.Target, silence 
 		conn, err := connect(ctx, address)
 		return &noSilenceConn{conn, min(greetTimeout, silence), silence, &deadline.received}, err
 	})
-	return rpc.NewClient(to, grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()),
+	return rpc.NewClient(to, grpc.WithContextDialer(dial),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64<<20)), grpc.WithUnaryInterceptor(deadline.unary), grpc.WithStreamInterceptor(deadline.stream))
 }
 

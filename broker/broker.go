@@ -148,6 +148,9 @@ func (b *Broker) Data() pb.DataClient { return b.data.Client() }
 // Cluster returns a client that calls this node's Cluster service directly.
 func (b *Broker) Cluster() pb.ClusterClient { return inProcessCluster{b.cluster} }
 
+// AddOwnGateway adds the gateway in this process to the node's status. It calls report for each status.
+func (b *Broker) AddOwnGateway(report func(to pb.RelayServer)) { b.cluster.relay.AddOwnGateway(report) }
+
 // EnsureStream creates a provisioned stream if no stream has this name. It returns when the
 // stream is ACTIVE and this node serves the shards that it leads.
 func (b *Broker) EnsureStream(ctx context.Context, name string, shards uint32) error {

@@ -52,6 +52,9 @@ type Config struct {
 	RaftListener net.Listener // raft's traffic between brokers. The broker closes it
 	GossipBind   string       // HOST:PORT, for gossip by TCP and UDP
 
+	// OperatorToken makes a lone node refuse the gRPC calls that lack it. See package operatortoken.
+	OperatorToken string
+
 	// Advertise is the host at which other nodes and gateways reach this node, without a
 	// port. If it is empty, package advertise chooses an address.
 	Advertise   string

@@ -25,7 +25,7 @@ import (
 const callWorkers = 64
 
 func (b *Broker) serveGRPC(l net.Listener) {
-	guard := access.Guard{TLS: b.cfg.TLS, Logger: b.logger}
+	guard := access.Guard{TLS: b.cfg.TLS, Token: b.cfg.OperatorToken, Logger: b.logger}
 	node := &nodeCheck{self: string(b.identity.NodeID), logger: b.logger}
 	b.grpc = grpc.NewServer(rpc.ServerOptions(
 		grpc.Creds(guard.Credentials()),

@@ -1,8 +1,10 @@
 package gateway
 
 import (
+	"cmp"
 	"encoding/json"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 
@@ -31,7 +33,7 @@ func expectAccessWarnings(t *testing.T, registry *prometheus.Registry, source st
 	}
 }
 
-func TestDenyThatNeverMatchesIsReported(t *testing.T) {
+func TestDenyThatNeverMatchesIsRefusedAndReported(t *testing.T) {
 	d := newDenyEnv(t)
 	dan := func(rest string) string { return statement("Deny", "DAN", rest) }
 	who := func(principal string) string {
@@ -71,7 +73,14 @@ func TestDenyThatNeverMatchesIsReported(t *testing.T) {
 		{"one", dan(on("*", ordersARN)), "Resource"},
 		{d.ledger, dan(on("DescribeQueue", ordersARN)), "Resource"},
 	} {
-		d.setPolicy(c.holder, c.statement)
+		arn := cmp.Or(map[string]string{"orders": ordersARN, "one": consumerOne}[c.holder], arnPrefix+c.holder)
+		put := d.call("PutResourcePolicy", m{"ResourceARN": arn, "Policy": `{"Statement":` + c.statement + `}`})
+		mayMatch := c.want == "" || slices.Contains([]string{"user/DNA", "role/DAN", "123456789021"}, c.want) // such a key may come later
+		message, _ := put.body["message"].(string)                                                            // the fake broker refuses every policy of a consumer
+		if strings.Contains(message, "statement 1") == mayMatch || !mayMatch && !strings.Contains(message, c.want) {
+			t.Errorf("PutResourcePolicy of %s with %s: %s", c.holder, c.statement, put.raw)
+		}
+		d.setPolicy(c.holder, c.statement) // as an earlier release has stored it
 		if got := d.policyWarnings(); !strings.Contains(got, c.want) || c.want == "" && got != "" || strings.Contains(got, "\n") {
 			t.Errorf("%s has %s: got %q, want %q", c.holder, c.statement, got, c.want)
 		}
@@ -111,18 +120,17 @@ func TestPolicyWarningsFollowReloadsAndRestarts(t *testing.T) {
 func TestCredentialsWarningsReachTheMetricAndTheConsole(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	d := newDenyEnv(t, func(c *Config, _ *fakeBroker) { c.Registerer = registry })
-	for subjects, want := range map[string]int{"*": 1, "alice": 0} {
+	for action, want := range map[string]int{"PutRecord": 1, "GetRecords": 0} {
 		set, err := credentials.Parse([]byte(`
 keys: [{access-key: ADMIN, secret-key: s}, {access-key: DAN, secret-key: s, streams: [orders]}]
-issuers: [{url: i, audience: a, jwks-file: absent}]
-identities: [{role: r, issuer: i, subjects: ["` + subjects + `"]}]`))
+identities: [{role: r, keys: [DAN], actions: [GetRecords], streams: {orders: [` + action + `]}}]`))
 		must(t, err)
 		d.keys.Store(set)
 		expectAccessWarnings(t, registry, "credentials", float64(want))
 		for key, want := range map[string]int{"ADMIN": want, "DAN": 0} {
 			var list struct{ Credentials []string }
 			if err := json.Unmarshal(d.as(key).visit("GET policy-warnings", "").raw, &list); err != nil || len(list.Credentials) != want {
-				t.Errorf("with the subjects %s, %s sees %q: %v", subjects, key, list.Credentials, err)
+				t.Errorf("with the action %s, %s sees %q: %v", action, key, list.Credentials, err)
 			}
 		}
 	}

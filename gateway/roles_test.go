@@ -366,7 +366,7 @@ func TestSessionsExpire(t *testing.T) {
 
 func TestForgedSessions(t *testing.T) {
 	r := newRoleEnv(t)
-	r.edit("identities:\n", "identities:\n  - {role: master, issuer: ISSUER, subjects: ['*']}\n")
+	r.edit("identities:\n", "identities:\n  - {role: master, issuer: ISSUER, subjects: ['*'], confirm-wide: true}\n")
 	good := r.pod()
 	plain, _ := base64.RawURLEncoding.DecodeString(good.token)
 	changed := func(old, new string) signing {

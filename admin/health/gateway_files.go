@@ -16,7 +16,8 @@ func (x *examiner) gatewayFiles() {
 		{"delivery-roles", "delivery roles", "channels, mappings and mirrors may use outdated roles"},
 	} {
 		if names := x.v.gatewaysWithFaulty(file.flag); len(names) > 0 {
-			x.noteTopic("gateway", "correct the error that the gateway's log names, before the gateway restarts; until then, "+file.risk,
+			x.find(Warning, "correct the error that the gateway's log names; until then, changed entries may be disabled, "+
+				"and the gateway can't restart",
 				"the changed %s file has failed to load, fully or in part, at gateway %s", file.name, gatewayList(names))
 		}
 		if groups := x.v.groupGatewaysBy(file.flag); len(groups) > 1 {

@@ -37,7 +37,7 @@ func TestGatewayFiles(t *testing.T) {
 		for _, f := range h.Findings {
 			got += f.What
 		}
-		if got != want || !h.Healthy() {
+		if got != want || h.Healthy() == (files == "faulty") {
 			t.Errorf("%s: got %v, want %q", files, h.Findings, want)
 		}
 	}

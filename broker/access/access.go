@@ -3,6 +3,7 @@ package access
 
 import (
 	"context"
+	"crypto/subtle"
 	"crypto/x509"
 	"log/slog"
 	"net"
@@ -14,11 +15,13 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"shardstream/broker/controller"
 	"shardstream/internal/mtls"
+	"shardstream/internal/operatortoken"
 	"shardstream/internal/ownstore/checkpoints"
 	"shardstream/internal/tcp"
 	pb "shardstream/proto/shardstream/v1"
@@ -65,12 +68,17 @@ var callers = map[string][]mtls.Role{
 // Guard checks the calls to one broker.
 type Guard struct {
 	TLS    *mtls.Identity // nil without certificates
+	Token  string         // that each call must have; see package operatortoken; "" for none
 	Logger *slog.Logger
 }
 
 // Authorize refuses a call that the role of the caller's certificate does not allow. It logs each
 // refusal and each change by an operator. request is nil for a streaming call.
 func (g Guard) Authorize(ctx context.Context, method string, request any) error {
+	if !g.hasToken(ctx) {
+		return status.Error(codes.PermissionDenied, "this server has access keys, so its operator port serves only the user that runs it: "+
+			"run the command as that user, with the same HOME and XDG_CACHE_HOME")
+	}
 	from, _ := peer.FromContext(ctx)
 	who := from.AuthInfo.(Caller)
 	if who.Name == "" && g.TLS.Mode() != mtls.Require {
@@ -120,6 +128,14 @@ func (g Guard) Authorize(ctx context.Context, method string, request any) error 
 		g.Logger.Info("an operator sends a command", "from", from.Addr.String(), "certificate", who.Name, "request", request)
 	}
 	return nil
+}
+
+func (g Guard) hasToken(ctx context.Context) bool {
+	if g.Token == "" {
+		return true
+	}
+	sent := metadata.ValueFromIncomingContext(ctx, operatortoken.Header)
+	return len(sent) == 1 && subtle.ConstantTimeCompare([]byte(sent[0]), []byte(g.Token)) == 1
 }
 
 // isForOwners reports whether both a stream's owner, through a gateway, and an operator may send a command.

@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/connectivity"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"shardstream/internal/rpc"
 	"shardstream/stream"
@@ -111,7 +110,6 @@ func (c *Conns) Close() {
 // redials quickly, because a broker that restarts is back within a second.
 func (c *Conns) Open(node, address string) (*grpc.ClientConn, error) {
 	return rpc.NewClient(rpc.Target{Node: node, Address: address}, rpc.DialOptions(
-		grpc.WithTransportCredentials(insecure.NewCredentials()), // the dialer adds TLS
 		grpc.WithContextDialer(c.dial),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 25 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 250 * time.Millisecond},

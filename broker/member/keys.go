@@ -31,6 +31,7 @@ func OpenKeys(path string, mode mtls.Mode) (*Keys, error) {
 	if err != nil {
 		return nil, err
 	}
+	file.Revoke = keysStillIn
 	keys := *file.Current()
 	ring, err := memberlist.NewKeyring(keys, keys[0])
 	return &Keys{mode, file, ring}, err
@@ -41,10 +42,7 @@ var errKeys = errors.New("want one gossip key on each line: 16, 24 or 32 bytes i
 func parseKeys(contents [][]byte) (*[][]byte, error) {
 	var keys [][]byte
 	for word := range strings.FieldsSeq(string(contents[0])) {
-		key, err := hex.DecodeString(word)
-		if err != nil {
-			key, err = base64.StdEncoding.DecodeString(word)
-		}
+		key, err := decodeKey(word)
 		if err != nil || memberlist.ValidateKey(key) != nil {
 			return nil, errKeys
 		}
@@ -54,6 +52,30 @@ func parseKeys(contents [][]byte) (*[][]byte, error) {
 		return nil, errKeys
 	}
 	return &keys, nil
+}
+
+func decodeKey(word string) ([]byte, error) {
+	if key, err := hex.DecodeString(word); err == nil {
+		return key, nil
+	}
+	return base64.StdEncoding.DecodeString(word)
+}
+
+// keysStillIn returns the keys that an invalid file still lists. If it lists none, all stay, because gossip needs a key.
+func keysStillIn(keys *[][]byte, text []byte) *[][]byte {
+	listed := make(map[string]bool)
+	for line := range strings.Lines(string(text)) {
+		line, _, _ = strings.Cut(line, "#")
+		for word := range strings.FieldsSeq(line) {
+			key, _ := decodeKey(word)
+			listed[string(key)] = true
+		}
+	}
+	kept := slices.DeleteFunc(slices.Clone(*keys), func(key []byte) bool { return !listed[string(key)] })
+	if len(kept) == 0 {
+		return keys
+	}
+	return &kept
 }
 
 // Current returns the keys, the encrypting key first.

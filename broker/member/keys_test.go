@@ -41,6 +41,16 @@ func TestGossipKeysFollowTheirFile(t *testing.T) {
 	}
 }
 
+func TestInvalidFileKeepsNoRemovedGossipKey(t *testing.T) {
+	first, second := strings.Repeat("1", 32), strings.Repeat("2", 32)
+	for text, digits := range map[string]string{second + "\n?": "2", "# " + first + "\n" + second: "2", "?": "12"} {
+		k := keysOf(t, "12")
+		if got := *k.file.Revoke(k.file.Current(), []byte(text)); fmt.Sprint(got) != fmt.Sprint(keysOf(t, digits).Current()) {
+			t.Errorf("%q leaves %x", text, got)
+		}
+	}
+}
+
 // TestForgedGossipPackets sends a recorded packet with a changed version byte, and a ping without
 // encryption. The node must survive, and answer only the encrypted ping that follows.
 func TestForgedGossipPackets(t *testing.T) {

@@ -42,7 +42,8 @@ type Service struct {
 	Life    context.Context // ends when the broker stops
 	Running *sync.WaitGroup // owns the goroutines that outlast a call for a moment
 
-	tunnels atomic.Int64
+	tunnels    atomic.Int64
+	ownGateway atomic.Pointer[func(pb.RelayServer)]
 
 	mu        sync.Mutex
 	reports   map[string]timedReport // by id
@@ -88,8 +89,14 @@ func (s *Service) forgetLocked() {
 	maps.DeleteFunc(s.reports, func(_ string, r timedReport) bool { return time.Since(r.at) > forgetAfter })
 }
 
+// AddOwnGateway makes Gateways call report first, which must send the report of the gateway in this process.
+func (s *Service) AddOwnGateway(report func(to pb.RelayServer)) { s.ownGateway.Store(&report) }
+
 // Gateways returns the recent reports.
 func (s *Service) Gateways() (all []*pb.GatewayReport) {
+	if report := s.ownGateway.Load(); report != nil {
+		(*report)(s)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.forgetLocked()

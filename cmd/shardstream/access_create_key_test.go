@@ -169,10 +169,10 @@ func TestCreateKeyRefusesMistakes(t *testing.T) {
 
 func TestOnlyAccessCheckNamesAWeakKey(t *testing.T) {
 	t.Parallel()
-	flags := withKeys(t, "keys:\n  - {access-key: ADMIN, secret-key: s}\n  - {access-key: PASTED, secret-key: 5b0f...}\n")
+	flags := withKeys(t, "keys:\n  - {access-key: ADMIN, secret-key: s}\n  - {access-key: PASTED, secret-key: 5b0f}\n")
 	file := flags[len(flags)-1]
 	status, stdout, stderr := runCLI(t, "", "access", "check", file)
-	if status != exitOK || stdout != file+" is valid\n" || !strings.Contains(stderr, "line 3: the secret of PASTED looks like a placeholder") {
+	if status != exitOK || stdout != file+" is valid\n" || !strings.Contains(stderr, "line 3: the secret of PASTED is shorter than") {
 		t.Errorf("status %d: %s%s", status, stdout, stderr)
 	}
 	expectJSON(t, "access check "+file, `"warnings":\[\],"weakSecrets":\["line 2`)
@@ -180,7 +180,7 @@ func TestOnlyAccessCheckNamesAWeakKey(t *testing.T) {
 	admin := closedPort(t)
 	n := startNode(t, append(flags, "--http-listen", admin)...)
 	n.expect("ADMIN", "GET policy-warnings", "", `"credentials":[]`)
-	if log := n.err.String(); !strings.Contains(log, "weak or placeholder secret") || strings.Contains(log, "PASTED") {
+	if log := n.err.String(); !strings.Contains(log, "weak secret") || strings.Contains(log, "PASTED") {
 		t.Errorf("want a warning without the key: %s", log)
 	}
 	if _, metrics := statusOf(t, "http://"+admin+"/metrics"); !strings.Contains(metrics, `="credentials"} 0`) ||

@@ -29,7 +29,8 @@ func TestAccessCheck(t *testing.T) {
 		{"absent", "absent", false},
 		{"pods", "is not in the list", false},
 		{"pods --kubernetes-audience a", "pods is valid", true},
-		{"jwks", "warning: issuer i", true},
+		{"jwks", "issuer i: open absent", false},
+		{"jwks --skip-files", "jwks is valid", true},
 	} {
 		status, stdout, stderr := runCLI(t, "", strings.Fields("access check "+c.args)...)
 		said := strings.Join(strings.Fields(stdout+stderr), " ")
@@ -74,18 +75,18 @@ identities: [{role: app, issuer: "https://idp.example", subjects: [a]}]`)
 	for _, c := range []struct{ from, to, want string }{
 		{"", "", "deny has no warnings"},
 		{"", "\ufeff", "is valid"},
-		{"GetRecords", "GetRecord", "warning: deny: statement 1: the Action"},
-		{"orders", "order", "warning: deny: statement 1: the Resource"},
-		{"orders/", "order/", "warning: deny: statement 1: the Resource"},
+		{"GetRecords", "GetRecord", "--policy deny: statement 1: the Action"},
+		{"orders", "order", "--policy deny: statement 1: the Resource"},
+		{"orders/", "order/", "--policy deny: statement 1: the Resource"},
 		{"alice", "K", "matches no key"},
 		{"team/app", "team/ap", "matches no key"},
 		{"app/one", "ap/one", "matches no key"},
-		{"app/one", "app", "is not the ARN"},
+		{"app/one", "app", "--policy deny: statement 1: the Principal"},
 		{"Deny", "deny", "--policy deny: statement 1: the Effect"},
 	} {
 		writeFile(t, "deny", strings.Replace(sound, c.from, c.to, 1))
 		status, stdout, stderr := runCLI(t, "", "access", "check", "keys", "--policy", "deny", "--resource", arn)
-		if (status == exitOK) == (c.from == "Deny") || !strings.Contains(stdout+stderr, c.want) ||
+		if (status == exitOK) == strings.HasPrefix(c.want, "--policy") || !strings.Contains(stdout+stderr, c.want) ||
 			c.from == "" && strings.Contains(stdout, "warning:") {
 			t.Errorf("%+v: status %d: %s%s", c, status, stdout, stderr)
 		}

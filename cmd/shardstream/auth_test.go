@@ -50,6 +50,7 @@ func TestUnsafeStartsAreRefused(t *testing.T) {
 
 		broker + "--gateway-listen :0" + good:                "add --auth sigv4",
 		broker + "--grpc-listen :0 --tls-mode prefer" + good: "use --tls-mode require",
+		broker + "--gateway-listen :0 --auth sigv4":          "without an access key",
 		broker + "--tls-mode accept":                         "needs --certs",
 		broker + "--certs " + expired:                        `"old" expired at`,
 		broker + "--certs " + t.TempDir():                    "certs issue broker",

@@ -75,9 +75,10 @@ func TestSupportBundleHasNoSecrets(t *testing.T) {
 	} {
 		expect(args, exitOK, "")
 	}
-	writeFile(t, "keys.yaml", `keys:
+	const keys = `keys:
 - {access-key: ADMIN, secret-key: planted-secret-key, session-token: planted-session-token}
-- {access-key: LIMITED, secret-key: planted-secret-key, session-token: planted-session-token, streams: [s]}`)
+- {access-key: LIMITED, secret-key: planted-secret-key, session-token: planted-session-token, streams: [s]}`
+	writeFile(t, "keys.yaml", keys)
 	t.Setenv("AWS_ACCESS_KEY_ID", "ADMIN")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "planted-secret-key")
 	t.Setenv("AWS_SESSION_TOKEN", "planted-session-token")
@@ -107,7 +108,7 @@ func TestSupportBundleHasNoSecrets(t *testing.T) {
 		StreamName: s, PartitionKey: aws.String("planted-partition-key"), Data: []byte("planted-record"),
 	})
 	must(t, err)
-	writeFile(t, "keys.yaml", "keys: [planted-typo]")
+	writeFile(t, "keys.yaml", keys+"\n- planted-typo\n")
 	g.printed(`a changed file can't be used`)
 
 	bundle := "support-bundle --duration 1ms --broker " + address + " --gateway " + endpoint

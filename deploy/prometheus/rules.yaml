@@ -645,8 +645,16 @@ groups:
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} can't use all of its credentials file. Removed keys and roles may still work."
+          summary: "{{ $labels.instance }} can't use all of its credentials file. Changed keys and roles may be disabled."
           runbook_url: docs/runbooks/alerts.md#shardstreamcredentialsfilefaulty
+
+      - alert: ShardstreamDeliveryRolesFileFaulty
+        expr: shardstream_delivery_roles_file_faulty > 0
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} can't use all of its delivery roles file. Changed roles may be disabled."
+          runbook_url: docs/runbooks/alerts.md#shardstreamdeliveryrolesfilefaulty
 
       - alert: ShardstreamAccessWarnings
         # The window bridges a restart.

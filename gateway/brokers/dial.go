@@ -5,7 +5,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"shardstream/internal/mtls"
 	"shardstream/internal/rpc"
@@ -25,7 +24,6 @@ const (
 
 func dialOptions(dial mtls.DialFunc) []grpc.DialOption {
 	return rpc.DialOptions(
-		grpc.WithTransportCredentials(insecure.NewCredentials()), // the dialer adds TLS
 		grpc.WithContextDialer(dial),
 		grpc.WithNoProxy(),
 		grpc.WithInitialWindowSize(streamWindow),

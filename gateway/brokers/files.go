@@ -2,6 +2,7 @@ package brokers
 
 import (
 	"context"
+	"slices"
 
 	"google.golang.org/grpc/metadata"
 
@@ -35,4 +36,14 @@ func (p *Pool) withDigests(ctx context.Context) context.Context {
 		ctx = metadata.AppendToOutgoingContext(ctx, rpc.FileDigestHeader, digest)
 	}
 	return ctx
+}
+
+// ReportInProcess sends a report to the broker in this process, if the gateway has files. The pool has no connection to
+// that broker, so without other brokers, the cluster's status would miss a faulty file.
+func (p *Pool) ReportInProcess(broker pb.RelayServer) {
+	if !slices.ContainsFunc(p.files, func(f File) bool { return f.Faulty != nil }) {
+		return
+	}
+	headers, _ := metadata.FromOutgoingContext(p.withDigests(context.Background()))
+	_, _ = broker.Report(metadata.NewIncomingContext(context.Background(), headers), p.newReport()) // it never fails
 }

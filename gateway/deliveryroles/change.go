@@ -7,6 +7,9 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"shardstream/gateway/mappings/function"
+	"shardstream/internal/yamlfile"
 )
 
 // follow compares s with the set that it replaces. A file with missing values can only remove roles, buckets, catalogs,
@@ -26,6 +29,7 @@ func (s *Set) follow(old *Set) {
 			continue
 		}
 		kept := *old.roles[arn]
+		kept.place = r.place
 		kept.buckets, kept.sources.streams = common(kept.buckets, r.buckets), common(kept.sources.streams, r.sources.streams)
 		if r.catalog.URL == "" {
 			kept.catalog = Catalog{}
@@ -39,6 +43,22 @@ func (s *Set) follow(old *Set) {
 			delete(s.functions, name)
 		}
 	}
+}
+
+// Revoke returns a copy of s for a text that Next refuses. The copy has only the roles whose entries the text still has
+// unchanged, with their functions, and lists the other roles in Missing.
+func (s *Set) Revoke(text []byte) *Set {
+	next := &Set{roles: make(map[string]*Role), schemas: s.schemas, functions: maps.Clone(s.functions)}
+	listed := yamlfile.FindEntries(text).Digests("roles")
+	for _, arn := range slices.Sorted(maps.Keys(s.roles)) {
+		if r := s.roles[arn]; listed[r.place.Digest()] {
+			next.roles[arn] = r
+		} else {
+			next.Missing = append(next.Missing, fmt.Errorf("%s is disabled until the file is correct, because it was changed or removed", arn))
+		}
+	}
+	maps.DeleteFunc(next.functions, func(_ string, f *function.Function) bool { return f.Role != "" && next.roles[f.Role] == nil })
+	return next
 }
 
 // common returns the patterns that both lists cover.

@@ -86,3 +86,20 @@ func TestSlipsInTheRolesFile(t *testing.T) {
 		t.Errorf("a faulty file must remove rights, and add none: %+v, %v", next, err)
 	}
 }
+
+func TestInvalidFileRevokesOnlyChangedRoles(t *testing.T) {
+	const other = "  - {arn: 'arn:aws:iam::000000000000:role/other', functions: [{name: f, url: 'http://127.0.0.1:1'}]}\n"
+	old, err := Parse(t.Context(), []byte(limitedRole+other), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, mistake := range []string{"oops: [\n", "oops: 1\n"} {
+		if s := old.Revoke([]byte(limitedRole + mistake)); s.Function("f") != nil || len(probe(s)) != len(probe(old)) {
+			t.Errorf("%q: the removed role stays, or the other role has only %q", mistake, probe(s))
+		}
+		narrower := strings.Replace(limitedRole, "      - logs\n", "", 1)
+		if s := old.Revoke([]byte(narrower + other + mistake)); s.Function("f") == nil || probe(s) != nil {
+			t.Errorf("%q: the unchanged role is gone, or the changed role has %q", mistake, probe(s))
+		}
+	}
+}

@@ -87,7 +87,7 @@ func Parse(ctx context.Context, text []byte, schemas string) (*Set, error) {
 	return s, err
 }
 
-// Next parses the file that replaces the file of s. A gateway keeps s if Next fails, so Next never
+// Next parses the file that replaces the file of s. If Next fails, a gateway uses the result of Revoke. Next never
 // fails because something was removed. It omits the roles that lack a value, and lists them in Missing.
 // A file with missing values gives no role a new right.
 func (s *Set) Next(ctx context.Context, text []byte) (*Set, error) {
@@ -134,7 +134,7 @@ func (e entry) parse(ctx context.Context) (*Role, error) {
 		*address = plainURL(*address) // connect reports a wrong one
 	}
 	c := e.Catalog
-	r := &Role{checkOwner: e.Endpoint == "aws", catalog: Catalog{
+	r := &Role{place: e.Place, checkOwner: e.Endpoint == "aws", catalog: Catalog{
 		URL: c.URL, Token: c.Token, Credential: c.Credential, TokenURL: c.TokenURL, Scope: c.Scope, SigningName: c.SigV4, SigningRegion: c.SigV4Region,
 	}}
 	switch err := cmp.Or(yamlfile.List("buckets", e.Buckets, &r.buckets), yamlfile.Value("check-owner", e.CheckOwner, &r.checkOwner),

@@ -17,6 +17,7 @@ import (
 	"shardstream/gateway/mappings/function"
 	"shardstream/internal/bucket"
 	"shardstream/internal/lazy"
+	"shardstream/internal/yamlfile"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -44,6 +45,7 @@ type Role struct {
 	checkOwner bool
 	catalog    Catalog
 	sources    sources
+	place      yamlfile.Position
 }
 
 // Catalog is an Iceberg REST catalog.

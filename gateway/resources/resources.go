@@ -8,6 +8,7 @@ import (
 	"strings"
 	"unicode"
 
+	"shardstream/gateway/access/permission"
 	"shardstream/gateway/access/policy"
 	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
@@ -65,6 +66,16 @@ func (r resource) streamName() string {
 		return r.queue.Source.Name
 	}
 	return r.v.Name
+}
+
+// reference returns the stream, the consumer or the queue in the form of package permission.
+func (r resource) reference() permission.ResourceRef {
+	ref := permission.Stream(r.streamName())
+	ref.Consumer = r.ref
+	if r.queue != nil {
+		ref.Queue = metadata.QueueID(r.v.Stream)
+	}
+	return ref
 }
 
 func (r resource) tags() map[string]string {
@@ -131,6 +142,9 @@ func putResourcePolicy(c *operation.Call, in *kinesis.PutResourcePolicyInput) (*
 	}
 	if err != nil {
 		return nil, kinesis.InvalidPolicy(err.Error())
+	}
+	if unmatched := r.reference().Unmatched(d, c.Metacache.Load(), c.ConsoleRegion()); unmatched != nil {
+		return nil, kinesis.InvalidPolicy(strings.Join(unmatched, "; "))
 	}
 	if failure := setPolicy(c, r, *in.Policy); failure != nil {
 		return nil, failure

@@ -10,6 +10,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -111,6 +112,7 @@ func Open(cfg Config) (*Identity, error) {
 	if err != nil {
 		return nil, err
 	}
+	files.Revoke = (*bundle).withoutRemovedAuthorities
 	return &Identity{
 		mode: cmp.Or(cfg.Mode, Require), logger: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
 		files: files, handshakes: tcp.Limit{Max: maxHandshakes}, conns: make(map[*Conn]struct{}),
@@ -136,9 +138,10 @@ func (id *Identity) Refused() uint64 { return id.refused.Load() }
 
 // bundle is one consistent version of an Identity's files.
 type bundle struct {
-	pair   tls.Certificate
-	roots  *x509.CertPool
-	expiry time.Time
+	pair        tls.Certificate
+	roots       *x509.CertPool
+	authorities []*x509.Certificate // those in roots
+	expiry      time.Time
 
 	expiryLogged atomic.Bool
 }
@@ -150,8 +153,9 @@ const maxChain = 4
 // parseBundle checks this process's certificate as peers will, so that a mistake shows here and not
 // in the logs of other machines.
 func parseBundle(authorities, cert, key []byte, roles []Role) (*bundle, error) {
-	b := &bundle{roots: x509.NewCertPool()}
-	if !b.roots.AppendCertsFromPEM(PEMText(authorities)) {
+	b := new(bundle)
+	b.trust(parseAuthorities(authorities))
+	if len(b.authorities) == 0 {
 		return nil, fmt.Errorf("%s contains no certificate in PEM", AuthorityFile)
 	}
 	var err error
@@ -164,6 +168,38 @@ func parseBundle(authorities, cert, key []byte, roles []Role) (*bundle, error) {
 	}
 	b.expiry, err = b.verify(chain, roles, time.Now())
 	return b, err
+}
+
+// parseAuthorities returns the valid certificates in a PEM file.
+func parseAuthorities(text []byte) (all []*x509.Certificate) {
+	for block, rest := pem.Decode(PEMText(text)); block != nil; block, rest = pem.Decode(rest) {
+		if cert, err := x509.ParseCertificate(block.Bytes); err == nil && block.Type == "CERTIFICATE" {
+			all = append(all, cert)
+		}
+	}
+	return all
+}
+
+func (b *bundle) trust(authorities []*x509.Certificate) {
+	b.authorities, b.roots = authorities, x509.NewCertPool()
+	for _, cert := range authorities {
+		b.roots.AddCert(cert)
+	}
+}
+
+// withoutRemovedAuthorities returns a copy of b that distrusts the authorities which have left AuthorityFile. It serves
+// while the files are unusable. The authority of the process's own certificate stays, because its peers depend on it too,
+// and a file without any certificate removes nothing.
+func (b *bundle) withoutRemovedAuthorities(text []byte) *bundle {
+	listed := parseAuthorities(text)
+	chain, _ := x509.ParseCertificates(slices.Concat(b.pair.Certificate...)) // parseBundle has checked it
+	isRemoved := func(authority *x509.Certificate) bool {
+		isOwn := slices.ContainsFunc(chain, func(c *x509.Certificate) bool { return c.CheckSignatureFrom(authority) == nil })
+		return len(listed) > 0 && !isOwn && !slices.ContainsFunc(listed, authority.Equal)
+	}
+	next := &bundle{pair: b.pair, expiry: b.expiry}
+	next.trust(slices.DeleteFunc(slices.Clone(b.authorities), isRemoved))
+	return next
 }
 
 // verify checks that a trusted authority has signed chain[0] for one of the roles. It returns when

@@ -110,6 +110,38 @@ func TestRotationLocksOutAStolenKey(t *testing.T) {
 	})
 }
 
+func TestUnusableKeyKeepsNoRemovedAuthority(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		own, retired := certs.New(t), certs.New(t)
+		dir, other := own.Folder("b", mtls.Broker, time.Hour), retired.Folder("b", mtls.Broker, time.Hour)
+		ownCA, retiredCA := readFile(t, dir, mtls.AuthorityFile), readFile(t, other, mtls.AuthorityFile)
+		write := func(dir, name, text string) {
+			if err := os.WriteFile(dir+"/"+name, []byte(text), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		open := func(dir string) *mtls.Identity {
+			write(dir, mtls.AuthorityFile, ownCA+retiredCA)
+			id, err := mtls.Open(mtls.Config{Dir: dir, Roles: mtls.Roles})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return id
+		}
+		server := open(dir)
+		go server.Watch(t.Context())
+		honest, thief := connect(t, own.Identity(mtls.Gateway, mtls.Require), server), connect(t, open(other), server)
+		write(dir, mtls.KeyFile, "rubbish")
+		for _, authorities := range []string{"rubbish", retiredCA, ownCA} {
+			write(dir, mtls.AuthorityFile, authorities)
+			time.Sleep(time.Minute) // simulated time
+			if !works(honest) || works(thief) == (authorities == ownCA) {
+				t.Errorf("a peer of the own CA is locked out, or the other CA's trust is wrong, with %s", authorities)
+			}
+		}
+	})
+}
+
 // TestSilentClientsAreBounded opens 1,000 connections that send nothing.
 func TestSilentClientsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -2,8 +2,15 @@ package rpc
 
 import (
 	"context"
+	"net"
+	"slices"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"shardstream/internal/operatortoken"
 )
 
 // NodeHeader carries the id of the node that a call is meant for. Any other broker refuses the call with Kind Unavailable
@@ -21,20 +28,36 @@ type Target struct {
 	Address string // HOST:PORT
 }
 
-// NewClient returns a connection to the target, which dials when it is first used.
+// NewClient returns a connection to the target, which dials when it is first used. TLS is the task of the options' dialer.
 func NewClient(to Target, options ...grpc.DialOption) (*grpc.ClientConn, error) {
-	if to.Node != AnyNode {
-		options = append([]grpc.DialOption{grpc.WithPerRPCCredentials(fixedHeaders{NodeHeader: to.Node})}, options...)
-	}
+	c := &connection{TransportCredentials: insecure.NewCredentials(), node: to.Node}
+	options = append(slices.Clip(options), grpc.WithTransportCredentials(c), grpc.WithPerRPCCredentials(c))
 	// With passthrough, each dial resolves the name again.
 	return grpc.NewClient("passthrough:///"+to.Address, options...)
 }
 
-// fixedHeaders adds the same headers to each call of a connection.
-type fixedHeaders map[string]string
-
-func (h fixedHeaders) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
-	return h, nil
+// connection adds the target's node id and operator token to each call.
+type connection struct {
+	credentials.TransportCredentials
+	node    string
+	headers atomic.Pointer[map[string]string] // nil before the first handshake
 }
 
-func (fixedHeaders) RequireTransportSecurity() bool { return false }
+// ClientHandshake looks for the token at each dial, because a restarted server has a new one.
+func (c *connection) ClientHandshake(ctx context.Context, authority string, socket net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	headers := make(map[string]string)
+	if c.node != AnyNode {
+		headers[NodeHeader] = c.node
+	}
+	if token := operatortoken.Find(socket.RemoteAddr()); token != "" {
+		headers[operatortoken.Header] = token
+	}
+	c.headers.Store(&headers)
+	return c.TransportCredentials.ClientHandshake(ctx, authority, socket)
+}
+
+func (c *connection) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	return *c.headers.Load(), nil
+}
+
+func (*connection) RequireTransportSecurity() bool { return false }

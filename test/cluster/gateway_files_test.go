@@ -17,7 +17,7 @@ func TestStatusNamesGatewayFilesThatAreNotInEffect(t *testing.T) {
 	}
 	flags := func(name string) []string {
 		return []string{
-			"--auth", "sigv4", "--credentials", write("keys-"+name, "keys: [{access-key: dev, secret-key: dev}]\n"),
+			"--auth", "sigv4", "--credentials", write("keys-"+name, "keys: [{access-key: dev, secret-key: s}]\n"),
 			"--delivery-roles", write("roles-"+name, "roles: []\n"),
 		}
 	}
@@ -36,10 +36,10 @@ func TestStatusNamesGatewayFilesThatAreNotInEffect(t *testing.T) {
 	write("roles-b", "roles: [{arn: }]\n")
 	c.awaitFinding(t, "credentials file has failed to load", "log")
 	c.awaitFinding(t, "delivery roles file has failed to load", "log")
-	c.awaitHealthy(t)
 
 	write("keys-b", "# another layout\r\nkeys:\r\n- secret-key: 'rotated'\r\n  access-key: dev\r\n")
 	write("roles-b", role)
 	c.awaitNoFinding(t, "credentials")
 	c.awaitNoFinding(t, "delivery roles")
+	c.awaitHealthy(t)
 }

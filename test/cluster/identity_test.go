@@ -20,7 +20,7 @@ import (
 // identities writes a credentials file with the key of the tests' clients and the role writer, which may
 // put to one stream. It replaces the file at once, as Kubernetes does.
 func identities(t *testing.T, path string, issuer *idp.Issuer, roles ...string) {
-	text := fmt.Sprintf("keys: [{access-key: dev, secret-key: dev}, {access-key: writer, secret-key: s, actions: [PutRecord], streams: [%s]}]\n"+
+	text := fmt.Sprintf("keys: [{access-key: dev, secret-key: s}, {access-key: writer, secret-key: s, actions: [PutRecord], streams: [%s]}]\n"+
 		"issuers: [{url: %q, audience: shardstream}]\nidentities:\n", stream, issuer.URL)
 	for _, role := range roles {
 		text += fmt.Sprintf("  - {role: %s, issuer: %q, subjects: ['system:serviceaccount:shop:*'], actions: [PutRecord], streams: [%s]}\n", role, issuer.URL, stream)

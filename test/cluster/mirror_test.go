@@ -26,7 +26,7 @@ import (
 
 // mirrorCommand runs `shardstream mirror VERB` for the test's stream at a gateway.
 func mirrorCommand(t *testing.T, gateway *process, verb string, flags ...string) (string, error) {
-	operator := harness.Cluster{Program: program, Env: proctest.ClientEnv("dev", "dev")}
+	operator := harness.Cluster{Program: program, Env: proctest.ClientEnv("dev", "s")}
 	return operator.Run(t.Context(), append([]string{"mirror", verb, stream, "--json", "--endpoint", gateway.Endpoint()}, flags...)...)
 }
 

@@ -36,7 +36,7 @@ func TestStatusNamesAnExhaustedQuota(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "keys.yaml")
 	must(t, os.WriteFile(file, []byte(`
 tenants: [{name: ads, streams: [`+stream+`], quotas: {write-bytes-per-second: 100}}]
-keys: [{access-key: dev, secret-key: dev, tenant: ads}]
+keys: [{access-key: dev, secret-key: s, tenant: ads}]
 `), 0o600))
 	c := newCluster(t, 1)
 	gateway := c.addGateway("--auth", "sigv4", "--credentials", file)

@@ -17,7 +17,7 @@ import (
 
 // signedFlags returns the flags for a site with these keys, whose secret is "s". The key dev may do everything.
 func signedFlags(t *testing.T, keys map[string]string) []string {
-	text := "keys:\n  - {access-key: dev, secret-key: dev}\n"
+	text := "keys:\n  - {access-key: dev, secret-key: s}\n"
 	for key, rights := range keys {
 		text += fmt.Sprintf("  - {access-key: %s, secret-key: s, user: %[1]s, %s}\n", key, rights)
 	}

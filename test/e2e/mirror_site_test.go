@@ -195,7 +195,7 @@ func (s *site) dynamo(op, body string) string {
 	s.t.Helper()
 	r, _ := http.NewRequestWithContext(s.t.Context(), http.MethodPost, s.Endpoint(), strings.NewReader(body))
 	r.Header = http.Header{"X-Amz-Target": {"DynamoDB_20120810." + op}, "Content-Type": {"application/x-amz-json-1.0"}}
-	key, hash := aws.Credentials{AccessKeyID: "dev", SecretAccessKey: "dev"}, fmt.Sprintf("%x", sha256.Sum256([]byte(body)))
+	key, hash := aws.Credentials{AccessKeyID: "dev", SecretAccessKey: "s"}, fmt.Sprintf("%x", sha256.Sum256([]byte(body)))
 	must(s.t, v4.NewSigner().SignHTTP(r.Context(), key, r, hash, "dynamodb", "us-east-1", time.Now()))
 	answer, err := (&http.Client{Timeout: proctest.MaxWait}).Do(r)
 	must(s.t, err)

@@ -107,4 +107,4 @@ func pythonTool(t *testing.T, name string) string {
 }
 
 // clientEnv returns the environment for client programs, with dummy credentials.
-func clientEnv(more ...string) []string { return proctest.ClientEnv("dev", "dev", more...) }
+func clientEnv(more ...string) []string { return proctest.ClientEnv("dev", "s", more...) }

@@ -21,7 +21,7 @@ func client(endpoint string, options ...func(*kinesis.Options)) *kinesis.Client 
 	return kinesis.New(kinesis.Options{
 		Region:       "us-east-1",
 		BaseEndpoint: aws.String(endpoint),
-		Credentials:  credentials.NewStaticCredentialsProvider("dev", "dev", ""),
+		Credentials:  credentials.NewStaticCredentialsProvider("dev", "s", ""),
 	}, options...)
 }
 

@@ -38,6 +38,9 @@ type site struct {
 	k             *kinesis.Client
 }
 
+// The page asks for a secret of your own in place of its sample.
+const sampleSecret, mirrorSecret = "7e2a...", "the-secret-of-the-mirror"
+
 // newSite prepares a site, and does not start it.
 func newSite(t *testing.T, name string, brokers int) *site {
 	const year = 365 * 24 * time.Hour
@@ -51,6 +54,7 @@ func newSite(t *testing.T, name string, brokers int) *site {
 	_, err := s.Run(t.Context(), "keyring", "init", keyring, "--alias", "alias/shop")
 	must(t, err)
 	keys := currentPage.codeBlocks(t, "Connect the sites", "yaml")[0] + fmt.Sprintf("  - {access-key: %s, secret-key: %s}\n", adminKey, s.secret())
+	keys = strings.Replace(keys, sampleSecret, mirrorSecret, 1)
 	dir := ca.Folder("gateway", mtls.Gateway, year)
 	s.gateway = s.Add(cluster.Gateway, name+"-gateway", "--certs", dir, "--tls-cert", dir+"/tls.crt", "--tls-key", dir+"/tls.key",
 		"--auth", "sigv4", "--credentials", writeFile(t, keys), "--kms-keyring", keyring, "--audit-log", "stream:audit", "--queues-on-provisioned")
@@ -81,7 +85,7 @@ func (s *site) secret() string   { return "the-secret-of-" + s.name }
 func (s *site) rolesFile() string {
 	example := currentPage.codeBlocks(s.t, "Connect the sites", "yaml")[1]
 	const caFile = "/etc/shardstream/files/gateway/site-a.crt"
-	return strings.NewReplacer("https://site-a.example.org:4567", s.endpoint(), caFile, s.caFile(), "site-a", s.name).Replace(example)
+	return strings.NewReplacer("https://site-a.example.org:4567", s.endpoint(), caFile, s.caFile(), "site-a", s.name, sampleSecret, mirrorSecret).Replace(example)
 }
 
 // profile returns the site's part of the operator's AWS config file.

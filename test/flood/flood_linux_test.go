@@ -86,7 +86,7 @@ func measureFlood(t *testing.T, index int) string {
 	}
 	dir := t.TempDir()
 	keys := filepath.Join(dir, "keys.yaml")
-	must(t, os.WriteFile(keys, []byte("keys: [{access-key: dev, secret-key: dev}]"), 0o600))
+	must(t, os.WriteFile(keys, []byte("keys: [{access-key: dev, secret-key: s}]"), 0o600))
 	server := proctest.Start(t, "dev", filepath.Join(dir, "log"), exec.Command(program, "dev", "--data-dir", filepath.Join(dir, "data"),
 		"--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0", "--transition-delay", "0", "--auth", "sigv4", "--credentials", keys))
 	endpoint := server.Banner(t, "endpoint")

@@ -157,7 +157,11 @@ func (w *world) writeKeys(all []*key) (witness string) {
 	witness = w.newName("witness")
 	text := "keys:"
 	for _, k := range append([]*key{{name: admin}, {name: sourceKey}, {name: witness}}, all...) {
-		text += fmt.Sprintf("\n  - access-key: %[1]s\n    secret-key: %[1]s", k.name)
+		secret := k.name
+		if k.name == sourceKey {
+			secret = "s" // as in proctest.SourceRoles
+		}
+		text += fmt.Sprintf("\n  - access-key: %s\n    secret-key: %s", k.name, secret)
 		for i, list := range [][]string{k.streams, k.actions} {
 			member := "\n    " + []string{"streams:", "actions:"}[i]
 			if len(list) > 0 {

@@ -64,7 +64,7 @@ func (p *process) await(t *testing.T) {
 // The credentials that the server accepts.
 const (
 	accessKey = "AKIDREALCLIENTS"
-	secretKey = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"
+	secretKey = "k7Qw2ZrT9vLx4/MnB8cYd1+HsF6gJp3UeA5oRi0W"
 )
 
 // clientEnv returns this process's environment, with the user's AWS settings replaced by

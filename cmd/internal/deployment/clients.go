@@ -3,6 +3,7 @@ package deployment
 import (
 	"fmt"
 	"net"
+	"path"
 	"path/filepath"
 	"strings"
 
@@ -60,8 +61,8 @@ func (d *Directory) Profile() string {
 	return "cluster"
 }
 
-// writeProfile writes an AWS config file. It has the access key adminKey as long as the credentials file does.
-func (d *Directory) writeProfile(credentialsFile []byte) error {
+// writeProfile writes an AWS config file. It has the access key adminKey as long as the bundles do.
+func (d *Directory) writeProfile(in inputs) error {
 	certs, err := filepath.Abs(d.Path(CertsDir))
 	if err != nil {
 		return err
@@ -70,18 +71,30 @@ func (d *Directory) writeProfile(credentialsFile []byte) error {
 		Keys []struct {
 			ID     string `yaml:"access-key"`
 			Secret string `yaml:"secret-key"`
+			File   string `yaml:"secret-key-file"`
 		}
 	}
-	_ = yaml.Unmarshal(values.TextOf(credentialsFile), &file) // readInputs has validated the file
+	_ = yaml.Unmarshal(values.TextOf(in.keys), &file) // readInputs has validated the file
 	var keyLines string
 	for _, key := range file.Keys {
-		if key.ID == adminKey {
+		if key.File != "" {
+			key.Secret = strings.TrimSpace(string(values.TextOf(in.extra[bundledName(key.File)])))
+		}
+		if key.ID == adminKey && key.Secret != "" {
 			keyLines = fmt.Sprintf("aws_access_key_id = %s\naws_secret_access_key = %s\n", key.ID, key.Secret)
 		}
 	}
 	operator := filepath.Join(certs, operatorHolder)
 	return durable.WriteFile(d.Path(ProfileFile), fmt.Appendf(nil, profileFormat, d.Profile(), d.Machines[0].gatewayAddress(),
 		filepath.Join(operator, mtls.AuthorityFile), keyLines, strings.Join(d.seeds("7070"), ","), operator))
+}
+
+// bundledName returns the name in a bundle of a file that the credentials file names.
+func bundledName(file string) string {
+	if !path.IsAbs(file) {
+		file = path.Join(ConfigDir, path.Dir(bundledKeys), file)
+	}
+	return strings.TrimPrefix(path.Clean(file), ConfigDir+"/")
 }
 
 // proxyConfig returns the shipped configuration of HAProxy, with this cluster's gateways in place of the examples.

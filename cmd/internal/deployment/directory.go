@@ -138,7 +138,7 @@ func (d *Directory) Generate(checkSyntax func([]byte) error) error {
 			d.Warnings.add("%s.shutdown-timeout has no effect, because the packaged unit sets that flag", s.role)
 		}
 	}
-	return errors.Join(d.writeProfile(in.keys), d.writeBackupProfile(), durable.WriteFile(d.Path(ProxyFile), d.proxyConfig()))
+	return errors.Join(d.writeProfile(in), d.writeBackupProfile(), durable.WriteFile(d.Path(ProxyFile), d.proxyConfig()))
 }
 
 // CheckServers runs the servers' startup checks on a bundle that Generate has written. A failure is only a warning, because the

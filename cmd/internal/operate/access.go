@@ -29,12 +29,12 @@ type accessCheckCmd struct {
 	File               string  `arg:"" help:"The credentials file."`
 	Against            *string `placeholder:"OLD" env:"-" help:"List the permissions that each access key, role and tenant gains and loses, compared with this file."`
 	KubernetesAudience string  `placeholder:"NAME" help:"The value of the same flag on the gateways, if it is set there."`
+	SkipFiles          bool    `env:"-" help:"Do not read any secret-key-file, ca-file or jwks-file, because only the gateways have them."`
 }
 
 func (accessCheckCmd) Help() string {
-	return `The exit status is 1 if the file has an error that would keep a gateway from starting. With only warnings or new
-permissions, it is 0.
-The command also warns about weak and placeholder secrets. The output has no secrets.
+	return `The exit status is 1 if a gateway would refuse to start with the file, or would refuse the policy. With only warnings or
+new permissions, it is 0. The output has no secrets.
 
 Examples:
   shardstream access check keys.yaml
@@ -56,7 +56,8 @@ type accessCheckResult struct {
 func (c *accessCheckCmd) read(path string) (s *credentials.Set, mistakes []string) {
 	text, err := os.ReadFile(path)
 	if err == nil {
-		s, err = credentials.Settings{Dir: filepath.Dir(c.File), KubernetesAudience: c.KubernetesAudience}.ParseIncomplete(text)
+		settings := credentials.Settings{Dir: filepath.Dir(c.File), KubernetesAudience: c.KubernetesAudience, CheckFiles: !c.SkipFiles}
+		s, err = settings.ParseIncomplete(text)
 	}
 	if err != nil {
 		return nil, []string{err.Error()}
@@ -72,27 +73,22 @@ func (c *accessCheckCmd) Run(e *cli.Env) error {
 		return cli.Usagef("--against is empty: give the file that is in use")
 	}
 	s, mistakes := c.read(c.File)
-	r := accessCheckResult{Valid: mistakes == nil, Errors: append([]string{}, mistakes...), Warnings: []string{}}
-	if !r.Valid {
-		if err := c.Print(e, r, func(io.Writer) {}); err != nil {
-			return err
-		}
-		return fmt.Errorf("%s: %s", c.File, strings.Join(mistakes, "; "))
+	if mistakes != nil {
+		return c.reject(e, c.File, mistakes)
 	}
+	ofPolicy, mistakes, err := c.checkPolicy(s)
+	if err != nil {
+		return err
+	}
+	if mistakes != nil {
+		return c.reject(e, "--policy "+c.Policy, mistakes)
+	}
+	r := accessCheckResult{Valid: true, Errors: []string{}, Warnings: []string{}}
 	r.WeakSecrets = s.WeakSecrets
 	for _, weak := range s.WeakSecrets {
 		fmt.Fprintf(e.Stderr, "warning: %s; replace the key with one from 'shardstream access create-key'\n", weak)
 	}
 	r.Warnings = append(r.Warnings, s.Warnings...)
-	for _, issuer := range s.Issuers {
-		if err := issuer.CheckFiles(); err != nil { // the gateway's machine may have the file
-			r.Warnings = append(r.Warnings, fmt.Sprintf("issuer %s: %v; a gateway on this machine would not start", issuer.URL, err))
-		}
-	}
-	ofPolicy, err := c.policyWarnings(s)
-	if err != nil {
-		return err
-	}
 	r.Warnings = append(r.Warnings, ofPolicy...)
 	if c.Against != nil {
 		old, mistakes := c.read(*c.Against)
@@ -106,6 +102,14 @@ func (c *accessCheckCmd) Run(e *cli.Env) error {
 		fmt.Fprintf(e.Stderr, "note: %s These keys and roles have that permission: %s\n", permission.TrimNote, strings.Join(r.MayTrim, ", "))
 	}
 	return c.Print(e, r, func(w io.Writer) { r.show(w, c.File, c.Policy, len(ofPolicy)) })
+}
+
+// reject prints the result for a file with mistakes, and returns them as an error.
+func (c *accessCheckCmd) reject(e *cli.Env, file string, mistakes []string) error {
+	if err := c.Print(e, accessCheckResult{Errors: mistakes, Warnings: []string{}}, func(io.Writer) {}); err != nil {
+		return err
+	}
+	return fmt.Errorf("%s: %s", file, strings.Join(mistakes, "; "))
 }
 
 func (r accessCheckResult) show(w io.Writer, file, policy string, policyWarnings int) {
@@ -138,27 +142,31 @@ type policyCheckFlags struct {
 // policyOwnerForm matches the ARN of a resource that can have a policy. Its first group is the account.
 var policyOwnerForm = regexp.MustCompile(`^arn:aws[-a-z]*:kinesis:[-a-z0-9]+:(\d{12}):(stream|queue)/[\w.-]+(/consumer/[\w.-]+:\d+)?$`)
 
-// policyWarnings returns the warnings that a gateway with these keys would have about the policy.
-func (f policyCheckFlags) policyWarnings(keys *credentials.Set) (warnings []string, _ error) {
+// checkPolicy returns the warnings that a gateway with these keys would have about the policy, or why it would refuse the policy.
+func (f policyCheckFlags) checkPolicy(keys *credentials.Set) (warnings, mistakes []string, _ error) {
 	if f.Policy == "" && f.Resource == "" {
-		return nil, nil
+		return nil, nil, nil
 	}
 	owner := policyOwnerForm.FindStringSubmatch(f.Resource)
 	if owner == nil {
-		return nil, cli.Usagef("--resource %s: want an ARN such as arn:aws:kinesis:us-east-1:000000000000:stream/orders", f.Resource)
+		return nil, nil, cli.Usagef("--resource %s: want an ARN such as arn:aws:kinesis:us-east-1:000000000000:stream/orders", f.Resource)
 	}
 	text, err := os.ReadFile(f.Policy)
 	if err != nil {
-		return nil, fmt.Errorf("--policy: %w", err)
+		return nil, nil, fmt.Errorf("--policy: %w", err)
 	}
 	d, err := policy.Parse(string(values.TextOf(text)))
 	if err != nil {
-		return nil, fmt.Errorf("--policy %s: %w", f.Policy, err)
+		return nil, []string{err.Error()}, nil
 	}
 	scope := permission.PolicyScope(f.Resource, owner[1])
-	scope.Callers, scope.PartsUnknown = keys.Callers(owner[1]), true
+	scope.PartsUnknown = true
+	if mistakes = d.Unmatched(scope); mistakes != nil {
+		return nil, mistakes, nil
+	}
+	scope.Callers = keys.Callers(owner[1])
 	for _, warning := range slices.Concat(d.Warnings(), d.Unmatched(scope)) {
 		warnings = append(warnings, f.Policy+": "+warning)
 	}
-	return warnings, nil
+	return warnings, nil, nil
 }

@@ -2,6 +2,7 @@ package serve
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"net"
 	"os"
@@ -15,6 +16,7 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/brokers"
+	"shardstream/internal/operatortoken"
 )
 
 type authFlags struct {
@@ -40,54 +42,54 @@ func (f *authFlags) open(e *cli.Env, report *brokers.File) (func() *credentials.
 	case f.Credentials == "":
 		return nil, cli.Usagef("--auth sigv4 needs --credentials FILE, with the access keys that may call")
 	}
-	missing := func(s *credentials.Set) []error { return s.Missing }
-	file, err := openReported(report, credentialsParser(f.Credentials, f.KubernetesAudience), missing, f.Credentials)
+	file, err := reportedFile[credentials.Set]{
+		path: f.Credentials, parse: credentialsParser(f.Credentials, f.KubernetesAudience), revoke: (*credentials.Set).Revoke,
+		digest:  func(s *credentials.Set, _ []byte) string { return s.Digest() },
+		missing: func(s *credentials.Set) []error { return s.Missing },
+	}.open(report)
 	if err != nil {
 		return nil, cli.Usagef("--credentials %s: %w", f.Credentials, err)
 	}
-	file.Outdated = (*credentials.Set).Outdated
+	file.Sources = (*credentials.Set).Sources
 	warn := func(s *credentials.Set) {
 		logMissing(e, f.Credentials, s.Missing)
 		for _, change := range s.Changes {
 			logGains(e, f.Credentials, change.Who, change.Gained())
 		}
 		for _, warning := range s.Warnings {
-			e.Log.Warn("the credentials file may grant permissions that you do not intend", "file", f.Credentials, "warning", warning)
+			e.Log.Warn("the credentials file has a permission without effect", "file", f.Credentials, "warning", warning)
 		}
 		if len(s.WeakSecrets) > 0 { // logs and support bundles have more readers than the file, so name no key
-			e.Log.Warn("the credentials file has a weak or placeholder secret: run 'shardstream access check' on the file to find it",
+			e.Log.Warn("the credentials file has a weak secret: run 'shardstream access check' on the file to find it",
 				"file", f.Credentials)
 		}
-		if info, err := os.Stat(f.Credentials); err == nil && info.Mode().Perm()&0o004 != 0 && s.Len() > 0 {
-			e.Log.Warn("every user of this machine can read the secret keys: chmod o-r the credentials file", "file", f.Credentials)
+		for _, path := range s.FilesWithSecrets(f.Credentials) {
+			if info, err := os.Stat(path); err == nil && info.Mode().Perm()&0o004 != 0 {
+				e.Log.Warn("every user of this machine can read secret keys: chmod o-r this file", "file", path)
+			}
 		}
 	}
 	warn(file.Current())
-	e.Metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+	e.Metrics.MustRegister(faultyGauge(prometheus.GaugeOpts{
 		Name: "shardstream_credentials_file_faulty",
 		Help: "1 if the gateway can't use the changed file of --credentials, or has disabled entries of it.",
-	}, func() float64 {
-		if report.Faulty() {
-			return 1
-		}
-		return 0
-	}))
+	}, report))
 	e.Background(func(ctx context.Context) { file.Watch(ctx, e.Log, warn) })
 	return file.Current, nil
 }
 
 // credentialsParser returns a function that parses the first content of a credentials file, and then
 // each change.
-func credentialsParser(path, kubernetesAudience string) func([][]byte) (*credentials.Set, error) {
+func credentialsParser(path, kubernetesAudience string) func([]byte) (*credentials.Set, error) {
 	var inUse *credentials.Set
 	var itsFile os.FileInfo
-	return func(contents [][]byte) (s *credentials.Set, err error) {
+	return func(text []byte) (s *credentials.Set, err error) {
 		file, _ := os.Stat(path) // after an error, SameFile is false
 		if inUse == nil {
 			settings := credentials.Settings{Dir: filepath.Dir(path), KubernetesAudience: kubernetesAudience, CheckFiles: true}
-			s, err = settings.Parse(contents[0])
+			s, err = settings.Parse(text)
 		} else {
-			s, err = inUse.Next(contents[0], os.SameFile(file, itsFile))
+			s, err = inUse.Next(text, os.SameFile(file, itsFile))
 		}
 		if err == nil {
 			inUse, itsFile = s, file
@@ -99,7 +101,7 @@ func credentialsParser(path, kubernetesAudience string) func([][]byte) (*credent
 // logMissing logs what a changed file of keys or roles lacks.
 func logMissing(e *cli.Env, path string, missing []error) {
 	for _, value := range missing {
-		e.Log.Error("a changed file is incomplete, and applies only in part; correct it before the next start", "file", path, "error", value)
+		e.Log.Error("a changed file has an error, and applies only in part; correct it before the next start", "file", path, "error", value)
 	}
 }
 
@@ -152,4 +154,19 @@ func (f *authFlags) checkOpenPort(e *cli.Env, flag, address, remedy string) erro
 		return cli.Usagef("%s %s would give anyone on the network full access: %s, or accept that with --insecure", flag, address, remedy)
 	}
 	return nil
+}
+
+// protectOperatorPort returns the token that callers of dev's operator port need, and a function that removes the token's
+// file. The token is "" without access keys, and for a port that --insecure has opened to the network.
+func (f *authFlags) protectOperatorPort(e *cli.Env, port net.Addr) (token string, remove func()) {
+	if f.Auth == "none" || !port.(*net.TCPAddr).IP.IsLoopback() {
+		return "", func() {}
+	}
+	token = rand.Text()
+	remove, err := operatortoken.Save(port, token)
+	if err != nil {
+		e.Log.Warn("operator commands can't use this server: set XDG_CACHE_HOME to a writable directory for its token", "error", err)
+		return token, func() {}
+	}
+	return token, remove
 }

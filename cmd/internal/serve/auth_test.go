@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"shardstream/cmd/internal/cli"
+	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/brokers"
 	"shardstream/test/harness/idp"
 	"shardstream/test/harness/testkit"
@@ -20,26 +21,115 @@ import (
 
 var must = testkit.Must
 
-func TestWideRoleIsLoggedAtTheStartAndAtAReload(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const text = "issuers: [{url: 'http://localhost', audience: a}]\n" +
-			"identities: [{role: r, issuer: 'http://localhost', subjects: ['*']}]\n"
-		var log strings.Builder
-		ctx, stop := context.WithCancel(t.Context())
-		e := &cli.Env{Ctx: ctx, Log: slog.New(slog.NewTextHandler(&log, nil)), Metrics: prometheus.NewRegistry()}
-		flags := authFlags{Auth: "sigv4", Credentials: filepath.Join(t.TempDir(), "keys.yaml")}
-		writeFile(t, flags.Credentials, text)
-		_, err := flags.open(e, new(brokers.File))
-		must(t, err)
-		writeFile(t, flags.Credentials, "keys: []\n"+text)
-		time.Sleep(time.Minute)
+// watchedKeys is a credentials file that a gateway follows. It needs synctest.
+type watchedKeys struct {
+	t       *testing.T
+	dir     string
+	current func() *credentials.Set
+	report  brokers.File
+}
+
+// watchKeys writes the files, of which keys.yaml is the credentials file.
+func watchKeys(t *testing.T, files map[string]string) *watchedKeys {
+	w := &watchedKeys{t: t, dir: t.TempDir()}
+	for name, text := range files {
+		w.write(name, text)
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	e := &cli.Env{Ctx: ctx, Log: slog.New(slog.DiscardHandler), Metrics: prometheus.NewRegistry()}
+	t.Cleanup(func() {
 		stop()
 		e.Wait()
-		for _, want := range []string{"line 2: role/r admits everyone", "line 3: role/r admits everyone"} {
-			if strings.Count(log.String(), want) != 1 {
-				t.Errorf("want %q once in %s", want, &log)
-			}
+	})
+	flags := authFlags{Auth: "sigv4", Credentials: filepath.Join(w.dir, "keys.yaml")}
+	var err error
+	w.current, err = flags.open(e, &w.report)
+	must(t, err)
+	return w
+}
+
+func (w *watchedKeys) write(name, text string) { writeFile(w.t, filepath.Join(w.dir, name), text) }
+
+func (w *watchedKeys) remove(name string) { must(w.t, os.Remove(filepath.Join(w.dir, name))) }
+
+// expect checks the keys A and B with their secrets, and whether the file counts as faulty.
+func (w *watchedKeys) expect(want string) {
+	w.t.Helper()
+	time.Sleep(3 * time.Second) // simulated time
+	var got []string
+	for _, name := range []string{"A", "B"} {
+		if c := w.current().Find([]byte(name)); c != nil {
+			got = append(got, name+"="+c.Secret.Key)
 		}
+	}
+	if w.report.Faulty() {
+		got = append(got, "faulty")
+	}
+	if strings.Join(got, " ") != want {
+		w.t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestUnusableFileRevokesOnlyWhatAnEditRemoves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const a, b = "keys:\n- {access-key: A, secret-key: a}\n", "- {access-key: B, secret-key: b}\n"
+		w := watchKeys(t, map[string]string{"keys.yaml": a + b})
+		for _, step := range [][2]string{
+			{"", "A=a B=b faulty"},
+			{a + b[:20], "A=a B=b faulty"},
+			{a + "oops: [\n", "A=a faulty"},
+			{"\n", "A=a faulty"},
+			{a + b + "oops: [\n", "A=a B=b faulty"},
+			{"# keys:\n", "faulty"},
+			{a + b, "A=a B=b"},
+			{a + "- {access-key: B, secret-key: '${B}'}\n", "A=a faulty"},
+		} {
+			w.write("keys.yaml", step[0])
+			w.expect(step[1])
+		}
+		w.remove("keys.yaml")
+		w.expect("A=a faulty")
+	})
+}
+
+func TestSecretKeyFileIsFollowed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const keys = "keys:\n- {access-key: A, secret-key-file: a}\n- {access-key: B, secret-key: b}\n"
+		w := watchKeys(t, map[string]string{"keys.yaml": keys, "a": "first\n"})
+		w.expect("A=first B=b")
+		first := w.report.Digest()
+		for _, step := range [][2]string{
+			{"\ufeffsecond\r\n", "A=second B=b"},
+			{"", "A=second B=b faulty"},
+			{"two\nlines\n", "B=b faulty"},
+			{"${SECRET}", "B=b faulty"},
+			{"third", "A=third B=b"},
+		} {
+			w.write("a", step[0])
+			w.expect(step[1])
+		}
+		if w.report.Digest() == first {
+			t.Error("the status would miss a gateway with an old secret")
+		}
+		w.remove("a")
+		w.expect("B=b faulty")
+
+		// Kubernetes replaces the files of a Secret by swapping a link.
+		must(t, os.Symlink("data/a", filepath.Join(w.dir, "a")))
+		for _, version := range []string{"v1", "v2"} {
+			must(t, os.Mkdir(filepath.Join(w.dir, version), 0o700))
+			w.write(version+"/a", version)
+			must(t, os.Symlink(version, filepath.Join(w.dir, "next")))
+			must(t, os.Rename(filepath.Join(w.dir, "next"), filepath.Join(w.dir, "data")))
+			w.expect("A=" + version + " B=b")
+		}
+
+		w.write("keys.yaml", keys+"oops: [\n")
+		w.expect("A=v2 B=b faulty")
+		w.write("v2/a", "v3")
+		w.expect("B=b faulty")
+		w.write("keys.yaml", keys)
+		w.expect("A=v3 B=b")
 	})
 }
 
@@ -80,7 +170,7 @@ func TestOnlyAnOverwrittenFileCanBeCutOff(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "keys.yaml")
 	parse := credentialsParser(path, "")
 	isFree := func(text string) bool {
-		s, err := parse([][]byte{[]byte(text)})
+		s, err := parse([]byte(text))
 		must(t, err)
 		return s.Find([]byte("A")).IsLocalAndUnrestricted("")
 	}

@@ -270,6 +270,10 @@ func (c *BrokerCmd) secure(e *cli.Env, cfg *broker.Config) (err error) {
 				return err
 			}
 		}
+		if c.GatewayListen != "" && c.Auth != "none" && !c.Insecure {
+			return cli.Usagef("--grpc-listen %s would let every user of this machine read all records without an access key: "+
+				"use --certs DIR with --tls-mode require, or accept that with --insecure", c.GRPCListen)
+		}
 	}
 	// A cluster that had --gossip-key-file before its move to TLS keeps its gossip encrypted.
 	path, mode := c.GossipKeyFile, mtls.Require

@@ -5,10 +5,12 @@ import (
 	"os"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"shardstream/cmd/internal/cli"
 	"shardstream/gateway/brokers"
 	"shardstream/gateway/deliveryroles"
-	"shardstream/internal/reload"
+	"shardstream/internal/yamlfile"
 )
 
 // functionFlag names the functions of event source mappings that need no role.
@@ -67,21 +69,18 @@ func (f *deliveryFlags) destinations(e *cli.Env, ownBuckets string, report *brok
 	}
 	switch {
 	case f.DeliveryRoles != "":
-		var file *reload.Files[deliveryroles.Set]
-		missing := func(s *deliveryroles.Set) []error { return s.Missing }
-		file, err := openReported(report, func(c [][]byte) (*deliveryroles.Set, error) {
-			if file != nil {
-				return file.Current().Next(e.Ctx, c[0])
-			}
-			first, err := deliveryroles.Parse(e.Ctx, c[0], f.Schemas)
-			if err != nil {
-				return nil, err
-			}
-			return first.WithFunctions(f.Function, f.FunctionTimeout)
-		}, missing, f.DeliveryRoles)
+		file, err := reportedFile[deliveryroles.Set]{
+			path: f.DeliveryRoles, parse: f.rolesParser(e.Ctx), revoke: (*deliveryroles.Set).Revoke,
+			digest:  func(_ *deliveryroles.Set, text []byte) string { return yamlfile.Digest(text) },
+			missing: func(s *deliveryroles.Set) []error { return s.Missing },
+		}.open(report)
 		if err != nil {
 			return nil, cli.Usagef("--delivery-roles %s: %w", f.DeliveryRoles, err)
 		}
+		e.Metrics.MustRegister(faultyGauge(prometheus.GaugeOpts{
+			Name: "shardstream_delivery_roles_file_faulty",
+			Help: "1 if the gateway can't use the changed file of --delivery-roles, or has disabled entries of it.",
+		}, report))
 		e.Background(func(ctx context.Context) {
 			file.Watch(ctx, e.Log, func(s *deliveryroles.Set) {
 				logMissing(e, f.DeliveryRoles, s.Missing)
@@ -103,4 +102,20 @@ func (f *deliveryFlags) destinations(e *cli.Env, ownBuckets string, report *brok
 	}
 	set, err = set.WithFunctions(f.Function, f.FunctionTimeout)
 	return func() *deliveryroles.Set { return set }, err
+}
+
+// rolesParser returns a function that parses the first content of the file of --delivery-roles, and then each change.
+func (f *deliveryFlags) rolesParser(ctx context.Context) func([]byte) (*deliveryroles.Set, error) {
+	var inUse *deliveryroles.Set
+	return func(text []byte) (s *deliveryroles.Set, err error) {
+		if inUse != nil {
+			s, err = inUse.Next(ctx, text)
+		} else if s, err = deliveryroles.Parse(ctx, text, f.Schemas); err == nil {
+			s, err = s.WithFunctions(f.Function, f.FunctionTimeout)
+		}
+		if err == nil {
+			inUse = s
+		}
+		return s, err
+	}
 }

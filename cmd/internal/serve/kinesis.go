@@ -265,6 +265,7 @@ func (p *kinesisPort) connect(cfg *gateway.Config, node *broker.Broker) {
 		cfg.Cluster = node.Cluster()
 	}
 	if node != nil {
+		node.AddOwnGateway(p.pool.ReportInProcess)
 		cfg.Data = func(nodeID, address string) (pb.DataClient, error) {
 			if nodeID == string(node.NodeID()) {
 				return node.Data(), nil

@@ -3,28 +3,46 @@ package serve
 import (
 	"sync/atomic"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"shardstream/gateway/brokers"
 	"shardstream/internal/reload"
-	"shardstream/internal/yamlfile"
 )
 
-// openReported is like reload.Open for a YAML file, and makes report follow the file's state.
-// missing returns what a content lacks to take effect in full.
-func openReported[T any](
-	report *brokers.File, parse func([][]byte) (*T, error), missing func(*T) []error, path string,
-) (*reload.Files[T], error) {
+// reportedFile describes a YAML file that grants access, and whose state the cluster's status shows.
+type reportedFile[T any] struct {
+	path    string
+	parse   func(text []byte) (*T, error)
+	revoke  func(valid *T, text []byte) *T // see reload.Files.Revoke
+	digest  func(valid *T, text []byte) string
+	missing func(*T) []error // what a content lacks to take effect in full
+}
+
+// open is like reload.Open, and makes report follow the file's state.
+func (r reportedFile[T]) open(report *brokers.File) (*reload.Files[T], error) {
 	var digest atomic.Pointer[string]
 	file, err := reload.Open(func(contents [][]byte) (*T, error) {
-		value, err := parse(contents)
+		value, err := r.parse(contents[0])
 		if err == nil {
-			digest.Store(new(yamlfile.Digest(contents[0])))
+			digest.Store(new(r.digest(value, contents[0])))
 		}
 		return value, err
-	}, path)
+	}, r.path)
 	if err != nil {
 		return nil, err
 	}
+	file.Revoke = r.revoke
 	report.Digest = func() string { return *digest.Load() }
-	report.Faulty = func() bool { return file.Stale() || len(missing(file.Current())) > 0 }
+	report.Faulty = func() bool { return file.Stale() || len(r.missing(file.Current())) > 0 }
 	return file, nil
+}
+
+// faultyGauge returns a metric that is 1 while a file is not in effect in full.
+func faultyGauge(opts prometheus.GaugeOpts, report *brokers.File) prometheus.Collector {
+	return prometheus.NewGaugeFunc(opts, func() float64 {
+		if report.Faulty() {
+			return 1
+		}
+		return 0
+	})
 }

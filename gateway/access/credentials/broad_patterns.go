@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"shardstream/gateway/access/issuer"
 )
 
 // These expressions match patterns of the file, not values of tokens.
@@ -36,30 +38,30 @@ var publicIssuers = map[string]map[string]*regexp.Regexp{
 	"https://accounts.google.com": {"sub": exact, "hd": exact, "email": regexp.MustCompile(`^[^*?]+$|@[^*?]+\.iam\.gserviceaccount\.com$`)},
 }
 
-// broadPatternWarnings returns a warning for each pattern that admits more callers than its author may think.
-func (r *role) broadPatternWarnings() (warnings []string) {
-	warn := func(member, pattern, whom string) {
-		warnings = append(warnings, fmt.Sprintf("line %d: %s admits %s; narrow its subjects or claims, or add confirm-wide: true",
+// broadPatterns returns an error for each pattern that admits more callers than its author may think.
+func (r *role) broadPatterns() (all []error) {
+	add := func(member, pattern, whom string) {
+		all = append(all, fmt.Errorf("line %d: %s admits %s; narrow its subjects or claims, or add confirm-wide: true",
 			r.place.LineOf(member, pattern), r.Owner, whom))
 	}
 	for _, c := range r.issuers {
 		for _, p := range r.subjectPatterns() {
 			if whom := r.strangersOf(c.URL, p); whom != "" {
-				warn("subjects", p, fmt.Sprintf("%s %s by the subject %q", whom, c.URL, p))
+				add("subjects", p, fmt.Sprintf("%s %s by the subject %q", whom, c.URL, p))
 			}
 		}
 	}
 	for _, p := range r.claims["email"] {
 		if !inDomain.MatchString(p) {
-			warn("claims", p, fmt.Sprintf("addresses of other domains by the email %q", p))
+			add("claims", p, fmt.Sprintf("addresses of other domains by the email %q", p))
 		}
 	}
-	return warnings
+	return all
 }
 
 // strangersOf returns whom a pattern for subjects admits at an issuer, or "" if the pattern or a claim is narrow.
 func (r *role) strangersOf(url, subject string) string {
-	owners := publicIssuers[strings.TrimSuffix(url, "/")]
+	owners := publicIssuers[issuer.Canonical(strings.TrimSuffix(url, "/"))]
 	for name, patterns := range r.claims {
 		isWide := func(p string) bool {
 			if owners != nil {

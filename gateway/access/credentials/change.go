@@ -13,7 +13,7 @@ import (
 	"shardstream/internal/yamlfile"
 )
 
-// Next parses the file that replaces the file of s. A gateway keeps s if Next fails, so Next never
+// Next parses the file that replaces the file of s. If Next fails, a gateway uses the result of Revoke. Next never
 // fails because something was removed. It disables the entries that lack a value, and lists them in Missing.
 // A file with missing values gives nobody a new right.
 //
@@ -24,7 +24,7 @@ func (s *Set) Next(text []byte, inPlace bool) (*Set, error) {
 	if err != nil {
 		return nil, err
 	}
-	if bytes.Equal(text, s.text) { // nobody has written since; see Outdated
+	if bytes.Equal(text, s.text) { // only one of the Sources has changed
 		inPlace = s.inPlace
 	}
 	previous := s.text
@@ -38,7 +38,7 @@ func (s *Set) Next(text []byte, inPlace bool) (*Set, error) {
 		}
 		kept = keepLimits(limits[last], s.limits[last])
 	}
-	next, err := f.set(s.settings)
+	next, err := f.set(s)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func (settings Settings) starts(text []byte) bool {
 	return err == nil
 }
 
-// entryID identifies a key, an issuer or a role.
+// entryID identifies a key, a tenant, an issuer or a role.
 type entryID struct{ list, name string }
 
 // members has the optional members of an entry, by their names.

@@ -8,6 +8,7 @@ import (
 	"shardstream/gateway/access/issuer"
 	"shardstream/gateway/access/quota"
 	"shardstream/gateway/access/sigv4"
+	"shardstream/internal/reload"
 	"shardstream/internal/yamlfile"
 )
 
@@ -15,7 +16,8 @@ import (
 type Set struct {
 	Tenants quota.Tenants
 	Issuers []issuer.Config
-	// Missing lists what the file lacks. A key, an issuer or a role that lacks a value is disabled.
+	// Missing lists what the file lacks: a value, a secret that nobody else knows, or a limit on who may assume a role.
+	// The affected key, issuer or role is disabled.
 	Missing []error
 	// Warnings lists what is valid, but probably a mistake. Each begins with its line, and has no secret.
 	Warnings []string
@@ -29,7 +31,8 @@ type Set struct {
 	roles    map[string]*role // by name
 	sessions sessionCache
 	settings Settings
-	unusable []issuer.Config // the issuers whose files count as missing values
+	sources  reload.Sources
+	places   map[entryID]yamlfile.Position // of the issuers and the tenants
 
 	// Next compares a changed file with these.
 	text     []byte
@@ -57,7 +60,8 @@ type Credential struct {
 	Session   *Session // nil for a key of the file
 	rights
 
-	user string // name or ARN; "" for a session
+	user       string // name or ARN; "" for a session
+	secretFile string // "" if the secret is in the credentials file
 }
 
 // rights are the same for keys and roles.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"time"
@@ -83,20 +82,26 @@ func oneOrMore(name string, n yaml.Node, into *[]string) error {
 
 func (s *Set) setIssuers(entries []issuerEntry) error {
 	for i, e := range entries {
-		c, err := e.config(s.settings.Dir)
+		c, err := e.config(s.settings)
 		if err == nil && findIssuer(s.Issuers, c.URL) >= 0 {
 			err = fmt.Errorf("url %s occurs twice; for several audiences, give one entry a list", c.URL)
 		}
 		if err == nil {
 			s.Issuers = append(s.Issuers, c)
+			s.places[entryID{"issuers", c.URL}] = e.Place
 		} else if err := s.noteMissing(e.Place.Wrap(fmt.Errorf("issuer %d: %w", i+1, err))); err != nil {
 			return err
 		}
 	}
 	if s.settings.CheckFiles {
 		for _, c := range s.Issuers {
+			for _, path := range []string{c.CAFile, c.JWKSFile} {
+				if path != "" {
+					_, _ = s.sources.Read(path) // CheckFiles reports the error
+				}
+			}
 			if err := c.CheckFiles(); err != nil {
-				s.Missing, s.unusable = append(s.Missing, fmt.Errorf("issuer %s: %w", c.URL, err)), append(s.unusable, c)
+				s.Missing = append(s.Missing, fmt.Errorf("issuer %s: %w", c.URL, err))
 			}
 		}
 	}
@@ -108,12 +113,7 @@ func (s *Set) setIssuers(entries []issuerEntry) error {
 	return nil
 }
 
-// Outdated reports whether an issuer's files have become usable. Next then finds fewer missing values in the same text.
-func (s *Set) Outdated() bool {
-	return slices.ContainsFunc(s.unusable, func(c issuer.Config) bool { return c.CheckFiles() == nil })
-}
-
-func (e *issuerEntry) config(dir string) (issuer.Config, error) {
+func (e *issuerEntry) config(settings Settings) (issuer.Config, error) {
 	c := issuer.Config{URL: e.URL}
 	switch err := oneOrMore("audience", e.Audience, &c.Audiences); {
 	case err != nil:
@@ -128,11 +128,7 @@ func (e *issuerEntry) config(dir string) (issuer.Config, error) {
 	if err := cmp.Or(yamlfile.Value("ca-file", e.CAFile, &c.CAFile), yamlfile.Value("jwks-file", e.JWKSFile, &c.JWKSFile)); err != nil {
 		return c, err
 	}
-	for _, path := range []*string{&c.CAFile, &c.JWKSFile} {
-		if *path != "" && !filepath.IsAbs(*path) {
-			*path = filepath.Join(dir, *path)
-		}
-	}
+	c.CAFile, c.JWKSFile = settings.resolve(c.CAFile), settings.resolve(c.JWKSFile)
 	if err := c.Check(); err != nil {
 		return c, missingValue{err} // the removal of jwks-file can cause it
 	}
@@ -154,8 +150,9 @@ func (s *Set) setRoles(entries []identityEntry) error {
 			// An unknown key may be a secret, and the list of gains quotes keys.
 			r.keys = slices.DeleteFunc(r.keys, func(key string) bool { return s.byKey[key] == nil })
 			s.Warnings = append(s.Warnings, r.idleActions()...)
-			if !e.ConfirmWide {
-				s.Warnings = append(s.Warnings, r.broadPatternWarnings()...)
+			if broad := r.broadPatterns(); len(broad) > 0 && !e.ConfirmWide {
+				delete(s.roles, e.Role)
+				s.Missing = append(s.Missing, broad...)
 			}
 		}
 		if err != nil {

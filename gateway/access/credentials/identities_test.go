@@ -81,7 +81,7 @@ func TestCutOffFileGivesARoleNoRight(t *testing.T) {
 }
 
 func TestAnIssuerKeepsItsKeys(t *testing.T) {
-	const cut = "identities: [{role: r, issuer: '" + issuer.OwnCluster + "', subjects: ['*']}]\nissuers:\n  - url: " + issuer.OwnCluster + "\n    audience: a\n"
+	const cut = "identities: [{role: r, issuer: '" + issuer.OwnCluster + "', subjects: [a]}]\nissuers:\n  - url: " + issuer.OwnCluster + "\n    audience: a\n"
 	whole, err := Settings{KubernetesAudience: "flag"}.Parse([]byte(cut + "    jwks-file: /remote.json\n"))
 	if err != nil {
 		t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 
 	"shardstream/gateway/access/quota"
 	"shardstream/internal/lazy"
+	"shardstream/internal/reload"
 	"shardstream/internal/values"
 	"shardstream/internal/yamlfile"
 )
@@ -18,7 +19,7 @@ import (
 //
 //	keys:
 //	  - access-key: AKIDORDERS
-//	    secret-key: 3dUyGkq...
+//	    secret-key: 3dUyGkq...           # or secret-key-file: secrets/orders
 //	    session-token: ...               # each request must have it; default: none
 //	    expires: 2027-01-01T00:00:00Z    # default: never
 //	    user: orders-writer              # name or ARN; default: the access key
@@ -49,11 +50,12 @@ type file struct {
 }
 
 type entry struct {
-	AccessKey    string    `yaml:"access-key"`
-	SecretKey    string    `yaml:"secret-key"`
-	SessionToken yaml.Node `yaml:"session-token"`
-	Expires      yaml.Node `yaml:"expires"`
-	User         yaml.Node `yaml:"user"`
+	AccessKey     string    `yaml:"access-key"`
+	SecretKey     string    `yaml:"secret-key"`
+	SecretKeyFile string    `yaml:"secret-key-file"`
+	SessionToken  yaml.Node `yaml:"session-token"`
+	Expires       yaml.Node `yaml:"expires"`
+	User          yaml.Node `yaml:"user"`
 	rightsEntry
 }
 
@@ -70,7 +72,7 @@ type tenantEntry struct {
 	Place   yamlfile.Position
 }
 
-// missingValue is a mistake that an operator can make by removing something from a valid file.
+// missingValue is a mistake that disables only its entry. An operator can make most of them by removing something from a valid file.
 type missingValue struct{ error }
 
 func missingf(format string, args ...any) error { return missingValue{fmt.Errorf(format, args...)} }
@@ -86,7 +88,8 @@ type Settings struct {
 	Dir string // relative paths begin here
 	// KubernetesAudience adds issuer.OwnCluster with this audience to a file that lacks that issuer.
 	KubernetesAudience string
-	// CheckFiles makes an unusable ca-file or jwks-file a missing value. Its issuer stays trusted, with the keys that the gateway has.
+	// CheckFiles reads the files that the credentials file names, and makes an unusable one a missing value. An issuer then stays
+	// trusted, with the keys that the gateway has. Without CheckFiles, no request can use a key that has a secret-key-file.
 	CheckFiles bool
 }
 
@@ -108,9 +111,12 @@ func (settings Settings) ParseIncomplete(text []byte) (*Set, error) {
 	return (&Set{settings: settings}).Next(text, false)
 }
 
-// set returns the content of a decoded file.
-func (f *file) set(settings Settings) (*Set, error) {
-	s := &Set{settings: settings, byKey: make(map[string]*Credential), roles: make(map[string]*role)}
+// set returns the content of a decoded file, which replaces old.
+func (f *file) set(old *Set) (*Set, error) {
+	s := &Set{
+		settings: old.settings, byKey: make(map[string]*Credential), roles: make(map[string]*role),
+		sources: make(reload.Sources), places: make(map[entryID]yamlfile.Position),
+	}
 	if err := s.setTenants(f.Tenants); err != nil {
 		return nil, err
 	}
@@ -120,7 +126,13 @@ func (f *file) set(settings Settings) (*Set, error) {
 			return nil, e.Place.Wrap(fmt.Errorf("key %d: access-key %s occurs twice", i+1, e.AccessKey))
 		}
 		seen[e.AccessKey] = true
-		c, err := e.credential(&s.Tenants)
+		c, err := e.credential(s)
+		if err == nil && c.secretFile != "" {
+			err = s.setSecretFromFile(c, old.byKey[c.AccessKey])
+		}
+		if err == nil {
+			err = c.checkSecret()
+		}
 		if err == nil {
 			s.byKey[c.AccessKey] = c
 			s.Warnings = append(s.Warnings, c.idleActions()...)
@@ -169,19 +181,22 @@ func (s *Set) setTenants(entries []tenantEntry) (err error) {
 			return e.Place.Wrap(err)
 		}
 		all = append(all, t)
+		s.places[entryID{"tenants", e.Name}] = e.Place
 	}
 	s.Tenants, err = quota.Parse(all)
 	return err
 }
 
-func (e *entry) credential(tenants *quota.Tenants) (*Credential, error) {
+func (e *entry) credential(s *Set) (*Credential, error) {
 	switch {
 	case e.AccessKey == "":
 		return nil, missingf("access-key is missing")
 	case !accessKeyForm().MatchString(e.AccessKey):
 		return nil, errors.New("access-key must be 1 to 128 letters, digits, '_', '.' or '-'")
-	case e.SecretKey == "":
-		return nil, missingf("secret-key of %s is missing", e.AccessKey)
+	case e.SecretKey == "" && e.SecretKeyFile == "":
+		return nil, missingf("secret-key of %s is missing: give it, or secret-key-file", e.AccessKey)
+	case e.SecretKey != "" && e.SecretKeyFile != "":
+		return nil, fmt.Errorf("%s has both secret-key and secret-key-file: remove one", e.AccessKey)
 	}
 	for _, name := range []string{"session-token", "expires", "user"} {
 		if yamlfile.IsBlank(*e.limits()[name]) {
@@ -189,7 +204,7 @@ func (e *entry) credential(tenants *quota.Tenants) (*Credential, error) {
 		}
 	}
 	c := &Credential{AccessKey: e.AccessKey, user: e.AccessKey, rights: rights{Owner: e.AccessKey}}
-	c.Secret.Key = e.SecretKey
+	c.Secret.Key, c.secretFile = e.SecretKey, s.settings.resolve(e.SecretKeyFile)
 	var expires string
 	if err := cmp.Or(
 		yamlfile.Value("session-token", e.SessionToken, &c.Secret.Token), yamlfile.Value("expires", e.Expires, &expires),
@@ -197,7 +212,7 @@ func (e *entry) credential(tenants *quota.Tenants) (*Credential, error) {
 	); err != nil {
 		return nil, err
 	}
-	return c, cmp.Or(c.setExpires(expires, e.Expires.Line), e.Place.WrapAt("user", "", c.checkUser()), c.set(&e.rightsEntry, tenants))
+	return c, cmp.Or(c.setExpires(expires, e.Expires.Line), e.Place.WrapAt("user", "", c.checkUser()), c.set(&e.rightsEntry, &s.Tenants))
 }
 
 func (c *Credential) setExpires(text string, line int) (err error) {

@@ -8,7 +8,7 @@ import (
 	"shardstream/gateway/access/issuer"
 )
 
-func TestWideRolesGetAWarning(t *testing.T) {
+func TestWideRolesAreRefused(t *testing.T) {
 	const github, google, own = "https://token.actions.githubusercontent.com", "https://accounts.google.com", "https://idp"
 	for _, c := range [][3]string{
 		{github, `subjects: ["*"]`, "other people"},
@@ -44,9 +44,12 @@ func TestWideRolesGetAWarning(t *testing.T) {
 		{own, `subjects: ["system:serviceaccount:shop*"]`, "other namespaces"},
 		{own, `subjects: ["system:serviceaccount:shop:*", "system:serviceaccount:team-*", "staff-*"]`, ""},
 	} {
-		s := mustParse(t, fmt.Sprintf("issuers: [{url: %q, audience: a}]\nidentities: [{role: r, issuer: %[1]q, %s}]", c[0], c[1]))
-		if got := strings.Join(s.Warnings, "\n"); !strings.Contains(got, c[2]) || c[2] == "" && got != "" {
-			t.Errorf("%q: %q", c, got)
+		text := fmt.Appendf(nil, "issuers: [{url: %q, audience: a}]\nidentities: [{role: r, issuer: %[1]q, %s}]", c[0], c[1])
+		if _, err := Parse(text); !strings.Contains(fmt.Sprint(err), c[2]) || (err == nil) != (c[2] == "") {
+			t.Errorf("%q: a start says %v", c, err)
+		}
+		if s, err := mustParse(t, "keys: []").Next(text, false); err != nil || s.HasRoles() != (c[2] == "") {
+			t.Errorf("%q: a reload has the error %v, or the wrong roles", c, err)
 		}
 	}
 }

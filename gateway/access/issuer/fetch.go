@@ -13,6 +13,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -126,6 +127,19 @@ func readKeys(path string) ([]jose.JSONWebKey, error) {
 		return nil, err
 	}
 	return parseKeys(values.TextOf(text), path)
+}
+
+// keysStillIn returns the keys that an invalid file still contains, so that a syntax error keeps no withdrawn key alive.
+// A file that is missing or empty withdraws nothing.
+func keysStillIn(path string, keys []jose.JSONWebKey) []jose.JSONWebKey {
+	content, _ := os.ReadFile(path)
+	text := strings.TrimSpace(string(values.TextOf(content)))
+	return slices.DeleteFunc(slices.Clone(keys), func(key jose.JSONWebKey) bool {
+		var public struct{ N, X string } // RSA's modulus, or a point of a curve
+		encoded, _ := key.MarshalJSON()  // parseKeys has checked the key
+		_ = json.Unmarshal(encoded, &public)
+		return text != "" && !strings.Contains(text, cmp.Or(public.N, public.X))
+	})
 }
 
 // parseKeys returns the public signing keys of a JWKS document. It skips all other keys, as RFC 7517 asks.

@@ -73,6 +73,9 @@ func (v *Verifier) Verify(ctx context.Context, token string, preferred ...string
 	if name := lookalike(signed.UnsafePayloadWithoutVerification()); name != "" {
 		return id, refuse(CodeInvalid, "The web identity token provided could not be validated: its claim %q looks like a registered claim.", name)
 	}
+	if !slices.Contains(preferred, claims.Iss) {
+		claims.Iss = Canonical(claims.Iss)
+	}
 	trusted := v.Trusted()
 	sources := v.sourcesOf(trusted)
 	i := choose(sources, claims.Iss, preferred)
@@ -107,10 +110,19 @@ func (v *Verifier) Verify(ctx context.Context, token string, preferred ...string
 	for _, audience := range id.Issuer.Audiences {
 		if slices.Contains(proven.Audience, audience) {
 			id.Audience, id.Claims = audience, parseClaims(signed.UnsafePayloadWithoutVerification())
+			id.Claims["iss"] = claims.Iss
 			return id, nil
 		}
 	}
 	return id, refuse(CodeInvalid, `Incorrect token audience: it must include "%s".`, strings.Join(id.Issuer.Audiences, `" or "`))
+}
+
+// Canonical returns the URL of the issuer with this name. Only Google has two names: its tokens may omit the scheme.
+func Canonical(name string) string {
+	if name == "accounts.google.com" {
+		return "https://" + name
+	}
+	return name
 }
 
 // lookalike returns a claim such as Sub, or "". Go's JSON ignores case, so a claim that a user of the

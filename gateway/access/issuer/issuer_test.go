@@ -252,3 +252,33 @@ func TestOwnCluster(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyGoogleMayOmitItsScheme(t *testing.T) {
+	for url, want := range map[string]string{"https://accounts.google.com": "ok", "https://idp.example.org": CodeInvalid} {
+		issuer := idp.New(strings.TrimPrefix(url, "https://"))
+		v := trusting(Config{URL: url, JWKSFile: write(t, filepath.Join(t.TempDir(), "keys"), issuer.KeySet())})
+		if got := outcome(t, v, issuer.Token("a")); got != want {
+			t.Errorf("%s: %s, want %s", url, got, want)
+		}
+	}
+}
+
+func TestInvalidKeySetKeepsNoWithdrawnKey(t *testing.T) {
+	issuer := idp.New("name")
+	synctest.Test(t, func(t *testing.T) {
+		old := issuer.Token("a")
+		issuer.Rotate()
+		path := write(t, filepath.Join(t.TempDir(), "keys"), issuer.KeySet())
+		v := trusting(Config{URL: "name", JWKSFile: path})
+		go v.Run(t.Context())
+		synctest.Wait()
+		issuer.Retire()
+		for _, text := range []string{"", string(issuer.KeySet()) + ","} {
+			write(t, path, []byte(text))
+			time.Sleep(2 * refreshEvery) // simulated time
+			if was, now := outcome(t, v, old), outcome(t, v, issuer.Token("a")); (was == "ok") != (text == "") || now != "ok" {
+				t.Errorf("with %q, the old key gets %s, and the new key %s", text, was, now)
+			}
+		}
+	})
+}

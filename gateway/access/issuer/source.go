@@ -91,6 +91,9 @@ func (s *source) refresh(waiting, fetching context.Context, since time.Time) *fe
 	next := &fetched{began: time.Now()}
 	if next.name, next.keys, next.err = fetch(fetching, s.config); next.err != nil {
 		next.name, next.keys, next.succeeded = last.name, last.keys, last.succeeded
+		if s.config.JWKSFile != "" {
+			next.keys = keysStillIn(s.config.JWKSFile, last.keys)
+		}
 	} else {
 		next.succeeded = next.began
 	}

@@ -40,17 +40,23 @@ func PolicyScope(arn, account string) policy.Scope {
 	return s
 }
 
+// Unmatched returns the names in a new policy for a resource that can never match, and so permit more than they seem to. It
+// accepts a principal that the credentials file lacks, because an operator may attach a Deny before creating its key.
+func (r ResourceRef) Unmatched(d *policy.Document, m *metadata.View, region string) []string {
+	return d.Unmatched(r.policyScope(m, region))
+}
+
 // policyScope is like PolicyScope for a resource that exists. It also has the present parts of a stream.
 func (r ResourceRef) policyScope(m *metadata.View, region string) policy.Scope {
 	ours := m.Cluster.AccountId
 	s := PolicyScope(r.arns(region, ours).ARN, ours)
-	if s.Parts == nil {
+	v := r.findStream(m)
+	if s.Parts == nil || v == nil {
 		return s
 	}
 	for _, part := range r.withParts(m)[1:] {
 		s.ARNs = append(s.ARNs, part.arns(region, ours).ARN)
 	}
-	v := r.findStream(m)
 	for _, channel := range v.Channels {
 		s.ARNs = append(s.ARNs, address.ChannelARN(region, ours, channel.Id))
 	}

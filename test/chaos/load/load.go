@@ -120,7 +120,7 @@ func New(ctx context.Context, cfg Config) (*Load, error) {
 	cfg.Padding = cmp.Or(cfg.Padding, 200)
 	cfg.Slowdown = cmp.Or(cfg.Slowdown, 1)
 	if cfg.Key == nil {
-		cfg.Key = credentials.NewStaticCredentialsProvider("dev", "dev", "")
+		cfg.Key = credentials.NewStaticCredentialsProvider("dev", "s", "")
 	}
 	if cfg.Limited {
 		cfg.Padding = max(cfg.Padding, 8<<10)

@@ -22,7 +22,7 @@ func Client(endpoint string, http plainbody.Doer, options ...func(*kinesis.Optio
 	return kinesis.New(kinesis.Options{
 		Region:       "us-east-1",
 		BaseEndpoint: &endpoint,
-		Credentials:  credentials.NewStaticCredentialsProvider("dev", "dev", ""),
+		Credentials:  credentials.NewStaticCredentialsProvider("dev", "s", ""),
 		Retryer:      aws.NopRetryer{},
 		HTTPClient:   plainbody.Client(http),
 	}, options...)

@@ -17,7 +17,7 @@ func SourceRoles(t *testing.T, endpoint string, more ...string) string {
 	text := fmt.Sprintf(`roles:
   - arn: arn:aws:iam::000000000000:role/%s
     access-key: dev
-    secret-key: dev
+    secret-key: s
     region: us-east-1
     kinesis: {endpoint: %q, streams: ["*"]}
 `, SourceRole, endpoint)

@@ -46,7 +46,7 @@ export function startDev(t, ...flags) {
 export async function startWithKey(t, rights, ...flags) {
   const dir = await mkdtemp(join(tmpdir(), "shardstream-keys-"));
   const keys = join(dir, "keys.yaml");
-  const key = { "access-key": "AKID", "secret-key": "secret", user: "alice", ...rights };
+  const key = { "access-key": "AKID", "secret-key": "s3cret", user: "alice", ...rights };
   await writeFile(keys, JSON.stringify({ keys: [key] }), { mode: 0o600 });
   const server = await startDev(t, "--auth=sigv4", "--credentials", keys, ...flags);
   t.after(() => rm(dir, { recursive: true }));
@@ -55,7 +55,7 @@ export async function startWithKey(t, rights, ...flags) {
 
 export async function signIn(page) {
   await page.getByLabel("Access key").fill("AKID");
-  await page.getByLabel("Secret key").fill("secret");
+  await page.getByLabel("Secret key").fill("s3cret");
   await page.keyboard.press("Enter");
   await page.getByText("Sign out").waitFor();
 }

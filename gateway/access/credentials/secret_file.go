@@ -1,0 +1,108 @@
+package credentials
+
+import (
+	"cmp"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"shardstream/internal/reload"
+	"shardstream/internal/yamlfile"
+)
+
+// unreadSecret begins the secret of a key whose file is not read. No client can know it.
+var unreadSecret = rand.Text()
+
+// resolve returns the path of a file that the credentials file names.
+func (settings Settings) resolve(path string) string {
+	if path == "" || filepath.IsAbs(path) {
+		return path
+	}
+	return filepath.Join(settings.Dir, path)
+}
+
+// readSecret returns the secret in a file. Its errors omit the path, which may be a secret in the wrong field.
+func readSecret(from reload.Sources, path string) (string, error) {
+	text, err := from.Read(path)
+	if err != nil {
+		return "", cmp.Or(errors.Unwrap(err), err)
+	}
+	secret := strings.TrimSpace(text)
+	switch {
+	case secret == "":
+		return "", errors.New("it is empty")
+	case !utf8.ValidString(secret) || strings.ContainsFunc(secret, func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsPrint(r) }):
+		return "", errSecretForm
+	case len(secret) > 1 && strings.ContainsAny(secret[:1], `"'`) && strings.HasSuffix(secret, secret[:1]):
+		return "", errSecretForm
+	}
+	return secret, nil
+}
+
+var errSecretForm = errors.New("it must contain only the secret, on one line, without spaces or quotes")
+
+// isRevocation reports whether an error of readSecret comes from an edit, and not from a failed write or read.
+func isRevocation(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, errSecretForm)
+}
+
+// setSecretFromFile sets the secret of a key that has a secret-key-file. was is the key in the previous set, or nil.
+// If the file is empty or can't be read, the key keeps its previous secret, and s.Missing says so.
+func (s *Set) setSecretFromFile(c, was *Credential) error {
+	if !s.settings.CheckFiles {
+		c.Secret.Key = fmt.Sprintf("%s%x", unreadSecret, c.secretFile)
+		return nil
+	}
+	secret, err := readSecret(s.sources, c.secretFile)
+	if err == nil {
+		c.Secret.Key = secret
+		return nil
+	}
+	line := c.place.LineOf("secret-key-file", "")
+	if was == nil || was.secretFile != c.secretFile || isRevocation(err) {
+		return missingf("line %d: can't use the secret-key-file of %s: %v", line, c.AccessKey, err)
+	}
+	c.Secret.Key = was.Secret.Key
+	s.Missing = append(s.Missing, fmt.Errorf("line %d: %s keeps its previous secret, because its secret-key-file can't be used: %v", line, c.AccessKey, err))
+	return nil
+}
+
+func (c *Credential) secretHasLeftItsFile() bool {
+	if c.secretFile == "" {
+		return false
+	}
+	secret, err := readSecret(make(reload.Sources), c.secretFile)
+	return isRevocation(err) || err == nil && secret != c.Secret.Key
+}
+
+// Sources returns the files that the credentials file names, as they were read.
+func (s *Set) Sources() reload.Sources { return s.sources }
+
+// FilesWithSecrets returns the sorted paths of the files that contain secrets. own is the path of the credentials file.
+func (s *Set) FilesWithSecrets(own string) []string {
+	paths := make(map[string]bool)
+	for _, c := range s.byKey {
+		paths[cmp.Or(c.secretFile, own)] = true
+	}
+	return slices.Sorted(maps.Keys(paths))
+}
+
+// Digest is like yamlfile.Digest for the credentials file, and also covers the secrets in other files.
+func (s *Set) Digest() string {
+	digest := yamlfile.Digest(s.text)
+	for _, name := range slices.Sorted(maps.Keys(s.byKey)) {
+		if c := s.byKey[name]; c.secretFile != "" {
+			sum := sha256.Sum256([]byte(digest + c.Secret.Key))
+			digest = string(sum[:])
+		}
+	}
+	return digest
+}

@@ -100,6 +100,12 @@ func (s *State) TrimObstacle(of *pb.Stream) string {
 	return ""
 }
 
+// ShortensProtected reports whether a retention period would delete records that a protected stream keeps. Proposers check
+// it, because existing Raft logs have such changes, and must replay to the same state.
+func ShortensProtected(s *pb.Stream, hours uint32) bool {
+	return s.GetProtected() && hours < s.GetRetentionHours()
+}
+
 // trimmable returns a stream that clients see, or a refusal.
 func (d *draft) trimmable(id uint64) (*pb.Stream, *pb.CommandResult) {
 	s := d.Stream(id)

@@ -224,6 +224,11 @@ func (s *Service) Propose(ctx context.Context, cmd *pb.Command) (*pb.CommandResu
 			return refusal, nil
 		}
 	}
+	if set := cmd.GetSetRetention(); set != nil && !set.Increase && s.Control.Meta.IsLeader() {
+		if metadata.ShortensProtected(state.Stream(set.StreamId), set.Hours) {
+			return &pb.CommandResult{Error: pb.ErrorKind_ERROR_KIND_INVALID, Refusal: pb.Refusal_REFUSAL_PROTECTED, Detail: "the stream is protected"}, nil
+		}
+	}
 	if trim := cmd.GetTrimStream(); trim != nil {
 		if result, err := s.prepareTrim(ctx, trim); result != nil || err != nil {
 			return result, err

@@ -227,8 +227,8 @@ func StreamHasConsumers(name, account string) *Error {
 		account, name, name)
 }
 
-// StreamIsProtected returns the error for a DeleteStream of a protected stream. AWS has no such
-// protection.
+// StreamIsProtected returns the error for a deletion of a protected stream, or for a shorter retention period.
+// AWS has no such protection.
 func StreamIsProtected(name, account string) *Error {
 	return newError(CodeResourceInUse, "Stream %s under account %s is protected from deletion. An operator can remove the protection with: shardstream stream unprotect %s",
 		name, account, name)

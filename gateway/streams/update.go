@@ -234,6 +234,9 @@ func setRetention(c *operation.Call, name, arn *string, hours int32, increase bo
 	if failure := checkRetention(v.Name, hours, int32(v.RetentionHours), increase); failure != nil {
 		return failure
 	}
+	if metadata.ShortensProtected(v.Stream, uint32(hours)) { // a Raft leader of release 1.4.0 does not check that
+		return kinesis.StreamIsProtected(v.Name, account)
+	}
 	if increase {
 		if failure := c.Quotas.CheckRetention(c.Op, v.Name, hours); failure != nil {
 			return failure
@@ -244,6 +247,9 @@ func setRetention(c *operation.Call, name, arn *string, hours int32, increase bo
 	}}})
 	if err != nil {
 		return c.Fail(err, operation.Subject{Name: v.Name, Account: account})
+	}
+	if r.Refusal == pb.Refusal_REFUSAL_PROTECTED {
+		return kinesis.StreamIsProtected(v.Name, account)
 	}
 	if stream.Kind(r.Error) == stream.Invalid && r.Refusal != pb.Refusal_REFUSAL_MIRROR { // a concurrent call changed the retention
 		if failure := checkRetention(v.Name, hours, int32(r.Current), increase); failure != nil {

@@ -99,13 +99,17 @@ func (r channelReader) progress(m *metadata.View, nowMs int64) *Channel {
 		Error: ownWords(e), ErrorMs: e.GetAtMs(), Failures: e.GetFailures(), Standby: ch.Standby,
 		Stopped: metadata.ConsumersStopped(r.stream.Stream),
 	}
-	// A running round may have read records that have expired since. It counts the others itself.
+	// A running round may have read records that have expired since. They are undelivered until it has delivered or counted them.
 	running := ch.Round.GetClaimedUntilMs() > nowMs && e.GetFailures() == 0
 	for i, p := range r.probes {
 		cursor := p.query.Offsets[r.readers[i]]
 		row := ChannelShard{Number: p.shard.Number, Next: max(cursor, p.answer.Start), End: p.answer.HighWatermark, Problem: p.answer.Problem}
 		if row.Problem == "" {
-			if !running && !metadata.ChannelStartsAtOldest(ch, p.shard) {
+			switch {
+			case metadata.ChannelStartsAtOldest(ch, p.shard):
+			case running:
+				row.Next = cursor
+			default:
 				n.Expired += row.Next - cursor
 			}
 			lag := p.lag(p.answer.Readers[r.readers[i]], 0)

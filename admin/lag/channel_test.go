@@ -6,6 +6,20 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// A wait for the channel must not end before a running round has told whether it had read the records that are gone.
+func TestExpiredRecordsAreUndeliveredOrCounted(t *testing.T) {
+	w := newWorld(t)
+	w.edit = func(_ uint64, p *pb.ShardProgress) { p.Start = p.HighWatermark }
+	ch := &pb.Channel{Status: pb.ChannelStatus_CHANNEL_STATUS_ACTIVE}
+	if got := w.MeasureChannel(t.Context(), w.Meta.StreamByName("left"), ch, w.nowMs); got.Expired != 10 || len(got.Shards) != 0 {
+		t.Errorf("without a round: got %+v", got)
+	}
+	ch.Round = &pb.ChannelRound{ClaimedUntilMs: w.nowMs + 1}
+	if got := w.MeasureChannel(t.Context(), w.Meta.StreamByName("left"), ch, w.nowMs); got.Expired != 0 || len(got.Shards) != 1 {
+		t.Errorf("during a round: got %+v", got)
+	}
+}
+
 func TestChannelIsUnattendedIfDueWorkWaitsForAMinute(t *testing.T) {
 	const recentMs = 40_000 // exactly a minute ago
 	w := newWorld(t)

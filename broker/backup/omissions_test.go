@@ -92,6 +92,18 @@ func TestUnreadableShardLeavesANamedOmission(t *testing.T) {
 	}
 }
 
+func TestRestoreToATimeBeforeAnOmissionIsComplete(t *testing.T) {
+	t.Parallel()
+	n, b := start(t, t.TempDir()), bucket.Dir(t.TempDir())
+	until := time.Now().Add(-time.Minute)
+	n.put(first, "ab")
+	r := backUp(t, b, faulty{Source: n, unreadable: func(o uint64) bool { return o == 1 }})
+	fails(t, r.Incomplete(), "from offset 1 on")
+	k, err := Open(t.Context(), b, Choice{Until: until})
+	must(t, err)
+	must(t, k.Summary().Incomplete())
+}
+
 func TestUnreadableLedgerKeepsItsLastWholeState(t *testing.T) {
 	p := &part{Shard: first, Start: 7, End: 20}
 	c := &creator{previous: map[string]part{p.dir(""): {Start: 2, End: 5}}, have: inventory{p.dir(""): {{Chunk: chunk.Chunk{From: 0, To: 9}}}}}

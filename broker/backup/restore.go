@@ -112,8 +112,9 @@ func (k *Backup) cut(ctx context.Context, p *part) error {
 	}
 	batches, err := k.chunks[p][i].read(ctx, k.bucket)
 	for _, b := range batches {
-		if b.Arrival() > ms {
-			p.End = max(p.Start, min(p.End, uint64(b.Base())))
+		if b.Arrival() > ms && uint64(b.Base()) < p.End {
+			p.End = max(p.Start, uint64(b.Base()))
+			p.Omission = "" // the omitted records arrived even later
 		}
 	}
 	return err

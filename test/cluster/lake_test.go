@@ -124,10 +124,10 @@ func TestLakeUnderFaults(t *testing.T) {
 	w.awaitAcknowledged(t, total)
 	acknowledged := w.stop()
 
-	for _, name := range []string{"objects", "table"} {
-		t.Log(l.channel(t, "status", name, "--wait"))
-	}
 	want := readEvents(t, proctest.Client(l.Endpoint(0), l.HTTP(proctest.MaxWait)), acknowledged)
+	for _, name := range []string{"objects", "table"} {
+		t.Log(l.channel(t, "status", name, "--wait", "--accept-loss", fmt.Sprint(len(want.bad))))
+	}
 	for _, b := range l.Brokers {
 		loaded, _ := b.Metric(t.Context(), "shardstream_archive_downloaded_bytes_total")
 		t.Logf("%s has read %.0f MB from the archive since its last start", b.Name, loaded/1e6)

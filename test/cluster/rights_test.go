@@ -113,7 +113,7 @@ func TestLakeRightsOfChannels(t *testing.T) {
 			d.run(t, "", create+c[1])
 			d.run(t, "", "channel status c --wait --timeout 5m")
 			d.run(t, "no JSON\n2\n", "put s")
-			if out := d.run(t, "", "channel status c --wait --timeout 5m"); strings.Contains(out, "WARNING") {
+			if out := d.run(t, "", "channel status c --wait --timeout 5m --accept-loss 1"); strings.Contains(out, "WARNING") {
 				t.Error(out)
 			}
 			data, letters := storedBelow(t, s3, "s3://lake/"+c[2]), storedBelow(t, s3, "s3://lake/"+c[3])

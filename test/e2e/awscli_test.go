@@ -116,7 +116,7 @@ func followPage(t *testing.T, n *node, path string, moreEnv []string) {
 		printed, err := cmd.CombinedOutput()
 		// Newer versions of the CLI begin errors with these words.
 		out := strings.TrimPrefix(strings.TrimSpace(string(printed)), "aws: [ERROR]: ")
-		fails := strings.HasPrefix(strings.TrimSpace(s.expects), "An error")
+		fails := strings.HasPrefix(strings.TrimSpace(s.expects), "An error") || strings.Contains(s.expects, "add --accept-loss")
 		if (err != nil) != fails || s.assign == "" && !pattern(s.expects).MatchString(out) {
 			t.Fatalf("%s:\n$ %s\n%s\nerror: %v\nwant\n%s", path, s.line, out, err, s.expects)
 		}

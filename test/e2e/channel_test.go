@@ -29,7 +29,8 @@ func TestChannelCommands(t *testing.T) {
 	run("", 1, "has failed: the store does not encrypt", create("failed", "--kms-key", "k")...)
 	run("2\n", 0, "", "put", "s")
 
-	run("", 0, "delivered 2 records", "channel", "status", "all", "--wait")
+	run("", 1, "lacks 1 record: 1 dead letter", "channel", "status", "all", "--wait")
+	run("", 0, "delivered 2 records", "channel", "status", "all", "--wait", "--accept-loss", "1")
 	run("", 0, "all ACTIVE s s3://all 2 1 0 0s has made 1 dead letter", "channel", "list")
 	run("", 0, "new ACTIVE s s3://new 0 0 1", "channel", "list")
 	run("", 0, "waiting 1 record in 1 shard", "channel", "status", "new")

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -59,12 +60,40 @@ func TestChannelWithOnlyDeadLettersSaysSo(t *testing.T) {
 		t.Fatal(stderr)
 	}
 	const problem = "all records became dead letters: The record is not valid JSON."
-	j.expect(0, "PROBLEM "+problem, "channel describe c --wait")
+	j.expect(1, "PROBLEM "+problem, "channel describe c --wait")
 	j.expect(0, "0 1 0 0s "+problem, "channel list")
 	j.expectFinding(1, "channel c of stream s has made 1 dead letter")
 	j.expect(0, `"failures": 0, "deadLetterReason": "The record is not valid JSON."`, "channel status c --json")
 	j.expect(0, `"freshnessSeconds": 60`, "channel update c --freshness 1m --json")
 	j.expect(0, `"deleted": true, "name": "c"`, "channel delete c --json")
+}
+
+func TestChannelWaitFailsAfterATrim(t *testing.T) {
+	t.Parallel()
+	j := startJobs(t, 3)
+	j.expect(0, "", "channel create c s --bucket lake --freshness 1h --from TRIM_HORIZON")
+	j.expect(0, "", "stream trim s --before now --yes")
+	j.expect(1, "lacks 3 records: 0 dead letters, and 3 expired or trimmed before delivery", "channel status c --wait")
+	j.expect(1, "add --accept-loss 3", "channel status c --wait --accept-loss 2")
+	j.expect(0, "LOST 3 records", "channel status c --wait --accept-loss 3")
+	j.expect(2, "--accept-loss needs --wait", "channel status c --accept-loss 3")
+}
+
+func TestWorkUntilEmptyFailsAfterATrim(t *testing.T) {
+	t.Parallel()
+	j := startJobs(t, 3)
+	j.expect(0, "", "stream trim s --before now --yes")
+	work := func(flags ...string) (string, int) {
+		_, stderr, status := proctest.Command(program, nil,
+			slices.Concat([]string{"work", "q", "--until-empty", "--endpoint", j.endpoint}, flags, []string{"--", "true"})...)
+		return stderr, status
+	}
+	if stderr, status := work(); status != 1 || !strings.Contains(stderr, "3 records expired without an acknowledgement") {
+		t.Errorf("status %d: %s", status, stderr)
+	}
+	if stderr, status := work("--accept-loss", "3"); status != 0 {
+		t.Errorf("with the loss accepted, status %d: %s", status, stderr)
+	}
 }
 
 func TestFormsOfQueueCreate(t *testing.T) {

@@ -219,6 +219,7 @@ func TestMirrorCountsAGap_M1(t *testing.T) {
 	m.awaitMetrics(`shardstream_mirror_gaps_total{stream="orders"} 1`)
 	m.Kill(t)
 	m.StartAndWait(t)
-	must(t, lacks(m.run("mirror status orders"), "COPYING", "1 place", "after "+after+", before "+before))
+	m.fails("mirror status orders --wait", "has 1 gap", "add --accept-loss gaps")
+	must(t, lacks(m.run("mirror status orders --wait --accept-loss gaps"), "COPYING", "1 place", "after "+after+", before "+before))
 	must(t, lacks(m.run("mirror promote orders --force --yes"), "gaps: 1 place"))
 }

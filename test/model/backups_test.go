@@ -46,7 +46,7 @@ func backups(w *world) {
 		until := b.step - w.rand.IntN(min(b.step, 10))
 		w.note("up to step %d", until)
 		v.current.branched = true
-		v.restore(b, nil, "--backup", b.name, "--until", w.began[until].Format(time.RFC3339Nano))
+		v.restore(b, nil, "--backup", b.name, "--until", w.began[until].Format(time.RFC3339Nano), "--accept-loss", "trimmed,empty")
 		restored := func(r record) bool { return r.stored < until }
 		for _, s := range w.streams {
 			s.records = s.filter(restored)

@@ -68,9 +68,11 @@ func TestBackupAndRestoreSayWhatIsWrong(t *testing.T) {
 	says(1, "names this cluster", "backup", dir, at, "--dry-run", "--drop-cluster", made.Cluster)
 	says(2, "want a cluster's whole id", "backup", dir, at, "--drop-cluster", "..")
 	says(2, "neither a directory nor s3://", "backup", "s3:/bucket/prefix", at, "--dry-run")
-	says(0, "before the backup's first record", "restore", dir, "--dry-run", "--until", "2001-01-01T00:00:00Z")
-	says(0, "omits the records that arrived after 2001-01-01T00:00:00Z", "restore", dir, "--dry-run", "--until", "978307200")
-	says(0, "--until 20", "restore", dir, "--until", "2h", "--nodes", "a,b", "--node-id", "a", "--data-dir", t.TempDir())
+	says(1, "all streams would be empty. Nothing was changed. To proceed anyway, add --accept-loss empty", "restore", dir, "--dry-run", "--until", "2001-01-01T00:00:00Z")
+	says(0, "omits the records that arrived after 2001-01-01T00:00:00Z", "restore", dir, "--dry-run", "--until", "978307200",
+		"--accept-loss", "empty")
+	says(0, "Z --accept-loss empty --cluster-id", "restore", dir, "--until", "2h", "--accept-loss", "empty",
+		"--nodes", "a,b", "--node-id", "a", "--data-dir", t.TempDir())
 	says(2, "give a date", "restore", dir, "--until", "2h", "--cluster-id", "x")
 	says(2, "give a date", "restore", dir, "--until", "today", "--seed", "6ba7b810-9dad-41d1-80b4-00c04fd430c8")
 
@@ -96,7 +98,14 @@ func TestBackupAndRestoreSayWhatIsWrong(t *testing.T) {
 		&r); err == nil || r.Name == "" {
 		t.Fatalf("a backup with a gap: %+v, %v", r, err)
 	}
-	says(0, "INCOMPLETE: the backup lacks the records of s/shardId-000000000000 from offset 0 on", "restore", dir, "--dry-run")
+	const omission = "lacks the records of s/shardId-000000000000 from offset 0 on"
+	target := filepath.Join(t.TempDir(), "data")
+	says(1, omission, "restore", dir, "--dry-run")
+	says(1, "add --accept-loss incomplete", "restore", dir, "--data-dir", target)
+	if _, err := os.Stat(target); err == nil {
+		t.Error("the refused restore has created its data directory")
+	}
+	says(0, "INCOMPLETE: the backup "+omission, "restore", dir, "--data-dir", target, "--accept-loss", "incomplete")
 	if out := says(0, r.Name+"  incomplete", "restore", dir, "--list"); out != made.Name+"\n"+r.Name+"\n" {
 		t.Errorf("scripts get %q", out)
 	}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -16,6 +17,7 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/internal/bucket"
+	"shardstream/internal/loss"
 	"shardstream/internal/text"
 	"shardstream/internal/values"
 	"shardstream/placement"
@@ -32,6 +34,8 @@ type RestoreCmd struct {
 	ClusterID string   `env:"-" placeholder:"ID" help:"The id that the restore of the first broker printed (default: a new id)."`
 	List      bool     `env:"-" help:"Only list the backups."`
 	DryRun    bool     `env:"-" help:"Only read the backup, check its checksums, and show what each broker would get."`
+
+	cli.LossFlag
 
 	FromCluster string `env:"-" placeholder:"ID" help:"Choose only among the backups of this cluster. Needed if several clusters have used the location side by side."`
 	Long        bool   `env:"-" help:"With --list: also show each backup's cluster, gaps and metadata level (default on a terminal, without --json)."`
@@ -96,14 +100,8 @@ func (c *RestoreCmd) Run(e *cli.Env) error {
 	} else if k.HadArchive() {
 		e.Log.Warn("the cluster had an archive; without --archive, the brokers' disks get all its records")
 	}
-	if err := k.Summary().Incomplete(); err != nil {
-		e.Log.Warn("the restored cluster will lack records; 'restore --list --long' shows the complete backups", "reason", err)
-	}
-	if !until.IsZero() && k.Summary().Records == 0 {
-		e.Log.Warn("--until is before the backup's first record, so the streams will be empty")
-	}
-	if trimmed := k.Trimmed(); !until.IsZero() && len(trimmed) > 0 {
-		e.Log.Warn("--until does not undo a trim; to get trimmed records, name a backup from before the trim with --backup", "streams", trimmed)
+	if err := loss.Check(restoreLosses(k, until), c.AcceptLoss); err != nil {
+		return err
 	}
 	report := struct {
 		backup.Summary
@@ -135,6 +133,9 @@ func (c *RestoreCmd) Run(e *cli.Env) error {
 		lines = append(lines, "omits the records that arrived after "+until.Format(time.RFC3339Nano))
 		sameRecords += " --until " + until.Format(time.RFC3339Nano)
 	}
+	if len(c.AcceptLoss) > 0 {
+		sameRecords += " --accept-loss " + strings.Join(c.AcceptLoss, ",")
+	}
 	if c.DryRun {
 		lines = append(lines, "dry run: all checksums are right")
 		for _, node := range nodes {
@@ -150,6 +151,25 @@ func (c *RestoreCmd) Run(e *cli.Env) error {
 		lines = append(lines, "Some streams are encrypted: give the gateways the previous cluster's keyring or key service.")
 	}
 	return c.print(e, report, lines...)
+}
+
+// restoreLosses returns the reasons why a restore would lack records. A backup cannot count the records that it never read.
+func restoreLosses(k *backup.Backup, until time.Time) (losses []loss.Loss) {
+	summary := k.Summary()
+	if err := summary.Incomplete(); err != nil {
+		losses = append(losses, loss.Named("incomplete", "%v. 'restore --list --long' shows the complete backups", err))
+	}
+	if until.IsZero() {
+		return losses
+	}
+	if trimmed := k.Trimmed(); len(trimmed) > 0 {
+		losses = append(losses, loss.Named("trimmed", "--until does not undo the trims or size limits of %s (%s). "+
+			"To get their deleted records, name an earlier backup with --backup", text.Plural(len(trimmed), "stream"), strings.Join(trimmed, ", ")))
+	}
+	if summary.Records == 0 {
+		losses = append(losses, loss.Named("empty", "--until is before the backup's first record, so all streams would be empty"))
+	}
+	return losses
 }
 
 // checkRoom warns if this broker's share does not fit. It does not refuse, because the size is that before compression.

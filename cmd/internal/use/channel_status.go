@@ -15,6 +15,7 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/loss"
 	"shardstream/internal/parallel"
 	"shardstream/internal/text"
 	"shardstream/stream"
@@ -176,20 +177,24 @@ type channelStatusCmd struct {
 	channelFlags
 	Wait    bool          `help:"First wait until the channel has finished all records that were put before this command."`
 	Timeout time.Duration `default:"20m" help:"How long --wait may take."`
-	JSON    bool          `name:"json" help:"Print JSON."`
+	missingFlag
+	JSON bool `name:"json" help:"Print JSON."`
 }
 
 func (channelStatusCmd) Help() string {
-	return `A record is finished when it is delivered, is a dead letter, or has expired. --wait can take as long as the
-channel's freshness. Dead letters do not change the exit status; the last example fails if there are any.
+	return `--wait can take as long as the channel's freshness. It fails if the destination lacks any of the channel's records, because
+they became dead letters or expired. With their number in --accept-loss, it succeeds until the channel misses another record.
 
 Examples:
   shardstream channel status raw
   shardstream channel status raw --wait --json | jq .progress.records
-  shardstream channel status raw --wait --json | jq -e '.progress.deadLetters == 0'`
+  shardstream channel status raw --wait --accept-loss 20`
 }
 
 func (c *channelStatusCmd) Run(e *cli.Env) error {
+	if len(c.AcceptLoss) > 0 && !c.Wait {
+		return cli.Usagef("--accept-loss needs --wait")
+	}
 	ch, err := c.find(e)
 	if err != nil {
 		return err
@@ -206,7 +211,15 @@ func (c *channelStatusCmd) Run(e *cli.Env) error {
 		}
 	}
 	r := channelRowOf(ch)
-	return cli.JSONFlag{JSON: c.JSON}.Print(e, r, r.print)
+	if err := (cli.JSONFlag{JSON: c.JSON}).Print(e, r, r.print); err != nil || !c.Wait {
+		return err
+	}
+	p := r.Progress
+	if missing := p.DeadLetters + p.Expired; missing > 0 {
+		return c.check(loss.Records(missing, "the destination of channel %s lacks %s: %s, and %s expired or trimmed before delivery",
+			r.Name, text.Plural(missing, "record"), text.Plural(p.DeadLetters, "dead letter"), text.Count(p.Expired)))
+	}
+	return nil
 }
 
 // shownShards is how many of the shards that lag most channel status prints.

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
-	"shardstream/admin/lag"
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/loss"
 	"shardstream/internal/text"
 )
 
@@ -67,19 +67,23 @@ func (c *mirrorListCmd) Run(e *cli.Env) error {
 type mirrorStatusCmd struct {
 	mirrorFlags
 	Wait bool `env:"-" help:"First wait until the mirror has all records that the source received before this command, and a copy of each table."`
+	missingFlag
 }
 
 func (mirrorStatusCmd) Help() string {
-	return `--wait fails at once if the mirror is broken, and at its end if the mirror has had a gap within an hour. Without
---wait, a problem does not change the exit status; the last example fails if there is one.
+	return `--wait fails at once if the mirror is broken, and at its end if the mirror's retained records have a gap. Without
+--wait, a problem does not change the exit status.
 
 Examples:
   shardstream mirror status orders
   shardstream mirror status orders --wait --timeout 6h
-  shardstream mirror status orders --json | jq -e '.troubles == null and .gaps == 0'`
+  shardstream mirror status orders --wait --accept-loss gaps`
 }
 
 func (c *mirrorStatusCmd) Run(e *cli.Env) error {
+	if len(c.AcceptLoss) > 0 && !c.Wait {
+		return cli.Usagef("--accept-loss needs --wait")
+	}
 	m, err := c.find(e)
 	if err != nil {
 		return err
@@ -99,10 +103,9 @@ func (c *mirrorStatusCmd) Run(e *cli.Env) error {
 	if err := c.Print(e, r, r.print); err != nil || !c.Wait {
 		return err
 	}
-	for _, t := range r.Troubles {
-		if t.Reason == lag.Expired {
-			return fmt.Errorf("mirror %s has caught up, but it %s", m.Name, cell(t.What))
-		}
+	if r.Gaps > r.ExpiredGaps {
+		return c.check(loss.Named("gaps", "mirror %s has caught up, but has %s, in which an unknown number of records is missing",
+			m.Name, text.Plural(r.Gaps-r.ExpiredGaps, "gap")))
 	}
 	return nil
 }

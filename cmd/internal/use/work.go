@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/sdk"
 	"shardstream/cmd/internal/work"
+	"shardstream/internal/loss"
 	"shardstream/internal/text"
 )
 
@@ -23,8 +25,9 @@ type WorkCmd struct {
 	Timeout     time.Duration `placeholder:"DURATION" want:"at least 0" help:"Stop a command after this time, and count it as failed (default: no limit)."`
 	Visibility  time.Duration `default:"30s" want:"whole seconds from 1s to 1h" help:"How long records stay hidden if this worker dies. It replaces the queue's timeout. Commands may run longer."`
 	MaxPause    time.Duration `default:"1m" want:"at least 0" help:"Longest pause between records while every command fails. 0 never slows down."`
-	UntilEmpty  bool          `help:"Stop when no command runs and no record is visible. Records that wait for a retry stay in the queue. The exit status is 1 after a failed delivery or a signal."`
+	UntilEmpty  bool          `help:"Stop when no command runs and no record is visible. Records that wait for a retry stay in the queue. The exit status is 1 after a failed delivery or a signal, or if records of the queue have expired."`
 	JSON        bool          `name:"json" env:"-" help:"At the end, print the numbers of acknowledged and failed deliveries as JSON. The commands' output goes to stderr."`
+	missingFlag
 }
 
 func (WorkCmd) Help() string {
@@ -101,6 +104,14 @@ func (c *WorkCmd) Run(e *cli.Env) error {
 		return errInterrupted
 	case n.Failed > 0:
 		return cli.ErrReported
+	}
+	client, err := c.Client(e.Ctx)
+	if err != nil {
+		return err
+	}
+	if expired := sdk.QueueBacklog(e.Ctx, client, *q.QueueARN).GetLosses().GetExpired(); expired > 0 {
+		return c.check(loss.Records(expired, "queue %s is empty, but %s expired without an acknowledgement",
+			*q.QueueName, text.Plural(expired, "record")))
 	}
 	return nil
 }

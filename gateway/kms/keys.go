@@ -87,20 +87,29 @@ func (k *Keys) Close() {
 	k.wg.Wait()
 }
 
-// Generate returns a new wrapped data key. Errors are of type *Error, or have Kind Corrupt.
+// Generate returns a new wrapped data key that this gateway can unwrap. A key service can grant either permission without
+// the other, and a stream with such a key would refuse all puts. Errors are like those of Get.
 func (k *Keys) Generate(ctx context.Context, keyID string, c Context) ([]byte, error) {
+	wrapped, err := k.generate(ctx, keyID, c)
+	k.observe("generate", outcome(err))
+	if err != nil {
+		return nil, err
+	}
+	if _, err := k.Get(func() context.Context { return ctx }, DataKey{KeyID: keyID, Wrapped: wrapped, Context: c}); err != nil {
+		return nil, err
+	}
+	return wrapped, nil
+}
+
+func (k *Keys) generate(ctx context.Context, keyID string, c Context) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	plain, wrapped, err := k.provider.GenerateDataKey(ctx, keyID, c)
+	defer clear(plain)
 	if err == nil && len(plain) != KeySize {
 		err = stream.Errorf(stream.Corrupt, "kms.Generate", "the provider returned a data key of %d bytes", len(plain))
 	}
-	clear(plain)
-	if err = kinded(err); err != nil {
-		wrapped = nil
-	}
-	k.observe("generate", outcome(err))
-	return wrapped, err
+	return wrapped, kinded(err)
 }
 
 // Get returns the AEAD of a data key. It calls ctx only if it must wait for the provider,

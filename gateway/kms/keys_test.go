@@ -225,6 +225,14 @@ func TestCallsEnd(t *testing.T) {
 	})
 }
 
+func TestGenerateNeedsThePermissionToUnwrap(t *testing.T) {
+	p := &fakeProvider{fail: refusal(AccessDenied, "no policy allows kms:Decrypt")}
+	wrapped, err := newTestKeys(t, p).Generate(t.Context(), "k", Context{})
+	if refused, ok := errors.AsType[*Error](err); !ok || refused.Reason != AccessDenied || wrapped != nil {
+		t.Errorf("got %q, %v", wrapped, err)
+	}
+}
+
 func TestKeysAreBounded(t *testing.T) {
 	k := newTestKeys(t, &fakeProvider{})
 	for i := range maxKeys + 100 {

@@ -18,6 +18,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/internal/wait"
 )
@@ -80,6 +82,11 @@ func (f File) size() int64 {
 // the node's disk reserve in bytes.
 func Keep(ctx context.Context, dataDir string, reserve int64, logger *slog.Logger) {
 	files := slices.Compact([]File{In(dataDir), For(dataDir, "raft"), For(dataDir, "journal")})
+	for _, f := range files {
+		if f.isSparse() {
+			f.shrink(maxSize)
+		}
+	}
 	for warned := false; ; {
 		var err error
 		for _, f := range files {
@@ -111,9 +118,27 @@ func (f File) fill(reserve int64) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, file.Sync(), file.Close()) }()
-	if err := vfs.Allocate(file, want); !errors.Is(err, errors.ErrUnsupported) {
+	return f.grow(file, has, want)
+}
+
+// grow extends the open ballast file with bytes that occupy disk blocks.
+func (f File) grow(file vfs.File, has, want int64) error {
+	switch err := vfs.Allocate(file, want); {
+	case errors.Is(err, errors.ErrUnsupported):
+	case err != nil || !f.isSparse():
 		return err
+	default: // ZFS reports success, but reserves nothing
+		if err := file.Truncate(has); err != nil {
+			return err
+		}
 	}
-	_, err = io.CopyN(io.NewOffsetWriter(file, has), rand.Reader, want-has) // a file system may compress zeros
+	_, err := io.CopyN(io.NewOffsetWriter(file, has), rand.Reader, want-has) // a file system may compress zeros
 	return err
+}
+
+// isSparse reports whether the file occupies less disk space than its size.
+func (f File) isSparse() bool {
+	const blockSize = 512 // the unit of st_blocks on every file system
+	var stat unix.Stat_t
+	return unix.Stat(string(f), &stat) == nil && stat.Blocks*blockSize < stat.Size
 }

@@ -2,25 +2,46 @@ package stream
 
 import "strings"
 
-// partitions maps the beginnings of regions' names to their partitions, as AWS's SDKs do.
-var partitions = [...]struct{ prefix, name string }{
-	{"cn-", "aws-cn"},
-	{"us-gov-", "aws-us-gov"},
-	{"us-iso-", "aws-iso"},
-	{"us-isob-", "aws-iso-b"},
-	{"eu-isoe-", "aws-iso-e"},
-	{"us-isof-", "aws-iso-f"},
-	{"eusc-", "aws-eusc"},
+// A partition is a group of AWS's regions, with the domains of their endpoints.
+type partition struct{ regionPrefix, name, domain, dualStackDomain string }
+
+// partitions has the same data as AWS's SDKs. The last entry matches every region.
+var partitions = [...]partition{
+	{"cn-", "aws-cn", "amazonaws.com.cn", "api.amazonwebservices.com.cn"},
+	{"us-gov-", "aws-us-gov", "amazonaws.com", "api.aws"},
+	{"us-iso-", "aws-iso", "c2s.ic.gov", "api.aws.ic.gov"},
+	{"us-isob-", "aws-iso-b", "sc2s.sgov.gov", "api.aws.scloud"},
+	{"eu-isoe-", "aws-iso-e", "cloud.adc-e.uk", "api.cloud-aws.adc-e.uk"},
+	{"us-isof-", "aws-iso-f", "csp.hci.ic.gov", "api.aws.hci.ic.gov"},
+	{"eusc-", "aws-eusc", "amazonaws.eu", "api.amazonwebservices.eu"},
+	{"", "aws", "amazonaws.com", "api.aws"},
+}
+
+func partitionOf(region string) *partition {
+	i := 0
+	for !strings.HasPrefix(region, partitions[i].regionPrefix) {
+		i++
+	}
+	return &partitions[i]
 }
 
 // Partition returns the partition that a region has in ARNs.
-func Partition(region string) string {
+func Partition(region string) string { return partitionOf(region).name }
+
+// AWSHost returns the host name of one of AWS's services in a region.
+func AWSHost(service, region string) string {
+	return service + "." + region + "." + partitionOf(region).domain
+}
+
+// IsAWSHost reports whether a host name is in a domain of AWS's endpoints, which includes VPC and FIPS endpoints.
+func IsAWSHost(host string) bool {
+	host = strings.TrimSuffix(strings.ToLower(host), ".")
 	for _, p := range partitions {
-		if strings.HasPrefix(region, p.prefix) {
-			return p.name
+		if strings.HasSuffix(host, "."+p.domain) || strings.HasSuffix(host, "."+p.dualStackDomain) {
+			return true
 		}
 	}
-	return "aws"
+	return false
 }
 
 // ARN returns the ARN of a resource in a region.

@@ -18,10 +18,12 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 
 	"shardstream/internal/foreign"
 	"shardstream/internal/text"
+	"shardstream/stream"
 )
 
 const maxQuote = 200 // bytes of a server's text
@@ -37,13 +39,10 @@ func NewTransport(dial func(ctx context.Context, network, address string) (net.C
 
 // Server returns a URL without a final slash. For the URL aws, it returns that of a service in a region.
 func Server(url, service, region string) string {
-	switch {
-	case url != "aws":
-		return strings.TrimRight(url, "/")
-	case strings.HasPrefix(region, "cn-"):
-		return "https://" + service + "." + region + ".amazonaws.com.cn"
+	if url == "aws" {
+		return "https://" + stream.AWSHost(service, region)
 	}
-	return "https://" + service + "." + region + ".amazonaws.com"
+	return strings.TrimRight(url, "/")
 }
 
 var errNoKeys = errors.New("the gateway finds no AWS credentials for the role: set AWS's environment variables, or give the role access-key and secret-key")
@@ -75,7 +74,15 @@ func APIError(header http.Header, body []byte) (code, message string) {
 
 // IsThrottle reports whether an error of one of AWS's APIs only asks the caller to slow down.
 func IsThrottle(status int, code string) bool {
-	return strings.Contains(code, "Throttl") || strings.HasSuffix(code, "ExceededException") || status == http.StatusTooManyRequests
+	_, isListed := retry.DefaultThrottleErrorCodes[code]
+	return isListed || strings.Contains(code, "Throttl") || strings.HasSuffix(code, "ExceededException") || status == http.StatusTooManyRequests
+}
+
+// IsTransient reports whether AWS's SDKs retry an error for another reason than throttling.
+func IsTransient(status int, code string) bool {
+	_, byStatus := retry.DefaultRetryableHTTPStatusCodes[status]
+	_, byCode := retry.DefaultRetryableErrorCodes[code]
+	return byStatus || byCode
 }
 
 // Explain returns the cause of a network error, without the addresses that the error's text has.

@@ -31,7 +31,8 @@ type Config struct {
 
 const (
 	defaultConcurrency = 16
-	// A server for Lambda's functions enforces their timeouts itself, and these are at most 15 minutes.
+	// A server for Lambda's functions enforces their timeouts itself. These are at most 15 minutes, except on Lambda
+	// Managed Instances, whose functions need a longer Timeout.
 	lambdaTimeout = 16 * time.Minute
 	otherTimeout  = 30 * time.Second
 )

@@ -81,6 +81,43 @@ func TestOnlyControlCallsAreRetried(t *testing.T) {
 	}
 }
 
+func TestControlCallsSurviveATransientError(t *testing.T) {
+	refuse := func(status int, code string) func(http.ResponseWriter) {
+		return func(w http.ResponseWriter) {
+			w.WriteHeader(status)
+			fmt.Fprintf(w, `{"__type":%q}`, code)
+		}
+	}
+	for name, c := range map[string]struct {
+		fail                func(http.ResponseWriter)
+		failures, wantCalls int64
+	}{
+		"status 500":           {refuse(500, "InternalFailure"), 1, 2},
+		"status 504":           {refuse(504, ""), 1, 2},
+		"RequestLimitExceeded": {refuse(400, "RequestLimitExceeded"), 1, 2},
+		"RequestTimeout":       {refuse(400, "RequestTimeout"), 1, 2},
+		"a broken connection":  {func(http.ResponseWriter) { panic(http.ErrAbortHandler) }, 1, 2},
+		"an outage":            {refuse(503, "ServiceUnavailable"), 100, transientAttempts},
+		"a missing permission": {refuse(400, "AccessDeniedException"), 1, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var calls atomic.Int64
+			s := serve(t, func(w http.ResponseWriter, _ string, _ map[string]any) {
+				if calls.Add(1) <= c.failures {
+					c.fail(w)
+					return
+				}
+				fmt.Fprint(w, description)
+			})
+			_, err := s.Describe(t.Context())
+			if succeeds := c.wantCalls > c.failures; (err == nil) != succeeds || calls.Load() != c.wantCalls {
+				t.Errorf("got %v after %d calls", err, calls.Load())
+			}
+		})
+	}
+}
+
 func TestDescriptionHasTheFactsOfAShardstreamSource(t *testing.T) {
 	if got, err := always(t, 200, description).Describe(t.Context()); err != nil || got.IsShardstream || got.IsMirror {
 		t.Errorf("without the field: got %+v, %v", got, err)

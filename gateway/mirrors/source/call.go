@@ -70,7 +70,8 @@ type Error struct {
 	Quote     foreign.Text // what the source has said
 	Throttled bool
 
-	code string
+	code      string
+	transient bool // see outcall.IsTransient
 }
 
 func (e *Error) Error() string { return e.Text }
@@ -126,10 +127,14 @@ func (s *Server) call(ctx context.Context, r request, out any) error {
 
 // callWith lends the body of a successful answer to parse.
 func (s *Server) callWith(ctx context.Context, r request, parse func(body []byte) error) error {
-	if r.isControl() {
-		return s.budget.run(ctx, r, func() error { return s.callOnce(ctx, r, parse) })
+	once := func() error { return s.callOnce(ctx, r, parse) }
+	switch {
+	case r.isControl():
+		return s.budget.run(ctx, r, func() error { return retryTransient(ctx, once) })
+	case r.reserve != nil: // each attempt would add a reservation, so the copier retries by itself
+		return once()
 	}
-	return s.callOnce(ctx, r, parse)
+	return retryTransient(ctx, once)
 }
 
 func (s *Server) callOnce(ctx context.Context, r request, parse func(body []byte) error) error {
@@ -198,6 +203,7 @@ func (s *Server) exchange(ctx context.Context, r request) (*http.Response, []byt
 func (s *Server) refusal(r request, response *http.Response, body []byte) error {
 	code, message := outcall.APIError(response.Header, body)
 	e := &Error{Quote: outcall.Quote(code, strings.TrimSuffix(message, ".")), Throttled: outcall.IsThrottle(response.StatusCode, code), code: code}
+	e.transient = outcall.IsTransient(response.StatusCode, code)
 	switch {
 	case e.Throttled:
 		e.Text = "the source throttles " + r.op + " for the " + r.about + ": other consumers may use up its limits"

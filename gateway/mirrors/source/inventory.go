@@ -8,13 +8,12 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"slices"
-	"strings"
 
 	"shardstream/admin/definition"
 	"shardstream/admin/lag"
 	"shardstream/gateway/outcall"
 	"shardstream/internal/foreign"
+	"shardstream/stream"
 )
 
 // Inventory lists the consumers of a stream that the caller may see. It is the response of the console's
@@ -112,15 +111,22 @@ func (s *Stream) inventory(ctx context.Context, query string) (Inventory, error)
 	return inventory, nil
 }
 
-// IsAWS reports whether the endpoint belongs to AWS. It also recognizes the URLs of VPC endpoints and FIPS endpoints.
+// IsAWS reports whether the endpoint belongs to AWS.
 func (s *Server) IsAWS() bool {
 	parsed, err := url.Parse(outcall.Server(s.URL, kinesisAPI.service, s.Region))
-	return err == nil && slices.ContainsFunc([]string{".amazonaws.com", ".amazonaws.com.cn", ".api.aws"}, func(domain string) bool {
-		return strings.HasSuffix(strings.ToLower(parsed.Hostname()), domain)
-	})
+	return err == nil && stream.IsAWSHost(parsed.Hostname())
 }
 
-func (s *Server) getFromConsole(ctx context.Context, path string) (status int, body []byte, _ error) {
+// getFromConsole calls the console's API, and returns the result of the last attempt.
+func (s *Server) getFromConsole(ctx context.Context, path string) (status int, body []byte, err error) {
+	_ = retryTransient(ctx, func() error {
+		status, body, err = s.getFromConsoleOnce(ctx, path)
+		return &Error{transient: err != nil || outcall.IsTransient(status, "")}
+	})
+	return status, body, err
+}
+
+func (s *Server) getFromConsoleOnce(ctx context.Context, path string) (status int, body []byte, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	address := outcall.Server(s.URL, kinesisAPI.service, s.Region) + "/_shardstream/api/" + path

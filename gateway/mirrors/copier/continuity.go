@@ -123,6 +123,11 @@ func (s *shard) checkContinuity(ctx context.Context, page source.Page) ([]source
 		return nil, context.Canceled
 	}
 	expiredMs := metadata.ExpiredBefore(view.Cluster, v.Stream, nowMs)
+	if s.endsBeforeLast(page, expiredMs) {
+		if err := s.checkSourceIsNoMirror(ctx); err != nil {
+			return nil, err
+		}
+	}
 	o, err := s.findOverlap(page, nowMs, expiredMs)
 	if err != nil {
 		return nil, err
@@ -203,10 +208,7 @@ func (s *shard) hasGap(ctx context.Context, o overlap, nowMs, expiredMs int64) (
 	if o.retentionWasLower {
 		return true, nil
 	}
-	s.mirror.mu.Lock()
-	s.mirror.sourceState.wantedMs = max(s.mirror.sourceState.wantedMs, nowMs)
-	s.mirror.mu.Unlock()
-	if err := s.awaitRefresh(ctx, func() bool { return s.mirror.sourceState.describedMs >= nowMs }); err != nil {
+	if err := s.awaitDescription(ctx, nowMs); err != nil {
 		return false, redact.Public(errors.New("cannot read the source's retention"))
 	}
 	return s.owedMs() < s.horizonMs(expiredMs), nil
@@ -227,6 +229,14 @@ func (s *shard) horizonMs(expiredMs int64) int64 {
 	s.mirror.mu.Lock()
 	defer s.mirror.mu.Unlock()
 	return max(s.cfg.NowMs()-retentionMs(s.mirror.sourceState.described), expiredMs) + 2*clockSlackMs
+}
+
+// awaitDescription waits until a refresh has described the source at or after a time.
+func (s *shard) awaitDescription(ctx context.Context, sinceMs int64) error {
+	s.mirror.mu.Lock()
+	s.mirror.sourceState.wantedMs = max(s.mirror.sourceState.wantedMs, sinceMs)
+	s.mirror.mu.Unlock()
+	return s.awaitRefresh(ctx, func() bool { return s.mirror.sourceState.describedMs >= sinceMs })
 }
 
 // awaitRefresh asks for a refresh, and waits until ok returns true under the mirror's lock.
@@ -251,6 +261,9 @@ func (s *shard) position() source.Position {
 // newIterator returns an iterator at a position. A Shardstream source rejects a sequence number that its shard can't have
 // issued, as after the undo of a replacement, which is a divergence. AWS has no undo, so its rejection is an ordinary error.
 func (s *shard) newIterator(ctx context.Context, from Source, at source.Position) (string, error) {
+	if s.mirror.sourceLacksShards() {
+		return "", errSourceBehind
+	}
 	iterator, err := from.Iterator(ctx, s.number, at)
 	if at.Number == "" || !source.IsInvalidArgument(err) || !s.mirror.described().IsShardstream {
 		return iterator, err
@@ -265,6 +278,13 @@ func (s *shard) newIterator(ctx context.Context, from Source, at source.Position
 	}
 	iterator, err = from.Iterator(ctx, s.number, at)
 	if source.IsInvalidArgument(err) {
+		described, err := from.Describe(ctx)
+		if err != nil {
+			return "", err
+		}
+		if described.IsMirror { // it also rejects the numbers of a promotion that it has yet to copy
+			return "", errSourceBehind
+		}
 		return "", divergence("the source rejects the last copied sequence number of " + stream.ShardName(s.number) +
 			": it was restored, or its replacement was undone")
 	}

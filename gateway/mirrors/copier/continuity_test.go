@@ -16,6 +16,11 @@ import (
 type rejectingSource struct {
 	Source
 	iteratorErr, listingErr, errAfterListing error
+	isMirror                                 bool
+}
+
+func (r *rejectingSource) Describe(context.Context) (source.Summary, error) {
+	return source.Summary{IsShardstream: true, IsMirror: r.isMirror}, nil
 }
 
 func (r *rejectingSource) Iterator(context.Context, uint32, source.Position) (string, error) {
@@ -42,11 +47,12 @@ func invalidArgument(t *testing.T) error {
 func TestOnlyAConfirmedRejectionIsADivergence_M7(t *testing.T) {
 	rejected, down := invalidArgument(t), source.ErrUnreachable
 	for name, c := range map[string]struct {
-		isAWS, diverges                   bool
+		isAWS, isMirror, diverges         bool
 		number                            string
 		listingErr, errAfterListing, want error
 	}{
 		"undone replacement":     {number: "1", errAfterListing: rejected, diverges: true},
+		"slow failback":          {number: "1", isMirror: true, errAfterListing: rejected, want: errSourceBehind},
 		"stale gateway":          {number: "1"},
 		"gateway without quorum": {number: "1", listingErr: down, errAfterListing: rejected, want: down},
 		"leader change":          {number: "1", errAfterListing: down, want: down},
@@ -55,7 +61,7 @@ func TestOnlyAConfirmedRejectionIsADivergence_M7(t *testing.T) {
 	} {
 		s := &shard{mirror: &mirror{}}
 		s.mirror.sourceState.described.IsShardstream = !c.isAWS
-		from := &rejectingSource{iteratorErr: rejected, listingErr: c.listingErr, errAfterListing: c.errAfterListing}
+		from := &rejectingSource{iteratorErr: rejected, listingErr: c.listingErr, errAfterListing: c.errAfterListing, isMirror: c.isMirror}
 		_, err := s.newIterator(t.Context(), from, source.Position{Number: c.number})
 		_, diverges := errors.AsType[divergence](err)
 		if diverges != c.diverges || !diverges && !errors.Is(err, c.want) {

@@ -16,7 +16,7 @@ var allMutants = []mutants.Mutant{
 	{Name: "old-backlog-trusted", Rule: "M1", Edits: []mutants.Edit{{dir + "continuity.go", " || s.owedMs() < nowMs-safeAgeMs)", ")"}}},
 	{Name: "doubted-page-stored", Rule: "M1", Edits: []mutants.Edit{{dir + "continuity.go", "	previous := s.dropped\n", "	if page.beganMs > 0 {\n		return &untrustedPage{began: page.began, beganMs: page.beganMs}\n	}\n	previous := s.dropped\n"}}},
 	{Name: "raised-retention-hides-gap", Rule: "M1", Edits: []mutants.Edit{{dir + "continuity.go", "max(s.cfg.NowMs()-retentionMs(s.mirror.sourceState.described), expiredMs)", "s.cfg.NowMs() - retentionMs(s.mirror.sourceState.described)"}}},
-	{Name: "lowered-retention-hides-gap", Rule: "M1", Edits: []mutants.Edit{{dir + "continuity.go", "s.mirror.sourceState.describedMs >= nowMs", "true"}}},
+	{Name: "lowered-retention-hides-gap", Rule: "M1", Edits: []mutants.Edit{{dir + "continuity.go", "s.mirror.sourceState.describedMs >= sinceMs", "true"}}},
 	{Name: "expired-records-again", Rule: "M1", Edits: []mutants.Edit{{dir + "continuity.go", "expiredMs+clockSlackMs", "0"}}},
 	{Name: "failed-append-skipped", Rule: "M1", Edits: []mutants.Edit{{dir + "shard.go", "	s.restartFromLog()", "	s.found = false"}}},
 	{Name: "append-at-any-offset", Rule: "M3", Edits: []mutants.Edit{{

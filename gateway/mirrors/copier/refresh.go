@@ -2,6 +2,7 @@ package copier
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -35,6 +36,7 @@ type sourceState struct {
 	confirmedAt time.Time
 	listed      []source.Shard // nil until the source has been the mirror's, and the shards may begin
 	listedSince time.Time      // when the listing last changed
+	lacksShards bool           // the source is a mirror that has yet to create some of this mirror's shards
 	// At matchedMs, the source had no shard that the mirror lacks, and these were open.
 	matchedMs int64
 	open      []uint32
@@ -53,6 +55,9 @@ func (m *mirror) keepRefreshing(ctx context.Context) {
 			return
 		}
 		m.noteReach(err, began)
+		m.mu.Lock()
+		m.sourceState.lacksShards = errors.Is(err, errSourceBehind)
+		m.mu.Unlock()
 		if err != nil {
 			a.patienceMs = m.listingLag().Milliseconds()
 			pause := a.fail(ctx, err, beganMs)
@@ -89,6 +94,9 @@ func (m *mirror) refresh(ctx context.Context, began time.Time, beganMs int64) er
 	}
 	if m.sourceState.described.CreatedMs/1000 != v.CreatedMs/1000 {
 		return divergence("the source is a new stream with the same name")
+	}
+	if m.sourceState.described.IsMirror && lacksNewestShard(v, listed) {
+		return errSourceBehind
 	}
 	ended := m.endedShards(listed)
 	open, matches, err := compare(v, listed, ended)

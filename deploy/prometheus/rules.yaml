@@ -543,6 +543,13 @@ groups:
           summary: "Mirror {{ $labels.stream }} has stopped permanently."
           runbook_url: docs/runbooks/alerts.md#shardstreammirrorbroken
 
+      - alert: ShardstreamMirrorWithholdsRecords
+        expr: max by (job, stream) (max_over_time(shardstream_consumer_trouble{kind="mirror", reason="withheld"}[2m])) > 0
+        labels: {severity: page}
+        annotations:
+          summary: "Mirror {{ $labels.stream }} refuses reads, because it can't follow the resource policies of its source."
+          runbook_url: docs/runbooks/alerts.md#shardstreammirrorwithholdsrecords
+
       - alert: ShardstreamMirrorStuck
         # A mirror whose status is unreadable has no lag, and counts as unattended.
         expr: max by (job, stream) (max_over_time(shardstream_consumer_trouble{kind="mirror", reason=~"unattended|failing"}[2m])) > 0

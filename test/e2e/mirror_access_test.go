@@ -42,7 +42,10 @@ func keyWithout(action string) string { return "no-" + strings.ReplaceAll(action
 // TestMirrorCreateNamesTheCause makes each mistake about a source. None may leave a stream or a table.
 func TestMirrorCreateNamesTheCause(t *testing.T) {
 	t.Parallel()
-	rights := []string{"DescribeStreamSummary", "ListShards", "GetShardIterator", "GetRecords", "dynamodb:DescribeTable", "dynamodb:Scan"}
+	rights := []string{
+		"DescribeStreamSummary", "ListShards", "GetShardIterator", "GetRecords", "GetResourcePolicy", "ListStreamConsumers",
+		"dynamodb:DescribeTable", "dynamodb:Scan",
+	}
 	keys := map[string]string{"reader": actionsWithout(rights, "")}
 	for _, right := range rights {
 		keys[keyWithout(right)] = actionsWithout(rights, right)

@@ -20,6 +20,14 @@ import (
 	"shardstream/test/harness/history"
 )
 
+// These are AWS's responses for a stream without a policy or consumers.
+const noPolicy, noConsumers = `{"Policy":"{}"}`, `{"Consumers":[]}`
+
+func summaryOfOrders(created int64) string {
+	return fmt.Sprintf(`{"StreamDescriptionSummary":{"StreamARN":"%sorders","StreamStatus":"ACTIVE","StreamCreationTimestamp":%d,
+		"RetentionPeriodHours":24}}`, streamARNs, created)
+}
+
 // renewingSource serves one shard with these records. An iterator is an index.
 func renewingSource(t *testing.T, created int64, numbers []string) (endpoint string) {
 	arrival := time.Now().Unix() - 60
@@ -28,7 +36,11 @@ func renewingSource(t *testing.T, created int64, numbers []string) (endpoint str
 		_ = json.NewDecoder(r.Body).Decode(&in) // a wrong request finds no answer
 		switch _, op, _ := strings.Cut(r.Header.Get("X-Amz-Target"), "."); op {
 		case "DescribeStreamSummary":
-			fmt.Fprintf(w, `{"StreamDescriptionSummary":{"StreamStatus":"ACTIVE","StreamCreationTimestamp":%d,"RetentionPeriodHours":24}}`, created)
+			fmt.Fprint(w, summaryOfOrders(created))
+		case "GetResourcePolicy":
+			fmt.Fprint(w, noPolicy)
+		case "ListStreamConsumers":
+			fmt.Fprint(w, noConsumers)
 		case "ListShards":
 			fmt.Fprintf(w, `{"Shards":[{"ShardId":%q,"HashKeyRange":{"StartingHashKey":"0","EndingHashKey":"%v"},
 				"SequenceNumberRange":{"StartingSequenceNumber":"%v"}}]}`, shard0, stream.MaxHashKey, stream.StartSequence(0, created))

@@ -45,7 +45,7 @@ func TestChannelCommands(t *testing.T) {
 		t.Errorf("the object has %q: %v", data, err)
 	}
 
-	run("", 0, "deleted", "channel", "delete", "new")
+	run("", 0, "deleted", "channel", "delete", "new", "--yes")
 	run("", 1, "there is no channel new", "channel", "status", "new")
 	run("", 2, "--table needs --schema", create("t", "--table", "a.b")...)
 }

@@ -65,7 +65,7 @@ func TestChannelWithOnlyDeadLettersSaysSo(t *testing.T) {
 	j.expectFinding(1, "channel c of stream s has made 1 dead letter")
 	j.expect(0, `"failures": 0, "deadLetterReason": "The record is not valid JSON."`, "channel status c --json")
 	j.expect(0, `"freshnessSeconds": 60`, "channel update c --freshness 1m --json")
-	j.expect(0, `"deleted": true, "name": "c"`, "channel delete c --json")
+	j.expect(0, `"deleted": true, "name": "c"`, "channel delete c --yes --json")
 }
 
 func TestChannelWaitFailsAfterATrim(t *testing.T) {
@@ -122,9 +122,8 @@ func TestQueuesAndChannelsOnATerminal(t *testing.T) {
 	const put = `printf '\033[2J\n' | "$0" put s --quiet; `
 	onTerminal("", `\x1b[2J`, put+`"$0" queue receive q --ack`)
 	onTerminal("", "\x1b[2J", put+`"$0" queue receive q --ack | cat`)
-	// With job control, sh starts commands as an interactive shell does. The final exit keeps sh from replacing itself.
-	onTerminal("no\n", "not confirmed", `set -m; "$0" queue delete q; exit`)
-	onTerminal("no\n", "queue q deleted", `"$0" queue delete q; exit`)
+	onTerminal("no\n", "not confirmed", `"$0" queue delete q`)
+	onTerminal("yes\n", "queue q deleted", `"$0" queue delete q`)
 }
 
 func TestSchemasAsEditorsSaveThem(t *testing.T) {

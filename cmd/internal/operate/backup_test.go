@@ -114,13 +114,12 @@ func TestBackupAndRestoreSayWhatIsWrong(t *testing.T) {
 		yes    bool
 		answer string
 		want   int
-	}{{false, "", 0}, {false, "no\n", 0}, {true, "", 2}} {
-		var question strings.Builder
+	}{{false, "", 0}, {false, "yes\n", 0}, {true, "", 2}} {
 		var r backupReport
-		e := &cli.Env{Ctx: t.Context(), Stdin: strings.NewReader(c.answer), Stderr: &question}
-		err := (&BackupCmd{DropCluster: []string{made.Cluster}, Yes: c.yes}).deleteOld(e, bucket.Dir(dir), &r)
-		if r.DeletedBackups != c.want || (err == nil) != c.yes || strings.Contains(question.String(), "deletes 2 backups") == c.yes {
-			t.Errorf("%+v: deleted %d backups, %v, after the question %q", c, r.DeletedBackups, err, &question)
+		e := &cli.Env{Ctx: t.Context(), Stdin: strings.NewReader(c.answer)}
+		err := (&BackupCmd{DropCluster: []string{made.Cluster}, ConfirmFlag: cli.ConfirmFlag{Yes: c.yes}}).deleteOld(e, bucket.Dir(dir), &r)
+		if r.DeletedBackups != c.want || (err == nil) != c.yes || !c.yes && !strings.Contains(err.Error(), "deletes 2 backups") {
+			t.Errorf("%+v: deleted %d backups, %v", c, r.DeletedBackups, err)
 		}
 	}
 }

@@ -25,7 +25,7 @@ type WorkCmd struct {
 	Timeout     time.Duration `placeholder:"DURATION" want:"at least 0" help:"Stop a command after this time, and count it as failed (default: no limit)."`
 	Visibility  time.Duration `default:"30s" want:"whole seconds from 1s to 1h" help:"How long records stay hidden if this worker dies. It replaces the queue's timeout. Commands may run longer."`
 	MaxPause    time.Duration `default:"1m" want:"at least 0" help:"Longest pause between records while every command fails. 0 never slows down."`
-	UntilEmpty  bool          `help:"Stop when no command runs and no record is visible. Records that wait for a retry stay in the queue. The exit status is 1 after a failed delivery or a signal, or if records of the queue have expired."`
+	UntilEmpty  bool          `help:"Stop when no record is visible or in flight. After a failed delivery, wait for no retry. The exit status is 1 after a failed delivery or a signal, or if records of the queue have expired."`
 	JSON        bool          `name:"json" env:"-" help:"At the end, print the numbers of acknowledged and failed deliveries as JSON. The commands' output goes to stderr."`
 	missingFlag
 }

@@ -189,7 +189,9 @@ func expiringSource(t *testing.T) (endpoint, after, before string) {
 			"MillisBehindLatest":%d,"NextShardIterator":%q}`, number, second, behind*1000, next)
 	}
 	answers := map[string]string{ // by operation, and iterator or its type
-		"DescribeStreamSummary": fmt.Sprintf(`{"StreamDescriptionSummary":{"StreamStatus":"ACTIVE","StreamCreationTimestamp":%d,"RetentionPeriodHours":24}}`, created),
+		"DescribeStreamSummary": summaryOfOrders(created),
+		"GetResourcePolicy":     noPolicy,
+		"ListStreamConsumers":   noConsumers,
 		"ListShards": fmt.Sprintf(`{"Shards":[{"ShardId":%q,"HashKeyRange":{"StartingHashKey":"0","EndingHashKey":"%v"},
 			"SequenceNumberRange":{"StartingSequenceNumber":"%v"}}]}`, shard0, stream.MaxHashKey, stream.StartSequence(0, created)),
 		"GetShardIterator TRIM_HORIZON":       `{"ShardIterator":"old"}`,

@@ -119,6 +119,9 @@ func (r mirrorRow) print(w io.Writer) {
 		line("", "the source is a mirror itself, and the lag below omits its lag")
 	}
 	line("role", r.Role)
+	if len(r.AcceptedLosses) > 0 {
+		line("accepted loss", strings.Join(r.AcceptedLosses, ", "))
+	}
 	line("rate", rateText(r.ShardRate))
 	line("lag", r.lagText())
 	if r.Problem != "" {

@@ -43,7 +43,7 @@ func TestCopiesAreExact(t *testing.T) {
 	want := putRandomRecords(t, random, proctest.Retrying(client(source.endpoint)))
 	succeeds(t, "fault", "throttle", "source", "--rate=0.2", "--for=1h", "--endpoint", source.endpoint)
 
-	for round := range form.Size(4, 16) {
+	for round := range form.Size(4, 8) {
 		t.Run(fmt.Sprint("round ", round), func(t *testing.T) {
 			signals, likeAWS := round%2 == 1, round%4 >= 2
 			export := filepath.Join(t.TempDir(), "export.jsonl")

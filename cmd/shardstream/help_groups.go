@@ -88,7 +88,7 @@ var flagGroups = map[string][]cli.Group{
 	},
 	"restore": {
 		{Title: common, Names: "data-dir list long dry-run json"},
-		{Title: "Which backup", Names: "backup until from-cluster"},
+		{Title: "Which backup", Names: "backup until from-cluster accept-loss"},
 		{Title: "Clusters of several brokers", Names: "nodes node-id cluster-id"},
 		{Title: "S3 and the archive", Names: "s3-* archive*"},
 	},

@@ -45,9 +45,9 @@ func (s *site) expectBroken(name, cause string, records []history.Read) {
 	s.fails("mirror status --wait "+name, "is broken", cause)
 	s.expectTrouble(name, lag.Broken, cause)
 	s.awaitMetrics(`shardstream_mirror_broken{stream="` + name + `"} 1`)
-	s.fails("mirror promote --yes "+name, "Nothing was changed", cause, "--force")
+	s.fails("mirror promote --yes "+name, "is broken", cause)
 	newCaller(t, s.Endpoint()).expect("PutRecord", `{"StreamName":"`+name+`","PartitionKey":"k","Data":"eA=="}`, "is a mirror")
-	if _, reads := s.promote(name, "--force"); !slices.Equal(reads, records) {
+	if _, reads := s.promote(name, "--force --accept-loss unfenced"); !slices.Equal(reads, records) {
 		t.Errorf("%s has %v, want %v", name, reads, records)
 	}
 	if r := s.put(name, "new", 1)[0]; history.Compare(*r.SequenceNumber, records[len(records)-1].SequenceNumber) <= 0 {
@@ -223,5 +223,5 @@ func TestMirrorCountsAGap_M1(t *testing.T) {
 	m.StartAndWait(t)
 	m.fails("mirror status orders --wait", "has 1 gap", "add --accept-loss gaps")
 	must(t, lacks(m.run("mirror status orders --wait --accept-loss gaps"), "COPYING", "1 place", "after "+after+", before "+before))
-	must(t, lacks(m.run("mirror promote orders --force --yes"), "gaps: 1 place"))
+	must(t, lacks(m.run("mirror promote orders --force --yes --accept-loss unfenced"), "gaps: 1 place"))
 }

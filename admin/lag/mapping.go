@@ -249,12 +249,14 @@ func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *p
 		return nil, err
 	}
 	position := func(shard *pb.Shard) uint64 { return metadata.MappingPosition(m, all[m.Id][shard.Number], shard) }
+	window := windows{c, s, int64(m.Settings.GetTumblingWindowS()) * 1000}
 	// The probe's response starts at the shard's oldest record.
 	step := func(p *probe, next, end uint64) Step {
 		shard, from, start := p.shard, position(p.shard), p.answer.Start
 		return Step{
 			Stream: s.Name, Shard: shard.Number, From: offsetText(from), To: offsetText(next),
 			Before: new(metadata.RecordsIn(shard, max(start, from), end)), After: metadata.RecordsIn(shard, next, end),
+			WindowSeconds: new(window.lengthMs / 1000),
 			move: &move{
 				m.Id, assigned[m.Id].Epoch, &pb.ChannelCursor{Offset: next, Recoveries: uint32(len(shard.Recoveries))}, shard.CreatedMs,
 				start, p.nowMs, m.Generation,
@@ -272,15 +274,40 @@ func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *p
 		if err != nil {
 			return nil, err
 		}
-		return []Step{step(target.probe, target.next, target.answer.HighWatermark)}, nil
+		shard, next := target.shard, target.next
+		skips := to.After && next >= position(shard) // past a bad record, in a window that is still open
+		if window.lengthMs > 0 && !skips {
+			aligned, err := window.align(ctx, map[*pb.Shard]uint64{shard: next}, position)
+			if err != nil {
+				return nil, err
+			}
+			if to.After && aligned[shard] < next {
+				return nil, Refusal{error: errors.New("this record is inside a tumbling window that the mapping has closed, and a part of that " +
+					"window would replace its result: leave out after: to repeat the whole window")}
+			}
+			next = aligned[shard]
+		}
+		return []Step{step(target.probe, next, target.answer.HighWatermark)}, nil
+	}
+	if window.lengthMs > 0 && to.At.UnixMilli() > 0 {
+		to.At = time.UnixMilli(window.startOf(to.At.UnixMilli()))
 	}
 	oldest, targets, err := c.findTargets(ctx, listed(s), to)
 	if err != nil {
 		return nil, err
 	}
+	next := make(map[*pb.Shard]uint64)
+	for shard, p := range targets {
+		next[shard] = p.answer.Start
+	}
+	if window.lengthMs > 0 && !to.Latest {
+		if next, err = window.align(ctx, next, position); err != nil {
+			return nil, err
+		}
+	}
 	var steps []Step
 	for _, shard := range listed(s) {
-		steps = append(steps, step(oldest[shard], targets[shard].answer.Start, targets[shard].answer.HighWatermark))
+		steps = append(steps, step(oldest[shard], next[shard], targets[shard].answer.HighWatermark))
 	}
 	return steps, nil
 }

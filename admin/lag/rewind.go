@@ -25,6 +25,9 @@ type Step struct {
 	// Before and After count the records that are left to read. Before is nil if it is unknown.
 	Before *uint64 `json:"before"`
 	After  uint64  `json:"after"`
+	// WindowSeconds is the length of a mapping's tumbling windows, to whose start the step is aligned. It is 0 for a mapping
+	// without windows, and nil for a lease.
+	WindowSeconds *int64 `json:"windowSeconds,omitempty"`
 
 	write *pb.WriteItem // of a lease
 	move  *move         // of a mapping
@@ -88,11 +91,10 @@ func (c Cluster) findTargets(ctx context.Context, shards []*pb.Shard, to values.
 		q.FromMs, q.StartNumber = fromMs, shard.Mirrored
 	}
 	for _, probes := range []probes{oldest, targets} {
-		c.ask(ctx, probes, "")
-		for shard, p := range probes {
-			if p.answer.Problem != "" {
-				return nil, nil, fmt.Errorf("shard %d is unreadable: %s", shard.Number, p.answer.Problem)
-			}
+		if err := c.askAll(ctx, probes); err != nil {
+			return nil, nil, err
+		}
+		for _, p := range probes {
 			if !to.Latest && p.nowMs != 0 && fromMs > p.nowMs {
 				return nil, nil, Refusal{error: fmt.Errorf("%s is in the future: to skip all records, rewind to latest", to.At.UTC().Format(time.RFC3339))}
 			}

@@ -8,53 +8,30 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
-	"path/filepath"
 	"strings"
 	"testing"
 )
 
-func TestBenchWarnsOfTheStreamsOfOthers(t *testing.T) {
-	endpoint := startNode(t, "--stream=orders:2,load,idle").endpoint
-	t.Setenv("SHARDSTREAM_ENDPOINT", endpoint)
-	put := func(stream, data string) {
-		t.Helper()
-		if status, body := callKinesis(t, endpoint, "PutRecord", fmt.Sprintf(`{"StreamName":%q,"PartitionKey":"b","Data":%q}`,
-			stream, data)); status != 200 {
-			t.Fatal(body)
+func TestBenchRefusesAnExistingStream(t *testing.T) {
+	t.Setenv("SHARDSTREAM_ENDPOINT", startNode(t, "--stream=orders:2,idle").endpoint)
+	outputOf(t, "order\n", "put orders")
+	for _, mode := range []string{"put", "put-batch", "e2e", "subscribe", "queue", "ceiling"} {
+		for _, stream := range []string{"orders", "idle"} {
+			expectError(t, "bench "+mode+" -d 200ms --stream "+stream, exitFailure, "add --yes")
 		}
 	}
-	bench := func(line string, want string) {
-		t.Helper()
-		var got int
-		var stdout, stderr string
-		for doublings := range 12 { // a read may not be answered in time
-			got, stdout, stderr = runCLI(t, "", strings.Fields(fmt.Sprintf("bench %s -d %dms -c 1", line, 20<<doublings))...)
-			if !strings.Contains(stderr, "no request succeeded: none") {
-				break
-			}
-		}
-		if got != exitOK || !strings.Contains(stdout+stderr, want) {
-			t.Fatalf("%s: status %d, want %q:\n%s%s", line, got, want, stdout, stderr)
-		}
-	}
-	put("orders", strings.Repeat("A", 40)) // as long as the smallest record of bench, and in the last shard
-	bench("get --stream orders", "stream orders")
-	if _, stdout, _ := runCLI(t, "", "tail", "orders", "--from", "trim-horizon", "--no-follow"); len(stdout) != 31 {
-		t.Errorf("orders has %d bytes after bench get", len(stdout))
-	}
-	for _, mode := range []string{"put", "put-batch", "e2e", "ceiling"} {
-		expectCLI(t, "bench "+mode+" --stream orders", exitFailure, "stream orders exists and has other records", "add --yes")
-	}
-	bench("put --stream orders -y", "stream orders")
+	expectCLI(t, "bench get --stream orders", exitOK, "stream orders")
+	expectCLI(t, "tail orders --no-follow", exitOK, "^order\n$")
+	expectCLI(t, "bench put -d 200ms --rate 100 --stream orders --yes", exitOK, "stream orders")
+	expectCLI(t, "search orders order", exitOK, "(?m)^order$")
+}
 
-	bench("put --stream load --size 30 --rate 100", "stream load")
-	bench("put --stream load --size 100 --rate 100", "stream load")
-	t.Setenv("SHARDSTREAM_STREAM", "idle")
-	expectCLI(t, "bench put", exitFailure, "is empty; its consumers will get bench's random records (the name is from SHARDSTREAM_STREAM")
-	t.Setenv("SHARDSTREAM_STREAM", "load")
-	bench("put --rate 100", "stream load")
-	put("load", "b3JkZXI=")
-	expectCLI(t, "bench put", exitFailure, "has other records")
+func TestBenchLeavesNoRecords(t *testing.T) {
+	n := startNode(t, "--keep-deleted=1h", "--transition-delay=0s")
+	cli := n.at(t)
+	cli("bench put -d 200ms --rate 100 --stream load", exitOK)
+	expectCLI(t, "stream undelete load --broker "+n.broker, exitOK)
+	cli("search load", exitOK, "^0 matches")
 }
 
 // arrivalBenchmarks are the commands that measure the time from a put until its record arrives.
@@ -108,20 +85,6 @@ func TestBenchBatchLimits(t *testing.T) {
 		cli(command+" --batch 16 --size 655346", exitOK, "16 records arrived")
 	}
 	cli("bench e2e --auto --rate 1 -d 100ms --batch 16 --size 655360", exitOK, "16 records arrived")
-}
-
-// Users of 1.2.0 may have set the variable or the key for other commands, such as put-batch.
-func TestBenchIgnoresBatchSettingOfOtherCommands(t *testing.T) {
-	cli := startNode(t, "--transition-delay=0s").at(t)
-	config := filepath.Join(t.TempDir(), "config.yaml")
-	writeFile(t, config, "bench: {batch: 7}")
-	for _, command := range arrivalBenchmarks {
-		cli(command+" --rate 1 -d 100ms --config "+config, exitOK, `(e2e|subscribe): `, `\(1 records arrived\)`)
-	}
-	t.Setenv("SHARDSTREAM_BATCH", "7")
-	for _, command := range arrivalBenchmarks {
-		cli(command+" --rate 1 -d 100ms --json", exitOK, `"size": 1024,\s+"rate": 1,`, `"records": 1,`)
-	}
 }
 
 func TestBenchBatchFailsIfRecordsDoNotArrive(t *testing.T) {

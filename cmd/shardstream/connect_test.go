@@ -177,16 +177,27 @@ shardstream =
 	expectCLI(t, "stream tags orders --profile ops", exitOK, "no tags")
 	expectCLI(t, "stream describe orders --profile ops", exitOK, "EPOCH")
 	expectCLI(t, "cluster members --profile ops", exitOK)
-	expectCLI(t, "cluster members --profile app", exitUsage, "profile app names no brokers")
+	expectCLI(t, "cluster members --profile app", exitUsage, "profile app .* names no brokers")
 	expectCLI(t, "stream list --profile app --endpoint "+other.endpoint, exitOK, "no streams")
 	expectCLI(t, "stream list --profile none", exitUsage, `no section \[profile none\]`)
 	t.Setenv("AWS_PROFILE", "app")
 	expectCLI(t, "stream tags orders", exitFailure, "no stream orders at "+other.endpoint)
-	byDefault := connect.EndpointFlags{Endpoint: "http://" + closedPort(t), Region: "us-east-1"}
-	err := byDefault.CallConsole(&cli.Env{Ctx: t.Context()}, http.MethodGet, "faults", nil, nil)
-	if !strings.Contains(fmt.Sprint(err), "add --profile app") {
-		t.Error(err)
-	}
+	t.Setenv("AWS_PROFILE", "ops")
+	expectCLI(t, "stream list", exitOK, "no streams")
+	t.Setenv("AWS_ENDPOINT_URL", "")
+	expectCLI(t, "stream tags orders", exitFailure, "UnrecognizedClient") // as in the AWS CLI, the environment's key wins
+	t.Setenv("AWS_ACCESS_KEY_ID", "")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "")
+	expectCLI(t, "stream tags orders", exitOK, "no tags")
+	expectCLI(t, "cluster members", exitOK)
+	t.Setenv("AWS_PROFILE", "app")
+	expectCLI(t, "stream list", exitOK, "orders")
+	expectCLI(t, "cluster members", exitUsage, `profile app \(from AWS_PROFILE\) names no brokers`)
+	t.Setenv("AWS_PROFILE", "none")
+	expectCLI(t, "stream list", exitUsage, `no section \[profile none\]`)
+	expectCLI(t, "cluster members --broker "+n.broker, exitOK)
+	t.Setenv("AWS_PROFILE", "")
+	t.Setenv("AWS_ENDPOINT_URL", other.endpoint)
 	t.Setenv("SHARDSTREAM_PROFILE", "app")
 	expectCLI(t, "tail orders --no-follow", exitOK)
 }

@@ -33,8 +33,8 @@ import (
 	"shardstream/internal/tracing"
 )
 
-// commandLine is the command line. The manual shows the subcommands in this order. A flag without the tag env:"-"
-// is also SHARDSTREAM_<FLAG> in the environment and a key in the file of --config. A subcommand's
+// commandLine is the command line. The manual shows the subcommands in this order. Package cli decides which
+// flags are also SHARDSTREAM_<FLAG> in the environment and keys in the file of --config. A subcommand's
 // Run method runs it, and its Help method returns what help prints below the first line.
 type commandLine struct {
 	ConfigFile string `name:"config" placeholder:"FILE" help:"YAML file with flags as keys: at the top for all commands, or below a command's name."`
@@ -92,8 +92,9 @@ func (versionFlag) BeforeReset(parser *kong.Kong) error {
 
 const description = `A streaming broker that speaks the API of Amazon Kinesis Data Streams.
 
-Most flags can also be given in the environment (--data-dir as SHARDSTREAM_DATA_DIR)
-and in a YAML file (--config FILE). A flag overrides the environment, and the environment overrides the file.
+The flags of servers and connections can also be given in the environment (--data-dir as
+SHARDSTREAM_DATA_DIR) and in a YAML file (--config FILE). A flag overrides the environment,
+and the environment overrides the file.
 
 Exit status: 0 complete, 1 failed or incomplete, 2 bad usage.`
 

@@ -191,25 +191,25 @@ func TestHelpHasExamples(t *testing.T) {
 	}
 }
 
-// TestFlagOverEnvironmentOverFile gives tail a bad value for --from in several places. The error
+// TestFlagOverEnvironmentOverFile gives tail a bad value for --endpoint in several places. The error
 // names the value that took precedence.
 func TestFlagOverEnvironmentOverFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "config.yaml")
 	expect := func(want string, args ...string) {
 		t.Helper()
-		if _, _, stderr := runCLI(t, "", append([]string{"tail", "s"}, args...)...); !strings.Contains(stderr, "--from "+want+":") {
-			t.Errorf("%q, want --from %s", stderr, want)
+		if _, _, stderr := runCLI(t, "", append([]string{"tail", "s"}, args...)...); !strings.Contains(stderr, "--endpoint ftp://"+want+":") {
+			t.Errorf("%q, want --endpoint ftp://%s", stderr, want)
 		}
 	}
-	writeFile(t, file, "from: in-file\n")
+	writeFile(t, file, "endpoint: ftp://in-file\n")
 	expect("in-file", "--config", file)
-	writeFile(t, file, "from: in-file\ntail:\n  from: in-section\n")
+	writeFile(t, file, "endpoint: ftp://in-file\ntail:\n  endpoint: ftp://in-section\n")
 	expect("in-section", "--config", file)
 	t.Setenv("SHARDSTREAM_CONFIG", file)
 	expect("in-section")
-	t.Setenv("SHARDSTREAM_FROM", "in-environment")
+	t.Setenv("SHARDSTREAM_ENDPOINT", "ftp://in-environment")
 	expect("in-environment")
-	expect("on-line", "--from", "on-line")
+	expect("on-line", "--endpoint", "ftp://on-line")
 }
 
 func TestWrongConfigFile(t *testing.T) {
@@ -263,10 +263,9 @@ func TestVersionFlag(t *testing.T) {
 // Scripts that install the program often set SHARDSTREAM_VERSION.
 func TestVersionFlagIsNoSetting(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "config.yaml")
-	writeFile(t, file, "version:\n  json: true\n")
 	for _, value := range []string{"1.0.0", "true"} {
 		t.Setenv("SHARDSTREAM_VERSION", value)
-		if status, stdout, stderr := runCLI(t, "", "version", "--config", file); status != exitOK || !strings.HasPrefix(stdout, "{") {
+		if status, stdout, stderr := runCLI(t, "", "version", "--json"); status != exitOK || !strings.HasPrefix(stdout, "{") {
 			t.Errorf("SHARDSTREAM_VERSION=%s: status %d, stdout %q, stderr %q", value, status, stdout, stderr)
 		}
 	}

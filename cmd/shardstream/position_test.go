@@ -27,7 +27,6 @@ func TestCommandsTakeSequenceNumbers(t *testing.T) {
 	cli("queue create jobs orders --from "+all[1], exitUsage, "only one shard")
 
 	const rewind = "consumers rewind billing --yes --json --idle 0s --to "
-	cli("consumers rewind billing --yes --to "+all[1], exitFailure, "holds the lease")
 	cli(rewind+all[1][:50], exitUsage, "56 digits")
 	expectCLI(t, rewind+all[1]+" --broker "+n.broker, exitOK, `"before": 3,\s+"after": 2`)
 	n.expect("VIEWER", "POST consumers/rewind", `{"name":"billing","to":"sequence","sequence":"`+all[0]+`"}`, "403")

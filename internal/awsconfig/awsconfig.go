@@ -29,7 +29,7 @@ func Load(ctx context.Context, options ...func(*config.LoadOptions) error) (aws.
 	c := &Credentials{options: append(slices.Concat(defaults, options), early)}
 	c.paths[0], c.paths[1] = Files()
 	c.versions = c.stat()
-	cfg, err := c.load(ctx)
+	cfg, err := config.LoadDefaultConfig(ctx, c.options...)
 	if err != nil {
 		return cfg, err
 	}
@@ -80,7 +80,7 @@ func (c *Credentials) refresh() aws.CredentialsProvider {
 		return c.current
 	}
 	c.versions, c.loadedAt = versions, time.Now()
-	cfg, err := c.load(context.Background())
+	cfg, err := config.LoadDefaultConfig(context.Background(), c.options...)
 	// A file that is half written or deleted must not give the process another identity.
 	if err == nil && isMachineRole(cfg.Credentials) && !isMachineRole(c.current) {
 		err = errors.New("the profile has no key")

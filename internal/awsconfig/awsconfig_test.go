@@ -30,9 +30,6 @@ func TestCredentialsFollowTheirFile(t *testing.T) {
 		{"rotated", profile("B"), "B", "<nil>"},
 		{"emptied", "", "B", "has no key"},
 		{"half written", profile("C")[:32], "B", "previous key stays"},
-		{"with a byte order mark", "\ufeff" + profile("C"), "C", "<nil>"},
-		{"larger than a pipe's buffer", "\ufeff" + strings.Repeat("# comment\n", 100_000) + profile("E"), "E", "<nil>"},
-		{"in UTF-16", "\xff\xfe" + strings.Join(strings.Split(profile("F"), ""), "\x00") + "\x00", "F", "<nil>"},
 		{"saved on Windows", strings.ReplaceAll(profile("D"), "\n", "\r\n"), "D", "<nil>"},
 	} {
 		testkit.Must(t, os.WriteFile(file+".new", []byte(step.text), 0o600))

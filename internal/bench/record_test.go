@@ -3,7 +3,6 @@ package bench
 import (
 	"encoding/base64"
 	"encoding/json"
-	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -48,20 +47,18 @@ func TestRecordsAreRecognised(t *testing.T) {
 	for _, size := range []int{40, 41, 42, 1024} {
 		f := client.NewFormat(size)
 		sent := sentData(t, f)
-		stamp, shared := sent[0][:client.StampSize], make([]byte, size-client.StampSize)
-		_, _ = rand.NewChaCha8([32]byte{1}).Read(shared)
+		stamp := sent[0][:client.StampSize]
 		for name, c := range map[string]struct {
-			data              []byte
-			corrupt, ofAnyRun bool
+			data    []byte
+			corrupt bool
 		}{
-			"as sent":      {sent[0], false, true},
-			"cut":          {sent[0][:size-1], true, true},
-			"mixed up":     {slices.Concat(stamp, sent[1][client.StampSize:]), true, false},
-			"of a release": {slices.Concat(stamp, shared), true, true},
+			"as sent":  {sent[0], false},
+			"cut":      {sent[0][:size-1], true},
+			"mixed up": {slices.Concat(stamp, sent[1][client.StampSize:]), true},
 		} {
 			data := base64.StdEncoding.AppendEncode(nil, c.data)
-			if _, ours := f.Read(data); !ours || f.IsCorrupt(data) != c.corrupt || client.IsOfAnyRun(data) != c.ofAnyRun {
-				t.Errorf("%d bytes, %s: ours %v, damaged %v, of any run %v", size, name, ours, f.IsCorrupt(data), client.IsOfAnyRun(data))
+			if _, ours := f.Read(data); !ours || f.IsCorrupt(data) != c.corrupt {
+				t.Errorf("%d bytes, %s: ours %v, corrupt %v", size, name, ours, f.IsCorrupt(data))
 			}
 		}
 	}

@@ -79,16 +79,19 @@ func (s *Stream) Created() bool { return s.created }
 func (s *Stream) ShardIDs() []string { return s.shards }
 
 // Close deletes the stream if Open created it and Keep is false, even if ctx has ended.
-func (s *Stream) Close(ctx context.Context) {
+func (s *Stream) Close(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer cancel()
+	defer s.control.Close()
 	if s.queueARN != "" {
 		s.deleteQueue(ctx)
 	}
 	if s.created && !s.Keep {
-		_ = s.call(ctx, "DeleteStream", map[string]any{"StreamName": s.Name, "EnforceConsumerDeletion": true}, nil) // best effort
+		if err := s.call(ctx, "DeleteStream", map[string]any{"StreamName": s.Name, "EnforceConsumerDeletion": true}, nil); err != nil {
+			return fmt.Errorf("stream %s is left over: %w", s.Name, err)
+		}
 	}
-	s.control.Close()
+	return nil
 }
 
 // await waits until the stream is ACTIVE or UPDATING, and creates it if it is absent. If a previous
@@ -210,16 +213,10 @@ type cursor struct {
 	iterator string // as in the answer, so JSON escapes are not decoded; "" at the end of a closed shard
 }
 
-// recent is the start of a cursor at the records of the last five minutes.
-const recent = "AT_TIMESTAMP"
-
-// cursor starts to read a shard at TRIM_HORIZON, LATEST or recent.
+// cursor starts to read a shard at TRIM_HORIZON or LATEST.
 func (s *Stream) cursor(ctx context.Context, conn *client.Conn, shard, from string, limit int) (*cursor, error) {
 	var out struct{ ShardIterator json.RawMessage }
 	in := map[string]any{"StreamName": s.Name, "ShardId": shard, "ShardIteratorType": from}
-	if from == recent {
-		in["Timestamp"] = time.Now().Add(-5 * time.Minute).Unix()
-	}
 	err := call(ctx, s.Target, conn, "GetShardIterator", in, &out)
 	return &cursor{s.Target, conn, limit, strings.Trim(string(out.ShardIterator), `"`)}, err
 }

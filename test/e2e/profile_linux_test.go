@@ -15,28 +15,27 @@ func TestProfileReachesItsClusterOrNamesTheMistake(t *testing.T) {
 	keys := filepath.Join(t.TempDir(), "keys.yaml")
 	must(t, os.WriteFile(keys, []byte("keys: [{access-key: STAGING, secret-key: s}]"), 0o600))
 	n := start(t, "--ephemeral", "--stream", "staged:1", "--auth", "sigv4", "--credentials", keys)
-	useAWSFile(t, "AWS_SHARED_CREDENTIALS_FILE", "\ufeff[staging]\naws_access_key_id = STAGING\naws_secret_access_key = s\n")
+	useAWSFile(t, "AWS_SHARED_CREDENTIALS_FILE", "[staging]\naws_access_key_id = STAGING\naws_secret_access_key = s\n")
 	profile := stagingProfile(n)
 	edit := func(pairs ...string) string { return strings.NewReplacer(pairs...).Replace(profile) }
-	const skipped, block = `line \d of .* has no effect`, "the indented line"
+	const noAddress = "names no (endpoint|brokers)"
 	for name, c := range map[string]struct{ content, cause string }{
 		"unchanged":           {profile, ""},
-		"byte order mark":     {"\ufeff" + profile, ""},
-		"UTF-16":              {"\xff\xfe" + strings.Join(strings.Split(profile, ""), "\x00") + "\x00", ""},
+		"byte order mark":     {"\ufeff" + profile, noAddress},
 		"Windows line ends":   {edit("\n", "\r\n"), ""},
 		"tabs and comments":   {edit("  ", "\t", "]", "] # staging", " = ", "="), ""},
-		"misspelt section":    {edit("= staging", "= Staging"), `no section \[services Staging\]`},
-		"lost indentation":    {edit("  ", ""), block},
-		"no-break spaces":     {edit("  ", "\u00a0\u00a0"), block},
-		"misspelt services":   {edit("kinesis", "kenesis", "shardstream", "shardsteam"), block},
-		"misspelt settings":   {edit("endpoint_url", "endpoint", "broker", "brokers"), block},
-		"misspelt key":        {edit("services =", "service ="), skipped},
-		"header without type": {edit("profile ", ""), skipped},
-		"header in capitals":  {edit("profile staging", "Profile Staging"), skipped},
-		"unclosed header":     {edit("profile staging]", "profile staging"), skipped},
-		"no services line":    {edit("services = staging\n", ""), "add 'services = staging'"},
-		"flag as key":         {"[profile staging]\nendpoint-url = " + n.endpoint, skipped},
-		"no services section": {edit("services = staging\n\n[services staging]\n", ""), skipped},
+		"misspelt section":    {edit("= staging", "= Staging"), noAddress},
+		"lost indentation":    {edit("  ", ""), noAddress},
+		"no-break spaces":     {edit("  ", "\u00a0\u00a0"), noAddress},
+		"misspelt services":   {edit("kinesis", "kenesis", "shardstream", "shardsteam"), noAddress},
+		"misspelt settings":   {edit("endpoint_url", "endpoint", "broker", "brokers"), noAddress},
+		"misspelt key":        {edit("services =", "service ="), noAddress},
+		"header without type": {edit("profile ", ""), noAddress},
+		"header in capitals":  {edit("profile staging", "Profile Staging"), noAddress},
+		"unclosed header":     {edit("profile staging]", "profile staging"), noAddress},
+		"no services line":    {edit("services = staging\n", ""), noAddress},
+		"flag as key":         {"[profile staging]\nendpoint-url = " + n.endpoint, noAddress},
+		"no services section": {edit("services = staging\n\n[services staging]\n", ""), noAddress},
 	} {
 		t.Run(name, func(t *testing.T) {
 			useAWSFile(t, "AWS_CONFIG_FILE", c.content)
@@ -48,6 +47,7 @@ func TestProfileReachesItsClusterOrNamesTheMistake(t *testing.T) {
 				paste(t, "shardstream "+command+" --profile staging", status, c.cause)
 			}
 			paste(t, "SHARDSTREAM_PROFILE=staging shardstream cluster members", status, c.cause)
+			paste(t, "AWS_PROFILE=staging AWS_ACCESS_KEY_ID= AWS_SECRET_ACCESS_KEY= shardstream stream mode staged", status, c.cause)
 			paste(t, "shardstream stream mode staged --profile staging --endpoint "+n.endpoint, 0, "^stream staged .*\n$")
 			if count := strays.Swap(0); count > 0 {
 				t.Errorf("the cluster at the default address got %d connections", count)
@@ -56,15 +56,18 @@ func TestProfileReachesItsClusterOrNamesTheMistake(t *testing.T) {
 	}
 
 	useAWSFile(t, "AWS_CONFIG_FILE", edit("endpoint_url", "endpoint-url")) // only the brokers' address is intact
-	paste(t, "shardstream stream mode staged --profile staging", 2, block)
+	paste(t, "shardstream stream mode staged --profile staging", 2, noAddress)
 	paste(t, "shardstream cluster members --profile staging", 0, "")
 
 	useAWSFile(t, "AWS_CONFIG_FILE", "[profile staging]\ns3 =\n  endpoint_url = http://127.0.0.1:1\n")
-	paste(t, "shardstream stream mode orders --profile staging", 0, "warning: profile staging names no endpoint.*127.0.0.1:4567")
+	paste(t, "shardstream stream mode orders --profile staging", 2, noAddress)
 	t.Setenv("AWS_PROFILE", "staging")
-	paste(t, "shardstream stream mode orders 2>&1 >/dev/null", 0, "^$")
+	paste(t, "shardstream stream delete orders --yes", 2, noAddress)
 	useAWSFile(t, "AWS_CONFIG_FILE", profile)
-	paste(t, "shardstream stream mode orders >/dev/null", 0, "^warning: .*127.0.0.1:4567.*AWS_PROFILE.*\n$")
-	paste(t, "shardstream cluster members --broker 127.0.0.1:7070 >/dev/null", 0, "^warning: .*127.0.0.1:7070.*AWS_PROFILE.*\n$")
-	paste(t, "AWS_ACCESS_KEY_ID= AWS_SECRET_ACCESS_KEY= shardstream stream mode staged --endpoint "+n.endpoint+" >/dev/null", 0, "^$")
+	paste(t, "shardstream stream list", 0, "staged")
+	paste(t, "shardstream cluster members", 0, "")
+	if count := strays.Swap(0); count > 0 {
+		t.Errorf("the cluster at the default address got %d connections", count)
+	}
+	paste(t, "AWS_ENDPOINT_URL=http://127.0.0.1:4567 shardstream stream list", 0, "orders")
 }

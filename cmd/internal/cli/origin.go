@@ -12,10 +12,11 @@ type Rank int
 
 // The ranks, from the lowest.
 const (
-	ByDefault Rank = iota
+	ByDefault    Rank = iota
+	ByAWSProfile      // that AWS_PROFILE names
 	ByFile
 	ByVariable
-	ByProfile // that a flag or a variable names
+	ByProfile // that --profile or SHARDSTREAM_PROFILE names
 	ByFlag
 )
 

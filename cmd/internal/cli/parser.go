@@ -36,6 +36,7 @@ func NewParser(grammar any, help HelpGroups, options ...kong.Option) (p *Parser,
 		options,
 		kong.Name("shardstream"),
 		kong.DefaultEnvars("SHARDSTREAM"),
+		kong.PostBuild(limitSettings),
 		kong.Resolvers(&p.file),
 		readTypedValues(&p.file),
 		kong.Help(help.print),
@@ -61,7 +62,7 @@ func (p *Parser) Command(args []string) (_ *kong.Context, status int) {
 	case err != nil:
 		return nil, failParse(p.Kong, err)
 	}
-	if err := cmp.Or(checkPathArgument(command), checkRanges(command)); err != nil {
+	if err := cmp.Or(checkPathArgument(command), checkRanges(command), checkSafeguards(command)); err != nil {
 		return nil, p.Finish(context.Background(), command, err)
 	}
 	return command, ExitOK

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"time"
 
@@ -46,6 +45,9 @@ func (f *ClusterFlags) AfterApply(command *kong.Context) error {
 		return err
 	}
 	f.brokers = BrokerFlags{Broker: f.Broker, Certs: f.Certs}
+	if p.ambient && cli.OriginOf(command, "endpoint").Rank > p.rank() { // the profile's brokers may be another cluster's
+		p.Broker, p.Certs = "", ""
+	}
 	return errors.Join(f.apply(p), f.brokers.apply(p))
 }
 
@@ -56,10 +58,13 @@ func (f *ClusterFlags) Brokers() *BrokerFlags { return &f.brokers }
 // no more than the file here, because AWS's variables are often meant for other programs.
 func (f *ClusterFlags) strengths() (endpoint, brokers cli.Rank) {
 	level := func(r cli.Rank) cli.Rank {
-		if r == cli.ByFile {
+		if r == cli.ByFile || r == cli.ByAWSProfile {
 			return cli.ByVariable
 		}
 		return r
+	}
+	if f.from.Rank == cli.ByAWSProfile && f.brokers.from.Rank == cli.ByDefault {
+		return cli.ByProfile, cli.ByDefault
 	}
 	if certs := f.brokers.certsFrom.Rank; certs >= cli.ByProfile {
 		return level(f.from.Rank), max(certs, f.brokers.from.Rank)
@@ -125,7 +130,7 @@ func (f *ClusterFlags) Reach(e *cli.Env, n Need) (*health.View, *kinesis.Client,
 // the brokers of another cluster. It also fails if it can't tell, and the brokers are named more
 // firmly than the endpoint and than mayIgnore.
 func (f *ClusterFlags) Gateway(e *cli.Env, mayIgnore cli.Rank) (*kinesis.Client, error) {
-	if err := f.EndpointFlags.CheckProfile(io.Discard); err != nil { // Run may have checked only the brokers' addresses
+	if err := f.EndpointFlags.CheckProfile(); err != nil { // Run may have checked only the brokers' addresses
 		return nil, err
 	}
 	endpoint, brokers := f.strengths()

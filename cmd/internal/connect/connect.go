@@ -32,7 +32,7 @@ import (
 type EndpointFlags struct {
 	Endpoint string `default:"http://127.0.0.1:4567" env:"SHARDSTREAM_ENDPOINT,AWS_ENDPOINT_URL_KINESIS,AWS_ENDPOINT_URL" placeholder:"URL" help:"Kinesis endpoint, or 'aws' for AWS's endpoint in the region (${default})."`
 	Region   string `default:"us-east-1" env:"SHARDSTREAM_REGION,AWS_REGION,AWS_DEFAULT_REGION" help:"AWS region to sign requests for (${default})."`
-	Profile  string `placeholder:"NAME" help:"Take the access key, the region and the endpoint from this profile of ~/.aws/config."`
+	Profile  string `placeholder:"NAME" help:"Take the access key, the region and the endpoint from this profile of ~/.aws/config (default: AWS_PROFILE)."`
 
 	profile    profile
 	from       cli.Origin // of Endpoint
@@ -128,10 +128,7 @@ func (f EndpointFlags) CallConsole(e *cli.Env, method, path string, in, out any)
 // advice returns the hint for an endpoint at which nothing listens.
 func (f EndpointFlags) advice() string {
 	advice := "the address is " + f.from.Text + ": check it, and that the gateway runs"
-	if name := os.Getenv("AWS_PROFILE"); f.from.Rank == cli.ByDefault && f.Profile == "" && name != "" {
-		advice = "the address is the default, because AWS_PROFILE gives only the key: add --profile " + name +
-			", or name a gateway with --endpoint"
-	} else if f.from.Rank == cli.ByDefault {
+	if f.from.Rank == cli.ByDefault {
 		advice = "the address is the default: start 'shardstream dev', or name a gateway with --endpoint"
 	}
 	if f.alsoTried != nil {
@@ -144,7 +141,7 @@ func (f EndpointFlags) advice() string {
 type BrokerFlags struct {
 	Broker  []string `default:"127.0.0.1:7070" aliases:"brokers" placeholder:"HOST:PORT" help:"gRPC addresses of brokers, repeatable or comma-separated. One reachable broker is enough (${default})."`
 	Certs   string   `placeholder:"DIR" help:"Your certificate directory from 'shardstream certs issue operator', if the cluster uses TLS."`
-	Profile string   `placeholder:"NAME" help:"Take the brokers and the certificate directory from this profile of ~/.aws/config."`
+	Profile string   `placeholder:"NAME" help:"Take the brokers and the certificate directory from this profile of ~/.aws/config (default: AWS_PROFILE)."`
 
 	profile         profile
 	from, certsFrom cli.Origin // of Broker and Certs
@@ -153,13 +150,7 @@ type BrokerFlags struct {
 // AfterApply is called by kong.
 func (f *BrokerFlags) AfterApply(command *kong.Context) error {
 	p, err := loadProfile(command, f.Profile)
-	if err := cmp.Or(err, f.apply(p)); err != nil {
-		return err
-	}
-	if f.from.Rank == cli.ByDefault && cli.OriginOf(command, "profile").Rank == cli.ByFlag && f.Profile != "" && p.BrokerErr == nil {
-		return fmt.Errorf("profile %s names no brokers: add --broker, or add them to the profile as docs/reference/settings.md shows", f.Profile)
-	}
-	return nil
+	return cmp.Or(err, f.apply(p))
 }
 
 func (f *BrokerFlags) apply(p profile) (err error) {

@@ -1,7 +1,9 @@
 package connect
 
 import (
+	"cmp"
 	"fmt"
+	"os"
 	"strings"
 
 	"github.com/alecthomas/kong"
@@ -11,20 +13,39 @@ import (
 	"shardstream/internal/values"
 )
 
-// profile is the profile of --profile. It is empty without that flag.
+// profile is the profile of --profile, or else of AWS_PROFILE. It is empty if neither is set.
 type profile struct {
 	sdk.Profile
 	name    string
 	command *kong.Context
+	// ambient means that AWS_PROFILE has named the profile. As in the AWS CLI, all other settings then override it.
+	ambient bool
+	err     error // why an ambient profile is unreadable, which matters only to a command that needs its address
 }
 
 func loadProfile(command *kong.Context, name string) (p profile, err error) {
-	if p = (profile{name: name, command: command}); name != "" {
-		if p.Profile, err = sdk.LoadProfile(name); err != nil {
-			err = fmt.Errorf("profile %s (%s): %w", name, cli.OriginOf(command, "profile").Text, err)
-		}
+	p = profile{name: name, command: command}
+	if name == "" {
+		p.name = cmp.Or(os.Getenv("AWS_PROFILE"), os.Getenv("AWS_DEFAULT_PROFILE"))
+		p.ambient = p.name != ""
+	}
+	if p.name == "" {
+		return p, nil
+	}
+	if p.Profile, err = sdk.LoadProfile(p.name); err != nil {
+		err = fmt.Errorf("%s: %w", p.title(), err)
+	}
+	if p.ambient {
+		p.err, err = err, nil
 	}
 	return p, err
+}
+
+func (p profile) title() string {
+	if p.ambient {
+		return "profile " + p.name + " (from AWS_PROFILE)"
+	}
+	return fmt.Sprintf("profile %s (%s)", p.name, cli.OriginOf(p.command, "profile").Text)
 }
 
 // overrides returns the origin of a flag, and whether the profile's value replaces the flag's value.
@@ -38,6 +59,9 @@ func (p profile) overrides(flag, value string) (_ cli.Origin, replaces bool) {
 
 // rank returns the rank of the profile's values. A profile that only the config file names counts as much as that file.
 func (p profile) rank() cli.Rank {
+	if p.ambient {
+		return cli.ByAWSProfile
+	}
 	if named := cli.OriginOf(p.command, "profile").Rank; named <= cli.ByFile {
 		return named
 	}
@@ -48,7 +72,8 @@ func (p profile) origin() cli.Origin {
 	return cli.Origin{Rank: p.rank(), Text: "from profile " + p.name}
 }
 
-func (p profile) isOrigin(o cli.Origin) bool { return p.name != "" && o == p.origin() }
+// isOrigin reports whether a value is from a profile that a suggested command can name with --profile.
+func (p profile) isOrigin(o cli.Origin) bool { return p.name != "" && !p.ambient && o == p.origin() }
 
 // parseBrokers reads a profile's comma-separated addresses.
 func parseBrokers(list string) (brokers []string, _ error) {

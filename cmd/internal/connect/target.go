@@ -1,7 +1,6 @@
 package connect
 
 import (
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,9 +15,8 @@ import (
 
 // Command is a command that calls a cluster. It gets these methods by embedding one of this package's structs of flags.
 type Command interface {
-	// CheckProfile returns an error if a mistake in the profile hides the cluster's address. It warns if the command
-	// does not use the selected profile's cluster.
-	CheckProfile(warnings io.Writer) error
+	// CheckProfile returns an error if the selected profile lacks the address that the command needs.
+	CheckProfile() error
 	// AdviceTarget returns the flags with which other commands reach the same cluster. They include values from the
 	// environment and the config file, which may have been set for this command only.
 	AdviceTarget() advice.Target
@@ -27,7 +25,7 @@ type Command interface {
 // Run runs the selected command. If that calls a cluster, Run first checks its profile, and directs its advice to that cluster.
 func Run(command *kong.Context, e *cli.Env) error {
 	if c, ok := command.Selected().Target.Addr().Interface().(Command); ok {
-		if err := c.CheckProfile(e.Stderr); err != nil {
+		if err := c.CheckProfile(); err != nil {
 			return err
 		}
 		e.SetTarget(c.AdviceTarget)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -104,7 +103,7 @@ func (c *BackupCmd) AfterApply(command *kong.Context) error {
 }
 
 // CheckProfile implements connect.Command.
-func (c *BackupCmd) CheckProfile(warnings io.Writer) error { return c.resolved.CheckProfile(warnings) }
+func (c *BackupCmd) CheckProfile() error { return c.resolved.CheckProfile() }
 
 // AdviceTarget implements connect.Command.
 func (c *BackupCmd) AdviceTarget() advice.Target { return c.resolved.AdviceTarget() }

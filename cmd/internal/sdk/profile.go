@@ -21,8 +21,8 @@ type Profile struct {
 	Endpoint, Region, CABundle string
 	// Broker and Certs are in the block "shardstream" of the profile's services section, which AWS's tools ignore.
 	Broker, Certs string
-	// EndpointErr and BrokerErr are the mistakes that hide these addresses. They matter only if no flag replaces the address.
-	EndpointErr, BrokerErr error
+	// HasServices means that the profile refers to a services section, and so is meant to have addresses.
+	HasServices bool
 }
 
 // LoadProfile reads a profile from AWS's files. It makes no calls.
@@ -30,7 +30,7 @@ func LoadProfile(name string) (Profile, error) {
 	file, _ := awsconfig.Files()
 	shared, err := awsconfig.LoadProfile(context.Background(), name)
 	if _, missing := errors.AsType[config.SharedConfigProfileNotExistError](err); missing {
-		return Profile{}, cmp.Or(findSkippedLine(file, name), fmt.Errorf("%s has no section [profile %s]", file, name))
+		return Profile{}, fmt.Errorf("%s has no section [profile %s], or is not UTF-8 without a byte order mark", file, name)
 	} else if err != nil {
 		return Profile{}, err
 	}
@@ -38,14 +38,14 @@ func LoadProfile(name string) (Profile, error) {
 	return Profile{
 		Endpoint: cmp.Or(services["kinesis"]["endpoint_url"], shared.BaseEndpoint), Region: shared.Region, CABundle: shared.CustomCABundle,
 		Broker: services["shardstream"]["broker"], Certs: services["shardstream"]["certs"],
-		EndpointErr: findMistake(file, shared, "kinesis", "endpoint_url"), BrokerErr: findMistake(file, shared, "shardstream", "broker"),
+		HasServices: shared.ServicesSectionName != "",
 	}, nil
 }
 
 // Authorities returns the certificates of the profile's ca_bundle or of AWS_CA_BUNDLE, or nil if neither is set.
 func Authorities(ctx context.Context, profile string) (*x509.CertPool, error) {
 	options, err := profileOptions(profile)
-	if err != nil || profile == "" && os.Getenv("AWS_CA_BUNDLE") == "" {
+	if err != nil {
 		return nil, err
 	}
 	cfg, err := LoadConfig(ctx, options...)

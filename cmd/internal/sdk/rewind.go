@@ -2,8 +2,8 @@ package sdk
 
 import (
 	"context"
+	"errors"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
@@ -31,8 +31,17 @@ func Rewind(
 	}
 	var response struct{ Steps []lag.Step }
 	err := CallConsole(ctx, client, http.MethodPost, "consumers/rewind", in, &response)
-	if err != nil && strings.Contains(err.Error(), `"to" must be`) { // 1.2.0 takes no sequence number
-		return nil, errOlderGateway
+	if err == nil && IsMappingID(f.Name) && len(response.Steps) > 0 && response.Steps[0].WindowSeconds == nil {
+		err = refuseWindows(ctx, client, f.Name)
 	}
 	return response.Steps, err
+}
+
+// refuseWindows fails if a mapping has tumbling windows. A gateway of 1.4.0 would rewind it into the middle of one.
+func refuseWindows(ctx context.Context, client *kinesis.Client, id string) error {
+	m, err := FindMapping(ctx, client, id)
+	if err == nil && m.TumblingWindowInSeconds > 0 {
+		return errors.New("this gateway can't rewind to the start of a tumbling window: upgrade it, or use --broker")
+	}
+	return err
 }

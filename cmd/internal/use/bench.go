@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/alecthomas/kong"
@@ -13,6 +12,7 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/discard"
+	"shardstream/cmd/internal/sdk"
 	"shardstream/gateway/kinesis"
 	"shardstream/internal/bench"
 	"shardstream/internal/bench/client"
@@ -34,9 +34,8 @@ func (BenchCmd) Help() string {
 	return `Load generator and server usually share a machine. To leave the server most of it, the client speaks plain HTTP/1.1
 with prebuilt requests, one in flight on each connection. Only compare figures from one run on one machine.
 
-If --stream does not exist, bench creates it and deletes it at the end. Before it puts its random records into an existing
-stream, bench asks, unless that stream has the records of an earlier run and no others. Without a terminal, it warns
-and continues.
+If --stream does not exist, bench creates it, and deletes it and its records permanently at the end. Before it puts
+its random records into an existing stream, bench asks for confirmation.
 
 With --verify bench reads everything back: no acknowledged record may be lost, duplicated, out of order or corrupt, or have
 another sequence number than the acknowledgement said. Otherwise the exit status is 1.
@@ -64,9 +63,8 @@ type benchTarget struct {
 	JSON       bool   `name:"json" help:"Print the result as JSON."`
 	cli.ConfirmFlag
 
-	resolved            connect.EndpointFlags
-	streamOnCommandLine bool // a variable or a key of the file may be meant for dev's --stream
-	signIsSet           bool // distinguishes --sign=false from the default
+	resolved  connect.EndpointFlags
+	signIsSet bool // distinguishes --sign=false from the default
 }
 
 // benchStream is the default of --stream.
@@ -74,7 +72,6 @@ const benchStream = "shardstream-bench"
 
 // AfterApply is called by kong.
 func (f *benchTarget) AfterApply(command *kong.Context) error {
-	f.streamOnCommandLine = cli.OriginOf(command, "stream").Rank == cli.ByFlag
 	f.signIsSet = cli.OriginOf(command, "sign").Rank != cli.ByDefault
 	f.resolved = connect.EndpointFlags{Endpoint: f.Endpoint, Region: f.Region, Profile: f.Profile}
 	err := f.resolved.AfterApply(command)
@@ -83,8 +80,8 @@ func (f *benchTarget) AfterApply(command *kong.Context) error {
 }
 
 // CheckProfile implements connect.Command.
-func (f *benchTarget) CheckProfile(warnings io.Writer) error {
-	return f.resolved.CheckProfile(warnings)
+func (f *benchTarget) CheckProfile() error {
+	return f.resolved.CheckProfile()
 }
 
 // AdviceTarget implements connect.Command.
@@ -92,26 +89,25 @@ func (f *benchTarget) AdviceTarget() advice.Target { return f.resolved.AdviceTar
 
 // confirmPuts asks before bench puts into a stream that others may use.
 func (f *benchTarget) confirmPuts(e *cli.Env, s *bench.Stream) error {
-	if f.Yes || s.Created() || f.StreamName == benchStream {
+	if s.Created() || f.StreamName == benchStream {
 		return nil
 	}
-	contents, err := s.Sample(e.Ctx)
-	state := "has other records"
-	switch {
-	case e.Ctx.Err() != nil:
-		return e.Ctx.Err()
-	case err != nil:
-		state = fmt.Sprintf("bench can't read it (%v)", err)
-	case contents == bench.OwnRecords, contents == bench.Empty && f.streamOnCommandLine && !text.IsTerminal(e.Stdin):
-		return nil
-	case contents == bench.Empty:
-		state = "is empty"
+	return f.Confirm(e, fmt.Sprintf("Stream %s exists, and its consumers will get bench's random records", f.StreamName), "yes")
+}
+
+// discardRecords permanently deletes the records of a stream that bench is about to delete. The cluster keeps a deleted
+// stream, so they would otherwise fill its disks and backups.
+func (f *benchTarget) discardRecords(e *cli.Env) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(e.Ctx), 30*time.Second)
+	defer cancel()
+	gateway, err := f.resolved.Client(ctx)
+	if err == nil {
+		err = sdk.TrimAll(ctx, gateway, f.StreamName, f.Insecure)
 	}
-	risk := fmt.Sprintf("The stream %s exists and %s; its consumers will get bench's random records", f.StreamName, state)
-	if !f.streamOnCommandLine {
-		risk += " (the name is from SHARDSTREAM_STREAM or --config)"
+	if err != nil && !errors.Is(err, sdk.ErrNoConsole) { // other servers keep no deleted streams
+		return fmt.Errorf("the records of bench stay on the disks until you run 'shardstream stream purge %s': %w", f.StreamName, err)
 	}
-	return f.Confirm(e, risk+". To avoid that, give --stream a new name", "yes")
+	return nil
 }
 
 // benchLoad is converted to bench.Load, so both must have the same fields in the same order.
@@ -150,12 +146,17 @@ func (f *benchTarget) measureUnasked(e *cli.Env, run measurement) (err error) {
 	if err != nil {
 		return err
 	}
-	defer s.Close(e.Ctx)
+	defer func() {
+		if s.Created() && !f.Keep {
+			err = errors.Join(err, f.discardRecords(e))
+		}
+		err = errors.Join(err, s.Close(e.Ctx))
+	}()
 	r, err := run(e.Ctx, s)
 	if err != nil {
 		return err
 	}
-	return errors.Join(r.Print(e.Stdout, f.JSON), r.Err())
+	return errors.Join(r.Print(e.Stdout, f.JSON), r.Err(), e.Ctx.Err())
 }
 
 type benchPut struct {
@@ -214,8 +215,7 @@ func (c *benchQueue) Run(e *cli.Env) error {
 	})
 }
 
-// benchBatch is the --batch of e2e and subscribe. It ignores the environment and the config file,
-// where a value for put-batch would change what these commands measure.
+// benchBatch is the --batch of e2e and subscribe.
 type benchBatch struct {
 	Batch *int `env:"-" placeholder:"N" want:"1 to 500" help:"Records in one PutRecords, 1 to 500 (default: one PutRecord per record)."`
 }
@@ -263,7 +263,7 @@ type benchSubscribe struct {
 	benchTarget
 	benchBatch
 	Consumers   int           `default:"20" want:"at least 1" help:"Consumers to register. Each subscribes to every shard (${default})."`
-	HTTP2       bool          `name:"http2" env:"SHARDSTREAM_HTTP_2,SHARDSTREAM_HTTP2" help:"Subscribe over HTTP/2, not over one HTTP/1.1 connection per subscription."`
+	HTTP2       bool          `name:"http2" help:"Subscribe over HTTP/2, not over one HTTP/1.1 connection per subscription."`
 	Connections int           `short:"c" default:"4" want:"1 to 100000" help:"Connections that put (${default})."`
 	Duration    time.Duration `short:"d" default:"10s" want:"more than 0" help:"How long to put (${default})."`
 	Size        int           `default:"1024" placeholder:"BYTES" want:"30 to 10485760" help:"Size of a record's data in bytes, at least 30 (${default})."`
@@ -305,7 +305,7 @@ func (c *benchCeiling) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(ceiling.Print(e.Stdout, c.JSON), ceiling.Err()); err != nil || c.Alone || e.Ctx.Err() != nil {
+	if err := errors.Join(ceiling.Print(e.Stdout, c.JSON), ceiling.Err(), e.Ctx.Err()); err != nil || c.Alone {
 		return err
 	}
 	return c.measure(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) {

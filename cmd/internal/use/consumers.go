@@ -246,8 +246,9 @@ type consumersRewindCmd struct {
 }
 
 func (consumersRewindCmd) Help() string {
-	return `Stop all workers first, or pause the mapping. The command shows its plan and asks before it changes anything.
-If it is interrupted, run it again before you start a worker.
+	return `Stop all workers first, or pause the mapping. The command waits until the leases of stopped workers have expired,
+shows its plan, and asks before it changes anything. If it is interrupted, run it again before you start a worker.
+A mapping with tumbling windows continues at the start of a window.
 
 A sequence number moves only the checkpoint of its shard, and makes its record the next one. To get past a bad record,
 write after:SEQUENCE. The user records of a KPL aggregate share one sequence number, so they are skipped together.
@@ -264,6 +265,11 @@ func (c *consumersRewindCmd) Run(e *cli.Env) error {
 		return err
 	}
 	steps, apply, err := c.plan(e, to)
+	if isInUse(err) && !sdk.IsMappingID(c.Name) {
+		if err = c.awaitLeases(e, to, err); err == nil {
+			steps, apply, err = c.plan(e, to)
+		}
+	}
 	if namesNoApplication(err) {
 		ids := c.mappingsNamed(e, c.Name)
 		if len(ids) > 1 {
@@ -338,6 +344,10 @@ func printRewind(w io.Writer, steps []lag.Step) error {
 			before = text.Count(*s.Before)
 		}
 		fmt.Fprintf(table, "%s\t%d\t%s\t%s\t%s\t%s\n", s.Stream, s.Shard, before, text.Count(s.After), cell(s.From), s.To)
+	}
+	if len(steps) > 0 && steps[0].WindowSeconds != nil && *steps[0].WindowSeconds > 0 {
+		fmt.Fprintf(table, "The mapping repeats only whole tumbling windows of %v, so that no partial result replaces a complete one.\n",
+			time.Duration(*steps[0].WindowSeconds)*time.Second)
 	}
 	return table.Flush()
 }

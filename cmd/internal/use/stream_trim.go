@@ -38,8 +38,6 @@ func (c *streamTrimCmd) Run(e *cli.Env) error {
 	switch {
 	case err != nil:
 		return cli.Usagef("--before %s: %v", c.Before, err)
-	case before.Year() < 2000: // a bare number is a Unix time
-		return cli.Usagef("--before %s is in the year %d, before any record: for an age, add a unit, as in 6h", c.Before, before.Year())
 	case before.After(time.Now()):
 		return cli.Usagef("--before %s: want a time in the past, or now", c.Before)
 	}

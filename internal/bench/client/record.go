@@ -92,25 +92,6 @@ func (f *Format) IsCorrupt(data []byte) bool {
 	return !bytes.Equal(data[stampBase64:], t.text)
 }
 
-// isReleasedTail reports whether b is the tail that all records of release 1.0.0 and earlier share.
-func isReleasedTail(b []byte) bool {
-	shared := make([]byte, len(b))
-	_, _ = rand.NewChaCha8([32]byte{1}).Read(shared) // never fails
-	return bytes.Equal(b, shared)
-}
-
-// IsOfAnyRun reports whether a record of any measurement can have this data, which is in base64.
-func IsOfAnyRun(data []byte) bool {
-	raw, err := base64.StdEncoding.AppendDecode(nil, data)
-	if err != nil || len(raw) < StampSize {
-		return false
-	}
-	f := NewFormat(len(raw))
-	s, _ := f.Read(data)
-	intact := !f.IsCorrupt(data) || isReleasedTail(raw[StampSize:])
-	return intact && s.Run != 0 && s.Writer < 1<<24 && s.Seq < 1<<40 // the smallest records have only a stamp
-}
-
 // PartitionKey returns one of a writer's partition keys. The key always has 14 characters.
 func PartitionKey(writer uint32, key uint16) string { return fmt.Sprintf("w%05d-k%06d", writer, key) }
 

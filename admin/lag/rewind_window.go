@@ -38,7 +38,7 @@ func (w windows) align(ctx context.Context, targets map[*pb.Shard]uint64, positi
 			continue
 		}
 		record := p.answer.Readers[0]
-		if record.Estimated || record.ArrivalMs == 0 {
+		if record.Estimated || record.Sequence == "" {
 			return nil, fmt.Errorf("shard %d has not found the target's window in time: try again", shard.Number)
 		}
 		startMs := w.startOf(record.ArrivalMs)

@@ -39,7 +39,7 @@ func TestConfigFileKeepsTextAsWritten(t *testing.T) {
 		"stream: [orders:4, 007, ~]":           "  [orders:4 007] 4",
 		"dev: {stream: [{orders: 4}, clicks]}": "  [orders:4 clicks] 4",
 		"dev: {stream: {a: 4, b: }}":           "  [a:4 b] 4",
-		"stream: {list: {json: true}}":         "  [] 4", // the section of a command is no value for the flag of that name
+		"stream: {list: {region: r}}":          "  [] 4", // the section of a command is no value for the flag of that name
 		"broker: &b {node-id: &n b, deliver-jobs: 2}\ndev: {<<: *b, deliver-jobs: 3, stream: [*n]}": "b  [b] 3",
 	} {
 		c, _, err := parseDev(t, config)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -58,8 +59,7 @@ func TestLongHelpIsGrouped(t *testing.T) {
 
 // Kong splits a name at its digits, so a flag with a digit needs the tag env.
 func TestEachSettingHasTheDocumentedVariable(t *testing.T) {
-	parser, err := kong.New(new(commandLine), kong.DefaultEnvars("SHARDSTREAM"))
-	must(t, err)
+	parser := newParser(t, new(commandLine), io.Discard)
 	must(t, kong.Visit(parser.Model, func(n kong.Visitable, next kong.Next) error {
 		if f, ok := n.(*kong.Flag); ok && len(f.Envs) > 0 {
 			if want := "SHARDSTREAM_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_")); !slices.Contains(f.Envs, want) {

@@ -38,7 +38,6 @@ func TestCommandsPageIsCurrent(t *testing.T) {
 }
 
 func TestManualHasAllFlags(t *testing.T) {
-	t.Setenv("SHARDSTREAM_FORMAT", "json") // a setting of tail
 	_, page, stderr := runCLI(t, "", "manual")
 	root := newParser(t, new(commandLine), io.Discard).Model.Node
 	unescape := strings.NewReplacer(`\&`, "", `\e`, `\`, `\-`, "-", `\(aq`, "'", `\(dq`, `"`, `\(ga`, "`", `\(ti`, "~", `\(ha`, "^")

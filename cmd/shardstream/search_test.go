@@ -107,7 +107,7 @@ func TestCountBy(t *testing.T) {
 {"type":"7"}
 {"type":"\u001b\t"}
 {"type":"truncated"
-`, "put s")
+`, "put s --format lines")
 	const want = `COUNT  VALUE
 2      "ü"
 1      "7"

@@ -11,5 +11,9 @@ func (s *Console) search(c *operation.Call, r Request) (any, *kinesis.Error) {
 	if failure := r.Decode(&in); failure != nil {
 		return nil, failure
 	}
-	return search.Step(c, s.searches, r.Path["stream"], in)
+	response, failure := search.Step(c, s.searches, r.Path["stream"], in)
+	if failure != nil {
+		return nil, failure
+	}
+	return response.Encode(), nil
 }

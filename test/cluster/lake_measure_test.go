@@ -85,7 +85,7 @@ func (n lakeNode) bench(t *testing.T, args ...string) (perSecond, p99 float64) {
 		RecordsPerSecond float64
 		Latency          struct{ P99 float64 }
 	}
-	if err := json.Unmarshal([]byte(n.run(t, append([]string{"bench", args[0], "--stream", "other", "-d", lakePeriod().String(), "--json"}, args[1:]...)...)), &r); err != nil {
+	if err := json.Unmarshal([]byte(n.run(t, append([]string{"bench", args[0], "--stream", "other", "--yes", "-d", lakePeriod().String(), "--json"}, args[1:]...)...)), &r); err != nil {
 		t.Fatal(err)
 	}
 	return r.RecordsPerSecond, r.Latency.P99

@@ -47,9 +47,11 @@ func TestClosedTerminalAndOutputStopInOrder(t *testing.T) {
 func TestTailEndsQuietlyWithItsReader(t *testing.T) {
 	t.Parallel()
 	j := startJobs(t, 1)
-	p := startUnread(t, exec.Command(program, "tail", "s", "--from=trim-horizon", "--endpoint", j.endpoint))
-	if p.Wait(t); p.Output() != "" {
-		t.Errorf("tail has printed %q", p.Output())
+	for _, from := range []string{"trim-horizon", "latest"} { // from latest, tail has nothing to write
+		p := startUnread(t, exec.Command(program, "tail", "s", "--from", from, "--endpoint", j.endpoint))
+		if p.Wait(t); p.Output() != "" {
+			t.Errorf("tail has printed %q", p.Output())
+		}
 	}
 }
 
@@ -58,6 +60,5 @@ func TestWorkStopsInOrderWithoutItsReader(t *testing.T) {
 	j := startJobs(t, 0)
 	p := startUnread(t, exec.Command(program, "work", "q", "--json", "--endpoint", j.endpoint, "true"))
 	j.awaitOutput(p, "waiting for records")
-	p.Signal(t, syscall.SIGINT)
 	j.awaitOutput(p, "broken pipe") // SIGPIPE would end it without a word
 }

@@ -109,7 +109,7 @@ func (c *mirrorCreateCmd) settings(e *cli.Env) (s sdk.MirrorSettings, err error)
 	if err != nil {
 		return s, err
 	}
-	from, err := parsePosition(e, c.From)
+	from, err := parsePosition(c.From)
 	s = sdk.MirrorSettings{
 		Role: c.Role, Source: c.Source, Latest: from == sdk.Latest, FromMs: max(0, from.Time().UnixMilli()),
 		PollMs: c.Poll.Milliseconds(), KMSKey: c.KMSKey, ShardRate: rate, CoversRole: c.All, Replace: c.Replace,

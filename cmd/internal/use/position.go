@@ -24,7 +24,7 @@ func parseStart(value string) (sdk.Position, error) {
 }
 
 // parsePosition parses the --from of a command that needs a position in every shard.
-func parsePosition(_ *cli.Env, value string) (sdk.Position, error) {
+func parsePosition(value string) (sdk.Position, error) {
 	from, err := parseStart(value)
 	if from.IsSequence() {
 		return from, cli.Usagef("--from %s: a sequence number is a position in only one shard: give trim-horizon, latest or a time", value)

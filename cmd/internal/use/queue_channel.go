@@ -35,7 +35,7 @@ func (f sourceFlags) source(e *cli.Env, command *kong.Context) (stream string, f
 	case f.Standby && cli.OriginOf(command, "from").Rank == cli.ByDefault:
 		f.From = "trim-horizon"
 	}
-	from, err = parsePosition(e, f.From)
+	from, err = parsePosition(f.From)
 	return stream, from, err
 }
 

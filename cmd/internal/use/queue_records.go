@@ -82,7 +82,7 @@ func (c *queueReceiveCmd) Run(e *cli.Env) error {
 
 type queueDeadLettersCmd struct {
 	queueFlags
-	Count int  `short:"n" aliases:"limit" default:"100" placeholder:"N" want:"1 to 100000" help:"Stop after N dead letters (${default})."`
+	Count *int `short:"n" aliases:"limit" placeholder:"N" want:"1 to 100000" help:"Stop after N dead letters (default: all)."`
 	JSON  bool `name:"json" help:"Print a line of JSON for each dead letter, with all of its data."`
 }
 
@@ -101,6 +101,7 @@ func (c *queueDeadLettersCmd) Run(e *cli.Env) error {
 		return err
 	}
 	table := cli.NewTable(e.Stdout)
+	limit := aws.ToInt(c.Count)
 	var printed int
 	var printErr error
 	_, err = q.ScanDeadLetters(e.Ctx, func(r sdk.QueueRecord) (restore, stop bool) {
@@ -113,15 +114,15 @@ func (c *queueDeadLettersCmd) Run(e *cli.Env) error {
 			fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", *r.RecordId, text.Time(r.ApproximateArrivalTimestamp.UnixMilli()),
 				excerpt(aws.ToString(r.PartitionKey)), excerpt(string(r.Data)))
 		}
-		return false, printed == c.Count || printErr != nil
+		return false, printed == limit || printErr != nil
 	})
 	switch err := cmp.Or(err, printErr, table.Flush()); {
 	case err != nil:
 		return err
 	case printed == 0:
 		fmt.Fprintln(e.Stderr, "no visible dead letters")
-	case printed == c.Count:
-		fmt.Fprintf(e.Stderr, "stopped at --count %d; there may be more\n", c.Count)
+	case printed == limit:
+		fmt.Fprintf(e.Stderr, "stopped at --count %d; there may be more\n", limit)
 	}
 	return nil
 }

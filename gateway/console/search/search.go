@@ -71,7 +71,7 @@ type Totals struct {
 
 // Response is the result of a step.
 type Response struct {
-	Records []*Record `json:"records"`
+	Records []*Record `json:"records,omitzero"`
 	Cursor  []byte    `json:"cursor"`
 	Done    bool      `json:"done"`
 	Totals

@@ -83,10 +83,10 @@ func TestEachIrreversibleCommandHasAConfirmation(t *testing.T) {
 func TestEachLossIsAcceptedInOneWay(t *testing.T) {
 	override := regexp.MustCompile(`^(strict|discard|allow-.*loss|.*-anyway)$`)
 	for _, n := range kong.Must(new(commandLine)).Model.Leaves(false) {
-		if takesFlag(n, "accept-loss") && !embeds[cli.LossFlag](n) {
-			t.Errorf("%s must take --accept-loss from cli.LossFlag", cli.CommandPath(n))
-		}
 		for _, f := range n.Flags {
+			if f.Name == "accept-loss" && (f.Target.Type() != reflect.TypeFor[[]string]() || f.Tag.Get("env") != "-") {
+				t.Errorf("%s must take --accept-loss as a list of names, and only from the command line", cli.CommandPath(n))
+			}
 			if override.MatchString(f.Name) {
 				t.Errorf("%s has --%s: use cli.LossFlag instead", cli.CommandPath(n), f.Name)
 			}

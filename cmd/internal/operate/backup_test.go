@@ -69,7 +69,7 @@ func TestBackupAndRestoreSayWhatIsWrong(t *testing.T) {
 	says(2, "want a cluster's whole id", "backup", dir, at, "--drop-cluster", "..")
 	says(2, "neither a directory nor s3://", "backup", "s3:/bucket/prefix", at, "--dry-run")
 	says(1, "all streams would be empty. Nothing was changed. To proceed anyway, add --accept-loss empty", "restore", dir, "--dry-run", "--until", "2001-01-01T00:00:00Z")
-	says(0, "omits the records that arrived after 2001-01-01T00:00:00Z", "restore", dir, "--dry-run", "--until", "978307200",
+	says(0, "omits the records that arrived after 2001-01-01T00:00:00Z", "restore", dir, "--dry-run", "--until", "@978307200",
 		"--accept-loss", "empty")
 	says(0, "Z --accept-loss empty --cluster-id", "restore", dir, "--until", "2h", "--accept-loss", "empty",
 		"--nodes", "a,b", "--node-id", "a", "--data-dir", t.TempDir())

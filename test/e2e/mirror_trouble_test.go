@@ -158,7 +158,7 @@ func loseRecords(s *site, name string, texts ...string) {
 	}
 	s.StartAndWait(t)
 	proctest.Eventually(t, func() error {
-		recoverJSON(t, &node{operator: s.GRPC}, "--yes")
+		recoverJSON(t, &node{operator: s.GRPC}, "--accept-loss", "20")
 		_, err := history.ReadAll(t.Context(), client(s.Endpoint(), once), name)
 		return err
 	})

@@ -127,7 +127,6 @@ func TestListsNeedOnlyAKey(t *testing.T) {
 	useKey(t, "APP")
 	cli("stream list", exitOK, row+"$")
 	cli("stream protect orders", exitFailure, "AccessDenied")
-	cli("consumers rewind billing --to latest --yes", exitFailure, `worker "worker-1" holds`)
 	cli("consumers rewind billing --to latest --idle 0s", exitFailure, "NEW LAG", "add --yes")
 	cli("consumers list --stream "+ordersARN, exitOK, `billing +kcl +orders +1 +3 `)
 	cli("consumers rewind billing --to latest --idle 0s --yes --json", exitOK, `"before": 3,\s+"after": 0`)

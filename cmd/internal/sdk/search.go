@@ -1,6 +1,7 @@
 package sdk
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/base64"
@@ -46,9 +47,10 @@ type Search struct {
 	last     searchAnswer
 	out      *printer
 	expired  uint64
-	found    int64       // the matches of all steps up to last
-	answered atomic.Bool // the gateway has completed a step
-	saw      []string    // why nothing has matched
+	found    int64        // the matches of all steps up to last
+	answered atomic.Bool  // the gateway has completed a step
+	response bytes.Buffer // reused by the steps, whose results do not refer to it
+	saw      []string     // why nothing has matched
 	warnings []string
 	status   atomic.Pointer[string] // the progress line
 }
@@ -245,8 +247,12 @@ func (s *Search) accept(a searchAnswer) error {
 		}
 		return CheckCounts(s.Counts)
 	}
+	names := map[uint32]string{}
 	for _, m := range a.Records {
-		r := record{shard: stream.ShardName(m.Shard), sequence: m.Sequence, key: m.Key, arrival: time.UnixMilli(m.ArrivalMs), data: m.Data, part: m.Part, gzip: m.Gzip}
+		if names[m.Shard] == "" {
+			names[m.Shard] = stream.ShardName(m.Shard)
+		}
+		r := record{shard: names[m.Shard], sequence: m.Sequence, key: m.Key, arrival: time.UnixMilli(m.ArrivalMs), data: m.Data, part: m.Part, gzip: m.Gzip}
 		if err := s.out.print(r); err != nil {
 			return err
 		}

@@ -140,7 +140,8 @@ func (s *Search) tryStep(ctx context.Context, in searchRequest) (answer searchAn
 		return answer, whileDown, PlainError(err)
 	}
 	defer response.Body.Close()
-	var buffer bytes.Buffer
+	buffer := &s.response
+	buffer.Reset()
 	buffer.Grow(int(min(max(response.ContentLength, 0), maxConsoleAnswer)) + bytes.MinRead)
 	if _, err := buffer.ReadFrom(io.LimitReader(response.Body, maxConsoleAnswer)); err != nil {
 		return answer, whileDown, fmt.Errorf("the gateway's response broke off: %w", err)

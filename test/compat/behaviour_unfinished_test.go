@@ -17,9 +17,9 @@ put splitting --key k --quiet
 restore backups --list
 backup backups --verify | true
 restore backups --dry-run | true
-certs rotate retire --dir certs | true
+certs rotate retire --dir certs --yes | true
 certs rotate use --dir certs | true
-certs rotate retire --dir certs | true
+certs rotate retire --dir certs --yes | true
 cluster status | head -1`
 
 // continueUnfinishedWork kills release 1.1.0 while its work is broken or half finished, and observes how the

@@ -76,6 +76,15 @@ type features struct {
 	mirrorTrims, undoReplace bool // since 1.3.0
 }
 
+// acceptLoss returns the flags with which the program accepts a loss: --accept-loss, or the flags of an earlier release.
+func (p program) acceptLoss(t *testing.T, name string, earlier ...string) []string {
+	t.Helper()
+	if version := p.version(t); version == "" || strings.HasPrefix(version, "1.") {
+		return earlier
+	}
+	return []string{"--accept-loss", name, "--yes"}
+}
+
 // features finds the program's features in its help. Tenants came with certificates, and trims of mirrors with --undo-replace.
 func (p program) features(t *testing.T) features {
 	t.Helper()

@@ -16,7 +16,8 @@ func (w *work) startFailback(t *testing.T, s *site) {
 	delete(w.written, "replaced")
 	s.run(t, "stream", "fence", "fenced")
 	s.run(t, "stream", "fence", "replaced")
-	s.run(t, "mirror", "create", "replaced", "--role", "self", "--source", "source", "--replace", "--discard", fmt.Sprint(batch))
+	replace := []string{"mirror", "create", "replaced", "--role", "self", "--source", "source", "--replace"}
+	s.run(t, append(replace, s.program.acceptLoss(t, fmt.Sprint(batch), "--discard", fmt.Sprint(batch))...)...)
 	s.awaitMirror(t, "replaced")
 	// The Raft leader notices a few seconds later. That changes the list, and must not happen between two views.
 	s.await(t, func() error {

@@ -50,7 +50,7 @@ func goBack(t *testing.T, s *site) {
 	before = w.view(t, s)
 	s.stop(t, syscall.SIGKILL)
 	s.hold(t)
-	s.run(t, "cluster", "upgrade", "finish")
+	s.run(t, "cluster", "upgrade", "finish", "--yes")
 	w.shows(t, s, before, false)
 	s.awaitHealthy(t)
 }

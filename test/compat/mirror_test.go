@@ -21,7 +21,7 @@ func (w *work) startMirrors(t *testing.T, s *site) {
 	w.put(t, s, "source")
 	s.awaitMirror(t, "copy")
 	s.awaitMirror(t, "moved")
-	s.run(t, "mirror", "promote", "moved", "--force", "--yes")
+	s.run(t, append([]string{"mirror", "promote", "moved", "--force"}, s.program.acceptLoss(t, "unfenced", "--yes")...)...)
 	w.written["moved"] = slices.Clone(w.written["source"])
 	w.put(t, s, "moved")
 }

@@ -14,7 +14,33 @@ type permission struct {
 }
 
 // permittedNames has the permissions for the differences from the previous release's list, by the part of TestListOfPreviousRelease.
-var permittedNames = map[string][]permission{}
+var permittedNames = map[string][]permission{
+	"command line": {
+		{`flag shardstream (?:archive give-up|cluster recover) --accept-loss has lost type=integer`, "`--accept-loss RECORDS`"},
+		{`flag shardstream (?:broker|dev|gateway) --failed-batch-status is gone`, "`--failed-batch-status`, `SHARDSTREAM_FAILED_BATCH_STATUS`"},
+		{`flag shardstream cluster install --allow-key-loss is gone`, "replace `--allow-key-loss` with `--accept-loss keys`"},
+		{`flag shardstream mirror create --discard is gone`, "Replace `--discard COUNT`"},
+		{`flag shardstream mirror create --skip-older is gone`, "instead of `--skip-older`"},
+		{`flag shardstream mirror (?:create|promote) --strict is gone`, "Remove `--strict` from `mirror create` and `mirror promote`"},
+		{`flag shardstream stream undelete --strict is gone`, "if it would hide records. Remove `--strict`"},
+		{`flag shardstream put --(?:all-rows|skip-totals) is gone`, "remove `--all-rows` and `--skip-totals`"},
+		{`flag shardstream queue dead-letters --(?:count|limit) has lost default=100`, "`queue dead-letters` prints all dead letters"},
+		{`flag shardstream (?:search|tail) --all-shards is gone`, "Remove `--all-shards`"},
+		{`flag shardstream tail --(?:from|since) has lost default=latest`, "`tail --no-follow` prints the whole stream"},
+		{`flag shardstream ` + clientCommands + ` .* has lost variable=(SHARDSTREAM_\w+)`, "`$1`"},
+		{`flag shardstream ` + clientCommands + ` .* has lost config`, "config keys set no options of client commands"},
+	},
+	"files": {
+		{`chart gateway.failedBatchStatus is gone`, "`gateway.failedBatchStatus`"},
+		{`struct mirrorcheck.SourceCheck has lost json=unsupported`, "The check of a source has no `unsupported`"},
+		{`struct (?:mirrors.Wait|sdk.TableRelease) has lost json=ifIdle`, "a release has no `ifIdle`"},
+		{`struct sdk.PutSummary has lost json=(disordered|quoted|withoutKey|withoutSeparator)`, "`$1`"},
+		{`struct search.(?:Response|Totals) has lost json=byKey`, "its search response has no `byKey`"},
+		{`struct use.histogram is gone`, "its JSON has no field `other`"},
+	},
+}
+
+const clientCommands = `(?:archive|backup|bench|channel|cluster|consumers?|keyring|log|mapping|put|queue|restore|stream|tail|version|work)`
 
 // permittedBehaviour has the permissions for the kinds of input whose results differ, by scenario.
 var permittedBehaviour = map[string][]permission{}

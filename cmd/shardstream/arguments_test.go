@@ -47,7 +47,7 @@ func TestPrintedIdentifiersAreAccepted(t *testing.T) {
 		cli(kind+" delete --yes "+id, exitOK, "first deleted")
 	}
 	const foreignARN = "arn:aws:kinesis:us-east-1:111122223333:stream/orders"
-	cli("bench put -d 100ms --stream "+ordersARN, exitOK)
+	cli("bench put --yes -d 100ms --stream "+ordersARN, exitOK)
 	cli("fault throttle "+ordersARN, exitOK, "^orders throttles")
 	cli("fault throttle "+foreignARN, exitFailure, "names account")
 	expect("archive check "+ordersARN+brokers, exitOK, "")

@@ -53,7 +53,7 @@ var flagGroups = map[string][]cli.Group{
 		{Title: "Stop and continue", Names: "count follow continue give-up-after"},
 	},
 	"channel create": {
-		{Title: common, Names: "stream bucket create-stream from standby freshness format compression json"},
+		{Title: common, Names: "stream bucket create-stream from standby accept-loss freshness format compression json"},
 		{Title: "Objects", Names: "key-template storage-class"},
 		{Title: "Iceberg tables", Names: "table schema partition-column table-bucket"},
 		{Title: "Dead letters and logs", Names: "dead-letter-* logging"},
@@ -70,7 +70,7 @@ var flagGroups = map[string][]cli.Group{
 		{Title: "Encryption and policies", Names: "accept-loss follow-protection"},
 	},
 	"mapping create": {
-		{Title: common, Names: "stream create-stream from paused standby json"},
+		{Title: common, Names: "stream create-stream from paused standby accept-loss json"},
 		{Title: "Batches", Names: "batch-* parallel tumbling-window"},
 		{Title: "Filters", Names: "filter dry-run last"},
 		{Title: "Failures", Names: "retries max-age bisect partial-failures on-failure"},

@@ -20,8 +20,20 @@ func TestStandbyIsRefusedBeforeItsCreation(t *testing.T) {
 			}
 		}
 		startScript(t, "cut").expect(t, create+" --standby --create-stream", exitUsage, "needs a mirror").got(t)
-		startScript(t, standbySummary+`,"ShardstreamMirror":true}`, `400{"__type":"ValidationException"}`).
-			expect(t, create, exitFailure, "warning: stream orders is a mirror.*--standby")
+	}
+}
+
+func TestActiveConsumerOfAMirrorNeedsConsent(t *testing.T) {
+	t.Parallel()
+	const mirror = standbySummary + `,"ShardstreamMirror":true}`
+	for _, create := range createsConsumer {
+		if g := startScript(t, mirror).expect(t, create, exitFailure, "is a mirror.*--standby.*--accept-loss duplicates"); len(g.requests) != 1 {
+			t.Errorf("the gateway got %q", g.requests)
+		}
+		g := startScript(t, mirror, `400{"__type":"ValidationException"}`).expect(t, create+" --accept-loss duplicates", exitFailure, "")
+		if len(g.requests) != 2 {
+			t.Errorf("with consent, the gateway got %q", g.requests)
+		}
 	}
 }
 
@@ -60,7 +72,8 @@ func TestStandbysBeginAtThePromotion(t *testing.T) {
 	cli("channel create c orders --bucket lake --format string --freshness 1s --standby", exitOK, "^arn:")
 	cli("channel list", exitOK, `ACTIVE,standby +orders +s3://lake +0 +0 +1 .* none`)
 	cli("channel status c --wait", exitFailure, "is a standby")
-	cli("queue create active orders", exitOK, "warning: .* mirror")
+	cli("queue create active orders", exitFailure, "--accept-loss duplicates")
+	cli("queue create active orders --accept-loss duplicates", exitOK, "^arn:")
 	cli("mapping list", exitOK, `Enabled,standby +0 +0 +1 .* none`)
 	n.until("queue list", `waits +ACTIVE,standby +orders +1 +0`)
 	n.until("consumers list", `(?s)mapping \(charge, standby\).*queue \(standby\)|queue \(standby\).*mapping \(charge, standby\)`)

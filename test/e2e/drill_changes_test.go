@@ -30,7 +30,9 @@ var drillChanges = []drillChange{
 	{consumer: "application", name: "trim", apply: (*drillCase).trimMirror},
 	{consumer: "mapping", name: "pause", apply: atEitherSite("mapping pause ID")},
 	{consumer: "channel", name: "split", harmless: true, apply: (*drillCase).splitSource},
-	{consumer: "queue", name: "no standby", apply: func(c *drillCase) { c.recreate(c.b, "--from "+c.either("latest", "trim-horizon")) }},
+	{consumer: "queue", name: "no standby", apply: func(c *drillCase) {
+		c.recreate(c.b, "--accept-loss duplicates --from "+c.either("latest", "trim-horizon"))
+	}},
 	{consumer: "mapping", name: "late start", harmless: true, mirrorFlags: "--from latest"},
 	{consumer: "application", name: "late start", mirrorFlags: "--from latest"},
 	{consumer: "queue", name: "record in flight", counted: true, apply: (*drillCase).overtakeRecord},

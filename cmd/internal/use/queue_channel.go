@@ -11,8 +11,10 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws/arn"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
+	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/loss"
 )
 
 // sourceFlags choose the records of a new queue or channel.
@@ -22,6 +24,7 @@ type sourceFlags struct {
 	CreateStream bool   `help:"Create the stream in on-demand mode if it does not exist."`
 	From         string `default:"latest" aliases:"since" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), or a time such as 10m or 2026-01-31T12:00:00Z (${default})."`
 	Standby      bool   `env:"-" help:"On a mirror: do nothing until the promotion, and then continue where the source's consumer was. --from then defaults to trim-horizon."`
+	cli.LossFlag
 }
 
 func (f sourceFlags) source(e *cli.Env, command *kong.Context) (stream string, from sdk.Position, err error) {
@@ -40,7 +43,8 @@ func (f sourceFlags) source(e *cli.Env, command *kong.Context) (stream string, f
 }
 
 // awaitSource returns the ARN of the stream when it is ready. It refuses a standby that the endpoint would make active, and
-// warns of an active consumer of a mirror.
+// an active consumer of a mirror unless the user accepts the duplicates. The gateway can't refuse that, because AWS's clients
+// make the same calls.
 func (f sourceFlags) awaitSource(e *cli.Env, client *kinesis.Client, name, kind string) (arn.ARN, error) {
 	s, err := sdk.AwaitStream(e.Ctx, client, name, f.CreateStream)
 	switch {
@@ -51,8 +55,11 @@ func (f sourceFlags) awaitSource(e *cli.Env, client *kinesis.Client, name, kind 
 	case f.Standby && !*s.IsMirror:
 		return arn.ARN{}, fmt.Errorf("--standby: stream %s is not a mirror", *s.StreamName)
 	case !f.Standby && aws.ToBool(s.IsMirror):
-		fmt.Fprintf(e.Stderr, "warning: stream %s is a mirror. If its source has this %s too, both sites process each record. "+
-			"With --standby, the %[2]s waits for the promotion.\n", *s.StreamName, kind)
+		twice := loss.Named(mirrorcheck.LossDuplicates, "stream %s is a mirror. If its source has this %s too, both sites process each record. "+
+			"With --standby, the %[2]s waits for the promotion", *s.StreamName, kind)
+		if err := loss.Check([]loss.Loss{twice}, f.AcceptLoss); err != nil {
+			return arn.ARN{}, err
+		}
 	}
 	return arn.Parse(*s.StreamARN)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"shardstream/internal/mtls"
 	"shardstream/internal/text"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -66,8 +67,34 @@ func (v *View) Gateways() []Gateway {
 	return all
 }
 
+// RemovedGatewayAdvice says what to do about the gateway of a machine whose broker was removed.
+const RemovedGatewayAdvice = "run 'systemctl disable --now shardstream-gateway' on that machine, unless you still install its bundles; " +
+	"otherwise it accepts access keys that you revoke later"
+
+// HasGateway reports whether the gateway that 'cluster init' has paired with a broker is connected.
+func (v *View) HasGateway(nodeID string) bool {
+	holder := mtls.MachineHolder(mtls.Gateway, nodeID)
+	isPaired := func(r *pb.GatewayReport) bool { return r.CertificateName == holder }
+	for _, n := range v.Nodes { // the newest report may come from a broker that does not add the name
+		if slices.ContainsFunc(n.Status.GetGateways(), isPaired) {
+			return true
+		}
+	}
+	return false
+}
+
+// removedGateways is only a note, because the machine may stay as a gateway. gatewayFiles warns once its access keys differ.
+func (x *examiner) removedGateways() {
+	for _, b := range x.v.Meta.Brokers {
+		if b.State == pb.BrokerState_BROKER_STATE_GONE && x.v.HasGateway(b.NodeId) {
+			x.find(Note, RemovedGatewayAdvice, "broker %s was removed, but the gateway on its machine still serves clients", b.NodeId)
+		}
+	}
+}
+
 func (x *examiner) gateways() {
 	x.olderGateways()
+	x.removedGateways()
 	x.rejections()
 	x.gatewayFiles()
 	const check = "check the network, its MTU and the firewall between the two"

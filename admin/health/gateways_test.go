@@ -53,3 +53,15 @@ func TestNoteAboutMissingGateways(t *testing.T) {
 		}
 	}
 }
+
+func TestNoteAboutTheGatewayOfARemovedMachine(t *testing.T) {
+	for certificate, want := range map[string]bool{"gateway-10.0.0.4": true, "gateway-node-1": false, "gateway": false, "": false} {
+		v := healthtest.ThreeNodes(1)
+		v.Meta.Brokers = append(v.Meta.Brokers, &pb.Broker{NodeId: "10.0.0.4", State: pb.BrokerState_BROKER_STATE_GONE})
+		v.Nodes["10.0.0.4"] = &health.Node{}
+		v.Nodes["node-1"].Status.Gateways = []*pb.GatewayReport{{Id: "g", Number: 1, CertificateName: certificate}}
+		if got := fmt.Sprint(health.Examine(v).Findings); strings.Contains(got, "still serves clients") != want {
+			t.Errorf("%q: got %s", certificate, got)
+		}
+	}
+}

@@ -9,14 +9,17 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
 
+	"shardstream/broker/access"
 	"shardstream/broker/link"
 	"shardstream/internal/netpath"
 	"shardstream/internal/rpc"
@@ -64,6 +67,7 @@ func (s *Service) Report(ctx context.Context, r *pb.GatewayReport) (*pb.GatewayR
 		s.digestKey = []byte(rand.Text())
 	}
 	setDigests(ctx, r, s.digestKey)
+	r.CertificateName = certificateName(ctx)
 	_, known := s.reports[r.Id]
 	if !known {
 		s.forgetLocked()
@@ -72,6 +76,17 @@ func (s *Service) Report(ctx context.Context, r *pb.GatewayReport) (*pb.GatewayR
 		s.reports[r.Id] = timedReport{r, time.Now()}
 	}
 	return &pb.GatewayReportAnswer{}, nil
+}
+
+// certificateName returns the common name of the caller's certificate, or "".
+func certificateName(ctx context.Context) string {
+	from, isRemote := peer.FromContext(ctx)
+	if !isRemote {
+		return ""
+	}
+	caller, _ := from.AuthInfo.(access.Caller)
+	_, name, _ := strings.Cut(caller.Name, " ")
+	return name
 }
 
 // setDigests adds keyed digests of the gateway's files to its report. A reader of the status can compare them, but can't

@@ -1,6 +1,9 @@
 package cluster
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestStatusNotesAMissingGatewayAndItsExpiringCertificate(t *testing.T) {
 	t.Parallel()
@@ -22,4 +25,24 @@ func TestStatusNotesAMissingGatewayAndItsExpiringCertificate(t *testing.T) {
 
 	gateway.Kill(t)
 	c.awaitFinding(t, "no gateway is connected", "start a gateway")
+}
+
+func TestRemovalAndStatusNameAGatewayThatStillRuns(t *testing.T) {
+	t.Parallel()
+	a := newAuthority(t)
+	a.run(t, "issue", "broker", "brokers")
+	a.run(t, "issue", "gateway", "gateway-node-4")
+	a.run(t, "issue", "operator", "alice")
+	c := startClusterOf(t, 4, []string{"--certs", a.copy(t, "brokers")}, "--certs", a.copy(t, "gateway-node-4"))
+	operator := a.copy(t, "alice")
+	c.awaitNoFinding(t, "no gateway")
+
+	const what, do = "still serves clients", "disable --now shardstream-gateway"
+	c.operate(t, "drain", "node-4", "--wait", "--certs", operator)
+	if out := c.operate(t, "remove", "node-4", "--yes", "--certs", operator); !strings.Contains(out, what) || !strings.Contains(out, do) {
+		t.Errorf("cluster remove says: %s", out)
+	}
+	c.awaitFinding(t, what, do)
+	c.gateway.Kill(t)
+	c.awaitNoFinding(t, what)
 }

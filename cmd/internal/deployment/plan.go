@@ -31,14 +31,7 @@ func (m Machine) NodeID() string { return strings.ReplaceAll(m.Host, ":", "-") }
 func (m Machine) EffectiveZone() string { return cmp.Or(m.Zone, m.NodeID()) }
 
 // holder returns the name of the machine's certificate for a role.
-func (m Machine) holder(role mtls.Role) string {
-	const maxCommonName = 64
-	name := string(role) + "-" + m.NodeID()
-	if len(name) > maxCommonName {
-		return name[:maxCommonName-9] + "-" + digest([]byte(name))[:8]
-	}
-	return name
-}
+func (m Machine) holder(role mtls.Role) string { return mtls.MachineHolder(role, m.NodeID()) }
 
 // Plan describes a deployment. It is the content of PlanFile.
 type Plan struct {

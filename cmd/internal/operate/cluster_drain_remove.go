@@ -104,8 +104,9 @@ func (c *removeCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	if metadata.BrokerBelowLevel(v.Meta.Brokers, metadata.FeatureLevel) != nil {
-		v.AskNodes(e.Ctx, &pb.NodeStatusRequest{Replicas: true})
+	isUpgrading := metadata.BrokerBelowLevel(v.Meta.Brokers, metadata.FeatureLevel) != nil
+	v.AskNodes(e.Ctx, &pb.NodeStatusRequest{Replicas: isUpgrading})
+	if isUpgrading {
 		// From this level on, the metadata refuses the removal of a last copy.
 		if metadata.BrokerBelowLevel(v.Meta.Brokers, metadata.FeatureVerdicts) != nil {
 			if err := checkNotAhead(v, c.Node); err != nil {
@@ -121,6 +122,9 @@ func (c *removeCmd) Run(e *cli.Env) error {
 	message := fmt.Sprintf("broker %s is removed: its process ends by itself", c.Node)
 	if !keepDisk {
 		message += "; delete its data directory"
+	}
+	if v.HasGateway(c.Node) {
+		message += ". The gateway on its machine still serves clients: " + health.RemovedGatewayAdvice
 	}
 	for until := time.Now().Add(removeTimeout); ; {
 		err := c.Change(e, c.JSON, cmd, message)

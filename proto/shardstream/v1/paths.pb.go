@@ -9,11 +9,12 @@
 package shardstreamv1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -742,6 +743,7 @@ type GatewayReport struct {
 	Rejections          []*Rejections          `protobuf:"bytes,6,rep,name=rejections,proto3" json:"rejections,omitempty"`
 	Files               []*GatewayFile         `protobuf:"bytes,7,rep,name=files,proto3" json:"files,omitempty"`                                                           // none from 1.2.0
 	CertificateExpiryMs int64                  `protobuf:"varint,8,opt,name=certificate_expiry_ms,json=certificateExpiryMs,proto3" json:"certificate_expiry_ms,omitempty"` // of its certificate for brokers; 0 without TLS, and from 1.3.0 and earlier
+	CertificateName     string                 `protobuf:"bytes,9,opt,name=certificate_name,json=certificateName,proto3" json:"certificate_name,omitempty"`                // the common name of that certificate, which a broker since 2.0.0 sets
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -830,6 +832,13 @@ func (x *GatewayReport) GetCertificateExpiryMs() int64 {
 		return x.CertificateExpiryMs
 	}
 	return 0
+}
+
+func (x *GatewayReport) GetCertificateName() string {
+	if x != nil {
+		return x.CertificateName
+	}
+	return ""
 }
 
 // GatewayFile describes a configuration file that should be the same at all gateways.
@@ -1140,7 +1149,7 @@ const file_shardstream_v1_paths_proto_rawDesc = "" +
 	"GrowingLag\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12(\n" +
-	"\x10bytes_per_second\x18\x03 \x01(\x03R\x0ebytesPerSecond\"\xba\x02\n" +
+	"\x10bytes_per_second\x18\x03 \x01(\x03R\x0ebytesPerSecond\"\xe5\x02\n" +
 	"\rGatewayReport\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x12\n" +
@@ -1151,7 +1160,8 @@ const file_shardstream_v1_paths_proto_rawDesc = "" +
 	"rejections\x18\x06 \x03(\v2\x1a.shardstream.v1.RejectionsR\n" +
 	"rejections\x121\n" +
 	"\x05files\x18\a \x03(\v2\x1b.shardstream.v1.GatewayFileR\x05files\x122\n" +
-	"\x15certificate_expiry_ms\x18\b \x01(\x03R\x13certificateExpiryMs\"i\n" +
+	"\x15certificate_expiry_ms\x18\b \x01(\x03R\x13certificateExpiryMs\x12)\n" +
+	"\x10certificate_name\x18\t \x01(\tR\x0fcertificateName\"i\n" +
 	"\vGatewayFile\x12\x12\n" +
 	"\x04flag\x18\x01 \x01(\tR\x04flag\x12\x16\n" +
 	"\x06absent\x18\x02 \x01(\bR\x06absent\x12\x16\n" +
@@ -1198,27 +1208,30 @@ func file_shardstream_v1_paths_proto_rawDescGZIP() []byte {
 	return file_shardstream_v1_paths_proto_rawDescData
 }
 
-var file_shardstream_v1_paths_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardstream_v1_paths_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
-var file_shardstream_v1_paths_proto_goTypes = []any{
-	(SlowSignal)(0),             // 0: shardstream.v1.SlowSignal
-	(*Payload)(nil),             // 1: shardstream.v1.Payload
-	(*MeasureRequest)(nil),      // 2: shardstream.v1.MeasureRequest
-	(*PathTimes)(nil),           // 3: shardstream.v1.PathTimes
-	(*SuspectRequest)(nil),      // 4: shardstream.v1.SuspectRequest
-	(*SuspectResponse)(nil),     // 5: shardstream.v1.SuspectResponse
-	(*SlowBroker)(nil),          // 6: shardstream.v1.SlowBroker
-	(*SlowEvidence)(nil),        // 7: shardstream.v1.SlowEvidence
-	(*DiskLatency)(nil),         // 8: shardstream.v1.DiskLatency
-	(*SlowVerdicts)(nil),        // 9: shardstream.v1.SlowVerdicts
-	(*LoadedDisk)(nil),          // 10: shardstream.v1.LoadedDisk
-	(*GrowingLag)(nil),          // 11: shardstream.v1.GrowingLag
-	(*GatewayReport)(nil),       // 12: shardstream.v1.GatewayReport
-	(*GatewayFile)(nil),         // 13: shardstream.v1.GatewayFile
-	(*Rejections)(nil),          // 14: shardstream.v1.Rejections
-	(*Detour)(nil),              // 15: shardstream.v1.Detour
-	(*GatewayReportAnswer)(nil), // 16: shardstream.v1.GatewayReportAnswer
-}
+var (
+	file_shardstream_v1_paths_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+	file_shardstream_v1_paths_proto_msgTypes  = make([]protoimpl.MessageInfo, 16)
+	file_shardstream_v1_paths_proto_goTypes   = []any{
+		SlowSignal(0),               // 0: shardstream.v1.SlowSignal
+		(*Payload)(nil),             // 1: shardstream.v1.Payload
+		(*MeasureRequest)(nil),      // 2: shardstream.v1.MeasureRequest
+		(*PathTimes)(nil),           // 3: shardstream.v1.PathTimes
+		(*SuspectRequest)(nil),      // 4: shardstream.v1.SuspectRequest
+		(*SuspectResponse)(nil),     // 5: shardstream.v1.SuspectResponse
+		(*SlowBroker)(nil),          // 6: shardstream.v1.SlowBroker
+		(*SlowEvidence)(nil),        // 7: shardstream.v1.SlowEvidence
+		(*DiskLatency)(nil),         // 8: shardstream.v1.DiskLatency
+		(*SlowVerdicts)(nil),        // 9: shardstream.v1.SlowVerdicts
+		(*LoadedDisk)(nil),          // 10: shardstream.v1.LoadedDisk
+		(*GrowingLag)(nil),          // 11: shardstream.v1.GrowingLag
+		(*GatewayReport)(nil),       // 12: shardstream.v1.GatewayReport
+		(*GatewayFile)(nil),         // 13: shardstream.v1.GatewayFile
+		(*Rejections)(nil),          // 14: shardstream.v1.Rejections
+		(*Detour)(nil),              // 15: shardstream.v1.Detour
+		(*GatewayReportAnswer)(nil), // 16: shardstream.v1.GatewayReportAnswer
+	}
+)
+
 var file_shardstream_v1_paths_proto_depIdxs = []int32{
 	0,  // 0: shardstream.v1.SlowBroker.signal:type_name -> shardstream.v1.SlowSignal
 	6,  // 1: shardstream.v1.SlowEvidence.followers:type_name -> shardstream.v1.SlowBroker

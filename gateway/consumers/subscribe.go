@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"shardstream/gateway/access/permission"
@@ -37,6 +38,8 @@ import (
 //   - If the caller loses its key or its right, the event stream ends cleanly
 //     before the next record. SDKs know no such error within an event stream,
 //     and a client with a new key can continue.
+//   - If a recovery reuses offsets of the shard, the event stream ends cleanly too. The next
+//     call fails if the client has read lost records.
 //   - A consumer has one subscription per shard. A second call within five
 //     seconds gets ResourceInUse as an event, as on AWS. A later call takes
 //     over, and the previous subscription ends with ResourceInUse. More than
@@ -145,6 +148,7 @@ type subscription struct {
 	consumer *pb.ConsumerRef
 	arn      string
 	part     string // of the stream's memory; each host of a consumer has its own
+	reusedMs int64  // lastReuse of the shard at the start
 	metrics  *metrics.Consumer
 	reader   *tails.Reader
 	ctx      context.Context // ends on disconnect, on shutdown, or after SubscriptionLife
@@ -165,13 +169,13 @@ type subscription struct {
 	atTip  bool          // the last event was not far behind
 	behind int64         // the last MillisBehindLatest; 1 if the subscription has started without a message
 
-	second int64  // the time in the last continuation number, Unix s
+	second int64  // the time in continuation numbers: of the leader's latest message, or of the start; Unix s
 	before string // in a mirrored shard, the continuation number of next
 	given  bool   // the client has received at least one event
 }
 
 func newSubscription(c *operation.Call, t leaders.Target, ref *pb.ConsumerRef, arn string, from stream.Offset) *subscription {
-	s := &subscription{c: c, t: t, consumer: ref, arn: arn, next: from}
+	s := &subscription{c: c, t: t, consumer: ref, arn: arn, next: from, reusedMs: lastReuse(t.Shard), second: c.Clock.NowMs() / 1000}
 	s.part = arn + " " + c.From.Addr().String()
 	s.metrics = c.Metrics.OfConsumer(t.Stream.Name, ref.Name)
 	s.reader = c.Tails.NewReader(tails.ReaderConfig{
@@ -261,7 +265,7 @@ func (s *subscription) run(w *transport.EventWriter) {
 		if m, failure = s.look(); failure != nil {
 			break
 		}
-		if !s.isAuthorized() {
+		if !s.isAuthorized() || lastReuse(s.t.Shard) != s.reusedMs {
 			return
 		}
 		if s.pending != nil {
@@ -315,6 +319,9 @@ func (s *subscription) run(w *transport.EventWriter) {
 	}
 }
 
+// lastReuse returns when a recovery last gave offsets of a shard to new records, or 0.
+func lastReuse(shard *pb.Shard) (ms int64) { return metadata.OffsetsReusedAt(shard, math.MaxUint64) }
+
 func (s *subscription) isAuthorized() bool {
 	consumer := permission.ResourceRef{Stream: address.Stream{Name: s.t.Stream.Name, Account: s.t.Account}, Consumer: s.consumer}
 	return s.c.Reauthorize(consumer, s.t.Metadata) == nil
@@ -361,6 +368,7 @@ func (s *subscription) gone() *kinesis.Error {
 func (s *subscription) heard(e *pb.TailEvent) {
 	s.pending, s.ended = e, e.Ended
 	s.tip = shardread.OfEvent(e, nil).Tip
+	s.second = max(s.second, s.c.Clock.NowMs()/1000)
 }
 
 // newOutage starts a new backoff, which waits up to RequestTimeout for a
@@ -419,12 +427,12 @@ func (s *subscription) finish(w *transport.EventWriter) *kinesis.Error {
 }
 
 // continuation returns the sequence number at which a client resumes from next.
-// The number increases with time, even without new records, unless the shard is mirrored.
+// The number increases with time, even without new records, unless the shard is mirrored. It stays the same while
+// the shard has no leader, so that records.StartOfReader can tell that it precedes a recovery.
 func (s *subscription) continuation(next stream.Offset) string {
 	if s.t.Shard.Mirrored {
 		return s.before
 	}
-	s.second = max(s.second, s.c.Clock.NowMs()/1000)
 	return stream.ContinuationSequence(s.t.Shard.Number, metadata.CreatedSecond(s.t.Shard), next, s.second).String()
 }
 

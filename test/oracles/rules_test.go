@@ -63,6 +63,7 @@ var rules = map[string][]rule{
 		{"queries an empty hash key", `^Query`, `empty string value`, ok},
 	},
 	"moto": {
+		{"reports backups, which the store lacks", `^\w+Backups`, `"ContinuousBackupsStatus":"DISABLED"|point-in-time recovery`, ok + `|NotFound`},
 		{"repeats a change of the time to live", `^UpdateTimeToLive`, `is already`, ok},
 		{"keeps the attribute of a disabled time to live", `^DescribeTimeToLive`, `"DISABLED"`, `"AttributeName".*"DISABLED"`},
 		{"ignores Expected in DeleteItem", `^DeleteItem.*"Expected"`, failed, ok},

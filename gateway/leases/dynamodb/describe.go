@@ -43,12 +43,8 @@ func (r *Request) tableAnswer(tables []*pb.Table, arnPrefix string) object {
 		}
 		return object{"TimeToLiveDescription": ttl}
 	case "UpdateContinuousBackups", "DescribeContinuousBackups":
-		// There are no restorable times, because the store restores nothing.
 		recovery := object{"PointInTimeRecoveryStatus": "DISABLED"}
-		if days := tables[0].Settings[recoverySetting]; days != "" {
-			recovery = object{"PointInTimeRecoveryStatus": "ENABLED", "RecoveryPeriodInDays": json.Number(days)}
-		}
-		return object{"ContinuousBackupsDescription": object{"ContinuousBackupsStatus": "ENABLED", "PointInTimeRecoveryDescription": recovery}}
+		return object{"ContinuousBackupsDescription": object{"ContinuousBackupsStatus": "DISABLED", "PointInTimeRecoveryDescription": recovery}}
 	case "ListTagsOfResource":
 		tags := []tag{}
 		for _, key := range sorted(tables[0].Tags) {
@@ -94,9 +90,6 @@ func describe(t *pb.Table, arnPrefix, status string) object {
 	}
 	if class := s[classSetting]; class != "" {
 		d["TableClassSummary"] = object{"TableClass": class}
-	}
-	if kind := s[encryptionSetting]; kind != "" {
-		d["SSEDescription"] = object{"Status": "ENABLED", "SSEType": kind}
 	}
 	d["AttributeDefinitions"] = definitions
 	return d

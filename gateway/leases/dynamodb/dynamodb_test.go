@@ -74,7 +74,7 @@ var requests = []struct{ op, body, want string }{
 	{"DescribeTable", table + `}`, `"TableArn":"arn:aws:dynamodb:r:1:table/app"`},
 	{"DeleteTable", table + `}`, "DELETING"},
 	{"ListTables", `{"Limit":1}`, `{"TableNames":["app"]}`},
-	{"UpdateContinuousBackups", table + `,"PointInTimeRecoverySpecification":{"PointInTimeRecoveryEnabled":true}}`, `{"PointInTimeRecoveryStatus":"ENABLED","RecoveryPeriodInDays":35}`},
+	{"UpdateContinuousBackups", table + `,"PointInTimeRecoverySpecification":{"PointInTimeRecoveryEnabled":false}}`, `{"PointInTimeRecoveryStatus":"DISABLED"}`},
 	{"DescribeContinuousBackups", `{"TableName":"absent"}`, "#TableNotFoundException"},
 	{"Scan", table + `,"IndexName":"keys","Select":"ALL_ATTRIBUTES"}`, "projection type is not ALL"},
 	{"Query", table + `,"KeyConditionExpression":"k = :v","ExpressionAttributeValues":{":v":{"S":""}}}`, "cannot contain an empty string"},

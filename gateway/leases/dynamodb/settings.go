@@ -11,10 +11,12 @@ import (
 type settings map[string]string
 
 const (
-	billingSetting    = "billing"
-	classSetting      = "class"
+	billingSetting = "billing"
+	classSetting   = "class"
+
+	// Tables from before 2.0.0 can have these keys. A request can only clear them.
 	encryptionSetting = "encryption"
-	recoverySetting   = "recovery" // the days of point-in-time recovery
+	recoverySetting   = "recovery"
 
 	// The keys below stand before an index's name, or alone for the table.
 	capacitySetting  = "capacity/" // the value is "READ WRITE"
@@ -102,12 +104,10 @@ func (in *settingsInput) settings(billing string) settings {
 	}
 	if sse := in.SSESpecification; sse != nil {
 		enum("sSESpecification.sSEType", sse.SSEType, "KMS")
-		if sse.KMSMasterKeyId != nil { // its owner would believe that the key guards the items
-			unsupported("KMSMasterKeyId, because it does not encrypt tables. Remove the key, and encrypt the brokers' disks")
+		if sse.Enabled || sse.KMSMasterKeyId != nil {
+			unsupported("encryption of tables. Remove SSESpecification (server_side_encryption in Terraform), and encrypt the brokers' disks")
 		}
-		if s[encryptionSetting] = ""; sse.Enabled {
-			s[encryptionSetting] = "KMS"
-		}
+		s[encryptionSetting] = ""
 	}
 	s.setThroughput("", in.throughputInput)
 	return s
@@ -121,14 +121,15 @@ type backupsInput struct {
 	}
 }
 
-// updateBackups only stores the setting. The KCL needs the call to succeed, and Terraform waits
-// until the setting reads back.
+// updateBackups accepts only a request that disables point-in-time recovery.
 func (r *Request) updateBackups(in *backupsInput) {
 	const maxDays = 35
 	u, spec := r.change(in.TableName), in.PointInTimeRecoverySpecification
 	require("pointInTimeRecoverySpecification.pointInTimeRecoveryEnabled", spec.PointInTimeRecoveryEnabled != nil)
-	days := number("pointInTimeRecoverySpecification.recoveryPeriodInDays", spec.RecoveryPeriodInDays, 1, maxDays)
-	if u.Settings = (settings{recoverySetting: ""}); *spec.PointInTimeRecoveryEnabled {
-		u.Settings[recoverySetting] = strconv.FormatInt(cmp.Or(days, maxDays), 10)
+	number("pointInTimeRecoverySpecification.recoveryPeriodInDays", spec.RecoveryPeriodInDays, 1, maxDays)
+	if *spec.PointInTimeRecoveryEnabled {
+		unsupported("point-in-time recovery. Turn it off (leaseTablePitrEnabled in the KCL, point_in_time_recovery in Terraform), " +
+			"and back up the tables with 'shardstream backup'")
 	}
+	u.Settings = settings{recoverySetting: ""}
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"shardstream/internal/leasestore"
+	pb "shardstream/proto/shardstream/v1"
 )
 
 // step is a request, and a text that its answer must contain, or must lack if want starts with "!".
@@ -43,10 +44,11 @@ func updated(members, want string) step {
 
 func TestTableSettingsReadBack(t *testing.T) {
 	run(t,
-		step{"CreateTable", creation + `,"SSESpecification":{"Enabled":true},"OnDemandThroughput":{"MaxReadRequestUnits":5,"MaxWriteRequestUnits":6}}`, `"TableId":"`},
-		described(`"SSEDescription":{"SSEType":"KMS","Status":"ENABLED"}`),
+		step{"CreateTable", creation + `,"SSESpecification":{"Enabled":true}}`, "encrypt the brokers' disks"},
+		step{"CreateTable", creation + `,"SSESpecification":{"Enabled":false},"OnDemandThroughput":{"MaxReadRequestUnits":5,"MaxWriteRequestUnits":6}}`, `"TableId":"`},
+		updated(`"SSESpecification":{"Enabled":true}`, "Remove SSESpecification"),
 		described(`"WarmThroughput":{"ReadUnitsPerSecond":12000,"Status":"ACTIVE","WriteUnitsPerSecond":4000}`),
-		updated(`"SSESpecification":{"Enabled":true,"SSEType":"KMS","KMSMasterKeyId":"alias/own"}`, "Remove the key"),
+		updated(`"SSESpecification":{"Enabled":true,"SSEType":"KMS","KMSMasterKeyId":"alias/own"}`, "Remove SSESpecification"),
 		updated(`"SSESpecification":{"Enabled":false}`, "!SSEDescription"),
 		updated(`"ReplicaUpdates":[]`, "lease store"),
 		updated(`"OnDemandThroughput":{"MaxReadRequestUnits":-1}`, `"OnDemandThroughput":{"MaxWriteRequestUnits":6}`),
@@ -59,15 +61,24 @@ func TestTableSettingsReadBack(t *testing.T) {
 	)
 }
 
-func TestRecoverySettingReadsBack(t *testing.T) {
+func TestPointInTimeRecoveryIsRefused(t *testing.T) {
 	const change = table + `,"PointInTimeRecoverySpecification":{"PointInTimeRecoveryEnabled":%t,"RecoveryPeriodInDays":7}}`
 	run(t,
-		step{"UpdateContinuousBackups", fmt.Sprintf(change, true), "Table not found: app"},
+		step{"UpdateContinuousBackups", fmt.Sprintf(change, false), "Table not found: app"},
 		created,
-		step{"UpdateContinuousBackups", fmt.Sprintf(change, true), `RecoveryStatus":"ENABLED"`},
-		step{"DescribeContinuousBackups", table + "}", `{"PointInTimeRecoveryStatus":"ENABLED","RecoveryPeriodInDays":7}`},
+		step{"UpdateContinuousBackups", fmt.Sprintf(change, true), "shardstream backup"},
+		step{"DescribeContinuousBackups", table + "}", "!ENABLED"},
 		step{"UpdateContinuousBackups", fmt.Sprintf(change, false), `{"PointInTimeRecoveryStatus":"DISABLED"}`},
 	)
+}
+
+func TestStoredTableReportsNoEncryptionOrRecovery(t *testing.T) {
+	stored := []*pb.Table{{Name: "app", Settings: settings{encryptionSetting: "KMS", recoverySetting: "35"}}}
+	for _, op := range []string{"DescribeTable", "DescribeContinuousBackups"} {
+		if got := fmt.Sprint((&Request{op: op}).tableAnswer(stored, "")); strings.Contains(got, "ENABLED") {
+			t.Errorf("%s returns %s", op, got)
+		}
+	}
 }
 
 func TestIndexSettingsReadBackAndEndWithTheIndex(t *testing.T) {

@@ -137,10 +137,10 @@ resource "aws_dynamodb_table" "leases" {
     enabled        = [false, true, true][var.step]
   }
   point_in_time_recovery {
-    enabled = [true, false, true][var.step]
+    enabled = false
   }
   server_side_encryption {
-    enabled = [false, true, false][var.step]
+    enabled = false
   }
 }
 

@@ -93,6 +93,7 @@ type receipt struct {
 const (
 	lostKeys    = "keys"     // a gateway lacks encryption keys that it has had
 	lostDataDir = "data-dir" // the broker starts without the data that it has had
+	lostQuorum  = "quorum"   // the broker can't communicate with brokers that have its previous bundle
 )
 
 func (in Installer) accepts(name string) bool { return slices.Contains(in.AcceptLoss, name) }
@@ -134,6 +135,11 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, err e
 	result.Kept = kept
 	if err := in.checkConflicts(b, last, changes); err != nil {
 		return result, err
+	}
+	if last.Deployment == b.Deployment && hasRun {
+		if err := in.checkRotation(changes); err != nil {
+			return result, err
+		}
 	}
 	if err := in.checkServers(ctx, servers, b, last, changes, &result.Warnings); err != nil {
 		return result, err

@@ -28,7 +28,8 @@ type clusterInstallCmd struct {
 func (clusterInstallCmd) Help() string {
 	return `Run this as root on a machine that has the deb or rpm package. It writes the bundle's files to /etc/shardstream. With the
 machine's first bundle, it also enables and starts the broker and the gateway. It changes nothing if a server fails its startup
-checks with the bundle, if a gateway would lose encryption keys, or if the broker would start without its data.
+checks with the bundle, if a gateway would lose encryption keys, if the broker would start without its data, or if the bundle
+skips a step of a CA rotation.
 
 Certificates, access keys, delivery roles and keyrings take effect within seconds. Settings, environment variables and an upgraded
 package need a restart: add --restart, on one machine after the other.

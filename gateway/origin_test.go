@@ -50,3 +50,13 @@ func TestOpenAPIRefusesForeignPages(t *testing.T) {
 	newSignedEnv(t).expectStatus(200, "POST /", "{}", "Origin", "https://page.example",
 		"X-Amz-Target", "Kinesis_20131202.ListStreams", "Content-Type", "application/x-amz-json-1.1")
 }
+
+func TestOpenAPIRefusesGetsOfReboundPages(t *testing.T) {
+	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.ConsoleHosts = []string{"ours.example"} })
+	const list = "GET /2015-03-31/event-source-mappings"
+	e.expectStatus(403, list, "", "Host", "page.example:4567", "Accept-Language", "en")
+	e.expectStatus(200, list, "", "Host", "kinesis.test.svc.cluster.local")
+	for _, host := range []string{"localhost:4567", "192.168.1.5:4567", "Ours.example"} {
+		e.expectStatus(200, list, "", "Host", host, "Accept-Language", "en")
+	}
+}

@@ -21,6 +21,9 @@ func IsOwnHost(host string, listed []string) bool {
 // isFromForeignPage reports whether a stranger's web page may have sent a request. CORS does not stop such a page if
 // it posts a form, or if its domain points at this server (DNS rebinding).
 func (s *Server) isFromForeignPage(r *http.Request) bool {
+	if isBrowserGet(r) {
+		return !IsOwnHost(strings.ToLower(hostname(r.Host)), s.cfg.OwnHosts)
+	}
 	origin := strings.ToLower(r.Header.Get("Origin"))
 	scheme, address, _ := strings.Cut(origin, "://")
 	if scheme != "http" && scheme != "https" { // installed programs have other schemes
@@ -33,6 +36,12 @@ func (s *Server) isFromForeignPage(r *http.Request) bool {
 	return !IsOwnHost(host, s.cfg.OwnHosts)
 }
 
+// isBrowserGet reports whether a browser has sent a GET to a page's own origin, which has no Origin header. Browsers add
+// Accept-Language to every request, and AWS's SDKs do not.
+func isBrowserGet(r *http.Request) bool {
+	return r.Method == http.MethodGet && r.Header.Get("Origin") == "" && r.Header["Accept-Language"] != nil
+}
+
 func hostname(address string) string { return (&url.URL{Host: address}).Hostname() }
 
 func foreignPageRefusal(r *http.Request) Reply {
@@ -40,7 +49,10 @@ func foreignPageRefusal(r *http.Request) Reply {
 	if origin == "null" {
 		origin = "*"
 	}
-	return errorReply(&kinesis.Error{Status: http.StatusForbidden, Code: kinesis.CodeAccessDenied, Message: fmt.Sprintf(
-		"Without authentication, web pages of this origin cannot call the API. To allow them, start the gateway with --cors-origin %.300q.",
-		origin)}, r.Header.Get("Content-Type"))
+	flag := fmt.Sprintf("--cors-origin %.300q", origin)
+	if isBrowserGet(r) {
+		flag = fmt.Sprintf("--console-host %.253q", hostname(r.Host))
+	}
+	message := "Without authentication, web pages of this origin cannot call the API. To allow them, start the gateway with " + flag + "."
+	return errorReply(&kinesis.Error{Status: http.StatusForbidden, Code: kinesis.CodeAccessDenied, Message: message}, r.Header.Get("Content-Type"))
 }

@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"shardstream/admin/definition"
-	"shardstream/admin/lag"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -64,7 +63,7 @@ func (m *Mirror) addSettings(inventory *pb.MirrorInventory) {
 
 // settingsRisks returns the risks of differing settings, and of lease tables that belong to no known stream.
 func (m *Mirror) settingsRisks() (risks []Risk) {
-	if slices.ContainsFunc(m.Troubles, func(t lag.Trouble) bool { return t.Reason == lag.Withheld }) {
+	if _, withholds := m.Withholding(); withholds {
 		risks = append(risks, Risk{Effect: RiskChanges, What: "who can read the records that the mirror withholds", LossName: metadata.LossPolicies})
 	}
 	for _, d := range m.Differences {

@@ -233,6 +233,15 @@ func MirrorOf(v *metadata.Stream, saved mirrorstate.SavedMirror, err error, nowM
 	return m
 }
 
+// Withholding returns the trouble of a mirror that withholds its records, if it does.
+func (m *Mirror) Withholding() (_ lag.Trouble, withholds bool) {
+	i := slices.IndexFunc(m.Troubles, func(t lag.Trouble) bool { return t.Reason == lag.Withheld })
+	if i < 0 {
+		return lag.Trouble{}, false
+	}
+	return m.Troubles[i], true
+}
+
 func mirrorState(s *pb.Stream) MirrorState {
 	switch {
 	case s.Mirror.Promoting:

@@ -43,8 +43,10 @@ func TestCopyOfSettingsRespectsPermissions(t *testing.T) {
 	n := startNode(t, append(withKeys(t, settingsKeys), "--queues-on-provisioned", "--delivery-roles", roles)...)
 	here := n.at(t)
 	n.expect("READER", "POST streams/orders/mirror/settings", `{"role":"SITE"}`, "403")
-	here("mirror create other --role READER --with-settings", exitFailure, "kinesis:GetResourcePolicy", "--accept-loss policies")
-	here("mirror create other --role READER --with-settings --accept-loss policies", exitFailure, "cannot determine all tags", "mapping, queue")
+	for _, result := range []string{"created", "exists"} {
+		here("mirror create other --role READER --with-settings", exitFailure, "cannot determine all tags", "mapping, queue",
+			"other +"+result+"; it withholds its records .*kinesis:GetResourcePolicy")
+	}
 
 	// This site has neither the function nor the encryption key.
 	const copyOrders = "mirror create orders --role SITE --with-settings"

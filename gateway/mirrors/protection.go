@@ -40,10 +40,10 @@ type protector struct {
 // doubt is an error after which a mirror can't know who may read its records. Its text is public.
 type doubt struct{ error }
 
-// isDoubt reports whether the source has refused to show its restrictions, or the mirror can't enforce them.
+// isDoubt reports whether the source does not show its restrictions, or the mirror can't enforce them.
 func isDoubt(err error) bool {
 	_, ok := errors.AsType[doubt](err)
-	return ok || source.IsDenied(err)
+	return ok || source.HidesRestrictions(err)
 }
 
 // protect is copier.Config.Protect.

@@ -47,10 +47,11 @@ func acceptedExemptions(c *operation.Call, name string, consent loss.Consent) (a
 type newProtection struct {
 	encryption   *pb.StartEncryption // nil if the mirror needs no data key of its own
 	tags         map[string]string
-	restrictions *restrict.Source // nil if the mirror does not follow them
+	restrictions *restrict.Source // nil if they are in doubt, or if the mirror does not follow them
 }
 
-// prepareProtection refuses a mirror that can't have its source's protection. replaced is nil for a new stream.
+// prepareProtection refuses a mirror that would store plain text. If the source's restrictions are in doubt, a new mirror
+// withholds its records, and a replacement is refused. replaced is nil for a new stream.
 func prepareProtection(c *operation.Call, m *metadata.View, from *source.Stream, found *examined, replaced *metadata.Stream, in Request) (*newProtection, *kinesis.Error) {
 	name, mirror := found.command.Name, found.command.NewMirror.Mirror
 	accepted, failure := acceptedExemptions(c, name, in.Consent)
@@ -67,8 +68,11 @@ func prepareProtection(c *operation.Call, m *metadata.View, from *source.Stream,
 		local := definition.Of(m, cmp.Or(replaced, &metadata.Stream{Stream: &pb.Stream{Name: name}}))
 		local.CoversRole, local.HasReplaced = mirror.CoversRole, replaced != nil
 		switch err := p.planRestrictions(c, from, found.described, local, mirror.Id); {
+		case isDoubt(err) && replaced == nil:
+			metadata.TagWithheld.Set(p.tags, mirror.Id, err.Error())
 		case isDoubt(err):
-			losses = append(losses, loss.Named(metadata.LossPolicies, "mirror %s would not have the access restrictions of its source: %v", name, err))
+			losses = append(losses, loss.Named(metadata.LossPolicies, "stream %s would be replaced by a mirror that can't have "+
+				"the access restrictions of its source: %v", name, err))
 		case err != nil:
 			return nil, cannotMirror(c, http.StatusFailedDependency, err)
 		}

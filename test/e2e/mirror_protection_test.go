@@ -140,12 +140,36 @@ func TestMirrorFollowsTheRestrictionsOfConsumers(t *testing.T) {
 	})
 }
 
+const whyWithheld = "withholds its records from readers: the role lacks the permission kinesis:GetResourcePolicy"
+
+func TestNewMirrorWithholdsRecordsIfItCannotReadPolicies(t *testing.T) {
+	t.Parallel()
+	_, b := startGuardedSites(t)
+	must(t, lacks(b.run("mirror create orders --role blind --poll 200ms"), "created mirror orders", whyWithheld))
+	must(t, b.checkReaders("orders", "!ann"))
+	b.fails("mirror status orders --wait", "has caught up, but "+whyWithheld)
+	must(t, b.checkReaders("orders", "!ann"))
+	b.fails("mirror promote orders --dry-run", "--accept-loss policies")
+	b.awaitMetrics(troubleMetric("orders", lag.Withheld))
+	b.run("mirror update orders --accept-loss policies")
+	b.awaitRecords("orders", 5)
+}
+
+func TestWithholdingMirrorReplacesNoStream(t *testing.T) {
+	t.Parallel()
+	_, b := startGuardedSites(t)
+	b.mirror("orders", "--role site")
+	b.awaitRecords("orders", 5)
+	b.insist("mirror promote orders --force --yes")
+	b.run("stream fence orders")
+	b.fails("mirror create orders --role blind --replace --yes --accept-loss failover", "kinesis:GetResourcePolicy", "--accept-loss policies")
+	must(t, b.checkReaders("orders", "ann"))
+}
+
 func TestMirrorWithholdsRecordsWhileItCannotReadPolicies(t *testing.T) {
 	t.Parallel()
 	a, b := startGuardedSites(t)
 	const orders = streamARNs + "orders"
-	b.fails("mirror create orders --role blind", "lacks the permission kinesis:GetResourcePolicy", "--accept-loss policies")
-	must(t, lacks(b.run("stream list"), "!orders"))
 	b.mirror("open", "--source orders --role blind --accept-loss policies")
 	b.mirror("orders", "--role site")
 	b.awaitReaders("orders", "ann")
@@ -162,9 +186,8 @@ func TestMirrorWithholdsRecordsWhileItCannotReadPolicies(t *testing.T) {
 		}
 	}
 	b.fails("search orders second", "can't follow the policies of its source")
-	const why = "withholds its records from readers: the role lacks the permission kinesis:GetResourcePolicy"
-	must(t, lacks(b.run("mirror status orders --wait"), why, "mirror update orders --accept-loss policies"))
-	must(t, lacks(succeeds(t, "cluster", "status", "--broker", b.GRPC), why))
+	must(t, lacks(b.run("mirror status orders --wait --accept-loss policies"), whyWithheld, "mirror update orders --accept-loss policies"))
+	must(t, lacks(succeeds(t, "cluster", "status", "--broker", b.GRPC), whyWithheld))
 	b.awaitMetrics(troubleMetric("orders", lag.Withheld), "!"+troubleMetric("open", lag.Withheld))
 	b.fails("mirror promote orders --force --yes --accept-loss unfenced", "may lack access restrictions", "--accept-loss policies")
 	b.awaitRecords("open", 10)

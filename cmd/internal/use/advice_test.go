@@ -35,7 +35,7 @@ var indirectAdvice = map[string]string{
 	"undoLosses":                 "an error",
 	"streamDeleteCmd.obstacles":  "an error",
 
-	"brokenMirrorLosses":           "an error",
+	"plannedMirror.checkExisting":  "an error",
 	"trimTarget.copiedLimitLosses": "an error",
 }
 

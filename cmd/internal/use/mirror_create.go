@@ -33,10 +33,11 @@ type mirrorCreateCmd struct {
 }
 
 func (mirrorCreateCmd) Help() string {
-	return `The gateway checks the source and the tables first, so a missing permission or a wrong name fails the command. The copy
+	return `The gateway checks the source and the tables first, so a wrong name or a role that can't read them fails the command. The copy
 continues after the command has ended. Each poll counts towards the source's limit of five reads a second for each shard.
 
-A mirror has the encryption and the access restrictions of its source, or is not created. To get a copy without them, add
+A mirror has the encryption of its source, or is not created. If it can't have the source's access restrictions, it copies the
+records but withholds them from readers, and replaces no stream. To get a copy without that protection, add
 --accept-loss plaintext or --accept-loss policies.
 
 With --all, each mirror also copies the lease tables that a Shardstream source reports. You can run it again at any time.

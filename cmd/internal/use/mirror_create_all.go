@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 
+	"shardstream/admin/lag"
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/diverged"
@@ -32,7 +33,8 @@ type plannedMirror struct {
 	Action   string                `json:"action"`
 	Discards *mirrorcheck.Discards `json:"discards,omitempty"` // of a replacement
 	warnings []string
-	Tables   []string `json:"tables,omitempty"` // of a mirror that the command has created
+	Tables   []string     `json:"tables,omitempty"`   // of a mirror that the command has created
+	Withheld *lag.Trouble `json:"withheld,omitempty"` // set if the mirror withholds its records
 
 	Saved   []diverged.File `json:"saved,omitempty"`
 	Expired uint64          `json:"expired,omitempty"` // records that were gone before they could be saved
@@ -75,7 +77,7 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 		switch {
 		case streams[i].Mirror != "":
 			plan[i].Action = exists
-			existingLosses[i] = append(brokenMirrorLosses(ctx, m), c.skippedReplacementLosses(streams[i])...)
+			existingLosses[i] = append(plan[i].checkExisting(ctx, m), c.skippedReplacementLosses(streams[i])...)
 		case streams[i].Taken && !c.Replace:
 			return errNameTaken
 		case streams[i].Taken:
@@ -114,12 +116,20 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 	return cmp.Or(c.printPlan(e, plan, failures), reportFailures(e, failures, len(streams), goal))
 }
 
-// brokenMirrorLosses returns a loss if an existing mirror is broken, or if its state is unknown.
-func brokenMirrorLosses(ctx context.Context, m sdk.Mirror) []loss.Loss {
+// noteWithholding adds to the result that a mirror withholds its records, if it does.
+func (p *plannedMirror) noteWithholding(status *mirrorcheck.Mirror) {
+	if t, withholds := status.Withholding(); withholds {
+		p.Withheld = &t
+	}
+}
+
+// checkExisting returns a loss if an existing mirror is broken, or if its state is unknown.
+func (p *plannedMirror) checkExisting(ctx context.Context, m sdk.Mirror) []loss.Loss {
 	status, err := m.Status(ctx)
 	if err != nil {
 		return []loss.Loss{loss.Named(loss.Unchecked, "cannot check whether mirror %s is broken: %v", m.Name, err)}
 	}
+	p.noteWithholding(status)
 	if status.State != mirrorcheck.MirrorBroken {
 		return nil
 	}
@@ -152,6 +162,7 @@ func (p *plannedMirror) carryOut(ctx context.Context, m sdk.Mirror, settings sdk
 		return err
 	}
 	p.warnings = warnings
+	p.noteWithholding(made)
 	for _, t := range made.Tables {
 		p.Tables = append(p.Tables, t.Name)
 	}
@@ -172,6 +183,9 @@ func (c *mirrorCreateCmd) printPlan(e *cli.Env, plan []plannedMirror, failures [
 			}
 			if p.Discards != nil {
 				result += c.describeDiscards(p)
+			}
+			if p.Withheld != nil {
+				result += "; it " + cell(p.Withheld.What)
 			}
 			fmt.Fprintf(w, "%s\t%s\n", p.Stream, result)
 		}

@@ -14,6 +14,7 @@ import (
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/loss"
 	"shardstream/internal/text"
+	"shardstream/metadata"
 )
 
 // mirrorRow prints a mirror. --json prints it as the console's API sends it.
@@ -71,8 +72,8 @@ type mirrorStatusCmd struct {
 }
 
 func (mirrorStatusCmd) Help() string {
-	return `--wait fails at once if the mirror is broken, and at its end if the mirror's retained records have a gap. Without
---wait, a problem does not change the exit status.
+	return `--wait fails at once if the mirror is broken, and at its end if the mirror withholds its records, or if its retained
+records have a gap. Without --wait, a problem does not change the exit status.
 
 Examples:
   shardstream mirror status orders
@@ -102,6 +103,11 @@ func (c *mirrorStatusCmd) Run(e *cli.Env) error {
 	}
 	if err := c.Print(e, r, r.print); err != nil || !c.Wait {
 		return err
+	}
+	if t, withholds := r.Withholding(); withholds {
+		if err := c.check(loss.Named(metadata.LossPolicies, "mirror %s has caught up, but %s", m.Name, cell(t.What))); err != nil {
+			return err
+		}
 	}
 	if r.Gaps > r.ExpiredGaps {
 		return c.check(loss.Named("gaps", "mirror %s has caught up, but has %s, in which an unknown number of records is missing",

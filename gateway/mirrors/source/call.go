@@ -70,8 +70,9 @@ type Error struct {
 	Quote     foreign.Text // what the source has said
 	Throttled bool
 
-	code      string
-	transient bool // see outcall.IsTransient
+	code              string
+	transient         bool // see outcall.IsTransient
+	hidesRestrictions bool // see HidesRestrictions
 }
 
 func (e *Error) Error() string { return e.Text }

@@ -16,10 +16,10 @@ import (
 // codeDenied begins the codes with which a source refuses a caller that it knows.
 const codeDenied = "AccessDenied"
 
-// IsDenied reports whether the source has said that the role lacks a permission.
-func IsDenied(err error) bool {
+// HidesRestrictions reports whether a working source refuses to show its restrictions, or is unable to.
+func HidesRestrictions(err error) bool {
 	e, ok := errors.AsType[*Error](err)
-	return ok && strings.HasPrefix(e.code, codeDenied)
+	return ok && (e.hidesRestrictions || strings.HasPrefix(e.code, codeDenied))
 }
 
 // Restrictions returns the policies of the stream, and of the consumers that the mirror has too. It prefers a Shardstream
@@ -31,8 +31,22 @@ func (s *Stream) Restrictions(ctx context.Context, described Summary, local defi
 			return restrict.Source{Set: *inventory.Definitions, IsComplete: true}, inventory.HiddenRestrictions(local)
 		}
 	}
-	set, err := s.publicRestrictions(ctx, described.ARN, local)
-	return restrict.Source{Set: set}, err
+	set, err := s.publicRestrictions(ctx, cmp.Or(described.ARN, s.arn), local)
+	return restrict.Source{Set: set}, s.classifyRefusal(ctx, err)
+}
+
+// classifyRefusal marks an error that no retry would cure as one that hides the restrictions. It first confirms that the source
+// still works, because a deleted stream, an expired key or the proxy of a lost site must not end the reads of a mirror.
+func (s *Stream) classifyRefusal(ctx context.Context, err error) error {
+	e, ok := errors.AsType[*Error](err)
+	if !ok || e.transient || e.Throttled || HidesRestrictions(err) {
+		return err
+	}
+	if _, outage := s.Describe(ctx); outage != nil {
+		return outage
+	}
+	e.hidesRestrictions = true
+	return err
 }
 
 // HiddenRestrictions returns an error if an inventory with definitions hides restrictions that a mirror needs.
@@ -62,7 +76,7 @@ func (i Inventory) HiddenRestrictions(local definition.Set) error {
 func (s *Stream) publicRestrictions(ctx context.Context, arn string, local definition.Set) (set definition.Set, _ error) {
 	parts := strings.SplitN(arn, ":", 6)
 	if len(parts) < 6 || parts[4] == "" {
-		return set, request{op: "DescribeStreamSummary"}.misfit()
+		return set, &Error{Text: "the source does not report the stream's ARN, which kinesis:GetResourcePolicy needs"}
 	}
 	set.Account, set.Stream = parts[4], s.Name
 	policy, err := s.policy(ctx, arn, "stream "+s.Name)
@@ -79,7 +93,11 @@ func (s *Stream) publicRestrictions(ctx context.Context, arn string, local defin
 			continue
 		}
 		r := definition.Resource{Kind: definition.KindFanOut, Name: c.ConsumerName, ID: c.ConsumerARN[strings.LastIndexByte(c.ConsumerARN, '/')+1:]}
-		if r.Policy, err = s.policy(ctx, c.ConsumerARN, "fan-out consumers of the stream "+s.Name); err != nil {
+		r.Policy, err = s.policy(ctx, c.ConsumerARN, "fan-out consumers of the stream "+s.Name)
+		if IsGone(err) { // it was deregistered after the listing
+			continue
+		}
+		if err != nil {
 			return set, err
 		}
 		set.Resources = append(set.Resources, r)

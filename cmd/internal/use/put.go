@@ -212,7 +212,7 @@ func (c *PutCmd) reader(e *cli.Env) (*input.Reader, error) {
 		files = []string{"-"}
 	}
 	return &input.Reader{
-		Files: files, Stdin: e.Stdin, Format: format, Keys: keys, Limit: sdk.MaxRecord, SourceStream: c.SourceStream,
+		Files: files, Stdin: &interruptibleInput{ctx: e.Ctx, in: e.Stdin}, Format: format, Keys: keys, Limit: sdk.MaxRecord, SourceStream: c.SourceStream,
 		Table: input.Table{
 			Separator: separator, Columns: c.Columns, SkipLines: c.SkipLines,
 			DecimalComma: c.DecimalComma, DecimalPoint: c.DecimalPoint, Numbers: c.Numbers,

@@ -61,6 +61,21 @@ func Open(r stream.Record) Content {
 	return c
 }
 
+// Routable returns the records to put for a copy of a record. The KCL drops a user record whose aggregate is in another
+// shard than the user record's own keys select. So an aggregate stays whole only if its key routes all its user records.
+func Routable(r stream.Record) Content {
+	content := Open(r)
+	if content.HasHashKeys() {
+		return content
+	}
+	for _, part := range content.Parts {
+		if !bytes.Equal(part.PartitionKey, r.PartitionKey) {
+			return content
+		}
+	}
+	return Whole(r)
+}
+
 // IsAggregate reports whether the record is a valid aggregate.
 func (c Content) IsAggregate() bool { return c.message != nil }
 

@@ -32,6 +32,19 @@ type decoder struct {
 
 var decoders = sync.Pool{New: func() any { return new(decoder) }}
 
+var encoders = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
+
+// Gzip returns data compressed, in new memory.
+func Gzip(data []byte) []byte {
+	var packed bytes.Buffer
+	w := encoders.Get().(*gzip.Writer)
+	defer encoders.Put(w)
+	w.Reset(&packed)
+	_, _ = w.Write(data) // a Buffer does not fail
+	_ = w.Close()
+	return packed.Bytes()
+}
+
 // IsGzip reports whether data starts as gzip does.
 func IsGzip(data []byte) bool {
 	return len(data) >= minGzip && string(data[:len(gzipMagic)]) == gzipMagic

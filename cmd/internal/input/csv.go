@@ -81,9 +81,6 @@ func (f *file) readHeader(rows rowReader, titles int) (*columns, error) {
 	} else if header.err != nil {
 		return nil, fmt.Errorf("%s: can't read the header: %w", header.LineRange, header.err)
 	}
-	if header.hasNumber() {
-		f.warn(header.LineRange, "read as the header, although it looks like data; if the file has no header, name its columns with --columns")
-	}
 	// The spaces after a separator are part of a cell, unless the header has them everywhere too.
 	padded := bytes.Count(f.chunk, []byte(string(rows.Comma)+" "))
 	rows.TrimLeadingSpace = rows.TrimLeadingSpace && padded > 0 && padded >= len(header.cells)-1
@@ -98,6 +95,8 @@ func (f *file) acceptRow(r row, c *columns) error {
 		return f.refuseLong(r.LineRange)
 	case r.err != nil:
 		return f.refuse(r.LineRange, r.err)
+	case !fits(r.cells, c.names) && len(c.names) == 1:
+		return f.refuse(r.LineRange, fmt.Errorf("%d cells for 1 column: if the line is one value, give --separator tab", len(r.cells)))
 	case !fits(r.cells, c.names):
 		return f.refuse(r.LineRange, fmt.Errorf("%s for %s", text.Plural(len(r.cells), "cell"), text.Plural(len(c.names), "column")))
 	case slices.Equal(r.cells, c.names):

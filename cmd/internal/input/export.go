@@ -3,7 +3,6 @@ package input
 import (
 	"bytes"
 	"cmp"
-	"compress/gzip"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -92,30 +91,15 @@ func (f *file) acceptExported(at LineRange, object []byte) error {
 		return err
 	}
 	if e.wasGzip {
-		data = f.compress(data)
+		data = payload.Gzip(data)
 	}
 	record := stream.Record{PartitionKey: jsonscan.Text(e.key), Data: data}
-	for _, part := range routable(record).Parts {
+	for _, part := range payload.Routable(record).Parts {
 		if err := f.acceptPart(at, part); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// routable returns the records to store for an exported record. The KCL drops a user record whose aggregate is in another
-// shard than the user record's own keys select. So an aggregate stays whole only if its key routes all its user records.
-func routable(r stream.Record) payload.Content {
-	content := payload.Open(r)
-	if content.HasHashKeys() {
-		return content
-	}
-	for _, part := range content.Parts {
-		if !bytes.Equal(part.PartitionKey, r.PartitionKey) {
-			return content
-		}
-	}
-	return payload.Whole(r)
 }
 
 func (f *file) acceptPart(at LineRange, r stream.Record) error {
@@ -145,15 +129,4 @@ func (f *file) selectStream(at LineRange, name string) (bool, error) {
 			at, f.firstStream, name)
 	}
 	return true, nil
-}
-
-func (f *file) compress(data []byte) []byte {
-	var b bytes.Buffer
-	if f.gzip == nil {
-		f.gzip = gzip.NewWriter(&b)
-	}
-	f.gzip.Reset(&b)
-	_, _ = f.gzip.Write(data) // a Buffer does not fail
-	_ = f.gzip.Close()
-	return b.Bytes()
 }

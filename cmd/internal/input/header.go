@@ -2,14 +2,17 @@ package input
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
 )
 
-// sampleRows is how many rows decide about the separator and the header.
-const sampleRows = 40
+const (
+	sampleRows    = 40 // how many rows decide about the separator and the header
+	maxTitleCells = 2  // as in "Sales report, May"
+)
 
 // A layout is the reading of a file's first rows with one separator.
 type layout struct {
@@ -83,7 +86,7 @@ func (f *file) layoutOf(sample []byte, separator rune) layout {
 	l.width = len(rows[0].cells)
 	if len(names) == 0 {
 		l.titles = f.headerIndex(rows)
-		l.ambiguity = f.checkTitles(rows, l.titles)
+		l.ambiguity = cmp.Or(f.checkTitles(rows, l.titles), f.checkHeader(rows[l.titles], rows[l.titles+1:]))
 		l.lacksKey = f.Keys.Column != "" && !f.hasKeyColumn(rows[l.titles])
 		names, rows = rows[l.titles].cells, rows[l.titles+1:]
 		l.width = len(names)
@@ -122,21 +125,38 @@ func (f *file) headerIndex(rows []row) int {
 // checkTitles fails unless the rows above rows[header] are certainly no part of the table.
 func (f *file) checkTitles(rows []row, header int) error {
 	h, below := rows[header], rows[header+1:]
-	if !f.Table.HasNoTitle && !f.hasKeyColumn(h) && len(below) > 1 && below[0].afterGap && !below[0].hasNumber() && below[1].hasNumber() {
-		return ambiguousTitle(h, below[0]) // a title can be as wide as its table
-	}
 	for i, r := range rows[:header] {
 		// A spreadsheet pads a title with separators. Then only an empty row tells it from a header with unnamed columns.
 		isApart := slices.ContainsFunc(rows[i+1:header+1], func(r row) bool { return r.afterGap })
 		// Some programs write a header with one name less than the rows have cells.
 		isShort := len(r.cells) == 1 || len(r.cells) < len(h.cells)-1
-		isTitle := r.err == nil && (isApart || isShort) && len(below) > 0 && !h.hasNumber()
+		// Without a number below it, h could be a row of a single column, such as "Smith, Ann".
+		isTitle := r.err == nil && len(below) > 0 && !h.hasNumber() && (isApart || isShort && below[0].hasNumber())
 		if f.hasKeyColumn(h) { // several full rows would be a table in which a cell equals the column's name
 			isTitle = i == 0 || isApart || filledWidth(r.cells) < filledWidth(h.cells)
 		}
 		if !isTitle {
 			return ambiguousTitle(r, h)
 		}
+	}
+	return nil
+}
+
+// checkHeader fails if a header that no option confirms could also be a title as wide as its table, or a row of data.
+func (f *file) checkHeader(h row, below []row) error {
+	if f.Table.HasNoTitle || f.hasKeyColumn(h) {
+		return nil
+	}
+	for i := range len(below) - 1 {
+		r, isAboveNumber := below[i], below[i+1].hasNumber()
+		mayFollowTitle := i == 0 && len(h.cells) <= maxTitleCells && filledWidth(r.cells) == len(h.cells)
+		if !r.hasNumber() && (r.afterGap && isAboveNumber || mayFollowTitle && (r.afterGap || isAboveNumber)) {
+			return ambiguousTitle(h, r)
+		}
+	}
+	if h.hasNumber() {
+		return fmt.Errorf("%s: this can be data or the header: name the columns with --columns if it is data, or else give --skip-lines %d",
+			h.LineRange, h.Line-1)
 	}
 	return nil
 }

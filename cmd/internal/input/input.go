@@ -7,7 +7,6 @@ package input
 
 import (
 	"cmp"
-	"compress/gzip"
 	"errors"
 	"fmt"
 	"io"
@@ -144,7 +143,7 @@ type file struct {
 	yield   func(Record) bool
 	yielded int64 // records, good or bad
 	warned  map[string]bool
-	gzip    *gzip.Writer // reused by compress
+	isLog   bool // a line was no JSON, so JSON in later lines is part of the text
 }
 
 func (f *file) found(details Found) {

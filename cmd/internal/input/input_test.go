@@ -205,12 +205,38 @@ func TestAmbiguousTablesAreRefused(t *testing.T) {
 	check(t, table(Table{HasNoTitle: true}, ""), "name,,\nann,red,\n", `={"name":"ann","column_2":"red"}`)
 }
 
+func TestNarrowTablesAreNotMisread(t *testing.T) {
+	for content, header := range map[string]int{
+		"Customers\n\nemail\na@x\nb@x\n":                 3,
+		"Customers\nid\n1\n2\n":                          2,
+		"Sales report, May 2026\nk,n\na,5\n":             2,
+		"Report,Sales\nDate,2026-05-01\n,\nk,n\na,5\n":   4,
+		"name\nSmith, Ann\nJones, Bob\nLee, Cy\n":        2,
+		"tags\nred\nblue;big\ngreen;small\nblack;tiny\n": 3,
+	} {
+		got := read(table(Table{}, ""), strings.NewReader(content))
+		if len(got) != 1 || !strings.Contains(got[0], fmt.Sprintf("give --skip-lines %d if the header is in line %d", header-1, header)) {
+			t.Errorf("%q: got %q", content, got)
+		}
+	}
+	check(t, table(Table{}, ""), "k,n\na,\nb,1\n", `={"k":"a","n":""}`, `={"k":"b","n":"1"}`)
+	check(t, table(Table{HasNoTitle: true}, ""), "name\nSmith, Ann\n", "stdin, line 2: …--separator tab")
+	check(t, table(Table{Separator: "\t"}, ""), "name\nSmith, Ann\n", `={"name":"Smith, Ann"}`)
+}
+
+// Python's csv module ends rows like this on Windows, unless the file is opened with newline="".
+func TestCSVWithDoubledCarriageReturns(t *testing.T) {
+	check(t, table(Table{}, ""), "k,v\r\r\na,1\r\r\nb,\"2,3\"\r\r\n", `={"k":"a","v":"1"}`, `={"k":"b","v":"2,3"}`)
+}
+
 func TestCSVHeaders(t *testing.T) {
 	plain := table(Table{}, "")
 	check(t, plain, ",a,a,a_2,\n0,1,2,3,\n0,1,2,3,4,,\n0,1,2,3\n0,1,2,3\n",
 		`={"column_1":"0","a":"1","a_3":"2","a_2":"3"}`, `={"column_1":"0","a":"1","a_3":"2","a_2":"3","column_5":"4"}`,
 		`={"column_1":"0","a":"1","a_3":"2","a_2":"3"}`, `={"column_1":"0","a":"1","a_3":"2","a_2":"3"}`)
-	check(t, plain, "alice,1\n", "warning: …looks like data")
+	check(t, plain, "alice,1\nbob,2\n", "error: stdin, line 1: …--columns")
+	check(t, table(Table{HasNoTitle: true}, ""), "k,2020\na,1\n", `={"k":"a","2020":"1"}`)
+	check(t, table(Table{}, "k"), "k,2020\na,1\n", `a={"k":"a","2020":"1"}`)
 	check(t, plain, "")
 }
 
@@ -258,16 +284,25 @@ func TestLinesInAnotherFormatAreRefused(t *testing.T) {
 	}
 	for line, want := range map[string]string{"[1, 2]": "a JSON array", `{"a":1}{"a":2}`: "several JSON values", `{}, {}`: "several JSON values"} {
 		check(t, unstated, line+"\nb\n", "error: stdin, line 1: …"+want)
-		check(t, unstated, "a\n"+line+"\nb\n", "=a", "stdin, line 2: …"+want, "=b")
+		check(t, unstated, "{}\n"+line+"\nb\n", "={}", "stdin, line 2: …"+want, "=b")
 	}
 	for _, line := range []string{"{", "[", `[[0, "a"],`, `{"a":1}{"a":`} {
-		check(t, unstated, "a\n"+line+"\nb\n", "=a", "error: stdin, line 2: …does not end on its line")
+		check(t, unstated, "\n"+line+"\nb\n", "=", "error: stdin, line 2: …does not end on its line")
 	}
 	check(t, unstated, "a\rb\r", "error: …CR alone")
 }
 
+func TestLogsMayQuoteJSON(t *testing.T) {
+	log := []string{"[DEBUG] body:", "{", `  "a": 1`, "}", "[1, 2]", "{}{}", "done"}
+	var want []string
+	for _, line := range log {
+		want = append(want, "="+line)
+	}
+	check(t, &Reader{Keys: Keys{Optional: true}}, strings.Join(log, "\n"), want...)
+}
+
 func TestOtherEncodingsAreRefused(t *testing.T) {
-	const content = "1\n\"Zoë\"\n"
+	const content = "true\n\"Zoë\"\n"
 	for _, format := range []string{"", JSON, CSV} {
 		for encoded, want := range map[string]string{
 			encode(charmap.Windows1252, content):                                    "line 2: not valid UTF-8",

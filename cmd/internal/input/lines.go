@@ -66,11 +66,14 @@ func (f *file) checkLine(line []byte) error {
 	if f.line == 1 && f.err == io.EOF && bytes.IndexByte(line, '\r') >= 0 {
 		return errCarriageEnd
 	}
-	switch line = jsonscan.Trim(line); {
-	case !jsonscan.IsObject(line) || !jsonscan.Valid(line):
-		return checkNotJSON(line)
-	case isExported(line):
+	line = jsonscan.Trim(line)
+	switch isObject := jsonscan.IsObject(line) && jsonscan.Valid(line); {
+	case isObject && isExported(line):
 		return errExported
+	case !isObject && len(line) > 0 && !f.isLog:
+		err := checkNotJSON(line)
+		f.isLog = err == nil
+		return err
 	}
 	return nil
 }

@@ -97,12 +97,15 @@ func (s *source) advance() bool {
 	return true
 }
 
-// fill reports whether input is left, and makes sure that the current chunk has some. It consumes a byte order mark at
-// the start of a line, which files that were joined with cat have.
+// fill reports whether input is left, and makes sure that the current chunk has some. It drops a byte order mark at the
+// start of a line, which files that were joined with cat have, and the second CR that Python's csv can write on Windows.
 func (s *source) fill() bool {
 	for s.used == len(s.chunk) && s.advance() {
 		if s.startsLine {
 			s.chunk = bytes.TrimPrefix(s.chunk, []byte("\ufeff"))
+		}
+		if line, ok := bytes.CutSuffix(s.chunk, []byte("\r\r\n")); ok {
+			s.chunk = append(line, '\n')
 		}
 	}
 	return s.used < len(s.chunk)

@@ -25,6 +25,8 @@ const (
 	// PolicyRanges replaces Policy if two policies differ only in their values of aws:SourceIp. Each site may have its own
 	// network, but the source may also have revoked a range.
 	PolicyRanges = "IP ranges in the policy"
+	// AdditionalDenies stands for the Denies in a mirror's policy that the source's policy lacks. A copy keeps them.
+	AdditionalDenies = "additional Deny statements"
 	// FailureDestination is a setting of a mapping.
 	FailureDestination = "failure destination"
 )
@@ -53,7 +55,7 @@ type Difference struct {
 
 // Pair is a resource of the source with its counterpart at the mirror.
 type Pair struct {
-	// Source has a policy that refers to the mirror's consumers.
+	// Source has the policy that a copy sets, which refers to the mirror's consumers and has its AdditionalDenies.
 	Source  Resource
 	Local   Resource
 	Missing bool // the mirror has no counterpart
@@ -99,6 +101,7 @@ func Compare(source, local Set) []Pair {
 		if slices.Contains(local.AcceptedLosses, metadata.LossPolicies) {
 			p.Hidden = slices.DeleteFunc(p.Hidden, func(setting string) bool { return setting == Policy })
 		} else {
+			p.keepDenies(source, local)
 			p.comparePolicy(haveSameARN(source, local))
 		}
 	}
@@ -150,6 +153,21 @@ func (p *Pair) compareTags() {
 		differs = differs || !found || got != want
 	}
 	p.note(Tags, minor, differs)
+}
+
+// keepDenies adds the mirror's own Denies to a policy that a copy would set, because their removal could expose records.
+// In a failback they come from the replaced stream, and only the operator knows whether the source has lifted them on purpose.
+func (p *Pair) keepDenies(source, local Set) {
+	if p.Source.Policy == "" || !haveSameARN(source, local) {
+		return
+	}
+	class := kept
+	if local.HasReplaced {
+		class = manual
+	}
+	var hasAdded bool
+	p.Source.Policy, hasAdded = withDeniesOf(p.Source.Policy, p.Local.Policy)
+	p.note(AdditionalDenies, class, hasAdded)
 }
 
 // comparePolicy treats a policy as copyable only between streams with the same ARN. Any other mirror gets only the source's

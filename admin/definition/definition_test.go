@@ -204,6 +204,28 @@ func TestCompare(t *testing.T) {
 	}
 }
 
+func TestCopyKeepsTheMirrorsDenies(t *testing.T) {
+	const allow, shared, own = `{"Effect":"Allow"}`, `{"Effect":"Deny","Principal":"1"}`, `{"Effect":"Deny","Principal":"2"}`
+	site := func(statements string) Set {
+		return Set{Resources: []Resource{{Kind: KindStream, Policy: `{"Statement":[` + statements + `]}`}}}
+	}
+	for hasReplaced, class := range map[bool]Class{false: kept, true: manual} {
+		source, local := site(allow+","+shared), site(shared+","+own+`,{"Effect":"Allow","Principal":"3"}`)
+		local.HasReplaced = hasReplaced
+		p := Compare(source, local)[0]
+		if want := []Difference{{AdditionalDenies, class}, {Policy, critical}}; !slices.Equal(p.Differences, want) {
+			t.Errorf("got %v, want %v", p.Differences, want)
+		}
+		if want := site(allow + "," + shared + "," + own).Resources[0].Policy; canonicalPolicy(p.Source.Policy) != canonicalPolicy(want) {
+			t.Errorf("a copy sets %s, want %s", p.Source.Policy, want)
+		}
+		local.Resources[0].Policy = p.Source.Policy
+		if left := Compare(source, local)[0].Copyable(); len(left) > 0 {
+			t.Errorf("a second copy changes %v", left)
+		}
+	}
+}
+
 func statements(atSource, atMirror string) func(source, local *pb.Stream) {
 	return func(source, local *pb.Stream) {
 		source.Policy, local.Policy = `{"Statement":`+atSource+`}`, `{"Statement":`+atMirror+`}`

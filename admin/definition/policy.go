@@ -32,6 +32,29 @@ func (r Resource) grantsAccess() bool {
 	return slices.ContainsFunc(Statements(r.Policy), func(s Statement) bool { return s["Effect"] == "Allow" })
 }
 
+// withDeniesOf returns a policy with the Denies that only another policy has, and whether there are any.
+func withDeniesOf(policy, other string) (_ string, hasAdded bool) {
+	statements := Statements(policy)
+	known := make(map[string]bool)
+	for _, s := range statements {
+		known[CanonicalStatement(s)] = true
+	}
+	for _, s := range Statements(other) {
+		if s["Effect"] == "Deny" && !known[CanonicalStatement(s)] {
+			statements, hasAdded = append(statements, s), true
+		}
+	}
+	if !hasAdded {
+		return policy, false
+	}
+	return EncodePolicy(statements), true
+}
+
+// EncodePolicy returns the policy that has the statements.
+func EncodePolicy(statements []Statement) string {
+	return encode(map[string]any{"Version": "2012-10-17", "Statement": statements})
+}
+
 // canonicalPolicy returns a text that is equal for policies with the same set of statements. It omits the values of
 // the ignored condition keys, which are in lower case.
 func canonicalPolicy(policy string, ignoredKeys ...string) string {

@@ -250,6 +250,10 @@ func (c *SettingsCopy) reviewPair(p definition.Pair) {
 		case d.Setting == definition.SizeLimit:
 			c.warn("is protected, so it keeps its size limit: the source's limit could delete records. To copy that limit, "+
 				"run 'shardstream stream unprotect %s', and repeat the command", c.Mirror.Name)
+		case d.Setting == definition.AdditionalDenies && d.Critical:
+			c.fail("the policy of %s has Deny statements that the source lacks: remove them with PutResourcePolicy, or add them at the source", p.Local.Title())
+		case d.Setting == definition.AdditionalDenies:
+			c.warn("keeps the Deny statements of %s that the source lacks", p.Local.Title())
 		case !d.Critical:
 			c.warn("keeps %s, which differs from the source's", title)
 		case d.Setting == definition.Policy:

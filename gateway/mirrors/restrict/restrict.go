@@ -7,7 +7,6 @@ package restrict
 import (
 	"crypto/sha256"
 	"encoding/base64"
-	"encoding/json"
 	"fmt"
 	"slices"
 
@@ -139,7 +138,7 @@ func merge(source, local string, before Origin, distrustsGrants bool) (text stri
 	case len(merged) == 0:
 		return "", after, nil
 	}
-	text = encode(merged)
+	text = definition.EncodePolicy(merged)
 	if _, err := policy.Parse(text); err != nil {
 		return "", after, errUnsupported
 	}
@@ -171,11 +170,6 @@ func split(text string) (denies, grants []string, _ error) {
 func digest(s definition.Statement) string {
 	sum := sha256.Sum256([]byte(definition.CanonicalStatement(s)))
 	return base64.RawStdEncoding.EncodeToString(sum[:12])
-}
-
-func encode(statements []definition.Statement) string {
-	text, _ := json.Marshal(map[string]any{"Version": "2012-10-17", "Statement": statements}) // decoded JSON always encodes
-	return string(text)
 }
 
 func sorted(digests []string) []string {

@@ -68,7 +68,7 @@ func (t translator) translate(text string) (string, error) {
 		return "", nil
 	}
 	original := definition.Statements(text)
-	translated := definition.Statements(t.ids.Replace(encode(original))) // encode removes escapes such as \/
+	translated := definition.Statements(t.ids.Replace(definition.EncodePolicy(original))) // encoding removes escapes such as \/
 	if len(translated) == 0 {
 		return "", errUnsupported
 	}
@@ -86,7 +86,7 @@ func (t translator) translate(text string) (string, error) {
 			}
 		}
 	}
-	return encode(translated), nil
+	return definition.EncodePolicy(translated), nil
 }
 
 func matches(patterns any, arn string) bool {

@@ -26,6 +26,8 @@ type Set struct {
 	HasReplaced bool `json:"hasReplaced,omitempty"`
 	// AcceptedLosses lists the protection of its source that a mirror is exempt from.
 	AcceptedLosses []string `json:"acceptedLosses,omitempty"`
+	// Withholds marks a mirror whose policies may lack restrictions of its source.
+	Withholds bool `json:"withholds,omitempty"`
 	// Resources has the stream, then its fan-out consumers, and then its other consumers.
 	Resources []Resource `json:"resources"`
 }

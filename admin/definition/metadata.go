@@ -47,6 +47,7 @@ func Of(m *metadata.View, v *metadata.Stream) Set {
 	return Set{
 		Version: Version, Account: m.Cluster.GetAccountId(), Stream: v.Name, Resources: all,
 		CoversRole: v.Mirror.GetCoversRole(), HasReplaced: v.Mirror.GetHasReplaced(), AcceptedLosses: metadata.AcceptedLosses(v.Stream),
+		Withholds: metadata.WhyWithheld(v.Stream) != "",
 	}
 }
 

@@ -15,19 +15,27 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-// startGuardedSites starts a source with the stream orders, and a site whose role site mirrors it. Both know the unrestricted
-// keys ann and bob, and the key partner, which needs a policy to read.
-func startGuardedSites(t *testing.T, sourceFlags ...string) (a, b *site) {
-	keys := signedFlags(t, map[string]string{
-		"ann": "", "bob": "", "partner": "actions: [ListStreams]",
+// guardedKeys returns the flags of a site with the unrestricted keys ann, bob and admin, and the key partner, which needs a policy to read.
+func guardedKeys(t *testing.T) []string {
+	return signedFlags(t, map[string]string{
+		"ann": "", "bob": "", "admin": "", "partner": "actions: [ListStreams]",
 		"site":  "actions: [DescribeStreamSummary, ListShards, GetShardIterator, GetRecords, GetResourcePolicy, ListStreamConsumers]",
 		"blind": "actions: [DescribeStreamSummary, ListShards, GetShardIterator, GetRecords]",
 	})
-	a = startSite(t, append(append(sourceFlags, keys...), "--stream", "orders:1")...)
-	role := func(key string) string { return sourceRole(key, key, "s", "us-east-1", a.Endpoint(), "*") }
-	b = startSite(t, append(keys, "--delivery-roles", proctest.SourceRoles(t, a.Endpoint(), role("site"), role("blind")))...)
+}
+
+// startGuardedSites starts a source with the stream orders, and a site that can mirror it.
+func startGuardedSites(t *testing.T, sourceFlags ...string) (a, b *site) {
+	a = startSite(t, append(append(sourceFlags, guardedKeys(t)...), "--stream", "orders:1")...)
 	a.put("orders", "first", 5)
-	return a, b
+	return a, startGuardedMirrorSite(t, a)
+}
+
+// startGuardedMirrorSite starts a site whose roles site, blind and admin use the source's keys of those names.
+func startGuardedMirrorSite(t *testing.T, source *site) *site {
+	role := func(key string) string { return sourceRole(key, key, "s", "us-east-1", source.Endpoint(), "*") }
+	roles := proctest.SourceRoles(t, source.Endpoint(), role("site"), role("blind"), role("admin"))
+	return startSite(t, append(guardedKeys(t), "--delivery-roles", roles)...)
 }
 
 func policyStatement(effect, user, arn string, actions ...string) string {
@@ -112,6 +120,36 @@ func TestMirrorFollowsPolicies(t *testing.T) {
 			must(t, b.checkReaders("trial", "ann", "!bob"))
 		})
 	}
+}
+
+func TestCopyOfSettingsKeepsTheMirrorsOwnDenies(t *testing.T) {
+	t.Parallel()
+	a, b := startGuardedSites(t)
+	const orders, copySettings = streamARNs + "orders", "mirror create orders --role admin --with-settings"
+	b.mirror("orders", "--role admin")
+	b.putPolicy(orders, readStatement("Deny", "bob", "orders"))
+	a.putPolicy(orders, readStatement("Allow", "partner", "orders"))
+	must(t, lacks(b.run(copySettings), "the policy of the stream"))
+	b.awaitReaders("orders", "partner")
+	must(t, b.checkReaders("orders", "ann", "!bob"))
+	must(t, lacks(b.run(copySettings), "!COPIED"))
+	must(t, lacks(b.run("mirror promote orders --dry-run"), "additional Deny statements"))
+}
+
+func TestThirdSiteWithholdsWhatItsSourceWithholds(t *testing.T) {
+	t.Parallel()
+	a, b := startGuardedSites(t)
+	c := startGuardedMirrorSite(t, b)
+	b.mirror("orders", "--role site")
+	c.mirror("orders", "--role site")
+	c.awaitReaders("orders", "ann")
+
+	const orders = streamARNs + "orders"
+	a.putPolicy(orders, readStatement("Deny", "ann", "orders"), policyStatement("Deny", "site", orders, "GetResourcePolicy"))
+	c.awaitReaders("orders", "!ann")
+	must(t, lacks(c.run("mirror status orders"), "the source is a mirror that withholds its records"))
+	a.putPolicy(orders, readStatement("Deny", "bob", "orders"))
+	c.awaitReaders("orders", "ann", "!bob")
 }
 
 func TestMirrorFollowsTheRestrictionsOfConsumers(t *testing.T) {

@@ -51,6 +51,9 @@ func (s *Stream) classifyRefusal(ctx context.Context, err error) error {
 
 // HiddenRestrictions returns an error if an inventory with definitions hides restrictions that a mirror needs.
 func (i Inventory) HiddenRestrictions(local definition.Set) error {
+	if i.Definitions.Withholds {
+		return &Error{Text: "the source is a mirror that withholds its records", hidesRestrictions: true}
+	}
 	denied := func(op, about string) error {
 		return &Error{Text: fmt.Sprintf("the role lacks the permission kinesis:%s on the %s at the source", op, about), code: codeDenied}
 	}

@@ -196,6 +196,9 @@ func answerRead(
 		if err != nil {
 			return run, 0, c.Fail(err, about)
 		}
+		if i.IssuedMs() < offsetsReusedAt(c, t, i.Offset) { // the call has waited for a leader through a recovery
+			return run, 0, kinesis.IteratorOfLostRecord()
+		}
 		c.ReadMemory.Tips.Note(t.ID(), stored.HighWatermark, c.Clock.NowMs())
 	}
 	limits := shardread.Limits{Records: limit, Bytes: c.Payer().ReadLimit(held)}

@@ -58,6 +58,10 @@ func getShardIterator(c *operation.Call, in *kinesis.GetShardIteratorInput) (*ki
 		if failure := countIterator(c, t); failure != nil {
 			return nil, failure
 		}
+		// countIterator can wait for a leader through a recovery.
+		if failure := refuseLost(c, t, *in.StartingSequenceNumber, offset); failure != nil {
+			return nil, failure
+		}
 	}
 	text, failure := c.Tokens.SealIterator(t.Metadata, token.Iterator{Shard: t.ID(), Offset: offset, Name: t.Stream.Name, Mirrored: t.Shard.Mirrored})
 	if failure != nil {

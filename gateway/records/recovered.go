@@ -1,6 +1,8 @@
 package records
 
 import (
+	"cmp"
+
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/leaders"
 	"shardstream/gateway/operation"
@@ -18,19 +20,28 @@ func StartOfReader(c *operation.Call, t leaders.Target, kind string, number *str
 	if failure != nil || number == nil {
 		return offset, failure
 	}
-	n, isExact := stream.ParseExactSequence(*number)
+	return offset, refuseLost(c, t, *number, offset)
+}
+
+// refuseLost refuses a sequence number from before a recovery that has reused its offset.
+func refuseLost(c *operation.Call, t leaders.Target, number string, offset stream.Offset) *kinesis.Error {
+	n, isExact := stream.ParseExactSequence(number)
 	isCopied := t.Shard.Mirrored && n.Created != metadata.PromotedSecond(t.Shard) // its record is copied again
 	lacksTime := n.Behind && n.Arrival <= n.Created                               // as after a rewind
 	if isExact && !isCopied && !lacksTime && n.IsOlderThan(offsetsReusedAt(c, t, offset)) {
-		return 0, kinesis.SequenceOfLostRecord(*number, stream.ShardName(t.Shard.Number), t.Stream.Name)
+		return kinesis.SequenceOfLostRecord(number, stream.ShardName(t.Shard.Number), t.Stream.Name)
 	}
-	return offset, nil
+	return nil
 }
 
-// offsetsReusedAt is like metadata.OffsetsReusedAt. It returns 0 for a time in the future, which a wrong
-// clock has recorded, because every new position would seem older.
+// offsetsReusedAt is like metadata.OffsetsReusedAt, with the latest metadata. It returns 0 for a time in the future,
+// which a wrong clock has recorded, because every new position would seem older.
 func offsetsReusedAt(c *operation.Call, t leaders.Target, next stream.Offset) int64 {
-	if ms := metadata.OffsetsReusedAt(t.Shard, uint64(next)); ms > 0 && ms <= c.Clock.LatestMs() {
+	shard := t.Shard
+	if v := c.Metacache.Load().Stream(t.Stream.Id); v != nil {
+		shard = cmp.Or(v.Shard(shard.Number), shard)
+	}
+	if ms := metadata.OffsetsReusedAt(shard, uint64(next)); ms > 0 && ms <= c.Clock.LatestMs() {
 		return ms
 	}
 	return 0

@@ -44,7 +44,7 @@ func TestEveryReaderThroughEveryEvent(t *testing.T) {
 		{"new-leader", false, func(r *reading) { r.settling.Store(2) }},
 		{"recovery", false, (*reading).recoverShard}, // c to f are lost, and C to F get their offsets
 	}
-	// The columns are the events. Each "-" is a record that the reader reports as gone.
+	// The columns are the events. Each "-" is a record that the reader reports as gone, and "!" is an error that stops it.
 	readers := []struct {
 		name string
 		read func(*reading)
@@ -59,9 +59,9 @@ func TestEveryReaderThroughEveryEvent(t *testing.T) {
 		{"queue", (*reading).queue, [...]string{"abcdefgh", "abcf", "abceg", "abcdef", "CDEFabc"}},
 		{"channel", (*reading).channel, [...]string{"abcdefgh", "abcf", "abceg", "abcdef", "CDEFabc"}},
 		// A client's sequence numbers never go back, so after a recovery an operator must rewind these three.
-		{"GetRecords", (*reading).getRecords, [...]string{"abcdefgh", "abcf", "abceg", "abcdef", "abcDEF"}},
-		{"SubscribeToShard", (*reading).subscribe, [...]string{"abcdefgh", "abcf", "abceg", "abcdef", "abcDEF"}},
-		{"tail", (*reading).tail, [...]string{"abcdefgh", "abcf", "abceg", "abcdef", "abcDEF"}},
+		{"GetRecords", (*reading).getRecords, [...]string{"abcdefgh", "abcf", "abceg", "abcdef", "abc!"}},
+		{"SubscribeToShard", (*reading).subscribe, [...]string{"abcdefgh", "abcf", "abceg", "abcdef", "abc!"}},
+		{"tail", (*reading).tail, [...]string{"abcdefgh", "abc!", "abceg", "abcdef", "abc!"}},
 	}
 	site := startReadersSite(t)
 	var all sync.WaitGroup // the pairs mostly wait, so -parallel must not limit them
@@ -72,6 +72,9 @@ func TestEveryReaderThroughEveryEvent(t *testing.T) {
 					r := &reading{readersSite: site, t: t, name: reader.name + "-" + event.name, want: reader.want[i]}
 					r.stream, r.event = r.name, func() { event.happen(r) }
 					proctest.CreateStream(t, r.api, r.name, 1)
+					if r.mustStop() {
+						nextSecond() // a position from the second of its shard's creation has no time
+					}
 					if r.put("abcdef"); event.split {
 						proctest.Split(t, r.api, r.name, stream.ShardName(0), "2")
 						r.put("g")
@@ -163,6 +166,11 @@ func (r *reading) view() *metadata.View {
 // recoverShard takes the shard offline as damage does, and recovers it. The broker soon finds its copy
 // intact, so both commands start together, and are repeated if the broker is faster.
 func (r *reading) recoverShard() {
+	if r.mustStop() { // sequence numbers tell their age only within two seconds, and a real outage lasts longer
+		for range 3 {
+			nextSecond()
+		}
+	}
 	proctest.Eventually(r.t, func() error {
 		m := r.view()
 		sh, b := m.StreamByName(r.name).Shards[0], m.Brokers[0]
@@ -187,6 +195,15 @@ func (r *reading) recoverShard() {
 		}
 		return fmt.Errorf("no recovery: %s; %s", <-results, <-results)
 	})
+	proctest.AwaitActive(r.t, r.api, r.name) // the gateway then knows the recovery
+}
+
+// mustStop reports whether the reader must end with an error.
+func (r *reading) mustStop() bool { return strings.HasSuffix(r.want, "!") }
+
+// isRefused reports whether the gateway has refused a position after a lost record.
+func isRefused(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "lost in a recovery")
 }
 
 // hasLast reports whether an ordered reader has got its last record.
@@ -205,7 +222,7 @@ func (r *reading) until(step func() bool) {
 	})
 }
 
-// awaitFiles waits for the records in the files that match a pattern below dir. arrange is nil for an ordered reader.
+// awaitFiles waits for the records in the files that match a pattern below dir. Without arrange, the last record ends the wait.
 func (r *reading) awaitFiles(pattern string, arrange func([]byte) []byte) {
 	r.until(func() bool {
 		var got []byte
@@ -238,7 +255,12 @@ func (r *reading) print(command, source string, args ...string) {
 
 func (r *reading) tail() {
 	r.print("tail", r.stream, "--from", "trim-horizon", "--poll-interval", "20ms")
-	r.awaitFiles(r.name, nil)
+	r.awaitFiles(r.name, func(got []byte) []byte {
+		if log, _ := os.ReadFile(filepath.Join(r.dir, r.name+".log")); strings.Contains(string(log), "shardstream tail: ") {
+			return append(got, '!')
+		}
+		return got
+	})
 }
 
 func (r *reading) queue() {
@@ -264,14 +286,20 @@ func sorted(letters []byte) []byte { return slices.Sorted(slices.Values(letters)
 func (r *reading) getRecords() {
 	c := history.NewConsumer(r.api, r.stream)
 	must(r.t, c.Begin(r.t.Context(), &types.ShardFilter{Type: types.ShardFilterTypeAtTrimHorizon}))
+	var end string
 	r.until(func() bool { // MillisBehindLatest must not be 0 before the end
 		idle, err := c.Round(r.t.Context())
+		if isRefused(err) {
+			end = "!"
+			return true
+		}
 		must(r.t, err)
 		return idle
 	})
 	for _, read := range c.Reads {
 		r.got += abridged(read.Value)
 	}
+	r.got += end
 }
 
 func (r *reading) subscribe() {
@@ -283,6 +311,10 @@ func (r *reading) subscribe() {
 			r.got = earlier + abridged(strings.Join(records, ""))
 			return r.hasLast()
 		})
+		if isRefused(err) {
+			r.got += "!"
+			return
+		}
 		must(r.t, err)
 	}
 }

@@ -39,13 +39,12 @@ func actionsWithout(all []string, omitted string) string {
 
 func keyWithout(action string) string { return "no-" + strings.ReplaceAll(action, ":", "-") }
 
-// TestMirrorCreateNamesTheCause makes each mistake about a source. None may leave a stream or a table.
+// TestMirrorCreateNamesTheCause makes each mistake about a source. None that prevents the copy may leave a stream or a table.
 func TestMirrorCreateNamesTheCause(t *testing.T) {
 	t.Parallel()
-	rights := []string{
-		"DescribeStreamSummary", "ListShards", "GetShardIterator", "GetRecords", "GetResourcePolicy", "ListStreamConsumers",
-		"dynamodb:DescribeTable", "dynamodb:Scan",
-	}
+	toCopy := []string{"DescribeStreamSummary", "ListShards", "GetShardIterator", "GetRecords", "dynamodb:DescribeTable", "dynamodb:Scan"}
+	toServe := []string{"GetResourcePolicy", "ListStreamConsumers"}
+	rights := slices.Concat(toCopy, toServe)
 	keys := map[string]string{"reader": actionsWithout(rights, "")}
 	for _, right := range rights {
 		keys[keyWithout(right)] = actionsWithout(rights, right)
@@ -70,7 +69,7 @@ func TestMirrorCreateNamesTheCause(t *testing.T) {
 	m := startSite(t, "--delivery-roles", proctest.SourceRoles(t, source.Endpoint(), roles...))
 
 	const create = "mirror create orders --leases billing --role "
-	for _, right := range rights {
+	for _, right := range toCopy {
 		m.fails(create+keyWithout(right), "the role lacks the permission", right+" on the")
 	}
 	m.fails(create+"wrong-secret", "check the role's secret key") // the next role has the same access key
@@ -95,6 +94,10 @@ func TestMirrorCreateNamesTheCause(t *testing.T) {
 	m.awaitRecords("orders", 5)
 	m.equals(source, "orders", time.Time{}, 5)
 	m.fails(create+"reader", "Stream orders exists")
+	for _, right := range toServe {
+		out := m.run("mirror create without-" + right + " --source orders --role " + keyWithout(right))
+		must(t, lacks(out, "withholds its records", "the role lacks the permission kinesis:"+right+" on the"))
+	}
 }
 
 // TestMirrorRights takes each right away from a key that may just use a mirror.

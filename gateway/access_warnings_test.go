@@ -88,6 +88,24 @@ func TestDenyThatNeverMatchesIsRefusedAndReported(t *testing.T) {
 	}
 }
 
+// An operator must be able to revoke a grant, and to complete a mirror's policy, although a stored Deny has stopped matching.
+func TestStoredMistakeBlocksNoChangeOfAPolicy(t *testing.T) {
+	d := newDenyEnv(t)
+	stale := statement("Deny", "DAN", on("*", ordersARN+"/consumer/gone:1"))
+	d.setPolicy("orders", statement("Allow", "EVE", on("Get*", ordersARN)), stale)
+	put := func(statements ...string) m {
+		return m{"ResourceARN": ordersARN, "Policy": `{"Statement":[` + strings.Join(statements, ",") + `]}`}
+	}
+	refusal := string(d.call("PutResourcePolicy", put(stale, statement("Deny", "DAN", on("GetRecord", "*")))).raw)
+	if !strings.Contains(refusal, "statement 2") || strings.Contains(refusal, "statement 1") {
+		t.Errorf("with a stored and a new mistake: %s", refusal)
+	}
+	d.ok("PutResourcePolicy", put(stale))
+	if got := d.policyWarnings(); !strings.Contains(got, "consumer/gone") {
+		t.Errorf("the stored mistake has the warning %q", got)
+	}
+}
+
 func TestPolicyWarningsFollowReloadsAndRestarts(t *testing.T) {
 	log, registry := &logText{}, prometheus.NewRegistry()
 	d := newDenyEnv(t, func(c *Config, _ *fakeBroker) {

@@ -143,7 +143,7 @@ func putResourcePolicy(c *operation.Call, in *kinesis.PutResourcePolicyInput) (*
 	if err != nil {
 		return nil, kinesis.InvalidPolicy(err.Error())
 	}
-	if unmatched := r.reference().Unmatched(d, c.Metacache.Load(), c.ConsoleRegion()); unmatched != nil {
+	if unmatched := r.reference().Unmatched(d, r.policy(), c.Metacache.Load(), c.ConsoleRegion()); unmatched != nil {
 		return nil, kinesis.InvalidPolicy(strings.Join(unmatched, "; "))
 	}
 	if failure := setPolicy(c, r, *in.Policy); failure != nil {

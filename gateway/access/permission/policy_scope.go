@@ -42,8 +42,10 @@ func PolicyScope(arn, account string) policy.Scope {
 
 // Unmatched returns the names in a new policy for a resource that can never match, and so permit more than they seem to. It
 // accepts a principal that the credentials file lacks, because an operator may attach a Deny before creating its key.
-func (r ResourceRef) Unmatched(d *policy.Document, m *metadata.View, region string) []string {
-	return d.Unmatched(r.policyScope(m, region))
+// It also accepts the mistakes of the stored policy, which must not block the removal of a grant or a copy to a mirror.
+func (r ResourceRef) Unmatched(d *policy.Document, stored string, m *metadata.View, region string) []string {
+	previous, _ := policy.Parse(stored) // nil without a policy
+	return d.UnmatchedSince(previous, r.policyScope(m, region))
 }
 
 // policyScope is like PolicyScope for a resource that exists. It also has the present parts of a stream.

@@ -41,14 +41,31 @@ var callerForm = regexp.MustCompile(`^(\d{12}|arn:aws:(iam::\d{12}:(user|role)|s
 
 // Unmatched returns one line for each name that matches nothing in a scope, if the policy then permits more than it
 // seems to. Those are the names in a Deny, and the exceptions of an Allow. Other mistakes show as denied calls.
-func (d *Document) Unmatched(in Scope) (all []string) {
+func (d *Document) Unmatched(in Scope) []string { return d.UnmatchedSince(nil, in) }
+
+// UnmatchedSince is like Unmatched, but omits the names that are also unmatched in the previous policy, which may be nil.
+func (d *Document) UnmatchedSince(previous *Document, in Scope) (all []string) {
+	known := make(map[string]bool)
+	if previous != nil {
+		previous.findUnmatched(in, func(_ int, mistake string) { known[mistake] = true })
+	}
+	d.findUnmatched(in, func(index int, mistake string) {
+		if !known[mistake] {
+			all = append(all, fmt.Sprintf("statement %d: %s", index+1, mistake))
+		}
+	})
+	return limitWarnings(all)
+}
+
+// findUnmatched calls found for each unmatched name, with the index of its statement.
+func (d *Document) findUnmatched(in Scope, found func(index int, mistake string)) {
 	for i, s := range d.statements {
 		not, effect := "Not", "excludes nothing"
 		if s.deny {
 			not, effect = "", "denies nothing"
 		}
 		warn := func(member, name, cause string) {
-			all = append(all, fmt.Sprintf("statement %d: the %s%s %.300q %s, so it %s", i+1, not, member, name, cause, effect))
+			found(i, fmt.Sprintf("the %s%s %.300q %s, so it %s", not, member, name, cause, effect))
 		}
 		for _, pattern := range s.actions {
 			if s.deny != s.notAction && !slices.ContainsFunc(in.Actions, func(a string) bool { return MatchAction(pattern, a) }) {
@@ -65,7 +82,7 @@ func (d *Document) Unmatched(in Scope) (all []string) {
 		}
 		names := slices.Concat(s.principals.accounts, s.principals.arns)
 		if len(names) == 0 {
-			all = append(all, fmt.Sprintf("statement %d: the Principal lacks the field AWS, so it %s", i+1, effect))
+			found(i, "the Principal lacks the field AWS, so it "+effect)
 		}
 		for _, name := range names {
 			switch {
@@ -77,7 +94,6 @@ func (d *Document) Unmatched(in Scope) (all []string) {
 			}
 		}
 	}
-	return limitWarnings(all)
 }
 
 // hasResource reports whether a pattern matches the resource, or a present or future part. The ARN of a future part

@@ -77,7 +77,7 @@ type Guard struct {
 func (g Guard) Authorize(ctx context.Context, method string, request any) error {
 	if !g.hasToken(ctx) {
 		return status.Error(codes.PermissionDenied, "this server has access keys, so its operator port serves only the user that runs it: "+
-			"run the command as that user, with the same HOME and XDG_CACHE_HOME")
+			"run the command as that user, with the same HOME and XDG_CACHE_HOME. The server needs a writable directory in one of them")
 	}
 	from, _ := peer.FromContext(ctx)
 	who := from.AuthInfo.(Caller)

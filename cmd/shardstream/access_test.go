@@ -15,6 +15,9 @@ func TestAccessCheck(t *testing.T) {
 	writeFile(t, "dash", writerKey+"  - streams: [orders]\n  - access-key: X\n")
 	writeFile(t, "pods", "identities: [{role: r, issuer: 'https://kubernetes.default.svc', subjects: [a]}]")
 	writeFile(t, "jwks", "issuers: [{url: i, audience: a, jwks-file: absent}]")
+	writeFile(t, "open", `keys: [{access-key: SAMPLE, secret-key: dev}, {access-key: GONE, secret-key-file: absent}]
+issuers: [{url: i, audience: a, jwks-file: absent}]
+identities: [{role: wide, issuer: i, subjects: ['*']}]`)
 	for _, c := range []struct {
 		args, want string
 		ok         bool
@@ -26,6 +29,10 @@ func TestAccessCheck(t *testing.T) {
 		{"dash --against old", "line 5: key 2: access-key is missing; line 6: key 3: secret-key", false},
 		{"dash --json", `"valid": false`, false},
 		{"new --against dash", "--against dash: line 5", false},
+		{"new --against open", "SAMPLE loses", true},
+		{"new --against open", "GONE loses", true},
+		{"new --against open", "role/wide loses", true},
+		{"jwks", "add --skip-files", false},
 		{"absent", "absent", false},
 		{"pods", "is not in the list", false},
 		{"pods --kubernetes-audience a", "pods is valid", true},

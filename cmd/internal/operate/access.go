@@ -51,12 +51,10 @@ type accessCheckResult struct {
 	MayTrim     []string `json:"mayTrim,omitempty"`     // keys and roles
 }
 
-// read returns a file's content, or its mistakes. Relative paths of both files begin beside the
-// new file, because it is meant to take the place of the old one.
-func (c *accessCheckCmd) read(path string) (s *credentials.Set, mistakes []string) {
+// readCredentials returns a file's content, or its mistakes.
+func readCredentials(path string, settings credentials.Settings) (s *credentials.Set, mistakes []string) {
 	text, err := os.ReadFile(path)
 	if err == nil {
-		settings := credentials.Settings{Dir: filepath.Dir(c.File), KubernetesAudience: c.KubernetesAudience, CheckFiles: !c.SkipFiles}
 		s, err = settings.ParseIncomplete(text)
 	}
 	if err != nil {
@@ -72,9 +70,16 @@ func (c *accessCheckCmd) Run(e *cli.Env) error {
 	if c.Against != nil && *c.Against == "" { // with an unset variable, a script would see no gains
 		return cli.Usagef("--against is empty: give the file that is in use")
 	}
-	s, mistakes := c.read(c.File)
+	// Relative paths of both files begin beside the new file, because it is meant to take the place of the old one.
+	settings := credentials.Settings{Dir: filepath.Dir(c.File), KubernetesAudience: c.KubernetesAudience, CheckFiles: !c.SkipFiles}
+	s, mistakes := readCredentials(c.File, settings)
 	if mistakes != nil {
-		return c.reject(e, c.File, mistakes)
+		err := c.reject(e, c.File, mistakes)
+		settings.CheckFiles = false
+		if _, others := readCredentials(c.File, settings); others == nil {
+			err = fmt.Errorf("%w; if only the gateways have such files, add --skip-files", err)
+		}
+		return err
 	}
 	ofPolicy, mistakes, err := c.checkPolicy(s)
 	if err != nil {
@@ -91,7 +96,8 @@ func (c *accessCheckCmd) Run(e *cli.Env) error {
 	r.Warnings = append(r.Warnings, s.Warnings...)
 	r.Warnings = append(r.Warnings, ofPolicy...)
 	if c.Against != nil {
-		old, mistakes := c.read(*c.Against)
+		settings.Baseline = true
+		old, mistakes := readCredentials(*c.Against, settings)
 		if mistakes != nil {
 			return fmt.Errorf("--against %s: %s; compare with the last valid file", *c.Against, strings.Join(mistakes, "; "))
 		}

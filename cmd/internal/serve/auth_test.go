@@ -100,7 +100,7 @@ func TestSecretKeyFileIsFollowed(t *testing.T) {
 		first := w.report.Digest()
 		for _, step := range [][2]string{
 			{"\ufeffsecond\r\n", "A=second B=b"},
-			{"", "A=second B=b faulty"},
+			{"", "B=b faulty"},
 			{"two\nlines\n", "B=b faulty"},
 			{"${SECRET}", "B=b faulty"},
 			{"third", "A=third B=b"},
@@ -126,8 +126,10 @@ func TestSecretKeyFileIsFollowed(t *testing.T) {
 
 		w.write("keys.yaml", keys+"oops: [\n")
 		w.expect("A=v2 B=b faulty")
-		w.write("v2/a", "v3")
-		w.expect("B=b faulty")
+		for _, secret := range []string{"v3", "", "v3"} {
+			w.write("v2/a", secret)
+			w.expect("B=b faulty")
+		}
 		w.write("keys.yaml", keys)
 		w.expect("A=v3 B=b")
 	})

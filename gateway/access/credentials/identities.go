@@ -93,7 +93,7 @@ func (s *Set) setIssuers(entries []issuerEntry) error {
 			return err
 		}
 	}
-	if s.settings.CheckFiles {
+	if s.settings.CheckFiles && !s.settings.Baseline {
 		for _, c := range s.Issuers {
 			for _, path := range []string{c.CAFile, c.JWKSFile} {
 				if path != "" {
@@ -150,7 +150,7 @@ func (s *Set) setRoles(entries []identityEntry) error {
 			// An unknown key may be a secret, and the list of gains quotes keys.
 			r.keys = slices.DeleteFunc(r.keys, func(key string) bool { return s.byKey[key] == nil })
 			s.Warnings = append(s.Warnings, r.idleActions()...)
-			if broad := r.broadPatterns(); len(broad) > 0 && !e.ConfirmWide {
+			if broad := r.broadPatterns(); len(broad) > 0 && !e.ConfirmWide && !s.settings.Baseline {
 				delete(s.roles, e.Role)
 				s.Missing = append(s.Missing, broad...)
 			}

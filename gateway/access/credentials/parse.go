@@ -91,6 +91,9 @@ type Settings struct {
 	// CheckFiles reads the files that the credentials file names, and makes an unusable one a missing value. An issuer then stays
 	// trusted, with the keys that the gateway has. Without CheckFiles, no request can use a key that has a secret-key-file.
 	CheckFiles bool
+	// Baseline is for a file that is only the argument of ChangesSince. It accepts known secrets, broad patterns and unusable
+	// files, because the change under review may be their correction.
+	Baseline bool
 }
 
 // Parse is Settings.Parse without settings.
@@ -128,9 +131,9 @@ func (f *file) set(old *Set) (*Set, error) {
 		seen[e.AccessKey] = true
 		c, err := e.credential(s)
 		if err == nil && c.secretFile != "" {
-			err = s.setSecretFromFile(c, old.byKey[c.AccessKey])
+			err = s.setSecretFromFile(c)
 		}
-		if err == nil {
+		if err == nil && !s.settings.Baseline {
 			err = c.checkSecret()
 		}
 		if err == nil {

@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -49,29 +48,19 @@ func readSecret(from reload.Sources, path string) (string, error) {
 
 var errSecretForm = errors.New("it must contain only the secret, on one line, without spaces or quotes")
 
-// isRevocation reports whether an error of readSecret comes from an edit, and not from a failed write or read.
-func isRevocation(err error) bool {
-	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, errSecretForm)
-}
-
-// setSecretFromFile sets the secret of a key that has a secret-key-file. was is the key in the previous set, or nil.
-// If the file is empty or can't be read, the key keeps its previous secret, and s.Missing says so.
-func (s *Set) setSecretFromFile(c, was *Credential) error {
+// setSecretFromFile sets the secret of a key that has a secret-key-file. An unusable file never leaves the key its previous
+// secret, which the operator may have tried to replace.
+func (s *Set) setSecretFromFile(c *Credential) error {
+	c.Secret.Key = fmt.Sprintf("%s%x", unreadSecret, c.secretFile)
 	if !s.settings.CheckFiles {
-		c.Secret.Key = fmt.Sprintf("%s%x", unreadSecret, c.secretFile)
 		return nil
 	}
 	secret, err := readSecret(s.sources, c.secretFile)
 	if err == nil {
 		c.Secret.Key = secret
-		return nil
+	} else if !s.settings.Baseline {
+		return missingf("line %d: can't use the secret-key-file of %s: %v", c.secretLine(), c.AccessKey, err)
 	}
-	line := c.place.LineOf("secret-key-file", "")
-	if was == nil || was.secretFile != c.secretFile || isRevocation(err) {
-		return missingf("line %d: can't use the secret-key-file of %s: %v", line, c.AccessKey, err)
-	}
-	c.Secret.Key = was.Secret.Key
-	s.Missing = append(s.Missing, fmt.Errorf("line %d: %s keeps its previous secret, because its secret-key-file can't be used: %v", line, c.AccessKey, err))
 	return nil
 }
 
@@ -80,7 +69,7 @@ func (c *Credential) secretHasLeftItsFile() bool {
 		return false
 	}
 	secret, err := readSecret(make(reload.Sources), c.secretFile)
-	return isRevocation(err) || err == nil && secret != c.Secret.Key
+	return err != nil || secret != c.Secret.Key
 }
 
 // Sources returns the files that the credentials file names, as they were read.

@@ -158,16 +158,16 @@ func (p *Pair) compareTags() {
 // keepDenies adds the mirror's own Denies to a policy that a copy would set, because their removal could expose records.
 // In a failback they come from the replaced stream, and only the operator knows whether the source has lifted them on purpose.
 func (p *Pair) keepDenies(source, local Set) {
-	if p.Source.Policy == "" || !haveSameARN(source, local) {
+	own := onlyIn(p.Local.Policy, p.Source.Policy, "Deny")
+	if len(own) == 0 || p.Source.Policy == "" || !haveSameARN(source, local) {
 		return
 	}
 	class := kept
 	if local.HasReplaced {
 		class = manual
 	}
-	var hasAdded bool
-	p.Source.Policy, hasAdded = withDeniesOf(p.Source.Policy, p.Local.Policy)
-	p.note(AdditionalDenies, class, hasAdded)
+	p.Source.Policy = EncodePolicy(append(Statements(p.Source.Policy), own...))
+	p.note(AdditionalDenies, class, true)
 }
 
 // comparePolicy treats a policy as copyable only between streams with the same ARN. Any other mirror gets only the source's

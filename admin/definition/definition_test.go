@@ -226,6 +226,17 @@ func TestCopyKeepsTheMirrorsDenies(t *testing.T) {
 	}
 }
 
+func TestMayWidenAccess(t *testing.T) {
+	const allow, deny = `{"Statement":{"Effect":"Allow"}}`, `{"Statement":{"Effect":"Deny"}}`
+	for change, want := range map[[2]string]bool{
+		{"", allow}: true, {deny, ""}: true, {allow, ""}: false, {"", deny}: false, {allow, allow}: false, {deny, deny}: false,
+	} {
+		if got := MayWidenAccess(change[0], change[1]); got != want {
+			t.Errorf("%q: got %v", change, got)
+		}
+	}
+}
+
 func statements(atSource, atMirror string) func(source, local *pb.Stream) {
 	return func(source, local *pb.Stream) {
 		source.Policy, local.Policy = `{"Statement":`+atSource+`}`, `{"Statement":`+atMirror+`}`

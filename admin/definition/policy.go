@@ -32,22 +32,18 @@ func (r Resource) grantsAccess() bool {
 	return slices.ContainsFunc(Statements(r.Policy), func(s Statement) bool { return s["Effect"] == "Allow" })
 }
 
-// withDeniesOf returns a policy with the Denies that only another policy has, and whether there are any.
-func withDeniesOf(policy, other string) (_ string, hasAdded bool) {
-	statements := Statements(policy)
-	known := make(map[string]bool)
-	for _, s := range statements {
-		known[CanonicalStatement(s)] = true
-	}
+// onlyIn returns the statements with an effect that a policy has, and another one lacks.
+func onlyIn(policy, other, effect string) []Statement {
+	shared := make(map[string]bool)
 	for _, s := range Statements(other) {
-		if s["Effect"] == "Deny" && !known[CanonicalStatement(s)] {
-			statements, hasAdded = append(statements, s), true
-		}
+		shared[CanonicalStatement(s)] = true
 	}
-	if !hasAdded {
-		return policy, false
-	}
-	return EncodePolicy(statements), true
+	return slices.DeleteFunc(Statements(policy), func(s Statement) bool { return s["Effect"] != effect || shared[CanonicalStatement(s)] })
+}
+
+// MayWidenAccess reports whether a change of a policy removes a Deny, or adds an Allow.
+func MayWidenAccess(before, after string) bool {
+	return len(onlyIn(before, after, "Deny")) > 0 || len(onlyIn(after, before, "Allow")) > 0
 }
 
 // EncodePolicy returns the policy that has the statements.

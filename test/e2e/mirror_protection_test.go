@@ -136,6 +136,25 @@ func TestCopyOfSettingsKeepsTheMirrorsOwnDenies(t *testing.T) {
 	must(t, lacks(b.run("mirror promote orders --dry-run"), "additional Deny statements"))
 }
 
+func TestUndoOfAReplacementLiftsNoRestrictionUnasked(t *testing.T) {
+	t.Parallel()
+	a, b := newFailoverSites(t)
+	a.run("stream create orders --shards 1")
+	a.run("stream protect orders") // or the cluster would purge it once the mirror has caught up
+	a.put("orders", "early", 5)
+	b.mirror("orders")
+	b.awaitRecords("orders", 5)
+	a.run("stream fence orders")
+	b.insist("mirror promote orders --force --yes")
+	b.putPolicy(streamARNs+"orders", readStatement("Deny", "ann", "orders"))
+	a.run(replaceAndSave + t.TempDir())
+	a.awaitRecords("orders", 5)
+
+	const undo = "stream undelete orders --undo-replace"
+	must(t, lacks(a.operate(undo+" --yes"), "an older resource policy", "--accept-loss policies", "exit status 1"))
+	must(t, lacks(a.operate(undo+" --accept-loss policies"), "stream orders is back"))
+}
+
 func TestThirdSiteWithholdsWhatItsSourceWithholds(t *testing.T) {
 	t.Parallel()
 	a, b := startGuardedSites(t)

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"shardstream/admin/definition"
 	"shardstream/admin/health"
 	"shardstream/admin/lag"
 	"shardstream/admin/mirrorcheck"
@@ -20,7 +21,7 @@ import (
 // countTimeout limits the comparison of a replaced stream with its mirror.
 const countTimeout = time.Minute
 
-// confirmUndo returns an error if the return of a replaced stream would hide records, and the user does not accept that.
+// confirmUndo returns an error if the return of a replaced stream would hide records or lift restrictions, and the user does not accept that.
 func (c *streamUndeleteCmd) confirmUndo(e *cli.Env, v *health.View, old *metadata.Stream) error {
 	holder, replacementID := v.Meta.StreamByName(old.Deletion.Name), old.Deletion.GetReplacement().GetStreamId()
 	switch {
@@ -34,14 +35,20 @@ func (c *streamUndeleteCmd) confirmUndo(e *cli.Env, v *health.View, old *metadat
 	}
 	warnOfRestarts(e, old, v.Meta.Deliveries(holder))
 	hidden := undoLosses(e.Ctx, v, old, holder)
-	if len(hidden) == 0 {
-		return nil
-	}
-	if err := loss.Check(hidden, c.AcceptLoss); err != nil {
+	if err := loss.Check(append(policyLosses(old, holder), hidden...), c.AcceptLoss); err != nil || len(hidden) == 0 {
 		return err
 	}
 	fmt.Fprintln(e.Stderr, "note: to read the hidden records after the undo, until they expire,", recoveryAdvice(v.Meta, holder, holder.Name))
 	return c.Confirm(e, "This deletes the current stream "+holder.Name+", and brings back the old one", "yes")
+}
+
+// policyLosses returns a loss if the old stream's policy lacks restrictions that its replacement has.
+func policyLosses(old, replacement *metadata.Stream) []loss.Loss {
+	if !definition.MayWidenAccess(replacement.Policy, old.Policy) {
+		return nil
+	}
+	return []loss.Loss{loss.Named(metadata.LossPolicies, "stream %s: the undo brings back an older resource policy, which may allow access that "+
+		"has since been revoked. Save the current policy with GetResourcePolicy, and put it back after the undo", replacement.Name)}
 }
 
 // warnOfRestarts names the consumers that have no position in the old stream. They lose nothing.

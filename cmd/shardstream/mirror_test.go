@@ -138,8 +138,8 @@ func TestMirrorWaitEndsWhenTheMirrorHasCaughtUpWithTheFirstAnswer(t *testing.T) 
 		expect(t, wait, exitOK, "mirror orders: COPYING", "warning: .*502.*; retrying").got(t, getMirror, getMirror, getMirror, getMirror)
 	startScript(t, `200{"state":"BROKEN","broken":"the source is new","nowMs":1,"caughtUpMs":1}`).
 		expect(t, wait, exitFailure, "is broken.*the source is new").got(t, getMirror)
-	startScript(t, copyingMirror+`"nowMs":1,"caughtUpMs":1,"troubles":[{"reason":"expired","what":"may lack records"}]}`).
-		expect(t, wait, exitFailure, "has caught up, but it may lack records")
+	startScript(t, copyingMirror+`"nowMs":1,"caughtUpMs":1,"gaps":1}`).
+		expect(t, wait, exitFailure, "has caught up, but has 1 gap")
 	const withTable = copyingMirror + `"nowMs":1,"caughtUpMs":1,"tables":[{"released":true},{`
 	startScript(t, withTable+`}]}`, withTable+`"scannedMs":1,"error":"refused"}]}`, withTable+`"scannedMs":1}]}`).
 		expect(t, wait, exitOK).got(t, getMirror, getMirror, getMirror)

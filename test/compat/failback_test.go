@@ -17,7 +17,7 @@ func (w *work) startFailback(t *testing.T, s *site) {
 	s.run(t, "stream", "fence", "fenced")
 	s.run(t, "stream", "fence", "replaced")
 	replace := []string{"mirror", "create", "replaced", "--role", "self", "--source", "source", "--replace"}
-	s.run(t, append(replace, s.program.acceptLoss(t, fmt.Sprint(batch), "--discard", fmt.Sprint(batch))...)...)
+	s.run(t, append(replace, s.program.acceptLoss(t, fmt.Sprint("unrelated,", batch), "--discard", fmt.Sprint(batch))...)...)
 	s.awaitMirror(t, "replaced")
 	// The Raft leader notices a few seconds later. That changes the list, and must not happen between two views.
 	s.await(t, func() error {

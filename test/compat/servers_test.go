@@ -125,7 +125,7 @@ func (f facts) addCommands(t *testing.T, s *site) {
 		command(line)
 	}
 	f.addOutput("tail", decode(t, s.run(t, "tail", "again", "--from", "trim-horizon", "-n", "1", "--format", "json")))
-	bench := []string{"--sign", "--stream", "bench", "--shards", "1", "--keep", "-c", "1", "-d", "200ms", "--size", "30"}
+	bench := []string{"--sign", "--stream", "bench", "--yes", "--shards", "1", "--keep", "-c", "1", "-d", "200ms", "--size", "30"}
 	for _, line := range []string{"bench put-batch --batch 2 --rate 100 --verify", "bench e2e", "bench subscribe --consumers 1", "bench get"} {
 		s.await(t, func() error { // on a slow machine, a run can end before its first answer
 			out, err := s.program.run(t, s.operator, append(strings.Fields(line+" --json"), bench...)...)

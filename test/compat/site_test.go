@@ -67,8 +67,9 @@ func newSite(t *testing.T, p program, f features, nodes ...string) *site {
 	s.run(t, "keyring", "init", s.path("keyring.yaml"))
 	s.run(t, "keyring", "add", s.path("keyring.yaml"), "--alias", "second")
 	s.run(t, "keyring", "rotate", s.path("keyring.yaml"), "alias/second")
+	home := "HOME=" + t.TempDir() // where dev leaves the token for operator commands
 	// A release ignores the variables that it does not know.
-	s.Env = append(p.command(t.Context(), nil).Env, "SHARDSTREAM_CONFIG="+s.path("config.yaml"), "SHARDSTREAM_KEEP_DELETED=24h")
+	s.Env = append(p.command(t.Context(), nil).Env, home, "SHARDSTREAM_CONFIG="+s.path("config.yaml"), "SHARDSTREAM_KEEP_DELETED=24h")
 	if f.channels {
 		must(t, os.MkdirAll(s.path("buckets", "lake"), 0o700))
 	}
@@ -99,7 +100,7 @@ func newSite(t *testing.T, p program, f features, nodes ...string) *site {
 	}
 	s.operator = []string{
 		"SHARDSTREAM_ENDPOINT=" + s.endpoint, "SHARDSTREAM_BROKER=" + s.Addresses(),
-		"AWS_ACCESS_KEY_ID=" + admin, "AWS_SECRET_ACCESS_KEY=" + secret,
+		"AWS_ACCESS_KEY_ID=" + admin, "AWS_SECRET_ACCESS_KEY=" + secret, home,
 	}
 	if f.certs && role != cluster.Dev {
 		s.run(t, "certs", "init", "--dir", s.path("certs"))

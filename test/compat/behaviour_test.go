@@ -95,12 +95,20 @@ func (tr *trial) runInputs() {
 	tr.pauseAlias()
 }
 
-// differencesFrom returns a difference for each result that is not the release's. Its text is the input's kind.
+// differencesFrom returns a difference for each result that is not the release's, and for each lost field of a JSON output.
 func (tr *trial) differencesFrom(release *trial) (differences []difference) {
 	for i, got := range tr.seen {
 		was := release.seen[i]
-		if got.status != was.status || !keepsOutput(was.stdout, got.stdout) || !slices.Equal(got.records, was.records) {
-			differences = append(differences, difference{got.kind, fmt.Sprintf(": %s\nwas: %s\nis:  %s", got.input, was, got)})
+		details := fmt.Sprintf(": %s\nwas: %s\nis:  %s", got.input, was, got)
+		lostFields, isSameOutput := compareOutput(was.stdout, got.stdout)
+		for _, field := range lostFields {
+			differences = append(differences, difference{got.kind + " has lost the field " + field, details})
+		}
+		switch {
+		case was.status == 0 && got.status != 0:
+			differences = append(differences, difference{got.kind + " fails", details})
+		case got.status != was.status || !isSameOutput || !slices.Equal(got.records, was.records):
+			differences = append(differences, difference{got.kind + " differs", details})
 		}
 	}
 	return differences
@@ -115,10 +123,22 @@ func (o observation) String() string {
 	return fmt.Sprintf("status %d, stdout %.1500q, records %q, stderr %.300q", o.status, o.stdout, o.records, o.stderr)
 }
 
-// keepsOutput reports whether an output equals a release's. JSON objects may have more fields.
-func keepsOutput(was, got string) bool {
+// compareOutput returns the top-level fields that a JSON output has lost, and reports whether the output otherwise equals a
+// release's. JSON objects may have more fields.
+func compareOutput(was, got string) (lostFields []string, isSame bool) {
 	var old, current any
-	return was == got || json.Unmarshal([]byte(was), &old) == nil && json.Unmarshal([]byte(got), &current) == nil && keepsJSON(old, current)
+	if json.Unmarshal([]byte(was), &old) != nil || json.Unmarshal([]byte(got), &current) != nil {
+		return nil, was == got
+	}
+	oldFields, _ := old.(m)
+	currentFields, _ := current.(m)
+	for name := range oldFields {
+		if _, isKept := currentFields[name]; !isKept {
+			lostFields = append(lostFields, name)
+			delete(oldFields, name)
+		}
+	}
+	return lostFields, keepsJSON(old, current)
 }
 
 func keepsJSON(was, got any) bool {

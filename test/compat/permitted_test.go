@@ -38,12 +38,28 @@ var permittedNames = map[string][]permission{
 		{`struct search.(?:Response|Totals) has lost json=byKey`, "its search response has no `byKey`"},
 		{`struct use.histogram is gone`, "its JSON has no field `other`"},
 	},
+	"servers": {
+		{`route gateway api POST streams/{stream}/search has lost member=byKey`, "its search response has no `byKey`"},
+	},
 }
 
 const clientCommands = `(?:archive|backup|bench|channel|cluster|consumers?|keyring|log|mapping|put|queue|restore|stream|tail|version|work)`
 
 // permittedBehaviour has the permissions for the kinds of input whose results differ, by scenario.
-var permittedBehaviour = map[string][]permission{}
+var permittedBehaviour = map[string][]permission{
+	"inputs": {
+		{`put.* has lost the field (disordered|quoted|withoutKey|withoutSeparator)`, "`$1`"},
+		{`queue delete more fails`, "Add `--yes` to scripts that run `stream purge`, `queue delete`"},
+		{`put: a total (?:row, without named columns|or a note after a blank line) (?:differs|fails)`, "A CSV row of totals, a note"},
+		{`put: (?:broken JSON|indented JSON without --format) fails`, "Give `put` a `--format` unless the input is lines of text or JSON objects"},
+		{`put: a log (?:differs|fails)`, "`--key-field` and `--key-regexp` reject a line without a partition key, and skip empty lines"},
+		{`put: a clean table fails`, "`--skip-lines 0`"},
+	},
+	"credentials": {
+		// This key may delete the mirror's policy anyway.
+		{`DEPLOYER POST streams/{stream}/mirror/exempt differs`, "For an existing mirror, pass them to `mirror update`"},
+	},
+}
 
 // A difference is something that the program does not offer or do as the previous release did.
 type difference struct {

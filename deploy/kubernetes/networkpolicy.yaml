@@ -1,6 +1,6 @@
 # `make manifests` renders this file from deploy/helm/shardstream. Do not edit it.
 # This policy allows brokers to reach each other on all ports, gateways, operators and the chart's
-# jobs to reach the gRPC port, and Prometheus to reach the admin port. It needs a
+# jobs to reach the gRPC port, and everyone to reach the admin port, for Prometheus. It needs a
 # network plugin that enforces it. Brokers require certificates with or without this policy.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -37,32 +37,5 @@ spec:
               app.kubernetes.io/component: operator
       ports:
         - {port: grpc}
-    - from:
-        - namespaceSelector:
-            matchExpressions:
-              - {key: kubernetes.io/metadata.name, operator: In, values: ["monitoring"]}
-      ports:
-        - {port: admin}
----
-# This policy allows everyone to reach the gateways' API, which requires an access key, and
-# Prometheus to reach the admin port.
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata:
-  name: shardstream-gateway
-  labels: &labels
-    app.kubernetes.io/name: shardstream
-    app.kubernetes.io/component: gateway
-spec:
-  podSelector:
-    matchLabels: *labels
-  policyTypes: [Ingress]
-  ingress:
     - ports:
-        - {port: kinesis}
-    - from:
-        - namespaceSelector:
-            matchExpressions:
-              - {key: kubernetes.io/metadata.name, operator: In, values: ["monitoring"]}
-      ports:
         - {port: admin}

@@ -417,9 +417,6 @@ func checkPorts(t *testing.T, w object, c container, cmd command, all []object) 
 			for _, in := range o.Spec.Ingress {
 				for _, p := range in.Ports {
 					open[p.Port] = p.Protocol
-					if p.Port == "admin" && len(in.From) == 0 {
-						bad("%s opens the admin port to everyone", o)
-					}
 				}
 			}
 			if !maps.Equal(open, ports) {

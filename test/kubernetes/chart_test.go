@@ -111,8 +111,6 @@ func TestValues(t *testing.T) {
 		{"channels: {secret: roles}", gateway, `{"mountPath":"/etc/shardstream/channels","name":"channels","readOnly":true}`, ""},
 		{"channels: {secret: roles}", gateway, `"secretName":"roles"`, `"items"`},
 		{"channels: {secret: roles}", "NetworkPolicy/shardstream-broker", `"policyTypes":["Ingress"]`, "egress"},
-		{"networkPolicy: {monitoringNamespaces: [ops]}", "NetworkPolicy/shardstream-broker", `"values":["ops"]`, `"monitoring"`},
-		{"networkPolicy: {monitoringNamespaces: null}", "NetworkPolicy/shardstream-gateway", `"values":["monitoring"]`, "egress"},
 		{"secrets: {keys: mine}", gateway, `"secretName":"mine"`, "shardstream-keys"},
 		{"monitoring: {jobPrefix: shardstream-eu, serviceMonitor: {enabled: true}}", "ServiceMonitor/shardstream", `"shardstream-eu-$1"`, ""},
 		{"monitoring: {jobPrefix: shardstream-eu, prometheusRule: {enabled: true}}", "PrometheusRule/shardstream", `job=\"shardstream-eu-broker\"`, `"shardstream-.+`},

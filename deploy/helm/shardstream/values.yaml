@@ -188,9 +188,6 @@ openShift: false
 
 networkPolicy:
   enabled: true
-  # Only pods in these namespaces can reach the admin ports, whose metrics name streams and access keys.
-  # List the namespace of your Prometheus.
-  monitoringNamespaces: [monitoring]
 
 # serviceMonitor and prometheusRule need the Prometheus operator.
 # Add the labels by which your Prometheus selects objects.

@@ -173,7 +173,8 @@ func (t *Tail) startReadersLocked(ctx context.Context, from Position) {
 // follow reads one shard to its end, and then starts the readers of its children. An
 // error ends the whole tail.
 func (t *Tail) follow(ctx context.Context, s *tailShard, from Position) {
-	ended, err := t.readShard(ctx, s)
+	gaps := t.newGapCheck(s)
+	ended, err := t.readShard(ctx, s, gaps)
 	if err != nil {
 		t.stop(err)
 		return
@@ -192,7 +193,7 @@ func (t *Tail) follow(ctx context.Context, s *tailShard, from Position) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s.ended = true
+	s.ended, s.progress = true, gaps.readProgress
 	t.learnLocked(shards)
 	if from == Latest {
 		// All records of a child arrived after the tail started, so read the child from its beginning.
@@ -203,8 +204,8 @@ func (t *Tail) follow(ctx context.Context, s *tailShard, from Position) {
 
 // readShard prints the shard's records. It returns ended = true at the end of a closed
 // shard, and false if it has passed Until, or has caught up and NoFollow is set.
-func (t *Tail) readShard(ctx context.Context, s *tailShard) (ended bool, err error) {
-	reader, gaps := t.newReader(s, s.from), t.newGapCheck(s)
+func (t *Tail) readShard(ctx context.Context, s *tailShard, gaps *gapCheck) (ended bool, err error) {
+	reader := t.newReader(s, s.from)
 	for {
 		asked := t.now()
 		out, err := reader.next(ctx, t.Limit)

@@ -68,6 +68,52 @@ func TestTailFailsIfATrimOvertakesIt(t *testing.T) {
 	}
 }
 
+func TestTailFailsIfATrimOvertakesItAtAReshard(t *testing.T) {
+	for _, c := range []struct {
+		ofParent, ofChild int // deleted records
+		want              string
+	}{{1, 0, "a b c d"}, {2, 0, "a b c d"}, {2, 1, "a b"}, {2, 2, "a b"}} {
+		f := newReadableStream(2, time.Now().Add(-time.Hour))
+		put := func(records string) {
+			for _, data := range strings.Fields(records) {
+				f.put("k", data, time.Now().Add(-time.Minute))
+			}
+		}
+		put("a b")
+		f.reshard(0, true, time.Now().Add(-time.Minute))
+		put("c d")
+		f.before = func() {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			if f.served > 0 {
+				f.shards[0].deleted, f.shards[1].deleted, f.shards[2].deleted = c.ofParent, c.ofParent, c.ofChild
+			}
+		}
+		got, _, err := f.try(t, &Tail{From: TrimHorizon, NoFollow: true})
+		if wantLines(t, got, c.want); (err == nil) != (len(got) == 4) {
+			t.Errorf("%+v: printed %q, error %v", c, got, err)
+		}
+	}
+}
+
+func TestTailFollowsAReshardAfterItsRecordsHaveExpired(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newReadableStream(1, time.Now().Add(-time.Hour))
+		f.put("k", "a", time.Now().Add(-time.Minute))
+		go func() {
+			time.Sleep(time.Minute)
+			f.mu.Lock()
+			f.shards[0].deleted = 1
+			f.mu.Unlock()
+			f.reshard(0, false, time.Now())
+			time.Sleep(time.Minute)
+			f.put("k", "b", time.Now())
+		}()
+		got, _ := f.run(t, &Tail{From: TrimHorizon, Count: 2})
+		wantLines(t, got, "a b")
+	})
+}
+
 // TestInterruptedLastIsNoVerdict interrupts a walk that has found a match, but has not printed it yet.
 func TestInterruptedLastIsNoVerdict(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

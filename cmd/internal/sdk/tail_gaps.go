@@ -20,15 +20,22 @@ const (
 )
 
 // gapCheck detects records that were deleted before a shard's reader reached them, because the Kinesis API skips
-// them silently. A shard loses its oldest records first, so none is missing after a record that still exists.
+// them silently. A stream loses its oldest records first, so none is missing after a record that still exists.
 type gapCheck struct {
 	tail  *Tail
 	shard *tailShard
 
-	start    Position  // the user's sequence number, until it is checked
-	last     string    // the sequence number of the last record read
-	arrival  time.Time // of that record
-	caughtUp time.Time // when the previous page ended at the newest record; zero if it did not
+	start Position // the user's sequence number, until it is checked
+	readProgress
+}
+
+// readProgress is how far a shard and its ancestors are read. A child's reader starts with the progress of a parent,
+// because the child's records can be deleted while it waits.
+type readProgress struct {
+	last      string     // the sequence number of the last record read
+	lastShard *tailShard // of that record
+	arrival   time.Time  // of that record
+	caughtUp  time.Time  // when the previous page ended at the newest record; zero if it did not
 }
 
 func (t *Tail) newGapCheck(s *tailShard) *gapCheck {
@@ -37,6 +44,13 @@ func (t *Tail) newGapCheck(s *tailShard) *gapCheck {
 	n, err := stream.ParseSequence(s.from.sequence)
 	if s.from.IsSequence() && err == nil && !n.Behind && n.Counter != 0 && n.Counter != stream.MaxCounter {
 		g.start = s.from
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, index := range s.parents {
+		if parent := t.lineage[index]; parent.progress.arrival.After(g.arrival) {
+			g.readProgress = parent.progress
+		}
 	}
 	return g
 }
@@ -55,7 +69,7 @@ func (g *gapCheck) check(ctx context.Context, page *kinesis.GetRecordsOutput) er
 		return err
 	}
 	if g.mayHaveMissed(first) {
-		if intact, err := g.continues(ctx, g.last, first); err != nil {
+		if intact, err := g.continues(ctx, g.lastShard, g.last, first); err != nil {
 			return err
 		} else if !intact {
 			return fmt.Errorf("the result is incomplete, because retention or a trim has overtaken the reader of %s after record %s",
@@ -63,10 +77,12 @@ func (g *gapCheck) check(ctx context.Context, page *kinesis.GetRecordsOutput) er
 		}
 	}
 	if n := len(page.Records); n > 0 {
-		g.last, g.arrival = aws.ToString(page.Records[n-1].SequenceNumber), arrivalOf(page.Records[n-1])
+		g.last, g.lastShard, g.arrival = aws.ToString(page.Records[n-1].SequenceNumber), g.shard, arrivalOf(page.Records[n-1])
 	}
-	g.caughtUp = time.Time{}
-	if !isBehind && len(page.Records) < int(g.tail.Limit) {
+	switch {
+	case isBehind || len(page.Records) >= int(g.tail.Limit):
+		g.caughtUp = time.Time{}
+	case page.NextShardIterator != nil && !g.shard.isClosed(): // the children of a closed shard have newer records
 		g.caughtUp = time.Now()
 	}
 	return nil
@@ -78,7 +94,7 @@ func (g *gapCheck) checkStart(ctx context.Context, first string) (err error) {
 	g.start = Position{}
 	intact := !start.IsSequence() || start.sequence == first
 	if start.kind == types.ShardIteratorTypeAfterSequenceNumber {
-		intact, err = g.continues(ctx, start.sequence, first)
+		intact, err = g.continues(ctx, g.shard, start.sequence, first)
 	}
 	if err != nil || intact {
 		return err
@@ -99,13 +115,17 @@ func (g *gapCheck) mayHaveMissed(first string) bool {
 }
 
 // continues reports whether no record was deleted between the records previous and next. next is "" at the end of the shard.
-func (g *gapCheck) continues(ctx context.Context, previous, next string) (bool, error) {
+// previous is in the shard of, which is the reader's shard or an ancestor.
+func (g *gapCheck) continues(ctx context.Context, of *tailShard, previous, next string) (bool, error) {
 	a, errA := stream.ParseSequence(previous)
 	b, errB := stream.ParseSequence(next)
+	if of != g.shard {
+		a.Counter = 0 // each shard counts its records from 1
+	}
 	if errA == nil && errB == nil && b.Counter == a.Counter+1 {
 		return true, nil
 	}
-	reader := g.tail.newReader(g.shard, Position{kind: types.ShardIteratorTypeAtSequenceNumber, sequence: previous})
+	reader := g.tail.newReader(of, Position{kind: types.ShardIteratorTypeAtSequenceNumber, sequence: previous})
 	for {
 		page, err := reader.next(ctx, 1)
 		switch {

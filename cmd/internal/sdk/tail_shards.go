@@ -24,7 +24,8 @@ type tailShard struct {
 	wanted   bool
 	from     Position
 	started  bool
-	ended    bool // all its wanted records are read
+	ended    bool         // all its wanted records are read
+	progress readProgress // at the shard's end
 }
 
 func (s *tailShard) GetNumber() uint32    { return s.index }

@@ -74,7 +74,9 @@ func TestBackupAndRestoreSayWhatIsWrong(t *testing.T) {
 	says(0, "Z --accept-loss empty --cluster-id", "restore", dir, "--until", "2h", "--accept-loss", "empty",
 		"--nodes", "a,b", "--node-id", "a", "--data-dir", t.TempDir())
 	says(2, "give a date", "restore", dir, "--until", "2h", "--cluster-id", "x")
-	says(2, "give a date", "restore", dir, "--until", "today", "--seed", "6ba7b810-9dad-41d1-80b4-00c04fd430c8")
+	says(2, "write 2026-03-01T00:00 or 2026-03-01T23:59:59.999", "restore", dir, "--dry-run", "--until", "2026-03-01")
+	says(2, "the start or the end of that day", "restore", dir, "--dry-run", "--until", "yesterday")
+	says(2, "give a date", "restore", dir, "--until", "00:00", "--seed", "6ba7b810-9dad-41d1-80b4-00c04fd430c8")
 
 	drill := &backupReport{Result: backup.Result{Rival: made.Cluster}}
 	drill.FromCluster = made.Cluster

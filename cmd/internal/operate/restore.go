@@ -193,6 +193,10 @@ func (c *RestoreCmd) until(now time.Time) (time.Time, error) {
 	if err != nil {
 		return time.Time{}, cli.Usagef("--until %s: %w", c.Until, err)
 	}
+	if values.IsDay(c.Until) {
+		return time.Time{}, cli.Usagef("--until %s can mean the start or the end of that day: write %sT00:00 or %[2]sT23:59:59.999",
+			c.Until, at.Format(time.DateOnly))
+	}
 	at = at.UTC().Truncate(time.Millisecond)
 	if later, _ := values.Time(c.Until, now.AddDate(0, 0, 1)); later.Sub(at) > time.Second && (c.ClusterID != "" || c.Seed != uuid.Nil) {
 		return time.Time{}, cli.Usagef("--until %s: all brokers must restore up to the same time, so give a date, such as %s",

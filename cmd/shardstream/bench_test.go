@@ -34,6 +34,12 @@ func TestBenchLeavesNoRecords(t *testing.T) {
 	cli("search load", exitOK, "^0 matches")
 }
 
+func TestBenchNamesRecordsThatItCannotErase(t *testing.T) {
+	n := startNode(t, "--keep-deleted=1h", "--transition-delay=0s", "--console=off")
+	expectError(t, "bench put -d 200ms --rate 100 --stream load --endpoint "+n.endpoint, exitOK, "shardstream stream purge load")
+	expectCLI(t, "stream purge load --yes --broker "+n.broker, exitOK, "is purged")
+}
+
 // arrivalBenchmarks are the commands that measure the time from a put until its record arrives.
 var arrivalBenchmarks = []string{"bench e2e", "bench subscribe --consumers 1"}
 

@@ -104,7 +104,11 @@ func (f *benchTarget) discardRecords(e *cli.Env) error {
 	if err == nil {
 		err = sdk.TrimAll(ctx, gateway, f.StreamName, f.Insecure)
 	}
-	if err != nil && !errors.Is(err, sdk.ErrNoConsole) { // other servers keep no deleted streams
+	switch {
+	case errors.Is(err, sdk.ErrNoConsole): // no failure, because other servers keep no deleted streams
+		fmt.Fprintf(e.Stderr, "note: bench can't erase its records, because the endpoint serves no console. Shardstream keeps them for "+
+			"--keep-deleted, unless you run 'shardstream stream purge %s'\n", f.StreamName)
+	case err != nil:
 		return fmt.Errorf("the records of bench stay on the disks until you run 'shardstream stream purge %s': %w", f.StreamName, err)
 	}
 	return nil

@@ -100,7 +100,7 @@ func TestRangeOfSequenceNumbers(t *testing.T) {
 }
 
 func TestCountBy(t *testing.T) {
-	t.Setenv("SHARDSTREAM_ENDPOINT", startNode(t, "--stream=s:2,many:1").endpoint)
+	t.Setenv("SHARDSTREAM_ENDPOINT", startNode(t, "--stream=s:2,many:4").endpoint)
 	outputOf(t, `{"type":"ü","n":[1,2,1]}
 {"type":"\u00fc"}
 {"type":7}
@@ -127,11 +127,11 @@ func TestCountBy(t *testing.T) {
 
 	var lines strings.Builder
 	fmt.Fprintf(&lines, "{\"id\":%q}\n", strings.Repeat("x", 1024))
-	for i := range 40_001 {
-		fmt.Fprintf(&lines, "{\"id\":%d}\n", i%40_000+1)
+	for i := range 200_001 { // more values than one step returns
+		fmt.Fprintf(&lines, "{\"id\":%d}\n", i%200_000+1)
 	}
-	outputOf(t, lines.String(), "put many")
-	expectCLI(t, "search many --count-by id", exitOK, `VALUE\n2 +1\n1 +"xxx`, `\n1 +40000\n`, "40,002 matches")
+	outputOf(t, lines.String(), "put many --key-random")
+	expectCLI(t, "search many --count-by id", exitOK, `VALUE\n2 +1\n1 +"xxx`, `\n1 +200000\n`, "200,002 matches")
 	expectCLI(t, "search many --count-by id -n 2 --json", exitOK, `"records": 2,`)
 }
 

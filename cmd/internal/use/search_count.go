@@ -1,12 +1,14 @@
 package use
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/internal/recordfilter"
@@ -43,24 +45,35 @@ func (c *SearchCmd) countBy(e *cli.Env) error {
 	}
 	r := countReport{Field: h.Field(), Records: h.Records, Missing: h.Missing, Values: make([]valueCount, 0, len(h.Values))}
 	for value, count := range h.Values {
-		r.Values = append(r.Values, valueCount{json.RawMessage(value), count})
+		r.Values = append(r.Values, valueCount{json.RawMessage(value), *count})
 	}
 	slices.SortFunc(r.Values, func(a, b valueCount) int {
 		return cmp.Or(cmp.Compare(b.Count, a.Count), bytes.Compare(a.Value, b.Value))
 	})
-	err = cli.JSONFlag{JSON: c.JSON || c.Format == "json"}.Print(e, r, r.show)
+	if c.JSON || c.Format == "json" {
+		err = cli.PrintJSON(e.Stdout, r)
+	} else {
+		err = r.print(e.Stdout)
+	}
 	for _, sentence := range h.Explain(e.Ctx, true) {
 		fmt.Fprintln(e.RawStderr(), text.Printable([]byte(sentence)))
 	}
 	return err
 }
 
-func (r countReport) show(w io.Writer) {
-	fmt.Fprintln(w, "COUNT\tVALUE")
+// print writes the table without a tabwriter, which is too slow for a million rows.
+func (r countReport) print(out io.Writer) error {
+	highest := r.Missing
+	if len(r.Values) > 0 {
+		highest = max(highest, r.Values[0].Count)
+	}
+	w, width := bufio.NewWriterSize(out, 64<<10), max(len("COUNT"), len(strconv.FormatInt(highest, 10)))
+	fmt.Fprintf(w, "%-*s  VALUE\n", width, "COUNT")
 	for _, v := range r.Values {
-		fmt.Fprintf(w, "%d\t%s\n", v.Count, text.Printable(v.Value))
+		fmt.Fprintf(w, "%-*d  %s\n", width, v.Count, text.Printable(v.Value))
 	}
 	if r.Missing > 0 {
-		fmt.Fprintf(w, "%d\t(missing)\n", r.Missing)
+		fmt.Fprintf(w, "%-*d  (missing)\n", width, r.Missing)
 	}
+	return w.Flush()
 }

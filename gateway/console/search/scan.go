@@ -25,9 +25,9 @@ const (
 	// An answer is full at its limit of records, or when its records have reached these sizes.
 	defaultLimit, maxLimit        = 500, 10_000
 	answerBytes, wholeAnswerBytes = 768 << 10, 4 << 20
-	// A step stops when one worker's counted values, or those of all finished workers, need fullCountBytes.
+	// A step stops when its counted values need fullCountBytes. Each step sends its values anew, so small steps are slow.
 	// maxCountBytes leaves room for the records that the workers are counting then.
-	fullCountBytes, maxCountBytes = 2 << 20, 32 << 20
+	fullCountBytes, maxCountBytes = 12 << 20, 32 << 20
 )
 
 // scanner reads and examines one shard.
@@ -40,7 +40,7 @@ type scanner struct {
 	space   rpc.Space // has those from this process
 	counted Totals    // what the scanner adds to the totals
 	expired uint64
-	values  *recordfilter.Histogram // what the scanner adds to the step's counts
+	values  *recordfilter.Counter // adds to the step's counts
 
 	skippedKey *string // the first partition key that did not match
 }
@@ -52,7 +52,7 @@ func (s *step) scan(ctx context.Context, sh *shard) (err error) {
 	}
 	w := &scanner{step: s, shard: sh, turn: turn{budget: s.budget}}
 	if s.counts != nil {
-		w.values = s.counts.Fork()
+		w.values = s.counts.NewCounter()
 	}
 	defer w.close()
 	for err == nil && !sh.isFinished() && w.turn.take(ctx.Done()) && !s.stopped.Load() {
@@ -72,7 +72,7 @@ func (w *scanner) close() {
 	w.answer.Expired += w.expired
 	w.otherKey = cmp.Or(w.otherKey, w.skippedKey)
 	if w.values != nil {
-		w.counts.Merge(w.values.Counts)
+		w.values.Flush()
 		if w.counts.Size() >= fullCountBytes {
 			w.stopped.Store(true)
 		}
@@ -252,7 +252,7 @@ func (w *scanner) count(data []byte) bool {
 	if n <= limit {
 		w.values.Add(data)
 	}
-	if n >= limit || w.values.Size() >= fullCountBytes {
+	if n >= limit || w.counts.Size() >= fullCountBytes {
 		w.stopped.Store(true)
 	}
 	return n <= limit

@@ -39,6 +39,7 @@ const (
 	putOneKey  = "put, one key"
 	putExport  = "put --format export"
 	countBy    = "search --count-by"
+	countMany  = "search --count-by, 50,000 values"
 	where      = "search --where"
 	searchJSON = "search --json"
 	tailJSON   = "tail --json"
@@ -52,6 +53,7 @@ var comparisons = []struct {
 	target            float64
 }{
 	{countBy, where, 2},
+	{countMany, where, 2},
 	{searchJSON, tailJSON, 1.2},
 	{putRandom, putRandom + ofBefore, 0.5},
 	{putHashed, putHashed + ofBefore, 0.5},
@@ -109,7 +111,7 @@ func writeLines(path string) (int, error) {
 	var lines []byte
 	for i := range *records {
 		lines = fmt.Appendf(lines, `{"id":%d,"user":"user-%d","status":%q,"total":%.2f,"page":"/shop/items/%d","note":"%016x%016x%016x%016x%016x"}`+"\n",
-			i, random.IntN(1000), []string{"new", "paid", "sent"}[random.IntN(3)], 100*random.Float64(), random.IntN(100_000),
+			i, random.IntN(1000), []string{"new", "paid", "sent"}[random.IntN(3)], 100*random.Float64(), random.IntN(50_000),
 			random.Uint64(), random.Uint64(), random.Uint64(), random.Uint64(), random.Uint64())
 	}
 	return len(lines), os.WriteFile(path, lines, 0o600)
@@ -137,6 +139,7 @@ func (b *bench) round(ctx context.Context, program, suffix string) error {
 		steps = append(steps,
 			step{where, os.DevNull, []string{"search", "random", "--where", "user = user-7"}},
 			step{countBy, os.DevNull, []string{"search", "random", "--count-by", "user"}},
+			step{countMany, os.DevNull, []string{"search", "random", "--count-by", "page"}},
 			step{searchJSON, b.export, []string{"search", "random", "--json"}},
 			step{tailJSON, b.export, []string{"tail", "random", "--from", "trim-horizon", "--no-follow", "--json"}})
 	}

@@ -44,9 +44,7 @@ type flagSet struct {
 	flags    []entry
 }
 
-const flagOnly = "(flag only)"
-
-const manualNote = "A flag with the mark " + flagOnly + " has no environment variable and no key in the config file."
+const manualNote = "A command's --help names each flag's environment variable. Only flags that have one can be keys in the config file."
 
 func newManual(root *kong.Node) *manual {
 	m := &manual{root: root, ownFlags: map[*kong.Node][]entry{}, also: map[*kong.Node][]string{}}
@@ -159,9 +157,6 @@ func describeFlag(f *kong.Flag) entry {
 	}
 	if f.Required {
 		text += " Required."
-	}
-	if len(f.Envs) == 0 {
-		text += " " + flagOnly
 	}
 	return entry{term, text}
 }

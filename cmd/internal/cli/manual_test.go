@@ -24,7 +24,7 @@ func TestManualKeepsTextAsText(t *testing.T) {
 		page, want string
 		times      int
 	}{
-		{m.markdown(), `| .so \*x\* \<y\> \[z\](u) \\fB 'é' \_v\_ A_B Default: a\|b. (flag only) |`, 1},
+		{m.markdown(), `| .so \*x\* \<y\> \[z\](u) \\fB 'é' \_v\_ A_B Default: a\|b. |`, 1},
 		{m.markdown(), "| **Flags of** | **`one`, `two`** |\n| `--odd ODD` |", 1},
 		{roff, "\n" + `\&.so *x* <y> [z](u) \efB \(aq\[u00E9]\(aq`, 1},
 		{roff, "One .two\n.PP\nExamples:\n.nf\n" + `  a \-\-b \(aqc\(aq \e` + "\n  .d\n.fi\n", 2},

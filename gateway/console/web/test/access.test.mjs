@@ -62,7 +62,13 @@ test("a user signs in with the temporary credentials of a role, and loses the se
   const { publicKey, privateKey } = generateKeyPairSync("ed25519");
   await writeFile(join(dir, "jwks.json"), JSON.stringify({ keys: [publicKey.export({ format: "jwk" })] }));
   const issuers = [{ url: "people", audience: "console", "jwks-file": "jwks.json" }];
-  const viewer = { role: "viewer", issuer: "people", subjects: ["*"], "confirm-wide": true, streams: ["orders"] };
+  const viewer = {
+    role: "viewer",
+    issuer: "people",
+    subjects: ["*"],
+    "confirm-wide": true,
+    streams: ["orders"],
+  };
   await writeFile(keys, JSON.stringify({ issuers, identities: [viewer] }));
   const server = await startDev(
     t,

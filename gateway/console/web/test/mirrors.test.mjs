@@ -59,7 +59,11 @@ test("a mirror offers no writes, and shows that its source was replaced", async 
   await go("orders");
   await card.waitFor();
   for (let step = {}; !step.done;) {
-    step = await server.api("streams/orders/mirror/promote", { force: true, acceptLoss: ["unfenced"], sinceMs: step.sinceMs });
+    step = await server.api("streams/orders/mirror/promote", {
+      force: true,
+      acceptLoss: ["unfenced"],
+      sinceMs: step.sinceMs,
+    });
   }
   await card.waitFor({ state: "detached" });
   assert.equal(await count("Put a record"), 1);

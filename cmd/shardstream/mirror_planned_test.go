@@ -54,3 +54,12 @@ func TestForcedPromotionSendsAllAcceptedLosses(t *testing.T) {
 		t.Errorf("the promotion is %s", last)
 	}
 }
+
+func TestForcedPromotionOfAllStopsFirstAtWithheldRecords(t *testing.T) {
+	t.Parallel()
+	const failOver, promoted = "mirror promote --all --force --yes --accept-loss unfenced", `200{"done":true}`
+	const list = `200{"keepsShards":true,"mirrors":[{"stream":"clicks","state":"COPYING"},
+		{"stream":"orders","state":"COPYING","troubles":[{"reason":"withheld","what":"withholds its records from readers: denied"}]}]}`
+	startScript(t, list, promoted).expect(t, failOver, exitFailure, `orders .*: denied.* --accept-loss policies\n`).got(t, "GET mirrors")
+	startScript(t, list, promoted).expect(t, failOver+",policies", exitOK, "2 of 2")
+}

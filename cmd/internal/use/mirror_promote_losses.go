@@ -9,11 +9,13 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
+	"shardstream/admin/lag"
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/loss"
 	"shardstream/internal/parallel"
+	"shardstream/metadata"
 )
 
 // The gateway refuses each promotion that has a loss. The command also checks all mirrors before it promotes the first one,
@@ -100,6 +102,7 @@ func (p *sitePromotion) reviewForced(e *cli.Env) error {
 	var losses []loss.Loss
 	fenced := sdk.MirrorList{KeepsShards: p.list.KeepsShards}
 	for i, m := range p.list.Mirrors {
+		losses = append(losses, withheldLosses(m)...)
 		if p.givesUpSource(m) || checks[i].Gone {
 			continue
 		}
@@ -112,6 +115,18 @@ func (p *sitePromotion) reviewForced(e *cli.Env) error {
 		losses = append(losses, lossesOf(p.risks(e, p.client, fenced), mirrorcheck.Risk.AffectsPlannedPromotion)...)
 	}
 	return p.checkLosses(e, losses)
+}
+
+// withheldLosses returns a loss if a mirror withholds its records. The gateway refuses that promotion even if the source is lost,
+// so the command must stop before it has promoted only the other streams of an application.
+func withheldLosses(m *mirrorcheck.Mirror) (losses []loss.Loss) {
+	for _, t := range m.Troubles {
+		if t.Reason == lag.Withheld {
+			losses = append(losses, loss.Named(metadata.LossPolicies,
+				"mirror %s %s. The promoted stream would serve them without the source's latest access restrictions", m.Stream, t.What))
+		}
+	}
+	return losses
 }
 
 // givesUpSource reports whether a forced promotion treats a mirror's source as lost, and so accepts whatever the mirror lacks.

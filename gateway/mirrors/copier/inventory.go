@@ -98,7 +98,7 @@ func (c *comparer) compare(ctx context.Context, v *metadata.Stream) {
 		Settings: previous.GetSettings(), UnassignedTables: previous.GetUnassignedTables(),
 		FollowedMs: previous.GetFollowedMs(), WithoutCounterpart: previous.GetWithoutCounterpart(),
 		Work: previous.GetWork(), NonStandbys: previous.GetNonStandbys(),
-		ConsumersStopped: previous.GetConsumersStopped(),
+		ConsumersStopped: previous.GetConsumersStopped(), TableOwners: previous.GetTableOwners(),
 	}
 	beganMs := c.cfg.NowMs()
 	inventory, err := c.fetch(ctx, v, len(next.FollowedMs) > 0)
@@ -120,6 +120,8 @@ func (c *comparer) compare(ctx context.Context, v *metadata.Stream) {
 	if hasInventory {
 		next.NonStandbys, next.SourceIsStalled = findNonStandbys(view.Deliveries(v), inventory), inventory.Stalled
 		next.AtMs = beganMs
+		next.TableOwners = findTableOwners(view, inventory, next.TableOwners)
+		inventory = withoutTables(inventory, next.TableOwners)
 		next.Lacks, next.Unknown = findMissing(view, v, inventory)
 		next.Settings, next.UnassignedTables = compareSettings(view, v, inventory), c.unassignedTables(view, inventory)
 	}

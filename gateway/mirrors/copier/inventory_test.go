@@ -189,6 +189,27 @@ func TestMissingResourcesOfAMirror(t *testing.T) {
 	})
 }
 
+func TestSharedTableIsNotMissingAfterItsMirrorsPromotion(t *testing.T) {
+	inSites(t, func(s *sites) {
+		var promoted, deleted uint64
+		s.step(round, func() {
+			s.inventory.LeaseTables = []string{leaseTable, "released", "gone"}
+			promoted = s.addMirror("promoted", &pb.Mirror{Tables: []string{"released"}})
+			deleted = s.addMirror("deleted", &pb.Mirror{Tables: []string{"gone"}})
+		})
+		s.expectMissing("", "")
+		s.step(round, func() {
+			s.Must(&pb.Command{Op: &pb.Command_FollowSource{FollowSource: &pb.FollowSource{StreamId: promoted, Promote: true}}})
+			s.Must(&pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{StreamId: deleted}}})
+		})
+		s.expectMissing("lease table gone", "")
+		s.step(round, func() { s.inventoryErr = errors.New("no response") })
+		s.step(round, func() { s.inventoryErr, s.inventory.LeaseTables = nil, nil })
+		s.step(round, func() { s.inventory.LeaseTables = []string{leaseTable, "released"} })
+		s.expectMissing("", "")
+	})
+}
+
 func TestSourceWithoutInventoryGetsFewCalls(t *testing.T) {
 	inSites(t, func(s *sites) {
 		s.step(time.Second, func() {}) // the first comparison would race with the next step

@@ -48,6 +48,34 @@ func findMissing(view *metadata.View, v *metadata.Stream, inventory source.Inven
 	return lacks, slices.DeleteFunc(mirrorcheck.MissingKinds(), func(kind string) bool { return !slices.Contains(incomplete, kind) })
 }
 
+// findTableOwners returns the stream that has each of a source's lease tables at this site. A promotion releases a mirror's tables,
+// and the metadata then forgets them. So only the previous owners show that the other mirrors of an application lack nothing.
+func findTableOwners(view *metadata.View, inventory source.Inventory, previous map[string]uint64) map[string]uint64 {
+	owners := make(map[string]uint64)
+	for table, id := range previous {
+		if v := view.Stream(id); v != nil && v.Mirror == nil && !metadata.IsDeleted(v.Stream) {
+			owners[table] = id
+		}
+	}
+	listed := slices.Concat(inventory.LeaseTables, inventory.AmbiguousTables)
+	for v := range view.Mirrors {
+		for _, table := range slices.Concat(v.Mirror.Tables, v.Mirror.Released) {
+			if slices.Contains(listed, table) && len(owners) < maxMissing {
+				owners[table] = v.Id
+			}
+		}
+	}
+	return owners
+}
+
+// withoutTables returns an inventory that omits the lease tables which have an owner.
+func withoutTables(inventory source.Inventory, owners map[string]uint64) source.Inventory {
+	isOwned := func(table string) bool { return owners[table] != 0 }
+	inventory.LeaseTables = slices.DeleteFunc(slices.Clone(inventory.LeaseTables), isOwned)
+	inventory.AmbiguousTables = slices.DeleteFunc(slices.Clone(inventory.AmbiguousTables), isOwned)
+	return inventory
+}
+
 // unassignedTables returns the first uncopied tables that belong to no stream. Only one mirror of a role reports them.
 func (m *mirror) unassignedTables(view *metadata.View, inventory source.Inventory) []string {
 	if !m.reportsCoverage(view) {

@@ -683,9 +683,11 @@ type MirrorInventory struct {
 	Work               map[string]*StandbyWork `protobuf:"bytes,10,rep,name=work,proto3" json:"work,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`                               // by the id of a standby consumer that has a counterpart
 	NonStandbys        []string                `protobuf:"bytes,11,rep,name=non_standbys,json=nonStandbys,proto3" json:"non_standbys,omitempty"`                                                                        // the ids of the consumers that the source has too, but that are not standbys
 	SourceIsStalled    bool                    `protobuf:"varint,12,opt,name=source_is_stalled,json=sourceIsStalled,proto3" json:"source_is_stalled,omitempty"`                                                         // the source is a mirror that does not keep up with the original stream
-	ConsumersStopped   bool                    `protobuf:"varint,30,opt,name=consumers_stopped,json=consumersStopped,proto3" json:"consumers_stopped,omitempty"`                                                        // a fence has stopped the source's mappings, queues and channels
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// By the name of a lease table of the source: the id of the stream whose mirror has that table, or had it at its promotion.
+	TableOwners      map[string]uint64 `protobuf:"bytes,13,rep,name=table_owners,json=tableOwners,proto3" json:"table_owners,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	ConsumersStopped bool              `protobuf:"varint,30,opt,name=consumers_stopped,json=consumersStopped,proto3" json:"consumers_stopped,omitempty"` // a fence has stopped the source's mappings, queues and channels
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *MirrorInventory) Reset() {
@@ -793,6 +795,13 @@ func (x *MirrorInventory) GetSourceIsStalled() bool {
 		return x.SourceIsStalled
 	}
 	return false
+}
+
+func (x *MirrorInventory) GetTableOwners() map[string]uint64 {
+	if x != nil {
+		return x.TableOwners
+	}
+	return nil
 }
 
 func (x *MirrorInventory) GetConsumersStopped() bool {
@@ -1288,7 +1297,7 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"comparedMs\x12\x19\n" +
 	"\badded_ms\x18\a \x01(\x03R\aaddedMs\x12\x18\n" +
 	"\atrimmed\x18\b \x01(\x04R\atrimmed\x12!\n" +
-	"\fbefore_start\x18\x14 \x01(\bR\vbeforeStart\"\xe1\x05\n" +
+	"\fbefore_start\x18\x14 \x01(\bR\vbeforeStart\"\xf6\x06\n" +
 	"\x0fMirrorInventory\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x121\n" +
 	"\x05error\x18\x02 \x01(\v2\x1b.shardstream.v1.MirrorErrorR\x05error\x120\n" +
@@ -1302,14 +1311,18 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"\x04work\x18\n" +
 	" \x03(\v2).shardstream.v1.MirrorInventory.WorkEntryR\x04work\x12!\n" +
 	"\fnon_standbys\x18\v \x03(\tR\vnonStandbys\x12*\n" +
-	"\x11source_is_stalled\x18\f \x01(\bR\x0fsourceIsStalled\x12+\n" +
+	"\x11source_is_stalled\x18\f \x01(\bR\x0fsourceIsStalled\x12S\n" +
+	"\ftable_owners\x18\r \x03(\v20.shardstream.v1.MirrorInventory.TableOwnersEntryR\vtableOwners\x12+\n" +
 	"\x11consumers_stopped\x18\x1e \x01(\bR\x10consumersStopped\x1a=\n" +
 	"\x0fFollowedMsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1aT\n" +
 	"\tWorkEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x121\n" +
-	"\x05value\x18\x02 \x01(\v2\x1b.shardstream.v1.StandbyWorkR\x05value:\x028\x01\"4\n" +
+	"\x05value\x18\x02 \x01(\v2\x1b.shardstream.v1.StandbyWorkR\x05value:\x028\x01\x1a>\n" +
+	"\x10TableOwnersEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"4\n" +
 	"\n" +
 	"MirrorLack\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
@@ -1356,7 +1369,7 @@ func file_shardstream_v1_mirror_proto_rawDescGZIP() []byte {
 	return file_shardstream_v1_mirror_proto_rawDescData
 }
 
-var file_shardstream_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_shardstream_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_shardstream_v1_mirror_proto_goTypes = []any{
 	(*Mirror)(nil),           // 0: shardstream.v1.Mirror
 	(*CarriedPosition)(nil),  // 1: shardstream.v1.CarriedPosition
@@ -1377,6 +1390,7 @@ var file_shardstream_v1_mirror_proto_goTypes = []any{
 	nil,                      // 16: shardstream.v1.MirrorStatus.TablesEntry
 	nil,                      // 17: shardstream.v1.MirrorInventory.FollowedMsEntry
 	nil,                      // 18: shardstream.v1.MirrorInventory.WorkEntry
+	nil,                      // 19: shardstream.v1.MirrorInventory.TableOwnersEntry
 }
 var file_shardstream_v1_mirror_proto_depIdxs = []int32{
 	13, // 0: shardstream.v1.Mirror.added_ms:type_name -> shardstream.v1.Mirror.AddedMsEntry
@@ -1393,17 +1407,18 @@ var file_shardstream_v1_mirror_proto_depIdxs = []int32{
 	17, // 11: shardstream.v1.MirrorInventory.followed_ms:type_name -> shardstream.v1.MirrorInventory.FollowedMsEntry
 	11, // 12: shardstream.v1.MirrorInventory.settings:type_name -> shardstream.v1.MirrorSettings
 	18, // 13: shardstream.v1.MirrorInventory.work:type_name -> shardstream.v1.MirrorInventory.WorkEntry
-	3,  // 14: shardstream.v1.MirrorCoverage.error:type_name -> shardstream.v1.MirrorError
-	10, // 15: shardstream.v1.StandbyWork.out_of_order:type_name -> shardstream.v1.OutOfOrder
-	12, // 16: shardstream.v1.MirrorSettings.differences:type_name -> shardstream.v1.MirrorDifference
-	1,  // 17: shardstream.v1.Mirror.CarriedEntry.value:type_name -> shardstream.v1.CarriedPosition
-	5,  // 18: shardstream.v1.MirrorStatus.TablesEntry.value:type_name -> shardstream.v1.MirrorTable
-	9,  // 19: shardstream.v1.MirrorInventory.WorkEntry.value:type_name -> shardstream.v1.StandbyWork
-	20, // [20:20] is the sub-list for method output_type
-	20, // [20:20] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	19, // 14: shardstream.v1.MirrorInventory.table_owners:type_name -> shardstream.v1.MirrorInventory.TableOwnersEntry
+	3,  // 15: shardstream.v1.MirrorCoverage.error:type_name -> shardstream.v1.MirrorError
+	10, // 16: shardstream.v1.StandbyWork.out_of_order:type_name -> shardstream.v1.OutOfOrder
+	12, // 17: shardstream.v1.MirrorSettings.differences:type_name -> shardstream.v1.MirrorDifference
+	1,  // 18: shardstream.v1.Mirror.CarriedEntry.value:type_name -> shardstream.v1.CarriedPosition
+	5,  // 19: shardstream.v1.MirrorStatus.TablesEntry.value:type_name -> shardstream.v1.MirrorTable
+	9,  // 20: shardstream.v1.MirrorInventory.WorkEntry.value:type_name -> shardstream.v1.StandbyWork
+	21, // [21:21] is the sub-list for method output_type
+	21, // [21:21] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_mirror_proto_init() }
@@ -1417,7 +1432,7 @@ func file_shardstream_v1_mirror_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_mirror_proto_rawDesc), len(file_shardstream_v1_mirror_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -24,12 +24,11 @@ import (
 type recoverCmd struct {
 	connect.BrokerFlags
 	giveUpFlags
-	Gone          []string      `env:"-" placeholder:"NODE" help:"In a cluster: a broker whose disk is permanently lost. Repeatable."`
-	ForceMajority bool          `env:"-" help:"The same as --accept-loss quorum."`
-	JSON          bool          `name:"json" help:"Print JSON. Without --accept-loss, only list what is corrupt or lost."`
-	Reason        string        `env:"-" placeholder:"TEXT" help:"Reason, kept in the metadata."`
-	By            string        `placeholder:"NAME" help:"Who accepts the loss, kept in the metadata (default: user and host)."`
-	Timeout       time.Duration `default:"30s" help:"How long the broker may take (${default})."`
+	Gone    []string      `env:"-" placeholder:"NODE" help:"In a cluster: a broker whose disk is permanently lost. Repeatable."`
+	JSON    bool          `name:"json" help:"Print JSON. Without --accept-loss, only list what is corrupt or lost."`
+	Reason  string        `env:"-" placeholder:"TEXT" help:"Reason, kept in the metadata."`
+	By      string        `placeholder:"NAME" help:"Who accepts the loss, kept in the metadata (default: user and host)."`
+	Timeout time.Duration `default:"30s" help:"How long the broker may take (${default})."`
 }
 
 func (recoverCmd) Help() string {
@@ -63,9 +62,6 @@ func (c *recoverCmd) Run(e *cli.Env) error {
 	id, err := c.Identity()
 	if err != nil {
 		return err
-	}
-	if c.ForceMajority {
-		c.AcceptLoss = append(c.AcceptLoss, lostQuorum)
 	}
 	if lost := health.FindQuorumLoss(e.Ctx, id, c.Broker); lost != nil {
 		if err := c.forceMajority(e, id, lost); err != nil {

@@ -21,10 +21,10 @@ type NotFound struct{ error }
 
 // Propose sends cmd through the first broker that answers, and returns its result. A refusal is an error.
 // Commands are idempotent, so Propose can safely try the next broker after a failure.
-func Propose(ctx context.Context, id *mtls.Identity, addresses []string, cmd *pb.Command) (*pb.CommandResult, error) {
+func Propose(ctx context.Context, id *mtls.Identity, addresses []string, cmd *pb.Command, acceptLoss ...string) (*pb.CommandResult, error) {
 	var errs []error
 	for _, address := range addresses {
-		result, err := proposeAt(ctx, id, address, cmd)
+		result, err := proposeAt(ctx, id, address, &pb.ProposeRequest{Command: cmd, AcceptLoss: acceptLoss})
 		switch {
 		case err == nil && result.GetError() == pb.ErrorKind_ERROR_KIND_UNAVAILABLE:
 			return nil, NotYet{fmt.Errorf("%s; nothing was changed yet", result.GetDetail())}
@@ -42,7 +42,7 @@ func Propose(ctx context.Context, id *mtls.Identity, addresses []string, cmd *pb
 	return nil, OneLine(errs...)
 }
 
-func proposeAt(ctx context.Context, id *mtls.Identity, address string, cmd *pb.Command) (*pb.CommandResult, error) {
+func proposeAt(ctx context.Context, id *mtls.Identity, address string, request *pb.ProposeRequest) (*pb.CommandResult, error) {
 	dns.System.Await(ctx, address)
 	conn, err := Dial(id, address, actTimeout)
 	if err != nil {
@@ -51,6 +51,6 @@ func proposeAt(ctx context.Context, id *mtls.Identity, address string, cmd *pb.C
 	defer conn.Close()
 	ctx, cancel := context.WithTimeout(ctx, actTimeout)
 	defer cancel()
-	answer, err := pb.NewClusterClient(conn).Propose(ctx, &pb.ProposeRequest{Command: cmd})
+	answer, err := pb.NewClusterClient(conn).Propose(ctx, request)
 	return answer.GetResult(), err
 }

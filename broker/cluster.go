@@ -98,11 +98,24 @@ func (s *clusterService) Propose(ctx context.Context, req *pb.ProposeRequest) (*
 		detail := "only broker " + r.NodeId + " holds the upgrade: restart another broker with --hold-upgrade, or finish the upgrade"
 		return &pb.ProposeResponse{Result: &pb.CommandResult{Error: pb.ErrorKind_ERROR_KIND_INVALID, Detail: detail}}, nil
 	}
+	if detail := purgeObstacle(s.meta.State(), req); detail != "" {
+		return &pb.ProposeResponse{Result: &pb.CommandResult{Error: pb.ErrorKind_ERROR_KIND_INVALID, Detail: detail}}, nil
+	}
 	result, err := s.control.Propose(ctx, c)
 	if err != nil {
 		return nil, err
 	}
 	return &pb.ProposeResponse{Result: result}, nil
+}
+
+// purgeObstacle returns why a request may not purge a replaced stream, or "" (M10).
+func purgeObstacle(state *metadata.State, req *pb.ProposeRequest) string {
+	s := state.Stream(req.GetCommand().GetPurgeStream().GetStreamId())
+	if metadata.AwaitedMirror(s) == "" || slices.Contains(req.GetAcceptLoss(), metadata.LossUncopied) {
+		return ""
+	}
+	return "deleted stream " + s.GetDeletion().GetName() + " may have the only copy of its records, because the mirror that has replaced it " +
+		"has not caught up: to purge it anyway, add --accept-loss " + metadata.LossUncopied + ", which needs the command of release 2.0.0 or later"
 }
 
 // lastEvents is how many events a watch still sends once the broker stops. These events suffice for

@@ -19,7 +19,8 @@ func ReplaceObstacle(s *pb.Stream, keepsProtection bool) string {
 	case s.GetMirror() != nil:
 		return "stream " + name + " is a mirror already"
 	case s.GetFencedMs() == 0:
-		return "stream " + name + " still takes puts: first run 'shardstream stream fence " + name + "'"
+		return "stream " + name + " still takes puts. If your clients use this site, replace the stream at the other site instead. " +
+			"Otherwise, first run 'shardstream stream fence " + name + "'"
 	case s.GetProtected() && !keepsProtection:
 		return "stream " + name + " is protected: add --save-diverged, or run 'shardstream stream unprotect " + name + "'"
 	case ClientStatus(s) != pb.StreamStatus_STREAM_STATUS_ACTIVE:
@@ -94,6 +95,9 @@ func (d *draft) deleteReplaced(id uint64, keepMs int64, r *pb.Replacement) {
 func KeepReplaced(s *pb.Stream, keepDeleted time.Duration) time.Duration {
 	return max(keepDeleted, time.Duration(s.GetRetentionHours())*time.Hour)
 }
+
+// LossUncopied names the loss of records that a purge erases before another stream has them. Their number falls while a mirror copies.
+const LossUncopied = "uncopied"
 
 // AwaitedMirror returns the id of the mirror that has replaced a kept stream and has yet to catch up, or "".
 func AwaitedMirror(s *pb.Stream) string {

@@ -7,6 +7,10 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
+	"shardstream/admin"
+	"shardstream/admin/health"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
 	"shardstream/test/harness/proctest"
 )
 
@@ -127,6 +131,28 @@ func TestReplacedStreamOutlivesAnUnfinishedMirror_M10(t *testing.T) {
 			must(t, lacks(a.scanLeases(), leases))
 		})
 	}
+}
+
+// The command of release 1.4.0 proposes a purge without a check.
+func TestBrokerRefusesToPurgeTheOnlyCopy_M10(t *testing.T) {
+	t.Parallel()
+	a, b := sitesWithOrders(t, "--keep-deleted", "1h")
+	a.replaceSlowly(b)
+	b.Kill(t)
+	view, err := health.FetchView(t.Context(), nil, []string{a.GRPC})
+	must(t, err)
+	var replaced uint64
+	for s := range view.Meta.All {
+		if metadata.AwaitedMirror(s.Stream) != "" {
+			replaced = s.Id
+		}
+	}
+
+	purge := &pb.Command{Op: &pb.Command_PurgeStream{PurgeStream: &pb.PurgeStream{StreamId: replaced}}}
+	_, err = admin.Propose(t.Context(), nil, []string{a.GRPC}, purge)
+	must(t, lacks(fmt.Sprint(err), "only copy", "--accept-loss uncopied"))
+	must(t, lacks(a.operate("stream list --deleted"), "its mirror has not caught up"))
+	must(t, lacks(a.operate("stream purge orders --yes --accept-loss uncopied"), "is purged"))
 }
 
 func TestReplacedStreamIsPurgedOnceItsMirrorHasCaughtUp(t *testing.T) {

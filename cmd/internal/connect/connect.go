@@ -222,7 +222,7 @@ func (f *BrokerFlags) FetchViewAndStatus(ctx context.Context, replicas bool) (*h
 }
 
 // Propose proposes a command at the brokers of --broker; see admin.Propose.
-func (f *BrokerFlags) Propose(ctx context.Context, cmd *pb.Command) (*pb.CommandResult, error) {
+func (f *BrokerFlags) Propose(ctx context.Context, cmd *pb.Command, acceptLoss ...string) (*pb.CommandResult, error) {
 	id, err := f.Identity()
 	if err != nil {
 		return nil, err
@@ -230,7 +230,7 @@ func (f *BrokerFlags) Propose(ctx context.Context, cmd *pb.Command) (*pb.Command
 	if len(f.Broker) == 0 {
 		return nil, cli.Usagef("--broker: no broker is named")
 	}
-	return admin.Propose(ctx, id, f.Broker, cmd)
+	return admin.Propose(ctx, id, f.Broker, cmd, acceptLoss...)
 }
 
 // Change proposes a command that takes effect at once, and then prints the message.

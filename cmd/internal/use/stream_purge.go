@@ -55,15 +55,15 @@ func (c *streamPurgeCmd) Run(e *cli.Env) error {
 		cmd := &pb.Command{Op: &pb.Command_PurgeStream{PurgeStream: &pb.PurgeStream{StreamId: s.Id}}}
 		message := fmt.Sprintf("deleted stream %s (id %d) is purged: the brokers free its disk space now, "+
 			"and log when they have erased its last records", s.Deletion.Name, s.Id)
-		if err := c.Brokers().Change(e, c.JSON, cmd, message); err != nil {
+		if _, err := c.Brokers().Propose(e.Ctx, cmd, c.AcceptLoss...); err != nil {
+			return err
+		}
+		if err := (cli.JSONFlag{JSON: c.JSON}).PrintDone(e, message); err != nil {
 			return err
 		}
 	}
 	return nil
 }
-
-// uncopied names the loss of records that a purge erases before another stream has them. Their number falls while a mirror copies.
-const uncopied = "uncopied"
 
 // purgeLosses returns a loss for each stream that a replacement or its undo has deleted, and that may have the only copy of records.
 // Users have deleted all other streams by name.
@@ -76,17 +76,17 @@ func purgeLosses(ctx context.Context, v *health.View, streams []*metadata.Stream
 		replacement, holder := s.Deletion.Replacement, v.Meta.StreamByName(s.Deletion.Name)
 		switch {
 		case replacement.GetAwaitedMirror() != "":
-			add(uncopied, "may have the only copy of its records and checkpoints, because the mirror that has replaced it has not caught up")
+			add(metadata.LossUncopied, "may have the only copy of its records and checkpoints, because the mirror that has replaced it has not caught up")
 		case replacement == nil || replacement.StreamId != 0: // no undo has deleted it
 		case holder == nil:
-			add(uncopied, "is the mirror of an undone replacement, and may have the only copy of its records")
+			add(metadata.LossUncopied, "is the mirror of an undone replacement, and may have the only copy of its records")
 		default:
 			count, err := countOnlyIn(ctx, v, s, holder)
 			cause := "is the mirror of an undone replacement, and has " + countText(count, err) + " that the current stream lacks"
 			if err != nil {
 				add(loss.Unchecked, cause)
 			} else if count > 0 {
-				add(uncopied, cause)
+				add(metadata.LossUncopied, cause)
 			}
 		}
 	}

@@ -75,6 +75,7 @@ func (ReplicaRole) EnumDescriptor() ([]byte, []int) {
 type ProposeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Command       *Command               `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`
+	AcceptLoss    []string               `protobuf:"bytes,2,rep,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"` // the names of the losses that the operator accepts
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -112,6 +113,13 @@ func (*ProposeRequest) Descriptor() ([]byte, []int) {
 func (x *ProposeRequest) GetCommand() *Command {
 	if x != nil {
 		return x.Command
+	}
+	return nil
+}
+
+func (x *ProposeRequest) GetAcceptLoss() []string {
+	if x != nil {
+		return x.AcceptLoss
 	}
 	return nil
 }
@@ -2392,9 +2400,11 @@ var File_shardstream_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/cluster.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/command.proto\x1a\x19shardstream/v1/disk.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1ashardstream/v1/paths.proto\x1a shardstream/v1/replication.proto\"C\n" +
+	"\x1cshardstream/v1/cluster.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/command.proto\x1a\x19shardstream/v1/disk.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1ashardstream/v1/paths.proto\x1a shardstream/v1/replication.proto\"d\n" +
 	"\x0eProposeRequest\x121\n" +
-	"\acommand\x18\x01 \x01(\v2\x17.shardstream.v1.CommandR\acommand\"H\n" +
+	"\acommand\x18\x01 \x01(\v2\x17.shardstream.v1.CommandR\acommand\x12\x1f\n" +
+	"\vaccept_loss\x18\x02 \x03(\tR\n" +
+	"acceptLoss\"H\n" +
 	"\x0fProposeResponse\x125\n" +
 	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\xef\x01\n" +
 	"\x14WatchMetadataRequest\x12!\n" +

@@ -220,6 +220,24 @@ func TestUndoAtTheSourceBreaksItsMirror_M7(t *testing.T) {
 	b.warnsOf(protect, "!broken")
 }
 
+// The gateway can't read the settings of such a source, which must not hide the advice for the broken mirror.
+func TestMirrorOfARecreatedSourceIsReportedAsBroken(t *testing.T) {
+	t.Parallel()
+	a, b := newFailoverSites(t)
+	a.run("stream create orders --shards 1")
+	b.run(mirrorAllSettings)
+	b.catchUp("orders")
+	a.run("stream delete orders --yes")
+	nextSecond()
+	a.run("stream create orders --shards 1")
+	a.run("stream create refunds --shards 1")
+	b.awaitOutput("mirror list", "BROKEN")
+
+	b.fails(mirrorAllSettings, "mirror orders is broken", "mirror promote orders --force", "--accept-loss broken")
+	b.warnsOf(mirrorAllSettings+" --accept-loss broken", "mirror orders is broken")
+	must(t, lacks(b.run("mirror list"), "refunds"))
+}
+
 func TestReplacementDoesNotInheritALowerLimitSilently(t *testing.T) {
 	t.Parallel()
 	a, b := newFailoverSites(t)

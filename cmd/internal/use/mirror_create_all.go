@@ -33,13 +33,14 @@ type plannedMirror struct {
 	Action   string                `json:"action"`
 	Discards *mirrorcheck.Discards `json:"discards,omitempty"` // of a replacement
 	warnings []string
+	isBroken bool
 	Tables   []string     `json:"tables,omitempty"`   // of a mirror that the command has created
 	Withheld *lag.Trouble `json:"withheld,omitempty"` // set if the mirror withholds its records
 
 	Saved   []diverged.File `json:"saved,omitempty"`
 	Expired uint64          `json:"expired,omitempty"` // records that were gone before they could be saved
 
-	settings *sdk.SettingsCopy // nil without --with-settings
+	settings *sdk.SettingsCopy // nil without --with-settings, and for a broken mirror
 	Copied   []string          `json:"copied,omitempty"` // the settings and consumers
 }
 
@@ -67,7 +68,11 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 	existingLosses := make([][]loss.Loss, len(streams))
 	failures := c.eachMirror(e, client, names, createWidth, "checked", func(ctx context.Context, i int, m sdk.Mirror) (err error) {
 		plan[i] = plannedMirror{Stream: m.Name, Action: creates}
-		if c.WithSettings {
+		if streams[i].Mirror != "" {
+			plan[i].Action = exists
+			existingLosses[i] = append(plan[i].checkExisting(ctx, m), c.skippedReplacementLosses(streams[i])...)
+		}
+		if c.WithSettings && !plan[i].isBroken { // the source of a broken mirror may be another stream by now
 			plan[i].settings = &sdk.SettingsCopy{Mirror: m, Role: c.Role, Source: c.Source, KMSKey: c.KMSKey, Protect: protect}
 			plan[i].settings.Replaces = streams[i].Taken
 			if err := plan[i].settings.Load(ctx); err != nil {
@@ -75,9 +80,7 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 			}
 		}
 		switch {
-		case streams[i].Mirror != "":
-			plan[i].Action = exists
-			existingLosses[i] = append(plan[i].checkExisting(ctx, m), c.skippedReplacementLosses(streams[i])...)
+		case plan[i].Action == exists:
 		case streams[i].Taken && !c.Replace:
 			return errNameTaken
 		case streams[i].Taken:
@@ -130,7 +133,8 @@ func (p *plannedMirror) checkExisting(ctx context.Context, m sdk.Mirror) []loss.
 		return []loss.Loss{loss.Named(loss.Unchecked, "cannot check whether mirror %s is broken: %v", m.Name, err)}
 	}
 	p.noteWithholding(status)
-	if status.State != mirrorcheck.MirrorBroken {
+	p.isBroken = status.State == mirrorcheck.MirrorBroken
+	if !p.isBroken {
 		return nil
 	}
 	return []loss.Loss{loss.Named(mirrorcheck.LossBroken, "mirror %s is broken, so its source stays unprotected: %s. "+

@@ -102,6 +102,9 @@ func (c *mirrorCreateCmd) copySettings(e *cli.Env, client *kinesis.Client, plan 
 	}
 	return c.eachMirror(e, client, names, createWidth, "configured", func(ctx context.Context, i int, m sdk.Mirror) (err error) {
 		p := &plan[i]
+		if p.settings == nil {
+			return nil
+		}
 		p.settings.Mirror = m
 		if c.DryRun {
 			err = p.settings.Preview()

@@ -9,7 +9,6 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
-	"shardstream/admin/lag"
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
@@ -119,14 +118,12 @@ func (p *sitePromotion) reviewForced(e *cli.Env) error {
 
 // withheldLosses returns a loss if a mirror withholds its records. The gateway refuses that promotion even if the source is lost,
 // so the command must stop before it has promoted only the other streams of an application.
-func withheldLosses(m *mirrorcheck.Mirror) (losses []loss.Loss) {
-	for _, t := range m.Troubles {
-		if t.Reason == lag.Withheld {
-			losses = append(losses, loss.Named(metadata.LossPolicies,
-				"mirror %s %s. The promoted stream would serve them without the source's latest access restrictions", m.Stream, t.What))
-		}
+func withheldLosses(m *mirrorcheck.Mirror) []loss.Loss {
+	trouble, withholds := m.Withholding()
+	if !withholds {
+		return nil
 	}
-	return losses
+	return []loss.Loss{loss.Named(metadata.LossPolicies, "mirror %s may lack access restrictions of its source, and %s", m.Stream, trouble.What)}
 }
 
 // givesUpSource reports whether a forced promotion treats a mirror's source as lost, and so accepts whatever the mirror lacks.

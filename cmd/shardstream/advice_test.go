@@ -122,21 +122,21 @@ func TestAdviceTarget(t *testing.T) {
 	for _, c := range []struct{ variable, line, gateway, brokers string }{
 		{"", "queue list", "", ""},
 		{"", "cluster status", "", ""},
-		{"", "queue list --endpoint g:1 --region r", "--endpoint http://g:1 --region r", noBroker},
+		{"", "queue list --endpoint http://g:1 --region r", "--endpoint http://g:1 --region r", noBroker},
 		{"", "queue list --endpoint aws", "--endpoint aws --region us-east-1", noBroker},
 		{"", "queue list --config file.yaml", "--endpoint http://f:1", noBroker},
 		{"", "backup dir --broker a:7070,b:1 --certs c", noGateway, "--broker a:7070,b:1 --certs c"},
 		{"", "stream purge --broker b:7070", noGateway, "--broker b:7070"},
-		{"", "stream list --endpoint g:1 --broker b:7070", "--endpoint http://g:1", "--broker b:7070"},
+		{"", "stream list --endpoint http://g:1 --broker b:7070", "--endpoint http://g:1", "--broker b:7070"},
 		{"", "bench put --profile app", "--profile app", "--profile app " + noBroker},
 		{"", "cluster status --profile ops", "--profile ops", "--profile ops"},
 		{"", "cluster status --profile ops --broker b:7070", "--profile ops " + noGateway, "--profile ops --broker b:7070"},
-		{"", "stream list --profile ops --endpoint g:1", "--profile ops --endpoint http://g:1", "--profile ops " + noBroker},
+		{"", "stream list --profile ops --endpoint http://g:1", "--profile ops --endpoint http://g:1", "--profile ops " + noBroker},
 		{"SHARDSTREAM_PROFILE=ops", "stream list", "--profile ops", "--profile ops"},
-		{"AWS_ENDPOINT_URL=g:1", "queue list", "--endpoint http://g:1", noBroker},
-		{"AWS_ENDPOINT_URL=g:1", "stream list --broker b:7070", noGateway, "--broker b:7070"},
-		{"AWS_ENDPOINT_URL=g:1", "cluster status", "--endpoint http://127.0.0.1:4567", "--broker 127.0.0.1:7070"},
-		{"SHARDSTREAM_BROKER=b:7070", "stream list --endpoint g:1", "--endpoint http://g:1", noBroker},
+		{"AWS_ENDPOINT_URL=http://g:1", "queue list", "--endpoint http://g:1", noBroker},
+		{"AWS_ENDPOINT_URL=http://g:1", "stream list --broker b:7070", noGateway, "--broker b:7070"},
+		{"AWS_ENDPOINT_URL=http://g:1", "cluster status", "--endpoint http://127.0.0.1:4567", "--broker 127.0.0.1:7070"},
+		{"SHARDSTREAM_BROKER=b:7070", "stream list --endpoint http://g:1", "--endpoint http://g:1", noBroker},
 	} {
 		t.Run(c.variable+" "+c.line, func(t *testing.T) {
 			if name, value, ok := strings.Cut(c.variable, "="); ok {

@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/payload"
 	"shardstream/test/harness/pack"
 	"shardstream/test/harness/proctest"
 )
@@ -90,7 +91,8 @@ func TestExportsRoundTrip(t *testing.T) {
 			proctest.Split(t, k, "source", "shardId-000000000000", "170141183460469231731687303715884105728")
 		}
 		putPlain(draw(keys), draw(data))
-		putPlain(draw(keys), pack.Gzip(draw(data)))
+		// The import of a search compresses the data again, so only its own encoder gives the same bytes.
+		putPlain(draw(keys), string(payload.Gzip([]byte(draw(data)))))
 		first, second := draw(data), draw(data)
 		put("a", pack.Aggregate("a="+first, "only in aggregates="+second))
 		deaggregated.add("a", first)

@@ -19,6 +19,7 @@ var permittedNames = map[string][]permission{
 		{`flag shardstream (?:archive give-up|cluster recover) --accept-loss has lost type=integer`, "`--accept-loss RECORDS`"},
 		{`flag shardstream (?:broker|dev|gateway) --failed-batch-status is gone`, "`--failed-batch-status`, `SHARDSTREAM_FAILED_BATCH_STATUS`"},
 		{`flag shardstream cluster install --allow-key-loss is gone`, "replace `--allow-key-loss` with `--accept-loss keys`"},
+		{`flag shardstream cluster recover --force-majority is gone`, "`--force-majority`"},
 		{`flag shardstream mirror create --discard is gone`, "Replace `--discard COUNT`"},
 		{`flag shardstream mirror create --skip-older is gone`, "instead of `--skip-older`"},
 		{`flag shardstream mirror (?:create|promote) --strict is gone`, "Remove `--strict` from `mirror create` and `mirror promote`"},

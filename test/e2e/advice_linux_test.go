@@ -70,7 +70,10 @@ func (u adviceUser) follow(output, command, want string) string {
 		}
 		paste(u.t, line, 2, "want ")
 	}
-	return paste(u.t, "echo yes | "+filled, 0, want)
+	if command == "mapping skip" { // it would ask at a terminal
+		filled += " --yes"
+	}
+	return paste(u.t, filled, 0, want)
 }
 
 func (u adviceUser) manageStreams() {

@@ -314,13 +314,13 @@ func TestFlippedBitInJournal(t *testing.T) {
 	if len(found) == 0 {
 		t.Fatal("cluster recover lists no damage")
 	}
-	_, accepted := recoverJSON(t, n, "--yes")
+	lost := 0
+	for _, d := range found {
+		lost += int(d.Records)
+	}
+	_, accepted := recoverJSON(t, n, "--accept-loss", strconv.Itoa(lost))
 	if len(accepted) != len(found) {
 		t.Errorf("%d of %d ranges were accepted", len(accepted), len(found))
-	}
-	lost := 0
-	for _, d := range accepted {
-		lost += int(d.Records)
 	}
 	reads := history.MustReadAll(t, client(n.endpoint), "flipped")
 	t.Logf("%d ranges with %d records were given up, %d records were read", len(accepted), lost, len(reads))

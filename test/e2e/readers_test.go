@@ -52,7 +52,8 @@ func TestEveryReaderThroughEveryEvent(t *testing.T) {
 	}{
 		// A backup and a search end where the shards ended at their start. A backup omits what has expired by its end.
 		{"backup", (*reading).backup, [...]string{"abcdefg", "f", "abceg", "abcdef", "abCDEF"}},
-		{"search", (*reading).search, [...]string{"abcdefg", "abcf--", "abceg--", "abcdef", "abc---"}},
+		// A search passes over a hole, whose loss was accepted. It cannot tell a hole at a shard's end from an expiry.
+		{"search", (*reading).search, [...]string{"abcdefg", "abcf--", "abceg-", "abcdef", "abc---"}},
 		{"live-tail", (*reading).liveTail, [...]string{"abcdefgh", "abcf--", "abceg--", "abcdef", "abcCDEF"}},
 		{"mapping", (*reading).mapping, [...]string{"abcdefgh", "abcf", "abceg", "abcdef", "abcCDEF"}},
 		// These two promise no order between shards, so their records are sorted.

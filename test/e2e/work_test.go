@@ -174,7 +174,7 @@ func TestWorkLosesARecord(t *testing.T) {
 	w.Signal(t, syscall.SIGCONT)
 	j.awaitOutput(w, "stopped the command: the record is no longer held")
 	j.awaitExit(pids)
-	j.queue("delete", "q")
+	j.queue("delete", "q", "--yes")
 	if status := w.Wait(t); status != 1 || !strings.Contains(w.Output(), "not found") {
 		t.Errorf("status %d after the queue was deleted:\n%s", status, w.Output())
 	}

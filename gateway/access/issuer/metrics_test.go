@@ -22,7 +22,7 @@ func TestMetricsFollowTheKeys(t *testing.T) {
 			file  string
 			keys  float64
 			fresh bool
-		}{{"broken", 0, false}, {good, 1, true}, {"broken", 1, false}, {`{"keys":[]}`, 0, true}} {
+		}{{"broken", 0, false}, {good, 1, true}, {"broken" + good, 1, false}, {`{"keys":[]}`, 0, true}} {
 			synctest.Wait()
 			write(t, path, []byte(c.file))
 			changed := time.Now()

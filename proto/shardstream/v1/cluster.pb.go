@@ -9,12 +9,11 @@
 package shardstreamv1
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -2650,57 +2649,54 @@ func file_shardstream_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_shardstream_v1_cluster_proto_rawDescData
 }
 
-var (
-	file_shardstream_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-	file_shardstream_v1_cluster_proto_msgTypes  = make([]protoimpl.MessageInfo, 27)
-	file_shardstream_v1_cluster_proto_goTypes   = []any{
-		ReplicaRole(0),               // 0: shardstream.v1.ReplicaRole
-		(*ProposeRequest)(nil),       // 1: shardstream.v1.ProposeRequest
-		(*ProposeResponse)(nil),      // 2: shardstream.v1.ProposeResponse
-		(*WatchMetadataRequest)(nil), // 3: shardstream.v1.WatchMetadataRequest
-		(*MetadataEvent)(nil),        // 4: shardstream.v1.MetadataEvent
-		(*ReadIndexRequest)(nil),     // 5: shardstream.v1.ReadIndexRequest
-		(*ReadIndexResponse)(nil),    // 6: shardstream.v1.ReadIndexResponse
-		(*NodeStatusRequest)(nil),    // 7: shardstream.v1.NodeStatusRequest
-		(*NodeStatusResponse)(nil),   // 8: shardstream.v1.NodeStatusResponse
-		(*GatewayWatch)(nil),         // 9: shardstream.v1.GatewayWatch
-		(*LeadersStatus)(nil),        // 10: shardstream.v1.LeadersStatus
-		(*ArchiveStatus)(nil),        // 11: shardstream.v1.ArchiveStatus
-		(*LagTotals)(nil),            // 12: shardstream.v1.LagTotals
-		(*ConsumerLag)(nil),          // 13: shardstream.v1.ConsumerLag
-		(*ConsumerTrouble)(nil),      // 14: shardstream.v1.ConsumerTrouble
-		(*RaftStatus)(nil),           // 15: shardstream.v1.RaftStatus
-		(*RaftServer)(nil),           // 16: shardstream.v1.RaftServer
-		(*Member)(nil),               // 17: shardstream.v1.Member
-		(*ReplicaStatus)(nil),        // 18: shardstream.v1.ReplicaStatus
-		(*FollowerStatus)(nil),       // 19: shardstream.v1.FollowerStatus
-		(*ListDamageRequest)(nil),    // 20: shardstream.v1.ListDamageRequest
-		(*ListDamageResponse)(nil),   // 21: shardstream.v1.ListDamageResponse
-		(*Damage)(nil),               // 22: shardstream.v1.Damage
-		(*AcceptDamageRequest)(nil),  // 23: shardstream.v1.AcceptDamageRequest
-		(*AcceptDamageResponse)(nil), // 24: shardstream.v1.AcceptDamageResponse
-		(*Alarm)(nil),                // 25: shardstream.v1.Alarm
-		(*ReadCopyRequest)(nil),      // 26: shardstream.v1.ReadCopyRequest
-		(*ReadCopyResponse)(nil),     // 27: shardstream.v1.ReadCopyResponse
-		(*Command)(nil),              // 28: shardstream.v1.Command
-		(*CommandResult)(nil),        // 29: shardstream.v1.CommandResult
-		(*ClusterInfo)(nil),          // 30: shardstream.v1.ClusterInfo
-		(*Stream)(nil),               // 31: shardstream.v1.Stream
-		(*Shard)(nil),                // 32: shardstream.v1.Shard
-		(*Broker)(nil),               // 33: shardstream.v1.Broker
-		(*MetadataCheck)(nil),        // 34: shardstream.v1.MetadataCheck
-		(*KeepCopy)(nil),             // 35: shardstream.v1.KeepCopy
-		(*SlowBroker)(nil),           // 36: shardstream.v1.SlowBroker
-		(*SlowVerdicts)(nil),         // 37: shardstream.v1.SlowVerdicts
-		(*GrowingLag)(nil),           // 38: shardstream.v1.GrowingLag
-		(*GatewayReport)(nil),        // 39: shardstream.v1.GatewayReport
-		(*DiskStatus)(nil),           // 40: shardstream.v1.DiskStatus
-		(*PlacementStatus)(nil),      // 41: shardstream.v1.PlacementStatus
-		(*ReplicaRef)(nil),           // 42: shardstream.v1.ReplicaRef
-		(*EpochStart)(nil),           // 43: shardstream.v1.EpochStart
-	}
-)
-
+var file_shardstream_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_shardstream_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_shardstream_v1_cluster_proto_goTypes = []any{
+	(ReplicaRole)(0),             // 0: shardstream.v1.ReplicaRole
+	(*ProposeRequest)(nil),       // 1: shardstream.v1.ProposeRequest
+	(*ProposeResponse)(nil),      // 2: shardstream.v1.ProposeResponse
+	(*WatchMetadataRequest)(nil), // 3: shardstream.v1.WatchMetadataRequest
+	(*MetadataEvent)(nil),        // 4: shardstream.v1.MetadataEvent
+	(*ReadIndexRequest)(nil),     // 5: shardstream.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),    // 6: shardstream.v1.ReadIndexResponse
+	(*NodeStatusRequest)(nil),    // 7: shardstream.v1.NodeStatusRequest
+	(*NodeStatusResponse)(nil),   // 8: shardstream.v1.NodeStatusResponse
+	(*GatewayWatch)(nil),         // 9: shardstream.v1.GatewayWatch
+	(*LeadersStatus)(nil),        // 10: shardstream.v1.LeadersStatus
+	(*ArchiveStatus)(nil),        // 11: shardstream.v1.ArchiveStatus
+	(*LagTotals)(nil),            // 12: shardstream.v1.LagTotals
+	(*ConsumerLag)(nil),          // 13: shardstream.v1.ConsumerLag
+	(*ConsumerTrouble)(nil),      // 14: shardstream.v1.ConsumerTrouble
+	(*RaftStatus)(nil),           // 15: shardstream.v1.RaftStatus
+	(*RaftServer)(nil),           // 16: shardstream.v1.RaftServer
+	(*Member)(nil),               // 17: shardstream.v1.Member
+	(*ReplicaStatus)(nil),        // 18: shardstream.v1.ReplicaStatus
+	(*FollowerStatus)(nil),       // 19: shardstream.v1.FollowerStatus
+	(*ListDamageRequest)(nil),    // 20: shardstream.v1.ListDamageRequest
+	(*ListDamageResponse)(nil),   // 21: shardstream.v1.ListDamageResponse
+	(*Damage)(nil),               // 22: shardstream.v1.Damage
+	(*AcceptDamageRequest)(nil),  // 23: shardstream.v1.AcceptDamageRequest
+	(*AcceptDamageResponse)(nil), // 24: shardstream.v1.AcceptDamageResponse
+	(*Alarm)(nil),                // 25: shardstream.v1.Alarm
+	(*ReadCopyRequest)(nil),      // 26: shardstream.v1.ReadCopyRequest
+	(*ReadCopyResponse)(nil),     // 27: shardstream.v1.ReadCopyResponse
+	(*Command)(nil),              // 28: shardstream.v1.Command
+	(*CommandResult)(nil),        // 29: shardstream.v1.CommandResult
+	(*ClusterInfo)(nil),          // 30: shardstream.v1.ClusterInfo
+	(*Stream)(nil),               // 31: shardstream.v1.Stream
+	(*Shard)(nil),                // 32: shardstream.v1.Shard
+	(*Broker)(nil),               // 33: shardstream.v1.Broker
+	(*MetadataCheck)(nil),        // 34: shardstream.v1.MetadataCheck
+	(*KeepCopy)(nil),             // 35: shardstream.v1.KeepCopy
+	(*SlowBroker)(nil),           // 36: shardstream.v1.SlowBroker
+	(*SlowVerdicts)(nil),         // 37: shardstream.v1.SlowVerdicts
+	(*GrowingLag)(nil),           // 38: shardstream.v1.GrowingLag
+	(*GatewayReport)(nil),        // 39: shardstream.v1.GatewayReport
+	(*DiskStatus)(nil),           // 40: shardstream.v1.DiskStatus
+	(*PlacementStatus)(nil),      // 41: shardstream.v1.PlacementStatus
+	(*ReplicaRef)(nil),           // 42: shardstream.v1.ReplicaRef
+	(*EpochStart)(nil),           // 43: shardstream.v1.EpochStart
+}
 var file_shardstream_v1_cluster_proto_depIdxs = []int32{
 	28, // 0: shardstream.v1.ProposeRequest.command:type_name -> shardstream.v1.Command
 	29, // 1: shardstream.v1.ProposeResponse.result:type_name -> shardstream.v1.CommandResult

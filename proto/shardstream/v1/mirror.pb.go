@@ -10,12 +10,11 @@
 package shardstreamv1
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -1370,32 +1369,29 @@ func file_shardstream_v1_mirror_proto_rawDescGZIP() []byte {
 	return file_shardstream_v1_mirror_proto_rawDescData
 }
 
-var (
-	file_shardstream_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
-	file_shardstream_v1_mirror_proto_goTypes  = []any{
-		(*Mirror)(nil),           // 0: shardstream.v1.Mirror
-		(*CarriedPosition)(nil),  // 1: shardstream.v1.CarriedPosition
-		(*MirrorStatus)(nil),     // 2: shardstream.v1.MirrorStatus
-		(*MirrorError)(nil),      // 3: shardstream.v1.MirrorError
-		(*MirrorGap)(nil),        // 4: shardstream.v1.MirrorGap
-		(*MirrorTable)(nil),      // 5: shardstream.v1.MirrorTable
-		(*MirrorInventory)(nil),  // 6: shardstream.v1.MirrorInventory
-		(*MirrorLack)(nil),       // 7: shardstream.v1.MirrorLack
-		(*MirrorCoverage)(nil),   // 8: shardstream.v1.MirrorCoverage
-		(*StandbyWork)(nil),      // 9: shardstream.v1.StandbyWork
-		(*OutOfOrder)(nil),       // 10: shardstream.v1.OutOfOrder
-		(*MirrorSettings)(nil),   // 11: shardstream.v1.MirrorSettings
-		(*MirrorDifference)(nil), // 12: shardstream.v1.MirrorDifference
-		nil,                      // 13: shardstream.v1.Mirror.AddedMsEntry
-		nil,                      // 14: shardstream.v1.Mirror.CarriedEntry
-		nil,                      // 15: shardstream.v1.CarriedPosition.AfterEntry
-		nil,                      // 16: shardstream.v1.MirrorStatus.TablesEntry
-		nil,                      // 17: shardstream.v1.MirrorInventory.FollowedMsEntry
-		nil,                      // 18: shardstream.v1.MirrorInventory.WorkEntry
-		nil,                      // 19: shardstream.v1.MirrorInventory.TableOwnersEntry
-	}
-)
-
+var file_shardstream_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_shardstream_v1_mirror_proto_goTypes = []any{
+	(*Mirror)(nil),           // 0: shardstream.v1.Mirror
+	(*CarriedPosition)(nil),  // 1: shardstream.v1.CarriedPosition
+	(*MirrorStatus)(nil),     // 2: shardstream.v1.MirrorStatus
+	(*MirrorError)(nil),      // 3: shardstream.v1.MirrorError
+	(*MirrorGap)(nil),        // 4: shardstream.v1.MirrorGap
+	(*MirrorTable)(nil),      // 5: shardstream.v1.MirrorTable
+	(*MirrorInventory)(nil),  // 6: shardstream.v1.MirrorInventory
+	(*MirrorLack)(nil),       // 7: shardstream.v1.MirrorLack
+	(*MirrorCoverage)(nil),   // 8: shardstream.v1.MirrorCoverage
+	(*StandbyWork)(nil),      // 9: shardstream.v1.StandbyWork
+	(*OutOfOrder)(nil),       // 10: shardstream.v1.OutOfOrder
+	(*MirrorSettings)(nil),   // 11: shardstream.v1.MirrorSettings
+	(*MirrorDifference)(nil), // 12: shardstream.v1.MirrorDifference
+	nil,                      // 13: shardstream.v1.Mirror.AddedMsEntry
+	nil,                      // 14: shardstream.v1.Mirror.CarriedEntry
+	nil,                      // 15: shardstream.v1.CarriedPosition.AfterEntry
+	nil,                      // 16: shardstream.v1.MirrorStatus.TablesEntry
+	nil,                      // 17: shardstream.v1.MirrorInventory.FollowedMsEntry
+	nil,                      // 18: shardstream.v1.MirrorInventory.WorkEntry
+	nil,                      // 19: shardstream.v1.MirrorInventory.TableOwnersEntry
+}
 var file_shardstream_v1_mirror_proto_depIdxs = []int32{
 	13, // 0: shardstream.v1.Mirror.added_ms:type_name -> shardstream.v1.Mirror.AddedMsEntry
 	14, // 1: shardstream.v1.Mirror.carried:type_name -> shardstream.v1.Mirror.CarriedEntry

@@ -9,12 +9,11 @@
 package shardstreamv1
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -1208,30 +1207,27 @@ func file_shardstream_v1_paths_proto_rawDescGZIP() []byte {
 	return file_shardstream_v1_paths_proto_rawDescData
 }
 
-var (
-	file_shardstream_v1_paths_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-	file_shardstream_v1_paths_proto_msgTypes  = make([]protoimpl.MessageInfo, 16)
-	file_shardstream_v1_paths_proto_goTypes   = []any{
-		SlowSignal(0),               // 0: shardstream.v1.SlowSignal
-		(*Payload)(nil),             // 1: shardstream.v1.Payload
-		(*MeasureRequest)(nil),      // 2: shardstream.v1.MeasureRequest
-		(*PathTimes)(nil),           // 3: shardstream.v1.PathTimes
-		(*SuspectRequest)(nil),      // 4: shardstream.v1.SuspectRequest
-		(*SuspectResponse)(nil),     // 5: shardstream.v1.SuspectResponse
-		(*SlowBroker)(nil),          // 6: shardstream.v1.SlowBroker
-		(*SlowEvidence)(nil),        // 7: shardstream.v1.SlowEvidence
-		(*DiskLatency)(nil),         // 8: shardstream.v1.DiskLatency
-		(*SlowVerdicts)(nil),        // 9: shardstream.v1.SlowVerdicts
-		(*LoadedDisk)(nil),          // 10: shardstream.v1.LoadedDisk
-		(*GrowingLag)(nil),          // 11: shardstream.v1.GrowingLag
-		(*GatewayReport)(nil),       // 12: shardstream.v1.GatewayReport
-		(*GatewayFile)(nil),         // 13: shardstream.v1.GatewayFile
-		(*Rejections)(nil),          // 14: shardstream.v1.Rejections
-		(*Detour)(nil),              // 15: shardstream.v1.Detour
-		(*GatewayReportAnswer)(nil), // 16: shardstream.v1.GatewayReportAnswer
-	}
-)
-
+var file_shardstream_v1_paths_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_shardstream_v1_paths_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_shardstream_v1_paths_proto_goTypes = []any{
+	(SlowSignal)(0),             // 0: shardstream.v1.SlowSignal
+	(*Payload)(nil),             // 1: shardstream.v1.Payload
+	(*MeasureRequest)(nil),      // 2: shardstream.v1.MeasureRequest
+	(*PathTimes)(nil),           // 3: shardstream.v1.PathTimes
+	(*SuspectRequest)(nil),      // 4: shardstream.v1.SuspectRequest
+	(*SuspectResponse)(nil),     // 5: shardstream.v1.SuspectResponse
+	(*SlowBroker)(nil),          // 6: shardstream.v1.SlowBroker
+	(*SlowEvidence)(nil),        // 7: shardstream.v1.SlowEvidence
+	(*DiskLatency)(nil),         // 8: shardstream.v1.DiskLatency
+	(*SlowVerdicts)(nil),        // 9: shardstream.v1.SlowVerdicts
+	(*LoadedDisk)(nil),          // 10: shardstream.v1.LoadedDisk
+	(*GrowingLag)(nil),          // 11: shardstream.v1.GrowingLag
+	(*GatewayReport)(nil),       // 12: shardstream.v1.GatewayReport
+	(*GatewayFile)(nil),         // 13: shardstream.v1.GatewayFile
+	(*Rejections)(nil),          // 14: shardstream.v1.Rejections
+	(*Detour)(nil),              // 15: shardstream.v1.Detour
+	(*GatewayReportAnswer)(nil), // 16: shardstream.v1.GatewayReportAnswer
+}
 var file_shardstream_v1_paths_proto_depIdxs = []int32{
 	0,  // 0: shardstream.v1.SlowBroker.signal:type_name -> shardstream.v1.SlowSignal
 	6,  // 1: shardstream.v1.SlowEvidence.followers:type_name -> shardstream.v1.SlowBroker

@@ -57,7 +57,7 @@ func channels(w *world) {
 			freshness = "1h"
 		}
 		w.note("freshness %s", freshness)
-		w.use("channel", "create", c.name, "--stream", s.name, "--bucket", c.name, "--format", "string", "--from", "trim-horizon", "--freshness", freshness)
+		w.attach(s, "channel", "create", c.name, "--stream", s.name, "--bucket", c.name, "--format", "string", "--from", "trim-horizon", "--freshness", freshness)
 		all[s.name], buckets[c.name] = c, &bucket{stream: s.name, returns: w.returns, rollbacks: w.rollbacks, offered: map[string]int{}}
 		s.attached++
 	})

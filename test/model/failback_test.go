@@ -67,7 +67,9 @@ func (w *world) failOver(s *stream) *origin {
 	}
 	app := *w.apps[s.name]
 	w.upstream.start()
-	w.upstream.use("mirror", "create", s.name, "--role", proctest.SourceRole, "--poll", "200ms", "--leases", app.table)
+	// The second site has no keyring, and the model knows only production's policies.
+	w.upstream.use("mirror", "create", s.name, "--role", proctest.SourceRole, "--poll", "200ms", "--leases", app.table,
+		"--accept-loss", "plaintext,policies")
 	w.upstream.use("mirror", "status", s.name, "--wait")
 	w.await(func() error {
 		if got, want := w.upstream.checkpoints(&app), w.checkpoints(&app); !maps.Equal(got, want) {
@@ -96,7 +98,7 @@ func (w *world) replace(s *stream, o *origin) {
 	w.putAtSource(s, 8)
 	w.use("stream", "fence", s.name)
 	w.use("mirror", "create", s.name, "--role", proctest.SourceRole, "--poll", "200ms", "--leases", o.app.table, "--replace",
-		"--yes", "--accept-loss", fmt.Sprint(diverged))
+		"--yes", "--accept-loss", fmt.Sprint(diverged, ",policies"))
 	w.use("mirror", "status", s.name, "--wait")
 	w.expectCopy(s)
 }

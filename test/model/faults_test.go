@@ -3,6 +3,7 @@ package model
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"syscall"
@@ -151,7 +152,13 @@ func (w *world) cutJournal(s *stream) {
 	w.launch(n)
 	w.follow("cluster recover", func(args []string) error {
 		w.reported(s)
-		_, err := w.operate(append(args, "--yes")...)
+		var found struct{ Damage []struct{ Records uint64 } }
+		w.must(w.ask(&found, args...))
+		var records uint64
+		for _, d := range found.Damage {
+			records += d.Records
+		}
+		_, err := w.operate(append(args, "--accept-loss", fmt.Sprint(records))...)
 		return err
 	})
 	for _, shard := range w.openShards(s) {

@@ -87,7 +87,7 @@ func mappings(w *world) {
 		m := &mapping{name: w.newName("mapping"), paused: w.chance(3)}
 		flags := []string{fmt.Sprint("--batch-size=", pick(w, []int{2, 100})), fmt.Sprint("--parallel=", pick(w, []int{1, 3})), fmt.Sprint("--paused=", m.paused)}
 		w.note("%v", flags)
-		m.uuid = w.use(append([]string{"mapping", "create", "handle:" + m.name, s.name, "--from", "trim-horizon"}, flags...)...)
+		m.uuid = w.attach(s, append([]string{"mapping", "create", "handle:" + m.name, s.name, "--from", "trim-horizon"}, flags...)...)
 		all[s.name] = m
 	})
 	w.offerOn("await a mapping's delivery", 3, has, deliver)

@@ -74,6 +74,14 @@ func (w *world) writable(s *stream) (*site, *stream) {
 	return w.site, s
 }
 
+// attach runs a command that creates an active queue, channel or mapping. On a mirror, that needs the operator's consent.
+func (w *world) attach(s *stream, command ...string) string {
+	if s.isMirror() {
+		command = append(command, "--accept-loss", "duplicates")
+	}
+	return w.use(command...)
+}
+
 // mirrors creates streams that follow a second `dev`, and promotes them. All other operations treat a mirror
 // as any stream, except that puts and reshards go to its source.
 func mirrors(w *world) {

@@ -26,7 +26,7 @@ func queues(w *world) {
 			q.done, from = q.done.with(values(s.records)...), "latest"
 		}
 		w.note("from %s", from)
-		q.arn = w.use("queue", "create", q.name, s.name, "--from", from, "--visibility", "2m", "--max-receives", "0")
+		q.arn = w.attach(s, "queue", "create", q.name, s.name, "--from", from, "--visibility", "2m", "--max-receives", "0")
 		w.queues[s.name] = q
 		s.attached++
 	})

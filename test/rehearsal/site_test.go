@@ -105,11 +105,11 @@ func (s *site) configureServers() {
 		n.LimitMemory(s.t, memoryLimit+largestDisk)
 		n.Env = []string{fmt.Sprint("GOMEMLIMIT=", memoryLimit*85/100)}
 	}
-	forAPI := []string{"--auth", "sigv4", "--credentials", s.path("keys.yaml"), "--delivery-roles", s.path("roles.yaml")}
+	forAPI := []string{
+		"--auth", "sigv4", "--credentials", s.path("keys.yaml"), "--delivery-roles", s.path("roles.yaml"), "--kms-keyring", s.path("keyring.yaml"),
+	}
 	for _, n := range s.gateways {
-		n.Flags = slices.Concat(forAPI, []string{
-			"--certs", s.path("certs/gateway"), "--zone", n.Zone, "--kms-keyring", s.path("keyring.yaml"), "--queues-on-provisioned",
-		})
+		n.Flags = slices.Concat(forAPI, []string{"--certs", s.path("certs/gateway"), "--zone", n.Zone, "--queues-on-provisioned"})
 		n.LimitMemory(s.t, memoryLimit)
 	}
 	s.mirror.Flags = slices.Concat(forAPI, cluster.SmallDisk, []string{"--insecure"})

@@ -22,15 +22,17 @@ type backup struct {
 	*location
 	name          string
 	step, returns int
+	cluster       int // vault.restores when it was made
 	goBack        func()
 }
 
 // vault holds the backups of a world.
 type vault struct {
 	*world
-	current *location // of production's job
-	made    []backup
-	drill   *site // its process runs only during its steps
+	current  *location // of production's job
+	made     []backup
+	restores int   // of production. Each one founds a new cluster
+	drill    *site // its process runs only during its steps
 }
 
 // backups backs production up, restores it, and runs drills beside it.
@@ -89,6 +91,11 @@ func (v *vault) moveOn() {
 // inDoubt reports whether a location may have backups of two histories.
 func (v *vault) inDoubt(l *location) bool { return l.branched || l.rollbacks < v.rollbacks }
 
+// hasOtherClusters reports whether a backup's location may also have backups of another cluster.
+func (v *vault) hasOtherClusters(b backup) bool {
+	return b.drilled || slices.ContainsFunc(v.made, func(other backup) bool { return other.location == b.location && other.cluster != b.cluster })
+}
+
 // canBackUp reports whether the cluster or the location has each record. Otherwise a backup would wait a minute.
 func (v *vault) canBackUp() bool {
 	if v.intact() || v.straggler != nil || len(v.made) == 0 {
@@ -122,7 +129,7 @@ func (v *vault) backUp() {
 		v.backUp()
 		return
 	}
-	v.made = append(v.made, backup{v.current, made.Name, v.step(), v.returns, v.snapshot()})
+	v.made = append(v.made, backup{v.current, made.Name, v.step(), v.returns, v.restores, v.snapshot()})
 }
 
 // restore destroys production's disks, and restores the backup b. Unless the flags name b, the product
@@ -143,7 +150,7 @@ func (v *vault) restore(b backup, forgotten *node, flags ...string) {
 		return v.Run(v.t.Context(), append([]string{"restore", b.path, "--node-id", n.Name, "--data-dir", n.Dir}, flags...)...)
 	}
 	out, err := restore(v.Brokers[0])
-	if err != nil && (b.drilled || v.inDoubt(b.location)) && strings.Contains(err.Error(), "--backup") {
+	if err != nil && (v.hasOtherClusters(b) || v.inDoubt(b.location)) && strings.Contains(err.Error(), "--backup") {
 		v.note("by its name")
 		flags = append(flags, "--backup", b.name)
 		out, err = restore(v.Brokers[0])
@@ -160,6 +167,7 @@ func (v *vault) restore(b backup, forgotten *node, flags ...string) {
 		v.must(err)
 	}
 	b.goBack()
+	v.restores++
 	clear(v.lost)
 	for _, s := range v.streams {
 		s.uncertain = s.givenUp

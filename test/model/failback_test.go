@@ -97,8 +97,12 @@ func (w *world) replace(s *stream, o *origin) {
 	w.apps[s.name].copied = true
 	w.putAtSource(s, 8)
 	w.use("stream", "fence", s.name)
+	losses := fmt.Sprint(diverged, ",policies")
+	if s.maxBytes > 0 { // the mirror inherits the limit, and its source has none
+		losses += ",limit"
+	}
 	w.use("mirror", "create", s.name, "--role", proctest.SourceRole, "--poll", "200ms", "--leases", o.app.table, "--replace",
-		"--yes", "--accept-loss", fmt.Sprint(diverged, ",policies"))
+		"--yes", "--accept-loss", losses)
 	w.use("mirror", "status", s.name, "--wait")
 	w.expectCopy(s)
 }

@@ -374,7 +374,9 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 	}
 	if s.tls != nil {
 		response.TlsMode, response.CertificateExpiryMs = string(s.tls.Mode()), s.tls.Expiry().UnixMilli()
+		response.CertificatesFaulty = s.tls.Stale()
 	}
+	response.GossipKeysFaulty = s.gossipKeys != nil && s.gossipKeys.Stale()
 	if s.members != nil {
 		response.Members = s.members()
 	}

@@ -64,6 +64,25 @@ func (x *examiner) expiringCertificates() {
 	}
 }
 
+// faultyCertificates reports the servers whose certificates or gossip keys have become unusable on disk.
+func (x *examiner) faultyCertificates() {
+	const advice = "correct the error that the server's log names; until then, it uses its previous files, and can't restart"
+	for _, b := range x.v.Meta.Brokers {
+		s := x.v.Nodes[b.NodeId].Status
+		if s.GetCertificatesFaulty() {
+			x.find(Warning, advice, "the changed files of --certs have failed to load at broker %s", b.NodeId)
+		}
+		if s.GetGossipKeysFaulty() {
+			x.find(Warning, advice, "the changed gossip keys have failed to load at broker %s", b.NodeId)
+		}
+	}
+	for _, files := range []struct{ flag, name string }{{"certs", "--certs"}, {"tls-cert", "--tls-cert and --tls-key"}} {
+		if names := x.v.gatewaysWithFaulty(files.flag); len(names) > 0 {
+			x.find(Warning, advice, "the changed files of %s have failed to load at gateway %s", files.name, gatewayList(names))
+		}
+	}
+}
+
 // optionalTLS reports an unfinished move to TLS.
 func (x *examiner) optionalTLS() {
 	var open []string

@@ -77,6 +77,7 @@ func Examine(v *View) *Report {
 	x.nodes()
 	x.optionalTLS()
 	x.expiringCertificates()
+	x.faultyCertificates()
 	x.limits()
 	x.acknowledge()
 	x.hold()

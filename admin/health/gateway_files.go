@@ -17,7 +17,7 @@ func (x *examiner) gatewayFiles() {
 	} {
 		if names := x.v.gatewaysWithFaulty(file.flag); len(names) > 0 {
 			x.find(Warning, "correct the error that the gateway's log names; until then, changed entries may be disabled, "+
-				"and the gateway can't restart",
+				"and the gateway can't restart; a missing, unreadable or empty file revokes nothing",
 				"the changed %s file has failed to load, fully or in part, at gateway %s", file.name, gatewayList(names))
 		}
 		if groups := x.v.groupGatewaysBy(file.flag); len(groups) > 1 {

@@ -81,6 +81,9 @@ func keysStillIn(keys *[][]byte, text []byte) *[][]byte {
 // Current returns the keys, the encrypting key first.
 func (k *Keys) Current() [][]byte { return *k.file.Current() }
 
+// Stale reports whether the file has become unusable, so that the broker could not start again.
+func (k *Keys) Stale() bool { return k.file.Stale() }
+
 // Watch follows changes of the file until ctx ends.
 func (k *Keys) Watch(ctx context.Context, logger *slog.Logger) { k.file.Watch(ctx, logger, k.install) }
 

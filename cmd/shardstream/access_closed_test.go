@@ -37,7 +37,7 @@ func TestAccessCheckRefusesWhatAGatewayRefuses(t *testing.T) {
 		writeFile(t, file, text)
 		for _, command := range []string{
 			"access check",
-			"gateway --startup-check --brokers 127.0.0.1:1 --listen 127.0.0.1:0 --http-listen= --auth sigv4 --credentials",
+			"gateway --startup-check --insecure --brokers 127.0.0.1:1 --listen 127.0.0.1:0 --http-listen= --auth sigv4 --credentials",
 		} {
 			status, _, stderr := runCLI(t, "", append(strings.Fields(command), file)...)
 			if (status == exitOK) != (refusal == "") || !strings.Contains(stderr, refusal) || strings.Contains(stderr, "hush") {

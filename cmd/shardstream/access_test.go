@@ -54,7 +54,7 @@ func TestReloadLogsGains(t *testing.T) {
 	keys, roles := filepath.Join(t.TempDir(), "keys"), filepath.Join(t.TempDir(), "roles")
 	writeFile(t, keys, writerKey+"    streams: [orders]\n")
 	writeFile(t, roles, "roles: []")
-	g := startCommand(t, append(strings.Fields("gateway --brokers 127.0.0.1:1 --listen 127.0.0.1:0 --http-listen="),
+	g := startCommand(t, append(strings.Fields("gateway --insecure --brokers 127.0.0.1:1 --listen 127.0.0.1:0 --http-listen="),
 		"--auth", "sigv4", "--credentials", keys, "--delivery-roles", roles)...)
 	g.printed(`endpoint: `)
 	writeFile(t, keys, writerKey+"    streams: {orders: [Put*], returns: [Put*, Get*]}\n")

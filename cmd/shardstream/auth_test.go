@@ -56,6 +56,10 @@ func TestUnsafeStartsAreRefused(t *testing.T) {
 		broker + "--certs " + t.TempDir():                    "certs issue broker",
 		gateway + good:                                       "needs OU=shardstream-gateway",
 
+		gateway + "--brokers 127.0.0.1:1 --auth sigv4 --credentials k":                 "without an access key",
+		gateway + "--brokers localhost:1 --auth sigv4 --credentials k --startup-check": "without an access key",
+		gateway + "--auth sigv4 --credentials k":                                       "no such file",
+
 		gateway + "--tls-cert " + expired + "/tls.crt --tls-key " + expired + "/tls.key": "expired at",
 	} {
 		status, _, stderr := runCLI(t, "", strings.Fields(args)...)
@@ -108,7 +112,7 @@ func TestEmptySettingsLiftNoLimit(t *testing.T) {
 func TestFaultyCredentialsFileHasAMetric(t *testing.T) {
 	t.Parallel()
 	flags := withKeys(t, nodeKeys)
-	g := startCommand(t, append(strings.Fields("gateway --brokers 127.0.0.1:1 --listen 127.0.0.1:0 --http-listen 127.0.0.1:0"), flags...)...)
+	g := startCommand(t, append(strings.Fields("gateway --insecure --brokers 127.0.0.1:1 --listen 127.0.0.1:0 --http-listen 127.0.0.1:0"), flags...)...)
 	metrics := g.printed(`admin: +(http://\S+/metrics)`)
 	for _, c := range [][2]string{{"kyes: []", "1"}, {"keys: []", "0"}, {"keys: [{access-key: A}]", "1"}} {
 		writeFile(t, flags[len(flags)-1], c[0])

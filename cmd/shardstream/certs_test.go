@@ -17,6 +17,7 @@ import (
 
 	"shardstream/internal/mtls"
 	"shardstream/internal/mtls/authority"
+	"shardstream/test/harness/proctest"
 )
 
 // inEmptyDir changes to an empty directory. It returns a function that runs a command and checks its result.
@@ -114,6 +115,43 @@ func TestCerts(t *testing.T) {
 			use, float64(conn.ConnectionState().PeerCertificates[0].NotAfter.Unix())); !strings.Contains(metrics, want) {
 			t.Errorf("the metrics lack the expiry %s", want)
 		}
+	}
+}
+
+func TestUnusableCertificateFilesAreReported(t *testing.T) {
+	expect := inEmptyDir(t)
+	for _, args := range []string{"init", "issue broker b", "issue gateway g api", "issue operator alice"} {
+		expect("certs "+args, exitOK, "")
+	}
+	b := startCommand(t, strings.Fields("broker --certs certs/b --node-id b --bootstrap-expect 1 --http-listen= "+
+		"--journal-budget 8388608 --disk-reserve 1 --grpc-listen 127.0.0.1:0 --raft-listen 127.0.0.1:0 --gossip-listen 127.0.0.1:0")...)
+	address := b.printed(`(?s)grpc: +(\S+).*ready`)
+	g := startCommand(t, strings.Fields("gateway --certs certs/g --tls-cert certs/api/tls.crt --tls-key certs/api/tls.key "+
+		"--listen 127.0.0.1:0 --http-listen 127.0.0.1:0 --brokers "+address)...)
+	metricsURL := g.printed(`admin: +(\S+)`)
+	await := func(wantStatus int, finding, sample string) {
+		t.Helper()
+		proctest.Eventually(t, func() error {
+			status, stdout, _ := runCLI(t, "", "cluster", "status", "--certs", "certs/alice", "--broker", address)
+			_, metrics := statusOf(t, metricsURL)
+			if status != wantStatus || !strings.Contains(stdout, finding) || !strings.Contains(metrics, "certificate_files_faulty"+sample) {
+				return fmt.Errorf("want %q and %s, got status %d: %s", finding, sample, status, stdout)
+			}
+			return nil
+		})
+	}
+	for _, c := range []struct{ file, finding, gatewaySample string }{
+		{"certs/b/tls.key", "--certs have failed to load at broker b", `{use="cluster"} 0`},
+		{"certs/b/" + mtls.GossipFile, "gossip keys have failed to load at broker b", `{use="cluster"} 0`},
+		{"certs/g/ca.crt", "--certs have failed to load at gateway", `{use="cluster"} 1`},
+		{"certs/api/tls.crt", "--tls-key have failed to load at gateway", `{use="api"} 1`},
+	} {
+		valid, err := os.ReadFile(c.file)
+		must(t, err)
+		writeFile(t, c.file, "oops")
+		await(exitFailure, c.finding, c.gatewaySample)
+		writeFile(t, c.file, string(valid))
+		await(exitOK, "", `{use="api"} 0`)
 	}
 }
 

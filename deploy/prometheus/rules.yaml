@@ -647,6 +647,14 @@ groups:
           summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} has {{ $value | humanizeDuration }} left. After that, new connections fail."
           runbook_url: docs/runbooks/alerts.md#shardstreamcertificateabouttoexpire
 
+      - alert: ShardstreamCertificateFilesFaulty
+        expr: shardstream_certificate_files_faulty > 0
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} can't use its changed {{ $labels.use }} certificate or key files, and would fail to restart."
+          runbook_url: docs/runbooks/alerts.md#shardstreamcertificatefilesfaulty
+
       - alert: ShardstreamCredentialsFileFaulty
         expr: shardstream_credentials_file_faulty > 0
         for: 2m

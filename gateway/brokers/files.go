@@ -10,11 +10,11 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// File is a configuration file that the cluster's status compares between gateways.
+// File is a configuration file whose state the cluster's status shows.
 type File struct {
 	Flag string
 	// Digest returns a hash of the content in effect, and Faulty reports whether the latest content has failed to load.
-	// Both are nil if the gateway runs without the flag.
+	// Both are nil if the gateway runs without the flag. Digest is also nil for certificates, which differ between gateways.
 	Digest func() string
 	Faulty func() bool
 }

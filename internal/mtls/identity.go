@@ -133,6 +133,9 @@ func (id *Identity) Mode() Mode {
 // Expiry returns when the certificate or one of its issuers expires.
 func (id *Identity) Expiry() time.Time { return id.files.Current().expiry }
 
+// Stale reports whether the files have become unusable, so that the process could not start again.
+func (id *Identity) Stale() bool { return id.files.Stale() }
+
 // Refused returns how many connections and calls this process has refused.
 func (id *Identity) Refused() uint64 { return id.refused.Load() }
 

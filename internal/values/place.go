@@ -69,9 +69,9 @@ func URL(s string) (string, error) {
 	}
 	switch {
 	case hasScheme:
-	case port == "443", port == "8443", port == "" && !isLoopback(u.Hostname()):
+	case port == "443", port == "8443", port == "" && !IsLoopback(u.Hostname()):
 		u.Scheme = "https"
-	case !isLoopback(u.Hostname()):
+	case !IsLoopback(u.Hostname()):
 		return "", errors.New("want https:// before the address of another machine, or http:// for no encryption")
 	}
 	return u.Scheme + "://" + rest, nil
@@ -79,10 +79,11 @@ func URL(s string) (string, error) {
 
 // looksLikeServer reports whether a URL without a scheme names a server, and is no typo or relative path.
 func looksLikeServer(u *url.URL) bool {
-	return u.Port() != "" || isLoopback(u.Hostname()) || strings.Contains(strings.Trim(u.Host, "."), ".")
+	return u.Port() != "" || IsLoopback(u.Hostname()) || strings.Contains(strings.Trim(u.Host, "."), ".")
 }
 
-func isLoopback(host string) bool {
+// IsLoopback reports whether a host is localhost or a loopback address. It resolves no name.
+func IsLoopback(host string) bool {
 	ip, err := netip.ParseAddr(host)
 	return strings.EqualFold(host, "localhost") || err == nil && ip.IsLoopback()
 }

@@ -202,13 +202,12 @@ func (c *BrokerCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 }
 
 // newKinesisPort returns the port of --gateway-listen, which is not open yet.
-func (c *BrokerCmd) newKinesisPort(e *cli.Env, cfg broker.Config, grpcAddress string) (p *kinesisPort, err error) {
-	p = &kinesisPort{
+func (c *BrokerCmd) newKinesisPort(e *cli.Env, cfg broker.Config, grpcAddress string) (*kinesisPort, error) {
+	p := &kinesisPort{
 		flag: "--gateway-listen", listen: c.GatewayListen, shutdownTimeout: c.ShutdownTimeout, zone: c.zoneFlags,
 		brokers: []string{connect.Reachable(grpcAddress)}, identity: cfg.TLS, inCluster: true,
 	}
-	p.tls, err = c.tlsFlags.config(e)
-	return p, err
+	return p, p.useHTTPS(e, &c.tlsFlags)
 }
 
 // config returns the broker's configuration without the listeners.
@@ -287,6 +286,7 @@ func (c *BrokerCmd) secure(e *cli.Env, cfg *broker.Config) (err error) {
 		return cli.Usagef("all brokers need the same gossip key in %s: %w", path, err)
 	}
 	cfg.GossipKeys = keys
+	e.Metrics.MustRegister(staleGauge("gossip", keys.Stale))
 	e.Background(func(ctx context.Context) { keys.Watch(ctx, e.Log) })
 	return nil
 }

@@ -4,13 +4,16 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net"
 	"time"
 
 	"github.com/alecthomas/kong"
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/playground"
+	"shardstream/gateway/brokers"
 	"shardstream/internal/mtls"
+	"shardstream/internal/values"
 )
 
 // GatewayCmd is `shardstream gateway`: the Kinesis API in front of brokers.
@@ -56,7 +59,12 @@ func (c *GatewayCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 	if p.identity, err = c.identity(e, mtls.Gateway, mtls.Require); err != nil {
 		return err
 	}
-	if p.tls, err = c.tlsFlags.config(e); err != nil {
+	if p.identity != nil {
+		p.certificates = append(p.certificates, brokers.File{Flag: "certs", Faulty: p.identity.Stale})
+	} else if err := c.checkLocalBrokers(); err != nil {
+		return err
+	}
+	if err := p.useHTTPS(e, &c.tlsFlags); err != nil {
 		return err
 	}
 	if c.StartupCheck {
@@ -91,5 +99,20 @@ func (c *GatewayCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 	}
 	p.announceShutdown(e, c.ShutdownDelay)
 	fmt.Fprintln(e.Stdout, "stopping: finishing the requests in flight")
+	return nil
+}
+
+// checkLocalBrokers refuses access keys in front of a loopback broker without certificates. Such a broker knows nothing of the
+// keys, and starts without --insecure. A broker at another address has needed that flag itself.
+func (c *GatewayCmd) checkLocalBrokers() error {
+	if c.Auth == "none" || c.Credentials == "" || c.Insecure {
+		return nil
+	}
+	for _, address := range c.Brokers {
+		if host, _, _ := net.SplitHostPort(address); values.IsLoopback(host) {
+			return cli.Usagef("the broker at %s would let every user of this machine read all records without an access key: "+
+				"give the brokers and this gateway --certs DIR, or accept that with --insecure", address)
+		}
+	}
 	return nil
 }

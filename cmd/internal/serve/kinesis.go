@@ -110,6 +110,7 @@ type kinesisPort struct {
 	tls             *tls.Config    // nil: plain HTTP
 	brokers         []string       // gRPC addresses
 	identity        *mtls.Identity // for calls to brokers; nil: no TLS
+	certificates    []brokers.File // the files of TLS that the gateway reports on
 	ownKeyring      string         // see connect.KeyService.Open
 	ownBuckets      string         // see deliveryFlags.destinations
 	inCluster       bool           // the broker in this process can be cut off, so the metadata comes from any broker
@@ -205,7 +206,7 @@ func (p *kinesisPort) configure(
 	}
 	p.pool, err = brokers.New(brokers.Config{
 		Seeds: p.brokers, TLS: p.identity, Logger: e.Log, Name: name, Version: e.Build.Short(), Zone: p.zone.Zone, Rejections: rejected,
-		Files: files,
+		Files: append(files, p.certificates...),
 	})
 	if err != nil {
 		return cli.Usagef("--brokers: %w", err)

@@ -17,6 +17,7 @@ import (
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
+	"shardstream/gateway/brokers"
 	"shardstream/internal/durable"
 	"shardstream/internal/mtls"
 	"shardstream/internal/mtls/authority"
@@ -37,7 +38,7 @@ func (f *tlsFlags) identity(e *cli.Env, role mtls.Role, mode mtls.Mode) (*mtls.I
 		return nil, err
 	}
 	e.Background(id.Watch)
-	e.Metrics.MustRegister(expiryGauge("cluster", id.Expiry), prometheus.NewCounterFunc(prometheus.CounterOpts{
+	e.Metrics.MustRegister(expiryGauge("cluster", id.Expiry), staleGauge("cluster", id.Stale), prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "shardstream_refused_peers_total", Help: "Connections and calls that were refused for a missing or wrong certificate.",
 	}, func() float64 { return float64(id.Refused()) }))
 	return id, nil
@@ -50,22 +51,31 @@ func expiryGauge(use string, expiry func() time.Time) prometheus.Collector {
 	}, func() float64 { return float64(expiry().Unix()) })
 }
 
-// config returns nil if the gateway serves plain HTTP.
-func (f *tlsFlags) config(e *cli.Env) (*tls.Config, error) {
+func staleGauge(use string, isStale func() bool) prometheus.Collector {
+	return faultyGauge(prometheus.GaugeOpts{
+		Name: "shardstream_certificate_files_faulty", ConstLabels: prometheus.Labels{"use": use},
+		Help: "1 if the server can't use the changed files of --certs (cluster), of --tls-cert (api) or of the gossip keys (gossip).",
+	}, &brokers.File{Faulty: isStale})
+}
+
+// useHTTPS makes the port serve HTTPS, if the flags name a certificate for that.
+func (p *kinesisPort) useHTTPS(e *cli.Env, f *tlsFlags) error {
 	if f.TLSCert == "" && f.TLSKey == "" {
-		return nil, nil
+		return nil
 	}
 	if f.TLSCert == "" || f.TLSKey == "" {
-		return nil, cli.Usagef("--tls-cert and --tls-key go together")
+		return cli.Usagef("--tls-cert and --tls-key go together")
 	}
 	files, err := reload.Open(parsePair, f.TLSCert, f.TLSKey)
 	if err != nil {
-		return nil, fmt.Errorf("--tls-cert %s: %w", f.TLSCert, err)
+		return fmt.Errorf("--tls-cert %s: %w", f.TLSCert, err)
 	}
 	e.Background(func(ctx context.Context) { files.Watch(ctx, e.Log, nil) })
-	e.Metrics.MustRegister(expiryGauge("api", func() time.Time { return files.Current().Leaf.NotAfter }))
+	e.Metrics.MustRegister(expiryGauge("api", func() time.Time { return files.Current().Leaf.NotAfter }), staleGauge("api", files.Stale))
 	current := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return files.Current(), nil }
-	return &tls.Config{GetCertificate: current, MinVersion: tls.VersionTLS12}, nil
+	p.tls = &tls.Config{GetCertificate: current, MinVersion: tls.VersionTLS12}
+	p.certificates = append(p.certificates, brokers.File{Flag: "tls-cert", Faulty: files.Stale})
+	return nil
 }
 
 func parsePair(contents [][]byte) (*tls.Certificate, error) {

@@ -578,6 +578,8 @@ type NodeStatusResponse struct {
 	ClockAheadMs        int64            `protobuf:"varint,14,opt,name=clock_ahead_ms,json=clockAheadMs,proto3" json:"clock_ahead_ms,omitempty"`                      // how far the node's clock is ahead of the cluster's time; negative: behind
 	TlsMode             string           `protobuf:"bytes,15,opt,name=tls_mode,json=tlsMode,proto3" json:"tls_mode,omitempty"`                                        // value of --tls-mode; empty without TLS
 	CertificateExpiryMs int64            `protobuf:"varint,16,opt,name=certificate_expiry_ms,json=certificateExpiryMs,proto3" json:"certificate_expiry_ms,omitempty"` // when the node's certificate or its authority expires; 0 without TLS
+	CertificatesFaulty  bool             `protobuf:"varint,92,opt,name=certificates_faulty,json=certificatesFaulty,proto3" json:"certificates_faulty,omitempty"`      // the changed files of --certs are unusable; false from 1.4.0 and earlier
+	GossipKeysFaulty    bool             `protobuf:"varint,93,opt,name=gossip_keys_faulty,json=gossipKeysFaulty,proto3" json:"gossip_keys_faulty,omitempty"`          // likewise, the file of the gossip keys
 	Lag                 *LagTotals       `protobuf:"bytes,17,opt,name=lag,proto3" json:"lag,omitempty"`                                                               // only from the raft leader, and only if it has measured lately
 	// Median time of the journal's recent syncs. 0: the node was idle lately, or its release is older.
 	FsyncNs        int64            `protobuf:"varint,24,opt,name=fsync_ns,json=fsyncNs,proto3" json:"fsync_ns,omitempty"`
@@ -769,6 +771,20 @@ func (x *NodeStatusResponse) GetCertificateExpiryMs() int64 {
 		return x.CertificateExpiryMs
 	}
 	return 0
+}
+
+func (x *NodeStatusResponse) GetCertificatesFaulty() bool {
+	if x != nil {
+		return x.CertificatesFaulty
+	}
+	return false
+}
+
+func (x *NodeStatusResponse) GetGossipKeysFaulty() bool {
+	if x != nil {
+		return x.GossipKeysFaulty
+	}
+	return false
 }
 
 func (x *NodeStatusResponse) GetLag() *LagTotals {
@@ -2439,7 +2455,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\x12#\n" +
 	"\ronly_troubled\x18\x04 \x01(\bR\fonlyTroubled\x12\x10\n" +
 	"\x03lag\x18\x05 \x01(\bR\x03lag\x12*\n" +
-	"\x11rebalance_dry_run\x18\x06 \x01(\bR\x0frebalanceDryRun\"\xe9\x0e\n" +
+	"\x11rebalance_dry_run\x18\x06 \x01(\bR\x0frebalanceDryRun\"\xc8\x0f\n" +
 	"\x12NodeStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2464,7 +2480,9 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\aon_disk\x18\r \x03(\v2\x1d.shardstream.v1.ReplicaStatusR\x06onDisk\x12$\n" +
 	"\x0eclock_ahead_ms\x18\x0e \x01(\x03R\fclockAheadMs\x12\x19\n" +
 	"\btls_mode\x18\x0f \x01(\tR\atlsMode\x122\n" +
-	"\x15certificate_expiry_ms\x18\x10 \x01(\x03R\x13certificateExpiryMs\x12+\n" +
+	"\x15certificate_expiry_ms\x18\x10 \x01(\x03R\x13certificateExpiryMs\x12/\n" +
+	"\x13certificates_faulty\x18\\ \x01(\bR\x12certificatesFaulty\x12,\n" +
+	"\x12gossip_keys_faulty\x18] \x01(\bR\x10gossipKeysFaulty\x12+\n" +
 	"\x03lag\x18\x11 \x01(\v2\x19.shardstream.v1.LagTotalsR\x03lag\x12\x19\n" +
 	"\bfsync_ns\x18\x18 \x01(\x03R\afsyncNs\x127\n" +
 	"\aarchive\x18\x1e \x01(\v2\x1d.shardstream.v1.ArchiveStatusR\aarchive\x12D\n" +

@@ -75,7 +75,7 @@ func (n *Node) Args() []string {
 	case Other:
 		return n.Flags
 	case Gateway:
-		args = append(args, "--listen", n.API, "--brokers", n.cluster.Addresses())
+		args = append(args, "--listen", n.API, "--brokers", n.cluster.Addresses(), "--insecure") // access keys then need no certificates
 	case Dev:
 		args = append(args, "--listen", n.API)
 	case Broker:

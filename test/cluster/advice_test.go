@@ -191,16 +191,16 @@ func TestAdviceCompletesARestore(t *testing.T) {
 	})
 }
 
-// TestAdviceFinishesARecovery loses the majority, and leaves `cluster recover` after its first question.
+// TestAdviceFinishesARecovery loses the majority, and accepts only the first loss of `cluster recover`.
 func TestAdviceFinishesARecovery(t *testing.T) {
 	t.Parallel()
 	d := &disaster{cluster: startCluster(t, 3, patientGateway...), t: t}
 	d.createWithLoad(t, 1, 0).writable(t, "before")
 	d.awaitReplicated(t)
 	d.lose(d.Brokers[:2]...)
-	args := append(d.advised(t, "no quorum", "cluster recover"), "--broker", d.Addresses())
+	args := append(d.advised(t, "no quorum", "cluster recover"), "--accept-loss", "quorum", "--broker", d.Addresses())
 	proctest.Eventually(t, func() error { // the survivor may still believe in the raft leader
-		if out, errs, _ := proctest.Command(program, strings.NewReader("node-3\n"), args...); !strings.Contains(out, "The brokers start again") {
+		if out, errs, _ := proctest.Command(program, nil, args...); !strings.Contains(out, "The brokers start again") {
 			return fmt.Errorf("cluster recover says: %s%s", out, errs)
 		}
 		return nil

@@ -84,7 +84,7 @@ func TestDeletedStream(t *testing.T) {
 		history.Report(t, stream, h.Check(reads))
 		t.Logf("round %d, %d of 3 brokers killed: %d records acknowledged before the deletion, %d read after the undelete", round+1, len(victims), before, len(reads))
 
-		c.awaitDeleted(t, 0, "purge", stream)
+		c.awaitDeleted(t, 0, "purge", stream, "--yes")
 	}
 }
 

@@ -244,7 +244,7 @@ func TestMeasureLakeDelivery(t *testing.T) {
 			figures[[2]string{names[i], to}] = append(figures[[2]string{names[i], to}], value)
 		}
 		channel("status", "c", "--wait")
-		channel("delete", "c")
+		channel("delete", "c", "--yes")
 		_ = os.RemoveAll(filepath.Join(s3.Dir, "lake", "kinesis-channel"))
 		for _, name := range []string{stream, "other"} { // a round stores over 1 GB, and more on a faster machine
 			n.run(t, "stream", "trim", name, "--before", "now", "--yes")

@@ -145,6 +145,7 @@ var (
 		`|shardList\[\d+\]\.start$|^stream .*\.(records|bytes|partial|compressionRatio)$` +
 		`|^mirror .*\.(gateway|nowMs|lagSeconds|caughtUpMs|error|errorSinceMs|troubles)$` +
 		`|^mirror status \w+\.(comparedMs|differences|settingsUnknown)$` + // from the mirror's latest comparison with its source
+		`|\.tags\.aws:shardstream:\w+$` + // see isSystemTag
 		`|\.(expiresInSeconds|furthestBehind)$`) // the order of equally old shards depends on when each is measured
 	// advice matches the fields that a release may reword. The problem of this queue repeats its troubles with their advice.
 	advice = regexp.MustCompile(`\.troubles\[\d+\]\.do$|^queue describe failing\.problem$`)
@@ -154,6 +155,13 @@ var (
 	// restoreExtends matches the arrays to which a restore adds shards.
 	restoreExtends = regexp.MustCompile(`\.(Shards|shards|shardList)$`)
 )
+
+// isSystemTag reports whether a value is one of the tags that a release shows after a rollback, and that the program under test hides.
+func isSystemTag(v any) bool {
+	tag, _ := v.(m)
+	key, _ := tag["Key"].(string)
+	return strings.HasPrefix(key, "aws:shardstream:")
+}
 
 // differences returns what a later view lacks of an earlier one. The later view may have more members.
 func differences(path string, was, is any, restored bool) (found []string) {
@@ -172,6 +180,7 @@ func differences(path string, was, is any, restored bool) (found []string) {
 		}
 	case []any:
 		if is, ok := is.([]any); ok {
+			was = slices.DeleteFunc(slices.Clone(was), isSystemTag)
 			if len(is) < len(was) || len(is) > len(was) && !(restored && restoreExtends.MatchString(path)) {
 				return []string{fmt.Sprintf("%s had %d elements, and has %d", path, len(was), len(is))}
 			}

@@ -75,7 +75,7 @@ func (n *Node) Args() []string {
 	case Other:
 		return n.Flags
 	case Gateway:
-		args = append(args, "--listen", n.API, "--brokers", n.cluster.Addresses(), "--insecure") // access keys then need no certificates
+		args = append(args, "--listen", n.API, "--brokers", n.cluster.Addresses())
 	case Dev:
 		args = append(args, "--listen", n.API)
 	case Broker:
@@ -104,6 +104,9 @@ func (n *Node) Command() *exec.Cmd {
 	cmd := exec.Command(line[0], line[1:]...)
 	cmd.Env = n.cluster.Env
 	cmd.Env = append(cmd.Environ(), "SHARDSTREAM_SHUTDOWN_DELAY=0s") // not a flag, because older releases would refuse it
+	if n.Role == Gateway {
+		cmd.Env = append(cmd.Env, "SHARDSTREAM_INSECURE=true") // access keys then need no certificates
+	}
 	cmd.Env = append(cmd.Env, n.Env...)
 	return cmd
 }

@@ -41,10 +41,10 @@ func (c *cluster) awaitCompressed(t *testing.T) {
 }
 
 func TestPreviousReleaseAfterAHold(t *testing.T) {
-	oldest, second, previous := release100(t), releaseIn(t, "SHARDSTREAM_110"), previousRelease(t)
+	oldest, second := release100(t), releaseIn(t, "SHARDSTREAM_110")
 	third, fourth := releaseIn(t, "SHARDSTREAM_120"), releaseIn(t, "SHARDSTREAM_130")
 	t.Parallel()
-	t.Run("from 1.0.0", func(t *testing.T) { holdRollBackAndFinish(t, "1.0.0 or 1.1.0 or 1.2.0 or 1.3.0", oldest, previous) })
+	t.Run("from 1.0.0", func(t *testing.T) { holdRollBackAndFinish(t, "1.0.0 or 1.1.0 or 1.2.0 or 1.3.0", oldest, fourth) })
 	t.Run("from 1.1.0", func(t *testing.T) { holdRollBackAndFinish(t, "1.1.0 or 1.2.0 or 1.3.0", second) })
 	t.Run("from 1.2.0", func(t *testing.T) { holdRollBackAndFinish(t, "1.2.0 or 1.3.0", third) })
 	t.Run("from 1.3.0", func(t *testing.T) { holdRollBackAndFinish(t, "1.3.0", fourth) })

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
 	"shardstream/test/harness/proctest"
 )
 
@@ -134,6 +136,7 @@ func (w *world) undeleteReplaced(s *stream) {
 	_, err := w.operate("stream", "undelete", "--id", fmt.Sprint(old.id), "--as", old.name)
 	switch {
 	case err == nil:
+		w.unlock(old)
 		w.verifyAndPurge(old)
 	case strings.Contains(err.Error(), "without --as"): // encryption keys and policies are bound to the name
 		w.note("under its own name")
@@ -152,6 +155,17 @@ func (w *world) undeleteReplaced(s *stream) {
 	default:
 		w.failf("nobody has purged the replaced %s, but its %d records are not recoverable: %v", s.name, len(old.records), err)
 	}
+}
+
+// unlock deletes the policy that denies all access to a renamed stream which had a policy.
+func (w *world) unlock(s *stream) {
+	w.await(func() error {
+		_, err := w.api.DescribeStreamSummary(w.t.Context(), &kinesis.DescribeStreamSummaryInput{StreamName: &s.name})
+		if proctest.Code(err) == "AccessDeniedException" {
+			_, err = w.api.DeleteResourcePolicy(w.t.Context(), &kinesis.DeleteResourcePolicyInput{ResourceARN: s.arn()})
+		}
+		return err
+	})
 }
 
 func (w *world) verifyAndPurge(s *stream) {

@@ -40,6 +40,6 @@ func (s *site) checkFence(t *testing.T) {
 func (w *work) undoReplacement(t *testing.T, s *site) {
 	t.Helper()
 	s.awaitFeatureLevel(t)
-	s.run(t, "stream", "undelete", "replaced", "--undo-replace")
+	s.run(t, "stream", "undelete", "replaced", "--undo-replace", "--accept-loss", "hidden", "--yes")
 	sameData(t, "the replaced stream", dataOf(t, s.records(t, "replaced")), w.replaced)
 }

@@ -3,12 +3,12 @@ package input
 import (
 	"bytes"
 	"crypto/md5"
+	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"regexp"
-	"strconv"
 	"unicode/utf8"
 
 	"shardstream/internal/jsonmatch"
@@ -47,7 +47,7 @@ func (f *file) key(data, cell []byte) (string, error) {
 	case k.Fixed != "":
 		return k.Fixed, nil
 	case k.Random:
-		return strconv.FormatUint(rand.Uint64(), 16), nil
+		return hex.EncodeToString(binary.BigEndian.AppendUint64(nil, rand.Uint64())), nil
 	case k.JSON != nil:
 		key, err = k.JSON.find(data)
 	case k.Column != "":

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -145,4 +147,25 @@ func TestSchemasAsEditorsSaveThem(t *testing.T) {
 		j.expect(1, `"page" must have the type "string" and the format "date-time"`,
 			"channel create c s --bucket lake --table web.clicks --partition-column page --schema web/"+name)
 	}
+}
+
+func TestWorkUntilEmptyFailsWithoutItsCheck(t *testing.T) {
+	t.Parallel()
+	j := startJobs(t, 3)
+	target, err := url.Parse(j.endpoint)
+	must(t, err)
+	forward := httputil.NewSingleHostReverseProxy(target)
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Shardstream-Backlog") == "" {
+			forward.ServeHTTP(w, r)
+			return
+		}
+		http.Error(w, `{"__type":"AccessDeniedException"}`, http.StatusBadRequest)
+	}))
+	defer proxy.Close()
+	work := []string{"work", "q", "--until-empty", "--endpoint", proxy.URL}
+	if _, stderr, status := proctest.Command(program, nil, append(work, "true")...); status != 1 || !strings.Contains(stderr, "--accept-loss unchecked") {
+		t.Errorf("status %d: %s", status, stderr)
+	}
+	succeeds(t, append(work, "--accept-loss", "unchecked", "true")...)
 }

@@ -21,6 +21,17 @@ func QueueBacklog(ctx context.Context, client *kinesis.Client, arn string) *pb.B
 
 // QueueState is like QueueBacklog, but adds the troubles that the gateway reports.
 func QueueState(ctx context.Context, client *kinesis.Client, arn string) (*pb.Backlog, []lag.Trouble) {
+	backlog, troubles, _ := describeBacklog(ctx, client, arn)
+	return backlog, troubles
+}
+
+// ExpiredInQueue returns how many of a queue's records have expired without an acknowledgement. AWS reports none.
+func ExpiredInQueue(ctx context.Context, client *kinesis.Client, arn string) (uint64, error) {
+	backlog, _, err := describeBacklog(ctx, client, arn)
+	return backlog.GetLosses().GetExpired(), err
+}
+
+func describeBacklog(ctx context.Context, client *kinesis.Client, arn string) (*pb.Backlog, []lag.Trouble, error) {
 	_, body, err := CallExtended(ctx, client.DescribeQueue, &kinesis.DescribeQueueInput{QueueARN: &arn}, "Shardstream-Backlog")
 	var answer struct {
 		ShardstreamBacklog  json.RawMessage
@@ -28,9 +39,9 @@ func QueueState(ctx context.Context, client *kinesis.Client, arn string) (*pb.Ba
 	}
 	backlog, lenient := &pb.Backlog{}, protojson.UnmarshalOptions{DiscardUnknown: true}
 	if err != nil || json.Unmarshal(body, &answer) != nil || lenient.Unmarshal(answer.ShardstreamBacklog, backlog) != nil {
-		return nil, nil
+		return nil, nil, err
 	}
-	return backlog, answer.ShardstreamTroubles
+	return backlog, answer.ShardstreamTroubles, nil
 }
 
 // CheckReadable returns an error if the endpoint reports that the queue can't deliver all its records. A

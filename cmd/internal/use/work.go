@@ -109,7 +109,11 @@ func (c *WorkCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	if expired := sdk.QueueBacklog(e.Ctx, client, *q.QueueARN).GetLosses().GetExpired(); expired > 0 {
+	expired, err := sdk.ExpiredInQueue(e.Ctx, client, *q.QueueARN)
+	if err != nil {
+		return c.check(loss.Named(loss.Unchecked, "queue %s is empty, but the check for expired records failed: %v", *q.QueueName, sdk.PlainError(err)))
+	}
+	if expired > 0 {
 		return c.check(loss.Records(expired, "queue %s is empty, but %s expired without an acknowledgement",
 			*q.QueueName, text.Plural(expired, "record")))
 	}

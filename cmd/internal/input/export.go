@@ -72,7 +72,8 @@ func decodeBase64(field string, value []byte) ([]byte, error) {
 
 // isExported reports whether a JSON object is an envelope.
 func isExported(object []byte) bool {
-	if !bytes.Contains(object, []byte(`val"`)) { // the end of "arrival": a search for a rare letter is far cheaper than parsing
+	// This is the end of "arrival". A search for a rare letter is far cheaper than parsing.
+	if !bytes.Contains(object, []byte(`val"`)) || !jsonscan.Valid(object) {
 		return false
 	}
 	_, err := parseEnvelope(object).decode()

@@ -8,6 +8,7 @@ import (
 	"io"
 	"strings"
 
+	"shardstream/internal/arena"
 	"shardstream/internal/jsonscan"
 )
 
@@ -23,8 +24,9 @@ var (
 // readLines yields each line without its "\n" or "\r\n". All other bytes stay as they are.
 func (f *file) readLines() error {
 	f.found(Found{})
+	var copies arena.Arena
 	for f.advance() {
-		line := bytes.Clone(f.chunk)
+		line := copies.Clone(f.chunk)
 		for !f.endsLine && f.advance() {
 			if len(line) <= f.Limit+len("\r\n") { // of a longer line, a start above the limit is enough
 				line = append(line, f.chunk...)
@@ -67,7 +69,9 @@ func (f *file) checkLine(line []byte) error {
 		return errCarriageEnd
 	}
 	line = jsonscan.Trim(line)
-	switch isObject := jsonscan.IsObject(line) && jsonscan.Valid(line); {
+	// A line in its only pair of braces has neither several values nor an open one, so it needs no parsing.
+	isFlat := bytes.Count(line, []byte("{")) == 1 && bytes.HasSuffix(line, []byte("}"))
+	switch isObject := jsonscan.IsObject(line) && (isFlat || jsonscan.Valid(line)); {
 	case isObject && isExported(line):
 		return errExported
 	case !isObject && len(line) > 0 && !f.isLog:

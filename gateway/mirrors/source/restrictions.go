@@ -35,7 +35,7 @@ func (s *Stream) Restrictions(ctx context.Context, described Summary, local defi
 	return restrict.Source{Set: set}, s.classifyRefusal(ctx, err)
 }
 
-// classifyRefusal marks an error that no retry would cure as one that hides the restrictions. It first confirms that the source
+// classifyRefusal marks an error that no retry would fix as one that hides the restrictions. It first confirms that the source
 // still works, because a deleted stream, an expired key or the proxy of a lost site must not end the reads of a mirror.
 func (s *Stream) classifyRefusal(ctx context.Context, err error) error {
 	e, ok := errors.AsType[*Error](err)

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
+	"slices"
 
 	"shardstream/gateway/console/tail"
 	"shardstream/gateway/kinesis"
@@ -67,6 +68,9 @@ func (s *step) resume(name string) *kinesis.Error {
 	}
 	s.shards = nil
 	taken := make(map[uint64]bool)
+	// A child continues its parents, which precede it here. Once one of them has begun, the child's deleted records are a gap.
+	begun := make(map[uint32]bool)
+	hasBegun := func(number uint32) bool { return begun[number] }
 	for f = f[totalFields:]; len(f) > 0; f = f[shardFields:] {
 		number, at, next, end := f[0].Value, f[1].Value, f[2].Value, f[2].Value+f[3].Value
 		if number >= uint64(numbers) || taken[number] || at > uint64(placed) || end < next ||
@@ -76,8 +80,9 @@ func (s *step) resume(name string) *kinesis.Error {
 		taken[number] = true
 		s.shards = append(s.shards, &shard{
 			Shard: s.stream.Shard(uint32(number)), stage: stage(at), next: next, end: end, part: f[4].Value, era: f[0].Era,
-			atOldest: next == 0 && f[4].Value == 0,
+			atOldest: next == 0 && f[4].Value == 0 && !slices.ContainsFunc(s.stream.Shard(uint32(number)).Parents, hasBegun),
 		})
+		begun[uint32(number)] = !s.shards[len(s.shards)-1].atOldest
 	}
 	return nil
 }

@@ -18,6 +18,7 @@ import (
 	"shardstream/gateway/operation"
 	"shardstream/internal/recordfilter"
 	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
 )
 
 // Query selects records. A record must meet all conditions.
@@ -183,19 +184,21 @@ func (s *step) finish() {
 	if a.Inverted = s.request.Invert; s.counts != nil {
 		a.Counts = &s.counts.Counts
 	}
-	var healthy, failed []*shard
+	var readParents, healthy, failed []*shard
 	for _, sh := range s.shards {
 		if sh.problem != "" {
 			failed = append(failed, sh)
 			a.Unreadable, a.Problem = append(a.Unreadable, sh.Number), cmp.Or(a.Problem, sh.problem)
 		} else if !sh.isFinished() {
 			healthy = append(healthy, sh)
+		} else if sh.State == pb.ShardState_SHARD_STATE_CLOSED && !sh.atOldest {
+			readParents = append(readParents, sh) // they tell resume that their children's deleted records are a gap
 		}
 	}
 	if len(failed) > 0 && !s.stopped.Load() { // nothing else can be read
 		a.PauseMs = pauseMs
 	}
 	// Failed shards go last, so that a silent leader cannot occupy all workers in every step.
-	s.shards = append(healthy, failed...)
-	a.Done, a.Cursor = len(s.shards) == 0, s.cursor()
+	s.shards = slices.Concat(readParents, healthy, failed)
+	a.Done, a.Cursor = len(healthy)+len(failed) == 0, s.cursor()
 }

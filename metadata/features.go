@@ -74,10 +74,12 @@ const (
 	FeatureCarriedPositions = 15
 	// FeatureRenameReplaced is the feature level from which any replaced stream can come back under another name.
 	FeatureRenameReplaced = FeatureCarriedPositions
+	// FeatureChannelUpdates is the feature level that adds schema updates and redeliveries of channels.
+	FeatureChannelUpdates = 16
 )
 
 // FeatureLevel is the feature level of this release.
-const FeatureLevel = FeatureCarriedPositions
+const FeatureLevel = FeatureChannelUpdates
 
 // CommandName returns a command's name for logs and errors.
 func CommandName(c *pb.Command) string {
@@ -114,7 +116,7 @@ func (s *State) AllWillHave(c *pb.Command, level uint32) bool {
 // is Stale and not Unavailable, because callers would wait after Unavailable, and an update
 // takes too long for that.
 func (s *State) CheckFeature(c *pb.Command) error {
-	level := max(levelOfOp(c), levelOfFields(c))
+	level := max(levelOfOp(c), levelOfFields(c), neededLevel(c))
 	if level == 0 || s.AllHave(level) {
 		return nil
 	}
@@ -123,7 +125,7 @@ func (s *State) CheckFeature(c *pb.Command) error {
 
 // levelOfOp returns the feature level that a command needs because of its type, or 0.
 func levelOfOp(c *pb.Command) uint32 {
-	switch op := c.GetOp().(type) {
+	switch c.GetOp().(type) {
 	case *pb.Command_RegisterConsumer, *pb.Command_DeregisterConsumer, *pb.Command_AdvanceConsumers, *pb.Command_SetPolicy,
 		*pb.Command_UpdateStream, *pb.Command_EndUpdate, *pb.Command_SetCommitment, *pb.Command_NoteDemand:
 		return FeatureOnDemand
@@ -145,9 +147,6 @@ func levelOfOp(c *pb.Command) uint32 {
 	case *pb.Command_FenceStream:
 		return FeatureFailover
 	case *pb.Command_FinishUpgrade:
-		if level := op.FinishUpgrade.GetLevel(); level > FeatureLevel { // no broker could start afterwards
-			return level
-		}
 		return OldestHeldLevel
 	}
 	return 0

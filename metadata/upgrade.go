@@ -26,6 +26,7 @@ var Releases = []Release{
 	{"1.2.0", FeatureBackupLevels},
 	{"1.3.0", FeatureMirrorTrims},
 	{"1.4.0", FeatureCarriedPositions},
+	{"2.0.0", FeatureChannelUpdates},
 }
 
 // UntilUpgraded ends the refusal of a feature that needs FeatureLevel. A gateway can't tell a broker that

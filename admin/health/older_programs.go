@@ -26,6 +26,7 @@ var gatewayFailures = map[uint32]string{
 	metadata.FeatureMirrorTrims: "it can return trimmed records of a mirror or a promoted stream, and does not report those trims to other sites",
 
 	metadata.FeatureCarriedPositions: "it can't decrypt a stream that was undeleted under another name, and keeps no positions in a failback",
+	metadata.FeatureChannelUpdates:   "it can't deliver a channel after a schema update or during a redelivery",
 }
 
 // releaseAt names the release with a feature level.

@@ -77,6 +77,7 @@ var newFeatures = map[uint32][]string{
 		"repeated copies of settings that do not bring back a revoked consumer after a failback",
 		"failbacks that keep the position of a consumer which the other site lacks",
 	},
+	metadata.FeatureChannelUpdates: {"schema updates of channels", "redelivery of a channel's records"},
 }
 
 // UpgradeOf compares the cluster's level with those that the brokers' programs know.

@@ -59,8 +59,7 @@ func TestCommandsThatChangeACluster(t *testing.T) {
 		{[]string{"undrain", "node-3"}, "broker node-3 is in use again\n", exitOK},
 		{
 			[]string{"remove", "node-3", "--yes", "--json"},
-			`{"done":true,"message":"broker node-3 is removed: its process ends by itself; delete its data directory",` +
-				`"said":"broker node-3 is removed: its process ends by itself; delete its data directory"}` + "\n", exitOK,
+			`{"done":true,"message":"broker node-3 is removed: its process ends by itself; delete its data directory"}` + "\n", exitOK,
 		},
 		{[]string{"rebalance"}, "the cluster is balanced\n", exitOK},
 		{[]string{"rebalance", "--stop"}, "rebalancing is stopped\n", exitOK},

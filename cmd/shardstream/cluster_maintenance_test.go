@@ -16,7 +16,7 @@ import (
 func maintainable() *health.View {
 	v := healthtest.ThreeNodes(2) // node-3 leads no shard
 	for _, b := range v.Meta.Brokers {
-		b.FeatureLevel, b.Incarnation, v.Nodes[b.NodeId].Status.Incarnation = metadata.FeatureRecovery, 1, 1
+		b.FeatureLevel, b.Incarnation, v.Nodes[b.NodeId].Status.Incarnation = metadata.FeatureLevel, 1, 1
 	}
 	return v
 }
@@ -34,10 +34,6 @@ func TestMaintenanceCommands(t *testing.T) {
 		{"maintenance enter node-3", entered(2), 1, "nothing was changed yet", exitFailure},
 		{"maintenance enter node-1", entered(0), 0, "it still leads 1 shard", exitOK},
 		{"maintenance enter node-3 --wait", entered(0), 0, "somebody else", exitFailure},
-		{
-			"maintenance enter node-3", func(v *health.View) { v.Meta.Brokers[1].FeatureLevel-- }, 0,
-			"node-2 runs a release without maintenance", exitFailure,
-		},
 		{
 			"maintenance leave node-3 --wait --json", func(*health.View) {}, 0,
 			`{"done":true,"message":"broker node-3 has left maintenance: it is in sync"}`, exitOK,

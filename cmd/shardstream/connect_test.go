@@ -301,10 +301,6 @@ func TestBothVariablesNameTheEndpoint(t *testing.T) {
 	defer store.Close()
 	t.Setenv("AWS_ENDPOINT_URL_S3", store.URL+"/fallback") // so that a failure does not call AWS
 	useKey(t, "a")
-	for _, variable := range []string{"SHARDSTREAM_S3_ENDPOINT", "SHARDSTREAM_S_3_ENDPOINT"} {
-		t.Run(variable, func(t *testing.T) {
-			t.Setenv(variable, store.URL)
-			expectError(t, "restore s3://b/p --list", exitFailure, "need s3:ListBucket")
-		})
-	}
+	t.Setenv("SHARDSTREAM_S3_ENDPOINT", store.URL)
+	expectError(t, "restore s3://b/p --list", exitFailure, "need s3:ListBucket")
 }

@@ -5,14 +5,13 @@ import "testing"
 func TestDrillFailsOnlyForAnUnusualRisk(t *testing.T) {
 	t.Parallel()
 	const drill = "mirror promote --all --dry-run"
-	list := func(keepsShards, mirror string) string {
-		return `200{"keepsShards":` + keepsShards + `,"mirrors":[{"stream":"orders","role":"far","state":"COPYING","pollMs":1000,` + mirror + `}]}`
+	list := func(mirror string) string {
+		return `200{"mirrors":[{"stream":"orders","role":"far","state":"COPYING","pollMs":1000,` + mirror + `}]}`
 	}
-	startScript(t, list("true", `"lagSeconds":1`)).expect(t, drill, exitOK, "nothing was changed", `orders +yes +loses`)
-	startScript(t, list("true", `"lagSeconds":300`)).expect(t, drill, exitFailure, "1 risk beyond the usual lag")
-	startScript(t, list("true", `"lagSeconds":300`)).expect(t, drill+" --accept-loss records", exitOK, `orders +NO +loses`)
-	startScript(t, list("false", `"lagSeconds":1`)).expect(t, drill, exitFailure, "1 risk beyond the usual lag")
-	startScript(t, list("true", `"coverage":{"atMs":5,"count":1,"streams":["clicks"]}`)).expect(t, drill, exitFailure, "1 risk beyond the usual lag")
+	startScript(t, list(`"lagSeconds":1`)).expect(t, drill, exitOK, "nothing was changed", `orders +yes +loses`)
+	startScript(t, list(`"lagSeconds":300`)).expect(t, drill, exitFailure, "1 risk beyond the usual lag")
+	startScript(t, list(`"lagSeconds":300`)).expect(t, drill+" --accept-loss records", exitOK, `orders +NO +loses`)
+	startScript(t, list(`"coverage":{"atMs":5,"count":1,"streams":["clicks"]}`)).expect(t, drill, exitFailure, "1 risk beyond the usual lag")
 	startScript(t, `200{"mirrors":[]}`).expect(t, drill, exitFailure, "has no such mirror")
 }
 

@@ -7,7 +7,7 @@ import (
 
 // listOfOneMirror returns a response to GET mirrors.
 func listOfOneMirror(fields string) string {
-	return `200{"keepsShards":true,"mirrors":[{"stream":"orders","state":"COPYING","pollMs":1000,` + fields + `}]}`
+	return `200{"mirrors":[{"stream":"orders","state":"COPYING","pollMs":1000,` + fields + `}]}`
 }
 
 func TestDrillWaitsForANewComparison(t *testing.T) {
@@ -58,7 +58,7 @@ func TestForcedPromotionSendsAllAcceptedLosses(t *testing.T) {
 func TestForcedPromotionOfAllStopsFirstAtWithheldRecords(t *testing.T) {
 	t.Parallel()
 	const failOver, promoted = "mirror promote --all --force --yes --accept-loss unfenced", `200{"done":true}`
-	const list = `200{"keepsShards":true,"mirrors":[{"stream":"clicks","state":"COPYING"},
+	const list = `200{"mirrors":[{"stream":"clicks","state":"COPYING"},
 		{"stream":"orders","state":"COPYING","troubles":[{"reason":"withheld","what":"withholds its records from readers: denied"}]}]}`
 	startScript(t, list, promoted).expect(t, failOver, exitFailure, `orders .*: denied.* --accept-loss policies\n`).got(t, "GET mirrors")
 	startScript(t, list, promoted).expect(t, failOver+",policies", exitOK, "2 of 2")

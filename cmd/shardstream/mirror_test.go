@@ -20,7 +20,7 @@ import (
 )
 
 // scriptedGateway gives its answers in order, and then repeats the last one. An answer is a status and a body, or "cut".
-// The session, the count of older gateways and the check of a source are not part of the script.
+// The session and the check of a source are not part of the script.
 type scriptedGateway struct {
 	*httptest.Server
 	mu       sync.Mutex
@@ -30,10 +30,6 @@ type scriptedGateway struct {
 func startScript(t *testing.T, answers ...string) *scriptedGateway {
 	g := &scriptedGateway{}
 	g.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/_shardstream/api/mirrors/gateways" {
-			fmt.Fprint(w, `{"older":0}`)
-			return
-		}
 		if r.URL.Path == "/_shardstream/api/session" {
 			fmt.Fprint(w, `{"unrestricted":true}`)
 			return
@@ -195,14 +191,6 @@ func TestInterruptedMirrorCommandsFail(t *testing.T) {
 			t.Errorf("%s: status %d: %s", line, status, &out)
 		}
 		server.Close()
-	}
-}
-
-func TestMirrorCommandsNameAnOlderGateway(t *testing.T) {
-	t.Parallel()
-	g := startScript(t, `404{"code":"UnknownRoute"}`)
-	for _, line := range []string{"list", "status s", "status s --wait", "create s --role r", "release s t", "promote s", "promote s -y"} {
-		g.expect(t, "mirror "+line, exitFailure, "older release: upgrade it")
 	}
 }
 

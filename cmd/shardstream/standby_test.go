@@ -3,7 +3,6 @@ package main
 import (
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 )
 
@@ -14,7 +13,7 @@ var createsConsumer = []string{"mapping create charge orders", "queue create q o
 func TestStandbyIsRefusedBeforeItsCreation(t *testing.T) {
 	t.Parallel()
 	for _, create := range createsConsumer {
-		for end, want := range map[string]string{"}": "knows no standby", `,"ShardstreamMirror":false}`: "is not a mirror"} {
+		for end, want := range map[string]string{"}": "has no standby", `,"ShardstreamMirror":false}`: "is not a mirror"} {
 			if g := startScript(t, standbySummary+end).expect(t, create+" --standby", exitFailure, want); len(g.requests) != 1 {
 				t.Errorf("the gateway got %q", g.requests)
 			}
@@ -34,21 +33,6 @@ func TestActiveConsumerOfAMirrorNeedsConsent(t *testing.T) {
 		if len(g.requests) != 2 {
 			t.Errorf("with consent, the gateway got %q", g.requests)
 		}
-	}
-}
-
-func TestConsumerIsDeletedIfAnOlderGatewayHasMadeItActive(t *testing.T) {
-	t.Parallel()
-	const mirror, gone = standbySummary + `,"ShardstreamMirror":true}`, `400{"__type":"ResourceNotFoundException"}`
-	g := startScript(t, mirror, `200{"QueueDescription":{"QueueARN":"`+ordersARN+`"}}`, "200{}", gone).
-		expect(t, "queue create q orders --standby", exitFailure, "has deleted queue q")
-	if !strings.Contains(g.requests[1], "TRIM_HORIZON") {
-		t.Errorf("the gateway got %s", g.requests[1])
-	}
-	g = startScript(t, mirror, `202{"UUID":"u","State":"Disabled"}`, `403{"message":"AccessDeniedException"}`).
-		expect(t, "mapping create charge orders --standby --from latest", exitFailure, "mapping u is not one: delete it now")
-	if created := g.requests[1]; !strings.Contains(created, `"Enabled":false`) || !strings.Contains(created, "LATEST") {
-		t.Errorf("the gateway got %s", created)
 	}
 }
 

@@ -162,19 +162,6 @@ func TestErrorsNameWhereAValueIsFrom(t *testing.T) {
 	}
 }
 
-func TestLeadingZeroWarnsIfItWasOctal(t *testing.T) {
-	for word, want := range map[string]bool{"010": true, "007": false, "09": false, "10": false, "0x10": false} {
-		_, _, stderr := runCLI(t, "", "tail", "s", "--limit=0", "-n", word)
-		if got := strings.Contains(stderr, "leave out the leading 0"); got != want {
-			t.Errorf("-n %s: %s", word, stderr)
-		}
-		_, _, stderr = runCLI(t, "", "bench", "put", "-c", "0", "--size", word)
-		if got := strings.Contains(stderr, "leave out the leading 0"); got != want {
-			t.Errorf("--size %s: %s", word, stderr)
-		}
-	}
-}
-
 func TestSmallSizeWithoutUnitWarns(t *testing.T) {
 	t.Chdir(t.TempDir())
 	c, log, err := parseDev(t, "", "--tail-cache", "64", "--log-format", "json", "--journal-budget", "1048576", "--disk-reserve", "0")

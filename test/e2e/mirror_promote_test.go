@@ -57,12 +57,6 @@ func (s *site) promote(name, flags string) (last map[string]string, reads []hist
 // TestMirrorPromotionUnderLoad_M6 promotes a mirror whose source still gets records.
 func TestMirrorPromotionUnderLoad_M6(t *testing.T) {
 	t.Parallel()
-	t.Run("same shards", func(t *testing.T) { promoteUnderLoad(t, false) })
-	t.Run("new shards", func(t *testing.T) { promoteUnderLoad(t, true) })
-}
-
-func promoteUnderLoad(t *testing.T, newShards bool) {
-	t.Parallel()
 	source := startSite(t, "--stream", "orders:3")
 	m := startMirrorSite(t, source.Endpoint())
 	load := history.New().StartLoad(t, source.k, "orders", "old", 4)
@@ -79,7 +73,7 @@ func promoteUnderLoad(t *testing.T, newShards bool) {
 		return idle
 	}
 	round()
-	last, copied := m.promote("orders", fmt.Sprint("--force --accept-loss unfenced --new-shards=", newShards))
+	last, copied := m.promote("orders", "--force --accept-loss unfenced")
 	load.History.AwaitMore(t, 200)
 	load.NoErrors(t)
 	want := slices.DeleteFunc(history.MustReadAll(t, source.k, "orders"), func(r history.Read) bool {
@@ -95,7 +89,7 @@ func promoteUnderLoad(t *testing.T, newShards bool) {
 
 	highest := slices.MaxFunc(slices.Collect(maps.Values(last)), history.Compare)
 	for _, r := range slices.Concat(m.put("orders", "new", 50), m.put("orders", "newer", 50)) {
-		if (last[*r.ShardId] == "") != newShards || history.Compare(*r.SequenceNumber, highest) <= 0 {
+		if last[*r.ShardId] == "" || history.Compare(*r.SequenceNumber, highest) <= 0 {
 			t.Fatalf("a new record has %s in %s, after the copied %s", *r.SequenceNumber, *r.ShardId, highest)
 		}
 	}
@@ -132,7 +126,7 @@ func promoteUnderLoad(t *testing.T, newShards bool) {
 		if answer.NextShardIterator != "" {
 			got += c.expect("GetRecords", `{"ShardIterator":"`+answer.NextShardIterator+`"}`, "200 ")
 		}
-		if strings.Count(got, `"PartitionKey"`) != records+ownInShard0 || strings.Contains(got, `"ParentShards":["`+shard0+`"]`) != newShards {
+		if strings.Count(got, `"PartitionKey"`) != records+ownInShard0 || strings.Contains(got, `"ParentShards":["`+shard0+`"]`) {
 			t.Errorf("after record %d of %d copied ones: %s", from+1, end+1, got)
 		}
 	}

@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/aws/middleware"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
@@ -91,12 +90,9 @@ func TestMirrorKeepsRenewedNumbers_M2(t *testing.T) {
 	}
 
 	last := numbers[len(numbers)-1]
-	must(t, lacks(m.run("mirror promote orders --force --yes --accept-loss unfenced --new-shards"), last))
-	listed, err := m.k.ListShards(t.Context(), &kinesis.ListShardsInput{StreamName: new("orders")})
-	must(t, err)
-	end, next := aws.ToString(listed.Shards[0].SequenceNumberRange.EndingSequenceNumber), *m.put("orders", "new", 1)[0].SequenceNumber
-	if last >= end || end >= next {
-		t.Errorf("the last record, the shard's end and a new record have the numbers %s, %s and %s", last, end, next)
+	must(t, lacks(m.run("mirror promote orders --force --yes --accept-loss unfenced"), last))
+	if next := *m.put("orders", "new", 1)[0].SequenceNumber; last >= next {
+		t.Errorf("the last copied record has the number %s, and a new record has %s", last, next)
 	}
 }
 

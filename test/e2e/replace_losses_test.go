@@ -39,45 +39,40 @@ func expectExported(t *testing.T, dir string, want int) {
 // TestReplacementStopsAtTheSitePromotedLast abandons a failover, first from the original stream and then from a promoted one.
 func TestReplacementStopsAtTheSitePromotedLast(t *testing.T) {
 	t.Parallel()
-	for name, flags := range map[string]string{"same shards": "", "new shards": " --new-shards"} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			a, b := newFailoverSites(t)
-			promote := "mirror promote orders --force --yes --accept-loss unfenced" + flags
-			abandon := func(primary, secondary *failoverSite, records int) {
-				secondary.awaitRecords("orders", records)
-				secondary.run(promote)
-				secondary.put("orders", "stray", 5)
-				primary.put("orders", "later", 10)
-				secondary.run("stream fence orders")
-				dir := t.TempDir()
-				warning := []string{"orders: this site was promoted later", "removes 5 records", "stream unfence orders"}
-				secondary.fails(replaceAndSave+dir+" --dry-run", warning...)
-				secondary.fails(replaceAndSave+dir+" --yes", warning...)
-				secondary.fails(replaceOrders, warning...)
-				newCaller(t, secondary.Endpoint()).expect("POST streams/orders/mirror",
-					`{"role":"`+proctest.SourceRole+`","replace":true,"discard":5}`, `"name":"failover"`)
-				secondary.awaitRecords("orders", records+5)
+	a, b := newFailoverSites(t)
+	const promote = "mirror promote orders --force --yes --accept-loss unfenced"
+	abandon := func(primary, secondary *failoverSite, records int) {
+		secondary.awaitRecords("orders", records)
+		secondary.run(promote)
+		secondary.put("orders", "stray", 5)
+		primary.put("orders", "later", 10)
+		secondary.run("stream fence orders")
+		dir := t.TempDir()
+		warning := []string{"orders: this site was promoted later", "removes 5 records", "stream unfence orders"}
+		secondary.fails(replaceAndSave+dir+" --dry-run", warning...)
+		secondary.fails(replaceAndSave+dir+" --yes", warning...)
+		secondary.fails(replaceOrders, warning...)
+		newCaller(t, secondary.Endpoint()).expect("POST streams/orders/mirror",
+			`{"role":"`+proctest.SourceRole+`","replace":true,"discard":5}`, `"name":"failover"`)
+		secondary.awaitRecords("orders", records+5)
 
-				must(t, lacks(secondary.stderrOf(replaceAndSave+dir+" --accept-loss failover --yes"), warning...))
-				must(t, lacks(secondary.stderrOf(replaceAndSave+dir), "earlier runs", "!no records to save", "!promoted"))
-				expectExported(t, dir, 5)
-				secondary.awaitRecords("orders", records+10)
-			}
-			a.run("stream create orders --shards 2")
-			a.put("orders", "early", 10)
-			b.mirror("orders")
-			abandon(a, b, 10)
-
-			b.run(promote)
-			b.put("orders", "outage", 10)
-			b.run("stream scale orders 1")
-			a.run("stream fence orders")
-			a.run(replaceAndSave + t.TempDir())
-			a.catchUp("orders")
-			abandon(b, a, 30)
-		})
+		must(t, lacks(secondary.stderrOf(replaceAndSave+dir+" --accept-loss failover --yes"), warning...))
+		must(t, lacks(secondary.stderrOf(replaceAndSave+dir), "earlier runs", "!no records to save", "!promoted"))
+		expectExported(t, dir, 5)
+		secondary.awaitRecords("orders", records+10)
 	}
+	a.run("stream create orders --shards 2")
+	a.put("orders", "early", 10)
+	b.mirror("orders")
+	abandon(a, b, 10)
+
+	b.run(promote)
+	b.put("orders", "outage", 10)
+	b.run("stream scale orders 1")
+	a.run("stream fence orders")
+	a.run(replaceAndSave + t.TempDir())
+	a.catchUp("orders")
+	abandon(b, a, 30)
 }
 
 func TestReplacementRefusesAnUnrelatedSource(t *testing.T) {

@@ -337,9 +337,6 @@ func (w *world) promote(s *stream, command ...string) {
 	var printed struct {
 		Shards []struct{ Shard, LastSequenceNumber string }
 	}
-	if w.varies(4) {
-		command = append(command, "--new-shards")
-	}
 	w.useJSON(&printed, append(command, "--yes")...)
 	var shards []string
 	for _, p := range printed.Shards {

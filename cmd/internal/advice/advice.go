@@ -1,8 +1,8 @@
 // Package advice adds connection flags to the commands that messages suggest, so that a pasted command reaches the
 // cluster that the message is about.
 //
-// It works on plain text, because much advice comes from servers, which do not know how a user reaches them and may
-// run an older release. CONTRIBUTING.md has the rules for writing advice.
+// It works on plain text, because much advice comes from servers, which do not know how a user reaches them.
+// CONTRIBUTING.md has the rules for writing advice.
 package advice
 
 import (

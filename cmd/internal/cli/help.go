@@ -115,8 +115,3 @@ func failParse(parser *kong.Kong, err error) int {
 	err = cmp.Or(checkPathArgument(parse.Context), explainUnknownCommand(parse.Context, err))
 	return failUsage(parser.Stderr, err, CommandPath(n))
 }
-
-// valueHelp returns the help of a flag or argument. It omits a misspelt environment variable, which exists only for compatibility.
-func valueHelp(v *kong.Value) string {
-	return strings.Replace(kong.DefaultHelpValueFormatter(v), "$SHARDSTREAM_S_3_ENDPOINT, ", "", 1)
-}

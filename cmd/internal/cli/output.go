@@ -37,7 +37,7 @@ func (f JSONFlag) Printf(e *Env, result any, format string, args ...any) error {
 // PrintDone prints the result of a change that has only a message.
 func (f JSONFlag) PrintDone(e *Env, message string) error {
 	if f.JSON {
-		return PrintLine(e.Stdout, map[string]any{"done": true, "message": message, "said": message}) // "said" is the first release's name
+		return PrintLine(e.Stdout, map[string]any{"done": true, "message": message})
 	}
 	_, err := fmt.Fprintln(e.Stdout, e.Advice(message))
 	return err

@@ -40,7 +40,6 @@ func NewParser(grammar any, help HelpGroups, options ...kong.Option) (p *Parser,
 		kong.Resolvers(&p.file),
 		readTypedValues(&p.file),
 		kong.Help(help.print),
-		kong.ValueFormatter(valueHelp),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true, NoExpandSubcommands: true, WrapUpperBound: 100}),
 		kong.Exit(func(int) { p.helped = true }),
 	)...)

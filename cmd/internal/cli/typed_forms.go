@@ -35,7 +35,6 @@ func convert(v *kong.Value, word string) (plain, warning string, err error) {
 		return convertSize(v, t, word)
 	case zero.CanInt() || zero.CanUint():
 		plain, err = convertWhole(t, word)
-		return plain, warnOfOctal(word, plain), err
 	case zero.CanFloat():
 		plain, err = convertFloat(word)
 	case word == "": // turns many things off
@@ -55,14 +54,6 @@ func convert(v *kong.Value, word string) (plain, warning string, err error) {
 		plain = word
 	}
 	return plain, "", err
-}
-
-// warnOfOctal returns a warning if a leading zero once gave a word another value than plain.
-func warnOfOctal(word, plain string) string {
-	if octal, err := strconv.ParseInt(word, 0, 64); err == nil && strconv.FormatInt(octal, 10) != plain {
-		return fmt.Sprintf("this is %s, but releases before 1.0.0 read %d: leave out the leading 0", plain, octal)
-	}
-	return ""
 }
 
 func convertWhole(t reflect.Type, word string) (string, error) {
@@ -103,7 +94,7 @@ func convertSize(v *kong.Value, t reflect.Type, word string) (plain, warning str
 		warning = fmt.Sprintf("this is a number of bytes, and the default is %s: write %dMiB if you meant that, or %[2]dB",
 			values.FormatSize(usual), n)
 	}
-	return plain, cmp.Or(warning, warnOfOctal(word, plain)), err
+	return plain, warning, err
 }
 
 // convertURL also takes and names the other forms that the flag's help offers.

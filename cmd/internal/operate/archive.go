@@ -9,9 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"shardstream/admin"
 	"shardstream/cmd/internal/cli"
 	"shardstream/internal/text"
@@ -208,8 +205,6 @@ func (f *archiveCheckFlags) checkShard(
 		answer, err := client.CheckArchive(call, request)
 		cancel()
 		switch {
-		case status.Code(err) == codes.Unimplemented:
-			return fmt.Errorf("broker %s runs an older release: upgrade all brokers first", metadata.LeaderNode(shard))
 		case err != nil:
 			return admin.BrokerError(metadata.LeaderNode(shard), err)
 		case answer.Error != pb.ErrorKind_ERROR_KIND_NONE:

@@ -22,8 +22,8 @@ import (
 // bucketFlags name the location of backups.
 type bucketFlags struct {
 	Location       string `arg:"" help:"A directory, or s3://BUCKET/PREFIX. S3 takes its credentials and region from the AWS environment variables and profiles."`
-	S3Endpoint     string `name:"s3-endpoint" aliases:"backup-endpoint" env:"SHARDSTREAM_S_3_ENDPOINT,SHARDSTREAM_S3_ENDPOINT" placeholder:"URL" help:"Address of an S3-compatible server (default: AWS)."`
-	S3VirtualHosts bool   `name:"s3-virtual-hosts" aliases:"backup-virtual-hosts" env:"SHARDSTREAM_S3_VIRTUAL_HOSTS" help:"Use virtual-hosted-style bucket addresses at --s3-endpoint, as Alibaba OSS and Tencent COS require."`
+	S3Endpoint     string `name:"s3-endpoint" env:"SHARDSTREAM_S3_ENDPOINT" placeholder:"URL" help:"Address of an S3-compatible server (default: AWS)."`
+	S3VirtualHosts bool   `name:"s3-virtual-hosts" env:"SHARDSTREAM_S3_VIRTUAL_HOSTS" help:"Use virtual-hosted-style bucket addresses at --s3-endpoint, as Alibaba OSS and Tencent COS require."`
 	JSON           bool   `name:"json" help:"Print JSON."`
 }
 

@@ -15,7 +15,6 @@ import (
 	"shardstream/internal/loss"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
-	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -104,19 +103,10 @@ func (c *removeCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	isUpgrading := metadata.BrokerBelowLevel(v.Meta.Brokers, metadata.FeatureLevel) != nil
-	v.AskNodes(e.Ctx, &pb.NodeStatusRequest{Replicas: isUpgrading})
-	if isUpgrading {
-		// From this level on, the metadata refuses the removal of a last copy.
-		if metadata.BrokerBelowLevel(v.Meta.Brokers, metadata.FeatureVerdicts) != nil {
-			if err := checkNotAhead(v, c.Node); err != nil {
-				return err
-			}
-		}
-		if health.UpgradeOf(v).RemovalEndsHold(c.Node) {
-			return fmt.Errorf("only broker %s holds the upgrade, so removing it would make a rollback impossible: "+
-				"restart another broker with --hold-upgrade, or run 'shardstream cluster upgrade finish'", c.Node)
-		}
+	v.AskNodes(e.Ctx, &pb.NodeStatusRequest{})
+	if health.UpgradeOf(v).RemovalEndsHold(c.Node) {
+		return fmt.Errorf("only broker %s holds the upgrade, so removing it would make a rollback impossible: "+
+			"restart another broker with --hold-upgrade, or run 'shardstream cluster upgrade finish'", c.Node)
 	}
 	cmd := &pb.Command{Op: &pb.Command_RemoveBroker{RemoveBroker: &pb.RemoveBroker{NodeId: c.Node}}}
 	message := fmt.Sprintf("broker %s is removed: its process ends by itself", c.Node)

@@ -10,7 +10,6 @@ import (
 	"shardstream/admin/health"
 	"shardstream/cmd/internal/cli"
 	"shardstream/internal/wait"
-	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -98,14 +97,6 @@ func (f *maintenanceFlags) run(e *cli.Env, cmd *pb.Command, state, done string, 
 
 // propose sends cmd. With --wait, it repeats cmd while the cluster refuses it for now.
 func (f *maintenanceFlags) propose(e *cli.Env, cmd *pb.Command) (index uint64, err error) {
-	v, err := f.FetchView(e.Ctx)
-	if err != nil {
-		return 0, err
-	}
-	if b := metadata.BrokerBelowLevel(v.Meta.Brokers, metadata.FeatureRecovery); b != nil { // an older broker's own refusal would not say what to do
-		return 0, fmt.Errorf("broker %s runs a release without maintenance: upgrade one broker at a time, "+
-			"and wait for a healthy 'shardstream cluster status' in between", b.NodeId)
-	}
 	for {
 		result, err := f.Propose(e.Ctx, cmd)
 		if _, later := errors.AsType[admin.NotYet](err); !later || !f.Wait {

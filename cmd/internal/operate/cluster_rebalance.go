@@ -76,7 +76,7 @@ func (c *rebalanceCmd) preview(e *cli.Env) error {
 	v.AskNodes(e.Ctx, &pb.NodeStatusRequest{Replicas: true, OnlyTroubled: true, RebalanceDryRun: true})
 	plan := v.Placement()
 	if plan == nil {
-		return errors.New("no raft leader knows all disks: try again in a few seconds, and check that all brokers run release 1.2.0 or later")
+		return errors.New("no raft leader knows all disks: try again in a few seconds")
 	}
 	p := rebalancePreview{Replicas: plan.Replicas, Bytes: plan.Bytes, Blocked: health.Shortages(v)}
 	for _, b := range v.Meta.Brokers {

@@ -67,9 +67,6 @@ func (c *salvageCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	if metadata.BrokerBelowLevel(v.Meta.Brokers, metadata.FeatureVerdicts) != nil {
-		return errors.New("last copies can't be listed or saved " + metadata.UntilUpgraded)
-	}
 	report := salvageReport{Copies: slices.DeleteFunc(v.LastCopies(), func(l health.LastCopy) bool { return c.Node != "" && l.Node != c.Node })}
 	if c.Node != "" && len(report.Copies) == 0 && v.Meta.Broker(c.Node) == nil {
 		return cli.Usagef("--node %s: there is no such broker", c.Node)

@@ -13,9 +13,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"shardstream/admin"
 	"shardstream/admin/health"
 	"shardstream/admin/support"
@@ -164,9 +161,7 @@ func brokerProcess(id *mtls.Identity, node, address string) support.Process {
 		}
 		defer conn.Close()
 		answer, err := pb.NewSupportClient(conn).Collect(ctx, &pb.CollectRequest{Part: string(part), DurationMs: d.Milliseconds()})
-		if status.Code(err) == codes.Unimplemented {
-			return nil, errors.New("its release is too old for support bundles")
-		} else if err != nil {
+		if err != nil {
 			return nil, admin.BrokerError(address, err)
 		}
 		return answer.Gzip, nil

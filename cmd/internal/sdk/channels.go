@@ -66,14 +66,11 @@ func (c *Channel) describe(ctx context.Context) error {
 // CreateChannel creates a channel, and waits until it is no longer CREATING. It calls waiting after each look
 // at a channel that is still CREATING.
 func CreateChannel(ctx context.Context, client *kinesis.Client, in *kinesis.CreateChannelInput, standby bool, waiting func(*Channel)) (*Channel, error) {
-	out, ignored, err := callCreate(ctx, client.CreateChannel, in, standby)
+	out, err := callCreate(ctx, client.CreateChannel, in, standby)
 	if err != nil {
 		return nil, err
 	}
 	c := &Channel{ChannelDescription: *out.ChannelDescription, client: client}
-	if ignored {
-		return nil, deleteActive(ctx, "channel "+*in.ChannelName, c.Delete)
-	}
 	return c, c.awaitEnd(ctx, types.ChannelStatusCreating, waiting)
 }
 

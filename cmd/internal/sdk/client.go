@@ -66,7 +66,6 @@ func Connect(ctx context.Context, t Target) (*kinesis.Client, error) {
 			// The metadata service is the last resort of a profile that has no key.
 			switch {
 			case strings.Contains(err.Error(), "IMDS"):
-			case ErrorCode(err) == "InvalidAction": // an older gateway has no roles
 			case t.Profile != "":
 				return nil, fmt.Errorf("profile %s: %w", t.Profile, err)
 			case t.Warnings != nil:

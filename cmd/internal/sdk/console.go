@@ -56,7 +56,7 @@ func callConsoleWithin(ctx context.Context, timeout time.Duration, client *kines
 	case answer.Decode(&failure) != nil || failure.Code == "":
 		return fmt.Errorf("the endpoint responds with %s: %w", response.Status, ErrNoConsole)
 	case failure.Code == "UnknownRoute":
-		return errOlderGateway
+		return &CallError{Code: failure.Code, Status: response.StatusCode, Err: errors.New("the gateway does not have this feature: upgrade it")}
 	case len(failure.Losses) > 0:
 		return &CallError{Code: failure.Code, Status: response.StatusCode, Err: printableLosses(failure.Losses)}
 	}
@@ -74,8 +74,6 @@ func printableLosses(losses []loss.Loss) *loss.Error {
 
 // ErrNoConsole means that the endpoint does not serve the console's API.
 var ErrNoConsole = errors.New("check that it is a Shardstream gateway and serves the console")
-
-var errOlderGateway = &CallError{Code: "UnknownRoute", Status: http.StatusNotFound, Err: errors.New("the gateway runs an older release: upgrade it")}
 
 func consoleRequest(ctx context.Context, o kinesis.Options, method, path string, in any) (*http.Request, error) {
 	if o.BaseEndpoint == nil {

@@ -263,4 +263,4 @@ func callLambdaPath(ctx context.Context, client *kinesis.Client, method, path st
 	return &CallError{Code: code, Err: explainResponse(err, code, response)}
 }
 
-var errNoMappings = errors.New("it does not serve event source mappings; if it is a gateway of an older release, upgrade it")
+var errNoMappings = errors.New("it does not serve event source mappings")

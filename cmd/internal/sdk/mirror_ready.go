@@ -15,7 +15,7 @@ type Readiness struct {
 }
 
 // CheckReady changes nothing. It fails if the gateway would refuse the promotion. With wait, it returns only when the mirror
-// is ready. A gateway of 1.2.0 can't tell, which counts as ready.
+// is ready.
 func (m Mirror) CheckReady(ctx context.Context, in PromotionRequest, wait bool) (Readiness, error) {
 	r := Readiness{SinceMs: in.SinceMs}
 	err := m.repeat(ctx, func() (bool, error) {
@@ -28,9 +28,6 @@ func (m Mirror) CheckReady(ctx context.Context, in PromotionRequest, wait bool) 
 		}
 		return r.Done || !wait, nil
 	})
-	if CallCode(err) == errOlderGateway.Code {
-		return r, nil
-	}
 	return r, err
 }
 

@@ -71,29 +71,11 @@ type Mirror struct {
 	Warn     func(warning string)
 }
 
-// MirrorList has the mirrors that the key may describe.
-type MirrorList struct {
-	Mirrors     []*mirrorcheck.Mirror
-	KeepsShards bool // a promotion can keep the shards open
-}
-
 // ListMirrors returns the mirrors that the key may describe.
 func ListMirrors(ctx context.Context, client *kinesis.Client) ([]*mirrorcheck.Mirror, error) {
-	list, err := GetMirrorList(ctx, client)
+	var list struct{ Mirrors []*mirrorcheck.Mirror }
+	err := CallConsole(ctx, client, http.MethodGet, "mirrors", nil, &list)
 	return list.Mirrors, err
-}
-
-// GetMirrorList is like ListMirrors, but also returns what holds for all mirrors.
-func GetMirrorList(ctx context.Context, client *kinesis.Client) (list MirrorList, err error) {
-	err = CallConsole(ctx, client, http.MethodGet, "mirrors", nil, &list)
-	return list, err
-}
-
-// CountOlderGateways returns how many of the cluster's gateways can't serve a shard that a promotion has kept open.
-func CountOlderGateways(ctx context.Context, client *kinesis.Client) (int, error) {
-	var gateways struct{ Older int }
-	err := CallConsole(ctx, client, http.MethodGet, "mirrors/gateways", nil, &gateways)
-	return gateways.Older, err
 }
 
 // Status returns the mirror's state.
@@ -181,9 +163,9 @@ func (m Mirror) AwaitCaughtUp(ctx context.Context) (status *mirrorcheck.Mirror, 
 
 // PromotionRequest is the request of Mirror.Promote and Mirror.CheckReady.
 type PromotionRequest struct {
-	Force      bool  `json:"force"` // do not wait for a quiet source
-	KeepShards bool  `json:"keepShards"`
-	SinceMs    int64 `json:"sinceMs"` // 0, or when an earlier wait began
+	Force      bool  `json:"force"`      // do not wait for a quiet source
+	KeepShards bool  `json:"keepShards"` // without it, a gateway of 1.4.0 closes the shards
+	SinceMs    int64 `json:"sinceMs"`    // 0, or when an earlier wait began
 	loss.Consent
 }
 

@@ -28,7 +28,7 @@ func ServesCluster(ctx context.Context, client *kinesis.Client, m *metadata.View
 	} else if refusal, ok := errors.AsType[*CallError](err); IsUnreachable(err) || ok && refusal.Status == http.StatusUnauthorized {
 		return false, err
 	}
-	// An older gateway, or one without a console, is known by its streams.
+	// A gateway without a console is known by its streams.
 	streams, err := ListStreams(ctx, client)
 	if err != nil {
 		return false, err
@@ -57,7 +57,7 @@ func IsRestricted(ctx context.Context, client *kinesis.Client) bool {
 // StreamOverview is a stream as the console's API describes it.
 type StreamOverview struct {
 	Name, Status                         string
-	Compression, CompressionInUse        string // empty from an older gateway
+	Compression, CompressionInUse        string
 	ID                                   uint64
 	OnDemand, Auto, Protected            bool
 	OpenShards, AllShards, OfflineShards int
@@ -71,7 +71,7 @@ type StreamOverview struct {
 		Offline     bool
 		Leader      string
 		InSync      []string
-		Acknowledge string // empty from an older gateway
+		Acknowledge string
 	}
 }
 
@@ -79,17 +79,12 @@ type StreamOverview struct {
 func ListOverviews(ctx context.Context, client *kinesis.Client) ([]StreamOverview, error) {
 	var answer struct{ Streams []StreamOverview }
 	err := CallConsole(ctx, client, http.MethodGet, "streams?tags=1", nil, &answer)
-	if err == nil && len(answer.Streams) > 0 && answer.Streams[0].CreatedMs == 0 {
-		return nil, errOlderGateway
-	}
 	return answer.Streams, err
 }
 
 // Overview returns what the console's API adds to the stream's description.
 func (s *Stream) Overview(ctx context.Context) (o StreamOverview, err error) {
-	if err = CallConsole(ctx, s.client, http.MethodGet, "streams/"+url.PathEscape(*s.StreamName), nil, &o); err == nil && o.CreatedMs == 0 {
-		err = errOlderGateway
-	}
+	err = CallConsole(ctx, s.client, http.MethodGet, "streams/"+url.PathEscape(*s.StreamName), nil, &o)
 	return o, err
 }
 
@@ -162,29 +157,14 @@ func Fence(ctx context.Context, client *kinesis.Client, fence *pb.FenceStream) (
 	if fence.All {
 		route = "fence"
 	}
-	var response struct {
-		StopConsumers bool
-		Streams       []string
-	}
+	var response struct{ Streams []string }
 	err := CallConsole(ctx, client, http.MethodPut, route, map[string]bool{"fenced": fence.Fenced, "stopConsumers": fence.StopConsumers}, &response)
-	if err == nil && fence.StopConsumers && !response.StopConsumers {
-		err = errors.New("the stream is fenced, but its consumers still run, because the gateway is of an earlier release: upgrade it, or use --broker")
-	}
 	return response.Streams, err
 }
 
 // Protect turns a stream's protection from deletion on or off.
 func Protect(ctx context.Context, client *kinesis.Client, name string, protected bool) error {
 	return CallConsole(ctx, client, http.MethodPut, "streams/"+url.PathEscape(name)+"/protection", map[string]bool{"protected": protected}, new(struct{}))
-}
-
-// Compression returns the stream's setting for compression.
-func (s *Stream) Compression(ctx context.Context) (string, error) {
-	o, err := s.Overview(ctx)
-	if err == nil && o.Compression == "" {
-		err = errOlderGateway
-	}
-	return o.Compression, err
 }
 
 // SetCompression chooses how gateways compress the stream's new records.

@@ -83,14 +83,11 @@ func AwaitStream(ctx context.Context, client *kinesis.Client, name string, creat
 
 // CreateQueue creates a queue and waits until it is no longer CREATING.
 func CreateQueue(ctx context.Context, client *kinesis.Client, in *kinesis.CreateQueueInput, standby bool) (*Queue, error) {
-	out, ignored, err := callCreate(ctx, client.CreateQueue, in, standby)
+	out, err := callCreate(ctx, client.CreateQueue, in, standby)
 	if err != nil {
 		return nil, err
 	}
 	q := &Queue{*out.QueueDescription, client}
-	if ignored {
-		return nil, deleteActive(ctx, "queue "+*in.QueueName, q.Delete)
-	}
 	return q, q.AwaitCreated(ctx)
 }
 

@@ -154,7 +154,7 @@ func (s *Search) tryStep(ctx context.Context, in searchRequest) (answer searchAn
 		return answer, noPatience, nil
 	}
 	var failure struct{ Code, Message string }
-	_ = json.Unmarshal(body, &failure) // a proxy or an older gateway answers in another form
+	_ = json.Unmarshal(body, &failure) // a proxy responds in another form
 	err = fmt.Errorf("%s: %s", failure.Code, text.Printable([]byte(failure.Message)))
 	switch status := response.StatusCode; {
 	case status == http.StatusTooManyRequests || failure.Code == "LimitExceededException" || failure.Code == "ProvisionedThroughputExceededException":

@@ -9,9 +9,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 )
 
-// Gateways of several releases can share an endpoint. So Stream.IsMirror does not prove that the gateway which creates a
-// consumer knows standbys. Only its response does.
-
+// standbyHeader marks a new consumer as a standby, and asks for standbyFields in the response.
 const standbyHeader = "Shardstream-Standby"
 
 // standbyFields are the fields that standbyHeader adds to responses.
@@ -25,28 +23,18 @@ func standbyFieldsOf(body []byte) (fields standbyFields) {
 	return fields
 }
 
-// callCreate creates a queue or a channel. ignored means that the endpoint has created an active one instead of a standby.
+// callCreate creates a queue or a channel.
 func callCreate[In, Out any](
 	ctx context.Context, operation func(context.Context, *In, ...func(*kinesis.Options)) (*Out, error), in *In, standby bool,
-) (out *Out, ignored bool, err error) {
+) (*Out, error) {
 	if !standby {
-		out, err = Call(ctx, operation, in)
-		return out, false, err
+		return Call(ctx, operation, in)
 	}
-	out, body, err := CallExtended(ctx, operation, in, standbyHeader)
-	return out, !standbyFieldsOf(body).ShardstreamStandby, err
+	out, _, err := CallExtended(ctx, operation, in, standbyHeader)
+	return out, err
 }
 
-// deleteActive deletes a consumer that should have been a standby. It always returns an error.
-func deleteActive(ctx context.Context, consumer string, remove func(context.Context) error) error {
-	if err := remove(ctx); err != nil {
-		return fmt.Errorf("the gateway knows no standby consumers, so %s is not one: delete it now, because this command could not: %v", consumer, err)
-	}
-	return fmt.Errorf("the gateway knows no standby consumers, so this command has deleted %s again: upgrade all gateways", consumer)
-}
-
-// CreateStandbyMapping is like CreateMapping for a standby. It enables the mapping only when the gateway has confirmed that,
-// so the function gets no call otherwise.
+// CreateStandbyMapping is like CreateMapping for a standby.
 func CreateStandbyMapping(ctx context.Context, client *kinesis.Client, function string, enabled bool, settings MappingSettings) (*Mapping, error) {
 	return createStandbyMapping(ctx, client, newMapping{settings, function, false}, enabled)
 }
@@ -56,9 +44,6 @@ func createStandbyMapping(ctx context.Context, client *kinesis.Client, in any, e
 	m := &Mapping{client: client}
 	if err := callLambda(ctx, client, http.MethodPost, "", in, m, standbyHeader); err != nil {
 		return nil, err
-	}
-	if !m.ShardstreamStandby {
-		return nil, deleteActive(ctx, "mapping "+m.UUID, m.Delete)
 	}
 	if !enabled {
 		return m, m.settle(ctx)

@@ -20,7 +20,7 @@ var ErrNoStream = errors.New("there is no stream")
 // that change the stream wait until it is active, before and after the change.
 type Stream struct {
 	types.StreamDescriptionSummary
-	// IsMirror is nil if the endpoint knows no standby consumers, like AWS and release 1.1.0.
+	// IsMirror is nil if the endpoint is AWS, which has neither mirrors nor standby consumers.
 	IsMirror *bool
 	client   *kinesis.Client
 }

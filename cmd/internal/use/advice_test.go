@@ -25,7 +25,6 @@ var indirectAdvice = map[string]string{
 	"mappingCreateCmd.dryRun":    "filterTrial.show",
 	"mappingSkipCmd.choose":      "an error",
 	"mappingSkipCmd.skip":        "Printf",
-	"olderGatewaysText":          "mirrorPromoteCmd.drill",
 	"printReadiness":             "stderr",
 	"printUndelete":              "Advice, or stderr",
 	"putPreview.add":             "stderr",

@@ -93,7 +93,7 @@ func (c *mappingSkipCmd) choose(n *lag.Consumer) (none lag.FailingBatch, _ error
 	case c.Batch != nil:
 		return none, fmt.Errorf("nothing was skipped, because the mapping is not retrying a batch %q: %s", *c.Batch, see)
 	case n.Mapping.Progress.FailingShards > 0:
-		return none, errors.New("the mapping is failing, but not on a batch, or a gateway runs release 1.1.0 or older: " + see)
+		return none, errors.New("the mapping is failing, but not on a batch: " + see)
 	}
 	return none, errors.New("the mapping has no failing batch: " + see)
 }

@@ -54,7 +54,7 @@ func mappingRowOf(m *sdk.Mapping, n *lag.Consumer) *mappingRow {
 func problemOf(n *lag.Consumer) string {
 	var parts []string
 	var said lag.Reason
-	switch m := n.Mapping; { // a gateway of 1.0.0 sends the progress, but no troubles
+	switch m := n.Mapping; {
 	case m == nil || m.Progress == nil:
 	case m.Progress.Stopped:
 		parts = []string{stoppedByFence}

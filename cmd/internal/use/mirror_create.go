@@ -2,7 +2,6 @@ package use
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"strings"
 	"time"
@@ -92,9 +91,6 @@ func (c *mirrorCreateCmd) Run(e *cli.Env) error {
 		return err
 	}
 	printMirrorWarnings(e, warnings)
-	if made.ShardRate != settings.ShardRate {
-		fmt.Fprintln(e.Stderr, "warning: the gateway is of an earlier release, and has ignored --rate")
-	}
 	return c.Print(e, made, func(w io.Writer) {
 		cli.Advisef(w, "created mirror %s of %s, with %s; to wait for the copy: shardstream mirror status %[1]s --wait\n",
 			m.Name, cell(made.Source), text.Plural(len(made.Tables), "lease table"))

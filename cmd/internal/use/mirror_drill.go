@@ -30,24 +30,24 @@ type drillRow struct {
 
 // drill is `mirror promote --dry-run`. It changes nothing.
 func (c *mirrorPromoteCmd) drill(e *cli.Env) error {
-	client, list, err := c.selected(e)
+	client, mirrors, err := c.selected(e)
 	if err != nil {
 		return err
 	}
-	return c.drillMirrors(e, client, list)
+	return c.drillMirrors(e, client, mirrors)
 }
 
 // drillMirrors prints the risks of the listed mirrors, and fails if one of them is a loss that the user has not accepted.
-func (c *mirrorPromoteCmd) drillMirrors(e *cli.Env, client *kinesis.Client, list sdk.MirrorList) error {
-	late, err := c.awaitComparisons(e, client, list.Mirrors)
+func (c *mirrorPromoteCmd) drillMirrors(e *cli.Env, client *kinesis.Client, mirrors []*mirrorcheck.Mirror) error {
+	late, err := c.awaitComparisons(e, client, mirrors)
 	if err != nil {
 		return err
 	}
-	atSources := sourceRisks(e, client, list.Mirrors)
-	rows := slices.Concat(c.risks(e, client, list), atSources, late)
+	atSources := sourceRisks(e, client, mirrors)
+	rows := slices.Concat(c.risks(e, client, mirrors), atSources, late)
 
-	err = c.Print(e, map[string]any{"mirrors": len(list.Mirrors), "risks": rows}, func(w io.Writer) {
-		fmt.Fprintf(w, "nothing was changed; a forced promotion of %s now:\n\n", text.Plural(len(list.Mirrors), "mirror"))
+	err = c.Print(e, map[string]any{"mirrors": len(mirrors), "risks": rows}, func(w io.Writer) {
+		fmt.Fprintf(w, "nothing was changed; a forced promotion of %s now:\n\n", text.Plural(len(mirrors), "mirror"))
 		fmt.Fprint(w, "STREAM\tUSUAL\tEFFECT\tWHAT\n")
 		for _, r := range rows {
 			usual := "NO"
@@ -124,24 +124,13 @@ func (c *mirrorPromoteCmd) awaitComparisons(e *cli.Env, client *kinesis.Client, 
 }
 
 // risks returns the risks of a forced promotion of the listed mirrors.
-func (c *mirrorPromoteCmd) risks(e *cli.Env, client *kinesis.Client, list sdk.MirrorList) (rows []drillRow) {
-	if !list.KeepsShards && !c.NewShards {
-		rows = append(rows, upgradeRisk("the shard ids: it "+closesShards))
-	}
-	if list.KeepsShards && !c.NewShards {
-		switch older, err := sdk.CountOlderGateways(e.Ctx, client); {
-		case err != nil:
-			rows = append(rows, drillRow{Risk: mirrorcheck.Risk{Effect: mirrorcheck.RiskUnknown, What: "whether all gateways can serve a promoted shard: " + err.Error()}})
-		case older > 0:
-			rows = append(rows, upgradeRisk(olderGatewaysText(older)))
-		}
-	}
-	for _, m := range list.Mirrors {
+func (c *mirrorPromoteCmd) risks(e *cli.Env, client *kinesis.Client, mirrors []*mirrorcheck.Mirror) (rows []drillRow) {
+	for _, m := range mirrors {
 		for _, r := range m.Risks() {
 			rows = append(rows, drillRow{m.Stream, r})
 		}
 	}
-	for _, r := range c.siteRisks(e, client, list.Mirrors) {
+	for _, r := range c.siteRisks(e, client, mirrors) {
 		rows = append(rows, drillRow{Risk: r})
 	}
 	return rows
@@ -159,15 +148,6 @@ func (c *mirrorPromoteCmd) siteRisks(e *cli.Env, client *kinesis.Client, mirrors
 		risks = append(risks, coverageRisks(m)...)
 	}
 	return risks
-}
-
-func upgradeRisk(what string) drillRow {
-	return drillRow{Risk: mirrorcheck.Risk{Effect: mirrorcheck.RiskLoses, What: what, LossName: mirrorcheck.LossUpgrade}}
-}
-
-func olderGatewaysText(count int) string {
-	return "the use of " + text.Plural(count, "gateway") + " of an older release, which can neither write nor read the new records of a promoted shard. " +
-		"'shardstream cluster status' lists them: upgrade them, or promote with --new-shards"
 }
 
 // coverageRisks returns the risks of the streams of a mirror's role that have no mirror.

@@ -15,7 +15,6 @@ import (
 
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
-	"shardstream/cmd/internal/sdk"
 )
 
 // fixedResponse is an HTTP client that responds to each request with the same JSON.
@@ -41,12 +40,12 @@ func TestDrillFailsIfTheComparisonIsLate(t *testing.T) {
 		"short timeout":      {startMs - 1, true, time.Second, true, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			list := func(comparedMs int64) sdk.MirrorList {
+			list := func(comparedMs int64) []*mirrorcheck.Mirror {
 				m := &mirrorcheck.Mirror{Stream: "orders", State: mirrorcheck.MirrorCopying, NowMs: startMs, ComparedMs: &comparedMs, CoversRole: c.coversRole}
-				return sdk.MirrorList{Mirrors: []*mirrorcheck.Mirror{m}, KeepsShards: true}
+				return []*mirrorcheck.Mirror{m}
 			}
 			client := kinesis.New(kinesis.Options{
-				BaseEndpoint: new("http://127.0.0.1"), HTTPClient: fixedResponse{list(c.comparedMs)},
+				BaseEndpoint: new("http://127.0.0.1"), HTTPClient: fixedResponse{map[string]any{"mirrors": list(c.comparedMs)}},
 				Credentials: credentials.NewStaticCredentialsProvider("key", "secret", ""),
 			})
 			var cmd mirrorPromoteCmd

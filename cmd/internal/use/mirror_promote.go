@@ -18,11 +18,10 @@ import (
 
 type mirrorPromoteCmd struct {
 	mirrorOrAllFlags
-	All       bool   `env:"-" help:"Promote all mirrors, in parallel."`
-	Role      string `env:"-" placeholder:"NAME" help:"With --all, promote only the mirrors of this role."`
-	Force     bool   `env:"-" help:"Promote although the source is lost. Records and checkpoints that were not copied yet stay there."`
-	DryRun    bool   `env:"-" help:"Change nothing, and report what a forced promotion would lose or redeliver now."`
-	NewShards bool   `env:"-" help:"Close each open shard, and continue in new shards, as release 1.1.0 does. Some consumers then skip records."`
+	All    bool   `env:"-" help:"Promote all mirrors, in parallel."`
+	Role   string `env:"-" placeholder:"NAME" help:"With --all, promote only the mirrors of this role."`
+	Force  bool   `env:"-" help:"Promote although the source is lost. Records and checkpoints that were not copied yet stay there."`
+	DryRun bool   `env:"-" help:"Change nothing, and report what a forced promotion would lose or redeliver now."`
 	cli.LossFlag
 	cli.ConfirmFlag
 }
@@ -77,23 +76,12 @@ func (c *mirrorPromoteCmd) Run(e *cli.Env) error {
 	}); err != nil {
 		return err
 	}
-	log.print("warning:", m.Name, c.warningsOf(result)...)
+	log.print("warning:", m.Name, result.Warnings...)
 	return c.Print(e, result, result.print)
 }
 
-// closesShards explains a promotion that replaces the shards, although the user has not asked for that.
-const closesShards = "closes the open shards, because the cluster has not finished its upgrade to this release. " +
-	"Programs must list the shards again, and a consumer that starts new shards at LATEST skips records"
-
-func (c *mirrorPromoteCmd) warningsOf(r promotionRow) []string {
-	if !r.KeptShards && !c.NewShards && r.Released != nil && (r.Before == nil || r.Before.State != mirrorcheck.MirrorBroken) {
-		return append(slices.Clone(r.Warnings), "the promotion "+closesShards)
-	}
-	return r.Warnings
-}
-
 // selected returns the mirrors that the command names. It fails if there is none, because the endpoint may be the wrong site's.
-func (c *mirrorPromoteCmd) selected(e *cli.Env) (*kinesis.Client, sdk.MirrorList, error) {
+func (c *mirrorPromoteCmd) selected(e *cli.Env) (*kinesis.Client, []*mirrorcheck.Mirror, error) {
 	var one sdk.Mirror
 	var err error
 	if c.All {
@@ -102,24 +90,24 @@ func (c *mirrorPromoteCmd) selected(e *cli.Env) (*kinesis.Client, sdk.MirrorList
 		one, err = c.find(e)
 	}
 	if err != nil {
-		return nil, sdk.MirrorList{}, err
+		return nil, nil, err
 	}
-	list, err := sdk.GetMirrorList(e.Ctx, one.Client)
+	mirrors, err := sdk.ListMirrors(e.Ctx, one.Client)
 	if err != nil {
-		return nil, list, err
+		return nil, nil, err
 	}
-	list.Mirrors = slices.DeleteFunc(list.Mirrors, func(m *mirrorcheck.Mirror) bool {
+	mirrors = slices.DeleteFunc(mirrors, func(m *mirrorcheck.Mirror) bool {
 		return !c.All && m.Stream != one.Name || c.Role != "" && m.Role != c.Role && !strings.HasSuffix(m.Role, ":role/"+c.Role)
 	})
-	if len(list.Mirrors) == 0 {
-		return nil, list, fmt.Errorf("%s has no such mirror that your access key may describe; see 'shardstream mirror list'. "+
+	if len(mirrors) == 0 {
+		return nil, nil, fmt.Errorf("%s has no such mirror that your access key may describe; see 'shardstream mirror list'. "+
 			"If a stream is promoted already, 'shardstream mirror promote NAME' shows the result again", c.Endpoint)
 	}
-	return one.Client, list, nil
+	return one.Client, mirrors, nil
 }
 
 func (c *mirrorPromoteCmd) request() sdk.PromotionRequest {
-	return sdk.PromotionRequest{Force: c.Force, KeepShards: !c.NewShards, Consent: loss.Consent{AcceptLoss: c.AcceptLoss}}
+	return sdk.PromotionRequest{Force: c.Force, KeepShards: true, Consent: loss.Consent{AcceptLoss: c.AcceptLoss}}
 }
 
 // prepareOne checks and asks before the promotion of one mirror, and returns its request.

@@ -29,7 +29,7 @@ const (
 type sitePromotion struct {
 	*mirrorPromoteCmd
 	client  *kinesis.Client
-	list    sdk.MirrorList
+	mirrors []*mirrorcheck.Mirror
 	names   []string
 	sinceMs []int64 // for each mirror: when the wait for its source began, or 0
 	log     *promotionLog
@@ -47,13 +47,13 @@ func (c *mirrorPromoteCmd) promoteAll(e *cli.Env) error {
 
 // prepare runs all steps before the promotion of the selected mirrors.
 func (c *mirrorPromoteCmd) prepare(e *cli.Env, log *promotionLog) (*sitePromotion, error) {
-	client, list, err := c.selected(e)
+	client, mirrors, err := c.selected(e)
 	if err != nil {
 		return nil, err
 	}
-	p := &sitePromotion{mirrorPromoteCmd: c, client: client, list: list, sinceMs: make([]int64, len(list.Mirrors)), log: log}
+	p := &sitePromotion{mirrorPromoteCmd: c, client: client, mirrors: mirrors, sinceMs: make([]int64, len(mirrors)), log: log}
 	p.lostRoles = make(map[string]bool)
-	for _, m := range list.Mirrors {
+	for _, m := range mirrors {
 		p.names = append(p.names, m.Stream)
 	}
 	if c.Force {
@@ -66,7 +66,7 @@ func (c *mirrorPromoteCmd) prepare(e *cli.Env, log *promotionLog) (*sitePromotio
 func (p *sitePromotion) requestFor(i int) sdk.PromotionRequest {
 	in := p.request()
 	in.SinceMs = p.sinceMs[i]
-	if p.givesUpSource(p.list.Mirrors[i]) {
+	if p.givesUpSource(p.mirrors[i]) {
 		in.AcceptLoss = append(slices.Clone(in.AcceptLoss), mirrorcheck.LossUnfenced)
 	}
 	return in
@@ -82,7 +82,7 @@ func (p *sitePromotion) action() string {
 		return fmt.Sprintf(ends, text.Plural(len(p.names), "mirror"), p.Endpoint)
 	case p.Force:
 		return fmt.Sprintf(ends+". Its lag is %s, and the records that it lacks stay at the source",
-			"mirror "+p.names[0], p.Endpoint, mirrorRow{p.list.Mirrors[0]}.lagText())
+			"mirror "+p.names[0], p.Endpoint, mirrorRow{p.mirrors[0]}.lagText())
 	}
 	return fmt.Sprintf(ends, "mirror "+p.names[0], p.Endpoint)
 }
@@ -102,7 +102,7 @@ func (p *sitePromotion) preparePlanned(e *cli.Env) error {
 	if err := p.checkAll(e, false); err != nil {
 		return err
 	}
-	late, err := p.awaitComparisons(e, p.client, p.list.Mirrors)
+	late, err := p.awaitComparisons(e, p.client, p.mirrors)
 	if err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func (p *sitePromotion) preparePlanned(e *cli.Env) error {
 	if err := p.checkAll(e, true); err != nil {
 		return err
 	}
-	if err := refreshMirrors(e, p.client, p.list.Mirrors); err != nil {
+	if err := refreshMirrors(e, p.client, p.mirrors); err != nil {
 		return err
 	}
 	if err := p.reviewPlanned(e, nil, mirrorcheck.Risk.IsLoss); err != nil { // the source may have got a new stream during the wait
@@ -129,7 +129,7 @@ func (p *sitePromotion) checkAll(e *cli.Env, wait bool) error {
 	refused, refuse := context.WithCancel(context.Background())
 	defer refuse()
 	failures := p.eachMirror(e, p.client, p.names, promoteWidth, "checked", func(ctx context.Context, i int, m sdk.Mirror) error {
-		switch status := p.list.Mirrors[i]; {
+		switch status := p.mirrors[i]; {
 		case p.givesUpSource(status):
 			return nil
 		case status.State == mirrorcheck.MirrorBroken && !p.Force:
@@ -190,9 +190,9 @@ func (p *sitePromotion) promote(e *cli.Env) error {
 	})
 	rows = slices.DeleteFunc(rows, func(r promotionRow) bool { return r.Stream == "" })
 	for _, r := range rows {
-		p.log.print("warning:", r.Stream, p.warningsOf(r)...)
+		p.log.print("warning:", r.Stream, r.Warnings...)
 	}
-	for _, r := range p.siteRisks(e, p.client, p.list.Mirrors) {
+	for _, r := range p.siteRisks(e, p.client, p.mirrors) {
 		p.log.print("warning:", "", r.String())
 	}
 	return cmp.Or(p.print(e, rows, failures), reportFailures(e, failures, len(p.names), "promoted"))

@@ -60,15 +60,14 @@ func checkSources(ctx context.Context, client *kinesis.Client, mirrors []*mirror
 
 // reviewPlanned checks the sources, and fails if a risk that matters is not accepted. late has the unfinished comparisons.
 func (p *sitePromotion) reviewPlanned(e *cli.Env, late []drillRow, matters func(mirrorcheck.Risk) bool) error {
-	list := p.list
-	list.Mirrors = slices.DeleteFunc(slices.Clone(list.Mirrors), func(m *mirrorcheck.Mirror) bool { return m.State == mirrorcheck.MirrorPromoting })
+	mirrors := slices.DeleteFunc(slices.Clone(p.mirrors), func(m *mirrorcheck.Mirror) bool { return m.State == mirrorcheck.MirrorPromoting })
 	var losses []loss.Loss
-	for i, check := range checkSources(e.Ctx, p.client, list.Mirrors) {
-		name := list.Mirrors[i].Stream
+	for i, check := range checkSources(e.Ctx, p.client, mirrors) {
+		name := mirrors[i].Stream
 		losses = append(losses, mirrorcheck.OfStream(name, check.Losses())...)
 		p.log.print("note:", name, check.Notes()...)
 	}
-	return p.checkLosses(e, append(losses, lossesOf(append(p.risks(e, p.client, list), late...), matters)...))
+	return p.checkLosses(e, append(losses, lossesOf(append(p.risks(e, p.client, mirrors), late...), matters)...))
 }
 
 // reviewForced fails if a source works, and its promotion has a loss that is not accepted.
@@ -78,7 +77,7 @@ func (p *sitePromotion) reviewPlanned(e *cli.Env, late []drillRow, matters func(
 func (p *sitePromotion) reviewForced(e *cli.Env) error {
 	checks := make([]mirrorcheck.SourceCheck, len(p.names))
 	var mu sync.Mutex // guards p.lostRoles and p.log
-	parallel.Each(p.list.Mirrors, sourceCheckWidth, func(i int, m *mirrorcheck.Mirror) {
+	parallel.Each(p.mirrors, sourceCheckWidth, func(i int, m *mirrorcheck.Mirror) {
 		mu.Lock()
 		skips := p.givesUpSource(m) // each probe of a lost site can take its whole timeout
 		mu.Unlock()
@@ -99,18 +98,18 @@ func (p *sitePromotion) reviewForced(e *cli.Env) error {
 	})
 
 	var losses []loss.Loss
-	fenced := sdk.MirrorList{KeepsShards: p.list.KeepsShards}
-	for i, m := range p.list.Mirrors {
+	var fenced []*mirrorcheck.Mirror
+	for i, m := range p.mirrors {
 		losses = append(losses, withheldLosses(m)...)
 		if p.givesUpSource(m) || checks[i].Gone {
 			continue
 		}
 		losses = append(losses, mirrorcheck.OfStream(m.Stream, checks[i].Losses())...)
 		if checks[i].Responds && !checks[i].Unfenced && checks[i].Error == "" {
-			fenced.Mirrors = append(fenced.Mirrors, m)
+			fenced = append(fenced, m)
 		}
 	}
-	if len(fenced.Mirrors) > 0 {
+	if len(fenced) > 0 {
 		losses = append(losses, lossesOf(p.risks(e, p.client, fenced), mirrorcheck.Risk.AffectsPlannedPromotion)...)
 	}
 	return p.checkLosses(e, losses)

@@ -3,7 +3,6 @@ package use
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -109,9 +108,6 @@ func printExportSize(w io.Writer, records, bytes uint64, older bool) {
 func (p *plannedMirror) save(ctx context.Context, m sdk.Mirror, dir string, older bool, log io.Writer) (err error) {
 	if p.Action != replaces {
 		return nil
-	}
-	if p.Discards.FencedMs == 0 {
-		return errors.New("the gateway is of an earlier release: upgrade it to use --save-diverged")
 	}
 	w, err := diverged.Open(dir, p.Stream)
 	if err != nil {

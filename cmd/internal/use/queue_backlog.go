@@ -79,9 +79,6 @@ func addBacklogs(ctx context.Context, f connect.EndpointFlags, rows ...*queueRow
 }
 
 func (r *queueRow) setBacklog(backlog *pb.Backlog, troubles []lag.Trouble) {
-	if troubles == nil { // an older gateway sends none
-		troubles = lag.QueueTroubles(r.Name, backlog, lag.Removal{})
-	}
 	r.Standby = backlog.GetStandby()
 	r.FurthestBehind = lag.FurthestBehind(lag.QueueShards(backlog))
 	r.Backlog, r.Troubles = backlogOf(backlog), troubles

@@ -51,7 +51,7 @@ func (f sourceFlags) awaitSource(e *cli.Env, client *kinesis.Client, name, kind 
 	case err != nil:
 		return arn.ARN{}, err
 	case f.Standby && s.IsMirror == nil:
-		return arn.ARN{}, errors.New("--standby: the endpoint knows no standby consumers; it is AWS, or a gateway of 1.1.0 or older")
+		return arn.ARN{}, errors.New("--standby: the endpoint has no standby consumers; give a Shardstream gateway as --endpoint")
 	case f.Standby && !*s.IsMirror:
 		return arn.ARN{}, fmt.Errorf("--standby: stream %s is not a mirror", *s.StreamName)
 	case !f.Standby && aws.ToBool(s.IsMirror):

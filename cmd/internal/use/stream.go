@@ -122,9 +122,6 @@ func rowsWithSizes(ctx context.Context, v *health.View, streams ...*metadata.Str
 	for i, s := range streams {
 		rows[i] = rowOf(s)
 		rows[i].setSize(sizes[s.Id])
-		if metadata.BrokerBelowLevel(v.Meta.Brokers, metadata.FeatureCompression) != nil {
-			rows[i].compressionInUse = "off " + metadata.UntilUpgraded
-		}
 	}
 	return rows
 }

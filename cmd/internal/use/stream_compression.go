@@ -9,6 +9,7 @@ import (
 	"shardstream/admin/health"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
+	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/values"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -72,8 +73,6 @@ func (c *streamCompressionCmd) askBrokers(e *cli.Env, v *health.View, setting pb
 	}
 	if c.Setting == "" {
 		setting = s.Compression
-	} else if metadata.BrokerBelowLevel(v.Meta.Brokers, metadata.FeatureCompression) != nil {
-		err = fmt.Errorf("compression is not available %s", metadata.UntilUpgraded)
 	} else {
 		set := &pb.SetCompression{Name: s.Name, Compression: setting}
 		_, err = c.Brokers().Propose(e.Ctx, &pb.Command{Op: &pb.Command_SetCompression{SetCompression: set}})
@@ -88,7 +87,9 @@ func (c *streamCompressionCmd) askGateway(e *cli.Env, client *kinesis.Client) (c
 	}
 	r := compressionRow{*s.StreamName, c.Setting, settingsRowOf(s).KeyID != ""}
 	if c.Setting == "" {
-		r.Compression, err = s.Compression(e.Ctx)
+		var overview sdk.StreamOverview
+		overview, err = s.Overview(e.Ctx)
+		r.Compression = overview.Compression
 	} else {
 		err = s.SetCompression(e.Ctx, c.Setting)
 	}

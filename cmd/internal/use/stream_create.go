@@ -1,8 +1,6 @@
 package use
 
 import (
-	"fmt"
-
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
@@ -52,9 +50,6 @@ func (c *streamCreateCmd) Run(e *cli.Env) error {
 			return err
 		}
 		return c.Printf(e, map[string]string{"name": name}, "created stream %s", name)
-	}
-	if c.Auto && s.RecordDistributionStrategy != types.RecordDistributionStrategyAuto {
-		return fmt.Errorf("created stream %s, but %s ignored --auto; upgrade its gateways", name, c.Endpoint)
 	}
 	return c.Printf(e, settingsRowOf(s), "created stream %s", name)
 }

@@ -11,7 +11,6 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
-	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -48,10 +47,6 @@ func (f *fenceFlags) set(e *cli.Env, fenced, stopConsumers bool, result string) 
 	v, client, err := f.Reach(e, connect.ToChange)
 	if err != nil {
 		return err
-	}
-	// An older broker would ignore these fields.
-	if v != nil && (f.All || stopConsumers) && metadata.BrokerBelowLevel(v.Meta.Brokers, metadata.FeatureSiteFence) != nil {
-		return errors.New("--all and --stop-consumers are not available " + metadata.UntilUpgraded + ": name the streams, and pause their mappings")
 	}
 	change := func(given string) (err error) {
 		var changed []string

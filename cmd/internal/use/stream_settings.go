@@ -148,8 +148,8 @@ func (c *streamEncryptionCmd) Run(e *cli.Env) error {
 		if err := s.Encrypt(e.Ctx, cmp.Or(c.KeyID, aws.ToString(s.KeyId), "alias/aws/kinesis")); err != nil {
 			return err
 		}
-		setting, _ := s.Compression(e.Ctx) // AWS and gateways without a console do not report it
-		warnOfSizes(e, *s.StreamName, setting)
+		overview, _ := s.Overview(e.Ctx) // AWS and gateways without a console do not report it
+		warnOfSizes(e, *s.StreamName, overview.Compression)
 		return nil
 	}), func(r settingsRow) string {
 		if r.KeyID == "" {

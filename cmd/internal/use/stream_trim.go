@@ -81,9 +81,6 @@ func (f *streamFlags) findToTrim(e *cli.Env) (*trimTarget, error) {
 		if err != nil {
 			return nil, err
 		}
-		if metadata.BrokerBelowLevel(v.Meta.Brokers, metadata.FeatureDiskSpace) != nil {
-			return nil, fmt.Errorf("trims and size limits are not available %s", metadata.UntilUpgraded)
-		}
 		row := retentionRow{s.Name, s.RetentionHours, metadata.SizeLimit(s.Stream)}
 		return &trimTarget{retentionRow: row, id: s.Id, place: "broker " + v.AskedAt, view: v, brokers: f.Brokers()}, nil
 	}

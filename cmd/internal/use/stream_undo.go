@@ -29,7 +29,7 @@ func (c *streamUndeleteCmd) confirmUndo(e *cli.Env, v *health.View, old *metadat
 		return nil
 	case replacementID == 0:
 		return fmt.Errorf("the replacement of stream %s is already undone, and the deleted stream is its mirror. To read the mirror's records, %s",
-			holder.Name, recoveryAdvice(v.Meta, old, holder.Name))
+			holder.Name, recoveryAdvice(old, holder.Name))
 	case !c.UndoReplace, holder.Id != replacementID, holder.Mirror == nil && holder.FencedMs == 0:
 		return nil // the brokers refuse the command
 	}
@@ -38,7 +38,7 @@ func (c *streamUndeleteCmd) confirmUndo(e *cli.Env, v *health.View, old *metadat
 	if err := loss.Check(append(policyLosses(old, holder), hidden...), c.AcceptLoss); err != nil || len(hidden) == 0 {
 		return err
 	}
-	fmt.Fprintln(e.Stderr, "note: to read the hidden records after the undo, until they expire,", recoveryAdvice(v.Meta, holder, holder.Name))
+	fmt.Fprintln(e.Stderr, "note: to read the hidden records after the undo, until they expire,", recoveryAdvice(holder, holder.Name))
 	return c.Confirm(e, "This deletes the current stream "+holder.Name+", and brings back the old one", "yes")
 }
 
@@ -104,11 +104,6 @@ func undoLosses(ctx context.Context, v *health.View, old, mirror *metadata.Strea
 }
 
 // recoveryAdvice says how to bring back the mirror that an undo deletes.
-func recoveryAdvice(m *metadata.View, mirror *metadata.Stream, name string) string {
-	advice := fmt.Sprintf("run 'shardstream stream undelete --id %d --as %.120s-mirror', export them, and remove that copy", mirror.Id, name)
-	needsItsName := len(mirror.DataKeys) > 0 || mirror.Policy != ""
-	if needsItsName && metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureRenameReplaced) != nil {
-		return "finish the cluster's upgrade to release 1.4.0 or later, and then " + advice
-	}
-	return advice
+func recoveryAdvice(mirror *metadata.Stream, name string) string {
+	return fmt.Sprintf("run 'shardstream stream undelete --id %d --as %.120s-mirror', export them, and remove that copy", mirror.Id, name)
 }

@@ -30,7 +30,7 @@ type TailCmd struct {
 	selectionFlags
 	conditionFlags
 	Follow   bool   `short:"f" env:"-" help:"Print new records until Ctrl-C. This is the default."`
-	NoFollow bool   `aliases:"until-caught-up" help:"Print the stored records, and stop at the end of every shard."`
+	NoFollow bool   `help:"Print the stored records, and stop at the end of every shard."`
 	Count    int64  `short:"n" placeholder:"N" help:"Stop after N records."`
 	Format   string `enum:"lines,json" default:"lines" help:"lines: the data and a line end. json: an object with partition key, sequence number, shard, arrival time and data (${default})."`
 	cli.JSONFlag

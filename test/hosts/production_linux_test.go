@@ -237,17 +237,24 @@ func (s *site) tryLosingKeys(t *testing.T) {
 	s.applyChange(t, 0)
 }
 
-// tryFailedRestart checks that the loop stops at a broker that exits, and starts it after the correction.
+// tryFailedRestart checks that the loop refuses a changed unit, and stops at a broker that exits until the operator starts it.
 func (s *site) tryFailedRestart(t *testing.T) {
 	const dropIn = "/etc/systemd/system/" + broker + ".service.d/wrong.conf"
-	// With ExecStartPre, the failed startup check is only a warning.
-	s.machines[0].run(t, `printf '%s\n' '[Service]' ExecStartPre=/bin/true Environment=SHARDSTREAM_LEADERS=wrong >$1`, dropIn)
-	out, err := s.operator.try("set +e\n" + listing(t, clusterPage, "for host in"))
-	if err == nil || strings.Count(out, "has exited") != 1 {
-		t.Fatalf("want exactly one failed restart, got %v:\n%s", err, out)
+	expectOneFailure := func(want string, replacements ...string) {
+		t.Helper()
+		out, err := s.operator.try("set +e\n" + listing(t, clusterPage, "for host in", replacements...))
+		if err == nil || strings.Count(out, want) != 1 {
+			t.Fatalf("want exactly one failure with %q, got %v:\n%s", want, err, out)
+		}
 	}
+	s.machines[0].run(t, `printf '%s\n' '[Service]' BindPaths=/mnt:/var/lib/shardstream >$1`, dropIn)
+	expectOneFailure("differs from the packaged one in BindPaths=")
+	s.machines[0].run(t, `printf '%s\n' '[Service]' Environment=SHARDSTREAM_LEADERS=wrong >$1`, dropIn)
+	expectOneFailure("has exited", "--restart", "--restart --skip-startup-check")
 	s.machines[0].run(t, "rm $1", dropIn)
-	s.applyChange(t, 1)
+	expectOneFailure(broker + " is stopped")
+	s.machines[0].run(t, "systemctl start $1", broker)
+	s.applyChange(t, 0)
 }
 
 func (s *site) replaceThirdMachine(t *testing.T, spare *machine) {

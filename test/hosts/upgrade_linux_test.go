@@ -41,14 +41,12 @@ func TestBundlesOfThePreviousRelease(t *testing.T) {
 		t.Log(s.operator.run(t, "shardstream cluster upgrade status; shardstream cluster upgrade finish --yes"))
 		s.encrypt(t)
 	})
-	// The previous release's bundles had no extra files, so its scripts put those on the machines themselves.
-	s.step(t, "file copied after the installation", func(t *testing.T) {
+	s.step(t, "file outside the bundle", func(t *testing.T) {
 		const install = "ssh 10.0.0.1 sudo shardstream cluster install - < cluster/bundles/10.0.0.1.tar.gz"
 		s.addSettings(t, "gateway: {schemas: /etc/shardstream/schemas}")
 		s.operator.run(t, "shardstream cluster init")
-		s.operator.fail(t, "Nothing has changed", install+" --restart")
-		s.operator.run(t, install)
-		s.machines[0].run(t, "grep schemas /etc/shardstream/gateway.yaml; mkdir -m 755 /etc/shardstream/schemas; systemctl restart $1", gateway)
-		s.operator.run(t, install+" --restart") // waits until the gateway is ready
+		s.operator.fail(t, "Nothing has changed", install)
+		s.machines[0].run(t, "mkdir -m 755 /etc/shardstream/schemas")
+		s.operator.run(t, install+" --restart")
 	})
 }

@@ -6,7 +6,6 @@ const StartupCheckFlag = "--startup-check"
 // StartupReport has the effective settings that 'cluster install' needs from a server. Both run the same binary.
 type StartupReport struct {
 	AdminAddress string   // empty if the admin port is off
-	DataDir      string   // empty for a gateway
 	AuditFile    string   // empty unless the audit log is a file
 	Reloaded     []string // the files and directories whose changes need no restart
 }

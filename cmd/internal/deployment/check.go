@@ -7,12 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"os/exec"
 	"path"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -95,23 +93,6 @@ func serverError(stderr string, exit error) error {
 	_, last, _ = strings.Cut(last, ": ")
 	last, _, _ = strings.Cut(last, " (see 'shardstream ")
 	return errors.New(strings.TrimSpace(last))
-}
-
-var absolutePath = regexp.MustCompile(`(?:^|[\s"'(])(/[^\s"':;,)]*)`)
-
-// namesLocalFile reports whether a server's error is about a path that the operator manages on the machine, outside the bundles.
-func namesLocalFile(err error, b Bundle) bool {
-	bundled := slices.Collect(maps.Keys(b.Files))
-	for _, match := range absolutePath.FindAllStringSubmatch(err.Error(), -1) {
-		name := strings.TrimSuffix(match[1], ".")
-		if isWithin(name, path.Join(ConfigDir, filesDir)) {
-			continue
-		}
-		if !slices.ContainsFunc(bundled, func(file string) bool { return isWithin(path.Join(ConfigDir, file), name) }) {
-			return true
-		}
-	}
-	return false
 }
 
 // stage is a preview on disk, for one service.
@@ -222,20 +203,18 @@ func (s stage) command(ctx context.Context, u Unit) (*exec.Cmd, error) {
 		program = "/proc/self/exe" // works even if the user can't enter the binary's directory
 	}
 	cmd := exec.CommandContext(ctx, program)
-	cmd.Dir = path.Join("/", u.WorkingDir)
+	cmd.Dir = "/"
 	if s.user.UID != os.Geteuid() {
 		cmd.SysProcAttr = &syscall.SysProcAttr{
 			Credential: &syscall.Credential{Uid: uint32(s.user.UID), Gid: uint32(s.user.GID), Groups: s.user.Groups},
 		}
 	}
-	server := u.commandWith(func(file string) string {
-		text, _ := os.ReadFile(s.redirectPaths(file)) // the file may be optional
-		return s.restorePaths(string(text))
-	})
+	environment, _ := os.ReadFile(filepath.Join(s.dir, s.service.environmentFile())) // the file is optional
+	server := s.service.command(u, s.restorePaths(string(environment)))
 	for _, variable := range slices.Concat([]string{"HOME=" + s.user.Home}, server.Environment, []string{"AWS_EC2_METADATA_DISABLED=true"}) {
 		cmd.Env = append(cmd.Env, s.redirectPaths(variable))
 	}
-	for _, arg := range u.Args {
+	for _, arg := range server.Args {
 		cmd.Args = append(cmd.Args, s.redirectPaths(arg))
 	}
 	cmd.Args = append(cmd.Args, cli.StartupCheckFlag)

@@ -62,7 +62,7 @@ func checkDataDirName(dir string) error {
 // planDataDir reports whether to link the broker to dir. A broker that has run may have data even if none is visible, because its
 // disk may be unmounted.
 func (in Installer) planDataDir(dir string, broker *server, hasRun bool, warnings *Warnings) (link bool, _ error) {
-	current, wanted := filepath.Join(in.Root, broker.report.DataDir), filepath.Join(in.Root, dir)
+	current, wanted := filepath.Join(in.Root, defaultDataDir), filepath.Join(in.Root, dir)
 	target, _ := os.Readlink(current)
 	currentInfo, err := os.Stat(current)
 	if target != "" && err != nil {
@@ -73,14 +73,14 @@ func (in Installer) planDataDir(dir string, broker *server, hasRun bool, warning
 		return false, nil
 	}
 	entries, _ := os.ReadDir(current)
-	canLink := target == "" && len(entries) == 0 && broker.report.DataDir == defaultDataDir && !broker.Running
+	canLink := target == "" && len(entries) == 0 && !broker.Running
 	isRestored := hasIdentity(wanted) && (in.TakeOver || !hasIdentity(current))
 	switch {
 	case isRestored && !(canLink && in.TakeOver):
 		return false, fmt.Errorf("data-dir %s has a broker's data, but this machine uses %s. Nothing has changed. "+
-			"To use that data, stop the services, move %[2]s away, and add --take-over. Otherwise remove the setting", dir, broker.report.DataDir)
+			"To use that data, stop the services, move %[2]s away, and add --take-over. Otherwise remove the setting", dir, defaultDataDir)
 	case !isRestored && (hasRun || !canLink):
-		warnings.add("data-dir %s applies only to new machines: this broker keeps its data in %s", dir, broker.report.DataDir)
+		warnings.add("data-dir %s applies only to new machines: this broker keeps its data in %s", dir, defaultDataDir)
 		return false, nil
 	}
 	if err := in.checkNewDataDir(dir, broker.account); err != nil {
@@ -158,7 +158,7 @@ func (in Installer) linkDataDir(ctx context.Context, dir string, broker Account,
 
 // lacksDataDropIn detects a linked broker whose next start would find its data in dir read-only, as after "systemctl revert".
 func (in Installer) lacksDataDropIn(broker *server) (dir string, lacks bool) {
-	target, _ := os.Readlink(filepath.Join(in.Root, broker.report.DataDir))
+	target, _ := os.Readlink(filepath.Join(in.Root, defaultDataDir))
 	dir = path.Join("/", strings.TrimPrefix(target, in.Root))
 	if !path.IsAbs(target) || checkDataDirName(dir) != nil || broker.Writable == nil || isWithinAny(dir, broker.Writable) {
 		return dir, false

@@ -99,7 +99,7 @@ func TestDataDirStaysWritableAfterARevert(t *testing.T) {
 func (m *fakeMachine) runBrokerIn(dir string) {
 	name := filepath.Join(m.Root, dir, "LOCK")
 	write(m.t, name, "")
-	m.dataLock = statDataLock(name, dir)
+	m.dataLock = statDataLock(name)
 }
 
 func TestRestartNeedsTheBrokersData(t *testing.T) {
@@ -114,54 +114,12 @@ func TestRestartNeedsTheBrokersData(t *testing.T) {
 	m.refuse(b, want)
 	write(t, filepath.Join(m.Root, defaultDataDir, "LOCK"), "") // a stale copy
 	m.refuse(b, want)
-	m.editUnit = func(u *Unit) { u.Customized = true }
-	m.refuse(b, want)
 	m.SkipStartupCheck = true
 	m.refuse(b, "add --accept-loss data-dir")
 	m.AcceptLoss = []string{lostDataDir}
 	if warnings := m.accept(b).Warnings; !strings.Contains(strings.Join(warnings, "\n"), want) {
 		t.Errorf("the warnings are %q", warnings)
 	}
-
-	m.Installer.Restart, m.AcceptLoss = false, nil
-	m.editUnit = func(u *Unit) { u.DataDirUnknown = true }
-	expect(t, m.accept(b).Warnings)
-}
-
-func TestRestartFollowsBindMounts(t *testing.T) {
-	m := newMachine(t)
-	b := generate(t, t.TempDir())
-	m.accept(b)
-	m.Installer.Restart = true
-	bind := func(entries string) {
-		binds := parseUnit(brokerService, "ExecStart={ argv[]=shardstream broker ; }\nBindPaths="+entries).Binds
-		m.editUnit = func(u *Unit) { u.Binds = binds }
-	}
-
-	m.runBrokerIn(defaultDataDir)
-	bind("/mnt/empty:" + defaultDataDir + ":rbind")
-	m.refuse(b, "the running broker does not use /mnt/empty")
-	bind("-/mnt/missing:" + defaultDataDir + ":rbind")
-	m.accept(b)
-
-	m.runBrokerIn("/mnt/data/broker")
-	for _, entries := range []string{
-		"/mnt/data:" + stateDir + ":rbind",
-		"/a:/b:rbind -/mnt/data/broker:" + defaultDataDir + ":rbind /mnt/empty:" + stateDir + ":rbind",
-	} {
-		bind(entries)
-		m.accept(b)
-	}
-
-	link := filepath.Join(m.Root, defaultDataDir)
-	must(t, os.RemoveAll(link))
-	must(t, os.Symlink(filepath.Join(m.Root, "/mnt/data/broker"), link))
-	for _, target := range []string{stateDir, "/mnt/data"} { // hides the link, or its target
-		bind("/mnt/empty:" + target + ":rbind")
-		m.refuse(b, "the running broker does not use /mnt/empty/broker")
-	}
-	bind(stateDir + ":" + stateDir + ":rbind /mnt/empty:/mnt/data:rbind")
-	m.refuse(b, "the running broker does not use /mnt/empty/broker")
 }
 
 func TestRestartNeedsWritableData(t *testing.T) {
@@ -199,16 +157,6 @@ func newRestartingMachine(t *testing.T) (*fakeMachine, Bundle) {
 	return m, b
 }
 
-// failRestart makes an installation in which the broker exits for a wrong setting, and then corrects that setting.
-func (m *fakeMachine) failRestart(b Bundle) {
-	m.t.Helper()
-	m.upgraded[brokerUnit], m.startErr = true, errExited(brokerUnit)
-	if _, err := m.Install(m.t.Context(), b); !errors.Is(err, m.startErr) {
-		m.t.Fatalf("got %v, want %v", err, m.startErr)
-	}
-	m.failed, m.startErr = brokerUnit, nil
-}
-
 // expectNoStart checks that an installation fails, and leaves the broker stopped.
 func (m *fakeMachine) expectNoStart(b Bundle, want string) {
 	m.t.Helper()
@@ -218,176 +166,23 @@ func (m *fakeMachine) expectNoStart(b Bundle, want string) {
 	}
 }
 
-func TestExitedBrokerStartsOnlyWithItsData(t *testing.T) {
-	m, b := newRestartingMachine(t)
-	m.runBrokerIn(defaultDataDir)
-	m.failRestart(b)
-	m.expectNoStart(b, defaultDataDir+" has no broker's data")
-
-	m.addData("broker", "10.0.0.1")
-	m.editUnit = func(u *Unit) { u.Binds = []Bind{{Source: "/mnt/empty", Target: defaultDataDir}} }
-	m.expectNoStart(b, "/mnt/empty has no broker's data")
-	m.editUnit = func(u *Unit) { u.DataDirUnknown = true }
-	m.expectNoStart(b, "hides its data directory")
-	m.noReport = true
-	m.editUnit = func(u *Unit) { u.Args = []string{"broker", "--data-dir=/mnt/own"} }
-	m.expectNoStart(b, "/mnt/own has no broker's data")
-	m.editUnit = func(u *Unit) { u.Args = []string{"broker"} }
-	m.expectNoStart(b, "hides its data directory")
-
-	m.noReport, m.editUnit = false, nil
-	m.failRestart(b) // a second wrong setting
-	expect(t, m.accept(b).Restarted, brokerUnit)
-}
-
-func TestExitedBrokerDoesNotStartOnAnOldCopy(t *testing.T) {
-	m, b := newRestartingMachine(t)
-	m.addData("broker", "10.0.0.1")
-	m.addData("old", "10.0.0.1")
-	m.runBrokerIn(stateDir + "/old")
-	m.runBrokerIn(defaultDataDir)
-	m.failRestart(b)
-	m.editUnit = func(u *Unit) { u.Binds = []Bind{{Source: stateDir + "/old", Target: defaultDataDir}} }
-	m.expectNoStart(b, stateDir+"/old is not the data directory that it had")
-
-	m.editUnit = nil
-	write(t, filepath.Join(m.Root, defaultDataDir, "journal/END"), "an earlier frame")
-	m.expectNoStart(b, "the journal in "+defaultDataDir+" has changed")
-
-	// A start by hand may have used any directory.
-	must(t, m.Start(t.Context(), brokerUnit))
-	m.expectNoStart(b, defaultDataDir+" may be an old copy")
-
-	m.AcceptLoss = []string{loss.Unchecked}
-	result := m.accept(b)
-	expect(t, result.Restarted, brokerUnit)
-	if !strings.Contains(strings.Join(result.Warnings, "\n"), "may be an old copy") {
-		t.Errorf("the warnings are %q", result.Warnings)
-	}
-}
-
-func TestBrokerThatExitedOutsideAnInstallationStaysStopped(t *testing.T) {
+func TestExitedBrokerStaysStopped(t *testing.T) {
 	m, b := newRestartingMachine(t)
 	m.addData("broker", "10.0.0.1")
 	m.runBrokerIn(defaultDataDir)
 	m.failed = brokerUnit
-	m.expectNoStart(b, defaultDataDir+" may be an old copy")
+	m.expectNoStart(b, brokerUnit+" is stopped")
 }
 
-func TestRestartReportsThatAWrapperChangedTheDataDirectory(t *testing.T) {
-	const want = "restarted with another data directory"
-	m, b := newRestartingMachine(t)
-	m.editUnit = func(u *Unit) { u.DataDirUnknown = true }
-	m.runBrokerIn("/mnt/data")
-
-	m.upgraded[brokerUnit] = true
-	expect(t, m.accept(b).Warnings)
-
-	m.upgraded[brokerUnit], m.nextDir = true, "/mnt/empty"
-	for range 2 {
-		if _, err := m.Install(t.Context(), b); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want %q", err, want)
-		}
+// The unit is the packaged one again, but the server has not restarted since.
+func TestServerUnderAFormerWrapperIsUnchecked(t *testing.T) {
+	for _, unit := range []string{brokerUnit, gatewayUnit} {
+		m, b := newRestartingMachine(t)
+		m.commands[unit] = nil
+		m.refuse(b, unit+" still runs under a wrapper")
+		m.AcceptLoss = []string{loss.Unchecked}
+		m.accept(b)
 	}
-	m.upgraded[brokerUnit], m.nextDir = true, "/mnt/data"
-	expect(t, m.accept(b).Warnings)
-
-	m.upgraded[brokerUnit], m.nextDir, m.AcceptLoss = true, "/mnt/moved", []string{lostDataDir}
-	if warnings := m.accept(b).Warnings; !strings.Contains(strings.Join(warnings, "\n"), want) {
-		t.Errorf("the warnings are %q", warnings)
-	}
-	m.AcceptLoss = nil
-	expect(t, m.accept(b).Warnings)
-}
-
-func TestFailedRestartDoesNotOutliveARecoveryByHand(t *testing.T) {
-	m, b := newRestartingMachine(t)
-	wrap := func(u *Unit) { u.DataDirUnknown = true }
-	m.runBrokerIn(defaultDataDir)
-	m.editUnit, m.upgraded[brokerUnit], m.startErr = wrap, true, errExited(brokerUnit)
-	if _, err := m.Install(t.Context(), b); err == nil {
-		t.Fatal("the failed restart went unnoticed")
-	}
-	m.running[brokerUnit], m.startErr = true, nil
-
-	m.runBrokerIn("/mnt/moved")
-	m.editUnit = nil // leads to the old copy
-	m.refuse(b, "the running broker does not use "+defaultDataDir)
-
-	m.runBrokerIn(defaultDataDir)
-	m.editUnit, m.Installer.Restart = wrap, false
-	m.accept(b)
-	m.runBrokerIn("/mnt/moved")
-	m.Installer.Restart = true
-	expect(t, m.accept(b).Warnings)
-}
-
-func TestRestartRefusesABrokerThatItCannotSee(t *testing.T) {
-	const want = "can't see which data directory"
-	m, b := newRestartingMachine(t)
-	m.editUnit = func(u *Unit) { u.DataDirUnknown = true }
-	m.upgraded[brokerUnit] = true
-	if result, err := m.Install(t.Context(), b); err == nil || !strings.Contains(err.Error(), want) || len(result.Restarted) > 0 {
-		t.Errorf("got %v and the restarts %v, want %q and none", err, result.Restarted, want)
-	}
-
-	m.upgraded[brokerUnit], m.AcceptLoss = true, []string{loss.Unchecked}
-	result := m.accept(b)
-	expect(t, result.Restarted, brokerUnit)
-	if !strings.Contains(strings.Join(result.Warnings, "\n"), want) {
-		t.Errorf("the warnings are %q", result.Warnings)
-	}
-}
-
-func TestRestartAfterAnInstallationThatWasFinishedByHand(t *testing.T) {
-	const refusal = "may have run since the first installation failed"
-	for name, c := range map[string]struct {
-		prepare func(*fakeMachine, Bundle)
-		want    string
-	}{
-		"exited":       {func(m *fakeMachine, _ Bundle) { clear(m.running); m.failed = brokerUnit }, refusal},
-		"stopped":      {func(m *fakeMachine, _ Bundle) { clear(m.running); m.failed = "" }, refusal},
-		"failed again": {func(m *fakeMachine, b Bundle) { clear(m.running); m.failRestart(b) }, refusal},
-		"running":      {func(m *fakeMachine, _ Bundle) { m.upgraded[brokerUnit] = true }, "was not restarted: run this command again"},
-	} {
-		m := newMachine(t)
-		b := generate(t, t.TempDir())
-		m.failRestart(b)
-		for _, s := range services {
-			must(t, m.Start(t.Context(), s.unitName()))
-		}
-		c.prepare(m, b)
-		m.Installer.Restart = true
-		if _, err := m.Install(t.Context(), b); err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s: got %v, want %q", name, err, c.want)
-		}
-	}
-}
-
-func TestFailedFirstInstallationCanBeRepeatedWithRestart(t *testing.T) {
-	m := newMachine(t)
-	b := generate(t, t.TempDir())
-	m.Installer.Restart, m.failed = true, brokerUnit // the package's example settings have failed too
-	m.failRestart(b)
-	m.failRestart(b)
-	expect(t, m.accept(b).Started, brokerUnit, gatewayUnit)
-}
-
-func TestRestartReportsThatAWrapperHasDetachedTheBroker(t *testing.T) {
-	m, b := newRestartingMachine(t)
-	m.editUnit = func(u *Unit) { u.DataDirUnknown = true }
-	m.runBrokerIn(defaultDataDir)
-	m.detaches = true
-	for _, want := range []string{"since its restart", "was not restarted"} {
-		m.upgraded[brokerUnit] = true
-		if _, err := m.Install(t.Context(), b); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want %q", err, want)
-		}
-	}
-	m.AcceptLoss = []string{loss.Unchecked}
-	m.accept(b)
-	m.AcceptLoss = nil
-	expect(t, m.accept(b).Warnings)
 }
 
 func TestRestartReportsABrokerThatSystemdHasRestarted(t *testing.T) {
@@ -409,24 +204,6 @@ func TestRestartReportsABrokerThatSystemdHasRestarted(t *testing.T) {
 	m.looping, m.AcceptLoss = true, []string{loss.Unchecked}
 	if warnings := m.accept(b).Warnings; !strings.Contains(strings.Join(warnings, "\n"), "was restarting by itself") {
 		t.Errorf("the warnings are %q", warnings)
-	}
-}
-
-func TestFailedFirstInstallationMayHaveLeftData(t *testing.T) {
-	for name, prepare := range map[string]func(*fakeMachine){
-		"systemd restarts the broker": func(m *fakeMachine) {
-			m.editUnit = func(u *Unit) { u.Running = m.starts[brokerUnit] > 0 }
-		},
-		"take-over": func(m *fakeMachine) { m.addData("broker", "10.0.0.1"); m.TakeOver = true },
-	} {
-		t.Run(name, func(t *testing.T) {
-			m := newMachine(t)
-			b := generate(t, t.TempDir())
-			prepare(m)
-			m.failRestart(b)
-			m.editUnit, m.TakeOver, m.Installer.Restart = nil, false, true
-			m.expectNoStart(b, "may have run since the first installation failed")
-		})
 	}
 }
 

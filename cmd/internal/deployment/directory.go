@@ -146,7 +146,7 @@ func (d *Directory) Generate(checkSyntax func([]byte) error) error {
 func (d *Directory) CheckServers(ctx context.Context) error {
 	p := preview{names: slices.Collect(maps.Keys(d.sample)), changes: d.sample}
 	for _, s := range services {
-		_, err := p.check(ctx, s, s.packagedUnit(), Account{UID: os.Geteuid(), Home: "/"})
+		_, err := p.check(ctx, s, Unit{}, Account{UID: os.Geteuid(), Home: "/"})
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}

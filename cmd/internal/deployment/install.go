@@ -2,22 +2,15 @@ package deployment
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
-	"shardstream/broker/identity"
 	"shardstream/cmd/internal/cli"
 	"shardstream/deploy"
-	"shardstream/internal/durable"
-	"shardstream/internal/loss"
 )
 
 // packaged has the example files that a package installs, which a bundle may always replace.
@@ -63,30 +56,9 @@ type server struct {
 	Unit
 	account Account
 	report  cli.StartupReport
-	// These describe the broker's process before the units were reloaded. A later process may run with a changed unit.
-	firstLock *DataLock
+	// These describe the server before the units were reloaded. A later process may run with a changed unit.
+	process   Process
 	wasStable bool
-	// startedByHand means that an operator may have finished a failed first installation, so the broker may have data.
-	startedByHand bool
-}
-
-// receipt records the last installation, in the machine's manifestFile.
-type receipt struct {
-	Manifest
-	// Files has the digests of the files as a bundle had them. A file with another digest was edited on the machine.
-	Files map[string]string `json:"files"`
-	// Pending has the digests that an unfinished installation was writing.
-	Pending map[string]string `json:"pending,omitempty"`
-	// LocalUnits lists the full copies of units that the machine had, because their deletion leaves no other trace.
-	LocalUnits []string `json:"localUnits,omitempty"`
-	// Keys has a record for each server's role. It is nil after an installation by 1.3.0.
-	Keys map[string]keyRecord `json:"encryptionKeys,omitempty"`
-	// DataBeforeRestart is set from just before a restart of the broker, until the broker is seen with the same data.
-	DataBeforeRestart *DataLock `json:"dataBeforeRestart,omitempty"`
-	// FailedStart needs no removal, because it expires at the broker's next start.
-	FailedStart failedStart `json:"failedStart,omitzero"`
-	// Started means that the services have run. Whoever has stopped one since had a reason, such as a repair.
-	Started bool `json:"started"`
 }
 
 // The names of the losses that an installation can cause, besides loss.Unchecked.
@@ -119,14 +91,6 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, err e
 			return result, err
 		}
 		last = receipt{Files: make(map[string]string), Keys: last.Keys} // the data stays, and still needs its keys
-	} else {
-		broker.startedByHand = !last.Started && !last.FailedStart.isLatest(broker)
-	}
-	if in.Restart && !hasRun && broker.startedByHand {
-		if err := in.refuseStart(broker, loss.Unchecked, "it may have run since the first installation failed", &result.Warnings); err != nil {
-			return result, err
-		}
-		hasRun = true
 	}
 	changes, kept, err := in.compare(b, last)
 	if err != nil {
@@ -141,13 +105,13 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, err e
 			return result, err
 		}
 	}
+	if err := in.checkProcesses(servers, &result.Warnings); err != nil {
+		return result, err
+	}
 	if err := in.checkServers(ctx, servers, b, last, changes, &result.Warnings); err != nil {
 		return result, err
 	}
-	if err := in.checkRunningBroker(broker, &result.Warnings); err != nil {
-		return result, err
-	}
-	keys, err := in.checkKeys(ctx, servers, last, changes, &result.Warnings)
+	keys, err := in.checkKeys(servers, last, changes, &result.Warnings)
 	if err != nil {
 		return result, err
 	}
@@ -157,8 +121,8 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, err e
 		return result, err
 	}
 
-	if err := errors.Join(in.createDropInDirs(), in.noteDeletedUnits(last)); err != nil {
-		result.Warnings.add("a deleted unit or drop-in file will not count as a pending restart: %v", err)
+	if err := in.createDropInDirs(); err != nil {
+		result.Warnings.add("a deleted drop-in file will not count as a pending restart: %v", err)
 	}
 	if link {
 		err = in.linkDataDir(ctx, dataDir, broker.account, &result)
@@ -177,11 +141,6 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, err e
 			return result, fmt.Errorf("the files are installed, but %w. Fix the cause, and run this command again", err)
 		}
 	}
-	if !in.Restart { // an operator may have finished a failed restart by hand
-		if err := in.checkDataUnchanged(ctx, &next, false, &result.Warnings); err != nil {
-			return result, err
-		}
-	}
 	in.warnOfUnmanagedFiles(next, &result.Warnings)
 	next.Started = true
 	if err := in.saveReceipt(next); err != nil {
@@ -194,40 +153,34 @@ func (in Installer) Install(ctx context.Context, b Bundle) (result Result, err e
 		if in.Restart && slices.Contains(result.NeedsRestart, s.unitName()) {
 			return result, fmt.Errorf("the files are installed, but %s was not restarted: run this command again", s.unitName())
 		}
-		if in.Restart || slices.Contains(result.Started, s.unitName()) {
-			if err := in.checkKeysInUse(ctx, s, next, &result.Warnings); err != nil {
-				return result, err
-			}
-		}
 	}
 	return result, nil
 }
 
 func (in Installer) inspectServers(ctx context.Context) (servers []*server, running []string, _ error) {
-	process, err := in.System.Process(ctx, brokerService.unitName())
-	wasStable := process.isStable()
-	if err == nil {
-		// The next boot would use edited units. NeedDaemonReload can't decide this, because it misses a unit's first drop-in file.
-		err = in.System.Reload(ctx)
-	}
-	if err != nil {
-		return nil, nil, fmt.Errorf("this command needs systemd: %w", err)
-	}
 	for _, s := range services {
-		unit, err := in.System.Unit(ctx, s)
+		process, err := in.System.Process(ctx, s.unitName())
 		if err != nil {
+			return nil, nil, fmt.Errorf("this command needs systemd: %w", err)
+		}
+		servers = append(servers, &server{service: s, process: process, wasStable: process.isStable()})
+	}
+	// The next boot would use edited units. NeedDaemonReload can't decide this, because it misses a unit's first drop-in file.
+	err := in.System.Reload(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, s := range servers {
+		if s.Unit, err = in.System.Unit(ctx, s.service); err != nil {
 			return nil, nil, err
 		}
-		account, err := in.System.LookupUser(unit.User, unit.Groups...)
-		if err != nil {
+		if s.account, err = in.System.LookupUser(s.user); err != nil {
 			return nil, nil, err
 		}
-		servers = append(servers, &server{service: s, Unit: unit, account: account})
-		if unit.Running {
+		if s.Running {
 			running = append(running, s.unitName())
 		}
 	}
-	servers[0].firstLock, servers[0].wasStable = process.DataLock, wasStable
 	return servers, running, nil
 }
 
@@ -244,25 +197,13 @@ func (in Installer) checkServers(ctx context.Context, servers []*server, b Bundl
 		}
 	}
 	for _, s := range servers {
-		environment := filepath.Join(ConfigDir, s.environmentFile())
-		if b.Files[s.environmentFile()] != nil && !slices.Contains(s.EnvironmentFiles, environment) {
-			return fmt.Errorf("the unit %s does not read the bundle's environment file. Nothing has changed. "+
-				"Upgrade the package, or add EnvironmentFile=-%s to the unit", s.unitName(), environment)
-		}
 		s.report, err = in.System.Check(ctx, p, s)
-		if s.report.DataDir == "" { // a check that fails early reports nothing
-			s.report.DataDir, _ = s.flag("data-dir")
-		}
-		if s.service == brokerService && s.report.DataDir == "" {
-			s.report.DataDir, s.DataDirUnknown = defaultDataDir, true
-		}
 		unused := last.Started && s.Disabled && !s.Running
-		startsLater := last.Started && !in.Restart // so a script can still copy a file, as with 1.3.0
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case err == nil:
-		case in.SkipStartupCheck || s.Customized || unused || startsLater && namesLocalFile(err, b):
+		case in.SkipStartupCheck || unused:
 			warnings.add("%s may be unable to start: %v", s.unitName(), err)
 		default:
 			return fmt.Errorf("%s could not start with this bundle: %w. Nothing has changed. See %s", s.unitName(), err, manualChecks)
@@ -281,10 +222,7 @@ func warnOfAccountChange(config change, warnings *Warnings) {
 
 // writeFiles returns the new receipt, which still lists the files that activate must remove.
 func (in Installer) writeFiles(b Bundle, last receipt, keys map[string]keyRecord, changes []change, result *Result) (receipt, error) {
-	next := receipt{
-		Manifest: b.Manifest, Files: last.Files, Pending: make(map[string]string), LocalUnits: in.localUnits(), Keys: keys,
-		DataBeforeRestart: last.DataBeforeRestart, FailedStart: last.FailedStart, Started: last.Started,
-	}
+	next := receipt{Manifest: b.Manifest, Files: last.Files, Pending: make(map[string]string), Keys: keys, Started: last.Started}
 	for name, content := range b.Files {
 		next.Pending[name] = digest(content)
 	}
@@ -330,21 +268,15 @@ func (in Installer) activate(ctx context.Context, s *server, b Bundle, r *receip
 	}
 	if !r.Started {
 		if err := in.System.Start(ctx, s.unitName()); err != nil {
-			if s.service == brokerService && !s.startedByHand {
-				err = errors.Join(err, in.recordFailedFirstStart(ctx, r))
-			}
 			return err
 		}
 		result.Started = append(result.Started, s.unitName())
 	}
+	// Only the operator starts a broker that has exited, because nothing shows whether its directory is the one that it has had.
+	startsAgain := s.WrongSetting && !s.Disabled && s.service == gatewayService
 	switch {
-	case r.Started && in.Restart && (s.Running || s.WrongSetting && !s.Disabled):
-		if s.service == brokerService {
-			err = in.restartBroker(ctx, s, pending, r, result)
-		} else {
-			err = in.restart(ctx, s, pending, result)
-		}
-		if err != nil {
+	case r.Started && in.Restart && (s.Running || startsAgain):
+		if err := in.restart(ctx, s, pending, result); err != nil {
 			return err
 		}
 	case pending:
@@ -368,94 +300,4 @@ func (in Installer) removeObsolete(s *server, path string, b Bundle, r *receipt,
 		delete(r.Files, name)
 	}
 	return nil
-}
-
-// readReceipt returns the zero receipt if the machine has had no bundle.
-func (in Installer) readReceipt() (r receipt, _ error) {
-	text, err := os.ReadFile(in.path(manifestFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return r, nil
-	}
-	if err != nil {
-		return r, err
-	}
-	if json.Unmarshal(text, &r) != nil || r.Files == nil {
-		return r, fmt.Errorf("%s is corrupt: delete it, and install the bundle with --take-over", in.path(manifestFile))
-	}
-	for name, pending := range r.Pending {
-		if content, err := os.ReadFile(in.path(name)); err == nil && digest(content) == pending {
-			r.Files[name] = pending
-		}
-	}
-	return r, nil
-}
-
-func (in Installer) saveReceipt(r receipt) error {
-	if err := makePublicDir(in.path("")); err != nil {
-		return err
-	}
-	return durable.WriteFile(in.path(manifestFile), toJSON(r))
-}
-
-// checkMachine checks that a machine may become the host of a bundle that it has not had before.
-func (in Installer) checkMachine(ctx context.Context, b Bundle, last receipt, running []string) error {
-	if !in.SkipAddressCheck {
-		if err := in.System.CheckAddress(ctx, b.Host); err != nil {
-			return fmt.Errorf("this bundle is for %s, but %w: use this machine's bundle, or add --skip-address-check behind NAT", b.Host, err)
-		}
-	}
-	dataDir, err := in.checkData(b)
-	if err != nil {
-		return err
-	}
-	var found string
-	switch {
-	case in.TakeOver && len(running) > 0:
-		return fmt.Errorf("--take-over needs stopped services: systemctl stop %s", strings.Join(running, " "))
-	case in.TakeOver:
-		return nil
-	case last.Deployment == b.Deployment:
-		found = "has the bundle of " + last.Host
-	case last.Deployment != "":
-		found = "has a bundle of another cluster"
-	case dataDir != "":
-		found = "has a broker's data in " + dataDir + ", which may belong to another cluster"
-	case len(running) > 0:
-		found = "already runs " + strings.Join(running, " and ")
-	default:
-		return nil
-	}
-	return errInUse(found)
-}
-
-func errInUse(found string) error {
-	return fmt.Errorf("this machine %s. Nothing has changed. To replace its configuration and keep any data, add --take-over", found)
-}
-
-// checkData returns a directory with a broker's data, or "". It returns an error if that broker is not the bundle's.
-func (in Installer) checkData(b Bundle) (found string, _ error) {
-	nodeID := Machine{Host: b.Host}.NodeID()
-	patterns := []string{defaultDataDir, stateDir + "/disk?/broker"}
-	if dir := dataDirOf(b.Files[BrokerConfig]); dir != "" {
-		patterns = append(patterns, dir)
-	}
-	for _, pattern := range patterns {
-		paths, _ := filepath.Glob(filepath.Join(in.Root, pattern, "identity.json"))
-		for _, path := range paths {
-			var id identity.Identity
-			text, err := os.ReadFile(path)
-			if err == nil {
-				err = json.Unmarshal(text, &id)
-			}
-			if err != nil {
-				return "", fmt.Errorf("can't tell whose data %s has: %w", filepath.Dir(path), err)
-			}
-			if string(id.NodeID) != nodeID {
-				return "", fmt.Errorf("%s has the data of broker %s, but this bundle is for broker %s: "+
-					"remove the old broker from its cluster, and then move that directory away", filepath.Dir(path), id.NodeID, nodeID)
-			}
-			found = filepath.Dir(path)
-		}
-	}
-	return found, nil
 }

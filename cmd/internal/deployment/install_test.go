@@ -23,24 +23,20 @@ var must = testkit.Must
 // fakeMachine has the address 10.0.0.1, and the package.
 type fakeMachine struct {
 	Installer
-	t        *testing.T
-	running  map[string]bool
-	startErr error
-	checkErr error
-	noReport bool                // the startup check ends before it has read the settings
-	commands map[string]*Command // of the units' processes
-	mounts   string              // the root directory that the servers see, if it is not the machine's
-	wrapper  []string            // the flags that a wrapper adds at the gateway's next start
-	failed   string              // the unit that has exited for a wrong setting
-	upgraded map[string]bool
-	admin    string
-	dataLock *DataLock
-	editUnit func(*Unit)
-	nextDir  string // if set, the broker's data directory after a restart
-	detaches bool   // a restart leaves the broker outside its unit's process tree
-	starts   map[string]int
-	looping  bool   // the broker keeps exiting, and has no process at the moment
-	onReload func() // what systemd does after a reload
+	t         *testing.T
+	running   map[string]bool
+	startErr  error
+	checkErr  error
+	commands  map[string]*Command // of the units' processes
+	variables []string            // of a drop-in file of the gateway
+	failed    string              // the unit that has exited for a wrong setting
+	upgraded  map[string]bool
+	admin     string
+	dataLock  *DataLock
+	editUnit  func(*Unit)
+	starts    map[string]int
+	looping   bool   // the broker keeps exiting, and has no process at the moment
+	onReload  func() // what systemd does after a reload
 }
 
 func newMachine(t *testing.T) *fakeMachine {
@@ -61,13 +57,15 @@ func (m *fakeMachine) CheckAddress(_ context.Context, host string) error {
 	return nil
 }
 
-func (m *fakeMachine) LookupUser(string, ...string) (Account, error) {
+func (m *fakeMachine) LookupUser(string) (Account, error) {
 	return Account{UID: os.Getuid(), GID: os.Getgid()}, nil
 }
 
 func (m *fakeMachine) Unit(_ context.Context, s service) (Unit, error) {
-	u := s.packagedUnit()
-	u.Writable = []string{stateDir}
+	u := Unit{Writable: []string{stateDir}}
+	if s == gatewayService {
+		u.Environment = m.variables
+	}
 	u.Running, u.WrongSetting = m.running[s.unitName()], m.failed == s.unitName()
 	u.InvocationID = strconv.Itoa(m.starts[s.unitName()])
 	if m.editUnit != nil {
@@ -83,25 +81,24 @@ func (m *fakeMachine) Process(_ context.Context, unit string) (Process, error) {
 	if !m.running[unit] || m.looping && unit == brokerUnit {
 		return Process{}, nil
 	}
-	return Process{PID: 1, Started: startTime, BinaryReplaced: m.upgraded[unit], DataLock: m.dataLock, Server: m.commands[unit], ServerRoot: m.mounts}, nil
+	p := Process{PID: 1, Started: startTime, BinaryReplaced: m.upgraded[unit], Server: m.commands[unit]}
+	if unit == brokerUnit {
+		p.DataLock = m.dataLock
+	}
+	return p, nil
 }
 
 func (m *fakeMachine) Check(context.Context, preview, *server) (cli.StartupReport, error) {
-	if m.noReport {
-		return cli.StartupReport{}, m.checkErr
-	}
 	return cli.StartupReport{
-		AdminAddress: m.admin, DataDir: defaultDataDir, Reloaded: []string{"", ConfigDir + "/" + keyringFile},
+		AdminAddress: m.admin, Reloaded: []string{"", ConfigDir + "/" + keyringFile},
 	}, m.checkErr
 }
 
 func (m *fakeMachine) Start(ctx context.Context, unit string) error {
-	u, err := m.Unit(ctx, services[slices.IndexFunc(services, func(s service) bool { return s.unitName() == unit })])
+	s := services[slices.IndexFunc(services, func(s service) bool { return s.unitName() == unit })]
+	u, err := m.Unit(ctx, s)
 	must(m.t, err)
-	m.commands[unit] = new(u.commandWith(func(file string) string { return m.files()[filepath.Join(m.Root, file)] }))
-	if unit == gatewayService.unitName() {
-		m.commands[unit].Args = append(m.commands[unit].Args, m.wrapper...)
-	}
+	m.commands[unit] = new(s.command(u, m.files()[m.path(s.environmentFile())]))
 	m.running[unit], m.upgraded[unit] = m.startErr == nil, false
 	m.starts[unit]++
 	for path := range m.files() {
@@ -113,12 +110,6 @@ func (m *fakeMachine) Start(ctx context.Context, unit string) error {
 }
 
 func (m *fakeMachine) Restart(ctx context.Context, unit string) error {
-	if m.nextDir != "" {
-		m.runBrokerIn(m.nextDir)
-	}
-	if m.detaches {
-		m.dataLock = nil
-	}
 	return m.Start(ctx, unit)
 }
 

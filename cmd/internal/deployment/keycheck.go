@@ -1,10 +1,5 @@
 package deployment
 
-import (
-	"context"
-	"fmt"
-)
-
 // keyRecord is what a receipt remembers of one server's encryption keys.
 type keyRecord struct {
 	History keyHistory `json:"history"`
@@ -13,7 +8,7 @@ type keyRecord struct {
 }
 
 // checkKeys detects that a server would run without keys that it has had, and returns the new records by role.
-func (in Installer) checkKeys(ctx context.Context, servers []*server, last receipt, changes []change, warnings *Warnings) (map[string]keyRecord, error) {
+func (in Installer) checkKeys(servers []*server, last receipt, changes []change, warnings *Warnings) (map[string]keyRecord, error) {
 	var missing keyLoss
 	dropped := in.listPaths(changes, func(c change) bool { return c.losesKeys })
 	if dropped != "" && !in.accepts(lostKeys) { // otherwise writeFiles warns
@@ -22,21 +17,11 @@ func (in Installer) checkKeys(ctx context.Context, servers []*server, last recei
 	records := make(map[string]keyRecord)
 	var inherited keyHistory // of a gateway that the broker no longer contains
 	for _, s := range servers {
-		finder, err := in.newKeyFinder(ctx, s)
-		if err != nil {
-			return nil, err
-		}
+		finder := keyFinder{root: in.Root, server: s}
 		next := finder.sourceOfUnit(changes)
 		history, keys := finder.updateHistory(last.Keys[s.role], next, changes), finder.keys(next, changes)
 		history.addAll(inherited)
-		if finder.needsProcess(next, changes) {
-			if in.accepts(lostKeys) {
-				clear(history)
-			}
-			records[s.role] = keyRecord{History: history}
-			continue
-		}
-		if !finder.hasGateway(finder.nextCommand(changes), changes) {
+		if !finder.hasGateway(finder.commandOfUnit(changes), changes) {
 			inherited = history
 			continue
 		}
@@ -52,13 +37,8 @@ func (in Installer) checkKeys(ctx context.Context, servers []*server, last recei
 	if err := missing.check(in.AcceptLoss); err != nil {
 		return nil, err
 	}
-	missing.warn(warnings)
+	warnings.add("%s; see docs/reference/bundles.md#another-keyring", missing)
 	return records, nil
-}
-
-func (in Installer) newKeyFinder(ctx context.Context, s *server) (keyFinder, error) {
-	process, err := in.System.Process(ctx, s.unitName())
-	return keyFinder{root: in.Root, server: s, process: process}, err
 }
 
 // updateHistory returns the last history with the previous source, and with the keys that its keyrings have before the changes.
@@ -83,34 +63,10 @@ func (f keyFinder) updateHistory(last keyRecord, next keySource, changes []chang
 // because an installation changes the config file, which then no longer fits the process's variables.
 func (f keyFinder) previousSource(last keyRecord) keySource {
 	switch {
-	case f.process.PID == 0 && f.server.DataDirUnknown && len(last.History) > 0:
-		return keySource{} // the history is better than a guess
-	case f.process.Server == nil:
+	case f.server.process.Server == nil:
 		return f.sourceOfUnit(nil)
 	case last.History == nil || last.InvocationID != f.server.InvocationID:
 		return f.sourceOfProcess()
 	}
 	return keySource{keyring: f.sourceOfUnit(nil).keyring} // only a keyring can have gained keys
-}
-
-// checkKeysInUse covers what checkKeys can't see before a start, such as an edit of a wrapper. It also remembers those keys.
-func (in Installer) checkKeysInUse(ctx context.Context, s *server, r receipt, warnings *Warnings) error {
-	finder, err := in.newKeyFinder(ctx, s)
-	history := r.Keys[s.role].History
-	if err != nil || finder.process.Server == nil || history == nil {
-		return err
-	}
-	var missing keyLoss
-	source := finder.sourceOfProcess()
-	keys := finder.keys(source, nil)
-	if missing.addMissing(s.role, history, keys) {
-		if !in.accepts(lostKeys) {
-			return fmt.Errorf("the files are installed, but %s. Correct the environment file, or the unit's wrapper or mounts, "+
-				"and run 'systemctl restart %s'. If no record needs the missing keys, add --accept-loss %s", missing, s.unitName(), lostKeys)
-		}
-		missing.warn(warnings)
-		clear(history)
-	}
-	history.add(source.String(), keys)
-	return in.saveReceipt(r)
 }

@@ -62,13 +62,6 @@ func (l *keyLoss) add(problem, remedy string) {
 
 func (l keyLoss) String() string { return strings.Join(l.problems, "; ") }
 
-// warn does not repeat what the check before the start has said.
-func (l keyLoss) warn(warnings *Warnings) {
-	if warning := l.String() + "; see docs/reference/bundles.md#another-keyring"; !slices.Contains(*warnings, warning) {
-		warnings.add("%s", warning)
-	}
-}
-
 // check returns an error unless the operator accepts the loss.
 func (l keyLoss) check(accepted []string) error {
 	keys := loss.Named(lostKeys, "%s. %s Accept the loss only if no record needs the missing keys", l, strings.Join(l.remedies, " "))

@@ -84,18 +84,10 @@ func (m keyringMachine) using(name string) Bundle {
 
 // setVariables stands for a drop-in file.
 func (m keyringMachine) setVariables(variables ...string) {
-	m.editGateway(func(u *Unit) { u.Environment = variables })
+	m.variables = variables
 }
 
-func (m keyringMachine) editGateway(edit func(*Unit)) {
-	m.editUnit = func(u *Unit) {
-		if u.User == gatewayUser {
-			edit(u)
-		}
-	}
-}
-
-// forgetKeys leaves the receipt as 1.3.0 writes it.
+// forgetKeys leaves a receipt that has no record of keys.
 func (m keyringMachine) forgetKeys() {
 	last, err := m.readReceipt()
 	must(m.t, err)
@@ -131,7 +123,7 @@ func TestEachKeyringWithMissingKeysIsNamed(t *testing.T) {
 	write(t, m.path("dev.yaml"), newKeyring(t))
 	m.setVariables("SHARDSTREAM_KMS_KEYRING=" + ConfigDir + "/dev.yaml")
 	m.restartGateway()
-	m.editUnit = nil
+	m.setVariables()
 	b := m.using(keyringFile)
 	for _, name := range []string{"dev.yaml", "first.yaml"} {
 		m.refuse(b, name)
@@ -248,7 +240,7 @@ func TestPreviousKeyringMustBeReadable(t *testing.T) {
 	expect(t, m.accept(b).Warnings)
 }
 
-func TestUnreadableKeyringOfAnEarlierRelease(t *testing.T) {
+func TestUnreadableKeyringThatTheReceiptLacks(t *testing.T) {
 	const unreadable = "first.yaml is unreadable"
 	m := newKeyringMachine(t)
 	m.forgetKeys()

@@ -33,36 +33,20 @@ func (s keySource) serviceKeys() keySet {
 
 // keyFinder finds one server's key sources and their keys. Its methods describe the machine after some changes, which may be nil.
 type keyFinder struct {
-	root    string // the machine's root directory
-	server  *server
-	process Process
+	root   string // the machine's root directory
+	server *server
 }
 
 // sourceOfProcess needs a process with a server. It assumes that the config file is still the one that the server has read.
-func (f keyFinder) sourceOfProcess() keySource { return f.sourceOf(*f.process.Server, nil) }
+func (f keyFinder) sourceOfProcess() keySource { return f.sourceOf(*f.server.process.Server, nil) }
 
 // sourceOfUnit returns the source that the server would use after a restart.
 func (f keyFinder) sourceOfUnit(changes []change) keySource {
-	return f.sourceOf(f.nextCommand(changes), changes)
-}
-
-// nextCommand assumes that whatever the unit hides stays as it is in the running server.
-func (f keyFinder) nextCommand(changes []change) Command {
-	next, running := f.commandOfUnit(changes), f.process.Server
-	if running == nil || !f.server.DataDirUnknown {
-		return next
-	}
-	next.Args, next.WorkingDir = running.Args, running.WorkingDir
-	if f.server.Wrapped {
-		present := f.commandOfUnit(nil).Environment
-		ofWrapper := slices.DeleteFunc(slices.Clone(running.Environment), func(v string) bool { return slices.Contains(present, v) })
-		next.Environment = append(ofWrapper, next.Environment...)
-	}
-	return next
+	return f.sourceOf(f.commandOfUnit(changes), changes)
 }
 
 func (f keyFinder) commandOfUnit(changes []change) Command {
-	return f.server.commandWith(func(file string) string { return string(f.content(file, changes)) })
+	return f.server.command(f.server.Unit, string(f.content(path.Join(ConfigDir, f.server.environmentFile()), changes)))
 }
 
 // settingsOf returns a function that gives the value of a setting.
@@ -80,12 +64,6 @@ func (f keyFinder) settingsOf(c Command, changes []change) func(key string) stri
 // hasGateway is false for a broker without a gateway inside, which needs no keys.
 func (f keyFinder) hasGateway(c Command, changes []change) bool {
 	return f.server.service == gatewayService || f.settingsOf(c, changes)("gateway-listen") != ""
-}
-
-// needsProcess reports whether the server is stopped, although only its process could show its keys.
-func (f keyFinder) needsProcess(next keySource, changes []change) bool {
-	mayBeMounted := f.server.Customized && next.keyring != "" && f.keys(next, changes) == nil
-	return f.process.PID == 0 && (f.server.DataDirUnknown || mayBeMounted)
 }
 
 func (f keyFinder) sourceOf(c Command, changes []change) keySource {
@@ -120,11 +98,6 @@ func keyService(c Command, endpoint, region string) keySource {
 func (f keyFinder) keys(s keySource, changes []change) keySet {
 	if s.keyring == "" {
 		return s.serviceKeys()
-	}
-	if f.process.ServerRoot != "" && !f.isChanged(s.keyring, changes) { // the unit may mount another file there
-		if keys := keysOf(readRegularFile(filepath.Join(f.process.ServerRoot, s.keyring))); keys != nil {
-			return keys
-		}
 	}
 	return keysOf(f.content(s.keyring, changes))
 }

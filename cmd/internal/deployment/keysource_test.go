@@ -3,7 +3,6 @@ package deployment
 import (
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 )
 
@@ -68,25 +67,21 @@ func TestRegionOfTheKeyServiceFromTheEnvironment(t *testing.T) {
 	expect(t, m.accept(edit(t, m.dir, settingsFile, kmsSettings)).Warnings)
 }
 
-// After an installation by 1.3.0, only the gateway's process shows what a deleted drop-in file has set.
+// If the receipt has no keys, only the gateway's process shows what a deleted drop-in file has set.
 func TestKeyringThatOnlyTheProcessNames(t *testing.T) {
 	const first = ConfigDir + "/first.yaml"
-	for name, dropIn := range map[string]func(*Unit){
-		"variable":      func(u *Unit) { u.Environment = []string{"SHARDSTREAM_KMS_KEYRING=" + first} },
-		"flag":          func(u *Unit) { u.Args = append(u.Args, "--kms-keyring", first) },
-		"relative path": func(u *Unit) { u.Args, u.WorkingDir = append(u.Args, "--kms-keyring=first.yaml"), ConfigDir },
-		"config file":   func(u *Unit) { u.Args[1] = ConfigDir + "/own.yaml" },
+	for name, dropIn := range map[string]func(*Command){
+		"variable":      func(c *Command) { c.Environment = []string{"SHARDSTREAM_KMS_KEYRING=" + first} },
+		"flag":          func(c *Command) { c.Args = append(c.Args, "--kms-keyring", first) },
+		"relative path": func(c *Command) { c.Args, c.WorkingDir = append(c.Args, "--kms-keyring=first.yaml"), ConfigDir },
+		"config file":   func(c *Command) { c.Args[1] = ConfigDir + "/own.yaml" },
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newKeyringMachine(t)
 			write(t, m.path("own.yaml"), "\ufeffschemas: &file "+first+"\r\nkms-keyring: *file\r\n")
-			m.editGateway(dropIn)
 			b := m.runWith("gateway: {}")
+			dropIn(m.commands[gatewayUnit])
 			m.forgetKeys()
-			expect(t, m.accept(b).Warnings)
-
-			m.forgetKeys()
-			m.editUnit = nil
 			m.refuse(b, lacksKeysText)
 			m.refuse(m.using(keyringFile), lacksKeysText)
 			write(t, filepath.Join(m.dir, bundledFirst), m.first)
@@ -97,81 +92,6 @@ func TestKeyringThatOnlyTheProcessNames(t *testing.T) {
 			expect(t, m.accept(b).Warnings)
 		})
 	}
-}
-
-// Two things fail the command: the check after the restart, and then the check before the next one.
-func (m keyringMachine) expectLossAtRestart(b Bundle) {
-	m.t.Helper()
-	m.Installer.Restart, m.upgraded[gatewayService.unitName()] = true, true
-	if _, err := m.Install(m.t.Context(), b); err == nil || !strings.Contains(err.Error(), lacksKeysText) {
-		m.t.Fatalf("got %v, want %q", err, lacksKeysText)
-	}
-	m.refuse(b, lacksKeysText)
-}
-
-// wrap gives the gateway's unit a wrapper that names a keyring at the next start.
-func (m keyringMachine) wrap(keyring string) {
-	m.editGateway(func(u *Unit) { u.DataDirUnknown, u.Customized, u.Wrapped = true, true, true })
-	m.wrapper = []string{"--kms-keyring=" + ConfigDir + "/" + keyring}
-}
-
-func TestWrapperNamesTheKeyring(t *testing.T) {
-	m := newKeyringMachine(t)
-	m.wrap("first.yaml")
-	m.restartGateway()
-	b := m.using("")
-	expect(t, m.accept(b).Warnings)
-	m.running[gatewayService.unitName()] = false
-	expect(t, m.accept(b).Warnings)
-	m.restartGateway()
-
-	write(t, m.path("other.yaml"), newKeyring(t))
-	m.wrap("other.yaml")
-	m.expectLossAtRestart(b)
-}
-
-func TestLossAtTheRestartIsAllowedOnce(t *testing.T) {
-	m := newKeyringMachine(t)
-	write(t, m.path("other.yaml"), newKeyring(t))
-	m.wrap("other.yaml")
-	b := m.using("first.yaml")
-	m.Installer.Restart, m.AcceptLoss, m.upgraded[gatewayService.unitName()] = true, []string{lostKeys}, true
-	m.acceptWithWarning(b, lacksKeysText)
-	m.AcceptLoss = nil
-	expect(t, m.accept(b).Warnings)
-}
-
-func TestHiddenCommandLosesAVariable(t *testing.T) {
-	const variable = "SHARDSTREAM_KMS_KEYRING=" + ConfigDir + "/first.yaml"
-	m := newKeyringMachine(t)
-	m.editGateway(func(u *Unit) { u.DataDirUnknown, u.Wrapped = true, true })
-	write(t, filepath.Join(m.dir, gatewayService.environmentFile()), variable)
-	m.runWith("gateway: {}")
-	m.refuse(edit(t, m.dir, gatewayService.environmentFile(), "OTHER=1"), lacksKeysText)
-
-	m = newKeyringMachine(t)
-	m.editGateway(func(u *Unit) { u.DataDirUnknown, u.Environment = true, []string{variable} })
-	b := m.runWith("gateway: {}")
-	m.editGateway(func(u *Unit) { u.DataDirUnknown = true })
-	m.refuse(b, lacksKeysText)
-}
-
-func TestKeyringThatOnlyTheGatewayCanSee(t *testing.T) {
-	m := newKeyringMachine(t)
-	b := m.using("first.yaml")
-	m.mounts = t.TempDir()
-	mounted := filepath.Join(m.mounts, ConfigDir, "first.yaml")
-	write(t, mounted, m.first)
-	write(t, m.path("first.yaml"), "")
-	m.editGateway(func(u *Unit) { u.Customized = true })
-	expect(t, m.accept(b).Warnings)
-	m.running[gatewayService.unitName()] = false
-	expect(t, m.accept(b).Warnings)
-	m.restartGateway()
-	write(t, m.path("first.yaml"), m.first) // the mount hides it
-
-	m.Progress = func(string) { write(t, mounted, newKeyring(t)) } // at the restart
-	m.expectLossAtRestart(b)
 }
 
 func TestEndpointVariablesRedirectAWS(t *testing.T) {
@@ -208,7 +128,7 @@ func TestKeysAreRememberedAcrossATakeOver(t *testing.T) {
 	m.setVariables("SHARDSTREAM_KMS_KEYRING=" + ConfigDir + "/first.yaml")
 	m.runWith("gateway: {}")
 	clear(m.running)
-	m.editUnit, m.TakeOver = nil, true
+	m.variables, m.TakeOver = nil, true
 	m.refuse(generate(t, t.TempDir()), lacksKeysText)
 }
 
@@ -226,38 +146,4 @@ func TestGatewayInsideTheBroker(t *testing.T) {
 
 	m.runWith("{broker: {" + listen + ", " + keyring + "}, gateway: {}}")
 	m.refuse(m.using(""), "the gateway "+lacksKeysText)
-}
-
-func TestStoppedWrapperIsCheckedAfterItsStart(t *testing.T) {
-	m := newKeyringMachine(t)
-	m.forgetKeys()
-	m.editGateway(func(u *Unit) { u.DataDirUnknown = true })
-	clear(m.running)
-	m.TakeOver = true
-	if _, err := m.Install(t.Context(), generate(t, t.TempDir())); err == nil || !strings.Contains(err.Error(), lacksKeysText) {
-		t.Fatalf("got %v, want %q", err, lacksKeysText)
-	}
-}
-
-func TestFirstStartShowsTheKeyringOfAWrapper(t *testing.T) {
-	m := newKeyringMachine(t)
-	m.wrap("first.yaml")
-	clear(m.running)
-	m.TakeOver, m.AcceptLoss = true, []string{lostKeys}
-	m.accept(generate(t, t.TempDir()))
-
-	clear(m.running)
-	m.editUnit, m.AcceptLoss, m.Installer.Restart = nil, nil, true
-	m.refuse(generate(t, t.TempDir()), lacksKeysText)
-}
-
-func TestLossIsAllowedWhileAWrapperIsStopped(t *testing.T) {
-	m := newKeyringMachine(t)
-	m.editGateway(func(u *Unit) { u.DataDirUnknown = true })
-	m.running[gatewayService.unitName()], m.AcceptLoss = false, []string{lostKeys}
-	b := m.using(keyringFile)
-	m.accept(b)
-	m.restartGateway()
-	m.AcceptLoss = nil
-	expect(t, m.accept(b).Warnings)
 }

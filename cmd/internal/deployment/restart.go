@@ -1,7 +1,6 @@
 package deployment
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -27,6 +26,7 @@ const (
 	turnWait = 2 * time.Minute
 
 	manualChecks  = "docs/reference/bundles.md#startup-checks"
+	manualUnits   = "docs/reference/bundles.md#changed-units"
 	manualRestart = "docs/reference/bundles.md#restarts"
 )
 
@@ -37,7 +37,9 @@ func (in Installer) needsRestart(ctx context.Context, s *server, b Bundle) (bool
 	if err != nil || process.PID == 0 {
 		return false, err
 	}
-	files := slices.Concat(s.EnvironmentFiles, s.DropIns, []string{s.localUnit(), s.dropInDir(), path.Join(ConfigDir, s.configFile())})
+	files := slices.Concat(s.DropIns, []string{
+		s.localUnit(), s.dropInDir(), path.Join(ConfigDir, s.configFile()), path.Join(ConfigDir, s.environmentFile()),
+	})
 	for name := range b.Files {
 		if file := path.Join(ConfigDir, name); isWithin(name, s.filesDir()) && !isWithinAny(file, s.report.Reloaded) {
 			files = append(files, file)
@@ -73,64 +75,14 @@ func (in Installer) createDropInDirs() error {
 	return nil
 }
 
-func (in Installer) localUnits() (units []string) {
-	for _, s := range services {
-		if _, err := os.Stat(filepath.Join(in.Root, s.localUnit())); err == nil {
-			units = append(units, s.unitName())
-		}
-	}
-	return units
-}
-
-// noteDeletedUnits makes a restart pending for each server whose local unit has been deleted since the last installation.
-func (in Installer) noteDeletedUnits(last receipt) (err error) {
-	for _, s := range services {
-		if slices.Contains(last.LocalUnits, s.unitName()) && !slices.Contains(in.localUnits(), s.unitName()) {
-			err = errors.Join(err, os.Chtimes(filepath.Join(in.Root, s.dropInDir()), time.Time{}, time.Now()))
-		}
-	}
-	return err
-}
-
-// restartBroker is like restart, with the checks that protect a broker's records.
-func (in Installer) restartBroker(ctx context.Context, broker *server, pending bool, r *receipt, result *Result) error {
-	var data *DataLock // what the broker last ran with, if that is known
-	switch {
-	case pending:
-		if err := in.awaitRestartCheck(ctx, broker); err != nil {
-			return fmt.Errorf("%s was not restarted: %w; see %s", broker.unitName(), err, manualRestart)
-		}
-		process, err := in.System.Process(ctx, broker.unitName())
-		if err != nil {
-			return err
-		}
-		data = process.DataLock
-		if err := in.rememberData(broker, data, r, &result.Warnings); err != nil {
-			return err
-		}
-	case broker.WrongSetting:
-		if err := in.checkExitedBroker(broker, r.FailedStart, &result.Warnings); err != nil {
-			return err
-		}
-		if r.FailedStart.isLatest(broker) {
-			data = r.FailedStart.Data
-		}
-	}
-	err := in.restart(ctx, broker, pending, result)
-	if ctx.Err() != nil {
-		return cmp.Or(err, ctx.Err())
-	}
-	if err != nil && data != nil {
-		err = errors.Join(err, in.recordFailedStart(ctx, broker, data, r))
-	}
-	isReady := err == nil && broker.report.AdminAddress != ""
-	// A changed directory comes first, because it explains why a broker is not ready.
-	return cmp.Or(in.checkDataUnchanged(ctx, r, isReady, &result.Warnings), err)
-}
-
 // restart restarts a server if it needs that. It waits for readiness in any case, so that a repeated loop does not pass a
 // machine whose restart has failed.
 func (in Installer) restart(ctx context.Context, s *server, pending bool, result *Result) error {
+	if pending && s.service == brokerService {
+		if err := in.awaitRestartCheck(ctx, s); err != nil {
+			return fmt.Errorf("%s was not restarted: %w; see %s", s.unitName(), err, manualRestart)
+		}
+	}
 	if pending || s.WrongSetting {
 		in.Progress("restarting " + s.unitName())
 		if err := in.System.Restart(ctx, s.unitName()); err != nil {

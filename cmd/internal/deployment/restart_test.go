@@ -26,7 +26,6 @@ func TestRestartIsPendingUntilItHappens(t *testing.T) {
 		func() { write(t, unit+".d/override.conf", "[Service]") },
 		func() { must(t, os.RemoveAll(unit+".d")) }, // systemctl revert
 		func() { write(t, unit, "[Service]") },      // systemctl edit --full
-		func() { must(t, os.Remove(unit)) },
 		func() { m.upgraded[gatewayUnit] = true },
 	} {
 		change()

@@ -1,6 +1,9 @@
 package deployment
 
-import "path"
+import (
+	"path"
+	"slices"
+)
 
 // service describes one of a machine's two servers.
 type service struct {
@@ -26,17 +29,18 @@ func (s service) configFile() string      { return s.role + ".yaml" }
 func (s service) filesDir() string        { return path.Join(filesDir, s.role) }
 func (s service) environmentFile() string { return path.Join(s.filesDir(), "environment") }
 
-// packagedUnit returns the unit as the package ships it.
-func (s service) packagedUnit() Unit {
-	u := Unit{
-		Command:          Command{Args: []string{"--config", path.Join(ConfigDir, s.configFile()), s.role}},
-		User:             s.user,
-		EnvironmentFiles: []string{path.Join(ConfigDir, s.environmentFile())},
-	}
+// arguments returns those of the packaged unit's ExecStart=.
+func (s service) arguments() []string {
+	args := []string{"--config", path.Join(ConfigDir, s.configFile()), s.role}
 	if s == brokerService {
-		u.Args = append(u.Args, "--data-dir", defaultDataDir)
+		args = append(args, "--data-dir", defaultDataDir)
 	}
-	return u
+	return append(args, "--shutdown-timeout", "30s")
+}
+
+// command returns what a unit starts, given the content of the service's environment file.
+func (s service) command(u Unit, environmentFile string) Command {
+	return Command{Args: s.arguments(), Environment: slices.Concat(u.Environment, parseEnvironment(environmentFile))}
 }
 
 // localUnitsDir has the operator's changes to the packaged units.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"os/exec"
 	"os/user"
 	"strconv"
@@ -20,9 +19,8 @@ import (
 type System interface {
 	// CheckAddress returns an error unless a name or an IP address leads to this machine.
 	CheckAddress(ctx context.Context, host string) error
-	// LookupUser returns a user who is also in these groups.
-	LookupUser(name string, groups ...string) (Account, error)
-	// Unit returns an error if the service's unit is not installed.
+	LookupUser(name string) (Account, error)
+	// Unit returns an error if the service's unit is not installed, or has unsupported changes.
 	Unit(ctx context.Context, s service) (Unit, error)
 	Process(ctx context.Context, unit string) (Process, error)
 	// Check runs a server's startup checks.
@@ -74,23 +72,16 @@ func (Systemd) CheckAddress(ctx context.Context, host string) error {
 	return fmt.Errorf("this machine does not have the address %s", strings.Join(addresses, " or "))
 }
 
-func (Systemd) LookupUser(name string, groups ...string) (Account, error) {
-	lookup := user.Lookup
-	if _, err := strconv.Atoi(name); err == nil {
-		lookup = user.LookupId
-	}
-	u, err := lookup(name)
+func (Systemd) LookupUser(name string) (Account, error) {
+	u, err := user.Lookup(name)
 	if err != nil {
 		return Account{}, fmt.Errorf("%w: install the deb or rpm package first", err)
 	}
 	uid, uidErr := strconv.Atoi(u.Uid)
 	gid, gidErr := strconv.Atoi(u.Gid)
 	account := Account{UID: uid, GID: gid, Home: u.HomeDir}
-	own, _ := u.GroupIds() // an unknown group matters only if a file needs it, which the startup check then reports
-	for _, group := range append(own, groups...) {
-		if g, err := user.LookupGroup(group); err == nil {
-			group = g.Gid
-		}
+	groups, _ := u.GroupIds() // an unknown group matters only if a file needs it, which the startup check then reports
+	for _, group := range groups {
 		if id, err := strconv.ParseUint(group, 10, 32); err == nil {
 			account.Groups = append(account.Groups, uint32(id))
 		}
@@ -103,13 +94,9 @@ func (Systemd) Unit(ctx context.Context, s service) (Unit, error) {
 	if err != nil {
 		return Unit{}, err
 	}
-	if strings.Contains(properties, "LoadState=not-found") {
-		return Unit{}, fmt.Errorf("this machine has no unit %s: install the deb or rpm package first", s.unitName())
-	}
-	u := parseUnit(s, properties)
-	for _, path := range u.DropIns { // systemctl can't print the properties for credentials
-		text, _ := os.ReadFile(path)
-		u.Customized = u.Customized || credentialSetting().Match(text)
+	u, err := parseUnit(s, properties)
+	if err != nil {
+		return Unit{}, err
 	}
 	shared, err := systemctl(ctx, "show-environment")
 	u.Environment = append(parseEnvironment(strings.ReplaceAll(shared, "=$'", "='")), u.Environment...)

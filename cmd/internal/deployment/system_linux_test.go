@@ -14,8 +14,7 @@ func TestProcessShowsItsDataDirectory(t *testing.T) {
 	locked, err := datadir.Lock(dir)
 	must(t, err)
 	defer locked.Close()
-	write(t, filepath.Join(dir, "identity.json"), "{}")
-	want := statDataLock(filepath.Join(dir, dataLockName), dir)
+	want := statDataLock(filepath.Join(dir, dataLockName))
 	process, err := inspectProcess(os.Getpid())
 	must(t, err)
 	if !want.isSameFile(process.DataLock) {
@@ -23,26 +22,10 @@ func TestProcessShowsItsDataDirectory(t *testing.T) {
 	}
 }
 
-func TestProcessIncludesTheServerBelowAWrapper(t *testing.T) {
-	dir := t.TempDir()
-	wrapper := exec.Command("sh", "-c", `cp /bin/sh server; mkdir own; exec 3>own/LOCK; (./server -c 'exec 3>LOCK; echo; read -r _'; true); true`)
-	wrapper.Dir = dir
-	pid := startWrapper(t, wrapper)
-	must(t, os.Remove(filepath.Join(dir, "server")))
-
-	write(t, filepath.Join(dir, "identity.json"), "{}")
-	want := statDataLock(filepath.Join(dir, dataLockName), dir)
-	process, err := inspectProcess(pid)
-	must(t, err)
-	if !want.isSameFile(process.DataLock) || !process.BinaryReplaced {
-		t.Errorf("got %+v, want the server's lock and a replaced binary", process)
-	}
-}
-
 func TestProcessShowsTheCommandOfItsServer(t *testing.T) {
 	dir := t.TempDir()
 	must(t, os.Symlink("/bin/sh", filepath.Join(dir, "shardstream")))
-	const script = `SHARDSTREAM_KMS_REGION=eu-west-1 ./shardstream -c 'echo; read -r _' gateway --kms-endpoint aws; true`
+	const script = `SHARDSTREAM_KMS_REGION=eu-west-1 exec ./shardstream -c 'echo; read -r _; true' gateway --kms-endpoint aws`
 	wrapper := exec.Command("sh", "-c", script, "gateway")
 	wrapper.Dir = dir
 	process, err := inspectProcess(startWrapper(t, wrapper))
@@ -54,6 +37,14 @@ func TestProcessShowsTheCommandOfItsServer(t *testing.T) {
 	endpoint, _ := server.override("kms-endpoint")
 	region, _ := server.override("kms-region")
 	expect(t, []string{endpoint, region, server.WorkingDir}, "aws", "eu-west-1", dir)
+}
+
+func TestWrapperIsNoServer(t *testing.T) {
+	process, err := inspectProcess(startWrapper(t, exec.Command("sh", "-c", "echo; read -r _; true", "shardstream", "gateway")))
+	must(t, err)
+	if process.Server != nil {
+		t.Errorf("found the server %+v", process.Server)
+	}
 }
 
 // startWrapper returns the process id after the first output. The wrapper must exit when its input closes.

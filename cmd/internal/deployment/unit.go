@@ -1,7 +1,7 @@
 package deployment
 
 import (
-	"cmp"
+	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -9,109 +9,101 @@ import (
 	"shardstream/internal/lazy"
 )
 
-// Unit is the state and the definition of a systemd unit, including its drop-in files.
+// Unit is the state of a packaged systemd unit, and what its drop-in files may add.
 type Unit struct {
 	Running      bool // or about to restart
 	Disabled     bool
 	WrongSetting bool // the server has exited for a wrong setting, so systemd does not restart it
-	// InvocationID identifies the unit's latest start. It stays the same after a failure.
+	// InvocationID identifies the unit's latest start.
 	InvocationID string
 
-	Command          // its Environment lacks the variables of EnvironmentFiles
-	User             string
-	Groups           []string // in addition to the user's own
-	EnvironmentFiles []string
-	DropIns          []string
-	Writable         []string // nil if the unit makes no directory read-only
-	Binds            []Bind
-	// Customized means that the unit gives the server something that a startup check lacks, so a failed check proves nothing.
-	Customized bool
-	// DataDirUnknown means that the unit hides its data directory. With a wrapper or a variable, Args is that of the packaged unit.
-	DataDirUnknown bool
-	// Wrapped means that another program starts the server, and may set variables.
-	Wrapped bool
+	Environment []string // without the variables of the environment file
+	DropIns     []string
+	Writable    []string // nil if the unit makes no directory read-only
 }
 
-// commandWith returns the server's command, given the content of the unit's environment files.
-func (u Unit) commandWith(contentOf func(file string) string) Command {
-	c := u.Command
-	for _, file := range u.EnvironmentFiles {
-		c.Environment = slices.Concat(c.Environment, parseEnvironment(contentOf(file)))
-	}
-	return c
-}
-
-// Bind is an entry of BindPaths=. The server sees the machine's path Source at Target.
-type Bind struct {
-	Source, Target string
-	Optional       bool // systemd skips the entry if Source is missing
-}
-
-// customizations lists the properties that make a Unit Customized.
-var customizations = []string{
-	"AmbientCapabilities", "BindPaths", "BindReadOnlyPaths", "CacheDirectory", "ExecStartPre", "LogsDirectory", "NetworkNamespacePath",
-	"PassEnvironment", "RootDirectory", "RuntimeDirectory", "UnsetEnvironment",
+// unsupportedSettings lists the settings that the packaged units lack, and that could lead a server to other data or other keys.
+var unsupportedSettings = []string{
+	"BindPaths", "BindReadOnlyPaths", "ExecStartPre", "InaccessiblePaths", "PassEnvironment", "ReadOnlyPaths",
+	"RootDirectory", "RootImage", "TemporaryFileSystem", "UnsetEnvironment", "WorkingDirectory",
 }
 
 var (
-	execArguments     = lazy.Regexp(`argv\[\]=(.*?) ; `)
-	credentialSetting = lazy.Regexp(`(?m)^\s*(Load|Set|Import)Credential`)
-	listEntry         = lazy.Regexp(`"((?:[^"\\]|\\.)*)"|(\S+)`)
+	execArguments = lazy.Regexp(`argv\[\]=(\S+) (.*?) ; `)
+	listEntry     = lazy.Regexp(`"((?:[^"\\]|\\.)*)"|(\S+)`)
 )
 
-// parseUnit applies the output of "systemctl show" to the packaged unit.
-func parseUnit(s service, output string) Unit {
-	properties := make(map[string]string)
-	var environmentFiles []string
+// unitProperties is the output of "systemctl show". A property that has several lines gets them joined with spaces.
+type unitProperties map[string]string
+
+func parseProperties(output string) unitProperties {
+	p := unitProperties{}
 	for line := range strings.SplitSeq(output, "\n") {
 		name, value, _ := strings.Cut(line, "=")
-		properties[name] = value
-		if file, _, found := strings.Cut(value, " (ignore_errors="); found && name == "EnvironmentFiles" {
-			environmentFiles = append(environmentFiles, file)
-		}
+		p[name] = strings.TrimSpace(p[name] + " " + value)
 	}
-	list := func(name string) (entries []string) {
-		for _, m := range listEntry().FindAllStringSubmatch(properties[name], -1) {
-			entries = append(entries, quotedEscape().ReplaceAllString(m[1], "$1")+m[2])
-		}
-		return entries
-	}
+	return p
+}
 
-	u, state := s.packagedUnit(), properties["ActiveState"]
-	u.Running = state != "inactive" && state != "failed"
-	u.Disabled = properties["UnitFileState"] == "disabled" || properties["LoadState"] == "masked"
-	u.WrongSetting = state == "failed" && properties["ExecMainStatus"] == "78"
-	u.InvocationID = properties["InvocationID"]
-	command := execArguments().FindStringSubmatch(properties["ExecStart"])
-	if command == nil { // as for a masked unit
-		return u
+func (p unitProperties) list(name string) (entries []string) {
+	for _, m := range listEntry().FindAllStringSubmatch(p[name], -1) {
+		entries = append(entries, quotedEscape().ReplaceAllString(m[1], "$1")+m[2])
 	}
-	u.User, u.Groups = cmp.Or(properties["User"], "root"), append(list("Group"), list("SupplementaryGroups")...)
-	u.WorkingDir = strings.TrimLeft(properties["WorkingDirectory"], "!-~")
-	u.Environment, u.EnvironmentFiles, u.DropIns = list("Environment"), environmentFiles, list("DropInPaths")
-	u.Customized = slices.ContainsFunc(customizations, func(name string) bool { return properties[name] != "" }) ||
-		properties["DynamicUser"] == "yes" && properties["StateDirectory"] != ""
-	program, args, _ := strings.Cut(command[1], " ")
-	u.Wrapped = path.Base(program) != "shardstream"
-	if !u.Wrapped && !strings.Contains(args, "$") {
-		u.Args = strings.Fields(args)
-	} else {
-		u.Customized, u.DataDirUnknown = true, true
+	return entries
+}
+
+// unsupportedChanges returns the names of the settings in which a unit differs from the packaged one, and must not.
+func (p unitProperties) unsupportedChanges(s service) (names []string) {
+	command := execArguments().FindStringSubmatch(p["ExecStart"])
+	if command == nil || path.Base(command[1]) != "shardstream" || !slices.Equal(strings.Fields(command[2]), s.arguments()) {
+		names = append(names, "ExecStart=")
 	}
-	for _, entry := range list("BindPaths") {
-		paths, optional := strings.CutPrefix(entry, "-")
-		if fields := strings.Split(paths, ":"); len(fields) > 1 {
-			u.Binds = append(u.Binds, Bind{Source: fields[0], Target: fields[1], Optional: optional})
+	if p["User"] != s.user {
+		names = append(names, "User=")
+	}
+	files := slices.DeleteFunc(p.list("EnvironmentFiles"), func(entry string) bool { return !path.IsAbs(entry) }) // drops "(ignore_errors=yes)"
+	if !slices.Equal(slices.Compact(files), []string{path.Join(ConfigDir, s.environmentFile())}) {
+		names = append(names, "EnvironmentFile=")
+	}
+	for _, name := range unsupportedSettings {
+		if p[name] != "" {
+			names = append(names, name+"=")
 		}
 	}
-	if properties["ProtectSystem"] == "strict" {
+	return names
+}
+
+// parseUnit reads the output of "systemctl show". It refuses a unit whose server may not start as the packaged one does,
+// because all other checks assume that.
+func parseUnit(s service, output string) (Unit, error) {
+	p := parseProperties(output)
+	switch p["LoadState"] {
+	case "not-found":
+		return Unit{}, fmt.Errorf("this machine has no unit %s: install the deb or rpm package first", s.unitName())
+	case "masked": // it has no settings
+	default:
+		if changes := p.unsupportedChanges(s); changes != nil {
+			return Unit{}, fmt.Errorf("the unit %s differs from the packaged one in %s, so this command can't tell which data and keys "+
+				"it will use. Nothing has changed. Before you edit the unit, see %s", s.unitName(), strings.Join(changes, ", "), manualUnits)
+		}
+	}
+	state := p["ActiveState"]
+	u := Unit{
+		Running:      state != "inactive" && state != "failed",
+		Disabled:     p["UnitFileState"] == "disabled" || p["LoadState"] == "masked",
+		WrongSetting: state == "failed" && p["ExecMainStatus"] == "78",
+		InvocationID: p["InvocationID"],
+		Environment:  p.list("Environment"),
+		DropIns:      p.list("DropInPaths"),
+	}
+	if p["ProtectSystem"] == "strict" {
 		u.Writable = []string{"/tmp", "/var/tmp", "/dev/shm"}
-		for _, dir := range list("ReadWritePaths") {
+		for _, dir := range p.list("ReadWritePaths") {
 			u.Writable = append(u.Writable, strings.TrimLeft(dir, "-+"))
 		}
-		for _, dir := range list("StateDirectory") {
+		for _, dir := range p.list("StateDirectory") {
 			u.Writable = append(u.Writable, path.Join("/var/lib", dir))
 		}
 	}
-	return u
+	return u, nil
 }

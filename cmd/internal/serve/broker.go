@@ -90,7 +90,7 @@ For a cluster on this machine, to try out: shardstream playground`
 // the node waits for while it looks for its cluster. The broker and its gateway follow.
 // They stop in the reverse order.
 func (c *BrokerCmd) Run(e *cli.Env, command *kong.Context) (err error) {
-	report := cli.StartupReport{AdminAddress: c.HTTPListen, DataDir: c.DataDir, Reloaded: []string{c.GossipKeyFile}}
+	report := cli.StartupReport{AdminAddress: c.HTTPListen, Reloaded: []string{c.GossipKeyFile}}
 	if err := c.printReport(e, report, &c.tlsFlags, &c.gatewayFlags); err != nil {
 		return err
 	}

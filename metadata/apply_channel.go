@@ -97,13 +97,17 @@ func (d *draft) changeChannel(c *pb.ChangeChannel) *pb.CommandResult {
 	if ch == nil {
 		return noChannel(c.GetChannelId())
 	}
-	if size := proto.Size(c); size > maxChannelChange {
+	if size := proto.Size(c) - proto.Size(c.GetUpdate().GetTable()); size > maxChannelChange { // mayGrow limits the table
 		return refuse(stream.Invalid, "a change of channel %q has %d bytes; the limit is %d", ch.GetName(), size, maxChannelChange)
+	}
+	useNextTable(ch) // a recovery may have dropped the planned round
+	if isDeliveryStep(c) && needsNewGateway(ch) && c.GetFeatureLevel() < FeatureChannelUpdates {
+		return refuse(stream.Stale, "the gateway is too old to deliver channel %q", ch.GetName())
 	}
 	var res *pb.CommandResult
 	switch change := c.GetChange().(type) {
 	case *pb.ChangeChannel_Update:
-		res = updateChannel(ch, change.Update)
+		res = updateChannel(s, ch, change.Update)
 	case *pb.ChangeChannel_Delete:
 		if ch.GetStatus() != pb.ChannelStatus_CHANNEL_STATUS_DELETING {
 			ch.Status, ch.TransitionAfterMs = pb.ChannelStatus_CHANNEL_STATUS_DELETING, change.Delete.GetTransitionAfterMs()
@@ -136,8 +140,19 @@ func (d *draft) changeChannel(c *pb.ChangeChannel) *pb.CommandResult {
 	if res != nil {
 		return res
 	}
+	useNextTable(ch)
 	d.putChannel(s.GetId(), ch)
 	return &pb.CommandResult{StreamId: s.GetId(), Current: uint64(ch.GetRound().GetAttempt())}
+}
+
+// isDeliveryStep reports whether a change comes from a gateway's work on a round.
+func isDeliveryStep(c *pb.ChangeChannel) bool {
+	return c.GetPlan() != nil || c.GetClaim() != nil || c.GetFinish() != nil || c.GetFail() != nil
+}
+
+// needsNewGateway reports whether a gateway below FeatureChannelUpdates would deliver a channel wrongly.
+func needsNewGateway(ch *pb.Channel) bool {
+	return ch.GetSettings().GetTable().GetSchemaVersion() > 0
 }
 
 // putChannel replaces a channel with ch, which no state may refer to. It ends the statuses UPDATING
@@ -155,7 +170,18 @@ func (d *draft) putChannel(id uint64, ch *pb.Channel) {
 	}
 }
 
-func updateChannel(ch *pb.Channel, c *pb.ChannelUpdate) *pb.CommandResult {
+func updateChannel(s *pb.Stream, ch *pb.Channel, c *pb.ChannelUpdate) *pb.CommandResult {
+	if t, newest := c.GetTable(), NewestTable(ch); t != nil {
+		switch {
+		case proto.Equal(t, newest):
+			return nil // the command is a repeat
+		case newest == nil || t.GetSchemaVersion() != newest.GetSchemaVersion()+1:
+			return refuse(stream.Stale, "the schema of channel %q has changed meanwhile", ch.GetName())
+		}
+		if res := mayGrow(s, proto.Size(t)); res != nil {
+			return res
+		}
+	}
 	old := proto.CloneOf(ch)
 	UpdateChannel(ch, c)
 	if repeat := proto.Equal(old, ch); !repeat && old.GetStatus() != pb.ChannelStatus_CHANNEL_STATUS_ACTIVE {
@@ -249,6 +275,9 @@ func (d *draft) finishRound(s *pb.Stream, ch *pb.Channel, c *pb.ChannelFinish) *
 	d.addTotals(ch, c.GetTotals())
 	ch.Rounds, ch.Round, ch.DeliveredMs, ch.Error = c.GetNumber(), nil, d.now, mended(ch.GetError())
 	ch.Mark = c.GetMark()
+	if len(c.GetUnknownNames()) > 0 {
+		ch.UnknownNames = c.GetUnknownNames()
+	}
 	if c.GetLastObject() != "" {
 		ch.LastObject = clip(c.GetLastObject())
 	}
@@ -304,10 +333,14 @@ func (d *draft) addTotals(ch *pb.Channel, t *pb.ChannelTotals) {
 	if t.GetDeadLetters() > 0 && d.AllHave(FeatureVerdicts) {
 		ch.DeadLetterMs = d.now
 	}
+	if t.GetUnknownFields() > 0 {
+		ch.UnknownMs = d.now
+	}
 	old := ch.GetTotals()
 	ch.Totals = &pb.ChannelTotals{
 		Records: old.GetRecords() + t.GetRecords(), BytesIn: old.GetBytesIn() + t.GetBytesIn(), BytesOut: old.GetBytesOut() + t.GetBytesOut(),
 		DeadLetters: old.GetDeadLetters() + t.GetDeadLetters(), Expired: old.GetExpired() + t.GetExpired(),
+		UnknownFields: old.GetUnknownFields() + t.GetUnknownFields(),
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -52,6 +54,24 @@ func UpdateChannel(ch *pb.Channel, u *pb.ChannelUpdate) {
 	if u != nil && u.Logging != nil {
 		s.Logging, s.LogGroup, s.LogStream = u.GetLogging(), u.GetLogGroup(), u.GetLogStream()
 	}
+	if t := u.GetTable(); t != nil {
+		ch.NextTable = proto.CloneOf(t)
+		useNextTable(ch)
+	}
+}
+
+// useNextTable makes a new schema take effect, unless a round is planned. Otherwise one attempt of
+// that round could make a row of a record, and another attempt a dead letter (D1).
+func useNextTable(ch *pb.Channel) {
+	if ch.GetNextTable() != nil && ch.GetRound() == nil {
+		ch.Settings.Destination = &pb.ChannelSettings_Table{Table: ch.GetNextTable()}
+		ch.NextTable, ch.UnknownNames = nil, nil
+	}
+}
+
+// NewestTable returns a channel's table with the schema of all rounds that are not planned yet, or nil.
+func NewestTable(ch *pb.Channel) *pb.ChannelTable {
+	return cmp.Or(ch.GetNextTable(), ch.GetSettings().GetTable())
 }
 
 // ChannelWarning returns what a channel that still delivers has noticed at its destination, or "".

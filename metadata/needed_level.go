@@ -5,6 +5,10 @@ import pb "shardstream/proto/shardstream/v1"
 // neededLevel returns the feature level that a command needs, or 0 if the previous release applies it correctly.
 func neededLevel(c *pb.Command) uint32 {
 	switch op := c.GetOp().(type) {
+	case *pb.Command_ChangeChannel:
+		if op.ChangeChannel.GetUpdate().GetTable() != nil || op.ChangeChannel.GetFinish().GetTotals().GetUnknownFields() > 0 {
+			return FeatureChannelUpdates
+		}
 	case *pb.Command_FinishUpgrade:
 		if level := op.FinishUpgrade.GetLevel(); level > FeatureLevel { // no broker could start afterwards
 			return level

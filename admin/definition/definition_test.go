@@ -19,7 +19,7 @@ var excluded = map[string]string{
 	"a standby starts at its counterpart's position": `MappingSettings.starting_position MappingSettings.starting_ms
 		Queue.position Queue.position_ms Queue.horizon_ms`,
 	"each site has its own": `Stream.id Stream.name Stream.mirror Stream.fenced_ms Mapping.id MappingSettings.region Channel.id
-		Stream.consumers_stopped_ms Stream.fenced_with_all ChannelTable.schema Queue.stream_id DataKey.wrapped DataKey.stream_name`,
+		Stream.consumers_stopped_ms Stream.fenced_with_all ChannelTable.schema ChannelTable.schema_version Queue.stream_id DataKey.wrapped DataKey.stream_name`,
 	"it links a queue or the lease store to its ledger": `Stream.queue Stream.ledgers Stream.lease_store`,
 	"it is state, and no setting": `Stream.status Stream.created_ms Stream.next_shard_number Stream.transition_after_ms Stream.reshard
 		Stream.next_consumer_ms Stream.mode_changes_ms Stream.count_changes_ms Stream.encryption_starts_ms Stream.encryption_stops_ms
@@ -31,7 +31,8 @@ var excluded = map[string]string{
 		Queue.starts Queue.standby Queue.generation Queue.activated_ms Queue.followed
 		Channel.status Channel.reason Channel.created_ms Channel.transition_after_ms Channel.cursors Channel.rounds Channel.round
 		Channel.totals Channel.delivered_ms Channel.last_object Channel.error Channel.mark Channel.expired_ms Channel.dead_letter_ms
-		Channel.standby Channel.generation Channel.activated_ms Channel.unread_shards Channel.followed`,
+		Channel.standby Channel.generation Channel.activated_ms Channel.unread_shards Channel.followed
+		Channel.next_table Channel.unknown_names Channel.unknown_ms`,
 }
 
 func isExcluded(field string) bool {

@@ -122,7 +122,7 @@ func channelOf(ch *pb.Channel) Channel {
 		return name
 	}
 	s := ch.Settings
-	objects, table := s.GetObjects(), s.GetTable()
+	objects, table := s.GetObjects(), metadata.NewestTable(ch)
 	c := Channel{
 		FreshnessSeconds: s.GetFreshnessS(),
 		Output: Output{

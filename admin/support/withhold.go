@@ -31,7 +31,7 @@ func withholdInOldLog(log []byte) []byte {
 	return oldLogError.ReplaceAll(log, []byte(`$1"`+foreign.Withheld+`"`))
 }
 
-// Withhold changes a message in place. It removes the errors of channels, and the answers of stores.
+// Withhold changes a message in place. It removes the errors and the unknown field names of channels, and the answers of stores.
 func Withhold(message proto.Message) {
 	eachMessage(message, func(m protoreflect.Message) {
 		if c, ok := m.Interface().(*pb.Channel); ok {
@@ -41,6 +41,7 @@ func Withhold(message proto.Message) {
 			if c.Error != nil {
 				c.Error.Text = foreign.Withheld
 			}
+			c.UnknownNames = nil
 		}
 		m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 			s, _ := v.Interface().(string)

@@ -110,8 +110,15 @@ type Channel struct {
 	Generation   uint32                    `protobuf:"varint,20,opt,name=generation,proto3" json:"generation,omitempty"`                           // how often a mirror has replaced its stream; earlier generations' offsets mean nothing. Feature level 13.
 	ActivatedMs  int64                     `protobuf:"varint,21,opt,name=activated_ms,json=activatedMs,proto3" json:"activated_ms,omitempty"`      // when a promotion last ended its standby, Unix ms; 0: none has. Feature level 13.
 	// The shards of that moment from which it has delivered nothing since, sorted. Feature level 13.
-	UnreadShards  []uint32 `protobuf:"varint,22,rep,packed,name=unread_shards,json=unreadShards,proto3" json:"unread_shards,omitempty"`
-	Followed      bool     `protobuf:"varint,23,opt,name=followed,proto3" json:"followed,omitempty"` // as a standby, it got the position of its counterpart at the mirror's source. Feature level 14.
+	UnreadShards []uint32 `protobuf:"varint,22,rep,packed,name=unread_shards,json=unreadShards,proto3" json:"unread_shards,omitempty"`
+	Followed     bool     `protobuf:"varint,23,opt,name=followed,proto3" json:"followed,omitempty"` // as a standby, it got the position of its counterpart at the mirror's source. Feature level 14.
+	// A new schema waits here until the planned round has ended, so that all attempts of a round use one schema.
+	// Use metadata.NewestTable. Feature level 16.
+	NextTable *ChannelTable `protobuf:"bytes,30,opt,name=next_table,json=nextTable,proto3" json:"next_table,omitempty"`
+	// A batch with a record for each of some fields that records had and the schema lacks. It is encrypted like the
+	// stream's records. A new schema clears it. Feature level 16.
+	UnknownNames  []byte `protobuf:"bytes,31,opt,name=unknown_names,json=unknownNames,proto3" json:"unknown_names,omitempty"`
+	UnknownMs     int64  `protobuf:"varint,32,opt,name=unknown_ms,json=unknownMs,proto3" json:"unknown_ms,omitempty"` // when totals.unknown_fields last rose. Feature level 16.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -305,6 +312,27 @@ func (x *Channel) GetFollowed() bool {
 		return x.Followed
 	}
 	return false
+}
+
+func (x *Channel) GetNextTable() *ChannelTable {
+	if x != nil {
+		return x.NextTable
+	}
+	return nil
+}
+
+func (x *Channel) GetUnknownNames() []byte {
+	if x != nil {
+		return x.UnknownNames
+	}
+	return nil
+}
+
+func (x *Channel) GetUnknownMs() int64 {
+	if x != nil {
+		return x.UnknownMs
+	}
+	return 0
 }
 
 // ChannelMark is what a round leaves in the destination, so that later rounds recognise it (D11).
@@ -659,7 +687,8 @@ type ChannelTable struct {
 	Name            string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	PartitionColumn string                 `protobuf:"bytes,4,opt,name=partition_column,json=partitionColumn,proto3" json:"partition_column,omitempty"`
 	SchemaArn       string                 `protobuf:"bytes,5,opt,name=schema_arn,json=schemaArn,proto3" json:"schema_arn,omitempty"`
-	Schema          string                 `protobuf:"bytes,6,opt,name=schema,proto3" json:"schema,omitempty"` // the JSON Schema, copied when the channel was created
+	Schema          string                 `protobuf:"bytes,6,opt,name=schema,proto3" json:"schema,omitempty"`                                      // the JSON Schema, copied when the channel was created or updated
+	SchemaVersion   uint32                 `protobuf:"varint,30,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"` // how often the schema was updated. Feature level 16.
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -734,6 +763,13 @@ func (x *ChannelTable) GetSchema() string {
 		return x.Schema
 	}
 	return ""
+}
+
+func (x *ChannelTable) GetSchemaVersion() uint32 {
+	if x != nil {
+		return x.SchemaVersion
+	}
+	return 0
 }
 
 type ChannelCursor struct {
@@ -958,7 +994,8 @@ type ChannelTotals struct {
 	BytesIn       uint64                 `protobuf:"varint,2,opt,name=bytes_in,json=bytesIn,proto3" json:"bytes_in,omitempty"`    // data of the records that were read
 	BytesOut      uint64                 `protobuf:"varint,3,opt,name=bytes_out,json=bytesOut,proto3" json:"bytes_out,omitempty"` // written to the destination
 	DeadLetters   uint64                 `protobuf:"varint,4,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
-	Expired       uint64                 `protobuf:"varint,5,opt,name=expired,proto3" json:"expired,omitempty"` // records that expired or were lost before their delivery
+	Expired       uint64                 `protobuf:"varint,5,opt,name=expired,proto3" json:"expired,omitempty"`                                   // records that expired or were lost before their delivery
+	UnknownFields uint64                 `protobuf:"varint,30,opt,name=unknown_fields,json=unknownFields,proto3" json:"unknown_fields,omitempty"` // values that delivered records had in fields that the schema lacks. Feature level 16.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1024,6 +1061,13 @@ func (x *ChannelTotals) GetDeadLetters() uint64 {
 func (x *ChannelTotals) GetExpired() uint64 {
 	if x != nil {
 		return x.Expired
+	}
+	return 0
+}
+
+func (x *ChannelTotals) GetUnknownFields() uint64 {
+	if x != nil {
+		return x.UnknownFields
 	}
 	return 0
 }
@@ -1171,9 +1215,10 @@ func (x *CreateChannel) GetLikeAws() bool {
 // ChangeChannel changes one channel. The result's field current is the planned round's attempt.
 // A repeat after a lost answer does no harm.
 type ChangeChannel struct {
-	state     protoimpl.MessageState `protogen:"open.v1"`
-	StreamId  uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
-	ChannelId string                 `protobuf:"bytes,2,opt,name=channel_id,json=channelId,proto3" json:"channel_id,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	StreamId     uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	ChannelId    string                 `protobuf:"bytes,2,opt,name=channel_id,json=channelId,proto3" json:"channel_id,omitempty"`
+	FeatureLevel uint32                 `protobuf:"varint,30,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"` // of the gateway that works on a round; 0 before level 16
 	// Types that are valid to be assigned to Change:
 	//
 	//	*ChangeChannel_Update
@@ -1230,6 +1275,13 @@ func (x *ChangeChannel) GetChannelId() string {
 		return x.ChannelId
 	}
 	return ""
+}
+
+func (x *ChangeChannel) GetFeatureLevel() uint32 {
+	if x != nil {
+		return x.FeatureLevel
+	}
+	return 0
 }
 
 func (x *ChangeChannel) GetChange() isChangeChannel_Change {
@@ -1356,8 +1408,10 @@ type ChannelUpdate struct {
 	LogGroup          string                 `protobuf:"bytes,3,opt,name=log_group,json=logGroup,proto3" json:"log_group,omitempty"`
 	LogStream         string                 `protobuf:"bytes,4,opt,name=log_stream,json=logStream,proto3" json:"log_stream,omitempty"`
 	TransitionAfterMs int64                  `protobuf:"varint,5,opt,name=transition_after_ms,json=transitionAfterMs,proto3" json:"transition_after_ms,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The table with a new schema. It is refused unless its schema_version follows the channel's. Feature level 16.
+	Table         *ChannelTable `protobuf:"bytes,30,opt,name=table,proto3" json:"table,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ChannelUpdate) Reset() {
@@ -1423,6 +1477,13 @@ func (x *ChannelUpdate) GetTransitionAfterMs() int64 {
 		return x.TransitionAfterMs
 	}
 	return 0
+}
+
+func (x *ChannelUpdate) GetTable() *ChannelTable {
+	if x != nil {
+		return x.Table
+	}
+	return nil
 }
 
 type ChannelDelete struct {
@@ -1726,7 +1787,8 @@ type ChannelFinish struct {
 	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	Totals        *ChannelTotals         `protobuf:"bytes,2,opt,name=totals,proto3" json:"totals,omitempty"` // of this round
 	LastObject    string                 `protobuf:"bytes,3,opt,name=last_object,json=lastObject,proto3" json:"last_object,omitempty"`
-	Mark          *ChannelMark           `protobuf:"bytes,4,opt,name=mark,proto3" json:"mark,omitempty"` // level 11
+	Mark          *ChannelMark           `protobuf:"bytes,4,opt,name=mark,proto3" json:"mark,omitempty"`                                      // level 11
+	UnknownNames  []byte                 `protobuf:"bytes,30,opt,name=unknown_names,json=unknownNames,proto3" json:"unknown_names,omitempty"` // replaces the channel's, unless it is empty. Feature level 16.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1789,11 +1851,18 @@ func (x *ChannelFinish) GetMark() *ChannelMark {
 	return nil
 }
 
+func (x *ChannelFinish) GetUnknownNames() []byte {
+	if x != nil {
+		return x.UnknownNames
+	}
+	return nil
+}
+
 var File_shardstream_v1_channel_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/channel.proto\x12\x0eshardstream.v1\"\xa2\b\n" +
+	"\x1cshardstream/v1/channel.proto\x12\x0eshardstream.v1\"\xa3\t\n" +
 	"\aChannel\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x125\n" +
@@ -1823,7 +1892,12 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"generation\x12!\n" +
 	"\factivated_ms\x18\x15 \x01(\x03R\vactivatedMs\x12#\n" +
 	"\runread_shards\x18\x16 \x03(\rR\funreadShards\x12\x1a\n" +
-	"\bfollowed\x18\x17 \x01(\bR\bfollowed\x1a7\n" +
+	"\bfollowed\x18\x17 \x01(\bR\bfollowed\x12;\n" +
+	"\n" +
+	"next_table\x18\x1e \x01(\v2\x1c.shardstream.v1.ChannelTableR\tnextTable\x12#\n" +
+	"\runknown_names\x18\x1f \x01(\fR\funknownNames\x12\x1d\n" +
+	"\n" +
+	"unknown_ms\x18  \x01(\x03R\tunknownMs\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aY\n" +
@@ -1859,7 +1933,7 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\x0eChannelObjects\x125\n" +
 	"\x06bucket\x18\x01 \x01(\v2\x1d.shardstream.v1.ChannelBucketR\x06bucket\x12!\n" +
 	"\fkey_template\x18\x02 \x01(\tR\vkeyTemplate\x12#\n" +
-	"\rstorage_class\x18\x03 \x01(\tR\fstorageClass\"\xc1\x01\n" +
+	"\rstorage_class\x18\x03 \x01(\tR\fstorageClass\"\xe8\x01\n" +
 	"\fChannelTable\x12\x1d\n" +
 	"\n" +
 	"bucket_arn\x18\x01 \x01(\tR\tbucketArn\x12\x1c\n" +
@@ -1868,7 +1942,8 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\x10partition_column\x18\x04 \x01(\tR\x0fpartitionColumn\x12\x1d\n" +
 	"\n" +
 	"schema_arn\x18\x05 \x01(\tR\tschemaArn\x12\x16\n" +
-	"\x06schema\x18\x06 \x01(\tR\x06schema\"G\n" +
+	"\x06schema\x18\x06 \x01(\tR\x06schema\x12%\n" +
+	"\x0eschema_version\x18\x1e \x01(\rR\rschemaVersion\"G\n" +
 	"\rChannelCursor\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1e\n" +
 	"\n" +
@@ -1889,13 +1964,14 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\bfirst_ms\x18\x04 \x01(\x03R\afirstMs\x12\x1e\n" +
 	"\n" +
 	"recoveries\x18\x05 \x01(\rR\n" +
-	"recoveries\"\x9e\x01\n" +
+	"recoveries\"\xc5\x01\n" +
 	"\rChannelTotals\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x19\n" +
 	"\bbytes_in\x18\x02 \x01(\x04R\abytesIn\x12\x1b\n" +
 	"\tbytes_out\x18\x03 \x01(\x04R\bbytesOut\x12!\n" +
 	"\fdead_letters\x18\x04 \x01(\x04R\vdeadLetters\x12\x18\n" +
-	"\aexpired\x18\x05 \x01(\x04R\aexpired\"i\n" +
+	"\aexpired\x18\x05 \x01(\x04R\aexpired\x12%\n" +
+	"\x0eunknown_fields\x18\x1e \x01(\x04R\runknownFields\"i\n" +
 	"\fChannelError\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x1a\n" +
@@ -1905,11 +1981,12 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x121\n" +
 	"\achannel\x18\x02 \x01(\v2\x17.shardstream.v1.ChannelR\achannel\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x19\n" +
-	"\blike_aws\x18\x04 \x01(\bR\alikeAws\"\xeb\x03\n" +
+	"\blike_aws\x18\x04 \x01(\bR\alikeAws\"\x90\x04\n" +
 	"\rChangeChannel\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x1d\n" +
 	"\n" +
-	"channel_id\x18\x02 \x01(\tR\tchannelId\x127\n" +
+	"channel_id\x18\x02 \x01(\tR\tchannelId\x12#\n" +
+	"\rfeature_level\x18\x1e \x01(\rR\ffeatureLevel\x127\n" +
 	"\x06update\x18\x03 \x01(\v2\x1d.shardstream.v1.ChannelUpdateH\x00R\x06update\x127\n" +
 	"\x06delete\x18\x04 \x01(\v2\x1d.shardstream.v1.ChannelDeleteH\x00R\x06delete\x12M\n" +
 	"\x0eend_transition\x18\x05 \x01(\v2$.shardstream.v1.ChannelEndTransitionH\x00R\rendTransition\x121\n" +
@@ -1917,7 +1994,7 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\x04plan\x18\a \x01(\v2\x1b.shardstream.v1.ChannelPlanH\x00R\x04plan\x124\n" +
 	"\x05claim\x18\b \x01(\v2\x1c.shardstream.v1.ChannelClaimH\x00R\x05claim\x127\n" +
 	"\x06finish\x18\t \x01(\v2\x1d.shardstream.v1.ChannelFinishH\x00R\x06finishB\b\n" +
-	"\x06change\"\xc7\x01\n" +
+	"\x06change\"\xfb\x01\n" +
 	"\rChannelUpdate\x12\x1f\n" +
 	"\vfreshness_s\x18\x01 \x01(\rR\n" +
 	"freshnessS\x12\x1d\n" +
@@ -1925,7 +2002,8 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\tlog_group\x18\x03 \x01(\tR\blogGroup\x12\x1d\n" +
 	"\n" +
 	"log_stream\x18\x04 \x01(\tR\tlogStream\x12.\n" +
-	"\x13transition_after_ms\x18\x05 \x01(\x03R\x11transitionAfterMsB\n" +
+	"\x13transition_after_ms\x18\x05 \x01(\x03R\x11transitionAfterMs\x122\n" +
+	"\x05table\x18\x1e \x01(\v2\x1c.shardstream.v1.ChannelTableR\x05tableB\n" +
 	"\n" +
 	"\b_logging\"?\n" +
 	"\rChannelDelete\x12.\n" +
@@ -1945,13 +2023,14 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\x06worker\x18\x03 \x01(\tR\x06worker\x12(\n" +
 	"\x10claimed_until_ms\x18\x04 \x01(\x03R\x0eclaimedUntilMs\x12\x14\n" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12\x18\n" +
-	"\awarning\x18\x06 \x01(\tR\awarning\"\xb0\x01\n" +
+	"\awarning\x18\x06 \x01(\tR\awarning\"\xd5\x01\n" +
 	"\rChannelFinish\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x125\n" +
 	"\x06totals\x18\x02 \x01(\v2\x1d.shardstream.v1.ChannelTotalsR\x06totals\x12\x1f\n" +
 	"\vlast_object\x18\x03 \x01(\tR\n" +
 	"lastObject\x12/\n" +
-	"\x04mark\x18\x04 \x01(\v2\x1b.shardstream.v1.ChannelMarkR\x04mark*\xb8\x01\n" +
+	"\x04mark\x18\x04 \x01(\v2\x1b.shardstream.v1.ChannelMarkR\x04mark\x12#\n" +
+	"\runknown_names\x18\x1e \x01(\fR\funknownNames*\xb8\x01\n" +
 	"\rChannelStatus\x12\x1a\n" +
 	"\x16CHANNEL_STATUS_UNKNOWN\x10\x00\x12\x1b\n" +
 	"\x17CHANNEL_STATUS_CREATING\x10\x01\x12\x19\n" +
@@ -2009,30 +2088,32 @@ var file_shardstream_v1_channel_proto_depIdxs = []int32{
 	10, // 5: shardstream.v1.Channel.totals:type_name -> shardstream.v1.ChannelTotals
 	11, // 6: shardstream.v1.Channel.error:type_name -> shardstream.v1.ChannelError
 	2,  // 7: shardstream.v1.Channel.mark:type_name -> shardstream.v1.ChannelMark
-	5,  // 8: shardstream.v1.ChannelSettings.objects:type_name -> shardstream.v1.ChannelObjects
-	6,  // 9: shardstream.v1.ChannelSettings.table:type_name -> shardstream.v1.ChannelTable
-	4,  // 10: shardstream.v1.ChannelSettings.dead_letters:type_name -> shardstream.v1.ChannelBucket
-	4,  // 11: shardstream.v1.ChannelObjects.bucket:type_name -> shardstream.v1.ChannelBucket
-	9,  // 12: shardstream.v1.ChannelRound.ranges:type_name -> shardstream.v1.ChannelRange
-	1,  // 13: shardstream.v1.CreateChannel.channel:type_name -> shardstream.v1.Channel
-	14, // 14: shardstream.v1.ChangeChannel.update:type_name -> shardstream.v1.ChannelUpdate
-	15, // 15: shardstream.v1.ChangeChannel.delete:type_name -> shardstream.v1.ChannelDelete
-	16, // 16: shardstream.v1.ChangeChannel.end_transition:type_name -> shardstream.v1.ChannelEndTransition
-	17, // 17: shardstream.v1.ChangeChannel.fail:type_name -> shardstream.v1.ChannelFail
-	18, // 18: shardstream.v1.ChangeChannel.plan:type_name -> shardstream.v1.ChannelPlan
-	19, // 19: shardstream.v1.ChangeChannel.claim:type_name -> shardstream.v1.ChannelClaim
-	20, // 20: shardstream.v1.ChangeChannel.finish:type_name -> shardstream.v1.ChannelFinish
-	0,  // 21: shardstream.v1.ChannelEndTransition.from:type_name -> shardstream.v1.ChannelStatus
-	0,  // 22: shardstream.v1.ChannelFail.from:type_name -> shardstream.v1.ChannelStatus
-	8,  // 23: shardstream.v1.ChannelPlan.round:type_name -> shardstream.v1.ChannelRound
-	10, // 24: shardstream.v1.ChannelFinish.totals:type_name -> shardstream.v1.ChannelTotals
-	2,  // 25: shardstream.v1.ChannelFinish.mark:type_name -> shardstream.v1.ChannelMark
-	7,  // 26: shardstream.v1.Channel.CursorsEntry.value:type_name -> shardstream.v1.ChannelCursor
-	27, // [27:27] is the sub-list for method output_type
-	27, // [27:27] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	6,  // 8: shardstream.v1.Channel.next_table:type_name -> shardstream.v1.ChannelTable
+	5,  // 9: shardstream.v1.ChannelSettings.objects:type_name -> shardstream.v1.ChannelObjects
+	6,  // 10: shardstream.v1.ChannelSettings.table:type_name -> shardstream.v1.ChannelTable
+	4,  // 11: shardstream.v1.ChannelSettings.dead_letters:type_name -> shardstream.v1.ChannelBucket
+	4,  // 12: shardstream.v1.ChannelObjects.bucket:type_name -> shardstream.v1.ChannelBucket
+	9,  // 13: shardstream.v1.ChannelRound.ranges:type_name -> shardstream.v1.ChannelRange
+	1,  // 14: shardstream.v1.CreateChannel.channel:type_name -> shardstream.v1.Channel
+	14, // 15: shardstream.v1.ChangeChannel.update:type_name -> shardstream.v1.ChannelUpdate
+	15, // 16: shardstream.v1.ChangeChannel.delete:type_name -> shardstream.v1.ChannelDelete
+	16, // 17: shardstream.v1.ChangeChannel.end_transition:type_name -> shardstream.v1.ChannelEndTransition
+	17, // 18: shardstream.v1.ChangeChannel.fail:type_name -> shardstream.v1.ChannelFail
+	18, // 19: shardstream.v1.ChangeChannel.plan:type_name -> shardstream.v1.ChannelPlan
+	19, // 20: shardstream.v1.ChangeChannel.claim:type_name -> shardstream.v1.ChannelClaim
+	20, // 21: shardstream.v1.ChangeChannel.finish:type_name -> shardstream.v1.ChannelFinish
+	6,  // 22: shardstream.v1.ChannelUpdate.table:type_name -> shardstream.v1.ChannelTable
+	0,  // 23: shardstream.v1.ChannelEndTransition.from:type_name -> shardstream.v1.ChannelStatus
+	0,  // 24: shardstream.v1.ChannelFail.from:type_name -> shardstream.v1.ChannelStatus
+	8,  // 25: shardstream.v1.ChannelPlan.round:type_name -> shardstream.v1.ChannelRound
+	10, // 26: shardstream.v1.ChannelFinish.totals:type_name -> shardstream.v1.ChannelTotals
+	2,  // 27: shardstream.v1.ChannelFinish.mark:type_name -> shardstream.v1.ChannelMark
+	7,  // 28: shardstream.v1.Channel.CursorsEntry.value:type_name -> shardstream.v1.ChannelCursor
+	29, // [29:29] is the sub-list for method output_type
+	29, // [29:29] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_channel_proto_init() }

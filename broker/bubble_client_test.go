@@ -15,6 +15,7 @@ import (
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/tailtest"
 )
 
 const (
@@ -266,12 +267,12 @@ func (l *bubbleLoad) followTailOnce(s *bubbleShard) {
 	s.mu.Lock()
 	next := len(s.tailed)
 	s.mu.Unlock()
-	events, err := openTail(ctx, data, &pb.TailRequest{
+	nextEvent, err := tailtest.Open(ctx, data, &pb.TailRequest{
 		Shard: &pb.ShardRef{StreamId: l.stream.Id, Shard: s.number}, Offset: uint64(next), MaxSilenceMs: uint32(bubbleCall.Milliseconds() / 2),
 	})
 	for err == nil {
 		var e *pb.TailEvent
-		if e, err = events.Recv(); err != nil {
+		if e, err = nextEvent(stream.MaxBatchSize); err != nil {
 			return
 		}
 		quiet.Reset(bubbleCall)

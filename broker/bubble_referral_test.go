@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"context"
 	"strings"
 	"testing"
 	"time"
@@ -84,23 +83,5 @@ func TestBubbleReferralCoversWhatTheFollowerHas(t *testing.T) {
 			c.t.Errorf("a read beyond the follower's log returned %v", err)
 		}
 		c.net.setCut(s.leader.machine, s.near.machine, false)
-	}, withTwo)
-}
-
-func TestBubbleReferralsDoNotRunAheadOfASlowSubscriber(t *testing.T) {
-	inBubbleCluster(t, 3, func(c *bubbleCluster) {
-		s := newReferralShard(c)
-		s.put(20, 100<<10)
-		ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)
-		defer cancel()
-		events, err := s.leader.broker().Data().Tail(ctx, &pb.TailRequest{Shard: s.ref, KnownFlags: stream.KnownFlags, Zone: "z"})
-		testkit.Must(c.t, err)
-		var last *pb.TailEvent
-		for e, err := events.Recv(); err == nil; e, err = events.Recv() {
-			last = e
-		}
-		if last.GetReferral().GetEnd() != 6 || last.NeedsBytes == 0 {
-			c.t.Errorf("the last event is %v, want one that ends after 600 KiB and makes the reader call again", last)
-		}
 	}, withTwo)
 }

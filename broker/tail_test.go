@@ -18,11 +18,12 @@ import (
 	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/tailtest"
 )
 
 type tailClient struct {
-	t      *testing.T
-	stream grpc.ServerStreamingClient[pb.TailEvent]
+	t    *testing.T
+	next tailtest.Reader
 }
 
 func startTail(t *testing.T, data pb.DataClient, s *pb.Stream, change ...func(*pb.TailRequest)) *tailClient {
@@ -33,16 +34,14 @@ func startTail(t *testing.T, data pb.DataClient, s *pb.Stream, change ...func(*p
 	for _, f := range change {
 		f(req)
 	}
-	c, err := openTail(ctx, data, req)
-	if err != nil {
-		c = failed{err: err} // over gRPC, a refusal also arrives with the first Recv
-	}
-	return &tailClient{t, c}
+	next, err := tailtest.Open(ctx, data, req)
+	must(t, err)
+	return &tailClient{t, next}
 }
 
 func (r *tailClient) event() *pb.TailEvent {
 	r.t.Helper()
-	e, err := r.stream.Recv()
+	e, err := r.next(stream.MaxBatchSize)
 	must(r.t, err)
 	return e
 }
@@ -70,7 +69,7 @@ func (r *tailClient) records(n int) string {
 func (r *tailClient) kind() stream.Kind {
 	r.t.Helper()
 	for {
-		_, err := r.stream.Recv()
+		_, err := r.next(stream.MaxBatchSize)
 		if kind := rpc.ExplicitKind(err); kind != 0 {
 			return kind
 		} else if err != nil {
@@ -79,7 +78,7 @@ func (r *tailClient) kind() stream.Kind {
 	}
 }
 
-// inProcessAndGRPC runs a test with a client in the same process, with one that uses gRPC, and with an older gateway.
+// inProcessAndGRPC runs a test with a client in the same process, and with one that uses gRPC.
 func inProcessAndGRPC(t *testing.T, f func(t *testing.T, b *Broker, data pb.DataClient, stop func())) {
 	t.Run("in process", func(t *testing.T) {
 		b := open(t, t.TempDir())
@@ -87,7 +86,7 @@ func inProcessAndGRPC(t *testing.T, f func(t *testing.T, b *Broker, data pb.Data
 		defer stop()
 		f(t, b, b.Data(), stop)
 	})
-	overGRPC := func(t *testing.T, wrap func(pb.DataClient) pb.DataClient) {
+	t.Run("gRPC", func(t *testing.T) {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		must(t, err)
 		b := open(t, t.TempDir(), func(c *Config) { c.GRPCListener = l })
@@ -96,10 +95,8 @@ func inProcessAndGRPC(t *testing.T, f func(t *testing.T, b *Broker, data pb.Data
 		conn, err := grpc.NewClient(l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithInitialWindowSize(64<<10))
 		must(t, err)
 		defer conn.Close()
-		f(t, b, wrap(pb.NewDataClient(conn)), stop)
-	}
-	t.Run("gRPC", func(t *testing.T) { overGRPC(t, func(c pb.DataClient) pb.DataClient { return c }) })
-	t.Run("older gateway", func(t *testing.T) { overGRPC(t, func(c pb.DataClient) pb.DataClient { return olderGateway{c} }) })
+		f(t, b, pb.NewDataClient(conn), stop)
+	})
 }
 
 // TestCallsForAnotherCluster calls a broker with another cluster's id, as happens when an address is
@@ -175,7 +172,7 @@ func TestTailEnds(t *testing.T) {
 		if last.HighWatermark != 1 || len(last.Batches) > 0 {
 			t.Fatal(last)
 		}
-		if _, err := r.stream.Recv(); err != io.EOF {
+		if _, err := r.next(stream.MaxBatchSize); err != io.EOF {
 			t.Fatal(err)
 		}
 		for got := 0; ; { // a reader that is behind gets all records first
@@ -290,14 +287,6 @@ func TestReplacedSubscriptionGetsNoMoreEvents(t *testing.T) {
 		t.Fatalf("an event with %d batches after another subscription has replaced this one", len(e.Batches))
 	}
 }
-
-// failed is a stream whose call failed at once.
-type failed struct {
-	grpc.ClientStream
-	err error
-}
-
-func (f failed) Recv() (*pb.TailEvent, error) { return nil, f.err }
 
 func propose(t *testing.T, b *Broker, c *pb.Command) {
 	t.Helper()

@@ -1,59 +1,12 @@
 package broker
 
 import (
-	"context"
-	"io"
 	"slices"
 	"strings"
 	"testing"
 
-	"google.golang.org/grpc"
-
-	"shardstream/internal/shardread"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/stream"
 )
-
-// olderGateway marks a client whose readers call Tail instead of Tails.
-type olderGateway struct{ pb.DataClient }
-
-// openTail returns the events of one reader, as a gateway gets them.
-func openTail(ctx context.Context, data pb.DataClient, req *pb.TailRequest) (grpc.ServerStreamingClient[pb.TailEvent], error) {
-	if _, isOlder := data.(olderGateway); isOlder {
-		return data.Tail(ctx, req)
-	}
-	call, err := data.Tails(ctx)
-	if err == nil {
-		_, err = call.Recv()
-	}
-	return &creditedTail{call: call, open: req}, err
-}
-
-// creditedTail is the only reader of a Tails stream. It sends a credit for each Recv.
-type creditedTail struct {
-	grpc.ClientStream
-	call  grpc.BidiStreamingClient[pb.TailsRequest, pb.TailsResponse]
-	open  *pb.TailRequest
-	ended bool
-}
-
-func (c *creditedTail) Recv() (*pb.TailEvent, error) {
-	if c.ended {
-		return nil, io.EOF
-	}
-	_ = c.call.Send(&pb.TailsRequest{Credits: []*pb.TailCredit{{Reader: 1, Open: c.open, MaxBytes: stream.MaxBatchSize}}}) // Recv has the error
-	c.open = nil
-	response, err := c.call.Recv()
-	if err != nil {
-		return nil, err
-	}
-	d := response.Deliveries[0]
-	if d.Event == nil {
-		return nil, shardread.LeaderError(d.Error, d.Detail, d.Reason)
-	}
-	c.ended = d.Event.Ended
-	return d.Event, nil
-}
 
 func TestReadersOfOneStreamAreIndependent(t *testing.T) {
 	inProcessAndGRPC(t, func(t *testing.T, b *Broker, data pb.DataClient, _ func()) {

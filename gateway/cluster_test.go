@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net"
 	"reflect"
 	"runtime"
@@ -22,6 +21,7 @@ import (
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/tailtest"
 )
 
 // These tests connect a gateway to several brokers over real gRPC. The brokers
@@ -191,18 +191,8 @@ func (n *fakeNode) Read(ctx context.Context, in *pb.ReadRequest) (*pb.ReadRespon
 	return out, statusOf(err)
 }
 
-func (n *fakeNode) Tail(in *pb.TailRequest, out grpc.ServerStreamingServer[pb.TailEvent]) error {
-	t, err := fakeData{n.cluster, n.id}.Tail(out.Context(), in)
-	for err == nil {
-		var e *pb.TailEvent
-		if e, err = t.Recv(); err == nil {
-			err = out.Send(e)
-		}
-	}
-	if err == io.EOF {
-		return nil
-	}
-	return statusOf(err)
+func (n *fakeNode) Tails(call pb.Data_TailsServer) error {
+	return tailtest.Opener(fakeData{n.cluster, n.id}.openTail).Serve(call)
 }
 
 func (n *fakeNode) Locate(ctx context.Context, in *pb.LocateRequest) (*pb.LocateResponse, error) {

@@ -12,15 +12,15 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/gateway/deliveryroles"
 	"shardstream/internal/leasestore"
+	"shardstream/internal/rpc"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/tailtest"
 )
 
 const testAccount = "123456789012"
@@ -85,12 +85,13 @@ type fakeBroker struct {
 	lags   bool
 	lagged []*pb.MetadataEvent
 
-	// onTail can fail a Tail by returning a non-zero kind. silentTails makes all
+	// onTail can fail a tail by returning a non-zero kind. silentTails makes all
 	// tails send nothing.
 	onTail      func(node string, in *pb.TailRequest) stream.Kind
-	onEvent     func(*pb.TailEvent) // may change an event of a Tail call
+	onEvent     func(*pb.TailEvent) // may change an event of a tail
 	silentTails bool
 	tails       []*pb.TailRequest // received requests
+	probed      bool              // a credit had no room for records
 	tailing     map[*fakeTail]bool
 	broken      map[*fakeTail]stream.Kind // the error that each broken tail returns next
 
@@ -833,22 +834,20 @@ func (d fakeData) FindRepeat(_ context.Context, in *pb.FindRepeatRequest, _ ...g
 // fakeTail follows a fakeLog. It does not enforce the subscription rules; tests
 // simulate them with onTail.
 type fakeTail struct {
-	grpc.ClientStream
 	ctx     context.Context
 	data    fakeData
 	in      *pb.TailRequest
 	next    uint64
 	first   bool
-	ended   bool
+	credit  int // the last one, in bytes
 	changed chan struct{}
 }
 
-// Tails is missing, as in release 1.2.0. The packages tails and broker, and test/cluster, cover the real method.
-func (fakeData) Tails(context.Context, ...grpc.CallOption) (grpc.BidiStreamingClient[pb.TailsRequest, pb.TailsResponse], error) {
-	return nil, status.Error(codes.Unimplemented, "")
+func (d fakeData) Tails(ctx context.Context, _ ...grpc.CallOption) (pb.Data_TailsClient, error) {
+	return rpc.Pipe(ctx, tailtest.Opener(d.openTail).Serve), nil
 }
 
-func (d fakeData) Tail(ctx context.Context, in *pb.TailRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[pb.TailEvent], error) {
+func (d fakeData) openTail(ctx context.Context, in *pb.TailRequest) (tailtest.Reader, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.tails = append(d.tails, in)
@@ -864,7 +863,7 @@ func (d fakeData) Tail(ctx context.Context, in *pb.TailRequest, _ ...grpc.CallOp
 		defer d.mu.Unlock()
 		delete(d.tailing, t)
 	})
-	return t, nil
+	return t.event, nil
 }
 
 func (f *fakeBroker) wakeTailsLocked() {
@@ -891,10 +890,11 @@ func (f *fakeBroker) openTails() int {
 	return len(f.tailing)
 }
 
-func (t *fakeTail) Recv() (*pb.TailEvent, error) {
-	if t.ended {
-		return nil, io.EOF
-	}
+func (t *fakeTail) event(maxBytes uint32) (*pb.TailEvent, error) {
+	t.data.mu.Lock()
+	t.credit = int(maxBytes)
+	t.data.probed = t.data.probed || maxBytes == 1
+	t.data.mu.Unlock()
 	var silent <-chan time.Time
 	if t.in.MaxSilenceMs > 0 {
 		timer := time.NewTimer(time.Duration(t.in.MaxSilenceMs) * time.Millisecond)
@@ -932,22 +932,28 @@ func (t *fakeTail) look(speak bool) (*pb.TailEvent, error) {
 	}
 	high := log.high()
 	e := &pb.TailEvent{LogStart: uint64(log.start), HighWatermark: uint64(high)}
+	room := t.credit
 	for _, b := range log.batches {
 		if b.End() > high {
 			break
 		}
 		e.LastArrivalMs = b.Arrival()
-		if b.End() > max(stream.Offset(t.next), log.start) {
+		if b.End() <= max(stream.Offset(t.next), log.start) {
+			continue
+		}
+		if room -= len(b); room >= 0 {
 			e.Batches = append(e.Batches, b)
 			t.next = uint64(b.End())
+		} else if len(e.Batches) == 0 && e.NeedsBytes == 0 {
+			e.NeedsBytes = uint32(len(b))
 		}
 	}
 	for _, s := range f.shards[uint64(id.Stream)] {
 		if s.Number == id.Number && s.State == pb.ShardState_SHARD_STATE_CLOSED && t.next >= s.FinalOffset {
-			e.Ended, t.ended = true, true
+			e.Ended = true
 		}
 	}
-	if len(e.Batches) == 0 && !e.Ended && !speak || f.silentTails {
+	if len(e.Batches) == 0 && e.NeedsBytes == 0 && !e.Ended && !speak || f.silentTails {
 		return nil, nil
 	}
 	if f.onEvent != nil {

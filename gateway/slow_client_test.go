@@ -169,7 +169,7 @@ func TestCheckForATakeoverLosesNoRecord(t *testing.T) {
 	eventually(t, "the gateway asks the leader", func() bool {
 		e.broker.mu.Lock()
 		defer e.broker.mu.Unlock()
-		return e.broker.tails[len(e.broker.tails)-1].MaxEventBytes == 1
+		return e.broker.probed
 	})
 	e.put("s", "k", "after")
 	s.records(pausedBacklog)

@@ -9,9 +9,7 @@ import (
 	"time"
 
 	"shardstream/gateway/kinesis"
-	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/stream"
 )
 
 func uncompressedAndQuiet(c *Config, _ *fakeBroker) {
@@ -33,24 +31,6 @@ func TestWaitingSubscriptionsHoldNoEvent(t *testing.T) {
 	}
 	feeds := e.g.service.ReadMemory.Feeds
 	eventually(t, "the subscriptions release their events", func() bool { return feeds.InUse() == 0 })
-}
-
-func TestCallToAnOlderBrokerStaysOpenWithAReservedWindow(t *testing.T) {
-	e := newEnv(t, uncompressedAndQuiet)
-	s := e.subscribe(e.consumer("c", e.create("s", 1)), shard0, "LATEST", nil)
-	s.event()
-	e.broker.breakTails(stream.Unavailable) // only a subscription's first call has a small credit
-	eventually(t, "the subscription makes a call without a total limit", func() bool {
-		e.broker.mu.Lock()
-		defer e.broker.mu.Unlock()
-		return len(e.broker.tails) == 2 && e.broker.tails[1].MaxTotalBytes == 0
-	})
-	feeds := e.g.service.ReadMemory.Feeds
-	if feeds.InUse() != rpc.TailWindow {
-		t.Errorf("the call holds %d bytes, want its window", feeds.InUse())
-	}
-	s.stop()
-	eventually(t, "the subscription releases its window", func() bool { return feeds.InUse() == 0 })
 }
 
 // The budget fills up after the subscription has sent its credit, so the gateway must drop the event and read it again.

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"shardstream/internal/leasestore"
@@ -41,9 +40,7 @@ func call[In, Out any](ctx context.Context, c Cluster, node string, method func(
 	if err == nil {
 		out, err = method(data, ctx, in)
 	}
-	if status.Code(err) == codes.Unimplemented {
-		err = fmt.Errorf("node %s runs an older release: upgrade it", node)
-	} else if err != nil {
+	if err != nil {
 		err = fmt.Errorf("node %s: %s", node, status.Convert(err).Message())
 	}
 	return out, err

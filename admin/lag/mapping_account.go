@@ -71,11 +71,7 @@ func (n *mapping) missed() (records uint64) {
 
 // GatewayAdvice returns what to do about a mapping that has no gateway.
 func (m *MappingState) GatewayAdvice() string {
-	do := "start a gateway that has the function " + m.Function + ", without --no-deliver"
-	if m.Unpacks {
-		do += ", of release 1.1.0 or later"
-	}
-	return do
+	return "start a gateway that has the function " + m.Function + ", without --no-deliver"
 }
 
 func (n *mapping) findStandstill(p *MappingProgress) {
@@ -94,7 +90,7 @@ func (n *mapping) findStandstill(p *MappingProgress) {
 	}
 	shards, longest := n.stalls()
 	if p.StalledSeconds = longest.Seconds(); n.refusal != "" {
-		n.trouble(Stalled, "delete mappings that you don't need; while a broker runs 1.0.0, deleting lease tables also makes room",
+		n.trouble(Stalled, "delete mappings that you don't need",
 			"can't store its progress: %s", n.refusal)
 	} else if shards > 0 {
 		n.trouble(Stalled, "see whether calls of the function "+function+" hang, and lower its timeout if they do "+
@@ -195,7 +191,7 @@ func (n *Consumer) LastResult() string {
 	if p == nil {
 		return ""
 	}
-	// A gateway of 1.0.0 stores no time of a success. Its discard then counts as the last result only while it is recent.
+	// A checkpoint that release 1.0.0 has stored has no time of a success. Its discard then counts as the last result only while it is recent.
 	discardedLast := p.automaticDiscardMs >= cmp.Or(p.HandledMs, 1) && (p.HandledMs > 0 || p.Handled == 0 || has(Discarded))
 	switch {
 	case has(Unattended):

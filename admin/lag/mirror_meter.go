@@ -35,7 +35,7 @@ func (m *measurement) addMirror(mirror MirrorMeasurement, id string) {
 		m.gauge(descTrouble, 1, mirror.Stream, mirror.Stream, string(MirrorKind), string(t.Reason))
 	}
 	if len(mirror.Troubles) > 0 {
-		// Older commands look this list up by a channel's name, so the entry must not have the stream's name.
+		// The entry has the mirror's id, because a channel can have the stream's name.
 		n := Consumer{Name: id, Kind: MirrorKind, Stream: mirror.Stream, Troubles: mirror.Troubles}
 		m.channels = append(m.channels, n.message())
 	}

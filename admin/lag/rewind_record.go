@@ -57,8 +57,7 @@ func (c Cluster) findRecord(ctx context.Context, s *metadata.Stream, to values.S
 	}
 	found, next := p.answer.Readers[0], max(p.answer.Start, p.answer.Readers[1].Offset)
 	if isRecord && found.Sequence == "" && p.answer.Start <= found.Offset && found.Offset < p.answer.HighWatermark {
-		return nil, Refusal{error: errors.New(
-			"the shard leader did not confirm the sequence number: try again, and check that all brokers run release 1.2.0 or later")}
+		return nil, Refusal{error: errors.New("the shard leader did not confirm the sequence number in time: try again")}
 	}
 	if isRecord && found.Sequence != to.Sequence || next > p.answer.HighWatermark {
 		return nil, errNoRecord

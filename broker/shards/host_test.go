@@ -25,6 +25,7 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
 	"shardstream/stream"
+	"shardstream/test/harness/tailtest"
 	"shardstream/test/harness/testkit"
 )
 
@@ -197,13 +198,13 @@ func TestClosedTailsLeaveNoWatches(t *testing.T) {
 	for _, data := range []pb.DataClient{service.Client(), pb.NewDataClient(conn)} {
 		for range 20 {
 			ctx, end := context.WithCancel(t.Context())
-			tail, err := data.Tail(ctx, &pb.TailRequest{Shard: &pb.ShardRef{StreamId: id}})
+			next, err := tailtest.Open(ctx, data, &pb.TailRequest{Shard: &pb.ShardRef{StreamId: id}})
 			must(t, err)
-			if _, err := tail.Recv(); err != nil {
+			if _, err := next(stream.MaxBatchSize); err != nil {
 				t.Fatal(err)
 			}
 			ended := make(chan error, 1)
-			go func() { _, err := tail.Recv(); ended <- err }()
+			go func() { _, err := next(stream.MaxBatchSize); ended <- err }()
 			end()
 			if err := <-ended; err == nil {
 				t.Fatal("Recv returns an event after the call was cancelled")

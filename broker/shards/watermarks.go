@@ -14,6 +14,9 @@ import (
 	"shardstream/stream"
 )
 
+// watermarkPace is the minimum time between two reports of new high watermarks.
+const watermarkPace = 5 * time.Millisecond
+
 // startEvery is how often WatchMarks looks for expired records, which may need a read from the disk.
 const startEvery = 10 * time.Second
 
@@ -52,7 +55,7 @@ type marked struct {
 }
 
 // WatchMarks sends the marks of a stream's shards that this node leads, and then the marks that
-// change, at most every tailPace. It returns when ctx ends or send fails.
+// change, at most every watermarkPace. It returns when ctx ends or send fails.
 func (h *Host) WatchMarks(ctx context.Context, streamID uint64, send func(*pb.MarksEvent) error) error {
 	moved, all := make(chan struct{}, 1), make(map[*hosted]*marked)
 	defer h.Notify(streamID, moved)()
@@ -72,7 +75,7 @@ func (h *Host) WatchMarks(ctx context.Context, streamID uint64, send func(*pb.Ma
 			}
 			s := h.shard(stream.ShardID{Stream: stream.StreamID(streamID), Number: shard.Number})
 			if s == nil {
-				again = now + tailPace // the host learns of a leadership a moment after the metadata
+				again = now + watermarkPace // the host learns of a leadership a moment after the metadata
 				continue
 			}
 			if led[s] = all[s]; led[s] == nil {
@@ -80,7 +83,7 @@ func (h *Host) WatchMarks(ctx context.Context, streamID uint64, send func(*pb.Ma
 			}
 			delete(all, s)
 			if !h.addMark(event, s, led[s], period) {
-				again = now + tailPace
+				again = now + watermarkPace
 			}
 		}
 		for s, m := range all {
@@ -91,7 +94,7 @@ func (h *Host) WatchMarks(ctx context.Context, streamID uint64, send func(*pb.Ma
 			if err := send(event); err != nil {
 				return err
 			}
-			_ = wait.For(ctx, max(tailPace, time.Duration(len(all))*pacePerShard))
+			_ = wait.For(ctx, max(watermarkPace, time.Duration(len(all))*pacePerShard))
 		}
 		select {
 		case <-ctx.Done():

@@ -23,19 +23,14 @@ type dataConn struct {
 type dataClient struct {
 	pb.DataClient
 	live, replays pb.DataClient
-	// These two have small windows, because releases up to 1.1.0 send a Tail whatever fits into its window.
-	olderLive, olderReplays pb.DataClient
-	appends                 *appender
-	isRelayed               func() bool
+	appends       *appender
+	isRelayed     func() bool
 }
 
 func (p *Pool) dialData(to rpc.Target) (*dataConn, error) {
 	var all []*grpc.ClientConn
 	liveActivity, replayActivity := newActivity(), newActivity()
-	smallWindow := grpc.WithInitialWindowSize(rpc.TailWindow)
-	for _, option := range []grpc.DialOption{
-		grpc.EmptyDialOption{}, p.reportingTo(liveActivity), p.reportingTo(replayActivity), smallWindow, smallWindow,
-	} {
+	for _, option := range []grpc.DialOption{grpc.EmptyDialOption{}, p.reportingTo(liveActivity), p.reportingTo(replayActivity)} {
 		conn, err := p.dial(to, option)
 		if err != nil {
 			closeAll(all)
@@ -43,15 +38,13 @@ func (p *Pool) dialData(to rpc.Target) (*dataConn, error) {
 		}
 		all = append(all, conn)
 	}
-	calls, live, replays, olderLive, olderReplays := all[0], all[1], all[2], all[3], all[4]
+	calls, live, replays := all[0], all[1], all[2]
 	client := dataClient{
-		DataClient:   pb.NewDataClient(calls),
-		live:         watchedClient{pb.NewDataClient(live), liveActivity},
-		replays:      watchedClient{pb.NewDataClient(replays), replayActivity},
-		olderLive:    pb.NewDataClient(olderLive),
-		olderReplays: pb.NewDataClient(olderReplays),
-		appends:      &appender{pool: p, conn: calls},
-		isRelayed:    func() bool { return p.isRelayed(to.Address) },
+		DataClient: pb.NewDataClient(calls),
+		live:       watchedClient{pb.NewDataClient(live), liveActivity},
+		replays:    watchedClient{pb.NewDataClient(replays), replayActivity},
+		appends:    &appender{pool: p, conn: calls},
+		isRelayed:  func() bool { return p.isRelayed(to.Address) },
 	}
 	return &dataConn{calls: calls, all: all, client: client}, nil
 }
@@ -91,13 +84,6 @@ func (c dataClient) forRead(o []grpc.CallOption) pb.DataClient {
 
 func (c dataClient) Tails(ctx context.Context, o ...grpc.CallOption) (grpc.BidiStreamingClient[pb.TailsRequest, pb.TailsResponse], error) {
 	return c.forRead(o).Tails(ctx, o...)
-}
-
-func (c dataClient) Tail(ctx context.Context, in *pb.TailRequest, o ...grpc.CallOption) (grpc.ServerStreamingClient[pb.TailEvent], error) {
-	if slices.Contains(o, rpc.Replay) {
-		return c.olderReplays.Tail(ctx, in, o...)
-	}
-	return c.olderLive.Tail(ctx, in, o...)
 }
 
 func (c dataClient) Read(ctx context.Context, in *pb.ReadRequest, o ...grpc.CallOption) (*pb.ReadResponse, error) {

@@ -92,8 +92,7 @@ func (c *Client) link(key linkKey) (*link, error) {
 	return l, nil
 }
 
-// endOutdatedLocked ends the links to brokers that have restarted or were removed. A link to an older broker has no
-// stream that would break.
+// endOutdatedLocked ends the links to brokers that have restarted or were removed.
 func (c *Client) endOutdatedLocked(m *metadata.View) {
 	for key, l := range c.links {
 		broker := m.Broker(key.node)

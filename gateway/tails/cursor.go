@@ -120,8 +120,5 @@ func (u *cursor) chargeLocked(bytes int) bool {
 		u.credit.hold.Release()
 		return true
 	}
-	if u.credit.share == (membudget.Share{}) { // an older broker has ignored the limit of AwaitRecord
-		return false
-	}
 	return u.credit.hold.TrySet(u.credit.share, int64(u.copies*bytes))
 }

@@ -32,11 +32,3 @@ func (l lane) connection() grpc.CallOption {
 	}
 	return rpc.Live
 }
-
-// serves reports whether a reader that has had an event on this link, and belongs in a certain lane, may stay.
-func (l *link) serves(wanted lane) bool {
-	if l.isOlder { // each reader has its own call, so only the connection matters
-		return l.lane.connection() == wanted.connection()
-	}
-	return l.lane == wanted
-}

@@ -7,10 +7,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
-	"shardstream/internal/rpc"
 	"shardstream/internal/shardread"
 	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
@@ -30,9 +27,6 @@ type link struct {
 	cancel  context.CancelCauseFunc
 	wake    chan struct{}  // capacity 1; has a value if a request may be due
 	running sync.WaitGroup // the sender, and the calls to followers
-	// isOlder is set before the sender starts. An older broker sends events without waiting for credits, so a late
-	// credit would only let them pile up.
-	isOlder bool
 
 	liveness liveness
 
@@ -75,10 +69,6 @@ func (l *link) connect() (tailsCall, error) {
 	if err == nil {
 		l.liveness.watch(call)
 		_, err = call.Recv()
-	}
-	if status.Code(err) == codes.Unimplemented {
-		l.isOlder = true
-		return rpc.Pipe(l.ctx, olderBroker{data: l.data, lane: l.lane.connection(), memory: l.client.memory}.tails), nil
 	}
 	return call, err
 }
@@ -165,7 +155,7 @@ func (l *link) take() (request *pb.TailsRequest, pause time.Duration) {
 		clear(queue)
 	}
 	addAll(l.urgent)
-	if len(l.paced) > 0 && !l.isOlder {
+	if len(l.paced) > 0 {
 		pause = l.client.interval - time.Since(l.pacedSince)
 	}
 	if pause <= 0 {

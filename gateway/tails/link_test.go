@@ -35,10 +35,6 @@ func TestPacedCreditsTravelTogether(t *testing.T) {
 		time.Sleep(testInterval)
 		addCursor(l, credit{paced: true})
 		expect("after the pause", 2, 0)
-
-		l.isOlder = true
-		addCursor(l, credit{paced: true})
-		expect("for a broker that does not wait for credits", 1, 0)
 	})
 }
 

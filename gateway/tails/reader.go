@@ -181,7 +181,7 @@ func (r *Reader) memoryFor(c credit) int64 {
 }
 
 func (r *Reader) canContinue(at Position) bool {
-	return r.cursor != nil && !r.lacksRoom && r.cursor.link.serves(r.lane(at))
+	return r.cursor != nil && !r.lacksRoom && r.cursor.link.lane == r.lane(at)
 }
 
 func (r *Reader) connect(ctx context.Context, at Position) (err error) {

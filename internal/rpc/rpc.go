@@ -4,11 +4,8 @@ package rpc
 import "shardstream/stream"
 
 const (
-	// ClusterHeader carries the id of the cluster that a gateway calls. Older gateways do not send it.
+	// ClusterHeader carries the id of the cluster that a gateway calls.
 	ClusterHeader = "shardstream-cluster"
-
-	// TailWindow limits the bytes that an older broker sends for a Tail before the gateway reads them.
-	TailWindow = 128 << 10
 
 	// MaxReadBytes limits the result of one read of records, whatever the caller asks for.
 	MaxReadBytes = 16 << 20

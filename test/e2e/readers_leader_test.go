@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"cmp"
+	"context"
 	"io"
 	"net"
 	"slices"
@@ -10,16 +11,14 @@ import (
 	"testing"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"shardstream/admin"
-	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 	"shardstream/test/harness/proctest"
+	"shardstream/test/harness/tailtest"
 )
 
 // heldAt is the offset at which a reader waits for its event.
@@ -98,16 +97,47 @@ func (l *scriptedLeader) scriptOf(shard *pb.ShardRef, from uint64) *script {
 	return nil
 }
 
+// openTail ends a subscription's reader after each batch, so that the gateway asks for each offset.
+func (l *scriptedLeader) openTail(ctx context.Context, r *pb.TailRequest) (tailtest.Reader, error) {
+	data := pb.NewDataClient(l.broker)
+	if r.Subscription == nil { // a mapping only waits for records
+		return tailtest.Open(ctx, data, r)
+	}
+	s := l.scriptOf(r.Shard, r.Offset)
+	if s == nil {
+		return tailtest.Open(ctx, data, r)
+	}
+	isSettling, isDone := s.settling.Add(-1) >= 0, false
+	r.Offset = s.skip(r.Offset)
+	next, err := tailtest.Open(ctx, data, r)
+	return func(maxBytes uint32) (*pb.TailEvent, error) {
+		if isDone {
+			return nil, stream.Errorf(stream.NotLeader, "script", "ask again")
+		}
+		if isSettling {
+			isDone = true
+			return &pb.TailEvent{HighWatermark: 1, Settling: true}, nil
+		}
+		e, err := next(maxBytes)
+		if err != nil {
+			return nil, err
+		}
+		e.Batches, e.LogStart = s.edit(e.Batches, r.Offset)
+		if len(e.Batches) > 0 {
+			e.Ended, isDone = false, true
+		}
+		return e, nil
+	}, err
+}
+
 func (l *scriptedLeader) relay(_ any, down grpc.ServerStream) error {
 	method, _ := grpc.MethodFromServerStream(down)
 	var request, answer proto.Message = new(emptypb.Empty), new(emptypb.Empty) // unknown fields pass unchanged
 	switch method {
 	case pb.Data_Read_FullMethodName:
 		request, answer = new(pb.ReadRequest), new(pb.ReadResponse)
-	case pb.Data_Tails_FullMethodName: // the gateway then makes a call for each reader, which is simpler to script
-		return status.Error(codes.Unimplemented, "")
-	case pb.Data_Tail_FullMethodName:
-		request, answer = new(pb.TailRequest), new(pb.TailEvent)
+	case pb.Data_Tails_FullMethodName:
+		return tailtest.Opener(l.openTail).Serve(&grpc.GenericServerStream[pb.TailsRequest, pb.TailsResponse]{ServerStream: down})
 	case pb.Data_Locate_FullMethodName:
 		request, answer = new(pb.LocateRequest), new(pb.LocateResponse)
 	case pb.Cluster_WatchMetadata_FullMethodName:
@@ -117,24 +147,12 @@ func (l *scriptedLeader) relay(_ any, down grpc.ServerStream) error {
 	if err := cmp.Or(err, down.RecvMsg(request)); err != nil {
 		return err
 	}
-	// A subscription ends after each batch, so that the gateway asks for each offset.
-	askAgain := rpc.ToStatus(stream.Errorf(stream.NotLeader, "script", "ask again"))
 	var s *script
 	var from uint64
 	switch r := request.(type) {
 	case *pb.ReadRequest:
 		if s = l.scriptOf(r.Shard, r.Offset); s != nil && s.settling.Add(-1) >= 0 {
 			return down.SendMsg(&pb.ReadResponse{HighWatermark: 1, Settling: true})
-		} else if s != nil {
-			from = s.skip(r.Offset)
-			r.Offset = from
-		}
-	case *pb.TailRequest:
-		if r.Subscription == nil { // a mapping only waits for records
-			break
-		}
-		if s = l.scriptOf(r.Shard, r.Offset); s != nil && s.settling.Add(-1) >= 0 {
-			return cmp.Or(down.SendMsg(&pb.TailEvent{HighWatermark: 1, Settling: true}), askAgain)
 		} else if s != nil {
 			from = s.skip(r.Offset)
 			r.Offset = from
@@ -164,15 +182,11 @@ func (l *scriptedLeader) relay(_ any, down grpc.ServerStream) error {
 			switch a := answer.(type) {
 			case *pb.ReadResponse:
 				a.Batches, a.LogStart = s.edit(a.Batches, from)
-			case *pb.TailEvent:
-				if a.Batches, a.LogStart = s.edit(a.Batches, from); len(a.Batches) > 0 {
-					a.Ended, err = false, askAgain
-				}
 			case *pb.LocateResponse:
 				a.Offset = max(a.Offset, s.start)
 			}
 		}
-		err = cmp.Or(down.SendMsg(answer), err)
+		err = down.SendMsg(answer)
 	}
 	return err
 }

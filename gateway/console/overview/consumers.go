@@ -66,8 +66,7 @@ func (c *Consumers) rows(m *metadata.View) int {
 	return rows
 }
 
-// exported returns the raft leader's measurement. It returns nil if the leader is silent, is new, or
-// runs an older release.
+// exported returns the raft leader's measurement. It returns nil if the leader is unresponsive or new.
 func (s *Survey) exported(ctx context.Context, m *metadata.View) *Consumers {
 	for _, n := range s.askNodes(ctx, m, &pb.NodeStatusRequest{Lag: true}).Nodes {
 		if totals := n.Status.GetLag(); totals != nil {

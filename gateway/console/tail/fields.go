@@ -23,8 +23,7 @@ func (e *Era) Follow(sh *pb.Shard, offset uint64) uint64 {
 	return metadata.RangeEnd(&pb.ChannelRange{End: offset, Recoveries: uint32(known)}, sh)
 }
 
-// Field is a number in the cursor of a tail or a search. It is a varint with Era bytes of padding. Gateways
-// of 1.0.0 refuse further fields but ignore the padding, so a cursor can pass between releases.
+// Field is a number in the cursor of a tail or a search. It is a varint with Era bytes of padding.
 type Field struct {
 	Value uint64
 	Era   Era

@@ -23,13 +23,10 @@ type brokerCounters struct {
 	shards      map[stream.ShardID]*[stream.Counters]uint64
 }
 
-// minCounters is the length of a row from a broker of release 1.1.0 or older.
-const minCounters = int(stream.OtherReadBytes)
-
-// parseCounters returns nil if the table is malformed.
+// parseCounters returns nil if the table is malformed. Rows can be shorter or longer than stream.Counters during an upgrade.
 func parseCounters(r *pb.TrafficResponse) *brokerCounters {
 	rows := len(r.Shards)
-	if len(r.StreamIds) != rows || len(r.Counters) < rows*minCounters {
+	if len(r.StreamIds) != rows || len(r.Counters) < rows {
 		return nil
 	}
 	b := &brokerCounters{r.Incarnation, r.ElapsedMs, make(map[stream.ShardID]*[stream.Counters]uint64, rows)}

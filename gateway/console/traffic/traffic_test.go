@@ -172,9 +172,10 @@ func TestExpiredShardsLoseTheirHistory(t *testing.T) {
 	}
 }
 
-func TestShorterRowsOfAnOlderBroker(t *testing.T) {
-	counters := make([]uint64, 2*minCounters)
-	counters[minCounters+int(stream.WriteBytes)] = 7
+func TestRowsWithFewerCounters(t *testing.T) {
+	const width = int(stream.OtherReadBytes)
+	counters := make([]uint64, 2*width)
+	counters[width+int(stream.WriteBytes)] = 7
 	b := parseCounters(&pb.TrafficResponse{StreamIds: []uint64{1, 1}, Shards: []uint32{0, 1}, Counters: counters})
 	if b == nil || b.shards[shardID(1, 0)][stream.OtherReadBytes] != 0 || b.shards[shardID(1, 1)][stream.WriteBytes] != 7 {
 		t.Errorf("got %+v", b)

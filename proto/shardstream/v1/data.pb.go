@@ -399,7 +399,7 @@ type FindRepeatRequest struct {
 	InvocationId []byte                 `protobuf:"bytes,3,opt,name=invocation_id,json=invocationId,proto3" json:"invocation_id,omitempty"` // 16 bytes; zero if the SDK sent none
 	Attempt      uint32                 `protobuf:"varint,4,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// Return the invocations of which the shard has stored a retry. The other fields
-	// except shard are not set then. Older brokers ignore this field and answer NOT_FOUND.
+	// except shard are not set then.
 	Retried bool `protobuf:"varint,5,opt,name=retried,proto3" json:"retried,omitempty"`
 	// If set (16 bytes), the attempt first claims the invocation: the leader then refuses
 	// earlier attempts. Copies of one attempt have different claimants.
@@ -884,7 +884,7 @@ type ReadRequest struct {
 	// The flags of a batch that the reader knows. All readers know encryption. The broker unpacks
 	// a batch with another flag, or fails if it can't.
 	KnownFlags uint32 `protobuf:"varint,6,opt,name=known_flags,json=knownFlags,proto3" json:"known_flags,omitempty"`
-	// The largest first batch, decompressed, for which the reader has memory; 0: any. Older brokers ignore it.
+	// The largest first batch, decompressed, for which the reader has memory; 0: any.
 	MaxBatchBytes uint32   `protobuf:"varint,7,opt,name=max_batch_bytes,json=maxBatchBytes,proto3" json:"max_batch_bytes,omitempty"`
 	Repeated      bool     `protobuf:"varint,8,opt,name=repeated,proto3" json:"repeated,omitempty"` // after a response with needs_bytes, which has counted as the call
 	Zone          string   `protobuf:"bytes,9,opt,name=zone,proto3" json:"zone,omitempty"`          // if set, the leader may refer the reader to a follower in this zone
@@ -1366,7 +1366,7 @@ func (x *TailsRequest) GetAvoid() []string {
 type TailCredit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Reader        uint64                 `protobuf:"varint,1,opt,name=reader,proto3" json:"reader,omitempty"`                     // the caller chooses the number, and never reuses it on a stream
-	Open          *TailRequest           `protobuf:"bytes,2,opt,name=open,proto3" json:"open,omitempty"`                          // only in a reader's first credit; its limits on bytes and its avoid are ignored
+	Open          *TailRequest           `protobuf:"bytes,2,opt,name=open,proto3" json:"open,omitempty"`                          // only in a reader's first credit
 	MaxBytes      uint32                 `protobuf:"varint,3,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"` // of stored batches, including those of a referral
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1550,13 +1550,9 @@ type TailRequest struct {
 	Offset       uint64                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`                                   // first offset wanted
 	MaxSilenceMs uint32                 `protobuf:"varint,3,opt,name=max_silence_ms,json=maxSilenceMs,proto3" json:"max_silence_ms,omitempty"` // maximum time between two events; 0: no limit
 	// The consumer's subscription. Absent: the reader is no consumer, and has no limits.
-	Subscription *Subscription `protobuf:"bytes,4,opt,name=subscription,proto3" json:"subscription,omitempty"`
-	KnownFlags   uint32        `protobuf:"varint,5,opt,name=known_flags,json=knownFlags,proto3" json:"known_flags,omitempty"` // as in ReadRequest
-	// The stored bytes for which the reader has memory, in one event and in all events; 0: any. Older brokers ignore them.
-	MaxEventBytes uint32   `protobuf:"varint,6,opt,name=max_event_bytes,json=maxEventBytes,proto3" json:"max_event_bytes,omitempty"`
-	MaxTotalBytes uint32   `protobuf:"varint,7,opt,name=max_total_bytes,json=maxTotalBytes,proto3" json:"max_total_bytes,omitempty"`
-	Zone          string   `protobuf:"bytes,8,opt,name=zone,proto3" json:"zone,omitempty"`   // as in ReadRequest
-	Avoid         []string `protobuf:"bytes,9,rep,name=avoid,proto3" json:"avoid,omitempty"` // as in ReadRequest
+	Subscription  *Subscription `protobuf:"bytes,4,opt,name=subscription,proto3" json:"subscription,omitempty"`
+	KnownFlags    uint32        `protobuf:"varint,5,opt,name=known_flags,json=knownFlags,proto3" json:"known_flags,omitempty"` // as in ReadRequest
+	Zone          string        `protobuf:"bytes,8,opt,name=zone,proto3" json:"zone,omitempty"`                                // as in ReadRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1626,32 +1622,11 @@ func (x *TailRequest) GetKnownFlags() uint32 {
 	return 0
 }
 
-func (x *TailRequest) GetMaxEventBytes() uint32 {
-	if x != nil {
-		return x.MaxEventBytes
-	}
-	return 0
-}
-
-func (x *TailRequest) GetMaxTotalBytes() uint32 {
-	if x != nil {
-		return x.MaxTotalBytes
-	}
-	return 0
-}
-
 func (x *TailRequest) GetZone() string {
 	if x != nil {
 		return x.Zone
 	}
 	return ""
-}
-
-func (x *TailRequest) GetAvoid() []string {
-	if x != nil {
-		return x.Avoid
-	}
-	return nil
 }
 
 // Subscription is the subscription of a registered consumer to a shard. The shard's
@@ -1748,7 +1723,7 @@ type TailEvent struct {
 	// last event.
 	Ended    bool `protobuf:"varint,5,opt,name=ended,proto3" json:"ended,omitempty"`
 	Settling bool `protobuf:"varint,6,opt,name=settling,proto3" json:"settling,omitempty"` // as in ReadResponse
-	// The next batch has about this size, which exceeds a limit of the request or the credit. The caller opens a new reader.
+	// The next batch has about this size, which exceeds the credit. The caller opens a new reader.
 	NeedsBytes    uint32    `protobuf:"varint,7,opt,name=needs_bytes,json=needsBytes,proto3" json:"needs_bytes,omitempty"`
 	Referral      *Referral `protobuf:"bytes,8,opt,name=referral,proto3" json:"referral,omitempty"` // as in ReadResponse
 	unknownFields protoimpl.UnknownFields
@@ -2006,7 +1981,7 @@ type ProgressRequest struct {
 	Shards   []*ProgressQuery       `protobuf:"bytes,1,rep,name=shards,proto3" json:"shards,omitempty"`
 	Consumer string                 `protobuf:"bytes,2,opt,name=consumer,proto3" json:"consumer,omitempty"` // if set, report only the subscriptions of this consumer
 	// If set, a shard's start may be too low if all offsets are at the shard's end. That saves a search on
-	// the disk. Older brokers ignore this field.
+	// the disk.
 	LazyStart     bool `protobuf:"varint,3,opt,name=lazy_start,json=lazyStart,proto3" json:"lazy_start,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2070,17 +2045,15 @@ type ProgressQuery struct {
 	Subscriptions bool                   `protobuf:"varint,3,opt,name=subscriptions,proto3" json:"subscriptions,omitempty"`
 	FromMs        int64                  `protobuf:"varint,4,opt,name=from_ms,json=fromMs,proto3" json:"from_ms,omitempty"`          // if set, ignore records that arrived before this time, Unix ms
 	SpanBytes     uint64                 `protobuf:"varint,5,opt,name=span_bytes,json=spanBytes,proto3" json:"span_bytes,omitempty"` // if set, measure a span of about this size for each reader
-	// If set, spans count stored bytes and not unpacked ones, and the answer has the saving. Older brokers
-	// ignore this field, and have no compressed batches.
+	// If set, spans count stored bytes and not unpacked ones, and the answer has the saving.
 	Stored bool `protobuf:"varint,6,opt,name=stored,proto3" json:"stored,omitempty"`
 	// In a mirrored shard: the sequence number after which a reader continues, by its index in offsets. The
 	// answer has the reader's offset.
 	Checkpoints  map[uint32]string `protobuf:"bytes,7,rep,name=checkpoints,proto3" json:"checkpoints,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	StartNumber  bool              `protobuf:"varint,8,opt,name=start_number,json=startNumber,proto3" json:"start_number,omitempty"`      // in a mirrored shard: the answer has start_number
 	BytesSinceMs int64             `protobuf:"varint,9,opt,name=bytes_since_ms,json=bytesSinceMs,proto3" json:"bytes_since_ms,omitempty"` // if all queries set it, the response has only bytes_since for this arrival time, Unix ms
-	Sequences    bool              `protobuf:"varint,10,opt,name=sequences,proto3" json:"sequences,omitempty"`                            // the readers in the response have sequence numbers. Older brokers ignore this field.
-	// If set, from_ms applies to the time at which a mirror copied a record, as the retention period does. Older brokers
-	// ignore this field.
+	Sequences    bool              `protobuf:"varint,10,opt,name=sequences,proto3" json:"sequences,omitempty"`                            // the readers in the response have sequence numbers.
+	// If set, from_ms applies to the time at which a mirror copied a record, as the retention period does.
 	ByCopyTime    bool `protobuf:"varint,20,opt,name=by_copy_time,json=byCopyTime,proto3" json:"by_copy_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2361,7 +2334,7 @@ type ReaderProgress struct {
 	ArrivalMs int64                  `protobuf:"varint,2,opt,name=arrival_ms,json=arrivalMs,proto3" json:"arrival_ms,omitempty"` // of the first visible record from the offset on; 0 if there is none
 	Estimated bool                   `protobuf:"varint,3,opt,name=estimated,proto3" json:"estimated,omitempty"`                  // arrival_ms is only a lower bound
 	// The span begins at the first visible record from the offset on, and ends at the high watermark
-	// at the latest. Its size is an estimate. Feature level 10.
+	// at the latest. Its size is an estimate.
 	SpanEnd   uint64 `protobuf:"varint,7,opt,name=span_end,json=spanEnd,proto3" json:"span_end,omitempty"`
 	SpanBytes uint64 `protobuf:"varint,8,opt,name=span_bytes,json=spanBytes,proto3" json:"span_bytes,omitempty"`
 	Sequence  string `protobuf:"bytes,9,opt,name=sequence,proto3" json:"sequence,omitempty"`                   // of the first visible record from the offset on; empty if that was not read in time
@@ -2848,18 +2821,16 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x05event\x18\x02 \x01(\v2\x19.shardstream.v1.TailEventR\x05event\x12/\n" +
 	"\x05error\x18\x03 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12\x16\n" +
 	"\x06detail\x18\x04 \x01(\tR\x06detail\x12\x16\n" +
-	"\x06reason\x18\x05 \x01(\rR\x06reason\"\xd8\x02\n" +
+	"\x06reason\x18\x05 \x01(\rR\x06reason\"\xad\x02\n" +
 	"\vTailRequest\x12.\n" +
 	"\x05shard\x18\x01 \x01(\v2\x18.shardstream.v1.ShardRefR\x05shard\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12$\n" +
 	"\x0emax_silence_ms\x18\x03 \x01(\rR\fmaxSilenceMs\x12@\n" +
 	"\fsubscription\x18\x04 \x01(\v2\x1c.shardstream.v1.SubscriptionR\fsubscription\x12\x1f\n" +
 	"\vknown_flags\x18\x05 \x01(\rR\n" +
-	"knownFlags\x12&\n" +
-	"\x0fmax_event_bytes\x18\x06 \x01(\rR\rmaxEventBytes\x12&\n" +
-	"\x0fmax_total_bytes\x18\a \x01(\rR\rmaxTotalBytes\x12\x12\n" +
-	"\x04zone\x18\b \x01(\tR\x04zone\x12\x14\n" +
-	"\x05avoid\x18\t \x03(\tR\x05avoid\"\x99\x01\n" +
+	"knownFlags\x12\x12\n" +
+	"\x04zone\x18\b \x01(\tR\x04zoneJ\x04\b\x06\x10\aJ\x04\b\a\x10\bJ\x04\b\t\x10\n" +
+	"R\x0fmax_event_bytesR\x0fmax_total_bytesR\x05avoid\"\x99\x01\n" +
 	"\fSubscription\x12\x1a\n" +
 	"\bconsumer\x18\x01 \x01(\tR\bconsumer\x12,\n" +
 	"\x12consumer_created_s\x18\x02 \x01(\x03R\x10consumerCreatedS\x12\x0e\n" +
@@ -2968,15 +2939,13 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x12POSITION_AT_NUMBER\x10\x05\x12\x19\n" +
 	"\x15POSITION_AFTER_NUMBER\x10\x06\x12\x16\n" +
 	"\x12POSITION_AT_OFFSET\x10\a\x12\x18\n" +
-	"\x14POSITION_END_OF_COPY\x10\b2\x9a\n" +
-	"\n" +
+	"\x14POSITION_END_OF_COPY\x10\b2\xd8\t\n" +
 	"\x04Data\x12G\n" +
 	"\x06Append\x12\x1d.shardstream.v1.AppendRequest\x1a\x1e.shardstream.v1.AppendResponse\x12A\n" +
 	"\x04Read\x12\x1b.shardstream.v1.ReadRequest\x1a\x1c.shardstream.v1.ReadResponse\x12F\n" +
 	"\fReadReferred\x12\x18.shardstream.v1.Referral\x1a\x1c.shardstream.v1.ReadResponse\x12\\\n" +
 	"\rReadReferrals\x12$.shardstream.v1.ReadReferralsRequest\x1a%.shardstream.v1.ReadReferralsResponse\x12H\n" +
-	"\x05Tails\x12\x1c.shardstream.v1.TailsRequest\x1a\x1d.shardstream.v1.TailsResponse(\x010\x01\x12@\n" +
-	"\x04Tail\x12\x1b.shardstream.v1.TailRequest\x1a\x19.shardstream.v1.TailEvent0\x01\x12G\n" +
+	"\x05Tails\x12\x1c.shardstream.v1.TailsRequest\x1a\x1d.shardstream.v1.TailsResponse(\x010\x01\x12G\n" +
 	"\x06Locate\x12\x1d.shardstream.v1.LocateRequest\x1a\x1e.shardstream.v1.LocateResponse\x12S\n" +
 	"\n" +
 	"FindRepeat\x12!.shardstream.v1.FindRepeatRequest\x1a\".shardstream.v1.FindRepeatResponse\x12G\n" +
@@ -3099,39 +3068,37 @@ var file_shardstream_v1_data_proto_depIdxs = []int32{
 	16, // 37: shardstream.v1.Data.ReadReferred:input_type -> shardstream.v1.Referral
 	17, // 38: shardstream.v1.Data.ReadReferrals:input_type -> shardstream.v1.ReadReferralsRequest
 	19, // 39: shardstream.v1.Data.Tails:input_type -> shardstream.v1.TailsRequest
-	23, // 40: shardstream.v1.Data.Tail:input_type -> shardstream.v1.TailRequest
-	26, // 41: shardstream.v1.Data.Locate:input_type -> shardstream.v1.LocateRequest
-	7,  // 42: shardstream.v1.Data.FindRepeat:input_type -> shardstream.v1.FindRepeatRequest
-	5,  // 43: shardstream.v1.Data.Stored:input_type -> shardstream.v1.StoredRequest
-	41, // 44: shardstream.v1.Data.Receive:input_type -> shardstream.v1.ReceiveRequest
-	42, // 45: shardstream.v1.Data.Settle:input_type -> shardstream.v1.SettleRequest
-	43, // 46: shardstream.v1.Data.Backlog:input_type -> shardstream.v1.BacklogRequest
-	44, // 47: shardstream.v1.Data.Lease:input_type -> shardstream.v1.LeaseRequest
-	28, // 48: shardstream.v1.Data.Progress:input_type -> shardstream.v1.ProgressRequest
-	3,  // 49: shardstream.v1.Data.Traffic:input_type -> shardstream.v1.TrafficRequest
-	33, // 50: shardstream.v1.Data.FindStamp:input_type -> shardstream.v1.FindStampRequest
-	35, // 51: shardstream.v1.Data.CheckArchive:input_type -> shardstream.v1.CheckArchiveRequest
-	1,  // 52: shardstream.v1.Appends.Exchange:input_type -> shardstream.v1.AppendFrame
-	12, // 53: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
-	15, // 54: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
-	15, // 55: shardstream.v1.Data.ReadReferred:output_type -> shardstream.v1.ReadResponse
-	18, // 56: shardstream.v1.Data.ReadReferrals:output_type -> shardstream.v1.ReadReferralsResponse
-	21, // 57: shardstream.v1.Data.Tails:output_type -> shardstream.v1.TailsResponse
-	25, // 58: shardstream.v1.Data.Tail:output_type -> shardstream.v1.TailEvent
-	27, // 59: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
-	8,  // 60: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
-	6,  // 61: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
-	45, // 62: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
-	46, // 63: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
-	47, // 64: shardstream.v1.Data.Backlog:output_type -> shardstream.v1.BacklogResponse
-	48, // 65: shardstream.v1.Data.Lease:output_type -> shardstream.v1.LeaseResponse
-	30, // 66: shardstream.v1.Data.Progress:output_type -> shardstream.v1.ProgressResponse
-	4,  // 67: shardstream.v1.Data.Traffic:output_type -> shardstream.v1.TrafficResponse
-	34, // 68: shardstream.v1.Data.FindStamp:output_type -> shardstream.v1.FindStampResponse
-	36, // 69: shardstream.v1.Data.CheckArchive:output_type -> shardstream.v1.CheckArchiveResponse
-	2,  // 70: shardstream.v1.Appends.Exchange:output_type -> shardstream.v1.ResultFrame
-	53, // [53:71] is the sub-list for method output_type
-	35, // [35:53] is the sub-list for method input_type
+	26, // 40: shardstream.v1.Data.Locate:input_type -> shardstream.v1.LocateRequest
+	7,  // 41: shardstream.v1.Data.FindRepeat:input_type -> shardstream.v1.FindRepeatRequest
+	5,  // 42: shardstream.v1.Data.Stored:input_type -> shardstream.v1.StoredRequest
+	41, // 43: shardstream.v1.Data.Receive:input_type -> shardstream.v1.ReceiveRequest
+	42, // 44: shardstream.v1.Data.Settle:input_type -> shardstream.v1.SettleRequest
+	43, // 45: shardstream.v1.Data.Backlog:input_type -> shardstream.v1.BacklogRequest
+	44, // 46: shardstream.v1.Data.Lease:input_type -> shardstream.v1.LeaseRequest
+	28, // 47: shardstream.v1.Data.Progress:input_type -> shardstream.v1.ProgressRequest
+	3,  // 48: shardstream.v1.Data.Traffic:input_type -> shardstream.v1.TrafficRequest
+	33, // 49: shardstream.v1.Data.FindStamp:input_type -> shardstream.v1.FindStampRequest
+	35, // 50: shardstream.v1.Data.CheckArchive:input_type -> shardstream.v1.CheckArchiveRequest
+	1,  // 51: shardstream.v1.Appends.Exchange:input_type -> shardstream.v1.AppendFrame
+	12, // 52: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
+	15, // 53: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
+	15, // 54: shardstream.v1.Data.ReadReferred:output_type -> shardstream.v1.ReadResponse
+	18, // 55: shardstream.v1.Data.ReadReferrals:output_type -> shardstream.v1.ReadReferralsResponse
+	21, // 56: shardstream.v1.Data.Tails:output_type -> shardstream.v1.TailsResponse
+	27, // 57: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
+	8,  // 58: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
+	6,  // 59: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
+	45, // 60: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
+	46, // 61: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
+	47, // 62: shardstream.v1.Data.Backlog:output_type -> shardstream.v1.BacklogResponse
+	48, // 63: shardstream.v1.Data.Lease:output_type -> shardstream.v1.LeaseResponse
+	30, // 64: shardstream.v1.Data.Progress:output_type -> shardstream.v1.ProgressResponse
+	4,  // 65: shardstream.v1.Data.Traffic:output_type -> shardstream.v1.TrafficResponse
+	34, // 66: shardstream.v1.Data.FindStamp:output_type -> shardstream.v1.FindStampResponse
+	36, // 67: shardstream.v1.Data.CheckArchive:output_type -> shardstream.v1.CheckArchiveResponse
+	2,  // 68: shardstream.v1.Appends.Exchange:output_type -> shardstream.v1.ResultFrame
+	52, // [52:69] is the sub-list for method output_type
+	35, // [35:52] is the sub-list for method input_type
 	35, // [35:35] is the sub-list for extension type_name
 	35, // [35:35] is the sub-list for extension extendee
 	0,  // [0:35] is the sub-list for field type_name

@@ -26,7 +26,6 @@ const (
 	Data_ReadReferred_FullMethodName  = "/shardstream.v1.Data/ReadReferred"
 	Data_ReadReferrals_FullMethodName = "/shardstream.v1.Data/ReadReferrals"
 	Data_Tails_FullMethodName         = "/shardstream.v1.Data/Tails"
-	Data_Tail_FullMethodName          = "/shardstream.v1.Data/Tail"
 	Data_Locate_FullMethodName        = "/shardstream.v1.Data/Locate"
 	Data_FindRepeat_FullMethodName    = "/shardstream.v1.Data/FindRepeat"
 	Data_Stored_FullMethodName        = "/shardstream.v1.Data/Stored"
@@ -56,11 +55,8 @@ type DataClient interface {
 	ReadReferrals(ctx context.Context, in *ReadReferralsRequest, opts ...grpc.CallOption) (*ReadReferralsResponse, error)
 	// Tails serves many readers of the shards that the node leads. A reader gets one event for each
 	// credit: the first event at once, and later ones as soon as records are committed. The broker's
-	// first message is empty, and means that it accepts requests. Releases up to 1.2.0 lack this method.
+	// first message is empty, and means that it accepts requests.
 	Tails(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TailsRequest, TailsResponse], error)
-	// Tail serves one reader without credits, for gateways of releases up to 1.2.0. It ends when the
-	// caller ends the call, the shard ends, or the node stops leading it.
-	Tail(ctx context.Context, in *TailRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[TailEvent], error)
 	// Locate returns the offset of a position: the oldest record, the next one, or a time.
 	Locate(ctx context.Context, in *LocateRequest, opts ...grpc.CallOption) (*LocateResponse, error)
 	// FindRepeat returns which records of a request a shard has stored. After a reshard,
@@ -154,25 +150,6 @@ func (c *dataClient) Tails(ctx context.Context, opts ...grpc.CallOption) (grpc.B
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Data_TailsClient = grpc.BidiStreamingClient[TailsRequest, TailsResponse]
-
-func (c *dataClient) Tail(ctx context.Context, in *TailRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[TailEvent], error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Data_ServiceDesc.Streams[1], Data_Tail_FullMethodName, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	x := &grpc.GenericClientStream[TailRequest, TailEvent]{ClientStream: stream}
-	if err := x.ClientStream.SendMsg(in); err != nil {
-		return nil, err
-	}
-	if err := x.ClientStream.CloseSend(); err != nil {
-		return nil, err
-	}
-	return x, nil
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Data_TailClient = grpc.ServerStreamingClient[TailEvent]
 
 func (c *dataClient) Locate(ctx context.Context, in *LocateRequest, opts ...grpc.CallOption) (*LocateResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -300,11 +277,8 @@ type DataServer interface {
 	ReadReferrals(context.Context, *ReadReferralsRequest) (*ReadReferralsResponse, error)
 	// Tails serves many readers of the shards that the node leads. A reader gets one event for each
 	// credit: the first event at once, and later ones as soon as records are committed. The broker's
-	// first message is empty, and means that it accepts requests. Releases up to 1.2.0 lack this method.
+	// first message is empty, and means that it accepts requests.
 	Tails(grpc.BidiStreamingServer[TailsRequest, TailsResponse]) error
-	// Tail serves one reader without credits, for gateways of releases up to 1.2.0. It ends when the
-	// caller ends the call, the shard ends, or the node stops leading it.
-	Tail(*TailRequest, grpc.ServerStreamingServer[TailEvent]) error
 	// Locate returns the offset of a position: the oldest record, the next one, or a time.
 	Locate(context.Context, *LocateRequest) (*LocateResponse, error)
 	// FindRepeat returns which records of a request a shard has stored. After a reshard,
@@ -360,9 +334,6 @@ func (UnimplementedDataServer) ReadReferrals(context.Context, *ReadReferralsRequ
 }
 func (UnimplementedDataServer) Tails(grpc.BidiStreamingServer[TailsRequest, TailsResponse]) error {
 	return status.Error(codes.Unimplemented, "method Tails not implemented")
-}
-func (UnimplementedDataServer) Tail(*TailRequest, grpc.ServerStreamingServer[TailEvent]) error {
-	return status.Error(codes.Unimplemented, "method Tail not implemented")
 }
 func (UnimplementedDataServer) Locate(context.Context, *LocateRequest) (*LocateResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Locate not implemented")
@@ -496,17 +467,6 @@ func _Data_Tails_Handler(srv interface{}, stream grpc.ServerStream) error {
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Data_TailsServer = grpc.BidiStreamingServer[TailsRequest, TailsResponse]
-
-func _Data_Tail_Handler(srv interface{}, stream grpc.ServerStream) error {
-	m := new(TailRequest)
-	if err := stream.RecvMsg(m); err != nil {
-		return err
-	}
-	return srv.(DataServer).Tail(m, &grpc.GenericServerStream[TailRequest, TailEvent]{ServerStream: stream})
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Data_TailServer = grpc.ServerStreamingServer[TailEvent]
 
 func _Data_Locate_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(LocateRequest)
@@ -781,11 +741,6 @@ var Data_ServiceDesc = grpc.ServiceDesc{
 			ServerStreams: true,
 			ClientStreams: true,
 		},
-		{
-			StreamName:    "Tail",
-			Handler:       _Data_Tail_Handler,
-			ServerStreams: true,
-		},
 	},
 	Metadata: "shardstream/v1/data.proto",
 }
@@ -799,7 +754,7 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // Appends carries the small Append calls of a gateway over one stream, so that calls that arrive
-// together share their messages. Older brokers lack this service.
+// together share their messages.
 type AppendsClient interface {
 	// Exchange answers each batch once, when it is committed or has failed. The broker's first
 	// message is empty, and means that it accepts batches.
@@ -832,7 +787,7 @@ type Appends_ExchangeClient = grpc.BidiStreamingClient[AppendFrame, ResultFrame]
 // for forward compatibility.
 //
 // Appends carries the small Append calls of a gateway over one stream, so that calls that arrive
-// together share their messages. Older brokers lack this service.
+// together share their messages.
 type AppendsServer interface {
 	// Exchange answers each batch once, when it is committed or has failed. The broker's first
 	// message is empty, and means that it accepts batches.

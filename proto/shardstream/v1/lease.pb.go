@@ -375,7 +375,7 @@ func (WriteItem_Return) EnumDescriptor() ([]byte, []int) {
 type LeaseFailure_KeyMismatch int32
 
 const (
-	LeaseFailure_KEY_MISMATCH_NONE  LeaseFailure_KeyMismatch = 0 // another failure, or a broker before 1.2.0
+	LeaseFailure_KEY_MISMATCH_NONE  LeaseFailure_KeyMismatch = 0 // another failure
 	LeaseFailure_KEY_MISMATCH_TABLE LeaseFailure_KeyMismatch = 1
 	LeaseFailure_KEY_MISMATCH_INDEX LeaseFailure_KeyMismatch = 2
 )
@@ -1314,8 +1314,8 @@ type UpdateTable struct {
 	RemoveTags    []string               `protobuf:"bytes,5,rep,name=remove_tags,json=removeTags,proto3" json:"remove_tags,omitempty"`
 	Settings      map[string]string      `protobuf:"bytes,6,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // to add or replace; an empty value means no setting
 	Protected     *bool                  `protobuf:"varint,7,opt,name=protected,proto3,oneof" json:"protected,omitempty"`
-	TimeToLive    *TimeToLive            `protobuf:"bytes,8,opt,name=time_to_live,json=timeToLive,proto3" json:"time_to_live,omitempty"` // needs feature level 11, because older leaders ignore it
-	Release       bool                   `protobuf:"varint,9,opt,name=release,proto3" json:"release,omitempty"`                          // clears Table.mirror; only that mirror may set it
+	TimeToLive    *TimeToLive            `protobuf:"bytes,8,opt,name=time_to_live,json=timeToLive,proto3" json:"time_to_live,omitempty"`
+	Release       bool                   `protobuf:"varint,9,opt,name=release,proto3" json:"release,omitempty"` // clears Table.mirror; only that mirror may set it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -470,7 +470,7 @@ type MappingCheckpoint struct {
 	LastFailureRecord string                 `protobuf:"bytes,6,opt,name=last_failure_record,json=lastFailureRecord,proto3" json:"last_failure_record,omitempty"` // JSON without a payload, of the last discarded batch
 	DiscardedMs       int64                  `protobuf:"varint,7,opt,name=discarded_ms,json=discardedMs,proto3" json:"discarded_ms,omitempty"`                    // the time of that discard
 	ShardCreatedMs    int64                  `protobuf:"varint,8,opt,name=shard_created_ms,json=shardCreatedMs,proto3" json:"shard_created_ms,omitempty"`         // a cluster that has lost a reshard can give the shard's number to a new shard
-	// When each of these totals last grew. A gateway of 1.0.0 leaves them as they are.
+	// When each of these totals last grew. 0 in a checkpoint that release 1.0.0 has stored.
 	HandledMs   int64          `protobuf:"varint,9,opt,name=handled_ms,json=handledMs,proto3" json:"handled_ms,omitempty"`
 	FilteredMs  int64          `protobuf:"varint,10,opt,name=filtered_ms,json=filteredMs,proto3" json:"filtered_ms,omitempty"`
 	ExpiredMs   int64          `protobuf:"varint,11,opt,name=expired_ms,json=expiredMs,proto3" json:"expired_ms,omitempty"`
@@ -479,11 +479,11 @@ type MappingCheckpoint struct {
 	ThrottledMs int64          `protobuf:"varint,17,opt,name=throttled_ms,json=throttledMs,proto3" json:"throttled_ms,omitempty"` // when the shard last waited for the read rate of its stream's tenant
 	Generation  uint32         `protobuf:"varint,40,opt,name=generation,proto3" json:"generation,omitempty"`                      // of the mapping; a checkpoint of another generation does not count
 	// The batches that the gateway is retrying, at most one for each lane. They count only if failing_version equals
-	// version, so a rewind or a write of 1.1.0 makes them void.
+	// version, so a rewind makes them void.
 	Failing        []*FailingBatch `protobuf:"bytes,41,rep,name=failing,proto3" json:"failing,omitempty"`
 	FailingVersion uint64          `protobuf:"varint,42,opt,name=failing_version,json=failingVersion,proto3" json:"failing_version,omitempty"`
 	SkippedBatches []string        `protobuf:"bytes,43,rep,name=skipped_batches,json=skippedBatches,proto3" json:"skipped_batches,omitempty"` // the ids of the last few batches that were skipped on request
-	// The last discard was such a skip if skipped_ms equals discarded_ms, so a later discard by 1.2.0 makes these fields void.
+	// The last discard was such a skip if skipped_ms equals discarded_ms.
 	SkippedMs          int64 `protobuf:"varint,44,opt,name=skipped_ms,json=skippedMs,proto3" json:"skipped_ms,omitempty"`
 	AutomaticDiscardMs int64 `protobuf:"varint,45,opt,name=automatic_discard_ms,json=automaticDiscardMs,proto3" json:"automatic_discard_ms,omitempty"` // the last discard before that skip that nobody requested
 	unknownFields      protoimpl.UnknownFields
@@ -764,7 +764,7 @@ func (x *FailingBatch) GetEndsWindow() bool {
 // MappingReplay says what has happened at and after a checkpoint's cursor. It has nothing of a record or of a window's state.
 type MappingReplay struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
-	Version uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // of the checkpoint. So a rewind, or a write of 1.0.0, makes this message void
+	Version uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // of the checkpoint. So a rewind makes this message void
 	Part    uint32                 `protobuf:"varint,2,opt,name=part,proto3" json:"part,omitempty"`       // the first unfinished part of the aggregate at the cursor
 	Fate    uint32                 `protobuf:"varint,3,opt,name=fate,proto3" json:"fate,omitempty"`       // of the parts before it, as the pump numbers fates
 	Timely  uint64                 `protobuf:"varint,4,opt,name=timely,proto3" json:"timely,omitempty"`   // the records below this offset have passed the age limit

@@ -26,7 +26,7 @@ const (
 type SlowSignal int32
 
 const (
-	SlowSignal_SLOW_SIGNAL_UNSPECIFIED SlowSignal = 0 // from 1.2.0: LINK if a broker reports itself, and otherwise REPLICATION
+	SlowSignal_SLOW_SIGNAL_UNSPECIFIED SlowSignal = 0
 	SlowSignal_SLOW_SIGNAL_REPLICATION SlowSignal = 1 // a follower's acknowledgement
 	SlowSignal_SLOW_SIGNAL_LINK        SlowSignal = 2 // an echo
 	SlowSignal_SLOW_SIGNAL_DISK        SlowSignal = 3 // a sync of the journal
@@ -537,8 +537,8 @@ func (x *DiskLatency) GetBytesPerSecond() int64 {
 type SlowVerdicts struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Brokers       []*SlowBroker          `protobuf:"bytes,1,rep,name=brokers,proto3" json:"brokers,omitempty"`
-	ProbeDisks    bool                   `protobuf:"varint,2,opt,name=probe_disks,json=probeDisks,proto3" json:"probe_disks,omitempty"`   // idle brokers must sync too, so that the disks can be compared
-	LoadedDisks   []*LoadedDisk          `protobuf:"bytes,3,rep,name=loaded_disks,json=loadedDisks,proto3" json:"loaded_disks,omitempty"` // none from 1.3.0
+	ProbeDisks    bool                   `protobuf:"varint,2,opt,name=probe_disks,json=probeDisks,proto3" json:"probe_disks,omitempty"` // idle brokers must sync too, so that the disks can be compared
+	LoadedDisks   []*LoadedDisk          `protobuf:"bytes,3,rep,name=loaded_disks,json=loadedDisks,proto3" json:"loaded_disks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -740,8 +740,8 @@ type GatewayReport struct {
 	Version             string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
 	Detours             []*Detour              `protobuf:"bytes,5,rep,name=detours,proto3" json:"detours,omitempty"`
 	Rejections          []*Rejections          `protobuf:"bytes,6,rep,name=rejections,proto3" json:"rejections,omitempty"`
-	Files               []*GatewayFile         `protobuf:"bytes,7,rep,name=files,proto3" json:"files,omitempty"`                                                           // none from 1.2.0
-	CertificateExpiryMs int64                  `protobuf:"varint,8,opt,name=certificate_expiry_ms,json=certificateExpiryMs,proto3" json:"certificate_expiry_ms,omitempty"` // of its certificate for brokers; 0 without TLS, and from 1.3.0 and earlier
+	Files               []*GatewayFile         `protobuf:"bytes,7,rep,name=files,proto3" json:"files,omitempty"`
+	CertificateExpiryMs int64                  `protobuf:"varint,8,opt,name=certificate_expiry_ms,json=certificateExpiryMs,proto3" json:"certificate_expiry_ms,omitempty"` // of its certificate for brokers; 0 without TLS
 	CertificateName     string                 `protobuf:"bytes,9,opt,name=certificate_name,json=certificateName,proto3" json:"certificate_name,omitempty"`                // the common name of that certificate, which a broker since 2.0.0 sets
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache

@@ -660,7 +660,7 @@ type BacklogRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ledger        uint64                 `protobuf:"varint,1,opt,name=ledger,proto3" json:"ledger,omitempty"`
 	More          []uint64               `protobuf:"varint,2,rep,packed,name=more,proto3" json:"more,omitempty"`    // further ledgers
-	Positions     bool                   `protobuf:"varint,3,opt,name=positions,proto3" json:"positions,omitempty"` // the response has only the positions of the first ledger. Older brokers ignore this field.
+	Positions     bool                   `protobuf:"varint,3,opt,name=positions,proto3" json:"positions,omitempty"` // the response has only the positions of the first ledger
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -722,11 +722,10 @@ type BacklogResponse struct {
 	Detail  string                 `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
 	Backlog *Backlog               `protobuf:"bytes,3,opt,name=backlog,proto3" json:"backlog,omitempty"`
 	// The answers for the first of the further ledgers, in order. The caller must ask again for the rest.
-	// Older brokers answer for none.
 	More []*BacklogResponse `protobuf:"bytes,4,rep,name=more,proto3" json:"more,omitempty"`
 	// By shard: the offset below which the queue has finished all records. A dead letter is unfinished.
 	Positions     map[uint32]uint64 `protobuf:"bytes,5,rep,name=positions,proto3" json:"positions,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	OutOfOrder    *OutOfOrder       `protobuf:"bytes,6,opt,name=out_of_order,json=outOfOrder,proto3" json:"out_of_order,omitempty"` // comes with positions; absent if the queue leader runs 1.2.0 or older
+	OutOfOrder    *OutOfOrder       `protobuf:"bytes,6,opt,name=out_of_order,json=outOfOrder,proto3" json:"out_of_order,omitempty"` // comes with positions
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -811,7 +810,7 @@ type Backlog struct {
 	Shards             []*ShardBacklog        `protobuf:"bytes,2,rep,name=shards,proto3" json:"shards,omitempty"`
 	HeldBack           bool                   `protobuf:"varint,3,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"` // fresh records wait because the queue or its node is at a limit (Q8)
 	Losses             *QueueLosses           `protobuf:"bytes,4,opt,name=losses,proto3" json:"losses,omitempty"`
-	Activity           *QueueActivity         `protobuf:"bytes,5,opt,name=activity,proto3" json:"activity,omitempty"`                                               // absent if the queue leader runs 1.0.0 or older
+	Activity           *QueueActivity         `protobuf:"bytes,5,opt,name=activity,proto3" json:"activity,omitempty"`
 	Standby            bool                   `protobuf:"varint,6,opt,name=standby,proto3" json:"standby,omitempty"`                                                // the queue delivers nothing until the promotion; the figures show where it would begin
 	UnreachableLeaders []string               `protobuf:"bytes,7,rep,name=unreachable_leaders,json=unreachableLeaders,proto3" json:"unreachable_leaders,omitempty"` // shard leaders that the queue leader reaches neither directly nor through a relay
 	unknownFields      protoimpl.UnknownFields
@@ -1357,7 +1356,7 @@ type LedgerEntry struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TimeMs        int64                  `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // the queue's time
 	Runs          []*LedgerRun           `protobuf:"bytes,2,rep,name=runs,proto3" json:"runs,omitempty"`
-	Losses        *QueueLosses           `protobuf:"bytes,3,opt,name=losses,proto3" json:"losses,omitempty"`          // replaces the previous value, if present; 1.0.0 ignores it
+	Losses        *QueueLosses           `protobuf:"bytes,3,opt,name=losses,proto3" json:"losses,omitempty"`          // replaces the previous value, if present
 	Generation    uint32                 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"` // of the queue; an entry of another generation does not count. Feature level 13.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -930,7 +930,7 @@ type AnswerFrame struct {
 	Nacks         []*Nack                `protobuf:"bytes,3,rep,name=nacks,proto3" json:"nacks,omitempty"`
 	Pong          uint64                 `protobuf:"varint,4,opt,name=pong,proto3" json:"pong,omitempty"`
 	Fetched       []*Fetched             `protobuf:"bytes,5,rep,name=fetched,proto3" json:"fetched,omitempty"`
-	SyncNs        int64                  `protobuf:"varint,6,opt,name=sync_ns,json=syncNs,proto3" json:"sync_ns,omitempty"` // the sender's DiskLatency.sync_ns; 0 from 1.3.0
+	SyncNs        int64                  `protobuf:"varint,6,opt,name=sync_ns,json=syncNs,proto3" json:"sync_ns,omitempty"` // the sender's DiskLatency.sync_ns
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1746,12 +1746,12 @@ type Beat struct {
 	Stopping      bool                   `protobuf:"varint,8,opt,name=stopping,proto3" json:"stopping,omitempty"`                          // the sender is stopping and wants to give away its leaderships
 	DiskFull      bool                   `protobuf:"varint,9,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
 	JournalFrame  uint64                 `protobuf:"varint,10,opt,name=journal_frame,json=journalFrame,proto3" json:"journal_frame,omitempty"` // last durable frame of the journal
-	Load          *BrokerLoad            `protobuf:"bytes,11,opt,name=load,proto3" json:"load,omitempty"`                                      // absent if the sender's release is older
-	DiskCrowded   bool                   `protobuf:"varint,12,opt,name=disk_crowded,json=diskCrowded,proto3" json:"disk_crowded,omitempty"`    // too little room for moves that no operator has asked for
-	ReportsDisk   bool                   `protobuf:"varint,13,opt,name=reports_disk,json=reportsDisk,proto3" json:"reports_disk,omitempty"`    // the sender's release calls ReportDisk
-	LinkSlow      bool                   `protobuf:"varint,14,opt,name=link_slow,json=linkSlow,proto3" json:"link_slow,omitempty"`             // the sender considers itself slow; in 1.2.0, only because of its link
-	SlowEvidence  *SlowEvidence          `protobuf:"bytes,15,opt,name=slow_evidence,json=slowEvidence,proto3" json:"slow_evidence,omitempty"`  // absent if the sender's release is older
-	Restoring     bool                   `protobuf:"varint,16,opt,name=restoring,proto3" json:"restoring,omitempty"`                           // the sender is rebuilding its deduplication tables after a restart
+	Load          *BrokerLoad            `protobuf:"bytes,11,opt,name=load,proto3" json:"load,omitempty"`
+	DiskCrowded   bool                   `protobuf:"varint,12,opt,name=disk_crowded,json=diskCrowded,proto3" json:"disk_crowded,omitempty"` // too little room for moves that no operator has asked for
+	ReportsDisk   bool                   `protobuf:"varint,13,opt,name=reports_disk,json=reportsDisk,proto3" json:"reports_disk,omitempty"` // the sender's release calls ReportDisk
+	LinkSlow      bool                   `protobuf:"varint,14,opt,name=link_slow,json=linkSlow,proto3" json:"link_slow,omitempty"`          // the sender considers itself slow
+	SlowEvidence  *SlowEvidence          `protobuf:"bytes,15,opt,name=slow_evidence,json=slowEvidence,proto3" json:"slow_evidence,omitempty"`
+	Restoring     bool                   `protobuf:"varint,16,opt,name=restoring,proto3" json:"restoring,omitempty"` // the sender is rebuilding its deduplication tables after a restart
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2017,7 +2017,7 @@ type BeatAnswer struct {
 	ClusterMs     int64                  `protobuf:"varint,2,opt,name=cluster_ms,json=clusterMs,proto3" json:"cluster_ms,omitempty"`         // the cluster's time
 	RaftIndex     uint64                 `protobuf:"varint,3,opt,name=raft_index,json=raftIndex,proto3" json:"raft_index,omitempty"`         // the last committed index
 	Fenced        bool                   `protobuf:"varint,4,opt,name=fenced,proto3" json:"fenced,omitempty"`                                // the sender is fenced
-	SlowVerdicts  *SlowVerdicts          `protobuf:"bytes,5,opt,name=slow_verdicts,json=slowVerdicts,proto3" json:"slow_verdicts,omitempty"` // absent if the raft leader's release is older, or it does not avoid slow brokers
+	SlowVerdicts  *SlowVerdicts          `protobuf:"bytes,5,opt,name=slow_verdicts,json=slowVerdicts,proto3" json:"slow_verdicts,omitempty"` // absent if the raft leader does not avoid slow brokers
 	Restoring     []string               `protobuf:"bytes,6,rep,name=restoring,proto3" json:"restoring,omitempty"`                           // the brokers that are rebuilding their deduplication tables
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2163,7 +2163,7 @@ type JoinRequest struct {
 	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	DiskId        string                 `protobuf:"bytes,3,opt,name=disk_id,json=diskId,proto3" json:"disk_id,omitempty"`
 	RaftAddress   string                 `protobuf:"bytes,4,opt,name=raft_address,json=raftAddress,proto3" json:"raft_address,omitempty"`
-	FeatureLevel  uint32                 `protobuf:"varint,5,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"` // 0: an older release, which does not send it
+	FeatureLevel  uint32                 `protobuf:"varint,5,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

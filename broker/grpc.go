@@ -98,9 +98,9 @@ func (b *Broker) serveRead(ctx context.Context, method string, req any) (any, er
 		defer func() { holds.Add(hold) }()
 		switch req := req.(type) {
 		case *pb.ReadReferralsRequest:
-			return b.data.ReadReferralsHolding(req, &holds), nil
+			return b.data.ReadReferralsHolding(ctx, req, &holds), nil
 		case *pb.Referral:
-			return b.data.ReadReferredHolding(req, &space, &hold)
+			return b.data.ReadReferredHolding(ctx, req, &space, &hold)
 		}
 		return b.data.ReadHolding(ctx, req.(*pb.ReadRequest), &space, &hold)
 	})

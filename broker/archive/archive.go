@@ -61,13 +61,17 @@ type Shard struct {
 	Alloc func(n int) []byte
 }
 
-func (s Shard) readLog(from, limit stream.Offset, maxBytes int) ([]stream.Batch, error) {
-	return s.Log.ReadInto(s.Alloc, from, limit, maxBytes)
+// source returns the local log, whose reads wait for the disk only until ctx ends.
+func (s Shard) source(ctx context.Context, timeout time.Duration) replica.Source {
+	read := func(from, limit stream.Offset, maxBytes int) ([]stream.Batch, error) {
+		return s.Log.ReadInto(ctx, s.Alloc, from, limit, maxBytes)
+	}
+	return replica.Source{Read: read, Timeout: timeout}
 }
 
 // readChunk reads the committed batches for one chunk from the local log.
-func (s Shard) readChunk(from stream.Offset, size int) (replica.ReadResult, error) {
-	return s.ReadWith(replica.Source{Read: s.readLog}, from, 0, size, size)
+func (s Shard) readChunk(ctx context.Context, from stream.Offset, size int) (replica.ReadResult, error) {
+	return s.ReadWith(s.source(ctx, 0), from, 0, size, size)
 }
 
 // Archive is a node's access to the cluster's archive. A node without a bucket has an Archive too,

@@ -102,7 +102,7 @@ func (a *Archive) mend(ctx context.Context, s Shard, c object) error {
 	defer a.cache.forgetPages(c.dir)
 	mayCompress := c.key == "" || c.Compressed() // in another form, the new object would not replace the damaged one
 	for from := c.From; from < c.To; {
-		r, err := s.readChunk(stream.Offset(from), a.cfg.ChunkBytes)
+		r, err := s.readChunk(ctx, stream.Offset(from), a.cfg.ChunkBytes)
 		if err != nil {
 			return err
 		}

@@ -82,7 +82,7 @@ func (a *Archive) tryChunk(ctx context.Context, s Shard, from stream.Offset) (pe
 	case <-ctx.Done():
 		return pendingChunk{}, ctx.Err()
 	}
-	r, err := s.readChunk(from, a.cfg.ChunkBytes)
+	r, err := s.readChunk(ctx, from, a.cfg.ChunkBytes)
 	if err != nil || len(r.Batches) == 0 {
 		return pendingChunk{}, err
 	}

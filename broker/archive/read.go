@@ -119,6 +119,12 @@ func (a *Archive) locate(ctx context.Context, s Shard, ms int64, inLog func() (s
 // be too low if it is below from. Kinds: those of the replica; Unavailable if the archive does not
 // return the records now.
 func (a *Archive) Read(ctx context.Context, s Shard, from stream.Offset, maxRecords, maxBytes int) (r replica.ReadResult, err error) {
+	diskCtx := ctx
+	if deadline, ok := ctx.Deadline(); ok { // the records read so far, or the cause, must still reach the caller
+		var cancel context.CancelFunc
+		diskCtx, cancel = context.WithTimeout(ctx, time.Until(deadline)/10*9)
+		defer cancel()
+	}
 	from = max(from, s.Trimmed)
 	visible := from // the archive has no visible records in [from, visible)
 	for {
@@ -126,7 +132,7 @@ func (a *Archive) Read(ctx context.Context, s Shard, from stream.Offset, maxReco
 			if visible < logStart {
 				r, err = s.Replica.Read(visible, s.Cutoff, 0, 0)
 			} else {
-				r, err = s.Replica.ReadWith(replica.Source{Read: s.readLog, Timeout: randomReadTime()}, visible, s.Cutoff, maxRecords, maxBytes)
+				r, err = s.Replica.ReadWith(s.source(diskCtx, randomReadTime()), visible, s.Cutoff, maxRecords, maxBytes)
 			}
 			return err
 		})

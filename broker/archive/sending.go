@@ -99,7 +99,7 @@ func (a *Archive) nextBatches(ctx context.Context, j *job, incomplete bool) ([]s
 		j.compared = true
 	}
 	next := j.next()
-	r, err := j.readChunk(stream.Offset(next), a.cfg.ChunkBytes)
+	r, err := j.readChunk(ctx, stream.Offset(next), a.cfg.ChunkBytes)
 	// After a trim, the chunk would have a false hole.
 	if err != nil || len(r.Batches) == 0 || uint64(j.Log.Start()) > next {
 		return nil, err

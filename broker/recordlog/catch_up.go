@@ -15,7 +15,7 @@ const (
 )
 
 // CatchUpSlice returns about how many bytes to append with one call of AdmitCatchUp.
-func (l *Log) CatchUpSlice() int { return l.io.Slice(iosched.Repair) }
+func (l *Log) CatchUpSlice() int { return l.io.Slice(iosched.CatchUp) }
 
 // AdmitCatchUp waits until the disk has room for a follower's old batches, which share the journal with live batches.
 // The caller must call appended once it has appended them. They count as background I/O until they are durable.
@@ -26,7 +26,7 @@ func (l *Log) AdmitCatchUp(ctx context.Context, bytes int) (appended func()) {
 			break
 		}
 	}
-	done := l.io.Admit(iosched.Repair, bytes)
+	done := l.io.Admit(iosched.CatchUp, bytes)
 	return func() {
 		if _, err := l.journal.push(op{done: func(error) { done() }}); err != nil {
 			done()

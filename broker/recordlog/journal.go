@@ -252,6 +252,7 @@ func (j *journal) run() {
 			return
 		}
 		if j.pending() {
+			j.log.io.AwaitJournalTurn()
 			j.addHints()
 		}
 		b, closed := j.take(j.probeDue.Swap(false))
@@ -385,7 +386,7 @@ func (j *journal) write(b *frameBuf) error {
 	}
 	h := head{uuid: j.uuid, file: j.seq, frame: j.frame + 1, synced: j.synced, prev: j.prev}
 	bytes, crc := b.finish(h)
-	j.log.io.BeginJournalWrite()
+	j.log.io.BeginJournalWrite(len(bytes))
 	began := time.Now() // with O_DIRECT, the write waits for the disk too
 	if _, err := j.file.WriteAt(bytes, j.pos); err != nil {
 		return err

@@ -2,6 +2,7 @@ package recordlog
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"io/fs"
 	"sort"
@@ -19,16 +20,18 @@ import (
 // Kinds: Corrupt (the batch at from is damaged; Read records the damage),
 // Unavailable (the disk can't read it now), NotFound (dropped), Internal.
 func (r *Replica) Read(from, limit stream.Offset, maxBytes int) ([]stream.Batch, error) {
-	return r.read(readOptions{class: iosched.Repair}, from, limit, maxBytes)
+	return r.read(readOptions{ctx: context.Background(), class: iosched.Repair}, from, limit, maxBytes)
 }
 
 // ReadInto is like Read for consumers, backups and the archive, which yield the disk to repairs. It reads the disk into
-// memory from alloc, unless alloc is nil.
-func (r *Replica) ReadInto(alloc func(n int) []byte, from, limit stream.Offset, maxBytes int) ([]stream.Batch, error) {
-	return r.read(readOptions{class: iosched.Replay, alloc: alloc}, from, limit, maxBytes)
+// memory from alloc, unless alloc is nil. If ctx ends while it waits for the disk, it returns the batches that it has, or
+// fails with Unavailable.
+func (r *Replica) ReadInto(ctx context.Context, alloc func(n int) []byte, from, limit stream.Offset, maxBytes int) ([]stream.Batch, error) {
+	return r.read(readOptions{ctx: ctx, class: iosched.Replay, alloc: alloc}, from, limit, maxBytes)
 }
 
 type readOptions struct {
+	ctx   context.Context
 	class iosched.Class
 	alloc func(n int) []byte // if set, it replaces make
 }
@@ -190,6 +193,8 @@ func (r *Replica) skipHolesLocked(o stream.Offset) stream.Offset {
 	return o
 }
 
+var errDiskBusy = stream.Errorf(stream.Unavailable, "recordlog.Read", "the broker's disk is too busy to read the records in time")
+
 // readSegment reads batches from one segment. It also returns the damage that it
 // finds before the first returned batch. It stops at later damage, which the
 // next read reports.
@@ -199,9 +204,9 @@ func (l *Log) readSegment(options readOptions, key stream.ReplicaKey, s segment,
 		return nil, l.openCorruption(key, s, err), onlyShortage(err)
 	}
 	defer l.cache.release(f)
-	sc := newScanner(l.io.FileOf(uint64(key.Shard.Stream), f.file, options.class), key, s)
+	sc := newScanner(l.io.FileOf(options.ctx, uint64(key.Shard.Stream), f.file, options.class), key, s)
 	if options.class == iosched.Replay { // many readers share a busy disk, and each must get something before its timeout
-		maxBytes = min(maxBytes, 2*l.io.Window())
+		maxBytes = min(maxBytes, max(2*l.io.Window(), l.io.Slice(iosched.Replay)))
 	}
 	// A chunk has at most 1 MiB, because pools round up to a power of two.
 	sc.chunk, sc.alloc = min(max(maxBytes, 32<<10), 1<<20-indexEvery)+indexEvery, options.alloc
@@ -218,6 +223,12 @@ func (l *Log) readSegment(options readOptions, key stream.ReplicaKey, s segment,
 			}
 		}
 		step := sc.step()
+		if sc.isCanceled {
+			if len(batches) == 0 {
+				return nil, nil, errDiskBusy
+			}
+			return batches, corruption, nil
+		}
 		if step.lost.Start < step.lost.End {
 			if len(batches) > 0 {
 				return batches, nil, nil

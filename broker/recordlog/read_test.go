@@ -40,7 +40,7 @@ func TestReadIntoUsesTheCallersMemory(t *testing.T) {
 	stored := bytes.Clone(add(t, r, 1000, 5000))
 	onlyOnDisk(t, r)
 	memory := bytes.Repeat([]byte{0xff}, 1<<20)
-	batches, err := r.ReadInto(func(n int) []byte { return memory[:n] }, 0, r.End(), 1<<19)
+	batches, err := r.ReadInto(t.Context(), func(n int) []byte { return memory[:n] }, 0, r.End(), 1<<19)
 	must(t, err)
 	if len(batches) != 1 || !bytes.Equal(batches[0], stored) || &batches[0][0] != &memory[0] {
 		t.Errorf("got %d batches, want the stored batch in the given memory", len(batches))

@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"fmt"
 
+	"shardstream/broker/recordlog/iosched"
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
 )
@@ -27,6 +29,8 @@ type scanner struct {
 	buf    []byte
 	bufPos int64
 	bad    error // the first read error
+	// isCanceled means that a read has given up waiting for the disk. The results of later calls mean nothing.
+	isCanceled bool
 }
 
 // found is the result of scanner.step: a batch, its position, and the offsets
@@ -42,7 +46,7 @@ type found struct {
 // load returns n bytes at pos, or fewer at the segment's end.
 func (s *scanner) load(pos int64, n int) []byte {
 	n = int(min(int64(n), s.bytes-pos))
-	if n <= 0 {
+	if n <= 0 || s.isCanceled {
 		return nil
 	}
 	if at := pos - s.bufPos; at < 0 || at+int64(n) > int64(len(s.buf)) {
@@ -56,7 +60,12 @@ func (s *scanner) load(pos int64, n int) []byte {
 			}
 		}
 		s.buf, s.bufPos = buf[:size], pos
-		s.bad = cmp.Or(s.bad, vfs.ReadBlocks(s.file, s.buf, pos))
+		err := vfs.ReadBlocks(s.file, s.buf, pos)
+		if errors.Is(err, iosched.ErrCanceled) {
+			s.isCanceled = true
+			return nil
+		}
+		s.bad = cmp.Or(s.bad, err)
 	}
 	at := pos - s.bufPos
 	return s.buf[at : at+int64(n) : at+int64(n)]
@@ -139,7 +148,7 @@ var batchMagic = binary.LittleEndian.AppendUint32(nil, stream.BatchMagic)
 // resync returns the first valid batch at or after position from, and the batch's position.
 func (s *scanner) resync(from int64) (stream.Batch, int64) {
 	const look = 64 << 10
-	for from < s.bytes {
+	for from < s.bytes && !s.isCanceled {
 		window := s.load(from, look)
 		i := bytes.Index(window, batchMagic)
 		if i < 0 {

@@ -53,6 +53,7 @@ type cursor struct {
 	lane Lane
 	// hasBacklog keeps a follower on the CatchUp lane until the leader has sent it everything once, even from memory.
 	hasBacklog bool
+	deferred   int64         // bytes that the shard has received while the follower was on the CatchUp lane, since its handshake
 	next       stream.Offset // offset of the next batch to send; while cutting, also of the cut
 	hole       stream.Offset // if above next, the leader's log lacks the records from next to here
 	inFlight   []sent        // sent, but not acknowledged
@@ -231,7 +232,7 @@ func (r *Replica) HandleAck(from stream.NodeID, m *pb.Ack) {
 			return
 		}
 		c.state, c.matched, c.hwSent = pushing, true, 0
-		c.progressAt = now
+		c.progressAt, c.deferred = now, 0
 		c.hasBacklog = c.next < r.log.End() && r.isFarBehind(c.next)
 	}
 	if !c.acked || durable > c.durable {

@@ -19,6 +19,28 @@ func (r *Replica) laneFor(c *cursor) Lane {
 	return Recent
 }
 
+// deferBatch notes a new batch for a follower that is on the CatchUp lane.
+func (r *Replica) deferBatch(c *cursor, bytes int) {
+	c.deferred += int64(bytes)
+	r.env.Deferred(c.node, bytes, c.next >= r.log.RecentStart())
+}
+
+// CatchUpRank orders the shards that a node catches up on, the lowest rank first. Shards whose commits wait for the node come
+// first. Quiet shards follow, because they stay in sync at little cost, whereas a busy shard can take any share of the disk.
+func (r *Replica) CatchUpRank(node stream.NodeID) int64 {
+	r.mu.Lock()
+	defer r.unlock()
+	if r.lead == nil {
+		return 0
+	}
+	for _, c := range r.lead.cursors {
+		if c.node == node && !r.isNeeded(c) {
+			return 1 + c.deferred
+		}
+	}
+	return 0
+}
+
 // isNeeded reports whether commits wait for a follower, or for a member that is down and that the follower could replace.
 func (r *Replica) isNeeded(c *cursor) bool {
 	return slices.ContainsFunc(r.lead.commitSet, func(id stream.ReplicaID) bool {

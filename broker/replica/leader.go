@@ -424,7 +424,7 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 			if c.state == pushing {
 				r.pushOrDelay(c)
 				if c.lane == CatchUp {
-					r.env.Deferred(c.node, len(b))
+					r.deferBatch(c, len(b))
 				}
 			}
 		}

@@ -235,6 +235,9 @@ func (r *Replica) ReadWith(source Source, from stream.Offset, cutoff int64, maxR
 				continue // an error concerned expired records
 			}
 		}
+		if stream.KindOf(err) == stream.Unavailable && source.Timeout > 0 && len(res.Batches) > 0 {
+			break // the disk is busy
+		}
 		if err != nil {
 			return ReadResult{}, err
 		}

@@ -85,8 +85,8 @@ type Env interface {
 	// watermark or late batches for a node. If a batch is sent before that, they go with it.
 	WatermarkReady(to stream.NodeID, lane Lane, r *Replica)
 	// Deferred reports the size of a new batch that a node gets later, because its follower is
-	// on the CatchUp lane.
-	Deferred(to stream.NodeID, bytes int)
+	// on the CatchUp lane. isNear reports that all batches that the follower still needs are in memory.
+	Deferred(to stream.NodeID, bytes int, isNear bool)
 	// ResponseReady asks for a call of FillResponse, which has answers for a node.
 	ResponseReady(to stream.NodeID, r *Replica)
 	// ProposeInSync proposes a change of the in-sync set to the raft leader. The replica reads the

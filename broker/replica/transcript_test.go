@@ -316,7 +316,7 @@ func (m *machine) Recent() int64                                  { return 0 }
 func (m *machine) Elapsed() time.Duration                         { return m.stage.elapsed }
 func (m *machine) PushReady(to stream.NodeID, _ Lane, _ *Replica) { m.pushes[to] = true }
 func (m *machine) ResponseReady(to stream.NodeID, _ *Replica)     { m.answers[to] = true }
-func (m *machine) Deferred(stream.NodeID, int)                    {}
+func (m *machine) Deferred(stream.NodeID, int, bool)              {}
 func (m *machine) NeedHedge(*Replica)                             { m.hedging = true }
 func (m *machine) Waited(stream.NodeID, Wait)                     {}
 func (m *machine) IsSlow(node stream.NodeID) bool                 { return node == m.stage.slow }

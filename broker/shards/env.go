@@ -71,7 +71,12 @@ func (e *env) WatermarkReady(to stream.NodeID, lane replica.Lane, r *replica.Rep
 	e.peers.peer(to).marks[lane].add(r)
 }
 
-func (e *env) Deferred(to stream.NodeID, bytes int) { e.peers.peer(to).deferred.Add(int64(bytes)) }
+func (e *env) Deferred(to stream.NodeID, bytes int, isNear bool) {
+	e.peers.peer(to).deferred.Add(int64(bytes))
+	if isNear {
+		e.peers.host.records.IO().ReserveRepairShare()
+	}
+}
 
 func (e *env) ResponseReady(to stream.NodeID, r *replica.Replica) { e.peers.peer(to).answers.add(r) }
 

@@ -1,6 +1,7 @@
 package shards
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -284,6 +285,9 @@ func (p *peers) push(ctx context.Context, q *peer, lane replica.Lane, out grpc.B
 			pingDue = p.elapsed() + distanceEvery
 		}
 		runtime.Gosched() // let other goroutines add messages that can share this frame
+		if lane == replica.CatchUp {
+			queue.sortBy(func(r *replica.Replica) int64 { return r.CatchUpRank(q.node) })
+		}
 		budget := pushFrame
 		for n := queue.len(); n > 0 && budget > 0; n-- {
 			queue.prefetch(n)
@@ -381,6 +385,21 @@ func (q *ready) len() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return len(q.items)
+}
+
+// sortBy puts the replicas with the lowest ranks first. Only the caller of take may call it.
+func (q *ready) sortBy(rank func(*replica.Replica) int64) {
+	q.mu.Lock()
+	items := slices.Clone(q.items)
+	q.mu.Unlock()
+	ranks := make(map[*replica.Replica]int64, len(items))
+	for _, r := range items {
+		ranks[r] = rank(r) // without q.mu, because replicas call add under their own locks
+	}
+	slices.SortStableFunc(items, func(a, b *replica.Replica) int { return cmp.Compare(ranks[a], ranks[b]) })
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	copy(q.items, items)
 }
 
 // prefetch prefetches the next replicas, once for each group. left counts down the calls of take that

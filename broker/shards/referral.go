@@ -75,7 +75,7 @@ func rawBatches(batches []stream.Batch) [][]byte {
 //
 // The replica's role and high watermark do not matter: the referral's digest tells the caller whether these are
 // the committed batches (I33). Kinds: NotFound if this replica can't serve them; Throttled if the node lacks memory.
-func (s *Data) ReadReferredHolding(r *pb.Referral, space *rpc.Space, hold *membudget.Hold) (*pb.ReadResponse, error) {
+func (s *Data) ReadReferredHolding(ctx context.Context, r *pb.Referral, space *rpc.Space, hold *membudget.Hold) (*pb.ReadResponse, error) {
 	const op = "broker.ReadReferred"
 	id := shardOf(r.Shard)
 	h := s.Host.shard(id)
@@ -85,7 +85,7 @@ func (s *Data) ReadReferredHolding(r *pb.Referral, space *rpc.Space, hold *membu
 	if !hold.TrySet(s.Host.readShare(h, stream.Offset(r.Start) >= h.log.RecentStart()), int64(referralBytes(r))) {
 		return nil, stream.Errorf(stream.Throttled, op, "other reads are using this broker's memory")
 	}
-	batches, ok := h.readReferred(r, space)
+	batches, ok := h.readReferred(ctx, r, space)
 	if !ok {
 		return nil, stream.Errorf(stream.NotFound, op, "this replica of shard %s can't serve offsets %d to %d", id, r.Start, r.End)
 	}
@@ -95,11 +95,11 @@ func (s *Data) ReadReferredHolding(r *pb.Referral, space *rpc.Space, hold *membu
 func referralBytes(r *pb.Referral) int { return min(int(r.StoredBytes), rpc.MaxReadBytes) }
 
 // readReferred returns the batches at a referral's offsets, or false if the log lacks some of them.
-func (h *hosted) readReferred(r *pb.Referral, space *rpc.Space) ([][]byte, bool) {
+func (h *hosted) readReferred(ctx context.Context, r *pb.Referral, space *rpc.Space) ([][]byte, bool) {
 	var all []stream.Batch
 	from, end, left := stream.Offset(r.Start), stream.Offset(r.End), referralBytes(r)
 	for from < end {
-		batches, err := h.log.ReadInto(space.Take, from, end, left)
+		batches, err := h.log.ReadInto(ctx, space.Take, from, end, left)
 		left -= storedBytes(batches)
 		if err != nil || len(batches) == 0 || left < 0 { // the log itself reports corruption
 			return nil, false
@@ -112,7 +112,7 @@ func (h *hosted) readReferred(r *pb.Referral, space *rpc.Space) ([][]byte, bool)
 
 // ReadReferralsHolding is like ReadReferredHolding for many referrals. It leaves out those whose batches are not in
 // memory, so that one reader's disk access delays no other reader.
-func (s *Data) ReadReferralsHolding(req *pb.ReadReferralsRequest, holds *membudget.Holds) *pb.ReadReferralsResponse {
+func (s *Data) ReadReferralsHolding(ctx context.Context, req *pb.ReadReferralsRequest, holds *membudget.Holds) *pb.ReadReferralsResponse {
 	responses := make([]pb.ReadResponse, len(req.Referrals))
 	out := &pb.ReadReferralsResponse{Responses: make([]*pb.ReadResponse, len(responses))}
 	left := rpc.MaxReadBytes
@@ -126,16 +126,16 @@ func (s *Data) ReadReferralsHolding(req *pb.ReadReferralsRequest, holds *membudg
 		if hold.TrySet(s.Host.readShare(h, true), int64(bytes)) {
 			holds.Add(hold)
 			left -= bytes
-			responses[i].Batches, _ = h.readReferred(r, nil)
+			responses[i].Batches, _ = h.readReferred(ctx, r, nil)
 		}
 	}
 	return out
 }
 
-func (c inProcessData) ReadReferrals(_ context.Context, in *pb.ReadReferralsRequest, _ ...grpc.CallOption) (*pb.ReadReferralsResponse, error) {
+func (c inProcessData) ReadReferrals(ctx context.Context, in *pb.ReadReferralsRequest, _ ...grpc.CallOption) (*pb.ReadReferralsResponse, error) {
 	var holds membudget.Holds
 	defer holds.Release() // the caller has its own reservation
-	return c.service.ReadReferralsHolding(in, &holds), nil
+	return c.service.ReadReferralsHolding(ctx, in, &holds), nil
 }
 
 // ReadReferred returns when ctx ends, even if the disk hangs. The read then ends by itself, and the memory budget
@@ -148,7 +148,7 @@ func (c inProcessData) ReadReferred(ctx context.Context, in *pb.Referral, _ ...g
 		defer close(done)
 		var hold membudget.Hold
 		defer hold.Release() // the caller has its own reservation
-		response, err = c.service.ReadReferredHolding(in, nil, &hold)
+		response, err = c.service.ReadReferredHolding(ctx, in, nil, &hold)
 	}()
 	select {
 	case <-done:

@@ -300,7 +300,7 @@ func (e env) WatermarkReady(to stream.NodeID, lane replica.Lane, r *replica.Repl
 	e.PushReady(to, lane, r)
 }
 
-func (e env) Deferred(stream.NodeID, int) {}
+func (e env) Deferred(stream.NodeID, int, bool) {}
 
 func (e env) ResponseReady(to stream.NodeID, r *replica.Replica) {
 	if e.alive() {

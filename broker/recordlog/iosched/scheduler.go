@@ -1,81 +1,114 @@
-// Package iosched admits a broker's background I/O, so that the journal's writes find a short queue at the disk.
+// Package iosched shares a broker's volume between the journal and all other I/O of records.
 //
-// The journal never waits here, and only reports its writes. All other I/O is cut into slices, and only a window of
-// bytes is in flight at a time. window.go adapts that window to the journal's latency.
+// Background I/O is cut into slices, and only a window of bytes is in flight at a time, so that the journal's writes find a
+// short queue at the disk (window.go). While writes saturate the volume (load.go), each journal write also earns every
+// waiting class a credit, by its weight. A class with credit may exceed the window, and the journal waits until reads have
+// spent theirs (journal.go).
 package iosched
 
 import (
+	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
 )
 
-// A Class is a kind of background I/O. Each class may always have one request in flight, so none starves. The rest of the
-// window goes to the classes in this order.
+// A Class is a kind of background I/O. Each class may always have one request in flight. The rest of the window goes to
+// the classes in this order.
 type Class int
 
 const (
 	Flush   Class = iota // writes that free the memory, the journal and the shared files
-	Repair               // catch-up at both ends, and the reads that a broker needs to serve a shard
+	CatchUp              // a follower's journal writes of old batches
+	Repair               // a leader's reads for a catch-up, and the reads that a broker needs to serve a shard
 	Replay               // reads for consumers, backups, the archive and the scrub
 	classes = iota
 )
 
+// weights holds the bytes that each class gets on a saturated volume, per byte of puts in the journal. A class that has to
+// overtake the puts needs more than 1.
+var weights = [classes]float64{Flush: 2, CatchUp: 2, Repair: 1.5, Replay: 1}
+
 const (
+	// maxWeight limits the sum of the weights beside Flush. A put is written twice and keeps half of the volume, so a sum of 2
+	// could not be served, and classes with many callers would crowd out those with one.
+	maxWeight = 1.8
 	// minCost is the least that a request counts, because volumes also limit the number of operations.
 	minCost = 16 << 10
+	// maxCredit is the most bytes that a class can save up.
+	maxCredit = 8 << 20
 	// hungAfter is the time after which a request no longer counts, so that a read of a bad sector does not block all others.
 	hungAfter = time.Second
 	// recheckEvery is how often a waiting request looks for the end of a pause, and for hung requests.
 	recheckEvery = 50 * time.Millisecond
-	// repairGap is how long a repair keeps its priority between two requests, because its caller makes one at a time.
-	repairGap = 2 * time.Millisecond
-	pageSize  = 4 << 10
+	// idleGap is how long a class stays active after a request, because many callers make one request at a time.
+	idleGap  = 10 * time.Millisecond
+	pageSize = 4 << 10
 )
 
-// A Scheduler admits the background I/O of one record log. It has no goroutine.
-type Scheduler struct {
-	isUrgent func() bool
+// ErrCanceled means that an operation's context ended before its turn. It says nothing about the file.
+var ErrCanceled = fmt.Errorf("waiting for the disk: %w", context.Canceled)
 
-	mu         sync.Mutex
-	window     window
-	running    []*request
-	waiting    [classes][]*request // each has a blocked caller
-	waited     time.Duration
-	repairedAt time.Time // when the last request of the class Repair ended
+// A Scheduler admits the I/O of one record log. It has no goroutine.
+type Scheduler struct {
+	isUrgent    func() bool
+	creditSpent chan struct{} // capacity 1; wakes the journal
+
+	mu            sync.Mutex
+	window        window
+	load          load
+	classes       [classes]classState
+	running       []*request
+	waited        time.Duration
+	yieldUntil    time.Time // the latest start of the next journal write
+	reservedUntil time.Time // see ReserveRepairShare
 }
 
-type request struct {
-	class    Class
-	cost     int
-	owner    uint64
-	round    int           // each owner has one request in a round of its class
-	since    time.Time     // when it began to wait, and then when it was admitted
-	admitted chan struct{} // closed when it may run
+type classState struct {
+	waiting  queue
+	inFlight int // bytes
+	credit   int // bytes; it counts only while the volume is saturated
+	endedAt  time.Time
 }
 
 // New returns a scheduler. While isUrgent returns true, flushes do not wait, because puts would soon have to wait for them.
 func New(isUrgent func() bool) *Scheduler {
-	return &Scheduler{isUrgent: isUrgent, window: window{size: initialWindow, usedAt: time.Now()}}
+	now := time.Now()
+	return &Scheduler{
+		isUrgent: isUrgent, creditSpent: make(chan struct{}, 1),
+		window: window{size: initialWindow, usedAt: now}, load: load{measuredAt: now},
+	}
 }
 
 // Admit waits until an operation of about one Slice may run. The caller must call done when the operation has ended.
-func (s *Scheduler) Admit(class Class, bytes int) (done func()) { return s.admit(class, 0, bytes) }
+func (s *Scheduler) Admit(class Class, bytes int) (done func()) {
+	done, _ = s.admit(context.Background(), &request{class: class, cost: bytes, began: time.Now()})
+	return done
+}
 
-func (s *Scheduler) admit(class Class, owner uint64, bytes int) (done func()) {
-	r := &request{class: class, owner: owner, cost: max(bytes, minCost), since: time.Now(), admitted: make(chan struct{})}
+// admit fails only with ErrCanceled.
+func (s *Scheduler) admit(ctx context.Context, r *request) (done func(), _ error) {
+	if ctx.Err() != nil {
+		return nil, ErrCanceled
+	}
+	r.cost, r.since, r.admitted = max(r.cost, minCost), time.Now(), make(chan struct{})
 	done = func() { s.finish(r) }
-	if s.enqueue(r, class == Flush && s.isUrgent()) {
-		return done
+	if s.enqueue(r, r.class == Flush && s.isUrgent()) {
+		return done, nil
 	}
 	recheck := time.NewTicker(recheckEvery)
 	defer recheck.Stop()
 	for {
 		select {
 		case <-r.admitted:
-			return done
+			return done, nil
+		case <-ctx.Done():
+			s.finish(r)
+			return nil, ErrCanceled
 		case <-recheck.C:
 			s.mu.Lock()
+			s.measureLocked()
 			s.dispatchLocked()
 			s.mu.Unlock()
 		}
@@ -86,99 +119,119 @@ func (s *Scheduler) admit(class Class, owner uint64, bytes int) (done func()) {
 func (s *Scheduler) enqueue(r *request, isUrgent bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.waiting[r.class] = insertInTurn(s.waiting[r.class], r)
-	for isUrgent && len(s.waiting[r.class]) > 0 {
-		s.startLocked(r.class)
+	s.measureLocked()
+	waiting := &s.classes[r.class].waiting
+	waiting.add(r)
+	for isUrgent && !waiting.isEmpty() {
+		s.startLocked(waiting.take())
 	}
 	s.dispatchLocked()
-	return len(s.waiting[r.class]) == 0
+	return waiting.isEmpty()
 }
 
-// insertInTurn puts a request at the end of the first later round that has none of its owner's requests.
-func insertInTurn(queue []*request, r *request) []*request {
-	if len(queue) > 0 {
-		r.round = queue[0].round + 1 // owners that keep returning must not hold the current round open
-	}
-	at := 0
-	for i, other := range queue {
-		if other.owner == r.owner {
-			r.round = other.round + 1
-		}
-		if other.round <= r.round {
-			at = i + 1
-		}
-	}
-	return slices.Insert(queue, at, r)
-}
-
+// finish ends a request that is running or waiting.
 func (s *Scheduler) finish(r *request) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.running = slices.DeleteFunc(s.running, func(other *request) bool { return other == r })
-	if r.class == Repair {
-		s.repairedAt = time.Now()
+	s.measureLocked()
+	if s.classes[r.class].waiting.remove(r) {
+		s.waited += time.Since(r.since)
 	}
+	s.stopCountingLocked(func(other *request) bool { return other == r })
+	s.classes[r.class].endedAt = time.Now()
 	s.dispatchLocked()
+}
+
+func (s *Scheduler) stopCountingLocked(matches func(*request) bool) {
+	s.running = slices.DeleteFunc(s.running, func(r *request) bool {
+		if !matches(r) {
+			return false
+		}
+		s.classes[r.class].inFlight -= r.cost
+		return true
+	})
+}
+
+// measureLocked must precede each change of the bytes in flight.
+func (s *Scheduler) measureLocked() {
+	flushBytes := s.classes[Flush].inFlight
+	s.load.measure(flushBytes, s.inFlightLocked()-flushBytes)
 }
 
 // dispatchLocked starts the waiting requests that may run now.
 func (s *Scheduler) dispatchLocked() {
-	s.running = slices.DeleteFunc(s.running, func(r *request) bool { return time.Since(r.since) >= hungAfter })
+	now := time.Now()
+	s.stopCountingLocked(func(r *request) bool { return now.Sub(r.since) >= hungAfter })
 	room := s.window.limit() - s.inFlightLocked()
 	for class := range Class(classes) {
-		if class != Flush && s.window.isPaused() {
-			return
-		}
-		if class == Replay && (s.isRunningLocked(Repair) || time.Since(s.repairedAt) < repairGap) {
+		c := &s.classes[class]
+		if class == Replay && (s.isActiveLocked(CatchUp) || s.isActiveLocked(Repair)) {
 			room = 0
 		}
-		for len(s.waiting[class]) > 0 {
+		isPaused := class != Flush && s.window.isPaused()
+		for !c.waiting.isEmpty() {
 			// A request that does not fit still reserves its room, or smaller requests of later classes would overtake it.
-			room -= s.waiting[class][0].cost
-			if room < 0 && s.isRunningLocked(class) {
+			room -= c.waiting.next().cost
+			fits := !isPaused && (room >= 0 || c.inFlight == 0)
+			if !fits && s.creditLocked(class) == 0 {
 				break
 			}
-			s.startLocked(class)
+			s.startLocked(c.waiting.take())
 		}
 	}
 }
 
-// startLocked starts the first waiting request of a class.
-func (s *Scheduler) startLocked(class Class) {
-	r := s.waiting[class][0]
-	s.waiting[class] = slices.Delete(s.waiting[class], 0, 1)
+func (s *Scheduler) startLocked(r *request) {
 	s.waited += time.Since(r.since)
 	r.since = time.Now()
 	s.running = append(s.running, r)
+	s.classes[r.class].inFlight += r.cost
+	s.spendLocked(r)
 	s.window.noteInFlight(s.inFlightLocked())
 	close(r.admitted)
 }
 
-func (s *Scheduler) isRunningLocked(class Class) bool {
-	return slices.ContainsFunc(s.running, func(r *request) bool { return r.class == class })
+func (s *Scheduler) isActiveLocked(class Class) bool {
+	c := &s.classes[class]
+	return c.inFlight > 0 || !c.waiting.isEmpty() || time.Since(c.endedAt) < idleGap
+}
+
+// hasDemandLocked reports whether a class claims its share.
+func (s *Scheduler) hasDemandLocked(class Class) bool {
+	return s.isActiveLocked(class) || class == Repair && time.Now().Before(s.reservedUntil)
+}
+
+func (s *Scheduler) creditLocked(class Class) int {
+	if !s.load.isSaturated() {
+		return 0
+	}
+	return s.classes[class].credit
 }
 
 func (s *Scheduler) inFlightLocked() (bytes int) {
-	for _, r := range s.running {
-		bytes += r.cost
+	for class := range s.classes {
+		bytes += s.classes[class].inFlight
 	}
 	return bytes
 }
 
-// Slice returns the most bytes for one operation, in whole pages. Replays get smaller slices, because a class with a single
-// caller can gain its larger share of the disk only through the size of its operations.
+// Slice returns the most bytes for one operation, in whole pages. A class with a single caller can get its share of the disk
+// only through the size of its operations, so slices grow with the credit, and replays get smaller ones.
 func (s *Scheduler) Slice(class Class) int {
 	if class == Flush && s.isUrgent() {
 		return maxWindow
 	}
-	slice := max(s.Window()/2, minWindow) // smaller slices would use up a volume's operations
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.measureLocked()
+	slice := max(s.window.limit()/2, minWindow) // smaller slices would use up a volume's operations
 	if class == Replay {
 		slice /= 2
 	}
-	return slice / pageSize * pageSize
+	return max(slice, s.creditLocked(class)) / pageSize * pageSize
 }
 
-// Window returns how many bytes of background I/O may be in flight now.
+// Window returns how many bytes of background I/O may be in flight now, beyond any credit.
 func (s *Scheduler) Window() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -192,35 +245,18 @@ func (s *Scheduler) Waited() time.Duration {
 	return s.waited
 }
 
-// JournalClosed reports that no more journal writes follow, so other I/O may use the whole disk.
-func (s *Scheduler) JournalClosed() {
+// Saturated reports whether the writes of puts keep the volume more than half busy, so that the classes share it by weight.
+func (s *Scheduler) Saturated() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.window = window{}
+	s.measureLocked()
+	return s.load.isSaturated()
 }
 
-// BeginJournalWrite reports that the journal starts a write. Its writes must not overlap.
-func (s *Scheduler) BeginJournalWrite() {
+// WriteUtilization returns the fraction of the volume's time that the writes of puts have taken in the last seconds.
+func (s *Scheduler) WriteUtilization() float64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.window.beginWrite(s.inFlightLocked())
-}
-
-// EndJournalWrite reports that write's size, how long it took to become durable, and how many consecutive requests it needed.
-func (s *Scheduler) EndJournalWrite(bytes int, took time.Duration, roundTrips int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	liveBytes := bytes
-	for _, r := range s.running {
-		if r.class == Repair { // a follower's catch-up is part of the write
-			liveBytes -= r.cost
-		}
-	}
-	// Catch-up never runs alone, so the baseline does not include its further round trips.
-	if liveBytes < bytes/2 {
-		took /= time.Duration(roundTrips)
-		s.window.noteCatchUp(took)
-	}
-	s.window.endWrite(took, max(liveBytes, 0))
-	s.dispatchLocked()
+	s.measureLocked()
+	return s.load.utilization
 }

@@ -66,7 +66,7 @@ func runLoad(v *volume, callers [classes]int) (p99 time.Duration, shares [classe
 	}
 	writeFor := func(length time.Duration) (times []time.Duration) {
 		for began := time.Now(); time.Since(began) < length; {
-			s.BeginJournalWrite()
+			s.BeginJournalWrite(pageSize)
 			at := time.Now()
 			v.transfer(pageSize)
 			times = append(times, time.Since(at))
@@ -144,7 +144,7 @@ func TestIdleJournalLeavesTheWholeDisk(t *testing.T) {
 		s := New(never)
 		s.Admit(Replay, minWindow)
 		for range 10 {
-			s.BeginJournalWrite()
+			s.BeginJournalWrite(pageSize)
 			s.EndJournalWrite(pageSize, time.Second, 1)
 		}
 		busy := s.Window()
@@ -158,10 +158,10 @@ func TestIdleJournalLeavesTheWholeDisk(t *testing.T) {
 func TestLargePutsDoNotShrinkTheWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(never)
-		s.BeginJournalWrite()
+		s.BeginJournalWrite(pageSize)
 		s.EndJournalWrite(pageSize, time.Millisecond, 1)
 		s.Admit(Replay, initialWindow/2)
-		s.BeginJournalWrite()
+		s.BeginJournalWrite(pageSize)
 		s.EndJournalWrite(1500_000, 15*time.Millisecond, 1) // both at 125 MB/s
 		if s.Window() <= initialWindow {
 			t.Errorf("the window is %d", s.Window())
@@ -170,15 +170,15 @@ func TestLargePutsDoNotShrinkTheWindow(t *testing.T) {
 }
 
 func TestOwnersTakeTurns(t *testing.T) {
-	var queue []*request
+	var q queue
 	for _, owner := range append(make([]uint64, 100), 1, 2) {
-		queue = insertInTurn(queue, &request{owner: owner})
+		q.add(&request{owner: owner})
 	}
 	var turns [3]int
 	for range 300 {
-		owner := queue[0].owner
+		owner := q.take().owner
 		turns[owner]++
-		queue = insertInTurn(queue[1:], &request{owner: owner})
+		q.add(&request{owner: owner})
 	}
 	if slices.Min(turns[:]) < 60 {
 		t.Errorf("owners with 100, 1 and 1 callers get %v turns", turns)
@@ -190,9 +190,9 @@ func TestCatchUpAloneLearnsThatItsDiskIsSlow(t *testing.T) {
 		const syncTime = 100 * time.Millisecond
 		s := New(func() bool { return false })
 		for range 50 {
-			bytes := s.Slice(Repair)
-			done := s.Admit(Repair, bytes)
-			s.BeginJournalWrite()
+			bytes := s.Slice(CatchUp)
+			done := s.Admit(CatchUp, bytes)
+			s.BeginJournalWrite(pageSize)
 			time.Sleep(syncTime) // of the bubble's clock
 			s.EndJournalWrite(bytes, syncTime, 1)
 			done()
@@ -207,7 +207,7 @@ func TestOneStallDoesNotOpenTheWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(never)
 		write := func(milliseconds time.Duration) {
-			s.BeginJournalWrite()
+			s.BeginJournalWrite(pageSize)
 			s.EndJournalWrite(pageSize, milliseconds*time.Millisecond, 1)
 		}
 		for _, milliseconds := range []time.Duration{3, 3, 3, 40} {
@@ -224,11 +224,11 @@ func TestOneStallDoesNotOpenTheWindow(t *testing.T) {
 func TestCatchUpBesidePutsDoesNotBecomeTheBaseline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(never)
-		s.BeginJournalWrite()
+		s.BeginJournalWrite(pageSize)
 		s.EndJournalWrite(pageSize, 3*time.Millisecond, 1)
-		s.Admit(Repair, 2*minWindow)
+		s.Admit(CatchUp, 2*minWindow)
 		for range 20 {
-			s.BeginJournalWrite()
+			s.BeginJournalWrite(pageSize)
 			s.EndJournalWrite(pageSize, 25*time.Millisecond, 1)
 		}
 		if s.Window() != minWindow {
@@ -244,10 +244,10 @@ func TestOnlyAWindowInUseStaysLarge(t *testing.T) {
 		run := func(readBytes func() int) {
 			for range 100 {
 				done := s.Admit(Replay, readBytes())
-				s.BeginJournalWrite()
+				s.BeginJournalWrite(pageSize)
 				s.EndJournalWrite(pageSize, time.Millisecond, 1)
 				done()
-				s.BeginJournalWrite()
+				s.BeginJournalWrite(pageSize)
 				s.EndJournalWrite(pageSize, time.Millisecond, 1)
 				time.Sleep(unusedAfter / 10) // of the bubble's clock
 			}

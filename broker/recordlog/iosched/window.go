@@ -1,9 +1,6 @@
 package iosched
 
-import (
-	"slices"
-	"time"
-)
+import "time"
 
 const (
 	// The window's bounds are in bytes. The smallest window takes 0.5 ms of a volume with 125 MB/s.
@@ -14,8 +11,6 @@ const (
 	// Background I/O may add half of the journal's latency, but at least minDelay and at most maxDelay.
 	minDelay = 3 * time.Millisecond
 	maxDelay = 20 * time.Millisecond
-	// baselineSamples is the number of recent writes that determine the baseline.
-	baselineSamples = 7
 	// baselineExpiry is the time without a write that ran alone, after which writes of catch-up count instead.
 	baselineExpiry = 3 * pauseEvery
 	// unusedAfter is the time after which a window that is hardly used becomes small again. Its size may come from cached
@@ -34,9 +29,8 @@ const (
 // themselves. So a disk that is merely slow does not shrink the window.
 type window struct {
 	size        int
-	baseline    time.Duration   // the median of samples
-	samples     []time.Duration // the oldest first
-	peak        int             // the most bytes in flight during the current journal write
+	baseline    median
+	peak        int // the most bytes in flight during the current journal write
 	usedAt      time.Time
 	wroteAt     time.Time
 	ranAloneAt  time.Time
@@ -70,24 +64,15 @@ func (w *window) noteInFlight(bytes int) {
 // isUsedBy reports whether the bytes in flight test the window's size. A single reader takes a quarter of it.
 func (w *window) isUsedBy(bytes int) bool { return bytes >= w.size/5 }
 
-func (w *window) allowedDelay() time.Duration { return min(max(w.baseline/2, minDelay), maxDelay) }
-
-// learnBaseline takes a median, because one stall would raise an average, and thereby open the window for seconds.
-func (w *window) learnBaseline(took time.Duration) {
-	if len(w.samples) == baselineSamples {
-		w.samples = slices.Delete(w.samples, 0, 1)
-	}
-	w.samples = append(w.samples, took)
-	sorted := append(make([]time.Duration, 0, baselineSamples), w.samples...)
-	slices.Sort(sorted)
-	w.baseline = sorted[(len(sorted)-1)/2]
+func (w *window) allowedDelay() time.Duration {
+	return min(max(w.baseline.value/2, minDelay), maxDelay)
 }
 
 // noteCatchUp learns the baseline of a broker that only catches up, where no write runs alone. A write in the smallest
 // window comes closest to that.
 func (w *window) noteCatchUp(took time.Duration) {
 	if w.size == minWindow && w.peak <= smallWindow && time.Since(w.ranAloneAt) > baselineExpiry {
-		w.learnBaseline(took)
+		w.baseline.add(took)
 	}
 }
 
@@ -95,15 +80,15 @@ func (w *window) noteCatchUp(took time.Duration) {
 func (w *window) endWrite(took time.Duration, liveBytes int) {
 	allowed := w.allowedDelay()
 	if w.peak == 0 {
-		w.learnBaseline(took)
+		w.baseline.add(took)
 		w.ranAloneAt, w.pauseAt, w.pausedUntil = time.Now(), time.Time{}, time.Time{}
 		return
 	}
 	// A large write is slow by itself, so background I/O accounts only for its share of the bytes.
-	delay := (took - w.baseline).Seconds() * float64(w.peak) / float64(w.peak+liveBytes)
+	delay := (took - w.baseline.value).Seconds() * float64(w.peak) / float64(w.peak+liveBytes)
 	switch {
 	case delay > allowed.Seconds():
-		factor := max(0.9*(w.baseline+allowed).Seconds()/(w.baseline.Seconds()+delay), 0.5)
+		factor := max(0.9*(w.baseline.value+allowed).Seconds()/(w.baseline.value.Seconds()+delay), 0.5)
 		w.size = max(int(float64(w.size)*factor), minWindow)
 	case !w.isUsedBy(w.peak):
 	case delay < allowed.Seconds()/2:

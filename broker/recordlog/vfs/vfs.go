@@ -3,6 +3,7 @@
 package vfs
 
 import (
+	"context"
 	"errors"
 	"io"
 	"io/fs"
@@ -155,17 +156,28 @@ func (Disk) Free(dir string) (int64, error) {
 	return available(&s), nil
 }
 
+// Cached returns how many of the size bytes at pos, from the first on, are in the page cache. Only Linux can tell.
+func Cached(file File, pos int64, size int) int {
+	if f, ok := file.(interface{ Cached(pos int64, size int) int }); ok {
+		return f.Cached(pos, size)
+	}
+	return 0
+}
+
 // blockSize is the number of bytes that one bad sector makes unreadable.
 const blockSize = 4096
 
 // ReadBlocks fills b from a position in a file. Unreadable blocks and bytes
 // after the end of the file become zeros. After an error, it tries each block again.
-// It returns the error of the first block that stays unreadable.
+// It returns the error of the first block that stays unreadable, or that of a canceled read.
 func ReadBlocks(f File, b []byte, pos int64) error {
 	n, err := f.ReadAt(b, pos)
 	if err == nil || errors.Is(err, io.EOF) {
 		clear(b[n:])
 		return nil
+	}
+	if errors.Is(err, context.Canceled) {
+		return err
 	}
 	var failed error
 	for n < len(b) {

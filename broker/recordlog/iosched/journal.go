@@ -1,0 +1,120 @@
+package iosched
+
+import (
+	"time"
+
+	"shardstream/internal/wait"
+)
+
+const (
+	// creditSlack is the credit, in bytes, that a class may have without holding back the journal. It keeps both busy.
+	creditSlack = 256 << 10
+	// The journal yields for at most yieldFactor times its previous write's duration, and at most for maxYield. So reads
+	// that hang can't stop puts.
+	yieldFactor = 2
+	maxYield    = 500 * time.Millisecond
+	// reserveFor is how long a call of ReserveRepairShare lasts.
+	reserveFor = 2 * time.Second
+)
+
+// AwaitJournalTurn waits while the volume is saturated and reads have not had their share.
+func (s *Scheduler) AwaitJournalTurn() {
+	for pause := s.journalPause(); pause > 0; pause = s.journalPause() {
+		timer := time.NewTimer(pause)
+		select {
+		case <-timer.C:
+		case <-s.creditSpent:
+			timer.Stop()
+		}
+	}
+}
+
+// journalPause returns how long the journal must wait before it asks again.
+func (s *Scheduler) journalPause() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.measureLocked()
+	// The other classes need no help: Admit holds back puts for flushes, and catch-up itself waits for the journal.
+	for _, class := range []Class{Repair, Replay} {
+		if s.creditLocked(class) > creditSlack && s.hasDemandLocked(class) {
+			return min(time.Until(s.yieldUntil), idleGap)
+		}
+	}
+	return 0
+}
+
+// BeginJournalWrite reports that the journal starts a write. Its writes must not overlap.
+func (s *Scheduler) BeginJournalWrite(bytes int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.measureLocked()
+	s.load.beginWrite(s.liveBytesLocked(bytes))
+	s.window.beginWrite(s.inFlightLocked())
+}
+
+// EndJournalWrite reports that write's size, how long it took to become durable, and how many consecutive requests it needed.
+func (s *Scheduler) EndJournalWrite(bytes int, took time.Duration, roundTrips int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.measureLocked()
+	s.load.journalBytes = 0
+	if bytes <= smallWrite && s.window.peak == 0 {
+		s.load.latency.add(took)
+	}
+	s.yieldUntil = time.Now().Add(min(yieldFactor*took, maxYield))
+	liveBytes := s.liveBytesLocked(bytes)
+	if s.load.isSaturated() {
+		s.grantLocked(liveBytes)
+	}
+	// Catch-up never runs alone, so the baseline does not include its further round trips.
+	if liveBytes < bytes/2 {
+		took /= time.Duration(roundTrips)
+		s.window.noteCatchUp(took)
+	}
+	s.window.endWrite(took, liveBytes)
+	s.dispatchLocked()
+}
+
+// grantLocked credits each class that has demand for some bytes of puts.
+func (s *Scheduler) grantLocked(putBytes int) {
+	var shares [classes]float64
+	for class := range Class(classes) {
+		if s.hasDemandLocked(class) {
+			shares[class] = weights[class]
+		}
+	}
+	competing := shares[CatchUp] + shares[Repair] + shares[Replay]
+	for class, share := range shares {
+		if Class(class) != Flush && competing > maxWeight {
+			share *= maxWeight / competing
+		}
+		c := &s.classes[class]
+		c.credit = min(c.credit+int(share*float64(putBytes)), maxCredit)
+	}
+}
+
+// liveBytesLocked returns the part of a journal write that is not catch-up.
+func (s *Scheduler) liveBytesLocked(bytes int) int { return max(bytes-s.classes[CatchUp].inFlight, 0) }
+
+// JournalClosed reports that no more journal writes follow, so other I/O may use the whole disk.
+func (s *Scheduler) JournalClosed() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.window = window{}
+}
+
+// ReserveRepairShare keeps the share of the class Repair free for a moment, although nothing reads. It is for a follower
+// that catches up from memory: if puts filled this volume, a follower with an equal volume would never come closer.
+func (s *Scheduler) ReserveRepairShare() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.reservedUntil = time.Now().Add(reserveFor)
+}
+
+// spendLocked takes an admitted request's cost from its class's credit.
+func (s *Scheduler) spendLocked(r *request) {
+	if c := &s.classes[r.class]; c.credit > 0 {
+		c.credit = max(c.credit-r.cost, 0)
+		wait.Wake(s.creditSpent)
+	}
+}

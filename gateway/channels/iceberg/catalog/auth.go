@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -16,11 +15,13 @@ import (
 	"time"
 
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
+	"golang.org/x/oauth2"
+	"golang.org/x/oauth2/clientcredentials"
 
 	"shardstream/internal/foreign"
 )
 
-// maxTokenLife limits how long a token is kept, also if its answer has no expires_in.
+// maxTokenLife limits how long a token is kept, also if its response has no expires_in.
 const maxTokenLife = 24 * time.Hour
 
 // grant is a request for an OAuth2 token.
@@ -83,30 +84,37 @@ func (g grant) token(ctx context.Context, now time.Time) (string, error) {
 	if ok {
 		return kept.value, nil
 	}
-	id, secret, _ := strings.Cut(g.credential, ":")
-	form := url.Values{"grant_type": {"client_credentials"}, "client_id": {id}, "client_secret": {secret}, "scope": {g.scope}}
-	r, err := newRequest(ctx, g.url, "application/x-www-form-urlencoded", []byte(form.Encode()))
+	fresh, err := g.request(ctx)
 	if err != nil {
 		return "", err
 	}
-	var answer struct {
-		Token   string      `json:"access_token"`
-		Seconds json.Number `json:"expires_in"` // some servers send a string
-	}
-	if err := send(r, "the token endpoint", secret, &answer); err != nil {
-		return "", err
-	}
-	if answer.Token == "" {
-		return "", &advice{errors.New("the response has no access_token"), checkTokenURL, true}
-	}
 	life := maxTokenLife
-	if seconds, err := answer.Seconds.Float64(); err == nil && seconds < life.Seconds() {
-		life = time.Duration(seconds) * time.Second
+	if !fresh.Expiry.IsZero() {
+		life = min(life, time.Until(fresh.Expiry))
 	}
 	tokens.Lock()
 	defer tokens.Unlock()
-	tokens.byGrant[g] = token{answer.Token, now.Add(life - life/10)}
-	return answer.Token, nil
+	tokens.byGrant[g] = token{fresh.AccessToken, now.Add(life - life/10)}
+	return fresh.AccessToken, nil
+}
+
+// request gets a new token. It rewrites the library's errors, which can quote the secret or a password in the URL.
+func (g grant) request(ctx context.Context) (*oauth2.Token, error) {
+	id, secret, _ := strings.Cut(g.credential, ":")
+	config := clientcredentials.Config{ClientID: id, ClientSecret: secret, TokenURL: g.url, Scopes: []string{g.scope}, AuthStyle: oauth2.AuthStyleInParams}
+	fresh, err := config.Token(context.WithValue(ctx, oauth2.HTTPClient, client))
+	if refusal, ok := errors.AsType[*oauth2.RetrieveError](err); ok {
+		return nil, parseError("the token endpoint", refusal.Response.StatusCode, refusal.Body, secret)
+	}
+	if call, ok := errors.AsType[*url.Error](err); ok && call.Op != "parse" {
+		return nil, adviseOnConnection(err)
+	}
+	if err != nil {
+		// The library's text is the only sign that the response broke off, after which a retry can succeed.
+		lasting := !strings.Contains(err.Error(), "cannot fetch token")
+		return nil, &advice{errors.New("got no JSON response with an access_token"), checkTokenURL, lasting}
+	}
+	return fresh, nil
 }
 
 // forget drops a token that the catalog has refused, unless another call has replaced it.

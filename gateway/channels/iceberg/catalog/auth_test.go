@@ -33,6 +33,7 @@ func TestTokensAreKeptAndRenewed(t *testing.T) {
 	cfg := Config{Credential: "id:" + rand.Text(), URL: serve(t, func(w http.ResponseWriter, r *http.Request) {
 		var n int64
 		if r.URL.Path == "/v1/oauth/tokens" {
+			w.Header().Set("Content-Type", "application/json")
 			fmt.Fprintf(w, `{"access_token":"t%d","expires_in":"1000"}`, issued.Add(1))
 		} else if _, _ = fmt.Sscanf(r.Header.Get("Authorization"), "Bearer t%d", &n); n < oldest.Load() {
 			w.WriteHeader(int(refusal.Load()))

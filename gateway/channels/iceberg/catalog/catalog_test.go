@@ -15,6 +15,7 @@ func TestClient(t *testing.T) {
 		const tables = "Bearer t0ken /base/v1/a%2Fb/namespaces/n/tables/"
 		switch r.Header.Get("Authorization") + " " + r.RequestURI + r.PostFormValue("client_secret") {
 		case " /base/v1/oauth/tokenss:3":
+			w.Header().Set("Content-Type", "application/json")
 			fmt.Fprint(w, `{"access_token":"t0ken"}`)
 		case "Bearer t0ken /base/v1/config?warehouse=s3%3A%2F%2Fw":
 			fmt.Fprint(w, `{"defaults":{"prefix":"other"},"overrides":{"prefix":"a%2Fb","uri":"http://elsewhere"}}`)

@@ -2,33 +2,27 @@
 package manifest
 
 import (
+	"bytes"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"regexp"
 	"strconv"
 
-	"shardstream/gateway/channels/iceberg/avro"
+	"github.com/twmb/avro"
+	"github.com/twmb/avro/ocf"
 )
 
 // These limits bound the memory of what is read, because other writers can replace any file of a table (D8).
 const (
-	entryMemory = 6 << 10   // an entry that Write has made takes 5 KiB with the longest path and 32 columns' metrics
-	fileMemory  = 128 << 20 // a list of about 50,000 manifests
+	entryBytes = 4 << 10  // an encoded entry has 3 KiB with the longest path and 32 columns' metrics
+	maxMetrics = 128      // of one entry: four for each of 32 columns
+	fileBytes  = 16 << 20 // a list of about 50,000 manifests
 )
 
-// The field ids of a manifest list.
-const (
-	manifestPath, manifestLength, specID, addedSnapshot = 500, 501, 502, 503
-	addedFiles, existingFiles, deletedFiles             = 504, 505, 506
-	addedRows, existingRows, deletedRows                = 512, 513, 514
-	manifestSequence, minSequence, manifestContent      = 515, 516, 517
-	partitions, containsNull, lowerBound, upperBound    = 507, 509, 510, 511
-)
-
-const listSchema = `{"type":"record","name":"manifest_file","fields":[
+const listJSON = `{"type":"record","name":"manifest_file","fields":[
 {"field-id":500,"name":"manifest_path","type":"string"},
 {"field-id":501,"name":"manifest_length","type":"long"},
 {"field-id":502,"name":"partition_spec_id","type":"int"},
@@ -49,18 +43,8 @@ const listSchema = `{"type":"record","name":"manifest_file","fields":[
  {"field-id":511,"name":"upper_bound","default":null,"type":["null","bytes"]}]}}]},
 {"field-id":519,"name":"key_metadata","default":null,"type":["null","bytes"]}]}`
 
-// The field ids of a manifest.
-const (
-	status, snapshotID, dataFile, dataSequence, fileSequence = 0, 1, 2, 3, 4
-	filePath, fileFormat, partition, recordCount, fileSize   = 100, 101, 102, 103, 104
-	fileContent, valueCounts, nullCounts                     = 134, 109, 110
-	lowerBounds, upperBounds                                 = 125, 128
-)
-
-const existing, added int64 = 0, 1 // values of status
-
-// entrySchema lacks the id and the name of the partition field.
-const entrySchema = `{"type":"record","name":"manifest_entry","fields":[
+// entryJSON lacks the id and the name of the partition field.
+const entryJSON = `{"type":"record","name":"manifest_entry","fields":[
 {"field-id":0,"name":"status","type":"int"},
 {"field-id":1,"name":"snapshot_id","default":null,"type":["null","long"]},
 {"field-id":3,"name":"sequence_number","default":null,"type":["null","long"]},
@@ -82,26 +66,77 @@ const entrySchema = `{"type":"record","name":"manifest_entry","fields":[
  {"field-id":128,"name":"upper_bounds","default":null,"type":["null",{"type":"array","logicalType":"map","items":{"type":"record","name":"k129_v130","fields":[
   {"field-id":129,"name":"key","type":"int"},{"field-id":130,"name":"value","type":"bytes"}]}}]}]}}]}`
 
-// Manifest is an item of a manifest list. It keeps all fields, whichever engine wrote it.
-type Manifest avro.Record
+var (
+	listSchema  = avro.MustParse(listJSON)
+	entrySchema = avro.MustParse(fmt.Sprintf(entryJSON, firstPartitionID, "hour"))
+)
 
-func (m Manifest) Path() string    { return get[string](m, manifestPath) }
-func (m Manifest) AddedBy() int64  { return get[int64](m, addedSnapshot) }
-func (m Manifest) SpecID() int     { return int(get[int64](m, specID)) }
-func (m Manifest) Sequence() int64 { return get[int64](m, manifestSequence) }
+// Manifest is an item of a manifest list. It keeps all fields, whichever engine wrote it.
+type Manifest struct {
+	URL           string     `avro:"manifest_path"`
+	Length        int64      `avro:"manifest_length"`
+	Spec          int        `avro:"partition_spec_id"`
+	Content       int        `avro:"content"`
+	OwnSequence   int64      `avro:"sequence_number"`
+	MinSequence   int64      `avro:"min_sequence_number"`
+	Snapshot      int64      `avro:"added_snapshot_id"`
+	AddedFiles    int64      `avro:"added_files_count"`
+	ExistingFiles int64      `avro:"existing_files_count"`
+	DeletedFiles  int64      `avro:"deleted_files_count"`
+	AddedRows     int64      `avro:"added_rows_count"`
+	ExistingRows  int64      `avro:"existing_rows_count"`
+	DeletedRows   int64      `avro:"deleted_rows_count"`
+	Partitions    *[]summary `avro:"partitions"`
+	KeyMetadata   *[]byte    `avro:"key_metadata"`
+}
+
+// summary describes the values of one partition field in a manifest.
+type summary struct {
+	HasNull bool    `avro:"contains_null"`
+	HasNaN  *bool   `avro:"contains_nan"`
+	Lower   *[]byte `avro:"lower_bound"`
+	Upper   *[]byte `avro:"upper_bound"`
+}
+
+func (m Manifest) Path() string   { return m.URL }
+func (m Manifest) AddedBy() int64 { return m.Snapshot }
+func (m Manifest) SpecID() int    { return m.Spec }
 
 // Files returns the number of files that the manifest keeps in the table.
-func (m Manifest) Files() int64 { return get[int64](m, addedFiles) + get[int64](m, existingFiles) }
+func (m Manifest) Files() int64 { return m.AddedFiles + m.ExistingFiles }
 
-// Entry is an item of a manifest.
-type Entry avro.Record
-
-func (e Entry) Path() string { return get[string](get[avro.Record](e, dataFile), filePath) }
-
-func get[T any](r map[int]any, id int) T {
-	v, _ := r[id].(T)
-	return v
+// Entry is an item of a manifest. An added entry has no sequence numbers, and inherits those of its manifest.
+type Entry struct {
+	Status       int       `avro:"status"`
+	Snapshot     int64     `avro:"snapshot_id"`
+	DataSequence *int64    `avro:"sequence_number"`
+	FileSequence *int64    `avro:"file_sequence_number"`
+	File         entryFile `avro:"data_file"`
 }
+
+const existing, added = 0, 1 // values of Entry.Status
+
+type entryFile struct {
+	Content   int    `avro:"content"`
+	Path      string `avro:"file_path"`
+	Format    string `avro:"file_format"`
+	Partition struct {
+		Hour int32 `avro:"hour"`
+	} `avro:"partition"`
+	Rows   int64            `avro:"record_count"`
+	Size   int64            `avro:"file_size_in_bytes"`
+	Values []metric[int64]  `avro:"value_counts"`
+	Nulls  []metric[int64]  `avro:"null_value_counts"`
+	Lower  []metric[[]byte] `avro:"lower_bounds"`
+	Upper  []metric[[]byte] `avro:"upper_bounds"`
+}
+
+type metric[T any] struct {
+	Column int `avro:"key"`
+	Value  T   `avro:"value"`
+}
+
+func (e Entry) Path() string { return e.File.Path }
 
 // Layout describes a table that is partitioned by the hour of one column.
 type Layout struct {
@@ -121,46 +156,47 @@ type DataFile struct {
 	Size, Rows int64
 	Hour       int32
 
-	values, nulls, lower, upper avro.Pairs
+	values, nulls []metric[int64]
+	lower, upper  []metric[[]byte]
 }
 
 // Describe adds what planners need to skip the file by a top-level column. A nil bound is unknown.
 func (f *DataFile) Describe(column int, nulls int64, lower, upper []byte) {
-	f.values.AddLong(column, f.Rows)
-	f.nulls.AddLong(column, nulls)
+	f.values = append(f.values, metric[int64]{column, f.Rows})
+	f.nulls = append(f.nulls, metric[int64]{column, nulls})
 	if lower != nil {
-		f.lower.AddBytes(column, lower)
+		f.lower = append(f.lower, metric[[]byte]{column, bytes.Clone(lower)})
 	}
 	if upper != nil {
-		f.upper.AddBytes(column, upper)
+		f.upper = append(f.upper, metric[[]byte]{column, bytes.Clone(upper)})
 	}
 }
 
 // Added returns the entry of a file that a snapshot adds.
 func (l Layout) Added(s Snapshot, f DataFile) Entry {
-	return Entry{status: added, snapshotID: s.ID, dataFile: avro.Record{
-		fileContent: int64(0), filePath: f.Path, fileFormat: "PARQUET", recordCount: f.Rows, fileSize: f.Size,
-		partition:   avro.Record{l.FieldID: int64(f.Hour)},
-		valueCounts: f.values, nullCounts: f.nulls, lowerBounds: f.lower, upperBounds: f.upper,
-	}}
+	file := entryFile{Path: f.Path, Format: "PARQUET", Rows: f.Rows, Size: f.Size, Values: f.values, Nulls: f.nulls, Lower: f.lower, Upper: f.upper}
+	file.Partition.Hour = f.Hour
+	return Entry{Status: added, Snapshot: s.ID, File: file}
 }
 
 // Existing returns the entries of a manifest that Write has made, for use in a later manifest.
 // They keep their sequence numbers, because these decide which delete files apply to them.
 func (m Manifest) Existing(content []byte) ([]Entry, error) {
-	records, err := avro.Read(content, min(m.Files()*entryMemory, fileMemory))
+	entries, err := decode[Entry](entrySchema, content, min(m.Files()*entryBytes, fileBytes))
 	if err != nil {
 		return nil, err
 	}
-	if int64(len(records)) != m.Files() {
-		return nil, fmt.Errorf("the manifest has %d entries, but its list says %d", len(records), m.Files())
+	if int64(len(entries)) != m.Files() {
+		return nil, fmt.Errorf("the manifest has %d entries, but its list says %d", len(entries), m.Files())
 	}
-	entries := make([]Entry, len(records))
-	for i, r := range records {
-		if r[status] == added {
-			maps.Copy(r, Entry{status: existing, dataSequence: m.Sequence(), fileSequence: m.Sequence()})
+	for i := range entries {
+		e := &entries[i]
+		if e.Status == added {
+			e.Status, e.DataSequence, e.FileSequence = existing, &m.OwnSequence, &m.OwnSequence
 		}
-		entries[i] = Entry(r)
+		if f := e.File; e.Status != existing || e.DataSequence == nil || len(f.Values)+len(f.Nulls)+len(f.Lower)+len(f.Upper) > maxMetrics {
+			return nil, errors.New("the manifest has an entry that no channel has written")
+		}
 	}
 	return entries, nil
 }
@@ -179,45 +215,37 @@ func avroName(name string) string {
 
 // Write returns a manifest with at least one entry, and the item that names it in a list.
 func (l Layout) Write(path string, s Snapshot, entries []Entry) ([]byte, Manifest, error) {
-	var files, rows [2]int64 // by status
-	records := make([]avro.Record, len(entries))
-	oldest, firstHour, lastHour := s.Sequence, int64(math.MaxInt32), int64(math.MinInt32)
-	for i, e := range entries {
-		file, kind := get[avro.Record](e, dataFile), added
-		if e[status] == existing {
-			kind, oldest = existing, min(oldest, get[int64](e, dataSequence))
+	m := Manifest{URL: path, Spec: l.SpecID, Snapshot: s.ID, OwnSequence: s.Sequence, MinSequence: s.Sequence}
+	firstHour, lastHour := int32(math.MaxInt32), int32(math.MinInt32)
+	for _, e := range entries {
+		if e.Status == existing {
+			m.ExistingFiles++
+			m.ExistingRows += e.File.Rows
+			m.MinSequence = min(m.MinSequence, *e.DataSequence)
+		} else {
+			m.AddedFiles++
+			m.AddedRows += e.File.Rows
 		}
-		hour := get[int64](get[avro.Record](file, partition), l.FieldID)
-		firstHour, lastHour = min(firstHour, hour), max(lastHour, hour)
-		records[i], files[kind], rows[kind] = avro.Record(e), files[kind]+1, rows[kind]+get[int64](file, recordCount)
+		firstHour, lastHour = min(firstHour, e.File.Partition.Hour), max(lastHour, e.File.Partition.Hour)
 	}
+	m.Partitions = &[]summary{{
+		Lower: new(binary.LittleEndian.AppendUint32(nil, uint32(firstHour))),
+		Upper: new(binary.LittleEndian.AppendUint32(nil, uint32(lastHour))),
+	}}
 	name, _ := json.Marshal(l.FieldName) // a string is always valid
-	content, err := avro.Write(fmt.Sprintf(entrySchema, l.FieldID, avroName(l.FieldName)), map[string]string{
+	header := map[string]string{
 		"format-version": "2", "content": "data", "schema": string(l.Schema), "schema-id": strconv.Itoa(l.SchemaID),
 		"partition-spec-id": strconv.Itoa(l.SpecID),
 		"partition-spec":    fmt.Sprintf(`[{"name":%s,"transform":"hour","source-id":%d,"field-id":%d}]`, name, l.Column, l.FieldID),
-	}, records)
-	return content, Manifest{
-		manifestPath: path, manifestLength: int64(len(content)), specID: int64(l.SpecID), manifestContent: int64(0),
-		addedSnapshot: s.ID, manifestSequence: s.Sequence, minSequence: oldest,
-		addedFiles: files[added], existingFiles: files[existing], deletedFiles: int64(0),
-		addedRows: rows[added], existingRows: rows[existing], deletedRows: int64(0),
-		partitions: []any{avro.Record{
-			containsNull: false,
-			lowerBound:   binary.LittleEndian.AppendUint32(nil, uint32(firstHour)),
-			upperBound:   binary.LittleEndian.AppendUint32(nil, uint32(lastHour)),
-		}},
-	}, err
+	}
+	content, err := encode(entrySchema, header, entries, ocf.WithSchema(fmt.Sprintf(entryJSON, l.FieldID, avroName(l.FieldName))))
+	m.Length = int64(len(content))
+	return content, m, err
 }
 
 // ReadList returns the items of a manifest list.
 func ReadList(content []byte) ([]Manifest, error) {
-	records, err := avro.Read(content, fileMemory)
-	list := make([]Manifest, len(records))
-	for i, r := range records {
-		list[i] = Manifest(r)
-	}
-	return list, err
+	return decode[Manifest](listSchema, content, fileBytes)
 }
 
 // WriteList returns the manifest list of a snapshot. parent is nil for a table's first snapshot.
@@ -228,9 +256,5 @@ func WriteList(s Snapshot, parent *int64, list []Manifest) ([]byte, error) {
 	if parent != nil {
 		header["parent-snapshot-id"] = fmt.Sprint(*parent)
 	}
-	records := make([]avro.Record, len(list))
-	for i, m := range list {
-		records[i] = avro.Record(m)
-	}
-	return avro.Write(listSchema, header, records)
+	return encode(listSchema, header, list)
 }

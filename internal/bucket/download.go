@@ -58,7 +58,7 @@ func (d *download) request() error {
 	if d.pos > 0 {
 		in.Range = new(fmt.Sprintf("bytes=%d-", d.pos))
 	}
-	out, err := d.b.client.GetObject(context.WithValue(d.ctx, earlierAttemptsKey{}, d.breaks), in)
+	out, err := d.b.client.GetObject(withAttempts(d.ctx, d.breaks), in)
 	if err != nil {
 		return err
 	}

@@ -85,6 +85,8 @@ func (b *s3Bucket) explain(action, key string, err error) error {
 		err = fmt.Errorf("found no AWS credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a profile (%w)", foreign.Quote(cause))
 	} else if stall, ok := errors.AsType[stallError](err); ok {
 		err = stall
+	} else if errors.Is(err, unconfirmedError{}) {
+		err = unconfirmedError{}
 	} else if call, ok := errors.AsType[*url.Error](err); ok {
 		err = foreign.OfCall(call.Err)
 	} else if errors.As(err, new(*smithy.DeserializationError)) {

@@ -21,7 +21,10 @@ func withoutRetries(o *s3.Options) { o.Retryer, o.RetryMaxAttempts = aws.NopRetr
 
 // openAt returns the bucket lake. All its connections go to the handler, whatever their host name is.
 func openAt(t *testing.T, c S3Config, owner string, h http.HandlerFunc) Store {
-	web := httptest.NewServer(h)
+	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("ETag", "1")
+		h(w, r)
+	}))
 	t.Cleanup(web.Close)
 	c.Endpoint, c.Region, c.AccessKey, c.SecretKey = "http://s3.test", "us-east-1", "a", "s"
 	server, err := NewS3(t.Context(), c)

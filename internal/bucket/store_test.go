@@ -119,6 +119,7 @@ func TestUploadsUseAChecksumThatTheServerVerifies_D3(t *testing.T) {
 	} {
 		behaviour, sent := make(chan string, 1), make(chan string, 1)
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("ETag", "1")
 			crc := r.Header.Get("X-Amz-Checksum-Crc32c")
 			sent <- r.Header.Get("Content-MD5") + crc
 			if b := <-behaviour; b == "confirms" {

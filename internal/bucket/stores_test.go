@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"shardstream/test/harness/testkit"
@@ -57,7 +58,41 @@ func TestGoogleRefusesToDeleteAMissingObject(t *testing.T) {
 	}
 }
 
-const uploadStarted = "<Result><UploadId>1</UploadId></Result>"
+// uploadStarted is a valid response to both the start and the completion of a multipart upload.
+const uploadStarted = "<Result><UploadId>1</UploadId><ETag>1</ETag></Result>"
+
+func TestOnlyAnETagConfirmsAnUpload_D3(t *testing.T) {
+	for name, write := range map[string]func(Store) error{
+		"archive or backup": func(s Store) error { return s.Put(t.Context(), "k", []byte("x")) },
+		"small object":      func(s Store) error { return upload(t, s, "k", []byte("x"), Options{}, false) },
+		"multipart":         func(s Store) error { return upload(t, s, "k", make([]byte, PartSize+1), Options{}, false) },
+	} {
+		for _, body := range []string{"", `<?xml version="1.0"?>   `, "<CompleteMultipartUploadResult/>"} {
+			for _, unconfirmed := range []int32{1, 1000} {
+				t.Run(name, func(t *testing.T) {
+					t.Parallel()
+					var tries atomic.Int32
+					server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+						io.Copy(io.Discard, r.Body)
+						query := r.URL.Query()
+						stores := r.Method == http.MethodPut && !query.Has("uploadId") || r.Method == http.MethodPost && query.Has("uploadId")
+						if stores && tries.Add(1) <= unconfirmed {
+							io.WriteString(w, body)
+							return
+						}
+						w.Header().Set("ETag", "1")
+						io.WriteString(w, uploadStarted)
+					}))
+					defer server.Close()
+					err := write(newS3Server(t, server.URL, "s").Open("lake", ""))
+					if confirmed := tries.Load() > unconfirmed; tries.Load() < 2 || confirmed != (err == nil) || IsPermanent(err) {
+						t.Errorf("%d responses %q: got %v after %d tries", unconfirmed, body, err, tries.Load())
+					}
+				})
+			}
+		}
+	}
+}
 
 func TestR2RefusesTwoChecksums(t *testing.T) {
 	for _, size := range []int{1, PartSize + 1} {

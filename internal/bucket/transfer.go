@@ -3,41 +3,25 @@ package bucket
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"sync"
-	"time"
+	"sync/atomic"
 
 	awsmiddleware "github.com/aws/aws-sdk-go-v2/aws/middleware"
 
 	"shardstream/internal/tcp"
 )
 
-const (
-	// shortStall is how long the first quickAttempts of a call may go without progress. Later attempts get longStall,
-	// because the store or the link may just be slow.
-	shortStall    = 6 * time.Second
-	longStall     = time.Minute
-	quickAttempts = 2
-	// completionStall applies to the end of a multipart upload, for which stores can need minutes.
-	completionStall = 4 * time.Minute
-	// slowMemory is how long all attempts of an operation get longStall after one has needed it. Otherwise a slow
-	// store would get each request three times.
-	slowMemory = time.Minute
-	// leastProgress is the number of bytes of an object that count as progress. A trickle is a stall too.
-	leastProgress = 1 << 10
-)
+// leastProgress is the number of bytes of a download that count as progress. A trickle is a stall too.
+const leastProgress = 1 << 10
 
-// earlierAttemptsKey is the context key for the number of attempts that the SDK does not know.
-type earlierAttemptsKey struct{}
-
-// transfers is the HTTP client of all calls to one S3 server. It counts requests, and ends those that stall.
+// transfers is the HTTP client of all calls to one S3 server. It counts requests, and cancels those that stall.
 type transfers struct {
 	client *http.Client
-	use    string
-	slowAt sync.Map // by operation, the time.Time when a request has last made progress after more than shortStall
+	use    string // the label in metrics
+	limits stallLimits
 }
 
 func newTransfers(t *http.Transport, use string) *transfers {
@@ -71,83 +55,46 @@ func followLikeSDK(r *http.Request, via []*http.Request) error {
 	return nil
 }
 
-// stallLimit returns how long a request may go without progress.
-func (t *transfers) stallLimit(r *http.Request, operation string) time.Duration {
-	attempt := 1
-	_, _ = fmt.Sscanf(r.Header.Get("Amz-Sdk-Request"), "attempt=%d", &attempt)
-	earlier, _ := r.Context().Value(earlierAttemptsKey{}).(int)
-	slowAt, wasSlow := t.slowAt.Load(operation)
-	switch {
-	case operation == "CompleteMultipartUpload":
-		return completionStall
-	case attempt+earlier > quickAttempts, wasSlow && time.Since(slowAt.(time.Time)) < slowMemory:
-		return longStall
-	}
-	return shortStall
-}
-
+// Do sends a request. Its watchdog runs until the response's header arrives, and then during each read of the body.
 func (t *transfers) Do(r *http.Request) (*http.Response, error) {
-	x := &transfer{owner: t, operation: awsmiddleware.GetOperationName(r.Context()), report: progressOf(r.Context())}
-	x.limit = t.stallLimit(r, x.operation)
-	x.ctx, x.cancel = context.WithCancelCause(r.Context())
-	x.timer = time.AfterFunc(x.limit, func() { x.cancel(stallError{x.limit}) })
-	x.waitingSince = time.Now()
-	r = r.WithContext(x.ctx)
+	ctx, cancel := context.WithCancelCause(r.Context())
+	x := &transfer{owner: t, operation: awsmiddleware.GetOperationName(ctx), ctx: ctx, cancel: cancel, report: progressOf(ctx)}
+	limit := t.limits.of(x.operation, nextAttempt(ctx))
+	x.watchdog = startWatchdog(limit, func() { cancel(stallError{limit}) })
+	r = r.WithContext(ctx)
 	if r.Body != nil && r.Body != http.NoBody {
 		r.Body = &requestBody{r.Body, x}
 	}
 	response, err := t.client.Do(r)
+	x.watchdog.pause()
 	if err != nil {
 		return nil, x.finish(err)
 	}
-	x.responded(response.StatusCode)
+	x.status.Store(int32(response.StatusCode))
+	x.progress()
 	response.Body = &responseBody{ReadCloser: response.Body, transfer: x}
 	return response, nil
 }
 
-// transfer is one request with its response.
+// transfer is one request with its response. The HTTP client reads the request's body in its own goroutine.
 type transfer struct {
 	owner     *transfers
 	operation string
-	report    func()
-	limit     time.Duration
 	ctx       context.Context
 	cancel    context.CancelCauseFunc
-	timer     *time.Timer // runs while the transfer waits for the server
+	report    func() // see OnProgress
+	watchdog  *watchdog
+	status    atomic.Int32 // 0 before the response
 	counted   sync.Once
-
-	mu           sync.Mutex // guards the fields below, because the transport sends the body in its own goroutine
-	waitingSince time.Time
-	status       int // 0 before the response
 }
 
-// progress records that bytes have moved after a wait.
-func (x *transfer) progress(waited time.Duration) {
-	if waited > shortStall {
-		x.owner.slowAt.Store(x.operation, time.Now())
-	}
-	if x.status < http.StatusBadRequest {
+// progress records that bytes have moved. An error response is no progress for the caller.
+func (x *transfer) progress() {
+	waited := x.watchdog.reset()
+	x.owner.limits.observe(x.operation, waited)
+	if x.status.Load() < http.StatusBadRequest {
 		x.report()
 	}
-}
-
-func (x *transfer) sent(bytes int) {
-	traffic.addBytes(x.owner.use, x.operation, "sent", bytes)
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if x.status == 0 {
-		x.progress(time.Since(x.waitingSince))
-		x.waitingSince = time.Now()
-		x.timer.Reset(x.limit)
-	}
-}
-
-func (x *transfer) responded(status int) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.status = status
-	x.timer.Stop()
-	x.progress(time.Since(x.waitingSince))
 }
 
 // finish counts the request once, and returns its error.
@@ -157,9 +104,8 @@ func (x *transfer) finish(err error) error {
 		err = stall
 		x.owner.client.CloseIdleConnections() // whatever has killed this connection may have killed them too
 	}
-	x.timer.Stop()
 	x.cancel(nil)
-	x.counted.Do(func() { traffic.addRequest(x.owner.use, x.operation, x.status, err) })
+	x.counted.Do(func() { traffic.addRequest(x.owner.use, x.operation, int(x.status.Load()), err) })
 	return err
 }
 
@@ -170,7 +116,10 @@ type requestBody struct {
 
 func (b *requestBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	b.sent(n)
+	traffic.addBytes(b.owner.use, b.operation, "sent", n)
+	if b.status.Load() == 0 { // a server can respond before it has the whole body
+		b.progress()
+	}
 	return n, err
 }
 
@@ -178,23 +127,19 @@ func (b *requestBody) Read(p []byte) (int, error) {
 type responseBody struct {
 	io.ReadCloser
 	*transfer
-	// Since the last progress.
-	waited   time.Duration
-	received int
+	received int // bytes since the last progress
 }
 
 func (b *responseBody) Read(p []byte) (int, error) {
-	began := time.Now()
-	b.timer.Reset(b.limit - b.waited)
+	b.watchdog.resume()
 	n, err := b.ReadCloser.Read(p)
-	b.timer.Stop()
+	b.watchdog.pause()
 	traffic.addBytes(b.owner.use, b.operation, "received", n)
-	b.waited += time.Since(began)
 	b.received += n
-	// Stores keep other long operations alive with single spaces.
-	if b.received >= leastProgress || n > 0 && b.operation != "GetObject" {
-		b.progress(b.waited)
-		b.waited, b.received = 0, 0
+	keepAlive := n > 0 && b.operation != "GetObject" // stores send single spaces during long operations
+	if keepAlive || b.received >= leastProgress {
+		b.received = 0
+		b.progress()
 	}
 	if err != nil && err != io.EOF {
 		err = b.finish(err)

@@ -39,7 +39,10 @@ func newFakeLink(t *testing.T, serve func(n int64, w http.ResponseWriter, r *htt
 		return near, nil
 	}
 	server := &http.Server{
-		Handler:     http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { serve(l.requests.Add(1), w, r) }),
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("ETag", `"1"`)
+			serve(l.requests.Add(1), w, r)
+		}),
 		BaseContext: func(net.Listener) context.Context { return t.Context() },
 	}
 	go server.Serve(listener)
@@ -197,7 +200,6 @@ func TestBrokenDownloadResumes(t *testing.T) {
 	for _, second := range []string{"range", "whole", "replaced"} {
 		synctest.Test(t, func(t *testing.T) {
 			l := newFakeLink(t, func(n int64, w http.ResponseWriter, r *http.Request) {
-				w.Header().Set("ETag", `"1"`)
 				switch {
 				case n == 1:
 					move(w, r, 4096, 4096, 0)

@@ -202,8 +202,9 @@ func discard(w http.ResponseWriter, r *http.Request) {
 	if !strings.HasPrefix(r.URL.Path, "/md5/") { // below that path, the store does not know CRC32C
 		w.Header().Set("X-Amz-Checksum-Crc32c", r.Header.Get("X-Amz-Checksum-Crc32c"))
 	}
+	w.Header().Set("ETag", "1")
 	if r.Method != http.MethodPut {
-		_, _ = io.WriteString(w, "<Result><UploadId>1</UploadId></Result>")
+		_, _ = io.WriteString(w, "<Result><UploadId>1</UploadId><ETag>1</ETag></Result>")
 	}
 }
 

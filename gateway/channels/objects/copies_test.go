@@ -146,7 +146,8 @@ func (s *smallS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if s.randomETags {
 			s.etags[key] = rand.Text()
 		}
-		fmt.Fprint(w, "<Result/>")
+		w.Header().Set("ETag", s.etags[key])
+		fmt.Fprintf(w, "<Result><ETag>%s</ETag></Result>", s.etags[key])
 	case r.Method == http.MethodDelete:
 		delete(s.objects, key)
 	case !exists:

@@ -57,7 +57,7 @@ func (b *memBucket) offsetsIn(keys ...string) (offsets []int) {
 	return offsets
 }
 
-// expectLostChunk checks both signs of a lost chunk: the reason, and the text that older gateways look for.
+// expectLostChunk checks both signs of a lost chunk: the reason, and the advice.
 func (a *archived) expectLostChunk(from int) {
 	a.c.t.Helper()
 	a.expectRefusal(from, metadata.AcceptLossCommand)

@@ -10,14 +10,15 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	grpcmetadata "google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"shardstream/admin"
 	"shardstream/broker/link"
 	"shardstream/gateway/brokers"
 	"shardstream/internal/mtls"
-	"shardstream/internal/netpath"
 	"shardstream/internal/rpc"
 	"shardstream/internal/tcp"
 	pb "shardstream/proto/shardstream/v1"
@@ -123,7 +124,10 @@ func testCallersLeaveTheWrongBroker(t *testing.T, tls *mtls.Identity) {
 		},
 		"a probe": func() error {
 			_, err := healthpb.NewHealthClient(probe).Check(ctx, &healthpb.HealthCheckRequest{})
-			return netpath.UnlessOlder(err)
+			if status.Code(err) == codes.Unimplemented { // the broker has admitted the call
+				return nil
+			}
+			return err
 		},
 		"a stream": func() error {
 			watch, err := pb.NewClusterClient(watcher).WatchMetadata(ctx, &pb.WatchMetadataRequest{})

@@ -6,7 +6,7 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// The broker checks this itself, because the gateway may run an older release.
+// The broker checks this itself, because the gateway's metadata may be stale.
 func TestBrokerRefusesAShorterRetentionOfAProtectedStream(t *testing.T) {
 	b := open(t, t.TempDir())
 	defer closeBroker(t, b)

@@ -283,7 +283,7 @@ func TestReplacedSubscriptionGetsNoMoreEvents(t *testing.T) {
 	first := startTail(t, b.Data(), s, as(1))
 	first.event()
 	startTail(t, b.Data(), s, as(2)).event()
-	if e, err := first.stream.Recv(); err == nil {
+	if e, err := first.next(stream.MaxBatchSize); err == nil {
 		t.Fatalf("an event with %d batches after another subscription has replaced this one", len(e.Batches))
 	}
 }

@@ -72,11 +72,7 @@ func (e *env) markMirrored(id uint64) {
 
 func TestReadersGetTheNumbersOfTheSource_M2(t *testing.T) {
 	e, id := newMirroredEnv(t)
-	unaware := e.iterator("s", shard0, "TRIM_HORIZON", nil)
 	e.markMirrored(id)
-	if a := e.call("GetRecords", m{"ShardIterator": unaware}); a.status != 400 || !strings.Contains(string(a.raw), "upgrade all gateways") {
-		t.Errorf("an iterator as from an older gateway: %s", a.raw)
-	}
 	e.refused("PutRecord", m{"StreamName": "s", "PartitionKey": "k", "Data": []byte("x")},
 		"InvalidArgumentException", "Stream s is a mirror, and is read-only until an operator promotes it.")
 

@@ -139,8 +139,8 @@ func TestTenantGetsNoShardsThatDoNotCount(t *testing.T) {
 	e.as("WIDE").refused("CreateStream", m{"StreamName": "b"}, kinesis.CodeAccessDenied, text)
 	e.as("WIDE").refused("UpdateShardCount", m{"StreamName": "b", "TargetShardCount": 2, "ScalingType": "UNIFORM_SCALING"}, kinesis.CodeAccessDenied, text)
 	e.as("WIDE").refused("CreateQueue", queueOn("b"), kinesis.CodeAccessDenied, text)
-	// The fake broker refuses SetQuotas, as an older release does.
-	if a := e.as("A").call("CreateStream", m{"StreamName": "a-1"}); a.status < 500 {
+	// The fake broker refuses SetQuotas.
+	if a := e.as("A").call("CreateStream", m{"StreamName": "a-1"}); a.status == 200 {
 		t.Errorf("CreateStream before the metadata has the quota: %d %s", a.status, a.raw)
 	}
 }

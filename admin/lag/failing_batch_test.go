@@ -11,7 +11,7 @@ func TestAnotherWriterVoidsFailingBatches(t *testing.T) {
 	if got := failingBatches(c); len(got) != 1 {
 		t.Errorf("got %v, want the batch", got)
 	}
-	c.Version++ // as a rewind or release 1.1.0 does, which keeps the other fields
+	c.Version++ // as a rewind does, which keeps the other fields
 	if got := failingBatches(c); got != nil {
 		t.Errorf("got %v, want no batch", got)
 	}

@@ -38,7 +38,7 @@ func TestUnreadablePositionsAreOmitted(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
-	expect("mappingmap[0:7] queuemap[] channelmap[0:7] ") // the world's broker reports no positions, like one of 1.1.0
+	expect("mappingmap[0:7] queuemap[] channelmap[0:7] ") // the world's broker reports no positions
 	w.Data = func(context.Context, string) (pb.DataClient, error) { return nil, errors.New("down") }
 	expect("mappingmap[] queuemap[] channelmap[0:7] ")
 }

@@ -28,7 +28,7 @@ func (l *queueLeader) Backlog(_ context.Context, in *pb.BacklogRequest, _ ...grp
 }
 
 func TestQueuesShareCalls(t *testing.T) {
-	for more, calls := range map[int]int{0: 1000, 2: 334, 1000: 5} { // older brokers answer for no further queue
+	for more, calls := range map[int]int{0: 1000, 2: 334, 1000: 5} {
 		leader, queues := &queueLeader{more: more}, make([]queue, 1000)
 		for i := range queues {
 			queues[i] = queue{Consumer: &Consumer{}, ledger: uint64(i + 1)}

@@ -18,9 +18,8 @@ type Discards struct {
 	// FencedMs identifies the fence under which the shards' ranges are valid. It is 0 unless the caller has asked for them.
 	FencedMs int64 `json:"fencedMs,omitempty"`
 	// LowerLimit means that the mirror would inherit a size limit below that of its source.
-	LowerLimit bool `json:"lowerLimit,omitempty"`
-	// Relation is empty if the gateway runs a release before 1.4.0.
-	Relation Relation `json:"relation,omitempty"`
+	LowerLimit bool     `json:"lowerLimit,omitempty"`
+	Relation   Relation `json:"relation,omitempty"`
 }
 
 // Relation says how a stream relates to the source of the mirror that would replace it.
@@ -68,10 +67,8 @@ func (d *Discards) Losses(stream string) (losses []loss.Loss) {
 	case SourcePromotedLast:
 	case LocalPromotedLast:
 		doubt(LossFailover, "this site was promoted later than the source, so replace it only to abandon that failover")
-	case Unrelated:
-		doubt(LossUnrelated, "the source was not promoted from a mirror of this stream, and only has the same name")
 	default:
-		doubt(loss.Unchecked, "the gateway is of an earlier release, and can't tell whether this site was promoted later than the source")
+		doubt(LossUnrelated, "the source was not promoted from a mirror of this stream, and only has the same name")
 	}
 	if d.LowerLimit {
 		losses = append(losses, loss.Named(LossLimit, "the mirror inherits a size limit below that of the source, which can delete "+
@@ -79,7 +76,7 @@ func (d *Discards) Losses(stream string) (losses []loss.Loss) {
 	}
 	if d.GapsUnknown {
 		losses = append(losses, loss.Named(loss.Unchecked, "the source does not report whether its copy has gaps, so the records in gaps "+
-			"are neither counted nor saved. Upgrade its gateways to count them"))
+			"are neither counted nor saved"))
 	}
 	return OfStream(stream, losses)
 }

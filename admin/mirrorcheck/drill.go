@@ -174,7 +174,7 @@ func (m *Mirror) repeatRisks(s MirrorStandby) (risks []Risk) {
 	isQueue := s.Kind == metadata.KindQueue
 	switch o := s.OutOfOrder; {
 	case o == nil && isQueue && s.FollowedMs != 0 && s.Error == "":
-		what := "how many acknowledged records " + s.Title() + " repeats: both sites need release 1.3.0 to count them"
+		what := "how many acknowledged records " + s.Title() + " repeats: the source has not counted them"
 		risks = append(risks, Risk{Effect: RiskUnknown, What: what, Routine: true, Unverified: m.CoversRole})
 	case o == nil || o.Records == 0:
 	case o.Failed && isQueue:

@@ -49,7 +49,6 @@ func TestPromotionWarnsOfAllButTheUsualLag(t *testing.T) {
 	}
 }
 
-// Release 1.2.0 passes the drill of such a mirror.
 func TestChecksThatCannotRunOnlyWarn(t *testing.T) {
 	m := &Mirror{
 		State: MirrorCopying, CoversRole: true, SourceIsMirror: true, SettingsUnknown: "no permission",

@@ -53,7 +53,7 @@ func (m *Mirror) addSettings(inventory *pb.MirrorInventory) {
 	switch {
 	case inventory.GetAtMs() == 0:
 	case settings == nil:
-		m.SettingsUnknown = "cannot determine them unless the gateways of both sites run Shardstream 1.3.0 or later: compare them by hand"
+		m.SettingsUnknown = "the source does not report them: compare them by hand"
 	case settings.SourceIsNewer:
 		m.SettingsUnknown = "the source runs a newer release, which has more settings: upgrade this cluster"
 	case settings.PolicyHidden:

@@ -156,9 +156,6 @@ func (p Process) fetch(ctx context.Context, part Part, d time.Duration) ([]byte,
 	if n, err := content.ReadFrom(io.LimitReader(r, maxPart)); err != nil || n == maxPart {
 		return nil, errors.Join(errors.New("the response is corrupt or too large"), err)
 	}
-	if part == Log && r.Comment != withholds {
-		return withholdInOldLog(content.Bytes()), nil
-	}
 	return content.Bytes(), nil
 }
 

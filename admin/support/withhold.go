@@ -14,22 +14,10 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// This file removes foreign text that has lost its type: it is stored, or comes from a process of 1.0.0 (I31).
+// This file removes foreign text that has lost its type because it is stored (I31).
 
-// withholds is the comment in the gzip header of a part whose process withholds foreign text itself.
-const withholds = "no foreign text"
-
-var (
-	// oldLogError matches a line about work with another server, up to the value of its error, as text or as JSON.
-	oldLogError = regexp.MustCompile(
-		`(?m)^(.*?(?:mapping|channel|archive|key|queue|request).*?(?: (?:error|reason)=|"(?:error|reason)":))(?:"(?:[^"\\\n]|\\.)*"|[^\s,}]+)`)
-	// storeAnswer matches an error of a bucket, up to where the store's message begins, and the rest.
-	storeAnswer = regexp.MustCompile(`(?s)^(.*?s3://\S*: (?:[A-Z][\w.]*|\w+ no AWS credentials): )(.*)`)
-)
-
-func withholdInOldLog(log []byte) []byte {
-	return oldLogError.ReplaceAll(log, []byte(`$1"`+foreign.Withheld+`"`))
-}
+// storeAnswer matches an error of a bucket, up to where the store's message begins, and the rest.
+var storeAnswer = regexp.MustCompile(`(?s)^(.*?s3://\S*: (?:[A-Z][\w.]*|\w+ no AWS credentials): )(.*)`)
 
 // Withhold changes a message in place. It removes the errors and the unknown field names of channels, and the answers of stores.
 func Withhold(message proto.Message) {

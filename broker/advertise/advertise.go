@@ -92,7 +92,7 @@ func (c chooser) defaultIP(ctx context.Context) (netip.Addr, error) {
 }
 
 // pick returns the address that routes to the seeds, unless the registered or the first private address may
-// work. Releases up to 1.2.0 always advertised the first private address, and gateways or firewalls may depend on it.
+// work. A broker keeps such an address, because gateways or firewalls may depend on it.
 func (c chooser) pick(ctx context.Context) (_ netip.Addr, reason string) {
 	const unchanged, routed = "the broker had it before", "it routes to the nodes in --join"
 	private, registered := c.machine.privateIP(), parseIP(dns.Host(c.Registered))

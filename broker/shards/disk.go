@@ -57,7 +57,7 @@ func (r *diskReporter) report(ctx context.Context) time.Duration {
 	r.last.Store(report)
 	ctx, cancel := context.WithTimeout(ctx, 2*reportEvery)
 	defer cancel()
-	response, err := r.control.ReportDisk(ctx, report) // it fails without a raft leader, or with one of an older release
+	response, err := r.control.ReportDisk(ctx, report) // it fails without a raft leader
 	r.host.Archive.Evict(response.GetEvictBeforeMs(), r.host.leadingShards)
 	r.missing = response.GetMissingBytes()
 	pause := reportEvery

@@ -98,7 +98,7 @@ func (s *fanOutLimit) add(batches []stream.Batch, from stream.Offset) {
 
 // recordSizes returns the size of each record, data and partition key, in order. The gateway
 // sends the sizes of encrypted records, because the broker cannot see them. If they do not
-// match the batch, recordSizes returns Kind Invalid. Gateways of older releases send no sizes.
+// match the batch, recordSizes returns Kind Invalid.
 func recordSizes(b stream.Batch, sent []uint32) (iter.Seq[int], error) {
 	if !b.Encrypted() || len(sent) == 0 {
 		return b.Sizes(), nil

@@ -57,7 +57,7 @@ func (r *loadReporter) report(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, min(r.every, link.ProposeTimeout))
 	defer cancel()
 	if err := r.send(ctx, report); err != nil {
-		return // for example, there is no raft leader, or it runs an older release
+		return // for example, there is no raft leader
 	}
 	clear(r.unsent)
 	r.unsentSince = now

@@ -82,7 +82,7 @@ func (h *Host) freeTrimmed(s *hosted) {
 }
 
 // isCopierRead reports whether a read has the form in which gateways ask for a mirror's last copied record. They must get
-// it even if it is trimmed, or the mirror would copy its records again (M1). No flag marks it, because older gateways would send none.
+// it even if it is trimmed, or the mirror would copy its records again (M1).
 func isCopierRead(req *pb.ReadRequest, sh *pb.Shard) bool {
 	return req.ForQueue && req.MaxRecords == 1 && req.MaxBytes == 1 && req.Offset == metadata.DeletableEnd(sh)
 }

@@ -105,13 +105,3 @@ type Roster struct {
 	assignments.Roster
 	ReadAt time.Time
 }
-
-// HasRelease100 reports whether a gateway runs release 1.0.0, which offers nothing and ignores notices.
-func (r *Roster) HasRelease100() bool {
-	for _, offer := range r.Gateways {
-		if offer == nil {
-			return true
-		}
-	}
-	return false
-}

@@ -17,7 +17,6 @@ type Assignment struct {
 
 	loop      *loop
 	worker    Worker
-	began     time.Time
 	stop      context.CancelFunc
 	epoch     atomic.Pointer[string] // nil until the take has returned
 	successor atomic.Pointer[string] // nil unless the task moves; an empty name stands for any gateway
@@ -27,7 +26,7 @@ type Assignment struct {
 // start starts the goroutine that takes a task's assignment, if that still has the previous epoch, and runs the worker.
 func (l *loop) start(ctx context.Context, t Task, previous string) {
 	ctx, stop := context.WithCancel(ctx)
-	a := &Assignment{Task: t, loop: l, began: time.Now(), stop: stop}
+	a := &Assignment{Task: t, loop: l, stop: stop}
 	a.worker = l.cfg.NewWorker(a)
 	l.held[t.ID] = a
 	l.workers.Go(func() {

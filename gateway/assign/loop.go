@@ -40,7 +40,6 @@ type loop struct {
 
 	// Only Run's goroutine uses these fields.
 	held        map[string]*Assignment // by the task's id
-	yielded     map[string]time.Time   // when the gateway left a task to the others, by the task's id
 	bans        map[string]ban         // by target
 	workers     sync.WaitGroup
 	heartbeatAt time.Time // zero before the first heartbeat
@@ -61,7 +60,6 @@ func Run(ctx context.Context, cfg Config) {
 		calling: calling,
 		leaving: leaving,
 		held:    make(map[string]*Assignment),
-		yielded: make(map[string]time.Time),
 		bans:    make(map[string]ban),
 	}
 	l.compete(ctx)
@@ -127,7 +125,6 @@ func (l *loop) leave() {
 // this gateway can run and without a worker, it makes no call, and the heartbeat lapses.
 func (l *loop) round(ctx context.Context, view *metadata.View) error {
 	maps.DeleteFunc(l.held, func(_ string, a *Assignment) bool { return a.ended.Load() })
-	maps.DeleteFunc(l.yielded, func(_ string, at time.Time) bool { return time.Since(at) > Grace+HeartbeatEvery })
 	tasks := make(map[string]Task)
 	needsHeartbeat := len(l.held) > 0
 	for _, t := range l.cfg.Tasks(view) {
@@ -244,7 +241,7 @@ func (l *loop) takeFree(ctx context.Context, view *metadata.View, tasks map[stri
 		case stored.Lapsed && time.Since(l.outageAt) < spareLapsedFor: // its owner could not heartbeat either
 		case stored.Owner == l.cfg.Name: // after a move, or after a take whose response was lost
 			l.start(ctx, t, stored.Epoch)
-		case stored.Owner == "" && l.yielded[id].IsZero():
+		case stored.Owner == "":
 			l.start(ctx, t, stored.Epoch)
 		}
 	}

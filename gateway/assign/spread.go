@@ -30,8 +30,8 @@ const (
 
 // ban notes that this gateway could not reach a target.
 type ban struct {
-	began, renewed time.Time
-	length         time.Duration // doubles with each ban
+	renewed time.Time
+	length  time.Duration // doubles with each ban
 }
 
 func (b ban) holds() bool { return time.Since(b.renewed) < b.length }
@@ -119,7 +119,7 @@ func (l *loop) spread(tasks map[string]Task, roster *Roster) {
 		state := a.worker.State()
 		switch {
 		case state.Unreachable >= unreachableAfter:
-			l.moveForReach(a, t.Target, state, next, roster)
+			l.moveForReach(a, t.Target, state, next)
 		case balances && state.OldestCall < Grace: // the successor would repeat a slower call
 			l.move(a, next.name, "that gateway has fewer "+l.cfg.Kind.Key+"s")
 		}
@@ -127,17 +127,14 @@ func (l *loop) spread(tasks map[string]Task, roster *Roster) {
 }
 
 // moveForReach bans this gateway for a target that it can't reach, and lets another gateway try.
-func (l *loop) moveForReach(a *Assignment, target string, state WorkerState, next candidate, roster *Roster) {
+func (l *loop) moveForReach(a *Assignment, target string, state WorkerState, next candidate) {
 	reason := "this gateway can't reach " + l.cfg.Kind.Target
-	b := l.renewBan(target)
+	l.renewBan(target)
 	rotates := state.Unreachable >= RotateAfter && l.cfg.Misses == nil
 	switch {
 	case state.OldestCall >= unreachableAfter: // that call has reached the target
 	case next.name != "" && (!next.banned || rotates):
 		l.move(a, next.name, reason)
-	case roster.HasRelease100() && (b.began.After(a.began) || rotates):
-		l.yielded[a.Task.ID] = time.Now()
-		l.move(a, "", reason) // release 1.0.0 does not say which functions it has
 	}
 }
 
@@ -145,7 +142,6 @@ func (l *loop) moveForReach(a *Assignment, target string, state WorkerState, nex
 func (l *loop) renewBan(target string) ban {
 	b := l.bans[target]
 	if !b.holds() {
-		b.began = time.Now()
 		b.length = wait.Backoff{First: firstBan, Max: longestBan}.Next(b.length)
 	}
 	b.renewed = time.Now()
@@ -159,7 +155,7 @@ func bestCandidate(gateways map[string]*assignments.Offer, load map[string]int, 
 	var best string
 	var bestMissedMs int64
 	for name, o := range gateways {
-		if name == owner || o == nil || !slices.Contains(o.Capabilities, t.Capability) {
+		if name == owner || !slices.Contains(o.Capabilities, t.Capability) {
 			continue
 		}
 		missedMs := o.MissedMs[t.Target]
@@ -174,7 +170,7 @@ func bestCandidate(gateways map[string]*assignments.Offer, load map[string]int, 
 // move stops a worker, whose Release then names the successor.
 func (l *loop) move(a *Assignment, successor, reason string) {
 	kind := l.cfg.Kind
-	l.cfg.Log.Info("passing "+kind.Singular+" to another gateway", kind.Key, a.Task.Name, "to", cmp.Or(successor, "any"), "reason", reason)
+	l.cfg.Log.Info("passing "+kind.Singular+" to another gateway", kind.Key, a.Task.Name, "to", successor, "reason", reason)
 	a.successor.Store(&successor)
 	a.Stop()
 }

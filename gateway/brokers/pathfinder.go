@@ -139,7 +139,7 @@ func (p *Pool) sendReport(ctx context.Context, conn *grpc.ClientConn, report *pb
 	defer cancel()
 	began := time.Now()
 	_, err = pb.NewRelayClient(conn).Report(p.withDigests(ctx), report)
-	return time.Since(began), netpath.UnlessOlder(err)
+	return time.Since(began), err
 }
 
 // A path is a candidate for a route.

@@ -102,26 +102,20 @@ func (s *Set) Next(ctx context.Context, text []byte) (*Set, error) {
 		}
 	}
 	for i, e := range f.Roles {
-		r, err := e.parse(ctx)
-		switch {
-		case e.ARN == "":
-			err = missingValue("arn is missing")
-		case !roleARN.MatchString(e.ARN):
-			err = errors.New("arn must look like arn:aws:iam::000000000000:role/NAME")
-		case next.roles[e.ARN] != nil:
-			err = fmt.Errorf("%s occurs twice", e.ARN)
-		}
-		if err == nil {
-			next.roles[e.ARN] = r
-			if err := next.addFunctions(ctx, e, fmt.Sprint("role ", i+1)); err != nil {
+		title := fmt.Sprint("role ", i+1)
+		r, err := next.parseRole(ctx, e)
+		if err != nil {
+			err = e.Place.Wrap(fmt.Errorf("%s: %w", title, err))
+			if !errors.As(err, new(missingValue)) {
 				return nil, err
 			}
+			next.Missing = append(next.Missing, err)
 			continue
 		}
-		if err = e.Place.Wrap(fmt.Errorf("role %d: %w", i+1, err)); !errors.As(err, new(missingValue)) {
+		next.roles[e.ARN] = r
+		if err := next.addFunctions(ctx, e, title); err != nil {
 			return nil, err
 		}
-		next.Missing = append(next.Missing, err)
 	}
 	if s.roles != nil {
 		next.follow(s)
@@ -129,24 +123,32 @@ func (s *Set) Next(ctx context.Context, text []byte) (*Set, error) {
 	return next, nil
 }
 
+// parseRole returns the role of an entry whose ARN is valid, and not yet in the set.
+func (s *Set) parseRole(ctx context.Context, e entry) (*Role, error) {
+	switch {
+	case e.ARN == "":
+		return nil, missingValue("arn is missing")
+	case !roleARN.MatchString(e.ARN):
+		return nil, errors.New("arn must look like arn:aws:iam::000000000000:role/NAME")
+	case s.roles[e.ARN] != nil:
+		return nil, fmt.Errorf("%s occurs twice", e.ARN)
+	}
+	return e.parse(ctx)
+}
+
+// parse returns the role that an entry describes, without its functions.
 func (e entry) parse(ctx context.Context) (*Role, error) {
 	for _, address := range []*string{&e.Endpoint, &e.Catalog.URL, &e.Catalog.TokenURL} {
 		*address = plainURL(*address) // connect reports a wrong one
 	}
 	c := e.Catalog
-	r := &Role{place: e.Place, checkOwner: e.Endpoint == "aws", catalog: Catalog{
-		URL: c.URL, Token: c.Token, Credential: c.Credential, TokenURL: c.TokenURL, Scope: c.Scope, SigningName: c.SigV4, SigningRegion: c.SigV4Region,
-	}}
-	switch err := cmp.Or(yamlfile.List("buckets", e.Buckets, &r.buckets), yamlfile.Value("check-owner", e.CheckOwner, &r.checkOwner),
-		yamlfile.Value("warehouse", c.Warehouse, &r.catalog.Warehouse), yamlfile.Value("default-warehouse", c.DefaultWarehouse, &r.catalog.DefaultWarehouse)); {
-	case err != nil:
+	catalog := Catalog{
+		URL: c.URL, Token: c.Token, Credential: c.Credential, TokenURL: c.TokenURL, Scope: c.Scope,
+		SigningName: c.SigV4, SigningRegion: c.SigV4Region,
+	}
+	r := &Role{place: e.Place, checkOwner: e.Endpoint == "aws", catalog: catalog}
+	if err := e.decodeNodes(r); err != nil {
 		return nil, err
-	case yamlfile.IsBlank(e.CheckOwner):
-		return nil, missingValue("check-owner has no value: give true or false, or remove the field")
-	case yamlfile.IsBlank(c.Warehouse) && c.URL != "":
-		return nil, missingValue("warehouse has no value: give it one, or remove the field to let channels choose, or give default-warehouse: true")
-	case yamlfile.IsBlank(c.DefaultWarehouse):
-		return nil, missingValue("default-warehouse has no value: give true or false, or remove the field")
 	}
 	if err := e.connect(ctx, r); err != nil {
 		return nil, err
@@ -154,11 +156,36 @@ func (e entry) parse(ctx context.Context) (*Role, error) {
 	return r, e.addSources(ctx, r)
 }
 
+// decodeNodes sets the fields of a role for which an absent field and a blank one differ. An absent field keeps its default. A blank
+// field is an error, because its default could allow more than the value that was removed.
+func (e entry) decodeNodes(r *Role) error {
+	c := e.Catalog
+	err := cmp.Or(
+		yamlfile.List("buckets", e.Buckets, &r.buckets),
+		yamlfile.Value("check-owner", e.CheckOwner, &r.checkOwner),
+		yamlfile.Value("warehouse", c.Warehouse, &r.catalog.Warehouse),
+		yamlfile.Value("default-warehouse", c.DefaultWarehouse, &r.catalog.DefaultWarehouse),
+	)
+	if err != nil {
+		return err
+	}
+	switch {
+	case yamlfile.IsBlank(e.CheckOwner):
+		return missingValue("check-owner has no value: give true or false, or remove the field")
+	case yamlfile.IsBlank(c.Warehouse) && c.URL != "":
+		return missingValue("warehouse has no value: give it one, or remove the field to let channels choose, or give default-warehouse: true")
+	case yamlfile.IsBlank(c.DefaultWarehouse):
+		return missingValue("default-warehouse has no value: give true or false, or remove the field")
+	}
+	return nil
+}
+
 // ForAllRoles returns a set in which every role may use every bucket at an endpoint, with the usual
 // AWS credentials.
 func ForAllRoles(ctx context.Context, endpoint string, virtualHosts bool, catalog Catalog, schemas string) (*Set, error) {
 	r := &Role{buckets: []string{"*"}, catalog: catalog, checkOwner: endpoint == "aws"}
-	return &Set{anyRole: r, schemas: schemas}, entry{Endpoint: endpoint, VirtualHosts: virtualHosts, AWSCredentials: true, flags: "--delivery-"}.connect(ctx, r)
+	e := entry{Endpoint: endpoint, VirtualHosts: virtualHosts, AWSCredentials: true, flags: "--delivery-"}
+	return &Set{anyRole: r, schemas: schemas}, e.connect(ctx, r)
 }
 
 const wantKeys = "give either access-key and secret-key, or aws-credentials: true"

@@ -11,9 +11,3 @@ func StreamIsMirror(name string) *Error {
 func StreamIsFenced(name string) *Error {
 	return InvalidArgument("Stream " + name + " is fenced, and takes no puts. Another site may have taken it over.")
 }
-
-// IteratorOfOlderGateway returns the error for an iterator whose position in a mirrored shard may be wrong.
-func IteratorOfOlderGateway(name string) *Error {
-	return InvalidArgument("The ShardIterator is from a gateway that can't read the mirrored shards of stream " + name +
-		". Get a new iterator, and upgrade all gateways.")
-}

@@ -15,21 +15,11 @@ func (q *Quotas) ownerOf(stream string, op kinesis.Op) Payer {
 	return Payer{quotas: q, tenant: q.tenants().Owner(stream), op: op}
 }
 
-// onlyCountsMappings reports whether quotas must not slow mappings yet. Release 1.0.0 does not charge mappings, and a slowed
-// mapping can exceed its age limit. A trial of a later release must not cost records.
-func (q *Quotas) onlyCountsMappings() bool {
-	return metadata.BrokerBelowLevel(q.cfg.Metacache.Load().Brokers, metadata.FeatureMappingQuotas) != nil
-}
-
 // ChargeMapping charges a mapping's read to the tenant of its stream, or returns how long to wait. It charges at most one
 // second of the rate, so that the tenant's clients never wait for a large debt.
 func (q *Quotas) ChargeMapping(stream string, bytes int) (charged int, delay time.Duration) {
 	owner := q.ownerOf(stream, kinesis.GetRecords)
 	if owner.tenant == nil {
-		return bytes, 0
-	}
-	if q.onlyCountsMappings() {
-		owner.meter().Used[quota.ReadBytes].Add(int64(bytes))
 		return bytes, 0
 	}
 	bytes = owner.ReadLimit(bytes)
@@ -41,15 +31,10 @@ func (q *Quotas) ChargeMapping(stream string, bytes int) (charged int, delay tim
 
 // ChargeFailureRecord charges a mapping's failure record to the tenant of the stream that receives it, or refuses the record.
 func (q *Quotas) ChargeFailureRecord(stream string, bytes int) *kinesis.Error {
-	owner := q.ownerOf(stream, kinesis.PutRecord)
-	if owner.tenant != nil && q.onlyCountsMappings() {
-		owner.meter().Used[quota.WriteBytes].Add(int64(bytes))
-		return nil
-	}
 	if failure := q.CheckStored(kinesis.PutRecord, stream, bytes); failure != nil {
 		return failure
 	}
-	return owner.ChargeWrite(bytes)
+	return q.ownerOf(stream, kinesis.PutRecord).ChargeWrite(bytes)
 }
 
 // CheckMappings refuses a further mapping if the stream's tenant has all that it may have.

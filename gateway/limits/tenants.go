@@ -13,11 +13,9 @@ import (
 
 	"shardstream/gateway/access/quota"
 	"shardstream/gateway/leaders"
-	"shardstream/internal/rpc"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/stream"
 )
 
 const (
@@ -72,10 +70,7 @@ func (q *Quotas) publishQuotas(ctx context.Context) error {
 	if r.GetError() != pb.ErrorKind_ERROR_KIND_NONE {
 		err = leaders.ResultError(r.Error, r.Detail)
 	}
-	switch {
-	case rpc.KindOf(err) == stream.Invalid: // an older broker does not know the command
-		return stream.Errorf(stream.Stale, "gateway.quotas", "quotas of streams and shards need a newer release on all brokers: %v", err)
-	case err != nil:
+	if err != nil {
 		return err
 	}
 	q.cfg.Log.Info("stored the tenants' quotas in the cluster; if this line repeats, give all gateways the same tenants", "tenants", len(set.Quotas))

@@ -98,8 +98,8 @@ func awaitAnotherScan(c *operation.Call, m *mirrorcheck.Mirror, t mirrorcheck.Mi
 
 // needsAnotherScan reports whether the scans so far leave open if a worker has written to a table since a time.
 func needsAnotherScan(t mirrorcheck.MirrorTable, sinceMs int64) bool {
-	if t.ComparedMs == 0 {
-		return t.ScannedMs < sinceMs+copier.ScanEvery.Milliseconds() // a gateway of 1.1.0 never compares
+	if t.ComparedMs == 0 { // the first scan has nothing to compare with
+		return true
 	}
 	return t.IsActive() && t.ComparedMs < sinceMs // the change may be the last checkpoint of a worker that has stopped
 }

@@ -16,7 +16,6 @@ func TestReleaseWaitsUntilScansShowWhetherAWorkerRuns(t *testing.T) {
 		"perhaps a last checkpoint": {95_000, 105_000, 105_000, true},
 		"active since the request":  {105_000, 115_000, 115_000, false},
 		"the first scan":            {0, 105_000, 0, true},
-		"a copier of 1.1.0":         {0, 115_000, 0, false},
 	} {
 		if got := needsAnotherScan(mirrorcheck.MirrorTable{ComparedMs: c.comparedMs, ScannedMs: c.scannedMs, ActiveMs: c.activeMs}, sinceMs); got != c.waits {
 			t.Errorf("%s: waits: %t", name, got)

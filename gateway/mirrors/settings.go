@@ -24,8 +24,8 @@ import (
 // warningTimeout is short, because the mirror exists by then, and only warnings depend on the response.
 const warningTimeout = 3 * time.Second
 
-var errNoDefinitions = errors.New("only Shardstream 1.3.0 and later report them, through the console API. " +
-	"Upgrade the source's gateways, or omit --with-settings and configure the mirror by hand")
+var errNoDefinitions = errors.New("only Shardstream reports them, through the console API. " +
+	"Omit --with-settings, and configure the mirror by hand")
 
 // Settings returns the definitions of a source and of the local stream, which need not exist. It changes no setting: the
 // caller copies the settings through the ordinary API, with its own permissions. The caller is unrestricted.

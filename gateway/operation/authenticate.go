@@ -54,7 +54,7 @@ func (c *Call) authenticate() *kinesis.Error {
 }
 
 // NoSessionKeys is the error for temporary credentials before a broker has sent their keys. SDKs retry it.
-var NoSessionKeys = unavailable("Temporary credentials need a broker of version 1.0.0 or later, and the gateway has not reached one yet.")
+var NoSessionKeys = unavailable("The gateway has not yet received the keys for temporary credentials from a broker.")
 
 // find returns the credential of an access key of the file or of a role's session, or nil.
 func (s *Service) find(accessKey, token []byte) *credentials.Credential {

@@ -77,9 +77,6 @@ func getRecords(c *operation.Call) *kinesis.Error {
 	if failure := c.RefuseOwnMirror(t.Stream); failure != nil {
 		return failure
 	}
-	if t.Shard.Mirrored && !i.Mirrored {
-		return kinesis.IteratorOfOlderGateway(i.Name)
-	}
 	if i.IssuedMs() < offsetsReusedAt(c, t, i.Offset) {
 		return kinesis.IteratorOfLostRecord()
 	}

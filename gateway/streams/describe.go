@@ -242,10 +242,6 @@ func listShards(c *operation.Call, in *kinesis.ListShardsInput) (*kinesis.ListSh
 	}
 	out := &kinesis.ListShardsOutput{Shards: make([]kinesis.Shard, 0, min(limit, len(v.Shards)))}
 	at := max(t.Filter.AtMs, trimHorizon(v))
-	if c.Header.Get(kinesis.MirrorHeader) != "" && c.Header.Get(kinesis.TrimsHeader) == "" && metadata.TrimmedBefore(v.Stream) != 0 {
-		// Release 1.2.0 is creating a mirror. If that began at a trimmed parent, it would report gaps in the children.
-		t.Filter.Type, at = kinesis.ShardFilterTypeFromTimestamp, metadata.TrimmedBefore(v.Stream)
-	}
 	for _, s := range v.Shards {
 		if int64(s.Number) <= t.After || !metadata.IsReadable(m.Cluster, v.Stream, s) || !t.Filter.takes(v, s, at) {
 			continue

@@ -30,7 +30,7 @@ func updateStreamMode(c *operation.Call, in *kinesis.UpdateStreamModeInput) (*op
 		set.Mode = pb.StreamMode_STREAM_MODE_ON_DEMAND
 	}
 	_, failure := updateStream(c, nil, in.StreamARN, func(v *metadata.Stream) *pb.UpdateStream {
-		set.WithQueues = c.Config.QueuesOnProvisioned && len(v.Ledgers) > 0 // older brokers don't know the field
+		set.WithQueues = c.Config.QueuesOnProvisioned && len(v.Ledgers) > 0
 		return &pb.UpdateStream{Change: &pb.UpdateStream_SetMode{SetMode: set}}
 	})
 	return nil, failure

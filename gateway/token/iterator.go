@@ -17,14 +17,14 @@ type Iterator struct {
 	Offset   stream.Offset // the next record to read
 	issuedMs int64
 	Name     string
-	// Mirrored is set for a mirrored shard. Release 1.0.0 does not set it, and may have taken the offset from a sequence number.
+	// Mirrored is set for a mirrored shard. A gateway of 1.4.0 refuses an iterator of such a shard without it.
 	Mirrored bool
 }
 
 // IssuedMs returns when a gateway sealed the iterator.
 func (i Iterator) IssuedMs() int64 { return i.issuedMs }
 
-// mirroredBit is a bit of the issue time. Release 1.0.0 accepts a time in the future, and then gets a broker's refusal.
+// mirroredBit is a bit of the issue time.
 const mirroredBit = 1 << 60
 
 const iteratorPurpose = "shard iterator"

@@ -16,8 +16,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"shardstream/internal/rpc"
 	"shardstream/internal/shardread"
@@ -88,7 +86,7 @@ func (r *Reader) FetchRecent(ctx context.Context, node string, referrals []*pb.R
 	call, cancel := context.WithTimeout(ctx, timeoutFor(bytes))
 	defer cancel()
 	out, err := follower.ReadReferrals(call, &pb.ReadReferralsRequest{Referrals: referrals}, rpc.Live)
-	if err != nil && !hasEnded(ctx) && status.Code(err) != codes.Unimplemented { // an older follower may still serve Resolve
+	if err != nil && !hasEnded(ctx) {
 		r.count("failed")
 		r.avoid(node, err)
 	}

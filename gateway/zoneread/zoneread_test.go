@@ -105,7 +105,6 @@ func TestReadersGetTheLeadersBatches_I33(t *testing.T) {
 		"corrupt":       {fakeFollower{batches: [][]byte{committed[0], flipped}}, 2, 2},
 		"truncated":     {fakeFollower{batches: [][]byte{committed[0], {1}}}, 2, 2},
 		"moved":         {fakeFollower{err: rpc.ToStatus(errMiss)}, 2, 2},
-		"older release": {fakeFollower{err: status.Error(codes.Unimplemented, "")}, 1, 2},
 		"dead":          {fakeFollower{err: status.Error(codes.Unavailable, "")}, 1, 2},
 		"hanging":       {fakeFollower{hangs: true}, 1, 2},
 	} {

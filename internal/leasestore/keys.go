@@ -2,8 +2,6 @@ package leasestore
 
 import (
 	"cmp"
-	"slices"
-	"strings"
 
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -33,17 +31,10 @@ func mismatch(key pb.LeaseFailure_KeyMismatch, format string, args ...any) *pb.L
 
 // InBatch returns the failure of a write as BatchWriteItem reports it.
 func InBatch(f *pb.LeaseFailure) *pb.LeaseFailure {
-	if f.GetKeyMismatch() == tableMismatch || isTableMismatchFromOlderBroker(f) {
+	if f.GetKeyMismatch() == tableMismatch {
 		return mismatch(tableMismatch, wrongKey)
 	}
 	return f
-}
-
-// isTableMismatchFromOlderBroker recognises the failures of releases 1.0.0 and 1.1.0, which send no KeyMismatch.
-func isTableMismatchFromOlderBroker(f *pb.LeaseFailure) bool {
-	return f.GetKeyMismatch() == noMismatch && slices.ContainsFunc([]string{wrongKey, missingKey, wrongKeyType}, func(start string) bool {
-		return strings.HasPrefix(f.GetMessage(), start)
-	})
 }
 
 var emptyKind = map[pb.Value_Type]string{pb.Value_TYPE_S: "string", pb.Value_TYPE_B: "binary"}

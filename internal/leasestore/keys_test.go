@@ -22,13 +22,9 @@ func TestBatchRewordsOnlyAMismatchOfTheTableKey(t *testing.T) {
 		if f.KeyMismatch != c.want {
 			t.Errorf("%q has %v, want %v", f.Message, f.KeyMismatch, c.want)
 		}
-		for name, received := range map[string]*pb.LeaseFailure{
-			"another text":    {Message: "any text", KeyMismatch: f.KeyMismatch},
-			"an older broker": {Message: f.Message},
-		} {
-			if got := InBatch(received).Message; (got == wrongKey) != (c.want == tableMismatch) {
-				t.Errorf("%s: a batch reports %q as %q", name, f.Message, got)
-			}
+		received := &pb.LeaseFailure{Message: "any text", KeyMismatch: f.KeyMismatch}
+		if got := InBatch(received).Message; (got == wrongKey) != (c.want == tableMismatch) {
+			t.Errorf("a batch reports %q as %q", f.Message, got)
 		}
 	}
 }

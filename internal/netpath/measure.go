@@ -35,11 +35,9 @@ const (
 func Measure(ctx context.Context, conn grpc.ClientConnInterface, bytes int64) (*pb.PathTimes, error) {
 	connecting, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	_, err := pb.NewProbesClient(conn).Echo(connecting, &pb.Payload{})
-	if UnlessOlder(err) != nil {
+	if _, err := echo(connecting, conn, nil); err != nil {
 		return nil, err
 	}
-	echoes := err == nil // an older release's refusal says nothing about the bandwidth
 	data := make([]byte, min(max(bytes, MinEcho), MaxEcho))
 	rand.Read(data) // a link may compress
 	echoing, cancel := context.WithTimeout(ctx, maxEchoing)
@@ -60,7 +58,7 @@ func Measure(ctx context.Context, conn grpc.ClientConnInterface, bytes int64) (*
 	median := times[len(times)/2]
 	transfer := max(median-empty, median/2, time.Microsecond) // the empty echo may have waited in a queue
 	result := &pb.PathTimes{MeanNs: int64(total) / int64(len(times)), SlowestNs: int64(max(empty, slices.Max(times)))}
-	if echoes && len(times) > 1 {
+	if len(times) > 1 {
 		result.BytesPerSecond = float64(2*len(data)) / transfer.Seconds()
 	}
 	return result, ctx.Err()
@@ -69,15 +67,7 @@ func Measure(ctx context.Context, conn grpc.ClientConnInterface, bytes int64) (*
 func echo(ctx context.Context, conn grpc.ClientConnInterface, data []byte) (time.Duration, error) {
 	began := time.Now()
 	_, err := pb.NewProbesClient(conn).Echo(ctx, &pb.Payload{Data: data})
-	return time.Since(began), UnlessOlder(err)
-}
-
-// UnlessOlder returns nil if an error only shows that the broker runs an older release. The path has carried that response too.
-func UnlessOlder(err error) error {
-	if status.Code(err) == codes.Unimplemented {
-		return nil
-	}
-	return err
+	return time.Since(began), err
 }
 
 // IsFarSlower reports whether a time is far above that of a comparable path. excused is what distance or a busy CPU can add

@@ -30,14 +30,3 @@ func TestReasonSurvivesACall(t *testing.T) {
 		}
 	}
 }
-
-func TestReasonOfAnOlderPeerComesFromItsText(t *testing.T) {
-	for text, want := range map[string]stream.Reason{
-		"this broker is starting": stream.BrokerStarting,
-		"restore it from a copy of the bucket, or give up its records with `shardstream archive give-up`": stream.ChunkLost,
-	} {
-		if got := ReasonOf(ToStatus(stream.Errorf(stream.Unavailable, "broker", "%s", text))); got != want {
-			t.Errorf("%q has the reason %d, want %d", text, got, want)
-		}
-	}
-}

@@ -79,7 +79,7 @@ func FromStatus(op string, err error) error {
 	if kind := kindIn(s); kind != 0 {
 		return &stream.Error{Kind: kind, Op: op, Err: stream.WithReason(errors.New(s.Message()), reasonIn(s))}
 	}
-	if s.Code() == codes.Unimplemented { // an older broker lacks the method, so the call had no effect
+	if s.Code() == codes.Unimplemented { // the broker lacks the method, so the call had no effect
 		return stream.Errorf(stream.Unavailable, op, "%s", s.Message())
 	}
 	return stream.Errorf(stream.Timeout, op, "%s: %s", s.Code(), s.Message())

@@ -14,7 +14,7 @@ import (
 )
 
 // NodeHeader carries the id of the node that a call is meant for. Any other broker refuses the call with Kind Unavailable
-// and closes the connection, so that the caller resolves the address again. Releases up to 1.3.0 neither send nor check it.
+// and closes the connection, so that the caller resolves the address again.
 // The header is binary, because a node id need not be ASCII.
 const NodeHeader = "shardstream-node-bin"
 

@@ -24,8 +24,7 @@ import (
 // of the access key that has assumed the role. So a gateway computes them again, from the current file.
 // The brokers provide the keys of the MACs.
 //
-// If the role tests claims, the token begins with a line of JSON that has the matching values. Gateways of
-// 1.0.0 can't test claims, and refuse that form. They accept all other tokens.
+// If the role tests claims, the token begins with a line of JSON that has the matching values.
 
 const (
 	defaultSession = time.Hour

@@ -11,7 +11,6 @@ import (
 )
 
 // setStreams reads the member streams: a list of patterns, or patterns that each have a list of actions.
-// Release 1.0.0 refuses the second form, so it can't take such a stream for one with all actions.
 func (c *rights) setStreams(n yaml.Node) error {
 	if n.Kind != yaml.MappingNode {
 		if i := slices.IndexFunc(n.Content, func(item *yaml.Node) bool { return item.Kind == yaml.MappingNode }); i >= 0 {

@@ -67,23 +67,6 @@ func (all Filters) Check() error {
 	return nil
 }
 
-// NewSyntax names a part of the patterns that release 1.0.0 can't parse, or returns "".
-func (all Filters) NewSyntax() string {
-	for _, f := range all {
-		for _, field := range f.Fields {
-			if strings.Contains(field.Key, ".") {
-				return "a dot in its outermost key"
-			}
-			for _, name := range []string{"wildcard", "cidr"} {
-				if slices.Contains(field.Operators, name) {
-					return "the operator " + name
-				}
-			}
-		}
-	}
-	return ""
-}
-
 // A Verdict is what filters decide about a record.
 type Verdict int
 

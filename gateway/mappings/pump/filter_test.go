@@ -42,17 +42,17 @@ func TestVerdictsOfFilters(t *testing.T) {
 	}
 }
 
-func TestTrapsAndNewSyntaxOfFilters(t *testing.T) {
-	for pattern, want := range map[string]struct{ fails, isNew bool }{
-		`{"partitionKey":{"id":["7"]}}`:                      {fails: true},
-		`{"$or":[{"partitionKey":[7,{"numeric":[">",1]}]}]}`: {fails: true},
-		`{"partitionKey":[7,"7"],"data":{"a.b":["cidr"]}}`:   {},
-		`{"partitionKey":[{"cidr":"10.0.0.0/8"}]}`:           {isNew: true},
-		`{"data":[{"anything-but":{"wildcard":"a*"}}]}`:      {isNew: true},
-		`{"$or":[{"data.a":[1]}]}`:                           {isNew: true},
+func TestTrapsOfFilters(t *testing.T) {
+	for pattern, fails := range map[string]bool{
+		`{"partitionKey":{"id":["7"]}}`:                      true,
+		`{"$or":[{"partitionKey":[7,{"numeric":[">",1]}]}]}`: true,
+		`{"partitionKey":[7,"7"],"data":{"a.b":["cidr"]}}`:   false,
+		`{"partitionKey":[{"cidr":"10.0.0.0/8"}]}`:           false,
+		`{"data":[{"anything-but":{"wildcard":"a*"}}]}`:      false,
+		`{"$or":[{"data.a":[1]}]}`:                           false,
 	} {
-		if f := filtersOf(t, pattern); (f.Check() != nil) != want.fails || (f.NewSyntax() != "") != want.isNew {
-			t.Errorf("%s: got %v and %q", pattern, f.Check(), f.NewSyntax())
+		if err := filtersOf(t, pattern).Check(); (err != nil) != fails {
+			t.Errorf("%s: got %v", pattern, err)
 		}
 	}
 }

@@ -121,11 +121,7 @@ func (w *worker) handOver() {
 		}
 		return idle.Err() == nil && calling.Err() == nil
 	}
-	busy := awaitIdle(assign.Grace)
-	// Release 1.0.0 ignores notices, so only the assignment keeps it away.
-	for busy && w.assignment.Roster().HasRelease100() && !w.deleted() {
-		busy = awaitIdle(assign.Grace)
-	}
+	awaitIdle(assign.Grace)
 	if len(w.activity.left()) == 0 {
 		w.release()
 		return
@@ -138,7 +134,7 @@ func (w *worker) handOver() {
 		return
 	}
 	w.release()
-	busy = calling.Err() == nil
+	busy := calling.Err() == nil
 	for busy {
 		busy = awaitIdle(assign.HeartbeatEvery)
 		w.postNotice() // shortens the notice, and deletes it after the last call

@@ -345,47 +345,6 @@ func TestGatewaysTakeSlowTurnsWhileNoneReachesTheFunction(t *testing.T) {
 	})
 }
 
-// besideOlder lets time pass beside a gateway of release 1.0.0, which beats without an offer and takes a free assignment.
-func (f *fleet) besideOlder(d time.Duration) {
-	s := ownstore.Store(func(ctx context.Context, r *pb.LeaseRequest) (*pb.LeaseResponse, error) {
-		item := r.GetWrite().Writes[0].Item
-		item.Attributes = slices.DeleteFunc(item.Attributes, func(a *pb.Attribute) bool { return a.Name == "json" })
-		return f.store()(ctx, r)
-	})
-	for range d / assign.HeartbeatEvery {
-		f.after(assign.HeartbeatEvery, func() {
-			err := assignments.Store(s).Heartbeat(f.T.Context(), "older")
-			if c := f.assignments()[mappingID]; err == nil && c.Owner == "" {
-				_, err = assignments.Store(s).Take(f.T.Context(), mappingID, c.Epoch, "older")
-			}
-			if err != nil {
-				f.T.Error(err)
-			}
-		})
-	}
-}
-
-func TestOlderGatewayGetsAnAssignmentOnlyAfterItsCalls_E9(t *testing.T) {
-	scenario(t, defaults, []string{"slow"}, func(w *world) {
-		f := newFleet(w)
-		g := f.join()
-		f.after(time.Second, func() { g.lacks = true })
-		f.besideOlder(55 * time.Second)
-		f.Do(func() { f.expectOwner(g.name) })
-		f.besideOlder(10 * time.Second)
-		f.Do(func() { f.expectOwner("older") })
-	})
-}
-
-func TestGatewayThatIsCutOffYieldsToAnOlderOne(t *testing.T) {
-	scenario(t, defaults, numbers(1), func(w *world) {
-		f := newFleet(w)
-		f.Do(func() { f.join().cutOff = true })
-		f.besideOlder(40 * time.Second)
-		f.Do(func() { f.expectOwner("older") })
-	})
-}
-
 func TestMappingRunsInAStoreWithoutRoomForClients(t *testing.T) {
 	scenario(t, defaults, numbers(1), func(w *world) {
 		limits := leasestore.DefaultLimits

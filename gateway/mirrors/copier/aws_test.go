@@ -155,14 +155,12 @@ func TestAWSBacklogLeavesRoomForAConsumerAndShrinks(t *testing.T) {
 }
 
 func TestAWSRateDoesNotSlowShardstream(t *testing.T) {
-	for _, isRelease110 := range []bool{false, true} {
-		atAWS(t, 1, func(w *world, r *remote) {
-			r.dense, r.stride, r.isRelease110 = true, 0, isRelease110
-			r.write(r.shards[0], 1000, 16<<10, 0, 0)
-			w.createMirror(0, 1000)
-			w.expectCopy(r.shards[0], 3*time.Second)
-		})
-	}
+	atAWS(t, 1, func(w *world, r *remote) {
+		r.dense, r.stride = true, 0
+		r.write(r.shards[0], 1000, 16<<10, 0, 0)
+		w.createMirror(0, 1000)
+		w.expectCopy(r.shards[0], 3*time.Second)
+	})
 }
 
 func TestAWSRateAndPollIntervalFollowAnUpdate(t *testing.T) {

@@ -21,7 +21,7 @@ type awsHabits struct {
 	transferTime time.Duration // of a record; constant while gateways run
 	staleUntilMs int64         // until then, listings are those from before the first reshard
 
-	isRelease110, isMirror   bool
+	isMirror                 bool
 	describes, pages, served int
 }
 

@@ -107,7 +107,6 @@ var awsMutants = []mutants.Mutant{
 	{Name: "quiet-time-crossed-again", Rule: "checked time is skipped", Edits: []mutants.Edit{{dir + "quiet.go", "	return toMs\n", "	return 0\n"}}},
 	{Name: "skip-by-cluster-time", Rule: "a skip passes no record", Edits: []mutants.Edit{{dir + "shard.go", "s.checkedMs = page.began.UnixMilli()", "s.checkedMs = page.beganMs"}, {dir + "status.go", "m.sourceState.confirmedAt.UnixMilli()", "m.sourceState.confirmedMs"}}},
 	{Name: "backlog-not-paced", Rule: "other consumers keep a share", Edits: []mutants.Edit{{dir + "pace.go", "return defaultRate", "return 0"}}},
-	{Name: "release-110-paced", Rule: "a source without limits is fast", Edits: []mutants.Edit{{dir + "pace.go", "!s.pace.isDense", "true"}}},
 	{Name: "rate-of-the-start", Rule: "an update applies at once", Edits: []mutants.Edit{{dir + "pace.go", "s.mirror.settings().ShardRate", "s.mirror.stored.ShardRate"}}},
 	{Name: "each-survey-describes", Rule: "descriptions are rare", Edits: []mutants.Edit{{dir + "refresh.go", "if hasChanged || m.needs", "if true || m.needs"}}},
 	{Name: "doubted-page-dropped", Rule: "a page crosses the link once", Edits: []mutants.Edit{{dir + "shard.go", "page.isUntrusted && s.recheckLast(ctx, from)", "false"}}},

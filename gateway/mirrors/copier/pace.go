@@ -17,8 +17,6 @@ const (
 	defaultRate = 5 << 20 / 4
 	// callPause keeps a reader below AWS's five calls a second, unless its pages are full. sharedCallPause leaves half of them.
 	callPause, sharedCallPause = 200 * time.Millisecond, 400 * time.Millisecond
-	// throttleMemory is how long a throttle counts as proof that a shard has limits.
-	throttleMemory = 10 * time.Minute
 	// urgentMs is the remaining lifetime of records below which the default rate does not apply, because they could expire.
 	urgentMs = 30_000
 
@@ -29,12 +27,10 @@ const (
 
 // pace is what a shard's polls have found out about the source's speed.
 type pace struct {
-	recordBytes int64     // the mean of the last page with records; 0 before it
-	lastBytes   int64     // of the last poll
-	wasSlow     bool      // the last poll took so long that each page needs the last copied record again
-	isDense     bool      // the counters have no gaps, so the source is not AWS
-	isUrgent    bool      // the next records are about to expire at the source
-	throttledAt time.Time // zero without a throttle
+	recordBytes int64 // the mean of the last page with records; 0 before it
+	lastBytes   int64 // of the last poll
+	wasSlow     bool  // the last poll took so long that each page needs the last copied record again
+	isUrgent    bool  // the next records are about to expire at the source
 }
 
 // settings returns the mirror's present settings, which an operator can change during the copy.
@@ -63,14 +59,10 @@ func (s *shard) rate() int64 {
 	return 0
 }
 
-// hasLimits reports whether the source's shard may have limits. Release 1.1.0 does not report them, so its counters
-// and its throttles decide.
+// hasLimits reports whether the source's shard may have limits. Only Shardstream reports that it has none.
 func (s *shard) hasLimits() bool {
 	described := s.mirror.described()
-	if described.IsShardstream || described.HasShardLimits {
-		return described.HasShardLimits
-	}
-	return time.Since(s.pace.throttledAt) < throttleMemory || !s.pace.isDense
+	return described.HasShardLimits || !described.IsShardstream
 }
 
 // pageLimit returns the limit of the next call. A page has what the rate allows in a second, because AWS
@@ -112,15 +104,11 @@ func (s *shard) notePace(page source.Page) {
 	if n > 0 {
 		p.recordBytes = p.lastBytes/int64(n) + 1
 	}
-	if n >= minPage {
-		p.isDense = records[n-1].Number.Counter-records[0].Number.Counter == uint64(n-1)
-	}
 	p.isUrgent = n > 0 && page.BehindMs > retentionMs(s.mirror.described())-urgentMs
 }
 
-// noteThrottle returns the pause after a throttle. It does not grow while records are about to expire.
-func (s *shard) noteThrottle(pause time.Duration) time.Duration {
-	s.pace.throttledAt = time.Now()
+// throttledPause returns the pause after a throttle. It does not grow while records are about to expire.
+func (s *shard) throttledPause(pause time.Duration) time.Duration {
 	if s.pace.isUrgent {
 		return min(pause, throttlePause)
 	}

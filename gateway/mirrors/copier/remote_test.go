@@ -319,7 +319,7 @@ func ask[T any](ctx context.Context, p *process, f func(*remote) (T, error)) (an
 }
 
 func (r *remote) summary() source.Summary {
-	return source.Summary{CreatedMs: r.createdMs, IsShardstream: r.dense && !r.isRelease110, IsMirror: r.isMirror, Settings: &pb.FollowSource{
+	return source.Summary{CreatedMs: r.createdMs, IsShardstream: r.dense, IsMirror: r.isMirror, Settings: &pb.FollowSource{
 		Mode: pb.StreamMode_STREAM_MODE_PROVISIONED, MaxRecordKib: 1024, RetentionHours: r.retentionHours,
 	}}
 }

@@ -123,7 +123,7 @@ func (s *shard) run(ctx context.Context) {
 		if err != nil {
 			pause = s.attempts.fail(ctx, err, beganMs)
 			if source.IsThrottle(err) {
-				pause = s.noteThrottle(pause)
+				pause = s.throttledPause(pause)
 			} else {
 				s.restartFromLog()
 			}

@@ -195,13 +195,13 @@ func TestMirrorsSpreadOnlyToGatewaysThatHaveTheirRole(t *testing.T) {
 	})
 }
 
-func TestMirrorsSpreadBesideRelease110(t *testing.T) {
+func TestMirrorsSpreadBesideAGatewayWithoutAnOffer(t *testing.T) {
 	inFleet(t, func(f *fleet) {
 		f.Do(func() { f.join("a") })
 		f.after(time.Second, func() { f.join("b") })
 		for range 20 {
-			f.after(3*time.Second, func() { // the copier of 1.1.0 offers nothing
-				if err := assignments.Store(f.store()).Heartbeat(f.T.Context(), "older"); err != nil {
+			f.after(3*time.Second, func() {
+				if err := assignments.Store(f.store()).Heartbeat(f.T.Context(), "other"); err != nil {
 					f.T.Error(err)
 				}
 			})

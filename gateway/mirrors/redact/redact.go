@@ -15,8 +15,7 @@ import (
 const (
 	// placeholder stands for the redacted part of an error.
 	placeholder = "an operator can see the reason"
-	// inCluster precedes the part of an error that comes from the brokers. Gateways of 1.1.0 redact only
-	// what follows this phrase, so it must stay while they can read the status.
+	// inCluster precedes the part of an error that comes from the brokers.
 	inCluster = " in this cluster: "
 )
 

@@ -44,9 +44,8 @@ type Inventory struct {
 	Unreadable []string `json:"unreadable,omitempty"`
 
 	// UnassignedTables lists the cluster's lease tables that have items, but belong to no known stream.
-	UnassignedTables []string `json:"unassignedTables,omitempty"`
-	// Definitions is nil before release 1.3.0.
-	Definitions *definition.Set `json:"definitions,omitempty"`
+	UnassignedTables []string        `json:"unassignedTables,omitempty"`
+	Definitions      *definition.Set `json:"definitions,omitempty"`
 }
 
 // CheckSourceOf returns an error unless the inventory describes the stream that a mirror has copied.
@@ -69,7 +68,7 @@ type Delivery struct {
 	Finishing bool `json:"finishing,omitempty"`
 	// Positions has an entry for each shard that has not expired.
 	Positions []ShardPosition `json:"positions"`
-	// OutOfOrder is nil if it is unknown, or if the source runs 1.2.0.
+	// OutOfOrder is nil if it is unknown.
 	OutOfOrder *lag.OutOfOrder `json:"outOfOrder,omitempty"`
 	Paused     bool            `json:"paused,omitempty"`
 }
@@ -83,7 +82,7 @@ type ShardPosition struct {
 }
 
 var (
-	// ErrNoInventory means that the source is AWS, another service, or a release without the route.
+	// ErrNoInventory means that the source is AWS or another service, or does not serve the console API.
 	ErrNoInventory = errors.New("the source does not report its consumers")
 	// ErrInventoryDenied means that the source has the console's API, and refuses the role's key.
 	ErrInventoryDenied = errors.New("the source denies the list of its consumers: check the role's key and its permission " +

@@ -56,7 +56,7 @@ type Summary struct {
 	CreatedMs int64
 	Settings  *pb.FollowSource // without a stream's id
 
-	// IsShardstream means that the source is a Shardstream cluster after release 1.1.0. Only such a source reports IsMirror and IsFenced.
+	// IsShardstream means that the source is a Shardstream cluster. Only such a source reports IsMirror and IsFenced.
 	IsShardstream, IsMirror, IsFenced bool
 	// HasShardLimits means that the source is known to limit the reads of a shard.
 	HasShardLimits bool

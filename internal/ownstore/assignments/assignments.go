@@ -1,6 +1,6 @@
 // Package assignments keeps in the lease store which gateway works on which mapping or mirror. It has the assignments,
 // the gateways' heartbeats and the notices of running calls. One heartbeat renews all assignments of a gateway.
-// Release 1.0.0 ignores offers and notices. gateway/assign has the loop that uses this package.
+// gateway/assign has the loop that uses this package.
 package assignments
 
 import (
@@ -119,7 +119,7 @@ type Assignment struct {
 // Roster shows who works on what.
 type Roster struct {
 	Assignments map[string]Assignment // by the id of the mapping or mirror
-	Gateways    map[string]*Offer     // those that have a heartbeat; nil for release 1.0.0
+	Gateways    map[string]*Offer     // those that have a heartbeat
 	Notices     map[string]Notice     // by epoch
 	skips       map[string]bool       // by skipName
 }
@@ -141,10 +141,8 @@ func (s Store) Roster(ctx context.Context) (Roster, error) {
 			lapsed[gateway] = true
 		default:
 			var o Offer
-			r.Gateways[gateway] = nil
-			if json.Unmarshal([]byte(it.Get("json")), &o) == nil {
-				r.Gateways[gateway] = &o
-			}
+			_ = json.Unmarshal([]byte(it.Get("json")), &o) // a heartbeat without a valid offer still renews the assignments
+			r.Gateways[gateway] = &o
 			for mapping, reason := range o.Refusals {
 				r.Assignments[mapping] = Assignment{Refusal: reason}
 			}
@@ -179,9 +177,6 @@ func (s Store) Take(ctx context.Context, id, previous, owner string) (epoch stri
 // TakeWithStream is like Take, and notes the mapping's stream.
 func (s Store) TakeWithStream(ctx context.Context, stream uint64, id, previous, owner string) (epoch string, err error) {
 	epoch = rand.Text()
-	if strings.HasPrefix(previous, reservedPrefix) {
-		epoch = reservedPrefix + epoch
-	}
 	was := hasEpoch(previous)
 	if previous == "" {
 		was = ownstore.Absent("epoch")
@@ -190,18 +185,10 @@ func (s Store) TakeWithStream(ctx context.Context, stream uint64, id, previous, 
 		epochOf(epoch), ownstore.Text("value", owner), ownstore.Text("stream", strconv.FormatUint(stream, 10)))
 }
 
-// reservedPrefix begins each epoch of a reserved assignment.
-const reservedPrefix = "reserved/"
-
-// Reserve creates a free assignment that release 1.0.0 can read, but never take. The mapping must not exist yet.
-func (s Store) Reserve(ctx context.Context, mapping string) (epoch string, err error) {
-	epoch = reservedPrefix + rand.Text()
-	return epoch, s.put(ctx, mapping, ownstore.Or(ownstore.Absent("epoch"), hasEpoch(epoch)), epochOf(epoch))
-}
-
-// epochOf stores a reserved epoch as bytes. Release 1.0.0 compares it with a string, so its condition fails.
+// epochOf returns the attribute that has an epoch. Releases up to 1.4.0 stored the epochs of some mappings as bytes, and marked
+// them with a prefix.
 func epochOf(epoch string) *pb.Attribute {
-	if strings.HasPrefix(epoch, reservedPrefix) {
+	if strings.HasPrefix(epoch, "reserved/") {
 		return ownstore.Attribute("epoch", pb.Value_TYPE_B, epoch)
 	}
 	return ownstore.Text("epoch", epoch)

@@ -10,7 +10,7 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-func TestOlderGatewayCannotTakeAReservedAssignment(t *testing.T) {
+func TestStoredEpochOfBytesCanBeTaken(t *testing.T) {
 	ctx, leases := t.Context(), leasestore.NewStore(leasestore.DefaultLimits)
 	s := Store(func(_ context.Context, r *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		response, _ := leases.Execute(r, 1)
@@ -22,21 +22,12 @@ func TestOlderGatewayCannotTakeAReservedAssignment(t *testing.T) {
 		}
 		return epoch
 	}
-	takeAsOlder := func(mapping string) error {
-		assignments, err := s.All(ctx)
-		was := ownstore.Compare(pb.Expression_KIND_EQ, ownstore.Text("epoch", must(assignments[mapping].Epoch, err)))
-		return ownstore.Store(s).Write(ctx, ownstore.Put(ownstore.AssignmentsGroup, mapping, was, ownstore.Text("epoch", "next"), ownstore.Text("value", "older")))
-	}
 	must("", ownstore.Store(s).Create(ctx))
-	must(s.Take(ctx, "plain", "", ""))
-	must("", takeAsOlder("plain"))
-	epoch := must(s.Reserve(ctx, "m"))
-	for _, owner := range []string{"newer", "", "newer"} {
-		if err := takeAsOlder("m"); !errors.Is(err, ownstore.ErrLost) {
-			t.Fatalf("got %v", err)
-		}
-		epoch = must(s.Take(ctx, "m", epoch, owner))
-		must("", ownstore.Store(s).Write(ctx, Holds("m", epoch)))
+	must("", s.put(ctx, "m", nil, ownstore.Attribute("epoch", pb.Value_TYPE_B, "reserved/1")))
+	must("", ownstore.Store(s).Write(ctx, Holds("m", "reserved/1")))
+	epoch := must(s.Take(ctx, "m", "reserved/1", "a"))
+	if _, err := s.Take(ctx, "m", "reserved/1", "b"); !errors.Is(err, ownstore.ErrLost) {
+		t.Fatalf("a second gateway got %v", err)
 	}
 	must("", s.Drop(ctx, "m", epoch))
 }

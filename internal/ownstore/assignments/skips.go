@@ -9,7 +9,7 @@ import (
 )
 
 // A skip request asks a mapping's owner to discard a failing batch. It is part of the roster, which each gateway reads
-// anyway. Release 1.1.0 ignores the item, and sweeps it.
+// anyway.
 
 const (
 	skipPrefix = "skip/"

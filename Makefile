@@ -64,7 +64,7 @@ $(WEB)/node_modules/installed: $(WEB)/package-lock.json
 	cd $(WEB) && npm ci --no-audit --no-fund --silent
 	@touch $@
 
-include $(patsubst %,tools/make/%.mk,releases test outside long soak qualify bench lint generate site aliases)
+include $(patsubst %,tools/make/%.mk,releases test outside long soak qualify bench lint generate site)
 include deploy/release/release.mk deploy/packages.mk
 
 ## Remove everything that was built or installed.

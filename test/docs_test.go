@@ -64,8 +64,6 @@ func TestDocsLinks(t *testing.T) {
 			}
 			if err != nil {
 				t.Errorf("%s links to %s, which does not exist", page, m[1])
-			} else if isMoved(target) {
-				t.Errorf("%s links to %s, which has moved", page, m[1])
 			} else if m[2] != "" && !hasHeading(string(linked), m[2][1:]) {
 				t.Errorf("%s links to %s%s, but there is no such heading", page, m[1], m[2])
 			}
@@ -83,7 +81,7 @@ func TestDocsIndexListsEveryPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, page := range find(t, func(path string) bool { return strings.HasPrefix(path, "../docs/") && strings.HasSuffix(path, ".md") }) {
-		if name := strings.TrimPrefix(page, "../docs/"); name != "README.md" && !isMoved(page) && !bytes.Contains(index, []byte("]("+name+")")) {
+		if name := strings.TrimPrefix(page, "../docs/"); name != "README.md" && !bytes.Contains(index, []byte("]("+name+")")) {
 			t.Errorf("docs/README.md does not list %s", name)
 		}
 	}
@@ -103,13 +101,7 @@ func TestDocsIndexListsEveryPage(t *testing.T) {
 	}
 }
 
-// isMoved reports whether a page only forwards the links of earlier releases.
-func isMoved(path string) bool {
-	text, _ := os.ReadFile(path)
-	return bytes.HasPrefix(text, []byte("# This page has moved\n"))
-}
-
-// hasHeading reports whether a page has a heading with this anchor, or an HTML anchor that stands for a moved heading.
+// hasHeading reports whether a page has a heading with this anchor.
 func hasHeading(text, anchor string) bool {
 	for line := range strings.Lines(text) {
 		title, is := strings.CutPrefix(strings.TrimLeft(line, "#"), " ")
@@ -117,7 +109,7 @@ func hasHeading(text, anchor string) bool {
 			return true
 		}
 	}
-	return strings.Contains(text, `<a id="`+anchor+`">`)
+	return false
 }
 
 // slug returns the anchor that GitHub gives a heading.

@@ -15,30 +15,6 @@ func runMake(t *testing.T, args string) (string, error) {
 	return string(out), err
 }
 
-// releasedTargets has each target of a release, with a piece of the commands that it must run. Never remove one.
-const releasedTargets = `help:awk run:dev build:bin/shardstream install:755 uninstall:rm dist:goreleaser clean:rm format:gofumpt
-	fuzz:-fuzztime wheel:hatchling npm-package:pack clients:requirements.txt race-note:NOTE console:build proto:buf docs:commands.md
-	manifests:render.sh screenshots:screenshots.mjs release-lists:TestWriteList lint:staticcheck lint-python:ruff lint-npm:deploy/npm
-	check-console:gzip licences:licences.sh vuln:vuln.sh test-model:kinesisgen test:./test/e2e test-unit:-race test-e2e:./test/e2e
-	test-conformance:./test/conformance test-cluster:./test/cluster test-combinations:./test/model test-console:all.mjs
-	test-compat:TestListOfPreviousRelease test-packages:./test/recipes test-python:pytest test-npm:deploy/npm test-portable:-tags=portable
-	test-releases:TestDataOfReleases test-upgrade:TestTwoReleases test-long:KILL_ROUNDS=100 test-soak:./test/sim test-floods:TestFloods
-	test-disasters:TestDisasters test-chaos:--hours test-saboteurs:--saboteurs test-clients:./test/realclients test-clients:TestJava
-	test-oracles:./test/oracles test-lake:TestLake test-kubernetes:test/kubernetes test-statefulset:test/kubernetes
-	test-dist:./test/dist test-junit:TestJava bench:bench.sh bench-compare:bench/compare bench-growth:bench/growth
-	bench-queues:bench/queues bench-leases:-leases bench-failover:SHARDSTREAM_SECONDS bench-search:TestMeasureSearch
-	bench-console:cost.mjs bench-lake:TestMeasureLake bench-fixture:--moto`
-
-func TestMakeKeepsTheTargetsOfReleases(t *testing.T) {
-	const withAllTools = " NPM=npm PYTHON=python3 SHARDSTREAM_BROWSER=chromium RACE=-race UNKNOWN="
-	for pair := range strings.FieldsSeq(releasedTargets) {
-		target, want, _ := strings.Cut(pair, ":")
-		if out, err := runMake(t, "--dry-run --always-make "+target+withAllTools); err != nil || !strings.Contains(out, want) {
-			t.Errorf("make %s does not run %q: %v\n%s", target, want, err, out)
-		}
-	}
-}
-
 func TestMakeExplainsItself(t *testing.T) {
 	if out, err := runMake(t, "help"); err != nil || strings.Count(out, "  make ") > 20 || !strings.Contains(out, "make test-quick") {
 		t.Errorf("want at most 20 targets: %v\n%s", err, out)

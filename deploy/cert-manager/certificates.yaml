@@ -1,4 +1,4 @@
-# `make manifests` renders this file from deploy/helm/shardstream. Do not edit it.
+# `make generate ONLY=manifests` renders this file from deploy/helm/shardstream. Do not edit it.
 # No pod mounts this Secret.
 apiVersion: cert-manager.io/v1
 kind: Certificate

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Renders the plain manifests from the chart. Run it as `make manifests`.
+# Renders the plain manifests from the chart. Run it as `make generate ONLY=manifests`.
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -9,7 +9,7 @@ render() {
 	shift 2
 	objects=$(helm template shardstream helm/shardstream --namespace shardstream --kube-version 1.30.0 --show-only "templates/$template" "$@")
 	{
-		echo "# \`make manifests\` renders this file from deploy/helm/shardstream. Do not edit it."
+		echo "# \`make generate ONLY=manifests\` renders this file from deploy/helm/shardstream. Do not edit it."
 		echo "$objects" | sed -e 1d -e '/^# Source: /d' -e '/^$/d'
 	} >"$folder/$template"
 }

@@ -1,4 +1,4 @@
-# `make manifests` renders this file from deploy/helm/shardstream. Do not edit it.
+# `make generate ONLY=manifests` renders this file from deploy/helm/shardstream. Do not edit it.
 # When nodes are drained, Kubernetes evicts one broker at a time, and waits until the previous
 # one is ready again. If two of three brokers were down, all writes would stop.
 apiVersion: policy/v1

@@ -1,4 +1,4 @@
-# `make manifests` renders this file from deploy/helm/shardstream. Do not edit it.
+# `make generate ONLY=manifests` renders this file from deploy/helm/shardstream. Do not edit it.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -1,4 +1,4 @@
-# `make manifests` renders this file from deploy/helm/shardstream. Do not edit it.
+# `make generate ONLY=manifests` renders this file from deploy/helm/shardstream. Do not edit it.
 # This policy allows brokers to reach each other on all ports, gateways, operators and the chart's
 # jobs to reach the gRPC port, and everyone to reach the admin port, for Prometheus. It needs a
 # network plugin that enforces it. Brokers require certificates with or without this policy.

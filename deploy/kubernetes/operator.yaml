@@ -1,4 +1,4 @@
-# `make manifests` renders this file from deploy/helm/shardstream. Do not edit it.
+# `make generate ONLY=manifests` renders this file from deploy/helm/shardstream. Do not edit it.
 # A pod in which people run "shardstream cluster" and "shardstream stream":
 #
 #   kubectl exec deploy/shardstream-operator -- /shardstream cluster drain shardstream-broker-3 --wait

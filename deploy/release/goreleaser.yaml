@@ -32,7 +32,6 @@ archives:
       - {src: LICENSE, info: *root}
       - {src: README.md, info: *root}
       - {src: CHANGELOG.md, info: *root}
-      - {src: UPGRADING.md, info: *root}
       - {src: docs, info: *root}
       - {src: deploy/setup.sh, info: *root}
       - {src: deploy/systemd, info: *root}

@@ -16,7 +16,7 @@ import (
 	"shardstream/gateway/transport"
 )
 
-// built holds what `make console` builds from the folder web.
+// built holds what `make generate ONLY=console` builds from the folder web.
 //
 //go:embed assets
 var built embed.FS

@@ -130,12 +130,12 @@ func (f facts) keptFrom(release facts) facts {
 	return kept
 }
 
-// TestWriteList writes a release's list, for `make release-lists`. SHARDSTREAM_PROGRAM is the release's
+// TestWriteList writes a release's list, for `make generate ONLY=release-lists`. SHARDSTREAM_PROGRAM is the release's
 // binary, SHARDSTREAM_TREE its source, and SHARDSTREAM_LIST the file to write.
 func TestWriteList(t *testing.T) {
 	path := os.Getenv("SHARDSTREAM_LIST")
 	if path == "" {
-		t.Skip("only for `make release-lists`")
+		t.Skip("only for `make generate ONLY=release-lists`")
 	}
 	source, f := readSource(t, os.Getenv("SHARDSTREAM_TREE")), facts{}
 	f.addCommandLine(t, source)
@@ -149,7 +149,7 @@ func TestWriteList(t *testing.T) {
 	if t.Failed() {
 		return
 	}
-	text := "# What this release offered. `make release-lists` wrote this file. Do not edit it.\n"
+	text := "# What this release offered. `make generate ONLY=release-lists` wrote this file. Do not edit it.\n"
 	for _, subject := range slices.Sorted(maps.Keys(f)) {
 		text += strings.Join(append([]string{subject}, f[subject]...), "\t") + "\n"
 	}

@@ -71,7 +71,7 @@ func TestValues(t *testing.T) {
 		{"tls: {issuer: cert-manager, hosts: [10.0.0.1]}", "Certificate/shardstream-gateway", `"localhost"],"ipAddresses":["10.0.0.1"]`, ""},
 		{"{tls: {issuer: existing}, auth: {createAdminKey: false}}", job, "", "Job"},
 		{"{}", backup, "", "CronJob"},
-		{"{" + s3 + "}", backup, `"s3://b/p","--s3-endpoint=https://s3.example","--keep=168h"],"envFrom":[{"secretRef":{"name":"bucket"}}]`, "/backups"},
+		{"{" + s3 + "}", backup, `"s3://b/p","--s3-endpoint=https://s3.example","--alert-after=25h","--keep=168h"],"envFrom":[{"secretRef":{"name":"bucket"}}]`, "/backups"},
 		{"backup: {enabled: true, claim: c, alertAfter: 2h, extraArgs: [--verify]}", backup, `"--alert-after=2h","--verify"`, ""},
 		{"{" + s3 + ", monitoring: {prometheusRule: {enabled: true}}}", "PrometheusRule/shardstream", "absent(shardstream_backup_age_seconds", ""},
 		{"{" + s3 + ", tls: {issuer: cert-manager}}", "Certificate/shardstream-backup", `"organizationalUnits":["shardstream-backup"]`, ""},
@@ -103,8 +103,6 @@ func TestValues(t *testing.T) {
 		{audience, "ServiceAccount/shardstream-gateway", "ServiceAccount", "annotations"},
 		{audience, broker, `"automountServiceAccountToken":false`, "serviceAccountName"},
 		{"{" + audience + ", gateway: {serviceAccount: mine}}", gateway, `"serviceAccountName":"mine"`, `"automountServiceAccountToken":false`},
-		// With --reuse-values, the values of an earlier release lack these.
-		{"{auth: {kubernetesAudience: null}, gateway: {serviceAccountAnnotations: null}}", gateway, `"automountServiceAccountToken":false`, "serviceAccountName"},
 		{"functions: {charge: 'http://charge:9100'}", gateway, `"--function=charge=http://charge:9100"`, ""},
 		// A mirror's ca-file is another key of the roles' Secret, and its source can be anywhere.
 		{"channels: {secret: roles}", gateway, `"--delivery-roles=/etc/shardstream/channels/roles.yaml"`, ""},

@@ -51,8 +51,7 @@ func TestEveryPartIsInASuite(t *testing.T) {
 	}
 	parts, _ := matches(`^((?:bench|test-long|test-outside)\..*)`)(shell(t, "make list-PARTS"))
 	for _, part := range parts {
-		_, name, _ := strings.Cut(part, ".")
-		if !slices.Contains(covered, part) && aliases[name] == "" {
+		if !slices.Contains(covered, part) {
 			t.Errorf("no suite runs %s: add it to rotation.go", part)
 		}
 	}
@@ -76,18 +75,6 @@ func TestLimitsFitTheirRuns(t *testing.T) {
 		}
 		if total > 330*time.Minute {
 			t.Errorf("the slice %s may take %s, but the workflow ends after six hours, including its setup", s.name, total)
-		}
-	}
-}
-
-func TestSuitesOfReleasesKeepTheirNames(t *testing.T) {
-	const released = `ci upgrade-held proxies statefulset floods overload disasters e2e bench rehearsal repeats oracles install portable
-		arm64 hosts replays lake packages kubernetes links chaos-all chaos-two junit failover clients fuzz aging soak soak-all soak-two
-		saboteurs mutants`
-	q := qualifier{gate: gate(), rotation: rotation()}
-	for name := range strings.FieldsSeq(released) {
-		if _, err := q.selection(name); err != nil {
-			t.Errorf("make qualify ONLY=%s no longer works: %v", name, err)
 		}
 	}
 }

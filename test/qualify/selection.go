@@ -1,15 +1,11 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 )
-
-// aliases maps the released names of removed suites to the suites that have replaced them.
-var aliases = map[string]string{"statefulset": "kubernetes"}
 
 func named(name string) func(suite) bool { return func(s suite) bool { return s.name == name } }
 
@@ -55,7 +51,7 @@ func (q qualifier) lookUp(name string) ([]suite, error) {
 		return q.rotation[i].suites, nil
 	}
 	all := q.suites()
-	i := slices.IndexFunc(all, named(cmp.Or(aliases[name], name)))
+	i := slices.IndexFunc(all, named(name))
 	if i < 0 {
 		return nil, fmt.Errorf("there is no suite %q. ONLY=help lists them", name)
 	}

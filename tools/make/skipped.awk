@@ -4,7 +4,7 @@
 
 # The reasons of the tests that belong to another part, to a long form or to a benchmark.
 BEGIN {
-	elsewhere = "make (test|test-long|test-outside|bench) ONLY=|make release-lists|make test-long. runs it|"
+	elsewhere = "make (test|test-long|test-outside|bench) ONLY=|make generate ONLY=release-lists|make test-long. runs it|"
 	elsewhere = elsewhere "SHARDSTREAM_(LONG|MEASURE|ROUNDS|S3|AGING)([^A-Z_]|$)"
 }
 

@@ -17,7 +17,7 @@ func (m *manual) markdown() string {
 	}
 	_, rules, _ := strings.Cut(m.root.Help, "\n\n")
 	b.WriteString("# Commands\n\nAll commands and flags of `shardstream`. `shardstream COMMAND --help` and `man shardstream` add " +
-		"explanations and examples.\n`make docs` generates this page from the help.\n\n")
+		"explanations and examples.\n`make generate ONLY=docs` generates this page from the help.\n\n")
 	fmt.Fprintf(&b, "%s\n\n%s\n", markdownText(rules), markdownText(manualNote))
 	for _, top := range visibleCommands(m.root) {
 		fmt.Fprintf(&b, "\n## %s\n", top.Name)

@@ -3,8 +3,7 @@
 {{- $b := .Values.backup }}
 {{- if and $b.enabled (not .Values.restore.enabled) }}
 {{- $args := concat (list "backup" "--broker=shardstream-broker:7070" "--certs=/etc/shardstream/backup") (include "shardstream.location" . | fromJsonArray) }}
-{{- /* An image of an earlier release does not know the flag, so the default adds none. */}}
-{{- if ne (include "shardstream.alertAfter" .) "25h" }}{{ $args = append $args (print "--alert-after=" $b.alertAfter) }}{{ end }}
+{{- $args = append $args (print "--alert-after=" $b.alertAfter) }}
 {{- $args = concat $args ($b.extraArgs | default list) }}
 {{- with $b.keep }}{{ $args = append $args (print "--keep=" .) }}{{ end }}
 {{- $job := dict "root" . "name" "shardstream-backup" "role" "backup" "args" $args "envFrom" $b.s3.secret "claim" $b.claim "identity" (include "shardstream.account" (list . "backup")) }}
@@ -26,9 +25,6 @@ spec:
           {{- include "shardstream.jobPod" $job | nindent 10 }}
 {{- end }}
 {{- end }}
-
-{{/* With --reuse-values, the values of an earlier release lack alertAfter. */}}
-{{- define "shardstream.alertAfter" }}{{ .Values.backup.alertAfter | default "25h" }}{{ end }}
 
 {{/* Returns the arguments that name the backups' location, as a JSON list. */}}
 {{- define "shardstream.location" }}

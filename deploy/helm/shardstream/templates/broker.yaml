@@ -74,9 +74,8 @@ spec:
         prometheus.io/path: /metrics
         {{- include "shardstream.accountChecksum" .Values.broker }}
     spec:
-      {{- /* --reuse-values of an older release lacks these values. */}}
-      {{- $catchUp := int (dig "catchUpSeconds" 86400 .Values.broker) }}
-      {{- $preStopCatchUp := min $catchUp (int (dig "preStopCatchUpSeconds" 3600 .Values.broker)) }}
+      {{- $catchUp := int .Values.broker.catchUpSeconds }}
+      {{- $preStopCatchUp := min $catchUp (int .Values.broker.preStopCatchUpSeconds) }}
       # The time for preStop and --shutdown-timeout, and a margin. After SIGTERM, a broker hands
       # over its shards, finishes running calls and syncs its disk.
       #
@@ -147,6 +146,9 @@ spec:
             {{- if eq (toString .Values.broker.leaders) "spread" }}
             - --leaders=spread
             {{- end }}
+            {{- if .Values.broker.holdUpgrade }}
+            - --hold-upgrade
+            {{- end }}
             {{- with .Values.archive }}{{ if .url }}
             - {{ print "--archive=" .url | quote }}
             - {{ print "--archive-endpoint=" .endpoint | quote }}
@@ -173,11 +175,6 @@ spec:
             # resources.limits.memory.
             - name: GOMEMLIMIT
               value: {{ include "shardstream.goMemory" .Values.broker.memory }}
-            {{- if .Values.broker.holdUpgrade }}
-            # Not a flag, because the image of 1.0.0 would refuse that flag.
-            - name: SHARDSTREAM_HOLD_UPGRADE
-              value: "true"
-            {{- end }}
           ports:
             - {name: grpc, containerPort: 7070}
             - {name: raft, containerPort: 7071}

@@ -52,7 +52,7 @@ spec:
       rules:
         - alert: ShardstreamBackupTooOld
           expr: absent(shardstream_backup_age_seconds{job="{{ $m.jobPrefix }}-broker"})
-          for: {{ include "shardstream.alertAfter" . }}
+          for: {{ .Values.backup.alertAfter }}
           labels: {severity: ticket}
           annotations:
             summary: Backups are enabled, but no job has reported one to the cluster.

@@ -1,4 +1,4 @@
-// `make screenshots` saves every view and main dialog under real load: light and dark, wide and narrow.
+// `make generate ONLY=screenshots` saves every view and main dialog under real load: light and dark, wide and narrow.
 // It also replaces the screenshots in docs/images, and fails if a page is wider than the screen.
 // Look at the pictures after you change a view.
 

@@ -28,7 +28,7 @@ func (p *planner) balance() {
 			replicas = append(replicas, placement.Replica{
 				Node: stream.NodeID(r.NodeId), Leader: leads, Lost: !p.stays(r),
 				// A broker keeps its leaderships even if it is not eligible for more.
-				Able: p.healthy(shard, r) && !p.unfit(r.NodeId) && (leads || p.view.eligible[r.NodeId] || p.rebalancing()),
+				Able: p.healthy(shard, r) && !p.unfit(r.NodeId) && (leads || p.mayGainLeaders(r.NodeId)),
 			})
 		}
 		shards = append(shards, placement.Shard{
@@ -47,6 +47,22 @@ func (p *planner) balance() {
 			}
 		}
 	}
+}
+
+// mayGainLeaders reports whether leaderships may move to a broker to balance the cluster. A rebalance does not wait until the
+// broker has been up for some time.
+func (p *planner) mayGainLeaders(node string) bool {
+	return p.view.eligible[node] || p.rebalancing() && !p.restoring(node)
+}
+
+// restoring reports whether a live broker is rebuilding its deduplication tables. As a leader, it would refuse retries.
+func (p *planner) restoring(node string) bool {
+	return p.view.health[node].Restoring && p.brokers[node].GetState() == pb.BrokerState_BROKER_STATE_LIVE
+}
+
+// awaitsRestore reports whether a broker can't get its share of the leaderships yet.
+func (p *planner) awaitsRestore() bool {
+	return slices.ContainsFunc(p.state.Brokers(), func(b *pb.Broker) bool { return p.restoring(b.NodeId) })
 }
 
 // rebalancing reports whether an operator has asked for a rebalance.

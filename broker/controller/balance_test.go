@@ -62,6 +62,39 @@ func TestRebalanceOntoNewBrokersAndBack(t *testing.T) {
 	}
 }
 
+func TestRebalanceWaitsForARestoringBroker(t *testing.T) {
+	w, _ := settledStream(t, 6, "a", "b", "c")
+	w.view.health["b"] = link.Health{Stalled: true}
+	w.settle()
+	w.view.health["b"], w.view.eligible["b"] = link.Health{Restoring: true}, false
+	w.apply(rebalance())
+	w.settle()
+	if leads, since := w.leaders()["b"], w.state.Cluster().RebalancingSinceMs; leads > 0 || since == 0 {
+		t.Errorf("b leads %d shards; the rebalance has ended: %t", leads, since == 0)
+	}
+	delete(w.view.health, "b")
+	w.settle()
+	w.checkEven("a", "b", "c")
+	if w.state.Cluster().RebalancingSinceMs != 0 {
+		t.Error("the rebalance does not end")
+	}
+}
+
+func TestRestoringBrokerIsTheLastSuccessor(t *testing.T) {
+	w, _ := settledStream(t, 6, "a", "b", "c")
+	clear(w.view.eligible)
+	w.view.health["a"], w.view.health["b"] = link.Health{Stalled: true}, link.Health{Restoring: true}
+	w.settle()
+	if got := w.leaders(); got["b"] != 2 || got["c"] != 4 {
+		t.Errorf("leaders: %v", got)
+	}
+	w.view.health["c"] = link.Health{Stalled: true}
+	w.settle()
+	if got := w.leaders(); got["b"] != 6 {
+		t.Errorf("leaders without another successor: %v", got)
+	}
+}
+
 // TestRebalanceMovesLeaders checks that a broker gives replicas away even if it leads all
 // of its shards.
 func TestRebalanceMovesLeaders(t *testing.T) {

@@ -23,7 +23,7 @@ const (
 func (p *planner) moveShards() {
 	if p.rebalancing() {
 		p.startMoves(p.planMoves(placement.Goal{Rebalance: true}), addsPerNode)
-		if p.copying()+p.joining == 0 && !p.awaitsBroker() && len(p.commands())+len(p.waitingMoves) == 0 {
+		if p.copying()+p.joining == 0 && !p.awaitsBroker() && !p.awaitsRestore() && len(p.commands())+len(p.waitingMoves) == 0 {
 			p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_Rebalance{Rebalance: &pb.Rebalance{End: true, SinceMs: p.state.Cluster().GetRebalancingSinceMs()}}})
 		}
 		return

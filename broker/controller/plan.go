@@ -461,15 +461,15 @@ func change(shard *pb.Shard, replica uint64) *pb.ReplicaChange {
 }
 
 // moveLeader moves the shard's leadership if the leader's broker is unfit, and reports whether it
-// did. The new leader need not be eligible: any fit broker is better.
+// did. The new leader need not be eligible: any fit broker is better, unless it would refuse retries.
 func (p *planner) moveLeader(shard *pb.Shard) bool {
 	leader := metadata.LeaderNode(shard)
 	if !p.unfit(leader) {
 		return false
 	}
-	to := p.successor(shard, p.unfit)
+	to := p.successor(shard, p.unready)
 	if to == 0 && p.mustNotLead(leader) {
-		to = p.successor(shard, p.mustNotLead) // even a slow broker is better
+		to = p.successor(shard, p.mustNotLead) // even a slow or restoring broker is better
 	}
 	if to == 0 {
 		return false
@@ -480,6 +480,9 @@ func (p *planner) moveLeader(shard *pb.Shard) bool {
 
 // unfit reports whether a broker should lead no shards.
 func (p *planner) unfit(node string) bool { return p.view.health[node].Slow || p.mustNotLead(node) }
+
+// unready reports whether a broker should get no more shard leaders.
+func (p *planner) unready(node string) bool { return p.unfit(node) || p.restoring(node) }
 
 // mustNotLead reports whether a broker's disk hangs or is full, it is being drained or in maintenance, or it can't stay up.
 func (p *planner) mustNotLead(node string) bool {
@@ -623,7 +626,7 @@ func (p *planner) dropSurplus(shard *pb.Shard) bool {
 		return false // a rebalance has added this replica as a replacement
 	}
 	if worst.Id == shard.Leader { // the next plan drops the replica
-		to := p.successor(shard, p.unfit)
+		to := p.successor(shard, p.unready)
 		if to != 0 {
 			p.moves = append(p.moves, change(shard, to))
 		}

@@ -92,3 +92,19 @@ func TestRestoreReadsOnlyRecentBatches_I22(t *testing.T) {
 		}
 	}
 }
+
+// slowReadEnv is a node on which each read of a batch takes as long as ten batches took to arrive.
+type slowReadEnv struct {
+	stillEnv
+	log *countingLog
+}
+
+func (e *slowReadEnv) Recent() int64 { return 10 * int64(e.log.batchesRead) }
+
+func TestRestoreOnASaturatedDiskEndsWithTheWindow_I22(t *testing.T) {
+	log := &countingLog{end: 100}
+	r := leaderOf(log, &slowReadEnv{log: log})
+	if err := r.Restore(); err != nil || log.batchesRead != 10 || r.dedup.from != 0 {
+		t.Errorf("read %d batches, want 10; error: %v", log.batchesRead, err)
+	}
+}

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"encoding/binary"
+	"math"
 	"math/bits"
 	"slices"
 	"time"
@@ -366,6 +367,9 @@ func (r *Replica) findCommitted(op string, request, invocation [16]byte, attempt
 // Restore reads the batches of the last minutes that the log had when the process started, to
 // recognise their repeats. Until Restore succeeds, a leader refuses possible repeats with Kind
 // Unavailable. Restore waits for the disk.
+//
+// Restore skips the batches that leave stream.RepeatWindow while it runs. So even on a saturated disk,
+// it ends about that long after the start of the process.
 func (r *Replica) Restore() error {
 	r.mu.Lock()
 	from := r.dedup.from
@@ -374,28 +378,45 @@ func (r *Replica) Restore() error {
 		return nil
 	}
 	var old []remembered
-	at, err := from, error(nil)
-	if recent := r.env.Recent(); r.log.LastArrival() >= recent {
-		at, err = r.log.FindTime(recent)
-	}
-	for err == nil && at < from {
-		var batches []stream.Batch
-		if batches, err = r.log.Read(at, from, readStep); err != nil || len(batches) == 0 {
+	var at stream.Offset
+	readUntil := int64(math.MinInt64) // the arrival time of the last batch that was read
+	for at < from {
+		if recent := r.env.Recent(); readUntil < recent {
+			first, err := r.firstSince(recent)
+			if err != nil {
+				return err
+			}
+			at = max(at, first)
+		}
+		if at >= from {
+			break
+		}
+		batches, err := r.log.Read(at, from, readStep)
+		if err != nil {
+			return err
+		}
+		if len(batches) == 0 {
 			break
 		}
 		for _, b := range batches {
 			if b.RequestID() != [16]byte{} || b.InvocationID() != [16]byte{} {
 				old = append(old, describe(b))
 			}
-			at = b.End()
+			at, readUntil = b.End(), b.Arrival()
 		}
 		old = r.dedup.memory.newest(old)
-	}
-	if err != nil {
-		return err
 	}
 	r.mu.Lock()
 	defer r.unlock()
 	r.dedup.restore(old, r.env.Elapsed())
 	return nil
+}
+
+// firstSince returns the offset of the first batch that arrived at or after a time. If there is none, it reads nothing.
+func (r *Replica) firstSince(ms int64) (stream.Offset, error) {
+	end := r.log.End()
+	if r.log.LastArrival() < ms {
+		return end, nil
+	}
+	return r.log.FindTime(ms)
 }

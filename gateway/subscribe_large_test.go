@@ -83,3 +83,36 @@ func TestPausedSubscriberYieldsTheMemoryOfItsBatches(t *testing.T) {
 	must(t, feeds.Acquire(ctx, feeds.Size))
 	feeds.Release(feeds.Size)
 }
+
+func TestSlowSubscriberOfALargeCallYieldsItsBatchAndMissesNothing(t *testing.T) {
+	for _, ending := range []string{"open", "closed"} {
+		t.Run(ending, func(t *testing.T) {
+			e := newEnv(t, neverOverdue)
+			id := e.create("s", 1)
+			var records []m
+			var want []string
+			for i := range 9 {
+				want = append(want, fmt.Sprint(i)+incompressible(1e6))
+				records = append(records, m{"PartitionKey": "k", "Data": []byte(want[i])})
+			}
+			e.ok("PutRecords", m{"StreamName": "s", "Records": records})
+			if ending == "closed" {
+				e.ok("SplitShard", m{"StreamName": "s", "ShardToSplit": shard0, "NewStartingHashKey": "1000"})
+			} else {
+				e.put("s", "k", "last")
+				want = append(want, "last")
+			}
+			s := e.subscribe(e.consumer("slow", id), shard0, "TRIM_HORIZON", nil)
+			memory := e.g.service.ReadMemory
+			eventually(t, "the gateway writes an event", func() bool { return memory.LargeEvents.InUse() > 0 })
+
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			must(t, memory.Feeds.Acquire(ctx, memory.Feeds.Size))
+			memory.Feeds.Release(memory.Feeds.Size)
+			if got, _ := s.records(len(want)); got != strings.Join(want, " ") {
+				t.Error("the subscriber has missed or repeated records")
+			}
+		})
+	}
+}

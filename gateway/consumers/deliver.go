@@ -25,6 +25,9 @@ const (
 	// Events whose records and frame exceed largeEvent bytes use the LargeEvents budget. A
 	// consumer that keeps up normally gets smaller events.
 	largeEvent = 1 << 20
+	// slowWrite is the time for one event from which a client keeps no batch in scarce memory. It also limits how often the
+	// gateway reads a batch again for that client.
+	slowWrite = time.Second
 )
 
 // deliver sends the client one event with the next pending records.
@@ -80,6 +83,7 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 		ContinuationSequenceNumber: s.continuation(next),
 		MillisBehindLatest:         behind,
 	}
+	began := time.Now()
 	if isOversized(run) {
 		s.writeOversized(w, event)
 	} else {
@@ -88,8 +92,15 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 		clear(run.Batches)
 		loan.Return()
 		s.hold.Shrink(int64(cap(frame)))
+		if !run.More {
+			s.pending = nil
+			s.reader.Release()
+		} else if s.isSlow {
+			s.yieldPending()
+		}
 		s.writeFrame(w, frame)
 	}
+	s.isSlow = time.Since(began) > slowWrite
 	if w.Failed {
 		return nil
 	}
@@ -147,6 +158,8 @@ func (s *subscription) writeFrame(w *transport.EventWriter, frame []byte) {
 }
 
 func (s *subscription) writeOversized(w *transport.EventWriter, e *kinesis.SubscribeEvent) {
+	s.writesPending = true
+	defer func() { s.writesPending = false }()
 	size, pieces := kinesis.SubscribeEventPieces(*e, transport.PieceSize)
 	if w.WritePieces(transport.SubscribeEvent, size, pieces) {
 		s.countEvent()

@@ -13,6 +13,7 @@ import (
 
 // checkStall implements transport.Events.CheckStall.
 func (s *subscription) checkStall(stall transport.Stall) error {
+	s.yieldPending()
 	_, gone := s.look()
 	switch {
 	case s.c.Draining.Err() != nil:
@@ -33,6 +34,16 @@ func (s *subscription) checkStall(stall transport.Stall) error {
 		return errors.New("another subscription of the consumer has taken over")
 	}
 	return nil
+}
+
+// yieldPending drops the leader's message if memory is scarce, so that a slow client does not hold a large batch for minutes
+// while others wait. The subscription reads the remaining records again when the client is ready for them.
+func (s *subscription) yieldPending() {
+	if s.pending == nil || s.writesPending || !s.reader.IsScarce() {
+		return
+	}
+	s.pending, s.ended = nil, false
+	s.reader.Rewind()
 }
 
 // isReplaced asks the leader whether a newer subscription has taken over. That costs a read, so it asks only twice per BodyGrace.

@@ -165,6 +165,9 @@ type subscription struct {
 	hold    membudget.Hold // for the event that the client is reading
 	probed  time.Time      // when isReplaced last asked the leader
 
+	writesPending bool // the event is encoded piece by piece from pending
+	isSlow        bool // the client has taken longer than slowWrite for its last event with records
+
 	tip    shardread.Tip // from the leader's latest message
 	atTip  bool          // the last event was not far behind
 	behind int64         // the last MillisBehindLatest; 1 if the subscription has started without a message

@@ -54,6 +54,7 @@ type Broker struct {
 	identity   identity.Identity
 	records    *recordlog.Log
 	syncs      *diskhealth.SyncTimes
+	diskLoad   diskhealth.Load
 	meta       *raftfsm.Node
 	clock      *link.Clock
 	conns      *link.Conns

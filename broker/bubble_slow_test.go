@@ -172,7 +172,7 @@ func TestBubbleSlowSyncsFollowTheLeader(t *testing.T) {
 				}
 				loaded.Store(nil)
 				time.Sleep(15 * time.Second)
-				if isReported() || c.raftLeader().broker().host.Slow().SaturatedDisks() > 0 {
+				if isReported() || slices.ContainsFunc(c.brokers(), func(b *Broker) bool { return b.host.IsSaturated() }) {
 					c.t.Error("the disks count as saturated after the load has ended")
 				}
 			}, option, withoutCheckpoints)

@@ -362,7 +362,7 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 		FeatureLevel: metadata.FeatureLevel, HeldSinceMs: s.heldSinceMs, UnlistedCopies: s.host.UnlistedCopies(),
 		SlowBrokers: s.host.Gray().Findings(), SlowVerdicts: s.host.Slow().Verdicts(), GrowingLags: s.host.GrowingLags(),
 		Gateways: s.relay.Gateways(), FinishesUpgrade: s.finishesUpgrade, DedupWindowMs: s.host.Memory.Window().Milliseconds(),
-		Restoring: s.host.Restoring() > 0,
+		Restoring: s.host.Restoring() > 0, Saturation: s.host.Saturation(),
 	}
 	s.older.addTo(response)
 	s.finisher.HideLevel(response)

@@ -46,7 +46,7 @@ var metrics = []struct {
 		return bytes
 	}},
 	{"shardstream_slow_broker_findings_total", "Times that this node has found a broker, or itself, far slower than its peers.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.b.host.Slow().Decided()) }},
-	{"shardstream_saturated_disks", "Disks of the cluster that are slow because of the load on their brokers' shard leaders.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.b.host.Slow().SaturatedDisks()) }},
+	{"shardstream_saturated_disks", "1 while load saturates this broker's disk.", prometheus.GaugeValue, func(s scrape) float64 { return float64(toInt(s.b.host.IsSaturated())) }},
 	{"shardstream_read_memory_ratio", "Share of the memory for responses to readers that is in use. From 0.75, reads may wait.", prometheus.GaugeValue, func(s scrape) float64 {
 		return float64(max(s.b.host.ReadMemory.InUse(), s.b.host.TipMemory.InUse())) / float64(s.b.host.ReadMemory.Size)
 	}},
@@ -76,7 +76,7 @@ var metrics = []struct {
 	{"shardstream_repeats_total", "Puts that were recognised as retries of stored ones, and not stored again.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.b.host.Memory.Duplicates()) }},
 	{"shardstream_requests_forgotten_early_total", "Requests that were forgotten early because the memory for them is limited. Their retries are stored again.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.b.host.Memory.EarlyEvictions()) }},
 	{"shardstream_deduplication_window_seconds", "For how long this broker recognises retries of puts. Below 120, it gets more batches than it can remember.", prometheus.GaugeValue, func(s scrape) float64 { return s.b.host.Memory.Window().Seconds() }},
-	{"shardstream_disk_stalled", "1 while a call to the disk takes longer than a second.", prometheus.GaugeValue, func(s scrape) float64 { return float64(toInt(s.b.watchdog.Stalled())) }},
+	{"shardstream_disk_stalled", "1 while a call to the disk takes longer than a second, and longer than the load explains.", prometheus.GaugeValue, func(s scrape) float64 { return float64(toInt(s.b.watchdog.Stalled())) }},
 	{"shardstream_clock_skew_seconds", "By how much this node's clock is ahead of the cluster's.", prometheus.GaugeValue, func(s scrape) float64 { return s.b.clock.Skew().Seconds() }},
 	{"shardstream_metadata_index", "Raft index of this node's copy of the metadata.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.b.meta.State().Index()) }},
 }

@@ -91,7 +91,7 @@ func (b *Broker) startLeaderTasks(trusted context.Context) {
 // startSlowDetection starts to collect evidence of slow brokers, and to reach or adopt verdicts on them.
 func (b *Broker) startSlowDetection(ctx context.Context) {
 	detector, judge := b.host.Gray(), b.host.Slow()
-	disk := gray.Disk{SyncTime: b.syncs.MedianWithin, Written: func() int64 { return b.records.Stats().AppendBytes }, Probe: b.records.ProbeDisk}
+	disk := gray.Disk{SyncTime: b.syncs.MedianWithin, Written: b.records.AppendedBytes, IsSaturated: b.diskLoad.IsSaturated, Probe: b.records.ProbeDisk}
 	b.running.Go(func() {
 		detector.Run(ctx, gray.Config{
 			Node: b.identity.NodeID, Network: b.probes.Brokers, Sent: b.load.Sent, Lag: b.session.Lag, Disk: disk, Verdicts: judge.Verdicts,

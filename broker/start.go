@@ -210,7 +210,7 @@ func (b *Broker) openRecords() (err error) {
 	b.records, err = recordlog.Open(recordlog.Config{
 		Dir: cfg.DataDir, FS: cfg.recordsFS, JournalBudget: cfg.JournalBudget, TailCache: cfg.TailCache,
 		DiskReserve: cfg.DiskReserve, ScrubInterval: cfg.ScrubInterval, Logger: cfg.Logger, OnFatal: b.fail,
-		OnSync: b.syncs.ObserveJournal, BeforeCompressed: b.formatRaiser(), Lazy: cfg.LazyJournal, Borrowed: b.cfg.Archive.DiskCache.BytesOn,
+		OnSync: b.observeJournal, BeforeCompressed: b.formatRaiser(), Lazy: cfg.LazyJournal, Borrowed: b.cfg.Archive.DiskCache.BytesOn,
 		MaxOpenFiles: min(1024, openfiles.Limit()/4), // a gateway in this process may take half of the limit
 		// With a new log, the registration would declare all replicas lost, and nobody has a copy.
 		Replicated: replicated, MustExist: !replicated && mark.Confirmed > 0,
@@ -274,17 +274,22 @@ func (b *Broker) reportRecovery() {
 	}
 }
 
+func (b *Broker) observeJournal(took time.Duration) {
+	b.syncs.ObserveJournal(took)
+	b.diskLoad.ObserveJournal(took)
+}
+
 // openShards opens this node's replicas, and the services that need them.
 func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) error {
 	b.watchdog = &diskhealth.Watchdog{
-		Fail:       b.fail,
+		Fail: b.fail, Load: &b.diskLoad, Appended: b.records.AppendedBytes,
 		StalledFor: func() time.Duration { return max(b.records.Stalled(), b.meta.StoreStalled()) },
 	}
 	cfg := shards.Config{
 		Control: b.control, Incarnation: incarnation, Records: b.records, ShardLimits: b.cfg.ShardLimits, CatchUpRate: b.cfg.CatchUpRate,
 		AcknowledgeTwo: b.cfg.AcknowledgeTwo, HighWater: b.cfg.HighWater, ReadMemory: memplan.ForBroker(b.cfg.MemoryLimit).Reads,
 		LoadsEvery: b.cfg.OnDemand.Interval / controller.ReportsPerInterval, Archive: b.cfg.Archive, Logger: b.logger,
-		DedupMemory: b.cfg.DedupMemory,
+		DedupMemory: b.cfg.DedupMemory, DiskLoad: &b.diskLoad,
 	}
 	if b.group != nil {
 		b.session = b.newSession(incarnation)

@@ -60,6 +60,8 @@ type Config struct {
 	// OnSync, if set, gets the duration of each sync of the mark, which follows each write to raft's
 	// log. OnSync must not block.
 	OnSync func(time.Duration)
+	// SyncTolerance, if set, returns for how long other load on the disk can delay a sync. It must not block.
+	SyncTolerance func() time.Duration
 	// Spend, if set, runs the writes to the log and the snapshots.
 	Spend Spender
 
@@ -70,6 +72,9 @@ type Config struct {
 func (c Config) withDefaults() Config {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if c.SyncTolerance == nil {
+		c.SyncTolerance = func() time.Duration { return 0 }
 	}
 	if c.logBytes == 0 {
 		c.logBytes = defaultLogBytes

@@ -10,6 +10,9 @@ import (
 	"shardstream/stream"
 )
 
+// followedEvery is how often a read checks the responses to heartbeats while raft is busy.
+const followedEvery = 25 * time.Millisecond
+
 type readResult struct {
 	index uint64
 	err   error
@@ -81,7 +84,7 @@ func (n *Node) verifiedIndex() (uint64, error) {
 	// VerifyLeader also counts replies to earlier calls, and those followers may
 	// have a new leader by now. Repeat until a majority has answered a new call.
 	for confirmed := false; !confirmed; confirmed = n.followedSince(term, asked) {
-		err := n.askFollowers()
+		err := n.askFollowers(func() bool { return n.followedSince(term, asked) })
 		if err == nil && n.raft.CurrentTerm() != term {
 			err = raft.ErrLeadershipLost
 		}
@@ -111,16 +114,26 @@ func (n *Node) verifiedIndex() (uint64, error) {
 // askFollowers makes raft call its followers, and waits up to raftTimeout for a majority. Raft fixes
 // the size of the majority at the start, so raft may never answer if a dead voter is demoted in the
 // meantime. A nil result confirms nothing: the caller must check followedSince.
-func (n *Node) askFollowers() error {
+//
+// Raft handles the request only after its current store call, which takes seconds on a saturated disk. Its
+// heartbeats go on meanwhile, so askFollowers also returns once isFollowed finds that they have reached a majority.
+func (n *Node) askFollowers(isFollowed func() bool) error {
 	future, answered := n.raft.VerifyLeader(), make(chan error, 1)
 	go func() { answered <- future.Error() }() // may leak: see await
-	select {
-	case err := <-answered:
-		return err
-	case <-n.stopped:
-		return raft.ErrRaftShutdown
-	case <-time.After(raftTimeout):
-		return nil
+	timeout, poll := time.After(raftTimeout), time.Tick(followedEvery)
+	for {
+		select {
+		case err := <-answered:
+			return err
+		case <-n.stopped:
+			return raft.ErrRaftShutdown
+		case <-timeout:
+			return nil
+		case <-poll:
+			if n.isStoreDelayedByLoad() && isFollowed() {
+				return nil
+			}
+		}
 	}
 }
 

@@ -167,3 +167,41 @@ func TestSyncTimeFollowsTheDisk(t *testing.T) {
 		}
 	})
 }
+
+func TestLeaderOnASaturatedDiskStaysAndConfirmsReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const sync = 5 * time.Second // longer than longestElection
+		var pace atomic.Int64
+		c := newTrio(t, 3)
+		for i := range c.nodes {
+			c.config[i].onStore = func(s *store) { s.mark.file = pacedMark{s.mark.file, &pace} }
+			c.config[i].SyncTolerance = func() time.Duration { return time.Duration(pace.Load()) }
+			c.open(i)
+		}
+		lead := c.otherThan(nil)
+		mustPropose(t, lead, initCmd())
+		time.Sleep(time.Second) // simulated time
+		term, ended := lead.Status().Term, make(chan struct{})
+		pace.Store(int64(sync))
+		go func() {
+			defer close(ended)
+			_, _ = lead.Propose(t.Context(), register("x", "d"))
+		}()
+		for began := time.Now(); time.Since(began) < sync-stallTick; time.Sleep(stallTick) {
+			asked := time.Now()
+			if _, err := lead.ReadIndex(t.Context()); err != nil || time.Since(asked) > raftTimeout/2 {
+				t.Fatalf("a read took %v; error: %v", time.Since(asked), err)
+			}
+			if stalled := lead.StoreStalled(); stalled > 0 {
+				t.Fatalf("the store has stalled for %v", stalled)
+			}
+		}
+		time.Sleep(2 * stallTick)
+		pace.Store(0)
+		<-ended
+		time.Sleep(sync)
+		if got := lead.Status().Term; got != term || !lead.IsLeader() {
+			t.Errorf("term %d after %d: the leader did not stay", got, term)
+		}
+	})
+}

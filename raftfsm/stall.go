@@ -12,6 +12,8 @@ const (
 	stallLimit = time.Second
 	stallSyncs = 6
 	stallTick  = 200 * time.Millisecond
+	// callSyncs is how many syncs a store call needs: two for bbolt, and one for the mark.
+	callSyncs = 3
 )
 
 // underway tracks the start times of running calls.
@@ -48,8 +50,22 @@ func (u *underway) longest() time.Duration {
 }
 
 // StoreStalled returns how long the raft store's oldest pending disk operation has been running, or
-// 0 if the store is idle.
-func (n *Node) StoreStalled() time.Duration { return n.store.calls.longest() }
+// 0 if the store is idle or the load on the disk explains that time.
+func (n *Node) StoreStalled() time.Duration {
+	if age := n.store.calls.longest(); age > n.storeTolerance() {
+		return age
+	}
+	return 0
+}
+
+// storeTolerance returns for how long other load on the disk can delay a store call.
+func (n *Node) storeTolerance() time.Duration { return callSyncs * n.failure.cfg.SyncTolerance() }
+
+// isStoreDelayedByLoad reports whether raft is waiting for a disk that is busy, and not hung.
+func (n *Node) isStoreDelayedByLoad() bool {
+	age := n.store.calls.longest()
+	return age > 0 && age <= n.storeTolerance()
+}
 
 // stallLoop mutes a leader whose disk hangs. Raft's heartbeats do not use the
 // disk, so the followers would otherwise never replace that leader.

@@ -134,11 +134,7 @@ const slowSync = 50 * time.Millisecond
 // The finding is only a note, because no record is at risk, and because
 // rolling updates wait for a healthy cluster: a slow disk must not block them.
 func (x *examiner) disk(node string, sync time.Duration) {
-	if sync < slowSync || x.slow[node] != nil {
-		return
-	}
-	if x.v.isSaturated(node) {
-		x.saturatedDisk(node, sync)
+	if sync < slowSync || x.slow[node] != nil || x.isSaturated(node) {
 		return
 	}
 	var others []time.Duration

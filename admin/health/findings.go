@@ -88,6 +88,7 @@ func Examine(v *View) *Report {
 	x.alarms()
 	x.zones()
 	x.slowBrokers()
+	x.saturatedDisks()
 	x.gateways()
 	x.barred()
 	x.fallingBehind()

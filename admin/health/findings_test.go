@@ -93,6 +93,15 @@ func TestFindings(t *testing.T) {
 			v.Nodes["node-1"].Status.FsyncNs = int64(49 * time.Millisecond)
 			v.Nodes["node-2"].Status.FsyncNs = int64(200 * time.Millisecond)
 		}, []string{"note: broker node-2 is slow, and puts wait for it: an fsync takes 200ms (49ms on the fastest|ShardstreamDiskSlow"}, health.ShardCounts{Total: 6}},
+		{"saturated disks", func(v *health.View) {
+			orders := &pb.StreamLoad{StreamId: v.Meta.StreamByName("orders").Id, WrittenPerSecond: 1 << 20, ReadPerSecond: 2 << 20}
+			deleted := &pb.StreamLoad{StreamId: 999, WrittenPerSecond: 1 << 30}
+			for _, n := range v.Nodes {
+				n.Status.FsyncNs, n.Status.Saturation = int64(200*time.Millisecond), &pb.Saturation{Streams: []*pb.StreamLoad{deleted, orders}}
+			}
+		}, []string{
+			"note: up to 200ms on brokers node-1, node-2, node-3; most traffic is from stream orders (3.0 MiB/s written, 6.0 MiB/s read)|ShardstreamDisksSaturated",
+		}, health.ShardCounts{Total: 6}},
 		{"a verdict replaces the findings behind it", func(v *health.View) {
 			verdict := &pb.SlowBroker{NodeId: "node-2", Signal: pb.SlowSignal_SLOW_SIGNAL_DISK, Peers: []string{"node-1"}, TookNs: 3e8, PeersTookNs: 1e6}
 			v.Nodes["node-1"].Status.SlowVerdicts = &pb.SlowVerdicts{Brokers: []*pb.SlowBroker{verdict}}

@@ -1,7 +1,6 @@
 package health
 
 import (
-	"slices"
 	"strings"
 	"time"
 
@@ -62,16 +61,4 @@ func (x *examiner) slowBrokers() {
 				"broker %s is slow: it takes %v to acknowledge records from %s, and %s takes %v", node, took, s.Leader, peers, peersTook)
 		}
 	}
-}
-
-// isSaturated reports whether the load on a broker's shard leaders makes its disk slow.
-func (v *View) isSaturated(node string) bool {
-	disks := v.Nodes[node].Status.GetSlowVerdicts().GetLoadedDisks()
-	return slices.ContainsFunc(disks, func(d *pb.LoadedDisk) bool { return d.NodeId == node && d.Saturated })
-}
-
-func (x *examiner) saturatedDisk(node string, sync time.Duration) {
-	x.noteTopic("broker", "reduce the load, such as a replay of old records, or use faster disks; see ShardstreamDisksSaturated in docs/runbooks/alerts.md",
-		"the disks are saturated: an fsync takes %v on broker %s, and moving the shard leaders only moved the latency, so they stay there",
-		sync.Round(time.Millisecond), node)
 }

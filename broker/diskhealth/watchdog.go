@@ -1,4 +1,4 @@
-// Package diskhealth measures how long a node's disk takes: the times of its syncs, and calls that hang.
+// Package diskhealth measures how long a node's disk takes: the times of its syncs, the delay that load causes, and calls that hang.
 package diskhealth
 
 import (
@@ -12,7 +12,7 @@ import (
 
 const (
 	// StallNoticed is how long a call to the disk may take before the node reports a stall
-	// and gives away its leaderships.
+	// and gives away its leaderships. Under load, Load.Tolerance can be longer, and then applies.
 	StallNoticed = time.Second
 	// StallFatal is how long a call to the disk may take before the process ends. Then the other
 	// nodes know for certain that this node is down.
@@ -30,6 +30,8 @@ const (
 // in which it was running itself.
 type Watchdog struct {
 	StalledFor func() time.Duration // the age of the oldest call that has not returned
+	Appended   func() int64         // the bytes that the node has appended; must not wait
+	Load       *Load                // each check updates it
 	Fail       func(error)          // ends the process
 
 	isStalled   atomic.Bool
@@ -47,14 +49,16 @@ func (w *Watchdog) StalledRecently() bool { return w.wasStalled.Load() }
 
 // Run checks the disk until ctx ends.
 func (w *Watchdog) Run(ctx context.Context) {
+	w.lastCheck = time.Now()
 	for wait.For(ctx, CheckEvery) == nil {
 		w.check(time.Now())
 	}
 }
 
 func (w *Watchdog) check(now time.Time) {
+	w.Load.endInterval(now, w.Appended(), max(0, now.Sub(w.lastCheck)-CheckEvery))
 	d := w.StalledFor()
-	if d > StallNoticed {
+	if d > max(StallNoticed, w.Load.Tolerance()) {
 		w.stalledTime += min(now.Sub(w.lastCheck), 2*CheckEvery)
 	} else {
 		w.stalledTime = 0

@@ -5,6 +5,8 @@ import (
 	"time"
 )
 
+func nothing() int64 { return 0 }
+
 func TestWatchdogIgnoresPausesOfTheProcess(t *testing.T) {
 	for _, c := range []struct {
 		name            string
@@ -22,7 +24,7 @@ func TestWatchdogIgnoresPausesOfTheProcess(t *testing.T) {
 			now := time.Unix(1000, 0)
 			began, failed := now, false
 			calling := true
-			w := &Watchdog{Fail: func(error) { failed = true }, StalledFor: func() time.Duration {
+			w := &Watchdog{Load: new(Load), Appended: nothing, Fail: func(error) { failed = true }, StalledFor: func() time.Duration {
 				if !calling {
 					return 0
 				}
@@ -50,7 +52,7 @@ func TestWatchdogIgnoresPausesOfTheProcess(t *testing.T) {
 func TestWatchdogRemembersAStallUntilTheNextOne(t *testing.T) {
 	const syncTakes, recoversAt = 6 * time.Second, 18 * time.Second
 	var elapsed time.Duration
-	w := &Watchdog{StalledFor: func() time.Duration { return min(elapsed, recoversAt) % syncTakes }}
+	w := &Watchdog{Load: new(Load), Appended: nothing, StalledFor: func() time.Duration { return min(elapsed, recoversAt) % syncTakes }}
 	for ; elapsed <= recoversAt+stallMemory; elapsed += CheckEvery {
 		w.check(time.Unix(1000, 0).Add(elapsed))
 		if elapsed >= 2*StallNoticed && elapsed < recoversAt && !w.StalledRecently() {

@@ -92,7 +92,7 @@ func TestOnlyAnOutlierIsSlow(t *testing.T) {
 				d, judge, network := New(), new(Judge), new(fakeNetwork)
 				go d.Run(t.Context(), Config{
 					Node: "a", Network: network, Sent: func() float64 { return 1e6 }, Lag: func() time.Duration { return 0 },
-					Disk:     Disk{SyncTime: func(time.Duration) time.Duration { return ms }, Written: func() int64 { return 0 }, Probe: func() {}},
+					Disk:     Disk{SyncTime: func(time.Duration) time.Duration { return ms }, Written: func() int64 { return 0 }, IsSaturated: func() bool { return false }, Probe: func() {}},
 					Verdicts: judge.Verdicts,
 				})
 				// The judge gets no verdicts and no other evidence, as under a Raft leader of an older release.

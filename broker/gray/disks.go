@@ -24,9 +24,10 @@ const (
 
 // Disk is this node's disk. Its functions must not wait for the disk.
 type Disk struct {
-	SyncTime func(window time.Duration) time.Duration // the median of the syncs in the window; 0 without any
-	Written  func() int64                             // bytes of records since the start
-	Probe    func()                                   // causes a sync, even if there is nothing to write
+	SyncTime    func(window time.Duration) time.Duration // the median of the syncs in the window; 0 without any
+	Written     func() int64                             // bytes of records since the start
+	IsSaturated func() bool
+	Probe       func() // causes a sync, even if there is nothing to write
 }
 
 // measureDisk updates the disk's part of the evidence. Run calls it once a second.
@@ -34,6 +35,7 @@ func (d *Detector) measureDisk() {
 	written := d.cfg.Disk.Written()
 	d.disk.Store(&pb.DiskLatency{
 		SyncNs:         int64(d.cfg.Disk.SyncTime(syncWindow)),
+		Saturated:      d.cfg.Disk.IsSaturated(),
 		LagNs:          int64(d.cfg.Lag()),
 		BytesPerSecond: (d.disk.Load().GetBytesPerSecond() + written - d.written) / 2, // a moving average
 	})

@@ -175,7 +175,7 @@ func (j *Judge) decideLocked() {
 	nodes := slices.Sorted(maps.Keys(j.brokers))
 	found := make(map[string]bool)
 	accept := func(finding *pb.SlowBroker) {
-		if finding != nil && !found[finding.NodeId] && !j.load.explains(finding) {
+		if finding != nil && !found[finding.NodeId] && !j.load.explains(finding) && !j.isOverloadLocked(finding) {
 			found[finding.NodeId] = true
 			j.confirmLocked(finding)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"shardstream/internal/netpath"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 const (
@@ -129,8 +130,23 @@ func (t loadTracker) adopt(disks []*pb.LoadedDisk) {
 	}
 }
 
-// SaturatedDisks returns how many disks are slow because of the load on their brokers' shard leaders.
-func (j *Judge) SaturatedDisks() int { return countSaturated(j.Verdicts()) }
+// IsSaturated reports whether a broker's disk is slow because of the load on its shard leaders. It takes no lock.
+func (j *Judge) IsSaturated(node stream.NodeID) bool {
+	return slices.ContainsFunc(j.Verdicts().GetLoadedDisks(), func(d *pb.LoadedDisk) bool { return d.NodeId == string(node) && d.Saturated })
+}
+
+// isOverloadLocked reports whether a new finding compares a broker with a peer whose disk is saturated. In such a cluster, the
+// queue builds up at one disk by chance, and puts would be no faster without it.
+func (j *Judge) isOverloadLocked(finding *pb.SlowBroker) bool {
+	b := j.brokers[finding.NodeId]
+	if b == nil || b.verdict != nil || finding.Signal == pb.SlowSignal_SLOW_SIGNAL_LINK {
+		return false
+	}
+	return slices.ContainsFunc(finding.Peers, func(node string) bool {
+		peer := j.brokers[node]
+		return peer != nil && peer.evidence.GetDisk().GetSaturated()
+	})
+}
 
 func countSaturated(verdicts *pb.SlowVerdicts) (n int) {
 	for _, disk := range verdicts.GetLoadedDisks() {

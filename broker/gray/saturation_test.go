@@ -14,7 +14,7 @@ func (j *Judge) lead(a, b, c int) {
 
 func (j *Judge) expectSaturated(t *testing.T, want int) {
 	t.Helper()
-	if j.SaturatedDisks() != want {
+	if countSaturated(j.Verdicts()) != want {
 		t.Fatalf("want %d saturated disks: %v", want, j.Verdicts())
 	}
 }
@@ -96,5 +96,17 @@ func TestDisksThatFailInTurnAreNotSaturated(t *testing.T) {
 
 		j = afterTwoMoves(t)
 		j.expect(t, "a", 12, slow, fast, fast) // a has not taken the leaders
+	})
+}
+
+func TestSaturatedPeersAreNoReferenceForAVerdict(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		saturated, accuser := disk(30*ms, 8), disk(30*ms, 8)
+		saturated.Disk.Saturated = true
+		accuser.Followers = []*pb.SlowBroker{{NodeId: "c", Peers: []string{"b"}}}
+		j := newJudge(liveBrokers(3))
+		j.expect(t, "", 60, accuser, saturated, disk(300*ms, 8))
+		j.expect(t, "c", 1, accuser, disk(30*ms, 8), disk(300*ms, 8))
+		j.expect(t, "c", 60, accuser, saturated, disk(300*ms, 8)) // without c, the others can write more
 	})
 }

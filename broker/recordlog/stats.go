@@ -34,6 +34,9 @@ type counters struct {
 	checkpoints, spills, scrubbedBytes, corruption      atomic.Int64
 }
 
+// AppendedBytes returns Stats().AppendBytes. It takes no lock.
+func (l *Log) AppendedBytes() int64 { return l.counters.appendBytes.Load() }
+
 func (l *Log) Stats() Stats {
 	c := &l.counters
 	l.mu.RLock()

@@ -4,6 +4,7 @@
 package shards
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"shardstream/broker/archive"
+	"shardstream/broker/diskhealth"
 	"shardstream/broker/link"
 	"shardstream/broker/recordlog"
 	"shardstream/broker/replica"
@@ -51,7 +53,9 @@ type Host struct {
 	wakeCorruption chan struct{}        // capacity 1; has a value if there is new damage
 	notifier       notifier
 	lagTrend       lagTrend
-	restoring      atomic.Int64 // see Restoring
+	diskLoad       *diskhealth.Load
+	saturation     atomic.Pointer[pb.Saturation] // see Saturation
+	restoring      atomic.Int64                  // see Restoring
 	// wakeLeftovers has capacity 1, and a value if leftovers has copies.
 	wakeLeftovers chan struct{}
 	// acknowledgeTwo is Config.AcknowledgeTwo.
@@ -136,6 +140,7 @@ type Config struct {
 	Control     *link.Control
 	Incarnation uint64
 	Records     *recordlog.Log
+	DiskLoad    *diskhealth.Load
 	// Answered returns how long ago the raft leader answered a beat; nil on a lone node.
 	Answered    func() time.Duration
 	ShardLimits bool
@@ -158,7 +163,7 @@ func Open(ctx, running context.Context, cfg Config) (*Host, error) {
 	e := newEnv(node, cfg.Incarnation, ctl.Clock, ctl, cfg.Logger)
 	h := newHost(node, cfg.Incarnation, cfg.Records, ctl.Meta, e, cfg.Logger)
 	h.answered, h.Archive = cfg.Answered, archive.New(cfg.Archive, ctl, cfg.Incarnation, cfg.Logger)
-	h.acknowledgeTwo = cfg.AcknowledgeTwo
+	h.acknowledgeTwo, h.diskLoad = cfg.AcknowledgeTwo, cmp.Or(cfg.DiskLoad, new(diskhealth.Load))
 	if cfg.Archive.Bucket != nil {
 		h.archiveAfter = max(cfg.Archive.After, time.Minute)
 	}
@@ -190,7 +195,7 @@ func (h *Host) Run(ctx context.Context) {
 	running.Go(func() { h.notifier.run(ctx, h.meta) })
 	for _, work := range []func(context.Context){
 		h.env.ticks.run, h.env.hedges.run, h.env.propose, h.run, h.restoreRequests, h.expire, h.deleteForgotten, h.dropLeftovers,
-		h.loads.run, h.disk.run, h.applyTrims, h.archiveShards, h.watchLags,
+		h.loads.run, h.disk.run, h.applyTrims, h.archiveShards, h.watchLags, h.watchSaturation,
 	} {
 		running.Go(func() { work(ctx) })
 	}

@@ -596,6 +596,7 @@ type NodeStatusResponse struct {
 	GrowingLags    []*GrowingLag    `protobuf:"bytes,81,rep,name=growing_lags,json=growingLags,proto3" json:"growing_lags,omitempty"`
 	DedupWindowMs  int64            `protobuf:"varint,90,opt,name=dedup_window_ms,json=dedupWindowMs,proto3" json:"dedup_window_ms,omitempty"` // for how long the node recognises retries of puts; 0 from 1.3.0 and earlier
 	Restoring      bool             `protobuf:"varint,91,opt,name=restoring,proto3" json:"restoring,omitempty"`                                // the node is rebuilding its deduplication tables after a restart
+	Saturation     *Saturation      `protobuf:"bytes,110,opt,name=saturation,proto3" json:"saturation,omitempty"`                              // absent unless load saturates the node's disk
 	Gateways       []*GatewayReport `protobuf:"bytes,44,rep,name=gateways,proto3" json:"gateways,omitempty"`                                   // those that have called in the last seconds
 	OlderGateways  []string         `protobuf:"bytes,45,rep,name=older_gateways,json=olderGateways,proto3" json:"older_gateways,omitempty"`    // addresses of those that watch this node, and can't serve a promoted shard
 	GatewayWatches []*GatewayWatch  `protobuf:"bytes,46,rep,name=gateway_watches,json=gatewayWatches,proto3" json:"gateway_watches,omitempty"` // of the gateways whose release is older than the node's
@@ -892,6 +893,13 @@ func (x *NodeStatusResponse) GetRestoring() bool {
 	return false
 }
 
+func (x *NodeStatusResponse) GetSaturation() *Saturation {
+	if x != nil {
+		return x.Saturation
+	}
+	return nil
+}
+
 func (x *NodeStatusResponse) GetGateways() []*GatewayReport {
 	if x != nil {
 		return x.Gateways
@@ -948,6 +956,111 @@ func (x *NodeStatusResponse) GetLeadersStatus() *LeadersStatus {
 	return nil
 }
 
+// Saturation describes the load on a saturated disk.
+type Saturation struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Streams       []*StreamLoad          `protobuf:"bytes,1,rep,name=streams,proto3" json:"streams,omitempty"` // the busiest ones at the node's shard leaders; empty in the first seconds
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Saturation) Reset() {
+	*x = Saturation{}
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Saturation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Saturation) ProtoMessage() {}
+
+func (x *Saturation) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Saturation.ProtoReflect.Descriptor instead.
+func (*Saturation) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Saturation) GetStreams() []*StreamLoad {
+	if x != nil {
+		return x.Streams
+	}
+	return nil
+}
+
+type StreamLoad struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	StreamId         uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	WrittenPerSecond int64                  `protobuf:"varint,2,opt,name=written_per_second,json=writtenPerSecond,proto3" json:"written_per_second,omitempty"` // bytes
+	ReadPerSecond    int64                  `protobuf:"varint,3,opt,name=read_per_second,json=readPerSecond,proto3" json:"read_per_second,omitempty"`          // bytes, also from memory
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *StreamLoad) Reset() {
+	*x = StreamLoad{}
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StreamLoad) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StreamLoad) ProtoMessage() {}
+
+func (x *StreamLoad) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StreamLoad.ProtoReflect.Descriptor instead.
+func (*StreamLoad) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *StreamLoad) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
+}
+
+func (x *StreamLoad) GetWrittenPerSecond() int64 {
+	if x != nil {
+		return x.WrittenPerSecond
+	}
+	return 0
+}
+
+func (x *StreamLoad) GetReadPerSecond() int64 {
+	if x != nil {
+		return x.ReadPerSecond
+	}
+	return 0
+}
+
 // GatewayWatch is a gateway in another process that watches a broker's metadata.
 type GatewayWatch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -959,7 +1072,7 @@ type GatewayWatch struct {
 
 func (x *GatewayWatch) Reset() {
 	*x = GatewayWatch{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[8]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -971,7 +1084,7 @@ func (x *GatewayWatch) String() string {
 func (*GatewayWatch) ProtoMessage() {}
 
 func (x *GatewayWatch) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[8]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -984,7 +1097,7 @@ func (x *GatewayWatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GatewayWatch.ProtoReflect.Descriptor instead.
 func (*GatewayWatch) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GatewayWatch) GetAddress() string {
@@ -1016,7 +1129,7 @@ type LeadersStatus struct {
 
 func (x *LeadersStatus) Reset() {
 	*x = LeadersStatus{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[9]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1028,7 +1141,7 @@ func (x *LeadersStatus) String() string {
 func (*LeadersStatus) ProtoMessage() {}
 
 func (x *LeadersStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[9]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1041,7 +1154,7 @@ func (x *LeadersStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeadersStatus.ProtoReflect.Descriptor instead.
 func (*LeadersStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LeadersStatus) GetHeldBy() string {
@@ -1104,7 +1217,7 @@ type ArchiveStatus struct {
 
 func (x *ArchiveStatus) Reset() {
 	*x = ArchiveStatus{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[10]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1116,7 +1229,7 @@ func (x *ArchiveStatus) String() string {
 func (*ArchiveStatus) ProtoMessage() {}
 
 func (x *ArchiveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[10]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1129,7 +1242,7 @@ func (x *ArchiveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveStatus.ProtoReflect.Descriptor instead.
 func (*ArchiveStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ArchiveStatus) GetProblem() string {
@@ -1217,7 +1330,7 @@ type LagTotals struct {
 
 func (x *LagTotals) Reset() {
 	*x = LagTotals{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[11]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1229,7 +1342,7 @@ func (x *LagTotals) String() string {
 func (*LagTotals) ProtoMessage() {}
 
 func (x *LagTotals) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[11]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1242,7 +1355,7 @@ func (x *LagTotals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LagTotals.ProtoReflect.Descriptor instead.
 func (*LagTotals) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LagTotals) GetAgeMs() int64 {
@@ -1307,7 +1420,7 @@ type ConsumerLag struct {
 
 func (x *ConsumerLag) Reset() {
 	*x = ConsumerLag{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1319,7 +1432,7 @@ func (x *ConsumerLag) String() string {
 func (*ConsumerLag) ProtoMessage() {}
 
 func (x *ConsumerLag) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1332,7 +1445,7 @@ func (x *ConsumerLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerLag.ProtoReflect.Descriptor instead.
 func (*ConsumerLag) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ConsumerLag) GetName() []byte {
@@ -1424,7 +1537,7 @@ type ConsumerTrouble struct {
 
 func (x *ConsumerTrouble) Reset() {
 	*x = ConsumerTrouble{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1436,7 +1549,7 @@ func (x *ConsumerTrouble) String() string {
 func (*ConsumerTrouble) ProtoMessage() {}
 
 func (x *ConsumerTrouble) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1449,7 +1562,7 @@ func (x *ConsumerTrouble) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerTrouble.ProtoReflect.Descriptor instead.
 func (*ConsumerTrouble) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ConsumerTrouble) GetReason() string {
@@ -1487,7 +1600,7 @@ type RaftStatus struct {
 
 func (x *RaftStatus) Reset() {
 	*x = RaftStatus{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1499,7 +1612,7 @@ func (x *RaftStatus) String() string {
 func (*RaftStatus) ProtoMessage() {}
 
 func (x *RaftStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1512,7 +1625,7 @@ func (x *RaftStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftStatus.ProtoReflect.Descriptor instead.
 func (*RaftStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RaftStatus) GetLeaderNode() string {
@@ -1568,7 +1681,7 @@ type RaftServer struct {
 
 func (x *RaftServer) Reset() {
 	*x = RaftServer{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1580,7 +1693,7 @@ func (x *RaftServer) String() string {
 func (*RaftServer) ProtoMessage() {}
 
 func (x *RaftServer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1593,7 +1706,7 @@ func (x *RaftServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftServer.ProtoReflect.Descriptor instead.
 func (*RaftServer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RaftServer) GetNodeId() string {
@@ -1630,7 +1743,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1642,7 +1755,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1655,7 +1768,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Member) GetNodeId() string {
@@ -1718,7 +1831,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1730,7 +1843,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1743,7 +1856,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReplicaStatus) GetReplica() *ReplicaRef {
@@ -1864,7 +1977,7 @@ type FollowerStatus struct {
 
 func (x *FollowerStatus) Reset() {
 	*x = FollowerStatus{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[18]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1876,7 +1989,7 @@ func (x *FollowerStatus) String() string {
 func (*FollowerStatus) ProtoMessage() {}
 
 func (x *FollowerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[18]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1889,7 +2002,7 @@ func (x *FollowerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowerStatus.ProtoReflect.Descriptor instead.
 func (*FollowerStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FollowerStatus) GetReplicaId() uint64 {
@@ -1963,7 +2076,7 @@ type ListDamageRequest struct {
 
 func (x *ListDamageRequest) Reset() {
 	*x = ListDamageRequest{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[19]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1975,7 +2088,7 @@ func (x *ListDamageRequest) String() string {
 func (*ListDamageRequest) ProtoMessage() {}
 
 func (x *ListDamageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[19]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1988,7 +2101,7 @@ func (x *ListDamageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDamageRequest.ProtoReflect.Descriptor instead.
 func (*ListDamageRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 type ListDamageResponse struct {
@@ -2001,7 +2114,7 @@ type ListDamageResponse struct {
 
 func (x *ListDamageResponse) Reset() {
 	*x = ListDamageResponse{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[20]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2013,7 +2126,7 @@ func (x *ListDamageResponse) String() string {
 func (*ListDamageResponse) ProtoMessage() {}
 
 func (x *ListDamageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[20]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2026,7 +2139,7 @@ func (x *ListDamageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDamageResponse.ProtoReflect.Descriptor instead.
 func (*ListDamageResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListDamageResponse) GetDamage() []*Damage {
@@ -2060,7 +2173,7 @@ type Damage struct {
 
 func (x *Damage) Reset() {
 	*x = Damage{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[21]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2072,7 +2185,7 @@ func (x *Damage) String() string {
 func (*Damage) ProtoMessage() {}
 
 func (x *Damage) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[21]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2085,7 +2198,7 @@ func (x *Damage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Damage.ProtoReflect.Descriptor instead.
 func (*Damage) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Damage) GetReplica() *ReplicaRef {
@@ -2161,7 +2274,7 @@ type AcceptDamageRequest struct {
 
 func (x *AcceptDamageRequest) Reset() {
 	*x = AcceptDamageRequest{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[22]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2173,7 +2286,7 @@ func (x *AcceptDamageRequest) String() string {
 func (*AcceptDamageRequest) ProtoMessage() {}
 
 func (x *AcceptDamageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[22]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2186,7 +2299,7 @@ func (x *AcceptDamageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptDamageRequest.ProtoReflect.Descriptor instead.
 func (*AcceptDamageRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AcceptDamageRequest) GetBy() string {
@@ -2212,7 +2325,7 @@ type AcceptDamageResponse struct {
 
 func (x *AcceptDamageResponse) Reset() {
 	*x = AcceptDamageResponse{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[23]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2224,7 +2337,7 @@ func (x *AcceptDamageResponse) String() string {
 func (*AcceptDamageResponse) ProtoMessage() {}
 
 func (x *AcceptDamageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[23]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2237,7 +2350,7 @@ func (x *AcceptDamageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptDamageResponse.ProtoReflect.Descriptor instead.
 func (*AcceptDamageResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AcceptDamageResponse) GetAccepted() []*Damage {
@@ -2260,7 +2373,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[24]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2272,7 +2385,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[24]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2285,7 +2398,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Alarm) GetSuspect() string {
@@ -2326,7 +2439,7 @@ type ReadCopyRequest struct {
 
 func (x *ReadCopyRequest) Reset() {
 	*x = ReadCopyRequest{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[25]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2338,7 +2451,7 @@ func (x *ReadCopyRequest) String() string {
 func (*ReadCopyRequest) ProtoMessage() {}
 
 func (x *ReadCopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[25]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2351,7 +2464,7 @@ func (x *ReadCopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadCopyRequest.ProtoReflect.Descriptor instead.
 func (*ReadCopyRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ReadCopyRequest) GetCopy() *ReplicaRef {
@@ -2377,7 +2490,7 @@ type ReadCopyResponse struct {
 
 func (x *ReadCopyResponse) Reset() {
 	*x = ReadCopyResponse{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[26]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2389,7 +2502,7 @@ func (x *ReadCopyResponse) String() string {
 func (*ReadCopyResponse) ProtoMessage() {}
 
 func (x *ReadCopyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[26]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2402,7 +2515,7 @@ func (x *ReadCopyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadCopyResponse.ProtoReflect.Descriptor instead.
 func (*ReadCopyResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ReadCopyResponse) GetBatches() [][]byte {
@@ -2455,7 +2568,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\x12#\n" +
 	"\ronly_troubled\x18\x04 \x01(\bR\fonlyTroubled\x12\x10\n" +
 	"\x03lag\x18\x05 \x01(\bR\x03lag\x12*\n" +
-	"\x11rebalance_dry_run\x18\x06 \x01(\bR\x0frebalanceDryRun\"\xc8\x0f\n" +
+	"\x11rebalance_dry_run\x18\x06 \x01(\bR\x0frebalanceDryRun\"\x84\x10\n" +
 	"\x12NodeStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2497,7 +2610,10 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\rslow_verdicts\x18P \x01(\v2\x1c.shardstream.v1.SlowVerdictsR\fslowVerdicts\x12=\n" +
 	"\fgrowing_lags\x18Q \x03(\v2\x1a.shardstream.v1.GrowingLagR\vgrowingLags\x12&\n" +
 	"\x0fdedup_window_ms\x18Z \x01(\x03R\rdedupWindowMs\x12\x1c\n" +
-	"\trestoring\x18[ \x01(\bR\trestoring\x129\n" +
+	"\trestoring\x18[ \x01(\bR\trestoring\x12:\n" +
+	"\n" +
+	"saturation\x18n \x01(\v2\x1a.shardstream.v1.SaturationR\n" +
+	"saturation\x129\n" +
 	"\bgateways\x18, \x03(\v2\x1d.shardstream.v1.GatewayReportR\bgateways\x12%\n" +
 	"\x0eolder_gateways\x18- \x03(\tR\rolderGateways\x12E\n" +
 	"\x0fgateway_watches\x18. \x03(\v2\x1c.shardstream.v1.GatewayWatchR\x0egatewayWatches\x12)\n" +
@@ -2505,7 +2621,15 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x14hidden_feature_level\x18R \x01(\rR\x12hiddenFeatureLevel\x12.\n" +
 	"\x04disk\x18) \x01(\v2\x1a.shardstream.v1.DiskStatusR\x04disk\x12=\n" +
 	"\tplacement\x18* \x01(\v2\x1f.shardstream.v1.PlacementStatusR\tplacement\x12D\n" +
-	"\x0eleaders_status\x18( \x01(\v2\x1d.shardstream.v1.LeadersStatusR\rleadersStatus\"M\n" +
+	"\x0eleaders_status\x18( \x01(\v2\x1d.shardstream.v1.LeadersStatusR\rleadersStatus\"B\n" +
+	"\n" +
+	"Saturation\x124\n" +
+	"\astreams\x18\x01 \x03(\v2\x1a.shardstream.v1.StreamLoadR\astreams\"\x7f\n" +
+	"\n" +
+	"StreamLoad\x12\x1b\n" +
+	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12,\n" +
+	"\x12written_per_second\x18\x02 \x01(\x03R\x10writtenPerSecond\x12&\n" +
+	"\x0fread_per_second\x18\x03 \x01(\x03R\rreadPerSecond\"M\n" +
 	"\fGatewayWatch\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12#\n" +
 	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\"\xac\x01\n" +
@@ -2668,7 +2792,7 @@ func file_shardstream_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardstream_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_shardstream_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_shardstream_v1_cluster_proto_goTypes = []any{
 	(ReplicaRole)(0),             // 0: shardstream.v1.ReplicaRole
 	(*ProposeRequest)(nil),       // 1: shardstream.v1.ProposeRequest
@@ -2679,99 +2803,103 @@ var file_shardstream_v1_cluster_proto_goTypes = []any{
 	(*ReadIndexResponse)(nil),    // 6: shardstream.v1.ReadIndexResponse
 	(*NodeStatusRequest)(nil),    // 7: shardstream.v1.NodeStatusRequest
 	(*NodeStatusResponse)(nil),   // 8: shardstream.v1.NodeStatusResponse
-	(*GatewayWatch)(nil),         // 9: shardstream.v1.GatewayWatch
-	(*LeadersStatus)(nil),        // 10: shardstream.v1.LeadersStatus
-	(*ArchiveStatus)(nil),        // 11: shardstream.v1.ArchiveStatus
-	(*LagTotals)(nil),            // 12: shardstream.v1.LagTotals
-	(*ConsumerLag)(nil),          // 13: shardstream.v1.ConsumerLag
-	(*ConsumerTrouble)(nil),      // 14: shardstream.v1.ConsumerTrouble
-	(*RaftStatus)(nil),           // 15: shardstream.v1.RaftStatus
-	(*RaftServer)(nil),           // 16: shardstream.v1.RaftServer
-	(*Member)(nil),               // 17: shardstream.v1.Member
-	(*ReplicaStatus)(nil),        // 18: shardstream.v1.ReplicaStatus
-	(*FollowerStatus)(nil),       // 19: shardstream.v1.FollowerStatus
-	(*ListDamageRequest)(nil),    // 20: shardstream.v1.ListDamageRequest
-	(*ListDamageResponse)(nil),   // 21: shardstream.v1.ListDamageResponse
-	(*Damage)(nil),               // 22: shardstream.v1.Damage
-	(*AcceptDamageRequest)(nil),  // 23: shardstream.v1.AcceptDamageRequest
-	(*AcceptDamageResponse)(nil), // 24: shardstream.v1.AcceptDamageResponse
-	(*Alarm)(nil),                // 25: shardstream.v1.Alarm
-	(*ReadCopyRequest)(nil),      // 26: shardstream.v1.ReadCopyRequest
-	(*ReadCopyResponse)(nil),     // 27: shardstream.v1.ReadCopyResponse
-	(*Command)(nil),              // 28: shardstream.v1.Command
-	(*CommandResult)(nil),        // 29: shardstream.v1.CommandResult
-	(*ClusterInfo)(nil),          // 30: shardstream.v1.ClusterInfo
-	(*Stream)(nil),               // 31: shardstream.v1.Stream
-	(*Shard)(nil),                // 32: shardstream.v1.Shard
-	(*Broker)(nil),               // 33: shardstream.v1.Broker
-	(*MetadataCheck)(nil),        // 34: shardstream.v1.MetadataCheck
-	(*KeepCopy)(nil),             // 35: shardstream.v1.KeepCopy
-	(*SlowBroker)(nil),           // 36: shardstream.v1.SlowBroker
-	(*SlowVerdicts)(nil),         // 37: shardstream.v1.SlowVerdicts
-	(*GrowingLag)(nil),           // 38: shardstream.v1.GrowingLag
-	(*GatewayReport)(nil),        // 39: shardstream.v1.GatewayReport
-	(*DiskStatus)(nil),           // 40: shardstream.v1.DiskStatus
-	(*PlacementStatus)(nil),      // 41: shardstream.v1.PlacementStatus
-	(*ReplicaRef)(nil),           // 42: shardstream.v1.ReplicaRef
-	(*EpochStart)(nil),           // 43: shardstream.v1.EpochStart
+	(*Saturation)(nil),           // 9: shardstream.v1.Saturation
+	(*StreamLoad)(nil),           // 10: shardstream.v1.StreamLoad
+	(*GatewayWatch)(nil),         // 11: shardstream.v1.GatewayWatch
+	(*LeadersStatus)(nil),        // 12: shardstream.v1.LeadersStatus
+	(*ArchiveStatus)(nil),        // 13: shardstream.v1.ArchiveStatus
+	(*LagTotals)(nil),            // 14: shardstream.v1.LagTotals
+	(*ConsumerLag)(nil),          // 15: shardstream.v1.ConsumerLag
+	(*ConsumerTrouble)(nil),      // 16: shardstream.v1.ConsumerTrouble
+	(*RaftStatus)(nil),           // 17: shardstream.v1.RaftStatus
+	(*RaftServer)(nil),           // 18: shardstream.v1.RaftServer
+	(*Member)(nil),               // 19: shardstream.v1.Member
+	(*ReplicaStatus)(nil),        // 20: shardstream.v1.ReplicaStatus
+	(*FollowerStatus)(nil),       // 21: shardstream.v1.FollowerStatus
+	(*ListDamageRequest)(nil),    // 22: shardstream.v1.ListDamageRequest
+	(*ListDamageResponse)(nil),   // 23: shardstream.v1.ListDamageResponse
+	(*Damage)(nil),               // 24: shardstream.v1.Damage
+	(*AcceptDamageRequest)(nil),  // 25: shardstream.v1.AcceptDamageRequest
+	(*AcceptDamageResponse)(nil), // 26: shardstream.v1.AcceptDamageResponse
+	(*Alarm)(nil),                // 27: shardstream.v1.Alarm
+	(*ReadCopyRequest)(nil),      // 28: shardstream.v1.ReadCopyRequest
+	(*ReadCopyResponse)(nil),     // 29: shardstream.v1.ReadCopyResponse
+	(*Command)(nil),              // 30: shardstream.v1.Command
+	(*CommandResult)(nil),        // 31: shardstream.v1.CommandResult
+	(*ClusterInfo)(nil),          // 32: shardstream.v1.ClusterInfo
+	(*Stream)(nil),               // 33: shardstream.v1.Stream
+	(*Shard)(nil),                // 34: shardstream.v1.Shard
+	(*Broker)(nil),               // 35: shardstream.v1.Broker
+	(*MetadataCheck)(nil),        // 36: shardstream.v1.MetadataCheck
+	(*KeepCopy)(nil),             // 37: shardstream.v1.KeepCopy
+	(*SlowBroker)(nil),           // 38: shardstream.v1.SlowBroker
+	(*SlowVerdicts)(nil),         // 39: shardstream.v1.SlowVerdicts
+	(*GrowingLag)(nil),           // 40: shardstream.v1.GrowingLag
+	(*GatewayReport)(nil),        // 41: shardstream.v1.GatewayReport
+	(*DiskStatus)(nil),           // 42: shardstream.v1.DiskStatus
+	(*PlacementStatus)(nil),      // 43: shardstream.v1.PlacementStatus
+	(*ReplicaRef)(nil),           // 44: shardstream.v1.ReplicaRef
+	(*EpochStart)(nil),           // 45: shardstream.v1.EpochStart
 }
 var file_shardstream_v1_cluster_proto_depIdxs = []int32{
-	28, // 0: shardstream.v1.ProposeRequest.command:type_name -> shardstream.v1.Command
-	29, // 1: shardstream.v1.ProposeResponse.result:type_name -> shardstream.v1.CommandResult
-	30, // 2: shardstream.v1.MetadataEvent.cluster:type_name -> shardstream.v1.ClusterInfo
-	31, // 3: shardstream.v1.MetadataEvent.streams:type_name -> shardstream.v1.Stream
-	32, // 4: shardstream.v1.MetadataEvent.shards:type_name -> shardstream.v1.Shard
-	33, // 5: shardstream.v1.MetadataEvent.brokers:type_name -> shardstream.v1.Broker
-	15, // 6: shardstream.v1.NodeStatusResponse.raft:type_name -> shardstream.v1.RaftStatus
-	18, // 7: shardstream.v1.NodeStatusResponse.replicas:type_name -> shardstream.v1.ReplicaStatus
-	17, // 8: shardstream.v1.NodeStatusResponse.members:type_name -> shardstream.v1.Member
-	18, // 9: shardstream.v1.NodeStatusResponse.on_disk:type_name -> shardstream.v1.ReplicaStatus
-	12, // 10: shardstream.v1.NodeStatusResponse.lag:type_name -> shardstream.v1.LagTotals
-	11, // 11: shardstream.v1.NodeStatusResponse.archive:type_name -> shardstream.v1.ArchiveStatus
-	34, // 12: shardstream.v1.NodeStatusResponse.metadata_check:type_name -> shardstream.v1.MetadataCheck
-	35, // 13: shardstream.v1.NodeStatusResponse.unlisted_copies:type_name -> shardstream.v1.KeepCopy
-	25, // 14: shardstream.v1.NodeStatusResponse.alarms:type_name -> shardstream.v1.Alarm
-	36, // 15: shardstream.v1.NodeStatusResponse.slow_brokers:type_name -> shardstream.v1.SlowBroker
-	37, // 16: shardstream.v1.NodeStatusResponse.slow_verdicts:type_name -> shardstream.v1.SlowVerdicts
-	38, // 17: shardstream.v1.NodeStatusResponse.growing_lags:type_name -> shardstream.v1.GrowingLag
-	39, // 18: shardstream.v1.NodeStatusResponse.gateways:type_name -> shardstream.v1.GatewayReport
-	9,  // 19: shardstream.v1.NodeStatusResponse.gateway_watches:type_name -> shardstream.v1.GatewayWatch
-	40, // 20: shardstream.v1.NodeStatusResponse.disk:type_name -> shardstream.v1.DiskStatus
-	41, // 21: shardstream.v1.NodeStatusResponse.placement:type_name -> shardstream.v1.PlacementStatus
-	10, // 22: shardstream.v1.NodeStatusResponse.leaders_status:type_name -> shardstream.v1.LeadersStatus
-	13, // 23: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
-	13, // 24: shardstream.v1.LagTotals.channels:type_name -> shardstream.v1.ConsumerLag
-	13, // 25: shardstream.v1.LagTotals.at_risk:type_name -> shardstream.v1.ConsumerLag
-	14, // 26: shardstream.v1.ConsumerLag.troubles:type_name -> shardstream.v1.ConsumerTrouble
-	16, // 27: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
-	42, // 28: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
-	0,  // 29: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
-	19, // 30: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
-	43, // 31: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
-	22, // 32: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
-	42, // 33: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
-	22, // 34: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
-	22, // 35: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
-	42, // 36: shardstream.v1.ReadCopyRequest.copy:type_name -> shardstream.v1.ReplicaRef
-	1,  // 37: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
-	3,  // 38: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
-	5,  // 39: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
-	7,  // 40: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
-	20, // 41: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
-	23, // 42: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
-	26, // 43: shardstream.v1.Salvage.ReadCopy:input_type -> shardstream.v1.ReadCopyRequest
-	2,  // 44: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
-	4,  // 45: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
-	6,  // 46: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
-	8,  // 47: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
-	21, // 48: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
-	24, // 49: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
-	27, // 50: shardstream.v1.Salvage.ReadCopy:output_type -> shardstream.v1.ReadCopyResponse
-	44, // [44:51] is the sub-list for method output_type
-	37, // [37:44] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	30, // 0: shardstream.v1.ProposeRequest.command:type_name -> shardstream.v1.Command
+	31, // 1: shardstream.v1.ProposeResponse.result:type_name -> shardstream.v1.CommandResult
+	32, // 2: shardstream.v1.MetadataEvent.cluster:type_name -> shardstream.v1.ClusterInfo
+	33, // 3: shardstream.v1.MetadataEvent.streams:type_name -> shardstream.v1.Stream
+	34, // 4: shardstream.v1.MetadataEvent.shards:type_name -> shardstream.v1.Shard
+	35, // 5: shardstream.v1.MetadataEvent.brokers:type_name -> shardstream.v1.Broker
+	17, // 6: shardstream.v1.NodeStatusResponse.raft:type_name -> shardstream.v1.RaftStatus
+	20, // 7: shardstream.v1.NodeStatusResponse.replicas:type_name -> shardstream.v1.ReplicaStatus
+	19, // 8: shardstream.v1.NodeStatusResponse.members:type_name -> shardstream.v1.Member
+	20, // 9: shardstream.v1.NodeStatusResponse.on_disk:type_name -> shardstream.v1.ReplicaStatus
+	14, // 10: shardstream.v1.NodeStatusResponse.lag:type_name -> shardstream.v1.LagTotals
+	13, // 11: shardstream.v1.NodeStatusResponse.archive:type_name -> shardstream.v1.ArchiveStatus
+	36, // 12: shardstream.v1.NodeStatusResponse.metadata_check:type_name -> shardstream.v1.MetadataCheck
+	37, // 13: shardstream.v1.NodeStatusResponse.unlisted_copies:type_name -> shardstream.v1.KeepCopy
+	27, // 14: shardstream.v1.NodeStatusResponse.alarms:type_name -> shardstream.v1.Alarm
+	38, // 15: shardstream.v1.NodeStatusResponse.slow_brokers:type_name -> shardstream.v1.SlowBroker
+	39, // 16: shardstream.v1.NodeStatusResponse.slow_verdicts:type_name -> shardstream.v1.SlowVerdicts
+	40, // 17: shardstream.v1.NodeStatusResponse.growing_lags:type_name -> shardstream.v1.GrowingLag
+	9,  // 18: shardstream.v1.NodeStatusResponse.saturation:type_name -> shardstream.v1.Saturation
+	41, // 19: shardstream.v1.NodeStatusResponse.gateways:type_name -> shardstream.v1.GatewayReport
+	11, // 20: shardstream.v1.NodeStatusResponse.gateway_watches:type_name -> shardstream.v1.GatewayWatch
+	42, // 21: shardstream.v1.NodeStatusResponse.disk:type_name -> shardstream.v1.DiskStatus
+	43, // 22: shardstream.v1.NodeStatusResponse.placement:type_name -> shardstream.v1.PlacementStatus
+	12, // 23: shardstream.v1.NodeStatusResponse.leaders_status:type_name -> shardstream.v1.LeadersStatus
+	10, // 24: shardstream.v1.Saturation.streams:type_name -> shardstream.v1.StreamLoad
+	15, // 25: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
+	15, // 26: shardstream.v1.LagTotals.channels:type_name -> shardstream.v1.ConsumerLag
+	15, // 27: shardstream.v1.LagTotals.at_risk:type_name -> shardstream.v1.ConsumerLag
+	16, // 28: shardstream.v1.ConsumerLag.troubles:type_name -> shardstream.v1.ConsumerTrouble
+	18, // 29: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
+	44, // 30: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
+	0,  // 31: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
+	21, // 32: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
+	45, // 33: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
+	24, // 34: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
+	44, // 35: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
+	24, // 36: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
+	24, // 37: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
+	44, // 38: shardstream.v1.ReadCopyRequest.copy:type_name -> shardstream.v1.ReplicaRef
+	1,  // 39: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
+	3,  // 40: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
+	5,  // 41: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
+	7,  // 42: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
+	22, // 43: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
+	25, // 44: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
+	28, // 45: shardstream.v1.Salvage.ReadCopy:input_type -> shardstream.v1.ReadCopyRequest
+	2,  // 46: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
+	4,  // 47: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
+	6,  // 48: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
+	8,  // 49: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
+	23, // 50: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
+	26, // 51: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
+	29, // 52: shardstream.v1.Salvage.ReadCopy:output_type -> shardstream.v1.ReadCopyResponse
+	46, // [46:53] is the sub-list for method output_type
+	39, // [39:46] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_cluster_proto_init() }
@@ -2790,7 +2918,7 @@ func file_shardstream_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_cluster_proto_rawDesc), len(file_shardstream_v1_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   27,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -478,6 +478,7 @@ type DiskLatency struct {
 	SyncNs         int64                  `protobuf:"varint,1,opt,name=sync_ns,json=syncNs,proto3" json:"sync_ns,omitempty"`                           // median of the journal's syncs in the last seconds; 0 without any
 	LagNs          int64                  `protobuf:"varint,2,opt,name=lag_ns,json=lagNs,proto3" json:"lag_ns,omitempty"`                              // scheduling delay, which can inflate sync_ns
 	BytesPerSecond int64                  `protobuf:"varint,3,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"` // of records that the broker writes
+	Saturated      bool                   `protobuf:"varint,4,opt,name=saturated,proto3" json:"saturated,omitempty"`                                   // the disk limits the rate of puts
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -531,6 +532,13 @@ func (x *DiskLatency) GetBytesPerSecond() int64 {
 		return x.BytesPerSecond
 	}
 	return 0
+}
+
+func (x *DiskLatency) GetSaturated() bool {
+	if x != nil {
+		return x.Saturated
+	}
+	return false
 }
 
 // SlowVerdicts lists the brokers that the cluster avoids.
@@ -1126,11 +1134,12 @@ const file_shardstream_v1_paths_proto_rawDesc = "" +
 	"\fSlowEvidence\x128\n" +
 	"\tfollowers\x18\x01 \x03(\v2\x1a.shardstream.v1.SlowBrokerR\tfollowers\x12.\n" +
 	"\x04link\x18\x02 \x01(\v2\x1a.shardstream.v1.SlowBrokerR\x04link\x12/\n" +
-	"\x04disk\x18\x03 \x01(\v2\x1b.shardstream.v1.DiskLatencyR\x04disk\"g\n" +
+	"\x04disk\x18\x03 \x01(\v2\x1b.shardstream.v1.DiskLatencyR\x04disk\"\x85\x01\n" +
 	"\vDiskLatency\x12\x17\n" +
 	"\async_ns\x18\x01 \x01(\x03R\x06syncNs\x12\x15\n" +
 	"\x06lag_ns\x18\x02 \x01(\x03R\x05lagNs\x12(\n" +
-	"\x10bytes_per_second\x18\x03 \x01(\x03R\x0ebytesPerSecond\"\xa4\x01\n" +
+	"\x10bytes_per_second\x18\x03 \x01(\x03R\x0ebytesPerSecond\x12\x1c\n" +
+	"\tsaturated\x18\x04 \x01(\bR\tsaturated\"\xa4\x01\n" +
 	"\fSlowVerdicts\x124\n" +
 	"\abrokers\x18\x01 \x03(\v2\x1a.shardstream.v1.SlowBrokerR\abrokers\x12\x1f\n" +
 	"\vprobe_disks\x18\x02 \x01(\bR\n" +

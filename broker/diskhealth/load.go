@@ -1,0 +1,97 @@
+package diskhealth
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// A disk is loaded if the node has appended minLoad bytes within loadWindow. Less can't make a healthy disk slow.
+	loadWindow = 10 * time.Second
+	minLoad    = 8 << 20
+	// delayMemory is how long a slow sync under load counts. It spans the pauses between a saturated disk's bursts of flushes.
+	delayMemory = 30 * time.Second
+	// toleranceFactor allows for a peer that needs two syncs for a batch, and whose syncs meet a burst that this disk's do not.
+	toleranceFactor = 4
+	// MaxTolerance leaves a put time to succeed after an eviction, within the gateway's default timeout.
+	MaxTolerance = 5 * time.Second
+	// A loaded disk is saturated if the journal waits for it for saturatedBusy of loadWindow, with syncs of saturatedSync on
+	// average. Group commit keeps even a fast disk busy, but with short syncs.
+	saturatedBusy = 6 * time.Second
+	saturatedSync = 20 * time.Millisecond
+)
+
+// Load measures how much the writes of this node delay its disk. All replicas of a shard write the same bytes, so it also
+// predicts the delays of healthy peers. The zero value is an idle disk. Its methods may be called concurrently.
+type Load struct {
+	tolerance   atomic.Int64
+	isSaturated atomic.Bool
+
+	mu      sync.Mutex
+	current interval // protected by mu
+
+	// Owned by the caller of endInterval.
+	past      []interval // oldest first, for delayMemory
+	appended  int64
+	lastPause time.Duration
+}
+
+// An interval is the time between two checks of the watchdog.
+type interval struct {
+	end           time.Time
+	bytes, syncs  int64
+	busy, longest time.Duration // longest becomes 0 if the disk was not loaded
+}
+
+// Tolerance returns for how long the load can keep a healthy disk from making progress. It is 0 without load.
+func (l *Load) Tolerance() time.Duration { return time.Duration(l.tolerance.Load()) }
+
+// IsSaturated reports whether the disk limits the rate of puts.
+func (l *Load) IsSaturated() bool { return l.isSaturated.Load() }
+
+// ObserveJournal records a sync of the journal. It runs on the path of every put, and must not allocate.
+func (l *Load) ObserveJournal(took time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.current.syncs++
+	l.current.busy += took
+	l.current.longest = max(l.current.longest, took)
+}
+
+// endInterval updates the results. appended is the total of the bytes that the node has appended, and paused is for how long
+// its process has not run since the last call.
+func (l *Load) endInterval(now time.Time, appended int64, paused time.Duration) {
+	l.mu.Lock()
+	ended := l.current
+	l.current = interval{}
+	l.mu.Unlock()
+	ended.end, ended.bytes = now, appended-l.appended
+	paused, l.lastPause = max(paused, l.lastPause), paused // a sync that a pause has lengthened can end in the next interval
+	ended.busy, ended.longest = max(0, ended.busy-paused), max(0, ended.longest-paused)
+	l.appended = appended
+
+	l.past = slices.DeleteFunc(l.past, func(i interval) bool { return now.Sub(i.end) >= delayMemory })
+	l.past = append(l.past, ended)
+	recent := l.sumSince(now.Add(-loadWindow))
+	isLoaded := recent.bytes >= minLoad
+	if !isLoaded {
+		l.past[len(l.past)-1].longest = 0
+	}
+	longest := l.sumSince(now.Add(-delayMemory)).longest
+	l.tolerance.Store(int64(min(toleranceFactor*longest, MaxTolerance)))
+	l.isSaturated.Store(isLoaded && recent.busy >= max(saturatedBusy, time.Duration(recent.syncs)*saturatedSync))
+}
+
+func (l *Load) sumSince(start time.Time) (sum interval) {
+	for _, i := range l.past {
+		if i.end.After(start) {
+			sum.bytes += i.bytes
+			sum.syncs += i.syncs
+			sum.busy += i.busy
+			sum.longest = max(sum.longest, i.longest)
+		}
+	}
+	return sum
+}

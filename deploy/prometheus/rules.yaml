@@ -134,7 +134,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "The load saturates the disk of whichever broker leads the busy shards, so puts are slow."
+          summary: "The load saturates the brokers' disks, so puts are slow."
           runbook_url: docs/runbooks/alerts.md#shardstreamdiskssaturated
 
       - alert: ShardstreamGatewayPathBad

@@ -134,6 +134,10 @@ func (d *draft) changeChannel(c *pb.ChangeChannel) *pb.CommandResult {
 		res = d.assignRound(ch, change.Claim)
 	case *pb.ChangeChannel_Finish:
 		res = d.finishRound(s, ch, change.Finish)
+	case *pb.ChangeChannel_Redeliver:
+		res = d.startRedelivery(s, ch)
+	case *pb.ChangeChannel_EndRedelivery:
+		res = d.endRedelivery(s, ch, change.EndRedelivery)
 	default:
 		return refuse(stream.Invalid, "the command names no change of channel %q", ch.GetName())
 	}
@@ -152,7 +156,7 @@ func isDeliveryStep(c *pb.ChangeChannel) bool {
 
 // needsNewGateway reports whether a gateway below FeatureChannelUpdates would deliver a channel wrongly.
 func needsNewGateway(ch *pb.Channel) bool {
-	return ch.GetSettings().GetTable().GetSchemaVersion() > 0
+	return ch.GetSettings().GetTable().GetSchemaVersion() > 0 || ch.GetRound().GetKeyVersion() > 1
 }
 
 // putChannel replaces a channel with ch, which no state may refer to. It ends the statuses UPDATING
@@ -215,6 +219,10 @@ func (d *draft) planRound(s *pb.Stream, ch *pb.Channel, c *pb.ChannelPlan) *pb.C
 			return refuse(stream.Stale, "shard %d has no records", r.GetShard())
 		case int(r.GetRecoveries()) != len(sh.GetRecoveries()) || AwaitsCopy(sh):
 			return refuse(stream.Stale, "shard %d had a recovery, or waits for one", r.GetShard())
+		case round.GetRedelivery() != 0:
+			if !continuesRedelivery(ch, round.GetRedelivery(), sh, r) {
+				return refuse(stream.Stale, "the range of shard %d does not continue the redelivery", r.GetShard())
+			}
 		case !continuesAt(ch, sh, r.GetStart()):
 			return refuse(stream.Stale, "the range of shard %d begins at %d instead of %d", r.GetShard(), r.GetStart(), ChannelStart(ch, sh))
 		case hasEnd(sh) && r.GetEnd() > sh.GetFinalOffset():
@@ -267,7 +275,8 @@ func (d *draft) finishRound(s *pb.Stream, ch *pb.Channel, c *pb.ChannelFinish) *
 	case c.GetNumber() != ch.GetRounds()+1 || ch.GetRound() == nil:
 		return wrongRound(ch, c.GetNumber())
 	}
-	for _, r := range ch.GetRound().GetRanges() {
+	round := ch.GetRound()
+	for _, r := range regularRanges(ch) {
 		if IsListed(d.Shard(s.GetId(), r.GetShard())) {
 			moveCursor(ch, r)
 		}
@@ -275,6 +284,7 @@ func (d *draft) finishRound(s *pb.Stream, ch *pb.Channel, c *pb.ChannelFinish) *
 	d.addTotals(ch, c.GetTotals())
 	ch.Rounds, ch.Round, ch.DeliveredMs, ch.Error = c.GetNumber(), nil, d.now, mended(ch.GetError())
 	ch.Mark = c.GetMark()
+	d.advanceRedelivery(s, ch, round, c.GetTotals())
 	if len(c.GetUnknownNames()) > 0 {
 		ch.UnknownNames = c.GetUnknownNames()
 	}
@@ -284,23 +294,31 @@ func (d *draft) finishRound(s *pb.Stream, ch *pb.Channel, c *pb.ChannelFinish) *
 	return nil
 }
 
+// regularRanges returns the ranges of the planned round, unless that belongs to a redelivery, which moves no cursor.
+func regularRanges(ch *pb.Channel) []*pb.ChannelRange {
+	if ch.GetRound().GetRedelivery() != 0 {
+		return nil
+	}
+	return ch.GetRound().GetRanges()
+}
+
 // expireCursors drops the cursors of shards that have just expired. It counts their undelivered
 // records as expired (D1), except for those of a planned round, which its worker counts.
 func (d *draft) expireCursors(id uint64, expired []*pb.Shard) {
 	for _, ch := range d.Stream(id).GetChannels() {
 		ch = proto.CloneOf(ch)
-		for _, r := range ch.GetRound().GetRanges() {
+		for _, r := range regularRanges(ch) {
 			if slices.ContainsFunc(expired, func(sh *pb.Shard) bool { return sh.GetNumber() == r.GetShard() }) {
 				moveCursor(ch, r)
 			}
 		}
 		for _, sh := range expired {
-			cursor := ch.GetCursors()[sh.GetNumber()]
-			start := surviving(sh, cursor.GetOffset(), cursor.GetRecoveries())
+			start := cursorOffset(ch.GetCursors()[sh.GetNumber()], sh)
 			if start < sh.GetFinalOffset() && !ChannelStartsAtOldest(ch, sh) {
 				d.addTotals(ch, &pb.ChannelTotals{Expired: sh.GetFinalOffset() - start})
 			}
 			delete(ch.Cursors, sh.GetNumber())
+			delete(ch.GetRedelivery().GetShards(), sh.GetNumber())
 		}
 		d.putChannel(id, ch)
 	}
@@ -336,11 +354,14 @@ func (d *draft) addTotals(ch *pb.Channel, t *pb.ChannelTotals) {
 	if t.GetUnknownFields() > 0 {
 		ch.UnknownMs = d.now
 	}
-	old := ch.GetTotals()
-	ch.Totals = &pb.ChannelTotals{
+	ch.Totals = sumOfTotals(ch.GetTotals(), t)
+}
+
+func sumOfTotals(old, t *pb.ChannelTotals) *pb.ChannelTotals {
+	return &pb.ChannelTotals{
 		Records: old.GetRecords() + t.GetRecords(), BytesIn: old.GetBytesIn() + t.GetBytesIn(), BytesOut: old.GetBytesOut() + t.GetBytesOut(),
 		DeadLetters: old.GetDeadLetters() + t.GetDeadLetters(), Expired: old.GetExpired() + t.GetExpired(),
-		UnknownFields: old.GetUnknownFields() + t.GetUnknownFields(),
+		Retried: old.GetRetried() + t.GetRetried(), UnknownFields: old.GetUnknownFields() + t.GetUnknownFields(),
 	}
 }
 

@@ -93,8 +93,7 @@ func ChannelStart(c *pb.Channel, sh *pb.Shard) uint64 {
 	if sh.GetState() == pb.ShardState_SHARD_STATE_EXPIRED {
 		return sh.GetFinalOffset()
 	}
-	cursor := c.GetCursors()[sh.GetNumber()]
-	return surviving(sh, cursor.GetOffset(), cursor.GetRecoveries())
+	return cursorOffset(c.GetCursors()[sh.GetNumber()], sh)
 }
 
 // ChannelDone reports whether a shard has ended, and a channel has nothing left to deliver from it.

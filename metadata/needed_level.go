@@ -9,6 +9,9 @@ func neededLevel(c *pb.Command) uint32 {
 		if op.ChangeChannel.GetUpdate().GetTable() != nil || op.ChangeChannel.GetFinish().GetTotals().GetUnknownFields() > 0 {
 			return FeatureChannelUpdates
 		}
+		if op.ChangeChannel.GetRedeliver() != nil || op.ChangeChannel.GetPlan().GetRound().GetKeyVersion() > 1 {
+			return FeatureChannelUpdates
+		}
 	case *pb.Command_FinishUpgrade:
 		if level := op.FinishUpgrade.GetLevel(); level > FeatureLevel { // no broker could start afterwards
 			return level

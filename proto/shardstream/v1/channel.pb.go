@@ -110,8 +110,9 @@ type Channel struct {
 	Generation   uint32                    `protobuf:"varint,20,opt,name=generation,proto3" json:"generation,omitempty"`                           // how often a mirror has replaced its stream; earlier generations' offsets mean nothing. Feature level 13.
 	ActivatedMs  int64                     `protobuf:"varint,21,opt,name=activated_ms,json=activatedMs,proto3" json:"activated_ms,omitempty"`      // when a promotion last ended its standby, Unix ms; 0: none has. Feature level 13.
 	// The shards of that moment from which it has delivered nothing since, sorted. Feature level 13.
-	UnreadShards []uint32 `protobuf:"varint,22,rep,packed,name=unread_shards,json=unreadShards,proto3" json:"unread_shards,omitempty"`
-	Followed     bool     `protobuf:"varint,23,opt,name=followed,proto3" json:"followed,omitempty"` // as a standby, it got the position of its counterpart at the mirror's source. Feature level 14.
+	UnreadShards []uint32           `protobuf:"varint,22,rep,packed,name=unread_shards,json=unreadShards,proto3" json:"unread_shards,omitempty"`
+	Followed     bool               `protobuf:"varint,23,opt,name=followed,proto3" json:"followed,omitempty"`    // as a standby, it got the position of its counterpart at the mirror's source. Feature level 14.
+	Redelivery   *ChannelRedelivery `protobuf:"bytes,24,opt,name=redelivery,proto3" json:"redelivery,omitempty"` // the last one; absent if there never was one. Feature level 16.
 	// A new schema waits here until the planned round has ended, so that all attempts of a round use one schema.
 	// Use metadata.NewestTable. Feature level 16.
 	NextTable *ChannelTable `protobuf:"bytes,30,opt,name=next_table,json=nextTable,proto3" json:"next_table,omitempty"`
@@ -314,6 +315,13 @@ func (x *Channel) GetFollowed() bool {
 	return false
 }
 
+func (x *Channel) GetRedelivery() *ChannelRedelivery {
+	if x != nil {
+		return x.Redelivery
+	}
+	return nil
+}
+
 func (x *Channel) GetNextTable() *ChannelTable {
 	if x != nil {
 		return x.NextTable
@@ -335,6 +343,198 @@ func (x *Channel) GetUnknownMs() int64 {
 	return 0
 }
 
+// ChannelRedelivery is one pass over a channel's dead letters. Its rounds read the dead letters from their bucket, and
+// the records from the stream. A record that fails again gets a new dead letter, which belongs to this redelivery (D12).
+type ChannelRedelivery struct {
+	state         protoimpl.MessageState             `protogen:"open.v1"`
+	Id            uint64                             `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // the time of the request, Unix ms; above the id of the previous redelivery
+	Running       bool                               `protobuf:"varint,2,opt,name=running,proto3" json:"running,omitempty"`
+	Failed        bool                               `protobuf:"varint,3,opt,name=failed,proto3" json:"failed,omitempty"`                                                                           // it has ended early; the channel's error says why
+	DeadLetters   uint64                             `protobuf:"varint,4,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`                                              // how many the channel had at its start
+	Totals        *ChannelTotals                     `protobuf:"bytes,5,opt,name=totals,proto3" json:"totals,omitempty"`                                                                            // of its finished rounds; absent before the first one
+	Shards        map[uint32]*ChannelRedeliveryShard `protobuf:"bytes,6,rep,name=shards,proto3" json:"shards,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // use metadata.NextRedeliveryRange
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChannelRedelivery) Reset() {
+	*x = ChannelRedelivery{}
+	mi := &file_shardstream_v1_channel_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChannelRedelivery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChannelRedelivery) ProtoMessage() {}
+
+func (x *ChannelRedelivery) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_channel_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChannelRedelivery.ProtoReflect.Descriptor instead.
+func (*ChannelRedelivery) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ChannelRedelivery) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *ChannelRedelivery) GetRunning() bool {
+	if x != nil {
+		return x.Running
+	}
+	return false
+}
+
+func (x *ChannelRedelivery) GetFailed() bool {
+	if x != nil {
+		return x.Failed
+	}
+	return false
+}
+
+func (x *ChannelRedelivery) GetDeadLetters() uint64 {
+	if x != nil {
+		return x.DeadLetters
+	}
+	return 0
+}
+
+func (x *ChannelRedelivery) GetTotals() *ChannelTotals {
+	if x != nil {
+		return x.Totals
+	}
+	return nil
+}
+
+func (x *ChannelRedelivery) GetShards() map[uint32]*ChannelRedeliveryShard {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+type ChannelRedeliveryShard struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	End   *ChannelCursor         `protobuf:"bytes,1,opt,name=end,proto3" json:"end,omitempty"` // the channel's cursor at the start of the redelivery
+	// The offsets that this and earlier redeliveries have covered, from offset 0 on. Each span begins
+	// where the previous one ends, and belongs to an earlier redelivery.
+	Spans         []*ChannelRedeliverySpan `protobuf:"bytes,2,rep,name=spans,proto3" json:"spans,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChannelRedeliveryShard) Reset() {
+	*x = ChannelRedeliveryShard{}
+	mi := &file_shardstream_v1_channel_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChannelRedeliveryShard) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChannelRedeliveryShard) ProtoMessage() {}
+
+func (x *ChannelRedeliveryShard) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_channel_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChannelRedeliveryShard.ProtoReflect.Descriptor instead.
+func (*ChannelRedeliveryShard) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ChannelRedeliveryShard) GetEnd() *ChannelCursor {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+func (x *ChannelRedeliveryShard) GetSpans() []*ChannelRedeliverySpan {
+	if x != nil {
+		return x.Spans
+	}
+	return nil
+}
+
+type ChannelRedeliverySpan struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Redelivery    uint64                 `protobuf:"varint,1,opt,name=redelivery,proto3" json:"redelivery,omitempty"` // the id of the last one that covered these offsets
+	End           *ChannelCursor         `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChannelRedeliverySpan) Reset() {
+	*x = ChannelRedeliverySpan{}
+	mi := &file_shardstream_v1_channel_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChannelRedeliverySpan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChannelRedeliverySpan) ProtoMessage() {}
+
+func (x *ChannelRedeliverySpan) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_channel_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChannelRedeliverySpan.ProtoReflect.Descriptor instead.
+func (*ChannelRedeliverySpan) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ChannelRedeliverySpan) GetRedelivery() uint64 {
+	if x != nil {
+		return x.Redelivery
+	}
+	return 0
+}
+
+func (x *ChannelRedeliverySpan) GetEnd() *ChannelCursor {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
 // ChannelMark is what a round leaves in the destination, so that later rounds recognise it (D11).
 type ChannelMark struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -348,7 +548,7 @@ type ChannelMark struct {
 
 func (x *ChannelMark) Reset() {
 	*x = ChannelMark{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[1]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -360,7 +560,7 @@ func (x *ChannelMark) String() string {
 func (*ChannelMark) ProtoMessage() {}
 
 func (x *ChannelMark) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[1]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -373,7 +573,7 @@ func (x *ChannelMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelMark.ProtoReflect.Descriptor instead.
 func (*ChannelMark) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{1}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ChannelMark) GetSequence() uint64 {
@@ -429,7 +629,7 @@ type ChannelSettings struct {
 
 func (x *ChannelSettings) Reset() {
 	*x = ChannelSettings{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[2]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -441,7 +641,7 @@ func (x *ChannelSettings) String() string {
 func (*ChannelSettings) ProtoMessage() {}
 
 func (x *ChannelSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[2]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -454,7 +654,7 @@ func (x *ChannelSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelSettings.ProtoReflect.Descriptor instead.
 func (*ChannelSettings) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{2}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ChannelSettings) GetRoleArn() string {
@@ -578,7 +778,7 @@ type ChannelBucket struct {
 
 func (x *ChannelBucket) Reset() {
 	*x = ChannelBucket{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[3]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -590,7 +790,7 @@ func (x *ChannelBucket) String() string {
 func (*ChannelBucket) ProtoMessage() {}
 
 func (x *ChannelBucket) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[3]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -603,7 +803,7 @@ func (x *ChannelBucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelBucket.ProtoReflect.Descriptor instead.
 func (*ChannelBucket) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{3}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ChannelBucket) GetName() string {
@@ -631,7 +831,7 @@ type ChannelObjects struct {
 
 func (x *ChannelObjects) Reset() {
 	*x = ChannelObjects{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[4]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -643,7 +843,7 @@ func (x *ChannelObjects) String() string {
 func (*ChannelObjects) ProtoMessage() {}
 
 func (x *ChannelObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[4]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -656,7 +856,7 @@ func (x *ChannelObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelObjects.ProtoReflect.Descriptor instead.
 func (*ChannelObjects) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{4}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ChannelObjects) GetBucket() *ChannelBucket {
@@ -695,7 +895,7 @@ type ChannelTable struct {
 
 func (x *ChannelTable) Reset() {
 	*x = ChannelTable{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[5]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -707,7 +907,7 @@ func (x *ChannelTable) String() string {
 func (*ChannelTable) ProtoMessage() {}
 
 func (x *ChannelTable) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[5]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -720,7 +920,7 @@ func (x *ChannelTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelTable.ProtoReflect.Descriptor instead.
 func (*ChannelTable) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{5}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ChannelTable) GetBucketArn() string {
@@ -782,7 +982,7 @@ type ChannelCursor struct {
 
 func (x *ChannelCursor) Reset() {
 	*x = ChannelCursor{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[6]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -794,7 +994,7 @@ func (x *ChannelCursor) String() string {
 func (*ChannelCursor) ProtoMessage() {}
 
 func (x *ChannelCursor) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[6]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -807,7 +1007,7 @@ func (x *ChannelCursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelCursor.ProtoReflect.Descriptor instead.
 func (*ChannelCursor) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{6}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ChannelCursor) GetOffset() uint64 {
@@ -829,19 +1029,20 @@ func (x *ChannelCursor) GetRecoveries() uint32 {
 type ChannelRound struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Ranges     []*ChannelRange        `protobuf:"bytes,1,rep,name=ranges,proto3" json:"ranges,omitempty"`                            // by shard
-	KeyVersion uint32                 `protobuf:"varint,2,opt,name=key_version,json=keyVersion,proto3" json:"key_version,omitempty"` // the rule that makes object keys from ranges
+	KeyVersion uint32                 `protobuf:"varint,2,opt,name=key_version,json=keyVersion,proto3" json:"key_version,omitempty"` // the rules that make objects and their keys from ranges; see keys.Version
 	// The claim only avoids duplicate work. Two gateways may safely run the same round.
 	Attempt        uint32 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`                                       // from 1; each claim by another worker raises it
 	Worker         string `protobuf:"bytes,4,opt,name=worker,proto3" json:"worker,omitempty"`                                          // the gateway of this attempt
 	ClaimedUntilMs int64  `protobuf:"varint,5,opt,name=claimed_until_ms,json=claimedUntilMs,proto3" json:"claimed_until_ms,omitempty"` // other gateways leave the round alone until then
 	Id             uint64 `protobuf:"fixed64,6,opt,name=id,proto3" json:"id,omitempty"`                                                // random, so that copies of the cluster make different plans; level 11
+	Redelivery     uint64 `protobuf:"varint,7,opt,name=redelivery,proto3" json:"redelivery,omitempty"`                                 // its id, if the round delivers only the dead letters of its ranges. Feature level 16.
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ChannelRound) Reset() {
 	*x = ChannelRound{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[7]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -853,7 +1054,7 @@ func (x *ChannelRound) String() string {
 func (*ChannelRound) ProtoMessage() {}
 
 func (x *ChannelRound) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[7]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -866,7 +1067,7 @@ func (x *ChannelRound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelRound.ProtoReflect.Descriptor instead.
 func (*ChannelRound) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{7}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ChannelRound) GetRanges() []*ChannelRange {
@@ -911,21 +1112,30 @@ func (x *ChannelRound) GetId() uint64 {
 	return 0
 }
 
+func (x *ChannelRound) GetRedelivery() uint64 {
+	if x != nil {
+		return x.Redelivery
+	}
+	return 0
+}
+
 // ChannelRange is the offsets [start, end) of a shard.
 type ChannelRange struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Shard         uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
-	Start         uint64                 `protobuf:"varint,2,opt,name=start,proto3" json:"start,omitempty"`
-	End           uint64                 `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"`                        // at most the high watermark (D7)
-	FirstMs       int64                  `protobuf:"varint,4,opt,name=first_ms,json=firstMs,proto3" json:"first_ms,omitempty"` // arrival of the first record; fills the times in the key template
-	Recoveries    uint32                 `protobuf:"varint,5,opt,name=recoveries,proto3" json:"recoveries,omitempty"`          // how many recoveries the shard had when the range was planned
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Shard      uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Start      uint64                 `protobuf:"varint,2,opt,name=start,proto3" json:"start,omitempty"`
+	End        uint64                 `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"`                        // at most the high watermark (D7)
+	FirstMs    int64                  `protobuf:"varint,4,opt,name=first_ms,json=firstMs,proto3" json:"first_ms,omitempty"` // arrival of the first record; fills the times in the key template
+	Recoveries uint32                 `protobuf:"varint,5,opt,name=recoveries,proto3" json:"recoveries,omitempty"`          // how many recoveries the shard had when the range was planned
+	// In a redelivery: the earlier redelivery that wrote the range's dead letters, or 0 for the first delivery.
+	LettersOf     uint64 `protobuf:"varint,6,opt,name=letters_of,json=lettersOf,proto3" json:"letters_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ChannelRange) Reset() {
 	*x = ChannelRange{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[8]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -937,7 +1147,7 @@ func (x *ChannelRange) String() string {
 func (*ChannelRange) ProtoMessage() {}
 
 func (x *ChannelRange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[8]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -950,7 +1160,7 @@ func (x *ChannelRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelRange.ProtoReflect.Descriptor instead.
 func (*ChannelRange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ChannelRange) GetShard() uint32 {
@@ -988,6 +1198,13 @@ func (x *ChannelRange) GetRecoveries() uint32 {
 	return 0
 }
 
+func (x *ChannelRange) GetLettersOf() uint64 {
+	if x != nil {
+		return x.LettersOf
+	}
+	return 0
+}
+
 type ChannelTotals struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Records       uint64                 `protobuf:"varint,1,opt,name=records,proto3" json:"records,omitempty"`                   // delivered
@@ -995,6 +1212,7 @@ type ChannelTotals struct {
 	BytesOut      uint64                 `protobuf:"varint,3,opt,name=bytes_out,json=bytesOut,proto3" json:"bytes_out,omitempty"` // written to the destination
 	DeadLetters   uint64                 `protobuf:"varint,4,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
 	Expired       uint64                 `protobuf:"varint,5,opt,name=expired,proto3" json:"expired,omitempty"`                                   // records that expired or were lost before their delivery
+	Retried       uint64                 `protobuf:"varint,6,opt,name=retried,proto3" json:"retried,omitempty"`                                   // dead letters that a redelivery has delivered, or replaced with new ones. Feature level 16.
 	UnknownFields uint64                 `protobuf:"varint,30,opt,name=unknown_fields,json=unknownFields,proto3" json:"unknown_fields,omitempty"` // values that delivered records had in fields that the schema lacks. Feature level 16.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1002,7 +1220,7 @@ type ChannelTotals struct {
 
 func (x *ChannelTotals) Reset() {
 	*x = ChannelTotals{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[9]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1014,7 +1232,7 @@ func (x *ChannelTotals) String() string {
 func (*ChannelTotals) ProtoMessage() {}
 
 func (x *ChannelTotals) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[9]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1027,7 +1245,7 @@ func (x *ChannelTotals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelTotals.ProtoReflect.Descriptor instead.
 func (*ChannelTotals) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ChannelTotals) GetRecords() uint64 {
@@ -1065,6 +1283,13 @@ func (x *ChannelTotals) GetExpired() uint64 {
 	return 0
 }
 
+func (x *ChannelTotals) GetRetried() uint64 {
+	if x != nil {
+		return x.Retried
+	}
+	return 0
+}
+
 func (x *ChannelTotals) GetUnknownFields() uint64 {
 	if x != nil {
 		return x.UnknownFields
@@ -1086,7 +1311,7 @@ type ChannelError struct {
 
 func (x *ChannelError) Reset() {
 	*x = ChannelError{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[10]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1098,7 +1323,7 @@ func (x *ChannelError) String() string {
 func (*ChannelError) ProtoMessage() {}
 
 func (x *ChannelError) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[10]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1111,7 +1336,7 @@ func (x *ChannelError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelError.ProtoReflect.Descriptor instead.
 func (*ChannelError) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ChannelError) GetAtMs() int64 {
@@ -1156,7 +1381,7 @@ type CreateChannel struct {
 
 func (x *CreateChannel) Reset() {
 	*x = CreateChannel{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[11]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1168,7 +1393,7 @@ func (x *CreateChannel) String() string {
 func (*CreateChannel) ProtoMessage() {}
 
 func (x *CreateChannel) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[11]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1181,7 +1406,7 @@ func (x *CreateChannel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateChannel.ProtoReflect.Descriptor instead.
 func (*CreateChannel) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CreateChannel) GetStreamId() uint64 {
@@ -1228,6 +1453,8 @@ type ChangeChannel struct {
 	//	*ChangeChannel_Plan
 	//	*ChangeChannel_Claim
 	//	*ChangeChannel_Finish
+	//	*ChangeChannel_Redeliver
+	//	*ChangeChannel_EndRedelivery
 	Change        isChangeChannel_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1235,7 +1462,7 @@ type ChangeChannel struct {
 
 func (x *ChangeChannel) Reset() {
 	*x = ChangeChannel{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[12]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1247,7 +1474,7 @@ func (x *ChangeChannel) String() string {
 func (*ChangeChannel) ProtoMessage() {}
 
 func (x *ChangeChannel) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[12]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1260,7 +1487,7 @@ func (x *ChangeChannel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeChannel.ProtoReflect.Descriptor instead.
 func (*ChangeChannel) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ChangeChannel) GetStreamId() uint64 {
@@ -1354,6 +1581,24 @@ func (x *ChangeChannel) GetFinish() *ChannelFinish {
 	return nil
 }
 
+func (x *ChangeChannel) GetRedeliver() *ChannelRedeliver {
+	if x != nil {
+		if x, ok := x.Change.(*ChangeChannel_Redeliver); ok {
+			return x.Redeliver
+		}
+	}
+	return nil
+}
+
+func (x *ChangeChannel) GetEndRedelivery() *ChannelEndRedelivery {
+	if x != nil {
+		if x, ok := x.Change.(*ChangeChannel_EndRedelivery); ok {
+			return x.EndRedelivery
+		}
+	}
+	return nil
+}
+
 type isChangeChannel_Change interface {
 	isChangeChannel_Change()
 }
@@ -1386,6 +1631,14 @@ type ChangeChannel_Finish struct {
 	Finish *ChannelFinish `protobuf:"bytes,9,opt,name=finish,proto3,oneof"`
 }
 
+type ChangeChannel_Redeliver struct {
+	Redeliver *ChannelRedeliver `protobuf:"bytes,10,opt,name=redeliver,proto3,oneof"`
+}
+
+type ChangeChannel_EndRedelivery struct {
+	EndRedelivery *ChannelEndRedelivery `protobuf:"bytes,11,opt,name=end_redelivery,json=endRedelivery,proto3,oneof"`
+}
+
 func (*ChangeChannel_Update) isChangeChannel_Change() {}
 
 func (*ChangeChannel_Delete) isChangeChannel_Change() {}
@@ -1399,6 +1652,10 @@ func (*ChangeChannel_Plan) isChangeChannel_Change() {}
 func (*ChangeChannel_Claim) isChangeChannel_Change() {}
 
 func (*ChangeChannel_Finish) isChangeChannel_Change() {}
+
+func (*ChangeChannel_Redeliver) isChangeChannel_Change() {}
+
+func (*ChangeChannel_EndRedelivery) isChangeChannel_Change() {}
 
 // ChannelUpdate sets the settings that can change, and makes an ACTIVE channel UPDATING.
 type ChannelUpdate struct {
@@ -1416,7 +1673,7 @@ type ChannelUpdate struct {
 
 func (x *ChannelUpdate) Reset() {
 	*x = ChannelUpdate{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[13]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1428,7 +1685,7 @@ func (x *ChannelUpdate) String() string {
 func (*ChannelUpdate) ProtoMessage() {}
 
 func (x *ChannelUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[13]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1441,7 +1698,7 @@ func (x *ChannelUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelUpdate.ProtoReflect.Descriptor instead.
 func (*ChannelUpdate) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ChannelUpdate) GetFreshnessS() uint32 {
@@ -1486,6 +1743,97 @@ func (x *ChannelUpdate) GetTable() *ChannelTable {
 	return nil
 }
 
+// ChannelRedeliver starts a redelivery, unless one is running. Feature level 16.
+type ChannelRedeliver struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChannelRedeliver) Reset() {
+	*x = ChannelRedeliver{}
+	mi := &file_shardstream_v1_channel_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChannelRedeliver) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChannelRedeliver) ProtoMessage() {}
+
+func (x *ChannelRedeliver) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_channel_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChannelRedeliver.ProtoReflect.Descriptor instead.
+func (*ChannelRedeliver) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{17}
+}
+
+// ChannelEndRedelivery is refused while a round is planned. Unless failed is set, it is also refused
+// while the redelivery has a range left. Feature level 16.
+type ChannelEndRedelivery struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Failed        bool                   `protobuf:"varint,2,opt,name=failed,proto3" json:"failed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChannelEndRedelivery) Reset() {
+	*x = ChannelEndRedelivery{}
+	mi := &file_shardstream_v1_channel_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChannelEndRedelivery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChannelEndRedelivery) ProtoMessage() {}
+
+func (x *ChannelEndRedelivery) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_channel_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChannelEndRedelivery.ProtoReflect.Descriptor instead.
+func (*ChannelEndRedelivery) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *ChannelEndRedelivery) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *ChannelEndRedelivery) GetFailed() bool {
+	if x != nil {
+		return x.Failed
+	}
+	return false
+}
+
 type ChannelDelete struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	TransitionAfterMs int64                  `protobuf:"varint,1,opt,name=transition_after_ms,json=transitionAfterMs,proto3" json:"transition_after_ms,omitempty"`
@@ -1495,7 +1843,7 @@ type ChannelDelete struct {
 
 func (x *ChannelDelete) Reset() {
 	*x = ChannelDelete{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[14]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1507,7 +1855,7 @@ func (x *ChannelDelete) String() string {
 func (*ChannelDelete) ProtoMessage() {}
 
 func (x *ChannelDelete) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[14]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1520,7 +1868,7 @@ func (x *ChannelDelete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelDelete.ProtoReflect.Descriptor instead.
 func (*ChannelDelete) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ChannelDelete) GetTransitionAfterMs() int64 {
@@ -1542,7 +1890,7 @@ type ChannelEndTransition struct {
 
 func (x *ChannelEndTransition) Reset() {
 	*x = ChannelEndTransition{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[15]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1554,7 +1902,7 @@ func (x *ChannelEndTransition) String() string {
 func (*ChannelEndTransition) ProtoMessage() {}
 
 func (x *ChannelEndTransition) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[15]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1567,7 +1915,7 @@ func (x *ChannelEndTransition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelEndTransition.ProtoReflect.Descriptor instead.
 func (*ChannelEndTransition) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ChannelEndTransition) GetFrom() ChannelStatus {
@@ -1591,7 +1939,7 @@ type ChannelFail struct {
 
 func (x *ChannelFail) Reset() {
 	*x = ChannelFail{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[16]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1603,7 +1951,7 @@ func (x *ChannelFail) String() string {
 func (*ChannelFail) ProtoMessage() {}
 
 func (x *ChannelFail) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[16]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1616,7 +1964,7 @@ func (x *ChannelFail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelFail.ProtoReflect.Descriptor instead.
 func (*ChannelFail) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ChannelFail) GetReason() string {
@@ -1652,7 +2000,7 @@ type ChannelPlan struct {
 
 func (x *ChannelPlan) Reset() {
 	*x = ChannelPlan{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[17]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1664,7 +2012,7 @@ func (x *ChannelPlan) String() string {
 func (*ChannelPlan) ProtoMessage() {}
 
 func (x *ChannelPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[17]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1677,7 +2025,7 @@ func (x *ChannelPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelPlan.ProtoReflect.Descriptor instead.
 func (*ChannelPlan) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ChannelPlan) GetNumber() uint64 {
@@ -1711,7 +2059,7 @@ type ChannelClaim struct {
 
 func (x *ChannelClaim) Reset() {
 	*x = ChannelClaim{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[18]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1723,7 +2071,7 @@ func (x *ChannelClaim) String() string {
 func (*ChannelClaim) ProtoMessage() {}
 
 func (x *ChannelClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[18]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1736,7 +2084,7 @@ func (x *ChannelClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelClaim.ProtoReflect.Descriptor instead.
 func (*ChannelClaim) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ChannelClaim) GetNumber() uint64 {
@@ -1795,7 +2143,7 @@ type ChannelFinish struct {
 
 func (x *ChannelFinish) Reset() {
 	*x = ChannelFinish{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[19]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1807,7 +2155,7 @@ func (x *ChannelFinish) String() string {
 func (*ChannelFinish) ProtoMessage() {}
 
 func (x *ChannelFinish) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[19]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1820,7 +2168,7 @@ func (x *ChannelFinish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelFinish.ProtoReflect.Descriptor instead.
 func (*ChannelFinish) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ChannelFinish) GetNumber() uint64 {
@@ -1862,7 +2210,7 @@ var File_shardstream_v1_channel_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/channel.proto\x12\x0eshardstream.v1\"\xa3\t\n" +
+	"\x1cshardstream/v1/channel.proto\x12\x0eshardstream.v1\"\xe6\t\n" +
 	"\aChannel\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x125\n" +
@@ -1892,7 +2240,10 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"generation\x12!\n" +
 	"\factivated_ms\x18\x15 \x01(\x03R\vactivatedMs\x12#\n" +
 	"\runread_shards\x18\x16 \x03(\rR\funreadShards\x12\x1a\n" +
-	"\bfollowed\x18\x17 \x01(\bR\bfollowed\x12;\n" +
+	"\bfollowed\x18\x17 \x01(\bR\bfollowed\x12A\n" +
+	"\n" +
+	"redelivery\x18\x18 \x01(\v2!.shardstream.v1.ChannelRedeliveryR\n" +
+	"redelivery\x12;\n" +
 	"\n" +
 	"next_table\x18\x1e \x01(\v2\x1c.shardstream.v1.ChannelTableR\tnextTable\x12#\n" +
 	"\runknown_names\x18\x1f \x01(\fR\funknownNames\x12\x1d\n" +
@@ -1903,7 +2254,25 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aY\n" +
 	"\fCursorsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x123\n" +
-	"\x05value\x18\x02 \x01(\v2\x1d.shardstream.v1.ChannelCursorR\x05value:\x028\x01\"m\n" +
+	"\x05value\x18\x02 \x01(\v2\x1d.shardstream.v1.ChannelCursorR\x05value:\x028\x01\"\xd9\x02\n" +
+	"\x11ChannelRedelivery\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
+	"\arunning\x18\x02 \x01(\bR\arunning\x12\x16\n" +
+	"\x06failed\x18\x03 \x01(\bR\x06failed\x12!\n" +
+	"\fdead_letters\x18\x04 \x01(\x04R\vdeadLetters\x125\n" +
+	"\x06totals\x18\x05 \x01(\v2\x1d.shardstream.v1.ChannelTotalsR\x06totals\x12E\n" +
+	"\x06shards\x18\x06 \x03(\v2-.shardstream.v1.ChannelRedelivery.ShardsEntryR\x06shards\x1aa\n" +
+	"\vShardsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12<\n" +
+	"\x05value\x18\x02 \x01(\v2&.shardstream.v1.ChannelRedeliveryShardR\x05value:\x028\x01\"\x86\x01\n" +
+	"\x16ChannelRedeliveryShard\x12/\n" +
+	"\x03end\x18\x01 \x01(\v2\x1d.shardstream.v1.ChannelCursorR\x03end\x12;\n" +
+	"\x05spans\x18\x02 \x03(\v2%.shardstream.v1.ChannelRedeliverySpanR\x05spans\"h\n" +
+	"\x15ChannelRedeliverySpan\x12\x1e\n" +
+	"\n" +
+	"redelivery\x18\x01 \x01(\x04R\n" +
+	"redelivery\x12/\n" +
+	"\x03end\x18\x02 \x01(\v2\x1d.shardstream.v1.ChannelCursorR\x03end\"m\n" +
 	"\vChannelMark\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\x12\x14\n" +
@@ -1948,7 +2317,7 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1e\n" +
 	"\n" +
 	"recoveries\x18\x02 \x01(\rR\n" +
-	"recoveries\"\xd1\x01\n" +
+	"recoveries\"\xf1\x01\n" +
 	"\fChannelRound\x124\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x1c.shardstream.v1.ChannelRangeR\x06ranges\x12\x1f\n" +
 	"\vkey_version\x18\x02 \x01(\rR\n" +
@@ -1956,7 +2325,10 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\aattempt\x18\x03 \x01(\rR\aattempt\x12\x16\n" +
 	"\x06worker\x18\x04 \x01(\tR\x06worker\x12(\n" +
 	"\x10claimed_until_ms\x18\x05 \x01(\x03R\x0eclaimedUntilMs\x12\x0e\n" +
-	"\x02id\x18\x06 \x01(\x06R\x02id\"\x87\x01\n" +
+	"\x02id\x18\x06 \x01(\x06R\x02id\x12\x1e\n" +
+	"\n" +
+	"redelivery\x18\a \x01(\x04R\n" +
+	"redelivery\"\xa6\x01\n" +
 	"\fChannelRange\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x04R\x05start\x12\x10\n" +
@@ -1964,13 +2336,16 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\bfirst_ms\x18\x04 \x01(\x03R\afirstMs\x12\x1e\n" +
 	"\n" +
 	"recoveries\x18\x05 \x01(\rR\n" +
-	"recoveries\"\xc5\x01\n" +
+	"recoveries\x12\x1d\n" +
+	"\n" +
+	"letters_of\x18\x06 \x01(\x04R\tlettersOf\"\xdf\x01\n" +
 	"\rChannelTotals\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x19\n" +
 	"\bbytes_in\x18\x02 \x01(\x04R\abytesIn\x12\x1b\n" +
 	"\tbytes_out\x18\x03 \x01(\x04R\bbytesOut\x12!\n" +
 	"\fdead_letters\x18\x04 \x01(\x04R\vdeadLetters\x12\x18\n" +
-	"\aexpired\x18\x05 \x01(\x04R\aexpired\x12%\n" +
+	"\aexpired\x18\x05 \x01(\x04R\aexpired\x12\x18\n" +
+	"\aretried\x18\x06 \x01(\x04R\aretried\x12%\n" +
 	"\x0eunknown_fields\x18\x1e \x01(\x04R\runknownFields\"i\n" +
 	"\fChannelError\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x12\x12\n" +
@@ -1981,7 +2356,7 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x121\n" +
 	"\achannel\x18\x02 \x01(\v2\x17.shardstream.v1.ChannelR\achannel\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x19\n" +
-	"\blike_aws\x18\x04 \x01(\bR\alikeAws\"\x90\x04\n" +
+	"\blike_aws\x18\x04 \x01(\bR\alikeAws\"\xa1\x05\n" +
 	"\rChangeChannel\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x1d\n" +
 	"\n" +
@@ -1993,7 +2368,10 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\x04fail\x18\x06 \x01(\v2\x1b.shardstream.v1.ChannelFailH\x00R\x04fail\x121\n" +
 	"\x04plan\x18\a \x01(\v2\x1b.shardstream.v1.ChannelPlanH\x00R\x04plan\x124\n" +
 	"\x05claim\x18\b \x01(\v2\x1c.shardstream.v1.ChannelClaimH\x00R\x05claim\x127\n" +
-	"\x06finish\x18\t \x01(\v2\x1d.shardstream.v1.ChannelFinishH\x00R\x06finishB\b\n" +
+	"\x06finish\x18\t \x01(\v2\x1d.shardstream.v1.ChannelFinishH\x00R\x06finish\x12@\n" +
+	"\tredeliver\x18\n" +
+	" \x01(\v2 .shardstream.v1.ChannelRedeliverH\x00R\tredeliver\x12M\n" +
+	"\x0eend_redelivery\x18\v \x01(\v2$.shardstream.v1.ChannelEndRedeliveryH\x00R\rendRedeliveryB\b\n" +
 	"\x06change\"\xfb\x01\n" +
 	"\rChannelUpdate\x12\x1f\n" +
 	"\vfreshness_s\x18\x01 \x01(\rR\n" +
@@ -2005,7 +2383,11 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\x13transition_after_ms\x18\x05 \x01(\x03R\x11transitionAfterMs\x122\n" +
 	"\x05table\x18\x1e \x01(\v2\x1c.shardstream.v1.ChannelTableR\x05tableB\n" +
 	"\n" +
-	"\b_logging\"?\n" +
+	"\b_logging\"\x12\n" +
+	"\x10ChannelRedeliver\">\n" +
+	"\x14ChannelEndRedelivery\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
+	"\x06failed\x18\x02 \x01(\bR\x06failed\"?\n" +
 	"\rChannelDelete\x12.\n" +
 	"\x13transition_after_ms\x18\x01 \x01(\x03R\x11transitionAfterMs\"I\n" +
 	"\x14ChannelEndTransition\x121\n" +
@@ -2053,67 +2435,82 @@ func file_shardstream_v1_channel_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_channel_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardstream_v1_channel_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_shardstream_v1_channel_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_shardstream_v1_channel_proto_goTypes = []any{
-	(ChannelStatus)(0),           // 0: shardstream.v1.ChannelStatus
-	(*Channel)(nil),              // 1: shardstream.v1.Channel
-	(*ChannelMark)(nil),          // 2: shardstream.v1.ChannelMark
-	(*ChannelSettings)(nil),      // 3: shardstream.v1.ChannelSettings
-	(*ChannelBucket)(nil),        // 4: shardstream.v1.ChannelBucket
-	(*ChannelObjects)(nil),       // 5: shardstream.v1.ChannelObjects
-	(*ChannelTable)(nil),         // 6: shardstream.v1.ChannelTable
-	(*ChannelCursor)(nil),        // 7: shardstream.v1.ChannelCursor
-	(*ChannelRound)(nil),         // 8: shardstream.v1.ChannelRound
-	(*ChannelRange)(nil),         // 9: shardstream.v1.ChannelRange
-	(*ChannelTotals)(nil),        // 10: shardstream.v1.ChannelTotals
-	(*ChannelError)(nil),         // 11: shardstream.v1.ChannelError
-	(*CreateChannel)(nil),        // 12: shardstream.v1.CreateChannel
-	(*ChangeChannel)(nil),        // 13: shardstream.v1.ChangeChannel
-	(*ChannelUpdate)(nil),        // 14: shardstream.v1.ChannelUpdate
-	(*ChannelDelete)(nil),        // 15: shardstream.v1.ChannelDelete
-	(*ChannelEndTransition)(nil), // 16: shardstream.v1.ChannelEndTransition
-	(*ChannelFail)(nil),          // 17: shardstream.v1.ChannelFail
-	(*ChannelPlan)(nil),          // 18: shardstream.v1.ChannelPlan
-	(*ChannelClaim)(nil),         // 19: shardstream.v1.ChannelClaim
-	(*ChannelFinish)(nil),        // 20: shardstream.v1.ChannelFinish
-	nil,                          // 21: shardstream.v1.Channel.TagsEntry
-	nil,                          // 22: shardstream.v1.Channel.CursorsEntry
+	(ChannelStatus)(0),             // 0: shardstream.v1.ChannelStatus
+	(*Channel)(nil),                // 1: shardstream.v1.Channel
+	(*ChannelRedelivery)(nil),      // 2: shardstream.v1.ChannelRedelivery
+	(*ChannelRedeliveryShard)(nil), // 3: shardstream.v1.ChannelRedeliveryShard
+	(*ChannelRedeliverySpan)(nil),  // 4: shardstream.v1.ChannelRedeliverySpan
+	(*ChannelMark)(nil),            // 5: shardstream.v1.ChannelMark
+	(*ChannelSettings)(nil),        // 6: shardstream.v1.ChannelSettings
+	(*ChannelBucket)(nil),          // 7: shardstream.v1.ChannelBucket
+	(*ChannelObjects)(nil),         // 8: shardstream.v1.ChannelObjects
+	(*ChannelTable)(nil),           // 9: shardstream.v1.ChannelTable
+	(*ChannelCursor)(nil),          // 10: shardstream.v1.ChannelCursor
+	(*ChannelRound)(nil),           // 11: shardstream.v1.ChannelRound
+	(*ChannelRange)(nil),           // 12: shardstream.v1.ChannelRange
+	(*ChannelTotals)(nil),          // 13: shardstream.v1.ChannelTotals
+	(*ChannelError)(nil),           // 14: shardstream.v1.ChannelError
+	(*CreateChannel)(nil),          // 15: shardstream.v1.CreateChannel
+	(*ChangeChannel)(nil),          // 16: shardstream.v1.ChangeChannel
+	(*ChannelUpdate)(nil),          // 17: shardstream.v1.ChannelUpdate
+	(*ChannelRedeliver)(nil),       // 18: shardstream.v1.ChannelRedeliver
+	(*ChannelEndRedelivery)(nil),   // 19: shardstream.v1.ChannelEndRedelivery
+	(*ChannelDelete)(nil),          // 20: shardstream.v1.ChannelDelete
+	(*ChannelEndTransition)(nil),   // 21: shardstream.v1.ChannelEndTransition
+	(*ChannelFail)(nil),            // 22: shardstream.v1.ChannelFail
+	(*ChannelPlan)(nil),            // 23: shardstream.v1.ChannelPlan
+	(*ChannelClaim)(nil),           // 24: shardstream.v1.ChannelClaim
+	(*ChannelFinish)(nil),          // 25: shardstream.v1.ChannelFinish
+	nil,                            // 26: shardstream.v1.Channel.TagsEntry
+	nil,                            // 27: shardstream.v1.Channel.CursorsEntry
+	nil,                            // 28: shardstream.v1.ChannelRedelivery.ShardsEntry
 }
 var file_shardstream_v1_channel_proto_depIdxs = []int32{
 	0,  // 0: shardstream.v1.Channel.status:type_name -> shardstream.v1.ChannelStatus
-	21, // 1: shardstream.v1.Channel.tags:type_name -> shardstream.v1.Channel.TagsEntry
-	3,  // 2: shardstream.v1.Channel.settings:type_name -> shardstream.v1.ChannelSettings
-	22, // 3: shardstream.v1.Channel.cursors:type_name -> shardstream.v1.Channel.CursorsEntry
-	8,  // 4: shardstream.v1.Channel.round:type_name -> shardstream.v1.ChannelRound
-	10, // 5: shardstream.v1.Channel.totals:type_name -> shardstream.v1.ChannelTotals
-	11, // 6: shardstream.v1.Channel.error:type_name -> shardstream.v1.ChannelError
-	2,  // 7: shardstream.v1.Channel.mark:type_name -> shardstream.v1.ChannelMark
-	6,  // 8: shardstream.v1.Channel.next_table:type_name -> shardstream.v1.ChannelTable
-	5,  // 9: shardstream.v1.ChannelSettings.objects:type_name -> shardstream.v1.ChannelObjects
-	6,  // 10: shardstream.v1.ChannelSettings.table:type_name -> shardstream.v1.ChannelTable
-	4,  // 11: shardstream.v1.ChannelSettings.dead_letters:type_name -> shardstream.v1.ChannelBucket
-	4,  // 12: shardstream.v1.ChannelObjects.bucket:type_name -> shardstream.v1.ChannelBucket
-	9,  // 13: shardstream.v1.ChannelRound.ranges:type_name -> shardstream.v1.ChannelRange
-	1,  // 14: shardstream.v1.CreateChannel.channel:type_name -> shardstream.v1.Channel
-	14, // 15: shardstream.v1.ChangeChannel.update:type_name -> shardstream.v1.ChannelUpdate
-	15, // 16: shardstream.v1.ChangeChannel.delete:type_name -> shardstream.v1.ChannelDelete
-	16, // 17: shardstream.v1.ChangeChannel.end_transition:type_name -> shardstream.v1.ChannelEndTransition
-	17, // 18: shardstream.v1.ChangeChannel.fail:type_name -> shardstream.v1.ChannelFail
-	18, // 19: shardstream.v1.ChangeChannel.plan:type_name -> shardstream.v1.ChannelPlan
-	19, // 20: shardstream.v1.ChangeChannel.claim:type_name -> shardstream.v1.ChannelClaim
-	20, // 21: shardstream.v1.ChangeChannel.finish:type_name -> shardstream.v1.ChannelFinish
-	6,  // 22: shardstream.v1.ChannelUpdate.table:type_name -> shardstream.v1.ChannelTable
-	0,  // 23: shardstream.v1.ChannelEndTransition.from:type_name -> shardstream.v1.ChannelStatus
-	0,  // 24: shardstream.v1.ChannelFail.from:type_name -> shardstream.v1.ChannelStatus
-	8,  // 25: shardstream.v1.ChannelPlan.round:type_name -> shardstream.v1.ChannelRound
-	10, // 26: shardstream.v1.ChannelFinish.totals:type_name -> shardstream.v1.ChannelTotals
-	2,  // 27: shardstream.v1.ChannelFinish.mark:type_name -> shardstream.v1.ChannelMark
-	7,  // 28: shardstream.v1.Channel.CursorsEntry.value:type_name -> shardstream.v1.ChannelCursor
-	29, // [29:29] is the sub-list for method output_type
-	29, // [29:29] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	26, // 1: shardstream.v1.Channel.tags:type_name -> shardstream.v1.Channel.TagsEntry
+	6,  // 2: shardstream.v1.Channel.settings:type_name -> shardstream.v1.ChannelSettings
+	27, // 3: shardstream.v1.Channel.cursors:type_name -> shardstream.v1.Channel.CursorsEntry
+	11, // 4: shardstream.v1.Channel.round:type_name -> shardstream.v1.ChannelRound
+	13, // 5: shardstream.v1.Channel.totals:type_name -> shardstream.v1.ChannelTotals
+	14, // 6: shardstream.v1.Channel.error:type_name -> shardstream.v1.ChannelError
+	5,  // 7: shardstream.v1.Channel.mark:type_name -> shardstream.v1.ChannelMark
+	2,  // 8: shardstream.v1.Channel.redelivery:type_name -> shardstream.v1.ChannelRedelivery
+	9,  // 9: shardstream.v1.Channel.next_table:type_name -> shardstream.v1.ChannelTable
+	13, // 10: shardstream.v1.ChannelRedelivery.totals:type_name -> shardstream.v1.ChannelTotals
+	28, // 11: shardstream.v1.ChannelRedelivery.shards:type_name -> shardstream.v1.ChannelRedelivery.ShardsEntry
+	10, // 12: shardstream.v1.ChannelRedeliveryShard.end:type_name -> shardstream.v1.ChannelCursor
+	4,  // 13: shardstream.v1.ChannelRedeliveryShard.spans:type_name -> shardstream.v1.ChannelRedeliverySpan
+	10, // 14: shardstream.v1.ChannelRedeliverySpan.end:type_name -> shardstream.v1.ChannelCursor
+	8,  // 15: shardstream.v1.ChannelSettings.objects:type_name -> shardstream.v1.ChannelObjects
+	9,  // 16: shardstream.v1.ChannelSettings.table:type_name -> shardstream.v1.ChannelTable
+	7,  // 17: shardstream.v1.ChannelSettings.dead_letters:type_name -> shardstream.v1.ChannelBucket
+	7,  // 18: shardstream.v1.ChannelObjects.bucket:type_name -> shardstream.v1.ChannelBucket
+	12, // 19: shardstream.v1.ChannelRound.ranges:type_name -> shardstream.v1.ChannelRange
+	1,  // 20: shardstream.v1.CreateChannel.channel:type_name -> shardstream.v1.Channel
+	17, // 21: shardstream.v1.ChangeChannel.update:type_name -> shardstream.v1.ChannelUpdate
+	20, // 22: shardstream.v1.ChangeChannel.delete:type_name -> shardstream.v1.ChannelDelete
+	21, // 23: shardstream.v1.ChangeChannel.end_transition:type_name -> shardstream.v1.ChannelEndTransition
+	22, // 24: shardstream.v1.ChangeChannel.fail:type_name -> shardstream.v1.ChannelFail
+	23, // 25: shardstream.v1.ChangeChannel.plan:type_name -> shardstream.v1.ChannelPlan
+	24, // 26: shardstream.v1.ChangeChannel.claim:type_name -> shardstream.v1.ChannelClaim
+	25, // 27: shardstream.v1.ChangeChannel.finish:type_name -> shardstream.v1.ChannelFinish
+	18, // 28: shardstream.v1.ChangeChannel.redeliver:type_name -> shardstream.v1.ChannelRedeliver
+	19, // 29: shardstream.v1.ChangeChannel.end_redelivery:type_name -> shardstream.v1.ChannelEndRedelivery
+	9,  // 30: shardstream.v1.ChannelUpdate.table:type_name -> shardstream.v1.ChannelTable
+	0,  // 31: shardstream.v1.ChannelEndTransition.from:type_name -> shardstream.v1.ChannelStatus
+	0,  // 32: shardstream.v1.ChannelFail.from:type_name -> shardstream.v1.ChannelStatus
+	11, // 33: shardstream.v1.ChannelPlan.round:type_name -> shardstream.v1.ChannelRound
+	13, // 34: shardstream.v1.ChannelFinish.totals:type_name -> shardstream.v1.ChannelTotals
+	5,  // 35: shardstream.v1.ChannelFinish.mark:type_name -> shardstream.v1.ChannelMark
+	10, // 36: shardstream.v1.Channel.CursorsEntry.value:type_name -> shardstream.v1.ChannelCursor
+	3,  // 37: shardstream.v1.ChannelRedelivery.ShardsEntry.value:type_name -> shardstream.v1.ChannelRedeliveryShard
+	38, // [38:38] is the sub-list for method output_type
+	38, // [38:38] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_channel_proto_init() }
@@ -2121,11 +2518,11 @@ func file_shardstream_v1_channel_proto_init() {
 	if File_shardstream_v1_channel_proto != nil {
 		return
 	}
-	file_shardstream_v1_channel_proto_msgTypes[2].OneofWrappers = []any{
+	file_shardstream_v1_channel_proto_msgTypes[5].OneofWrappers = []any{
 		(*ChannelSettings_Objects)(nil),
 		(*ChannelSettings_Table)(nil),
 	}
-	file_shardstream_v1_channel_proto_msgTypes[12].OneofWrappers = []any{
+	file_shardstream_v1_channel_proto_msgTypes[15].OneofWrappers = []any{
 		(*ChangeChannel_Update)(nil),
 		(*ChangeChannel_Delete)(nil),
 		(*ChangeChannel_EndTransition)(nil),
@@ -2133,15 +2530,17 @@ func file_shardstream_v1_channel_proto_init() {
 		(*ChangeChannel_Plan)(nil),
 		(*ChangeChannel_Claim)(nil),
 		(*ChangeChannel_Finish)(nil),
+		(*ChangeChannel_Redeliver)(nil),
+		(*ChangeChannel_EndRedelivery)(nil),
 	}
-	file_shardstream_v1_channel_proto_msgTypes[13].OneofWrappers = []any{}
+	file_shardstream_v1_channel_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_channel_proto_rawDesc), len(file_shardstream_v1_channel_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   22,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,126 @@
+package metadata
+
+import (
+	"slices"
+
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// DeadLetters returns how many dead letters a channel has that no redelivery has delivered.
+func DeadLetters(ch *pb.Channel) uint64 {
+	t := ch.GetTotals()
+	return t.GetDeadLetters() - min(t.GetRetried(), t.GetDeadLetters()) // a restored cluster can find letters that it has not counted
+}
+
+// NextRedeliveryRange returns the longest range of a shard that the running redelivery can plan next, or nil.
+func NextRedeliveryRange(ch *pb.Channel, sh *pb.Shard) *pb.ChannelRange {
+	rd := ch.GetRedelivery()
+	if !rd.GetRunning() || sh == nil || !IsListed(sh) {
+		return nil
+	}
+	state := rd.GetShards()[sh.GetNumber()]
+	next := &pb.ChannelRange{Shard: sh.GetNumber(), End: cursorOffset(state.GetEnd(), sh), Recoveries: uint32(len(sh.GetRecoveries()))}
+	for _, span := range state.GetSpans() {
+		end := cursorOffset(span.GetEnd(), sh)
+		if span.GetRedelivery() == rd.GetId() {
+			next.Start = end
+		} else if end > next.Start {
+			next.End, next.LettersOf = min(next.End, end), span.GetRedelivery()
+			break
+		}
+	}
+	if next.Start >= next.End {
+		return nil
+	}
+	return next
+}
+
+func cursorOffset(c *pb.ChannelCursor, sh *pb.Shard) uint64 {
+	return surviving(sh, c.GetOffset(), c.GetRecoveries())
+}
+
+// continuesRedelivery reports whether a redelivery may plan a range.
+func continuesRedelivery(ch *pb.Channel, id uint64, sh *pb.Shard, r *pb.ChannelRange) bool {
+	next := NextRedeliveryRange(ch, sh)
+	return next != nil && id == ch.GetRedelivery().GetId() &&
+		r.GetStart() == next.GetStart() && r.GetEnd() <= next.GetEnd() && r.GetLettersOf() == next.GetLettersOf()
+}
+
+func (d *draft) startRedelivery(s *pb.Stream, ch *pb.Channel) *pb.CommandResult {
+	old := ch.GetRedelivery()
+	switch {
+	case !ChannelRuns(s, ch):
+		return channelState(ch)
+	case old.GetRunning():
+		return nil
+	}
+	ch.Redelivery = &pb.ChannelRedelivery{Id: max(uint64(d.now), old.GetId()+1), Shards: old.GetShards()}
+	before := redeliverySize(ch)
+	setRedeliveryEnds(ch)
+	return mayGrow(s, redeliverySize(ch)-before)
+}
+
+// setRedeliveryEnds makes a redelivery without finished rounds cover all dead letters that the channel has now. It runs again
+// after a regular round, because a round that was planned before the request can still have the old schema.
+func setRedeliveryEnds(ch *pb.Channel) {
+	rd := ch.GetRedelivery()
+	rd.DeadLetters = DeadLetters(ch)
+	rd.Running = rd.GetDeadLetters() > 0 || ch.GetRound() != nil
+	if rd.GetDeadLetters() == 0 {
+		return
+	}
+	shards := make(map[uint32]*pb.ChannelRedeliveryShard)
+	for n, cursor := range ch.GetCursors() {
+		shards[n] = &pb.ChannelRedeliveryShard{End: cursor, Spans: rd.GetShards()[n].GetSpans()}
+	}
+	rd.Shards = shards
+}
+
+// advanceRedelivery records a finished round of any kind, after the channel's cursors and totals have changed.
+func (d *draft) advanceRedelivery(s *pb.Stream, ch *pb.Channel, round *pb.ChannelRound, totals *pb.ChannelTotals) {
+	rd := ch.GetRedelivery()
+	if round.GetRedelivery() == 0 {
+		if rd.GetRunning() && rd.GetTotals() == nil {
+			setRedeliveryEnds(ch)
+		}
+		return
+	}
+	rd.Totals = sumOfTotals(rd.GetTotals(), totals)
+	for _, r := range round.GetRanges() {
+		sh, state := d.Shard(s.GetId(), r.GetShard()), rd.GetShards()[r.GetShard()]
+		if state == nil { // the shard has expired
+			continue
+		}
+		earlier := slices.DeleteFunc(state.GetSpans(), func(span *pb.ChannelRedeliverySpan) bool { return cursorOffset(span.GetEnd(), sh) <= r.GetEnd() })
+		covered := &pb.ChannelRedeliverySpan{Redelivery: rd.GetId(), End: &pb.ChannelCursor{Offset: r.GetEnd(), Recoveries: r.GetRecoveries()}}
+		state.Spans = slices.Insert(earlier, 0, covered)
+	}
+}
+
+func (d *draft) endRedelivery(s *pb.Stream, ch *pb.Channel, c *pb.ChannelEndRedelivery) *pb.CommandResult {
+	rd := ch.GetRedelivery()
+	if rd.GetId() != c.GetId() || !rd.GetRunning() {
+		return nil // the command is a repeat
+	}
+	hasRange := func(sh *pb.Shard) bool { return NextRedeliveryRange(ch, sh) != nil }
+	if ch.GetRound() != nil || !c.GetFailed() && slices.ContainsFunc(d.Shards(s.GetId()), hasRange) {
+		return refuse(stream.Stale, "the redelivery of channel %q has work left", ch.GetName())
+	}
+	rd.Running, rd.Failed = false, c.GetFailed()
+	if c.GetFailed() {
+		ch.Error = mended(ch.GetError()) // regular rounds are not affected
+	}
+	return nil
+}
+
+// redeliverySize estimates the bytes of a channel's redelivery, with room for the span that each shard gains.
+func redeliverySize(ch *pb.Channel) (size int) {
+	if ch.GetRedelivery() == nil {
+		return 0
+	}
+	for _, state := range ch.GetRedelivery().GetShards() {
+		size += 32 + 32*max(1, len(state.GetSpans()))
+	}
+	return 128 + size
+}

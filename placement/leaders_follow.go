@@ -11,7 +11,7 @@ import (
 // and the groups for the next call. A group that is not in before begins as its leaders are.
 //
 // Leaderships stay where they are unless a move gathers a group or makes the brokers more even. So a second
-// call after the moves returns none. With HoldSetting and HoldUpdate, the preferred leaders lead instead.
+// call after the moves returns none. With HoldSetting, the preferred leaders lead instead.
 func FollowLoad(shards []Shard, before LeaderGroups, c Conditions) ([]Move, LeaderGroups) {
 	shards = sortedByID(shards)
 	p := leaderPlan{shards: shards, leaders: make([]stream.NodeID, len(shards)), leads: make(map[stream.NodeID]int)}
@@ -30,7 +30,7 @@ func FollowLoad(shards []Shard, before LeaderGroups, c Conditions) ([]Move, Lead
 		g.LeaderGroup = state.next(c)
 	}
 	var moves []Move
-	if c.Hold == HoldSetting || c.Hold == HoldUpdate {
+	if c.Hold == HoldSetting {
 		moves = PreferredLeaders(p.rotated(groups))
 	} else {
 		moves = p.follow(groups)

@@ -164,7 +164,6 @@ func TestFollowLoadTable(t *testing.T) {
 		{"overlapping groups get different leaders", []string{"Abc Abc Ade Ade"}, calm, "bbaa"},
 		{"but only a broker that can lead all shards", []string{"Ab-c- Abc- Ad-e- Ad-e-"}, calm, "aaaa"},
 		{"the setting spreads each stream", []string{"Abc Abc Abc Abc", "Abc Abc Abc Abc"}, hold(HoldSetting), "bbac abac"},
-		{"an update keeps the preferred leaders", []string{"aBc Bca Cab"}, hold(HoldUpdate), "abc"},
 		{"a rebalance spreads", []string{"Abc Abc Abc"}, hold(HoldRebalance), "bca"},
 	} {
 		t.Run(row.name, func(t *testing.T) {

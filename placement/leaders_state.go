@@ -23,7 +23,6 @@ type SpreadReason string
 
 const (
 	HoldSetting   SpreadReason = "setting"   // the operator wants it
-	HoldUpdate    SpreadReason = "update"    // a broker of an older release reports no load
 	HoldRebalance SpreadReason = "rebalance" // the operator has asked for even brokers
 )
 

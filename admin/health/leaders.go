@@ -33,8 +33,6 @@ func leadersOf(v *View, raftLeader string) *Leaders {
 	switch placement.SpreadReason(l.HeldBy) {
 	case placement.HoldSetting:
 		l.Summary = "spread, because the raft leader runs with --leaders spread"
-	case placement.HoldUpdate:
-		l.Summary = "spread until all brokers are upgraded"
 	case placement.HoldRebalance:
 		l.Summary = "spread for the rebalance; afterwards they follow the load"
 	default:

@@ -39,12 +39,11 @@ func (r diskReport) steadyCapacity() int64 { return slices.Max(r.capacities) }
 // diskTable holds what the controller knows about the brokers' disks. The maps are by node.
 type diskTable struct {
 	reports map[string]diskReport
-	silent  map[string]bool // the broker's release sends no reports
-	since   time.Time       // when this controller began
+	since   time.Time // when this controller began
 }
 
 func newDiskTable(now time.Time) diskTable {
-	return diskTable{reports: make(map[string]diskReport), silent: make(map[string]bool), since: now}
+	return diskTable{reports: make(map[string]diskReport), since: now}
 }
 
 // add stores a report, and reports whether it calls for a full plan.
@@ -64,14 +63,13 @@ func (t *diskTable) add(report *pb.DiskReport) (changed bool) {
 
 // current returns the reports of the brokers' present processes, and whether one is still expected.
 func (t *diskTable) current(now time.Time, state *metadata.State, nowMs int64) (_ map[string]diskReport, expected bool) {
-	maps.DeleteFunc(t.silent, func(node string, _ bool) bool { return state.Broker(node) == nil })
 	maps.DeleteFunc(t.reports, func(node string, r diskReport) bool {
 		b := state.Broker(node)
 		return b.GetState() == pb.BrokerState_BROKER_STATE_GONE || b.GetIncarnation() > r.Incarnation
 	})
 	for _, b := range state.Brokers() {
 		runs := b.State == pb.BrokerState_BROKER_STATE_LIVE || b.State == pb.BrokerState_BROKER_STATE_DRAINING
-		if runs && t.reports[b.NodeId].DiskReport == nil && !t.silent[b.NodeId] {
+		if runs && t.reports[b.NodeId].DiskReport == nil {
 			expected = expected || min(now.Sub(t.since), unchanged(state, b, nowMs)) < reportPatience
 		}
 	}

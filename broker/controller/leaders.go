@@ -26,16 +26,10 @@ func (c *controller) leaderGroups(now time.Time, state *metadata.State) (placeme
 		conditions.Hold = placement.HoldRebalance
 	}
 	for _, b := range state.Brokers() {
-		if b.State != pb.BrokerState_BROKER_STATE_LIVE {
+		if b.State != pb.BrokerState_BROKER_STATE_LIVE || b.Maintenance {
 			continue
 		}
-		report, heard := c.loads[b.NodeId]
-		if heard && report == nil {
-			conditions.Hold = placement.HoldUpdate
-		}
-		if b.Maintenance {
-			continue
-		}
+		report := c.loads[b.NodeId]
 		load := placement.Load{Calm: time.Duration(report.GetCalmMs()) * time.Millisecond}
 		for _, s := range report.GetSeconds() {
 			load.Seconds = append(load.Seconds, placement.LoadSample{Used: s.UsedCores, Free: s.FreeCores, Sent: s.SentBytes})

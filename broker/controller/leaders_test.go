@@ -71,16 +71,6 @@ func TestANewRaftLeaderKeepsABusyGroupSpreadAndTheCalmRunning(t *testing.T) {
 	})
 }
 
-func TestABrokerOfAnOlderReleaseKeepsLeadersSpread(t *testing.T) {
-	inGatheredWorld(t, func(w *controlWorld, id uint64) {
-		w.nodes["c"].load.Store(nil)
-		w.awaitLeaders(id, 3)
-		if s := w.nodes["a"].service.Leaders(); s.GetHeldBy() != "update" {
-			t.Errorf("the status is %v", s)
-		}
-	})
-}
-
 // TestLoadsAloneCauseNoPlan marks the controller's groups. A full plan would replace them.
 func TestLoadsAloneCauseNoPlan(t *testing.T) {
 	inGatheredWorld(t, func(w *controlWorld, id uint64) {

@@ -55,7 +55,7 @@ func (c *controller) answerBeat(s *brokerSession, b *pb.Beat) (*pb.BeatAnswer, e
 	}
 	now, monotonic := time.Now(), c.control.Clock.Since().Milliseconds()
 	c.cfg.Slow.Report(s.node, b.SlowEvidence)
-	isSlow := c.cfg.Slow.IsSlow(stream.NodeID(s.node)) || b.LinkSlow // 1.2.0 sends no evidence
+	isSlow := c.cfg.Slow.IsSlow(stream.NodeID(s.node)) || b.LinkSlow
 	health := link.Health{Stalled: b.DiskStalled, Full: b.DiskFull, Crowded: b.DiskCrowded, Slow: isSlow, Stopping: b.Stopping, Restoring: b.Restoring}
 	c.mu.Lock()
 	c.updateBrokersLocked(now, state) // the broker may have registered since the last tick
@@ -66,8 +66,6 @@ func (c *controller) answerBeat(s *brokerSession, b *pb.Beat) (*pb.BeatAnswer, e
 	}
 	c.clocks.set(s.node, b.ClockMs, monotonic)
 	c.loads[s.node] = b.Load
-	changed = changed || c.disks.silent[s.node] == b.ReportsDisk
-	c.disks.silent[s.node] = !b.ReportsDisk
 	c.frames.update(s.node, s.incarnation, b.JournalFrame)
 	offset, ok := c.clocks.median(c.clocksExpected, c.control.Clock.ClusterMs()-monotonic)
 	c.healthChanged = c.healthChanged || changed

@@ -207,7 +207,7 @@ type controlNode struct {
 	running sync.WaitGroup
 
 	health     atomic.Pointer[link.Health]
-	load       atomic.Pointer[pb.BrokerLoad] // nil, as in an older release, unless a test sets it
+	load       atomic.Pointer[pb.BrokerLoad] // nil unless a test sets it
 	frozen     atomic.Bool
 	mute       atomic.Bool // the node drops its answers to beats
 	suspects   atomic.Bool // the node has reported that the raft leader seems dead

@@ -60,7 +60,7 @@ type SessionConfig struct {
 	Control     *Control
 	Incarnation uint64
 	Health      func() Health
-	// ReportsDisk makes the raft leader wait for this node's first ReportDisk before it starts copies.
+	// ReportsDisk makes a raft leader of 1.4.0 wait for this node's first ReportDisk before it starts copies.
 	ReportsDisk bool
 	// Frame returns the journal's last durable frame. The field may be nil.
 	Frame func() uint64

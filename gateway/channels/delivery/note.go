@@ -6,7 +6,7 @@ import (
 )
 
 // LetterNote describes the dead letters of a round. The metadata keeps its text as the channel's last
-// error, where older gateways show it too.
+// error.
 type LetterNote struct {
 	Round       uint64
 	DeadLetters uint64

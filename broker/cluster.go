@@ -76,6 +76,7 @@ type clusterService struct {
 	comparer   *metacheck.Comparer // nil on a lone node
 
 	acknowledgeTwo  bool
+	keepDeleted     time.Duration
 	heldSinceMs     int64
 	finishesUpgrade bool // no operator holds the upgrade
 }
@@ -358,6 +359,7 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 		DiskFree: stats.DiskFree, DiskFull: stats.DiskFull, OutOfFiles: s.records.OutOfFiles(), Leaders: uint32(s.host.Leading()),
 		ClockAheadMs: s.control.Clock.Skew().Milliseconds(), DiskStalled: s.stalled(),
 		FsyncNs: s.syncs.Median().Nanoseconds(), Archive: s.host.Archive.Status(), MetadataCheck: s.comparer.Last(),
+		KeepDeletedMs:  new(s.keepDeleted.Milliseconds()),
 		AcknowledgeTwo: s.acknowledgeTwo, Alarms: s.host.Alarms(), ForgottenNote: s.forgotten(),
 		FeatureLevel: metadata.FeatureLevel, HeldSinceMs: s.heldSinceMs, UnlistedCopies: s.host.UnlistedCopies(),
 		SlowBrokers: s.host.Gray().Findings(), SlowVerdicts: s.host.Slow().Verdicts(), GrowingLags: s.host.GrowingLags(),

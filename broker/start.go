@@ -80,7 +80,7 @@ func newBroker(cfg Config, abort context.CancelCauseFunc, stop context.CancelFun
 	b.push = &shards.Replication{}
 	b.cluster = &clusterService{
 		stopped: b.stopped, tls: cfg.TLS, version: cfg.Version, startedMs: time.Now().UnixMilli(),
-		acknowledgeTwo: cfg.AcknowledgeTwo, gossipKeys: cfg.GossipKeys,
+		acknowledgeTwo: cfg.AcknowledgeTwo, keepDeleted: cfg.KeepDeleted, gossipKeys: cfg.GossipKeys,
 	}
 	b.recovery = &recoveryService{dir: cfg.DataDir, fail: b.fail}
 	b.controller = &controller.Service{Stopped: b.stopped, KeepDeleted: cfg.KeepDeleted, Data: b.dataOf}

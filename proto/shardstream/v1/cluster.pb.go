@@ -583,16 +583,17 @@ type NodeStatusResponse struct {
 	Lag                 *LagTotals       `protobuf:"bytes,17,opt,name=lag,proto3" json:"lag,omitempty"`                                                               // only from the raft leader, and only if it has measured lately
 	// Median time of the journal's recent syncs. 0: the node was idle lately, or its release is older.
 	FsyncNs        int64            `protobuf:"varint,24,opt,name=fsync_ns,json=fsyncNs,proto3" json:"fsync_ns,omitempty"`
-	Archive        *ArchiveStatus   `protobuf:"bytes,30,opt,name=archive,proto3" json:"archive,omitempty"`                                      // absent if neither the node nor the cluster has an archive
-	MetadataCheck  *MetadataCheck   `protobuf:"bytes,31,opt,name=metadata_check,json=metadataCheck,proto3" json:"metadata_check,omitempty"`     // absent on a lone node, and if the node's release is older
-	AcknowledgeTwo bool             `protobuf:"varint,33,opt,name=acknowledge_two,json=acknowledgeTwo,proto3" json:"acknowledge_two,omitempty"` // the node runs with --acknowledge two
-	FeatureLevel   uint32           `protobuf:"varint,34,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`       // of the program, also if the node holds an update; 0 from 1.0.0 and earlier
-	HeldSinceMs    int64            `protobuf:"varint,35,opt,name=held_since_ms,json=heldSinceMs,proto3" json:"held_since_ms,omitempty"`        // when the node began to hold an update; 0 if it held none at its start
-	UnlistedCopies []*KeepCopy      `protobuf:"bytes,36,rep,name=unlisted_copies,json=unlistedCopies,proto3" json:"unlisted_copies,omitempty"`  // last copies that the metadata can't list below feature level 12
-	ForgottenNote  string           `protobuf:"bytes,51,opt,name=forgotten_note,json=forgottenNote,proto3" json:"forgotten_note,omitempty"`     // path of the file that lists the shards which older metadata has lost; empty without one
-	Alarms         []*Alarm         `protobuf:"bytes,50,rep,name=alarms,proto3" json:"alarms,omitempty"`                                        // recent ones, at most one for each suspect
-	SlowBrokers    []*SlowBroker    `protobuf:"bytes,43,rep,name=slow_brokers,json=slowBrokers,proto3" json:"slow_brokers,omitempty"`           // the node's own findings about followers and its link
-	SlowVerdicts   *SlowVerdicts    `protobuf:"bytes,80,opt,name=slow_verdicts,json=slowVerdicts,proto3" json:"slow_verdicts,omitempty"`        // absent if the node's release is older, or it does not avoid slow brokers
+	Archive        *ArchiveStatus   `protobuf:"bytes,30,opt,name=archive,proto3" json:"archive,omitempty"`                                            // absent if neither the node nor the cluster has an archive
+	MetadataCheck  *MetadataCheck   `protobuf:"bytes,31,opt,name=metadata_check,json=metadataCheck,proto3" json:"metadata_check,omitempty"`           // absent on a lone node, and if the node's release is older
+	KeepDeletedMs  *int64           `protobuf:"varint,128,opt,name=keep_deleted_ms,json=keepDeletedMs,proto3,oneof" json:"keep_deleted_ms,omitempty"` // value of --keep-deleted; absent from 1.4.0
+	AcknowledgeTwo bool             `protobuf:"varint,33,opt,name=acknowledge_two,json=acknowledgeTwo,proto3" json:"acknowledge_two,omitempty"`       // the node runs with --acknowledge two
+	FeatureLevel   uint32           `protobuf:"varint,34,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`             // of the program, also if the node holds an update; 0 from 1.0.0 and earlier
+	HeldSinceMs    int64            `protobuf:"varint,35,opt,name=held_since_ms,json=heldSinceMs,proto3" json:"held_since_ms,omitempty"`              // when the node began to hold an update; 0 if it held none at its start
+	UnlistedCopies []*KeepCopy      `protobuf:"bytes,36,rep,name=unlisted_copies,json=unlistedCopies,proto3" json:"unlisted_copies,omitempty"`        // last copies that the metadata can't list below feature level 12
+	ForgottenNote  string           `protobuf:"bytes,51,opt,name=forgotten_note,json=forgottenNote,proto3" json:"forgotten_note,omitempty"`           // path of the file that lists the shards which older metadata has lost; empty without one
+	Alarms         []*Alarm         `protobuf:"bytes,50,rep,name=alarms,proto3" json:"alarms,omitempty"`                                              // recent ones, at most one for each suspect
+	SlowBrokers    []*SlowBroker    `protobuf:"bytes,43,rep,name=slow_brokers,json=slowBrokers,proto3" json:"slow_brokers,omitempty"`                 // the node's own findings about followers and its link
+	SlowVerdicts   *SlowVerdicts    `protobuf:"bytes,80,opt,name=slow_verdicts,json=slowVerdicts,proto3" json:"slow_verdicts,omitempty"`              // absent if the node's release is older, or it does not avoid slow brokers
 	GrowingLags    []*GrowingLag    `protobuf:"bytes,81,rep,name=growing_lags,json=growingLags,proto3" json:"growing_lags,omitempty"`
 	DedupWindowMs  int64            `protobuf:"varint,90,opt,name=dedup_window_ms,json=dedupWindowMs,proto3" json:"dedup_window_ms,omitempty"` // for how long the node recognises retries of puts; 0 from 1.3.0 and earlier
 	Restoring      bool             `protobuf:"varint,91,opt,name=restoring,proto3" json:"restoring,omitempty"`                                // the node is rebuilding its deduplication tables after a restart
@@ -814,6 +815,13 @@ func (x *NodeStatusResponse) GetMetadataCheck() *MetadataCheck {
 		return x.MetadataCheck
 	}
 	return nil
+}
+
+func (x *NodeStatusResponse) GetKeepDeletedMs() int64 {
+	if x != nil && x.KeepDeletedMs != nil {
+		return *x.KeepDeletedMs
+	}
+	return 0
 }
 
 func (x *NodeStatusResponse) GetAcknowledgeTwo() bool {
@@ -2568,7 +2576,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\x12#\n" +
 	"\ronly_troubled\x18\x04 \x01(\bR\fonlyTroubled\x12\x10\n" +
 	"\x03lag\x18\x05 \x01(\bR\x03lag\x12*\n" +
-	"\x11rebalance_dry_run\x18\x06 \x01(\bR\x0frebalanceDryRun\"\x84\x10\n" +
+	"\x11rebalance_dry_run\x18\x06 \x01(\bR\x0frebalanceDryRun\"\xc6\x10\n" +
 	"\x12NodeStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2599,7 +2607,8 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x03lag\x18\x11 \x01(\v2\x19.shardstream.v1.LagTotalsR\x03lag\x12\x19\n" +
 	"\bfsync_ns\x18\x18 \x01(\x03R\afsyncNs\x127\n" +
 	"\aarchive\x18\x1e \x01(\v2\x1d.shardstream.v1.ArchiveStatusR\aarchive\x12D\n" +
-	"\x0emetadata_check\x18\x1f \x01(\v2\x1d.shardstream.v1.MetadataCheckR\rmetadataCheck\x12'\n" +
+	"\x0emetadata_check\x18\x1f \x01(\v2\x1d.shardstream.v1.MetadataCheckR\rmetadataCheck\x12,\n" +
+	"\x0fkeep_deleted_ms\x18\x80\x01 \x01(\x03H\x00R\rkeepDeletedMs\x88\x01\x01\x12'\n" +
 	"\x0facknowledge_two\x18! \x01(\bR\x0eacknowledgeTwo\x12#\n" +
 	"\rfeature_level\x18\" \x01(\rR\ffeatureLevel\x12\"\n" +
 	"\rheld_since_ms\x18# \x01(\x03R\vheldSinceMs\x12A\n" +
@@ -2621,7 +2630,8 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x14hidden_feature_level\x18R \x01(\rR\x12hiddenFeatureLevel\x12.\n" +
 	"\x04disk\x18) \x01(\v2\x1a.shardstream.v1.DiskStatusR\x04disk\x12=\n" +
 	"\tplacement\x18* \x01(\v2\x1f.shardstream.v1.PlacementStatusR\tplacement\x12D\n" +
-	"\x0eleaders_status\x18( \x01(\v2\x1d.shardstream.v1.LeadersStatusR\rleadersStatus\"B\n" +
+	"\x0eleaders_status\x18( \x01(\v2\x1d.shardstream.v1.LeadersStatusR\rleadersStatusB\x12\n" +
+	"\x10_keep_deleted_ms\"B\n" +
 	"\n" +
 	"Saturation\x124\n" +
 	"\astreams\x18\x01 \x03(\v2\x1a.shardstream.v1.StreamLoadR\astreams\"\x7f\n" +
@@ -2912,6 +2922,7 @@ func file_shardstream_v1_cluster_proto_init() {
 	file_shardstream_v1_metadata_proto_init()
 	file_shardstream_v1_paths_proto_init()
 	file_shardstream_v1_replication_proto_init()
+	file_shardstream_v1_cluster_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -76,43 +76,44 @@ func TestOneCommandReachesOneCluster(t *testing.T) {
 	closed := &devNode{endpoint: "http://" + closedPort(t), broker: closedPort(t)}
 
 	for i, c := range []struct {
-		gateway      *devNode
-		gatewayRank  cli.Rank
-		brokers      *devNode
-		brokersRank  cli.Rank
-		need         connect.Need
-		want, stderr string
+		gateway     *devNode
+		gatewayRank cli.Rank
+		brokers     *devNode
+		brokersRank cli.Rank
+		command     string
+		want        string // in the output or the error
 	}{
-		{first, cli.ByDefault, first, cli.ByDefault, connect.ToRead, "brokers", ""},
-		{closed, cli.ByDefault, first, cli.ByDefault, connect.ToChange, "brokers", ""},
-		{locked, cli.ByDefault, locked, cli.ByDefault, connect.ToOperate, "brokers", ""},
-		{first, cli.ByDefault, closed, cli.ByDefault, connect.ToRead, "gateway", ""},
-		{second, cli.ByDefault, first, cli.ByDefault, connect.ToRead, "gateway", ""},
-		{first, cli.ByVariable, first, cli.ByDefault, connect.ToOperate, "brokers", ""},
-		{plain, cli.ByVariable, plain, cli.ByDefault, connect.ToOperate, "brokers", ""},
-		{second, cli.ByVariable, first, cli.ByDefault, connect.ToChange, "gateway", ""},
-		{plain, cli.ByVariable, first, cli.ByDefault, connect.ToRead, "gateway", ""},
-		{second, cli.ByVariable, first, cli.ByDefault, connect.ToOperate, "different clusters", ""},
-		{locked, cli.ByVariable, first, cli.ByDefault, connect.ToRead, "brokers", "may be another cluster"},
-		{locked, cli.ByVariable, first, cli.ByDefault, connect.ToOperate, "can't tell", ""},
-		{locked, cli.ByVariable, locked, cli.ByFile, connect.ToOperate, "brokers", ""},
-		{second, cli.ByVariable, first, cli.ByFile, connect.ToRead, "different clusters", ""},
-		{first, cli.ByVariable, closed, cli.ByVariable, connect.ToRead, "connection refused", ""},
-		{second, cli.ByVariable, first, cli.ByFlag, connect.ToRead, "brokers", ""},
-		{second, cli.ByFlag, first, cli.ByVariable, connect.ToRead, "gateway", ""},
-		{second, cli.ByFlag, first, cli.ByFlag, connect.ToRead, "different clusters", ""},
+		// The default brokers are never asked for what a gateway can do.
+		{first, cli.ByDefault, second, cli.ByDefault, "list", "first"},
+		{second, cli.ByVariable, first, cli.ByDefault, "list", "second"},
+		{plain, cli.ByVariable, first, cli.ByDefault, "list", "plain"},
+		{closed, cli.ByDefault, first, cli.ByDefault, "list", "ask the brokers instead, with --broker"},
+		{locked, cli.ByVariable, first, cli.ByDefault, "describe first", "ask the brokers instead, with --broker"},
+
+		// Only the brokers know deleted streams.
+		{locked, cli.ByDefault, locked, cli.ByDefault, "list --deleted", "no deleted streams"},
+		{first, cli.ByVariable, first, cli.ByDefault, "list --deleted", "no deleted streams"},
+		{second, cli.ByVariable, first, cli.ByDefault, "list --deleted", "different clusters"},
+		{locked, cli.ByVariable, first, cli.ByDefault, "list --deleted", "can't tell"},
+		{plain, cli.ByVariable, plain, cli.ByDefault, "list --deleted", "add --broker " + plain.broker},
+
+		// Named brokers need neither a gateway nor an access key.
+		{closed, cli.ByDefault, first, cli.ByVariable, "describe first", "EPOCH"},
+		{closed, cli.ByVariable, first, cli.ByVariable, "describe first", "EPOCH"},
+		{locked, cli.ByVariable, locked, cli.ByFile, "list", "no streams"},
+		{first, cli.ByVariable, closed, cli.ByVariable, "list", "connection refused"},
+
+		{second, cli.ByVariable, first, cli.ByFlag, "list", "first"},
+		{second, cli.ByFlag, first, cli.ByVariable, "list", "second"},
+		{second, cli.ByVariable, first, cli.ByFile, "list", "different clusters"},
+		{second, cli.ByFlag, first, cli.ByFlag, "list", "different clusters"},
 	} {
-		command := parseWith(t, c.gateway.endpoint, c.brokers.broker, [2]cli.Rank{c.gatewayRank, c.brokersRank}, "stream", "list")
-		f := command.Selected().Target.FieldByName("ClusterFlags").Interface().(connect.ClusterFlags)
-		var stderr bytes.Buffer
-		v, _, err := f.Reach(&cli.Env{Ctx: t.Context(), Stderr: &stderr}, c.need)
-		got := map[bool]string{true: "brokers", false: "gateway"}[v != nil]
-		if err != nil {
-			got = err.Error()
-		}
-		if (err == nil) != (c.want == "brokers" || c.want == "gateway") || !strings.Contains(got, c.want) ||
-			(stderr.Len() == 0) != (c.stderr == "") || !strings.Contains(stderr.String(), c.stderr) {
-			t.Errorf("case %d: got %s and %q, want %s and %q", i, got, &stderr, c.want, c.stderr)
+		args := strings.Fields("stream " + c.command)
+		command := parseWith(t, c.gateway.endpoint, c.brokers.broker, [2]cli.Rank{c.gatewayRank, c.brokersRank}, args...)
+		var out bytes.Buffer
+		err := command.Run(&cli.Env{Ctx: t.Context(), Stdout: &out, Stderr: io.Discard})
+		if got := fmt.Sprint(&out, err); !strings.Contains(got, c.want) {
+			t.Errorf("case %d: got %s, want %s", i, got, c.want)
 		}
 	}
 
@@ -259,10 +260,11 @@ endpoint_url = %s
 
 	ranks := [2]cli.Rank{cli.ByDefault, cli.ByVariable}
 	e := &cli.Env{Ctx: t.Context(), Stdout: io.Discard, Stderr: io.Discard}
-	if err := parseWith(t, n.endpoint, closed, ranks, "stream", "mode", "orders").Run(e); !strings.Contains(fmt.Sprint(err), "can't tell") {
-		t.Errorf("with only brokers in a variable, the default endpoint gave %v", err)
+	for _, verb := range []string{"mode", "create"} {
+		if err := parseWith(t, n.endpoint, closed, ranks, "stream", verb, "orders").Run(e); !strings.Contains(fmt.Sprint(err), "can't tell") {
+			t.Errorf("%s: with only brokers in a variable, the default endpoint gave %v", verb, err)
+		}
 	}
-	must(t, parseWith(t, n.endpoint, closed, ranks, "stream", "create", "new").Run(e))
 
 	t.Setenv("SHARDSTREAM_PROFILE", "locked")
 	t.Setenv("SHARDSTREAM_BROKER", n.broker)

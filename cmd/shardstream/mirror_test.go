@@ -14,9 +14,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-
-	"shardstream/cmd/internal/connect"
-	"shardstream/cmd/internal/sdk"
 )
 
 // scriptedGateway gives its answers in order, and then repeats the last one. An answer is a status and a body, or "cut".
@@ -215,15 +212,6 @@ func TestMirrorBetweenTwoNodes(t *testing.T) {
 	cli("stream describe orders", exitOK, "mirror of orders")
 	expectCLI(t, "stream describe orders --json --broker "+n.broker, exitOK, `"mirrorOf": "orders"`)
 	cli("tail orders --no-follow --from "+last, exitOK, "^last\n")
-
-	// The source does not report its cluster, and its stream has the mirror's name and time of creation.
-	v, err := (&connect.BrokerFlags{Broker: []string{n.broker}}).FetchView(t.Context())
-	must(t, err)
-	client, err := connect.EndpointFlags{Endpoint: source.endpoint, Region: "us-east-1"}.Client(t.Context())
-	must(t, err)
-	if same, doubt := sdk.ServesCluster(t.Context(), client, v.Meta); same || doubt == nil {
-		t.Errorf("the source serves the mirror's cluster: %v, %v", same, doubt)
-	}
 
 	cli("mirror promote orders --force --yes", exitFailure, "--accept-loss unfenced")
 	cli("mirror promote orders --force --yes --accept-loss unfenced", exitOK, "shardId-000000000000 +"+last, "gaps: none")

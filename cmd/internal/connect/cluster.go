@@ -17,26 +17,17 @@ import (
 	"shardstream/internal/dns"
 )
 
-// ClusterFlags serve the commands for streams and consumers, which can reach a cluster through a
-// gateway or through its brokers. With the same settings, all these commands reach the same cluster,
-// or they fail. docs/reference/settings.md has the rules.
+// ClusterFlags serve the commands for streams and consumers, which can reach a cluster through a gateway or through its brokers.
+// The settings alone decide which of the two a command calls. docs/reference/settings.md has the rules.
 type ClusterFlags struct {
 	EndpointFlags
 	Broker []string `default:"127.0.0.1:7070" aliases:"brokers" placeholder:"HOST:PORT" help:"For operators: gRPC addresses of the cluster's brokers, repeatable or comma-separated (${default})."`
 	Certs  string   `placeholder:"DIR" help:"For operators: your certificate directory from 'shardstream certs issue operator', if the cluster uses TLS."`
 
-	brokers     BrokerFlags
-	usesBrokers bool       // the result of Reach is from the brokers
-	clusters    comparison // of the endpoint with the brokers
+	brokers        BrokerFlags
+	hasUsedBrokers bool // View was called
+	isSameCluster  bool // the gateway and the brokers have reported the same cluster
 }
-
-type comparison int
-
-const (
-	notCompared comparison = iota
-	sameCluster
-	differentClusters
-)
 
 // AfterApply is called by kong.
 func (f *ClusterFlags) AfterApply(command *kong.Context) error {
@@ -51,7 +42,7 @@ func (f *ClusterFlags) AfterApply(command *kong.Context) error {
 	return errors.Join(f.apply(p), f.brokers.apply(p))
 }
 
-// Brokers returns the flags for calls to the brokers. Use them only after Reach has returned a view.
+// Brokers returns the flags for further calls to the brokers, after View has succeeded.
 func (f *ClusterFlags) Brokers() *BrokerFlags { return &f.brokers }
 
 // strengths returns how firmly the user has named the endpoint and the brokers. A variable counts
@@ -63,118 +54,99 @@ func (f *ClusterFlags) strengths() (endpoint, brokers cli.Rank) {
 		}
 		return r
 	}
-	if f.from.Rank == cli.ByAWSProfile && f.brokers.from.Rank == cli.ByDefault {
-		return cli.ByProfile, cli.ByDefault
-	}
 	if certs := f.brokers.certsFrom.Rank; certs >= cli.ByProfile {
 		return level(f.from.Rank), max(certs, f.brokers.from.Rank)
 	}
 	return level(f.from.Rank), level(f.brokers.from.Rank)
 }
 
-// Need is what a command does with a cluster.
-type Need int
-
-// The needs, from the least.
-const (
-	ToRead    Need = iota
-	ToChange       // through a gateway or the brokers
-	ToOperate      // only through the brokers
-)
-
-// Reach returns either the brokers' view or a client of the endpoint. It prefers the brokers, which
-// need no access key and know more, unless they belong to another cluster than the endpoint.
-func (f *ClusterFlags) Reach(e *cli.Env, n Need) (*health.View, *kinesis.Client, error) {
+// UsesBrokers reports whether a command that could use either calls the brokers. It prefers them to a gateway that is named
+// equally firmly, because they need no access key and know more.
+func (f *ClusterFlags) UsesBrokers() bool {
 	endpoint, brokers := f.strengths()
-	viaEndpoint := func() (*health.View, *kinesis.Client, error) {
-		f.usesBrokers = false
-		client, err := f.Client(e.Ctx)
-		return nil, client, err
-	}
-	if endpoint >= cli.ByProfile && brokers < endpoint && n != ToOperate {
-		return viaEndpoint()
-	}
-	f.usesBrokers = true
-	v, err := f.brokers.FetchView(e.Ctx)
-	if err != nil && n == ToOperate && endpoint > brokers {
-		err = fmt.Errorf("this command needs the brokers, because gateways give no access to deleted streams: %w", err)
-	}
-	mayLeaveBrokers := brokers == cli.ByDefault && n != ToOperate
-	if brokers > endpoint || err != nil && !mayLeaveBrokers {
-		return v, nil, err
-	}
-	if err != nil {
-		f.alsoTried = err
-		return viaEndpoint()
-	}
-	same, doubt := f.compare(e.Ctx, v)
-	switch {
-	case same:
-	case doubt == nil && mayLeaveBrokers:
-		return viaEndpoint()
-	case doubt == nil:
-		return nil, nil, f.conflict(v)
-	case endpoint <= max(brokers, f.brokers.certsFrom.Rank), brokers == cli.ByDefault && f.IsDefault():
-		// Nothing suggests that the endpoint is another cluster. Operators often have no access key.
-	case n == ToRead:
-		fmt.Fprintf(e.Stderr, "warning: this response is from %s. %s may be another cluster: %v\n", f.brokerTitle(v), f.title(), doubt)
-	default:
-		return nil, nil, fmt.Errorf("can't tell whether %s and %s are the same cluster; to use that broker, add --broker %s. "+
-			"The check failed with: %w",
-			f.title(), f.brokerTitle(v), v.AskedAt, doubt)
-	}
-	return v, nil, nil
+	return brokers > cli.ByDefault && brokers >= endpoint
 }
 
-// Gateway returns a client for a command that needs the Kinesis API. It fails if Reach would go to
-// the brokers of another cluster. It also fails if it can't tell, and the brokers are named more
-// firmly than the endpoint and than mayIgnore.
-func (f *ClusterFlags) Gateway(e *cli.Env, mayIgnore cli.Rank) (*kinesis.Client, error) {
+// isOneProfile reports whether both addresses are from one profile, and so are of one cluster.
+func (f *ClusterFlags) isOneProfile() bool {
+	return f.profile.name != "" && f.from == f.profile.origin() && f.brokers.from == f.from
+}
+
+// View reads the brokers' metadata. If the user has named a gateway at least as firmly, that must not be another cluster's.
+func (f *ClusterFlags) View(ctx context.Context) (*health.View, error) {
+	endpoint, brokers := f.strengths()
+	f.hasUsedBrokers = true
+	v, err := f.brokers.FetchView(ctx)
+	switch {
+	case err != nil && endpoint > brokers:
+		return nil, fmt.Errorf("this command needs the brokers, because gateways give no access to deleted streams: %w", err)
+	case err != nil, endpoint == cli.ByDefault, endpoint < brokers, f.isOneProfile():
+		return v, err
+	}
+	err = f.checkSameCluster(ctx, v)
+	switch {
+	case err == nil, errors.Is(err, errDifferentClusters):
+		return v, err
+	case endpoint <= max(brokers, f.brokers.certsFrom.Rank), brokers == cli.ByDefault && f.IsDefault():
+		return v, nil // nothing suggests that the endpoint is another cluster, and operators often have no access key
+	}
+	return nil, fmt.Errorf("can't tell whether %s and %s are the same cluster; to use that broker, add --broker %s. The check failed with: %w",
+		f.title(), f.brokerTitle(v), v.AskedAt, err)
+}
+
+// Gateway returns a client of the endpoint. If the user has named brokers at least as firmly, those must not be another cluster's.
+func (f *ClusterFlags) Gateway(ctx context.Context) (*kinesis.Client, error) {
 	if err := f.EndpointFlags.CheckProfile(); err != nil { // Run may have checked only the brokers' addresses
 		return nil, err
 	}
-	endpoint, brokers := f.strengths()
-	if brokers == cli.ByDefault || brokers < endpoint || f.invalid != nil {
-		return f.Client(e.Ctx)
+	if !f.UsesBrokers() || f.isOneProfile() || f.invalid != nil {
+		return f.Client(ctx)
 	}
-	dns.System.Await(e.Ctx, f.brokers.Broker...)
-	ctx, cancel := context.WithTimeout(e.Ctx, compareTimeout)
+	dns.System.Await(ctx, f.brokers.Broker...)
+	limited, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	v, doubt := f.brokers.FetchView(ctx)
-	if doubt == nil {
-		var same bool
-		if same, doubt = f.compare(e.Ctx, v); !same && doubt == nil {
-			return nil, f.conflict(v)
-		}
+	v, err := f.brokers.FetchView(limited)
+	if err == nil {
+		err = f.checkSameCluster(ctx, v)
 	}
-	if doubt != nil && brokers > max(endpoint, mayIgnore) {
+	if errors.Is(err, errDifferentClusters) {
+		return nil, err
+	}
+	if endpoint, brokers := f.strengths(); err != nil && brokers > endpoint {
 		return nil, fmt.Errorf("this command calls a gateway, so name one with --endpoint. "+
-			"It can't tell whether %s belongs to these brokers: %w", f.title(), doubt)
+			"It can't tell whether %s belongs to these brokers: %w", f.title(), err)
 	}
-	return f.Client(e.Ctx)
+	return f.Client(ctx)
 }
 
-const compareTimeout = 5 * time.Second
+const checkTimeout = 5 * time.Second
 
-// compare reports whether the endpoint belongs to the brokers' cluster, or why that is unknown.
-func (f *ClusterFlags) compare(ctx context.Context, v *health.View) (same bool, doubt error) {
-	if f.Endpoint == "aws" {
-		return false, nil
+var errDifferentClusters = errors.New("are different clusters: name the gateway and the brokers of one cluster with --endpoint and --broker")
+
+// checkSameCluster returns errDifferentClusters if the endpoint is not of the brokers' cluster, and another error if that is unknown.
+func (f *ClusterFlags) checkSameCluster(ctx context.Context, v *health.View) error {
+	if f.Endpoint != "aws" {
+		id, err := f.gatewayClusterID(ctx)
+		if err != nil {
+			return err
+		}
+		f.isSameCluster = id == v.Meta.Cluster.GetId()
 	}
+	if !f.isSameCluster {
+		return fmt.Errorf("%s and %s %w", f.title(), f.brokerTitle(v), errDifferentClusters)
+	}
+	return nil
+}
+
+func (f *ClusterFlags) gatewayClusterID(ctx context.Context) (string, error) {
 	resolveEndpoint(ctx, f.Endpoint)
-	ctx, cancel := context.WithTimeout(ctx, compareTimeout)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	client, err := f.Client(ctx)
 	if err != nil {
-		return false, err
+		return "", err
 	}
-	same, doubt = sdk.ServesCluster(ctx, client, v.Meta)
-	if same {
-		f.clusters = sameCluster
-	} else if doubt == nil {
-		f.clusters = differentClusters
-	}
-	return same, doubt
+	return sdk.ClusterID(ctx, client)
 }
 
 // resolveEndpoint waits for the lookup of an endpoint's host, or of its proxy. The call that follows reports any error.
@@ -189,9 +161,4 @@ func resolveEndpoint(ctx context.Context, endpoint string) {
 
 func (f *ClusterFlags) brokerTitle(v *health.View) string {
 	return fmt.Sprintf("broker %s (%s)", v.AskedAt, f.brokers.from.Text)
-}
-
-func (f *ClusterFlags) conflict(v *health.View) error {
-	return fmt.Errorf("%s and %s are different clusters: name the gateway and the brokers of one cluster with --endpoint and --broker",
-		f.title(), f.brokerTitle(v))
 }

@@ -38,7 +38,6 @@ type EndpointFlags struct {
 	from       cli.Origin // of Endpoint
 	regionFrom cli.Origin
 	invalid    error // why the variable with the endpoint is unusable
-	alsoTried  error // why the command does not use the brokers
 	stderr     io.Writer
 }
 
@@ -127,14 +126,10 @@ func (f EndpointFlags) CallConsole(e *cli.Env, method, path string, in, out any)
 
 // advice returns the hint for an endpoint at which nothing listens.
 func (f EndpointFlags) advice() string {
-	advice := "the address is " + f.from.Text + ": check it, and that the gateway runs"
 	if f.from.Rank == cli.ByDefault {
-		advice = "the address is the default: start 'shardstream dev', or name a gateway with --endpoint"
+		return "the address is the default: start 'shardstream dev', or name a gateway with --endpoint"
 	}
-	if f.alsoTried != nil {
-		advice += ". No broker responds either: " + f.alsoTried.Error()
-	}
-	return advice
+	return "the address is " + f.from.Text + ": check it, and that the gateway runs"
 }
 
 // BrokerFlags name the brokers through which a command finds the cluster.

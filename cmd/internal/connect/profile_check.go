@@ -15,7 +15,7 @@ func (f *BrokerFlags) CheckProfile() error {
 	return f.profile.checkAddress(f.from, "brokers", "add --broker")
 }
 
-// CheckProfile implements Command. It checks the address that takes precedence. Reach and Gateway compare the other one with it.
+// CheckProfile implements Command. It checks the address that takes precedence. View and Gateway compare the other one with it.
 func (f *ClusterFlags) CheckProfile() error {
 	if endpoint, brokers := f.strengths(); brokers > endpoint {
 		return f.brokers.CheckProfile()

@@ -87,12 +87,10 @@ func (f *ClusterFlags) AdviceTarget() advice.Target {
 	viaBrokers.Profile = f.Profile
 	endpoint, brokers := f.strengths()
 	switch {
-	case f.clusters == differentClusters:
-		t.Endpoint, t.Broker = f.Endpoint, advice.UnknownBroker
-	case f.clusters == sameCluster, endpoint == brokers && endpoint >= cli.ByProfile:
-		t.Broker, t.Certs, t.PrefersBrokers = viaBrokers.Broker, viaBrokers.Certs, brokers >= endpoint
+	case f.isSameCluster, endpoint == brokers && (endpoint >= cli.ByProfile || f.isOneProfile()):
+		t.Broker, t.Certs, t.PrefersBrokers = viaBrokers.Broker, viaBrokers.Certs, f.UsesBrokers()
 		t.CADir = viaBrokers.CADir
-	case f.usesBrokers, brokers > endpoint:
+	case brokers > endpoint, f.hasUsedBrokers:
 		return viaBrokers
 	}
 	return t

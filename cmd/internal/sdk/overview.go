@@ -12,40 +12,18 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
 	"shardstream/admin/lag"
-	"shardstream/metadata"
-	pb "shardstream/proto/shardstream/v1"
 )
 
 // This file has the calls for which the Kinesis API does not suffice.
 
-// ServesCluster reports whether the client's endpoint belongs to the cluster that has this metadata.
-// It returns an error if it can't tell.
-func ServesCluster(ctx context.Context, client *kinesis.Client, m *metadata.View) (bool, error) {
+// ClusterID returns the id of the cluster that the client's endpoint belongs to.
+func ClusterID(ctx context.Context, client *kinesis.Client) (string, error) {
 	var session struct{ ClusterID string }
 	err := CallConsole(ctx, client, http.MethodGet, "session", nil, &session)
-	if session.ClusterID != "" {
-		return session.ClusterID == m.Cluster.GetId(), nil
-	} else if refusal, ok := errors.AsType[*CallError](err); IsUnreachable(err) || ok && refusal.Status == http.StatusUnauthorized {
-		return false, err
+	if err == nil && session.ClusterID == "" {
+		err = errors.New("the gateway does not report its cluster")
 	}
-	// A gateway without a console is known by its streams.
-	streams, err := ListStreams(ctx, client)
-	if err != nil {
-		return false, err
-	} else if len(streams)+len(m.StreamNames()) == 0 {
-		return false, errors.New("it does not report its cluster, and has no streams to compare")
-	}
-	for _, listed := range streams {
-		s := m.StreamByName(*listed.StreamName)
-		switch {
-		case s == nil || listed.StreamCreationTimestamp == nil || s.CreatedMs/1000 != listed.StreamCreationTimestamp.Unix():
-		case slices.ContainsFunc(s.Shards, (*pb.Shard).GetMirrored): // the source's stream has the same time
-			err = errors.New("it does not report its cluster, and may be the source of the mirror " + s.Name)
-		default:
-			return true, nil
-		}
-	}
-	return false, err
+	return session.ClusterID, err
 }
 
 // IsRestricted reports whether the gateway is known to limit the client's key.
@@ -151,45 +129,5 @@ func addShards(ctx context.Context, client *kinesis.Client, n *lag.Consumer) (ag
 	}
 }
 
-// Fence fences or unfences a stream. If it changes all streams, it returns their names.
-func Fence(ctx context.Context, client *kinesis.Client, fence *pb.FenceStream) ([]string, error) {
-	route := "streams/" + url.PathEscape(fence.Name) + "/fence"
-	if fence.All {
-		route = "fence"
-	}
-	var response struct{ Streams []string }
-	err := CallConsole(ctx, client, http.MethodPut, route, map[string]bool{"fenced": fence.Fenced, "stopConsumers": fence.StopConsumers}, &response)
-	return response.Streams, err
-}
-
-// Protect turns a stream's protection from deletion on or off.
-func Protect(ctx context.Context, client *kinesis.Client, name string, protected bool) error {
-	return CallConsole(ctx, client, http.MethodPut, "streams/"+url.PathEscape(name)+"/protection", map[string]bool{"protected": protected}, new(struct{}))
-}
-
-// SetCompression chooses how gateways compress the stream's new records.
-func (s *Stream) SetCompression(ctx context.Context, setting string) error {
-	route := "streams/" + url.PathEscape(*s.StreamName) + "/compression"
-	return CallConsole(ctx, s.client, http.MethodPut, route, map[string]string{"compression": setting}, new(struct{}))
-}
-
-// PreviewDeletion returns what a trim, a size limit or a shorter retention period would delete now.
-func (s *Stream) PreviewDeletion(ctx context.Context, d lag.Deletion) (*lag.Preview, error) {
-	p := new(lag.Preview)
-	return p, CallConsole(ctx, s.client, http.MethodPost, "streams/"+url.PathEscape(*s.StreamName)+"/deletion-preview", d, p)
-}
-
 // Client returns the client that has found the stream.
 func (s *Stream) Client() *kinesis.Client { return s.client }
-
-// Trim deletes a stream's records that arrived before a time. Unless id is 0, it fails if another stream has taken the name.
-func Trim(ctx context.Context, client *kinesis.Client, name string, id uint64, before time.Time) error {
-	route := "streams/" + url.PathEscape(name) + "/trim"
-	return CallConsole(ctx, client, http.MethodPost, route, map[string]any{"id": id, "beforeMs": before.UnixMilli()}, new(struct{}))
-}
-
-// SetMaxSize sets a stream's size limit. 0 removes it. id is as for Trim.
-func SetMaxSize(ctx context.Context, client *kinesis.Client, name string, id uint64, bytes int64) error {
-	route := "streams/" + url.PathEscape(name) + "/max-size"
-	return CallConsole(ctx, client, http.MethodPut, route, map[string]any{"id": id, "maxBytes": bytes}, new(struct{}))
-}

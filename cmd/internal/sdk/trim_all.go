@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"net/http"
+	"net/url"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws/middleware"
@@ -31,4 +32,10 @@ func TrimAll(ctx context.Context, client *kinesis.Client, name string, insecure 
 		now = date
 	}
 	return Trim(ctx, client, name, 0, now.Add(time.Millisecond))
+}
+
+// Trim deletes a stream's records that arrived before a time. Unless id is 0, it fails if another stream has taken the name.
+func Trim(ctx context.Context, client *kinesis.Client, name string, id uint64, before time.Time) error {
+	route := "streams/" + url.PathEscape(name) + "/trim"
+	return CallConsole(ctx, client, http.MethodPost, route, map[string]any{"id": id, "beforeMs": before.UnixMilli()}, new(struct{}))
 }

@@ -34,16 +34,19 @@ var indirectAdvice = map[string]string{
 	"undoLosses":                 "an error",
 	"streamDeleteCmd.obstacles":  "an error",
 
-	"plannedMirror.checkExisting":  "an error",
-	"trimTarget.copiedLimitLosses": "an error",
+	"plannedMirror.checkExisting": "an error",
+	"copiedLimitLosses":           "an error",
 }
 
 // TestAllAdviceNamesItsCluster fails if a command can print a suggested command without the flags of its cluster.
 func TestAllAdviceNamesItsCluster(t *testing.T) {
-	own, _ := filepath.Glob("*.go")
-	operate, _ := filepath.Glob("../operate/*.go")
+	var paths []string
+	for _, pkg := range []string{"use", "mirror", "operate", "control"} {
+		found, _ := filepath.Glob(filepath.Join("..", pkg, "*.go"))
+		paths = append(paths, found...)
+	}
 	files := token.NewFileSet()
-	for _, path := range slices.Concat(own, operate) {
+	for _, path := range paths {
 		if strings.HasSuffix(path, "_test.go") {
 			continue
 		}

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"shardstream/admin/health"
 	"shardstream/admin/lag"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
+	"shardstream/cmd/internal/control"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
 	"shardstream/internal/values"
@@ -31,47 +31,14 @@ type consumerFlags struct {
 	Stream string `env:"-" placeholder:"NAME" help:"Only this stream. With an application's name: also its stream, if its table does not name one."`
 }
 
-// withBrokers lets use call the brokers. It passes the filter for a consumer's name and --stream.
-func (f *consumerFlags) withBrokers(v *health.View, name string, use func(lag.Cluster, lag.Filter) error) error {
-	filter := lag.Filter{Name: name, Stream: nameIn(v, f.Stream)}
-	if f.Stream != "" && v.Meta.StreamByName(filter.Stream) == nil {
-		return fmt.Errorf("stream %s does not exist: see 'shardstream stream list'", f.Stream)
-	}
-	data, disconnect := v.DataClients()
-	defer disconnect()
-	return use(lag.Cluster{Meta: v.Meta, Data: data}, filter)
-}
-
 // measure returns the consumers with a name, or all consumers if name is "".
 // After an error, the list is nil or incomplete.
-func (f *consumerFlags) measure(e *cli.Env, name string) (list []*lag.Consumer, err error) {
-	v, client, err := f.Reach(e, connect.ToRead)
+func (f *consumerFlags) measure(e *cli.Env, name string) ([]*lag.Consumer, error) {
+	cluster, err := control.Open(e, &f.ClusterFlags)
 	if err != nil {
 		return nil, err
 	}
-	if v != nil {
-		err = f.withBrokers(v, name, func(cluster lag.Cluster, filter lag.Filter) (err error) {
-			list, err = cluster.Measure(e.Ctx, filter)
-			if v.TLS != nil { // an operator's certificate can't read records (I31); without TLS, every caller can
-				return err
-			}
-			for i, n := range list {
-				list[i] = n.Reveal()
-			}
-			return err
-		})
-		return list, err
-	}
-	var age time.Duration
-	if stream, _ := parseStreamARN(f.Stream); name == "" {
-		list, age, err = sdk.ListConsumers(e.Ctx, client, stream)
-	} else {
-		list, age, err = sdk.DescribeConsumers(e.Ctx, client, lag.Filter{Name: name, Stream: stream})
-	}
-	if age > 5*time.Second {
-		fmt.Fprintf(e.Stderr, "note: the cluster measured this %v ago\n", age.Round(time.Second))
-	}
-	return list, adviseBrokers(err)
+	return cluster.Consumers(e, lag.Filter{Name: name, Stream: f.Stream})
 }
 
 // mappingsNamed returns the UUIDs of the mappings for which a function or a mapping's ARN stands. It returns none
@@ -264,10 +231,10 @@ func (c *consumersRewindCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	steps, apply, err := c.plan(e, to)
+	plan, err := c.plan(e, to)
 	if isInUse(err) && !sdk.IsMappingID(c.Name) {
 		if err = c.awaitLeases(e, to, err); err == nil {
-			steps, apply, err = c.plan(e, to)
+			plan, err = c.plan(e, to)
 		}
 	}
 	if namesNoApplication(err) {
@@ -277,21 +244,22 @@ func (c *consumersRewindCmd) Run(e *cli.Env) error {
 		}
 		if len(ids) == 1 {
 			c.Name = ids[0]
-			steps, apply, err = c.plan(e, to)
+			plan, err = c.plan(e, to)
 		}
 	}
 	if err != nil {
 		return err
 	}
 	if !c.JSON || !c.Yes {
-		if err := printRewind(c.Notes(e), steps); err != nil {
+		if err := printRewind(c.Notes(e), plan.Steps); err != nil {
 			return err
 		}
 	}
-	if err := c.Confirm(e, fmt.Sprintf("This sets %s of %s", text.Plural(len(steps), "checkpoint"), c.Name), "yes"); err != nil {
+	if err := c.Confirm(e, fmt.Sprintf("This sets %s of %s", text.Plural(len(plan.Steps), "checkpoint"), c.Name), "yes"); err != nil {
 		return err
 	}
-	if steps, err = apply(); err != nil {
+	steps, err := plan.Apply()
+	if err != nil {
 		return err
 	}
 	next := "You can start the workers."
@@ -308,31 +276,12 @@ func namesNoApplication(err error) bool {
 	return refusal.NotFound || code == "ResourceNotFoundException" || code == "AccessDeniedException"
 }
 
-// plan returns the steps of the rewind, and a function that runs the rewind and returns the steps that it took.
-func (c *consumersRewindCmd) plan(e *cli.Env, to values.StreamPosition) (steps []lag.Step, apply func() ([]lag.Step, error), err error) {
-	v, client, err := c.Reach(e, connect.ToChange)
+func (c *consumersRewindCmd) plan(e *cli.Env, to values.StreamPosition) (control.Rewind, error) {
+	cluster, err := control.Open(e, &c.ClusterFlags)
 	if err != nil {
-		return nil, nil, err
+		return control.Rewind{}, err
 	}
-	if v == nil {
-		stream, _ := parseStreamARN(c.Stream)
-		filter := lag.Filter{Name: c.Name, Stream: stream}
-		steps, err = sdk.Rewind(e.Ctx, client, filter, to, c.Idle, true)
-		return steps, func() ([]lag.Step, error) { return sdk.Rewind(e.Ctx, client, filter, to, c.Idle, false) }, adviseBrokers(err)
-	}
-	err = c.withBrokers(v, c.Name, func(cluster lag.Cluster, filter lag.Filter) (err error) {
-		steps, err = cluster.PlanRewind(e.Ctx, filter, to, c.Idle)
-		return err
-	})
-	return steps, func() ([]lag.Step, error) {
-		now, err := c.Brokers().FetchView(e.Ctx) // the store's leader may have changed while the operator read the plan
-		if err != nil {
-			return nil, err
-		} else if now.Meta.Cluster.GetId() != v.Meta.Cluster.GetId() {
-			return nil, fmt.Errorf("another cluster responds at %s now; nothing was changed", now.AskedAt)
-		}
-		return steps, c.withBrokers(now, c.Name, func(cluster lag.Cluster, _ lag.Filter) error { return cluster.Rewind(e.Ctx, steps) })
-	}, err
+	return cluster.PlanRewind(e.Ctx, lag.Filter{Name: c.Name, Stream: c.Stream}, to, c.Idle)
 }
 
 func printRewind(w io.Writer, steps []lag.Step) error {

@@ -37,7 +37,7 @@ func (c *consumersRewindCmd) awaitLeases(e *cli.Env, to values.StreamPosition, r
 		if first == 0 {
 			first = latest
 		}
-		if _, _, refusal = c.plan(e, to); latest > first {
+		if _, refusal = c.plan(e, to); latest > first {
 			break
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"shardstream/admin/lag"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
+	"shardstream/cmd/internal/control"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
 	"shardstream/stream"
@@ -95,7 +96,7 @@ func (c *mappingListCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	only, _ := parseStreamARN(c.Stream)
+	only, _ := control.ParseStreamARN(c.Stream)
 	all, err := sdk.ListMappings(e.Ctx, client, only)
 	if err != nil {
 		return err

@@ -11,6 +11,7 @@ import (
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
+	"shardstream/cmd/internal/control"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/loss"
 	"shardstream/internal/parallel"
@@ -52,10 +53,10 @@ type mirrorWaitFlags struct {
 }
 
 func (f *mirrorFlags) find(e *cli.Env) (m sdk.Mirror, err error) {
-	if name, _ := parseStreamARN(f.Name); !cli.ValidName(name) {
+	if name, _ := control.ParseStreamARN(f.Name); !cli.ValidName(name) {
 		return m, cli.Usagef("%q: want a stream's name or ARN", f.Name)
 	}
-	if m.Client, err = f.Gateway(e, cli.ByDefault); err == nil {
+	if m.Client, err = f.Gateway(e.Ctx); err == nil {
 		m.Name, err = sdk.StreamName(e.Ctx, m.Client, f.Name)
 	}
 	return m, err

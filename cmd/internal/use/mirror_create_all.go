@@ -49,7 +49,7 @@ var errNameTaken = errors.New("this cluster has a stream of that name, which is 
 
 // createAll is `mirror create` with --all or --with-settings. A stream that fails does not stop the others.
 func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) error {
-	client, err := c.Gateway(e, cli.ByDefault)
+	client, err := c.Gateway(e.Ctx)
 	if err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 	for i, s := range streams {
 		names[i] = cmp.Or(s.Mirror, s.Source)
 	}
-	protect := c.protector(e, client)
+	protect := c.protector(e)
 	existingLosses := make([][]loss.Loss, len(streams))
 	failures := c.eachMirror(e, client, names, createWidth, "checked", func(ctx context.Context, i int, m sdk.Mirror) (err error) {
 		plan[i] = plannedMirror{Stream: m.Name, Action: creates}

@@ -85,7 +85,7 @@ func (c *mirrorPromoteCmd) selected(e *cli.Env) (*kinesis.Client, []*mirrorcheck
 	var one sdk.Mirror
 	var err error
 	if c.All {
-		one.Client, err = c.Gateway(e, cli.ByDefault)
+		one.Client, err = c.Gateway(e.Ctx)
 	} else {
 		one, err = c.find(e)
 	}

@@ -14,12 +14,11 @@ import (
 	"shardstream/admin/lag"
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
-	"shardstream/cmd/internal/connect"
+	"shardstream/cmd/internal/control"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/loss"
 	"shardstream/internal/text"
 	"shardstream/metadata"
-	pb "shardstream/proto/shardstream/v1"
 )
 
 // This file has the steps that --with-settings adds to `mirror create`.
@@ -43,24 +42,14 @@ func (c *mirrorCreateCmd) selectStreams(e *cli.Env, client *kinesis.Client) ([]s
 }
 
 // protector returns a function that turns on deletion protection with the same access as `stream protect`.
-func (c *mirrorCreateCmd) protector(e *cli.Env, client *kinesis.Client) func(context.Context, string) error {
-	reachesBrokers := sync.OnceValues(func() (bool, error) {
-		view, _, err := c.Reach(e, connect.ToChange)
-		return view != nil, err
-	})
-	var mu sync.Mutex // the flags are not safe for concurrent use
+func (c *mirrorCreateCmd) protector(e *cli.Env) func(context.Context, string) error {
+	open := sync.OnceValues(func() (control.Cluster, error) { return control.Open(e, &c.ClusterFlags) })
 	return func(ctx context.Context, name string) error {
-		mu.Lock()
-		defer mu.Unlock()
-		viaBrokers, err := reachesBrokers()
+		cluster, err := open()
 		if err != nil {
 			return err
 		}
-		if !viaBrokers {
-			return adviseBrokers(sdk.Protect(ctx, client, name, true))
-		}
-		_, err = c.Brokers().Propose(ctx, &pb.Command{Op: &pb.Command_ProtectStream{ProtectStream: &pb.ProtectStream{Name: name, Protected: true}}})
-		return err
+		return cluster.Protect(ctx, name, true)
 	}
 }
 
@@ -74,24 +63,24 @@ func (c *mirrorCreateCmd) sizeLimitLosses(e *cli.Env, client *kinesis.Client, pl
 		if err != nil {
 			return nil, err
 		}
-		losses = append(losses, newTrimTarget(e, s, c.Endpoint).copiedLimitLosses(e, p.settings.NewSizeLimit)...)
+		losses = append(losses, copiedLimitLosses(e, control.Gateway{Client: client}, control.TargetOf(e.Ctx, s), p.settings.NewSizeLimit)...)
 	}
 	return losses, nil
 }
 
 // copiedLimitLosses returns a loss if a size limit may delete records of a mirror now.
-func (s *trimTarget) copiedLimitLosses(e *cli.Env, limit int64) []loss.Loss {
+func copiedLimitLosses(e *cli.Env, cluster control.Cluster, s *control.Target, limit int64) []loss.Loss {
 	if !metadata.Tightens(s.MaxBytes, limit) {
 		return nil
 	}
 	d := lag.Deletion{MaxBytes: limit}
-	p := s.measure(e, d)
+	p := cluster.Preview(e.Ctx, s, d)
 	if p.Deleted.Records == 0 && !p.Deleted.Partial {
 		return nil
 	}
-	s.warnOfLosses(e, p)
+	control.WarnOfLosses(e, cluster, p)
 	return []loss.Loss{loss.Named(mirrorcheck.LossLimit, "the source's size limit of %s permanently deletes the oldest records of mirror %s. %s. "+
-		"To keep them, first run 'shardstream stream protect %[2]s'", text.Bytes(limit), s.Name, amountsText(p, d))}
+		"To keep them, first run 'shardstream stream protect %[2]s'", text.Bytes(limit), s.Name, control.AmountsText(p, d))}
 }
 
 // copySettings runs once all mirrors exist, because a mapping can send its failure records to any of them.

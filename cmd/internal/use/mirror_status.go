@@ -35,7 +35,7 @@ Examples:
 }
 
 func (c *mirrorListCmd) Run(e *cli.Env) error {
-	client, err := c.Gateway(e, cli.ByDefault)
+	client, err := c.Gateway(e.Ctx)
 	if err != nil {
 		return err
 	}

@@ -1,20 +1,15 @@
 package use
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"io"
-	"slices"
 	"strings"
 
-	"shardstream/admin/health"
 	"shardstream/admin/lag"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/parallel"
 	"shardstream/internal/text"
-	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -103,37 +98,3 @@ func troublesLine(troubles []lag.Trouble) string {
 
 // askedAtOnce is how many rows a list asks about at once, because a shard without a leader takes seconds.
 const askedAtOnce = 8
-
-// streamQueueRow is a queue as stream describe --json prints it.
-type streamQueueRow struct {
-	Name    string      `json:"name"`
-	Status  string      `json:"status"`
-	Standby bool        `json:"standby,omitempty"`
-	Leader  string      `json:"leader"` // node id; empty while the queue is offline
-	Backlog *backlogRow `json:"backlog,omitempty"`
-	ledger  uint64
-}
-
-func streamQueueRows(ctx context.Context, v *health.View, s *metadata.Stream) []*streamQueueRow {
-	rows := []*streamQueueRow{}
-	for _, name := range v.Meta.LedgerNames() {
-		if l := v.Meta.StreamByName(name); l.Queue.GetStreamId() == s.Id {
-			rows = append(rows, &streamQueueRow{
-				Name: l.Queue.Name, Status: rowOf(l).Status, Standby: l.Queue.Standby, Leader: metadata.LeaderNode(l.Shard(0)), ledger: l.Id,
-			})
-		}
-	}
-	slices.SortFunc(rows, func(a, b *streamQueueRow) int { return cmp.Compare(a.Name, b.Name) })
-	parallel.Each(rows, askedAtOnce, func(_ int, r *streamQueueRow) { r.Backlog = backlogOf(v.AskBacklog(ctx, r.Leader, r.ledger)) })
-	return rows
-}
-
-func printStreamQueues(table io.Writer, rows []*streamQueueRow) {
-	if len(rows) == 0 {
-		return
-	}
-	fmt.Fprintln(table, "\nQUEUE\tSTATUS\tLEADER\t"+backlogColumns)
-	for _, r := range rows {
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", r.Name, withStandby(r.Status, r.Standby), cmp.Or(r.Leader, "OFFLINE"), r.Backlog.columns())
-	}
-}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"shardstream/admin/lag"
+	"shardstream/cmd/internal/control"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -45,9 +46,10 @@ func TestChannelStatusShowsWarningBesideProblem(t *testing.T) {
 
 func TestDeadLettersDoNotHideTheLossOfAQueue(t *testing.T) {
 	r := queueRow{Name: "q"}
-	r.setBacklog(&pb.Backlog{
+	backlog := &pb.Backlog{
 		Total: &pb.BacklogFigures{DeadVisible: 1}, Losses: &pb.QueueLosses{Expired: 3, ExpiredMs: 1}, Activity: &pb.QueueActivity{NowMs: 2},
-	}, nil)
+	}
+	r.setBacklog(backlog, lag.QueueTroubles(r.Name, backlog, lag.Removal{}))
 	if r.Backlog.Expired != 3 || !strings.HasPrefix(r.Problem, "has lost 3 records") || !strings.Contains(r.Problem, "has 1 dead letter") {
 		t.Errorf("got %+v and the problem %q", r.Backlog, r.Problem)
 	}
@@ -60,7 +62,7 @@ func TestDataKeysOfAStream(t *testing.T) {
 	const day = 24 * 3_600_000
 	// The cluster was down for ten days, and has now been down for another day.
 	cluster, now := &pb.ClusterInfo{GapsMs: []int64{at + day, at + 11*day}, NowMs: at + 12*day}, time.UnixMilli(at+13*day)
-	printDataKeys(&out, dataKeyRows(cluster, &pb.Stream{RetentionHours: 48, DataKeys: []*pb.DataKey{
+	printDataKeys(&out, control.DataKeysOf(cluster, &pb.Stream{RetentionHours: 48, DataKeys: []*pb.DataKey{
 		{Id: 2, KeyId: "alias/a", CreatedMs: at, RetiredMs: at + 3_600_000},
 		{Id: 3, KeyId: "alias/b", CreatedMs: at + 3_600_000},
 	}}, now))
@@ -71,7 +73,7 @@ func TestDataKeysOfAStream(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 	out.Reset()
-	if printDataKeys(&out, dataKeyRows(cluster, &pb.Stream{}, now)); out.Len() > 0 {
+	if printDataKeys(&out, control.DataKeysOf(cluster, &pb.Stream{}, now)); out.Len() > 0 {
 		t.Errorf("%q of a stream that was never encrypted", out.String())
 	}
 }

@@ -4,15 +4,10 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/aws/aws-sdk-go-v2/service/kinesis"
-
-	"shardstream/admin/health"
 	"shardstream/cmd/internal/cli"
-	"shardstream/cmd/internal/connect"
-	"shardstream/cmd/internal/sdk"
+	"shardstream/cmd/internal/control"
 	"shardstream/internal/values"
 	"shardstream/metadata"
-	pb "shardstream/proto/shardstream/v1"
 )
 
 type streamCompressionCmd struct {
@@ -38,22 +33,20 @@ type compressionRow struct {
 }
 
 func (c *streamCompressionCmd) Run(e *cli.Env) error {
-	need := connect.ToRead
-	setting, ok := metadata.ParseCompression(values.Word(c.Setting))
-	if ok {
-		need, c.Setting = connect.ToChange, metadata.CompressionName(setting)
-	} else if c.Setting != "" {
+	setting, changes := metadata.ParseCompression(values.Word(c.Setting))
+	if !changes && c.Setting != "" {
 		return cli.Usagef("%s: want fast, small, off or default", c.Setting)
 	}
-	v, client, err := c.Reach(e, need)
+	cluster, s, err := c.open(e)
 	if err != nil {
 		return err
 	}
-	var r compressionRow
-	if v != nil {
-		r, err = c.askBrokers(e, v, setting)
+	r := compressionRow{s.Name, s.Compression, s.Encrypted}
+	if changes {
+		r.Compression = metadata.CompressionName(setting)
+		err = cluster.SetCompression(e.Ctx, s.Name, setting)
 	} else {
-		r, err = c.askGateway(e, client)
+		err = s.Unknown
 	}
 	if err != nil {
 		return err
@@ -64,36 +57,6 @@ func (c *streamCompressionCmd) Run(e *cli.Env) error {
 	return cli.JSONFlag{JSON: c.JSON}.Print(e, r, func(w io.Writer) {
 		fmt.Fprintf(w, "compression of stream %s: %s\n", r.Name, compressionText(r.Compression, "", r.Encrypted))
 	})
-}
-
-func (c *streamCompressionCmd) askBrokers(e *cli.Env, v *health.View, setting pb.Compression) (compressionRow, error) {
-	s, err := streamIn(v, c.Name)
-	if err != nil {
-		return compressionRow{}, err
-	}
-	if c.Setting == "" {
-		setting = s.Compression
-	} else {
-		set := &pb.SetCompression{Name: s.Name, Compression: setting}
-		_, err = c.Brokers().Propose(e.Ctx, &pb.Command{Op: &pb.Command_SetCompression{SetCompression: set}})
-	}
-	return compressionRow{s.Name, metadata.CompressionName(setting), s.DataKey != 0}, err
-}
-
-func (c *streamCompressionCmd) askGateway(e *cli.Env, client *kinesis.Client) (compressionRow, error) {
-	s, err := c.findAt(e, client)
-	if err != nil {
-		return compressionRow{}, err
-	}
-	r := compressionRow{*s.StreamName, c.Setting, settingsRowOf(s).KeyID != ""}
-	if c.Setting == "" {
-		var overview sdk.StreamOverview
-		overview, err = s.Overview(e.Ctx)
-		r.Compression = overview.Compression
-	} else {
-		err = s.SetCompression(e.Ctx, c.Setting)
-	}
-	return r, adviseBrokers(err)
 }
 
 // warnOfSizes warns if an encrypted stream has a setting that compresses.
@@ -118,11 +81,11 @@ func compressionText(setting, inUse string, encrypted bool) string {
 }
 
 // printCompression prints the line of 'stream describe', as far as its facts are known.
-func printCompression(w io.Writer, s streamRow, encrypted bool) {
+func printCompression(w io.Writer, s control.Stream, encrypted bool) {
 	if s.Compression == "" {
 		return
 	}
-	fmt.Fprint(w, "compression: ", compressionText(s.Compression, s.compressionInUse, encrypted))
+	fmt.Fprint(w, "compression: ", compressionText(s.Compression, s.CompressionInUse, encrypted))
 	if s.Size != nil && s.CompressionRatio > 1 {
 		fmt.Fprintf(w, ", the records on the disks are about %.1f times smaller", s.CompressionRatio)
 	} else if s.Size != nil && s.CompressionRatio == 1 {

@@ -5,6 +5,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/control"
 	"shardstream/cmd/internal/sdk"
 )
 
@@ -24,7 +25,7 @@ Examples:
 }
 
 func (c *streamCreateCmd) Run(e *cli.Env) error {
-	name, _ := parseStreamARN(c.Name)
+	name, _ := control.ParseStreamARN(c.Name)
 	in := &kinesis.CreateStreamInput{StreamName: &name}
 	if c.Shards > 0 {
 		in.ShardCount = &c.Shards
@@ -34,7 +35,7 @@ func (c *streamCreateCmd) Run(e *cli.Env) error {
 	if c.Auto {
 		in.RecordDistributionStrategy = types.RecordDistributionStrategyAuto
 	}
-	client, err := c.Gateway(e, cli.ByVariable) // as released, create works with a SHARDSTREAM_BROKER that does not answer
+	client, err := c.Gateway(e.Ctx)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 
 	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/control"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
 )
@@ -29,11 +30,7 @@ Examples:
 }
 
 func (c *streamDeleteCmd) Run(e *cli.Env) error {
-	client, err := c.Gateway(e, cli.ByDefault)
-	if err != nil {
-		return err
-	}
-	s, err := c.findAt(e, client)
+	s, err := c.find(e)
 	if err != nil {
 		return err
 	}
@@ -43,14 +40,14 @@ func (c *streamDeleteCmd) Run(e *cli.Env) error {
 	}
 	records := "all its records"
 	if !c.Yes {
-		sizes, _ := sdk.StreamSizes(e.Ctx, client, name) // the question works without a size
+		sizes, _ := sdk.StreamSizes(e.Ctx, s.Client(), name) // the question works without a size
 		if size, ok := sizes[name]; ok && !size.Partial {
-			records = amountText(size)
+			records = control.AmountText(size)
 		}
 	}
 	var mappings string
 	if c.Endpoint != "aws" { // AWS keeps them
-		all, _ := sdk.ListMappings(e.Ctx, client, name) // the deletion works without the list
+		all, _ := sdk.ListMappings(e.Ctx, s.Client(), name) // the deletion works without the list
 		var functions []string
 		for _, m := range all {
 			functions = append(functions, m.Function())

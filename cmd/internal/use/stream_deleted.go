@@ -10,7 +10,7 @@ import (
 	"shardstream/admin/health"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
-	"shardstream/cmd/internal/sdk"
+	"shardstream/cmd/internal/control"
 	"shardstream/internal/text"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -28,23 +28,14 @@ type protectFlags struct {
 }
 
 func (f *protectFlags) set(e *cli.Env, protected bool, result string) error {
-	v, client, err := f.Reach(e, connect.ToChange)
+	cluster, s, err := f.open(e)
 	if err != nil {
 		return err
 	}
-	if v != nil {
-		name := nameIn(v, f.Name)
-		cmd := &pb.Command{Op: &pb.Command_ProtectStream{ProtectStream: &pb.ProtectStream{Name: name, Protected: protected}}}
-		return f.Brokers().Change(e, f.JSON, cmd, "stream "+name+" "+result)
-	}
-	s, err := f.findAt(e, client)
-	if err != nil {
+	if err := cluster.Protect(e.Ctx, s.Name, protected); err != nil {
 		return err
 	}
-	if err := sdk.Protect(e.Ctx, client, *s.StreamName, protected); err != nil {
-		return adviseBrokers(err)
-	}
-	return cli.JSONFlag(f.doneFlag).PrintDone(e, "stream "+*s.StreamName+" "+result)
+	return cli.JSONFlag(f.doneFlag).PrintDone(e, "stream "+s.Name+" "+result)
 }
 
 type streamProtectCmd struct{ protectFlags }
@@ -85,7 +76,7 @@ func keptStreams(m *metadata.View) (kept []*metadata.Stream) {
 
 // deletedRow is a kept stream as --json prints it.
 type deletedRow struct {
-	streamRow
+	control.Stream
 	Deleted   string `json:"deleted"`
 	KeptUntil string `json:"keptUntil"`
 	// AwaitsMirror means that a mirror has replaced the stream, and that KeptUntil can become earlier when it has caught up.
@@ -96,7 +87,7 @@ func (c *streamListCmd) printDeleted(e *cli.Env, m *metadata.View) error {
 	rows := []deletedRow{}
 	for _, s := range keptStreams(m) {
 		until := metadata.AddUptime(m.Cluster, s.Deletion.AtMs, time.Duration(s.Deletion.KeepMs)*time.Millisecond, time.Now().UnixMilli())
-		r := deletedRow{rowOf(s), text.Time(s.Deletion.AtMs), text.Time(until), metadata.AwaitedMirror(s.Stream) != ""}
+		r := deletedRow{control.StreamInMetadata(s), text.Time(s.Deletion.AtMs), text.Time(until), metadata.AwaitedMirror(s.Stream) != ""}
 		r.Name, r.Status = s.Deletion.Name, "DELETED"
 		rows = append(rows, r)
 	}
@@ -124,11 +115,11 @@ type keptFlags struct {
 // if there is none, or if there are several and several is false. With replaced, it prefers the
 // stream that the name's current holder has replaced.
 func (f *keptFlags) find(e *cli.Env, name string, several, replaced bool) (*health.View, []*metadata.Stream, error) {
-	v, _, err := f.Reach(e, connect.ToOperate)
+	v, err := f.View(e.Ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	name = nameIn(v, name)
+	name = control.NameIn(v, name)
 	found := slices.DeleteFunc(keptStreams(v.Meta), func(s *metadata.Stream) bool {
 		return name != "" && s.Deletion.Name != name || f.ID != 0 && s.Id != f.ID
 	})
@@ -190,7 +181,7 @@ func (c *streamUndeleteCmd) Run(e *cli.Env) error {
 		return cli.Usagef("--undo-replace brings the stream back under its own name, so it takes no --as")
 	}
 	given := cmp.Or(c.As, c.Name)
-	name, _ := parseStreamARN(given)
+	name, _ := control.ParseStreamARN(given)
 	if given != "" && !cli.ValidName(name) {
 		return cli.Usagef("%q: a stream's name is 1 to 128 letters, digits, '_', '.' or '-'", name)
 	}

@@ -5,12 +5,9 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/aws/aws-sdk-go-v2/service/kinesis"
-
-	"shardstream/admin/health"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
-	"shardstream/cmd/internal/sdk"
+	"shardstream/cmd/internal/control"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -32,7 +29,7 @@ func (f *fenceFlags) checkNames() error {
 		return cli.Usagef("want the names of streams, or --all")
 	}
 	for _, given := range f.Names {
-		if name, _ := parseStreamARN(given); !cli.ValidName(name) {
+		if name, _ := control.ParseStreamARN(given); !cli.ValidName(name) {
 			return cli.Usagef("%q: want a stream's name or ARN", given)
 		}
 	}
@@ -44,18 +41,12 @@ func (f *fenceFlags) set(e *cli.Env, fenced, stopConsumers bool, result string) 
 	if err := f.checkNames(); err != nil {
 		return err
 	}
-	v, client, err := f.Reach(e, connect.ToChange)
+	cluster, err := control.Open(e, &f.ClusterFlags)
 	if err != nil {
 		return err
 	}
-	change := func(given string) (err error) {
-		var changed []string
-		fence := &pb.FenceStream{Fenced: fenced, StopConsumers: stopConsumers, All: f.All}
-		if v != nil {
-			changed, err = f.setAtBrokers(e, v, fence, given)
-		} else {
-			changed, err = setFenceAtGateway(e, client, fence, given)
-		}
+	change := func(name string) error {
+		changed, err := cluster.Fence(e.Ctx, &pb.FenceStream{Name: name, Fenced: fenced, StopConsumers: stopConsumers, All: f.All})
 		if err != nil {
 			return err
 		}
@@ -73,29 +64,6 @@ func (f *fenceFlags) set(e *cli.Env, fenced, stopConsumers bool, result string) 
 		return errors.New("interrupted; you can retry the command")
 	}
 	return err
-}
-
-func (f *fenceFlags) setAtBrokers(e *cli.Env, v *health.View, fence *pb.FenceStream, given string) (changed []string, err error) {
-	if fence.All {
-		changed = v.Meta.FenceTargets(fence.Fenced)
-	} else {
-		fence.Name = nameIn(v, given)
-		changed = []string{fence.Name}
-	}
-	_, err = f.Brokers().Propose(e.Ctx, &pb.Command{Op: &pb.Command_FenceStream{FenceStream: fence}})
-	return changed, err
-}
-
-func setFenceAtGateway(e *cli.Env, client *kinesis.Client, fence *pb.FenceStream, given string) (changed []string, err error) {
-	if fence.All {
-		changed, err = sdk.Fence(e.Ctx, client, fence)
-		return changed, adviseBrokers(err)
-	}
-	if fence.Name, err = sdk.StreamName(e.Ctx, client, given); err != nil {
-		return nil, err
-	}
-	_, err = sdk.Fence(e.Ctx, client, fence)
-	return []string{fence.Name}, adviseBrokers(err)
 }
 
 func (f *fenceFlags) printChanged(e *cli.Env, names []string, result string) error {
@@ -151,7 +119,7 @@ Examples:
 func (c *streamUnfenceCmd) Run(e *cli.Env) error { return c.set(e, false, false, "takes puts") }
 
 // noteFenced names the fenced streams of a list, because their status is ACTIVE.
-func noteFenced(e *cli.Env, rows []streamRow) {
+func noteFenced(e *cli.Env, rows []control.Stream) {
 	var names []string
 	for _, r := range rows {
 		if r.FencedMs != 0 {

@@ -8,6 +8,7 @@ import (
 	"shardstream/admin/health"
 	"shardstream/admin/lag"
 	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/control"
 	"shardstream/internal/loss"
 	"shardstream/internal/text"
 	"shardstream/metadata"
@@ -105,12 +106,12 @@ func describePurge(streams []*metadata.Stream) string {
 // purgedAmount returns a sentence with the size of the streams, to append to the question, or "" if the size is unknown.
 func purgedAmount(ctx context.Context, v *health.View, streams []*metadata.Stream) string {
 	var total lag.Size
-	for _, row := range rowsWithSizes(ctx, v, streams...) {
+	for _, row := range control.StreamsWithSizes(ctx, v, streams...) {
 		if row.Size == nil || row.Partial {
 			return ""
 		}
 		total.Records += row.Records
 		total.Bytes += row.Bytes
 	}
-	return ". This erases " + amountText(total)
+	return ". This erases " + control.AmountText(total)
 }

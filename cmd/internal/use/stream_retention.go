@@ -6,11 +6,11 @@ import (
 
 	"shardstream/admin/lag"
 	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/control"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
 	"shardstream/internal/values"
 	"shardstream/metadata"
-	pb "shardstream/proto/shardstream/v1"
 )
 
 type streamRetentionCmd struct {
@@ -93,8 +93,8 @@ func (c *streamRetentionCmd) setHours(e *cli.Env, s *sdk.Stream, hours int32) er
 	if hours < *s.RetentionPeriodHours {
 		loss := fmt.Sprintf("Stream %s at %s keeps records for %s. This deletes those older than %s permanently",
 			*s.StreamName, c.Endpoint, retentionText(int(*s.RetentionPeriodHours)), retentionText(int(hours)))
-		if target := newTrimTarget(e, s, c.Endpoint); target.id != 0 { // AWS and gateways without a console report neither sizes nor consumers
-			amounts, _ := target.preview(e, lag.Deletion{RetentionHours: hours})
+		if target := control.TargetOf(e.Ctx, s); target.Unknown == nil { // AWS and gateways without a console report neither sizes nor consumers
+			amounts, _ := previewDeletion(e, control.Gateway{Client: s.Client()}, target, lag.Deletion{RetentionHours: hours})
 			loss += amounts
 		}
 		if err := c.Confirm(e, loss, "yes"); err != nil {
@@ -117,20 +117,20 @@ func (c *streamRetentionCmd) limit() (int64, error) {
 }
 
 func (c *streamRetentionCmd) setMaxSize(e *cli.Env, limit int64) (row retentionRow, err error) {
-	s, err := c.findToTrim(e)
+	cluster, s, err := c.open(e)
 	if err != nil {
 		return row, err
 	}
 	if metadata.Tightens(s.MaxBytes, limit) {
-		amounts, _ := s.preview(e, lag.Deletion{MaxBytes: limit})
+		amounts, _ := previewDeletion(e, cluster, s, lag.Deletion{MaxBytes: limit})
 		loss := fmt.Sprintf("Whenever stream %s at %s exceeds %s, this permanently deletes its oldest records, even unread ones",
-			s.Name, s.place, text.Bytes(limit))
+			s.Name, cluster.Address(), text.Bytes(limit))
 		if err := c.Confirm(e, loss+amounts, "yes"); err != nil {
 			return row, err
 		}
 	}
-	set := &pb.Command{Op: &pb.Command_SetMaxSize{SetMaxSize: &pb.SetMaxSize{StreamId: s.id, MaxBytes: limit}}}
-	return retentionRow{s.Name, s.Hours, limit}, s.change(e, set, func() error { return sdk.SetMaxSize(e.Ctx, s.client, s.Name, s.id, limit) })
+	err = cluster.SetMaxSize(e.Ctx, s, limit)
+	return retentionRow{s.Name, s.RetentionHours, limit}, explainInterruption(e, s.Name, err)
 }
 
 // noteWaitingLimit explains a size limit that a mirror shows, but does not enforce.

@@ -13,12 +13,13 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/control"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
 	"shardstream/internal/values"
 )
 
-// settingsRow is a stream after a change, as --json prints it. It uses the names of streamRow.
+// settingsRow is a stream after a change, as --json prints it. It uses the names of control.Stream.
 type settingsRow struct {
 	Name      string `json:"name"`
 	ARN       string `json:"arn"`
@@ -26,29 +27,12 @@ type settingsRow struct {
 	Open      int    `json:"openShards"`
 	Retention uint32 `json:"retentionHours"`
 	Mode      string `json:"mode"`
-	streamLimits
-}
-
-// streamLimits has the settings that only the description of one stream shows.
-type streamLimits struct {
-	KeyID     string `json:"keyId"` // empty if the stream does not encrypt new records
-	MaxRecord int64  `json:"maxRecordBytes"`
+	control.Limits
 }
 
 func settingsRowOf(s *sdk.Stream) settingsRow {
-	const usualRecordKiB = 1024 // for endpoints that have no such setting
-	return settingsRow{
-		Name: *s.StreamName, ARN: *s.StreamARN, Status: string(s.StreamStatus), Open: int(*s.OpenShardCount),
-		Retention: uint32(*s.RetentionPeriodHours), Mode: modeName(s.OnDemand()),
-		streamLimits: streamLimits{aws.ToString(s.KeyId), int64(max(aws.ToInt32(s.MaxRecordSizeInKiB), usualRecordKiB)) << 10},
-	}
-}
-
-func modeName(onDemand bool) string {
-	if onDemand {
-		return "on-demand"
-	}
-	return "provisioned"
+	r, limits := control.StreamInKinesis(s)
+	return settingsRow{Name: r.Name, ARN: *s.StreamARN, Status: r.Status, Open: r.Open, Retention: r.Retention, Mode: r.Mode, Limits: limits}
 }
 
 // waitFor runs a change, and shows on a terminal how long it has taken.

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/control"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
 	"shardstream/stream"
@@ -104,25 +105,12 @@ func (f *settingFlags) reshard(e *cli.Env, change func(*sdk.Stream) ([]sdk.Shard
 	}
 	result := struct {
 		settingsRow
-		NewShards []listedShardRow `json:"newShards"`
-	}{settingsRowOf(s), listedShardRows(children)}
+		NewShards []control.Shard `json:"newShards"`
+	}{settingsRowOf(s), control.ShardsInKinesis(children)}
 	return f.Print(e, result, func(w io.Writer) {
 		fmt.Fprintf(w, "stream %s has %s; new:\n", result.Name, text.Plural(result.Open, "open shard"))
 		printListedShards(w, result.NewShards)
 	})
-}
-
-// listedShardRow is a shard as a gateway shows it. It uses the names of shardRow.
-type listedShardRow struct {
-	Shard     string    `json:"shard"`
-	State     string    `json:"state"`
-	HashRange [2]string `json:"hashRange"`
-	Parents   []string  `json:"parents"`
-	// These fields need the console's API. The nodes also need an unrestricted key.
-	Offline     *bool    `json:"offline,omitempty"`
-	Leader      string   `json:"leader,omitempty"`
-	InSync      []string `json:"inSync,omitempty"`
-	Acknowledge string   `json:"acknowledge,omitempty"`
 }
 
 // hashShare returns a range of decimal hash keys as percentages of all hash keys.
@@ -134,23 +122,9 @@ func hashShare(keys [2]string) string {
 	return fmt.Sprintf("%.4g-%.4g %%", percent(keys[0]), percent(keys[1]))
 }
 
-func listedShardRows(shards []sdk.Shard) []listedShardRow {
-	rows := []listedShardRow{}
-	for _, s := range shards {
-		r := listedShardRow{
-			Shard: s.Name, State: "closed", HashRange: [2]string{s.Start.String(), s.End.String()}, Parents: s.Parents,
-		}
-		if s.Open {
-			r.State = "open"
-		}
-		rows = append(rows, r)
-	}
-	return rows
-}
-
 // printListedShards writes a table's text.
-func printListedShards(w io.Writer, rows []listedShardRow) {
-	withNodes := slices.ContainsFunc(rows, func(r listedShardRow) bool { return r.Leader != "" })
+func printListedShards(w io.Writer, rows []control.Shard) {
+	withNodes := slices.ContainsFunc(rows, func(r control.Shard) bool { return r.Leader != nil })
 	fmt.Fprint(w, "SHARD\tSTATE\t")
 	if withNodes {
 		fmt.Fprint(w, "LEADER\tIN SYNC\t")
@@ -162,7 +136,7 @@ func printListedShards(w io.Writer, rows []listedShardRow) {
 		}
 		fmt.Fprintf(w, "%s\t%s\t", r.Shard, r.State)
 		if withNodes {
-			fmt.Fprintf(w, "%s\t%s\t", cli.Dash(r.Leader), inSyncText(r.InSync, r.Acknowledge))
+			fmt.Fprintf(w, "%s\t%s\t", known(r.Leader), inSyncText(r.InSync, r.Acknowledge))
 		}
 		fmt.Fprintf(w, "%s\t%s\n", hashShare(r.HashRange), cli.Dash(strings.Join(r.Parents, ",")))
 	}

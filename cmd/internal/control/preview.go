@@ -1,8 +1,10 @@
-package use
+package control
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 	"time"
 
@@ -14,19 +16,12 @@ import (
 	"shardstream/internal/text"
 )
 
-// preview warns about each consumer that a deletion may cost records. It returns a sentence with the amounts, to append
-// to the question, and the consumers' names.
-func (s *trimTarget) preview(e *cli.Env, d lag.Deletion) (amounts string, names []string) {
-	p := s.measure(e, d)
-	return ". " + amountsText(p, d), s.warnOfLosses(e, p)
-}
-
-// warnOfLosses prints the warnings of a preview, and returns the names of the affected consumers.
-func (s *trimTarget) warnOfLosses(e *cli.Env, p *lag.Preview) (names []string) {
+// WarnOfLosses prints the warnings of a preview, and returns the names of the affected consumers.
+func WarnOfLosses(e *cli.Env, c Cluster, p *lag.Preview) (names []string) {
 	if p.Problem != "" {
 		fmt.Fprintln(e.Stderr, "warning: can't check all consumers:", p.Problem)
 	}
-	if s.client != nil && sdk.IsRestricted(e.Ctx, s.client) {
+	if c.IsRestricted(e.Ctx) {
 		fmt.Fprintln(e.Stderr, "warning: your access key may not see all consumers of this stream")
 	}
 	if p.MirrorBehind {
@@ -57,8 +52,9 @@ func lossText(a lag.Affected) string {
 	return strings.Join(losses, ", and ")
 }
 
-func amountsText(p *lag.Preview, d lag.Deletion) string {
-	has := "The stream has " + amountText(p.Size)
+// AmountsText returns a sentence that says how much a deletion removes.
+func AmountsText(p *lag.Preview, d lag.Deletion) string {
+	has := "The stream has " + AmountText(p.Size)
 	switch {
 	case p.Size.Partial && p.Size.Records == 0:
 		return "The stream's size is unknown"
@@ -67,12 +63,13 @@ func amountsText(p *lag.Preview, d lag.Deletion) string {
 	case p.Deleted.Records == 0:
 		return has + ", and this deletes none now"
 	case d.MaxBytes > 0 && !p.Deleted.Partial:
-		return has + ", and this deletes about " + amountText(p.Deleted) + " now"
+		return has + ", and this deletes about " + AmountText(p.Deleted) + " now"
 	}
-	return has + ", and this deletes " + amountText(p.Deleted) + " now"
+	return has + ", and this deletes " + AmountText(p.Deleted) + " now"
 }
 
-func amountText(s lag.Size) string {
+// AmountText returns a number of records with their size.
+func AmountText(s lag.Size) string {
 	amount := fmt.Sprintf("%s (%s)", text.Plural(s.Records, "record"), text.Bytes(s.Bytes))
 	if s.Partial {
 		return "at least " + amount
@@ -80,25 +77,22 @@ func amountText(s lag.Size) string {
 	return amount
 }
 
-func (s *trimTarget) measure(e *cli.Env, d lag.Deletion) *lag.Preview {
-	if s.view != nil {
-		data, disconnect := s.view.DataClients()
-		defer disconnect()
-		return lag.Cluster{Meta: s.view.Meta, Data: data}.Preview(e.Ctx, s.view.Meta.Stream(s.id), d, time.Now().UnixMilli())
+// Preview implements Cluster.
+func (g Gateway) Preview(ctx context.Context, s *Target, d lag.Deletion) *lag.Preview {
+	p := new(lag.Preview)
+	if err := sdk.CallConsole(ctx, g.Client, http.MethodPost, streamRoute(s.Name, "deletion-preview"), d, p); err != nil {
+		return g.estimate(ctx, s, d)
 	}
-	if p, err := s.stream.PreviewDeletion(e.Ctx, d); err == nil {
-		return p
-	}
-	return s.estimate(e, d)
+	return p
 }
 
 // lagSlack covers the age of a measurement, so that a doubt counts as a loss.
 const lagSlack = 2 * time.Second
 
-// estimate stands in for a preview if the gateway is too old for one, or if the access key may not ask for one.
-func (s *trimTarget) estimate(e *cli.Env, d lag.Deletion) *lag.Preview {
+// estimate stands in for a preview if the gateway runs 1.4.0, or if the access key may not ask for one.
+func (g Gateway) estimate(ctx context.Context, s *Target, d lag.Deletion) *lag.Preview {
 	p := &lag.Preview{Size: lag.Size{Partial: true}, Deleted: lag.Size{Partial: true}}
-	if sizes, err := sdk.StreamSizes(e.Ctx, s.client, s.Name); err == nil {
+	if sizes, err := sdk.StreamSizes(ctx, g.Client, s.Name); err == nil {
 		p.Size = sizes[s.Name]
 	}
 	if d.MaxBytes > 0 && !p.Size.Partial && p.Size.Bytes <= uint64(d.MaxBytes) {
@@ -108,7 +102,7 @@ func (s *trimTarget) estimate(e *cli.Env, d lag.Deletion) *lag.Preview {
 	if d.BeforeMs != 0 {
 		age = time.Since(time.UnixMilli(d.BeforeMs))
 	}
-	consumers, err := s.consumers(e)
+	consumers, err := g.readers(ctx, s)
 	if err != nil {
 		p.Problem = err.Error()
 	}
@@ -124,15 +118,15 @@ func (s *trimTarget) estimate(e *cli.Env, d lag.Deletion) *lag.Preview {
 	return p
 }
 
-// consumers asks the gateway for the stream's consumers and channels. After an error, the list is incomplete.
-func (s *trimTarget) consumers(e *cli.Env) ([]*lag.Consumer, error) {
-	list, _, err := sdk.ListConsumers(e.Ctx, s.client, s.Name)
-	_, channels, _ := s.stream.Dependants(e.Ctx)
-	if len(channels) < int(aws.ToInt32(s.stream.ChannelCount)) {
+// readers asks the gateway for the stream's consumers and channels. After an error, the list is incomplete.
+func (g Gateway) readers(ctx context.Context, s *Target) ([]*lag.Consumer, error) {
+	list, _, err := sdk.ListConsumers(ctx, g.Client, s.Name)
+	_, channels, _ := s.described.Dependants(ctx)
+	if len(channels) < int(aws.ToInt32(s.described.ChannelCount)) {
 		err = errors.Join(err, errors.New("the stream has channels that the gateway does not list for you"))
 	}
 	for _, name := range channels {
-		if ch, failed := sdk.FindChannel(e.Ctx, s.client, name); failed == nil {
+		if ch, failed := sdk.FindChannel(ctx, g.Client, name); failed == nil {
 			list = append(list, ch.Progress.AsConsumer(name, s.Name))
 		} else {
 			err = errors.Join(err, failed)

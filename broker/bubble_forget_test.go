@@ -42,12 +42,10 @@ func TestBubbleForgottenShards(t *testing.T) {
 		c.reshard(&pb.Reshard{StreamId: id, Kind: pb.ReshardKind_RESHARD_KIND_SPLIT, Shard: 3, SplitAtHi: 1 << 63})
 		ctx, cancel := context.WithTimeout(context.Background(), link.ProposeTimeout)
 		defer cancel()
-		for withGaps, want := range map[bool]int{true: 3, false: 6} {
-			watch, err := n.broker().Cluster().WatchMetadata(ctx, &pb.WatchMetadataRequest{WithGaps: withGaps})
-			must(c.t, err)
-			if e, err := watch.Recv(); len(e.GetShards()) != want || metadata.NextNumber(e.Shards) != 6 {
-				c.t.Errorf("a watch (gaps: %v) begins with the shards %v: %v", withGaps, e.GetShards(), err)
-			}
+		watch, err := n.broker().Cluster().WatchMetadata(ctx, gatewayWatch())
+		must(c.t, err)
+		if e, err := watch.Recv(); len(e.GetShards()) != 3 || metadata.NextNumber(e.Shards) != 6 {
+			c.t.Errorf("a watch begins with the shards %v: %v", e.GetShards(), err)
 		}
 	}, withArchive(b, time.Hour))
 }

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -129,16 +128,6 @@ func TestBubbleMirroredShardTakesOnlyItsNextRecords_M3_M6(t *testing.T) {
 		m.append(put(sourceShard), stream.Unavailable) // a gateway with old metadata must try again, and then finds the child
 		m.append(m.batch(child, 0), stream.Invalid)
 		m.append(put(child), 0)
-
-		// Even at the end, a reader without origins would have a wrong position.
-		data := m.leader(sourceShard).broker().Data()
-		r, err := data.Read(c.t.Context(), &pb.ReadRequest{Shard: m.ref, Offset: 9, MaxRecords: 1, KnownFlags: stream.KnownFlags &^ stream.FlagOrigins})
-		if err != nil || !strings.Contains(r.Detail, "upgrade it") {
-			c.t.Errorf("an earlier release reads %v, %v", r, err)
-		}
-		if kind := startTail(c.t, data, &pb.Stream{}, func(r *pb.TailRequest) { r.Shard, r.Offset = m.ref, 9 }).kind(); kind != stream.Internal {
-			c.t.Errorf("the tail of an earlier release ends with %v", kind)
-		}
 	})
 }
 

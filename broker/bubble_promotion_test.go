@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"strings"
 	"testing"
 	"time"
 
@@ -45,12 +44,6 @@ func TestBubblePromotedShardTakesOnlyRenewedPuts_M6(t *testing.T) {
 			leader.restart()
 			leader.awaitUp()
 			c.awaitHealthy()
-		}
-
-		older := &pb.ReadRequest{Shard: m.ref, Offset: 6, MaxRecords: 9, MaxBytes: 1 << 20, KnownFlags: stream.KnownFlags &^ stream.FlagPromotedSecond}
-		r, err := m.leader(sourceShard).broker().Data().Read(c.t.Context(), older)
-		if err != nil || len(r.Batches) > 0 || !strings.Contains(r.Detail, "upgrade it") {
-			c.t.Errorf("an earlier release reads %v, %v", r, err)
 		}
 
 		c.propose(&pb.Command{Op: &pb.Command_FenceStream{FenceStream: &pb.FenceStream{Name: "m", Fenced: true}}})

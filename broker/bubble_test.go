@@ -812,7 +812,7 @@ func TestBubbleWatchersLearnOfACut(t *testing.T) {
 		t := c.t
 		for _, n := range c.nodes {
 			ctx, cancel := context.WithCancel(t.Context())
-			w, err := n.broker().Cluster().WatchMetadata(ctx, &pb.WatchMetadataRequest{})
+			w, err := n.broker().Cluster().WatchMetadata(ctx, gatewayWatch())
 			must(t, err)
 			healed := false
 			awaitLeaderless := func(leaderless bool) (after time.Duration) {

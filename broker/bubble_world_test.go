@@ -45,7 +45,6 @@ type bubbleCluster struct {
 	diskReserve        int64
 	journalBudget      int64
 	acknowledgeTwo     bool // the setting of the processes that start from now on
-	holdUpgrade        bool
 	leadersByLoad      bool // otherwise the leaders are spread, so that a fault of any node meets leaders and followers
 	spares             int  // machines that do not form the cluster, but can join it later
 	killsWhileFounding bool // inBubbleCluster must not wait until the nodes are up
@@ -163,7 +162,7 @@ func (n *bubbleNode) config() Config {
 		wall:   func() int64 { return time.Now().UnixMilli() + time.Duration(n.clockAhead.Load()).Milliseconds() },
 		gossip: func(m *member.Config) { m.Transport = c.gossip.Transport(n.machine + ":7072") },
 	}
-	cfg.AcknowledgeTwo, cfg.HoldUpgrade = c.acknowledgeTwo, c.holdUpgrade
+	cfg.AcknowledgeTwo = c.acknowledgeTwo
 	if c.archive != nil {
 		cfg.Archive = c.archive(n.name)
 	}

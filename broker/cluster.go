@@ -128,6 +128,9 @@ const lastEvents = 2
 // event has the cluster's time, and shows whether this broker may be cut off.
 func (s *clusterService) WatchMetadata(req *pb.WatchMetadataRequest, out grpc.ServerStreamingServer[pb.MetadataEvent]) error {
 	ctx := out.Context()
+	if err := refuseOldGateway(req); err != nil {
+		return err
+	}
 	defer s.older.track(ctx, req)()
 	ticker := time.NewTicker(heartbeat)
 	defer ticker.Stop()
@@ -361,13 +364,12 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 		FsyncNs: s.syncs.Median().Nanoseconds(), Archive: s.host.Archive.Status(), MetadataCheck: s.comparer.Last(),
 		KeepDeletedMs:  new(s.keepDeleted.Milliseconds()),
 		AcknowledgeTwo: s.acknowledgeTwo, Alarms: s.host.Alarms(), ForgottenNote: s.forgotten(),
-		FeatureLevel: metadata.FeatureLevel, HeldSinceMs: s.heldSinceMs, UnlistedCopies: s.host.UnlistedCopies(),
+		FeatureLevel: metadata.FeatureLevel, HeldSinceMs: s.heldSinceMs,
 		SlowBrokers: s.host.Gray().Findings(), SlowVerdicts: s.host.Slow().Verdicts(), GrowingLags: s.host.GrowingLags(),
 		Gateways: s.relay.Gateways(), FinishesUpgrade: s.finishesUpgrade, DedupWindowMs: s.host.Memory.Window().Milliseconds(),
 		Restoring: s.host.Restoring() > 0, Saturation: s.host.Saturation(),
 	}
 	s.older.addTo(response)
-	s.finisher.HideLevel(response)
 	if disks := s.records.Disks(); len(disks) > 1 {
 		response.DiskFolder = strings.ToValidUTF8(disks[0].Folder, "?")
 	}

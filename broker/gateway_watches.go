@@ -9,37 +9,32 @@ import (
 
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
-// gatewayWatches has the gateways of older releases that watch this broker's metadata. Each ready gateway watches
+// gatewayWatches has the gateways of the previous release that watch this broker's metadata. Each ready gateway watches
 // one broker. The zero value is empty.
 type gatewayWatches struct {
 	mu      sync.Mutex
 	watches []*pb.GatewayWatch
 }
 
-// gatewayLevel returns the feature level of the gateway that has sent a request. Up to 1.2.0, only its flags reveal that.
-func gatewayLevel(req *pb.WatchMetadataRequest) uint32 {
-	switch {
-	case req.GetFeatureLevel() != 0:
-		return req.GetFeatureLevel()
-	case req.GetWithStandbys():
-		return metadata.FeatureFailover
-	case req.GetWithMirrors():
-		return metadata.FeatureMirrors
-	case req.GetWithGaps():
-		return metadata.FeatureCopies
+// refuseOldGateway refuses the watch of a gateway that would misread the metadata. Operators' commands send no level.
+func refuseOldGateway(req *pb.WatchMetadataRequest) error {
+	if isOperator := req.GetWithDeleted(); isOperator || req.GetFeatureLevel() >= metadata.MinLevel {
+		return nil
 	}
-	return metadata.FeatureChannels
+	return stream.Errorf(stream.Invalid, "broker.WatchMetadata",
+		"this gateway's release is too old for the brokers: upgrade it to release %s", metadata.Releases[metadata.FeatureLevel])
 }
 
 // track notes a watch if an older gateway has opened it, until the caller runs untrack.
 func (g *gatewayWatches) track(ctx context.Context, req *pb.WatchMetadataRequest) (untrack func()) {
 	caller, isRemote := peer.FromContext(ctx)
-	if isOperator := req.GetWithDeleted(); isOperator || !isRemote || gatewayLevel(req) >= metadata.FeatureLevel {
+	if isOperator := req.GetWithDeleted(); isOperator || !isRemote || req.GetFeatureLevel() >= metadata.FeatureLevel {
 		return func() {}
 	}
-	watch := &pb.GatewayWatch{Address: caller.Addr.String(), FeatureLevel: gatewayLevel(req)}
+	watch := &pb.GatewayWatch{Address: caller.Addr.String(), FeatureLevel: req.GetFeatureLevel()}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.watches = append(g.watches, watch)
@@ -50,14 +45,9 @@ func (g *gatewayWatches) track(ctx context.Context, req *pb.WatchMetadataRequest
 	}
 }
 
-// addTo adds the gateways to a status, also in the form that release 1.2.0 reads.
+// addTo adds the gateways to a status.
 func (g *gatewayWatches) addTo(status *pb.NodeStatusResponse) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	status.GatewayWatches = slices.Clone(g.watches)
-	for _, w := range g.watches {
-		if w.FeatureLevel < metadata.FeatureFailover {
-			status.OlderGateways = append(status.OlderGateways, w.Address)
-		}
-	}
 }

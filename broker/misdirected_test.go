@@ -130,7 +130,7 @@ func testCallersLeaveTheWrongBroker(t *testing.T, tls *mtls.Identity) {
 			return err
 		},
 		"a stream": func() error {
-			watch, err := pb.NewClusterClient(watcher).WatchMetadata(ctx, &pb.WatchMetadataRequest{})
+			watch, err := pb.NewClusterClient(watcher).WatchMetadata(ctx, gatewayWatch())
 			if err == nil {
 				_, err = watch.Recv()
 			}

@@ -65,6 +65,9 @@ func (b *Broker) initCluster(ctx context.Context) error {
 // register registers this process in the metadata and returns its incarnation. Before that,
 // the node must not lead or follow any shard.
 func (b *Broker) register(ctx context.Context) (incarnation uint64, err error) {
+	if err := b.raiseToMinLevel(ctx); err != nil {
+		return 0, err
+	}
 	grpcAddress, raftAddress, gossipAddress := b.addresses()
 	_, frame := b.records.Position()
 	mark, err := registerBroker(ctx, b.control, b.logger, b.cfg, frame, &pb.Broker{
@@ -98,18 +101,6 @@ func registerBroker(
 		return mark, err
 	}
 	for {
-		if !c.Meta.State().AllHave(metadata.FeatureExpected) {
-			// During a rolling upgrade, the metadata does not check ExpectedIncarnation. This
-			// command changes nothing, because it names no incarnation. But when it is applied, all
-			// earlier attempts are applied too, and Newest returns their result.
-			_, err := c.Propose(ctx, &pb.Command{Op: &pb.Command_StopBroker{StopBroker: &pb.StopBroker{NodeId: broker.NodeId}}})
-			if lacksLeader(ctx, logger, err) {
-				continue
-			}
-			if err != nil {
-				return mark, err
-			}
-		}
 		state, err := c.Newest(ctx)
 		if lacksLeader(ctx, logger, err) {
 			continue
@@ -121,15 +112,13 @@ func registerBroker(
 		last := mark.lastIncarnation(known)
 		var held hold
 		if cfg.HoldUpgrade || mark.Hold.Level == state.HeldLevel() { // a forgotten flag must not prevent a rollback
-			if held, err = mark.Hold.next(state, c.Clock.Wall()); err != nil {
-				return mark, err
-			}
+			held = mark.Hold.next(state, c.Clock.Wall())
 		}
 		broker.FeatureLevel = state.HeldLevel() // only FinishUpgrade raises the level of an existing cluster
 		if len(state.Brokers()) == 0 {
 			broker.FeatureLevel = cmp.Or(held.Level, metadata.FeatureLevel)
 		}
-		mark = incarnationMark{Confirmed: last, Attempted: known + 1, Hold: held}
+		mark = incarnationMark{Confirmed: last, Attempted: known + 1, Level: broker.FeatureLevel, Hold: held}
 		if err := mark.save(dir); err != nil {
 			return mark, err
 		}
@@ -182,7 +171,9 @@ const incarnationFile = "incarnation.json"
 type incarnationMark struct {
 	Confirmed uint64 `json:"confirmed"` // incarnation of the last registration known to have succeeded
 	Attempted uint64 `json:"attempted"` // incarnation that the newest registration gets if it succeeds
-	Hold      hold   `json:"hold,omitzero"`
+	// Level is the feature level of that registration. Releases before 2.0.0 drop the field.
+	Level uint32 `json:"level,omitempty"`
+	Hold  hold   `json:"hold,omitzero"`
 }
 
 // loadIncarnation reads the mark. It returns the zero mark if the disk was never registered.

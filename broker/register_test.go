@@ -50,9 +50,8 @@ func TestRegistrationWhoseAnswerIsLost_I8(t *testing.T) {
 		atOnce
 		beforeTheNext // after the node has read the metadata again
 		afterTheNext
-		inAnUpdate // before the next command, while another broker runs an older release
 	)
-	for name, when := range map[string]int{"never": never, "at once": atOnce, "before the next attempt": beforeTheNext, "after the next attempt": afterTheNext, "during an update": inAnUpdate} {
+	for name, when := range map[string]int{"never": never, "at once": atOnce, "before the next attempt": beforeTheNext, "after the next attempt": afterTheNext} {
 		for _, restarts := range []bool{false, true} {
 			if restarts {
 				name += ", and the process restarts"
@@ -74,9 +73,6 @@ func TestRegistrationWhoseAnswerIsLost_I8(t *testing.T) {
 						return mark.Confirmed
 					}
 					r.apply(&pb.Command{Op: &pb.Command_InitCluster{InitCluster: &pb.InitCluster{ClusterId: "c", TokenKey: make([]byte, 32), AccountId: "0", Limits: &pb.Limits{Shards: 10}}}})
-					if when == inAnUpdate {
-						r.apply(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{Broker: &pb.Broker{NodeId: "z", DiskId: "z", FeatureLevel: metadata.FeatureExpected - 1}}}})
-					}
 					register(t.Context())
 					id := r.apply(&pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{
 						Name: "s", ShardCount: 1, Mode: pb.StreamMode_STREAM_MODE_PROVISIONED, Placement: []*pb.ReplicaNodes{{NodeIds: []string{"a"}}},
@@ -99,7 +95,7 @@ func TestRegistrationWhoseAnswerIsLost_I8(t *testing.T) {
 							}
 							return stream.Errorf(stream.Timeout, "test", "the answer is lost")
 						}
-						if first != nil && (when == beforeTheNext || when == inAnUpdate) {
+						if first != nil && when == beforeTheNext {
 							when = never
 							r.apply(first)
 						}

@@ -28,7 +28,7 @@ func TestOnlyGatewaysGetSessionKeys(t *testing.T) {
 		conn, err := link.NewConns(a.Identity(role, mtls.Require).Dialer(tcp.Dial)).Open(string(b.identity.NodeID), b.group.Self().GRPC)
 		must(t, err)
 		defer conn.Close()
-		watch, err := pb.NewClusterClient(conn).WatchMetadata(t.Context(), &pb.WatchMetadataRequest{WithSessionKeys: true}, grpc.WaitForReady(true))
+		watch, err := pb.NewClusterClient(conn).WatchMetadata(t.Context(), gatewayWatch(), grpc.WaitForReady(true))
 		must(t, err)
 		e, err := watch.Recv()
 		if must(t, err); len(e.SessionKeys) != want {

@@ -95,6 +95,9 @@ func (b *Broker) start(ctx, running context.Context) error {
 	if err := b.finishPendingChanges(); err != nil {
 		return err
 	}
+	if err := b.checkStoredLevel(ctx); err != nil {
+		return err
+	}
 	if err := b.openStores(ctx); err != nil {
 		return err
 	}
@@ -229,7 +232,7 @@ func (b *Broker) openMetadata(raftConfig raftfsm.Config) (err error) {
 		return fmt.Errorf("can't open the metadata: %w", err)
 	}
 	b.recovery.meta.Store(b.meta)
-	b.clock.Metadata = func() (int64, bool) { return link.TimeOf(b.meta.State()) }
+	b.clock.Metadata = func() int64 { return link.TimeOf(b.meta.State()) }
 	return nil
 }
 

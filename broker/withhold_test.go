@@ -59,7 +59,7 @@ func TestStoredErrorsReachOnlyReaders_I31(t *testing.T) {
 				t.Errorf("%s gets %s", role, text)
 			}
 		}
-		watch, err := pb.NewClusterClient(conn).WatchMetadata(ctx, &pb.WatchMetadataRequest{}, grpc.WaitForReady(true))
+		watch, err := pb.NewClusterClient(conn).WatchMetadata(ctx, gatewayWatch(), grpc.WaitForReady(true))
 		must(t, err)
 		check(watch.Recv())
 		store := ownstore.Store(func(ctx context.Context, r *pb.LeaseRequest) (*pb.LeaseResponse, error) {

@@ -224,7 +224,7 @@ func newCluster(t *testing.T, count int, change ...func(*Config, *fakeBroker)) *
 			t.Cleanup(n.kill)
 			ce.nodes = append(ce.nodes, n)
 			seeds = append(seeds, n.address)
-			f.nodes = append(f.nodes, &pb.Broker{NodeId: n.id, GrpcAddress: n.address, State: pb.BrokerState_BROKER_STATE_LIVE})
+			f.nodes = append(f.nodes, &pb.Broker{NodeId: n.id, GrpcAddress: n.address, State: pb.BrokerState_BROKER_STATE_LIVE, FeatureLevel: metadata.FeatureLevel})
 		}
 		var err error
 		if pool, err = brokers.New(brokers.Config{Seeds: seeds}); err != nil {

@@ -8,7 +8,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -24,9 +23,9 @@ func TestClientsSeeNoCompression(t *testing.T) {
 		records = append(records, m{"PartitionKey": "k", "Data": []byte(data[i])})
 	}
 	for name, c := range map[string]struct {
-		gateway, stream  pb.Compression
-		encrypted, older bool
-		want             stream.Codec
+		gateway, stream pb.Compression
+		encrypted       bool
+		want            stream.Codec
 	}{
 		"default":               {want: stream.S2},
 		"the gateway's setting": {gateway: small, want: stream.Zstd},
@@ -36,14 +35,11 @@ func TestClientsSeeNoCompression(t *testing.T) {
 		"encrypted":             {encrypted: true},
 		"encrypted, gateway":    {encrypted: true, gateway: small},
 		"encrypted, on request": {encrypted: true, stream: fast, want: stream.S2},
-		"an older broker":       {older: true, gateway: fast, stream: fast},
 	} {
 		t.Run(name, func(t *testing.T) {
 			registry := prometheus.NewRegistry()
-			e := newEnv(t, withProvider(&testProvider{}), func(cfg *Config, f *fakeBroker) {
-				if cfg.Registerer, cfg.Compression = registry, c.gateway; c.older {
-					f.nodes = append(f.nodes, &pb.Broker{NodeId: "n2", FeatureLevel: metadata.FeatureCompression - 1})
-				}
+			e := newEnv(t, withProvider(&testProvider{}), func(cfg *Config, _ *fakeBroker) {
+				cfg.Registerer, cfg.Compression = registry, c.gateway
 			})
 			id := e.create("s", 1)
 			if e.broker.editStream(id, func(s *pb.Stream) { s.Compression = c.stream }); c.encrypted {

@@ -17,7 +17,7 @@ func (f *fakeBroker) NodeStatus(context.Context, *pb.NodeStatusRequest, ...grpc.
 }
 
 func TestConsoleShowsConsumersAndClusterByRights(t *testing.T) {
-	e := newAuthorizingEnv(t, withLeases)
+	e := newAuthorizingEnv(t)
 	for _, name := range []string{"orders", "other"} {
 		ledger := e.broker.streamID(e.createQueue(name))
 		e.broker.editStream(e.broker.streamID(name), func(s *pb.Stream) { s.Ledgers = []uint64{ledger} })

@@ -12,7 +12,7 @@ import (
 func TestConsoleChangesAMappingAsLambdaDoes(t *testing.T) {
 	const pause, resume = `{"Enabled":false}`, `{"Enabled":true}`
 	out := &logText{}
-	d := newDenyEnv(t, withLeases, func(c *Config, _ *fakeBroker) { c.Audit = audit.Writer(out) })
+	d := newDenyEnv(t, func(c *Config, _ *fakeBroker) { c.Audit = audit.Writer(out) })
 	d.addMapping()
 	d.withSession(&http.Cookie{Name: "none"}, "").expectStatus(401, "PUT mappings/"+mappingID, pause)
 	browser := d.withSession(d.as("DAN").signIn("http://balancer"), "proof")

@@ -14,7 +14,6 @@ import (
 
 	"shardstream/gateway/access/audit"
 	"shardstream/internal/leasestore"
-	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -39,8 +38,6 @@ func (d fakeData) Lease(_ context.Context, r *pb.LeaseRequest, _ ...grpc.CallOpt
 	}
 	return fault, nil
 }
-
-func withLeases(_ *Config, f *fakeBroker) { f.nodes[0].FeatureLevel = metadata.FeatureLeases }
 
 // lease makes a DynamoDB call, signed at the given time, and checks that the answer contains want and
 // has its checksum.
@@ -72,7 +69,7 @@ const (
 
 func TestLeaseRights(t *testing.T) {
 	out := &logText{}
-	e := newSignedEnv(t, withLeases, func(c *Config, _ *fakeBroker) { c.Audit = audit.Writer(out) })
+	e := newSignedEnv(t, func(c *Config, _ *fakeBroker) { c.Audit = audit.Writer(out) })
 	e.ok("ListStreams", m{}) // the signing key of one service must not serve for another
 	at := e.clock.now()
 	for _, c := range [][4]string{
@@ -119,7 +116,7 @@ unauthenticated dynamodb:UpdateItem  Replayed
 }
 
 func TestLeaseRightsCoverARNsAndBatches(t *testing.T) {
-	e := newSignedEnv(t, withLeases)
+	e := newSignedEnv(t)
 	const arn, put = "arn:aws:dynamodb:eu-west-1:123456789012:table/", `":[{"PutRequest":{"Item":{"k":{"S":"a"}}}}]`
 	for _, c := range [][4]string{
 		{"ADMIN", "CreateTable", newTable(arn + "other"), `"TableArn":"` + arn + `other"`},
@@ -137,7 +134,7 @@ func TestLeaseRightsCoverARNsAndBatches(t *testing.T) {
 }
 
 func TestTableARNHasItsRegionsPartition(t *testing.T) {
-	e := newEnv(t, withLeases)
+	e := newEnv(t)
 	e.sign = func(r *http.Request) {
 		e.signWith(r, signing{access: "A", secret: "s", at: e.clock.now(), service: "dynamodb", region: "cn-north-1"})
 	}
@@ -148,7 +145,7 @@ func TestTableARNHasItsRegionsPartition(t *testing.T) {
 }
 
 func TestLeaseWriteTakesEffectOnce(t *testing.T) {
-	e := newEnv(t, withLeases)
+	e := newEnv(t)
 	e.lease("", e.clock.now(), "CreateTable", newTable("app-1"), "ACTIVE")
 	deposed := pb.ErrorKind(stream.NotLeader)
 	for i, c := range []struct {
@@ -165,19 +162,6 @@ func TestLeaseWriteTakesEffectOnce(t *testing.T) {
 			e.broker.mu.Unlock()
 			e.lease("", e.clock.now(), call[0], call[1], call[2])
 		}
-	}
-}
-
-func TestLeasesWaitForTheUpdate(t *testing.T) {
-	e := newEnv(t, func(_ *Config, f *fakeBroker) { f.nodes[0].FeatureLevel = metadata.FeatureLeases - 1 })
-	e.lease("", e.clock.now(), "CreateTable", newTable("app-1"), "until all brokers")
-}
-
-func TestTimeToLiveWaitsForTheUpdate(t *testing.T) {
-	for level, want := range map[uint32]string{metadata.FeatureChannels: "until all brokers", metadata.FeatureCopies: `"Enabled":true`} {
-		e := newEnv(t, func(_ *Config, f *fakeBroker) { f.nodes[0].FeatureLevel = level })
-		e.lease("", e.clock.now(), "CreateTable", newTable("app-1"), "ACTIVE")
-		e.lease("", e.clock.now(), "UpdateTimeToLive", `{"TableName":"app-1","TimeToLiveSpecification":{"AttributeName":"at","Enabled":true}}`, want)
 	}
 }
 
@@ -207,7 +191,7 @@ func TestLeaseBudgetCountsEachUseOfAValue(t *testing.T) {
 			e.lease("", e.clock.now(), "Scan", body, <-wants)
 		}
 	}
-	e = newEnv(t, withLeases, func(c *Config, _ *fakeBroker) {
+	e = newEnv(t, func(c *Config, _ *fakeBroker) {
 		dial := c.Data
 		c.Data = func(node, address string) (pb.DataClient, error) {
 			data, err := dial(node, address)

@@ -53,7 +53,7 @@ func (e *env) callLambda(key signing, op string) answer {
 var danKey = signing{access: "DAN", secret: "s"}
 
 func TestDenyCoversMappings(t *testing.T) {
-	d := newDenyEnv(t, withLeases)
+	d := newDenyEnv(t)
 	d.addMapping()
 	const existing = "Get Update Delete ListTags TagResource UntagResource list row rewind"
 	for deny, want := range map[string]string{

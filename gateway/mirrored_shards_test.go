@@ -50,7 +50,7 @@ func (d findsOrigins) Locate(ctx context.Context, in *pb.LocateRequest, _ ...grp
 }
 
 func newMirroredEnv(t *testing.T) (*env, uint64) {
-	e := newEnv(t, quickly, withLeases, func(c *Config, f *fakeBroker) {
+	e := newEnv(t, quickly, func(c *Config, f *fakeBroker) {
 		c.Data = func(node, _ string) (pb.DataClient, error) { return findsOrigins{fakeData{f, node}}, nil }
 	})
 	id := e.create("s", 1)

@@ -240,7 +240,7 @@ func TestRestoreSkipsNoRecord_D1(t *testing.T) {
 	w.must(c.finish(1, 100))
 	w.must(c.plan(2, "g", offsets(1, 20, 70)))
 	w.s = w.s.NewSuccessorState(SuccessorConfig{
-		ClusterID: "next", NowMs: w.now, FeatureLevel: FeatureChannels, Founder: "a", Nodes: []string{"a"},
+		ClusterID: "next", NowMs: w.now, FeatureLevel: MinLevel, Founder: "a", Nodes: []string{"a"},
 		Restored: func(*pb.Shard) (string, uint64) { return "a", 50 },
 	})
 	w.index = w.s.Index()

@@ -10,14 +10,14 @@ import (
 
 // CodecOf returns the codec for a stream's new batches. standard is the operator's default. It does not apply to
 // encrypted records, because their compressed size would tell something about their content.
-func CodecOf(s *pb.Stream, brokers []*pb.Broker, standard pb.Compression, encrypted bool) stream.Codec {
+func CodecOf(s *pb.Stream, standard pb.Compression, encrypted bool) stream.Codec {
 	if encrypted {
 		standard = pb.Compression_COMPRESSION_OFF
 	}
-	switch setting := cmp.Or(s.GetCompression(), standard); {
-	case setting == pb.Compression_COMPRESSION_OFF || BrokerBelowLevel(brokers, FeatureCompression) != nil:
+	switch cmp.Or(s.GetCompression(), standard) {
+	case pb.Compression_COMPRESSION_OFF:
 		return stream.NoCodec
-	case setting == pb.Compression_COMPRESSION_SMALL:
+	case pb.Compression_COMPRESSION_SMALL:
 		return stream.Zstd
 	}
 	return stream.S2
@@ -35,8 +35,8 @@ func ParseCompression(name string) (_ pb.Compression, ok bool) {
 }
 
 // CompressionInUse returns the setting that CodecOf applies now. It is never the default.
-func CompressionInUse(s *pb.Stream, brokers []*pb.Broker, standard pb.Compression) pb.Compression {
-	switch CodecOf(s, brokers, standard, s.GetDataKey() != 0) {
+func CompressionInUse(s *pb.Stream, standard pb.Compression) pb.Compression {
+	switch CodecOf(s, standard, s.GetDataKey() != 0) {
 	case stream.S2:
 		return pb.Compression_COMPRESSION_FAST
 	case stream.Zstd:

@@ -13,16 +13,7 @@ func compress(name string, c pb.Compression) *pb.Command {
 
 func TestCompressionStaysWithItsStream(t *testing.T) {
 	const small = pb.Compression_COMPRESSION_SMALL
-	w := &world{tb: t, s: NewState()}
-	w.must(initCmd(&pb.Limits{Shards: 6}))
-	for _, level := range []uint32{FeatureCompression - 1, FeatureCompression} {
-		join := register("a", "disk")
-		join.GetRegisterBroker().Broker.FeatureLevel = level
-		w.must(join)
-		if err := w.s.CheckFeature(compress("s", small)); (err == nil) != (level == FeatureCompression) {
-			t.Errorf("at level %d: %v", level, err)
-		}
-	}
+	w := newWorld(t, "a")
 	w.active("s", 1, "a")
 	id := w.must(compress("s", small)).StreamId
 	if res := w.do(compress("s", small+1)); stream.Kind(res.Error) != stream.Invalid {

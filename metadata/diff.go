@@ -26,15 +26,12 @@ func Diff(old, new *State) []*pb.MetadataEvent { return differ{}.diff(old, new) 
 
 // ClientDiff is like Diff, but shows kept streams as the API's clients must see them: DELETING,
 // and then removed. An undeleted stream appears like a new stream. So gateways need not know that
-// the cluster keeps streams, and those of older releases don't.
+// the cluster keeps streams.
 func ClientDiff(old, new *State) []*pb.MetadataEvent { return differ{forClients: true}.diff(old, new) }
 
 // WatchDiff returns the differences in the form that a watcher has asked for.
 func WatchDiff(req *pb.WatchMetadataRequest, old, new *State) []*pb.MetadataEvent {
-	return differ{
-		forClients: !req.GetWithDeleted(), fillGaps: !req.GetWithGaps(), noMirrors: !req.GetWithMirrors(), noStandbys: !req.GetWithStandbys(),
-		noStops: req.GetFeatureLevel() < FeatureSiteFence,
-	}.diff(old, new)
+	return differ{forClients: !req.GetWithDeleted()}.diff(old, new)
 }
 
 func (d differ) diff(old, new *State) []*pb.MetadataEvent {
@@ -64,22 +61,21 @@ func (d differ) diff(old, new *State) []*pb.MetadataEvent {
 	return d.events
 }
 
+// A differ collects the events of one step.
 type differ struct {
 	index      uint64
-	forClients bool
-	fillGaps   bool // the receiver indexes shards by number, so it needs a stand-in for each forgotten shard
-	noMirrors  bool // the receiver does not know mirrored shards
-	noStandbys bool // the receiver does not know standby consumers
-	noStops    bool // the receiver does not know that a fence can stop consumers
+	forClients bool // see ClientDiff
 	events     []*pb.MetadataEvent
 	size       int // estimated bytes in the last event
 }
 
+// next begins a new event.
 func (d *differ) next() {
 	d.events = append(d.events, &pb.MetadataEvent{Index: d.index})
 	d.size = 0
 }
 
+// event returns the last event.
 func (d *differ) event() *pb.MetadataEvent { return d.events[len(d.events)-1] }
 
 // room returns an event with room for size more bytes. An item above eventSize gets its own event.
@@ -114,6 +110,7 @@ func (d *differ) bucket(old, new bucket) {
 	}
 }
 
+// remove adds the removal of a stream, unless the receiver has never seen it.
 func (d *differ) remove(s *pb.Stream) {
 	if !d.forClients || !isHidden(s) {
 		e := d.room(10)
@@ -121,10 +118,12 @@ func (d *differ) remove(s *pb.Stream) {
 	}
 }
 
+// entry adds the differences between two versions of a stream and its shards. old is empty for a new stream.
 func (d *differ) entry(old, new *entry) {
 	if d.forClients && old.stream != nil && old.stream.GetName() != new.stream.GetName() {
-		// Older gateways can't follow a change of the name.
-		if d.remove(old.stream); !isHidden(old.stream) && !isHidden(new.stream) {
+		// To clients, a stream with another name is another stream.
+		d.remove(old.stream)
+		if !isHidden(old.stream) && !isHidden(new.stream) {
 			d.next() // a receiver applies an event's removals last
 		}
 		old = &entry{}
@@ -132,60 +131,47 @@ func (d *differ) entry(old, new *entry) {
 	if d.forClients && isHidden(new.stream) {
 		return
 	}
-	if s := new.stream; s != old.stream {
-		if d.forClients && s.GetDeletion() != nil {
-			s = copyStream(s)
-			s.Status, s.Deletion = pb.StreamStatus_STREAM_STATUS_DELETING, nil
-		}
-		if d.forClients && d.noStops {
-			s = withIdleConsumers(s)
-		}
-		if d.forClients && d.noStandbys {
-			s = withoutStandbys(s)
-		}
-		e := d.room(streamSize(s))
-		e.Streams = append(e.Streams, s)
+	if new.stream != old.stream {
+		d.addStream(new.stream)
 	}
 	if !sameList(old.shards, new.shards) {
 		d.shards(old.shards, new)
 	}
 }
 
-// shards adds the differences between a stream's previous shards and those of an entry, by number.
+func (d *differ) addStream(s *pb.Stream) {
+	if d.forClients && s.GetDeletion() != nil {
+		s = copyStream(s)
+		s.Status, s.Deletion = pb.StreamStatus_STREAM_STATUS_DELETING, nil
+	}
+	e := d.room(streamSize(s))
+	e.Streams = append(e.Streams, s)
+}
+
+// shards adds the differences between a stream's previous shards and those of an entry. Both lists are sorted by number.
 func (d *differ) shards(old []*pb.Shard, new *entry) {
-	add := func(sh *pb.Shard) {
-		if d.noMirrors && d.forClients {
-			sh = forOlderGateway(sh)
-		}
-		e := d.room(shardSize(sh))
-		e.Shards = append(e.Shards, sh)
-	}
-	addForgotten := func(number uint32) {
-		sh := standIn(new.stream, number)
-		sh.Forgotten = !d.fillGaps // an older release would copy the field into its backups, and no state may have it
-		add(sh)
-	}
-	unsent := NextNumber(old)
-	for _, sh := range new.shards {
-		if len(old) > 0 && old[0] == sh {
+	for _, shard := range new.shards {
+		if len(old) > 0 && old[0] == shard { // unchanged, as most shards are
 			old = old[1:]
 			continue
 		}
-		for ; len(old) > 0 && old[0].GetNumber() < sh.GetNumber(); old = old[1:] {
-			addForgotten(old[0].GetNumber())
+		for len(old) > 0 && old[0].GetNumber() < shard.GetNumber() { // forgotten
+			d.addShard(standIn(new.stream, old[0].GetNumber()))
+			old = old[1:]
 		}
-		for ; d.fillGaps && unsent < sh.GetNumber(); unsent++ {
-			addForgotten(unsent)
+		isKnown := len(old) > 0 && old[0].GetNumber() == shard.GetNumber()
+		if !isKnown || old[0] != shard {
+			d.addShard(shard)
 		}
-		unsent = max(unsent, sh.GetNumber()+1)
-		known := len(old) > 0 && old[0].GetNumber() == sh.GetNumber()
-		if !known || old[0] != sh {
-			add(sh)
-		}
-		if known {
+		if isKnown {
 			old = old[1:]
 		}
 	}
+}
+
+func (d *differ) addShard(shard *pb.Shard) {
+	e := d.room(shardSize(shard))
+	e.Shards = append(e.Shards, shard)
 }
 
 // streamSize returns an upper estimate of a stream's encoded size. Computing

@@ -147,16 +147,6 @@ func TestUnmarkedBreakIsResumableIfTheCopyIsIntact(t *testing.T) {
 	}
 }
 
-func TestFailoverNeedsItsFeatureLevel(t *testing.T) {
-	for _, c := range []*pb.Command{
-		fenceStream("m", true), replaceWithMirror(1, 0), follow(&pb.FollowSource{Promote: true}), follow(&pb.FollowSource{Update: &pb.MirrorUpdate{}}),
-	} {
-		if level := max(levelOfOp(c), levelOfFields(c)); level != FeatureFailover {
-			t.Errorf("%v needs the level %d", c, level)
-		}
-	}
-}
-
 func TestReplacedStreamWaitsForItsOwnMirror_M10(t *testing.T) {
 	w, old := mirrorWorld(t, 20)
 	w.must(follow(&pb.FollowSource{StreamId: old, Promote: true}))

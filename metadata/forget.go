@@ -64,7 +64,7 @@ func isExpired(sh *pb.Shard) bool { return sh.GetState() == pb.ShardState_SHARD_
 // a stream, Unix ms. ok is false if there is none, or if a broker does not know that command.
 func (s *State) OldestForgettable(id uint64) (closedMs int64, ok bool) {
 	e := s.entry(id)
-	if e == nil || !slices.ContainsFunc(e.shards, isExpired) || !s.AllHave(FeatureCopies) {
+	if e == nil || !slices.ContainsFunc(e.shards, isExpired) {
 		return 0, false
 	}
 	mayGo := e.forgettable()

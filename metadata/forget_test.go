@@ -55,7 +55,7 @@ func TestAgeAddsNoMetadata(t *testing.T) {
 		if next := NextNumber(w.s.Shards(id)); int(next) < 4+12*days || next != w.s.Stream(id).GetNextShardNumber() {
 			t.Errorf("after %d days, the next shard gets the number %d", days, next)
 		}
-		for _, e := range WatchDiff(&pb.WatchMetadataRequest{WithGaps: true}, nil, w.s) {
+		for _, e := range ClientDiff(nil, w.s) {
 			watch += proto.Size(e)
 		}
 		return len(w.s.Shards(id)), len(encode(t, w.s)), watch
@@ -120,42 +120,22 @@ func TestWatchersOfForgottenShards(t *testing.T) {
 	id := w.active("s", 4, "a")
 	whole.active("s", 4, "a")
 	var seen *State
-	var older []*pb.Shard
 	view := new(View)
 	for _, days := range []int{3, 1, 0, 5, 1} {
 		w.scaleDaily(id, days, true)
 		whole.scaleDaily(id, days, false)
 		w.must(tag(id, 9, "k"))
-		view = view.Apply(WatchDiff(&pb.WatchMetadataRequest{WithGaps: true}, seen, w.s))
-		for _, e := range WatchDiff(&pb.WatchMetadataRequest{}, seen, w.s) {
-			for _, sh := range e.GetShards() {
-				if int(sh.GetNumber()) < len(older) {
-					older[sh.GetNumber()] = sh
-				} else {
-					older = append(older, sh)
-				}
-			}
-		}
+		view = view.Apply(ClientDiff(seen, w.s))
 		seen = w.s
 
 		got, want := view.Stream(id), new(View).Apply(Diff(nil, whole.s)).Stream(id)
 		if !slices.Equal(got.Shards, w.s.Shards(id)) || got.ExpiredMs != want.ExpiredMs || got.Shard(uint32(len(want.Shards))) != nil {
 			t.Fatalf("the view has the trim horizon %d instead of %d, and the shards %v", got.ExpiredMs, want.ExpiredMs, got.Shards)
 		}
-		if len(older) != len(want.Shards) || !sameShards(unexpired(older), unexpired(want.Shards)) {
-			t.Fatalf("an older watcher has the shards %v", older)
-		}
-		var expiredMs int64
-		for n, sh := range older {
-			if sh.GetNumber() != uint32(n) || got.Shard(uint32(n)).GetState() != want.Shards[n].GetState() {
-				t.Fatalf("shard %d is %v for an older watcher, and %v in the view", n, sh, got.Shard(uint32(n)))
+		for _, sh := range want.Shards {
+			if got.Shard(sh.GetNumber()).GetState() != sh.GetState() {
+				t.Fatalf("the view has %v instead of %v", got.Shard(sh.GetNumber()), sh)
 			}
-			if isExpired(sh) {
-				expiredMs = max(expiredMs, sh.GetClosedMs())
-			}
-		}
-		if expiredMs != want.ExpiredMs {
-			t.Fatalf("an older watcher has the trim horizon %d instead of %d", expiredMs, want.ExpiredMs)
 		}
 	}
 }
@@ -176,33 +156,25 @@ func TestAncestorsOfAHotKeyStay(t *testing.T) {
 	}
 }
 
-func TestOlderBrokersSeeNoGap_I26(t *testing.T) {
+func TestForgettingChangesTheSnapshotFormat(t *testing.T) {
 	w := newWorld(t, "a", "b")
 	id := w.active("s", 4, "a")
 	w.scaleDaily(id, 3, false)
-	join := func(node string, level uint32) {
-		c := rejoin(node, "disk-"+node, w.s.Broker(node).GetIncarnation())
-		c.GetRegisterBroker().Broker.FeatureLevel = level
-		w.must(c)
-	}
 	format := func() uint32 {
 		var first pb.SnapshotChunk
 		must(t, protodelim.UnmarshalFrom(bytes.NewReader(encode(t, w.s)), &first))
 		return first.GetHeader().GetFormatVersion()
 	}
-	join("a", FeatureCopies)
-	join("b", FeatureChannels)
-	if _, ok := w.s.OldestForgettable(id); ok || w.s.CheckFeature(forget(id, w.now)) == nil || format() != 1 {
-		t.Errorf("beside an older broker, ForgetShards is possible, or snapshots have the format %d", format())
+	if format() != 1 {
+		t.Errorf("snapshots have the format %d", format())
 	}
-	join("b", FeatureCopies)
 	closedMs, ok := w.s.OldestForgettable(id)
-	if !ok || closedMs != w.s.Shard(id, 0).GetClosedMs() || w.s.CheckFeature(forget(id, w.now)) != nil {
+	if !ok || closedMs != w.s.Shard(id, 0).GetClosedMs() {
 		t.Fatalf("the oldest shard to forget: %d, %v", closedMs, ok)
 	}
 	w.must(forget(id, w.now))
-	if _, ok := w.s.OldestForgettable(id); ok || format() != formatForgotten || w.s.TooOld("c", FeatureChannels) == "" {
-		t.Errorf("a shard is left to forget, an older broker may join, or snapshots have the format %d", format())
+	if _, ok := w.s.OldestForgettable(id); ok || format() != formatForgotten {
+		t.Errorf("a shard is left to forget, or snapshots have the format %d", format())
 	}
 	w.refusesFor(stream.NotFound, pb.Refusal_REFUSAL_SHARD_UNKNOWN, w.placed(merge(id, 0, 1), "a"))
 }
@@ -216,8 +188,10 @@ func TestBackupByAnOlderReleaseOpens(t *testing.T) {
 	d := newDraft(w.s, w.s.Index(), &pb.Command{})
 	older := d.edit(d.entry(id))
 	older.shards = nil
-	for _, e := range WatchDiff(&pb.WatchMetadataRequest{WithDeleted: true}, nil, w.s) {
-		older.shards = append(older.shards, e.GetShards()...)
+	for number := range NextNumber(w.s.Shards(id)) {
+		sh := copyShard(w.s.Shard(id, number))
+		sh.Forgotten = false
+		older.shards = append(older.shards, sh)
 	}
 
 	want := w.s.Shards(id)

@@ -14,7 +14,7 @@ func TestMappingChangesByCompareAndSet(t *testing.T) {
 		return r
 	}
 	apply(&pb.Command{Op: &pb.Command_InitCluster{InitCluster: &pb.InitCluster{ClusterId: "c", TokenKey: make([]byte, 32), AccountId: "000000000000"}}})
-	apply(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{Broker: &pb.Broker{NodeId: "n", DiskId: "d", FeatureLevel: FeatureChannels}}}})
+	apply(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{Broker: &pb.Broker{NodeId: "n", DiskId: "d", FeatureLevel: MinLevel}}}})
 	id := apply(&pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{Name: "s", ShardCount: 1, Placement: []*pb.ReplicaNodes{{NodeIds: []string{"n"}}}}}}).StreamId
 	put := func(name string, version uint64, function string, deleteAfterMs int64) *pb.Command {
 		m := &pb.Mapping{Id: name, Version: version, Settings: &pb.MappingSettings{Function: function}, TransitionAfterMs: deleteAfterMs}
@@ -22,9 +22,6 @@ func TestMappingChangesByCompareAndSet(t *testing.T) {
 			m.Transition = pb.MappingTransition_MAPPING_TRANSITION_DELETING
 		}
 		return &pb.Command{Op: &pb.Command_PutMapping{PutMapping: &pb.PutMapping{StreamId: id, Mapping: m}}}
-	}
-	if state.CheckFeature(put("a", 1, "f", 0)) == nil {
-		t.Error("an older broker would get the command")
 	}
 	if r := apply(put("a", 1, "f", 0)); r.Error != pb.ErrorKind_ERROR_KIND_WRONG_STATE {
 		t.Errorf("on a stream that is CREATING: %v", r)

@@ -185,7 +185,7 @@ const ownCluster = "this cluster "
 // MirrorCanResume reports whether only its source has broken a mirror, so that the copy is intact and a gateway can compare
 // it with the source again.
 //
-// Below FeatureFailover, no break is marked as resumable, and the first reason hides later ones. But a restore, a recovery
+// Below feature level 13, no break was marked as resumable, and the first reason hides later ones. But a restore, a recovery
 // and a loss of records each leave a Recovery in a shard.
 func MirrorCanResume(m *pb.Mirror, shards []*pb.Shard) bool {
 	if m.GetResumable() {
@@ -302,19 +302,4 @@ func (d *draft) updateMirror(s *pb.Stream, u *pb.MirrorUpdate) *pb.CommandResult
 		return refuse(stream.Invalid, "a mirror copies at most %d lease tables", MaxMirrorTables)
 	}
 	return nil
-}
-
-// forOlderGateway returns a shard for a gateway that takes offsets from sequence numbers. Such a gateway would
-// report the end of a closed mirrored shard too early, without a call to a broker. So the shard gets no end. The
-// closing time is the one from which that gateway computes the source's EndingSequenceNumber.
-func forOlderGateway(sh *pb.Shard) *pb.Shard {
-	if !sh.GetMirrored() || sh.GetState() != pb.ShardState_SHARD_STATE_CLOSED {
-		return sh
-	}
-	sh = copyShard(sh)
-	sh.FinalOffset = stream.MaxCounter
-	if end, err := stream.ParseSequence(sh.GetSourceEnd()); err == nil {
-		sh.ClosedMs = SourceCreatedMs(end.Arrival)
-	}
-	return sh
 }

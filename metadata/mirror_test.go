@@ -244,28 +244,3 @@ func TestLostRecordsBreakAMirror_M1(t *testing.T) {
 		}
 	}
 }
-
-func TestMirrorsWaitForTheUpdate_I26(t *testing.T) {
-	w := newWorld(t)
-	for _, level := range []uint32{FeatureMirrors - 1, FeatureMirrors} {
-		join := register("a", "disk")
-		join.GetRegisterBroker().Broker.FeatureLevel = level
-		w.must(join)
-		for _, c := range []*pb.Command{createMirror(), w.placed(splitOf7(1)), w.placed(promote(1)), follow(&pb.FollowSource{})} {
-			if err := w.s.CheckFeature(c); (err == nil) != (level == FeatureMirrors) {
-				t.Errorf("%v at level %d: %v", c, level, err)
-			}
-		}
-	}
-}
-
-func TestOlderGatewaySeesNoEndOfAMirroredShard(t *testing.T) {
-	w, id := mirrorWorld(t, 20)
-	w.resharded(splitOf7(id), "a")
-	for req, want := range map[*pb.WatchMetadataRequest]uint64{{}: stream.MaxCounter, {WithMirrors: true}: 7, {WithDeleted: true}: 7} {
-		v := new(View).Apply(WatchDiff(req, nil, w.s)).Stream(id)
-		if sh := v.Shards[7]; len(v.Shards) != 14 || sh.FinalOffset != want || (sh.ClosedMs == 29_999) != (want != 7) {
-			t.Errorf("%v: %d shards, with %v", req, len(v.Shards), sh)
-		}
-	}
-}

@@ -13,7 +13,7 @@ func TestOfflineShardsAfterARestore(t *testing.T) {
 	w := newCluster(t, "a")
 	id := w.active("s", 1, "a")
 	w.s = w.s.NewSuccessorState(SuccessorConfig{
-		ClusterID: "next", NowMs: w.now, FeatureLevel: FeatureRecovery, Founder: "a", Nodes: []string{"a"},
+		ClusterID: "next", NowMs: w.now, FeatureLevel: MinLevel, Founder: "a", Nodes: []string{"a"},
 		Restored: func(*pb.Shard) (string, uint64) { return "a", 7 },
 	})
 	expect := func(want string) {
@@ -33,7 +33,7 @@ func TestOfflineShardsAfterARestore(t *testing.T) {
 	}
 	expect("offline [0], empty []")
 	w.index = w.s.Index()
-	w.must(w.atLevel("a", FeatureRecovery))
+	w.must(w.atLevel("a", MinLevel))
 	w.createdAll(id)
 	w.must(seals("a", w.s.Broker("a").Incarnation, sealOf(w.s.Shard(id, 0), 7)))
 	expect("offline [], empty [1 2]")

@@ -1,7 +1,6 @@
 package metadata
 
 import (
-	"math"
 	"slices"
 	"strings"
 
@@ -104,12 +103,6 @@ func offsetsOf[C interface{ GetOffset() uint64 }](cursors map[uint32]C) map[uint
 	return offsets
 }
 
-// createsStandby reports whether a command creates or changes a standby consumer.
-func createsStandby(c *pb.Command) bool {
-	return c.GetPutMapping().GetMapping().GetStandby() || c.GetCreateChannel().GetChannel().GetStandby() ||
-		c.GetCreateStream().GetNewQueue().GetQueue().GetStandby()
-}
-
 // standbyState is what a mapping, a queue and a channel have in common.
 type standbyState interface {
 	GetStandby() bool
@@ -138,36 +131,6 @@ func keepStandbyState(old, next *pb.Mapping) *pb.Mapping {
 	next.Generation, next.ActivatedMs = old.GetGeneration(), old.GetActivatedMs()
 	next.Followed = old.GetFollowed()
 	return next
-}
-
-// unchangeable is a version from which no PutMapping succeeds.
-const unchangeable = math.MaxUint64 - 1
-
-// asDisabled returns a mapping in a form that an older gateway can neither run nor store.
-func asDisabled(m *pb.Mapping) *pb.Mapping {
-	m = proto.CloneOf(m)
-	m.Enabled, m.Version = false, unchangeable
-	return m
-}
-
-// withoutStandbys returns a stream for a gateway that knows neither standbys nor generations. That gateway gets no channel
-// that began as a standby. It gets such a mapping as disabled, because it would take the assignment of an unknown mapping for
-// that of a deleted one. It can't store that form.
-func withoutStandbys(s *pb.Stream) *pb.Stream {
-	isHiddenChannel := func(ch *pb.Channel) bool { return BeganAsStandby(ch) }
-	isHiddenMapping := func(m *pb.Mapping) bool { return BeganAsStandby(m) }
-	if !slices.ContainsFunc(s.GetChannels(), isHiddenChannel) && !slices.ContainsFunc(s.GetMappings(), isHiddenMapping) {
-		return s
-	}
-	s = copyStream(s)
-	s.Channels = slices.DeleteFunc(slices.Clone(s.GetChannels()), isHiddenChannel)
-	s.Mappings = slices.Clone(s.GetMappings())
-	for i, m := range s.Mappings {
-		if isHiddenMapping(m) {
-			s.Mappings[i] = asDisabled(m)
-		}
-	}
-	return s
 }
 
 // standbyEdits has a change for each kind of consumer. Each function gets a copy.

@@ -15,12 +15,6 @@ import (
 // CounterpartKey returns the key in Replacement.Positions for a consumer of the mirror's source. No id looks like it.
 func CounterpartKey(kind, name string) string { return kind + " " + name }
 
-// hasCarriedFields reports whether a command sets a field for carried positions.
-func hasCarriedFields(c *pb.Command) bool {
-	isCarried := func(p *pb.StandbyPosition) bool { return p.GetCarried() != nil }
-	return len(c.GetCreateStream().GetNewMirror().GetMirror().GetCarried()) > 0 || slices.ContainsFunc(c.GetFollowSource().GetStandbys(), isCarried)
-}
-
 // updateCarried returns the new positions of a mirror's standbys that apply. A position from a counterpart supersedes the
 // carried position permanently.
 func (d *draft) updateCarried(id uint64, positions []*pb.StandbyPosition) (current []*pb.StandbyPosition) {

@@ -37,11 +37,6 @@ func TestLateCarriedPositionDoesNotOverrideACounterpart(t *testing.T) {
 			t.Errorf("after %v, the standby begins at %d, want %d", step.command, got, step.want)
 		}
 	}
-	older := *w.s
-	older.brokers = []*pb.Broker{{FeatureLevel: FeatureCarriedPositions - 1}}
-	if older.CheckFeature(carried) == nil {
-		t.Error("an older broker would get a carried position")
-	}
 }
 
 func TestUndoUsesACounterpartsPositionUntilARewind(t *testing.T) {

@@ -75,16 +75,11 @@ func (w *world) deliveriesAre(id uint64, standby bool, starts string) {
 	}
 }
 
-func TestStandbyNeedsAMirrorAndItsFeatureLevel(t *testing.T) {
+func TestStandbyNeedsAMirror(t *testing.T) {
 	w, id := mirrorWorld(t, 20)
-	older := *w.s
-	older.brokers = []*pb.Broker{{FeatureLevel: FeatureFailover - 1}}
 	w.must(follow(&pb.FollowSource{StreamId: id, Promote: true}))
 	for _, c := range createStandbys(id) {
 		w.refuses(stream.Invalid, c)
-		if older.CheckFeature(c) == nil {
-			t.Errorf("an older broker would get %v", c)
-		}
 	}
 }
 
@@ -138,29 +133,6 @@ func TestStandbysStartsMustFitTheirStream(t *testing.T) {
 	s := w.s.Stream(id)
 	s.Policy = string(make([]byte, maxStreamBytes-streamSize(s)))
 	w.refuses(stream.LimitExceeded, moveAll(id, map[uint32]uint64{7: 1}))
-}
-
-func TestOlderGatewayNeitherRunsNorChangesAStandby(t *testing.T) {
-	w, id := standbyWorld(t)
-	seenWith := func(req *pb.WatchMetadataRequest) *Stream {
-		return new(View).Apply(WatchDiff(req, nil, w.s)).Stream(id)
-	}
-	check := func() {
-		t.Helper()
-		v := seenWith(&pb.WatchMetadataRequest{WithMirrors: true})
-		if len(v.Channels) > 0 || v.Mappings[0].Enabled {
-			t.Errorf("an older gateway gets %v", v.Stream)
-		}
-		update := proto.CloneOf(v.Mappings[0])
-		update.Version++
-		w.refuses(stream.Stale, putMappingCommand(id, update))
-		if v := seenWith(&pb.WatchMetadataRequest{WithStandbys: true}); len(v.Channels) != 1 || !v.Mappings[0].Enabled {
-			t.Errorf("a gateway gets %v", v.Stream)
-		}
-	}
-	check()
-	w.must(follow(&pb.FollowSource{StreamId: id, Promote: true}))
-	check()
 }
 
 func TestReplacementMakesStandbysOfANewGeneration(t *testing.T) {

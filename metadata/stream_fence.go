@@ -2,9 +2,6 @@ package metadata
 
 import (
 	"slices"
-	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -77,25 +74,4 @@ func ChannelRuns(s *pb.Stream, c *pb.Channel) bool {
 		return false
 	}
 	return !ConsumersStopped(s) || c.GetRound() != nil && c.GetRound().GetClaimedUntilMs()+abandonedRoundMs > s.GetConsumersStoppedMs()
-}
-
-// withIdleConsumers returns a stream for a gateway that does not know stopped consumers. To that gateway, the mappings
-// are disabled, and another gateway has the channels' rounds.
-func withIdleConsumers(s *pb.Stream) *pb.Stream {
-	if !ConsumersStopped(s) {
-		return s
-	}
-	const century = 100 * 365 * 24 * time.Hour
-	s = copyStream(s)
-	s.Mappings, s.Channels = slices.Clone(s.GetMappings()), slices.Clone(s.GetChannels())
-	for i, m := range s.Mappings {
-		s.Mappings[i] = asDisabled(m)
-	}
-	for i, ch := range s.Channels {
-		if Delivers(ch) && !ChannelRuns(s, ch) {
-			s.Channels[i] = proto.CloneOf(ch)
-			s.Channels[i].Round = &pb.ChannelRound{ClaimedUntilMs: s.GetConsumersStoppedMs() + century.Milliseconds()}
-		}
-	}
-	return s
 }

@@ -72,20 +72,3 @@ func TestStoppedChannelFinishesOnlyALiveRound_M11(t *testing.T) {
 		w.consumersRun(id, false, false)
 	}
 }
-
-func TestOlderReleasesDoNotRunStoppedConsumers(t *testing.T) {
-	w, id := activeWorld(t)
-	older := *w.s
-	older.brokers = []*pb.Broker{{FeatureLevel: FeatureSiteFence - 1}}
-	if older.CheckFeature(fenceSite(true)) == nil || older.CheckFeature(fenceSite(false)) == nil {
-		t.Error("an older broker would get a fence of all streams")
-	}
-	w.must(fenceSite(true))
-	for _, level := range []uint32{0, FeatureLevel} {
-		req := &pb.WatchMetadataRequest{WithMirrors: true, WithStandbys: true, FeatureLevel: level}
-		v := new(View).Apply(WatchDiff(req, nil, w.s)).Stream(id)
-		if knows := level > 0; v.Mappings[0].Enabled != knows || (v.Channels[0].Round == nil) != knows {
-			t.Errorf("a gateway of level %d gets %v", level, v.Stream)
-		}
-	}
-}

@@ -28,7 +28,7 @@ func TestSuccessorState_I24(tb *testing.T) {
 			t.Fatal("the view's state differs")
 		}
 		w.now = old.now() + 5000
-		r := SuccessorConfig{ClusterID: "next", NowMs: w.now, FeatureLevel: FeatureRecovery, Founder: "a"}
+		r := SuccessorConfig{ClusterID: "next", NowMs: w.now, FeatureLevel: MinLevel, Founder: "a"}
 		if rapid.Bool().Draw(t, "restore") {
 			r.Nodes, r.Restored = nodes[:2], func(sh *pb.Shard) (string, uint64) { return nodes[sh.Number%2], 1 }
 		}
@@ -42,7 +42,7 @@ func TestSuccessorState_I24(tb *testing.T) {
 		}
 		for _, b := range w.s.Brokers() {
 			c := register(b.NodeId, "new disk")
-			c.GetRegisterBroker().Broker.FeatureLevel = FeatureRecovery
+			c.GetRegisterBroker().Broker.FeatureLevel = MinLevel
 			w.must(c)
 		}
 		for _, s := range w.s.Streams() {

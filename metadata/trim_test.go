@@ -44,10 +44,6 @@ func TestTrimsAndSizeLimits_I32(t *testing.T) {
 			t.Errorf("step %d: got %v, and records expire after %d ms", i, result, agoMs)
 		}
 	}
-	s.brokers = []*pb.Broker{{FeatureLevel: FeatureDiskSpace - 1}}
-	if s.CheckFeature(trim(9000, 0)) == nil || s.CheckFeature(limit(0)) == nil {
-		t.Error("a broker of 1.1.0 would get a command that it does not know")
-	}
 }
 
 func TestTrimmedOffsetSparesTheRecordsAfterARecovery_I32(t *testing.T) {

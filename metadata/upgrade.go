@@ -1,6 +1,8 @@
 package metadata
 
 import (
+	"fmt"
+
 	"google.golang.org/protobuf/proto"
 
 	pb "shardstream/proto/shardstream/v1"
@@ -9,30 +11,24 @@ import (
 // An upgraded broker registers with the level that the cluster has, until an operator or a broker proposes FinishUpgrade.
 // The metadata has no other trace of a hold, because earlier releases would not know that trace.
 
-// OldestHeldLevel is the lowest feature level that a broker can hold. It never rises, because a cluster may stay
-// held through several releases.
-const OldestHeldLevel = FeatureCopies
-
-// A Release is an earlier release to which a held cluster can roll back.
-type Release struct {
-	Version string
-	Level   uint32
-}
-
-// Releases lists the earlier releases from OldestHeldLevel on, the oldest first.
-var Releases = []Release{
-	{"1.0.0", FeatureCopies},
-	{"1.1.0", FeatureVerdicts},
-	{"1.2.0", FeatureBackupLevels},
-	{"1.3.0", FeatureMirrorTrims},
-	{"1.4.0", FeatureCarriedPositions},
-	{"2.0.0", FeatureChannelUpdates},
-}
+// Releases names the releases that can run in one cluster, by their feature levels.
+var Releases = map[uint32]string{MinLevel: "1.4.0", FeatureLevel: "2.0.0"}
 
 // UntilUpgraded ends the refusal of a feature that needs FeatureLevel. A gateway can't tell a broker that
-// holds the update from one of the previous release.
-const UntilUpgraded = "until all brokers are updated and the update is finished, which also waits for the gateways: " +
+// holds the upgrade from one of the previous release.
+const UntilUpgraded = "until all brokers are upgraded and the upgrade is finished, which also waits for the gateways: " +
 	"see 'shardstream cluster upgrade status'"
+
+// CheckMinLevel returns an error, with the ways forward, if a cluster has a level below MinLevel.
+func CheckMinLevel(brokers []*pb.Broker) error {
+	if BrokerBelowLevel(brokers, MinLevel) == nil {
+		return nil
+	}
+	return fmt.Errorf("the cluster has metadata level %d, and this release needs level %d: "+
+		"run all brokers and gateways with release %s and then run 'shardstream cluster upgrade finish', "+
+		"or stop all brokers and start them with this release without --hold-upgrade, which rules out a rollback",
+		LevelOf(brokers), MinLevel, Releases[MinLevel])
+}
 
 // LevelOf returns the feature level that all brokers have, or 0 without brokers. Removed brokers do not count.
 func LevelOf(brokers []*pb.Broker) (level uint32) {
@@ -46,9 +42,9 @@ func LevelOf(brokers []*pb.Broker) (level uint32) {
 }
 
 // HeldLevel returns the level that a hold keeps. That is FeatureLevel if the upgrade is finished, and
-// OldestHeldLevel for a new cluster.
+// MinLevel for a new cluster.
 func (s *State) HeldLevel() uint32 {
-	return min(max(LevelOf(s.brokers), OldestHeldLevel), FeatureLevel)
+	return min(max(LevelOf(s.brokers), MinLevel), FeatureLevel)
 }
 
 // finishUpgrade raises the level of all brokers. It refuses nothing: the previous release stops at this

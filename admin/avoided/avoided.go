@@ -5,7 +5,6 @@
 package avoided
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -31,9 +30,7 @@ type Statuses map[string]*pb.NodeStatusResponse
 func NewSet(statuses Statuses) Set {
 	s := Set{}
 	for _, leader := range statuses {
-		if IsSupportedBy(leader) {
-			s.addFollowers(leader, statuses)
-		}
+		s.addFollowers(leader, statuses)
 	}
 	return s
 }
@@ -68,10 +65,4 @@ func (s Set) Has(shard *pb.Shard, r *pb.Replica) bool {
 // IsBehind reports whether a replica is neither in sync nor avoided.
 func (s Set) IsBehind(shard *pb.Shard, r *pb.Replica) bool {
 	return !slices.Contains(shard.InSync, r.Id) && !s.Has(shard, r)
-}
-
-// IsSupportedBy reports whether a leader limits the lag of an avoided replica, and adds the replica to the in-sync set before
-// a member leaves. An older broker adds the replica only when a member stalls or is down.
-func IsSupportedBy(leader *pb.NodeStatusResponse) bool {
-	return cmp.Or(leader.GetFeatureLevel(), leader.GetHiddenFeatureLevel()) >= 15
 }

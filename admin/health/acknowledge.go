@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -34,10 +33,8 @@ func (x *examiner) acknowledge() {
 			nodes[setting], brokers = append(nodes[setting], b.NodeId), brokers+1
 		}
 	}
-	switch older := metadata.BrokerBelowLevel(x.v.Meta.Brokers, metadata.FeatureCopies); {
+	switch {
 	case len(nodes["two"]) == 0:
-	case older != nil:
-		x.find(Note, "finish the upgrade; until then, puts wait for all in-sync replicas", "--acknowledge two is not in force until all brokers are upgraded, such as %s", older.NodeId)
 	case brokers < 3:
 		x.find(Note, "add brokers; until then, puts wait for all in-sync replicas", "--acknowledge two has no effect with fewer than three brokers")
 	case len(nodes["all"]) > 0:

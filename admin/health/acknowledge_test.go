@@ -29,8 +29,7 @@ func TestFindingsOfAcknowledgeTwo(t *testing.T) {
 		}
 		return v
 	}
-	older, slow, dead := withTwo(2), withTwo(3), healthtest.LoneSurvivor()
-	older.Meta.Brokers[2].FeatureLevel = metadata.FeatureChannels
+	slow, dead := withTwo(3), healthtest.LoneSurvivor()
 	slow.Nodes["node-1"].Status.FsyncNs = int64(time.Second)
 	healthtest.Silence(dead, 3)
 	small := withTwo(3)
@@ -41,7 +40,6 @@ func TestFindingsOfAcknowledgeTwo(t *testing.T) {
 		what, do string
 	}{
 		{withTwo(1), health.Note, "--acknowledge is two on node-1, and all on node-2, node-3", "the same --acknowledge"},
-		{older, health.Note, "--acknowledge two is not in force until all brokers are upgraded, such as node-3", "finish the upgrade"},
 		{small, health.Note, "--acknowledge two has no effect with fewer than three brokers", "add"},
 		{slow, health.Note, "node-1 is slow: an fsync takes 1s", "iostat"},
 		{
@@ -55,7 +53,7 @@ func TestFindingsOfAcknowledgeTwo(t *testing.T) {
 		findings, found := health.Examine(c.view).Findings, false
 		for _, f := range findings {
 			found = found || f.Severity == c.severity && strings.Contains(f.What, c.what) && strings.Contains(f.Do, c.do)
-			if strings.Contains(f.Do, "all of its records") || c.view == older && strings.Contains(f.Do, "the same") {
+			if strings.Contains(f.Do, "all of its records") {
 				t.Errorf("wrong advice: %+v", f)
 			}
 		}

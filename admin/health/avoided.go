@@ -32,9 +32,6 @@ func (v *View) awaitsJoin(shard *pb.Shard, node string) bool {
 	if leader == nil || v.Meta.HasHole(shard) {
 		return false
 	}
-	if s := leader.Status; s != nil && !avoided.IsSupportedBy(s) {
-		return false // the replica joins only when the broker stops
-	}
 	isMember, others, joining := false, 0, 0
 	for _, r := range shard.Replicas {
 		switch state := v.Meta.Broker(r.NodeId).GetState(); {

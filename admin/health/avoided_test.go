@@ -35,7 +35,6 @@ func TestOnlyCaughtUpReplicasCountAsAvoided(t *testing.T) {
 		"slow":           {func(*status, *pb.FollowerStatus) {}, true},
 		"barred":         {func(s *status, f *pb.FollowerStatus) { s.SlowVerdicts, f.BarredMs = nil, 1 }, true},
 		"about to join":  {func(s *status, _ *pb.FollowerStatus) { s.SlowVerdicts = nil }, false},
-		"older leader":   {func(s *status, _ *pb.FollowerStatus) { s.FeatureLevel = 14 }, false},
 		"detached":       {func(_ *status, f *pb.FollowerStatus) { f.Attached = false }, false},
 		"catching up":    {func(_ *status, f *pb.FollowerStatus) { f.CatchingUp = true }, false},
 		"far behind":     {func(_ *status, f *pb.FollowerStatus) { f.RemainingBytes = 5 << 20 }, false},

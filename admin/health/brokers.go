@@ -36,9 +36,6 @@ func (x *examiner) nodes() {
 		if b.Maintenance {
 			x.maintenance(b)
 		}
-		if n.Problem == OlderRelease {
-			x.find(Note, "finish the upgrade; until then, use 'shardstream cluster status'", "%s runs, but %s", name, n.Problem)
-		}
 		if n.Status == nil {
 			continue
 		}

@@ -6,7 +6,6 @@ import (
 
 	"shardstream/internal/mtls"
 	"shardstream/internal/text"
-	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -112,14 +111,13 @@ func (x *examiner) gateways() {
 	}
 }
 
-// missingGateways reports a cluster that no client can use. Gateways before 1.2.0 send no reports, and only the broker that
-// they watch lists them. So all live brokers must respond, and be new enough to list them.
+// missingGateways reports a cluster that no client can use. All live brokers must respond, because a gateway may report to only one.
 func (x *examiner) missingGateways() {
 	for _, b := range x.v.Meta.Brokers {
 		s := x.v.Nodes[b.NodeId].Status
-		isUnknown := b.State == pb.BrokerState_BROKER_STATE_LIVE && s.GetFeatureLevel() < metadata.FeatureFailover
+		isUnknown := b.State == pb.BrokerState_BROKER_STATE_LIVE && s == nil
 		isDev := b.RaftAddress == "" // its own gateway does not use the network
-		if isDev || isUnknown || len(s.GetGateways())+len(s.GetGatewayWatches())+len(s.GetOlderGateways()) > 0 {
+		if isDev || isUnknown || len(s.GetGateways())+len(s.GetGatewayWatches()) > 0 {
 			return
 		}
 	}

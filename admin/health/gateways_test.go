@@ -37,7 +37,6 @@ func TestNoteAboutMissingGateways(t *testing.T) {
 		"none":                   func(*health.Node) {},
 		"a report":               func(n *health.Node) { n.Status.Gateways = []*pb.GatewayReport{{Id: "g", Number: 1}} },
 		"only a watch":           func(n *health.Node) { n.Status.GatewayWatches = []*pb.GatewayWatch{{Address: "g"}} },
-		"a broker of 1.1.0":      func(n *health.Node) { n.Status.FeatureLevel = metadata.FeatureMirrors },
 		"an unresponsive broker": func(n *health.Node) { n.Status = nil },
 	} {
 		v := healthtest.ThreeNodes(1)

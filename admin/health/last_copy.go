@@ -65,7 +65,6 @@ func (x *examiner) lastCopies() {
 
 // lackingLeaders reports leaders that serve without committed records, and can neither get them nor give them up yet.
 func (x *examiner) lackingLeaders() {
-	const finish = "upgrade all brokers; if the upgrade is held: shardstream cluster upgrade finish"
 	shards, records, remedy := groups{}, make(map[string]uint64), make(map[string]string)
 	leaders := x.v.Leaders()
 	eachShard(x.v, func(shard *pb.Shard) {
@@ -78,19 +77,9 @@ func (x *examiner) lackingLeaders() {
 			remedy[f.NodeId] = "if this lasts, restart the leader, broker " + metadata.LeaderNode(shard)
 			if down := x.downHolders(shard); len(down) > 0 {
 				remedy[f.NodeId] = "start " + someOf(len(down), down)
-			} else if metadata.BrokerBelowLevel(x.v.Meta.Brokers, metadata.FeatureVerdicts) != nil {
-				remedy[f.NodeId] = finish
 			}
 		}
 	})
-	for node, n := range x.v.Nodes {
-		for _, c := range n.Status.GetUnlistedCopies() {
-			if s := x.v.Meta.Stream(c.StreamId); s != nil && s.Shard(c.Shard) != nil {
-				shards.add(node, x.v.shardTitle(s.Shard(c.Shard)))
-				records[node], remedy[node] = records[node]+c.Copy.GetEnd()-c.Copy.GetStart(), finish
-			}
-		}
-	}
 	for _, node := range sortedKeys(shards) {
 		x.find(Critical, "keep its disk, and "+remedy[node], "broker %s has %s that the leader lacks, including acknowledged ones: %s",
 			node, text.Plural(records[node], "record"), shards[node])

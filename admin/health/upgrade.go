@@ -7,20 +7,19 @@ import (
 	"strings"
 	"time"
 
-	"shardstream/internal/jsonmatch"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// oldHold is the age from which the status reminds of a held update.
+// oldHold is the age from which the status reminds of a held upgrade.
 const oldHold = 7 * 24 * time.Hour
 
-// UpgradeState is the stage of an update.
+// UpgradeState is the stage of an upgrade.
 type UpgradeState string
 
 const (
 	UpgradePending  UpgradeState = "pending" // only this program knows a higher level than the cluster's
-	UpgradeRolling  UpgradeState = "rolling" // no broker holds the update, so it finishes when all brokers and gateways are upgraded
+	UpgradeRolling  UpgradeState = "rolling" // no broker holds the upgrade, so it finishes when all brokers and gateways are upgraded
 	UpgradeHeld     UpgradeState = "held"
 	UpgradeFinished UpgradeState = "finished"
 )
@@ -29,11 +28,10 @@ const (
 type Upgrade struct {
 	State       UpgradeState    `json:"state"`
 	Level       uint32          `json:"level"`       // the cluster's metadata level
-	TargetLevel uint32          `json:"targetLevel"` // the highest level that a broker knows, or this program if the update is pending
+	TargetLevel uint32          `json:"targetLevel"` // the highest level that a broker knows, or this program if the upgrade is pending
 	HeldSinceMs int64           `json:"heldSinceMs,omitempty"`
 	Waiting     []string        `json:"waiting"`    // the features that begin with TargetLevel
-	Blockers    []string        `json:"blockers"`   // why the update can't be finished now
-	Risks       []string        `json:"risks"`      // what the previous release would get wrong
+	Blockers    []string        `json:"blockers"`   // why the upgrade can't be finished now
 	RollbackTo  []string        `json:"rollbackTo"` // the earlier releases that can still run the cluster
 	Brokers     []UpgradeBroker `json:"brokers"`
 	// These do not support TargetLevel. Such a gateway keeps the level from rising by itself.
@@ -41,9 +39,11 @@ type Upgrade struct {
 	OlderBackups  []OlderProgram `json:"olderBackups"`
 	// RollbackUnknown means that RollbackTo is empty because the metadata may be stale: the upgrade may be finished already.
 	RollbackUnknown bool `json:"rollbackUnknown,omitempty"`
+
+	tooOld error // see metadata.CheckMinLevel
 }
 
-// UpgradeBroker is one broker's part in an update.
+// UpgradeBroker is one broker's part in an upgrade.
 type UpgradeBroker struct {
 	Node    string `json:"node"`
 	Version string `json:"version"`
@@ -52,44 +52,20 @@ type UpgradeBroker struct {
 	level   uint32 // in the metadata
 }
 
-// newFeatures lists what each level above metadata.OldestHeldLevel adds.
-var newFeatures = map[uint32][]string{
-	metadata.FeatureVerdicts: {
-		"compression of records, the archive and backups",
-		"mirrors",
-		"mappings that deaggregate KPL records, and filters with wildcard, cidr or a dot in the outermost key",
-		"quotas that slow mappings: first add what they read to each tenant's read-bytes-per-second",
-		"the return of a shard after a passing read error",
-		"the rescue of records that only a follower still has",
-	},
-	metadata.FeatureBackupLevels: {
-		"stream trim, and size limits of streams",
-		"groups of brokers that follow the sizes of their disks",
-		"promotions that keep a mirror's shards open, standby consumers, stream fence, mirror update, and mirror create --all and --replace",
-		"the warning about backups that an older release makes",
-	},
-	metadata.FeatureMirrorTrims: {
-		"trims and size limits of mirrors, and of the records that a promoted stream has copied",
-		"stream undelete --undo-replace, and the purge of a replaced stream once its mirror has caught up",
-	},
-	metadata.FeatureCarriedPositions: {
-		"stream undelete --as for a replaced stream or mirror that is encrypted or has a resource policy",
-		"repeated copies of settings that do not bring back a revoked consumer after a failback",
-		"failbacks that keep the position of a consumer which the other site lacks",
-	},
-	metadata.FeatureChannelUpdates: {"schema updates of channels", "redelivery of a channel's records"},
-}
+// newFeatures lists what metadata.FeatureLevel adds.
+var newFeatures = []string{"schema updates of channels", "redelivery of a channel's records"}
 
 // UpgradeOf compares the cluster's level with those that the brokers' programs know.
 func UpgradeOf(v *View) Upgrade {
-	u := Upgrade{State: UpgradeFinished, Level: metadata.LevelOf(v.Meta.Brokers), Waiting: []string{}, Blockers: []string{}, Risks: []string{}}
+	u := Upgrade{State: UpgradeFinished, Level: metadata.LevelOf(v.Meta.Brokers), Waiting: []string{}, Blockers: []string{}}
+	u.tooOld = metadata.CheckMinLevel(v.Meta.Brokers)
 	for _, b := range v.Meta.Brokers {
 		if b.State == pb.BrokerState_BROKER_STATE_GONE {
 			continue
 		}
 		row := UpgradeBroker{Node: b.NodeId, level: b.FeatureLevel}
 		if s := v.Nodes[b.NodeId].Status; s != nil && s.Incarnation == b.Incarnation {
-			row.Version, row.Knows = s.Version, cmp.Or(s.FeatureLevel, s.HiddenFeatureLevel, b.FeatureLevel)
+			row.Version, row.Knows = s.Version, cmp.Or(s.FeatureLevel, b.FeatureLevel)
 			if row.Holds = row.Knows > b.FeatureLevel && !s.FinishesUpgrade; row.Holds {
 				u.State, u.HeldSinceMs = UpgradeHeld, min(cmp.Or(u.HeldSinceMs, s.HeldSinceMs), s.HeldSinceMs)
 			}
@@ -103,18 +79,13 @@ func UpgradeOf(v *View) Upgrade {
 	case u.Level < metadata.FeatureLevel:
 		u.State, u.TargetLevel = UpgradePending, metadata.FeatureLevel
 	}
-	for level := u.Level + 1; level <= min(u.TargetLevel, metadata.FeatureLevel); level++ {
-		u.Waiting = append(u.Waiting, newFeatures[level]...)
-	}
-	if u.Level < metadata.FeatureVerdicts {
-		u.Risks = append(u.Risks, misreadMappings(v.Meta)...)
+	if u.Level < metadata.FeatureLevel && u.TargetLevel >= metadata.FeatureLevel {
+		u.Waiting = newFeatures
 	}
 	u.OlderGateways, u.OlderBackups = v.OlderGateways(u.TargetLevel), olderBackups(v.Meta.Cluster, u.TargetLevel)
 	u.RollbackTo = []string{}
-	for _, r := range metadata.Releases {
-		if u.State != UpgradePending && u.Level <= r.Level && r.Level < u.TargetLevel {
-			u.RollbackTo = append(u.RollbackTo, r.Version)
-		}
+	if u.State != UpgradePending && u.Level <= metadata.MinLevel && metadata.MinLevel < u.TargetLevel {
+		u.RollbackTo = append(u.RollbackTo, metadata.Releases[metadata.MinLevel])
 	}
 	if len(u.RollbackTo) > 0 && !v.hasLeaderAndQuorum() {
 		u.RollbackTo, u.RollbackUnknown = []string{}, true
@@ -129,29 +100,6 @@ func UpgradeOf(v *View) Upgrade {
 		}
 	}
 	return u
-}
-
-// misreadMappings describes the running mappings for which release 1.0.0 can drop records that this release delivers.
-// A gateway can't refuse their filters during a hold, because 1.0.0 accepts them.
-func misreadMappings(meta *metadata.View) (risks []string) {
-	isMisread := func(f jsonmatch.Field) bool {
-		isNested := strings.Count(f.Path, ".") > 1 // below data; a record can spell such a path as one key with dots
-		return f.Dotted || isNested || f.Path == "data" && f.TakesText
-	}
-	misread := func(filter string) bool {
-		p, err := jsonmatch.ParsePattern(filter)
-		return err == nil && slices.ContainsFunc(p.Fields, isMisread)
-	}
-	for s := range meta.StreamsAfter("") {
-		for _, m := range s.Mappings {
-			if m.Enabled && !metadata.IsDeleted(s.Stream) && slices.ContainsFunc(m.Settings.GetFilters(), misread) {
-				risks = append(risks, fmt.Sprintf(
-					"a gateway of 1.0.0 can drop records of mapping %s on stream %s, "+
-						"which filters by plain text, a nested field or a key with dots", m.Id, s.Name))
-			}
-		}
-	}
-	return risks
 }
 
 // RemovalEndsHold reports whether the removal of a broker would raise the level of a held cluster.
@@ -172,6 +120,9 @@ func (u Upgrade) Summary() string {
 		return fmt.Sprintf("%s at metadata level %d when last seen; whether you can roll back is unknown until a Raft leader and a quorum respond",
 			u.State, u.Level)
 	}
+	if u.tooOld != nil {
+		return u.tooOld.Error()
+	}
 	switch u.State {
 	case UpgradeHeld:
 		since := time.UnixMilli(u.HeldSinceMs).UTC().Format(time.RFC3339)
@@ -187,12 +138,12 @@ func (u Upgrade) Summary() string {
 	return fmt.Sprintf("none in progress; the cluster has metadata level %d", u.Level)
 }
 
-// hold reports the risks of the way back, and a held update that is old or that only some of the updated brokers hold. The findings are
-// only notes, because the rolling restart of the way back waits for a healthy cluster.
+// hold reports a level that is too low for this release, and a held upgrade that is old or that only some of the upgraded brokers hold.
+// The findings are only notes, because the rolling restart of a rollback waits for a healthy cluster.
 func (x *examiner) hold() {
 	u := UpgradeOf(x.v)
-	for _, risk := range u.Risks {
-		x.find(Note, "pause the mapping while such a gateway runs", "%s", risk)
+	if u.tooOld != nil {
+		x.find(Note, "see 'shardstream cluster upgrade status'", "%v", u.tooOld)
 	}
 	if u.State != UpgradeHeld {
 		return

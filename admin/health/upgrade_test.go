@@ -10,7 +10,6 @@ import (
 	"shardstream/admin/health"
 	"shardstream/admin/health/healthtest"
 	"shardstream/metadata"
-	pb "shardstream/proto/shardstream/v1"
 )
 
 // updating returns a cluster with a broker for each letter: o runs the old release, n the new one, h holds
@@ -18,12 +17,12 @@ import (
 func updating(brokers string) *health.View {
 	v := healthtest.ThreeNodes(3)
 	for i, b := range v.Meta.Brokers {
-		b.FeatureLevel = metadata.OldestHeldLevel
+		b.FeatureLevel = metadata.MinLevel
 		s := v.Nodes[b.NodeId].Status
 		s.FeatureLevel, s.HeldSinceMs = metadata.FeatureLevel, time.Now().UnixMilli()
 		switch brokers[i] {
 		case 'o':
-			s.FeatureLevel = 0
+			s.FeatureLevel = metadata.MinLevel
 		case 'n':
 			b.FeatureLevel = metadata.FeatureLevel
 		case 'd':
@@ -61,31 +60,6 @@ func TestUpgrade(t *testing.T) {
 	}
 }
 
-func TestFiltersThatThePreviousReleaseMisreads(t *testing.T) {
-	for pattern, misread := range map[string]bool{
-		`{"data":{"order.id":[7]}}`:                            true,
-		`{"$or":[{"data":{"a.b":{"c":[7]}}},{"data":[null]}]}`: true,
-		`{"data":[{"prefix":"ERROR"}]}`:                        true,
-		`{"data":{"order":{"id":["7.0"]}}}`:                    true,
-		`{"data":{"id":["7.0"]}}`:                              false,
-		`{"data":[7],"partitionKey":["a.b"]}`:                  false,
-	} {
-		for _, brokers := range []string{"hhh", "hoo", "nno", "nnn"} {
-			for _, enabled := range []bool{true, false} {
-				v := updating(brokers)
-				for s := range v.Meta.StreamsAfter("") {
-					s.Mappings = []*pb.Mapping{{Id: "m-1", Enabled: enabled, Settings: &pb.MappingSettings{Filters: []string{pattern}}}}
-				}
-				for _, shown := range []any{health.UpgradeOf(v).Risks, health.Examine(v).Findings} {
-					if strings.Contains(fmt.Sprint(shown), "m-1") != (misread && enabled && brokers != "nnn") {
-						t.Errorf("%s, %s, enabled %t: got %v", pattern, brokers, enabled, shown)
-					}
-				}
-			}
-		}
-	}
-}
-
 func TestUpgradeNamesTheReleasesForARollback(t *testing.T) {
 	for level, want := range map[uint32]string{
 		11: "[1.0.0 1.1.0 1.2.0 1.3.0]", 12: "[1.1.0 1.2.0 1.3.0]", 13: "[1.2.0 1.3.0]", 14: "[1.3.0]", metadata.FeatureLevel: "[]",
@@ -105,17 +79,6 @@ func TestRemovalThatEndsAHold(t *testing.T) {
 		if got := health.UpgradeOf(updating(brokers)).RemovalEndsHold("node-1"); got != want {
 			t.Errorf("%s: got %t", brokers, got)
 		}
-	}
-}
-
-func TestMappingOfADeletedStreamIsNoRisk(t *testing.T) {
-	v := updating("hhh")
-	for s := range v.Meta.StreamsAfter("") {
-		s.Status = pb.StreamStatus_STREAM_STATUS_DELETING
-		s.Mappings = []*pb.Mapping{{Enabled: true, Settings: &pb.MappingSettings{Filters: []string{`{"data":["text"]}`}}}}
-	}
-	if risks := health.UpgradeOf(v).Risks; len(risks) > 0 {
-		t.Error(risks)
 	}
 }
 

@@ -49,11 +49,8 @@ type Node struct {
 	Problem string                 // why Status is nil
 }
 
-// OlderRelease is the Problem of a broker that runs, but refuses a gateway's question.
-const OlderRelease = "its older release does not report to gateways"
-
 // Responds reports whether the node has answered, with its status or with a refusal.
-func (n *Node) Responds() bool { return n.Status != nil || n.Problem == OlderRelease }
+func (n *Node) Responds() bool { return n.Status != nil }
 
 func (n *Node) isFull() bool { return n != nil && n.Status.GetDiskFull() }
 

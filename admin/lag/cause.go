@@ -15,7 +15,7 @@ const (
 	ByRetention   Cause = "retention"
 	ByTrim        Cause = "trim"
 	BySizeLimit   Cause = "size-limit"
-	ByTrimOrLimit Cause = "trim-or-size-limit" // the metadata tells them apart only from FeatureMirrorTrims on
+	ByTrimOrLimit Cause = "trim-or-size-limit" // the metadata of an old trim does not tell them apart
 )
 
 // Removal describes what has last removed records from a stream. The zero value stands for the retention period.

@@ -16,13 +16,13 @@ func WriteMarker(ctx context.Context, b bucket.Bucket, cluster *pb.ClusterInfo) 
 // Import stores the chunks of a shard that is being restored. a must have one span. batches passes the
 // span's batches to its argument, in order.
 func Import(
-	ctx context.Context, b bucket.Bucket, id stream.ShardID, a *pb.ShardArchive, mayCompress bool,
+	ctx context.Context, b bucket.Bucket, id stream.ShardID, a *pb.ShardArchive,
 	batches func(func(stream.Batch) error) error,
 ) error {
 	span := a.Spans[0]
 	from, open, size := a.Start, []stream.Batch(nil), 0
 	store := func(to uint64) error {
-		key, content := encode(dirOf(span.ClusterId, id, span.Era), from, to, open, mayCompress)
+		key, content := encode(dirOf(span.ClusterId, id, span.Era), from, to, open, true)
 		from, open, size = to, nil, 0
 		return b.Put(ctx, key, content)
 	}

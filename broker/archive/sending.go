@@ -144,7 +144,7 @@ func (p *progress) forgetUpload() {
 // store uploads the chunk of the offsets [from, to), and returns the size that a listing shows.
 func (a *Archive) store(ctx context.Context, dir string, from, to uint64, batches []stream.Batch, mayCompress bool) (uint64, error) {
 	a.encoding <- struct{}{}
-	key, content := encode(dir, from, to, batches, mayCompress && a.control.Meta.State().AllHave(metadata.FeatureCompression))
+	key, content := encode(dir, from, to, batches, mayCompress)
 	<-a.encoding
 	if err := a.put(ctx, key, content); err != nil {
 		return 0, err

@@ -58,7 +58,7 @@ func (a *Archive) listSizes(ctx context.Context, dir string, o uint64) ([]object
 
 // measure completes the size in a shard's change.
 func (a *Archive) measure(ctx context.Context, j *job, until time.Time) error {
-	if j.meta.GetArchive().GetUnsure() || !a.control.Meta.State().AllHave(metadata.FeatureCopies) {
+	if j.meta.GetArchive().GetUnsure() {
 		return nil
 	}
 	for end := metadata.ArchivedEnd(j.meta); j.size().End < end; {

@@ -111,7 +111,6 @@ func (a *Archive) findOwnStamp(ctx context.Context) error {
 // peers returns the other brokers that have found the marker, and a text that changes when one of them
 // joins, restarts or returns.
 func (a *Archive) peers(state *metadata.State) (peers []*pb.Broker, description string) {
-	description = fmt.Sprintln(state.AllHave(metadata.FeatureCopies))
 	for _, b := range state.Brokers() {
 		if b.NodeId != a.control.Node && b.State != pb.BrokerState_BROKER_STATE_GONE && slices.Contains(state.Cluster().GetArchive().GetNodes(), b.NodeId) {
 			peers, description = append(peers, b), description+fmt.Sprintln(b.NodeId, b.Incarnation, isDown(b))
@@ -133,7 +132,7 @@ func (a *Archive) stamp(ctx context.Context, state *metadata.State) error {
 	s := &pb.ArchiveStamp{NodeId: node, Token: a.stamping.token}
 	if known.GetToken() == s.Token {
 		s = known
-	} else if state.AllHave(metadata.FeatureCopies) {
+	} else {
 		s.Number = known.GetNumber() + 1
 		c := &pb.StampArchive{Stamp: s, Incarnation: a.incarnation, Location: a.cfg.Location}
 		if err := a.propose(ctx, &pb.Command{Op: &pb.Command_StampArchive{StampArchive: c}}); err != nil {
@@ -159,12 +158,6 @@ func (a *Archive) stamp(ctx context.Context, state *metadata.State) error {
 
 // ask returns nil if another broker can read this node's stamp, or is down.
 func (a *Archive) ask(ctx context.Context, state *metadata.State, b *pb.Broker) error {
-	if b.FeatureLevel < metadata.FeatureCopies {
-		if isDown(b) || a.cfg.Location == state.Cluster().GetArchive().GetLocation() {
-			return nil
-		}
-		return postponed(fmt.Sprintf("the archive has moved, and the older release of broker %s does not report its location", b.NodeId))
-	}
 	timeout := askTimeout
 	if isDown(b) {
 		timeout = fencedTimeout

@@ -3,11 +3,9 @@
 package autoupgrade
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"shardstream/broker/link"
@@ -33,8 +31,6 @@ type Finisher struct {
 	Control *link.Control
 	Status  func(ctx context.Context, node string) (*pb.NodeStatusResponse, error)
 	Logger  *slog.Logger
-
-	looksHeld atomic.Bool // older commands report a hold because of another broker
 }
 
 // Run calls Try while the node is the raft leader, until the upgrade is finished or ctx ends.
@@ -42,15 +38,12 @@ func (f *Finisher) Run(ctx context.Context) {
 	for !f.Control.Meta.State().AllHave(metadata.FeatureLevel) && wait.For(ctx, retryPause) == nil {
 		if f.Control.Meta.IsLeader() {
 			f.Try(ctx)
-		} else {
-			f.checkHolders(ctx)
 		}
 	}
 }
 
 // Try raises the level if it can. It returns as soon as it finds an obstacle.
 func (f *Finisher) Try(ctx context.Context) {
-	f.checkHolders(ctx)
 	level := uint32(metadata.FeatureLevel)
 	for i := range surveys {
 		if i > 0 && wait.For(ctx, surveyPause) != nil {
@@ -78,10 +71,10 @@ func (f *Finisher) Try(ctx context.Context) {
 func (f *Finisher) survey(ctx context.Context) uint32 {
 	level := uint32(metadata.FeatureLevel)
 	for _, status := range f.statuses(ctx) {
-		if !status.GetFinishesUpgrade() { // older releases never set that field
+		if !status.GetFinishesUpgrade() {
 			return 0
 		}
-		level = min(level, cmp.Or(status.FeatureLevel, status.HiddenFeatureLevel))
+		level = min(level, status.FeatureLevel)
 		for _, w := range status.GatewayWatches {
 			level = min(level, w.FeatureLevel)
 		}
@@ -89,8 +82,8 @@ func (f *Finisher) survey(ctx context.Context) uint32 {
 	return level
 }
 
-// IsLastHolder reports whether a running broker holds the upgrade, and all others would finish it. The command line
-// of an older release can't tell, because all those brokers have the same level in the metadata.
+// IsLastHolder reports whether a running broker holds the upgrade, and all others would finish it. The metadata
+// does not show that, because all those brokers have the same level there.
 func (f *Finisher) IsLastHolder(ctx context.Context, node string) bool {
 	state := f.Control.Meta.State()
 	if state.AllHave(metadata.FeatureLevel) {

@@ -2,45 +2,27 @@ package backup
 
 import (
 	"bytes"
-	"context"
-	"slices"
 	"testing"
 	"time"
 
 	"shardstream/internal/bucket"
-	"shardstream/metadata"
-	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
-
-// updating is a cluster in which one broker lacks compression.
-type updating struct{ Source }
-
-func (s updating) Metadata(ctx context.Context) (*metadata.View, error) {
-	v, err := s.Source.Metadata(ctx)
-	if err != nil {
-		return nil, err
-	}
-	older := *v
-	older.Brokers = append(slices.Clone(v.Brokers), &pb.Broker{NodeId: "older", FeatureLevel: metadata.FeatureCompression - 1})
-	return &older, nil
-}
 
 func TestSeriesContinuesWithCompression(t *testing.T) {
 	defer func(was int) { chunkBytes = was }(chunkBytes)
 	chunkBytes = 15_000 // two batches
 	n, b := start(t, t.TempDir()), bucket.Dir(t.TempDir())
 	for _, run := range []struct {
-		source         Source
-		codec          stream.Codec
-		format, chunks int
-	}{{updating{n}, stream.NoCodec, formatVersion, 1}, {&scripted{Source: n}, stream.Zstd, formatWithLevel, 3}} {
+		codec  stream.Codec
+		chunks int
+	}{{stream.NoCodec, 2}, {stream.Zstd, 4}} {
 		for range 4 {
 			n.putData(first, make([]byte, 10_000), run.codec)
 		}
-		name, copied := create(t, b, run.source)
+		name, copied := create(t, b, &scripted{Source: n})
 		m, err := readManifest(t.Context(), b, name)
-		if must(t, err); m.Format != run.format || copied != 4 || len(chunkFiles(t, b)) != run.chunks {
+		if must(t, err); m.Format != formatVersion || copied != 4 || len(chunkFiles(t, b)) != run.chunks {
 			t.Errorf("format %d, %d new records, chunks %v", m.Format, copied, chunkFiles(t, b))
 		}
 	}

@@ -115,7 +115,7 @@ func (c *creator) usePrevious(p *part) {
 func (c *creator) copy(ctx context.Context, p *part, next, end uint64, ledger bool) (_ uint64, err error) {
 	stored, batches, size := next, []stream.Batch(nil), 0 // the open chunk has the offsets [stored, next)
 	store := func() error {
-		open, content := chunk.Encode(stored, next, batches, c.mayCompress)
+		open, content := chunk.Encode(stored, next, batches, true)
 		o := bucket.Object{Key: p.dir(c.series) + open.Name(), Size: int64(len(content))}
 		if err := c.bucket.Put(ctx, o.Key, content); err != nil {
 			return err

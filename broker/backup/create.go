@@ -42,8 +42,6 @@ type creator struct {
 	source   Source
 	progress *Progress
 
-	mayCompress bool // all brokers had FeatureCompression at the start
-
 	series   string
 	have     inventory       // the readable chunks of the series at the start
 	previous map[string]part // the parts of the series' last backup, by directory
@@ -65,7 +63,9 @@ func Create(ctx context.Context, b bucket.Bucket, source Source, o Options, prog
 	if err != nil {
 		return r, err
 	}
-	c.mayCompress = metadata.BrokerBelowLevel(view.Brokers, metadata.FeatureCompression) == nil
+	if err := metadata.CheckMinLevel(view.Brokers); err != nil {
+		return r, err
+	}
 	warnings, err := c.chooseSeries(ctx, all, view)
 	if err == nil {
 		err = c.have.dropUnreadable(ctx, b)
@@ -265,20 +265,14 @@ func (c *creator) finish(ctx context.Context, name string, view, now *metadata.V
 		return "", err
 	}
 	have.dropCold()
-	m.Format = formatFor(metadata.LevelOf(view.Brokers))
+	m.Format = formatVersion
 	for _, p := range m.Parts {
 		if shard := shardOf(now, p.Shard); shard != nil && metadata.Era(shard) != p.Era {
 			return "", fmt.Errorf("%s was recovered during the backup: run the backup again", title(view, p.Shard))
 		}
-		chain, reached := p.cover(have[p.dir(c.series)])
+		_, reached := p.cover(have[p.dir(c.series)])
 		if reached < p.End {
 			return "", fmt.Errorf("objects below %s have vanished or gone to cold storage during the backup: run the backup again", p.dir(c.series))
-		}
-		if p.Omission != "" {
-			m.Format = max(m.Format, formatWithOmissions)
-		}
-		if slices.ContainsFunc(chain, object.Compressed) {
-			m.Format = max(m.Format, formatCompressed)
 		}
 	}
 	if o := c.written.Load(); o != nil {

@@ -38,32 +38,16 @@ import (
 )
 
 const (
-	formatVersion = 1
-	// formatWithOmissions marks an incomplete backup, which earlier releases would restore without a warning.
-	formatWithOmissions = 2
-	// formatCompressed marks a backup with compressed or mirrored chunks, which earlier releases would report as missing.
-	// It also marks metadata of level 12, of which release 1.0.0 would drop fields.
-	formatCompressed = 3
-	// formatWithLevel marks metadata of level 13 or later. A release that knows this format checks the level itself.
-	formatWithLevel = 4
-	seriesDir       = "series/"
-	manifestsDir    = "backups/"
-	recordsDir      = "records/"
-	nameLayout      = "20060102T150405.000Z"
+	// formatVersion is the format of new manifests. The formats 1 to 3 have the same fields. They only kept
+	// releases from restoring what they did not know, which the level of the metadata does since format 4.
+	formatVersion = 4
+	seriesDir     = "series/"
+	manifestsDir  = "backups/"
+	recordsDir    = "records/"
+	nameLayout    = "20060102T150405.000Z"
 	// shardsAtOnce limits the memory: each shard in progress holds about two chunks.
 	shardsAtOnce = 8
 )
-
-// formatFor returns the lowest format that keeps releases from restoring metadata of a level that they do not know.
-func formatFor(level uint32) int {
-	switch {
-	case level >= metadata.FeatureBackupLevels:
-		return formatWithLevel
-	case level >= metadata.FeatureCompression:
-		return formatCompressed
-	}
-	return formatVersion
-}
 
 // manifest describes one backup. It is stored as JSON with gzip, which adds a checksum.
 type manifest struct {
@@ -174,7 +158,7 @@ func readManifest(ctx context.Context, b bucket.Bucket, name string) (*manifest,
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("%s%s %w: %w; delete it, and use another backup", manifestsDir, name, errCorrupt, err)
-	case m.Format > formatWithLevel:
+	case m.Format > formatVersion:
 		return nil, fmt.Errorf("a newer release wrote the backup %s: use that release", name)
 	}
 	return &m, nil

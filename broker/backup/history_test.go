@@ -126,10 +126,10 @@ func twins(t *testing.T, b bucket.Bucket) (x, y *node) {
 	return start(t, dir), start(t, copied)
 }
 
-// oldRelease is a cluster that keeps no notes.
-type oldRelease struct{ Source }
+// withoutNotes is a cluster that has missed the notes of its backups.
+type withoutNotes struct{ Source }
 
-func (oldRelease) Note(context.Context, *pb.NoteBackup) error { return ErrNoNotes }
+func (withoutNotes) Note(context.Context, *pb.NoteBackup) error { return errOffline }
 
 func TestCopyOfTheDisksGetsItsOwnSeries(t *testing.T) {
 	t.Parallel()
@@ -147,7 +147,7 @@ func TestCopyOfTheDisksGetsItsOwnSeries(t *testing.T) {
 			x, y := twins(t, b)
 			var theirs, ours Source = x, y
 			if !c.notes {
-				theirs, ours = oldRelease{x}, oldRelease{y}
+				theirs, ours = withoutNotes{x}, withoutNotes{y}
 			}
 			passed(t, x.put(first, c.theirs))
 			y.put(first, c.ours)
@@ -218,11 +218,11 @@ func TestClusterThatLostAStreamHasGoneBackInTime(t *testing.T) {
 	b := bucket.Dir(t.TempDir())
 	x, y := twins(t, b)
 	must(t, x.broker.EnsureStream(t.Context(), "new", 1))
-	backUp(t, b, oldRelease{x})
-	warns(t, backUp(t, b, oldRelease{y}), "its metadata is older")
+	backUp(t, b, withoutNotes{x})
+	warns(t, backUp(t, b, withoutNotes{y}), "its metadata is older")
 	must(t, y.broker.EnsureStream(t.Context(), "other", 1))
 	must(t, y.broker.EnsureStream(t.Context(), "third", 1))
-	if r := backUp(t, b, oldRelease{y}); r.Cluster == clusterOf(r.Cluster) {
+	if r := backUp(t, b, withoutNotes{y}); r.Cluster == clusterOf(r.Cluster) {
 		t.Error("another stream with the same id has passed for the lost one")
 	}
 }

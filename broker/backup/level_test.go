@@ -30,14 +30,14 @@ func (s atLevel) Metadata(ctx context.Context) (*metadata.View, error) {
 
 func TestNoReleaseRestoresALevelThatItDoesNotKnow(t *testing.T) {
 	n := start(t, t.TempDir())
-	for level, format := range map[uint32]int{11: 1, 12: 3, 13: 4, metadata.FeatureLevel + 1: 4} {
+	for _, level := range []uint32{metadata.MinLevel, metadata.FeatureLevel, metadata.FeatureLevel + 1} {
 		b := bucket.Dir(t.TempDir())
 		name, _ := create(t, b, atLevel{n, level})
 		m, err := readManifest(t.Context(), b, name)
 		must(t, err)
 		entries, err := List(t.Context(), b, "")
 		must(t, err)
-		if m.Format != format || entries[0].Level != level {
+		if m.Format != formatVersion || entries[0].Level != level {
 			t.Errorf("level %d: got format %d and %+v", level, m.Format, entries)
 		}
 		_, err = Open(t.Context(), b, Choice{})

@@ -62,18 +62,13 @@ func LocationName(location, endpoint string) string {
 	return publishable(location, maxLocation)
 }
 
-// NoteOutcome stores in the cluster how a run has ended, even if ctx has ended. It does nothing if the
-// cluster keeps no notes.
+// NoteOutcome stores in the cluster how a run has ended, even if ctx has ended.
 func NoteOutcome(ctx context.Context, source Source, location string, r Result, failure error, maxAge time.Duration) error {
-	o := &pb.BackupOutcome{Name: r.Name, Rival: publishable(r.Rival, maxLocation), MaxAgeMs: maxAge.Milliseconds()}
+	o := &pb.BackupOutcome{Name: r.Name, Rival: publishable(r.Rival, maxLocation), MaxAgeMs: maxAge.Milliseconds(), FeatureLevel: metadata.FeatureLevel}
 	if failure != nil {
 		o.Problem = publishable(failure.Error(), maxProblem)
 	}
-	err := source.Note(context.WithoutCancel(ctx), &pb.NoteBackup{Location: location, Step: &pb.NoteBackup_Outcome{Outcome: o}})
-	if errors.Is(err, ErrNoNotes) {
-		return nil
-	}
-	return err
+	return source.Note(context.WithoutCancel(ctx), &pb.NoteBackup{Location: location, Step: &pb.NoteBackup_Outcome{Outcome: o}})
 }
 
 // Forget removes a location from the cluster's notes.
@@ -101,9 +96,6 @@ func (c *Cluster) Note(ctx context.Context, n *pb.NoteBackup) error {
 		if err != nil {
 			return err
 		}
-		if o := n.GetOutcome(); o != nil && c.allHave(metadata.FeatureBackupLevels) { // an older broker would stop at the field
-			o.FeatureLevel = metadata.FeatureLevel
-		}
 		r, err := client.Propose(ctx, &pb.ProposeRequest{Command: &pb.Command{Op: &pb.Command_NoteBackup{NoteBackup: n}}})
 		switch {
 		case err == nil && r.Result.GetError() != pb.ErrorKind_ERROR_KIND_NONE:
@@ -116,24 +108,17 @@ func (c *Cluster) Note(ctx context.Context, n *pb.NoteBackup) error {
 	}
 }
 
-// noteTaker returns a broker that has the newest metadata, or ErrNoNotes.
+// noteTaker returns a broker that has the newest metadata.
 func (c *Cluster) noteTaker(ctx context.Context) (_ pb.ClusterClient, address string, _ error) {
 	view, err := c.Metadata(ctx)
 	if err != nil {
 		return nil, "", err
 	}
-	if metadata.BrokerBelowLevel(view.Brokers, metadata.FeatureCopies) != nil {
-		return nil, "", ErrNoNotes
+	if err := metadata.CheckMinLevel(view.Brokers); err != nil {
+		return nil, "", err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	conn, err := c.connLocked(rpc.AnyNode, c.view.AskedAt)
 	return pb.NewClusterClient(conn), c.view.AskedAt, err
-}
-
-// allHave reports whether all brokers had a feature level at the last reading of the metadata.
-func (c *Cluster) allHave(level uint32) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return metadata.BrokerBelowLevel(c.view.Meta.Brokers, level) == nil
 }

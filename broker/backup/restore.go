@@ -179,7 +179,7 @@ func (k *Backup) codecOf(p *part, c object) stream.Codec {
 	if c.Codec != stream.NoCodec || metadata.IsLedger(s) {
 		return c.Codec
 	}
-	return metadata.CodecOf(s, k.view.Brokers, pb.Compression_COMPRESSION_DEFAULT, false)
+	return metadata.CodecOf(s, pb.Compression_COMPRESSION_DEFAULT, false)
 }
 
 // Verify reads all records of the backup, and checks their checksums.
@@ -289,7 +289,7 @@ func (k *Backup) Restore(ctx context.Context, dir, cluster, node string, nodes [
 			err = each(ctx, mine, func(ctx context.Context, p *part) error {
 				if a := r.Archived[p.Shard]; k.goesToArchive(p) {
 					batches := func(f func(stream.Batch) error) error { return k.batches(ctx, p, false, progress, f) }
-					if err := archive.Import(ctx, k.archive, p.Shard, a, state.AllHave(metadata.FeatureCompression), batches); err != nil {
+					if err := archive.Import(ctx, k.archive, p.Shard, a, batches); err != nil {
 						return err
 					}
 					p = &part{Shard: p.Shard, Start: p.End, End: p.End} // the log begins after the archive

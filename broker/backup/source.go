@@ -42,14 +42,13 @@ type Source interface {
 	// stream was deleted. An error matches ErrUnreadable if it concerns only this shard.
 	Locate(context.Context, stream.ShardID, pb.Position) (uint64, error)
 	Read(ctx context.Context, id stream.ShardID, from uint64) (shardread.Response, error)
-	// Note stores a note in the metadata. It returns ErrNoNotes if a broker's release is too old.
+	// Note stores a note in the metadata.
 	Note(context.Context, *pb.NoteBackup) error
 }
 
 var (
 	ErrGone       = errors.New("the shard no longer exists")
 	ErrUnreadable = errors.New("it is unreadable")
-	ErrNoNotes    = errors.New("the cluster keeps no notes of its backups until all brokers run this release")
 	errOffline    = errors.New("it is offline")
 )
 

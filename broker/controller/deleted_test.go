@@ -54,16 +54,3 @@ func TestKeptStreamsAreLimited(t *testing.T) {
 		t.Errorf("the cluster has %d streams", len(all))
 	}
 }
-
-func TestNothingIsKeptWithAnOlderBroker(t *testing.T) {
-	w := newPlanWorld(t)
-	w.apply(registerCommand("a", "disk of a", metadata.FeatureRecovery-1))
-	id := w.create("s", 1)
-	w.settle()
-	if w.deleteAndKeep(id, time.Hour, 0); metadata.IsSoftDeleted(w.state.Stream(id)) {
-		t.Error("the older broker would stop at this DeleteStream")
-	}
-	if w.state.CheckFeature(&pb.Command{Op: &pb.Command_ProtectStream{}}) == nil {
-		t.Error("the older broker would stop at ProtectStream")
-	}
-}

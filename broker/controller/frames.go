@@ -63,7 +63,7 @@ const (
 // by mistake.
 func (c *controller) timeIsDue(now time.Time, state *metadata.State) bool {
 	ahead := time.Duration(c.control.Clock.AgreedMs()-state.Cluster().GetNowMs()) * time.Millisecond
-	wrong := ahead >= refreshEvery || ahead < -metadata.TimeSlack && state.AllHave(metadata.FeatureGaps)
+	wrong := ahead >= refreshEvery || ahead < -metadata.TimeSlack
 	return wrong && now.Sub(c.refreshedAt) >= refreshPause
 }
 

@@ -23,7 +23,7 @@ func (p *planner) chooseGroups() {
 		}
 	}
 	stored := metadata.Groups(p.state.Cluster())
-	stores := p.state.AllHave(metadata.FeatureCopies) && (len(brokers) > placement.GroupSize || len(stored) > 0 && len(brokers) > 0)
+	stores := len(brokers) > placement.GroupSize || len(stored) > 0 && len(brokers) > 0
 	previous := stored
 	if stores && len(stored) == 0 {
 		previous = p.groupsInUse()
@@ -39,7 +39,7 @@ func (p *planner) chooseGroups() {
 // and new groups make shards move.
 func (p *planner) chooseWeights() {
 	p.weights = p.state.Cluster().GetGrouping().GetWeights()
-	if !p.rebalancing() || p.view.awaitsDisks || p.awaitsBroker() || p.copying() > 0 || !p.state.AllHave(metadata.FeatureDiskSpace) {
+	if !p.rebalancing() || p.view.awaitsDisks || p.awaitsBroker() || p.copying() > 0 {
 		return
 	}
 	if capacities := p.capacities(); placement.SizesMatter(p.storedBytes, capacities) {

@@ -144,24 +144,6 @@ func TestShardsMoveToGroupsOnlyInAHealthyCluster(t *testing.T) {
 	}
 }
 
-func TestShardsMoveToGroupsOnlyAfterTheUpdate(t *testing.T) {
-	w := newPlanWorld(t)
-	for _, node := range []string{"a", "b", "c", "d", "e", "f"} {
-		w.apply(registerCommand(node, "disk of "+node, metadata.FeatureCopies-1))
-	}
-	w.register("a", "b", "c", "d", "e")
-	w.scatter()
-	if n := w.copies(w.calm); n > 0 || w.planned["SetGrouping"] > 0 {
-		t.Fatalf("beside an older broker: %v", w.planned)
-	}
-	if w.state.CheckFeature(&pb.Command{Op: &pb.Command_SetGrouping{}}) == nil {
-		t.Error("SetGrouping may be proposed to an older broker")
-	}
-	w.register("f")
-	w.calm()
-	w.checkGrouped()
-}
-
 func TestFirstGroupsAreThoseInUse(t *testing.T) {
 	w, _ := settledStream(t, 9, "b", "d", "f")
 	if w.planned["SetGrouping"] > 0 {

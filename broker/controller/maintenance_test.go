@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -57,13 +56,5 @@ func TestMaintenanceWaitsForOtherBrokers(t *testing.T) {
 	w.settle()
 	if got := s.refuseMaintenance(w.state, nil, "a"); got != nil {
 		t.Error(got)
-	}
-}
-
-func TestMaintenanceNeedsItsFeatureLevel(t *testing.T) {
-	w := newPlanWorld(t)
-	w.apply(registerCommand("a", "disk", metadata.FeatureRecovery-1))
-	if w.state.CheckFeature(enterCommand("a")) == nil || w.state.CheckFeature(leaveCommand("a")) == nil {
-		t.Error("an older broker would stop at these commands")
 	}
 }

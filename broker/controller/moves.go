@@ -215,7 +215,7 @@ func (p *planner) finishMove(shard *pb.Shard) bool {
 			leaving = append(leaving, r)
 		case p.healthy(shard, r) && !(isAdded(shard, r) && p.full(r.NodeId)):
 		case p.full(r.NodeId) && !(isAdded(shard, r) && p.rebalancing()): // a rebalance waits for room
-			if !p.rebalancing() && !p.halted() && p.state.AllHave(metadata.FeatureCopies) {
+			if !p.rebalancing() && !p.halted() {
 				p.storeGroups(r.NodeId)
 			}
 			return false

@@ -211,16 +211,12 @@ func splitAncestor(shards []*pb.Shard, shard *pb.Shard, n int) *pb.Shard {
 }
 
 // scale starts a goroutine that looks at the on-demand streams and proposes the reshards that are
-// due. It does nothing if such a goroutine still runs or started recently, or if a broker lacks
-// FeatureOnDemand.
+// due. It does nothing if such a goroutine still runs or started recently.
 func (c *controller) scale(ctx context.Context, now time.Time, state *metadata.State) {
 	if c.scaling != nil || now.Before(c.nextScale) {
 		return
 	}
 	c.nextScale = now.Add(c.scaler.rules.Interval / ReportsPerInterval)
-	if !state.AllHave(metadata.FeatureOnDemand) {
-		return
-	}
 	done := make(chan struct{})
 	c.scaling = done
 	c.tasks.Go(func() {

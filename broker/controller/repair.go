@@ -69,7 +69,7 @@ func (p *planner) replaceSuspect(shard *pb.Shard) bool {
 			continue
 		}
 		atMinimum := inSync(shard, r) && !metadata.AboveMinInSync(shard)
-		if atMinimum && (!p.state.AllHave(metadata.FeatureSwapCorrupt) || p.brokers[r.NodeId].GetState() != pb.BrokerState_BROKER_STATE_LIVE) {
+		if atMinimum && p.brokers[r.NodeId].GetState() != pb.BrokerState_BROKER_STATE_LIVE {
 			continue
 		}
 		p.drops = append(p.drops, change(shard, r.Id))

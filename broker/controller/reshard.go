@@ -42,7 +42,7 @@ func (p *planner) allCommit(id uint64, shards []uint32) bool {
 			}
 		}
 		// A stranded shard takes no puts, but its leader can seal it.
-		if len(shard.InSync) < int(shard.MinInSync) && !(metadata.Stranded(shard) && p.state.AllHave(metadata.FeatureGaps)) {
+		if len(shard.InSync) < int(shard.MinInSync) && !metadata.Stranded(shard) {
 			return false
 		}
 	}

@@ -22,8 +22,7 @@ const (
 // Applying a command must produce the same result on all nodes, so the state machine can't choose
 // these values.
 func stampCommand(state *metadata.State, loads *loadCounter, nowMs int64, c *pb.Command) {
-	c.TimeMs, c.TimeMayJump = nowMs, state.AllWillHave(c, metadata.FeatureGaps)
-	state.ClearUnknown(c)
+	c.TimeMs, c.TimeMayJump = nowMs, len(state.Brokers()) > 0
 	latest := nowMs + maxTransitionDelay.Milliseconds()
 	switch op := c.GetOp().(type) {
 	case *pb.Command_CreateStream:
@@ -33,7 +32,7 @@ func stampCommand(state *metadata.State, loads *loadCounter, nowMs int64, c *pb.
 		}
 		op.CreateStream.TransitionAfterMs = min(op.CreateStream.TransitionAfterMs, latest)
 	case *pb.Command_Reshard:
-		op.Reshard.EqualRanges = op.Reshard.Kind == pb.ReshardKind_RESHARD_KIND_COUNT && state.AllHave(metadata.FeatureCopies)
+		op.Reshard.EqualRanges = op.Reshard.Kind == pb.ReshardKind_RESHARD_KIND_COUNT
 		op.Reshard.Placement = placeShards(state, loads, state.ReshardChildren(op.Reshard), state.Shards(op.Reshard.StreamId))
 		op.Reshard.TransitionAfterMs = min(op.Reshard.TransitionAfterMs, latest)
 	case *pb.Command_DeleteStream:
@@ -92,8 +91,8 @@ func placeShards(state *metadata.State, loads *loadCounter, shards int, existing
 	// While a broker is down, these groups differ from the stored ones. The shards later move to those.
 	placer := placement.NewPlacer(placement.Groups(metadata.Groups(state.Cluster()), brokers), brokers)
 	placer.Space = loads.space.Load()
-	// Older brokers report no load, and a large group never gathers. These shards would move at once.
-	placer.SpreadLeaders = loads.spreadLeaders.Load() || !state.AllHave(metadata.FeatureCopies) || shards > placement.MaxGathered*max(1, len(brokers)/placement.GroupSize)
+	// The leaders of a large group never gather, so these shards would move at once.
+	placer.SpreadLeaders = loads.spreadLeaders.Load() || shards > placement.MaxGathered*max(1, len(brokers)/placement.GroupSize)
 	var nodes []*pb.ReplicaNodes
 	for _, chosen := range placer.Place(shards, open) {
 		nodes = append(nodes, &pb.ReplicaNodes{NodeIds: metadata.NodeIDs(chosen)})

@@ -37,8 +37,6 @@ func (s *Service) prepareTrim(ctx context.Context, trim *pb.TrimStream) (*pb.Com
 		return nil, nil
 	case trim.BeforeMs > s.Control.Clock.AgreedMs(), !isForLimit && state.TrimObstacle(state.Stream(trim.StreamId)) != "":
 		return nil, nil // the metadata refuses it
-	case isForLimit && !state.AllHave(metadata.FeatureMirrorTrims):
-		return nil, nil // the time of the copy selects too few records, and a later trim takes the others
 	}
 
 	timeout := locateTimeout
@@ -54,8 +52,6 @@ func (s *Service) prepareTrim(ctx context.Context, trim *pb.TrimStream) (*pb.Com
 		return &pb.CommandResult{StreamId: trim.StreamId}, err
 	case !isForLimit && err != nil: // a limit trims the other shards, and comes back for this one
 		return refuseTrim(err), nil
-	case !state.AllHave(metadata.FeatureMirrorTrims):
-		return s.checkCopyTimes(ctx, shards, offsets, trim.BeforeMs), nil
 	}
 	trim.Offsets = offsets
 	return nil, nil
@@ -150,14 +146,4 @@ func (s *Service) copyBefore(ctx context.Context, sh *pb.Shard, offset uint64) (
 		return nil, err
 	}
 	return b, nil
-}
-
-// checkCopyTimes refuses a trim below FeatureMirrorTrims unless the records before its offsets were also copied before its time.
-func (s *Service) checkCopyTimes(ctx context.Context, shards []*pb.Shard, offsets map[uint32]*pb.TrimOffset, ms int64) *pb.CommandResult {
-	for _, sh := range shards {
-		if b, err := s.copyBefore(ctx, sh, offsets[sh.Number].Offset); err != nil || b != nil && b.Arrival() >= ms {
-			return refuseTrim(errors.New("a mirror has copied older records after that time, and a trim can't select them " + metadata.UntilUpgraded))
-		}
-	}
-	return nil
 }

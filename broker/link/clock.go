@@ -29,10 +29,8 @@ type Clock struct {
 	Wall  func() int64         // this node's clock, Unix ms
 	Since func() time.Duration // a clock that never jumps
 	Lone  bool                 // there is no other broker
-	// Metadata returns the time in the metadata (Unix ms, 0 if it has none yet), and whether the
-	// metadata stores jumps. Until all brokers are upgraded, the metadata stores no jumps and its
-	// time is refreshed too rarely, so the node follows the agreed time.
-	Metadata func() (ms int64, storesJumps bool)
+	// Metadata returns the time in the metadata, in Unix ms, or 0 if it has none yet.
+	Metadata func() int64
 
 	mu       sync.Mutex
 	known    bool          // whether the raft leader has reported the agreed time
@@ -49,7 +47,7 @@ func NewClock() *Clock {
 	return &Clock{
 		Wall:     func() int64 { return time.Now().UnixMilli() },
 		Since:    func() time.Duration { return time.Since(start) },
-		Metadata: func() (int64, bool) { return 0, false },
+		Metadata: func() int64 { return 0 },
 	}
 }
 
@@ -72,30 +70,21 @@ func (c *Clock) observe(clusterMs int64, sent time.Duration) {
 // ClusterMs returns the cluster's current time in Unix ms.
 func (c *Clock) ClusterMs() int64 { return c.ClusterMsBy(c.Metadata()) }
 
-// ClusterMsBy returns ClusterMs for a particular metadata state. The arguments come from TimeOf.
-func (c *Clock) ClusterMsBy(metadataMs int64, storesJumps bool) int64 {
-	agreed, continued := c.times(metadataMs)
-	if storesJumps {
-		return continued
-	}
-	return agreed
+// ClusterMsBy returns ClusterMs for the time of a particular metadata state.
+func (c *Clock) ClusterMsBy(metadataMs int64) int64 {
+	_, continued := c.times(metadataMs)
+	return continued
 }
 
-// ExpiryMs returns the time that decides which records have expired, in Unix ms. If the metadata
-// stores jumps, the result is at most metadata.MaxStep ahead of metadataMs, because the next
-// command may show that the time in between is a gap.
-func (c *Clock) ExpiryMs(metadataMs int64, storesJumps bool) int64 {
-	now := c.ClusterMsBy(metadataMs, storesJumps)
-	if storesJumps {
-		now = min(now, metadataMs+metadata.MaxStep.Milliseconds())
-	}
-	return now
+// ExpiryMs returns the time that decides which records have expired, in Unix ms. The result is at most
+// metadata.MaxStep ahead of metadataMs, because the next command may show that the time in between is a gap.
+func (c *Clock) ExpiryMs(metadataMs int64) int64 {
+	return min(c.ClusterMsBy(metadataMs), metadataMs+metadata.MaxStep.Milliseconds())
 }
 
 // AgreedMs returns the agreed time in Unix ms. Only the raft leader may use it, to stamp commands.
 func (c *Clock) AgreedMs() int64 {
-	metadataMs, _ := c.Metadata()
-	agreed, _ := c.times(metadataMs)
+	agreed, _ := c.times(c.Metadata())
 	return agreed
 }
 
@@ -154,6 +143,4 @@ func (c *Clock) Skew() time.Duration {
 }
 
 // TimeOf returns what Clock.Metadata returns for a state.
-func TimeOf(state *metadata.State) (ms int64, storesJumps bool) {
-	return state.Cluster().GetNowMs(), state.AllHave(metadata.FeatureGaps)
-}
+func TimeOf(state *metadata.State) int64 { return state.Cluster().GetNowMs() }

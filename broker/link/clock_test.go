@@ -18,7 +18,7 @@ func newFakeClock() *fakeClock {
 	f := &fakeClock{ms: 1_000_000_000}
 	f.Clock.Wall = func() int64 { return f.ms }
 	f.Clock.Since = func() time.Duration { return f.elapsed }
-	f.Clock.Metadata = func() (int64, bool) { return f.noted, true }
+	f.Clock.Metadata = func() int64 { return f.noted }
 	return f
 }
 
@@ -116,20 +116,6 @@ func TestAgreedTimeCountsWhenTheMetadataHasIt_I17(t *testing.T) {
 		if f.ClusterMs() != f.ms || f.AgreedMs() != f.ms {
 			t.Errorf("lone %v: %d", lone, f.ClusterMs()-f.ms)
 		}
-	}
-}
-
-// TestTimeGoesOnWithOlderLeader_I17 simulates a raft leader of an older release, which does not
-// refresh the metadata's time in an idle cluster. An updated broker's time must advance anyway.
-// Otherwise, new records could get an arrival time in the past and expire at once.
-func TestTimeGoesOnWithOlderLeader_I17(t *testing.T) {
-	f := newFakeClock()
-	f.noted = f.ms
-	f.Metadata = func() (int64, bool) { return f.noted, false }
-	f.pass(48 * time.Hour)
-	f.observe(f.ms, f.elapsed)
-	if f.ClusterMs() != f.ms {
-		t.Errorf("the time is off by %d ms", f.ClusterMs()-f.ms)
 	}
 }
 

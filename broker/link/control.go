@@ -238,8 +238,6 @@ func (c *Control) submit(ctx context.Context, leader string, cmd *pb.Command) (*
 	if err != nil {
 		return nil, err
 	}
-	// The leader may run an older release, which refuses fields that it does not know.
-	c.Meta.State().ClearUnknown(cmd)
 	var reached grpcpeer.Peer
 	request := &pb.SubmitRequest{ClusterId: c.ClusterID(), NodeId: c.Node, Command: cmd}
 	response, err := pb.NewControllerClient(conn).Submit(ctx, request, grpc.Peer(&reached))

@@ -77,9 +77,6 @@ func (r *Replica) offers(c *cursor, own logSummary) bool {
 func (r *Replica) spares(c *cursor) (bool, *pb.InSyncChange) {
 	l := r.lead
 	proof := missingCommitted(r.summary(), *c.theirs)
-	if !r.view.MayYield {
-		return proof != nil, nil
-	}
 	// A high watermark from a disk is only a hint, so a longer log is reason enough for a leader in doubt.
 	longer := (proof != nil || r.unconfirmed) && !c.matched && r.offers(c, l.elected)
 	successor := r.key.Replica

@@ -122,7 +122,6 @@ type View struct {
 	Spare     int           // how many of InSync may lack a committed record
 	MaySpare  bool          // a leader should make Spare 1 if the in-sync set is large enough, and otherwise 0
 	Alone     bool          // too few members run for a new leader to compare its log (metadata.State.CanElect)
-	MayYield  bool          // the metadata knows InSyncChange.Successor and Retire
 	Final     stream.Offset // the end of a sealed shard
 	Members   []Member      // all replicas, including this one
 	CreatedMs int64         // no record of the shard may have an earlier arrival time

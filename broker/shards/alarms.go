@@ -45,13 +45,12 @@ func (h *Host) Alarms() (recent []*pb.Alarm) {
 	return recent
 }
 
-// CountMissingCommitted returns how many shards this node leads although a follower has committed records that it lacks,
-// plus the shards of its UnlistedCopies.
+// CountMissingCommitted returns how many shards this node leads although a follower has committed records that it lacks.
 func (h *Host) CountMissingCommitted() (n int) {
 	h.each(func(s *hosted) {
 		if s.IsMissingCommitted() {
 			n++
 		}
 	})
-	return n + len(h.UnlistedCopies())
+	return n
 }

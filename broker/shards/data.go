@@ -204,9 +204,6 @@ func (s *Data) appendOne(sb *pb.ShardBatch, options replica.AppendOptions, r *ap
 	if !s.hasDataKey(b) {
 		return stream.Errorf(stream.Stale, "broker.Append", "the metadata of shard %s does not have data key %d", shard, b.DataKey())
 	}
-	if b.Compressed() && !s.Host.meta.State().AllHave(metadata.FeatureCompression) {
-		return stream.Errorf(stream.Stale, "broker.Append", "not all brokers can store a compressed batch")
-	}
 	options.Repeat, options.Part = sb.Repeat, sb.Part
 	if s.Host.Limits != nil && !b.HasOrigins() {
 		sizes, err := recordSizes(b, sb.Sizes)
@@ -275,9 +272,6 @@ func isTooLarge(req *pb.ReadRequest, r replica.ReadResult) bool {
 }
 
 func (s *Data) read(ctx context.Context, req *pb.ReadRequest, space *rpc.Space, hold *membudget.Hold) (replica.ReadResult, error) {
-	if err := s.Host.checkReader(req.Shard, req.KnownFlags); err != nil {
-		return replica.ReadResult{}, err
-	}
 	id, from, forQueue := shardOf(req.Shard), stream.Offset(req.Offset), req.ForQueue
 	maxRecords, maxBytes := min(int(req.MaxRecords), maxReadRecords), min(int(req.MaxBytes), rpc.MaxReadBytes)
 	h, err := s.Host.reading(id)
@@ -295,7 +289,7 @@ func (s *Data) read(ctx context.Context, req *pb.ReadRequest, space *rpc.Space, 
 		}
 	}
 	began := time.Now()
-	q := boundedRead{from, maxRecords, maxBytes, req.KnownFlags, space, isCopierRead(req, s.Host.metadataOf(h))}
+	q := boundedRead{from, maxRecords, maxBytes, space, isCopierRead(req, s.Host.metadataOf(h))}
 	r, err := s.Host.readBounded(ctx, h, q, hold)
 	if err != nil || forQueue && !req.Counted || isTooLarge(req, r) {
 		return r, err

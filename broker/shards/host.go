@@ -64,8 +64,8 @@ type Host struct {
 	mu         sync.RWMutex // guards shards, streams, unrestored and leftovers
 	shards     shardTable
 	streams    map[stream.StreamID]*hostedStream
-	unrestored []*hosted                          // for restoreRequests
-	leftovers  map[stream.ReplicaKey]*pb.KeepCopy // for dropLeftovers; a value is nil unless UnlistedCopies has it
+	unrestored []*hosted                      // for restoreRequests
+	leftovers  map[stream.ReplicaKey]struct{} // for dropLeftovers
 
 	// Owned by run.
 	seen          *metadata.State
@@ -213,7 +213,7 @@ func newHost(node stream.NodeID, incarnation uint64, records *recordlog.Log, met
 		ReadMemory: membudget.New(memplan.ForBroker(0).Reads / 2), TipMemory: membudget.New(memplan.ForBroker(0).Reads / 2),
 		shards:    make(shardTable),
 		streams:   make(map[stream.StreamID]*hostedStream),
-		leftovers: make(map[stream.ReplicaKey]*pb.KeepCopy), wakeLeftovers: make(chan struct{}, 1),
+		leftovers: make(map[stream.ReplicaKey]struct{}), wakeLeftovers: make(chan struct{}, 1),
 		pending: make(map[stream.ShardID]struct{}), suspected: make(map[stream.ShardID]struct{}),
 	}
 	records.OnIntact(func() { wait.Wake(h.wakeCorruption) })

@@ -50,7 +50,7 @@ func loneHost(t *testing.T) *Host {
 	})
 	must(t, meta.WaitLeader(t.Context()))
 	c := &link.Control{Node: "test", ClusterID: func() string { return "c" }, Meta: meta, Clock: link.NewClock(), Conns: link.NewConns(nil)}
-	c.Clock.Lone, c.Clock.Metadata = true, func() (int64, bool) { return link.TimeOf(meta.State()) }
+	c.Clock.Lone, c.Clock.Metadata = true, func() int64 { return link.TimeOf(meta.State()) }
 	c.Here = &controller.Service{Control: c}
 	proposed(t, c, &pb.Command{Op: &pb.Command_InitCluster{InitCluster: &pb.InitCluster{
 		ClusterId: "c", TokenKey: make([]byte, 32), AccountId: "0", Limits: &pb.Limits{Shards: 1000, OnDemandStreams: 10},

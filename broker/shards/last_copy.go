@@ -24,7 +24,7 @@ const (
 )
 
 // planSuperseded decides what happens to the copies that have left a shard.
-func (h *Host) planSuperseded(p *plan, state *metadata.State, shard *pb.Shard, gone []stream.ReplicaKey) {
+func (h *Host) planSuperseded(p *plan, shard *pb.Shard, gone []stream.ReplicaKey) {
 	ended := endedByRecovery(shard, gone)
 	for _, key := range gone {
 		last, log := metadata.LastCopy(shard, uint64(key.Replica)), h.records.Replica(key)
@@ -32,13 +32,11 @@ func (h *Host) planSuperseded(p *plan, state *metadata.State, shard *pb.Shard, g
 		case last != nil && last.ReleasedMs == 0:
 		case last != nil, slices.Contains(ended, key):
 			p.aside, p.drop = append(p.aside, key), append(p.drop, key)
-		case log == nil || log.KnownEnd() == log.Start() || !state.AllHave(metadata.FeatureCopies):
+		case log == nil || log.KnownEnd() == log.Start():
 			p.drop = append(p.drop, key)
 		default:
 			h.mu.Lock()
-			if _, known := h.leftovers[key]; !known {
-				h.leftovers[key] = nil
-			}
+			h.leftovers[key] = struct{}{}
 			h.mu.Unlock()
 			wait.Wake(h.wakeLeftovers)
 		}
@@ -132,29 +130,11 @@ func (h *Host) compareLeftovers(ctx context.Context, leader string, id stream.St
 		}
 		last.ReplicaId, last.NodeId = own.Replica.ReplicaId, string(h.node)
 		keep := &pb.KeepCopy{StreamId: shard.StreamId, Shard: shard.Number, Copy: last, Incarnation: h.incarnation}
-		if !h.meta.State().AllHave(metadata.FeatureVerdicts) {
-			h.mu.Lock()
-			h.leftovers[KeyOf(own.Replica)] = keep
-			h.mu.Unlock()
-			continue
-		}
 		if _, err = h.env.control.Propose(ctx, &pb.Command{Op: &pb.Command_KeepCopy{KeepCopy: keep}}); err != nil {
 			break
 		}
 	}
 	return errors.Join(err, h.records.Drop(drop))
-}
-
-// UnlistedCopies returns the last copies on this disk that the metadata can't list until the update is finished.
-func (h *Host) UnlistedCopies() (copies []*pb.KeepCopy) {
-	h.mu.RLock()
-	defer h.mu.RUnlock()
-	for _, keep := range h.leftovers {
-		if keep != nil {
-			copies = append(copies, keep)
-		}
-	}
-	return copies
 }
 
 // Salvage serves the last copies on a node's disk.

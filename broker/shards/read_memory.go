@@ -18,12 +18,11 @@ const readMemoryWait = 3 * time.Second
 type boundedRead struct {
 	from                 stream.Offset
 	maxRecords, maxBytes int
-	knownFlags           uint32
 	space                *rpc.Space // may be nil
 	evenTrimmed          bool       // see isCopierRead
 }
 
-// readBounded returns batches in a form that the reader knows, and leaves their size reserved in hold, which the caller
+// readBounded returns batches, and leaves their size reserved in hold, which the caller
 // must release.
 func (h *Host) readBounded(ctx context.Context, s *hosted, q boundedRead, hold *membudget.Hold) (replica.ReadResult, error) {
 	isRecent := q.from >= s.log.RecentStart()
@@ -31,7 +30,7 @@ func (h *Host) readBounded(ctx context.Context, s *hosted, q boundedRead, hold *
 	// Only the read shows the size of its batches. Finding recent batches takes no memory, and the archive limits its own reads.
 	id, bytes := s.Key().Shard, 0
 	isArchived := q.from < s.log.Start() && h.meta.State().Shard(uint64(id.Stream), id.Number).GetArchive() != nil
-	if q.maxRecords > 0 && (!isRecent && !isArchived || q.knownFlags != stream.KnownFlags) {
+	if q.maxRecords > 0 && !isRecent && !isArchived {
 		bytes = q.maxBytes + stream.MaxBatchSize
 	}
 	whole := h.whole(s)
@@ -44,9 +43,6 @@ func (h *Host) readBounded(ctx context.Context, s *hosted, q boundedRead, hold *
 			return replica.ReadResult{}, err
 		}
 		r, err := h.Archive.Read(ctx, whole, q.from, q.maxRecords, q.maxBytes)
-		if err == nil {
-			r.Batches, err = forReader(r.Batches, q.knownFlags)
-		}
 		bytes = storedBytes(r.Batches)
 		if err != nil || hold.TrySet(share, int64(bytes)) {
 			return r, err

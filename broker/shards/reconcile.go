@@ -47,6 +47,7 @@ func (h *Host) findChanges(state *metadata.State) {
 	}
 	h.logTimeJump(h.seen, state)
 	if h.seen == nil {
+		h.records.AllowSharedFiles()
 		for _, r := range h.records.Replicas() { // their shards may have expired and been forgotten while this node was down
 			if id := r.Key().Shard; state.Shard(uint64(id.Stream), id.Number).GetForgotten() {
 				h.pending[id] = struct{}{}
@@ -56,9 +57,6 @@ func (h *Host) findChanges(state *metadata.State) {
 	for _, e := range metadata.Diff(h.seen, state) {
 		if len(e.Brokers) > 0 {
 			h.env.peers.update(state)
-			if state.AllHave(metadata.FeatureCopies) { // until then, this broker may go back to an older release
-				h.records.AllowSharedFiles()
-			}
 			if !sameBrokers(h.seen, state) {
 				// A broker's state and incarnation decide which replicas may join an in-sync set.
 				h.each(func(s *hosted) { h.pending[s.Key().Shard] = struct{}{} })
@@ -213,7 +211,7 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, corr
 		return
 	}
 	gone := superseded(state, shard, h.records.KeysOf(id), corrupt)
-	h.planSuperseded(p, state, shard, gone)
+	h.planSuperseded(p, shard, gone)
 	mine := metadata.ReplicaOn(shard, h.node)
 	if mine == nil {
 		p.stop = append(p.stop, id)
@@ -261,7 +259,7 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, corr
 	}
 	if mine.State == pb.ReplicaState_REPLICA_STATE_SUSPECT {
 		// The verdict ends with its reason (I27). If the shard has a leader, a new copy replaces this one.
-		if shard.Leader == 0 && state.AllHave(metadata.FeatureVerdicts) && onDisk.Intact() {
+		if shard.Leader == 0 && onDisk.Intact() {
 			ref.Verified = true
 			p.report = append(p.report, ref)
 		}
@@ -318,8 +316,8 @@ func ViewOf(state *metadata.State, shard *pb.Shard, acknowledgeTwo bool) replica
 		Sealing: shard.State == pb.ShardState_SHARD_STATE_SEALING && !shard.Sealed,
 		InSync:  make([]stream.ReplicaID, len(shard.InSync)), Members: make([]replica.Member, 0, len(shard.Replicas)),
 		Spare: int(shard.Spare), Alone: shard.Spare > 0 && !state.CanElect(shard),
-		MaySpare: acknowledgeTwo && state.MaySpare(shard),
-		MayYield: state.AllHave(metadata.FeatureVerdicts), Final: stream.Offset(shard.FinalOffset),
+		MaySpare:    acknowledgeTwo && state.MaySpare(shard),
+		Final:       stream.Offset(shard.FinalOffset),
 		MoveTargets: moveTargets(state, shard),
 	}
 	if metadata.Stranded(shard) {

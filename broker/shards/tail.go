@@ -25,7 +25,6 @@ type tailReader struct {
 	host          *Host
 	stopped       <-chan struct{} // closed when the broker stops
 	shard         stream.ShardID
-	knownFlags    uint32
 	zone          string        // of the caller, if it accepts referrals
 	maxSilence    time.Duration // time after which an empty event is due; 0 for never
 	sub           *pb.Subscription
@@ -58,16 +57,13 @@ func (s *Data) openTail(req *pb.TailRequest) (*tailReader, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.Host.checkReader(req.Shard, req.KnownFlags); err != nil {
-		return nil, err
-	}
 	if !h.Leading() {
 		return nil, stream.Errorf(stream.NotLeader, "broker.Tail", "this node does not lead shard %s", shard)
 	}
 	t := &tailReader{
 		host: s.Host, stopped: s.Stopped, shard: shard, maxSilence: time.Duration(req.MaxSilenceMs) * time.Millisecond,
 		sub: req.Subscription, subscriptions: &h.subscriptions, watch: replica.NewWatch(),
-		from: stream.Offset(req.Offset), timer: time.NewTimer(time.Hour), knownFlags: req.KnownFlags, zone: req.Zone,
+		from: stream.Offset(req.Offset), timer: time.NewTimer(time.Hour), zone: req.Zone,
 	}
 	if t.sub != nil {
 		if t.subscription, err = t.subscriptions.start(t.sub, s.Host.clock.Since()); err != nil {
@@ -226,7 +222,7 @@ func (t *tailReader) read(ctx context.Context, always bool, records int) (*pb.Ta
 		}
 	}
 	room := t.credit.maxBytes
-	q := boundedRead{from: t.from, maxRecords: records, maxBytes: min(room, maxTailBytes), knownFlags: t.knownFlags}
+	q := boundedRead{from: t.from, maxRecords: records, maxBytes: min(room, maxTailBytes)}
 	r, err := t.host.readBounded(ctx, h, q, &t.hold)
 	if errors.Is(err, errNoReadMemory) && records > 0 {
 		// Events that wait for a full link can hold the memory for long. The reader stays open, and learns that it is behind.

@@ -128,7 +128,7 @@ func (k *Keeper) enforce(ctx context.Context, cluster lag.Cluster, s *metadata.S
 // oldestMs returns an arrival time before which a stream has no record that a trim can delete.
 func oldestMs(m *metadata.View, s *metadata.Stream, nowMs int64) int64 {
 	ms := max(s.CreatedMs-metadata.TrimLag.Milliseconds(), metadata.ExpiredBefore(m.Cluster, s.Stream, nowMs))
-	if metadata.NeedsTrimOffsets(s.Shards, ms) && metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureMirrorTrims) == nil {
+	if metadata.NeedsTrimOffsets(s.Shards, ms) {
 		return s.CreatedMs - 2*metadata.MaxSourceSkewMs // a copy can be older than the retention period and the last trim
 	}
 	return ms

@@ -288,9 +288,6 @@ func propose(c *operation.Call, ch operation.Channel) (createdMs int64, _ *kines
 		StreamId: ch.Source.Id, Channel: ch.Channel, Limit: c.ChannelLimit(), LikeAws: c.Config.AccountLimits,
 	}}})
 	switch {
-	case (err != nil || r.Error != pb.ErrorKind_ERROR_KIND_NONE) &&
-		metadata.BrokerBelowLevel(c.Metacache.Load().Brokers, metadata.FeatureChannels) != nil:
-		return 0, kinesis.ChannelsNeedUpdate()
 	case err != nil:
 		return 0, c.Fail(err, s)
 	case r.Error == pb.ErrorKind_ERROR_KIND_ALREADY_EXISTS:

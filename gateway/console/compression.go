@@ -13,8 +13,8 @@ type streamCompression struct {
 	CompressionInUse string `json:"compressionInUse"` // by this gateway
 }
 
-func compressionOf(c *operation.Call, m *metadata.View, v *metadata.Stream) streamCompression {
-	inUse := metadata.CompressionInUse(v.Stream, m.Brokers, c.Config.Compression)
+func compressionOf(c *operation.Call, v *metadata.Stream) streamCompression {
+	inUse := metadata.CompressionInUse(v.Stream, c.Config.Compression)
 	return streamCompression{metadata.CompressionName(v.Compression), metadata.CompressionName(inUse)}
 }
 
@@ -41,9 +41,6 @@ func setCompression(c *operation.Call, r Request) (any, *kinesis.Error) {
 		return nil, kinesis.StreamNotFound(name, account)
 	}
 	c.AuditResources("stream", []string{name + "/compression/" + metadata.CompressionName(setting)})
-	if metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureCompression) != nil {
-		return nil, kinesis.InvalidArgument("Compression is not available " + metadata.UntilUpgraded + ".")
-	}
 	subject, set := operation.Subject{Name: name, Account: account}, &pb.SetCompression{Name: name, Compression: setting}
 	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_SetCompression{SetCompression: set}})
 	if err != nil {

@@ -5,7 +5,6 @@ import (
 
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
-	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -42,12 +41,6 @@ func setFence(c *operation.Call, r Request) (any, *kinesis.Error) {
 	}
 	fence := &pb.FenceStream{Name: name, Fenced: *in.Fenced, StopConsumers: in.StopConsumers, All: !isNamed}
 	c.AuditResources("stream", []string{cmp.Or(name, "*") + "/" + fenceVerb(fence)})
-	switch {
-	case metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureFailover) != nil:
-		return nil, kinesis.InvalidArgument("Fences are not available " + metadata.UntilUpgraded + ".")
-	case (fence.All || fence.StopConsumers) && metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureSiteFence) != nil:
-		return nil, kinesis.InvalidArgument("A fence's --all and --stop-consumers are not available " + metadata.UntilUpgraded + ".")
-	}
 	subject := operation.Subject{Name: name, Account: m.Cluster.AccountId}
 	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_FenceStream{FenceStream: fence}})
 	switch {

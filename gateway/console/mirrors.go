@@ -8,15 +8,12 @@ import (
 
 func listMirrors(c *operation.Call, _ Request) (any, *kinesis.Error) {
 	all, failure := mirrors.List(c)
-	return map[string]any{"mirrors": all, "keepsShards": mirrors.KeepsShards(c.Metacache.Load())}, failure
+	return map[string]any{"mirrors": all, "keepsShards": true}, failure // the commands of 1.4.0 read keepsShards
 }
 
-func (s *Console) countOlderGateways(c *operation.Call, _ Request) (any, *kinesis.Error) {
-	older := 0
-	if mirrors.KeepsShards(c.Metacache.Load()) {
-		older = s.survey.CountOlderGateways(c.Context())
-	}
-	return map[string]int{"older": older}, nil
+// countOlderGateways serves the mirror drill of 1.4.0. Brokers refuse the gateways that it asks for.
+func countOlderGateways(*operation.Call, Request) (any, *kinesis.Error) {
+	return map[string]int{"older": 0}, nil
 }
 
 func getMirror(c *operation.Call, r Request) (any, *kinesis.Error) {

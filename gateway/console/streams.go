@@ -164,9 +164,6 @@ func setProtection(c *operation.Call, r Request) (any, *kinesis.Error) {
 		verb = "protect"
 	}
 	c.AuditResources("stream", []string{name + "/" + verb})
-	if metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureRecovery) != nil {
-		return nil, kinesis.InvalidArgument("Protection is not available until all brokers of this Shardstream cluster are updated.")
-	}
 	subject := operation.Subject{Name: name, Account: account}
 	survey := overview.New(overview.Config{Meta: c.Metacache.Load, Node: c.Config.Node})
 	if !*in.Protected && c.Config.Credentials != nil || survey.MayHaveCertificates(c.Context()) {
@@ -183,7 +180,7 @@ func summarizeStream(c *operation.Call, m *metadata.View, v *metadata.Stream) st
 	summary := streamSummary{
 		Name: v.Name, Status: operation.StatusName(v.Status), OnDemand: v.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND,
 		Auto: v.AutoDistribution, OpenShards: v.OpenShards(), RetentionHours: v.RetentionHours, Protected: v.Protected, FencedMs: v.FencedMs,
-		ID: v.Id, CreatedMs: v.CreatedMs, AllShards: int(metadata.NextNumber(v.Shards)), streamCompression: compressionOf(c, m, v),
+		ID: v.Id, CreatedMs: v.CreatedMs, AllShards: int(metadata.NextNumber(v.Shards)), streamCompression: compressionOf(c, v),
 		streamBounds: streamBounds{v.MaxBytes, metadata.TrimmedBefore(v.Stream)}, MaxBytesWaits: v.MaxBytes != metadata.SizeLimit(v.Stream),
 		StoppedMs: v.ConsumersStoppedMs,
 	}

@@ -77,9 +77,6 @@ func giveUpRecords(c *operation.Call, name string, id uint64, detail string, com
 		return kinesis.StreamNotFound(name, account)
 	}
 	c.AuditResources("stream", []string{name + "/" + detail})
-	if metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureDiskSpace) != nil {
-		return kinesis.InvalidArgument("Trims and size limits are not available " + metadata.UntilUpgraded + ".")
-	}
 	subject := operation.Subject{Name: name, Account: account}
 	result, err := c.Metacache.Propose(c.Context(), command(v.Id))
 	switch {

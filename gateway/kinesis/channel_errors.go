@@ -52,8 +52,3 @@ func StreamHasChannels(name, account string) *Error {
 	return newError(CodeResourceInUse,
 		"Stream %s under account %s cannot be deleted because it is associated with one or more channels. Delete all associated channels before deleting the stream.", name, account)
 }
-
-// ChannelsNeedUpdate returns the error for a CreateChannel during a rolling update. The text is ours.
-func ChannelsNeedUpdate() *Error {
-	return &Error{Status: 503, Code: CodeServiceUnavailable, Message: "A broker runs a release without channels. Upgrade all brokers and gateways first."}
-}

@@ -63,8 +63,3 @@ func AssociationDenied(user, stream string) *Error {
 func TooManyQueueTags(name, account string, limit int) *Error {
 	return newError(CodeInvalidArgument, "Queue %s under account %s cannot have more than %d tags.", name, account, limit)
 }
-
-// QueuesNeedUpdate returns the error for a CreateQueue during a rolling update.
-func QueuesNeedUpdate() *Error {
-	return &Error{Status: 503, Code: CodeServiceUnavailable, Message: "A broker runs a release without queues. Upgrade all brokers and gateways first."}
-}

@@ -64,11 +64,6 @@ func executeForClient(c *operation.Call, request *pb.LeaseRequest, changed strin
 func execute(c *operation.Call, request *pb.LeaseRequest, changed string) (*pb.LeaseResponse, *kinesis.Error) {
 	m := c.Metacache.Load()
 	var failure *kinesis.Error
-	if request.GetUpdateTable().GetTimeToLive() != nil {
-		if failure = requireLevel(m, metadata.FeatureCopies, "Time to live"); failure != nil {
-			return nil, failure
-		}
-	}
 	if m.StreamByName(metadata.LeaseLedger) == nil {
 		if m, failure = c.Linearizable(); failure != nil {
 			return nil, failure
@@ -88,9 +83,6 @@ func execute(c *operation.Call, request *pb.LeaseRequest, changed string) (*pb.L
 
 // createLedger returns metadata that has the ledger.
 func createLedger(c *operation.Call, m *metadata.View) (*metadata.View, *kinesis.Error) {
-	if failure := requireLevel(m, metadata.FeatureLeases, "The lease store"); failure != nil {
-		return nil, failure
-	}
 	create := &pb.CreateStream{Name: metadata.LeaseLedger, ShardCount: 1, LeaseStore: true}
 	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_CreateStream{CreateStream: create}})
 	if err != nil {
@@ -104,18 +96,6 @@ func createLedger(c *operation.Call, m *metadata.View) (*metadata.View, *kinesis
 		return nil, c.Fail(err, subject)
 	}
 	return m, nil
-}
-
-// requireLevel refuses a call unless all brokers have a feature level, because each of them can become
-// the store's leader. An older broker can't join afterwards.
-func requireLevel(m *metadata.View, level uint32, what string) *kinesis.Error {
-	if metadata.BrokerBelowLevel(m.Brokers, level) == nil {
-		return nil
-	}
-	return &kinesis.Error{
-		Status: http.StatusBadRequest, Code: kinesis.CodeValidation,
-		Message: what + " is not available until all brokers of this Shardstream cluster are updated.",
-	}
 }
 
 // atLeader sends a request to the store's leader. It never repeats a change that may have taken

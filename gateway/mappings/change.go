@@ -66,9 +66,6 @@ func create(c call) (any, *kinesis.Error) {
 	}
 	// Only a new mapping unpacks, because the handlers of 1.0.0's mappings expect aggregates.
 	s.Unpacks = s.Consumer != ""
-	if s.Unpacks && metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureVerdicts) != nil {
-		return nil, invalid("A mapping of a consumer is not available %s.", metadata.UntilUpgraded)
-	}
 	made := found{m, v, &pb.Mapping{Id: uuid.NewString(), Enabled: in.Enabled == nil || *in.Enabled, Tags: in.Tags, Settings: s}}
 	made.Standby = c.WantsStandby()
 	if failure := checkFilters(made); failure != nil {
@@ -167,9 +164,6 @@ func (c call) checkStandby(m *metadata.View, v *metadata.Stream) *kinesis.Error 
 
 // checkRoom refuses another mapping of a stream if the cluster could not keep it or its checkpoints.
 func checkRoom(m *metadata.View, v *metadata.Stream) *kinesis.Error {
-	if older := metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureCopies); older != nil {
-		return invalid("Event source mappings are not available until all brokers of this Shardstream cluster are updated.")
-	}
 	checkpoints := len(v.Shards)
 	for other := range m.Mappings {
 		checkpoints += 1 + len(other.Shards)

@@ -152,7 +152,7 @@ func TestFencedBrokerResetsTheSilence(t *testing.T) {
 		{pb.BrokerState_BROKER_STATE_FENCED, time.Hour}, // an old failure explains no new silence
 	} {
 		r.silence, broker.event = time.Hour, whole(uint64(i+1), "c")
-		broker.event.Brokers = []*pb.Broker{{NodeId: "a", State: c.state}}
+		broker.event.Brokers = []*pb.Broker{{NodeId: "a", State: c.state, FeatureLevel: metadata.MinLevel}}
 		_, _ = r.watchOnce(t.Context(), func() {})
 		if r.silence != c.want {
 			t.Errorf("watch %d: the limit is %v, want %v", i, r.silence, c.want)

@@ -110,6 +110,9 @@ func (r *Cache) watchOnce(ctx context.Context, opened func()) (received bool, er
 		if err != nil {
 			return received, reason(err)
 		}
+		if err := metadata.CheckMinLevel(e.Brokers); err != nil {
+			return false, err
+		}
 		watchdog.Reset(r.silence)
 		if !received {
 			received = true

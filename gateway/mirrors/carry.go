@@ -32,9 +32,6 @@ const (
 // carryPositions gives a mirror the positions of the consumers of the stream that it replaces. It returns where the
 // consumers that only the source has resume after an undo. A failure can only cause repeats, of which the drill and the undo warn.
 func carryPositions(c *operation.Call, t leaders.Target, from *source.Stream, discards *mirrorcheck.Discards, mirror *pb.Mirror) []*pb.StandbyPosition {
-	if metadata.BrokerBelowLevel(t.Metadata.Brokers, metadata.FeatureCarriedPositions) != nil {
-		return nil
-	}
 	c.Within(c.Client, time.Now().Add(carryTimeout))
 	shards := make([]replacedShard, len(t.Stream.Shards))
 	parallel.Each(t.Stream.Shards, compareWidth, func(i int, sh *pb.Shard) {

@@ -171,10 +171,6 @@ func (in Request) check(c *operation.Call, m *metadata.View, name string, mirror
 	switch {
 	case (in.CoversRole || in.Replace) && !c.IsUnrestricted():
 		return onlyUnrestricted
-	case metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureMirrors) != nil:
-		return kinesis.InvalidArgument("Mirrors are not available " + metadata.UntilUpgraded + ".")
-	case (in.CoversRole || in.Replace || in.ShardRate != 0) && metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureFailover) != nil:
-		return kinesis.InvalidArgument("A mirror's --all, --replace and --rate are not available " + metadata.UntilUpgraded + ".")
 	case m.StreamByName(name) != nil && !in.Replace:
 		return conflict(kinesis.CodeResourceInUse, "Stream %s exists. Choose another name, and name the source. "+
 			"If your clients now use the source, fence the stream and add --replace.", name)

@@ -144,14 +144,9 @@ func Ready(c *operation.Call, roles *deliveryroles.Set, name string, in Wait) (*
 	return Promote(c, roles, name, in)
 }
 
-// KeepsShards reports whether a promotion can keep a mirror's shards open.
-func KeepsShards(m *metadata.View) bool {
-	return metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureFailover) == nil
-}
-
-// promotion returns the command that promotes a mirror. During a held upgrade it replaces the shards, so that a failover stays possible.
+// promotion returns the command that promotes a mirror.
 func promotion(t leaders.Target, keepShards bool) *pb.Command {
-	if !keepShards || !KeepsShards(t.Metadata) {
+	if !keepShards {
 		return &pb.Command{Op: &pb.Command_Reshard{Reshard: &pb.Reshard{StreamId: t.Stream.Id, Kind: pb.ReshardKind_RESHARD_KIND_PROMOTE}}}
 	}
 	return &pb.Command{Op: &pb.Command_FollowSource{FollowSource: &pb.FollowSource{StreamId: t.Stream.Id, Promote: true}}}

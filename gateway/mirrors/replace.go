@@ -76,19 +76,12 @@ func checkReplacement(c *operation.Call, t leaders.Target, from *source.Stream, 
 	return discards, nil
 }
 
-func canReplaceProtected(m *metadata.View) bool {
-	return metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureUndoReplace) == nil
-}
-
 func compare(c *operation.Call, t leaders.Target, from *source.Stream, mirror *pb.Mirror, in Request) (*mirrorcheck.Discards, *kinesis.Error) {
 	switch obstacle := metadata.ReplaceObstacle(t.Stream.Stream, in.KeepProtection); {
 	case mirror.FromMs != 0:
 		return nil, kinesis.InvalidArgument("A mirror that replaces a stream must start at the trim horizon, so that it gets the stream's records back.")
 	case obstacle != "":
 		return nil, conflict(kinesis.CodeResourceInUse, "Nothing was changed, because %s.", obstacle)
-	case t.Stream.Protected && !canReplaceProtected(t.Metadata):
-		return nil, conflict(kinesis.CodeResourceInUse, "A mirror can't replace a protected stream %s. Run 'shardstream stream unprotect %s'.",
-			metadata.UntilUpgraded, t.Stream.Name)
 	}
 	c.Within(c.Client, time.Now().Add(compareTimeout))
 	described, err := from.Describe(c.Context())
@@ -234,9 +227,6 @@ func countDeadLetters(c *operation.Call, t leaders.Target) (count uint64, _ erro
 // consumerPositions returns where the mappings, queues and channels of a stream resume if an operator undoes its replacement.
 // A consumer whose position is unreadable, or does not fit into the command, resumes at the oldest record.
 func consumerPositions(c *operation.Call, m *metadata.View, v *metadata.Stream) []*pb.StandbyPosition {
-	if metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureUndoReplace) != nil {
-		return nil
-	}
 	ctx, cluster, deliveries := c.Context(), lagCluster(c, m), m.Deliveries(v)
 	positions := make([]*pb.StandbyPosition, len(deliveries))
 	parallel.Each(deliveries, inventoryCalls, func(i int, d metadata.Delivery) {

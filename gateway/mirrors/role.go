@@ -9,7 +9,6 @@ import (
 	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
-	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -43,9 +42,6 @@ func TrackRoleStreams(c *operation.Call, roles *deliveryroles.Set, role string, 
 	m, failure := c.Linearizable()
 	if failure != nil {
 		return nil, failure
-	}
-	if metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureFailover) != nil {
-		return nil, kinesis.InvalidArgument("Mirrors of all streams of a role are not available " + metadata.UntilUpgraded + ". Create each mirror by its name.")
 	}
 	arn := roleARN(role, m.Cluster.AccountId)
 	c.AuditResources("role", []string{role})

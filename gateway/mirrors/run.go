@@ -100,7 +100,7 @@ func readLast(c *operation.Call, t leaders.Target) (end stream.Offset, last stre
 // store is copier.Config.Append. It compresses and encrypts as a put does.
 func store(c *operation.Call, t leaders.Target, b stream.Batch) error {
 	v := t.Stream
-	if codec := metadata.CodecOf(v.Stream, t.Metadata.Brokers, c.Config.Compression, v.DataKey != 0); codec != stream.NoCodec {
+	if codec := metadata.CodecOf(v.Stream, c.Config.Compression, v.DataKey != 0); codec != stream.NoCodec {
 		space := transport.GetBuffer(b.CompressSpace())
 		if packed := b.Compress(space, codec); packed.Compressed() {
 			b = bytes.Clone(packed)

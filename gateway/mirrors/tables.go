@@ -277,13 +277,8 @@ func (cl *claim) replaceClients(ctx context.Context, old *pb.Table) (done bool, 
 
 // checkProtection refuses to delete a protected table, unless the request keeps its protection and its checkpoints.
 func (cl *claim) checkProtection(old *pb.Table) error {
-	switch {
-	case !old.Protected:
-		return nil
-	case !cl.replace.protected:
+	if old.Protected && !cl.replace.protected {
 		return conflict(kinesis.CodeResourceInUse, "The table %s is protected against deletion, so a mirror can't replace it. Disable its deletion protection first.", old.Name)
-	case !canReplaceProtected(cl.c.Metacache.Load()):
-		return conflict(kinesis.CodeResourceInUse, "A mirror can't replace the protected table %s %s.", old.Name, metadata.UntilUpgraded)
 	}
 	return nil
 }

@@ -77,9 +77,6 @@ func Update(c *operation.Call, roles *deliveryroles.Set, name string, in Change)
 	if failure := mayUse(c, t.Stream.Mirror, t.Account, createTable, slices.Concat(u.AddTables, u.RemoveTables)...); failure != nil {
 		return nil, failure
 	}
-	if metadata.BrokerBelowLevel(t.Metadata.Brokers, metadata.FeatureFailover) != nil {
-		return nil, kinesis.InvalidArgument("Updates of mirrors are not available " + metadata.UntilUpgraded + ".")
-	}
 	warnings, failure := checkRemoved(c, t, u.RemoveTables)
 	if failure != nil {
 		return nil, failure

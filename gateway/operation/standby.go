@@ -18,8 +18,6 @@ func (c *Call) StandbyObstacle(m *metadata.View, v *metadata.Stream) string {
 		return "The header " + kinesis.StandbyHeader + " must be true, or absent."
 	case v.Mirror == nil:
 		return "Stream " + v.Name + " is not a mirror, so it can't have a standby consumer."
-	case metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureFailover) != nil:
-		return "Standby consumers are not available " + metadata.UntilUpgraded + "."
 	}
 	return ""
 }

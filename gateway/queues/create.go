@@ -135,9 +135,6 @@ func proposeLedger(c *operation.Call, s operation.Subject, command *pb.CreateStr
 		}
 	}
 	switch {
-	case failure != nil && failure.Code != kinesis.CodeAccessDenied &&
-		metadata.BrokerBelowLevel(c.Metacache.Load().Brokers, metadata.FeatureQueues) != nil:
-		return nil, kinesis.QueuesNeedUpdate()
 	case failure != nil:
 		return nil, failure
 	case stream.Kind(r.Error) == stream.AlreadyExists:

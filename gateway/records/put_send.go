@@ -84,7 +84,7 @@ func round(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, acco
 		p.injectFaults(c, v, account)
 	}
 	waiting, missing := p.route(v)
-	if !p.build(v, metadata.CodecOf(v.Stream, m.Brokers, c.Config.Compression, p.key != nil)) {
+	if !p.build(v, metadata.CodecOf(v.Stream, c.Config.Compression, p.key != nil)) {
 		return 0, false
 	}
 	send(c, p, m, v)

@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -11,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"shardstream/metadata"
 	"shardstream/test/harness/datadir"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
@@ -27,37 +29,15 @@ func (c *cluster) awaitUpgrade(t *testing.T, want string) {
 	})
 }
 
-// awaitCompressed waits until each broker has a compressed batch.
-func (c *cluster) awaitCompressed(t *testing.T) {
-	t.Helper()
-	for _, n := range c.Brokers {
-		proctest.Eventually(t, func() error {
-			if !datadir.HasCompressed(n.Dir) {
-				return errors.New("no batch is compressed after the update")
-			}
-			return nil
-		})
-	}
-}
+var holdEnv = []string{"SHARDSTREAM_HOLD_UPGRADE=true"}
 
+// TestPreviousReleaseAfterAHold upgrades all brokers and gateways with a hold, rolls them back, upgrades them
+// again, and finishes the upgrade. Writers put without retries all the time, and may get no error.
 func TestPreviousReleaseAfterAHold(t *testing.T) {
-	oldest, second := release100(t), releaseIn(t, "SHARDSTREAM_110")
-	third, fourth := releaseIn(t, "SHARDSTREAM_120"), releaseIn(t, "SHARDSTREAM_130")
+	before := previousRelease(t)
 	t.Parallel()
-	t.Run("from 1.0.0", func(t *testing.T) { holdRollBackAndFinish(t, "1.0.0 or 1.1.0 or 1.2.0 or 1.3.0", oldest, fourth) })
-	t.Run("from 1.1.0", func(t *testing.T) { holdRollBackAndFinish(t, "1.1.0 or 1.2.0 or 1.3.0", second) })
-	t.Run("from 1.2.0", func(t *testing.T) { holdRollBackAndFinish(t, "1.2.0 or 1.3.0", third) })
-	t.Run("from 1.3.0", func(t *testing.T) { holdRollBackAndFinish(t, "1.3.0", fourth) })
-}
-
-// holdRollBackAndFinish takes all brokers and gateways of a held cluster from one release through those between to this build,
-// back and forward again, and finishes the upgrade. Writers put without retries all the time, and may get no error.
-func holdRollBackAndFinish(t *testing.T, rollbacks, before string, between ...string) {
-	t.Parallel()
-	const firstCompressingLevel = 12
-	level := levelOf(t, before)
 	c := startClusterFrom(t, before, 3, nil, patientGateway...)
-	c.Env = append(os.Environ(), "SHARDSTREAM_HOLD_UPGRADE=true")
+	c.Env = append(os.Environ(), holdEnv...)
 	l := c.createWithLoad(t, shards, writers)
 	brokers := func(binary string, nodes ...*broker) {
 		for _, n := range nodes {
@@ -78,33 +58,25 @@ func holdRollBackAndFinish(t *testing.T, rollbacks, before string, between ...st
 		c.Forget(old)
 		l.History.AwaitMore(t, 200)
 	}
-	for _, binary := range between {
-		brokers(binary, c.Brokers...)
-		gateway(filepath.Base(binary), binary)
-	}
 
 	brokers(program, c.Brokers[:2]...)
 	c.refused(t, "broker node-3 runs an older release", "upgrade", "finish")
 	brokers(program, c.Brokers[2])
 	gateway("held", program)
-	c.awaitUpgrade(t, fmt.Sprint("update: held at metadata level ", level))
-	c.awaitUpgrade(t, "rollback: possible to release "+rollbacks)
+	c.awaitUpgrade(t, fmt.Sprint("update: held at metadata level ", metadata.MinLevel))
+	c.awaitUpgrade(t, "rollback: possible to release 1.4.0")
 
 	gateway("back", before)
 	brokers(before, c.Brokers...)
 
 	brokers(program, c.Brokers...)
 	gateway("again", program)
-	if level < firstCompressingLevel && datadir.HasCompressed(c.Brokers[0].Dir) {
-		t.Error("a batch was compressed during the hold")
-	}
 	c.repeat(t, "upgrade", "finish", "--yes")
 	c.awaitUpgrade(t, "update: none")
-	c.awaitCompressed(t)
 
 	n := c.Brokers[0]
 	restart(t, n, before)
-	n.Wait(t) // the way back has ended
+	n.Wait(t) // a rollback is impossible now
 	n.Program = program
 	n.Start(t)
 	awaitHealthyCluster(t, n)
@@ -114,31 +86,108 @@ func holdRollBackAndFinish(t *testing.T, rollbacks, before string, between ...st
 }
 
 func TestPreviousReleaseKeepsItsLastHolder(t *testing.T) {
-	before := releaseIn(t, "SHARDSTREAM_130") // the newest release with a lower level
+	before := previousRelease(t)
 	t.Parallel()
 	c := startClusterFrom(t, before, 3, nil, patientGateway...)
-	c.Brokers[0].Env = []string{"SHARDSTREAM_HOLD_UPGRADE=true"}
+	c.Brokers[0].Env = holdEnv
 	for _, n := range c.Brokers {
 		restart(t, n, program)
 		awaitHealthyCluster(t, n)
 	}
-	c.awaitUpgrade(t, fmt.Sprint("update: held at metadata level ", levelOf(t, before)))
+	c.awaitUpgrade(t, fmt.Sprint("update: held at metadata level ", metadata.MinLevel))
 	c.refused(t, "only broker node-1 holds", "remove", "node-1", "--yes")
 	if _, errs, code := proctest.Command(before, nil, "cluster", "remove", "node-1", "--broker", c.Addresses()); code != 1 || !strings.Contains(errs, "only broker node-1 holds") {
 		t.Errorf("the previous release's command has status %d: %s", code, errs)
 	}
 }
 
+// A single broker has no peer that could tell it about a gateway, so it must wait for the gateway to connect again.
+func TestPreviousReleaseIsNamedInGatewaysAndBackups(t *testing.T) {
+	before := previousRelease(t)
+	t.Parallel()
+	c := startClusterFrom(t, before, 1, nil, patientGateway...)
+	c.createStream(t, stream, 1)
+	location := t.TempDir()
+	if _, stderr, status := proctest.Command(before, nil, "backup", location, "--broker", c.Addresses()); status != 0 {
+		t.Fatal(stderr)
+	}
+	const gateway = "(release 1.4.0): it can't deliver a channel"
+	restart(t, c.Brokers[0], program)
+	c.Brokers[0].AwaitReady(t)
+	backup := location + " (release 1.4.0)"
+	for _, want := range []string{"it finishes when the older gateways", gateway, backup} {
+		c.awaitUpgrade(t, want)
+	}
+	c.awaitFinding(t, "the upgrade waits for these gateways", "cluster upgrade status")
+	awaitHealthyCluster(t, c.Brokers[0])
+
+	_, stderr, status := proctest.Command(program, nil, "cluster", "upgrade", "finish", "--yes", "--broker", c.Addresses())
+	if status != 0 || !strings.Contains(stderr, gateway) || !strings.Contains(stderr, backup) {
+		t.Errorf("finish has status %d: %s", status, stderr)
+	}
+	c.awaitFinding(t, "lacks features of the cluster", "cluster upgrade status")
+	l := startLoad(t, c.client(), stream, history.New(), 1)
+	l.History.AwaitMore(t, 10)
+	c.verify(t, l)
+}
+
+// TestPreviousReleaseHeldAtALowLevel begins an upgrade of a cluster that has had --hold-upgrade since its first start.
+func TestPreviousReleaseHeldAtALowLevel(t *testing.T) {
+	before := previousRelease(t)
+	t.Parallel()
+	const advice = "metadata level 11, and this release needs level 15: run all brokers and gateways with release 1.4.0"
+	c := newCluster(t, 3)
+	c.addGateway(patientGateway...).Program = before
+	for _, n := range c.Brokers {
+		n.Program, n.Env = before, holdEnv
+	}
+	l := c.up(t).createWithLoad(t, shards, writers)
+	c.awaitUpgrade(t, advice)
+
+	n := c.Brokers[0]
+	n.Kill(t)
+	files := datadir.Checksums(t, n.Dir)
+	n.Program = program
+	for _, n.Env = range [][]string{nil, holdEnv} {
+		n.Start(t)
+		if status := n.Wait(t); status != 1 || !strings.Contains(n.LastLines(1), advice) {
+			t.Errorf("with %v, the broker has ended with status %d:\n%s", n.Env, status, n.LastLines(5))
+		}
+		if !maps.Equal(datadir.Checksums(t, n.Dir), files) {
+			t.Errorf("with %v, the broker has changed its data directory", n.Env)
+		}
+	}
+	n.Program = before
+	n.StartAndWait(t)
+
+	if _, stderr, status := proctest.Command(program, nil, "backup", t.TempDir(), "--broker", c.Addresses()); status != 1 || !strings.Contains(stderr, advice) {
+		t.Errorf("the backup has status %d: %s", status, stderr)
+	}
+	newer, _ := c.startGateway(t, "newer-gateway", program, patientGateway...)
+	proctest.Eventually(t, func() error {
+		if !strings.Contains(newer.Output(), advice) {
+			return errors.New("the gateway's log lacks the advice")
+		}
+		return nil
+	})
+	if newer.Ready(t.Context()) == nil {
+		t.Error("the gateway serves")
+	}
+
+	awaitHealthyCluster(t, n)
+	c.repeat(t, "upgrade", "finish", "--yes")
+	newer.AwaitReady(t)
+	restart(t, n, program)
+	awaitHealthyCluster(t, n)
+	c.awaitUpgrade(t, fmt.Sprint("update: held at metadata level ", metadata.MinLevel))
+	c.verify(t, l)
+}
+
 func TestAdviceFinishesAnOldHold(t *testing.T) {
 	t.Parallel()
 	c := startClusterOf(t, 3, []string{"--hold-upgrade"}, patientGateway...)
 	c.createStream(t, stream, 1)
-	for _, through := range [][]string{{"--broker", c.Addresses()}, {"--endpoint", c.endpoint}} {
-		_, errs, code := proctest.Command(program, nil, append([]string{"stream", "compression", stream, "small"}, through...)...)
-		if code != 1 || !strings.Contains(errs, "cluster upgrade status") {
-			t.Errorf("compression with %v: status %d: %s", through, code, errs)
-		}
-	}
+	c.awaitUpgrade(t, "schema updates of channels")
 
 	n := c.Brokers[2]
 	n.Kill(t)
@@ -153,7 +202,6 @@ func TestAdviceFinishesAnOldHold(t *testing.T) {
 
 	l := startLoad(t, c.client(), stream, history.New(), writers)
 	c.follow(t, "the upgrade has been held for 8 days", "cluster upgrade finish")
-	c.awaitCompressed(t)
 	c.repeat(t, "upgrade", "finish", "--yes")
 	restart(t, n, program) // with the flag
 	awaitHealthyCluster(t, n)

@@ -21,7 +21,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws/protocol/eventstream"
 
 	"shardstream/gateway/kinesis"
-	"shardstream/metadata"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 )
@@ -286,9 +285,7 @@ func TestTwoReleases(t *testing.T) {
 	r.play(t, "all brokers updated")
 
 	r.compare(t)
-	if metadata.FeatureLevel > levelOf(t, before) {
-		r.refusesOlder(t)
-	}
+	r.refusesOlder(t)
 	for _, p := range []*process{r.gateway, newer, r.Brokers[0], r.Brokers[1], r.Brokers[2]} {
 		p.Stop(t, syscall.SIGTERM)
 	}

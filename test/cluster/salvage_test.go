@@ -25,16 +25,13 @@ func TestAdviceSalvagesALastCopy_I29(t *testing.T) { salvage(t, false) }
 // TestSalvageOfACorruptLastCopy_I29 does the same without encryption, and flips a bit in the second of these records.
 func TestSalvageOfACorruptLastCopy_I29(t *testing.T) { salvage(t, true) }
 
-// TestSalvageWaitsForTheEndOfAHold_I29 checks that no command takes the records for safe meanwhile.
-func TestSalvageWaitsForTheEndOfAHold_I29(t *testing.T) { salvage(t, false, "--hold-upgrade") }
-
-func salvage(t *testing.T, corrupt bool, hold ...string) {
+func salvage(t *testing.T, corrupt bool) {
 	t.Parallel()
 	dir := t.TempDir()
 	keyring, file := filepath.Join(dir, "keys.yaml"), filepath.Join(dir, "saved.jsonl")
 	d := &disaster{t: t}
 	d.run("keyring", "init", keyring)
-	c := startClusterOf(t, 3, hold, append([]string{"--kms-keyring", keyring}, patientGateway...)...)
+	c := startClusterOf(t, 3, nil, append([]string{"--kms-keyring", keyring}, patientGateway...)...)
 	d.cluster = c
 	c.createStream(t, stream, 1)
 	k := c.client()
@@ -83,15 +80,6 @@ func salvage(t *testing.T, corrupt bool, hold ...string) {
 		maps.DeleteFunc(want, func(_, data string) bool { return data == "b" })
 	}
 	intact.StartAndWait(t)
-	if hold != nil {
-		finish := c.advised(t, "broker node-2 has 3 records that the leader lacks", "cluster upgrade finish")
-		c.refused(t, "cluster upgrade status", "salvage")
-		proctest.Eventually(t, func() error { // a new leader needs a moment to find the records again
-			_, errs, _ := proctest.Command(program, nil, "cluster", "remove", intact.Name, "--yes", "--broker", c.Addresses())
-			return oneLine(errs, "records that a leader lacks")
-		})
-		c.obey(t, finish)
-	}
 
 	const what = "broker node-2 has the last copy of 3 records"
 	args := c.advised(t, what, "cluster salvage")

@@ -4,43 +4,22 @@ import (
 	"fmt"
 	"os"
 	"regexp"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
 
-	"shardstream/metadata"
-	"shardstream/test/harness/datadir"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 )
 
 // previousRelease returns the binary of the previous release, or skips the test.
-func previousRelease(t *testing.T) string { return releaseIn(t, "SHARDSTREAM_BEFORE") }
-
-// release100 returns the binary of release 1.0.0, or skips the test.
-func release100(t *testing.T) string { return releaseIn(t, "SHARDSTREAM_100") }
-
-func releaseIn(t *testing.T, variable string) string {
+func previousRelease(t *testing.T) string {
 	t.Helper()
-	binary := os.Getenv(variable)
+	binary := os.Getenv("SHARDSTREAM_BEFORE")
 	if binary == "" {
-		t.Skipf("run `make test ONLY=upgrade`, or set %s to the full path of the release's binary", variable)
+		t.Skip("run `make test ONLY=upgrade`, or set SHARDSTREAM_BEFORE to the full path of the release's binary")
 	}
 	return binary
-}
-
-// levelOf returns the feature level of a release's binary.
-func levelOf(t *testing.T, binary string) uint32 {
-	t.Helper()
-	version, _, _ := proctest.Command(binary, nil, "version")
-	for _, r := range metadata.Releases {
-		if strings.Contains(version, r.Version) {
-			return r.Level
-		}
-	}
-	t.Fatalf("metadata.Releases lacks %s", version)
-	return 0
 }
 
 // TestUpdateAndRollback updates a cluster by the steps of docs/operate/upgrades.md without a pause, while
@@ -74,31 +53,20 @@ func TestUpdateAndRollback(t *testing.T) {
 	}
 	update(program, c.Brokers[:2]...)
 	last := c.Brokers[2]
-	if levelOf(t, before) < metadata.FeatureCompression && datadir.HasCompressed(c.Brokers[0].Dir) {
-		t.Error("a batch was compressed before the last broker's update")
-	}
 	update(program, last)
 	c.finishBesideOlderGateway(t)
-	c.awaitCompressed(t)
 
 	for n, signal := range map[*broker]syscall.Signal{c.Brokers[0]: syscall.SIGKILL, last: syscall.SIGTERM} {
 		n.Signal(t, signal)
 		n.Wait(t)
 		n.Program = before
 		n.Start(t)
-		if metadata.FeatureLevel > levelOf(t, before) {
-			n.Wait(t) // its release is too old
-			refusal := "runs an older release|start the broker with a newer release"
-			if levelOf(t, before) < metadata.FeatureCompression {
-				// The directory's format must stop the broker. The metadata would do so only after the record log is open.
-				refusal = "only knows formats up to"
-			}
-			if !regexp.MustCompile(refusal).MatchString(n.LastLines(1)) {
-				t.Errorf("the log of %s does not say that the release is too old:\n%s", n.Name, n.LastLines(20))
-			}
-			n.Program = program
-			n.Start(t)
+		n.Wait(t) // its release is too old
+		if !regexp.MustCompile("runs an older release|start the broker with a newer release").MatchString(n.LastLines(1)) {
+			t.Errorf("the log of %s does not say that the release is too old:\n%s", n.Name, n.LastLines(20))
 		}
+		n.Program = program
+		n.Start(t)
 		awaitHealthyCluster(t, n)
 	}
 
@@ -114,9 +82,7 @@ func TestUpdateAndRollback(t *testing.T) {
 // finishBesideOlderGateway requires that the level waits for a gateway, and then raises it anyway.
 func (c *cluster) finishBesideOlderGateway(t *testing.T) {
 	t.Helper()
-	if metadata.FeatureLevel > levelOf(t, c.gateway.Program) {
-		c.awaitUpgrade(t, "it finishes when the older gateways are upgraded")
-	}
+	c.awaitUpgrade(t, "it finishes when the older gateways are upgraded")
 	c.repeat(t, "upgrade", "finish", "--yes")
 	c.awaitUpgrade(t, "update: none")
 }

@@ -118,30 +118,12 @@ func TestReadFromLeader(t *testing.T) {
 	}
 }
 
-// The first zone has an older broker, and the second an older gateway.
+// The first zone has a broker of the previous release, and the second a gateway.
 func TestPreviousReleaseInZones(t *testing.T) {
 	t.Parallel()
-	before := releaseIn(t, "SHARDSTREAM_110")
+	before := previousRelease(t)
 	c := startZoned(t, func(c *zonedCluster) {
-		c.BrokerFlags = append(c.BrokerFlags, "--hold-upgrade")
-		c.Brokers[0].Program, c.zones[1].gateway.Program = before, before
-	})
-	proctest.Eventually(t, func() error {
-		c.putAndCompare(t, 5)
-		served, failed := c.sum(t, zoneReadsServed), c.sum(t, `shardstream_gateway_zone_reads_total{outcome="failed"}`)
-		if served == 0 || failed == 0 {
-			return fmt.Errorf("followers served %.0f reads and failed %.0f, want both", served, failed)
-		}
-		return nil
-	})
-}
-
-// Release 1.2.0 makes a call for each subscription. The first zone has such a broker, and the second such a gateway.
-func TestPreviousReleaseWithoutSharedStreams(t *testing.T) {
-	t.Parallel()
-	before := releaseIn(t, "SHARDSTREAM_120")
-	c := startZoned(t, func(c *zonedCluster) {
-		c.BrokerFlags = append(c.BrokerFlags, "--hold-upgrade")
+		c.Brokers[1].Env, c.Brokers[2].Env = holdEnv, holdEnv
 		c.Brokers[0].Program, c.zones[1].gateway.Program = before, before
 	})
 	if _, reads := c.crossZoneCost(t); reads > 2 {

@@ -39,8 +39,9 @@ func releaseNamed(t *testing.T, version string) program {
 // TestDataOfReleases lets each release store data, and opens that data with the program under test.
 func TestDataOfReleases(t *testing.T) {
 	t.Parallel()
-	for _, binary := range releases(t) {
-		release := program(binary)
+	binaries := releases(t)
+	for i, binary := range binaries {
+		release, isPrevious := program(binary), i == len(binaries)-1
 		f := release.features(t)
 		run := func(name string, test func(*testing.T)) {
 			t.Run(filepath.Base(binary)+"/"+name, func(t *testing.T) {
@@ -49,7 +50,13 @@ func TestDataOfReleases(t *testing.T) {
 			})
 		}
 		run("cluster", func(t *testing.T) { takeOver(t, newSite(t, release, f, three...)) })
-		if !testing.Short() || !f.mappings { // for later releases, hold/dev also replays raft's whole log
+		run("cold start", func(t *testing.T) { startCold(t, newSite(t, release, f, three...), isPrevious) })
+		if f.compression { // since 1.1.0, which added --hold-upgrade
+			run("stored hold", func(t *testing.T) {
+				startWithStoredHold(t, newSite(t, release, releaseNamed(t, "1.0.0").features(t), three...))
+			})
+		}
+		if !testing.Short() { // the cold start also replays raft's whole log
 			run("dev", func(t *testing.T) { takeOver(t, newSite(t, release, f)) })
 		}
 		if f.backups {
@@ -58,7 +65,7 @@ func TestDataOfReleases(t *testing.T) {
 		if f.mirrors {
 			run("broken mirror", func(t *testing.T) { resumeBrokenMirror(t, newSite(t, release, f)) })
 		}
-		if f.mappings { // since 1.0.0, the oldest release whose level a broker can hold
+		if isPrevious {
 			if !testing.Short() { // the upgrade tests also roll a cluster back
 				run("hold/cluster", func(t *testing.T) { goBack(t, newSite(t, release, f, three...)) })
 			}

@@ -61,19 +61,13 @@ func TestCleanStopEmptiesTheJournal(t *testing.T) {
 
 // TestMeasureCleanRestart prints the figures of docs/reference/performance.md. `make bench ONLY=restart` runs it.
 func TestMeasureCleanRestart(t *testing.T) {
-	release := os.Getenv("SHARDSTREAM_130")
-	if os.Getenv("SHARDSTREAM_MEASURE") != "1" || release == "" {
-		t.Skip("set SHARDSTREAM_MEASURE=1 and SHARDSTREAM_130 to measure")
+	if os.Getenv("SHARDSTREAM_MEASURE") != "1" {
+		t.Skip("set SHARDSTREAM_MEASURE=1 to measure")
 	}
-	t.Run("1.3.0", func(t *testing.T) { measureCleanRestart(t, release) })
-	t.Run("current", func(t *testing.T) { measureCleanRestart(t, program) })
-}
-
-func measureCleanRestart(t *testing.T, binary string) {
 	// With a broker's default budget, the ninth journal file starts a checkpoint. These records end in the eighth.
 	const budget, records = "--journal-budget=2GiB", "--records=800000"
 	dir := t.TempDir()
-	p, endpoint := startBinary(t, binary, "--data-dir", dir, budget)
+	p, endpoint := startBinary(t, program, "--data-dir", dir, budget)
 	succeeds(t, "bench", "get", "--endpoint", endpoint, "--keep", "--shards=64", records, "--duration=100ms")
 	files := len(journalFiles(dir))
 
@@ -82,7 +76,7 @@ func measureCleanRestart(t *testing.T, binary string) {
 	stop := time.Since(began)
 
 	began = time.Now()
-	p, _ = startBinary(t, binary, "--data-dir", dir, budget)
+	p, _ = startBinary(t, program, "--data-dir", dir, budget)
 	t.Logf("%d journal files: stop %.2f s, start %.2f s", files, stop.Seconds(), time.Since(began).Seconds())
 	p.Kill(t)
 }

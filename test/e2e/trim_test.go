@@ -118,23 +118,11 @@ func TestTrimKeepsLineage_I32(t *testing.T) {
 	s.expectEmptyParent("orders", checkpoint)
 }
 
-// mirrorAfterATrim lets a program mirror a stream whose trim has emptied a parent and shortened its children.
-func mirrorAfterATrim(t *testing.T, binary string) (m *site, checkpoint string) {
-	t.Parallel()
-	source := startSite(t, "--stream", "orders")
-	checkpoint = source.trimPastASplit("orders")
-	m = startMirrorSite(t, source.Endpoint())
-	m.startEmpty(binary)
-	m.mirror("orders")
-	m.catchUp("orders") // without a gap
-	m.expectTags("orders", "kept:20")
-	return m, checkpoint
-}
-
+// startEmpty gives the site a new data directory, and another release for its server and its commands.
 func (s *site) startEmpty(binary string) {
 	s.Kill(s.t)
 	s.Wipe(s.t)
-	s.Program = binary
+	s.Program, s.operator.Program = binary, binary
 	cluster.Serve(s.t, s.Node)
 }
 
@@ -147,11 +135,15 @@ func release120(t *testing.T) string {
 }
 
 func TestNewMirrorOfATrimmedStreamHasItsLineage_M1(t *testing.T) {
-	m, checkpoint := mirrorAfterATrim(t, program)
+	t.Parallel()
+	source := startSite(t, "--stream", "orders")
+	checkpoint := source.trimPastASplit("orders")
+	m := startMirrorSite(t, source.Endpoint())
+	m.mirror("orders")
+	m.catchUp("orders") // without a gap
+	m.expectTags("orders", "kept:20")
 	m.expectEmptyParent("orders", checkpoint)
 }
-
-func TestPreviousReleaseMirrorsATrimmedStream(t *testing.T) { mirrorAfterATrim(t, release120(t)) }
 
 // The mirror copies all records of a stream as one batch, so the trim ends inside that batch.
 func TestTrimOfAMirrorReachesEveryReader_I32(t *testing.T) {
@@ -311,7 +303,7 @@ func TestPreviousReleaseAndItsTrims(t *testing.T) {
 	cutoff := nextSecond()
 	s.mirror("promoted")
 	s.awaitRecords("promoted", 7)
-	s.run("mirror promote promoted --force --yes --accept-loss unfenced")
+	s.run("mirror promote promoted --force --yes")
 	s.trim("promoted", cutoff) // deletes nothing
 
 	source.run("stream create replaced --shards 1")
@@ -319,17 +311,13 @@ func TestPreviousReleaseAndItsTrims(t *testing.T) {
 	s.run("stream create replaced --shards 1")
 	s.run("stream retention replaced --max-size 1MiB --yes")
 	s.run("stream fence replaced")
-	s.mirror("replaced", "--replace --yes --accept-loss unrelated,limit,unchecked")
+	s.mirror("replaced", "--replace --yes")
 	s.awaitRecords("replaced", 64)
 
 	s.Kill(t)
-	s.Program, s.Flags = program, append(s.Flags, "--hold-upgrade")
+	s.Program, s.operator.Program = program, program
 	cluster.Serve(t, s.Node)
 	s.expectEmptyParent("split", checkpoint)
-	s.fails(fmt.Sprint("stream trim promoted --yes --before ", cutoff.UnixMilli()), "cluster upgrade status")
-	s.fails("stream trim replaced --yes --before now", "cluster upgrade status")
-
-	succeeds(t, "cluster", "upgrade", "finish", "--yes", "--broker", s.GRPC)
 	s.awaitLimitCheck()
 	s.expectTags("promoted", "old:7")
 	s.expectTags("replaced", "old:64")

@@ -22,10 +22,6 @@ func gate() []suite {
 			command: ".ci/run $1", proof: gotestsumDone + `|^Stage (site|check|lint) passed`, excused: leftToOthers,
 		},
 		{
-			name: "upgrade-held", limit: 10 * time.Minute, proof: gotestsumDone, excused: "no tests to run",
-			command: "make test ONLY=upgrade 'PREVIOUS=$(OLDEST_HELD)' 'UPGRADES=TestUpdateAndRollback|TestTwoReleases'",
-		},
-		{
 			name: "gate-rehearsal", limit: 25 * time.Minute,
 			command: "make test-long ONLY=rehearsal SEED=1", proof: goTestPassed + "TestRehearsal ",
 		},

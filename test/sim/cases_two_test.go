@@ -7,7 +7,6 @@ import (
 
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/stream"
 )
 
 // These tests cover what random schedules with --acknowledge two rarely reach or can't judge.
@@ -307,21 +306,5 @@ func TestTwoClosedShardHasNoSpare(t *testing.T) {
 	}
 	if !slices.Equal(spares, []uint32{0, 1, 1}) {
 		t.Errorf("the parent and its children have the spares %v", spares)
-	}
-}
-
-// TestTwoWaitsForTheUpdate checks that no spare is proposed while a broker would not understand it.
-func TestTwoWaitsForTheUpdate(t *testing.T) {
-	defer report(t)
-	w := newWorld(1, Options{Nodes: 3, Shards: 1})
-	for _, n := range w.nodes {
-		n.two = true
-	}
-	if w.wait(time.Second); w.only().Spare != 0 {
-		t.Errorf("a spare among older brokers: %v", w.only())
-	}
-	c := &pb.Command{Op: &pb.Command_AlterInSync{AlterInSync: &pb.AlterInSync{Changes: []*pb.InSyncChange{{Spare: 1}}}}}
-	if err := w.state().CheckFeature(c); stream.KindOf(err) != stream.Stale {
-		t.Errorf("a proposal of a spare among older brokers: %v", err)
 	}
 }

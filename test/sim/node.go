@@ -72,13 +72,9 @@ func sortedKeys[V any](m map[stream.ReplicaKey]V) []stream.ReplicaKey {
 
 // register registers the process in the metadata and then opens its replicas.
 func (n *node) register() {
-	level := uint32(metadata.FeatureIncarnation)
-	if n.w.Two {
-		level = metadata.FeatureLevel
-	}
 	r := n.w.commit(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
 		Broker: &pb.Broker{
-			NodeId: string(n.id), DiskId: string(rune('a' + n.disk.id)), GrpcAddress: string(n.id), FeatureLevel: level, State: pb.BrokerState_BROKER_STATE_LIVE,
+			NodeId: string(n.id), DiskId: string(rune('a' + n.disk.id)), GrpcAddress: string(n.id), FeatureLevel: metadata.FeatureLevel, State: pb.BrokerState_BROKER_STATE_LIVE,
 		},
 		LastIncarnation: n.disk.incarnation,
 	}}})

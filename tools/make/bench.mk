@@ -121,9 +121,9 @@ bench.export:
 bench.start:
 	$(MEASURE) -run '^TestMeasureStart$$' ./test/e2e
 
-## Measure a start after a clean stop with a full journal, and compare it with 1.3.0 (3 GB of disk).
-bench.restart: $(RELEASED)/shardstream-88a53e3
-	SHARDSTREAM_130=$< $(MEASURE) -run '^TestMeasureCleanRestart$$' ./test/e2e
+## Measure a start after a clean stop with a full journal (3 GB of disk).
+bench.restart:
+	$(MEASURE) -run '^TestMeasureCleanRestart$$' ./test/e2e
 
 ## Run the Benchmark functions of all Go packages. RUN selects some.
 bench.go:

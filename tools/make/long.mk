@@ -26,10 +26,10 @@ test-long.disasters:
 test-long.failback:
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 60m -run 'TestKillDuringEachStep' ./test/failback
 
-# Unless you set SEED, the test chooses its first seed. It also checks that the model finds the known faults of release 1.3.0.
+# Unless you set SEED, the test chooses its first seed.
 ## Run the disaster recovery page's commands with an operator's mistakes, from 20 seeds (about three minutes).
-test-long.sites: $(RELEASED)/shardstream-88a53e3
-	SHARDSTREAM_LONG=1 SHARDSTREAM_130=$< $(GO) test -v -count=1 -timeout 30m ./test/model/sites $(if $(filter-out file,$(origin SEED)),-from=$(SEED))
+test-long.sites:
+	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 30m ./test/model/sites $(if $(filter-out file,$(origin SEED)),-from=$(SEED))
 
 # Needs root. SHARDSTREAM_MINUTES shortens the three runs without a fault.
 ## Measure the recovery from bad links and slow disks, and check for false alarms (an hour).

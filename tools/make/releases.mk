@@ -7,14 +7,8 @@ RELEASED := $(abspath $(CACHE))/releases
 BINARIES := $(NAMES:%=$(RELEASED)/shardstream-%)
 UNKNOWN  := $(shell for c in $(RELEASES); do git cat-file -e "$$c^{commit}" 2>/dev/null || echo $$c; done)
 
-# The release that the tests of upgrades start from and roll back to, and the oldest release whose level a broker can hold.
-PREVIOUS    := $(lastword $(NAMES))
-OLDEST_HELD := 254df38
-
-# A test of one release's behaviour finds its binary in one of these environment variables.
-HELD_RELEASES := SHARDSTREAM_100=$(RELEASED)/shardstream-254df38 SHARDSTREAM_110=$(RELEASED)/shardstream-fd6a31d \
-  SHARDSTREAM_120=$(RELEASED)/shardstream-9e2d626 SHARDSTREAM_130=$(RELEASED)/shardstream-88a53e3
-HELD_BINARIES := $(filter $(BINARIES),$(subst =, ,$(HELD_RELEASES)))
+# The release that the tests of upgrades start from and roll back to.
+PREVIOUS := $(lastword $(NAMES))
 
 .PRECIOUS: $(RELEASED)/tree-% $(RELEASED)/shardstream-%
 $(RELEASED)/tree-%:

@@ -182,10 +182,11 @@ test.releases: $(BINARIES) $(NAMES:%=$(RELEASED)/tree-%) | build $(GOTESTSUM)
 	for name in $(NAMES); do $(TOOL) buf breaking --against $(RELEASED)/tree-$$name || exit 1; done
 	SHARDSTREAM_RELEASES='$(BINARIES)' $(GOTEST_EACH) $(SHORT) -count=1 -parallel 8 -run '^(TestDataOfReleases|TestBehaviourOfPreviousRelease)$$' ./test/compat
 
+# Release 1.2.0 only writes the data for a test of trims.
 UPGRADES := TestUpdateAndRollback|TestTwoReleases|TestPreviousRelease.*
 ## On request and in CI: run the previous release and this one in one cluster under load, forwards and back.
-test.upgrade: $(RELEASED)/shardstream-$(PREVIOUS) $(HELD_BINARIES) | build $(GOTESTSUM)
-	SHARDSTREAM_BEFORE=$< $(HELD_RELEASES) $(GOTEST_EACH) -count=1 -run '^($(UPGRADES))$$' ./test/cluster ./test/e2e
+test.upgrade: $(RELEASED)/shardstream-$(PREVIOUS) $(RELEASED)/shardstream-9e2d626 | build $(GOTESTSUM)
+	SHARDSTREAM_BEFORE=$< SHARDSTREAM_120=$(word 2,$^) $(GOTEST_EACH) -count=1 -run '^($(UPGRADES))$$' ./test/cluster ./test/e2e
 else
 test.releases test.upgrade:
 	@$(call skip,needs the commits of the releases (git fetch --unshallow))

@@ -312,7 +312,7 @@ func unrecovered(v *health.View, offline int) error {
 
 // checkNotAhead returns an error if a broker has records that a shard lacks, and that the metadata does not list as a last copy.
 func checkNotAhead(v *health.View, node string) error {
-	ahead := v.Nodes[node] != nil && len(v.Nodes[node].Status.GetUnlistedCopies()) > 0
+	ahead := false
 	for _, leader := range v.Leaders() {
 		for _, f := range leader.Followers {
 			ahead = ahead || f.NodeId == node && f.Ahead > 0

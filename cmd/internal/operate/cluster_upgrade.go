@@ -74,7 +74,6 @@ func (c *upgradeStatusCmd) Run(e *cli.Env) error {
 			fmt.Fprintf(w, "%s\t%s\t%s\n", b.Node, cli.Dash(b.Version), holds)
 		}
 		list(fmt.Sprint("These wait for level ", u.TargetLevel), u.Waiting)
-		list("Before you roll back, pause these mappings", u.Risks)
 		list("Before the upgrade can be finished", u.Blockers)
 		list(fmt.Sprint("These have not shown that they support level ", u.TargetLevel), u.OlderPrograms())
 		if u.State == health.UpgradeHeld && len(u.Blockers) == 0 {

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"shardstream/admin/health"
-	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -72,11 +71,6 @@ func (s *Survey) MayHaveCertificates(ctx context.Context) bool {
 		answered = answered || n.Status != nil
 	}
 	return !answered
-}
-
-// CountOlderGateways returns how many connected gateways can't serve a promoted shard.
-func (s *Survey) CountOlderGateways(ctx context.Context) int {
-	return len(s.askNodes(ctx, s.cfg.Meta(), &pb.NodeStatusRequest{}).OlderGateways(metadata.FeatureFailover))
 }
 
 func isDraining(b *pb.Broker) bool { return b.Draining && b.State != pb.BrokerState_BROKER_STATE_GONE }

@@ -97,8 +97,6 @@ func (s *Survey) askNodes(ctx context.Context, m *metadata.View, request *pb.Nod
 func reasonOf(err error) string {
 	s := status.Convert(err)
 	switch text := s.Message(); {
-	case s.Code() == codes.PermissionDenied:
-		return health.OlderRelease
 	case strings.Contains(text, "connection refused"):
 		return "nothing listens on its port"
 	case s.Code() == codes.DeadlineExceeded, s.Code() == codes.Unavailable && !strings.Contains(strings.ToLower(text), "tls"):

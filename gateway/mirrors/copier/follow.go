@@ -61,12 +61,11 @@ func (c *comparer) follow(ctx context.Context, inventory source.Inventory, began
 		return nil
 	}
 	located, locateErr := c.locate(ctx, v, standbys)
-	marksFollowed := metadata.BrokerBelowLevel(view.Brokers, metadata.FeatureMirrorTrims) == nil
 	var moved []*pb.StandbyPosition
 	var complete []string
 	for _, s := range standbys {
 		offsets, unknown := s.offsets(v, located)
-		isFirst := marksFollowed && (!s.Followed || s.Carried != nil) && len(unknown) == 0 // the counterpart may be at offset 0
+		isFirst := (!s.Followed || s.Carried != nil) && len(unknown) == 0 // the counterpart may be at offset 0
 		if isFirst || !maps.Equal(offsets, s.Starts) {
 			moved = append(moved, &pb.StandbyPosition{Id: s.ID, Offsets: offsets})
 		}

@@ -172,17 +172,13 @@ type WatchMetadataRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Also send the deleted streams that the cluster keeps, as they are. Without this
 	// flag, such a stream is DELETING and then removed, like any deleted stream.
-	WithDeleted bool `protobuf:"varint,1,opt,name=with_deleted,json=withDeleted,proto3" json:"with_deleted,omitempty"`
-	// The receiver accepts gaps in the numbers of a stream's shards. Without this flag, it
-	// gets a stand-in for each forgotten shard, as older releases need.
-	WithGaps        bool `protobuf:"varint,2,opt,name=with_gaps,json=withGaps,proto3" json:"with_gaps,omitempty"`
-	WithSessionKeys bool `protobuf:"varint,3,opt,name=with_session_keys,json=withSessionKeys,proto3" json:"with_session_keys,omitempty"` // only gateways get them
-	// The receiver knows mirrored shards. Without this flag, a gateway gets them without an end, so that each
-	// read reaches a broker, which refuses it.
-	WithMirrors bool `protobuf:"varint,4,opt,name=with_mirrors,json=withMirrors,proto3" json:"with_mirrors,omitempty"`
-	// The receiver knows standby consumers. Without this flag, a gateway can't run those that are or were standbys.
-	WithStandbys  bool   `protobuf:"varint,5,opt,name=with_standbys,json=withStandbys,proto3" json:"with_standbys,omitempty"`
-	FeatureLevel  uint32 `protobuf:"varint,6,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"` // of a gateway's release; 0 from 1.2.0 and earlier
+	WithDeleted     bool   `protobuf:"varint,1,opt,name=with_deleted,json=withDeleted,proto3" json:"with_deleted,omitempty"`
+	WithSessionKeys bool   `protobuf:"varint,3,opt,name=with_session_keys,json=withSessionKeys,proto3" json:"with_session_keys,omitempty"` // only gateways get them
+	FeatureLevel    uint32 `protobuf:"varint,6,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`            // of a gateway's release
+	// A broker of 1.4.0 omits or rewrites metadata unless a gateway sets these three, and an operator the first.
+	WithGaps      bool `protobuf:"varint,2,opt,name=with_gaps,json=withGaps,proto3" json:"with_gaps,omitempty"`
+	WithMirrors   bool `protobuf:"varint,4,opt,name=with_mirrors,json=withMirrors,proto3" json:"with_mirrors,omitempty"`
+	WithStandbys  bool `protobuf:"varint,5,opt,name=with_standbys,json=withStandbys,proto3" json:"with_standbys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -224,16 +220,23 @@ func (x *WatchMetadataRequest) GetWithDeleted() bool {
 	return false
 }
 
-func (x *WatchMetadataRequest) GetWithGaps() bool {
+func (x *WatchMetadataRequest) GetWithSessionKeys() bool {
 	if x != nil {
-		return x.WithGaps
+		return x.WithSessionKeys
 	}
 	return false
 }
 
-func (x *WatchMetadataRequest) GetWithSessionKeys() bool {
+func (x *WatchMetadataRequest) GetFeatureLevel() uint32 {
 	if x != nil {
-		return x.WithSessionKeys
+		return x.FeatureLevel
+	}
+	return 0
+}
+
+func (x *WatchMetadataRequest) GetWithGaps() bool {
+	if x != nil {
+		return x.WithGaps
 	}
 	return false
 }
@@ -250,13 +253,6 @@ func (x *WatchMetadataRequest) GetWithStandbys() bool {
 		return x.WithStandbys
 	}
 	return false
-}
-
-func (x *WatchMetadataRequest) GetFeatureLevel() uint32 {
-	if x != nil {
-		return x.FeatureLevel
-	}
-	return 0
 }
 
 // MetadataEvent is one step of a watch. An event without changes is a heartbeat. The
@@ -587,29 +583,25 @@ type NodeStatusResponse struct {
 	MetadataCheck  *MetadataCheck   `protobuf:"bytes,31,opt,name=metadata_check,json=metadataCheck,proto3" json:"metadata_check,omitempty"`           // absent on a lone node, and if the node's release is older
 	KeepDeletedMs  *int64           `protobuf:"varint,128,opt,name=keep_deleted_ms,json=keepDeletedMs,proto3,oneof" json:"keep_deleted_ms,omitempty"` // value of --keep-deleted; absent from 1.4.0
 	AcknowledgeTwo bool             `protobuf:"varint,33,opt,name=acknowledge_two,json=acknowledgeTwo,proto3" json:"acknowledge_two,omitempty"`       // the node runs with --acknowledge two
-	FeatureLevel   uint32           `protobuf:"varint,34,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`             // of the program, also if the node holds an update; 0 from 1.0.0 and earlier
+	FeatureLevel   uint32           `protobuf:"varint,34,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`             // of the program, also if the node holds an update
 	HeldSinceMs    int64            `protobuf:"varint,35,opt,name=held_since_ms,json=heldSinceMs,proto3" json:"held_since_ms,omitempty"`              // when the node began to hold an update; 0 if it held none at its start
-	UnlistedCopies []*KeepCopy      `protobuf:"bytes,36,rep,name=unlisted_copies,json=unlistedCopies,proto3" json:"unlisted_copies,omitempty"`        // last copies that the metadata can't list below feature level 12
 	ForgottenNote  string           `protobuf:"bytes,51,opt,name=forgotten_note,json=forgottenNote,proto3" json:"forgotten_note,omitempty"`           // path of the file that lists the shards which older metadata has lost; empty without one
 	Alarms         []*Alarm         `protobuf:"bytes,50,rep,name=alarms,proto3" json:"alarms,omitempty"`                                              // recent ones, at most one for each suspect
 	SlowBrokers    []*SlowBroker    `protobuf:"bytes,43,rep,name=slow_brokers,json=slowBrokers,proto3" json:"slow_brokers,omitempty"`                 // the node's own findings about followers and its link
 	SlowVerdicts   *SlowVerdicts    `protobuf:"bytes,80,opt,name=slow_verdicts,json=slowVerdicts,proto3" json:"slow_verdicts,omitempty"`              // absent if the node's release is older, or it does not avoid slow brokers
 	GrowingLags    []*GrowingLag    `protobuf:"bytes,81,rep,name=growing_lags,json=growingLags,proto3" json:"growing_lags,omitempty"`
-	DedupWindowMs  int64            `protobuf:"varint,90,opt,name=dedup_window_ms,json=dedupWindowMs,proto3" json:"dedup_window_ms,omitempty"` // for how long the node recognises retries of puts; 0 from 1.3.0 and earlier
+	DedupWindowMs  int64            `protobuf:"varint,90,opt,name=dedup_window_ms,json=dedupWindowMs,proto3" json:"dedup_window_ms,omitempty"` // for how long the node recognises retries of puts
 	Restoring      bool             `protobuf:"varint,91,opt,name=restoring,proto3" json:"restoring,omitempty"`                                // the node is rebuilding its deduplication tables after a restart
 	Saturation     *Saturation      `protobuf:"bytes,110,opt,name=saturation,proto3" json:"saturation,omitempty"`                              // absent unless load saturates the node's disk
 	Gateways       []*GatewayReport `protobuf:"bytes,44,rep,name=gateways,proto3" json:"gateways,omitempty"`                                   // those that have called in the last seconds
-	OlderGateways  []string         `protobuf:"bytes,45,rep,name=older_gateways,json=olderGateways,proto3" json:"older_gateways,omitempty"`    // addresses of those that watch this node, and can't serve a promoted shard
 	GatewayWatches []*GatewayWatch  `protobuf:"bytes,46,rep,name=gateway_watches,json=gatewayWatches,proto3" json:"gateway_watches,omitempty"` // of the gateways whose release is older than the node's
 	// The node holds the upgrade only until all brokers and gateways support a higher level, and not until an operator finishes it.
-	FinishesUpgrade bool `protobuf:"varint,47,opt,name=finishes_upgrade,json=finishesUpgrade,proto3" json:"finishes_upgrade,omitempty"`
-	// It replaces feature_level while the commands of 1.1.0 and 1.2.0 would mistake that field for a hold.
-	HiddenFeatureLevel uint32           `protobuf:"varint,82,opt,name=hidden_feature_level,json=hiddenFeatureLevel,proto3" json:"hidden_feature_level,omitempty"`
-	Disk               *DiskStatus      `protobuf:"bytes,41,opt,name=disk,proto3" json:"disk,omitempty"`                                        // only if the request has replicas; absent if the node's release is older
-	Placement          *PlacementStatus `protobuf:"bytes,42,opt,name=placement,proto3" json:"placement,omitempty"`                              // only from the raft leader, once it knows the disks
-	LeadersStatus      *LeadersStatus   `protobuf:"bytes,40,opt,name=leaders_status,json=leadersStatus,proto3" json:"leaders_status,omitempty"` // only from the raft leader; absent on a lone node, and if its release is older
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	FinishesUpgrade bool             `protobuf:"varint,47,opt,name=finishes_upgrade,json=finishesUpgrade,proto3" json:"finishes_upgrade,omitempty"`
+	Disk            *DiskStatus      `protobuf:"bytes,41,opt,name=disk,proto3" json:"disk,omitempty"`                                        // only if the request has replicas; absent if the node's release is older
+	Placement       *PlacementStatus `protobuf:"bytes,42,opt,name=placement,proto3" json:"placement,omitempty"`                              // only from the raft leader, once it knows the disks
+	LeadersStatus   *LeadersStatus   `protobuf:"bytes,40,opt,name=leaders_status,json=leadersStatus,proto3" json:"leaders_status,omitempty"` // only from the raft leader; absent on a lone node, and if its release is older
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *NodeStatusResponse) Reset() {
@@ -845,13 +837,6 @@ func (x *NodeStatusResponse) GetHeldSinceMs() int64 {
 	return 0
 }
 
-func (x *NodeStatusResponse) GetUnlistedCopies() []*KeepCopy {
-	if x != nil {
-		return x.UnlistedCopies
-	}
-	return nil
-}
-
 func (x *NodeStatusResponse) GetForgottenNote() string {
 	if x != nil {
 		return x.ForgottenNote
@@ -915,13 +900,6 @@ func (x *NodeStatusResponse) GetGateways() []*GatewayReport {
 	return nil
 }
 
-func (x *NodeStatusResponse) GetOlderGateways() []string {
-	if x != nil {
-		return x.OlderGateways
-	}
-	return nil
-}
-
 func (x *NodeStatusResponse) GetGatewayWatches() []*GatewayWatch {
 	if x != nil {
 		return x.GatewayWatches
@@ -934,13 +912,6 @@ func (x *NodeStatusResponse) GetFinishesUpgrade() bool {
 		return x.FinishesUpgrade
 	}
 	return false
-}
-
-func (x *NodeStatusResponse) GetHiddenFeatureLevel() uint32 {
-	if x != nil {
-		return x.HiddenFeatureLevel
-	}
-	return 0
 }
 
 func (x *NodeStatusResponse) GetDisk() *DiskStatus {
@@ -2545,12 +2516,12 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x0fProposeResponse\x125\n" +
 	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\xef\x01\n" +
 	"\x14WatchMetadataRequest\x12!\n" +
-	"\fwith_deleted\x18\x01 \x01(\bR\vwithDeleted\x12\x1b\n" +
-	"\twith_gaps\x18\x02 \x01(\bR\bwithGaps\x12*\n" +
-	"\x11with_session_keys\x18\x03 \x01(\bR\x0fwithSessionKeys\x12!\n" +
+	"\fwith_deleted\x18\x01 \x01(\bR\vwithDeleted\x12*\n" +
+	"\x11with_session_keys\x18\x03 \x01(\bR\x0fwithSessionKeys\x12#\n" +
+	"\rfeature_level\x18\x06 \x01(\rR\ffeatureLevel\x12\x1b\n" +
+	"\twith_gaps\x18\x02 \x01(\bR\bwithGaps\x12!\n" +
 	"\fwith_mirrors\x18\x04 \x01(\bR\vwithMirrors\x12#\n" +
-	"\rwith_standbys\x18\x05 \x01(\bR\fwithStandbys\x12#\n" +
-	"\rfeature_level\x18\x06 \x01(\rR\ffeatureLevel\"\xa4\x03\n" +
+	"\rwith_standbys\x18\x05 \x01(\bR\fwithStandbys\"\xa4\x03\n" +
 	"\rMetadataEvent\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05reset\x18\x02 \x01(\bR\x05reset\x125\n" +
@@ -2576,7 +2547,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\x12#\n" +
 	"\ronly_troubled\x18\x04 \x01(\bR\fonlyTroubled\x12\x10\n" +
 	"\x03lag\x18\x05 \x01(\bR\x03lag\x12*\n" +
-	"\x11rebalance_dry_run\x18\x06 \x01(\bR\x0frebalanceDryRun\"\xc6\x10\n" +
+	"\x11rebalance_dry_run\x18\x06 \x01(\bR\x0frebalanceDryRun\"\xf3\x0f\n" +
 	"\x12NodeStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2611,8 +2582,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x0fkeep_deleted_ms\x18\x80\x01 \x01(\x03H\x00R\rkeepDeletedMs\x88\x01\x01\x12'\n" +
 	"\x0facknowledge_two\x18! \x01(\bR\x0eacknowledgeTwo\x12#\n" +
 	"\rfeature_level\x18\" \x01(\rR\ffeatureLevel\x12\"\n" +
-	"\rheld_since_ms\x18# \x01(\x03R\vheldSinceMs\x12A\n" +
-	"\x0funlisted_copies\x18$ \x03(\v2\x18.shardstream.v1.KeepCopyR\x0eunlistedCopies\x12%\n" +
+	"\rheld_since_ms\x18# \x01(\x03R\vheldSinceMs\x12%\n" +
 	"\x0eforgotten_note\x183 \x01(\tR\rforgottenNote\x12-\n" +
 	"\x06alarms\x182 \x03(\v2\x15.shardstream.v1.AlarmR\x06alarms\x12=\n" +
 	"\fslow_brokers\x18+ \x03(\v2\x1a.shardstream.v1.SlowBrokerR\vslowBrokers\x12A\n" +
@@ -2623,15 +2593,13 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"saturation\x18n \x01(\v2\x1a.shardstream.v1.SaturationR\n" +
 	"saturation\x129\n" +
-	"\bgateways\x18, \x03(\v2\x1d.shardstream.v1.GatewayReportR\bgateways\x12%\n" +
-	"\x0eolder_gateways\x18- \x03(\tR\rolderGateways\x12E\n" +
+	"\bgateways\x18, \x03(\v2\x1d.shardstream.v1.GatewayReportR\bgateways\x12E\n" +
 	"\x0fgateway_watches\x18. \x03(\v2\x1c.shardstream.v1.GatewayWatchR\x0egatewayWatches\x12)\n" +
-	"\x10finishes_upgrade\x18/ \x01(\bR\x0ffinishesUpgrade\x120\n" +
-	"\x14hidden_feature_level\x18R \x01(\rR\x12hiddenFeatureLevel\x12.\n" +
+	"\x10finishes_upgrade\x18/ \x01(\bR\x0ffinishesUpgrade\x12.\n" +
 	"\x04disk\x18) \x01(\v2\x1a.shardstream.v1.DiskStatusR\x04disk\x12=\n" +
 	"\tplacement\x18* \x01(\v2\x1f.shardstream.v1.PlacementStatusR\tplacement\x12D\n" +
 	"\x0eleaders_status\x18( \x01(\v2\x1d.shardstream.v1.LeadersStatusR\rleadersStatusB\x12\n" +
-	"\x10_keep_deleted_ms\"B\n" +
+	"\x10_keep_deleted_msJ\x04\b$\x10%J\x04\b-\x10.J\x04\bR\x10SR\x0funlisted_copiesR\x0eolder_gatewaysR\x14hidden_feature_level\"B\n" +
 	"\n" +
 	"Saturation\x124\n" +
 	"\astreams\x18\x01 \x03(\v2\x1a.shardstream.v1.StreamLoadR\astreams\"\x7f\n" +
@@ -2841,15 +2809,14 @@ var file_shardstream_v1_cluster_proto_goTypes = []any{
 	(*Shard)(nil),                // 34: shardstream.v1.Shard
 	(*Broker)(nil),               // 35: shardstream.v1.Broker
 	(*MetadataCheck)(nil),        // 36: shardstream.v1.MetadataCheck
-	(*KeepCopy)(nil),             // 37: shardstream.v1.KeepCopy
-	(*SlowBroker)(nil),           // 38: shardstream.v1.SlowBroker
-	(*SlowVerdicts)(nil),         // 39: shardstream.v1.SlowVerdicts
-	(*GrowingLag)(nil),           // 40: shardstream.v1.GrowingLag
-	(*GatewayReport)(nil),        // 41: shardstream.v1.GatewayReport
-	(*DiskStatus)(nil),           // 42: shardstream.v1.DiskStatus
-	(*PlacementStatus)(nil),      // 43: shardstream.v1.PlacementStatus
-	(*ReplicaRef)(nil),           // 44: shardstream.v1.ReplicaRef
-	(*EpochStart)(nil),           // 45: shardstream.v1.EpochStart
+	(*SlowBroker)(nil),           // 37: shardstream.v1.SlowBroker
+	(*SlowVerdicts)(nil),         // 38: shardstream.v1.SlowVerdicts
+	(*GrowingLag)(nil),           // 39: shardstream.v1.GrowingLag
+	(*GatewayReport)(nil),        // 40: shardstream.v1.GatewayReport
+	(*DiskStatus)(nil),           // 41: shardstream.v1.DiskStatus
+	(*PlacementStatus)(nil),      // 42: shardstream.v1.PlacementStatus
+	(*ReplicaRef)(nil),           // 43: shardstream.v1.ReplicaRef
+	(*EpochStart)(nil),           // 44: shardstream.v1.EpochStart
 }
 var file_shardstream_v1_cluster_proto_depIdxs = []int32{
 	30, // 0: shardstream.v1.ProposeRequest.command:type_name -> shardstream.v1.Command
@@ -2865,51 +2832,50 @@ var file_shardstream_v1_cluster_proto_depIdxs = []int32{
 	14, // 10: shardstream.v1.NodeStatusResponse.lag:type_name -> shardstream.v1.LagTotals
 	13, // 11: shardstream.v1.NodeStatusResponse.archive:type_name -> shardstream.v1.ArchiveStatus
 	36, // 12: shardstream.v1.NodeStatusResponse.metadata_check:type_name -> shardstream.v1.MetadataCheck
-	37, // 13: shardstream.v1.NodeStatusResponse.unlisted_copies:type_name -> shardstream.v1.KeepCopy
-	27, // 14: shardstream.v1.NodeStatusResponse.alarms:type_name -> shardstream.v1.Alarm
-	38, // 15: shardstream.v1.NodeStatusResponse.slow_brokers:type_name -> shardstream.v1.SlowBroker
-	39, // 16: shardstream.v1.NodeStatusResponse.slow_verdicts:type_name -> shardstream.v1.SlowVerdicts
-	40, // 17: shardstream.v1.NodeStatusResponse.growing_lags:type_name -> shardstream.v1.GrowingLag
-	9,  // 18: shardstream.v1.NodeStatusResponse.saturation:type_name -> shardstream.v1.Saturation
-	41, // 19: shardstream.v1.NodeStatusResponse.gateways:type_name -> shardstream.v1.GatewayReport
-	11, // 20: shardstream.v1.NodeStatusResponse.gateway_watches:type_name -> shardstream.v1.GatewayWatch
-	42, // 21: shardstream.v1.NodeStatusResponse.disk:type_name -> shardstream.v1.DiskStatus
-	43, // 22: shardstream.v1.NodeStatusResponse.placement:type_name -> shardstream.v1.PlacementStatus
-	12, // 23: shardstream.v1.NodeStatusResponse.leaders_status:type_name -> shardstream.v1.LeadersStatus
-	10, // 24: shardstream.v1.Saturation.streams:type_name -> shardstream.v1.StreamLoad
-	15, // 25: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
-	15, // 26: shardstream.v1.LagTotals.channels:type_name -> shardstream.v1.ConsumerLag
-	15, // 27: shardstream.v1.LagTotals.at_risk:type_name -> shardstream.v1.ConsumerLag
-	16, // 28: shardstream.v1.ConsumerLag.troubles:type_name -> shardstream.v1.ConsumerTrouble
-	18, // 29: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
-	44, // 30: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
-	0,  // 31: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
-	21, // 32: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
-	45, // 33: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
-	24, // 34: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
-	44, // 35: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
-	24, // 36: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
-	24, // 37: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
-	44, // 38: shardstream.v1.ReadCopyRequest.copy:type_name -> shardstream.v1.ReplicaRef
-	1,  // 39: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
-	3,  // 40: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
-	5,  // 41: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
-	7,  // 42: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
-	22, // 43: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
-	25, // 44: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
-	28, // 45: shardstream.v1.Salvage.ReadCopy:input_type -> shardstream.v1.ReadCopyRequest
-	2,  // 46: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
-	4,  // 47: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
-	6,  // 48: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
-	8,  // 49: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
-	23, // 50: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
-	26, // 51: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
-	29, // 52: shardstream.v1.Salvage.ReadCopy:output_type -> shardstream.v1.ReadCopyResponse
-	46, // [46:53] is the sub-list for method output_type
-	39, // [39:46] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	27, // 13: shardstream.v1.NodeStatusResponse.alarms:type_name -> shardstream.v1.Alarm
+	37, // 14: shardstream.v1.NodeStatusResponse.slow_brokers:type_name -> shardstream.v1.SlowBroker
+	38, // 15: shardstream.v1.NodeStatusResponse.slow_verdicts:type_name -> shardstream.v1.SlowVerdicts
+	39, // 16: shardstream.v1.NodeStatusResponse.growing_lags:type_name -> shardstream.v1.GrowingLag
+	9,  // 17: shardstream.v1.NodeStatusResponse.saturation:type_name -> shardstream.v1.Saturation
+	40, // 18: shardstream.v1.NodeStatusResponse.gateways:type_name -> shardstream.v1.GatewayReport
+	11, // 19: shardstream.v1.NodeStatusResponse.gateway_watches:type_name -> shardstream.v1.GatewayWatch
+	41, // 20: shardstream.v1.NodeStatusResponse.disk:type_name -> shardstream.v1.DiskStatus
+	42, // 21: shardstream.v1.NodeStatusResponse.placement:type_name -> shardstream.v1.PlacementStatus
+	12, // 22: shardstream.v1.NodeStatusResponse.leaders_status:type_name -> shardstream.v1.LeadersStatus
+	10, // 23: shardstream.v1.Saturation.streams:type_name -> shardstream.v1.StreamLoad
+	15, // 24: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
+	15, // 25: shardstream.v1.LagTotals.channels:type_name -> shardstream.v1.ConsumerLag
+	15, // 26: shardstream.v1.LagTotals.at_risk:type_name -> shardstream.v1.ConsumerLag
+	16, // 27: shardstream.v1.ConsumerLag.troubles:type_name -> shardstream.v1.ConsumerTrouble
+	18, // 28: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
+	43, // 29: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
+	0,  // 30: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
+	21, // 31: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
+	44, // 32: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
+	24, // 33: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
+	43, // 34: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
+	24, // 35: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
+	24, // 36: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
+	43, // 37: shardstream.v1.ReadCopyRequest.copy:type_name -> shardstream.v1.ReplicaRef
+	1,  // 38: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
+	3,  // 39: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
+	5,  // 40: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
+	7,  // 41: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
+	22, // 42: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
+	25, // 43: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
+	28, // 44: shardstream.v1.Salvage.ReadCopy:input_type -> shardstream.v1.ReadCopyRequest
+	2,  // 45: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
+	4,  // 46: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
+	6,  // 47: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
+	8,  // 48: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
+	23, // 49: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
+	26, // 50: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
+	29, // 51: shardstream.v1.Salvage.ReadCopy:output_type -> shardstream.v1.ReadCopyResponse
+	45, // [45:52] is the sub-list for method output_type
+	38, // [38:45] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_cluster_proto_init() }

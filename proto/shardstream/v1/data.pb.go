@@ -881,8 +881,7 @@ type ReadRequest struct {
 	MaxRecords uint32                 `protobuf:"varint,3,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
 	MaxBytes   uint32                 `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"` // of unpacked batches; the answer has at least one batch
 	ForQueue   bool                   `protobuf:"varint,5,opt,name=for_queue,json=forQueue,proto3" json:"for_queue,omitempty"` // the read does not count against the shard's limits (Q10)
-	// The flags of a batch that the reader knows. All readers know encryption. The broker unpacks
-	// a batch with another flag, or fails if it can't.
+	// The flags of a batch that the reader knows. A broker of 1.4.0 decompresses or refuses batches with other flags.
 	KnownFlags uint32 `protobuf:"varint,6,opt,name=known_flags,json=knownFlags,proto3" json:"known_flags,omitempty"`
 	// The largest first batch, decompressed, for which the reader has memory; 0: any.
 	MaxBatchBytes uint32   `protobuf:"varint,7,opt,name=max_batch_bytes,json=maxBatchBytes,proto3" json:"max_batch_bytes,omitempty"`

@@ -35,6 +35,13 @@ type Channel struct {
 	DeliveredMs int64  `json:"deliveredMs,omitempty"`
 	LastObject  string `json:"lastObject,omitempty"`
 
+	SchemaVersion uint32 `json:"schemaVersion,omitempty"` // of a table's channel, from 1
+	// UnknownFields counts the values that were dropped because the schema lacked their fields.
+	UnknownFields uint64 `json:"unknownFields,omitempty"`
+	UnknownMs     int64  `json:"unknownMs,omitempty"` // when that last happened
+	// UnknownNames has some of the fields that the current schema lacks. The gateway sets it for readers of the stream.
+	UnknownNames []string `json:"unknownNames,omitempty"`
+
 	Error    string `json:"error,omitempty"` // the last one
 	ErrorMs  int64  `json:"errorMs,omitempty"`
 	Failures uint32 `json:"failures"` // in a row; 0 if the channel has recovered from the error
@@ -98,6 +105,9 @@ func (r channelReader) progress(m *metadata.View, nowMs int64) *Channel {
 		DeadLetters: t.GetDeadLetters(), Expired: t.GetExpired(), DeliveredMs: ch.DeliveredMs, LastObject: ch.LastObject,
 		Error: ownWords(e), ErrorMs: e.GetAtMs(), Failures: e.GetFailures(), Standby: ch.Standby,
 		Stopped: metadata.ConsumersStopped(r.stream.Stream),
+	}
+	if table := metadata.NewestTable(ch); table != nil {
+		n.SchemaVersion, n.UnknownFields, n.UnknownMs = table.SchemaVersion+1, t.GetUnknownFields(), ch.UnknownMs
 	}
 	// A running round may have read records that have expired since. They are undelivered until it has delivered or counted them.
 	running := ch.Round.GetClaimedUntilMs() > nowMs && e.GetFailures() == 0

@@ -31,6 +31,7 @@ var (
 	descChannelBytesOut    = channelDesc("shardstream_channel_written_bytes_total", "Bytes that finished rounds have written, after compression.")
 	descChannelDeadLetters = channelDesc("shardstream_channel_dead_letters_total", "Records that did not have the channel's format.")
 	descChannelExpired     = channelDesc("shardstream_channel_expired_records_total", "Records that expired or were lost before the channel delivered them.")
+	descChannelUnknown     = channelDesc("shardstream_channel_unknown_fields_total", "Values that the channel dropped from its rows, because its schema lacked their fields.")
 	descChannelRetention   = channelDesc("shardstream_channel_retention_seconds", "Retention period of the channel's stream.")
 	descChannelUsed        = channelDesc("shardstream_channel_retention_used_ratio", "Share of the retention that the oldest undelivered record has used up; it expires at 1. Outages do not count.")
 	descChannelOldest      = channelDesc("shardstream_channel_oldest_record_seconds", "Age of the oldest undelivered record in the shards that this node leads; 0 if there is none.")
@@ -50,7 +51,7 @@ type Channels struct {
 func (Channels) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		descChannelStatus, descChannelFailures, descChannelWarning, descChannelRecords, descChannelBytesIn, descChannelBytesOut,
-		descChannelDeadLetters, descChannelExpired, descChannelRetention, descChannelUsed, descChannelOldest, descChannelPending,
+		descChannelDeadLetters, descChannelExpired, descChannelUnknown, descChannelRetention, descChannelUsed, descChannelOldest, descChannelPending,
 	} {
 		out <- d
 	}
@@ -74,6 +75,7 @@ func (cc Channels) Collect(out chan<- prometheus.Metric) {
 			send(descChannelBytesOut, counter, c.Totals.GetBytesOut())
 			send(descChannelDeadLetters, counter, c.Totals.GetDeadLetters())
 			send(descChannelExpired, counter, c.Totals.GetExpired())
+			send(descChannelUnknown, counter, c.Totals.GetUnknownFields())
 			send(descChannelRetention, gauge, uint64(s.RetentionHours)*3600)
 			if c.Standby {
 				continue // its backlog is no lag

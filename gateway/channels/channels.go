@@ -27,7 +27,9 @@ func Operations(destinations func() *deliveryroles.Set) operation.Table {
 		kinesis.DeleteChannel:   operation.Typed(deleteChannel),
 		kinesis.DescribeChannel: operation.Typed(describeChannel),
 		kinesis.ListChannels:    operation.Typed(listChannels),
-		kinesis.UpdateChannel:   operation.Typed(updateChannel),
+		kinesis.UpdateChannel: operation.Typed(func(c *operation.Call, in *kinesis.UpdateChannelInput) (*kinesis.UpdateChannelOutput, *kinesis.Error) {
+			return updateChannel(c, destinations(), in)
+		}),
 	}
 }
 
@@ -52,7 +54,7 @@ func describe(c *operation.Call, ch operation.Channel) *kinesis.ChannelDescripti
 		ChannelStatusReason: sum.ChannelStatusReason, ChannelCreationTimestamp: sum.ChannelCreationTimestamp, ServiceExecutionRoleARN: s.RoleArn,
 		StreamConfigurationList: []kinesis.ChannelStreamDescription{{
 			StreamARN: sum.Streams[0].StreamARN, StreamCreationTimestamp: sum.Streams[0].StreamCreationTimestamp,
-			RecordConfiguration: &kinesis.RecordConfiguration{RecordFormatType: &s.Format, GSRSchemaARN: optional(s.GetTable().GetSchemaArn())},
+			RecordConfiguration: &kinesis.RecordConfiguration{RecordFormatType: &s.Format, GSRSchemaARN: optional(metadata.NewestTable(ch.Channel).GetSchemaArn())},
 		}},
 		LoggingConfiguration: &kinesis.ChannelLoggingConfiguration{CloudWatchLogs: &kinesis.CloudWatchLogs{
 			Enabled: &s.Logging, LogGroupName: optional(s.LogGroup), LogStreamName: optional(s.LogStream),
@@ -127,9 +129,10 @@ func optional(s string) *string {
 // Behaviour: UpdateChannel changes the freshness or the logging of an ACTIVE channel. The change takes
 // effect at once, and the channel is UPDATING for TransitionDelay.
 
-func updateChannel(c *operation.Call, in *kinesis.UpdateChannelInput) (*kinesis.UpdateChannelOutput, *kinesis.Error) {
+func updateChannel(c *operation.Call, set *deliveryroles.Set, in *kinesis.UpdateChannelInput) (*kinesis.UpdateChannelOutput, *kinesis.Error) {
 	objects, table := in.S3DestinationConfiguration, in.S3TablesDestinationConfiguration
-	if objects == nil && table == nil && in.LoggingConfiguration == nil {
+	schemaARN := c.Header.Get(kinesis.SchemaHeader)
+	if objects == nil && table == nil && in.LoggingConfiguration == nil && schemaARN == "" {
 		return nil, kinesis.Validation("At least one of S3DestinationConfiguration, S3TablesDestinationConfiguration and LoggingConfiguration is required.")
 	}
 	update := &pb.ChannelUpdate{}
@@ -151,13 +154,27 @@ func updateChannel(c *operation.Call, in *kinesis.UpdateChannelInput) (*kinesis.
 		update.Logging = logs.Enabled
 		update.LogGroup, update.LogStream = logNames(ch.Channel, logs)
 	}
+	var next *pb.ChannelTable
+	if schemaARN != "" {
+		if next, failure = nextTable(c, set, ch, schemaARN); failure != nil {
+			return nil, failure
+		}
+		if next.SchemaVersion != metadata.NewestTable(ch.Channel).SchemaVersion {
+			update.Table = next
+		}
+	}
 	update.TransitionAfterMs = c.TransitionEnd()
 	if failure := change(c, ch, &pb.ChangeChannel{Change: &pb.ChangeChannel_Update{Update: update}}); failure != nil {
 		return nil, failure
 	}
 	ch.Channel = proto.CloneOf(ch.Channel)
 	metadata.UpdateChannel(ch.Channel, update)
-	return &kinesis.UpdateChannelOutput{ChannelDescription: describe(c, ch)}, nil
+	out := &kinesis.UpdateChannelOutput{ChannelDescription: describe(c, ch)}
+	if next == nil {
+		return out, nil
+	}
+	applySchema(c, set, ch, next)
+	return operation.WithExtraField(c, out, "ShardstreamSchemaVersion", next.SchemaVersion+1), nil
 }
 
 // logNames returns the names of the log group and the log stream. Enabled logs get defaults.

@@ -7,6 +7,7 @@ import (
 
 	"shardstream/admin/lag"
 	"shardstream/gateway/channels/delivery"
+	"shardstream/gateway/channels/fieldnames"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	pb "shardstream/proto/shardstream/v1"
@@ -30,6 +31,10 @@ func answerWithProgress(c *operation.Call, ch operation.Channel, out *kinesis.De
 		p.Error, p.ErrorMs, p.Failures = "", 0, 0
 	} else if maySeeErrors(c, ch) {
 		p.Error = ch.Error.GetText()
+	}
+	if maySeeErrors(c, ch) {
+		// Without the data key, the count has to do.
+		p.UnknownNames, _ = fieldnames.Decode(c.Context(), c.Keys.Decrypt, ch.Metadata, ch.Source, ch.UnknownNames)
 	}
 	progress, err := json.Marshal(p)
 	if err != nil {

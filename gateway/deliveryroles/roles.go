@@ -134,11 +134,11 @@ func (r *Role) Catalog(t *pb.ChannelTable) Catalog {
 	return c
 }
 
-// maxSchema is the size limit of AWS Glue. A schema becomes part of the metadata.
-const maxSchema = 170_000
+// MaxSchema is the size limit of AWS Glue. A schema becomes part of the metadata.
+const MaxSchema = 170_000
 
 // ErrSchemaSize means that a schema exists, but is too large.
-var ErrSchemaSize = fmt.Errorf("has more than %d bytes", maxSchema)
+var ErrSchemaSize = fmt.Errorf("has more than %d bytes", MaxSchema)
 
 // Schema returns the text of the schema arn:aws:glue:REGION:ACCOUNT:schema/REGISTRY/NAME.
 func (s *Set) Schema(arn string) (string, error) {
@@ -153,12 +153,12 @@ func (s *Set) Schema(arn string) (string, error) {
 	f, err := os.DirFS(s.schemas).Open(name + ".json")
 	if err == nil {
 		defer f.Close()
-		text, err = io.ReadAll(io.LimitReader(f, maxSchema+1))
+		text, err = io.ReadAll(io.LimitReader(f, MaxSchema+1))
 	}
 	switch {
 	case err != nil:
 		return "", fmt.Errorf("the gateway can't read %s.json in the directory of --schemas: %w", name, cmp.Or(errors.Unwrap(err), err))
-	case len(text) > maxSchema:
+	case len(text) > MaxSchema:
 		return "", fmt.Errorf("the schema %s %w", name, ErrSchemaSize)
 	}
 	return string(text), nil

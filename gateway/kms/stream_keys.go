@@ -27,6 +27,16 @@ func (s StreamKeys) Open(ctx func() context.Context, m *metadata.View, v *metada
 	})
 }
 
+// Encrypt returns a copy of a batch that is encrypted with the stream's newest data key. v must have a data key.
+func (s StreamKeys) Encrypt(ctx context.Context, m *metadata.View, v *metadata.Stream, b stream.Batch) (stream.Batch, error) {
+	k := v.DataKeys[len(v.DataKeys)-1]
+	key, err := s.Open(func() context.Context { return ctx }, m, v, k)
+	if err != nil {
+		return nil, err
+	}
+	return b.EncryptCopy(key, k.Id), nil
+}
+
 // Decrypt returns a decrypted copy of a batch. If v lacks the batch's data key,
 // Decrypt checks up-to-date metadata, because another gateway may already use a
 // newer key.

@@ -55,9 +55,15 @@ func Call[In, Out any](ctx context.Context, operation func(context.Context, *In,
 // CallExtended is like Call, but sets a header with which Shardstream adds a member to its answer. It
 // also returns the answer's body, because the SDK does not know that member.
 func CallExtended[In, Out any](ctx context.Context, operation func(context.Context, *In, ...func(*kinesis.Options)) (*Out, error), in *In, header string) (*Out, []byte, error) {
+	return callWithHeader(ctx, operation, in, header, "true")
+}
+
+func callWithHeader[In, Out any](
+	ctx context.Context, operation func(context.Context, *In, ...func(*kinesis.Options)) (*Out, error), in *In, header, value string,
+) (*Out, []byte, error) {
 	recorder := &bodyRecorder{}
 	out, err := Call(ctx, func(ctx context.Context, in *In, options ...func(*kinesis.Options)) (*Out, error) {
-		return operation(ctx, in, append(options, kinesis.WithAPIOptions(smithyhttp.SetHeaderValue(header, "true")),
+		return operation(ctx, in, append(options, kinesis.WithAPIOptions(smithyhttp.SetHeaderValue(header, value)),
 			func(o *kinesis.Options) { recorder.next, o.HTTPClient = o.HTTPClient, recorder })...)
 	}, in)
 	return out, recorder.body, err

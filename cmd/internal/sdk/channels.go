@@ -83,6 +83,20 @@ func (c *Channel) Update(ctx context.Context, in *kinesis.UpdateChannelInput) er
 	return c.awaitEnd(ctx, types.ChannelStatusUpdating, func(*Channel) {})
 }
 
+// UpdateSchema is like Update, and also moves the channel to the schema with an ARN.
+func (c *Channel) UpdateSchema(ctx context.Context, in *kinesis.UpdateChannelInput, schemaARN string) error {
+	in.ChannelARN = c.ChannelARN
+	_, body, err := callWithHeader(ctx, c.client.UpdateChannel, in, "Shardstream-Schema", schemaARN)
+	if err != nil {
+		return err
+	}
+	var response struct{ ShardstreamSchemaVersion uint32 }
+	if json.Unmarshal(body, &response) != nil || response.ShardstreamSchemaVersion == 0 {
+		return fmt.Errorf("channel %s keeps its schema, because the endpoint can't change one: that needs gateways of Shardstream 2.0.0 or later", *c.ChannelName)
+	}
+	return c.awaitEnd(ctx, types.ChannelStatusUpdating, func(*Channel) {})
+}
+
 func (c *Channel) awaitEnd(ctx context.Context, status types.ChannelStatus, waiting func(*Channel)) error {
 	return Await(ctx, "the channel is still "+string(status), func() (bool, error) {
 		if err := c.describe(ctx); err != nil || c.ChannelStatus != status {

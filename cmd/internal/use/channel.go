@@ -24,7 +24,7 @@ type ChannelCmd struct {
 	Create channelCreateCmd `cmd:"" help:"Create a channel from a stream to a bucket or a table, and print its ARN."`
 	List   channelListCmd   `cmd:"" help:"List the channels and their lag."`
 	Status channelStatusCmd `cmd:"" aliases:"describe" help:"Show a channel's settings, lag, totals and last error."`
-	Update channelUpdateCmd `cmd:"" help:"Change a channel's freshness or logging, or clear its warning."`
+	Update channelUpdateCmd `cmd:"" help:"Change a channel's schema, freshness or logging, or clear its warning."`
 	Delete channelDeleteCmd `cmd:"" help:"Delete a channel. Its stream and its destination keep their data."`
 }
 
@@ -160,27 +160,31 @@ func (c *channelCreateCmd) check() error {
 		return cli.Usagef("--table %s: want NAMESPACE.NAME", c.Table)
 	case table && (c.Schema == "" || c.PartitionColumn == ""):
 		return cli.Usagef("--table needs --schema and --partition-column")
-	case table && !arn.IsARN(c.Schema) && (strings.Count(c.Schema, "/") != 1 || strings.HasSuffix(c.Schema, ".json")):
-		return cli.Usagef("--schema %s: want REGISTRY/NAME, for the file REGISTRY/NAME.json in the gateway's --schemas directory", c.Schema)
 	case table && c.KeyTemplate+c.StorageClass != "":
 		return cli.Usagef("--key-template and --storage-class can't be used with --table")
 	case !table && c.Schema+c.PartitionColumn != "":
 		return cli.Usagef("--schema and --partition-column go with --table")
 	}
+	return checkSchemaFlag(c.Schema)
+}
+
+func checkSchemaFlag(schema string) error {
+	if schema != "" && !arn.IsARN(schema) && (strings.Count(schema, "/") != 1 || strings.HasSuffix(schema, ".json")) {
+		return cli.Usagef("--schema %s: want REGISTRY/NAME, for the file REGISTRY/NAME.json in the gateway's --schemas directory", schema)
+	}
 	return nil
+}
+
+// arnBeside returns the ARN of a resource in the account of another one, unless name is an ARN already.
+func arnBeside(other arn.ARN, service, region, kind, name string) *string {
+	if !arn.IsARN(name) {
+		name = arn.ARN{Partition: other.Partition, Service: service, Region: region, AccountID: other.AccountID, Resource: kind + "/" + name}.String()
+	}
+	return &name
 }
 
 // input returns the request for a channel of the stream with the ARN source.
 func (c *channelCreateCmd) input(source arn.ARN) *kinesis.CreateChannelInput {
-	// named returns the ARN of a resource in the stream's account, unless name is an ARN already.
-	named := func(service, region, kind, name string) *string {
-		if !arn.IsARN(name) {
-			name = arn.ARN{
-				Partition: source.Partition, Service: service, Region: region, AccountID: source.AccountID, Resource: kind + "/" + name,
-			}.String()
-		}
-		return &name
-	}
 	bucket := func(name string) *string { return new("arn:" + source.Partition + ":s3:::" + name) }
 	owner := new(cmp.Or(c.BucketOwner, source.AccountID))
 	record := &types.RecordConfiguration{RecordFormatType: types.RecordFormatType(apiWord(c.Format))}
@@ -188,7 +192,7 @@ func (c *channelCreateCmd) input(source arn.ARN) *kinesis.CreateChannelInput {
 		BucketARN: bucket(cmp.Or(c.DeadLetterBucket, c.Bucket)), ExpectedBucketOwner: owner, ErrorOutputPrefix: unlessEmpty(c.DeadLetterPrefix),
 	}
 	in := &kinesis.CreateChannelInput{
-		ChannelName: &c.Name, ServiceExecutionRoleARN: named("iam", "", "role", c.Role),
+		ChannelName: &c.Name, ServiceExecutionRoleARN: arnBeside(source, "iam", "", "role", c.Role),
 		StreamConfigurationList: []types.ChannelStreamConfiguration{{StreamARN: new(source.String()), RecordConfiguration: record}},
 		LoggingConfiguration:    &types.ChannelLoggingConfiguration{CloudWatchLogs: &types.CloudWatchLogs{Enabled: &c.Logging}},
 	}
@@ -207,11 +211,11 @@ func (c *channelCreateCmd) input(source arn.ARN) *kinesis.CreateChannelInput {
 		return in
 	}
 	namespace, name, _ := strings.Cut(c.Table, ".")
-	record.GSRSchemaARN = named("glue", source.Region, "schema", c.Schema)
+	record.GSRSchemaARN = arnBeside(source, "glue", source.Region, "schema", c.Schema)
 	in.S3TablesDestinationConfiguration = &types.S3TablesDestinationConfiguration{
 		DataFreshnessInSeconds: sdk.Seconds(c.Freshness), DeadLetterQueueS3Configuration: dead,
 		S3TablesConfigurationList: []types.S3TablesConfiguration{{
-			TableBucketARN: named("s3tables", source.Region, "bucket", c.TableBucket), Namespace: &namespace, TableName: &name,
+			TableBucketARN: arnBeside(source, "s3tables", source.Region, "bucket", c.TableBucket), Namespace: &namespace, TableName: &name,
 			CompressionType: types.S3TablesCompressionType(apiWord(cmp.Or(c.Compression, "zstd"))),
 			PartitionSpec: &types.PartitionSpec{
 				PartitionFields: []types.PartitionField{{Transform: types.PartitionTransformTimeHour, SourceName: &c.PartitionColumn}},
@@ -235,6 +239,7 @@ func unlessEmpty(s string) *string {
 
 type channelUpdateCmd struct {
 	channelFlags
+	Schema       string         `env:"-" placeholder:"REGISTRY/NAME" help:"Move the table to this JSON Schema: the file REGISTRY/NAME.json in the gateway's --schemas directory, or a Glue ARN."`
 	Freshness    *time.Duration `want:"whole seconds from 1s to 24h" help:"How long a record may wait for its delivery."`
 	Logging      *bool          `negatable:"" help:"Log each delivery."`
 	ClearWarning bool           `env:"-" help:"Only clear the channel's warning. Any other update clears it too."`
@@ -244,14 +249,24 @@ type channelUpdateCmd struct {
 func (channelUpdateCmd) Help() string {
 	return `Waits until the channel is ACTIVE again. For any other change, create another channel.
 
+--schema keeps the table and its rows. The new schema may add optional fields at any depth, make required fields optional,
+widen an int to a long, and add values to an enum. The command refuses any other change, and then changes nothing.
+
 Examples:
+  shardstream channel update rows --schema web/click
   shardstream channel update raw --freshness 10s
   shardstream channel update raw --no-logging`
 }
 
 func (c *channelUpdateCmd) Run(e *cli.Env) error {
-	if c.Freshness == nil && c.Logging == nil && !c.ClearWarning {
-		return cli.Usagef("give --freshness, --logging or --no-logging, or --clear-warning")
+	if c.Freshness == nil && c.Logging == nil && c.Schema == "" && !c.ClearWarning {
+		return cli.Usagef("give --freshness, --logging or --no-logging, --schema, or --clear-warning")
+	}
+	if err := checkSchemaFlag(c.Schema); err != nil {
+		return err
+	}
+	if c.Schema != "" && c.Endpoint == "aws" {
+		return cli.Usagef("--schema: AWS can't change a channel's schema")
 	}
 	ch, err := c.find(e)
 	if err != nil {
@@ -269,10 +284,21 @@ func (c *channelUpdateCmd) Run(e *cli.Env) error {
 	} else if c.Freshness != nil {
 		in.S3TablesDestinationConfiguration = &types.S3TablesDestinationUpdateInput{DataFreshnessInSeconds: sdk.Seconds(*c.Freshness)}
 	}
-	if err := ch.Update(e.Ctx, in); err != nil {
+	if err := c.update(e, ch, in); err != nil {
 		return err
 	}
 	return c.Printf(e, channelRowOf(ch), "channel %s updated", *ch.ChannelName)
+}
+
+func (c *channelUpdateCmd) update(e *cli.Env, ch *sdk.Channel, in *kinesis.UpdateChannelInput) error {
+	if c.Schema == "" {
+		return ch.Update(e.Ctx, in)
+	}
+	channel, err := arn.Parse(*ch.ChannelARN)
+	if err != nil {
+		return err
+	}
+	return ch.UpdateSchema(e.Ctx, in, *arnBeside(channel, "glue", channel.Region, "schema", c.Schema))
 }
 
 type channelDeleteCmd struct {

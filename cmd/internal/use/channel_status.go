@@ -34,6 +34,7 @@ type channelRow struct {
 
 	Destination string       `json:"destination,omitempty"` // s3://BUCKET or NAMESPACE.TABLE
 	KeyTemplate string       `json:"keyTemplate,omitempty"`
+	Schema      string       `json:"schema,omitempty"` // REGISTRY/NAME
 	Format      string       `json:"format,omitempty"`
 	Compression string       `json:"compression,omitempty"`
 	Freshness   int32        `json:"freshnessSeconds,omitempty"`
@@ -51,6 +52,7 @@ func channelRowOf(c *sdk.Channel) *channelRow {
 	}
 	for _, s := range c.StreamConfigurationList { // there is one
 		r.Stream, r.Format = path.Base(*s.StreamARN), flagWord(s.RecordConfiguration.RecordFormatType)
+		_, r.Schema, _ = strings.Cut(aws.ToString(s.RecordConfiguration.GSRSchemaARN), ":schema/")
 	}
 	url := func(bucketARN *string) string { return "s3://" + (*bucketARN)[strings.LastIndex(*bucketARN, ":")+1:] }
 	if d := c.S3DestinationConfiguration; d != nil {
@@ -236,6 +238,7 @@ func (r *channelRow) print(table io.Writer) {
 	line("stream", fmt.Sprintf("%s, format %s", r.Stream, r.Format))
 	line("destination", fmt.Sprintf("%s, compression %s, freshness %v", r.Destination, r.Compression, ageOf(r.Freshness)))
 	line("keys", r.KeyTemplate)
+	line("schema", r.schemaText())
 	line("role", r.Role)
 	p := r.Progress
 	if p == nil {
@@ -246,6 +249,13 @@ func (r *channelRow) print(table io.Writer) {
 	line("dead letters", fmt.Sprintf("%s, listed in %s", text.Count(p.DeadLetters), r.DeadLetters))
 	if p.DeadLetterReason != "" {
 		line("last reason", text.Time(p.DeadLetterMs)+" "+p.DeadLetterReason)
+	}
+	if p.UnknownFields > 0 {
+		line("dropped", fmt.Sprintf("%s of fields that the schema lacked, most recently at %s", text.Plural(p.UnknownFields, "value"), text.Time(p.UnknownMs)))
+	}
+	if len(p.UnknownNames) > 0 {
+		line("unknown fields", strings.Join(p.UnknownNames, ", "))
+		line("", cli.Advice(table, "To keep them, add them to the schema, and run: shardstream channel update "+r.Name+" --schema "+r.Schema))
 	}
 	if p.Expired > 0 {
 		line("LOST", text.Plural(p.Expired, "record")+" expired before delivery")
@@ -261,6 +271,13 @@ func (r *channelRow) print(table io.Writer) {
 		line("", stream.ShardName(s.Number)+": "+cmp.Or(s.Problem, fmt.Sprintf("%s, %v", text.Plural(s.End-s.Next, "record"), ageOf(s.Seconds))))
 		printOldestRecord(line, r.Stream, s.Number, s.OldestSequence)
 	}
+}
+
+func (r *channelRow) schemaText() string {
+	if p := r.Progress; p != nil && p.SchemaVersion > 0 {
+		return fmt.Sprintf("%s, version %d", r.Schema, p.SchemaVersion)
+	}
+	return r.Schema
 }
 
 func waitingText(records uint64, shards int, oldest float64) string {

@@ -61,6 +61,8 @@ type Result struct {
 	LastObject string
 	Reason     string          // the Message of the last DeadLetter; "" if another attempt has written them
 	Marker     *pb.ChannelMark // the channel's newest mark in the destination; nil if unknown
+	// UnknownNames has some of the fields that the records have and the schema lacks, the most frequent first.
+	UnknownNames []string
 }
 
 // Fatal is an error that no retry and no operator can mend. It makes the channel FAILED.

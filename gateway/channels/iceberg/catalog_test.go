@@ -107,6 +107,7 @@ func (l *smallLake) createTable(body []byte) int {
 		FormatVersion: 2, UUID: "uuid-1", Location: "s3://warehouse/t", CurrentID: -1, Properties: request.Properties,
 		Schemas: []json.RawMessage{request.Schema}, Specs: []catalog.Spec{request.Spec}, Refs: make(map[string]catalog.Ref),
 	}
+	l.table.LastColumnID = bytes.Count(request.Schema, []byte(`id":`)) - 1 // without the schema's own
 	if l.created != nil {
 		l.created(l.table)
 	}
@@ -121,10 +122,13 @@ func (l *smallLake) update(body []byte) int {
 		Requirements []struct {
 			Type, UUID, Ref string
 			Snapshot        int64 `json:"snapshot-id"`
+			SchemaID        int   `json:"current-schema-id"`
 		}
 		Updates []struct {
 			Action   string
 			Snapshot catalog.Snapshot
+			Schema   map[string]any
+			LastID   int `json:"last-column-id"`
 			Updates  map[string]string
 			Name     string  `json:"ref-name"`
 			Remove   []int64 `json:"snapshot-ids"`
@@ -142,6 +146,9 @@ func (l *smallLake) update(body []byte) int {
 		if r.Type == "assert-table-uuid" && r.UUID != t.UUID || r.Type == "assert-ref-snapshot-id" && r.Snapshot != t.Refs[r.Ref].SnapshotID {
 			return 409
 		}
+		if r.Type == "assert-current-schema-id" && r.SchemaID != t.SchemaID {
+			return 409
+		}
 	}
 	for _, u := range request.Updates {
 		switch u.Action {
@@ -150,6 +157,11 @@ func (l *smallLake) update(body []byte) int {
 				return 400
 			}
 			t.Snapshots, t.LastSequence, t.UpdatedMs = append(t.Snapshots, u.Snapshot), u.Snapshot.Sequence, u.Snapshot.TimestampMs
+		case "add-schema":
+			u.Schema["schema-id"] = len(t.Schemas)
+			t.Schemas, t.LastColumnID = append(t.Schemas, must(json.Marshal(u.Schema))), u.LastID
+		case "set-current-schema":
+			t.SchemaID = len(t.Schemas) - 1
 		case "set-snapshot-ref":
 			t.Refs[u.Name] = u.Ref
 		case "set-properties":

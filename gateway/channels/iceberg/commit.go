@@ -3,7 +3,6 @@ package iceberg
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -34,25 +33,26 @@ type marker struct {
 	totals   *pb.ChannelTotals
 }
 
-// An older release writes and reads only the first shortMarker values of markerFormat.
+// Older releases read and write only the first values of markerFormat: shortMarker, or planMarker.
 const (
-	markerFormat = "%d/%d/%x/%d/%d/%d/%d/%d/%d/%x"
+	markerFormat = "%d/%d/%x/%d/%d/%d/%d/%d/%d/%x/%d"
 	shortMarker  = 8
+	planMarker   = 10
 )
 
 func (m *marker) String() string {
 	t := m.totals
-	return fmt.Sprintf(markerFormat, m.Round, m.snapshot, m.ranges, t.Records, t.BytesIn, t.BytesOut, t.DeadLetters, t.Expired, m.Sequence, m.Plan)
+	return fmt.Sprintf(markerFormat, m.Round, m.snapshot, m.ranges, t.Records, t.BytesIn, t.BytesOut, t.DeadLetters, t.Expired, m.Sequence, m.Plan, t.UnknownFields)
 }
 
 // parseMarker returns nil if the text is invalid. A short marker has the sequence 0.
 func parseMarker(cluster, text string) *marker {
 	t := new(pb.ChannelTotals)
 	m := &marker{ChannelMark: &pb.ChannelMark{Cluster: cluster}, totals: t}
-	n, err := fmt.Sscanf(text, markerFormat, &m.Round, &m.snapshot, &m.ranges, &t.Records, &t.BytesIn, &t.BytesOut, &t.DeadLetters, &t.Expired, &m.Sequence, &m.Plan)
+	n, _ := fmt.Sscanf(text, markerFormat, &m.Round, &m.snapshot, &m.ranges, &t.Records, &t.BytesIn, &t.BytesOut, &t.DeadLetters, &t.Expired, &m.Sequence, &m.Plan, &t.UnknownFields)
 	if n == shortMarker {
 		m.Plan = m.ranges
-	} else if err != nil {
+	} else if n < planMarker {
 		return nil
 	}
 	return m
@@ -221,9 +221,8 @@ func (a *attempt) send(ctx context.Context, t *try) (*catalog.Table, error) {
 		remove = append(remove, s.ID)
 	}
 	properties := map[string]string{a.markerProperty(a.round.Cluster): a.marker(t).String()}
-	if ids := a.numbered.IDs(); a.table.Properties[idsProperty] == "" && !slices.Equal(ids, a.schema.IDs()) {
-		text, _ := json.Marshal(ids) // numbers are always valid
-		properties[idsProperty] = string(text)
+	if ids := a.idsToSave(); ids != "" {
+		properties[idsProperty] = ids
 	}
 	return a.client.Append(ctx, a.table, t.snapshot, properties, remove)
 }

@@ -18,8 +18,9 @@ const (
 	fullManifest = 5000
 
 	// The table's standard properties say which snapshots stay. The numbers are their first values.
+	// A compaction can commit only while the snapshot at which it began exists, so that must last for hours.
 	keepCountProperty, keepCount = "history.expire.min-snapshots-to-keep", 100
-	keepMsProperty, keepMs       = "history.expire.max-snapshot-age-ms", 3600_000
+	keepMsProperty, keepMs       = "history.expire.max-snapshot-age-ms", 6 * 3600_000
 	// Snapshots expire in batches, so that few commits have to look for unused files.
 	minExpired, maxExpired = 10, 100
 	// maxUnusedBytes bounds the paths that a clean-up collects from lists, which any writer can replace (D8).

@@ -14,7 +14,8 @@ import (
 func begun(t *testing.T) (*smallLake, *attempt) {
 	l := newLake(t)
 	deliver(t, l.sink, counters(1))
-	return l, must(l.begin(t.Context(), counters(2)))
+	a := must(l.begin(t.Context(), counters(2)))
+	return l, must(a, a.alter(t.Context()))
 }
 
 // Whoever may write to a table's bucket can replace the channel's manifests. A merge holds thousands of them (D8).

@@ -11,6 +11,7 @@ import (
 	"shardstream/gateway/channels/iceberg/catalog"
 	"shardstream/gateway/channels/iceberg/columns"
 	"shardstream/gateway/channels/iceberg/manifest"
+	"shardstream/gateway/channels/iceberg/rows"
 	"shardstream/internal/bucket"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -46,9 +47,11 @@ type limits struct {
 }
 
 // New returns a sink. It does no I/O and is cheap, so a caller may make a sink for each round.
-func New(c Config) (delivery.Sink, error) {
+func New(c Config) (delivery.Sink, error) { return newTableSink(c) }
+
+func newTableSink(c Config) (*sink, error) {
 	settings := c.Channel.GetSettings().GetTable()
-	schema, err := columns.Compile(settings.GetSchema(), settings.GetPartitionColumn())
+	schema, err := columns.Load(settings.GetSchema(), settings.GetPartitionColumn())
 	if err != nil {
 		return nil, err
 	}
@@ -63,11 +66,12 @@ type attempt struct {
 	round  delivery.Round
 	client *catalog.Client
 	table  *catalog.Table // as last seen; nil before the table exists
-	// numbered is the schema with the table's column ids. The first call of layout sets it.
+	// numbered is the schema with the table's column ids. alter sets it.
 	numbered *columns.Schema
 	store    store
 	files    []manifest.DataFile // uploaded
 	totals   *pb.ChannelTotals
+	unknown  rows.UnknownFields
 	reason   string          // of the last dead letter
 	next     *pb.ChannelMark // for a commit on top of table
 }
@@ -120,7 +124,7 @@ func (a *attempt) result(m *marker) delivery.Result {
 	if m == nil {
 		return delivery.Result{}
 	}
-	result := delivery.Result{Totals: m.totals, Reason: a.reason, LastObject: fmt.Sprintf("%s, snapshot %d", a.name(), m.snapshot)}
+	result := delivery.Result{Totals: m.totals, Reason: a.reason, UnknownNames: a.unknown.Names(), LastObject: fmt.Sprintf("%s, snapshot %d", a.name(), m.snapshot)}
 	if m.Sequence > 0 {
 		result.Marker = m.ChannelMark
 	}

@@ -241,7 +241,7 @@ func TestExpirable(t *testing.T) {
 		count       int
 	}{
 		"keeps 100":       {func(*catalog.Table) {}, 1, 50, 50},
-		"keeps an hour":   {func(t *catalog.Table) { t.Snapshots[20].TimestampMs = nowMs - keepMs }, 1, 20, 20},
+		"keeps its age":   {func(t *catalog.Table) { t.Snapshots[20].TimestampMs = nowMs - keepMs }, 1, 20, 20},
 		"waits for more":  {func(t *catalog.Table) { t.Snapshots[9].TimestampMs = nowMs }, 0, 0, 0},
 		"leaves no hole":  {func(t *catalog.Table) { t.Snapshots[5].ManifestList = "snap.avro" }, 1, 50, 50},
 		"keeps a tag":     {func(t *catalog.Table) { t.Refs["x"] = catalog.Ref{SnapshotID: 50, Type: "tag"} }, 1, 49, 49},

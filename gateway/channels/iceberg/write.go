@@ -50,6 +50,7 @@ func (a *attempt) write(ctx context.Context) error {
 			return err
 		}
 	}
+	a.totals.UnknownFields = a.unknown.Count
 	return w.flush(ctx)
 }
 
@@ -63,6 +64,9 @@ func (w *writer) openTable(ctx context.Context) error {
 		if err := w.create(ctx); err != nil {
 			return err
 		}
+	}
+	if err := w.alter(ctx); err != nil {
+		return err
 	}
 	if _, err := w.layout(); err != nil {
 		return err
@@ -116,6 +120,7 @@ func (w *writer) find(hour int32) int {
 }
 
 func (w *writer) addOrDelay(ctx context.Context, row rows.Row, data []byte) error {
+	w.unknown.Add(row)
 	if len(w.open) < w.limits.openFiles || w.find(row.Hour()) >= 0 {
 		return w.add(ctx, row)
 	}

@@ -105,8 +105,10 @@ func (a *attempt) noteLetters(ctx context.Context, result delivery.Result) {
 
 // finish tries to move the cursors until work ends. Its proposals use ctx, because their success ends work.
 func (a *attempt) finish(ctx, work context.Context, result delivery.Result) error {
+	names := a.unknownNames(work, result)
 	for {
 		finish := &pb.ChannelFinish{Number: a.channel.Rounds + 1, Totals: result.Totals, LastObject: strings.ToValidUTF8(result.LastObject, ""), Mark: result.Marker}
+		finish.UnknownNames = names
 		err := a.propose(ctx, &pb.ChangeChannel{Change: &pb.ChangeChannel_Finish{Finish: finish}})
 		if errors.Is(err, errRefused) {
 			return errLost

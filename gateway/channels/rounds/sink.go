@@ -10,6 +10,7 @@ import (
 	"shardstream/gateway/channels/iceberg/catalog"
 	"shardstream/gateway/channels/keys"
 	"shardstream/gateway/channels/objects"
+	"shardstream/gateway/deliveryroles"
 	"shardstream/internal/bucket"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -33,17 +34,22 @@ func (r *runner) sink(m *metadata.View, v *metadata.Stream, c *pb.Channel) (_ de
 		return nil, letters, err
 	}
 	if target == nil {
-		cat := role.Catalog(c.Settings.GetTable())
 		s, err := iceberg.New(iceberg.Config{
 			Channel: c, Stream: v.Name, DeadLetters: letters.Write, TestName: r.store.TestName(),
-			Catalog: catalog.Config{
-				URL: cat.URL, Warehouse: cat.Warehouse, Token: cat.Token, Credential: cat.Credential, TokenURL: cat.TokenURL, Scope: cat.Scope,
-				SigningName: cat.SigningName, SigningRegion: cat.SigningRegion, Keys: cat.Keys,
-			},
-			Bucket: func(_ context.Context, name string) (bucket.Store, error) { return role.Bucket(name, "") },
+			Catalog: CatalogOf(role, c.Settings.GetTable()),
+			Bucket:  func(_ context.Context, name string) (bucket.Store, error) { return role.Bucket(name, "") },
 		})
 		return s, letters, err
 	}
 	store, err := role.Bucket(target.GetName(), target.GetOwner())
 	return objects.Sink{Keys: letters.Keys, Bucket: objects.Bucket{Store: store, Memory: &r.store}, DeadLetters: letters.Write}, letters, err
+}
+
+// CatalogOf returns the catalog through which a role writes to a table.
+func CatalogOf(role *deliveryroles.Role, t *pb.ChannelTable) catalog.Config {
+	c := role.Catalog(t)
+	return catalog.Config{
+		URL: c.URL, Warehouse: c.Warehouse, Token: c.Token, Credential: c.Credential, TokenURL: c.TokenURL, Scope: c.Scope,
+		SigningName: c.SigningName, SigningRegion: c.SigningRegion, Keys: c.Keys,
+	}
 }

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"shardstream/gateway/channels/fieldnames"
 	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/operation"
 	"shardstream/metadata"
@@ -36,6 +37,7 @@ type worker struct {
 	NowMs        func() int64
 	Broker       func(m *metadata.View, node string) (pb.DataClient, error)
 	Decrypt      func(context.Context, *metadata.View, *metadata.Stream, stream.Batch) (stream.Batch, error)
+	Encrypt      fieldnames.Cipher
 	Destinations func() *deliveryroles.Set
 
 	slots      slots
@@ -49,7 +51,7 @@ func Run(ctx context.Context, s *operation.Service, destinations func() *deliver
 		Name: s.Config.Name + "/" + rand.Text()[:8], Region: cmp.Or(s.Config.SigningRegion, "us-east-1"), Timeout: s.Config.RequestTimeout,
 		Log: s.Log, Metadata: s.Metacache, NowMs: s.Clock.NowMs, Broker: s.Leaders.Broker,
 		Destinations: destinations, slots: newSlots(s.Config.DeliverJobs),
-		Decrypt: s.Keys.Decrypt,
+		Decrypt: s.Keys.Decrypt, Encrypt: s.Keys.Encrypt,
 	}
 	w.run(ctx)
 }

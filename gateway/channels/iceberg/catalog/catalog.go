@@ -220,7 +220,7 @@ func (c *Client) create(ctx context.Context, d Definition, location string, stag
 // location returns where a new table belongs, or "" if the catalog chooses that. Glue chooses only
 // for the table buckets of S3 Tables.
 func (c *Client) location(ctx context.Context) (string, error) {
-	if c.cfg.SigningName != "glue" || strings.Contains(c.cfg.Warehouse, "s3tablescatalog") {
+	if c.cfg.SigningName != "glue" || c.cfg.IsS3Tables() {
 		return "", nil
 	}
 	var answer struct{ Properties struct{ Location string } }
@@ -247,12 +247,5 @@ func (c *Client) Append(ctx context.Context, base *Table, s Snapshot, properties
 	for _, id := range remove { // older catalogs take one id per update
 		updates = append(updates, object{"action": "remove-snapshots", "snapshot-ids": []int64{id}})
 	}
-	return c.table(ctx, "commit to", c.tables()+"/"+url.PathEscape(c.name), object{
-		"identifier": object{"namespace": []string{c.namespace}, "name": c.name},
-		"updates":    updates,
-		"requirements": []object{
-			{"type": "assert-table-uuid", "uuid": base.UUID},
-			{"type": "assert-ref-snapshot-id", "ref": Main, "snapshot-id": s.Parent},
-		},
-	})
+	return c.commit(ctx, base, updates, object{"type": "assert-ref-snapshot-id", "ref": Main, "snapshot-id": s.Parent})
 }

@@ -15,6 +15,7 @@ type Table struct {
 	Location      string            `json:"location"`
 	LastSequence  int64             `json:"last-sequence-number"`
 	UpdatedMs     int64             `json:"last-updated-ms"`
+	LastColumnID  int               `json:"last-column-id"`
 	SchemaID      int               `json:"current-schema-id"`
 	Schemas       []json.RawMessage `json:"schemas"`
 	Specs         []Spec            `json:"partition-specs"`

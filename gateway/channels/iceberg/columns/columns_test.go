@@ -20,7 +20,7 @@ func nested(levels int) string {
 func TestTypes(t *testing.T) {
 	for field, want := range map[string]string{
 		`{"type":"string","format":"email"}`:             `true,"type":"string"`,
-		`{"type":["null","string"],"format":"uuid"}`:     `false,"type":"uuid"`,
+		`{"type":["null","string"],"format":"uuid"}`:     `false,"type":"string"`,
 		`{"type":"string","contentEncoding":"base64"}`:   `true,"type":"binary"`,
 		`{"type":"integer","maximum":2147483648}`:        `true,"type":"int"`,
 		`{"type":"integer","maximum":2147483649}`:        `true,"type":"long"`,
@@ -40,8 +40,9 @@ func TestTypes(t *testing.T) {
 		got, _ := json.Marshal(s)
 		want = `{"type":"struct","schema-id":0,"fields":[{"id":1,"name":"x","required":` + want + `},{"id":2,"name":"at","required":true,"type":"timestamptz"}]}`
 		if string(got) != want {
-			t.Errorf("%s: %v\n got %s\nwant %s", field, err, got, want)
+			t.Fatalf("%s: %v\n got %s\nwant %s", field, err, got, want)
 		}
+		wantStorable(t, s)
 	}
 	if _, err := Compile(withField(nested(maxDepth)), "at"); err != nil {
 		t.Error(err)
@@ -51,8 +52,8 @@ func TestTypes(t *testing.T) {
 func TestNewChannelsStoreUUIDsAndTimesAsStrings(t *testing.T) {
 	text := withField(`{"properties":{"format":{"type":"string","format" : "uuid"},"e":{"enum":["\"format\":\"time\""]},
 		"l":{"type":"array","items":{"type":"string","format":"time"}}}}`)
-	for schema, want := range map[string]string{text: "uuid// time//", ForNewChannel(text): "string/uuid/ string/time/"} {
-		s, err := Compile(schema, "at")
+	for schema, want := range map[string]string{text: "uuid// time//", compiled(t, text).Stored(): "string/uuid/ string/time/"} {
+		s, err := Load(schema, "at")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -87,6 +88,13 @@ func TestMistakes(t *testing.T) {
 		{withField(`{"$ref":"http://example.org/x"}`), "only references that begin with #/"},
 		{withField(`{"type":["string","integer"]}`), "must have exactly one type other than null"},
 		{withField(`{"oneOf":[{"type":"string"},{"type":"integer"}]}`), "combines several schemas"},
+		{withField(`{"oneOf":[{"properties":{"a":{"type":"string"}}},{"properties":{"a":{"type":"integer"}}}]}`), `field "x.a" combines several schemas`},
+		{withField(`{"properties":{"a":{}},"patternProperties":{"^b":{}}}`), `field "x" has both properties and patternProperties`},
+		{withField(`{"properties":{"a":{}},"allOf":[{"additionalProperties":{"type":"string"}}]}`), "has both properties and additionalProperties"},
+		{withField(`{"properties":{"a":{}},"$dynamicRef":"#node"}`), "has both properties and $dynamicRef"},
+		{withField(`{"type":"array","prefixItems":[{}],"items":{}}`), "has both items and prefixItems"},
+		{withField(`{"allOf":[` + listOf(100, `{"$ref":"#/properties/x/a"}`) + `],"a":{"allOf":[` + listOf(100, `{"$ref":"#/properties/x/b"}`) +
+			`]},"b":{"allOf":[` + listOf(100, `{}`) + `]}}`), "combines too many schemas"},
 		{withField(`{"type":"float"}`), `has the unknown type "float"`},
 		{withField(`{"type":"number","multipleOf":0}`), "needs a positive multipleOf"},
 		{withField(`{"type":"number","maximum":"1"}`), "has an invalid value for the keyword"},
@@ -108,9 +116,10 @@ func FuzzCompile(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		if s, err := Compile(text, "at"); err == nil {
 			schema, _ := json.Marshal(s)
-			if ids, err := s.IDsIn(schema); err != nil || !slices.Equal(ids, s.IDs()) || s.Fits(schema) != nil {
+			if ids, err := s.IDsIn(schema); err != nil || !slices.Equal(ids, s.OriginalIDs()) || s.Fits(schema) != nil {
 				t.Fatal(ids, err, s.Fits(schema))
 			}
+			wantStorable(t, s)
 		}
 	})
 }

@@ -44,6 +44,8 @@ func (v *value) is(text string) bool { return v != nil && v.text == text }
 
 func (v *value) isObject() bool { return v.text[0] == '{' }
 
+func (v *value) isEmptyObject() bool { return v.isObject() && len(v.children) == 0 }
+
 // member returns an object's last member of that name, or nil.
 func (v *value) member(name string) *value {
 	if v.byName == nil && v.isObject() {

@@ -12,7 +12,8 @@ import (
 type icebergType struct {
 	Type            string         `json:"type"`
 	SchemaID        *int           `json:"schema-id,omitempty"`
-	Fields          []icebergField `json:"fields,omitempty"`
+	Identifiers     []int          `json:"identifier-field-ids,omitempty"`
+	Fields          []icebergField `json:"fields,omitzero"`
 	ElementID       int            `json:"element-id,omitempty"`
 	Element         *icebergType   `json:"element,omitempty"`
 	ElementRequired *bool          `json:"element-required,omitempty"`
@@ -28,6 +29,7 @@ type icebergField struct {
 	Name     string       `json:"name"`
 	Required bool         `json:"required"`
 	Type     *icebergType `json:"type"`
+	Doc      string       `json:"doc,omitempty"`
 }
 
 type nestedType icebergType
@@ -51,21 +53,33 @@ func (t *icebergType) children() []icebergField {
 	case t == nil:
 		return nil
 	case t.Element != nil:
-		return []icebergField{{t.ElementID, "element", t.ElementRequired != nil && *t.ElementRequired, t.Element}}
+		return []icebergField{{ID: t.ElementID, Name: "element", Required: t.ElementRequired != nil && *t.ElementRequired, Type: t.Element}}
 	case t.Key != nil:
-		return []icebergField{{t.KeyID, "key", true, t.Key}, {t.ValueID, "value", t.ValueRequired != nil && *t.ValueRequired, t.Value}}
+		return []icebergField{
+			{ID: t.KeyID, Name: "key", Required: true, Type: t.Key},
+			{ID: t.ValueID, Name: "value", Required: t.ValueRequired != nil && *t.ValueRequired, Type: t.Value},
+		}
 	}
 	return t.Fields
 }
 
+func (f *Field) typeName() string {
+	if f.Kind == Decimal {
+		return fmt.Sprintf("decimal(%d, %d)", Precision, f.Scale)
+	}
+	return string(f.Kind)
+}
+
+func (f *Field) icebergField() icebergField {
+	return icebergField{ID: f.ID, Name: f.Name, Required: f.Required, Type: f.iceberg()}
+}
+
 func (f *Field) iceberg() *icebergType {
-	t := &icebergType{Type: string(f.Kind)}
+	t := &icebergType{Type: f.typeName()}
 	switch f.Kind {
-	case Decimal:
-		t.Type = fmt.Sprintf("decimal(%d, %d)", Precision, f.Scale)
 	case Struct:
 		for _, member := range f.Fields {
-			t.Fields = append(t.Fields, icebergField{member.ID, member.Name, member.Required, member.iceberg()})
+			t.Fields = append(t.Fields, member.icebergField())
 		}
 	case List:
 		element := f.Fields[0]
@@ -84,6 +98,15 @@ func (s *Schema) MarshalJSON() ([]byte, error) {
 	return json.Marshal(t)
 }
 
+// LowerCase returns a copy of s whose names are in lower case. It suits a table's definition, but no converter.
+func (s *Schema) LowerCase() *Schema {
+	root := s.Root.clone(func(f *Field) bool {
+		f.Name = strings.ToLower(f.Name)
+		return true
+	})
+	return newSchema(root, strings.ToLower(s.Partition.Name))
+}
+
 // all returns the fields below f, each before its children.
 func (f *Field) all() (fields []*Field) {
 	for _, child := range f.Fields {
@@ -92,10 +115,12 @@ func (f *Field) all() (fields []*Field) {
 	return fields
 }
 
-// IDs returns the ids of all fields, for WithIDs.
-func (s *Schema) IDs() (ids []int) {
+// OriginalIDs returns the ids of the fields that no update has added, for WithIDs.
+func (s *Schema) OriginalIDs() (ids []int) {
 	for _, f := range s.Root.all() {
-		ids = append(ids, f.ID)
+		if !f.Added {
+			ids = append(ids, f.ID)
+		}
 	}
 	return ids
 }
@@ -105,23 +130,15 @@ func (s *Schema) WithIDs(ids []int) (*Schema, error) {
 	if len(slices.Compact(slices.Sorted(slices.Values(ids)))) != s.Fields || len(ids) != s.Fields {
 		return nil, fmt.Errorf("want %d different column ids", s.Fields)
 	}
-	copied := &Schema{Fields: s.Fields}
-	var clone func(*Field) *Field
-	clone = func(f *Field) *Field {
-		c := *f
-		c.Fields = slices.Clone(f.Fields)
-		for i, child := range f.Fields {
-			id := ids[0]
-			ids = ids[1:]
-			c.Fields[i] = clone(child)
-			if c.Fields[i].ID = id; child == s.Partition {
-				copied.Partition = c.Fields[i]
-			}
-		}
-		return &c
+	copied := s.clone()
+	for i, f := range copied.Root.all() {
+		f.ID = ids[i]
 	}
-	copied.Root = clone(s.Root)
 	return copied, nil
+}
+
+func (s *Schema) clone() *Schema {
+	return newSchema(s.Root.clone(func(*Field) bool { return true }), s.Partition.Name)
 }
 
 // IDsIn returns the ids that a catalog has given the fields of s. It matches them by name, so original

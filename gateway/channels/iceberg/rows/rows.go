@@ -72,6 +72,8 @@ type Converter struct {
 	arena           []byte            // holds the values that are not a part of the record
 	values          int
 	objects         uint64
+	unknown         []unknownField // the first ones of the record
+	unknownCount    uint64
 }
 
 // NewConverter returns a converter for plain JSON, or for JSON with the Glue Schema Registry's header.
@@ -113,6 +115,9 @@ type Row struct {
 	Micros  int64 // the value of the partition column
 	Size    int   // about the bytes that the row takes in memory
 	columns [][]parquet.Value
+
+	unknown      []unknownField
+	unknownCount uint64
 }
 
 // Hour returns the row's partition: the hours since 1970, rounded down.
@@ -138,6 +143,8 @@ func (c *Converter) Convert(record []byte) (Row, *Problem) {
 		return Row{}, notJSON
 	}
 	c.arena, c.values = c.arena[:0], 0
+	clear(c.unknown)
+	c.unknown, c.unknownCount = c.unknown[:0], 0
 	for i, values := range c.row {
 		if clear(values); cap(values) > 1024 {
 			values = nil
@@ -147,7 +154,7 @@ func (c *Converter) Convert(record []byte) (Row, *Problem) {
 	if p := c.value(c.root, jsonscan.Trim(text), 0); p != nil {
 		return Row{}, p
 	}
-	return Row{c.row[c.partition.first][0].Int64(), len(text) + 8*c.values, c.row}, nil
+	return Row{c.row[c.partition.first][0].Int64(), len(text) + 8*c.values, c.row, c.unknown, c.unknownCount}, nil
 }
 
 // unwrap removes the registry's header: a version, a compression, and the UUID of the schema.
@@ -224,10 +231,12 @@ func (c *Converter) object(n *node, raw []byte, repetition int) (p *Problem) {
 	c.objects++
 	object := c.objects
 	for name, value := range jsonscan.Members(raw) {
-		switch child := n.byName[string(jsonscan.Text(name))]; {
+		name = jsonscan.Text(name)
+		switch child := n.byName[string(name)]; {
 		case child == nil && isTooDeep(value):
 			return tooDeep
 		case child == nil:
+			c.noteUnknown(n, name)
 		case child.seenIn == object:
 			return child.problem("occurs twice")
 		default:

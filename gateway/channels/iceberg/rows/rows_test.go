@@ -18,7 +18,7 @@ import (
 
 func compile(t testing.TB, text string) *columns.Schema {
 	t.Helper()
-	s, err := columns.Compile(text, "at")
+	s, err := columns.Load(text, "at")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,12 +77,12 @@ func TestValues(t *testing.T) {
 			`"1970-01-01t01:00:00.0000019+01:00"`: "1", `"1969-12-31 23:59:60z"`: "-1000000", `"1970-01-01T00:00:00"`: "0",
 			`"1970-02-30T00:00:00Z"`: bad, `"0000-01-01T00:00:00Z"`: bad, `"9999-12-31T23:00:00-02:00"`: bad, `0`: bad,
 		},
-		format("date"):                        {`"1969-12-31"`: "-1", `"1970-01-01T00:00:00Z"`: bad, `""`: bad},
-		format("time"):                        {`"00:00:01.5"`: "1500000", `"00:00:00+01:00"`: "82800000000", `"24:00:00"`: bad},
-		format("uuid"):                        {`"F81D4FAE-7dec-11d0-a765-00a0c91e6bf6"`: "f81d4fae7dec11d0a76500a0c91e6bf6", `"f81d4fae7dec11d0a76500a0c91e6bf6"`: bad},
-		columns.ForNewChannel(format("time")): {`"00:00:00+01:00"`: "00:00:00+01:00", `"24:00:00"`: bad + `" is not a time`},
-		columns.ForNewChannel(format("uuid")): {`"F81D4FAE-7dec-11d0-a765-00a0c91e6bf6"`: "F81D4FAE-7dec-11d0-a765-00a0c91e6bf6", `"f81d"`: bad + `" is not a UUID`},
-		format("byte"):                        {`"YT8\/"`: "a??", `"YQ"`: bad},
+		format("date"):             {`"1969-12-31"`: "-1", `"1970-01-01T00:00:00Z"`: bad, `""`: bad},
+		format("time"):             {`"00:00:01.5"`: "1500000", `"00:00:00+01:00"`: "82800000000", `"24:00:00"`: bad},
+		format("uuid"):             {`"F81D4FAE-7dec-11d0-a765-00a0c91e6bf6"`: "f81d4fae7dec11d0a76500a0c91e6bf6", `"f81d4fae7dec11d0a76500a0c91e6bf6"`: bad},
+		format("shardstream:time"): {`"00:00:00+01:00"`: "00:00:00+01:00", `"24:00:00"`: bad + `" is not a time`},
+		format("shardstream:uuid"): {`"F81D4FAE-7dec-11d0-a765-00a0c91e6bf6"`: "F81D4FAE-7dec-11d0-a765-00a0c91e6bf6", `"f81d"`: bad + `" is not a UUID`},
+		format("byte"):             {`"YT8\/"`: "a??", `"YQ"`: bad},
 		`{"type":"array","items":{"type":"array","items":{"type":"integer"}}}`: {
 			`[[1,2],[],[3]]`: "1/r0d3 2/r2d3 <null>/r1d2 3/r1d3", `[]`: "<null>", `[null]`: bad + `.element" is missing or null`, `{}`: bad,
 			"[" + strings.Repeat("[],", maxValues) + "[]]": "SCHEMA_MISMATCH: the record makes more than",

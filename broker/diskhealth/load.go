@@ -13,10 +13,10 @@ const (
 	minLoad    = 8 << 20
 	// delayMemory is how long a slow sync under load counts. It spans the pauses between a saturated disk's bursts of flushes.
 	delayMemory = 30 * time.Second
-	// toleranceFactor allows for a peer that needs two syncs for a batch, and whose syncs meet a burst that this disk's do not.
-	toleranceFactor = 4
+	// toleranceFactor allows for a batch that waits for two syncs, each of which meets reads or a burst of flushes.
+	toleranceFactor = 8
 	// MaxTolerance leaves a put time to succeed after an eviction, within the gateway's default timeout.
-	MaxTolerance = 5 * time.Second
+	MaxTolerance = 4 * time.Second
 	// A loaded disk is saturated if the journal waits for it for saturatedBusy of loadWindow, with syncs of saturatedSync on
 	// average. Group commit keeps even a fast disk busy, but with short syncs.
 	saturatedBusy = 6 * time.Second

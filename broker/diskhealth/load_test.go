@@ -50,8 +50,8 @@ func TestOnlyLoadExplainsSlowSyncs(t *testing.T) {
 		isSaturated     bool
 	}{
 		"a slow disk without load": {1 << 10, 300 * ms, 0, false},
-		"a fast disk under load":   {1 << 20, 2 * ms, 8 * ms, false},
-		"a saturated disk":         {4 << 20, 500 * ms, 2 * time.Second, true},
+		"a fast disk under load":   {1 << 20, 2 * ms, 16 * ms, false},
+		"a saturated disk":         {4 << 20, 250 * ms, 2 * time.Second, true},
 		"a very slow one":          {4 << 20, 2 * time.Second, MaxTolerance, true},
 	} {
 		j := newJournal()

@@ -56,7 +56,11 @@ func (w *Watchdog) Run(ctx context.Context) {
 }
 
 func (w *Watchdog) check(now time.Time) {
-	w.Load.endInterval(now, w.Appended(), max(0, now.Sub(w.lastCheck)-CheckEvery))
+	var paused time.Duration
+	if gap := now.Sub(w.lastCheck); gap > 2*CheckEvery {
+		paused = gap
+	}
+	w.Load.endInterval(now, w.Appended(), paused)
 	d := w.StalledFor()
 	if d > max(StallNoticed, w.Load.Tolerance()) {
 		w.stalledTime += min(now.Sub(w.lastCheck), 2*CheckEvery)

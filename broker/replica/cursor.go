@@ -72,7 +72,7 @@ type cursor struct {
 	progressAt       time.Duration // when durable increased, or the leader last waited for nothing
 	ackTook          time.Duration // from sending the last acknowledged batch to its acknowledgement
 	doublings        int           // how often repeatAfter and lostAfter have doubled for this follower
-	// goal was the end of the leader's log at goalAt. Until the follower has reached it, it lags since then.
+	// goal was the durable end of the leader's log at goalAt. Until the follower has reached it, it lags since then.
 	goal   stream.Offset
 	goalAt time.Duration
 	pace   pace // unlike goal, it also covers the time outside the in-sync set
@@ -117,11 +117,11 @@ func (c *cursor) stopPushing() {
 
 // overdue reports whether the follower's answer to a handshake or to a batch is so late that a
 // message counts as lost. The time that a batch has waited for its lane does not count.
-func (c *cursor) overdue(now time.Duration) bool {
+func (c *cursor) overdue(now, tolerance time.Duration) bool {
 	if c.state != pushing {
-		return now-c.handshakeAt >= repeatAfter<<c.doublings
+		return now-c.handshakeAt >= max(repeatAfter<<c.doublings, tolerance/2) // leaves a member time for another attempt
 	}
-	timeout := lostAfter << c.doublings
+	timeout := max(lostAfter<<c.doublings, tolerance)
 	if c.lane == CatchUp { // these batches wait in the follower's buffers until its disk has room
 		timeout = max(timeout, catchUpLostAfter)
 	}

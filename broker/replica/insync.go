@@ -73,7 +73,7 @@ func (r *Replica) propose(p *pb.InSyncChange) {
 
 // candidates appends a description of each other replica to a list.
 func (r *Replica) candidates(others []candidate, now time.Duration) []candidate {
-	l, end := r.lead, r.log.End()
+	l, end, tolerance := r.lead, r.log.End(), r.env.Tolerance()
 	waiting := r.hw < end || r.view.Sealing // the leader needs the durable end of each member
 	awake := min(now, l.tickedAt+TickEvery) // now, without a pause of this process
 	for _, c := range l.cursors {
@@ -82,7 +82,7 @@ func (r *Replica) candidates(others []candidate, now time.Duration) []candidate 
 		if barred && r.isRequired(c, now) { // with the usual limit, a slow disk would keep joining and leaving
 			barred, outlier, limit = false, false, lagLimit
 		}
-		stalls := (!c.acked || c.durable < end) && awake-c.progressAt >= limit
+		stalls := (!c.acked || c.durable < end) && awake-c.progressAt >= max(limit, tolerance)
 		o := candidate{
 			id: c.replica, member: member, down: !c.eligible, stalled: member && stalls && waiting,
 			// A ready follower has all committed records, and all records that the leader had at its
@@ -96,7 +96,7 @@ func (r *Replica) candidates(others []candidate, now time.Duration) []candidate 
 		if member && l.inSync.spare > 0 {
 			// The metadata can't remove a member that is down, because it does not know what the others have.
 			needed := !c.matched || r.view.Sealing || l.next.members != nil && l.next.spare == 0
-			o.stalled = o.stalled && needed || o.down || awake-c.goalAt >= lagLimit
+			o.stalled = o.stalled && needed || o.down || awake-c.goalAt >= max(lagLimit, tolerance)
 			o.end, _ = r.durableEnd(c.replica)
 		}
 		others = append(others, o)
@@ -109,7 +109,7 @@ func (r *Replica) candidates(others []candidate, now time.Duration) []candidate 
 	return others
 }
 
-// followLag moves a follower's goal to the log's end once the follower has reached it.
+// followLag moves a follower's goal to the leader's durable end once the follower has reached it.
 func (c *cursor) followLag(member bool, end stream.Offset, now, paused time.Duration) {
 	c.goalAt = min(c.goalAt+paused, now)
 	if !member || c.durable >= c.goal {

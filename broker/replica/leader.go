@@ -12,7 +12,7 @@ import (
 // These are a leader's limits and timeouts. Wrong values can make writes slow, but can't lose records.
 const (
 	// stallLimit is how long a member of the in-sync set may make no durable
-	// progress while the leader waits for it.
+	// progress while the leader waits for it. Env.Tolerance extends it under load, as it does lagLimit and lostAfter.
 	stallLimit = 400 * time.Millisecond
 	// lagLimit is how far a member may lag if commits do not need it. Until it is evicted, each new
 	// record is on two disks only, and a new leader may have to fetch that much. It also limits how long
@@ -500,20 +500,21 @@ func (r *Replica) Tick() bool {
 	paused := max(0, now-l.tickedAt-TickEvery)
 	l.tickedAt = now
 	end := r.log.End()
+	due := max(r.log.DurableEnd(), r.hw) // a follower is not late while the leader's disk is no faster
 	quiet := l.pending == nil && r.hw == end
 	for _, c := range l.cursors {
 		c.progressAt = min(c.progressAt+paused, now)
-		if c.acked && c.durable >= end {
+		if c.acked && c.durable >= due {
 			c.progressAt = now
 		}
-		if c.overdue(now) {
+		if c.overdue(now, r.env.Tolerance()) {
 			c.doublings = min(c.doublings+1, mostDoublings)
 			c.shakeHands(r)
 		} else if c.state == pushing && len(c.inFlight) == 0 && c.next < end {
 			r.env.PushReady(c.node, c.lane, r) // the last read for this follower may have failed
 		}
 		member := slices.Contains(l.inSync.members, c.replica)
-		c.followLag(member, end, now, paused)
+		c.followLag(member, due, now, paused)
 		c.pace.measure(c.durable, end, now)
 		if c.eligible && len(c.inFlight) > 0 { // on a very slow link, acknowledgements are too rare to judge by
 			r.reportWait(c, now-max(c.progressAt, c.inFlight[0].at), now)

@@ -102,6 +102,9 @@ type Env interface {
 	NeedHedge(r *Replica)
 	// Waited reports how long a follower on a node takes to acknowledge a batch.
 	Waited(node stream.NodeID, w Wait)
+	// Tolerance returns for how long the present load can keep a healthy disk from making progress, judging by this node's
+	// disk. It is 0 without load.
+	Tolerance() time.Duration
 	// IsSlow reports whether a node keeps taking far longer than its peers.
 	IsSlow(node stream.NodeID) bool
 	// Alarm reports a state that the protocol excludes: a disk has lost data, or a program is

@@ -82,6 +82,8 @@ type stage struct {
 	elapsed time.Duration
 	puts    int
 	slow    stream.NodeID // the node that the cluster avoids, if any
+
+	tolerance time.Duration // of all nodes
 }
 
 func newStage(t *testing.T) *stage {
@@ -320,6 +322,7 @@ func (m *machine) Deferred(stream.NodeID, int, bool)              {}
 func (m *machine) NeedHedge(*Replica)                             { m.hedging = true }
 func (m *machine) Waited(stream.NodeID, Wait)                     {}
 func (m *machine) IsSlow(node stream.NodeID) bool                 { return node == m.stage.slow }
+func (m *machine) Tolerance() time.Duration                       { return m.stage.tolerance }
 func (m *machine) NeedTick(*Replica)                              {}
 
 func (m *machine) WatermarkReady(to stream.NodeID, _ Lane, _ *Replica) {

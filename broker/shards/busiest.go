@@ -29,7 +29,9 @@ type trafficSample struct {
 }
 
 // IsSaturated reports whether load saturates this node's disk, by its own measurement or by the cluster's verdict.
-func (h *Host) IsSaturated() bool { return h.diskLoad.IsSaturated() || h.Slow().IsSaturated(h.node) }
+func (h *Host) IsSaturated() bool {
+	return h.env.diskLoad.IsSaturated() || h.Slow().IsSaturated(h.node)
+}
 
 // Saturation describes the load on this node's disk. It returns nil unless the disk is saturated.
 func (h *Host) Saturation() *pb.Saturation {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"shardstream/broker/diskhealth"
 	"shardstream/broker/gray"
 	"shardstream/broker/link"
 	"shardstream/broker/replica"
@@ -30,6 +31,7 @@ type env struct {
 	peers         *peers
 	gray          *gray.Detector
 	slow          gray.Judge
+	diskLoad      *diskhealth.Load
 	logger        *slog.Logger
 	ticks, hedges *rounds
 	wakeChanges   chan struct{} // capacity 1; has a value if there is something to propose
@@ -47,7 +49,7 @@ var _ replica.Env = (*env)(nil)
 
 func newEnv(node stream.NodeID, incarnation uint64, c *link.Clock, ctl *link.Control, logger *slog.Logger) *env {
 	return &env{
-		node: node, incarnation: incarnation, clock: c, control: ctl, logger: logger, gray: gray.New(),
+		node: node, incarnation: incarnation, clock: c, control: ctl, logger: logger, gray: gray.New(), diskLoad: new(diskhealth.Load),
 		ticks: newRounds(replica.TickEvery, (*replica.Replica).Tick), hedges: newRounds(replica.HedgeEvery, (*replica.Replica).Hedge),
 		wakeChanges: make(chan struct{}, 1), alarms: make(map[stream.NodeID]alarm),
 		changes: make(map[*replica.Replica]*pb.InSyncChange), seals: make(map[*replica.Replica]*pb.Seal),
@@ -85,6 +87,8 @@ func (e *env) Waited(node stream.NodeID, w replica.Wait) {
 		e.gray.Follower(node).Waited(w)
 	}
 }
+
+func (e *env) Tolerance() time.Duration { return e.diskLoad.Tolerance() }
 
 func (e *env) IsSlow(node stream.NodeID) bool { return e.slow.IsSlow(node) }
 

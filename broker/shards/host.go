@@ -53,7 +53,6 @@ type Host struct {
 	wakeCorruption chan struct{}        // capacity 1; has a value if there is new damage
 	notifier       notifier
 	lagTrend       lagTrend
-	diskLoad       *diskhealth.Load
 	saturation     atomic.Pointer[pb.Saturation] // see Saturation
 	restoring      atomic.Int64                  // see Restoring
 	// wakeLeftovers has capacity 1, and a value if leftovers has copies.
@@ -163,7 +162,7 @@ func Open(ctx, running context.Context, cfg Config) (*Host, error) {
 	e := newEnv(node, cfg.Incarnation, ctl.Clock, ctl, cfg.Logger)
 	h := newHost(node, cfg.Incarnation, cfg.Records, ctl.Meta, e, cfg.Logger)
 	h.answered, h.Archive = cfg.Answered, archive.New(cfg.Archive, ctl, cfg.Incarnation, cfg.Logger)
-	h.acknowledgeTwo, h.diskLoad = cfg.AcknowledgeTwo, cmp.Or(cfg.DiskLoad, new(diskhealth.Load))
+	h.acknowledgeTwo, e.diskLoad = cfg.AcknowledgeTwo, cmp.Or(cfg.DiskLoad, e.diskLoad)
 	if cfg.Archive.Bucket != nil {
 		h.archiveAfter = max(cfg.Archive.After, time.Minute)
 	}

@@ -402,6 +402,7 @@ func (w *world) wait(d time.Duration) {
 // catch up.
 func (w *world) heal() {
 	clear(w.slow)
+	clear(w.tolerance)
 	for _, n := range w.nodes {
 		n.disk.hangs, n.disk.full = 0, false
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"shardstream/broker/diskhealth"
 	"shardstream/broker/replica"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -60,7 +61,8 @@ func (w *world) moves() []move {
 
 func (w *world) chooseSlow() {
 	w.slow = map[stream.NodeID]bool{w.anyNode().id: w.chance(70), w.anyNode().id: w.chance(30)}
-	w.logf("slow: %v", w.slow)
+	w.tolerance = map[stream.NodeID]time.Duration{w.anyNode().id: time.Duration(w.rng.Int64N(int64(diskhealth.MaxTolerance)))}
+	w.logf("slow: %v, tolerance: %v", w.slow, w.tolerance)
 }
 
 func (w *world) anyNode() *node { return w.nodes[w.rng.IntN(len(w.nodes))] }

@@ -81,7 +81,7 @@ var twoMutants = []mutant{
 		{"broker/replica/read.go", "l.inSync.spare > 0 && end < l.trimAt", "false && end < l.trimAt"},
 	}},
 	{"laggard-stays", "a member that lags is evicted, although commits do not need it", []mutants.Edit{
-		{inSyncFile, " || awake-c.goalAt >= lagLimit", ""},
+		{inSyncFile, " || awake-c.goalAt >= max(lagLimit, tolerance)", ""},
 	}},
 	{"lone-survivor-is-elected", "a shard whose members can't compare their logs is offline", []mutants.Edit{
 		{"metadata/elect.go", "return n > int(sh.GetSpare())", "return n > 0"},

@@ -30,7 +30,7 @@ type Options struct {
 	Queue                *QueueOptions // nil for a run without a queue
 	// Two starts the brokers with --acknowledge two, and adds moves that change the setting.
 	Two bool
-	// Slow adds a move that declares any node slow, or well again.
+	// Slow adds a move that declares any node slow or saturated, or well again.
 	Slow  bool
 	Trace bool
 }
@@ -51,6 +51,8 @@ type world struct {
 	// alarms counts the alarms about each node once a disk has lost writes. While it is nil, an alarm is a violation.
 	alarms map[stream.NodeID]int
 	slow   map[stream.NodeID]bool
+	// tolerance has the nodes that take their disks for saturated.
+	tolerance map[stream.NodeID]time.Duration
 
 	states    []*metadata.State // the metadata after each command, oldest first
 	proposals []*pb.Command     // commands that raft has not committed yet
@@ -339,6 +341,8 @@ func (e env) NeedTick(r *replica.Replica) {
 func (e env) NeedHedge(*replica.Replica) {}
 
 func (e env) Waited(stream.NodeID, replica.Wait) {}
+
+func (e env) Tolerance() time.Duration { return e.n.w.tolerance[e.n.id] }
 
 func (e env) IsSlow(node stream.NodeID) bool { return e.n.w.slow[node] }
 

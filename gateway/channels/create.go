@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"shardstream/gateway/channels/delivery"
-	"shardstream/gateway/channels/iceberg/columns"
 	"shardstream/gateway/channels/keys"
 	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/kinesis"
@@ -18,7 +17,6 @@ import (
 	"shardstream/gateway/records"
 	"shardstream/gateway/resources"
 	"shardstream/gateway/transport"
-	"shardstream/internal/values"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -232,18 +230,20 @@ func resolveDestination(c *operation.Call, set *deliveryroles.Set, ch *pb.Channe
 	if t == nil {
 		return nil
 	}
-	schema, err := set.Schema(t.SchemaArn)
+	text, err := set.Schema(t.SchemaArn)
 	if errors.Is(err, deliveryroles.ErrSchemaSize) {
-		return kinesis.Validation("Unable to use the schema: " + err.Error() + ".")
+		return unusableSchema(err)
 	} else if err != nil {
 		ch.Reason = err.Error()
 		return nil
 	}
-	schema = string(values.TextOf([]byte(schema)))
-	if _, err := columns.Compile(schema, t.PartitionColumn); err != nil {
-		return kinesis.Validation("Unable to use the schema: " + err.Error() + ".")
+	schema, err := compile(text, t.PartitionColumn)
+	if err == nil {
+		t.Schema, err = stored(schema)
 	}
-	t.Schema = columns.ForNewChannel(strings.ToValidUTF8(schema, "\uFFFD"))
+	if err != nil {
+		return unusableSchema(err)
+	}
 	return nil
 }
 

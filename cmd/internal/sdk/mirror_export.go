@@ -30,7 +30,7 @@ func (m Mirror) Export(ctx context.Context, r mirrorcheck.RecordRange, log io.Wr
 		if err != nil {
 			return err
 		}
-		for _, next := range tail.unpack(shard, page.Records) {
+		for _, next := range tail.deaggregate(shard, page.Records) {
 			number, _ := stream.ParseExactSequence(next.sequence)
 			if hasLast && number.Compare(last) > 0 {
 				return nil

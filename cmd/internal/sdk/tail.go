@@ -183,7 +183,7 @@ func (t *Tail) follow(ctx context.Context, s *tailShard, from Position) {
 		return
 	}
 	var shards []types.Shard
-	err = t.persist(ctx, "the list of shards", func(ctx context.Context) (err error) {
+	err = t.retry(ctx, "the list of shards", func(ctx context.Context) (err error) {
 		shards, _, err = t.list(ctx, FewAttempts)
 		return err
 	})
@@ -216,7 +216,7 @@ func (t *Tail) readShard(ctx context.Context, s *tailShard, gaps *gapCheck) (end
 			return false, err
 		}
 		stored, passed := t.cutAtUntil(out.Records)
-		if err := t.print(t.keepMatches(ctx, t.unpack(s, stored))); err != nil || passed {
+		if err := t.print(t.keepMatches(ctx, t.deaggregate(s, stored))); err != nil || passed {
 			return false, err
 		}
 		if out.NextShardIterator == nil {

@@ -214,7 +214,7 @@ func (w *walk) read(ctx context.Context, from Position, end int64, mayDrop bool)
 				win.first = page[0]
 			}
 			win.last, win.count = page[len(page)-1], win.count+len(page)
-			win.records = append(win.records, t.keepMatches(ctx, t.unpack(w.shard, page))...)
+			win.records = append(win.records, t.keepMatches(ctx, t.deaggregate(w.shard, page))...)
 			win.records = slices.Delete(win.records, 0, max(0, len(win.records)-t.Last))
 		}
 		// AWS rounds MillisBehindLatest, so a full page may have successors although it is 0.

@@ -1,10 +1,7 @@
 package sdk
 
 import (
-	"cmp"
 	"context"
-	"fmt"
-	"math"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -12,7 +9,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/internal/payload"
-	"shardstream/internal/wait"
 	"shardstream/stream"
 )
 
@@ -22,81 +18,71 @@ type shardReader struct {
 	shard    *tailShard
 	from     Position // of the next page
 	began    time.Time
-	iterator *string
+	iterator *string // nil if the reader needs a new one
 }
 
 func (t *Tail) newReader(s *tailShard, from Position) *shardReader {
 	return &shardReader{tail: t, shard: s, from: from, began: t.now()}
 }
 
-// next returns the next page. It fails only as persist does.
-func (r *shardReader) next(ctx context.Context, limit int32) (out *kinesis.GetRecordsOutput, _ error) {
-	err := r.tail.persist(ctx, *r.shard.ShardId, func(ctx context.Context) (err error) {
-		out, err = r.try(ctx, limit)
-		if ErrorCode(err) == "ExpiredIteratorException" {
-			r.iterator = nil
-		}
-		if r.iterator == nil && r.from == Latest {
-			r.from = At(r.began) // a new LATEST would skip the records that arrived meanwhile
-		}
+// next returns the next page, and advances the position.
+func (r *shardReader) next(ctx context.Context, limit int32) (*kinesis.GetRecordsOutput, error) {
+	var page *kinesis.GetRecordsOutput
+	err := r.tail.retry(ctx, *r.shard.ShardId, func(ctx context.Context) (err error) {
+		page, err = r.readOnce(ctx, limit)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	if n := len(out.Records); n > 0 {
-		r.from = afterSequence(*out.Records[n-1].SequenceNumber)
+	if n := len(page.Records); n > 0 {
+		r.from = afterSequence(*page.Records[n-1].SequenceNumber)
 	}
-	r.iterator = out.NextShardIterator
-	return out, nil
+	r.iterator = page.NextShardIterator
+	return page, nil
 }
 
-// persist repeats a call until it succeeds, and warns meanwhile. It fails if ctx ends, if GiveUpAfter
-// has passed, or if a retry would fail too. what names the thing that the call reads.
-func (t *Tail) persist(ctx context.Context, what string, call func(context.Context) error) error {
-	patient, cancel := context.WithTimeout(ctx, cmp.Or(t.GiveUpAfter, math.MaxInt64))
-	defer cancel()
-	o := watch(func(err error) { t.warn(what, err) })
-	defer o.end()
-	backoff := wait.Backoff{First: max(50*time.Millisecond, t.PollInterval), Max: 5 * time.Second}
-	for pause := time.Duration(0); patient.Err() == nil; {
-		switch err := call(patient); {
-		case err == nil:
-			return nil
-		case Permanent(ErrorCode(err)):
-			return PlainError(err)
-		case patient.Err() == nil: // all other errors can pass, such as throttling, a server that is down, or a disabled key
-			o.failed(err)
-			pause = backoff.Next(pause)
-			_ = wait.For(patient, pause) // the loop checks patient
-		}
-	}
-	if ctx.Err() == nil {
-		return fmt.Errorf("can't read %s for %v (--give-up-after), so records may be missing: %v", what, t.GiveUpAfter, o.cause)
-	}
-	return context.Cause(ctx)
-}
-
-// oneAttempt leaves the retries to persist. A gateway can take seconds for each attempt.
-func oneAttempt(o *kinesis.Options) { o.RetryMaxAttempts = 1 }
-
-func (r *shardReader) try(ctx context.Context, limit int32) (*kinesis.GetRecordsOutput, error) {
-	client := r.tail.Client
+// readOnce makes one attempt to read a page.
+func (r *shardReader) readOnce(ctx context.Context, limit int32) (*kinesis.GetRecordsOutput, error) {
 	if r.iterator == nil {
-		in := &kinesis.GetShardIteratorInput{StreamName: &r.tail.Stream, ShardId: r.shard.ShardId, ShardIteratorType: r.from.kind}
-		if r.from.kind == types.ShardIteratorTypeAtTimestamp {
-			in.Timestamp = &r.from.at
-		} else if r.from.sequence != "" {
-			in.StartingSequenceNumber = &r.from.sequence
-		}
-		out, err := client.GetShardIterator(ctx, in, oneAttempt)
+		iterator, err := r.newIterator(ctx)
 		if err != nil {
+			r.dropIterator()
 			return nil, err
 		}
-		r.iterator = out.ShardIterator
+		r.iterator = iterator
 	}
-	return client.GetRecords(ctx, &kinesis.GetRecordsInput{ShardIterator: r.iterator, Limit: &limit}, oneAttempt)
+	page, err := r.tail.Client.GetRecords(ctx, &kinesis.GetRecordsInput{ShardIterator: r.iterator, Limit: &limit}, oneAttempt)
+	if ErrorCode(err) == "ExpiredIteratorException" {
+		r.dropIterator()
+	}
+	return page, err
 }
+
+// dropIterator makes the next attempt ask for a new iterator.
+func (r *shardReader) dropIterator() {
+	r.iterator = nil
+	if r.from == Latest {
+		r.from = At(r.began) // a new LATEST would skip the records that arrived meanwhile
+	}
+}
+
+func (r *shardReader) newIterator(ctx context.Context) (*string, error) {
+	in := &kinesis.GetShardIteratorInput{StreamName: &r.tail.Stream, ShardId: r.shard.ShardId, ShardIteratorType: r.from.kind}
+	if r.from.kind == types.ShardIteratorTypeAtTimestamp {
+		in.Timestamp = &r.from.at
+	} else if r.from.sequence != "" {
+		in.StartingSequenceNumber = &r.from.sequence
+	}
+	out, err := r.tail.Client.GetShardIterator(ctx, in, oneAttempt)
+	if err != nil {
+		return nil, err
+	}
+	return out.ShardIterator, nil
+}
+
+// oneAttempt leaves the retries to Tail.retry. A gateway can take seconds for each attempt.
+func oneAttempt(o *kinesis.Options) { o.RetryMaxAttempts = 1 }
 
 // skippedPast reports whether an empty page lies well after a time. AWS crosses a long pause in many
 // empty pages, whose MillisBehindLatest shows how far they are.
@@ -105,24 +91,18 @@ func (r *shardReader) skippedPast(out *kinesis.GetRecordsOutput, at time.Time) b
 	return len(out.Records) == 0 && !r.shard.isClosed() && behind > time.Minute && r.tail.now().Add(-behind).After(at.Add(time.Minute))
 }
 
-// warn reports a temporary error, at most every ten seconds.
-func (t *Tail) warn(id string, err error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if time.Since(t.warned) > warnEvery {
-		t.warned = time.Now()
-		fmt.Fprintf(t.Log, "shardstream %s: %s: %s\n", cmp.Or(t.Command, "tail"), id, retrying(err))
-	}
-}
-
 func arrivalOf(r types.Record) time.Time { return aws.ToTime(r.ApproximateArrivalTimestamp) }
 
-// unpack returns the records to print for a page: those that may match by their key, and parts for aggregates.
-func (t *Tail) unpack(s *tailShard, page []types.Record) []record {
-	records, key := make([]record, 0, len(page)), stream.ParseKeyFilter(t.Key)
+// deaggregate returns a page's records, with the parts of each aggregate in its place. It omits those that --key rules out.
+func (t *Tail) deaggregate(s *tailShard, page []types.Record) []record {
+	records := make([]record, 0, len(page))
+	keyFilter := stream.ParseKeyFilter(t.Key)
 	for _, stored := range page {
-		r := record{shard: *s.ShardId, sequence: aws.ToString(stored.SequenceNumber), arrival: arrivalOf(stored)}
-		if r.key, r.data = aws.ToString(stored.PartitionKey), stored.Data; !t.Deaggregate && t.Key == "" {
+		r := record{
+			shard: *s.ShardId, sequence: aws.ToString(stored.SequenceNumber), arrival: arrivalOf(stored),
+			key: aws.ToString(stored.PartitionKey), data: stored.Data,
+		}
+		if !t.Deaggregate && t.Key == "" {
 			records = append(records, r)
 			continue
 		}
@@ -133,12 +113,13 @@ func (t *Tail) unpack(s *tailShard, page []types.Record) []record {
 				t.noteUndecodedLocked(r, "a KPL aggregate that is corrupt, or inside another, counts as one record with its outer key")
 				t.mu.Unlock()
 			}
-			if t.Invert || key.Matches(part.PartitionKey) {
-				if content.IsAggregate() {
-					r.key, r.data, r.part = string(part.PartitionKey), part.Data, new(int(i))
-				}
-				records = append(records, r)
+			if !t.Invert && !keyFilter.Matches(part.PartitionKey) {
+				continue
 			}
+			if content.IsAggregate() {
+				r.key, r.data, r.part = string(part.PartitionKey), part.Data, new(int(i))
+			}
+			records = append(records, r)
 		}
 	}
 	return records

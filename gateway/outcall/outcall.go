@@ -5,9 +5,7 @@ package outcall
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"crypto/tls"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"io"
@@ -19,8 +17,8 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
-	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 
+	"shardstream/internal/awsconfig"
 	"shardstream/internal/foreign"
 	"shardstream/internal/text"
 	"shardstream/stream"
@@ -56,9 +54,7 @@ func Sign(r *http.Request, body []byte, keys aws.CredentialsProvider, service, r
 	if err != nil {
 		return errNoKeys
 	}
-	sum := sha256.Sum256(body)
-	// A signer remembers the secret of an access key for the day, so a shared one would ignore a corrected secret.
-	return v4.NewSigner().SignHTTP(r.Context(), current, r, hex.EncodeToString(sum[:]), service, region, time.Now())
+	return awsconfig.Sign(r, body, current, service, region)
 }
 
 // APIError returns the error in an answer of a function or of one of AWS's APIs.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,9 +12,9 @@ import (
 	"strings"
 	"time"
 
-	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
+	"shardstream/internal/awsconfig"
 	"shardstream/internal/loss"
 	"shardstream/internal/text"
 )
@@ -75,22 +74,17 @@ func printableLosses(losses []loss.Loss) *loss.Error {
 // ErrNoConsole means that the endpoint does not serve the console's API.
 var ErrNoConsole = errors.New("check that it is a Shardstream gateway and serves the console")
 
-func consoleRequest(ctx context.Context, o kinesis.Options, method, path string, in any) (*http.Request, error) {
+func consoleRequest(ctx context.Context, o kinesis.Options, method, path string, in any) (r *http.Request, err error) {
 	if o.BaseEndpoint == nil {
 		return nil, errors.New("AWS does not offer this: give a Shardstream gateway as --endpoint")
 	}
-	return signedRequest(ctx, o, "kinesis", method, "/_shardstream/api/"+path, in)
-}
-
-// signedRequest returns a request to o.BaseEndpoint for a service. Its body is in as JSON, unless in is nil.
-func signedRequest(ctx context.Context, o kinesis.Options, service, method, path string, in any) (r *http.Request, err error) {
 	var body []byte
 	if in != nil {
 		if body, err = json.Marshal(in); err != nil {
 			return nil, err
 		}
 	}
-	url := strings.TrimSuffix(*o.BaseEndpoint, "/") + path
+	url := strings.TrimSuffix(*o.BaseEndpoint, "/") + "/_shardstream/api/" + path
 	if r, err = http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body)); err != nil {
 		return nil, err
 	}
@@ -100,5 +94,5 @@ func signedRequest(ctx context.Context, o kinesis.Options, service, method, path
 	if err != nil {
 		return nil, err
 	}
-	return r, v4.NewSigner().SignHTTP(ctx, key, r, fmt.Sprintf("%x", sha256.Sum256(body)), service, o.Region, time.Now())
+	return r, awsconfig.Sign(r, body, key, "kinesis", o.Region)
 }

@@ -6,21 +6,21 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
-	"net/url"
 	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/aws/arn"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/lambda"
+	lambdatypes "github.com/aws/aws-sdk-go-v2/service/lambda/types"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"shardstream/admin/lag"
-	"shardstream/internal/text"
 )
 
-// MappingSettings has the members of Lambda's API that a request and its answer share.
+// MappingSettings has a mapping's settings, with the names and the JSON form of Lambda's API.
 type MappingSettings struct {
 	EventSourceArn                 string
 	StartingPosition               string
@@ -37,11 +37,34 @@ type MappingSettings struct {
 	FilterCriteria                 struct{ Filters []struct{ Pattern string } }     `json:",omitzero"`
 }
 
-// StartAt sets the starting position.
-func (s *MappingSettings) StartAt(p Position) {
-	if s.StartingPosition = string(p.kind); !p.at.IsZero() {
-		s.StartingPositionTimestamp = float64(p.at.UnixMilli()) / 1000
+// StartMappingAt sets the starting position of a new mapping.
+func StartMappingAt(in *lambda.CreateEventSourceMappingInput, p Position) {
+	in.StartingPosition = lambdatypes.EventSourcePosition(p.kind)
+	if !p.at.IsZero() {
+		in.StartingPositionTimestamp = &p.at
 	}
+}
+
+// FilterCriteria returns the setting for a mapping's filters. Without patterns, it removes them.
+func FilterCriteria(patterns []string) *lambdatypes.FilterCriteria {
+	filters := []lambdatypes.Filter{}
+	for _, pattern := range patterns {
+		filters = append(filters, lambdatypes.Filter{Pattern: &pattern})
+	}
+	return &lambdatypes.FilterCriteria{Filters: filters}
+}
+
+// ResponseTypes returns the setting that makes a mapping read or ignore batchItemFailures.
+func ResponseTypes(partialFailures bool) []lambdatypes.FunctionResponseType {
+	if partialFailures {
+		return []lambdatypes.FunctionResponseType{lambdatypes.FunctionResponseTypeReportBatchItemFailures}
+	}
+	return []lambdatypes.FunctionResponseType{}
+}
+
+// FailureDestination returns the setting for a mapping's failure records. An empty ARN removes the destination.
+func FailureDestination(arn string) *lambdatypes.DestinationConfig {
+	return &lambdatypes.DestinationConfig{OnFailure: &lambdatypes.OnFailure{Destination: &arn}}
 }
 
 // Mapping is an event source mapping with its last known description.
@@ -70,12 +93,12 @@ func (m *Mapping) Function() string {
 
 // ListMappings returns the mappings of a stream, or of all streams if stream is "".
 func ListMappings(ctx context.Context, client *kinesis.Client, stream string) (all []*Mapping, err error) {
-	for query := ""; ; {
+	for in := new(lambda.ListEventSourceMappingsInput); ; {
 		var page struct {
 			EventSourceMappings []*Mapping
 			NextMarker          string
 		}
-		if err := callLambda(ctx, client, http.MethodGet, query, nil, &page); err != nil {
+		if err := callLambda(ctx, client, (*lambda.Client).ListEventSourceMappings, in, &page); err != nil {
 			return nil, err
 		}
 		for _, m := range page.EventSourceMappings {
@@ -83,7 +106,8 @@ func ListMappings(ctx context.Context, client *kinesis.Client, stream string) (a
 				all = append(all, m)
 			}
 		}
-		if query = "?Marker=" + url.QueryEscape(page.NextMarker); page.NextMarker == "" {
+		in.Marker = &page.NextMarker
+		if page.NextMarker == "" {
 			slices.SortFunc(all, func(a, b *Mapping) int {
 				return cmp.Or(cmp.Compare(a.Function(), b.Function()), cmp.Compare(a.Stream(), b.Stream()), cmp.Compare(a.UUID, b.UUID))
 			})
@@ -103,7 +127,7 @@ func FindMapping(ctx context.Context, client *kinesis.Client, name string) (*Map
 	missing := fmt.Errorf("there is no mapping %s (see 'shardstream mapping list')", name)
 	if id := name[strings.LastIndexByte(name, ':')+1:]; IsMappingID(id) {
 		m := &Mapping{UUID: id, client: client}
-		if err := m.call(ctx, http.MethodGet, nil); CallCode(err) != notFound {
+		if err := m.describe(ctx); CallCode(err) != notFound {
 			return m, err
 		}
 		return nil, missing
@@ -144,17 +168,14 @@ func OfFunction[M any](all []M, name string, function func(M) string) []M {
 	return qualified
 }
 
-// newMapping is the input of CreateEventSourceMapping.
-type newMapping struct {
-	MappingSettings
-	FunctionName string
-	Enabled      bool
-}
-
 // CreateMapping creates a mapping, and waits until it is no longer Creating.
-func CreateMapping(ctx context.Context, client *kinesis.Client, function string, enabled bool, settings MappingSettings) (*Mapping, error) {
+func CreateMapping(ctx context.Context, client *kinesis.Client, in *lambda.CreateEventSourceMappingInput, standby bool) (*Mapping, error) {
+	var options []func(*lambda.Options)
+	if standby {
+		options = append(options, lambda.WithAPIOptions(smithyhttp.SetHeaderValue(standbyHeader, "true")))
+	}
 	m := &Mapping{client: client}
-	if err := callLambda(ctx, client, http.MethodPost, "", newMapping{settings, function, enabled}, m); err != nil {
+	if err := callLambda(ctx, client, (*lambda.Client).CreateEventSourceMapping, in, m, options...); err != nil {
 		return nil, err
 	}
 	return m, m.settle(ctx)
@@ -162,16 +183,17 @@ func CreateMapping(ctx context.Context, client *kinesis.Client, function string,
 
 // SetEnabled resumes or pauses the mapping, and waits until its state says so.
 func (m *Mapping) SetEnabled(ctx context.Context, enabled bool) error {
-	return m.Update(ctx, map[string]any{"Enabled": enabled})
+	return m.Update(ctx, &lambda.UpdateEventSourceMappingInput{Enabled: &enabled})
 }
 
-// Update sets fields of UpdateEventSourceMapping's input, and waits until the mapping has settled.
-func (m *Mapping) Update(ctx context.Context, changes map[string]any) error {
+// Update changes the settings that are set in the input, and waits until the mapping has settled.
+func (m *Mapping) Update(ctx context.Context, in *lambda.UpdateEventSourceMappingInput) error {
 	if err := m.settle(ctx); err != nil {
 		return err
 	}
 	m.MappingSettings = MappingSettings{} // the response omits the settings that were removed
-	if err := m.call(ctx, http.MethodPut, changes); err != nil {
+	in.UUID = &m.UUID
+	if err := callLambda(ctx, m.client, (*lambda.Client).UpdateEventSourceMapping, in, m); err != nil {
 		return err
 	}
 	return m.settle(ctx)
@@ -181,10 +203,10 @@ func (m *Mapping) Update(ctx context.Context, changes map[string]any) error {
 func (m *Mapping) Delete(ctx context.Context) error {
 	err := m.settle(ctx)
 	if err == nil {
-		err = m.call(ctx, http.MethodDelete, nil)
+		err = callLambda(ctx, m.client, (*lambda.Client).DeleteEventSourceMapping, &lambda.DeleteEventSourceMappingInput{UUID: &m.UUID}, m)
 	}
 	if err == nil {
-		err = Await(ctx, "the mapping is still Deleting", func() (bool, error) { return false, m.call(ctx, http.MethodGet, nil) })
+		err = Await(ctx, "the mapping is still Deleting", func() (bool, error) { return false, m.describe(ctx) })
 	}
 	if CallCode(err) == notFound {
 		return nil
@@ -208,59 +230,43 @@ func (m *Mapping) settle(ctx context.Context) error {
 		return nil
 	}
 	return Await(ctx, "the mapping is still "+m.State, func() (bool, error) {
-		err := m.call(ctx, http.MethodGet, nil)
+		err := m.describe(ctx)
 		return settled(), err
 	})
 }
 
-func (m *Mapping) call(ctx context.Context, method string, in any) error {
-	return callLambda(ctx, m.client, method, "/"+url.PathEscape(m.UUID), in, m)
+func (m *Mapping) describe(ctx context.Context) error {
+	return callLambda(ctx, m.client, (*lambda.Client).GetEventSourceMapping, &lambda.GetEventSourceMappingInput{UUID: &m.UUID}, m)
 }
 
-// callLambda calls a path below Lambda's mappings, with the client's endpoint, credentials and trusted certificates.
-// Each of the headers gets the value true.
-func callLambda(ctx context.Context, client *kinesis.Client, method, path string, in, out any, headers ...string) error {
-	return callLambdaPath(ctx, client, method, "/2015-03-31/event-source-mappings"+path, in, out, headers...)
+// TagMapping sets tags of the mapping with an ARN.
+func TagMapping(ctx context.Context, client *kinesis.Client, arn *string, tags map[string]string) error {
+	return callLambda(ctx, client, (*lambda.Client).TagResource, &lambda.TagResourceInput{Resource: arn, Tags: tags}, nil)
 }
 
-// callLambdaPath is like callLambda for any path of Lambda's API. With a nil out, it ignores the response's body.
-func callLambdaPath(ctx context.Context, client *kinesis.Client, method, path string, in, out any, headers ...string) error {
+// callLambda runs an operation of Lambda with the endpoint, credentials and trusted certificates of a Kinesis client.
+// It decodes the response into out unless that is nil, because the SDK's types lack Shardstream's fields.
+func callLambda[In, Out any](
+	ctx context.Context, client *kinesis.Client, operation func(*lambda.Client, context.Context, *In, ...func(*lambda.Options)) (*Out, error),
+	in *In, out any, options ...func(*lambda.Options),
+) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	o := client.Options()
-	if o.BaseEndpoint == nil { // in each of AWS's partitions, the hosts of the two services differ only in their first part
-		resolved, err := o.EndpointResolverV2.ResolveEndpoint(ctx, kinesis.EndpointParameters{Region: &o.Region})
-		if err != nil {
-			return err
-		}
-		o.BaseEndpoint = new(strings.Replace(resolved.URI.String(), "//kinesis", "//lambda", 1))
+	recorder := &bodyRecorder{next: o.HTTPClient}
+	service := lambda.New(lambda.Options{
+		Region: o.Region, BaseEndpoint: o.BaseEndpoint, Credentials: o.Credentials, HTTPClient: recorder,
+		Retryer: aws.NopRetryer{}, // a creation is not idempotent
+	})
+	_, err := operation(service, ctx, in, options...)
+	if failed, ok := errors.AsType[*smithyhttp.ResponseError](err); ok && failed.Response.Status != "" && failed.Response.Header.Get("X-Amzn-Errortype") == "" {
+		return fmt.Errorf("the endpoint responds with %s: it does not serve event source mappings", failed.Response.Status)
 	}
-	request, err := signedRequest(ctx, o, "lambda", method, path, in)
 	if err != nil {
-		return err
+		return &CallError{Code: ErrorCode(err), Err: PlainError(err)}
 	}
-	for _, name := range headers {
-		request.Header.Set(name, "true")
+	if out == nil {
+		return nil
 	}
-	response, err := o.HTTPClient.Do(request)
-	if err != nil {
-		return PlainError(err)
-	}
-	defer response.Body.Close()
-	answer := json.NewDecoder(io.LimitReader(response.Body, maxDescriptionBytes))
-	if response.StatusCode/100 == 2 {
-		if out == nil {
-			return nil
-		}
-		return answer.Decode(out)
-	}
-	var failure struct{ Message string }
-	code, _, _ := strings.Cut(response.Header.Get("X-Amzn-Errortype"), ":")
-	if answer.Decode(&failure) != nil || code == "" || failure.Message == "" {
-		return fmt.Errorf("the endpoint responds with %s: %w", response.Status, errNoMappings)
-	}
-	err = errors.New(text.Printable([]byte(code + ": " + failure.Message)))
-	return &CallError{Code: code, Err: explainResponse(err, code, response)}
+	return json.Unmarshal(recorder.body, out)
 }
-
-var errNoMappings = errors.New("it does not serve event source mappings")

@@ -9,6 +9,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+	"github.com/aws/aws-sdk-go-v2/service/lambda"
+	lambdatypes "github.com/aws/aws-sdk-go-v2/service/lambda/types"
 
 	"shardstream/admin/definition"
 	"shardstream/metadata"
@@ -50,12 +52,15 @@ func (c *SettingsCopy) updateStandby(ctx context.Context, p definition.Pair) err
 	client := c.Mirror.Client
 	switch p.Local.Kind {
 	case metadata.KindMapping:
-		mapping := &Mapping{UUID: p.Local.ID, client: client}
+		mapping, err := FindMapping(ctx, client, p.Local.ID)
+		if err != nil {
+			return err
+		}
 		settings := p.Source.Mapping
 		if !slices.Contains(p.Copyable(), definition.FailureDestination) {
 			settings.OnFailure = p.Local.Mapping.OnFailure
 		}
-		return mapping.Update(ctx, mappingFields(settings))
+		return mapping.Update(ctx, mappingUpdate(settings))
 	case metadata.KindQueue:
 		_, err := Call(ctx, client.UpdateQueue, &kinesis.UpdateQueueInput{QueueARN: c.arnOf(p.Local), QueueAttributes: queueAttributes(p.Source.Queue)})
 		return err
@@ -76,39 +81,36 @@ func (c *SettingsCopy) createMapping(ctx context.Context, r definition.Resource)
 		}
 		sourceARN = c.arnOf(consumer)
 	}
-	in := mappingFields(r.Mapping)
-	in["FunctionName"] = r.Mapping.Function
-	in["EventSourceArn"] = sourceARN
-	in["StartingPosition"] = types.ShardIteratorTypeTrimHorizon
-	in["Tags"] = r.Tags
-	in["Enabled"] = false
-	_, err := createStandbyMapping(ctx, c.Mirror.Client, in, r.Mapping.Enabled)
+	u := mappingUpdate(r.Mapping)
+	_, err := CreateMapping(ctx, c.Mirror.Client, &lambda.CreateEventSourceMappingInput{
+		FunctionName: &r.Mapping.Function, EventSourceArn: sourceARN, StartingPosition: lambdatypes.EventSourcePositionTrimHorizon, Tags: r.Tags,
+		Enabled: u.Enabled, FilterCriteria: u.FilterCriteria, BatchSize: u.BatchSize, MaximumBatchingWindowInSeconds: u.MaximumBatchingWindowInSeconds,
+		TumblingWindowInSeconds: u.TumblingWindowInSeconds, ParallelizationFactor: u.ParallelizationFactor, MetricsConfig: u.MetricsConfig,
+		MaximumRetryAttempts: u.MaximumRetryAttempts, MaximumRecordAgeInSeconds: u.MaximumRecordAgeInSeconds, DestinationConfig: u.DestinationConfig,
+		BisectBatchOnFunctionError: u.BisectBatchOnFunctionError, FunctionResponseTypes: u.FunctionResponseTypes,
+	}, true)
 	return err
 }
 
-// mappingFields returns the input of UpdateEventSourceMapping. It includes empty values, because they remove a setting.
-func mappingFields(m definition.Mapping) map[string]any {
-	filters := []map[string]string{}
-	for _, pattern := range m.Filters {
-		filters = append(filters, map[string]string{"Pattern": pattern})
+// mappingUpdate includes empty values, because they remove a setting.
+func mappingUpdate(m definition.Mapping) *lambda.UpdateEventSourceMappingInput {
+	metrics := []lambdatypes.EventSourceMappingMetric{}
+	for _, name := range m.Metrics {
+		metrics = append(metrics, lambdatypes.EventSourceMappingMetric(name))
 	}
-	responseTypes := []string{}
-	if m.PartialFailures {
-		responseTypes = append(responseTypes, "ReportBatchItemFailures")
-	}
-	return map[string]any{
-		"Enabled":                        m.Enabled,
-		"FilterCriteria":                 map[string]any{"Filters": filters},
-		"BatchSize":                      m.BatchSize,
-		"MaximumBatchingWindowInSeconds": m.BatchWindowSeconds,
-		"TumblingWindowInSeconds":        m.TumblingWindowSeconds,
-		"ParallelizationFactor":          m.Parallel,
-		"MaximumRetryAttempts":           m.Retries,
-		"MaximumRecordAgeInSeconds":      m.MaxAgeSeconds,
-		"BisectBatchOnFunctionError":     m.Bisect,
-		"FunctionResponseTypes":          responseTypes,
-		"DestinationConfig":              map[string]any{"OnFailure": map[string]string{"Destination": m.OnFailure}},
-		"MetricsConfig":                  map[string]any{"Metrics": m.Metrics},
+	return &lambda.UpdateEventSourceMappingInput{
+		Enabled:                        &m.Enabled,
+		FilterCriteria:                 FilterCriteria(m.Filters),
+		BatchSize:                      new(int32(m.BatchSize)),
+		MaximumBatchingWindowInSeconds: new(int32(m.BatchWindowSeconds)),
+		TumblingWindowInSeconds:        new(int32(m.TumblingWindowSeconds)),
+		ParallelizationFactor:          new(int32(m.Parallel)),
+		MaximumRetryAttempts:           new(int32(m.Retries)),
+		MaximumRecordAgeInSeconds:      new(int32(m.MaxAgeSeconds)),
+		BisectBatchOnFunctionError:     &m.Bisect,
+		FunctionResponseTypes:          ResponseTypes(m.PartialFailures),
+		DestinationConfig:              FailureDestination(m.OnFailure),
+		MetricsConfig:                  &lambdatypes.EventSourceMappingMetricsConfig{Metrics: metrics},
 	}
 }
 

@@ -42,7 +42,7 @@ func (c *SettingsCopy) streamARN() *string {
 func (c *SettingsCopy) copyTags(ctx context.Context, p definition.Pair) error {
 	client, arn := c.Mirror.Client, c.arnOf(p.Local)
 	if p.Local.Kind == metadata.KindMapping {
-		return callLambdaPath(ctx, client, http.MethodPost, "/2017-03-31/tags/"+url.PathEscape(*arn), map[string]any{"Tags": p.Source.Tags}, nil)
+		return TagMapping(ctx, client, arn, p.Source.Tags)
 	}
 	_, err := Call(ctx, client.TagResource, &kinesis.TagResourceInput{ResourceARN: arn, Tags: p.Source.Tags})
 	return err

@@ -10,6 +10,7 @@ import (
 	"github.com/alecthomas/kong"
 	"github.com/aws/aws-sdk-go-v2/aws/arn"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/lambda"
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
@@ -138,11 +139,7 @@ func (c *mappingCreateCmd) create(e *cli.Env, client *kinesis.Client, source str
 	if err != nil {
 		return err
 	}
-	create := sdk.CreateMapping
-	if c.Standby {
-		create = sdk.CreateStandbyMapping
-	}
-	m, err := create(e.Ctx, client, c.Function, !c.Paused, c.settings(streamARN, from))
+	m, err := sdk.CreateMapping(e.Ctx, client, c.input(streamARN, from), c.Standby)
 	if m != nil {
 		err = excuseDenied(e, "mapping", err)
 	}
@@ -163,7 +160,7 @@ func (c *mappingCreateCmd) rehearse(e *cli.Env, client *kinesis.Client, source s
 		Partition: "aws", Service: "kinesis", Region: client.Options().Region, AccountID: "000000000000",
 		Resource: "stream/" + source + "/consumer/rehearsal:1",
 	}
-	_, err := sdk.CreateMapping(e.Ctx, client, c.Function, false, c.settings(absent, from))
+	_, err := sdk.CreateMapping(e.Ctx, client, c.input(absent, from), false)
 	if sdk.CallCode(err) != "InvalidParameterValueException" || strings.Contains(err.Error(), "Stream not found") {
 		return nil // rights differ for the real source
 	}
@@ -199,23 +196,33 @@ func checkFailureDestination(to string) error {
 	return nil
 }
 
-// settings returns the request for a mapping of the stream with the ARN source.
-func (c *mappingCreateCmd) settings(source arn.ARN, from sdk.Position) sdk.MappingSettings {
-	s := sdk.MappingSettings{
-		EventSourceArn: source.String(), BatchSize: c.BatchSize, MaximumBatchingWindowInSeconds: int(c.BatchWindow.Seconds()),
-		ParallelizationFactor: c.Parallel, TumblingWindowInSeconds: int(c.TumblingWindow.Seconds()), BisectBatchOnFunctionError: c.Bisect,
-		MaximumRetryAttempts: *cmp.Or(c.Retries, new(-1)), MaximumRecordAgeInSeconds: cmp.Or(int(c.MaxAge.Seconds()), -1),
+// input returns the request for a mapping of the stream with the ARN source.
+func (c *mappingCreateCmd) input(source arn.ARN, from sdk.Position) *lambda.CreateEventSourceMappingInput {
+	in := &lambda.CreateEventSourceMappingInput{
+		FunctionName:                   &c.Function,
+		EventSourceArn:                 new(source.String()),
+		Enabled:                        new(!c.Paused),
+		BatchSize:                      new(int32(c.BatchSize)),
+		MaximumBatchingWindowInSeconds: new(int32(c.BatchWindow.Seconds())),
+		ParallelizationFactor:          new(int32(c.Parallel)),
+		TumblingWindowInSeconds:        new(int32(c.TumblingWindow.Seconds())),
+		BisectBatchOnFunctionError:     &c.Bisect,
+		MaximumRetryAttempts:           new(int32(*cmp.Or(c.Retries, new(noLimit)))),
+		MaximumRecordAgeInSeconds:      new(cmp.Or(int32(c.MaxAge.Seconds()), noLimit)),
+		FunctionResponseTypes:          sdk.ResponseTypes(c.PartialFailures),
 	}
-	s.StartAt(from)
-	if c.PartialFailures {
-		s.FunctionResponseTypes = []string{"ReportBatchItemFailures"}
+	sdk.StartMappingAt(in, from)
+	if len(c.Filter) > 0 {
+		in.FilterCriteria = sdk.FilterCriteria(c.Filter)
 	}
-	for _, pattern := range c.Filter {
-		s.FilterCriteria.Filters = append(s.FilterCriteria.Filters, struct{ Pattern string }{pattern})
+	if c.OnFailure != "" {
+		in.DestinationConfig = sdk.FailureDestination(failureARN(c.OnFailure, source))
 	}
-	s.DestinationConfig.OnFailure.Destination = failureARN(c.OnFailure, source)
-	return s
+	return in
 }
+
+// noLimit stands for unlimited retries or an unlimited record age in Lambda's API.
+const noLimit = -1
 
 // failureARN returns the ARN for a value of --on-failure, or "" if that is empty.
 func failureARN(to string, source arn.ARN) string {

@@ -1,13 +1,16 @@
 package use
 
 import (
+	"reflect"
 	"slices"
 	"time"
 
 	"github.com/alecthomas/kong"
 	"github.com/aws/aws-sdk-go-v2/aws/arn"
+	"github.com/aws/aws-sdk-go-v2/service/lambda"
 
 	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/sdk"
 )
 
 type mappingUpdateCmd struct {
@@ -64,42 +67,45 @@ func (c *mappingUpdateCmd) check(command *kong.Context) error {
 			return cli.Usagef("--%s and --clear %[1]s can't be used together", name)
 		}
 	}
-	if len(c.changes(command, arn.ARN{})) == 0 {
+	if reflect.ValueOf(*c.changes(command, arn.ARN{})).IsZero() {
 		return cli.Usagef("name a setting to change, such as --retries 2 or --bisect")
 	}
 	return checkFailureDestination(c.OnFailure)
 }
 
-// changes returns the fields of UpdateEventSourceMapping's input for the flags on the command line.
-func (c *mappingUpdateCmd) changes(command *kong.Context, source arn.ARN) map[string]any {
-	type object = map[string]any
-	const noLimit = -1
-	changes := object{}
-	set := func(flag, field string, value, cleared any) {
-		if cli.OriginOf(command, flag).Rank == cli.ByFlag {
-			changes[field] = value
-		} else if slices.Contains(c.Clear, flag) {
-			changes[field] = cleared
+// changes returns the request for the flags on the command line.
+func (c *mappingUpdateCmd) changes(command *kong.Context, source arn.ARN) *lambda.UpdateEventSourceMappingInput {
+	isNamed := func(flag string) bool {
+		return cli.OriginOf(command, flag).Rank == cli.ByFlag || slices.Contains(c.Clear, flag)
+	}
+	number := func(flag string, value int) *int32 {
+		switch {
+		case slices.Contains(c.Clear, flag):
+			return new(int32(noLimit))
+		case isNamed(flag):
+			return new(int32(value))
 		}
+		return nil
 	}
-	var filters []object
-	for _, pattern := range c.Filter {
-		filters = append(filters, object{"Pattern": pattern})
+	in := &lambda.UpdateEventSourceMappingInput{
+		BatchSize:                      number("batch-size", c.BatchSize),
+		MaximumBatchingWindowInSeconds: number("batch-window", int(c.BatchWindow.Seconds())),
+		ParallelizationFactor:          number("parallel", c.Parallel),
+		TumblingWindowInSeconds:        number("tumbling-window", int(c.TumblingWindow.Seconds())),
+		MaximumRetryAttempts:           number("retries", c.Retries),
+		MaximumRecordAgeInSeconds:      number("max-age", int(c.MaxAge.Seconds())),
 	}
-	responseTypes := []string{}
-	if c.PartialFailures {
-		responseTypes = []string{"ReportBatchItemFailures"}
+	if isNamed("filter") {
+		in.FilterCriteria = sdk.FilterCriteria(c.Filter)
 	}
-	destination := func(to string) object { return object{"OnFailure": object{"Destination": failureARN(to, source)}} }
-	set("batch-size", "BatchSize", c.BatchSize, nil)
-	set("batch-window", "MaximumBatchingWindowInSeconds", c.BatchWindow.Seconds(), nil)
-	set("parallel", "ParallelizationFactor", c.Parallel, nil)
-	set("filter", "FilterCriteria", object{"Filters": filters}, object{})
-	set("tumbling-window", "TumblingWindowInSeconds", c.TumblingWindow.Seconds(), nil)
-	set("retries", "MaximumRetryAttempts", c.Retries, noLimit)
-	set("max-age", "MaximumRecordAgeInSeconds", c.MaxAge.Seconds(), noLimit)
-	set("bisect", "BisectBatchOnFunctionError", c.Bisect, nil)
-	set("partial-failures", "FunctionResponseTypes", responseTypes, nil)
-	set("on-failure", "DestinationConfig", destination(c.OnFailure), destination(""))
-	return changes
+	if isNamed("bisect") {
+		in.BisectBatchOnFunctionError = &c.Bisect
+	}
+	if isNamed("partial-failures") {
+		in.FunctionResponseTypes = sdk.ResponseTypes(c.PartialFailures)
+	}
+	if isNamed("on-failure") {
+		in.DestinationConfig = sdk.FailureDestination(failureARN(c.OnFailure, source))
+	}
+	return in
 }

@@ -3,8 +3,6 @@ package catalog
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"maps"
@@ -14,10 +12,10 @@ import (
 	"sync"
 	"time"
 
-	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	"golang.org/x/oauth2"
 	"golang.org/x/oauth2/clientcredentials"
 
+	"shardstream/internal/awsconfig"
 	"shardstream/internal/foreign"
 )
 
@@ -69,10 +67,7 @@ func (c Config) sign(r *http.Request, body []byte) (sessionToken string, _ error
 			"give the role access-key and secret-key, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", false,
 		}
 	}
-	sum := sha256.Sum256(body)
-	hash := hex.EncodeToString(sum[:])
-	r.Header.Set("X-Amz-Content-Sha256", hash)
-	return keys.SessionToken, v4.NewSigner().SignHTTP(r.Context(), keys, r, hash, c.SigningName, c.SigningRegion, time.Now())
+	return keys.SessionToken, awsconfig.Sign(r, body, keys, c.SigningName, c.SigningRegion)
 }
 
 // token returns the kept token during nine tenths of its life, and otherwise gets a new one.

@@ -210,7 +210,7 @@ func channelSize(c *pb.Channel) int {
 	size := 256 + len(c.GetId()) + len(c.GetName()) + len(c.GetReason()) + len(c.GetLastObject()) + len(c.GetError().GetText())
 	size += tagsSize(c.GetTags()) + proto.Size(c.GetSettings()) + len(c.GetRound().GetWorker())
 	size += standbySize(c) + 5*len(c.GetUnreadShards())
-	size += proto.Size(c.GetNextTable()) + len(c.GetUnknownNames())
+	size += proto.Size(c.GetNextTable()) + len(c.GetUnknownNames()) + redeliverySize(c)
 	return size + 32*len(c.GetCursors()) + 48*len(c.GetRound().GetRanges())
 }
 

@@ -248,7 +248,7 @@ func (d *draft) carryAsStandbys(old, next *pb.Stream) {
 			ch.Mark = nil // the dropped round may leave a later mark, which would look like that of a copy of the cluster
 		}
 		ch.Standby, ch.Cursors, ch.UnreadShards, ch.Round = true, nil, nil, nil
-		ch.Followed = false
+		ch.Followed, ch.Redelivery = false, nil
 		ch.Error = mended(ch.GetError())
 		ch.Generation++
 		ch.Rounds += roundsSkipped

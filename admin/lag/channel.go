@@ -30,8 +30,8 @@ type Channel struct {
 	Records     uint64 `json:"records"`
 	BytesIn     uint64 `json:"bytesIn"`
 	BytesOut    uint64 `json:"bytesOut"`
-	DeadLetters uint64 `json:"deadLetters"`
-	Expired     uint64 `json:"expired"` // including those that no round has counted yet
+	DeadLetters uint64 `json:"deadLetters"` // without those that were redelivered
+	Expired     uint64 `json:"expired"`     // including those that no round has counted yet
 	DeliveredMs int64  `json:"deliveredMs,omitempty"`
 	LastObject  string `json:"lastObject,omitempty"`
 
@@ -41,6 +41,8 @@ type Channel struct {
 	UnknownMs     int64  `json:"unknownMs,omitempty"` // when that last happened
 	// UnknownNames has some of the fields that the current schema lacks. The gateway sets it for readers of the stream.
 	UnknownNames []string `json:"unknownNames,omitempty"`
+
+	Redelivery *Redelivery `json:"redelivery,omitempty"`
 
 	Error    string `json:"error,omitempty"` // the last one
 	ErrorMs  int64  `json:"errorMs,omitempty"`
@@ -102,9 +104,9 @@ func (r channelReader) progress(m *metadata.View, nowMs int64) *Channel {
 	t, e := ch.GetTotals(), ch.GetError()
 	n := &Channel{
 		Shards: []ChannelShard{}, Records: t.GetRecords(), BytesIn: t.GetBytesIn(), BytesOut: t.GetBytesOut(),
-		DeadLetters: t.GetDeadLetters(), Expired: t.GetExpired(), DeliveredMs: ch.DeliveredMs, LastObject: ch.LastObject,
+		DeadLetters: metadata.DeadLetters(ch), Expired: t.GetExpired(), DeliveredMs: ch.DeliveredMs, LastObject: ch.LastObject,
 		Error: ownWords(e), ErrorMs: e.GetAtMs(), Failures: e.GetFailures(), Standby: ch.Standby,
-		Stopped: metadata.ConsumersStopped(r.stream.Stream),
+		Stopped: metadata.ConsumersStopped(r.stream.Stream), Redelivery: redeliveryOf(ch),
 	}
 	if table := metadata.NewestTable(ch); table != nil {
 		n.SchemaVersion, n.UnknownFields, n.UnknownMs = table.SchemaVersion+1, t.GetUnknownFields(), ch.UnknownMs
@@ -135,10 +137,10 @@ func (r channelReader) progress(m *metadata.View, nowMs int64) *Channel {
 	slices.SortFunc(n.Shards, func(a, b ChannelShard) int {
 		return cmp.Or(cmp.Compare(b.Problem, a.Problem), cmp.Compare(b.Seconds, a.Seconds), cmp.Compare(a.Number, b.Number))
 	})
-	lastSign := max(ch.CreatedMs, ch.ActivatedMs, ch.TransitionAfterMs, ch.DeliveredMs, e.GetAtMs(), ch.Round.GetClaimedUntilMs())
+	lastSign := max(ch.CreatedMs, ch.ActivatedMs, ch.TransitionAfterMs, ch.DeliveredMs, e.GetAtMs(), ch.Round.GetClaimedUntilMs(), int64(ch.Redelivery.GetId()))
 	overdue := n.Lag.Seconds > float64(ch.Settings.GetFreshnessS())+unattendedAfter.Seconds()
 	n.Unattended = nowMs-lastSign > unattendedAfter.Milliseconds() &&
-		(ch.Status == pb.ChannelStatus_CHANNEL_STATUS_CREATING || metadata.ChannelRuns(r.stream.Stream, ch) && (overdue || ch.Round != nil))
+		(ch.Status == pb.ChannelStatus_CHANNEL_STATUS_CREATING || metadata.ChannelRuns(r.stream.Stream, ch) && (overdue || ch.Round != nil || ch.Redelivery.GetRunning() && len(n.Shards) == 0))
 	n.Troubles = n.troubles(ch, n.Expired > t.GetExpired(), LastRemoval(m, r.stream), nowMs)
 	return n
 }

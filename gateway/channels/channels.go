@@ -130,6 +130,9 @@ func optional(s string) *string {
 // effect at once, and the channel is UPDATING for TransitionDelay.
 
 func updateChannel(c *operation.Call, set *deliveryroles.Set, in *kinesis.UpdateChannelInput) (*kinesis.UpdateChannelOutput, *kinesis.Error) {
+	if wantsRedelivery(c) {
+		return redeliver(c, in)
+	}
 	objects, table := in.S3DestinationConfiguration, in.S3TablesDestinationConfiguration
 	schemaARN := c.Header.Get(kinesis.SchemaHeader)
 	if objects == nil && table == nil && in.LoggingConfiguration == nil && schemaARN == "" {

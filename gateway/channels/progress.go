@@ -27,7 +27,9 @@ func answerWithProgress(c *operation.Call, ch operation.Channel, out *kinesis.De
 	}}
 	p := cluster.MeasureChannel(c.Context(), ch.Source, ch.Channel, c.Clock.NowMs())
 	if note, ok := delivery.ParseLetterNote(ch.Error.GetText()); ok {
-		p.DeadLetterReason, p.DeadLetterMs, p.OnlyDeadLetters = note.Reason, p.ErrorMs, note.Round >= ch.Rounds && note.DeadLetters == note.Records
+		if p.DeadLetters > 0 { // a redelivery may have delivered them all
+			p.DeadLetterReason, p.DeadLetterMs, p.OnlyDeadLetters = note.Reason, p.ErrorMs, note.Round >= ch.Rounds && note.DeadLetters == note.Records
+		}
 		p.Error, p.ErrorMs, p.Failures = "", 0, 0
 	} else if maySeeErrors(c, ch) {
 		p.Error = ch.Error.GetText()

@@ -22,7 +22,7 @@ type Bucket interface {
 	Get(ctx context.Context, key string) ([]byte, error)
 	// List returns the objects below a prefix, which must end with a slash.
 	List(ctx context.Context, prefix string) ([]Object, error)
-	// ListAfter returns the first PageSize keys below a prefix that are greater than after, sorted.
+	// ListAfter returns the first PageSize keys with a prefix that are greater than after, sorted.
 	ListAfter(ctx context.Context, prefix, after string) ([]string, error)
 	// ListPage is like ListAfter, and describes the objects.
 	ListPage(ctx context.Context, prefix, after string) ([]Object, error)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"path"
 	"slices"
 	"strings"
 
@@ -34,13 +35,17 @@ func (d Dir) ListPage(ctx context.Context, prefix, after string) (objects []Obje
 
 // appendKeys reads only the directories that can have keys of the page.
 func (d Dir) appendKeys(keys []string, prefix, after string) ([]string, error) {
-	entries, err := os.ReadDir(d.path(prefix))
+	dir, _ := path.Split(prefix)
+	entries, err := os.ReadDir(d.path(dir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return keys, nil
 	}
 	var names []string
 	for _, e := range entries {
-		name := prefix + e.Name()
+		name := dir + e.Name()
+		if !strings.HasPrefix(name, prefix) {
+			continue
+		}
 		if e.IsDir() {
 			name += "/"
 		}

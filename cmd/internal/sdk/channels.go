@@ -115,18 +115,26 @@ func (c *Channel) Delete(ctx context.Context) error {
 	return awaitGone(ctx, "channel", c.describe)
 }
 
+// checkDelivers returns an error if a wait for the channel's deliveries can't succeed.
+func (c *Channel) checkDelivers() error {
+	switch {
+	case c.Progress == nil:
+		return errors.New("the endpoint does not report a channel's progress: only Shardstream does")
+	case c.Progress.Standby:
+		return fmt.Errorf("channel %s is a standby, so it delivers nothing until its mirror is promoted", *c.ChannelName)
+	case c.ChannelStatus == types.ChannelStatusFailed:
+		return fmt.Errorf("channel %s has failed: %s", *c.ChannelName, text.Printable([]byte(aws.ToString(c.ChannelStatusReason))))
+	}
+	return nil
+}
+
 // AwaitDelivered waits until the channel has finished all records that were put before its last
 // description. It keeps waiting while the endpoint is down.
 func (c *Channel) AwaitDelivered(ctx context.Context) error {
 	var targets backlog
 	for {
-		switch {
-		case c.Progress == nil:
-			return errors.New("the endpoint does not report a channel's progress: only Shardstream does")
-		case c.Progress.Standby:
-			return fmt.Errorf("channel %s is a standby, so it delivers nothing until its mirror is promoted", *c.ChannelName)
-		case c.ChannelStatus == types.ChannelStatusFailed:
-			return fmt.Errorf("channel %s has failed: %s", *c.ChannelName, text.Printable([]byte(aws.ToString(c.ChannelStatusReason))))
+		if err := c.checkDelivers(); err != nil {
+			return err
 		}
 		if targets = targets.left(c.Progress.Shards); len(targets) == 0 {
 			return nil

@@ -21,11 +21,12 @@ import (
 
 // ChannelCmd is `shardstream channel`.
 type ChannelCmd struct {
-	Create channelCreateCmd `cmd:"" help:"Create a channel from a stream to a bucket or a table, and print its ARN."`
-	List   channelListCmd   `cmd:"" help:"List the channels and their lag."`
-	Status channelStatusCmd `cmd:"" aliases:"describe" help:"Show a channel's settings, lag, totals and last error."`
-	Update channelUpdateCmd `cmd:"" help:"Change a channel's schema, freshness or logging, or clear its warning."`
-	Delete channelDeleteCmd `cmd:"" help:"Delete a channel. Its stream and its destination keep their data."`
+	Create    channelCreateCmd    `cmd:"" help:"Create a channel from a stream to a bucket or a table, and print its ARN."`
+	List      channelListCmd      `cmd:"" help:"List the channels and their lag."`
+	Status    channelStatusCmd    `cmd:"" aliases:"describe" help:"Show a channel's settings, lag, totals and last error."`
+	Update    channelUpdateCmd    `cmd:"" help:"Change a channel's schema, freshness or logging, or clear its warning."`
+	Redeliver channelRedeliverCmd `cmd:"" help:"Deliver the records of a channel's dead letters, after you have fixed their cause."`
+	Delete    channelDeleteCmd    `cmd:"" help:"Delete a channel. Its stream and its destination keep their data."`
 }
 
 func (ChannelCmd) Help() string {

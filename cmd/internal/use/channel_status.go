@@ -250,6 +250,7 @@ func (r *channelRow) print(table io.Writer) {
 	if p.DeadLetterReason != "" {
 		line("last reason", text.Time(p.DeadLetterMs)+" "+p.DeadLetterReason)
 	}
+	line("redelivery", redeliveryText(p.Redelivery))
 	if p.UnknownFields > 0 {
 		line("dropped", fmt.Sprintf("%s of fields that the schema lacked, most recently at %s", text.Plural(p.UnknownFields, "value"), text.Time(p.UnknownMs)))
 	}

@@ -36,7 +36,7 @@ type Round struct {
 	Plan    *pb.ChannelRound
 	Jobs    int // how many ranges the sink may work on at a time
 	// Read returns the records of a range in order. It omits records that have expired or were lost.
-	// It is safe for concurrent use.
+	// In a redelivery, it returns only the records that have dead letters. It is safe for concurrent use.
 	Read func(context.Context, *pb.ChannelRange) iter.Seq2[Record, error]
 	// Progress reports that the attempt is not stuck. A read of records also counts as progress.
 	Progress func()
@@ -53,6 +53,8 @@ type Record struct {
 	Offset uint64
 	stream.Origin
 	Data []byte
+	// Parts is set in a redelivery if only these parts of the record have dead letters. It is sorted.
+	Parts []uint32
 }
 
 // Result describes a delivered round.
@@ -82,9 +84,10 @@ func (f *Fatal) Error() string { return f.Reason }
 type DeadLetter struct {
 	Offset uint64
 	stream.Origin
+	Part    uint32 // from 1; 0 for the whole record
 	Code    string // such as INVALID_JSON
 	Message string
 }
 
-// DeadLetters stores the dead letters of a range. It stores no letter twice.
-type DeadLetters func(ctx context.Context, r *pb.ChannelRange, letters []DeadLetter) error
+// DeadLetters stores dead letters of a range. index counts the calls for that range from 0. A retry stores no letter twice.
+type DeadLetters func(ctx context.Context, r *pb.ChannelRange, index int, letters []DeadLetter) error

@@ -35,21 +35,21 @@ type marker struct {
 
 // Older releases read and write only the first values of markerFormat: shortMarker, or planMarker.
 const (
-	markerFormat = "%d/%d/%x/%d/%d/%d/%d/%d/%d/%x/%d"
+	markerFormat = "%d/%d/%x/%d/%d/%d/%d/%d/%d/%x/%d/%d"
 	shortMarker  = 8
 	planMarker   = 10
 )
 
 func (m *marker) String() string {
 	t := m.totals
-	return fmt.Sprintf(markerFormat, m.Round, m.snapshot, m.ranges, t.Records, t.BytesIn, t.BytesOut, t.DeadLetters, t.Expired, m.Sequence, m.Plan, t.UnknownFields)
+	return fmt.Sprintf(markerFormat, m.Round, m.snapshot, m.ranges, t.Records, t.BytesIn, t.BytesOut, t.DeadLetters, t.Expired, m.Sequence, m.Plan, t.UnknownFields, t.Retried)
 }
 
 // parseMarker returns nil if the text is invalid. A short marker has the sequence 0.
 func parseMarker(cluster, text string) *marker {
 	t := new(pb.ChannelTotals)
 	m := &marker{ChannelMark: &pb.ChannelMark{Cluster: cluster}, totals: t}
-	n, _ := fmt.Sscanf(text, markerFormat, &m.Round, &m.snapshot, &m.ranges, &t.Records, &t.BytesIn, &t.BytesOut, &t.DeadLetters, &t.Expired, &m.Sequence, &m.Plan, &t.UnknownFields)
+	n, _ := fmt.Sscanf(text, markerFormat, &m.Round, &m.snapshot, &m.ranges, &t.Records, &t.BytesIn, &t.BytesOut, &t.DeadLetters, &t.Expired, &m.Sequence, &m.Plan, &t.UnknownFields, &t.Retried)
 	if n == shortMarker {
 		m.Plan = m.ranges
 	} else if n < planMarker {

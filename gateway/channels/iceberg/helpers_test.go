@@ -25,7 +25,7 @@ type letterBox struct {
 	err     error
 }
 
-func (b *letterBox) write(_ context.Context, r *pb.ChannelRange, letters []delivery.DeadLetter) error {
+func (b *letterBox) write(_ context.Context, r *pb.ChannelRange, _ int, letters []delivery.DeadLetter) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.letters == nil {

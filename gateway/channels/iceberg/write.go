@@ -8,13 +8,11 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"google.golang.org/protobuf/proto"
 
 	"shardstream/gateway/channels/delivery"
 	"shardstream/gateway/channels/iceberg/columns"
 	"shardstream/gateway/channels/iceberg/manifest"
 	"shardstream/gateway/channels/iceberg/rows"
-	pb "shardstream/proto/shardstream/v1"
 )
 
 // writer sorts a round's rows into files by hour. All ranges share the files, so that a round
@@ -45,11 +43,16 @@ type delayedRecord struct {
 func (a *attempt) write(ctx context.Context) error {
 	w := &writer{attempt: a}
 	w.use(a.schema)
+	scanner := delivery.Scanner{
+		Round: a.round, Format: a.Channel.GetSettings().GetFormat(), DeadLetters: a.DeadLetters, LetterSpan: a.limits.letterOffsets, Totals: a.totals,
+		Add: func(data []byte) (*delivery.Problem, error) { return w.addRecord(ctx, data) },
+	}
 	for _, r := range a.round.Plan.GetRanges() {
-		if err := w.writeRange(ctx, r); err != nil {
+		if err := scanner.Scan(ctx, r); err != nil {
 			return err
 		}
 	}
+	a.reason = scanner.Reason
 	a.totals.UnknownFields = a.unknown.Count
 	return w.flush(ctx)
 }
@@ -76,43 +79,13 @@ func (w *writer) openTable(ctx context.Context) error {
 	return nil
 }
 
-func (w *writer) writeRange(ctx context.Context, r *pb.ChannelRange) error {
-	var letters []delivery.DeadLetter
-	// The parts depend only on the range, so that attempts agree on them even if records have expired.
-	partOf := func(offset uint64) uint64 { return offset - (offset-r.GetStart())%w.limits.letterOffsets }
-	send := func() error {
-		if len(letters) == 0 {
-			return nil
-		}
-		part := proto.CloneOf(r)
-		part.Start = partOf(letters[0].Offset)
-		part.End = min(part.End, part.Start+w.limits.letterOffsets)
-		err := w.DeadLetters(ctx, part, letters)
-		letters = nil
-		return err
+// addRecord is a delivery.Scanner.Add.
+func (w *writer) addRecord(ctx context.Context, data []byte) (*delivery.Problem, error) {
+	row, problem := w.converter.Convert(data)
+	if problem != nil {
+		return (*delivery.Problem)(problem), nil
 	}
-	w.totals.Expired += r.GetEnd() - r.GetStart()
-	for record, err := range w.round.Read(ctx, r) {
-		if err != nil {
-			return err
-		}
-		w.totals.Expired--
-		w.totals.BytesIn += uint64(len(record.Data))
-		if row, problem := w.converter.Convert(record.Data); problem == nil {
-			w.totals.Records++
-			err = w.addOrDelay(ctx, row, record.Data)
-		} else {
-			if w.totals.DeadLetters++; len(letters) > 0 && partOf(letters[0].Offset) != partOf(record.Offset) {
-				err = send()
-			}
-			w.reason = problem.Message
-			letters = append(letters, delivery.DeadLetter{Offset: record.Offset, Origin: record.Origin, Code: problem.Code, Message: problem.Message})
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return send()
+	return nil, w.addOrDelay(ctx, row, data)
 }
 
 func (w *writer) find(hour int32) int {

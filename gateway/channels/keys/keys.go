@@ -13,9 +13,11 @@ import (
 )
 
 const (
-	// Version is the rule for new plans (ChannelRound.key_version). The keys of an existing version must
-	// never change, because another release may repeat a round.
-	Version = 1
+	// Version selects the rules of new plans (ChannelRound.key_version). The rules of an existing version must never
+	// change, because another release may repeat a round. Version 2 has the keys of version 1, but it splits records
+	// into parts and writes each JSON value as one line. It needs feature level 16.
+	Version      = 2
+	FirstVersion = 1
 
 	DefaultTemplate = "kinesis-channel/!{channel-name}/!{channel-id}/!{yyyy}/!{MM}/!{dd}/!{HH}/" +
 		"!{channel-name}-!{channel-id}-!{yyyy}-!{MM}-!{dd}-!{HH}-!{mm}!{extension}"
@@ -37,6 +39,10 @@ type Namer struct {
 	Stream  string // the stream's name
 	Channel *pb.Channel
 	Version uint32 // the plan's key_version
+	// Redelivery is the id of the redelivery that writes the objects, or 0.
+	Redelivery uint64
+	// Index counts the objects with a range's dead letters from 0.
+	Index int
 	// Choice is above 0 if the keys of all lower choices have objects with other records.
 	Choice int
 }
@@ -78,29 +84,49 @@ func (n Namer) Object(r *pb.ChannelRange) (string, error) {
 // DeadLetters returns the key of a range's dead letters. It differs from each key of Object, whose
 // extension can't contain a hyphen.
 func (n Namer) DeadLetters(r *pb.ChannelRange) (string, error) {
+	stem, err := n.DeadLetterStem(r)
+	if n.Index > 0 {
+		stem += fmt.Sprintf(".%d", n.Index)
+	}
+	return stem + "-errors.jsonl", err
+}
+
+// OffsetDigits is the length of the offset at the end of DeadLetterStem.
+const OffsetDigits = 20
+
+// DeadLetterStem returns the beginning of the keys of a range's dead letters. It ends with the range's start, so a
+// shard's keys are sorted by offset.
+func (n Namer) DeadLetterStem(r *pb.ChannelRange) (string, error) {
 	if err := Check(n.Stream, n.Channel); err != nil {
 		return "", err
 	}
+	prefix := n.Channel.GetSettings().GetDeadLetterPrefix()
+	if n.Redelivery > 0 {
+		prefix += fmt.Sprintf("redelivery-%d/", n.Redelivery)
+	}
 	suffix, err := n.suffix(r)
-	return n.Channel.GetSettings().GetDeadLetterPrefix() + "failed" + suffix + "-errors.jsonl", err
+	return prefix + "failed" + suffix, err
 }
 
 // suffix makes a key unique. A shard and an offset are not enough: a recovery gives offsets to new
 // records, and a restored cluster or a later generation plans other ranges from the same offsets. So the
 // first part is a hash of everything that tells such plans apart.
 func (n Namer) suffix(r *pb.ChannelRange) (string, error) {
-	if n.Version != Version {
+	if n.Version < FirstVersion || n.Version > Version {
 		return "", fmt.Errorf("this release does not know version %d of object keys: upgrade the gateway", n.Version)
 	}
 	plan := fmt.Appendf(nil, "%s %s %d", n.Channel.GetId(), n.Cluster, r.GetRecoveries())
 	if generation := n.Channel.GetGeneration(); generation > 0 {
 		plan = fmt.Appendf(plan, " g%d", generation)
 	}
+	if n.Redelivery > 0 {
+		plan = fmt.Appendf(plan, " r%d", n.Redelivery)
+	}
 	if n.Choice > 0 {
 		plan = fmt.Appendf(plan, " %d", n.Choice)
 	}
 	sum := sha256.Sum256(plan)
-	return fmt.Sprintf("-%x-%06d-%020d", sum[:4], r.GetShard(), r.GetStart()), nil
+	return fmt.Sprintf("-%x-%06d-%0*d", sum[:4], r.GetShard(), OffsetDigits, r.GetStart()), nil
 }
 
 // expand fills in the template, and returns the parts before and after the suffix.

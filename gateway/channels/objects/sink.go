@@ -3,8 +3,10 @@
 package objects
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"io/fs"
@@ -23,8 +25,7 @@ import (
 	"shardstream/stream"
 )
 
-// letterSpan is how many offsets share an object of dead letters. It bounds their memory. The spans
-// count from the range's start, so that all attempts put a letter into the same object (D4).
+// letterSpan is the delivery.Scanner.LetterSpan of buckets.
 const letterSpan = 10_000
 
 // Sink is a delivery.Sink. All attempts of a round try the same keys (D4), and keep an object that has
@@ -72,6 +73,7 @@ func (s Sink) deliverRanges(ctx context.Context, round delivery.Round) (delivery
 			sum.Totals.BytesOut += t.BytesOut
 			sum.Totals.DeadLetters += t.DeadLetters
 			sum.Totals.Expired += t.Expired
+			sum.Totals.Retried += t.Retried
 			return err
 		})
 	}
@@ -102,29 +104,35 @@ func (d *rangeWriter) run(ctx context.Context) (string, error) {
 
 func (d *rangeWriter) lines() bool { return d.Keys.Channel.Settings.Format != "BYTE_ARRAY" }
 
-// pass reads the range and counts it. It writes the dead letters, and gives the other records to add.
+// pass reads the range and counts it. It writes the dead letters, and gives the other records and parts to add.
 func (d *rangeWriter) pass(ctx context.Context, add func([]byte) error) error {
-	t, letters := &d.totals, pendingLetters{write: d.DeadLetters, r: d.r}
-	t.Reset()
-	for record, err := range d.round.Read(ctx, d.r) {
-		if err != nil {
-			return err
+	format := d.Keys.Channel.Settings.Format
+	oneLine := format == "JSON" && d.Keys.Version >= keys.Version
+	var compacted bytes.Buffer
+	d.totals.Reset()
+	scanner := delivery.Scanner{Round: d.round, Format: format, DeadLetters: d.DeadLetters, LetterSpan: letterSpan, Totals: &d.totals}
+	scanner.Add = func(data []byte) (*delivery.Problem, error) {
+		if problem := check(format, data); problem != nil {
+			return problem, nil
 		}
-		t.BytesIn += uint64(len(record.Data))
-		if code, message := check(d.Keys.Channel.Settings.Format, record.Data); code != "" {
-			t.DeadLetters++
-			d.reason = message
-			err = letters.add(ctx, delivery.DeadLetter{Offset: record.Offset, Origin: record.Origin, Code: code, Message: message})
-		} else {
-			t.Records++
-			err = add(record.Data)
+		if oneLine && spansLines(data) {
+			compacted.Reset()
+			if err := json.Compact(&compacted, data); err != nil {
+				return nil, err
+			}
+			data = compacted.Bytes()
 		}
-		if err != nil {
-			return err
-		}
+		return nil, add(data)
 	}
-	t.Expired = d.r.End - d.r.Start - t.Records - t.DeadLetters
-	return letters.flush(ctx)
+	err := scanner.Scan(ctx, d.r)
+	d.reason = scanner.Reason
+	return err
+}
+
+// spansLines reports whether data has a line break before its end. Hadoop's readers also break at a lone carriage return.
+func spansLines(data []byte) bool {
+	data = bytes.TrimSuffix(bytes.TrimSuffix(data, newline), []byte("\r"))
+	return bytes.IndexByte(data, '\n') >= 0 || bytes.IndexByte(data, '\r') >= 0
 }
 
 // encode makes a pass whose object goes to out.
@@ -167,7 +175,8 @@ func (d *rangeWriter) isIn(ctx context.Context, key string) (same bool, err erro
 	defer object.Close()
 	m, size := newMatcher(object, d.Keys.Channel.Settings.Compression, d.lines()), d.totals.BytesOut
 	if err = d.pass(ctx, m.add); err == nil {
-		same, err = m.result(d.totals.Expired == 0)
+		complete := d.totals.Expired == 0 && d.Keys.Redelivery == 0 // a redelivery does not count what has expired
+		same, err = m.result(complete)
 	}
 	if d.totals.BytesOut = size; err == nil && !same {
 		err = d.warn(ctx, key+" has other records.")
@@ -182,46 +191,26 @@ func (d *rangeWriter) warn(ctx context.Context, text string) error {
 	return d.round.Warn(ctx, text+" The channel uses another key. "+delivery.Forked, true)
 }
 
-// check returns why a record does not have the format, or "" twice.
-func check(format string, data []byte) (code, message string) {
+var (
+	notUTF8 = &delivery.Problem{Code: "INVALID_UTF8", Message: "The record is not valid UTF-8."}
+	notJSON = &delivery.Problem{Code: "INVALID_JSON", Message: "The record is not valid JSON."}
+)
+
+// check returns why data does not have the format, or nil.
+func check(format string, data []byte) *delivery.Problem {
 	switch {
 	case format == "BYTE_ARRAY" || format == "JSON" && jsonscan.Rules{UTF8: true}.Valid(data):
-		return "", ""
+		return nil
 	case !utf8.Valid(data):
-		return "INVALID_UTF8", "The record is not valid UTF-8."
+		return notUTF8
 	case format == "JSON":
-		return "INVALID_JSON", "The record is not valid JSON."
+		return notJSON
 	}
-	return "", ""
+	return nil
 }
 
 func options(s *pb.ChannelSettings, r *pb.ChannelRange) bucket.Options {
 	return bucket.Options{StorageClass: s.GetObjects().GetStorageClass(), KMSKey: s.KmsKeyId, Metadata: map[string]string{
 		"shardstream-shard": stream.ShardName(r.Shard), "shardstream-start": strconv.FormatUint(r.Start, 10), "shardstream-end": strconv.FormatUint(r.End, 10),
 	}}
-}
-
-// pendingLetters holds the dead letters of one span of a range.
-type pendingLetters struct {
-	write   delivery.DeadLetters
-	r       *pb.ChannelRange
-	start   uint64 // of the span
-	letters []delivery.DeadLetter
-}
-
-func (p *pendingLetters) add(ctx context.Context, d delivery.DeadLetter) (err error) {
-	if start := d.Offset - (d.Offset-p.r.Start)%letterSpan; start != p.start {
-		err = p.flush(ctx)
-		p.start, p.letters = start, p.letters[:0]
-	}
-	p.letters = append(p.letters, d)
-	return err
-}
-
-func (p *pendingLetters) flush(ctx context.Context) error {
-	if len(p.letters) == 0 {
-		return nil
-	}
-	r := p.r
-	return p.write(ctx, &pb.ChannelRange{Shard: r.Shard, Start: p.start, End: min(r.End, p.start+letterSpan), FirstMs: r.FirstMs, Recoveries: r.Recoveries}, p.letters)
 }

@@ -74,6 +74,27 @@ func contents(t *testing.T, dir, name string) (all []string) {
 	return all
 }
 
+func TestJSONObjectsHaveOneLinePerValue(t *testing.T) {
+	records := []string{"{\n  \"a\": \"x  y\"\n}\n", "{\"b\":  1}\r\n", "[1,\r2]", "1\n\n", "{\n}{}"}
+	for version, want := range map[uint32]string{
+		keys.Version: "{\"a\":\"x  y\"}\n{\"b\":  1}\r\n[1,2]\n1\n{}\n{}\n",
+		// A round of the first version may have an object from a gateway of an earlier release (D4).
+		keys.FirstVersion: records[0] + records[1] + records[2] + "\n" + records[3],
+	} {
+		dir := t.TempDir()
+		sink, _ := newSink(dir, "JSON", "NONE")
+		round := roundOf(0, records...)
+		sink.Keys.Version, round.Plan.KeyVersion = version, version
+		for range 2 {
+			_, err := sink.Deliver(t.Context(), round)
+			must(t, err)
+		}
+		if got := contents(t, dir, "data"); len(got) != 1 || got[0] != want {
+			t.Errorf("version %d: got %q, want %q", version, got, want)
+		}
+	}
+}
+
 func TestFormats(t *testing.T) {
 	for format, want := range map[string]struct {
 		object string
@@ -146,7 +167,7 @@ func TestManyDeadLettersGoInSpans_D8(t *testing.T) {
 
 func TestRangeWaitsForItsDeadLetters_D1(t *testing.T) {
 	sink, _ := newSink(t.TempDir(), "JSON", "NONE")
-	sink.DeadLetters = func(context.Context, *pb.ChannelRange, []delivery.DeadLetter) error { return io.ErrClosedPipe }
+	sink.DeadLetters = func(context.Context, *pb.ChannelRange, int, []delivery.DeadLetter) error { return io.ErrClosedPipe }
 	if _, err := sink.Deliver(t.Context(), roundOf(0, "1", "b")); err != io.ErrClosedPipe {
 		t.Errorf("got %v", err)
 	}

@@ -91,7 +91,7 @@ func (r *runner) watchUnplanned(ctx context.Context, c *pb.Channel) error {
 		case err == nil:
 			return errLost
 		}
-		r.recordFailure(ctx, c, errArrivalsOverdue)
+		_ = r.recordFailure(ctx, c, errArrivalsOverdue) // the next wait tries again
 	}
 }
 
@@ -120,6 +120,6 @@ func (r *runner) postponePlan(ctx context.Context, c *pb.Channel, err error) tim
 	}
 	failures := c.Error.GetFailures() + 1
 	r.Log.Warn("a channel can't plan a round; trying again", "channel", c.Name, "failures", failures, "error", describe(err))
-	r.recordFailure(ctx, c, err)
+	_ = r.recordFailure(ctx, c, err) // the next failure tries again
 	return min(backoff(failures), maxPlanBackoff)
 }

@@ -70,9 +70,13 @@ func (a *attempt) run(ctx context.Context, m *metadata.View, jobs int) time.Dura
 
 // deliverAssigned runs the sink while it renews the assignment, and then finishes the round (D3).
 func (a *attempt) deliverAssigned(ctx context.Context, m *metadata.View, jobs int) (delivery.Result, error) {
-	sink, _, err := a.sink(m, a.stream, a.channel)
+	sink, letters, err := a.sink(m, a.stream, a.channel)
 	if err != nil {
 		return delivery.Result{}, err
+	}
+	read := a.records
+	if a.channel.Round.Redelivery != 0 {
+		read = letters.Failed(read)
 	}
 	a.store.Forked.Store(false)
 	var renewing sync.WaitGroup
@@ -82,7 +86,7 @@ func (a *attempt) deliverAssigned(ctx context.Context, m *metadata.View, jobs in
 	defer stop(nil)
 	renewing.Go(func() { stop(a.renew(work)) })
 	result, err := sink.Deliver(work, delivery.Round{
-		Cluster: a.cluster, Number: a.channel.Rounds + 1, Plan: a.channel.Round, Jobs: jobs, Read: a.records, Progress: progress,
+		Cluster: a.cluster, Number: a.channel.Rounds + 1, Plan: a.channel.Round, Jobs: jobs, Read: read, Progress: progress,
 		LastMarker: a.channel.Mark, Warn: a.warn,
 	})
 	if err == nil {

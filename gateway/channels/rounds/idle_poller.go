@@ -87,7 +87,7 @@ func (w *worker) pollFor(ctx context.Context, due map[*runner]time.Duration) {
 	m, asked := w.Metadata.Load(), make(questions)
 	for r, every := range due {
 		v, c := r.find(m)
-		if !metadata.Delivers(c) || c.Round != nil || pollEvery(freshnessOf(c)) != every {
+		if !metadata.Delivers(c) || c.Round != nil || c.Redelivery.GetRunning() || pollEvery(freshnessOf(c)) != every {
 			w.idlePoller.wake(r)
 			continue
 		}

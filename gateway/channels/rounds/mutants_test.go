@@ -28,7 +28,9 @@ var allMutants = []mutants.Mutant{
 	{Name: "reads-newer-epoch", Rule: "D1", Edits: []mutants.Edit{{"gateway/leaders/page.go", "Limits{Epoch: sh.Epoch}", "Limits{}"}}},
 	{Name: "any-object-counts", Rule: "D10", Edits: []mutants.Edit{{"gateway/channels/objects/sink.go", "return d.isIn(ctx, key)", "return true, nil"}}},
 	{Name: "any-letters-count", Rule: "D10", Edits: []mutants.Edit{{"gateway/channels/objects/letters.go", "return stored[d.record()]", "return stored != nil"}}},
-	{Name: "repeat-takes-next-key", Rule: "D1", Edits: []mutants.Edit{{"gateway/channels/objects/sink.go", "m.result(d.totals.Expired == 0)", "m.result(true)"}}},
+	{Name: "repeat-takes-next-key", Rule: "D1", Edits: []mutants.Edit{{"gateway/channels/objects/sink.go", "m.result(complete)", "m.result(true)"}}},
+	{Name: "redelivers-first-letters", Rule: "D12", Edits: []mutants.Edit{{"gateway/channels/objects/stored_letters.go", "n.Redelivery = r.LettersOf", "n.Redelivery = 0"}}},
+	{Name: "redelivers-all-parts", Rule: "D12", Edits: []mutants.Edit{{"gateway/channels/objects/stored_letters.go", "record.Parts = parts", "record.Parts = nil"}}},
 	{Name: "older-copy-accepted", Rule: "D11", Edits: []mutants.Edit{{"gateway/channels/delivery/commit_markers.go", "case behind && len(found) > 0:", "case false:"}}},
 	{Name: "fork-unnoticed", Rule: "D11", Edits: []mutants.Edit{{"gateway/channels/delivery/commit_markers.go", "case forked:", "case false:"}}},
 }
@@ -36,6 +38,6 @@ var allMutants = []mutants.Mutant{
 // TestMutants checks that each mutant fits the code. With SHARDSTREAM_LONG, it also runs them.
 func TestMutants(t *testing.T) {
 	for _, m := range allMutants {
-		m.Catch(t, false, m.Rule+": .*", "-run=^TestEachRecordOnce$|^TestCopies|^TestRecoveryDuringARead$", ".", "-runs=2000")
+		m.Catch(t, false, m.Rule+": .*", "-run=^TestEachRecordOnce$|^TestEachDeadLetterOnce$|^TestCopies|^TestRecoveryDuringARead$", ".", "-runs=2000")
 	}
 }

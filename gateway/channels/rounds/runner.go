@@ -74,6 +74,12 @@ func (r *runner) step(ctx context.Context) time.Duration {
 		var poll time.Duration
 		backlogs := r.poll(ctx, m, v, c)
 		ranges, poll = plan(backlogs, freshnessOf(c), c.DeliveredMs, r.NowMs())
+		if c.Redelivery.GetRunning() && (ranges == nil || c.Rounds%2 == 0) { // under load, the two kinds of rounds alternate
+			if again := r.planRedelivery(ctx, m, v, c); again != nil {
+				return r.deliver(ctx, c, again, nil, c.Redelivery.Id)
+			}
+			poll = min(poll, maxPause/2)
+		}
 		if poll == pollEvery(freshnessOf(c)) {
 			r.idlePoller.await(ctx, r, poll)
 			return 0
@@ -89,7 +95,7 @@ func (r *runner) step(ctx context.Context) time.Duration {
 	case creating:
 		return r.check(ctx, m, v, c)
 	}
-	return r.deliver(ctx, c, ranges, estimated)
+	return r.deliver(ctx, c, ranges, estimated, 0)
 }
 
 // leavesToOthers reports whether the gateway must leave due work alone, because its configuration
@@ -126,16 +132,16 @@ func (r *runner) check(ctx context.Context, m *metadata.View, v *metadata.Stream
 		return 0
 	case err != nil:
 		r.Log.Warn("can't check a new channel's destination; trying again", "channel", c.Name, "error", err)
-		r.recordFailure(ctx, c, err)
+		_ = r.recordFailure(ctx, c, err) // the next failure tries again
 		return minBackoff
 	}
 	return retryAfter(r.propose(ctx, &pb.ChangeChannel{Change: &pb.ChangeChannel_EndTransition{EndTransition: &pb.ChannelEndTransition{From: c.Status}}}))
 }
 
 // recordFailure shows an error in the status of a channel that has no planned round.
-func (r *runner) recordFailure(ctx context.Context, c *pb.Channel, err error) {
+func (r *runner) recordFailure(ctx context.Context, c *pb.Channel, err error) error {
 	claim := &pb.ChannelClaim{Number: c.Rounds + 1, Error: r.forReaders(c, err)}
-	_ = r.propose(ctx, &pb.ChangeChannel{Change: &pb.ChangeChannel_Claim{Claim: claim}}) // the next failure tries again
+	return r.propose(ctx, &pb.ChangeChannel{Change: &pb.ChangeChannel_Claim{Claim: claim}})
 }
 
 func (r *runner) fail(ctx context.Context, c *pb.Channel, fatal *delivery.Fatal) time.Duration {
@@ -148,8 +154,8 @@ func (r *runner) fail(ctx context.Context, c *pb.Channel, fatal *delivery.Fatal)
 }
 
 // deliver takes the planned round, or plans one with the ranges, and then runs it. estimated has those of
-// the ranges that still need an exact time.
-func (r *runner) deliver(ctx context.Context, c *pb.Channel, ranges, estimated []*pb.ChannelRange) time.Duration {
+// the ranges that still need an exact time. redelivery is the id of the redelivery that they belong to, or 0.
+func (r *runner) deliver(ctx context.Context, c *pb.Channel, ranges, estimated []*pb.ChannelRange, redelivery uint64) time.Duration {
 	want := min(len(ranges), cap(r.slots.all))
 	if r.channels.Load() > 1 {
 		want = min(want, (cap(r.slots.all)+1)/2) // a slow store must not get all slots
@@ -170,7 +176,10 @@ func (r *runner) deliver(ctx context.Context, c *pb.Channel, ranges, estimated [
 	number, assignedUntil := c.Rounds+1, r.NowMs()+assignmentTime.Milliseconds()
 	change := r.assignment(number, c.Round.GetAttempt(), assignedUntil, "")
 	if c.Round == nil {
-		round := &pb.ChannelRound{Id: rand.Uint64(), Ranges: ranges, KeyVersion: keys.Version, Worker: r.Name, ClaimedUntilMs: assignedUntil}
+		round := &pb.ChannelRound{Id: rand.Uint64(), Ranges: ranges, Redelivery: redelivery, KeyVersion: keys.Version, Worker: r.Name, ClaimedUntilMs: assignedUntil}
+		if metadata.BrokerBelowLevel(r.Metadata.Load().Brokers, metadata.FeatureChannelUpdates) != nil {
+			round.KeyVersion = keys.FirstVersion // a gateway of the previous release may take the round over
+		}
 		change.Change = &pb.ChangeChannel_Plan{Plan: &pb.ChannelPlan{Number: number, Round: round}}
 	}
 	if err := r.propose(ctx, change); err != nil {

@@ -23,7 +23,8 @@ func (r *runner) sink(m *metadata.View, v *metadata.Stream, c *pb.Channel) (_ de
 		return nil, letters, fmt.Errorf("%s: %w", c.Settings.RoleArn, err)
 	}
 	letters = objects.Letters{
-		Keys:          keys.Namer{Cluster: m.Cluster.GetId(), Stream: v.Name, Channel: c, Version: cmp.Or(c.Round.GetKeyVersion(), keys.Version)},
+		Keys:          keys.Namer{Cluster: m.Cluster.GetId(), Stream: v.Name, Channel: c, Version: cmp.Or(c.Round.GetKeyVersion(), keys.Version), Redelivery: c.Round.GetRedelivery()},
+		OriginCluster: m.Cluster.GetOriginId(),
 		StreamARN:     v.ARN(r.Region, m.Cluster.GetAccountId()),
 		Bucket:        objects.Bucket{Memory: &r.store},
 		CreatedSecond: func(shard uint32) int64 { return metadata.CreatedSecond(v.Shard(shard)) },

@@ -39,17 +39,7 @@ func runSchedule(t *testing.T, seed uint64) {
 	w.estimates = seed%4 == 3
 	gateways := make([]*process, 3)
 	for range 300 {
-		for i, p := range gateways {
-			var dead bool
-			w.Do(func() {
-				if dead = p == nil || p.Dead; dead {
-					gateways[i] = w.start()
-				}
-			})
-			if dead && p != nil {
-				go p.stop() // the world's cleanup waits for it
-			}
-		}
+		w.replaceDead(gateways)
 		w.Do(func() {
 			sh := w.openShard()
 			for range w.Rand.IntN(4) {
@@ -72,6 +62,21 @@ func runSchedule(t *testing.T, seed uint64) {
 		w.start()
 	})
 	w.after(3*time.Minute, func() { w.checkDelivered("lake") })
+}
+
+// replaceDead starts a gateway for each one that is missing or dead.
+func (w *world) replaceDead(gateways []*process) {
+	for i, p := range gateways {
+		var dead bool
+		w.Do(func() {
+			if dead = p == nil || p.Dead; dead {
+				gateways[i] = w.start()
+			}
+		})
+		if dead && p != nil {
+			go p.stop() // the world's cleanup waits for it
+		}
+	}
 }
 
 // after lets simulated time pass, and then runs f under the world's lock.

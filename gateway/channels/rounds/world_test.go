@@ -42,6 +42,7 @@ type world struct {
 	estimates     bool            // the broker reports arrival times that are an hour too early
 	unreadable    error           // of each read
 	readTime      time.Duration
+	sizeFactor    int64 // of objects in listings
 }
 
 type shardLog = simworld.Log[*record]
@@ -69,7 +70,7 @@ func (w *world) notePlans() {
 	for _, c := range w.View.Channels {
 		for _, r := range c.Round.GetRanges() {
 			for choice := range 2 {
-				key, _ := keys.Namer{Cluster: "sim", Stream: "orders", Channel: c, Version: keys.Version, Choice: choice}.Object(r)
+				key, _ := keys.Namer{Cluster: "sim", Stream: "orders", Channel: c, Version: keys.Version, Redelivery: c.Round.Redelivery, Choice: choice}.Object(r)
 				w.planned[c.Name+"/"+key] = true
 			}
 		}
@@ -254,6 +255,19 @@ func (s store) ListAfter(ctx context.Context, prefix, _ string) (listed []string
 	return listed, err
 }
 
+func (s store) ListPage(ctx context.Context, prefix, after string) (listed []bucket.Object, _ error) {
+	err := s.call(ctx, func(w *world) error {
+		for key, content := range w.objects {
+			if key, ok := strings.CutPrefix(key, s.name+"/"); ok && strings.HasPrefix(key, prefix) && key > after {
+				listed = append(listed, bucket.Object{Key: key, Size: int64(len(content)) * w.sizeFactor})
+			}
+		}
+		return nil
+	})
+	slices.SortFunc(listed, func(a, b bucket.Object) int { return strings.Compare(a.Key, b.Key) })
+	return listed, err
+}
+
 func (s store) Delete(ctx context.Context, key string) error {
 	return s.call(ctx, func(w *world) error {
 		delete(w.marks, s.name+"/"+key)
@@ -313,8 +327,10 @@ func (w *world) stored(name string) map[string]int {
 func (w *world) checkCursors(name string) {
 	stored := w.stored(name)
 	for _, sh := range w.State.Shards(w.ID) {
-		for _, r := range w.Logs[sh.Number].Records[:metadata.ChannelStart(w.channel(name), sh)] {
-			if stored[r.data] == 0 && !r.gone {
+		for offset, r := range w.Logs[sh.Number].Records[:metadata.ChannelStart(w.channel(name), sh)] {
+			// The record of putParts is a dead letter, or at least its invalid part is.
+			letter := "bad" + stream.RecordSequence(sh.Number, metadata.CreatedSecond(sh), stream.Offset(offset), r.arrival/1000).String()
+			if stored[r.data]+stored[letter] == 0 && !r.gone {
 				w.T.Errorf("D3: the cursor of shard %d has passed the record %s, which the store does not have", sh.Number, r.data)
 				return
 			}

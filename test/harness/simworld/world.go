@@ -127,7 +127,7 @@ func (w *World[R]) Must(c *pb.Command) *pb.CommandResult {
 }
 
 func (w *World[R]) createReplicas() {
-	created := &pb.ReplicasCreated{NodeId: "n", Incarnation: 1}
+	created := &pb.ReplicasCreated{NodeId: "n", Incarnation: w.State.Broker("n").GetIncarnation()}
 	for _, sh := range w.State.Shards(w.ID) {
 		if w.Logs[sh.Number] == nil && len(sh.Replicas) > 0 { // a passing shard has none
 			w.Logs[sh.Number] = &Log[R]{}
@@ -155,7 +155,7 @@ func (w *World[R]) SealParents() {
 // Seal reports a parent's final offset. The last parent's seal ends the reshard.
 func (w *World[R]) Seal(shard uint32) {
 	sh := w.State.Shard(w.ID, shard)
-	w.Must(&pb.Command{Op: &pb.Command_SealShards{SealShards: &pb.SealShards{NodeId: "n", Incarnation: 1, Seals: []*pb.Seal{{
+	w.Must(&pb.Command{Op: &pb.Command_SealShards{SealShards: &pb.SealShards{NodeId: "n", Incarnation: w.State.Broker("n").GetIncarnation(), Seals: []*pb.Seal{{
 		StreamId: w.ID, Shard: shard, Epoch: sh.Epoch, Version: sh.Version, FinalOffset: uint64(len(w.Logs[shard].Records)),
 	}}}}})
 }
@@ -170,11 +170,11 @@ func (w *World[R]) Expire(shard uint32, below uint64) {
 func (w *World[R]) Recover(sh *pb.Shard, from uint64) {
 	l, ref := w.Logs[sh.Number], &pb.ReplicaRef{StreamId: w.ID, Shard: sh.Number, ReplicaId: sh.Leader}
 	w.Must(&pb.Command{Op: &pb.Command_MarkSuspect{MarkSuspect: &pb.MarkSuspect{
-		NodeId: "n", Incarnation: 1, Replicas: []*pb.ReplicaRef{ref},
+		NodeId: "n", Incarnation: w.State.Broker("n").GetIncarnation(), Replicas: []*pb.ReplicaRef{ref},
 	}}})
 	w.Must(&pb.Command{Op: &pb.Command_RecoverShard{RecoverShard: &pb.RecoverShard{
 		StreamId: w.ID, Shard: sh.Number, Version: w.State.Shard(w.ID, sh.Number).Version, ReplicaId: ref.ReplicaId,
-		NodeId: "n", Incarnation: 1, LostFrom: from, LostTo: uint64(len(l.Records)),
+		NodeId: "n", Incarnation: w.State.Broker("n").GetIncarnation(), LostFrom: from, LostTo: uint64(len(l.Records)),
 	}}})
 	for _, r := range l.Records[from:] {
 		r.Lose()

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"shardstream/test/bench/workload"
 )
 
 var (
@@ -40,11 +42,21 @@ var (
 	shards    = flag.Int("shards", 0, "shards of the stream and partitions of the topic, instead of 64 in three zones, 32 on volumes and 4 otherwise")
 	memoryGB  = flag.Float64("memory-gb", 10, "gigabytes of records in the tables memory and memory-zeros")
 
-	caseNames  = flag.String("cases", "alone,replay,rebuild,backup,restart,ingest", "the cases of the table volumes; relative figures need alone")
-	volumeMiB  = flag.Int("volume-mib", defaultVolumeMiB, "MiB per second of each volume in the table volumes; 0 uses this machine's disk without limits")
+	caseNames = flag.String("cases", "alone,replay,rebuild,backup,cached,lagging,returning,sustained",
+		"the cases of the table volumes; there is also restart, and relative latencies need alone")
+	volumeMiB  = numbersFlag("volume-mib", "the MiB per second of the volumes in the table volumes; 0 uses this machine's disk without limits", defaultVolumeMiB, 16)
+	callKB     = numbersFlag("call-kb", "the sizes of the calls in the table volumes", 50, 1500)
+	sustain    = flag.Duration("sustain", 5*time.Minute, "the length of the case sustained")
+	enforce    = flag.Bool("enforce", true, "fail if -shardstream misses a target of the table volumes")
 	volumeIOPS = flag.Int("volume-iops", 1000, "I/O operations per second of each volume")
-	rebuildMiB = flag.Int("rebuild-mib", 64, "MiB of old records in the case rebuild")
+	rebuildMiB = flag.Int("rebuild-mib", 48, "MiB of old records in the case rebuild")
 )
+
+func numbersFlag(name, usage string, defaults ...int) *numberList {
+	list := numberList(defaults)
+	flag.Var(&list, name, usage)
+	return &list
+}
 
 func split(list string) []string {
 	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' })
@@ -55,11 +67,17 @@ func selectTables(all []table) (selected []table, err error) {
 	if flag.NArg() > 0 {
 		return nil, fmt.Errorf("unexpected argument %q", flag.Arg(0))
 	}
-	if *rounds < 1 || *duration <= 0 || *confirm <= 0 || *memoryGB <= 0 || *rate < 0 || *shards < 0 || *volumeMiB < 0 || *volumeIOPS < 1 || *rebuildMiB < 1 {
+	if *rounds < 1 || *duration <= 0 || *confirm <= 0 || *memoryGB <= 0 || *rate < 0 || *shards < 0 || *sustain <= 0 || *volumeIOPS < 1 || *rebuildMiB < 1 {
 		return nil, errors.New("counts, rates and durations must be positive")
 	}
+	if len(*volumeMiB) > 1 && slices.Contains(*volumeMiB, 0) {
+		return nil, errors.New("-volume-mib: 0 must be the only value")
+	}
+	if slices.Min(*callKB) == 0 || slices.Max(*callKB)*1000 > workload.FullBatch*volumeRecord {
+		return nil, fmt.Errorf("-call-kb: a call must have 1 to %d kB", workload.FullBatch*volumeRecord/1000)
+	}
 	for _, name := range split(*caseNames) {
-		if !slices.ContainsFunc(volumeCases(""), func(c volumeCase) bool { return c.name == name }) {
+		if !slices.ContainsFunc(volumeCases(), func(c volumeCase) bool { return c.name == name }) {
 			return nil, fmt.Errorf("-cases: there is no case %q", name)
 		}
 	}

@@ -5,24 +5,32 @@ package main
 import (
 	"context"
 	"errors"
+	"path/filepath"
 	"time"
 
+	"shardstream/test/bench/systems"
 	"shardstream/test/harness/cluster"
 )
 
 const uploadsMetric = "shardstream_archive_uploaded_bytes_total"
 
 // archiveAfter is long enough for all records to stay on the volumes. The archive looks for work four times in this period.
-func archiveAfter() time.Duration { return 40*time.Second + 3*volumeTurn() }
+func (v *volumeTrial) archiveAfter() time.Duration { return 30*time.Second + 2*v.shape.turn() }
 
-// measureBackup takes up to two turns, because the backup and the archive progress in whole chunks.
-func measureBackup(ctx context.Context, v *volumeTrial, dir string) error {
+func configureBackup(v *volumeTrial, s *systems.Shardstream) {
+	flags := []string{"--scrub-interval", "5s", "--archive", filepath.Join(v.buckets, "archive"), "--archive-after", v.archiveAfter().String()}
+	s.BrokerFlags = append(flags, s.BrokerFlags...)
+}
+
+// measureBackup runs a backup, archive uploads and the scrub together.
+func measureBackup(ctx context.Context, v *volumeTrial) error {
+	dir := filepath.Join(v.buckets, "backup")
+	if err := v.startLiveLoad(ctx, fullChunks()); err != nil {
+		return err
+	}
 	// Each of the three readers would otherwise fill the page cache for the others.
 	stopDropping := v.oldRecords.keepOutOfCache(ctx)
 	defer stopDropping()
-	if err := v.startLiveLoad(ctx); err != nil {
-		return err
-	}
 	if err := v.awaitUpload(ctx); err != nil {
 		progress("  WARNING: the turn begins without archive uploads: %v", err)
 	}
@@ -32,7 +40,7 @@ func measureBackup(ctx context.Context, v *volumeTrial, dir string) error {
 		if err != nil {
 			return err
 		}
-		limited, cancel := context.WithTimeout(ctx, 2*volumeTurn())
+		limited, cancel := context.WithTimeout(ctx, v.shape.turn())
 		defer cancel()
 		_, err = v.group.Operate(limited, "backup", dir)
 		if err != nil && limited.Err() == nil {
@@ -47,12 +55,13 @@ func measureBackup(ctx context.Context, v *volumeTrial, dir string) error {
 	v.noteRate("backed up", end.backedUp-start.backedUp, r)
 	v.noteRate("archived", end.archived-start.archived, r)
 	v.noteRate("scrubbed", end.scrubbed-start.scrubbed, r)
+	v.judgeLatency(r)
 	return stopDropping()
 }
 
 // awaitUpload waits until the archive has uploaded another chunk.
 func (v *volumeTrial) awaitUpload(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, archiveAfter()/2)
+	ctx, cancel := context.WithTimeout(ctx, v.archiveAfter()/2)
 	defer cancel()
 	first, err := v.group.SumMetric(ctx, uploadsMetric)
 	if err != nil {

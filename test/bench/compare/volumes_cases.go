@@ -4,58 +4,43 @@ package main
 
 import (
 	"context"
-	"path/filepath"
-	"slices"
 
 	"shardstream/internal/wait"
 	"shardstream/test/bench/systems"
-	"shardstream/test/bench/workload"
 )
 
 // A volumeCase is one kind of work in the table volumes.
 type volumeCase struct {
-	name        string
-	oldBytes    int // of the records that are stored first
-	withKafka   bool
-	brokerFlags []string
-	measure     func(context.Context, *volumeTrial) error
+	name       string
+	withKafka  bool
+	isParallel bool                                     // its shapes run at the same time, because it measures no latency and needs little CPU
+	configure  func(*volumeTrial, *systems.Shardstream) // may be nil
+	measure    func(context.Context, *volumeTrial) error
 }
 
-// volumeCases returns all cases. The backup and the archive go to the directory buckets.
-func volumeCases(buckets string) []volumeCase {
-	fullJournal := volumeJournalBudget
-	fullChunks := volumeShards() * 8 * mib // the archive uploads a shard's records once they reach this size
+func volumeCases() []volumeCase {
+	fewShards := func(_ *volumeTrial, s *systems.Shardstream) { s.Shards = saturatedShards }
 	return []volumeCase{
-		{name: "alone", oldBytes: fullJournal, withKafka: true, measure: measureAlone},
-		{name: "replay", oldBytes: fullChunks, withKafka: true, measure: measureReplay},
-		{name: "rebuild", oldBytes: *rebuildMiB * mib, measure: measureRebuild},
-		{
-			name: "backup", oldBytes: fullChunks,
-			brokerFlags: []string{"--scrub-interval", "5s", "--archive", filepath.Join(buckets, "archive"), "--archive-after", archiveAfter().String()},
-			measure: func(ctx context.Context, v *volumeTrial) error {
-				return measureBackup(ctx, v, filepath.Join(buckets, "backup"))
-			},
-		},
-		{name: "restart", oldBytes: fullJournal, measure: measureRestart},
-		{name: "ingest", oldBytes: fullJournal, measure: measureVolumeIngest},
+		{name: "alone", withKafka: true, measure: measureAlone},
+		{name: "replay", withKafka: true, measure: measureReplay},
+		{name: "rebuild", measure: measureRebuild},
+		{name: "backup", configure: configureBackup, measure: measureBackup},
+		{name: "restart", measure: measureRestart},
+		{name: "cached", configure: fewShards, measure: measureCached},
+		{name: "lagging", isParallel: true, configure: fewShards, measure: measureLagging},
+		{name: "returning", isParallel: true, configure: fewShards, measure: measureReturning},
+		{name: "sustained", isParallel: true, configure: fewShards, measure: measureSustained},
 	}
 }
 
-// configure returns the system with the flags of the case, and reports whether the case applies to that system.
-func (c volumeCase) configure(system systems.System) (systems.System, bool) {
-	s, ok := system.(systems.Shardstream)
-	if !ok {
-		return system, c.withKafka
-	}
-	s.BrokerFlags = slices.Concat(c.brokerFlags, s.BrokerFlags)
-	return s, true
-}
+// fullChunks returns the bytes of old records with which each shard has a chunk for the archive.
+func fullChunks() int { return volumeShards() * 8 * mib }
 
 func measureAlone(ctx context.Context, v *volumeTrial) error {
-	if err := v.startLiveLoad(ctx); err != nil {
+	if err := v.startLiveLoad(ctx, volumeJournalBudget); err != nil {
 		return err
 	}
-	r, err := v.measureBeside(ctx, func(ctx context.Context) error { return wait.For(ctx, volumeTurn()) })
+	r, err := v.measureBeside(ctx, func(ctx context.Context) error { return wait.For(ctx, v.shape.turn()) })
 	if err != nil {
 		return err
 	}
@@ -65,12 +50,12 @@ func measureAlone(ctx context.Context, v *volumeTrial) error {
 }
 
 func measureReplay(ctx context.Context, v *volumeTrial) error {
-	if err := v.startLiveLoad(ctx); err != nil {
+	if err := v.startLiveLoad(ctx, fullChunks()); err != nil {
 		return err
 	}
 	var bytes int64
 	r, err := v.measureBeside(ctx, func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, volumeTurn())
+		ctx, cancel := context.WithTimeout(ctx, v.shape.turn())
 		defer cancel()
 		bytes = 0 // the turn is repeated while Kafka warms up
 		for ctx.Err() == nil {
@@ -89,12 +74,13 @@ func measureReplay(ctx context.Context, v *volumeTrial) error {
 		return err
 	}
 	v.noteRate("useful", float64(bytes), r)
+	v.judgeLatency(r)
 	return nil
 }
 
 // measureRebuild measures from the moment at which a broker with an empty disk is ready, until it is in sync.
 func measureRebuild(ctx context.Context, v *volumeTrial) error {
-	if err := v.startLiveLoad(ctx); err != nil {
+	if err := v.startLiveLoad(ctx, *rebuildMiB*mib); err != nil {
 		return err
 	}
 	broker := v.group.Brokers[2]
@@ -111,12 +97,13 @@ func measureRebuild(ctx context.Context, v *volumeTrial) error {
 		return err
 	}
 	v.noteRate("useful", missing, r)
+	v.judgeLatency(r)
 	v.noteCase("seconds", r.seconds)
 	return nil
 }
 
 func measureRestart(ctx context.Context, v *volumeTrial) error {
-	if err := v.startLiveLoad(ctx); err != nil {
+	if err := v.startLiveLoad(ctx, volumeJournalBudget); err != nil {
 		return err
 	}
 	r, err := v.measureBeside(ctx, func(ctx context.Context) error {
@@ -134,20 +121,5 @@ func measureRestart(ctx context.Context, v *volumeTrial) error {
 		return err
 	}
 	v.noteCase("seconds", r.seconds)
-	return nil
-}
-
-// measureVolumeIngest puts as fast as the brokers acknowledge, without a consumer. Its warm-up fills their buffers.
-func measureVolumeIngest(ctx context.Context, v *volumeTrial) error {
-	l := workload.Load{Producers: 8, Batch: 32}
-	if err := v.warm(ctx, l); err != nil {
-		return err
-	}
-	r, err := v.measureTurn(ctx, l, func(ctx context.Context) error { return wait.For(ctx, volumeTurn()) })
-	if err != nil {
-		return err
-	}
-	v.noteCase("record data, MB/s", r.Rate()*volumeRecord/1e6)
-	v.noteUsage(r)
 	return nil
 }

@@ -19,7 +19,9 @@ const slowVerdictsMetric = "shardstream_slow_broker_findings_total"
 // A volumeTrial is the trial of one case of the table volumes.
 type volumeTrial struct {
 	*trial
+	shape   volumeShape
 	label   string
+	buckets string // a directory for the backup and the archive
 	group   *servers.Group
 	volumes []*volume.Volume // none on the unlimited disk
 	inSync  *servers.InSyncWatch
@@ -27,17 +29,31 @@ type volumeTrial struct {
 
 	oldRecords      fileSizes
 	earlierVerdicts float64 // the slow verdicts of processes that have ended
+
+	// Trials can run at the same time, so each collects its own results.
+	notes    []volumeNote
+	verdicts []verdict
+	failure  error
+}
+
+type volumeNote struct {
+	row         string
+	value       float64
+	isCondition bool
+}
+
+// A verdict compares a figure with its target.
+type verdict struct {
+	target, figure string
+	isMet          bool
 }
 
 // storeOldRecords fills the stream while the volumes have no limits. Then it sets the limits, and drops the records from the page cache.
 func (v *volumeTrial) storeOldRecords(ctx context.Context, bytes int) (err error) {
-	if err := v.setLimits(volume.Limits{}); err != nil {
-		return err
-	}
 	if err := v.fill(ctx, bytes/volumeRecord, false); err != nil {
 		return err
 	}
-	if err := v.setLimits(volume.Limits{Throughput: float64(*volumeMiB * mib), IOPS: float64(*volumeIOPS)}); err != nil {
+	if err := v.setLimits(volume.Limits{Throughput: float64(v.shape.throughput()), IOPS: float64(*volumeIOPS)}); err != nil {
 		return err
 	}
 	v.oldRecords, err = listFiles(v.group.Dir, ".seg", ".tails", ".log")
@@ -58,12 +74,15 @@ func (v *volumeTrial) setLimits(l volume.Limits) (err error) {
 	return err
 }
 
-// startLiveLoad starts the live consumer, and warms up the live load.
-func (v *volumeTrial) startLiveLoad(ctx context.Context) error {
+// startLiveLoad stores old records, starts the live consumer, and warms up the live load.
+func (v *volumeTrial) startLiveLoad(ctx context.Context, oldBytes int) error {
+	if err := v.storeOldRecords(ctx, oldBytes); err != nil {
+		return err
+	}
 	if err := v.deployment.Consume(ctx, 0, v.traffic.AddApplication(workload.FanOut)); err != nil {
 		return err
 	}
-	return v.warm(ctx, liveLoad())
+	return v.warm(ctx, v.shape.liveLoad())
 }
 
 // restart stops a broker with SIGTERM, calls whileStopped, and waits until the broker is ready again.
@@ -126,8 +145,9 @@ func (v *volumeTrial) readCounters(ctx context.Context) (volumeCounters, error) 
 // A volumeResult holds the figures of a measured turn.
 type volumeResult struct {
 	workload.Result
-	seconds             float64 // that the background work took
-	meanUsage, maxUsage float64 // of the volumes, as fractions of their throughput
+	seconds                 float64 // that the background work took
+	slowVerdicts, evictions float64
+	meanUsage, maxUsage     float64 // of the volumes, as fractions of their throughput
 }
 
 // measureTurn runs a load until work returns, and notes the figures that all cases have.
@@ -154,12 +174,13 @@ func (v *volumeTrial) measureTurn(ctx context.Context, l workload.Load, work fun
 		progress("  the last failed put: %v", u.LastFailure)
 	}
 	r := volumeResult{Result: u.Result, seconds: end.at.Sub(start.at).Seconds()}
+	r.slowVerdicts, r.evictions = end.slowVerdicts-start.slowVerdicts, end.evictions-start.evictions
 	for i, last := range end.devices {
 		first := start.devices[i]
 		reads := (last.ReadBytes - first.ReadBytes) / r.seconds
 		writes := (last.WrittenBytes - first.WrittenBytes) / r.seconds
 		progress("  volume %d: reads %.1f MB/s, writes %.1f MB/s, %.0f IOPS", i+1, reads/1e6, writes/1e6, (last.Requests-first.Requests)/r.seconds)
-		usage := (reads + writes) / float64(volumeScale())
+		usage := (reads + writes) / float64(v.shape.throughput())
 		r.meanUsage += usage / float64(len(end.devices))
 		r.maxUsage = max(r.maxUsage, usage)
 	}
@@ -167,16 +188,16 @@ func (v *volumeTrial) measureTurn(ctx context.Context, l workload.Load, work fun
 	v.noteCase("put p99, ms", r.Put.Percentile(99))
 	v.noteCase("failed puts", float64(r.FailedCalls))
 	if len(v.group.Brokers) > 0 {
-		v.noteCase("slow verdicts", end.slowVerdicts-start.slowVerdicts)
-		v.noteCase("evicted replicas of running brokers", end.evictions-start.evictions)
+		v.noteCase("slow verdicts", r.slowVerdicts)
+		v.noteCase("evicted replicas of running brokers", r.evictions)
 	}
-	v.conditions.Add(v.label+": idle CPU, % of a core", v.column.name, 100*(end.idleCPU-start.idleCPU)/r.seconds)
+	v.notes = append(v.notes, volumeNote{"idle CPU, % of a core", 100 * (end.idleCPU - start.idleCPU) / r.seconds, true})
 	return r, nil
 }
 
 // measureBeside runs the live load until work returns, and compares it with the case alone.
 func (v *volumeTrial) measureBeside(ctx context.Context, work func(context.Context) error) (volumeResult, error) {
-	r, err := v.measureTurn(ctx, liveLoad(), work)
+	r, err := v.measureTurn(ctx, v.shape.liveLoad(), work)
 	if err != nil {
 		return r, err
 	}
@@ -193,7 +214,23 @@ func (v *volumeTrial) measureBeside(ctx context.Context, work func(context.Conte
 	return r, nil
 }
 
-func (v *volumeTrial) noteCase(row string, value float64) { v.note(v.label+": "+row, value) }
+// judgeLatency needs the case alone.
+func (v *volumeTrial) judgeLatency(r volumeResult) {
+	if v.alone.Put != nil {
+		ratio := r.Put.Percentile(99) / v.alone.Put.Percentile(99)
+		v.judge("put p99 at most twice that alone", ratio <= 2 && r.FailedCalls == 0, "%.2f, %d failed puts", ratio, r.FailedCalls)
+	}
+}
+
+func (v *volumeTrial) judge(target string, isMet bool, format string, args ...any) {
+	figure := fmt.Sprintf(format, args...)
+	progress("  %s: %s: %s", v.label, target, figure)
+	v.verdicts = append(v.verdicts, verdict{target, figure, isMet})
+}
+
+func (v *volumeTrial) noteCase(row string, value float64) {
+	v.notes = append(v.notes, volumeNote{row: row, value: value})
+}
 
 func (v *volumeTrial) noteRate(row string, bytes float64, r volumeResult) {
 	v.noteCase(row+", MB/s", bytes/r.seconds/1e6)

@@ -22,6 +22,7 @@ type InSyncWatch struct {
 
 	mu        sync.Mutex
 	shards    map[shardID]*pb.Shard
+	streams   map[string]uint64 // ids by name
 	stopped   string
 	evictions int
 }
@@ -33,7 +34,7 @@ type shardID struct {
 
 // WatchInSync watches the metadata of all brokers, so any of them may stop. The caller must close the watch.
 func (g *Group) WatchInSync(ctx context.Context) *InSyncWatch {
-	w := &InSyncWatch{brokers: len(g.Brokers), shards: make(map[shardID]*pb.Shard)}
+	w := &InSyncWatch{brokers: len(g.Brokers), shards: make(map[shardID]*pb.Shard), streams: make(map[string]uint64)}
 	ctx, w.cancel = context.WithCancel(ctx)
 	for _, n := range g.Brokers {
 		w.watching.Go(func() {
@@ -60,6 +61,11 @@ func (w *InSyncWatch) watch(ctx context.Context, address string) error {
 		if err != nil {
 			return err
 		}
+		w.mu.Lock()
+		for _, s := range event.Streams {
+			w.streams[s.Name] = s.Id
+		}
+		w.mu.Unlock()
 		for _, shard := range event.Shards {
 			w.update(shard)
 		}
@@ -106,6 +112,22 @@ func (w *InSyncWatch) AllInSync() error {
 	for _, shard := range w.shards {
 		if len(shard.InSync) < w.brokers {
 			return fmt.Errorf("shard %d has %d in-sync replicas", shard.Number, len(shard.InSync))
+		}
+	}
+	return nil
+}
+
+// StreamInSync is like AllInSync for one stream.
+func (w *InSyncWatch) StreamInSync(name string) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	id, ok := w.streams[name]
+	if !ok {
+		return fmt.Errorf("no broker has reported the stream %s", name)
+	}
+	for _, shard := range w.shards {
+		if shard.StreamId == id && len(shard.InSync) < w.brokers {
+			return fmt.Errorf("shard %d of %s has %d in-sync replicas", shard.Number, name, len(shard.InSync))
 		}
 	}
 	return nil

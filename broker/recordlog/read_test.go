@@ -2,6 +2,7 @@ package recordlog
 
 import (
 	"bytes"
+	"context"
 	"sync/atomic"
 	"testing"
 
@@ -44,5 +45,28 @@ func TestReadIntoUsesTheCallersMemory(t *testing.T) {
 	must(t, err)
 	if len(batches) != 1 || !bytes.Equal(batches[0], stored) || &batches[0][0] != &memory[0] {
 		t.Errorf("got %d batches, want the stored batch in the given memory", len(batches))
+	}
+}
+
+func TestCanceledReadIsNoCorruption(t *testing.T) {
+	disk := vfs.NewMem()
+	r := create(t, open(t, Config{Dir: "/data", FS: disk, DiskReserve: -1, JournalFileSize: 1 << 20}), key(1))
+	for range 20 {
+		add(t, r, 1000, 200_000)
+	}
+	onlyOnDisk(t, r)
+	// The context ends before the first read of the disk, or during that read, which is then too short for a batch.
+	for _, isEarly := range []bool{true, false} {
+		ctx, cancel := context.WithCancel(t.Context())
+		if isEarly {
+			cancel()
+		}
+		disk.OnRead(cancel)
+		if batches, err := r.ReadInto(ctx, nil, 0, r.End(), 1); len(batches) > 0 || stream.KindOf(err) != stream.Unavailable {
+			t.Errorf("got %d batches and the error %v", len(batches), err)
+		}
+		if batches, err := r.ReadInto(t.Context(), nil, 0, r.End(), 1); len(batches) != 1 || err != nil || r.Corrupt() {
+			t.Errorf("the next read got %d batches and the error %v; corrupt: %t", len(batches), err, r.Corrupt())
+		}
 	}
 }

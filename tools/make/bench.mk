@@ -10,7 +10,7 @@ QUICK_COMPARE     := -rounds 1 -duration 400ms -confirm 1s -journal-budget 83886
 QUICK.compare     := $(QUICK_COMPARE) -tables cluster,node,stall,burst,drain -only all,node,jetstream
 QUICK.compression := $(QUICK_COMPARE) -only all,node,jetstream -memory-gb 0.4
 QUICK.deployed    := $(QUICK_COMPARE) -tables pipeline,agents,aggregates,ingest,keys,singles,latency,shards -only all -shards 4
-QUICK.volumes     := $(QUICK_COMPARE) -only all -rebuild-mib 16
+QUICK.volumes     := $(QUICK_COMPARE) -only all -rebuild-mib 16 -volume-mib 16 -call-kb 50 -sustain 2s -enforce=false
 QUICK.commands    := -records 5000 -rounds 1
 QUICK.growth      := -quick
 QUICK.queues      := -duration 200ms -idle 100 -long-poll 2s
@@ -78,9 +78,10 @@ bench.compare: bin/compare
 bench.compression: bin/compare
 	@$(call RUN_COMPARE,-tables json$(comma)memory$(comma)memory-zeros) $(COMPARE)
 
-## Measure puts beside a replay, a rebuild, a backup and restarts on slow volumes (root, FUSE, loop devices, 20 minutes).
+# CASES selects cases, such as CASES=alone,replay. SUSTAIN shortens the five minutes of the case sustained, such as SUSTAIN=30s.
+## Check how puts, reads and repairs share slow volumes (root, FUSE, loop devices, 15 minutes).
 bench.volumes: bin/compare
-	@$(call RUN_COMPARE,-tables volumes) $(COMPARE)
+	@$(call RUN_COMPARE,-tables volumes -rounds 1) $(if $(CASES),-cases $(CASES)) $(if $(SUSTAIN),-sustain $(SUSTAIN)) $(COMPARE)
 
 # GROWTH passes flags, such as GROWTH='-only shards,age -short -profiles /tmp/profiles'. GROWTH=-help lists them.
 ## Measure how costs grow with shards, streams, queues, channels, stored bytes, age and brokers (45 minutes, 6 GB).

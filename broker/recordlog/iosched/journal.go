@@ -12,7 +12,7 @@ const (
 	// The journal yields for at most yieldFactor times its previous write's duration, and at most for maxYield. So reads
 	// that hang can't stop puts.
 	yieldFactor = 2
-	maxYield    = 500 * time.Millisecond
+	maxYield    = 1500 * time.Millisecond
 	// reserveFor is how long a call of ReserveRepairShare lasts.
 	reserveFor = 2 * time.Second
 )

@@ -1,9 +1,6 @@
 package iosched
 
-import (
-	"math"
-	"time"
-)
+import "time"
 
 const (
 	// writeLimit is the fraction of the volume's time above which writes saturate it. They can always use that much.
@@ -12,8 +9,6 @@ const (
 	// maxExcess limits how long the volume stays saturated after the writes have ended.
 	writeBurst = 500 * time.Millisecond
 	maxExcess  = 2 * writeBurst
-	// utilizationPeriod is the time constant of the moving average.
-	utilizationPeriod = 5 * time.Second
 	// smallWrite is the largest journal write, in bytes, whose time shows the volume's latency rather than its throughput.
 	smallWrite = 32 << 10
 )
@@ -26,7 +21,6 @@ type load struct {
 	transferAt   time.Time
 	measuredAt   time.Time
 	excess       time.Duration
-	utilization  float64
 }
 
 func (l *load) isSaturated() bool { return l.excess > writeBurst }
@@ -57,5 +51,4 @@ func (l *load) advance(to time.Time, writeBytes, otherBytes int) {
 	l.measuredAt = to
 	share := float64(writeBytes) / float64(max(writeBytes+otherBytes, 1))
 	l.excess = min(max(l.excess+time.Duration((share-writeLimit)*float64(elapsed)), 0), maxExcess)
-	l.utilization = share + (l.utilization-share)*math.Exp(-elapsed.Seconds()/utilizationPeriod.Seconds())
 }

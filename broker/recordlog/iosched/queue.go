@@ -5,6 +5,8 @@ import (
 	"time"
 )
 
+const overtakeAfter = time.Second
+
 // A request is one slice of an operation.
 type request struct {
 	class    Class
@@ -15,8 +17,8 @@ type request struct {
 	admitted chan struct{} // closed when it may run
 }
 
-// A queue holds the waiting requests of a class. Owners take turns. An owner's oldest operation goes first, because many
-// large reads that progressed evenly would all miss their deadlines.
+// A queue holds the waiting requests of a class. Owners take turns. An owner's operations do too, until they are older than
+// overtakeAfter. Then the oldest goes first, because many large reads that progressed evenly would all miss their deadlines.
 type queue struct {
 	turns   []uint64 // the owners that have requests
 	byOwner map[uint64][]*request
@@ -33,7 +35,7 @@ func (q *queue) add(r *request) {
 		q.turns = append(q.turns, r.owner)
 	}
 	at := len(own)
-	for at > 0 && own[at-1].began.After(r.began) {
+	for isOld := time.Since(r.began) > overtakeAfter; isOld && at > 0 && own[at-1].began.After(r.began); {
 		at--
 	}
 	q.byOwner[r.owner] = slices.Insert(own, at, r)

@@ -244,19 +244,3 @@ func (s *Scheduler) Waited() time.Duration {
 	defer s.mu.Unlock()
 	return s.waited
 }
-
-// Saturated reports whether the writes of puts keep the volume more than half busy, so that the classes share it by weight.
-func (s *Scheduler) Saturated() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.measureLocked()
-	return s.load.isSaturated()
-}
-
-// WriteUtilization returns the fraction of the volume's time that the writes of puts have taken in the last seconds.
-func (s *Scheduler) WriteUtilization() float64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.measureLocked()
-	return s.load.utilization
-}

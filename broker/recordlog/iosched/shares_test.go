@@ -44,10 +44,10 @@ func randomMix(seed uint64) mix {
 }
 
 type outcome struct {
-	puts       float64          // as a fraction of the volume's throughput
-	shares     [classes]float64 // likewise
-	yielded    time.Duration
-	saturation float64
+	puts        float64          // as a fraction of the volume's throughput
+	shares      [classes]float64 // likewise
+	yielded     time.Duration
+	isSaturated bool
 }
 
 func (m mix) run() (o outcome) {
@@ -131,7 +131,10 @@ func (m mix) run() (o outcome) {
 	for class := range transferred {
 		o.shares[class] = float64(transferred[class].Load()) / capacity
 	}
-	o.puts, o.yielded, o.saturation = float64(puts.Load())/capacity, time.Duration(yielded.Load()), s.WriteUtilization()
+	o.puts, o.yielded = float64(puts.Load())/capacity, time.Duration(yielded.Load())
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	o.isSaturated = s.load.isSaturated()
 	return o
 }
 
@@ -184,7 +187,7 @@ func TestJournalNeverYieldsBelowSaturation(t *testing.T) {
 
 func TestPutsFillTheVolumeUnlessAShareIsReserved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		if o := largePuts().run(); o.yielded > 0 || o.puts < 0.47 || o.saturation < 0.9 {
+		if o := largePuts().run(); o.yielded > 0 || o.puts < 0.47 || !o.isSaturated {
 			t.Errorf("alone: %+v", o)
 		}
 		m := largePuts()
@@ -198,7 +201,7 @@ func TestPutsFillTheVolumeUnlessAShareIsReserved(t *testing.T) {
 func TestSmallWritesDoNotSaturateADistantVolume(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := mix{volume: &volume{bytesPerSecond: 125 << 20, latency: 15 * time.Millisecond}, frameBytes: pageSize, flushBytes: 1 << 20}
-		if o := m.run(); o.saturation > 0.1 {
+		if o := m.run(); o.isSaturated {
 			t.Errorf("%+v", o)
 		}
 	})

@@ -27,6 +27,7 @@ import (
 	"shardstream/broker/shards"
 	"shardstream/internal/memplan"
 	"shardstream/internal/openfiles"
+	"shardstream/internal/usage"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
 	"shardstream/stream"
@@ -76,7 +77,7 @@ func newBroker(cfg Config, abort context.CancelCauseFunc, stop context.CancelFun
 	if cfg.wall != nil {
 		b.clock.Wall = cfg.wall
 	}
-	b.data = &shards.Data{Stopped: b.stopped}
+	b.data = &shards.Data{Stopped: b.stopped, Usage: usage.NewTotals()}
 	b.push = &shards.Replication{}
 	b.cluster = &clusterService{
 		stopped: b.stopped, tls: cfg.TLS, version: cfg.Version, startedMs: time.Now().UnixMilli(),

@@ -52,6 +52,7 @@ func (g *Gateway) startCore() *core {
 		c.tasks.Go(func() { c.console.SampleTraffic(draining) })
 	}
 	c.tasks.Go(func() { c.service.Quotas.Follow(draining) })
+	c.tasks.Go(func() { c.service.Meter.Run(draining) })
 	c.tasks.Go(func() { followPolicies(draining, c.service) })
 	c.tasks.Go(func() { tidy(draining, c.service) })
 	if c.service.Issuers != nil {
@@ -83,12 +84,13 @@ func startAudit(s *operation.Service) *audit.Log {
 	return audit.Start(audit.Config{Sink: sink, Gateway: s.Config.Name, Now: s.Clock.Now, Logger: s.Log, Dropped: s.Metrics.AuditDropped})
 }
 
-// close writes the rest of the audit log, and waits for the core's goroutines. Its tasks must have been ended.
+// close writes the rest of the audit log and of the usage, and waits for the core's goroutines. Its tasks must have been ended.
 func (c *core) close() {
 	if c.service.Audit != nil {
 		c.service.Audit.Close(c.service.Config.RequestTimeout)
 	}
 	c.tasks.Wait()
+	c.service.Meter.Flush(context.Background())
 	c.service.Tails.Close()
 	c.service.Metacache.Close()
 	c.service.Keys.Close()

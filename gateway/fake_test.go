@@ -464,6 +464,14 @@ func (fakeData) Traffic(context.Context, *pb.TrafficRequest, ...grpc.CallOption)
 	return &pb.TrafficResponse{}, nil
 }
 
+func (fakeData) ReportUsage(context.Context, *pb.UsageReport, ...grpc.CallOption) (*pb.ReportUsageResponse, error) {
+	return &pb.ReportUsageResponse{}, nil
+}
+
+func (fakeData) ReadUsage(context.Context, *pb.ReadUsageRequest, ...grpc.CallOption) (*pb.ReadUsageResponse, error) {
+	return &pb.ReadUsageResponse{}, nil
+}
+
 // Stored counts 100 bytes for each record.
 func (d fakeData) Stored(_ context.Context, _ *pb.StoredRequest, _ ...grpc.CallOption) (*pb.StoredResponse, error) {
 	d.mu.Lock()

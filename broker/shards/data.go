@@ -13,6 +13,7 @@ import (
 	"shardstream/broker/replica"
 	"shardstream/internal/membudget"
 	"shardstream/internal/rpc"
+	"shardstream/internal/usage"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -26,6 +27,7 @@ type Data struct {
 	Stopped <-chan struct{} // closed when the broker stops
 	Queues  Queues
 	Leases  Leases
+	Usage   *usage.Totals
 
 	groups appendGroups
 }

@@ -9,7 +9,7 @@ var commandGroups = []cli.Group{
 	{Title: "Work with streams", Names: "stream put tail search consumers mirror"},
 	{Title: "Process and deliver records", Names: "queue work function channel mapping"},
 	{Title: "Test and measure", Names: "fault bench"},
-	{Title: "Operate a cluster", Names: "cluster backup restore archive access certs keyring log support-bundle"},
+	{Title: "Operate a cluster", Names: "cluster usage backup restore archive access certs keyring log support-bundle"},
 	{Title: "About this program", Names: "help completion version"},
 }
 

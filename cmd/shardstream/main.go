@@ -62,6 +62,7 @@ type commandLine struct {
 	Cluster    operate.ClusterCmd    `cmd:"" help:"Operate a cluster."`
 	Stream     use.StreamCmd         `cmd:"" help:"Create, inspect, change and delete streams."`
 	Consumers  use.ConsumersCmd      `cmd:"" aliases:"consumer" help:"Show consumer lag, and rewind consumers."`
+	Usage      use.UsageCmd          `cmd:"" help:"Show the bytes that each tenant stores, writes and reads."`
 	Archive    operate.ArchiveCmd    `cmd:"" help:"Check the archive (tiered storage), and accept the loss of chunks."`
 	Backup     operate.BackupCmd     `cmd:"" help:"Copy a running cluster to a directory or an S3 bucket."`
 	Restore    operate.RestoreCmd    `cmd:"" help:"Create the data directories of a new cluster from a backup."`

@@ -84,6 +84,7 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 		MillisBehindLatest:         behind,
 	}
 	began := time.Now()
+	s.c.CountRead(s.t.Stream.Name, run.Bytes) // a client that disconnects may have received a part of the event
 	if isOversized(run) {
 		s.writeOversized(w, event)
 	} else {

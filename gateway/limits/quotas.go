@@ -49,6 +49,14 @@ func (q *Quotas) tenants() *quota.Tenants {
 	return &q.cfg.Credentials().Tenants
 }
 
+// TenantOf returns the name of the tenant that owns a stream, or "".
+func (q *Quotas) TenantOf(stream string) string {
+	if t := q.tenants().Owner(stream); t != nil {
+		return t.Name
+	}
+	return ""
+}
+
 func (q *Quotas) countRefusal(tenant string, k quota.Kind) {
 	q.meters.Of(tenant).Refused[k].Add(1)
 	q.cfg.Rejections.OverQuota(tenant, k.String())

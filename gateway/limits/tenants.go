@@ -4,15 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/gateway/access/quota"
 	"shardstream/gateway/leaders"
+	"shardstream/gateway/metering"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -35,9 +34,9 @@ func (q *Quotas) Follow(ctx context.Context) {
 	if _, err := q.cfg.Metacache.Await(ctx, func(m *metadata.View) bool { return m.Cluster != nil }); err != nil {
 		return
 	}
-	var stored storedBytes
+	var sizes metering.Sizes
 	for failing := false; ; {
-		shards, err := q.measureTenants(ctx, &stored)
+		shards, err := q.measureTenants(ctx, &sizes)
 		publishing, cancel := context.WithTimeout(ctx, tenantsTimeout)
 		err = errors.Join(err, q.publishQuotas(publishing))
 		cancel()
@@ -79,26 +78,26 @@ func (q *Quotas) publishQuotas(ctx context.Context) error {
 
 // measureTenants updates the meters with what the tenants' streams use. It returns the number of
 // shards whose size it asked for.
-func (q *Quotas) measureTenants(ctx context.Context, stored *storedBytes) (shards int, err error) {
+func (q *Quotas) measureTenants(ctx context.Context, sizes *metering.Sizes) (shards int, err error) {
 	tenants, m := q.tenants(), q.cfg.Metacache.Load()
 	q.meters.Keep(tenants)
 	if len(tenants.ByName) == 0 {
 		return 0, nil
 	}
 	owned := make(map[*quota.Tenant][]*metadata.Stream)
-	request := &pb.StoredRequest{}
+	var limited []uint64 // the streams whose tenants have a quota of stored bytes
 	for v := range m.All {
 		t := tenants.Owner(v.Name)
-		if t == nil || metadata.IsLedger(v.Stream) || v.Status == pb.StreamStatus_STREAM_STATUS_DELETING {
+		if t == nil || !metering.IsMetered(v) {
 			continue
 		}
 		owned[t] = append(owned[t], v)
 		if t.Limits[quota.StoredBytes] > 0 {
-			request.StreamIds = append(request.StreamIds, v.Id)
+			limited = append(limited, v.Id)
 			shards += len(v.Shards)
 		}
 	}
-	*stored, err = q.askStored(ctx, m, request, *stored)
+	stored, err := sizes.Measure(ctx, q.cfg.Leaders, m, limited)
 	for _, t := range tenants.ByName {
 		var used [quota.WriteBytes]int64
 		for _, v := range owned[t] {
@@ -106,50 +105,13 @@ func (q *Quotas) measureTenants(ctx context.Context, stored *storedBytes) (shard
 			used[quota.Mappings] += int64(len(v.Mappings))
 			used[quota.Shards] += int64(v.OpenShards() + len(v.Ledgers))
 			used[quota.RetentionHours] = max(used[quota.RetentionHours], int64(v.RetentionHours))
-			for _, answer := range *stored {
-				used[quota.StoredBytes] += int64(answer.GetBytes()[v.Id])
-			}
+			used[quota.StoredBytes] += int64(stored[v.Id])
 		}
 		for k, n := range used {
 			q.meters.Of(t.Name).Used[k].Store(n)
 		}
 	}
 	return shards, err
-}
-
-// storedBytes holds each broker's latest answer, by node id.
-type storedBytes map[string]*pb.StoredResponse
-
-// askStored asks all brokers that can lead shards for the size of some streams. If a broker fails,
-// its previous answer stays.
-func (q *Quotas) askStored(ctx context.Context, m *metadata.View, request *pb.StoredRequest, previous storedBytes) (storedBytes, error) {
-	if len(request.StreamIds) == 0 {
-		return nil, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, tenantsTimeout)
-	defer cancel()
-	answers, errs := make([]*pb.StoredResponse, len(m.Brokers)), make([]error, len(m.Brokers))
-	var wg sync.WaitGroup
-	for i, b := range m.Brokers {
-		if b.State == pb.BrokerState_BROKER_STATE_FENCED || b.State == pb.BrokerState_BROKER_STATE_GONE {
-			continue
-		}
-		wg.Go(func() {
-			data, err := q.cfg.Leaders.Broker(m, b.NodeId)
-			if err == nil {
-				answers[i], err = data.Stored(ctx, request)
-			}
-			if err != nil {
-				answers[i], errs[i] = previous[b.NodeId], fmt.Errorf("asking %s for stored bytes: %w", b.NodeId, err)
-			}
-		})
-	}
-	wg.Wait()
-	next := make(storedBytes)
-	for i, b := range m.Brokers {
-		next[b.NodeId] = answers[i]
-	}
-	return next, errors.Join(errs...)
 }
 
 // EachTenant calls f for each tenant of the credentials file.

@@ -50,6 +50,7 @@ type Metrics struct {
 	registerer prometheus.Registerer
 	all        []prometheus.Collector
 	quotas     quotaCollector
+	stored     storedCollector
 	warnings   warningCollector
 	skew       atomic.Pointer[func() time.Duration] // nil before ExportSkew
 
@@ -69,6 +70,8 @@ type Metrics struct {
 	Connections prometheus.Gauge
 	Evicted     prometheus.Counter
 	Paced       prometheus.Counter
+
+	usageWritten, usageRead *prometheus.CounterVec
 
 	KeyLastUsed  *prometheus.GaugeVec
 	AuditDropped *prometheus.CounterVec
@@ -101,7 +104,8 @@ type okMetrics struct {
 type Stream struct {
 	all     *Metrics
 	name    string
-	isOther bool // the stream has no series of its own
+	isOther bool     // the stream has no series of its own
+	tenants []string // that have usage series; protected by Metrics.mu
 
 	InRecords, InBytes, OutRecords, OutBytes prometheus.Counter
 	Age                                      prometheus.Gauge
@@ -144,6 +148,8 @@ func New(r prometheus.Registerer, inFlight func() int64) (*Metrics, error) {
 	}
 	m.KeyLastUsed = prometheus.NewGaugeVec(prometheus.GaugeOpts(descKeyLastUsed), []string{"access_key"})
 	m.AuditDropped = counter(descAuditDrops, "event")
+	m.usageWritten, m.usageRead = counter(descUsageWritten, usageLabels...), counter(descUsageRead, usageLabels...)
+	m.stored.metrics = m
 	m.ok = make(map[string]okMetrics, len(kinesis.Ops()))
 	for _, op := range kinesis.Ops() {
 		m.ok[string(op)] = okMetrics{m.requests.WithLabelValues(string(op), "ok"), m.seconds.WithLabelValues(string(op))}
@@ -151,6 +157,7 @@ func New(r prometheus.Registerer, inFlight func() int64) (*Metrics, error) {
 	m.all = []prometheus.Collector{
 		m.requests, m.seconds, m.inRecords, m.inBytes, m.outRecords, m.outBytes, m.KeyLastUsed, m.AuditDropped,
 		m.Throttled, m.Failed, m.Retries, m.ZoneReads, m.WatchBreaks, m.KeyCalls, m.Connections, m.Evicted, m.Paced,
+		m.usageWritten, m.usageRead, &m.stored,
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts(descInFlight), func() float64 { return float64(inFlight()) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts(descSkew), m.skewSeconds),
 		lagCollector{m.age, m.otherAges, []string{otherLabel}},
@@ -249,6 +256,7 @@ func (m *Metrics) addStream(name string) *Stream {
 
 // dropStream drops the series of a stream, except those of its consumers.
 func (m *Metrics) dropStream(name string) {
+	m.dropUsage(m.OfStream(name))
 	m.streams.Delete(name)
 	m.byStream.forget(name)
 	m.inRecords.DeleteLabelValues(name)

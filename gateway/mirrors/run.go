@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 
+	"shardstream/gateway/access/audit"
 	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/leaders"
 	"shardstream/gateway/leases"
@@ -99,7 +100,7 @@ func readLast(c *operation.Call, t leaders.Target) (end stream.Offset, last stre
 
 // store is copier.Config.Append. It compresses and encrypts as a put does.
 func store(c *operation.Call, t leaders.Target, b stream.Batch) error {
-	v := t.Stream
+	v, size := t.Stream, b.DataBytes()
 	if codec := metadata.CodecOf(v.Stream, c.Config.Compression, v.DataKey != 0); codec != stream.NoCodec {
 		space := transport.GetBuffer(b.CompressSpace())
 		if packed := b.Compress(space, codec); packed.Compressed() {
@@ -115,7 +116,7 @@ func store(c *operation.Call, t leaders.Target, b stream.Batch) error {
 		b = b.EncryptCopy(key, v.DataKey)
 	}
 	repeat := false
-	return c.AtLeader(t, func(ctx context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
+	err := c.AtLeader(t, func(ctx context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
 		// A broker in this process keeps the bytes, even those of a canceled attempt.
 		one := &pb.ShardBatch{Shard: &pb.ShardRef{StreamId: v.Id, Shard: t.Shard.Number}, Batch: bytes.Clone(b), Repeat: repeat}
 		repeat = true
@@ -125,4 +126,8 @@ func store(c *operation.Call, t leaders.Target, b stream.Batch) error {
 		}
 		return r.Results[0].Error, r.Results[0].Detail, nil
 	})
+	if err == nil {
+		c.CountDelivery("mirror/"+v.Name, audit.Write, v.Name, size)
+	}
+	return err
 }

@@ -27,7 +27,7 @@ type audited struct {
 }
 
 // auditCall notes the use of the call's access key, and adds a line to the audit log unless the
-// call is a successful put or read. outcome is "ok" or an error code.
+// call is a successful put or read, which count covers. outcome is "ok" or an error code.
 func (c *Call) auditCall(op kinesis.Op, status int, outcome string) {
 	line := func() audit.Line { return c.auditLine(op, outcome) }
 	key := ""
@@ -73,29 +73,39 @@ func (c *Call) AuditSubject(subject string) { c.audited.subject = subject }
 
 // auditLine omits the error's message, which can quote the request's header or body.
 func (c *Call) auditLine(op kinesis.Op, outcome string) audit.Line {
-	line := audit.Line{Request: c.RequestID(), Proven: new(c.who != nil), Operation: string(op), Outcome: outcome}
+	line := c.callerLine(op, outcome)
 	if c.audited.isReplay {
 		line.Outcome = "Replayed"
-	}
-	if c.From.IsValid() {
-		line.Address = netip.AddrPortFrom(c.From.Addr().Unmap(), c.From.Port()).String()
-	}
-	m := c.Metacache.Load()
-	if c.who != nil {
-		line.Key = c.who.AccessKey
-		line.User, _ = c.who.Principal(m.Cluster.GetAccountId())
-	} else {
-		line.Key = c.unverifiedKey()
-	}
-	line.Subject = c.audited.subject
-	if c.who != nil && c.who.Session != nil {
-		line.Subject = c.who.Session.Subject
 	}
 	if c.audited.issued != nil {
 		line.Issued = c.audited.issued.AccessKey
 	}
-	line.Resource = strings.Join(c.auditedResources(m), " ")
+	line.Resource = strings.Join(c.auditedResources(c.Metacache.Load()), " ")
 	return line
+}
+
+// callerLine returns a line that identifies the request and its caller.
+func (c *Call) callerLine(op kinesis.Op, outcome string) audit.Line {
+	line := audit.Line{Request: c.RequestID(), Proven: new(c.who != nil), Operation: string(op), Outcome: outcome}
+	if c.From.IsValid() {
+		line.Address = netip.AddrPortFrom(c.From.Addr().Unmap(), c.From.Port()).String()
+	}
+	if c.who != nil {
+		line.Key = c.who.AccessKey
+		line.User, _ = c.who.Principal(c.Metacache.Load().Cluster.GetAccountId())
+	} else {
+		line.Key = c.unverifiedKey()
+	}
+	line.Subject = cmp.Or(c.sessionSubject(), c.audited.subject)
+	return line
+}
+
+// sessionSubject returns who has assumed the caller's role, or "".
+func (c *Call) sessionSubject() string {
+	if c.who == nil || c.who.Session == nil {
+		return ""
+	}
+	return c.who.Session.Subject
 }
 
 // auditedResources returns the names of the call's resources.

@@ -38,6 +38,7 @@ type Call struct {
 	// inSession means that a session of the console has authenticated the call. It has no signature.
 	inSession bool
 	unsigned  bool // the operation is API.Unsigned
+	isOwn     bool // see Service.OwnCall
 	// reauthorized is the metadata by which a long call has last found that who still has its permissions.
 	reauthorized *metadata.View
 	audited      audited

@@ -12,11 +12,11 @@ import (
 )
 
 // OwnCall returns a call that the gateway makes itself. It has no caller, so it needs no permissions and is
-// not audited. Its user must call StopWaiting.
+// neither audited nor metered. Its user must call StopWaiting.
 func (s *Service) OwnCall(ctx context.Context, op kinesis.Op) *Call {
 	return &Call{
 		Request: &transport.Request{Client: ctx, Started: time.Now(), Header: ownHeader(nil), ID: uuid.New()},
-		Service: s, Op: op, Format: kinesis.JSON, Deadline: time.Now().Add(s.Config.RequestTimeout),
+		Service: s, Op: op, Format: kinesis.JSON, Deadline: time.Now().Add(s.Config.RequestTimeout), isOwn: true,
 	}
 }
 

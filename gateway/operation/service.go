@@ -15,11 +15,13 @@ import (
 	"shardstream/gateway/leaders"
 	"shardstream/gateway/limits"
 	"shardstream/gateway/metacache"
+	"shardstream/gateway/metering"
 	"shardstream/gateway/metrics"
 	"shardstream/gateway/readmemory"
 	"shardstream/gateway/tails"
 	"shardstream/gateway/token"
 	"shardstream/gateway/zoneread"
+	"shardstream/internal/usage"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -41,6 +43,7 @@ type Service struct {
 
 	Permissions *permission.Authorizer
 	Quotas      *limits.Quotas
+	Meter       *metering.Meter
 	Issuers     *issuer.Verifier // nil without Config.Credentials
 	Audit       *audit.Log       // nil without an audit log; the gateway sets it before the first call
 
@@ -91,7 +94,7 @@ func (s *Service) connect() {
 	s.Keys = kms.StreamKeys{Keys: kms.NewKeys(cfg.KeyProvider, cfg.Now, countKeyCall), UpToDate: s.Metacache.Linearizable}
 }
 
-// setUpAccess sets up authentication, permissions and limits.
+// setUpAccess sets up authentication, permissions, limits and metering.
 func (s *Service) setUpAccess() {
 	cfg := s.Config
 	s.replays = new(authn.Replays)
@@ -108,6 +111,11 @@ func (s *Service) setUpAccess() {
 		Rejections: cfg.Rejections,
 	})
 	s.Metrics.ExportTenants(s.Quotas.EachTenant)
+	s.Meter = metering.New(s.Leaders, s.Metrics, s.Quotas.TenantOf)
+	s.Metrics.ExportStored(func() map[usage.Key]uint64 {
+		stored, _ := s.Meter.Stored(s.Draining)
+		return stored
+	})
 	if cfg.AccountLimits {
 		s.callRates = limits.NewCallRates(cfg.Now)
 	}

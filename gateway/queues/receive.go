@@ -219,11 +219,13 @@ func (p *poll) answer(a *collected) *kinesis.Error {
 	p.Out = transport.GetBuffer(0)
 	// The estimate allows for base64 and for the other members of each record.
 	failure := p.Reserve(a.bytes*4/3 + len(a.records)*300)
+	var source string
 	if failure == nil {
-		failure = p.checkRights()
+		source, failure = p.checkRights()
 	}
 	if failure == nil && p.client.Err() == nil {
 		if failure = p.Payer().ChargeRead(a.bytes); failure == nil {
+			p.CountRead(source, a.bytes)
 			p.Out = kinesis.AppendOutput(p.Out, p.Format, &kinesis.ReceiveQueueRecordsOutput{QueueRecords: a.records})
 			return nil
 		}
@@ -237,13 +239,14 @@ func (p *poll) answer(a *collected) *kinesis.Error {
 	return failure
 }
 
-func (p *poll) checkRights() *kinesis.Error {
+// checkRights returns the name of the queue's stream, if the caller may still receive its records.
+func (p *poll) checkRights() (source string, _ *kinesis.Error) {
 	q, err := p.current()
 	if err != nil {
-		return p.fail(err)
+		return "", p.fail(err)
 	}
 	queue := permission.ResourceRef{Stream: address.Stream{Name: q.Source.Name, Account: q.Account}, Queue: q.ID}
-	return p.Reauthorize(queue, q.Metadata)
+	return q.Source.Name, p.Reauthorize(queue, q.Metadata)
 }
 
 // giveBack settles deliveries that the client does not get, even if the client has disconnected. If

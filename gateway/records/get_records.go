@@ -138,6 +138,7 @@ func read(c *operation.Call, t leaders.Target, i token.Iterator, limit int) *kin
 		}
 		return failure
 	}
+	c.CountRead(t.Stream.Name, run.Bytes)
 	op.Get(c.Started, run.Records, run.Bytes, "")
 	shard.CountRead(run.Records, run.Bytes)
 	shard.Behind(behindMs)

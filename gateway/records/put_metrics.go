@@ -11,6 +11,9 @@ func (p *put) count(c *operation.Call, v *metadata.Stream) {
 	if p.stored+p.failed == 0 {
 		return // the data did not decode, so nothing was sent
 	}
+	if p.stored > 0 {
+		c.CountWrite(v.Name, p.storedBytes)
+	}
 	counts := c.Metrics.OfStream(v.Name)
 	counts.InRecords.Add(float64(p.stored))
 	counts.InBytes.Add(float64(p.storedBytes))

@@ -79,6 +79,13 @@ func (q *Queue) Add(kind Kind, text []byte) {
 	}
 }
 
+// IsFull reports whether Add would drop a line of this kind.
+func (q *Queue) IsFull(kind Kind) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.used[kind] >= q.cfg.Capacity
+}
+
 func (q *Queue) appendLocked(kind Kind, text []byte) {
 	if len(q.lines) == 0 {
 		q.emptied = make(chan struct{})

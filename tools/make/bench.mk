@@ -118,6 +118,9 @@ bench.commands: build $(BEFORE)
 bench.export:
 	$(MEASURE) -timeout 30m -run '^TestMeasureExport$$' ./test/e2e
 
+## Measure what the audit log costs a gateway, with 1,000 streams and 100 access keys (two minutes).
+bench.audit:
+	$(MEASURE) -timeout 30m -run '^TestMeasureAudit$$' ./test/cluster
 ## Measure the start and the reset of `shardstream dev`.
 bench.start:
 	$(MEASURE) -run '^TestMeasureStart$$' ./test/e2e

@@ -27,6 +27,7 @@ var routes = map[string]Route{
 	"search":         Gateway,
 	"stream":         Gateway,
 	"tail":           Gateway,
+	"usage":          Gateway,
 	"work":           Gateway,
 
 	"archive":               Brokers,

@@ -25,6 +25,8 @@ const (
 	Refused         Event = "refused"         // a put or read that failed
 	Unauthenticated Event = "unauthenticated" // a request without a valid signature, or a replay
 	Search          Event = "search"          // a search has begun or goes on
+	Read            Event = "read"            // an identity reads a stream in this interval
+	Write           Event = "write"           // an identity writes to a stream in this interval
 	KeyUsed         Event = "key-used"
 )
 
@@ -79,6 +81,7 @@ type Log struct {
 	queue     *logqueue.Queue
 	failing   bool // only write uses it
 	closeOnce sync.Once
+	accesses  accesses
 
 	mu      sync.Mutex
 	budgets throttle.Table[source, budget, *budget]
@@ -99,7 +102,7 @@ func (b *budget) Idle(now time.Duration) bool { return b.bucket.Full(b.rate, now
 // Start returns a log that writes in the background until Close.
 func Start(cfg Config) *Log {
 	l := &Log{cfg: cfg, started: time.Now()}
-	for _, e := range []Event{Change, Control, Refused, Unauthenticated, KeyUsed} {
+	for _, e := range []Event{Change, Control, Refused, Unauthenticated, Read, Write, KeyUsed} {
 		cfg.Dropped.WithLabelValues(string(e)) // an alert sees the first drop only if the series starts at 0
 	}
 	l.queue = logqueue.Start(logqueue.Config{

@@ -186,5 +186,8 @@ func (a *attempt) read(ctx context.Context, r *pb.ChannelRange, from, limit uint
 	if p.End = min(p.End, end); err == nil && p.End <= from { // a new leader's high watermark can be below the plan's end
 		err = p.Reaches(from)
 	}
+	if err == nil && a.CountRead != nil {
+		a.CountRead(a.channel.Name, v.Name, p.Bytes)
+	}
 	return p, err
 }

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"shardstream/gateway/access/audit"
 	"shardstream/gateway/channels/fieldnames"
 	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/operation"
@@ -39,6 +40,7 @@ type worker struct {
 	Decrypt      func(context.Context, *metadata.View, *metadata.Stream, stream.Batch) (stream.Batch, error)
 	Encrypt      fieldnames.Cipher
 	Destinations func() *deliveryroles.Set
+	CountRead    func(channel, stream string, bytes int) // may be nil
 
 	slots      slots
 	idlePoller idlePoller
@@ -52,6 +54,9 @@ func Run(ctx context.Context, s *operation.Service, destinations func() *deliver
 		Log: s.Log, Metadata: s.Metacache, NowMs: s.Clock.NowMs, Broker: s.Leaders.Broker,
 		Destinations: destinations, slots: newSlots(s.Config.DeliverJobs),
 		Decrypt: s.Keys.Decrypt, Encrypt: s.Keys.Encrypt,
+		CountRead: func(channel, stream string, bytes int) {
+			s.CountDelivery("channel/"+channel, audit.Read, stream, bytes)
+		},
 	}
 	w.run(ctx)
 }

@@ -64,6 +64,7 @@ func (s *step) scan(ctx context.Context, sh *shard) (err error) {
 
 func (w *scanner) close() {
 	w.turn.pass()
+	w.call.CountRead(w.stream.Name, int(w.counted.ScannedBytes))
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.answer.Scanned += w.counted.Scanned

@@ -116,7 +116,11 @@ func (p *poll) chargeRead(records []Record) *kinesis.Error {
 	for _, record := range records {
 		bytes += record.Size + len(record.Key)
 	}
-	return p.call.Payer().ChargeRead(bytes)
+	failure := p.call.Payer().ChargeRead(bytes)
+	if failure == nil {
+		p.call.CountRead(p.stream.Name, bytes)
+	}
+	return failure
 }
 
 func newPoll(c *operation.Call, name string, r Request) (*poll, *kinesis.Error) {

@@ -37,8 +37,8 @@ type Config struct {
 	Function func(name string) *function.Function // nil if this gateway lacks it
 	// AwaitRecord is tails.Client.AwaitRecord.
 	AwaitRecord func(context.Context, stream.ShardID, stream.Offset) error
-	// ChargeRead is limits.Quotas.ChargeMapping. If it is nil, there are no quotas.
-	ChargeRead func(stream string, bytes int) (charged int, delay time.Duration)
+	// ChargeRead is like limits.Quotas.ChargeMapping. If it is nil, there are no quotas.
+	ChargeRead func(mapping, stream string, bytes int) (charged int, delay time.Duration)
 	// PutRecord and PutObject store failure records. The bucket is one of the function's role.
 	PutRecord func(ctx context.Context, stream, key string, data []byte) error
 	PutObject func(ctx context.Context, function, bucket, key string, data []byte) error

@@ -19,7 +19,7 @@ const throttledEvery = 10 * time.Second
 // awaitQuota waits until the tenant's rate has room for the bytes that a cycle has scanned since scannedMs.
 func (s *shard) awaitQuota(ctx context.Context, st *cycle, scannedMs int64) error {
 	for savedMs := scannedMs; s.cfg.ChargeRead != nil && st.unpaid > 0; {
-		charged, delay := s.cfg.ChargeRead(path.Base(s.job.streamARN), st.unpaid)
+		charged, delay := s.cfg.ChargeRead(s.worker.id, path.Base(s.job.streamARN), st.unpaid)
 		st.unpaid -= charged
 		if delay == 0 {
 			continue

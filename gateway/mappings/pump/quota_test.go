@@ -20,7 +20,7 @@ func (w *world) startWithRate(rate int) (charged *int) {
 	began, charged := time.Now(), new(int)
 	w.Do(func() {
 		w.start(func(c *Config) {
-			c.ChargeRead = func(_ string, bytes int) (int, time.Duration) {
+			c.ChargeRead = func(_, _ string, bytes int) (int, time.Duration) {
 				if delay := limiter.Take(int64(rate), time.Since(began), int64(min(bytes, rate))); delay > 0 {
 					return 0, delay
 				}

@@ -2698,7 +2698,7 @@ var File_shardstream_v1_data_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\n" +
-	"\x19shardstream/v1/data.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/command.proto\x1a\x1ashardstream/v1/lease.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1ashardstream/v1/queue.proto\"C\n" +
+	"\x19shardstream/v1/data.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/command.proto\x1a\x1ashardstream/v1/lease.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1ashardstream/v1/queue.proto\x1a\x1ashardstream/v1/usage.proto\"C\n" +
 	"\vAppendFrame\x124\n" +
 	"\abatches\x18\x01 \x03(\v2\x1a.shardstream.v1.ShardBatchR\abatches\"_\n" +
 	"\vResultFrame\x12\x18\n" +
@@ -2938,7 +2938,8 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x12POSITION_AT_NUMBER\x10\x05\x12\x19\n" +
 	"\x15POSITION_AFTER_NUMBER\x10\x06\x12\x16\n" +
 	"\x12POSITION_AT_OFFSET\x10\a\x12\x18\n" +
-	"\x14POSITION_END_OF_COPY\x10\b2\xd8\t\n" +
+	"\x14POSITION_END_OF_COPY\x10\b2\xfb\n" +
+	"\n" +
 	"\x04Data\x12G\n" +
 	"\x06Append\x12\x1d.shardstream.v1.AppendRequest\x1a\x1e.shardstream.v1.AppendResponse\x12A\n" +
 	"\x04Read\x12\x1b.shardstream.v1.ReadRequest\x1a\x1c.shardstream.v1.ReadResponse\x12F\n" +
@@ -2954,7 +2955,9 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\aBacklog\x12\x1e.shardstream.v1.BacklogRequest\x1a\x1f.shardstream.v1.BacklogResponse\x12D\n" +
 	"\x05Lease\x12\x1c.shardstream.v1.LeaseRequest\x1a\x1d.shardstream.v1.LeaseResponse\x12M\n" +
 	"\bProgress\x12\x1f.shardstream.v1.ProgressRequest\x1a .shardstream.v1.ProgressResponse\x12J\n" +
-	"\aTraffic\x12\x1e.shardstream.v1.TrafficRequest\x1a\x1f.shardstream.v1.TrafficResponse\x12P\n" +
+	"\aTraffic\x12\x1e.shardstream.v1.TrafficRequest\x1a\x1f.shardstream.v1.TrafficResponse\x12O\n" +
+	"\vReportUsage\x12\x1b.shardstream.v1.UsageReport\x1a#.shardstream.v1.ReportUsageResponse\x12P\n" +
+	"\tReadUsage\x12 .shardstream.v1.ReadUsageRequest\x1a!.shardstream.v1.ReadUsageResponse\x12P\n" +
 	"\tFindStamp\x12 .shardstream.v1.FindStampRequest\x1a!.shardstream.v1.FindStampResponse\x12Y\n" +
 	"\fCheckArchive\x12#.shardstream.v1.CheckArchiveRequest\x1a$.shardstream.v1.CheckArchiveResponse2S\n" +
 	"\aAppends\x12H\n" +
@@ -3021,10 +3024,14 @@ var file_shardstream_v1_data_proto_goTypes = []any{
 	(*SettleRequest)(nil),         // 42: shardstream.v1.SettleRequest
 	(*BacklogRequest)(nil),        // 43: shardstream.v1.BacklogRequest
 	(*LeaseRequest)(nil),          // 44: shardstream.v1.LeaseRequest
-	(*ReceiveResponse)(nil),       // 45: shardstream.v1.ReceiveResponse
-	(*SettleResponse)(nil),        // 46: shardstream.v1.SettleResponse
-	(*BacklogResponse)(nil),       // 47: shardstream.v1.BacklogResponse
-	(*LeaseResponse)(nil),         // 48: shardstream.v1.LeaseResponse
+	(*UsageReport)(nil),           // 45: shardstream.v1.UsageReport
+	(*ReadUsageRequest)(nil),      // 46: shardstream.v1.ReadUsageRequest
+	(*ReceiveResponse)(nil),       // 47: shardstream.v1.ReceiveResponse
+	(*SettleResponse)(nil),        // 48: shardstream.v1.SettleResponse
+	(*BacklogResponse)(nil),       // 49: shardstream.v1.BacklogResponse
+	(*LeaseResponse)(nil),         // 50: shardstream.v1.LeaseResponse
+	(*ReportUsageResponse)(nil),   // 51: shardstream.v1.ReportUsageResponse
+	(*ReadUsageResponse)(nil),     // 52: shardstream.v1.ReadUsageResponse
 }
 var file_shardstream_v1_data_proto_depIdxs = []int32{
 	10, // 0: shardstream.v1.AppendFrame.batches:type_name -> shardstream.v1.ShardBatch
@@ -3076,28 +3083,32 @@ var file_shardstream_v1_data_proto_depIdxs = []int32{
 	44, // 46: shardstream.v1.Data.Lease:input_type -> shardstream.v1.LeaseRequest
 	28, // 47: shardstream.v1.Data.Progress:input_type -> shardstream.v1.ProgressRequest
 	3,  // 48: shardstream.v1.Data.Traffic:input_type -> shardstream.v1.TrafficRequest
-	33, // 49: shardstream.v1.Data.FindStamp:input_type -> shardstream.v1.FindStampRequest
-	35, // 50: shardstream.v1.Data.CheckArchive:input_type -> shardstream.v1.CheckArchiveRequest
-	1,  // 51: shardstream.v1.Appends.Exchange:input_type -> shardstream.v1.AppendFrame
-	12, // 52: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
-	15, // 53: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
-	15, // 54: shardstream.v1.Data.ReadReferred:output_type -> shardstream.v1.ReadResponse
-	18, // 55: shardstream.v1.Data.ReadReferrals:output_type -> shardstream.v1.ReadReferralsResponse
-	21, // 56: shardstream.v1.Data.Tails:output_type -> shardstream.v1.TailsResponse
-	27, // 57: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
-	8,  // 58: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
-	6,  // 59: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
-	45, // 60: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
-	46, // 61: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
-	47, // 62: shardstream.v1.Data.Backlog:output_type -> shardstream.v1.BacklogResponse
-	48, // 63: shardstream.v1.Data.Lease:output_type -> shardstream.v1.LeaseResponse
-	30, // 64: shardstream.v1.Data.Progress:output_type -> shardstream.v1.ProgressResponse
-	4,  // 65: shardstream.v1.Data.Traffic:output_type -> shardstream.v1.TrafficResponse
-	34, // 66: shardstream.v1.Data.FindStamp:output_type -> shardstream.v1.FindStampResponse
-	36, // 67: shardstream.v1.Data.CheckArchive:output_type -> shardstream.v1.CheckArchiveResponse
-	2,  // 68: shardstream.v1.Appends.Exchange:output_type -> shardstream.v1.ResultFrame
-	52, // [52:69] is the sub-list for method output_type
-	35, // [35:52] is the sub-list for method input_type
+	45, // 49: shardstream.v1.Data.ReportUsage:input_type -> shardstream.v1.UsageReport
+	46, // 50: shardstream.v1.Data.ReadUsage:input_type -> shardstream.v1.ReadUsageRequest
+	33, // 51: shardstream.v1.Data.FindStamp:input_type -> shardstream.v1.FindStampRequest
+	35, // 52: shardstream.v1.Data.CheckArchive:input_type -> shardstream.v1.CheckArchiveRequest
+	1,  // 53: shardstream.v1.Appends.Exchange:input_type -> shardstream.v1.AppendFrame
+	12, // 54: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
+	15, // 55: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
+	15, // 56: shardstream.v1.Data.ReadReferred:output_type -> shardstream.v1.ReadResponse
+	18, // 57: shardstream.v1.Data.ReadReferrals:output_type -> shardstream.v1.ReadReferralsResponse
+	21, // 58: shardstream.v1.Data.Tails:output_type -> shardstream.v1.TailsResponse
+	27, // 59: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
+	8,  // 60: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
+	6,  // 61: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
+	47, // 62: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
+	48, // 63: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
+	49, // 64: shardstream.v1.Data.Backlog:output_type -> shardstream.v1.BacklogResponse
+	50, // 65: shardstream.v1.Data.Lease:output_type -> shardstream.v1.LeaseResponse
+	30, // 66: shardstream.v1.Data.Progress:output_type -> shardstream.v1.ProgressResponse
+	4,  // 67: shardstream.v1.Data.Traffic:output_type -> shardstream.v1.TrafficResponse
+	51, // 68: shardstream.v1.Data.ReportUsage:output_type -> shardstream.v1.ReportUsageResponse
+	52, // 69: shardstream.v1.Data.ReadUsage:output_type -> shardstream.v1.ReadUsageResponse
+	34, // 70: shardstream.v1.Data.FindStamp:output_type -> shardstream.v1.FindStampResponse
+	36, // 71: shardstream.v1.Data.CheckArchive:output_type -> shardstream.v1.CheckArchiveResponse
+	2,  // 72: shardstream.v1.Appends.Exchange:output_type -> shardstream.v1.ResultFrame
+	54, // [54:73] is the sub-list for method output_type
+	35, // [35:54] is the sub-list for method input_type
 	35, // [35:35] is the sub-list for extension type_name
 	35, // [35:35] is the sub-list for extension extendee
 	0,  // [0:35] is the sub-list for field type_name
@@ -3112,6 +3123,7 @@ func file_shardstream_v1_data_proto_init() {
 	file_shardstream_v1_lease_proto_init()
 	file_shardstream_v1_metadata_proto_init()
 	file_shardstream_v1_queue_proto_init()
+	file_shardstream_v1_usage_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

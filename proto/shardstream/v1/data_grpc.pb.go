@@ -35,6 +35,8 @@ const (
 	Data_Lease_FullMethodName         = "/shardstream.v1.Data/Lease"
 	Data_Progress_FullMethodName      = "/shardstream.v1.Data/Progress"
 	Data_Traffic_FullMethodName       = "/shardstream.v1.Data/Traffic"
+	Data_ReportUsage_FullMethodName   = "/shardstream.v1.Data/ReportUsage"
+	Data_ReadUsage_FullMethodName     = "/shardstream.v1.Data/ReadUsage"
 	Data_FindStamp_FullMethodName     = "/shardstream.v1.Data/FindStamp"
 	Data_CheckArchive_FullMethodName  = "/shardstream.v1.Data/CheckArchive"
 )
@@ -83,6 +85,10 @@ type DataClient interface {
 	Progress(ctx context.Context, in *ProgressRequest, opts ...grpc.CallOption) (*ProgressResponse, error)
 	// Traffic returns what the node has served as the leader of shards.
 	Traffic(ctx context.Context, in *TrafficRequest, opts ...grpc.CallOption) (*TrafficResponse, error)
+	// ReportUsage adds a gateway's written and read bytes to the node's totals. The caller may repeat it.
+	ReportUsage(ctx context.Context, in *UsageReport, opts ...grpc.CallOption) (*ReportUsageResponse, error)
+	// ReadUsage returns what all gateways have reported to the node since its start.
+	ReadUsage(ctx context.Context, in *ReadUsageRequest, opts ...grpc.CallOption) (*ReadUsageResponse, error)
 	// FindStamp looks for another broker's stamp in the node's archive. Feature level 11.
 	FindStamp(ctx context.Context, in *FindStampRequest, opts ...grpc.CallOption) (*FindStampResponse, error)
 	// CheckArchive looks for a shard's missing and damaged chunks, at its leader. It returns after a few
@@ -241,6 +247,26 @@ func (c *dataClient) Traffic(ctx context.Context, in *TrafficRequest, opts ...gr
 	return out, nil
 }
 
+func (c *dataClient) ReportUsage(ctx context.Context, in *UsageReport, opts ...grpc.CallOption) (*ReportUsageResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportUsageResponse)
+	err := c.cc.Invoke(ctx, Data_ReportUsage_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *dataClient) ReadUsage(ctx context.Context, in *ReadUsageRequest, opts ...grpc.CallOption) (*ReadUsageResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadUsageResponse)
+	err := c.cc.Invoke(ctx, Data_ReadUsage_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *dataClient) FindStamp(ctx context.Context, in *FindStampRequest, opts ...grpc.CallOption) (*FindStampResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(FindStampResponse)
@@ -305,6 +331,10 @@ type DataServer interface {
 	Progress(context.Context, *ProgressRequest) (*ProgressResponse, error)
 	// Traffic returns what the node has served as the leader of shards.
 	Traffic(context.Context, *TrafficRequest) (*TrafficResponse, error)
+	// ReportUsage adds a gateway's written and read bytes to the node's totals. The caller may repeat it.
+	ReportUsage(context.Context, *UsageReport) (*ReportUsageResponse, error)
+	// ReadUsage returns what all gateways have reported to the node since its start.
+	ReadUsage(context.Context, *ReadUsageRequest) (*ReadUsageResponse, error)
 	// FindStamp looks for another broker's stamp in the node's archive. Feature level 11.
 	FindStamp(context.Context, *FindStampRequest) (*FindStampResponse, error)
 	// CheckArchive looks for a shard's missing and damaged chunks, at its leader. It returns after a few
@@ -361,6 +391,12 @@ func (UnimplementedDataServer) Progress(context.Context, *ProgressRequest) (*Pro
 }
 func (UnimplementedDataServer) Traffic(context.Context, *TrafficRequest) (*TrafficResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Traffic not implemented")
+}
+func (UnimplementedDataServer) ReportUsage(context.Context, *UsageReport) (*ReportUsageResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportUsage not implemented")
+}
+func (UnimplementedDataServer) ReadUsage(context.Context, *ReadUsageRequest) (*ReadUsageResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadUsage not implemented")
 }
 func (UnimplementedDataServer) FindStamp(context.Context, *FindStampRequest) (*FindStampResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FindStamp not implemented")
@@ -630,6 +666,42 @@ func _Data_Traffic_Handler(srv interface{}, ctx context.Context, dec func(interf
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Data_ReportUsage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UsageReport)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DataServer).ReportUsage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Data_ReportUsage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DataServer).ReportUsage(ctx, req.(*UsageReport))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Data_ReadUsage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadUsageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DataServer).ReadUsage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Data_ReadUsage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DataServer).ReadUsage(ctx, req.(*ReadUsageRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Data_FindStamp_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(FindStampRequest)
 	if err := dec(in); err != nil {
@@ -724,6 +796,14 @@ var Data_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Traffic",
 			Handler:    _Data_Traffic_Handler,
+		},
+		{
+			MethodName: "ReportUsage",
+			Handler:    _Data_ReportUsage_Handler,
+		},
+		{
+			MethodName: "ReadUsage",
+			Handler:    _Data_ReadUsage_Handler,
 		},
 		{
 			MethodName: "FindStamp",

@@ -1,0 +1,108 @@
+package metering
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+
+	"shardstream/internal/usage"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// Stored returns the stored bytes of each stream, under its owner. problem says why they may be wrong, or is empty.
+func (m *Meter) Stored(ctx context.Context) (_ map[usage.Key]uint64, problem string) {
+	view := m.leaders.Metacache.Load()
+	var ids []uint64
+	for v := range view.All {
+		if !IsMetered(v) {
+			continue
+		}
+		ids = append(ids, v.Id)
+		if slices.ContainsFunc(v.Shards, metadata.IsOffline) {
+			problem = "stream " + v.Name + " has a shard without a leader"
+		}
+	}
+	byID, err := m.sizes.Measure(ctx, m.leaders, view, ids)
+	if err != nil {
+		problem = "a broker does not respond"
+	}
+	stored := make(map[usage.Key]uint64, len(ids))
+	for _, id := range ids {
+		name := view.Stream(id).Name
+		stored[usage.Key{Tenant: m.ownerOf(name), Stream: name}] = byID[id]
+	}
+	return stored, problem
+}
+
+// Report returns the usage of the whole cluster up to the cluster time nowMs.
+func (m *Meter) Report(ctx context.Context, nowMs int64) (usage.Report, error) {
+	totals, err := m.readTotals(ctx)
+	if err != nil {
+		return usage.Report{}, err
+	}
+	stored, problem := m.Stored(ctx)
+	tenants, streams := rowSet{}, rowSet{}
+	add := func(r usage.Row) {
+		streams.add(usage.Key{Tenant: r.Tenant, Stream: r.Stream}, r)
+		tenants.add(usage.Key{Tenant: r.Tenant}, r)
+	}
+	for k, bytes := range stored {
+		add(usage.Row{Tenant: k.Tenant, Stream: k.Stream, StoredBytes: bytes})
+	}
+	for _, r := range totals.Rows {
+		add(usage.Row{Tenant: r.Tenant, Stream: r.Stream, WrittenBytes: r.WrittenBytes, ReadBytes: r.ReadBytes})
+	}
+	return usage.Report{FromMs: nowMs - totals.PeriodMs, ToMs: nowMs, Tenants: tenants.sorted(), Streams: streams.sorted(), Problem: problem}, nil
+}
+
+// readTotals returns the totals of the broker that has counted the most bytes. The others have started later, or lack a report.
+func (m *Meter) readTotals(ctx context.Context) (*pb.ReadUsageResponse, error) {
+	var mu sync.Mutex
+	var responses []*pb.ReadUsageResponse
+	view := m.leaders.Metacache.Load()
+	err := callBrokers(ctx, m.leaders, view, view.Brokers, func(ctx context.Context, _ string, data pb.DataClient) error {
+		response, err := data.ReadUsage(ctx, &pb.ReadUsageRequest{})
+		if err == nil {
+			mu.Lock()
+			defer mu.Unlock()
+			responses = append(responses, response)
+		}
+		return err
+	})
+	if len(responses) == 0 {
+		return nil, stream.Errorf(stream.Unavailable, "gateway.usage", "no broker has the usage figures: %v", err)
+	}
+	return slices.MaxFunc(responses, func(a, b *pb.ReadUsageResponse) int {
+		return cmp.Or(cmp.Compare(sumOf(a), sumOf(b)), cmp.Compare(a.PeriodMs, b.PeriodMs))
+	}), nil
+}
+
+func sumOf(totals *pb.ReadUsageResponse) (bytes uint64) {
+	for _, r := range totals.Rows {
+		bytes += r.WrittenBytes + r.ReadBytes
+	}
+	return bytes
+}
+
+type rowSet map[usage.Key]usage.Row
+
+func (s rowSet) add(k usage.Key, r usage.Row) {
+	sum := s[k]
+	s[k] = usage.Row{
+		Tenant: k.Tenant, Stream: k.Stream,
+		StoredBytes: sum.StoredBytes + r.StoredBytes, WrittenBytes: sum.WrittenBytes + r.WrittenBytes, ReadBytes: sum.ReadBytes + r.ReadBytes,
+	}
+}
+
+// sorted never returns nil, which JSON would show as null.
+func (s rowSet) sorted() []usage.Row {
+	rows := slices.AppendSeq([]usage.Row{}, maps.Values(s))
+	slices.SortFunc(rows, func(a, b usage.Row) int {
+		return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Stream, b.Stream))
+	})
+	return rows
+}

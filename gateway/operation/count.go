@@ -1,0 +1,49 @@
+package operation
+
+import (
+	"shardstream/gateway/access/audit"
+	"shardstream/internal/usage"
+)
+
+// Each way to read or write records ends in one of these methods, which feed the usage figures and the audit log.
+
+// CountRead notes that the caller has read a stream, even if it got no records.
+func (c *Call) CountRead(stream string, bytes int) { c.count(audit.Read, stream, bytes) }
+
+// CountWrite notes that the caller has stored records in a stream.
+func (c *Call) CountWrite(stream string, bytes int) { c.count(audit.Write, stream, bytes) }
+
+func (c *Call) count(direction audit.Event, stream string, bytes int) {
+	if c.isOwn { // its maker knows on whose behalf it runs
+		return
+	}
+	tenant, access := "", audit.Access{Direction: direction, Stream: stream}
+	if c.who == nil {
+		access.Address = c.From.Addr()
+	} else {
+		tenant, access.Owner, access.Subject = c.who.Tenant, c.who.Owner, c.sessionSubject()
+	}
+	c.countAccess(tenant, access, bytes, func() audit.Line { return c.callerLine(c.Op, "ok") })
+}
+
+// CountDelivery notes that a mapping, a channel or a mirror has read or written a stream. delivery has the form KIND/NAME.
+func (s *Service) CountDelivery(delivery string, direction audit.Event, stream string, bytes int) {
+	access := audit.Access{Direction: direction, Stream: stream, Owner: delivery}
+	s.countAccess("", access, bytes, func() audit.Line { return audit.Line{User: delivery, Outcome: "ok"} })
+}
+
+func (s *Service) countAccess(tenant string, access audit.Access, bytes int, identify func() audit.Line) {
+	counted := usage.Bytes{Read: uint64(bytes)}
+	if access.Direction == audit.Write {
+		counted = usage.Bytes{Written: uint64(bytes)}
+	}
+	s.Meter.Count(tenant, access.Stream, counted)
+	if s.Audit == nil {
+		return
+	}
+	s.Audit.AddAccess(access, func() audit.Line {
+		line := identify()
+		line.Resource = "stream/" + access.Stream
+		return line
+	})
+}

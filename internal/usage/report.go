@@ -1,0 +1,20 @@
+package usage
+
+// Report is the response of the route "GET usage", which docs/reference/http-api.md describes.
+type Report struct {
+	FromMs  int64 `json:"fromMs"` // the period of the written and read bytes
+	ToMs    int64 `json:"toMs"`
+	Tenants []Row `json:"tenants"`
+	Streams []Row `json:"streams"`
+	// Problem says why the stored bytes may be wrong.
+	Problem string `json:"problem,omitempty"`
+}
+
+// Row has a tenant's bytes in one stream, or in all streams.
+type Row struct {
+	Tenant       string `json:"tenant"`
+	Stream       string `json:"stream,omitempty"`
+	StoredBytes  uint64 `json:"storedBytes"`
+	WrittenBytes uint64 `json:"writtenBytes"`
+	ReadBytes    uint64 `json:"readBytes"`
+}

@@ -47,6 +47,7 @@ func TestAuditLog(t *testing.T) {
 	}
 	const want = `key-used ADMIN true CreateStream stream/s ok
 change ADMIN true CreateStream stream/s ok
+write ADMIN true PutRecord stream/s ok
 control ADMIN true ListShards stream/s ok
 key-used WRITER true PutRecord stream/s AccessDeniedException
 refused WRITER true PutRecord stream/s AccessDeniedException

@@ -348,6 +348,10 @@ type modelData struct {
 	node  string
 }
 
+func (modelData) ReportUsage(context.Context, *pb.UsageReport, ...grpc.CallOption) (*pb.ReportUsageResponse, error) {
+	return &pb.ReportUsageResponse{}, nil
+}
+
 func (d modelData) leader(ref *pb.ShardRef) (*modelShard, *replica.Replica, error) {
 	d.world.mu.Lock()
 	defer d.world.mu.Unlock()

@@ -33,7 +33,7 @@ func TestEachSearchHasAnAuditLine(t *testing.T) {
 		if err := json.Unmarshal([]byte(text), &l); err != nil || strings.Contains(text, "salary") {
 			t.Fatalf("%s: %v", text, err)
 		}
-		if l.Operation == "console:Search" && l.Resource == "stream/s" && l.Event != audit.KeyUsed {
+		if l.Operation == "console:Search" && l.Resource == "stream/s" && l.Event != audit.KeyUsed && l.Event != audit.Read {
 			got = append(got, string(l.Event)+" "+l.Key)
 		}
 	}

@@ -54,6 +54,29 @@ func TestFloodPushesOutNoOtherLines(t *testing.T) {
 	})
 }
 
+func TestEachAccessGetsOneLineInAnInterval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out bytes.Buffer
+		l := start(Writer(&out), io.Discard)
+		read := func(owner string) {
+			l.AddAccess(Access{Direction: Read, Stream: "s", Owner: owner}, func() Line { return Line{Key: owner} })
+		}
+		synctest.Wait()
+		add(l, maxQueued, Read, "flood")
+		read("late") // finds the queue full
+		time.Sleep(time.Second)
+		read("late")
+		for range 25 {
+			read("steady")
+			time.Sleep(time.Minute)
+		}
+		l.Close(time.Second)
+		if steady, late := strings.Count(out.String(), "steady"), strings.Count(out.String(), "late"); steady != 3 || late != 1 {
+			t.Errorf("got %d and %d lines, want 3 and 1", steady, late)
+		}
+	})
+}
+
 func TestCloseLogsUnwrittenChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer

@@ -117,7 +117,7 @@ func (t *transport) receive() {
 
 // limitCommit lowers a request's commit index to the last entry that the request matches. Raft's
 // follower commits up to its own last entry, which may be a deposed leader's. Sender and receiver both
-// call limitCommit, because either of them may run an older release.
+// call limitCommit.
 func limitCommit(c *raft.AppendEntriesRequest) {
 	c.LeaderCommitIndex = min(c.LeaderCommitIndex, c.PrevLogEntry+uint64(len(c.Entries)))
 }

@@ -5,7 +5,7 @@ import (
 )
 
 // Reason tells errors of one Kind apart, so that no caller has to match their text. The numeric values are part of the wire
-// format. Releases before 1.2.0 send none.
+// format.
 type Reason uint32
 
 const (

@@ -86,8 +86,8 @@ func (v *View) archiveLocations() (locations []string, nodes map[string][]string
 	return locations, nodes
 }
 
-// archiveLocation returns the location that most brokers report. Brokers of an older release report
-// none, and the metadata then has the only hint.
+// archiveLocation returns the location that most brokers report. If none reports a location, the
+// metadata has the only hint.
 func (v *View) archiveLocation() string {
 	if locations, _ := v.archiveLocations(); len(locations) > 0 {
 		return locations[0]

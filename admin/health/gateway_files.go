@@ -37,7 +37,7 @@ func (v *View) gatewaysWithFaulty(flag string) (names []string) {
 }
 
 // groupGatewaysBy describes each version of a file by the gateways that use it. Only the digests from one broker are
-// comparable, so the result comes from the broker that sees the most versions. Older gateways and brokers have no digests.
+// comparable, so the result comes from the broker that sees the most versions.
 func (v *View) groupGatewaysBy(flag string) (groups []string) {
 	type version struct {
 		digest string

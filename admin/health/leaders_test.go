@@ -12,7 +12,6 @@ func TestLeadersAreExplained(t *testing.T) {
 		{}:                                "",
 		{Gathered: 1}:                     "in 1 group of brokers, shard leaders are on one broker (normal at low load)",
 		{HeldBy: "setting", Busy: 2}:      "spread, because the raft leader runs with --leaders spread",
-		{HeldBy: "update", Calming: 1}:    "spread until all brokers are upgraded",
 		{HeldBy: "rebalance", Large: 1}:   "spread for the rebalance; afterwards they follow the load",
 		{Calming: 1, GathersInMs: 89_500}: "in 1 group of brokers, shard leaders stay spread for at least 1m30s more, until the load has been low for long enough",
 		{Busy: 2, Large: 1}: "in 2 groups of brokers, shard leaders are spread, because the load is not low; " +

@@ -10,8 +10,6 @@ import (
 	"sync"
 
 	"github.com/google/uuid"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"shardstream/admin"
 	"shardstream/internal/dns"
@@ -76,9 +74,7 @@ func FindQuorumLoss(ctx context.Context, tls *mtls.Identity, addresses []string)
 			if a.GetLeaderNode() != "" {
 				return nil
 			}
-			if status.Code(errs[i]) == codes.Unimplemented {
-				obstacles = append(obstacles, "the broker at "+addresses[i]+" runs an older release: start it with this release")
-			} else if errs[i] != nil && mtls.MentionsExpiry(errs[i].Error()) {
+			if errs[i] != nil && mtls.MentionsExpiry(errs[i].Error()) {
 				obstacles = append(obstacles, admin.BrokerError(addresses[i], errs[i]).Error())
 			}
 			if a != nil && !slices.ContainsFunc(disks, func(d *Disk) bool { return d.Node == a.NodeId }) {

@@ -333,7 +333,7 @@ func copiesOf(v *View, corruption map[string][]*pb.Damage) map[*pb.Shard][]Copy 
 				Last: text.Time(r.LastArrivalMs), lastMs: r.LastArrivalMs, incarnation: b.Incarnation, epochs: r.Epochs,
 				WasInSync: slices.Contains(shard.LastInSync, r.Replica.ReplicaId),
 			}
-			if len(c.epochs) == 0 && c.LastEpoch != 0 { // an older release sends no epochs
+			if len(c.epochs) == 0 && c.LastEpoch != 0 { // a status has the epochs only on request
 				c.epochs = []*pb.EpochStart{{Epoch: c.LastEpoch, First: c.Start}}
 			}
 			for _, listed := range shard.Replicas {

@@ -22,7 +22,7 @@ func (v *View) slowVerdicts() map[string]*pb.SlowBroker {
 	return slow
 }
 
-// slowVerdictsOf returns the verdicts that a broker follows. A broker of 1.2.0 follows its own findings.
+// slowVerdictsOf returns the verdicts that a broker follows. A broker that gets none follows its own findings.
 func slowVerdictsOf(status *pb.NodeStatusResponse) (verdicts []*pb.SlowBroker) {
 	if status.GetSlowVerdicts() != nil {
 		return status.SlowVerdicts.Brokers

@@ -124,8 +124,7 @@ func isDown(b *pb.Broker) bool {
 }
 
 // stamp replaces this node's stamp. If two copies of the cluster do that at once, at least one of them
-// finds the other's stamp afterwards. While some broker runs an older release, the metadata can't know
-// stamps, and they have the number 0.
+// finds the other's stamp afterwards.
 func (a *Archive) stamp(ctx context.Context, state *metadata.State) error {
 	node, known := a.control.Node, metadata.StampOf(state.Cluster(), a.control.Node)
 	a.stamping.token = cmp.Or(a.stamping.token, rand.Uint64())

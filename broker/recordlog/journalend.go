@@ -14,7 +14,7 @@ import (
 //
 //	journal uuid 16, frame 8, last 8, crc 4, file 8, size 8, CRC32C of all that
 //
-// The note is only a lower bound, so it may be stale, damaged or absent. Older releases ignore it.
+// The note is only a lower bound, so it may be stale, damaged or absent.
 const endName = "END"
 
 type journalEnd struct {

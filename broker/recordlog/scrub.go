@@ -191,7 +191,7 @@ func (l *Log) scrubCost() (total int64) {
 type bookmark struct {
 	key    stream.ReplicaKey
 	offset stream.Offset // the scrub continues below this offset
-	due    int64         // when the previous segment was due, in Unix nanoseconds; older releases omit and ignore it
+	due    int64         // when the previous segment was due, in Unix nanoseconds; 0 in the file of an early release
 }
 
 func (l *Log) bookmarkPath() string { return path.Join(l.journalDir(), "SCRUB") }

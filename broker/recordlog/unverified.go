@@ -46,7 +46,7 @@ func (l *Log) journaledRanges() (ranges []replicaRange, _ error) {
 }
 
 // unverifiedPath returns the file that has a replica's key, a start and an end for each range. The file needs no checksum
-// and may be stale, because any range is safe to verify. Older releases ignore it.
+// and may be stale, because any range is safe to verify.
 func (l *Log) unverifiedPath() string { return path.Join(l.journalDir(), "VERIFY") }
 
 // saveUnverified leaves it to the caller to sync the directory.

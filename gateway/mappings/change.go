@@ -17,7 +17,6 @@ import (
 	"shardstream/gateway/operation"
 	"shardstream/gateway/records"
 	"shardstream/internal/lazy"
-	"shardstream/internal/ownstore/assignments"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -64,7 +63,7 @@ func create(c call) (any, *kinesis.Error) {
 	if failure := cmp.Or(c.checkStandby(m, v), checkRoom(m, v), c.Quotas.CheckMappings(c.Op, m, v.Name)); failure != nil {
 		return nil, failure
 	}
-	// Only a new mapping unpacks, because the handlers of 1.0.0's mappings expect aggregates.
+	// The choice is stored, because the handler of a mapping that release 1.0.0 created expects aggregates.
 	s.Unpacks = s.Consumer != ""
 	made := found{m, v, &pb.Mapping{Id: uuid.NewString(), Enabled: in.Enabled == nil || *in.Enabled, Tags: in.Tags, Settings: s}}
 	made.Standby = c.WantsStandby()
@@ -74,19 +73,11 @@ func create(c call) (any, *kinesis.Error) {
 	if made.Starts, failure = locateStarts(c, made); failure != nil {
 		return nil, failure
 	}
-	store, reserved := leases.OwnStore(c.Service), ""
-	err := store.Create(c.Context())
-	if err == nil && s.Unpacks { // a gateway of 1.0.0 would filter out the aggregates, or pass them on whole
-		reserved, err = assignments.Store(store).Reserve(c.Context(), made.Id)
-	}
-	if err != nil {
+	if err := leases.OwnStore(c.Service).Create(c.Context()); err != nil {
 		return nil, &kinesis.Error{Status: http.StatusServiceUnavailable, Message: "The table for checkpoints can't be created: " + err.Error()}
 	}
 	c.AuditResources("event-source-mapping", []string{made.Id})
 	answer, failure := c.transit(made, pb.MappingTransition_MAPPING_TRANSITION_CREATING)
-	if reserved != "" && failure != nil && failure.Status < http.StatusInternalServerError {
-		_ = assignments.Store(store).Drop(c.Context(), made.Id, reserved) // otherwise a sweep does
-	}
 	if failure == nil {
 		c.WarnOfDoubleProcessing(v, metadata.KindMapping, made.Id)
 	}

@@ -189,7 +189,7 @@ func (sh replacedShard) fromSource(after string) (_ stream.Offset, known bool) {
 }
 
 // awaitCarried returns what a promotion must wait for until the standbys have their carried positions, or "". Like
-// awaitStandbys, it gives up after a while, because a gateway of release 1.3.0 never locates them.
+// awaitStandbys, it gives up after a while.
 func awaitCarried(m *mirrorcheck.Mirror, sinceMs int64) (waitsFor string) {
 	for _, s := range m.Standbys {
 		if s.Carried == mirrorcheck.CarriedPending && m.NowMs < sinceMs+3*patienceMs {

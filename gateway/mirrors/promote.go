@@ -137,8 +137,7 @@ func Promote(c *operation.Call, roles *deliveryroles.Set, name string, in Wait) 
 	return step, nil
 }
 
-// Ready waits and fails like a promotion, but changes nothing. It has its own route, because an older gateway
-// would ignore a new field of the request, and promote.
+// Ready waits and fails like a promotion, but changes nothing.
 func Ready(c *operation.Call, roles *deliveryroles.Set, name string, in Wait) (*Step, *kinesis.Error) {
 	in.checkOnly = true
 	return Promote(c, roles, name, in)

@@ -88,7 +88,7 @@ func compare(c *operation.Call, t leaders.Target, from *source.Stream, mirror *p
 	if err != nil {
 		return nil, cannotMirror(c, http.StatusFailedDependency, err)
 	}
-	listed, err := listActiveSource(c.Context(), from, described, t.Stream)
+	listed, err := listActiveSource(c.Context(), from, described)
 	if err != nil {
 		return nil, cannotMirror(c, http.StatusFailedDependency, err)
 	}
@@ -126,23 +126,14 @@ func compare(c *operation.Call, t leaders.Target, from *source.Stream, mirror *p
 
 // listActiveSource returns the shards of a source that takes puts. Any other source may be the very stream that the
 // mirror would replace, or depend on it.
-func listActiveSource(ctx context.Context, from *source.Stream, described source.Summary, local *metadata.Stream) ([]source.Shard, error) {
+func listActiveSource(ctx context.Context, from *source.Stream, described source.Summary) ([]source.Shard, error) {
 	switch {
 	case described.IsMirror:
 		return nil, errors.New("the source is a mirror itself: promote it first")
 	case described.IsFenced:
 		return nil, errors.New("the source is fenced too, so the role may point at this cluster: check its endpoint, or unfence the source")
 	}
-	listed, err := from.Shards(ctx)
-	// A gateway of release 1.1.0 reports neither. But a promotion by that release always adds shards.
-	isNew := func(sh source.Shard) bool {
-		here := local.Shard(sh.Number)
-		return here == nil || metadata.CreatedSecond(here) != sh.CreatedS
-	}
-	if err == nil && !described.IsShardstream && !described.HasShardLimits && !slices.ContainsFunc(listed, isNew) {
-		return nil, errors.New("the source may be this very stream, or a mirror of it: upgrade the source's gateways, so that they can tell")
-	}
-	return listed, err
+	return from.Shards(ctx)
 }
 
 func compareShard(c *operation.Call, t leaders.Target, from *source.Stream, there source.Shard, withRanges bool) (mirrorcheck.ShardDiscards, error) {

@@ -185,12 +185,6 @@ func (s Store) TakeWithStream(ctx context.Context, stream uint64, id, previous, 
 		epochOf(epoch), ownstore.Text("value", owner), ownstore.Text("stream", strconv.FormatUint(stream, 10)))
 }
 
-// Reserve creates a free assignment whose epoch is stored as bytes.
-func (s Store) Reserve(ctx context.Context, mapping string) (epoch string, err error) {
-	epoch = "reserved/" + rand.Text()
-	return epoch, s.put(ctx, mapping, ownstore.Or(ownstore.Absent("epoch"), hasEpoch(epoch)), epochOf(epoch))
-}
-
 // epochOf returns the attribute that has an epoch. Releases up to 1.4.0 stored the epochs of some mappings as bytes, and marked
 // them with a prefix.
 func epochOf(epoch string) *pb.Attribute {

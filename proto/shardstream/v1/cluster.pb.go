@@ -267,7 +267,7 @@ type MetadataEvent struct {
 	RemovedStreams []uint64               `protobuf:"varint,6,rep,packed,name=removed_streams,json=removedStreams,proto3" json:"removed_streams,omitempty"` // their shards are removed too
 	Brokers        []*Broker              `protobuf:"bytes,7,rep,name=brokers,proto3" json:"brokers,omitempty"`                                             // all brokers if any has changed, otherwise none
 	More           bool                   `protobuf:"varint,8,opt,name=more,proto3" json:"more,omitempty"`                                                  // the step continues: apply it together with the next event
-	ClusterMs      int64                  `protobuf:"varint,9,opt,name=cluster_ms,json=clusterMs,proto3" json:"cluster_ms,omitempty"`                       // the cluster's time when this was sent, Unix ms; 0 from older brokers
+	ClusterMs      int64                  `protobuf:"varint,9,opt,name=cluster_ms,json=clusterMs,proto3" json:"cluster_ms,omitempty"`                       // the cluster's time when this was sent, Unix ms
 	// The raft leader has not answered this broker lately. The broker may be cut off
 	// from the others, and its metadata may be old.
 	Leaderless bool `protobuf:"varint,10,opt,name=leaderless,proto3" json:"leaderless,omitempty"`
@@ -471,7 +471,6 @@ type NodeStatusRequest struct {
 	StreamId uint64                 `protobuf:"varint,2,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"` // only replicas of this stream; 0: of all streams
 	OnDisk   bool                   `protobuf:"varint,3,opt,name=on_disk,json=onDisk,proto3" json:"on_disk,omitempty"`       // include the copies that are only on disk
 	// Omit the replicas that are sound and have no follower that catches up or is barred.
-	// Older brokers ignore this field.
 	OnlyTroubled    bool `protobuf:"varint,4,opt,name=only_troubled,json=onlyTroubled,proto3" json:"only_troubled,omitempty"`
 	Lag             bool `protobuf:"varint,5,opt,name=lag,proto3" json:"lag,omitempty"`                                                  // include the consumers' lag
 	RebalanceDryRun bool `protobuf:"varint,6,opt,name=rebalance_dry_run,json=rebalanceDryRun,proto3" json:"rebalance_dry_run,omitempty"` // placement describes a rebalance that would start now
@@ -562,7 +561,7 @@ type NodeStatusResponse struct {
 	DiskFree       int64                  `protobuf:"varint,7,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"`       // bytes, on the fullest file system
 	DiskFolder     string                 `protobuf:"bytes,32,opt,name=disk_folder,json=diskFolder,proto3" json:"disk_folder,omitempty"` // a folder on that file system; empty if the node has only one, or its release is older
 	DiskFull       bool                   `protobuf:"varint,8,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
-	DiskWriteError string                 `protobuf:"bytes,79,opt,name=disk_write_error,json=diskWriteError,proto3" json:"disk_write_error,omitempty"` // why writes fail on a disk with enough free bytes; empty from 1.2.0 and earlier
+	DiskWriteError string                 `protobuf:"bytes,79,opt,name=disk_write_error,json=diskWriteError,proto3" json:"disk_write_error,omitempty"` // why writes fail on a disk with enough free bytes
 	DiskStalled    bool                   `protobuf:"varint,9,opt,name=disk_stalled,json=diskStalled,proto3" json:"disk_stalled,omitempty"`
 	OutOfFiles     bool                   `protobuf:"varint,70,opt,name=out_of_files,json=outOfFiles,proto3" json:"out_of_files,omitempty"` // the record log has lately failed to open a file, because too many are open
 	Leaders        uint32                 `protobuf:"varint,10,opt,name=leaders,proto3" json:"leaders,omitempty"`                           // shards that the node leads and serves

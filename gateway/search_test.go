@@ -2,9 +2,11 @@ package gateway
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -49,7 +51,7 @@ func (e *env) searchOn(in *search.Request) (all searchAnswer) {
 			e.t.Fatalf("%+v: status %d, %d records: %s", in.Query, out.status, len(out.Records), out.Message)
 		}
 		out.Records, out.Expired = append(all.Records, out.Records...), all.Expired+out.Expired
-		if all, in.Cursor = out, out.Cursor; out.Done || out.PauseMs > 0 {
+		if all, in.Cursor, in.Order = out, out.Cursor, out.Order; out.Done || out.PauseMs > 0 {
 			return all
 		}
 	}
@@ -145,6 +147,59 @@ func TestSearchKeepsOrderThroughReshardsAndFailures(t *testing.T) {
 	}
 	if !slices.Equal(next, []int{300, 301}) || !third.Done || first.Total != 300 || third.Scanned != 300 || third.Shards != 4 {
 		t.Errorf("the search ended before %v with %+v; its first total was %d", next, third.Totals, first.Total)
+	}
+}
+
+func TestSearchHasOneOrderWhateverItsSteps(t *testing.T) {
+	e := newEnv(t)
+	e.create("s", 8)
+	for n := range 300 {
+		if n == 150 {
+			e.ok("MergeShards", m{"StreamName": "s", "ShardToMerge": "0", "AdjacentShardToMerge": "1"})
+		}
+		e.put("s", strconv.Itoa(n), strconv.Itoa(n)+strings.Repeat(" ", n%7*5000))
+		e.clock.advance(time.Duration(n%3/2) * time.Millisecond) // some records arrive together
+	}
+	for text, matches := range map[string]int{"": 300, "7": 57} {
+		var first string
+		for _, limit := range []int{0, 1, 7, 50} {
+			out := e.searchOn(&search.Request{Query: search.Query{Text: text}, Limit: limit})
+			first = cmp.Or(first, out.data())
+			isSorted := slices.IsSortedFunc(out.Records, func(a, b *search.Record) int {
+				return cmp.Or(cmp.Compare(a.ArrivalMs, b.ArrivalMs), cmp.Compare(a.Shard, b.Shard))
+			})
+			if !isSorted || out.data() != first || len(out.Records) != matches || out.Scanned != 300 {
+				t.Errorf("text %q, limit %d: sorted %v, %d matches, %+v", text, limit, isSorted, len(out.Records), out.Totals)
+			}
+		}
+	}
+	// A script may pass only the cursor.
+	var out searchAnswer
+	seen := make(map[string]int)
+	for !out.Done {
+		if out = e.searchStep("s", search.Request{Limit: 7, Cursor: out.Cursor}); out.status != http.StatusOK {
+			t.Fatal(out.Message)
+		}
+		for _, r := range out.Records {
+			seen[r.Key]++
+		}
+	}
+	if len(seen) != 300 || slices.Max(slices.Collect(maps.Values(seen))) != 1 {
+		t.Errorf("without the order: %v", seen)
+	}
+}
+
+func TestSearchWarnsOfLateMatches(t *testing.T) {
+	e := newEnv(t)
+	e.create("s", 2)
+	e.putNumbers(0, 4)
+	var in search.Request
+	e.broker.onRead = func(id stream.ShardID) stream.Kind { return map[uint32]stream.Kind{0: stream.Offline}[id.Number] }
+	first := e.searchOn(&in)
+	e.broker.onRead = nil
+	second := e.searchOn(&in)
+	if first.data() != "1 3" || second.data() != "0 2" || !strings.Contains(fmt.Sprint(second.Warnings), "out of order") {
+		t.Errorf("got %q, then %q with the warnings %q", first.data(), second.data(), second.Warnings)
 	}
 }
 
@@ -301,13 +356,14 @@ func TestSearchRefusesBadRequests(t *testing.T) {
 		"another search": {
 			{Cursor: cursor, Query: search.Query{Text: "1"}}, {Cursor: changed}, {Cursor: cursor[:5]}, {Cursor: e.searchStep("other", search.Request{}).Cursor},
 		},
-		"regular expression": {{Query: search.Query{Regexp: "("}}, {Query: search.Query{Regexp: strings.Repeat(".{1000}", 3)}}},
-		"the condition":      {{Query: search.Query{Where: "a ="}}},
-		"the pattern":        {{Query: search.Query{Pattern: "{"}}},
-		"at most 4096 bytes": {{Query: search.Query{Text: strings.Repeat("x", 5000)}}},
-		"has no shard 1":     {{Query: search.Query{Shards: []uint32{1}}}},
-		"ends before":        {{Query: search.Query{FromMs: 2, ToMs: new(int64(1))}}},
-		"limit is negative":  {{Limit: -1}},
+		"regular expression":            {{Query: search.Query{Regexp: "("}}, {Query: search.Query{Regexp: strings.Repeat(".{1000}", 3)}}},
+		"the condition":                 {{Query: search.Query{Where: "a ="}}},
+		"the pattern":                   {{Query: search.Query{Pattern: "{"}}},
+		"at most 4096 bytes":            {{Query: search.Query{Text: strings.Repeat("x", 5000)}}},
+		"has no shard 1":                {{Query: search.Query{Shards: []uint32{1}}}},
+		"does not belong to the cursor": {{Cursor: cursor, Order: []byte{0, 0}}, {Cursor: cursor, Order: []byte{0x80}}},
+		"ends before":                   {{Query: search.Query{FromMs: 2, ToMs: new(int64(1))}}},
+		"limit is negative":             {{Limit: -1}},
 	} {
 		for i, in := range requests {
 			if out := e.searchStep("s", in); out.status != http.StatusBadRequest || !strings.Contains(out.Message, want) {

@@ -60,7 +60,7 @@ type Search struct {
 func (s *Search) Continue(token string) error {
 	bad := errors.New("this is not a token that search has printed: copy the whole token")
 	fields := strings.Split(strings.TrimSpace(token), ".")
-	if len(fields) != 3 {
+	if len(fields) < 3 || len(fields) > 4 {
 		return bad
 	}
 	for i, at := range []*time.Time{&s.From, &s.Until} {
@@ -74,6 +74,11 @@ func (s *Search) Continue(token string) error {
 	if s.last.Cursor, err = base64.RawURLEncoding.DecodeString(fields[2]); err != nil || len(s.last.Cursor) == 0 {
 		return bad
 	}
+	if len(fields) == 4 {
+		if s.last.Order, err = base64.RawURLEncoding.DecodeString(fields[3]); err != nil {
+			return bad
+		}
+	}
 	return nil
 }
 
@@ -84,7 +89,11 @@ func (s *Search) token() string {
 		}
 		return strconv.FormatInt(max(0, t.UnixMilli()), 36)
 	}
-	return format(s.From) + "." + format(s.Until) + "." + base64.RawURLEncoding.EncodeToString(s.last.Cursor)
+	fields := []string{format(s.From), format(s.Until), base64.RawURLEncoding.EncodeToString(s.last.Cursor)}
+	if len(s.last.Order) > 0 {
+		fields = append(fields, base64.RawURLEncoding.EncodeToString(s.last.Order))
+	}
+	return strings.Join(fields, ".")
 }
 
 // Run prints matches to w until the search is done, ctx ends, or Count matches are printed. It fails if
@@ -151,8 +160,8 @@ func (s *Search) runSteps(ctx context.Context, offScreen bool) error {
 	var fetcher sync.WaitGroup
 	defer fetcher.Wait()
 	defer cancel()
-	cursor := s.last.Cursor
-	fetcher.Go(func() { s.fetch(ctx, cursor, steps) })
+	cursor, order := s.last.Cursor, s.last.Order
+	fetcher.Go(func() { s.fetch(ctx, cursor, order, steps) })
 	advanced := time.Now()
 	for result := range steps {
 		answer := result.answer
@@ -206,10 +215,10 @@ type stepResult struct {
 
 // fetch sends the results of the steps from a cursor on, and closes the channel. It runs one step ahead, so that the
 // gateway searches while the command prints.
-func (s *Search) fetch(ctx context.Context, cursor []byte, steps chan<- stepResult) {
+func (s *Search) fetch(ctx context.Context, cursor, order []byte, steps chan<- stepResult) {
 	defer close(steps)
 	for found := int64(0); ; {
-		answer, err := s.step(ctx, s.request(cursor, found))
+		answer, err := s.step(ctx, s.request(cursor, order, found))
 		if err == nil {
 			s.answered.Store(true)
 		}
@@ -218,7 +227,7 @@ func (s *Search) fetch(ctx context.Context, cursor []byte, steps chan<- stepResu
 		case <-ctx.Done():
 			return
 		}
-		cursor, found = answer.Cursor, found+answer.matches()
+		cursor, order, found = answer.Cursor, answer.Order, found+answer.matches()
 		if err != nil || s.isLast(answer, found) || wait.For(ctx, time.Duration(answer.PauseMs)*time.Millisecond) != nil {
 			return
 		}

@@ -39,13 +39,14 @@ type searchRequest struct {
 	Limit     int64    `json:"limit"`
 	Whole     bool     `json:"whole"`
 	Cursor    []byte   `json:"cursor,omitempty"`
+	Order     []byte   `json:"order,omitempty"`
 	Invert    bool     `json:"invert,omitempty"`
 	CountBy   string   `json:"countBy,omitempty"`
 }
 
 type searchAnswer struct {
 	Records                                         []searchMatch
-	Cursor                                          []byte
+	Cursor, Order                                   []byte
 	Done                                            bool
 	Scanned, ScannedBytes, Total, Shards, Undecoded uint64 // since the start of the search
 	Expired                                         uint64 // in this step
@@ -75,11 +76,11 @@ func (a searchAnswer) matches() int64 {
 }
 
 // request returns the request for the step at a cursor. found is the number of matches in the earlier steps.
-func (s *Search) request(cursor []byte, found int64) searchRequest {
+func (s *Search) request(cursor, order []byte, found int64) searchRequest {
 	r := searchRequest{
 		FromMs: max(0, s.From.UnixMilli()), Shards: s.Shards, Key: s.Key, AllShards: true,
 		Text: s.Text, Regexp: s.Regexp, Where: s.Where, Pattern: s.Pattern, Sequence: s.Sequence, Invert: s.Invert,
-		Limit: math.MaxInt32, Whole: true, Cursor: cursor,
+		Limit: math.MaxInt32, Whole: true, Cursor: cursor, Order: order,
 	}
 	if !s.Until.IsZero() {
 		r.ToMs = new(max(0, s.Until.UnixMilli()))

@@ -79,10 +79,48 @@ func (s *step) resume(name string) *kinesis.Error {
 		}
 		taken[number] = true
 		s.shards = append(s.shards, &shard{
-			Shard: s.stream.Shard(uint32(number)), stage: stage(at), next: next, end: end, part: f[4].Value, era: f[0].Era,
-			atOldest: next == 0 && f[4].Value == 0 && !slices.ContainsFunc(s.stream.Shard(uint32(number)).Parents, hasBegun),
+			Shard: s.stream.Shard(uint32(number)), stage: stage(at), end: end, era: f[0].Era,
+			progress: progress{
+				next: next, part: f[4].Value,
+				atOldest: next == 0 && f[4].Value == 0 && !slices.ContainsFunc(s.stream.Shard(uint32(number)).Parents, hasBegun),
+			},
 		})
 		begun[uint32(number)] = !s.shards[len(s.shards)-1].atOldest
+	}
+	return s.resumeOrder()
+}
+
+// order returns a varint for each shard of the cursor: its time as a difference from the previous shard's, and whether
+// it is late. The cursor itself has no room for them, because gateways of different releases share it.
+func (s *step) order() (b []byte) {
+	var previousMs int64
+	for _, sh := range s.shards {
+		field := (sh.timeMs - previousMs) << 1
+		if sh.late {
+			field |= 1
+		}
+		b, previousMs = binary.AppendVarint(b, field), sh.timeMs
+	}
+	return b
+}
+
+func (s *step) resumeOrder() *kinesis.Error {
+	b := s.request.Order
+	if len(b) == 0 {
+		return nil
+	}
+	foreign := kinesis.InvalidArgument(`"order" does not belong to the cursor. Pass both from the same response.`)
+	var timeMs int64
+	for _, sh := range s.shards {
+		field, size := binary.Varint(b)
+		if size <= 0 {
+			return foreign
+		}
+		b, timeMs = b[size:], timeMs+field>>1
+		sh.timeMs, sh.late = timeMs, field&1 == 1
+	}
+	if len(b) > 0 {
+		return foreign
 	}
 	return nil
 }

@@ -31,16 +31,28 @@ const (
 // shard is a shard's part in a search. One worker at a time owns it.
 type shard struct {
 	*pb.Shard
-	stage     stage
-	next, end uint64   // the offsets [next, end) remain
-	era       tail.Era // of next and end
-	part      uint64   // how many parts of the aggregate at next are done
+	stage stage
+	progress
+	end uint64   // the offsets [next, end) remain
+	era tail.Era // of next and end
+	// late means that the shard's last read has failed. The other shards then do not wait for it.
+	late bool
+
+	problem string
+	found   []match // by the last scan
+}
+
+// progress is the part of a shard's state that a step can roll back.
+type progress struct {
+	next uint64
+	part uint64 // how many parts of the aggregate at next are done
+	// timeMs is the latest arrival that the search has seen in the shard or its ancestors.
+	timeMs int64
 	// atOldest means that the search has yet to begin at the shard's oldest record, whichever that will be. A busy
 	// shard loses records to its retention all the time, and those leave no gap in the result.
 	atOldest bool
 
-	problem string
-	order   int64 // the highest Record.order of this shard and its ancestors in this step
+	scanned, scannedBytes, undecoded, expired uint64 // in this step
 }
 
 func (sh *shard) isFinished() bool { return sh.stage == placed && sh.next >= sh.end }

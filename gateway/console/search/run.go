@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"context"
 	"runtime/debug"
-	"slices"
 	"time"
 
 	"shardstream/gateway/operation"
 	"shardstream/internal/parallel"
 	"shardstream/internal/recordfilter"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/stream"
 )
 
 const (
@@ -84,43 +82,4 @@ func (s *step) placeAll(ctx context.Context) {
 			s.work(ctx, sh, s.place)
 		}
 	})
-}
-
-// scanAll scans shards in parallel. A shard waits for its ancestors, so that each key's records keep
-// their order.
-func (s *step) scanAll(ctx context.Context) {
-	pending := make(map[uint32]bool)
-	var waiting []*shard
-	for _, sh := range s.shards {
-		if pending[sh.Number] = !sh.isFinished(); pending[sh.Number] && sh.problem == "" {
-			waiting = append(waiting, sh)
-		}
-	}
-	order := make(map[uint32]int64)
-	isPending := func(sh *pb.Shard) bool {
-		stream.Inherit(order, sh)
-		return pending[sh.Number]
-	}
-	blocked := stream.Waiting(s.stream.Shards, isPending)
-	returned := make(chan *shard)
-	for running := 0; ; {
-		if i := slices.IndexFunc(waiting, func(sh *shard) bool { return !blocked[sh.Number] }); i >= 0 && running < readWidth && !s.stopped.Load() {
-			sh := waiting[i]
-			waiting, sh.order = slices.Delete(waiting, i, i+1), order[sh.Number]
-			running++
-			go func() {
-				s.work(ctx, sh, s.scan)
-				returned <- sh
-			}()
-			continue
-		}
-		if running == 0 {
-			return
-		}
-		sh := <-returned
-		running--
-		if pending[sh.Number], order[sh.Number] = !sh.isFinished(), sh.order; sh.State == pb.ShardState_SHARD_STATE_CLOSED {
-			blocked = stream.Waiting(s.stream.Shards, isPending)
-		}
-	}
 }

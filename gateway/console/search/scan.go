@@ -19,12 +19,9 @@ import (
 
 const (
 	// readBytes is the size of one read, and so the length of a turn.
-	readBytes   = 1 << 20
-	readRecords = 10_000
+	readBytes, minReadBytes = 1 << 20, 32 << 10
+	readRecords             = 10_000
 
-	// An answer is full at its limit of records, or when its records have reached these sizes.
-	defaultLimit, maxLimit        = 500, 10_000
-	answerBytes, wholeAnswerBytes = 768 << 10, 4 << 20
 	// A step stops when its counted values need fullCountBytes. Each step sends its values anew, so small steps are slow.
 	// maxCountBytes leaves room for the records that the workers are counting then.
 	fullCountBytes, maxCountBytes = 12 << 20, 32 << 20
@@ -36,30 +33,39 @@ type scanner struct {
 	shard   *shard
 	turn    turn
 	scratch []byte
-	loan    rpc.Loan  // has the batches of a read from another process
-	space   rpc.Space // has those from this process
-	counted Totals    // what the scanner adds to the totals
-	expired uint64
+	loan    rpc.Loan              // has the batches of a read from another process
+	space   rpc.Space             // has those from this process
 	values  *recordfilter.Counter // adds to the step's counts
+
+	readSize   int
+	share      int // of the response, in bytes
+	foundBytes int // the weight of shard.found
 
 	skippedKey *string // the first partition key that did not match
 }
 
-// scan advances in a shard until its range ends or the step is stopped.
-func (s *step) scan(ctx context.Context, sh *shard) (err error) {
+// scan makes one read in a shard. A count needs no order, so it continues until the range ends or the step is stopped.
+func (w *scanner) scan(ctx context.Context, sh *shard) (err error) {
 	if sh.stage != placed {
-		err = s.place(ctx, sh)
+		err = w.place(ctx, sh)
 	}
-	w := &scanner{step: s, shard: sh, turn: turn{budget: s.budget}}
-	if s.counts != nil {
-		w.values = s.counts.NewCounter()
+	if w.counts != nil {
+		w.values = w.counts.NewCounter()
 	}
 	defer w.close()
-	for err == nil && !sh.isFinished() && w.turn.take(ctx.Done()) && !s.stopped.Load() {
+	for err == nil && !sh.isFinished() && w.turn.take(ctx.Done()) && !w.stopped.Load() {
 		err = w.advance(ctx)
 		w.turn.pass()
+		if w.counts == nil {
+			break
+		}
 	}
 	return err
+}
+
+// mustStop reports whether the step is stopped, or the shard's matches alone fill a response.
+func (w *scanner) mustStop() bool {
+	return w.stopped.Load() || len(w.shard.found) >= w.request.maxRecords() || w.foundBytes >= w.request.maxBytes()
 }
 
 func (w *scanner) close() {
@@ -67,10 +73,6 @@ func (w *scanner) close() {
 	w.call.CountRead(w.stream.Name, int(w.counted.ScannedBytes))
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.answer.Scanned += w.counted.Scanned
-	w.answer.ScannedBytes += w.counted.ScannedBytes
-	w.answer.Undecoded += w.counted.Undecoded
-	w.answer.Expired += w.expired
 	w.otherKey = cmp.Or(w.otherKey, w.skippedKey)
 	if w.values != nil {
 		w.values.Flush()
@@ -100,23 +102,34 @@ func (w *scanner) advance(ctx context.Context) error {
 		w.pause()
 		return nil
 	}
+	sh := w.shard
+	if sh.late {
+		sh.late = false
+		w.resumed.Store(true)
+	}
 	w.skipDeleted(run.From)
 	for _, b := range run.Batches {
 		for o, r := range b.Records() {
 			if uint64(o) < run.From || uint64(o) >= run.End {
 				continue
 			}
-			if w.skipTo(uint64(o)); w.shard.isFinished() {
+			if w.skipTo(uint64(o)); sh.isFinished() {
 				return nil
 			}
-			w.shard.atOldest = false
-			if whole, err := w.examineRecord(ctx, b.Origin(o), r); !whole {
+			origin := b.Origin(o)
+			if origin.ArrivalMs > sh.timeMs {
+				sh.timeMs = origin.ArrivalMs
+				if w.foundBytes > w.share { // records with equal times are returned together, so only this place saves work
+					return nil
+				}
+			}
+			if whole, err := w.examineRecord(ctx, origin, r); !whole {
 				return err
 			}
-			w.shard.next, w.shard.part = w.shard.next+1, 0
-			w.counted.Scanned++
-			w.counted.ScannedBytes += uint64(len(r.PartitionKey) + len(r.Data))
-			if w.stopped.Load() {
+			sh.next, sh.part, sh.atOldest = sh.next+1, 0, false
+			sh.scanned++
+			sh.scannedBytes += uint64(len(r.PartitionKey) + len(r.Data))
+			if w.mustStop() {
 				return nil
 			}
 		}
@@ -130,7 +143,7 @@ func (w *scanner) read(ctx context.Context) (shardread.Page, error) {
 	sh, limit := w.shard, int(min(w.shard.end-w.shard.next, readRecords))
 	var stored shardread.Response
 	err := w.atLeader(ctx, sh, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
-		request := shardread.Request{Shard: w.target(sh.Shard).ID(), From: sh.next, Records: limit, Bytes: w.call.Payer().ReadLimit(readBytes)}
+		request := shardread.Request{Shard: w.target(sh.Shard).ID(), From: sh.next, Records: limit, Bytes: w.call.Payer().ReadLimit(w.readSize)}
 		request.Counted = true
 		stored, err = shardread.Read(ctx, data, request, w.loan.Option(), &w.space)
 		return 0, "", err
@@ -164,7 +177,7 @@ func (w *scanner) skipDeleted(start uint64) {
 	sh := w.shard
 	before := sh.next
 	if w.skipTo(start); !sh.atOldest {
-		w.expired += sh.next - before
+		sh.expired += sh.next - before
 	}
 }
 
@@ -192,25 +205,25 @@ func (w *scanner) examineRecord(ctx context.Context, origin stream.Origin, r str
 	content, first := payload.Open(r), w.shard.part
 	if !content.IsAggregate() {
 		if !w.filter.key.Matches(r.PartitionKey) {
-			w.counted.Undecoded++ // one of its parts may have the key
+			w.shard.undecoded++ // one of its parts may have the key
 		}
 		return w.examine(ctx, origin, r.PartitionKey, r.Data, -1)
 	}
 	for i, part := range content.Parts {
-		if uint64(i) > first && w.stopped.Load() {
+		if uint64(i) > first && w.mustStop() {
 			return false, nil
 		}
 		if uint64(i) >= first {
 			if done, err := w.examine(ctx, origin, part.PartitionKey, part.Data, int(i)); !done {
 				return false, err
 			}
-			w.shard.part++
+			w.shard.part, w.shard.atOldest = w.shard.part+1, false
 		}
 	}
 	return true, nil
 }
 
-// examine adds a record or a part to the answer if it matches. part is -1 for a record. done is false
+// examine adds a record or a part to the shard's matches if it matches. part is -1 for a record. done is false
 // if a later step must examine it again.
 func (w *scanner) examine(ctx context.Context, origin stream.Origin, key, stored []byte, part int) (done bool, err error) {
 	w.turn.spend(len(stored))
@@ -238,11 +251,11 @@ func (w *scanner) examine(ctx context.Context, origin stream.Origin, key, stored
 		if !w.count(data) {
 			return false, nil
 		}
-	case !w.add(w.newRecord(ctx, origin, key, data, isGzip, part)):
-		return false, nil
+	default:
+		w.add(w.newRecord(ctx, origin, key, data, isGzip, part))
 	}
 	if payload.IsPacked(data) {
-		w.counted.Undecoded++
+		w.shard.undecoded++
 	}
 	return true, nil
 }
@@ -270,9 +283,8 @@ func (w *scanner) newRecord(ctx context.Context, origin stream.Origin, key, data
 	if !w.request.Whole {
 		data = data[:min(size, tail.MaxData)]
 	}
-	sh.order = max(sh.order, origin.ArrivalMs)
 	r := &Record{
-		Shard: sh.Number, ArrivalMs: origin.ArrivalMs, Match: match, order: sh.order,
+		Shard: sh.Number, ArrivalMs: origin.ArrivalMs, Match: match,
 		Sequence: origin.Sequence(sh.Number, metadata.CreatedSecond(sh.Shard)).String(),
 		Payload:  tail.Payload{Key: string(key), Data: bytes.Clone(data), Size: size, Gzip: isGzip},
 	}
@@ -282,28 +294,9 @@ func (w *scanner) newRecord(ctx context.Context, origin stream.Origin, key, data
 	return r
 }
 
-func (s *step) isFull() bool {
-	return len(s.answer.Records) >= min(cmp.Or(s.request.Limit, defaultLimit), maxLimit) ||
-		s.weight >= wholeAnswerBytes || s.weight >= answerBytes && !s.request.Whole
-}
-
-// add adds a match to the answer, and reports whether there was room.
-func (s *step) add(r *Record) bool {
-	s.matches.Add(1)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.isFull() {
-		return false
-	}
-	s.answer.Records, s.weight = append(s.answer.Records, r), s.weight+r.Weight()
-	if m := r.Match; m != nil {
-		s.weight += len(m.Before) + len(m.Text) + len(m.After)
-	}
-	if s.isFull() {
-		s.stopped.Store(true)
-	}
-	if len(s.answer.Records) == 1 {
-		s.linger.Reset(lingerTime)
-	}
-	return true
+func (w *scanner) add(r *Record) {
+	w.matches.Add(1)
+	found := match{r, w.shard, w.shard.progress}
+	w.shard.found = append(w.shard.found, found)
+	w.foundBytes += found.weight()
 }

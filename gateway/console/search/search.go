@@ -45,9 +45,13 @@ type Request struct {
 	Whole  bool   `json:"whole"`  // do not cut the data
 	Locate bool   `json:"locate"` // set Record.Match
 	Cursor []byte `json:"cursor"`
+	// Order belongs to Cursor. Without it, the step does not wait for shards that may have earlier matches.
+	Order []byte `json:"order"`
 	// CountBy is a JSON path. If it is set, the response has Counts instead of the matches.
 	CountBy string `json:"countBy,omitempty"`
 }
+
+func (r *Request) isOrdered() bool { return len(r.Cursor) == 0 || len(r.Order) > 0 }
 
 // Record is a match: a stored record, or one part of a KPL aggregate. Its data is decoded if Gzip is set.
 type Record struct {
@@ -57,8 +61,6 @@ type Record struct {
 	tail.Payload
 	Part  *int                  `json:"part,omitempty"` // the index in the aggregate
 	Match *recordfilter.Excerpt `json:"match,omitempty"`
-
-	order int64 // ArrivalMs, or later if a parent's clock was ahead
 }
 
 // Totals count from the start of a search. An aggregate is one record.
@@ -74,6 +76,7 @@ type Totals struct {
 type Response struct {
 	Records []*Record `json:"records,omitzero"`
 	Cursor  []byte    `json:"cursor"`
+	Order   []byte    `json:"order"`
 	Done    bool      `json:"done"`
 	Totals
 	Counts *recordfilter.Counts `json:"counts,omitempty"` // of this step's matches
@@ -97,18 +100,18 @@ type step struct {
 	filter  *filter
 	view    *metadata.View
 	stream  *metadata.Stream
-	shards  []*shard // the unfinished shards, in the order of their turns
+	shards  []*shard // the unfinished shards
 
 	sample *recordfilter.Sample // of the records with the wanted key; nil if an earlier step has examined records
 
-	matches atomic.Int64 // how many records have matched, or have tried to enter a full answer
+	matches atomic.Int64 // how many records have matched, including those that a later step returns
 	stopped atomic.Bool  // the workers must return
-	linger  *time.Timer  // starts with the first match
+	resumed atomic.Bool  // a late shard was read
+	linger  *time.Timer  // starts with the first match that can be returned
 
 	mu       sync.Mutex // protects the fields below while workers run
 	answer   Response
 	counts   *recordfilter.Histogram // nil without CountBy
-	weight   int                     // about the size of answer.Records in bytes
 	otherKey *string                 // a partition key that did not match
 }
 
@@ -130,6 +133,9 @@ func Step(c *operation.Call, budget *Budget, name string, r Request) (*Response,
 	s.finish()
 	s.explain()
 	s.answer.Warnings = append(s.answer.Warnings, s.filter.MatchWarnings()...)
+	if s.resumed.Load() && s.answer.Shards > 1 && s.counts == nil {
+		s.answer.Warnings = append(s.answer.Warnings, "Some matches may be out of order, because a shard was unreadable for a while.")
+	}
 	return &s.answer, nil
 }
 
@@ -180,12 +186,15 @@ func (s *step) findStream(name string) *kinesis.Error {
 // finish completes the answer.
 func (s *step) finish() {
 	a := &s.answer
-	slices.SortStableFunc(a.Records, func(x, y *Record) int { return cmp.Compare(x.order, y.order) })
 	if a.Inverted = s.request.Invert; s.counts != nil {
 		a.Counts = &s.counts.Counts
 	}
 	var readParents, healthy, failed []*shard
 	for _, sh := range s.shards {
+		a.Scanned += sh.scanned
+		a.ScannedBytes += sh.scannedBytes
+		a.Undecoded += sh.undecoded
+		a.Expired += sh.expired
 		if sh.problem != "" {
 			failed = append(failed, sh)
 			a.Unreadable, a.Problem = append(a.Unreadable, sh.Number), cmp.Or(a.Problem, sh.problem)
@@ -198,7 +207,7 @@ func (s *step) finish() {
 	if len(failed) > 0 && !s.stopped.Load() { // nothing else can be read
 		a.PauseMs = pauseMs
 	}
-	// Failed shards go last, so that a silent leader cannot occupy all workers in every step.
+	// Failed shards go last, so that an unresponsive leader cannot delay placeAll in every step.
 	s.shards = slices.Concat(readParents, healthy, failed)
-	a.Done, a.Cursor = len(healthy)+len(failed) == 0, s.cursor()
+	a.Done, a.Cursor, a.Order = len(healthy)+len(failed) == 0, s.cursor(), s.order()
 }

@@ -91,8 +91,16 @@ func shortest(texts []string) (n int) {
 	return n
 }
 
-// matches fails only if ctx ends during a slow match.
+// matches tests the data as it is stored, and with JSON's escapes decoded. It fails only if ctx ends during a slow match.
 func (e *expression) matches(ctx context.Context, data []byte, scratch *[]byte) (bool, error) {
+	matches, err := e.matchesAsWritten(ctx, data, scratch)
+	if matches || err != nil || bytes.IndexByte(data, '\\') < 0 {
+		return matches, err
+	}
+	return e.matchesAsWritten(ctx, unescape(data), scratch)
+}
+
+func (e *expression) matchesAsWritten(ctx context.Context, data []byte, scratch *[]byte) (bool, error) {
 	// For (?i), the long s and the Kelvin sign are cases of ASCII letters.
 	if len(e.hints) > 0 && !slices.ContainsFunc(e.hints, func(n *needle) bool { return n.isIn(data, scratch) }) &&
 		!bytes.Contains(data, []byte("\u017f")) && !bytes.Contains(data, []byte("\u212a")) {

@@ -30,11 +30,11 @@ func newNeedle(text string) *needle {
 
 // isIn reports whether data contains the text. It reuses the memory of scratch.
 func (n *needle) isIn(data []byte, scratch *[]byte) bool {
-	return n.isWrittenIn(data, scratch) || n.escapable && bytes.IndexByte(data, '\\') >= 0 && n.isWrittenIn(unescapeASCII(data), scratch)
+	return n.isWrittenIn(data, scratch) || n.escapable && bytes.IndexByte(data, '\\') >= 0 && n.isWrittenIn(unescape(data), scratch)
 }
 
-// unescapeASCII returns a copy of data in which JSON's escapes of ASCII characters are decoded.
-func unescapeASCII(data []byte) []byte {
+// unescape returns a copy of data in which JSON's escapes are decoded.
+func unescape(data []byte) []byte {
 	plain := make([]byte, 0, len(data))
 	for {
 		at := bytes.IndexByte(data, '\\')
@@ -42,11 +42,11 @@ func unescapeASCII(data []byte) []byte {
 			return append(plain, data...)
 		}
 		plain, data = append(plain, data[:at]...), data[at:]
-		c, size := data[0], 1
-		if r, n := jsonscan.Unescape(data); n > 0 && r < utf8.RuneSelf {
-			c, size = byte(r), n
+		if r, size := jsonscan.Unescape(data); size > 0 && utf8.ValidRune(r) {
+			plain, data = utf8.AppendRune(plain, r), data[size:]
+		} else {
+			plain, data = append(plain, data[0]), data[1:]
 		}
-		plain, data = append(plain, c), data[size:]
 	}
 }
 

@@ -23,14 +23,14 @@ func (s *Console) SampleTraffic(ctx context.Context) {
 }
 
 func (s *Console) getLoad(c *operation.Call, _ Request) (any, *kinesis.Error) {
-	sample, view := s.traffic.Latest(), c.Metacache.Load()
+	sample, view := s.traffic.Load(), c.Metacache.Load()
 	loads := make(map[string]traffic.StreamLoad)
 	for _, name := range view.StreamNames() {
 		if load := sample.StreamLoad(view.StreamByName(name).Id); load != (traffic.StreamLoad{}) && c.May(trafficRight, name) {
 			loads[name] = load
 		}
 	}
-	return map[string]any{"atMs": sample.AtMs, "streams": loads}, nil
+	return map[string]any{"atMs": sample.AtMs, "windowMs": sample.WindowMs, "streams": loads}, nil
 }
 
 func (s *Console) getStreamLoad(c *operation.Call, r Request) (any, *kinesis.Error) {
@@ -38,7 +38,7 @@ func (s *Console) getStreamLoad(c *operation.Call, r Request) (any, *kinesis.Err
 	if failure != nil {
 		return nil, failure
 	}
-	return s.traffic.Latest().ShardLoads(v), nil
+	return s.traffic.Load().ShardLoads(v), nil
 }
 
 func (s *Console) getTraffic(_ *operation.Call, r Request) (any, *kinesis.Error) {
@@ -51,8 +51,10 @@ func (s *Console) getTraffic(_ *operation.Call, r Request) (any, *kinesis.Error)
 
 type streamTraffic struct {
 	traffic.Series
-	OpenShards int                `json:"openShards"`
-	Load       traffic.StreamLoad `json:"load"`
+	OpenShards int                 `json:"openShards"`
+	Load       traffic.StreamLoad  `json:"load"`
+	ShardLoad  *traffic.StreamLoad `json:"shardLoad,omitempty"`
+	WindowMs   int64               `json:"windowMs"` // of both loads
 }
 
 func (s *Console) getStreamTraffic(c *operation.Call, r Request) (any, *kinesis.Error) {
@@ -64,7 +66,8 @@ func (s *Console) getStreamTraffic(c *operation.Call, r Request) (any, *kinesis.
 	if failure != nil {
 		return nil, failure
 	}
-	answer := streamTraffic{OpenShards: v.OpenShards(), Load: s.traffic.Latest().StreamLoad(v.Id)}
+	load := s.traffic.Load()
+	answer := streamTraffic{OpenShards: v.OpenShards(), Load: load.StreamLoad(v.Id), WindowMs: load.WindowMs}
 	if !r.Query.Has("shard") {
 		answer.Series = s.traffic.OfStream(v.Id, afterMs)
 		return answer, nil
@@ -77,6 +80,7 @@ func (s *Console) getStreamTraffic(c *operation.Call, r Request) (any, *kinesis.
 		return nil, refuse(http.StatusNotFound, kinesis.CodeResourceNotFound, "Stream %s has no shard %d.", v.Name, number)
 	}
 	answer.Series = s.traffic.OfShard(v.Id, uint32(number), afterMs)
+	answer.ShardLoad = new(load.ShardLoad(v.Id, uint32(number)))
 	return answer, nil
 }
 

@@ -32,6 +32,7 @@ func (values Values) MarshalJSON() ([]byte, error) {
 // ShardLoads has the rates of a stream's active shards, in parallel arrays.
 type ShardLoads struct {
 	AtMs           int64    `json:"atMs"`
+	WindowMs       int64    `json:"windowMs"`
 	Shards         []uint32 `json:"shards"`
 	WriteBytes     Values   `json:"writeBytes"`
 	WriteRecords   Values   `json:"writeRecords"`
@@ -43,7 +44,7 @@ type ShardLoads struct {
 
 // ShardLoads returns the load of each shard of a stream.
 func (s *Sample) ShardLoads(v *metadata.Stream) ShardLoads {
-	l := ShardLoads{AtMs: s.AtMs, Shards: []uint32{}, Unknown: []uint32{}}
+	l := ShardLoads{AtMs: s.AtMs, WindowMs: s.WindowMs, Shards: []uint32{}, Unknown: []uint32{}}
 	for _, shard := range v.Shards {
 		number := shard.Number
 		if id := shardID(v.Id, number); s.unknown[id] {
@@ -75,16 +76,32 @@ type StreamLoad struct {
 // StreamLoad returns the load of a stream, which is zero if the stream is idle.
 func (s *Sample) StreamLoad(streamID uint64) StreamLoad {
 	id := stream.StreamID(streamID)
-	l := StreamLoad{Partial: s.partial[id]}
-	if r := s.streams[id]; r != nil {
-		l.WriteBytes, l.WriteRecords = r[stream.WriteBytes], r[stream.WriteRecords]
-		l.ReadBytes, l.Throttled = r[stream.ReadBytes], r[stream.ThrottledRecords]
-		l.TotalReadBytes = r.totalReadBytes()
-	}
+	l := newLoad(s.streams[id], s.partial[id])
 	if hottest, ok := s.hottest[id]; ok {
 		l.HottestShard, l.HottestShare = hottest.Number, s.shards[hottest].writeShare()
 	}
 	return l
+}
+
+// ShardLoad returns the load of one shard, as that of a stream without other shards.
+func (s *Sample) ShardLoad(streamID uint64, number uint32) StreamLoad {
+	id := shardID(streamID, number)
+	l := newLoad(s.shards[id], s.unknown[id])
+	if r := s.shards[id]; r != nil {
+		l.HottestShard, l.HottestShare = number, r.writeShare()
+	}
+	return l
+}
+
+// newLoad accepts nil for idle.
+func newLoad(r *rates, partial bool) StreamLoad {
+	if r == nil {
+		return StreamLoad{Partial: partial}
+	}
+	return StreamLoad{
+		WriteBytes: r[stream.WriteBytes], WriteRecords: r[stream.WriteRecords], Throttled: r[stream.ThrottledRecords],
+		ReadBytes: r[stream.ReadBytes], TotalReadBytes: r.totalReadBytes(), Partial: partial,
+	}
 }
 
 // Series is a history in parallel arrays. Each value is the mean since the previous time.

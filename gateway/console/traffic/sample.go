@@ -43,9 +43,12 @@ func shardID(streamID uint64, number uint32) stream.ShardID {
 	return stream.ShardID{Stream: stream.StreamID(streamID), Number: number}
 }
 
-// A Sample has the rates between two readings. It never changes.
+// A Sample has the mean rates between two readings. It never changes.
 type Sample struct {
-	AtMs int64 // 0 before the second reading
+	AtMs     int64 // 0 before the second reading
+	WindowMs int64 // the time between the readings
+
+	view *metadata.View // of the later reading
 
 	// These maps omit idle streams and shards.
 	shards  map[stream.ShardID]*rates
@@ -58,11 +61,16 @@ type Sample struct {
 	partial map[stream.StreamID]bool
 }
 
-func newSample(before, now *reading) *Sample {
-	s := &Sample{
+func emptySample(view *metadata.View) *Sample {
+	return &Sample{
+		view:   view,
 		shards: make(map[stream.ShardID]*rates), streams: make(map[stream.StreamID]*rates), hottest: make(map[stream.StreamID]stream.ShardID),
 		unknown: make(map[stream.ShardID]bool), partial: make(map[stream.StreamID]bool),
 	}
+}
+
+func newSample(before, now *reading) *Sample {
+	s := emptySample(now.view)
 	measured := make(map[string]bool)
 	for node, b := range now.brokers {
 		if a := before.brokers[node]; a != nil && a.incarnation == b.incarnation && a.elapsedMs < b.elapsedMs {
@@ -72,9 +80,6 @@ func newSample(before, now *reading) *Sample {
 	}
 	for id, r := range s.shards {
 		entry(s.streams, id.Stream).add(r)
-		if hottest, ok := s.hottest[id.Stream]; r.demand() > 0 && (!ok || s.isHotter(id, hottest)) {
-			s.hottest[id.Stream] = id
-		}
 	}
 	for name, totals := range now.gateway {
 		if totals != before.gateway[name] {
@@ -93,11 +98,6 @@ func newSample(before, now *reading) *Sample {
 		s.markUnknown(before.view, measured)
 	}
 	return s
-}
-
-func (s *Sample) isHotter(a, b stream.ShardID) bool {
-	more := s.shards[a].demand() - s.shards[b].demand()
-	return more > 0 || more == 0 && a.Number < b.Number
 }
 
 // addBroker adds what a broker served between two readings. It ignores who leads now, so a shard

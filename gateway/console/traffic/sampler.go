@@ -5,6 +5,7 @@ package traffic
 import (
 	"context"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -36,9 +37,11 @@ type Sampler struct {
 	started time.Time
 	wake    chan struct{} // capacity 1; has a value if somebody asked
 
+	recent []*Sample // those of the last loadWindow; only Run uses it
+
 	mu      sync.Mutex // protects all below
 	askedAt time.Time
-	latest  *Sample
+	load    *Sample // the mean of recent
 	total   history
 	streams histories[stream.StreamID]
 	shards  histories[stream.ShardID]
@@ -47,7 +50,7 @@ type Sampler struct {
 // New returns a sampler. The caller must call Run.
 func New(cfg Config) *Sampler {
 	return &Sampler{
-		cfg: cfg, started: time.Now(), wake: make(chan struct{}, 1), latest: new(Sample),
+		cfg: cfg, started: time.Now(), wake: make(chan struct{}, 1), load: new(Sample),
 		streams: histories[stream.StreamID]{maxStreams, streamPoints, make(map[stream.StreamID]*history)},
 		shards:  histories[stream.ShardID]{maxShards, shardPoints, make(map[stream.ShardID]*history)},
 	}
@@ -149,12 +152,14 @@ func (s *Sampler) ask(ctx context.Context, view *metadata.View, node string) *br
 func (s *Sampler) record(before, now *reading) {
 	sample := newSample(before, now)
 	fromMs, toMs := s.unixMs(before.at), s.unixMs(now.at)
-	sample.AtMs = toMs
+	sample.AtMs, sample.WindowMs = toMs, toMs-fromMs
+	s.recent = slices.DeleteFunc(append(s.recent, sample), func(old *Sample) bool { return old.AtMs <= toMs-loadWindow.Milliseconds() })
+	load := mean(s.recent)
 	isDeleted := func(id stream.StreamID) bool { return now.view.Stream(uint64(id)) == nil }
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.latest = sample
+	s.load = load
 	s.total.add(point{fromMs, toMs, sample.total}, streamPoints)
 	maps.DeleteFunc(s.streams.byKey, func(id stream.StreamID, _ *history) bool { return isDeleted(id) })
 	maps.DeleteFunc(s.shards.byKey, func(id stream.ShardID, _ *history) bool {
@@ -167,12 +172,12 @@ func (s *Sampler) record(before, now *reading) {
 // unixMs follows the monotonic clock, so that points stay in order if the wall clock jumps.
 func (s *Sampler) unixMs(t time.Time) int64 { return s.started.Add(t.Sub(s.started)).UnixMilli() }
 
-// Latest returns the latest sample.
-func (s *Sampler) Latest() *Sample {
+// Load returns the mean rates of the last loadWindow.
+func (s *Sampler) Load() *Sample {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.askedLocked()
-	return s.latest
+	return s.load
 }
 
 // OfCluster returns the history of all streams together, after a time.

@@ -77,8 +77,33 @@ func TestAThrottledShardIsTheHottest(t *testing.T) {
 	view, now := ledBy("a", "a"), written(1, 1000, 990, 1000)
 	now.Counters[stream.ThrottledRecords] = 500
 	s := newSample(readingOf(1, view, written(1, 0), written(1, 0)), readingOf(2, view, now, written(1, 1000)))
-	if got, want := s.StreamLoad(1), (StreamLoad{WriteRecords: 1990, Throttled: 500, HottestShare: 0.99}); got != want {
+	s.WindowMs = 1000
+	if got, want := mean([]*Sample{s}).StreamLoad(1), (StreamLoad{WriteRecords: 1990, Throttled: 500, HottestShare: 0.99}); got != want {
 		t.Fatalf("%+v, want %+v", got, want)
+	}
+}
+
+func TestLoadIsTheMeanOfItsWindow(t *testing.T) {
+	s, one, two := New(Config{}), ledBy("a"), ledBy("a", "a")
+	// Shard 0 gets 500 records every 5 s. Shard 1 is created after 50 s, and gets 40 records per second.
+	read := func(second int64) *reading {
+		if second <= 50 {
+			return readingOf(second, one, written(1, second*1000, uint64(second/5*500)), written(1, second*1000))
+		}
+		return readingOf(second, two, written(1, second*1000, uint64(second/5*500), uint64(second-50)*40), written(1, second*1000))
+	}
+	for second := int64(1); second <= 60; second++ {
+		s.record(read(second-1), read(second))
+		if second < 30 {
+			continue
+		}
+		load := s.Load()
+		if got := load.ShardLoad(1, 0).WriteRecords; math.Abs(float64(got)-100) > 0.1 || load.WindowMs != 30_000 {
+			t.Fatalf("after %d s: %v records/s in %d ms", second, got, load.WindowMs)
+		}
+		if got := load.ShardLoad(1, 1).WriteRecords; second > 50 && math.Abs(float64(got)-40) > 0.1 {
+			t.Fatalf("after %d s: the new shard has %v records/s", second, got)
+		}
 	}
 }
 
@@ -133,7 +158,7 @@ func TestSamplerHurriesOnlyForViewersAndSurvivesAPausedBroker(t *testing.T) {
 		go s.Run(t.Context())
 		time.Sleep(time.Minute)
 		idle := brokers["a"].calls.Swap(0)
-		load := s.Latest().ShardLoads(view.Stream(1))
+		load := s.Load().ShardLoads(view.Stream(1))
 		time.Sleep(viewedFor)
 		if viewed := brokers["a"].calls.Load(); idle > 6 || viewed < 5 || len(load.Shards) != 1 || len(load.Unknown) != 1 {
 			t.Fatalf("%d readings in an idle minute, %d for a viewer; %+v", idle, viewed, load)
@@ -153,7 +178,7 @@ func BenchmarkSample(b *testing.B) {
 		now := readingOf(before.at.Unix()+1, view, table, written(1, 1000))
 		s.record(before, now)
 		before.at = now.at
-		_, _ = json.Marshal(s.Latest().ShardLoads(view.Stream(1)))
+		_, _ = json.Marshal(s.Load().ShardLoads(view.Stream(1)))
 	}
 	b.ReportMetric(100*b.Elapsed().Seconds()/float64(b.N)/before.pause().Seconds(), "%core")
 }

@@ -4,14 +4,12 @@ import (
 	"slices"
 
 	"shardstream/admin/lag"
-	"shardstream/internal/text"
-	"shardstream/metadata"
 )
 
 // channels reports the troubles and the warnings of channels. The metadata shows most troubles at once. The others need
 // a measurement of the shards, which can be some seconds old.
 func (x *examiner) channels() {
-	measured, warnings := x.measuredChannels(), 0
+	measured := x.measuredChannels()
 	for _, name := range x.v.Meta.StreamNames() {
 		for _, c := range x.v.Meta.StreamByName(name).Channels {
 			troubles := slices.Concat(measured[c.Name], lag.StoredTroubles(x.v.Meta, x.v.Meta.StreamByName(name), c, x.v.Meta.Cluster.GetNowMs()))
@@ -20,17 +18,7 @@ func (x *examiner) channels() {
 					x.trouble(lag.ChannelKind, c.Name, name, t)
 				}
 			}
-			if metadata.ChannelWarning(c) == "" {
-				continue
-			}
-			if warnings++; warnings <= maxTroubles {
-				x.find(Note, "fix the cause, then run 'shardstream channel update "+c.Name+" --clear-warning'",
-					"channel %s of stream %s warns: %s", c.Name, name, c.Reason)
-			}
 		}
-	}
-	if warnings > maxTroubles {
-		x.find(Note, "see 'shardstream channel list'", "%s with a warning", text.Plural(warnings-maxTroubles, "other channel"))
 	}
 }
 

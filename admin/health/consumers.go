@@ -23,10 +23,11 @@ type Consumer struct {
 	Reason lag.Reason `json:"reason"`
 }
 
-// ConsumersInTrouble reports whether a consumer loses records or stands still. A filter may be meant to let nothing pass.
+// ConsumersInTrouble reports whether a consumer loses records or stands still. A filter may be meant to let nothing pass,
+// and an application may be meant to run only at times.
 func (h *Report) ConsumersInTrouble() bool {
 	return slices.ContainsFunc(h.Findings, func(f Finding) bool {
-		return f.Consumer != nil && !slices.Contains([]lag.Reason{lag.FiltersAll, lag.AtRisk, Unmeasured}, f.Consumer.Reason)
+		return f.Consumer != nil && !slices.Contains([]lag.Reason{lag.FiltersAll, lag.Stopped, lag.AtRisk, Unmeasured}, f.Consumer.Reason)
 	})
 }
 

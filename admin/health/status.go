@@ -28,6 +28,17 @@ type Status struct {
 	Findings      []Finding    `json:"findings"`
 }
 
+// HasQuorum reports whether most voters respond. The voters are unknown only if no broker responds.
+func (s *Status) HasQuorum() bool {
+	responding := 0
+	for _, n := range s.Nodes {
+		if n.Reachable && slices.Contains(s.Raft.Voters, n.Node) {
+			responding++
+		}
+	}
+	return responding > len(s.Raft.Voters)/2
+}
+
 type RaftStatus struct {
 	Leader    string   `json:"leader"`
 	Term      uint64   `json:"term"`

@@ -11,10 +11,12 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"shardstream/internal/leasestore"
 	"shardstream/internal/parallel"
+	"shardstream/internal/rpc"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -41,9 +43,24 @@ func call[In, Out any](ctx context.Context, c Cluster, node string, method func(
 		out, err = method(data, ctx, in)
 	}
 	if err != nil {
-		err = fmt.Errorf("node %s: %s", node, status.Convert(err).Message())
+		err = fmt.Errorf("node %s: %s", node, ReasonOf(err))
 	}
 	return out, err
+}
+
+// ReasonOf explains a failed call of a broker without gRPC's own wording.
+func ReasonOf(err error) string {
+	s := status.Convert(err)
+	switch text := s.Message(); {
+	case rpc.ExplicitKind(err) != 0 && text != "":
+		return text
+	case strings.Contains(text, "connection refused"):
+		return "nothing listens on its port"
+	case s.Code() == codes.DeadlineExceeded, s.Code() == codes.Unavailable && !strings.Contains(strings.ToLower(text), "tls"):
+		return "it may be paused, overloaded or cut off"
+	default:
+		return cmp.Or(text, s.Code().String())
+	}
 }
 
 const codeNoTable = "ResourceNotFoundException"

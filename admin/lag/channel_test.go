@@ -20,6 +20,38 @@ func TestExpiredRecordsAreUndeliveredOrCounted(t *testing.T) {
 	}
 }
 
+func TestChannelIsStalledIfARoundTakesFarLongerThanItsFreshness(t *testing.T) {
+	w := newWorld(t)
+	for name, c := range map[string]struct {
+		change func(*pb.Channel)
+		want   bool
+	}{
+		"the destination does not respond": {func(*pb.Channel) {}, true},
+		"records may still wait":           {func(c *pb.Channel) { c.Settings.FreshnessS = 40 }, false},
+		"it works off a backlog":           {func(c *pb.Channel) { c.DeliveredMs = w.nowMs - 1000 }, false},
+		"it is a standby":                  {func(c *pb.Channel) { c.Standby = true }, false},
+	} {
+		ch := &pb.Channel{
+			Status: pb.ChannelStatus_CHANNEL_STATUS_ACTIVE, Settings: &pb.ChannelSettings{FreshnessS: 1},
+			Round: &pb.ChannelRound{ClaimedUntilMs: w.nowMs + 1},
+		}
+		c.change(ch)
+		got := w.MeasureChannel(t.Context(), w.Meta.StreamByName("left"), ch, w.nowMs).Troubles
+		if stalled := len(got) == 1 && got[0].Reason == Stalled; stalled != c.want {
+			t.Errorf("%s: got %+v", name, got)
+		}
+	}
+}
+
+func TestChannelWarningIsATrouble(t *testing.T) {
+	w := newWorld(t)
+	ch := &pb.Channel{Status: pb.ChannelStatus_CHANNEL_STATUS_ACTIVE, CreatedMs: w.nowMs, Reason: "the destination may lack records"}
+	got := StoredTroubles(w.Meta, w.Meta.StreamByName("left"), ch, w.nowMs)
+	if len(got) != 1 || got[0].What != "warns: the destination may lack records" {
+		t.Errorf("got %+v", got)
+	}
+}
+
 func TestChannelIsUnattendedIfDueWorkWaitsForAMinute(t *testing.T) {
 	const recentMs = 40_000 // exactly a minute ago
 	w := newWorld(t)

@@ -39,9 +39,21 @@ func (c Cluster) measureChannels(ctx context.Context, f Filter) []*Consumer {
 	return list
 }
 
-// StoredTroubles returns the troubles of a channel that the metadata alone shows.
+// StoredTroubles returns the troubles of a channel that the metadata alone shows, and its warning.
 func StoredTroubles(m *metadata.View, s *metadata.Stream, ch *pb.Channel, nowMs int64) []Trouble {
-	return channelReader{stream: s, channel: ch}.progress(m, nowMs).Troubles
+	n := Consumer{Troubles: channelReader{stream: s, channel: ch}.progress(m, nowMs).Troubles}
+	if warning := metadata.ChannelWarning(ch); warning != "" {
+		n.trouble(Warning, "fix the cause, then run 'shardstream channel update "+ch.Name+" --clear-warning'", "warns: %s", warning)
+	}
+	return n.Troubles
+}
+
+// isOverdue reports whether records have waited far longer than the freshness, without a delivery. A channel that works off
+// a backlog has old records too, but keeps delivering.
+func (p *Channel) isOverdue(ch *pb.Channel, nowMs int64) bool {
+	runs := metadata.Delivers(ch) && !p.Standby && !p.Stopped
+	sinceDeliveryMs := nowMs - max(ch.CreatedMs, ch.ActivatedMs, ch.DeliveredMs)
+	return runs && sinceDeliveryMs > unattendedAfter.Milliseconds() && p.Lag.Seconds > float64(ch.Settings.GetFreshnessS())+unattendedAfter.Seconds()
 }
 
 // troubles returns the losses and the standstill of a channel. missed means that records are gone which no round has counted.
@@ -60,6 +72,9 @@ func (p *Channel) troubles(ch *pb.Channel, missed bool, removal Removal, nowMs i
 			"has failed to deliver %d times in a row", p.Failures)
 	case len(p.Shards) > 0 && p.Shards[0].Problem != "" && !ch.Standby:
 		n.trouble(Stalled, "see "+status, "can't read some shards")
+	case p.isOverdue(ch, nowMs):
+		n.trouble(Stalled, "check that its destination responds; see "+status,
+			"is overdue: records have waited for over a minute longer than its freshness of %d s", ch.Settings.GetFreshnessS())
 	}
 	if missed || IsRecent(ch.ExpiredMs, nowMs) {
 		n.Troubles = append(n.Troubles, removal.loss(words.Plural(p.Expired, "record"), "before delivery", "let the channel catch up"))

@@ -53,7 +53,7 @@ func TestTroublesOfAChannel(t *testing.T) {
 		{"delivered_ms:4000000 expired_ms:3000000 dead_letter_ms:3000000 totals{expired:2}", "[expired discarded]", 0, 2},
 		{"totals{expired:2}", "[unattended expired]", 4, 6},
 		{"round{claimed_until_ms:4001000} error{failures:3}", "[failing expired]", 4, 4},
-		{"round{claimed_until_ms:4001000}", "[]", 4, 0}, // the round may have read them
+		{"round{claimed_until_ms:4001000} delivered_ms:4000000", "[]", 4, 0}, // the round may have read them
 	} {
 		ch := &pb.Channel{}
 		if err := prototext.Unmarshal([]byte("status:CHANNEL_STATUS_ACTIVE "+c.channel), ch); err != nil {

@@ -190,6 +190,7 @@ func (c Cluster) Measure(ctx context.Context, f Filter) ([]*Consumer, error) {
 	c.measureQueues(ctx, queues)
 	for _, n := range list {
 		n.sum()
+		n.reportStop(c.Meta)
 		if f.Name != "" && n.Kind != Queue { // a queue's backlog has the sequence numbers
 			c.nameOldestRecords(ctx, n)
 		}
@@ -317,6 +318,14 @@ func (n *Consumer) setLag(row *Shard, shard *pb.Shard, p *probe) {
 
 func foreignProblem(shard uint32, stream string) string {
 	return fmt.Sprintf("the lease of shard %d does not belong to stream %s: name the right stream, or delete the table if the stream was created again", shard, stream)
+}
+
+// reportStop adds the trouble of an application that has stopped. That is normal for the readers of a mirror.
+func (n *Consumer) reportStop(m *metadata.View) {
+	hasWorkers := !slices.Contains([]Kind{Harlow, FanOut, Queue, Mapping}, n.Kind)
+	if hasWorkers && n.Workers == 0 && n.Lag != nil && n.Lag.Records > 0 && m.StreamByName(n.Stream).Mirror == nil {
+		n.trouble(Stopped, "start its workers, or delete its lease table if nobody needs the application", "has stopped: it has no workers")
+	}
 }
 
 // sum computes the consumer's totals from its shards.

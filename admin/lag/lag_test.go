@@ -284,6 +284,30 @@ func TestRewind(t *testing.T) {
 	}
 }
 
+func TestConfirmedRewindSkipsOnlyWhatItsPlanHasShown(t *testing.T) {
+	for _, f := range []Filter{{"app", "orders"}, {Name: "m"}} {
+		w := newWorld(t)
+		w.put("app", KCL, "", kcl(0, after(0, 1)))
+		m, _ := w.addMapping("m", at(0, 2))
+		m.Enabled = false
+		w.must(w.Assignments().Leave(t.Context(), "g"))
+		w.edit = func(_ uint64, p *pb.ShardProgress) { p.Start, p.HighWatermark = min(p.Start, 6), 6 }
+		shown, err := w.PlanRewind(t.Context(), f, toLatest, 0)
+		w.must(err)
+		w.edit = nil // each shard gets 4 more records
+		// The plan lacks the last shard, as if a reshard had created it since.
+		steps, err := w.PlanRewind(t.Context(), f, toLatest, 0, shown[:3]...)
+		w.must(err)
+		if got := []uint64{steps[0].After, steps[1].After, steps[2].After, steps[3].After}; !slices.Equal(got, []uint64{4, 4, 4, 10}) {
+			t.Errorf("%s: the shards keep %v records", f.Name, got)
+		}
+		shown[0].From = "another checkpoint"
+		if _, err := w.PlanRewind(t.Context(), f, toLatest, 0, shown...); !strings.Contains(fmt.Sprint(err), "has changed since the plan") {
+			t.Errorf("%s: after another rewind: %v", f.Name, err)
+		}
+	}
+}
+
 func TestRewindOfAMirroredTableIsRefused(t *testing.T) {
 	w := newWorld(t)
 	table := &pb.Table{Name: "app", Mirror: "m", Key: []*pb.KeyPart{{Name: "leaseKey", Type: pb.Value_TYPE_S}}}
@@ -341,7 +365,7 @@ func TestOnlyTheLeaderExportsFreshValues(t *testing.T) {
 			}
 		}
 		e.Refresh(t.Context())
-		expect(7)
+		expect(8)
 		list, _ := w.Measure(t.Context(), Filter{})
 		list[0].Shards = nil
 		if got := FromTotals(e.Totals())[0]; !reflect.DeepEqual(got, list[0]) {

@@ -12,7 +12,6 @@ import (
 	"shardstream/internal/ownstore"
 	"shardstream/internal/ownstore/assignments"
 	"shardstream/internal/ownstore/checkpoints"
-	"shardstream/internal/values"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -230,7 +229,7 @@ type move struct {
 	generation uint32 // of the mapping
 }
 
-func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *pb.Mapping, to values.StreamPosition) ([]Step, error) {
+func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *pb.Mapping, to rewindTarget) ([]Step, error) {
 	if m.Standby {
 		return nil, Refusal{InUse: true, error: errors.New("the mapping is a standby, so its mirror sets its position: rewind it after the promotion")}
 	}
@@ -254,7 +253,7 @@ func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *p
 	step := func(p *probe, next, end uint64) Step {
 		shard, from, start := p.shard, position(p.shard), p.answer.Start
 		return Step{
-			Stream: s.Name, Shard: shard.Number, From: offsetText(from), To: offsetText(next),
+			Stream: s.Name, Shard: shard.Number, From: offsetText(from), To: offsetText(next), Offset: to.offset(next),
 			Before: new(metadata.RecordsIn(shard, max(start, from), end)), After: metadata.RecordsIn(shard, next, end),
 			WindowSeconds: new(window.lengthMs / 1000),
 			move: &move{
@@ -264,7 +263,7 @@ func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *p
 		}
 	}
 	if to.Sequence != "" {
-		target, err := c.findRecord(ctx, s, to)
+		target, err := c.findRecord(ctx, s, to.StreamPosition)
 		if err != nil {
 			return nil, err
 		}

@@ -22,6 +22,8 @@ type Step struct {
 	// From and To are checkpoints. From is empty if there is none.
 	From string `json:"from"`
 	To   string `json:"to"`
+	// Offset is the shard's first record after the new checkpoint. Only a rewind to latest sets it.
+	Offset *uint64 `json:"offset,omitempty"`
 	// Before and After count the records that are left to read. Before is nil if it is unknown.
 	Before *uint64 `json:"before"`
 	After  uint64  `json:"after"`
@@ -45,7 +47,61 @@ type Refusal struct {
 // moves only its shard. PlanRewind changes nothing. It fails if the mapping runs, or if a worker holds a lease; for idle, see DefaultIdle.
 //
 // The new checkpoints do not depend on the old ones, so a new plan completes an interrupted rewind.
-func (c Cluster) PlanRewind(ctx context.Context, f Filter, to values.StreamPosition, idle time.Duration) ([]Step, error) {
+//
+// shown is an earlier plan of the same rewind that a user has confirmed. The new plan skips no record that shown has kept.
+func (c Cluster) PlanRewind(ctx context.Context, f Filter, to values.StreamPosition, idle time.Duration, shown ...Step) ([]Step, error) {
+	target := rewindTarget{to, make(map[streamShard]Step)}
+	for _, step := range shown {
+		target.shown[streamShard{step.Stream, step.Shard}] = step
+	}
+	steps, err := c.planRewind(ctx, f, target, idle)
+	for _, step := range steps {
+		// A step that is at its new checkpoint belongs to an interrupted rewind.
+		if old, ok := target.shown[streamShard{step.Stream, step.Shard}]; ok && step.From != old.From && step.From != old.To {
+			return nil, Refusal{InUse: true, error: fmt.Errorf("the checkpoint of shard %d has changed since the plan: make a new plan", step.Shard)}
+		}
+	}
+	return steps, err
+}
+
+type streamShard struct {
+	stream string
+	number uint32
+}
+
+// rewindTarget is a position, and the steps of the plan that the user has confirmed, if any.
+type rewindTarget struct {
+	values.StreamPosition
+	shown map[streamShard]Step
+}
+
+// offset returns the Step.Offset for a shard's new position.
+func (t rewindTarget) offset(next uint64) *uint64 {
+	if !t.Latest {
+		return nil
+	}
+	return &next
+}
+
+// keepNewRecords moves a shard's latest position back to where the confirmed plan had it. A shard that the plan lacks is
+// younger than the plan.
+func (t rewindTarget) keepNewRecords(id streamShard, oldest uint64, latest *pb.ShardProgress) {
+	step, planned := t.shown[id]
+	next := oldest
+	if step.Offset != nil {
+		next = max(oldest, *step.Offset)
+	} else if planned || len(t.shown) == 0 {
+		return
+	}
+	if next < latest.Start {
+		latest.Start, latest.StartNumber = next, ""
+		if _, err := stream.ParseSequence(step.To); err == nil {
+			latest.StartNumber = step.To
+		}
+	}
+}
+
+func (c Cluster) planRewind(ctx context.Context, f Filter, to rewindTarget, idle time.Duration) ([]Step, error) {
 	if s, m := c.Meta.Mapping(f.Name); m != nil && f.matches(m.Id, s.Name) {
 		return c.planMappingRewind(ctx, s, m, to)
 	}
@@ -65,7 +121,7 @@ func (c Cluster) PlanRewind(ctx context.Context, f Filter, to values.StreamPosit
 		shards = append(shards, listed(a.stream)...)
 	}
 	if to.Sequence != "" {
-		return c.planLeaseToRecord(ctx, apps, to)
+		return c.planLeaseToRecord(ctx, apps, to.StreamPosition)
 	}
 	oldest, targets, err := c.findTargets(ctx, shards, to)
 	if err != nil {
@@ -73,13 +129,13 @@ func (c Cluster) PlanRewind(ctx context.Context, f Filter, to values.StreamPosit
 	}
 	var steps []Step
 	for _, a := range apps {
-		steps = append(steps, a.plan(oldest, targets)...)
+		steps = append(steps, a.plan(to, oldest, targets)...)
 	}
 	return steps, nil
 }
 
 // findTargets returns two probes for each shard. Their answers start at the oldest record, and at the target.
-func (c Cluster) findTargets(ctx context.Context, shards []*pb.Shard, to values.StreamPosition) (oldest, targets probes, err error) {
+func (c Cluster) findTargets(ctx context.Context, shards []*pb.Shard, to rewindTarget) (oldest, targets probes, err error) {
 	fromMs := max(0, to.At.UnixMilli())
 	if to.Latest {
 		fromMs = math.MaxInt64
@@ -98,6 +154,11 @@ func (c Cluster) findTargets(ctx context.Context, shards []*pb.Shard, to values.
 			if !to.Latest && p.nowMs != 0 && fromMs > p.nowMs {
 				return nil, nil, Refusal{error: fmt.Errorf("%s is in the future: to skip all records, rewind to latest", to.At.UTC().Format(time.RFC3339))}
 			}
+		}
+	}
+	if to.Latest {
+		for shard, p := range targets {
+			to.keepNewRecords(streamShard{c.Meta.Stream(shard.StreamId).Name, shard.Number}, oldest[shard].answer.Start, p.answer)
 		}
 	}
 	return oldest, targets, nil
@@ -137,7 +198,7 @@ func (c Cluster) checkRewind(ctx context.Context, a *application, idle time.Dura
 //   - It deletes a finished parent's lease unless a child is still at TRIM_HORIZON.
 //   - It waits only for a shard's own parents. So a passing shard must stay unfinished as long as its
 //     parent, although it has no records.
-func (a *application) plan(oldest, targets probes) (steps []Step) {
+func (a *application) plan(to rewindTarget, oldest, targets probes) (steps []Step) {
 	leases, rows := make(map[uint32]shardLease), make(map[uint32]Shard)
 	var forgotten []*pb.Shard // their leases end like those of other expired shards
 	for _, l := range a.leases {
@@ -167,7 +228,7 @@ func (a *application) plan(oldest, targets probes) (steps []Step) {
 				}
 			}
 			step.Before = rows[shard.Number].unread(shard, start, end)
-			step.After = metadata.RecordsIn(shard, next, end)
+			step.After, step.Offset = metadata.RecordsIn(shard, next, end), to.offset(next)
 		} else if !exists || shard.State != pb.ShardState_SHARD_STATE_EXPIRED {
 			continue
 		}

@@ -12,6 +12,8 @@ const (
 	Unattended Reason = "unattended" // nobody works on the consumer
 	Failing    Reason = "failing"    // its attempts fail, and it repeats them
 	Stalled    Reason = "stalled"    // records wait, and it reports neither progress nor a failure
+	Stopped    Reason = "stopped"    // an application has unread records and no workers
+	Warning    Reason = "warning"    // a channel delivers, but has noticed a problem at its destination
 	Throttled  Reason = "throttled"  // it is behind, and waits for a tenant's quota
 	Discarded  Reason = "discarded"  // it has given up records within LossShown, without a user's request
 	Expired    Reason = "expired"    // records were removed before it got to them; see Cause

@@ -28,6 +28,7 @@ type sessionAnswer struct {
 	Version      string `json:"version"`
 	Unrestricted bool   `json:"unrestricted"`
 	ClusterID    string `json:"clusterId"`
+	NowMs        int64  `json:"nowMs"` // cluster time
 }
 
 func (s *Console) getSession(c *operation.Call, _ Request) (any, *kinesis.Error) {
@@ -35,7 +36,7 @@ func (s *Console) getSession(c *operation.Call, _ Request) (any, *kinesis.Error)
 	key, user, _ := c.Caller(cluster.GetAccountId())
 	return sessionAnswer{
 		AccessKey: key, User: user, Account: cluster.GetAccountId(), Region: c.Region(), Version: c.Config.Version,
-		Unrestricted: c.IsUnrestricted(), ClusterID: cluster.GetId(),
+		Unrestricted: c.IsUnrestricted(), ClusterID: cluster.GetId(), NowMs: c.Clock.NowMs(),
 	}, nil
 }
 

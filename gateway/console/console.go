@@ -110,7 +110,7 @@ func (s *Console) answerAPI(r *transport.Request, path string) transport.Reply {
 		if s.service.Config.Credentials != nil && r.Owner == "" && failure.Status < http.StatusInternalServerError {
 			return s.askForKey(failure)
 		}
-		return errorReply(failure)
+		return errorReply(s.explainFailure(r.Client, failure))
 	}
 	if len(r.Out) == 0 {
 		r.Out = append(r.Out, "{}"...)

@@ -63,9 +63,13 @@ func (s *Console) listConsumers(c *operation.Call, r Request) (any, *kinesis.Err
 			list = append(list, showConsumer(c, revealTo(c, n)))
 		}
 	}
+	problem := showProblem(c, all.Problem)
+	if (problem != "" || slices.ContainsFunc(list, func(n shownConsumer) bool { return n.Lag == nil })) && s.lacksQuorum(c.Context()) {
+		problem = noQuorum
+	}
 	return map[string]any{
 		"consumers": list, "channels": visibleChannels(c, only),
-		"problem": showProblem(c, all.Problem), "ageMs": time.Since(all.At).Milliseconds(),
+		"problem": problem, "ageMs": time.Since(all.At).Milliseconds(),
 	}, nil
 }
 
@@ -115,6 +119,8 @@ type rewindRequest struct {
 	Sequence string `json:"sequence"`
 	IdleMs   int64  `json:"idleMs"`
 	DryRun   bool   `json:"dryRun"`
+	// Plan has the steps of the dry run that the user has confirmed.
+	Plan []lag.Step `json:"plan"`
 }
 
 func (in rewindRequest) target() (to values.StreamPosition, _ *kinesis.Error) {
@@ -181,7 +187,7 @@ func (s *Console) rewindConsumer(c *operation.Call, r Request) (any, *kinesis.Er
 	}
 	defer s.survey.EndScan()
 	cluster := s.survey.LagCluster(m)
-	steps, err := cluster.PlanRewind(c.Context(), lag.Filter{Name: in.Name, Stream: in.Stream}, to, time.Duration(in.IdleMs)*time.Millisecond)
+	steps, err := cluster.PlanRewind(c.Context(), lag.Filter{Name: in.Name, Stream: in.Stream}, to, time.Duration(in.IdleMs)*time.Millisecond, in.Plan...)
 	if err != nil {
 		return nil, refuseRewind(c, err)
 	}

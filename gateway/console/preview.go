@@ -43,3 +43,11 @@ func (s *Console) previewDeletion(c *operation.Call, r Request) (any, *kinesis.E
 	})
 	return p, nil
 }
+
+func (s *Console) getKeepDeleted(c *operation.Call, _ Request) (any, *kinesis.Error) {
+	cluster, err := s.survey.Cluster(c.Context())
+	if err != nil {
+		return nil, c.Fail(err, operation.Subject{})
+	}
+	return map[string]any{"keepDeletedMs": cluster.KeepDeletedMs()}, nil
+}

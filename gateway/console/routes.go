@@ -16,6 +16,7 @@ func (s *Console) routes() []route {
 		{pattern: "GET streams/{stream}", name: "GetStreamMap", serve: getStreamMap, needs: toSeeShards},
 		{pattern: "GET stream-sizes", name: "ListStreamSizes", serve: s.listStreamSizes, needs: toSeeStreams},
 		{pattern: "POST streams/{stream}/deletion-preview", name: "PreviewDeletion", serve: s.previewDeletion, needs: toSeeShards, readOnly: true},
+		{pattern: "GET keep-deleted", name: "GetKeepDeleted", serve: s.getKeepDeleted, needs: anyKey},
 		{pattern: "PUT streams/{stream}/protection", name: "SetProtection", serve: setProtection, needs: operator},
 		{pattern: "PUT streams/{stream}/compression", name: "SetCompression", serve: setCompression, needs: operator},
 		{pattern: "PUT streams/{stream}/fence", name: "SetFence", serve: setFence, needs: operator},

@@ -19,6 +19,7 @@ import (
 type streamSummary struct {
 	Name           string            `json:"name"`
 	Status         string            `json:"status"`
+	State          *streamState      `json:"state,omitempty"`
 	OnDemand       bool              `json:"onDemand"`
 	Auto           bool              `json:"auto"` // the record distribution is AUTO
 	OpenShards     int               `json:"openShards"`
@@ -73,9 +74,9 @@ func listStreams(c *operation.Call, r Request) (any, *kinesis.Error) {
 	if failure != nil {
 		return nil, failure
 	}
-	streams := []streamSummary{}
+	streams, only := []streamSummary{}, r.Query.Get("stream")
 	for _, name := range m.StreamNames() {
-		if c.May(kinesis.DescribeStreamSummary, name) {
+		if (only == "" || only == name) && c.May(kinesis.DescribeStreamSummary, name) {
 			summary := summarizeStream(c, m, m.StreamByName(name))
 			if r.Query.Has("tags") && c.May(kinesis.ListTagsForStream, name) {
 				summary.Tags = make(map[string]string)
@@ -178,7 +179,7 @@ func setProtection(c *operation.Call, r Request) (any, *kinesis.Error) {
 
 func summarizeStream(c *operation.Call, m *metadata.View, v *metadata.Stream) streamSummary {
 	summary := streamSummary{
-		Name: v.Name, Status: operation.StatusName(v.Status), OnDemand: v.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND,
+		Name: v.Name, Status: operation.StatusName(v.Status), State: stateOf(v), OnDemand: v.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND,
 		Auto: v.AutoDistribution, OpenShards: v.OpenShards(), RetentionHours: v.RetentionHours, Protected: v.Protected, FencedMs: v.FencedMs,
 		ID: v.Id, CreatedMs: v.CreatedMs, AllShards: int(metadata.NextNumber(v.Shards)), streamCompression: compressionOf(c, v),
 		streamBounds: streamBounds{v.MaxBytes, metadata.TrimmedBefore(v.Stream)}, MaxBytesWaits: v.MaxBytes != metadata.SizeLimit(v.Stream),

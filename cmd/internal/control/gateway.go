@@ -133,6 +133,6 @@ func (g Gateway) Consumers(e *cli.Env, f lag.Filter) (list []*lag.Consumer, err 
 func (g Gateway) PlanRewind(ctx context.Context, f lag.Filter, to values.StreamPosition, idle time.Duration) (Rewind, error) {
 	f.Stream, _ = ParseStreamARN(f.Stream)
 	steps, err := sdk.Rewind(ctx, g.Client, f, to, idle, true)
-	apply := func() ([]lag.Step, error) { return sdk.Rewind(ctx, g.Client, f, to, idle, false) }
+	apply := func() ([]lag.Step, error) { return sdk.Rewind(ctx, g.Client, f, to, idle, false, steps...) }
 	return Rewind{Steps: steps, Apply: apply}, adviseBrokers(err)
 }

@@ -12,11 +12,11 @@ import (
 	"shardstream/internal/values"
 )
 
-// Rewind lets the gateway plan a rewind, and run it unless dryRun is set.
+// Rewind lets the gateway plan a rewind, and run it unless dryRun is set. shown is the plan that the user has confirmed.
 func Rewind(
-	ctx context.Context, client *kinesis.Client, f lag.Filter, to values.StreamPosition, idle time.Duration, dryRun bool,
+	ctx context.Context, client *kinesis.Client, f lag.Filter, to values.StreamPosition, idle time.Duration, dryRun bool, shown ...lag.Step,
 ) ([]lag.Step, error) {
-	in := map[string]any{"name": f.Name, "stream": f.Stream, "idleMs": idle.Milliseconds(), "dryRun": dryRun}
+	in := map[string]any{"name": f.Name, "stream": f.Stream, "idleMs": idle.Milliseconds(), "dryRun": dryRun, "plan": shown}
 	switch {
 	case to.After:
 		in["to"], in["sequence"] = "sequence", values.AfterPrefix+to.Sequence

@@ -7,11 +7,7 @@ package overview
 
 import (
 	"context"
-	"strings"
 	"time"
-
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"shardstream/admin/health"
 	"shardstream/admin/lag"
@@ -86,22 +82,9 @@ func (s *Survey) askNodes(ctx context.Context, m *metadata.View, request *pb.Nod
 		}
 		answer, err := client.NodeStatus(ctx, request)
 		if err != nil {
-			return nil, reasonOf(err)
+			return nil, lag.ReasonOf(err)
 		}
 		return answer, ""
 	})
 	return v
-}
-
-// reasonOf explains why a broker has not reported its status.
-func reasonOf(err error) string {
-	s := status.Convert(err)
-	switch text := s.Message(); {
-	case strings.Contains(text, "connection refused"):
-		return "nothing listens on its port"
-	case s.Code() == codes.DeadlineExceeded, s.Code() == codes.Unavailable && !strings.Contains(strings.ToLower(text), "tls"):
-		return "it may be paused, overloaded or cut off"
-	default:
-		return text
-	}
 }

@@ -132,6 +132,11 @@ func newPoll(c *operation.Call, name string, r Request) (*poll, *kinesis.Error) 
 	if v == nil {
 		return nil, kinesis.StreamNotFound(name, account)
 	}
+	if v.Status == pb.StreamStatus_STREAM_STATUS_DELETING { // its shards have no leaders
+		failure := kinesis.StreamNotFound(name, account)
+		failure.Message = "Stream " + name + " is being deleted."
+		return nil, failure
+	}
 	p := &poll{call: c, view: m, stream: v, cursor: cursor{stream: v.Id, fromMs: c.Clock.NowMs()}}
 	// The cost of findEnds grows with the number of shards.
 	p.answer = Response{Records: []Record{}, Unreadable: []uint32{}, PauseMs: 1000 + len(v.Routes)/2}

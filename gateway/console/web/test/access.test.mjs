@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { generateKeyPairSync, sign } from "node:crypto";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { screenshot, startDev } from "./harness.mjs";
+import { screenshot, signIn, startDev, startWithKey, until } from "./harness.mjs";
 
 test("a user signs in, sees only the key's streams, and loses the session with the secret", async (t) => {
   const dir = await mkdtemp(join(tmpdir(), "shardstream-keys-"));
@@ -107,4 +107,37 @@ test("a user signs in with the temporary credentials of a role, and loses the se
 
   await writeFile(keys, JSON.stringify({ issuers, identities: [] }));
   await page.getByLabel("Secret key").waitFor();
+});
+
+test("a session stays ended when its access key comes back", async (t) => {
+  const server = await startWithKey(t, {});
+  const page = await server.open("#/", { expectedStatuses: [401] });
+  await signIn(page);
+  const proofName = "X-Console-Proof";
+  const headers = { [proofName]: await page.evaluate((name) => localStorage.getItem(name), proofName) };
+  const original = await readFile(server.credentialsFile, "utf8");
+  await writeFile(server.credentialsFile, original.replace("AKID", "OTHER"));
+  await page.getByLabel("Secret key").waitFor();
+  await writeFile(server.credentialsFile, original);
+  await until(async () =>
+    (await page.request.get(`${server.endpoint}/_shardstream/api/session`, { headers })).ok(),
+  );
+  await page.reload();
+  await page.getByText(/^(Secret key|Sign out)$/).waitFor();
+  assert.equal(await page.getByText("Sign out").count(), 0);
+});
+
+test("lists do not claim to be empty to a key that may not see their entries", async (t) => {
+  const actions = ["PutRecord", "GetShardIterator", "GetRecords"];
+  const server = await startWithKey(t, { streams: ["orders"], actions }, "--stream=orders");
+  const page = await server.open("#/", { expectedStatuses: [401, 403] });
+  await signIn(page);
+  for (const [path, noun] of [
+    ["", "streams"],
+    ["consumers", "consumers"],
+    ["mappings", "mappings"],
+  ]) {
+    await page.evaluate((hash) => location.assign(hash), `#/${path}`);
+    await page.getByRole("heading", { name: `No ${noun} that your access key may see` }).waitFor();
+  }
 });

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { checkpoint, subscribe } from "./clients.mjs";
-import { screenshot, startDev } from "./harness.mjs";
+import { screenshot, startDev, until } from "./harness.mjs";
 
 const owner = "<b>worker-1</b>";
 
@@ -37,7 +37,7 @@ test("consumers of each kind show their exact lag", async (t) => {
   const last = (await put(server, 5)).at(-1);
 
   await page.getByRole("link", { name: "Streams", exact: true }).click();
-  await page.getByRole("link", { name: "archive of stream orders has no workers" }).waitFor();
+  await page.getByRole("link", { name: "archive of stream orders has stopped" }).waitFor();
   await cell(page, /orders/, /^1?\d records, /).waitFor();
   await page.getByRole("navigation", { name: "Main" }).getByRole("link", { name: "Consumers" }).click();
   await cell(page, /billing.*KCL/, "12").waitFor();
@@ -118,4 +118,37 @@ test("a lag of 0 is unknown if a shard has no position", async (t) => {
   await cell(page, /billing/, "unknown").waitFor();
   await page.getByRole("link", { name: "billing" }).click();
   await page.getByText("The lag of billing is unknown: it has no known position in 1 shard.").waitFor();
+});
+
+test("a rewind to latest skips only the records of its plan", async (t) => {
+  const server = await startDev(t, "--stream", "orders:2");
+  await server.createLeaseTable("billing");
+  await checkpoint(server, "billing", 0, "", (await put(server, 10))[4]);
+  const page = await server.open("#/streams/orders/consumers?name=billing&kind=kcl");
+  await page.getByRole("button", { name: "Rewind…" }).click();
+  await page.getByLabel("Continue at").selectOption("latest");
+  await page.getByRole("button", { name: "Show the plan" }).click();
+  await page.getByText("skips 5 unread records").waitFor();
+  await put(server, 50);
+  await page.getByRole("button", { name: "Set 2 checkpoints" }).click();
+  assert.match(await page.getByText("You can start the workers.").innerText(), /have 50 records to read/);
+  assert.equal((await server.api("consumers?fresh")).consumers[0].lag.records, 50);
+});
+
+test("an application without workers is not catching up", async (t) => {
+  const server = await startDev(t, "--stream", "orders:1");
+  await server.createLeaseTable("billing");
+  const sequences = await put(server, 500);
+  let done = 0;
+  await checkpoint(server, "billing", 0, owner, sequences[done]);
+  const page = await server.open("#/streams/orders/consumers?name=billing&kind=kcl");
+  const trend = page.getByRole("region", { name: "Recent lag" });
+  await until(async () => {
+    await checkpoint(server, "billing", 0, owner, sequences[++done]);
+    return trend.getByText("It is catching up").isVisible();
+  });
+  await checkpoint(server, "billing", 0, "", sequences[done + 20]);
+  await page.locator(".lead", { hasText: "has stopped" }).waitFor();
+  assert.match(await trend.innerText(), /It is not catching up/);
+  assert.equal((await server.api("consumers?fresh")).consumers[0].troubles[0].reason, "stopped");
 });

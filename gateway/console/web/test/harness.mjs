@@ -19,17 +19,25 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after } from "node:test";
+import { setTimeout as pause } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { chromium } from "playwright-core";
 
 const { env } = process;
 export const program =
   env.SHARDSTREAM_PROGRAM ?? fileURLToPath(new URL("../../../../bin/shardstream", import.meta.url));
+// The program reads its settings from such variables too. It must not find the user's AWS credentials.
+const programEnv = {
+  ...Object.fromEntries(Object.entries(env).filter(([name]) => !/^(SHARDSTREAM|AWS)_/.test(name))),
+  AWS_ACCESS_KEY_ID: "test",
+  AWS_SECRET_ACCESS_KEY: "test",
+  AWS_EC2_METADATA_DISABLED: "true",
+};
 const patienceMs = 60_000;
 const viewports = { wide: { width: 1440, height: 900 }, narrow: { width: 390, height: 844 } };
 
@@ -50,7 +58,7 @@ export async function startWithKey(t, rights, ...flags) {
   await writeFile(keys, JSON.stringify({ keys: [key] }), { mode: 0o600 });
   const server = await startDev(t, "--auth=sigv4", "--credentials", keys, ...flags);
   t.after(() => rm(dir, { recursive: true }));
-  return server;
+  return Object.assign(server, { credentialsFile: keys });
 }
 
 export async function signIn(page) {
@@ -64,7 +72,31 @@ export async function signIn(page) {
 export async function startPlayground(t, ...flags) {
   const base = await freePorts(60);
   const ports = ["--base-port", String(base), "--gateway-listen", `127.0.0.1:${base}`];
-  return start(t, (dir) => ["playground", "--dir", dir, ...ports, ...flags]);
+  const server = await start(t, (dir) => ["playground", "--dir", dir, ...ports, ...flags]);
+  return Object.assign(server, { brokers: [10, 20, 30].map((port) => `127.0.0.1:${base + port}`) });
+}
+
+/** Starts a further gateway of a playground. It stops when the test ends. */
+export async function startGateway(t, { brokers }) {
+  const address = `127.0.0.1:${await freePorts(1)}`;
+  const child = spawn(program, ["gateway", "--brokers", brokers.join(), "--listen", address], {
+    env: programEnv,
+    stdio: "ignore",
+  });
+  t.after(() => child.kill());
+  const server = new Server("", child.pid);
+  server.endpoint = `http://${address}`;
+  await until(() => server.kinesis("ListStreams").catch(() => false));
+  return server;
+}
+
+/** Repeats a check until it returns a truthy value, and returns that value. */
+export async function until(check) {
+  for (const endMs = Date.now() + patienceMs; Date.now() < endMs; await pause(100)) {
+    const value = await check();
+    if (value) return value;
+  }
+  assert.fail(`never true: ${check}`);
 }
 
 /** Starts Chromium without the popups of its address bar, which cost a second of processor time for each page. */
@@ -81,9 +113,7 @@ async function launch() {
 async function start(t, argumentsFor) {
   browser ??= launch();
   const dir = await mkdtemp(join(tmpdir(), "shardstream-console-"));
-  // The program reads its settings from such variables too.
-  const ownEnv = Object.fromEntries(Object.entries(env).filter(([name]) => !name.startsWith("SHARDSTREAM_")));
-  const child = spawn(program, argumentsFor(dir), { env: ownEnv });
+  const child = spawn(program, argumentsFor(dir), { env: programEnv });
   const ended = new Promise((resolve) => child.on("close", resolve));
   const server = new Server(dir, child.pid);
   t.after(async () => {
@@ -121,6 +151,11 @@ class Server {
   constructor(dir, pid) {
     this.dir = dir;
     this.pid = pid;
+  }
+
+  /** Kills a broker of a playground. */
+  async kill(node) {
+    process.kill(Number(await readFile(join(this.dir, node, "pid"), "utf8")), "SIGKILL");
   }
 
   /** Calls the console's API without a key, and returns the answer. It throws after an error. */
@@ -161,7 +196,7 @@ class Server {
    * Opens the console at a route such as "#/cluster". Any exception, logged error or CSP violation
    * fails the test. Chromium also logs each error status of the API: list the expected statuses.
    */
-  async open(hash = "#/", { expectedStatuses = [], timezoneId } = {}) {
+  async open(hash = "#/", { expectedStatuses = [], losesResponses = false, timezoneId } = {}) {
     const page = await (
       await browser
     ).newPage({ viewport: viewports.wide, ignoreHTTPSErrors: true, timezoneId });
@@ -170,7 +205,8 @@ class Server {
     page.on("pageerror", (error) => this.problems.push(error.stack));
     page.on("console", (message) => {
       const expected = expectedStatuses.some((status) => message.text().includes(`a status of ${status}`));
-      if (message.type() === "error" && !expected)
+      const lost = losesResponses && message.text().includes("net::ERR_");
+      if (message.type() === "error" && !expected && !lost)
         this.problems.push(`${message.text()} ${message.location().url}`);
     });
     const url = `${this.endpoint}/_shardstream/console/`;

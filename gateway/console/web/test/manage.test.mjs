@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { randomBytes } from "node:crypto";
 import { test } from "node:test";
-import { createChannel } from "./clients.mjs";
-import { screenshot, signIn, startDev, startWithKey } from "./harness.mjs";
+import { checkpoint, createChannel, putRecords } from "./clients.mjs";
+import { screenshot, signIn, startDev, startWithKey, until } from "./harness.mjs";
 
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 
@@ -268,4 +269,124 @@ test("the dialog restores one or all dead letters, and releases the others", asy
   await button(page, "Restore all").click();
   await page.getByText("Restored 11 dead letters").waitFor();
   assert.deepEqual(await backlog(server, arn), { visible: "12", inFlight: "1" });
+});
+
+test("a restore is not green while another reader holds dead letters", async (t) => {
+  const server = await startDev(t, "--stream", "photos:1", "--queues-on-provisioned");
+  const QueueARN = await queueWithDeadLetters(server, 5);
+  await server.kinesis("ReceiveDeadLetterQueueRecords", {
+    QueueARN,
+    Limit: 2,
+    VisibilityTimeoutSeconds: 600,
+  });
+  const page = await server.open("#/queues/resize");
+  await button(page, "5 dead letters").click();
+  await button(page, "Restore all").click();
+  await page.getByText("This queue has 2 dead letters").waitFor();
+  const outcome = page.getByRole("dialog").getByRole("status");
+  assert.match(await outcome.innerText(), /Restored 3 dead letters.*2 dead letters.*another reader/s);
+  assert.equal(await page.locator("dialog .tone-good").count(), 0);
+});
+
+test("a size limit shows what it deletes, and then qualifies the retention", async (t) => {
+  const server = await startDev(t, "--stream", "orders:1");
+  await server.createLeaseTable("billing");
+  for (let i = 0; i < 16; i++) {
+    const { Records } = await putRecords(server, "orders", [["k", randomBytes(512 << 10)]]);
+    if (i === 0) await checkpoint(server, "billing", 0, "", Records[0].SequenceNumber);
+  }
+  const page = await server.open("#/streams/orders/settings");
+  const dialog = await fill(page, "Change size limit", { "Size limit": "2", Unit: { choice: "MiB" } });
+  await dialog.getByText(/deletes up to 1[23] of 16 records/).waitFor();
+  await dialog.getByText(/billing loses 1[12] unfinished records/).waitFor();
+  await dialog.getByText(/^shardstream stream retention .*--max-size 2MiB orders$/).waitFor();
+  await screenshot(page, "size-limit");
+  await submit(dialog);
+  await page.getByText("keeps records for up to 24 hours, within a size limit of 2 MiB.").waitFor();
+  assert.equal((await server.api("streams/orders")).maxBytes, 2 << 20);
+
+  await page.getByRole("link", { name: "Streams", exact: true }).click();
+  await page.getByRole("cell", { name: "24 h, at most 2 MiB" }).waitFor();
+  await page.goBack();
+  await change(page, "Change size limit", { "Size limit": "" });
+  await page.getByText("keeps records for 24 hours.").waitFor();
+});
+
+test("a fenced stream is marked, and takes no put", async (t) => {
+  const server = await startDev(t, "--stream", "orders:1");
+  await server.api("streams/orders/fence", { fenced: true }, "PUT");
+  const page = await server.open("#/");
+  await page
+    .getByRole("row", { name: /^orders Fenced/ })
+    .getByRole("link", { name: "orders" })
+    .click();
+  await page.getByRole("link", { name: "Settings" }).click();
+  await page.getByText("24 hours. Fenced").waitFor();
+  const dialog = await fill(page, "Put a record");
+  await dialog.getByText("The stream refuses puts").waitFor();
+  assert.ok(await button(dialog, "Put").isDisabled());
+});
+
+test("a put waits for a stream that is still being created", async (t) => {
+  const server = await startDev(t, "--transition-delay=10m");
+  await server.kinesis("CreateStream", { StreamName: "orders", ShardCount: 1 });
+  const page = await server.open("#/streams/orders/settings");
+  const dialog = await fill(page, "Put a record");
+  await dialog.getByText("still being created").waitFor();
+  assert.ok(await button(dialog, "Put").isDisabled());
+});
+
+test("the form that deletes a stream says whether the deletion is permanent", async (t) => {
+  for (const [time, text] of [
+    ["0s", "The deletion is permanent."],
+    ["24h", "can undelete the stream for 24 h."],
+  ]) {
+    const server = await startDev(t, "--stream", "orders:1", `--keep-deleted=${time}`);
+    const page = await server.open("#/streams/orders/settings");
+    await (await fill(page, "Delete stream orders")).getByText(text).waitFor();
+  }
+});
+
+test("adding a tag warns before it replaces a value", async (t) => {
+  const server = await startDev(t, "--stream", "orders:1");
+  await server.kinesis("AddTagsToStream", { StreamName: "orders", Tags: { team: "payments" } });
+  const page = await server.open("#/streams/orders/settings");
+  const dialog = await fill(page, "Add tag", { Key: "team" });
+  await dialog.getByText("This replaces the tag's value “payments”.").waitFor();
+  await dialog.getByLabel("Key").fill("constructor");
+  await dialog.getByText("This replaces").waitFor({ state: "detached" });
+});
+
+test("a put whose response is lost may have been applied", async (t) => {
+  const server = await startDev(t, "--stream", "orders:1");
+  const page = await server.open("#/streams/orders/settings", { losesResponses: true });
+  await page.route("**/PutRecord", (route) => route.fetch().then(() => route.abort()));
+  const dialog = await fill(page, "Put a record", { "Partition key": "user-1" });
+  await submit(dialog);
+  await dialog.getByText("The change may have been applied").waitFor();
+  await dialog.getByRole("link", { name: "live tail" }).click();
+  await page.getByRole("cell", { name: "user-1" }).waitFor();
+});
+
+test("a page shows nothing green while the server is frozen", async (t) => {
+  const server = await startDev(t, "--stream", "orders:1");
+  const page = await server.open("#/cluster");
+  await page.getByRole("navigation").getByText("Healthy").waitFor();
+  const colorOfUp = () =>
+    page
+      .getByText("Up", { exact: true })
+      .first()
+      .evaluate((badge) => getComputedStyle(badge).color);
+  const green = await colorOfUp();
+  process.kill(server.pid, "SIGSTOP");
+  try {
+    // A call that has reached its timeout gives another text.
+    await page.getByText("has not responded for 5 s").first().waitFor();
+    await page.getByRole("navigation").getByText("Unknown").waitFor();
+    assert.notEqual(await colorOfUp(), green);
+  } finally {
+    process.kill(server.pid, "SIGCONT");
+  }
+  await page.getByRole("navigation").getByText("Healthy").waitFor();
+  await until(async () => (await colorOfUp()) === green);
 });

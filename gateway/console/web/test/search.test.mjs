@@ -25,6 +25,18 @@ async function download(page) {
   return parseLines(await readFile(await file.path(), "utf8"));
 }
 
+async function runCommand(page) {
+  await click(page, "CLI command");
+  const command = await page.locator("dialog pre").textContent();
+  await page.keyboard.press("Escape");
+  assert.doesNotMatch(command, /\u202e/);
+  const env = { program, AWS_EC2_METADATA_DISABLED: "true" };
+  const script = `shardstream() { "$program" "$@"; }\n${command}`;
+  return parseLines(execFileSync("/bin/sh", ["-c", script], { env, encoding: "utf8", stdio: "pipe" }));
+}
+
+const shownData = (page) => page.locator("tbody td:nth-child(4)").allTextContents();
+
 const parseLines = (text) =>
   text
     .trim()
@@ -105,15 +117,7 @@ test("the tail leads to a search, whose download and command give the same whole
     lines.map((line) => line.data ?? Buffer.from(line.dataBase64, "base64").subarray(1).toString()),
     [hostile, `zipped ${hostile}`, "x".repeat(100_000) + hostile, hostile],
   );
-  await click(page, "CLI command");
-  const command = await page.locator("dialog pre").textContent();
-  assert.doesNotMatch(command, /\u202e/);
-  const env = { program, AWS_EC2_METADATA_DISABLED: "true" };
-  const script = `shardstream() { "$program" "$@"; }\n${command}`;
-  assert.deepEqual(
-    parseLines(execFileSync("/bin/sh", ["-c", script], { env, encoding: "utf8", stdio: "pipe" })),
-    lines,
-  );
+  assert.deepEqual(await runCommand(page), lines);
 });
 
 test("a search stops when it is cancelled, full or blocked, and continues without a gap", async (t) => {
@@ -155,4 +159,75 @@ test("a search says that the key may not read the stream", async (t) => {
   await page.getByText("Your access key lacks this permission").waitFor();
   await page.evaluate(() => location.assign("#/streams/orders/search?text=bonus"));
   await page.getByText("Found no record. The search is complete.").waitFor();
+});
+
+/** Puts 1,200 records into all shards of the stream orders, in 30 calls. */
+async function putRounds(server) {
+  for (let first = 0; first < 1200; first += 40) {
+    const round = Array.from({ length: 40 }, (_, i) => [`user-${first + i}`, `order ${first + i}`]);
+    await putRecords(server, "orders", round);
+  }
+}
+
+test("the first page has the oldest matches, in the order of the download and the command", async (t) => {
+  const server = await startDev(t, "--stream", "orders:8");
+  await putRounds(server);
+  const page = await server.open("#/streams/orders/search?text=order");
+  await page.getByText("Found 200 records so far. Continue").waitFor();
+  const lines = await download(page);
+  const arrivals = lines.map(({ arrival }) => arrival);
+  assert.equal(new Set(lines.map(({ data }) => data)).size, 1200);
+  assert.deepEqual(arrivals, arrivals.toSorted());
+  assert.deepEqual(
+    await shownData(page),
+    lines.slice(0, 50).map(({ data }) => data),
+  );
+  assert.deepEqual(await runCommand(page), lines);
+});
+
+test("the address of a later page shows the same rows", async (t) => {
+  const server = await startDev(t, "--stream", "orders:8");
+  await putRounds(server);
+  const page = await server.open("#/streams/orders/search?text=order");
+  await click(page, "Continue");
+  await page.getByText("Found 1,200 records.").waitFor();
+  await click(page, "Next");
+  await page.getByText(/51\D+100/).waitFor();
+  const other = await server.open(new URL(page.url()).hash);
+  await other.getByText("Continue for more").waitFor();
+  assert.deepEqual(await shownData(other), await shownData(page));
+});
+
+test("the address, the download and the command leave out records that arrive after the search", async (t) => {
+  const server = await startDev(t, "--stream", "orders:2");
+  await putRecords(server, "orders", orders.slice(0, 30));
+  const page = await server.open("#/streams/orders/search?text=order&from=1h");
+  await page.getByText("Found 30 records.").waitFor();
+  await putRecords(server, "orders", orders.slice(30, 42));
+  assert.equal((await download(page)).length, 30);
+  assert.equal((await runCommand(page)).length, 30);
+  const other = await server.open(new URL(page.url()).hash);
+  await other.getByText("Found 30 records.").waitFor();
+  await click(page, "Search");
+  await page.getByText("Found 42 records.").waitFor();
+});
+
+test("a regular expression finds characters that JSON has escaped", async (t) => {
+  const server = await startDev(t, "--stream", "orders:1");
+  await putRecords(server, "orders", [
+    ["plain", `{"name":"Müller","path":"/api/orders/7"}`],
+    ["escaped", String.raw`{"name":"M\u00fcller","path":"\/api\/orders\/7"}`],
+  ]);
+  for (const regexp of ["M(ü|ue)ller", String.raw`/api/orders/\d+`]) {
+    const page = await server.open(`#/streams/orders/search?${new URLSearchParams({ regexp })}`);
+    assert.match(await page.getByText("The search is complete.").innerText(), /Found 2 records/);
+  }
+});
+
+test("the explanation of an empty search is in the time zone of its fields", async (t) => {
+  const server = await startDev(t, "--stream", "orders:1");
+  const page = await server.open("#/streams/orders/search", { timezoneId: "Asia/Tokyo" });
+  await search(page, { From: "2020-01-31 9:00", Until: "2020-01-31 10:00" });
+  const explanation = await page.getByText("no record that arrived").innerText();
+  assert.match(explanation, /from 2020-01-31 09:00:00 to 2020-01-31 10:00:00\./);
 });

@@ -60,6 +60,7 @@ test("the home page leads to a failing batch's records, and past its bad record"
   await page.getByText(/It is not catching up.* expires in about 24 h/).waitFor();
 
   await click("Isolate the bad record");
+  await page.getByText("Bisection is on.").waitFor();
   await batch.getByText("keeps retrying 1 record.").waitFor();
   await click("Show records");
   await batch.getByText(poison).waitFor();

@@ -107,3 +107,37 @@ test("a filter counts the records that it can't look into", async (t) => {
   await page.getByRole("button", { name: "CLI command" }).click();
   await page.getByText("--key 'k*' --where 'a = 1' logs needle").waitFor();
 });
+
+test("the link of a put resumes a paused tail", async (t) => {
+  const server = await startDev(t, "--stream", "orders:1");
+  const page = await server.open("#/streams/orders/tail");
+  await page.getByText("Waiting for records").waitFor();
+  await page.getByRole("button", { name: "Pause" }).click();
+  await page.getByRole("button", { name: "Put a record" }).click();
+  await page.getByRole("dialog").getByLabel("Partition key").fill("user-1");
+  await page.keyboard.press("Enter");
+  await page.getByRole("link", { name: "See it in the live tail" }).click();
+  await page.getByRole("cell", { name: "user-1" }).waitFor();
+});
+
+test("the tail of a stream that is being deleted says so", async (t) => {
+  const server = await startDev(t, "--stream", "orders:1", "--transition-delay=10s");
+  const page = await server.open("#/streams/orders/tail", { expectedStatuses: [404] });
+  await page.getByText("Waiting for records").waitFor();
+  await server.kinesis("DeleteStream", { StreamName: "orders" });
+  await page.getByText("Stream orders is being deleted.").waitFor();
+  assert.equal(await page.getByText("No leader is ready").count(), 0);
+});
+
+test("the key column fits wide characters", async (t) => {
+  const server = await startDev(t, "--stream", "orders:1");
+  const key = "注文番号東京都港区芝公園四";
+  await putRecords(server, "orders", [[key, "x"]]);
+  const page = await server.open("#/streams/orders/tail");
+  const { width, fontSize } = await page.getByRole("cell", { name: key }).evaluate((cell) => ({
+    width: cell.clientWidth,
+    fontSize: parseFloat(getComputedStyle(cell.querySelector("code")).fontSize),
+  }));
+  // Each of these characters is 1 em wide, if the machine has a font for it.
+  assert.ok(width > key.length * fontSize, `the column has ${width} px`);
+});

@@ -42,7 +42,7 @@ test("the charts show a throttled shard, its readers and its idle neighbour", as
     await chart("Put latency").locator("time").waitFor();
 
     await page.getByRole("spinbutton", { name: "Shard" }).fill("0");
-    await page.getByText("Shard 0 gets no records now.").waitFor();
+    await page.getByText("Shard 0 got no records in the last").waitFor();
   } finally {
     stop.abort();
     await load;

@@ -51,8 +51,8 @@ export function ConsumerDetail({ id }: { id: ConsumerId }) {
           <div class="row spread">
             <Lead {...describe(consumer)} />
             <div class="row">
-              <PauseButton consumer={consumer} onDone={poll.refresh} />
-              <RewindButton consumer={consumer} onDone={poll.refresh} />
+              <PauseButton consumer={consumer} />
+              <RewindButton consumer={consumer} />
               {consumer.queueArn && (
                 <DeadLettersButton
                   queue={{ name: consumer.name, arn: consumer.queueArn }}
@@ -63,7 +63,7 @@ export function ConsumerDetail({ id }: { id: ConsumerId }) {
           </div>
           {!!consumer.mapping?.progress?.failingShards && <LastError progress={consumer.mapping.progress} />}
           <Advice consumer={consumer} />
-          <FailingBatches consumer={consumer} onChange={poll.refresh} />
+          <FailingBatches consumer={consumer} />
           <Totals consumer={consumer} />
           {consumer.mapping?.progress && <MappingDetail progress={consumer.mapping.progress} />}
           <LagChart
@@ -103,7 +103,7 @@ const adviceOnPage: Record<string, string> = {
 
 function Advice({ consumer: { kind, troubles, lag } }: { consumer: Consumer }) {
   if (!troubles) return null;
-  const inHeadline = kind === "mapping" && lag && troubles.length === 1;
+  const inHeadline = lag && troubles.length === 1;
   return (
     <Card title="What to do">
       {troubles.map((t) => (

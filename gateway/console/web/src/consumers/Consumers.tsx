@@ -1,21 +1,10 @@
 import { useState } from "preact/hooks";
+import { EmptyList } from "../access/EmptyList";
 import { ChannelTable } from "../channels/Channels";
 import { capitalize, formatNumber, plural } from "../lib/format";
 import { usePoll } from "../lib/hooks";
 import { streamHref, useRoute } from "../lib/router";
-import {
-  Age,
-  Badge,
-  Card,
-  Empty,
-  FilterInput,
-  Lead,
-  Loaded,
-  Notice,
-  PageHeader,
-  Table,
-  type Column,
-} from "../ui";
+import { Age, Badge, Card, FilterInput, Lead, Loaded, Notice, PageHeader, Table, type Column } from "../ui";
 import { ConsumerDetail } from "./ConsumerDetail";
 import {
   consumerHref,
@@ -95,14 +84,12 @@ function ConsumerList({ stream }: { stream: string }) {
 
 function NoConsumers() {
   return (
-    <Card>
-      <Empty title="No consumers yet">
-        <p>
-          Point the Kinesis and DynamoDB endpoints of a KCL application at <code>{location.origin}</code>. Or
-          add a fan-out consumer or a queue in a stream's settings.
-        </p>
-      </Empty>
-    </Card>
+    <EmptyList noun="consumers">
+      <p>
+        Point the Kinesis and DynamoDB endpoints of a KCL application at <code>{location.origin}</code>. Or
+        add a fan-out consumer or a queue in a stream's settings.
+      </p>
+    </EmptyList>
   );
 }
 
@@ -167,7 +154,7 @@ function NameCell({ consumer, inTab }: { consumer: Consumer; inTab: boolean }) {
         <a href={consumerHref(consumer, inTab)}>
           <strong>{titleOf(consumer)}</strong>
         </a>
-        {hasWorkers(consumer) && consumer.workers === 0 && <Badge tone="warn">No workers</Badge>}
+        {hasWorkers(consumer) && consumer.workers === 0 && !obstacle && <Badge tone="warn">No workers</Badge>}
         {obstacle && <Badge tone="warn">{obstacle.badge}</Badge>}
         {lag?.records === 0 &&
           consumer.unknownShards === 0 &&

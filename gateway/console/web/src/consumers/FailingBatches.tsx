@@ -3,7 +3,7 @@ import { api } from "../lib/api";
 import { plural } from "../lib/format";
 import { useAction } from "../lib/hooks";
 import { replaceQuery } from "../lib/router";
-import { Button, Card, ErrorNotice, Fact } from "../ui";
+import { Button, Card, ErrorNotice, Fact, Notice } from "../ui";
 import { BatchRecords } from "./BatchRecords";
 import type { Consumer, FailingBatch } from "./model";
 import { RecordLink } from "./OldestRecords";
@@ -12,13 +12,17 @@ import { SkipDialog } from "./SkipDialog";
 const canBisect = (batch: FailingBatch) => batch.records > 1 && !batch.endsWindow;
 
 /** The batches on which a mapping is stuck, with their records and the ways past them. */
-export function FailingBatches({ consumer, onChange }: { consumer: Consumer; onChange: () => void }) {
+export function FailingBatches({ consumer }: { consumer: Consumer }) {
   const { name, stream, mapping } = consumer;
   const [shownId, setShownId] = useState<string>();
   // An open dialog keeps its batch, even if the mapping moves on.
   const [toSkip, setToSkip] = useState<FailingBatch>();
   const action = useAction();
-  const bisect = () => api(`mappings/${name}`, { method: "PUT", body: { BisectBatchOnFunctionError: true } });
+  const [bisects, setBisects] = useState(false);
+  async function bisect() {
+    await api(`mappings/${name}`, { method: "PUT", body: { BisectBatchOnFunctionError: true } });
+    setBisects(true);
+  }
   function toggle({ id }: FailingBatch) {
     replaceQuery({ page: "", record: "" });
     setShownId(id === shownId ? undefined : id);
@@ -37,6 +41,11 @@ export function FailingBatches({ consumer, onChange }: { consumer: Consumer; onC
   return (
     <>
       <ErrorNotice error={action.error} />
+      {bisects && (
+        <div role="status">
+          <Notice>Bisection is on. The mapping halves a failing batch at each retry.</Notice>
+        </div>
+      )}
       {mapping?.progress?.failingBatches?.map((batch) => (
         <Card key={batch.id} title={`Failing batch in shard ${batch.shard}`} actions={buttons(batch)}>
           <p>
@@ -58,16 +67,7 @@ export function FailingBatches({ consumer, onChange }: { consumer: Consumer; onC
           {batch.id === shownId && <BatchRecords stream={stream} batch={batch} />}
         </Card>
       ))}
-      {toSkip && (
-        <SkipDialog
-          consumer={consumer}
-          batch={toSkip}
-          onClose={() => {
-            setToSkip(undefined);
-            onChange();
-          }}
-        />
-      )}
+      {toSkip && <SkipDialog consumer={consumer} batch={toSkip} onClose={() => setToSkip(undefined)} />}
     </>
   );
 }

@@ -1,4 +1,5 @@
 import { useState } from "preact/hooks";
+import { EmptyList } from "../access/EmptyList";
 import { forThisCluster } from "../lib/advice";
 import { capitalize, formatNumber, plural } from "../lib/format";
 import { usePoll } from "../lib/hooks";
@@ -7,7 +8,6 @@ import {
   Age,
   Badge,
   Card,
-  Empty,
   FilterInput,
   Lead,
   Loaded,
@@ -65,7 +65,7 @@ function MappingList() {
       },
     })),
     { title: "Records behind", numeric: true, cell: formatBehind },
-    { title: "Action", numeric: true, cell: (c) => <PauseButton small consumer={c} onDone={poll.refresh} /> },
+    { title: "Action", numeric: true, cell: (c) => <PauseButton small consumer={c} /> },
   ];
   return (
     <Loaded poll={poll}>
@@ -78,15 +78,12 @@ function MappingList() {
           )}
           {troubled && <Lead {...describe(troubled)} />}
           {all.length === 0 ? (
-            <Card>
-              <Empty title="No mappings yet">
-                <p>
-                  A mapping passes a stream's records to a function. Create one with{" "}
-                  <code>{forThisCluster("shardstream mapping create")}</code>. The list has only the mappings
-                  that your access key may see.
-                </p>
-              </Empty>
-            </Card>
+            <EmptyList noun="mappings">
+              <p>
+                A mapping passes a stream's records to a function. Create one with{" "}
+                <code>{forThisCluster("shardstream mapping create")}</code>.
+              </p>
+            </EmptyList>
           ) : (
             <Card
               title={plural(rows.length, "mapping")}

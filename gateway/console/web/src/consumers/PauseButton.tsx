@@ -8,7 +8,6 @@ import { titleOf, type Consumer } from "./model";
 interface Props {
   consumer: Consumer;
   small?: boolean;
-  onDone: () => void;
 }
 
 /** Pauses or resumes a mapping, after a confirmation. Other consumers have no such button. */
@@ -28,12 +27,11 @@ export function PauseButton(props: Props) {
 
 const verbFor = ({ mapping }: Consumer) => (mapping!.enabled ? "Pause" : "Resume");
 
-function PauseDialog({ consumer, onDone, onClose }: Props & { onClose: () => void }) {
+function PauseDialog({ consumer, onClose }: Props & { onClose: () => void }) {
   const action = useAction();
   const verb = verbFor(consumer);
   async function change() {
     await api(`mappings/${consumer.name}`, { method: "PUT", body: { Enabled: verb === "Resume" } });
-    onDone();
     onClose();
   }
   return (

@@ -15,7 +15,7 @@ interface Step {
   after: number;
 }
 
-/** The confirmation repeats the request, so that a relative time stays the time of the plan. */
+/** The confirmation sends back the request and the steps, so that a relative time and "latest" stay those of the plan. */
 interface Plan {
   request: { name: string; stream: string; to: string; atMs?: number; sequence?: string; idleMs: number };
   steps: Step[];
@@ -39,24 +39,23 @@ const columns: Column<Step>[] = [
   { title: "After the rewind", numeric: true, cell: (step) => formatNumber(step.after) },
 ];
 
-export function RewindButton({ consumer, onDone }: { consumer: ConsumerId; onDone: () => void }) {
+export function RewindButton({ consumer }: { consumer: ConsumerId }) {
   const [open, setOpen] = useState(false);
   if (!["kcl", "vmware", "mapping"].includes(consumer.kind)) return null;
   return (
     <>
       <Button onClick={() => setOpen(true)}>Rewind…</Button>
-      {open && <RewindDialog consumer={consumer} onDone={onDone} onClose={() => setOpen(false)} />}
+      {open && <RewindDialog consumer={consumer} onClose={() => setOpen(false)} />}
     </>
   );
 }
 
 interface Props {
   consumer: ConsumerId;
-  onDone: () => void;
   onClose: () => void;
 }
 
-function RewindDialog({ consumer: { name, stream, kind }, onDone, onClose }: Props) {
+function RewindDialog({ consumer: { name, stream, kind }, onClose }: Props) {
   const isMapping = kind === "mapping";
   const [values, setValues] = useState({ stream, to: "time", time: "", sequence: "", idle: "30" });
   const [timeError, setTimeError] = useState<string>();
@@ -70,9 +69,9 @@ function RewindDialog({ consumer: { name, stream, kind }, onDone, onClose }: Pro
   });
   const call = (request: Plan["request"], dryRun: boolean) =>
     action.run(async () => {
-      const { steps } = await api<{ steps: Step[] }>("consumers/rewind", { body: { ...request, dryRun } });
+      const body = { ...request, dryRun, plan: plan?.steps };
+      const { steps } = await api<{ steps: Step[] }>("consumers/rewind", { body, readOnly: dryRun });
       setPlan({ request, steps, applied: !dryRun });
-      if (!dryRun) onDone();
     });
 
   function showPlan(event: Event) {

@@ -97,12 +97,13 @@ export const hasWorkers = (consumer: ConsumerId) => hasTable(consumer) && consum
 export const titleOf = ({ name, mapping }: Consumer) => mapping?.function ?? name;
 
 export const blocksProgress = (reason: string) =>
-  ["failing", "stalled", "unattended", "broken"].includes(reason);
+  ["failing", "stalled", "unattended", "broken", "stopped"].includes(reason);
 
 const badges: Record<string, string> = {
   unattended: "No gateway",
   failing: "Failing",
   stalled: "Stalled",
+  stopped: "Stopped",
   throttled: "Throttled",
   discarded: "Discarded records",
   expired: "Lost records",
@@ -150,7 +151,7 @@ export function sortByLag(consumers: Consumer[]) {
   return [...consumers].sort((a, b) => minutes(b) - minutes(a));
 }
 
-export const isStopped = (c: Consumer) => hasWorkers(c) && c.workers === 0 && !!c.lag?.records;
+export const isStopped = (c: Consumer) => !!c.troubles?.some(({ reason }) => reason === "stopped");
 
 /** Returns the consumers that have a lag, the furthest behind first. */
 export const lagging = (consumers: Consumer[]) =>
@@ -158,23 +159,16 @@ export const lagging = (consumers: Consumer[]) =>
     .filter((c) => c.lag?.records)
     .sort((a, b) => Math.round(b.lag!.seconds - a.lag!.seconds) || b.lag!.records - a.lag!.records);
 
-const stoppedAnswer = (name: string, lag: Lag, caveat: string): Answer => ({
-  headline: `${name} has stopped`,
-  rest: `: it has no workers. It is behind by ${describeLag(lag)}.${caveat}`,
-});
-
-/** Returns which consumer has stopped, or else which is furthest behind. */
+/** Describes the first consumer that has a trouble, or else the one that is furthest behind. */
 export function summarize(consumers: Consumer[]): Answer {
   const [worst] = lagging(consumers);
-  const stopped = lagging(consumers).filter(isStopped);
   const unknown = consumers.filter((c) => !c.lag || c.unknownShards > 0).length;
   const caveat = unknown > 0 ? ` The lag of ${plural(unknown, "consumer")} is not fully known.` : "";
-  if (stopped.length > 0) {
-    const others = stopped.length > 1 ? ` In total, ${stopped.length} consumers have stopped.` : "";
-    return stoppedAnswer(stopped[0].name, stopped[0].lag!, others + caveat);
-  }
   const stuck = consumers.find((c) => c.troubles);
-  if (stuck) return describe(stuck);
+  if (stuck) {
+    const { headline, rest } = describe(stuck);
+    return { headline, rest: rest + caveat };
+  }
   const dead = consumers.find((c) => c.deadLetters);
   if (!worst && dead) {
     return { headline: `${dead.name} has ${plural(dead.deadLetters!, "dead letter")}.`, rest: caveat };
@@ -189,11 +183,10 @@ export function describe(consumer: Consumer): Answer {
   if (!lag) return { headline: `The lag of ${name} is unknown`, rest: `: ${problem}.` };
   const caveat =
     unknownShards > 0 ? ` This omits ${plural(unknownShards, "shard")} without a known position.` : "";
-  if (isStopped(consumer)) return stoppedAnswer(name, lag, caveat);
   const obstacle = obstacleOf(consumer);
   if (obstacle) {
     const behind = lag.records > 0 ? ` It is behind by ${describeLag(lag)}.` : "";
-    return { headline: obstacle.headline, rest: obstacle.rest + behind };
+    return { headline: obstacle.headline, rest: obstacle.rest + behind + caveat };
   }
   if (lag.records === 0 && consumer.deadLetters) {
     const letters = plural(consumer.deadLetters, "record");

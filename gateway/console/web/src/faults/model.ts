@@ -27,11 +27,11 @@ export interface FaultStatus {
 
 export const FaultsContext = createContext<Poll<FaultStatus>>({ refresh() {} });
 
-/** Returns the gateway's faults, and a function that runs a change and then shows its result. */
+/** Returns the gateway's faults, and a function that runs a change. */
 export function useFaults() {
-  const { data, refresh } = useContext(FaultsContext);
+  const { data } = useContext(FaultsContext);
   const { run, error } = useAction();
-  return { status: data, error, change: (action: () => Promise<unknown>) => run(action).then(refresh) };
+  return { status: data, error, change: run };
 }
 
 export const inject = (spec: FaultSpec) => api("faults", { body: spec });

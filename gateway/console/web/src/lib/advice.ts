@@ -1,5 +1,7 @@
 // Adds this cluster's address to the commands that messages suggest, as cmd/internal/advice does for the CLI.
+// It also converts the times in messages to the page's time zone.
 import { shellQuote } from "./cli";
+import { formatDateTime } from "./format";
 
 // A test in cmd/shardstream compares these three patterns with the program's commands.
 const callsCluster =
@@ -28,18 +30,31 @@ export function forThisCluster(message: string): string {
   });
 }
 
-/** Parses a response of the console's API, whose fields "do" and "fix" hold advice. */
+// A time in a sentence follows a preposition. Quotations and the flags of commands stay as they are.
+const timeOrQuotation = new RegExp(
+  `${doubleQuoted}|(?<= (?:at|from|to|since|before|after|until) )\\d{4}-\\d\\d-\\d\\dT[\\d:.]+Z`,
+  "g",
+);
+
+const inLocalTime = (sentence: string) =>
+  sentence.replace(timeOrQuotation, (found) =>
+    found[0] === '"' ? found : formatDateTime(Date.parse(found)),
+  );
+
+/** Parses a response of the console's API, and adapts the fields that hold advice or sentences. */
 export function parseWithAdvice(json: string) {
   const response = JSON.parse(json);
-  if (json.includes("shardstream ")) addAddresses(response);
+  if (/shardstream |\dZ/.test(json)) adapt(response);
   return response;
 }
 
-function addAddresses(object: Record<string, unknown>) {
+function adapt(object: Record<string, unknown>) {
   for (const [field, value] of Object.entries(object)) {
     if (field === "tags") continue; // users choose its keys
-    if (typeof value === "object" && value) addAddresses(value as Record<string, unknown>);
-    if (typeof value === "string" && (field === "do" || field === "fix"))
-      object[field] = forThisCluster(value);
+    if (field === "saw") object.saw = (value as string[]).map(inLocalTime);
+    else if (typeof value === "object" && value) adapt(value as Record<string, unknown>);
+    else if (typeof value !== "string") continue;
+    else if (["do", "fix"].includes(field)) object[field] = forThisCluster(inLocalTime(value));
+    else if (["what", "problem", "message", "refusal"].includes(field)) object[field] = inLocalTime(value);
   }
 }

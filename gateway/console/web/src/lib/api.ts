@@ -12,6 +12,8 @@ export class ApiError extends Error {
     readonly status: number,
     readonly code: string,
     message: string,
+    /** The call was a change, and has no definite outcome. */
+    readonly mayHaveApplied = false,
   ) {
     super(message);
   }
@@ -24,22 +26,26 @@ interface Options {
   headers?: Record<string, string>;
   /** The call continues if the tab closes. */
   keepalive?: boolean;
+  /** The call changes nothing, although it is no GET. */
+  readOnly?: boolean;
 }
 
 /** Calls the console's API. The method defaults to POST if there is a body. */
 export async function api<T>(
   path: string,
-  { method, body, signal, headers, keepalive }: Options = {},
+  { body, method = body === undefined ? "GET" : "POST", signal, headers, keepalive, readOnly }: Options = {},
 ): Promise<T> {
   const timeout = AbortSignal.timeout(timeoutMs);
+  const isChange = method !== "GET" && !readOnly;
+  const proof = localStorage.getItem(proofName) ?? "";
   let response: Response;
   let answer;
   try {
     response = await fetch(`../api/${path}`, {
-      method: method ?? (body === undefined ? "GET" : "POST"),
+      method,
       headers: {
         "Content-Type": "application/json",
-        [proofName]: localStorage.getItem(proofName) ?? "",
+        [proofName]: proof,
         ...headers,
       },
       keepalive,
@@ -48,14 +54,18 @@ export async function api<T>(
     });
     answer = parseWithAdvice((await response.text()) || "{}");
   } catch {
-    throw new ApiError(0, "Unreachable", "The gateway does not respond.");
+    throw new ApiError(0, "Unreachable", "The gateway does not respond.", isChange);
   }
+  // Without its proof, a session stays ended even if its key comes back. Another tab may have stored a newer proof.
+  if (response.status === 401 && localStorage.getItem(proofName) === proof)
+    localStorage.removeItem(proofName);
   if (response.status === 401 && path !== "session") dispatchEvent(new Event(signedOutEvent));
   if (!response.ok) {
     throw new ApiError(
       response.status,
       answer.code ?? "Error",
       forThisCluster(answer.message ?? response.statusText),
+      isChange && response.status >= 500,
     );
   }
   return answer;
@@ -63,5 +73,9 @@ export async function api<T>(
 
 /** Runs a Kinesis operation as the signed-in key. */
 export function kinesis<T = unknown>(operation: string, input: object, options?: Options): Promise<T> {
-  return api<T>(`kinesis/${operation}`, { ...options, body: input });
+  return api<T>(`kinesis/${operation}`, {
+    ...options,
+    body: input,
+    readOnly: /^(Describe|Get|List)/.test(operation),
+  });
 }

@@ -7,6 +7,7 @@ const formatTenths = (n: number) =>
 export const formatPercent = (share: number) => `${formatTenths(share * 100)}%`;
 export const formatRate = (perSecond: number) => `${formatNumber(perSecond)}/s`;
 export const formatByteRate = (perSecond: number) => `${formatBytes(perSecond)}/s`;
+export const formatWindow = (ms: number) => `in the last ${formatDuration(ms)}`;
 export const formatAgo = (ms: number) => `${formatDuration(Math.max(1000, Date.now() - ms))} ago`;
 export const formatTime = (ms: number) => new Date(ms).toLocaleTimeString("en-GB");
 /** Returns local time as 2026-12-31 23:59:59. */

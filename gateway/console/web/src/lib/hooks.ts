@@ -3,6 +3,11 @@ import { api, ApiError } from "./api";
 
 // The audit log records each denial.
 const deniedPauseMs = 60_000;
+/** A poll that takes longer marks its data as old, and keeps waiting. */
+const overdueMs = 5000;
+const overdue = new ApiError(0, "Unresponsive", `The server has not responded for ${overdueMs / 1000} s.`);
+/** The window gets this event after each action of the user. */
+const changedEvent = "changed";
 
 /** After a failure, data keeps the last good answer, which arrived at atMs. */
 export interface Poll<T> {
@@ -16,6 +21,7 @@ type Loader<T> = (previous: T | undefined, signal: AbortSignal) => Promise<T>;
 
 /**
  * Polls an API path while the tab is visible. A null path polls nothing, and a new path drops the data.
+ * It polls again after each action of the user.
  * If load is given, it replaces the GET request and the path only identifies the data.
  */
 export function usePoll<T>(path: string | null, pauseMs = 2000, load?: Loader<T>): Poll<T> {
@@ -24,6 +30,7 @@ export function usePoll<T>(path: string | null, pauseMs = 2000, load?: Loader<T>
   const current = state.path === path ? state : {};
   const latest = useRef({ current, load, pauseMs });
   latest.current = { current, load, pauseMs };
+  const refresh = () => setRound((n) => n + 1);
 
   useEffect(() => {
     if (path === null) return;
@@ -36,26 +43,29 @@ export function usePoll<T>(path: string | null, pauseMs = 2000, load?: Loader<T>
         return;
       }
       const { current, load } = latest.current;
+      timer = setTimeout(() => setState({ error: overdue, ...current, path }), overdueMs);
       const next = await (load ? load(current.data, signal) : api<T>(path, { signal })).then(
         (data) => ({ data, atMs: Date.now() }),
         (error: Error) => ({ ...current, error }),
       );
       if (signal.aborted) return;
+      clearTimeout(timer);
       setState({ ...next, path });
       const denied = "error" in next && next.error instanceof ApiError && next.error.status === 403;
       timer = setTimeout(poll, denied ? deniedPauseMs : latest.current.pauseMs);
     };
     poll();
+    addEventListener(changedEvent, refresh, { signal });
     return () => {
       stop.abort();
       clearTimeout(timer);
     };
   }, [path, round]);
 
-  return { ...current, refresh: () => setRound((n) => n + 1) };
+  return { ...current, refresh };
 }
 
-/** Tracks a change that the user starts, such as submitting a form. */
+/** Tracks a change that the user starts, such as submitting a form. Whatever its outcome, all polls then read again. */
 export function useAction() {
   const [state, setState] = useState<{ busy: boolean; error?: Error }>({ busy: false });
   async function run(action: () => Promise<unknown>) {
@@ -66,6 +76,7 @@ export function useAction() {
     } catch (error) {
       setState({ busy: false, error: error as Error });
     }
+    dispatchEvent(new Event(changedEvent));
   }
   return { ...state, run };
 }

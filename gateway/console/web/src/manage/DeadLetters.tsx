@@ -2,7 +2,7 @@ import { useEffect, useMemo, useState } from "preact/hooks";
 import { fromBase64 } from "../lib/base64";
 import { formatDateTime, formatDuration, formatNumber, plural } from "../lib/format";
 import { useAction } from "../lib/hooks";
-import { Button, Code, Dialog, ErrorNotice, Meter, Notice, Table } from "../ui";
+import { Button, Code, Dialog, ErrorNotice, Meter, Table } from "../ui";
 import { loadQueue, useSetting } from "./load";
 import { type DeadLetter, holdMs, Scan } from "./scan";
 import "./manage.css";
@@ -15,28 +15,15 @@ interface Queue {
   arn: string;
 }
 
-/** A button that opens a queue's dead letters. onChange runs when the dialog closes. */
-export function DeadLettersButton({
-  queue,
-  count,
-  onChange,
-}: {
-  queue: Queue;
-  count?: number;
-  onChange?: () => void;
-}) {
+export function DeadLettersButton({ queue, count }: { queue: Queue; count?: number }) {
   const [open, setOpen] = useState(false);
-  function close() {
-    setOpen(false);
-    onChange?.();
-  }
   return (
     <>
       <Button small onClick={() => setOpen(true)}>
         {count ? plural(count, "dead letter") : "Dead letters"}
       </Button>
       {open && (
-        <Dialog title={`Dead letters of ${queue.name}`} onClose={close}>
+        <Dialog title={`Dead letters of ${queue.name}`} onClose={() => setOpen(false)}>
           <DeadLetters arn={queue.arn} />
         </Dialog>
       )}
@@ -66,19 +53,15 @@ function DeadLetters({ arn }: { arn: string }) {
   const action = useAction();
   // The count at the start of a running "Restore all", or 0 if that count was unknown.
   const [goal, setGoal] = useState<number>();
-  const [searched, setSearched] = useState(false);
 
-  async function run(step: () => Promise<void>) {
-    await action.run(step);
-    details.refresh();
-  }
   async function restoreAll() {
     setGoal(count ?? 0);
-    await run(() => scan.restoreAll());
+    await action.run(() => scan.restoreAll());
     setGoal(undefined);
-    setSearched(true);
   }
-  const foundNothing = scan.exhausted || (searched && scan.restored === 0 && scan.shown.length === 0);
+  // The count is older than a change until the poll has read it again.
+  const isCounted = !action.busy && !details.error && details.atMs! >= scan.changedMs;
+  const unseen = isCounted && scan.exhausted ? (count ?? 0) - scan.shown.length : 0;
 
   return (
     <div class="manage-dialog dead-letters stack">
@@ -87,11 +70,6 @@ function DeadLetters({ arn }: { arn: string }) {
         These records reached the delivery limit. Fix the cause first: workers get a restored record at once.
       </p>
       <ErrorNotice error={action.error ?? details.error} />
-      {foundNothing && !action.busy && !action.error && (
-        <Notice>
-          No more dead letters are visible. If the count is higher, another reader holds the rest.
-        </Notice>
-      )}
       {goal !== undefined ? (
         <div class="row spread">
           <Meter share={goal && scan.restored / goal}>
@@ -102,13 +80,18 @@ function DeadLetters({ arn }: { arn: string }) {
         </div>
       ) : (
         <div class="row spread">
-          <span class="tone-good" role="status">
-            {scan.restored > 0 && `Restored ${plural(scan.restored, "dead letter")}.`}
+          <span
+            class={unseen > 0 ? "tone-warn" : isCounted && count === 0 ? "tone-good" : undefined}
+            role="status"
+          >
+            {scan.restored > 0 && `Restored ${plural(scan.restored, "dead letter")}. `}
+            {unseen > 0 &&
+              `The queue still has ${plural(unseen, "dead letter")}, which another reader holds or which failed again.`}
           </span>
           <div class="row">
             <Button
               disabled={action.busy || scan.shown.length >= Math.min(maxShown, count ?? maxShown)}
-              onClick={() => run(() => scan.showMore())}
+              onClick={() => action.run(() => scan.showMore())}
             >
               {scan.shown.length > 0 ? "Show more" : "Show dead letters"}
             </Button>
@@ -122,7 +105,7 @@ function DeadLetters({ arn }: { arn: string }) {
         <Letters
           letters={scan.shown}
           busy={action.busy}
-          onRestore={(letter) => run(() => scan.restore([letter]))}
+          onRestore={(letter) => action.run(() => scan.restore([letter]))}
         />
       )}
       <p class="footnote">

@@ -1,6 +1,7 @@
 // The list of queues or of channels, and the frame of the page of one of them.
 import type { ComponentChildren, ComponentType } from "preact";
 import { useEffect, useState } from "preact/hooks";
+import { EmptyList } from "../access/EmptyList";
 import { ApiError } from "../lib/api";
 import { capitalize, formatNumber, plural } from "../lib/format";
 import { usePoll } from "../lib/hooks";
@@ -26,7 +27,7 @@ export interface Kind<Details> {
   /** The list's columns by title. Narrow screens show only the first two. */
   figures: Record<string, (details: Details) => string>;
   problem(details: Details): Answer | undefined;
-  Page: ComponentType<{ details: Details; onChange: () => void }>;
+  Page: ComponentType<{ details: Details }>;
   /** Explains how to create the first one. */
   empty: ComponentChildren;
   Create?: ComponentType;
@@ -86,7 +87,7 @@ function Described<Details extends Entry>({ kind, arn }: { kind: Kind<Details>; 
     const timer = setTimeout(poll.refresh, changingPauseMs);
     return () => clearTimeout(timer);
   }, [poll.data]);
-  return <Loaded poll={poll}>{(details) => <kind.Page details={details} onChange={poll.refresh} />}</Loaded>;
+  return <Loaded poll={poll}>{(details) => <kind.Page details={details} />}</Loaded>;
 }
 
 function List<Details extends Entry>({ kind, section }: { kind: Kind<Details>; section: string }) {
@@ -103,9 +104,7 @@ function List<Details extends Entry>({ kind, section }: { kind: Kind<Details>; s
           entries.length > 0 ? (
             <Entries kind={kind} section={section} entries={entries} />
           ) : (
-            <Card>
-              <Empty title={`No ${section} yet`}>{kind.empty}</Empty>
-            </Card>
+            <EmptyList noun={section}>{kind.empty}</EmptyList>
           )
         }
       </Loaded>

@@ -1,9 +1,10 @@
 import type { ComponentProps } from "preact";
 import { useState } from "preact/hooks";
-import { api, kinesis } from "../lib/api";
+import { api, ApiError, kinesis } from "../lib/api";
 import { awsCommand } from "../lib/cli";
 import { useAction } from "../lib/hooks";
 import { Button, Code, Dialog, ErrorNotice, Field, Notice, type Parent } from "../ui";
+import { DeletionPreview, usePreview } from "./Deletion";
 import { type Call, type Field as FormField, type Form, initialValues, type Values } from "./forms";
 import "./manage.css";
 
@@ -46,7 +47,7 @@ export function FormButton({
 function send(call: Call): Promise<Record<string, unknown>> {
   return "route" in call
     ? api(call.route, { method: "PUT", body: call.input })
-    : kinesis(call.operation, call.input);
+    : kinesis(call.operation, call.input, "headers" in call ? { headers: call.headers } : {});
 }
 
 function FormDialog({ form, onDone, onClose, children }: Props & { onClose: () => void }) {
@@ -55,6 +56,11 @@ function FormDialog({ form, onDone, onClose, children }: Props & { onClose: () =
   const action = useAction();
   const call = form.call(values);
   const warning = form.warning?.(values);
+  const deletion = form.deletion?.(values);
+  const preview = usePreview(deletion);
+  const isMeasuring = deletion && !preview.data && !preview.error;
+  const next =
+    (receipt || (action.error instanceof ApiError && action.error.mayHaveApplied)) && form.next?.();
   const fields = Object.entries(form.fields).filter(([, field]) => field.shown?.(values) ?? true);
 
   function submit(event: Event) {
@@ -85,13 +91,14 @@ function FormDialog({ form, onDone, onClose, children }: Props & { onClose: () =
             </Field>
           ))}
           {warning && <Notice tone="warn">{warning}</Notice>}
+          {deletion && <DeletionPreview poll={preview} />}
           <ErrorNotice error={action.error} />
           <div class="actions">
             <Button onClick={onClose}>{receipt ? "Done" : "Cancel"}</Button>
             <Button
               type="submit"
               variant={form.destructive ? "danger" : "primary"}
-              disabled={form.confirmed?.(values) === false}
+              disabled={isMeasuring || form.confirmed?.(values) === false}
               // A fast call ends between the clicks of a double click.
               onClick={(event) => event.detail > 1 && event.preventDefault()}
             >
@@ -99,9 +106,9 @@ function FormDialog({ form, onDone, onClose, children }: Props & { onClose: () =
             </Button>
           </div>
           {form.receipt && <div role="status">{receipt && <Notice tone="good">{receipt}</Notice>}</div>}
-          {receipt && form.next && (
-            <a href={form.next.href} onClick={onClose}>
-              {form.next.text}
+          {next && (
+            <a href={next.href} onClick={onClose}>
+              {next.text}
             </a>
           )}
         </form>
@@ -156,7 +163,7 @@ function Control({
 function Equivalents({ call, terraform }: { call: Call; terraform: ReturnType<Form["terraform"]> }) {
   return (
     <div class="stack">
-      {"route" in call ? (
+      {"command" in call ? (
         <Code label="Shell">{call.command}</Code>
       ) : (
         <Code label={call.operation.includes("Queue") ? "AWS CLI 2.41 or later" : "AWS CLI"}>

@@ -3,18 +3,18 @@ import { capitalize, formatBytes, formatNumber, plural } from "../lib/format";
 import type { Poll } from "../lib/hooks";
 import { useIsMirror } from "../mirrors/model";
 import { useSizes } from "../streams/sizes";
+import { sizeLimitOf, StateBadge, useSummary } from "../streams/summary";
 import { printable } from "../tail/render";
 import { Badge, Card, Code, Loaded, Notice, type Parent, Stat, Table } from "../ui";
 import { DeadLettersButton } from "./DeadLetters";
+import { UndeleteNotice } from "./Deletion";
 import { FormButton } from "./FormDialog";
 import * as forms from "./forms";
 import {
   inTransition,
   loadChannels,
   loadConsumers,
-  loadOverview,
   loadPolicy,
-  loadProtection,
   loadQueue,
   loadQueues,
   loadStream,
@@ -30,12 +30,12 @@ export function Settings({ stream }: { stream: string }) {
   return (
     <>
       <PolicyWarnings poll={warnings} stream={stream} />
-      <Cards name={stream} onPolicyChange={warnings.refresh} />
+      <Cards name={stream} />
     </>
   );
 }
 
-function Cards({ name, onPolicyChange }: { name: string; onPolicyChange: () => void }) {
+function Cards({ name }: { name: string }) {
   const summary = useSetting(name, () => loadStream(name), inTransition);
   const tags = useSetting(name, () => loadTags(name));
   return (
@@ -44,16 +44,13 @@ function Cards({ name, onPolicyChange }: { name: string; onPolicyChange: () => v
         const stream = { ...loaded, tags: tags.data };
         return (
           <div class="stack manage-settings">
-            <p class="lead">
-              This stream has {plural(stream.shards, "open shard")} and keeps records for{" "}
-              {plural(stream.retentionHours, "hour")}. <Status of={stream} />
-            </p>
+            <Overview stream={stream} />
             <div class="columns">
               <div class="stack">
-                <CapacityCard stream={stream} onChange={summary.refresh} />
-                <EncryptionCard stream={stream} onChange={summary.refresh} />
+                <CapacityCard stream={stream} />
+                <EncryptionCard stream={stream} />
                 <CompressionCard stream={stream} />
-                <PolicyCard stream={stream} onChange={onPolicyChange} />
+                <PolicyCard stream={stream} />
               </div>
               <div class="stack">
                 <TagsCard stream={stream} poll={tags} />
@@ -66,6 +63,19 @@ function Cards({ name, onPolicyChange }: { name: string; onPolicyChange: () => v
         );
       }}
     </Loaded>
+  );
+}
+
+function Overview({ stream }: { stream: Stream }) {
+  const summary = useSummary();
+  const limit = sizeLimitOf(summary);
+  const hours = plural(stream.retentionHours, "hour");
+  return (
+    <p class="lead">
+      This stream has {plural(stream.shards, "open shard")} and keeps records for{" "}
+      {limit ? `up to ${hours}, within a size limit of ${formatBytes(limit)}` : hours}.{" "}
+      {summary?.state ? <StateBadge state={summary.state} /> : <Status of={stream} />}
+    </p>
   );
 }
 
@@ -84,18 +94,33 @@ function Setting({ label, value, children }: Parent & { label: string; value: st
 
 const formatRecordSize = (kiB = 1024) => (kiB % 1024 ? `${formatNumber(kiB)} KiB` : formatBytes(kiB * 1024));
 
-function CapacityCard({ stream, onChange }: { stream: Stream; onChange: () => void }) {
+function CapacityCard({ stream }: { stream: Stream }) {
   const isMirror = useIsMirror();
-  const change = (form: forms.Form) =>
-    !isMirror && <FormButton small text="Change" form={form} onDone={onChange} />;
+  const summary = useSummary();
+  const change = (form: forms.Form) => !isMirror && <FormButton small text="Change" form={form} />;
   return (
     <Card title="Capacity">
       {isMirror && (
-        <p class="muted">A mirror follows its source. You can change these settings after its promotion.</p>
+        <p class="muted">
+          A mirror follows its source, except for its size limit. You can change these settings after its
+          promotion.
+        </p>
       )}
       <Setting label="Retention" value={plural(stream.retentionHours, "hour")}>
         {change(forms.changeRetention(stream))}
       </Setting>
+      {summary && (
+        <Setting
+          label="Size limit"
+          value={
+            summary.maxBytes
+              ? formatBytes(summary.maxBytes) + (summary.maxBytesWaits ? " after the promotion" : "")
+              : "None"
+          }
+        >
+          <FormButton small text="Change" form={forms.changeSizeLimit(summary)} />
+        </Setting>
+      )}
       <Setting label="Mode" value={forms.modes[stream.mode]}>
         {change(forms.changeMode(stream))}
       </Setting>
@@ -114,14 +139,12 @@ function CapacityCard({ stream, onChange }: { stream: Stream; onChange: () => vo
   );
 }
 
-function EncryptionCard({ stream, onChange }: { stream: Stream; onChange: () => void }) {
+function EncryptionCard({ stream }: { stream: Stream }) {
   const { encryptionKey } = stream;
   const actions = (
     <>
-      <FormButton small form={forms.startEncryption(stream)} onDone={onChange} />
-      {encryptionKey && (
-        <FormButton small text="Stop" form={forms.stopEncryption(stream)} onDone={onChange} />
-      )}
+      <FormButton small form={forms.startEncryption(stream)} />
+      {encryptionKey && <FormButton small text="Stop" form={forms.stopEncryption(stream)} />}
     </>
   );
   return (
@@ -139,51 +162,38 @@ function EncryptionCard({ stream, onChange }: { stream: Stream; onChange: () => 
 
 function CompressionCard({ stream }: { stream: Stream }) {
   const { unrestricted } = useSession();
-  const poll = useSetting(`${stream.arn} ${stream.encryptionKey}`, () => loadOverview(stream.name));
-  const ratio = useSizes(stream.name).sizes.get(stream.name)?.compressionRatio;
+  const summary = useSummary();
+  const ratio = useSizes(stream.name).get(stream.name)?.compressionRatio;
+  if (!summary) return null;
+  const { compression, compressionInUse } = summary;
   const warning = stream.encryptionKey && (
     <Notice tone="warn">With compression, stored sizes leak information about the encrypted records.</Notice>
   );
-  const actions = unrestricted && poll.data?.compression && (
-    <FormButton
-      small
-      text="Change"
-      form={forms.setCompression(stream, poll.data.compression)}
-      onDone={poll.refresh}
-    >
+  const actions = unrestricted && (
+    <FormButton small text="Change" form={forms.setCompression(stream, compression)}>
       {warning}
     </FormButton>
   );
   return (
     <Card title="Compression" actions={actions}>
-      <Loaded poll={poll}>
-        {({ compression, compressionInUse = "off" }) => (
-          <>
-            <p>
-              {capitalize(compressionInUse)}
-              {compression === "default" && ", by default"}.{" "}
-              {ratio &&
-                `The records on the disks ${ratio > 1 ? `are about ${ratio} times smaller` : "are about their original size"}.`}
-            </p>
-            {compressionInUse !== "off" && warning}
-          </>
-        )}
-      </Loaded>
+      <p>
+        {capitalize(compressionInUse)}
+        {compression === "default" && ", by default"}.{" "}
+        {ratio &&
+          `The records on the disks ${ratio > 1 ? `are about ${ratio} times smaller` : "are about their original size"}.`}
+      </p>
+      {compressionInUse !== "off" && warning}
     </Card>
   );
 }
 
-function PolicyCard({ stream, onChange }: { stream: Stream; onChange: () => void }) {
+function PolicyCard({ stream }: { stream: Stream }) {
   const { accessKey } = useSession();
   const poll = useSetting(stream.arn, () => loadPolicy(stream.arn));
-  function changed() {
-    poll.refresh();
-    onChange();
-  }
   const actions = poll.data !== undefined && (
     <>
-      <FormButton small form={forms.setPolicy(stream, poll.data)} onDone={changed} />
-      {poll.data && <FormButton small text="Remove" form={forms.removePolicy(stream)} onDone={changed} />}
+      <FormButton small form={forms.setPolicy(stream, poll.data)} />
+      {poll.data && <FormButton small text="Remove" form={forms.removePolicy(stream)} />}
     </>
   );
   return (
@@ -207,12 +217,12 @@ function PolicyCard({ stream, onChange }: { stream: Stream; onChange: () => void
 function TagsCard({ stream, poll }: { stream: Stream; poll: Poll<Tags> }) {
   const actions = (key: string) => (
     <div class="actions">
-      <FormButton small text="Change" form={forms.setTag(stream, key)} onDone={poll.refresh} />
-      <FormButton small text="Remove" form={forms.removeTag(stream, key)} onDone={poll.refresh} />
+      <FormButton small text="Change" form={forms.setTag(stream, key)} />
+      <FormButton small text="Remove" form={forms.removeTag(stream, key)} />
     </div>
   );
   return (
-    <Card title="Tags" actions={<FormButton small form={forms.setTag(stream)} onDone={poll.refresh} />}>
+    <Card title="Tags" actions={<FormButton small form={forms.setTag(stream)} />}>
       <Loaded poll={poll}>
         {(tags) => (
           <Table
@@ -248,13 +258,10 @@ function ReaderName({ reader, href }: { reader: Reader; href?: string }) {
 function ConsumersCard({ stream }: { stream: Stream }) {
   const poll = useSetting(stream.arn, () => loadConsumers(stream.arn), anyInTransition);
   const actions = (consumer: Reader) => (
-    <FormButton small text="Deregister" form={forms.deregisterConsumer(consumer)} onDone={poll.refresh} />
+    <FormButton small text="Deregister" form={forms.deregisterConsumer(consumer)} />
   );
   return (
-    <Card
-      title="Fan-out consumers"
-      actions={<FormButton small form={forms.registerConsumer(stream)} onDone={poll.refresh} />}
-    >
+    <Card title="Fan-out consumers" actions={<FormButton small form={forms.registerConsumer(stream)} />}>
       <Loaded poll={poll}>
         {(consumers) => (
           <Table
@@ -277,10 +284,7 @@ function ConsumersCard({ stream }: { stream: Stream }) {
 function QueuesCard({ stream }: { stream: Stream }) {
   const poll = useSetting(stream.arn, () => loadQueues(stream.arn), anyInTransition);
   return (
-    <Card
-      title="Queues"
-      actions={<FormButton small form={forms.createQueue(stream)} onDone={poll.refresh} />}
-    >
+    <Card title="Queues" actions={<FormButton small form={forms.createQueue(stream)} />}>
       <Loaded poll={poll}>
         {(queues) => (
           <Table
@@ -293,11 +297,7 @@ function QueuesCard({ stream }: { stream: Stream }) {
               {
                 title: "Queue",
                 cell: (queue) =>
-                  queue.status === "DELETING" ? (
-                    <ReaderName reader={queue} />
-                  ) : (
-                    <QueueRow queue={queue} onChange={poll.refresh} />
-                  ),
+                  queue.status === "DELETING" ? <ReaderName reader={queue} /> : <QueueRow queue={queue} />,
               },
             ]}
           />
@@ -307,12 +307,8 @@ function QueuesCard({ stream }: { stream: Stream }) {
   );
 }
 
-function QueueRow({ queue, onChange }: { queue: Reader; onChange: () => void }) {
-  const { data: details, error, refresh } = useSetting(queue.arn, () => loadQueue(queue.arn));
-  function changed() {
-    refresh();
-    onChange();
-  }
+function QueueRow({ queue }: { queue: Reader }) {
+  const { data: details, error } = useSetting(queue.arn, () => loadQueue(queue.arn));
   return (
     <div class="row spread">
       <div class="breakable">
@@ -326,11 +322,9 @@ function QueueRow({ queue, onChange }: { queue: Reader; onChange: () => void }) 
         {error && <p class="tone-bad">{error.message}</p>}
       </div>
       <div class="row">
-        <DeadLettersButton queue={queue} count={details?.deadLetters} onChange={refresh} />
-        {details && (
-          <FormButton small text="Change" form={forms.changeQueue(queue, details)} onDone={changed} />
-        )}
-        <FormButton small text="Delete" form={forms.deleteQueue(queue)} onDone={onChange} />
+        <DeadLettersButton queue={queue} count={details?.deadLetters} />
+        {details && <FormButton small text="Change" form={forms.changeQueue(queue, details)} />}
+        <FormButton small text="Delete" form={forms.deleteQueue(queue)} />
       </div>
     </div>
   );
@@ -338,17 +332,12 @@ function QueueRow({ queue, onChange }: { queue: Reader; onChange: () => void }) 
 
 function DeleteCard({ stream }: { stream: Stream }) {
   const { unrestricted, accessKey } = useSession();
-  const { data: isProtected, refresh } = useSetting(stream.arn, () => loadProtection(stream.name));
+  const isProtected = useSummary()?.protected;
   const mayChange = unrestricted && !(isProtected && accessKey); // no key removes a protection
   const actions = (
     <>
       {mayChange && isProtected !== undefined && (
-        <FormButton
-          key={String(isProtected)}
-          small
-          form={forms.setProtection(stream, !isProtected)}
-          onDone={refresh}
-        >
+        <FormButton key={String(isProtected)} small form={forms.setProtection(stream, !isProtected)}>
           {accessKey && (
             <Notice tone="warn">No access key can remove the protection. Only an operator can.</Notice>
           )}
@@ -361,6 +350,7 @@ function DeleteCard({ stream }: { stream: Stream }) {
           form={forms.deleteStream(stream)}
           onDone={() => location.assign("#/")}
         >
+          <UndeleteNotice />
           <Blockers stream={stream} />
         </FormButton>
       )}

@@ -2,6 +2,8 @@
 import { toBase64 } from "../lib/base64";
 import { shardstreamCommand } from "../lib/cli";
 import { streamHref } from "../lib/router";
+import type { StreamSummary } from "../streams/summary";
+import type { Deletion } from "./Deletion";
 import type { QueueDetails, Reader, Stream } from "./model";
 import { consumerResource, policyResource, streamResource } from "./terraform";
 
@@ -23,7 +25,10 @@ export interface Field<Name extends string = string> {
 }
 
 /** A Kinesis operation, or a PUT to a route of the console's API with its equivalent command. */
-export type Call = { operation: string; input: object } | { route: string; input: object; command: string };
+export type Call =
+  | { operation: string; input: object }
+  | { operation: string; input: object; headers: Record<string, string>; command: string }
+  | { route: string; input: object; command: string };
 
 /** A form makes one call. It leaves numeric limits to the server, so that people see AWS's errors. */
 export interface Form<Name extends string = string> {
@@ -39,10 +44,12 @@ export interface Form<Name extends string = string> {
   confirmed?(values: Values<NoInfer<Name>>): boolean;
   /** Returns a warning if these values lose data. */
   warning?(values: Values<NoInfer<Name>>): string | undefined;
+  /** Returns the change whose effect the form must show before it is sent. */
+  deletion?(values: Values<NoInfer<Name>>): Deletion | undefined;
   /** Describes the call's output. A form with a receipt stays open for the next call. */
   receipt?(output: Record<string, unknown>): string;
-  /** A link below the receipt. */
-  next?: { text: string; href: string };
+  /** Returns a link that shows the effect of the call. */
+  next?(): { text: string; href: string };
 }
 
 /** Lets the compiler check the names of a form's fields. */
@@ -90,7 +97,7 @@ export const createStream = () =>
       streamResource({ name, mode, shards: Number(shards), retentionHours: 24, tags: {} }),
   });
 
-export const putRecord = (streamName: string) =>
+export const putRecord = (streamName: string, summary?: StreamSummary) =>
   form({
     title: "Put a record",
     submit: "Put",
@@ -110,8 +117,12 @@ export const putRecord = (streamName: string) =>
       input: { StreamName: streamName, PartitionKey: key, Data: toBase64(data) },
     }),
     terraform: () => ({ note: "Terraform's AWS provider has no resource for records." }),
+    confirmed: () => !summary?.state?.refusal,
     receipt: (output) => `Stored in ${output.ShardId} with sequence number ${output.SequenceNumber}`,
-    next: { text: "See it in the live tail", href: streamHref(streamName, "tail") },
+    next: () => ({
+      text: "See it in the live tail",
+      href: streamHref(streamName, "tail", { live: String(Date.now()) }),
+    }),
   });
 
 export const changeRetention = (stream: Stream) =>
@@ -134,11 +145,47 @@ export const changeRetention = (stream: Stream) =>
       input: { StreamName: stream.name, RetentionPeriodHours: Number(hours) },
     }),
     terraform: ({ hours }) => streamResource({ ...stream, retentionHours: Number(hours) }),
-    warning: ({ hours }) =>
+    deletion: ({ hours }) =>
       Number(hours) >= 24 && Number(hours) < stream.retentionHours
-        ? `Records older than ${hours} hours expire at once. You cannot get them back.`
+        ? { stream: stream.name, retentionHours: Number(hours) }
         : undefined,
   });
+
+const sizeUnits: Record<string, number> = { TiB: 2 ** 40, GiB: 2 ** 30, MiB: 2 ** 20, KiB: 2 ** 10, B: 1 };
+
+export function changeSizeLimit({ name, id, maxBytes }: StreamSummary) {
+  const unit = maxBytes ? Object.keys(sizeUnits).find((unit) => maxBytes % sizeUnits[unit] === 0)! : "GiB";
+  const bytesOf = ({ size, unit }: Values<"size" | "unit">) => Number(size) * sizeUnits[unit];
+  return form({
+    title: "Change size limit",
+    submit: "Save",
+    explanation:
+      "Above its limit, the stream deletes its oldest records, even if consumers have not read them.",
+    fields: {
+      size: {
+        label: "Size limit",
+        kind: "number",
+        initial: maxBytes && maxBytes / sizeUnits[unit],
+        optional: true,
+        hint: "It counts one copy of the records. Leave it empty for no limit.",
+      },
+      unit: {
+        label: "Unit",
+        initial: unit,
+        choices: Object.fromEntries(Object.keys(sizeUnits).map((unit) => [unit, unit])),
+      },
+    },
+    call: (values) => ({
+      route: `streams/${name}/max-size`,
+      input: { id, maxBytes: bytesOf(values) },
+      command: shardstreamCommand("stream retention", [name], {
+        "max-size": bytesOf(values) ? Number(values.size) + values.unit : "off",
+      }),
+    }),
+    deletion: (values) => (bytesOf(values) > 0 ? { stream: name, maxBytes: bytesOf(values) } : undefined),
+    terraform: () => ({ note: "Terraform's AWS provider has no setting for a size limit." }),
+  });
+}
 
 export const changeMode = (stream: Stream) =>
   form({
@@ -326,6 +373,10 @@ export const setTag = (stream: Stream, existingKey?: string) =>
     }),
     terraform: ({ key, value }) =>
       streamResource({ ...stream, tags: stream.tags && { ...stream.tags, [key]: value } }),
+    warning: ({ key }) =>
+      !existingKey && Object.hasOwn(stream.tags ?? {}, key)
+        ? `This replaces the tag's value “${stream.tags![key]}”.`
+        : undefined,
   });
 
 export const removeTag = (stream: Stream, key: string) =>
@@ -347,7 +398,7 @@ export const deleteStream = (stream: Stream) =>
   form({
     title: `Delete stream ${stream.name}`,
     submit: "Delete",
-    explanation: "This deletes all records and mappings of the stream. You cannot undo it here.",
+    explanation: "This deletes all records and mappings of the stream.",
     destructive: true,
     fields: {
       name: { label: "Type the stream's name" },

@@ -1,6 +1,6 @@
 // Reads settings with Kinesis operations, so that each part of the page needs only its own right.
 import { useEffect } from "preact/hooks";
-import { api, kinesis } from "../lib/api";
+import { kinesis } from "../lib/api";
 import { usePoll } from "../lib/hooks";
 import type { QueueDetails, Reader, Stream, Tags } from "./model";
 
@@ -64,22 +64,6 @@ export async function loadPolicy(arn: string): Promise<string> {
   const { Policy } = await kinesis<{ Policy: string }>("GetResourcePolicy", { ResourceARN: arn });
   return Policy === "{}" ? "" : Policy;
 }
-
-/** The settings that the Kinesis API does not have. */
-interface Overview {
-  name: string;
-  protected?: boolean;
-  compression?: string;
-  compressionInUse?: string;
-}
-
-/** Asks the list of streams, because the stream's own route also needs the right to ListShards. */
-export async function loadOverview(name: string): Promise<Overview> {
-  const { streams } = await api<{ streams: Overview[] }>("streams");
-  return streams.find((stream) => stream.name === name) ?? { name };
-}
-
-export const loadProtection = async (name: string) => Boolean((await loadOverview(name)).protected);
 
 /** Returns the entries of all pages of a list. */
 export async function listAll<Member extends string>(operation: string, input: object, member: Member) {

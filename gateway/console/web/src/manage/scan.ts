@@ -38,6 +38,8 @@ export class Scan {
   /** The dead letters that the user has asked to see. */
   shown: DeadLetter[] = [];
   restored = 0;
+  /** The time of the last restore. */
+  changedMs = 0;
   /** Whether the last receive returned nothing. */
   exhausted = false;
   /** The end of each hold in Unix ms, by receipt handle. */
@@ -68,13 +70,14 @@ export class Scan {
     for (const { ReceiptHandle } of Successful) this.holds.delete(ReceiptHandle);
     this.shown = this.shown.filter(({ ReceiptHandle }) => this.holds.has(ReceiptHandle));
     this.restored += Successful.length;
+    this.changedMs = Date.now();
     this.onProgress();
     if (Failed.length > 0) throw new ApiError(400, Failed[0].ErrorCode, Failed[0].ErrorMessage ?? "");
   }
 
   /** Restores each visible dead letter once, although a record can become a dead letter again meanwhile. */
   async restoreAll() {
-    this.stopped = false;
+    this.stopped = this.exhausted = false;
     this.restored = 0;
     const sightings = new Map<string, number>();
     await this.release();
@@ -112,7 +115,6 @@ export class Scan {
     const handles = [...this.holds.keys()];
     this.holds.clear();
     this.shown = [];
-    this.exhausted = false;
     const reveal = (batch: string[]) => {
       const Entries = batch.map((ReceiptHandle) => ({ ReceiptHandle, VisibilityTimeoutSeconds: 0 }));
       return kinesis(

@@ -20,15 +20,11 @@ export function StreamMap({ stream: name }: { stream: string }) {
     () => setChanging(!!poll.data && !poll.error && poll.data.status !== "ACTIVE"),
     [poll.data, poll.error],
   );
-  function followChange() {
-    setChanging(true);
-    poll.refresh();
-  }
   return (
     <Loaded poll={poll}>
       {(stream) =>
         stream.open.length > 0 ? (
-          <Explorer stream={stream} stale={!!poll.error} onChanged={followChange} />
+          <Explorer stream={stream} stale={!!poll.error} onChanged={() => setChanging(true)} />
         ) : (
           <Empty title="This stream has no open shards">Its status is {stream.status}.</Empty>
         )
@@ -38,7 +34,7 @@ export function StreamMap({ stream: name }: { stream: string }) {
 }
 
 function Explorer({ stream, stale, onChanged }: { stream: Stream; stale: boolean; onChanged: () => void }) {
-  const { loadOf, error, atMs } = useLoad(stream);
+  const { loadOf, error, atMs, windowMs } = useLoad(stream);
   const ranked = useMemo(() => stream.open.toSorted(byHeat(loadOf)), [stream.open, loadOf]);
   const [selected, select] = useSelection(stream, ranked[0], loadOf(ranked[0]).share > 0);
   const [key, setKey] = useState("");
@@ -50,7 +46,7 @@ function Explorer({ stream, stale, onChanged }: { stream: Stream; stale: boolean
 
   return (
     <>
-      <Verdict ranked={ranked} loadOf={loadOf} />
+      <Verdict ranked={ranked} loadOf={loadOf} windowMs={windowMs} />
       {error && !stale && <Notice tone="warn">{error.message}</Notice>}
       <HashChart stream={stream} loadOf={loadOf} selected={selected} hash={hash} onSelect={select}>
         {stream.auto ? (

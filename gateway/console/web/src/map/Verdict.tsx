@@ -1,4 +1,4 @@
-import { formatByteRate, formatPercent, plural } from "../lib/format";
+import { formatByteRate, formatPercent, formatWindow, plural } from "../lib/format";
 import { heatTone } from "../streams/heat";
 import { Notice } from "../ui";
 import type { LoadOf, Shard } from "./data";
@@ -7,6 +7,8 @@ import { shareOf } from "./ranges";
 interface Props {
   ranked: Shard[];
   loadOf: LoadOf;
+  /** The time that the loads cover. */
+  windowMs?: number;
 }
 
 /** States which shard is hot, and which shards are offline. */
@@ -33,13 +35,18 @@ export function Verdict(props: Props) {
   );
 }
 
-function LoadSentence({ ranked, loadOf }: Props) {
+function LoadSentence({ ranked, loadOf, windowMs = 1000 }: Props) {
   const loads = ranked.map(loadOf);
   const unknown = loads.filter((load) => !load.known).length;
   const caveat = unknown > 0 && `The load of ${plural(unknown, "shard")} is unknown.`;
   const [top] = loads;
   if (top.share === 0 && top.throttled === 0)
-    return <>{caveat || `No records are arriving. The stream has ${plural(ranked.length, "open shard")}.`}</>;
+    return (
+      <>
+        {caveat ||
+          `No records have arrived ${formatWindow(windowMs)}. The stream has ${plural(ranked.length, "open shard")}.`}
+      </>
+    );
 
   const written = loads.reduce((sum, load) => sum + load.writeBytes, 0);
   const hot = loads.filter((load) => heatTone(load.share, load.throttled) !== "info").length;
@@ -55,7 +62,7 @@ function LoadSentence({ ranked, loadOf }: Props) {
           <strong>Shard {number} is the busiest</strong>,{" "}
         </>
       )}
-      at {formatPercent(top.share)} of its write limit.{" "}
+      at {formatPercent(top.share)} of its write limit {formatWindow(windowMs)}.{" "}
       {top.throttled > 0 && `It throttles ${plural(top.throttled, "record")} per second. `}
       <span class="muted">
         {ranked.length > 1 &&

@@ -1,7 +1,7 @@
 import { useMemo } from "preact/hooks";
 import { api } from "../lib/api";
 import { usePoll } from "../lib/hooks";
-import type { StreamSummary } from "../streams/StreamList";
+import type { StreamSummary } from "../streams/summary";
 import type { Range } from "./ranges";
 
 export interface Shard extends Range {
@@ -66,7 +66,8 @@ export type LoadOf = (shard: Shard) => Load;
 
 type LoadAnswer = Record<keyof Rates | "shards" | "unknown", number[]> & {
   atMs: number;
-  totalReadBytes?: number[];
+  windowMs?: number;
+  totalReadBytes: number[];
 };
 
 const idle: Load = { writeBytes: 0, writeRecords: 0, readBytes: 0, throttled: 0, share: 0, known: true };
@@ -85,7 +86,7 @@ export function useLoad(stream: Stream) {
       loads.set(number, {
         writeBytes: data.writeBytes[i],
         writeRecords: data.writeRecords[i],
-        readBytes: (data.totalReadBytes ?? data.readBytes)[i],
+        readBytes: data.totalReadBytes[i],
         throttled: data.throttled[i],
         share: writeShare(stream, data.writeBytes[i], data.writeRecords[i]),
         known: true,
@@ -93,7 +94,7 @@ export function useLoad(stream: Stream) {
     );
     return (shard) => loads.get(shard.number) ?? idle;
   }, [data, error]);
-  return { loadOf, error, atMs: data?.atMs };
+  return { loadOf, error, atMs: data?.atMs, windowMs: data?.windowMs };
 }
 
 /** Sorts throttled shards first, and then the busiest. */

@@ -17,7 +17,7 @@ import {
 import { FormButton } from "../manage/FormDialog";
 import { changeQueue, createQueue, deleteQueue, type Form } from "../manage/forms";
 import type { QueueDetails, Stream } from "../manage/model";
-import type { StreamSummary } from "../streams/StreamList";
+import type { StreamSummary } from "../streams/summary";
 import { type Answer, Card, Code, Fact, Lead, Notice, PageHeader, Stat } from "../ui";
 
 /** The counts are undefined if the queue's leader did not answer. */
@@ -108,13 +108,13 @@ function summarize(queue: Queue): Answer {
   };
 }
 
-function Page({ details: queue, onChange }: { details: Queue; onChange: () => void }) {
+function Page({ details: queue }: { details: Queue }) {
   const { name, deadLetters } = queue;
   const problem = problemOf(queue);
   return (
     <>
       <PageHeader title={name}>
-        <FormButton text="Change" form={changeQueue(queue, queue)} onDone={onChange} />
+        <FormButton text="Change" form={changeQueue(queue, queue)} />
         <FormButton text="Delete" form={deleteQueue(queue)} onDone={() => location.assign("#/queues")} />
       </PageHeader>
       <Lead {...(problem ?? summarize(queue))} tone={problem && "bad"} />
@@ -150,10 +150,7 @@ function Page({ details: queue, onChange }: { details: Queue; onChange: () => vo
             </Fact>
           </dl>
         </Card>
-        <Card
-          title="Dead letters"
-          actions={<DeadLettersButton queue={queue} count={deadLetters} onChange={onChange} />}
-        >
+        <Card title="Dead letters" actions={<DeadLettersButton queue={queue} count={deadLetters} />}>
           <p class="muted">
             A record becomes a dead letter when it reaches the delivery limit. Only the workers' logs show why
             they failed. Fix the cause, and restore the records before they expire with the stream's

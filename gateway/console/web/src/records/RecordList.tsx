@@ -19,6 +19,9 @@ const valuesPerCell = 3;
 const maxCharacters = 38;
 const minDataWidth = 320;
 
+/** Counts the cells of a text in a monospace font. East Asian characters take two, like the surrogate pairs of emoji. */
+const cellsOf = (text: string) => text.replace(/[\u1100-\u11ff\u2e80-\ud7ff\uf900-\uffef]/g, "  ").length;
+
 function formatArrival(ms: number) {
   const today = new Date(ms).toDateString() === new Date().toDateString();
   return today ? formatTime(ms) + formatMillis(ms) : formatDateTime(ms);
@@ -74,17 +77,21 @@ export function RecordList({
     { title: "Shard", width: 56, cell: ({ row }) => row.shard, wideOnly: true },
     {
       title: "Key",
-      width: fit("key", ({ row }) => row.key.length),
+      width: fit("key", ({ row }) => cellsOf(printable(row.key))),
       cell: ({ row }) => <KeyCell name={row.key} onKey={onKey} />,
     },
     ...view.columns.map((path) => ({
       title: printable(path),
       width: fit(`field ${path}`, (shown) =>
         Math.max(
-          path.length,
+          cellsOf(path),
           valuesIn(shown, path)
             .slice(0, valuesPerCell)
-            .reduce((sum, { start, end }) => sum + end - start + 2, -2),
+            .reduce(
+              (sum, { start, end }) =>
+                sum + cellsOf(shown.row.text.slice(start, Math.min(end, start + maxCharacters))) + 2,
+              -2,
+            ),
         )),
       cell: (shown: Shown) => <FieldCell shown={shown} path={path} onCondition={onCondition} />,
     })),

@@ -1,10 +1,12 @@
-import { useEffect, useMemo, useState } from "preact/hooks";
-import { plural } from "../lib/format";
+import { useEffect, useState } from "preact/hooks";
+import { api } from "../lib/api";
+import { formatDateTime, plural } from "../lib/format";
+import { usePoll } from "../lib/hooks";
 import { currentQuery, replaceQuery, streamHref, useRoute } from "../lib/router";
 import { pageSize, RecordList } from "../records/RecordList";
 import { layout } from "../records/view";
-import { byArrival, roomAfter, toRows, type Row } from "../tail/rows";
-import { Button, Card, Code, Dialog, Field, Lead, type Answer, type Tone } from "../ui";
+import { roomAfter, toRows, type Row } from "../tail/rows";
+import { Button, Card, Code, Dialog, Field, Lead, Loaded, type Answer, type Tone } from "../ui";
 import { DownloadDialog } from "./Download";
 import {
   fromAddress,
@@ -43,6 +45,16 @@ const fields: Record<keyof Query, [label: string, placeholder: string]> = {
   where: ["Further condition", ""],
 };
 
+/** A put that is in flight at a search's time needs this long to become readable. */
+const settleMs = 250;
+
+/** Writes the cluster's time into the address, which starts the search. */
+async function fixTime(_: unknown, signal: AbortSignal) {
+  const { nowMs = Date.now() } = await api<{ nowMs?: number }>("session", { signal });
+  await new Promise((resolve) => setTimeout(resolve, settleMs));
+  if (!signal.aborted) replaceQuery({ asof: new Date(nowMs).toISOString() });
+}
+
 const isValid = (query: Query) => Object.keys(problemsOf(query)).length === 0;
 
 function addressOf(query: Query) {
@@ -57,18 +69,24 @@ export function SearchView({ stream }: { stream: string }) {
   const [dialog, setDialog] = useState<"download" | "command">();
   const search = useSearch(stream, { convert: toRows, room });
   const { state, request, progress } = search;
-  const rows = useMemo(() => progress?.matches.toSorted(byArrival) ?? [], [progress]);
+  const rows = progress?.matches ?? [];
+  const linked = fromAddress(address);
+  const isWanted = queryPart(address) !== "" && isValid(linked);
+  const asOfMs = Date.parse(address.get("asof") ?? "") || undefined;
+  const clock = usePoll(isWanted && !asOfMs ? queryPart(address) : null, 2000, fixTime);
   const closeDialog = () => setDialog(undefined);
 
-  // A link, or the browser's Back, starts the search of its address.
+  // A link, or the browser's Back, fills the form and starts the search of its address.
   useEffect(() => {
-    const linked = fromAddress(address);
     setQuery(linked);
     setProblems(problemsOf(linked));
     closeDialog();
-    if (queryPart(address) && isValid(linked)) search.start(toRequest(linked));
-    else search.clear();
   }, [queryPart(address)]);
+
+  useEffect(() => {
+    if (isWanted && asOfMs) search.start(toRequest(linked, asOfMs));
+    else search.clear();
+  }, [queryPart(address), asOfMs]);
 
   useEffect(() => {
     if (request?.sequence && rows.length > 0 && !address.has("record")) replaceQuery({ record: rows[0].id });
@@ -87,7 +105,7 @@ export function SearchView({ stream }: { stream: string }) {
   function run(query: Query) {
     const next = addressOf(query);
     replaceQuery({ record: "" });
-    if (queryPart(new URLSearchParams(next)) === queryPart(address)) search.start(toRequest(query));
+    if (queryPart(new URLSearchParams(next)) === queryPart(address)) replaceQuery({ asof: "" });
     else location.assign(streamHref(stream, "search", next));
   }
 
@@ -122,6 +140,7 @@ export function SearchView({ stream }: { stream: string }) {
           </div>
         </form>
       </Card>
+      {isWanted && !asOfMs && <Loaded poll={clock}>{() => null}</Loaded>}
       {state !== "idle" && (
         <div class="row spread">
           <div>
@@ -146,19 +165,21 @@ export function SearchView({ stream }: { stream: string }) {
         <Card>
           <RecordList
             rows={rows}
-            caption=""
+            caption={asOfMs ? `As of ${formatDateTime(asOfMs)}.` : ""}
             oldestFirst
             stream={stream}
             sought={request!}
-            onCondition={(condition) => run(withCondition(fromAddress(address), condition))}
-            onKey={(key) => run({ ...fromAddress(address), key })}
+            onCondition={(condition) => run(withCondition(linked, condition))}
+            onKey={(key) => run({ ...linked, key })}
           />
         </Card>
       )}
       {dialog === "download" && <DownloadDialog stream={stream} request={request!} onClose={closeDialog} />}
       {dialog === "command" && (
         <Dialog title="Search in a terminal" onClose={closeDialog}>
-          <Code label="Shell">{toCommand(stream, query)}</Code>
+          <Code label="Shell">
+            {toCommand(stream, query, JSON.stringify(query) === JSON.stringify(linked) ? asOfMs : undefined)}
+          </Code>
           <p class="muted">The command prints every match in full, as JSON lines.</p>
         </Dialog>
       )}

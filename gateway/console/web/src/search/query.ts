@@ -52,7 +52,7 @@ export function toAddress(query: Partial<Query>): Record<string, string> {
 
 /** Returns the problem of each field that the page reads itself. The gateway checks the other fields. */
 export function problemsOf(query: Query): Partial<Query> {
-  const { fromMs, toMs, shards } = toRequest(query);
+  const { fromMs, toMs, shards } = toRequest(query, Date.now());
   const problems: Partial<Query> = {};
   if (query.from.trim() && fromMs === undefined) problems.from = timeHelp;
   if (query.to.trim() && toMs === undefined) problems.to = timeHelp;
@@ -69,22 +69,18 @@ export function withCondition(query: Query, condition: string): Query {
   return { ...query, [name]: both(query[name], condition) };
 }
 
-export function toRequest({
-  from,
-  to,
-  shards,
-  key,
-  text,
-  regexp,
-  json,
-  sequence,
-  where,
-}: Query): SearchRequest {
-  const nowMs = Date.now();
+/**
+ * With asOfMs, relative times count from that time, and later records are left out. The same query then has the same
+ * matches in the page, its address, its download and its command.
+ */
+export function toRequest(query: Query, asOfMs?: number): SearchRequest {
+  const { from, to, shards, key, text, regexp, json, sequence, where } = query;
+  const [fromMs, toMs] = [from, to].map((time) => parseTime(time, asOfMs));
+  const endsAsOf = asOfMs !== undefined && !sequence.trim() && (fromMs ?? 0) <= asOfMs;
   const allShards = shards.trim().toLowerCase() === "all";
   return {
-    fromMs: parseTime(from, nowMs),
-    toMs: parseTime(to, nowMs),
+    fromMs,
+    toMs: endsAsOf ? Math.min(toMs ?? asOfMs, asOfMs) : toMs,
     shards: allShards
       ? undefined
       : shards.match(/[^\s,]+/g)?.map((shard) => Number(/^(?:shardId-)?0*(\d{1,9})$/i.exec(shard)?.[1])),
@@ -97,9 +93,12 @@ export function toRequest({
   };
 }
 
-export function toCommand(stream: string, query: Query): string {
-  const { shards, key, text, regexp, where, pattern, sequence } = toRequest(query);
-  const [from, until] = [query.from, query.to].map((time) => asDuration(time) ?? inUTC(time).trim());
+export function toCommand(stream: string, query: Query, asOfMs?: number): string {
+  const { fromMs, toMs, shards, key, text, regexp, where, pattern, sequence } = toRequest(query, asOfMs);
+  const [from, until] =
+    asOfMs === undefined
+      ? [query.from, query.to].map((time) => asDuration(time) ?? inUTC(time).trim())
+      : [fromMs, toMs].map((ms) => (ms === undefined ? "" : new Date(ms).toISOString()));
   const shard = shards?.join(",");
   const flags = {
     format: "json",

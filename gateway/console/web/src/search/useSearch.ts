@@ -6,6 +6,7 @@ import type { SearchRequest } from "./query";
 interface Step {
   records: StoredRecord[];
   cursor: string;
+  order?: string;
   done: boolean;
   scanned: number;
   scannedBytes: number;
@@ -63,8 +64,12 @@ export function useSearch<Match>(stream: string, { convert, whole, room }: Optio
       try {
         // Without allShards, a gateway of 1.4.0 behind the same address reads only the shards of a key's hash.
         const options = { allShards: true, whole, locate: !whole, limit: limit() };
-        const body = { ...request, ...options, cursor: progress?.cursor };
-        const { records, ...step } = await api<Step>(`streams/${stream}/search`, { body, signal });
+        const body = { ...request, ...options, cursor: progress?.cursor, order: progress?.order };
+        const { records, ...step } = await api<Step>(`streams/${stream}/search`, {
+          body,
+          signal,
+          readOnly: true,
+        });
         const stuck =
           step.unreadable.length > 0 && step.scanned === progress?.scanned && step.total === progress.total;
         progress = {

@@ -4,6 +4,7 @@ import { useSession } from "../access/session";
 import { HealthBadge } from "../cluster/HealthBadge";
 import { WithFaults } from "../faults/FaultBanner";
 import { formatBytes, plural } from "../lib/format";
+import { usePoll } from "../lib/hooks";
 import { firstTab, streamHref, useRoute } from "../lib/router";
 import { FormButton } from "../manage/FormDialog";
 import { putRecord } from "../manage/forms";
@@ -12,6 +13,7 @@ import { IsMirror, useMirrors } from "../mirrors/model";
 import { layout } from "../records/view";
 import { pages, streamTabs } from "../routes";
 import { useSizes } from "../streams/sizes";
+import { RefusalNotice, SummaryContext, type StreamSummary } from "../streams/summary";
 import { Empty, PageHeader } from "../ui";
 import { ThemeSwitch } from "./ThemeSwitch";
 import "./shell.css";
@@ -68,39 +70,48 @@ function StreamPage({ stream, tab }: { stream: string; tab: string }) {
   const View = streamTabs.find(({ path }) => path === tab)?.view ?? NotFound;
   // These tabs put the name into a path of the API, where "." and ".." would select another route.
   const unreachable = [".", ".."].includes(stream) && ["map", "tail", "search", "metrics"].includes(tab);
-  const { sizes, refresh } = useSizes(stream);
-  const size = sizes.get(stream);
+  const size = useSizes(stream).get(stream);
+  // The stream's own route would also need the permission ListShards.
+  const listed = usePoll<{ streams: StreamSummary[] }>(`streams?stream=${stream}`).data?.streams;
+  const summary = listed?.find(({ name }) => name === stream);
   const mirror = useMirrors().get(stream);
   return (
     <IsMirror.Provider value={!!mirror}>
-      <div>
-        <PageHeader title={stream}>
-          {!mirror && <FormButton form={putRecord(stream)} onDone={refresh} />}
-        </PageHeader>
-        <p class="stream-size muted">
-          {size &&
-            `${size.partial ? "At least " : ""}${plural(size.records, "record")}, ${formatBytes(size.bytes)}`}
-          {(size?.compressionRatio ?? 1) > 1 && `, compressed about ${size?.compressionRatio} times`}
-        </p>
-        {mirror && <MirrorCard mirror={mirror} />}
-        <nav class="tabs" aria-label="Stream">
-          {streamTabs.map(({ path, title }) => (
-            <a
-              href={streamHref(stream, path, ["tail", "search"].includes(path) ? layout() : [])}
-              aria-current={path === tab && "page"}
-            >
-              {title}
-            </a>
-          ))}
-        </nav>
-      </div>
-      {unreachable ? (
-        <Empty title="This view cannot show this stream">
-          <p>Browsers remove the name “{stream}” from addresses. Use Consumers, Settings or the AWS CLI.</p>
-        </Empty>
-      ) : (
-        <View stream={stream} />
-      )}
+      <SummaryContext.Provider value={summary}>
+        <div>
+          <PageHeader title={stream}>
+            {!mirror && (
+              <FormButton form={putRecord(stream, summary)}>
+                <RefusalNotice />
+              </FormButton>
+            )}
+          </PageHeader>
+          <p class="stream-size muted">
+            {size &&
+              `${size.partial ? "At least " : ""}${plural(size.records, "record")}, ${formatBytes(size.bytes)}`}
+            {(size?.compressionRatio ?? 1) > 1 && `, compressed about ${size?.compressionRatio} times`}
+          </p>
+          <RefusalNotice />
+          {mirror && <MirrorCard mirror={mirror} />}
+          <nav class="tabs" aria-label="Stream">
+            {streamTabs.map(({ path, title }) => (
+              <a
+                href={streamHref(stream, path, ["tail", "search"].includes(path) ? layout() : [])}
+                aria-current={path === tab && "page"}
+              >
+                {title}
+              </a>
+            ))}
+          </nav>
+        </div>
+        {unreachable ? (
+          <Empty title="This view cannot show this stream">
+            <p>Browsers remove the name “{stream}” from addresses. Use Consumers, Settings or the AWS CLI.</p>
+          </Empty>
+        ) : (
+          <View stream={stream} />
+        )}
+      </SummaryContext.Provider>
     </IsMirror.Provider>
   );
 }

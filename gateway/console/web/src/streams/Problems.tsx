@@ -5,14 +5,13 @@ import {
   blocksProgress,
   consumerHref,
   formatOldest,
-  isStopped,
   kindNames,
   titleOf,
   type Consumer,
   type ConsumerListing,
 } from "../consumers/model";
 import { useSession } from "../access/session";
-import { capitalize, plural } from "../lib/format";
+import { capitalize } from "../lib/format";
 import type { Poll } from "../lib/hooks";
 import { streamHref } from "../lib/router";
 import type { Mirror } from "../mirrors/model";
@@ -29,7 +28,7 @@ interface Problem {
 const longLagSeconds = 15 * 60;
 const shownAtFirst = 6;
 
-const isUrgent = (reason: string) => blocksProgress(reason) || reason === "expired";
+const isUrgent = (reason: string) => (blocksProgress(reason) && reason !== "stopped") || reason === "expired";
 
 function ofTroubles(
   kind: string,
@@ -50,7 +49,6 @@ function ofConsumer(c: Consumer): Problem[] {
   if (reported.length > 0 || c.standby) return reported;
   const problem = (what: string) => [{ kind, href, text: `${subject} ${what}` }];
   if (!c.lag) return kind === "Consumer" ? [] : problem("can't be measured"); // a new application has no position yet
-  if (isStopped(c)) return problem(`has no workers, and ${plural(c.lag.records, "unread record")}`);
   return c.lag.seconds > longLagSeconds ? problem(`is ${formatOldest(c.lag)} behind`) : [];
 }
 

@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks";
-import { useSession } from "../access/session";
+import { EmptyList } from "../access/EmptyList";
 import {
   consumerHref,
   formatOldest,
@@ -11,13 +11,13 @@ import {
 } from "../consumers/model";
 import { awsCommand } from "../lib/cli";
 import {
-  capitalize,
   formatByteRate,
   formatBytes,
   formatDuration,
   formatNumber,
   formatPercent,
   formatRate,
+  formatWindow,
   plural,
 } from "../lib/format";
 import { usePoll, type Poll } from "../lib/hooks";
@@ -27,41 +27,35 @@ import { createStream } from "../manage/forms";
 import { CredentialsWarnings, PolicyWarnings, usePolicyWarnings } from "../manage/PolicyWarnings";
 import { MirrorBadges } from "../mirrors/Mirror";
 import { useMirrors, type Mirror } from "../mirrors/model";
-import { Badge, Card, Code, Empty, FilterInput, Loaded, Meter, PageHeader, Table, type Column } from "../ui";
+import { Badge, Card, Code, FilterInput, Loaded, Meter, PageHeader, Table, type Column } from "../ui";
 import { heatTone, hotShare } from "./heat";
 import { Problems } from "./Problems";
 import { useSizes, type Size } from "./sizes";
-
-export interface StreamSummary {
-  name: string;
-  status: string;
-  onDemand: boolean;
-  auto: boolean;
-  openShards: number;
-  retentionHours: number;
-  protected?: boolean;
-}
+import { sizeLimitOf, StateBadge, type StreamSummary } from "./summary";
 
 interface StreamLoad {
   writeBytes: number;
   writeRecords: number;
-  readBytes: number;
-  /** Absent if a gateway of 1.1.0 responds. */
-  totalReadBytes?: number;
+  totalReadBytes: number;
   throttled: number;
   hottestShard: number;
   hottestShare: number;
   partial?: boolean;
 }
 
+interface Loads {
+  streams: Record<string, StreamLoad>;
+  windowMs: number;
+}
+
 type Row = StreamSummary & { load?: StreamLoad; size?: Size; mirror?: Mirror; consumers: Consumer[] };
 
 export function StreamList() {
   const list = usePoll<{ streams: StreamSummary[] }>("streams");
-  const load = usePoll<{ streams: Record<string, StreamLoad> }>("load");
+  const load = usePoll<Loads>("load");
   const lag = usePoll<ConsumerListing>("consumers", 5000);
   const warnings = usePolicyWarnings();
-  const { sizes } = useSizes();
+  const sizes = useSizes();
   const mirrors = useMirrors();
   const consumers = lag.data && !lag.error ? lag.data.consumers : [];
   const loads = new Map(load.data && !load.error ? Object.entries(load.data.streams) : []);
@@ -110,7 +104,9 @@ const columns: Column<Row>[] = [
     title: "Retention",
     numeric: true,
     wideOnly: true,
-    cell: (row) => formatDuration(row.retentionHours * 3_600_000),
+    cell: (row) =>
+      formatDuration(row.retentionHours * 3_600_000) +
+      (sizeLimitOf(row) ? `, at most ${formatBytes(row.maxBytes!)}` : ""),
   },
   { title: "Shards", numeric: true, wideOnly: true, cell: (row) => formatNumber(row.openShards) },
   {
@@ -136,19 +132,19 @@ const columns: Column<Row>[] = [
     title: "Read rate",
     numeric: true,
     wideOnly: true,
-    cell: ({ load }) => (load ? formatByteRate(load.totalReadBytes ?? load.readBytes) : "–"),
+    cell: ({ load }) => (load ? formatByteRate(load.totalReadBytes) : "–"),
   },
   { title: "Largest lag", numeric: true, wideOnly: true, cell: (row) => <LargestLag {...row} /> },
   { title: "Busiest shard", numeric: true, cell: (row) => <BusiestShard {...row} /> },
 ];
 
-function Streams({ rows, load }: { rows: Row[]; load: Poll<unknown> }) {
+function Streams({ rows, load }: { rows: Row[]; load: Poll<Loads> }) {
   const [search, setSearch] = useState("");
   const found = rows.filter(({ name }) => name.toLowerCase().includes(search.trim().toLowerCase()));
   return (
     <>
-      {load.data && !load.error ? (
-        <Summary rows={rows} />
+      {load.data?.windowMs && !load.error ? (
+        <Summary rows={rows} windowMs={load.data.windowMs} />
       ) : (
         <p class="lead muted">{load.error ? "The load is unknown." : "Measuring the load…"}</p>
       )}
@@ -168,9 +164,10 @@ function Streams({ rows, load }: { rows: Row[]; load: Poll<unknown> }) {
   );
 }
 
-function Summary({ rows }: { rows: Row[] }) {
+function Summary({ rows, windowMs }: { rows: Row[]; windowMs: number }) {
   const loads = rows.flatMap(({ name, load }) => (load ? [{ name, ...load }] : []));
-  if (loads.length === 0) return <p class="lead">No records are arriving.</p>;
+  const idle = `No records have arrived ${formatWindow(windowMs)}. `;
+  if (loads.length === 0) return <p class="lead">{idle}</p>;
   const written = loads.reduce((sum, load) => sum + load.writeBytes, 0);
   const top = loads.reduce((a, b) => (b.hottestShare > a.hottestShare ? b : a));
   return (
@@ -188,7 +185,7 @@ function Summary({ rows }: { rows: Row[] }) {
           , at {formatPercent(top.hottestShare)} of its write limit.{" "}
         </>
       )}
-      {written > 0 ? `Producers write ${formatByteRate(written)} in total. ` : "No records are arriving. "}
+      {written > 0 ? `Producers wrote ${formatByteRate(written)} ${formatWindow(windowMs)}. ` : idle}
       {loads.some((load) => load.partial) && "This omits shards whose leader does not respond."}
     </p>
   );
@@ -196,13 +193,13 @@ function Summary({ rows }: { rows: Row[] }) {
 
 const shardHref = (stream: string, shard: number) => streamHref(stream, "map", { shard: String(shard) });
 
-function Name({ name, status, load, size, mirror, consumers, protected: isProtected }: Row) {
+function Name({ name, state, load, size, mirror, consumers, protected: isProtected }: Row) {
   return (
     <div class="row">
       <a class="breakable" href={streamHref(name)}>
         <strong>{name}</strong>
       </a>
-      {status !== "ACTIVE" && <Badge tone="info">{capitalize(status.toLowerCase())}</Badge>}
+      <StateBadge state={state} />
       {mirror && <MirrorBadges mirror={mirror} />}
       {isProtected && <Badge>Protected</Badge>}
       {!!load?.throttled && <Badge tone="bad">Throttled</Badge>}
@@ -248,22 +245,13 @@ function BusiestShard({ name, load }: Row) {
 }
 
 function NoStreams() {
-  const { unrestricted } = useSession();
   return (
-    <Card>
-      <Empty title="Create your first stream">
-        <p>
-          A stream stores records in shards. Each record's partition key selects a shard, and each shard keeps
-          its records in order. Create a stream here, or with any Kinesis client:
-        </p>
-        <Code label="AWS CLI">{awsCommand("CreateStream", { StreamName: "orders", ShardCount: 4 })}</Code>
-        {!unrestricted && (
-          <small>
-            If a stream is missing here, your access key lacks the permission DescribeStreamSummary for that
-            stream.
-          </small>
-        )}
-      </Empty>
-    </Card>
+    <EmptyList noun="streams" title="Create your first stream">
+      <p>
+        A stream stores records in shards. Each record's partition key selects a shard, and each shard keeps
+        its records in order. Create a stream here, or with any Kinesis client:
+      </p>
+      <Code label="AWS CLI">{awsCommand("CreateStream", { StreamName: "orders", ShardCount: 4 })}</Code>
+    </EmptyList>
   );
 }

@@ -13,7 +13,7 @@ export interface Size {
 /** Polls the size of one stream, or of all streams. It leaves out the streams of which nothing is known. */
 export function useSizes(stream?: string) {
   const path = stream ? `stream-sizes?stream=${stream}` : "stream-sizes";
-  const { data, error, refresh } = usePoll<{ streams: Record<string, Size> }>(path, 5000);
+  const { data, error } = usePoll<{ streams: Record<string, Size> }>(path, 5000);
   const sizes = data && !error ? Object.entries(data.streams) : [];
-  return { sizes: new Map(sizes.filter(([, size]) => size.records > 0 || !size.partial)), refresh };
+  return new Map(sizes.filter(([, size]) => size.records > 0 || !size.partial));
 }

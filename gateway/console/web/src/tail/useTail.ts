@@ -1,4 +1,4 @@
-import { useRef, useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { api } from "../lib/api";
 import { usePoll } from "../lib/hooks";
 import { replaceQuery, useRoute } from "../lib/router";
@@ -31,7 +31,10 @@ const replayStep = 400;
 const omittedParts = ({ partCount = 0, parts = [] }: StoredRecord) => partCount - parts.length;
 
 export function useTail(stream: string, filter: Filter) {
-  const from = Date.parse(useRoute().query.get("from") ?? "");
+  const { query } = useRoute();
+  const from = Date.parse(query.get("from") ?? "");
+  // A link with a new value of "live" starts the tail again, also if it is open and paused.
+  const live = query.get("live");
   const fromMs = Number.isNaN(from) ? undefined : from;
   const [run, setRun] = useState(0);
   const [paused, setPaused] = useState(false);
@@ -56,7 +59,8 @@ export function useTail(stream: string, filter: Filter) {
       omittedParts: records.reduce((sum, record) => sum + omittedParts(record), previous?.omittedParts ?? 0),
     };
   }
-  const poll = usePoll(`${stream}/${fromMs}/${run}`, latest.pauseMs, load);
+  const poll = usePoll(`${stream}/${fromMs}/${live}/${run}`, latest.pauseMs, load);
+  useEffect(() => setPaused(false), [live]);
 
   function resume() {
     latest.newMatches = 0;

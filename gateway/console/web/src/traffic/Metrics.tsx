@@ -1,10 +1,17 @@
 import { useState } from "preact/hooks";
-import { formatByteRate, formatDateTime, formatPercent, formatTime, plural } from "../lib/format";
+import {
+  formatByteRate,
+  formatDateTime,
+  formatPercent,
+  formatTime,
+  formatWindow,
+  plural,
+} from "../lib/format";
 import { streamHref, useRoute } from "../lib/router";
 import { Card, Loaded, Segments } from "../ui";
 import { Chart } from "./Chart";
 import { useHistory, type StreamHistory } from "./history";
-import { panelsOf, shardLimits } from "./panels";
+import { panelsOf } from "./panels";
 
 const minute = 60_000;
 const ranges: Record<string, number> = {
@@ -73,13 +80,12 @@ function ShardPicker({ stream, shard }: Subject) {
 }
 
 function Summary({ stream, shard, history }: Subject & { history: StreamHistory }) {
-  const { leaders, gateway, load, atMs } = history;
+  const { leaders, gateway, windowMs } = history;
   const subject = shard ? `Shard ${shard}` : "This stream";
-  const records = leaders.writeRecords.at(-1);
-  const bytes = leaders.writeBytes.at(-1) ?? 0;
-  const throttled = leaders.throttled.at(-1) ?? 0;
-  if (atMs.length === 0) return <>Waiting for the first measurement…</>;
-  if (records == null) {
+  const load = history.shardLoad ?? history.load;
+  const { writeRecords: records, writeBytes: bytes, throttled } = load;
+  if (!windowMs) return <>Waiting for the first measurement…</>;
+  if (load.partial) {
     return (
       <>
         The current load is unknown, because a shard leader did not respond.{" "}
@@ -87,12 +93,14 @@ function Summary({ stream, shard, history }: Subject & { history: StreamHistory 
       </>
     );
   }
-  if (records + throttled === 0) {
-    if (!shard && gateway.failedRecords.at(-1))
-      return <strong class="tone-bad">All puts to this stream fail now.</strong>;
-    return <>{subject} gets no records now. Choose “Put a record” to send a test record.</>;
-  }
-  const share = Math.max(records / shardLimits.writeRecords, bytes / shardLimits.writeBytes);
+  if (!shard && gateway.failedRecords.at(-1) && !leaders.writeRecords.at(-1) && !leaders.throttled.at(-1))
+    return <strong class="tone-bad">All puts to this stream fail now.</strong>;
+  if (records + throttled === 0)
+    return (
+      <>
+        {subject} got no records {formatWindow(windowMs)}. Choose “Put a record” to send a test record.
+      </>
+    );
   return (
     <>
       {subject} receives <strong>{plural(records, "record")}/s</strong> ({formatByteRate(bytes)})
@@ -102,7 +110,7 @@ function Summary({ stream, shard, history }: Subject & { history: StreamHistory 
           and <strong class="tone-bad">throttles {plural(throttled, "record")}/s</strong>
         </>
       )}
-      .{" "}
+      , on average {formatWindow(windowMs)}.{" "}
       {shard ? (
         "It is"
       ) : (
@@ -111,7 +119,7 @@ function Summary({ stream, shard, history }: Subject & { history: StreamHistory 
           busiest,
         </>
       )}{" "}
-      at {formatPercent(shard ? share : load.hottestShare)} of its write limit.
+      at {formatPercent(load.hottestShare)} of its write limit.
     </>
   );
 }

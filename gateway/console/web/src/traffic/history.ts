@@ -25,7 +25,19 @@ export interface History {
 
 export interface StreamHistory extends History {
   openShards: number;
-  load: { hottestShard: number; hottestShare: number };
+  load: Load;
+  shardLoad?: Load;
+  windowMs: number;
+}
+
+/** Mean rates per second. */
+interface Load {
+  writeRecords: number;
+  writeBytes: number;
+  throttled: number;
+  hottestShard: number;
+  hottestShare: number;
+  partial?: boolean;
 }
 
 /** With more points, the page starts again from the node's coarser history. */

@@ -17,6 +17,15 @@ const deniedTitle = "Your access key lacks this permission";
 
 export function ErrorNotice({ error }: { error?: Error }) {
   if (!error) return null;
+  if (error instanceof ApiError && error.mayHaveApplied) {
+    return (
+      <div role="alert">
+        <Notice tone="warn" title="The change may have been applied">
+          {error.message} Check the result before you try again.
+        </Notice>
+      </div>
+    );
+  }
   const code = error instanceof ApiError ? error.code : undefined;
   return (
     <Notice tone="bad" title={code === "AccessDeniedException" ? deniedTitle : code}>
@@ -66,9 +75,11 @@ export function Loaded<T>({ poll, children }: { poll: Poll<T>; children: (data: 
   return (
     <>
       {poll.error && (
-        <Notice tone="warn" title={`This view is from ${formatTime(poll.atMs!)}`}>
-          {poll.error.message} The page keeps trying.
-        </Notice>
+        <div class="stale">
+          <Notice tone="warn" title={`This view is from ${formatTime(poll.atMs!)}`}>
+            {poll.error.message} The page keeps trying.
+          </Notice>
+        </div>
       )}
       {children(poll.data)}
     </>

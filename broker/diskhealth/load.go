@@ -8,17 +8,18 @@ import (
 )
 
 const (
-	// A disk is loaded if the node has appended minLoad bytes within loadWindow. Less can't make a healthy disk slow.
+	// A disk is loaded if the node has appended minLoad bytes within loadWindow. The first burst of a load must reach it.
 	loadWindow = 10 * time.Second
-	minLoad    = 8 << 20
+	minLoad    = 2 << 20
 	// delayMemory is how long a slow sync under load counts. It spans the pauses between a saturated disk's bursts of flushes.
 	delayMemory = 30 * time.Second
 	// toleranceFactor allows for a batch that waits for two syncs, each of which meets reads or a burst of flushes.
 	toleranceFactor = 8
 	// MaxTolerance leaves a put time to succeed after an eviction, within the gateway's default timeout.
 	MaxTolerance = 4 * time.Second
-	// A loaded disk is saturated if the journal waits for it for saturatedBusy of loadWindow, with syncs of saturatedSync on
-	// average. Group commit keeps even a fast disk busy, but with short syncs.
+	// A disk is saturated if, within loadWindow, the journal has written saturatedLoad bytes and waited for saturatedBusy, with
+	// syncs of saturatedSync on average. Group commit keeps even a fast disk busy, but with short syncs.
+	saturatedLoad = 8 << 20
 	saturatedBusy = 6 * time.Second
 	saturatedSync = 20 * time.Millisecond
 )
@@ -75,13 +76,12 @@ func (l *Load) endInterval(now time.Time, appended int64, paused time.Duration) 
 	l.past = slices.DeleteFunc(l.past, func(i interval) bool { return now.Sub(i.end) >= delayMemory })
 	l.past = append(l.past, ended)
 	recent := l.sumSince(now.Add(-loadWindow))
-	isLoaded := recent.bytes >= minLoad
-	if !isLoaded {
+	if recent.bytes < minLoad {
 		l.past[len(l.past)-1].longest = 0
 	}
 	longest := l.sumSince(now.Add(-delayMemory)).longest
 	l.tolerance.Store(int64(min(toleranceFactor*longest, MaxTolerance)))
-	l.isSaturated.Store(isLoaded && recent.busy >= max(saturatedBusy, time.Duration(recent.syncs)*saturatedSync))
+	l.isSaturated.Store(recent.bytes >= saturatedLoad && recent.busy >= max(saturatedBusy, time.Duration(recent.syncs)*saturatedSync))
 }
 
 func (l *Load) sumSince(start time.Time) (sum interval) {

@@ -47,9 +47,14 @@ var bans = []ban{
 		reason:   "every broker must compute the same result from the same input",
 	},
 	{
-		packages: []string{"cmd/internal/sdk", "cmd/internal/input", "cmd/internal/work", "cmd/internal/function"},
+		packages: []string{"cmd/internal/sdk", "cmd/internal/mirror/api", "cmd/internal/input", "cmd/internal/work", "cmd/internal/function"},
 		imports:  []string{"gateway", "broker"},
 		reason:   "it is a client, which also works with AWS and with other releases",
+	},
+	{
+		packages: []string{"cmd/internal/use", "cmd/internal/operate", "cmd/internal/control", "cmd/internal/sdk"},
+		imports:  []string{"cmd/internal/mirror"},
+		reason:   "the mirror commands have one home",
 	},
 }
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"shardstream/admin/definition"
 	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck/definition"
 	"shardstream/internal/ownstore/mirrorstate"
 	words "shardstream/internal/text"
 	"shardstream/metadata"

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"shardstream/admin/definition"
+	"shardstream/admin/mirrorcheck/definition"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )

@@ -25,6 +25,7 @@ import (
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
+	"shardstream/cmd/internal/mirror"
 	"shardstream/cmd/internal/operate"
 	"shardstream/cmd/internal/serve"
 	"shardstream/cmd/internal/use"
@@ -54,7 +55,7 @@ type commandLine struct {
 	Queue      use.QueueCmd          `cmd:"" help:"Create and inspect queues, and restore their dead letters."`
 	Channel    use.ChannelCmd        `cmd:"" help:"Deliver streams to S3 buckets and Iceberg tables, and show their progress."`
 	Mapping    use.MappingCmd        `cmd:"" help:"Call Lambda handlers with the records of streams, and show their progress."`
-	Mirror     use.MirrorCmd         `cmd:"" help:"Follow a stream on AWS or in another cluster, and take over from it."`
+	Mirror     mirror.Cmd            `cmd:"" help:"Follow a stream on AWS or in another cluster, and take over from it."`
 	Work       use.WorkCmd           `cmd:"" help:"Run a command for each record of a queue."`
 	Function   use.FunctionCmd       `cmd:"" help:"Run an unchanged Lambda handler for event source mappings, without Docker."`
 	WorkGuard  use.WorkGuardCmd      `cmd:"" hidden:""`

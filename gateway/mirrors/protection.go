@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"shardstream/admin/definition"
+	"shardstream/admin/mirrorcheck/definition"
 	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/leaders"
 	"shardstream/gateway/mirrors/redact"

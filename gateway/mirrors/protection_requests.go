@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"shardstream/admin/definition"
 	"shardstream/admin/mirrorcheck"
+	"shardstream/admin/mirrorcheck/definition"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/mirrors/restrict"
 	"shardstream/gateway/mirrors/source"

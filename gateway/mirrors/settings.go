@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"shardstream/admin/definition"
+	"shardstream/admin/mirrorcheck/definition"
 	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/mirrors/copier"

@@ -3,8 +3,8 @@ package mirrors
 import (
 	"slices"
 
-	"shardstream/admin/definition"
 	"shardstream/admin/mirrorcheck"
+	"shardstream/admin/mirrorcheck/definition"
 	"shardstream/gateway/access/permission"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"

@@ -15,7 +15,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/admin/definition"
+	"shardstream/admin/mirrorcheck/definition"
 	"shardstream/test/harness/cluster"
 	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"

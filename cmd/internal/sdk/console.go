@@ -28,10 +28,11 @@ const (
 // certificates. It sends in as JSON unless in is nil, and decodes the answer into out. The API's
 // refusals are of the type CallError, which wraps a *loss.Error if a loss has stopped the call.
 func CallConsole(ctx context.Context, client *kinesis.Client, method, path string, in, out any) error {
-	return callConsoleWithin(ctx, consoleTimeout, client, method, path, in, out)
+	return CallConsoleWithin(ctx, consoleTimeout, client, method, path, in, out)
 }
 
-func callConsoleWithin(ctx context.Context, timeout time.Duration, client *kinesis.Client, method, path string, in, out any) error {
+// CallConsoleWithin is like CallConsole with another timeout.
+func CallConsoleWithin(ctx context.Context, timeout time.Duration, client *kinesis.Client, method, path string, in, out any) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	request, err := consoleRequest(ctx, client.Options(), method, path, in)

@@ -73,8 +73,8 @@ func (s *Stream) awaitActive(ctx context.Context) error {
 	})
 }
 
-// changeStream runs an operation that needs an active stream, and waits until it has taken effect.
-func changeStream[In, Out any](ctx context.Context, s *Stream, operation func(context.Context, *In, ...func(*kinesis.Options)) (*Out, error), in *In) error {
+// ChangeStream runs an operation that needs an active stream, and waits until it has taken effect.
+func ChangeStream[In, Out any](ctx context.Context, s *Stream, operation func(context.Context, *In, ...func(*kinesis.Options)) (*Out, error), in *In) error {
 	if s.StreamStatus != types.StreamStatusActive {
 		if err := s.awaitActive(ctx); err != nil {
 			return err
@@ -91,10 +91,10 @@ func changeStream[In, Out any](ctx context.Context, s *Stream, operation func(co
 func (s *Stream) SetRetention(ctx context.Context, hours int32) error {
 	switch {
 	case hours > *s.RetentionPeriodHours:
-		return changeStream(ctx, s, s.client.IncreaseStreamRetentionPeriod,
+		return ChangeStream(ctx, s, s.client.IncreaseStreamRetentionPeriod,
 			&kinesis.IncreaseStreamRetentionPeriodInput{StreamName: s.StreamName, StreamARN: s.StreamARN, RetentionPeriodHours: &hours})
 	case hours < *s.RetentionPeriodHours:
-		return changeStream(ctx, s, s.client.DecreaseStreamRetentionPeriod,
+		return ChangeStream(ctx, s, s.client.DecreaseStreamRetentionPeriod,
 			&kinesis.DecreaseStreamRetentionPeriodInput{StreamName: s.StreamName, StreamARN: s.StreamARN, RetentionPeriodHours: &hours})
 	}
 	return nil
@@ -104,17 +104,17 @@ func (s *Stream) SetMode(ctx context.Context, mode types.StreamMode) error {
 	if s.OnDemand() == (mode == types.StreamModeOnDemand) {
 		return nil
 	}
-	return changeStream(ctx, s, s.client.UpdateStreamMode,
+	return ChangeStream(ctx, s, s.client.UpdateStreamMode,
 		&kinesis.UpdateStreamModeInput{StreamARN: s.StreamARN, StreamModeDetails: &types.StreamModeDetails{StreamMode: mode}})
 }
 
 func (s *Stream) SetMaxRecordSize(ctx context.Context, kib int32) error {
-	return changeStream(ctx, s, s.client.UpdateMaxRecordSize, &kinesis.UpdateMaxRecordSizeInput{StreamARN: s.StreamARN, MaxRecordSizeInKiB: &kib})
+	return ChangeStream(ctx, s, s.client.UpdateMaxRecordSize, &kinesis.UpdateMaxRecordSizeInput{StreamARN: s.StreamARN, MaxRecordSizeInKiB: &kib})
 }
 
 // Encrypt encrypts later records with a new data key, which the key with this id wraps.
 func (s *Stream) Encrypt(ctx context.Context, keyID string) error {
-	return changeStream(ctx, s, s.client.StartStreamEncryption,
+	return ChangeStream(ctx, s, s.client.StartStreamEncryption,
 		&kinesis.StartStreamEncryptionInput{StreamName: s.StreamName, StreamARN: s.StreamARN, EncryptionType: types.EncryptionTypeKms, KeyId: &keyID})
 }
 
@@ -122,7 +122,7 @@ func (s *Stream) StopEncryption(ctx context.Context) error {
 	if s.EncryptionType != types.EncryptionTypeKms {
 		return nil
 	}
-	return changeStream(ctx, s, s.client.StopStreamEncryption,
+	return ChangeStream(ctx, s, s.client.StopStreamEncryption,
 		&kinesis.StopStreamEncryptionInput{StreamName: s.StreamName, StreamARN: s.StreamARN, EncryptionType: types.EncryptionTypeKms, KeyId: s.KeyId})
 }
 
@@ -146,14 +146,14 @@ func (s *Stream) Tags(ctx context.Context) (map[string]string, error) {
 func (s *Stream) ChangeTags(ctx context.Context, set map[string]string, remove []string) error {
 	if len(set) > 0 {
 		in := &kinesis.AddTagsToStreamInput{StreamName: s.StreamName, StreamARN: s.StreamARN, Tags: set}
-		if err := changeStream(ctx, s, s.client.AddTagsToStream, in); err != nil {
+		if err := ChangeStream(ctx, s, s.client.AddTagsToStream, in); err != nil {
 			return err
 		}
 	}
 	if len(remove) == 0 {
 		return nil
 	}
-	return changeStream(ctx, s, s.client.RemoveTagsFromStream, &kinesis.RemoveTagsFromStreamInput{StreamName: s.StreamName, StreamARN: s.StreamARN, TagKeys: remove})
+	return ChangeStream(ctx, s, s.client.RemoveTagsFromStream, &kinesis.RemoveTagsFromStreamInput{StreamName: s.StreamName, StreamARN: s.StreamARN, TagKeys: remove})
 }
 
 // Queues returns the stream's queues.

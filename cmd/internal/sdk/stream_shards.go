@@ -71,7 +71,7 @@ func (s *Stream) Scale(ctx context.Context, target int32, run func(from, to int3
 	}
 	for i, count := range scaleSteps(*s.OpenShardCount, target) {
 		err := run(*s.OpenShardCount, count, func() error {
-			return changeStream(ctx, s, s.client.UpdateShardCount, &kinesis.UpdateShardCountInput{
+			return ChangeStream(ctx, s, s.client.UpdateShardCount, &kinesis.UpdateShardCountInput{
 				StreamName: s.StreamName, StreamARN: s.StreamARN, TargetShardCount: &count, ScalingType: types.ScalingTypeUniformScaling,
 			})
 		})
@@ -101,7 +101,7 @@ func (s *Stream) Split(ctx context.Context, number uint32, at *big.Int) ([]Shard
 		at.Add(at, big.NewInt(1)).Rsh(at, 1)
 	}
 	in := &kinesis.SplitShardInput{StreamName: s.StreamName, StreamARN: s.StreamARN, ShardToSplit: &parent.Name, NewStartingHashKey: new(at.String())}
-	if err := changeStream(ctx, s, s.client.SplitShard, in); err != nil {
+	if err := ChangeStream(ctx, s, s.client.SplitShard, in); err != nil {
 		return nil, err
 	}
 	return s.childrenOf(ctx, parent)
@@ -127,7 +127,7 @@ func (s *Stream) Merge(ctx context.Context, a, b uint32) ([]Shard, error) {
 	}
 	slices.SortFunc(pair, func(x, y Shard) int { return x.Start.Cmp(y.Start) })
 	in := &kinesis.MergeShardsInput{StreamName: s.StreamName, StreamARN: s.StreamARN, ShardToMerge: &pair[0].Name, AdjacentShardToMerge: &pair[1].Name}
-	if err := changeStream(ctx, s, s.client.MergeShards, in); err != nil {
+	if err := ChangeStream(ctx, s, s.client.MergeShards, in); err != nil {
 		return nil, err
 	}
 	return s.childrenOf(ctx, pair[0])

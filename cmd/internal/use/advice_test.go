@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"shardstream/cmd/internal/advice"
+	"shardstream/cmd/internal/cli"
 	"shardstream/test/harness/testkit"
 )
 
@@ -110,7 +111,7 @@ func isSafeForAdvice(n ast.Node) bool {
 			return false
 		}
 		function, first := types.ExprString(n.Fun), types.ExprString(n.Args[0])
-		return addsFlags.MatchString(function) || first == "e.Stderr" || function == "line" && slices.Contains(adviceLabels, strings.Trim(first, `" `))
+		return addsFlags.MatchString(function) || first == "e.Stderr" || function == "line" && slices.Contains(cli.AdviceLabels, strings.Trim(first, `" `))
 	}
 	return false
 }

@@ -274,7 +274,7 @@ func (c *channelUpdateCmd) Run(e *cli.Env) error {
 		return err
 	}
 	if c.Freshness == nil && c.Logging == nil { // the API needs a setting
-		c.Freshness = new(ageOf(channelRowOf(ch).Freshness))
+		c.Freshness = new(cli.AgeOf(channelRowOf(ch).Freshness))
 	}
 	in := &kinesis.UpdateChannelInput{}
 	if c.Logging != nil {

@@ -16,7 +16,7 @@ import (
 type channelRedeliverCmd struct {
 	channelFlags
 	Timeout time.Duration `default:"20m" help:"How long to wait. The redelivery continues afterwards."`
-	missingFlag
+	cli.MissingFlag
 	cli.JSONFlag
 }
 
@@ -57,7 +57,7 @@ func (c *channelRedeliverCmd) Run(e *cli.Env) error {
 			text.Plural(result.Left, "dead letter"), cmp.Or(text.Printable([]byte(p.Error)), "see the gateways' logs"))
 	}
 	if missing := result.FailedAgain + result.Left; missing > 0 {
-		return c.check(loss.Records(missing, "the destination of channel %s still lacks %s: %s", row.Name, text.Plural(missing, "record"), row.whyNotRedelivered()))
+		return c.CheckMissing(loss.Records(missing, "the destination of channel %s still lacks %s: %s", row.Name, text.Plural(missing, "record"), row.whyNotRedelivered()))
 	}
 	return nil
 }

@@ -117,10 +117,6 @@ func (r *channelRow) warning() string {
 	return r.Reason
 }
 
-func ageOf[N int | int32 | int64 | float64](seconds N) time.Duration {
-	return time.Duration(seconds) * time.Second
-}
-
 type channelListCmd struct {
 	connect.EndpointFlags
 	JSON bool `name:"json" help:"Print JSON."`
@@ -168,7 +164,7 @@ func (c *channelListCmd) Run(e *cli.Env) error {
 		figures := "-\t-\t-\t-"
 		if p := r.Progress; p != nil {
 			figures = fmt.Sprintf("%s\t%s\t%s\t%v",
-				text.Count(p.Records), text.Count(p.DeadLetters), text.Count(p.Lag.Records), ageOf(p.Lag.Seconds))
+				text.Count(p.Records), text.Count(p.DeadLetters), text.Count(p.Lag.Records), cli.AgeOf(p.Lag.Seconds))
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n",
 			r.Name, withStandby(r.Status, r.Standby), r.Stream, cli.Dash(r.Destination), figures, text.Printable([]byte(cmp.Or(r.problem(w), r.warning(), "none"))))
@@ -179,7 +175,7 @@ type channelStatusCmd struct {
 	channelFlags
 	Wait    bool          `help:"First wait until the channel has finished all records that were put before this command."`
 	Timeout time.Duration `default:"20m" help:"How long --wait may take."`
-	missingFlag
+	cli.MissingFlag
 	JSON bool `name:"json" help:"Print JSON."`
 }
 
@@ -207,7 +203,7 @@ func (c *channelStatusCmd) Run(e *cli.Env) error {
 		if err := ch.AwaitDelivered(ctx); err != nil && ctx.Err() == context.DeadlineExceeded {
 			r := channelRowOf(ch)
 			return fmt.Errorf("channel %s still has undelivered records after %v: %s", r.Name, c.Timeout,
-				cmp.Or(text.Printable([]byte(r.obstacle())), fmt.Sprintf("its freshness is %v", ageOf(r.Freshness))))
+				cmp.Or(text.Printable([]byte(r.obstacle())), fmt.Sprintf("its freshness is %v", cli.AgeOf(r.Freshness))))
 		} else if err != nil {
 			return err
 		}
@@ -218,7 +214,7 @@ func (c *channelStatusCmd) Run(e *cli.Env) error {
 	}
 	p := r.Progress
 	if missing := p.DeadLetters + p.Expired; missing > 0 {
-		return c.check(loss.Records(missing, "the destination of channel %s lacks %s: %s, and %s expired or trimmed before delivery",
+		return c.CheckMissing(loss.Records(missing, "the destination of channel %s lacks %s: %s, and %s expired or trimmed before delivery",
 			r.Name, text.Plural(missing, "record"), text.Plural(p.DeadLetters, "dead letter"), text.Count(p.Expired)))
 	}
 	return nil
@@ -228,7 +224,7 @@ func (c *channelStatusCmd) Run(e *cli.Env) error {
 const shownShards = 5
 
 func (r *channelRow) print(table io.Writer) {
-	line := detailLines(table)
+	line := cli.DetailLines(table)
 	fmt.Fprintf(table, "channel %s: %s, created %s\n", r.Name, withStandby(r.Status, r.Standby), r.Created)
 	line("PROBLEM", strings.ReplaceAll(r.problem(table), cli.Advice(table, "'shardstream channel status "+r.Name+"'"), "the output below"))
 	if line("WARNING", r.warning()); r.warning() != "" {
@@ -236,7 +232,7 @@ func (r *channelRow) print(table io.Writer) {
 	}
 	line("ARN", r.ARN)
 	line("stream", fmt.Sprintf("%s, format %s", r.Stream, r.Format))
-	line("destination", fmt.Sprintf("%s, compression %s, freshness %v", r.Destination, r.Compression, ageOf(r.Freshness)))
+	line("destination", fmt.Sprintf("%s, compression %s, freshness %v", r.Destination, r.Compression, cli.AgeOf(r.Freshness)))
 	line("keys", r.KeyTemplate)
 	line("schema", r.schemaText())
 	line("role", r.Role)
@@ -269,7 +265,7 @@ func (r *channelRow) print(table io.Writer) {
 	}
 	line("waiting", waitingText(p.Lag.Records, len(p.Shards), p.Lag.Seconds))
 	for _, s := range p.Shards[:min(len(p.Shards), shownShards)] {
-		line("", stream.ShardName(s.Number)+": "+cmp.Or(s.Problem, fmt.Sprintf("%s, %v", text.Plural(s.End-s.Next, "record"), ageOf(s.Seconds))))
+		line("", stream.ShardName(s.Number)+": "+cmp.Or(s.Problem, fmt.Sprintf("%s, %v", text.Plural(s.End-s.Next, "record"), cli.AgeOf(s.Seconds))))
 		printOldestRecord(line, r.Stream, s.Number, s.OldestSequence)
 	}
 }
@@ -285,5 +281,5 @@ func waitingText(records uint64, shards int, oldest float64) string {
 	if shards == 0 {
 		return "nothing"
 	}
-	return fmt.Sprintf("%s in %s, the oldest for %v", text.Plural(records, "record"), text.Plural(shards, "shard"), ageOf(oldest))
+	return fmt.Sprintf("%s in %s, the oldest for %v", text.Plural(records, "record"), text.Plural(shards, "shard"), cli.AgeOf(oldest))
 }

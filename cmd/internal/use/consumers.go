@@ -123,7 +123,7 @@ func (c *consumersDescribeCmd) Run(e *cli.Env) error {
 	}
 	hints := cli.NewTable(e.Stderr) // scripts count the lines of the tables on stdout
 	for _, n := range list {
-		printStuckRecords(detailLines(hints), n.Name, n.Stream, n.Shards, math.MaxInt)
+		printStuckRecords(cli.DetailLines(hints), n.Name, n.Stream, n.Shards, math.MaxInt)
 	}
 	return errors.Join(err, hints.Flush())
 }
@@ -135,10 +135,10 @@ func printConsumers(table io.Writer, list []*lag.Consumer) {
 		if n.Kind == lag.FanOut || n.Kind == lag.Queue || n.Kind == lag.Harlow {
 			workers = "-"
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", cell(n.Name), kindOf(n), cli.Dash(n.Stream), workers, lagColumns(n.Lag))
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", cli.Cell(n.Name), kindOf(n), cli.Dash(n.Stream), workers, lagColumns(n.Lag))
 	}
 	for _, n := range list {
-		title := fmt.Sprintf("\n%s (%s):", cell(n.Name), strings.TrimSuffix(string(n.Kind)+", "+n.Stream, ", "))
+		title := fmt.Sprintf("\n%s (%s):", cli.Cell(n.Name), strings.TrimSuffix(string(n.Kind)+", "+n.Stream, ", "))
 		switch {
 		case problemOf(n) != "":
 			fmt.Fprintln(table, title, text.Printable([]byte(problemOf(n))))
@@ -151,18 +151,18 @@ func printConsumers(table io.Writer, list []*lag.Consumer) {
 			fmt.Fprintln(table, "SHARD\tSTATE\tOWNER\tRENEWED\tLAG\tOLDEST\tCHECKPOINT")
 		}
 		for _, s := range n.Shards {
-			owner := cell(s.Owner)
+			owner := cli.Cell(s.Owner)
 			if s.Active && s.Owner == "" {
 				owner = "(subscribed)"
 			} else if !s.Active && s.Owner != "" {
 				owner += " (expired)"
 			}
 			fmt.Fprintf(table, "%d\t%s\t%s\t%s\t%s\t%s\n",
-				s.Number, s.State, owner, cli.Dash(text.Time(s.RenewedMs)), lagColumns(s.Lag), cell(s.Checkpoint))
+				s.Number, s.State, owner, cli.Dash(text.Time(s.RenewedMs)), lagColumns(s.Lag), cli.Cell(s.Checkpoint))
 		}
 		if n.Mapping != nil && len(n.Shards) > 0 {
 			fmt.Fprintln(table)
-			printMappingProgress(detailLines(table), n.Mapping.Progress)
+			printMappingProgress(cli.DetailLines(table), n.Mapping.Progress)
 		}
 	}
 }
@@ -185,18 +185,11 @@ func kindOf(n *lag.Consumer) string {
 	return fmt.Sprintf("%s (%s)", n.Kind, strings.Join(notes, ", "))
 }
 
-// cell escapes the control characters in a text that a client wrote. It also cuts the text, because
-// each row is as wide as the widest.
-func cell(s string) string {
-	quoted := fmt.Sprintf("%.300q", cli.Dash(s))
-	return quoted[1 : len(quoted)-1]
-}
-
 func lagColumns(l *lag.Lag) string {
 	if l == nil {
 		return "unknown\t-"
 	}
-	oldest := ageOf(l.Seconds).String()
+	oldest := cli.AgeOf(l.Seconds).String()
 	if l.Estimated {
 		oldest = "at most " + oldest
 	}
@@ -227,7 +220,7 @@ Examples:
 }
 
 func (c *consumersRewindCmd) Run(e *cli.Env) error {
-	to, err := positionFlag("--to", c.To)
+	to, err := cli.ParsePosition("--to", c.To)
 	if err != nil {
 		return err
 	}
@@ -292,7 +285,7 @@ func printRewind(w io.Writer, steps []lag.Step) error {
 		if s.Before != nil {
 			before = text.Count(*s.Before)
 		}
-		fmt.Fprintf(table, "%s\t%d\t%s\t%s\t%s\t%s\n", s.Stream, s.Shard, before, text.Count(s.After), cell(s.From), s.To)
+		fmt.Fprintf(table, "%s\t%d\t%s\t%s\t%s\t%s\n", s.Stream, s.Shard, before, text.Count(s.After), cli.Cell(s.From), s.To)
 	}
 	if len(steps) > 0 && steps[0].WindowSeconds != nil && *steps[0].WindowSeconds > 0 {
 		fmt.Fprintf(table, "The mapping repeats only whole tumbling windows of %v, so that no partial result replaces a complete one.\n",

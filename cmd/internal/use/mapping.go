@@ -62,7 +62,7 @@ func namesMappingExactly(name, id, function string) bool {
 // noteChosenMapping tells the user if a function's name has selected the mapping of a version or an alias.
 func noteChosenMapping(e *cli.Env, name, id, function string) {
 	if !namesMappingExactly(name, id, function) {
-		fmt.Fprintf(e.Stderr, "note: %s has no mapping of its own, so this command uses mapping %s of %s\n", name, cell(id), cell(function))
+		fmt.Fprintf(e.Stderr, "note: %s has no mapping of its own, so this command uses mapping %s of %s\n", name, cli.Cell(id), cli.Cell(function))
 	}
 }
 

@@ -100,7 +100,7 @@ func (c *mappingSkipCmd) choose(n *lag.Consumer) (none lag.FailingBatch, _ error
 
 func (c *mappingSkipCmd) confirm(e *cli.Env, m *sdk.Mapping, b lag.FailingBatch) error {
 	table := cli.NewTable(e.Stderr)
-	line := detailLines(table)
+	line := cli.DetailLines(table)
 	printBatch(line, m.UUID, m.Stream(), b)
 	line("failure record", cmp.Or(m.DestinationConfig.OnFailure.Destination, "not sent, because the mapping has no on-failure destination"))
 	if err := table.Flush(); err != nil {

@@ -152,23 +152,8 @@ func (c *mappingDescribeCmd) Run(e *cli.Env) error {
 	return c.Print(e, r, r.print)
 }
 
-// adviceLabels lists the names under which detailLines prints suggested commands.
-var adviceLabels = []string{"do", "read it", "skip it", "narrow it", "read oldest", "more batches"}
-
-// detailLines returns a function that prints a name and a value, unless the value is empty. Functions choose some values.
-func detailLines(w io.Writer) func(name, value string) {
-	return func(name, value string) {
-		if slices.Contains(adviceLabels, strings.TrimSpace(name)) {
-			value = cli.Advice(w, value)
-		}
-		if value != "" {
-			fmt.Fprintf(w, "  %s\t%s\n", name, text.Printable([]byte(value)))
-		}
-	}
-}
-
 func (r *mappingRow) print(w io.Writer) {
-	line, s := detailLines(w), r.Settings
+	line, s := cli.DetailLines(w), r.Settings
 	fmt.Fprintf(w, "mapping %s: %s\n", r.UUID, withStandby(r.State, r.Standby))
 	line("PROBLEM", r.Problem)
 	for _, t := range r.Troubles {
@@ -187,7 +172,7 @@ func (r *mappingRow) print(w io.Writer) {
 	}
 	line("stream", r.Stream+", from "+from)
 	line("batches", fmt.Sprintf("up to %s, window %v, %d at a time for each shard",
-		text.Plural(s.BatchSize, "record"), ageOf(s.MaximumBatchingWindowInSeconds), s.ParallelizationFactor))
+		text.Plural(s.BatchSize, "record"), cli.AgeOf(s.MaximumBatchingWindowInSeconds), s.ParallelizationFactor))
 	if r.Unpacks {
 		line("aggregates", "unpacked: the function gets the KPL's user records")
 	}
@@ -195,7 +180,7 @@ func (r *mappingRow) print(w io.Writer) {
 		line("filter", f.Pattern)
 	}
 	if s.TumblingWindowInSeconds > 0 {
-		line("tumbling window", ageOf(s.TumblingWindowInSeconds).String())
+		line("tumbling window", cli.AgeOf(s.TumblingWindowInSeconds).String())
 	}
 	line("retries", retryRules(s))
 	line("on failure", s.DestinationConfig.OnFailure.Destination)
@@ -208,7 +193,7 @@ func (r *mappingRow) print(w io.Writer) {
 	line("waiting", waitingText(r.Lag.Records, len(behind), r.Lag.Seconds))
 	slices.SortStableFunc(behind, func(a, b lag.Shard) int { return cmp.Compare(b.Lag.Seconds, a.Lag.Seconds) })
 	for _, s := range behind[:min(len(behind), shownShards)] {
-		figures := fmt.Sprintf("%s: %s, %v", stream.ShardName(s.Number), text.Plural(s.Lag.Records, "record"), ageOf(s.Lag.Seconds))
+		figures := fmt.Sprintf("%s: %s, %v", stream.ShardName(s.Number), text.Plural(s.Lag.Records, "record"), cli.AgeOf(s.Lag.Seconds))
 		line("", strings.TrimSuffix(figures+": "+s.Error, ": "))
 	}
 }
@@ -219,7 +204,7 @@ func retryRules(s sdk.MappingSettings) string {
 		rules = fmt.Sprint("at most ", s.MaximumRetryAttempts)
 	}
 	if s.MaximumRecordAgeInSeconds > 0 {
-		rules += fmt.Sprint(", up to an age of ", ageOf(s.MaximumRecordAgeInSeconds))
+		rules += fmt.Sprint(", up to an age of ", cli.AgeOf(s.MaximumRecordAgeInSeconds))
 	}
 	if s.BisectBatchOnFunctionError {
 		rules += ", with bisection"

@@ -182,12 +182,12 @@ func (d queueDetails) print(w io.Writer) {
 	if d.MaxReceives > 0 {
 		receives = fmt.Sprintf("%d, then a record becomes a dead letter", d.MaxReceives)
 	}
-	line := detailLines(w)
+	line := cli.DetailLines(w)
 	fmt.Fprintf(w, "queue %s: %s, created %s\n", d.Name, withStandby(d.Status, d.Standby), d.Created)
 	line("PROBLEM", cli.Advice(w, d.Problem))
 	line("ARN", d.ARN)
 	line("stream", fmt.Sprintf("%s, from %s (%s)", d.Stream, d.From, cli.Dash(d.Start)))
-	line("visibility", ageOf(d.Visibility).String())
+	line("visibility", cli.AgeOf(d.Visibility).String())
 	line("max receives", receives)
 	if b := d.Backlog; b != nil {
 		counts := fmt.Sprintf("%s visible, %s in flight, %s", text.Count(b.Visible), text.Count(b.InFlight), text.Plural(b.Dead, "dead letter"))

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"shardstream/admin/lag"
+	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/parallel"
@@ -47,7 +48,7 @@ func (b *backlogRow) columns() string {
 func (b *backlogRow) oldest() string {
 	s := "none"
 	if b.Visible+b.InFlight > 0 {
-		s = ageOf(b.Oldest).String()
+		s = cli.AgeOf(b.Oldest).String()
 	} else if b.Incomplete {
 		s = "unknown"
 	}

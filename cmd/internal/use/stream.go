@@ -1,4 +1,4 @@
-// Package use has the commands that work with streams and their records, consumers, queues, channels, mappings and mirrors.
+// Package use has the commands that work with streams and their records, consumers, queues, channels and mappings.
 //
 // They check flags and print results. Package sdk makes their calls to a gateway.
 package use

@@ -81,7 +81,7 @@ func printStreamHead(w io.Writer, s control.Stream, limits control.Limits) {
 		fmt.Fprintf(w, "records: %s, size: %s, ", records, bytes)
 	}
 	fmt.Fprintf(w, "mode: %s, record size: up to %s, encryption: %s\n",
-		s.Mode, values.FormatSize(limits.MaxRecord), cell(cmp.Or(limits.KeyID, "off")))
+		s.Mode, values.FormatSize(limits.MaxRecord), cli.Cell(cmp.Or(limits.KeyID, "off")))
 	printCompression(w, s, limits.KeyID != "")
 	if s.MaxBytes > 0 {
 		fmt.Fprintln(w, "size limit:", values.FormatSize(s.MaxBytes))
@@ -103,7 +103,7 @@ func printStreamHead(w io.Writer, s control.Stream, limits control.Limits) {
 		fmt.Fprintf(w, "the fence has stopped its mappings, queues and channels since %s\n\n", text.Time(s.StoppedMs))
 	}
 	if s.MirrorOf != "" {
-		cli.Advisef(w, "mirror of %s: read-only until its promotion; see 'shardstream mirror status %s'\n\n", cell(s.MirrorOf), s.Name)
+		cli.Advisef(w, "mirror of %s: read-only until its promotion; see 'shardstream mirror status %s'\n\n", cli.Cell(s.MirrorOf), s.Name)
 	}
 	if s.Auto {
 		fmt.Fprint(w, "record distribution AUTO: gateways spread the records evenly, whatever their keys\n\n")

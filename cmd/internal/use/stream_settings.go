@@ -139,7 +139,7 @@ func (c *streamEncryptionCmd) Run(e *cli.Env) error {
 		if r.KeyID == "" {
 			return "does not encrypt new records"
 		}
-		return "encrypts new records with " + cell(r.KeyID)
+		return "encrypts new records with " + cli.Cell(r.KeyID)
 	})
 }
 

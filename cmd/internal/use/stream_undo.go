@@ -6,10 +6,10 @@ import (
 	"strconv"
 	"time"
 
-	"shardstream/admin/definition"
 	"shardstream/admin/health"
 	"shardstream/admin/lag"
 	"shardstream/admin/mirrorcheck"
+	"shardstream/admin/mirrorcheck/definition"
 	"shardstream/cmd/internal/cli"
 	"shardstream/internal/loss"
 	"shardstream/internal/text"

@@ -27,7 +27,7 @@ type WorkCmd struct {
 	MaxPause    time.Duration `default:"1m" want:"at least 0" help:"Longest pause between records while every command fails. 0 never slows down."`
 	UntilEmpty  bool          `help:"Stop when no record is visible or in flight. After a failed delivery, wait for no retry. The exit status is 1 after a failed delivery or a signal, or if records of the queue have expired."`
 	JSON        bool          `name:"json" env:"-" help:"At the end, print the numbers of acknowledged and failed deliveries as JSON. The commands' output goes to stderr."`
-	missingFlag
+	cli.MissingFlag
 }
 
 func (WorkCmd) Help() string {
@@ -111,10 +111,10 @@ func (c *WorkCmd) Run(e *cli.Env) error {
 	}
 	expired, err := sdk.ExpiredInQueue(e.Ctx, client, *q.QueueARN)
 	if err != nil {
-		return c.check(loss.Named(loss.Unchecked, "queue %s is empty, but the check for expired records failed: %v", *q.QueueName, sdk.PlainError(err)))
+		return c.CheckMissing(loss.Named(loss.Unchecked, "queue %s is empty, but the check for expired records failed: %v", *q.QueueName, sdk.PlainError(err)))
 	}
 	if expired > 0 {
-		return c.check(loss.Records(expired, "queue %s is empty, but %s expired without an acknowledgement",
+		return c.CheckMissing(loss.Records(expired, "queue %s is empty, but %s expired without an acknowledgement",
 			*q.QueueName, text.Plural(expired, "record")))
 	}
 	return nil

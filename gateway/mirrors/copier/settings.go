@@ -3,7 +3,7 @@ package copier
 import (
 	"slices"
 
-	"shardstream/admin/definition"
+	"shardstream/admin/mirrorcheck/definition"
 	"shardstream/gateway/mirrors/source"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"

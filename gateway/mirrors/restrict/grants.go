@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"shardstream/admin/definition"
+	"shardstream/admin/mirrorcheck/definition"
 )
 
 // A grant is the part of an Allow that is about one principal and one action. A source that removes one of a statement's

@@ -10,7 +10,7 @@ import (
 	"fmt"
 	"slices"
 
-	"shardstream/admin/definition"
+	"shardstream/admin/mirrorcheck/definition"
 	"shardstream/gateway/access/policy"
 	"shardstream/metadata"
 )

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"shardstream/admin/definition"
+	"shardstream/admin/mirrorcheck/definition"
 	"shardstream/gateway/access/policy"
 	"shardstream/metadata"
 )

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"shardstream/admin/definition"
+	"shardstream/admin/mirrorcheck/definition"
 	"shardstream/gateway/access/policy"
 	"shardstream/gateway/address"
 	"shardstream/metadata"

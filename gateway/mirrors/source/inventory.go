@@ -9,8 +9,8 @@ import (
 	"net/http"
 	"net/url"
 
-	"shardstream/admin/definition"
 	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck/definition"
 	"shardstream/gateway/outcall"
 	"shardstream/internal/foreign"
 	"shardstream/stream"

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"shardstream/admin/definition"
+	"shardstream/admin/mirrorcheck/definition"
 	"shardstream/gateway/mirrors/restrict"
 	"shardstream/metadata"
 )

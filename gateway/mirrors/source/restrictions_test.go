@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"testing"
 
-	"shardstream/admin/definition"
+	"shardstream/admin/mirrorcheck/definition"
 )
 
 func TestOnlyAWorkingSourceHidesItsRestrictions_M14(t *testing.T) {

@@ -1,10 +1,11 @@
-package sdk
+package api
 
 import (
 	"context"
 	"net/http"
 
 	"shardstream/admin/mirrorcheck"
+	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/loss"
 )
 
@@ -25,7 +26,7 @@ func (m Mirror) Release(ctx context.Context, in TableRelease) (warnings []string
 			WaitsFor string
 			Warnings []string
 		}
-		if err := callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route("/release"), in, &step); err != nil {
+		if err := sdk.CallConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route("/release"), in, &step); err != nil {
 			return false, err
 		}
 		in.SinceMs, warnings = step.SinceMs, step.Warnings
@@ -55,7 +56,7 @@ func (m Mirror) Update(ctx context.Context, change MirrorChange) (_ *mirrorcheck
 		Warnings []string
 	}
 	err := m.repeat(ctx, func() (bool, error) {
-		return true, callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route("/update"), change, &updated)
+		return true, sdk.CallConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route("/update"), change, &updated)
 	})
 	return &updated.Mirror, updated.Warnings, err
 }

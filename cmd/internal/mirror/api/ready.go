@@ -1,10 +1,11 @@
-package sdk
+package api
 
 import (
 	"context"
 	"net/http"
 
 	"shardstream/admin/mirrorcheck"
+	"shardstream/cmd/internal/sdk"
 )
 
 // Readiness says whether a promotion could begin.
@@ -20,7 +21,7 @@ func (m Mirror) CheckReady(ctx context.Context, in PromotionRequest, wait bool) 
 	r := Readiness{SinceMs: in.SinceMs}
 	err := m.repeat(ctx, func() (bool, error) {
 		in.SinceMs = r.SinceMs
-		if err := callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route("/ready"), in, &r); err != nil {
+		if err := sdk.CallConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route("/ready"), in, &r); err != nil {
 			return false, err
 		}
 		if !r.Done {
@@ -34,8 +35,8 @@ func (m Mirror) CheckReady(ctx context.Context, in PromotionRequest, wait bool) 
 // CheckSource compares the mirror with the present state of its source. A failure is part of the result, because an operator
 // can accept it. The result is empty if the stream is not a mirror.
 func (m Mirror) CheckSource(ctx context.Context) (check mirrorcheck.SourceCheck) {
-	err := callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodGet, m.route("/source"), nil, &check)
-	if code := CallCode(err); err != nil && code != NotAMirror && code != "ResourceNotFoundException" {
+	err := sdk.CallConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodGet, m.route("/source"), nil, &check)
+	if code := sdk.CallCode(err); err != nil && code != NotAMirror && code != "ResourceNotFoundException" {
 		return mirrorcheck.SourceCheck{Error: err.Error()}
 	}
 	return check
@@ -43,6 +44,6 @@ func (m Mirror) CheckSource(ctx context.Context) (check mirrorcheck.SourceCheck)
 
 // ProbeSource is like CheckSource, but first finds out whether the source is lost. An error is that of the mirror's own gateway.
 func (m Mirror) ProbeSource(ctx context.Context) (check mirrorcheck.SourceCheck, err error) {
-	err = callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodGet, m.route("/source?probe=true"), nil, &check)
+	err = sdk.CallConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodGet, m.route("/source?probe=true"), nil, &check)
 	return check, err
 }

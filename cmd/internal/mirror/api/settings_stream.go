@@ -1,4 +1,4 @@
-package sdk
+package api
 
 import (
 	"cmp"
@@ -12,7 +12,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/admin/definition"
+	"shardstream/admin/mirrorcheck/definition"
+	"shardstream/cmd/internal/sdk"
 	"shardstream/metadata"
 	"shardstream/stream"
 )
@@ -42,14 +43,14 @@ func (c *SettingsCopy) streamARN() *string {
 func (c *SettingsCopy) copyTags(ctx context.Context, p definition.Pair) error {
 	client, arn := c.Mirror.Client, c.arnOf(p.Local)
 	if p.Local.Kind == metadata.KindMapping {
-		return TagMapping(ctx, client, arn, p.Source.Tags)
+		return sdk.TagMapping(ctx, client, arn, p.Source.Tags)
 	}
-	_, err := Call(ctx, client.TagResource, &kinesis.TagResourceInput{ResourceARN: arn, Tags: p.Source.Tags})
+	_, err := sdk.Call(ctx, client.TagResource, &kinesis.TagResourceInput{ResourceARN: arn, Tags: p.Source.Tags})
 	return err
 }
 
 func (c *SettingsCopy) copyPolicy(ctx context.Context, p definition.Pair) error {
-	_, err := Call(ctx, c.Mirror.Client.PutResourcePolicy, &kinesis.PutResourcePolicyInput{ResourceARN: c.arnOf(p.Local), Policy: &p.Source.Policy})
+	_, err := sdk.Call(ctx, c.Mirror.Client.PutResourcePolicy, &kinesis.PutResourcePolicyInput{ResourceARN: c.arnOf(p.Local), Policy: &p.Source.Policy})
 	return err
 }
 
@@ -70,11 +71,11 @@ func (c *SettingsCopy) copyStreamSetting(ctx context.Context, setting string, so
 }
 
 func (c *SettingsCopy) putSetting(ctx context.Context, route string, in map[string]any) error {
-	return CallConsole(ctx, c.Mirror.Client, http.MethodPut, "streams/"+url.PathEscape(c.Mirror.Name)+"/"+route, in, new(struct{}))
+	return sdk.CallConsole(ctx, c.Mirror.Client, http.MethodPut, "streams/"+url.PathEscape(c.Mirror.Name)+"/"+route, in, new(struct{}))
 }
 
 func (c *SettingsCopy) startEncryption(ctx context.Context, keyID string) error {
-	s, err := FindStream(ctx, c.Mirror.Client, c.Mirror.Name)
+	s, err := sdk.FindStream(ctx, c.Mirror.Client, c.Mirror.Name)
 	if err != nil {
 		return err
 	}
@@ -89,19 +90,19 @@ func (c *SettingsCopy) copySizeLimit(ctx context.Context, limit int64) error {
 }
 
 func (c *SettingsCopy) copyShardMetrics(ctx context.Context, source, local []string) error {
-	s, err := FindStream(ctx, c.Mirror.Client, c.Mirror.Name)
+	s, err := sdk.FindStream(ctx, c.Mirror.Client, c.Mirror.Name)
 	if err != nil {
 		return err
 	}
 	if metrics := metricsExcept(source, local); len(metrics) > 0 {
 		in := &kinesis.EnableEnhancedMonitoringInput{StreamName: s.StreamName, ShardLevelMetrics: metrics}
-		if err := changeStream(ctx, s, s.client.EnableEnhancedMonitoring, in); err != nil {
+		if err := sdk.ChangeStream(ctx, s, s.Client().EnableEnhancedMonitoring, in); err != nil {
 			return err
 		}
 	}
 	if metrics := metricsExcept(local, source); len(metrics) > 0 {
 		in := &kinesis.DisableEnhancedMonitoringInput{StreamName: s.StreamName, ShardLevelMetrics: metrics}
-		return changeStream(ctx, s, s.client.DisableEnhancedMonitoring, in)
+		return sdk.ChangeStream(ctx, s, s.Client().DisableEnhancedMonitoring, in)
 	}
 	return nil
 }

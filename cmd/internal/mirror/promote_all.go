@@ -1,4 +1,4 @@
-package use
+package mirror
 
 import (
 	"cmp"
@@ -13,7 +13,7 @@ import (
 
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
-	"shardstream/cmd/internal/sdk"
+	"shardstream/cmd/internal/mirror/api"
 	"shardstream/internal/loss"
 	"shardstream/internal/text"
 )
@@ -27,7 +27,7 @@ const (
 
 // sitePromotion is one run of `mirror promote --all`. The promotion of one mirror shares its preparation.
 type sitePromotion struct {
-	*mirrorPromoteCmd
+	*promoteCmd
 	client  *kinesis.Client
 	mirrors []*mirrorcheck.Mirror
 	names   []string
@@ -37,7 +37,7 @@ type sitePromotion struct {
 	lostRoles map[string]bool
 }
 
-func (c *mirrorPromoteCmd) promoteAll(e *cli.Env) error {
+func (c *promoteCmd) promoteAll(e *cli.Env) error {
 	p, err := c.prepare(e, newPromotionLog(e))
 	if err != nil {
 		return err
@@ -46,12 +46,12 @@ func (c *mirrorPromoteCmd) promoteAll(e *cli.Env) error {
 }
 
 // prepare runs all steps before the promotion of the selected mirrors.
-func (c *mirrorPromoteCmd) prepare(e *cli.Env, log *promotionLog) (*sitePromotion, error) {
+func (c *promoteCmd) prepare(e *cli.Env, log *promotionLog) (*sitePromotion, error) {
 	client, mirrors, err := c.selected(e)
 	if err != nil {
 		return nil, err
 	}
-	p := &sitePromotion{mirrorPromoteCmd: c, client: client, mirrors: mirrors, sinceMs: make([]int64, len(mirrors)), log: log}
+	p := &sitePromotion{promoteCmd: c, client: client, mirrors: mirrors, sinceMs: make([]int64, len(mirrors)), log: log}
 	p.lostRoles = make(map[string]bool)
 	for _, m := range mirrors {
 		p.names = append(p.names, m.Stream)
@@ -63,7 +63,7 @@ func (c *mirrorPromoteCmd) prepare(e *cli.Env, log *promotionLog) (*sitePromotio
 }
 
 // requestFor returns the request for the mirror with an index.
-func (p *sitePromotion) requestFor(i int) sdk.PromotionRequest {
+func (p *sitePromotion) requestFor(i int) api.PromotionRequest {
 	in := p.request()
 	in.SinceMs = p.sinceMs[i]
 	if p.givesUpSource(p.mirrors[i]) {
@@ -128,7 +128,7 @@ func (p *sitePromotion) preparePlanned(e *cli.Env) error {
 func (p *sitePromotion) checkAll(e *cli.Env, wait bool) error {
 	refused, refuse := context.WithCancel(context.Background())
 	defer refuse()
-	failures := p.eachMirror(e, p.client, p.names, promoteWidth, "checked", func(ctx context.Context, i int, m sdk.Mirror) error {
+	failures := p.eachMirror(e, p.client, p.names, promoteWidth, "checked", func(ctx context.Context, i int, m api.Mirror) error {
 		switch status := p.mirrors[i]; {
 		case p.givesUpSource(status):
 			return nil
@@ -181,7 +181,7 @@ func (p *sitePromotion) refuse(e *cli.Env, failures []mirrorFailure, cause error
 
 func (p *sitePromotion) promote(e *cli.Env) error {
 	rows := make([]promotionRow, len(p.names))
-	failures := p.eachMirror(e, p.client, p.names, promoteWidth, "promoted", func(ctx context.Context, i int, m sdk.Mirror) error {
+	failures := p.eachMirror(e, p.client, p.names, promoteWidth, "promoted", func(ctx context.Context, i int, m api.Mirror) error {
 		promotion, err := m.Promote(ctx, p.requestFor(i))
 		if err == nil {
 			rows[i] = promotionRow{m.Name, promotion}
@@ -204,7 +204,7 @@ func (p *sitePromotion) print(e *cli.Env, rows []promotionRow, failures []mirror
 		fmt.Fprint(w, "\nSTREAM\tLAG\tSHARD\tLAST COPIED SEQUENCE NUMBER\n")
 		for _, r := range rows {
 			for _, s := range r.Shards {
-				fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", r.Stream, r.lagText(), cell(s.Shard), cell(s.LastSequenceNumber))
+				fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", r.Stream, r.lagText(), cli.Cell(s.Shard), cli.Cell(s.LastSequenceNumber))
 			}
 		}
 	})

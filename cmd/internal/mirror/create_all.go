@@ -1,4 +1,4 @@
-package use
+package mirror
 
 import (
 	"cmp"
@@ -11,8 +11,8 @@ import (
 	"shardstream/admin/lag"
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
-	"shardstream/cmd/internal/diverged"
-	"shardstream/cmd/internal/sdk"
+	"shardstream/cmd/internal/mirror/api"
+	"shardstream/cmd/internal/mirror/diverged"
 	"shardstream/internal/loss"
 	"shardstream/internal/text"
 )
@@ -40,7 +40,7 @@ type plannedMirror struct {
 	Saved   []diverged.File `json:"saved,omitempty"`
 	Expired uint64          `json:"expired,omitempty"` // records that were gone before they could be saved
 
-	settings *sdk.SettingsCopy // nil without --with-settings, and for a broken mirror
+	settings *api.SettingsCopy // nil without --with-settings, and for a broken mirror
 	Copied   []string          `json:"copied,omitempty"` // the settings and consumers
 }
 
@@ -48,7 +48,7 @@ var errNameTaken = errors.New("this cluster has a stream of that name, which is 
 	"If your clients now use the source, fence the stream and add --replace")
 
 // createAll is `mirror create` with --all or --with-settings. A stream that fails does not stop the others.
-func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) error {
+func (c *createCmd) createAll(e *cli.Env, settings api.MirrorSettings) error {
 	client, err := c.Gateway(e.Ctx)
 	if err != nil {
 		return err
@@ -66,14 +66,14 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 	}
 	protect := c.protector(e)
 	existingLosses := make([][]loss.Loss, len(streams))
-	failures := c.eachMirror(e, client, names, createWidth, "checked", func(ctx context.Context, i int, m sdk.Mirror) (err error) {
+	failures := c.eachMirror(e, client, names, createWidth, "checked", func(ctx context.Context, i int, m api.Mirror) (err error) {
 		plan[i] = plannedMirror{Stream: m.Name, Action: creates}
 		if streams[i].Mirror != "" {
 			plan[i].Action = exists
 			existingLosses[i] = append(plan[i].checkExisting(ctx, m), c.skippedReplacementLosses(streams[i])...)
 		}
 		if c.WithSettings && !plan[i].isBroken { // the source of a broken mirror may be another stream by now
-			plan[i].settings = &sdk.SettingsCopy{Mirror: m, Role: c.Role, Source: c.Source, KMSKey: c.KMSKey, Protect: protect}
+			plan[i].settings = &api.SettingsCopy{Mirror: m, Role: c.Role, Source: c.Source, KMSKey: c.KMSKey, Protect: protect}
 			plan[i].settings.Replaces = streams[i].Taken
 			if err := plan[i].settings.Load(ctx); err != nil {
 				return err
@@ -103,7 +103,7 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 		for _, p := range plan {
 			names = append(names, p.Stream)
 		}
-		failures = append(failures, c.eachMirror(e, client, names, createWidth, "mirrored", func(ctx context.Context, i int, m sdk.Mirror) error {
+		failures = append(failures, c.eachMirror(e, client, names, createWidth, "mirrored", func(ctx context.Context, i int, m api.Mirror) error {
 			return plan[i].carryOut(ctx, m, settings)
 		})...)
 		plan = withoutFailed(plan, failures)
@@ -127,7 +127,7 @@ func (p *plannedMirror) noteWithholding(status *mirrorcheck.Mirror) {
 }
 
 // checkExisting returns a loss if an existing mirror is broken, or if its state is unknown.
-func (p *plannedMirror) checkExisting(ctx context.Context, m sdk.Mirror) []loss.Loss {
+func (p *plannedMirror) checkExisting(ctx context.Context, m api.Mirror) []loss.Loss {
 	status, err := m.Status(ctx)
 	if err != nil {
 		return []loss.Loss{loss.Named(loss.Unchecked, "cannot check whether mirror %s is broken: %v", m.Name, err)}
@@ -149,7 +149,7 @@ func withoutFailed(plan []plannedMirror, failures []mirrorFailure) []plannedMirr
 	})
 }
 
-func (p *plannedMirror) carryOut(ctx context.Context, m sdk.Mirror, settings sdk.MirrorSettings) error {
+func (p *plannedMirror) carryOut(ctx context.Context, m api.Mirror, settings api.MirrorSettings) error {
 	if p.Action == exists {
 		return nil
 	}
@@ -173,7 +173,7 @@ func (p *plannedMirror) carryOut(ctx context.Context, m sdk.Mirror, settings sdk
 	return nil
 }
 
-func (c *mirrorCreateCmd) printPlan(e *cli.Env, plan []plannedMirror, failures []mirrorFailure) error {
+func (c *createCmd) printPlan(e *cli.Env, plan []plannedMirror, failures []mirrorFailure) error {
 	results := map[string]string{exists: "exists", creates: "created", replaces: "replaced the stream"}
 	if c.DryRun {
 		results = map[string]string{exists: "exists", creates: "would be created", replaces: "would replace the stream"}
@@ -189,7 +189,7 @@ func (c *mirrorCreateCmd) printPlan(e *cli.Env, plan []plannedMirror, failures [
 				result += c.describeDiscards(p)
 			}
 			if p.Withheld != nil {
-				result += "; it " + cell(p.Withheld.What)
+				result += "; it " + cli.Cell(p.Withheld.What)
 			}
 			fmt.Fprintf(w, "%s\t%s\n", p.Stream, result)
 		}
@@ -209,7 +209,7 @@ func printDiverged(w io.Writer, plan []plannedMirror) {
 		}
 		for _, s := range p.Discards.Shards {
 			if s.Diverged > 0 {
-				fmt.Fprintf(w, "%s%s\t%s\t%d\t%s\n", header, p.Stream, cell(s.Shard), s.Diverged, cell(s.FirstDiverged))
+				fmt.Fprintf(w, "%s%s\t%s\t%d\t%s\n", header, p.Stream, cli.Cell(s.Shard), s.Diverged, cli.Cell(s.FirstDiverged))
 				header = ""
 			}
 		}

@@ -1,4 +1,7 @@
-package use
+// Package mirror has the commands that create, inspect and promote mirrors.
+//
+// They check flags and print results. Package api makes their calls to a gateway.
+package mirror
 
 import (
 	"context"
@@ -12,23 +15,24 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/control"
+	"shardstream/cmd/internal/mirror/api"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/loss"
 	"shardstream/internal/parallel"
 	"shardstream/internal/text"
 )
 
-// MirrorCmd is `shardstream mirror`.
-type MirrorCmd struct {
-	Create  mirrorCreateCmd  `cmd:"" help:"Create a read-only stream that follows a stream on AWS or in another cluster."`
-	List    mirrorListCmd    `cmd:"" help:"List the mirrors and their lag."`
-	Status  mirrorStatusCmd  `cmd:"" aliases:"describe" help:"Show a mirror's state, lag, last error, gaps and lease tables."`
-	Update  mirrorUpdateCmd  `cmd:"" help:"Change a mirror's lease tables, rate or poll interval, or resume it."`
-	Release mirrorReleaseCmd `cmd:"" help:"Copy a lease table one last time, and let clients write to it."`
-	Promote mirrorPromoteCmd `cmd:"" help:"Finish the copy, and make the mirror an ordinary stream."`
+// Cmd is `shardstream mirror`.
+type Cmd struct {
+	Create  createCmd  `cmd:"" help:"Create a read-only stream that follows a stream on AWS or in another cluster."`
+	List    listCmd    `cmd:"" help:"List the mirrors and their lag."`
+	Status  statusCmd  `cmd:"" aliases:"describe" help:"Show a mirror's state, lag, last error, gaps and lease tables."`
+	Update  updateCmd  `cmd:"" help:"Change a mirror's lease tables, rate or poll interval, or resume it."`
+	Release releaseCmd `cmd:"" help:"Copy a lease table one last time, and let clients write to it."`
+	Promote promoteCmd `cmd:"" help:"Finish the copy, and make the mirror an ordinary stream."`
 }
 
-func (MirrorCmd) Help() string {
+func (Cmd) Help() string {
 	return `A mirror has its source's shard ids, sequence numbers and arrival times, so all checkpoints stay valid. The gateway's
 --delivery-roles names the sources. These commands call the cluster of the mirror, never the source.
 'shardstream stream delete' deletes a mirror.
@@ -52,7 +56,7 @@ type mirrorWaitFlags struct {
 	cli.JSONFlag
 }
 
-func (f *mirrorFlags) find(e *cli.Env) (m sdk.Mirror, err error) {
+func (f *mirrorFlags) find(e *cli.Env) (m api.Mirror, err error) {
 	if name, _ := control.ParseStreamARN(f.Name); !cli.ValidName(name) {
 		return m, cli.Usagef("%q: want a stream's name or ARN", f.Name)
 	}
@@ -64,12 +68,12 @@ func (f *mirrorFlags) find(e *cli.Env) (m sdk.Mirror, err error) {
 
 // await runs a call that waits for a mirror, and shows why it waits. An interrupted wait fails, so that a script does not
 // move its clients too early. unfinished is the predicate for that error.
-func (f *mirrorWaitFlags) await(e *cli.Env, m sdk.Mirror, unfinished string, call func(context.Context, sdk.Mirror) error) error {
+func (f *mirrorWaitFlags) await(e *cli.Env, m api.Mirror, unfinished string, call func(context.Context, api.Mirror) error) error {
 	ctx, cancel := context.WithTimeout(e.Ctx, f.Timeout)
 	defer cancel()
 	var reason atomic.Pointer[string]
 	reason.Store(new("the gateway has not responded"))
-	m.WaitsFor = func(why string) { reason.Store(new(cell(why))) }
+	m.WaitsFor = func(why string) { reason.Store(new(cli.Cell(why))) }
 	m.Warn = func(warning string) { fmt.Fprintln(e.Stderr, "warning:", warning) }
 	began := time.Now()
 	stop := text.Progress(e.Stderr, func(time.Duration) string {
@@ -99,7 +103,7 @@ func (f *mirrorOrAllFlags) checkName(all bool) error {
 	return nil
 }
 
-func (f *mirrorOrAllFlags) find(e *cli.Env) (sdk.Mirror, error) {
+func (f *mirrorOrAllFlags) find(e *cli.Env) (api.Mirror, error) {
 	one := mirrorFlags{f.Name, f.mirrorWaitFlags}
 	m, err := one.find(e)
 	f.mirrorWaitFlags = one.mirrorWaitFlags // it has learned the endpoint
@@ -116,7 +120,7 @@ type mirrorFailure struct {
 // eachMirror calls f for each name, at most width at a time, and shows the progress. It returns the failures in the order
 // of the names. done is the participle for the progress.
 func (f *mirrorWaitFlags) eachMirror(
-	e *cli.Env, client *kinesis.Client, names []string, width int, done string, call func(context.Context, int, sdk.Mirror) error,
+	e *cli.Env, client *kinesis.Client, names []string, width int, done string, call func(context.Context, int, api.Mirror) error,
 ) []mirrorFailure {
 	ctx, cancel := context.WithTimeout(e.Ctx, f.Timeout)
 	defer cancel()
@@ -130,10 +134,10 @@ func (f *mirrorWaitFlags) eachMirror(
 	parallel.Each(names, width, func(i int, name string) {
 		reason := "the gateway has not responded"
 		note := func(why string) {
-			reason = cell(why)
+			reason = cli.Cell(why)
 			lastWait.Store(new("; " + name + ": " + reason))
 		}
-		errs[i] = call(ctx, i, sdk.Mirror{Client: client, Name: name, WaitsFor: note, Warn: note})
+		errs[i] = call(ctx, i, api.Mirror{Client: client, Name: name, WaitsFor: note, Warn: note})
 		if errs[i] != nil && ctx.Err() != nil {
 			errs[i] = fmt.Errorf("the command has stopped waiting: %s", reason)
 		}
@@ -152,7 +156,7 @@ func (f *mirrorWaitFlags) eachMirror(
 // reportFailures prints each failure, and returns the command's error if there is one.
 func reportFailures(e *cli.Env, failures []mirrorFailure, total int, participle string) error {
 	for _, f := range failures {
-		fmt.Fprintf(e.Stderr, "%s: %s\n", f.Stream, cell(f.Error))
+		fmt.Fprintf(e.Stderr, "%s: %s\n", f.Stream, cli.Cell(f.Error))
 	}
 	if len(failures) == 0 {
 		return nil

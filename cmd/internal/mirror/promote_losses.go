@@ -1,4 +1,4 @@
-package use
+package mirror
 
 import (
 	"context"
@@ -11,7 +11,7 @@ import (
 
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
-	"shardstream/cmd/internal/sdk"
+	"shardstream/cmd/internal/mirror/api"
 	"shardstream/internal/loss"
 	"shardstream/internal/parallel"
 	"shardstream/metadata"
@@ -41,7 +41,7 @@ func (l *promotionLog) print(level, stream string, lines ...string) {
 		}
 		if !l.printed[line] {
 			l.printed[line] = true
-			fmt.Fprintln(l.out, level, cell(line))
+			fmt.Fprintln(l.out, level, cli.Cell(line))
 		}
 	}
 }
@@ -50,7 +50,7 @@ func (l *promotionLog) print(level, stream string, lines ...string) {
 func checkSources(ctx context.Context, client *kinesis.Client, mirrors []*mirrorcheck.Mirror) []mirrorcheck.SourceCheck {
 	checks := make([]mirrorcheck.SourceCheck, len(mirrors))
 	parallel.Each(mirrors, sourceCheckWidth, func(i int, m *mirrorcheck.Mirror) {
-		checks[i] = sdk.Mirror{Client: client, Name: m.Stream}.CheckSource(ctx)
+		checks[i] = api.Mirror{Client: client, Name: m.Stream}.CheckSource(ctx)
 		if checks[i].Coverage != nil {
 			m.Coverage = checks[i].Coverage
 		}
@@ -84,7 +84,7 @@ func (p *sitePromotion) reviewForced(e *cli.Env) error {
 		if skips {
 			return
 		}
-		check, err := sdk.Mirror{Client: p.client, Name: m.Stream}.ProbeSource(e.Ctx)
+		check, err := api.Mirror{Client: p.client, Name: m.Stream}.ProbeSource(e.Ctx)
 		if err != nil {
 			return // this says nothing about the source, and the gateway checks again
 		}

@@ -1,4 +1,4 @@
-package use
+package mirror
 
 import (
 	"cmp"
@@ -12,11 +12,12 @@ import (
 
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/mirror/api"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/loss"
 )
 
-type mirrorPromoteCmd struct {
+type promoteCmd struct {
 	mirrorOrAllFlags
 	All    bool   `env:"-" help:"Promote all mirrors, in parallel."`
 	Role   string `env:"-" placeholder:"NAME" help:"With --all, promote only the mirrors of this role."`
@@ -26,7 +27,7 @@ type mirrorPromoteCmd struct {
 	cli.ConfirmFlag
 }
 
-func (mirrorPromoteCmd) Help() string {
+func (promoteCmd) Help() string {
 	return `Fence the source first. The command asks for 'yes', and waits until the source has received no record for 10
 seconds. Then it releases all lease tables, starts the standby consumers, opens the shards for puts, and prints each shard's
 last copied sequence number. If the source still receives records or does not respond, the mirror stays as it is.
@@ -48,7 +49,7 @@ Examples:
   shardstream mirror promote --all --force --yes --json > last-copied.json`
 }
 
-func (c *mirrorPromoteCmd) Run(e *cli.Env) error {
+func (c *promoteCmd) Run(e *cli.Env) error {
 	if err := c.checkName(c.All); err != nil {
 		return err
 	}
@@ -70,7 +71,7 @@ func (c *mirrorPromoteCmd) Run(e *cli.Env) error {
 		return err
 	}
 	result := promotionRow{Stream: m.Name}
-	if err := c.await(e, m, "has not confirmed the promotion", func(ctx context.Context, m sdk.Mirror) (err error) {
+	if err := c.await(e, m, "has not confirmed the promotion", func(ctx context.Context, m api.Mirror) (err error) {
 		result.Promotion, err = m.Promote(ctx, request)
 		return err
 	}); err != nil {
@@ -81,8 +82,8 @@ func (c *mirrorPromoteCmd) Run(e *cli.Env) error {
 }
 
 // selected returns the mirrors that the command names. It fails if there is none, because the endpoint may be the wrong site's.
-func (c *mirrorPromoteCmd) selected(e *cli.Env) (*kinesis.Client, []*mirrorcheck.Mirror, error) {
-	var one sdk.Mirror
+func (c *promoteCmd) selected(e *cli.Env) (*kinesis.Client, []*mirrorcheck.Mirror, error) {
+	var one api.Mirror
 	var err error
 	if c.All {
 		one.Client, err = c.Gateway(e.Ctx)
@@ -92,7 +93,7 @@ func (c *mirrorPromoteCmd) selected(e *cli.Env) (*kinesis.Client, []*mirrorcheck
 	if err != nil {
 		return nil, nil, err
 	}
-	mirrors, err := sdk.ListMirrors(e.Ctx, one.Client)
+	mirrors, err := api.ListMirrors(e.Ctx, one.Client)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -106,24 +107,24 @@ func (c *mirrorPromoteCmd) selected(e *cli.Env) (*kinesis.Client, []*mirrorcheck
 	return one.Client, mirrors, nil
 }
 
-func (c *mirrorPromoteCmd) request() sdk.PromotionRequest {
-	return sdk.PromotionRequest{Force: c.Force, KeepShards: true, Consent: loss.Consent{AcceptLoss: c.AcceptLoss}}
+func (c *promoteCmd) request() api.PromotionRequest {
+	return api.PromotionRequest{Force: c.Force, KeepShards: true, Consent: loss.Consent{AcceptLoss: c.AcceptLoss}}
 }
 
 // prepareOne checks and asks before the promotion of one mirror, and returns its request.
-func (c *mirrorPromoteCmd) prepareOne(e *cli.Env, m sdk.Mirror, log *promotionLog) (sdk.PromotionRequest, error) {
+func (c *promoteCmd) prepareOne(e *cli.Env, m api.Mirror, log *promotionLog) (api.PromotionRequest, error) {
 	_, err := m.Status(e.Ctx)
 	switch sdk.CallCode(err) {
-	case sdk.NotAMirror: // the promotion only repeats its result, or fails
+	case api.NotAMirror: // the promotion only repeats its result, or fails
 		return c.request(), nil
 	case "AccessDeniedException": // the promotion does not need the permission to describe, and the gateway checks its losses
 		return c.request(), c.Confirm(e, fmt.Sprintf("This permanently ends the copy of mirror %s at %s", m.Name, c.Endpoint), "yes")
 	case "ResourceNotFoundException":
-		return sdk.PromotionRequest{}, err
+		return api.PromotionRequest{}, err
 	}
 	p, err := c.prepare(e, log)
 	if err != nil {
-		return sdk.PromotionRequest{}, err
+		return api.PromotionRequest{}, err
 	}
 	return p.requestFor(0), nil
 }
@@ -131,7 +132,7 @@ func (c *mirrorPromoteCmd) prepareOne(e *cli.Env, m sdk.Mirror, log *promotionLo
 // promotionRow is a promotion as --json prints it.
 type promotionRow struct {
 	Stream string `json:"stream"`
-	sdk.Promotion
+	api.Promotion
 }
 
 func (r promotionRow) print(w io.Writer) {
@@ -141,7 +142,7 @@ func (r promotionRow) print(w io.Writer) {
 	}
 	fmt.Fprint(w, "\nSHARD\tLAST COPIED SEQUENCE NUMBER\n")
 	for _, s := range r.Shards {
-		fmt.Fprintf(w, "%s\t%s\n", cell(s.Shard), cell(s.LastSequenceNumber))
+		fmt.Fprintf(w, "%s\t%s\n", cli.Cell(s.Shard), cli.Cell(s.LastSequenceNumber))
 	}
 	if r.Released != nil {
 		gaps := "unknown, because the lease store has not answered"
@@ -162,7 +163,7 @@ func (r promotionRow) print(w io.Writer) {
 		case t.ScannedMs == 0:
 			fmt.Fprintf(w, "table %s: never copied\n", t.Name)
 		default:
-			fmt.Fprintf(w, "table %s: copied %v before the promotion\n", t.Name, ageOf(t.AgeSeconds))
+			fmt.Fprintf(w, "table %s: copied %v before the promotion\n", t.Name, cli.AgeOf(t.AgeSeconds))
 		}
 	}
 }

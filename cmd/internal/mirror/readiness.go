@@ -1,4 +1,4 @@
-package use
+package mirror
 
 import (
 	"cmp"
@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"shardstream/admin/mirrorcheck"
+	"shardstream/cmd/internal/cli"
 	"shardstream/internal/text"
 )
 
@@ -27,7 +28,7 @@ func (r mirrorRow) printStandbys(line func(name, value string)) {
 	for _, s := range r.Standbys {
 		state := "has not got its position from the source"
 		if s.FollowedMs != 0 {
-			state = fmt.Sprintf("has the source's position of %v ago", ageOf(s.AgeSeconds))
+			state = fmt.Sprintf("has the source's position of %v ago", cli.AgeOf(s.AgeSeconds))
 		} else if s.Carried != "" {
 			state = s.Carried.Text()
 		}

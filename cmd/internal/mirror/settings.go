@@ -1,4 +1,4 @@
-package use
+package mirror
 
 import (
 	"context"
@@ -15,6 +15,7 @@ import (
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/control"
+	"shardstream/cmd/internal/mirror/api"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/loss"
 	"shardstream/internal/text"
@@ -24,11 +25,11 @@ import (
 // This file has the steps that --with-settings adds to `mirror create`.
 
 // selectStreams returns the streams for which to make a plan: those of the role, or the one that the command names.
-func (c *mirrorCreateCmd) selectStreams(e *cli.Env, client *kinesis.Client) ([]sdk.RoleStream, error) {
+func (c *createCmd) selectStreams(e *cli.Env, client *kinesis.Client) ([]api.RoleStream, error) {
 	if c.All {
-		return sdk.TrackRoleStreams(e.Ctx, client, c.Role, c.DryRun)
+		return api.TrackRoleStreams(e.Ctx, client, c.Role, c.DryRun)
 	}
-	named := sdk.RoleStream{Source: c.Name}
+	named := api.RoleStream{Source: c.Name}
 	switch local, err := sdk.FindStream(e.Ctx, client, c.Name); {
 	case errors.Is(err, sdk.ErrNoStream):
 	case err != nil:
@@ -38,11 +39,11 @@ func (c *mirrorCreateCmd) selectStreams(e *cli.Env, client *kinesis.Client) ([]s
 	default:
 		named.Taken = true
 	}
-	return []sdk.RoleStream{named}, nil
+	return []api.RoleStream{named}, nil
 }
 
 // protector returns a function that turns on deletion protection with the same access as `stream protect`.
-func (c *mirrorCreateCmd) protector(e *cli.Env) func(context.Context, string) error {
+func (c *createCmd) protector(e *cli.Env) func(context.Context, string) error {
 	open := sync.OnceValues(func() (control.Cluster, error) { return control.Open(e, &c.ClusterFlags) })
 	return func(ctx context.Context, name string) error {
 		cluster, err := open()
@@ -54,7 +55,7 @@ func (c *mirrorCreateCmd) protector(e *cli.Env) func(context.Context, string) er
 }
 
 // sizeLimitLosses returns the records that copied size limits would delete.
-func (c *mirrorCreateCmd) sizeLimitLosses(e *cli.Env, client *kinesis.Client, plan []plannedMirror) (losses []loss.Loss, _ error) {
+func (c *createCmd) sizeLimitLosses(e *cli.Env, client *kinesis.Client, plan []plannedMirror) (losses []loss.Loss, _ error) {
 	for _, p := range plan {
 		if p.Action != exists || p.settings == nil || p.settings.NewSizeLimit == 0 {
 			continue // a new mirror gets only records that its source has kept
@@ -84,12 +85,12 @@ func copiedLimitLosses(e *cli.Env, cluster control.Cluster, s *control.Target, l
 }
 
 // copySettings runs once all mirrors exist, because a mapping can send its failure records to any of them.
-func (c *mirrorCreateCmd) copySettings(e *cli.Env, client *kinesis.Client, plan []plannedMirror) []mirrorFailure {
+func (c *createCmd) copySettings(e *cli.Env, client *kinesis.Client, plan []plannedMirror) []mirrorFailure {
 	var names []string
 	for _, p := range plan {
 		names = append(names, p.Stream)
 	}
-	return c.eachMirror(e, client, names, createWidth, "configured", func(ctx context.Context, i int, m sdk.Mirror) (err error) {
+	return c.eachMirror(e, client, names, createWidth, "configured", func(ctx context.Context, i int, m api.Mirror) (err error) {
 		p := &plan[i]
 		if p.settings == nil {
 			return nil
@@ -105,14 +106,14 @@ func (c *mirrorCreateCmd) copySettings(e *cli.Env, client *kinesis.Client, plan 
 	})
 }
 
-func (c *mirrorCreateCmd) printCopied(w io.Writer, plan []plannedMirror) {
+func (c *createCmd) printCopied(w io.Writer, plan []plannedMirror) {
 	header := "\nMIRROR\tCOPIED\n"
 	if c.DryRun {
 		header = "\nMIRROR\tWOULD COPY\n"
 	}
 	for _, p := range plan {
 		for _, item := range p.Copied {
-			fmt.Fprintf(w, "%s%s\t%s\n", header, p.Stream, cell(item))
+			fmt.Fprintf(w, "%s%s\t%s\n", header, p.Stream, cli.Cell(item))
 			header = ""
 		}
 	}

@@ -1,10 +1,11 @@
-package sdk
+package api
 
 import (
 	"context"
 	"net/http"
 
 	"shardstream/admin/mirrorcheck"
+	"shardstream/cmd/internal/sdk"
 )
 
 // Exempt exempts the mirror from the parts of its source's protection that the losses name. With reset, it first withdraws
@@ -12,7 +13,7 @@ import (
 func (m Mirror) Exempt(ctx context.Context, acceptLoss []string, reset bool) (*mirrorcheck.Mirror, error) {
 	status, in := new(mirrorcheck.Mirror), map[string]any{"acceptLoss": acceptLoss, "reset": reset}
 	err := m.repeat(ctx, func() (bool, error) {
-		return true, CallConsole(ctx, m.Client, http.MethodPost, m.route("/exempt"), in, status)
+		return true, sdk.CallConsole(ctx, m.Client, http.MethodPost, m.route("/exempt"), in, status)
 	})
 	return status, err
 }

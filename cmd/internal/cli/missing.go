@@ -1,4 +1,4 @@
-package use
+package cli
 
 import (
 	"fmt"
@@ -7,13 +7,13 @@ import (
 	"shardstream/internal/loss"
 )
 
-// missingFlag adds --accept-loss to a command that waits for records.
-type missingFlag struct {
+// MissingFlag adds --accept-loss to a command that waits for records.
+type MissingFlag struct {
 	AcceptLoss []string `env:"-" placeholder:"LOSS" help:"Succeed although these records are missing. The command names the loss when it fails."`
 }
 
-// check returns the error of a wait that has ended without some records, unless the user has accepted that loss.
-func (f missingFlag) check(missing loss.Loss) error {
+// CheckMissing returns the error of a wait that has ended without some records, unless the user has accepted that loss.
+func (f MissingFlag) CheckMissing(missing loss.Loss) error {
 	if slices.Contains(f.AcceptLoss, missing.Name) {
 		return nil
 	}

@@ -1,4 +1,4 @@
-package sdk
+package api
 
 import (
 	"context"
@@ -8,9 +8,10 @@ import (
 	"slices"
 	"strings"
 
-	"shardstream/admin/definition"
 	"shardstream/admin/lag"
 	"shardstream/admin/mirrorcheck"
+	"shardstream/admin/mirrorcheck/definition"
+	"shardstream/cmd/internal/sdk"
 	"shardstream/metadata"
 )
 
@@ -47,7 +48,7 @@ func (c *SettingsCopy) Load(ctx context.Context) error {
 func (c *SettingsCopy) fetch(ctx context.Context) error {
 	c.Sites = definition.Sites{}
 	in := MirrorSettings{Role: c.Role, Source: c.Source}
-	return callConsoleWithin(ctx, mirrorTimeout, c.Mirror.Client, http.MethodPost, c.Mirror.route("/settings"), in, &c.Sites)
+	return sdk.CallConsoleWithin(ctx, mirrorTimeout, c.Mirror.Client, http.MethodPost, c.Mirror.route("/settings"), in, &c.Sites)
 }
 
 // loadMirror fetches the definitions again. It fails after a promotion, from which on the source's settings no longer apply.

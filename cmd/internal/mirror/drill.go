@@ -1,4 +1,4 @@
-package use
+package mirror
 
 import (
 	"cmp"
@@ -13,6 +13,7 @@ import (
 
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/mirror/api"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/loss"
 	"shardstream/internal/text"
@@ -29,7 +30,7 @@ type drillRow struct {
 }
 
 // drill is `mirror promote --dry-run`. It changes nothing.
-func (c *mirrorPromoteCmd) drill(e *cli.Env) error {
+func (c *promoteCmd) drill(e *cli.Env) error {
 	client, mirrors, err := c.selected(e)
 	if err != nil {
 		return err
@@ -38,7 +39,7 @@ func (c *mirrorPromoteCmd) drill(e *cli.Env) error {
 }
 
 // drillMirrors prints the risks of the listed mirrors, and fails if one of them is a loss that the user has not accepted.
-func (c *mirrorPromoteCmd) drillMirrors(e *cli.Env, client *kinesis.Client, mirrors []*mirrorcheck.Mirror) error {
+func (c *promoteCmd) drillMirrors(e *cli.Env, client *kinesis.Client, mirrors []*mirrorcheck.Mirror) error {
 	late, err := c.awaitComparisons(e, client, mirrors)
 	if err != nil {
 		return err
@@ -56,7 +57,7 @@ func (c *mirrorPromoteCmd) drillMirrors(e *cli.Env, client *kinesis.Client, mirr
 			} else if r.Routine {
 				usual = "yes"
 			}
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", cmp.Or(r.Stream, "-"), usual, r.Effect, e.Advice(cell(r.What)))
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", cmp.Or(r.Stream, "-"), usual, r.Effect, e.Advice(cli.Cell(r.What)))
 		}
 	})
 	refusal, refused := errors.AsType[*loss.Error](loss.Check(lossesOf(rows, mirrorcheck.Risk.IsLoss), c.AcceptLoss))
@@ -79,7 +80,7 @@ func sourceRisks(e *cli.Env, client *kinesis.Client, mirrors []*mirrorcheck.Mirr
 
 // refreshMirrors replaces each status with the latest one.
 func refreshMirrors(e *cli.Env, client *kinesis.Client, mirrors []*mirrorcheck.Mirror) error {
-	listed, err := sdk.ListMirrors(e.Ctx, client)
+	listed, err := api.ListMirrors(e.Ctx, client)
 	if err != nil {
 		return fmt.Errorf("the comparison with the sources has not finished: %v", err)
 	}
@@ -95,7 +96,7 @@ func refreshMirrors(e *cli.Env, client *kinesis.Client, mirrors []*mirrorcheck.M
 
 // awaitComparisons updates the mirrors until they show all changes that were made before the command, at either site.
 // It returns a row for each mirror that takes too long.
-func (c *mirrorPromoteCmd) awaitComparisons(e *cli.Env, client *kinesis.Client, mirrors []*mirrorcheck.Mirror) (rows []drillRow, _ error) {
+func (c *promoteCmd) awaitComparisons(e *cli.Env, client *kinesis.Client, mirrors []*mirrorcheck.Mirror) (rows []drillRow, _ error) {
 	sinceMs := make(map[string]int64)
 	for _, m := range mirrors {
 		sinceMs[m.Stream] = m.NowMs
@@ -124,7 +125,7 @@ func (c *mirrorPromoteCmd) awaitComparisons(e *cli.Env, client *kinesis.Client, 
 }
 
 // risks returns the risks of a forced promotion of the listed mirrors.
-func (c *mirrorPromoteCmd) risks(e *cli.Env, client *kinesis.Client, mirrors []*mirrorcheck.Mirror) (rows []drillRow) {
+func (c *promoteCmd) risks(e *cli.Env, client *kinesis.Client, mirrors []*mirrorcheck.Mirror) (rows []drillRow) {
 	for _, m := range mirrors {
 		for _, r := range m.Risks() {
 			rows = append(rows, drillRow{m.Stream, r})
@@ -137,7 +138,7 @@ func (c *mirrorPromoteCmd) risks(e *cli.Env, client *kinesis.Client, mirrors []*
 }
 
 // siteRisks returns the risks that --all leaves streams behind.
-func (c *mirrorPromoteCmd) siteRisks(e *cli.Env, client *kinesis.Client, mirrors []*mirrorcheck.Mirror) (risks []mirrorcheck.Risk) {
+func (c *promoteCmd) siteRisks(e *cli.Env, client *kinesis.Client, mirrors []*mirrorcheck.Mirror) (risks []mirrorcheck.Risk) {
 	if !c.All {
 		return nil
 	}

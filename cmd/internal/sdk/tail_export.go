@@ -3,7 +3,6 @@ package sdk
 import (
 	"context"
 	"fmt"
-	"io"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
@@ -13,29 +12,28 @@ import (
 	"shardstream/stream"
 )
 
-// Export reads a range of the stream that the mirror will replace, and passes each record to save as a line of an export.
+// Export reads a range of the tail's stream, and passes each record to save as a line of an export.
 // It omits records that have expired since the comparison, and fails unless it reaches the end of the range.
-func (m Mirror) Export(ctx context.Context, r mirrorcheck.RecordRange, log io.Writer, save func(line []byte) error) error {
+func (t *Tail) Export(ctx context.Context, r mirrorcheck.RecordRange, save func(line []byte) error) error {
 	first, err := values.SequencePosition(r.First)
 	if err != nil {
 		return err
 	}
 	from := PositionOf(first)
 	last, hasLast := stream.ParseExactSequence(r.Last)
-	tail := &Tail{Client: m.Client, Command: "mirror create", Stream: m.Name, Log: log}
 	shard := &tailShard{Shard: types.Shard{ShardId: &from.shard}}
-	reader := tail.newReader(shard, from)
+	reader := t.newReader(shard, from)
 	for left := r.Records; left > 0; {
 		page, err := reader.next(ctx, int32(min(left, 10_000)))
 		if err != nil {
 			return err
 		}
-		for _, next := range tail.deaggregate(shard, page.Records) {
+		for _, next := range t.deaggregate(shard, page.Records) {
 			number, _ := stream.ParseExactSequence(next.sequence)
 			if hasLast && number.Compare(last) > 0 {
 				return nil
 			}
-			line, err := next.encode(m.Name)
+			line, err := next.encode(t.Stream)
 			if err == nil {
 				err = save(line)
 			}

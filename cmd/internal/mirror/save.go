@@ -1,4 +1,4 @@
-package use
+package mirror
 
 import (
 	"cmp"
@@ -12,13 +12,14 @@ import (
 
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
-	"shardstream/cmd/internal/diverged"
+	"shardstream/cmd/internal/mirror/api"
+	"shardstream/cmd/internal/mirror/diverged"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
 )
 
 // saveDiverged is --save-diverged. It returns an error unless the records that a plan discards are durable in the directory.
-func (c *mirrorCreateCmd) saveDiverged(e *cli.Env, client *kinesis.Client, plan []plannedMirror) error {
+func (c *createCmd) saveDiverged(e *cli.Env, client *kinesis.Client, plan []plannedMirror) error {
 	unlock, err := diverged.Lock(c.SaveDiverged)
 	if err != nil {
 		return fmt.Errorf("--save-diverged: %w; nothing was replaced", err)
@@ -38,18 +39,18 @@ func (c *mirrorCreateCmd) saveDiverged(e *cli.Env, client *kinesis.Client, plan 
 }
 
 // skipsOlder reports whether the user has given up the records from before the source's oldest one.
-func (c *mirrorCreateCmd) skipsOlder() bool {
+func (c *createCmd) skipsOlder() bool {
 	return slices.Contains(c.AcceptLoss, mirrorcheck.LossOlder)
 }
 
 // saveAll prints the size of either the older or the diverged records of a plan, and then saves them.
-func (c *mirrorCreateCmd) saveAll(e *cli.Env, client *kinesis.Client, plan []plannedMirror, older bool) error {
+func (c *createCmd) saveAll(e *cli.Env, client *kinesis.Client, plan []plannedMirror, older bool) error {
 	names := make([]string, len(plan))
 	for i, p := range plan {
 		names[i] = p.Stream
 	}
 	var records, bytes atomic.Uint64
-	failures := c.eachMirror(e, client, names, createWidth, "measured", func(ctx context.Context, i int, m sdk.Mirror) error {
+	failures := c.eachMirror(e, client, names, createWidth, "measured", func(ctx context.Context, i int, m api.Mirror) error {
 		for _, r := range plan[i].ranges(older) {
 			size, err := estimateExport(ctx, m, r)
 			if err != nil {
@@ -62,7 +63,7 @@ func (c *mirrorCreateCmd) saveAll(e *cli.Env, client *kinesis.Client, plan []pla
 	})
 	if len(failures) == 0 {
 		printExportSize(e.Stderr, records.Load(), bytes.Load(), older)
-		failures = c.eachMirror(e, client, names, createWidth, "saved", func(ctx context.Context, i int, m sdk.Mirror) error {
+		failures = c.eachMirror(e, client, names, createWidth, "saved", func(ctx context.Context, i int, m api.Mirror) error {
 			return plan[i].save(ctx, m, c.SaveDiverged, older, e.Stderr)
 		})
 	}
@@ -82,12 +83,12 @@ func (p *plannedMirror) ranges(older bool) (ranges []mirrorcheck.RecordRange) {
 
 // estimateExport returns the size of a range's export, judging by its first records. The stored size would mislead, because
 // an export is not compressed.
-func estimateExport(ctx context.Context, m sdk.Mirror, r mirrorcheck.RecordRange) (uint64, error) {
+func estimateExport(ctx context.Context, m api.Mirror, r mirrorcheck.RecordRange) (uint64, error) {
 	const sampleRecords = 20
 	sample := r
 	sample.Records = min(r.Records, sampleRecords)
 	var bytes uint64
-	err := m.Export(ctx, sample, io.Discard, func(line []byte) error {
+	err := readerOf(m, io.Discard).Export(ctx, sample, func(line []byte) error {
 		bytes += uint64(len(line)) + 1
 		return nil
 	})
@@ -105,7 +106,7 @@ func printExportSize(w io.Writer, records, bytes uint64, older bool) {
 	}
 }
 
-func (p *plannedMirror) save(ctx context.Context, m sdk.Mirror, dir string, older bool, log io.Writer) (err error) {
+func (p *plannedMirror) save(ctx context.Context, m api.Mirror, dir string, older bool, log io.Writer) (err error) {
 	if p.Action != replaces {
 		return nil
 	}
@@ -125,14 +126,14 @@ func (p *plannedMirror) save(ctx context.Context, m sdk.Mirror, dir string, olde
 			p.Expired--
 			return w.Add(line, older)
 		}
-		if err := m.Export(ctx, r, log, add); err != nil {
+		if err := readerOf(m, log).Export(ctx, r, add); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (c *mirrorCreateCmd) printSaved(w io.Writer, plan []plannedMirror) {
+func (c *createCmd) printSaved(w io.Writer, plan []plannedMirror) {
 	advice := fmt.Sprintf("this run has saved no records; any files that earlier runs saved in %q are unchanged", c.SaveDiverged)
 	for _, p := range plan {
 		for _, f := range p.Saved {
@@ -159,7 +160,7 @@ func (c *mirrorCreateCmd) printSaved(w io.Writer, plan []plannedMirror) {
 }
 
 // accepting returns the settings for a replacement whose discards are saved or confirmed.
-func (p *plannedMirror) accepting(s sdk.MirrorSettings) sdk.MirrorSettings {
+func (p *plannedMirror) accepting(s api.MirrorSettings) api.MirrorSettings {
 	s.Discard = p.Discards.Total()
 	if s.WithRanges {
 		s.WithRanges, s.SavedFencedMs, s.Discard = false, p.Discards.FencedMs, p.Discards.NeverCopied()
@@ -168,7 +169,7 @@ func (p *plannedMirror) accepting(s sdk.MirrorSettings) sdk.MirrorSettings {
 }
 
 // describeDiscards returns the end of a replacement's line in the result.
-func (c *mirrorCreateCmd) describeDiscards(p plannedMirror) string {
+func (c *createCmd) describeDiscards(p plannedMirror) string {
 	d := *p.Discards
 	if c.SaveDiverged == "" {
 		return ", discarding " + cmp.Or(d.String(), "nothing")
@@ -182,4 +183,9 @@ func (c *mirrorCreateCmd) describeDiscards(p plannedMirror) string {
 		result += ", except " + text.Count(p.Expired) + " that expired first"
 	}
 	return result
+}
+
+// readerOf returns a reader of the stream that a mirror will replace. It prints its warnings to log.
+func readerOf(m api.Mirror, log io.Writer) *sdk.Tail {
+	return &sdk.Tail{Client: m.Client, Command: "mirror create", Stream: m.Name, Log: log}
 }

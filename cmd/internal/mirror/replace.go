@@ -1,4 +1,4 @@
-package use
+package mirror
 
 import (
 	"fmt"
@@ -9,7 +9,7 @@ import (
 
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
-	"shardstream/cmd/internal/sdk"
+	"shardstream/cmd/internal/mirror/api"
 	"shardstream/internal/loss"
 	"shardstream/internal/text"
 )
@@ -18,7 +18,7 @@ import (
 
 // confirmPlan returns an error unless the user accepts the plan's losses and those of the existing mirrors. It then saves the
 // records that the plan discards, if the user wants that. A dry run only checks.
-func (c *mirrorCreateCmd) confirmPlan(e *cli.Env, client *kinesis.Client, plan []plannedMirror, losses []loss.Loss) error {
+func (c *createCmd) confirmPlan(e *cli.Env, client *kinesis.Client, plan []plannedMirror, losses []loss.Loss) error {
 	for _, p := range plan {
 		if p.Discards == nil {
 			continue
@@ -58,7 +58,7 @@ func (c *mirrorCreateCmd) confirmPlan(e *cli.Env, client *kinesis.Client, plan [
 
 // unsavedLosses returns the records that a plan discards without saving them. The older records have no stable count, because
 // they become more whenever a record expires at the source.
-func (c *mirrorCreateCmd) unsavedLosses(plan []plannedMirror) (losses []loss.Loss) {
+func (c *createCmd) unsavedLosses(plan []plannedMirror) (losses []loss.Loss) {
 	var older, others uint64
 	var details []string
 	for _, p := range plan {
@@ -82,7 +82,7 @@ func (c *mirrorCreateCmd) unsavedLosses(plan []plannedMirror) (losses []loss.Los
 }
 
 // skippedReplacementLosses returns a loss if a mirror with another name keeps a fenced stream from being replaced.
-func (c *mirrorCreateCmd) skippedReplacementLosses(s sdk.RoleStream) []loss.Loss {
+func (c *createCmd) skippedReplacementLosses(s api.RoleStream) []loss.Loss {
 	if !c.Replace || !s.Fenced {
 		return nil
 	}

@@ -1,4 +1,5 @@
-package sdk
+// Package api has the calls that the mirror commands make to a gateway.
+package api
 
 import (
 	"context"
@@ -7,11 +8,13 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
 	"shardstream/admin/mirrorcheck"
+	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/loss"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
@@ -21,7 +24,10 @@ const (
 	// mirrorTimeout allows for the gateway's calls to the source, which precede some answers.
 	mirrorTimeout = 2 * time.Minute
 	mirrorPoll    = 500 * time.Millisecond
-	mirrorOutage  = time.Minute // how long a wait outlasts failures
+	warnEvery     = 10 * time.Second
+	// maxUnreachedAttempts limits the attempts at an endpoint that has never responded, which is probably wrong.
+	maxUnreachedAttempts = 3
+	mirrorOutage         = time.Minute // how long a wait outlasts failures
 )
 
 // NotAMirror is the code of the error for a stream that is not a mirror.
@@ -74,14 +80,14 @@ type Mirror struct {
 // ListMirrors returns the mirrors that the key may describe.
 func ListMirrors(ctx context.Context, client *kinesis.Client) ([]*mirrorcheck.Mirror, error) {
 	var list struct{ Mirrors []*mirrorcheck.Mirror }
-	err := CallConsole(ctx, client, http.MethodGet, "mirrors", nil, &list)
+	err := sdk.CallConsole(ctx, client, http.MethodGet, "mirrors", nil, &list)
 	return list.Mirrors, err
 }
 
 // Status returns the mirror's state.
 func (m Mirror) Status(ctx context.Context) (status *mirrorcheck.Mirror, err error) {
 	status = new(mirrorcheck.Mirror)
-	return status, CallConsole(ctx, m.Client, http.MethodGet, m.route(""), nil, status)
+	return status, sdk.CallConsole(ctx, m.Client, http.MethodGet, m.route(""), nil, status)
 }
 
 // Create creates the mirror, and waits until clients can read it. It never repeats the request, because the
@@ -92,7 +98,7 @@ func (m Mirror) Create(ctx context.Context, settings MirrorSettings) (_ *mirrorc
 		*mirrorcheck.Mirror
 		Warnings []string `json:"warnings"`
 	}{Mirror: made}
-	if err := callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route(""), settings, &response); err != nil {
+	if err := sdk.CallConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route(""), settings, &response); err != nil {
 		return nil, nil, err
 	}
 	err := m.repeat(ctx, func() (bool, error) {
@@ -106,7 +112,7 @@ func (m Mirror) Create(ctx context.Context, settings MirrorSettings) (_ *mirrorc
 		}
 		return made.State != mirrorcheck.MirrorCreating, err
 	})
-	if CallCode(err) == "AccessDeniedException" { // the creation does not need the right to describe
+	if sdk.CallCode(err) == "AccessDeniedException" { // the creation does not need the right to describe
 		err = nil
 	}
 	return made, response.Warnings, err
@@ -115,7 +121,7 @@ func (m Mirror) Create(ctx context.Context, settings MirrorSettings) (_ *mirrorc
 // Compare returns what the mirror would discard if it replaced the stream of its name.
 func (m Mirror) Compare(ctx context.Context, settings MirrorSettings) (*mirrorcheck.Discards, error) {
 	discards := new(mirrorcheck.Discards)
-	return discards, callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route("/compare"), settings, discards)
+	return discards, sdk.CallConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route("/compare"), settings, discards)
 }
 
 // RoleStream is a stream of a role's source.
@@ -130,7 +136,7 @@ type RoleStream struct {
 func TrackRoleStreams(ctx context.Context, client *kinesis.Client, role string, dryRun bool) ([]RoleStream, error) {
 	var response struct{ Streams []RoleStream }
 	in := map[string]any{"role": role, "dryRun": dryRun}
-	err := callConsoleWithin(ctx, mirrorTimeout, client, http.MethodPost, "mirrors/cover", in, &response)
+	err := sdk.CallConsoleWithin(ctx, mirrorTimeout, client, http.MethodPost, "mirrors/cover", in, &response)
 	return response.Streams, err
 }
 
@@ -178,7 +184,7 @@ func (m Mirror) Promote(ctx context.Context, in PromotionRequest) (result Promot
 			SinceMs  int64
 			WaitsFor string
 		}{Promotion: result}
-		if err := callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route("/promote"), in, &step); err != nil {
+		if err := sdk.CallConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route("/promote"), in, &step); err != nil {
 			return false, err
 		}
 		if in.SinceMs, result = step.SinceMs, step.Promotion; !step.Done {
@@ -199,7 +205,7 @@ func (m Mirror) repeat(ctx context.Context, try func() (done bool, err error)) e
 	heard, reached := time.Now(), false
 	for attempt := 1; ; attempt++ {
 		done, err := try()
-		refusal, answered := errors.AsType[*CallError](err)
+		refusal, answered := errors.AsType[*sdk.CallError](err)
 		switch {
 		case err == nil && done:
 			return nil
@@ -208,11 +214,11 @@ func (m Mirror) repeat(ctx context.Context, try func() (done bool, err error)) e
 		case err == nil:
 			heard, reached = time.Now(), true
 		case answered && refusal.Status < http.StatusInternalServerError && refusal.Status != http.StatusTooManyRequests,
-			!answered && !reached && attempt >= firstAttempts, time.Since(heard) > mirrorOutage:
+			!answered && !reached && attempt >= maxUnreachedAttempts, time.Since(heard) > mirrorOutage:
 			return err
 		case (answered || reached) && time.Since(warned) > warnEvery:
 			warned = time.Now()
-			m.Warn(retrying(err))
+			m.Warn(strings.TrimSuffix(err.Error(), ".") + "; retrying")
 		}
 		if err := wait.For(ctx, mirrorPoll); err != nil {
 			return err

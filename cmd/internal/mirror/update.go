@@ -1,4 +1,4 @@
-package use
+package mirror
 
 import (
 	"context"
@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"shardstream/cmd/internal/cli"
-	"shardstream/cmd/internal/sdk"
+	"shardstream/cmd/internal/mirror/api"
 	"shardstream/internal/values"
 )
 
-type mirrorUpdateCmd struct {
+type updateCmd struct {
 	mirrorFlags
 	AddLeases        []string       `env:"-" placeholder:"TABLE" help:"Also copy these lease tables, repeatable or comma-separated."`
 	RemoveLeases     []string       `env:"-" placeholder:"TABLE" help:"Stop copying these lease tables. Their copies stay, and clients can write to them."`
@@ -26,7 +26,7 @@ type mirrorUpdateCmd struct {
 	cli.ConfirmFlag
 }
 
-func (mirrorUpdateCmd) Help() string {
+func (updateCmd) Help() string {
 	return `Settings without a flag stay as they are, and the command is idempotent. Before you use --replace, stop the table's
 application in this cluster. The command then asks for 'yes'.
 
@@ -35,7 +35,7 @@ Examples:
   shardstream mirror update orders --add-leases billing --replace`
 }
 
-func (c *mirrorUpdateCmd) Run(e *cli.Env) error {
+func (c *updateCmd) Run(e *cli.Env) error {
 	change, err := c.change()
 	if err != nil {
 		return err
@@ -45,14 +45,14 @@ func (c *mirrorUpdateCmd) Run(e *cli.Env) error {
 		return err
 	}
 	if c.Replace {
-		action := fmt.Sprintf("This replaces the checkpoints in %s at %s with those of the source", cell(strings.Join(change.AddLeases, ", ")), c.Endpoint)
+		action := fmt.Sprintf("This replaces the checkpoints in %s at %s with those of the source", cli.Cell(strings.Join(change.AddLeases, ", ")), c.Endpoint)
 		if err := c.Confirm(e, action, "yes"); err != nil {
 			return err
 		}
 	}
 	var updated mirrorRow
 	var warnings []string
-	if err := c.await(e, m, "has not confirmed the update", func(ctx context.Context, m sdk.Mirror) (err error) {
+	if err := c.await(e, m, "has not confirmed the update", func(ctx context.Context, m api.Mirror) (err error) {
 		if c.changesProtection() { // it comes first, because a Deny of the source can refuse the other changes
 			updated.Mirror, err = m.Exempt(ctx, c.AcceptLoss, c.FollowProtection)
 		}
@@ -69,16 +69,16 @@ func (c *mirrorUpdateCmd) Run(e *cli.Env) error {
 	})
 }
 
-func (c *mirrorUpdateCmd) changesSettings() bool {
+func (c *updateCmd) changesSettings() bool {
 	return len(c.AddLeases)+len(c.RemoveLeases) > 0 || c.Rate != nil || c.Poll != nil || c.CoversRole != nil || c.Resume
 }
 
-func (c *mirrorUpdateCmd) changesProtection() bool {
+func (c *updateCmd) changesProtection() bool {
 	return len(c.AcceptLoss) > 0 || c.FollowProtection
 }
 
-func (c *mirrorUpdateCmd) change() (sdk.MirrorChange, error) {
-	change := sdk.MirrorChange{
+func (c *updateCmd) change() (api.MirrorChange, error) {
+	change := api.MirrorChange{
 		AddLeases: trimTableNames(c.AddLeases), RemoveLeases: trimTableNames(c.RemoveLeases),
 		Replace: c.Replace, CoversRole: c.CoversRole, Resume: c.Resume,
 	}

@@ -1,4 +1,4 @@
-package use
+package mirror
 
 import (
 	"context"
@@ -7,12 +7,13 @@ import (
 	"time"
 
 	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/mirror/api"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/loss"
 	"shardstream/internal/text"
 )
 
-type mirrorCreateCmd struct {
+type createCmd struct {
 	mirrorOrAllFlags
 	All     bool          `env:"-" help:"Create the missing mirrors of all streams that the role may read, and report new streams from then on."`
 	Role    string        `required:"" env:"-" placeholder:"NAME" help:"Name or ARN of the role in the gateway's --delivery-roles that has the source's address and credentials."`
@@ -31,7 +32,7 @@ type mirrorCreateCmd struct {
 	cli.ConfirmFlag
 }
 
-func (mirrorCreateCmd) Help() string {
+func (createCmd) Help() string {
 	return `The gateway checks the source and the tables first, so a wrong name or a role that can't read them fails the command. The copy
 continues after the command has ended. Each poll counts towards the source's limit of five reads a second for each shard.
 
@@ -54,7 +55,7 @@ Examples:
   shardstream mirror create --all --role site-b --with-settings --replace --save-diverged diverged`
 }
 
-func (c *mirrorCreateCmd) Run(e *cli.Env) error {
+func (c *createCmd) Run(e *cli.Env) error {
 	settings, err := c.settings(e)
 	if err != nil {
 		return err
@@ -68,7 +69,7 @@ func (c *mirrorCreateCmd) Run(e *cli.Env) error {
 	}
 	if c.Replace {
 		plan := []plannedMirror{{Stream: m.Name, Action: replaces}}
-		if err := c.await(e, m, "is not compared with its source", func(ctx context.Context, m sdk.Mirror) (err error) {
+		if err := c.await(e, m, "is not compared with its source", func(ctx context.Context, m api.Mirror) (err error) {
 			plan[0].Discards, err = m.Compare(ctx, settings)
 			return err
 		}); err != nil {
@@ -84,7 +85,7 @@ func (c *mirrorCreateCmd) Run(e *cli.Env) error {
 	}
 	var made mirrorRow
 	var warnings []string
-	if err := c.await(e, m, "is not known to exist", func(ctx context.Context, m sdk.Mirror) (err error) {
+	if err := c.await(e, m, "is not known to exist", func(ctx context.Context, m api.Mirror) (err error) {
 		made.Mirror, warnings, err = m.Create(ctx, settings)
 		return err
 	}); err != nil {
@@ -93,12 +94,12 @@ func (c *mirrorCreateCmd) Run(e *cli.Env) error {
 	printMirrorWarnings(e, warnings)
 	return c.Print(e, made, func(w io.Writer) {
 		cli.Advisef(w, "created mirror %s of %s, with %s; to wait for the copy: shardstream mirror status %[1]s --wait\n",
-			m.Name, cell(made.Source), text.Plural(len(made.Tables), "lease table"))
-		made.printTroubles(detailLines(w))
+			m.Name, cli.Cell(made.Source), text.Plural(len(made.Tables), "lease table"))
+		made.printTroubles(cli.DetailLines(w))
 	})
 }
 
-func (c *mirrorCreateCmd) settings(e *cli.Env) (s sdk.MirrorSettings, err error) {
+func (c *createCmd) settings(e *cli.Env) (s api.MirrorSettings, err error) {
 	if err := c.checkFlags(); err != nil {
 		return s, err
 	}
@@ -106,8 +107,9 @@ func (c *mirrorCreateCmd) settings(e *cli.Env) (s sdk.MirrorSettings, err error)
 	if err != nil {
 		return s, err
 	}
-	from, err := parsePosition(c.From)
-	s = sdk.MirrorSettings{
+	position, err := cli.ParseFrom(c.From)
+	from := sdk.PositionOf(position)
+	s = api.MirrorSettings{
 		Role: c.Role, Source: c.Source, Latest: from == sdk.Latest, FromMs: max(0, from.Time().UnixMilli()),
 		PollMs: c.Poll.Milliseconds(), KMSKey: c.KMSKey, ShardRate: rate, CoversRole: c.All, Replace: c.Replace,
 		WithRanges: c.SaveDiverged != "", KeepProtection: c.SaveDiverged != "", Consent: loss.Consent{AcceptLoss: c.AcceptLoss},
@@ -118,7 +120,7 @@ func (c *mirrorCreateCmd) settings(e *cli.Env) (s sdk.MirrorSettings, err error)
 	return s, err
 }
 
-func (c *mirrorCreateCmd) checkFlags() error {
+func (c *createCmd) checkFlags() error {
 	if err := c.checkName(c.All); err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package use
+package mirror
 
 import (
 	"cmp"
@@ -11,7 +11,7 @@ import (
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
-	"shardstream/cmd/internal/sdk"
+	"shardstream/cmd/internal/mirror/api"
 	"shardstream/internal/loss"
 	"shardstream/internal/text"
 	"shardstream/metadata"
@@ -20,12 +20,12 @@ import (
 // mirrorRow prints a mirror. --json prints it as the console's API sends it.
 type mirrorRow struct{ *mirrorcheck.Mirror }
 
-type mirrorListCmd struct {
+type listCmd struct {
 	connect.ClusterFlags
 	cli.JSONFlag
 }
 
-func (mirrorListCmd) Help() string {
+func (listCmd) Help() string {
 	return `LAG is the time for which a mirror may lack records, so it grows while the source is down. GAPS counts the places
 at which records may have expired before they were copied. A problem does not change the exit status.
 
@@ -34,12 +34,12 @@ Examples:
   shardstream mirror list --json | jq -r '.mirrors[] | select(.troubles) | .stream'`
 }
 
-func (c *mirrorListCmd) Run(e *cli.Env) error {
+func (c *listCmd) Run(e *cli.Env) error {
 	client, err := c.Gateway(e.Ctx)
 	if err != nil {
 		return err
 	}
-	all, err := sdk.ListMirrors(e.Ctx, client)
+	all, err := api.ListMirrors(e.Ctx, client)
 	if err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func (c *mirrorListCmd) Run(e *cli.Env) error {
 			gaps = "unknown"
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n",
-			r.Stream, r.State, cell(r.Source), r.lagText(), gaps, cell(cmp.Or(strings.Join(problems, "; "), r.Problem, "none")))
+			r.Stream, r.State, cli.Cell(r.Source), r.lagText(), gaps, cli.Cell(cmp.Or(strings.Join(problems, "; "), r.Problem, "none")))
 	})
 	if err == nil && !c.JSON {
 		printReadiness(e.Stderr, rows)
@@ -65,13 +65,13 @@ func (c *mirrorListCmd) Run(e *cli.Env) error {
 	return err
 }
 
-type mirrorStatusCmd struct {
+type statusCmd struct {
 	mirrorFlags
 	Wait bool `env:"-" help:"First wait until the mirror has all records that the source received before this command, and a copy of each table."`
-	missingFlag
+	cli.MissingFlag
 }
 
-func (mirrorStatusCmd) Help() string {
+func (statusCmd) Help() string {
 	return `--wait fails at once if the mirror is broken, and at its end if the mirror withholds its records, or if its retained
 records have a gap. Without --wait, a problem does not change the exit status.
 
@@ -81,7 +81,7 @@ Examples:
   shardstream mirror status orders --wait --accept-loss gaps`
 }
 
-func (c *mirrorStatusCmd) Run(e *cli.Env) error {
+func (c *statusCmd) Run(e *cli.Env) error {
 	if len(c.AcceptLoss) > 0 && !c.Wait {
 		return cli.Usagef("--accept-loss needs --wait")
 	}
@@ -91,7 +91,7 @@ func (c *mirrorStatusCmd) Run(e *cli.Env) error {
 	}
 	var r mirrorRow
 	if c.Wait {
-		err = c.await(e, m, "has not caught up", func(ctx context.Context, m sdk.Mirror) (err error) {
+		err = c.await(e, m, "has not caught up", func(ctx context.Context, m api.Mirror) (err error) {
 			r.Mirror, err = m.AwaitCaughtUp(ctx)
 			return err
 		})
@@ -105,19 +105,19 @@ func (c *mirrorStatusCmd) Run(e *cli.Env) error {
 		return err
 	}
 	if t, withholds := r.Withholding(); withholds {
-		if err := c.check(loss.Named(metadata.LossPolicies, "mirror %s has caught up, but %s", m.Name, cell(t.What))); err != nil {
+		if err := c.CheckMissing(loss.Named(metadata.LossPolicies, "mirror %s has caught up, but %s", m.Name, cli.Cell(t.What))); err != nil {
 			return err
 		}
 	}
 	if r.Gaps > r.ExpiredGaps {
-		return c.check(loss.Named("gaps", "mirror %s has caught up, but has %s, in which an unknown number of records is missing",
+		return c.CheckMissing(loss.Named("gaps", "mirror %s has caught up, but has %s, in which an unknown number of records is missing",
 			m.Name, text.Plural(r.Gaps-r.ExpiredGaps, "gap")))
 	}
 	return nil
 }
 
 func (r mirrorRow) print(w io.Writer) {
-	line, from := detailLines(w), cmp.Or(text.Time(r.FromMs), "trim-horizon")
+	line, from := cli.DetailLines(w), cmp.Or(text.Time(r.FromMs), "trim-horizon")
 	fmt.Fprintf(w, "mirror %s: %s, created %s\n", r.Stream, r.State, text.Time(r.CreatedMs))
 	r.printTroubles(line)
 	line("source", fmt.Sprintf("%s, from %s, polled every %v", r.Source, from, time.Duration(r.PollMs)*time.Millisecond))
@@ -143,7 +143,7 @@ func (r mirrorRow) print(w io.Writer) {
 		line("", fmt.Sprintf("%s %s: after %s, before %s", text.Time(g.AtMs), g.Shard, after, before))
 	}
 	for _, t := range r.Tables {
-		state := fmt.Sprintf("%s, copied %v ago", text.Plural(int(t.Items), "item"), ageOf(t.AgeSeconds))
+		state := fmt.Sprintf("%s, copied %v ago", text.Plural(int(t.Items), "item"), cli.AgeOf(t.AgeSeconds))
 		if t.Released {
 			state = "released"
 		} else if t.ScannedMs == 0 {

@@ -1,4 +1,4 @@
-package use
+package mirror
 
 import (
 	"encoding/json"
@@ -48,7 +48,7 @@ func TestDrillFailsIfTheComparisonIsLate(t *testing.T) {
 				BaseEndpoint: new("http://127.0.0.1"), HTTPClient: fixedResponse{map[string]any{"mirrors": list(c.comparedMs)}},
 				Credentials: credentials.NewStaticCredentialsProvider("key", "secret", ""),
 			})
-			var cmd mirrorPromoteCmd
+			var cmd promoteCmd
 			cmd.Timeout, cmd.AcceptLoss = c.timeout, []string{"unchecked"}
 			if err := cmd.drillMirrors(&cli.Env{Ctx: t.Context(), Stdout: io.Discard, Stderr: io.Discard}, client, list(0)); err != nil {
 				t.Errorf("%s, with --accept-loss: %v", name, err)

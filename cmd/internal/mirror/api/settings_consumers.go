@@ -1,4 +1,4 @@
-package sdk
+package api
 
 import (
 	"context"
@@ -12,7 +12,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/lambda"
 	lambdatypes "github.com/aws/aws-sdk-go-v2/service/lambda/types"
 
-	"shardstream/admin/definition"
+	"shardstream/admin/mirrorcheck/definition"
+	"shardstream/cmd/internal/sdk"
 	"shardstream/metadata"
 )
 
@@ -21,12 +22,12 @@ import (
 func (c *SettingsCopy) registerConsumer(ctx context.Context, r definition.Resource) error {
 	client := c.Mirror.Client
 	in := &kinesis.RegisterStreamConsumerInput{StreamARN: c.streamARN(), ConsumerName: &r.Name, Tags: r.Tags}
-	registered, err := Call(ctx, client.RegisterStreamConsumer, in)
+	registered, err := sdk.Call(ctx, client.RegisterStreamConsumer, in)
 	if err != nil {
 		return err
 	}
-	return Await(ctx, "the consumer is still CREATING", func() (bool, error) {
-		out, err := Call(ctx, client.DescribeStreamConsumer, &kinesis.DescribeStreamConsumerInput{ConsumerARN: registered.Consumer.ConsumerARN})
+	return sdk.Await(ctx, "the consumer is still CREATING", func() (bool, error) {
+		out, err := sdk.Call(ctx, client.DescribeStreamConsumer, &kinesis.DescribeStreamConsumerInput{ConsumerARN: registered.Consumer.ConsumerARN})
 		return err == nil && out.ConsumerDescription.ConsumerStatus != types.ConsumerStatusCreating, err
 	})
 }
@@ -39,7 +40,7 @@ func (c *SettingsCopy) createStandby(ctx context.Context, r definition.Resource)
 	case metadata.KindChannel:
 		return c.createChannel(ctx, r)
 	case metadata.KindQueue:
-		_, err := CreateQueue(ctx, c.Mirror.Client, &kinesis.CreateQueueInput{
+		_, err := sdk.CreateQueue(ctx, c.Mirror.Client, &kinesis.CreateQueueInput{
 			QueueName: &r.Name, Tags: r.Tags, QueueAttributes: queueAttributes(r.Queue),
 			StreamConfigurationList: []types.QueueStreamConfiguration{{StreamARN: c.streamARN()}},
 		}, true)
@@ -52,7 +53,7 @@ func (c *SettingsCopy) updateStandby(ctx context.Context, p definition.Pair) err
 	client := c.Mirror.Client
 	switch p.Local.Kind {
 	case metadata.KindMapping:
-		mapping, err := FindMapping(ctx, client, p.Local.ID)
+		mapping, err := sdk.FindMapping(ctx, client, p.Local.ID)
 		if err != nil {
 			return err
 		}
@@ -62,11 +63,19 @@ func (c *SettingsCopy) updateStandby(ctx context.Context, p definition.Pair) err
 		}
 		return mapping.Update(ctx, mappingUpdate(settings))
 	case metadata.KindQueue:
-		_, err := Call(ctx, client.UpdateQueue, &kinesis.UpdateQueueInput{QueueARN: c.arnOf(p.Local), QueueAttributes: queueAttributes(p.Source.Queue)})
+		_, err := sdk.Call(ctx, client.UpdateQueue, &kinesis.UpdateQueueInput{QueueARN: c.arnOf(p.Local), QueueAttributes: queueAttributes(p.Source.Queue)})
 		return err
 	}
-	channel := &Channel{ChannelDescription: types.ChannelDescription{ChannelARN: c.arnOf(p.Local)}, client: client}
-	if err := channel.awaitEnd(ctx, types.ChannelStatusCreating, c.noteUnchecked); err != nil {
+	var channel *sdk.Channel
+	err := sdk.Await(ctx, "the channel is still CREATING", func() (done bool, err error) {
+		channel, err = sdk.FindChannel(ctx, client, *c.arnOf(p.Local))
+		if err != nil || channel.ChannelStatus != types.ChannelStatusCreating {
+			return true, err
+		}
+		c.noteUnchecked(channel)
+		return false, nil
+	})
+	if err != nil {
 		return err
 	}
 	return channel.Update(ctx, channelUpdate(p.Source.Channel, p.Local.Channel))
@@ -82,7 +91,7 @@ func (c *SettingsCopy) createMapping(ctx context.Context, r definition.Resource)
 		sourceARN = c.arnOf(consumer)
 	}
 	u := mappingUpdate(r.Mapping)
-	_, err := CreateMapping(ctx, c.Mirror.Client, &lambda.CreateEventSourceMappingInput{
+	_, err := sdk.CreateMapping(ctx, c.Mirror.Client, &lambda.CreateEventSourceMappingInput{
 		FunctionName: &r.Mapping.Function, EventSourceArn: sourceARN, StartingPosition: lambdatypes.EventSourcePositionTrimHorizon, Tags: r.Tags,
 		Enabled: u.Enabled, FilterCriteria: u.FilterCriteria, BatchSize: u.BatchSize, MaximumBatchingWindowInSeconds: u.MaximumBatchingWindowInSeconds,
 		TumblingWindowInSeconds: u.TumblingWindowInSeconds, ParallelizationFactor: u.ParallelizationFactor, MetricsConfig: u.MetricsConfig,
@@ -100,7 +109,7 @@ func mappingUpdate(m definition.Mapping) *lambda.UpdateEventSourceMappingInput {
 	}
 	return &lambda.UpdateEventSourceMappingInput{
 		Enabled:                        &m.Enabled,
-		FilterCriteria:                 FilterCriteria(m.Filters),
+		FilterCriteria:                 sdk.FilterCriteria(m.Filters),
 		BatchSize:                      new(int32(m.BatchSize)),
 		MaximumBatchingWindowInSeconds: new(int32(m.BatchWindowSeconds)),
 		TumblingWindowInSeconds:        new(int32(m.TumblingWindowSeconds)),
@@ -108,8 +117,8 @@ func mappingUpdate(m definition.Mapping) *lambda.UpdateEventSourceMappingInput {
 		MaximumRetryAttempts:           new(int32(m.Retries)),
 		MaximumRecordAgeInSeconds:      new(int32(m.MaxAgeSeconds)),
 		BisectBatchOnFunctionError:     &m.Bisect,
-		FunctionResponseTypes:          ResponseTypes(m.PartialFailures),
-		DestinationConfig:              FailureDestination(m.OnFailure),
+		FunctionResponseTypes:          sdk.ResponseTypes(m.PartialFailures),
+		DestinationConfig:              sdk.FailureDestination(m.OnFailure),
 		MetricsConfig:                  &lambdatypes.EventSourceMappingMetricsConfig{Metrics: metrics},
 	}
 }
@@ -124,7 +133,7 @@ func queueAttributes(q definition.Queue) *types.QueueAttributes {
 
 // createChannel deletes the new channel if it fails its initial check, so that it does not pass for a standby.
 func (c *SettingsCopy) createChannel(ctx context.Context, r definition.Resource) error {
-	channel, err := CreateChannel(ctx, c.Mirror.Client, channelInput(r, c.streamARN()), true, c.noteUnchecked)
+	channel, err := sdk.CreateChannel(ctx, c.Mirror.Client, channelInput(r, c.streamARN()), true, c.noteUnchecked)
 	if err != nil {
 		return err
 	}
@@ -138,7 +147,7 @@ func (c *SettingsCopy) createChannel(ctx context.Context, r definition.Resource)
 	return nil
 }
 
-func (c *SettingsCopy) noteUnchecked(channel *Channel) {
+func (c *SettingsCopy) noteUnchecked(channel *sdk.Channel) {
 	c.Mirror.WaitsFor("the destination of channel " + *channel.ChannelName + " has not passed its check")
 }
 

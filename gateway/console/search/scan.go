@@ -53,6 +53,8 @@ func (w *scanner) scan(ctx context.Context, sh *shard) (err error) {
 		w.values = w.counts.NewCounter()
 	}
 	defer w.close()
+	scannedBefore := sh.scannedBytes
+	defer func() { w.call.CountRead(w.stream.Name, int(sh.scannedBytes-scannedBefore)) }()
 	for err == nil && !sh.isFinished() && w.turn.take(ctx.Done()) && !w.stopped.Load() {
 		err = w.advance(ctx)
 		w.turn.pass()
@@ -70,7 +72,6 @@ func (w *scanner) mustStop() bool {
 
 func (w *scanner) close() {
 	w.turn.pass()
-	w.call.CountRead(w.stream.Name, int(w.counted.ScannedBytes))
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.otherKey = cmp.Or(w.otherKey, w.skippedKey)

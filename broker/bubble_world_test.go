@@ -45,6 +45,7 @@ type bubbleCluster struct {
 	diskReserve        int64
 	journalBudget      int64
 	acknowledgeTwo     bool // the setting of the processes that start from now on
+	hasVolumes         bool // see bubbleVolume
 	leadersByLoad      bool // otherwise the leaders are spread, so that a fault of any node meets leaders and followers
 	spares             int  // machines that do not form the cluster, but can join it later
 	killsWhileFounding bool // inBubbleCluster must not wait until the nodes are up
@@ -222,6 +223,9 @@ func (n *bubbleNode) start() {
 	n.mu.Lock()
 	cfg.recordsFS, n.log, n.opening, n.ended = n.disk, log, cancel, nil
 	n.mu.Unlock()
+	if n.cluster.hasVolumes {
+		cfg.recordsFS = &bubbleVolume{FS: cfg.recordsFS}
+	}
 	n.process.Go(func() {
 		b, err := Open(ctx, cfg)
 		if err != nil {

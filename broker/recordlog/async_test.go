@@ -541,7 +541,7 @@ func TestReaderFromBeforeATruncation(t *testing.T) {
 	}
 	must(t, r.Truncate(sealed.end-3))
 	l.catchUp()
-	if _, _, err := l.readSegment(readOptions{}, r.key, sealed, 0, 1, 1); err != nil {
+	if _, _, err := l.readSegment(readOptions{ctx: t.Context()}, r.key, sealed, 0, 1, 1); err != nil {
 		t.Fatal(err)
 	}
 	add(t, r, 5000, 500)

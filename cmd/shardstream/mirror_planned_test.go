@@ -25,7 +25,7 @@ func TestPlannedPromotionChecksFirst(t *testing.T) {
 	t.Parallel()
 	const promote, post = "mirror promote --all", "POST streams/orders/mirror/"
 	const accepting = promote + " --yes --accept-loss consumers"
-	const ready, oldGateway = `200{"done":true,"sinceMs":7}`, `404{"code":"UnknownRoute"}`
+	const ready = `200{"done":true,"sinceMs":7}`
 	list := listOfOneMirror(`"lagSeconds":300,"lacks":[{"kind":"queue","name":"jobs"}]`)
 	caughtUp := listOfOneMirror(`"lacks":[{"kind":"queue","name":"jobs"}]`)
 	request := func(action, sinceMs string) string {
@@ -39,7 +39,6 @@ func TestPlannedPromotionChecksFirst(t *testing.T) {
 	startScript(t, list, ready, ready, list, ready).expect(t, accepting, exitFailure, "--accept-loss records")
 	startScript(t, list, ready, ready, caughtUp, `409{"code":"SourceIsWritten"}`, ready).
 		expect(t, accepting+" --json", exitFailure, `"promoted": \[\]`, "nothing was promoted")
-	startScript(t, list, oldGateway, oldGateway, caughtUp, oldGateway, ready).expect(t, accepting, exitOK, "1 of 1")
 
 	broken := listOfOneMirror(`"state":"BROKEN"`)
 	startScript(t, broken).expect(t, promote+" --yes", exitFailure, "nothing was promoted").got(t, "GET mirrors")

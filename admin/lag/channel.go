@@ -137,7 +137,10 @@ func (r channelReader) progress(m *metadata.View, nowMs int64) *Channel {
 	slices.SortFunc(n.Shards, func(a, b ChannelShard) int {
 		return cmp.Or(cmp.Compare(b.Problem, a.Problem), cmp.Compare(b.Seconds, a.Seconds), cmp.Compare(a.Number, b.Number))
 	})
-	lastSign := max(ch.CreatedMs, ch.ActivatedMs, ch.TransitionAfterMs, ch.DeliveredMs, e.GetAtMs(), ch.Round.GetClaimedUntilMs(), int64(ch.Redelivery.GetId()))
+	lastSign := max(ch.CreatedMs, ch.ActivatedMs, ch.TransitionAfterMs, ch.DeliveredMs, e.GetAtMs(), ch.Round.GetClaimedUntilMs())
+	if r := n.Redelivery; r != nil && r.StartedMs <= nowMs { // a correction of cluster time leaves it in the future
+		lastSign = max(lastSign, r.StartedMs)
+	}
 	overdue := n.Lag.Seconds > float64(ch.Settings.GetFreshnessS())+unattendedAfter.Seconds()
 	n.Unattended = nowMs-lastSign > unattendedAfter.Milliseconds() &&
 		(ch.Status == pb.ChannelStatus_CHANNEL_STATUS_CREATING || metadata.ChannelRuns(r.stream.Stream, ch) && (overdue || ch.Round != nil || ch.Redelivery.GetRunning() && len(n.Shards) == 0))

@@ -79,8 +79,8 @@ func (p *Channel) troubles(ch *pb.Channel, missed bool, removal Removal, nowMs i
 	if missed || IsRecent(ch.ExpiredMs, nowMs) {
 		n.Troubles = append(n.Troubles, removal.loss(words.Plural(p.Expired, "record"), "before delivery", "let the channel catch up"))
 	}
-	if IsRecent(ch.DeadLetterMs, nowMs) {
-		n.trouble(Discarded, status+" shows why; read the records from the stream before they expire",
+	if p.DeadLetters > 0 && IsRecent(ch.DeadLetterMs, nowMs) {
+		n.trouble(Discarded, status+" shows why; fix the cause, and run 'shardstream channel redeliver "+ch.Name+"' before the records expire",
 			"has made %s, most recently at %s", words.Plural(p.DeadLetters, "dead letter"), words.Time(ch.DeadLetterMs))
 	}
 	return n.Troubles

@@ -42,6 +42,8 @@ func quoteTheMark(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, "<ListBucketResult/>")
 	case r.Method != http.MethodPut && r.Method != http.MethodDelete:
 		w.WriteHeader(http.StatusNotFound)
+	default:
+		w.Header().Set("ETag", "1")
 	}
 }
 

@@ -23,11 +23,10 @@ type Consumer struct {
 	Reason lag.Reason `json:"reason"`
 }
 
-// ConsumersInTrouble reports whether a consumer loses records or stands still. A filter may be meant to let nothing pass,
-// and an application may be meant to run only at times.
+// ConsumersInTrouble reports whether a consumer loses records or stands still. A filter may be meant to let nothing pass.
 func (h *Report) ConsumersInTrouble() bool {
 	return slices.ContainsFunc(h.Findings, func(f Finding) bool {
-		return f.Consumer != nil && !slices.Contains([]lag.Reason{lag.FiltersAll, lag.Stopped, lag.AtRisk, Unmeasured}, f.Consumer.Reason)
+		return f.Consumer != nil && !slices.Contains([]lag.Reason{lag.FiltersAll, lag.AtRisk, Unmeasured}, f.Consumer.Reason)
 	})
 }
 
@@ -55,7 +54,9 @@ func (x *examiner) consumers() {
 	}
 	for _, n := range slices.Concat(list, atRisk) {
 		for _, t := range n.Troubles {
-			x.trouble(n.Kind, n.Name, n.Stream, t)
+			if t.Reason != lag.Stopped { // an application may be meant to run only at times
+				x.trouble(n.Kind, n.Name, n.Stream, t)
+			}
 		}
 		if n.Kind == lag.Mapping || n.Kind == lag.Queue {
 			problem = cmp.Or(problem, n.Problem)

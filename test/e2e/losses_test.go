@@ -118,7 +118,7 @@ func TestLossesAmongCopiedRecords(t *testing.T) {
 
 	m.fails(trim, "deletes 5 records", "slow (kcl) loses unread records: 3", "(mapping) loses unread records: 5", "!quick")
 	m.run(trim + " --yes")
-	want := []string{"slow (kcl, orders): it has lost 3 records", "(mapping, orders): it has lost 5 records", "!quick (kcl"}
+	want := []string{"slow (kcl, orders): it has lost 3 records", "(mapping, orders): it has lost 5 records", "!quick (kcl, orders): it has lost"}
 	m.awaitOutput("consumers list", want...)
 	m.Kill(t) // the shard leader forgets the offsets of the checkpoints
 	m.StartAndWait(t)
@@ -162,7 +162,7 @@ func TestTrimOfAMirrorAheadOfTheSourcesConsumers(t *testing.T) {
 	b.Kill(t) // the shard leader forgets the offsets of the checkpoints
 	b.StartAndWait(t)
 	b.awaitOutput("consumers list", "(mapping, orders): it has lost 5 records", "idle (queue, orders): it has lost 5 records",
-		"slow (kcl, orders): it has lost 3 records", "!q-orders (queue", "!unmatched (queue", "!quick (kcl")
+		"slow (kcl, orders): it has lost 3 records", "!q-orders (queue", "!unmatched (queue", "!quick (kcl, orders): it has lost")
 	b.awaitOutput("channel describe raw", "has lost 5 records")
 }
 
@@ -184,6 +184,6 @@ func TestTrimInsideAnArchivedChunkReportsTheLoss(t *testing.T) {
 	})
 
 	s.run("stream trim orders --yes --before " + cutoff.Format(time.RFC3339Nano))
-	s.awaitOutput("consumers list", "slow (kcl, orders): it has lost 3 records", "!quick (kcl")
+	s.awaitOutput("consumers list", "slow (kcl, orders): it has lost 3 records", "!quick (kcl, orders): it has lost")
 	s.fails("stream trim orders --before now", "has 4 records", "deletes 4 records")
 }

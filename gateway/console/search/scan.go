@@ -53,8 +53,6 @@ func (w *scanner) scan(ctx context.Context, sh *shard) (err error) {
 		w.values = w.counts.NewCounter()
 	}
 	defer w.close()
-	scannedBefore := sh.scannedBytes
-	defer func() { w.call.CountRead(w.stream.Name, int(sh.scannedBytes-scannedBefore)) }()
 	for err == nil && !sh.isFinished() && w.turn.take(ctx.Done()) && !w.stopped.Load() {
 		err = w.advance(ctx)
 		w.turn.pass()

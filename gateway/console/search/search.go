@@ -195,6 +195,9 @@ func (s *step) finish() {
 		a.ScannedBytes += sh.scannedBytes
 		a.Undecoded += sh.undecoded
 		a.Expired += sh.expired
+		if sh.scannedBytes > 0 { // without what the step has rolled back, which a later step counts
+			s.call.CountRead(s.stream.Name, int(sh.scannedBytes))
+		}
 		if sh.problem != "" {
 			failed = append(failed, sh)
 			a.Unreadable, a.Problem = append(a.Unreadable, sh.Number), cmp.Or(a.Problem, sh.problem)

@@ -114,7 +114,7 @@ test("rates cover the puts of all gateways, also if they come in bursts", async 
       return sent.length >= 8;
     });
     assert.match(await summary.innerText(), /in the last \d\d s/);
-    await page.getByRole("link", { name: "Map" }).click();
+    await page.getByRole("link", { name: "Map", exact: true }).click();
     await page.getByText(/is the busiest, at [3-7](\.\d)?% .* last \d\d s/).waitFor();
   } finally {
     stop.abort();

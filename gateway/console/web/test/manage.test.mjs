@@ -330,7 +330,7 @@ test("a fenced stream is marked, and takes no put", async (t) => {
 test("a put waits for a stream that is still being created", async (t) => {
   const server = await startDev(t, "--transition-delay=10m");
   await server.kinesis("CreateStream", { StreamName: "orders", ShardCount: 1 });
-  const page = await server.open("#/streams/orders/settings");
+  const page = await server.open("#/streams/orders/settings", { expectedStatuses: [400] });
   const dialog = await fill(page, "Put a record");
   await dialog.getByText("still being created").waitFor();
   assert.ok(await button(dialog, "Put").isDisabled());

@@ -99,6 +99,5 @@ func TestLakeRedelivery(t *testing.T) {
 // isAppend reports whether a request to the catalog adds a snapshot.
 func isAppend(r *http.Request) bool {
 	body, _ := io.ReadAll(r.Body)
-	r.Body = io.NopCloser(bytes.NewReader(body))
 	return bytes.Contains(body, []byte("add-snapshot"))
 }

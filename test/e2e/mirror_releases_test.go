@@ -17,7 +17,7 @@ func TestPreviousReleaseMirrorsBothWays(t *testing.T) {
 	t.Parallel()
 	older, newer := newFailoverSites(t)
 	older.startEmpty(before)
-	for name, sites := range map[string][2]*site{"forward": {older, newer}, "backward": {newer, older}} {
+	for name, sites := range map[string][2]*site{"forward": {older.site, newer.site}, "backward": {newer.site, older.site}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			primary, secondary := sites[0].in(t), sites[1].in(t)

@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -25,7 +28,7 @@ import (
 func TestLakeRedelivery(t *testing.T) {
 	s3 := lake.StartS3(t, "lake")
 	catalog := lake.StartCatalog(t, s3)
-	proxy := lake.NewProxy(t, catalog.URL)
+	proxy, arm, committed := holdFirstCommit(t, catalog.URL)
 	useLakeKeys(t)
 	schemas := t.TempDir()
 	must(t, os.Mkdir(filepath.Join(schemas, "test"), 0o700))
@@ -33,7 +36,7 @@ func TestLakeRedelivery(t *testing.T) {
 		text := `{"type":"object","properties":{"id":{"type":"integer"` + limit + `},"at":{"type":"string","format":"date-time"}}}`
 		must(t, os.WriteFile(filepath.Join(schemas, "test", name+".json"), []byte(text), 0o600))
 	}
-	n := startLakeNode(t, t.TempDir(), 4, "--delivery-endpoint", s3.URL, "--iceberg-catalog", proxy.URL, "--schemas", schemas)
+	n := startLakeNode(t, t.TempDir(), 4, "--delivery-endpoint", s3.URL, "--iceberg-catalog", proxy, "--schemas", schemas)
 	n.run(t, "channel", "create", "c", stream, "--bucket", "lake", "--freshness", "1s", "--table", "lake.events", "--schema", "test/int", "--partition-column", "at")
 
 	var ids []int
@@ -56,29 +59,13 @@ func TestLakeRedelivery(t *testing.T) {
 	}
 	n.run(t, "channel", "update", "c", "--schema", "test/long")
 
-	// The catalog applies each commit, but the server gets no response. Its next request waits until it is dead.
-	committed, dead := make(chan struct{}), make(chan struct{})
-	notify := sync.OnceFunc(func() { close(committed) })
-	var appended atomic.Bool
-	proxy.Break(func(r *http.Request) lake.Fault {
-		if isAppend(r) {
-			appended.Store(true)
-			return lake.LoseAnswer
-		}
-		if appended.Load() {
-			notify()
-			<-dead
-		}
-		return lake.None
-	})
+	arm()
 	interrupted := exec.Command(program, redeliver...)
 	must(t, interrupted.Start())
 	<-committed
 	must(t, interrupted.Process.Kill())
 	_ = interrupted.Wait()
 	n.Kill(t)
-	proxy.Break(nil)
-	close(dead)
 	n.StartAndWait(t)
 
 	var both sync.WaitGroup
@@ -96,8 +83,23 @@ func TestLakeRedelivery(t *testing.T) {
 	events{good: map[int][]int{0: ids}}.checkTable(t, catalog.URL, s3.URL)
 }
 
-// isAppend reports whether a request to the catalog adds a snapshot.
-func isAppend(r *http.Request) bool {
-	body, _ := io.ReadAll(r.Body)
-	return bytes.Contains(body, []byte("add-snapshot"))
+// holdFirstCommit starts a proxy that passes the first commit after arm to the catalog, closes committed, and never responds to it.
+func holdFirstCommit(t *testing.T, catalog string) (address string, arm func(), committed <-chan struct{}) {
+	target, err := url.Parse(catalog)
+	must(t, err)
+	forward, applied := httputil.NewSingleHostReverseProxy(target), make(chan struct{})
+	var armed atomic.Bool
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		if !bytes.Contains(body, []byte("add-snapshot")) || !armed.CompareAndSwap(true, false) {
+			forward.ServeHTTP(w, r)
+			return
+		}
+		forward.ServeHTTP(httptest.NewRecorder(), r)
+		close(applied)
+		<-r.Context().Done()
+	}))
+	t.Cleanup(proxy.Close)
+	return proxy.URL, func() { armed.Store(true) }, applied
 }

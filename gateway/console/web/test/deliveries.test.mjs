@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { once } from "node:events";
+import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -165,6 +167,80 @@ test("channels show their counts, failures and the reason for dead letters, and 
   await link(page, "hourly").click();
   await deleteShown(page, "Delete channel hourly", "hourly");
   await page.getByRole("heading", { name: "3 channels" }).waitFor();
+});
+
+/** Starts a catalog without tables, and a store that passes a new channel's check. Returns their URL. */
+async function startEmptyLake(t) {
+  const lake = createServer((request, response) => {
+    request.resume();
+    response.setHeader("ETag", "1");
+    response.setHeader("X-Amz-Checksum-Crc32c", request.headers["x-amz-checksum-crc32c"] ?? "");
+    if (request.url.startsWith("/v1/config")) response.end("{}");
+    else if (!request.url.startsWith("/v1/")) response.end("<R><UploadId>1</UploadId><ETag>1</ETag></R>");
+    else if (request.method === "POST") response.writeHead(501).end("{}");
+    else response.writeHead(404).end(`{"error":{"type":"NoSuchTableException"}}`);
+  });
+  await once(lake.listen(0, "127.0.0.1"), "listening");
+  t.after(() => lake.close().closeAllConnections());
+  return `http://127.0.0.1:${lake.address().port}`;
+}
+
+test("a channel shows the fields that its schema lacks, and gets a new schema", async (t) => {
+  const dir = await mkdtemp(join(tmpdir(), "shardstream-schemas-"));
+  t.after(() => rm(dir, { recursive: true }));
+  await mkdir(join(dir, "web"));
+  const at = { type: "string", format: "date-time" };
+  const saveSchema = (fields) =>
+    writeFile(join(dir, "web", "click.json"), JSON.stringify({ properties: { at, ...fields } }));
+  await saveSchema({ ms: { type: "integer" } });
+  const lake = await startEmptyLake(t);
+  const roles = join(dir, "roles.yaml");
+  const role = { arn: `arn:aws:iam::${account}:role/shardstream`, endpoint: lake, catalog: { url: lake } };
+  const access = { "access-key": "key", "secret-key": "secret", buckets: ["lake"] };
+  await writeFile(roles, JSON.stringify({ roles: [{ ...role, ...access }] }), { mode: 0o600 });
+  const server = await startDev(t, "--stream=clicks:1", "--schemas", dir, "--delivery-roles", roles);
+  const GSRSchemaARN = `arn:aws:glue:us-east-1:${account}:schema/web/click`;
+  const input = channelInput("rows", "clicks", 1, {
+    StreamConfigurationList: [
+      { StreamARN: arnOf("clicks"), RecordConfiguration: { RecordFormatType: "JSON", GSRSchemaARN } },
+    ],
+    S3DestinationConfiguration: undefined,
+    S3TablesDestinationConfiguration: {
+      DeadLetterQueueS3Configuration: { BucketARN: "arn:aws:s3:::lake", ExpectedBucketOwner: account },
+      S3TablesConfigurationList: [
+        {
+          TableBucketARN: `arn:aws:s3tables:us-east-1:${account}:bucket/warehouse`,
+          Namespace: "web",
+          TableName: "clicks",
+          CompressionType: "NONE",
+          PartitionSpec: { PartitionFields: [{ Transform: "TIME_HOUR", SourceName: "at" }] },
+        },
+      ],
+    },
+  });
+  await server.kinesis("CreateChannel", input);
+  const page = await server.open("#/channels", { expectedStatuses: [400] });
+  // This lake takes no rows, so the test adds what a delivery would have found.
+  await page.route("**/DescribeChannel", async (route) => {
+    const json = await (await route.fetch()).json();
+    Object.assign(json.ShardstreamProgress, { unknownFields: 24000, unknownNames: [hostile, "campaign"] });
+    await route.fulfill({ json });
+  });
+  await awaitRow(page, /^rows Active/);
+  await link(page, "rows").click();
+  await page.getByRole("region", { name: "Schema" }).getByText(`${hostile}, campaign`).waitFor();
+  await page.getByText("24,000").waitFor();
+  await screenshot(page, "channel-schema");
+
+  await saveSchema({ ms: { type: "number" } });
+  await button(page, "Update the schema of rows").click();
+  await page.getByText("--schema web/click rows").waitFor();
+  await button(page, "Update").click();
+  await page.getByText(`field "ms" changes from long to double`).waitFor();
+  await saveSchema({ ms: { type: "integer" }, campaign: { type: "string" } });
+  await button(page, "Update").click();
+  await page.getByText("The channel uses version 2 of its schema.").waitFor();
+  await page.unrouteAll({ behavior: "ignoreErrors" });
 });
 
 test("a restricted key sees only its queues and channels, and can't delete them", async (t) => {

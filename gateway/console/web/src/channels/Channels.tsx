@@ -3,6 +3,7 @@ import { LagChart } from "../consumers/LagChart";
 import type { Consumer } from "../consumers/model";
 import { OldestRecords } from "../consumers/OldestRecords";
 import { kinesis } from "../lib/api";
+import { shardstreamCommand } from "../lib/cli";
 import { formatBytes, formatDateTime, formatDuration, plural, shardId } from "../lib/format";
 import {
   afterLast,
@@ -37,6 +38,11 @@ interface Progress {
   deadLetterReason?: string;
   deadLetterMs?: number;
   onlyDeadLetters?: boolean;
+  schemaVersion?: number;
+  unknownFields?: number;
+  unknownMs?: number;
+  /** Only for callers who may read the stream. */
+  unknownNames?: string[];
 }
 
 interface Channel extends Entry, Progress {
@@ -46,6 +52,7 @@ interface Channel extends Entry, Progress {
   format: string;
   destination: string;
   keyTemplate?: string;
+  schemaARN?: string;
   freshnessMs: number;
   deadLetterList: string;
   role: string;
@@ -65,7 +72,9 @@ interface Output {
     ChannelStatusReason?: string;
     ChannelCreationTimestamp: number;
     ServiceExecutionRoleARN: string;
-    StreamConfigurationList: [{ StreamARN: string; RecordConfiguration: { RecordFormatType: string } }];
+    StreamConfigurationList: [
+      { StreamARN: string; RecordConfiguration: { RecordFormatType: string; GSRSchemaARN?: string } },
+    ];
     S3DestinationConfiguration?: Destination;
     S3TablesDestinationConfiguration?: Destination;
   };
@@ -93,6 +102,7 @@ async function describe(arn: string): Promise<Channel> {
     format: source.RecordConfiguration.RecordFormatType,
     destination: objects ? s3URL(objects.BucketARN, "") : `table ${table!.Namespace}.${table!.TableName}`,
     keyTemplate: objects?.OutputKeyTemplate,
+    schemaARN: source.RecordConfiguration.GSRSchemaARN,
     freshnessMs: target.DataFreshnessInSeconds * 1000,
     deadLetterList: s3URL(dead.BucketARN, dead.ErrorOutputPrefix),
     role: channel.ServiceExecutionRoleARN,
@@ -140,6 +150,57 @@ const deleteChannel = ({ name, arn, lag }: Channel): Form => ({
   terraform: () => ({ note: "If Terraform manages this channel, remove it there instead." }),
 });
 
+const schemaMarker = ":schema/";
+const schemaName = (arn: string) => arn.slice(arn.indexOf(schemaMarker) + schemaMarker.length);
+
+const updateSchema = ({ name, arn }: Channel, schemaARN: string): Form => ({
+  title: `Update the schema of ${name}`,
+  submit: "Update",
+  explanation:
+    "The table keeps its rows. The new schema may add optional fields, make required fields optional, and widen an int to a long.",
+  fields: {
+    schema: {
+      label: "Schema",
+      initial: schemaName(schemaARN),
+      pattern: "[!-.0-~]+/[!-.0-~]+",
+      hint: "REGISTRY/NAME, for the file REGISTRY/NAME.json in the gateway's --schemas directory.",
+    },
+  },
+  call: ({ schema }) => ({
+    operation: "UpdateChannel",
+    input: { ChannelARN: arn },
+    headers: { "Shardstream-Schema": schemaARN.split(schemaMarker)[0] + schemaMarker + schema },
+    command: shardstreamCommand("channel update", [name], { schema }),
+  }),
+  terraform: () => ({ note: "Terraform's AWS provider can't change a channel's schema." }),
+  receipt: (output) => `The channel uses version ${output.ShardstreamSchemaVersion} of its schema.`,
+});
+
+function Schema({ channel, arn }: { channel: Channel; arn: string }) {
+  const { unknownFields, unknownMs, unknownNames } = channel;
+  return (
+    <Card title="Schema">
+      <dl class="facts breakable">
+        <Fact label="Name">
+          <code>{schemaName(arn)}</code>, version {channel.schemaVersion ?? 1}
+        </Fact>
+        <Event label="Last dropped value" atMs={unknownMs} />
+        {unknownNames && (
+          <Fact label="Unknown fields">
+            <code>{unknownNames.join(", ")}</code>
+          </Fact>
+        )}
+      </dl>
+      {!!unknownFields && (
+        <p class="muted">
+          The channel drops the fields that its schema lacks. To keep a field, add it to the schema's file,
+          and update the schema.
+        </p>
+      )}
+    </Card>
+  );
+}
+
 function Event({ label, atMs, text }: { label: string; atMs?: number; text?: string }) {
   return (
     <Fact label={label}>
@@ -150,11 +211,12 @@ function Event({ label, atMs, text }: { label: string; atMs?: number; text?: str
 }
 
 function Page({ details: channel }: { details: Channel }) {
-  const { name, deadLetters, expired } = channel;
+  const { name, deadLetters, expired, schemaARN, unknownFields } = channel;
   const problem = problemOf(channel);
   return (
     <>
       <PageHeader title={name}>
+        {schemaARN && <FormButton text="Update schema" form={updateSchema(channel, schemaARN)} />}
         <FormButton
           text="Delete"
           form={deleteChannel(channel)}
@@ -177,6 +239,13 @@ function Page({ details: channel }: { details: Channel }) {
         <Stat label="Dead letters" value={formatCount(deadLetters)} tone={deadLetters ? "bad" : undefined} />
         {expired > 0 && (
           <Stat label="Lost" value={formatCount(expired)} hint="expired before delivery" tone="bad" />
+        )}
+        {!!unknownFields && (
+          <Stat
+            label="Dropped values"
+            value={formatCount(unknownFields)}
+            hint="of fields that the schema lacked"
+          />
         )}
         <Stat label="Waiting" value={formatCount(channel.lag.records)} />
         <Stat label="Oldest" value={formatOldest(channel)} hint="of the waiting records" />
@@ -232,6 +301,7 @@ function Page({ details: channel }: { details: Channel }) {
             record's data, until it expires.
           </p>
         </Card>
+        {schemaARN && <Schema channel={channel} arn={schemaARN} />}
       </div>
     </>
   );

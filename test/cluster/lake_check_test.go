@@ -44,7 +44,7 @@ func idOf(t *testing.T, data []byte) int {
 }
 
 // readEvents reads the whole stream, and checks that it has each acknowledged record.
-func readEvents(t *testing.T, k *kinesis.Client, acknowledged []int) events {
+func readEvents(t *testing.T, k *kinesis.Client, acknowledged []int, idOf func(*testing.T, []byte) int) events {
 	e := events{good: make(map[int][]int)}
 	var all []int
 	for number, shard := range proctest.Shards(t, k, stream) {
@@ -155,10 +155,10 @@ func (e events) checkObjects(t *testing.T, dir string) {
 	eachOnce(t, fmt.Sprint(objects, " objects"), flatten(e.good), flatten(got))
 }
 
-// checkTable reads all rows with PyIceberg.
-func (e events) checkTable(t *testing.T, catalog, s3 string) {
+// checkTable reads all rows with a script for PyIceberg, which checks their values.
+func (e events) checkTable(t *testing.T, script, catalog, s3 string) {
 	var report bytes.Buffer
-	cmd := exec.CommandContext(t.Context(), lake.Python(t), "testdata/read_table.py", catalog, s3)
+	cmd := exec.CommandContext(t.Context(), lake.Python(t), "testdata/"+script, catalog, s3)
 	cmd.Stderr = &report
 	out, err := cmd.Output()
 	if err != nil {

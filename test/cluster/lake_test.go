@@ -52,7 +52,7 @@ func useLakeKeys(t *testing.T) {
 	}
 }
 
-func startLakeLab(t *testing.T, seed uint64) *lakeLab {
+func startLakeLab(t *testing.T, seed uint64, schemas string) *lakeLab {
 	if os.Getuid() != 0 {
 		t.Skip("needs root for network namespaces")
 	}
@@ -66,7 +66,7 @@ func startLakeLab(t *testing.T, seed uint64) *lakeLab {
 			l.proxies = append(l.proxies, lake.NewProxyOn(t, listener, server.URL))
 		}
 		cfg.Args = []string{"--archive", "s3://archive/cluster", "--archive-endpoint", l.proxies[0].URL, "--archive-after", "2s"}
-		cfg.GatewayArgs = []string{"--delivery-endpoint", l.proxies[0].URL, "--iceberg-catalog", l.proxies[1].URL, "--schemas", "testdata/schemas"}
+		cfg.GatewayArgs = []string{"--delivery-endpoint", l.proxies[0].URL, "--iceberg-catalog", l.proxies[1].URL, "--schemas", schemas}
 	}
 	var err error
 	if l.Lab, err = lab.New(t.Context(), lab.Config{Dir: t.TempDir(), Program: program, Brokers: 3, Gateways: 2, Keyring: true, Seed: seed, Prepare: prepare}); err != nil {
@@ -100,7 +100,7 @@ func (l *lakeLab) channel(t *testing.T, args ...string) string {
 // records for only two seconds, so the channels and the checker also read from the archive (T3).
 func TestLakeUnderFaults(t *testing.T) {
 	seed, total := proctest.Seed(t), proctest.Count(t, "SHARDSTREAM_RECORDS", 500_000)
-	l := startLakeLab(t, seed)
+	l := startLakeLab(t, seed, "testdata/schemas")
 	clients := []*kinesis.Client{proctest.Client(l.Endpoint(0), l.HTTP(15*time.Second)), proctest.Client(l.Endpoint(1), l.HTTP(15*time.Second))}
 	proctest.CreateStream(t, clients[0], stream, 4)
 	l.channel(t, "create", "objects", "--stream", stream, "--bucket", "lake", "--freshness", "1s", "--compression", "gzip")
@@ -109,7 +109,7 @@ func TestLakeUnderFaults(t *testing.T) {
 	// The records are spread over the faults, so that each fault meets rounds at work.
 	faults := l.faults(t, rand.New(rand.NewPCG(seed, 0)))
 	episodes := len(faults) * (1 + total/4_000_000)
-	w := &eventWriter{clients: clients}
+	w := &eventWriter{clients: clients, encode: event}
 	defer w.start(t.Context())()
 	for i := range episodes {
 		f := faults[i%len(faults)]
@@ -124,7 +124,7 @@ func TestLakeUnderFaults(t *testing.T) {
 	w.awaitAcknowledged(t, total)
 	acknowledged := w.stop()
 
-	want := readEvents(t, proctest.Client(l.Endpoint(0), l.HTTP(proctest.MaxWait)), acknowledged)
+	want := readEvents(t, proctest.Client(l.Endpoint(0), l.HTTP(proctest.MaxWait)), acknowledged, idOf)
 	for _, name := range []string{"objects", "table"} {
 		t.Log(l.channel(t, "status", name, "--wait", "--accept-loss", fmt.Sprint(len(want.bad))))
 	}
@@ -133,7 +133,7 @@ func TestLakeUnderFaults(t *testing.T) {
 		t.Logf("%s has read %.0f MB from the archive since its last start", b.Name, loaded/1e6)
 	}
 	want.checkObjects(t, filepath.Join(l.s3.Dir, "lake", "kinesis-channel", "objects"))
-	want.checkTable(t, l.catalog.URL, l.s3.URL)
+	want.checkTable(t, "read_table.py", l.catalog.URL, l.s3.URL)
 	for _, name := range []string{"objects", "table"} {
 		want.checkDeadLetters(t, filepath.Join(l.s3.Dir, "lake", "kinesis-channel", "errors", name))
 	}
@@ -257,6 +257,7 @@ func (l *lakeLab) faults(t *testing.T, random *rand.Rand) []lakeFault {
 // allowed records are acknowledged, and then slowly, so that the channels always have work.
 type eventWriter struct {
 	clients              []*kinesis.Client
+	encode               func(id int) []byte
 	next, count, allowed atomic.Int64
 	stop                 func() (acknowledged []int)
 }
@@ -274,7 +275,7 @@ func (w *eventWriter) start(ctx context.Context) (stop func()) {
 				}
 				first := int(w.next.Add(int64(len(entries)))) - len(entries)
 				for j := range entries {
-					entries[j] = types.PutRecordsRequestEntry{PartitionKey: new(strconv.Itoa(j)), Data: event(first + j)}
+					entries[j] = types.PutRecordsRequestEntry{PartitionKey: new(strconv.Itoa(j)), Data: w.encode(first + j)}
 				}
 				out, err := w.clients[i%len(w.clients)].PutRecords(ctx, &kinesis.PutRecordsInput{StreamName: new(stream), Records: entries})
 				for j := 0; err == nil && j < len(out.Records); j++ {

@@ -75,6 +75,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	fault := None
 	if choose := p.choose.Load(); choose != nil && *choose != nil {
+		r.Body = io.NopCloser(bytes.NewReader(body))
 		fault = (*choose)(r)
 	}
 	if fault == Hang || fault == Late {

@@ -50,7 +50,8 @@ func TestTroublesOfAChannel(t *testing.T) {
 		start, expired uint64
 	}{
 		{"delivered_ms:4000000 expired_ms:1 dead_letter_ms:1 totals{expired:2}", "[]", 0, 2},
-		{"delivered_ms:4000000 expired_ms:3000000 dead_letter_ms:3000000 totals{expired:2}", "[expired discarded]", 0, 2},
+		{"delivered_ms:4000000 expired_ms:3000000 dead_letter_ms:3000000 totals{expired:2 dead_letters:2 retried:1}", "[expired discarded]", 0, 2},
+		{"delivered_ms:4000000 dead_letter_ms:3000000 totals{dead_letters:2 retried:2}", "[]", 0, 0},
 		{"totals{expired:2}", "[unattended expired]", 4, 6},
 		{"round{claimed_until_ms:4001000} error{failures:3}", "[failing expired]", 4, 4},
 		{"round{claimed_until_ms:4001000} delivered_ms:4000000", "[]", 4, 0}, // the round may have read them

@@ -27,8 +27,8 @@ func TestRoundWithoutRows(t *testing.T) {
 	if want := (&pb.ChannelTotals{BytesIn: 5, DeadLetters: 3, Expired: 5}); !proto.Equal(totals, want) || l.table != nil {
 		t.Errorf("totals %v, want %v; table %v, want none", totals, want, l.table)
 	}
-	if got := fmt.Sprint(box.letters); got != `map[10:[{11 {10 0 0 0} INVALID_JSON the record is not JSON} {12 {20 0 0 0} SCHEMA_MISMATCH field "at" is missing or null}] `+
-		`16:[{17 {70 0 0 0} SCHEMA_MISMATCH the record is not an object}]]` {
+	if got := fmt.Sprint(box.letters); got != `map[10:[{11 {10 0 0 0} 0 INVALID_JSON the record is not JSON} {12 {20 0 0 0} 0 SCHEMA_MISMATCH field "at" is missing or null}] `+
+		`16:[{17 {70 0 0 0} 0 SCHEMA_MISMATCH the record is not an object}]]` {
 		t.Error(got)
 	}
 	deliver(t, l.sink, counters(2))
@@ -276,7 +276,7 @@ func TestMutants(t *testing.T) {
 	const commit, growth, client = "gateway/channels/iceberg/commit.go", "gateway/channels/iceberg/growth.go", "gateway/channels/iceberg/catalog/catalog.go"
 	for i, m := range []mutants.Mutant{
 		{Name: "no-pin", Rule: "a commit requires the head that it has read (D6)", Edits: []mutants.Edit{
-			{client, `{"type": "assert-ref-snapshot-id", "ref": Main, "snapshot-id": s.Parent},`, ""},
+			{client, `, object{"type": "assert-ref-snapshot-id", "ref": Main, "snapshot-id": s.Parent}`, ""},
 		}},
 		{Name: "no-look", Rule: "after an unknown outcome, the property decides (D6)", Edits: []mutants.Edit{
 			{commit, "done, err = a.committed(ctx); done != nil || err != nil", "done, err = a.committed(ctx); failures == 0 && (done != nil || err != nil)"},

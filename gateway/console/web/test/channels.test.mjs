@@ -35,7 +35,8 @@ test("the home page lists a channel whose destination may lack records", async (
 async function startStore(t) {
   const store = createServer((request, response) => {
     if (store.hangs) return;
-    response.end(request.method === "POST" ? "<Result><UploadId>1</UploadId></Result>" : "<Result></Result>");
+    response.setHeader("ETag", "1");
+    response.end("<Result><UploadId>1</UploadId><ETag>1</ETag></Result>");
   });
   await once(store.listen(0, "127.0.0.1"), "listening");
   t.after(() => store.close().closeAllConnections());

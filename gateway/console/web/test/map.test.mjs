@@ -58,7 +58,7 @@ test("the map names a hot key, and a split's preview follows the sample", async 
   const Records = [..."aaaac".repeat(5)].map((PartitionKey) => ({ PartitionKey, Data: "eA==" }));
   await server.kinesis("PutRecords", { StreamName: "orders", Records });
   const page = await server.open("#/", { expectedStatuses: [403] });
-  const load = { shards: [0], writeRecords: [900], writeBytes: [0], readBytes: [0], throttled: [0] };
+  const load = { shards: [0], writeRecords: [900], writeBytes: [0], totalReadBytes: [0], throttled: [0] };
   await page.route("**/orders/load", (route) => route.fulfill({ json: { ...load, atMs: 1, unknown: [] } }));
   const press = (name) => page.getByRole("button", { name, exact: true }).press("Enter");
   const expectLoads = (lower, upper) =>
@@ -89,7 +89,7 @@ test("without enforced limits, the bars scale to the busiest shard", async (t) =
     unknown: [],
     writeRecords: [50, 5],
     writeBytes: none,
-    readBytes: none,
+    totalReadBytes: none,
     throttled: none,
   };
   await page.route("**/orders/load", (route) => route.fulfill({ json }));

@@ -39,8 +39,9 @@ test("a mirror offers no writes, and shows that its source was replaced", async 
   assert.equal(await count(/Split|Merge/), 0);
   await go("Settings");
   const capacity = page.getByRole("region", { name: "Capacity" });
-  await capacity.getByText("A mirror follows its source.").waitFor();
-  assert.equal(await count(/./, capacity), 0);
+  await capacity.getByText("A mirror follows its source").waitFor();
+  await capacity.getByRole("button", { name: "Change size limit" }).waitFor();
+  assert.equal(await count(/./, capacity), 1);
   await screenshot(page, "mirror");
 
   await source.kinesis("DeleteStream", { StreamName: "origin" });

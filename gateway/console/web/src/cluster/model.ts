@@ -64,7 +64,7 @@ export const silentNodes = (cluster: Cluster) => cluster.nodes.filter((n) => !n.
 const isCritical = (cluster: Cluster) => cluster.findings.some((f) => f.severity === "critical");
 
 const isConsumerProblem = (f: Finding) =>
-  f.consumer && !["filters-all", "stopped", "unknown"].includes(f.consumer.reason);
+  f.consumer && !["filters-all", "unknown"].includes(f.consumer.reason);
 
 export function healthLabel(cluster: Cluster): Label {
   if (cluster.healthy && cluster.findings.some((f) => f.lowDisk || f.topic || isConsumerProblem(f)))

@@ -5,7 +5,7 @@ import { formatDateTime } from "./format";
 
 // A test in cmd/shardstream compares these three patterns with the program's commands.
 const callsCluster =
-  /^(access explain|archive|backup|bench|channel|cluster|consumers|fault|mapping|mirror|put|queue|search|stream|support-bundle|tail|work)( |$)/;
+  /^(access explain|archive|backup|bench|channel|cluster|consumers|fault|mapping|mirror|put|queue|search|stream|support-bundle|tail|usage|work)( |$)/;
 const needsBrokers =
   /^(archive|backup|cluster|support-bundle|stream (list --deleted|protect|purge|undelete|unprotect))( |$)/;
 const isLocal = /^cluster (init|install)/;

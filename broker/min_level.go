@@ -3,6 +3,8 @@ package broker
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -29,14 +31,24 @@ func (b *Broker) checkStoredLevel(ctx context.Context) error {
 	if mark.Level >= metadata.MinLevel {
 		return nil
 	}
-	if hasRaft, _ := raftfsm.HasState(b.raftDir()); !hasRaft {
-		return nil
-	}
-	state, err := raftfsm.Replay(b.raftDir())
+	state, err := b.replayCopyOfRaft()
 	if err != nil {
-		return nil
+		return nil // a new node has no raft/, and raiseToMinLevel checks again
 	}
 	return b.checkMayRaise(ctx, state)
+}
+
+// replayCopyOfRaft returns the metadata on this disk. It reads a copy, because opening Raft's store writes to it.
+func (b *Broker) replayCopyOfRaft() (*metadata.State, error) {
+	dir := filepath.Join(b.cfg.DataDir, "raft.copy")
+	if err := os.RemoveAll(dir); err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(dir)
+	if err := os.CopyFS(dir, os.DirFS(b.raftDir())); err != nil {
+		return nil, err
+	}
+	return raftfsm.Replay(dir)
 }
 
 // raiseToMinLevel returns once the cluster has metadata.MinLevel.

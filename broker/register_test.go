@@ -143,7 +143,7 @@ func TestLastIncarnation_I11(t *testing.T) {
 
 func TestIncarnationMarkIsSaved(t *testing.T) {
 	dir := t.TempDir()
-	for _, want := range []incarnationMark{{}, {1, 2, hold{}}, {2, 2, hold{11, 5}}} {
+	for _, want := range []incarnationMark{{}, {1, 2, 0, hold{}}, {2, 2, 15, hold{15, 5}}} {
 		if want != (incarnationMark{}) {
 			must(t, want.save(dir))
 		}

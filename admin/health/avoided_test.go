@@ -67,12 +67,8 @@ func TestReplicasOnFailingBrokersDoNotCountAsAvoided(t *testing.T) {
 }
 
 func TestHandOverWaitsUntilAnAvoidedReplicaHasJoined(t *testing.T) {
-	v, leader := withAvoidedReplica()
+	v, _ := withAvoidedReplica()
 	if left := health.HandOverLeft(v, "node-2"); !strings.Contains(left, "in-sync set") {
 		t.Errorf("the hand-over waits for %q", left)
-	}
-	leader.FeatureLevel = 14
-	if left := health.HandOverLeft(v, "node-2"); left != "" {
-		t.Errorf("under a leader of 1.3.0, the hand-over waits for %q", left)
 	}
 }

@@ -58,7 +58,9 @@ var newFeatures = []string{"schema updates of channels", "redelivery of a channe
 // UpgradeOf compares the cluster's level with those that the brokers' programs know.
 func UpgradeOf(v *View) Upgrade {
 	u := Upgrade{State: UpgradeFinished, Level: metadata.LevelOf(v.Meta.Brokers), Waiting: []string{}, Blockers: []string{}}
-	u.tooOld = metadata.CheckMinLevel(v.Meta.Brokers)
+	if u.Level > 0 {
+		u.tooOld = metadata.CheckMinLevel(v.Meta.Brokers)
+	}
 	for _, b := range v.Meta.Brokers {
 		if b.State == pb.BrokerState_BROKER_STATE_GONE {
 			continue

@@ -2,7 +2,6 @@ package health_test
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -62,13 +61,13 @@ func TestUpgrade(t *testing.T) {
 
 func TestUpgradeNamesTheReleasesForARollback(t *testing.T) {
 	for level, want := range map[uint32]string{
-		11: "[1.0.0 1.1.0 1.2.0 1.3.0]", 12: "[1.1.0 1.2.0 1.3.0]", 13: "[1.2.0 1.3.0]", 14: "[1.3.0]", metadata.FeatureLevel: "[]",
+		11: "[1.4.0]", metadata.MinLevel: "[1.4.0]", metadata.FeatureLevel: "[]",
 	} {
 		v := updating("hhh")
 		for _, b := range v.Meta.Brokers {
 			b.FeatureLevel = level
 		}
-		if u := health.UpgradeOf(v); fmt.Sprint(u.RollbackTo) != want || slices.Contains(u.Waiting, "mirrors") != (level == 11) {
+		if u := health.UpgradeOf(v); fmt.Sprint(u.RollbackTo) != want || strings.Contains(u.Summary(), "needs level 15") != (level == 11) {
 			t.Errorf("level %d: got %+v", level, u)
 		}
 	}

@@ -14,7 +14,6 @@ const (
 	LossConsumers  = "consumers"  // consumers of the source are missing or paused
 	LossDuplicates = "duplicates" // records are processed twice
 	LossSettings   = "settings"   // important settings differ
-	LossUpgrade    = "upgrade"    // an unfinished upgrade keeps clients from using the promoted shards
 
 	LossBroken    = "broken"    // an existing mirror does not protect its source
 	LossFailover  = "failover"  // a replacement abandons a failover

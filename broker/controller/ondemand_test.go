@@ -324,20 +324,6 @@ func TestLoadsReachTheController(t *testing.T) {
 	})
 }
 
-// TestOlderBrokersPreventScaling checks that nothing is scaled while a broker runs a version that
-// does not know the commands. The commands would stop that broker.
-func TestOlderBrokersPreventScaling(t *testing.T) {
-	register := &pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
-		Broker: &pb.Broker{NodeId: "old", DiskId: "disk of old", FeatureLevel: metadata.FeatureIncarnation},
-	}}}
-	inOnDemandCluster(t, func(w *controlWorld, id uint64) {
-		w.report(id, 2_000_000, 5)
-		if w.raft.times("Reshard") != 0 || w.raft.times("NoteDemand") != 0 {
-			t.Error(w.raft.commands)
-		}
-	}, register, fenceCommand(decision{node: "old", incarnation: 1}))
-}
-
 func TestLoadReportsRefused(t *testing.T) {
 	inOnDemandCluster(t, func(w *controlWorld, _ uint64) {
 		ctx := context.Background()

@@ -14,18 +14,13 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-func TestMappingsKeepToTheQuotasOfTheirStreams(t *testing.T) { testMappingQuotas(t, false) }
-
-func TestQuotasSlowNoMappingDuringAHold(t *testing.T) { testMappingQuotas(t, true) }
-
-func testMappingQuotas(t *testing.T, hold bool) {
+func TestMappingsKeepToTheQuotasOfTheirStreams(t *testing.T) {
 	t.Parallel()
 	failing := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("X-Amz-Function-Error", "Unhandled")
 	}))
 	t.Cleanup(failing.Close)
-	n, write := startSigned(t, "--stream", "orders,large,failed", "--function", "f="+failing.URL, "--transition-delay", "0s",
-		fmt.Sprint("--hold-upgrade=", hold))
+	n, write := startSigned(t, "--stream", "orders,large,failed", "--function", "f="+failing.URL, "--transition-delay", "0s")
 	setQuotas := func(stored, rate string) {
 		write(fmt.Sprintf(`keys: [{access-key: ROOT, secret-key: s}]
 tenants:
@@ -66,12 +61,10 @@ tenants:
 			return fmt.Sprint(string(out), err)
 		}
 	}
-	if !hold {
-		await("its quota stored-bytes is 1", describe(held))
-		await("waits for its tenant's quota read-bytes-per-second", describe(slowed))
-		l.expect(describe(held)()+describe(slowed)(), "!has discarded")
-		setQuotas("1GiB", "1MiB")
-	}
+	await("its quota stored-bytes is 1", describe(held))
+	await("waits for its tenant's quota read-bytes-per-second", describe(slowed))
+	l.expect(describe(held)()+describe(slowed)(), "!has discarded")
+	setQuotas("1GiB", "1MiB")
 	await("has discarded", describe(held))
 	await("has discarded", describe(slowed))
 }

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -92,30 +91,6 @@ func TestOnlyLargeClustersUseTheExportedLag(t *testing.T) {
 		v.Nodes["node-1"].Status.Lag = c.totals
 		if got, _ := surveyOf(v).Consumers(t.Context()); !strings.Contains(got.List[0].Problem, c.want) {
 			t.Errorf("%d shards: got %+v, want %s lag", c.shards, got.List[0], c.want)
-		}
-	}
-}
-
-// olderNode behaves like a broker with TLS whose release has no console.
-type olderNode struct{ pb.ClusterClient }
-
-func (olderNode) NodeStatus(context.Context, *pb.NodeStatusRequest, ...grpc.CallOption) (*pb.NodeStatusResponse, error) {
-	return nil, status.Error(codes.PermissionDenied, "")
-}
-
-func TestOlderBrokersAreNotDown(t *testing.T) {
-	for _, older := range []string{"node-1 node-2", "node-1 node-2 node-3"} {
-		s := surveyOf(healthtest.ThreeNodes(3))
-		newer := s.cfg.Node
-		s.cfg.Node = func(node, address string) (pb.ClusterClient, error) {
-			if strings.Contains(older, node) {
-				return olderNode{}, nil
-			}
-			return newer(node, address)
-		}
-		c, _ := s.Cluster(t.Context())
-		if worst := c.Placements(c.ShardsByCondition("", ""))[0]; !c.Healthy || !c.Nodes[0].Reachable || len(c.Findings) == 0 || worst.Condition != "healthy" {
-			t.Errorf("%s: got %+v and %+v, want only notes", older, c.Findings, worst)
 		}
 	}
 }

@@ -49,7 +49,7 @@ func startCold(t *testing.T, s *site, isPrevious bool) {
 		missing.Program = string(release)
 		missing.Start(t)
 		missing.Wait(t)
-		awaitLog(t, "older release|newer release", missing)
+		awaitLog(t, "older release|newer release|cannot be applied", missing)
 		missing.Program = ""
 
 		old := s.Add(cluster.Gateway, "old", gateway.Flags...)

@@ -80,7 +80,7 @@ func TestLakeRedelivery(t *testing.T) {
 	if out := n.run(t, "channel", "status", "c", "--wait"); !strings.Contains(out, fmt.Sprint(len(ids), " records")) || strings.Contains(out, "PROBLEM") {
 		t.Errorf("want %d records and no problem:\n%s", len(ids), out)
 	}
-	events{good: map[int][]int{0: ids}}.checkTable(t, catalog.URL, s3.URL)
+	events{good: map[int][]int{0: ids}}.checkTable(t, "read_table.py", catalog.URL, s3.URL)
 }
 
 // holdFirstCommit starts a proxy that passes the first commit after arm to the catalog, closes committed, and never responds to it.

@@ -19,6 +19,8 @@ const (
 	responseBytes, wholeResponseBytes = 768 << 10, 4 << 20
 	// A step ends when the matches that it holds have maxHeldBytes.
 	maxHeldBytes = 8 << 20
+	// scansPerResponse is about how often a step scans each shard if all records match.
+	scansPerResponse = 3
 )
 
 func (r *Request) maxRecords() int { return min(cmp.Or(r.Limit, defaultLimit), maxLimit) }
@@ -133,7 +135,7 @@ func (m *merge) next() (best *source) {
 	return best
 }
 
-// newScanner gives a shard its share of the response, because the step discards the matches beyond that.
+// newScanner gives a shard a part of its share of the response. The step discards about one scan of each shard at its end.
 func (m *merge) newScanner(sh *shard, dense bool) *scanner {
 	active := 0
 	for _, src := range m.sources {
@@ -141,8 +143,12 @@ func (m *merge) newScanner(sh *shard, dense bool) *scanner {
 			active++
 		}
 	}
-	w := &scanner{step: m.step, shard: sh, turn: turn{budget: m.budget}, share: m.request.maxBytes() / active, readSize: readBytes}
-	if active > 1 && m.counts == nil && (dense || sh.timeMs == 0) {
+	w := &scanner{step: m.step, shard: sh, turn: turn{budget: m.budget}, share: m.request.maxBytes(), readSize: readBytes}
+	if active == 1 || m.counts != nil {
+		return w
+	}
+	w.share /= active * scansPerResponse
+	if dense || sh.timeMs == 0 {
 		w.readSize = min(max(minReadBytes, w.share), readBytes)
 	}
 	return w

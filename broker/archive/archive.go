@@ -59,6 +59,8 @@ type Shard struct {
 	Trimmed stream.Offset
 	// Alloc provides the memory into which Archive.Read reads the disk. It may be nil.
 	Alloc func(n int) []byte
+	// Queued is how long a read has waited before Archive.Read. It shortens the read, so that a long queue moves faster.
+	Queued time.Duration
 }
 
 // source returns the local log, whose reads wait for the disk only until ctx ends.

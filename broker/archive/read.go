@@ -132,7 +132,7 @@ func (a *Archive) Read(ctx context.Context, s Shard, from stream.Offset, maxReco
 			if visible < logStart {
 				r, err = s.Replica.Read(visible, s.Cutoff, 0, 0)
 			} else {
-				r, err = s.Replica.ReadWith(s.source(diskCtx, randomReadTime()), visible, s.Cutoff, maxRecords, maxBytes)
+				r, err = s.Replica.ReadWith(s.source(diskCtx, max(randomReadTime()-s.Queued, time.Nanosecond)), visible, s.Cutoff, maxRecords, maxBytes)
 			}
 			return err
 		})

@@ -11,7 +11,7 @@ import (
 	"shardstream/stream"
 )
 
-// readMemoryWait is how long a read waits for memory. Its caller then retries.
+// readMemoryWait is how long a read without a deadline waits for memory. Its caller then retries.
 const readMemoryWait = 3 * time.Second
 
 // A boundedRead reads a shard within the node's budget for responses.
@@ -38,10 +38,11 @@ func (h *Host) readBounded(ctx context.Context, s *hosted, q boundedRead, hold *
 	if q.evenTrimmed {
 		whole.Trimmed = q.from
 	}
-	for {
+	for began := time.Now(); ; {
 		if err := reserve(ctx, hold, share, bytes); err != nil {
 			return replica.ReadResult{}, err
 		}
+		whole.Queued = time.Since(began)
 		r, err := h.Archive.Read(ctx, whole, q.from, q.maxRecords, q.maxBytes)
 		bytes = storedBytes(r.Batches)
 		if err != nil || hold.TrySet(share, int64(bytes)) {
@@ -67,7 +68,11 @@ func reserve(ctx context.Context, hold *membudget.Hold, share membudget.Share, b
 	if hold.TrySet(share, int64(bytes)) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, readMemoryWait)
+	wait := readMemoryWait
+	if deadline, ok := ctx.Deadline(); ok { // a retry would lose its place in the queue, but the cause must still reach the caller
+		wait = time.Until(deadline) / 10 * 9
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	if hold.Set(ctx, share, int64(bytes)) != nil {
 		return errNoReadMemory

@@ -165,7 +165,8 @@ func answerRead(
 	held, about := 0, operation.SubjectOf(t)
 	atTip := c.ReadMemory.Tips.Has(t.ID(), i.Offset)
 	c.MemoryPart = memoryPart(atTip)
-	reads, large := c.ReadMemory.Reads.ForReader(c.Owner, atTip), c.ReadMemory.LargeBatch(c.Owner, atTip)
+	reads := c.ReadMemory.Reads.ForReader(c.Owner, atTip).Part(t.Stream.Name)
+	large := c.ReadMemory.LargeBatch(c.Owner, atTip)
 	release := func() {
 		reads.Release(int64(held))
 		large.Release()
@@ -248,7 +249,11 @@ func memoryPart(atTip bool) string {
 // the read may request. If many consumers catch up at once, most of them get
 // smaller answers or wait. Other operations do not use this budget.
 func holdRead(c *operation.Call, reads membudget.Share, limit int, atTip bool) (records, bytes int, err error) {
-	if c.HasRoom(maxReadBytes) && reads.Has(c.ReadMemory.Reads.Size/2) && reads.TryAcquire(maxReadBytes) {
+	spare := c.ReadMemory.Reads.Size / 2
+	if reads.IsPartEmpty() { // readers of another stream can hold half of the budget while they wait for a disk
+		spare /= 2
+	}
+	if c.HasRoom(maxReadBytes) && reads.Has(spare) && reads.TryAcquire(maxReadBytes) {
 		return limit, maxReadBytes, nil
 	}
 	if atTip && c.HasRoom(tipReadBytes) && reads.TryAcquire(tipReadBytes) {

@@ -19,6 +19,13 @@ func (s Share) Part(name string) Share {
 	return s
 }
 
+// IsPartEmpty reports whether a part holds no bytes.
+func (s Share) IsPartEmpty() bool {
+	s.budget.mu.Lock()
+	defer s.budget.mu.Unlock()
+	return s.partHeldLocked() == 0
+}
+
 func (s Share) isPart() bool { return s.part != "" }
 
 // parent returns the share or the part that s is a part of.

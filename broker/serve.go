@@ -61,6 +61,7 @@ func (b *Broker) exportMetrics(running context.Context) {
 
 // startStorageTasks starts the work on this node's disk, shards, queues and leases.
 func (b *Broker) startStorageTasks(running context.Context) {
+	b.diskLoad.OnRelief = b.syncs.ResetMedian
 	b.running.Go(func() { b.watchdog.Run(running) })
 	if !b.cfg.Ephemeral {
 		b.running.Go(func() { ballast.Keep(running, b.cfg.DataDir, b.cfg.DiskReserve, b.logger) })

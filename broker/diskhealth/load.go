@@ -27,6 +27,9 @@ const (
 // Load measures how much the writes of this node delay its disk. All replicas of a shard write the same bytes, so it also
 // predicts the delays of healthy peers. The zero value is an idle disk. Its methods may be called concurrently.
 type Load struct {
+	// OnRelief, if set, is called when saturation or a burst of writes has ended. It must not block.
+	OnRelief func()
+
 	tolerance   atomic.Int64
 	isSaturated atomic.Bool
 
@@ -37,6 +40,7 @@ type Load struct {
 	past      []interval // oldest first, for delayMemory
 	appended  int64
 	lastPause time.Duration
+	wasHeavy  bool // the last loadWindow had saturatedLoad bytes
 }
 
 // An interval is the time between two checks of the watchdog.
@@ -81,7 +85,13 @@ func (l *Load) endInterval(now time.Time, appended int64, paused time.Duration) 
 	}
 	longest := l.sumSince(now.Add(-delayMemory)).longest
 	l.tolerance.Store(int64(min(toleranceFactor*longest, MaxTolerance)))
-	l.isSaturated.Store(recent.bytes >= saturatedLoad && recent.busy >= max(saturatedBusy, time.Duration(recent.syncs)*saturatedSync))
+	isHeavy := recent.bytes >= saturatedLoad
+	isSaturated := isHeavy && recent.busy >= max(saturatedBusy, time.Duration(recent.syncs)*saturatedSync)
+	if l.OnRelief != nil && (l.IsSaturated() && !isSaturated || l.wasHeavy && !isHeavy) {
+		l.OnRelief()
+	}
+	l.wasHeavy = isHeavy
+	l.isSaturated.Store(isSaturated)
 }
 
 func (l *Load) sumSince(start time.Time) (sum interval) {

@@ -91,3 +91,21 @@ func TestPauseOfTheProcessIsNoDelayOfTheDisk(t *testing.T) {
 		t.Errorf("the tolerance is %v", got)
 	}
 }
+
+func TestDiskIsNotSlowAfterALoad(t *testing.T) {
+	for _, lasts := range []time.Duration{3 * time.Second, time.Minute} {
+		j, syncs := newJournal(), NewSyncTimes()
+		j.Load.OnRelief = syncs.ResetMedian
+		for range FewestSyncs {
+			syncs.ObserveJournal(250 * time.Millisecond)
+		}
+		j.write(lasts, 4<<20, 250*time.Millisecond)
+		if syncs.Median() == 0 {
+			t.Errorf("during a load of %v, the median is unknown", lasts)
+		}
+		j.pass(2 * loadWindow)
+		if got := syncs.Median(); got != 0 {
+			t.Errorf("after a load of %v, the median is still %v", lasts, got)
+		}
+	}
+}

@@ -3,6 +3,7 @@ package diskhealth
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -20,6 +21,8 @@ const (
 type SyncTimes struct {
 	seconds       *prometheus.HistogramVec
 	journal, raft prometheus.Observer
+
+	resetAt atomic.Int64 // Unix ns; see ResetMedian
 
 	mu     sync.Mutex
 	recent [recentSyncs]timedSync // ring buffer of the journal's syncs; protected by mu
@@ -58,7 +61,12 @@ func (s *SyncTimes) ObserveJournal(took time.Duration) {
 
 // Median returns the median of the journal's recent syncs, or 0 if there are too few. A pause of the
 // process lengthens one sync, so a mean would blame the disk for the pause.
-func (s *SyncTimes) Median() time.Duration { return s.median(syncMemory, FewestSyncs) }
+func (s *SyncTimes) Median() time.Duration {
+	return s.median(min(syncMemory, time.Since(time.Unix(0, s.resetAt.Load()))), FewestSyncs)
+}
+
+// ResetMedian excludes the syncs so far from Median. Otherwise an idle disk would look slow for minutes after a heavy load.
+func (s *SyncTimes) ResetMedian() { s.resetAt.Store(time.Now().UnixNano()) }
 
 // MedianWithin returns the median of the journal's recent syncs that ended within a window, or 0 if there are none.
 func (s *SyncTimes) MedianWithin(window time.Duration) time.Duration { return s.median(window, 1) }

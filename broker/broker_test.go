@@ -114,6 +114,8 @@ func readAll(t *testing.T, b *Broker, s *pb.Stream, shard uint32) (found []strin
 	for _, raw := range r.Batches {
 		batch, err := stream.CheckBatch(raw)
 		must(t, err)
+		batch, err = batch.Plain()
+		must(t, err)
 		for _, rec := range batch.Records() {
 			found = append(found, string(rec.Data))
 		}
@@ -409,7 +411,7 @@ func TestStopEndsAWatchBetweenTwoEvents(t *testing.T) {
 		t.Fatalf("the metadata has only %d events", n)
 	}
 	gateway := &stoppingWatcher{ctx: t.Context(), stop: sync.OnceFunc(func() { closeBroker(t, b) })}
-	if err := b.cluster.WatchMetadata(nil, gateway); stream.KindOf(err) != stream.Unavailable || gateway.events != 1+lastEvents {
+	if err := b.cluster.WatchMetadata(&pb.WatchMetadataRequest{FeatureLevel: metadata.FeatureLevel}, gateway); stream.KindOf(err) != stream.Unavailable || gateway.events != 1+lastEvents {
 		t.Errorf("%d events were sent, and then %v", gateway.events, err)
 	}
 }

@@ -30,7 +30,7 @@ func TestChannelLagIsVisibleWithoutGateways(t *testing.T) {
 			got[name] = f.Metric[0].GetGauge().GetValue()
 		}
 	}
-	if len(got) != 12 || got["pending_records"] != 2 || got["retention_seconds"] != 24*3600 {
+	if len(got) != 13 || got["pending_records"] != 2 || got["retention_seconds"] != 24*3600 {
 		t.Errorf("got %v", got)
 	}
 }

@@ -16,7 +16,7 @@ func TestChunksAndCacheCountUnpackedBytes(t *testing.T) {
 	plain := stream.NewBatch(nil, id, [16]byte{}, [16]byte{}, 0).AppendRecord(stream.Record{Data: make([]byte, defaultChunkBytes/batches)})
 	stream.FinishBatch(plain, 1)
 	shard := &pb.ShardArchive{Spans: []*pb.ArchiveSpan{{ClusterId: "c", End: batches}}}
-	testkit.Must(t, Import(t.Context(), a.cfg.Bucket, id, shard, true, func(f func(stream.Batch) error) error {
+	testkit.Must(t, Import(t.Context(), a.cfg.Bucket, id, shard, func(f func(stream.Batch) error) error {
 		for o := range stream.Offset(batches) {
 			b := plain.Compress(nil, stream.S2)
 			b.Stamp(1, o, 1)

@@ -46,7 +46,6 @@ func TestOutcomesReachTheCluster(t *testing.T) {
 	if notes := restore(t, b, "", time.Time{}).view().Cluster.GetBackups(); len(notes) > 0 {
 		t.Errorf("the restored cluster has inherited %v", notes)
 	}
-	must(t, NoteOutcome(t.Context(), oldRelease{n}, "here", Result{}, nil, 0))
 
 	fails(t, Forget(t.Context(), n, "there"), `it knows ["here"]`)
 	must(t, Forget(t.Context(), n, "here"))

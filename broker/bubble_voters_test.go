@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"shardstream/broker/recall"
-	"shardstream/broker/recordlog/vfs"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 )
 
 // spares adds n machines whose brokers can join the cluster later.
@@ -28,7 +28,7 @@ func (n *bubbleNode) join() {
 	n.killAndWait()
 	n.mu.Lock()
 	n.dir += "+"
-	n.disk = vfs.NewMem()
+	n.disk = memfs.New()
 	makeDirs(n.cluster.t, n.disk, n.dir)
 	n.mu.Unlock()
 	n.outside.Store(false)

@@ -20,11 +20,11 @@ import (
 	"shardstream/broker/archive"
 	"shardstream/broker/member"
 	"shardstream/broker/member/memnet"
-	"shardstream/broker/recordlog/vfs"
 	"shardstream/metadata"
 	"shardstream/placement"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 )
 
 // bubbleCluster is a cluster of whole brokers in one process, with fake time. Each node has
@@ -62,7 +62,7 @@ type bubbleNode struct {
 	outside    atomic.Bool  // the node has not joined the cluster, or was removed from it
 
 	mu      sync.Mutex
-	disk    *vfs.Mem
+	disk    *memfs.FS
 	log     *bubbleLog
 	running *Broker // nil while no broker serves
 	ended   error   // why the last process ended by itself
@@ -97,7 +97,7 @@ func inBubbleCluster(t *testing.T, nodes int, f func(c *bubbleCluster), options 
 		for i := range nodes + c.spares {
 			n := &bubbleNode{
 				cluster: c, name: fmt.Sprintf("n%d", i+1), machine: fmt.Sprintf("10.0.0.%d", i+1),
-				dir: filepath.Join(dir, fmt.Sprintf("n%d", i+1)), disk: vfs.NewMem(),
+				dir: filepath.Join(dir, fmt.Sprintf("n%d", i+1)), disk: memfs.New(),
 			}
 			makeDirs(t, n.disk, n.dir)
 			n.outside.Store(i >= nodes)
@@ -117,7 +117,7 @@ func inBubbleCluster(t *testing.T, nodes int, f func(c *bubbleCluster), options 
 }
 
 // makeDirs durably creates a directory and its parents.
-func makeDirs(t *testing.T, disk *vfs.Mem, dir string) {
+func makeDirs(t *testing.T, disk *memfs.FS, dir string) {
 	t.Helper()
 	if dir == "/" {
 		return
@@ -276,7 +276,7 @@ func (n *bubbleNode) died() error {
 func (n *bubbleNode) kill() {
 	n.expectErrors()
 	n.cluster.net.endProcess(n.machine)
-	n.abandon(func(disk *vfs.Mem) *vfs.Mem { return disk.Clone() })
+	n.abandon(func(disk *memfs.FS) *memfs.FS { return disk.Clone() })
 }
 
 // killAndWait kills the process, and waits until it no longer uses its files.
@@ -290,11 +290,11 @@ func (n *bubbleNode) killAndWait() {
 func (n *bubbleNode) cutPower(seed uint64, keep bool) {
 	n.expectErrors()
 	n.cluster.net.powerOff(n.machine)
-	n.abandon(func(disk *vfs.Mem) *vfs.Mem { return disk.CrashClone(seed, keep) })
+	n.abandon(func(disk *memfs.FS) *memfs.FS { return disk.CrashClone(seed, keep) })
 }
 
 // abandon takes the network and the disk away from the process, so that it ends.
-func (n *bubbleNode) abandon(after func(*vfs.Mem) *vfs.Mem) {
+func (n *bubbleNode) abandon(after func(*memfs.FS) *memfs.FS) {
 	n.cutGossip(true)
 	n.mu.Lock()
 	defer n.mu.Unlock()

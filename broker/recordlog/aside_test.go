@@ -8,12 +8,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 )
 
 // asideBytes returns the size of the files that SetAside moved to trash/.
-func asideBytes(fs *vfs.Mem) (n int64) {
+func asideBytes(fs *memfs.FS) (n int64) {
 	for name, size := range fs.Files() {
 		if strings.Contains(name, "/trash/aside-") {
 			n += size
@@ -23,7 +23,7 @@ func asideBytes(fs *vfs.Mem) (n int64) {
 }
 
 func TestSetAside(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	l := open(t, small(fs))
 	gone, stays := create(t, l, key(0)), create(t, l, key(1))
 	bytes := int64(0)
@@ -51,7 +51,7 @@ func TestSetAside(t *testing.T) {
 // TestSetAsideIsRepeatedAfterACrash crashes between the move to trash/ and the drop.
 func TestSetAsideIsRepeatedAfterACrash(t *testing.T) {
 	for seed := range uint64(50) {
-		fs := vfs.NewMem()
+		fs := memfs.New()
 		l := open(t, small(fs))
 		r := create(t, l, key(0))
 		bytes := int64(0)
@@ -77,7 +77,7 @@ func TestSetAsideIsRepeatedAfterACrash(t *testing.T) {
 
 // TestCheckpointWhileSettingAside checks that a checkpoint does not sync the moved directory.
 func TestCheckpointWhileSettingAside(t *testing.T) {
-	l := open(t, small(vfs.NewMem()))
+	l := open(t, small(memfs.New()))
 	r := create(t, l, key(0))
 	for n := range 40 {
 		add(t, r, int64(1000+n), 700)
@@ -87,7 +87,7 @@ func TestCheckpointWhileSettingAside(t *testing.T) {
 }
 
 // noSpaceForTrash makes the first sync after a move to trash/ fail with ENOSPC.
-func noSpaceForTrash(fs *vfs.Mem) {
+func noSpaceForTrash(fs *memfs.FS) {
 	failed := false
 	fs.OnSync(func() {
 		inTrash := false
@@ -105,7 +105,7 @@ func noSpaceForTrash(fs *vfs.Mem) {
 // failed on a full disk.
 func TestPowerLossAfterSetAside(t *testing.T) {
 	for _, full := range []bool{false, true} {
-		fs := vfs.NewMem()
+		fs := memfs.New()
 		l := open(t, small(fs))
 		r := create(t, l, key(0))
 		bytes := int64(0)
@@ -129,7 +129,7 @@ func TestPowerLossAfterSetAside(t *testing.T) {
 
 // TestStartWithoutSpaceForTrash checks that Open succeeds even if it cannot sync a move to trash/.
 func TestStartWithoutSpaceForTrash(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	l := open(t, small(fs))
 	r := create(t, l, key(0))
 	for n := range 200 {
@@ -147,7 +147,7 @@ func TestStartWithoutSpaceForTrash(t *testing.T) {
 // TestSetAsideOnAFullDisk checks that a second SetAside keeps the records that the first call had no
 // space to spill.
 func TestSetAsideOnAFullDisk(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	l := open(t, small(fs))
 	r, other := spilledReplica(t, l, 10), create(t, l, key(2))
 	must(t, fs.Flip(l.segmentPath(r.key, 0), r.segs[0].bytes/2*8))
@@ -176,7 +176,7 @@ func TestSetAsideOnAFullDisk(t *testing.T) {
 
 // TestTrashOfAnotherDisk checks that the log uses shards/trash/ and leaves lost+found/ alone.
 func TestTrashOfAnotherDisk(t *testing.T) {
-	fs := twoDisksFS{vfs.NewMem()}
+	fs := twoDisksFS{memfs.New()}
 	for _, dir := range []string{"/data", "/data/shards", "/data/shards/lost+found", "/data/shards/lost+found/1"} {
 		must(t, fs.Mkdir(dir))
 	}
@@ -197,7 +197,7 @@ func TestTrashOfAnotherDisk(t *testing.T) {
 // TestCrashBeforeSetAsideIsRepeated checks that a replica keeps all its batches through a failed
 // SetAside, a checkpoint and a crash.
 func TestCrashBeforeSetAsideIsRepeated(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	l := open(t, small(fullTrashFS{fs}))
 	r := spilledReplica(t, l, 20)
 	if err := l.SetAside([]stream.ReplicaKey{r.key}); !errors.Is(err, stream.DiskFull) {

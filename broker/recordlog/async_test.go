@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 )
 
 // results records the names and errors of callbacks in the order in which they
@@ -35,7 +35,7 @@ func (x *results) want(name string) func(error) {
 // TestAsyncOrder checks that asynchronous calls return at once while the disk hangs, and that their
 // callbacks later run in the order of the calls.
 func TestAsyncOrder(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	l := open(t, small(fs))
 	r := create(t, l, key(1))
 	for range 4 {
@@ -83,7 +83,7 @@ func TestAsyncOrder(t *testing.T) {
 
 // TestEpochOfBatches checks that a batch's epoch may be old, but must not decrease.
 func TestEpochOfBatches(t *testing.T) {
-	l := open(t, small(vfs.NewMem()))
+	l := open(t, small(memfs.New()))
 	r := create(t, l, key(1))
 	must(t, l.Adopt([]Adoption{{r.key, 9}}))
 	shard := r.key.Shard
@@ -108,7 +108,7 @@ func TestEpochOfBatches(t *testing.T) {
 }
 
 func TestAdoptionsShareFrames(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	l := open(t, small(fs))
 	var keys []stream.ReplicaKey
 	for i := range 5000 {
@@ -156,7 +156,7 @@ func TestFrameOfManyEntries(t *testing.T) {
 func TestTruncationIntoFile(t *testing.T) {
 	for _, then := range []string{"read", "find", "append", "cut", "checkpoint", "crash", "checkpoint and crash", "roll, checkpoint and crash", "restart", "trim"} {
 		t.Run(then, func(t *testing.T) {
-			fs := vfs.NewMem()
+			fs := memfs.New()
 			cfg := small(fs)
 			cfg.SegmentSize = 1 << 20
 			l := open(t, cfg)
@@ -215,7 +215,7 @@ func TestTruncationIntoFile(t *testing.T) {
 			if strings.HasSuffix(then, "crash") {
 				unlock()
 				l = crashed(t, l, cfg)
-				cfg.FS, fs = l.fs, l.fs.(*vfs.Mem)
+				cfg.FS, fs = l.fs, l.fs.(*memfs.FS)
 				r = l.Replica(key(1))
 			}
 			wantBatches(t, r, want)
@@ -242,7 +242,7 @@ func TestTruncationDuringSpill(t *testing.T) {
 	for _, fresh := range []bool{true, false} {
 		for _, to := range []stream.Offset{0, 5, 10, 13, 20} {
 			t.Run(fmt.Sprint(fresh, to), func(t *testing.T) {
-				fs := vfs.NewMem()
+				fs := memfs.New()
 				cfg := small(fs)
 				cfg.spillAt, cfg.TailCache, cfg.JournalBudget = 1<<30, 8<<20, 8<<20 // prevents background spills
 				if !fresh {
@@ -294,7 +294,7 @@ func TestTruncationDuringSpill(t *testing.T) {
 
 func TestFilesWaitForTheTruncation(t *testing.T) {
 	for _, to := range []stream.Offset{0, 3, 12, 25} {
-		fs := vfs.NewMem()
+		fs := memfs.New()
 		cfg := small(fs)
 		cfg.SegmentSize = 10_000
 		l := open(t, cfg)
@@ -327,7 +327,7 @@ func TestFilesWaitForTheTruncation(t *testing.T) {
 
 // TestIndexAfterTruncation checks that reads do not use the index entries of removed batches.
 func TestIndexAfterTruncation(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	cfg.SegmentSize = 4 << 20
 	l := open(t, cfg)
 	r := create(t, l, key(1))
@@ -355,7 +355,7 @@ func TestIndexAfterTruncation(t *testing.T) {
 // TestTruncationInsideBatchInFile cuts inside a batch that is only on disk, which TruncateAsync cannot detect.
 // Read must report the rest of the batch as damage.
 func TestTruncationInsideBatchInFile(t *testing.T) {
-	l := open(t, small(vfs.NewMem()))
+	l := open(t, small(memfs.New()))
 	r := create(t, l, key(1))
 	for i := range 10 {
 		must(t, appendWait(r, batch(r.key.Shard, 1, r.End(), int64(i), 3, 100)))
@@ -379,7 +379,7 @@ func TestTruncationInsideBatchInFile(t *testing.T) {
 // TestHighWatermarkHint checks that the high watermark causes no sync, never exceeds the durable
 // end, and drops at a cut.
 func TestHighWatermarkHint(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	l := open(t, small(fs))
 	r := create(t, l, key(1))
 	for range 10 {
@@ -421,7 +421,7 @@ func TestHighWatermarkHint(t *testing.T) {
 }
 
 func TestRecentStartAndBytes(t *testing.T) {
-	l := open(t, small(vfs.NewMem()))
+	l := open(t, small(memfs.New()))
 	r := create(t, l, key(1))
 	if r.RecentStart() != 0 || r.Bytes() != 0 {
 		t.Fatal(r.RecentStart(), r.Bytes())
@@ -455,7 +455,7 @@ func TestRecentStartAndBytes(t *testing.T) {
 
 // TestAdmit checks that callers queue in order, and that unused admissions block nobody.
 func TestAdmit(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	cfg := small(fs)
 	cfg.inFlight, cfg.admitWait = 10_000, time.Minute
 	l := open(t, cfg)
@@ -509,7 +509,7 @@ func TestAdmit(t *testing.T) {
 }
 
 func TestAdmitTimesOut(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	cfg := small(fs)
 	cfg.inFlight, cfg.admitWait = 1000, 5*time.Millisecond
 	l := open(t, cfg)
@@ -531,7 +531,7 @@ func TestAdmitTimesOut(t *testing.T) {
 // TestReaderFromBeforeATruncation looks up a sealed segment before a cut and opens it afterwards. The
 // flusher must still be able to append to the cached file.
 func TestReaderFromBeforeATruncation(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	cfg.SegmentSize = 16 << 10
 	l := open(t, cfg)
 	r := spilledReplica(t, l, 100)

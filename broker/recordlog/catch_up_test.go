@@ -6,14 +6,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"shardstream/broker/recordlog/vfs"
+	"shardstream/test/harness/memfs"
 )
 
 func TestCatchUpQueuesOneWindowInTheJournal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var isHung atomic.Bool
 		resume := make(chan struct{})
-		l := open(t, Config{Dir: "/data", FS: vfs.NewMem(), DiskReserve: -1, JournalFileSize: 1 << 20, OnSync: func(time.Duration) {
+		l := open(t, Config{Dir: "/data", FS: memfs.New(), DiskReserve: -1, JournalFileSize: 1 << 20, OnSync: func(time.Duration) {
 			if isHung.Load() {
 				<-resume
 			}

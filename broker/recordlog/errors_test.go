@@ -9,10 +9,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
 	_ "shardstream/test/harness/bubble"
 	"shardstream/test/harness/fileerrors"
+	"shardstream/test/harness/memfs"
 )
 
 // TestSweep fails the file operations of a new log and of a log that has records. Afterwards, a restart
@@ -20,12 +20,12 @@ import (
 func TestSweep(t *testing.T) {
 	run := fileerrors.Run(func(t *testing.T, in *fileerrors.Injector, o *fileerrors.Outcome) {
 		synctest.Test(t, func(t *testing.T) {
-			fs, s := vfs.NewMem(), newScript()
+			fs, s := memfs.New(), newScript()
 			fs.FailIf(func(op, name string) error { return in.Check(op, strings.TrimPrefix(name, "/data/")) })
 			if s.live(t, fs, in, "first-", s.write); !in.Struck() {
 				s.live(t, fs, in, "", s.use)
 			}
-			for after, left := range map[string]*vfs.Mem{"a restart": fs.Clone(), "a power loss": fs.CrashClone(uint64(in.Fault.N), in.Fault.N%2 == 0)} {
+			for after, left := range map[string]*memfs.FS{"a restart": fs.Clone(), "a power loss": fs.CrashClone(uint64(in.Fault.N), in.Fault.N%2 == 0)} {
 				if err := s.check(left); err != nil {
 					t.Errorf("after %s: %v", after, err)
 					o.Lost, o.Offline = s.losses(left)
@@ -47,7 +47,7 @@ func TestSweep(t *testing.T) {
 }
 
 // live opens the log, runs work, and closes the log. Only the injector's fault excuses an error.
-func (s *script) live(t *testing.T, fs *vfs.Mem, in *fileerrors.Injector, prefix string, work func(*Log) error) {
+func (s *script) live(t *testing.T, fs *memfs.FS, in *fileerrors.Injector, prefix string, work func(*Log) error) {
 	excuse := func(err error) {
 		if err != nil && !in.Struck() {
 			t.Fatalf("without a fault: %v", err)
@@ -131,7 +131,7 @@ func (s *script) use(l *Log) (err error) {
 
 // losses returns the number of acknowledged records that the log in fs does not serve, and the number of its
 // replicas that are missing or damaged.
-func (s *script) losses(fs *vfs.Mem) (records, replicas int) {
+func (s *script) losses(fs *memfs.FS) (records, replicas int) {
 	l, err := Open(small(fs))
 	if err == nil {
 		defer l.Close()

@@ -23,8 +23,8 @@ import (
 	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
 
-	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 )
 
 func long() bool { return os.Getenv("SHARDSTREAM_LONG") != "" }
@@ -49,13 +49,13 @@ func newScript() *script {
 	}
 }
 
-func (s *script) config(fs *vfs.Mem) Config {
+func (s *script) config(fs *memfs.FS) Config {
 	cfg := small(fs)
 	cfg.OnFatal = func(error) { s.fatal.Store(true) }
 	return cfg
 }
 
-func (s *script) run(fs *vfs.Mem) error {
+func (s *script) run(fs *memfs.FS) error {
 	l, err := Open(s.config(fs))
 	if err != nil {
 		return err
@@ -135,7 +135,7 @@ func (s *script) write(l *Log) error {
 
 // check recovers the log from fs and verifies that it has all acknowledged
 // changes.
-func (s *script) check(fs *vfs.Mem) error {
+func (s *script) check(fs *memfs.FS) error {
 	l, err := Open(small(fs))
 	if err != nil {
 		return err
@@ -179,7 +179,7 @@ func TestFailEachIO(t *testing.T) {
 			t.Parallel()
 			reached := false
 			for n := int64(1); ; n++ {
-				fs, s := vfs.NewMem(), newScript()
+				fs, s := memfs.New(), newScript()
 				if what == "write" {
 					fs.FailWrite(n)
 				} else {
@@ -215,7 +215,7 @@ func TestFailEachIO(t *testing.T) {
 // TestStickyError checks that the log writes nothing after a failed sync. Each waiting callback gets
 // the error once, in order.
 func TestStickyError(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	var fatal atomic.Int32
 	cfg := small(fs)
 	cfg.OnFatal = func(error) { fatal.Add(1) }
@@ -254,7 +254,7 @@ func TestStickyError(t *testing.T) {
 // TestLyingDiskIsNoticed checks that script.check detects a disk that ignores syncs. Otherwise the
 // crash tests prove nothing.
 func TestLyingDiskIsNoticed(t *testing.T) {
-	fs, s := vfs.NewMem(), newScript()
+	fs, s := memfs.New(), newScript()
 	fs.IgnoreSync(true)
 	must(t, s.run(fs))
 	if err := s.check(fs.CrashClone(1, false)); err == nil {
@@ -304,7 +304,7 @@ func (q *quietTB) FailNow() {
 
 // TestDiskFull checks that appends fail, reads work, and appends resume once space is free.
 func TestDiskFull(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	cfg := small(fs)
 	l := open(t, cfg)
 	r := create(t, l, key(1))
@@ -351,7 +351,7 @@ func TestDiskFull(t *testing.T) {
 
 // TestDiskReserve checks that appends fail below the reserve, but adoptions still work.
 func TestDiskReserve(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	fs.SetCapacity(8 << 20)
 	cfg := small(fs)
 	cfg.DiskReserve = 1 << 20
@@ -372,7 +372,7 @@ func TestDiskReserve(t *testing.T) {
 }
 
 func TestJournalDoesNotGrowIntoTheReserve(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	fs.SetCapacity(48 << 20)
 	cfg := small(fs)
 	cfg.DiskReserve, cfg.JournalBudget = 64<<20, 64<<20
@@ -387,7 +387,7 @@ func TestJournalDoesNotGrowIntoTheReserve(t *testing.T) {
 
 // TestManyReplicas checks that more replicas need no more goroutines or open files.
 func TestManyReplicas(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	cfg := Config{Dir: "/data", FS: fs, MaxOpenFiles: 50, DiskReserve: -1, JournalBudget: 64 << 20, TailCache: 8 << 20}
 	if long() {
 		cfg.FS, cfg.Dir = nil, t.TempDir()
@@ -446,9 +446,9 @@ func TestManyReplicas(t *testing.T) {
 
 // writtenDir returns a data directory with batches in segments and in the
 // journal, and the batches that it must hold.
-func writtenDir(t *testing.T) (fs *vfs.Mem, want map[stream.ReplicaKey][]stream.Batch) {
+func writtenDir(t *testing.T) (fs *memfs.FS, want map[stream.ReplicaKey][]stream.Batch) {
 	t.Helper()
-	fs, s := vfs.NewMem(), newScript()
+	fs, s := memfs.New(), newScript()
 	must(t, s.run(fs))
 	// Add batches that are only in the journal.
 	l, err := Open(s.config(fs))
@@ -548,7 +548,7 @@ func TestWritingAfterCorruption(t *testing.T) {
 }
 
 // writeOn appends to a damaged log and crashes it, four times.
-func writeOn(fs *vfs.Mem, written map[stream.ReplicaKey][]stream.Batch, rng *rand.Rand) error {
+func writeOn(fs *memfs.FS, written map[stream.ReplicaKey][]stream.Batch, rng *rand.Rand) error {
 	want, lost := maps.Clone(written), 0
 	for start := range 4 {
 		l, err := Open(givingUp(fs))
@@ -607,7 +607,7 @@ func countLost(r *Replica, want []stream.Batch) (lost int, err error) {
 
 // judge opens a damaged directory and classifies the outcome. It returns an
 // error if the log serves wrong data or loses data without reporting it.
-func judge(fs *vfs.Mem, want map[stream.ReplicaKey][]stream.Batch) (outcome string, err error) {
+func judge(fs *memfs.FS, want map[stream.ReplicaKey][]stream.Batch) (outcome string, err error) {
 	v, verr := Verify("/data", fs.Clone(), nil)
 	l, err := Open(givingUp(fs))
 	if err != nil {
@@ -668,10 +668,10 @@ func judgeReplica(l *Log, r *Replica, want []stream.Batch) (lost int, err error)
 
 // unfinishedWrite copies the disk during an append, before the sync. It also
 // returns the journal file and a position inside the new batch.
-func unfinishedWrite(t *testing.T, r *Replica) (left *vfs.Mem, name string, pos int64) {
+func unfinishedWrite(t *testing.T, r *Replica) (left *memfs.FS, name string, pos int64) {
 	t.Helper()
 	waitIdle(t, r.log)
-	fs := r.log.fs.(*vfs.Mem)
+	fs := r.log.fs.(*memfs.FS)
 	release := holdSyncs(fs)
 	defer release()
 	name = journalPath(1)
@@ -686,7 +686,7 @@ func unfinishedWrite(t *testing.T, r *Replica) (left *vfs.Mem, name string, pos 
 }
 
 func TestTornLastFrame(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	r := create(t, open(t, cfg), key(1))
 	add(t, r, 1, 500)
 	left, name, pos := unfinishedWrite(t, r)
@@ -705,16 +705,16 @@ func TestTornLastFrame(t *testing.T) {
 // TestFrameAfterATornOne checks that recovery prefers an acknowledged frame to the torn frame with
 // the same number.
 func TestFrameAfterATornOne(t *testing.T) {
-	for name, corrupt := range map[string]func(left *vfs.Mem, torn string, page []byte, pos int64) error{
-		"the new frame's head is damaged": func(left *vfs.Mem, _ string, _ []byte, _ int64) error {
+	for name, corrupt := range map[string]func(left *memfs.FS, torn string, page []byte, pos int64) error{
+		"the new frame's head is damaged": func(left *memfs.FS, _ string, _ []byte, _ int64) error {
 			return left.Flip(journalPath(2), 300)
 		},
-		"the torn frame can be read again": func(left *vfs.Mem, torn string, page []byte, pos int64) error {
+		"the torn frame can be read again": func(left *memfs.FS, torn string, page []byte, pos int64) error {
 			return overwrite(left, torn, page, pos)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cfg := givingUp(vfs.NewMem())
+			cfg := givingUp(memfs.New())
 			l := open(t, cfg)
 			r, other := create(t, l, key(1)), create(t, l, key(2))
 			add(t, r, 1, 500)
@@ -739,7 +739,7 @@ func TestFrameAfterATornOne(t *testing.T) {
 
 // TestBadSectorOfZeros checks that an unreadable journal sector that held only zeros loses no data.
 func TestBadSectorOfZeros(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	l := open(t, small(fs))
 	r := create(t, l, key(1))
 	want := add(t, r, 1, 9000) // the record is almost all zeros
@@ -752,7 +752,7 @@ func TestBadSectorOfZeros(t *testing.T) {
 // TestLostFrameStaysLost destroys a durable frame and tears the next frame. Every recovery must
 // report the loss, even after more writes.
 func TestLostFrameStaysLost(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	cfg := small(fs)
 	cfg.idleFrame = time.Hour
 	l := open(t, cfg)
@@ -791,7 +791,7 @@ func TestLostFrameStaysLost(t *testing.T) {
 // TestLostFrameIsJudgedOnce keeps a destroyed frame in the journal, behind a manifest that was written
 // after its recovery. The next start must not take what has happened since for the frame's content.
 func TestLostFrameIsJudgedOnce(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	cfg := givingUp(fs)
 	cfg.idleFrame = time.Hour
 	l := open(t, cfg)
@@ -820,7 +820,7 @@ func TestLostFrameIsJudgedOnce(t *testing.T) {
 func TestPowerLossAfterAKill(t *testing.T) {
 	t.Parallel()
 	for n := int64(1); ; n++ {
-		fs, s := vfs.NewMem(), newScript()
+		fs, s := memfs.New(), newScript()
 		must(t, fs.Mkdir("/data"), fs.SyncDir("/")) // as the broker does
 		var syncs atomic.Int64
 		fs.OnSync(func() {
@@ -848,7 +848,7 @@ func TestPowerLossAfterAKill(t *testing.T) {
 func TestRecordThatLooksLikeAFrame(t *testing.T) {
 	for name, version := range map[string]uint32{"another journal": formatVersion, "a newer version": formatVersion + 1} {
 		t.Run(name, func(t *testing.T) {
-			cfg := small(vfs.NewMem())
+			cfg := small(memfs.New())
 			l := open(t, cfg)
 			create(t, l, key(1))
 			waitIdle(t, l)
@@ -857,7 +857,7 @@ func TestRecordThatLooksLikeAFrame(t *testing.T) {
 			binary.LittleEndian.PutUint32(record[4:], version)
 			binary.LittleEndian.PutUint32(record[76:], crc32.Checksum(record[:76], castagnoli))
 			for pos, opens := range map[int64]bool{l.journal.pos: true, 0: false} { // no record is ever at 0
-				cfg.FS = l.fs.(*vfs.Mem).Clone()
+				cfg.FS = l.fs.(*memfs.FS).Clone()
 				must(t, overwrite(cfg.FS, journalPath(1), record, pos))
 				if _, err := Verify(cfg.Dir, cfg.FS, nil); (err == nil) != opens {
 					t.Errorf("at byte %d: %v", pos, err)
@@ -870,7 +870,7 @@ func TestRecordThatLooksLikeAFrame(t *testing.T) {
 // TestUnreadableEndOfTheJournal_I13 makes the journal unreadable from each page on. No later frame
 // shows that records were durable there, but each Open must still report those records as damage.
 func TestUnreadableEndOfTheJournal_I13(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	cfg := givingUp(fs)
 	l := open(t, cfg)
 	r := create(t, l, key(1))
@@ -899,7 +899,7 @@ func TestUnreadableEndOfTheJournal_I13(t *testing.T) {
 // TestTornFrameStaysRemoved_I13 destroys the frame that replaced a torn frame. Recovery must report
 // damage, and must not replay the torn frame instead.
 func TestTornFrameStaysRemoved_I13(t *testing.T) {
-	cfg := givingUp(vfs.NewMem())
+	cfg := givingUp(memfs.New())
 	l := open(t, cfg)
 	r, other := create(t, l, key(1)), create(t, l, key(2))
 	add(t, r, 1, 500)
@@ -922,7 +922,7 @@ func TestDestroyedTruncation_I13(t *testing.T) {
 		removed stream.Epoch
 		queued  bool // the cut is not yet durable when the checkpoint describes the replica
 	}{{1, false}, {3, false}, {1, true}, {3, true}} {
-		fs := vfs.NewMem()
+		fs := memfs.New()
 		cfg := givingUp(fs)
 		cfg.idleFrame = time.Hour
 		l := open(t, cfg)
@@ -950,7 +950,7 @@ func TestDestroyedTruncation_I13(t *testing.T) {
 	}
 }
 
-func removeStandbys(t *testing.T, fs *vfs.Mem) {
+func removeStandbys(t *testing.T, fs *memfs.FS) {
 	t.Helper()
 	for name := range fs.Files() {
 		if isStandbyName(path.Base(name)) {
@@ -962,7 +962,7 @@ func removeStandbys(t *testing.T, fs *vfs.Mem) {
 // TestUnreadableEndOnAFullDisk_I4 starts without space for a new journal file. The journal must not
 // overwrite destroyed frames, because their size tells the next start how many offsets to reserve.
 func TestUnreadableEndOnAFullDisk_I4(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	cfg := givingUp(fs)
 	cfg.idleFrame = time.Hour
 	l := open(t, cfg)
@@ -985,7 +985,7 @@ func TestUnreadableEndOnAFullDisk_I4(t *testing.T) {
 
 // TestDeletedStandbys deletes the standby files of a running log, as an operator may do to free space.
 func TestDeletedStandbys(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	l := open(t, small(fs))
 	r := create(t, l, key(1))
 	waitFor(t, func() bool {
@@ -1005,7 +1005,7 @@ func TestDestroyedFrameAfterACheckpointedTruncation_I13(t *testing.T) {
 	for name, empty := range map[string]func(*Replica, stream.Offset, func(error)) error{
 		"cut": (*Replica).TruncateAsync, "Restart": (*Replica).Restart,
 	} {
-		fs := vfs.NewMem()
+		fs := memfs.New()
 		cfg := givingUp(fs)
 		cfg.idleFrame = time.Hour
 		l := open(t, cfg)
@@ -1026,7 +1026,7 @@ func TestDestroyedFrameAfterACheckpointedTruncation_I13(t *testing.T) {
 }
 
 func TestAppendToReserve(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	fs.SetCapacity(48 << 20)
 	cfg := small(fs)
 	cfg.DiskReserve = 64 << 20
@@ -1042,7 +1042,7 @@ func TestAppendToReserve(t *testing.T) {
 }
 
 func TestCrowded(t *testing.T) {
-	l := open(t, small(vfs.NewMem()))
+	l := open(t, small(memfs.New()))
 	r := create(t, l, key(1))
 	for range 40 {
 		add(t, r, 1, 10_000)

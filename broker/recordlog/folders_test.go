@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"testing"
 
-	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 )
 
 func TestCheckpointRemovesEmptyFoldersOfStreams(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	l := open(t, cfg)
 	gone := spilledReplica(t, l, 20)
 	for _, dir := range []string{"800", "900", "900/unknown"} {

@@ -11,6 +11,7 @@ import (
 
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 )
 
 // starved reports whether the journal waits for disk space.
@@ -25,7 +26,7 @@ func starved(l *Log) bool {
 
 // fillUp fills the disk and appends until the log returns DiskFull. It first
 // waits for the standby files, because an append would block without them.
-func fillUp(t *testing.T, fs *vfs.Mem, r *Replica) {
+func fillUp(t *testing.T, fs *memfs.FS, r *Replica) {
 	t.Helper()
 	waitFor(t, func() bool {
 		j := r.log.journal
@@ -47,7 +48,7 @@ func fillUp(t *testing.T, fs *vfs.Mem, r *Replica) {
 func TestNoSpaceAtAll(t *testing.T) {
 	for _, frees := range []string{"drop", "trim", "operator"} {
 		t.Run(frees, func(t *testing.T) {
-			fs := vfs.NewMem()
+			fs := memfs.New()
 			cfg := small(fs)
 			cfg.OnFatal = func(err error) { t.Error(err) }
 			l := open(t, cfg)
@@ -81,7 +82,7 @@ func TestNoSpaceAtAll(t *testing.T) {
 // TestNoSpaceForTheJournal fills the last standby file. The writer must wait for space and then
 // continue, and Stalled must not count that wait.
 func TestNoSpaceForTheJournal(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	cfg := small(fs)
 	cfg.OnFatal = func(err error) { t.Error(err) }
 	l := open(t, cfg)
@@ -113,7 +114,7 @@ func TestNoSpaceForTheJournal(t *testing.T) {
 
 // TestCloseOnFullDisk closes a log whose flusher waits for the journal, which waits for disk space.
 func TestCloseOnFullDisk(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	l := open(t, small(fs))
 	old, r := create(t, l, key(1)), create(t, l, key(2))
 	for i := range 40 {
@@ -134,7 +135,7 @@ func TestCloseOnFullDisk(t *testing.T) {
 // TestNoSpaceToTruncate checks that spills wait if a full disk prevents the truncation after a cut.
 // Otherwise readers would get the removed batches.
 func TestNoSpaceToTruncate(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	cfg := small(fs)
 	cfg.SegmentSize = 1 << 20
 	l := open(t, cfg)
@@ -153,18 +154,18 @@ func TestNoSpaceToTruncate(t *testing.T) {
 }
 
 // twoDisksFS simulates a separate disk for shards/.
-type twoDisksFS struct{ *vfs.Mem }
+type twoDisksFS struct{ *memfs.FS }
 
 func (d twoDisksFS) Rename(from, to string) error {
 	if strings.HasPrefix(from, "/data/shards/") != strings.HasPrefix(to, "/data/shards/") {
 		return unix.EXDEV
 	}
-	return d.Mem.Rename(from, to)
+	return d.FS.Rename(from, to)
 }
 
 // TestShardsOnAnotherDisk deletes files that can't be moved to removed/.
 func TestShardsOnAnotherDisk(t *testing.T) {
-	fs := twoDisksFS{vfs.NewMem()}
+	fs := twoDisksFS{memfs.New()}
 	l := open(t, small(fs))
 	r := spilledReplica(t, l, 300)
 	full := fs.Used()
@@ -180,7 +181,7 @@ func TestShardsOnAnotherDisk(t *testing.T) {
 
 // stuckFS blocks the removal of segments until unblock closes.
 type stuckFS struct {
-	*vfs.Mem
+	*memfs.FS
 	unblock chan struct{}
 }
 
@@ -188,14 +189,14 @@ func (s stuckFS) Remove(name string) error {
 	if e, err := s.Stat(name); err == nil && e.Size > 0 && !strings.Contains(name, "/journal/") {
 		<-s.unblock
 	}
-	return s.Mem.Remove(name)
+	return s.FS.Remove(name)
 }
 
 // TestSlowUnlinkDoesNotBlock runs appends, spills and checkpoints while a segment's deletion hangs.
 func TestSlowUnlinkDoesNotBlock(t *testing.T) {
 	for _, what := range []string{"drop", "trim", "restart"} {
 		t.Run(what, func(t *testing.T) {
-			fs := stuckFS{vfs.NewMem(), make(chan struct{})}
+			fs := stuckFS{memfs.New(), make(chan struct{})}
 			cfg := small(fs)
 			l := open(t, cfg)
 			release := sync.OnceFunc(func() { close(fs.unblock) })
@@ -236,7 +237,7 @@ func TestSlowUnlinkDoesNotBlock(t *testing.T) {
 // TestCreateAndDropDoNotWaitForACheckpoint blocks checkpoints, which can take seconds. The broker
 // applies no metadata changes while Create or Drop blocks.
 func TestCreateAndDropDoNotWaitForACheckpoint(t *testing.T) {
-	l := open(t, small(vfs.NewMem()))
+	l := open(t, small(memfs.New()))
 	l.pause()
 	defer l.resume()
 	for _, change := range []func([]stream.ReplicaKey) error{l.Create, l.Drop} {
@@ -253,7 +254,7 @@ func TestCreateAndDropDoNotWaitForACheckpoint(t *testing.T) {
 // TestSameNameAfterADrop reuses a dropped replica's key, as a restored cluster can. Deleting the
 // dropped replica's files must not delete the new files.
 func TestSameNameAfterADrop(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	l := open(t, cfg)
 	old := spilledReplica(t, l, 40)
 	l.pause()
@@ -274,7 +275,7 @@ func TestSameNameAfterADrop(t *testing.T) {
 func TestLostSegmentIsNotWrittenTo(t *testing.T) {
 	for _, while := range []string{"running", "stopped"} {
 		t.Run(while, func(t *testing.T) {
-			fs := vfs.NewMem()
+			fs := memfs.New()
 			cfg := small(fs)
 			cfg.SegmentSize = 1 << 20
 			cfg.OnFatal = func(err error) { t.Error(err) }
@@ -320,7 +321,7 @@ func TestLostSegmentIsNotWrittenTo(t *testing.T) {
 
 // TestOpenOnFullDisk checks that the log opens repeatedly and serves reads without any free space.
 func TestOpenOnFullDisk(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	cfg := small(fs)
 	cfg.SegmentSize = 1 << 20
 	cfg.OnFatal = func(err error) { t.Error(err) }
@@ -355,19 +356,19 @@ func TestOpenOnFullDisk(t *testing.T) {
 }
 
 // fullTrashFS has no space for anything in trash/.
-type fullTrashFS struct{ *vfs.Mem }
+type fullTrashFS struct{ *memfs.FS }
 
 func (f fullTrashFS) Rename(from, to string) error {
 	if strings.Contains(to, "/trash/") {
 		return unix.ENOSPC
 	}
-	return f.Mem.Rename(from, to)
+	return f.FS.Rename(from, to)
 }
 
 // TestCorruptJournalFileOnAFullDisk checks that a checkpoint frees the other journal files even if
 // it cannot move a damaged file to trash/.
 func TestCorruptJournalFileOnAFullDisk(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	l := open(t, small(fullTrashFS{fs}))
 	r := create(t, l, key(1))
 	l.pause()
@@ -392,7 +393,7 @@ func TestCorruptJournalFileOnAFullDisk(t *testing.T) {
 
 // fewFilesFS fails with EMFILE for names that have the suffix.
 type fewFilesFS struct {
-	*vfs.Mem
+	*memfs.FS
 	suffix  string
 	refuses *atomic.Int64 // number of calls that will still fail
 }
@@ -401,21 +402,21 @@ func (f fewFilesFS) Open(name string, mode vfs.Mode) (vfs.File, error) {
 	if strings.HasSuffix(name, f.suffix) && f.refuses.Add(-1) >= 0 {
 		return nil, unix.EMFILE
 	}
-	return f.Mem.Open(name, mode)
+	return f.FS.Open(name, mode)
 }
 
 func (f fewFilesFS) SyncDir(name string) error {
 	if strings.HasSuffix(name, f.suffix) && f.refuses.Add(-1) >= 0 {
 		return unix.EMFILE
 	}
-	return f.Mem.SyncDir(name)
+	return f.FS.SyncDir(name)
 }
 
 // TestTooManyOpenFiles checks that EMFILE pauses appends but does not stop the log.
 func TestTooManyOpenFiles(t *testing.T) {
 	for _, suffix := range []string{".seg", "journal", journalName(2)} {
 		t.Run(suffix, func(t *testing.T) {
-			fs := fewFilesFS{vfs.NewMem(), suffix, new(atomic.Int64)}
+			fs := fewFilesFS{memfs.New(), suffix, new(atomic.Int64)}
 			cfg := small(fs)
 			cfg.OnFatal = func(err error) { t.Error(err) }
 			r := create(t, open(t, cfg), key(1))
@@ -434,7 +435,7 @@ func TestTooManyOpenFiles(t *testing.T) {
 // TestNoSpaceForANewSegment fills the disk during a segment's first write. No file may keep the
 // records after they have expired.
 func TestNoSpaceForANewSegment(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := memfs.New()
 	l := open(t, small(busyFS{mem, func() { mem.SetCapacity(mem.Used() + 2*pageSize) }}))
 	r := create(t, l, key(1))
 	add(t, r, 1, 20_000)

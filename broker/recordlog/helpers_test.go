@@ -12,6 +12,7 @@ import (
 
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 	"shardstream/test/harness/testkit"
 )
 
@@ -176,7 +177,7 @@ func dropTail(r *Replica) {
 }
 
 // holdSyncs blocks every sync until the test calls release.
-func holdSyncs(fs *vfs.Mem) (release func()) {
+func holdSyncs(fs *memfs.FS) (release func()) {
 	gate := make(chan struct{})
 	fs.OnSync(func() { <-gate })
 	return sync.OnceFunc(func() {
@@ -226,7 +227,7 @@ func waitFor(t *testing.T, ok func() bool) {
 // crashed reopens the log after a power loss that discards all unsynced writes.
 func crashed(t *testing.T, l *Log, cfg Config) *Log {
 	t.Helper()
-	fs := cfg.FS.(*vfs.Mem)
+	fs := cfg.FS.(*memfs.FS)
 	left := fs.CrashClone(1, false)
 	fs.Kill()
 	l.Close()
@@ -234,7 +235,7 @@ func crashed(t *testing.T, l *Log, cfg Config) *Log {
 	return open(t, cfg)
 }
 
-func content(t *testing.T, fs *vfs.Mem, name string) []byte {
+func content(t *testing.T, fs *memfs.FS, name string) []byte {
 	t.Helper()
 	b, err := readFile(fs, name)
 	must(t, err)

@@ -5,13 +5,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"shardstream/broker/recordlog/vfs"
+	"shardstream/test/harness/memfs"
 )
 
 // TestLateHintIsStored_I29 raises the high watermark after the empty frame, as the last put of a shard does on a follower.
 func TestLateHintIsStored_I29(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs := vfs.NewMem()
+		fs := memfs.New()
 		r := create(t, open(t, small(fs)), key(1))
 		add(t, r, 1, 10)
 		time.Sleep(30 * time.Millisecond)

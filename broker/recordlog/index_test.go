@@ -7,11 +7,12 @@ import (
 
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 )
 
 // countingFS counts the bytes that are read from segments.
 type countingFS struct {
-	*vfs.Mem
+	*memfs.FS
 	read *atomic.Int64
 }
 
@@ -21,7 +22,7 @@ type countingFile struct {
 }
 
 func (c countingFS) Open(name string, mode vfs.Mode) (vfs.File, error) {
-	f, err := c.Mem.Open(name, mode)
+	f, err := c.FS.Open(name, mode)
 	if err == nil && holdsBatches(name) {
 		f = countingFile{f, c.read}
 	}
@@ -45,7 +46,7 @@ func readCost(t *testing.T, fs countingFS, r *Replica, o stream.Offset) int64 {
 
 // longSegments returns a configuration with one segment for each replica, and one open file.
 func longSegments() (countingFS, Config) {
-	fs := countingFS{vfs.NewMem(), new(atomic.Int64)}
+	fs := countingFS{memfs.New(), new(atomic.Int64)}
 	cfg := small(fs)
 	cfg.SegmentSize, cfg.MaxOpenFiles, cfg.JournalBudget, cfg.JournalFileSize = 64<<20, 1, 4<<20, 512<<10
 	cfg.admitWait = time.Minute // appends wait for checkpoints, which are slow on a busy machine
@@ -65,7 +66,7 @@ func TestNoScanAfterAPowerLoss(t *testing.T) {
 			add(t, rs[1], int64(i), 10_000)
 		}
 		must(t, flushNow(rs[0]), flushNow(rs[1]), checkpointNow(l))
-		fs.Mem = fs.CrashClone(1, false)
+		fs.FS = fs.CrashClone(1, false)
 		cfg.FS, cfg.SegmentSize = fs, 1
 		l = open(t, cfg)
 		for _, r := range l.Replicas() {
@@ -113,7 +114,7 @@ func TestWrongHint(t *testing.T) {
 		want = append(want, add(t, r, 1, 20_000))
 	}
 	onlyOnDisk(t, r)
-	page := content(t, fs.Mem, l.segmentPath(r.key, 0))[:pageSize]
+	page := content(t, fs.FS, l.segmentPath(r.key, 0))[:pageSize]
 	must(t, r.Truncate(5))
 	for want = want[:5]; len(want) < 100; {
 		want = append(want, add(t, r, 1, 13_000))

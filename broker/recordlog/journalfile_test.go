@@ -9,11 +9,12 @@ import (
 
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 )
 
 // allocatingFS can allocate journal files, and counts the zeros that the log writes to them.
 type allocatingFS struct {
-	*vfs.Mem
+	*memfs.FS
 	refusal error // Allocate returns this error if it is not nil
 	zeros   atomic.Int64
 }
@@ -24,7 +25,7 @@ type allocatingFile struct {
 }
 
 func (a *allocatingFS) Open(name string, mode vfs.Mode) (vfs.File, error) {
-	f, err := a.Mem.Open(name, mode)
+	f, err := a.FS.Open(name, mode)
 	if err != nil || !strings.HasSuffix(name, ".log") {
 		return f, err
 	}
@@ -56,7 +57,7 @@ func waitForStandbys(t *testing.T, l *Log) {
 
 func TestZerosOfANewLogFollowItsFrames(t *testing.T) {
 	for _, fileSize := range []int64{1 << 20, 8 << 20} {
-		fs := &allocatingFS{Mem: vfs.NewMem()}
+		fs := &allocatingFS{FS: memfs.New()}
 		cfg := Config{Dir: "/data", FS: fs, JournalFileSize: fileSize, DiskReserve: -1}
 		l := open(t, cfg)
 		r := create(t, l, key(1))
@@ -86,7 +87,7 @@ func TestZerosOfANewLogFollowItsFrames(t *testing.T) {
 }
 
 func TestReusedJournalFileGetsNoZeros(t *testing.T) {
-	fs := &allocatingFS{Mem: vfs.NewMem()}
+	fs := &allocatingFS{FS: memfs.New()}
 	l := open(t, small(fs))
 	r := create(t, l, key(1))
 	for l.journal.active() < 3 {
@@ -103,7 +104,7 @@ func TestReusedJournalFileGetsNoZeros(t *testing.T) {
 
 // TestStandbysWithoutAllocate checks that the standby files hold their disk space on every file system.
 func TestStandbysWithoutAllocate(t *testing.T) {
-	fs := &allocatingFS{Mem: vfs.NewMem(), refusal: errors.ErrUnsupported}
+	fs := &allocatingFS{FS: memfs.New(), refusal: errors.ErrUnsupported}
 	l := open(t, small(fs))
 	waitForStandbys(t, l)
 	if n, want := fs.zeros.Load(), (1+standbysWanted)*l.cfg.JournalFileSize; n < want {

@@ -3,11 +3,11 @@ package recordlog
 import (
 	"testing"
 
-	"shardstream/broker/recordlog/vfs"
+	"shardstream/test/harness/memfs"
 )
 
 func TestLazyLogPreparesStandbysOnceItIsUsed(t *testing.T) {
-	l := open(t, Config{Dir: "/data", FS: vfs.NewMem(), JournalFileSize: 2 * lazyFileSize, DiskReserve: -1, Lazy: true})
+	l := open(t, Config{Dir: "/data", FS: memfs.New(), JournalFileSize: 2 * lazyFileSize, DiskReserve: -1, Lazy: true})
 	defer l.Close()
 	r, j := create(t, l, key(0)), l.journal
 	if size := j.liveBytes(); size != lazyFileSize {

@@ -5,12 +5,12 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 )
 
 func TestAppendReadReopen(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	l := open(t, small(fs))
 	var want [3][]stream.Batch
 	for i := range 3 {
@@ -49,7 +49,7 @@ func TestAppendReadReopen(t *testing.T) {
 // TestClockWasAhead creates a segment while the node's clock is years ahead. When the clock
 // is right again, segments must still be sealed by age, or retention could not delete them.
 func TestClockWasAhead(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	cfg.SegmentAge = time.Hour
 	var now atomic.Int64
 	now.Store(1e15)
@@ -68,7 +68,7 @@ func TestClockWasAhead(t *testing.T) {
 // TestSmallerJournalBudget reopens a log with a budget below the size of one
 // journal file. The idle log must not run checkpoints continuously.
 func TestSmallerJournalBudget(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	cfg.JournalBudget, cfg.JournalFileSize = 32<<20, 4<<20
 	l := open(t, cfg)
 	r := create(t, l, key(1))
@@ -92,7 +92,7 @@ func TestSmallerJournalBudget(t *testing.T) {
 // zeros, which would double its writes.
 func TestJournalReusesItsFiles(t *testing.T) {
 	const fileSize = 128 << 10
-	l := open(t, Config{Dir: "/data", FS: vfs.NewMem(), JournalBudget: 16 * fileSize, JournalFileSize: fileSize})
+	l := open(t, Config{Dir: "/data", FS: memfs.New(), JournalBudget: 16 * fileSize, JournalFileSize: fileSize})
 	defer l.Close()
 	r, j := create(t, l, key(0)), l.journal
 	files := map[uint64]bool{} // the numbers of the files that this test has written to

@@ -7,13 +7,14 @@ import (
 
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 )
 
 // TestLostTruncationHidesRemovedBatches_I13 destroys the frame of a cut that no checkpoint includes. Readers
 // must not get the removed batches instead of their replacements, even after the damage is given up.
 func TestLostTruncationHidesRemovedBatches_I13(t *testing.T) {
 	for _, lostAdoption := range []bool{false, true} {
-		cfg := small(vfs.NewMem())
+		cfg := small(memfs.New())
 		l := open(t, cfg)
 		r := create(t, l, key(1))
 		committed := []stream.Batch{add(t, r, 1, 100), add(t, r, 1, 100)}
@@ -29,7 +30,7 @@ func TestLostTruncationHidesRemovedBatches_I13(t *testing.T) {
 		_, to := l.Position()
 		add(t, r, 1, 100)
 		waitIdle(t, l)
-		left := l.fs.(*vfs.Mem).Clone()
+		left := l.fs.(*memfs.FS).Clone()
 		destroyFrames(t, left, from+1, to)
 		cfg.FS = left
 		l = open(t, cfg)
@@ -47,7 +48,7 @@ func TestLostTruncationHidesRemovedBatches_I13(t *testing.T) {
 // replica must be damaged, and not take the records below its previous start for trimmed.
 func TestLostRestart_I13(t *testing.T) {
 	for _, lostRecords := range []int{1, 2} {
-		cfg := small(vfs.NewMem())
+		cfg := small(memfs.New())
 		l := open(t, cfg)
 		r := create(t, l, key(1))
 		must(t, r.Restart(10, func(error) {}), l.journal.barrier())
@@ -60,7 +61,7 @@ func TestLostRestart_I13(t *testing.T) {
 			}
 		}
 		waitIdle(t, l)
-		left := l.fs.(*vfs.Mem).Clone()
+		left := l.fs.(*memfs.FS).Clone()
 		destroyFrames(t, left, from+1, to)
 		cfg.FS = left
 		r = open(t, cfg).Replica(r.key)
@@ -76,7 +77,7 @@ func TestLostRestart_I13(t *testing.T) {
 // TestLostLastJournalFile_I13 deletes or empties the newest journal file, as an operator may do with a
 // large file whose name ends in .log. The log must not open without its records.
 func TestLostLastJournalFile_I13(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	cfg := small(fs)
 	l := open(t, cfg)
 	r := create(t, l, key(1))

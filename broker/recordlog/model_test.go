@@ -11,8 +11,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 )
 
 // model is a simple reference implementation of the log.
@@ -245,7 +245,7 @@ func TestModel(t *testing.T) { rapid.Check(t, modelRun(false)) }
 
 func modelRun(mutant bool) func(t *rapid.T) {
 	return func(t *rapid.T) {
-		fs := vfs.NewMem()
+		fs := memfs.New()
 		cfg := small(fs)
 		cfg.mutantNoSync = mutant
 		cfg.MaxOpenFiles = 2
@@ -344,7 +344,7 @@ func modelRun(mutant bool) func(t *rapid.T) {
 		}
 		// reopen recovers the log from the file system left, and sometimes crashes again during
 		// recovery.
-		reopen := func(t *rapid.T, left *vfs.Mem, acked func()) {
+		reopen := func(t *rapid.T, left *memfs.FS, acked func()) {
 			fs.Kill()
 			l.Close()
 			pending.Wait()
@@ -353,7 +353,7 @@ func modelRun(mutant bool) func(t *rapid.T) {
 			if again > 0 && again < 20 {
 				var once sync.Once
 				seed, n := rapid.Uint64().Draw(t, "seed"), 0
-				var second *vfs.Mem
+				var second *memfs.FS
 				left.OnSync(func() {
 					if n++; n == again {
 						once.Do(func() { second = left.CrashClone(seed, true); left.Kill() })

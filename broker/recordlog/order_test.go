@@ -8,14 +8,14 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 )
 
 // TestTrimBeforeARestartOfTheLog calls Restart with a lower offset while the flusher deletes trimmed
 // segments. Recovery must not apply the old trim to the new records.
 func TestTrimBeforeARestartOfTheLog(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	l := open(t, cfg)
 	first, second := create(t, l, key(1)), create(t, l, key(2))
 	for _, r := range []*Replica{first, second} {
@@ -48,7 +48,7 @@ func TestTrimBeforeARestartOfTheLog(t *testing.T) {
 }
 
 func TestAcceptLossAfterATruncation(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	cfg.SegmentSize = 1 << 20
 	l := open(t, cfg)
 	r := spilledReplica(t, l, 20)
@@ -75,7 +75,7 @@ func TestAcceptLossAfterATruncation(t *testing.T) {
 // TestLostSegmentDoesNotExpire_I17 checks that retention does not trim a lost segment that has
 // unexpired records. Followers copy their leader's log start and would lose those records too.
 func TestLostSegmentDoesNotExpire_I17(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	cfg.SegmentSize = 1 << 20
 	l := open(t, cfg)
 	r := spilledReplica(t, l, 20)
@@ -95,7 +95,7 @@ func TestLostSegmentDoesNotExpire_I17(t *testing.T) {
 // TestRetentionPassesALostSegment loses a replica's last segment. When the segment's records have
 // expired, retention removes them and everything before them.
 func TestRetentionPassesALostSegment(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	cfg.SegmentSize = 8 << 10
 	l := open(t, cfg)
 	r := spilledReplica(t, l, 60)
@@ -115,7 +115,7 @@ func TestRetentionPassesALostSegment(t *testing.T) {
 func TestDropStaysDropped(t *testing.T) {
 	for _, restarted := range []bool{false, true} {
 		t.Run(fmt.Sprintf("restarted %v", restarted), func(t *testing.T) {
-			cfg := small(vfs.NewMem())
+			cfg := small(memfs.New())
 			l := open(t, cfg)
 			gone := spilledReplica(t, l, 100)
 			elsewhere := key(2)
@@ -132,7 +132,7 @@ func TestDropStaysDropped(t *testing.T) {
 			}
 			must(t, checkpointNow(l))
 			l = crashed(t, l, cfg)
-			for name := range l.cfg.FS.(*vfs.Mem).Files() {
+			for name := range l.cfg.FS.(*memfs.FS).Files() {
 				if strings.HasPrefix(name, "/data/trash/") {
 					t.Error(name)
 				}
@@ -156,10 +156,10 @@ func TestDropOfAForgottenReplica(t *testing.T) {
 // TestHoleSurvivesRecovery checks that reads skip a hole even if recovery finds its records in the
 // journal. Other readers have already skipped those records.
 func TestHoleSurvivesRecovery(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	l := open(t, cfg)
 	r := spilledReplica(t, l, 20)
-	must(t, cfg.FS.(*vfs.Mem).Flip(l.segmentPath(r.key, 0), r.segs[0].bytes/2*8))
+	must(t, cfg.FS.(*memfs.FS).Flip(l.segmentPath(r.key, 0), r.segs[0].bytes/2*8))
 	l.scrub(nil)
 	if len(l.Corruption()) != 1 {
 		t.Fatalf("damage %v", l.Corruption())
@@ -175,7 +175,7 @@ func TestHoleSurvivesRecovery(t *testing.T) {
 // TestManifestCopyAfterACrash simulates a crash between the writes of the two
 // manifest copies. It damages the newer copy after the next start.
 func TestManifestCopyAfterACrash(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	cfg := small(fs)
 	l := open(t, cfg)
 	r := create(t, l, key(1))
@@ -196,19 +196,19 @@ func TestManifestCopyAfterACrash(t *testing.T) {
 // TestLastFrameBeforeAStop_I13 checks that recovery reports a damaged, acknowledged last record as
 // damage, not as a torn tail (I13).
 func TestLastFrameBeforeAStop_I13(t *testing.T) {
-	for name, restart := range map[string]func(t *testing.T, l *Log, cfg Config) *vfs.Mem{
-		"stopped": func(t *testing.T, l *Log, _ Config) *vfs.Mem {
+	for name, restart := range map[string]func(t *testing.T, l *Log, cfg Config) *memfs.FS{
+		"stopped": func(t *testing.T, l *Log, _ Config) *memfs.FS {
 			must(t, l.Close())
-			return l.fs.(*vfs.Mem)
+			return l.fs.(*memfs.FS)
 		},
-		"crashed, and idle since": func(t *testing.T, l *Log, cfg Config) *vfs.Mem {
+		"crashed, and idle since": func(t *testing.T, l *Log, cfg Config) *memfs.FS {
 			l = crashed(t, l, cfg)
 			waitIdle(t, l)
-			return l.fs.(*vfs.Mem).Clone()
+			return l.fs.(*memfs.FS).Clone()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cfg := small(vfs.NewMem())
+			cfg := small(memfs.New())
 			l := open(t, cfg)
 			r := create(t, l, key(1))
 			add(t, r, 1, 500)
@@ -230,7 +230,7 @@ func TestLastFrameBeforeAStop_I13(t *testing.T) {
 // the old records without a gap, but the old records differ from the leader's. Recovery must report
 // damage.
 func TestLostTruncation_I5(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	l := open(t, cfg)
 	r := create(t, l, key(1))
 	for range 10 {
@@ -245,7 +245,7 @@ func TestLostTruncation_I5(t *testing.T) {
 	_, to := l.Position()
 	add(t, r, 1, 600)
 	waitIdle(t, l)
-	left := l.fs.(*vfs.Mem).Clone()
+	left := l.fs.(*memfs.FS).Clone()
 	destroyFrames(t, left, from+1, to)
 	cfg.FS = left
 	l = open(t, cfg)
@@ -260,7 +260,7 @@ func TestLostTruncation_I5(t *testing.T) {
 }
 
 // destroyFrames overwrites frames of the first journal file with zeros.
-func destroyFrames(t *testing.T, fs *vfs.Mem, from, to uint64) {
+func destroyFrames(t *testing.T, fs *memfs.FS, from, to uint64) {
 	t.Helper()
 	name := journalPath(1)
 	journal := content(t, fs, name)
@@ -274,14 +274,14 @@ func destroyFrames(t *testing.T, fs *vfs.Mem, from, to uint64) {
 // TestAcceptLossOfADroppedReplica gives up a replica's damage while the journal writes the replica's
 // drop. Recovery must not bring the replica back.
 func TestAcceptLossOfADroppedReplica(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	l := open(t, cfg)
 	r := spilledReplica(t, l, 20)
-	must(t, cfg.FS.(*vfs.Mem).Flip(l.segmentPath(r.key, 0), r.segs[0].bytes/2*8))
+	must(t, cfg.FS.(*memfs.FS).Flip(l.segmentPath(r.key, 0), r.segs[0].bytes/2*8))
 	l.scrub(nil)
 	corruption := l.Corruption()
 	waitIdle(t, l)
-	release := holdSyncs(cfg.FS.(*vfs.Mem))
+	release := holdSyncs(cfg.FS.(*memfs.FS))
 	defer release()
 	dropped := make(chan error, 1)
 	go func() { dropped <- l.Drop([]stream.ReplicaKey{r.key}) }()
@@ -301,7 +301,7 @@ func TestAcceptLossOfADroppedReplica(t *testing.T) {
 // TestTwoLostFrames_I4 destroys two frames with records of the same replica. The
 // replica must not reuse the offsets of either frame.
 func TestTwoLostFrames_I4(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	cfg.JournalBudget, cfg.JournalFileSize = 16<<20, 1<<20
 	l := open(t, cfg)
 	r, other := create(t, l, key(1)), create(t, l, key(2))
@@ -313,7 +313,7 @@ func TestTwoLostFrames_I4(t *testing.T) {
 		add(t, other, 1, 10)
 	}
 	waitIdle(t, l)
-	left := l.fs.(*vfs.Mem).Clone()
+	left := l.fs.(*memfs.FS).Clone()
 	for _, frame := range lost {
 		destroyFrames(t, left, frame, frame)
 	}
@@ -327,7 +327,7 @@ func TestTwoLostFrames_I4(t *testing.T) {
 // position went back, the cluster would mistake the disk for a restored backup and discard all its
 // replicas.
 func TestPositionAfterABadLastSector(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	cfg := givingUp(fs)
 	l := open(t, cfg)
 	add(t, create(t, l, key(1)), 1, 500)
@@ -344,14 +344,14 @@ func TestPositionAfterABadLastSector(t *testing.T) {
 // TestLostFrameIsGivenUpOnce reopens a log after an operator has given up a destroyed frame. The
 // replica must not be damaged again.
 func TestLostFrameIsGivenUpOnce(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	l := open(t, cfg)
 	r := create(t, l, key(1))
 	add(t, r, 1, 500)
 	waitIdle(t, l)
 	_, lost := l.Position()
 	must(t, l.Close())
-	destroyFrames(t, cfg.FS.(*vfs.Mem), lost, lost)
+	destroyFrames(t, cfg.FS.(*memfs.FS), lost, lost)
 	l = open(t, cfg)
 	if len(l.Corruption()) == 0 {
 		t.Fatal("the damage is not found")
@@ -367,7 +367,7 @@ func TestLostFrameIsGivenUpOnce(t *testing.T) {
 // TestLostCreation_I13 destroys the frames with a replica's creation and its only record. A later
 // frame mentions the replica, which must not come back empty and healthy.
 func TestLostCreation_I13(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	l := open(t, cfg)
 	r := create(t, l, key(1))
 	add(t, r, 1, 500)
@@ -375,7 +375,7 @@ func TestLostCreation_I13(t *testing.T) {
 	_, lost := l.Position()
 	r.SetHW(1)
 	must(t, l.Close())
-	destroyFrames(t, cfg.FS.(*vfs.Mem), 1, lost)
+	destroyFrames(t, cfg.FS.(*memfs.FS), 1, lost)
 	if r = open(t, cfg).Replica(r.key); !r.Corrupt() {
 		t.Errorf("the log ends at %d, and nothing is damaged", r.End())
 	}
@@ -384,7 +384,7 @@ func TestLostCreation_I13(t *testing.T) {
 // TestPositionIncludesAcknowledgedAppends reads the position at the moment of an acknowledgement. An older position would
 // hide a rollback of the disk to just before that append.
 func TestPositionIncludesAcknowledgedAppends(t *testing.T) {
-	l := open(t, small(vfs.NewMem()))
+	l := open(t, small(memfs.New()))
 	r := create(t, l, key(1))
 	waitIdle(t, l)
 	_, before := l.Position()

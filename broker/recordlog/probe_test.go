@@ -14,15 +14,16 @@ import (
 	"golang.org/x/sys/unix"
 
 	"shardstream/broker/recordlog/vfs"
+	"shardstream/test/harness/memfs"
 )
 
 // quotaFS does not show its capacity as a lack of free bytes.
-type quotaFS struct{ *vfs.Mem }
+type quotaFS struct{ *memfs.FS }
 
 func (quotaFS) Free(string) (int64, error) { return 1 << 40, nil }
 
 func TestQuotaKeepsTheDiskFullUntilAWriteSucceeds(t *testing.T) {
-	disk, said := quotaFS{vfs.NewMem()}, new(bytes.Buffer)
+	disk, said := quotaFS{memfs.New()}, new(bytes.Buffer)
 	cfg := reserving(disk)
 	cfg.Logger = slog.New(slog.NewTextHandler(said, nil))
 	l := open(t, cfg)
@@ -66,7 +67,7 @@ func (f *probeCountingFS) Open(name string, mode vfs.Mode) (vfs.File, error) {
 
 func TestLargeProbesBackOffWithoutAllocate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := &probeCountingFS{quotaFS: quotaFS{vfs.NewMem()}}
+		disk := &probeCountingFS{quotaFS: quotaFS{memfs.New()}}
 		cfg := reserving(disk)
 		cfg.JournalFileSize = 20 << 20
 		disk.SetCapacity(39 << 20) // too small for two standby files
@@ -91,7 +92,7 @@ func TestLargeProbesBackOffWithoutAllocate(t *testing.T) {
 
 // inodelessFS always reports that it has no free inodes, as some network file systems do.
 type inodelessFS struct {
-	*vfs.Mem
+	*memfs.FS
 	exhausted atomic.Bool
 }
 
@@ -101,11 +102,11 @@ func (f *inodelessFS) Open(name string, mode vfs.Mode) (vfs.File, error) {
 	if _, err := f.Stat(name); err != nil && mode&vfs.Create != 0 && f.exhausted.Load() {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: unix.ENOSPC}
 	}
-	return f.Mem.Open(name, mode)
+	return f.FS.Open(name, mode)
 }
 
 func TestExhaustedInodesAreReportedBeforeAppendsFail(t *testing.T) {
-	disk := &inodelessFS{Mem: vfs.NewMem()}
+	disk := &inodelessFS{FS: memfs.New()}
 	l := open(t, reserving(disk))
 	r := create(t, l, key(1))
 	waitForStandbys(t, l)

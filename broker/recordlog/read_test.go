@@ -6,13 +6,13 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 )
 
 func TestDrainReadsSegmentsAboutOnce(t *testing.T) {
 	for _, batchSize := range []int{50_000, 130_000, 400_000} {
-		fs := countingFS{vfs.NewMem(), new(atomic.Int64)}
+		fs := countingFS{memfs.New(), new(atomic.Int64)}
 		r := create(t, open(t, Config{Dir: "/data", FS: fs, DiskReserve: -1, JournalFileSize: 1 << 20}), key(1))
 		stored := 0
 		func() {
@@ -37,7 +37,7 @@ func TestDrainReadsSegmentsAboutOnce(t *testing.T) {
 }
 
 func TestReadIntoUsesTheCallersMemory(t *testing.T) {
-	r := create(t, open(t, Config{Dir: "/data", FS: vfs.NewMem(), DiskReserve: -1, JournalFileSize: 1 << 20}), key(1))
+	r := create(t, open(t, Config{Dir: "/data", FS: memfs.New(), DiskReserve: -1, JournalFileSize: 1 << 20}), key(1))
 	stored := bytes.Clone(add(t, r, 1000, 5000))
 	onlyOnDisk(t, r)
 	memory := bytes.Repeat([]byte{0xff}, 1<<20)
@@ -49,7 +49,7 @@ func TestReadIntoUsesTheCallersMemory(t *testing.T) {
 }
 
 func TestCanceledReadIsNoCorruption(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := memfs.New()
 	r := create(t, open(t, Config{Dir: "/data", FS: disk, DiskReserve: -1, JournalFileSize: 1 << 20}), key(1))
 	for range 20 {
 		add(t, r, 1000, 200_000)

@@ -9,6 +9,7 @@ import (
 
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 )
 
 // holesFS punches holes that are durable at once, and then calls punched.
@@ -93,7 +94,7 @@ func TestPurgeLeavesNoCopy(t *testing.T) {
 	h.rounds(t, 30)
 	must(t, checkpointNow(h.Log))
 	h.append(t)
-	holders := func(fs *vfs.Mem) (names []string) {
+	holders := func(fs *memfs.FS) (names []string) {
 		fs = fs.Clone()
 		for name := range fs.Files() {
 			text := content(t, fs, name)
@@ -109,7 +110,7 @@ func TestPurgeLeavesNoCopy(t *testing.T) {
 			t.Fatalf("no %s file has a record: %v", kind, names)
 		}
 	}
-	crashes := make(chan *vfs.Mem, 1000)
+	crashes := make(chan *memfs.FS, 1000)
 	h.fs.OnSync(func() { crashes <- h.fs.CrashClone(uint64(len(crashes)), true) })
 	for range purgeTicks {
 		must(t, h.eraseIfDue(nil))
@@ -134,7 +135,7 @@ func TestPurgeLeavesNoCopy(t *testing.T) {
 }
 
 func TestShortageOfFilesIsNoFullDisk(t *testing.T) {
-	fs := fewFilesFS{vfs.NewMem(), ".seg", new(atomic.Int64)}
+	fs := fewFilesFS{memfs.New(), ".seg", new(atomic.Int64)}
 	cfg := small(fs)
 	manual(&cfg)
 	l := open(t, cfg)

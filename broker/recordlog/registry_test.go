@@ -4,13 +4,13 @@ import (
 	"slices"
 	"testing"
 
-	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 )
 
 // A lookup that visited the locked healthy replica would hang.
 func TestLookupsVisitNoOtherReplicas(t *testing.T) {
-	l := open(t, small(vfs.NewMem()))
+	l := open(t, small(memfs.New()))
 	healthy, second, first := create(t, l, key(0)), create(t, l, key(2)), create(t, l, key(1))
 	if d := l.Corruption(); len(d) > 0 || !l.Holds(7) || l.Holds(6) || l.Holds(8) {
 		t.Fatalf("damage %v, or the log holds the wrong streams", d)

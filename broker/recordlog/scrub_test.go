@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"shardstream/broker/recordlog/vfs"
+	"shardstream/test/harness/memfs"
 )
 
 // scrub verifies all segments once, at full speed.
@@ -18,7 +18,7 @@ const (
 
 // scrubbedLog writes four replicas with five segments each. It returns the closed log, and a configuration with which one
 // segment is due every minute.
-func scrubbedLog(t *testing.T, fs *vfs.Mem) (*Log, Config) {
+func scrubbedLog(t *testing.T, fs *memfs.FS) (*Log, Config) {
 	cfg := small(fs)
 	cfg.Now, cfg.flushTick = time.Now, time.Minute
 	l := open(t, cfg)
@@ -45,7 +45,7 @@ func scrubbedIn(t *testing.T, cfg Config, d time.Duration) int64 {
 
 func TestScrubKeepsItsSchedule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, cfg := scrubbedLog(t, vfs.NewMem())
+		_, cfg := scrubbedLog(t, memfs.New())
 		expect := func(when string, got, want int64) {
 			if got != want {
 				t.Errorf("%s: scrubbed %d segments, want %d", when, got, want)
@@ -63,7 +63,7 @@ func TestScrubKeepsItsSchedule(t *testing.T) {
 // Each process runs for less than one segment's share of the interval. The corrupt segment is the last of the pass.
 func TestScrubContinuesAfterARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs := vfs.NewMem()
+		fs := memfs.New()
 		l, cfg := scrubbedLog(t, fs)
 		must(t, fs.Flip(l.segmentPath(key(3), 0), 8*10_000))
 		for began := time.Now(); len(l.Corruption()) == 0; {
@@ -79,7 +79,7 @@ func TestScrubContinuesAfterARestart(t *testing.T) {
 
 func TestScrubLeavesAGrowingReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs := vfs.NewMem()
+		fs := memfs.New()
 		l, cfg := scrubbedLog(t, fs)
 		must(t, fs.Flip(l.segmentPath(key(3), 0), 8*10_000))
 		l = open(t, cfg)
@@ -100,7 +100,7 @@ func TestScrubRunsAtFullSpeedForRecovery(t *testing.T) {
 		"after corruption": func(_ *testing.T, l *Log) { _, _ = readAll(l.Replica(key(0))) },
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			fs := vfs.NewMem()
+			fs := memfs.New()
 			l, cfg := scrubbedLog(t, fs)
 			scrubbedIn(t, cfg, 450*time.Second)
 			for i := range 4 {

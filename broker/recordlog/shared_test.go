@@ -12,12 +12,13 @@ import (
 
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 )
 
 // thin is a log whose replicas get one small batch each in a round.
 type thin struct {
 	*Log
-	fs   *vfs.Mem
+	fs   *memfs.FS
 	now  atomic.Int64
 	want map[stream.ReplicaKey][]stream.Batch
 }
@@ -25,7 +26,7 @@ type thin struct {
 // newThin returns a log on which only the test writes shared files and runs checkpoints.
 func newThin(t *testing.T, replicas int, change ...func(*Config)) *thin {
 	t.Helper()
-	h := &thin{fs: vfs.NewMem(), want: map[stream.ReplicaKey][]stream.Batch{}}
+	h := &thin{fs: memfs.New(), want: map[stream.ReplicaKey][]stream.Batch{}}
 	cfg := small(h.fs)
 	cfg.JournalBudget, cfg.JournalFileSize, cfg.TailCache, cfg.SegmentSize = 64<<20, 64<<10, 32<<20, 64<<20
 	cfg.Now = func() time.Time { return time.UnixMilli(h.now.Load()) }
@@ -228,7 +229,7 @@ func TestCarriedBatches(t *testing.T) {
 
 // hangingFS blocks the syncs of one file.
 type hangingFS struct {
-	*vfs.Mem
+	*memfs.FS
 	name       string
 	hung, gate chan struct{}
 }
@@ -239,7 +240,7 @@ type hangingFile struct {
 }
 
 func (h *hangingFS) Open(name string, mode vfs.Mode) (vfs.File, error) {
-	f, err := h.Mem.Open(name, mode)
+	f, err := h.FS.Open(name, mode)
 	if err == nil && strings.Contains(name, h.name) {
 		f = hangingFile{f, h}
 	}
@@ -253,7 +254,7 @@ func (f hangingFile) Sync() error {
 }
 
 func TestSpillsContinueDuringACheckpoint(t *testing.T) {
-	fs := &hangingFS{vfs.NewMem(), key(0).String(), make(chan struct{}, 1), make(chan struct{})}
+	fs := &hangingFS{memfs.New(), key(0).String(), make(chan struct{}, 1), make(chan struct{})}
 	h := newThin(t, 2, func(c *Config) { c.FS, c.spillAt = fs, 1<<20 })
 	defer close(fs.gate)
 	add(t, h.Replica(key(0)), 0, 50_000)
@@ -300,7 +301,7 @@ func TestTrimmedRunsAreForgotten(t *testing.T) {
 }
 
 func TestIdleReplicaKeepsNoDroppedReplicasInMemory(t *testing.T) {
-	l := open(t, small(vfs.NewMem()))
+	l := open(t, small(memfs.New()))
 	for i := range 50 {
 		k := key(1)
 		k.Shard.Number = uint32(i)

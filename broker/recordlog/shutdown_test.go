@@ -12,18 +12,19 @@ import (
 
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 )
 
 // journaled is a log that has several journal files and has had no checkpoint. Replica 0 has segments, and replica 1 has only
 // a small unflushed tail.
 type journaled struct {
 	*Log
-	disk    *vfs.Mem
+	disk    *memfs.FS
 	batches [2][]stream.Batch
 }
 
 func newJournaled(t *testing.T) *journaled {
-	j := &journaled{disk: vfs.NewMem()}
+	j := &journaled{disk: memfs.New()}
 	cfg := small(j.disk)
 	cfg.JournalBudget = 64 << 20
 	j.Log = open(t, cfg)
@@ -38,7 +39,7 @@ func newJournaled(t *testing.T) *journaled {
 }
 
 // reopen checks that a disk has all records.
-func (j *journaled) reopen(t *testing.T, disk *vfs.Mem) *Log {
+func (j *journaled) reopen(t *testing.T, disk *memfs.FS) *Log {
 	t.Helper()
 	cfg := j.cfg
 	cfg.FS = disk
@@ -79,7 +80,7 @@ func TestPowerLossDuringFinalCheckpoint(t *testing.T) {
 	j := newJournaled(t)
 	must(t, j.Close())
 	var mu sync.Mutex
-	var disks []*vfs.Mem
+	var disks []*memfs.FS
 	j.disk.OnSync(func() {
 		mu.Lock()
 		defer mu.Unlock()

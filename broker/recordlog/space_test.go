@@ -14,20 +14,21 @@ import (
 
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 )
 
 // mountFS simulates a second disk at a folder. The first disk never fills.
 type mountFS struct {
-	*vfs.Mem
+	*memfs.FS
 	folder   string
 	capacity atomic.Int64
 	measured atomic.Int64 // calls of Free
 }
 
 func newMountFS(t *testing.T, folder string, capacity int64) *mountFS {
-	m := &mountFS{Mem: vfs.NewMem(), folder: folder}
+	m := &mountFS{FS: memfs.New(), folder: folder}
 	m.capacity.Store(capacity)
-	must(t, open(t, small(m.Mem)).Close(), m.Mkdir(path.Dir(folder)), m.Mkdir(folder))
+	must(t, open(t, small(m.FS)).Close(), m.Mkdir(path.Dir(folder)), m.Mkdir(folder))
 	return m
 }
 

@@ -3,12 +3,12 @@ package recordlog
 import (
 	"testing"
 
-	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 )
 
 func TestSpanFollowsTheSizesOfRecords(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	cfg.JournalBudget = 64 << 20 // checkpoints would add padding
 	r := create(t, open(t, cfg), key(0))
 	var sizes []int64
@@ -40,7 +40,7 @@ func TestSpanFollowsTheSizesOfRecords(t *testing.T) {
 
 func TestUncompressedSpanCountsTheRecordsOwnBytes(t *testing.T) {
 	const size, want = 16 << 10, 10 * 16 << 10
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	cfg.JournalBudget = 64 << 20
 	r := create(t, open(t, cfg), key(0))
 	fill := func(to stream.Offset, compressed bool) {

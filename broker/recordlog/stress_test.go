@@ -13,12 +13,13 @@ import (
 
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 )
 
 // busyFS calls meanwhile before each change to a segment, so that a test can
 // modify replicas in the middle of the flusher's work.
 type busyFS struct {
-	*vfs.Mem
+	*memfs.FS
 	meanwhile func()
 }
 
@@ -32,7 +33,7 @@ func holdsBatches(name string) bool {
 }
 
 func (b busyFS) Open(name string, mode vfs.Mode) (vfs.File, error) {
-	f, err := b.Mem.Open(name, mode)
+	f, err := b.FS.Open(name, mode)
 	if err == nil && holdsBatches(name) {
 		f = busyFile{f, b.meanwhile}
 	}
@@ -43,7 +44,7 @@ func (b busyFS) Rename(from, to string) error {
 	if holdsBatches(from) {
 		b.meanwhile()
 	}
-	return b.Mem.Rename(from, to)
+	return b.FS.Rename(from, to)
 }
 
 func (f busyFile) WriteAt(p []byte, off int64) (int, error) {
@@ -225,7 +226,7 @@ func stress(t *testing.T, seed uint64) error {
 			}
 		}
 	}
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	cfg := small(busyFS{fs, func() {
 		for _, s := range replicas {
 			if s.writing.TryLock() {
@@ -340,7 +341,7 @@ func TestBusyReplicas(t *testing.T) {
 			var writes, most atomic.Int64
 			var l *Log
 			var appending sync.Mutex
-			cfg := small(busyFS{vfs.NewMem(), func() {
+			cfg := small(busyFS{memfs.New(), func() {
 				appending.Lock()
 				defer appending.Unlock()
 				if !busy.Load() || writes.Load() == enough {

@@ -7,11 +7,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"shardstream/broker/recordlog/vfs"
+	"shardstream/test/harness/memfs"
 )
 
 func TestTrashIsNotOverwrittenAfterAFailedStat_I16(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	l := open(t, small(fs))
 	must(t, replaceFile(fs, "/data", "a", []byte("a")), replaceFile(fs, "/data", "b", []byte("b")), l.toTrash("/data/a", "x"))
 	fs.FailIf(func(op, name string) error {
@@ -29,7 +29,7 @@ func TestTrashIsNotOverwrittenAfterAFailedStat_I16(t *testing.T) {
 
 // SetAside can leave a stream's folder empty before its drop is durable. That is no missing mount.
 func TestStartAfterAnInterruptedSetAside_I27(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	l := open(t, cfg)
 	r := spilledReplica(t, l, 3)
 	must(t, checkpointNow(l), l.moveAside(r.key))

@@ -3,13 +3,13 @@ package recordlog
 import (
 	"testing"
 
-	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 )
 
 // A truncation arrives between a flush's write and its sync. Its saved state still describes the batches as unsynced.
 func TestTruncationDuringAFlushKeepsEarlierBatches(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := memfs.New()
 	l := open(t, small(disk))
 	r, other := create(t, l, key(0)), create(t, l, key(1))
 	l.pause()

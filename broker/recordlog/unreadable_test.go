@@ -13,6 +13,7 @@ import (
 
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/memfs"
 )
 
 // givingUp is like small, but what is unreadable counts as destroyed at once.
@@ -24,13 +25,13 @@ func givingUp(fs vfs.FS) Config {
 
 // failOn makes an operation fail for all files whose path contains part.
 func failOn(fs vfs.FS, failing, part string) (end func()) {
-	fs.(*vfs.Mem).FailIf(func(op, name string) error {
+	fs.(*memfs.FS).FailIf(func(op, name string) error {
 		if op == failing && strings.Contains(name, part) {
 			return unix.EIO
 		}
 		return nil
 	})
-	return func() { fs.(*vfs.Mem).FailIf(nil) }
+	return func() { fs.(*memfs.FS).FailIf(nil) }
 }
 
 // inSegments returns a replica whose batches are only in segments that the manifest lists.
@@ -57,7 +58,7 @@ func inJournal(t *testing.T, cfg Config) (want []stream.Batch) {
 
 func wantRefusal(t *testing.T, cfg Config) {
 	t.Helper()
-	before := cfg.FS.(*vfs.Mem).Files()
+	before := cfg.FS.(*memfs.FS).Files()
 	l, err := Open(cfg)
 	if err == nil {
 		l.Close()
@@ -65,7 +66,7 @@ func wantRefusal(t *testing.T, cfg Config) {
 	if !errors.Is(err, stream.Unavailable) || !strings.Contains(err.Error(), "log give-up /data") {
 		t.Fatalf("Open: %v", err)
 	}
-	if after := cfg.FS.(*vfs.Mem).Files(); !maps.Equal(before, after) {
+	if after := cfg.FS.(*memfs.FS).Files(); !maps.Equal(before, after) {
 		t.Errorf("the files were %v, and are %v", before, after)
 	}
 }
@@ -73,7 +74,7 @@ func wantRefusal(t *testing.T, cfg Config) {
 func TestFailedReadsOfASegment_I27(t *testing.T) {
 	for _, op := range []string{"read", "open"} {
 		synctest.Test(t, func(t *testing.T) {
-			cfg := small(vfs.NewMem())
+			cfg := small(memfs.New())
 			r, want := inSegments(t, cfg)
 			end := failOn(cfg.FS, op, ".seg")
 			_, readErr := readAll(r)
@@ -106,7 +107,7 @@ func TestFailedReadsOfASegment_I27(t *testing.T) {
 
 func TestSegmentThatIsPutBack_I27(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs := vfs.NewMem()
+		fs := memfs.New()
 		r, want := inSegments(t, small(fs))
 		name := r.log.segmentPath(r.key, 0)
 		must(t, fs.Rename(name, "/away"))
@@ -123,7 +124,7 @@ func TestSegmentThatIsPutBack_I27(t *testing.T) {
 
 func TestOlderCopyOfASegmentStaysCorrupt_I27(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs := vfs.NewMem()
+		fs := memfs.New()
 		r, want := inSegments(t, small(fs))
 		name := r.log.segmentPath(r.key, 0)
 		older := content(t, fs, name)
@@ -142,7 +143,7 @@ func TestOlderCopyOfASegmentStaysCorrupt_I27(t *testing.T) {
 
 // A restart forgets damage that no manifest has, and must not end the verdict with that.
 func TestIntactVerifiesFirst_I27(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	r, _ := inSegments(t, small(fs))
 	must(t, fs.Flip(r.log.segmentPath(r.key, 0), 8*(pageSize+1000)))
 	waitFor(t, func() bool {
@@ -182,7 +183,7 @@ func TestUnreadablePiecesStay_I27(t *testing.T) {
 }
 
 func TestFailedReadDuringATruncation_I27(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	r, want := inSegments(t, cfg)
 	end := failOn(cfg.FS, "read", ".seg")
 	must(t, r.Truncate(20))
@@ -194,7 +195,7 @@ func TestFailedReadDuringATruncation_I27(t *testing.T) {
 }
 
 func TestUnreadableJournalFailsTheStart_I27(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	want := inJournal(t, cfg)
 	end := failOn(cfg.FS, "read", "/J-")
 	for _, cfg.Replicated = range []bool{false, true} {
@@ -216,7 +217,7 @@ func TestUnreadableJournalFailsTheStart_I27(t *testing.T) {
 
 func TestBadSectorInTheJournal_I27(t *testing.T) {
 	for _, replicated := range []bool{false, true} {
-		fs := vfs.NewMem()
+		fs := memfs.New()
 		cfg := small(fs)
 		want := inJournal(t, cfg)
 		fs.BreakBlock(journalPath(1), int64(bytes.Index(content(t, fs, journalPath(1)), want[3])))
@@ -232,7 +233,7 @@ func TestBadSectorInTheJournal_I27(t *testing.T) {
 }
 
 func TestLateMount_I27(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	r, want := inSegments(t, cfg)
 	must(t, r.log.Close(), cfg.FS.Rename("/data/shards/7", "/away"))
 	for _, cfg.Replicated = range []bool{true, false} {
@@ -250,7 +251,7 @@ func TestLateMount_I27(t *testing.T) {
 
 func TestLostEndOfTheJournal_I13(t *testing.T) {
 	for _, zeroed := range []bool{false, true} {
-		fs := vfs.NewMem()
+		fs := memfs.New()
 		cfg := small(fs)
 		want := inJournal(t, cfg)
 		whole := content(t, fs, journalPath(1))
@@ -281,7 +282,7 @@ func TestLostEndOfTheJournal_I13(t *testing.T) {
 
 func TestOlderJournalFileAfterAKill_I13(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs := vfs.NewMem()
+		fs := memfs.New()
 		r := create(t, open(t, small(fs)), key(1))
 		want := []stream.Batch{add(t, r, 1, 100)}
 		older := content(t, fs, journalPath(1))
@@ -296,7 +297,7 @@ func TestOlderJournalFileAfterAKill_I13(t *testing.T) {
 }
 
 func TestLateMountBeforeTheFirstSegment_I27(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := small(memfs.New())
 	want := inJournal(t, cfg)
 	must(t, cfg.FS.Rename("/data/shards", "/away"))
 	wantRefusal(t, cfg)
@@ -323,7 +324,7 @@ func TestHeldTailIsWrittenOnce_I27(t *testing.T) {
 
 func TestErasureWaitsForALostJournalFile_I27(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs := vfs.NewMem()
+		fs := memfs.New()
 		cfg := small(fs)
 		want := inJournal(t, cfg)
 		whole := content(t, fs, journalPath(1))

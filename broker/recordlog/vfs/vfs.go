@@ -1,5 +1,5 @@
-// Package vfs provides the record log's file systems. Disk uses the operating
-// system. Mem runs in memory and simulates disk faults for tests.
+// Package vfs provides the record log's file system. Disk uses the operating
+// system, and tests replace it with test/harness/memfs.
 package vfs
 
 import (

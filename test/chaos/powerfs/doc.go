@@ -10,7 +10,7 @@
 //     that directory. For a rename to another directory, the fsync of either directory is enough.
 //
 // PowerLoss drops everything that is in memory. With Torn, a random part of it reaches the
-// platter first. The rules are those of vfs.Mem, with which the record log is
+// platter first. The rules are those of memfs.FS, with which the record log is
 // tested:
 //
 //   - A file has its old or its new size.

@@ -1,4 +1,5 @@
-package vfs
+// Package memfs is an in-memory vfs.FS with fault injection, for tests of the record log.
+package memfs
 
 import (
 	"fmt"
@@ -12,11 +13,16 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"shardstream/broker/recordlog/vfs"
 )
 
-// Mem is a file system in memory, for tests. It can lose power, and its disk can be full, fail or
-// damage files. Mem is safe for concurrent use.
-type Mem struct {
+// blockSize is the number of bytes that one bad sector makes unreadable.
+const blockSize = 4096
+
+// FS is a file system in memory. It can lose power, and its disk can be full, fail or
+// damage files. FS is safe for concurrent use.
+type FS struct {
 	mu       sync.Mutex
 	root     *memNode
 	capacity int64 // limit on the size of all files; 0 means no limit
@@ -58,33 +64,33 @@ type memOp struct {
 	twinName string
 }
 
-func NewMem() *Mem {
-	return &Mem{root: &memNode{children: map[string]*memNode{}}}
+func New() *FS {
+	return &FS{root: &memNode{children: map[string]*memNode{}}}
 }
 
 // SetCapacity limits the total size of all files. Zero means no limit.
-func (m *Mem) SetCapacity(bytes int64) {
+func (m *FS) SetCapacity(bytes int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.capacity = bytes
 }
 
 // Used returns the total size of all files in bytes.
-func (m *Mem) Used() int64 {
+func (m *FS) Used() int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.used
 }
 
 // Syncs returns the number of calls to Sync and SyncDir.
-func (m *Mem) Syncs() int64 {
+func (m *FS) Syncs() int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.syncs
 }
 
 // Writes returns the number of calls to WriteAt.
-func (m *Mem) Writes() int64 {
+func (m *FS) Writes() int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.writes
@@ -93,14 +99,14 @@ func (m *Mem) Writes() int64 {
 // FailSync makes the n-th Sync or SyncDir from now fail with err. Later syncs do
 // not make the affected blocks durable, because Linux marks pages as clean after
 // a failed write.
-func (m *Mem) FailSync(n int64, err error) {
+func (m *FS) FailSync(n int64, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.failSync, m.failErr = m.syncs+n, err
 }
 
 // FailWrite makes the n-th WriteAt from now write only half of its bytes and fail with EIO.
-func (m *Mem) FailWrite(n int64) {
+func (m *FS) FailWrite(n int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.failWrite, m.failErr = m.writes+n, unix.EIO
@@ -109,14 +115,14 @@ func (m *Mem) FailWrite(n int64) {
 // FailIf sets a function that decides whether an operation fails. op is open, read, stat, list, mkdir,
 // rename, remove, truncate, write or sync. Writes and syncs fail as with FailWrite and FailSync. The
 // function must not use the file system.
-func (m *Mem) FailIf(f func(op, name string) error) {
+func (m *FS) FailIf(f func(op, name string) error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.failIf = f
 }
 
 // faultLocked returns the error that FailIf's function has for an operation. Every operation must call it.
-func (m *Mem) faultLocked(op, name string) error {
+func (m *FS) faultLocked(op, name string) error {
 	if m.failIf != nil {
 		if err := m.failIf(op, name); err != nil {
 			return &fs.PathError{Op: op, Path: name, Err: err}
@@ -127,35 +133,35 @@ func (m *Mem) faultLocked(op, name string) error {
 
 // OnSync sets a function that each Sync and SyncDir calls first. The function may use the file
 // system, or block to make the disk hang.
-func (m *Mem) OnSync(f func()) {
+func (m *FS) OnSync(f func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.onSync = f
 }
 
 // OnWrite sets a function that each WriteAt calls first.
-func (m *Mem) OnWrite(f func()) {
+func (m *FS) OnWrite(f func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.onWrite = f
 }
 
 // OnRead sets a function that each ReadAt calls first.
-func (m *Mem) OnRead(f func()) {
+func (m *FS) OnRead(f func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.onRead = f
 }
 
 // IgnoreSync sets whether Sync and SyncDir do nothing and report success.
-func (m *Mem) IgnoreSync(on bool) {
+func (m *FS) IgnoreSync(on bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.ignoreSync = on
 }
 
 // Flip inverts one bit of a file, durably.
-func (m *Mem) Flip(name string, bit int64) error {
+func (m *FS) Flip(name string, bit int64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n := m.find(name)
@@ -171,7 +177,7 @@ func (m *Mem) Flip(name string, bit int64) error {
 
 // BreakBlock makes reads of the 4 KiB block at a position fail with EIO until the block is written
 // again, as a disk does with a bad sector.
-func (m *Mem) BreakBlock(name string, pos int64) {
+func (m *FS) BreakBlock(name string, pos int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n := m.find(name)
@@ -185,11 +191,11 @@ func (m *Mem) BreakBlock(name string, pos int64) {
 // keep is false, the copy lacks all unsynced changes. Otherwise the seed
 // decides: each unsynced 4 KiB block is kept, lost or torn at a sector, and each
 // directory keeps a prefix of its changes.
-func (m *Mem) CrashClone(seed uint64, keep bool) *Mem {
+func (m *FS) CrashClone(seed uint64, keep bool) *FS {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := &crash{rng: rand.New(rand.NewPCG(seed, 7)), keep: keep, clones: map[*memNode]*memNode{}}
-	clone := NewMem()
+	clone := New()
 	clone.capacity = m.capacity
 	clone.root = c.clone(m.root)
 	clone.used = clone.root.bytes()
@@ -198,10 +204,10 @@ func (m *Mem) CrashClone(seed uint64, keep bool) *Mem {
 
 // Clone returns a copy in which all changes are durable. It simulates a process
 // restart without a power loss.
-func (m *Mem) Clone() *Mem {
+func (m *FS) Clone() *FS {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	clone := NewMem()
+	clone := New()
 	clone.capacity, clone.used = m.capacity, m.used
 	clone.root = m.root.copy()
 	return clone
@@ -209,7 +215,7 @@ func (m *Mem) Clone() *Mem {
 
 // Kill makes all later opens, reads and changes fail, so a test can close a log without changing
 // files.
-func (m *Mem) Kill() {
+func (m *FS) Kill() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.dead = true
@@ -217,14 +223,14 @@ func (m *Mem) Kill() {
 
 // Revive undoes Kill. Unsynced writes stay visible but not durable, as after a
 // process restart.
-func (m *Mem) Revive() {
+func (m *FS) Revive() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.dead = false
 }
 
 // Files returns the names of all files, with their sizes.
-func (m *Mem) Files() map[string]int64 {
+func (m *FS) Files() map[string]int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	files := map[string]int64{}
@@ -343,7 +349,7 @@ func set(children map[string]*memNode, name string, n *memNode) {
 	}
 }
 
-func (m *Mem) find(name string) *memNode {
+func (m *FS) find(name string) *memNode {
 	n := m.root
 	for part := range strings.FieldsFuncSeq(path.Clean("/"+name), func(r rune) bool { return r == '/' }) {
 		if n == nil || n.children == nil {
@@ -354,7 +360,7 @@ func (m *Mem) find(name string) *memNode {
 	return n
 }
 
-func (m *Mem) change(dir *memNode, name string, to *memNode) {
+func (m *FS) change(dir *memNode, name string, to *memNode) {
 	dir.ops = append(dir.ops, memOp{name: name, from: dir.children[name], to: to})
 	set(dir.children, name, to)
 }
@@ -363,7 +369,7 @@ func notExist(op, name string) error {
 	return &fs.PathError{Op: op, Path: name, Err: fs.ErrNotExist}
 }
 
-func (m *Mem) Open(name string, mode Mode) (File, error) {
+func (m *FS) Open(name string, mode vfs.Mode) (vfs.File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.faultLocked("open", name); err != nil {
@@ -375,7 +381,7 @@ func (m *Mem) Open(name string, mode Mode) (File, error) {
 	n := m.find(name)
 	if n == nil {
 		dir := m.find(path.Dir(name))
-		if mode&Create == 0 || dir == nil || dir.children == nil {
+		if mode&vfs.Create == 0 || dir == nil || dir.children == nil {
 			return nil, notExist("open", name)
 		}
 		n = &memNode{}
@@ -387,7 +393,7 @@ func (m *Mem) Open(name string, mode Mode) (File, error) {
 	return &memFile{m, n, mode, name}, nil
 }
 
-func (m *Mem) List(name string) ([]Entry, error) {
+func (m *FS) List(name string) ([]vfs.Entry, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.faultLocked("list", name); err != nil {
@@ -397,27 +403,27 @@ func (m *Mem) List(name string) ([]Entry, error) {
 	if dir == nil || dir.children == nil {
 		return nil, notExist("list", name)
 	}
-	entries := make([]Entry, 0, len(dir.children))
+	entries := make([]vfs.Entry, 0, len(dir.children))
 	for name, n := range dir.children {
-		entries = append(entries, Entry{name, n.children != nil, int64(len(n.data))})
+		entries = append(entries, vfs.Entry{Name: name, Dir: n.children != nil, Size: int64(len(n.data))})
 	}
 	return entries, nil
 }
 
-func (m *Mem) Stat(name string) (Entry, error) {
+func (m *FS) Stat(name string) (vfs.Entry, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.faultLocked("stat", name); err != nil {
-		return Entry{}, err
+		return vfs.Entry{}, err
 	}
 	n := m.find(name)
 	if n == nil {
-		return Entry{}, notExist("stat", name)
+		return vfs.Entry{}, notExist("stat", name)
 	}
-	return Entry{path.Base(name), n.children != nil, int64(len(n.data))}, nil
+	return vfs.Entry{Name: path.Base(name), Dir: n.children != nil, Size: int64(len(n.data))}, nil
 }
 
-func (m *Mem) Mkdir(name string) error {
+func (m *FS) Mkdir(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.faultLocked("mkdir", name); err != nil {
@@ -440,7 +446,7 @@ func (m *Mem) Mkdir(name string) error {
 	return nil
 }
 
-func (m *Mem) Rename(from, to string) error {
+func (m *FS) Rename(from, to string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.faultLocked("rename", from); err != nil {
@@ -471,7 +477,7 @@ func (m *Mem) Rename(from, to string) error {
 	return nil
 }
 
-func (m *Mem) Remove(name string) error {
+func (m *FS) Remove(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.faultLocked("remove", name); err != nil {
@@ -492,11 +498,11 @@ func (m *Mem) Remove(name string) error {
 	return nil
 }
 
-func (m *Mem) fullLocked() bool { return m.capacity > 0 && m.used >= m.capacity }
+func (m *FS) fullLocked() bool { return m.capacity > 0 && m.used >= m.capacity }
 
 // countSync counts a Sync or SyncDir. It returns whether to skip the sync, and
 // any injected error.
-func (m *Mem) countSync(name string) (skip bool, err error) {
+func (m *FS) countSync(name string) (skip bool, err error) {
 	if m.dead {
 		return true, unix.EIO
 	}
@@ -508,7 +514,7 @@ func (m *Mem) countSync(name string) (skip bool, err error) {
 }
 
 // call runs a hook without the lock, so that the hook can use the file system.
-func (m *Mem) call(hook *func()) {
+func (m *FS) call(hook *func()) {
 	m.mu.Lock()
 	f := *hook
 	m.mu.Unlock()
@@ -517,7 +523,7 @@ func (m *Mem) call(hook *func()) {
 	}
 }
 
-func (m *Mem) SyncDir(name string) error {
+func (m *FS) SyncDir(name string) error {
 	m.call(&m.onSync)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -544,7 +550,7 @@ func (m *Mem) SyncDir(name string) error {
 	return nil
 }
 
-func (m *Mem) Free(dir string) (int64, error) {
+func (m *FS) Free(dir string) (int64, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.faultLocked("stat", dir); err != nil {
@@ -557,9 +563,9 @@ func (m *Mem) Free(dir string) (int64, error) {
 }
 
 type memFile struct {
-	fs   *Mem
+	fs   *FS
 	node *memNode
-	mode Mode
+	mode vfs.Mode
 	name string // at the time of Open
 }
 
@@ -613,7 +619,7 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 	if m.dead {
 		return 0, unix.EIO
 	}
-	if f.mode&(Write|Create) == 0 {
+	if f.mode&(vfs.Write|vfs.Create) == 0 {
 		return 0, unix.EBADF
 	}
 	failed := m.faultLocked("write", f.name)

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"shardstream/broker/controller"
-	"shardstream/broker/identity"
 	"shardstream/broker/link"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -25,8 +24,8 @@ func TestHoldOfALoneNode(t *testing.T) {
 		if _, err := b.control.Propose(t.Context(), finishAt(metadata.FeatureLevel+1)); err == nil {
 			t.Error("the node accepts a level that it does not know")
 		}
-		if got := metadata.LevelOf(b.meta.State().Brokers()); got != start.want || b.identity.FormatVersion != identity.PlainFormat {
-			t.Errorf("start %d: level %d and format %d, want level %d", i, got, b.identity.FormatVersion, start.want)
+		if got := metadata.LevelOf(b.meta.State().Brokers()); got != start.want {
+			t.Errorf("start %d: level %d, want %d", i, got, start.want)
 		}
 		if start.finish {
 			propose(t, b, finishAt(metadata.FeatureLevel))

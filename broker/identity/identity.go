@@ -19,14 +19,9 @@ import (
 	"shardstream/stream"
 )
 
-// The formats of a data directory. A program refuses a newer format before it opens the record log.
-const (
-	// PlainFormat lets a broker go back to a release without compression.
-	PlainFormat = 1
-	// NewestFormat may have compressed batches. Earlier releases would take those for damage, and cut
-	// them off, before the metadata tells them that they are too old.
-	NewestFormat = 2
-)
+// NewestFormat is the format of a data directory that may have compressed batches. A program refuses a newer format
+// before it opens the record log, because it would take unknown batches for corruption and cut them off.
+const NewestFormat = 2
 
 // Identity is the content of identity.json.
 type Identity struct {
@@ -92,7 +87,7 @@ func create(dir, path string, explicit, fallback stream.NodeID, lone bool) (Iden
 			return Identity{}, fmt.Errorf("data directory %s holds data but no identity.json: restore that file, or use an empty directory", dir)
 		}
 	}
-	id := Identity{NodeID: fallback, DiskID: uuid.NewString(), FormatVersion: PlainFormat}
+	id := Identity{NodeID: fallback, DiskID: uuid.NewString(), FormatVersion: NewestFormat}
 	if lone { // a node with peers gets its cluster id later
 		id.ClusterID = uuid.NewString()
 	}
@@ -113,6 +108,17 @@ func (id *Identity) Save(dir string) error {
 		return err
 	}
 	return datadir.WriteFile(filepath.Join(dir, "identity.json"), append(text, '\n'))
+}
+
+// RaiseFormat gives an older directory NewestFormat. A node calls it once no older release can run the cluster, and
+// before it takes a batch. It changes only the file, because other goroutines read the identity.
+func (id *Identity) RaiseFormat(dir string) error {
+	if id.FormatVersion == NewestFormat {
+		return nil
+	}
+	raised := *id
+	raised.FormatVersion = NewestFormat
+	return raised.Save(dir)
 }
 
 // SetCluster saves the id of the node's cluster, which never changes again.

@@ -1,7 +1,6 @@
 package recordlog
 
 import (
-	"errors"
 	"slices"
 	"sort"
 	"sync"
@@ -188,13 +187,6 @@ func (r *Replica) append(b stream.Batch, useReserve bool, done func(error)) erro
 			return stream.Errorf(stream.DiskFull, op, "free space is below the disk reserve")
 		}
 		l.inReserve.Store(true)
-	}
-	if (b.Compressed() || b.HasOrigins() || b.HasPromotedSecond()) && l.cfg.BeforeCompressed != nil {
-		if err := l.mustNotFail(l.cfg.BeforeCompressed()); errors.Is(err, errFull) {
-			return stream.Errorf(stream.DiskFull, op, "%w", err)
-		} else if err != nil {
-			return stream.Errorf(stream.Internal, op, "%w", err)
-		}
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -38,21 +38,20 @@ type kinesisQueue struct {
 // If Open created the stream, NewQueue first makes it on-demand, as queues require.
 func (s *Stream) NewQueue(ctx context.Context, size int) (Queue, error) {
 	type object = map[string]any
-	var out struct {
-		StreamDescriptionSummary struct{ StreamARN string }
-		QueueDescription         struct{ QueueARN, QueueStatus string }
-	}
-	if err := s.call(ctx, "DescribeStreamSummary", object{"StreamName": s.Name}, &out); err != nil {
+	arn, err := s.arn(ctx)
+	if err != nil {
 		return nil, err
 	}
-	arn := out.StreamDescriptionSummary.StreamARN
 	if s.created {
 		if err := s.call(ctx, "UpdateStreamMode", object{"StreamARN": arn, "StreamModeDetails": object{"StreamMode": "ON_DEMAND"}}, nil); err != nil {
 			return nil, err
 		}
 	}
 	q := &kinesisQueue{s, client.NewFormat(size)}
-	err := s.call(ctx, "CreateQueue", object{
+	var out struct {
+		QueueDescription struct{ QueueARN, QueueStatus string }
+	}
+	err = s.call(ctx, "CreateQueue", object{
 		"QueueName": fmt.Sprintf("bench-%x", q.format.Run), "StreamConfigurationList": []object{{"StreamARN": arn}},
 	}, &out)
 	s.queueARN = out.QueueDescription.QueueARN

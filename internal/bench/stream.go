@@ -118,19 +118,24 @@ func (s *Stream) await(ctx context.Context) error {
 	}
 }
 
+func (s *Stream) arn(ctx context.Context) (string, error) {
+	var out struct{ StreamDescriptionSummary struct{ StreamARN string } }
+	err := s.call(ctx, "DescribeStreamSummary", map[string]any{"StreamName": s.Name}, &out)
+	return out.StreamDescriptionSummary.StreamARN, err
+}
+
 // switchToAuto sets the record distribution AUTO. CreateStream can do that only with four shards.
 func (s *Stream) switchToAuto(ctx context.Context) error {
-	var out struct{ StreamDescriptionSummary struct{ StreamARN string } }
-	if err := s.call(ctx, "DescribeStreamSummary", map[string]any{"StreamName": s.Name}, &out); err != nil {
+	arn, err := s.arn(ctx)
+	if err != nil {
 		return err
 	}
-	arn := out.StreamDescriptionSummary.StreamARN
 	if err := s.call(ctx, "UpdateStreamMode", map[string]any{"StreamARN": arn, "StreamModeDetails": map[string]any{"StreamMode": "ON_DEMAND"}}, nil); err != nil {
 		return err
 	}
 	for { // the stream is UPDATING for a while
 		err := s.call(ctx, "UpdateStreamRecordDistributionStrategy", map[string]any{"StreamARN": arn, "RecordDistributionStrategy": "AUTO"}, nil)
-		if api, ok := errors.AsType[*apiError](err); !ok || api.code != "ResourceInUseException" {
+		if ErrorCode(err) != "ResourceInUseException" {
 			return err
 		}
 		if err := wait.For(ctx, 250*time.Millisecond); err != nil {
@@ -145,7 +150,7 @@ func (s *Stream) status(ctx context.Context) (string, error) {
 		StreamDescriptionSummary struct{ StreamStatus string }
 	}
 	err := s.call(ctx, "DescribeStreamSummary", map[string]any{"StreamName": s.Name}, &out)
-	if api, ok := errors.AsType[*apiError](err); ok && api.code == "ResourceNotFoundException" {
+	if ErrorCode(err) == "ResourceNotFoundException" {
 		return "", nil
 	}
 	return out.StreamDescriptionSummary.StreamStatus, err
@@ -225,12 +230,9 @@ func (s *Stream) cursor(ctx context.Context, conn *client.Conn, shard, from stri
 // connection. caughtUp is true if the shard has no further records at the moment.
 func (c *cursor) next(ctx context.Context, yield func(client.Got)) (n int, caughtUp bool, err error) {
 	body := fmt.Appendf(nil, `{"ShardIterator":"%s","Limit":%d}`, c.iterator, c.limit)
-	status, answer, err := c.conn.Do(ctx, c.target.NewRequest("GetRecords", body))
+	answer, err := send(ctx, c.conn, c.target.NewRequest("GetRecords", body))
 	if err != nil {
 		return 0, false, err
-	}
-	if status != 200 {
-		return 0, false, &apiError{"GetRecords", client.ErrorCode(answer), client.ErrorMessage(answer), status}
 	}
 	got, ok := client.ScanGetRecords(answer, func(r client.Got) {
 		n++

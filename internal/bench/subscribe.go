@@ -109,14 +109,12 @@ func startSubscribers(ctx context.Context, p *puts, consumers int, http2 bool) (
 
 // Register registers a consumer and waits until it is ACTIVE. If only the wait fails, it still returns the ARN.
 func (s *Stream) Register(ctx context.Context, name string) (arn string, err error) {
-	var summary struct {
-		StreamDescriptionSummary struct{ StreamARN string }
-	}
-	if err := s.call(ctx, "DescribeStreamSummary", map[string]any{"StreamName": s.Name}, &summary); err != nil {
-		return arn, err
+	streamARN, err := s.arn(ctx)
+	if err != nil {
+		return "", err
 	}
 	var registered struct{ Consumer struct{ ConsumerARN string } }
-	in := map[string]any{"StreamARN": summary.StreamDescriptionSummary.StreamARN, "ConsumerName": name}
+	in := map[string]any{"StreamARN": streamARN, "ConsumerName": name}
 	if err := s.call(ctx, "RegisterStreamConsumer", in, &registered); err != nil {
 		return arn, err
 	}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"crypto/tls"
@@ -8,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http/httputil"
 	"strconv"
 	"time"
 
@@ -22,11 +24,12 @@ const Timeout = 30 * time.Second
 type Conn struct {
 	target *Target
 	net    net.Conn
-	in     []byte // the buffer for answers; it grows to fit the largest one
+	in     *bufio.Reader
+	body   bytes.Buffer // of the last response; it grows to fit the largest one
 }
 
 // NewConn returns a connection that is not open yet.
-func (t *Target) NewConn() *Conn { return &Conn{target: t, in: make([]byte, 64<<10)} }
+func (t *Target) NewConn() *Conn { return &Conn{target: t, in: bufio.NewReaderSize(nil, 64<<10)} }
 
 func (c *Conn) Close() {
 	if c.net != nil {
@@ -64,6 +67,7 @@ func (c *Conn) dial(ctx context.Context) error {
 		n = s
 	}
 	c.net = n
+	c.in.Reset(n)
 	return nil
 }
 
@@ -81,7 +85,12 @@ func (c *Conn) roundTrip(ctx context.Context, r *Request) (status int, body []by
 	if err != nil {
 		return 0, nil, false, err
 	}
-	return c.readResponse()
+	h, err := c.readHeader()
+	if err != nil {
+		return 0, nil, false, unexpected(err)
+	}
+	body, err = c.readBody(h)
+	return h.status, body, h.keep, unexpected(err)
 }
 
 // WriteRequest writes a header and a body, and may append to header. A small request goes in one write, because
@@ -96,63 +105,6 @@ func WriteRequest(conn net.Conn, header, body []byte) error {
 	return err
 }
 
-var (
-	headerEnd = []byte("\r\n\r\n")
-	lineEnd   = []byte("\r\n")
-)
-
-func (c *Conn) readResponse() (status int, body []byte, keep bool, err error) {
-	have, end := 0, -1
-	for end < 0 {
-		if have == len(c.in) {
-			c.grow(2 * have)
-		}
-		n, err := c.net.Read(c.in[have:])
-		if err != nil {
-			return 0, nil, false, unexpected(err)
-		}
-		from := max(0, have-len(headerEnd)+1)
-		have += n
-		if i := bytes.Index(c.in[from:have], headerEnd); i >= 0 {
-			end = from + i
-		}
-	}
-	h, err := parseHeader(c.in[:end])
-	if err != nil {
-		return 0, nil, false, err
-	}
-	start := end + len(headerEnd)
-	if h.chunked {
-		body, err = c.readChunks(start, have)
-		return h.status, body, h.keep, err
-	}
-	if h.length < 0 || h.length > 64<<20 {
-		return 0, nil, false, fmt.Errorf("response of length %d", h.length)
-	}
-	if err := c.fill(have, start+h.length); err != nil {
-		return 0, nil, false, err
-	}
-	return h.status, c.in[start : start+h.length], h.keep, nil
-}
-
-// fill reads from the connection into c.in[have:want].
-func (c *Conn) fill(have, want int) error {
-	if want <= have {
-		return nil
-	}
-	if want > len(c.in) {
-		c.grow(want)
-	}
-	_, err := io.ReadFull(c.net, c.in[have:want])
-	return unexpected(err)
-}
-
-func (c *Conn) grow(size int) {
-	grown := make([]byte, max(size, 2*len(c.in)))
-	copy(grown, c.in)
-	c.in = grown
-}
-
 // unexpected turns the normal end of the connection into an error, because the answer is
 // not complete.
 func unexpected(err error) error {
@@ -162,42 +114,22 @@ func unexpected(err error) error {
 	return err
 }
 
-// readChunks reads a chunked body that begins at start, and joins the chunks in place.
-func (c *Conn) readChunks(start, have int) ([]byte, error) {
-	next, joined := start, start // where the next chunk begins, and where the joined body ends
-	for {
-		var line []byte
-		for line == nil {
-			if i := bytes.Index(c.in[next:have], lineEnd); i >= 0 {
-				line = c.in[next : next+i]
-				break
-			}
-			if have == len(c.in) {
-				c.grow(2 * have)
-			}
-			n, err := c.net.Read(c.in[have:])
-			if err != nil {
-				return nil, unexpected(err)
-			}
-			have += n
-		}
-		next += len(line) + len(lineEnd)
-		digits, _, _ := bytes.Cut(line, []byte(";"))
-		size, err := strconv.ParseUint(string(bytes.TrimSpace(digits)), 16, 26)
-		if err != nil {
-			return nil, fmt.Errorf("chunk length %q", line)
-		}
-		want := next + int(size) + len(lineEnd) // the line end after the chunk or after the empty trailer
-		if err := c.fill(have, want); err != nil {
+func (c *Conn) readBody(h header) ([]byte, error) {
+	c.body.Reset()
+	if h.chunked {
+		if _, err := c.body.ReadFrom(httputil.NewChunkedReader(c.in)); err != nil {
 			return nil, err
 		}
-		have = max(have, want)
-		joined += copy(c.in[joined:], c.in[next:next+int(size)])
-		next = want
-		if size == 0 {
-			return c.in[start:joined], nil
-		}
+		_, err := c.in.ReadSlice('\n') // the empty trailer
+		return c.body.Bytes(), err
 	}
+	if h.length < 0 || h.length > 64<<20 {
+		return nil, fmt.Errorf("response of length %d", h.length)
+	}
+	c.body.Grow(h.length)
+	body := c.body.AvailableBuffer()[:h.length]
+	_, err := io.ReadFull(c.in, body)
+	return body, err
 }
 
 type header struct {
@@ -207,8 +139,12 @@ type header struct {
 	keep    bool // the server keeps the connection open
 }
 
-func parseHeader(b []byte) (header, error) {
-	line, rest, _ := bytes.Cut(b, lineEnd)
+// readHeader allocates nothing, unlike http.ReadResponse.
+func (c *Conn) readHeader() (header, error) {
+	line, err := c.in.ReadSlice('\n')
+	if err != nil {
+		return header{}, err
+	}
 	if len(line) < 12 || !bytes.HasPrefix(line, []byte("HTTP/1.")) {
 		return header{}, fmt.Errorf("no HTTP/1 response: %.40q", line)
 	}
@@ -217,8 +153,10 @@ func parseHeader(b []byte) (header, error) {
 		return header{}, fmt.Errorf("no HTTP/1 response: %.40q", line)
 	}
 	h := header{status: status, length: -1, keep: line[7] == '1'}
-	for len(rest) > 0 {
-		line, rest, _ = bytes.Cut(rest, lineEnd)
+	for {
+		if line, err = c.in.ReadSlice('\n'); err != nil || len(bytes.TrimSpace(line)) == 0 {
+			return h, err
+		}
 		name, value, _ := bytes.Cut(line, []byte(":"))
 		value = bytes.TrimSpace(value)
 		switch {
@@ -232,5 +170,4 @@ func parseHeader(b []byte) (header, error) {
 			h.keep = bytes.EqualFold(value, []byte("keep-alive"))
 		}
 	}
-	return h, nil
 }

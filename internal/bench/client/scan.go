@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/json"
 	"strconv"
+
+	"shardstream/internal/jsonscan"
 )
 
 // PutResult is one record's part of a PutRecords answer. The slices point into
@@ -88,10 +90,9 @@ func ScanGetRecords(body []byte, yield func(Got)) (g GotRecords, ok bool) {
 		case "NextShardIterator", "ContinuationSequenceNumber":
 			return s.text(&g.Next)
 		case "MillisBehindLatest":
-			var number []byte
-			ok := s.literal(&number)
+			number := s.value()
 			g.BehindMillis, _ = strconv.ParseInt(string(number), 10, 64)
-			return ok
+			return number != nil
 		case "Records", "QueueRecords":
 			return s.array(func() bool {
 				var r Got
@@ -121,16 +122,9 @@ func ScanGetRecords(body []byte, yield func(Got)) (g GotRecords, ok bool) {
 
 // CountSuccessful returns the number of successful entries in an AcknowledgeQueueRecords answer.
 func CountSuccessful(body []byte) (n int) {
-	s := scanner{b: body}
-	s.object(func(key []byte) bool {
-		if string(key) != "Successful" {
-			return s.skip()
-		}
-		return s.array(func() bool {
-			n++
-			return s.skip()
-		})
-	})
+	for range jsonscan.Elements(jsonscan.Member(jsonscan.Trim(body), "Successful")) {
+		n++
+	}
 	return n
 }
 
@@ -168,8 +162,8 @@ func (s *scanner) object(member func(key []byte) bool) bool {
 		return true
 	}
 	for {
-		key, ok := s.string()
-		if !ok || !s.take(':') || !member(key) {
+		var key []byte
+		if !s.text(&key) || !s.take(':') || !member(key) {
 			return false
 		}
 		if s.take('}') {
@@ -202,82 +196,33 @@ func (s *scanner) array(element func() bool) bool {
 	}
 }
 
-func (s *scanner) string() ([]byte, bool) {
-	if !s.take('"') {
-		return nil, false
-	}
-	start := s.i
-	for {
-		n := bytes.IndexByte(s.b[s.i:], '"')
-		if n < 0 {
-			return nil, false
-		}
-		s.i += n + 1
-		// A quote after an odd number of backslashes is part of the string.
-		back := s.i - 2
-		for back >= start && s.b[back] == '\\' {
-			back--
-		}
-		if (s.i-2-back)%2 == 0 {
-			return s.b[start : s.i-1], true
-		}
-	}
+// value reads a whole value, and returns it as it is written. It returns nil if none follows.
+func (s *scanner) value() []byte {
+	value, rest := jsonscan.Next(s.b[s.i:])
+	s.i = len(s.b) - len(rest)
+	return value
 }
 
-// text reads a string or null.
+// text reads a value. It sets dst to the content of a string, and to nil for any other value, such as null.
 func (s *scanner) text(dst *[]byte) bool {
-	if s.peek() != '"' {
-		*dst = nil
-		var null []byte
-		return s.literal(&null)
+	value := s.value()
+	*dst = nil
+	if jsonscan.IsString(value) && len(value) > 1 {
+		*dst = value[1 : len(value)-1]
 	}
-	v, ok := s.string()
-	*dst = v
-	return ok
+	return value != nil
 }
 
-// literal reads a number, true, false or null.
-func (s *scanner) literal(dst *[]byte) bool {
-	s.peek()
-	start := s.i
-	for ; s.i < len(s.b); s.i++ {
-		switch c := s.b[s.i]; {
-		case c >= '0' && c <= '9', c >= 'a' && c <= 'z', c == '-', c == '+', c == '.', c == 'E':
-			continue
-		}
-		break
-	}
-	*dst = s.b[start:s.i]
-	return s.i > start
-}
-
-func (s *scanner) skip() bool {
-	switch s.peek() {
-	case '{':
-		return s.object(func([]byte) bool { return s.skip() })
-	case '[':
-		return s.array(s.skip)
-	case '"':
-		_, ok := s.string()
-		return ok
-	}
-	var literal []byte
-	return s.literal(&literal)
-}
+func (s *scanner) skip() bool { return s.value() != nil }
 
 // ErrorCode returns the AWS error code of a failure: the part of __type after the last
 // "#". It returns "" if there is none.
 func ErrorCode(body []byte) string {
-	s := scanner{b: body}
-	var code []byte
-	if !s.object(func(key []byte) bool {
-		if string(key) == "__type" {
-			return s.text(&code)
-		}
-		return s.skip()
-	}) {
+	code := jsonscan.Member(jsonscan.Trim(body), "__type")
+	if !jsonscan.IsString(code) {
 		return ""
 	}
+	code = jsonscan.Text(code)
 	return string(code[bytes.LastIndexByte(code, '#')+1:])
 }
 

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	grpcmetadata "google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/admin/lag"
@@ -299,9 +298,9 @@ func (c inProcessCluster) WatchMetadata(ctx context.Context, in *pb.WatchMetadat
 	p := &pipe{ctx: ctx, stopped: c.service.stopped, events: make(chan *pb.MetadataEvent, 16), ended: make(chan struct{})}
 	c.service.watches.Go(func() {
 		defer close(p.ended)
-		p.err = rpc.ToStatus(c.service.WatchMetadata(in, pipeServer{p}))
+		p.err = rpc.ToStatus(c.service.WatchMetadata(in, pipeServer{pipe: p}))
 	})
-	return pipeClient{p}, nil
+	return pipeClient{pipe: p}, nil
 }
 
 // pipe is the stream of a watch in this process.
@@ -313,19 +312,20 @@ type pipe struct {
 	err     error         // the result of WatchMetadata; valid after ended is closed
 }
 
-// pipeServer and pipeClient are the ends of a pipe. Some methods of gRPC's generated
-// interfaces have no meaning in a process.
+// pipeServer and pipeClient are the ends of a pipe. They support only Context, and Send or Recv.
 type (
-	pipeServer struct{ *pipe }
-	pipeClient struct{ *pipe }
+	pipeServer struct {
+		grpc.ServerStream
+		*pipe
+	}
+	pipeClient struct {
+		grpc.ClientStream
+		*pipe
+	}
 )
 
-func (p *pipe) Context() context.Context              { return p.ctx }
-func (p *pipe) SendMsg(any) error                     { return io.ErrClosedPipe }
-func (p *pipe) RecvMsg(any) error                     { return io.ErrClosedPipe }
-func (p pipeServer) SetHeader(grpcmetadata.MD) error  { return nil }
-func (p pipeServer) SendHeader(grpcmetadata.MD) error { return nil }
-func (p pipeServer) SetTrailer(grpcmetadata.MD)       {}
+func (p pipeServer) Context() context.Context { return p.ctx }
+func (p pipeClient) Context() context.Context { return p.ctx }
 
 func (p pipeServer) Send(e *pb.MetadataEvent) error {
 	select {
@@ -337,10 +337,6 @@ func (p pipeServer) Send(e *pb.MetadataEvent) error {
 		return nil // WatchMetadata checks stopped next
 	}
 }
-
-func (p pipeClient) Header() (grpcmetadata.MD, error) { return nil, nil }
-func (p pipeClient) Trailer() grpcmetadata.MD         { return nil }
-func (p pipeClient) CloseSend() error                 { return nil }
 
 func (p pipeClient) Recv() (*pb.MetadataEvent, error) {
 	select {

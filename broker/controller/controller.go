@@ -94,7 +94,7 @@ type controller struct {
 	disks          diskTable
 	avoided        avoided.Set // replaced, never changed
 	rebalance      rebalanceStart
-	loads          map[string]*pb.BrokerLoad // of each node's last beat; nil if its release is older
+	loads          map[string]*pb.BrokerLoad // of each node's last beat
 	groups         placement.LeaderGroups    // of the last plan that could balance; nil before the first
 
 	outlook atomic.Pointer[outlook] // of the last full plan that knew the disks

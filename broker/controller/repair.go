@@ -61,7 +61,7 @@ func (p *planner) targets() (brokers []placement.Broker, underway map[stream.Nod
 // replica, which copies the records from the leader (I13).
 //
 // If the in-sync set would become too small, the metadata instead replaces the replica with a new
-// replica on the same broker. Brokers of older versions can't do that. The damaged replica stays on
+// replica on the same broker. The damaged replica stays on
 // the disk until the shard has enough replicas again.
 func (p *planner) replaceSuspect(shard *pb.Shard) bool {
 	for _, r := range shard.Replicas {

@@ -188,12 +188,8 @@ func (c *Control) atLeader(ctx context.Context, repeat bool, f func(ctx context.
 			return err
 		}
 		// The pause is random, so that the brokers do not all ask a new leader at the same time.
-		pause := time.NewTimer(retryPause/2 + rand.N(retryPause))
-		select {
-		case <-ctx.Done():
-			pause.Stop()
+		if wait.For(ctx, retryPause/2+rand.N(retryPause)) != nil {
 			return err
-		case <-pause.C:
 		}
 	}
 }

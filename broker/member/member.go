@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"log"
 	"log/slog"
+	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -231,11 +232,7 @@ func (g *Group) Watch() ([]Member, <-chan struct{}) {
 			best[m.NodeID] = m
 		}
 	}
-	members := make([]Member, 0, len(best))
-	for _, m := range best {
-		members = append(members, m)
-	}
-	slices.SortFunc(members, func(a, b Member) int { return cmp.Compare(a.NodeID, b.NodeID) })
+	members := slices.SortedFunc(maps.Values(best), func(a, b Member) int { return cmp.Compare(a.NodeID, b.NodeID) })
 	return members, g.changed
 }
 

@@ -251,3 +251,11 @@ func overwrite(fs vfs.FS, name string, data []byte, pos int64) error {
 }
 
 func journalPath(seq uint64) string { return path.Join("/data/journal", journalName(seq)) }
+
+// active returns the number of the current journal file. Ops pushed from now on go to this file or a
+// later file.
+func (j *journal) active() uint64 {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.files[len(j.files)-1].seq
+}

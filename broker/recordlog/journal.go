@@ -189,14 +189,6 @@ func (j *journal) doUnless(starved <-chan struct{}, ops ...op) error {
 // barrier waits until everything pushed so far is durable.
 func (j *journal) barrier() error { return j.do(op{}) }
 
-// active returns the number of the current journal file. Ops pushed from now on go to this file or a
-// later file.
-func (j *journal) active() uint64 {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.files[len(j.files)-1].seq
-}
-
 // liveBytes returns the size of all files that recovery would read.
 func (j *journal) liveBytes() int64 {
 	j.mu.Lock()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"slices"
 	"sort"
 
 	"shardstream/broker/recordlog/iosched"
@@ -364,12 +365,7 @@ func known(lost stream.OffsetRange, corruption []Corruption, holes []stream.Offs
 	for _, d := range corruption {
 		holes = append(holes, d.Range)
 	}
-	for _, h := range holes {
-		if h.Start <= lost.Start && lost.End <= h.End {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(holes, func(h stream.OffsetRange) bool { return h.Start <= lost.Start && lost.End <= h.End })
 }
 
 // findInSegment finds the segment's first visible batch that arrived at or after

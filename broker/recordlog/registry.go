@@ -2,6 +2,7 @@ package recordlog
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sync"
 
@@ -41,11 +42,7 @@ func (l *Log) Replicas() []*Replica {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.sorted == nil {
-		l.sorted = make([]*Replica, 0, len(l.replicas))
-		for _, r := range l.replicas {
-			l.sorted = append(l.sorted, r)
-		}
-		slices.SortFunc(l.sorted, func(a, b *Replica) int { return compareKeys(a.key, b.key) })
+		l.sorted = slices.SortedFunc(maps.Values(l.replicas), func(a, b *Replica) int { return compareKeys(a.key, b.key) })
 	}
 	return l.sorted
 }

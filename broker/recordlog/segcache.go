@@ -3,6 +3,8 @@ package recordlog
 import (
 	"cmp"
 	"container/list"
+	"maps"
+	"slices"
 	"sync"
 
 	"shardstream/broker/recordlog/vfs"
@@ -164,10 +166,7 @@ func (c *segCache) size() int {
 
 func (c *segCache) closeAll() {
 	c.mu.Lock()
-	files := make([]*segFile, 0, len(c.open))
-	for _, f := range c.open {
-		files = append(files, f)
-	}
+	files := slices.Collect(maps.Values(c.open))
 	c.mu.Unlock()
 	for _, f := range files {
 		c.forget(f.id)

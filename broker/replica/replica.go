@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"shardstream/broker/recordlog"
+	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -235,10 +236,7 @@ func (r *Replica) unlock() {
 	r.done, r.woken = nil, nil
 	r.mu.Unlock()
 	for _, w := range woken {
-		select {
-		case w.C <- struct{}{}:
-		default: // C already has a value
-		}
+		wait.Wake(w.C)
 	}
 	for w != nil {
 		next := w.next

@@ -2,6 +2,8 @@ package shards
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -51,9 +53,7 @@ func (r *loadReporter) report(ctx context.Context) {
 	report := &pb.LoadReport{
 		ClusterId: r.cluster, NodeId: r.node, Incarnation: r.incarnation, OverMs: (now - r.unsentSince).Milliseconds(),
 	}
-	for _, l := range r.unsent {
-		report.Loads = append(report.Loads, l)
-	}
+	report.Loads = slices.Collect(maps.Values(r.unsent))
 	ctx, cancel := context.WithTimeout(ctx, min(r.every, link.ProposeTimeout))
 	defer cancel()
 	if err := r.send(ctx, report); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/cipher"
 	"errors"
+	"maps"
 	"sync"
 	"time"
 
@@ -181,11 +182,7 @@ func (k *Keys) DropExpired() {
 }
 
 func (k *Keys) dropExpiredLocked(now time.Time) {
-	for n, e := range k.entries {
-		if e.call == nil && !now.Before(e.until) && !now.Before(e.retry) {
-			delete(k.entries, n)
-		}
-	}
+	maps.DeleteFunc(k.entries, func(_ string, e *keyEntry) bool { return e.call == nil && !now.Before(e.until) && !now.Before(e.retry) })
 }
 
 func (k *Keys) unwrapLocked(e *keyEntry, d DataKey, version uint64) {

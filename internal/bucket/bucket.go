@@ -37,12 +37,6 @@ type Object struct {
 	Class    string // S3's storage class; empty in a directory
 }
 
-// Open returns the bucket at a location: a directory, or s3://BUCKET/PREFIX. endpoint is the URL of
-// an S3-compatible server; it is empty for AWS.
-func Open(ctx context.Context, location, endpoint string) (Bucket, error) {
-	return S3Config{Endpoint: endpoint, Flags: "--s3-"}.Open(ctx, location)
-}
-
 // Open returns the bucket at a location: a directory, or s3://BUCKET/PREFIX at this server.
 func (c S3Config) Open(ctx context.Context, location string) (Bucket, error) {
 	if rest, isS3 := strings.CutPrefix(location, "s3://"); isS3 {

@@ -24,7 +24,7 @@ func TestBuckets(t *testing.T) {
 				t.Skip("SHARDSTREAM_S3 is not set")
 			}
 			ctx := t.Context()
-			b, err := Open(ctx, location+"/"+rand.Text(), "")
+			b, err := S3Config{}.Open(ctx, location+"/"+rand.Text())
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -37,7 +37,7 @@ func openAsPod(t *testing.T, sts http.HandlerFunc) (b *s3Bucket, tokenFile strin
 	} {
 		t.Setenv(name, value)
 	}
-	opened, err := Open(t.Context(), "s3://lake", store.URL)
+	opened, err := S3Config{Endpoint: store.URL, Flags: "--s3-"}.Open(t.Context(), "s3://lake")
 	if err != nil {
 		t.Fatal(err)
 	}

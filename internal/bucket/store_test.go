@@ -149,7 +149,7 @@ func TestMissingCredentialsAreNamed(t *testing.T) {
 	t.Setenv("AWS_CONFIG_FILE", os.DevNull)
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", os.DevNull)
 	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
-	b, err := Open(t.Context(), "s3://b", "http://127.0.0.1:1")
+	b, err := S3Config{Endpoint: "http://127.0.0.1:1", Flags: "--s3-"}.Open(t.Context(), "s3://b")
 	if err == nil {
 		_, err = b.Get(t.Context(), "k")
 	}

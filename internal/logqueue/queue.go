@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"shardstream/internal/wait"
 )
 
 // reportEvery is the minimum time between two lines about dropped lines.
@@ -189,10 +191,7 @@ func (q *Queue) flush(timeout time.Duration) {
 	q.mu.Lock()
 	emptied := q.emptied
 	q.mu.Unlock()
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
+	wait.Wake(q.wake)
 	if timeout <= 0 {
 		return
 	}

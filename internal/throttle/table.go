@@ -1,6 +1,9 @@
 package throttle
 
-import "time"
+import (
+	"maps"
+	"time"
+)
 
 // Idler is implemented by states that a Table deletes when they are idle.
 type Idler[V any] interface {
@@ -24,11 +27,7 @@ func (t *Table[K, V, P]) At(key K, now time.Duration) P {
 	// Each call can add a state, so the calls might never reach the whole length.
 	if t.calls++; t.calls > max(minSweep, len(t.states)/2) {
 		t.calls = 0
-		for k, s := range t.states {
-			if s.Idle(now) {
-				delete(t.states, k)
-			}
-		}
+		maps.DeleteFunc(t.states, func(_ K, s P) bool { return s.Idle(now) })
 	}
 	s := t.states[key]
 	if s == nil {

@@ -38,7 +38,7 @@ func TestLake(t *testing.T) {
 		name, value, _ := strings.Cut(variable, "=")
 		t.Setenv(name, value)
 	}
-	b, err := bucket.Open(t.Context(), "s3://"+lake.Warehouse, l.s3.URL)
+	b, err := bucket.S3Config{Endpoint: l.s3.URL}.Open(t.Context(), "s3://"+lake.Warehouse)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -47,16 +47,10 @@ func TestUnknownCommandGetsASuggestion(t *testing.T) {
 	for line, want := range map[string]string{
 		"tial s":                   `"tial"; did you mean 'tail'?`,
 		"--log-level warn Streams": `"Streams"; did you mean 'stream'?`,
-		"produce s":                `mean 'put'?`,
-		"members":                  `mean 'cluster members'?`,
-		"list-streams":             `mean 'stream list'?`,
-		"put-record":               `mean 'put'?`,
-		"queue rm q":               `mean 'queue delete'? (see 'shardstream queue --help')`,
-		"cluster maint":            `mean 'cluster maintenance'?`,
-		"stream tail s":            `mean 'tail'?`,
 		"help cluster staus":       `mean 'cluster status'?`,
+		"queue rm q":               `"rm"; the commands are list, describe, create, delete, `,
 		"queue undelete q":         `"undelete"; the commands are `,
-		"kubernete":                `unknown command "kubernete" (see 'shardstream --help')`,
+		"kubernete":                `unknown command "kubernete"; the commands are dev, `,
 		"version 2":                `unexpected argument 2`,
 		"cluster --nope":           `unknown flag --nope`,
 	} {

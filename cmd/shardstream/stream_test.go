@@ -45,7 +45,7 @@ func TestStreamSettingsAndShards(t *testing.T) {
 	cli("stream scale orders 1 --json", exitOK, "from 3 to 2", `"openShards": 1`)
 
 	cli("stream create other --shards 3", exitOK, "created stream other")
-	cli("stream merge other 0 2", exitFailure, "shardId-000000000000 can merge with shardId-000000000001")
+	cli("stream merge other 0 2", exitFailure, "adjacent")
 	cli("stream merge other shardId-000000000001 0", exitOK, `2 open shards`, `000003 +open +0-66.67 %`)
 	cli("stream split other 3 --json", exitOK, `"shardId-000000000004"`, `"113427455640312821154458202477256070485`)
 	cli("stream split other 3", exitFailure, "no open shard 3")

@@ -3,10 +3,13 @@ package cli
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/alecthomas/kong"
+
+	"shardstream/internal/typo"
 )
 
 // HelpCmd is `shardstream help`.
@@ -114,4 +117,22 @@ func failParse(parser *kong.Kong, err error) int {
 	}
 	err = cmp.Or(checkPathArgument(parse.Context), explainUnknownCommand(parse.Context, err))
 	return failUsage(parser.Stderr, err, CommandPath(n))
+}
+
+// explainUnknownCommand replaces kong's error for a word that is no command, because kong would suggest delete for undelete.
+// Other errors stay as they are.
+func explainUnknownCommand(command *kong.Context, err error) error {
+	n := selectedNode(command)
+	rest := command.Path[len(command.Path)-1].Remainder()
+	if n.Leaf() || len(rest) == 0 || !strings.HasPrefix(err.Error(), "unexpected argument "+rest[0]) {
+		return err
+	}
+	var names []string
+	for _, c := range visibleCommands(n) {
+		if typo.Between(strings.ToLower(rest[0]), c.Name) {
+			return fmt.Errorf("unknown command %q; did you mean '%s'?", rest[0], CommandPath(c))
+		}
+		names = append(names, c.Name)
+	}
+	return fmt.Errorf("unknown command %q; the commands are %s", rest[0], strings.Join(names, ", "))
 }

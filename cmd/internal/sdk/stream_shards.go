@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/big"
 	"slices"
-	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
@@ -91,7 +90,7 @@ func (s *Stream) Scale(ctx context.Context, target int32, run func(from, to int3
 
 // Split splits a shard at a hash key, or in the middle if at is nil. It returns the two children.
 func (s *Stream) Split(ctx context.Context, number uint32, at *big.Int) ([]Shard, error) {
-	_, chosen, err := s.openShards(ctx, number)
+	chosen, err := s.openShards(ctx, number)
 	if err != nil {
 		return nil, err
 	}
@@ -109,21 +108,9 @@ func (s *Stream) Split(ctx context.Context, number uint32, at *big.Int) ([]Shard
 
 // Merge merges two neighbours, in any order. It returns their child.
 func (s *Stream) Merge(ctx context.Context, a, b uint32) ([]Shard, error) {
-	open, pair, err := s.openShards(ctx, a, b)
+	pair, err := s.openShards(ctx, a, b)
 	if err != nil {
 		return nil, err
-	}
-	if first := pair[0]; !first.touches(pair[1]) {
-		var neighbours []string
-		for _, other := range open {
-			if first.touches(other) {
-				neighbours = append(neighbours, other.Name)
-			}
-		}
-		if neighbours == nil {
-			return nil, fmt.Errorf("%s is the only open shard", first.Name)
-		}
-		return nil, fmt.Errorf("only neighbours can merge: %s can merge with %s", first.Name, strings.Join(neighbours, " or "))
 	}
 	slices.SortFunc(pair, func(x, y Shard) int { return x.Start.Cmp(y.Start) })
 	in := &kinesis.MergeShardsInput{StreamName: s.StreamName, StreamARN: s.StreamARN, ShardToMerge: &pair[0].Name, AdjacentShardToMerge: &pair[1].Name}
@@ -131,11 +118,6 @@ func (s *Stream) Merge(ctx context.Context, a, b uint32) ([]Shard, error) {
 		return nil, err
 	}
 	return s.childrenOf(ctx, pair[0])
-}
-
-func (a Shard) touches(b Shard) bool {
-	follows := func(x, y Shard) bool { return new(big.Int).Sub(x.Start, y.End).Cmp(big.NewInt(1)) == 0 }
-	return follows(a, b) || follows(b, a)
 }
 
 // awaitProvisioned waits until the stream can be resharded by hand.
@@ -146,23 +128,23 @@ func (s *Stream) awaitProvisioned(ctx context.Context) error {
 	return s.awaitActive(ctx)
 }
 
-// openShards returns all open shards, and the shards with these numbers, which must be open.
-func (s *Stream) openShards(ctx context.Context, numbers ...uint32) (open, chosen []Shard, err error) {
+// openShards returns the shards with these numbers, which must be open.
+func (s *Stream) openShards(ctx context.Context, numbers ...uint32) (chosen []Shard, _ error) {
 	if err := s.awaitProvisioned(ctx); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	if open, err = s.Shards(ctx); err != nil {
-		return nil, nil, err
+	all, err := s.Shards(ctx)
+	if err != nil {
+		return nil, err
 	}
-	open = slices.DeleteFunc(open, func(shard Shard) bool { return !shard.Open })
 	for _, n := range numbers {
-		i := slices.IndexFunc(open, func(shard Shard) bool { return shard.Name == stream.ShardName(n) })
+		i := slices.IndexFunc(all, func(shard Shard) bool { return shard.Open && shard.Name == stream.ShardName(n) })
 		if i < 0 {
-			return nil, nil, fmt.Errorf("stream %[1]s has no open shard %[2]d (see 'shardstream stream describe %[1]s')", *s.StreamName, n)
+			return nil, fmt.Errorf("stream %[1]s has no open shard %[2]d (see 'shardstream stream describe %[1]s')", *s.StreamName, n)
 		}
-		chosen = append(chosen, open[i])
+		chosen = append(chosen, all[i])
 	}
-	return open, chosen, nil
+	return chosen, nil
 }
 
 func (s *Stream) childrenOf(ctx context.Context, parent Shard) ([]Shard, error) {

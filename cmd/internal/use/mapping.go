@@ -2,7 +2,6 @@ package use
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -107,26 +106,6 @@ func (c *mappingCreateCmd) Run(e *cli.Env, command *kong.Context) error {
 	if err != nil {
 		return err
 	}
-	err = c.create(e, client, source, from)
-	mayBeSwapped := errors.Is(err, sdk.ErrNoStream) || errors.Is(err, errUnknownFunction) || c.DryRun && err != nil
-	if mayBeSwapped && c.isSwapped(e, client, source) {
-		return fmt.Errorf("there is no stream %s, but there is a stream %s. The function comes first: "+
-			"shardstream mapping create %[1]s %[2]s", source, c.Function)
-	}
-	return err
-}
-
-// isSwapped reports whether the function's argument names a stream, and the stream's argument does not.
-func (c *mappingCreateCmd) isSwapped(e *cli.Env, client *kinesis.Client, source string) bool {
-	describe := func(name string) error {
-		_, err := sdk.Call(e.Ctx, client.DescribeStreamSummary, &kinesis.DescribeStreamSummaryInput{StreamName: &name})
-		return err
-	}
-	isMissing := sdk.CallCode(describe(source)) == "ResourceNotFoundException"
-	return isMissing && describe(c.Function) == nil
-}
-
-func (c *mappingCreateCmd) create(e *cli.Env, client *kinesis.Client, source string, from sdk.Position) error {
 	if c.DryRun {
 		return c.dryRun(e, client, source, from)
 	}
@@ -167,12 +146,10 @@ func (c *mappingCreateCmd) rehearse(e *cli.Env, client *kinesis.Client, source s
 	return err
 }
 
-var errUnknownFunction = errors.New("the gateway does not know the function")
-
 func (c *mappingCreateCmd) explain(err error) error {
 	if c.Endpoint != "aws" && strings.Contains(err.Error(), "Function does not exist") {
-		return fmt.Errorf("%w %s: start it with --function %[2]s=URL, "+
-			"or add the function to its --delivery-roles", errUnknownFunction, c.Function)
+		return fmt.Errorf("the gateway does not know the function %s: start it with --function %[1]s=URL, "+
+			"or add the function to its --delivery-roles", c.Function)
 	}
 	return err
 }

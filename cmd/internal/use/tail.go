@@ -65,10 +65,6 @@ func (c *TailCmd) Run(e *cli.Env, command *kong.Context) error {
 	if c.Follow && c.NoFollow {
 		return cli.Usagef("--follow and --no-follow can't be used together")
 	}
-	if c.Count == 0 && cli.OriginOf(command, "limit").Rank == cli.ByFlag {
-		fmt.Fprintf(e.Stderr, "note: --limit sets the size of one GetRecords; to stop after %s, use -n %d\n",
-			text.Plural(int(c.Limit), "record"), c.Limit)
-	}
 	return c.read(e, "tail", nil)
 }
 

@@ -5,7 +5,6 @@ package mirrorcheck
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -261,9 +260,6 @@ func (m *Mirror) limitSeconds() float64 {
 
 // findTroubles adds why a mirror does not follow its source, and its recent losses. It omits a lag that an error explains.
 func (m *Mirror) findTroubles(attended bool) {
-	add := func(reason lag.Reason, do, what string, args ...any) {
-		m.Troubles = append(m.Troubles, lag.Trouble{Reason: reason, What: fmt.Sprintf(what, args...), Do: do})
-	}
 	status := "shardstream mirror status " + m.Stream
 	keep := "keep its records, which may be the only copy, with: shardstream mirror promote " + m.Stream + " --force --accept-loss unfenced; " +
 		"if you do not need them, delete the stream and create the mirror again"
@@ -273,35 +269,35 @@ func (m *Mirror) findTroubles(attended bool) {
 	old := slices.IndexFunc(m.Tables, func(t MirrorTable) bool { return t.AgeSeconds > limit && t.Error == "" })
 	switch {
 	case m.State == MirrorBroken && m.Resumable:
-		add(lag.Broken, "if the source has the copied history again: shardstream mirror update "+m.Stream+" --resume; otherwise "+keep,
+		m.addTrouble(lag.Broken, "if the source has the copied history again: shardstream mirror update "+m.Stream+" --resume; otherwise "+keep,
 			"has stopped: %s", m.Broken)
 	case m.State == MirrorBroken:
-		add(lag.Broken, keep, "has stopped permanently: %s", m.Broken)
+		m.addTrouble(lag.Broken, keep, "has stopped permanently: %s", m.Broken)
 	case m.State != MirrorCopying:
 	case m.Problem != "":
-		add(lag.Unattended, "bring back the brokers of the lease store", "has an unknown state: %s", m.Problem)
+		m.addTrouble(lag.Unattended, "bring back the brokers of the lease store", "has an unknown state: %s", m.Problem)
 	case !attended:
-		add(lag.Unattended, "start a gateway without --no-deliver whose --delivery-roles lets "+m.Role+" read "+m.Source, "is copied by no gateway")
+		m.addTrouble(lag.Unattended, "start a gateway without --no-deliver whose --delivery-roles lets "+m.Role+" read "+m.Source, "is copied by no gateway")
 	case m.Error != "":
-		add(lag.Failing, "fix the cause, and the mirror continues; if the source is lost: shardstream mirror promote "+m.Stream+" --force",
+		m.addTrouble(lag.Failing, "fix the cause, and the mirror continues; if the source is lost: shardstream mirror promote "+m.Stream+" --force",
 			"fails: %s", m.Error)
 	default:
 		if failing >= 0 {
-			add(lag.Failing, "fix the cause, or keep the last copy with: shardstream mirror release "+m.Stream+" "+m.Tables[failing].Name+" --force",
+			m.addTrouble(lag.Failing, "fix the cause, or keep the last copy with: shardstream mirror release "+m.Stream+" "+m.Tables[failing].Name+" --force",
 				"can't copy the table %s: %s", m.Tables[failing].Name, m.Tables[failing].Error)
 		}
 		if m.LagSeconds > limit && m.LagIsUnknown {
-			add(lag.Behind, "see "+status, "has an unknown lag: a shard has not reported its position for %v", length(m.LagSeconds))
+			m.addTrouble(lag.Behind, "see "+status, "has an unknown lag: a shard has not reported its position for %v", length(m.LagSeconds))
 		} else if m.LagSeconds > limit {
-			add(lag.Behind, "watch whether the lag falls: "+status+" --wait", "is %v behind its source", length(m.LagSeconds))
+			m.addTrouble(lag.Behind, "watch whether the lag falls: "+status+" --wait", "is %v behind its source", length(m.LagSeconds))
 		} else if m.SourceIsStalled {
-			add(lag.Behind, "see that mirror's problem: shardstream mirror list --endpoint SOURCE_URL", "has an unknown lag: its source is a stalled mirror")
+			m.addTrouble(lag.Behind, "see that mirror's problem: shardstream mirror list --endpoint SOURCE_URL", "has an unknown lag: its source is a stalled mirror")
 		} else if old >= 0 {
-			add(lag.Behind, "see "+status, "has a copy of the table %s that is %v old", m.Tables[old].Name, length(m.Tables[old].AgeSeconds))
+			m.addTrouble(lag.Behind, "see "+status, "has a copy of the table %s that is %v old", m.Tables[old].Name, length(m.Tables[old].AgeSeconds))
 		}
 	}
 	if n := len(m.LastGaps); n > 0 && lag.IsRecent(m.LastGaps[n-1].AtMs, m.NowMs) {
-		add(lag.Expired, "raise the source's retention; for the positions of the gaps, see "+status,
+		m.addTrouble(lag.Expired, "raise the source's retention; for the positions of the gaps, see "+status,
 			"may lack records of %s, which expired at the source before their copy", m.LastGaps[n-1].Shard)
 	}
 }

@@ -144,7 +144,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		life, end := context.WithCancel(ctx)
 		e := &cli.Env{
 			Ctx: life, Stdin: stdin, Stdout: out.stdout, Stderr: out.stderr, DirectStdout: stdout,
-			Log: logger, Build: build, JSON: hasFlag(command, "json"),
+			Log: logger, Build: build,
 		}
 		e.Metrics, e.Tracer = newMetrics(build), tracer
 		e.Metrics.MustRegister(out.metrics...)
@@ -157,11 +157,6 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	parser.Stderr = out.fatal
 	err = checkInterruption(ctx, command, err)
 	return parser.Finish(ctx, command, vfs.ExplainFull(vfs.Disk{}, err))
-}
-
-// hasFlag reports whether a flag has a value other than zero.
-func hasFlag(command *kong.Context, name string) bool {
-	return slices.ContainsFunc(command.Flags(), func(f *kong.Flag) bool { return f.Name == name && !f.Target.IsZero() })
 }
 
 // BeforeReset makes the command ignore AWS's variables if they are empty, as AWS's tools do. kong calls it.

@@ -8,11 +8,11 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
-	"regexp"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
+
+	"shardstream/internal/lazy"
 )
 
 // Day and Week have fixed lengths, also when the clocks change.
@@ -21,12 +21,7 @@ const (
 	Week = 7 * Day
 )
 
-// lazyRegexp compiles at the first use, so that the start of a process does not pay for it.
-func lazyRegexp(pattern string) func() *regexp.Regexp {
-	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(pattern) })
-}
-
-var durationPart = lazyRegexp(`^(\d+\.?\d*|\.\d+) *(\pL*) *`)
+var durationPart = lazy.Regexp(`^(\d+\.?\d*|\.\d+) *(\pL*) *`)
 
 // Duration reads a duration such as 90s, 1h30m, 7d, 1.5w or "2 hours", in any case.
 func Duration(s string) (time.Duration, error) {
@@ -112,7 +107,7 @@ func Whole(s string) (*big.Int, error) {
 	return r.Num(), nil
 }
 
-var sizeForm = lazyRegexp(`^\+?((?:\d+\.?\d*|\.\d+)(?:e\+?\d\d?)?) *(?:([kmgtp])(i?)b?|b|bytes?|)$`)
+var sizeForm = lazy.Regexp(`^\+?((?:\d+\.?\d*|\.\d+)(?:e\+?\d\d?)?) *(?:([kmgtp])(i?)b?|b|bytes?|)$`)
 
 // Size reads a number of bytes such as 4096, 64MiB, 500GB, 500Gi or 1.5GiB, in any case.
 // A unit with an i is a power of 1024, and the others are powers of 1000.

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"shardstream/internal/lazy"
 )
 
 const timeForms = `a time like 2026-01-31T12:00:00Z, "2026-01-31 12:00", 2026-01-31, 1769860800 or 10m (ago)`
@@ -86,10 +88,10 @@ func Instant(s string, zone *time.Location) (time.Time, error) {
 }
 
 var (
-	dateForm = lazyRegexp(`^(\d{4})[-/](\d\d?)[-/](\d\d?)(?:(?:T| +)(\d\d?):(\d\d)(?::(\d\d)([.,]\d+)?)?)?` +
+	dateForm = lazy.Regexp(`^(\d{4})[-/](\d\d?)[-/](\d\d?)(?:(?:T| +)(\d\d?):(\d\d)(?::(\d\d)([.,]\d+)?)?)?` +
 		` *(?:(Z|UTC|GMT)|([+-]\d\d):?(\d\d)?(?: [A-Z]+)?)?$`)
-	timeOfDay   = lazyRegexp(`^\d\d?:\d\d(:\d\d)?$`)
-	slashedDate = lazyRegexp(`^\d\d?[-/.]\d\d?[-/.](\d{4})\b`)
+	timeOfDay   = lazy.Regexp(`^\d\d?:\d\d(:\d\d)?$`)
+	slashedDate = lazy.Regexp(`^\d\d?[-/.]\d\d?[-/.](\d{4})\b`)
 )
 
 // date returns the time for the groups of dateForm.

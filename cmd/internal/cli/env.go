@@ -23,7 +23,6 @@ type Env struct {
 	Stderr io.Writer
 	Log    *slog.Logger
 	Build  BuildInfo
-	JSON   bool // the command has --json, so a program reads its output
 
 	// DirectStdout bypasses the queue behind a server's Stdout, so writes can block. It is for a writer with its own queue.
 	DirectStdout io.Writer

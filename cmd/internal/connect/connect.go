@@ -30,7 +30,7 @@ import (
 
 // EndpointFlags name a gateway, or AWS.
 type EndpointFlags struct {
-	Endpoint string `default:"http://127.0.0.1:4567" env:"SHARDSTREAM_ENDPOINT,AWS_ENDPOINT_URL_KINESIS,AWS_ENDPOINT_URL" placeholder:"URL" help:"Kinesis endpoint, or 'aws' for AWS's endpoint in the region (${default})."`
+	Endpoint string `default:"http://127.0.0.1:4567" env:"SHARDSTREAM_ENDPOINT,AWS_ENDPOINT_URL_KINESIS,AWS_ENDPOINT_URL" placeholder:"URL" help:"Kinesis endpoint${or_aws=, or 'aws' for AWS's endpoint in the region} (${default})."`
 	Region   string `default:"us-east-1" env:"SHARDSTREAM_REGION,AWS_REGION,AWS_DEFAULT_REGION" help:"AWS region to sign requests for (${default})."`
 	Profile  string `placeholder:"NAME" help:"Take the access key, the region and the endpoint from this profile of ~/.aws/config (default: AWS_PROFILE)."`
 
@@ -135,7 +135,7 @@ func (f EndpointFlags) advice() string {
 // BrokerFlags name the brokers through which a command finds the cluster.
 type BrokerFlags struct {
 	Broker  []string `default:"127.0.0.1:7070" aliases:"brokers" placeholder:"HOST:PORT" help:"gRPC addresses of brokers, repeatable or comma-separated. One reachable broker is enough (${default})."`
-	Certs   string   `placeholder:"DIR" help:"Your certificate directory from 'shardstream certs issue operator', if the cluster uses TLS."`
+	Certs   string   `placeholder:"DIR" help:"Your certificate directory from 'shardstream certs issue ${role=operator}', if the cluster uses TLS."`
 	Profile string   `placeholder:"NAME" help:"Take the brokers and the certificate directory from this profile of ~/.aws/config (default: AWS_PROFILE)."`
 
 	profile         profile

@@ -138,7 +138,8 @@ func (g Gateway) Describe(e *cli.Env, nameOrARN string) (*Description, error) {
 		noteMissing(e, "queues", err)
 	}
 	for _, q := range queues {
-		d.Queues = append(d.Queues, Queue{Name: *q.QueueName, Status: string(q.QueueStatus), Backlog: sdk.QueueBacklog(e.Ctx, g.Client, *q.QueueARN)})
+		backlog, _, _ := sdk.QueueBacklog(e.Ctx, g.Client, *q.QueueARN) // nil stands for unknown
+		d.Queues = append(d.Queues, Queue{Name: *q.QueueName, Status: string(q.QueueStatus), Backlog: backlog})
 	}
 	return d, nil
 }

@@ -3,12 +3,10 @@ package mirror
 import (
 	"context"
 	"io"
-	"strings"
 	"time"
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/mirror/api"
-	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/loss"
 	"shardstream/internal/text"
 )
@@ -63,7 +61,7 @@ func (c *createCmd) Run(e *cli.Env) error {
 	if c.All || c.WithSettings {
 		return c.createAll(e, settings)
 	}
-	m, err := c.find(e)
+	m, err := c.find(e, c.Name)
 	if err != nil {
 		return err
 	}
@@ -107,15 +105,11 @@ func (c *createCmd) settings(e *cli.Env) (s api.MirrorSettings, err error) {
 	if err != nil {
 		return s, err
 	}
-	position, err := cli.ParseFrom(c.From)
-	from := sdk.PositionOf(position)
+	from, err := cli.ParseFrom(c.From)
 	s = api.MirrorSettings{
-		Role: c.Role, Source: c.Source, Latest: from == sdk.Latest, FromMs: max(0, from.Time().UnixMilli()),
+		Role: c.Role, Source: c.Source, Latest: from.Latest, FromMs: max(0, from.At.UnixMilli()), Leases: trimTableNames(c.Leases),
 		PollMs: c.Poll.Milliseconds(), KMSKey: c.KMSKey, ShardRate: rate, CoversRole: c.All, Replace: c.Replace,
 		WithRanges: c.SaveDiverged != "", KeepProtection: c.SaveDiverged != "", Consent: loss.Consent{AcceptLoss: c.AcceptLoss},
-	}
-	for _, table := range c.Leases {
-		s.Leases = append(s.Leases, strings.TrimSpace(table))
 	}
 	return s, err
 }

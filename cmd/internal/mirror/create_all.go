@@ -99,11 +99,7 @@ func (c *createCmd) createAll(e *cli.Env, settings api.MirrorSettings) error {
 	}
 
 	if !c.DryRun {
-		names = names[:0]
-		for _, p := range plan {
-			names = append(names, p.Stream)
-		}
-		failures = append(failures, c.eachMirror(e, client, names, createWidth, "mirrored", func(ctx context.Context, i int, m api.Mirror) error {
+		failures = append(failures, c.eachMirror(e, client, streamsOf(plan), createWidth, "mirrored", func(ctx context.Context, i int, m api.Mirror) error {
 			return plan[i].carryOut(ctx, m, settings)
 		})...)
 		plan = withoutFailed(plan, failures)
@@ -214,4 +210,11 @@ func printDiverged(w io.Writer, plan []plannedMirror) {
 			}
 		}
 	}
+}
+
+func streamsOf(plan []plannedMirror) (names []string) {
+	for _, p := range plan {
+		names = append(names, p.Stream)
+	}
+	return names
 }

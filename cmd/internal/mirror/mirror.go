@@ -56,12 +56,13 @@ type mirrorWaitFlags struct {
 	cli.JSONFlag
 }
 
-func (f *mirrorFlags) find(e *cli.Env) (m api.Mirror, err error) {
-	if name, _ := control.ParseStreamARN(f.Name); !cli.ValidName(name) {
-		return m, cli.Usagef("%q: want a stream's name or ARN", f.Name)
+// find returns the mirror with a name or an ARN.
+func (f *mirrorWaitFlags) find(e *cli.Env, nameOrARN string) (m api.Mirror, err error) {
+	if name, _ := control.ParseStreamARN(nameOrARN); !cli.ValidName(name) {
+		return m, cli.Usagef("%q: want a stream's name or ARN", nameOrARN)
 	}
 	if m.Client, err = f.Gateway(e.Ctx); err == nil {
-		m.Name, err = sdk.StreamName(e.Ctx, m.Client, f.Name)
+		m.Name, err = sdk.StreamName(e.Ctx, m.Client, nameOrARN)
 	}
 	return m, err
 }
@@ -101,13 +102,6 @@ func (f *mirrorOrAllFlags) checkName(all bool) error {
 		return cli.Usagef("want a mirror's name, or --all")
 	}
 	return nil
-}
-
-func (f *mirrorOrAllFlags) find(e *cli.Env) (api.Mirror, error) {
-	one := mirrorFlags{f.Name, f.mirrorWaitFlags}
-	m, err := one.find(e)
-	f.mirrorWaitFlags = one.mirrorWaitFlags // it has learned the endpoint
-	return m, err
 }
 
 // mirrorFailure is a mirror for which a command with --all has failed.

@@ -61,7 +61,7 @@ func (c *promoteCmd) Run(e *cli.Env) error {
 	case c.All:
 		return c.promoteAll(e)
 	}
-	m, err := c.find(e)
+	m, err := c.find(e, c.Name)
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (c *promoteCmd) selected(e *cli.Env) (*kinesis.Client, []*mirrorcheck.Mirro
 	if c.All {
 		one.Client, err = c.Gateway(e.Ctx)
 	} else {
-		one, err = c.find(e)
+		one, err = c.find(e, c.Name)
 	}
 	if err != nil {
 		return nil, nil, err

@@ -30,7 +30,7 @@ Examples:
 }
 
 func (c *releaseCmd) Run(e *cli.Env) error {
-	m, err := c.find(e)
+	m, err := c.find(e, c.Name)
 	if err != nil {
 		return err
 	}

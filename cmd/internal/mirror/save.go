@@ -45,10 +45,7 @@ func (c *createCmd) skipsOlder() bool {
 
 // saveAll prints the size of either the older or the diverged records of a plan, and then saves them.
 func (c *createCmd) saveAll(e *cli.Env, client *kinesis.Client, plan []plannedMirror, older bool) error {
-	names := make([]string, len(plan))
-	for i, p := range plan {
-		names[i] = p.Stream
-	}
+	names := streamsOf(plan)
 	var records, bytes atomic.Uint64
 	failures := c.eachMirror(e, client, names, createWidth, "measured", func(ctx context.Context, i int, m api.Mirror) error {
 		for _, r := range plan[i].ranges(older) {

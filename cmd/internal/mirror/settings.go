@@ -86,11 +86,7 @@ func copiedLimitLosses(e *cli.Env, cluster control.Cluster, s *control.Target, l
 
 // copySettings runs once all mirrors exist, because a mapping can send its failure records to any of them.
 func (c *createCmd) copySettings(e *cli.Env, client *kinesis.Client, plan []plannedMirror) []mirrorFailure {
-	var names []string
-	for _, p := range plan {
-		names = append(names, p.Stream)
-	}
-	return c.eachMirror(e, client, names, createWidth, "configured", func(ctx context.Context, i int, m api.Mirror) (err error) {
+	return c.eachMirror(e, client, streamsOf(plan), createWidth, "configured", func(ctx context.Context, i int, m api.Mirror) (err error) {
 		p := &plan[i]
 		if p.settings == nil {
 			return nil

@@ -85,7 +85,7 @@ func (c *statusCmd) Run(e *cli.Env) error {
 	if len(c.AcceptLoss) > 0 && !c.Wait {
 		return cli.Usagef("--accept-loss needs --wait")
 	}
-	m, err := c.find(e)
+	m, err := c.find(e, c.Name)
 	if err != nil {
 		return err
 	}

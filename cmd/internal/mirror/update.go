@@ -18,7 +18,7 @@ type updateCmd struct {
 	RemoveLeases     []string       `env:"-" placeholder:"TABLE" help:"Stop copying these lease tables. Their copies stay, and clients can write to them."`
 	Replace          bool           `env:"-" help:"Let --add-leases replace a table that was released or exists here. This discards its checkpoints."`
 	Rate             *string        `env:"-" placeholder:"SIZE" help:"How much the copy may read from each shard in a second, such as 512KiB, or default or unlimited."`
-	Poll             *time.Duration `env:"-" placeholder:"DURATION" help:"How often to ask each shard of the source for new records, from 200ms to 1m."`
+	Poll             *time.Duration `env:"-" placeholder:"DURATION" want:"200ms to 1m" help:"How often to ask each shard of the source for new records, from 200ms to 1m."`
 	CoversRole       *bool          `env:"-" help:"Whether the status reports the role's streams that have no mirror: --covers-role=true or --covers-role=false."`
 	Resume           bool           `env:"-" help:"Continue a broken mirror whose source has the copied history again."`
 	AcceptLoss       []string       `env:"-" enum:"plaintext,policies" placeholder:"LOSS" help:"Stop following the source's encryption (plaintext), or its resource policies and deregistered consumers (policies)."`
@@ -40,7 +40,7 @@ func (c *updateCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	m, err := c.find(e)
+	m, err := c.find(e, c.Name)
 	if err != nil {
 		return err
 	}
@@ -90,9 +90,6 @@ func (c *updateCmd) change() (api.MirrorChange, error) {
 			"--accept-loss or --follow-protection")
 	}
 	if c.Poll != nil {
-		if *c.Poll < 200*time.Millisecond || *c.Poll > time.Minute {
-			return change, cli.Usagef("--poll %v: want 200ms to 1m", *c.Poll)
-		}
 		change.PollMs = new(c.Poll.Milliseconds())
 	}
 	if c.Rate != nil {

@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
 	"shardstream/admin"
 	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/control"
 	"shardstream/internal/text"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -153,9 +153,7 @@ func (f *archiveCheckFlags) check(ctx context.Context) (*archiveReport, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, name, _ := strings.Cut(f.Stream, ":"+v.Meta.Cluster.GetAccountId()+":stream/"); name != "" {
-		f.Stream = name // from an ARN
-	}
+	f.Stream = control.NameIn(v, f.Stream)
 	names := v.Meta.AllNames()
 	switch {
 	case v.Meta.Cluster.GetArchive() == nil:

@@ -8,10 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/alecthomas/kong"
-
 	"shardstream/broker/backup"
-	"shardstream/cmd/internal/advice"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/internal/bucket"
@@ -24,7 +21,7 @@ type bucketFlags struct {
 	Location       string `arg:"" help:"A directory, or s3://BUCKET/PREFIX. S3 takes its credentials and region from the AWS environment variables and profiles."`
 	S3Endpoint     string `name:"s3-endpoint" env:"SHARDSTREAM_S3_ENDPOINT" placeholder:"URL" help:"Address of an S3-compatible server (default: AWS)."`
 	S3VirtualHosts bool   `name:"s3-virtual-hosts" env:"SHARDSTREAM_S3_VIRTUAL_HOSTS" help:"Use virtual-hosted-style bucket addresses at --s3-endpoint, as Alibaba OSS and Tencent COS require."`
-	JSON           bool   `name:"json" help:"Print JSON."`
+	cli.JSONFlag
 }
 
 func (f *bucketFlags) open(e *cli.Env) (bucket.Bucket, error) {
@@ -52,26 +49,23 @@ func describeBackup(s backup.Summary) string {
 // BackupCmd is `shardstream backup`.
 type BackupCmd struct {
 	bucketFlags
-	Broker  []string      `aliases:"brokers" default:"127.0.0.1:7070" placeholder:"HOST:PORT" help:"gRPC addresses of brokers, repeatable or comma-separated (${default})."`
-	Certs   string        `placeholder:"DIR" help:"Your certificate directory from 'shardstream certs issue backup', if the cluster uses TLS."`
-	Profile string        `placeholder:"NAME" help:"Take the brokers and the certificate directory from this profile of ~/.aws/config. S3 does not use it."`
-	Keep    time.Duration `env:"-" placeholder:"DURATION" want:"at least 1h" help:"After the backup, delete this cluster's backups that are older than this, such as 7d; at least 1h (default: keep all)."`
-	Verify  bool          `env:"-" help:"Read the whole backup back, and check its checksums."`
-	DryRun  bool          `env:"-" help:"Only count what would be copied and deleted."`
+	connect.BrokerFlags `set:"role=backup"`
+
+	Keep   time.Duration `env:"-" placeholder:"DURATION" want:"at least 1h" help:"After the backup, delete this cluster's backups that are older than this, such as 7d; at least 1h (default: keep all)."`
+	Verify bool          `env:"-" help:"Read the whole backup back, and check its checksums."`
+	DryRun bool          `env:"-" help:"Only count what would be copied and deleted."`
 
 	AlertAfter  time.Duration `env:"-" default:"25h" placeholder:"DURATION" want:"at least 0" help:"The cluster raises an alert if the location gets no complete backup for this long. 0 means never (${default})."`
 	DropCluster []string      `env:"-" placeholder:"ID" help:"After a complete backup, delete all backups that this other cluster has in the location. It asks first."`
 	Forget      bool          `env:"-" help:"Make no backup. The cluster forgets the location, and raises no more alerts for it. The backups stay."`
 	cli.ConfirmFlag
-
-	resolved connect.BrokerFlags
 }
 
 func (BackupCmd) Help() string {
 	return `Copies the metadata, the records, the queues and the consumers' checkpoints while the cluster runs. Each run copies only
 the records that the location lacks, so you can run it every few minutes, and retry it after an interruption.
 
-To list the backups, run 'shardstream restore LOCATION --list'.
+To list the backups, run 'shardstream restore LOCATION --list'. --profile selects the brokers, but not the credentials for S3.
 
 If a shard is unreadable, the backup has everything else. The command then lists what is missing, and exits with status 1.
 
@@ -93,20 +87,6 @@ func (c *BackupCmd) SubcommandAdvice() string {
 }
 
 const listAdvice = "To list backups, run 'shardstream restore LOCATION --list'"
-
-// AfterApply is called by kong.
-func (c *BackupCmd) AfterApply(command *kong.Context) error {
-	c.resolved = connect.BrokerFlags{Broker: c.Broker, Certs: c.Certs, Profile: c.Profile}
-	err := c.resolved.AfterApply(command)
-	c.Broker, c.Certs = c.resolved.Broker, c.resolved.Certs
-	return err
-}
-
-// CheckProfile implements connect.Command.
-func (c *BackupCmd) CheckProfile() error { return c.resolved.CheckProfile() }
-
-// AdviceTarget implements connect.Command.
-func (c *BackupCmd) AdviceTarget() advice.Target { return c.resolved.AdviceTarget() }
 
 type backupReport struct {
 	backup.Result
@@ -157,7 +137,7 @@ func (c *BackupCmd) Run(e *cli.Env) (err error) {
 		if err := backup.Forget(e.Ctx, cluster, location); err != nil {
 			return err
 		}
-		return c.print(e, map[string]string{"forgotten": location}, "the cluster has forgotten "+location)
+		return c.Printf(e, map[string]string{"forgotten": location}, "the cluster has forgotten %s", location)
 	}
 	if !c.JSON && !c.DryRun {
 		fmt.Fprintf(e.Stderr, "backing up the cluster at %s to %s\n", strings.Join(c.Broker, ","), location)
@@ -170,7 +150,7 @@ func (c *BackupCmd) Run(e *cli.Env) (err error) {
 		}
 	}
 	if report.Name != "" {
-		err = cmp.Or(err, c.print(e, report, report.lines...))
+		err = cmp.Or(err, c.Printf(e, report, "%s", strings.Join(report.lines, "\n")))
 	}
 	return err
 }
@@ -289,8 +269,4 @@ func describeOmissions(s backup.Summary) (lines []string) {
 		lines = append(lines, "INCOMPLETE: the backup lacks "+omission.String())
 	}
 	return lines
-}
-
-func (f *bucketFlags) print(e *cli.Env, report any, lines ...string) error {
-	return cli.JSONFlag{JSON: f.JSON}.Printf(e, report, "%s", strings.Join(lines, "\n"))
 }

@@ -34,7 +34,7 @@ type ClusterCmd struct {
 
 type clusterMembersCmd struct {
 	connect.BrokerFlags
-	JSON bool `name:"json" help:"Print JSON."`
+	cli.JSONFlag
 }
 
 func (clusterMembersCmd) Help() string {
@@ -66,7 +66,7 @@ func (c *clusterMembersCmd) Run(e *cli.Env) error {
 		return err
 	}
 	rows := memberRows(v)
-	return cli.JSONFlag{JSON: c.JSON}.Print(e, map[string]any{"cluster": v.Meta.Cluster.GetId(), "members": rows}, func(table io.Writer) {
+	return c.Print(e, map[string]any{"cluster": v.Meta.Cluster.GetId(), "members": rows}, func(table io.Writer) {
 		fmt.Fprintln(table, "NODE\tSTATE\tGOSSIP\tRAFT\tZONE\tGRPC\tRAFT ADDRESS\tGOSSIP ADDRESS\tHTTP")
 		for _, r := range rows {
 			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", r.Node, cli.Dash(r.State), cli.Dash(r.Gossip), cli.Dash(r.Role),

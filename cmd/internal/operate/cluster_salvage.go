@@ -37,7 +37,7 @@ type salvageCmd struct {
 	KMSKeyring  string `name:"kms-keyring" placeholder:"FILE" help:"For encrypted streams: the gateways' keyring."`
 	KMSEndpoint string `name:"kms-endpoint" placeholder:"URL" help:"For encrypted streams: the gateways' key service, or 'aws'."`
 	KMSRegion   string `name:"kms-region" placeholder:"REGION" help:"Region of AWS KMS (default: from the environment or the AWS profile)."`
-	JSON        bool   `name:"json" help:"Print JSON."`
+	cli.JSONFlag
 }
 
 func (salvageCmd) Help() string {
@@ -71,7 +71,7 @@ func (c *salvageCmd) Run(e *cli.Env) error {
 	if c.Node != "" && len(report.Copies) == 0 && v.Meta.Broker(c.Node) == nil {
 		return cli.Usagef("--node %s: there is no such broker", c.Node)
 	}
-	talk := cli.Env{Ctx: e.Ctx, Stdin: e.Stdin, Stdout: cli.JSONFlag{JSON: c.JSON}.Notes(e), Stderr: e.Stderr}
+	talk := cli.Env{Ctx: e.Ctx, Stdin: e.Stdin, Stdout: c.Notes(e), Stderr: e.Stderr}
 	if err = c.salvage(&talk, v, &report); c.JSON {
 		return errors.Join(err, cli.PrintJSON(e.Stdout, report))
 	}

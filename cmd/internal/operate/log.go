@@ -23,8 +23,8 @@ type LogCmd struct {
 }
 
 type logVerifyCmd struct {
-	Dir  string `arg:"" help:"Data directory, as given to --data-dir."`
-	JSON bool   `name:"json" help:"Print JSON."`
+	Dir string `arg:"" help:"Data directory, as given to --data-dir."`
+	cli.JSONFlag
 }
 
 func (logVerifyCmd) Help() string {
@@ -89,7 +89,7 @@ func (c *logVerifyCmd) print(e *cli.Env, r *recordlog.VerifyReport) error {
 			After: text.Time(d.AfterMs), Before: text.Time(d.BeforeMs), File: d.File, Position: d.Pos, Reason: d.Reason,
 		})
 	}
-	return cli.JSONFlag{JSON: c.JSON}.Print(e, out, out.show)
+	return c.Print(e, out, out.show)
 }
 
 func (out verifyReport) show(w io.Writer) {

@@ -150,7 +150,7 @@ func (c *RestoreCmd) Run(e *cli.Env) error {
 	if k.Encrypted() {
 		lines = append(lines, "Some streams are encrypted: give the gateways the previous cluster's keyring or key service.")
 	}
-	return c.print(e, report, lines...)
+	return c.Printf(e, report, "%s", strings.Join(lines, "\n"))
 }
 
 // restoreLosses returns the reasons why a restore would lack records. A backup cannot count the records that it never read.
@@ -226,7 +226,7 @@ func (c *RestoreCmd) list(e *cli.Env, b bucket.Bucket) error {
 	if !alike && !c.JSON {
 		_ = printBackups(e.Stderr, entries) // the names alone would mislead
 	}
-	return c.print(e, names, names...)
+	return c.Printf(e, names, "%s", strings.Join(names, "\n"))
 }
 
 func printBackups(w io.Writer, entries []backup.Entry) error {

@@ -31,7 +31,7 @@ type SupportBundleCmd struct {
 	Gateway  []string      `placeholder:"URL" help:"Kinesis endpoints of gateways to include, repeatable or comma-separated. Name each gateway, not a load balancer."`
 	Region   string        `default:"us-east-1" env:"SHARDSTREAM_REGION,AWS_REGION,AWS_DEFAULT_REGION" help:"AWS region to sign requests to the gateways for (${default})."`
 	Output   string        `short:"o" env:"-" placeholder:"FILE" help:"File to create, or - for stdout (default: shardstream-support-TIME.tar.gz)."`
-	Duration time.Duration `default:"5s" env:"-" help:"Length of the CPU profiles, and time between the two readings of the metrics; at most 10s (${default})."`
+	Duration time.Duration `default:"5s" env:"-" want:"0s to 10s" help:"Length of the CPU profiles, and time between the two readings of the metrics; at most 10s (${default})."`
 	cli.JSONFlag
 }
 
@@ -49,9 +49,6 @@ Examples:
 }
 
 func (c *SupportBundleCmd) Run(e *cli.Env) (err error) {
-	if c.Duration < 0 || c.Duration > support.MaxDuration {
-		return cli.Usagef("--duration %v: want 0s to %v", c.Duration, support.MaxDuration)
-	}
 	if c.Output == "-" && c.JSON {
 		return cli.Usagef("--json needs stdout: give --output a file")
 	}

@@ -93,7 +93,7 @@ func lacksCredentials(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "get identity: ")
 }
 
-// adviser is an HTTP client that marks the errors of connections that it can't open, and names their fixes.
+// adviser is an HTTP client that names the fixes for connections that it can't open.
 type adviser struct {
 	kinesis.HTTPClient
 	advice    string
@@ -102,29 +102,21 @@ type adviser struct {
 
 func (a *adviser) Do(r *http.Request) (*http.Response, error) {
 	response, err := a.HTTPClient.Do(r)
-	switch network, ok := errors.AsType[*net.OpError](err); {
+	switch network, _ := errors.AsType[*net.OpError](err); {
 	case err == nil:
 		a.responded.Store(true)
-	case ok && network.Op == "dial":
-		err = &unreachable{err, strings.TrimSuffix(fmt.Sprintf("can't reach the endpoint: %v; %s", network, a.advice), "; ")}
+	case IsUnreachable(err):
+		err = &advisedError{err, strings.TrimSuffix(fmt.Sprintf("can't reach the endpoint: %v; %s", network, a.advice), "; ")}
 	case !a.responded.Load():
 		err = ExplainConnection(err, r.URL)
 	}
 	return response, err
 }
 
-type unreachable struct {
-	cause error
-	text  string
-}
-
-func (u *unreachable) Error() string { return u.text }
-func (u *unreachable) Unwrap() error { return u.cause }
-
 // IsUnreachable reports whether a call failed because it could not connect.
 func IsUnreachable(err error) bool {
-	_, ok := errors.AsType[*unreachable](err)
-	return ok
+	network, ok := errors.AsType[*net.OpError](err)
+	return ok && network.Op == "dial"
 }
 
 // FewAttempts limits the retries of a call, so that the user soon hears of a wrong or unreachable
@@ -166,9 +158,6 @@ func PlainError(err error) error {
 	}
 	if advised, ok := errors.AsType[*advisedError](err); ok {
 		return advised
-	}
-	if u, ok := errors.AsType[*unreachable](err); ok {
-		return u
 	}
 	if network, ok := errors.AsType[*net.OpError](err); ok {
 		return fmt.Errorf("can't reach the endpoint: %w", network)

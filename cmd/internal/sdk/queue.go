@@ -108,3 +108,6 @@ func (q *Queue) Delete(ctx context.Context) error {
 	}
 	return awaitGone(ctx, "queue", q.describe)
 }
+
+// Client returns the client that has found the queue.
+func (q *Queue) Client() *kinesis.Client { return q.client }

@@ -44,7 +44,7 @@ type BrokerCmd struct {
 	Advertise string `placeholder:"HOST" help:"Hostname or address by which other nodes reach this one, without a port (default: the address it listens on, or else an address of this machine that the nodes in --join can reach)."`
 
 	Join            []string  `placeholder:"HOST:PORT" help:"Gossip addresses of other nodes, repeatable or comma-separated. One reachable node is enough. A DNS name stands for all its addresses. The node keeps trying."`
-	BootstrapExpect int       `placeholder:"N" help:"Form a new cluster when N nodes without a cluster have found each other. Give all N nodes the same number. If a cluster exists, the node joins it and ignores this flag."`
+	BootstrapExpect int       `placeholder:"N" want:"at least 0" help:"Form a new cluster when N nodes without a cluster have found each other. Give all N nodes the same number. If a cluster exists, the node joins it and ignores this flag."`
 	GossipKeyFile   string    `type:"existingfile" placeholder:"FILE" help:"Gossip encryption keys, one per line: 16, 24 or 32 bytes in hex or base64. The first key encrypts, all keys decrypt. Changes take effect within a second (default: gossip.key in --certs)."`
 	TLSMode         mtls.Mode `name:"tls-mode" enum:"accept,prefer,require" default:"require" help:"Moves a running cluster to mTLS (--certs) in three rolling restarts: accept (also accept TLS), prefer (also connect with TLS), require (reject connections without TLS)."`
 
@@ -231,9 +231,6 @@ func (c *BrokerCmd) config(e *cli.Env) (broker.Config, error) {
 		return cfg, fmt.Errorf("--advertise %s: want a host without a port; the ports are those that the node listens on", c.Advertise)
 	}
 	cfg.KeepDeleted, cfg.AcknowledgeTwo = c.KeepDeleted, c.Acknowledge == "two"
-	if c.BootstrapExpect < 0 {
-		return cfg, fmt.Errorf("--bootstrap-expect %d: want the number of nodes that form the cluster together", c.BootstrapExpect)
-	}
 	if len(c.Join) == 0 && c.BootstrapExpect == 0 {
 		if _, err := os.Stat(c.DataDir); errors.Is(err, os.ErrNotExist) {
 			return cfg, cli.Usagef("a new node needs --join (to find the others), --bootstrap-expect (to form a cluster), or both; " +
@@ -326,7 +323,7 @@ type storageFlags struct {
 
 	ShardLimits   string        `enum:"aws,off" default:"off" help:"Enforce AWS's limits per shard and second (aws): 1 MiB and 1,000 records written, 2 MiB read, five calls of GetRecords and of GetShardIterator. The shard leader counts the traffic of all gateways. Give all brokers the same value."`
 	TailCache     int64         `default:"67108864" placeholder:"BYTES" help:"Memory for recent records (${default})."`
-	DiskHighWater int           `default:"80" placeholder:"PERCENT" help:"Disk usage, from 20 to 90, above which archived records leave the disk early, and shards go to other brokers. Give all brokers the same value (${default})."`
+	DiskHighWater int           `default:"80" placeholder:"PERCENT" want:"20 to 90" help:"Disk usage, from 20 to 90, above which archived records leave the disk early, and shards go to other brokers. Give all brokers the same value (${default})."`
 	ScrubInterval time.Duration `default:"168h" help:"How often the node reads and verifies all stored records. The node spreads the reads over this time, across restarts."`
 
 	Archive string `placeholder:"LOCATION" help:"Tiered storage: move older records to s3://BUCKET/PREFIX, or to a directory that all brokers share. S3 takes its credentials and region from the AWS environment variables and profiles. Give all brokers the same value. Off when empty."`
@@ -334,7 +331,7 @@ type storageFlags struct {
 	ArchiveAfter time.Duration `default:"24h" placeholder:"TIME" help:"How long records stay on the brokers' disks with --archive. Streams whose retention is not longer are not archived (${default})."`
 	ArchiveCache int64         `default:"268435456" placeholder:"BYTES" help:"Memory for readers of archived records. Each shard that is being read needs 8 MiB here or in --archive-disk-cache (${default})."`
 
-	ArchiveDiskCache int64 `default:"68719476736" placeholder:"BYTES" help:"Disk space for readers of archived records that do not fit into --archive-cache. It takes at most half of the free space, and shrinks as the disk fills. 0 turns it off (${default})."`
+	ArchiveDiskCache int64 `default:"68719476736" placeholder:"BYTES" want:"at least 0" help:"Disk space for readers of archived records that do not fit into --archive-cache. It takes at most half of the free space, and shrinks as the disk fills. 0 turns it off (${default})."`
 
 	ArchiveWhenFull bool `help:"Above --disk-high-water, also archive the streams that --archive-after leaves out. Give all brokers the same value."`
 
@@ -350,9 +347,6 @@ func (f *storageFlags) config(e *cli.Env) (broker.Config, error) {
 		OnDemand: ondemand.Rules{SplitRate: o.SplitRate, MaxShards: o.MaxShards, PeakWindow: o.PeakWindow, Quiet: o.Quiet, Interval: o.Interval},
 		Version:  e.Build.Short(), Logger: e.Log, Account: f.AccountID, HoldUpgrade: f.HoldUpgrade,
 		HighWater: float64(f.DiskHighWater) / 100, MemoryLimit: f.memoryLimit, DedupMemory: f.dedupMemory, ArchiveDiskCache: f.ArchiveDiskCache,
-	}
-	if f.DiskHighWater < 20 || f.DiskHighWater > 90 {
-		return cfg, cli.Usagef("--disk-high-water %d: want a percentage from 20 to 90", f.DiskHighWater)
 	}
 	if err := cli.CheckAccount(f.AccountID); err != nil {
 		return cfg, err
@@ -375,8 +369,6 @@ func (f *storageFlags) archive(logger *slog.Logger) (cfg archive.Config, err err
 		return cfg, nil
 	case f.ArchiveAfter <= 0:
 		return cfg, fmt.Errorf("--archive-after %v: want a time above zero, such as 24h", f.ArchiveAfter)
-	case f.ArchiveDiskCache < 0:
-		return cfg, cli.Usagef("--archive-disk-cache %d: want a size, or 0 for none", f.ArchiveDiskCache)
 	case f.ArchiveCache < memplan.MinArchiveCache:
 		return cfg, fmt.Errorf("--archive-cache %s: want at least 32MiB", values.FormatSize(f.ArchiveCache))
 	case f.ArchiveAfter < stream.RepeatWindow:

@@ -25,7 +25,6 @@ import (
 	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/faults"
 	"shardstream/gateway/rejections"
-	"shardstream/gateway/tails"
 	"shardstream/internal/mtls"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -59,7 +58,7 @@ type gatewayFlags struct {
 	MaxConnections int           `placeholder:"N" help:"Maximum number of client connections. Further clients replace idle connections, or wait (default: 20000, or fewer under a memory limit)."`
 	CORSOrigin     []string      `name:"cors-origin" placeholder:"ORIGIN" help:"Let web pages of these origins call the API, such as https://app.example.com. '*' allows all, as AWS does (default: none)."`
 
-	FanOutInterval time.Duration `default:"100ms" help:"Time between the events of a busy fan-out subscription. Raise it if consumers need longer for each batch. 0 gives the lowest latency. At most 2s."`
+	FanOutInterval time.Duration `default:"100ms" want:"0s to 2s" help:"Time between the events of a busy fan-out subscription. Raise it if consumers need longer for each batch. 0 gives the lowest latency. At most 2s."`
 
 	memoryLimit, processMemory int64 // see fitMemory
 }
@@ -167,9 +166,6 @@ func (p *kinesisPort) configure(
 		if !cli.ValidName(strings.NewReplacer("*", "x", "?", "x").Replace(pattern)) {
 			return cli.Usagef("--stream-metrics %q: want a stream's name, which may contain * and ?", pattern)
 		}
-	}
-	if f.FanOutInterval < 0 || f.FanOutInterval > tails.MaxInterval {
-		return cli.Usagef("--fan-out-interval %v: want a duration from 0 to %v", f.FanOutInterval, tails.MaxInterval)
 	}
 	service := connect.KeyService{Keyring: f.KMSKeyring, Endpoint: f.KMSEndpoint, Region: f.KMSRegion, DefaultKey: f.KMSDefaultKey}
 	keys, err := service.Open(e.Ctx, p.ownKeyring, e.Log)

@@ -18,7 +18,7 @@ import (
 
 // PlaygroundCmd is `shardstream playground`: a cluster on this machine.
 type PlaygroundCmd struct {
-	Nodes         int    `default:"3" placeholder:"N" help:"Number of brokers (${default})."`
+	Nodes         int    `default:"3" placeholder:"N" want:"1 to 50" help:"Number of brokers (${default})."`
 	Dir           string `default:"./shardstream-playground" placeholder:"DIR" help:"Directory for data, logs and process ids. The data is still there after a restart (${default})."`
 	BasePort      int    `default:"7100" placeholder:"PORT" help:"Node i listens on this port plus 10*i (gRPC) and on the next three ports (raft, gossip, HTTP) (${default})."`
 	GatewayListen string `name:"gateway-listen" default:"127.0.0.1:4567" placeholder:"HOST:PORT" help:"Address of the Kinesis API (${default}). No gateway when empty."`
@@ -42,13 +42,8 @@ Examples:
   shardstream cluster status --watch`
 }
 
-const maxPlayground = 50
-
 func (c *PlaygroundCmd) Run(e *cli.Env) error {
-	switch {
-	case c.Nodes < 1 || c.Nodes > maxPlayground:
-		return cli.Usagef("--nodes %d: want 1 to %d", c.Nodes, maxPlayground)
-	case c.BasePort < 1 || c.BasePort+10*c.Nodes+3 > 65535:
+	if c.BasePort < 1 || c.BasePort+10*c.Nodes+3 > 65535 {
 		return cli.Usagef("--base-port %d: the ports up to %d would be used, and 65535 is the last one", c.BasePort, c.BasePort+10*c.Nodes+3)
 	}
 	if err := cli.CheckAccount(c.AccountID); err != nil {

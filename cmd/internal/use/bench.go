@@ -8,7 +8,6 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"shardstream/cmd/internal/advice"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/discard"
@@ -51,19 +50,17 @@ Examples:
 }
 
 type benchTarget struct {
-	Endpoint   string `default:"http://127.0.0.1:4567" env:"SHARDSTREAM_ENDPOINT,AWS_ENDPOINT_URL_KINESIS,AWS_ENDPOINT_URL" placeholder:"URL" help:"Kinesis endpoint (${default})."`
-	Region     string `default:"us-east-1" env:"SHARDSTREAM_REGION,AWS_REGION,AWS_DEFAULT_REGION" help:"Region to sign for (${default})."`
-	Profile    string `placeholder:"NAME" help:"Take the region and the endpoint from this profile of ~/.aws/config, and sign with its key."`
+	connect.EndpointFlags `set:"or_aws="`
+
 	Sign       bool   `help:"Sign every request with the AWS credentials of the environment (default: only if the endpoint checks signatures)."`
 	Insecure   bool   `help:"Trust any certificate of an https endpoint."`
 	StreamName string `name:"stream" default:"shardstream-bench" help:"Stream to use. If it does not exist, it is created and deleted at the end (${default})."`
-	Shards     int    `default:"4" help:"Number of shards if the stream is created (${default})."`
+	Shards     int    `default:"4" want:"at least 1" help:"Number of shards if the stream is created (${default})."`
 	Auto       bool   `help:"Give a created stream the record distribution AUTO, and put records without keys."`
 	Keep       bool   `help:"Keep a stream that was created."`
 	JSON       bool   `name:"json" help:"Print the result as JSON."`
 	cli.ConfirmFlag
 
-	resolved  connect.EndpointFlags
 	signIsSet bool // distinguishes --sign=false from the default
 }
 
@@ -73,19 +70,8 @@ const benchStream = "shardstream-bench"
 // AfterApply is called by kong.
 func (f *benchTarget) AfterApply(command *kong.Context) error {
 	f.signIsSet = cli.OriginOf(command, "sign").Rank != cli.ByDefault
-	f.resolved = connect.EndpointFlags{Endpoint: f.Endpoint, Region: f.Region, Profile: f.Profile}
-	err := f.resolved.AfterApply(command)
-	f.Endpoint, f.Region = f.resolved.Endpoint, f.resolved.Region
-	return err
+	return f.EndpointFlags.AfterApply(command)
 }
-
-// CheckProfile implements connect.Command.
-func (f *benchTarget) CheckProfile() error {
-	return f.resolved.CheckProfile()
-}
-
-// AdviceTarget implements connect.Command.
-func (f *benchTarget) AdviceTarget() advice.Target { return f.resolved.AdviceTarget() }
 
 // confirmPuts asks before bench puts into a stream that others may use.
 func (f *benchTarget) confirmPuts(e *cli.Env, s *bench.Stream) error {
@@ -100,7 +86,7 @@ func (f *benchTarget) confirmPuts(e *cli.Env, s *bench.Stream) error {
 func (f *benchTarget) discardRecords(e *cli.Env) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(e.Ctx), 30*time.Second)
 	defer cancel()
-	gateway, err := f.resolved.Client(ctx)
+	gateway, err := f.Client(ctx)
 	if err == nil {
 		err = sdk.TrimAll(ctx, gateway, f.StreamName, f.Insecure)
 	}
@@ -137,14 +123,11 @@ func (f *benchTarget) measure(e *cli.Env, run measurement) error {
 }
 
 func (f *benchTarget) measureUnasked(e *cli.Env, run measurement) (err error) {
-	if err := f.resolved.Err(); err != nil {
+	if err := f.Err(); err != nil {
 		return err
 	}
-	if f.StreamName, err = f.resolved.ResolveStream(e, f.StreamName); err != nil {
+	if f.StreamName, err = f.ResolveStream(e, f.StreamName); err != nil {
 		return err
-	}
-	if f.Shards < 1 {
-		return cli.Usagef("--shards %d: want at least 1", f.Shards)
 	}
 	s, err := f.open(e)
 	if err != nil {

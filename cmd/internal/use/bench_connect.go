@@ -64,7 +64,7 @@ func (f *benchTarget) credentials(e *cli.Env) (aws.CredentialsProvider, error) {
 		cfg, err := sdk.LoadConfig(e.Ctx, config.WithRegion(f.Region))
 		return cfg.Credentials, err
 	}
-	signer, err := f.resolved.Client(e.Ctx)
+	signer, err := f.Client(e.Ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -67,7 +67,7 @@ func (f *consumerFlags) mappingsNamed(e *cli.Env, name string) (ids []string) {
 
 type consumersListCmd struct {
 	consumerFlags
-	JSON bool `name:"json" help:"Print JSON."`
+	cli.JSONFlag
 }
 
 func (consumersListCmd) Help() string {
@@ -87,13 +87,13 @@ func (c *consumersListCmd) Run(e *cli.Env) error {
 		n.Shards = nil
 	}
 	show := func(w io.Writer) { printConsumers(w, list) }
-	return errors.Join(err, cli.JSONFlag{JSON: c.JSON}.Print(e, map[string]any{"consumers": list}, show))
+	return errors.Join(err, c.Print(e, map[string]any{"consumers": list}, show))
 }
 
 type consumersDescribeCmd struct {
 	Name string `arg:"" help:"A name from 'shardstream consumers list', or the function or ARN of a mapping."`
 	consumerFlags
-	JSON bool `name:"json" help:"Print JSON."`
+	cli.JSONFlag
 }
 
 func (consumersDescribeCmd) Help() string {
@@ -117,7 +117,7 @@ func (c *consumersDescribeCmd) Run(e *cli.Env) error {
 		return err
 	}
 	show := func(w io.Writer) { printConsumers(w, list) }
-	err = errors.Join(err, cli.JSONFlag{JSON: c.JSON}.Print(e, map[string]any{"consumers": list}, show))
+	err = errors.Join(err, c.Print(e, map[string]any{"consumers": list}, show))
 	if c.JSON {
 		return err
 	}

@@ -71,7 +71,7 @@ type mappingCreateCmd struct {
 	connect.EndpointFlags
 	Paused bool `env:"-" help:"Make no calls until 'shardstream mapping resume'."`
 	DryRun bool `env:"-" help:"Create nothing. Show how many of the newest records would pass the filters, and why the others would not."`
-	Last   int  `env:"-" placeholder:"N" help:"With --dry-run, how many records to try, up to 100000 (default: 1000)."`
+	Last   int  `env:"-" placeholder:"N" want:"1 to 100000" help:"With --dry-run, how many records to try, up to 100000 (default: 1000)."`
 
 	BatchSize      int           `default:"100" env:"-" placeholder:"N" want:"1 to 10000" help:"Maximum number of records in one call, up to 10000 (${default})."`
 	BatchWindow    time.Duration `env:"-" placeholder:"DURATION" want:"whole seconds from 0s to 5m" help:"How long to wait for a full batch, up to 5m (default: do not wait)."`
@@ -79,7 +79,7 @@ type mappingCreateCmd struct {
 	Filter         []string      `sep:"none" env:"-" placeholder:"PATTERN" help:"Pass only the records that match this JSON pattern. Repeat the flag for alternatives."`
 	TumblingWindow time.Duration `env:"-" placeholder:"DURATION" want:"whole seconds from 0s to 15m" help:"Pass a state from call to call within windows of this length, up to 15m."`
 
-	Retries         *int          `env:"-" placeholder:"N" help:"Discard a batch after this many retries (default: no limit)."`
+	Retries         *int          `env:"-" placeholder:"N" want:"0 to 10000" help:"Discard a batch after this many retries (default: no limit)."`
 	MaxAge          time.Duration `env:"-" placeholder:"DURATION" want:"whole seconds from 1m to 7d" help:"Discard the records that are older than this, from 1m to 168h (default: no limit)."`
 	Bisect          bool          `env:"-" help:"Split a failed batch in two, to find the record that fails."`
 	PartialFailures bool          `env:"-" help:"Read batchItemFailures in the function's response (ReportBatchItemFailures)."`
@@ -155,13 +155,8 @@ func (c *mappingCreateCmd) explain(err error) error {
 }
 
 func (c *mappingCreateCmd) check() error {
-	switch {
-	case c.Last != 0 && !c.DryRun:
+	if c.Last != 0 && !c.DryRun {
 		return cli.Usagef("--last goes with --dry-run; --from sets where a mapping starts")
-	case c.Last < 0 || c.Last > sdk.MaxLast:
-		return cli.Usagef("--last %d: want 1 to %d", c.Last, sdk.MaxLast)
-	case c.Retries != nil && (*c.Retries < 0 || *c.Retries > 10_000):
-		return cli.Usagef("--retries %d: want 0 to 10000; omit the flag for no limit", *c.Retries)
 	}
 	return checkFailureDestination(c.OnFailure)
 }

@@ -59,7 +59,7 @@ type keyFlags struct {
 	KeyJSON      string         `name:"key-json" env:"-" placeholder:"PATH" xor:"key" help:"Use the value at this path as the partition key, such as user.id. Implies --format json."`
 	KeyColumn    string         `env:"-" placeholder:"NAME" xor:"key" help:"Use the cell in this column as the partition key. Implies --format csv."`
 	PartitionKey string         `aliases:"key" placeholder:"KEY" xor:"key" help:"One partition key for all lines: they keep their order, in one shard."`
-	KeyField     int            `placeholder:"N" xor:"key" help:"Use the Nth field of a line, or the Nth column of CSV, as the partition key, counted from 1."`
+	KeyField     int            `placeholder:"N" xor:"key" want:"at least 1" help:"Use the Nth field of a line, or the Nth column of CSV, as the partition key, counted from 1."`
 	KeySeparator string         `placeholder:"TEXT" help:"Separator between the fields of a line; '\\t' is a tab. If empty, any white space."`
 	KeyRegexp    *regexp.Regexp `placeholder:"RE" xor:"key" help:"Use the match of this expression's first group as the partition key, or the whole match if it has no group."`
 	KeyRandom    bool           `xor:"key" help:"Use a random partition key for each line: the most even spread, but no order."`
@@ -235,8 +235,6 @@ func (c *PutCmd) checkKeyFlags(format string) error {
 	switch {
 	case format == input.Export && c.keyFlags != (keyFlags{}):
 		return cli.Usagef("--format export keeps the partition key of each record: leave out the key option")
-	case c.KeyField < 0:
-		return cli.Usagef("--key-field %d: fields are counted from 1", c.KeyField)
 	case c.KeySeparator != "" && c.KeyField == 0:
 		return cli.Usagef("--key-separator goes with --key-field; for CSV, use --separator")
 	case c.KeyJSON != "" && format != input.JSON:

@@ -17,6 +17,7 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/parallel"
 	"shardstream/internal/text"
 )
 
@@ -79,7 +80,7 @@ type queueRow struct {
 
 type queueListCmd struct {
 	connect.EndpointFlags
-	JSON bool `name:"json" help:"Print JSON."`
+	cli.JSONFlag
 }
 
 func (queueListCmd) Help() string {
@@ -110,7 +111,8 @@ func (c *queueListCmd) Run(e *cli.Env) error {
 		}
 		rows = append(rows, r)
 	}
-	if err := addBacklogs(e.Ctx, c.EndpointFlags, rows...); err != nil {
+	parallel.Each(rows, askedAtOnce, func(_ int, r *queueRow) { r.setBacklog(e.Ctx, client) })
+	if err := e.Ctx.Err(); err != nil {
 		return err
 	}
 	const header = "NAME\tSTATUS\tSTREAM\t" + backlogColumns + "\tCREATED\tARN"
@@ -127,7 +129,7 @@ func (c *queueListCmd) Run(e *cli.Env) error {
 
 type queueDescribeCmd struct {
 	queueFlags
-	JSON bool `name:"json" help:"Print JSON."`
+	cli.JSONFlag
 }
 
 func (queueDescribeCmd) Help() string {
@@ -171,10 +173,8 @@ func (c *queueDescribeCmd) Run(e *cli.Env) error {
 		return err
 	}
 	d := detailsOf(q)
-	if err := addBacklogs(e.Ctx, c.EndpointFlags, &d.queueRow); err != nil {
-		return err
-	}
-	return cli.JSONFlag{JSON: c.JSON}.Print(e, d, d.print)
+	d.setBacklog(e.Ctx, q.Client())
+	return cmp.Or(c.Print(e, d, d.print), e.Ctx.Err())
 }
 
 func (d queueDetails) print(w io.Writer) {
@@ -288,7 +288,7 @@ func (c *queueDeleteCmd) loss(e *cli.Env, q *sdk.Queue) string {
 	row := detailsOf(q).queueRow
 	loss := fmt.Sprintf("This permanently deletes queue %s at %s, with its acknowledgements and its list of dead letters", row.Name, c.Endpoint)
 	if !c.Yes {
-		_ = addBacklogs(e.Ctx, c.EndpointFlags, &row) // the question works without the backlog
+		row.setBacklog(e.Ctx, q.Client())
 	}
 	if b := row.Backlog; b != nil && !b.Incomplete {
 		loss += fmt.Sprintf(". It has %s and %s", text.Plural(b.Visible+b.InFlight, "unacknowledged record"), text.Plural(b.Dead, "dead letter"))

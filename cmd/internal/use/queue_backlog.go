@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
 	"shardstream/admin/lag"
 	"shardstream/cmd/internal/cli"
-	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
-	"shardstream/internal/parallel"
 	"shardstream/internal/text"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -61,20 +61,12 @@ func (b *backlogRow) oldest() string {
 	return s
 }
 
-// addBacklogs sets the backlog and the problem of the queues for which the endpoint reports it.
-func addBacklogs(ctx context.Context, f connect.EndpointFlags, rows ...*queueRow) error {
-	if f.Endpoint == "aws" {
-		return nil
+// setBacklog sets the backlog and the problem, if the endpoint reports them.
+func (r *queueRow) setBacklog(ctx context.Context, client *kinesis.Client) {
+	if client.Options().BaseEndpoint == nil { // AWS
+		return
 	}
-	client, err := f.Client(ctx)
-	if err != nil {
-		return err
-	}
-	parallel.Each(rows, askedAtOnce, func(_ int, r *queueRow) { r.setBacklog(sdk.QueueState(ctx, client, r.ARN)) })
-	return ctx.Err()
-}
-
-func (r *queueRow) setBacklog(backlog *pb.Backlog, troubles []lag.Trouble) {
+	backlog, troubles, _ := sdk.QueueBacklog(ctx, client, r.ARN) // nil stands for unknown
 	r.Standby = backlog.GetStandby()
 	r.FurthestBehind = lag.FurthestBehind(lag.QueueShards(backlog))
 	r.Backlog, r.Troubles = backlogOf(backlog), troubles

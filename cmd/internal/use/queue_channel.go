@@ -38,8 +38,8 @@ func (f sourceFlags) source(e *cli.Env, command *kong.Context) (stream string, f
 	case f.Standby && cli.OriginOf(command, "from").Rank == cli.ByDefault:
 		f.From = "trim-horizon"
 	}
-	from, err = parsePosition(f.From)
-	return stream, from, err
+	position, err := cli.ParseFrom(f.From)
+	return stream, sdk.PositionOf(position), err
 }
 
 // awaitSource returns the ARN of the stream when it is ready. It refuses a standby that the endpoint would make active, and

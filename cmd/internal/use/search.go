@@ -71,14 +71,14 @@ func (c *SearchCmd) search(e *cli.Env, counts *recordfilter.Histogram) error {
 		Text: c.Text, Regexp: c.Regexp, Where: c.Where, Pattern: c.Pattern, Sequence: c.Sequence,
 		JSON: c.JSON || c.Format == "json", Count: c.Count, GiveUpAfter: c.GiveUpAfter, Log: e.Stderr, Quiet: c.Quiet, Counts: counts,
 	}
-	from, err := parseStart(c.From)
+	from, err := cli.ParsePosition("--from", c.From)
 	switch {
 	case err != nil:
 		return err
-	case from == sdk.Latest:
+	case from.Latest:
 		return cli.Usagef("--from %s: search reads stored records; add --follow, or use 'shardstream tail' for new ones", c.From)
 	}
-	s.From = from.Time()
+	s.From = from.At
 	if s.Selection, err = c.selection(c.conditionFlags, c.From, s.From); err != nil {
 		return err
 	}

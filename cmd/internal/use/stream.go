@@ -40,7 +40,7 @@ type StreamCmd struct {
 type streamListCmd struct {
 	connect.ClusterFlags
 	Deleted bool `env:"-" help:"List the deleted streams that 'shardstream stream undelete' can bring back."`
-	JSON    bool `name:"json" help:"Print JSON."`
+	cli.JSONFlag
 }
 
 func (streamListCmd) Help() string {

@@ -13,7 +13,7 @@ import (
 type streamCompressionCmd struct {
 	streamFlags
 	Setting string `arg:"" optional:"" help:"fast (S2), small (zstd), off, or default."`
-	JSON    bool   `name:"json" help:"Print JSON."`
+	cli.JSONFlag
 }
 
 func (streamCompressionCmd) Help() string {
@@ -54,7 +54,7 @@ func (c *streamCompressionCmd) Run(e *cli.Env) error {
 	if r.Encrypted {
 		warnOfSizes(e, r.Name, r.Compression)
 	}
-	return cli.JSONFlag{JSON: c.JSON}.Print(e, r, func(w io.Writer) {
+	return c.Print(e, r, func(w io.Writer) {
 		fmt.Fprintf(w, "compression of stream %s: %s\n", r.Name, compressionText(r.Compression, "", r.Encrypted))
 	})
 }

@@ -16,15 +16,10 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// doneFlag is the --json of the commands that only an operator can run.
-type doneFlag struct {
-	JSON bool `name:"json" help:"Print JSON: one object on a line for each change."`
-}
-
 // protectFlags are the flags that protect and unprotect share.
 type protectFlags struct {
 	streamFlags
-	doneFlag
+	cli.JSONFlag
 }
 
 func (f *protectFlags) set(e *cli.Env, protected bool, result string) error {
@@ -35,7 +30,7 @@ func (f *protectFlags) set(e *cli.Env, protected bool, result string) error {
 	if err := cluster.Protect(e.Ctx, s.Name, protected); err != nil {
 		return err
 	}
-	return cli.JSONFlag(f.doneFlag).PrintDone(e, "stream "+s.Name+" "+result)
+	return f.PrintDone(e, "stream "+s.Name+" "+result)
 }
 
 type streamProtectCmd struct{ protectFlags }
@@ -107,7 +102,7 @@ func (c *streamListCmd) printDeleted(e *cli.Env, m *metadata.View) error {
 // keptFlags are the flags that undelete and purge share.
 type keptFlags struct {
 	connect.ClusterFlags
-	doneFlag
+	cli.JSONFlag
 	ID uint64 `name:"id" env:"-" placeholder:"ID" help:"The stream's id, instead of its name or if several deleted streams have the name. 'shardstream stream list --deleted' shows the ids."`
 }
 
@@ -218,5 +213,5 @@ func (c *streamUndeleteCmd) Run(e *cli.Env) error {
 	if found[0].FencedMs != 0 {
 		fmt.Fprintf(e.Stderr, "the stream is fenced; to accept puts: shardstream stream unfence %s\n", name)
 	}
-	return cli.JSONFlag(c.doneFlag).PrintDone(e, back+"; to prevent another deletion: shardstream stream protect "+name)
+	return c.PrintDone(e, back+"; to prevent another deletion: shardstream stream protect "+name)
 }

@@ -16,7 +16,7 @@ import (
 type streamDescribeCmd struct {
 	streamFlags
 	Long bool `env:"-" help:"Show each shard's hash keys and parents even if the command reaches the brokers (default on a terminal)."`
-	JSON bool `name:"json" help:"Print JSON."`
+	cli.JSONFlag
 }
 
 func (streamDescribeCmd) Help() string {
@@ -58,7 +58,7 @@ func (c *streamDescribeCmd) Run(e *cli.Env) error {
 		*control.Description
 		Queues []streamQueueRow `json:"queues"`
 	}{d, queues}
-	return cli.JSONFlag{JSON: c.JSON}.Print(e, result, func(w io.Writer) {
+	return c.Print(e, result, func(w io.Writer) {
 		printStreamHead(w, d.Stream, d.Limits)
 		printDataKeys(w, d.DataKeys)
 		if slices.ContainsFunc(d.ShardList, func(s control.Shard) bool { return s.Replication != nil }) {

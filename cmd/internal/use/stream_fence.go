@@ -18,7 +18,7 @@ type fenceFlags struct {
 	Names []string `arg:"" optional:"" name:"stream" help:"Names or ARNs of the streams. Omit them with --all."`
 	All   bool     `env:"-" help:"Change all streams of the cluster at once, except mirrors."`
 	connect.ClusterFlags
-	doneFlag
+	cli.JSONFlag
 }
 
 func (f *fenceFlags) checkNames() error {
@@ -67,12 +67,11 @@ func (f *fenceFlags) set(e *cli.Env, fenced, stopConsumers bool, result string) 
 }
 
 func (f *fenceFlags) printChanged(e *cli.Env, names []string, result string) error {
-	out := cli.JSONFlag(f.doneFlag)
 	if len(names) == 0 {
-		return out.PrintDone(e, "the cluster has no stream to change")
+		return f.PrintDone(e, "the cluster has no stream to change")
 	}
 	for _, name := range names {
-		if err := out.PrintDone(e, "stream "+name+" "+result); err != nil {
+		if err := f.PrintDone(e, "stream "+name+" "+result); err != nil {
 			return err
 		}
 	}

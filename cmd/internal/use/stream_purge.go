@@ -59,7 +59,7 @@ func (c *streamPurgeCmd) Run(e *cli.Env) error {
 		if _, err := c.Brokers().Propose(e.Ctx, cmd, c.AcceptLoss...); err != nil {
 			return err
 		}
-		if err := (cli.JSONFlag{JSON: c.JSON}).PrintDone(e, message); err != nil {
+		if err := c.PrintDone(e, message); err != nil {
 			return err
 		}
 	}

@@ -83,15 +83,16 @@ func (c *TailCmd) read(e *cli.Env, command string, visit sdk.Visitor) error {
 		JSON: c.JSON || c.Format == "json", Command: command, Quiet: c.Quiet, Visit: visit,
 		Count: c.Count, PollInterval: c.PollInterval, GiveUpAfter: c.GiveUpAfter, Limit: c.Limit, Log: e.Stderr,
 	}
-	var err error
+	from, err := cli.ParsePosition("--from", c.start())
+	if err != nil {
+		return err
+	}
 	if c.conditionFlags != (conditionFlags{}) {
 		if t.Filter, err = recordfilter.New(recordfilter.Conditions(c.conditionFlags)); err != nil {
 			return cli.Usagef("can't use %v", err)
 		}
 	}
-	if t.From, err = parseStart(c.start()); err != nil {
-		return err
-	}
+	t.From = sdk.PositionOf(from)
 	if t.Selection, err = c.selection(c.conditionFlags, c.From, t.From.Time()); err != nil {
 		return err
 	}

@@ -105,15 +105,11 @@ func (c *WorkCmd) Run(e *cli.Env) error {
 	case n.Failed > 0:
 		return cli.ErrReported
 	}
-	client, err := c.Client(e.Ctx)
-	if err != nil {
-		return err
-	}
-	expired, err := sdk.ExpiredInQueue(e.Ctx, client, *q.QueueARN)
+	backlog, err := q.Backlog(e.Ctx)
 	if err != nil {
 		return c.CheckMissing(loss.Named(loss.Unchecked, "queue %s is empty, but the check for expired records failed: %v", *q.QueueName, sdk.PlainError(err)))
 	}
-	if expired > 0 {
+	if expired := backlog.GetLosses().GetExpired(); expired > 0 {
 		return c.CheckMissing(loss.Records(expired, "queue %s is empty, but %s expired without an acknowledgement",
 			*q.QueueName, text.Plural(expired, "record")))
 	}

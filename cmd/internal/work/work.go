@@ -13,6 +13,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/wait"
 )
@@ -55,13 +57,13 @@ type Worker struct {
 
 	stop     func()        // ends receiving
 	finished chan struct{} // wakes the receive loop when a record is finished
+	warnings rate.Sometimes
 
 	mu       sync.Mutex
 	running  int
 	failures int           // in a row
 	pause    time.Duration // the last pause; 0 after a success
 	counts   Counts
-	warned   time.Time
 	err      error // why the worker stopped by itself
 }
 
@@ -73,7 +75,7 @@ type Counts struct{ Acknowledged, Failed int }
 func (w *Worker) Run(ctx context.Context) (Counts, error) {
 	ctx, w.stop = context.WithCancel(ctx)
 	defer w.stop()
-	w.finished = make(chan struct{}, 1)
+	w.finished, w.warnings.Interval = make(chan struct{}, 1), warnEvery
 	var owners sync.WaitGroup
 	for w.awaitTurn(ctx) {
 		records := w.receive(ctx)
@@ -283,15 +285,7 @@ func (w *Worker) callFailed(action string, err error) {
 		w.fail(fmt.Errorf("can't %s: %w", action, err))
 		return
 	}
-	w.mu.Lock()
-	due := time.Since(w.warned) >= warnEvery
-	if due {
-		w.warned = time.Now()
-	}
-	w.mu.Unlock()
-	if due {
-		w.logf("can't %s: %v; retrying", action, err)
-	}
+	w.warnings.Do(func() { w.logf("can't %s: %v; retrying", action, err) })
 }
 
 func (w *Worker) fail(err error) {

@@ -25,8 +25,6 @@ type Gateway struct {
 	Endpoint string
 }
 
-var _ Cluster = Gateway{}
-
 // Address implements Cluster.
 func (g Gateway) Address() string { return g.Endpoint }
 
@@ -75,18 +73,18 @@ func adviseBrokers(err error) error {
 
 func streamRoute(name, action string) string { return "streams/" + url.PathEscape(name) + "/" + action }
 
-func (g Gateway) change(ctx context.Context, method, route string, in map[string]any) error {
-	return adviseBrokers(sdk.CallConsole(ctx, g.Client, method, route, in, new(struct{})))
+func (g Gateway) change(ctx context.Context, route string, in map[string]any) error {
+	return adviseBrokers(sdk.CallConsole(ctx, g.Client, http.MethodPut, route, in, new(struct{})))
 }
 
 // Protect implements Cluster.
 func (g Gateway) Protect(ctx context.Context, name string, protected bool) error {
-	return g.change(ctx, http.MethodPut, streamRoute(name, "protection"), map[string]any{"protected": protected})
+	return g.change(ctx, streamRoute(name, "protection"), map[string]any{"protected": protected})
 }
 
 // SetCompression implements Cluster.
 func (g Gateway) SetCompression(ctx context.Context, name string, setting pb.Compression) error {
-	return g.change(ctx, http.MethodPut, streamRoute(name, "compression"), map[string]any{"compression": metadata.CompressionName(setting)})
+	return g.change(ctx, streamRoute(name, "compression"), map[string]any{"compression": metadata.CompressionName(setting)})
 }
 
 // Trim implements Cluster.
@@ -96,7 +94,7 @@ func (g Gateway) Trim(ctx context.Context, s *Target, before time.Time) error {
 
 // SetMaxSize implements Cluster.
 func (g Gateway) SetMaxSize(ctx context.Context, s *Target, bytes int64) error {
-	return g.change(ctx, http.MethodPut, streamRoute(s.Name, "max-size"), map[string]any{"id": s.ID, "maxBytes": bytes})
+	return g.change(ctx, streamRoute(s.Name, "max-size"), map[string]any{"id": s.ID, "maxBytes": bytes})
 }
 
 // Fence implements Cluster.
@@ -111,7 +109,7 @@ func (g Gateway) Fence(ctx context.Context, fence *pb.FenceStream) ([]string, er
 	if err != nil {
 		return nil, err
 	}
-	return []string{name}, g.change(ctx, http.MethodPut, streamRoute(name, "fence"), in)
+	return []string{name}, g.change(ctx, streamRoute(name, "fence"), in)
 }
 
 // Consumers implements Cluster. Only the consumers of one name come with their shards.

@@ -29,13 +29,17 @@ type drillRow struct {
 	mirrorcheck.Risk
 }
 
-// drill is `mirror promote --dry-run`. It prints the risks of the mirrors, and fails if one of them is a loss that the user has
-// not accepted.
+// drill is `mirror promote --dry-run`. It changes nothing.
 func (c *promoteCmd) drill(e *cli.Env) error {
 	client, mirrors, err := c.selected(e)
 	if err != nil {
 		return err
 	}
+	return c.drillMirrors(e, client, mirrors)
+}
+
+// drillMirrors prints the risks of the listed mirrors, and fails if one of them is a loss that the user has not accepted.
+func (c *promoteCmd) drillMirrors(e *cli.Env, client *kinesis.Client, mirrors []*mirrorcheck.Mirror) error {
 	late, err := c.awaitComparisons(e, client, mirrors)
 	if err != nil {
 		return err

@@ -2,21 +2,12 @@ package sdk
 
 import (
 	"context"
-	"encoding/json"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 )
 
-// standbyHeader marks a new consumer as a standby, and asks for standbyFields in the response.
+// standbyHeader marks a new consumer as a standby, and asks for ShardstreamMirror in a stream's description.
 const standbyHeader = "Shardstream-Standby"
-
-// standbyFields are the fields that standbyHeader adds to a stream's description.
-type standbyFields struct{ ShardstreamMirror *bool }
-
-func standbyFieldsOf(body []byte) (fields standbyFields) {
-	_ = json.Unmarshal(body, &fields) // the SDK has read the same body
-	return fields
-}
 
 // callCreate creates a queue or a channel.
 func callCreate[In, Out any](

@@ -3,6 +3,7 @@ package sdk
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -50,12 +51,15 @@ func AwaitCreated(ctx context.Context, client *kinesis.Client, name string) (s *
 func (s *Stream) describe(ctx context.Context) error {
 	in := &kinesis.DescribeStreamSummaryInput{StreamName: s.StreamName, StreamARN: s.StreamARN}
 	out, body, err := CallExtended(ctx, s.client.DescribeStreamSummary, in, standbyHeader)
-	if CallCode(err) == "ResourceNotFoundException" {
+	if CallCode(err) == notFound {
 		return fmt.Errorf("%w %s", ErrNoStream, *cmp.Or(s.StreamName, s.StreamARN))
-	} else if err == nil {
-		s.StreamDescriptionSummary, s.IsMirror = *out.StreamDescriptionSummary, standbyFieldsOf(body).ShardstreamMirror
+	} else if err != nil {
+		return err
 	}
-	return err
+	var fields struct{ ShardstreamMirror *bool }
+	_ = json.Unmarshal(body, &fields) // the SDK has read the same body
+	s.StreamDescriptionSummary, s.IsMirror = *out.StreamDescriptionSummary, fields.ShardstreamMirror
+	return nil
 }
 
 // OnDemand reports whether the stream chooses its shards itself.

@@ -12,6 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
+	"shardstream/admin/mirrorcheck/definition"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
@@ -177,66 +178,38 @@ func checkSchemaFlag(schema string) error {
 }
 
 // arnBeside returns the ARN of a resource in the account of another one, unless name is an ARN already.
-func arnBeside(other arn.ARN, service, region, kind, name string) *string {
+func arnBeside(other arn.ARN, service, region, kind, name string) string {
 	if !arn.IsARN(name) {
 		name = arn.ARN{Partition: other.Partition, Service: service, Region: region, AccountID: other.AccountID, Resource: kind + "/" + name}.String()
 	}
-	return &name
+	return name
 }
 
 // input returns the request for a channel of the stream with the ARN source.
 func (c *channelCreateCmd) input(source arn.ARN) *kinesis.CreateChannelInput {
-	bucket := func(name string) *string { return new("arn:" + source.Partition + ":s3:::" + name) }
-	owner := new(cmp.Or(c.BucketOwner, source.AccountID))
-	record := &types.RecordConfiguration{RecordFormatType: types.RecordFormatType(apiWord(c.Format))}
-	dead := &types.DeadLetterQueueS3Configuration{
-		BucketARN: bucket(cmp.Or(c.DeadLetterBucket, c.Bucket)), ExpectedBucketOwner: owner, ErrorOutputPrefix: unlessEmpty(c.DeadLetterPrefix),
+	owner := cmp.Or(c.BucketOwner, source.AccountID)
+	output := definition.Output{Format: apiWord(c.Format), Compression: apiWord(cmp.Or(c.Compression, "none"))}
+	to := definition.Destination{
+		Role: arnBeside(source, "iam", "", "role", c.Role), KMSKey: c.KMSKey,
+		Bucket: c.Bucket, BucketOwner: owner, KeyTemplate: c.KeyTemplate, StorageClass: apiWord(c.StorageClass),
+		DeadLetterBucket: cmp.Or(c.DeadLetterBucket, c.Bucket), DeadLetterOwner: owner, DeadLetterPrefix: c.DeadLetterPrefix,
 	}
-	in := &kinesis.CreateChannelInput{
-		ChannelName: &c.Name, ServiceExecutionRoleARN: arnBeside(source, "iam", "", "role", c.Role),
-		StreamConfigurationList: []types.ChannelStreamConfiguration{{StreamARN: new(source.String()), RecordConfiguration: record}},
-		LoggingConfiguration:    &types.ChannelLoggingConfiguration{CloudWatchLogs: &types.CloudWatchLogs{Enabled: &c.Logging}},
+	if c.Table != "" {
+		to.TableBucket = arnBeside(source, "s3tables", source.Region, "bucket", c.TableBucket)
+		to.Namespace, to.Table, _ = strings.Cut(c.Table, ".")
+		output.Schema = arnBeside(source, "glue", source.Region, "schema", c.Schema)
+		output.Compression, output.PartitionColumn = apiWord(cmp.Or(c.Compression, "zstd")), c.PartitionColumn
 	}
-	if c.KMSKey != "" {
-		in.EncryptionConfiguration = &types.ChannelEncryptionConfiguration{EncryptionType: types.ChannelEncryptionTypeKms, KeyId: &c.KMSKey}
+	channel := definition.Channel{
+		FreshnessSeconds: uint32(c.Freshness.Seconds()), Logging: definition.Logging{Enabled: c.Logging}, Output: output, Destination: to,
 	}
-	if c.Table == "" {
-		in.S3DestinationConfiguration = &types.S3DestinationConfiguration{
-			DataFreshnessInSeconds: sdk.Seconds(c.Freshness), DeadLetterQueueS3Configuration: dead,
-			StorageConfiguration: &types.S3StorageConfiguration{
-				BucketARN: bucket(c.Bucket), ExpectedBucketOwner: owner, OutputKeyTemplate: unlessEmpty(c.KeyTemplate),
-				CompressionType: types.S3CompressionType(apiWord(cmp.Or(c.Compression, "none"))),
-				StorageClass:    types.S3StorageClass(apiWord(c.StorageClass)),
-			},
-		}
-		return in
-	}
-	namespace, name, _ := strings.Cut(c.Table, ".")
-	record.GSRSchemaARN = arnBeside(source, "glue", source.Region, "schema", c.Schema)
-	in.S3TablesDestinationConfiguration = &types.S3TablesDestinationConfiguration{
-		DataFreshnessInSeconds: sdk.Seconds(c.Freshness), DeadLetterQueueS3Configuration: dead,
-		S3TablesConfigurationList: []types.S3TablesConfiguration{{
-			TableBucketARN: arnBeside(source, "s3tables", source.Region, "bucket", c.TableBucket), Namespace: &namespace, TableName: &name,
-			CompressionType: types.S3TablesCompressionType(apiWord(cmp.Or(c.Compression, "zstd"))),
-			PartitionSpec: &types.PartitionSpec{
-				PartitionFields: []types.PartitionField{{Transform: types.PartitionTransformTimeHour, SourceName: &c.PartitionColumn}},
-			},
-		}},
-	}
-	return in
+	return sdk.ChannelInput(definition.Resource{Name: c.Name, Channel: channel}, new(source.String()))
 }
 
 // apiWord converts a flag's value such as byte-array to the API's BYTE_ARRAY. flagWord does the reverse.
 func apiWord(s string) string { return strings.ReplaceAll(strings.ToUpper(s), "-", "_") }
 
 func flagWord[T ~string](s T) string { return strings.ReplaceAll(strings.ToLower(string(s)), "_", "-") }
-
-func unlessEmpty(s string) *string {
-	if s == "" {
-		return nil
-	}
-	return &s
-}
 
 type channelUpdateCmd struct {
 	channelFlags
@@ -299,7 +272,7 @@ func (c *channelUpdateCmd) update(e *cli.Env, ch *sdk.Channel, in *kinesis.Updat
 	if err != nil {
 		return err
 	}
-	return ch.UpdateSchema(e.Ctx, in, *arnBeside(channel, "glue", channel.Region, "schema", c.Schema))
+	return ch.UpdateSchema(e.Ctx, in, arnBeside(channel, "glue", channel.Region, "schema", c.Schema))
 }
 
 type channelDeleteCmd struct {

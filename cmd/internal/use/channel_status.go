@@ -119,7 +119,7 @@ func (r *channelRow) warning() string {
 
 type channelListCmd struct {
 	connect.EndpointFlags
-	JSON bool `name:"json" help:"Print JSON."`
+	cli.JSONFlag
 }
 
 func (channelListCmd) Help() string {
@@ -176,7 +176,7 @@ type channelStatusCmd struct {
 	Wait    bool          `help:"First wait until the channel has finished all records that were put before this command."`
 	Timeout time.Duration `default:"20m" help:"How long --wait may take."`
 	cli.MissingFlag
-	JSON bool `name:"json" help:"Print JSON."`
+	cli.JSONFlag
 }
 
 func (channelStatusCmd) Help() string {
@@ -209,7 +209,7 @@ func (c *channelStatusCmd) Run(e *cli.Env) error {
 		}
 	}
 	r := channelRowOf(ch)
-	if err := (cli.JSONFlag{JSON: c.JSON}).Print(e, r, r.print); err != nil || !c.Wait {
+	if err := c.Print(e, r, r.print); err != nil || !c.Wait {
 		return err
 	}
 	p := r.Progress

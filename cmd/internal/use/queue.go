@@ -14,6 +14,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck/definition"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
@@ -111,7 +112,7 @@ func (c *queueListCmd) Run(e *cli.Env) error {
 		}
 		rows = append(rows, r)
 	}
-	parallel.Each(rows, askedAtOnce, func(_ int, r *queueRow) { r.setBacklog(e.Ctx, client) })
+	parallel.Each(rows, askedAtOnce, func(_ int, r *queueRow) { r.loadBacklog(e.Ctx, client) })
 	if err := e.Ctx.Err(); err != nil {
 		return err
 	}
@@ -173,7 +174,7 @@ func (c *queueDescribeCmd) Run(e *cli.Env) error {
 		return err
 	}
 	d := detailsOf(q)
-	d.setBacklog(e.Ctx, q.Client())
+	d.loadBacklog(e.Ctx, q.Client())
 	return cmp.Or(c.Print(e, d, d.print), e.Ctx.Err())
 }
 
@@ -228,12 +229,8 @@ func (c *queueCreateCmd) Run(e *cli.Env, command *kong.Context) error {
 	if err != nil {
 		return err
 	}
-	dead := &types.DeadLetterConfiguration{TargetType: types.TargetTypeBuiltIn, MaxReceiveCount: &c.MaxReceives}
-	switch {
-	case !cli.ValidName(c.Name):
+	if !cli.ValidName(c.Name) {
 		return cli.Usagef("%s: a queue's name has 1 to 128 letters, digits, _ . or -", c.Name)
-	case c.MaxReceives == 0:
-		dead = &types.DeadLetterConfiguration{TargetType: types.TargetTypeNone}
 	}
 	client, err := c.Client(e.Ctx)
 	if err != nil {
@@ -246,7 +243,7 @@ func (c *queueCreateCmd) Run(e *cli.Env, command *kong.Context) error {
 	q, err := sdk.CreateQueue(e.Ctx, client, &kinesis.CreateQueueInput{
 		QueueName:               &c.Name,
 		StreamConfigurationList: []types.QueueStreamConfiguration{{StreamARN: new(streamARN.String()), StartingPosition: from.ForQueue()}},
-		QueueAttributes:         &types.QueueAttributes{VisibilityTimeoutSeconds: sdk.Seconds(c.Visibility), DeadLetterConfiguration: dead},
+		QueueAttributes:         sdk.QueueAttributes(definition.Queue{VisibilitySeconds: uint32(c.Visibility.Seconds()), MaxReceives: uint32(c.MaxReceives)}),
 	}, c.Standby)
 	if q != nil {
 		err = excuseDenied(e, "queue", err)
@@ -288,7 +285,7 @@ func (c *queueDeleteCmd) loss(e *cli.Env, q *sdk.Queue) string {
 	row := detailsOf(q).queueRow
 	loss := fmt.Sprintf("This permanently deletes queue %s at %s, with its acknowledgements and its list of dead letters", row.Name, c.Endpoint)
 	if !c.Yes {
-		row.setBacklog(e.Ctx, q.Client())
+		row.loadBacklog(e.Ctx, q.Client())
 	}
 	if b := row.Backlog; b != nil && !b.Incomplete {
 		loss += fmt.Sprintf(". It has %s and %s", text.Plural(b.Visible+b.InFlight, "unacknowledged record"), text.Plural(b.Dead, "dead letter"))

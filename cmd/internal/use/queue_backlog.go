@@ -61,12 +61,16 @@ func (b *backlogRow) oldest() string {
 	return s
 }
 
-// setBacklog sets the backlog and the problem, if the endpoint reports them.
-func (r *queueRow) setBacklog(ctx context.Context, client *kinesis.Client) {
+// loadBacklog sets the backlog and the problem, if the endpoint reports them.
+func (r *queueRow) loadBacklog(ctx context.Context, client *kinesis.Client) {
 	if client.Options().BaseEndpoint == nil { // AWS
 		return
 	}
 	backlog, troubles, _ := sdk.QueueBacklog(ctx, client, r.ARN) // nil stands for unknown
+	r.setBacklog(backlog, troubles)
+}
+
+func (r *queueRow) setBacklog(backlog *pb.Backlog, troubles []lag.Trouble) {
 	r.Standby = backlog.GetStandby()
 	r.FurthestBehind = lag.FurthestBehind(lag.QueueShards(backlog))
 	r.Backlog, r.Troubles = backlogOf(backlog), troubles

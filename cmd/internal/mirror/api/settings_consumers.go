@@ -41,7 +41,7 @@ func (c *SettingsCopy) createStandby(ctx context.Context, r definition.Resource)
 		return c.createChannel(ctx, r)
 	case metadata.KindQueue:
 		_, err := sdk.CreateQueue(ctx, c.Mirror.Client, &kinesis.CreateQueueInput{
-			QueueName: &r.Name, Tags: r.Tags, QueueAttributes: queueAttributes(r.Queue),
+			QueueName: &r.Name, Tags: r.Tags, QueueAttributes: sdk.QueueAttributes(r.Queue),
 			StreamConfigurationList: []types.QueueStreamConfiguration{{StreamARN: c.streamARN()}},
 		}, true)
 		return err
@@ -63,7 +63,7 @@ func (c *SettingsCopy) updateStandby(ctx context.Context, p definition.Pair) err
 		}
 		return mapping.Update(ctx, mappingUpdate(settings))
 	case metadata.KindQueue:
-		_, err := sdk.Call(ctx, client.UpdateQueue, &kinesis.UpdateQueueInput{QueueARN: c.arnOf(p.Local), QueueAttributes: queueAttributes(p.Source.Queue)})
+		_, err := sdk.Call(ctx, client.UpdateQueue, &kinesis.UpdateQueueInput{QueueARN: c.arnOf(p.Local), QueueAttributes: sdk.QueueAttributes(p.Source.Queue)})
 		return err
 	}
 	var channel *sdk.Channel
@@ -123,17 +123,9 @@ func mappingUpdate(m definition.Mapping) *lambda.UpdateEventSourceMappingInput {
 	}
 }
 
-func queueAttributes(q definition.Queue) *types.QueueAttributes {
-	deadLetters := &types.DeadLetterConfiguration{TargetType: types.TargetTypeNone}
-	if q.MaxReceives > 0 {
-		deadLetters = &types.DeadLetterConfiguration{TargetType: types.TargetTypeBuiltIn, MaxReceiveCount: new(int32(q.MaxReceives))}
-	}
-	return &types.QueueAttributes{VisibilityTimeoutSeconds: new(int32(q.VisibilitySeconds)), DeadLetterConfiguration: deadLetters}
-}
-
 // createChannel deletes the new channel if it fails its initial check, so that it does not pass for a standby.
 func (c *SettingsCopy) createChannel(ctx context.Context, r definition.Resource) error {
-	channel, err := sdk.CreateChannel(ctx, c.Mirror.Client, channelInput(r, c.streamARN()), true, c.noteUnchecked)
+	channel, err := sdk.CreateChannel(ctx, c.Mirror.Client, sdk.ChannelInput(r, c.streamARN()), true, c.noteUnchecked)
 	if err != nil {
 		return err
 	}
@@ -151,48 +143,9 @@ func (c *SettingsCopy) noteUnchecked(channel *sdk.Channel) {
 	c.Mirror.WaitsFor("the destination of channel " + *channel.ChannelName + " has not passed its check")
 }
 
-func channelInput(r definition.Resource, streamARN *string) *kinesis.CreateChannelInput {
-	const bucketPrefix = "arn:aws:s3:::"
-	output, to := r.Channel.Output, r.Channel.Destination
-	in := &kinesis.CreateChannelInput{
-		ChannelName: &r.Name, Tags: r.Tags, ServiceExecutionRoleARN: &to.Role,
-		LoggingConfiguration: &types.ChannelLoggingConfiguration{CloudWatchLogs: channelLogs(r.Channel.Logging)},
-		StreamConfigurationList: []types.ChannelStreamConfiguration{{
-			StreamARN:           streamARN,
-			RecordConfiguration: &types.RecordConfiguration{RecordFormatType: types.RecordFormatType(output.Format), GSRSchemaARN: nilIfEmpty(output.Schema)},
-		}},
-	}
-	if to.KMSKey != "" {
-		in.EncryptionConfiguration = &types.ChannelEncryptionConfiguration{EncryptionType: types.ChannelEncryptionTypeKms, KeyId: &to.KMSKey}
-	}
-	freshness := new(int32(r.Channel.FreshnessSeconds))
-	deadLetters := &types.DeadLetterQueueS3Configuration{
-		BucketARN: new(bucketPrefix + to.DeadLetterBucket), ExpectedBucketOwner: &to.DeadLetterOwner, ErrorOutputPrefix: nilIfEmpty(to.DeadLetterPrefix),
-	}
-	if to.Table == "" {
-		in.S3DestinationConfiguration = &types.S3DestinationConfiguration{
-			DataFreshnessInSeconds: freshness, DeadLetterQueueS3Configuration: deadLetters,
-			StorageConfiguration: &types.S3StorageConfiguration{
-				BucketARN: new(bucketPrefix + to.Bucket), ExpectedBucketOwner: &to.BucketOwner, OutputKeyTemplate: &to.KeyTemplate,
-				StorageClass: types.S3StorageClass(to.StorageClass), CompressionType: types.S3CompressionType(output.Compression),
-			},
-		}
-		return in
-	}
-	partition := types.PartitionField{Transform: types.PartitionTransformTimeHour, SourceName: &output.PartitionColumn}
-	in.S3TablesDestinationConfiguration = &types.S3TablesDestinationConfiguration{
-		DataFreshnessInSeconds: freshness, DeadLetterQueueS3Configuration: deadLetters,
-		S3TablesConfigurationList: []types.S3TablesConfiguration{{
-			TableBucketARN: &to.TableBucket, Namespace: &to.Namespace, TableName: &to.Table,
-			CompressionType: types.S3TablesCompressionType(output.Compression),
-			PartitionSpec:   &types.PartitionSpec{PartitionFields: []types.PartitionField{partition}},
-		}},
-	}
-	return in
-}
-
+// channelUpdate returns the request that gives a channel the freshness and the logging of another one.
 func channelUpdate(source, local definition.Channel) *kinesis.UpdateChannelInput {
-	logs := types.CloudWatchLogsUpdateInput(*channelLogs(source.Logging))
+	logs := types.CloudWatchLogsUpdateInput(*sdk.ChannelLogs(source.Logging))
 	in := &kinesis.UpdateChannelInput{LoggingConfiguration: &types.ChannelLoggingUpdateInput{CloudWatchLogs: &logs}}
 	freshness := new(int32(source.FreshnessSeconds))
 	if local.Destination.Table == "" {
@@ -201,15 +154,4 @@ func channelUpdate(source, local definition.Channel) *kinesis.UpdateChannelInput
 		in.S3TablesDestinationConfiguration = &types.S3TablesDestinationUpdateInput{DataFreshnessInSeconds: freshness}
 	}
 	return in
-}
-
-func channelLogs(l definition.Logging) *types.CloudWatchLogs {
-	return &types.CloudWatchLogs{Enabled: &l.Enabled, LogGroupName: nilIfEmpty(l.Group), LogStreamName: nilIfEmpty(l.Stream)}
-}
-
-func nilIfEmpty(s string) *string {
-	if s == "" {
-		return nil
-	}
-	return &s
 }

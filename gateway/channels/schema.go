@@ -9,11 +9,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/gateway/channels/iceberg"
-	"shardstream/gateway/channels/iceberg/columns"
 	"shardstream/gateway/channels/rounds"
 	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
+	"shardstream/internal/columns"
 	"shardstream/internal/values"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"

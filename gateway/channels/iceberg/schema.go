@@ -10,7 +10,7 @@ import (
 
 	"shardstream/gateway/channels/delivery"
 	"shardstream/gateway/channels/iceberg/catalog"
-	"shardstream/gateway/channels/iceberg/columns"
+	"shardstream/internal/columns"
 )
 
 // addedProperty holds the column ids of the fields that updates of the schema have added, by their paths.

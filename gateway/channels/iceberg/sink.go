@@ -9,10 +9,10 @@ import (
 
 	"shardstream/gateway/channels/delivery"
 	"shardstream/gateway/channels/iceberg/catalog"
-	"shardstream/gateway/channels/iceberg/columns"
 	"shardstream/gateway/channels/iceberg/manifest"
 	"shardstream/gateway/channels/iceberg/rows"
 	"shardstream/internal/bucket"
+	"shardstream/internal/columns"
 	pb "shardstream/proto/shardstream/v1"
 )
 

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"shardstream/gateway/channels/iceberg/catalog"
-	"shardstream/gateway/channels/iceberg/columns"
 	"shardstream/gateway/channels/iceberg/manifest"
+	"shardstream/internal/columns"
 )
 
 const (

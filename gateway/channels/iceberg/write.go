@@ -10,9 +10,9 @@ import (
 	"github.com/google/uuid"
 
 	"shardstream/gateway/channels/delivery"
-	"shardstream/gateway/channels/iceberg/columns"
 	"shardstream/gateway/channels/iceberg/manifest"
 	"shardstream/gateway/channels/iceberg/rows"
+	"shardstream/internal/columns"
 )
 
 // writer sorts a round's rows into files by hour. All ranges share the files, so that a round

@@ -6,7 +6,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/compress"
 
-	"shardstream/gateway/channels/iceberg/columns"
+	"shardstream/internal/columns"
 )
 
 // File is a Parquet file in memory.

@@ -11,7 +11,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/parquet-go/parquet-go"
 
-	"shardstream/gateway/channels/iceberg/columns"
+	"shardstream/internal/columns"
 	"shardstream/internal/jsonscan"
 )
 

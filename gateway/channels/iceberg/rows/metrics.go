@@ -10,7 +10,7 @@ import (
 
 	"github.com/parquet-go/parquet-go"
 
-	"shardstream/gateway/channels/iceberg/columns"
+	"shardstream/internal/columns"
 )
 
 // These limits keep a manifest's entries small.

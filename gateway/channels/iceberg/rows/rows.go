@@ -10,7 +10,7 @@ import (
 
 	"github.com/parquet-go/parquet-go"
 
-	"shardstream/gateway/channels/iceberg/columns"
+	"shardstream/internal/columns"
 	"shardstream/internal/jsonscan"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/parquet-go/parquet-go"
 
-	"shardstream/gateway/channels/iceberg/columns"
+	"shardstream/internal/columns"
 )
 
 func compile(t testing.TB, text string) *columns.Schema {

@@ -13,7 +13,7 @@ import (
 func wantsRedelivery(c *operation.Call) bool { return c.Header.Get("Shardstream-Redeliver") == "true" }
 
 func redeliver(c *operation.Call, in *kinesis.UpdateChannelInput) (*kinesis.UpdateChannelOutput, *kinesis.Error) {
-	if *in != (kinesis.UpdateChannelInput{ChannelARN: in.ChannelARN}) || c.Header.Get("Shardstream-Schema") != "" {
+	if *in != (kinesis.UpdateChannelInput{ChannelARN: in.ChannelARN}) || c.Header.Get(kinesis.SchemaHeader) != "" {
 		return nil, kinesis.Validation("A request for a redelivery must not change any settings.")
 	}
 	ch, failure := c.LocateChannel(*in.ChannelARN)

@@ -55,7 +55,8 @@ func checkChange(old, next *Field) error {
 	promoted := old.Kind == Int && next.Kind == Long
 	switch {
 	case old.typeName() != next.typeName() && !promoted:
-		return fmt.Errorf("changes from %s to %s, which Iceberg does not allow; add a field with another name instead", old.typeName(), next.typeName())
+		return fmt.Errorf("changes from %s to %s, which Iceberg does not allow; let the producers use a field with another name, "+
+			"or create a channel with a new table, which can also deliver the retained records with --from trim-horizon", old.typeName(), next.typeName())
 	case next.Required && !old.Required:
 		return errors.New("becomes required, but older rows may lack it; keep it optional")
 	case old.AnyJSON && !next.AnyJSON:

@@ -1,6 +1,7 @@
 package columns
 
 import (
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -19,6 +20,26 @@ func (s *Schema) Stored() string {
 	w := storedWriter{enumNumbers: make(map[uintptr]int)}
 	root := w.keywords(s.Root)
 	return fmt.Sprintf(`{%s,"definitions":{%s}}`, root, strings.Join(w.enums, ","))
+}
+
+// Digest identifies the columns. It does not depend on their order, or on the updates that have led to them.
+func (s *Schema) Digest() string {
+	root := s.Root.clone(func(f *Field) bool {
+		f.Added = false
+		if f.Form != "" { // a channel that is older than forms takes the same values
+			f.Kind, f.Form = f.Form, ""
+		}
+		return true
+	})
+	root.sortByName()
+	return fmt.Sprintf("%x", sha256.Sum256([]byte((&Schema{Root: root}).Stored())))
+}
+
+func (f *Field) sortByName() {
+	slices.SortFunc(f.Fields, func(a, b *Field) int { return strings.Compare(a.Name, b.Name) })
+	for _, child := range f.Fields {
+		child.sortByName()
+	}
 }
 
 // storedWriter writes an enum once, because any number of fields can share it.

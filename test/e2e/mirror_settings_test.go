@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -263,6 +264,32 @@ func TestDrillFailsUntilTheSettingsAreCopied(t *testing.T) {
 		}
 		return lacks(out, "!changes")
 	})
+}
+
+func TestDrillFailsUntilTheStandbyHasTheNewSchema(t *testing.T) {
+	t.Parallel()
+	a, b := newSettingsSites(t)
+	addField := func(s *site) {
+		const schema = `{"properties":{"campaign":{"type":"string"},"time":{"type":"string","format":"date-time"}}}`
+		dir := s.Flags[slices.Index(s.Flags, "--schemas")+1]
+		must(t, os.WriteFile(filepath.Join(dir, "web", "click.json"), []byte(schema), 0o600))
+	}
+	const update, drill = "channel update rows --schema web/click", "mirror promote --all --dry-run"
+	a.run("stream create orders --shards 1")
+	a.run("channel create rows orders --bucket lake --table web.clicks --schema web/click --partition-column time")
+	b.run(mirrorAllSettings)
+	b.runUntilItSucceeds(drill)
+
+	addField(a)
+	a.run(update)
+	b.run(update) // this site still has the old file
+	b.fails(mirrorAllSettings, "the schema of channel rows", "web/click.json", update)
+	b.awaitOutput("mirror status orders", "PROBLEM", "the schema of channel rows")
+	b.fails(drill)
+
+	addField(b)
+	b.run(update)
+	b.runUntilItSucceeds(drill)
 }
 
 func TestSettingsOfASourceWithoutAnInventoryAreUnknown(t *testing.T) {

@@ -29,6 +29,8 @@ const (
 	AdditionalDenies = "additional Deny statements"
 	// FailureDestination is a setting of a mapping.
 	FailureDestination = "failure destination"
+	// Schema is a setting of a channel. A copy leaves it alone, because each site has its own schema files.
+	Schema = "schema"
 )
 
 // Class says how much a difference matters, and whether a copy of the settings removes it.
@@ -245,7 +247,11 @@ func (p *Pair) compareQueue(source, local Queue) {
 }
 
 func (p *Pair) compareChannel(source, local Channel) {
-	source.Output.Schema, local.Output.Schema = withoutRegions(source.Output.Schema), withoutRegions(local.Output.Schema)
+	if source.Output.Schema != "" && local.Output.Schema != "" {
+		otherColumns := source.Columns != "" && source.Columns != local.Columns
+		p.note(Schema, manual, otherColumns || withoutRegions(source.Output.Schema) != withoutRegions(local.Output.Schema))
+		local.Output.Schema = source.Output.Schema // the output format covers the other fields
+	}
 	source.Logging.Group = cmp.Or(source.Logging.Group, local.Logging.Group) // no update restores the default
 	p.note("freshness", minor, source.FreshnessSeconds != local.FreshnessSeconds)
 	p.note("logging", minor, source.Logging != local.Logging)

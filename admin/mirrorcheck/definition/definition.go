@@ -99,6 +99,9 @@ type Channel struct {
 	Logging          Logging     `json:"logging"`
 	Output           Output      `json:"output"`
 	Destination      Destination `json:"destination"`
+	// Columns is the digest of a table's columns, because a schema can have other versions under the same ARN.
+	// It is empty if the site does not report it.
+	Columns string `json:"columns,omitempty"`
 }
 
 // Logging is a channel's logging configuration.

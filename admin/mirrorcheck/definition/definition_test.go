@@ -19,7 +19,7 @@ var excluded = map[string]string{
 	"a standby starts at its counterpart's position": `MappingSettings.starting_position MappingSettings.starting_ms
 		Queue.position Queue.position_ms Queue.horizon_ms`,
 	"each site has its own": `Stream.id Stream.name Stream.mirror Stream.fenced_ms Mapping.id MappingSettings.region Channel.id
-		Stream.consumers_stopped_ms Stream.fenced_with_all ChannelTable.schema ChannelTable.schema_version Queue.stream_id DataKey.wrapped DataKey.stream_name`,
+		Stream.consumers_stopped_ms Stream.fenced_with_all ChannelTable.schema_version Queue.stream_id DataKey.wrapped DataKey.stream_name`,
 	"it links a queue or the lease store to its ledger": `Stream.queue Stream.ledgers Stream.lease_store`,
 	"it is state, and no setting": `Stream.status Stream.created_ms Stream.next_shard_number Stream.transition_after_ms Stream.reshard
 		Stream.next_consumer_ms Stream.mode_changes_ms Stream.count_changes_ms Stream.encryption_starts_ms Stream.encryption_stops_ms
@@ -49,7 +49,8 @@ type site struct{ stream, ledger *pb.Stream }
 
 func newSite(id string, createdS int64) site {
 	toBucket := &pb.ChannelSettings{Logging: true, DeadLetterPrefix: "errors/bucket-" + id, Destination: &pb.ChannelSettings_Objects{Objects: &pb.ChannelObjects{}}}
-	toTable := &pb.ChannelSettings{Logging: true, Destination: &pb.ChannelSettings_Table{Table: &pb.ChannelTable{}}}
+	table := &pb.ChannelTable{SchemaArn: "arn", PartitionColumn: "at", Schema: `{"properties":{"at":{"type":"string","format":"date-time"}}}`}
+	toTable := &pb.ChannelSettings{Logging: true, Destination: &pb.ChannelSettings_Table{Table: table}}
 	return site{
 		stream: &pb.Stream{
 			Id: 1, Name: "orders", Ledgers: []uint64{2}, DataKey: 1, DataKeys: []*pb.DataKey{{Id: 1, KeyId: "alias/k"}},

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"strings"
 
+	"shardstream/internal/columns"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -142,6 +143,9 @@ func channelOf(ch *pb.Channel) Channel {
 			DeadLetterOwner:  s.GetDeadLetters().GetOwner(),
 			DeadLetterPrefix: unlessDefault(s.GetDeadLetterPrefix()),
 		},
+	}
+	if schema, err := columns.Load(table.GetSchema(), table.GetPartitionColumn()); err == nil { // only a table has one
+		c.Columns = schema.Digest()
 	}
 	if s.GetLogging() {
 		c.Logging = Logging{Enabled: true, Group: unlessDefault(s.LogGroup), Stream: s.LogStream}

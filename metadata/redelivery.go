@@ -9,8 +9,7 @@ import (
 
 // DeadLetters returns how many dead letters a channel has that no redelivery has delivered.
 func DeadLetters(ch *pb.Channel) uint64 {
-	t := ch.GetTotals()
-	return t.GetDeadLetters() - min(t.GetRetried(), t.GetDeadLetters()) // a restored cluster can find letters that it has not counted
+	return ch.GetTotals().GetDeadLetters() - ch.GetTotals().GetRetried()
 }
 
 // NextRedeliveryRange returns the longest range of a shard that the running redelivery can plan next, or nil.
@@ -87,6 +86,11 @@ func (d *draft) advanceRedelivery(s *pb.Stream, ch *pb.Channel, round *pb.Channe
 		return
 	}
 	rd.Totals = sumOfTotals(rd.GetTotals(), totals)
+	// A restored cluster can find dead letters that it has not counted. They must not cancel later ones.
+	if retried := rd.Totals.GetRetried(); retried > rd.GetDeadLetters() {
+		ch.Totals.Retried -= retried - rd.GetDeadLetters()
+		rd.Totals.Retried = rd.GetDeadLetters()
+	}
 	for _, r := range round.GetRanges() {
 		sh, state := d.Shard(s.GetId(), r.GetShard()), rd.GetShards()[r.GetShard()]
 		if state == nil { // the shard has expired

@@ -22,6 +22,6 @@ func redeliveryOf(ch *pb.Channel) *Redelivery {
 	t := r.GetTotals()
 	return &Redelivery{
 		StartedMs: int64(r.Id), Running: r.Running, Failed: r.Failed,
-		Records: t.GetRecords(), FailedAgain: t.GetDeadLetters(), Left: r.DeadLetters - min(t.GetRetried(), r.DeadLetters),
+		Records: t.GetRecords(), FailedAgain: t.GetDeadLetters(), Left: r.DeadLetters - t.GetRetried(),
 	}
 }

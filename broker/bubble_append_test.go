@@ -188,7 +188,7 @@ func TestBubbleExchangeOnABusyDisk(t *testing.T) {
 				t.Errorf("batch %d: %v", number, r)
 			}
 		}
-		if took := time.Since(began); took >= 2*time.Second {
+		if took := time.Since(began); took >= 8*time.Second {
 			t.Errorf("the refusals took %v", took)
 		}
 	})

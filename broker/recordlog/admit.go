@@ -23,9 +23,9 @@ type admission struct {
 	in    chan struct{} // closed when the caller may continue
 }
 
-// Admit waits until the log has room for the given number of bytes. It waits at most a second, so
-// that callers do not pile up on a stalled disk. Callers that can block should call Admit before
-// Append, which never blocks and fails at twice Admit's limit.
+// Admit waits until the log has room for the given number of bytes. It waits for a second, or for half
+// of the time until ctx's deadline if that is longer, because a flush takes seconds on a saturated disk.
+// Callers that can block should call Admit before Append, which never blocks and fails at twice Admit's limit.
 //
 // Kinds: DiskFull, Throttled (timeout, or the context ended), Unavailable
 // (closed), Internal (the disk failed).
@@ -53,7 +53,11 @@ func (l *Log) Admit(ctx context.Context, bytes int) error {
 	}
 	j.mu.Unlock()
 	l.wakeFlusher()
-	timer := time.NewTimer(l.cfg.admitWait)
+	limit := l.cfg.admitWait
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = max(limit, time.Until(deadline)/2)
+	}
+	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	cause := "timed out"
 	select {

@@ -1,6 +1,7 @@
 package shards
 
 import (
+	"context"
 	"runtime"
 	"sync"
 	"time"
@@ -17,6 +18,8 @@ const (
 	maxFrameBatches = 1 << 10
 	// maxUnsent limits the results that wait for a gateway that does not read them.
 	maxUnsent = 1 << 15
+	// assumedTimeout stands for the deadlines of a frame's puts, which it does not carry. It is below the gateway's default.
+	assumedTimeout = 8 * time.Second
 )
 
 // Appends serves the small puts of gateways, many in one message. Unlike Data.Append, it needs no
@@ -91,8 +94,12 @@ func (x *exchange) receive(calls grpc.BidiStreamingServer[pb.AppendFrame, pb.Res
 			x.submit(f, first, began, nil)
 		default:
 			// If frames waited for a busy disk one after the other, the last ones would be stored long
-			// after their clients have given up. Admit returns within a second.
-			waiting.Go(func() { x.submit(f, first, began, records.Admit(calls.Context(), size)) })
+			// after their clients have given up.
+			waiting.Go(func() {
+				ctx, cancel := context.WithTimeout(calls.Context(), assumedTimeout)
+				defer cancel()
+				x.submit(f, first, began, records.Admit(ctx, size))
+			})
 		}
 	}
 }

@@ -79,7 +79,7 @@ bench.compression: bin/compare
 	@$(call RUN_COMPARE,-tables json$(comma)memory$(comma)memory-zeros) $(COMPARE)
 
 # CASES selects cases, such as CASES=alone,replay. SUSTAIN shortens the five minutes of the case sustained, such as SUSTAIN=30s.
-## Check how puts, reads and repairs share slow volumes (root, FUSE, loop devices, 15 minutes).
+## Check how puts, reads and repairs share slow volumes (root, FUSE, loop devices, 35 minutes, 8 GB).
 bench.volumes: bin/compare
 	@$(call RUN_COMPARE,-tables volumes -rounds 1) $(if $(CASES),-cases $(CASES)) $(if $(SUSTAIN),-sustain $(SUSTAIN)) $(COMPARE)
 

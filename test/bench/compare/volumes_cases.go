@@ -29,7 +29,7 @@ func volumeCases() []volumeCase {
 		{name: "cached", configure: fewShards, measure: measureCached},
 		{name: "lagging", isParallel: true, configure: fewShards, measure: measureLagging},
 		{name: "returning", isParallel: true, configure: fewShards, measure: measureReturning},
-		{name: "sustained", isParallel: true, configure: fewShards, measure: measureSustained},
+		{name: "sustained", configure: fewShards, measure: measureSustained}, // its volumes take up to 8 GB of memory
 	}
 }
 

@@ -46,9 +46,11 @@ func (s volumeShape) liveLoad() workload.Load {
 	return workload.Load{Producers: volumeProducers, Batch: s.batch(), OneKey: true, Rate: cmp.Or(*rate, records)}
 }
 
-// fullSpeed returns a load whose producers send their next call as soon as the last one is acknowledged.
+// fullSpeed returns a load whose producers send their next call as soon as the last one is acknowledged. Each producer
+// keeps at least inFlightKB in flight, because single small calls can't saturate a volume.
 func (s volumeShape) fullSpeed(producers int) workload.Load {
-	return workload.Load{Producers: producers, Batch: s.batch()}
+	const inFlightKB = 400
+	return workload.Load{Producers: producers * max(inFlightKB/s.callKB, 1), Batch: s.batch()}
 }
 
 // turn returns the length of a measurement. Large calls are rare, so they get more time.

@@ -38,6 +38,7 @@ type attempt struct {
 	stream  *metadata.Stream
 	channel *pb.Channel
 	steps   atomic.Uint64 // grows with each kind of progress
+	reads   readSizes
 }
 
 // run delivers the round and records the outcome. It returns the time until the runner's next step.
@@ -47,6 +48,7 @@ func (a *attempt) run(ctx context.Context, m *metadata.View, jobs int) time.Dura
 	fatal, isFatal := errors.AsType[*delivery.Fatal](err)
 	switch {
 	case err == nil:
+		a.countRead(a.reads.total()) // only one attempt finishes a round, so retries do not count
 		a.report(result, time.Since(began))
 		return 0
 	case errors.Is(err, errLost):

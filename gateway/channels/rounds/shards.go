@@ -137,6 +137,8 @@ func (a *attempt) records(ctx context.Context, r *pb.ChannelRange) iter.Seq2[del
 	return func(yield func(delivery.Record, error) bool) {
 		var loan rpc.Loan
 		defer loan.Return()
+		bytes := 0
+		defer func() { a.reads.add(r, bytes) }()
 		for next := r.Start; next < r.End; {
 			p, err := a.readPatiently(ctx, r, next, r.End-next, &loan)
 			if err != nil {
@@ -146,7 +148,12 @@ func (a *attempt) records(ctx context.Context, r *pb.ChannelRange) iter.Seq2[del
 			a.steps.Add(1)
 			for _, b := range p.Batches {
 				for at, record := range b.Records() {
-					if o := uint64(at); o >= p.From && o < p.End && !yield(delivery.Record{Offset: o, Origin: b.Origin(at), Data: record.Data}, nil) {
+					o := uint64(at)
+					if o < p.From || o >= p.End {
+						continue
+					}
+					bytes += len(record.PartitionKey) + len(record.Data)
+					if !yield(delivery.Record{Offset: o, Origin: b.Origin(at), Data: record.Data}, nil) {
 						return
 					}
 				}
@@ -186,8 +193,8 @@ func (a *attempt) read(ctx context.Context, r *pb.ChannelRange, from, limit uint
 	if p.End = min(p.End, end); err == nil && p.End <= from { // a new leader's high watermark can be below the plan's end
 		err = p.Reaches(from)
 	}
-	if err == nil && a.CountRead != nil {
-		a.CountRead(a.channel.Name, v.Name, p.Bytes)
+	if err == nil {
+		a.countRead(0) // for the audit log; the bytes count when the round finishes
 	}
 	return p, err
 }

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -298,6 +299,26 @@ func TestHugeErrorIsShortenedBeforeRaft(t *testing.T) {
 		w.after(3*time.Second, func() {
 			if w.channel("lake").Error == nil || len(describe(w.refusal)) > 4<<10 {
 				w.T.Error("the error is missing or too long")
+			}
+		})
+	})
+}
+
+func TestRetriesOfARoundDoNotCountAsReads(t *testing.T) {
+	scenario(t, 1, func(w *world, uncounted *process) {
+		uncounted.stop()
+		var counted atomic.Int64
+		w.Do(func() {
+			w.start(func(w *worker) { w.CountRead = func(_, _ string, bytes int) { counted.Add(int64(bytes)) } })
+			w.unreliable = 70
+			for range 10 {
+				w.put(w.openShard(), true)
+			}
+		})
+		w.after(time.Hour, func() { w.unreliable = 0 })
+		w.after(time.Hour, func() {
+			if got, want := counted.Load(), int64(10*len("k0")); got != want {
+				w.T.Errorf("counted %d bytes, want %d", got, want)
 			}
 		})
 	})

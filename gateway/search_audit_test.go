@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"crypto/md5"
 	"encoding/json"
 	"strings"
 	"testing"
@@ -8,6 +9,7 @@ import (
 
 	"shardstream/gateway/access/audit"
 	"shardstream/gateway/console/search"
+	"shardstream/internal/payload"
 )
 
 func TestEachSearchHasAnAuditLine(t *testing.T) {
@@ -39,5 +41,21 @@ func TestEachSearchHasAnAuditLine(t *testing.T) {
 	}
 	if got, want := strings.Join(got, ", "), "search ADMIN, search ADMIN, search DAN, search DAN, refused DAN"; got != want {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestSearchThatStopsInsideAnAggregateIsARead(t *testing.T) {
+	out := &logText{}
+	e := newDenyEnv(t, func(c *Config, _ *fakeBroker) { c.Audit = audit.Writer(out) })
+	e.create("s", 1)
+	const message = "\x0a\x01k" + "\x1a\x05\x08\x00\x1a\x01a" + "\x1a\x05\x08\x00\x1a\x01b" // a key table and two parts
+	checksum := md5.Sum([]byte(message))
+	e.put("s", "k", payload.AggregateMagic+message+string(checksum[:]))
+	if got := e.searchStep("s", search.Request{Limit: 1}).data(); got != "a" {
+		t.Fatalf("found %q", got)
+	}
+	must(t, e.g.Shutdown(t.Context()))
+	if !strings.Contains(out.String(), `"event":"read"`) {
+		t.Errorf("the log has no read entry:\n%s", out)
 	}
 }

@@ -107,7 +107,7 @@ type step struct {
 	matches atomic.Int64 // how many records have matched, including those that a later step returns
 	stopped atomic.Bool  // the workers must return
 	resumed atomic.Bool  // a late shard was read
-	linger  *time.Timer  // starts with the first match that can be returned
+	linger  *time.Timer  // see merge.startLinger
 
 	mu       sync.Mutex // protects the fields below while workers run
 	answer   Response
@@ -190,14 +190,12 @@ func (s *step) finish() {
 		a.Counts = &s.counts.Counts
 	}
 	var readParents, healthy, failed []*shard
+	earlierBytes := a.ScannedBytes
 	for _, sh := range s.shards {
 		a.Scanned += sh.scanned
 		a.ScannedBytes += sh.scannedBytes
 		a.Undecoded += sh.undecoded
 		a.Expired += sh.expired
-		if sh.scannedBytes > 0 { // without what the step has rolled back, which a later step counts
-			s.call.CountRead(s.stream.Name, int(sh.scannedBytes))
-		}
 		if sh.problem != "" {
 			failed = append(failed, sh)
 			a.Unreadable, a.Problem = append(a.Unreadable, sh.Number), cmp.Or(a.Problem, sh.problem)
@@ -207,6 +205,8 @@ func (s *step) finish() {
 			readParents = append(readParents, sh) // they tell resume that their children's deleted records are a gap
 		}
 	}
+	// A later step counts what this step has rolled back, and an aggregate of which it has returned only some parts.
+	s.call.CountRead(s.stream.Name, int(a.ScannedBytes-earlierBytes))
 	if len(failed) > 0 && !s.stopped.Load() { // nothing else can be read
 		a.PauseMs = pauseMs
 	}

@@ -64,7 +64,7 @@ func searchOrders(c *caller, r *search.Request) (out search.Response) {
 		c.t.Errorf("%s: %.300s", body, answer)
 		out.Done = true
 	}
-	r.Cursor = out.Cursor
+	r.Cursor, r.Order = out.Cursor, out.Order
 	return out
 }
 
@@ -145,7 +145,7 @@ func TestMeasureSearch(t *testing.T) {
 					default:
 					}
 					if searchOrders(c, &r).Done {
-						r.Cursor = nil
+						r.Cursor, r.Order = nil, nil
 					}
 				}
 			})

@@ -84,6 +84,7 @@ type merge struct {
 	sources               []*source
 	ready                 []match // no later match of the search precedes them
 	readyBytes, heldBytes int
+	isLingering           bool
 }
 
 // scanAll scans shards in parallel, and puts the search's next matches into the response.
@@ -118,6 +119,7 @@ func (s *step) scanAll(ctx context.Context) {
 		dense = len(src.shard.found) > 0
 		m.collect(src)
 		m.release()
+		m.startLinger()
 	}
 	m.respond()
 }
@@ -194,9 +196,6 @@ func (m *merge) release() {
 	}
 	for _, src := range m.sources {
 		for len(src.held) > 0 && (earliest == nil || src.held[0].rank().compare(*earliest) <= 0) {
-			if len(m.ready) == 0 {
-				m.linger.Reset(lingerTime)
-			}
 			first := src.held[0]
 			m.ready, src.held = append(m.ready, first), src.held[1:]
 			m.readyBytes += first.weight()
@@ -205,6 +204,16 @@ func (m *merge) release() {
 	}
 	if len(m.ready) >= m.request.maxRecords() || m.readyBytes >= m.request.maxBytes() || m.heldBytes >= maxHeldBytes {
 		m.stopped.Store(true)
+	}
+}
+
+// startLinger ends the step after lingerTime, once it has matches to return. The end of a step discards the held matches,
+// so a step that holds many goes on. Otherwise, with many shards or slow reads, each step would discard most of its work.
+func (m *merge) startLinger() {
+	holdsFew := m.heldBytes < m.readyBytes/4+minReadBytes
+	if !m.isLingering && len(m.ready) > 0 && (holdsFew || m.stopped.Load()) {
+		m.isLingering = true
+		m.linger.Reset(lingerTime)
 	}
 }
 

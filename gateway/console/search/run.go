@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// A step starts no further work after stepTime. After its first match it continues only for
+	// A step starts no further work after stepTime. Once it has matches to return, it continues only for
 	// lingerTime, so that results appear early, and yet many matches share an answer.
 	stepTime   = time.Second
 	lingerTime = 100 * time.Millisecond

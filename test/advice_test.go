@@ -34,7 +34,6 @@ var adviceTests = map[string]string{
 	"fences.go: stream list":              onlyShows,
 	"fences.go: stream unfence":           "TestSiteFenceStopsConsumersButNotTheAuditLog",
 	"last_copy.go: cluster salvage":       "TestAdviceSalvagesALastCopy_I29",
-	"last_copy.go: cluster upgrade":       "TestSalvageWaitsForTheEndOfAHold_I29",
 	"maintenance.go: cluster maintenance": "TestMaintenance",
 	"quorum.go: cluster recover":          "TestDisasters",
 	"mirrors.go: mirror list":             onlyShows,

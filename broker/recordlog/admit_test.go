@@ -6,12 +6,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"shardstream/broker/recordlog/vfs"
+	"shardstream/test/harness/memfs"
 )
 
 func TestPutWaitsForASaturatedDiskWithinItsDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs := vfs.NewMem()
+		fs := memfs.New()
 		cfg := small(fs)
 		cfg.inFlight = 1000
 		l := open(t, cfg)

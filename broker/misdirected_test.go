@@ -17,7 +17,7 @@ import (
 
 	"shardstream/admin"
 	"shardstream/broker/link"
-	"shardstream/gateway/brokers"
+	"shardstream/gateway/cluster/brokers"
 	"shardstream/internal/mtls"
 	"shardstream/internal/rpc"
 	"shardstream/internal/tcp"

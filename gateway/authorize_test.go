@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/token"
+	"shardstream/gateway/kinesis/token"
 	pb "shardstream/proto/shardstream/v1"
 )
 

@@ -128,11 +128,11 @@ func testDateOfAnswers(t *testing.T) {
 // gateway may use the local clock only for durations.
 func TestOnlyTheClustersTime(t *testing.T) {
 	unix := []string{"Unix", "UnixMilli", "UnixMicro", "UnixNano"}
-	for _, pattern := range []string{"*.go", "consumers/*.go", "metrics/*.go", "metacache/*.go", "operation/*.go", "records/*.go", "resources/*.go", "streams/*.go", "transport/*.go"} {
+	for _, pattern := range []string{"*.go", "api/consumers/*.go", "metrics/*.go", "cluster/metacache/*.go", "api/operation/*.go", "api/records/*.go", "api/resources/*.go", "api/streams/*.go", "transport/*.go"} {
 		files, err := filepath.Glob(pattern)
 		must(t, err)
 		for _, name := range files {
-			if strings.HasSuffix(name, "_test.go") || name == "metacache/clock.go" {
+			if strings.HasSuffix(name, "_test.go") || name == "cluster/metacache/clock.go" {
 				continue
 			}
 			set := token.NewFileSet()
@@ -144,7 +144,7 @@ func TestOnlyTheClustersTime(t *testing.T) {
 						t.Errorf("%s: %s of a time: use Clock.NowMs or Clock.LatestMs", set.Position(n.Pos()), s.Sel.Name)
 					}
 				}
-				if s, ok := n.(*ast.SelectorExpr); ok && s.Sel.Name == "Now" && name != "operation/service.go" && name != "limits/quotas.go" && name != "metacache/metacache.go" {
+				if s, ok := n.(*ast.SelectorExpr); ok && s.Sel.Name == "Now" && name != "api/operation/service.go" && name != "api/operation/limits/quotas.go" && name != "cluster/metacache/metacache.go" {
 					if x, ok := s.X.(*ast.SelectorExpr); ok && (x.Sel.Name == "cfg" || x.Sel.Name == "Config") {
 						t.Errorf("%s: Config.Now is for durations: use Clock.Now", set.Position(n.Pos()))
 					}

@@ -8,15 +8,15 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"shardstream/gateway/access/audit"
-	"shardstream/gateway/auditstream"
-	"shardstream/gateway/channels/rounds"
-	"shardstream/gateway/cloudwatch"
+	"shardstream/gateway/api/auditstream"
+	"shardstream/gateway/api/cloudwatch"
+	"shardstream/gateway/api/leases"
+	"shardstream/gateway/api/operation"
+	"shardstream/gateway/api/sts"
 	"shardstream/gateway/console"
-	"shardstream/gateway/leases"
-	"shardstream/gateway/mappings"
-	"shardstream/gateway/mirrors"
-	"shardstream/gateway/operation"
-	"shardstream/gateway/sts"
+	"shardstream/gateway/delivery/channels/rounds"
+	"shardstream/gateway/delivery/mappings"
+	"shardstream/gateway/delivery/mirrors"
 )
 
 // core is all of a gateway except its connections and its metrics. A reset replaces the core as a

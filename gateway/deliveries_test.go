@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc"
 
 	"shardstream/gateway/access/credentials"
+	"shardstream/gateway/access/kms"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/kms"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

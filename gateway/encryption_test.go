@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
-	"shardstream/gateway/kms"
+	"shardstream/gateway/access/kms"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )

@@ -17,7 +17,7 @@ import (
 
 	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/access/permission"
-	"shardstream/gateway/deliveryroles"
+	"shardstream/gateway/delivery/deliveryroles"
 	"shardstream/gateway/kinesis"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"testing"
 
-	"shardstream/gateway/faults"
-	"shardstream/gateway/operation"
+	"shardstream/gateway/api/operation"
+	"shardstream/gateway/api/operation/faults"
 	"shardstream/stream"
 )
 

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"shardstream/gateway/deliveryroles"
+	"shardstream/gateway/delivery/deliveryroles"
 	"shardstream/internal/leasestore"
 	"shardstream/internal/rpc"
 	"shardstream/metadata"

@@ -9,7 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"shardstream/gateway/faults"
+	"shardstream/gateway/api/operation/faults"
 )
 
 func allowFaults(c *Config, _ *fakeBroker) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"shardstream/gateway/access/credentials"
-	"shardstream/gateway/deliveryroles"
+	"shardstream/gateway/delivery/deliveryroles"
 	pb "shardstream/proto/shardstream/v1"
 )
 

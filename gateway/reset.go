@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"shardstream/gateway/operation"
+	"shardstream/gateway/api/operation"
 	"shardstream/gateway/transport"
 	"shardstream/metadata"
 	"shardstream/stream"

@@ -16,8 +16,8 @@ import (
 
 	"google.golang.org/grpc"
 
+	"shardstream/gateway/access/kms"
 	"shardstream/gateway/console/search"
-	"shardstream/gateway/kms"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 	"shardstream/test/harness/pack"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"shardstream/gateway/operation"
+	"shardstream/gateway/api/operation"
 	"shardstream/internal/wait"
 )
 

@@ -39,7 +39,7 @@ func isOutsideTree(folder string) bool {
 // and to an existing heading if the link has an anchor.
 func TestDocsLinks(t *testing.T) {
 	pages := find(t, func(path string) bool { return strings.HasSuffix(path, ".md") })
-	if deepest := "../gateway/channels/iceberg/DESIGN.md"; !slices.Contains(pages, deepest) {
+	if deepest := "../gateway/delivery/channels/iceberg/DESIGN.md"; !slices.Contains(pages, deepest) {
 		t.Errorf("%s is not among the pages", deepest)
 	}
 	link := regexp.MustCompile(`\]\(([^)#:]*)(#[^)]*)?\)`)

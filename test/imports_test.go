@@ -27,13 +27,13 @@ type ban struct {
 
 var bans = []ban{
 	{
-		packages: []string{"gateway/access", "gateway/assign", "gateway/brokers", "gateway/kinesis", "gateway/mirrors/copier"},
-		imports:  []string{"gateway/operation", "gateway/transport", "gateway/metacache"},
+		packages: []string{"gateway/access", "gateway/delivery/assign", "gateway/cluster/brokers", "gateway/kinesis", "gateway/delivery/mirrors/copier"},
+		imports:  []string{"gateway/api/operation", "gateway/transport", "gateway/cluster/metacache"},
 		reason:   "its tests run without a gateway",
 	},
 	{
-		packages: []string{"gateway/assign", "gateway/mirrors"},
-		imports:  []string{"gateway/mappings"},
+		packages: []string{"gateway/delivery/assign", "gateway/delivery/mirrors"},
+		imports:  []string{"gateway/delivery/mappings"},
 		reason:   "what mappings and mirrors share has a package of its own",
 	},
 	{
@@ -154,7 +154,7 @@ func TestImportsRunDown(t *testing.T) {
 		}
 	}
 	for pkg, imported := range map[string]string{
-		"internal/text": "metadata", "gateway/records": "broker/link", "stream": "proto/shardstream/v1",
+		"internal/text": "metadata", "gateway/api/records": "broker/link", "stream": "proto/shardstream/v1",
 		"cmd/shardstream": "raftfsm", "admin/lag": "raftfsm", "broker": "test/harness/bubble",
 	} {
 		if runsDown(pkg, imported) {

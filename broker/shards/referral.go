@@ -12,7 +12,7 @@ import (
 	"shardstream/stream"
 )
 
-// This file has the brokers' side of zone-local reads. Package gateway/zoneread has the gateway's side.
+// This file has the brokers' side of zone-local reads. Package gateway/cluster/zoneread has the gateway's side.
 
 // minReferral is the size in bytes below which batches are not worth a second call.
 const minReferral = 1 << 10

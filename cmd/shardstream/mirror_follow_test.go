@@ -10,7 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials"
 
 	"shardstream/cmd/internal/connect"
-	mirrorsource "shardstream/gateway/mirrors/source"
+	mirrorsource "shardstream/gateway/delivery/outcall/source"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"shardstream/gateway/access/authn"
+	"shardstream/gateway/api/operation"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
 	"shardstream/gateway/transport"
 )
 

@@ -7,9 +7,9 @@ import (
 
 	"shardstream/admin/lag"
 	"shardstream/gateway/access/permission"
-	"shardstream/gateway/address"
+	"shardstream/gateway/api/operation"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
+	"shardstream/gateway/kinesis/address"
 	"shardstream/metadata"
 )
 

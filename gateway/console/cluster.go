@@ -4,9 +4,9 @@ import (
 	"strconv"
 	"time"
 
+	"shardstream/gateway/api/operation"
 	"shardstream/gateway/console/overview"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
 )
 
 func (s *Console) getCluster(c *operation.Call, _ Request) (any, *kinesis.Error) {

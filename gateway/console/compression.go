@@ -1,9 +1,9 @@
 package console
 
 import (
-	"shardstream/gateway/address"
+	"shardstream/gateway/api/operation"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
+	"shardstream/gateway/kinesis/address"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )

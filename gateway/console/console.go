@@ -11,13 +11,13 @@ import (
 	"net/url"
 	"strings"
 
+	"shardstream/gateway/api/operation"
 	"shardstream/gateway/console/overview"
 	"shardstream/gateway/console/search"
 	"shardstream/gateway/console/tail"
 	"shardstream/gateway/console/traffic"
-	"shardstream/gateway/deliveryroles"
+	"shardstream/gateway/delivery/deliveryroles"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
 	"shardstream/gateway/transport"
 )
 

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"testing"
 
-	"shardstream/gateway/operation"
+	"shardstream/gateway/api/operation"
 	"shardstream/internal/loss"
 )
 

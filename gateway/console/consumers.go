@@ -12,10 +12,10 @@ import (
 
 	"shardstream/admin/lag"
 	"shardstream/gateway/access/permission"
-	"shardstream/gateway/address"
+	"shardstream/gateway/api/operation"
 	"shardstream/gateway/console/overview"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
+	"shardstream/gateway/kinesis/address"
 	"shardstream/gateway/transport"
 	"shardstream/internal/values"
 	"shardstream/internal/wait"

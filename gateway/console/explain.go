@@ -2,8 +2,8 @@ package console
 
 import (
 	"shardstream/gateway/access/permission"
+	"shardstream/gateway/api/operation"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
 )
 
 func explainAccess(c *operation.Call, r Request) (any, *kinesis.Error) {

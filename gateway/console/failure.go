@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"strings"
 
+	"shardstream/gateway/cluster/leaders"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/leaders"
 )
 
 const noQuorum = "the cluster has no quorum, because too few of its brokers respond"

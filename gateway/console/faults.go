@@ -4,10 +4,10 @@ import (
 	"net/http"
 	"strconv"
 
-	"shardstream/gateway/address"
-	"shardstream/gateway/faults"
+	"shardstream/gateway/api/operation"
+	"shardstream/gateway/api/operation/faults"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
+	"shardstream/gateway/kinesis/address"
 )
 
 var errFaultsOff = refuse(http.StatusForbidden, "FaultsNotAllowed", "This gateway allows no faults. Start it with --allow-faults, or use 'shardstream playground'.")

@@ -3,8 +3,8 @@ package console
 import (
 	"cmp"
 
+	"shardstream/gateway/api/operation"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )

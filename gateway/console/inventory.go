@@ -1,9 +1,9 @@
 package console
 
 import (
+	"shardstream/gateway/api/operation"
+	"shardstream/gateway/delivery/mirrors"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/mirrors"
-	"shardstream/gateway/operation"
 )
 
 func (s *Console) getInventory(c *operation.Call, r Request) (any, *kinesis.Error) {

@@ -1,9 +1,9 @@
 package console
 
 import (
+	"shardstream/gateway/api/operation"
+	"shardstream/gateway/delivery/mirrors"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/mirrors"
-	"shardstream/gateway/operation"
 )
 
 func listMirrors(c *operation.Call, _ Request) (any, *kinesis.Error) {

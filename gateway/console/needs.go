@@ -4,8 +4,8 @@ import (
 	"net/http"
 
 	"shardstream/gateway/access/permission"
+	"shardstream/gateway/api/operation"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
 )
 
 // need names the actions of a route, and the resource to which they apply. The zero need admits nobody.

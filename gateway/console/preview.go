@@ -4,9 +4,9 @@ import (
 	"slices"
 
 	"shardstream/admin/lag"
-	"shardstream/gateway/address"
+	"shardstream/gateway/api/operation"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
+	"shardstream/gateway/kinesis/address"
 	"shardstream/gateway/transport"
 )
 

@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"time"
 
+	"shardstream/gateway/api/operation"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
 )
 
 var errResetOff = refuse(http.StatusForbidden, "ResetNotAllowed",

@@ -1,6 +1,6 @@
 package console
 
-import "shardstream/gateway/mirrors"
+import "shardstream/gateway/delivery/mirrors"
 
 // routes returns the API, except for kinesis/OPERATION and mappings/ID. docs/reference/http-api.md describes each route.
 func (s *Console) routes() []route {

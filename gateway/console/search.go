@@ -1,9 +1,9 @@
 package console
 
 import (
+	"shardstream/gateway/api/operation"
 	"shardstream/gateway/console/search"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
 )
 
 func (s *Console) search(c *operation.Call, r Request) (any, *kinesis.Error) {

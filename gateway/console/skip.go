@@ -6,8 +6,8 @@ import (
 
 	"shardstream/admin/lag"
 	"shardstream/gateway/access/permission"
+	"shardstream/gateway/api/operation"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
 	"shardstream/metadata"
 )
 

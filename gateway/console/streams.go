@@ -7,10 +7,10 @@ import (
 	"slices"
 
 	"shardstream/admin/lag"
-	"shardstream/gateway/address"
+	"shardstream/gateway/api/operation"
 	"shardstream/gateway/console/overview"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
+	"shardstream/gateway/kinesis/address"
 	"shardstream/internal/throttle"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"shardstream/admin/support"
+	"shardstream/gateway/api/operation"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
 )
 
 // collectSupport returns one file of a support bundle. It is a POST, so that the audit log has it.

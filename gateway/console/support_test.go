@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"shardstream/admin/support"
-	"shardstream/gateway/config"
-	"shardstream/gateway/operation"
+	"shardstream/gateway/api/operation"
+	"shardstream/gateway/api/operation/config"
 	"shardstream/gateway/transport"
 )
 

@@ -3,9 +3,9 @@ package console
 import (
 	"strconv"
 
+	"shardstream/gateway/api/operation"
 	"shardstream/gateway/console/tail"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
 )
 
 func (s *Console) pollTail(c *operation.Call, r Request) (any, *kinesis.Error) {

@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"strconv"
 
+	"shardstream/gateway/api/operation"
 	"shardstream/gateway/console/traffic"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
 	"shardstream/metadata"
 )
 

@@ -1,8 +1,8 @@
 package console
 
 import (
+	"shardstream/gateway/api/operation"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
 )
 
 func getUsage(c *operation.Call, _ Request) (any, *kinesis.Error) {

@@ -1,6 +1,6 @@
 package kinesis
 
-// A mirror sends its id in MirrorHeader (gateway/mirrors/DESIGN.md). The stream of that mirror refuses the call with
+// A mirror sends its id in MirrorHeader (gateway/delivery/mirrors/DESIGN.md). The stream of that mirror refuses the call with
 // CodeOwnMirror, and other streams add SourceFacts to DescribeStreamSummary.
 const MirrorHeader, CodeOwnMirror = "X-Shardstream-Mirror", "OwnMirrorException"
 

@@ -2,7 +2,7 @@ package kinesis
 
 import "fmt"
 
-// A mirror sends TrimsHeader to learn about trims of its source (gateway/mirrors/DESIGN.md). With the value
+// A mirror sends TrimsHeader to learn about trims of its source (gateway/delivery/mirrors/DESIGN.md). With the value
 // TrimsLatest, the response to GetRecords must not rely on cached metadata. With TrimsAlways, it has the field Trim even without a trim.
 const TrimsHeader, TrimsLatest, TrimsAlways = "X-Shardstream-Trims", "latest", "always"
 

@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/rejections"
+	"shardstream/gateway/metrics/rejections"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )

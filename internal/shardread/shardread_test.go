@@ -19,7 +19,7 @@ func TestGatewayOpensBatchesOnlyHere(t *testing.T) {
 		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 			return err
 		}
-		if strings.HasPrefix(path, "gateway/brokers/") || strings.HasPrefix(path, "gateway/zoneread/") {
+		if strings.HasPrefix(path, "gateway/cluster/brokers/") || strings.HasPrefix(path, "gateway/cluster/zoneread/") {
 			return nil // these implement the client that Read calls
 		}
 		source, err := fs.ReadFile(root, path)

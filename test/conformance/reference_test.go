@@ -26,7 +26,7 @@ var withoutRow = map[string]string{
 	"3.2 DELETING/reads and writes":                            "waived: the service may let them work or not",
 	"3.3 ON_DEMAND/limit of the account":                       "gateway: TestCreateStreamModes; a real node has room for 1,000",
 	"3.3 retention/an increase restores no expired records":    "metadata: TestExpireShards; of records: recordlog, whose starts only rise (model_test.go)",
-	"3.6 KMS errors/access denied, opt-in, throttled":          "gateway/kms: TestAWSRefusals; a keyring has no such errors",
+	"3.6 KMS errors/access denied, opt-in, throttled":          "gateway/access/kms: TestAWSRefusals; a keyring has no such errors",
 	"3.6 monitoring/metrics of shards":                         "gateway: monitoring_metrics_test.go; test/e2e: monitoring_test.go",
 	"4.5 results/InternalFailure of a record":                  "gateway: TestPutFailures",
 	"5.1 GetShardIterator/number of a trimmed record":          "gateway: TestTrimmedPosition",

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"shardstream/gateway/mirrors/source"
+	"shardstream/gateway/delivery/outcall/source"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 )

@@ -36,10 +36,10 @@ var defects = []struct {
 		{"broker/backup/catalog.go", "} else if len(all.series) > 1 {", "} else if false {"},
 	}}, 3, `is read at \[\]|want \[`},
 	{mutants.Mutant{Name: "channel-replaces-objects", Rule: "a channel never replaces an object that has other records", Edits: []mutants.Edit{
-		{"gateway/channels/objects/bucket.go", "\t\treturn errTaken\n\t} else if", "\t\treturn upload.Commit(true)\n\t} else if"},
+		{"gateway/delivery/channels/objects/bucket.go", "\t\treturn errTaken\n\t} else if", "\t\treturn upload.Commit(true)\n\t} else if"},
 	}}, 24, `has lost it`},
 	{mutants.Mutant{Name: "mapping-overtakes-parents", Rule: "a mapping finishes a shard's parents first", Edits: []mutants.Edit{
-		{"gateway/mappings/pump/shard.go", "range s.parents {", "range s.parents[:0] {"},
+		{"gateway/delivery/mappings/pump/shard.go", "range s.parents {", "range s.parents[:0] {"},
 	}}, 58, `has the same key`},
 	{mutants.Mutant{Name: "recover-forgets-the-restore", Rule: "`cluster recover` counts the records that a restore has promised", Edits: []mutants.Edit{
 		{"admin/health/recovery.go", "return r.GetStart(), restored &&", "return 0 * r.GetStart(), restored &&"},
@@ -49,22 +49,22 @@ var defects = []struct {
 		{"broker/backup/history.go", "\tcase tip.To == shard.FinalOffset &&", "\tcase true:\n\t\terr = read(ctx)\n\tcase tip.To == shard.FinalOffset &&"},
 	}}, 10, `back up: .*chunk`},
 	{mutants.Mutant{Name: "mirror-mapping-counts-offsets", Rule: "a mapping shows the source's sequence numbers", Edits: []mutants.Edit{
-		{"gateway/mappings/pump/scan.go", "arrival{arrivalMs, b.Origin(o)}", "arrival{arrivalMs, stream.Origin{Counter: uint64(o) + 1, Second: b.Origin(o).Second}}"},
+		{"gateway/delivery/mappings/pump/scan.go", "arrival{arrivalMs, b.Origin(o)}", "arrival{arrivalMs, stream.Origin{Counter: uint64(o) + 1, Second: b.Origin(o).Second}}"},
 	}}, 200, `the handler gets .* as shardId`},
 	{mutants.Mutant{Name: "mirror-queue-shows-the-copy", Rule: "a queue shows the source's arrival times", Edits: []mutants.Edit{
-		{"gateway/queues/receive.go", "found.batch.Origin(found.offset).ArrivalMs", "found.batch.Arrival()"},
+		{"gateway/api/queues/receive.go", "found.batch.Origin(found.offset).ArrivalMs", "found.batch.Arrival()"},
 	}}, 200, `with the arrival time`},
 	{mutants.Mutant{Name: "mirror-lag-counts-numbers", Rule: "a lag does not take a mirrored number for an offset", Edits: []mutants.Edit{
 		{"admin/lag/positions.go", "case l.isOfACopy(a.stream.Shard(l.shard)):", "case false:"},
 	}}, 200, `the lag of app`},
 	{mutants.Mutant{Name: "mirror-stores-plain", Rule: "the copy into an encrypted mirror is encrypted", Edits: []mutants.Edit{
-		{"gateway/mirrors/run.go", "\tif v.DataKey != 0 {", "\tif false {"},
+		{"gateway/delivery/mirrors/run.go", "\tif v.DataKey != 0 {", "\tif false {"},
 	}}, 200, `in plain form`},
 	{mutants.Mutant{Name: "mirror-breaks-in-silence", Rule: "`cluster status` reports a broken mirror", Edits: []mutants.Edit{
 		{"admin/health/mirrors.go", "range m.Troubles {", "range m.Troubles[:0] {"},
 	}}, 200, `is "broken", but the findings`},
 	{mutants.Mutant{Name: "mirror-releases-old-leases", Rule: "a release waits for a last copy of the table", Edits: []mutants.Edit{
-		{"gateway/mirrors/release.go", "t.ScannedMs >= sinceMs:", "t.ScannedMs >= 0:"},
+		{"gateway/delivery/mirrors/release.go", "t.ScannedMs >= sinceMs:", "t.ScannedMs >= 0:"},
 	}}, 201, `release .*after its checkpoint`},
 	{saboteur.RemovedFiles, 100, "removed: " + verdict.ErrNoFinding.Error()},
 	{saboteur.OlderLeader, 101, "older: " + verdict.ErrRemains.Error()},

@@ -60,8 +60,8 @@ $(LAKE)/venv/installed: test/harness/lake/requirements.txt
 
 ## Test channels and the archive with real S3 servers, Iceberg catalogs and readers, and RECORDS under faults (Java, Maven, micromamba).
 test-outside.lake: build $(LAKE_TOOLS)
-	$(GO) list -deps -test ./gateway/channels/... ./internal/bucket ./test/cluster >/dev/null # downloads the modules
-	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_RECORDS=$(RECORDS) $(OWN_NETWORK) $(GO) test -v -count=1 -p 1 -timeout 60m -run '$(RUN)' ./gateway/channels/... ./internal/bucket
+	$(GO) list -deps -test ./gateway/delivery/channels/... ./internal/bucket ./test/cluster >/dev/null # downloads the modules
+	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_RECORDS=$(RECORDS) $(OWN_NETWORK) $(GO) test -v -count=1 -p 1 -timeout 60m -run '$(RUN)' ./gateway/delivery/channels/... ./internal/bucket
 	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_RECORDS=$(RECORDS) $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 60m -run '^TestLake$(RUN)' ./test/cluster
 
 # The programs of Kubernetes come from conda-forge, with micromamba. To use others, name their folder

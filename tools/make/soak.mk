@@ -32,13 +32,13 @@ soak-workers:
 	$(SOAK_TEST) -run TestWorkSurvives ./test/e2e
 
 soak-channels:
-	$(SOAK_TEST) -run '^TestEachRecordOnce$$' ./gateway/channels/rounds -runs=2000 -from=$(SEED)
+	$(SOAK_TEST) -run '^TestEachRecordOnce$$' ./gateway/delivery/channels/rounds -runs=2000 -from=$(SEED)
 
 soak-mappings:
-	$(SOAK_TEST) -run '^TestSchedules$$' ./gateway/mappings/pump -runs=2000 -from=$(SEED)
+	$(SOAK_TEST) -run '^TestSchedules$$' ./gateway/delivery/mappings/pump -runs=2000 -from=$(SEED)
 
 soak-mirrors:
-	$(SOAK_TEST) -run '^TestSchedules$$' ./gateway/mirrors/copier -runs=2000 -from=$(SEED)
+	$(SOAK_TEST) -run '^TestSchedules$$' ./gateway/delivery/mirrors/copier -runs=2000 -from=$(SEED)
 
 # The simulation's seeds begin at SEED. SCHEDULES overrides their number.
 SIM_FLAGS = -from=$(SEED) $(addprefix -runs=,$(SCHEDULES))

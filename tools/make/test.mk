@@ -24,7 +24,7 @@ SUITES := ^shardstream/test(/|$$)
 
 # SIMULATIONS matches the tests that run whole clusters, or random schedules of faults, in virtual time.
 SIMULATIONS := ^Test(Bubble|Schedules|EachRecordOnce$$)
-SIMULATED_PACKAGES := ./broker ./broker/controller ./gateway/channels/rounds ./gateway/mappings/pump ./gateway/mirrors/copier
+SIMULATED_PACKAGES := ./broker ./broker/controller ./gateway/delivery/channels/rounds ./gateway/delivery/mappings/pump ./gateway/delivery/mirrors/copier
 
 SLOW_PARTS := cluster e2e console model sweep packages chaos
 OMITTED := `make test-slow` runs what `make test` omits:\n  - the simulations of brokers, the controller, channels, mappings and mirrors
@@ -146,7 +146,7 @@ RACE_ENV = $(if $(RACE),CGO_ENABLED=1 GORACE=atexit_sleep_ms=0)
 # The race detector makes a test up to ten times slower. These packages mostly compute in one goroutine or
 # start processes, so only `make test-long ONLY=soak` runs them with it.
 PLAIN := /(cmd/shardstream|cmd/internal/(cli|connect|serve|use|operate)|admin/lag|metadata|placement.*|stream|internal/leasestore)$$
-PLAIN := $(PLAIN)|/(gateway/kinesis|gateway/channels/iceberg.*|test|test/(sim|deploy|chaos/lab|kubernetes|oracles|realclients))$$
+PLAIN := $(PLAIN)|/(gateway/kinesis|gateway/delivery/channels/iceberg.*|test|test/(sim|deploy|chaos/lab|kubernetes|oracles|realclients))$$
 # It slows these tests down most.
 LARGE := TestScannedPutsMatchTheExactDecoder|TestShardListsCoverOnce|TestGetRecordsSize|TestLargeBatchIsSplitIntoEvents|TestDistinctNamesCostNothing
 LARGE := $(LARGE)|TestExportsGiveTheSheetOrStopWithACure
@@ -163,7 +163,7 @@ test.race: $(GOTESTSUM)
 SUBSCRIPTION_TESTS = Subscri|$(subst $() ,|,$(shell grep -ho '^func Test[A-Za-z0-9_]*' gateway/subscribe*_test.go | cut -d' ' -f2))
 ## On request and in CI: the share of race that tests the gateway's subscriptions.
 test.race-fanout: $(GOTESTSUM)
-	@$(if $(RACE),$(RACED) $(SHORT) ./gateway/tails ./gateway/transport ./gateway/zoneread,$(call skip,needs a C compiler))
+	@$(if $(RACE),$(RACED) $(SHORT) ./gateway/cluster/tails ./gateway/transport ./gateway/cluster/zoneread,$(call skip,needs a C compiler))
 	@$(if $(RACE),$(RACED) $(SHORT) -run '$(SUBSCRIPTION_TESTS)' -skip '$(LARGE)' ./gateway)
 
 # The tag is in GOFLAGS, so that it also applies to the program that the tests build.

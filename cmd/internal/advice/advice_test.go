@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"shardstream/gateway/mirrors/source"
+	"shardstream/gateway/delivery/outcall/source"
 	"shardstream/internal/foreign"
 )
 

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 
 	"shardstream/cmd/internal/cli"
-	"shardstream/gateway/kms"
+	"shardstream/gateway/access/kms"
 	"shardstream/internal/bucket"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"shardstream/gateway/kms"
+	"shardstream/gateway/access/kms"
 	"shardstream/internal/loss"
 )
 

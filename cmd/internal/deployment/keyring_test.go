@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/gateway/kms"
+	"shardstream/gateway/access/kms"
 )
 
 const (

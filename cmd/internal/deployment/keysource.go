@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"shardstream/gateway/kms"
+	"shardstream/gateway/access/kms"
 	"shardstream/internal/values"
 )
 

@@ -16,7 +16,7 @@ import (
 	"shardstream/admin/health"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
-	"shardstream/gateway/kms"
+	"shardstream/gateway/access/kms"
 	"shardstream/internal/mtls"
 	"shardstream/internal/rpc"
 	"shardstream/internal/shardread"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"shardstream/cmd/internal/cli"
-	"shardstream/gateway/kms"
+	"shardstream/gateway/access/kms"
 )
 
 // KeyringCmd is `shardstream keyring`.

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"shardstream/gateway/faults"
+	"shardstream/gateway/api/operation/faults"
 	"shardstream/internal/child"
 	"shardstream/internal/tcp"
 )

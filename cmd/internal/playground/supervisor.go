@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"shardstream/cmd/internal/work"
-	"shardstream/gateway/faults"
+	"shardstream/gateway/api/operation/faults"
 	"shardstream/internal/child"
 	"shardstream/internal/wait"
 )

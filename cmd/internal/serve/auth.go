@@ -15,7 +15,7 @@ import (
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/gateway/access/credentials"
-	"shardstream/gateway/brokers"
+	"shardstream/gateway/cluster/brokers"
 	"shardstream/internal/operatortoken"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/gateway/access/credentials"
-	"shardstream/gateway/brokers"
+	"shardstream/gateway/cluster/brokers"
 	"shardstream/test/harness/idp"
 	"shardstream/test/harness/testkit"
 )

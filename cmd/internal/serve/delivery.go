@@ -8,8 +8,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"shardstream/cmd/internal/cli"
-	"shardstream/gateway/brokers"
-	"shardstream/gateway/deliveryroles"
+	"shardstream/gateway/cluster/brokers"
+	"shardstream/gateway/delivery/deliveryroles"
 	"shardstream/internal/yamlfile"
 )
 

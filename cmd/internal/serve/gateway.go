@@ -11,7 +11,7 @@ import (
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/playground"
-	"shardstream/gateway/brokers"
+	"shardstream/gateway/cluster/brokers"
 	"shardstream/internal/mtls"
 	"shardstream/internal/values"
 )

@@ -12,8 +12,8 @@ import (
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/playground"
 	"shardstream/cmd/internal/work"
+	"shardstream/gateway/access/kms"
 	"shardstream/gateway/console"
-	"shardstream/gateway/kms"
 )
 
 // PlaygroundCmd is `shardstream playground`: a cluster on this machine.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"shardstream/gateway/brokers"
+	"shardstream/gateway/cluster/brokers"
 	"shardstream/internal/reload"
 )
 

@@ -17,7 +17,7 @@ import (
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
-	"shardstream/gateway/brokers"
+	"shardstream/gateway/cluster/brokers"
 	"shardstream/internal/durable"
 	"shardstream/internal/mtls"
 	"shardstream/internal/mtls/authority"

@@ -16,7 +16,7 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
-	"shardstream/gateway/channels/delivery"
+	"shardstream/gateway/delivery/channels/delivery"
 	"shardstream/internal/text"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
-	"shardstream/gateway/faults"
+	"shardstream/gateway/api/operation/faults"
 )
 
 // FaultCmd is `shardstream fault`. A subcommand that injects a fault has the name of the fault's kind.

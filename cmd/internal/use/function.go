@@ -12,7 +12,7 @@ import (
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/function"
 	"shardstream/cmd/internal/work"
-	mappingfunction "shardstream/gateway/mappings/function"
+	mappingfunction "shardstream/gateway/delivery/outcall/function"
 	"shardstream/internal/text"
 )
 

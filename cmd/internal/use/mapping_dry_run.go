@@ -13,7 +13,7 @@ import (
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
-	"shardstream/gateway/mappings/pump"
+	"shardstream/gateway/delivery/mappings/pump"
 	"shardstream/internal/jsonmatch"
 	"shardstream/internal/jsonscan"
 	"shardstream/internal/text"

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"shardstream/gateway/leases/dynamodb"
+	"shardstream/gateway/api/leases/dynamodb"
 )
 
 func TestLeaseActionsAreThoseOfTheStore(t *testing.T) {

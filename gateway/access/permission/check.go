@@ -3,8 +3,8 @@ package permission
 import (
 	"cmp"
 
-	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
+	"shardstream/gateway/kinesis/address"
 	"shardstream/metadata"
 )
 

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/token"
+	"shardstream/gateway/kinesis/address"
+	"shardstream/gateway/kinesis/token"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )

@@ -21,8 +21,8 @@ import (
 
 	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/access/policy"
-	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
+	"shardstream/gateway/kinesis/address"
 	"shardstream/metadata"
 )
 

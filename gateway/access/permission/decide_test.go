@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"shardstream/gateway/access/credentials"
-	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
+	"shardstream/gateway/kinesis/address"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )

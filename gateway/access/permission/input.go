@@ -5,9 +5,9 @@ import (
 	"reflect"
 	"strings"
 
-	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/token"
+	"shardstream/gateway/kinesis/address"
+	"shardstream/gateway/kinesis/token"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )

@@ -4,8 +4,8 @@ import (
 	"strings"
 
 	"shardstream/gateway/access/policy"
-	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
+	"shardstream/gateway/kinesis/address"
 	"shardstream/metadata"
 )
 

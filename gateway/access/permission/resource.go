@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"shardstream/gateway/access/credentials"
-	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
+	"shardstream/gateway/kinesis/address"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

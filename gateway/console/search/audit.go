@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"shardstream/gateway/operation"
+	"shardstream/gateway/api/operation"
 )
 
 const (

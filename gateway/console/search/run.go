@@ -6,7 +6,7 @@ import (
 	"runtime/debug"
 	"time"
 
-	"shardstream/gateway/operation"
+	"shardstream/gateway/api/operation"
 	"shardstream/internal/parallel"
 	"shardstream/internal/recordfilter"
 	pb "shardstream/proto/shardstream/v1"

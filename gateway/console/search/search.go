@@ -12,10 +12,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"shardstream/gateway/address"
+	"shardstream/gateway/api/operation"
 	"shardstream/gateway/console/tail"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
+	"shardstream/gateway/kinesis/address"
 	"shardstream/internal/recordfilter"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"shardstream/gateway/leaders"
-	"shardstream/gateway/operation"
+	"shardstream/gateway/api/operation"
+	"shardstream/gateway/cluster/leaders"
 	"shardstream/internal/shardread"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"

@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"slices"
 
+	"shardstream/gateway/api/operation"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
 	"shardstream/metadata"
 	"shardstream/stream"
 )

@@ -9,9 +9,9 @@ import (
 	"cmp"
 	"slices"
 
-	"shardstream/gateway/address"
+	"shardstream/gateway/api/operation"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
+	"shardstream/gateway/kinesis/address"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

@@ -1,6 +1,6 @@
 // Package assignments keeps in the lease store which gateway works on which mapping or mirror. It has the assignments,
 // the gateways' heartbeats and the notices of running calls. One heartbeat renews all assignments of a gateway.
-// gateway/assign has the loop that uses this package.
+// gateway/delivery/assign has the loop that uses this package.
 package assignments
 
 import (

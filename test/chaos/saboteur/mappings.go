@@ -3,13 +3,13 @@ package saboteur
 import "shardstream/test/harness/mutants"
 
 func ofMappings() []Saboteur {
-	const pump, account = "gateway/mappings/pump/", "admin/lag/mapping_account.go"
+	const pump, account = "gateway/delivery/mappings/pump/", "admin/lag/mapping_account.go"
 	one := func(name, nemesis, rule string, edit mutants.Edit) Saboteur {
 		return Saboteur{mutants.Mutant{Name: name, Rule: rule, Edits: []mutants.Edit{edit}}, []string{nemesis}}
 	}
 	return []Saboteur{
 		one("mapping-error-passes", "mapping-update", "a runtime's error is a failure also without its header (E1)",
-			mutants.Edit{"gateway/mappings/function/protocols.go", "!a.followsInvoke() && a.hasRuntimeError()", "false"}),
+			mutants.Edit{"gateway/delivery/outcall/function/protocols.go", "!a.followsInvoke() && a.hasRuntimeError()", "false"}),
 		one("mapping-half-window", "mapping-update", "a checkpoint stays at the start of an open window (E1)",
 			mutants.Edit{pump + "shard.go", "if s.window == nil {", "if true {"}),
 		one("mapping-child-first", "mapping-reshard", "a shard waits for its parents (E4)",

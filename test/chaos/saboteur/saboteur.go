@@ -139,7 +139,7 @@ func All() []Saboteur {
 		}, []string{"isolate-from-brokers", "power-slow"}},
 		{mutants.Mutant{
 			Name: "leases-repeat-write", Rule: "a gateway never repeats a write that may have taken effect (L1)",
-			Edits: []mutants.Edit{{"gateway/leases/execute.go", `if inDoubt && changed != "" {`, "if inDoubt && false {"}},
+			Edits: []mutants.Edit{{"gateway/api/leases/execute.go", `if inDoubt && changed != "" {`, "if inDoubt && false {"}},
 		}, []string{"kill", "power-slow"}},
 	}...)
 }

@@ -1,0 +1,345 @@
+package records
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+
+	"shardstream/gateway/api/operation"
+	"shardstream/gateway/cluster/leaders"
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/metrics"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// This file has a put's retry loop. Once place has prepared the records, a round checks closed shards for them (askParents),
+// groups the unfinished records by shard (route), builds and sends the batches, and applies the outcomes (settle). A step
+// that needs a retry returns the reason as an error kind, which is named again. The put then continues in one of these ways:
+//   - It is overtaken: another attempt of the SDK's call, or a copy of this request, has taken over (dedup_query.go).
+//     No further round begins, and the whole request fails with an error that SDKs retry.
+//   - It waits, because again is not 0, and then starts a round with the newest cached metadata. If its time has run out,
+//     or the stream is deleted or fenced, giveUp fails the unfinished records instead.
+//   - It sends a part at once. A part is the leading records of a throttled batch that fit the shard's limits. The leader
+//     has only counted them, so they need a batch of their own. The batch's other records have failed.
+//   - It ends, because each record is stored or has failed.
+//
+// See "Retries" in gateway/DESIGN.md for the timeouts, and for why a retry is safe.
+
+// store sends the records to their shards' leaders and fills p.results. It
+// retries until every record is stored or has failed, or until the request
+// times out. If a record's data does not decode, store returns false before it
+// calls any broker.
+func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, account string) bool {
+	defer p.count(c, v)
+	p.request = c.BatchID()
+	p.takeFaults(c, v)
+	p.placed, p.dedupQuery.needed = false, p.attempt > 1 && needsDedupQuery(c, v)
+	// Normally build finds invalid data before anything is sent. After an SDK's
+	// retry, a reshard or an injected fault, the first build may skip records, so
+	// check all data now.
+	if (p.attempt > 1 || !v.Settled(forgotten(c)) || p.faults != nil) && !p.decodes() {
+		return false
+	}
+	backoff := c.Leaders.Backoff(v.Id)
+	for {
+		parts, again := p.parts, p.place(c, m, v, account)
+		if again == 0 && !p.overtaken {
+			var decoded bool
+			if again, decoded = round(c, p, m, v, account); !decoded {
+				return false
+			}
+		}
+		if p.overtaken {
+			return true
+		}
+		if again == 0 {
+			if p.parts > parts {
+				continue // send the admitted records at once
+			}
+			return true
+		}
+		waited := backoff.Wait(c.Context(), m, again)
+		m = c.Metacache.Load()
+		next := m.Stream(v.Id)
+		gone := !v.IsSame(next)
+		if !waited || gone || next.FencedMs != 0 { // the SDK's retry gets the error for a fenced stream
+			if gone {
+				again, c.Missing = stream.NotFound, v
+			}
+			p.giveUp(v, account, again)
+			return true
+		}
+		p.resumeRefused(v, next)
+		v = next
+	}
+}
+
+// round sends the unfinished records once. It returns the reason to wait for another round, or 0.
+func round(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, account string) (again stream.Kind, decoded bool) {
+	again = askParents(c, p, m, v)
+	if p.faults != nil {
+		p.injectFaults(c, v, account)
+	}
+	waiting, missing := p.route(v)
+	if !p.build(v, metadata.CodecOf(v.Stream, c.Config.Compression, p.key != nil)) {
+		return 0, false
+	}
+	send(c, p, m, v)
+	again = longer(again, p.settle(c, v, account))
+	if waiting > 0 {
+		again = longer(again, stream.Unavailable)
+	}
+	if missing > 0 {
+		again = longer(again, stream.Offline)
+	}
+	return again, true
+}
+
+// resumeRefused clears the failures of records whose shard was closed between two versions of the
+// stream. These records go to the children together with the records that still wait.
+//
+// So each attempt of an SDK offers a child the same records: all that no parent has stored. The
+// child's leader relies on that. If one attempt left out a record in the middle, the leader would
+// mistake the next attempt's records for the stored records, and acknowledge them (I19).
+func (p *put) resumeRefused(old, now *metadata.Stream) {
+	for i := range p.records {
+		if p.results[i].ErrorCode == "" {
+			continue
+		}
+		r := &p.records[i]
+		number := old.Route(r.hash).Shard.Number
+		if now.Shard(number).GetState() == pb.ShardState_SHARD_STATE_CLOSED {
+			r.done, r.group, p.results[i] = false, -1, kinesis.PutResult{}
+			r.perhapsIn, p.doubt = int64(number)+1, true
+			p.failed--
+		}
+	}
+}
+
+// longer returns the kind for which a request waits longer, or 0 if both are 0.
+// Offline has the shortest wait.
+func longer(a, b stream.Kind) stream.Kind {
+	if a == 0 || a == stream.Offline && b != 0 {
+		return b
+	}
+	return a
+}
+
+// send calls Append once per node, in parallel, and records each group's
+// outcome.
+func send(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream) {
+	p.order = p.order[:0]
+	for i := range p.groups {
+		p.order = append(p.order, int32(i))
+	}
+	node := func(i int32) string { return p.groups[i].node }
+	slices.SortStableFunc(p.order, func(a, b int32) int { return cmp.Compare(node(a), node(b)) })
+	var wg sync.WaitGroup
+	for rest := p.order; len(rest) > 0; {
+		n := 1
+		for n < len(rest) && node(rest[n]) == node(rest[0]) {
+			n++
+		}
+		groups := rest[:n]
+		rest = rest[n:]
+		if len(rest) == 0 {
+			appendAt(c, m, v, p, groups)
+		} else {
+			wg.Go(func() { appendAt(c, m, v, p, groups) })
+		}
+	}
+	wg.Wait()
+}
+
+// appendAt sends groups that share a node in one Append, and records their
+// outcomes.
+func appendAt(c *operation.Call, m *metadata.View, v *metadata.Stream, p *put, groups []int32) {
+	fail := func(kind stream.Kind, detail string) {
+		for _, i := range groups {
+			p.groups[i].kind, p.groups[i].detail = kind, detail
+		}
+	}
+	node := p.groups[groups[0]].node
+	if node == "" {
+		fail(stream.Offline, "no leader")
+		return
+	}
+	data, err := c.Leaders.Broker(m, node)
+	if err != nil {
+		fail(operation.KindOf(err), err.Error())
+		return
+	}
+	request := &pb.AppendRequest{Batches: make([]*pb.ShardBatch, len(groups))}
+	batches, shards := make([]pb.ShardBatch, len(groups)), make([]pb.ShardRef, len(groups))
+	note := &leaders.NodeCall{Node: node, Stream: v, Shards: make([]uint32, len(groups))}
+	for n, i := range groups {
+		g := &p.groups[i]
+		shards[n].StreamId, shards[n].Shard = v.Id, g.number
+		batches[n].Shard, batches[n].Batch, batches[n].Repeat, batches[n].Part = &shards[n], g.batch, g.repeat, g.part
+		if p.key != nil && m.Broker(node).GetShardLimits() {
+			batches[n].Sizes = p.sizes(i)
+		}
+		g.sent, g.doubt = true, true
+		request.Batches[n] = &batches[n]
+		note.Shards[n] = g.number
+		g.batch = nil // the broker now owns the bytes
+	}
+	ctx, cancel := context.WithDeadline(c.Client, c.Deadline) // and not c.Context, which most puts never create
+	note.Cancel = cancel
+	c.Leaders.Begin(m, note)
+	response, err := data.Append(ctx, request)
+	err = c.Leaders.End(note, err)
+	if err == nil && len(response.Results) != len(groups) {
+		err = stream.Errorf(stream.Internal, "gateway.append", "%d results for %d batches", len(response.Results), len(groups))
+	}
+	if err != nil {
+		fail(operation.KindOf(err), err.Error())
+		return
+	}
+	for n, i := range groups {
+		g, r := &p.groups[i], response.Results[n]
+		g.kind, g.detail, g.admitted = stream.Kind(r.Error), r.Detail, int(r.Admitted)
+		// A leader returns Unavailable and Offline only before it appends. After
+		// any other error, the batch may be stored.
+		g.doubt = g.kind != stream.Unavailable && g.kind != stream.Offline
+		g.base, g.second = stream.Offset(r.BaseOffset), r.ArrivalMs/1000
+	}
+}
+
+// sizes returns the sizes of a group's records. The leader needs them for the
+// shard's limits, and cannot read them from an encrypted batch.
+func (p *put) sizes(group int32) (sizes []uint32) {
+	for i := range p.records {
+		if r := &p.records[i]; !r.done && r.group == group {
+			sizes = append(sizes, uint32(r.size()))
+		}
+	}
+	return sizes
+}
+
+// maxParts limits how often a put resends the admitted part of a batch. Other
+// puts may use the shard's capacity in between.
+const maxParts = 3
+
+// settle writes the results of the groups that are stored or have failed
+// permanently. It returns the reason to wait and retry the other groups, or 0
+// if none must wait. A record counts as stored only if the leader confirmed its
+// batch (I19).
+//
+// The leader may admit the leading records of a throttled group. settle leaves
+// those records for the next attempt and fails the rest.
+func (p *put) settle(c *operation.Call, v *metadata.Stream, account string) (again stream.Kind) {
+	parts, counts := p.parts, c.Metrics.OfStream(v.Name)
+	for i := range p.groups {
+		g := &p.groups[i]
+		if g.kind == stream.NotFound && !v.IsSame(c.Missing) {
+			if c.IsDeleted(v) {
+				c.Missing = v
+			} else {
+				g.kind = stream.Stale // the leader's or the gateway's metadata lags
+			}
+		}
+		if g.kind != 0 && leaders.MayRetry(g.kind) {
+			again = longer(again, g.kind)
+		}
+	}
+	for i := range p.records {
+		r := &p.records[i]
+		if r.done || r.group < 0 {
+			continue
+		}
+		g := &p.groups[r.group]
+		switch {
+		case g.kind == 0:
+			p.succeed(counts, i, stream.RecordSequence(g.number, g.created, g.base, g.second))
+			g.base++
+		case g.kind == stream.Throttled && g.admitted > 0 && parts < maxParts:
+			g.admitted--
+			r.part = true
+			p.parts = parts + 1
+			// A retry can get this answer for records that the first attempt stored.
+			r.perhapsIn, p.doubt = int64(g.shard.Number)+1, true
+		case !leaders.MayRetry(g.kind):
+			if g.kind == stream.Throttled {
+				counts.Shard(g.shard.Number).WriteExceeded()
+			}
+			p.fail(i, g.kind, operation.Subject{Name: v.Name, Account: account, Shard: stream.ShardName(g.shard.Number)})
+		default:
+			r.sent = r.sent || g.sent
+			if g.doubt {
+				r.perhapsIn = int64(g.shard.Number) + 1
+				p.doubt = true
+			}
+		}
+	}
+	for i := range p.groups {
+		if g := &p.groups[i]; g.kind != 0 && !leaders.MayRetry(g.kind) {
+			logFailure(c, g.kind, g.detail, v.Name, g.shard.Number)
+		}
+	}
+	return again
+}
+
+func (p *put) succeed(m *metrics.Stream, i int, at stream.SequenceNumber) {
+	r := &p.records[i]
+	p.results[i] = kinesis.PutResult{Sequence: at}
+	r.done = true
+	size := r.size()
+	p.stored++
+	p.storedBytes += size
+	m.Shard(at.Shard).CountWrite(size)
+}
+
+// giveUp fails the unfinished records. Their messages have the cause after AWS's text.
+func (p *put) giveUp(v *metadata.Stream, account string, why stream.Kind) {
+	for i := range p.records {
+		r := &p.records[i]
+		if r.done {
+			continue
+		}
+		s := operation.Subject{Name: v.Name, Account: account}
+		kind := why
+		if r.group >= 0 {
+			g := &p.groups[r.group]
+			s.Shard = stream.ShardName(g.shard.Number)
+			if why != stream.NotFound && g.kind != 0 {
+				kind = g.kind
+			}
+		}
+		p.fail(i, kind, s)
+		if kind == stream.Offline && r.group >= 0 {
+			if shard := p.groups[r.group].shard; metadata.IsOffline(shard) {
+				p.failure.Message = leaders.WhyOffline(shard)
+			}
+		}
+		if leaders.MayRetry(kind) {
+			p.results[i].ErrorMessage += " " + cmp.Or(p.failure.Message, "Too few of the shard's brokers have confirmed the record in time."+leaders.SeeStatus)
+		}
+	}
+}
+
+func (p *put) fail(i int, kind stream.Kind, s operation.Subject) {
+	p.records[i].done = true
+	p.failed++
+	p.failure = operation.ResponseKind(kind, s)
+	p.results[i] = kinesis.PutResult{ErrorCode: kinesis.CodeInternalFailure, ErrorMessage: kinesis.RecordFailureMessage}
+	switch kind {
+	case stream.Throttled:
+		p.results[i].ErrorCode, p.results[i].ErrorMessage = p.failure.Code, p.failure.Message
+	case stream.DiskFull:
+		p.results[i].ErrorMessage = operation.DiskFullMessage
+	}
+}
+
+// logFailure logs a failed batch, unless the kind is expected in normal
+// operation.
+func logFailure(c *operation.Call, kind stream.Kind, detail, name string, shard uint32) {
+	switch kind {
+	case stream.Throttled, stream.DiskFull, stream.NotFound, stream.Timeout:
+		return
+	}
+	c.Log.Error("put failed", "request", c.RequestID(), "stream", name, "shard", shard, "kind", kind, "detail", detail)
+}

@@ -1,0 +1,408 @@
+// Package resources implements the operations on tags and policies, for
+// streams, consumers, queues and channels.
+package resources
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"unicode"
+
+	"shardstream/gateway/access/permission"
+	"shardstream/gateway/access/policy"
+	"shardstream/gateway/api/operation"
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/kinesis/address"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// resource is the stream, consumer, queue or channel that a ResourceARN names.
+type resource struct {
+	arn     string
+	v       *metadata.Stream
+	account string
+
+	consumer *pb.Consumer // nil if the resource is the stream itself
+	ref      *pb.ConsumerRef
+	queue    *operation.Queue  // if set, v is the queue's ledger
+	channel  operation.Channel // its Channel is nil unless the resource is a channel of v
+}
+
+// locateResource returns the resource that an ARN names, from up-to-date
+// metadata.
+func locateResource(c *operation.Call, arn string) (resource, *kinesis.Error) {
+	if _, account, ok := address.Cut(arn, "channel/"); ok {
+		ch, failure := c.LocateChannel(arn)
+		return resource{arn: arn, v: ch.Source, account: account, channel: ch}, failure
+	}
+	if _, ok := address.ParseQueue(arn); ok {
+		q, failure := c.LocateQueue(arn)
+		return resource{arn: arn, v: q.Ledger, account: q.Account, queue: &q}, failure
+	}
+	if strings.Contains(arn, "/consumer/") {
+		t, failure := c.LocateConsumer(nil, nil, &arn)
+		if failure != nil {
+			return resource{}, failure
+		}
+		return resource{arn: arn, v: t.Stream, account: t.Account, consumer: t.Consumer, ref: t.Ref()}, nil
+	}
+	r, failure := locateStream(c, nil, &arn)
+	r.arn = arn
+	return r, failure
+}
+
+func locateStream(c *operation.Call, name, arn *string) (resource, *kinesis.Error) {
+	m, v, failure := c.Locate(name, arn)
+	if failure != nil {
+		return resource{}, failure
+	}
+	return resource{v: v, account: m.Cluster.AccountId}, nil
+}
+
+func (r resource) streamName() string {
+	if r.queue != nil {
+		return r.queue.Source.Name
+	}
+	return r.v.Name
+}
+
+// reference returns the stream, the consumer or the queue in the form of package permission.
+func (r resource) reference() permission.ResourceRef {
+	ref := permission.Stream(r.streamName())
+	ref.Consumer = r.ref
+	if r.queue != nil {
+		ref.Queue = metadata.QueueID(r.v.Stream)
+	}
+	return ref
+}
+
+func (r resource) tags() map[string]string {
+	if r.channel.Channel != nil {
+		return r.channel.Tags
+	}
+	if r.consumer != nil {
+		return r.consumer.Tags
+	}
+	return metadata.ClientTags(r.v.Tags)
+}
+
+func (r resource) policy() string {
+	if r.channel.Channel != nil {
+		return ""
+	}
+	if r.consumer != nil {
+		return r.consumer.Policy
+	}
+	return r.v.Policy
+}
+
+// resourceRefused returns AWS's error for a refused command about r, or nil if
+// the command succeeded.
+func resourceRefused(c *operation.Call, r resource, result *pb.CommandResult) *kinesis.Error {
+	if r.queue != nil {
+		return c.QueueRefused(*r.queue, result)
+	}
+	if r.channel.Channel != nil {
+		return c.ChannelRefused(r.channel, result)
+	}
+	switch result.Refusal {
+	case pb.Refusal_REFUSAL_CONSUMER_UNKNOWN: // a concurrent call removed the consumer
+		return kinesis.ConsumerNotFound(r.arn, r.account)
+	case pb.Refusal_REFUSAL_CONSUMER_STATE:
+		return kinesis.ConsumerNotActive(r.consumer.Name, r.consumer.CreatedMs/1000, r.v.Name, r.account)
+	}
+	return c.Refused(result, operation.Subject{Name: r.v.Name, Account: r.account})
+}
+
+// Behaviour: PutResourcePolicy replaces the policy of a stream, a queue or an ACTIVE
+// consumer. A policy can have up to 20 KiB. GetResourcePolicy returns the text
+// unchanged, or "{}" if there is no policy. DeleteResourcePolicy fails with
+// ResourceNotFound if there is no policy. Only gateways that authenticate
+// requests enforce policies.
+
+func putResourcePolicy(c *operation.Call, in *kinesis.PutResourcePolicyInput) (*operation.Empty, *kinesis.Error) {
+	r, failure := locateResource(c, *in.ResourceARN)
+	if failure != nil {
+		return nil, failure
+	}
+	if r.channel.Channel != nil {
+		return nil, kinesis.Validation("A channel cannot have a resource policy.")
+	}
+	if n := len(*in.Policy); n > kinesis.MaxPolicySize {
+		return nil, kinesis.PolicyTooLarge(n)
+	}
+	if failure := kinesis.CheckPolicySyntax(*in.Policy); failure != nil {
+		return nil, failure
+	}
+	d, err := policy.Parse(*in.Policy)
+	if err == nil && r.queue != nil {
+		err = d.CheckNarrow(queueActions())
+	}
+	if err != nil {
+		return nil, kinesis.InvalidPolicy(err.Error())
+	}
+	if unmatched := r.reference().Unmatched(d, r.policy(), c.Metacache.Load(), c.ConsoleRegion()); unmatched != nil {
+		return nil, kinesis.InvalidPolicy(strings.Join(unmatched, "; "))
+	}
+	if failure := setPolicy(c, r, *in.Policy); failure != nil {
+		return nil, failure
+	}
+	c.ReviewPolicies() // logs the new policy's warnings
+	c.Permissions.WarnOfDeliveries(c.Metacache.Load(), r.arn, d)
+	return nil, nil
+}
+
+// queueActions returns the actions that a queue's policy may name.
+func queueActions() (actions []string) {
+	for _, op := range kinesis.Ops() {
+		if op.IsDelivery() || op == kinesis.DescribeQueue {
+			actions = append(actions, "kinesis:"+string(op))
+		}
+	}
+	return actions
+}
+
+func getResourcePolicy(c *operation.Call, in *kinesis.GetResourcePolicyInput) (*kinesis.GetResourcePolicyOutput, *kinesis.Error) {
+	r, failure := locateResource(c, *in.ResourceARN)
+	if failure != nil {
+		return nil, failure
+	}
+	text := r.policy()
+	if text == "" {
+		text = "{}"
+	}
+	return &kinesis.GetResourcePolicyOutput{Policy: text}, nil
+}
+
+func deleteResourcePolicy(c *operation.Call, in *kinesis.DeleteResourcePolicyInput) (*operation.Empty, *kinesis.Error) {
+	r, failure := locateResource(c, *in.ResourceARN)
+	if failure != nil {
+		return nil, failure
+	}
+	if r.policy() == "" {
+		return nil, kinesis.PolicyNotFound(r.arn)
+	}
+	return nil, setPolicy(c, r, "")
+}
+
+func setPolicy(c *operation.Call, r resource, text string) *kinesis.Error {
+	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_SetPolicy{SetPolicy: &pb.SetPolicy{
+		StreamId: r.v.Id, Consumer: r.ref, Policy: text,
+	}}})
+	if err != nil {
+		return c.Fail(err, operation.Subject{Name: r.v.Name, Account: r.account})
+	}
+	return resourceRefused(c, r, result)
+}
+
+func Operations() operation.Table {
+	return operation.Table{
+		kinesis.AddTagsToStream:      operation.Typed(addTagsToStream),
+		kinesis.DeleteResourcePolicy: operation.Typed(deleteResourcePolicy),
+		kinesis.GetResourcePolicy:    operation.Typed(getResourcePolicy),
+		kinesis.ListTagsForResource:  operation.Typed(listTagsForResource),
+		kinesis.ListTagsForStream:    operation.Typed(listTagsForStream),
+		kinesis.PutResourcePolicy:    operation.Typed(putResourcePolicy),
+		kinesis.RemoveTagsFromStream: operation.Typed(removeTagsFromStream),
+		kinesis.TagResource:          operation.Typed(tagResource),
+		kinesis.UntagResource:        operation.Typed(untagResource),
+	}
+}
+
+// Behaviour: AddTagsToStream and TagResource add or overwrite tags.
+// RemoveTagsFromStream and UntagResource remove tags and ignore unknown keys.
+// ListTagsForStream pages by key; ListTagsForResource returns all tags. The
+// Resource operations also accept consumers, queues and channels.
+//   - A resource can have 50 tags. Keys have 1 to 128 characters, and
+//     values 0 to 256.
+//   - Valid characters are letters, digits, the space, _ . / = + - @ and ":",
+//     which AWS documents for TagResource. As on AWS, "%" gets a different
+//     error from other invalid characters.
+//   - A new key must not begin with "aws:". Such a key can be removed, because
+//     earlier releases stored it. The system tags of a mirror are hidden, and stay.
+//   - The gateway checks the stream before the characters. Tags can change only
+//     while the stream is ACTIVE or UPDATING.
+//   - Lists are sorted by the keys' code points.
+
+const (
+	MaxTags         = 50
+	defaultTagsPage = 50
+)
+
+func addTagsToStream(c *operation.Call, in *kinesis.AddTagsToStreamInput) (*operation.Empty, *kinesis.Error) {
+	r, failure := locateStream(c, in.StreamName, in.StreamARN)
+	if failure == nil {
+		failure = addTags(c, r, in.Tags)
+	}
+	return nil, failure
+}
+
+func tagResource(c *operation.Call, in *kinesis.TagResourceInput) (*operation.Empty, *kinesis.Error) {
+	r, failure := locateResource(c, *in.ResourceARN)
+	if failure == nil {
+		failure = addTags(c, r, in.Tags)
+	}
+	return nil, failure
+}
+
+func removeTagsFromStream(c *operation.Call, in *kinesis.RemoveTagsFromStreamInput) (*operation.Empty, *kinesis.Error) {
+	r, failure := locateStream(c, in.StreamName, in.StreamARN)
+	if failure == nil {
+		failure = removeTags(c, r, in.TagKeys)
+	}
+	return nil, failure
+}
+
+func untagResource(c *operation.Call, in *kinesis.UntagResourceInput) (*operation.Empty, *kinesis.Error) {
+	r, failure := locateResource(c, *in.ResourceARN)
+	if failure == nil {
+		failure = removeTags(c, r, in.TagKeys)
+	}
+	return nil, failure
+}
+
+func listTagsForStream(c *operation.Call, in *kinesis.ListTagsForStreamInput) (*kinesis.ListTagsForStreamOutput, *kinesis.Error) {
+	_, v, failure := c.Locate(in.StreamName, in.StreamARN)
+	if failure != nil {
+		return nil, failure
+	}
+	tags := tagsAfter(metadata.ClientTags(v.Tags), operation.Deref(in.ExclusiveStartTagKey))
+	limit := defaultTagsPage
+	if in.Limit != nil {
+		limit = int(*in.Limit)
+	}
+	more := len(tags) > limit
+	if more {
+		tags = tags[:limit]
+	}
+	return &kinesis.ListTagsForStreamOutput{Tags: tags, HasMoreTags: more}, nil
+}
+
+func listTagsForResource(c *operation.Call, in *kinesis.ListTagsForResourceInput) (*kinesis.ListTagsForResourceOutput, *kinesis.Error) {
+	r, failure := locateResource(c, *in.ResourceARN)
+	if failure != nil {
+		return nil, failure
+	}
+	return &kinesis.ListTagsForResourceOutput{Tags: tagsAfter(r.tags(), "")}, nil
+}
+
+// tagsAfter returns the tags whose keys sort after key, in order. The result is
+// never nil.
+func tagsAfter(all map[string]string, key string) []kinesis.Tag {
+	tags := make([]kinesis.Tag, 0, len(all))
+	for _, k := range slices.Sorted(maps.Keys(all)) {
+		if k > key {
+			tags = append(tags, kinesis.Tag{Key: k, Value: new(all[k])})
+		}
+	}
+	return tags
+}
+
+func addTags(c *operation.Call, r resource, tags map[string]string) *kinesis.Error {
+	if failure := r.taggable(); failure != nil {
+		return failure
+	}
+	if failure := CheckTags(tags, r.streamName(), r.account); failure != nil {
+		return failure
+	}
+	limit := MaxTags
+	if r.consumer == nil && r.channel.Channel == nil { // system tags do not count
+		limit += len(r.v.Tags) - len(r.tags())
+	}
+	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_AddTags{AddTags: &pb.AddTags{
+		StreamId: r.v.Id, Consumer: r.ref, ChannelId: r.channel.GetId(), Tags: tags, Limit: uint32(limit),
+	}}})
+	if err != nil {
+		return c.Fail(err, operation.Subject{Name: r.v.Name, Account: r.account})
+	}
+	if stream.Kind(result.Error) == stream.LimitExceeded && result.Limit == uint64(limit) {
+		if r.queue != nil {
+			return kinesis.TooManyQueueTags(r.v.Queue.Name, r.account, MaxTags)
+		}
+		if r.channel.Channel != nil {
+			return kinesis.TooManyChannelTags(r.channel.Name, r.account, MaxTags)
+		}
+		return kinesis.TooManyTags(r.v.Name, r.account)
+	}
+	return resourceRefused(c, r, result)
+}
+
+func removeTags(c *operation.Call, r resource, keys []string) *kinesis.Error {
+	if failure := r.taggable(); failure != nil {
+		return failure
+	}
+	switch judgeTags(slices.Values(keys)) {
+	case tagInvalid:
+		return kinesis.InvalidTagCharacters()
+	case tagIllegal:
+		return kinesis.IllegalTagsRemoved(r.streamName(), r.account)
+	}
+	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_RemoveTags{RemoveTags: &pb.RemoveTags{
+		StreamId: r.v.Id, Consumer: r.ref, ChannelId: r.channel.GetId(), Keys: slices.DeleteFunc(keys, metadata.IsSystemTag),
+	}}})
+	if err != nil {
+		return c.Fail(err, operation.Subject{Name: r.v.Name, Account: r.account})
+	}
+	return resourceRefused(c, r, result)
+}
+
+func (r resource) taggable() *kinesis.Error {
+	switch {
+	case r.v.Status == pb.StreamStatus_STREAM_STATUS_UPDATING:
+		return nil
+	case r.queue != nil && !r.queue.Serves():
+		return kinesis.QueueState(r.v.Queue.Name, r.account, operation.StatusName(r.v.Status))
+	}
+	return operation.MustBeActive(r.v, r.account)
+}
+
+func CheckTags(tags map[string]string, name, account string) *kinesis.Error {
+	switch max(judgeTags(maps.Keys(tags)), judgeTags(maps.Values(tags))) {
+	case tagInvalid:
+		return kinesis.InvalidTagCharacters()
+	case tagIllegal:
+		return kinesis.IllegalTagsAdded(name, account)
+	}
+	for _, key := range slices.Sorted(maps.Keys(tags)) {
+		if strings.HasPrefix(key, "aws:") {
+			return kinesis.ReservedTag(key)
+		}
+	}
+	return nil
+}
+
+type tagVerdict int
+
+const (
+	tagFine tagVerdict = iota
+	tagIllegal
+	tagInvalid
+)
+
+func judgeTags(words func(yield func(string) bool)) tagVerdict {
+	worst := tagFine
+	for word := range words {
+		for _, r := range word {
+			switch {
+			case unicode.IsLetter(r), unicode.IsDigit(r):
+			case r == '%':
+				worst = max(worst, tagIllegal)
+			default:
+				if !isTagMark(r) {
+					return tagInvalid
+				}
+			}
+		}
+	}
+	return worst
+}
+
+func isTagMark(r rune) bool {
+	switch r {
+	case ' ', '_', '.', '/', '=', '+', '-', '@', ':':
+		return true
+	}
+	return false
+}

@@ -1,0 +1,128 @@
+package delivery
+
+import (
+	"context"
+	"iter"
+	"slices"
+
+	"shardstream/gateway/delivery/channels/keys"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// Problem explains why a sink rejects some data. It never contains that data.
+type Problem struct{ Code, Message string }
+
+// Scanner passes the records of a round to a sink, and writes a dead letter for whatever the sink rejects (D1). If the sink
+// rejects a record that has parts, it gets each part instead. A Scanner is not safe for concurrent use.
+type Scanner struct {
+	Round  Round
+	Format string
+	// Add stores a record or a part, unless it has a problem. data is valid only during the call.
+	Add         func(data []byte) (*Problem, error)
+	DeadLetters DeadLetters
+	// LetterSpan is how many offsets share an object of dead letters, and the most letters in one object. The spans count
+	// from the range's start, so that all attempts put a letter into the same span (D4).
+	LetterSpan uint64
+
+	// Scan adds to Totals, and sets Reason to the message of each dead letter.
+	Totals *pb.ChannelTotals
+	Reason string
+
+	r       *pb.ChannelRange // the range that Scan reads
+	span    uint64           // the first offset of the span of the pending letters
+	written int              // objects of that span
+	pending []DeadLetter
+}
+
+// Scan reads one range.
+func (s *Scanner) Scan(ctx context.Context, r *pb.ChannelRange) error {
+	s.r, s.span, s.written, s.pending = r, r.Start, 0, nil
+	var read uint64
+	for record, err := range s.Round.Read(ctx, r) {
+		if err != nil {
+			return err
+		}
+		read++
+		s.Totals.BytesIn += uint64(len(record.Data))
+		if err := s.addRecord(ctx, &record); err != nil {
+			return err
+		}
+	}
+	if s.Round.Plan.GetRedelivery() == 0 {
+		s.Totals.Expired += r.End - r.Start - read
+	}
+	return s.flush(ctx)
+}
+
+func (s *Scanner) addRecord(ctx context.Context, record *Record) error {
+	if record.Parts != nil {
+		return s.addParts(ctx, *record, partsOf(s.Format, record.Data))
+	}
+	if s.Round.Plan.GetRedelivery() != 0 {
+		s.Totals.Retried++
+	}
+	problem, err := s.Add(record.Data)
+	if problem == nil {
+		s.Totals.Records++
+		return err
+	}
+	if s.Round.Plan.GetKeyVersion() >= keys.Version {
+		if parts := partsOf(s.Format, record.Data); parts != nil {
+			return s.addParts(ctx, *record, parts)
+		}
+	}
+	return s.reject(ctx, record, 0, problem)
+}
+
+func (s *Scanner) addParts(ctx context.Context, record Record, parts iter.Seq[[]byte]) error {
+	if parts == nil { // a corrupt dead letter names parts of a record that has none
+		return nil
+	}
+	var number uint32
+	for part := range parts {
+		number++
+		if record.Parts != nil {
+			if _, failed := slices.BinarySearch(record.Parts, number); !failed {
+				continue
+			}
+			s.Totals.Retried++
+		}
+		problem, err := s.Add(part)
+		if problem == nil {
+			s.Totals.Records++
+		} else {
+			err = s.reject(ctx, &record, number, problem)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Scanner) reject(ctx context.Context, record *Record, part uint32, problem *Problem) error {
+	span := record.Offset - (record.Offset-s.r.Start)%s.LetterSpan
+	if span != s.span || uint64(len(s.pending)) == s.LetterSpan {
+		if err := s.flush(ctx); err != nil {
+			return err
+		}
+	}
+	if span != s.span {
+		s.span, s.written = span, 0
+	}
+	s.pending = append(s.pending, DeadLetter{Origin: record.Origin, Offset: record.Offset, Part: part, Code: problem.Code, Message: problem.Message})
+	s.Totals.DeadLetters++
+	s.Reason = problem.Message
+	return nil
+}
+
+func (s *Scanner) flush(ctx context.Context) error {
+	if len(s.pending) == 0 {
+		return nil
+	}
+	span := &pb.ChannelRange{Shard: s.r.Shard, Start: s.span, End: min(s.r.End, s.span+s.LetterSpan), FirstMs: s.r.FirstMs, Recoveries: s.r.Recoveries}
+	err := s.DeadLetters(ctx, span, s.written, s.pending)
+	s.pending = nil
+	s.written++
+	return err
+}

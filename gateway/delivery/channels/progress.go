@@ -1,0 +1,51 @@
+package channels
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"shardstream/admin/lag"
+	"shardstream/gateway/api/operation"
+	"shardstream/gateway/delivery/channels/delivery"
+	"shardstream/gateway/delivery/channels/fieldnames"
+	"shardstream/gateway/kinesis"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// Behaviour: AWS reports a channel's progress only to CloudWatch. If a DescribeChannel in JSON has the
+// header "Shardstream-Progress: true", our answer has the additional member ShardstreamProgress, a
+// lag.Channel.
+
+func wantsProgress(c *operation.Call) bool {
+	return c.Format == kinesis.JSON && c.Header.Get("Shardstream-Progress") == "true"
+}
+
+func answerWithProgress(c *operation.Call, ch operation.Channel, out *kinesis.DescribeChannelOutput) *kinesis.Error {
+	cluster := lag.Cluster{Meta: ch.Metadata, Data: func(_ context.Context, node string) (pb.DataClient, error) {
+		return c.Leaders.Broker(ch.Metadata, node)
+	}}
+	p := cluster.MeasureChannel(c.Context(), ch.Source, ch.Channel, c.Clock.NowMs())
+	if note, ok := delivery.ParseLetterNote(ch.Error.GetText()); ok {
+		if p.DeadLetters > 0 { // a redelivery may have delivered them all
+			p.DeadLetterReason, p.DeadLetterMs, p.OnlyDeadLetters = note.Reason, p.ErrorMs, note.Round >= ch.Rounds && note.DeadLetters == note.Records
+		}
+		p.Error, p.ErrorMs, p.Failures = "", 0, 0
+	} else if maySeeErrors(c, ch) {
+		p.Error = ch.Error.GetText()
+	}
+	if maySeeErrors(c, ch) {
+		// Without the data key, the count has to do.
+		p.UnknownNames, _ = fieldnames.Decode(c.Context(), c.Keys.Decrypt, ch.Metadata, ch.Source, ch.UnknownNames)
+	}
+	progress, err := json.Marshal(p)
+	if err != nil {
+		return c.Fail(err, operation.Subject{})
+	}
+	if failure := c.Reserve(len(progress)); failure != nil {
+		return failure
+	}
+	object := kinesis.AppendOutput(c.Out[:0], kinesis.JSON, out)
+	c.Out = fmt.Appendf(object[:len(object)-1], `,"ShardstreamProgress":%s}`, progress)
+	return nil
+}

@@ -1,0 +1,114 @@
+// Package pump calls the functions of event source mappings with their records, in competition with the
+// other gateways. gateway/delivery/mappings/DESIGN.md explains why no record is skipped.
+package pump
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"shardstream/gateway/cluster/leaders"
+	"shardstream/gateway/delivery/assign"
+	"shardstream/gateway/delivery/outcall/function"
+	"shardstream/internal/membudget"
+	"shardstream/internal/memplan"
+	"shardstream/internal/ownstore"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+const (
+	// These limit the bytes of all events and of one mapping's, and the reads of all mappings and of one (E7).
+	maxEvents, maxOwnEvents = memplan.MappingEvents, 32 << 20
+	maxReads, maxOwnReads   = 64, 8
+)
+
+// Config connects a pump to its gateway.
+type Config struct {
+	Name     string // differs from that of each other process
+	Log      *slog.Logger
+	NowMs    func() int64
+	Metadata assign.Metadata
+	Pages    leaders.PageReader
+	Store    ownstore.Store
+	Function func(name string) *function.Function // nil if this gateway lacks it
+	// AwaitRecord is tails.Client.AwaitRecord.
+	AwaitRecord func(context.Context, stream.ShardID, stream.Offset) error
+	// ChargeRead is like limits.Quotas.ChargeMapping. If it is nil, there are no quotas.
+	ChargeRead func(mapping, stream string, bytes int) (charged int, delay time.Duration)
+	// PutRecord and PutObject store failure records. The bucket is one of the function's role.
+	PutRecord func(ctx context.Context, stream, key string, data []byte) error
+	PutObject func(ctx context.Context, function, bucket, key string, data []byte) error
+}
+
+// pump is what all mappings of a gateway share.
+type pump struct {
+	cfg         *Config
+	events      *membudget.Budget
+	cacheBudget cacheBudget
+	reads       chan struct{}
+	slots       sync.Map // *slots, by the function's name
+	posting     sync.Map // the epochs of the notices that workers keep up, as keys
+}
+
+// Run works on mappings until ctx ends, and then frees its assignments.
+func Run(ctx context.Context, cfg Config) {
+	p := &pump{cfg: &cfg, events: membudget.New(maxEvents), reads: make(chan struct{}, maxReads)}
+	assign.Run(ctx, assign.Config{
+		Name:           cfg.Name,
+		Kind:           assign.Kind{Key: "mapping", Singular: "an event source mapping", Plural: "event source mappings", Target: "the function"},
+		Log:            cfg.Log,
+		Metadata:       cfg.Metadata,
+		Store:          cfg.Store,
+		Tasks:          p.tasks,
+		Changed:        mappingsChanged,
+		NewWorker:      p.newWorker,
+		BlockedStreams: finishingStreams,
+		CleanUp:        p.deleteNotices,
+	})
+}
+
+// tasks returns the mappings that should run. A gateway can run those whose function it knows.
+func (p *pump) tasks(m *metadata.View) []assign.Task {
+	var tasks []assign.Task
+	for v, mapping := range m.Mappings {
+		if !metadata.MappingRuns(v.Stream, mapping) {
+			continue
+		}
+		f := p.cfg.Function(mapping.Settings.Function)
+		tasks = append(tasks, assign.Task{
+			ID:         mapping.Id,
+			Name:       mapping.Id,
+			Stream:     v.Id,
+			CanRun:     f != nil,
+			Capability: mapping.Settings.Function,
+			Target:     targetOf(mapping.Settings),
+			Pinned:     f != nil && f.Slots() == 1, // two gateways would call it at once
+		})
+	}
+	return tasks
+}
+
+func targetOf(s *pb.MappingSettings) string { return s.Function + ":" + s.Qualifier }
+
+// mappingsChanged reports whether a stream that has mappings has got other ones or new versions, or has stopped or resumed them.
+func mappingsChanged(before, after *metadata.Stream) bool {
+	if after == nil || len(after.Mappings) == 0 {
+		return false
+	}
+	same := func(a, b *pb.Mapping) bool { return a.Id == b.Id && a.Version == b.Version }
+	return before == nil || before.ConsumersStoppedMs != after.ConsumersStoppedMs || !slices.EqualFunc(before.Mappings, after.Mappings, same)
+}
+
+// acquire adds a value to a channel. The caller must take one out again, unless acquire fails.
+func acquire(ctx context.Context, slots chan struct{}) error {
+	select {
+	case slots <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

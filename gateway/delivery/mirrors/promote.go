@@ -1,0 +1,222 @@
+package mirrors
+
+import (
+	"cmp"
+	"fmt"
+
+	"shardstream/admin/mirrorcheck"
+	"shardstream/gateway/access/permission"
+	"shardstream/gateway/api/operation"
+	"shardstream/gateway/api/records"
+	"shardstream/gateway/cluster/leaders"
+	"shardstream/gateway/delivery/deliveryroles"
+	"shardstream/gateway/delivery/mirrors/copier"
+	"shardstream/gateway/kinesis"
+	"shardstream/internal/loss"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// A release and a promotion wait for the copier, which may run in another gateway. The gateway keeps nothing, so
+// the caller repeats its call with the time at which it began.
+
+const (
+	// quietMs is how long the source must take no record before a promotion.
+	quietMs = 10_000
+	// patienceMs is how long the copy may fail before a waiting caller gets the error.
+	patienceMs = 10_000
+)
+
+// Wait is a caller's request to release or to promote.
+type Wait struct {
+	SinceMs int64  `json:"sinceMs"` // 0 in the first call
+	Table   string `json:"table"`   // to release
+	Force   bool   `json:"force"`   // do not wait for the source
+	// KeepShards is true by default. If it is false, a reshard replaces the open shards at a promotion.
+	KeepShards *bool `json:"keepShards"`
+	loss.Consent
+
+	checkOnly bool // see Ready
+}
+
+// step begins again if the cluster's time was turned back.
+func (in Wait) step(c *operation.Call) *Step {
+	if nowMs := c.Clock.NowMs(); in.SinceMs <= 0 || in.SinceMs > nowMs+copier.AheadMs {
+		return &Step{SinceMs: nowMs}
+	}
+	return &Step{SinceMs: in.SinceMs}
+}
+
+// Step is the answer to a Wait.
+type Step struct {
+	Done     bool   `json:"done"`
+	SinceMs  int64  `json:"sinceMs"`
+	WaitsFor string `json:"waitsFor,omitempty"`
+	// Warnings report the losses that the caller has accepted, or that a lost source has caused. Only the step that makes the change has them.
+	Warnings []string `json:"warnings,omitempty"`
+	// The members below belong to a promotion. Released, Gaps and Before are only in the step that has begun it.
+	Shards     []LastRecord        `json:"shards,omitempty"`
+	KeptShards bool                `json:"keptShards,omitempty"` // the promotion has closed no shard
+	Released   []string            `json:"released,omitzero"`
+	Gaps       *uint64             `json:"gaps,omitempty"`   // nil if the status can't be read
+	Before     *mirrorcheck.Mirror `json:"before,omitempty"` // the mirror's last status
+}
+
+// LastRecord is the last record that a shard has copied before its promotion.
+type LastRecord struct {
+	Shard  string `json:"shard"`
+	Number string `json:"lastSequenceNumber"` // empty if the shard has no record
+}
+
+// Promote makes a mirror an ordinary stream. Unless it is forced, it first waits until the source is quiet and copied.
+// It refuses a loss that the caller has not accepted.
+// For a promoted stream, it responds as it did at the end. The caller has checked the permissions on the stream.
+func Promote(c *operation.Call, roles *deliveryroles.Set, name string, in Wait) (*Step, *kinesis.Error) {
+	t, failure := locate(c, name)
+	if failure != nil {
+		return nil, failure
+	}
+	mirror, step := t.Stream.Mirror, in.step(c)
+	if mirror == nil {
+		return step, finish(c, t, step)
+	}
+	if failure := mayUse(c, mirror, t.Account, permission.WriteLeases, mirror.Tables...); failure != nil {
+		return nil, failure
+	}
+	if mirror.Promoting || t.Stream.Status != pb.StreamStatus_STREAM_STATUS_ACTIVE {
+		step.WaitsFor = "the new shards"
+		return step, nil
+	}
+	if failure := checkWithheld(c, t.Stream, in.Consent); failure != nil {
+		return nil, failure
+	}
+	shown, saved := describe(c, t.Stream)
+	status := shown[0]
+	in.SinceMs = step.SinceMs
+	check := checkForced
+	if !in.Force {
+		step.WaitsFor, failure = awaitQuiet(c, status, saved[mirror.Id].MirrorStatus, step.SinceMs, mirror.Tables)
+		if failure != nil || step.WaitsFor != "" {
+			return step, failure
+		}
+		check = checkPlanned
+	}
+	step.WaitsFor, failure = check(c, roles, t, status, in)
+	if failure != nil || step.WaitsFor != "" {
+		return step, failure
+	}
+	if in.checkOnly {
+		step.Done = true
+		return step, nil
+	}
+
+	c.WaitAgain(c.Client) // a lease store or a source that is down must not use up the time
+	r, failure := propose(c, promotion(t, in.KeepShards == nil || *in.KeepShards), subjectOf(t))
+	step.WaitsFor = "the shards"
+	if stream.Kind(r.GetError()) == stream.WrongState { // another reshard has just begun
+		return step, nil
+	}
+	if failure != nil {
+		return nil, failure
+	}
+	c.AuditResources("stream", []string{fmt.Sprint(name, "/promoted/force=", in.Force)})
+	step.Released = append([]string{}, mirror.Tables...)
+	step.Warnings = status.PromotionWarnings()
+	if c.May(kinesis.DescribeStreamSummary, name) {
+		step.Before = status
+	}
+	if status.Problem == "" {
+		step.Gaps = &status.Gaps
+	}
+	for _, table := range mirror.Tables {
+		if unlock(c, t, table) != nil {
+			break // a client's first write does it too
+		}
+	}
+	return step, nil
+}
+
+// Ready waits and fails like a promotion, but changes nothing.
+func Ready(c *operation.Call, roles *deliveryroles.Set, name string, in Wait) (*Step, *kinesis.Error) {
+	in.checkOnly = true
+	return Promote(c, roles, name, in)
+}
+
+// promotion returns the command that promotes a mirror.
+func promotion(t leaders.Target, keepShards bool) *pb.Command {
+	if !keepShards {
+		return &pb.Command{Op: &pb.Command_Reshard{Reshard: &pb.Reshard{StreamId: t.Stream.Id, Kind: pb.ReshardKind_RESHARD_KIND_PROMOTE}}}
+	}
+	return &pb.Command{Op: &pb.Command_FollowSource{FollowSource: &pb.FollowSource{StreamId: t.Stream.Id, Promote: true}}}
+}
+
+// awaitQuiet returns what a promotion must wait for, or "".
+func awaitQuiet(c *operation.Call, m *mirrorcheck.Mirror, saved *pb.MirrorStatus, sinceMs int64, tables []string) (waitsFor string, _ *kinesis.Error) {
+	waitsFor, failure := awaitTables(c, m, sinceMs, tables...)
+	switch {
+	case failure != nil || m.NowMs > c.Clock.NowMs()+copier.AheadMs:
+		return waitsFor, failure
+	case saved.GetWrittenAfterMs() >= sinceMs:
+		return "", conflict("SourceIsWritten", "Nothing was changed, because %s of the source still gets records. Stop the producers, and try again.", stream.ShardName(saved.WrittenShard))
+	case saved.GetCompleteMs() == 0 || m.LagSeconds*1000 > float64(quietMs+m.PollMs):
+		return fmt.Sprintf("the copy, which is %.0f s behind", m.LagSeconds), nil
+	case saved.CompleteMs < max(sinceMs, saved.CopiedMs+quietMs):
+		return "10 s without a new record at the source", nil
+	}
+	positionsMs := max(sinceMs, saved.CopiedMs+quietMs/2)
+	waitsFor = cmp.Or(waitsFor, awaitCarried(m, positionsMs))
+	if saved.Inventory.GetConsumersStopped() {
+		return cmp.Or(waitsFor, awaitFinalPositions(m, saved.Inventory, positionsMs)), nil
+	}
+	return cmp.Or(waitsFor, awaitStandbys(m, positionsMs)), nil
+}
+
+// awaitStandbys returns what a promotion must wait for until the standby consumers have their counterparts' positions
+// of a time, or "". It stops waiting after a while, and an old position then counts as a loss.
+func awaitStandbys(m *mirrorcheck.Mirror, sinceMs int64) (waitsFor string) {
+	for _, s := range m.Standbys {
+		if s.Counterpart == mirrorcheck.CounterpartFound && s.FollowedMs < sinceMs && m.NowMs < sinceMs+3*patienceMs {
+			return "the position of the source's " + s.Kind + " " + s.Name
+		}
+	}
+	return ""
+}
+
+// finish sets the last copied numbers of the shards that were open at the promotion (M6).
+func finish(c *operation.Call, t leaders.Target, step *Step) *kinesis.Error {
+	for _, t.Shard = range t.Stream.Shards {
+		if !t.Shard.Mirrored || t.Shard.SourceEnd != "" || !metadata.IsListed(t.Shard) {
+			continue
+		}
+		if !t.Shard.Promoted && t.Shard.State != pb.ShardState_SHARD_STATE_CLOSED { // after a recovery
+			step.Shards, step.WaitsFor = nil, "the new shards"
+			return nil
+		}
+		number, failure := lastCopied(c, t)
+		if failure != nil {
+			return failure
+		}
+		step.Shards = append(step.Shards, LastRecord{Shard: stream.ShardName(t.Shard.Number), Number: number})
+		step.KeptShards = t.Shard.Promoted
+	}
+	if len(step.Shards) == 0 {
+		return notAMirror(t.Stream.Name)
+	}
+	step.Done = true
+	return nil
+}
+
+// lastCopied returns the number of the last record that a promoted or closed shard has copied, or "".
+func lastCopied(c *operation.Call, t leaders.Target) (string, *kinesis.Error) {
+	if t.Shard.Promoted {
+		return records.LastCopied(c, t)
+	}
+	text, failure := records.NumberBefore(c, t, stream.Offset(t.Shard.FinalOffset))
+	n, _ := stream.ParseSequence(text)
+	if failure != nil || !n.Behind {
+		return "", failure
+	}
+	n.Behind = false
+	return n.String(), nil
+}

@@ -1,0 +1,54 @@
+package mirrors
+
+import (
+	"slices"
+
+	"shardstream/admin/mirrorcheck"
+	"shardstream/gateway/api/operation"
+	"shardstream/gateway/cluster/leaders"
+	"shardstream/gateway/delivery/deliveryroles"
+	"shardstream/gateway/kinesis"
+	"shardstream/internal/loss"
+)
+
+// This file refuses a promotion whose losses the caller has not accepted (M13).
+
+// checkPlanned runs once the source is quiet and copied. It returns what the promotion must still wait for, or "".
+func checkPlanned(c *operation.Call, roles *deliveryroles.Set, t leaders.Target, m *mirrorcheck.Mirror, in Wait) (waitsFor string, _ *kinesis.Error) {
+	for _, table := range m.Tables {
+		if table.IsActive() && !slices.Contains(in.AcceptLoss, mirrorcheck.LossDuplicates) {
+			if waitsFor, failure := awaitAnotherScan(c, m, table, in.SinceMs); failure != nil || waitsFor != "" {
+				return waitsFor, failure
+			}
+		}
+	}
+	check := checkSource(c, roles, t, m)
+	return "", refuseLosses(m, append(check.Losses(), m.PromotionLosses()...), in)
+}
+
+// checkForced lets a forced promotion pass if the source is lost, or if the caller treats a running source as lost.
+// A source that is fenced and works has no excuse for a loss, so its mirror gets a moment to copy the last records.
+func checkForced(c *operation.Call, roles *deliveryroles.Set, t leaders.Target, m *mirrorcheck.Mirror, in Wait) (waitsFor string, _ *kinesis.Error) {
+	if slices.Contains(in.AcceptLoss, mirrorcheck.LossUnfenced) {
+		return "", nil
+	}
+	check := probeSource(c, roles, t, m)
+	switch {
+	case check.IsLost() || check.Gone:
+		return "", nil
+	case check.Unfenced || check.Error != "":
+		return "", refuseLosses(m, check.Losses(), in)
+	}
+	losses := append(check.Losses(), m.PromotionLosses()...)
+	if m.CaughtUpMs < in.SinceMs {
+		if m.State == mirrorcheck.MirrorCopying && c.Clock.NowMs() < in.SinceMs+patienceMs {
+			return "the last records of the fenced source", nil
+		}
+		losses = append(losses, loss.Named(mirrorcheck.LossRecords, "the source responds, and may have records that the mirror has not copied"))
+	}
+	return "", refuseLosses(m, losses, in)
+}
+
+func refuseLosses(m *mirrorcheck.Mirror, losses []loss.Loss, in Wait) *kinesis.Error {
+	return operation.CheckLosses(mirrorcheck.OfStream(m.Stream, losses), in.Consent)
+}

@@ -1,0 +1,175 @@
+package mirrors
+
+import (
+	"fmt"
+	"slices"
+
+	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
+	"shardstream/gateway/access/permission"
+	"shardstream/gateway/api/operation"
+	"shardstream/gateway/cluster/leaders"
+	"shardstream/gateway/delivery/mirrors/copier"
+	"shardstream/gateway/kinesis"
+	"shardstream/internal/loss"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// Release stops the copy of a table, and lets clients write to it. Unless it is forced, it waits for a scan that began
+// after the first call, and until the scans show whether the application still runs at the source.
+func Release(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
+	t, failure := locate(c, name)
+	if failure != nil {
+		return nil, failure
+	}
+	mirror, step := t.Stream.Mirror, in.step(c)
+	if mirror == nil {
+		return nil, notAMirror(name)
+	}
+	if failure := mayUse(c, mirror, t.Account, permission.WriteLeases, in.Table); failure != nil {
+		return nil, failure
+	}
+	owner := findOwner(t, in.Table)
+	switch {
+	case owner == nil:
+		return nil, kinesis.InvalidArgument(fmt.Sprintf("The mirror %s copies no table %q. Its tables are %q.", name, in.Table, mirror.Tables))
+	case owner != t.Stream:
+		return nil, otherOwner(c, t, owner, in.Table, "release %s %s")
+	case slices.Contains(mirror.Tables, in.Table):
+		if failure := stopCopy(c, t, in, step); failure != nil || step.WaitsFor != "" {
+			return step, failure
+		}
+	}
+	c.AuditResources("stream", []string{name + "/released/" + in.Table})
+	if failure := unlock(c, t, in.Table); failure != nil {
+		return nil, failure
+	}
+	switch table, err := tableStore(c).Copy(mirror.Id, in.Table).Describe(c.Context()); {
+	case err != nil:
+		return nil, c.Fail(err, subjectOf(t))
+	case table == nil:
+		return nil, conflict("TableIsGone", "The mirror no longer copies the table %s, but a client has deleted it. Its application has no checkpoints here.", in.Table)
+	}
+	step.Done = true
+	return step, nil
+}
+
+// stopCopy commits the release of a table, or sets what the step waits for.
+func stopCopy(c *operation.Call, t leaders.Target, in Wait, step *Step) (failure *kinesis.Error) {
+	shown, _ := describe(c, t.Stream)
+	m := shown[0]
+	table := m.Tables[slices.IndexFunc(m.Tables, func(t mirrorcheck.MirrorTable) bool { return t.Name == in.Table })]
+	if !in.Force {
+		step.WaitsFor, failure = awaitTables(c, m, step.SinceMs, in.Table)
+		if failure == nil && step.WaitsFor == "" {
+			step.WaitsFor, failure = awaitAnotherScan(c, m, table, step.SinceMs)
+		}
+		if failure != nil || step.WaitsFor != "" {
+			return failure
+		}
+	}
+	losses := m.ReleaseLosses(table)
+	if in.Force && (table.Error != "" || m.IsStalled()) { // the source is lost, so the copy is as good as it gets
+		in.AcceptLoss = append(in.AcceptLoss, mirrorcheck.LossDuplicates, loss.Unchecked)
+	}
+	if failure := refuseLosses(m, losses, in); failure != nil {
+		return failure
+	}
+	c.WaitAgain(c.Client) // a lease store that is down must not use up the time
+	follow := &pb.FollowSource{StreamId: t.Stream.Id, Release: in.Table}
+	if _, failure := propose(c, &pb.Command{Op: &pb.Command_FollowSource{FollowSource: follow}}, subjectOf(t)); failure != nil {
+		return failure
+	}
+	for _, l := range losses {
+		step.Warnings = append(step.Warnings, l.Cause)
+	}
+	return nil
+}
+
+// awaitAnotherScan returns what a caller must wait for until it is known whether a worker writes to a table, or "".
+func awaitAnotherScan(c *operation.Call, m *mirrorcheck.Mirror, t mirrorcheck.MirrorTable, sinceMs int64) (waitsFor string, _ *kinesis.Error) {
+	if !needsAnotherScan(t, sinceMs) {
+		return "", nil
+	}
+	_, failure := awaitTables(c, m, t.ScannedMs+1, t.Name)
+	return "a scan that shows whether a worker at the source still writes to the table " + t.Name, failure
+}
+
+// needsAnotherScan reports whether the scans so far leave open if a worker has written to a table since a time.
+func needsAnotherScan(t mirrorcheck.MirrorTable, sinceMs int64) bool {
+	if t.ComparedMs == 0 { // the first scan has nothing to compare with
+		return true
+	}
+	return t.IsActive() && t.ComparedMs < sinceMs // the change may be the last checkpoint of a worker that has stopped
+}
+
+// findOwner returns the mirror of the target's role that copies a table, or else one that has released it, or nil.
+// It prefers the target.
+func findOwner(t leaders.Target, table string) *metadata.Stream {
+	candidates := []*metadata.Stream{t.Stream}
+	for v := range t.Metadata.Mirrors {
+		if v.Mirror.RoleArn == t.Stream.Mirror.RoleArn {
+			candidates = append(candidates, v)
+		}
+	}
+	for _, tablesOf := range []func(*pb.Mirror) []string{(*pb.Mirror).GetTables, (*pb.Mirror).GetReleased} {
+		if i := slices.IndexFunc(candidates, func(v *metadata.Stream) bool { return slices.Contains(tablesOf(v.Mirror), table) }); i >= 0 {
+			return candidates[i]
+		}
+	}
+	return nil
+}
+
+// otherOwner names the mirror that has a table, if the caller may see it. command is a format for that mirror and the table.
+// The request is not passed on, because a mistyped name would then change another stream's application.
+func otherOwner(c *operation.Call, t leaders.Target, owner *metadata.Stream, table, command string) *kinesis.Error {
+	text := fmt.Sprintf("The mirror %s copies no table %q. That table belongs to ", t.Stream.Name, table)
+	if !c.May(kinesis.DescribeStreamSummary, owner.Name) {
+		return kinesis.InvalidArgument(text + "another mirror of its role.")
+	}
+	return kinesis.InvalidArgument(text + "the mirror " + owner.Name + ", for all its streams. Run: shardstream mirror " + fmt.Sprintf(command, owner.Name, table))
+}
+
+func subjectOf(t leaders.Target) operation.Subject {
+	return operation.Subject{Name: t.Stream.Name, Account: t.Account}
+}
+
+func unlock(c *operation.Call, t leaders.Target, table string) *kinesis.Error {
+	if err := tableStore(c).Copy(t.Stream.Mirror.Id, table).Unlock(c.Context()); err != nil {
+		return c.Fail(err, subjectOf(t))
+	}
+	return nil
+}
+
+// awaitTables returns what a caller must wait for until tables show a scan since a time. It fails if that can't come.
+func awaitTables(c *operation.Call, m *mirrorcheck.Mirror, sinceMs int64, tables ...string) (waitsFor string, _ *kinesis.Error) {
+	refuse := func(problem string) (string, *kinesis.Error) {
+		return "", conflict("MirrorFails", "Nothing was changed, because the mirror %s %s. If the source is lost, promote the mirror with --force.", m.Stream, problem)
+	}
+	if m.State == mirrorcheck.MirrorCopying && m.NowMs > c.Clock.NowMs()+copier.AheadMs {
+		return "a new status, because the cluster time was turned back", nil
+	}
+	isOverdue := m.NowMs-sinceMs >= patienceMs
+	for _, trouble := range m.Troubles {
+		if trouble.Reason == lag.Broken || trouble.Reason == lag.Unattended && (isOverdue || m.Problem == "") {
+			return refuse(trouble.What)
+		}
+	}
+	if m.Error != "" && m.NowMs-m.ErrorSinceMs >= patienceMs {
+		return refuse("fails: " + m.Error)
+	}
+	for _, t := range m.Tables {
+		switch {
+		case !slices.Contains(tables, t.Name) || t.ScannedMs >= sinceMs:
+		case t.Error != "" && m.NowMs-sinceMs >= 2*patienceMs: // the error may be older than the last scan
+			return "", conflict("MirrorFails", "Nothing was changed, because the mirror can't copy the table %s: %s. "+
+				"To keep the table as it is, run: shardstream mirror release %[3]s %[1]s --force", t.Name, t.Error, m.Stream)
+		case t.Error != "":
+			return "the table " + t.Name + ", which fails: " + t.Error, nil
+		default:
+			return fmt.Sprintf("a last copy of the table %s; the mirror is %.0f s behind", t.Name, m.LagSeconds), nil
+		}
+	}
+	return "", nil
+}

@@ -1,0 +1,97 @@
+package restrict
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"shardstream/admin/mirrorcheck/definition"
+	"shardstream/gateway/access/policy"
+	"shardstream/gateway/kinesis/address"
+	"shardstream/metadata"
+	"shardstream/stream"
+)
+
+var (
+	errUnsupported = errors.New("has a Deny that this cluster can't enforce")
+	errExempts     = errors.New("has a NotResource that would exempt the mirror, but not the source")
+)
+
+// translator rewrites a policy of the source for the mirror, whose account, name and consumers' ids can differ.
+type translator struct {
+	ids  *strings.Replacer
+	arns []arnPair
+}
+
+type arnPair struct{ source, local string }
+
+func newTranslator(source, local definition.Set) translator {
+	var t translator
+	replacements := []string{source.Account, local.Account}
+	for _, end := range []string{`"`, "/"} {
+		replacements = append(replacements, ":stream/"+source.Stream+end, ":stream/"+local.Stream+end)
+	}
+	for _, r := range source.Resources {
+		counterpart, found := local.Find(r.Kind, r.Name)
+		if !found {
+			continue
+		}
+		if r.ID != "" {
+			replacements = append(replacements, r.ID, counterpart.ID)
+		}
+		if arn := arnOf(source, r); arn != "" {
+			t.arns = append(t.arns, arnPair{arn, arnOf(local, counterpart)})
+		}
+	}
+	t.ids = strings.NewReplacer(replacements...)
+	return t
+}
+
+// arnOf returns the ARN of a resource that can have a policy, or "". Policies ignore its region.
+func arnOf(set definition.Set, r definition.Resource) string {
+	path := "stream/" + set.Stream
+	switch r.Kind {
+	case definition.KindStream:
+	case definition.KindFanOut:
+		path += "/consumer/" + r.ID
+	case metadata.KindQueue:
+		path = "queue/" + r.ID
+	default:
+		return ""
+	}
+	return stream.ARN("kinesis", address.DefaultRegion, set.Account, path)
+}
+
+// translate returns a policy that says about the mirror's resources what text says about their counterparts.
+func (t translator) translate(text string) (string, error) {
+	if text == "" {
+		return "", nil
+	}
+	original := definition.Statements(text)
+	translated := definition.Statements(t.ids.Replace(definition.EncodePolicy(original))) // encoding removes escapes such as \/
+	if len(translated) == 0 {
+		return "", errUnsupported
+	}
+	for i, s := range translated {
+		for _, arn := range t.arns {
+			// A pattern such as stream/prod-* may match only one of the two names.
+			for _, field := range []string{"Resource", "NotResource"} {
+				matchesSource, matchesLocal := matches(original[i][field], arn.source), matches(s[field], arn.local)
+				if matchesSource && !matchesLocal {
+					s[field] = append(definition.AsList(s[field]), arn.local)
+				}
+				if matchesLocal && !matchesSource && field == "NotResource" && isDeny(s) {
+					return "", errExempts
+				}
+			}
+		}
+	}
+	return definition.EncodePolicy(translated), nil
+}
+
+func matches(patterns any, arn string) bool {
+	return slices.ContainsFunc(definition.AsList(patterns), func(value any) bool {
+		pattern, ok := value.(string)
+		return ok && policy.MatchARN(pattern, arn)
+	})
+}

@@ -1,0 +1,133 @@
+package mirrors
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+
+	"shardstream/gateway/access/audit"
+	"shardstream/gateway/api/leases"
+	"shardstream/gateway/api/operation"
+	"shardstream/gateway/cluster/leaders"
+	"shardstream/gateway/delivery/deliveryroles"
+	"shardstream/gateway/delivery/mirrors/copier"
+	"shardstream/gateway/transport"
+	"shardstream/internal/shardread"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+const ownAction = "shardstream:Mirror"
+
+// Run copies mirrors with a gateway's service, until ctx ends.
+func Run(ctx context.Context, s *operation.Service, roles func() *deliveryroles.Set) {
+	p := &protector{service: s, roles: roles}
+	copier.Run(ctx, copier.Config{
+		Name: s.Config.Name + "/" + rand.Text()[:8], Log: s.Log, NowMs: s.Clock.NowMs, Metadata: s.Metacache, Store: leases.OwnStore(s),
+		Propose: func(ctx context.Context, c *pb.Command) (*pb.CommandResult, error) {
+			return follow(s.OwnCall(ctx, ownAction), c)
+		},
+		Source:    func(m *pb.Mirror) (copier.Source, error) { return openSource(roles(), m) },
+		Inventory: inventoryConfig(s, roles),
+		Last: func(ctx context.Context, id stream.ShardID) (end stream.Offset, last stream.Batch, err error) {
+			err = onShard(ctx, s, id, func(c *operation.Call, t leaders.Target) (err error) {
+				end, last, err = readLast(c, t)
+				return err
+			})
+			return end, last, err
+		},
+		Append: func(ctx context.Context, b stream.Batch) error {
+			return onShard(ctx, s, b.Shard(), func(c *operation.Call, t leaders.Target) error { return store(c, t, b) })
+		},
+		AppendEncrypted: p.appendEncrypted,
+		Protect:         p.protect,
+	})
+}
+
+// follow is copier.Config.Propose. A tenant who owns the source must not get a longer retention that way.
+func follow(c *operation.Call, command *pb.Command) (*pb.CommandResult, error) {
+	defer c.StopWaiting()
+	f := command.GetFollowSource()
+	if v := c.Metacache.Load().Stream(f.GetStreamId()); v != nil && f.GetRetentionHours() > v.RetentionHours {
+		if failure := c.Quotas.CheckRetention(c.Op, v.Name, int32(f.RetentionHours)); failure != nil {
+			return &pb.CommandResult{Error: pb.ErrorKind_ERROR_KIND_LIMIT_EXCEEDED, Detail: failure.Message}, nil
+		}
+	}
+	return c.Metacache.Propose(c.Context(), command)
+}
+
+func onShard(ctx context.Context, s *operation.Service, id stream.ShardID, f func(*operation.Call, leaders.Target) error) error {
+	m := s.Metacache.Load()
+	v := m.Stream(uint64(id.Stream))
+	if v == nil || v.Shard(id.Number) == nil {
+		return stream.Errorf(stream.NotFound, "gateway.mirror", "no shard %s", id)
+	}
+	c := s.OwnCall(ctx, ownAction)
+	defer c.StopWaiting()
+	return f(c, leaders.Target{Metadata: m, Stream: v, Shard: v.Shard(id.Number)})
+}
+
+// readLast is copier.Config.Last.
+func readLast(c *operation.Call, t leaders.Target) (end stream.Offset, last stream.Batch, _ error) {
+	var answer shardread.Response
+	large := c.ReadMemory.LargeBatch(c.Owner, false)
+	defer large.Release()
+	err := c.AtLeader(t, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
+		r, err := data.Locate(ctx, &pb.LocateRequest{Shard: &pb.ShardRef{StreamId: t.Stream.Id, Shard: t.Shard.Number}, Position: pb.Position_POSITION_LATEST})
+		if end = stream.Offset(r.GetOffset()); err != nil || r.Error != pb.ErrorKind_ERROR_KIND_NONE || end == 0 {
+			return r.GetError(), r.GetDetail(), err
+		}
+		// The leader recognizes exactly this request, and returns the record even if it is trimmed.
+		request := shardread.Request{Shard: t.ID(), From: uint64(end - 1), Records: 1, Bytes: 1, Large: large}
+		if answer, err = shardread.Read(ctx, data, request); err == nil {
+			err = answer.Reaches(uint64(end - 1))
+		}
+		return 0, "", err
+	})
+	if err != nil || end == 0 {
+		return 0, nil, err
+	}
+	page, err := answer.Open(uint64(end-1), shardread.Limits{Records: 1}, func(b stream.Batch) (stream.Batch, error) {
+		return c.Keys.Decrypt(c.Context(), t.Metadata, t.Stream, b)
+	})
+	if len(page.Batches) > 0 {
+		last = page.Batches[0]
+		end = last.End() // another copier may have appended, if the record before has expired
+	}
+	return end, last, err
+}
+
+// store is copier.Config.Append. It compresses and encrypts as a put does.
+func store(c *operation.Call, t leaders.Target, b stream.Batch) error {
+	v, size := t.Stream, b.DataBytes()
+	if codec := metadata.CodecOf(v.Stream, c.Config.Compression, v.DataKey != 0); codec != stream.NoCodec {
+		space := transport.GetBuffer(b.CompressSpace())
+		if packed := b.Compress(space, codec); packed.Compressed() {
+			b = bytes.Clone(packed)
+		}
+		transport.PutBuffer(space)
+	}
+	if v.DataKey != 0 {
+		key, err := c.Keys.Open(c.Context, t.Metadata, v, v.FindDataKey(v.DataKey))
+		if err != nil {
+			return err
+		}
+		b = b.EncryptCopy(key, v.DataKey)
+	}
+	repeat := false
+	err := c.AtLeader(t, func(ctx context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
+		// A broker in this process keeps the bytes, even those of a canceled attempt.
+		one := &pb.ShardBatch{Shard: &pb.ShardRef{StreamId: v.Id, Shard: t.Shard.Number}, Batch: bytes.Clone(b), Repeat: repeat}
+		repeat = true
+		r, err := data.Append(ctx, &pb.AppendRequest{Batches: []*pb.ShardBatch{one}})
+		if err != nil {
+			return 0, "", err
+		}
+		return r.Results[0].Error, r.Results[0].Detail, nil
+	})
+	if err == nil {
+		c.CountDelivery("mirror/"+v.Name, audit.Write, v.Name, size)
+	}
+	return err
+}

@@ -1,0 +1,125 @@
+package mirrors
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"shardstream/admin/mirrorcheck/definition"
+	"shardstream/gateway/api/operation"
+	"shardstream/gateway/delivery/deliveryroles"
+	"shardstream/gateway/delivery/mirrors/copier"
+	"shardstream/gateway/delivery/mirrors/restrict"
+	"shardstream/gateway/delivery/outcall/source"
+	"shardstream/gateway/kinesis"
+	"shardstream/internal/foreign"
+	"shardstream/internal/text"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// warningTimeout is short, because the mirror exists by then, and only warnings depend on the response.
+const warningTimeout = 3 * time.Second
+
+var errNoDefinitions = errors.New("only Shardstream reports them, through the console API. " +
+	"Omit --with-settings, and configure the mirror by hand")
+
+// Settings returns the definitions of a source and of the local stream, which need not exist. It changes no setting: the
+// caller copies the settings through the ordinary API, with its own permissions. The caller is unrestricted.
+func Settings(c *operation.Call, roles *deliveryroles.Set, name string, in Request) (*definition.Sites, *kinesis.Error) {
+	m, failure := c.Linearizable()
+	if failure != nil {
+		return nil, failure
+	}
+	mirror, failure := in.settings(name, m.Cluster.AccountId, c.Clock.NowMs())
+	if failure != nil {
+		return nil, failure
+	}
+	v := m.StreamByName(name)
+	if v == nil || metadata.IsDeleted(v.Stream) {
+		v = &metadata.Stream{Stream: &pb.Stream{Name: name}}
+	}
+	if v.Mirror != nil {
+		if v.Mirror.RoleArn != mirror.RoleArn || in.Source != "" && in.Source != v.Mirror.Source {
+			return nil, conflict(kinesis.CodeResourceInUse, "Stream %s is a mirror with another role or source.", name)
+		}
+		mirror = v.Mirror
+	}
+	c.AuditResources("stream", []string{name + "/mirror/" + mirror.Source})
+	inventory, err := fetchDefinitions(c.Client, roles, mirror, v)
+	if err != nil {
+		message := "Cannot determine the source's settings: " + foreign.Reveal(source.Detail(err)) + "."
+		return nil, &kinesis.Error{Status: http.StatusFailedDependency, Code: "CannotMirror", Message: message}
+	}
+	if failure := noteCopyable(c, m, v, inventory); failure != nil {
+		return nil, failure
+	}
+	return &definition.Sites{
+		Source:          *inventory.Definitions,
+		Local:           viewer{c, m, v}.definitions(),
+		IsMirror:        v.Mirror != nil,
+		MissingTables:   copier.UncopiedTables(m, inventory.LeaseTables),
+		AmbiguousTables: copier.UncopiedTables(m, inventory.AmbiguousTables),
+		Incomplete:      slices.Concat(inventory.Hidden, inventory.Unreadable),
+	}, nil
+}
+
+// noteCopyable adds what the caller is about to copy to a mirror's history. The source may revoke it before the copier sees it.
+func noteCopyable(c *operation.Call, m *metadata.View, v *metadata.Stream, inventory source.Inventory) *kinesis.Error {
+	if v.Status != pb.StreamStatus_STREAM_STATUS_ACTIVE || inventory.HiddenRestrictions(definition.Of(m, v)) != nil {
+		return nil
+	}
+	c.Within(c.Client, time.Now().Add(c.Config.RequestTimeout))
+	m = c.Metacache.Load()
+	_, err := planRestrictions(c, m, m.Stream(v.Id), restrict.Source{Set: *inventory.Definitions, IsComplete: true})
+	if err != nil && !isDoubt(err) {
+		return c.Fail(err, operation.Subject{Name: v.Name, Account: m.Cluster.AccountId})
+	}
+	return nil
+}
+
+// fetchDefinitions returns an inventory that has definitions.
+func fetchDefinitions(ctx context.Context, roles *deliveryroles.Set, mirror *pb.Mirror, local *metadata.Stream) (source.Inventory, error) {
+	from, err := roles.Source(mirror.RoleArn, mirror.Source)
+	if err != nil {
+		return source.Inventory{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, examineTimeout)
+	defer cancel()
+	inventory, err := from.Inventory(ctx)
+	switch {
+	case errors.Is(err, source.ErrNoInventory), err == nil && inventory.Definitions == nil:
+		err = errNoDefinitions
+	case err == nil && local.Mirror != nil:
+		err = inventory.CheckSourceOf(mirror.Id, local.CreatedMs)
+	}
+	return inventory, err
+}
+
+// settingsWarnings returns warnings about the source's settings that a new mirror does not have.
+func settingsWarnings(c *operation.Call, from *source.Stream, name string) (warnings []string) {
+	m := c.Metacache.Load()
+	v := m.StreamByName(name)
+	if v == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(c.Client, warningTimeout)
+	defer cancel()
+	inventory, err := from.Inventory(ctx)
+	if err != nil {
+		return warnings
+	}
+	if inventory.MaxBytes > 0 && v.MaxBytes == 0 {
+		warnings = append(warnings, fmt.Sprintf("the source of %s has a size limit of %s, and the mirror has none: "+
+			"set one with 'shardstream stream retention %[1]s --max-size SIZE'", name, text.Bytes(inventory.MaxBytes)))
+	}
+	needsCopy := func(p definition.Pair) bool { return p.NeedsCreation() || len(p.Copyable()) > 0 }
+	if inventory.Definitions != nil && slices.ContainsFunc(definition.Compare(*inventory.Definitions, definition.Of(m, v)), needsCopy) {
+		warnings = append(warnings, fmt.Sprintf("mirror %s does not have all settings and consumers of its source: "+
+			"to copy them, repeat the command with --with-settings", name))
+	}
+	return warnings
+}

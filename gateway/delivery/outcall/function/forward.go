@@ -1,0 +1,201 @@
+package function
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"iter"
+	"net/http"
+	"slices"
+	"time"
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"github.com/google/uuid"
+
+	"shardstream/gateway/delivery/outcall"
+	"shardstream/internal/dns"
+	"shardstream/internal/payload"
+	"shardstream/internal/wait"
+	"shardstream/stream"
+)
+
+// This file has the protocol kinesis, which puts the records into a stream elsewhere.
+//
+// PutRecords can fail for any of its records. So a request has at most one record of each key, and the
+// next record of that key waits for the answer. An abandoned request can still be stored much later,
+// but it can only add a copy: the first copies of a key's records are in order (E4).
+
+const (
+	maxPutRecords = 500
+	// maxPutBytes is the size that every stream takes in one record, and that a slow link carries within
+	// the timeout. A larger record gets its own request, so a refusal names it.
+	maxPutBytes = 1 << 20
+	// lookAhead bounds the memory for an aggregate of very many parts.
+	lookAhead   = 10 * maxPutRecords
+	putAttempts = 3
+
+	firstPause, longestPause = 50 * time.Millisecond, time.Second
+)
+
+// distant has patient connections, because a link between two sites can stall for seconds.
+var distant = outcall.NewTransport(dns.Dialer(10*time.Second), true)
+
+type forwarder struct {
+	endpoint
+	stream  string
+	ordered bool
+}
+
+func (c Config) kinesis() *forwarder {
+	return &forwarder{
+		endpoint{url: outcall.Server(c.URL, "kinesis", c.Region) + "/", timeout: cmp.Or(c.Timeout, otherTimeout), service: "kinesis", region: c.Region, keys: c.Keys},
+		c.Stream, !c.Unordered,
+	}
+}
+
+// part is a record, or a part of an aggregate. Its JSON is an entry of PutRecords.
+type part struct {
+	PartitionKey string
+	Data         []byte
+
+	record          int // the index in Call.Records
+	ordered, stored bool
+}
+
+func (p *part) size() int { return len(p.PartitionKey) + len(p.Data) }
+
+// parts unpacks aggregates, because the KCL drops their parts in a shard that does not cover the parts' keys.
+func (f *forwarder) parts(records []Record) iter.Seq[*part] {
+	return func(yield func(*part) bool) {
+		for i, r := range records {
+			stored := stream.Record{PartitionKey: []byte(r.PartitionKey), Data: r.Data}
+			content := payload.Open(stored)
+			if !validKeys(content) {
+				content = payload.Whole(stored)
+			}
+			for _, p := range content.Parts {
+				if p.Data == nil {
+					p.Data = []byte{} // PutRecords refuses null
+				}
+				key := string(p.PartitionKey)
+				if !yield(&part{PartitionKey: cmp.Or(key, r.SequenceNumber), Data: p.Data, record: i, ordered: f.ordered && key != ""}) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// validKeys reports whether PutRecords takes the keys of all parts.
+func validKeys(content payload.Content) bool {
+	for _, p := range content.Parts {
+		if key := p.PartitionKey; !utf8.Valid(key) || len(key) > 256 && len(utf16.Encode([]rune(string(key)))) > 256 {
+			return false
+		}
+	}
+	return true
+}
+
+// call forwards records. Its timeout starts again with each stored part. Otherwise a long aggregate of
+// one key could outlast every call.
+func (f *forwarder) call(ctx context.Context, c Call) Result {
+	next, stop := iter.Pull(f.parts(c.Records))
+	defer stop()
+	var pending []*part
+	var pause time.Duration
+	for deadline := time.Now().Add(f.timeout); ; {
+		for len(pending) < lookAhead {
+			p, ok := next()
+			if !ok {
+				break
+			}
+			pending = append(pending, p)
+		}
+		if len(pending) == 0 {
+			return Result{Outcome: Responded, Status: http.StatusOK}
+		}
+		r, retry := f.put(ctx, deadline, choose(pending))
+		before := len(pending)
+		if pending = slices.DeleteFunc(pending, func(p *part) bool { return p.stored }); len(pending) < before {
+			deadline = time.Now().Add(f.timeout)
+		}
+		if r.Outcome == Responded {
+			pause = 0
+			continue
+		}
+		pause = wait.Backoff{First: firstPause, Max: longestPause}.Next(pause)
+		if !retry || time.Until(deadline) < 2*pause || wait.For(ctx, pause) != nil {
+			r.Done = pending[0].record
+			return r
+		}
+	}
+}
+
+// choose returns the parts of the next request. They include the first part.
+func choose(pending []*part) (chosen []*part) {
+	size, keys := 0, make(map[string]bool)
+	for _, p := range pending {
+		if p.ordered && keys[p.PartitionKey] {
+			continue
+		}
+		if size += p.size(); len(chosen) == maxPutRecords || len(chosen) > 0 && size > maxPutBytes {
+			break
+		}
+		chosen, keys[p.PartitionKey] = append(chosen, p), true
+	}
+	return chosen
+}
+
+// put calls PutRecords, and marks the stored parts. The outcome is Responded if these are all parts.
+// retry means that the destination works, and may take the others after a pause.
+func (f *forwarder) put(ctx context.Context, deadline time.Time, parts []*part) (r Result, retry bool) {
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	a, err := f.send(ctx, parts)
+	if err != nil {
+		return Result{Problem: "cannot reach the destination", Quote: outcall.Explain(err)}, false
+	}
+	if code, _ := a.apiError(); a.status != http.StatusOK {
+		isRefused := code == "ValidationException" || code == "InvalidArgumentException" || a.status == http.StatusRequestEntityTooLarge
+		if isRefused && parts[0].size() > maxPutBytes {
+			r = a.failure(unhandled)
+			r.Problem = fmt.Sprintf("the destination refuses a record of %d bytes", len(parts[0].Data))
+			return r, false
+		}
+		return a.refusal("the destination"), outcall.IsThrottle(a.status, code)
+	}
+	var out struct {
+		Records []struct{ SequenceNumber, ErrorCode, ErrorMessage string }
+	}
+	if json.Unmarshal(a.body, &out) != nil || len(out.Records) != len(parts) {
+		return Result{Problem: "the destination's response is not that of PutRecords: check the function's URL"}, false
+	}
+	r.Outcome = Responded
+	for i, o := range out.Records {
+		if parts[i].stored = o.SequenceNumber != "" && o.ErrorCode == ""; !parts[i].stored && r.Outcome == Responded {
+			r = Result{Problem: "the destination has not taken a record", Quote: outcall.Quote(o.ErrorCode, o.ErrorMessage), Status: a.status}
+		}
+	}
+	return r, true
+}
+
+// send repeats a request as the SDKs do, so that a Shardstream cluster stores its records once (I22).
+func (f *forwarder) send(ctx context.Context, parts []*part) (answer, error) {
+	body, _ := json.Marshal(map[string]any{"StreamName": f.stream, "Records": parts}) // strings and bytes always encode
+	id := uuid.NewString()
+	for attempt := 1; ; attempt++ {
+		request, err := f.request(ctx, "", body, http.Header{
+			"Content-Type": {"application/x-amz-json-1.1"}, "X-Amz-Target": {"Kinesis_20131202.PutRecords"},
+			"Amz-Sdk-Invocation-Id": {id}, "Amz-Sdk-Request": {fmt.Sprintf("attempt=%d; max=%d", attempt, putAttempts)},
+		})
+		if err != nil {
+			return answer{}, err
+		}
+		var x exchange
+		if err = x.run(distant, request); err == nil && x.status < 500 || attempt == putAttempts || wait.For(ctx, firstPause) != nil {
+			return x.answer, err
+		}
+	}
+}

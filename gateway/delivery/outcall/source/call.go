@@ -1,0 +1,234 @@
+// Package source reads the stream and the lease tables that a mirror follows, through the public APIs of Kinesis
+// and DynamoDB. It has no call that changes anything, follows no redirect, and takes no address from a request (M9).
+package source
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+
+	"shardstream/gateway/delivery/outcall"
+	"shardstream/gateway/transport"
+	"shardstream/internal/dns"
+	"shardstream/internal/foreign"
+	"shardstream/internal/memplan"
+)
+
+const (
+	// MaxResponse is the size of the largest answer.
+	MaxResponse = memplan.MirrorResponse
+	// headerTimeout ends a call to a silent source. callTimeout leaves a slow link the time for the largest answer.
+	headerTimeout, callTimeout = 10 * time.Second, 2 * time.Minute
+	// freeAnswer is the size up to which an answer needs no reservation.
+	freeAnswer = 16 << 10
+)
+
+// trimsHeader asks a Shardstream source to report trims. See kinesis.TrimsHeader. Other sources ignore it.
+const trimsHeader, trimsCached, trimsLatest, trimsAlways = "X-Shardstream-Trims", "cached", "latest", "always"
+
+// mirrorHeader tells a Shardstream source which mirror calls. See kinesis.MirrorHeader. Other sources ignore it.
+const mirrorHeader, codeOwnMirror = "X-Shardstream-Mirror", "OwnMirrorException"
+
+// ErrUnreachable is wrapped by the error of a call that got no complete response.
+var ErrUnreachable = errors.New("cannot reach the source")
+
+// Config describes a server. A URL can be aws.
+type Config struct {
+	URL, LeasesURL string
+	Region         string
+	Keys           aws.CredentialsProvider
+	Authorities    *x509.CertPool // nil: those of the system
+}
+
+// Server is a service with streams and tables.
+type Server struct {
+	Config
+	connections *http.Transport
+	budget      *budget
+}
+
+// NewServer makes no call. Its idle connections close by themselves.
+func NewServer(c Config) *Server {
+	t := outcall.NewTransport(dns.Dialer(headerTimeout), true)
+	t.ResponseHeaderTimeout, t.TLSClientConfig = headerTimeout, &tls.Config{RootCAs: c.Authorities}
+	return &Server{c, t, newBudget()}
+}
+
+// Error is a source's refusal. Its text has only the product's own words, so it may be stored (I31).
+type Error struct {
+	Text      string
+	Quote     foreign.Text // what the source has said
+	Throttled bool
+
+	code              string
+	transient         bool // see outcall.IsTransient
+	hidesRestrictions bool // see HidesRestrictions
+}
+
+func (e *Error) Error() string { return e.Text }
+
+// IsThrottle reports whether the source only asks the caller to slow down.
+func IsThrottle(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.Throttled
+}
+
+// IsInvalidArgument reports whether the source has rejected a value, such as a sequence number that it can't have issued.
+func IsInvalidArgument(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.code == "InvalidArgumentException"
+}
+
+// Detail adds what the source has said to an error.
+func Detail(err error) error {
+	if e, ok := errors.AsType[*Error](err); ok && e.Quote != (foreign.Text{}) {
+		return fmt.Errorf("%w (the source says: %w)", err, e.Quote)
+	}
+	return err
+}
+
+// Reserve waits until a caller may hold an answer of n bytes.
+type Reserve func(ctx context.Context, n int64) error
+
+type api struct{ service, target, contentType string }
+
+var (
+	kinesisAPI = api{"kinesis", "Kinesis_20131202.", "application/x-amz-json-1.1"}
+	tablesAPI  = api{"dynamodb", "DynamoDB_20120810.", "application/x-amz-json-1.0"}
+)
+
+// request is one call. about names its resource, such as "stream orders".
+type request struct {
+	api
+	op, about string
+	in        map[string]any
+	reserve   Reserve // may be nil
+	trims     string  // the value of trimsHeader, or empty
+	mirror    string  // the value of mirrorHeader, or empty
+}
+
+func (s *Server) call(ctx context.Context, r request, out any) error {
+	return s.callWith(ctx, r, func(body []byte) error {
+		if json.Unmarshal(body, out) != nil {
+			return r.misfit()
+		}
+		return nil
+	})
+}
+
+// callWith lends the body of a successful answer to parse.
+func (s *Server) callWith(ctx context.Context, r request, parse func(body []byte) error) error {
+	once := func() error { return s.callOnce(ctx, r, parse) }
+	switch {
+	case r.isControl():
+		return s.budget.run(ctx, r, func() error { return retryTransient(ctx, once) })
+	case r.reserve != nil: // each attempt would add a reservation, so the copier retries by itself
+		return once()
+	}
+	return retryTransient(ctx, once)
+}
+
+func (s *Server) callOnce(ctx context.Context, r request, parse func(body []byte) error) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	response, body, err := s.exchange(ctx, r)
+	defer transport.PutBuffer(body)
+	switch {
+	case err != nil:
+		return fmt.Errorf("%w: %w", ErrUnreachable, outcall.Explain(err))
+	case response.StatusCode != http.StatusOK:
+		return s.refusal(r, response, body)
+	}
+	return parse(body)
+}
+
+func (r request) misfit() error {
+	return &Error{Text: "the source's response is not that of " + r.op + ": check the role's endpoint"}
+}
+
+func (s *Server) exchange(ctx context.Context, r request) (*http.Response, []byte, error) {
+	url := s.URL
+	if r.api == tablesAPI {
+		url = s.LeasesURL
+	}
+	in, _ := json.Marshal(r.in) // strings and numbers always encode
+	sent, err := http.NewRequestWithContext(ctx, http.MethodPost, outcall.Server(url, r.service, s.Region)+"/", bytes.NewReader(in))
+	if err != nil {
+		return nil, nil, err
+	}
+	sent.Header = http.Header{"Content-Type": {r.contentType}, "X-Amz-Target": {r.target + r.op}}
+	if r.trims != "" {
+		sent.Header.Set(trimsHeader, r.trims) // signed, so that no proxy can drop it unnoticed
+	}
+	if r.mirror != "" {
+		sent.Header.Set(mirrorHeader, r.mirror)
+	}
+	if err := outcall.Sign(sent, in, s.Keys, r.service, s.Region); err != nil {
+		return nil, nil, err
+	}
+	sent.Header["Idempotency-Key"] = nil // the transport then repeats a call that meets a closed idle connection
+	response, err := s.connections.RoundTrip(sent)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer response.Body.Close()
+	size := min(response.ContentLength, MaxResponse)
+	var head []byte
+	if size < 0 { // only a large answer of unknown size needs a reservation
+		if head, err = io.ReadAll(io.LimitReader(response.Body, freeAnswer)); len(head) < freeAnswer {
+			return response, head, err
+		}
+		size = MaxResponse
+	}
+	if size > freeAnswer && r.reserve != nil {
+		if err := r.reserve(ctx, size); err != nil {
+			return nil, nil, err
+		}
+	}
+	body := bytes.NewBuffer(append(transport.GetBuffer(int(min(size, max(0, response.ContentLength)))+bytes.MinRead), head...))
+	_, err = body.ReadFrom(io.LimitReader(response.Body, size))
+	return response, body.Bytes(), err
+}
+
+// refusal names the cause of an error, and its remedy.
+func (s *Server) refusal(r request, response *http.Response, body []byte) error {
+	code, message := outcall.APIError(response.Header, body)
+	e := &Error{Quote: outcall.Quote(code, strings.TrimSuffix(message, ".")), Throttled: outcall.IsThrottle(response.StatusCode, code), code: code}
+	e.transient = outcall.IsTransient(response.StatusCode, code)
+	switch {
+	case e.Throttled:
+		e.Text = "the source throttles " + r.op + " for the " + r.about + ": other consumers may use up its limits"
+	case code == codeOwnMirror:
+		e.Text = "the role's endpoint leads to this mirror itself: give the role an address that only the source has"
+	case code == "ResourceNotFoundException" && r.in["ShardId"] != nil: // AWS has one answer for both causes
+		e.Text = fmt.Sprintf("the source has no %s any more, or that stream lacks %s", r.about, r.in["ShardId"])
+	case code == "ResourceNotFoundException":
+		e.Text = fmt.Sprintf("the source has no %s in the region %s: check the name, and the role's region and endpoint", r.about, s.Region)
+	case strings.HasPrefix(code, "AccessDenied"):
+		e.Text = fmt.Sprintf("the role lacks the permission %s:%s on the %s at the source", r.service, r.op, r.about)
+	case strings.HasPrefix(code, "KMS"):
+		e.Text = fmt.Sprintf("the source can't decrypt the %s for the role, which needs kms:Decrypt on an enabled key: %v", r.about, foreign.Code(code))
+	case strings.Contains(code, "Signature"): // AWS's text can quote the session token
+		e.Text, e.Quote = "the source refuses the signature: check the role's secret key, and the gateway's clock", foreign.Text{}
+		if strings.Contains(message, "region") {
+			e.Text = "the source is not in the region " + s.Region + ": correct the role's region"
+		}
+	case code == "UnrecognizedClientException" || code == "InvalidClientTokenId" || code == "ExpiredTokenException":
+		e.Text = "the source does not know the role's access key, or that key has expired"
+	case code == "":
+		e.Text = fmt.Sprintf("the source responds to %s with status %d: check the role's endpoint", r.op, response.StatusCode)
+	default:
+		e.Text = fmt.Sprintf("the source refuses %s for the %s: %v", r.op, r.about, foreign.Code(code))
+	}
+	return e
+}

@@ -18,6 +18,9 @@ import (
 // layers lists the top-level folders of the program. A folder may import only folders of later layers.
 var layers = [][]string{{"cmd"}, {"gateway", "broker"}, {"admin", "raftfsm"}, {"metadata"}, {"placement", "internal"}, {"stream", "proto"}}
 
+// gatewayGroups lists the folders of gateway/. A folder may import only later folders, and none may import the package gateway.
+var gatewayGroups = []string{"console", "delivery", "api", "cluster", "transport", "metrics", "access", "kinesis"}
+
 // A ban forbids imports that the layers allow. Each path also stands for the packages below it.
 type ban struct {
 	packages []string
@@ -159,6 +162,30 @@ func TestImportsRunDown(t *testing.T) {
 	} {
 		if runsDown(pkg, imported) {
 			t.Errorf("%s could import %s", pkg, imported)
+		}
+	}
+}
+
+// gatewayGroupOf returns the index in gatewayGroups of a package's folder, or -1.
+func gatewayGroupOf(pkg string) int {
+	return slices.IndexFunc(gatewayGroups, func(group string) bool { return within(pkg, []string{"gateway/" + group}) })
+}
+
+// TestGatewayImportsRunDown checks the order of the gateway's groups.
+func TestGatewayImportsRunDown(t *testing.T) {
+	for _, p := range packages(t) {
+		if !strings.HasPrefix(p.name(), "gateway/") {
+			continue
+		}
+		group := gatewayGroupOf(p.name())
+		if group < 0 {
+			t.Errorf("%s is in none of the groups in gateway/DESIGN.md", p.name())
+		}
+		for _, imported := range p.Imports {
+			imported = strings.TrimPrefix(imported, module+"/")
+			if folderOf(imported) == "gateway" && gatewayGroupOf(imported) < group {
+				t.Errorf("%s imports %s, against the order of the groups in gateway/DESIGN.md", p.name(), imported)
+			}
 		}
 	}
 }

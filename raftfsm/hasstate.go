@@ -83,6 +83,11 @@ func readDir(dir string, first func(*raft.SnapshotMeta, *metadata.State, error) 
 	if err := joinUp(logs, snaps); err != nil {
 		return err
 	}
+	return readStores(snaps, logs, first, next)
+}
+
+// readStores is readDir for stores that are open.
+func readStores(snaps *snapStore, logs *store, first func(*raft.SnapshotMeta, *metadata.State, error) error, next func(*raft.Log) error) error {
 	_, last, err := logs.bounds()
 	if err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -20,6 +21,7 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 	_ "shardstream/test/harness/bubble"
+	"shardstream/test/harness/datadir"
 	"shardstream/test/harness/testkit"
 )
 
@@ -129,6 +131,30 @@ func TestVerifyFindsTheLastRegistration(t *testing.T) {
 	mustPropose(t, n, register("a", "d"))
 	must(t, n.Close())
 	check(3)
+}
+
+func TestPeekWritesNothing(t *testing.T) {
+	dir := t.TempDir()
+	if _, err := Peek(dir); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("an empty directory: %v", err)
+	}
+	n := openNode(t, dir, nil)
+	mustPropose(t, n, initCmd())
+	mustPropose(t, n, register("a", "d"))
+	must(t, n.raft.Snapshot().Error())
+	mustPropose(t, n, register("b", "e"))
+	want := encode(t, n.State())
+	must(t, n.Close())
+
+	files := datadir.Checksums(t, dir)
+	state, err := Peek(dir)
+	must(t, err)
+	if !bytes.Equal(encode(t, state), want) {
+		t.Errorf("the metadata at index %d differs from the node's", state.Index())
+	}
+	if !maps.Equal(datadir.Checksums(t, dir), files) {
+		t.Error("the files have changed")
+	}
 }
 
 func TestNodeRestartFromSnapshot(t *testing.T) {

@@ -2,7 +2,6 @@ package raftfsm
 
 import (
 	"errors"
-	"fmt"
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
@@ -10,27 +9,6 @@ import (
 	"shardstream/internal/durable"
 	"shardstream/metadata"
 )
-
-// Replay returns the metadata after the last entry in a raft directory. It also applies entries
-// that are not known to be committed, because a lost majority may have committed them. The
-// directory must not be in use.
-func Replay(dir string) (state *metadata.State, err error) {
-	err = readDir(dir, func(_ *raft.SnapshotMeta, s *metadata.State, err error) error {
-		state = s
-		return err
-	}, func(entry *raft.Log) error {
-		if entry.Type != raft.LogCommand {
-			return nil
-		}
-		c, err := metadata.DecodeCommand(entry.Data)
-		if err != nil {
-			return fmt.Errorf("raft log entry %d cannot be applied: %w", entry.Index, err)
-		}
-		state, _ = state.Apply(entry.Index, c)
-		return nil
-	})
-	return state, err
-}
 
 // Seed creates a raft directory that has the state, and one server as its only voter.
 func Seed(dir, server string, state *metadata.State) error {

@@ -16,6 +16,7 @@ import (
 	"shardstream/broker/member"
 	"shardstream/broker/recall"
 	"shardstream/internal/wait"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
 	"shardstream/stream"
@@ -27,7 +28,7 @@ func startGossip(cfg Config, self advertise.Address, c *link.Conns, id *identity
 	facts := member.Facts{
 		NodeID: id.NodeID, DiskID: id.DiskID, Zone: cfg.Zone, ClusterID: id.ClusterID,
 		GRPC: withPort(self.Host, cfg.GRPCListener), Raft: withPort(self.Host, cfg.RaftListener), HTTP: cfg.HTTPAddress,
-		Expect: cfg.BootstrapExpect,
+		Expect: cfg.BootstrapExpect, Level: metadata.FeatureLevel,
 	}
 	gossip := member.Config{
 		Facts: facts, Bind: cfg.GossipBind, AdvertiseIP: self.IP.AsSlice(), Seeds: cfg.Join,

@@ -3,11 +3,10 @@ package broker
 import (
 	"context"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
+	"shardstream/broker/member"
 	"shardstream/internal/parallel"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
@@ -31,24 +30,11 @@ func (b *Broker) checkStoredLevel(ctx context.Context) error {
 	if mark.Level >= metadata.MinLevel {
 		return nil
 	}
-	state, err := b.replayCopyOfRaft()
+	state, err := raftfsm.Peek(b.raftDir())
 	if err != nil {
 		return nil // a new node has no raft/, and raiseToMinLevel checks again
 	}
 	return b.checkMayRaise(ctx, state)
-}
-
-// replayCopyOfRaft returns the metadata on this disk. It reads a copy, because opening Raft's store writes to it.
-func (b *Broker) replayCopyOfRaft() (*metadata.State, error) {
-	dir := filepath.Join(b.cfg.DataDir, "raft.copy")
-	if err := os.RemoveAll(dir); err != nil {
-		return nil, err
-	}
-	defer os.RemoveAll(dir)
-	if err := os.CopyFS(dir, os.DirFS(b.raftDir())); err != nil {
-		return nil, err
-	}
-	return raftfsm.Replay(dir)
 }
 
 // raiseToMinLevel returns once the cluster has metadata.MinLevel.
@@ -91,15 +77,26 @@ func (b *Broker) checkMayRaise(ctx context.Context, state *metadata.State) error
 	if slices.Max(levels) >= metadata.MinLevel {
 		return nil // the level has risen while this node was down
 	}
-	for i, level := range levels {
-		if level > 0 {
-			return fmt.Errorf("broker %s runs an older release: %w", peers[i].NodeId, tooOld)
+	for i, peer := range peers {
+		if levels[i] > 0 || b.gossipsAsOlder(peer) {
+			return fmt.Errorf("broker %s runs an older release: %w", peer.NodeId, tooOld)
 		}
 	}
 	if b.cfg.HoldUpgrade {
 		return fmt.Errorf("can't hold the upgrade: %w", tooOld)
 	}
 	return nil
+}
+
+// gossipsAsOlder reports whether gossip shows a peer with an older release. Such a peer can't serve until the
+// Raft leader does, so a leader that only called its peers would raise the level and lock them out.
+func (b *Broker) gossipsAsOlder(peer *pb.Broker) bool {
+	if b.group == nil || peer.State == pb.BrokerState_BROKER_STATE_GONE {
+		return false
+	}
+	return slices.ContainsFunc(b.group.Members(), func(m member.Member) bool {
+		return string(m.NodeID) == peer.NodeId && m.State == member.Alive && m.Level == 0
+	})
 }
 
 // levelServedBy returns the level of a peer's metadata, or 0 if the peer does not serve the cluster.

@@ -58,6 +58,8 @@ type Facts struct {
 	Founding string
 	Founder  stream.NodeID
 	Expect   int // value of --bootstrap-expect
+
+	Level uint32 // the feature level of the node's release; 0 before 2.0.0
 }
 
 // Member is a node according to gossip.
@@ -384,6 +386,7 @@ type wire struct {
 	Founding string `json:"f,omitempty"`
 	Founder  string `json:"o,omitempty"`
 	Expect   int    `json:"e,omitempty"`
+	Level    uint32 `json:"m,omitempty"`
 	Started  int64  `json:"t"`
 	Leaving  bool   `json:"l,omitempty"`
 }
@@ -399,7 +402,7 @@ func encodeFacts(f Facts, started int64, leaving bool) ([]byte, error) {
 	text, err := json.Marshal(wire{
 		Version: 1, Node: string(f.NodeID), Disk: f.DiskID, Zone: f.Zone, Cluster: f.ClusterID,
 		GRPC: f.GRPC, Raft: short(f.Raft), HTTP: short(f.HTTP), Founding: f.Founding, Founder: string(f.Founder), Expect: f.Expect,
-		Started: started, Leaving: leaving,
+		Level: f.Level, Started: started, Leaving: leaving,
 	})
 	if err == nil && len(text) > memberlist.MetaMaxSize {
 		err = fmt.Errorf("node id, zone and addresses are too long: they take %d bytes, and gossip allows %d", len(text), memberlist.MetaMaxSize)
@@ -425,6 +428,7 @@ func decodeFacts(text []byte) (f Facts, started int64, leaving bool, err error) 
 	return Facts{
 		NodeID: stream.NodeID(w.Node), DiskID: w.Disk, Zone: w.Zone, ClusterID: w.Cluster,
 		GRPC: w.GRPC, Raft: long(w.Raft), HTTP: long(w.HTTP), Founding: w.Founding, Founder: stream.NodeID(w.Founder), Expect: w.Expect,
+		Level: w.Level,
 	}, w.Started, w.Leaving, nil
 }
 

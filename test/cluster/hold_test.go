@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -181,6 +182,50 @@ func TestPreviousReleaseHeldAtALowLevel(t *testing.T) {
 	awaitHealthyCluster(t, n)
 	c.awaitUpgrade(t, fmt.Sprint("update: held at metadata level ", metadata.MinLevel))
 	c.verify(t, l)
+}
+
+// TestPreviousReleaseRestartsBesideANewerBroker restarts all brokers at a low level, after one of them was upgraded.
+// That broker must not raise the level if it becomes the Raft leader before the others serve.
+func TestPreviousReleaseRestartsBesideANewerBroker(t *testing.T) {
+	before := previousRelease(t)
+	t.Parallel()
+	c := newCluster(t, 3)
+	c.addGateway(patientGateway...).Program = before
+	for _, n := range c.Brokers {
+		n.Program, n.Env = before, holdEnv
+	}
+	c.up(t)
+	newer, older, behind := c.Brokers[0], c.Brokers[1], c.Brokers[2]
+	behind.Kill(t)
+	c.createStream(t, stream, 1) // the broker that lacks these Raft entries can't win an election
+	newer.Kill(t)
+	older.Kill(t)
+
+	newer.Program, newer.Env = program, nil
+	newer.Start(t)
+	proctest.Eventually(t, func() error {
+		conn, err := net.Dial("tcp", newer.Gossip)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
+	behind.Start(t)
+	proctest.Eventually(t, func() error {
+		if newer.Running() && !strings.Contains(newer.Output(), "raised the metadata level") {
+			return errors.New("the newer broker has neither ended nor raised the level")
+		}
+		return nil
+	})
+	if last := newer.LastLines(1); newer.Running() || !strings.Contains(last, "broker node-3 runs an older release") {
+		t.Fatalf("the newer broker has not refused to start:\n%s", newer.LastLines(5))
+	}
+
+	newer.Program, newer.Env = before, holdEnv
+	newer.Start(t)
+	older.Start(t)
+	awaitHealthyCluster(t, newer)
+	c.awaitUpgrade(t, "metadata level 11")
 }
 
 func TestAdviceFinishesAnOldHold(t *testing.T) {

@@ -36,7 +36,7 @@ func startCold(t *testing.T, s *site, isPrevious bool) {
 	release := s.program
 	w, before := fillAndKill(t, s)
 	s.program, s.Program = today, string(today)
-	present, missing, gateway := s.Brokers[:2], s.Brokers[2], s.Named(string(cluster.Gateway))
+	present, missing, gateway := s.Brokers[:2], s.Brokers[2], s.Nodes()[3]
 	for _, progress := range []string{".", "raised the metadata level|broker is up"} {
 		killAt(t, progress, present)
 	}
@@ -52,15 +52,15 @@ func startCold(t *testing.T, s *site, isPrevious bool) {
 		awaitLog(t, "older release|newer release|cannot be applied", missing)
 		missing.Program = ""
 
-		old := s.Add(cluster.Gateway, "old", gateway.Flags...)
-		old.Program = string(release)
-		old.Start(t)
-		awaitLog(t, "too old for the brokers", old)
-		old.Kill(t)
-		s.Forget(old)
+		gateway.Kill(t)
+		gateway.Program = string(release)
+		gateway.Start(t)
+		awaitLog(t, "too old for the brokers", gateway)
+		gateway.Kill(t)
+		gateway.Program = ""
 	}
 
-	cluster.Serve(t, missing)
+	cluster.Serve(t, s.Nodes()...)
 	s.awaitHealthy(t)
 	s.awaitField(t, "state", "finished", "cluster", "upgrade", "status")
 	w.shows(t, s, before, false)

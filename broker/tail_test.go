@@ -53,6 +53,9 @@ func (r *tailClient) records(n int) string {
 		e := r.event()
 		for _, raw := range e.Batches {
 			b, err := stream.CheckBatch(raw)
+			if err == nil {
+				b, err = b.Plain()
+			}
 			must(r.t, err)
 			if b.End() > stream.Offset(e.HighWatermark) {
 				r.t.Errorf("I12: the event has records up to %d, above the high watermark %d", b.End(), e.HighWatermark)

@@ -6,10 +6,7 @@ import pb "shardstream/proto/shardstream/v1"
 func neededLevel(c *pb.Command) uint32 {
 	switch op := c.GetOp().(type) {
 	case *pb.Command_ChangeChannel:
-		if op.ChangeChannel.GetUpdate().GetTable() != nil || op.ChangeChannel.GetFinish().GetTotals().GetUnknownFields() > 0 {
-			return FeatureChannelUpdates
-		}
-		if op.ChangeChannel.GetRedeliver() != nil || op.ChangeChannel.GetPlan().GetRound().GetKeyVersion() > 1 {
+		if usesChannelUpdates(op.ChangeChannel) {
 			return FeatureChannelUpdates
 		}
 	case *pb.Command_FinishUpgrade:
@@ -18,4 +15,12 @@ func neededLevel(c *pb.Command) uint32 {
 		}
 	}
 	return 0
+}
+
+func usesChannelUpdates(c *pb.ChangeChannel) bool {
+	updatesSchema := c.GetUpdate().GetTable() != nil
+	countsFields := c.GetFinish().GetTotals().GetUnknownFields() > 0 || len(c.GetFinish().GetUnknownNames()) > 0
+	redelivers := c.GetRedeliver() != nil || c.GetEndRedelivery() != nil
+	splitsRecords := c.GetPlan().GetRound().GetKeyVersion() > 1
+	return c.GetFeatureLevel() > 0 || updatesSchema || countsFields || redelivers || splitsRecords
 }

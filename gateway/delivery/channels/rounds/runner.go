@@ -213,7 +213,9 @@ func (r *runner) propose(ctx context.Context, change *pb.ChangeChannel) error {
 	ctx, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
 	change.StreamId, change.ChannelId = r.streamID, r.id
-	change.FeatureLevel = metadata.FeatureLevel
+	if metadata.BrokerBelowLevel(r.Metadata.Load().Brokers, metadata.FeatureChannelUpdates) == nil {
+		change.FeatureLevel = metadata.FeatureLevel // a broker below that level would stop at the field
+	}
 	result, err := r.Metadata.Propose(ctx, &pb.Command{Op: &pb.Command_ChangeChannel{ChangeChannel: change}})
 	if err == nil && result.Error != pb.ErrorKind_ERROR_KIND_NONE {
 		err = fmt.Errorf("%w: %s", errRefused, result.Detail)

@@ -134,6 +134,7 @@ type modelEnv struct {
 }
 
 func (e modelEnv) Now() int64                { return time.Now().UnixMilli() }
+func (e modelEnv) Tolerance() time.Duration  { return 0 }
 func (e modelEnv) Recent() int64             { return 0 }
 func (e modelEnv) Elapsed() time.Duration    { return time.Since(e.begun) }
 func (e modelEnv) NeedTick(*replica.Replica) {}

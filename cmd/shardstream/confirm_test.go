@@ -28,11 +28,11 @@ var unconfirmedCommands = map[string][]string{
 		"access check", "access explain", "certs list", "channel list", "channel status", "cluster members",
 		"cluster status", "cluster upgrade status", "complete", "completion", "consumers describe", "consumers list", "fault list",
 		"help", "keyring list", "log verify", "manual", "mapping describe", "mapping list", "mirror list", "mirror status",
-		"queue dead-letters", "queue describe", "queue list", "search", "stream describe", "stream list", "tail", "version",
+		"queue dead-letters", "queue describe", "queue list", "search", "stream describe", "stream list", "tail", "usage", "version",
 	},
 	"only adds": {
 		"archive check", "certs init", "channel create", "keyring add", "keyring init", "keyring rotate", "mapping create", "put",
-		"access create-key", "queue create", "queue restore", "restore", "stream create", "support-bundle",
+		"access create-key", "channel redeliver", "queue create", "queue restore", "restore", "stream create", "support-bundle",
 	},
 	"can be changed back": {
 		"certs issue", "certs renew", "channel update", "cluster drain", "cluster maintenance enter", "cluster maintenance leave",

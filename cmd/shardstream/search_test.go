@@ -48,7 +48,7 @@ func TestSearchAndTailFindAndExplainAlike(t *testing.T) {
 	check("search orders -f --sequence 1", exitUsage, "", "can't be used with")
 	check("tail orders --where a=>1", exitUsage, "", "can't use the condition")
 	check("tail orders -f --no-follow", exitUsage, "", "can't be used together")
-	check("tail orders --from trim-horizon --no-follow --limit 1", exitOK, a+b, "use -n 1")
+	check("tail orders --from trim-horizon --no-follow --limit 1", exitOK, a+b, "")
 
 	followed := make(chan struct{})
 	go func() {

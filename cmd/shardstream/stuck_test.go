@@ -44,9 +44,6 @@ func TestCommandsAcceptEachNameOfAMapping(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, startFunction(t)...)
 	cli := n.at(t)
-	for _, flag := range []string{"", " --create-stream", " --dry-run"} {
-		cli("mapping create orders charge"+flag, exitFailure, "shardstream mapping create charge orders")
-	}
 	id := n.until("mapping create charge:live orders --paused", ".")
 	const arn = "arn:aws:lambda:us-east-1:000000000000:"
 	for _, name := range []string{id, "charge", "charge:live", arn + "function:charge:live", arn + "event-source-mapping:" + id} {

@@ -22,6 +22,9 @@ func TestGatewayOpensBatchesOnlyHere(t *testing.T) {
 		if strings.HasPrefix(path, "gateway/cluster/brokers/") || strings.HasPrefix(path, "gateway/cluster/zoneread/") {
 			return nil // these implement the client that Read calls
 		}
+		if strings.HasPrefix(path, "gateway/delivery/channels/fieldnames/") {
+			return nil // its batches are in the metadata, and no leader has stored them
+		}
 		source, err := fs.ReadFile(root, path)
 		for _, found := range around.FindAll(source, -1) {
 			t.Errorf("%s has %s: use shardread.Read and Answer.Open", path, found)

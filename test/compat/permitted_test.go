@@ -57,6 +57,7 @@ var permittedBehaviour = map[string][]permission{
 		{`put: a clean table fails`, "`--skip-lines 0`"},
 	},
 	"credentials": {
+		{`\w+ GET keep-deleted differs`, "Every access key can read `--keep-deleted`"},
 		// This key may delete the mirror's policy anyway.
 		{`DEPLOYER POST streams/{stream}/mirror/exempt differs`, "For an existing mirror, pass them to `mirror update`"},
 	},

@@ -26,12 +26,14 @@ func TestPreviousReleaseMirrorsBothWays(t *testing.T) {
 			secondary.mirror(name)
 			proctest.Split(t, primary.k, name, shard0, middleHash)
 			primary.put(name, "children", 20)
+			secondary.catchUp(name)
 			secondary.equals(primary, name, time.Time{}, 30)
 
 			primary.run("stream fence " + name + " --yes")
 			secondary.run("mirror promote " + name + " --yes")
 			secondary.put(name, "promoted", 5)
 			primary.mirror(name, "--replace --yes")
+			primary.catchUp(name)
 			primary.equals(secondary, name, time.Time{}, 35)
 		})
 	}

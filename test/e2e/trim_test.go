@@ -311,7 +311,7 @@ func TestPreviousReleaseAndItsTrims(t *testing.T) {
 	s.run("stream create replaced --shards 1")
 	s.run("stream retention replaced --max-size 1MiB --yes")
 	s.run("stream fence replaced")
-	s.mirror("replaced", "--replace --yes")
+	s.mirror("replaced", "--replace")
 	s.awaitRecords("replaced", 64)
 
 	s.Kill(t)

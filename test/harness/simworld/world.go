@@ -61,7 +61,8 @@ func NewEmpty[R Record](t *testing.T, seed uint64) *World[R] {
 	w.Must(&pb.Command{Op: &pb.Command_InitCluster{InitCluster: &pb.InitCluster{
 		ClusterId: "sim", TokenKey: make([]byte, 32), AccountId: "000000000000",
 	}}})
-	w.Must(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{Broker: &pb.Broker{NodeId: "n", DiskId: "d"}}}})
+	broker := &pb.Broker{NodeId: "n", DiskId: "d", FeatureLevel: metadata.MinLevel}
+	w.Must(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{Broker: broker}}})
 	return w
 }
 

@@ -92,7 +92,7 @@ func TestRestingChannelKeepsItsFreshness(t *testing.T) {
 	for _, freshness := range []uint32{1, 2, 4, 5, 7, 60} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, 1)
-			w.Must(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{Broker: &pb.Broker{NodeId: "silent", DiskId: "e"}}}})
+			w.Must(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{Broker: &pb.Broker{NodeId: "silent", DiskId: "e", FeatureLevel: metadata.MinLevel}}}})
 			w.addIdleStream("other", "silent", 1, 1)
 			w.create("lake", freshness)
 			w.Do(func() { w.start((&observedBroker{silent: true}).as("silent")) })

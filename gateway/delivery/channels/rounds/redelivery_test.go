@@ -20,8 +20,7 @@ func (w *world) putParts(sh *pb.Shard) {
 }
 
 func (w *world) upgrade() {
-	broker := &pb.Broker{NodeId: "n", DiskId: "d", FeatureLevel: metadata.FeatureLevel}
-	w.Must(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{Broker: broker}}})
+	w.Must(&pb.Command{Op: &pb.Command_FinishUpgrade{FinishUpgrade: &pb.FinishUpgrade{Level: metadata.FeatureChannelUpdates}}})
 }
 
 func (w *world) redeliver() {

@@ -171,7 +171,7 @@ func TestPreviousReleaseHeldAtALowLevel(t *testing.T) {
 		}
 		return nil
 	})
-	if newer.Ready(t.Context()) == nil {
+	if _, err := newer.Get(t.Context(), "/readyz"); err == nil {
 		t.Error("the gateway serves")
 	}
 

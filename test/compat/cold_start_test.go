@@ -48,8 +48,8 @@ func startCold(t *testing.T, s *site, isPrevious bool) {
 	if !isPrevious {
 		missing.Program = string(release)
 		missing.Start(t)
-		missing.Wait(t)
 		awaitLog(t, "older release|newer release|cannot be applied", missing)
+		missing.End() // the oldest release can hang while it stops
 		missing.Program = ""
 
 		gateway.Kill(t)

@@ -29,7 +29,7 @@ func TestPreviousReleaseMirrorsBothWays(t *testing.T) {
 			secondary.catchUp(name)
 			secondary.equals(primary, name, time.Time{}, 30)
 
-			primary.run("stream fence " + name + " --yes")
+			primary.run("stream fence " + name)
 			secondary.run("mirror promote " + name + " --yes")
 			secondary.put(name, "promoted", 5)
 			primary.mirror(name, "--replace --yes")

@@ -20,6 +20,9 @@ var permittedNames = map[string][]permission{
 		{`flag shardstream (?:broker|dev|gateway) --failed-batch-status is gone`, "`--failed-batch-status`, `SHARDSTREAM_FAILED_BATCH_STATUS`"},
 		{`flag shardstream cluster install --allow-key-loss is gone`, "replace `--allow-key-loss` with `--accept-loss keys`"},
 		{`flag shardstream cluster recover --force-majority is gone`, "`--force-majority`"},
+		{`flag shardstream (?:backup|restore) (--backup-endpoint|--backup-virtual-hosts) is gone`, "`$1` with"},
+		{`flag shardstream tail --until-caught-up is gone`, "`--until-caught-up` with `--no-follow`"},
+		{`flag shardstream mirror promote --new-shards is gone`, "Remove `--new-shards`"},
 		{`flag shardstream mirror create --discard is gone`, "Replace `--discard COUNT`"},
 		{`flag shardstream mirror create --skip-older is gone`, "instead of `--skip-older`"},
 		{`flag shardstream mirror (?:create|promote) --strict is gone`, "Remove `--strict` from `mirror create` and `mirror promote`"},
@@ -34,12 +37,16 @@ var permittedNames = map[string][]permission{
 	"files": {
 		{`chart gateway.failedBatchStatus is gone`, "`gateway.failedBatchStatus`"},
 		{`struct mirrorcheck.SourceCheck has lost json=unsupported`, "The check of a source has no `unsupported`"},
-		{`struct (?:mirrors.Wait|sdk.TableRelease) has lost json=ifIdle`, "a release has no `ifIdle`"},
+		{`struct (?:mirrors.Wait has lost json=ifIdle|sdk.TableRelease is gone)`, "a release has no `ifIdle`"},
+		{`struct health.Upgrade has lost json=risks`, "has no field `risks`"},
+		{`struct catalog.token\(\) is gone`, "The token endpoint of an Iceberg catalog"},
+		{`struct deployment.(?:DataLock is gone|failedStart is gone|receipt has lost json=\w+)`, "does not start a broker that has exited"},
 		{`struct sdk.PutSummary has lost json=(disordered|quoted|withoutKey|withoutSeparator)`, "`$1`"},
 		{`struct search.(?:Response|Totals) has lost json=byKey`, "its search response has no `byKey`"},
 		{`struct use.histogram is gone`, "its JSON has no field `other`"},
 	},
 	"servers": {
+		{`output cluster undrain a: .said is gone`, "read `message` instead of `said`"},
 		{`route gateway api POST streams/{stream}/search has lost member=byKey`, "its search response has no `byKey`"},
 	},
 }

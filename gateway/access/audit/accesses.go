@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"hash/maphash"
 	"net/netip"
 	"sync"
 	"time"
@@ -22,11 +23,13 @@ type Access struct {
 	Address   netip.Addr // the only identity of a caller if authentication is off
 }
 
-// accesses has those that got a line in the current interval.
+// accesses has those that got a line in the current interval. It keeps only their hashes, which the garbage collector need not
+// scan. The seed is secret and changes with each interval, so no caller can hide behind another.
 type accesses struct {
 	mu     sync.Mutex
 	began  time.Time
-	logged map[Access]bool
+	seed   maphash.Seed
+	logged map[uint64]bool
 }
 
 // AddAccess queues a line, unless the access has had one in this interval. If the queue is full, the next call tries again.
@@ -35,14 +38,15 @@ func (l *Log) AddAccess(a Access, line func() Line) {
 	known.mu.Lock()
 	defer known.mu.Unlock()
 	if known.logged == nil || time.Since(known.began) >= accessEvery || len(known.logged) >= maxAccesses {
-		known.began, known.logged = time.Now(), make(map[Access]bool)
+		known.began, known.seed, known.logged = time.Now(), maphash.MakeSeed(), make(map[uint64]bool)
 	}
+	hash := maphash.Comparable(known.seed, a)
 	switch {
-	case known.logged[a]:
+	case known.logged[hash]:
 	case l.queue.IsFull(a.Direction):
 		l.queue.Drop(a.Direction)
 	default:
 		l.queue.Add(a.Direction, l.encode(a.Direction, line()))
-		known.logged[a] = true
+		known.logged[hash] = true
 	}
 }

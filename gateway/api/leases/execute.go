@@ -73,7 +73,7 @@ func execute(c *operation.Call, request *pb.LeaseRequest, changed string) (*pb.L
 		if response, changes := leasestore.NewStore(leasestore.DefaultLimits).Execute(request, 0); len(changes) == 0 {
 			return response, nil
 		}
-		if m, failure = createLedger(c, m); failure != nil {
+		if m, failure = createLedger(c); failure != nil {
 			return nil, failure
 		}
 	}
@@ -82,7 +82,7 @@ func execute(c *operation.Call, request *pb.LeaseRequest, changed string) (*pb.L
 }
 
 // createLedger returns metadata that has the ledger.
-func createLedger(c *operation.Call, m *metadata.View) (*metadata.View, *kinesis.Error) {
+func createLedger(c *operation.Call) (*metadata.View, *kinesis.Error) {
 	create := &pb.CreateStream{Name: metadata.LeaseLedger, ShardCount: 1, LeaseStore: true}
 	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_CreateStream{CreateStream: create}})
 	if err != nil {
@@ -91,7 +91,7 @@ func createLedger(c *operation.Call, m *metadata.View) (*metadata.View, *kinesis
 	if failure := c.Refused(result, subject); failure != nil {
 		return nil, failure
 	}
-	m, err = c.Metacache.Await(c.Context(), func(m *metadata.View) bool { return m.StreamByName(metadata.LeaseLedger) != nil })
+	m, err := c.Metacache.Await(c.Context(), func(m *metadata.View) bool { return m.StreamByName(metadata.LeaseLedger) != nil })
 	if err != nil {
 		return nil, c.Fail(err, subject)
 	}

@@ -38,6 +38,7 @@ var (
 func (c Codec) encode(dst, src []byte) []byte {
 	if c == S2 {
 		dst = slices.Grow(dst, s2.MaxEncodedLen(len(src)))
+		//lint:ignore SA1019 S2 is a stored format.
 		return dst[:len(dst)+len(s2.Encode(dst[len(dst):cap(dst)], src))]
 	}
 	// EncodeAll would create a channel, which tests in virtual time can't share.

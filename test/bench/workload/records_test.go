@@ -11,6 +11,7 @@ import (
 )
 
 func TestRandomRecordsDoNotCompress(t *testing.T) {
+	//lint:ignore SA1019 The gateways compress with S2.
 	if data := slices.Concat(Random(100)...); len(s2.EncodeBetter(nil, data)) < len(data) {
 		t.Error("the records compress")
 	}

@@ -5,23 +5,27 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	harness "shardstream/test/harness/cluster"
 	"shardstream/test/harness/proctest"
 )
 
 // TestMeasureAudit compares the CPU time of two gateways, of which one has an audit log. Both get the same calls in turns.
-// The calls are single puts, for which the log's share is largest.
+// Each call puts SHARDSTREAM_RECORDS records. The default is one, for which the log's share is largest.
 func TestMeasureAudit(t *testing.T) {
 	if os.Getenv("SHARDSTREAM_MEASURE") == "" {
 		t.Skip("set SHARDSTREAM_MEASURE to run this")
 	}
 	const interval = 10 * time.Minute // of the log's entries
+	entry := types.PutRecordsRequestEntry{PartitionKey: new("k"), Data: make([]byte, 200)}
+	records := slices.Repeat([]types.PutRecordsRequestEntry{entry}, proctest.Count(t, "SHARDSTREAM_RECORDS", 1))
 	streams, keys := 1000, 100
 	if testing.Short() {
 		streams, keys = 10, 10
@@ -63,9 +67,9 @@ func TestMeasureAudit(t *testing.T) {
 		plain, audited = cpu(gateways[0]), cpu(gateways[1])
 		asEachKey(func(key int, clients [2]*kinesis.Client) {
 			for i := range streams {
-				in := &kinesis.PutRecordInput{StreamName: new(fmt.Sprint("stream-", (i+key)%streams)), PartitionKey: new("k"), Data: make([]byte, 200)}
+				in := &kinesis.PutRecordsInput{StreamName: new(fmt.Sprint("stream-", (i+key)%streams)), Records: records}
 				for turn := range clients {
-					if _, err := clients[(turn+key)%2].PutRecord(t.Context(), in); err != nil {
+					if _, err := clients[(turn+key)%2].PutRecords(t.Context(), in); err != nil {
 						t.Error(err)
 						return
 					}

@@ -298,5 +298,5 @@ func TestSettingsOfASourceWithoutAnInventoryAreUnknown(t *testing.T) {
 	m.fails(mirrorAllSettings, "Cannot determine the source's settings")
 	must(t, lacks(m.run("stream list"), "!orders"))
 	m.run(mirrorAll)
-	m.awaitOutput("mirror status orders", "cannot determine them")
+	m.awaitOutput("mirror status orders", "does not report them")
 }

@@ -77,6 +77,7 @@ func TestTrafficCountsEachRecordOnce(t *testing.T) {
 		_, err := b.Data().Read(t.Context(), &pb.ReadRequest{Shard: &pb.ShardRef{StreamId: s.Id}, MaxRecords: 3, MaxBytes: 1 << 20})
 		must(t, err)
 	}
+	startTail(t, b.Data(), s, func(r *pb.TailRequest) { r.Offset = 900 }).event() // as a mapping does
 	got, err := b.Data().Traffic(t.Context(), &pb.TrafficRequest{})
 	must(t, err)
 	if len(got.Shards) != 1 {
@@ -84,7 +85,7 @@ func TestTrafficCountsEachRecordOnce(t *testing.T) {
 	}
 	for counter, want := range map[stream.Counter]uint64{
 		stream.WriteRecords: 1000, stream.WriteBytes: 10_000, stream.Writes: 2, stream.ThrottledRecords: 100,
-		stream.Reads: 5, stream.ReadBytes: 150, stream.ThrottledReads: 1, stream.Lags: 5,
+		stream.Reads: 5, stream.ReadBytes: 150, stream.ThrottledReads: 1, stream.Lags: 5, stream.OtherReadBytes: 1000,
 	} {
 		if got.Counters[counter] != want {
 			t.Errorf("counter %d is %d, want %d", counter, got.Counters[counter], want)

@@ -240,8 +240,10 @@ func (t *tailReader) read(ctx context.Context, always bool, records int) (*pb.Ta
 		e.Referral, e.Batches = t.host.refer(r.Batches, t.zone, t.credit.avoid)
 		t.limit.add(r.Batches, t.from)
 		if t.subscription != nil {
-			h.traffic.addFanOut(r.Batches, t.from)
+			h.traffic.addEvent(stream.FanOutBytes, r.Batches, t.from)
 			h.traffic.addLag(r.Batches, t.host.clock)
+		} else {
+			h.traffic.addEvent(stream.OtherReadBytes, r.Batches, t.from)
 		}
 		t.from = r.Batches[n-1].End()
 	} else if records > 0 {

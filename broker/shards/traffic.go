@@ -26,12 +26,12 @@ func (t *traffic) addRead(bytes int, took time.Duration) {
 	t.add(stream.ReadMicros, int(took.Microseconds()))
 }
 
-func (t *traffic) addFanOut(batches []stream.Batch, from stream.Offset) {
+func (t *traffic) addEvent(c stream.Counter, batches []stream.Batch, from stream.Offset) {
 	bytes := bytesRead(batches[:1], from, math.MaxInt, math.MaxInt)
 	for _, b := range batches[1:] {
 		bytes += b.DataBytes()
 	}
-	t.add(stream.FanOutBytes, bytes)
+	t.add(c, bytes)
 }
 
 // addLag counts the age of the oldest record that a reader gets.

@@ -49,7 +49,7 @@ type Gateway struct {
 	LargeBatches int64 // batches that exceed a reader's own reservation
 	QueueCache   int64
 
-	Feeds  int64 // the batches that leaders have sent to subscriptions
+	Feeds  int64 // the batches that leaders have sent to subscriptions and mappings
 	Events int64 // the events that subscribers are reading
 
 	LeaseRequests  int64 // parsed requests to the lease store

@@ -58,7 +58,7 @@ type gatewayFlags struct {
 	MaxConnections int           `placeholder:"N" help:"Maximum number of client connections. Further clients replace idle connections, or wait (default: 20000, or fewer under a memory limit)."`
 	CORSOrigin     []string      `name:"cors-origin" placeholder:"ORIGIN" help:"Let web pages of these origins call the API, such as https://app.example.com. '*' allows all, as AWS does (default: none)."`
 
-	FanOutInterval time.Duration `default:"100ms" want:"0s to 2s" help:"Time between the events of a busy fan-out subscription. Raise it if consumers need longer for each batch. 0 gives the lowest latency. At most 2s."`
+	FanOutInterval time.Duration `default:"100ms" want:"0s to 2s" help:"Time between the events of a busy fan-out subscription, and between the reads of a busy mapping. Raise it if consumers need longer for each batch. 0 gives the lowest latency. At most 2s."`
 
 	memoryLimit, processMemory int64 // see fitMemory
 }

@@ -18,6 +18,9 @@ const (
 	pageBytes   = 1 << 20
 )
 
+// DeliveriesOwner names the share of a memory budget that the gateway's own deliveries use.
+const DeliveriesOwner = "deliveries"
+
 // PageReader reads shards for the gateway's own deliveries, which do not count against a shard's limits.
 type PageReader struct {
 	Timeout time.Duration // of one call
@@ -43,12 +46,40 @@ func (r PageReader) Read(
 	id := stream.ShardID{Stream: stream.StreamID(v.Id), Number: sh.Number}
 	request := shardread.Request{Shard: id, From: from, Records: int(min(records, pageRecords)), Bytes: pageBytes, Counted: true}
 	if r.Large != nil {
-		request.Large = &shardread.LargeBatch{From: r.Large.For("deliveries")}
+		request.Large = &shardread.LargeBatch{From: r.Large.For(DeliveriesOwner)}
 		defer loan.OnReturn(request.Large.Release) // not earlier, because the read itself returns the loan
 	}
 	stored, err := shardread.Read(ctx, data, request, loan.Option())
 	if err != nil {
 		return shardread.Page{}, err
 	}
+	return r.open(ctx, m, v, sh, from, stored)
+}
+
+// OpenEvent is like Read for an event that the leader has already sent.
+func (r PageReader) OpenEvent(
+	ctx context.Context, m *metadata.View, v *metadata.Stream, sh *pb.Shard, from uint64, e *pb.TailEvent, loan *rpc.Loan,
+) (shardread.Page, error) {
+	ctx, cancel := context.WithTimeout(ctx, r.Timeout)
+	defer cancel()
+	if r.Large != nil && len(e.Batches) > 0 { // only the first batch can be large
+		b, err := stream.CheckBatch(e.Batches[0])
+		if err != nil {
+			return shardread.Page{}, err
+		}
+		if bytes := int64(b.UncompressedLen()); bytes > pageBytes {
+			var hold membudget.Hold
+			if hold.Set(ctx, r.Large.For(DeliveriesOwner), shardread.BatchCopies*bytes) != nil {
+				return shardread.Page{}, shardread.ErrNoMemory
+			}
+			loan.OnReturn(hold.Release)
+		}
+	}
+	return r.open(ctx, m, v, sh, from, shardread.OfEvent(e, loan))
+}
+
+func (r PageReader) open(
+	ctx context.Context, m *metadata.View, v *metadata.Stream, sh *pb.Shard, from uint64, stored shardread.Response,
+) (shardread.Page, error) {
 	return stored.Open(from, shardread.Limits{Epoch: sh.Epoch}, func(b stream.Batch) (stream.Batch, error) { return r.Decrypt(ctx, m, v, b) })
 }

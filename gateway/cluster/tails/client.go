@@ -5,8 +5,6 @@
 package tails
 
 import (
-	"context"
-	"io"
 	"sync"
 	"time"
 
@@ -111,26 +109,6 @@ func (c *Client) forget(key linkKey, l *link) {
 	defer c.mu.Unlock()
 	if c.links[key] == l {
 		delete(c.links, key)
-	}
-}
-
-// AwaitRecord waits until a shard's leader has committed an offset. It transfers no records, and returns io.EOF if the
-// shard ends before that offset.
-func (c *Client) AwaitRecord(ctx context.Context, shard stream.ShardID, offset stream.Offset) error {
-	cursor, err := c.open(ctx, &pb.TailRequest{Shard: refOf(shard), Offset: uint64(offset)}, nil, liveLane)
-	if err != nil {
-		return err
-	}
-	defer cursor.close()
-	for {
-		cursor.grant(credit{maxBytes: 1})
-		e, err := cursor.receive(nil)
-		if err != nil || e.HighWatermark > uint64(offset) {
-			return err
-		}
-		if e.Ended {
-			return io.EOF
-		}
 	}
 }
 

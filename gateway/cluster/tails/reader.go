@@ -28,14 +28,16 @@ const (
 	scarceBytes = 64 << 10  // for a replay otherwise
 )
 
-// ReaderConfig describes a subscription's reader.
+// ReaderConfig describes a reader.
 type ReaderConfig struct {
 	Shard      stream.ShardID
 	Owner      string        // whose share of the memory the events take
 	Stream     string        // which part of that share
 	Part       string        // which part of the stream's part
-	MaxSilence time.Duration // after which the leader sends an empty event
-	// Subscription identifies the reader each time it connects to a leader.
+	MaxSilence time.Duration // after which the leader sends an empty event; 0 for never
+	// OnDemand turns reading ahead off, so that the reader holds no memory between Release and the next call of Next.
+	OnDemand bool
+	// Subscription identifies the reader each time it connects to a leader. It is nil unless the reader is a consumer.
 	Subscription func() *pb.Subscription
 	// Stays reports whether the reader may continue with a changed stream. Otherwise Next fails with leaders.ErrMoved.
 	Stays func(*metadata.Stream) bool
@@ -186,9 +188,9 @@ func (r *Reader) canContinue(at Position) bool {
 
 func (r *Reader) connect(ctx context.Context, at Position) (err error) {
 	r.disconnect()
-	request := &pb.TailRequest{
-		Shard: refOf(r.cfg.Shard), Offset: uint64(at.Offset), Subscription: r.cfg.Subscription(),
-		MaxSilenceMs: uint32(r.cfg.MaxSilence.Milliseconds()),
+	request := &pb.TailRequest{Shard: refOf(r.cfg.Shard), Offset: uint64(at.Offset), MaxSilenceMs: uint32(r.cfg.MaxSilence.Milliseconds())}
+	if r.cfg.Subscription != nil {
+		request.Subscription = r.cfg.Subscription()
 	}
 	r.cursor, err = r.client.open(ctx, request, r.cfg.Stays, r.lane(at))
 	return err
@@ -274,7 +276,7 @@ func withMargin(bytes int) int { return bytes + bytes/4 }
 
 // readAhead lets the leader send the next event of a backlog while the caller works on this one.
 func (r *Reader) readAhead(at Position) {
-	if !r.endedEarly || !r.canContinue(at) {
+	if r.cfg.OnDemand || !r.endedEarly || !r.canContinue(at) {
 		return
 	}
 	c, reserves := r.nextCredit(at)

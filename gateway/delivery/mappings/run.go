@@ -9,6 +9,7 @@ import (
 	"shardstream/gateway/access/audit"
 	"shardstream/gateway/api/leases"
 	"shardstream/gateway/api/operation"
+	"shardstream/gateway/cluster/tails"
 	"shardstream/gateway/delivery/deliveryroles"
 	"shardstream/gateway/delivery/mappings/pump"
 	"shardstream/gateway/delivery/outcall/function"
@@ -19,8 +20,8 @@ import (
 func Run(ctx context.Context, s *operation.Service, functions func() *deliveryroles.Set) {
 	pump.Run(ctx, pump.Config{
 		Name: s.Config.Name + "/" + rand.Text()[:8], Log: s.Log, NowMs: s.Clock.NowMs, Metadata: s.Metacache, Pages: s.Pages(), Store: leases.OwnStore(s),
-		Function:    func(name string) *function.Function { return functions().Function(name) },
-		AwaitRecord: s.Tails.AwaitRecord,
+		Function:      func(name string) *function.Function { return functions().Function(name) },
+		NewTailReader: func(cfg tails.ReaderConfig) pump.TailReader { return s.Tails.NewReader(cfg) },
 		ChargeRead: func(mapping, stream string, bytes int) (int, time.Duration) {
 			charged, delay := s.Quotas.ChargeMapping(stream, bytes)
 			s.CountDelivery("mapping/"+mapping, audit.Read, stream, charged)

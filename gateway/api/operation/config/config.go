@@ -80,7 +80,7 @@ type Config struct {
 	// the interval of events on an idle shard; clients disconnect after at most
 	// 10 s of silence. Default 5 min and 4 s.
 	SubscriptionLife, SubscriptionBeat time.Duration
-	// FanOutInterval is the time between the events of a busy subscription. With 0, each event is sent at once.
+	// FanOutInterval is the time between the events of a busy subscription or mapping. With 0, each event is sent at once.
 	FanOutInterval time.Duration
 	// HeaderTimeout limits the time to read a request's header. IdleTimeout
 	// limits the time between requests on a connection. Default 10 s and 3 min.

@@ -16,7 +16,7 @@ type Budgets struct {
 	LargeBatches *membudget.Budget // for batches that exceed a reader's own reservation
 
 	Subscriptions *membudget.Budget // counts subscriptions, and not bytes
-	Feeds         *membudget.Budget // for the batches that leaders have sent to subscriptions
+	Feeds         *membudget.Budget // for the batches that leaders have sent to subscriptions and mappings
 	// SmallEvents and LargeEvents are for the events that clients are reading. They are separate so that a few slow readers of
 	// large events cannot block small events.
 	SmallEvents, LargeEvents *membudget.Budget

@@ -36,7 +36,6 @@ type readCache struct {
 }
 
 // page returns some records from an offset on, if the cache has the first, and that has not arrived before oldestMs.
-// The page does not know the shard's end, so it announces a further record.
 func (c *readCache) page(from, records uint64, oldestMs int64) (p shardread.Page, ok bool) {
 	c.budget.mu.Lock()
 	rest := after(c.batches, from)
@@ -48,8 +47,7 @@ func (c *readCache) page(from, records uint64, oldestMs int64) (p shardread.Page
 	for n < len(rest) && rest[n].Base() == rest[n-1].End() && uint64(rest[n].Base()) < from+records {
 		n++
 	}
-	end := uint64(rest[n-1].End())
-	return shardread.Page{Batches: rest[:n], End: end, Tip: shardread.Tip{HighWatermark: end + 1}}, true
+	return shardread.Page{Batches: rest[:n], End: uint64(rest[n-1].End())}, true
 }
 
 // after returns the batches that have records at or after an offset.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"shardstream/gateway/cluster/leaders"
+	"shardstream/gateway/cluster/tails"
 	"shardstream/gateway/delivery/assign"
 	"shardstream/gateway/delivery/outcall/function"
 	"shardstream/internal/membudget"
@@ -17,7 +18,6 @@ import (
 	"shardstream/internal/ownstore"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/stream"
 )
 
 const (
@@ -35,8 +35,8 @@ type Config struct {
 	Pages    leaders.PageReader
 	Store    ownstore.Store
 	Function func(name string) *function.Function // nil if this gateway lacks it
-	// AwaitRecord is tails.Client.AwaitRecord.
-	AwaitRecord func(context.Context, stream.ShardID, stream.Offset) error
+	// NewTailReader is tails.Client.NewReader.
+	NewTailReader func(tails.ReaderConfig) TailReader
 	// ChargeRead is like limits.Quotas.ChargeMapping. If it is nil, there are no quotas.
 	ChargeRead func(mapping, stream string, bytes int) (charged int, delay time.Duration)
 	// PutRecord and PutObject store failure records. The bucket is one of the function's role.

@@ -10,7 +10,6 @@ import (
 	"shardstream/internal/payload"
 	"shardstream/internal/rpc"
 	"shardstream/internal/shardread"
-	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -89,28 +88,8 @@ func (s *shard) scan(ctx context.Context, from position) (cycle, error) {
 		st.windowMs = s.window.startMs
 	}
 	var movedMs, dueMs int64 // when the cycle got its first record, and when its first entry has waited enough
-	for {
-		var full, behind, settled bool
-		nowMs := s.cfg.NowMs()
-		err := s.retry(ctx, "read the shard", func() error {
-			// The more records the filters drop, the more the cycle asks for.
-			records := max(uint64(int(s.job.settings.Lanes*s.job.settings.BatchSize)-len(st.entries)), st.end.offset-from.offset)
-			return s.read(ctx, st.end.offset, records, s.readAhead(), func(p shardread.Page, sh *pb.Shard) (err error) {
-				full, err = s.add(ctx, &st, p)
-				if !full {
-					behind = st.end.offset < p.HighWatermark
-					settled = !p.Settling
-					st.endsShard = metadata.EndsAt(sh, st.end.offset)
-				}
-				return err
-			})
-		})
-		if err == nil {
-			err = s.awaitQuota(ctx, &st, nowMs)
-		}
-		if err != nil || full || st.endsShard {
-			return st, err
-		}
+	var last scanned
+	for nowMs := s.cfg.NowMs(); ; {
 		if movedMs == 0 && st.end != from {
 			movedMs = nowMs
 		}
@@ -119,25 +98,64 @@ func (s *shard) scan(ctx context.Context, from position) (cycle, error) {
 		}
 		untilMs := nowMs + maxIdle.Milliseconds()
 		switch {
-		case dueMs > 0 && !behind:
+		case dueMs > 0 && !last.behind:
 			untilMs = dueMs
 		case movedMs > 0:
 			untilMs = max(dueMs, movedMs+maxScanMs)
 		}
-		if st.windowMs > 0 && !behind {
+		if st.windowMs > 0 && !last.behind {
 			closesMs := st.windowMs + int64(s.job.settings.TumblingWindowS)*1000 + windowGrace.Milliseconds()
-			st.endsWindow = settled && nowMs >= closesMs
+			st.endsWindow = last.settled && nowMs >= closesMs
 			untilMs = min(untilMs, max(closesMs, nowMs+longestSettling.Milliseconds()))
 		}
 		// An empty cycle ends a failure of the previous holder, if no record is left to do that.
-		clearsFailure := st.end == from && settled && !behind && s.checkpoint.Error.GetFailures() > 0
+		clearsFailure := st.end == from && last.settled && !last.behind && s.checkpoint.Error.GetFailures() > 0
 		if st.endsWindow || clearsFailure || nowMs >= untilMs {
 			return st, nil
 		}
-		if !behind {
-			s.awaitRecord(st.end.offset, min(maxIdle, time.Duration(untilMs-s.cfg.NowMs())*time.Millisecond))
+		event := s.awaitEvent(st.end.offset, last.behind, min(maxIdle, time.Duration(untilMs-s.cfg.NowMs())*time.Millisecond))
+		nowMs = s.cfg.NowMs()
+		err := s.retry(ctx, "read the shard", func() (err error) {
+			last, err = s.scanPage(ctx, &st, from, event)
+			event = nil
+			return err
+		})
+		if err == nil {
+			err = s.awaitQuota(ctx, &st, nowMs)
+		}
+		if err != nil || last.full || st.endsShard {
+			return st, err
 		}
 	}
+}
+
+// scanned is the state of a cycle after a page.
+type scanned struct {
+	full, behind bool
+	// settled means that the page's high watermark covers all records that were committed when scanPage began.
+	settled bool
+}
+
+// scanPage adds the next page to a cycle that began at a position. event may be nil.
+func (s *shard) scanPage(ctx context.Context, st *cycle, from position, event *pb.TailEvent) (result scanned, _ error) {
+	defer s.tail.release()
+	// The more records the filters drop, the more the cycle asks for.
+	records := max(uint64(int(s.job.settings.Lanes*s.job.settings.BatchSize)-len(st.entries)), st.end.offset-from.offset)
+	err := s.read(ctx, query{from: st.end.offset, records: records, ahead: s.readAhead(), event: event}, func(p page) (err error) {
+		if result.full, err = s.add(ctx, st, p.Page); err != nil {
+			return err
+		}
+		if p.isCached {
+			result.behind = !s.tail.endsAt(st.end.offset, s.cfg.NowMs())
+		} else {
+			s.tail.note(p.Page, event, s.cfg.NowMs())
+			result.behind = st.end.offset < p.HighWatermark
+			result.settled = event == nil && !p.Settling
+		}
+		st.endsShard = !result.full && metadata.EndsAt(p.shard, st.end.offset)
+		return nil
+	})
+	return result, err
 }
 
 // readAhead returns how many records the cache is likely to have room for.
@@ -297,7 +315,7 @@ func (s *shard) load(ctx context.Context, entries []entry, use func(entry, strea
 	}
 	for len(left) > 0 && err == nil {
 		before := len(left)
-		err = s.read(ctx, left[0].offset, left[len(left)-1].offset+1-left[0].offset, 0, func(p shardread.Page, sh *pb.Shard) error {
+		err = s.read(ctx, query{from: left[0].offset, records: left[len(left)-1].offset + 1 - left[0].offset}, func(p page) error {
 			for _, b := range p.Batches {
 				for o, record := range b.Records() {
 					for len(left) > 0 && left[0].offset < max(uint64(o), p.From) {
@@ -316,7 +334,7 @@ func (s *shard) load(ctx context.Context, entries []entry, use func(entry, strea
 					}
 				}
 			}
-			for len(left) > 0 && (left[0].offset < p.End || hasExpired(sh)) {
+			for len(left) > 0 && (left[0].offset < p.End || hasExpired(p.shard)) {
 				left = left[1:]
 			}
 			if len(left) == before {
@@ -340,8 +358,22 @@ func (s *shard) locate() (*metadata.View, *metadata.Stream, *pb.Shard, error) {
 	return m, v, v.Shard(s.number), nil
 }
 
-// read passes the page at an offset to use, which must not keep its bytes. It asks a broker for at least ahead records.
-func (s *shard) read(ctx context.Context, from, records, ahead uint64, use func(shardread.Page, *pb.Shard) error) error {
+// query asks for the records from an offset on.
+type query struct {
+	from, records uint64
+	ahead         uint64        // the least number of records to request from a broker
+	event         *pb.TailEvent // if it is not nil, it replaces the call to the broker
+}
+
+// page is the response to a query.
+type page struct {
+	shardread.Page
+	shard    *pb.Shard
+	isCached bool // the page has no Tip
+}
+
+// read passes a page to use, which must not keep its bytes.
+func (s *shard) read(ctx context.Context, q query, use func(page) error) error {
 	for _, slots := range []chan struct{}{s.job.ownReads, s.pump.reads} {
 		if err := acquire(ctx, slots); err != nil {
 			return err
@@ -355,31 +387,22 @@ func (s *shard) read(ctx context.Context, from, records, ahead uint64, use func(
 		return err
 	case !hasExpired(sh) && uint32(len(sh.Recoveries)) != s.recoveries:
 		return errRecovered
-	case hasExpired(sh), metadata.EndsAt(sh, from):
-		return use(shardread.Page{End: max(from, sh.FinalOffset)}, sh)
+	case hasExpired(sh), metadata.EndsAt(sh, q.from):
+		return use(page{Page: shardread.Page{End: max(q.from, sh.FinalOffset)}, shard: sh})
 	}
-	if p, ok := s.cache.page(from, records, metadata.ExpiredBefore(m.Cluster, v.Stream, s.cfg.NowMs())); ok && from >= metadata.TrimmedOffset(sh) {
-		return use(p, sh)
+	p, ok := s.cache.page(q.from, q.records, metadata.ExpiredBefore(m.Cluster, v.Stream, s.cfg.NowMs()))
+	if ok && q.from >= metadata.TrimmedOffset(sh) {
+		return use(page{Page: p, shard: sh, isCached: true})
 	}
 	var loan rpc.Loan
 	defer loan.Return()
-	p, err := s.cfg.Pages.Read(route.ctx, m, v, sh, from, max(records, ahead), &loan)
+	if q.event != nil {
+		p, err = s.cfg.Pages.OpenEvent(route.ctx, m, v, sh, q.from, q.event, &loan)
+	} else {
+		p, err = s.cfg.Pages.Read(route.ctx, m, v, sh, q.from, max(q.records, q.ahead), &loan)
+	}
 	if err != nil {
 		return err
 	}
-	return use(p, sh)
-}
-
-// awaitRecord waits until the shard may have a record at an offset, or its metadata changes, but at most for limit.
-func (s *shard) awaitRecord(offset uint64, limit time.Duration) {
-	ctx, cancel := context.WithTimeout(s.route.Load().ctx, limit)
-	defer cancel()
-	_, _, sh, err := s.locate()
-	if err != nil || metadata.EndsAt(sh, offset) || uint32(len(sh.Recoveries)) != s.recoveries {
-		return
-	}
-	id := stream.ShardID{Stream: stream.StreamID(sh.StreamId), Number: sh.Number}
-	if err := s.cfg.AwaitRecord(ctx, id, stream.Offset(offset)); err != nil {
-		_ = wait.For(ctx, longestSettling)
-	}
+	return use(page{Page: p, shard: sh})
 }

@@ -45,6 +45,7 @@ type shard struct {
 	window      *window             // the open tumbling window, or nil
 	limits      *pb.MappingSettings // with the limits of age and retries for the cycle's records
 	cache       readCache
+	tail        tail
 	recordBytes int // the mean of the last batch that was scanned
 
 	lock       chan struct{} // capacity 1; guards the fields below, also while they are saved
@@ -126,6 +127,8 @@ func (s *shard) advance(ctx context.Context) error {
 		return err
 	}
 	defer s.cache.clear()
+	s.tail = tail{}
+	defer s.tail.close()
 	s.recoveries = uint32(len(sh.Recoveries))
 	resumed := s.job.resume(s.checkpoint, sh)
 	if metadata.MappingStartsAtOldest(s.job.mapping, s.checkpoint, sh) {

@@ -148,7 +148,8 @@ const dir = "gateway/delivery/mappings/pump/"
 var allMutants = []mutants.Mutant{
 	{Name: "checkpoint-passes-waiting", Rule: "E1", Edits: []mutants.Edit{{dir + "progress.go", "if f == outcomeWaiting {", "if to == st.end {"}}},
 	{Name: "checkpoint-inside-window", Rule: "E1", Edits: []mutants.Edit{{dir + "shard.go", "if s.window == nil {", "if true {"}}},
-	{Name: "settling-leader-ends-window", Rule: "E1", Edits: []mutants.Edit{{dir + "scan.go", "settled && nowMs >= closesMs", "(settled || true) && nowMs >= closesMs"}}},
+	{Name: "settling-leader-ends-window", Rule: "E1", Edits: []mutants.Edit{{dir + "scan.go", "event == nil && !p.Settling", "event == nil"}}},
+	{Name: "tail-survives-read", Rule: "E1", Edits: []mutants.Edit{{dir + "tail.go", "event == nil || !t.isLive", "!t.isLive"}}},
 	{Name: "recovery-unnoticed", Rule: "E1", Edits: []mutants.Edit{{"metadata/mapping.go", "surviving(sh, cursor.GetOffset(), cursor.GetRecoveries())", "cursor.GetOffset()"}}},
 	{Name: "failure-record-tried-once", Rule: "E2", Edits: []mutants.Edit{{dir + "discard.go", "return s.cfg.PutRecord(s.job.finishing, failures, s.worker.id+\"/\"+shard, plain)", "_ = s.cfg.PutRecord(s.job.finishing, failures, s.worker.id, plain)"}}},
 	{Name: "epoch-unchecked", Rule: "E3", Edits: []mutants.Edit{{"internal/ownstore/checkpoints/checkpoints.go", "assignments.Holds(mapping, epoch)}", "assignments.Holds(mapping, epoch)}[:0]"}}},

@@ -3,7 +3,6 @@ package pump
 import (
 	"context"
 
-	"shardstream/internal/shardread"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -20,7 +19,7 @@ func (j *job) tooOld(s *pb.MappingSettings, entries []entry, nowMs int64) int {
 // oldestFrom returns the first offset from a start on whose record has not expired.
 func (s *shard) oldestFrom(ctx context.Context, start uint64) (oldest uint64, err error) {
 	err = s.retry(ctx, "read the shard", func() error {
-		return s.read(ctx, start, 1, 0, func(p shardread.Page, _ *pb.Shard) error {
+		return s.read(ctx, query{from: start, records: 1}, func(p page) error {
 			oldest = p.First()
 			return nil
 		})

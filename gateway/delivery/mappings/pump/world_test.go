@@ -14,11 +14,13 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/gateway/cluster/leaders"
+	"shardstream/gateway/cluster/tails"
 	"shardstream/gateway/delivery/outcall/function"
 	"shardstream/internal/leasestore"
 	"shardstream/internal/ownstore"
 	"shardstream/internal/ownstore/assignments"
 	"shardstream/internal/ownstore/checkpoints"
+	"shardstream/internal/shardread"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -158,9 +160,9 @@ func (w *world) start(changes ...func(*Config)) *process {
 			})
 			return f
 		},
-		AwaitRecord: p.awaitRecord,
-		PutRecord:   func(ctx context.Context, _, _ string, data []byte) error { return p.putFailure(ctx, "", data) },
-		PutObject:   func(ctx context.Context, _, _, key string, data []byte) error { return p.putFailure(ctx, key, data) },
+		NewTailReader: p.newTailReader,
+		PutRecord:     func(ctx context.Context, _, _ string, data []byte) error { return p.putFailure(ctx, "", data) },
+		PutObject:     func(ctx context.Context, _, _, key string, data []byte) error { return p.putFailure(ctx, key, data) },
 	}
 	for _, change := range changes {
 		change(&cfg)
@@ -201,41 +203,82 @@ func (p *process) lease(ctx context.Context, request *pb.LeaseRequest) (response
 	return response, err
 }
 
-func (p *process) Read(ctx context.Context, in *pb.ReadRequest, _ ...grpc.CallOption) (*pb.ReadResponse, error) {
-	out := &pb.ReadResponse{}
-	return out, p.Call(ctx, func() error {
+func (p *process) Read(ctx context.Context, in *pb.ReadRequest, _ ...grpc.CallOption) (out *pb.ReadResponse, _ error) {
+	err := p.Call(ctx, func() error {
 		p.w.reads++
-		l := p.w.Logs[in.Shard.Shard]
-		out.LogStart, out.HighWatermark = l.Start, uint64(len(l.Records))
-		if out.Settling = p.w.Chance(p.w.Faults); out.Settling {
-			out.HighWatermark = l.Start
-		}
-		from, perPut, size := max(in.Offset, l.Start), max(1, p.w.perPut), 0
-		records := uint64(in.MaxRecords + 1)
-		if p.w.perPut == 0 {
-			records = min(records, 8)
-		}
-		for o := from - from%perPut; max(o, from) < min(from+records, out.HighWatermark) && size < int(in.MaxBytes); o += perPut {
-			put := l.Records[o:min(o+perPut, out.HighWatermark)]
-			b := stream.NewBatch(nil, stream.ShardID{Stream: stream.StreamID(p.w.ID), Number: in.Shard.Shard}, [16]byte{1}, [16]byte{}, 1)
-			for _, r := range put {
-				b = b.AppendRecord(stream.Record{PartitionKey: []byte(r.key), Data: []byte(r.data)})
-			}
-			stream.FinishBatch(b, len(put))
-			b.Stamp(stream.Epoch(put[0].epoch), stream.Offset(o), put[0].arrival)
-			size, p.w.readBytes = size+len(b), p.w.readBytes+len(b)
-			out.Batches = append(out.Batches, b)
-		}
+		out = p.w.read(in)
 		return nil
 	})
+	return out, err
 }
 
-func (p *process) awaitRecord(ctx context.Context, shard stream.ShardID, offset stream.Offset) error {
-	if err := p.Hazard(); err != nil {
-		return err
+func (w *world) read(in *pb.ReadRequest) *pb.ReadResponse {
+	l := w.Logs[in.Shard.Shard]
+	out := &pb.ReadResponse{LogStart: l.Start, HighWatermark: uint64(len(l.Records))}
+	if out.Settling = w.Chance(w.Faults); out.Settling {
+		out.HighWatermark = l.Start
 	}
-	return p.w.Await(ctx, func() (has bool) {
-		p.w.Do(func() { has = len(p.w.Logs[shard.Number].Records) > int(offset) })
-		return has
-	})
+	if out.HighWatermark > 0 {
+		out.LastArrivalMs = l.Records[out.HighWatermark-1].arrival
+	}
+	from, perPut, size := max(in.Offset, l.Start), max(1, w.perPut), 0
+	records := uint64(in.MaxRecords + 1)
+	if w.perPut == 0 {
+		records = min(records, 8)
+	}
+	for o := from - from%perPut; max(o, from) < min(from+records, out.HighWatermark) && size < int(in.MaxBytes); o += perPut {
+		put := l.Records[o:min(o+perPut, out.HighWatermark)]
+		b := stream.NewBatch(nil, stream.ShardID{Stream: stream.StreamID(w.ID), Number: in.Shard.Shard}, [16]byte{1}, [16]byte{}, 1)
+		for _, r := range put {
+			b = b.AppendRecord(stream.Record{PartitionKey: []byte(r.key), Data: []byte(r.data)})
+		}
+		stream.FinishBatch(b, len(put))
+		b.Stamp(stream.Epoch(put[0].epoch), stream.Offset(o), put[0].arrival)
+		size, w.readBytes = size+len(b), w.readBytes+len(b)
+		out.Batches = append(out.Batches, b)
+	}
+	return out
 }
+
+// tailReader is like a tails.Reader: its leader keeps the position, so only the first call of Next can choose the offset.
+type tailReader struct {
+	p         *process
+	shard     uint32
+	next      uint64
+	connected bool
+}
+
+func (p *process) newTailReader(cfg tails.ReaderConfig) TailReader {
+	return &tailReader{p: p, shard: cfg.Shard.Number}
+}
+
+func (r *tailReader) Next(ctx context.Context, at tails.Position, due time.Time) (event *pb.TailEvent, _ error) {
+	w, isFirst := r.p.w, !r.connected
+	if isFirst {
+		r.next, r.connected = uint64(at.Offset), true
+	}
+	if r.next != uint64(at.Offset) {
+		w.T.Errorf("E1: the shard is at offset %d, and its leader continues at %d", at.Offset, r.next)
+	}
+	ctx, cancel := context.WithDeadline(ctx, due.Add(tails.Grace))
+	defer cancel()
+	err := w.Await(ctx, func() (has bool) {
+		w.Do(func() { has = len(w.Logs[r.shard].Records) > int(r.next) })
+		return has || isFirst
+	})
+	if err != nil {
+		return nil, err
+	}
+	err = r.p.Call(ctx, func() error {
+		out := w.read(&pb.ReadRequest{Shard: &pb.ShardRef{Shard: r.shard}, Offset: r.next, MaxRecords: 10_000, MaxBytes: 256 << 10})
+		event = &pb.TailEvent{
+			Batches: out.Batches, LogStart: out.LogStart, HighWatermark: out.HighWatermark, LastArrivalMs: out.LastArrivalMs, Settling: out.Settling,
+		}
+		r.next = max(r.next, out.LogStart, uint64(shardread.EndOf(out.Batches)))
+		return nil
+	})
+	return event, err
+}
+
+func (*tailReader) Release() {}
+func (*tailReader) Close()   {}

@@ -83,7 +83,18 @@ func (r Request) Decode(v any) *kinesis.Error {
 	return nil
 }
 
-// Serves reports whether a request is for the console.
+// withBody returns a handler that calls f with the stream in the path, or "", and with the request's decoded JSON.
+func withBody[In, Out any](f func(c *operation.Call, stream string, in In) (Out, *kinesis.Error)) handler {
+	return func(c *operation.Call, r Request) (any, *kinesis.Error) {
+		var in In
+		if failure := r.Decode(&in); failure != nil {
+			return nil, failure
+		}
+		return f(c, r.Path["stream"], in)
+	}
+}
+
+// Serves  reports whether a request is for the console.
 func (s *Console) Serves(r *http.Request) bool {
 	if r.Method == http.MethodGet && r.RequestURI == "/" {
 		// A browser is led to the page. Other clients get AWS's error.

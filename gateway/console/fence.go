@@ -6,7 +6,6 @@ import (
 	"shardstream/gateway/api/operation"
 	"shardstream/gateway/kinesis"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/stream"
 )
 
 // fenceChange is the request and the response of the routes for fences.
@@ -17,18 +16,14 @@ type fenceChange struct {
 }
 
 // setFence fences or unfences the stream in the path. Without one, it changes all streams.
-func setFence(c *operation.Call, r Request) (any, *kinesis.Error) {
-	var in fenceChange
-	if failure := r.Decode(&in); failure != nil {
-		return nil, failure
-	}
+func setFence(c *operation.Call, name string, in fenceChange) (any, *kinesis.Error) {
 	switch {
 	case in.Fenced == nil:
 		return nil, kinesis.InvalidArgument(`Pass "fenced": true or false.`)
 	case in.StopConsumers && !*in.Fenced:
 		return nil, kinesis.InvalidArgument(`"stopConsumers" needs "fenced": true.`)
 	}
-	name, isNamed := r.Path["stream"]
+	isNamed := name != ""
 	if !isNamed && in.Streams != nil {
 		return nil, kinesis.InvalidArgument(`This route changes all streams, so it takes no "streams".`)
 	}
@@ -41,19 +36,12 @@ func setFence(c *operation.Call, r Request) (any, *kinesis.Error) {
 	}
 	fence := &pb.FenceStream{Name: name, Fenced: *in.Fenced, StopConsumers: in.StopConsumers, All: !isNamed}
 	c.AuditResources("stream", []string{cmp.Or(name, "*") + "/" + fenceVerb(fence)})
-	subject := operation.Subject{Name: name, Account: m.Cluster.AccountId}
-	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_FenceStream{FenceStream: fence}})
-	switch {
-	case err != nil:
-		return nil, c.Fail(err, subject)
-	case stream.Kind(result.Error) == stream.Invalid:
-		return nil, kinesis.InvalidArgument("Nothing was changed, because " + result.Detail + ".")
-	}
+	failure = commit(c, m, name, &pb.Command{Op: &pb.Command_FenceStream{FenceStream: fence}})
 	out := fenceChange{Fenced: in.Fenced, StopConsumers: in.StopConsumers}
 	if fence.All {
 		out.Streams = m.FenceTargets(fence.Fenced)
 	}
-	return out, c.Refused(result, subject)
+	return out, failure
 }
 
 func fenceVerb(fence *pb.FenceStream) string {

@@ -2,6 +2,7 @@ package console
 
 import (
 	"shardstream/gateway/api/operation"
+	"shardstream/gateway/delivery/deliveryroles"
 	"shardstream/gateway/delivery/mirrors"
 	"shardstream/gateway/kinesis"
 )
@@ -20,51 +21,15 @@ func getMirror(c *operation.Call, r Request) (any, *kinesis.Error) {
 	return mirrors.Status(c, r.Path["stream"])
 }
 
-func (s *Console) createMirror(c *operation.Call, r Request) (any, *kinesis.Error) {
-	var in mirrors.Request
-	if failure := r.Decode(&in); failure != nil {
-		return nil, failure
-	}
-	return mirrors.Create(c, s.Roles(), r.Path["stream"], in)
-}
-
-func (s *Console) updateMirror(c *operation.Call, r Request) (any, *kinesis.Error) {
-	var in mirrors.Change
-	if failure := r.Decode(&in); failure != nil {
-		return nil, failure
-	}
-	return mirrors.Update(c, s.Roles(), r.Path["stream"], in)
-}
-
 func (s *Console) checkMirrorSource(c *operation.Call, r Request) (any, *kinesis.Error) {
 	return mirrors.CheckSource(c, s.Roles(), r.Path["stream"], r.Query.Get("probe") == "true")
 }
 
-func (s *Console) promoteMirror(c *operation.Call, name string, in mirrors.Wait) (*mirrors.Step, *kinesis.Error) {
-	return mirrors.Promote(c, s.Roles(), name, in)
-}
-
-func (s *Console) checkMirrorReady(c *operation.Call, name string, in mirrors.Wait) (*mirrors.Step, *kinesis.Error) {
-	return mirrors.Ready(c, s.Roles(), name, in)
-}
-
-// mirrorStep serves a call that its caller repeats until it is done.
-func mirrorStep(step func(*operation.Call, string, mirrors.Wait) (*mirrors.Step, *kinesis.Error)) handler {
-	return func(c *operation.Call, r Request) (any, *kinesis.Error) {
-		var in mirrors.Wait
-		if failure := r.Decode(&in); failure != nil {
-			return nil, failure
-		}
-		return step(c, r.Path["stream"], in)
-	}
-}
-
-func (s *Console) compareWithSource(c *operation.Call, r Request) (any, *kinesis.Error) {
-	var in mirrors.Request
-	if failure := r.Decode(&in); failure != nil {
-		return nil, failure
-	}
-	return mirrors.Compare(c, s.Roles(), r.Path["stream"], in)
+// withRoles is like withBody, and also passes the gateway's current delivery roles.
+func withRoles[In, Out any](s *Console, f func(*operation.Call, *deliveryroles.Set, string, In) (Out, *kinesis.Error)) handler {
+	return withBody(func(c *operation.Call, stream string, in In) (Out, *kinesis.Error) {
+		return f(c, s.Roles(), stream, in)
+	})
 }
 
 func (s *Console) trackRoleStreams(c *operation.Call, r Request) (any, *kinesis.Error) {
@@ -77,4 +42,11 @@ func (s *Console) trackRoleStreams(c *operation.Call, r Request) (any, *kinesis.
 	}
 	streams, failure := mirrors.TrackRoleStreams(c, s.Roles(), in.Role, in.DryRun)
 	return map[string]any{"streams": streams}, failure
+}
+
+func (s *Console) getInventory(c *operation.Call, r Request) (any, *kinesis.Error) {
+	if r.Query.Get("only") == "definitions" {
+		return mirrors.Definitions(c, r.Path["stream"])
+	}
+	return mirrors.Inventory(c, s.survey, r.Path["stream"])
 }

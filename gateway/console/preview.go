@@ -6,28 +6,18 @@ import (
 	"shardstream/admin/lag"
 	"shardstream/gateway/api/operation"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/kinesis/address"
 	"shardstream/gateway/transport"
 )
 
-func (s *Console) previewDeletion(c *operation.Call, r Request) (any, *kinesis.Error) {
+func (s *Console) previewDeletion(c *operation.Call, name string, in lag.Deletion) (any, *kinesis.Error) {
 	const maxRetentionHours = 365 * 24
-	var in lag.Deletion
-	if failure := r.Decode(&in); failure != nil {
-		return nil, failure
-	}
 	set := slices.DeleteFunc([]int64{in.BeforeMs, in.MaxBytes, int64(in.RetentionHours)}, func(n int64) bool { return n == 0 })
 	if len(set) != 1 || set[0] < 0 || in.RetentionHours > maxRetentionHours {
 		return nil, kinesis.InvalidArgument(`Pass a positive number in one of "beforeMs", "maxBytes" and "retentionHours" (up to 8760).`)
 	}
-	m, failure := c.Linearizable()
+	m, v, failure := c.Locate(&name, nil)
 	if failure != nil {
 		return nil, failure
-	}
-	name := r.Path["stream"]
-	v, account := address.Stream{Name: name}.Find(m)
-	if v == nil {
-		return nil, kinesis.StreamNotFound(name, account)
 	}
 	if err := s.survey.BeginScan(c.Context()); err != nil {
 		return nil, transport.Busy()

@@ -15,21 +15,21 @@ func (s *Console) routes() []route {
 		{pattern: "GET streams", name: "ListStreams", serve: listStreams, needs: toSeeStreams},
 		{pattern: "GET streams/{stream}", name: "GetStreamMap", serve: getStreamMap, needs: toSeeShards},
 		{pattern: "GET stream-sizes", name: "ListStreamSizes", serve: s.listStreamSizes, needs: toSeeStreams},
-		{pattern: "POST streams/{stream}/deletion-preview", name: "PreviewDeletion", serve: s.previewDeletion, needs: toSeeShards, readOnly: true},
+		{pattern: "POST streams/{stream}/deletion-preview", name: "PreviewDeletion", serve: withBody(s.previewDeletion), needs: toSeeShards, readOnly: true},
 		{pattern: "GET keep-deleted", name: "GetKeepDeleted", serve: s.getKeepDeleted, needs: anyKey},
-		{pattern: "PUT streams/{stream}/protection", name: "SetProtection", serve: setProtection, needs: operator},
-		{pattern: "PUT streams/{stream}/compression", name: "SetCompression", serve: setCompression, needs: operator},
-		{pattern: "PUT streams/{stream}/fence", name: "SetFence", serve: setFence, needs: operator},
-		{pattern: "PUT fence", name: "SetAllFences", serve: setFence, needs: operator},
+		{pattern: "PUT streams/{stream}/protection", name: "SetProtection", serve: withBody(setProtection), needs: operator},
+		{pattern: "PUT streams/{stream}/compression", name: "SetCompression", serve: withBody(setCompression), needs: operator},
+		{pattern: "PUT streams/{stream}/fence", name: "SetFence", serve: withBody(setFence), needs: operator},
+		{pattern: "PUT fence", name: "SetAllFences", serve: withBody(setFence), needs: operator},
 		{pattern: "POST streams/{stream}/trim", name: "TrimStream", serve: trimStream, needs: toDelete},
 		{pattern: "PUT streams/{stream}/max-size", name: "SetMaxSize", serve: setMaxSize, needs: toLimitSize},
 
 		// Live tail
-		{pattern: "POST streams/{stream}/tail", name: "Tail", serve: s.pollTail, needs: toRead, readOnly: true},
+		{pattern: "POST streams/{stream}/tail", name: "Tail", serve: withBody(s.pollTail), needs: toRead, readOnly: true},
 		{pattern: "GET streams/{stream}/keys", name: "SampleKeys", serve: s.sampleKeys, needs: toRead},
 
 		// Search
-		{pattern: "POST streams/{stream}/search", name: "Search", serve: s.search, needs: toRead, readOnly: true, waits: true},
+		{pattern: "POST streams/{stream}/search", name: "Search", serve: withBody(s.search), needs: toRead, readOnly: true, waits: true},
 
 		// Throughput and latency
 		{pattern: "GET load", name: "GetLoad", serve: s.getLoad, needs: toSeeStreams},
@@ -42,7 +42,7 @@ func (s *Console) routes() []route {
 		{pattern: "GET consumers", name: "ListConsumers", serve: s.listConsumers, needs: toSeeConsumers},
 		{pattern: "GET consumers/shards", name: "ListConsumerShards", serve: s.listConsumerShards, needs: toSeeConsumers},
 		{pattern: "POST consumers/rewind", name: "RewindConsumer", serve: s.rewindConsumer, needs: toRewind},
-		{pattern: "POST consumers/skip", name: "SkipBatch", serve: s.skipBatch, needs: toSkip},
+		{pattern: "POST consumers/skip", name: "SkipBatch", serve: withBody(s.skipBatch), needs: toSkip},
 		{pattern: "GET consumers/batch", name: "GetBatch", serve: s.getBatch, needs: toSeeBatch},
 
 		// Mirrors
@@ -51,15 +51,15 @@ func (s *Console) routes() []route {
 		{pattern: "GET mirrors/gateways", name: "CountOlderGateways", serve: countOlderGateways, needs: toSeeStreams},
 		{pattern: "GET streams/{stream}/mirror", name: "GetMirror", serve: getMirror, needs: toSeeMirror},
 		{pattern: "GET streams/{stream}/mirror/source", name: "CheckMirrorSource", serve: s.checkMirrorSource, needs: toSeeMirror},
-		{pattern: "POST streams/{stream}/mirror", name: "CreateMirror", serve: s.createMirror, needs: toCreateMirror},
-		{pattern: "POST streams/{stream}/mirror/update", name: "UpdateMirror", serve: s.updateMirror, needs: toCreateMirror},
-		{pattern: "POST streams/{stream}/mirror/exempt", name: "ExemptMirror", serve: exemptMirror, needs: toExemptMirror},
-		{pattern: "POST streams/{stream}/mirror/settings", name: "GetMirrorSettings", serve: s.getMirrorSettings, needs: operator, readOnly: true},
+		{pattern: "POST streams/{stream}/mirror", name: "CreateMirror", serve: withRoles(s, mirrors.Create), needs: toCreateMirror},
+		{pattern: "POST streams/{stream}/mirror/update", name: "UpdateMirror", serve: withRoles(s, mirrors.Update), needs: toCreateMirror},
+		{pattern: "POST streams/{stream}/mirror/exempt", name: "ExemptMirror", serve: withBody(mirrors.Exempt), needs: toExemptMirror},
+		{pattern: "POST streams/{stream}/mirror/settings", name: "GetMirrorSettings", serve: withRoles(s, mirrors.Settings), needs: operator, readOnly: true},
 		{pattern: "POST mirrors/cover", name: "CoverRole", serve: s.trackRoleStreams, needs: operator},
-		{pattern: "POST streams/{stream}/mirror/compare", name: "CompareWithSource", serve: s.compareWithSource, needs: operator},
-		{pattern: "POST streams/{stream}/mirror/release", name: "ReleaseMirrorTable", serve: mirrorStep(mirrors.Release), needs: toSeeMirror},
-		{pattern: "POST streams/{stream}/mirror/promote", name: "PromoteMirror", serve: mirrorStep(s.promoteMirror), needs: toPromote},
-		{pattern: "POST streams/{stream}/mirror/ready", name: "CheckMirrorReady", serve: mirrorStep(s.checkMirrorReady), needs: toPromote, readOnly: true},
+		{pattern: "POST streams/{stream}/mirror/compare", name: "CompareWithSource", serve: withRoles(s, mirrors.Compare), needs: operator},
+		{pattern: "POST streams/{stream}/mirror/release", name: "ReleaseMirrorTable", serve: withBody(mirrors.Release), needs: toSeeMirror},
+		{pattern: "POST streams/{stream}/mirror/promote", name: "PromoteMirror", serve: withRoles(s, mirrors.Promote), needs: toPromote},
+		{pattern: "POST streams/{stream}/mirror/ready", name: "CheckMirrorReady", serve: withRoles(s, mirrors.Ready), needs: toPromote, readOnly: true},
 
 		// Cluster
 		{pattern: "GET cluster", name: "GetCluster", serve: s.getCluster, needs: operator},

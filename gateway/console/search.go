@@ -6,12 +6,8 @@ import (
 	"shardstream/gateway/kinesis"
 )
 
-func (s *Console) search(c *operation.Call, r Request) (any, *kinesis.Error) {
-	var in search.Request
-	if failure := r.Decode(&in); failure != nil {
-		return nil, failure
-	}
-	response, failure := search.Step(c, s.searches, r.Path["stream"], in)
+func (s *Console) search(c *operation.Call, name string, in search.Request) (any, *kinesis.Error) {
+	response, failure := search.Step(c, s.searches, name, in)
 	if failure != nil {
 		return nil, failure
 	}

@@ -59,11 +59,7 @@ func (s *Console) getBatch(c *operation.Call, r Request) (any, *kinesis.Error) {
 }
 
 // skipBatch asks the mapping's gateway to discard a batch. The caller learns the result from getBatch.
-func (s *Console) skipBatch(c *operation.Call, r Request) (any, *kinesis.Error) {
-	var ref batchRef
-	if failure := r.Decode(&ref); failure != nil {
-		return nil, failure
-	}
+func (s *Console) skipBatch(c *operation.Call, _ string, ref batchRef) (any, *kinesis.Error) {
 	c.AuditResources("event-source-mapping", []string{ref.Name})
 	m, failure := c.Linearizable()
 	if failure != nil {

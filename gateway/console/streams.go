@@ -138,43 +138,45 @@ func (s *Console) listStreamSizes(c *operation.Call, r Request) (any, *kinesis.E
 	return map[string]any{"streams": sizes, "partial": partial}, nil
 }
 
+type protectionChange struct {
+	Protected *bool `json:"protected"`
+}
+
 // setProtection keeps two rules. No access key removes a protection, because the protection guards a
 // stream against the holders of keys. And if the brokers have certificates, only operators change it.
 // A broker does not enforce that for the gateway in its own process.
-func setProtection(c *operation.Call, r Request) (any, *kinesis.Error) {
-	name := r.Path["stream"]
-	var in struct {
-		Protected *bool `json:"protected"`
-	}
-	if failure := r.Decode(&in); failure != nil {
-		return nil, failure
-	}
+func setProtection(c *operation.Call, name string, in protectionChange) (any, *kinesis.Error) {
 	if in.Protected == nil {
 		return nil, kinesis.InvalidArgument(`Pass "protected": true or false.`)
 	}
-	m, failure := c.Linearizable()
+	m, _, failure := c.Locate(&name, nil)
 	if failure != nil {
 		return nil, failure
-	}
-	v, account := address.Stream{Name: name}.Find(m)
-	if v == nil {
-		return nil, kinesis.StreamNotFound(name, account)
 	}
 	verb := "unprotect"
 	if *in.Protected {
 		verb = "protect"
 	}
 	c.AuditResources("stream", []string{name + "/" + verb})
-	subject := operation.Subject{Name: name, Account: account}
 	survey := overview.New(overview.Config{Meta: c.Metacache.Load, Node: c.Config.Node})
 	if !*in.Protected && c.Config.Credentials != nil || survey.MayHaveCertificates(c.Context()) {
 		return nil, refuse(http.StatusForbidden, "OperatorNeeded", "Only an operator can do this, with: shardstream stream %s %s", verb, name)
 	}
-	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_ProtectStream{ProtectStream: &pb.ProtectStream{Name: name, Protected: *in.Protected}}})
-	if err != nil {
-		return nil, c.Fail(err, subject)
+	protect := &pb.ProtectStream{Name: name, Protected: *in.Protected}
+	return in, commit(c, m, name, &pb.Command{Op: &pb.Command_ProtectStream{ProtectStream: protect}})
+}
+
+// commit commits a command for a stream, and explains a refusal.
+func commit(c *operation.Call, m *metadata.View, name string, command *pb.Command) *kinesis.Error {
+	subject := operation.Subject{Name: name, Account: m.Cluster.AccountId}
+	result, err := c.Metacache.Propose(c.Context(), command)
+	switch {
+	case err != nil:
+		return c.Fail(err, subject)
+	case result.Error == pb.ErrorKind_ERROR_KIND_INVALID:
+		return kinesis.InvalidArgument("Nothing was changed, because " + result.Detail + ".")
 	}
-	return in, c.Refused(result, subject)
+	return c.Refused(result, subject)
 }
 
 func summarizeStream(c *operation.Call, m *metadata.View, v *metadata.Stream) streamSummary {

@@ -8,12 +8,8 @@ import (
 	"shardstream/gateway/kinesis"
 )
 
-func (s *Console) pollTail(c *operation.Call, r Request) (any, *kinesis.Error) {
-	var in tail.Request
-	if failure := r.Decode(&in); failure != nil {
-		return nil, failure
-	}
-	return tail.Poll(c, &s.tailCaps, r.Path["stream"], in)
+func (s *Console) pollTail(c *operation.Call, name string, in tail.Request) (any, *kinesis.Error) {
+	return tail.Poll(c, &s.tailCaps, name, in)
 }
 
 func (s *Console) sampleKeys(c *operation.Call, r Request) (any, *kinesis.Error) {

@@ -10,7 +10,6 @@ import (
 	"shardstream/gateway/kinesis/address"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/stream"
 )
 
 // streamBounds has the settings that end records before their retention.
@@ -68,22 +67,13 @@ func authorizeLimit(c *operation.Call, name string, limit *int64) *kinesis.Error
 // giveUpRecords proposes a command for a stream, which must have the id unless that is 0.
 // detail follows the stream's name in the audit log.
 func giveUpRecords(c *operation.Call, name string, id uint64, detail string, command func(id uint64) *pb.Command) *kinesis.Error {
-	m, failure := c.Linearizable()
+	m, v, failure := c.Locate(&name, nil)
 	if failure != nil {
 		return failure
 	}
-	v, account := address.Stream{Name: name}.Find(m)
-	if v == nil || id != 0 && v.Id != id {
-		return kinesis.StreamNotFound(name, account)
+	if id != 0 && v.Id != id {
+		return kinesis.StreamNotFound(name, m.Cluster.AccountId)
 	}
 	c.AuditResources("stream", []string{name + "/" + detail})
-	subject := operation.Subject{Name: name, Account: account}
-	result, err := c.Metacache.Propose(c.Context(), command(v.Id))
-	switch {
-	case err != nil:
-		return c.Fail(err, subject)
-	case stream.Kind(result.Error) == stream.Invalid:
-		return kinesis.InvalidArgument("Nothing was changed, because " + result.Detail + ".")
-	}
-	return c.Refused(result, subject)
+	return commit(c, m, name, command(v.Id))
 }

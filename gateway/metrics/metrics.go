@@ -1,5 +1,8 @@
 // Package metrics counts what a gateway does. It keeps the series of streams, shards and
 // consumers only as long as these exist.
+//
+// The number of series is bounded: the label "operation" has the API's operations and "none",
+// "code" has the API's error codes, and "stream" has the streams that exist.
 package metrics
 
 import (
@@ -17,42 +20,14 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// The number of series is bounded: the label "operation" has the API's operations and "none",
-// "code" has the API's error codes, and "stream" has the streams that exist.
-var (
-	descRequests    = opts("requests_total", "Requests by operation and by the error code of the response (\"ok\" for none).")
-	descSeconds     = opts("request_seconds", "Time from a request's header to its response, by operation.")
-	descInRecords   = opts("incoming_records_total", "Records stored by puts, by stream.")
-	descInBytes     = opts("incoming_bytes_total", "Bytes of data and partition keys stored by puts, by stream.")
-	descOutRecords  = opts("outgoing_records_total", "Records returned to readers, by stream.")
-	descOutBytes    = opts("outgoing_bytes_total", "Bytes of data and partition keys returned to readers, by stream.")
-	descAge         = opts("iterator_age_seconds", "How far behind now the latest read of a stream ended, 0 at the tip.")
-	descThrottled   = opts("throttled_total", "Requests and records refused for throughput, by operation.")
-	descFailed      = opts("put_record_failures_total", "Records of puts that were not stored, by error code.")
-	descRetries     = opts("retries_total", "Calls to brokers that were retried within a request, by reason.")
-	descZoneReads   = opts("zone_reads_total", "Reads that a leader referred to a follower in this gateway's zone, by outcome: ok, or why the leader sent the records instead (miss, failed, avoided).")
-	descWatchBreaks = opts("metadata_watch_breaks_total", "Times that the metadata watch broke or was unresponsive for too long.")
-	descKeyLastUsed = opts("access_key_last_used_timestamp_seconds", "When this gateway last accepted a signature, by access key.")
-	descAuditDrops  = opts("audit_dropped_lines_total", "Lines that the audit log dropped, by event.")
-	descKeyCalls    = opts("key_service_calls_total", "Calls of the key service, by call (generate, unwrap) and by outcome: ok, failed, or the reason of a refusal.")
-	descInFlight    = opts("body_bytes_in_flight", "Bytes reserved for request and response bodies.")
-	descConnections = opts("connections", "Open client connections.")
-	descEvicted     = opts("evicted_connections_total", "Idle or unauthenticated connections that were closed to make room.")
-	descSkew        = opts("clock_skew_seconds", "By how much this gateway's clock is ahead of the cluster's.")
-	descPaced       = opts("paced_reads_total", "Times that a connection without a valid signature waited for its turn to read.")
-)
-
-func opts(name, help string) prometheus.Opts {
-	return prometheus.Opts{Namespace: "shardstream", Subsystem: "gateway", Name: name, Help: help}
-}
+// prefix begins the name of each metric of a gateway.
+const prefix = "shardstream_gateway_"
 
 type Metrics struct {
 	registerer prometheus.Registerer
-	all        []prometheus.Collector
-	quotas     quotaCollector
-	stored     storedCollector
-	warnings   warningCollector
-	skew       atomic.Pointer[func() time.Duration] // nil before ExportSkew
+	all        collectors
+
+	quotas, stored, warnings, skew *sampled
 
 	requests    *prometheus.CounterVec
 	seconds     *prometheus.HistogramVec
@@ -117,79 +92,64 @@ type Stream struct {
 // New creates the metrics of a gateway and registers them with r, which may be nil. inFlight returns
 // the reserved bytes of all bodies.
 func New(r prometheus.Registerer, inFlight func() int64) (*Metrics, error) {
-	counter := func(o prometheus.Opts, labels ...string) *prometheus.CounterVec {
-		return prometheus.NewCounterVec(prometheus.CounterOpts(o), labels)
-	}
+	var all collectors
 	m := &Metrics{
 		registerer: r,
-		requests:   counter(descRequests, "operation", "code"),
-		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Namespace: descSeconds.Namespace, Subsystem: descSeconds.Subsystem, Name: descSeconds.Name, Help: descSeconds.Help,
+		requests:   all.counter("requests_total", "Requests by operation and by the error code of the response (\"ok\" for none).", "operation", "code"),
+		seconds: add(&all, prometheus.NewHistogramVec(prometheus.HistogramOpts{
+			Name: prefix + "request_seconds", Help: "Time from a request's header to its response, by operation.",
 			Buckets: []float64{.0005, .001, .002, .005, .01, .02, .05, .1, .2, .5, 1, 2, 5, 10},
-		}, []string{"operation"}),
-		inRecords:   counter(descInRecords, "stream"),
-		inBytes:     counter(descInBytes, "stream"),
-		outRecords:  counter(descOutRecords, "stream"),
-		outBytes:    counter(descOutBytes, "stream"),
-		age:         newAgeVec(),
-		Throttled:   counter(descThrottled, "operation"),
-		Failed:      counter(descFailed, "code"),
-		Retries:     counter(descRetries, "reason"),
-		ZoneReads:   counter(descZoneReads, "outcome"),
-		KeyCalls:    counter(descKeyCalls, "call", "outcome"),
-		WatchBreaks: prometheus.NewCounter(prometheus.CounterOpts(descWatchBreaks)),
-		Connections: prometheus.NewGauge(prometheus.GaugeOpts(descConnections)),
-		Evicted:     prometheus.NewCounter(prometheus.CounterOpts(descEvicted)),
-		Paced:       prometheus.NewCounter(prometheus.CounterOpts(descPaced)),
-		fanout:      newConsumerVecs(),
-		byStream:    newStreamVectors(),
-		others:      newOthers(),
-		consumers:   make(map[string]map[string]*Consumer),
+		}, []string{"operation"})),
+		inRecords:    all.counter("incoming_records_total", "Records stored by puts, by stream.", "stream"),
+		inBytes:      all.counter("incoming_bytes_total", "Bytes of data and partition keys stored by puts, by stream.", "stream"),
+		outRecords:   all.counter("outgoing_records_total", "Records returned to readers, by stream.", "stream"),
+		outBytes:     all.counter("outgoing_bytes_total", "Bytes of data and partition keys returned to readers, by stream.", "stream"),
+		Throttled:    all.counter("throttled_total", "Requests and records refused for throughput, by operation.", "operation"),
+		Failed:       all.counter("put_record_failures_total", "Records of puts that were not stored, by error code.", "code"),
+		Retries:      all.counter("retries_total", "Calls to brokers that were retried within a request, by reason.", "reason"),
+		ZoneReads:    all.counter("zone_reads_total", "Reads that a leader referred to a follower in this gateway's zone, by outcome: ok, or why the leader sent the records instead (miss, failed, avoided).", "outcome"),
+		KeyCalls:     all.counter("key_service_calls_total", "Calls of the key service, by call (generate, unwrap) and by outcome: ok, failed, or the reason of a refusal.", "call", "outcome"),
+		KeyLastUsed:  all.gauge("access_key_last_used_timestamp_seconds", "When this gateway last accepted a signature, by access key.", "access_key"),
+		AuditDropped: all.counter("audit_dropped_lines_total", "Lines that the audit log dropped, by event.", "event"),
+		usageWritten: all.counter("usage_written_bytes_total", "Bytes of data and partition keys that a tenant has written through this gateway.", "tenant", "stream"),
+		usageRead:    all.counter("usage_read_bytes_total", "Bytes of data and partition keys that a tenant has read through this gateway.", "tenant", "stream"),
+		WatchBreaks:  all.counter("metadata_watch_breaks_total", "Times that the metadata watch broke or was unresponsive for too long.").WithLabelValues(),
+		Connections:  all.gauge("connections", "Open client connections.").WithLabelValues(),
+		Evicted:      all.counter("evicted_connections_total", "Idle or unauthenticated connections that were closed to make room.").WithLabelValues(),
+		Paced:        all.counter("paced_reads_total", "Times that a connection without a valid signature waited for its turn to read.").WithLabelValues(),
+		quotas:       all.sampled(descQuotaLimit, descQuotaUsed, descQuotaCharged, descQuotaRefusals),
+		stored:       all.sampled(descUsageStored),
+		warnings:     all.sampled(descAccessWarnings),
+		skew:         all.sampled(descSkew),
+		age:          newAgeVec(),
+		fanout:       newConsumerVecs(&all),
+		byStream:     newStreamVectors(&all),
+		others:       others{age: newAgeVec(), behind: newBehindVec(), byStream: newStreamVectors(new(collectors))},
+		consumers:    make(map[string]map[string]*Consumer),
+		ok:           make(map[string]okMetrics),
 	}
-	m.KeyLastUsed = prometheus.NewGaugeVec(prometheus.GaugeOpts(descKeyLastUsed), []string{"access_key"})
-	m.AuditDropped = counter(descAuditDrops, "event")
-	m.usageWritten, m.usageRead = counter(descUsageWritten, usageLabels...), counter(descUsageRead, usageLabels...)
-	m.stored.metrics = m
-	m.ok = make(map[string]okMetrics, len(kinesis.Ops()))
 	for _, op := range kinesis.Ops() {
 		m.ok[string(op)] = okMetrics{m.requests.WithLabelValues(string(op), "ok"), m.seconds.WithLabelValues(string(op))}
 	}
-	m.all = []prometheus.Collector{
-		m.requests, m.seconds, m.inRecords, m.inBytes, m.outRecords, m.outBytes, m.KeyLastUsed, m.AuditDropped,
-		m.Throttled, m.Failed, m.Retries, m.ZoneReads, m.WatchBreaks, m.KeyCalls, m.Connections, m.Evicted, m.Paced,
-		m.usageWritten, m.usageRead, &m.stored,
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts(descInFlight), func() float64 { return float64(inFlight()) }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts(descSkew), m.skewSeconds),
+	all.sampled(shardDescs[1:]...).set(m.collectShards) // 0 is no metric
+	bodies := prometheus.GaugeOpts{Name: prefix + "body_bytes_in_flight", Help: "Bytes reserved for request and response bodies."}
+	m.all = append(all,
+		prometheus.NewGaugeFunc(bodies, func() float64 { return float64(inFlight()) }),
 		lagCollector{m.age, m.otherAges, []string{otherLabel}},
 		lagCollector{m.fanout.behind, m.otherLags, []string{otherLabel, otherLabel}},
-	}
-	m.all = append(m.all, m.fanout.counts()...)
-	m.all = append(append(m.all, m.byStream.collectors()...), newShardCollector(m), &m.quotas, &m.warnings)
+	)
 	if r == nil {
 		return m, nil
 	}
-	var errs []error
+	var err error
 	for _, c := range m.all {
-		errs = append(errs, r.Register(c))
+		err = errors.Join(err, r.Register(c))
 	}
-	if err := errors.Join(errs...); err != nil {
-		return nil, err
-	}
-	return m, nil
+	return m, err
 }
 
 func newAgeVec() *prometheus.GaugeVec {
-	return prometheus.NewGaugeVec(prometheus.GaugeOpts(descAge), []string{"stream"})
-}
-
-// ExportSkew sets the function that returns the skew of the gateway's clock.
-func (m *Metrics) ExportSkew(skew func() time.Duration) { m.skew.Store(&skew) }
-
-func (m *Metrics) skewSeconds() float64 {
-	if skew := m.skew.Load(); skew != nil {
-		return (*skew)().Seconds()
-	}
-	return 0
+	return new(collectors).gauge("iterator_age_seconds", "How far behind now the latest read of a stream ended, 0 at the tip.", "stream")
 }
 
 func (m *Metrics) Unregister() {
@@ -283,16 +243,6 @@ func (m *Metrics) Observe(operation, code string, started time.Time) {
 	}
 }
 
-// These metrics match CloudWatch's metrics of the operations that carry records. A series
-// begins with the first call, so streams without traffic have none.
-var (
-	descOpSeconds = opts("stream_request_seconds", "Time from a request's header to its response, by stream and operation that carries records.")
-	descOpSuccess = opts("stream_success_total", "Requests that succeeded at least in part, by stream and operation.")
-	descOpBytes   = opts("stream_bytes_total", "Bytes of data and partition keys stored or returned, by stream and operation.")
-	descOpRecords = opts("stream_records_total", "Records of requests, by stream, operation and outcome: ok, throttled or failed.")
-	descExceeded  = opts("throughput_exceeded_total", "Refusals because a shard is over its throughput, by stream and direction: records (write) and GetRecords calls (read).")
-)
-
 const (
 	outcomeOK = iota
 	outcomeThrottled
@@ -312,6 +262,8 @@ const (
 
 var recordOpNames = [recordOps]kinesis.Op{kinesis.PutRecord, kinesis.PutRecords, kinesis.GetRecords}
 
+// streamVectors match CloudWatch's metrics of the operations that carry records. A series begins with the first call, so
+// streams without traffic have none.
 type streamVectors struct {
 	seconds  *prometheus.SummaryVec
 	success  *prometheus.CounterVec
@@ -320,24 +272,17 @@ type streamVectors struct {
 	exceeded *prometheus.CounterVec
 }
 
-func newStreamVectors() streamVectors {
-	counter := func(o prometheus.Opts, labels ...string) *prometheus.CounterVec {
-		return prometheus.NewCounterVec(prometheus.CounterOpts(o), labels)
-	}
+func newStreamVectors(all *collectors) streamVectors {
 	return streamVectors{
 		// Without quantiles, a summary has only a sum and a count, and costs almost nothing.
-		seconds: prometheus.NewSummaryVec(prometheus.SummaryOpts{
-			Namespace: descOpSeconds.Namespace, Subsystem: descOpSeconds.Subsystem, Name: descOpSeconds.Name, Help: descOpSeconds.Help,
-		}, []string{"stream", "operation"}),
-		success:  counter(descOpSuccess, "stream", "operation"),
-		bytes:    counter(descOpBytes, "stream", "operation"),
-		records:  counter(descOpRecords, "stream", "operation", "outcome"),
-		exceeded: counter(descExceeded, "stream", "direction"),
+		seconds: add(all, prometheus.NewSummaryVec(prometheus.SummaryOpts{
+			Name: prefix + "stream_request_seconds", Help: "Time from a request's header to its response, by stream and operation that carries records.",
+		}, []string{"stream", "operation"})),
+		success:  all.counter("stream_success_total", "Requests that succeeded at least in part, by stream and operation.", "stream", "operation"),
+		bytes:    all.counter("stream_bytes_total", "Bytes of data and partition keys stored or returned, by stream and operation.", "stream", "operation"),
+		records:  all.counter("stream_records_total", "Records of requests, by stream, operation and outcome: ok, throttled or failed.", "stream", "operation", "outcome"),
+		exceeded: all.counter("throughput_exceeded_total", "Refusals because a shard is over its throughput, by stream and direction: records (write) and GetRecords calls (read).", "stream", "direction"),
 	}
-}
-
-func (v *streamVectors) collectors() []prometheus.Collector {
-	return []prometheus.Collector{v.seconds, v.success, v.bytes, v.records, v.exceeded}
 }
 
 // opMetrics has the series of one operation on one stream.
@@ -442,8 +387,6 @@ func (o *opMetrics) Get(started time.Time, records, bytes int, code string) {
 	}
 }
 
-var consumerLabels = []string{"stream", "consumer"}
-
 // consumerVecs has the series of all consumers with subscriptions. They exist from a
 // consumer's first subscription until the consumer is deregistered.
 type consumerVecs struct {
@@ -453,28 +396,21 @@ type consumerVecs struct {
 	behind                                      *prometheus.GaugeVec
 }
 
-func newConsumerVecs() consumerVecs {
-	counter := func(name, help string) *prometheus.CounterVec {
-		return prometheus.NewCounterVec(prometheus.CounterOpts(opts(name, help)), consumerLabels)
-	}
-	gauge := func(name, help string) *prometheus.GaugeVec {
-		return prometheus.NewGaugeVec(prometheus.GaugeOpts(opts(name, help)), consumerLabels)
-	}
+func newConsumerVecs(all *collectors) consumerVecs {
 	return consumerVecs{
-		open:         gauge("subscriptions", "Open subscriptions at this gateway, by stream and consumer."),
-		begun:        counter("subscribe_total", "Calls of SubscribeToShard that began a subscription."),
-		events:       counter("subscribe_events_total", "Events written to subscriptions, including events without records."),
-		records:      counter("subscribe_records_total", "Records written to subscriptions."),
-		bytes:        counter("subscribe_bytes_total", "Bytes of data and partition keys written to subscriptions."),
-		rateExceeded: counter("subscribe_rate_exceeded_total", "Calls of SubscribeToShard refused because the consumer called too often."),
-		disconnects:  counter("subscribe_slow_disconnects_total", "Subscriptions that were disconnected while their client was not reading."),
-		behind:       gauge("subscribe_behind_seconds", "How far behind now the latest event of a consumer ended, 0 at the tip."),
+		open:         all.gauge("subscriptions", "Open subscriptions at this gateway, by stream and consumer.", "stream", "consumer"),
+		begun:        all.counter("subscribe_total", "Calls of SubscribeToShard that began a subscription.", "stream", "consumer"),
+		events:       all.counter("subscribe_events_total", "Events written to subscriptions, including events without records.", "stream", "consumer"),
+		records:      all.counter("subscribe_records_total", "Records written to subscriptions.", "stream", "consumer"),
+		bytes:        all.counter("subscribe_bytes_total", "Bytes of data and partition keys written to subscriptions.", "stream", "consumer"),
+		rateExceeded: all.counter("subscribe_rate_exceeded_total", "Calls of SubscribeToShard refused because the consumer called too often.", "stream", "consumer"),
+		disconnects:  all.counter("subscribe_slow_disconnects_total", "Subscriptions that were disconnected while their client was not reading.", "stream", "consumer"),
+		behind:       newBehindVec(),
 	}
 }
 
-// counts returns all vectors except behind.
-func (v consumerVecs) counts() []prometheus.Collector {
-	return []prometheus.Collector{v.open, v.begun, v.events, v.records, v.bytes, v.rateExceeded, v.disconnects}
+func newBehindVec() *prometheus.GaugeVec {
+	return new(collectors).gauge("subscribe_behind_seconds", "How far behind now the latest event of a consumer ended, 0 at the tip.", "stream", "consumer")
 }
 
 type Consumer struct {
@@ -534,13 +470,11 @@ func (m *Metrics) dropConsumers(stream string, now *metadata.View) {
 			continue
 		}
 		delete(byName, consumer)
-		for _, c := range append(m.fanout.counts(), m.fanout.behind, m.others.behind) {
-			switch v := c.(type) {
-			case *prometheus.CounterVec:
-				v.DeleteLabelValues(stream, consumer)
-			case *prometheus.GaugeVec:
-				v.DeleteLabelValues(stream, consumer)
-			}
+		f := &m.fanout
+		for _, vec := range []interface{ DeleteLabelValues(...string) bool }{
+			f.open, f.begun, f.events, f.records, f.bytes, f.rateExceeded, f.disconnects, f.behind, m.others.behind,
+		} {
+			vec.DeleteLabelValues(stream, consumer)
 		}
 	}
 	if len(byName) == 0 {

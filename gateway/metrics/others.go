@@ -23,10 +23,6 @@ type others struct {
 	byStream    streamVectors
 }
 
-func newOthers() others {
-	return others{age: newAgeVec(), behind: newConsumerVecs().behind, byStream: newStreamVectors()}
-}
-
 func (o *others) has(stream string) bool { return o.isNamed != nil && !o.isNamed(stream) }
 
 // NameOnly limits the series with a stream's name to the streams that isNamed accepts. Call it before FollowStreams.

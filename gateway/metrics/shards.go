@@ -14,8 +14,8 @@ import (
 // shardCounts has the shard-level metrics of one shard. It counts all seven, whichever are
 // enabled. The methods of a nil shardCounts do nothing.
 type shardCounts struct {
-	values [len(shardMetricOpts)]atomic.Int64 // by pb.ShardMetric; the iterator age is in ms
-	read   atomic.Bool                        // a GetRecords has set the iterator age
+	values [len(shardDescs)]atomic.Int64 // by pb.ShardMetric; the iterator age is in ms
+	read   atomic.Bool                   // a GetRecords has set the iterator age
 }
 
 func (s *shardCounts) reset(metric pb.ShardMetric) {
@@ -113,63 +113,37 @@ func (s *Stream) follow(v *metadata.Stream) {
 	s.monitor.Store(was)
 }
 
-// shardMetricOpts has the exported names and help texts, by pb.ShardMetric.
-var shardMetricOpts = [...]struct{ name, help string }{
-	pb.ShardMetric_SHARD_METRIC_INCOMING_BYTES:   {"shardstream_shard_incoming_bytes_total", "Bytes of data and partition keys stored in a shard."},
-	pb.ShardMetric_SHARD_METRIC_INCOMING_RECORDS: {"shardstream_shard_incoming_records_total", "Records stored in a shard."},
-	pb.ShardMetric_SHARD_METRIC_OUTGOING_BYTES:   {"shardstream_shard_outgoing_bytes_total", "Bytes of data and partition keys returned to readers of a shard."},
-	pb.ShardMetric_SHARD_METRIC_OUTGOING_RECORDS: {"shardstream_shard_outgoing_records_total", "Records returned to readers of a shard."},
-	pb.ShardMetric_SHARD_METRIC_WRITE_PROVISIONED_THROUGHPUT_EXCEEDED: {
-		"shardstream_shard_write_throughput_exceeded_total", "Records refused because their shard is over its throughput.",
-	},
-	pb.ShardMetric_SHARD_METRIC_READ_PROVISIONED_THROUGHPUT_EXCEEDED: {
-		"shardstream_shard_read_throughput_exceeded_total", "GetRecords calls refused because the shard is over its throughput.",
-	},
-	pb.ShardMetric_SHARD_METRIC_ITERATOR_AGE_MILLISECONDS: {
-		"shardstream_shard_iterator_age_seconds", "How far behind now the latest GetRecords of a shard ended, 0 at the tip.",
-	},
+// shardDescs describes the exported shard-level metrics.
+var shardDescs = [...]*prometheus.Desc{
+	pb.ShardMetric_SHARD_METRIC_INCOMING_BYTES:                        shardDesc("incoming_bytes_total", "Bytes of data and partition keys stored in a shard."),
+	pb.ShardMetric_SHARD_METRIC_INCOMING_RECORDS:                      shardDesc("incoming_records_total", "Records stored in a shard."),
+	pb.ShardMetric_SHARD_METRIC_OUTGOING_BYTES:                        shardDesc("outgoing_bytes_total", "Bytes of data and partition keys returned to readers of a shard."),
+	pb.ShardMetric_SHARD_METRIC_OUTGOING_RECORDS:                      shardDesc("outgoing_records_total", "Records returned to readers of a shard."),
+	pb.ShardMetric_SHARD_METRIC_WRITE_PROVISIONED_THROUGHPUT_EXCEEDED: shardDesc("write_throughput_exceeded_total", "Records refused because their shard is over its throughput."),
+	pb.ShardMetric_SHARD_METRIC_READ_PROVISIONED_THROUGHPUT_EXCEEDED:  shardDesc("read_throughput_exceeded_total", "GetRecords calls refused because the shard is over its throughput."),
+	pb.ShardMetric_SHARD_METRIC_ITERATOR_AGE_MILLISECONDS:             shardDesc("iterator_age_seconds", "How far behind now the latest GetRecords of a shard ended, 0 at the tip."),
 }
 
-// shardCollector exports the enabled shard-level metrics. Each gateway counts its own requests, so a
-// shard's count is the sum over all gateways.
-type shardCollector struct {
-	m     *Metrics
-	descs [len(shardMetricOpts)]*prometheus.Desc
+func shardDesc(name, help string) *prometheus.Desc {
+	return prometheus.NewDesc("shardstream_shard_"+name, help, []string{"stream", "shard"}, nil)
 }
 
-func newShardCollector(m *Metrics) *shardCollector {
-	c := &shardCollector{m: m}
-	for metric, o := range shardMetricOpts {
-		if o.name != "" {
-			c.descs[metric] = prometheus.NewDesc(o.name, o.help, []string{"stream", "shard"}, nil)
-		}
-	}
-	return c
-}
-
-func (c *shardCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range c.descs {
-		if d != nil {
-			ch <- d
-		}
-	}
-}
-
-func (c *shardCollector) Collect(ch chan<- prometheus.Metric) {
+// collectShards exports the enabled shard-level metrics. Each gateway counts its own requests, so a shard's count is the
+// sum over all gateways.
+func (m *Metrics) collectShards(ch chan<- prometheus.Metric) {
 	type monitored struct {
 		name    string
 		enabled []pb.ShardMetric
 		shards  map[uint32]*shardCounts
 	}
 	var all []monitored
-	c.m.mu.Lock()
-	c.m.streams.Range(func(name, s any) bool {
-		if m := s.(*Stream).monitor.Load(); m != nil {
-			all = append(all, monitored{name.(string), m.enabled, *m.shards.Load()})
+	m.mu.Lock()
+	for name, s := range m.streams.Range {
+		if monitor := s.(*Stream).monitor.Load(); monitor != nil {
+			all = append(all, monitored{name.(string), monitor.enabled, *monitor.shards.Load()})
 		}
-		return true
-	})
-	c.m.mu.Unlock()
+	}
+	m.mu.Unlock()
 	for _, s := range all {
 		for number, counts := range s.shards {
 			for _, metric := range s.enabled {
@@ -180,7 +154,7 @@ func (c *shardCollector) Collect(ch chan<- prometheus.Metric) {
 					}
 					kind, value = prometheus.GaugeValue, value/1000
 				}
-				ch <- prometheus.MustNewConstMetric(c.descs[metric], kind, value, s.name, stream.ShardName(number))
+				ch <- prometheus.MustNewConstMetric(shardDescs[metric], kind, value, s.name, stream.ShardName(number))
 			}
 		}
 	}

@@ -62,7 +62,6 @@ func NewS3(ctx context.Context, c S3Config) (Server, error) {
 
 type s3Server struct {
 	client *s3.Client
-	sums   *checksumChoice
 	config S3Config
 	keys   *awsconfig.Credentials
 }
@@ -97,7 +96,7 @@ func newServer(ctx context.Context, c S3Config, p policy) (s3Server, error) {
 	if err != nil {
 		return s3Server{}, err
 	}
-	s := s3Server{sums: new(checksumChoice), config: c, keys: cfg.Credentials.(*awsconfig.Credentials)}
+	s := s3Server{config: c, keys: cfg.Credentials.(*awsconfig.Credentials)}
 	s.client = s3.NewFromConfig(cfg, func(o *s3.Options) {
 		o.HTTPClient = newTransfers(cfg.HTTPClient.(*awshttp.BuildableClient).GetTransport(), p.use)
 		o.Retryer, o.RetryMaxAttempts = newRetryer(p, s.keys), 0

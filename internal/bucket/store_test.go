@@ -80,15 +80,9 @@ func TestUploadsToDirectory(t *testing.T) {
 }
 
 func TestLakeUploads(t *testing.T) {
-	url := lake.StartS3(t, "data", "md5").URL
+	url := lake.StartS3(t, "data").URL
 	s := newS3Server(t, url, lake.SecretKey).Open("data", "")
 	checkUploads(t, s)
-	if s.(*s3Bucket).sums.next() != onlyCRC32C {
-		t.Error("the uploads did not change to CRC32C")
-	}
-	withMD5 := newS3Server(t, url, lake.SecretKey).Open("md5", "")
-	withMD5.(*s3Bucket).sums.Store(int32(onlyMD5))
-	checkUploads(t, withMD5)
 	if left, err := s.(*s3Bucket).client.ListMultipartUploads(t.Context(), &s3.ListMultipartUploadsInput{Bucket: new("data")}); err != nil || len(left.Uploads) > 0 {
 		t.Errorf("unfinished uploads: %v, %v", left, err)
 	}
@@ -100,42 +94,6 @@ func TestLakeUploads(t *testing.T) {
 	} {
 		if err := Try(t.Context(), store, Trial{Key: "test", List: true, Get: true, Delete: true, Multipart: true}); !errors.Is(err, want) {
 			t.Errorf("got %v, want %v", err, want)
-		}
-	}
-}
-
-// Each step is an upload to a server that confirms, ignores or refuses CRC32C.
-func TestUploadsUseAChecksumThatTheServerVerifies_D3(t *testing.T) {
-	type step struct {
-		server, key, sent string // the key "once" must not be replaced
-		fails             bool
-	}
-	const md5, crc32c = "JfnnlDI7RTiF9RgfG2JNCw==", "4waSgw==" // of 123456789
-	for _, steps := range [][]step{
-		{{"confirms", "k", md5 + crc32c, false}, {"confirms", "k", crc32c, false}, {"ignores", "k", crc32c, true}, {"confirms", "k", md5, false}, {"confirms", "k", md5, false}},
-		{{"confirms", "k", md5 + crc32c, false}, {"ignores", "once", md5 + crc32c, false}},
-		{{"ignores", "k", md5 + crc32c, false}, {"ignores", "k", md5, false}},
-		{{"refuses", "k", md5 + crc32c, true}, {"refuses", "k", md5, false}},
-	} {
-		behaviour, sent := make(chan string, 1), make(chan string, 1)
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			w.Header().Set("ETag", "1")
-			crc := r.Header.Get("X-Amz-Checksum-Crc32c")
-			sent <- r.Header.Get("Content-MD5") + crc
-			if b := <-behaviour; b == "confirms" {
-				w.Header().Set("X-Amz-Checksum-Crc32c", crc)
-			} else if b == "refuses" && crc != "" {
-				w.WriteHeader(http.StatusBadRequest)
-			}
-		}))
-		defer server.Close()
-		s := newS3Server(t, server.URL, "secret")
-		for i, step := range steps {
-			behaviour <- step.server
-			err := upload(t, s.Open("b", ""), step.key, []byte("123456789"), Options{}, step.key != "once")
-			if got := <-sent; got != step.sent || (err != nil) != step.fails {
-				t.Errorf("step %d of %v: sent %s, and got %v", i, steps, got, err)
-			}
 		}
 	}
 }

@@ -94,7 +94,8 @@ func TestOnlyAnETagConfirmsAnUpload_D3(t *testing.T) {
 	}
 }
 
-func TestR2RefusesTwoChecksums(t *testing.T) {
+// R2 refuses a body with a second checksum.
+func TestUploadsHaveOnlyMD5_D3(t *testing.T) {
 	for _, size := range []int{1, PartSize + 1} {
 		s := openAt(t, S3Config{}, "", func(w http.ResponseWriter, r *http.Request) {
 			io.Copy(io.Discard, r.Body)

@@ -32,7 +32,7 @@ func Try(ctx context.Context, s Store, t Trial) error {
 	if err := t.prepare(ctx, s); err != nil || t.Unseen {
 		return err
 	}
-	err := tryWrite(s, func(replace bool) error {
+	err := tryWrite(func(replace bool) error {
 		upload := s.Upload(ctx, t.Key, t.Options)
 		defer upload.Close()
 		return upload.Commit(replace)
@@ -68,7 +68,7 @@ func (t Trial) prepare(ctx context.Context, s Store) error {
 }
 
 func (t Trial) writeParts(ctx context.Context, b *s3Bucket) error {
-	err := tryWrite(b, func(replace bool) error {
+	err := tryWrite(func(replace bool) error {
 		u := b.Upload(ctx, t.Key, t.Options).(*s3Upload)
 		defer u.Close()
 		_, _ = u.Write([]byte{'\n'}) // it stays in the buffer
@@ -92,24 +92,16 @@ func (t Trial) writeParts(ctx context.Context, b *s3Bucket) error {
 	return fmt.Errorf("in a multipart upload: %w", err)
 }
 
-// tryWrite calls upload until it has found the checksum and the condition that the store accepts.
-func tryWrite(s Store, upload func(replace bool) error) error {
-	triesCRC := func() bool {
-		b, ok := s.(*s3Bucket)
-		return ok && b.sums.next() != onlyMD5
+// tryWrite calls upload with the condition that the key is free, and without it if the store lacks conditions.
+func tryWrite(upload func(replace bool) error) error {
+	err := upload(false)
+	if LacksConditions(err) {
+		err = upload(true)
 	}
-	for replace := false; ; {
-		crc := triesCRC()
-		switch err := upload(replace); {
-		case err == nil || errors.Is(err, fs.ErrExist):
-			return nil
-		case crc && !triesCRC():
-		case !replace && LacksConditions(err):
-			replace = true
-		default:
-			return err
-		}
+	if errors.Is(err, fs.ErrExist) {
+		return nil
 	}
+	return err
 }
 
 func (t Trial) readBack(ctx context.Context, s Store) error {

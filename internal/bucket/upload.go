@@ -3,6 +3,8 @@ package bucket
 import (
 	"bytes"
 	"context"
+	"crypto/md5"
+	"encoding/base64"
 	"errors"
 	"io/fs"
 	"sync"
@@ -22,6 +24,12 @@ var partBuffers = sync.Pool{New: func() any { return new([PartSize]byte) }}
 // unsignedBody saves the SHA-256 of a body. The signature covers the body's checksum.
 var unsignedBody = s3.WithAPIOptions(v4.SwapComputePayloadSHA256ForUnsignedPayloadMiddleware)
 
+// contentMD5 returns the checksum that protects a body (D3). Some stores ignore or refuse the faster checksums.
+func contentMD5(content []byte) *string {
+	sum := md5.Sum(content)
+	return new(base64.StdEncoding.EncodeToString(sum[:]))
+}
+
 func (b *s3Bucket) Head(ctx context.Context, key string) (Head, error) {
 	out, err := b.client.HeadObject(ctx, &s3.HeadObjectInput{Bucket: &b.name, Key: new(b.prefix + key)})
 	if err != nil {
@@ -31,7 +39,7 @@ func (b *s3Bucket) Head(ctx context.Context, key string) (Head, error) {
 }
 
 func (b *s3Bucket) Upload(ctx context.Context, key string, o Options) Upload {
-	u := &s3Upload{ctx: ctx, b: b, key: key, sums: b.sums.next(), buffer: partBuffers.Get().(*[PartSize]byte)}
+	u := &s3Upload{ctx: ctx, b: b, key: key, buffer: partBuffers.Get().(*[PartSize]byte)}
 	u.put = s3.PutObjectInput{Bucket: &b.name, Key: new(b.prefix + key), Metadata: o.Metadata}
 	if o.StorageClass != "STANDARD" { // some stores know no classes
 		u.put.StorageClass = types.StorageClass(o.StorageClass)
@@ -47,7 +55,6 @@ type s3Upload struct {
 	b      *s3Bucket
 	key    string
 	put    s3.PutObjectInput
-	sums   checksums
 	buffer *[PartSize]byte
 	used   int
 	id     *string // of the unfinished multipart upload
@@ -58,7 +65,7 @@ type s3Upload struct {
 func (u *s3Upload) Write(p []byte) (written int, _ error) {
 	for u.err == nil && written < len(p) {
 		if u.used == PartSize {
-			u.err = u.send(u.sendPart)
+			u.err = u.b.explain("write", u.key, u.sendPart())
 			continue
 		}
 		n := copy(u.buffer[u.used:], p[written:])
@@ -68,34 +75,10 @@ func (u *s3Upload) Write(p []byte) (written int, _ error) {
 	return written, u.err
 }
 
-// send calls step, which sends the buffer. If a server refuses the first body with two checksums, as R2 does, the upload
-// begins again with MD5 alone.
-func (u *s3Upload) send(step func() error) error {
-	err := u.b.explain("write", u.key, step())
-	r, refused := errors.AsType[*refusal](err)
-	if !refused || r.code != "InvalidRequest" || u.sums != bothChecksums || len(u.parts) > 0 {
-		return err
-	}
-	u.b.sums.failed(err)
-	u.sums = onlyMD5
-	u.buffer = new(*u.buffer) // the HTTP client may still be reading the previous buffer
-	if u.id != nil {
-		u.abort(u.ctx, u.id)
-		u.id = nil
-		if err := u.beginParts(); err != nil {
-			return u.b.explain("write", u.key, err)
-		}
-	}
-	return u.b.explain("write", u.key, step())
-}
-
 func (u *s3Upload) beginParts() error {
 	in := &s3.CreateMultipartUploadInput{
 		Bucket: u.put.Bucket, Key: u.put.Key, Metadata: u.put.Metadata, StorageClass: u.put.StorageClass,
 		ServerSideEncryption: u.put.ServerSideEncryption, SSEKMSKeyId: u.put.SSEKMSKeyId,
-	}
-	if u.sums != onlyMD5 {
-		in.ChecksumAlgorithm = types.ChecksumAlgorithmCrc32c
 	}
 	out, err := u.b.client.CreateMultipartUpload(u.ctx, in)
 	if err == nil {
@@ -111,15 +94,14 @@ func (u *s3Upload) sendPart() error {
 		}
 	}
 	part, number := u.buffer[:u.used], new(int32(len(u.parts)+1))
-	md5, crc := u.sums.of(part)
 	out, err := u.b.client.UploadPart(u.ctx, &s3.UploadPartInput{
-		Bucket: u.put.Bucket, Key: u.put.Key, UploadId: u.id, PartNumber: number, Body: bytes.NewReader(part), ContentMD5: md5, ChecksumCRC32C: crc,
+		Bucket: u.put.Bucket, Key: u.put.Key, UploadId: u.id, PartNumber: number, Body: bytes.NewReader(part), ContentMD5: contentMD5(part),
 	}, unsignedBody)
 	if err != nil {
 		return err
 	}
-	u.parts, u.used = append(u.parts, types.CompletedPart{PartNumber: number, ETag: out.ETag, ChecksumCRC32C: crc}), 0
-	return u.b.sums.stored(u.sums, crc, out.ChecksumCRC32C)
+	u.parts, u.used = append(u.parts, types.CompletedPart{PartNumber: number, ETag: out.ETag}), 0
+	return nil
 }
 
 func (u *s3Upload) Commit(replace bool) error {
@@ -127,7 +109,7 @@ func (u *s3Upload) Commit(replace bool) error {
 		u.put.IfNoneMatch = new("*")
 	}
 	if u.err == nil {
-		u.err = u.send(u.commit)
+		u.err = u.b.explain("write", u.key, u.commit())
 	}
 	if len(u.parts) > 0 && (u.err == nil || errors.Is(u.err, fs.ErrExist)) {
 		u.abortOthers()
@@ -137,16 +119,10 @@ func (u *s3Upload) Commit(replace bool) error {
 
 func (u *s3Upload) commit() error {
 	if u.id == nil {
-		if u.put.IfNoneMatch != nil && u.sums == onlyCRC32C {
-			u.sums = bothChecksums // no retry would replace an object that the server has stored unchecked
-		}
-		u.put.Body = bytes.NewReader(u.buffer[:u.used])
-		u.put.ContentMD5, u.put.ChecksumCRC32C = u.sums.of(u.buffer[:u.used])
-		out, err := u.b.client.PutObject(u.ctx, &u.put, unsignedBody)
-		if err != nil {
-			return err
-		}
-		return u.b.sums.stored(u.sums, u.put.ChecksumCRC32C, out.ChecksumCRC32C)
+		body := u.buffer[:u.used]
+		u.put.Body, u.put.ContentMD5 = bytes.NewReader(body), contentMD5(body)
+		_, err := u.b.client.PutObject(u.ctx, &u.put, unsignedBody)
+		return err
 	}
 	if err := u.sendPart(); err != nil {
 		return err
@@ -182,7 +158,6 @@ func (u *s3Upload) abort(ctx context.Context, id *string) {
 }
 
 func (u *s3Upload) Close() {
-	u.b.sums.failed(u.err)
 	if u.id != nil {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(u.ctx), abortTimeout)
 		defer cancel()

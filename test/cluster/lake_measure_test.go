@@ -199,9 +199,6 @@ func discard(w http.ResponseWriter, r *http.Request) {
 	for err := error(nil); err == nil; {
 		_, err = r.Body.Read(buffer)
 	}
-	if !strings.HasPrefix(r.URL.Path, "/md5/") { // below that path, the store does not know CRC32C
-		w.Header().Set("X-Amz-Checksum-Crc32c", r.Header.Get("X-Amz-Checksum-Crc32c"))
-	}
 	w.Header().Set("ETag", "1")
 	if r.Method != http.MethodPut {
 		_, _ = io.WriteString(w, "<Result><UploadId>1</UploadId><ETag>1</ETag></Result>")
@@ -215,12 +212,12 @@ func TestMeasureLakeDelivery(t *testing.T) {
 	s3, elsewhere := startMeasuredS3(t), httptest.NewServer(http.HandlerFunc(discard))
 	defer elsewhere.Close()
 	const role = "- {arn: 'arn:aws:iam::000000000000:role/%s', endpoint: '%s', aws-credentials: true, buckets: [lake]}\n"
-	text := fmt.Appendf(nil, "roles:\n"+role+role+role, "discard-crc32c", elsewhere.URL, "discard-md5", elsewhere.URL+"/md5", "versitygw", s3.URL)
+	text := fmt.Appendf(nil, "roles:\n"+role+role, "discard", elsewhere.URL, "versitygw", s3.URL)
 	roles := filepath.Join(t.TempDir(), "roles.yaml")
 	must(t, os.WriteFile(roles, text, 0o600))
 	n, store := startLakeNode(t, t.TempDir(), 4, "--delivery-roles", roles), s3
 	n.bench(t, "put-batch", "--batch", "500") // creates the journal's files
-	stores := []string{"none", "discard-crc32c", "discard-md5", "versitygw"}
+	stores := []string{"none", "discard", "versitygw"}
 	names := []string{"MB/s put at 50 MB/s", "% of a core, node", "% of a core, versitygw", "MB/s put with other clients"}
 	figures := make(map[[2]string][]float64)
 	var total atomic.Int64

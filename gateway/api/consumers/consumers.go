@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"shardstream/gateway/api/operation"
 	"shardstream/gateway/api/resources"
@@ -118,10 +119,7 @@ func listStreamConsumers(c *operation.Call, in *kinesis.ListStreamConsumersInput
 	if v.Status == pb.StreamStatus_STREAM_STATUS_CREATING {
 		return nil, kinesis.StreamState(v.Name, account, operation.StatusName(v.Status))
 	}
-	limit := maxListedConsumers
-	if in.MaxResults != nil {
-		limit = min(limit, int(*in.MaxResults))
-	}
+	limit := operation.PageSize(in.MaxResults, maxListedConsumers)
 	arn := v.ARN(c.Region(), account)
 	out := &kinesis.ListStreamConsumersOutput{Consumers: []kinesis.Consumer{}}
 	for _, consumer := range byCreation(v.Consumers) {
@@ -155,23 +153,13 @@ func (t consumersToken) compare(c *pb.Consumer) int {
 
 func consumerShape(streamARN string, c *pb.Consumer) kinesis.Consumer {
 	return kinesis.Consumer{
-		ConsumerName: c.Name, ConsumerARN: consumerARN(streamARN, c), ConsumerStatus: consumerStatus(c.Status),
+		ConsumerName: c.Name, ConsumerARN: consumerARN(streamARN, c), ConsumerStatus: strings.TrimPrefix(c.Status.String(), "CONSUMER_STATUS_"),
 		ConsumerCreationTimestamp: kinesis.Timestamp(c.CreatedMs / 1000 * 1000),
 	}
 }
 
 func consumerARN(streamARN string, c *pb.Consumer) string {
 	return streamARN + "/consumer/" + c.Name + ":" + strconv.FormatInt(c.CreatedMs/1000, 10)
-}
-
-func consumerStatus(s pb.ConsumerStatus) string {
-	switch s {
-	case pb.ConsumerStatus_CONSUMER_STATUS_CREATING:
-		return kinesis.ConsumerStatusCreating
-	case pb.ConsumerStatus_CONSUMER_STATUS_DELETING:
-		return kinesis.ConsumerStatusDeleting
-	}
-	return kinesis.ConsumerStatusActive
 }
 
 // consumersToken is the content of a ListStreamConsumers page token. It

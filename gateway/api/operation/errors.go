@@ -107,13 +107,12 @@ func (c *Call) Refused(r *pb.CommandResult, s Subject) *kinesis.Error {
 	if r.Error == pb.ErrorKind_ERROR_KIND_NONE {
 		return nil
 	}
-	if r.Refusal == pb.Refusal_REFUSAL_HAS_QUEUES {
+	switch r.Refusal {
+	case pb.Refusal_REFUSAL_HAS_QUEUES:
 		return kinesis.StreamHasQueues(s.Name, s.Account)
-	}
-	if r.Refusal == pb.Refusal_REFUSAL_HAS_CHANNELS {
+	case pb.Refusal_REFUSAL_HAS_CHANNELS:
 		return kinesis.StreamHasChannels(s.Name, s.Account)
-	}
-	if r.Refusal == pb.Refusal_REFUSAL_MIRROR {
+	case pb.Refusal_REFUSAL_MIRROR:
 		return kinesis.StreamIsMirror(s.Name)
 	}
 	s.state = StatusName(r.Status)

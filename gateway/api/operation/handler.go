@@ -66,3 +66,11 @@ func WithExtraField[Out any](c *Call, out *Out, field string, value any) *Out {
 
 // Empty is the output type of operations whose answer has no body.
 type Empty struct{}
+
+// PageSize returns how many items a page has if the request asks for a number, which may be nil.
+func PageSize(asked *int32, most int) int {
+	if asked == nil {
+		return most
+	}
+	return min(int(*asked), most)
+}

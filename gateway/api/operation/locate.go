@@ -72,15 +72,11 @@ func StatusName(s pb.StreamStatus) string {
 	return kinesis.StreamStatusActive
 }
 
-func modeName(m pb.StreamMode) string {
-	if m == pb.StreamMode_STREAM_MODE_ON_DEMAND {
-		return kinesis.StreamModeOnDemand
-	}
-	return kinesis.StreamModeProvisioned
-}
-
 func ModeDetails(m pb.StreamMode) *kinesis.StreamModeDetails {
-	return &kinesis.StreamModeDetails{StreamMode: new(modeName(m))}
+	if m == pb.StreamMode_STREAM_MODE_ON_DEMAND {
+		return &kinesis.StreamModeDetails{StreamMode: new(kinesis.StreamModeOnDemand)}
+	}
+	return &kinesis.StreamModeDetails{StreamMode: new(kinesis.StreamModeProvisioned)}
 }
 
 func Deref[T any](p *T) (v T) {

@@ -186,7 +186,7 @@ func listQueues(c *operation.Call, in *kinesis.ListQueuesInput) (*kinesis.ListQu
 	}
 	slices.SortFunc(queues, func(a, b operation.Queue) int { return cmp.Compare(a.Ledger.Queue.Name, b.Ledger.Queue.Name) })
 	out := &kinesis.ListQueuesOutput{QueueSummaries: []kinesis.QueueSummary{}}
-	if limit := int(min(maxListed, cmp.Or(operation.Deref(in.MaxResults), maxListed))); len(queues) > limit {
+	if limit := operation.PageSize(in.MaxResults, maxListed); len(queues) > limit {
 		next, failure := c.Tokens.SealPage(m, token.ListQueues, queues[limit-1].Ledger.Queue.Name)
 		if failure != nil {
 			return nil, failure

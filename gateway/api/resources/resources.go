@@ -3,6 +3,7 @@
 package resources
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -169,11 +170,7 @@ func getResourcePolicy(c *operation.Call, in *kinesis.GetResourcePolicyInput) (*
 	if failure != nil {
 		return nil, failure
 	}
-	text := r.policy()
-	if text == "" {
-		text = "{}"
-	}
-	return &kinesis.GetResourcePolicyOutput{Policy: text}, nil
+	return &kinesis.GetResourcePolicyOutput{Policy: cmp.Or(r.policy(), "{}")}, nil
 }
 
 func deleteResourcePolicy(c *operation.Call, in *kinesis.DeleteResourcePolicyInput) (*operation.Empty, *kinesis.Error) {
@@ -269,15 +266,8 @@ func listTagsForStream(c *operation.Call, in *kinesis.ListTagsForStreamInput) (*
 		return nil, failure
 	}
 	tags := tagsAfter(metadata.ClientTags(v.Tags), operation.Deref(in.ExclusiveStartTagKey))
-	limit := defaultTagsPage
-	if in.Limit != nil {
-		limit = int(*in.Limit)
-	}
-	more := len(tags) > limit
-	if more {
-		tags = tags[:limit]
-	}
-	return &kinesis.ListTagsForStreamOutput{Tags: tags, HasMoreTags: more}, nil
+	limit := operation.PageSize(in.Limit, defaultTagsPage)
+	return &kinesis.ListTagsForStreamOutput{Tags: tags[:min(len(tags), limit)], HasMoreTags: len(tags) > limit}, nil
 }
 
 func listTagsForResource(c *operation.Call, in *kinesis.ListTagsForResourceInput) (*kinesis.ListTagsForResourceOutput, *kinesis.Error) {
@@ -389,20 +379,10 @@ func judgeTags(words func(yield func(string) bool)) tagVerdict {
 			case unicode.IsLetter(r), unicode.IsDigit(r):
 			case r == '%':
 				worst = max(worst, tagIllegal)
-			default:
-				if !isTagMark(r) {
-					return tagInvalid
-				}
+			case !strings.ContainsRune(" _./=+-@:", r):
+				return tagInvalid
 			}
 		}
 	}
 	return worst
-}
-
-func isTagMark(r rune) bool {
-	switch r {
-	case ' ', '_', '.', '/', '=', '+', '-', '@', ':':
-		return true
-	}
-	return false
 }

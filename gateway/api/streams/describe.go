@@ -31,10 +31,7 @@ func describeStream(c *operation.Call, in *kinesis.DescribeStreamInput) (*kinesi
 	if failure != nil {
 		return nil, failure
 	}
-	limit := maxDescribed
-	if in.Limit != nil {
-		limit = min(limit, int(*in.Limit))
-	}
+	limit := operation.PageSize(in.Limit, maxDescribed)
 	shards := make([]kinesis.Shard, 0, min(limit, len(v.Shards)))
 	more := false
 	for _, s := range v.Shards {
@@ -164,10 +161,7 @@ func listStreams(c *operation.Call, in *kinesis.ListStreamsInput) (*kinesis.List
 		}
 		after = page.After
 	}
-	limit := maxListedStreams
-	if in.Limit != nil {
-		limit = min(limit, int(*in.Limit))
-	}
+	limit := operation.PageSize(in.Limit, maxListedStreams)
 	out := &kinesis.ListStreamsOutput{StreamNames: []string{}, StreamSummaries: []kinesis.StreamSummary{}}
 	for v := range m.StreamsAfter(after) {
 		if out.HasMoreStreams = len(out.StreamNames) == limit; out.HasMoreStreams {
@@ -236,10 +230,7 @@ func listShards(c *operation.Call, in *kinesis.ListShardsInput) (*kinesis.ListSh
 	if failure := c.RefuseOwnMirror(v); failure != nil {
 		return nil, failure
 	}
-	limit := maxListedShards
-	if in.MaxResults != nil {
-		limit = min(limit, int(*in.MaxResults))
-	}
+	limit := operation.PageSize(in.MaxResults, maxListedShards)
 	out := &kinesis.ListShardsOutput{Shards: make([]kinesis.Shard, 0, min(limit, len(v.Shards)))}
 	at := max(t.Filter.AtMs, trimHorizon(v))
 	for _, s := range v.Shards {

@@ -223,14 +223,11 @@ func decreaseRetention(c *operation.Call, in *kinesis.DecreaseStreamRetentionPer
 }
 
 func setRetention(c *operation.Call, name, arn *string, hours int32, increase bool) *kinesis.Error {
-	m, v, failure := c.Locate(name, arn)
+	t, failure := updatable(c, name, arn)
 	if failure != nil {
 		return failure
 	}
-	account := m.Cluster.AccountId
-	if failure := operation.MustBeActive(v, account); failure != nil {
-		return failure
-	}
+	v, account := t.v, t.account
 	if failure := checkRetention(v.Name, hours, int32(v.RetentionHours), increase); failure != nil {
 		return failure
 	}

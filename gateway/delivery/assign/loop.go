@@ -239,9 +239,7 @@ func (l *loop) takeFree(ctx context.Context, view *metadata.View, tasks map[stri
 		switch {
 		case l.held[id] != nil || !t.CanRun || blocked[t.Stream]:
 		case stored.Lapsed && time.Since(l.outageAt) < spareLapsedFor: // its owner could not heartbeat either
-		case stored.Owner == l.cfg.Name: // after a move, or after a take whose response was lost
-			l.start(ctx, t, stored.Epoch)
-		case stored.Owner == "":
+		case stored.Owner == "", stored.Owner == l.cfg.Name: // the latter after a move, or after a take whose response was lost
 			l.start(ctx, t, stored.Epoch)
 		}
 	}

@@ -256,7 +256,7 @@ func listChannels(c *operation.Call, in *kinesis.ListChannelsInput) (*kinesis.Li
 	}
 	slices.SortFunc(all, func(a, b operation.Channel) int { return cmp.Compare(a.Name, b.Name) })
 	out := &kinesis.ListChannelsOutput{ChannelSummaries: []kinesis.ChannelSummary{}}
-	if limit := int(min(maxListed, cmp.Or(operation.Deref(in.MaxResults), maxListed))); len(all) > limit {
+	if limit := operation.PageSize(in.MaxResults, maxListed); len(all) > limit {
 		next, failure := c.Tokens.SealPage(m, token.ListChannels, all[limit-1].Name)
 		if failure != nil {
 			return nil, failure

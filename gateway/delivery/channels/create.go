@@ -2,12 +2,13 @@ package channels
 
 import (
 	"cmp"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/google/uuid"
 
 	"shardstream/gateway/api/operation"
 	"shardstream/gateway/api/records"
@@ -16,7 +17,6 @@ import (
 	"shardstream/gateway/delivery/channels/keys"
 	"shardstream/gateway/delivery/deliveryroles"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/transport"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -87,7 +87,7 @@ func newChannel(c *operation.Call, in *kinesis.CreateChannelInput) (*pb.Channel,
 		RoleArn: *in.ServiceExecutionRoleARN, Format: *record.RecordFormatType,
 		KmsKeyId: operation.Deref(operation.Deref(in.EncryptionConfiguration).KeyId),
 	}
-	ch := &pb.Channel{Id: newID(), Name: *in.ChannelName, Tags: in.Tags, Settings: s, Standby: c.WantsStandby()}
+	ch := &pb.Channel{Id: uuid.NewString(), Name: *in.ChannelName, Tags: in.Tags, Settings: s, Standby: c.WantsStandby()}
 	var failure *kinesis.Error
 	switch objects, table := in.S3DestinationConfiguration, in.S3TablesDestinationConfiguration; {
 	case (objects == nil) == (table == nil):
@@ -105,14 +105,6 @@ func newChannel(c *operation.Call, in *kinesis.CreateChannelInput) (*pb.Channel,
 		s.LogGroup, s.LogStream = logNames(ch, *l.CloudWatchLogs)
 	}
 	return ch, failure
-}
-
-// newID returns a random UUID.
-func newID() string {
-	var id [16]byte
-	_, _ = rand.Read(id[:]) // never fails
-	id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x3f|0x80
-	return transport.FormatID(id)
 }
 
 func isServiceKey(keyID string) bool {

@@ -58,12 +58,9 @@ func List(c *operation.Call) ([]*mirrorcheck.Mirror, *kinesis.Error) {
 
 // Status returns one mirror.
 func Status(c *operation.Call, name string) (*mirrorcheck.Mirror, *kinesis.Error) {
-	t, failure := locate(c, name)
+	t, failure := locateMirror(c, name)
 	if failure != nil {
 		return nil, failure
-	}
-	if t.Stream.Mirror == nil {
-		return nil, notAMirror(name)
 	}
 	shown, _ := describe(c, t.Stream)
 	return shown[0], nil
@@ -95,4 +92,13 @@ func propose(c *operation.Call, command *pb.Command, s operation.Subject) (*pb.C
 		return nil, c.Fail(err, s)
 	}
 	return r, c.Refused(r, s)
+}
+
+// locateMirror is like locate, and refuses an ordinary stream.
+func locateMirror(c *operation.Call, name string) (leaders.Target, *kinesis.Error) {
+	t, failure := locate(c, name)
+	if failure == nil && t.Stream.Mirror == nil {
+		failure = notAMirror(name)
+	}
+	return t, failure
 }

@@ -83,12 +83,7 @@ func (p *protector) protect(ctx context.Context, streamID uint64) (pause time.Du
 }
 
 func (p *protector) open(v *metadata.Stream) (*source.Stream, error) {
-	from, err := p.roles().Source(v.Mirror.RoleArn, v.Mirror.Source)
-	if err != nil {
-		return nil, redact.Public(err)
-	}
-	from.MirrorID = v.Mirror.Id
-	return from, nil
+	return markPublic(sourceOf(p.roles(), v.Mirror))
 }
 
 func (p *protector) encrypt(ctx context.Context, streamID uint64, described source.Summary) error {

@@ -164,12 +164,9 @@ func Exempt(c *operation.Call, name string, in Exemption) (*mirrorcheck.Mirror, 
 	case len(accepted) == 0 && !in.Reset:
 		return nil, kinesis.InvalidArgument("Accept the loss " + metadata.LossPlaintext + " or " + metadata.LossPolicies + ", or set reset.")
 	}
-	t, failure := locate(c, name)
+	t, failure := locateMirror(c, name)
 	if failure != nil {
 		return nil, failure
-	}
-	if t.Stream.Mirror == nil {
-		return nil, notAMirror(name)
 	}
 	if !in.Reset {
 		accepted = slices.Compact(slices.Sorted(slices.Values(append(accepted, metadata.AcceptedLosses(t.Stream.Stream)...))))

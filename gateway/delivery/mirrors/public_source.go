@@ -16,11 +16,10 @@ type publicSource struct{ stream *source.Stream }
 
 // openSource is copier.Config.Source.
 func openSource(roles *deliveryroles.Set, m *pb.Mirror) (copier.Source, error) {
-	from, err := roles.Source(m.RoleArn, m.Source)
+	from, err := sourceOf(roles, m)
 	if err != nil {
 		return nil, redact.Public(err)
 	}
-	from.MirrorID = m.Id
 	return publicSource{from}, nil
 }
 
@@ -48,4 +47,13 @@ func (s publicSource) RecordsWithLatestTrim(ctx context.Context, iterator string
 
 func (s publicSource) Items(ctx context.Context, table string) ([]*pb.Item, error) {
 	return markPublic(s.stream.Items(ctx, table))
+}
+
+// sourceOf returns the source of an existing mirror. Its calls name the mirror, so that the mirror's own stream refuses them.
+func sourceOf(roles *deliveryroles.Set, m *pb.Mirror) (*source.Stream, error) {
+	from, err := roles.Source(m.RoleArn, m.Source)
+	if err == nil {
+		from.MirrorID = m.Id
+	}
+	return from, err
 }

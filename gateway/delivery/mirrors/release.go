@@ -19,14 +19,11 @@ import (
 // Release stops the copy of a table, and lets clients write to it. Unless it is forced, it waits for a scan that began
 // after the first call, and until the scans show whether the application still runs at the source.
 func Release(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
-	t, failure := locate(c, name)
+	t, failure := locateMirror(c, name)
 	if failure != nil {
 		return nil, failure
 	}
 	mirror, step := t.Stream.Mirror, in.step(c)
-	if mirror == nil {
-		return nil, notAMirror(name)
-	}
 	if failure := mayUse(c, mirror, t.Account, permission.WriteLeases, in.Table); failure != nil {
 		return nil, failure
 	}

@@ -32,14 +32,11 @@ const probeTimeout = 5 * time.Second
 // CheckSource compares a mirror with the present state of its source. With probe, it first finds out whether the source is lost,
 // as a forced promotion does. It changes nothing.
 func CheckSource(c *operation.Call, roles *deliveryroles.Set, name string, probe bool) (*mirrorcheck.SourceCheck, *kinesis.Error) {
-	t, failure := locate(c, name)
+	t, failure := locateMirror(c, name)
 	if failure != nil {
 		return nil, failure
 	}
 	mirror := t.Stream.Mirror
-	if mirror == nil {
-		return nil, notAMirror(name)
-	}
 	shown, statuses := describe(c, t.Stream)
 	status, saved := shown[0], statuses[mirror.Id]
 	if probe {
@@ -75,11 +72,10 @@ func checkSource(c *operation.Call, roles *deliveryroles.Set, t leaders.Target, 
 // probeSource is like checkSource, but gives up quickly on a source that does not serve all its shards.
 func probeSource(c *operation.Call, roles *deliveryroles.Set, t leaders.Target, status *mirrorcheck.Mirror) mirrorcheck.SourceCheck {
 	mirror := t.Stream.Mirror
-	from, err := roles.Source(mirror.RoleArn, mirror.Source)
+	from, err := sourceOf(roles, mirror)
 	if err != nil { // only other gateways have the role
 		return mirrorcheck.SourceCheck{Error: err.Error(), Responds: !status.IsStalled()}
 	}
-	from.MirrorID = mirror.Id
 	ctx, cancel := context.WithTimeout(c.Client, probeTimeout)
 	defer cancel()
 	switch err := probe(ctx, from, status); {
@@ -111,11 +107,10 @@ func probe(ctx context.Context, from *source.Stream, status *mirrorcheck.Mirror)
 // checkStream checks the fence and the oldest records of a mirror's source. After an error, it returns what it has found so far.
 func checkStream(c *operation.Call, roles *deliveryroles.Set, t leaders.Target, status *mirrorcheck.Mirror) (check mirrorcheck.SourceCheck, _ error) {
 	v := t.Stream
-	from, err := roles.Source(v.Mirror.RoleArn, v.Mirror.Source)
+	from, err := sourceOf(roles, v.Mirror)
 	if err != nil {
 		return check, err // only other gateways have the role
 	}
-	from.MirrorID = v.Mirror.Id
 	var described source.Summary
 	if !from.IsAWS() { // the copier needs the few calls that AWS allows
 		if described, err = from.Describe(c.Context()); err != nil {

@@ -66,12 +66,9 @@ func Update(c *operation.Call, roles *deliveryroles.Set, name string, in Change)
 	if failure != nil {
 		return nil, failure
 	}
-	t, failure := locate(c, name)
+	t, failure := locateMirror(c, name)
 	if failure != nil {
 		return nil, failure
-	}
-	if t.Stream.Mirror == nil {
-		return nil, notAMirror(name)
 	}
 	c.AuditResources("stream", auditedChanges(name, u, in.Replace))
 	if failure := mayUse(c, t.Stream.Mirror, t.Account, createTable, slices.Concat(u.AddTables, u.RemoveTables)...); failure != nil {

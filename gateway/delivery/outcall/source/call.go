@@ -4,6 +4,7 @@ package source
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -77,17 +78,17 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Text }
 
-// IsThrottle reports whether the source only asks the caller to slow down.
-func IsThrottle(err error) bool {
-	e, ok := errors.AsType[*Error](err)
-	return ok && e.Throttled
+// refusalIn returns the source's refusal in err, or a zero Error.
+func refusalIn(err error) *Error {
+	e, _ := errors.AsType[*Error](err)
+	return cmp.Or(e, &Error{})
 }
 
+// IsThrottle reports whether the source only asks the caller to slow down.
+func IsThrottle(err error) bool { return refusalIn(err).Throttled }
+
 // IsInvalidArgument reports whether the source has rejected a value, such as a sequence number that it can't have issued.
-func IsInvalidArgument(err error) bool {
-	e, ok := errors.AsType[*Error](err)
-	return ok && e.code == "InvalidArgumentException"
-}
+func IsInvalidArgument(err error) bool { return refusalIn(err).code == "InvalidArgumentException" }
 
 // Detail adds what the source has said to an error.
 func Detail(err error) error {

@@ -47,17 +47,11 @@ func (s *Stream) probeShard(ctx context.Context, shard uint32) error {
 }
 
 // IsGone reports whether the source has responded that it lacks the stream.
-func IsGone(err error) bool {
-	e, ok := errors.AsType[*Error](err)
-	return ok && e.code == "ResourceNotFoundException"
-}
+func IsGone(err error) bool { return refusalIn(err).code == "ResourceNotFoundException" }
 
 // RejectsCaller reports whether a working source has turned the role away, which says nothing about the stream's other clients.
 func RejectsCaller(err error) bool {
-	e, ok := errors.AsType[*Error](err)
-	if !ok {
-		return false
-	}
+	e := refusalIn(err)
 	return e.Throttled || strings.HasPrefix(e.code, "AccessDenied") || strings.Contains(e.code, "Signature") ||
 		slices.Contains([]string{"UnrecognizedClientException", "InvalidClientTokenId", "ExpiredTokenException"}, e.code)
 }

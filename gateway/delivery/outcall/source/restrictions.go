@@ -16,6 +16,9 @@ import (
 // codeDenied begins the codes with which a source refuses a caller that it knows.
 const codeDenied = "AccessDenied"
 
+// codeUnknownOperation means that the source lacks a feature, as an emulator may.
+const codeUnknownOperation = "UnknownOperationException"
+
 // HidesRestrictions reports whether a working source refuses to show its restrictions, or is unable to.
 func HidesRestrictions(err error) bool {
 	e, ok := errors.AsType[*Error](err)
@@ -88,7 +91,7 @@ func (s *Stream) publicRestrictions(ctx context.Context, arn string, local defin
 	}
 	set.Resources = []definition.Resource{{Kind: definition.KindStream, Policy: policy}}
 	consumers, err := s.listConsumers(ctx, arn)
-	if err != nil && !isUnknownOperation(err) {
+	if err != nil && refusalIn(err).code != codeUnknownOperation {
 		return set, err
 	}
 	for _, c := range consumers {
@@ -113,7 +116,7 @@ func (s *Stream) policy(ctx context.Context, arn, about string) (string, error) 
 	var out struct{ Policy *string }
 	r := request{api: kinesisAPI, op: "GetResourcePolicy", about: about, in: map[string]any{"ResourceARN": arn}}
 	switch err := s.call(ctx, r, &out); {
-	case isUnknownOperation(err):
+	case refusalIn(err).code == codeUnknownOperation:
 		return "", nil
 	case err != nil:
 		return "", err
@@ -123,10 +126,4 @@ func (s *Stream) policy(ctx context.Context, arn, about string) (string, error) 
 		return "", nil
 	}
 	return *out.Policy, nil
-}
-
-// isUnknownOperation reports whether the source lacks a feature, as an emulator may.
-func isUnknownOperation(err error) bool {
-	e, ok := errors.AsType[*Error](err)
-	return ok && e.code == "UnknownOperationException"
 }

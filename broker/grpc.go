@@ -16,6 +16,7 @@ import (
 	"shardstream/internal/membudget"
 	"shardstream/internal/rpc"
 	"shardstream/internal/tcp"
+	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -122,9 +123,7 @@ var servedWhileStarting = map[string]bool{
 // admit refuses calls while the node is starting, and calls for another cluster that had a
 // broker at this address.
 func (b *Broker) admit(ctx context.Context) error {
-	select {
-	case <-b.ready:
-	default:
+	if !wait.IsClosed(b.ready) {
 		return stream.WithReason(stream.Errorf(stream.Unavailable, "broker", "this broker is starting"), stream.BrokerStarting)
 	}
 	if id := grpcmetadata.ValueFromIncomingContext(ctx, rpc.ClusterHeader); len(id) > 0 && id[0] != b.identity.ClusterID {

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"shardstream/admin/lag"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -25,12 +26,10 @@ func (b *Broker) lagCluster() func() lag.Cluster {
 // dataOf returns a client of a node's Data service.
 func (b *Broker) dataOf(ctx context.Context, node string) (pb.DataClient, error) {
 	if node == b.control.Node {
-		select {
-		case <-b.ready:
-			return b.Data(), nil
-		default: // a node can lead raft before it has opened its shards
+		if !wait.IsClosed(b.ready) { // a node can lead raft before it has opened its shards
 			return nil, errors.New("this broker is starting")
 		}
+		return b.Data(), nil
 	}
 	conn, err := b.conns.To(ctx, node, b.grpcAddressOf(node))
 	return pb.NewDataClient(conn), err

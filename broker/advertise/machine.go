@@ -7,12 +7,13 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-sockaddr"
+
+	"shardstream/internal/parallel"
 )
 
 // probeTimeout leaves time for one retransmission.
@@ -74,19 +75,15 @@ func (thisMachine) probe(ctx context.Context, from netip.Addr, seeds []string) b
 	defer cancel()
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: from.AsSlice()}}
 	var responded atomic.Bool
-	var probes sync.WaitGroup
-	for _, seed := range seeds {
-		probes.Go(func() {
-			conn, err := dialer.DialContext(ctx, "tcp", seed)
-			if err == nil {
-				_ = conn.Close()
-			}
-			if err == nil || errors.Is(err, syscall.ECONNREFUSED) {
-				responded.Store(true)
-				cancel()
-			}
-		})
-	}
-	probes.Wait()
+	parallel.Each(seeds, len(seeds), func(_ int, seed string) {
+		conn, err := dialer.DialContext(ctx, "tcp", seed)
+		if err == nil {
+			_ = conn.Close()
+		}
+		if err == nil || errors.Is(err, syscall.ECONNREFUSED) {
+			responded.Store(true)
+			cancel()
+		}
+	})
 	return responded.Load()
 }

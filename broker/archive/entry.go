@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"shardstream/broker/archive/spill"
+	"shardstream/internal/wait"
 	"shardstream/stream"
 )
 
@@ -42,14 +43,7 @@ type entry struct {
 	err     error
 }
 
-func (e *entry) loaded() bool {
-	select {
-	case <-e.done:
-		return true
-	default:
-		return false
-	}
-}
+func (e *entry) loaded() bool { return wait.IsClosed(e.done) }
 
 func (e *entry) isPage() bool { return e.dir != "" }
 

@@ -56,14 +56,13 @@ func (a *Archive) evictBefore(sh *pb.Shard) (ms int64) {
 
 // rest waits between two rounds. An eviction ends the pause early, but does not hammer a bucket that fails.
 func (a *Archive) rest(ctx context.Context, pause time.Duration) error {
-	timer := time.NewTimer(pause)
-	defer timer.Stop()
+	ended := time.After(pause)
 	if !a.IsHealthy() && wait.For(ctx, min(pause, time.Second)) != nil {
 		return ctx.Err()
 	}
 	select {
 	case <-ctx.Done():
-	case <-timer.C:
+	case <-ended:
 	case <-a.wake:
 	}
 	return ctx.Err()

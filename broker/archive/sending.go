@@ -34,17 +34,10 @@ func (s *sending) await(until time.Time) {
 	}
 }
 
-func (s *sending) hasEnded() bool {
-	select {
-	case <-s.done:
-		return true
-	default:
-		return false
-	}
-}
-
 // onlyWaits reports whether the shard has nothing to commit or report until its upload ends, and so needs no new stamp.
-func (j *job) onlyWaits() bool { return j.sending != nil && !j.sending.hasEnded() && j.sendErr == nil }
+func (j *job) onlyWaits() bool {
+	return j.sending != nil && !wait.IsClosed(j.sending.done) && j.sendErr == nil
+}
 
 // archivedEnd returns the archive's end after the job's change.
 func (j *job) archivedEnd() uint64 { return max(metadata.ArchivedEnd(j.meta), j.change.GetTo()) }
@@ -113,7 +106,7 @@ func (a *Archive) nextBatches(ctx context.Context, j *job, incomplete bool) ([]s
 // finishUpload adds the chunk of j.sending to the job's change if its upload has succeeded, and reports whether it has.
 func (j *job) finishUpload() (bool, error) {
 	s := j.sending
-	if !s.hasEnded() {
+	if !wait.IsClosed(s.done) {
 		return false, j.sendErr // a failure stays in the status until an upload succeeds
 	}
 	j.sending, j.sendErr = nil, s.err

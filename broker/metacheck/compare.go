@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"shardstream/broker/link"
+	"shardstream/internal/parallel"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -94,11 +94,7 @@ func (c *Comparer) compare(ctx context.Context, sample *raftfsm.Sample) {
 	}
 	slices.Sort(nodes)
 	digests := make([][]byte, len(nodes))
-	var asking sync.WaitGroup
-	for i, node := range nodes {
-		asking.Go(func() { digests[i] = c.ask(ctx, node, sample) })
-	}
-	asking.Wait()
+	parallel.Each(nodes, len(nodes), func(i int, node string) { digests[i] = c.ask(ctx, node, sample) })
 	result := judgeDigests(sample.Digest(), nodes, digests)
 	if result == nil {
 		return

@@ -129,15 +129,12 @@ func (q Inquiry) askVoters(ctx context.Context) (copied bool, err error) {
 			told = true
 			q.Logger.Info("asking the other nodes whether this disk has the newest state that they know; the raft leader or a quorum of the voters must respond", "voters", voters)
 		}
-		timer := time.NewTimer(askPause)
 		select {
 		case <-ctx.Done():
-			timer.Stop()
 			return false, stream.Errorf(stream.Unavailable, "broker.Open", "can't find out whether this disk is an old copy: no raft leader responds, and no quorum of the voters %v: %w", voters, context.Cause(ctx))
 		case <-changed:
-		case <-timer.C:
+		case <-time.After(askPause):
 		}
-		timer.Stop()
 	}
 }
 
@@ -157,11 +154,9 @@ const (
 // Only the incarnation counts here. If the journal's end is missing, the metadata is still right,
 // and the node's registration reports its replicas as lost.
 func (q Inquiry) askAnybody(ctx context.Context) (copied bool, err error) {
-	limit := time.NewTimer(seedsWait)
-	defer limit.Stop()
 	select {
 	case <-q.Group.SeedsTried():
-	case <-limit.C:
+	case <-time.After(seedsWait):
 	case <-ctx.Done():
 		return false, context.Cause(ctx)
 	}

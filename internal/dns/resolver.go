@@ -14,6 +14,9 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"shardstream/internal/parallel"
+	"shardstream/internal/wait"
 )
 
 const (
@@ -118,11 +121,9 @@ func (r *Resolver) Prefetch(addresses ...string) {
 
 // Await resolves each HOST:PORT concurrently. A caller that does not retry calls Await before it starts its deadline.
 func (r *Resolver) Await(ctx context.Context, addresses ...string) {
-	var lookups sync.WaitGroup
-	for _, address := range addresses {
-		lookups.Go(func() { _, _ = r.Lookup(ctx, Host(address)) }) // the dial reports an error
-	}
-	lookups.Wait()
+	parallel.Each(addresses, len(addresses), func(_ int, address string) {
+		_, _ = r.Lookup(ctx, Host(address)) // the dial reports an error
+	})
 }
 
 // Host returns the host of HOST:PORT, or "" if the address is malformed.
@@ -158,20 +159,11 @@ func (r *Resolver) start(host string) (*entry, *query) {
 		e = new(entry)
 		r.names[host] = e
 	}
-	if e.latest == nil || e.latest.ended() {
+	if e.latest == nil || wait.IsClosed(e.latest.done) {
 		e.latest = &query{started: time.Now(), done: make(chan struct{})}
 		go r.run(host, e, e.latest)
 	}
 	return e, e.latest
-}
-
-func (q *query) ended() bool {
-	select {
-	case <-q.done:
-		return true
-	default:
-		return false
-	}
 }
 
 // makeRoomLocked forgets the least recently queried name if the resolver is full.

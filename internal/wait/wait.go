@@ -23,3 +23,13 @@ func Wake(c chan<- struct{}) {
 	default:
 	}
 }
+
+// IsClosed reports whether a channel on which nobody sends is closed. It never blocks.
+func IsClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}

@@ -106,13 +106,11 @@ func awsError(err error) error {
 		return foreign.OfCall(err)
 	}
 	code, message := answer.ErrorCode(), foreign.Quote(answer.ErrorMessage())
-	switch code {
-	case "InvalidCiphertextException", "IncorrectKeyException":
+	switch reason := awsReasons[code]; {
+	case code == "InvalidCiphertextException", code == "IncorrectKeyException":
 		return stream.Errorf(stream.Corrupt, "kms.Unwrap", "%s: %w", code, message)
-	default:
-		if reason := awsReasons[code]; reason != 0 {
-			return &Error{Reason: reason, Answer: message, Err: fmt.Errorf("(%s of the key service)", code)}
-		}
+	case reason != "":
+		return &Error{Reason: reason, Answer: message, Err: fmt.Errorf("(%s of the key service)", code)}
 	}
 	return fmt.Errorf("%w: %w", foreign.Code(code), message)
 }

@@ -146,19 +146,19 @@ func TestAWSRefusals(t *testing.T) {
 		"ThrottlingException": Throttled, "LimitExceededException": Throttled,
 		// These errors are not about the key: the service has failed, or the gateway's own
 		// credentials are invalid.
-		"UnrecognizedClientException": 0, "ExpiredTokenException": 0, "InvalidSignatureException": 0,
-		"KMSInternalException": 0, "DependencyTimeoutException": 0, "KeyUnavailableException": 0,
+		"UnrecognizedClientException": "", "ExpiredTokenException": "", "InvalidSignatureException": "",
+		"KMSInternalException": "", "DependencyTimeoutException": "", "KeyUnavailableException": "",
 	} {
 		f.refuse = code
 		_, _, generating := a.GenerateDataKey(t.Context(), "alias/orders", c)
 		_, unwrapping := a.Unwrap(t.Context(), "alias/orders", []byte("x"), c)
 		for _, err := range []error{generating, unwrapping} {
 			var refused *Error
-			if errors.As(err, &refused) != (want != 0) || want != 0 && (refused.Reason != want || foreign.Reveal(refused.Answer) != "because") ||
+			if errors.As(err, &refused) != (want != "") || want != "" && (refused.Reason != want || foreign.Reveal(refused.Answer) != "because") ||
 				strings.Contains(err.Error(), "because") || !strings.Contains(foreign.Reveal(err), "because") {
 				t.Errorf("%s: %v", code, err)
 			}
-			if errors.As(kinded(err), &refused); want == 0 && (refused == nil || refused.Reason != Unreachable) {
+			if errors.As(kinded(err), &refused); want == "" && (refused == nil || refused.Reason != Unreachable) {
 				t.Errorf("%s: %v", code, kinded(err))
 			}
 		}

@@ -118,12 +118,12 @@ func TestKeyringReadsChanges(t *testing.T) {
 		var refused *Error
 		switch {
 		case err == nil:
-			return 0
+			return ""
 		case errors.As(err, &refused):
 			return refused.Reason
 		}
 		t.Fatal(err)
-		return 0
+		return ""
 	}
 	for _, step := range []struct {
 		name    string
@@ -133,15 +133,15 @@ func TestKeyringReadsChanges(t *testing.T) {
 	}{
 		{"disabled", func() error { f.Keys[0].State = StateDisabled; return f.Write(path, false) }, Disabled, true},
 		{"pending deletion", func() error { f.Keys[0].State = StatePendingDeletion; return f.Write(path, false) }, InvalidState, true},
-		{"enabled", func() error { f.Keys[0].State = StateEnabled; return f.Write(path, false) }, 0, true},
-		{"invalid", func() error { return os.WriteFile(path, []byte("keys: ["), 0o600) }, 0, false},
+		{"enabled", func() error { f.Keys[0].State = StateEnabled; return f.Write(path, false) }, "", true},
+		{"invalid", func() error { return os.WriteFile(path, []byte("keys: ["), 0o600) }, "", false},
 		{"missing", func() error { return os.Remove(path) }, NotFound, true},
-		{"back, rotated", func() error { f.Keys[0].Rotate(time.Now()); return f.Write(path, true) }, 0, true},
+		{"back, rotated", func() error { f.Keys[0].Rotate(time.Now()); return f.Write(path, true) }, "", true},
 		{"the alias belongs to another key", func() error {
 			f.Keys[0].Aliases = nil
 			_, err := f.Add(time.Now(), "orders")
 			return errors.Join(err, f.Write(path, false))
-		}, 0, true},
+		}, "", true},
 		{"without its version", func() error { f.Keys[0].Versions = f.Keys[0].Versions[1:]; return f.Write(path, false) }, NotFound, true},
 		{"without its key", func() error { f.Keys, f.Default = f.Keys[1:], ""; return f.Write(path, false) }, NotFound, true},
 	} {

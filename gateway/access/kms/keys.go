@@ -234,8 +234,7 @@ func (e *keyEntry) take(call *unwrapCall, now time.Time) {
 
 // isRefusal reports whether the provider has refused the key. Outages and throttling do not count.
 func isRefusal(err error) bool {
-	var refused *Error
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*Error](err); ok {
 		return refused.Reason != Throttled && refused.Reason != Unreachable
 	}
 	return true
@@ -244,9 +243,7 @@ func isRefusal(err error) bool {
 // kinded returns err. If err has neither a Reason nor a Kind, kinded wraps it in an *Error
 // with the Reason Unreachable.
 func kinded(err error) error {
-	var refused *Error
-	var known *stream.Error
-	if err == nil || errors.As(err, &refused) || errors.As(err, &known) {
+	if err == nil || errors.As(err, new(*Error)) || errors.As(err, new(*stream.Error)) {
 		return err
 	}
 	return &Error{Reason: Unreachable, Message: "The key service can't be used at the moment.", Err: err}
@@ -258,7 +255,7 @@ func outcome(err error) string {
 	case err == nil:
 		return "ok"
 	case errors.As(err, &refused):
-		return refused.Reason.String()
+		return string(refused.Reason)
 	}
 	return "failed"
 }

@@ -62,19 +62,19 @@ func newTestKeys(t *testing.T, p Provider) *Keys {
 
 var testKey = DataKey{KeyID: "k", Wrapped: []byte("wrapped")}
 
-// get calls k.Get and returns the reason of the refusal, 0 if there was none.
+// get calls k.Get and returns the reason of the refusal, "" if there was none.
 func get(t *testing.T, k *Keys, d DataKey) Reason {
 	t.Helper()
 	aead, err := k.Get(t.Context, d)
 	var refused *Error
 	switch {
 	case err == nil && aead != nil:
-		return 0
+		return ""
 	case errors.As(err, &refused) && aead == nil:
 		return refused.Reason
 	}
 	t.Fatalf("%v, %v", aead, err)
-	return 0
+	return ""
 }
 
 func TestKeyLife(t *testing.T) {
@@ -117,7 +117,7 @@ func TestRefusedKeys(t *testing.T) {
 		k := newTestKeys(t, p)
 		get(t, k, testKey)
 		p.set(refusal(Disabled, "off"))
-		if r := get(t, k, testKey); r != 0 {
+		if r := get(t, k, testKey); r != "" {
 			t.Fatalf("before the renewal: %v", r)
 		}
 		time.Sleep(KeyLife - renewBefore)
@@ -133,7 +133,7 @@ func TestRefusedKeys(t *testing.T) {
 			t.Fatalf("within the second: %v, %d calls", r, p.calls.Load()-before)
 		}
 		time.Sleep(refusalLife)
-		if r := get(t, k, testKey); r != 0 {
+		if r := get(t, k, testKey); r != "" {
 			t.Fatalf("enabled again: %v", r)
 		}
 		// A new Version invalidates both cached keys and cached refusals.
@@ -158,7 +158,7 @@ func TestUnreachableProvider(t *testing.T) {
 			p.set(away)
 			time.Sleep(KeyLife - renewBefore)
 			for range 59 {
-				if r := get(t, k, testKey); r != 0 {
+				if r := get(t, k, testKey); r != "" {
 					t.Fatalf("%v: %v", away, r)
 				}
 				time.Sleep(time.Second)
@@ -172,7 +172,7 @@ func TestUnreachableProvider(t *testing.T) {
 			}
 			p.set(nil)
 			time.Sleep(refusalLife)
-			if r := get(t, k, testKey); r != 0 {
+			if r := get(t, k, testKey); r != "" {
 				t.Fatalf("back again: %v", r)
 			}
 		})

@@ -50,39 +50,18 @@ func (c Context) Map() map[string]string {
 }
 
 // Reason classifies a failed call to a provider.
-type Reason int
+type Reason string
 
 // The Kinesis API has an error for each reason except Unreachable.
 const (
-	AccessDenied Reason = iota + 1
-	Disabled
-	InvalidState
-	NotFound
-	OptInRequired
-	Throttled
-	Unreachable // the provider did not answer
+	AccessDenied  Reason = "access_denied"
+	Disabled      Reason = "disabled"
+	InvalidState  Reason = "invalid_state"
+	NotFound      Reason = "not_found"
+	OptInRequired Reason = "opt_in_required"
+	Throttled     Reason = "throttled"
+	Unreachable   Reason = "unreachable" // the provider did not answer
 )
-
-// String returns the reason's name in metrics.
-func (r Reason) String() string {
-	switch r {
-	case AccessDenied:
-		return "access_denied"
-	case Disabled:
-		return "disabled"
-	case InvalidState:
-		return "invalid_state"
-	case NotFound:
-		return "not_found"
-	case OptInRequired:
-		return "opt_in_required"
-	case Throttled:
-		return "throttled"
-	case Unreachable:
-		return "unreachable"
-	}
-	return "unknown"
-}
 
 // Error reports that a provider refused a call or was unreachable.
 type Error struct {

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"shardstream/gateway/cluster/leaders"
+	"shardstream/internal/parallel"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -22,21 +22,17 @@ func callBrokers(
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	errs := make([]error, len(brokers))
-	var wg sync.WaitGroup
-	for i, b := range brokers {
+	parallel.Each(brokers, len(brokers), func(i int, b *pb.Broker) {
 		if b.State == pb.BrokerState_BROKER_STATE_FENCED || b.State == pb.BrokerState_BROKER_STATE_GONE {
-			continue
+			return
 		}
-		wg.Go(func() {
-			data, err := l.Broker(m, b.NodeId)
-			if err == nil {
-				err = call(ctx, b.NodeId, data)
-			}
-			if err != nil {
-				errs[i] = fmt.Errorf("broker %s: %w", b.NodeId, err)
-			}
-		})
-	}
-	wg.Wait()
+		data, err := l.Broker(m, b.NodeId)
+		if err == nil {
+			err = call(ctx, b.NodeId, data)
+		}
+		if err != nil {
+			errs[i] = fmt.Errorf("broker %s: %w", b.NodeId, err)
+		}
+	})
 	return errors.Join(errs...)
 }

@@ -1,3 +1,5 @@
+// Package authn has the parts of authentication beside the signature itself: the memory of signatures that
+// finds replays, and the cookies of the console's sessions.
 package authn
 
 import (

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
+	"net/url"
 	"slices"
 	"strings"
 )
@@ -149,7 +150,7 @@ func appendPath(dst []byte, path string) []byte {
 	}
 	for _, segment := range segments {
 		dst = append(dst, '/')
-		dst = appendEscaped(dst, segment)
+		dst = append(dst, escape(segment)...)
 	}
 	last := path[strings.LastIndexByte(path, '/')+1:]
 	if last == "" || last == "." || last == ".." {
@@ -166,7 +167,7 @@ func appendQuery(dst []byte, params []param, signed bool) []byte {
 		if signed && p.name == querySignature {
 			continue
 		}
-		escaped = append(escaped, param{string(appendEscaped(nil, p.name)), string(appendEscaped(nil, p.value))})
+		escaped = append(escaped, param{escape(p.name), escape(p.value)})
 	}
 	slices.SortFunc(escaped, func(a, b param) int {
 		return cmp.Or(strings.Compare(a.name, b.name), strings.Compare(a.value, b.value))
@@ -182,17 +183,5 @@ func appendQuery(dst []byte, params []param, signed bool) []byte {
 	return dst
 }
 
-// appendEscaped appends s and escapes all characters except the unreserved ones of RFC 3986.
-func appendEscaped(dst []byte, s string) []byte {
-	const digits = "0123456789ABCDEF"
-	for i := range len(s) {
-		c := s[i]
-		switch {
-		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9', c == '-', c == '_', c == '.', c == '~':
-			dst = append(dst, c)
-		default:
-			dst = append(dst, '%', digits[c>>4], digits[c&15])
-		}
-	}
-	return dst
-}
+// escape escapes all characters except the unreserved ones of RFC 3986.
+func escape(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "+", "%20") }

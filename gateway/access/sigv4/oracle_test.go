@@ -15,6 +15,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	"pgregory.net/rapid"
+
+	"shardstream/gateway/kinesis"
 )
 
 var testNow = time.Date(2026, 11, 24, 8, 0, 0, 0, time.UTC)
@@ -143,7 +145,7 @@ func drawSigned(t *rapid.T) signedCase {
 	return c
 }
 
-func (c signedCase) verify() *Refusal {
+func (c signedCase) verify() *kinesis.Error {
 	return c.scope.Verify(c.r, one(c.access, c.secret), testNow)
 }
 
@@ -157,7 +159,7 @@ func TestOracle(t *testing.T) {
 				t.Fatalf("refused: %+v", refusal)
 			}
 		}
-		if refusal := c.scope.Verify(c.r, one(c.access, &Secret{Key: c.secret.Key + "x", Token: c.secret.Token}), testNow); refusal == nil || refusal.Reason != Mismatch {
+		if refusal := c.scope.Verify(c.r, one(c.access, &Secret{Key: c.secret.Key + "x", Token: c.secret.Token}), testNow); refusal == nil || *refusal != *kinesis.SignatureMismatch() {
 			t.Fatalf("another secret: %+v", refusal)
 		}
 		what := c.spoil(t)

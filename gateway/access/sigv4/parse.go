@@ -2,10 +2,13 @@ package sigv4
 
 import (
 	"bytes"
+	"encoding/hex"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"shardstream/gateway/kinesis"
 )
 
 const isoBasic = "20060102T150405Z"
@@ -31,24 +34,24 @@ const (
 )
 
 // read finds the signature in the header or in the query, and parses it.
-func (w *work) read(r *Request) *Refusal {
+func (w *work) read(r *Request) *kinesis.Error {
 	w.params = appendParams(w.params, r.Query)
 	_, w.query = w.find(queryAlgorithm)
 	w.header, _ = r.Fields.Append(w.header, fieldAuthorization, 0)
 	switch {
 	case len(w.header) > 0 && w.query:
-		return &Refusal{Reason: Double}
+		return kinesis.DoubleAuthentication()
 	case len(w.header) > 0:
 		return w.readHeader(r)
 	case w.query:
 		return w.readQuery()
 	}
-	return &Refusal{Reason: Missing}
+	return kinesis.MissingAuthenticationToken()
 }
 
 // readHeader parses "ALGORITHM Credential=…, SignedHeaders=…, Signature=…". The three
 // parameters can have any order, and commas or spaces between them.
-func (w *work) readHeader(r *Request) *Refusal {
+func (w *work) readHeader(r *Request) *kinesis.Error {
 	var rest []byte
 	w.algorithm, rest, _ = bytes.Cut(w.header, []byte{' '})
 	for len(rest) > 0 {
@@ -73,30 +76,23 @@ func (w *work) readHeader(r *Request) *Refusal {
 			break
 		}
 	}
-	lacks := Parts{
-		Credential: len(w.credential) == 0, Signature: len(w.signature) == 0, SignedHeaders: len(w.signed) == 0,
-		Date: len(w.date) == 0,
-	}
-	if lacks != (Parts{}) {
-		return &Refusal{Reason: Incomplete, Lacks: lacks, Header: string(w.header)}
+	if len(w.credential) == 0 || len(w.signature) == 0 || len(w.signed) == 0 || len(w.date) == 0 {
+		has := kinesis.HeaderParts{Credential: len(w.credential) > 0, Signature: len(w.signature) > 0, SignedHeaders: len(w.signed) > 0, Date: len(w.date) > 0}
+		return kinesis.IncompleteHeader(has, string(w.header))
 	}
 	w.token, _ = r.Fields.Append(nil, fieldToken, 0)
 	return nil
 }
 
-func (w *work) readQuery() *Refusal {
+func (w *work) readQuery() *kinesis.Error {
 	get := func(name string) []byte {
 		value, _ := w.find(name)
 		return []byte(value)
 	}
 	w.algorithm, w.credential, w.signature = get(queryAlgorithm), get("X-Amz-Credential"), get(querySignature)
 	w.signed, w.date, w.token = get("X-Amz-SignedHeaders"), get("X-Amz-Date"), get("X-Amz-Security-Token")
-	lacks := Parts{
-		Algorithm: len(w.algorithm) == 0, Credential: len(w.credential) == 0, Signature: len(w.signature) == 0,
-		SignedHeaders: len(w.signed) == 0, Date: len(w.date) == 0,
-	}
-	if lacks != (Parts{}) {
-		return &Refusal{Reason: Incomplete, Lacks: lacks}
+	if len(w.algorithm) == 0 || len(w.credential) == 0 || len(w.signature) == 0 || len(w.signed) == 0 || len(w.date) == 0 {
+		return kinesis.IncompleteQuery(func(name string) bool { return len(get(name)) > 0 })
 	}
 	return nil
 }
@@ -148,8 +144,8 @@ func unescape(s string) string {
 		switch c := s[i]; {
 		case c == '+':
 			b = append(b, ' ')
-		case c == '%' && i+2 < len(s) && unhex(s[i+1]) >= 0 && unhex(s[i+2]) >= 0:
-			b = append(b, byte(unhex(s[i+1])<<4|unhex(s[i+2])))
+		case c == '%' && i+2 < len(s) && isHex(s[i+1]) && isHex(s[i+2]):
+			b, _ = hex.AppendDecode(b, []byte(s[i+1:i+3])) // both digits are valid
 			i += 2
 		default:
 			b = append(b, c)
@@ -158,43 +154,17 @@ func unescape(s string) string {
 	return string(b)
 }
 
-func unhex(c byte) int {
-	switch {
-	case '0' <= c && c <= '9':
-		return int(c - '0')
-	case 'a' <= c && c <= 'f':
-		return int(c-'a') + 10
-	case 'A' <= c && c <= 'F':
-		return int(c-'A') + 10
-	}
-	return -1
-}
+func isHex(c byte) bool { return strings.IndexByte("0123456789abcdefABCDEF", c) >= 0 }
 
 // parseTime parses a time in ISO 8601's basic format, or in the format of HTTP's Date
 // header.
 func parseTime(b []byte) (time.Time, bool) {
-	if len(b) != len(isoBasic) {
-		t, err := time.Parse(time.RFC1123, string(b))
-		return t.UTC(), err == nil
+	layout := time.RFC1123
+	if len(b) == len(isoBasic) {
+		layout = isoBasic
 	}
-	if b[8] != 'T' || b[15] != 'Z' {
-		return time.Time{}, false
-	}
-	number := func(b []byte) (n int) {
-		for _, c := range b {
-			if c < '0' || c > '9' {
-				return -1 << 31
-			}
-			n = 10*n + int(c-'0')
-		}
-		return n
-	}
-	year, month, day := number(b[:4]), number(b[4:6]), number(b[6:8])
-	hour, minute, second := number(b[9:11]), number(b[11:13]), number(b[13:15])
-	t := time.Date(year, time.Month(month), day, hour, minute, second, 0, time.UTC)
-	// time.Date also accepts dates such as February 30. Format the result to detect them.
-	var back [len(isoBasic)]byte
-	return t, bytes.Equal(t.AppendFormat(back[:0], isoBasic), b)
+	t, err := time.Parse(layout, string(b))
+	return t.UTC(), err == nil
 }
 
 // signs reports whether a field is among the signed headers.

@@ -5,9 +5,12 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"hash"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"shardstream/gateway/kinesis"
 )
 
 // Secret is the secret of an access key. It caches signing keys, so it must not be copied.
@@ -55,19 +58,14 @@ func (s *Secret) kept() []*signingKey {
 // keep caches a signing key. If two goroutines call keep at the same time, one key may be
 // lost. The next request then derives it again.
 func (s *Secret) keep(k *signingKey) {
-	old := s.derived.Load()
-	var list []*signingKey
-	if old != nil {
-		list = *old
+	list := s.kept()
+	if slices.ContainsFunc(list, func(have *signingKey) bool {
+		return have.day == k.day && have.region == k.region && have.service == k.service
+	}) {
+		return
 	}
-	for _, have := range list {
-		if have.day == k.day && have.region == k.region && have.service == k.service {
-			return
-		}
-	}
-	next := append(make([]*signingKey, 0, maxDerived), list[max(0, len(list)-maxDerived+1):]...)
-	next = append(next, k)
-	s.derived.CompareAndSwap(old, &next)
+	next := slices.Concat(list[max(0, len(list)-maxDerived+1):], []*signingKey{k})
+	s.derived.Store(&next)
 }
 
 func derive(secret, day, region, service string) []byte {
@@ -91,12 +89,12 @@ func (k *signingKey) sign(dst, text []byte) []byte {
 
 // Admit checks the session token of a request that has a correct signature, and whether the
 // access key has expired.
-func (s *Secret) Admit(token []byte, now time.Time) *Refusal {
+func (s *Secret) Admit(token []byte, now time.Time) *kinesis.Error {
 	if subtle.ConstantTimeCompare(token, []byte(s.Token)) != 1 {
-		return &Refusal{Reason: BadToken}
+		return kinesis.UnrecognizedClient()
 	}
 	if !s.Expires.IsZero() && !now.Before(s.Expires) {
-		return &Refusal{Reason: KeyExpired}
+		return kinesis.ExpiredToken()
 	}
 	return nil
 }

@@ -17,10 +17,12 @@ import (
 	"encoding/hex"
 	"sync"
 	"time"
+
+	"shardstream/gateway/kinesis"
 )
 
 // Skew is the largest allowed difference between a request's time and now.
-const Skew = 5 * time.Minute
+const Skew = kinesis.ClockSkew
 
 const (
 	algorithm  = "AWS4-HMAC-SHA256"
@@ -40,6 +42,9 @@ type Request struct {
 	Fields   Fields
 	Body     []byte
 	BodyHash []byte // if set, the SHA-256 of the body, which replaces Body
+
+	// Verify sets these to the canonical request and the string to sign if the signature is wrong. They help to debug a client.
+	Canonical, ToSign string
 }
 
 // Scope is the service and region that signatures must be for.
@@ -51,7 +56,7 @@ type Scope struct {
 // Verify checks the signature of a request. It returns nil if the signature is valid, else the first
 // failure in AWS's order of checks. find returns the secret of an access key, nil if there is none.
 // find must not keep its arguments.
-func (s Scope) Verify(r *Request, find func(accessKey, token []byte) *Secret, now time.Time) *Refusal {
+func (s Scope) Verify(r *Request, find func(accessKey, token []byte) *Secret, now time.Time) *kinesis.Error {
 	return s.check(r, find, now, true)
 }
 
@@ -61,7 +66,7 @@ func (s Scope) Plausible(r *Request, find func(accessKey, token []byte) *Secret,
 	return s.check(r, find, now, false) == nil
 }
 
-func (s Scope) check(r *Request, find func(accessKey, token []byte) *Secret, now time.Time, signature bool) *Refusal {
+func (s Scope) check(r *Request, find func(accessKey, token []byte) *Secret, now time.Time, signature bool) *kinesis.Error {
 	w := works.Get().(*work)
 	defer works.Put(w)
 	w.reset()
@@ -73,7 +78,7 @@ func (s Scope) check(r *Request, find func(accessKey, token []byte) *Secret, now
 	}
 	secret := find(w.accessKey, w.token)
 	if secret == nil {
-		return &Refusal{Reason: UnknownKey}
+		return kinesis.UnrecognizedClient()
 	}
 	if signature {
 		if refusal := w.verify(r, secret, s.Service); refusal != nil {
@@ -117,45 +122,45 @@ func (w *work) reset() {
 }
 
 // judge runs the checks that do not need the secret.
-func (s Scope) judge(w *work, now time.Time) *Refusal {
+func (s Scope) judge(w *work, now time.Time) *kinesis.Error {
 	var ok bool
 	if w.time, ok = parseTime(w.date); !ok {
-		return &Refusal{Reason: BadDate, Value: string(w.date)}
+		return kinesis.BadSignatureDate(string(w.date))
 	}
 	w.date = w.time.AppendFormat(w.date[:0], isoBasic)
 	life, ok := w.life()
 	if !ok {
-		return &Refusal{Reason: BadExpires}
+		return kinesis.BadExpires()
 	}
 	if w.time.Before(now.Add(-life)) {
-		return &Refusal{Reason: Expired, Time: w.time, Life: life}
+		return kinesis.SignatureExpired(w.time, now, life)
 	}
 	if w.time.After(now.Add(Skew)) {
-		return &Refusal{Reason: NotYetCurrent, Time: w.time}
+		return kinesis.SignatureNotYetCurrent(w.time, now)
 	}
 	if !w.signs(fieldHost) && !w.signs(fieldAuthority) {
-		return &Refusal{Reason: HostNotSigned}
+		return kinesis.HostNotSigned()
 	}
 	if string(w.algorithm) != algorithm {
-		return &Refusal{Reason: UnknownAlgorithm, Value: string(w.algorithm)}
+		return kinesis.UnsupportedAlgorithm(string(w.algorithm))
 	}
 	return s.judgeCredential(w)
 }
 
 // judgeCredential parses the credential, KEY/DATE/REGION/SERVICE/aws4_request, and checks
 // its scope.
-func (s Scope) judgeCredential(w *work) *Refusal {
+func (s Scope) judgeCredential(w *work) *kinesis.Error {
 	rest := bytes.TrimRight(w.credential, "/")
 	var parts [5][]byte
 	for i := range parts {
 		part, more, found := bytes.Cut(rest, []byte{'/'})
 		if len(part) == 0 || found != (i < len(parts)-1) {
-			return &Refusal{Reason: BadCredential, Value: string(w.credential)}
+			return kinesis.MalformedCredential(string(w.credential))
 		}
 		parts[i], rest = part, more
 	}
 	w.accessKey, w.day, w.region = parts[0], parts[1], parts[2]
-	var wrong ScopeFaults
+	var wrong kinesis.ScopeFaults
 	if s.Region != "" && string(w.region) != s.Region || !IsRegion(w.region) {
 		wrong.Region = string(w.region)
 	}
@@ -168,8 +173,8 @@ func (s Scope) judgeCredential(w *work) *Refusal {
 	if day := w.date[:len("20060102")]; !bytes.Equal(w.day, day) {
 		wrong.Day = string(w.day)
 	}
-	if wrong != (ScopeFaults{}) {
-		return &Refusal{Reason: WrongScope, Scope: wrong, Service: s.Service, Time: w.time}
+	if wrong != (kinesis.ScopeFaults{}) {
+		return kinesis.WrongScope(wrong, s.Service, string(w.date))
 	}
 	return nil
 }
@@ -184,9 +189,9 @@ func IsRegion(b []byte) bool {
 	return len(b) > 0 && len(b) <= 32
 }
 
-func (w *work) verify(r *Request, secret *Secret, service string) *Refusal {
+func (w *work) verify(r *Request, secret *Secret, service string) *kinesis.Error {
 	if !w.appendCanonical(r) {
-		return &Refusal{Reason: Mismatch}
+		return kinesis.SignatureMismatch()
 	}
 	hash := sha256.Sum256(w.canonical)
 	request := len(w.canonical)
@@ -202,10 +207,11 @@ func (w *work) verify(r *Request, secret *Secret, service string) *Refusal {
 	var text [2 * sha256.Size]byte
 	hex.Encode(text[:], key.sign(sum[:0], w.canonical[request:]))
 	if subtle.ConstantTimeCompare(text[:], w.signature) != 1 {
-		return &Refusal{Reason: Mismatch, Canonical: string(w.canonical[:request]), ToSign: string(w.canonical[request:])}
+		r.Canonical, r.ToSign = string(w.canonical[:request]), string(w.canonical[request:])
+		return kinesis.SignatureMismatch()
 	}
 	if !w.signsTarget(r) {
-		return &Refusal{Reason: TargetNotSigned}
+		return kinesis.TargetNotSigned()
 	}
 	secret.keep(key)
 	return nil

@@ -10,6 +10,8 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
+
+	"shardstream/gateway/kinesis"
 )
 
 // These keys come from AWS's published examples.
@@ -117,32 +119,28 @@ func TestOrder(t *testing.T) {
 	}
 	const all = "HMAC Credential=nobody/20000101/R/s3/end, SignedHeaders=x-amz-date, Signature=00"
 	for _, c := range []struct {
-		name   string
-		r      *Request
-		reason Reason
-		value  string
+		name string
+		r    *Request
+		want *kinesis.Error
 	}{
-		{"nothing", faulty("", nil, ""), Missing, ""},
-		{"both", faulty("x", nil, "X-Amz-Algorithm"), Double, ""},
-		{"incomplete", faulty("HMAC SignedHeaders=x", http.Header{"X-Amz-Date": {"x"}}, ""), Incomplete, ""},
-		{"incomplete query", faulty("", nil, "X-Amz-Algorithm=&X-Amz-Date=x"), Incomplete, ""},
-		{"date", faulty(all, http.Header{"X-Amz-Date": {"201"}}, ""), BadDate, "201"},
-		{"too old", faulty(all, http.Header{"X-Amz-Date": {"20261124T075459Z"}}, ""), Expired, ""},
-		{"in the future", faulty(all, http.Header{"X-Amz-Date": {"20261124T080501Z"}}, ""), NotYetCurrent, ""},
-		{"host", faulty(all, nil, ""), HostNotSigned, ""},
-		{"algorithm", faulty(strings.Replace(all, "SignedHeaders=", "SignedHeaders=Host;", 1), nil, ""), UnknownAlgorithm, "HMAC"},
-		{"credential", faulty("AWS4-HMAC-SHA256 Credential=a/b/c/d SignedHeaders=:authority Signature=0", nil, ""), BadCredential, "a/b/c/d"},
-		{"credential with six parts", faulty("AWS4-HMAC-SHA256 Credential=a/b/c/d/e/f SignedHeaders=host Signature=0", nil, ""), BadCredential, "a/b/c/d/e/f"},
-		{"scope", faulty(strings.Replace(all, "HMAC Credential=", "AWS4-HMAC-SHA256 SignedHeaders=host,Credential=", 1)+",SignedHeaders=host", nil, ""), WrongScope, ""},
-		{"key", faulty("AWS4-HMAC-SHA256 Credential=nobody/20261124/r/kinesis/aws4_request/,SignedHeaders=host,Signature=0", nil, ""), UnknownKey, ""},
-		{"signature", faulty("AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE/20261124/r/kinesis/aws4_request,SignedHeaders=host,Signature=0", nil, ""), Mismatch, ""},
+		{"nothing", faulty("", nil, ""), kinesis.MissingAuthenticationToken()},
+		{"both", faulty("x", nil, "X-Amz-Algorithm"), kinesis.DoubleAuthentication()},
+		{"incomplete", faulty("HMAC SignedHeaders=x", http.Header{"X-Amz-Date": {"x"}}, ""), kinesis.IncompleteHeader(kinesis.HeaderParts{SignedHeaders: true, Date: true}, "HMAC SignedHeaders=x")},
+		{"incomplete query", faulty("", nil, "X-Amz-Algorithm=&X-Amz-Date=x"), kinesis.IncompleteQuery(func(name string) bool { return name == "X-Amz-Date" })},
+		{"date", faulty(all, http.Header{"X-Amz-Date": {"201"}}, ""), kinesis.BadSignatureDate("201")},
+		{"too old", faulty(all, http.Header{"X-Amz-Date": {"20261124T075459Z"}}, ""), kinesis.SignatureExpired(testNow.Add(-Skew-time.Second), testNow, Skew)},
+		{"in the future", faulty(all, http.Header{"X-Amz-Date": {"20261124T080501Z"}}, ""), kinesis.SignatureNotYetCurrent(testNow.Add(Skew+time.Second), testNow)},
+		{"host", faulty(all, nil, ""), kinesis.HostNotSigned()},
+		{"algorithm", faulty(strings.Replace(all, "SignedHeaders=", "SignedHeaders=Host;", 1), nil, ""), kinesis.UnsupportedAlgorithm("HMAC")},
+		{"credential", faulty("AWS4-HMAC-SHA256 Credential=a/b/c/d SignedHeaders=:authority Signature=0", nil, ""), kinesis.MalformedCredential("a/b/c/d")},
+		{"credential with six parts", faulty("AWS4-HMAC-SHA256 Credential=a/b/c/d/e/f SignedHeaders=host Signature=0", nil, ""), kinesis.MalformedCredential("a/b/c/d/e/f")},
+		{"scope", faulty(strings.Replace(all, "HMAC Credential=", "AWS4-HMAC-SHA256 SignedHeaders=host,Credential=", 1)+",SignedHeaders=host", nil, ""), kinesis.WrongScope(kinesis.ScopeFaults{Region: "R", Service: "s3", Terminator: "end", Day: "20000101"}, "kinesis", "20261124T080000Z")},
+		{"key", faulty("AWS4-HMAC-SHA256 Credential=nobody/20261124/r/kinesis/aws4_request/,SignedHeaders=host,Signature=0", nil, ""), kinesis.UnrecognizedClient()},
+		{"signature", faulty("AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE/20261124/r/kinesis/aws4_request,SignedHeaders=host,Signature=0", nil, ""), kinesis.SignatureMismatch()},
 	} {
 		refusal := Scope{Service: "kinesis"}.Verify(c.r, one(exampleAccess, &Secret{Key: exampleSecret, Token: "t"}), testNow)
-		if refusal == nil || refusal.Reason != c.reason || refusal.Value != c.value {
-			t.Errorf("%s: %+v, not reason %d %q", c.name, refusal, c.reason, c.value)
-		}
-		if c.reason == WrongScope && refusal.Scope != (ScopeFaults{"R", "s3", "end", "20000101"}) {
-			t.Errorf("%s: %+v", c.name, refusal.Scope)
+		if refusal == nil || *refusal != *c.want {
+			t.Errorf("%s: got %v, want %v", c.name, refusal, c.want)
 		}
 	}
 }
@@ -156,19 +154,19 @@ func TestSecrets(t *testing.T) {
 		name   string
 		r      *Request
 		secret *Secret
-		reason Reason
+		want   *kinesis.Error
 	}{
-		{"no token needed", plain, &Secret{Key: exampleSecret}, 0},
-		{"the token", withToken, &Secret{Key: exampleSecret, Token: "t"}, 0},
-		{"no token", plain, &Secret{Key: exampleSecret, Token: "t"}, BadToken},
-		{"another token", withToken, &Secret{Key: exampleSecret, Token: "T"}, BadToken},
-		{"an unexpected token", withToken, &Secret{Key: exampleSecret}, BadToken},
-		{"not expired yet", plain, &Secret{Key: exampleSecret, Expires: testNow.Add(1)}, 0},
-		{"expired", plain, &Secret{Key: exampleSecret, Expires: testNow}, KeyExpired},
-		{"expired, and a wrong signature", plain, &Secret{Key: "x", Expires: testNow}, Mismatch},
+		{"no token needed", plain, &Secret{Key: exampleSecret}, nil},
+		{"the token", withToken, &Secret{Key: exampleSecret, Token: "t"}, nil},
+		{"no token", plain, &Secret{Key: exampleSecret, Token: "t"}, kinesis.UnrecognizedClient()},
+		{"another token", withToken, &Secret{Key: exampleSecret, Token: "T"}, kinesis.UnrecognizedClient()},
+		{"an unexpected token", withToken, &Secret{Key: exampleSecret}, kinesis.UnrecognizedClient()},
+		{"not expired yet", plain, &Secret{Key: exampleSecret, Expires: testNow.Add(1)}, nil},
+		{"expired", plain, &Secret{Key: exampleSecret, Expires: testNow}, kinesis.ExpiredToken()},
+		{"expired, and a wrong signature", plain, &Secret{Key: "x", Expires: testNow}, kinesis.SignatureMismatch()},
 	} {
 		refusal := Scope{Service: "kinesis"}.Verify(c.r, one(exampleAccess, c.secret), testNow)
-		if refusal == nil && c.reason != 0 || refusal != nil && refusal.Reason != c.reason {
+		if (refusal == nil) != (c.want == nil) || refusal != nil && *refusal != *c.want {
 			t.Errorf("%s: %+v", c.name, refusal)
 		}
 	}
@@ -234,7 +232,7 @@ func FuzzVerify(f *testing.F) {
 	f.Fuzz(func(t *testing.T, authorization, date, query, path string) {
 		h := http.Header{"Authorization": {authorization}, "X-Amz-Date": {date}, "Date": {date}}
 		r := &Request{Method: "POST", Path: path, Query: query, Fields: sent{h, "h"}, Body: []byte("b")}
-		if refusal := (Scope{Service: "kinesis"}).Verify(r, one(exampleAccess, &Secret{Key: exampleSecret}), testNow); refusal == nil || refusal.Reason == 0 {
+		if refusal := (Scope{Service: "kinesis"}).Verify(r, one(exampleAccess, &Secret{Key: exampleSecret}), testNow); refusal == nil {
 			t.Fatalf("%+v", refusal)
 		}
 	})

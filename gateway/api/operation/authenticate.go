@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"shardstream/gateway/access/authn"
 	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/access/sigv4"
 	"shardstream/gateway/kinesis"
@@ -42,15 +41,15 @@ func (c *Call) authenticate() *kinesis.Error {
 	if tooEarly {
 		return NoSessionKeys
 	}
-	if refusal.Reason == sigv4.Missing && c.ForSite {
+	if refusal.Code == kinesis.CodeMissingAuthenticationToken && c.ForSite {
 		return c.resumeSession()
 	}
-	if refusal.Reason == sigv4.Mismatch && refusal.Canonical != "" && c.Log.Enabled(c.Client, slog.LevelDebug) {
+	if r.Canonical != "" && c.Log.Enabled(c.Client, slog.LevelDebug) {
 		c.Log.Debug("signature does not match", "request", c.RequestID(), "access_key", c.who.AccessKey,
-			"canonical", sessionToken.ReplaceAllString(refusal.Canonical, "$1(not shown)"), "to_sign", refusal.ToSign)
+			"canonical", sessionToken.ReplaceAllString(r.Canonical, "$1(not shown)"), "to_sign", r.ToSign)
 	}
 	c.who = nil
-	return authn.ErrorOf(refusal, now)
+	return refusal
 }
 
 // NoSessionKeys is the error for temporary credentials before a broker has sent their keys. SDKs retry it.
@@ -78,13 +77,12 @@ func (c *Call) currentCredential() (*credentials.Credential, *kinesis.Error) {
 	if who == nil || who.Secret.Key != c.who.Secret.Key {
 		return nil, kinesis.UnrecognizedClient()
 	}
-	now := c.Clock.Now()
-	admitted := now
+	admitted := c.Clock.Now()
 	if who.Session != nil {
-		admitted = now.Add(-longestPoll)
+		admitted = admitted.Add(-longestPoll)
 	}
 	if refusal := who.Secret.Admit([]byte(c.who.Secret.Token), admitted); refusal != nil {
-		return nil, authn.ErrorOf(refusal, now)
+		return nil, refusal
 	}
 	return who, nil
 }

@@ -121,11 +121,7 @@ func newNode(self member.Facts, gossip Gossip, peers peers, store store, cluster
 
 func (f *Node) view(members []member.Member, stable bool) view {
 	v := view{self: f.self, cluster: f.cluster, hasRaft: f.hasRaft, promise: f.promise, stable: stable}
-	select {
-	case <-f.gossip.SeedsTried():
-		v.seedsTried = true
-	default:
-	}
+	v.seedsTried = wait.IsClosed(f.gossip.SeedsTried())
 	for _, m := range members {
 		if m.NodeID != f.self.NodeID {
 			v.members = append(v.members, m)
@@ -173,16 +169,13 @@ func (f *Node) Find(ctx context.Context) (Membership, error) {
 			return *found, nil
 		}
 		say(why)
-		timer := time.NewTimer(retryEvery)
 		select {
 		case <-ctx.Done():
-			timer.Stop()
 			return Membership{}, stream.Errorf(stream.Unavailable, "broker.form", "%s: %w", told, context.Cause(ctx))
 		case <-changed:
 		case <-f.wake:
-		case <-timer.C:
+		case <-time.After(retryEvery):
 		}
-		timer.Stop()
 	}
 }
 

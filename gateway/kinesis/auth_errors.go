@@ -61,13 +61,13 @@ func WrongScope(f ScopeFaults, service, date string) *Error {
 
 // AccessDenied returns the error for a call that no policy allows.
 func AccessDenied(user string, op Op, resource string) *Error {
-	return accessDenied(user, op, resource, "because no identity-based policy allows the "+op.action()+" action")
+	return accessDenied(user, op, resource, "because no identity-based policy allows the "+op.Action()+" action")
 }
 
 // AccessNotShared returns the error for a caller of another account whom the resource's
 // policy does not allow.
 func AccessNotShared(user string, op Op, resource string) *Error {
-	return accessDenied(user, op, resource, "because no resource-based policy allows the "+op.action()+" action")
+	return accessDenied(user, op, resource, "because no resource-based policy allows the "+op.Action()+" action")
 }
 
 // AccessForbidden returns the error for a call that the resource's policy denies.
@@ -93,13 +93,14 @@ func DenyWouldEnd(user string, op Op, resource, holder string) *Error {
 }
 
 func accessDenied(user string, op Op, resource, why string) *Error {
-	return newError(CodeAccessDenied, "User: %s is not authorized to perform: %s on resource: %s %s", user, op.action(), shown(resource), why)
+	return newError(CodeAccessDenied, "User: %s is not authorized to perform: %s on resource: %s %s", user, op.Action(), shown(resource), why)
 }
 
 // isForeign reports whether the operation belongs to another service, as "dynamodb:Scan" does.
 func (op Op) isForeign() bool { return strings.Contains(string(op), ":") }
 
-func (op Op) action() string {
+// Action returns the operation as lists and policies name it.
+func (op Op) Action() string {
 	if op.isForeign() {
 		return string(op)
 	}

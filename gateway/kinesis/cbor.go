@@ -1,6 +1,7 @@
 package kinesis
 
 import (
+	"bytes"
 	"encoding/binary"
 	"math"
 	"unicode/utf8"
@@ -245,9 +246,7 @@ func saturatedMillis(n int64) int64 {
 
 // bigNumber returns the big-endian number n in b, or -1-n if negative is set.
 func bigNumber(negative bool, b []byte) number {
-	for len(b) > 0 && b[0] == 0 {
-		b = b[1:]
-	}
+	b = bytes.TrimLeft(b, "\x00")
 	n := uint64(math.MaxUint64)
 	if len(b) <= 8 {
 		n = 0

@@ -136,12 +136,14 @@ func decode(s *shape, f Format, body []byte, v reflect.Value) *Error {
 	if err := CheckSyntax(f, body); err != nil {
 		return err
 	}
-	r := newReader(f, body)
-	var t token
-	if !nextToken(r, &t) {
-		return MalformedBody()
-	}
-	return decodeStructure(s, r, &t, v)
+	_, err := decodeElement(s, newReader(f, body), v)
+	return err
+}
+
+// hasElement is hasMore for the functions below. They ignore a reader's failures, because CheckSyntax has accepted the body.
+func hasElement(r reader, t *token) bool {
+	more, _ := hasMore(r, t)
+	return more
 }
 
 const (
@@ -168,21 +170,18 @@ func (t *token) cannotBe(what string) *Error {
 	return typeError("class " + t.class() + " can not be converted to " + what)
 }
 
-// decodeValue decodes the value that begins with t into v. t must not be a null.
+// decodeValue decodes the value that begins with t into v. t must not be a null, and v must be zero.
 func decodeValue(s *shape, r reader, t *token, v reflect.Value) *Error {
+	if v.Kind() == reflect.Pointer {
+		v.Set(reflect.New(v.Type().Elem()))
+		v = v.Elem()
+	}
 	switch s.kind {
 	case kindList:
 		return decodeList(s, r, t, v)
 	case kindMap:
 		return decodeMap(s, r, t, v)
 	case kindStructure:
-		if v.Kind() == reflect.Pointer {
-			p := reflect.New(v.Type().Elem())
-			v.Set(p)
-			v = p.Elem()
-		} else {
-			v.SetZero()
-		}
 		return decodeStructure(s, r, t, v)
 	}
 	switch t.kind {
@@ -191,19 +190,11 @@ func decodeValue(s *shape, r reader, t *token, v reflect.Value) *Error {
 	case tokenMap:
 		return typeError(foundMap)
 	}
-	if s.kind == kindBlob {
-		data, err := t.blob(r)
-		if err == nil {
-			v.SetBytes(data)
-		}
-		return err
-	}
-	if v.Kind() == reflect.Pointer {
-		p := reflect.New(v.Type().Elem())
-		v.Set(p)
-		v = p.Elem()
-	}
 	switch s.kind {
+	case kindBlob:
+		data, err := t.blob(r)
+		v.SetBytes(data)
+		return err
 	case kindString:
 		if t.kind != tokenString {
 			return t.cannotBe("an String")
@@ -223,16 +214,12 @@ func decodeValue(s *shape, r reader, t *token, v reflect.Value) *Error {
 		v.SetInt(n)
 	case kindBoolean:
 		truth, err := t.boolean()
-		if err != nil {
-			return err
-		}
 		v.SetBool(truth)
+		return err
 	case kindTimestamp:
 		ms, err := t.timestamp(r)
-		if err != nil {
-			return err
-		}
 		v.SetInt(ms)
+		return err
 	default:
 		panic(fmt.Sprintf("kinesis: kind %d of %s", s.kind, s.name))
 	}
@@ -243,9 +230,7 @@ func decodeValue(s *shape, r reader, t *token, v reflect.Value) *Error {
 // the element is null, v stays zero.
 func decodeElement(s *shape, r reader, v reflect.Value) (null bool, err *Error) {
 	var t token
-	if !nextToken(r, &t) {
-		return false, MalformedBody()
-	}
+	nextToken(r, &t)
 	if t.kind == tokenNull {
 		return true, nil
 	}
@@ -260,24 +245,13 @@ func decodeStructure(s *shape, r reader, t *token, v reflect.Value) *Error {
 	default:
 		return typeError("Expected null")
 	}
-	for {
-		more, ok := hasMore(r, t)
-		if !ok {
-			return MalformedBody()
-		}
-		if !more {
-			return nil
-		}
-		name, ok := r.key()
-		if !ok {
-			return MalformedBody()
-		}
+	for hasElement(r, t) {
+		name, _ := r.key()
 		m := s.lookup(name)
 		if m == nil {
 			var e token
-			if !nextToken(r, &e) || !skip(r, &e, 1) {
-				return MalformedBody()
-			}
+			nextToken(r, &e)
+			skip(r, &e, 1)
 			continue
 		}
 		field := v.Field(m.field)
@@ -286,6 +260,7 @@ func decodeStructure(s *shape, r reader, t *token, v reflect.Value) *Error {
 			return err
 		}
 	}
+	return nil
 }
 
 func decodeList(s *shape, r reader, t *token, v reflect.Value) *Error {
@@ -298,15 +273,7 @@ func decodeList(s *shape, r reader, t *token, v reflect.Value) *Error {
 	}
 	// Do not preallocate, because a CBOR body can declare any length.
 	v.Set(reflect.MakeSlice(v.Type(), 0, 0))
-	for {
-		more, ok := hasMore(r, t)
-		if !ok {
-			return MalformedBody()
-		}
-		if !more {
-			v.SetLen(min(v.Len(), maxElements))
-			return nil
-		}
+	for hasElement(r, t) {
 		if v.Len() <= maxElements { // all elements after maxElements share one place
 			v.Grow(1)
 			v.SetLen(v.Len() + 1)
@@ -318,6 +285,8 @@ func decodeList(s *shape, r reader, t *token, v reflect.Value) *Error {
 			return err
 		}
 	}
+	v.SetLen(min(v.Len(), maxElements))
+	return nil
 }
 
 func decodeMap(s *shape, r reader, t *token, v reflect.Value) *Error {
@@ -329,19 +298,8 @@ func decodeMap(s *shape, r reader, t *token, v reflect.Value) *Error {
 		return typeError("Expected map or null")
 	}
 	m := map[string]string{}
-	for {
-		more, ok := hasMore(r, t)
-		if !ok {
-			return MalformedBody()
-		}
-		if !more {
-			v.Set(reflect.ValueOf(m))
-			return nil
-		}
-		name, ok := r.key()
-		if !ok {
-			return MalformedBody()
-		}
+	for hasElement(r, t) {
+		name, _ := r.key()
 		key := string(name)
 		var value string
 		null, err := decodeElement(s.elem, r, reflect.ValueOf(&value).Elem())
@@ -354,6 +312,8 @@ func decodeMap(s *shape, r reader, t *token, v reflect.Value) *Error {
 			m[key] = value
 		}
 	}
+	v.Set(reflect.ValueOf(m))
+	return nil
 }
 
 // boolean returns the value of a boolean, or of a string or number that AWS accepts as a boolean.
@@ -432,10 +392,8 @@ func blobError(text []byte) *Error {
 	}
 	// AWS counts UTF-16 code units, as Java does.
 	length := 0
-	for rest := text; len(rest) > 0; {
-		r, n := utf8.DecodeRune(rest)
+	for _, r := range string(text) {
 		length += utf16.RuneLen(r)
-		rest = rest[n:]
 	}
 	if length%4 != 0 {
 		return fail(fmt.Sprintf("Base64 encoded length is expected a multiple of 4 bytes but found: %d", length))

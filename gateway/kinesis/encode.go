@@ -16,9 +16,7 @@ func (m *member) omitted(v reflect.Value) bool {
 }
 
 func appendJSONValue(dst []byte, s *shape, v reflect.Value) []byte {
-	if v.Kind() == reflect.Pointer {
-		v = v.Elem()
-	}
+	v = reflect.Indirect(v)
 	switch s.kind {
 	case kindString:
 		return appendJSONString(dst, v.String())
@@ -71,9 +69,7 @@ func appendJSONValue(dst []byte, s *shape, v reflect.Value) []byte {
 }
 
 func appendCBORValue(dst []byte, s *shape, v reflect.Value) []byte {
-	if v.Kind() == reflect.Pointer {
-		v = v.Elem()
-	}
+	v = reflect.Indirect(v)
 	switch s.kind {
 	case kindString:
 		return appendCBORString(dst, v.String())

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 )
@@ -464,16 +463,7 @@ func InvalidStartingSequence(number, shard, name, account string) *Error {
 // ForeignShardSequence returns the error for a sequence number of another shard. encoded
 // is that shard's number, which can be negative.
 func ForeignShardSequence(encoded int64, shard string) *Error {
-	return newError(CodeInvalidArgument, "Invalid StartingSequenceNumber. It encodes shardId-%s, while it was used in a call to a shard with %s", twelveDigits(encoded), shard)
-}
-
-// twelveDigits formats n as Java's %012d does. A sign counts as one of the 12 characters.
-func twelveDigits(n int64) string {
-	s := strconv.FormatInt(n, 10)
-	if n < 0 {
-		return "-" + strings.Repeat("0", max(0, 12-len(s))) + s[1:]
-	}
-	return strings.Repeat("0", max(0, 12-len(s))) + s
+	return newError(CodeInvalidArgument, "Invalid StartingSequenceNumber. It encodes shardId-%012d, while it was used in a call to a shard with %s", encoded, shard)
 }
 
 // ForeignStreamSequence returns the error for a sequence number of another stream, such as a deleted

@@ -118,10 +118,7 @@ func AppendOutput(dst []byte, f Format, out any) []byte {
 	if out == nil {
 		return dst
 	}
-	v := reflect.ValueOf(out)
-	if v.Kind() == reflect.Pointer {
-		v = v.Elem()
-	}
+	v := reflect.Indirect(reflect.ValueOf(out))
 	if f == CBOR {
 		return appendCBORValue(dst, shapeOf(v.Type()), v)
 	}

@@ -240,7 +240,7 @@ func (s *PutScan) member(f field, e *PutEntry) (ok bool) {
 	case fieldARN:
 		if s.lastARN == "" || s.lastARN != string(text) {
 			arn := string(text)
-			if shapeStreamARN.stringViolations(arn, false) != nil {
+			if shapeStreamARN.stringViolations(arn) != nil {
 				return false
 			}
 			s.lastARN = arn

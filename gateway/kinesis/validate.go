@@ -67,10 +67,7 @@ func (vs *violations) structure(s *shape, v reflect.Value, prefix string) {
 			}
 			continue
 		}
-		if field.Kind() == reflect.Pointer {
-			field = field.Elem()
-		}
-		vs.value(m.shape, field, prefix+m.path)
+		vs.value(m.shape, reflect.Indirect(field), prefix+m.path)
 	}
 }
 
@@ -86,7 +83,7 @@ func (vs *violations) value(s *shape, v reflect.Value, path string) {
 	switch s.kind {
 	case kindString:
 		text := v.String()
-		for _, c := range s.stringViolations(text, true) {
+		for _, c := range s.stringViolations(text) {
 			if s == shapeChannelName || s == shapeQueueName { // AWS omits a channel's name, so it probably omits a queue's name too
 				vs.add("", path, c)
 			} else {
@@ -129,13 +126,10 @@ func (vs *violations) length(s *shape, n int, path string, value func() string) 
 	}
 }
 
-// stringViolations returns the constraints that a string violates. Unless all is set, it may stop
-// early.
-func (s *shape) stringViolations(text string, all bool) (found []string) {
+// stringViolations returns the constraints that a string violates.
+func (s *shape) stringViolations(text string) (found []string) {
 	if s.pattern != nil && !s.hopeless(text) && !s.pattern.re.MatchString(text) {
-		if found = append(found, "Member must satisfy regular expression pattern: "+s.pattern.text); !all {
-			return found
-		}
+		found = append(found, "Member must satisfy regular expression pattern: "+s.pattern.text)
 	}
 	if s.min != nil || s.max != nil {
 		n := int64(utf8.RuneCountInString(text))
@@ -195,7 +189,7 @@ func (vs *violations) listValue(s *shape, v reflect.Value, path string) {
 	value := func() string { return "'[" + strings.Join(items, ", ") + "]'" }
 	vs.length(s, len(items), path, value)
 	for _, item := range items {
-		if s.elem.stringViolations(item, false) != nil {
+		if s.elem.stringViolations(item) != nil {
 			vs.add(value(), path, "Member must satisfy constraint: "+s.elem.constraints())
 			return
 		}
@@ -215,8 +209,8 @@ func (vs *violations) mapValue(s *shape, v reflect.Value, path string) {
 	vs.length(s, len(m), path, value)
 	badKey, badValue := false, false
 	for _, k := range keys {
-		badKey = badKey || s.key.stringViolations(k, false) != nil
-		badValue = badValue || s.elem.stringViolations(m[k], false) != nil
+		badKey = badKey || s.key.stringViolations(k) != nil
+		badValue = badValue || s.elem.stringViolations(m[k]) != nil
 	}
 	if badKey {
 		vs.add(value(), path, "Map keys must satisfy constraint: "+s.key.constraints())

@@ -1,8 +1,6 @@
 package permission
 
 import (
-	"strings"
-
 	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/kinesis"
 )
@@ -91,11 +89,3 @@ func byAction(table map[Scope][]kinesis.Op) map[kinesis.Op]Scope {
 
 // ScopeOf returns the types of resources to which an action applies, or 0 for an unknown action.
 func ScopeOf(op kinesis.Op) Scope { return scopes[op] }
-
-// actionName returns an action as lists and policies name it.
-func actionName(op kinesis.Op) string {
-	if strings.Contains(string(op), ":") {
-		return string(op)
-	}
-	return "kinesis:" + string(op)
-}

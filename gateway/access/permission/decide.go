@@ -93,11 +93,11 @@ func (a *Authorizer) Decide(q Query) Verdict {
 	case scope == OnDeliveryRole:
 		return byLists(who.WhyPassRole(r.DeliveryRole, ours))
 	case r.Anywhere, scope == OnApplication && !who.AllowsAction(string(q.Action)):
-		return byLists(who.WhyAction(actionName(q.Action)))
+		return byLists(who.WhyAction(q.Action.Action()))
 	case scope == OnApplication:
 		return byLists(who.WhyLeases(r.Application, ours))
 	case r.InList:
-		return byLists(who.Why(actionName(q.Action), q.arns(r)))
+		return byLists(who.Why(q.Action.Action(), q.arns(r)))
 	default:
 		v := a.decideWithPolicies(q, scope)
 		if v.Allows() && isWithheld(q) {
@@ -137,7 +137,7 @@ func (a *Authorizer) decideWithPolicies(q Query, scope Scope) Verdict {
 
 	arns := q.arns(r)
 	arns.Account = scope == OnAccount
-	action := actionName(cmp.Or(r.Association, q.Action))
+	action := cmp.Or(r.Association, q.Action).Action()
 	_, account := who.Principal(ours)
 	sameAccount := account == ours
 	lists := askLists(q, action, arns)

@@ -54,7 +54,7 @@ func (a *Authorizer) endedDeny(q Query) (ResourceRef, bool) {
 			return r, true
 		}
 		wouldGrant := func(action kinesis.Op) bool {
-			return d.HasDenyOf(policy.Request{Action: actionName(action)}) && !may(action)
+			return d.HasDenyOf(policy.Request{Action: action.Action()}) && !may(action)
 		}
 		if a.couldRecreate(q, r) && slices.ContainsFunc(slices.Concat(kinesis.Actions(), mappingOps), wouldGrant) {
 			return r, true
@@ -78,7 +78,7 @@ func (a *Authorizer) couldRecreate(deletion Query, r ResourceRef) bool {
 // source could refuse their creation. The cluster does not know who has created them.
 func (a *Authorizer) WarnOfDeliveries(m *metadata.View, arn string, d *policy.Document) {
 	source := FromARN(m, arn)
-	denies := func(op kinesis.Op) bool { return d.HasDenyOf(policy.Request{Action: actionName(op), Reads: true}) }
+	denies := func(op kinesis.Op) bool { return d.HasDenyOf(policy.Request{Action: op.Action(), Reads: true}) }
 	var names []string
 	for _, r := range deliveriesOf(source.findStream(m)) {
 		read, _ := r.Reading()

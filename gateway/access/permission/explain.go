@@ -99,7 +99,7 @@ func (a *Authorizer) Explain(ctx context.Context, asker Query, subject Subject) 
 				return nil, err
 			}
 			if isOperationOn(op, r) {
-				out.Rights = append(out.Rights, Right{r.label(), actionName(op), x.operation(op, r)})
+				out.Rights = append(out.Rights, Right{r.label(), op.Action(), x.operation(op, r)})
 			}
 		}
 		if r.scope()&(OnChannel|OnMapping) != 0 && x.action(kinesis.GetRecords, whole).Answer != Allowed {

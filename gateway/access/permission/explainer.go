@@ -55,7 +55,7 @@ func strictest(all ...Ruling) Ruling {
 }
 
 func (r Ruling) neededAs(op kinesis.Op) Ruling {
-	r.Reason = "needs " + actionName(op) + ": " + r.Reason
+	r.Reason = "needs " + op.Action() + ": " + r.Reason
 	return r
 }
 

@@ -84,10 +84,7 @@ func consumerNamed(m *metadata.View, a address.Stream, name string) *pb.Consumer
 
 // field returns a string field of an input, or "" if there is none.
 func field(v reflect.Value, name string) string {
-	f := v.FieldByName(name)
-	if f.Kind() == reflect.Pointer {
-		f = f.Elem()
-	}
+	f := reflect.Indirect(v.FieldByName(name))
 	if f.Kind() != reflect.String {
 		return ""
 	}

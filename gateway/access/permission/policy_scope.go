@@ -21,7 +21,7 @@ var ofConsumer = map[kinesis.Op]bool{
 func PolicyScope(arn, account string) policy.Scope {
 	s := policy.Scope{ARNs: []string{arn}}
 	for _, op := range mappingOps {
-		s.Actions = append(s.Actions, actionName(op))
+		s.Actions = append(s.Actions, op.Action())
 	}
 	isConsumer := strings.Contains(arn, "/consumer/")
 	for _, op := range kinesis.Actions() {

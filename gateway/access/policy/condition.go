@@ -148,13 +148,7 @@ func entries(raw json.RawMessage, fold func(string) string) (all []entry) {
 // scalars returns the texts of a non-empty list of strings, numbers and Booleans. A single value
 // counts as a list.
 func scalars(raw json.RawMessage) (texts []string, ok bool) {
-	items := []json.RawMessage{raw}
-	if isList(raw) {
-		if items = nil; json.Unmarshal(raw, &items) != nil {
-			return nil, false
-		}
-	}
-	for _, item := range items {
+	for _, item := range elements(raw) {
 		text := string(item)
 		if text == "null" || isList(item) || item[0] == '{' || isString(item) && json.Unmarshal(item, &text) != nil {
 			return nil, false

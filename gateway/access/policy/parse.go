@@ -30,12 +30,7 @@ func Parse(text string) (*Document, error) {
 	if !there {
 		return nil, errors.New("the Statement is missing")
 	}
-	list := []json.RawMessage{raw}
-	if isList(raw) {
-		if err := json.Unmarshal(raw, &list); err != nil {
-			return nil, fmt.Errorf("the Statement: %w", err)
-		}
-	}
+	list := elements(raw)
 	if len(list) == 0 {
 		return nil, errors.New("the Statement is empty")
 	}
@@ -245,27 +240,28 @@ func word(m map[string]json.RawMessage, name string, to *string) error {
 }
 
 // words parses a non-empty JSON list of strings. A single string counts as a list.
-func words(raw json.RawMessage) ([]string, error) {
-	var list []string
-	if isString(raw) {
-		list = make([]string, 1)
-		if err := json.Unmarshal(raw, &list[0]); err != nil {
-			return nil, err
+func words(raw json.RawMessage) (list []string, err error) {
+	for _, item := range elements(raw) {
+		var text string
+		if !isString(item) || json.Unmarshal(item, &text) != nil {
+			return nil, errNoWords
 		}
-		return list, nil
+		list = append(list, text)
 	}
-	var items []any // not []string, which would accept a null
-	if !isList(raw) || json.Unmarshal(raw, &items) != nil || len(items) == 0 {
-		return nil, errors.New("must be a string or a list of strings")
-	}
-	for _, item := range items {
-		s, ok := item.(string)
-		if !ok {
-			return nil, errors.New("must be a string or a list of strings")
-		}
-		list = append(list, s)
+	if len(list) == 0 {
+		return nil, errNoWords
 	}
 	return list, nil
+}
+
+var errNoWords = errors.New("must be a string or a list of strings")
+
+// elements returns the elements of a valid JSON list. Any other value counts as a list of one element.
+func elements(raw json.RawMessage) (list []json.RawMessage) {
+	if !isList(raw) || json.Unmarshal(raw, &list) != nil {
+		return []json.RawMessage{raw}
+	}
+	return list
 }
 
 func isString(raw json.RawMessage) bool { return len(raw) > 0 && raw[0] == '"' }

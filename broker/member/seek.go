@@ -67,12 +67,8 @@ func (g *Group) seek(ctx context.Context) {
 		if foundOthers {
 			pause, delay = backoff.First, rejoinEvery
 		}
-		timer := time.NewTimer(delay/2 + rand.N(delay))
-		select {
-		case <-ctx.Done():
-			timer.Stop()
+		if wait.For(ctx, delay/2+rand.N(delay)) != nil {
 			return
-		case <-timer.C:
 		}
 	}
 }

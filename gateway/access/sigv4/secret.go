@@ -59,10 +59,10 @@ func (s *Secret) kept() []*signingKey {
 // lost. The next request then derives it again.
 func (s *Secret) keep(k *signingKey) {
 	list := s.kept()
-	if slices.ContainsFunc(list, func(have *signingKey) bool {
-		return have.day == k.day && have.region == k.region && have.service == k.service
-	}) {
-		return
+	for _, have := range list {
+		if have.day == k.day && have.region == k.region && have.service == k.service {
+			return
+		}
 	}
 	next := slices.Concat(list[max(0, len(list)-maxDerived+1):], []*signingKey{k})
 	s.derived.Store(&next)

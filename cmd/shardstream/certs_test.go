@@ -66,7 +66,7 @@ func TestCertsAdviceNamesItsCA(t *testing.T) {
 	expect("cluster status --certs prod/certs/alice", exitFailure, "'shardstream certs renew --dir prod/certs'")
 }
 
-// TestCerts follows docs/reference/certificates.md with one broker and one gateway, and makes an operator's mistakes.
+// TestCerts follows docs/deploy/tls.md with one broker and one gateway, and makes an operator's mistakes.
 func TestCerts(t *testing.T) {
 	expect := inEmptyDir(t)
 	expect("certs issue broker b", exitFailure, "certs init")

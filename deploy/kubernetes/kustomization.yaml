@@ -1,5 +1,5 @@
-# The pods need Secrets with certificates and access keys. docs/reference/kubernetes.md has the steps. If your
-# cluster runs without TLS, follow "Move a running cluster to TLS" in docs/reference/certificates.md instead.
+# The pods need Secrets with certificates and access keys. docs/deploy/kubernetes.md has the steps. If your
+# cluster runs without TLS, follow "Move a running cluster to TLS" in docs/deploy/tls.md instead.
 #
 # Set the name and tag of your image below. The other files come from the Helm chart: change them
 # with kustomize's patches, or use the chart.

@@ -64,7 +64,7 @@ func TestGuides(t *testing.T) {
 // has no queues.
 func TestQueuesPage(t *testing.T) {
 	t.Parallel()
-	followPages(t, []string{"docs/develop/queues.md", "docs/reference/consumers.md"},
+	followPages(t, []string{"docs/develop/queues.md"},
 		"HOME="+t.TempDir(), "DIR="+proctest.Repository(".cache", "venv", "queues"))
 }
 

@@ -119,10 +119,10 @@ func (in *installation) practiseRestore(t *testing.T) {
 func (in *installation) installWithOwnSecrets(t *testing.T) {
 	in.deleteNamespace(t)
 	w := newWorkstation(t)
-	w.follow("reference/kubernetes.md", "deploy/setup.sh")
+	w.follow("deploy/kubernetes.md", "deploy/setup.sh")
 	run(t, restrictPods)
-	w.shell("helm install shardstream deploy/helm/shardstream --wait --values your-values.yaml " + example(t, "reference/kubernetes.md", "auth.createAdminKey=false"))
-	w.follow("reference/kubernetes.md", "kubectl create secret generic shardstream-admin")
+	w.shell("helm install shardstream deploy/helm/shardstream --wait --values your-values.yaml " + example(t, "deploy/kubernetes.md", "auth.createAdminKey=false"))
+	w.follow("deploy/kubernetes.md", "kubectl create secret generic shardstream-admin")
 	if secrets := run(t, "kubectl get secrets -o name"); strings.Contains(secrets, "authority") {
 		t.Errorf("the CA's private key is in Kubernetes: %s", secrets)
 	}
@@ -142,14 +142,14 @@ func (in *installation) startWithoutTLS(t *testing.T) {
 	in.uninstall(t)
 	w := withSmallManifests(t)
 	w.shell("sed -i 's/- --certs=.*/- --insecure/; /SHARDSTREAM_CERTS/d' deploy/kubernetes/*.yaml")
-	w.follow("reference/kubernetes.md", "kubectl apply -k")
+	w.follow("deploy/kubernetes.md", "kubectl apply -k")
 	in.awaitHealthy(t, 3)
 }
 
-// moveToTLS follows the steps for Kubernetes in docs/reference/certificates.md, and then "Move from the plain manifests to the chart".
+// moveToTLS follows the steps for Kubernetes in docs/deploy/tls.md, and then "Install without Helm" in docs/deploy/kubernetes.md.
 func (in *installation) moveToTLS(t *testing.T) {
 	w := withSmallManifests(t)
-	all, exceptGateways := example(t, "reference/kubernetes.md", "kubectl apply -k"), example(t, "reference/certificates.md", "component!=gateway")
+	all, exceptGateways := example(t, "deploy/kubernetes.md", "kubectl apply -k"), example(t, "deploy/tls.md", "component!=gateway")
 	for _, step := range []struct{ edit, apply, kind, component string }{
 		{`s/\( *- \)--certs=.*/&\n\1--insecure\n\1--tls-mode=accept/`, exceptGateways, "statefulset", "broker"},
 		{"s/--tls-mode=accept/--tls-mode=prefer/", exceptGateways, "statefulset", "broker"},
@@ -163,7 +163,7 @@ func (in *installation) moveToTLS(t *testing.T) {
 		})
 	}
 	w.write("your-values.yaml", "broker: {cpu: 50m}\ngateway: {cpu: 50m}\n")
-	w.follow("reference/kubernetes.md", "--take-ownership")
+	w.follow("deploy/kubernetes.md", "--take-ownership")
 	in.awaitHealthy(t, 3)
 }
 

@@ -458,7 +458,7 @@ patches:
 	})
 }
 
-// adopt follows "From the plain manifests to the chart" in docs/reference/kubernetes.md.
+// adopt follows "Install without Helm" in docs/deploy/kubernetes.md.
 func (in *installation) adopt(t *testing.T) {
 	in.replaced(t, "broker,gateway", func() {
 		run(t, "helm install shardstream "+chart+" --take-ownership --force-conflicts --wait --set tls.issuer=existing,broker.cpu=50m,gateway.cpu=50m")

@@ -4,9 +4,6 @@
 SITE     := bin/site
 ZENSICAL := $(CACHE)/zensical
 
-# The pages that only forward the links of earlier releases. The search leaves them out.
-MOVED_PAGES := $(filter-out docs/README.md,$(wildcard docs/*.md))
-
 ## * Build the manual as a site with search in bin/site.
 site:
 	@$(MAKE) $(call parts,pages)
@@ -22,7 +19,6 @@ site.pages: $(ZENSICAL)/installed
 	@rm -rf $(SITE) $(CACHE)/site && mkdir -p bin $(CACHE)/site && cp -R docs tools/site/zensical.toml $(CACHE)/site
 	@cp $(WEB)/public/icon.svg tools/site/site.css $(CACHE)/site/docs
 	@for page in docs/*/*.md; do sed -E -f tools/site/pipes.sed $$page >$(CACHE)/site/$$page || exit; done
-	@for page in $(MOVED_PAGES); do printf '%s\n' --- 'search: {exclude: true}' --- | cat - $$page >$(CACHE)/site/$$page || exit; done
 	$(ZENSICAL)/bin/zensical build --strict --config-file $(CACHE)/site/zensical.toml
 	@mv $(CACHE)/site/site $(SITE)
 	@echo 'To read the site, run: python3 -m http.server --bind 127.0.0.1 --directory $(SITE)'

@@ -66,7 +66,7 @@ func (in Installer) planDataDir(dir string, broker *server, hasRun bool, warning
 	target, _ := os.Readlink(current)
 	currentInfo, err := os.Stat(current)
 	if target != "" && err != nil {
-		warnings.add("the broker's data directory %s is missing: mount its disk, or see docs/reference/bundles.md#the-data-directory", target)
+		warnings.add("the broker's data directory %s is missing: mount its disk, or see docs/deploy/cluster.md#the-data-directory", target)
 	}
 	wantedInfo, _ := os.Stat(wanted)
 	if dir == "" || wanted == current || wanted == target || os.SameFile(currentInfo, wantedInfo) {

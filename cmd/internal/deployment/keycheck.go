@@ -37,7 +37,7 @@ func (in Installer) checkKeys(servers []*server, last receipt, changes []change,
 	if err := missing.check(in.AcceptLoss); err != nil {
 		return nil, err
 	}
-	warnings.add("%s; see docs/reference/bundles.md#another-keyring", missing)
+	warnings.add("%s; see docs/deploy/cluster.md#another-keyring", missing)
 	return records, nil
 }
 

@@ -13,7 +13,7 @@ import (
 
 const initialSettings = `# The settings of all machines. Each key is a flag of "shardstream broker" or "shardstream gateway".
 # After a change, run "shardstream cluster init", and install the bundles with --restart.
-# The machines get the files in files/broker and files/gateway at /etc/shardstream/files: see docs/reference/bundles.md.
+# The machines get the files in files/broker and files/gateway at /etc/shardstream/files: see docs/deploy/cluster.md#files.
 broker:
   # The AWS account in ARNs. It can't change after the cluster's first start.
   # account-id: "123456789012"

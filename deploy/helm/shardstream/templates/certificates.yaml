@@ -2,7 +2,7 @@
 {{- define "shardstream.certificates" }}
 {{- if eq .Values.tls.issuer "cert-manager" }}
 # With these objects, cert-manager creates and renews the certificates that the pods mount.
-# docs/reference/kubernetes.md has the steps.
+# docs/deploy/kubernetes.md#other-ways-to-install has the steps.
 #
 # Each cluster needs its own CA. Do not use a shared ClusterIssuer: anyone who can get a
 # certificate from the issuer can join the cluster.

@@ -25,8 +25,9 @@ type ruleFile struct {
 
 var (
 	wholeName = regexp.MustCompile(`"(shardstream_[a-z0-9_]+)"`)
-	// gatewayName matches calls of the gateway's helpers, which add a prefix to the metric name.
-	gatewayName = regexp.MustCompile(`(?:= opts|\b(?:counter|gauge|quotaDesc))\("([a-z0-9_]+)"`)
+	// gatewayName and shardName match calls of the gateway's helpers, which add a prefix to the metric name.
+	gatewayName = regexp.MustCompile(`\b(?:prefix \+ |(?:counter|gauge|desc)\()"([a-z0-9_]+)"`)
+	shardName   = regexp.MustCompile(`\bshardDesc\("([a-z0-9_]+)"`)
 	quoted      = regexp.MustCompile(`"[^"]*"`)
 	selectors   = regexp.MustCompile(`\{[^}]*\}|\b(?:by|on|without|ignoring|group_left|group_right) ?\([^)]*\)`)
 	metricName  = regexp.MustCompile(`[a-z_][a-z0-9_]*`)
@@ -58,6 +59,9 @@ func metrics(t *testing.T) []string {
 			}
 			for _, m := range gatewayName.FindAllSubmatch(text, -1) {
 				names = append(names, "shardstream_gateway_"+string(m[1]))
+			}
+			for _, m := range shardName.FindAllSubmatch(text, -1) {
+				names = append(names, "shardstream_shard_"+string(m[1]))
 			}
 			return err
 		})

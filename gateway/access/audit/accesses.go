@@ -11,7 +11,7 @@ const (
 	// accessEvery is the interval in which each Access gets one line.
 	accessEvery = 10 * time.Minute
 	// maxAccesses bounds the memory. Further accesses end the interval early, so the log gets more lines, and never fewer.
-	maxAccesses = 250_000
+	maxAccesses = 1 << 18
 )
 
 // Access says that an identity reads or writes the records of a stream.
@@ -26,10 +26,22 @@ type Access struct {
 // accesses has those that got a line in the current interval. It keeps only their hashes, which the garbage collector need not
 // scan. The seed is secret and changes with each interval, so no caller can hide behind another.
 type accesses struct {
-	mu     sync.Mutex
-	began  time.Time
-	seed   maphash.Seed
-	logged map[uint64]bool
+	mu    sync.Mutex
+	began time.Time
+	seed  maphash.Seed
+	// hashes is a set with linear probing, in which 0 marks a free slot. Every put and read looks it up on a cold cache, and
+	// a map would take three cache misses instead of one.
+	hashes *[2 * maxAccesses]uint64
+	count  int
+}
+
+// slot returns the slot that has the hash, or else the free slot for it.
+func (known *accesses) slot(hash uint64) *uint64 {
+	for i := hash; ; i++ {
+		if slot := &known.hashes[i%uint64(len(known.hashes))]; *slot == hash || *slot == 0 {
+			return slot
+		}
+	}
 }
 
 // AddAccess queues a line, unless the access has had one in this interval. If the queue is full, the next call tries again.
@@ -37,16 +49,19 @@ func (l *Log) AddAccess(a Access, line func() Line) {
 	known := &l.accesses
 	known.mu.Lock()
 	defer known.mu.Unlock()
-	if known.logged == nil || time.Since(known.began) >= accessEvery || len(known.logged) >= maxAccesses {
-		known.began, known.seed, known.logged = time.Now(), maphash.MakeSeed(), make(map[uint64]bool)
+	if known.hashes == nil || time.Since(known.began) >= accessEvery || known.count == maxAccesses {
+		known.began, known.seed = time.Now(), maphash.MakeSeed()
+		known.hashes, known.count = new([2 * maxAccesses]uint64), 0
 	}
-	hash := maphash.Comparable(known.seed, a)
+	hash := max(1, maphash.Comparable(known.seed, a))
+	slot := known.slot(hash)
 	switch {
-	case known.logged[hash]:
+	case *slot == hash:
 	case l.queue.IsFull(a.Direction):
 		l.queue.Drop(a.Direction)
 	default:
 		l.queue.Add(a.Direction, l.encode(a.Direction, line()))
-		known.logged[hash] = true
+		*slot = hash
+		known.count++
 	}
 }

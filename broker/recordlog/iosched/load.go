@@ -5,6 +5,8 @@ import "time"
 const (
 	// writeLimit is the fraction of the volume's time above which writes saturate it. They can always use that much.
 	writeLimit = 0.5
+	// writesPerPut is how often a put's bytes are written: to the journal, and later to a segment.
+	writesPerPut = 2
 	// The volume is saturated once writes have exceeded writeLimit by writeBurst, so a single large put does not count.
 	// maxExcess limits how long the volume stays saturated after the writes have ended.
 	writeBurst = 500 * time.Millisecond
@@ -13,8 +15,8 @@ const (
 	smallWrite = 32 << 10
 )
 
-// A load measures how much of the volume's time goes to the writes of puts: the journal's and the flushes. Operations that
-// run together divide the time by their bytes.
+// A load estimates how much of the volume's time goes to the writes of puts. It measures only the journal, because flushes
+// come in bursts that fill the volume at any load, and include catch-up. Operations that run together divide the time by their bytes.
 type load struct {
 	latency      median // of small journal writes that had the disk to themselves
 	journalBytes int    // of the running journal write, without catch-up; 0 if it is small
@@ -32,23 +34,22 @@ func (l *load) beginWrite(liveBytes int) {
 	}
 }
 
-// measure accounts for the time since its last call, during which the given bytes were in flight.
-func (l *load) measure(flushBytes, otherBytes int) {
+// measure accounts for the time since its last call, during which otherBytes were in flight beside the journal's.
+func (l *load) measure(otherBytes int) {
 	now := time.Now()
 	if l.transferAt.After(now) {
-		l.advance(now, flushBytes, otherBytes)
+		l.advance(now, 0)
 		return
 	}
-	l.advance(l.transferAt, flushBytes, otherBytes)
-	l.advance(now, flushBytes+l.journalBytes, otherBytes)
+	l.advance(l.transferAt, 0)
+	l.advance(now, writesPerPut*float64(l.journalBytes)/float64(max(l.journalBytes+otherBytes, 1)))
 }
 
-func (l *load) advance(to time.Time, writeBytes, otherBytes int) {
+func (l *load) advance(to time.Time, share float64) {
 	elapsed := to.Sub(l.measuredAt)
 	if elapsed <= 0 {
 		return
 	}
 	l.measuredAt = to
-	share := float64(writeBytes) / float64(max(writeBytes+otherBytes, 1))
 	l.excess = min(max(l.excess+time.Duration((share-writeLimit)*float64(elapsed)), 0), maxExcess)
 }

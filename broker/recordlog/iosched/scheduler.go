@@ -153,10 +153,7 @@ func (s *Scheduler) stopCountingLocked(matches func(*request) bool) {
 }
 
 // measureLocked must precede each change of the bytes in flight.
-func (s *Scheduler) measureLocked() {
-	flushBytes := s.classes[Flush].inFlight
-	s.load.measure(flushBytes, s.inFlightLocked()-flushBytes)
-}
+func (s *Scheduler) measureLocked() { s.load.measure(s.inFlightLocked()) }
 
 // dispatchLocked starts the waiting requests that may run now.
 func (s *Scheduler) dispatchLocked() {
@@ -236,6 +233,14 @@ func (s *Scheduler) Window() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.window.limit()
+}
+
+// IsSaturated reports whether the volume is shared by bytes.
+func (s *Scheduler) IsSaturated() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.measureLocked()
+	return s.load.isSaturated()
 }
 
 // Waited returns the total time that requests have waited.

@@ -80,7 +80,7 @@ type Broker struct {
 	session  *link.Session
 	comparer *metacheck.Comparer
 
-	load     load.Meter // runs only on a node with peers
+	load     load.Meter
 	watchdog *diskhealth.Watchdog
 	stopping atomic.Bool   // set when the hand-over begins; beats report it
 	ready    chan struct{} // closed when the node serves

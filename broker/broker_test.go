@@ -260,12 +260,13 @@ func TestEncryptedBatches_I22(t *testing.T) {
 	shard := &pb.ShardRef{StreamId: s.Id}
 	request := [16]byte{1}
 	send := func() *pb.AppendResult {
-		batch := stream.NewEncryptedBatch(nil, stream.ShardID{Stream: stream.StreamID(shard.StreamId), Number: shard.Shard}, request, [16]byte{}, 0, 1, 2)
+		batch := stream.NewBatch(nil, stream.ShardID{Stream: stream.StreamID(shard.StreamId), Number: shard.Shard}, request, [16]byte{}, 0)
 		for i := range 2 {
 			batch = batch.AppendRecord(stream.Record{PartitionKey: []byte("k"), Data: []byte("secret"), Ordinal: uint16(7 + i)})
 		}
+		stream.FinishBatch(batch, 2)
 		r, err := b.Data().Append(t.Context(), &pb.AppendRequest{Batches: []*pb.ShardBatch{{
-			Shard: shard, Batch: batch.Encrypt(aead, 2), Repeat: true,
+			Shard: shard, Batch: batch.EncryptCopy(aead, 1), Repeat: true,
 		}}})
 		must(t, err)
 		return r.Results[0]

@@ -127,9 +127,6 @@ const lastEvents = 2
 // event has the cluster's time, and shows whether this broker may be cut off.
 func (s *clusterService) WatchMetadata(req *pb.WatchMetadataRequest, out grpc.ServerStreamingServer[pb.MetadataEvent]) error {
 	ctx := out.Context()
-	if err := refuseOldGateway(req); err != nil {
-		return err
-	}
 	defer s.older.track(ctx, req)()
 	ticker := time.NewTicker(heartbeat)
 	defer ticker.Stop()
@@ -152,6 +149,9 @@ func (s *clusterService) WatchMetadata(req *pb.WatchMetadataRequest, out grpc.Se
 	for {
 		var changed <-chan struct{}
 		if state, changed = s.meta.Watch(); state != seen {
+			if err := refuseOldGateway(req, state); err != nil {
+				return err
+			}
 			for _, e := range metadata.WatchDiff(req, seen, state) {
 				select {
 				case <-s.stopped:

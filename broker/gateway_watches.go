@@ -19,9 +19,9 @@ type gatewayWatches struct {
 	watches []*pb.GatewayWatch
 }
 
-// refuseOldGateway refuses the watch of a gateway that would misread the metadata. Operators' commands send no level.
-func refuseOldGateway(req *pb.WatchMetadataRequest) error {
-	if isOperator := req.GetWithDeleted(); isOperator || req.GetFeatureLevel() >= metadata.MinLevel {
+// refuseOldGateway refuses the watch of a gateway that could not read the cluster's metadata or batches. Operators' commands send no level.
+func refuseOldGateway(req *pb.WatchMetadataRequest, state *metadata.State) error {
+	if isOperator := req.GetWithDeleted(); isOperator || req.GetFeatureLevel() >= max(metadata.MinLevel, metadata.LevelOf(state.Brokers())) {
 		return nil
 	}
 	return stream.Errorf(stream.Invalid, "broker.WatchMetadata",

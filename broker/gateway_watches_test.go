@@ -15,7 +15,7 @@ func gatewayWatch() *pb.WatchMetadataRequest {
 func TestWatchOfAnOldGatewayIsRefused(t *testing.T) {
 	b := open(t, t.TempDir())
 	defer closeBroker(t, b)
-	for level, isRefused := range map[uint32]bool{0: true, metadata.MinLevel - 1: true, metadata.MinLevel: false} {
+	for level, isRefused := range map[uint32]bool{0: true, metadata.MinLevel: true, metadata.FeatureLevel: false} {
 		watch, err := b.Cluster().WatchMetadata(t.Context(), &pb.WatchMetadataRequest{FeatureLevel: level})
 		must(t, err)
 		if _, err := watch.Recv(); (err != nil) != isRefused || isRefused && !strings.Contains(err.Error(), "upgrade it") {

@@ -53,7 +53,7 @@ var metrics = []struct {
 	{"shardstream_disk_full", "1 while puts are refused because the free disk is below --disk-reserve, or inodes or a disk quota are exhausted.", prometheus.GaugeValue, func(s scrape) float64 { return float64(toInt(s.b.records.DiskFull())) }},
 	{"shardstream_damaged_ranges", "Ranges of stored records that failed their checksum and await `shardstream cluster recover`.", prometheus.GaugeValue, func(s scrape) float64 { return float64(len(s.b.records.Corruption())) }},
 	{"shardstream_shards_leading", "Shards that this node leads.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.b.host.Leading()) }},
-	{"shardstream_load_ratio", "This node's load in the last second. At 1 or more, the node is busy, and shard leaders move to brokers that have room. 0 on a lone node.", prometheus.GaugeValue, func(s scrape) float64 { return s.b.load.Ratio() }},
+	{"shardstream_load_ratio", "This node's load in the last second. At 1 or more, the node is busy, and shard leaders move to brokers that have room.", prometheus.GaugeValue, func(s scrape) float64 { return s.b.load.Ratio() }},
 	{"shardstream_groups_gathered", "On the raft leader: groups of brokers in which one broker leads all shards.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.leaders.GetGathered()) }},
 	{"shardstream_groups_spread", "On the raft leader: groups of brokers in which all brokers lead.", prometheus.GaugeValue, func(s scrape) float64 {
 		return float64(s.leaders.GetBusy() + s.leaders.GetCalming() + s.leaders.GetLarge())

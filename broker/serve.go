@@ -16,6 +16,7 @@ import (
 
 // serve starts the background goroutines and marks the node ready.
 func (b *Broker) serve(running context.Context) {
+	b.running.Go(func() { b.load.Run(running, b.cfg.load) })
 	trusted := running // ends if this node's metadata is wrong
 	if b.group != nil {
 		trusted = b.startPeerTasks(running)
@@ -38,7 +39,6 @@ func (b *Broker) startPeerTasks(running context.Context) context.Context {
 	trusted, distrust := context.WithCancel(running)
 	b.running.Go(func() { b.comparer.Run(running, distrust) })
 	b.running.Go(func() { b.session.Run(trusted) })
-	b.running.Go(func() { b.load.Run(running, b.cfg.load) })
 	if !b.cfg.KeepSlowBrokers {
 		b.startSlowDetection(trusted)
 	}

@@ -77,7 +77,7 @@ func newBroker(cfg Config, abort context.CancelCauseFunc, stop context.CancelFun
 	if cfg.wall != nil {
 		b.clock.Wall = cfg.wall
 	}
-	b.data = &shards.Data{Stopped: b.stopped, Usage: usage.NewTotals()}
+	b.data = &shards.Data{Stopped: b.stopped, Usage: usage.NewTotals(), Load: &b.load}
 	b.push = &shards.Replication{}
 	b.cluster = &clusterService{
 		stopped: b.stopped, tls: cfg.TLS, version: cfg.Version, startedMs: time.Now().UnixMilli(),

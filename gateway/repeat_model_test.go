@@ -460,10 +460,10 @@ func (d modelData) FindRepeat(ctx context.Context, in *pb.FindRepeatRequest, _ .
 	if err == nil && in.Retried {
 		out.Retried, err = leader.Retried()
 	} else if err == nil {
-		var b stream.Batch
-		if b, err = leader.FindRepeat([16]byte(in.RequestId), [16]byte(in.InvocationId), uint16(in.Attempt)); err == nil {
-			out.BaseOffset, out.ArrivalMs = uint64(b.Base()), b.Arrival()
-			for ordinal := range b.Ordinals() {
+		var found replica.Repeat
+		if found, err = leader.FindRepeat([16]byte(in.RequestId), [16]byte(in.InvocationId), uint16(in.Attempt)); err == nil {
+			out.BaseOffset, out.ArrivalMs = uint64(found.Base), found.Arrival
+			for _, ordinal := range found.Ordinals {
 				out.Ordinals = append(out.Ordinals, uint32(ordinal))
 			}
 		}

@@ -16,6 +16,8 @@ const (
 	MinLevel = 15
 	// FeatureChannelUpdates is the feature level that adds schema updates and redeliveries of channels.
 	FeatureChannelUpdates = 16
+	// FeatureMergedBatches is the feature level from which a batch may have the records of several requests.
+	FeatureMergedBatches = 16
 	// FeatureLevel is the feature level of this release.
 	FeatureLevel = FeatureChannelUpdates
 )

@@ -18,7 +18,8 @@ import (
 //	  8    4  CRC32C of bytes 12..length
 //	 12    1  version (1)
 //	 13    1  flags: 1 = records are encrypted (encrypted.go); 2 = S2, 4 = zstd (compressed.go);
-//	          8 = origins, or 16 = a promoted second extends the header (origin.go)
+//	          8 = origins, or 16 = a promoted second extends the header (origin.go);
+//	          32 = the records of several requests are merged (merged.go)
 //	 14    2  attempt of the SDK (amz-sdk-request), 0 if it sent none
 //	 16    8  stream id
 //	 24    4  shard number
@@ -63,8 +64,11 @@ const (
 	// FlagPromotedSecond marks a batch that clients have put into a promoted shard.
 	FlagPromotedSecond = 16
 
+	// FlagMerged marks a batch with the records of several requests.
+	FlagMerged = 32
+
 	// KnownFlags has the flags of a batch that this release can read.
-	KnownFlags = FlagEncrypted | uint32(S2|Zstd) | FlagOrigins | FlagPromotedSecond
+	KnownFlags = FlagEncrypted | uint32(S2|Zstd) | FlagOrigins | FlagPromotedSecond | FlagMerged
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -201,8 +205,10 @@ func (b Batch) Excerpt(from Offset, limit int) Batch {
 	case from == b.Base() && len(b) <= limit:
 		return slices.Clone(b)
 	}
-	fixed := b.fixedLen()
-	each := (b.headerLen() - fixed) / b.Count() // bytes of an origin
+	fixed, each := b.fixedLen(), 0
+	if b.HasOrigins() {
+		each = OriginSize
+	}
 	start, size, count := b.headerLen(), 0, 0
 	for o, r := range b.Records() {
 		if n := RecordHeaderSize + len(r.PartitionKey) + len(r.Data); o < from {
@@ -218,6 +224,7 @@ func (b Batch) Excerpt(from Offset, limit int) Batch {
 	}
 	origins := b[fixed+int(from-b.Base())*each:][:count*each]
 	part := slices.Concat(b[:fixed], origins, b[start:start+size])
+	part[13] &^= FlagMerged
 	FinishBatch(part, count)
 	part.Stamp(b.Epoch(), from, b.Arrival())
 	return part
@@ -308,6 +315,11 @@ func (b Batch) checkRecords() error {
 	}
 	if b.HasOrigins() && b.HasPromotedSecond() {
 		return fmt.Errorf("flags %#x with both origins and a renewed second", b[13])
+	}
+	if b.Merged() {
+		if err := b.checkSections(); err != nil {
+			return err
+		}
 	}
 	switch count, rest := b.Count(), len(b)-b.prefixLen(); {
 	case b.isPlain() && rest >= 0:

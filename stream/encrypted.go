@@ -4,7 +4,6 @@ import (
 	"crypto/cipher"
 	"crypto/rand"
 	"encoding/binary"
-	"fmt"
 	"slices"
 )
 
@@ -34,56 +33,23 @@ const (
 // EncryptedSize returns how many bytes encryption adds to a batch of count records.
 func EncryptedSize(count int) int { return 2*count + encryptedNonce + encryptedTag }
 
-// NewEncryptedBatch appends to dst the header of a batch of count records, and room
-// for their ordinals and the nonce. key is the number of the data key, not 0. The
-// caller adds the records with AppendRecord and then calls Encrypt. dst should have
-// length 0.
-func NewEncryptedBatch(dst []byte, shard ShardID, request, invocation [16]byte, attempt uint16, key uint32, count int) Batch {
-	b := NewBatch(dst, shard, request, invocation, attempt)
-	b[13] = FlagEncrypted
-	binary.LittleEndian.PutUint32(b[52:], key)
-	n := 2*count + encryptedNonce
-	return slices.Grow(b, n)[:len(b)+n]
-}
-
-// Encrypt encrypts the count records of a batch that NewEncryptedBatch began, and completes its
-// header. The AEAD must accept random 24-byte nonces and produce 16-byte tags. Encrypt works in
-// place if b has capacity for the tag.
-func (b Batch) Encrypt(aead cipher.AEAD, count int) Batch {
-	from := b.headerLen() + 2*count + encryptedNonce
-	rest := b[from:]
-	for i := range count {
-		r, n, ok := nextRecord(rest)
-		if !ok {
-			panic(fmt.Sprintf("stream: Encrypt found only %d of %d records", i, count))
-		}
-		binary.LittleEndian.PutUint16(b[b.headerLen()+2*i:], r.Ordinal)
-		rest = rest[n:]
-	}
-	binary.LittleEndian.PutUint32(b[48:], uint32(count))
-	return b.seal(aead)
-}
-
-// EncryptCopy returns an encrypted copy of a finished batch, which may be compressed.
+// EncryptCopy returns an encrypted copy of a finished batch, which may be compressed. key is the number of the data key, not 0.
+// The AEAD must accept random 24-byte nonces and produce 16-byte tags.
 func (b Batch) EncryptCopy(aead cipher.AEAD, key uint32) Batch {
 	out := append(make(Batch, 0, len(b)+EncryptedSize(b.Count())), b[:b.prefixLen()]...)
 	out[13] |= FlagEncrypted
 	binary.LittleEndian.PutUint32(out[52:], key)
-	out = append(out[:out.prefixLen()+encryptedNonce], b[b.prefixLen():]...)
-	if b.Compressed() {
-		return out.seal(aead)
+	if !b.Compressed() { // a compressed batch has its ordinals already
+		for ordinal := range b.Ordinals() {
+			out = binary.LittleEndian.AppendUint16(out, ordinal)
+		}
 	}
-	return out.Encrypt(aead, b.Count())
-}
-
-// seal chooses the nonce, encrypts what follows it, and writes the length.
-func (b Batch) seal(aead cipher.AEAD) Batch {
-	from := b.prefixLen() + encryptedNonce
-	nonce := b[from-encryptedNonce : from]
+	out = out[:len(out)+encryptedNonce]
+	nonce := out[len(out)-encryptedNonce:]
 	rand.Read(nonce) // never fails
-	b = aead.Seal(b[:from], nonce, b[from:], b.bound())
-	binary.LittleEndian.PutUint32(b[4:], uint32(len(b)))
-	return b
+	out = aead.Seal(out, nonce, b[b.prefixLen():], out.bound())
+	FinishBatch(out, b.Count())
+	return out
 }
 
 // Decrypt appends the decrypted batch to dst, which must not overlap b, and returns that batch. The

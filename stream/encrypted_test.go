@@ -27,11 +27,12 @@ func wideGCM(t interface{ Fatal(...any) }, key byte) cipher.AEAD {
 }
 
 func buildEncrypted(aead cipher.AEAD, shard ShardID, key uint32, records []Record) Batch {
-	b := NewEncryptedBatch(nil, shard, id(1), id(2), 3, key, len(records))
+	b := NewBatch(nil, shard, id(1), id(2), 3)
 	for _, r := range records {
 		b = b.AppendRecord(r)
 	}
-	return b.Encrypt(aead, len(records))
+	FinishBatch(b, len(records))
+	return b.EncryptCopy(aead, key)
 }
 
 func TestEncryptedBatchRoundTrip(t *testing.T) {

@@ -55,12 +55,10 @@ func NewMirroredBatch(shard ShardID, request [16]byte, base Offset, origins []Or
 	return b
 }
 
-// WithPromotedSecond adds a promoted second to a batch that NewBatch or NewEncryptedBatch has begun, before its first record.
+// WithPromotedSecond adds a promoted second to a batch that NewBatch has begun, before its first record.
 func (b Batch) WithPromotedSecond(second int64) Batch {
-	b = append(b, make([]byte, PromotedSecondSize)...) // what an encrypted batch has after its header is still unwritten
 	b[13] |= FlagPromotedSecond
-	binary.LittleEndian.PutUint64(b[BatchHeaderSize:], uint64(second))
-	return b
+	return binary.LittleEndian.AppendUint64(b, uint64(second))
 }
 
 // HasPromotedSecond reports whether the batch has a promoted second.
@@ -85,7 +83,7 @@ func (b Batch) WithoutOrigins() Batch {
 	return bare
 }
 
-// fixedLen returns the length of the header without its origins.
+// fixedLen returns the length of the header without its origins or sections.
 func (b Batch) fixedLen() int {
 	if b.HasPromotedSecond() {
 		return BatchHeaderSize + PromotedSecondSize
@@ -93,10 +91,13 @@ func (b Batch) fixedLen() int {
 	return BatchHeaderSize
 }
 
-// headerLen returns the length of the header with its origins.
+// headerLen returns the length of the header with its origins or sections.
 func (b Batch) headerLen() int {
-	if b.HasOrigins() {
+	switch {
+	case b.HasOrigins():
 		return BatchHeaderSize + OriginSize*b.Count()
+	case b.Merged():
+		return b.fixedLen() + sectionCountSize + sectionSize*b.Sections()
 	}
 	return b.fixedLen()
 }

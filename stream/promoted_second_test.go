@@ -25,7 +25,7 @@ func TestBatchKeepsItsPromotedSecondInEachForm_M6(t *testing.T) {
 	for name, b := range map[string]Batch{
 		"plain":                    plain,
 		"compressed":               compressed,
-		"encrypted":                fill(NewEncryptedBatch(nil, ShardID{1, 2}, [16]byte{}, [16]byte{}, 0, 1, count)).Encrypt(aead, count),
+		"encrypted":                plain.EncryptCopy(aead, 1),
 		"compressed and encrypted": compressed.EncryptCopy(aead, 1),
 	} {
 		b.Stamp(1, 10, 5000)

@@ -21,8 +21,8 @@ type OlderProgram struct {
 
 // What fails at the programs of the previous release once the upgrade is finished.
 const (
-	gatewayFailure = "it can't deliver a channel after a schema update or during a redelivery"
-	backupFailure  = "that release can't restore the new backups"
+	gatewayFailure = "it stops serving, because it can't read the new batches"
+	backupFailure  = "that release can't back up or restore the new batches"
 )
 
 func olderProgram(name string, level uint32, failure string) OlderProgram {
@@ -89,20 +89,15 @@ func (p OlderProgram) String() string {
 	return fmt.Sprintf("%s (release %s): %s", p.Name, p.Release, strings.Join(p.Failures, "; "))
 }
 
-// olderGateways reports the gateways that keep the level from rising, or that have joined after its rise.
+// olderGateways reports the gateways that keep the level from rising.
 func (x *examiner) olderGateways() {
-	const advice = "upgrade them; 'shardstream cluster upgrade status' shows what fails there"
-	names := func(level uint32) string {
-		var all []string
-		for _, g := range x.v.OlderGateways(level) {
-			all = append(all, g.Name)
-		}
-		return strings.Join(all, ", ")
-	}
 	u := UpgradeOf(x.v)
-	if late := names(u.Level); late != "" {
-		x.find(Note, advice, "these gateways run a release that lacks features of the cluster: %s", late)
-	} else if u.WaitsForGateways() {
-		x.find(Note, advice, "the upgrade waits for these gateways of an older release: %s", names(u.TargetLevel))
+	if !u.WaitsForGateways() {
+		return
 	}
+	var names []string
+	for _, g := range u.OlderGateways {
+		names = append(names, g.Name)
+	}
+	x.find(Note, "upgrade them", "the upgrade waits for these gateways of an older release: %s", strings.Join(names, ", "))
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"os"
 	"runtime"
+	"slices"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -17,7 +18,8 @@ import (
 
 // Meter measures the load once a second. The zero value is ready for use.
 type Meter struct {
-	latest atomic.Pointer[placement.Load]
+	latest       atomic.Pointer[placement.Load]
+	isShortOfCPU atomic.Bool
 }
 
 // A Sampler returns the load since its previous call.
@@ -37,6 +39,8 @@ func (m *Meter) Run(ctx context.Context, sample Sampler) {
 		if !load.Light() {
 			calmSince = time.Now()
 		}
+		half := float64(runtime.GOMAXPROCS(0)) / 2
+		m.isShortOfCPU.Store(slices.ContainsFunc(load.Seconds, func(s placement.LoadSample) bool { return s.Free < half }))
 		m.latest.Store(&placement.Load{Seconds: load.Seconds, Calm: time.Since(calmSince)})
 	}
 }
@@ -60,6 +64,9 @@ func (m *Meter) Ratio() float64 {
 	}
 	return 0
 }
+
+// IsShortOfCPU reports whether less than half of the process's cores were free in one of the last seconds.
+func (m *Meter) IsShortOfCPU() bool { return m.isShortOfCPU.Load() }
 
 func systemSampler() Sampler {
 	root := os.DirFS("/")

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"encoding/binary"
+	"iter"
 	"math"
 	"math/bits"
 	"slices"
@@ -51,13 +52,27 @@ func requestKey(id [16]byte) uint64 { return hashID(id) }
 // the slots.
 func invocationKey(id [16]byte) uint64 { return ^hashID(id) }
 
-func describe(b stream.Batch) remembered {
-	s := remembered{
-		request: b.RequestID(), invocation: b.InvocationID(), base: b.Base(), end: b.End(), arrival: b.Arrival(),
-		length: uint32(b.RecordBytes()), attempt: b.Attempt(),
+// describe yields an entry for each request whose records b has.
+func describe(b stream.Batch) iter.Seq[remembered] {
+	return func(yield func(remembered) bool) {
+		var s remembered
+		next, offset := 0, b.Base()
+		for ordinal := range b.Ordinals() {
+			if next == 0 || offset == s.end {
+				section := b.Section(next)
+				next++
+				s = remembered{
+					request: section.Request, invocation: section.Invocation, attempt: section.Attempt, length: uint32(section.RecordBytes),
+					base: offset, end: offset + stream.Offset(section.Count), arrival: b.Arrival(),
+				}
+			}
+			s.ordinals.add(ordinal, offset == s.base)
+			offset++
+			if offset == s.end && !yield(s) {
+				return
+			}
+		}
 	}
-	s.ordinals = ordinalsOf(b, b.Count())
-	return s
 }
 
 // ordinals summarises which records of a request a batch has.
@@ -66,14 +81,18 @@ type ordinals struct {
 	hash        uint32 // FNV-1a
 }
 
+func (o *ordinals) add(ordinal uint16, isFirst bool) {
+	if isFirst {
+		o.first, o.hash = ordinal, 2166136261
+	}
+	o.last, o.hash = ordinal, (o.hash^uint32(ordinal))*16777619
+}
+
 // ordinalsOf returns the summary of the first n records of b.
-func ordinalsOf(b stream.Batch, n int) ordinals {
-	o, i := ordinals{hash: 2166136261}, 0
-	for o.last = range b.Ordinals() {
-		if i == 0 {
-			o.first = o.last
-		}
-		o.hash = (o.hash ^ uint32(o.last)) * 16777619
+func ordinalsOf(b stream.Batch, n int) (o ordinals) {
+	i := 0
+	for ordinal := range b.Ordinals() {
+		o.add(ordinal, i == 0)
 		if i++; i >= n {
 			break
 		}
@@ -151,7 +170,27 @@ func beginsWith(b stream.Batch, n, bytes int) bool {
 }
 
 // add adds a batch that was appended to the log.
-func (t *dedupTable) add(b stream.Batch, now time.Duration) { t.push(describe(b), now) }
+func (t *dedupTable) add(b stream.Batch, now time.Duration) {
+	t.prefetchSections(b)
+	for s := range describe(b) {
+		t.push(s, now)
+	}
+}
+
+// mayRepeat reports whether any request in a merged batch is a retry, or has met another attempt in this shard.
+func (t *dedupTable) mayRepeat(b stream.Batch) bool {
+	t.prefetchSections(b)
+	for i := range b.Sections() {
+		s := b.Section(i)
+		_, isReplayed := t.at(requestKey(s.Request))
+		other, _ := t.at(invocationKey(s.Invocation))
+		_, isTakenOver := t.takeoverOf(s.Invocation)
+		if s.Attempt > 1 || isReplayed || other.attempt > 1 || isTakenOver {
+			return true
+		}
+	}
+	return false
+}
 
 // addRefusal notes that an SDK retry exceeded the shard's limits. The table stores the refusal as a
 // batch without records at the log's end.
@@ -302,23 +341,31 @@ func (t *dedupTable) findRequest(request, invocation [16]byte, attempt uint16) (
 	return remembered{}, false
 }
 
-// FindRepeat returns the batch that the shard has stored for a request. Kinds: NotLeader; NotFound
+// A Repeat describes the records that a shard has stored for a request.
+type Repeat struct {
+	Base     stream.Offset
+	Arrival  int64    // Unix ms
+	Ordinals []uint16 // the records' positions in the request
+}
+
+// FindRepeat returns the records that the shard has stored for a request. Kinds: NotLeader; NotFound
 // if there is none; Unavailable if that is not known before Restore has ended, or if the batch is
 // not committed yet; AlreadyExists if a later attempt has taken over the call; and those of the log.
-func (r *Replica) FindRepeat(request, invocation [16]byte, attempt uint16) (stream.Batch, error) {
+func (r *Replica) FindRepeat(request, invocation [16]byte, attempt uint16) (Repeat, error) {
 	const op = "replica.FindRepeat"
 	s, err := r.findCommitted(op, request, invocation, attempt)
 	if err != nil {
-		return nil, err
+		return Repeat{}, err
 	}
-	batches, err := r.log.Read(s.base, s.end, int(s.length))
+	batches, err := r.log.Read(s.base, r.log.End(), int(s.length)) // a merged batch ends after s.end
 	if err != nil {
-		return nil, err
+		return Repeat{}, err
 	}
-	if len(batches) == 0 || batches[0].Base() != s.base {
-		return nil, stream.Errorf(stream.NotFound, op, "the batch at offset %d has expired", s.base)
+	if len(batches) == 0 || batches[0].Base() > s.base {
+		return Repeat{}, stream.Errorf(stream.NotFound, op, "the batch at offset %d has expired", s.base)
 	}
-	return batches[0], nil
+	b := batches[0]
+	return Repeat{s.base, s.arrival, slices.Collect(b.Ordinals())[s.base-b.Base() : s.end-b.Base()]}, nil
 }
 
 // Retried returns the ids of the SDK invocations for which the shard has a retry's batch or takeover,
@@ -400,7 +447,7 @@ func (r *Replica) Restore() error {
 		}
 		for _, b := range batches {
 			if b.RequestID() != [16]byte{} || b.InvocationID() != [16]byte{} {
-				old = append(old, describe(b))
+				old = slices.AppendSeq(old, describe(b))
 			}
 			at, readUntil = b.End(), b.Arrival()
 		}

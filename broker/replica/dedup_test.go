@@ -42,11 +42,7 @@ func encrypted(b stream.Batch) stream.Batch {
 	if err != nil {
 		panic(err)
 	}
-	e := stream.NewEncryptedBatch(nil, b.Shard(), b.RequestID(), b.InvocationID(), b.Attempt(), 1, b.Count())
-	for _, r := range b.Records() {
-		e = e.AppendRecord(r)
-	}
-	e = e.Encrypt(aead, b.Count())
+	e := b.EncryptCopy(aead, 1)
 	e.Stamp(b.Epoch(), b.Base(), b.Arrival())
 	return e
 }

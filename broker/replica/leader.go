@@ -350,7 +350,7 @@ func errThrottled(op string, shard stream.ShardID, n int, b stream.Batch) error 
 //
 // Kinds: NotLeader; Throttled if too many bytes are uncommitted, or if the batch exceeds the
 // shard's limits (see Admitted); Unavailable if the shard accepts no records now, or if the batch
-// may be a repeat of a batch that Restore has not read yet; Gap if a batch with origins names another offset than
+// may be a repeat of a batch that Restore has not read yet, or if a merged batch meets limits or may contain a repeat; Gap if a batch with origins names another offset than
 // the log's end (M3); and those of the log.
 func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (stream.Offset, int64, error) {
 	const op = "replica.Append"
@@ -364,6 +364,9 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 	}
 	l := r.lead
 	now := r.env.Elapsed()
+	if b.Merged() && (o.Admit != nil || r.dedup.mayRepeat(b)) {
+		return 0, 0, stream.Errorf(stream.Unavailable, op, "shard %s must get the requests of a merged batch one by one", r.key.Shard)
+	}
 	switch first, records := r.dedup.find(b, o.Part); records {
 	case 0:
 	case b.Count():

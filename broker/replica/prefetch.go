@@ -53,9 +53,21 @@ func (t *dedupTable) prefetch(b stream.Batch) {
 	if len(b) < stream.BatchHeaderSize || len(t.slots) == 0 {
 		return
 	}
-	for key := range (&remembered{request: b.RequestID(), invocation: b.InvocationID()}).keys {
-		prefetch.First(t.slots[home(tagOf(key), t.slots):])
-	}
+	t.prefetchSlots(b.RequestID(), b.InvocationID())
 	last := *t.list.lastChunk()
 	prefetch.First(last[len(last):cap(last)])
+}
+
+// prefetchSections loads the slots for the further sections of a verified batch.
+func (t *dedupTable) prefetchSections(b stream.Batch) {
+	for i := 1; i < b.Sections() && len(t.slots) > 0; i++ {
+		s := b.Section(i)
+		t.prefetchSlots(s.Request, s.Invocation)
+	}
+}
+
+func (t *dedupTable) prefetchSlots(request, invocation [16]byte) {
+	for key := range (&remembered{request: request, invocation: invocation}).keys {
+		prefetch.First(t.slots[home(tagOf(key), t.slots):])
+	}
 }

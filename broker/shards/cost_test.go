@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"shardstream/broker/link"
+	"shardstream/broker/load"
 	"shardstream/broker/recordlog"
 	"shardstream/broker/replica"
 	"shardstream/metadata"
@@ -86,7 +87,7 @@ func TestTrimsThatSearchAreRare(t *testing.T) {
 func TestAppendAllocatesLittleForEachBatch(t *testing.T) {
 	const shards = 200
 	h := loneHost(t)
-	id, data := h.openStream(t, shards), &Data{Host: h}
+	id, data := h.openStream(t, shards), &Data{Host: h, Load: new(load.Meter)}
 	var requests []*pb.AppendRequest
 	for n := range 41 {
 		req := &pb.AppendRequest{}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"shardstream/broker/archive"
+	"shardstream/broker/load"
 	"shardstream/broker/replica"
 	"shardstream/internal/membudget"
 	"shardstream/internal/rpc"
@@ -28,8 +29,7 @@ type Data struct {
 	Queues  Queues
 	Leases  Leases
 	Usage   *usage.Totals
-
-	groups appendGroups
+	Load    *load.Meter
 }
 
 // Leases serves the calls for the lease store.
@@ -80,10 +80,6 @@ func (s *Data) Append(ctx context.Context, req *pb.AppendRequest) (*pb.AppendRes
 		}
 	}
 	began := time.Now()
-	if isScattered(req.Batches) {
-		s.groups.enter()
-		defer s.groups.leave()
-	}
 	refusal := s.Host.records.Admit(ctx, sizeOf(req.Batches)) // the only call here that blocks on a busy disk
 	s.submit(req.Batches, results, began, refusal, finish)
 	finish(nil)
@@ -99,7 +95,7 @@ func (s *Data) Append(ctx context.Context, req *pb.AppendRequest) (*pb.AppendRes
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	response := &pb.AppendResponse{Results: make([]*pb.AppendResult, len(results))}
+	response := &pb.AppendResponse{Results: make([]*pb.AppendResult, len(results)), ShortOfCpu: s.Load.IsShortOfCPU()}
 	for i := range results {
 		if r := &results[i]; r.ended() {
 			response.Results[i] = &r.AppendResult
@@ -280,6 +276,10 @@ func (s *Data) read(ctx context.Context, req *pb.ReadRequest, space *rpc.Space, 
 	if err != nil {
 		return replica.ReadResult{}, err
 	}
+	if isOlder := req.KnownFlags != 0 && req.KnownFlags&stream.FlagMerged == 0; isOlder && s.Host.meta.State().AllHave(metadata.FeatureMergedBatches) {
+		return replica.ReadResult{}, stream.Errorf(stream.Invalid, "broker.Read",
+			"this program's release is too old for the brokers: upgrade it to release %s", metadata.Releases[metadata.FeatureLevel])
+	}
 	limits := s.Host.Limits
 	if forQueue {
 		limits = nil // Q10
@@ -326,22 +326,22 @@ func (s *Data) FindRepeat(_ context.Context, req *pb.FindRepeatRequest) (*pb.Fin
 		}
 		return response, nil
 	}
-	b, err := s.findRepeat(req)
+	found, err := s.findRepeat(req)
 	if err != nil {
 		response.Error, response.Detail = pb.ErrorKind(stream.KindOf(err)), err.Error()
 		return response, nil
 	}
-	response.BaseOffset, response.ArrivalMs = uint64(b.Base()), b.Arrival()
-	for ordinal := range b.Ordinals() {
+	response.BaseOffset, response.ArrivalMs = uint64(found.Base), found.Arrival
+	for _, ordinal := range found.Ordinals {
 		response.Ordinals = append(response.Ordinals, uint32(ordinal))
 	}
 	return response, nil
 }
 
-func (s *Data) findRepeat(req *pb.FindRepeatRequest) (stream.Batch, error) {
+func (s *Data) findRepeat(req *pb.FindRepeatRequest) (replica.Repeat, error) {
 	var request, invocation [16]byte
 	if len(req.RequestId) != len(request) || len(req.InvocationId) != len(invocation) {
-		return nil, stream.Errorf(stream.Invalid, "broker.FindRepeat", "ids of %d and %d bytes", len(req.RequestId), len(req.InvocationId))
+		return replica.Repeat{}, stream.Errorf(stream.Invalid, "broker.FindRepeat", "ids of %d and %d bytes", len(req.RequestId), len(req.InvocationId))
 	}
 	copy(request[:], req.RequestId)
 	copy(invocation[:], req.InvocationId)
@@ -354,7 +354,7 @@ func (s *Data) findRepeat(req *pb.FindRepeatRequest) (stream.Batch, error) {
 		}
 	}
 	if err != nil {
-		return nil, err
+		return replica.Repeat{}, err
 	}
 	return h.FindRepeat(request, invocation, uint16(req.Attempt))
 }

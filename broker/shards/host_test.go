@@ -18,6 +18,7 @@ import (
 
 	"shardstream/broker/controller"
 	"shardstream/broker/link"
+	"shardstream/broker/load"
 	"shardstream/broker/recordlog"
 	"shardstream/broker/replica"
 	"shardstream/internal/rpc"
@@ -184,7 +185,7 @@ func TestMetadataIsFollowedWhileReportsWait(t *testing.T) {
 func TestClosedTailsLeaveNoWatches(t *testing.T) {
 	h := loneHost(t)
 	id := h.createStream(t, &pb.CreateStream{Name: "s", ShardCount: 1})
-	service := &Data{Host: h}
+	service := &Data{Host: h, Load: new(load.Meter)}
 	server, l := grpc.NewServer(rpc.ServerOptions()...), bufconn.Listen(1<<16)
 	pb.RegisterDataServer(server, service)
 	var serving sync.WaitGroup

@@ -20,13 +20,12 @@ func sized(t *testing.T, base stream.Offset, sizes ...int) (plain, encrypted str
 	must(t, err)
 	id := stream.ShardID{Stream: 1}
 	plain = stream.NewBatch(nil, id, [16]byte{}, [16]byte{}, 0)
-	encrypted = stream.NewEncryptedBatch(nil, id, [16]byte{}, [16]byte{}, 0, 1, len(sizes))
 	for _, size := range sizes {
 		r := stream.Record{PartitionKey: []byte("k"), Data: bytes.Repeat([]byte("d"), size-1)}
-		plain, encrypted = plain.AppendRecord(r), encrypted.AppendRecord(r)
+		plain = plain.AppendRecord(r)
 	}
 	stream.FinishBatch(plain, len(sizes))
-	encrypted = encrypted.Encrypt(aead, len(sizes))
+	encrypted = plain.EncryptCopy(aead, 1)
 	plain.Stamp(1, base, 0)
 	encrypted.Stamp(1, base, 0)
 	return plain, encrypted

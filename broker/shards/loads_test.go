@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"shardstream/broker/load"
 	"shardstream/placement/ondemand"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -17,7 +18,7 @@ import (
 // fails, the next report contains its loads. Repeats and writes to provisioned streams do not count.
 func TestLoadsAreReported(t *testing.T) {
 	h := loneHost(t)
-	data := (&Data{Host: h}).Client()
+	data := (&Data{Host: h, Load: new(load.Meter)}).Client()
 	provisioned := h.createStream(t, &pb.CreateStream{Name: "provisioned", ShardCount: 1})
 	clicks := h.createStream(t, &pb.CreateStream{Name: "clicks", ShardCount: ondemand.MinShards, Mode: pb.StreamMode_STREAM_MODE_ON_DEMAND})
 	put := func(id uint64, shard uint32, request [16]byte, texts ...string) {

@@ -194,10 +194,10 @@ func (l *log) LastArrival() int64 {
 	return 0
 }
 
-// at returns the batch that begins at an offset, nil if there is none.
-func (l *log) at(o stream.Offset) stream.Batch {
+// containing returns the batch that has an offset, or nil.
+func (l *log) containing(o stream.Offset) stream.Batch {
 	for _, b := range l.mem.batches {
-		if b.Base() == o {
+		if b.Base() <= o && o < b.End() {
 			return b
 		}
 	}

@@ -156,6 +156,8 @@ type request struct {
 	count       int
 	firstSentAt time.Duration
 	acked       bool
+	// firstAttempt is unstamped, and never sent on its own.
+	firstAttempt stream.Batch
 }
 
 // put sends a new or repeated request to a random replica.
@@ -170,7 +172,11 @@ func (w *world) put() {
 		return
 	}
 	if len(w.requests) == 0 || w.chance(70) {
-		w.putAt(n, r, func() {})
+		if w.values%4 == 3 {
+			w.putMerged(n, r)
+		} else {
+			w.putAt(n, r, func() {})
+		}
 		return
 	}
 	q := w.requests[len(w.requests)-1-w.rng.IntN(min(len(w.requests), 20))]
@@ -194,44 +200,72 @@ func (w *world) newID() (id [16]byte) {
 	return id
 }
 
-// putAt sends a new request to a replica, and calls acked when the request is acknowledged.
-func (w *world) putAt(n *node, r *replica.Replica, acked func()) {
+func (w *world) newRequest(shard stream.ShardID) *request {
 	w.values++
 	q := &request{
-		shard: r.Key().Shard, id: w.newID(), invocation: w.newID(), attempt: 1,
+		shard: shard, id: w.newID(), invocation: w.newID(), attempt: 1,
 		value: binary.LittleEndian.AppendUint64(nil, w.values), count: 1 + w.rng.IntN(2), firstSentAt: w.clock,
 	}
+	q.firstAttempt = q.batch()
 	w.requests = append(w.requests, q)
-	w.sendPut(n, r, q, false, acked)
+	return q
 }
 
-// sendPut sends one attempt of a request to a replica. again marks a retry by
-// the gateway.
-func (w *world) sendPut(n *node, r *replica.Replica, q *request, again bool, acked func()) {
+func (q *request) batch() stream.Batch {
 	b := stream.NewBatch(nil, q.shard, q.id, q.invocation, q.attempt)
 	for i := range q.count {
 		b = b.AppendRecord(stream.Record{PartitionKey: []byte("k"), Data: q.value, Ordinal: uint16(i)})
 	}
 	stream.FinishBatch(b, q.count)
-	log := n.logs[r.Key()]
+	return b
+}
+
+// putAt sends a new request to a replica, and calls acked when the request is acknowledged.
+func (w *world) putAt(n *node, r *replica.Replica, acked func()) {
+	w.sendPut(n, r, w.newRequest(r.Key().Shard), false, acked)
+}
+
+// putMerged sends a new request in one batch with another one. Sometimes that is a replayed or delayed first attempt.
+func (w *world) putMerged(n *node, r *replica.Replica) {
+	shard := r.Key().Shard
+	other := w.requests[len(w.requests)-1]
+	if other.shard == shard && w.clock-other.firstSentAt <= stream.RepeatWindow/2 && w.chance(30) {
+		w.readBack(r) // until then, a leader can't recognise a first attempt
+	} else {
+		other = w.newRequest(shard)
+	}
+	q := w.newRequest(shard)
+	w.sendBatch(n, r, stream.Merge(nil, []stream.Batch{q.firstAttempt, other.firstAttempt}), false, func() { q.acked = true })
+}
+
+// sendPut sends one attempt of a request to a replica. again marks a retry by
+// the gateway.
+func (w *world) sendPut(n *node, r *replica.Replica, q *request, again bool, acked func()) {
+	w.sendBatch(n, r, q.batch(), again, func() {
+		q.acked = true
+		acked()
+	})
+}
+
+func (w *world) sendBatch(n *node, r *replica.Replica, b stream.Batch, again bool, acked func()) {
+	log, values := n.logs[r.Key()], valuesOf(b)
 	var base stream.Offset
 	answered, committed := false, false
 	acknowledge := func() {
-		stored := log.at(base)
+		stored := log.containing(base)
 		if stored == nil {
 			if base < log.mem.start { // the record has expired
 				return
 			}
-			w.fail("I22: %s acknowledges value %x at offset %d, but has no batch there", n.id, q.value, base)
+			w.fail("I22: %s acknowledges value %x at offset %d, but has no batch there", n.id, values[0], base)
 		}
-		if !slices.Equal(valuesOf(stored), valuesOf(b)) {
+		if there := valuesOf(stored)[base-stored.Base():]; len(there) < len(values) || !slices.Equal(there[:len(values)], values) {
 			w.fail("I22: %s acknowledges a request at offset %d, but has another request there", n.id, base)
 		}
-		w.checkSeal(q.shard, stored)
+		w.checkSeal(b.Shard(), stored)
 		w.logf("%s acknowledges %d of %s", n.id, base, r.Key())
 		w.Counts.Acked++
-		q.acked = true
-		w.commitAt(q.shard, stored)
+		w.commitAt(b.Shard(), stored)
 		acked()
 	}
 	base, _, err := r.Append(b, replica.AppendOptions{Repeat: again}, func(err error) {
@@ -246,7 +280,7 @@ func (w *world) sendPut(n *node, r *replica.Replica, q *request, again bool, ack
 	if b.Epoch() == 0 {
 		w.Counts.Repeats++
 	}
-	w.logf("%s appends %d (value %x, attempt %d, again %v) to %s in epoch %d", n.id, base, q.value, q.attempt, again, r.Key(), b.Epoch())
+	w.logf("%s appends %d (values %x, attempt %d, again %v) to %s in epoch %d", n.id, base, values, b.Attempt(), again, r.Key(), b.Epoch())
 	if committed {
 		acknowledge()
 	}

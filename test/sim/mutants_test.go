@@ -125,6 +125,12 @@ var allMutants = []mutant{
 	{"followers-forget-requests", "followers remember which requests are in their logs (I22)", []mutants.Edit{
 		{followerFile, "\t\tr.dedup.add(b, r.env.Elapsed())\n", ""},
 	}},
+	{"merged-repeat", "a leader refuses a merged batch that may contain a repeat (I22)", []mutants.Edit{
+		{leaderFile, " || r.dedup.mayRepeat(b))", ")"},
+	}},
+	{"first-section-only", "replicas remember each request of a merged batch (I22)", []mutants.Edit{
+		{"broker/replica/dedup.go", "\t\tt.push(s, now)\n", "\t\tt.push(s, now)\n\t\tbreak\n"},
+	}},
 	{"repeat-before-restore", "a leader refuses repeats until Restore has ended (I22)", []mutants.Edit{
 		{leaderFile, "r.dedup.from > 0 && (o.Repeat || b.Attempt() > 1)", "false"},
 	}},

@@ -46,27 +46,49 @@ func (a *attempts) note(id uint64, size int, gained bool) {
 	s.pause.Store(max(0, s.pause.Load()) + int64(size)<<min(s.misses.Add(1)-1, maxDoublings) - int64(size))
 }
 
-// chooseCompression marks the groups to compress. It returns a pooled buffer for their plain batches, or nil.
-func (p *put) chooseCompression(id uint64, codec stream.Codec) []byte {
-	size := 0
-	for i := range p.groups {
-		g := &p.groups[i]
-		if g.compresses = p.shared.attempts.isDue(id, codec, g.size); g.compresses {
-			size += g.size + decodeSlack
-		}
-	}
-	if size == 0 {
-		return nil
-	}
-	return transport.GetBuffer(size)[:size]
+// An encoder turns the plain batches of a round into those to store. The zero value is ready for use.
+type encoder struct {
+	sections           []stream.Batch
+	merged, compressed []byte // pooled
 }
 
-// compress returns the batch to store for a plain batch, in new memory.
-func (p *put) compress(plain stream.Batch, codec stream.Codec) stream.Batch {
-	space := transport.GetBuffer(plain.CompressSpace())
-	defer transport.PutBuffer(space)
-	b := plain.Compress(space, codec)
-	p.shared.attempts.note(uint64(b.Shard().Stream), len(plain), b.Compressed())
+func (e *encoder) release() {
+	transport.PutBuffer(e.merged)
+	transport.PutBuffer(e.compressed)
+}
+
+// reserve returns a pooled buffer with room for size bytes, which replaces old.
+func reserve(old []byte, size int) []byte {
+	if cap(old) >= size {
+		return old
+	}
+	transport.PutBuffer(old)
+	return transport.GetBuffer(size)
+}
+
+// merge returns one plain batch with the records of all groups. It is valid until the next call.
+func (e *encoder) merge(groups []*putGroup) stream.Batch {
+	if len(groups) == 1 {
+		return groups[0].batch
+	}
+	e.sections = e.sections[:0]
+	size := 0
+	for _, g := range groups {
+		e.sections = append(e.sections, g.batch)
+		size += len(g.batch)
+	}
+	e.merged = reserve(e.merged, size)
+	return stream.Merge(e.merged, e.sections)
+}
+
+// seal compresses a batch if that gains, and encrypts it with the data key of p. The result is in new memory, because an
+// in-process broker keeps it.
+func (e *encoder) seal(b stream.Batch, codec stream.Codec, p *put) stream.Batch {
+	if id, size := uint64(b.Shard().Stream), len(b); p.shared.attempts.isDue(id, codec, size) {
+		e.compressed = reserve(e.compressed, b.CompressSpace())
+		b = b.Compress(e.compressed, codec)
+		p.shared.attempts.note(id, size, b.Compressed())
+	}
 	if p.key != nil {
 		return b.EncryptCopy(p.key, p.keyID)
 	}

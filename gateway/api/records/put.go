@@ -17,9 +17,8 @@ import (
 	"shardstream/stream"
 )
 
-// A put hashes its keys, routes its records, builds one batch per shard, and
-// calls Append once per node. It decodes the data from the body directly into
-// the batches.
+// A put hashes its keys, routes its records, and builds one batch per shard. It decodes the data from the body directly into
+// the batches. A round then sends them (round.go).
 
 // A put is retried at two levels. An SDK's call (put.invocation) has one or more attempts (put.attempt), and each is an
 // HTTP request with a put of its own. Within a put, the gateway retries in rounds; see put_send.go. A record is in one of
@@ -31,8 +30,8 @@ import (
 //   - Failed: fail has set done and the error, although a shard may have the record. If its shard closes while the put
 //     waits for other records, resumeRefused puts the record in doubt.
 //
-// The request's goroutine owns the put until recycle. The goroutines that send starts change only their own node's groups,
-// and end before send returns. A group lasts for one round, and its batch belongs to the broker once it is sent.
+// The request's goroutine owns the put until recycle, but lends it to the sender of a shared round (gather.go). The goroutines
+// that send starts change only their own node's groups, and end before send returns. A group lasts for one round.
 
 // putRecordState tracks one record of a put across attempts.
 type putRecordState struct {
@@ -84,14 +83,13 @@ type putGroup struct {
 	created int64
 	route   int // index in the stream's routes
 	count   int
-	size    int // batch size in bytes
-	batch   stream.Batch
+	size    int          // batch size in bytes
+	batch   stream.Batch // plain; part of put.plain
 	// repeat means that an earlier attempt sent some of the records. sent means
 	// that this attempt called Append. doubt means that the leader may have
 	// stored the batch despite an error.
 	repeat, sent, doubt bool
 	part                bool // the batch is the admitted part of a throttled batch
-	compresses          bool // build tries to compress the batch
 
 	kind     stream.Kind // the outcome; 0 means stored
 	detail   string
@@ -110,7 +108,8 @@ type put struct {
 
 	groups []putGroup
 	slots  []int32 // for each route, 1 + its index in groups, or 0
-	order  []int32 // indexes in groups, sorted by node
+	plain  []byte  // a pooled buffer for the groups' batches, from build until the round has encoded them
+	rounds int     // that the put has begun
 
 	// key and keyID are the data key that encrypts the records. They are nil and
 	// 0 for an unencrypted stream.
@@ -155,6 +154,7 @@ func (p *put) recycle() {
 	p.stored, p.storedBytes, p.failed, p.failure = 0, 0, 0, nil
 	p.key, p.keyID = nil, 0
 	p.doubt, p.asked, p.parts = false, p.asked[:0], 0
+	p.plain, p.rounds = nil, 0
 	p.places, p.dedupQuery, p.overtaken = p.places[:0], dedupQuery{}, false
 	puts.Put(p)
 }
@@ -332,31 +332,20 @@ func (p *put) decodes() bool {
 // decodeSlack is how many bytes the base64 decoder may write past the end of the data.
 const decodeSlack = 3
 
-// build builds each group's batch. It returns false if a record's data does not
-// decode.
-//
-// Every attempt allocates new batches, because an in-process broker may still
-// use the bytes of a canceled attempt. The new batches have the same ids, so
-// the leader recognises a repeat (I22).
-func (p *put) build(v *metadata.Stream, codec stream.Codec) bool {
-	space := p.chooseCompression(v.Id, codec)
-	if space != nil {
-		defer transport.PutBuffer(space)
+// build builds each group's plain batch in p.plain. It returns false if a record's data does not decode. The batches of
+// all rounds have the same ids, so the leader recognises a repeat (I22).
+func (p *put) build(v *metadata.Stream) bool {
+	total := 0
+	for i := range p.groups {
+		total += p.groups[i].size + decodeSlack
 	}
+	p.plain = transport.GetBuffer(total)
+	space := p.plain[:total]
 	for i := range p.groups {
 		g := &p.groups[i]
 		g.number, g.created = g.shard.Number, metadata.SecondOfPuts(g.shard)
-		id := stream.ShardID{Stream: stream.StreamID(v.Id), Number: g.number}
-		switch {
-		case g.compresses:
-			size := g.size + decodeSlack
-			g.batch, space = stream.NewBatch(space[:0:size], id, p.request, p.invocation, p.attempt), space[size:]
-		case p.key != nil:
-			size := g.size + stream.EncryptedSize(g.count)
-			g.batch = stream.NewEncryptedBatch(make([]byte, 0, size+decodeSlack), id, p.request, p.invocation, p.attempt, p.keyID, g.count)
-		default:
-			g.batch = stream.NewBatch(make([]byte, 0, g.size+decodeSlack), id, p.request, p.invocation, p.attempt)
-		}
+		id, size := stream.ShardID{Stream: stream.StreamID(v.Id), Number: g.number}, g.size+decodeSlack
+		g.batch, space = stream.NewBatch(space[:0:size], id, p.request, p.invocation, p.attempt), space[size:]
 		if g.shard.Promoted {
 			g.batch = g.batch.WithPromotedSecond(g.created)
 		}
@@ -376,15 +365,7 @@ func (p *put) build(v *metadata.Stream, codec stream.Codec) bool {
 		g.batch = grown
 	}
 	for i := range p.groups {
-		switch g := &p.groups[i]; {
-		case g.compresses:
-			stream.FinishBatch(g.batch, g.count)
-			g.batch = p.compress(g.batch, codec)
-		case p.key != nil:
-			g.batch = g.batch.Encrypt(p.key, g.count)
-		default:
-			stream.FinishBatch(g.batch, g.count)
-		}
+		stream.FinishBatch(p.groups[i].batch, p.groups[i].count)
 	}
 	return true
 }

@@ -266,9 +266,10 @@ func mayOrder(c *operation.Call, m *metadata.View, v *metadata.Stream, account, 
 
 // shared is the state that all puts of a gateway share.
 type shared struct {
-	retries  closedRetries
-	balances balances
-	attempts attempts
+	retries   closedRetries
+	balances  balances
+	attempts  attempts
+	gatherers gatherers
 }
 
 func Operations() operation.Table {

@@ -2,9 +2,6 @@ package records
 
 import (
 	"cmp"
-	"context"
-	"slices"
-	"sync"
 
 	"shardstream/gateway/api/operation"
 	"shardstream/gateway/cluster/leaders"
@@ -48,7 +45,7 @@ func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, acco
 		parts, again := p.parts, p.place(c, m, v, account)
 		if again == 0 && !p.overtaken {
 			var decoded bool
-			if again, decoded = round(c, p, m, v, account); !decoded {
+			if again, decoded = sendOnce(c, p, m, v, account); !decoded {
 				return false
 			}
 		}
@@ -77,17 +74,22 @@ func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, acco
 	}
 }
 
-// round sends the unfinished records once. It returns the reason to wait for another round, or 0.
-func round(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, account string) (again stream.Kind, decoded bool) {
+// sendOnce sends the unfinished records in one round. It returns the reason to wait for another round, or 0.
+func sendOnce(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, account string) (again stream.Kind, decoded bool) {
 	again = askParents(c, p, m, v)
 	if p.faults != nil {
 		p.injectFaults(c, v, account)
 	}
 	waiting, missing := p.route(v)
-	if !p.build(v, metadata.CodecOf(v.Stream, c.Config.Compression, p.key != nil)) {
+	if !p.build(v) {
 		return 0, false
 	}
-	send(c, p, m, v)
+	p.rounds++
+	if p.mayShareRound(m) {
+		p.shared.gatherers.of(v).share(p, v, func(puts []*put) bool { return send(c, m, v, puts) })
+	} else {
+		send(c, m, v, []*put{p})
+	}
 	again = longer(again, p.settle(c, v, account))
 	if waiting > 0 {
 		again = longer(again, stream.Unavailable)
@@ -126,98 +128,6 @@ func longer(a, b stream.Kind) stream.Kind {
 		return b
 	}
 	return a
-}
-
-// send calls Append once per node, in parallel, and records each group's
-// outcome.
-func send(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream) {
-	p.order = p.order[:0]
-	for i := range p.groups {
-		p.order = append(p.order, int32(i))
-	}
-	node := func(i int32) string { return p.groups[i].node }
-	slices.SortStableFunc(p.order, func(a, b int32) int { return cmp.Compare(node(a), node(b)) })
-	var wg sync.WaitGroup
-	for rest := p.order; len(rest) > 0; {
-		n := 1
-		for n < len(rest) && node(rest[n]) == node(rest[0]) {
-			n++
-		}
-		groups := rest[:n]
-		rest = rest[n:]
-		if len(rest) == 0 {
-			appendAt(c, m, v, p, groups)
-		} else {
-			wg.Go(func() { appendAt(c, m, v, p, groups) })
-		}
-	}
-	wg.Wait()
-}
-
-// appendAt sends groups that share a node in one Append, and records their
-// outcomes.
-func appendAt(c *operation.Call, m *metadata.View, v *metadata.Stream, p *put, groups []int32) {
-	fail := func(kind stream.Kind, detail string) {
-		for _, i := range groups {
-			p.groups[i].kind, p.groups[i].detail = kind, detail
-		}
-	}
-	node := p.groups[groups[0]].node
-	if node == "" {
-		fail(stream.Offline, "no leader")
-		return
-	}
-	data, err := c.Leaders.Broker(m, node)
-	if err != nil {
-		fail(operation.KindOf(err), err.Error())
-		return
-	}
-	request := &pb.AppendRequest{Batches: make([]*pb.ShardBatch, len(groups))}
-	batches, shards := make([]pb.ShardBatch, len(groups)), make([]pb.ShardRef, len(groups))
-	note := &leaders.NodeCall{Node: node, Stream: v, Shards: make([]uint32, len(groups))}
-	for n, i := range groups {
-		g := &p.groups[i]
-		shards[n].StreamId, shards[n].Shard = v.Id, g.number
-		batches[n].Shard, batches[n].Batch, batches[n].Repeat, batches[n].Part = &shards[n], g.batch, g.repeat, g.part
-		if p.key != nil && m.Broker(node).GetShardLimits() {
-			batches[n].Sizes = p.sizes(i)
-		}
-		g.sent, g.doubt = true, true
-		request.Batches[n] = &batches[n]
-		note.Shards[n] = g.number
-		g.batch = nil // the broker now owns the bytes
-	}
-	ctx, cancel := context.WithDeadline(c.Client, c.Deadline) // and not c.Context, which most puts never create
-	note.Cancel = cancel
-	c.Leaders.Begin(m, note)
-	response, err := data.Append(ctx, request)
-	err = c.Leaders.End(note, err)
-	if err == nil && len(response.Results) != len(groups) {
-		err = stream.Errorf(stream.Internal, "gateway.append", "%d results for %d batches", len(response.Results), len(groups))
-	}
-	if err != nil {
-		fail(operation.KindOf(err), err.Error())
-		return
-	}
-	for n, i := range groups {
-		g, r := &p.groups[i], response.Results[n]
-		g.kind, g.detail, g.admitted = stream.Kind(r.Error), r.Detail, int(r.Admitted)
-		// A leader returns Unavailable and Offline only before it appends. After
-		// any other error, the batch may be stored.
-		g.doubt = g.kind != stream.Unavailable && g.kind != stream.Offline
-		g.base, g.second = stream.Offset(r.BaseOffset), r.ArrivalMs/1000
-	}
-}
-
-// sizes returns the sizes of a group's records. The leader needs them for the
-// shard's limits, and cannot read them from an encrypted batch.
-func (p *put) sizes(group int32) (sizes []uint32) {
-	for i := range p.records {
-		if r := &p.records[i]; !r.done && r.group == group {
-			sizes = append(sizes, uint32(r.size()))
-		}
-	}
-	return sizes
 }
 
 // maxParts limits how often a put resends the admitted part of a batch. Other

@@ -754,7 +754,8 @@ func (x *AppendRequest) GetBatches() []*ShardBatch {
 
 type AppendResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Results       []*AppendResult        `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"` // in the order of the batches
+	Results       []*AppendResult        `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`                            // in the order of the batches
+	ShortOfCpu    bool                   `protobuf:"varint,2,opt,name=short_of_cpu,json=shortOfCpu,proto3" json:"short_of_cpu,omitempty"` // the broker asks for fewer and larger rounds
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -794,6 +795,13 @@ func (x *AppendResponse) GetResults() []*AppendResult {
 		return x.Results
 	}
 	return nil
+}
+
+func (x *AppendResponse) GetShortOfCpu() bool {
+	if x != nil {
+		return x.ShortOfCpu
+	}
+	return false
 }
 
 type AppendResult struct {
@@ -2751,9 +2759,11 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x04part\x18\x04 \x01(\bR\x04part\x12\x14\n" +
 	"\x05sizes\x18\x05 \x03(\rR\x05sizes\"E\n" +
 	"\rAppendRequest\x124\n" +
-	"\abatches\x18\x01 \x03(\v2\x1a.shardstream.v1.ShardBatchR\abatches\"H\n" +
+	"\abatches\x18\x01 \x03(\v2\x1a.shardstream.v1.ShardBatchR\abatches\"j\n" +
 	"\x0eAppendResponse\x126\n" +
-	"\aresults\x18\x01 \x03(\v2\x1c.shardstream.v1.AppendResultR\aresults\"\xb3\x01\n" +
+	"\aresults\x18\x01 \x03(\v2\x1c.shardstream.v1.AppendResultR\aresults\x12 \n" +
+	"\fshort_of_cpu\x18\x02 \x01(\bR\n" +
+	"shortOfCpu\"\xb3\x01\n" +
 	"\fAppendResult\x12/\n" +
 	"\x05error\x18\x01 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x1f\n" +

@@ -21,7 +21,7 @@ type OlderProgram struct {
 
 // What fails at the programs of the previous release once the upgrade is finished.
 const (
-	gatewayFailure = "it stops serving, because it can't read the new batches"
+	gatewayFailure = "it would stop serving, because it can't read the new batches"
 	backupFailure  = "that release can't back up or restore the new batches"
 )
 

@@ -112,7 +112,7 @@ func TestPreviousReleaseIsNamedInGatewaysAndBackups(t *testing.T) {
 	if _, stderr, status := proctest.Command(before, nil, "backup", location, "--broker", c.Addresses()); status != 0 {
 		t.Fatal(stderr)
 	}
-	const gateway = "(release 1.4.0): it stops serving"
+	const gateway = "(release 1.4.0): it would stop serving"
 	restart(t, c.Brokers[0], program)
 	c.Brokers[0].AwaitReady(t)
 	backup := location + " (release 1.4.0)"
@@ -122,13 +122,17 @@ func TestPreviousReleaseIsNamedInGatewaysAndBackups(t *testing.T) {
 	c.awaitFinding(t, "the upgrade waits for these gateways", "upgrade them")
 	awaitHealthyCluster(t, c.Brokers[0])
 
-	_, stderr, status := proctest.Command(program, nil, "cluster", "upgrade", "finish", "--yes", "--broker", c.Addresses())
-	if status != 0 || !strings.Contains(stderr, gateway) || !strings.Contains(stderr, backup) {
-		t.Errorf("finish has status %d: %s", status, stderr)
-	}
+	c.refused(t, gateway, "upgrade", "finish", "--yes")
+	l := startLoad(t, c.client(), stream, history.New(), 1)
+	l.History.AwaitMore(t, 10)
+	l.Stop()
+
+	c.gateway.Kill(t)
+	c.awaitUpgrade(t, "none in progress")
 	if _, stderr, status := proctest.Command(before, nil, "backup", location, "--broker", c.Addresses()); status == 0 || !strings.Contains(stderr, "too old for the brokers") {
 		t.Errorf("the previous release's backup has status %d: %s", status, stderr)
 	}
+	c.gateway.Start(t)
 	proctest.Eventually(t, func() error {
 		if log := c.gateway.Output(); !strings.Contains(log, "too old for the brokers") {
 			return fmt.Errorf("the old gateway has not been refused:\n%s", log)
@@ -137,8 +141,6 @@ func TestPreviousReleaseIsNamedInGatewaysAndBackups(t *testing.T) {
 	})
 	restart(t, c.gateway, program)
 	c.gateway.AwaitReady(t)
-	l := startLoad(t, c.client(), stream, history.New(), 1)
-	l.History.AwaitMore(t, 10)
 	c.verify(t, l)
 }
 

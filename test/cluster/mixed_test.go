@@ -281,10 +281,10 @@ func TestTwoReleases(t *testing.T) {
 			r.update(t, n, program)
 		}
 	}
-	r.finishBesideOlderGateway(t)
 	r.play(t, "all brokers updated")
-
 	r.compare(t)
+
+	r.upgradeLastGateway(t)
 	r.refusesOlder(t)
 	for _, p := range []*process{r.gateway, newer, r.Brokers[0], r.Brokers[1], r.Brokers[2]} {
 		p.Stop(t, syscall.SIGTERM)

@@ -54,7 +54,8 @@ func TestUpdateAndRollback(t *testing.T) {
 	update(program, c.Brokers[:2]...)
 	last := c.Brokers[2]
 	update(program, last)
-	c.finishBesideOlderGateway(t)
+	loads[0].Stop()
+	c.upgradeLastGateway(t)
 
 	for n, signal := range map[*broker]syscall.Signal{c.Brokers[0]: syscall.SIGKILL, last: syscall.SIGTERM} {
 		n.Signal(t, signal)
@@ -72,18 +73,19 @@ func TestUpdateAndRollback(t *testing.T) {
 
 	for _, l := range loads {
 		l.NoErrors(t)
-		c.verify(t, l) // through the old gateway
+		c.verify(t, l)
 	}
 	for _, p := range []*process{c.gateway, newer, c.Brokers[0], c.Brokers[1], last} {
 		p.Stop(t, syscall.SIGTERM)
 	}
 }
 
-// finishBesideOlderGateway requires that the level waits for a gateway, and then raises it anyway.
-func (c *cluster) finishBesideOlderGateway(t *testing.T) {
+// upgradeLastGateway requires that the level waits for the cluster's first gateway, and rises once that is upgraded.
+func (c *cluster) upgradeLastGateway(t *testing.T) {
 	t.Helper()
 	c.awaitUpgrade(t, "it finishes when the older gateways are upgraded")
-	c.repeat(t, "upgrade", "finish", "--yes")
+	restart(t, c.gateway, program)
+	c.gateway.AwaitReady(t)
 	c.awaitUpgrade(t, "update: none")
 }
 

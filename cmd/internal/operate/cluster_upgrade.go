@@ -95,8 +95,8 @@ type upgradeFinishCmd struct {
 
 func (upgradeFinishCmd) Help() string {
 	return `You can't undo this: the previous release no longer starts on the cluster's data. Make a backup first, which that
-release can restore. The command fails unless all brokers respond and run the new release. It warns about older gateways
-and backup jobs, but does not wait for them.
+release can restore. The command fails unless all brokers respond, and they and all connected gateways run the new release.
+It warns about older backup jobs, which fail afterwards.
 No broker restarts. You can leave --hold-upgrade set: it has no effect until the next upgrade.
 
 Examples:
@@ -109,7 +109,7 @@ func (c *upgradeFinishCmd) Run(e *cli.Env) (err error) {
 			err = errors.New("interrupted; 'shardstream cluster upgrade status' shows whether the upgrade is finished")
 		}
 	}()
-	u, err := c.look(e)
+	u, err := c.check(e)
 	if err == nil && len(u.Blockers) == 0 {
 		u, err = c.confirm(e, u)
 	}
@@ -125,7 +125,7 @@ func (c *upgradeFinishCmd) Run(e *cli.Env) (err error) {
 	return c.Change(e, c.JSON, finish, fmt.Sprintf("the update is finished: the cluster has metadata level %d", u.TargetLevel))
 }
 
-// confirm warns about older programs, and asks the user. It then checks the brokers again,
+// confirm warns about older backup jobs, and asks the user. It then checks the brokers again,
 // because one may be rolled back while the user decides.
 func (c *upgradeFinishCmd) confirm(e *cli.Env, u health.Upgrade) (health.Upgrade, error) {
 	for _, line := range u.OlderPrograms() {
@@ -138,5 +138,14 @@ func (c *upgradeFinishCmd) confirm(e *cli.Env, u health.Upgrade) (health.Upgrade
 	if err := c.Confirm(e, fmt.Sprintf(action, strings.Join(c.Broker, ","), u.TargetLevel), "yes"); err != nil {
 		return u, err
 	}
-	return c.look(e)
+	return c.check(e)
+}
+
+// check counts older gateways among the blockers, because brokers would refuse them afterwards.
+func (c *upgradeFinishCmd) check(e *cli.Env) (health.Upgrade, error) {
+	u, err := c.look(e)
+	for _, g := range u.OlderGateways {
+		u.Blockers = append(u.Blockers, "first upgrade the gateway "+g.String())
+	}
+	return u, err
 }

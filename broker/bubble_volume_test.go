@@ -184,8 +184,12 @@ func TestBubbleReturningBrokerOvertakesAnImport(t *testing.T) {
 			c.t.Logf("%s is in sync after %v, beside puts of %d bytes", name, time.Since(began), busy.bytes.Load()-putBefore)
 		}
 		await("quiet", 1)
-		if inSync("busy") > 0 {
-			c.t.Error("a busy shard was in sync before the quiet one")
+		state := c.state()
+		quietLeader := metadata.LeaderNode(state.Shard(state.StreamByName("quiet").Id, 0))
+		for _, s := range state.Shards(state.StreamByName("busy").Id) {
+			if metadata.LeaderNode(s) == quietLeader && len(s.InSync) == 3 { // other leaders send at the same time
+				c.t.Error("a leader has brought a busy shard in sync before its quiet one")
+			}
 		}
 		await("busy", 4)
 	})

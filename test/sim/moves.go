@@ -172,7 +172,7 @@ func (w *world) put() {
 		return
 	}
 	if len(w.requests) == 0 || w.chance(70) {
-		if w.values%4 == 3 {
+		if len(w.requests)%4 == 3 {
 			w.putMerged(n, r)
 		} else {
 			w.putAt(n, r, func() {})

@@ -202,7 +202,7 @@ func TestBubbleExchangeEndsAtOnce(t *testing.T) {
 		defer resume()
 		x.send(batchFor(shard, 3, strings.Repeat("x", 1000)))
 		x.send(slices.Repeat([]*pb.ShardBatch{{}}, 2000)...)
-		if f, err := x.Recv(); err == nil || !strings.Contains(err.Error(), "2000 batches") {
+		if f, err := x.Recv(); err == nil || !strings.Contains(err.Error(), "2000 calls") {
 			t.Fatalf("%v, %v", f, err)
 		}
 		time.Sleep(10 * time.Millisecond)

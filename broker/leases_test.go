@@ -13,7 +13,10 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/protobuf/proto"
 
+	"shardstream/broker/link"
+	"shardstream/internal/rpc"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -91,6 +94,60 @@ func TestBubbleLeasesSurviveCompactionAndFailover_L1_L2(t *testing.T) {
 		}
 		c.nodes[old].partition(true, true, false)
 		c.awaitHealthy()
+	})
+}
+
+// TestBubbleLeaseStream_L1_L2 checks that each call of a frame gets its own result, that no write is acknowledged
+// before its sync, and that results which together exceed the size of a message arrive.
+func TestBubbleLeaseStream_L1_L2(t *testing.T) {
+	inBubbleCluster(t, 1, func(c *bubbleCluster) {
+		c.awaitHealthy()
+		n := c.nodes[0]
+		brokers := []*Broker{n.broker()}
+		createLeaseTable(c.t, brokers)
+		leaseAt(c.t, brokers, putLease(1, 40_000))
+		conn, err := link.NewConns(c.net.dialer(bubbleClientMachine)).Open(rpc.AnyNode, n.machine+":7070")
+		must(c.t, err)
+		defer conn.Close()
+		ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
+		defer cancel()
+		calls, err := pb.NewAppendsClient(conn).Leases(ctx)
+		must(c.t, err)
+		results := map[uint64]*pb.LeaseResponse{}
+		receive := func() {
+			f, err := calls.Recv()
+			must(c.t, err)
+			for i, number := range f.Numbers {
+				results[number] = f.Results[i]
+			}
+		}
+		receive()
+
+		const reads = 100
+		scan, err := proto.Marshal(&pb.LeaseRequest{Call: &pb.LeaseRequest_Search{Search: &pb.SearchItems{Table: "app"}}})
+		must(c.t, err)
+		write, err := proto.Marshal(putLease(2, 1))
+		must(c.t, err)
+		resume := n.hangDisk()
+		defer resume()
+		must(c.t, calls.Send(&pb.LeaseFrame{Requests: [][]byte{write, []byte("rubbish")}}))
+		must(c.t, calls.Send(&pb.LeaseFrame{Requests: slices.Repeat([][]byte{scan}, reads)}))
+		receive()
+		if len(results) != 1 || stream.Kind(results[1].GetError()) != stream.Invalid || !results[1].NoEffect {
+			c.t.Fatalf("want only the refusal of the malformed request: %v", results)
+		}
+		resume()
+		for len(results) < 2+reads {
+			receive()
+		}
+		if !proto.Equal(results[0], &pb.LeaseResponse{}) {
+			c.t.Errorf("the write gets %v", results[0])
+		}
+		for number := range uint64(reads) {
+			if got := results[2+number].GetCount(); got != 2 {
+				c.t.Errorf("scan %d finds %d items", number, got)
+			}
+		}
 	})
 }
 

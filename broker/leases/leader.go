@@ -21,6 +21,8 @@ const (
 	// A caller may hold as much as stays free.
 	maxWaiting   = 32 << 20
 	callOverhead = 1 << 10
+	// maxWait stands for the deadline of a call, which a shared stream does not carry. It is below the gateway's default.
+	maxWait = 8 * time.Second
 
 	// An entry takes no more calls once they have reached one of these limits.
 	entryChanges = 256 << 10
@@ -45,7 +47,8 @@ type call struct {
 	ctx     context.Context
 	request *pb.LeaseRequest
 	size    int
-	done    chan<- *pb.LeaseResponse
+	arrived time.Time
+	done    func(*pb.LeaseResponse)
 }
 
 // caller has the waiting calls with one LeaseRequest.Caller. Callers take turns of at most one entry,
@@ -60,7 +63,7 @@ type caller struct {
 type result struct {
 	response *pb.LeaseResponse
 	changed  bool
-	done     chan<- *pb.LeaseResponse
+	done     func(*pb.LeaseResponse)
 }
 
 // clock is a *link.Clock. Both times are in Unix ms.
@@ -97,21 +100,19 @@ func newLeader(c ledger.Config, clock clock) *leader {
 	}
 }
 
-// submit begins a call. The channel gets the answer, unless ctx ends first.
-func (l *leader) submit(ctx context.Context, request *pb.LeaseRequest) <-chan *pb.LeaseResponse {
-	done := make(chan *pb.LeaseResponse, 1)
-	c := &call{ctx, request, callOverhead + proto.Size(request), done}
+// submit queues a call, or refuses it.
+func (l *leader) submit(c *call) {
 	l.callsMu.Lock()
 	defer l.callsMu.Unlock()
-	from, known := l.callers[request.Caller]
+	from, known := l.callers[c.request.Caller]
 	if !known {
-		from = &caller{name: request.Caller}
+		from = &caller{name: c.request.Caller}
 	}
 	switch {
 	case l.closed:
-		done <- failed(ledger.ErrNotLeader, true)
+		c.done(failed(ledger.ErrNotLeader, true))
 	case l.waitingBytes+from.bytes+c.size > maxWaiting:
-		done <- failed(errThrottled, true)
+		c.done(failed(errThrottled, true))
 	default:
 		if !known {
 			l.callers[from.name], l.turns = from, append(l.turns, from)
@@ -119,10 +120,9 @@ func (l *leader) submit(ctx context.Context, request *pb.LeaseRequest) <-chan *p
 		from.calls, from.bytes, l.waitingBytes = append(from.calls, c), from.bytes+c.size, l.waitingBytes+c.size
 		l.wake()
 	}
-	return done
 }
 
-// next removes and returns the next call that is not cancelled, or returns nil.
+// next removes and returns the next call, or returns nil. It refuses the calls whose callers have given up.
 func (l *leader) next() *call {
 	l.callsMu.Lock()
 	defer l.callsMu.Unlock()
@@ -136,9 +136,10 @@ func (l *leader) next() *call {
 		c := from.calls[0]
 		from.calls[0] = nil
 		from.calls, from.bytes, l.waitingBytes = from.calls[1:], from.bytes-c.size, l.waitingBytes-c.size
-		if c.ctx.Err() == nil {
+		if c.ctx.Err() == nil && time.Since(c.arrived) < maxWait {
 			return c
 		}
+		c.done(failed(errThrottled, true))
 	}
 	return nil
 }
@@ -159,7 +160,7 @@ func (l *leader) Close() {
 	l.closed = true
 	l.callsMu.Unlock()
 	for c := l.next(); c != nil; c = l.next() {
-		c.done <- failed(ledger.ErrNotLeader, true)
+		c.done(failed(ledger.ErrNotLeader, true))
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -188,12 +189,12 @@ func (l *leader) Step() (time.Duration, error) {
 			if err != nil {
 				r.response = failed(err, !r.changed)
 			}
-			r.done <- r.response
+			r.done(r.response)
 		}
 	})
 	if err != nil {
 		for _, r := range results {
-			r.done <- failed(err, true)
+			r.done(failed(err, true))
 		}
 	}
 	return idle, err // the commit wakes the leader

@@ -6,6 +6,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"shardstream/broker/ledger"
 	"shardstream/broker/replica"
@@ -73,6 +77,12 @@ func (r *rig) commit() {
 	r.pending = nil
 }
 
+func (r *rig) submit(ctx context.Context, request *pb.LeaseRequest) <-chan *pb.LeaseResponse {
+	done := make(chan *pb.LeaseResponse, 1)
+	r.leader.submit(&call{ctx, request, callOverhead + proto.Size(request), time.Now(), func(got *pb.LeaseResponse) { done <- got }})
+	return done
+}
+
 func (r *rig) call(request *pb.LeaseRequest) *pb.LeaseResponse {
 	done := r.submit(r.t.Context(), request)
 	for ; len(done) == 0; r.step() {
@@ -111,14 +121,23 @@ func TestOnlyAnAppendedWriteMayHaveAnEffect_L1(t *testing.T) {
 	}
 }
 
-func TestCancelledCallNeverRuns(t *testing.T) {
-	r := newRig(t)
-	ctx, cancel := context.WithCancel(t.Context())
-	r.submit(ctx, put(0, 1))
-	cancel()
-	if got := r.call(scan); got.Count != 0 || r.waitingBytes != 0 {
-		t.Errorf("%v; %d bytes wait", got, r.waitingBytes)
-	}
+func TestAbandonedCallNeverRuns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		late := r.submit(t.Context(), put(0, 1))
+		time.Sleep(maxWait)
+		ctx, cancel := context.WithCancel(t.Context())
+		canceled := r.submit(ctx, put(1, 1))
+		cancel()
+		if got := r.call(scan); got.Count != 0 || r.waitingBytes != 0 {
+			t.Errorf("%v; %d bytes wait", got, r.waitingBytes)
+		}
+		for _, got := range []*pb.LeaseResponse{<-late, <-canceled} {
+			if stream.Kind(got.Error) != stream.Throttled || !got.NoEffect {
+				t.Errorf("an abandoned call gets %v", got)
+			}
+		}
+	})
 }
 
 func TestCallsAreBoundedWithoutCommits_L3(t *testing.T) {

@@ -1,4 +1,4 @@
-// Package leases serves the lease store while this node leads its ledger. Package lease evaluates the
+// Package leases serves the lease store while this node leads its ledger. Package leasestore evaluates the
 // calls. This package orders them, and answers each one after the commit of a ledger entry, so a
 // deposed leader can't even answer a read (L1, L2).
 package leases
@@ -6,6 +6,9 @@ package leases
 import (
 	"context"
 	"log/slog"
+	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"shardstream/broker/ledger"
 	"shardstream/broker/link"
@@ -29,20 +32,30 @@ func New(host *shards.Host, control *link.Control, logger *slog.Logger) *Service
 // Run leads the store whenever the metadata assigns it to this node, until ctx ends.
 func (s *Service) Run(ctx context.Context) { s.leaders.Run(ctx) }
 
-// Lease runs a call. If ctx ends before the call has run, the call never runs. The store may keep
-// parts of req and of the response, so the caller must modify neither.
+// Submit begins a call whose request has an encoded size in bytes. It calls done once, and done must not wait.
+// If ctx ends before the call has run, the call never runs. The store may keep parts of req and of the
+// response, so the caller must modify neither.
 // Kinds in the response: NotLeader, NotFound, Offline, Unavailable, Throttled, DiskFull.
-func (s *Service) Lease(ctx context.Context, req *pb.LeaseRequest) (*pb.LeaseResponse, error) {
+func (s *Service) Submit(ctx context.Context, req *pb.LeaseRequest, size int, done func(*pb.LeaseResponse)) {
 	store := s.leaders.Control.Meta.State().StreamByName(metadata.LeaseLedger)
 	if store == nil { // the gateway's metadata may be newer
-		return failed(ledger.ErrNotLeader, true), nil
+		done(failed(ledger.ErrNotLeader, true))
+		return
 	}
 	l, err := s.leaders.Find(store.Id)
 	if err != nil {
-		return failed(err, true), nil
+		done(failed(err, true))
+		return
 	}
+	l.submit(&call{ctx, req, callOverhead + size, time.Now(), done})
+}
+
+// Lease is like Submit, but waits for the response.
+func (s *Service) Lease(ctx context.Context, req *pb.LeaseRequest) (*pb.LeaseResponse, error) {
+	done := make(chan *pb.LeaseResponse, 1)
+	s.Submit(ctx, req, proto.Size(req), func(r *pb.LeaseResponse) { done <- r })
 	select {
-	case response := <-l.submit(ctx, req):
+	case response := <-done:
 		return response, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()

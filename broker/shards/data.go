@@ -35,6 +35,7 @@ type Data struct {
 // Leases serves the calls for the lease store.
 type Leases interface {
 	Lease(context.Context, *pb.LeaseRequest) (*pb.LeaseResponse, error)
+	Submit(ctx context.Context, req *pb.LeaseRequest, size int, done func(*pb.LeaseResponse))
 }
 
 func (s *Data) Lease(ctx context.Context, req *pb.LeaseRequest) (*pb.LeaseResponse, error) {

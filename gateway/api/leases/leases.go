@@ -139,7 +139,11 @@ func (b budgets) render(c *operation.Call, r *dynamodb.Request, response *pb.Lea
 	case r.Lease.GetListTables():
 		response = ownTables(c, response.Tables)
 	}
-	return keep(c, r.AppendResponse(c.Out[:0], response, c.ARN("table", "")))
+	arnPrefix := ""
+	if len(response.Tables) > 0 {
+		arnPrefix = c.ARN("table", "")
+	}
+	return keep(c, r.AppendResponse(c.Out[:0], response, arnPrefix))
 }
 
 // busy returns the error for a request that gets no memory from the lease store's budgets.

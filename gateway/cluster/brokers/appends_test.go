@@ -4,6 +4,8 @@ import (
 	"context"
 	"net"
 	"runtime"
+	"slices"
+	"strings"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -36,23 +38,30 @@ func (e *exchanger) Exchange(calls grpc.BidiStreamingServer[pb.AppendFrame, pb.R
 	return nil
 }
 
-// openExchange returns a client of cluster "a" whose stream is open, and the stream's other end.
-func openExchange(t *testing.T) (*Pool, dataClient, brokerSide) {
+// dialExchanger starts a fake broker, and returns a client of cluster "a".
+func dialExchanger(t *testing.T, e *exchanger, appends pb.AppendsServer) (*Pool, dataClient) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
-	e, s := &exchanger{streams: make(chan brokerSide, 10)}, grpc.NewServer()
+	s := grpc.NewServer()
 	pb.RegisterDataServer(s, e)
-	pb.RegisterAppendsServer(s, e)
+	pb.RegisterAppendsServer(s, appends)
 	go s.Serve(l)
 	t.Cleanup(s.Stop)
 	p := newPool(t, Config{Seeds: []string{l.Addr().String()}})
 	p.use("a")
 	data, err := p.Data("", l.Addr().String())
 	must(t, err)
-	for data.(dataClient).appends.current() == nil {
+	return p, data.(dataClient)
+}
+
+// openExchange returns a client whose stream of batches is open, and the stream's other end.
+func openExchange(t *testing.T) (*Pool, dataClient, brokerSide) {
+	e := &exchanger{streams: make(chan brokerSide, 10)}
+	p, client := dialExchanger(t, e, e)
+	for client.appends.current(t.Context()) == nil {
 		runtime.Gosched()
 	}
-	return p, data.(dataClient), <-e.streams
+	return p, client, <-e.streams
 }
 
 type appended struct {
@@ -136,19 +145,65 @@ func TestCallsBesideTheStream(t *testing.T) {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}
-	check("large", t.Context(), smallBatch+1, smallBatch+1)
+	check("large", t.Context(), smallWrite+1, smallWrite+1)
 	check("two batches", t.Context(), 3, 1, 2)
 	check("traced", metadata.AppendToOutgoingContext(t.Context(), "traceparent", "x"), 1, 1)
 	p.use("b")
 	check("for another cluster", t.Context(), 1, 1)
 }
 
+func (e *exchanger) Lease(context.Context, *pb.LeaseRequest) (*pb.LeaseResponse, error) {
+	return &pb.LeaseResponse{Detail: "separate"}, nil
+}
+
+// leaseStreamer is an exchanger of a release that has the stream of lease calls.
+type leaseStreamer struct{ *exchanger }
+
+func (leaseStreamer) Leases(calls grpc.BidiStreamingServer[pb.LeaseFrame, pb.LeaseResultFrame]) error {
+	for next, results := uint64(0), new(pb.LeaseResultFrame); calls.Send(results) == nil; {
+		f, err := calls.Recv()
+		if err != nil {
+			return err
+		}
+		results = new(pb.LeaseResultFrame)
+		for range f.Requests {
+			results.Numbers, results.Results = append(results.Numbers, next), append(results.Results, &pb.LeaseResponse{Detail: "shared"})
+			next++
+		}
+	}
+	return nil
+}
+
+func TestSmallLeaseWritesShareAStreamIfTheBrokerHasOne(t *testing.T) {
+	write := func(items, size int) *pb.LeaseRequest {
+		writes := slices.Repeat([]*pb.WriteItem{{Table: strings.Repeat("x", size)}}, items)
+		return &pb.LeaseRequest{Call: &pb.LeaseRequest_Write{Write: &pb.WriteItems{Writes: writes}}}
+	}
+	e := new(exchanger)
+	for small, appends := range map[string]pb.AppendsServer{"separate": e, "shared": leaseStreamer{e}} {
+		p, client := dialExchanger(t, e, appends)
+		for settled := false; !settled; runtime.Gosched() {
+			client.leases.current(t.Context())
+			p.mu.Lock()
+			settled = client.leases.open != nil || !client.leases.running
+			p.mu.Unlock()
+		}
+		for request, want := range map[*pb.LeaseRequest]string{
+			write(1, 1): small, write(1, smallWrite): "separate", write(2, 1): "separate", {Call: &pb.LeaseRequest_Search{}}: "separate",
+		} {
+			if got, err := client.Lease(t.Context(), request); err != nil || got.Detail != want {
+				t.Errorf("%.60v: got %v and %v, want a %s call", request, got, err, want)
+			}
+		}
+	}
+}
+
 func TestAbandonedBatchIsNotSent(t *testing.T) {
-	x := &exchange{sent: make(map[uint64]*appendCall)}
+	x := &exchange[*pb.ShardBatch, *pb.AppendResult]{}
 	ctx, giveUp := context.WithCancel(t.Context())
 	x.wake = make(chan struct{}, 1)
 	go func() { <-x.wake; giveUp() }()
-	if _, err := x.call(ctx, &pb.ShardBatch{}); err == nil || len(x.take().Batches) > 0 {
+	if _, err := x.call(ctx, &pb.ShardBatch{}); err == nil || len(x.take()) > 0 {
 		t.Errorf("the batch is still queued after %v", err)
 	}
 }

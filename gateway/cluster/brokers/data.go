@@ -23,7 +23,8 @@ type dataConn struct {
 type dataClient struct {
 	pb.DataClient
 	live, replays pb.DataClient
-	appends       *appender
+	appends       *multiplexer[*pb.ShardBatch, *pb.AppendResult]
+	leases        *multiplexer[[]byte, *pb.LeaseResponse]
 	isRelayed     func() bool
 }
 
@@ -43,7 +44,8 @@ func (p *Pool) dialData(to rpc.Target) (*dataConn, error) {
 		DataClient: pb.NewDataClient(calls),
 		live:       watchedClient{pb.NewDataClient(live), liveActivity},
 		replays:    watchedClient{pb.NewDataClient(replays), replayActivity},
-		appends:    &appender{pool: p, conn: calls},
+		appends:    &multiplexer[*pb.ShardBatch, *pb.AppendResult]{pool: p, conn: calls, dial: openAppends},
+		leases:     &multiplexer[[]byte, *pb.LeaseResponse]{pool: p, conn: calls, dial: openLeases},
 		isRelayed:  func() bool { return p.isRelayed(to.Address) },
 	}
 	return &dataConn{calls: calls, all: all, client: client}, nil

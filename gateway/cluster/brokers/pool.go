@@ -64,7 +64,7 @@ type Pool struct {
 	zone      string
 	crossZone byteCounts
 
-	running sync.WaitGroup // goroutines of the appenders and pathfinders; they end with their connections and routes
+	running sync.WaitGroup // goroutines of the multiplexers and pathfinders; they end with their connections and routes
 
 	mu      sync.Mutex // protects all below
 	closed  bool

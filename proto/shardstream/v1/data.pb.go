@@ -188,6 +188,103 @@ func (x *ResultFrame) GetResults() []*AppendResult {
 	return nil
 }
 
+// LeaseFrame has independent calls. The calls of a stream have the numbers 0, 1, 2 and so on.
+type LeaseFrame struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Requests      [][]byte               `protobuf:"bytes,1,rep,name=requests,proto3" json:"requests,omitempty"` // encoded LeaseRequests, so that a malformed request fails alone
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeaseFrame) Reset() {
+	*x = LeaseFrame{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeaseFrame) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeaseFrame) ProtoMessage() {}
+
+func (x *LeaseFrame) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeaseFrame.ProtoReflect.Descriptor instead.
+func (*LeaseFrame) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *LeaseFrame) GetRequests() [][]byte {
+	if x != nil {
+		return x.Requests
+	}
+	return nil
+}
+
+type LeaseResultFrame struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Numbers       []uint64               `protobuf:"varint,1,rep,packed,name=numbers,proto3" json:"numbers,omitempty"` // of the calls, in any order
+	Results       []*LeaseResponse       `protobuf:"bytes,2,rep,name=results,proto3" json:"results,omitempty"`         // in the order of numbers
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeaseResultFrame) Reset() {
+	*x = LeaseResultFrame{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeaseResultFrame) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeaseResultFrame) ProtoMessage() {}
+
+func (x *LeaseResultFrame) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeaseResultFrame.ProtoReflect.Descriptor instead.
+func (*LeaseResultFrame) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *LeaseResultFrame) GetNumbers() []uint64 {
+	if x != nil {
+		return x.Numbers
+	}
+	return nil
+}
+
+func (x *LeaseResultFrame) GetResults() []*LeaseResponse {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
 type TrafficRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -196,7 +293,7 @@ type TrafficRequest struct {
 
 func (x *TrafficRequest) Reset() {
 	*x = TrafficRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[2]
+	mi := &file_shardstream_v1_data_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -208,7 +305,7 @@ func (x *TrafficRequest) String() string {
 func (*TrafficRequest) ProtoMessage() {}
 
 func (x *TrafficRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[2]
+	mi := &file_shardstream_v1_data_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -221,7 +318,7 @@ func (x *TrafficRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrafficRequest.ProtoReflect.Descriptor instead.
 func (*TrafficRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{2}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{4}
 }
 
 // TrafficResponse is a table with one row for each replica that has served clients. A replica's
@@ -241,7 +338,7 @@ type TrafficResponse struct {
 
 func (x *TrafficResponse) Reset() {
 	*x = TrafficResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[3]
+	mi := &file_shardstream_v1_data_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -253,7 +350,7 @@ func (x *TrafficResponse) String() string {
 func (*TrafficResponse) ProtoMessage() {}
 
 func (x *TrafficResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[3]
+	mi := &file_shardstream_v1_data_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -266,7 +363,7 @@ func (x *TrafficResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrafficResponse.ProtoReflect.Descriptor instead.
 func (*TrafficResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{3}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *TrafficResponse) GetIncarnation() uint64 {
@@ -313,7 +410,7 @@ type StoredRequest struct {
 
 func (x *StoredRequest) Reset() {
 	*x = StoredRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[4]
+	mi := &file_shardstream_v1_data_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -325,7 +422,7 @@ func (x *StoredRequest) String() string {
 func (*StoredRequest) ProtoMessage() {}
 
 func (x *StoredRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[4]
+	mi := &file_shardstream_v1_data_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -338,7 +435,7 @@ func (x *StoredRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredRequest.ProtoReflect.Descriptor instead.
 func (*StoredRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{4}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *StoredRequest) GetStreamIds() []uint64 {
@@ -357,7 +454,7 @@ type StoredResponse struct {
 
 func (x *StoredResponse) Reset() {
 	*x = StoredResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[5]
+	mi := &file_shardstream_v1_data_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -369,7 +466,7 @@ func (x *StoredResponse) String() string {
 func (*StoredResponse) ProtoMessage() {}
 
 func (x *StoredResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[5]
+	mi := &file_shardstream_v1_data_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -382,7 +479,7 @@ func (x *StoredResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredResponse.ProtoReflect.Descriptor instead.
 func (*StoredResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{5}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *StoredResponse) GetBytes() map[uint64]uint64 {
@@ -411,7 +508,7 @@ type FindRepeatRequest struct {
 
 func (x *FindRepeatRequest) Reset() {
 	*x = FindRepeatRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[6]
+	mi := &file_shardstream_v1_data_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -423,7 +520,7 @@ func (x *FindRepeatRequest) String() string {
 func (*FindRepeatRequest) ProtoMessage() {}
 
 func (x *FindRepeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[6]
+	mi := &file_shardstream_v1_data_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -436,7 +533,7 @@ func (x *FindRepeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRepeatRequest.ProtoReflect.Descriptor instead.
 func (*FindRepeatRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{6}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *FindRepeatRequest) GetShard() *ShardRef {
@@ -503,7 +600,7 @@ type FindRepeatResponse struct {
 
 func (x *FindRepeatResponse) Reset() {
 	*x = FindRepeatResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[7]
+	mi := &file_shardstream_v1_data_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -515,7 +612,7 @@ func (x *FindRepeatResponse) String() string {
 func (*FindRepeatResponse) ProtoMessage() {}
 
 func (x *FindRepeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[7]
+	mi := &file_shardstream_v1_data_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -528,7 +625,7 @@ func (x *FindRepeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRepeatResponse.ProtoReflect.Descriptor instead.
 func (*FindRepeatResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{7}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *FindRepeatResponse) GetError() ErrorKind {
@@ -583,7 +680,7 @@ type ShardRef struct {
 
 func (x *ShardRef) Reset() {
 	*x = ShardRef{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[8]
+	mi := &file_shardstream_v1_data_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -595,7 +692,7 @@ func (x *ShardRef) String() string {
 func (*ShardRef) ProtoMessage() {}
 
 func (x *ShardRef) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[8]
+	mi := &file_shardstream_v1_data_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -608,7 +705,7 @@ func (x *ShardRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardRef.ProtoReflect.Descriptor instead.
 func (*ShardRef) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ShardRef) GetStreamId() uint64 {
@@ -645,7 +742,7 @@ type ShardBatch struct {
 
 func (x *ShardBatch) Reset() {
 	*x = ShardBatch{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[9]
+	mi := &file_shardstream_v1_data_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -657,7 +754,7 @@ func (x *ShardBatch) String() string {
 func (*ShardBatch) ProtoMessage() {}
 
 func (x *ShardBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[9]
+	mi := &file_shardstream_v1_data_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -670,7 +767,7 @@ func (x *ShardBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardBatch.ProtoReflect.Descriptor instead.
 func (*ShardBatch) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ShardBatch) GetShard() *ShardRef {
@@ -717,7 +814,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[10]
+	mi := &file_shardstream_v1_data_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -729,7 +826,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[10]
+	mi := &file_shardstream_v1_data_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -742,7 +839,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AppendRequest) GetBatches() []*ShardBatch {
@@ -762,7 +859,7 @@ type AppendResponse struct {
 
 func (x *AppendResponse) Reset() {
 	*x = AppendResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[11]
+	mi := &file_shardstream_v1_data_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -774,7 +871,7 @@ func (x *AppendResponse) String() string {
 func (*AppendResponse) ProtoMessage() {}
 
 func (x *AppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[11]
+	mi := &file_shardstream_v1_data_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -787,7 +884,7 @@ func (x *AppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResponse.ProtoReflect.Descriptor instead.
 func (*AppendResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AppendResponse) GetResults() []*AppendResult {
@@ -819,7 +916,7 @@ type AppendResult struct {
 
 func (x *AppendResult) Reset() {
 	*x = AppendResult{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[12]
+	mi := &file_shardstream_v1_data_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -831,7 +928,7 @@ func (x *AppendResult) String() string {
 func (*AppendResult) ProtoMessage() {}
 
 func (x *AppendResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[12]
+	mi := &file_shardstream_v1_data_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -844,7 +941,7 @@ func (x *AppendResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResult.ProtoReflect.Descriptor instead.
 func (*AppendResult) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AppendResult) GetError() ErrorKind {
@@ -903,7 +1000,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[13]
+	mi := &file_shardstream_v1_data_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -915,7 +1012,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[13]
+	mi := &file_shardstream_v1_data_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -928,7 +1025,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReadRequest) GetShard() *ShardRef {
@@ -1030,7 +1127,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[14]
+	mi := &file_shardstream_v1_data_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1042,7 +1139,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[14]
+	mi := &file_shardstream_v1_data_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1055,7 +1152,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReadResponse) GetError() ErrorKind {
@@ -1144,7 +1241,7 @@ type Referral struct {
 
 func (x *Referral) Reset() {
 	*x = Referral{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[15]
+	mi := &file_shardstream_v1_data_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1156,7 +1253,7 @@ func (x *Referral) String() string {
 func (*Referral) ProtoMessage() {}
 
 func (x *Referral) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[15]
+	mi := &file_shardstream_v1_data_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1169,7 +1266,7 @@ func (x *Referral) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Referral.ProtoReflect.Descriptor instead.
 func (*Referral) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Referral) GetShard() *ShardRef {
@@ -1230,7 +1327,7 @@ type ReadReferralsRequest struct {
 
 func (x *ReadReferralsRequest) Reset() {
 	*x = ReadReferralsRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[16]
+	mi := &file_shardstream_v1_data_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1242,7 +1339,7 @@ func (x *ReadReferralsRequest) String() string {
 func (*ReadReferralsRequest) ProtoMessage() {}
 
 func (x *ReadReferralsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[16]
+	mi := &file_shardstream_v1_data_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1255,7 +1352,7 @@ func (x *ReadReferralsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadReferralsRequest.ProtoReflect.Descriptor instead.
 func (*ReadReferralsRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReadReferralsRequest) GetReferrals() []*Referral {
@@ -1274,7 +1371,7 @@ type ReadReferralsResponse struct {
 
 func (x *ReadReferralsResponse) Reset() {
 	*x = ReadReferralsResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[17]
+	mi := &file_shardstream_v1_data_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1286,7 +1383,7 @@ func (x *ReadReferralsResponse) String() string {
 func (*ReadReferralsResponse) ProtoMessage() {}
 
 func (x *ReadReferralsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[17]
+	mi := &file_shardstream_v1_data_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1299,7 +1396,7 @@ func (x *ReadReferralsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadReferralsResponse.ProtoReflect.Descriptor instead.
 func (*ReadReferralsResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReadReferralsResponse) GetResponses() []*ReadResponse {
@@ -1320,7 +1417,7 @@ type TailsRequest struct {
 
 func (x *TailsRequest) Reset() {
 	*x = TailsRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[18]
+	mi := &file_shardstream_v1_data_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1332,7 +1429,7 @@ func (x *TailsRequest) String() string {
 func (*TailsRequest) ProtoMessage() {}
 
 func (x *TailsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[18]
+	mi := &file_shardstream_v1_data_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1345,7 +1442,7 @@ func (x *TailsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailsRequest.ProtoReflect.Descriptor instead.
 func (*TailsRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TailsRequest) GetClosed() []uint64 {
@@ -1381,7 +1478,7 @@ type TailCredit struct {
 
 func (x *TailCredit) Reset() {
 	*x = TailCredit{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[19]
+	mi := &file_shardstream_v1_data_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1393,7 +1490,7 @@ func (x *TailCredit) String() string {
 func (*TailCredit) ProtoMessage() {}
 
 func (x *TailCredit) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[19]
+	mi := &file_shardstream_v1_data_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1406,7 +1503,7 @@ func (x *TailCredit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailCredit.ProtoReflect.Descriptor instead.
 func (*TailCredit) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TailCredit) GetReader() uint64 {
@@ -1439,7 +1536,7 @@ type TailsResponse struct {
 
 func (x *TailsResponse) Reset() {
 	*x = TailsResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[20]
+	mi := &file_shardstream_v1_data_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1451,7 +1548,7 @@ func (x *TailsResponse) String() string {
 func (*TailsResponse) ProtoMessage() {}
 
 func (x *TailsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[20]
+	mi := &file_shardstream_v1_data_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1464,7 +1561,7 @@ func (x *TailsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailsResponse.ProtoReflect.Descriptor instead.
 func (*TailsResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{20}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TailsResponse) GetDeliveries() []*TailDelivery {
@@ -1488,7 +1585,7 @@ type TailDelivery struct {
 
 func (x *TailDelivery) Reset() {
 	*x = TailDelivery{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[21]
+	mi := &file_shardstream_v1_data_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1500,7 +1597,7 @@ func (x *TailDelivery) String() string {
 func (*TailDelivery) ProtoMessage() {}
 
 func (x *TailDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[21]
+	mi := &file_shardstream_v1_data_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1513,7 +1610,7 @@ func (x *TailDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailDelivery.ProtoReflect.Descriptor instead.
 func (*TailDelivery) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{21}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TailDelivery) GetReaders() []uint64 {
@@ -1566,7 +1663,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[22]
+	mi := &file_shardstream_v1_data_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1578,7 +1675,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[22]
+	mi := &file_shardstream_v1_data_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1591,7 +1688,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{22}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TailRequest) GetShard() *ShardRef {
@@ -1656,7 +1753,7 @@ type Subscription struct {
 
 func (x *Subscription) Reset() {
 	*x = Subscription{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[23]
+	mi := &file_shardstream_v1_data_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1668,7 +1765,7 @@ func (x *Subscription) String() string {
 func (*Subscription) ProtoMessage() {}
 
 func (x *Subscription) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[23]
+	mi := &file_shardstream_v1_data_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1681,7 +1778,7 @@ func (x *Subscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscription.ProtoReflect.Descriptor instead.
 func (*Subscription) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{23}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Subscription) GetConsumer() string {
@@ -1739,7 +1836,7 @@ type TailEvent struct {
 
 func (x *TailEvent) Reset() {
 	*x = TailEvent{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[24]
+	mi := &file_shardstream_v1_data_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1751,7 +1848,7 @@ func (x *TailEvent) String() string {
 func (*TailEvent) ProtoMessage() {}
 
 func (x *TailEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[24]
+	mi := &file_shardstream_v1_data_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1764,7 +1861,7 @@ func (x *TailEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailEvent.ProtoReflect.Descriptor instead.
 func (*TailEvent) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{24}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TailEvent) GetBatches() [][]byte {
@@ -1837,7 +1934,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[25]
+	mi := &file_shardstream_v1_data_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1849,7 +1946,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[25]
+	mi := &file_shardstream_v1_data_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1862,7 +1959,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{25}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LocateRequest) GetShard() *ShardRef {
@@ -1920,7 +2017,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[26]
+	mi := &file_shardstream_v1_data_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1932,7 +2029,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[26]
+	mi := &file_shardstream_v1_data_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1945,7 +2042,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{26}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LocateResponse) GetError() ErrorKind {
@@ -1996,7 +2093,7 @@ type ProgressRequest struct {
 
 func (x *ProgressRequest) Reset() {
 	*x = ProgressRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[27]
+	mi := &file_shardstream_v1_data_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2008,7 +2105,7 @@ func (x *ProgressRequest) String() string {
 func (*ProgressRequest) ProtoMessage() {}
 
 func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[27]
+	mi := &file_shardstream_v1_data_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2021,7 +2118,7 @@ func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressRequest.ProtoReflect.Descriptor instead.
 func (*ProgressRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{27}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ProgressRequest) GetShards() []*ProgressQuery {
@@ -2068,7 +2165,7 @@ type ProgressQuery struct {
 
 func (x *ProgressQuery) Reset() {
 	*x = ProgressQuery{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[28]
+	mi := &file_shardstream_v1_data_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2080,7 +2177,7 @@ func (x *ProgressQuery) String() string {
 func (*ProgressQuery) ProtoMessage() {}
 
 func (x *ProgressQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[28]
+	mi := &file_shardstream_v1_data_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2093,7 +2190,7 @@ func (x *ProgressQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressQuery.ProtoReflect.Descriptor instead.
 func (*ProgressQuery) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{28}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ProgressQuery) GetShard() *ShardRef {
@@ -2183,7 +2280,7 @@ type ProgressResponse struct {
 
 func (x *ProgressResponse) Reset() {
 	*x = ProgressResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[29]
+	mi := &file_shardstream_v1_data_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2195,7 +2292,7 @@ func (x *ProgressResponse) String() string {
 func (*ProgressResponse) ProtoMessage() {}
 
 func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[29]
+	mi := &file_shardstream_v1_data_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2208,7 +2305,7 @@ func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressResponse.ProtoReflect.Descriptor instead.
 func (*ProgressResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{29}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ProgressResponse) GetShards() []*ShardProgress {
@@ -2244,7 +2341,7 @@ type ShardProgress struct {
 
 func (x *ShardProgress) Reset() {
 	*x = ShardProgress{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[30]
+	mi := &file_shardstream_v1_data_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2256,7 +2353,7 @@ func (x *ShardProgress) String() string {
 func (*ShardProgress) ProtoMessage() {}
 
 func (x *ShardProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[30]
+	mi := &file_shardstream_v1_data_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2269,7 +2366,7 @@ func (x *ShardProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardProgress.ProtoReflect.Descriptor instead.
 func (*ShardProgress) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{30}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ShardProgress) GetProblem() string {
@@ -2358,7 +2455,7 @@ type ReaderProgress struct {
 
 func (x *ReaderProgress) Reset() {
 	*x = ReaderProgress{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[31]
+	mi := &file_shardstream_v1_data_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2370,7 +2467,7 @@ func (x *ReaderProgress) String() string {
 func (*ReaderProgress) ProtoMessage() {}
 
 func (x *ReaderProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[31]
+	mi := &file_shardstream_v1_data_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2383,7 +2480,7 @@ func (x *ReaderProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReaderProgress.ProtoReflect.Descriptor instead.
 func (*ReaderProgress) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{31}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ReaderProgress) GetOffset() uint64 {
@@ -2479,7 +2576,7 @@ type FindStampRequest struct {
 
 func (x *FindStampRequest) Reset() {
 	*x = FindStampRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[32]
+	mi := &file_shardstream_v1_data_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2491,7 +2588,7 @@ func (x *FindStampRequest) String() string {
 func (*FindStampRequest) ProtoMessage() {}
 
 func (x *FindStampRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[32]
+	mi := &file_shardstream_v1_data_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2504,7 +2601,7 @@ func (x *FindStampRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindStampRequest.ProtoReflect.Descriptor instead.
 func (*FindStampRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{32}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *FindStampRequest) GetKey() string {
@@ -2524,7 +2621,7 @@ type FindStampResponse struct {
 
 func (x *FindStampResponse) Reset() {
 	*x = FindStampResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[33]
+	mi := &file_shardstream_v1_data_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2536,7 +2633,7 @@ func (x *FindStampResponse) String() string {
 func (*FindStampResponse) ProtoMessage() {}
 
 func (x *FindStampResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[33]
+	mi := &file_shardstream_v1_data_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2549,7 +2646,7 @@ func (x *FindStampResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindStampResponse.ProtoReflect.Descriptor instead.
 func (*FindStampResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{33}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FindStampResponse) GetLocation() string {
@@ -2577,7 +2674,7 @@ type CheckArchiveRequest struct {
 
 func (x *CheckArchiveRequest) Reset() {
 	*x = CheckArchiveRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[34]
+	mi := &file_shardstream_v1_data_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2589,7 +2686,7 @@ func (x *CheckArchiveRequest) String() string {
 func (*CheckArchiveRequest) ProtoMessage() {}
 
 func (x *CheckArchiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[34]
+	mi := &file_shardstream_v1_data_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2602,7 +2699,7 @@ func (x *CheckArchiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckArchiveRequest.ProtoReflect.Descriptor instead.
 func (*CheckArchiveRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{34}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CheckArchiveRequest) GetShard() *ShardRef {
@@ -2639,7 +2736,7 @@ type CheckArchiveResponse struct {
 
 func (x *CheckArchiveResponse) Reset() {
 	*x = CheckArchiveResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[35]
+	mi := &file_shardstream_v1_data_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2651,7 +2748,7 @@ func (x *CheckArchiveResponse) String() string {
 func (*CheckArchiveResponse) ProtoMessage() {}
 
 func (x *CheckArchiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[35]
+	mi := &file_shardstream_v1_data_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2664,7 +2761,7 @@ func (x *CheckArchiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckArchiveResponse.ProtoReflect.Descriptor instead.
 func (*CheckArchiveResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{35}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CheckArchiveResponse) GetError() ErrorKind {
@@ -2711,7 +2808,13 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\abatches\x18\x01 \x03(\v2\x1a.shardstream.v1.ShardBatchR\abatches\"_\n" +
 	"\vResultFrame\x12\x18\n" +
 	"\anumbers\x18\x01 \x03(\x04R\anumbers\x126\n" +
-	"\aresults\x18\x02 \x03(\v2\x1c.shardstream.v1.AppendResultR\aresults\"\x10\n" +
+	"\aresults\x18\x02 \x03(\v2\x1c.shardstream.v1.AppendResultR\aresults\"(\n" +
+	"\n" +
+	"LeaseFrame\x12\x1a\n" +
+	"\brequests\x18\x01 \x03(\fR\brequests\"e\n" +
+	"\x10LeaseResultFrame\x12\x18\n" +
+	"\anumbers\x18\x01 \x03(\x04R\anumbers\x127\n" +
+	"\aresults\x18\x02 \x03(\v2\x1d.shardstream.v1.LeaseResponseR\aresults\"\x10\n" +
 	"\x0eTrafficRequest\"\xa5\x01\n" +
 	"\x0fTrafficResponse\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x1d\n" +
@@ -2969,9 +3072,10 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\vReportUsage\x12\x1b.shardstream.v1.UsageReport\x1a#.shardstream.v1.ReportUsageResponse\x12P\n" +
 	"\tReadUsage\x12 .shardstream.v1.ReadUsageRequest\x1a!.shardstream.v1.ReadUsageResponse\x12P\n" +
 	"\tFindStamp\x12 .shardstream.v1.FindStampRequest\x1a!.shardstream.v1.FindStampResponse\x12Y\n" +
-	"\fCheckArchive\x12#.shardstream.v1.CheckArchiveRequest\x1a$.shardstream.v1.CheckArchiveResponse2S\n" +
+	"\fCheckArchive\x12#.shardstream.v1.CheckArchiveRequest\x1a$.shardstream.v1.CheckArchiveResponse2\x9f\x01\n" +
 	"\aAppends\x12H\n" +
-	"\bExchange\x12\x1b.shardstream.v1.AppendFrame\x1a\x1b.shardstream.v1.ResultFrame(\x010\x01B\xa8\x01\n" +
+	"\bExchange\x12\x1b.shardstream.v1.AppendFrame\x1a\x1b.shardstream.v1.ResultFrame(\x010\x01\x12J\n" +
+	"\x06Leases\x12\x1a.shardstream.v1.LeaseFrame\x1a .shardstream.v1.LeaseResultFrame(\x010\x01B\xa8\x01\n" +
 	"\x12com.shardstream.v1B\tDataProtoP\x01Z.shardstream/proto/shardstream/v1;shardstreamv1\xa2\x02\x03SXX\xaa\x02\x0eShardstream.V1\xca\x02\x0eShardstream\\V1\xe2\x02\x1aShardstream\\V1\\GPBMetadata\xea\x02\x0fShardstream::V1b\x06proto3"
 
 var (
@@ -2987,141 +3091,146 @@ func file_shardstream_v1_data_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_data_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardstream_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_shardstream_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_shardstream_v1_data_proto_goTypes = []any{
 	(Position)(0),                 // 0: shardstream.v1.Position
 	(*AppendFrame)(nil),           // 1: shardstream.v1.AppendFrame
 	(*ResultFrame)(nil),           // 2: shardstream.v1.ResultFrame
-	(*TrafficRequest)(nil),        // 3: shardstream.v1.TrafficRequest
-	(*TrafficResponse)(nil),       // 4: shardstream.v1.TrafficResponse
-	(*StoredRequest)(nil),         // 5: shardstream.v1.StoredRequest
-	(*StoredResponse)(nil),        // 6: shardstream.v1.StoredResponse
-	(*FindRepeatRequest)(nil),     // 7: shardstream.v1.FindRepeatRequest
-	(*FindRepeatResponse)(nil),    // 8: shardstream.v1.FindRepeatResponse
-	(*ShardRef)(nil),              // 9: shardstream.v1.ShardRef
-	(*ShardBatch)(nil),            // 10: shardstream.v1.ShardBatch
-	(*AppendRequest)(nil),         // 11: shardstream.v1.AppendRequest
-	(*AppendResponse)(nil),        // 12: shardstream.v1.AppendResponse
-	(*AppendResult)(nil),          // 13: shardstream.v1.AppendResult
-	(*ReadRequest)(nil),           // 14: shardstream.v1.ReadRequest
-	(*ReadResponse)(nil),          // 15: shardstream.v1.ReadResponse
-	(*Referral)(nil),              // 16: shardstream.v1.Referral
-	(*ReadReferralsRequest)(nil),  // 17: shardstream.v1.ReadReferralsRequest
-	(*ReadReferralsResponse)(nil), // 18: shardstream.v1.ReadReferralsResponse
-	(*TailsRequest)(nil),          // 19: shardstream.v1.TailsRequest
-	(*TailCredit)(nil),            // 20: shardstream.v1.TailCredit
-	(*TailsResponse)(nil),         // 21: shardstream.v1.TailsResponse
-	(*TailDelivery)(nil),          // 22: shardstream.v1.TailDelivery
-	(*TailRequest)(nil),           // 23: shardstream.v1.TailRequest
-	(*Subscription)(nil),          // 24: shardstream.v1.Subscription
-	(*TailEvent)(nil),             // 25: shardstream.v1.TailEvent
-	(*LocateRequest)(nil),         // 26: shardstream.v1.LocateRequest
-	(*LocateResponse)(nil),        // 27: shardstream.v1.LocateResponse
-	(*ProgressRequest)(nil),       // 28: shardstream.v1.ProgressRequest
-	(*ProgressQuery)(nil),         // 29: shardstream.v1.ProgressQuery
-	(*ProgressResponse)(nil),      // 30: shardstream.v1.ProgressResponse
-	(*ShardProgress)(nil),         // 31: shardstream.v1.ShardProgress
-	(*ReaderProgress)(nil),        // 32: shardstream.v1.ReaderProgress
-	(*FindStampRequest)(nil),      // 33: shardstream.v1.FindStampRequest
-	(*FindStampResponse)(nil),     // 34: shardstream.v1.FindStampResponse
-	(*CheckArchiveRequest)(nil),   // 35: shardstream.v1.CheckArchiveRequest
-	(*CheckArchiveResponse)(nil),  // 36: shardstream.v1.CheckArchiveResponse
-	nil,                           // 37: shardstream.v1.StoredResponse.BytesEntry
-	nil,                           // 38: shardstream.v1.ProgressQuery.CheckpointsEntry
-	(ErrorKind)(0),                // 39: shardstream.v1.ErrorKind
-	(*LostChunks)(nil),            // 40: shardstream.v1.LostChunks
-	(*ReceiveRequest)(nil),        // 41: shardstream.v1.ReceiveRequest
-	(*SettleRequest)(nil),         // 42: shardstream.v1.SettleRequest
-	(*BacklogRequest)(nil),        // 43: shardstream.v1.BacklogRequest
-	(*LeaseRequest)(nil),          // 44: shardstream.v1.LeaseRequest
-	(*UsageReport)(nil),           // 45: shardstream.v1.UsageReport
-	(*ReadUsageRequest)(nil),      // 46: shardstream.v1.ReadUsageRequest
-	(*ReceiveResponse)(nil),       // 47: shardstream.v1.ReceiveResponse
-	(*SettleResponse)(nil),        // 48: shardstream.v1.SettleResponse
-	(*BacklogResponse)(nil),       // 49: shardstream.v1.BacklogResponse
-	(*LeaseResponse)(nil),         // 50: shardstream.v1.LeaseResponse
-	(*ReportUsageResponse)(nil),   // 51: shardstream.v1.ReportUsageResponse
-	(*ReadUsageResponse)(nil),     // 52: shardstream.v1.ReadUsageResponse
+	(*LeaseFrame)(nil),            // 3: shardstream.v1.LeaseFrame
+	(*LeaseResultFrame)(nil),      // 4: shardstream.v1.LeaseResultFrame
+	(*TrafficRequest)(nil),        // 5: shardstream.v1.TrafficRequest
+	(*TrafficResponse)(nil),       // 6: shardstream.v1.TrafficResponse
+	(*StoredRequest)(nil),         // 7: shardstream.v1.StoredRequest
+	(*StoredResponse)(nil),        // 8: shardstream.v1.StoredResponse
+	(*FindRepeatRequest)(nil),     // 9: shardstream.v1.FindRepeatRequest
+	(*FindRepeatResponse)(nil),    // 10: shardstream.v1.FindRepeatResponse
+	(*ShardRef)(nil),              // 11: shardstream.v1.ShardRef
+	(*ShardBatch)(nil),            // 12: shardstream.v1.ShardBatch
+	(*AppendRequest)(nil),         // 13: shardstream.v1.AppendRequest
+	(*AppendResponse)(nil),        // 14: shardstream.v1.AppendResponse
+	(*AppendResult)(nil),          // 15: shardstream.v1.AppendResult
+	(*ReadRequest)(nil),           // 16: shardstream.v1.ReadRequest
+	(*ReadResponse)(nil),          // 17: shardstream.v1.ReadResponse
+	(*Referral)(nil),              // 18: shardstream.v1.Referral
+	(*ReadReferralsRequest)(nil),  // 19: shardstream.v1.ReadReferralsRequest
+	(*ReadReferralsResponse)(nil), // 20: shardstream.v1.ReadReferralsResponse
+	(*TailsRequest)(nil),          // 21: shardstream.v1.TailsRequest
+	(*TailCredit)(nil),            // 22: shardstream.v1.TailCredit
+	(*TailsResponse)(nil),         // 23: shardstream.v1.TailsResponse
+	(*TailDelivery)(nil),          // 24: shardstream.v1.TailDelivery
+	(*TailRequest)(nil),           // 25: shardstream.v1.TailRequest
+	(*Subscription)(nil),          // 26: shardstream.v1.Subscription
+	(*TailEvent)(nil),             // 27: shardstream.v1.TailEvent
+	(*LocateRequest)(nil),         // 28: shardstream.v1.LocateRequest
+	(*LocateResponse)(nil),        // 29: shardstream.v1.LocateResponse
+	(*ProgressRequest)(nil),       // 30: shardstream.v1.ProgressRequest
+	(*ProgressQuery)(nil),         // 31: shardstream.v1.ProgressQuery
+	(*ProgressResponse)(nil),      // 32: shardstream.v1.ProgressResponse
+	(*ShardProgress)(nil),         // 33: shardstream.v1.ShardProgress
+	(*ReaderProgress)(nil),        // 34: shardstream.v1.ReaderProgress
+	(*FindStampRequest)(nil),      // 35: shardstream.v1.FindStampRequest
+	(*FindStampResponse)(nil),     // 36: shardstream.v1.FindStampResponse
+	(*CheckArchiveRequest)(nil),   // 37: shardstream.v1.CheckArchiveRequest
+	(*CheckArchiveResponse)(nil),  // 38: shardstream.v1.CheckArchiveResponse
+	nil,                           // 39: shardstream.v1.StoredResponse.BytesEntry
+	nil,                           // 40: shardstream.v1.ProgressQuery.CheckpointsEntry
+	(*LeaseResponse)(nil),         // 41: shardstream.v1.LeaseResponse
+	(ErrorKind)(0),                // 42: shardstream.v1.ErrorKind
+	(*LostChunks)(nil),            // 43: shardstream.v1.LostChunks
+	(*ReceiveRequest)(nil),        // 44: shardstream.v1.ReceiveRequest
+	(*SettleRequest)(nil),         // 45: shardstream.v1.SettleRequest
+	(*BacklogRequest)(nil),        // 46: shardstream.v1.BacklogRequest
+	(*LeaseRequest)(nil),          // 47: shardstream.v1.LeaseRequest
+	(*UsageReport)(nil),           // 48: shardstream.v1.UsageReport
+	(*ReadUsageRequest)(nil),      // 49: shardstream.v1.ReadUsageRequest
+	(*ReceiveResponse)(nil),       // 50: shardstream.v1.ReceiveResponse
+	(*SettleResponse)(nil),        // 51: shardstream.v1.SettleResponse
+	(*BacklogResponse)(nil),       // 52: shardstream.v1.BacklogResponse
+	(*ReportUsageResponse)(nil),   // 53: shardstream.v1.ReportUsageResponse
+	(*ReadUsageResponse)(nil),     // 54: shardstream.v1.ReadUsageResponse
 }
 var file_shardstream_v1_data_proto_depIdxs = []int32{
-	10, // 0: shardstream.v1.AppendFrame.batches:type_name -> shardstream.v1.ShardBatch
-	13, // 1: shardstream.v1.ResultFrame.results:type_name -> shardstream.v1.AppendResult
-	37, // 2: shardstream.v1.StoredResponse.bytes:type_name -> shardstream.v1.StoredResponse.BytesEntry
-	9,  // 3: shardstream.v1.FindRepeatRequest.shard:type_name -> shardstream.v1.ShardRef
-	39, // 4: shardstream.v1.FindRepeatResponse.error:type_name -> shardstream.v1.ErrorKind
-	9,  // 5: shardstream.v1.ShardBatch.shard:type_name -> shardstream.v1.ShardRef
-	10, // 6: shardstream.v1.AppendRequest.batches:type_name -> shardstream.v1.ShardBatch
-	13, // 7: shardstream.v1.AppendResponse.results:type_name -> shardstream.v1.AppendResult
-	39, // 8: shardstream.v1.AppendResult.error:type_name -> shardstream.v1.ErrorKind
-	9,  // 9: shardstream.v1.ReadRequest.shard:type_name -> shardstream.v1.ShardRef
-	39, // 10: shardstream.v1.ReadResponse.error:type_name -> shardstream.v1.ErrorKind
-	16, // 11: shardstream.v1.ReadResponse.referral:type_name -> shardstream.v1.Referral
-	9,  // 12: shardstream.v1.Referral.shard:type_name -> shardstream.v1.ShardRef
-	16, // 13: shardstream.v1.ReadReferralsRequest.referrals:type_name -> shardstream.v1.Referral
-	15, // 14: shardstream.v1.ReadReferralsResponse.responses:type_name -> shardstream.v1.ReadResponse
-	20, // 15: shardstream.v1.TailsRequest.credits:type_name -> shardstream.v1.TailCredit
-	23, // 16: shardstream.v1.TailCredit.open:type_name -> shardstream.v1.TailRequest
-	22, // 17: shardstream.v1.TailsResponse.deliveries:type_name -> shardstream.v1.TailDelivery
-	25, // 18: shardstream.v1.TailDelivery.event:type_name -> shardstream.v1.TailEvent
-	39, // 19: shardstream.v1.TailDelivery.error:type_name -> shardstream.v1.ErrorKind
-	9,  // 20: shardstream.v1.TailRequest.shard:type_name -> shardstream.v1.ShardRef
-	24, // 21: shardstream.v1.TailRequest.subscription:type_name -> shardstream.v1.Subscription
-	16, // 22: shardstream.v1.TailEvent.referral:type_name -> shardstream.v1.Referral
-	9,  // 23: shardstream.v1.LocateRequest.shard:type_name -> shardstream.v1.ShardRef
-	0,  // 24: shardstream.v1.LocateRequest.position:type_name -> shardstream.v1.Position
-	39, // 25: shardstream.v1.LocateResponse.error:type_name -> shardstream.v1.ErrorKind
-	29, // 26: shardstream.v1.ProgressRequest.shards:type_name -> shardstream.v1.ProgressQuery
-	9,  // 27: shardstream.v1.ProgressQuery.shard:type_name -> shardstream.v1.ShardRef
-	38, // 28: shardstream.v1.ProgressQuery.checkpoints:type_name -> shardstream.v1.ProgressQuery.CheckpointsEntry
-	31, // 29: shardstream.v1.ProgressResponse.shards:type_name -> shardstream.v1.ShardProgress
-	32, // 30: shardstream.v1.ShardProgress.readers:type_name -> shardstream.v1.ReaderProgress
-	32, // 31: shardstream.v1.ShardProgress.subscriptions:type_name -> shardstream.v1.ReaderProgress
-	9,  // 32: shardstream.v1.CheckArchiveRequest.shard:type_name -> shardstream.v1.ShardRef
-	39, // 33: shardstream.v1.CheckArchiveResponse.error:type_name -> shardstream.v1.ErrorKind
-	40, // 34: shardstream.v1.CheckArchiveResponse.lost:type_name -> shardstream.v1.LostChunks
-	11, // 35: shardstream.v1.Data.Append:input_type -> shardstream.v1.AppendRequest
-	14, // 36: shardstream.v1.Data.Read:input_type -> shardstream.v1.ReadRequest
-	16, // 37: shardstream.v1.Data.ReadReferred:input_type -> shardstream.v1.Referral
-	17, // 38: shardstream.v1.Data.ReadReferrals:input_type -> shardstream.v1.ReadReferralsRequest
-	19, // 39: shardstream.v1.Data.Tails:input_type -> shardstream.v1.TailsRequest
-	26, // 40: shardstream.v1.Data.Locate:input_type -> shardstream.v1.LocateRequest
-	7,  // 41: shardstream.v1.Data.FindRepeat:input_type -> shardstream.v1.FindRepeatRequest
-	5,  // 42: shardstream.v1.Data.Stored:input_type -> shardstream.v1.StoredRequest
-	41, // 43: shardstream.v1.Data.Receive:input_type -> shardstream.v1.ReceiveRequest
-	42, // 44: shardstream.v1.Data.Settle:input_type -> shardstream.v1.SettleRequest
-	43, // 45: shardstream.v1.Data.Backlog:input_type -> shardstream.v1.BacklogRequest
-	44, // 46: shardstream.v1.Data.Lease:input_type -> shardstream.v1.LeaseRequest
-	28, // 47: shardstream.v1.Data.Progress:input_type -> shardstream.v1.ProgressRequest
-	3,  // 48: shardstream.v1.Data.Traffic:input_type -> shardstream.v1.TrafficRequest
-	45, // 49: shardstream.v1.Data.ReportUsage:input_type -> shardstream.v1.UsageReport
-	46, // 50: shardstream.v1.Data.ReadUsage:input_type -> shardstream.v1.ReadUsageRequest
-	33, // 51: shardstream.v1.Data.FindStamp:input_type -> shardstream.v1.FindStampRequest
-	35, // 52: shardstream.v1.Data.CheckArchive:input_type -> shardstream.v1.CheckArchiveRequest
-	1,  // 53: shardstream.v1.Appends.Exchange:input_type -> shardstream.v1.AppendFrame
-	12, // 54: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
-	15, // 55: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
-	15, // 56: shardstream.v1.Data.ReadReferred:output_type -> shardstream.v1.ReadResponse
-	18, // 57: shardstream.v1.Data.ReadReferrals:output_type -> shardstream.v1.ReadReferralsResponse
-	21, // 58: shardstream.v1.Data.Tails:output_type -> shardstream.v1.TailsResponse
-	27, // 59: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
-	8,  // 60: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
-	6,  // 61: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
-	47, // 62: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
-	48, // 63: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
-	49, // 64: shardstream.v1.Data.Backlog:output_type -> shardstream.v1.BacklogResponse
-	50, // 65: shardstream.v1.Data.Lease:output_type -> shardstream.v1.LeaseResponse
-	30, // 66: shardstream.v1.Data.Progress:output_type -> shardstream.v1.ProgressResponse
-	4,  // 67: shardstream.v1.Data.Traffic:output_type -> shardstream.v1.TrafficResponse
-	51, // 68: shardstream.v1.Data.ReportUsage:output_type -> shardstream.v1.ReportUsageResponse
-	52, // 69: shardstream.v1.Data.ReadUsage:output_type -> shardstream.v1.ReadUsageResponse
-	34, // 70: shardstream.v1.Data.FindStamp:output_type -> shardstream.v1.FindStampResponse
-	36, // 71: shardstream.v1.Data.CheckArchive:output_type -> shardstream.v1.CheckArchiveResponse
-	2,  // 72: shardstream.v1.Appends.Exchange:output_type -> shardstream.v1.ResultFrame
-	54, // [54:73] is the sub-list for method output_type
-	35, // [35:54] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	12, // 0: shardstream.v1.AppendFrame.batches:type_name -> shardstream.v1.ShardBatch
+	15, // 1: shardstream.v1.ResultFrame.results:type_name -> shardstream.v1.AppendResult
+	41, // 2: shardstream.v1.LeaseResultFrame.results:type_name -> shardstream.v1.LeaseResponse
+	39, // 3: shardstream.v1.StoredResponse.bytes:type_name -> shardstream.v1.StoredResponse.BytesEntry
+	11, // 4: shardstream.v1.FindRepeatRequest.shard:type_name -> shardstream.v1.ShardRef
+	42, // 5: shardstream.v1.FindRepeatResponse.error:type_name -> shardstream.v1.ErrorKind
+	11, // 6: shardstream.v1.ShardBatch.shard:type_name -> shardstream.v1.ShardRef
+	12, // 7: shardstream.v1.AppendRequest.batches:type_name -> shardstream.v1.ShardBatch
+	15, // 8: shardstream.v1.AppendResponse.results:type_name -> shardstream.v1.AppendResult
+	42, // 9: shardstream.v1.AppendResult.error:type_name -> shardstream.v1.ErrorKind
+	11, // 10: shardstream.v1.ReadRequest.shard:type_name -> shardstream.v1.ShardRef
+	42, // 11: shardstream.v1.ReadResponse.error:type_name -> shardstream.v1.ErrorKind
+	18, // 12: shardstream.v1.ReadResponse.referral:type_name -> shardstream.v1.Referral
+	11, // 13: shardstream.v1.Referral.shard:type_name -> shardstream.v1.ShardRef
+	18, // 14: shardstream.v1.ReadReferralsRequest.referrals:type_name -> shardstream.v1.Referral
+	17, // 15: shardstream.v1.ReadReferralsResponse.responses:type_name -> shardstream.v1.ReadResponse
+	22, // 16: shardstream.v1.TailsRequest.credits:type_name -> shardstream.v1.TailCredit
+	25, // 17: shardstream.v1.TailCredit.open:type_name -> shardstream.v1.TailRequest
+	24, // 18: shardstream.v1.TailsResponse.deliveries:type_name -> shardstream.v1.TailDelivery
+	27, // 19: shardstream.v1.TailDelivery.event:type_name -> shardstream.v1.TailEvent
+	42, // 20: shardstream.v1.TailDelivery.error:type_name -> shardstream.v1.ErrorKind
+	11, // 21: shardstream.v1.TailRequest.shard:type_name -> shardstream.v1.ShardRef
+	26, // 22: shardstream.v1.TailRequest.subscription:type_name -> shardstream.v1.Subscription
+	18, // 23: shardstream.v1.TailEvent.referral:type_name -> shardstream.v1.Referral
+	11, // 24: shardstream.v1.LocateRequest.shard:type_name -> shardstream.v1.ShardRef
+	0,  // 25: shardstream.v1.LocateRequest.position:type_name -> shardstream.v1.Position
+	42, // 26: shardstream.v1.LocateResponse.error:type_name -> shardstream.v1.ErrorKind
+	31, // 27: shardstream.v1.ProgressRequest.shards:type_name -> shardstream.v1.ProgressQuery
+	11, // 28: shardstream.v1.ProgressQuery.shard:type_name -> shardstream.v1.ShardRef
+	40, // 29: shardstream.v1.ProgressQuery.checkpoints:type_name -> shardstream.v1.ProgressQuery.CheckpointsEntry
+	33, // 30: shardstream.v1.ProgressResponse.shards:type_name -> shardstream.v1.ShardProgress
+	34, // 31: shardstream.v1.ShardProgress.readers:type_name -> shardstream.v1.ReaderProgress
+	34, // 32: shardstream.v1.ShardProgress.subscriptions:type_name -> shardstream.v1.ReaderProgress
+	11, // 33: shardstream.v1.CheckArchiveRequest.shard:type_name -> shardstream.v1.ShardRef
+	42, // 34: shardstream.v1.CheckArchiveResponse.error:type_name -> shardstream.v1.ErrorKind
+	43, // 35: shardstream.v1.CheckArchiveResponse.lost:type_name -> shardstream.v1.LostChunks
+	13, // 36: shardstream.v1.Data.Append:input_type -> shardstream.v1.AppendRequest
+	16, // 37: shardstream.v1.Data.Read:input_type -> shardstream.v1.ReadRequest
+	18, // 38: shardstream.v1.Data.ReadReferred:input_type -> shardstream.v1.Referral
+	19, // 39: shardstream.v1.Data.ReadReferrals:input_type -> shardstream.v1.ReadReferralsRequest
+	21, // 40: shardstream.v1.Data.Tails:input_type -> shardstream.v1.TailsRequest
+	28, // 41: shardstream.v1.Data.Locate:input_type -> shardstream.v1.LocateRequest
+	9,  // 42: shardstream.v1.Data.FindRepeat:input_type -> shardstream.v1.FindRepeatRequest
+	7,  // 43: shardstream.v1.Data.Stored:input_type -> shardstream.v1.StoredRequest
+	44, // 44: shardstream.v1.Data.Receive:input_type -> shardstream.v1.ReceiveRequest
+	45, // 45: shardstream.v1.Data.Settle:input_type -> shardstream.v1.SettleRequest
+	46, // 46: shardstream.v1.Data.Backlog:input_type -> shardstream.v1.BacklogRequest
+	47, // 47: shardstream.v1.Data.Lease:input_type -> shardstream.v1.LeaseRequest
+	30, // 48: shardstream.v1.Data.Progress:input_type -> shardstream.v1.ProgressRequest
+	5,  // 49: shardstream.v1.Data.Traffic:input_type -> shardstream.v1.TrafficRequest
+	48, // 50: shardstream.v1.Data.ReportUsage:input_type -> shardstream.v1.UsageReport
+	49, // 51: shardstream.v1.Data.ReadUsage:input_type -> shardstream.v1.ReadUsageRequest
+	35, // 52: shardstream.v1.Data.FindStamp:input_type -> shardstream.v1.FindStampRequest
+	37, // 53: shardstream.v1.Data.CheckArchive:input_type -> shardstream.v1.CheckArchiveRequest
+	1,  // 54: shardstream.v1.Appends.Exchange:input_type -> shardstream.v1.AppendFrame
+	3,  // 55: shardstream.v1.Appends.Leases:input_type -> shardstream.v1.LeaseFrame
+	14, // 56: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
+	17, // 57: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
+	17, // 58: shardstream.v1.Data.ReadReferred:output_type -> shardstream.v1.ReadResponse
+	20, // 59: shardstream.v1.Data.ReadReferrals:output_type -> shardstream.v1.ReadReferralsResponse
+	23, // 60: shardstream.v1.Data.Tails:output_type -> shardstream.v1.TailsResponse
+	29, // 61: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
+	10, // 62: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
+	8,  // 63: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
+	50, // 64: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
+	51, // 65: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
+	52, // 66: shardstream.v1.Data.Backlog:output_type -> shardstream.v1.BacklogResponse
+	41, // 67: shardstream.v1.Data.Lease:output_type -> shardstream.v1.LeaseResponse
+	32, // 68: shardstream.v1.Data.Progress:output_type -> shardstream.v1.ProgressResponse
+	6,  // 69: shardstream.v1.Data.Traffic:output_type -> shardstream.v1.TrafficResponse
+	53, // 70: shardstream.v1.Data.ReportUsage:output_type -> shardstream.v1.ReportUsageResponse
+	54, // 71: shardstream.v1.Data.ReadUsage:output_type -> shardstream.v1.ReadUsageResponse
+	36, // 72: shardstream.v1.Data.FindStamp:output_type -> shardstream.v1.FindStampResponse
+	38, // 73: shardstream.v1.Data.CheckArchive:output_type -> shardstream.v1.CheckArchiveResponse
+	2,  // 74: shardstream.v1.Appends.Exchange:output_type -> shardstream.v1.ResultFrame
+	4,  // 75: shardstream.v1.Appends.Leases:output_type -> shardstream.v1.LeaseResultFrame
+	56, // [56:76] is the sub-list for method output_type
+	36, // [36:56] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_data_proto_init() }
@@ -3140,7 +3249,7 @@ func file_shardstream_v1_data_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_data_proto_rawDesc), len(file_shardstream_v1_data_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   38,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -827,18 +827,21 @@ var Data_ServiceDesc = grpc.ServiceDesc{
 
 const (
 	Appends_Exchange_FullMethodName = "/shardstream.v1.Appends/Exchange"
+	Appends_Leases_FullMethodName   = "/shardstream.v1.Appends/Leases"
 )
 
 // AppendsClient is the client API for Appends service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Appends carries the small Append calls of a gateway over one stream, so that calls that arrive
-// together share their messages.
+// Appends carries the small writes of a gateway over streams, so that calls that arrive together
+// share their messages.
 type AppendsClient interface {
 	// Exchange answers each batch once, when it is committed or has failed. The broker's first
 	// message is empty, and means that it accepts batches.
 	Exchange(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendFrame, ResultFrame], error)
+	// Leases is like Exchange, for calls of Data.Lease.
+	Leases(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[LeaseFrame, LeaseResultFrame], error)
 }
 
 type appendsClient struct {
@@ -862,16 +865,31 @@ func (c *appendsClient) Exchange(ctx context.Context, opts ...grpc.CallOption) (
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Appends_ExchangeClient = grpc.BidiStreamingClient[AppendFrame, ResultFrame]
 
+func (c *appendsClient) Leases(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[LeaseFrame, LeaseResultFrame], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Appends_ServiceDesc.Streams[1], Appends_Leases_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[LeaseFrame, LeaseResultFrame]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Appends_LeasesClient = grpc.BidiStreamingClient[LeaseFrame, LeaseResultFrame]
+
 // AppendsServer is the server API for Appends service.
 // All implementations must embed UnimplementedAppendsServer
 // for forward compatibility.
 //
-// Appends carries the small Append calls of a gateway over one stream, so that calls that arrive
-// together share their messages.
+// Appends carries the small writes of a gateway over streams, so that calls that arrive together
+// share their messages.
 type AppendsServer interface {
 	// Exchange answers each batch once, when it is committed or has failed. The broker's first
 	// message is empty, and means that it accepts batches.
 	Exchange(grpc.BidiStreamingServer[AppendFrame, ResultFrame]) error
+	// Leases is like Exchange, for calls of Data.Lease.
+	Leases(grpc.BidiStreamingServer[LeaseFrame, LeaseResultFrame]) error
 	mustEmbedUnimplementedAppendsServer()
 }
 
@@ -884,6 +902,9 @@ type UnimplementedAppendsServer struct{}
 
 func (UnimplementedAppendsServer) Exchange(grpc.BidiStreamingServer[AppendFrame, ResultFrame]) error {
 	return status.Error(codes.Unimplemented, "method Exchange not implemented")
+}
+func (UnimplementedAppendsServer) Leases(grpc.BidiStreamingServer[LeaseFrame, LeaseResultFrame]) error {
+	return status.Error(codes.Unimplemented, "method Leases not implemented")
 }
 func (UnimplementedAppendsServer) mustEmbedUnimplementedAppendsServer() {}
 func (UnimplementedAppendsServer) testEmbeddedByValue()                 {}
@@ -913,6 +934,13 @@ func _Appends_Exchange_Handler(srv interface{}, stream grpc.ServerStream) error 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Appends_ExchangeServer = grpc.BidiStreamingServer[AppendFrame, ResultFrame]
 
+func _Appends_Leases_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(AppendsServer).Leases(&grpc.GenericServerStream[LeaseFrame, LeaseResultFrame]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Appends_LeasesServer = grpc.BidiStreamingServer[LeaseFrame, LeaseResultFrame]
+
 // Appends_ServiceDesc is the grpc.ServiceDesc for Appends service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -924,6 +952,12 @@ var Appends_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Exchange",
 			Handler:       _Appends_Exchange_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "Leases",
+			Handler:       _Appends_Leases_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
 		},

@@ -19,7 +19,10 @@ import (
 
 // renewalRates returns rates per second. The last is the default pace of KCL 3.
 func renewalRates() []int {
-	if *fewLeases {
+	switch {
+	case *oneRate > 0:
+		return []int{*oneRate}
+	case *fewLeases:
 		return []int{300}
 	}
 	return []int{0, 3000, 15_000}
@@ -51,7 +54,7 @@ func leaseRows(ctx context.Context, name string, s *deployment, _ bench.Queue) e
 			return err
 		}
 		failovers := []string{"-", "-"}
-		for i := 0; i < len(failovers) && s.replicated && err == nil; i++ {
+		for i := 0; i < len(failovers) && s.replicated && *oneRate == 0 && err == nil; i++ {
 			failovers[i], err = f.failover(ctx, s, rate, i == 1)
 		}
 		fmt.Printf("| %s | %s | %s | %d | %.0f%% | %s | %s | %s | %s | %s |\n", name, text.Count(rate), text.Count(int(float64(len(renewals.ms))/seconds)),

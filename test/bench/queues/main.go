@@ -31,6 +31,7 @@ var (
 	longPoll   = flag.Duration("long-poll", 20*time.Second, "time for each poll of the idle workers, in whole seconds up to 20s")
 	leases     = flag.Bool("leases", false, "measure the lease store instead, for -duration a row")
 	fewLeases  = flag.Bool("few-leases", false, "with -leases, use 1,000 leases instead of 50,000, and one rate")
+	oneRate    = flag.Int("rate", 0, "with -leases, offer only this many renewals per second, and measure no failover")
 	only       = flag.String("only", "", "measure only the systems whose names contain this text")
 )
 

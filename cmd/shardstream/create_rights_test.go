@@ -22,5 +22,6 @@ func TestCreateWithoutTheRightToDescribe(t *testing.T) {
 		answers[len(answers)-1] = denied
 		startScript(t, answers...).expect(t, line, exitFailure, "AccessDenied")
 	}
+	startScript(t, "200{}", denied).expect(t, "stream create made --retention 7d", exitFailure, "stream retention made 168h.*AccessDenied")
 	startScript(t, "200{}", denied).expect(t, "queue create q s --create-stream", exitFailure, "created only stream s: AccessDenied")
 }

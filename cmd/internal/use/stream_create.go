@@ -1,6 +1,8 @@
 package use
 
 import (
+	"fmt"
+
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
@@ -11,8 +13,9 @@ import (
 
 type streamCreateCmd struct {
 	streamFlags
-	Shards int32 `xor:"mode" placeholder:"N" want:"at least 1" help:"Create a provisioned stream with this many shards. Otherwise the stream is on demand."`
-	Auto   bool  `xor:"mode" help:"Spread records evenly over the shards. Records then need no partition key, and have no order."`
+	Shards    int32   `xor:"mode" placeholder:"N" want:"at least 1" help:"Create a provisioned stream with this many shards. Otherwise the stream is on demand."`
+	Auto      bool    `xor:"mode" help:"Spread records evenly over the shards. Records then need no partition key, and have no order."`
+	Retention *string `placeholder:"TIME" help:"How long to keep records, from 24h to 365d in whole hours (default: 24h)."`
 	cli.JSONFlag
 }
 
@@ -20,11 +23,17 @@ func (streamCreateCmd) Help() string {
 	return `Waits until the stream accepts records.
 
 Examples:
-  shardstream stream create orders --shards 8
+  shardstream stream create orders --shards 8 --retention 7d
   shardstream stream create logs --auto`
 }
 
-func (c *streamCreateCmd) Run(e *cli.Env) error {
+func (c *streamCreateCmd) Run(e *cli.Env) (err error) {
+	var hours int32
+	if c.Retention != nil {
+		if hours, err = parseRetention(*c.Retention); err != nil {
+			return cli.Usagef("--retention %q: %v", *c.Retention, err)
+		}
+	}
 	name, _ := control.ParseStreamARN(c.Name)
 	in := &kinesis.CreateStreamInput{StreamName: &name}
 	if c.Shards > 0 {
@@ -43,10 +52,17 @@ func (c *streamCreateCmd) Run(e *cli.Env) error {
 		return err
 	}
 	var s *sdk.Stream
-	if err := waitFor(e, "creating stream "+name, func() (err error) {
-		s, err = sdk.AwaitCreated(e.Ctx, client, name)
-		return err
-	}); err != nil {
+	err = waitFor(e, "creating stream "+name, func() (err error) {
+		if s, err = sdk.AwaitCreated(e.Ctx, client, name); err != nil || hours == 0 {
+			return err
+		}
+		return s.SetRetention(e.Ctx, hours) // CreateStream has no field for the retention
+	})
+	if err != nil && hours > 0 {
+		return fmt.Errorf("stream %s is created, but may keep records for only 24 hours: run 'shardstream stream retention %[1]s %dh'; "+
+			"the cause: %w", name, hours, err)
+	}
+	if err != nil {
 		if err := excuseDenied(e, "stream", err); err != nil {
 			return err
 		}

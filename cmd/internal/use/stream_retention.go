@@ -1,6 +1,7 @@
 package use
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -46,14 +47,22 @@ func (r retentionRow) String() string {
 	return line
 }
 
+// parseRetention returns a retention period in hours.
+func parseRetention(period string) (int32, error) {
+	keep, err := values.Duration(period)
+	if err != nil {
+		return 0, err
+	}
+	if keep%time.Hour != 0 || keep < 24*time.Hour || keep > 365*24*time.Hour {
+		return 0, errors.New("want whole hours from 24h to 365d")
+	}
+	return int32(keep / time.Hour), nil
+}
+
 func (c *streamRetentionCmd) Run(e *cli.Env) error {
-	keep, err := values.Duration(c.Time)
-	switch {
-	case c.Time == "":
-	case err != nil:
+	hours, err := parseRetention(c.Time)
+	if err != nil && c.Time != "" {
 		return cli.Usagef("%s: %v", c.Time, err)
-	case keep%time.Hour != 0 || keep < 24*time.Hour || keep > 365*24*time.Hour:
-		return cli.Usagef("%s: want whole hours from 24h to 365d", c.Time)
 	}
 	limit, err := c.limit()
 	if err != nil {
@@ -68,7 +77,7 @@ func (c *streamRetentionCmd) Run(e *cli.Env) error {
 	}
 	s, err := c.find(e)
 	if err == nil && c.Time != "" {
-		err = c.setHours(e, s, int32(keep/time.Hour))
+		err = c.setHours(e, s, hours)
 	}
 	if err != nil {
 		return err

@@ -5,7 +5,7 @@ import (
 )
 
 // commandLines run in this order, with three lines on stdin. "| head -1" compares only the first line, because the
-// others have measurements. "| true" compares only the exit status.
+// others have measurements or advice. "| true" compares only the exit status.
 const commandLines = `stream create orders --shards 2
 stream create orders --shards 2
 stream create bad/name
@@ -60,7 +60,7 @@ cluster drain absent
 backup backups | true
 restore backups --dry-run | true
 restore backups --backup absent
-stream delete orders --yes
+stream delete orders --yes | head -1
 stream delete absent --yes
 nonsense
 version --nonsense`

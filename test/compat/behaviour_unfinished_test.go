@@ -10,7 +10,7 @@ import (
 const continuingLines = `mirror status copy --wait | true
 mirror promote copy --yes | true
 put copy --key k --quiet
-stream delete source --yes
+stream delete source --yes | head -1
 mirror promote copy --force --yes | true
 put copy --key k --quiet
 put creating --key k --quiet

@@ -87,7 +87,10 @@ func (u adviceUser) manageStreams() {
 		u.run("stream fence old"+flags, 0)
 		u.follow(u.run("stream describe old"+flags, 0), "stream unfence", "old")
 	}
-	deleted := u.run("stream delete old --yes"+u.gateway+" >/dev/null", 0)
+	deleted := u.run("stream delete old --yes"+u.gateway, 0)
+	if strings.Count(deleted, "stream undelete") != 1 {
+		u.t.Errorf("want one suggestion in:\n%s", deleted)
+	}
 	u.follow(u.run("stream purge"+u.brokers, 2), "stream list", "old")
 	u.follow(u.follow(deleted, "stream undelete", "old"), "stream protect", "old")
 	u.follow(u.run("stream trim old --before 1s --yes"+u.gateway, 1), "stream unprotect", "old")

@@ -28,7 +28,7 @@ const successorProgress = 10 * time.Second
 // lostQuorum names the loss of what only the lost disks had.
 const lostQuorum = "quorum"
 
-// forceMajority is the first step of `cluster recover` if the metadata has lost its majority. It
+// forceMajority is the first step of `cluster recover` if the metadata has lost its quorum. It
 // returns when the surviving brokers serve in the recovered cluster.
 func (c *recoverCmd) forceMajority(e *cli.Env, id *mtls.Identity, m *health.QuorumLoss) error {
 	if len(m.Obstacles) > 0 {
@@ -101,7 +101,7 @@ func (c *recoverCmd) awaitSuccessor(ctx context.Context, progress io.Writer, id 
 }
 
 func printDisks(w io.Writer, m *health.QuorumLoss) error {
-	fmt.Fprint(w, "The metadata has lost its majority.\n\n")
+	fmt.Fprint(w, "The metadata has lost its quorum.\n\n")
 	table := cli.NewTable(w)
 	fmt.Fprintln(table, "  NODE\tDISK\tMETADATA AS OF")
 	for _, d := range m.Disks {

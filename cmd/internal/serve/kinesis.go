@@ -34,7 +34,7 @@ import (
 type gatewayFlags struct {
 	authFlags
 	deliveryFlags
-	AuditLog        string        `placeholder:"FILE|-|stream:NAME" help:"Write a JSON line for each control-plane operation and each refused request: to a file, to standard output (-), or to a stream of this cluster."`
+	AuditLog        string        `placeholder:"FILE|-|stream:NAME" help:"Write a JSON line for each control-plane operation, each refused request, and every 10 minutes for each identity that reads or writes a stream: to a file, to standard output (-), or to a stream of this cluster."`
 	KMSKeyring      string        `name:"kms-keyring" placeholder:"FILE" help:"Keys for StartStreamEncryption, in a file made by 'shardstream keyring'. Changes take effect within a second. All gateways need the same keys."`
 	KMSEndpoint     string        `name:"kms-endpoint" placeholder:"URL" help:"Use the keys of AWS KMS ('aws') or of a service with the same API at this URL, with the usual AWS credentials."`
 	KMSRegion       string        `name:"kms-region" placeholder:"REGION" help:"Region of AWS KMS (default: from the environment or the AWS profile)."`

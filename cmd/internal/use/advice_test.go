@@ -27,7 +27,6 @@ var indirectAdvice = map[string]string{
 	"mappingSkipCmd.choose":      "an error",
 	"mappingSkipCmd.skip":        "Printf",
 	"printReadiness":             "stderr",
-	"printUndelete":              "Advice, or stderr",
 	"putPreview.add":             "stderr",
 	"purgeLosses":                "an error",
 	"queueRow.setBacklog":        "stderr, or queueDetails.print",

@@ -63,20 +63,9 @@ func (c *streamDeleteCmd) Run(e *cli.Env) error {
 	return c.Print(e, map[string]any{"name": name, "arn": *s.StreamARN, "status": "DELETED"}, func(w io.Writer) {
 		fmt.Fprintf(w, "deleted stream %s%s\n", name, mappings)
 		if c.Endpoint != "aws" {
-			printUndelete(e, w, name)
+			cli.Advisef(w, "If the cluster keeps deleted streams (--keep-deleted), an operator can undo this: shardstream stream undelete %s\n", name)
 		}
 	})
-}
-
-// printUndelete suggests how to undo a deletion. Scripts may compare this result, so they get the cluster's flags on stderr.
-func printUndelete(e *cli.Env, w io.Writer, name string) {
-	command := "shardstream stream undelete " + name
-	if text.IsTerminal(e.Stdout) {
-		command = e.Advice(command)
-	} else if e.Advice(command) != command {
-		fmt.Fprintln(e.Stderr, "note: to undo the deletion, name this cluster:", command)
-	}
-	fmt.Fprintln(w, "If the cluster keeps deleted streams (--keep-deleted), an operator can undo this:", command)
 }
 
 // andMappings continues a sentence about a stream with the functions of its mappings. It returns "" if there are none.

@@ -152,7 +152,7 @@ func (d *Directory) CheckServers(ctx context.Context) error {
 		}
 		if err != nil {
 			d.Warnings.add("a %s can't start with its bundle alone: %v. Correct the bundle, unless the machines' own files or "+
-				"environment variables fix this: see docs/reference/bundles.md", s.role, err)
+				"environment variables fix this: see docs/deploy/cluster.md#bundles", s.role, err)
 		}
 	}
 	if dir := dataDirOf(d.sample[BrokerConfig]); dir != "" {

@@ -56,7 +56,7 @@ func (d Dir) path(key string) string { return filepath.Join(string(d), filepath.
 func (d Dir) Put(_ context.Context, key string, content []byte) (err error) {
 	// A Delete of any process can remove a directory of the key while that directory is still empty.
 	for range 2 + strings.Count(key, "/") {
-		if err = makeDir(filepath.Dir(d.path(key))); err == nil {
+		if err = durable.MkdirAll(filepath.Dir(d.path(key))); err == nil {
 			err = durable.WriteFile(d.path(key), content)
 		}
 		if !errors.Is(err, fs.ErrNotExist) {
@@ -64,20 +64,6 @@ func (d Dir) Put(_ context.Context, key string, content []byte) (err error) {
 		}
 	}
 	return err
-}
-
-// makeDir creates a directory and its parents durably.
-func makeDir(dir string) error {
-	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if err := makeDir(filepath.Dir(dir)); err != nil {
-		return err
-	}
-	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	return durable.SyncDir(filepath.Dir(dir))
 }
 
 func (d Dir) Get(_ context.Context, key string) ([]byte, error) { return os.ReadFile(d.path(key)) }

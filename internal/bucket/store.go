@@ -124,7 +124,7 @@ func (d dirStore) Put(ctx context.Context, key string, content []byte) error {
 func (d dirStore) Upload(_ context.Context, key string, _ Options) Upload {
 	u := &dirUpload{path: d.path(key), err: checkKey(key)}
 	if u.err == nil {
-		u.err = makeDir(d.uploads)
+		u.err = durable.MkdirAll(d.uploads)
 	}
 	if u.err == nil {
 		d.removeAbandoned()
@@ -163,7 +163,7 @@ func (u *dirUpload) Commit(replace bool) error {
 		return u.err
 	}
 	dir := filepath.Dir(u.path)
-	if err := errors.Join(u.buffer.Flush(), u.file.Sync(), makeDir(dir)); err != nil {
+	if err := errors.Join(u.buffer.Flush(), u.file.Sync(), durable.MkdirAll(dir)); err != nil {
 		return err
 	}
 	publish := os.Link

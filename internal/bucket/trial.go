@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+
+	"shardstream/internal/durable"
 )
 
 // Trial names the calls that a writer will need.
@@ -53,7 +55,7 @@ func Try(ctx context.Context, s Store, t Trial) error {
 func (t Trial) prepare(ctx context.Context, s Store) error {
 	switch s := s.(type) {
 	case dirStore:
-		return errors.Join(checkKey(t.Key), makeDir(string(s.Dir)))
+		return errors.Join(checkKey(t.Key), durable.MkdirAll(string(s.Dir)))
 	case *s3Bucket:
 		if t.List { // as Find does it, so a right for the writer's own prefix is enough
 			if _, err := s.ListPage(ctx, t.Key, ""); err != nil {

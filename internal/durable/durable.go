@@ -18,6 +18,22 @@ func SyncDir(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
+// MkdirAll durably creates a directory and its parents, for their owner alone.
+// It does not check that an existing path is a directory.
+func MkdirAll(dir string) error {
+	parent := filepath.Dir(filepath.Clean(dir))
+	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) || parent == dir {
+		return err
+	}
+	if err := MkdirAll(parent); err != nil {
+		return err
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+		return err
+	}
+	return SyncDir(parent)
+}
+
 // WriteFile creates or replaces a file that only its owner can read.
 func WriteFile(path string, content []byte) error { return write(path, content, nil, os.Rename) }
 

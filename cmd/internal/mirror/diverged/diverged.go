@@ -20,7 +20,7 @@ import (
 
 // Lock creates the directory if necessary, and keeps other commands out of it.
 func Lock(dir string) (unlock func(), _ error) {
-	if err := makeDir(filepath.Clean(dir)); err != nil {
+	if err := durable.MkdirAll(dir); err != nil {
 		return nil, err
 	}
 	d, err := os.OpenFile(dir, os.O_RDONLY|syscall.O_DIRECTORY, 0)
@@ -37,21 +37,6 @@ func Lock(dir string) (unlock func(), _ error) {
 // tryLock locks a file, and reports whether nobody else has locked it. It ignores a file system that has no locks.
 func tryLock(f *os.File) bool {
 	return !errors.Is(syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK)
-}
-
-// makeDir is like os.MkdirAll, but durable.
-func makeDir(dir string) error {
-	parent := filepath.Dir(dir)
-	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) || parent == dir {
-		return err
-	}
-	if err := makeDir(parent); err != nil {
-		return err
-	}
-	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	return durable.SyncDir(parent)
 }
 
 // File describes an export.
@@ -129,7 +114,7 @@ func (w *Writer) Close() (files []File, err error) {
 }
 
 func (e *export) open(flags int) (err error) {
-	if err := makeDir(filepath.Dir(e.Path)); err != nil {
+	if err := durable.MkdirAll(filepath.Dir(e.Path)); err != nil {
 		return err
 	}
 	e.file, err = os.OpenFile(e.Path, os.O_RDWR|os.O_APPEND|flags, 0o600)

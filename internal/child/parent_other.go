@@ -2,7 +2,11 @@
 
 package child
 
-import "syscall"
+import (
+	"os"
+	"syscall"
+)
 
-// dieWithParent does nothing, because there is no portable way.
-func dieWithParent(*syscall.SysProcAttr) {}
+func ownProgram() (string, error) { return os.Executable() }
+
+func dieWithThread(*syscall.SysProcAttr) {}

@@ -35,7 +35,7 @@ type Runner struct {
 	StartTimeout   time.Duration // until a new process asks for its first event
 	Patience       time.Duration // how long a call waits for a free process
 	Stdout, Stderr io.Writer     // shared by all processes
-	Guard          io.Writer     // the input of work.Guard
+	Guard          io.Writer     // the input of child.Guard
 	Log            *slog.Logger
 
 	calls      chan *call    // unbuffered: only a process that waits for an event receives

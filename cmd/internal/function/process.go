@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"shardstream/cmd/internal/work"
+	"shardstream/internal/child"
 	"shardstream/internal/wait"
 )
 
@@ -88,7 +88,7 @@ func (r *Runner) run(ctx context.Context, p *process, ready func()) error {
 	cmd.Cancel, cmd.WaitDelay = func() error { return syscall.Kill(-cmd.Process.Pid, signal) }, killAfter
 	go func() {
 		defer close(p.ended)
-		release, err := work.StartGroup(cmd, r.Guard)
+		release, err := child.StartGroup(cmd, r.Guard)
 		if err != nil {
 			p.outcome = err
 			return

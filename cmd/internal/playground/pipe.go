@@ -9,14 +9,16 @@ import (
 	"time"
 
 	"shardstream/gateway/api/operation/faults"
-	"shardstream/internal/child"
 	"shardstream/internal/tcp"
 )
 
 // Each child inherits one end of a pipe, which no other process can open. The gateway writes node
 // faults to the supervisor, and the supervisor writes each broker's fault to that broker.
 
-const sendTimeout = time.Second
+const (
+	inheritedFD = 3 // the first of exec.Cmd.ExtraFiles
+	sendTimeout = time.Second
+)
 
 // send writes a fault to a pipe. The line is short, so the kernel writes all of it or nothing.
 func send(pipe *os.File, fault faults.Spec) error {
@@ -44,13 +46,13 @@ func receive(ctx context.Context, pipe *os.File, apply func(faults.Spec)) {
 // InheritedPipe returns the pipe that this process got from the playground.
 func InheritedPipe() (*os.File, error) {
 	var stat syscall.Stat_t
-	if syscall.Fstat(child.InheritedFD, &stat) != nil || stat.Mode&syscall.S_IFMT != syscall.S_IFIFO {
-		return nil, fmt.Errorf("file descriptor %d is not a pipe: only 'shardstream playground' can use this flag", child.InheritedFD)
+	if syscall.Fstat(inheritedFD, &stat) != nil || stat.Mode&syscall.S_IFMT != syscall.S_IFIFO {
+		return nil, fmt.Errorf("file descriptor %d is not a pipe: only 'shardstream playground' can use this flag", inheritedFD)
 	}
-	if err := syscall.SetNonblock(child.InheritedFD, true); err != nil { // deadlines and Close need this mode
+	if err := syscall.SetNonblock(inheritedFD, true); err != nil { // deadlines and Close need this mode
 		return nil, err
 	}
-	fd, err := syscall.Dup(child.InheritedFD) // a broker that starts again in its process needs the pipe again
+	fd, err := syscall.Dup(inheritedFD) // a broker that starts again in its process needs the pipe again
 	if err != nil {
 		return nil, err
 	}

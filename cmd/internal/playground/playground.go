@@ -14,7 +14,6 @@ import (
 	"syscall"
 	"time"
 
-	"shardstream/internal/child"
 	"shardstream/internal/text"
 )
 
@@ -44,7 +43,7 @@ type Config struct {
 	Out      io.Writer
 	Logger   *slog.Logger
 
-	// Guard is the input of work.Guard. Only Linux can kill children with their parent. Elsewhere they
+	// Guard is the input of child.Guard. Only Linux can kill children with their parent. Elsewhere they
 	// would keep their ports and directories after a SIGKILL or a closed terminal.
 	Guard io.Writer
 }
@@ -58,17 +57,17 @@ func Run(ctx context.Context, c *Config) error {
 	}
 	s := newSupervisor(ctx, c)
 	defer s.stop()
-	nodes, names := make([]*child.Process, c.Nodes), make([]string, c.Nodes)
+	nodes, names := make([]*process, c.Nodes), make([]string, c.Nodes)
 	for i := range nodes {
 		nodes[i] = c.broker(program, i+1)
-		names[i] = nodes[i].Name
+		names[i] = nodes[i].name
 		if err := s.add(nodes[i]); err != nil {
 			return err
 		}
 	}
 	fmt.Fprintf(c.Out, "starting %s in %s\n", text.Plural(c.Nodes, "broker"), c.Dir)
 	for _, n := range nodes {
-		if err := n.AwaitReady(ctx); err != nil {
+		if err := n.awaitReady(ctx); err != nil {
 			return err
 		}
 	}
@@ -77,7 +76,7 @@ func Run(ctx context.Context, c *Config) error {
 		if err := s.add(gateway); err != nil {
 			return err
 		}
-		if err := gateway.AwaitReady(ctx); err != nil {
+		if err := gateway.awaitReady(ctx); err != nil {
 			return err
 		}
 	}
@@ -103,11 +102,11 @@ func (c *Config) ports(offset int) string {
 	return strings.Join(list, ",")
 }
 
-func (c *Config) broker(program string, i int) *child.Process {
+func (c *Config) broker(program string, i int) *process {
 	name := fmt.Sprintf("node-%d", i)
-	return &child.Process{
-		Name: name, Dir: filepath.Join(c.Dir, name), Program: program, Ready: "http://" + c.port(i, 3) + "/readyz",
-		Args: []string{
+	return &process{
+		name: name, dir: filepath.Join(c.Dir, name), program: program, ready: "http://" + c.port(i, 3) + "/readyz",
+		args: []string{
 			"broker", "--node-id", name, "--data-dir", filepath.Join(c.Dir, name),
 			"--grpc-listen", c.port(i, 0), "--raft-listen", c.port(i, 1), "--gossip-listen", c.port(i, 2), "--http-listen", c.port(i, 3),
 			"--advertise", host, "--join", c.ports(2), "--bootstrap-expect", strconv.Itoa(c.Nodes),
@@ -118,21 +117,21 @@ func (c *Config) broker(program string, i int) *child.Process {
 	}
 }
 
-func (c *Config) gateway(program string, nodes []string) *child.Process {
-	p := &child.Process{
-		Name: gatewayName, Dir: filepath.Join(c.Dir, gatewayName), Program: program,
-		Ready: c.Endpoint + "/_shardstream/readyz",
-		Args: []string{
+func (c *Config) gateway(program string, nodes []string) *process {
+	p := &process{
+		name: gatewayName, dir: filepath.Join(c.Dir, gatewayName), program: program,
+		ready: c.Endpoint + "/_shardstream/readyz",
+		args: []string{
 			"gateway", "--listen", c.GatewayListen, "--brokers", c.ports(0), "--kms-keyring", c.Keyring, "--shutdown-delay", "0s",
 			"--http-listen", "", "--insecure=" + strconv.FormatBool(c.Insecure), "--certs=", "--shutdown-timeout", "5s",
 			"--allow-faults", "--playground-nodes", strings.Join(nodes, ","), "--playground-buckets", filepath.Join(c.Dir, "buckets"),
 		},
 	}
 	if c.CallTimeout > 0 {
-		p.Args = append(p.Args, "--function-timeout", c.CallTimeout.String())
+		p.args = append(p.args, "--function-timeout", c.CallTimeout.String())
 	}
 	for _, f := range c.Functions {
-		p.Args = append(p.Args, "--function="+strings.ReplaceAll(f, ",", `\,`))
+		p.args = append(p.args, "--function="+strings.ReplaceAll(f, ",", `\,`))
 	}
 	return p
 }
@@ -172,10 +171,10 @@ func Lock(dir string) (release func(), err error) {
 	return func() { f.Close() }, nil
 }
 
-func (c *Config) banner(out io.Writer, nodes []*child.Process) {
+func (c *Config) banner(out io.Writer, nodes []*process) {
 	fmt.Fprintf(out, "\nShardstream playground: %s on this machine\n\n", text.Plural(c.Nodes, "broker"))
 	for i, n := range nodes {
-		fmt.Fprintf(out, "  %-8s pid %-7d  grpc %s  http %s  log %s\n", n.Name, n.PID(), c.port(i+1, 0), c.port(i+1, 3), n.LogPath())
+		fmt.Fprintf(out, "  %-8s pid %-7d  grpc %s  http %s  log %s\n", n.name, n.cmd.Process.Pid, c.port(i+1, 0), c.port(i+1, 3), n.logPath())
 	}
 	fmt.Fprintln(out)
 	endpointFlag, brokerFlag := " --endpoint "+c.Endpoint, " --broker "+c.ports(0)
@@ -193,6 +192,6 @@ func (c *Config) banner(out io.Writer, nodes []*child.Process) {
 		fmt.Fprintf(out, "In another shell:\n")
 	}
 	fmt.Fprintf(out, "  shardstream cluster status --watch%s\n", brokerFlag)
-	fmt.Fprintf(out, "  kill -9 $(cat %s)\n\n", filepath.Join(nodes[min(1, len(nodes)-1)].Dir, "pid"))
+	fmt.Fprintf(out, "  kill -9 $(cat %s)\n\n", filepath.Join(nodes[min(1, len(nodes)-1)].dir, "pid"))
 	fmt.Fprintln(out, "Ctrl-C stops all.")
 }

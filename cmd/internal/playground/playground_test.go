@@ -8,8 +8,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"shardstream/internal/child"
 )
 
 // TestSupervisor runs shell scripts as a broker and a gateway, and reads what the supervisor prints.
@@ -37,7 +35,7 @@ func TestSupervisor(t *testing.T) {
 			s := newSupervisor(t.Context(), &Config{Nodes: 1, Restart: c.restart, Out: out, Logger: slog.Default(), Guard: io.Discard})
 			defer s.stop()
 			for name, script := range map[string]string{"n": c.broker, gatewayName: c.gateway} {
-				if err := s.add(&child.Process{Name: name, Dir: t.TempDir(), Program: "/bin/sh", Args: []string{"-c", script}}); err != nil {
+				if err := s.add(&process{name: name, dir: t.TempDir(), program: "/bin/sh", args: []string{"-c", script}}); err != nil {
 					t.Fatal(err)
 				}
 			}

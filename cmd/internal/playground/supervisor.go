@@ -10,9 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"shardstream/cmd/internal/work"
 	"shardstream/gateway/api/operation/faults"
-	"shardstream/internal/child"
 	"shardstream/internal/wait"
 )
 
@@ -27,27 +25,18 @@ type supervisor struct {
 	restart bool
 	guard   io.Writer
 
-	spawner   *child.Spawner
 	processes map[string]*process
-	ended     chan *child.Process
+	ended     chan *process
 	due       chan *process    // processes whose restartPause is over
 	requests  chan faults.Spec // from the gateway; a Spec without a Node ends all faults
 	tasks     sync.WaitGroup   // goroutines that ctx ends
 }
 
-type process struct {
-	*child.Process
-	running bool // the supervisor has not seen the process end
-	killed  bool // a fault has killed the process, so it starts again when the fault ends
-	fault   faults.Spec
-	pipe    *os.File // to a running broker
-}
-
 // newSupervisor returns a supervisor that the caller must stop.
 func newSupervisor(ctx context.Context, c *Config) *supervisor {
 	s := &supervisor{
-		out: c.Out, log: c.Logger, restart: c.Restart, guard: c.Guard, spawner: child.NewSpawner(), processes: make(map[string]*process),
-		ended: make(chan *child.Process, c.Nodes+1), // has room for every child, as child.Process requires
+		out: c.Out, log: c.Logger, restart: c.Restart, guard: c.Guard, processes: make(map[string]*process),
+		ended: make(chan *process, c.Nodes+1), // has room for every child, as process.start requires
 		due:   make(chan *process), requests: make(chan faults.Spec),
 	}
 	s.ctx, s.cancel = context.WithCancel(ctx)
@@ -55,9 +44,9 @@ func newSupervisor(ctx context.Context, c *Config) *supervisor {
 }
 
 // add starts a new process.
-func (s *supervisor) add(n *child.Process) error {
-	s.processes[n.Name] = &process{Process: n}
-	return s.start(s.processes[n.Name])
+func (s *supervisor) add(p *process) error {
+	s.processes[p.name] = p
+	return s.start(p)
 }
 
 func (s *supervisor) start(p *process) error {
@@ -65,18 +54,16 @@ func (s *supervisor) start(p *process) error {
 	if err != nil {
 		return err
 	}
-	if p.Name == gatewayName {
+	if p.name == gatewayName {
 		theirs, ours = ours, theirs
 	}
 	defer theirs.Close()
-	p.Inherited = theirs
-	if err := p.Start(s.spawner, s.ended); err != nil {
+	if err := p.start(theirs, s.guard, s.ended); err != nil {
 		ours.Close()
 		return err
 	}
 	p.running, p.killed = true, false
-	work.TellGuard(s.guard, p.PID(), true) // each child leads a process group
-	if p.Name == gatewayName {
+	if p.name == gatewayName {
 		// A gateway forgets its faults when it ends, and receive then ends them all.
 		s.tasks.Go(func() { receive(s.ctx, ours, func(fault faults.Spec) { deliver(s.ctx, s.requests, fault) }) })
 	} else {
@@ -100,13 +87,13 @@ func (s *supervisor) watch() {
 		case <-s.ctx.Done():
 			fmt.Fprintln(s.out, "stopping all")
 			return
-		case n := <-s.ended:
-			s.noteEnd(s.processes[n.Name])
+		case p := <-s.ended:
+			s.noteEnd(p)
 		case p := <-s.due:
 			s.startAgain(p)
 		case fault := <-s.requests:
 			for _, p := range s.processes {
-				if p.Name == fault.Node || fault.Node == "" && p.fault.Kind != "" {
+				if p.name == fault.Node || fault.Node == "" && p.fault.Kind != "" {
 					s.setFault(p, fault)
 				}
 			}
@@ -116,7 +103,7 @@ func (s *supervisor) watch() {
 
 func (s *supervisor) setFault(p *process, fault faults.Spec) {
 	if p.fault = fault; fault.Kind == "" {
-		fmt.Fprintf(s.out, "the fault of %s has ended\n", p.Name)
+		fmt.Fprintf(s.out, "the fault of %s has ended\n", p.name)
 	} else {
 		fmt.Fprintf(s.out, "fault: %s\n", fault)
 	}
@@ -132,35 +119,34 @@ func (s *supervisor) enforce(p *process) {
 	switch p.fault.Kind {
 	case faults.Kill:
 		p.killed = true
-		p.Signal(syscall.SIGKILL)
+		p.signal(syscall.SIGKILL)
 	case faults.Pause:
-		p.Signal(syscall.SIGSTOP)
+		p.signal(syscall.SIGSTOP)
 	default:
 		_ = send(p.pipe, p.fault) // fails if the broker has just ended; the next start sends the fault again
-		p.Signal(syscall.SIGCONT)
+		p.signal(syscall.SIGCONT)
 	}
 }
 
 func (s *supervisor) noteEnd(p *process) {
 	p.running = false
-	work.TellGuard(s.guard, p.PID(), false)
 	p.pipe.Close()
 	switch {
 	case p.killed:
 		s.startAgain(p) // the fault may have ended before the process did
 		return
 	case s.restart:
-		fmt.Fprintf(s.out, "%s has ended: %s; it starts again in %s\n", p.Name, p.Outcome(), restartPause)
+		fmt.Fprintf(s.out, "%s has ended: %s; it starts again in %s\n", p.name, p.cmd.ProcessState, restartPause)
 		s.tasks.Go(func() {
 			if wait.For(s.ctx, restartPause) == nil {
 				deliver(s.ctx, s.due, p)
 			}
 		})
 	default:
-		fmt.Fprintf(s.out, "%s has ended: %s (with --restart it would start again)\n", p.Name, p.Outcome())
+		fmt.Fprintf(s.out, "%s has ended: %s (with --restart it would start again)\n", p.name, p.cmd.ProcessState)
 	}
-	if lines := p.LastLines(); lines != "" && !p.Killed() {
-		fmt.Fprintf(s.out, "its log, %s, ends with:\n%s\n", p.LogPath(), lines)
+	if lines := p.lastLines(); lines != "" && p.cmd.ProcessState.Exited() { // the log does not explain a signal
+		fmt.Fprintf(s.out, "its log, %s, ends with:\n%s\n", p.logPath(), lines)
 	}
 }
 
@@ -170,10 +156,10 @@ func (s *supervisor) startAgain(p *process) {
 		return
 	}
 	if err := s.start(p); err != nil {
-		s.log.Error("can't restart a process", "name", p.Name, "error", err)
+		s.log.Error("can't restart a process", "name", p.name, "error", err)
 		return
 	}
-	fmt.Fprintf(s.out, "%s runs again, pid %d\n", p.Name, p.PID())
+	fmt.Fprintf(s.out, "%s runs again, pid %d\n", p.name, p.cmd.Process.Pid)
 }
 
 // stop stops all processes. The faults end first and the gateway stops next, so that the gateway's
@@ -181,22 +167,18 @@ func (s *supervisor) startAgain(p *process) {
 func (s *supervisor) stop() {
 	s.cancel()
 	s.tasks.Wait()
-	var gateways, brokers []*child.Process
+	var gateways, brokers []*process
 	for _, p := range s.processes {
-		if p.Name == gatewayName {
-			gateways = append(gateways, p.Process)
-		} else if p.running {
+		switch {
+		case !p.running:
+		case p.name == gatewayName:
+			gateways = append(gateways, p)
+		default:
 			p.pipe.Close()
-			p.Signal(syscall.SIGCONT)
-			brokers = append(brokers, p.Process)
+			p.signal(syscall.SIGCONT)
+			brokers = append(brokers, p)
 		}
 	}
-	child.Stop(gateways)
-	child.Stop(brokers)
-	for _, p := range s.processes {
-		if p.running {
-			work.TellGuard(s.guard, p.PID(), false)
-		}
-	}
-	s.spawner.Close()
+	stopAll(gateways)
+	stopAll(brokers)
 }

@@ -11,9 +11,9 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/playground"
-	"shardstream/cmd/internal/work"
 	"shardstream/gateway/access/kms"
 	"shardstream/gateway/console"
+	"shardstream/internal/child"
 )
 
 // PlaygroundCmd is `shardstream playground`: a cluster on this machine.
@@ -77,7 +77,7 @@ func (c *PlaygroundCmd) Run(e *cli.Env) error {
 	if err := ensureKeyring(cfg.Keyring); err != nil {
 		return fmt.Errorf("--dir: %w", err)
 	}
-	guard, stopGuard, err := work.StartGuard("work-guard")
+	guard, stopGuard, err := child.StartGuard("work-guard")
 	if err != nil {
 		return err
 	}

@@ -11,8 +11,8 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/function"
-	"shardstream/cmd/internal/work"
 	mappingfunction "shardstream/gateway/delivery/outcall/function"
+	"shardstream/internal/child"
 	"shardstream/internal/text"
 )
 
@@ -73,7 +73,7 @@ func (c *FunctionCmd) Run(e *cli.Env) error {
 		return fmt.Errorf("%w; choose another address with --listen", err)
 	}
 	defer l.Close()
-	guard, stopGuard, err := work.StartGuard("work-guard")
+	guard, stopGuard, err := child.StartGuard("work-guard")
 	if err != nil {
 		return err
 	}

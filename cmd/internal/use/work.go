@@ -12,6 +12,7 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/cmd/internal/work"
+	"shardstream/internal/child"
 	"shardstream/internal/loss"
 	"shardstream/internal/text"
 )
@@ -69,7 +70,7 @@ func (c *WorkCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	guard, stopGuard, err := work.StartGuard("work-guard")
+	guard, stopGuard, err := child.StartGuard("work-guard")
 	if err != nil {
 		return err
 	}
@@ -120,6 +121,6 @@ func (c *WorkCmd) Run(e *cli.Env) error {
 type WorkGuardCmd struct{}
 
 func (WorkGuardCmd) Run(e *cli.Env) error {
-	work.Guard(e.Stdin)
+	child.Guard(e.Stdin)
 	return nil
 }

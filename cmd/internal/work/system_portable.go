@@ -2,14 +2,7 @@
 
 package work
 
-import (
-	"os"
-	"syscall"
-)
-
-func ownProgram() (string, error) { return os.Executable() }
-
-func dieWithThread(*syscall.SysProcAttr) {}
+import "os"
 
 // unnamedFile returns a temporary file whose name is already removed.
 func unnamedFile() (*os.File, error) {

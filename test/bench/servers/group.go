@@ -5,7 +5,9 @@ package servers
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -28,10 +30,25 @@ func NewGroup(program string) (*Group, error) {
 	if err != nil {
 		return nil, err
 	}
-	spawner := child.NewSpawner()
-	g := &Group{Cluster: &cluster.Cluster{Dir: dir, Program: program, Spawn: spawner.Spawn, Env: proctest.ClientEnv("dev", "dev")}}
-	g.Cleanup(spawner.Close)
+	ctx, cancel := context.WithCancel(context.Background())
+	spawn := func(cmd *exec.Cmd) error { return startUntil(ctx, cmd) }
+	g := &Group{Cluster: &cluster.Cluster{Dir: dir, Program: program, Spawn: spawn, Env: proctest.ClientEnv("dev", "dev")}}
+	g.Cleanup(cancel)
 	return g, nil
+}
+
+// startUntil starts a process that dies with the benchmark. It keeps the process's parent thread until ctx ends.
+func startUntil(ctx context.Context, cmd *exec.Cmd) error {
+	started := make(chan error)
+	go func() {
+		release, err := child.StartGroup(cmd, io.Discard)
+		started <- err
+		if err == nil {
+			<-ctx.Done()
+			release()
+		}
+	}()
+	return <-started
 }
 
 // DataDir returns the data directory of the server node-NUMBER.

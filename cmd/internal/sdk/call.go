@@ -3,6 +3,7 @@ package sdk
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/smithy-go/middleware"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"shardstream/internal/wait"
@@ -41,32 +43,41 @@ func CallCode(err error) string {
 	return ""
 }
 
+// An Operation is a method of the SDK's client.
+type Operation[In, Out any] = func(context.Context, *In, ...func(*kinesis.Options)) (*Out, error)
+
 // Call runs an operation of the SDK with a deadline and few attempts.
-func Call[In, Out any](ctx context.Context, operation func(context.Context, *In, ...func(*kinesis.Options)) (*Out, error), in *In) (*Out, error) {
+func Call[In, Out any](ctx context.Context, operation Operation[In, Out], in *In, options ...func(*kinesis.Options)) (*Out, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	out, err := operation(ctx, in, FewAttempts)
+	out, err := operation(ctx, in, append(options, FewAttempts)...)
 	if err != nil {
 		return nil, &CallError{Code: ErrorCode(err), Err: PlainError(err)}
 	}
 	return out, nil
 }
 
-// CallExtended is like Call, but sets a header with which Shardstream adds a member to its answer. It
-// also returns the answer's body, because the SDK does not know that member.
-func CallExtended[In, Out any](ctx context.Context, operation func(context.Context, *In, ...func(*kinesis.Options)) (*Out, error), in *In, header string) (*Out, []byte, error) {
-	return callWithHeader(ctx, operation, in, header, "true")
+// callExtended is like Call, but sets a header with which Shardstream adds fields to its response. The SDK does not know
+// those fields, so callExtended also decodes the response into fields.
+func callExtended[In, Out any](ctx context.Context, operation Operation[In, Out], in *In, header, value string, fields any) (*Out, error) {
+	recorder := &bodyRecorder{}
+	record := func(o *kinesis.Options) { recorder.next, o.HTTPClient = o.HTTPClient, recorder }
+	out, err := Call(ctx, operation, in, kinesis.WithAPIOptions(smithyhttp.SetHeaderValue(header, value)), record)
+	if err != nil {
+		return nil, err
+	}
+	return out, json.Unmarshal(recorder.body, fields)
 }
 
-func callWithHeader[In, Out any](
-	ctx context.Context, operation func(context.Context, *In, ...func(*kinesis.Options)) (*Out, error), in *In, header, value string,
-) (*Out, []byte, error) {
-	recorder := &bodyRecorder{}
-	out, err := Call(ctx, func(ctx context.Context, in *In, options ...func(*kinesis.Options)) (*Out, error) {
-		return operation(ctx, in, append(options, kinesis.WithAPIOptions(smithyhttp.SetHeaderValue(header, value)),
-			func(o *kinesis.Options) { recorder.next, o.HTTPClient = o.HTTPClient, recorder })...)
-	}, in)
-	return out, recorder.body, err
+// standbyHeader marks a new consumer as a standby, and asks for ShardstreamMirror in a stream's description.
+const standbyHeader = "Shardstream-Standby"
+
+// markStandby returns an API option that sets standbyHeader if standby is true.
+func markStandby(standby bool) func(*middleware.Stack) error {
+	if !standby {
+		return func(*middleware.Stack) error { return nil }
+	}
+	return smithyhttp.SetHeaderValue(standbyHeader, "true")
 }
 
 // Await calls check until it is done or fails. state names the state that must end.

@@ -20,7 +20,8 @@ func (c *Channel) Redeliver(ctx context.Context) (records uint64, err error) {
 			return 0, err
 		}
 	}
-	if _, _, err := CallExtended(ctx, c.client.UpdateChannel, &kinesis.UpdateChannelInput{ChannelARN: c.ChannelARN}, "Shardstream-Redeliver"); err != nil {
+	in := &kinesis.UpdateChannelInput{ChannelARN: c.ChannelARN}
+	if _, err := callExtended(ctx, c.client.UpdateChannel, in, "Shardstream-Redeliver", "true", new(struct{})); err != nil {
 		return 0, err
 	}
 	more, err := c.awaitRedelivery(ctx)

@@ -2,7 +2,6 @@ package sdk
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -53,20 +52,18 @@ func FindChannel(ctx context.Context, client *kinesis.Client, name string) (*Cha
 }
 
 func (c *Channel) describe(ctx context.Context) error {
-	out, body, err := CallExtended(ctx, c.client.DescribeChannel, &kinesis.DescribeChannelInput{ChannelARN: c.ChannelARN}, "Shardstream-Progress")
-	if err != nil {
-		return err
+	var fields struct{ ShardstreamProgress *lag.Channel }
+	out, err := callExtended(ctx, c.client.DescribeChannel, &kinesis.DescribeChannelInput{ChannelARN: c.ChannelARN}, "Shardstream-Progress", "true", &fields)
+	if err == nil {
+		c.ChannelDescription, c.Progress = *out.ChannelDescription, fields.ShardstreamProgress
 	}
-	var answer struct{ ShardstreamProgress *lag.Channel }
-	err = json.Unmarshal(body, &answer)
-	c.ChannelDescription, c.Progress = *out.ChannelDescription, answer.ShardstreamProgress
 	return err
 }
 
 // CreateChannel creates a channel, and waits until it is no longer CREATING. It calls waiting after each look
 // at a channel that is still CREATING.
 func CreateChannel(ctx context.Context, client *kinesis.Client, in *kinesis.CreateChannelInput, standby bool, waiting func(*Channel)) (*Channel, error) {
-	out, err := callCreate(ctx, client.CreateChannel, in, standby)
+	out, err := Call(ctx, client.CreateChannel, in, kinesis.WithAPIOptions(markStandby(standby)))
 	if err != nil {
 		return nil, err
 	}
@@ -86,12 +83,11 @@ func (c *Channel) Update(ctx context.Context, in *kinesis.UpdateChannelInput) er
 // UpdateSchema is like Update, and also moves the channel to the schema with an ARN.
 func (c *Channel) UpdateSchema(ctx context.Context, in *kinesis.UpdateChannelInput, schemaARN string) error {
 	in.ChannelARN = c.ChannelARN
-	_, body, err := callWithHeader(ctx, c.client.UpdateChannel, in, "Shardstream-Schema", schemaARN)
-	if err != nil {
+	var fields struct{ ShardstreamSchemaVersion uint32 }
+	if _, err := callExtended(ctx, c.client.UpdateChannel, in, "Shardstream-Schema", schemaARN, &fields); err != nil {
 		return err
 	}
-	var response struct{ ShardstreamSchemaVersion uint32 }
-	if json.Unmarshal(body, &response) != nil || response.ShardstreamSchemaVersion == 0 {
+	if fields.ShardstreamSchemaVersion == 0 {
 		return fmt.Errorf("channel %s keeps its schema, because the endpoint can't change one: that needs gateways of Shardstream 2.0.0 or later", *c.ChannelName)
 	}
 	return c.awaitEnd(ctx, types.ChannelStatusUpdating, func(*Channel) {})

@@ -170,12 +170,8 @@ func OfFunction[M any](all []M, name string, function func(M) string) []M {
 
 // CreateMapping creates a mapping, and waits until it is no longer Creating.
 func CreateMapping(ctx context.Context, client *kinesis.Client, in *lambda.CreateEventSourceMappingInput, standby bool) (*Mapping, error) {
-	var options []func(*lambda.Options)
-	if standby {
-		options = append(options, lambda.WithAPIOptions(smithyhttp.SetHeaderValue(standbyHeader, "true")))
-	}
 	m := &Mapping{client: client}
-	if err := callLambda(ctx, client, (*lambda.Client).CreateEventSourceMapping, in, m, options...); err != nil {
+	if err := callLambda(ctx, client, (*lambda.Client).CreateEventSourceMapping, in, m, lambda.WithAPIOptions(markStandby(standby))); err != nil {
 		return nil, err
 	}
 	return m, m.settle(ctx)

@@ -106,7 +106,7 @@ func TestInterruptedPutSendsWhatItHasReadAndFails(t *testing.T) {
 			time.AfterFunc(time.Millisecond, interrupt)
 			client := inMemory(func(string, *http.Request) (int, string) { return 200, `{"Records":[{}]}` }).client()
 			put := &Put{Client: client, Stream: "s", Batch: 1, Concurrency: 1, GiveUpAfter: time.Hour, Progress: io.Discard, Problems: io.Discard}
-			if err := put.Run(ctx, linesOf(strings.Repeat("a\n", lines))); !errors.Is(err, ErrInterrupted) || put.counts().put != 3 {
+			if err := put.Run(ctx, linesOf(strings.Repeat("a\n", lines))); !errors.Is(err, ErrInterrupted) || put.counts().Records != 3 {
 				t.Errorf("%d lines: %+v, error %v", lines, put.counts(), err)
 			}
 		})

@@ -80,7 +80,7 @@ type Put struct {
 	sharesLines bool   // a line has had several records
 
 	mu    sync.Mutex
-	n     putCounts
+	n     PutSummary
 	cause error // the first failure of a lane
 	ended bool
 }
@@ -203,12 +203,12 @@ func (p *Put) result(ctx context.Context, readErr error) error {
 		err = ErrInterrupted
 	case p.cause != nil:
 		err = errors.Join(fmt.Errorf("gave up: %w", p.cause), readErr)
-	case readErr == nil && p.n.failed > 0:
-		return fmt.Errorf("%s of %s could not be put", text.Count(p.n.failed), text.Plural(p.read, "record"))
+	case readErr == nil && p.n.Failed > 0:
+		return fmt.Errorf("%s of %s could not be put", text.Count(p.n.Failed), text.Plural(p.read, "record"))
 	case readErr == nil:
 		return nil
 	}
-	return fmt.Errorf("%w; stored %s", err, text.Plural(p.n.put, "record"))
+	return fmt.Errorf("%w; stored %s", err, text.Plural(p.n.Records, "record"))
 }
 
 // enqueue passes a record to its lane, and reports whether the reader should continue.

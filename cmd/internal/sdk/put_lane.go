@@ -114,7 +114,7 @@ func (l *lane) call(ctx context.Context, o *outage) (*putCall, error) {
 		}
 		r.wasSent = true
 	}
-	l.add(func(n *putCounts) { n.again += again })
+	l.add(func(n *PutSummary) { n.Retried += again })
 	return call, err
 }
 
@@ -181,7 +181,7 @@ func (l *lane) removeFinished(refused *queued) {
 	}
 	l.pending = slices.Delete(l.pending, kept, len(l.pending))
 	l.room.Release(room)
-	l.add(func(n *putCounts) { n.put, n.empty, n.bytes = n.put+records, n.empty+empty, n.bytes+size })
+	l.add(func(n *PutSummary) { n.Records, n.Empty, n.Bytes = n.Records+records, n.Empty+empty, n.Bytes+size })
 }
 
 // explain returns the error for a call that has failed. It wraps no cancellation, which must not pass for a requested stop.

@@ -12,18 +12,13 @@ import (
 	"shardstream/internal/text"
 )
 
-type putCounts struct {
-	put, empty, again, failed, inDoubt int64 // records; again: retried
-	bytes                              int64 // of data put
-}
-
-func (p *Put) add(f func(*putCounts)) {
+func (p *Put) add(f func(*PutSummary)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	f(&p.n)
 }
 
-func (p *Put) counts() putCounts {
+func (p *Put) counts() PutSummary {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.n
@@ -31,7 +26,7 @@ func (p *Put) counts() putCounts {
 
 // refuse reports a record that can't be put. The other records continue.
 func (p *Put) refuse(at input.LineRange, err error) {
-	p.add(func(n *putCounts) { n.failed++ })
+	p.add(func(n *PutSummary) { n.Failed++ })
 	p.report(fmt.Sprintf("%s: not put: %v", at, err))
 }
 
@@ -66,9 +61,9 @@ func (p *Put) reportUnfinished() {
 			left[r.outcome] = append(left[r.outcome], r)
 		}
 	}
-	p.add(func(n *putCounts) {
-		n.inDoubt += int64(len(left[inDoubt]))
-		n.failed += int64(len(left[notStored]))
+	p.add(func(n *PutSummary) {
+		n.InDoubt += int64(len(left[inDoubt]))
+		n.Failed += int64(len(left[notStored]))
 	})
 	for _, place := range p.places(left[inDoubt]) {
 		p.report(place + ": in doubt: may or may not be stored")
@@ -119,9 +114,9 @@ func listOf(noun string, spans []string) string {
 
 func (p *Put) progress(time.Duration) string {
 	n := p.counts()
-	s := fmt.Sprintf("%s, %s, %s/s", text.Plural(n.put, "record"), text.Bytes(n.bytes), text.Count(text.PerSecond(n.put, time.Since(p.began))))
-	if n.again > 0 {
-		s += fmt.Sprintf(", %s retried", text.Count(n.again))
+	s := fmt.Sprintf("%s, %s, %s/s", text.Plural(n.Records, "record"), text.Bytes(n.Bytes), text.Count(text.PerSecond(n.Records, time.Since(p.began))))
+	if n.Retried > 0 {
+		s += fmt.Sprintf(", %s retried", text.Count(n.Retried))
 	}
 	return s
 }
@@ -141,11 +136,9 @@ type PutSummary struct {
 
 // Summary returns the result of Run, with the number of lines that the reader has left out.
 func (p *Put) Summary(leftOut int64) PutSummary {
-	n := p.counts()
-	return PutSummary{
-		Stream: p.Stream, Records: n.put, Bytes: n.bytes, TookMs: time.Since(p.began).Milliseconds(),
-		Retried: n.again, Failed: n.failed, InDoubt: n.inDoubt, Empty: n.empty, LeftOut: leftOut,
-	}
+	s := p.counts()
+	s.Stream, s.TookMs, s.LeftOut = p.Stream, time.Since(p.began).Milliseconds(), leftOut
+	return s
 }
 
 func (s PutSummary) String() string {

@@ -83,7 +83,7 @@ func AwaitStream(ctx context.Context, client *kinesis.Client, name string, creat
 
 // CreateQueue creates a queue and waits until it is no longer CREATING.
 func CreateQueue(ctx context.Context, client *kinesis.Client, in *kinesis.CreateQueueInput, standby bool) (*Queue, error) {
-	out, err := callCreate(ctx, client.CreateQueue, in, standby)
+	out, err := Call(ctx, client.CreateQueue, in, kinesis.WithAPIOptions(markStandby(standby)))
 	if err != nil {
 		return nil, err
 	}

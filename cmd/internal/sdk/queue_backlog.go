@@ -15,16 +15,16 @@ import (
 // QueueBacklog returns a queue's backlog and troubles, or nil if the endpoint does not report them. Only Shardstream does, in
 // fields of DescribeQueue's response that the SDK does not know.
 func QueueBacklog(ctx context.Context, client *kinesis.Client, arn string) (*pb.Backlog, []lag.Trouble, error) {
-	_, body, err := CallExtended(ctx, client.DescribeQueue, &kinesis.DescribeQueueInput{QueueARN: &arn}, "Shardstream-Backlog")
-	var answer struct {
+	var fields struct {
 		ShardstreamBacklog  json.RawMessage
 		ShardstreamTroubles []lag.Trouble
 	}
+	_, err := callExtended(ctx, client.DescribeQueue, &kinesis.DescribeQueueInput{QueueARN: &arn}, "Shardstream-Backlog", "true", &fields)
 	backlog, lenient := &pb.Backlog{}, protojson.UnmarshalOptions{DiscardUnknown: true}
-	if err != nil || json.Unmarshal(body, &answer) != nil || lenient.Unmarshal(answer.ShardstreamBacklog, backlog) != nil {
+	if err != nil || lenient.Unmarshal(fields.ShardstreamBacklog, backlog) != nil {
 		return nil, nil, err
 	}
-	return backlog, answer.ShardstreamTroubles, nil
+	return backlog, fields.ShardstreamTroubles, nil
 }
 
 // Backlog returns the queue's backlog, or nil if the endpoint does not report it.

@@ -3,7 +3,6 @@ package sdk
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -50,14 +49,13 @@ func AwaitCreated(ctx context.Context, client *kinesis.Client, name string) (s *
 
 func (s *Stream) describe(ctx context.Context) error {
 	in := &kinesis.DescribeStreamSummaryInput{StreamName: s.StreamName, StreamARN: s.StreamARN}
-	out, body, err := CallExtended(ctx, s.client.DescribeStreamSummary, in, standbyHeader)
+	var fields struct{ ShardstreamMirror *bool }
+	out, err := callExtended(ctx, s.client.DescribeStreamSummary, in, standbyHeader, "true", &fields)
 	if CallCode(err) == notFound {
 		return fmt.Errorf("%w %s", ErrNoStream, *cmp.Or(s.StreamName, s.StreamARN))
 	} else if err != nil {
 		return err
 	}
-	var fields struct{ ShardstreamMirror *bool }
-	_ = json.Unmarshal(body, &fields) // the SDK has read the same body
 	s.StreamDescriptionSummary, s.IsMirror = *out.StreamDescriptionSummary, fields.ShardstreamMirror
 	return nil
 }
@@ -78,7 +76,7 @@ func (s *Stream) awaitActive(ctx context.Context) error {
 }
 
 // ChangeStream runs an operation that needs an active stream, and waits until it has taken effect.
-func ChangeStream[In, Out any](ctx context.Context, s *Stream, operation func(context.Context, *In, ...func(*kinesis.Options)) (*Out, error), in *In) error {
+func ChangeStream[In, Out any](ctx context.Context, s *Stream, operation Operation[In, Out], in *In) error {
 	if s.StreamStatus != types.StreamStatusActive {
 		if err := s.awaitActive(ctx); err != nil {
 			return err

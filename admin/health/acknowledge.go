@@ -26,16 +26,14 @@ func (n *Node) acknowledge() string {
 // acknowledge reports why --acknowledge two does not apply to all shards. The findings are only notes,
 // because no record is at risk, and because the rolling restart that ends them waits for a healthy cluster.
 func (x *examiner) acknowledge() {
-	nodes, brokers := make(map[string][]string), 0
-	for _, b := range x.v.Meta.Brokers {
-		if b.State != pb.BrokerState_BROKER_STATE_GONE {
-			setting := x.v.Nodes[b.NodeId].acknowledge()
-			nodes[setting], brokers = append(nodes[setting], b.NodeId), brokers+1
-		}
+	nodes, brokers := make(map[string][]string), x.v.Brokers()
+	for _, b := range brokers {
+		setting := x.v.Nodes[b.NodeId].acknowledge()
+		nodes[setting] = append(nodes[setting], b.NodeId)
 	}
 	switch {
 	case len(nodes["two"]) == 0:
-	case brokers < 3:
+	case len(brokers) < 3:
 		x.find(Note, "add brokers; until then, puts wait for all in-sync replicas", "--acknowledge two has no effect with fewer than three brokers")
 	case len(nodes["all"]) > 0:
 		x.find(Note, "start all brokers with the same --acknowledge; until then, each shard follows the setting of its leader",

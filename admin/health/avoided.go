@@ -20,9 +20,9 @@ func (v *View) avoidedReplicas() avoided.Set {
 // IsAvoided reports whether a broker has a replica that is caught up, but avoided.
 func IsAvoided(v *View, node string) (found bool) {
 	set := v.avoidedReplicas()
-	eachShard(v, func(shard *pb.Shard) {
+	for shard := range v.shards {
 		found = found || slices.ContainsFunc(shard.Replicas, func(r *pb.Replica) bool { return r.NodeId == node && set.Has(shard, r) })
-	})
+	}
 	return found
 }
 

@@ -13,12 +13,10 @@ import (
 
 func (x *examiner) nodes() {
 	led := x.answers[x.v.Raft().Leader]
-	for _, b := range x.v.Meta.Brokers {
+	for _, b := range x.v.Brokers() {
 		n := x.v.Nodes[b.NodeId]
 		name, at := "broker "+b.NodeId, b.GrpcAddress
 		switch {
-		case b.State == pb.BrokerState_BROKER_STATE_GONE:
-			continue
 		case !n.Responds() && b.Maintenance: // reported below
 		case !n.Responds() && b.State == pb.BrokerState_BROKER_STATE_STOPPING:
 			x.find(Warning, x.orRetire("start it again when its maintenance is over", b), "%s was stopped on purpose", name)
@@ -115,8 +113,8 @@ func (x *examiner) metadataCheck(name string, c *pb.MetadataCheck) {
 // expiredPeers reports brokers that run, but can't be asked. This finding comes first, because the
 // later ones take these brokers for dead.
 func (x *examiner) expiredPeers() {
-	for _, node := range sortedKeys(x.v.Nodes) {
-		if problem := x.v.Nodes[node].Problem; mtls.MentionsExpiry(problem) {
+	for node, n := range sorted(x.v.Nodes) {
+		if problem := n.Problem; mtls.MentionsExpiry(problem) {
 			x.find(Critical, "renew it, and do not restart the broker; then run this command again, because the findings below assume that the broker is down",
 				"broker %s runs, but refuses new connections: %s", node, problem)
 		}

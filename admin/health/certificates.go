@@ -32,9 +32,8 @@ func (v *View) certificates() (all []certificate) {
 			all = append(all, certificate{"broker " + b.NodeId, time.UnixMilli(s.CertificateExpiryMs), Warning, Critical})
 		}
 	}
-	reports := v.gatewayReports()
-	for _, id := range sortedKeys(reports) {
-		if r := reports[id]; r.CertificateExpiryMs != 0 {
+	for _, r := range sorted(v.gatewayReports()) {
+		if r.CertificateExpiryMs != 0 {
 			all = append(all, certificate{"gateway " + text.Printable([]byte(r.Name)), time.UnixMilli(r.CertificateExpiryMs), Note, Note})
 		}
 	}

@@ -40,8 +40,8 @@ func (x *examiner) consumers() {
 	list, measured := x.v.Consumers, x.v.Consumers != nil
 	var problem string
 	var atRisk []*lag.Consumer
-	for _, name := range sortedKeys(x.v.Nodes) {
-		totals := x.v.Nodes[name].Status.GetLag()
+	for _, n := range sorted(x.v.Nodes) {
+		totals := n.Status.GetLag()
 		if len(atRisk) == 0 {
 			atRisk = lag.RisksFromTotals(totals)
 		}

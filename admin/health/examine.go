@@ -22,10 +22,7 @@ func (v *View) Examine(ctx context.Context, gone []string) Examination {
 	v.AskNodes(ctx, &pb.NodeStatusRequest{Replicas: true, OnDisk: true})
 	report := Examination{Unresponsive: []string{}, Reading: []string{}}
 	corruption := make(map[string][]*pb.Damage)
-	for _, b := range v.Meta.Brokers {
-		if b.State == pb.BrokerState_BROKER_STATE_GONE {
-			continue
-		}
+	for _, b := range v.Brokers() {
 		list, err := listDamage(ctx, v, b)
 		if rpc.ReasonOf(err) == stream.BrokerStarting {
 			report.Starting = append(report.Starting, b.NodeId)

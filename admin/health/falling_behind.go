@@ -19,8 +19,7 @@ func (v *View) growingLags() map[string]*pb.GrowingLag {
 
 // fallingBehind reports the brokers whose lag grows. These are notes, because shards that lack a replica have their own warning.
 func (x *examiner) fallingBehind() {
-	for _, node := range sortedKeys(x.growingLags) {
-		l := x.growingLags[node]
+	for node, l := range sorted(x.growingLags) {
 		x.find(Note, "check its disk and its network link, or reduce the write load",
 			"broker %s is falling behind: its replicas lack %s, and the lag grows by %s/s", node, text.Bytes(l.Bytes), text.Bytes(l.BytesPerSecond))
 	}

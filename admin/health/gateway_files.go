@@ -44,9 +44,9 @@ func (v *View) groupGatewaysBy(flag string) (groups []string) {
 		absent bool
 	}
 	var most map[version][]string
-	for _, node := range sortedKeys(v.Nodes) {
+	for _, n := range sorted(v.Nodes) {
 		versions := make(map[version][]string)
-		for _, r := range v.Nodes[node].Status.GetGateways() {
+		for _, r := range n.Status.GetGateways() {
 			if f := fileOf(r, flag); len(f.GetDigest()) > 0 {
 				key := version{string(f.Digest), f.Absent}
 				versions[key] = append(versions[key], r.Name)

@@ -48,10 +48,8 @@ func (v *View) gatewayReports() map[string]*pb.GatewayReport {
 
 // Gateways returns the newest report of each gateway, sorted by name.
 func (v *View) Gateways() []Gateway {
-	newest := v.gatewayReports()
 	all := []Gateway{}
-	for _, id := range sortedKeys(newest) {
-		r := newest[id]
+	for _, r := range sorted(v.gatewayReports()) {
 		g := Gateway{Name: text.Printable([]byte(r.Name)), Version: text.Printable([]byte(r.Version)), Detours: []Detour{}}
 		for _, d := range r.Detours {
 			isLive := func(b *pb.Broker) bool { return b.NodeId == d.NodeId && b.State == pb.BrokerState_BROKER_STATE_LIVE }

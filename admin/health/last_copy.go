@@ -49,7 +49,7 @@ func (x *examiner) lastCopies() {
 		records[c.Node] += c.Records
 		acknowledged[c.Node] += c.Acknowledged
 	}
-	for _, node := range sortedKeys(shards) {
+	for node, t := range sorted(shards) {
 		command := "shardstream cluster salvage --node " + node
 		save := command + " --to salvaged-" + node + ".jsonl"
 		do := "keep its disk, and save the records: " + save + " --release"
@@ -59,7 +59,7 @@ func (x *examiner) lastCopies() {
 			do = "keep its disk, and save the records with a backup certificate: " + save + "; then with an operator certificate: " + command + " --release"
 		}
 		x.find(Critical, do, "broker %s has the last copy of %s, of which at least %s had been acknowledged; readers do not get them: %s",
-			node, text.Plural(records[node], "record"), text.Count(acknowledged[node]), shards[node])
+			node, text.Plural(records[node], "record"), text.Count(acknowledged[node]), t)
 	}
 }
 
@@ -67,7 +67,7 @@ func (x *examiner) lastCopies() {
 func (x *examiner) lackingLeaders() {
 	shards, records, remedy := groups{}, make(map[string]uint64), make(map[string]string)
 	leaders := x.v.Leaders()
-	eachShard(x.v, func(shard *pb.Shard) {
+	for shard := range x.v.shards {
 		for _, f := range leaders[shard.Leader].GetFollowers() {
 			if f.Ahead == 0 {
 				continue
@@ -79,23 +79,23 @@ func (x *examiner) lackingLeaders() {
 				remedy[f.NodeId] = "start " + someOf(len(down), down)
 			}
 		}
-	})
-	for _, node := range sortedKeys(shards) {
+	}
+	for node, t := range sorted(shards) {
 		x.find(Critical, "keep its disk, and "+remedy[node], "broker %s has %s that the leader lacks, including acknowledged ones: %s",
-			node, text.Plural(records[node], "record"), shards[node])
+			node, text.Plural(records[node], "record"), t)
 	}
 }
 
 // alarms names the brokers whose copies have lacked records. Other findings report what is still missing.
 func (x *examiner) alarms() {
 	alarms := make(map[string]*pb.Alarm)
-	for _, node := range sortedKeys(x.v.Nodes) {
-		for _, a := range x.v.Nodes[node].Status.GetAlarms() {
+	for _, n := range sorted(x.v.Nodes) {
+		for _, a := range n.Status.GetAlarms() {
 			alarms[a.Suspect] = a
 		}
 	}
-	for _, node := range sortedKeys(alarms) {
-		a, title := alarms[node], "a deleted shard"
+	for node, a := range sorted(alarms) {
+		title := "a deleted shard"
 		if s := x.v.Meta.Stream(a.StreamId); s != nil && s.Shard(a.Shard) != nil {
 			title = x.v.shardTitle(s.Shard(a.Shard))
 		}

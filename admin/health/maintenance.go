@@ -13,14 +13,14 @@ import (
 // that another broker could lead, and no shard waits for a replica to take its place in the in-sync set.
 func HandOverLeft(v *View, node string) string {
 	n, needed := 0, 0
-	eachShard(v, func(shard *pb.Shard) {
+	for shard := range v.shards {
 		if metadata.LeaderNode(shard) == node && len(shard.InSync) > 1 {
 			n++
 		}
 		if v.awaitsJoin(shard, node) {
 			needed++
 		}
-	})
+	}
 	if n > 0 {
 		return "it still leads " + text.Plural(n, "shard")
 	}
@@ -40,12 +40,12 @@ func ReturnLeft(v *View, node string) string {
 		return "it is not up: start it, or check its log"
 	}
 	n, avoided := 0, v.avoidedReplicas()
-	eachShard(v, func(shard *pb.Shard) {
+	for shard := range v.shards {
 		behind := func(r *pb.Replica) bool { return r.NodeId == node && avoided.IsBehind(shard, r) }
 		if shard.Leader != 0 && !metadata.Stranded(shard) && slices.ContainsFunc(shard.Replicas, behind) {
 			n++
 		}
-	})
+	}
 	switch {
 	case n == 0 && v.Nodes[node].Status.GetRestoring():
 		return "it is reading its recent records to deduplicate retries"

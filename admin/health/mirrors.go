@@ -14,8 +14,8 @@ func (x *examiner) mirrors() {
 	list := x.v.Mirrors
 	if list == nil {
 		var totals *pb.LagTotals
-		for _, name := range sortedKeys(x.v.Nodes) {
-			if reported := x.v.Nodes[name].Status.GetLag(); totals == nil {
+		for _, n := range sorted(x.v.Nodes) {
+			if reported := n.Status.GetLag(); totals == nil {
 				totals = reported
 			}
 		}

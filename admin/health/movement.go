@@ -31,7 +31,7 @@ func Drain(v *View, node string) Movement {
 	leaders, avoided := v.Leaders(), v.avoidedReplicas()
 	need := make(map[uint32]int) // number of shards by replication factor
 	offline := 0
-	eachShard(v, func(shard *pb.Shard) {
+	for shard := range v.shards {
 		var mine, coming *pb.Replica
 		for _, r := range shard.Replicas {
 			switch {
@@ -42,7 +42,7 @@ func Drain(v *View, node string) Movement {
 			}
 		}
 		if mine == nil {
-			return
+			continue
 		}
 		m.Replicas++
 		if mine.Id == shard.Leader {
@@ -60,7 +60,7 @@ func Drain(v *View, node string) Movement {
 		case len(shard.InSync)+metadata.CountReplicas(shard, avoided.Has) <= int(shard.ReplicationFactor):
 			m.Bytes += report.GetBytes()
 		}
-	})
+	}
 	m.Done = m.Replicas == 0
 	live := 0
 	for _, b := range v.Meta.Brokers {
@@ -103,9 +103,9 @@ func Rebalance(v *View) Movement {
 	}
 	var bytes, shards uint64
 	offline, total := 0, 0
-	eachShard(v, func(shard *pb.Shard) {
+	for shard := range v.shards {
 		if len(shard.Replicas) == 0 {
-			return
+			continue
 		}
 		report := leaders[shard.Leader]
 		bytes += report.GetBytes()
@@ -124,7 +124,7 @@ func Rebalance(v *View) Movement {
 				m.Bytes += remaining(report, r)
 			}
 		}
-	})
+	}
 	if n := len(counts); n > 0 {
 		for _, have := range counts {
 			m.Replicas += max(0, have-(total+n-1)/n)
@@ -182,8 +182,8 @@ func (x *examiner) regrouping() {
 	}
 	m := Regroup(x.v)
 	do := "nothing: they move a few at a time, once all brokers have been up for some minutes, as far as the disks stay below their high-water mark; to start at once: shardstream cluster rebalance"
-	for _, b := range x.v.Meta.Brokers {
-		if b.State != pb.BrokerState_BROKER_STATE_GONE && (b.State != pb.BrokerState_BROKER_STATE_LIVE || b.Maintenance) {
+	for _, b := range x.v.Brokers() {
+		if b.State != pb.BrokerState_BROKER_STATE_LIVE || b.Maintenance {
 			do = fmt.Sprintf("they wait until broker %s is back in service, or removed", b.NodeId)
 		}
 	}
@@ -233,14 +233,17 @@ func fullDisks(v *View, except string) (all []string) {
 	return all
 }
 
-func eachShard(v *View, f func(*pb.Shard)) {
+// shards yields the shards of all streams that are not being deleted.
+func (v *View) shards(yield func(*pb.Shard) bool) {
 	for _, name := range v.Meta.AllNames() {
 		s := v.Meta.StreamByName(name)
 		if s.Status == pb.StreamStatus_STREAM_STATUS_DELETING {
 			continue
 		}
 		for _, shard := range s.Shards {
-			f(shard)
+			if !yield(shard) {
+				return
+			}
 		}
 	}
 }

@@ -84,9 +84,9 @@ func Records(start, end uint64) uint64 {
 func Losses(v *View, corruption map[string][]*pb.Damage, gone []string) []*Loss {
 	losses := []*Loss{}
 	copies := copiesOf(v, corruption)
-	eachShard(v, func(s *pb.Shard) {
+	for s := range v.shards {
 		if !metadata.IsOffline(s) || !metadata.IsFormed(s) {
-			return
+			continue
 		}
 		l := &Loss{
 			Stream: v.Meta.Stream(s.StreamId).Name, Shard: stream.ShardName(s.Number), Waits: []string{},
@@ -105,7 +105,7 @@ func Losses(v *View, corruption map[string][]*pb.Damage, gone []string) []*Loss 
 		l.compare(trimmedEnd(v.Meta.Stream(s.StreamId), s))
 		l.qualify(v.Meta)
 		losses = append(losses, l)
-	})
+	}
 	return losses
 }
 
@@ -119,8 +119,8 @@ func (v *View) showsCopies(b *pb.Broker) bool {
 
 // unexaminedBrokers returns the brokers whose disks may have unknown copies, except those in gone.
 func unexaminedBrokers(v *View, gone []string) (nodes []string) {
-	for _, b := range v.Meta.Brokers {
-		if b.State != pb.BrokerState_BROKER_STATE_GONE && !v.showsCopies(b) && !slices.Contains(gone, b.NodeId) {
+	for _, b := range v.Brokers() {
+		if !v.showsCopies(b) && !slices.Contains(gone, b.NodeId) {
 			nodes = append(nodes, b.NodeId)
 		}
 	}
@@ -131,16 +131,15 @@ func unexaminedBrokers(v *View, gone []string) (nodes []string) {
 // created their empty replicas of the offline shards. Call AskNodes first.
 func AllCopiesKnown(v *View, gone []string) bool {
 	known := len(unexaminedBrokers(v, gone)) == 0
-	eachShard(v, func(s *pb.Shard) {
+	for s := range v.shards {
 		known = known && (!metadata.AwaitsCopy(s) || slices.ContainsFunc(s.Replicas, func(r *pb.Replica) bool { return r.State == pb.ReplicaState_REPLICA_STATE_CREATED }))
-	})
+	}
 	return known
 }
 
 // AwaitsCopies reports whether a recovery from quorum loss has yet to choose a copy of some shard.
-func (v *View) AwaitsCopies() (awaits bool) {
-	eachShard(v, func(s *pb.Shard) { awaits = awaits || metadata.AwaitsCopy(s) })
-	return awaits
+func (v *View) AwaitsCopies() bool {
+	return slices.ContainsFunc(slices.Collect(v.shards), metadata.AwaitsCopy)
 }
 
 // WasInSync reports whether the best copy was in sync and lacks nothing that another copy has.

@@ -39,8 +39,7 @@ func (x *examiner) rejections() {
 	distinct := func(names []string) string {
 		return strings.Join(slices.Compact(slices.Sorted(slices.Values(names))), ", ")
 	}
-	for _, cause := range sortedKeys(byCause) {
-		sum := byCause[cause]
+	for cause, sum := range sorted(byCause) {
 		what := fmt.Sprintf("%s: %s in the last %s, at gateway %s",
 			cause, text.Count(sum.requests), roughly(time.Duration(sum.seconds)*time.Second), distinct(sum.gateways))
 		if len(sum.operations) > 0 {

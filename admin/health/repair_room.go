@@ -6,7 +6,6 @@ import (
 
 	"shardstream/internal/text"
 	"shardstream/placement"
-	pb "shardstream/proto/shardstream/v1"
 )
 
 // RepairRoom says whether the other brokers could take the replicas of the broker or zone whose loss would be worst.
@@ -30,8 +29,8 @@ func (r RepairRoom) String() string {
 func RepairRooms(v *View) []RepairRoom {
 	all := []RepairRoom{}
 	disks, brokers, zones := make(map[string]placement.Disk), make(map[string]string), make(map[string]string)
-	for _, b := range v.Meta.Brokers {
-		if b.State == pb.BrokerState_BROKER_STATE_GONE || b.Draining {
+	for _, b := range v.Brokers() {
+		if b.Draining {
 			continue
 		}
 		d := v.Disk(b.NodeId)
@@ -52,15 +51,15 @@ func RepairRooms(v *View) []RepairRoom {
 func worstLoss(v *View, disks map[string]placement.Disk, kind string, domainOf map[string]string) (worst RepairRoom) {
 	type pair struct{ domain, node string }
 	replicas, shared := make(map[string]int), make(map[pair]int)
-	eachShard(v, func(shard *pb.Shard) {
+	for shard := range v.shards {
 		for _, r := range shard.Replicas {
 			replicas[domainOf[r.NodeId]]++
 			for _, other := range shard.Replicas {
 				shared[pair{domainOf[r.NodeId], other.NodeId}]++
 			}
 		}
-	})
-	for _, domain := range sortedKeys(replicas) {
+	}
+	for domain, count := range sorted(replicas) {
 		r, survivors := RepairRoom{Kind: kind, Name: domain}, []string(nil)
 		for node, d := range disks {
 			if domainOf[node] == domain {
@@ -71,7 +70,7 @@ func worstLoss(v *View, disks map[string]placement.Disk, kind string, domainOf m
 		}
 		r.Missing = r.Bytes
 		for _, node := range survivors {
-			eligible := r.Bytes - r.Bytes/int64(replicas[domain])*int64(shared[pair{domain, node}])
+			eligible := r.Bytes - r.Bytes/int64(count)*int64(shared[pair{domain, node}])
 			r.Missing -= min(r.Missing, eligible, max(0, disks[node].Room(placement.CopyLimit)))
 		}
 		if domain != "" && len(survivors) >= placement.GroupSize && (worst.Name == "" || r.Missing > worst.Missing) {

@@ -33,14 +33,14 @@ func RestoreRemedy(node, cluster string) string {
 // shares reports the brokers that lack their shares of a restore.
 func (x *examiner) shares() {
 	missing, newDisk := groups{}, make(map[string]bool)
-	eachShard(x.v, func(s *pb.Shard) {
+	for s := range x.v.shards {
 		if r := onlyRestored(s); lacksShare(s) {
 			missing.add(r.NodeId, x.v.shardTitle(s))
 			newDisk[r.NodeId] = r.State == pb.ReplicaState_REPLICA_STATE_LOST
 		}
-	})
-	for _, node := range sortedKeys(missing) {
-		t, cause, do := missing[node], "lacks its share of the restore", "the backup has the records: "+RestoreRemedy(node, x.v.Meta.Cluster.GetId())
+	}
+	for node, t := range sorted(missing) {
+		cause, do := "lacks its share of the restore", "the backup has the records: "+RestoreRemedy(node, x.v.Meta.Cluster.GetId())
 		if newDisk[node] { // the metadata can't know whether the operator has restored this disk
 			cause, do = "has a new disk, and no broker has copied its share of the restore", "if you have restored this disk, run: shardstream cluster recover; otherwise "+do
 		}

@@ -28,7 +28,7 @@ func (x *examiner) isSaturated(node string) bool {
 
 // saturatedDisks reports all saturated disks in one finding. It is only a note, because no record is at risk.
 func (x *examiner) saturatedDisks() {
-	nodes := slices.DeleteFunc(sortedKeys(x.v.Nodes), func(node string) bool { return !x.isSaturated(node) })
+	nodes := slices.DeleteFunc(slices.Sorted(maps.Keys(x.v.Nodes)), func(node string) bool { return !x.isSaturated(node) })
 	if len(nodes) == 0 {
 		return
 	}

@@ -77,33 +77,27 @@ func (x *examiner) shards() {
 func (x *examiner) collectShardProblems() *shardProblems {
 	problems := newShardProblems()
 	leaders, stalls := x.v.Leaders(), x.stalls()
-	for _, name := range x.v.Meta.AllNames() {
-		s := x.v.Meta.StreamByName(name)
-		if s.Status == pb.StreamStatus_STREAM_STATUS_DELETING {
+	for shard := range x.v.shards {
+		isOffline := metadata.IsOffline(shard)
+		if !isOffline && (len(shard.Replicas) == 0 || !metadata.IsListed(shard)) {
 			continue
 		}
-		for _, shard := range s.Shards {
-			isOffline := metadata.IsOffline(shard)
-			if !isOffline && (len(shard.Replicas) == 0 || !metadata.IsListed(shard)) {
-				continue
-			}
-			x.h.Shards.Total++
-			if isOffline {
-				x.h.Shards.Offline++
-			}
-			title := x.v.shardTitle(shard)
-			switch {
-			case metadata.AwaitsCopy(shard):
-				problems.unfinished.add("start every broker that still has its disk, and finish the recovery: "+RecoverCommand(nil), title)
-			case !metadata.IsFormed(shard): // a recovery has opened the shard
-				problems.unfinished.add("start a second broker, with an empty data directory if its disk is lost", title)
-			case lacksShare(shard): // see shares
-			default:
-				examined := examinedShard{shard: shard, stream: s.Stream, title: title, place: x.placeOf(shard)}
-				x.checkShardLeader(problems, examined)
-				x.checkShardPuts(problems, examined, stalls[shard.Leader])
-				x.checkShardReplication(problems, examined, leaders[shard.Leader])
-			}
+		x.h.Shards.Total++
+		if isOffline {
+			x.h.Shards.Offline++
+		}
+		title := x.v.shardTitle(shard)
+		switch {
+		case metadata.AwaitsCopy(shard):
+			problems.unfinished.add("start every broker that still has its disk, and finish the recovery: "+RecoverCommand(nil), title)
+		case !metadata.IsFormed(shard): // a recovery has opened the shard
+			problems.unfinished.add("start a second broker, with an empty data directory if its disk is lost", title)
+		case lacksShare(shard): // see shares
+		default:
+			examined := examinedShard{shard: shard, title: title, place: x.placeOf(shard)}
+			x.checkShardLeader(problems, examined)
+			x.checkShardPuts(problems, examined, stalls[shard.Leader])
+			x.checkShardReplication(problems, examined, leaders[shard.Leader])
 		}
 	}
 	return problems
@@ -111,10 +105,9 @@ func (x *examiner) collectShardProblems() *shardProblems {
 
 // An examinedShard holds what each check of a shard needs.
 type examinedShard struct {
-	shard  *pb.Shard
-	stream *pb.Stream
-	title  string
-	place  shardPlace
+	shard *pb.Shard
+	title string
+	place shardPlace
 }
 
 // checkShardLeader notes a shard that is offline, or whose leader is unresponsive.
@@ -142,7 +135,7 @@ func (x *examiner) checkShardPuts(problems *shardProblems, e examinedShard, stal
 	case metadata.Stranded(e.shard):
 		x.h.Shards.BelowMinInSync++
 		do := "split each of them, or merge it with a neighbour: the new shards accept puts at once"
-		if metadata.IsLedger(e.stream) {
+		if metadata.IsLedger(x.v.Meta.Stream(e.shard.StreamId).Stream) {
 			do = "start or add a broker: calls continue once the ledger has a second replica"
 		}
 		problems.stranded.add(do, e.title)
@@ -168,45 +161,38 @@ func (x *examiner) checkShardReplication(problems *shardProblems, e examinedShar
 }
 
 func (x *examiner) reportOfflineShards(problems *shardProblems) {
-	for _, do := range sortedKeys(problems.unfinished) {
-		t := problems.unfinished[do]
+	for do, t := range sorted(problems.unfinished) {
 		x.find(Critical, do, "%s %s offline since the cluster's recovery: %s", text.Plural(t.count, "shard"), choose(t.count, "is", "are"), t)
 	}
-	for _, key := range sortedKeys(problems.offline) {
-		t := problems.offline[key]
+	for key, t := range sorted(problems.offline) {
 		do := "start any of these brokers, whose disks have all of its records: " + key
 		if !strings.Contains(key, ",") {
 			do = "start broker " + key + ": only its disk has all of its records"
 		}
 		x.find(Critical, do, "%s %s offline, puts and reads of %s fail: %s", text.Plural(t.count, "shard"), choose(t.count, "is", "are"), choose(t.count, "it", "them"), t)
 	}
-	for _, do := range sortedKeys(problems.alone) {
-		t := problems.alone[do]
+	for do, t := range sorted(problems.alone) {
 		x.find(Critical, do, "%s %s offline, because with --acknowledge two, one copy alone may lack acknowledged records: %s",
 			text.Plural(t.count, "shard"), choose(t.count, "is", "are"), t)
 	}
-	for _, key := range sortedKeys(problems.lost) {
-		t := problems.lost[key]
+	for key, t := range sorted(problems.lost) {
 		x.find(Critical, "bring back the disks of "+key+", or see what can be saved with: shardstream cluster recover",
 			"%s %s offline, and no copy is intact: %s", text.Plural(t.count, "shard"), choose(t.count, "is", "are"), t)
 	}
 }
 
 func (x *examiner) reportBlockedPuts(problems *shardProblems) {
-	for _, key := range sortedKeys(problems.waiting) {
-		t := problems.waiting[key]
+	for key, t := range sorted(problems.waiting) {
 		do := "start " + key
 		if key == "" {
 			do = "add a broker, or wait until a replica has caught up"
 		}
 		x.find(Critical, do, "puts to %s wait, because too few of the in-sync replicas are up: %s", text.Plural(t.count, "shard"), t)
 	}
-	for _, do := range sortedKeys(problems.stalled) {
-		t := problems.stalled[do]
+	for do, t := range sorted(problems.stalled) {
 		x.find(Critical, do, "puts to %s wait, and reads may too, although the leader runs: %s", text.Plural(t.count, "shard"), t)
 	}
-	for _, do := range sortedKeys(problems.stranded) {
-		t := problems.stranded[do]
+	for do, t := range sorted(problems.stranded) {
 		x.find(Critical, do,
 			"%s %s no puts, because only one broker has the records, and others can't copy a shard with records missing: %s",
 			text.Plural(t.count, "shard"), choose(t.count, "accepts", "accept"), t)
@@ -214,8 +200,7 @@ func (x *examiner) reportBlockedPuts(problems *shardProblems) {
 }
 
 func (x *examiner) reportUnresponsiveLeaders(problems *shardProblems) {
-	for _, key := range sortedKeys(problems.leaderSilent) {
-		t := problems.leaderSilent[key]
+	for key, t := range sorted(problems.leaderSilent) {
 		do := "wait a few seconds: another broker takes over"
 		if x.noQuorum {
 			do = "start voters until the metadata has a quorum, or start broker " + key
@@ -227,8 +212,7 @@ func (x *examiner) reportUnresponsiveLeaders(problems *shardProblems) {
 }
 
 func (x *examiner) reportUnderReplication(problems *shardProblems) {
-	for _, do := range sortedKeys(problems.underReplicated) {
-		t := problems.underReplicated[do]
+	for do, t := range sorted(problems.underReplicated) {
 		x.find(Warning, do, "%s %s fewer in-sync replicas than wanted: %s", text.Plural(t.count, "shard"), choose(t.count, "has", "have"), t)
 	}
 }
@@ -314,19 +298,16 @@ func (x *examiner) placeOf(shard *pb.Shard) (p shardPlace) {
 func (x *examiner) barred() {
 	barred, until := groups{}, make(map[string]time.Duration)
 	leaders := x.v.Leaders()
-	for _, name := range x.v.Meta.AllNames() {
-		s := x.v.Meta.StreamByName(name)
-		for _, shard := range s.Shards {
-			for _, f := range leaders[shard.Leader].GetFollowers() {
-				if f.BarredMs > 0 && !slices.Contains(shard.InSync, f.ReplicaId) {
-					barred.add(f.NodeId, x.v.shardTitle(shard))
-					until[f.NodeId] = max(until[f.NodeId], time.Duration(f.BarredMs)*time.Millisecond)
-				}
+	for shard := range x.v.shards {
+		for _, f := range leaders[shard.Leader].GetFollowers() {
+			if f.BarredMs > 0 && !slices.Contains(shard.InSync, f.ReplicaId) {
+				barred.add(f.NodeId, x.v.shardTitle(shard))
+				until[f.NodeId] = max(until[f.NodeId], time.Duration(f.BarredMs)*time.Millisecond)
 			}
 		}
 	}
-	for _, node := range sortedKeys(barred) {
-		t, cause := barred[node], "puts had to wait for broker "+node
+	for node, t := range sorted(barred) {
+		cause := "puts had to wait for broker " + node
 		if n := x.v.Nodes[node]; n != nil && n.Status.GetAcknowledgeTwo() {
 			cause = "broker " + node + " fell behind"
 		}
@@ -340,8 +321,8 @@ func (x *examiner) barred() {
 func (x *examiner) progress() {
 	behind := make(map[string]*CatchUp)
 	corrupt, corruptIDs := make(map[string][]*pb.ReplicaRef), make(map[uint64]bool)
-	for _, node := range sortedKeys(x.v.Nodes) {
-		status := x.v.Nodes[node].Status
+	for node, n := range sorted(x.v.Nodes) {
+		status := n.Status
 		for _, r := range slices.Concat(status.GetReplicas(), status.GetOnDisk()) {
 			if r.Damaged {
 				corrupt[node] = append(corrupt[node], r.Replica)
@@ -362,8 +343,7 @@ func (x *examiner) progress() {
 			}
 		}
 	}
-	for _, node := range sortedKeys(behind) {
-		c := behind[node]
+	for node, c := range sorted(behind) {
 		x.h.CatchUp = append(x.h.CatchUp, *c)
 		if x.growingLags[node] != nil {
 			continue // see fallingBehind
@@ -373,13 +353,13 @@ func (x *examiner) progress() {
 	if m := Rebalance(x.v); !m.Done {
 		x.find(Note, "", "replicas are being rebalanced: %s", m)
 	}
-	for _, node := range sortedKeys(corrupt) {
+	for node, refs := range sorted(corrupt) {
 		remedies := make(map[string]int)
-		for _, ref := range corrupt[node] {
+		for _, ref := range refs {
 			remedies[x.replacement(node, ref, corruptIDs)]++
 		}
-		for _, do := range sortedKeys(remedies) {
-			x.find(Warning, do, "broker %s has stored records that are unreadable or failed their checksums, in %s", node, text.Plural(remedies[do], "replica"))
+		for do, replicas := range sorted(remedies) {
+			x.find(Warning, do, "broker %s has stored records that are unreadable or failed their checksums, in %s", node, text.Plural(replicas, "replica"))
 		}
 	}
 }

@@ -12,8 +12,8 @@ import (
 // slowVerdicts returns the brokers that the cluster avoids, by name.
 func (v *View) slowVerdicts() map[string]*pb.SlowBroker {
 	slow := make(map[string]*pb.SlowBroker)
-	for _, node := range sortedKeys(v.Nodes) {
-		for _, s := range slowVerdictsOf(v.Nodes[node].Status) {
+	for _, n := range sorted(v.Nodes) {
+		for _, s := range slowVerdictsOf(n.Status) {
 			if slow[s.NodeId] == nil || s.Signal != pb.SlowSignal_SLOW_SIGNAL_REPLICATION { // the others locate the fault
 				slow[s.NodeId] = s
 			}
@@ -46,8 +46,7 @@ func (x *examiner) slowBrokers() {
 		const unit = 100 * time.Microsecond
 		return max(unit, time.Duration(ns).Round(unit))
 	}
-	for _, node := range sortedKeys(x.slow) {
-		s := x.slow[node]
+	for node, s := range sorted(x.slow) {
 		took, peersTook, peers := shown(s.TookNs), shown(s.PeersTookNs), strings.Join(s.Peers, " and ")
 		switch s.Signal {
 		case pb.SlowSignal_SLOW_SIGNAL_DISK:

@@ -96,10 +96,7 @@ func StatusOf(v *View, h *Report) Status {
 	slices.Sort(r.Raft.Voters)
 	slices.Sort(r.Raft.Nonvoters)
 	leads, replicas, inSync := v.Loads()
-	for _, b := range v.Meta.Brokers {
-		if b.State == pb.BrokerState_BROKER_STATE_GONE {
-			continue
-		}
+	for _, b := range v.Brokers() {
 		n := v.Nodes[b.NodeId]
 		r.Nodes = append(r.Nodes, NodeStatus{
 			Node: b.NodeId, State: BrokerState(b.State), Reason: b.Reason, Reachable: n.Responds(), Problem: n.Problem,

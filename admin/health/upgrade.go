@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"shardstream/metadata"
-	pb "shardstream/proto/shardstream/v1"
 )
 
 // oldHold is the age from which the status reminds of a held upgrade.
@@ -61,10 +60,7 @@ func UpgradeOf(v *View) Upgrade {
 	if u.Level > 0 {
 		u.tooOld = metadata.CheckMinLevel(v.Meta.Brokers)
 	}
-	for _, b := range v.Meta.Brokers {
-		if b.State == pb.BrokerState_BROKER_STATE_GONE {
-			continue
-		}
+	for _, b := range v.Brokers() {
 		row := UpgradeBroker{Node: b.NodeId, level: b.FeatureLevel}
 		if s := v.Nodes[b.NodeId].Status; s != nil && s.Incarnation == b.Incarnation {
 			row.Version, row.Knows = s.Version, cmp.Or(s.FeatureLevel, b.FeatureLevel)

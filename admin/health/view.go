@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -90,10 +91,8 @@ func (v *View) resolveBrokers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, brokerNamesWait)
 	defer cancel()
 	var addresses []string
-	for _, b := range v.Meta.Brokers {
-		if b.State != pb.BrokerState_BROKER_STATE_GONE {
-			addresses = append(addresses, v.Address(b))
-		}
+	for _, b := range v.Brokers() {
+		addresses = append(addresses, v.Address(b))
 	}
 	dns.System.Await(ctx, addresses...)
 }
@@ -163,6 +162,11 @@ func (v *View) AskNodesWith(ask func(*pb.Broker) (_ *pb.NodeStatusResponse, prob
 	})
 }
 
+// Brokers returns the brokers that were not removed.
+func (v *View) Brokers() []*pb.Broker {
+	return slices.DeleteFunc(slices.Clone(v.Meta.Brokers), func(b *pb.Broker) bool { return b.State == pb.BrokerState_BROKER_STATE_GONE })
+}
+
 // Address returns the address at which this process reaches a broker.
 func (v *View) Address(b *pb.Broker) string {
 	if len(v.Meta.Brokers) == 1 {
@@ -176,21 +180,21 @@ func (v *View) Dial(b *pb.Broker) (*grpc.ClientConn, error) {
 	return admin.DialTarget(v.TLS, rpc.Target{Node: b.NodeId, Address: v.Address(b)}, admin.MaxSilence)
 }
 
-// DataClients returns a function that returns a node's client, and a function that closes all clients.
-func (v *View) DataClients() (data func(context.Context, string) (pb.DataClient, error), disconnect func()) {
+// Connect returns the cluster with a client for each node, and a function that closes those clients.
+func (v *View) Connect() (_ lag.Cluster, disconnect func()) {
 	conns := make(map[string]*grpc.ClientConn)
 	for _, b := range v.Meta.Brokers {
 		if conn, err := v.Dial(b); err == nil {
 			conns[b.NodeId] = conn
 		}
 	}
-	data = func(_ context.Context, node string) (pb.DataClient, error) {
+	data := func(_ context.Context, node string) (pb.DataClient, error) {
 		if conns[node] == nil {
 			return nil, errors.New("its address is unknown")
 		}
 		return pb.NewDataClient(conns[node]), nil
 	}
-	return data, func() {
+	return lag.Cluster{Meta: v.Meta, Data: data}, func() {
 		for _, conn := range conns {
 			_ = conn.Close()
 		}
@@ -238,8 +242,8 @@ type Raft struct {
 // Raft combines the nodes' reports about raft.
 func (v *View) Raft() (r Raft) {
 	var newest uint64
-	for _, name := range sortedKeys(v.Nodes) {
-		st := v.Nodes[name].Status.GetRaft()
+	for _, n := range sorted(v.Nodes) {
+		st := n.Status.GetRaft()
 		if st == nil {
 			continue
 		}
@@ -273,8 +277,8 @@ func (r Raft) Role(node string) string {
 
 // Members returns the longest list of gossip members that any node reported.
 func (v *View) Members() (best []*pb.Member) {
-	for _, name := range sortedKeys(v.Nodes) {
-		if m := v.Nodes[name].Status.GetMembers(); len(m) > len(best) {
+	for _, n := range sorted(v.Nodes) {
+		if m := n.Status.GetMembers(); len(m) > len(best) {
 			best = m
 		}
 	}
@@ -299,7 +303,16 @@ func ReplicaState(s pb.ReplicaState) string {
 	return strings.ToLower(strings.TrimPrefix(s.String(), "REPLICA_STATE_"))
 }
 
-func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
+// sorted yields the entries of a map in the order of their keys.
+func sorted[V any](m map[string]V) iter.Seq2[string, V] {
+	return func(yield func(string, V) bool) {
+		for _, key := range slices.Sorted(maps.Keys(m)) {
+			if !yield(key, m[key]) {
+				return
+			}
+		}
+	}
+}
 
 // LedgerTitle describes the ledger with this stream id to an operator. It returns "" for other
 // streams.

@@ -88,15 +88,11 @@ func (v *View) hasLeaderAndQuorum() bool {
 
 // wantedVoters returns how many voters the cluster should have.
 func (x *examiner) wantedVoters() int {
-	staying, draining := 0, 0
-	for _, b := range x.v.Meta.Brokers {
-		switch {
-		case b.State == pb.BrokerState_BROKER_STATE_GONE:
-		case b.Draining:
+	brokers, draining := x.v.Brokers(), 0
+	for _, b := range brokers {
+		if b.Draining {
 			draining++
-		default:
-			staying++
 		}
 	}
-	return placement.WantedVoters(staying, draining)
+	return placement.WantedVoters(len(brokers)-draining, draining)
 }

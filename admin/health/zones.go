@@ -15,7 +15,7 @@ func (x *examiner) zones() {
 		}
 	}
 	crowded := groups{}
-	eachShard(x.v, func(s *pb.Shard) {
+	for s := range x.v.shards {
 		used := make(map[string]bool)
 		for _, r := range s.Replicas {
 			used[x.brokers[r.NodeId].GetZone()] = true
@@ -23,7 +23,7 @@ func (x *examiner) zones() {
 		if len(s.Replicas) == int(s.ReplicationFactor) && len(used) < min(len(s.Replicas), len(running)) {
 			crowded.add("", x.v.shardTitle(s))
 		}
-	})
+	}
 	if t := crowded[""]; t != nil {
 		advice := "shardstream cluster rebalance --wait"
 		if x.v.Meta.Cluster.GetRebalancingSinceMs() != 0 {
@@ -40,8 +40,8 @@ func (x *examiner) zones() {
 			all++
 		}
 	}
-	for _, zone := range sortedKeys(voters) {
-		if n := voters[zone]; len(running) >= 3 && n > 1 && 2*n >= all {
+	for zone, n := range sorted(voters) {
+		if len(running) >= 3 && n > 1 && 2*n >= all {
 			x.find(Note, "wait a minute for the votes to move; if they stay, add a broker in another zone",
 				"zone %q has %d of %d voters, so the metadata has no quorum without it", zone, n, all)
 		}

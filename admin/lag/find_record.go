@@ -33,9 +33,8 @@ func (c Cluster) firstRecord(ctx context.Context, shard *pb.Shard, offset uint64
 	all := make(probes)
 	p := all.of(shard)
 	p.query.Offsets, p.query.Checkpoints, p.query.Sequences = []uint64{offset}, checkpoints, true
-	c.ask(ctx, all, "")
-	if p.answer.Problem != "" {
-		return FoundRecord{}, fmt.Errorf("shard %d is unreadable: %s", shard.Number, p.answer.Problem)
+	if err := c.askAll(ctx, all); err != nil {
+		return FoundRecord{}, err
 	}
 	if len(p.answer.Readers) == 0 { // the shard was closed without a record
 		return FoundRecord{}, nil

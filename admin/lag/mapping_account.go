@@ -36,10 +36,7 @@ type evidence struct {
 // account completes the progress of a mapping whose shards have their lag.
 func (n *mapping) account(m *metadata.View) {
 	p := n.Mapping.Progress
-	if p == nil {
-		return
-	}
-	if n.stored.Standby {
+	if p == nil || n.stored.Standby {
 		return
 	}
 	missed := n.missed()

@@ -127,7 +127,9 @@ func (e *Exporter) Refresh(ctx context.Context) {
 		if n.Lag != nil {
 			add(descSeconds, n.Lag.Seconds, labels...)
 			add(descRecords, float64(n.Lag.Records), labels...)
-			behind = append(behind, worst(shardLags(n), maxShardsEach)...)
+			for _, s := range furthestBehind(n.Shards, maxShardsEach) {
+				behind = append(behind, shardLag{n, s})
+			}
 		}
 		if n.Mapping != nil && n.Mapping.Progress != nil {
 			p, labels := n.Mapping.Progress, []string{n.Name, n.Stream, n.Mapping.Function}
@@ -160,7 +162,8 @@ func (e *Exporter) Refresh(ctx context.Context) {
 	for s := range cluster.Meta.Channels {
 		m.pause += time.Duration(len(s.Shards)) * pausePerRow
 	}
-	for _, s := range worst(behind, maxShards) {
+	slices.SortFunc(behind, func(a, b shardLag) int { return cmp.Compare(b.Lag.Seconds, a.Lag.Seconds) })
+	for _, s := range behind[:min(len(behind), maxShards)] {
 		labels := []string{s.consumer.Name, s.consumer.Stream, string(s.consumer.Kind), stream.ShardName(s.Number)}
 		add(descShardSeconds, s.Lag.Seconds, labels...)
 		add(descShardRecords, float64(s.Lag.Records), labels...)
@@ -189,21 +192,6 @@ func (m *measurement) gauge(d *prometheus.Desc, value float64, labels ...string)
 type shardLag struct {
 	consumer *Consumer
 	*Shard
-}
-
-func shardLags(n *Consumer) (list []shardLag) {
-	for i, s := range n.Shards {
-		if s.Lag != nil && s.Lag.Records > 0 {
-			list = append(list, shardLag{n, &n.Shards[i]})
-		}
-	}
-	return list
-}
-
-// worst sorts list, and returns up to n shards with the oldest unfinished records.
-func worst(list []shardLag, n int) []shardLag {
-	slices.SortFunc(list, func(a, b shardLag) int { return cmp.Compare(b.Lag.Seconds, a.Lag.Seconds) })
-	return list[:min(len(list), n)]
 }
 
 // fresh returns the measurement to export, or nil.

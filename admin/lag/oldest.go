@@ -15,7 +15,9 @@ import (
 const maxNamed = 5
 
 // FurthestBehind returns the few shards whose unfinished records are the oldest, the worst first.
-func FurthestBehind(shards []Shard) []*Shard {
+func FurthestBehind(shards []Shard) []*Shard { return furthestBehind(shards, maxNamed) }
+
+func furthestBehind(shards []Shard, limit int) []*Shard {
 	var behind []*Shard
 	for i, row := range shards {
 		if row.Lag != nil && row.Lag.Records > 0 {
@@ -23,7 +25,7 @@ func FurthestBehind(shards []Shard) []*Shard {
 		}
 	}
 	slices.SortStableFunc(behind, func(a, b *Shard) int { return cmp.Compare(b.Lag.Seconds, a.Lag.Seconds) })
-	return behind[:min(len(behind), maxNamed)]
+	return behind[:min(len(behind), limit)]
 }
 
 func (c Cluster) nameOldestRecords(ctx context.Context, n *Consumer) {

@@ -51,9 +51,8 @@ func (c Cluster) findRecord(ctx context.Context, s *metadata.Stream, to values.S
 	if shard.Mirrored { // its counters are not offsets
 		p.query.Checkpoints = map[uint32]string{0: before.String(), 1: checkpoint.String()}
 	}
-	c.ask(ctx, all, "")
-	if p.answer.Problem != "" {
-		return nil, fmt.Errorf("shard %d is unreadable: %s", shard.Number, p.answer.Problem)
+	if err := c.askAll(ctx, all); err != nil {
+		return nil, err
 	}
 	found, next := p.answer.Readers[0], max(p.answer.Start, p.answer.Readers[1].Offset)
 	if isRecord && found.Sequence == "" && p.answer.Start <= found.Offset && found.Offset < p.answer.HighWatermark {

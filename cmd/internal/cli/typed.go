@@ -14,27 +14,13 @@ import (
 	"shardstream/internal/values"
 )
 
-// readTypedValues returns an option that makes kong pass all flags, variables and keys through convert.
-func readTypedValues(file *configFile) kong.Option {
-	wrap := kong.PostBuild(func(k *kong.Kong) error {
-		return kong.Visit(k.Model, func(n kong.Visitable, next kong.Next) error {
-			if v, ok := n.(*kong.Value); ok {
-				wrapMapper(v)
-			}
-			return next(nil)
-		})
-	})
-	check := kong.WithBeforeApply(func(ctx *kong.Context, at *kong.Path) error {
-		if at.App == nil { // kong calls the hook for each part of the command line
-			return nil
+// wrapMappers makes kong pass all flags, variables and keys through convert.
+func wrapMappers(k *kong.Kong) error {
+	return kong.Visit(k.Model, func(n kong.Visitable, next kong.Next) error {
+		if v, ok := n.(*kong.Value); ok {
+			wrapMapper(v)
 		}
-		return checkTypedValues(ctx, file)
-	})
-	return kong.OptionFunc(func(k *kong.Kong) error {
-		if err := wrap.Apply(k); err != nil {
-			return err
-		}
-		return check.Apply(k)
+		return next(nil)
 	})
 }
 
@@ -135,7 +121,10 @@ func showValue(v *kong.Value, word string) string {
 }
 
 // checkTypedValues returns the first error, and logs the warnings, of the values that the command gets.
-func checkTypedValues(ctx *kong.Context, file *configFile) error {
+func (p *Parser) checkTypedValues(ctx *kong.Context, part *kong.Path) error {
+	if part.App == nil { // kong calls this hook for each part of the command line
+		return nil
+	}
 	var warnings []error
 	for _, at := range ctx.Path {
 		if at.Node() == nil {
@@ -147,7 +136,7 @@ func checkTypedValues(ctx *kong.Context, file *configFile) error {
 				continue
 			}
 			r := m.ambient
-			if v.Flag == nil || slices.ContainsFunc(ctx.Path, func(p *kong.Path) bool { return p.Flag == v.Flag }) {
+			if v.Flag == nil || slices.ContainsFunc(ctx.Path, func(given *kong.Path) bool { return given.Flag == v.Flag }) {
 				r = m.given
 			}
 			if v.IsSlice() && v.Tag.PlaceHolder == "HOST:PORT" && r.hasValue { // one address that answers is enough
@@ -157,10 +146,10 @@ func checkTypedValues(ctx *kong.Context, file *configFile) error {
 			} else if len(r.errors) > 0 && v.Flag != nil && strings.HasPrefix(OriginOf(ctx, v.Name).Variable, "AWS_ENDPOINT_URL") {
 				m.postponed = errors.New(r.errors[0])
 			} else if len(r.errors) > 0 {
-				return file.addOrigin(ctx, errors.New(r.errors[0]))
+				return p.file.addOrigin(ctx, errors.New(r.errors[0]))
 			}
 			for _, warning := range r.warnings {
-				warnings = append(warnings, file.addOrigin(ctx, errors.New(warning)))
+				warnings = append(warnings, p.file.addOrigin(ctx, errors.New(warning)))
 			}
 		}
 	}

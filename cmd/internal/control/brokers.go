@@ -73,14 +73,8 @@ func (b brokers) SetMaxSize(ctx context.Context, s *Target, bytes int64) error {
 	return b.propose(ctx, &pb.Command{Op: &pb.Command_SetMaxSize{SetMaxSize: &pb.SetMaxSize{StreamId: s.ID, MaxBytes: bytes}}})
 }
 
-// dial returns the cluster of a view with connections to its shard leaders.
-func dial(v *health.View) (_ lag.Cluster, disconnect func()) {
-	data, disconnect := v.DataClients()
-	return lag.Cluster{Meta: v.Meta, Data: data}, disconnect
-}
-
 func (b brokers) Preview(ctx context.Context, s *Target, d lag.Deletion) *lag.Preview {
-	cluster, disconnect := dial(b.view)
+	cluster, disconnect := b.view.Connect()
 	defer disconnect()
 	return cluster.Preview(ctx, b.view.Meta.Stream(s.ID), d, time.Now().UnixMilli())
 }
@@ -100,7 +94,7 @@ func (b brokers) Consumers(e *cli.Env, f lag.Filter) ([]*lag.Consumer, error) {
 	if err != nil {
 		return nil, err
 	}
-	cluster, disconnect := dial(b.view)
+	cluster, disconnect := b.view.Connect()
 	defer disconnect()
 	list, err := cluster.Measure(e.Ctx, f)
 	if b.view.TLS == nil { // an operator's certificate can't read records (I31); without TLS, every caller can
@@ -116,7 +110,7 @@ func (b brokers) PlanRewind(ctx context.Context, f lag.Filter, to values.StreamP
 	if err != nil {
 		return Rewind{}, err
 	}
-	cluster, disconnect := dial(b.view)
+	cluster, disconnect := b.view.Connect()
 	defer disconnect()
 	steps, err := cluster.PlanRewind(ctx, f, to, idle)
 	return Rewind{Steps: steps, Apply: func() ([]lag.Step, error) { return steps, b.rewind(ctx, steps) }}, err
@@ -130,7 +124,7 @@ func (b brokers) rewind(ctx context.Context, steps []lag.Step) error {
 	if v.Meta.Cluster.GetId() != b.view.Meta.Cluster.GetId() {
 		return fmt.Errorf("another cluster responds at %s now; nothing was changed", v.AskedAt)
 	}
-	cluster, disconnect := dial(v)
+	cluster, disconnect := v.Connect()
 	defer disconnect()
 	return cluster.Rewind(ctx, steps)
 }

@@ -72,7 +72,7 @@ func StreamInMetadata(s *metadata.Stream) Stream {
 func StreamsWithSizes(ctx context.Context, v *health.View, streams ...*metadata.Stream) []Stream {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // a paused broker must not delay the rest
 	defer cancel()
-	cluster, disconnect := dial(v)
+	cluster, disconnect := v.Connect()
 	defer disconnect()
 	sizes := cluster.MeasureSizes(ctx, streams...)
 	rows := make([]Stream, len(streams))

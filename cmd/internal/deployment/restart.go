@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"shardstream/broker/restart"
+	"shardstream/internal/wait"
 )
 
 const (
@@ -147,10 +148,7 @@ func (in Installer) await(ctx context.Context, s *server, goal string, try func(
 			in.Progress(fmt.Sprintf("waiting for %s %s: %v", s.unitName(), goal, reason))
 			reported = time.Now()
 		}
-		select {
-		case <-limited.Done():
-		case <-time.After(pollInterval):
-		}
+		_ = wait.For(limited, pollInterval) // the loop's condition checks the context
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()

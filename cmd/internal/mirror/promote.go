@@ -59,7 +59,11 @@ func (c *promoteCmd) Run(e *cli.Env) error {
 	case c.DryRun:
 		return c.drill(e)
 	case c.All:
-		return c.promoteAll(e)
+		p, err := c.prepare(e, newPromotionLog(e))
+		if err != nil {
+			return err
+		}
+		return p.promote(e)
 	}
 	m, err := c.find(e, c.Name)
 	if err != nil {

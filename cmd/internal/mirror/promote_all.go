@@ -37,14 +37,6 @@ type sitePromotion struct {
 	lostRoles map[string]bool
 }
 
-func (c *promoteCmd) promoteAll(e *cli.Env) error {
-	p, err := c.prepare(e, newPromotionLog(e))
-	if err != nil {
-		return err
-	}
-	return p.promote(e)
-}
-
 // prepare runs all steps before the promotion of the selected mirrors.
 func (c *promoteCmd) prepare(e *cli.Env, log *promotionLog) (*sitePromotion, error) {
 	client, mirrors, err := c.selected(e)

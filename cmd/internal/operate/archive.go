@@ -163,7 +163,7 @@ func (f *archiveCheckFlags) check(ctx context.Context) (*archiveReport, error) {
 	case f.Stream != "":
 		names = []string{f.Stream}
 	}
-	data, disconnect := v.DataClients()
+	cluster, disconnect := v.Connect()
 	defer disconnect()
 	report := &archiveReport{Lost: []lostRange{}, Unchecked: []string{}}
 	for _, name := range names {
@@ -180,7 +180,7 @@ func (f *archiveCheckFlags) check(ctx context.Context) (*archiveReport, error) {
 			err := errors.New("the shard is offline")
 			if node := metadata.LeaderNode(shard); node != "" {
 				var client pb.DataClient
-				if client, err = data(ctx, node); err == nil {
+				if client, err = cluster.Data(ctx, node); err == nil {
 					err = f.checkShard(ctx, client, name, shard, report)
 				}
 			}

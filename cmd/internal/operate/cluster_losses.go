@@ -40,9 +40,11 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 		case l.WasInSync():
 			alone++
 		default:
-			if err := printShardLoss(w, l); err != nil {
+			printLossHeadline(w, l)
+			if err := printShardCopies(w, l); err != nil {
 				return err
 			}
+			printLossNotes(w, l)
 			if l.Unrestored != "" && !slices.Contains(unrestored, l.Unrestored) {
 				unrestored = append(unrestored, l.Unrestored)
 			}
@@ -66,16 +68,6 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 		fmt.Fprintf(w, "Broker %s lacks its share of the restore. THE BACKUP HAS THESE RECORDS: %s\n",
 			node, health.RestoreRemedy(node, report.cluster))
 	}
-	return nil
-}
-
-// printShardLoss describes a shard that has no usable in-sync copy.
-func printShardLoss(w io.Writer, l *health.Loss) error {
-	printLossHeadline(w, l)
-	if err := printShardCopies(w, l); err != nil {
-		return err
-	}
-	printLossNotes(w, l)
 	return nil
 }
 

@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"os/user"
-	"slices"
 	"time"
 
 	"shardstream/admin"
@@ -231,7 +230,7 @@ type clusterRecovery struct {
 // operator has accepted the loss, each shard continues with its best copy.
 func (c *recoverCmd) recoverCluster(e *cli.Env, v *health.View) error {
 	for _, node := range c.Gone {
-		if !slices.ContainsFunc(v.Meta.Brokers, func(b *pb.Broker) bool { return b.NodeId == node }) {
+		if v.Meta.Broker(node) == nil {
 			return cli.Usagef("--gone %s: there is no such broker", node)
 		}
 	}
@@ -302,24 +301,12 @@ func unrecovered(v *health.View, offline int) error {
 		return fmt.Errorf("broker %s has the last copy of records that %s has lost: see 'shardstream cluster salvage'",
 			last[0].Node, last[0].Title)
 	}
-	for _, b := range v.Meta.Brokers {
-		if err := checkNotAhead(v, b.NodeId); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// checkNotAhead returns an error if a broker has records that a shard lacks, and that the metadata does not list as a last copy.
-func checkNotAhead(v *health.View, node string) error {
-	ahead := false
-	for _, leader := range v.Leaders() {
+	for _, leader := range v.Leaders() { // the metadata may not list a last copy yet
 		for _, f := range leader.Followers {
-			ahead = ahead || f.NodeId == node && f.Ahead > 0
+			if f.Ahead > 0 {
+				return fmt.Errorf("broker %s has acknowledged records that a leader lacks: see 'shardstream cluster status'", f.NodeId)
+			}
 		}
-	}
-	if ahead {
-		return fmt.Errorf("broker %s has acknowledged records that a leader lacks: see 'shardstream cluster status'", node)
 	}
 	return nil
 }

@@ -84,12 +84,12 @@ func (c *clusterStatusCmd) Run(e *cli.Env) error {
 func (c *clusterStatusCmd) view(e *cli.Env) (*health.View, error) {
 	v, err := c.FetchViewAndStatus(e.Ctx, true)
 	if err == nil && c.Consumers {
-		data, disconnect := v.DataClients()
+		cluster, disconnect := v.Connect()
 		defer disconnect()
 		// An error means that applications are missing. Each mapping and queue has its own Problem.
-		v.Consumers, _ = lag.Cluster{Meta: v.Meta, Data: data}.Measure(e.Ctx, lag.Filter{})
-		v.Channels = lag.Cluster{Meta: v.Meta, Data: data}.TroubledChannels(e.Ctx)
-		v.Mirrors = mirrorcheck.Mirrors(e.Ctx, lag.Cluster{Meta: v.Meta, Data: data})
+		v.Consumers, _ = cluster.Measure(e.Ctx, lag.Filter{})
+		v.Channels = cluster.TroubledChannels(e.Ctx)
+		v.Mirrors = mirrorcheck.Mirrors(e.Ctx, cluster)
 	}
 	return v, err
 }
@@ -131,8 +131,11 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 			fmt.Fprintf(w, "  %-8s  %s\n", "  do", cli.Advice(w, f.Do))
 		}
 	}
-	fmt.Fprintf(w, "\nmetadata: leader %s, term %d, voters %s%s\n",
-		cli.Dash(r.Raft.Leader), r.Raft.Term, cli.Dash(strings.Join(r.Raft.Voters, ", ")), nonvoters(r.Raft.Nonvoters))
+	voters := cli.Dash(strings.Join(r.Raft.Voters, ", "))
+	if len(r.Raft.Nonvoters) > 0 {
+		voters += ", nonvoters " + strings.Join(r.Raft.Nonvoters, ", ")
+	}
+	fmt.Fprintf(w, "\nmetadata: leader %s, term %d, voters %s\n", cli.Dash(r.Raft.Leader), r.Raft.Term, voters)
 	fmt.Fprintf(w, "tls:      %s\n", tlsSummary(r.Nodes))
 	fmt.Fprintf(w, "puts:     %s\n", acknowledgeSummary(r.Nodes))
 	if r.Archive != "" {
@@ -237,13 +240,6 @@ func tlsSummary(nodes []health.NodeStatus) string {
 			first.Node, time.UnixMilli(first.ExpiryMs).UTC().Format(time.DateOnly))
 	}
 	return summary
-}
-
-func nonvoters(nodes []string) string {
-	if len(nodes) == 0 {
-		return ""
-	}
-	return ", nonvoters " + strings.Join(nodes, ", ")
 }
 
 // age formats the time since the Unix time ms, such as "90s" or "3d".

@@ -83,49 +83,47 @@ func (c *keyringAddCmd) Run(e *cli.Env, ring *KeyringCmd) error {
 	return ring.add(e, f, c.File, false, c.Alias)
 }
 
+type keyArguments struct {
+	File string `arg:"" help:"The keyring."`
+	Key  string `arg:"" help:"Id of a key, or alias/NAME."`
+}
+
 // change changes a key in a file. It prints the key only with --json.
-func (ring *KeyringCmd) change(e *cli.Env, path, keyID string, change func(*kms.KeyringFile, *kms.KeyringKey)) error {
-	f, err := kms.ReadKeyringFile(path)
+func (ring *KeyringCmd) change(e *cli.Env, key keyArguments, change func(*kms.KeyringFile, *kms.KeyringKey)) error {
+	f, err := kms.ReadKeyringFile(key.File)
 	if err != nil {
 		return err
 	}
-	k := f.Find(keyID)
+	k := f.Find(key.Key)
 	if k == nil {
-		return fmt.Errorf("keyring %s has no key %s", path, keyID)
+		return fmt.Errorf("keyring %s has no key %s", key.File, key.Key)
 	}
 	change(f, k)
-	if err := f.Write(path, false); err != nil {
+	if err := f.Write(key.File, false); err != nil {
 		return err
 	}
 	return ring.Print(e, keyRowOf(f, k), func(io.Writer) {})
 }
 
-type keyringRotateCmd struct {
-	File string `arg:"" help:"The keyring."`
-	Key  string `arg:"" help:"Id of a key, or alias/NAME."`
-}
+type keyringRotateCmd struct{ keyArguments }
 
 func (c *keyringRotateCmd) Run(e *cli.Env, ring *KeyringCmd) error {
-	return ring.change(e, c.File, c.Key, func(_ *kms.KeyringFile, k *kms.KeyringKey) { k.Rotate(time.Now()) })
+	return ring.change(e, c.keyArguments, func(_ *kms.KeyringFile, k *kms.KeyringKey) { k.Rotate(time.Now()) })
 }
 
 type keyringStateCmd struct {
-	File  string `arg:"" help:"The keyring."`
-	Key   string `arg:"" help:"Id of a key, or alias/NAME."`
+	keyArguments
 	State string `arg:"" enum:"enabled,disabled,pending-deletion" help:"enabled, disabled or pending-deletion."`
 }
 
 func (c *keyringStateCmd) Run(e *cli.Env, ring *KeyringCmd) error {
-	return ring.change(e, c.File, c.Key, func(_ *kms.KeyringFile, k *kms.KeyringKey) { k.State = kms.KeyState(c.State) })
+	return ring.change(e, c.keyArguments, func(_ *kms.KeyringFile, k *kms.KeyringKey) { k.State = kms.KeyState(c.State) })
 }
 
-type keyringDefaultCmd struct {
-	File string `arg:"" help:"The keyring."`
-	Key  string `arg:"" help:"Id of a key, or alias/NAME."`
-}
+type keyringDefaultCmd struct{ keyArguments }
 
 func (c *keyringDefaultCmd) Run(e *cli.Env, ring *KeyringCmd) error {
-	return ring.change(e, c.File, c.Key, func(f *kms.KeyringFile, k *kms.KeyringKey) { f.Default = k.ID })
+	return ring.change(e, c.keyArguments, func(f *kms.KeyringFile, k *kms.KeyringKey) { f.Default = k.ID })
 }
 
 type keyringListCmd struct {

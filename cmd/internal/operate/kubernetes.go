@@ -12,7 +12,6 @@ import (
 	"shardstream/cmd/internal/kubernetes"
 	"shardstream/internal/mtls"
 	"shardstream/internal/mtls/authority"
-	pb "shardstream/proto/shardstream/v1"
 )
 
 // KubernetesCmd has the jobs of deploy/helm/shardstream. They are commands, because the image has no shell.
@@ -126,8 +125,8 @@ func drainAll(e *cli.Env, flags changeFlags, nodes []string) error {
 		return err
 	}
 	for _, wait := range []bool{false, true} {
-		for _, b := range v.Meta.Brokers {
-			if b.State == pb.BrokerState_BROKER_STATE_GONE || !slices.Contains(nodes, b.NodeId) {
+		for _, b := range v.Brokers() {
+			if !slices.Contains(nodes, b.NodeId) {
 				continue
 			}
 			if err := (&drainCmd{flags, waitFlags{Wait: wait, Interval: time.Second}, b.NodeId}).Run(e); err != nil {

@@ -130,10 +130,7 @@ func (c *SupportBundleCmd) addCluster(ctx context.Context, b *support.Bundle, id
 	err = errors.Join(printStatus(&plain, v, report), cli.PrintJSON(&structured, health.StatusOf(v, report)))
 	b.Add("status.txt", plain.Bytes(), err)
 	b.Add("status.json", structured.Bytes(), err)
-	for _, m := range v.Meta.Brokers {
-		if m.State == pb.BrokerState_BROKER_STATE_GONE {
-			continue
-		}
+	for _, m := range v.Brokers() {
 		p := brokerProcess(id, m.NodeId, v.Address(m))
 		brokers = append(brokers, p)
 		if n := v.Nodes[m.NodeId]; n.Status != nil {

@@ -130,13 +130,15 @@ func (c *BrokerCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 		defer (*l.to).Close()
 		*l.to = cfg.Shaper.Listener(*l.to)
 	}
-	var ready readiness
-	var opened atomic.Pointer[broker.Broker] // not nil once ready.get returns nil
-	ready.set(errors.New("starting: reading the disk and finding the cluster"))
+	var opened atomic.Pointer[broker.Broker]
+	var stopping atomic.Bool
 	cfg.Registerer, cfg.Support, cfg.Tracer = e.Metrics, e.Support, e.Tracer
 	serves := func() error {
-		if err := ready.get(); err != nil {
-			return err
+		switch {
+		case opened.Load() == nil:
+			return errors.New("starting: reading the disk and finding the cluster")
+		case stopping.Load():
+			return errors.New("stopping")
 		}
 		return opened.Load().CheckMetadata()
 	}
@@ -181,7 +183,6 @@ func (c *BrokerCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 	}
 	defer func() { err = errors.Join(err, within(c.ShutdownTimeout, node.Close)) }()
 	opened.Store(node)
-	ready.set(nil)
 	fmt.Fprintf(e.Stdout, "node:     %s\n", node.NodeID())
 	if p != nil {
 		defer func() { err = errors.Join(err, p.close()) }()
@@ -193,7 +194,7 @@ func (c *BrokerCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 	if err := serve(e.Ctx, p, node, func() { fmt.Fprintln(e.Stdout, "ready") }); err != nil {
 		return err
 	}
-	ready.set(errors.New("stopping"))
+	stopping.Store(true)
 	if p != nil {
 		p.announceShutdown(e, c.ShutdownDelay)
 	}
@@ -302,13 +303,6 @@ func advertisedAddress(host string, a net.Addr) string {
 	}
 	return t.String()
 }
-
-// readiness holds the reason why a process can't serve, nil if it can.
-type readiness struct{ reason atomic.Pointer[error] }
-
-func (r *readiness) set(err error) { r.reason.Store(&err) }
-
-func (r *readiness) get() error { return *r.reason.Load() }
 
 // acknowledgeFlag is a flag of broker and playground.
 type acknowledgeFlag struct {

@@ -191,8 +191,7 @@ func (r *mappingRow) print(w io.Writer) {
 	}
 	behind := slices.DeleteFunc(r.shards, func(s lag.Shard) bool { return s.Lag == nil || s.Lag.Records == 0 })
 	line("waiting", waitingText(r.Lag.Records, len(behind), r.Lag.Seconds))
-	slices.SortStableFunc(behind, func(a, b lag.Shard) int { return cmp.Compare(b.Lag.Seconds, a.Lag.Seconds) })
-	for _, s := range behind[:min(len(behind), shownShards)] {
+	for _, s := range lag.FurthestBehind(behind) {
 		figures := fmt.Sprintf("%s: %s, %v", stream.ShardName(s.Number), text.Plural(s.Lag.Records, "record"), cli.AgeOf(s.Lag.Seconds))
 		line("", strings.TrimSuffix(figures+": "+s.Error, ": "))
 	}

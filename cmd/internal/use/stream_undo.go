@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"shardstream/admin/health"
-	"shardstream/admin/lag"
 	"shardstream/admin/mirrorcheck"
 	"shardstream/admin/mirrorcheck/definition"
 	"shardstream/cmd/internal/cli"
@@ -65,9 +64,9 @@ func warnOfRestarts(e *cli.Env, old *metadata.Stream, consumers []metadata.Deliv
 func countOnlyIn(ctx context.Context, v *health.View, s, other *metadata.Stream) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
-	data, disconnect := v.DataClients()
+	cluster, disconnect := v.Connect()
 	defer disconnect()
-	return mirrorcheck.CountOnlyIn(ctx, lag.Cluster{Meta: v.Meta, Data: data}, s, other)
+	return mirrorcheck.CountOnlyIn(ctx, cluster, s, other)
 }
 
 func countText(count uint64, err error) string {

@@ -5,7 +5,9 @@ import (
 	"slices"
 
 	"shardstream/admin/lag"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/internal/text"
+	pb "shardstream/proto/shardstream/v1"
 )
 
 const (
@@ -105,4 +107,59 @@ func (x *examiner) otherTroubles() {
 
 func (x *examiner) noteOn(c Consumer, do, what string) {
 	x.h.Findings = append(x.h.Findings, Finding{Severity: Note, What: what, Do: do, Consumer: &c})
+}
+
+// channels reports the troubles and the warnings of channels. The metadata shows most troubles at once. The others need
+// a measurement of the shards, which can be some seconds old.
+func (x *examiner) channels() {
+	measured := x.measuredChannels()
+	for _, name := range x.v.Meta.StreamNames() {
+		for _, c := range x.v.Meta.StreamByName(name).Channels {
+			troubles := slices.Concat(measured[c.Name], lag.StoredTroubles(x.v.Meta, x.v.Meta.StreamByName(name), c, x.v.Meta.Cluster.GetNowMs()))
+			for i, t := range troubles {
+				if !slices.ContainsFunc(troubles[:i], func(other lag.Trouble) bool { return other.Reason == t.Reason }) {
+					x.trouble(lag.ChannelKind, c.Name, name, t)
+				}
+			}
+		}
+	}
+}
+
+// measuredChannels returns the troubles of the last measurement, by the channel's name.
+func (x *examiner) measuredChannels() map[string][]lag.Trouble {
+	list, troubles := x.v.Channels, make(map[string][]lag.Trouble)
+	if list == nil {
+		for _, node := range x.v.Nodes {
+			list = append(list, lag.ChannelsFromTotals(node.Status.GetLag())...)
+		}
+	}
+	for _, n := range list {
+		troubles[n.Name] = n.Troubles
+	}
+	return troubles
+}
+
+const listMirrors = "see 'shardstream mirror list'"
+
+// mirrors reports the troubles of mirrors. The metadata shows a break at once. The other troubles need a measurement,
+// which can be some seconds old.
+func (x *examiner) mirrors() {
+	list := x.v.Mirrors
+	if list == nil {
+		var totals *pb.LagTotals
+		for _, n := range sorted(x.v.Nodes) {
+			if reported := n.Status.GetLag(); totals == nil {
+				totals = reported
+			}
+		}
+		if list = mirrorcheck.MirrorsFromTotals(x.v.Meta, totals); totals == nil && len(list) > 0 {
+			x.noteOn(Consumer{Kind: lag.MirrorKind, Reason: Unmeasured}, listMirrors,
+				"the state of mirrors is unknown: the leader of the metadata has not measured them")
+		}
+	}
+	for _, m := range list {
+		for _, t := range m.Troubles {
+			x.trouble(lag.MirrorKind, m.Stream, m.Stream, t)
+		}
+	}
 }

@@ -57,3 +57,21 @@ func inRange(n float64, rule string) bool {
 	}
 	return rule == "more than 0" && n > 0
 }
+
+// ParsePosition parses the value of any flag that takes a position.
+func ParsePosition(flag, value string) (values.StreamPosition, error) {
+	p, err := values.Position(value, time.Now())
+	if err != nil {
+		err = Usagef("%s %s: %v", flag, value, err)
+	}
+	return p, err
+}
+
+// ParseFrom parses the --from of a command that needs a position in every shard.
+func ParseFrom(value string) (values.StreamPosition, error) {
+	from, err := ParsePosition("--from", value)
+	if from.Sequence != "" {
+		return from, Usagef("--from %s: a sequence number is a position in only one shard: give trim-horizon, latest or a time", value)
+	}
+	return from, err
+}

@@ -96,7 +96,7 @@ func (x *examiner) optionalTLS() {
 		}
 	}
 	if moving && len(open) > 0 {
-		x.find(Note, "finish the move to TLS with --tls-mode require (docs/reference/certificates.md)",
+		x.find(Note, "finish the move to TLS with --tls-mode require (docs/deploy/tls.md)",
 			"anyone can still call %s without a certificate", strings.Join(open, ", "))
 	}
 }

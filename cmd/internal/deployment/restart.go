@@ -26,9 +26,9 @@ const (
 	// turnWait is how long a broker may wait for its turn to pass the restart check.
 	turnWait = 2 * time.Minute
 
-	manualChecks  = "docs/reference/bundles.md#startup-checks"
-	manualUnits   = "docs/reference/bundles.md#changed-units"
-	manualRestart = "docs/reference/bundles.md#restarts"
+	manualChecks  = "docs/deploy/cluster.md#startup-checks"
+	manualUnits   = "docs/deploy/cluster.md#changed-units"
+	manualRestart = "docs/deploy/cluster.md#restarts"
 )
 
 // needsRestart reports whether a server is older than its binary, or than a file that it reads only at its start. No record

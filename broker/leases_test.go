@@ -97,8 +97,8 @@ func TestBubbleLeasesSurviveCompactionAndFailover_L1_L2(t *testing.T) {
 	})
 }
 
-// TestBubbleLeaseStream_L1_L2 checks that each call of a frame gets its own result, that no write is acknowledged
-// before its sync, and that results which together exceed the size of a message arrive.
+// TestBubbleLeaseStream_L1_L2 checks that each call of a frame gets its own result, and that no write is
+// acknowledged before its sync.
 func TestBubbleLeaseStream_L1_L2(t *testing.T) {
 	inBubbleCluster(t, 1, func(c *bubbleCluster) {
 		c.awaitHealthy()

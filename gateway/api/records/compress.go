@@ -42,7 +42,7 @@ func (a *attempts) note(id uint64, size int, gained bool) {
 		s.misses.Store(0)
 		s.pause.Store(0)
 	}
-	// The pauses add up, because one put can try hundreds of batches.
+	// The pauses add up, because concurrent rounds can each try a batch.
 	s.pause.Store(max(0, s.pause.Load()) + int64(size)<<min(s.misses.Add(1)-1, maxDoublings) - int64(size))
 }
 
@@ -81,12 +81,12 @@ func (e *encoder) merge(groups []*putGroup) stream.Batch {
 	return stream.Merge(e.merged, e.sections)
 }
 
-// seal compresses a batch if that gains, and encrypts it with the data key of p. The result is in new memory, because an
+// seal compresses a batch if that gains, and encrypts it, with the settings of p. The result is in new memory, because an
 // in-process broker keeps it.
-func (e *encoder) seal(b stream.Batch, codec stream.Codec, p *put) stream.Batch {
-	if id, size := uint64(b.Shard().Stream), len(b); p.shared.attempts.isDue(id, codec, size) {
+func (e *encoder) seal(b stream.Batch, p *put) stream.Batch {
+	if id, size := uint64(b.Shard().Stream), len(b); p.shared.attempts.isDue(id, p.codec, size) {
 		e.compressed = reserve(e.compressed, b.CompressSpace())
-		b = b.Compress(e.compressed, codec)
+		b = b.Compress(e.compressed, p.codec)
 		p.shared.attempts.note(id, size, b.Compressed())
 	}
 	if p.key != nil {

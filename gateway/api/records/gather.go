@@ -8,6 +8,7 @@ import (
 
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 // A put that is spread over many shards consists of small batches, and each batch has a fixed cost on every replica and for
@@ -34,6 +35,9 @@ const (
 // mayShareRound reports whether a put gains from a shared round, and whether its leaders accept merged batches. Leaders
 // deduplicate and throttle only whole batches, so a retry goes alone, as does any put to shards with limits.
 func (p *put) mayShareRound(m *metadata.View) bool {
+	if p.key != nil && p.codec != stream.NoCodec {
+		return false // the batch's size would show one producer whether its guess matches another's records
+	}
 	isScattered := len(p.groups) >= scatteredBatches && p.bytes <= min(len(p.groups)*scatteredBatchSize, roundBytes)
 	return isScattered && p.attempt <= 1 && p.rounds == 1 &&
 		!slices.ContainsFunc(m.Brokers, (*pb.Broker).GetShardLimits) &&
@@ -97,7 +101,7 @@ func (g *gatherer) join(p *put, v *metadata.Stream) (r *sharedRound, isFirst boo
 	return r, len(r.puts) == 1
 }
 
-// accepts reports whether p has the round's routes and data key. It also keeps a replayed request out of the original's
+// accepts reports whether p has the round's routes, settings and data key. It also keeps a replayed request out of the original's
 // round, where the leader would not recognise it (I22).
 func (r *sharedRound) accepts(p *put, v *metadata.Stream) bool {
 	isCopy := func(other *put) bool { return other.request == p.request }

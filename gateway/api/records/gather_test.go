@@ -1,6 +1,7 @@
 package records
 
 import (
+	"crypto/cipher"
 	"encoding/binary"
 	"slices"
 	"sync"
@@ -10,6 +11,7 @@ import (
 
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 // A gatherTrial puts through a gatherer whose rounds take 10 ms. All its times are those of a synctest bubble.
@@ -134,5 +136,25 @@ func TestOnlyMatchingPutsShareARound_I22(t *testing.T) {
 				t.Errorf("%q: rounds of %v puts", name, g.rounds)
 			}
 		})
+	}
+}
+
+func TestWhichPutsMayShareARound(t *testing.T) {
+	for name, change := range map[string]func(*put, *pb.Broker){
+		"":                     func(*put, *pb.Broker) {},
+		"few shards":           func(p *put, _ *pb.Broker) { p.groups = p.groups[:scatteredBatches-1] },
+		"large batches":        func(p *put, _ *pb.Broker) { p.bytes = 1 << 20 },
+		"a retry of the SDK":   func(p *put, _ *pb.Broker) { p.attempt = 2 },
+		"a second round":       func(p *put, _ *pb.Broker) { p.rounds = 2 },
+		"a compressed secret":  func(p *put, _ *pb.Broker) { p.key = struct{ cipher.AEAD }{} },
+		"shard limits":         func(_ *put, b *pb.Broker) { b.ShardLimits = true },
+		"the previous release": func(_ *put, b *pb.Broker) { b.FeatureLevel = metadata.MinLevel },
+	} {
+		p := &put{groups: make([]putGroup, 8), bytes: 8000, attempt: 1, rounds: 1, codec: stream.S2}
+		broker := &pb.Broker{FeatureLevel: metadata.FeatureLevel}
+		change(p, broker)
+		if got := p.mayShareRound(&metadata.View{Brokers: []*pb.Broker{broker}}); got != (name == "") {
+			t.Errorf("%q: %v", name, got)
+		}
 	}
 }

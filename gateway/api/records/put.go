@@ -115,6 +115,7 @@ type put struct {
 	// 0 for an unencrypted stream.
 	key   cipher.AEAD
 	keyID uint32
+	codec stream.Codec // of the current round
 
 	request [16]byte // see Call.BatchID
 	// invocation and attempt identify the SDK's call and its retry; see
@@ -343,6 +344,7 @@ func (p *put) build(v *metadata.Stream) bool {
 	space := p.plain[:total]
 	for i := range p.groups {
 		g := &p.groups[i]
+		g.kind = stream.Internal // until the round has an outcome, which it never gets if its sender panics (I19)
 		g.number, g.created = g.shard.Number, metadata.SecondOfPuts(g.shard)
 		id, size := stream.ShardID{Stream: stream.StreamID(v.Id), Number: g.number}, g.size+decodeSlack
 		g.batch, space = stream.NewBatch(space[:0:size], id, p.request, p.invocation, p.attempt), space[size:]

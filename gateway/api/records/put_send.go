@@ -85,6 +85,7 @@ func sendOnce(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, a
 		return 0, false
 	}
 	p.rounds++
+	p.codec = metadata.CodecOf(v.Stream, c.Config.Compression, p.key != nil)
 	if p.mayShareRound(m) {
 		p.shared.gatherers.of(v).share(p, v, func(puts []*put) bool { return send(c, m, v, puts) })
 	} else {

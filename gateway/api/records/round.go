@@ -45,7 +45,14 @@ func send(c *operation.Call, m *metadata.View, v *metadata.Stream, puts []*put) 
 		transport.PutBuffer(p.plain)
 		p.plain = nil
 	}
+	r.appendAll(batches)
+	return r.isShortOfCPU.Load()
+}
+
+// appendAll calls the batches' nodes in parallel.
+func (r *round) appendAll(batches []shardBatch) {
 	var others sync.WaitGroup
+	defer others.Wait()
 	left := len(batches)
 	for ofNode := range runs(batches, func(a, b shardBatch) bool { return a.groups[0].node == b.groups[0].node }) {
 		if left -= len(ofNode); left == 0 {
@@ -54,8 +61,6 @@ func send(c *operation.Call, m *metadata.View, v *metadata.Stream, puts []*put) 
 			others.Go(func() { r.appendAt(ofNode) })
 		}
 	}
-	others.Wait()
-	return r.isShortOfCPU.Load()
 }
 
 // runs divides a slice into runs of elements that belong together.
@@ -84,13 +89,12 @@ func (r *round) encode(puts []*put) []shardBatch {
 		}
 	}
 	slices.SortFunc(groups, func(a, b *putGroup) int { return a.route - b.route })
-	codec := metadata.CodecOf(r.v.Stream, r.c.Config.Compression, first.key != nil)
 	batches := make([]shardBatch, 0, min(len(groups), len(r.v.Routes)))
 	var e encoder
 	defer e.release()
 	for ofShard := range runs(groups, func(a, b *putGroup) bool { return a.route == b.route }) {
 		plain := e.merge(ofShard)
-		b := shardBatch{groups: ofShard, batch: e.seal(plain, codec, first)}
+		b := shardBatch{groups: ofShard, batch: e.seal(plain, first)}
 		if first.key != nil && r.m.Broker(ofShard[0].node).GetShardLimits() {
 			for size := range plain.Sizes() {
 				b.sizes = append(b.sizes, uint32(size))

@@ -36,7 +36,6 @@ var adviceTests = map[string]string{
 	"quorum.go: cluster recover":          "TestDisasters",
 	"movement.go: cluster rebalance":      "TestAdviceReplacesBrokers",
 	"movement.go: cluster status":         onlyShows,
-	"older_programs.go: cluster upgrade":  onlyShows,
 	"repair.go: cluster recover":          "TestFlippedBitInSegment",
 	"restore.go: cluster recover":         "TestAdviceCompletesARestore",
 	"restore.go: restore":                 "TestAdviceCompletesARestore",

@@ -65,6 +65,8 @@ func TestInitWritesNothingForBadHosts(t *testing.T) {
 		"10.O.0.1":         "mistyped IPv4",
 		"c,d":              "separate argument",
 		"localhost":        "can't reach",
+		"localhost=rack":   "no zones",
+		"127.0.0.1":        "cluster init localhost",
 		"0.0.0.0":          "can't reach",
 		"fe80::1%eth0":     "can't reach",
 		"c=":               "want a zone",
@@ -119,6 +121,26 @@ func TestInitDoesNotMergeTwoClusters(t *testing.T) {
 		t.Error("the refused command has changed a file")
 	}
 	expectCLI(t, others+" 10.0.0.1", exitOK, "bundles/10.1.0.2.tar.gz")
+}
+
+func TestRehearsalAndProductionStayApart(t *testing.T) {
+	t.Chdir(t.TempDir())
+	expectCLI(t, initThree, exitOK)
+	before := generatedFiles(t)
+	expectError(t, "cluster init localhost", exitUsage, "its own --dir")
+	expectError(t, "cluster init localhost --remove 10.0.0.1,10.0.0.2,10.0.0.3", exitUsage, "its own --dir")
+	expectError(t, "playground --dir cluster", exitUsage, "is not a rehearsal")
+	if !maps.Equal(before, generatedFiles(t)) {
+		t.Error("a refused command has changed the production directory")
+	}
+
+	expectJSON(t, "cluster init localhost --dir trial", `"profile":"trial"`)
+	expectError(t, initThree+" --dir trial", exitUsage, "its own --dir")
+	expectError(t, initThree+" --dir trial --remove localhost", exitUsage, "its own --dir")
+	expectCLI(t, "cluster init --dir trial", exitOK, "playground --dir trial")
+	if _, err := os.Stat("trial/bundles"); err == nil {
+		t.Error("the rehearsal has bundles")
+	}
 }
 
 func TestInitReplacesNoSecret(t *testing.T) {

@@ -124,6 +124,9 @@ func (d *Directory) Generate(checkSyntax func([]byte) error) error {
 	if err := d.savePlan(); err != nil {
 		return err
 	}
+	if d.IsRehearsal() { // it has no bundle that could be installed by mistake
+		return d.writeProfile(in)
+	}
 	for i, m := range d.Machines {
 		if err := d.writeBundle(m, contents[i]); err != nil {
 			return err
@@ -144,6 +147,9 @@ func (d *Directory) Generate(checkSyntax func([]byte) error) error {
 // CheckServers runs the servers' startup checks on a bundle that Generate has written. A failure is only a warning, because the
 // machines may have files and environment variables that the workstation lacks.
 func (d *Directory) CheckServers(ctx context.Context) error {
+	if d.IsRehearsal() {
+		return nil
+	}
 	p := preview{names: slices.Collect(maps.Keys(d.sample)), changes: d.sample}
 	for _, s := range services {
 		_, err := p.check(ctx, s, Unit{}, Account{UID: os.Geteuid(), Home: "/"})

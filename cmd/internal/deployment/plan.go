@@ -68,10 +68,16 @@ func (p *Plan) Change(add, remove, tlsHosts []string) error {
 			return fmt.Errorf("--remove %s: the cluster has no such machine", word)
 		}
 	}
+	if all := slices.Concat(before, p.Machines); slices.ContainsFunc(all, Machine.isLocal) && len(slices.Compact(all)) > 1 {
+		return errors.New("other machines can't reach localhost, so a rehearsal needs its own --dir, and no other host")
+	}
 	isNamed := func(m Machine) bool { return named[m.NodeID()] }
 	if len(before) > 0 && len(add) >= minMachines && !slices.ContainsFunc(before, isNamed) {
 		return fmt.Errorf("the directory already has a cluster with other hosts: for a second cluster, name another directory with --dir; "+
 			"to add these hosts to the existing cluster, also list one of its hosts, such as %s", before[0].Host)
+	}
+	if p.IsRehearsal() {
+		tlsHosts = append(tlsHosts, "127.0.0.1") // the playground's address
 	}
 	for _, word := range tlsHosts {
 		host := canonicalHost(word)
@@ -83,7 +89,7 @@ func (p *Plan) Change(add, remove, tlsHosts []string) error {
 		}
 	}
 	if p.IsNew() {
-		p.BootstrapExpect = len(p.Machines)
+		p.BootstrapExpect = max(len(p.Machines), minMachines) // a rehearsal has several brokers on one machine
 	}
 	return p.check()
 }
@@ -112,8 +118,9 @@ func (p *Plan) remove(m Machine) (found bool) {
 
 func (p *Plan) check() error {
 	switch {
+	case p.IsRehearsal():
 	case len(p.Machines) < minMachines && p.IsNew():
-		return errors.New("a new cluster needs at least three hosts; to change an existing cluster, name its directory with --dir")
+		return errors.New("a new cluster needs at least three hosts, or localhost for a rehearsal; to change an existing cluster, name its directory with --dir")
 	case len(p.Machines) < minMachines:
 		return errors.New("a cluster needs at least three machines: add the replacement first")
 	}
@@ -148,8 +155,10 @@ func parseMachine(word string) (Machine, error) {
 	switch {
 	case hasZone && !isPlainName(zone):
 		return m, errors.New("want a zone of 1 to 63 letters, digits, '_', '.' or '-' after the =")
-	case m.Host == "localhost" || ip.IsValid() && (!ip.IsGlobalUnicast() || ip.Zone() != ""):
-		return m, errors.New("other machines can't reach this address; for a cluster on one machine, run 'shardstream playground'")
+	case m.isLocal() && hasZone:
+		return m, errors.New("a rehearsal has no zones")
+	case ip.IsValid() && (!ip.IsGlobalUnicast() || ip.Zone() != ""):
+		return m, errors.New("other machines can't reach this address; to rehearse on one machine, run 'shardstream cluster init localhost'")
 	case ip.IsValid():
 	case strings.ContainsAny(host, ", "):
 		return m, errors.New("give each host as a separate argument")

@@ -32,10 +32,14 @@ in the directory. It never replaces a secret.
 The bundles also carry the directories files/broker and files/gateway, which the machines get at /etc/shardstream/files. In each,
 a file named environment has the server's environment variables.
 
+With localhost as the only host, it prepares a rehearsal instead of bundles: 'shardstream playground --dir DIR' then runs three
+brokers and a gateway on this machine, with the directory's certificates, access keys and settings.
+
 Examples:
   shardstream cluster init 10.0.0.1 10.0.0.2 10.0.0.3
   shardstream cluster init 10.0.0.4
-  shardstream cluster init --dir prod --tls-host kinesis.example.org node-1=rack-a node-2=rack-b node-3=rack-c`
+  shardstream cluster init --dir prod --tls-host kinesis.example.org node-1=rack-a node-2=rack-b node-3=rack-c
+  shardstream cluster init localhost`
 }
 
 // plan returns the directory with the changed plan. It writes nothing.
@@ -73,6 +77,10 @@ func (c *clusterInitCmd) Run(e *cli.Env, command *kong.Context) error {
 	oldProxy, _ := os.ReadFile(report.ProxyFile) // absent in a new directory
 	if err := d.Generate(func(text []byte) error { return cli.CheckSyntax(command, text) }); err != nil {
 		return err
+	}
+	if d.IsRehearsal() {
+		result := map[string]any{"created": report.Created, "profile": report.Profile, "profileFile": report.ProfileFile}
+		return c.Printf(e, result, "The rehearsal in %s is ready. Start its servers:\n  shardstream playground --dir %s", c.Dir, advice.Quote(c.Dir))
 	}
 	for _, m := range d.Machines {
 		report.Machines = append(report.Machines, bundleRow{m.Host, m.NodeID(), m.EffectiveZone(), d.BundlePath(m)})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"shardstream/admin/health"
+	"shardstream/internal/mtls"
 )
 
 // probeTimeout is the time after which a broker counts as paused or cut off.
@@ -15,7 +16,7 @@ const probeTimeout = time.Second
 
 // forward passes each connection of a listener to one of the brokers, until ctx ends. The operator
 // commands then work with their default address, whichever node has a fault.
-func forward(ctx context.Context, l net.Listener, brokers []string) {
+func forward(ctx context.Context, l net.Listener, id *mtls.Identity, brokers []string) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer context.AfterFunc(ctx, func() { l.Close() })()
@@ -26,7 +27,7 @@ func forward(ctx context.Context, l net.Listener, brokers []string) {
 		}
 		running.Go(func() {
 			defer client.Close()
-			broker := dialWorking(ctx, brokers)
+			broker := dialWorking(ctx, id, brokers)
 			if broker == nil {
 				return
 			}
@@ -41,10 +42,10 @@ func forward(ctx context.Context, l net.Listener, brokers []string) {
 
 // dialWorking connects to the first broker that serves metadata. If none does, it takes any broker
 // that runs, so that the command can show that broker's error. It returns nil if none runs.
-func dialWorking(ctx context.Context, brokers []string) net.Conn {
+func dialWorking(ctx context.Context, id *mtls.Identity, brokers []string) net.Conn {
 	for _, mustServe := range []bool{true, false} {
 		for _, address := range brokers {
-			if mustServe && !serves(ctx, address) {
+			if mustServe && !serves(ctx, id, address) {
 				continue
 			}
 			if conn, err := (&net.Dialer{Timeout: probeTimeout}).DialContext(ctx, "tcp", address); err == nil {
@@ -55,9 +56,9 @@ func dialWorking(ctx context.Context, brokers []string) net.Conn {
 	return nil
 }
 
-func serves(ctx context.Context, address string) bool {
+func serves(ctx context.Context, id *mtls.Identity, address string) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	_, err := health.FetchView(ctx, nil, []string{address})
+	_, err := health.FetchView(ctx, id, []string{address})
 	return err == nil
 }

@@ -39,7 +39,7 @@ func TestForwardSkipsKilledAndStartingBrokers(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	running.Go(func() {
-		forward(ctx, front, []string{killed.Addr().String(), starting.Addr().String(), serving.Addr().String()})
+		forward(ctx, front, nil, []string{killed.Addr().String(), starting.Addr().String(), serving.Addr().String()})
 	})
 	if v, err := health.FetchView(ctx, nil, []string{front.Addr().String()}); err != nil || v.Meta.Index != 7 {
 		t.Errorf("got %v, %v", v, err)

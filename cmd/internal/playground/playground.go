@@ -14,6 +14,9 @@ import (
 	"syscall"
 	"time"
 
+	"shardstream/cmd/internal/advice"
+	"shardstream/cmd/internal/deployment"
+	"shardstream/internal/mtls"
 	"shardstream/internal/text"
 )
 
@@ -38,6 +41,8 @@ type Config struct {
 	Endpoint string // the URL at which this machine reaches the gateway
 	Console  string // the URL of the console
 	Keyring  string // the gateway's keyring file
+	// Rehearsal secures the cluster. It is nil unless `cluster init` has created Dir.
+	Rehearsal *deployment.Rehearsal
 	// Operator listens at the default of --broker, or is nil. The caller closes it.
 	Operator net.Listener
 	Out      io.Writer
@@ -81,7 +86,11 @@ func Run(ctx context.Context, c *Config) error {
 		}
 	}
 	if c.Operator != nil {
-		s.tasks.Go(func() { forward(s.ctx, c.Operator, strings.Split(c.ports(0), ",")) })
+		var id *mtls.Identity
+		if c.Rehearsal != nil {
+			id = c.Rehearsal.Operator
+		}
+		s.tasks.Go(func() { forward(s.ctx, c.Operator, id, strings.Split(c.ports(0), ",")) })
 	}
 	c.banner(c.Out, nodes)
 	s.watch()
@@ -104,17 +113,26 @@ func (c *Config) ports(offset int) string {
 
 func (c *Config) broker(program string, i int) *process {
 	name := fmt.Sprintf("node-%d", i)
-	return &process{
+	p := &process{
 		name: name, dir: filepath.Join(c.Dir, name), program: program, ready: "http://" + c.port(i, 3) + "/readyz",
 		args: []string{
 			"broker", "--node-id", name, "--data-dir", filepath.Join(c.Dir, name),
 			"--grpc-listen", c.port(i, 0), "--raft-listen", c.port(i, 1), "--gossip-listen", c.port(i, 2), "--http-listen", c.port(i, 3),
 			"--advertise", host, "--join", c.ports(2), "--bootstrap-expect", strconv.Itoa(c.Nodes),
 			"--journal-budget", "268435456", "--disk-reserve", "268435456", "--shutdown-timeout", "5s", "--in-playground",
-			"--account-id=" + c.Account, "--acknowledge=" + c.Acknowledge,
-			"--certs=", // ignores an operator's SHARDSTREAM_CERTS
 		},
 	}
+	// A flag with a default value would override the settings of a rehearsal.
+	if c.Account != "" {
+		p.args = append(p.args, "--account-id", c.Account)
+	}
+	if c.Acknowledge == "two" {
+		p.args = append(p.args, "--acknowledge", "two")
+	}
+	if c.Rehearsal != nil {
+		p.args = append(p.args, c.Rehearsal.BrokerFlags...)
+	}
+	return p
 }
 
 func (c *Config) gateway(program string, nodes []string) *process {
@@ -122,10 +140,17 @@ func (c *Config) gateway(program string, nodes []string) *process {
 		name: gatewayName, dir: filepath.Join(c.Dir, gatewayName), program: program,
 		ready: c.Endpoint + "/_shardstream/readyz",
 		args: []string{
-			"gateway", "--listen", c.GatewayListen, "--brokers", c.ports(0), "--kms-keyring", c.Keyring, "--shutdown-delay", "0s",
-			"--http-listen", "", "--insecure=" + strconv.FormatBool(c.Insecure), "--certs=", "--shutdown-timeout", "5s",
+			"gateway", "--listen", c.GatewayListen, "--brokers", c.ports(0), "--shutdown-delay", "0s",
+			"--insecure=" + strconv.FormatBool(c.Insecure), "--shutdown-timeout", "5s",
 			"--allow-faults", "--playground-nodes", strings.Join(nodes, ","), "--playground-buckets", filepath.Join(c.Dir, "buckets"),
 		},
+	}
+	if c.Rehearsal == nil {
+		p.args = append(p.args, "--http-listen", "", "--kms-keyring", c.Keyring)
+	} else {
+		p.args = append(p.args, "--http-listen", c.port(0, 3))
+		p.args = append(p.args, c.Rehearsal.GatewayFlags...)
+		p.ready = "http://" + c.port(0, 3) + "/readyz" // the admin port needs no TLS
 	}
 	if c.CallTimeout > 0 {
 		p.args = append(p.args, "--function-timeout", c.CallTimeout.String())
@@ -183,6 +208,15 @@ func (c *Config) banner(out io.Writer, nodes []*process) {
 	}
 	if c.GatewayListen != "" {
 		fmt.Fprintf(out, "endpoint: %s\nconsole:  %s\n\n", c.Endpoint, c.Console)
+	}
+	if r := c.Rehearsal; r != nil {
+		if c.Operator != nil { // the profile has the default addresses
+			endpointFlag, brokerFlag = "", ""
+		}
+		brokerFlag = " --profile " + r.Profile + brokerFlag
+		fmt.Fprintf(out, "In another shell:\n  export AWS_CONFIG_FILE=%s\n", advice.Quote(r.ProfileFile))
+		fmt.Fprintf(out, "  shardstream stream create orders --shards 6 --profile %s%s\n", r.Profile, endpointFlag)
+	} else if c.GatewayListen != "" {
 		fmt.Fprintf(out, "In another shell (any credentials work):\n")
 		fmt.Fprintf(out, "  export AWS_ACCESS_KEY_ID=dev AWS_SECRET_ACCESS_KEY=dev AWS_DEFAULT_REGION=us-east-1\n")
 		fmt.Fprintf(out, "  aws kinesis list-streams --endpoint-url %s\n", c.Endpoint)

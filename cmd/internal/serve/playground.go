@@ -10,6 +10,7 @@ import (
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
+	"shardstream/cmd/internal/deployment"
 	"shardstream/cmd/internal/playground"
 	"shardstream/gateway/access/kms"
 	"shardstream/gateway/console"
@@ -34,9 +35,12 @@ func (PlaygroundCmd) Help() string {
 Node i is called node-i. Its data, its log and its process id are in DIR/node-i. Ctrl-C stops all.
 The other commands need no flags: port 7070, their default for --broker, leads to a broker that works.
 
+If 'shardstream cluster init localhost' has created DIR, the cluster has TLS and access keys, and uses DIR/settings.yaml.
+
 Examples:
   shardstream playground
   shardstream playground --nodes 5 --dir /tmp/pg --restart
+  shardstream playground --dir cluster
   kill -9 $(cat shardstream-playground/node-2/pid)
   shardstream fault cut-off node-1 --for 20s
   shardstream cluster status --watch`
@@ -52,11 +56,19 @@ func (c *PlaygroundCmd) Run(e *cli.Env) error {
 	if err := c.checkFunctions(); err != nil {
 		return err
 	}
+	rehearsal, err := deployment.OpenRehearsal(c.Dir)
+	if err != nil {
+		return cli.Usagef("--dir: %w", err)
+	}
+	scheme := "http://"
+	if rehearsal != nil {
+		scheme = "https://"
+	}
 	cfg := &playground.Config{
 		Nodes: c.Nodes, Dir: c.Dir, BasePort: c.BasePort, GatewayListen: c.GatewayListen, Insecure: c.Insecure, Restart: c.Restart,
-		Account:     c.AccountID,
+		Account: c.AccountID, Rehearsal: rehearsal,
 		Acknowledge: c.Acknowledge, Functions: c.Function, CallTimeout: c.FunctionTimeout,
-		Endpoint: "http://" + connect.Reachable(c.GatewayListen), Keyring: filepath.Join(c.Dir, "keyring.yaml"), Out: e.Stdout, Logger: e.Log,
+		Endpoint: scheme + connect.Reachable(c.GatewayListen), Keyring: filepath.Join(c.Dir, "keyring.yaml"), Out: e.Stdout, Logger: e.Log,
 	}
 	cfg.Console = cfg.Endpoint + console.PagePath
 	if err := cfg.CheckPorts(); err != nil {

@@ -69,9 +69,9 @@ func (s *Scheduler) EndJournalWrite(bytes int, took time.Duration, roundTrips in
 	// Catch-up never runs alone, so the baseline does not include its further round trips.
 	if liveBytes < bytes/2 {
 		took /= time.Duration(roundTrips)
-		s.window.noteCatchUp(took)
+		s.window.noteCatchUp(took, bytes)
 	}
-	s.window.endWrite(took, liveBytes)
+	s.window.endWrite(took, bytes, liveBytes)
 	s.dispatchLocked()
 }
 

@@ -18,8 +18,8 @@ const (
 // A load estimates how much of the volume's time goes to the writes of puts. It measures only the journal, because flushes
 // come in bursts that fill the volume at any load, and include catch-up. Operations that run together divide the time by their bytes.
 type load struct {
-	latency      median // of small journal writes that had the disk to themselves
-	journalBytes int    // of the running journal write, without catch-up; 0 if it is small
+	latency      median[time.Duration] // of small journal writes that had the disk to themselves
+	journalBytes int                   // of the running journal write, without catch-up; 0 if it is small
 	transferAt   time.Time
 	measuredAt   time.Time
 	excess       time.Duration

@@ -7,18 +7,18 @@ import (
 
 const medianSamples = 7
 
-// A median follows the latency of the last writes. One stall would raise an average for seconds.
-type median struct {
-	value   time.Duration
-	samples []time.Duration // the oldest first
+// A median follows the latency or the size of the last writes. One stall would raise an average for seconds.
+type median[T int | time.Duration] struct {
+	value   T
+	samples []T // the oldest first
 }
 
-func (m *median) add(took time.Duration) {
+func (m *median[T]) add(sample T) {
 	if len(m.samples) == medianSamples {
 		m.samples = slices.Delete(m.samples, 0, 1)
 	}
-	m.samples = append(m.samples, took)
-	sorted := append(make([]time.Duration, 0, medianSamples), m.samples...)
+	m.samples = append(m.samples, sample)
+	sorted := append(make([]T, 0, medianSamples), m.samples...)
 	slices.Sort(sorted)
 	m.value = sorted[(len(sorted)-1)/2]
 }

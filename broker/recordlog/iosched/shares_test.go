@@ -261,3 +261,16 @@ func TestLargestReadsFinishOneAfterAnother(t *testing.T) {
 		}
 	})
 }
+
+func TestSmallWritesBetweenLargePutsDoNotOpenTheWindow(t *testing.T) {
+	const largePut = 1500_000
+	w := window{size: smallWindow}
+	w.endWrite(90*time.Millisecond, largePut, largePut)
+	for range 20 {
+		w.beginWrite(w.size)
+		w.endWrite(60*time.Millisecond, pageSize, pageSize)
+	}
+	if w.size > smallWindow {
+		t.Errorf("the window has grown to %d bytes", w.size)
+	}
+}

@@ -28,14 +28,15 @@ const (
 // network. It compares each journal write with the baseline, which is the latency of the writes that had the disk to
 // themselves. So a disk that is merely slow does not shrink the window.
 type window struct {
-	size        int
-	baseline    median
-	peak        int // the most bytes in flight during the current journal write
-	usedAt      time.Time
-	wroteAt     time.Time
-	ranAloneAt  time.Time
-	pauseAt     time.Time // zero if the last journal write ran alone
-	pausedUntil time.Time
+	size          int
+	baseline      median[time.Duration]
+	baselineBytes median[int]
+	peak          int // the most bytes in flight during the current journal write
+	usedAt        time.Time
+	wroteAt       time.Time
+	ranAloneAt    time.Time
+	pauseAt       time.Time // zero if the last journal write ran alone
+	pausedUntil   time.Time
 }
 
 func (w *window) limit() int {
@@ -70,17 +71,19 @@ func (w *window) allowedDelay() time.Duration {
 
 // noteCatchUp learns the baseline of a broker that only catches up, where no write runs alone. A write in the smallest
 // window comes closest to that.
-func (w *window) noteCatchUp(took time.Duration) {
+func (w *window) noteCatchUp(took time.Duration, bytes int) {
 	if w.size == minWindow && w.peak <= smallWindow && time.Since(w.ranAloneAt) > baselineExpiry {
 		w.baseline.add(took)
+		w.baselineBytes.add(bytes)
 	}
 }
 
-// endWrite adapts the window to a journal write, which had liveBytes beside any catch-up.
-func (w *window) endWrite(took time.Duration, liveBytes int) {
+// endWrite adapts the window to a journal write, of whose bytes liveBytes were not catch-up.
+func (w *window) endWrite(took time.Duration, bytes, liveBytes int) {
 	allowed := w.allowedDelay()
 	if w.peak == 0 {
 		w.baseline.add(took)
+		w.baselineBytes.add(bytes)
 		w.ranAloneAt, w.pauseAt, w.pausedUntil = time.Now(), time.Time{}, time.Time{}
 		return
 	}
@@ -91,6 +94,7 @@ func (w *window) endWrite(took time.Duration, liveBytes int) {
 		factor := max(0.9*(w.baseline.value+allowed).Seconds()/(w.baseline.value.Seconds()+delay), 0.5)
 		w.size = max(int(float64(w.size)*factor), minWindow)
 	case !w.isUsedBy(w.peak):
+	case bytes < w.baselineBytes.value/4: // it beats the baseline of much larger writes even after a long wait
 	case delay < allowed.Seconds()/2:
 		w.size = min(w.size+w.size/8, maxWindow)
 	default:

@@ -78,10 +78,7 @@ func thereAndBack(b stream.Batch) stream.Batch {
 	if err != nil {
 		panic(err)
 	}
-	e := stream.NewEncryptedBatch(nil, b.Shard(), b.RequestID(), b.InvocationID(), b.Attempt(), 1, b.Count())
-	e = append(e, b[stream.BatchHeaderSize:]...).Encrypt(aead, b.Count())
-	e.Stamp(b.Epoch(), b.Base(), b.Arrival())
-	if b, err = e.Decrypt(nil, aead); err != nil {
+	if b, err = b.EncryptCopy(aead, 1).Decrypt(nil, aead); err != nil {
 		panic(err)
 	}
 	return b

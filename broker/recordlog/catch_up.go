@@ -9,11 +9,9 @@ import (
 )
 
 const (
-	// A slice of catch-up waits for the flusher in steps of flushPause, but at most for maxFlushWait. On a saturated volume
-	// the flusher is always behind, so the limit is lower there, or catch-up would starve.
-	flushPause         = 2 * time.Millisecond
-	maxFlushWait       = time.Second
-	saturatedFlushWait = 200 * time.Millisecond
+	// A slice of catch-up waits for the flusher in steps of flushPause, but at most for maxFlushWait, so that it can't starve.
+	flushPause   = 2 * time.Millisecond
+	maxFlushWait = 200 * time.Millisecond
 )
 
 // CatchUpSlice returns about how many bytes to append with one call of AdmitCatchUp.
@@ -23,11 +21,7 @@ func (l *Log) CatchUpSlice() int { return l.io.Slice(iosched.CatchUp) }
 // The caller must call appended once it has appended them. They count as background I/O until they are durable.
 func (l *Log) AdmitCatchUp(ctx context.Context, bytes int) (appended func()) {
 	// Each byte needs a flush too. If catch-up outran the flusher, flushes would become urgent, and delay the journal.
-	limit := maxFlushWait
-	if l.io.IsSaturated() {
-		limit = saturatedFlushWait
-	}
-	for began := time.Now(); l.isFlushBehind(int64(bytes)) && time.Since(began) < limit; {
+	for began := time.Now(); l.isFlushBehind() && time.Since(began) < maxFlushWait; {
 		if wait.For(ctx, flushPause) != nil {
 			break
 		}

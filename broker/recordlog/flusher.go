@@ -110,10 +110,8 @@ func (l *Log) makeRoom() error {
 }
 
 // isFlushBehind reports whether the memory or the journal has kept filling since flushing began, at half of its budget.
-// Once it has begun, newBytes count too, because one large batch could make it urgent.
-func (l *Log) isFlushBehind(newBytes int64) bool {
-	unspilled := l.unspilled.Load()
-	return unspilled > l.recentBound()/2 && unspilled+newBytes > l.recentBound()*5/8 || l.journal.exceeds(l.cfg.JournalBudget*3/4)
+func (l *Log) isFlushBehind() bool {
+	return l.unspilled.Load() > l.recentBound()*5/8 || l.journal.exceeds(l.cfg.JournalBudget*3/4)
 }
 
 // isFlushUrgent reports whether Admit will soon hold back puts, or Close is waiting.

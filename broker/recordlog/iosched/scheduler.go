@@ -235,14 +235,6 @@ func (s *Scheduler) Window() int {
 	return s.window.limit()
 }
 
-// IsSaturated reports whether the volume is shared by bytes.
-func (s *Scheduler) IsSaturated() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.measureLocked()
-	return s.load.isSaturated()
-}
-
 // Waited returns the total time that requests have waited.
 func (s *Scheduler) Waited() time.Duration {
 	s.mu.Lock()

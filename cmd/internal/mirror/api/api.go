@@ -112,7 +112,7 @@ func (m Mirror) Create(ctx context.Context, settings MirrorSettings) (_ *mirrorc
 		}
 		return made.State != mirrorcheck.MirrorCreating, err
 	})
-	if sdk.CallCode(err) == "AccessDeniedException" { // the creation does not need the right to describe
+	if sdk.CallCode(err) == "AccessDeniedException" { // the creation does not need the permission to describe
 		err = nil
 	}
 	return made, response.Warnings, err

@@ -286,6 +286,7 @@ func (p *peers) push(ctx context.Context, q *peer, lane replica.Lane, out grpc.B
 		}
 		runtime.Gosched() // let other goroutines add messages that can share this frame
 		if lane == replica.CatchUp {
+			f.Saturated = p.host.records.IO().IsSaturated()
 			queue.sortBy(func(r *replica.Replica) int64 { return r.CatchUpRank(q.node) })
 		}
 		budget := pushFrame

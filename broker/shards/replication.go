@@ -131,6 +131,9 @@ func (i *inbound) receive(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
+		if f.Saturated {
+			host.records.IO().AssumeSaturated()
+		}
 		deliver(host, from, f.Hands, (*replica.Replica).HandleHandshake)
 		deliver(host, from, f.Fetches, (*replica.Replica).HandleFetch)
 		deliver(host, from, f.Cuts, (*replica.Replica).HandleTruncate)

@@ -13,7 +13,7 @@ const (
 	// that hang can't stop puts.
 	yieldFactor = 2
 	maxYield    = 1500 * time.Millisecond
-	// reserveFor is how long a call of ReserveRepairShare lasts.
+	// reserveFor is how long a call of ReserveRepairShare or AssumeSaturated lasts.
 	reserveFor = 2 * time.Second
 )
 
@@ -109,6 +109,22 @@ func (s *Scheduler) ReserveRepairShare() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.reservedUntil = time.Now().Add(reserveFor)
+}
+
+// IsSaturated reports whether this volume's own puts saturate it.
+func (s *Scheduler) IsSaturated() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.measureLocked()
+	return s.load.excess > writeBurst
+}
+
+// AssumeSaturated shares the volume by bytes for a moment. It is for a follower whose leader is saturated: only some of the
+// leader's puts reach it live, but it must also overtake the others.
+func (s *Scheduler) AssumeSaturated() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.load.assumedUntil = time.Now().Add(reserveFor)
 }
 
 // spendLocked takes an admitted request's cost from its class's credit.

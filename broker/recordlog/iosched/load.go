@@ -23,9 +23,12 @@ type load struct {
 	transferAt   time.Time
 	measuredAt   time.Time
 	excess       time.Duration
+	assumedUntil time.Time // see AssumeSaturated
 }
 
-func (l *load) isSaturated() bool { return l.excess > writeBurst }
+func (l *load) isSaturated() bool {
+	return l.excess > writeBurst || l.measuredAt.Before(l.assumedUntil)
+}
 
 // beginWrite leaves out the volume's latency, during which other operations could use its whole throughput.
 func (l *load) beginWrite(liveBytes int) {

@@ -274,3 +274,21 @@ func TestSmallWritesBetweenLargePutsDoNotOpenTheWindow(t *testing.T) {
 		t.Errorf("the window has grown to %d bytes", w.size)
 	}
 }
+
+func TestFollowerOfASaturatedLeaderGivesCatchUpItsShare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const live = 1 << 20
+		s := New(never)
+		defer s.Admit(CatchUp, pageSize)()
+		s.AssumeSaturated()
+		s.BeginJournalWrite(live)
+		s.EndJournalWrite(live, time.Millisecond, 1)
+		if slice := s.Slice(CatchUp); slice < live || s.IsSaturated() {
+			t.Errorf("a slice has %d bytes, and the follower's own puts saturate it: %v", slice, s.IsSaturated())
+		}
+		time.Sleep(reserveFor)
+		if slice := s.Slice(CatchUp); slice >= live {
+			t.Errorf("later, a slice still has %d bytes", slice)
+		}
+	})
+}

@@ -33,6 +33,7 @@ type PushFrame struct {
 	Marks         []*HighWatermark       `protobuf:"bytes,5,rep,name=marks,proto3" json:"marks,omitempty"`
 	Ping          uint64                 `protobuf:"varint,6,opt,name=ping,proto3" json:"ping,omitempty"` // returned as pong, after the answers to all earlier messages
 	Fetches       []*Fetch               `protobuf:"bytes,7,rep,name=fetches,proto3" json:"fetches,omitempty"`
+	Saturated     bool                   `protobuf:"varint,8,opt,name=saturated,proto3" json:"saturated,omitempty"` // puts saturate the sender's volume; only on the stream for replicas that catch up
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -114,6 +115,13 @@ func (x *PushFrame) GetFetches() []*Fetch {
 		return x.Fetches
 	}
 	return nil
+}
+
+func (x *PushFrame) GetSaturated() bool {
+	if x != nil {
+		return x.Saturated
+	}
+	return false
 }
 
 type PushHello struct {
@@ -2461,7 +2469,7 @@ var File_shardstream_v1_replication_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\n" +
-	" shardstream/v1/replication.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/command.proto\x1a\x19shardstream/v1/disk.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1ashardstream/v1/paths.proto\x1a\x1ashardstream/v1/queue.proto\"\xc2\x02\n" +
+	" shardstream/v1/replication.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/command.proto\x1a\x19shardstream/v1/disk.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1ashardstream/v1/paths.proto\x1a\x1ashardstream/v1/queue.proto\"\xe0\x02\n" +
 	"\tPushFrame\x12/\n" +
 	"\x05hello\x18\x01 \x01(\v2\x19.shardstream.v1.PushHelloR\x05hello\x12*\n" +
 	"\x05hands\x18\x02 \x03(\v2\x14.shardstream.v1.HandR\x05hands\x12'\n" +
@@ -2469,7 +2477,8 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\aappends\x18\x04 \x03(\v2\x1b.shardstream.v1.AppendBatchR\aappends\x123\n" +
 	"\x05marks\x18\x05 \x03(\v2\x1d.shardstream.v1.HighWatermarkR\x05marks\x12\x12\n" +
 	"\x04ping\x18\x06 \x01(\x04R\x04ping\x12/\n" +
-	"\afetches\x18\a \x03(\v2\x15.shardstream.v1.FetchR\afetches\"\xa6\x01\n" +
+	"\afetches\x18\a \x03(\v2\x15.shardstream.v1.FetchR\afetches\x12\x1c\n" +
+	"\tsaturated\x18\b \x01(\bR\tsaturated\"\xa6\x01\n" +
 	"\tPushHello\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1b\n" +

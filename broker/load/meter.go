@@ -39,8 +39,7 @@ func (m *Meter) Run(ctx context.Context, sample Sampler) {
 		if !load.Light() {
 			calmSince = time.Now()
 		}
-		half := float64(runtime.GOMAXPROCS(0)) / 2
-		m.isShortOfCPU.Store(slices.ContainsFunc(load.Seconds, func(s placement.LoadSample) bool { return s.Free < half }))
+		m.isShortOfCPU.Store(slices.ContainsFunc(load.Seconds, isShortOfCPU))
 		m.latest.Store(&placement.Load{Seconds: load.Seconds, Calm: time.Since(calmSince)})
 	}
 }
@@ -65,8 +64,14 @@ func (m *Meter) Ratio() float64 {
 	return 0
 }
 
-// IsShortOfCPU reports whether less than half of the process's cores were free in one of the last seconds.
+// IsShortOfCPU reports whether the broker was short of CPU in one of the last seconds.
 func (m *Meter) IsShortOfCPU() bool { return m.isShortOfCPU.Load() }
+
+// isShortOfCPU reports whether less than half of the process's cores were free, and the broker used enough for savings to matter.
+func isShortOfCPU(s placement.LoadSample) bool {
+	const lightUse = 0.15 // cores
+	return s.Used > lightUse && s.Free < float64(runtime.GOMAXPROCS(0))/2
+}
 
 func systemSampler() Sampler {
 	root := os.DirFS("/")

@@ -64,3 +64,17 @@ func TestNoteAboutTheGatewayOfARemovedMachine(t *testing.T) {
 		}
 	}
 }
+
+func TestNoteAboutARefusedGateway(t *testing.T) {
+	for _, level := range []uint32{metadata.MinLevel, metadata.FeatureLevel} {
+		v := healthtest.ThreeNodes(1)
+		for _, b := range v.Meta.Brokers {
+			b.FeatureLevel = level
+		}
+		v.Nodes["node-1"].Status.Gateways = []*pb.GatewayReport{{Id: "g", Number: 1, Name: "late", Version: metadata.Releases[metadata.MinLevel]}}
+		got := fmt.Sprint(health.Examine(v).Findings)
+		if strings.Contains(got, "refuse these gateways of an older release: late") != (level == metadata.FeatureLevel) {
+			t.Errorf("level %d: got %s", level, got)
+		}
+	}
+}

@@ -89,9 +89,13 @@ func (p OlderProgram) String() string {
 	return fmt.Sprintf("%s (release %s): %s", p.Name, p.Release, strings.Join(p.Failures, "; "))
 }
 
-// olderGateways reports the gateways that keep the level from rising.
+// olderGateways reports the gateways that keep the level from rising, or that were disconnected while it rose.
 func (x *examiner) olderGateways() {
 	u := UpgradeOf(x.v)
+	if late := x.v.gatewayNames(metadata.Releases[metadata.MinLevel]); u.Level > metadata.MinLevel && len(late) > 0 {
+		x.find(Note, "upgrade or stop them, because their mappings, channels and mirrors stall meanwhile",
+			"brokers refuse these gateways of an older release: %s", strings.Join(late, ", "))
+	}
 	if !u.WaitsForGateways() {
 		return
 	}

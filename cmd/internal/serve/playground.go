@@ -86,8 +86,10 @@ func (c *PlaygroundCmd) Run(e *cli.Env) error {
 		return err
 	}
 	defer release()
-	if err := ensureKeyring(cfg.Keyring); err != nil {
-		return fmt.Errorf("--dir: %w", err)
+	if rehearsal == nil { // a rehearsal's settings name its key service
+		if err := ensureKeyring(cfg.Keyring); err != nil {
+			return fmt.Errorf("--dir: %w", err)
+		}
 	}
 	guard, stopGuard, err := child.StartGuard("work-guard")
 	if err != nil {

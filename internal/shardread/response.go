@@ -162,3 +162,16 @@ func EndOf(batches [][]byte) stream.Offset {
 	}
 	return last.End()
 }
+
+// FirstUncompressedLen returns the uncompressed size of the first batch, which alone can exceed a page. It returns 0 if there
+// is no such batch, or if it is corrupt, which Open reports.
+func (a Response) FirstUncompressedLen() int {
+	if len(a.RawBatches) == 0 {
+		return 0
+	}
+	b, err := stream.CheckBatch(a.RawBatches[0])
+	if err != nil {
+		return 0
+	}
+	return b.UncompressedLen()
+}

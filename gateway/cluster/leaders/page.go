@@ -62,20 +62,15 @@ func (r PageReader) OpenEvent(
 ) (shardread.Page, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
-	if r.Large != nil && len(e.Batches) > 0 { // only the first batch can be large
-		b, err := stream.CheckBatch(e.Batches[0])
-		if err != nil {
-			return shardread.Page{}, err
+	stored := shardread.OfEvent(e, loan)
+	if bytes := stored.FirstUncompressedLen(); r.Large != nil && bytes > pageBytes {
+		var hold membudget.Hold
+		if hold.Set(ctx, r.Large.For(DeliveriesOwner), shardread.BatchCopies*int64(bytes)) != nil {
+			return shardread.Page{}, shardread.ErrNoMemory
 		}
-		if bytes := int64(b.UncompressedLen()); bytes > pageBytes {
-			var hold membudget.Hold
-			if hold.Set(ctx, r.Large.For(DeliveriesOwner), shardread.BatchCopies*bytes) != nil {
-				return shardread.Page{}, shardread.ErrNoMemory
-			}
-			loan.OnReturn(hold.Release)
-		}
+		loan.OnReturn(hold.Release)
 	}
-	return r.open(ctx, m, v, sh, from, shardread.OfEvent(e, loan))
+	return r.open(ctx, m, v, sh, from, stored)
 }
 
 func (r PageReader) open(

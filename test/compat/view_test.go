@@ -146,6 +146,7 @@ var (
 		`|^mirror .*\.(gateway|nowMs|lagSeconds|caughtUpMs|error|errorSinceMs|troubles)$` +
 		`|^mirror status \w+\.(comparedMs|differences|settingsUnknown)$` + // from the mirror's latest comparison with its source
 		`|\.tags\.aws:shardstream:\w+$` + // see isSystemTag
+		`|\.backlog\.incomplete$` + // a shard leader may be moving
 		`|\.(expiresInSeconds|furthestBehind)$`) // the order of equally old shards depends on when each is measured
 	// advice matches the fields that a release may reword. The problem of this queue repeats its troubles with their advice.
 	advice = regexp.MustCompile(`\.troubles\[\d+\]\.do$|^queue describe failing\.problem$`)

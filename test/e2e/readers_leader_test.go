@@ -97,12 +97,9 @@ func (l *scriptedLeader) scriptOf(shard *pb.ShardRef, from uint64) *script {
 	return nil
 }
 
-// openTail ends a subscription's reader after each batch, so that the gateway asks for each offset.
+// openTail ends a reader after each batch, so that the gateway asks for each offset.
 func (l *scriptedLeader) openTail(ctx context.Context, r *pb.TailRequest) (tailtest.Reader, error) {
 	data := pb.NewDataClient(l.broker)
-	if r.Subscription == nil { // a mapping only waits for records
-		return tailtest.Open(ctx, data, r)
-	}
 	s := l.scriptOf(r.Shard, r.Offset)
 	if s == nil {
 		return tailtest.Open(ctx, data, r)

@@ -232,11 +232,12 @@ func (r *reading) awaitFiles(pattern string, arrange func([]byte) []byte) {
 			content, _ := os.ReadFile(path)
 			got = append(got, strings.ReplaceAll(abridged(string(content)), "\n", "")...)
 		}
+		previous := r.got
 		if r.got = string(got); arrange == nil {
 			return r.hasLast()
 		}
 		r.got = string(arrange(got))
-		return len(r.got) >= len(r.want)
+		return len(r.got) >= len(r.want) && r.got == previous // a part of a long record counts as many records
 	})
 }
 

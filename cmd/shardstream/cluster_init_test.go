@@ -182,7 +182,7 @@ func TestInitChecksTheOperatorsFiles(t *testing.T) {
 	expectCLI(t, initThree, exitOK)
 	before := generatedFiles(t)
 	for _, c := range []struct{ name, text, want string }{
-		{"settings.yaml", "gateway:\n  failed-batch-status: 503", "line 2: remove gateway.failed-batch-status: "},
+		{"settings.yaml", "gateway:\n  failed-batch-status: 200", "line 2: remove gateway.failed-batch-status: "},
 		{"settings.yaml", "broker:\n  colour: blue", "line 2: unknown key broker.colour"},
 		{"settings.yaml", "gateway: {request-timeout: soon}", "gateway.request-timeout"},
 		{"settings.yaml", "broker: {bootstrap-expect: 1}", "remove bootstrap-expect"},

@@ -55,10 +55,10 @@ func TestEnvironmentAndFileSetNoOptions(t *testing.T) {
 // TestVersionChecksTheWholeConfigFile covers the check that the changelog asks for before an upgrade.
 func TestVersionChecksTheWholeConfigFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "config.yaml")
-	writeFile(t, file, "count: 1\nbench: {put: {keep: true}}\ngateway: {failed-batch-status: 503}")
+	writeFile(t, file, "count: 1\nbench: {put: {keep: true}}\ngateway: {failed-batch-status: 200}")
 	for _, problem := range []string{"unknown key count", "unknown key bench.put.keep", "remove gateway.failed-batch-status"} {
 		expectError(t, "version --config "+file, exitUsage, problem)
 	}
-	writeFile(t, file, "region: eu-west-1\nbroker: {node-id: a}\ntail: {endpoint: http://127.0.0.1:1}")
+	writeFile(t, file, "region: eu-west-1\nbroker: {node-id: a}\ngateway: {failed-batch-status: 503}\ntail: {endpoint: http://127.0.0.1:1}")
 	expectCLI(t, "version --config "+file, exitOK, "^shardstream ")
 }

@@ -230,7 +230,7 @@ func (s *site) tryLosingKeys(t *testing.T) {
 		printf '%s\n' '[Service]' Environment=SHARDSTREAM_KMS_KEYRING=$2 >$1
 		systemctl daemon-reload; systemctl restart $3; rm $1`, dropIn, keyring, gateway)
 	out, err := s.operator.try("set +e\n" + listing(t, clusterPage, "for host in", "--restart", "--restart --overwrite"))
-	if err == nil || strings.Count(out, "Nothing has changed") != 1 || !strings.Contains(out, "lacks encryption keys of "+keyring) {
+	if err == nil || strings.Count(out, "Nothing was changed") != 1 || !strings.Contains(out, "lacks encryption keys of "+keyring) {
 		t.Fatalf("want exactly one installation that refuses to lose keys, got %v:\n%s", err, out)
 	}
 	s.follow(t, clusterPage, "for host in", "--restart", "--restart --accept-loss keys")

@@ -45,11 +45,6 @@ type setting struct {
 	value any // the text as written, or a []any of such texts
 }
 
-// removedSettings says why a key that an earlier release accepted is not needed.
-var removedSettings = map[string]string{
-	"failed-batch-status": "a PutRecords call that stores nothing because of an outage always gets status 503",
-}
-
 var _ kong.Resolver = (*configFile)(nil)
 
 // Validate does nothing: read checks the file.
@@ -155,8 +150,11 @@ func (f *configFile) add(n *kong.Node, prefix string, m yamlfile.Member) (err er
 		return f.addSection(n.Children[child], m.Name+".", members)
 	case child >= 0 && yamlfile.IsNull(m.Value):
 		// This is an empty section or an empty setting: certs names a command and a flag.
-	case flag == nil && removedSettings[at.name] != "":
-		return m.Errorf("remove %s: %s", m.Name, removedSettings[at.name])
+	case at.name == "failed-batch-status":
+		if m.Value.Value == "503" {
+			return nil // each bundle of release 1.4.0 has this, and its gateway must survive the package's upgrade
+		}
+		return m.Errorf("remove %s: a PutRecords call that stores nothing because of an outage always gets status 503", m.Name)
 	case flag == nil && findSetting(n, values.Word(at.name)) != nil:
 		return m.Errorf("unknown key %s: write %s", m.Name, values.Word(at.name))
 	case flag == nil:

@@ -252,7 +252,7 @@ func (s *site) tryFailedRestart(t *testing.T) {
 	s.machines[0].run(t, `printf '%s\n' '[Service]' Environment=SHARDSTREAM_LEADERS=wrong >$1`, dropIn)
 	expectOneFailure("has exited", "--restart", "--restart --skip-startup-check")
 	s.machines[0].run(t, "rm $1", dropIn)
-	expectOneFailure(broker + " is stopped")
+	expectOneFailure("but " + broker + " is stopped")
 	s.machines[0].run(t, "systemctl start $1", broker)
 	s.applyChange(t, 0)
 }

@@ -60,7 +60,7 @@ func (l *Log) checkJournalIsRedundant(ranges []replicaRange) error {
 		return errors.New("a journal file is corrupt")
 	}
 	if slices.ContainsFunc(l.Replicas(), (*Replica).hasReadProblems) {
-		return errors.New("stored records are corrupt or unreadable")
+		return errors.New("some stored records can't be read")
 	}
 	sizes := map[string]int64{}
 	for _, o := range ranges {

@@ -17,82 +17,27 @@ type ManualCmd struct {
 }
 
 func (c *ManualCmd) Run(e *Env, command *kong.Context) error {
-	m := newManual(command.Model.Node)
-	text := m.markdown()
+	text := markdownPage(command.Model.Node)
 	if c.Format == "man" {
-		text = m.roff(e.Build)
+		text = manPage(command.Model.Node, e.Build)
 	}
 	_, err := io.WriteString(e.Stdout, text)
 	return err
 }
 
-// manual is what the help says about all visible commands. Each flag stands once.
-type manual struct {
-	root     *kong.Node
-	global   []entry
-	shared   []flagSet
-	ownFlags map[*kong.Node][]entry
-	also     map[*kong.Node][]string // the names of a command's shared flags
-}
-
 // entry describes a flag or an argument in plain text.
 type entry struct{ term, text string }
 
-// flagSet holds flags that the same commands share.
-type flagSet struct {
-	commands []string
-	flags    []entry
-}
-
 const manualNote = "A command's --help names each flag's environment variable. Only flags that have one can be keys in the config file."
 
-func newManual(root *kong.Node) *manual {
-	m := &manual{root: root, ownFlags: map[*kong.Node][]entry{}, also: map[*kong.Node][]string{}}
-	for _, f := range root.AllFlags(true)[0] {
-		m.global = append(m.global, describeFlag(f))
-	}
-	flagsOf := func(n *kong.Node) []*kong.Flag { return slices.Concat(n.AllFlags(true)[1:]...) }
-	users := map[entry][]*kong.Node{}
-	for _, n := range root.Leaves(true) {
-		for _, f := range flagsOf(n) {
-			users[describeFlag(f)] = append(users[describeFlag(f)], n)
+// describeFlags returns the visible flags that a command declares. Its subcommands have them too.
+func describeFlags(n *kong.Node) (flags []entry) {
+	for _, f := range n.Flags {
+		if !f.Hidden {
+			flags = append(flags, describeFlag(f))
 		}
 	}
-	for _, n := range root.Leaves(true) {
-		for _, f := range flagsOf(n) {
-			flag := describeFlag(f)
-			if len(users[flag]) == 1 {
-				m.ownFlags[n] = append(m.ownFlags[n], flag)
-				continue
-			}
-			m.also[n] = append(m.also[n], "--"+f.Name)
-			if users[flag][0] == n {
-				m.share(flag, commandNames(root, users[flag]))
-			}
-		}
-	}
-	return m
-}
-
-func (m *manual) share(flag entry, commands []string) {
-	i := slices.IndexFunc(m.shared, func(s flagSet) bool { return slices.Equal(s.commands, commands) })
-	if i < 0 {
-		i, m.shared = len(m.shared), append(m.shared, flagSet{commands: commands})
-	}
-	m.shared[i].flags = append(m.shared[i].flags, flag)
-}
-
-// commandNames names the given leaves below n. A parent's name stands for all its subcommands.
-func commandNames(n *kong.Node, leaves []*kong.Node) (names []string) {
-	for _, c := range visibleCommands(n) {
-		lacks := func(leaf *kong.Node) bool { return !slices.Contains(leaves, leaf) }
-		if c.Leaf() && !lacks(c) || !c.Leaf() && !slices.ContainsFunc(c.Leaves(true), lacks) {
-			names = append(names, CommandPath(c))
-		} else {
-			names = append(names, commandNames(c, leaves)...)
-		}
-	}
-	return names
+	return flags
 }
 
 func visibleCommands(n *kong.Node) []*kong.Node {

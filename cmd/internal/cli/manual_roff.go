@@ -4,73 +4,56 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+
+	"github.com/alecthomas/kong"
 )
 
-// roff returns the man page.
-func (m *manual) roff(build BuildInfo) string {
+// manPage returns the man page, in roff.
+func manPage(root *kong.Node, build BuildInfo) string {
 	var b strings.Builder
 	entries := func(list ...entry) {
 		for _, e := range list {
-			fmt.Fprintf(&b, ".TP\n.B \"%s\"\n%s", roffEscape(e.term), roffFilled(e.text))
+			fmt.Fprintf(&b, ".TP\n.B \"%s\"\n%s", roffEscape(e.term), roffText(e.text))
 		}
 	}
-	summary, rules, _ := strings.Cut(m.root.Help, "\n\n")
+	summary, rules, _ := strings.Cut(root.Help, "\n\n")
 	date, _, _ := strings.Cut(build.Time, "T")
 	fmt.Fprintf(&b, ".TH SHARDSTREAM 1 \"%s\" \"Shardstream %s\"\n.nh\n.ad l\n", date, roffEscape(build.Version))
-	b.WriteString(".SH NAME\n" + roffFilled("shardstream - "+summary))
+	b.WriteString(".SH NAME\n" + roffText("shardstream - "+summary))
 	b.WriteString(".SH SYNOPSIS\n.B shardstream\nCOMMAND [ARGUMENTS] [FLAGS]\n")
-	b.WriteString(".SH DESCRIPTION\n" + roffParagraphs(rules+"\n\n"+manualNote))
+	b.WriteString(".SH DESCRIPTION\n" + roffText(rules+"\n\n"+manualNote))
 	b.WriteString(".SH OPTIONS\nAll commands have these flags.\n")
-	entries(m.global...)
+	entries(describeFlags(root)...)
 	b.WriteString(".SH COMMANDS\n")
-	for _, n := range withSubcommands(m.root)[1:] {
-		fmt.Fprintf(&b, ".SS \"shardstream %s\"\n%s", roffEscape(synopsis(n)), roffParagraphs(describeCommand(n)+"\n\n"+n.Detail))
+	for _, n := range withSubcommands(root)[1:] {
+		fmt.Fprintf(&b, ".SS \"shardstream %s\"\n%s", roffEscape(synopsis(n)), roffText(describeCommand(n)+"\n\n"+n.Detail))
 		for _, p := range n.Positional {
 			entries(entry{placeholder(p), p.Help})
 		}
-		entries(m.ownFlags[n]...)
-		if also := m.also[n]; len(also) > 0 {
-			b.WriteString(".PP\n" + roffFilled("See SHARED FLAGS for "+strings.Join(also, ", ")+"."))
-		}
-	}
-	b.WriteString(".SH \"SHARED FLAGS\"\n")
-	for _, set := range m.shared {
-		fmt.Fprintf(&b, ".SS \"Flags of %s\"\n", roffEscape(strings.Join(set.commands, ", ")))
-		entries(set.flags...)
+		entries(describeFlags(n)...)
 	}
 	return b.String()
 }
 
 var (
-	sameIndent    = regexp.MustCompile(`(?m)(^ .*\n)+|(^[^ \n].*\n)+`)
-	upTo72Columns = regexp.MustCompile(`\S.{0,71}( |$)|\S+`)
-	nonASCII      = regexp.MustCompile(`[^\x00-\x7f]`)
-	roffSpecials  = strings.NewReplacer(`\`, `\e`, `-`, `\-`, `'`, `\(aq`, `"`, `\(dq`, "`", `\(ga`, `^`, `\(ha`, `~`, `\(ti`)
+	nonASCII     = regexp.MustCompile(`[^\x00-\x7f]`)
+	roffSpecials = strings.NewReplacer(`\`, `\e`, `-`, `\-`, `'`, `\(aq`, `"`, `\(dq`, "`", `\(ga`, `^`, `\(ha`, `~`, `\(ti`)
 )
 
-// roffParagraphs formats a help text. Indented lines, such as examples, keep their layout.
-func roffParagraphs(text string) string {
-	var paragraphs []string
-	for paragraph := range strings.SplitSeq(strings.TrimSpace(text), "\n\n") {
-		paragraphs = append(paragraphs, sameIndent.ReplaceAllStringFunc(paragraph+"\n", func(lines string) string {
-			if lines[0] == ' ' {
-				return ".nf\n" + roffEscape(lines) + ".fi\n"
-			}
-			return roffFilled(lines)
-		}))
-	}
-	return strings.Join(paragraphs, ".PP\n")
-}
-
-// roffFilled returns running text as short lines, none of which roff takes for a request.
-func roffFilled(text string) (lines string) {
-	for _, line := range upTo72Columns.FindAllString(strings.Join(strings.Fields(roffEscape(text)), " "), -1) {
-		if line[0] == '.' {
-			line = `\&` + line
+// roffText formats a help text. Indented lines, such as examples, keep their layout.
+func roffText(text string) string {
+	var b strings.Builder
+	for line := range strings.SplitSeq(strings.TrimSpace(text), "\n") {
+		switch {
+		case line == "":
+			b.WriteString(".PP\n")
+		case line[0] == ' ':
+			b.WriteString(".nf\n" + roffEscape(line) + "\n.fi\n")
+		default: // \& keeps a leading dot from starting a request
+			b.WriteString(`\&` + roffEscape(line) + "\n")
 		}
-		lines += strings.TrimSpace(line) + "\n"
 	}
-	return lines
+	return b.String()
 }
 
 // roffEscape keeps roff from interpreting characters, and from replacing them with typographic ones

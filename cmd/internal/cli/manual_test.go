@@ -18,16 +18,15 @@ func TestManualKeepsTextAsText(t *testing.T) {
 		One markupCmd `cmd:""`
 		Two markupCmd `cmd:""`
 	}
-	m := newManual(kong.Must(&commands).Model.Node)
-	roff := m.roff(BuildInfo{})
+	root := kong.Must(&commands).Model.Node
+	markdown, roff := markdownPage(root), manPage(root, BuildInfo{})
 	for _, c := range []struct {
 		page, want string
 		times      int
 	}{
-		{m.markdown(), `| .so \*x\* \<y\> \[z\](u) \\fB 'é' \_v\_ A_B Default: a\|b. |`, 1},
-		{m.markdown(), "| **Flags of** | **`one`, `two`** |\n| `--odd ODD` |", 1},
-		{roff, "\n" + `\&.so *x* <y> [z](u) \efB \(aq\[u00E9]\(aq`, 1},
-		{roff, "One .two\n.PP\nExamples:\n.nf\n" + `  a \-\-b \(aqc\(aq \e` + "\n  .d\n.fi\n", 2},
+		{markdown, "| `--odd ODD` " + `| .so \*x\* \<y\> \[z\](u) \\fB 'é' \_v\_ A_B Default: a\|b. |`, 2},
+		{roff, "\n" + `\&.so *x* <y> [z](u) \efB \(aq\[u00E9]\(aq`, 2},
+		{roff, "One\n\\&.two\n.PP\n\\&Examples:\n.nf\n" + `  a \-\-b \(aqc\(aq \e` + "\n.fi\n.nf\n  .d\n.fi\n", 2},
 	} {
 		if strings.Count(c.page, c.want) != c.times {
 			t.Errorf("want %q %d times in:\n%s", c.want, c.times, c.page)

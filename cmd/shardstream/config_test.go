@@ -14,7 +14,7 @@ func TestConfigFileLosesNoSetting(t *testing.T) {
 		"gateway: {certs: ~}\n":               "no value for gateway.certs",
 		"log-level: info\n---\nauth: sigv4\n": "more than one document",
 		"---\nlog-level: info\ndev:\n---\n":   "",
-		"dev:\n\tlisten: 1\n":                 "line 2: YAML allows no tab",
+		"dev:\n\tlisten: 1\n":                 "line 2: the YAML here or below is not valid",
 		"nope: 1\ndev:\n  data_dir: x\n":      "line 1: unknown key nope; line 3: unknown key dev.data_dir: write data-dir",
 		"dev:\n  node-id: {a: b}\n":           "line 2: dev.node-id must be a single value",
 		"# nothing\n":                         "",

@@ -59,12 +59,12 @@ func TestUnusableKeyIsNamed(t *testing.T) {
 		return string(pem.EncodeToMemory(&pem.Block{Type: kind, Headers: headers, Bytes: []byte("\x30\x03\x04\x01x")}))
 	}
 	for _, c := range [][3]string{
-		{cert, block("ENCRYPTED PRIVATE KEY", nil), "key is encrypted"},
-		{cert, block("EC PRIVATE KEY", map[string]string{"Proc-Type": "4,ENCRYPTED"}), "key is encrypted"},
-		{cert, block("PRIVATE KEY", nil), "key is corrupt"},
-		{cert, "", "is empty"},
-		{cert, "\x30\x03", "key is not in PEM"},
-		{"\x30\x03", key, "certificate is not in PEM"},
+		{cert, block("ENCRYPTED PRIVATE KEY", nil), "no passphrase"},
+		{cert, block("EC PRIVATE KEY", map[string]string{"Proc-Type": "4,ENCRYPTED"}), "no passphrase"},
+		{cert, block("PRIVATE KEY", nil), "failed to parse private key"},
+		{cert, "", "PEM data in key"},
+		{cert, "\x30\x03", "PEM data in key"},
+		{"\x30\x03", key, "PEM data in certificate"},
 	} {
 		if _, err := mtls.ParsePair([]byte(c[0]), []byte(c[1])); err == nil || !strings.Contains(err.Error(), c[2]) {
 			t.Errorf("got %v, want %q", err, c[2])

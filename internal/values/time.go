@@ -73,9 +73,6 @@ func Instant(s string, zone *time.Location) (time.Time, error) {
 	if m := dateForm().FindStringSubmatch(strings.ToUpper(s)); m != nil {
 		return date(m[1:], zone)
 	}
-	if m := slashedDate().FindStringSubmatch(s); m != nil {
-		return time.Time{}, fmt.Errorf("countries differ in the order of day and month: write %s-MM-DD", m[1])
-	}
 	number, marked := strings.CutPrefix(strings.ReplaceAll(s, "_", ""), "@")
 	n, err := strconv.ParseFloat(number, 64)
 	if err != nil || n < 0 {
@@ -90,8 +87,7 @@ func Instant(s string, zone *time.Location) (time.Time, error) {
 var (
 	dateForm = lazy.Regexp(`^(\d{4})[-/](\d\d?)[-/](\d\d?)(?:(?:T| +)(\d\d?):(\d\d)(?::(\d\d)([.,]\d+)?)?)?` +
 		` *(?:(Z|UTC|GMT)|([+-]\d\d):?(\d\d)?(?: [A-Z]+)?)?$`)
-	timeOfDay   = lazy.Regexp(`^\d\d?:\d\d(:\d\d)?$`)
-	slashedDate = lazy.Regexp(`^\d\d?[-/.]\d\d?[-/.](\d{4})\b`)
+	timeOfDay = lazy.Regexp(`^\d\d?:\d\d(:\d\d)?$`)
 )
 
 // date returns the time for the groups of dateForm.
@@ -155,8 +151,6 @@ func unix(number string, n float64) (time.Time, error) {
 		return time.UnixMilli(int64(n)), nil
 	case n < 1e20:
 		return time.Time{}, errors.New("want a Unix time in seconds or milliseconds, not in smaller units")
-	case len(number) > 20:
-		return time.Time{}, errors.New("this looks like a sequence number: want " + timeForms)
 	}
 	return time.Time{}, errInstant
 }

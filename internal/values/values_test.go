@@ -88,10 +88,10 @@ func TestTime(t *testing.T) {
 		"10m": "2026-12-26 08:50:00", "-10m": "2026-12-26 08:50:00", "10m ago": "2026-12-26 08:50:00", "2 Days Ago": "2026-12-24 09:00:00",
 
 		"20261226": "!write 2026-12-26 for the date, or @20261226 for", "2027": "!write 2027-01-01 for the date, or @2027 for",
-		"202612260800": "!2026-12-26T08:00:00", "01/02/2026": "!2026-MM-DD", "3M": "!minutes or months",
+		"202612260800": "!2026-12-26T08:00:00", "01/02/2026": "!want a time", "3M": "!minutes or months",
 		"2026-10-25 02:30": "!2026-10-25T02:30:00+02:00 or 2026-10-25T02:30:00+01:00", "2026-03-29 02:30": "!skip",
 		"2026-02-30": "!no such day", "2026-12-26 25:00": "!no such day", "2026-12-26 08:00 CET": "!want a time",
-		"1769860800123456": "!smaller units", strings.Repeat("49", 28): "!sequence number",
+		"1769860800123456": "!smaller units", strings.Repeat("49", 28): "!want a time",
 		"": "!want a time", "+10m": "!want a time", "--10m": "!want a time", "-5": "!want a time", "inf": "!want a time", "nan": "!want a time",
 	})
 }

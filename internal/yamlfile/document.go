@@ -3,13 +3,11 @@ package yamlfile
 import (
 	"bytes"
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 	"regexp"
 	"slices"
 	"sort"
-	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -108,39 +106,19 @@ func IsNull(n *yaml.Node) bool { return n.ShortTag() == "!!null" }
 
 func target(n *yaml.Node) *yaml.Node { return cmp.Or(n.Alias, n) }
 
-var parserError = regexp.MustCompile(`^(?:yaml: )?(?:line (\d+): )?(.*)`)
+// parserNoise matches the prefix of the parser's errors, and the name of an unknown anchor, which may be a secret.
+var parserNoise = regexp.MustCompile(`^yaml: (line \d+: )?|'.*' referenced`)
 
-// syntaxError adds the cure to the parser's errors that people meet most.
+// syntaxError returns the parser's error with the line of the mistake.
 func syntaxError(err error, text []byte) error {
 	lines := strings.Split(string(text), "\n")
-	m := parserError.FindStringSubmatch(err.Error())
-	line, _ := strconv.Atoi(m[1])
-	line, problem := min(max(line, 1), len(lines)), m[2]
-	find := func(from int, is func(string) bool) { line = from + max(slices.IndexFunc(lines[from-1:], is), 0) }
-	switch noToken := strings.Contains(problem, "cannot start any token"); {
-	case slices.ContainsFunc(lines, isNotUTF8):
-		find(1, isNotUTF8)
-		problem = "this is not UTF-8: save the file as UTF-8"
-	case strings.Contains(problem, "tab character") || noToken && strings.Contains(lines[line-1], "\t"):
-		find(line, func(l string) bool { return strings.HasPrefix(strings.TrimLeft(l, " -"), "\t") })
-		problem = "YAML allows no tab here: indent with spaces"
-	case strings.HasPrefix(problem, "unknown anchor"): // its name may be a secret
-		_, name, _ := strings.Cut(strings.TrimSuffix(problem, "' referenced"), "'")
-		find(1, func(l string) bool { return strings.Contains(l, "*"+name) })
-		problem = "a value that starts with * needs quotes, or an anchor of that name above it"
-	case slices.ContainsFunc(lines[max(line-2, 0):min(line+1, len(lines))], hasOddSpace):
-		find(max(line-1, 1), hasOddSpace)
-		problem = "this line has a no-break space, as text from a web page has: replace it with a plain space"
-	case noToken || strings.Contains(problem, "expected alphabetic or numeric"):
-		problem = "a value that starts with one of * & @ % ` needs quotes"
-	case m[1] == "" && !strings.Contains(problem, "expected") && !strings.Contains(problem, "not allowed in this context"):
-		return errors.New("this is not YAML: " + withoutKeys(problem))
-	default:
-		// The parser names the start of the enclosing block. The mistake ends the shortest text with the same error.
-		line += sort.Search(len(lines)-line, func(i int) bool { return failsWith(err, lines[:line+i]) })
-		problem = "the YAML here or below is not valid: " + withoutKeys(problem)
+	if i := slices.IndexFunc(lines, isNotUTF8); i >= 0 {
+		return fmt.Errorf("line %d: this is not UTF-8: save the file as UTF-8", i+1)
 	}
-	return fmt.Errorf("line %d: %s", line, problem)
+	// The parser names the start of the enclosing block, or no line. The mistake ends the shortest text with the same error.
+	line := 1 + sort.Search(len(lines)-1, func(i int) bool { return failsWith(err, lines[:i+1]) })
+	return fmt.Errorf("line %d: the YAML here or below is not valid: %s; use plain spaces instead of tabs or no-break spaces, "+
+		"and quote values that have special characters", line, withoutKeys(parserNoise.ReplaceAllString(err.Error(), "")))
 }
 
 // isNotUTF8 reports whether a line is in another encoding. UTF-16 without a byte order mark has NUL bytes.
@@ -153,11 +131,6 @@ func failsWith(want error, lines []string) bool {
 			return err.Error() == want.Error()
 		}
 	}
-}
-
-func hasOddSpace(line string) bool {
-	code, _, _ := strings.Cut(line, "#")
-	return strings.Contains(code, "\u00a0")
 }
 
 // longWord matches a key that stands where a name belongs.

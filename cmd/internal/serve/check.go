@@ -3,9 +3,7 @@ package serve
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"io/fs"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -19,7 +17,7 @@ import (
 	"shardstream/internal/awsconfig"
 )
 
-// checkFlag is cli.StartupCheckFlag. With it, a server follows its usual start until it would listen, dial or write.
+// checkFlag is cli.StartupCheckFlag. With it, a server follows its usual start until it would serve, dial or write.
 type checkFlag struct {
 	StartupCheck bool `hidden:"" env:"-" help:"Check the settings and their files for 'cluster install', and exit."`
 }
@@ -82,34 +80,12 @@ func checkAddress(flag, address string) error {
 	if address == "" {
 		return nil
 	}
-	if err := tryBind(address); err != nil && !errors.Is(err, unix.EADDRINUSE) {
-		return fmt.Errorf("%s %s: %w", flag, address, err)
+	l, err := listen(flag, address)
+	if err == nil {
+		return l.Close()
 	}
-	return nil
-}
-
-// tryBind binds a socket, and closes it without listening.
-func tryBind(address string) error {
-	at, err := net.ResolveTCPAddr("tcp", address)
-	if err != nil {
-		return err
+	if errors.Is(err, unix.EADDRINUSE) {
+		return nil
 	}
-	family, target := unix.AF_INET, unix.Sockaddr(&unix.SockaddrInet4{Port: at.Port})
-	switch {
-	case at.IP == nil || at.IP.IsUnspecified() || at.Zone != "": // only the port is checked
-	case at.IP.To4() != nil:
-		target = &unix.SockaddrInet4{Port: at.Port, Addr: [4]byte(at.IP.To4())}
-	default:
-		family, target = unix.AF_INET6, &unix.SockaddrInet6{Port: at.Port, Addr: [16]byte(at.IP)}
-	}
-	socket, err := unix.Socket(family, unix.SOCK_STREAM, 0)
-	if err != nil {
-		return err
-	}
-	defer unix.Close(socket)
-	// With this option, the socket does not block a server that starts at the same moment.
-	if err := unix.SetsockoptInt(socket, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
-		return err
-	}
-	return unix.Bind(socket, target)
+	return err
 }

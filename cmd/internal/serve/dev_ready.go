@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"golang.org/x/sys/unix"
+
 	"shardstream/cmd/internal/cli"
 )
 
@@ -34,18 +36,13 @@ func (f *readyFile) prepare() error {
 	if f.path == "" {
 		return nil
 	}
-	if info, err := os.Lstat(f.path); err == nil {
-		if !isReadyFile(f.path, info) {
-			return cli.Usagef("--ready-file %s exists and is not the ready file of an earlier run: remove it, or name a new file", f.path)
-		}
-		if err := os.Remove(f.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return f.unwritable(err)
-		}
-	} else if !errors.Is(err, fs.ErrNotExist) {
+	if info, err := os.Lstat(f.path); err == nil && !isReadyFile(f.path, info) {
+		return cli.Usagef("--ready-file %s exists and is not the ready file of an earlier run: remove it, or name a new file", f.path)
+	}
+	if err := os.Remove(f.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return f.unwritable(err)
 	}
-	trial, err := f.writeAside(nil)
-	return f.unwritable(cmp.Or(err, os.Remove(trial)))
+	return f.unwritable(unix.Access(filepath.Dir(f.path), unix.W_OK))
 }
 
 // isReadyFile reports whether dev may replace a file. An empty file counts, because mktemp makes one.
@@ -58,33 +55,25 @@ func isReadyFile(path string, info fs.FileInfo) bool {
 	return err == nil && (len(text) == 0 || json.Unmarshal(text, &note) == nil && note.Endpoint != "" && note.PID != 0)
 }
 
-// write creates the file in one step, so that no reader sees a part of it.
+// write creates the file in one step, so that no reader sees a part of it. Everybody may read the file, because a
+// container's user often differs from the reader.
 func (f *readyFile) write(note readyNote) error {
 	if f.path == "" {
 		return nil
 	}
 	text, _ := json.Marshal(note) // can't fail for these types
 	f.written = append(text, '\n')
-	aside, err := f.writeAside(f.written)
-	if err == nil {
-		err = os.Rename(aside, f.path)
-	}
+	aside, err := os.CreateTemp(filepath.Dir(f.path), ".shardstream-ready-*")
 	if err != nil {
-		os.Remove(aside)
+		return f.unwritable(err)
 	}
-	return f.unwritable(err)
-}
-
-// writeAside writes a new file in the ready file's directory, and returns its path. Everybody may read
-// the file, because a container's user often differs from the reader.
-func (f *readyFile) writeAside(text []byte) (string, error) {
-	file, err := os.CreateTemp(filepath.Dir(f.path), ".shardstream-ready-*")
-	if err != nil {
-		return "", err
+	defer os.Remove(aside.Name())
+	_ = aside.Chmod(0o644) // some shared volumes have no modes
+	_, err = aside.Write(f.written)
+	if err := cmp.Or(err, aside.Close()); err != nil {
+		return f.unwritable(err)
 	}
-	_, err = file.Write(text)
-	_ = file.Chmod(0o644) // some shared volumes have no modes
-	return file.Name(), cmp.Or(err, file.Close())
+	return f.unwritable(os.Rename(aside.Name(), f.path))
 }
 
 // remove removes the file, unless a later run has replaced it.

@@ -12,10 +12,11 @@ func TestGuessedSubcommandIsNotAPath(t *testing.T) {
 	expect := inEmptyDir(t)
 	broker := startNode(t).broker
 	t.Setenv("SHARDSTREAM_BROKER", broker)
-	for _, line := range []string{"backup list", "backup Status", "backup help", "backup list dir", "backup create dir", "restore ls"} {
+	for _, line := range []string{"backup list", "backup Status", "backup help"} {
 		expect(line, exitUsage, "shardstream restore LOCATION --list")
 	}
-	expect("keyring init help", exitUsage, "write ./help")
+	expect("backup create dir", exitUsage, "unexpected argument dir")
+	expect("restore ls", exitFailure, "no backup")
 	if made, _ := filepath.Glob("*"); len(made) > 0 {
 		t.Fatalf("the guesses have created %q", made)
 	}

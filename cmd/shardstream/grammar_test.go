@@ -7,7 +7,7 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-func TestOnlyAWholeCommandSkipsTheOthers(t *testing.T) {
+func TestOnlyALeadingCommandSkipsTheOthers(t *testing.T) {
 	for _, c := range []struct {
 		args, config string
 		skips        bool
@@ -18,8 +18,8 @@ func TestOnlyAWholeCommandSkipsTheOthers(t *testing.T) {
 		{"--config file dev", "", false},
 		{"tail dev", "", true},
 		{"cluster status --json", "", true},
-		{"cluster", "", false},
-		{"stream put", "", false},
+		{"cluster", "", true},
+		{"tial", "", false},
 		{"help dev", "", false},
 		{"", "", false},
 	} {

@@ -45,13 +45,8 @@ type setting struct {
 	value any // the text as written, or a []any of such texts
 }
 
-var _ kong.Resolver = (*configFile)(nil)
-
-// Validate does nothing: read checks the file.
-func (f *configFile) Validate(*kong.Application) error { return nil }
-
-// Resolve returns the file's value for a flag, nil if there is none.
-func (f *configFile) Resolve(ctx *kong.Context, _ *kong.Path, flag *kong.Flag) (any, error) {
+// resolve returns the file's value for a flag, nil if there is none.
+func (f *configFile) resolve(ctx *kong.Context, _ *kong.Path, flag *kong.Flag) (any, error) {
 	if f.settings == nil {
 		f.settings, f.path = make(map[configKey]setting), rootFlag(ctx, "config")
 		if err := f.read(ctx.Model.Node); err != nil {
@@ -203,25 +198,12 @@ func listOf(m yamlfile.Member, pairs bool) (list []any, err error) {
 
 // findSetting returns a flag with this name of the command, its parents or its subcommands, or nil.
 func findSetting(n *kong.Node, name string) *kong.Flag {
-	for p := n.Parent; p != nil; p = p.Parent {
-		if flag := ownSetting(p, name); flag != nil {
-			return flag
+	for _, command := range append(n.Leaves(false), n) {
+		for _, flag := range slices.Concat(command.AllFlags(false)...) {
+			if flag.Name == name && isSetting(flag) {
+				return flag
+			}
 		}
-	}
-	return settingBelow(n, name)
-}
-
-func settingBelow(n *kong.Node, name string) *kong.Flag {
-	flag := ownSetting(n, name)
-	for i := 0; flag == nil && i < len(n.Children); i++ {
-		flag = settingBelow(n.Children[i], name)
-	}
-	return flag
-}
-
-func ownSetting(n *kong.Node, name string) *kong.Flag {
-	if i := slices.IndexFunc(n.Flags, func(f *kong.Flag) bool { return f.Name == name && isSetting(f) }); i >= 0 {
-		return n.Flags[i]
 	}
 	return nil
 }

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -115,8 +114,7 @@ func failParse(parser *kong.Kong, err error) int {
 		_ = parse.Context.PrintUsage(false)
 		return ExitUsage
 	}
-	err = cmp.Or(checkPathArgument(parse.Context), explainUnknownCommand(parse.Context, err))
-	return failUsage(parser.Stderr, err, CommandPath(n))
+	return failUsage(parser.Stderr, explainUnknownCommand(parse.Context, err), CommandPath(n))
 }
 
 // explainUnknownCommand replaces kong's error for a word that is no command, because kong would suggest delete for undelete.

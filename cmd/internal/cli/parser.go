@@ -37,7 +37,7 @@ func NewParser(grammar any, help HelpGroups, options ...kong.Option) (p *Parser,
 		kong.Name("shardstream"),
 		kong.DefaultEnvars("SHARDSTREAM"),
 		kong.PostBuild(limitSettings),
-		kong.Resolvers(&p.file),
+		kong.Resolvers(kong.ResolverFunc(p.file.resolve)),
 		kong.PostBuild(wrapMappers),
 		kong.WithBeforeApply(p.checkTypedValues),
 		kong.Help(help.print),
@@ -62,7 +62,7 @@ func (p *Parser) Command(args []string) (_ *kong.Context, status int) {
 	case err != nil:
 		return nil, failParse(p.Kong, err)
 	}
-	if err := cmp.Or(checkPathArgument(command), checkRanges(command), checkSafeguards(command)); err != nil {
+	if err := cmp.Or(checkRanges(command), checkSafeguards(command)); err != nil {
 		return nil, p.Finish(context.Background(), command, err)
 	}
 	return command, ExitOK

@@ -94,7 +94,7 @@ func bundledName(file string) string {
 	if !path.IsAbs(file) {
 		file = path.Join(ConfigDir, path.Dir(bundledKeys), file)
 	}
-	return strings.TrimPrefix(path.Clean(file), ConfigDir+"/")
+	return bundleName(file)
 }
 
 // proxyConfig returns the shipped configuration of HAProxy, with this cluster's gateways in place of the examples.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -78,15 +79,8 @@ Examples:
   shardstream backup s3://backups/shardstream --s3-endpoint https://minio.example.org --verify`
 }
 
-// SubcommandAdvice implements cli.PathCommand.
-func (c *BackupCmd) SubcommandAdvice() string {
-	if c.Forget { // it creates nothing, and the directory may be gone
-		return ""
-	}
-	return "To make a backup, run 'shardstream backup LOCATION'. " + listAdvice
-}
-
-const listAdvice = "To list backups, run 'shardstream restore LOCATION --list'"
+// guessedSubcommands lists words that users mean as subcommands. As a location, each would copy all records to the working directory.
+var guessedSubcommands = strings.Fields("help list ls status describe show info create start run verify check restore delete remove rm prune forget")
 
 type backupReport struct {
 	backup.Result
@@ -109,6 +103,10 @@ const backupExpiryWarning = 14 * 24 * time.Hour
 func (c *BackupCmd) Run(e *cli.Env) (err error) {
 	if c.Forget && (c.DryRun || c.Verify || c.Keep != 0 || len(c.DropCluster) > 0) {
 		return cli.Usagef("--forget makes no backup: leave out --dry-run, --verify, --keep and --drop-cluster")
+	}
+	if _, err := os.Lstat(c.Location); err != nil && !c.Forget && slices.Contains(guessedSubcommands, strings.ToLower(c.Location)) {
+		return cli.Usagef("%q is neither a subcommand nor an existing path. To list backups, run 'shardstream restore LOCATION --list'. "+
+			"If you mean a path, write ./%[1]s", c.Location)
 	}
 	for _, id := range c.DropCluster {
 		if !backup.IsSeries(id) {

@@ -55,16 +55,12 @@ func (c *clusterInstallCmd) Run(e *cli.Env) error {
 		Progress: func(line string) { fmt.Fprintf(e.Stderr, "%s: %s\n", bundle.Host, line) },
 	}
 	result, err := installer.Install(e.Ctx, bundle)
+	defer warnOfInstallation(e, result)
 	if err != nil {
 		showChanges(e.Stderr, bundle.Host, result)
-		warnOfInstallation(e, result)
 		return err
 	}
-	if err := c.Print(e, result, func(w io.Writer) { showInstallation(w, bundle.Host, result) }); err != nil {
-		return err
-	}
-	warnOfInstallation(e, result)
-	return nil
+	return c.Print(e, result, func(w io.Writer) { showInstallation(w, bundle.Host, result) })
 }
 
 func warnOfInstallation(e *cli.Env, result deployment.Result) {

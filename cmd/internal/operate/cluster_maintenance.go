@@ -67,16 +67,8 @@ func (c *leaveCmd) Run(e *cli.Env) error {
 	return c.run(e, cmd, "has left maintenance", "it is in sync", health.ReturnLeft)
 }
 
-// errWaitInterrupted makes Ctrl-C a failure, so that a script does not continue with its next step.
-var errWaitInterrupted = errors.New("interrupted before it was done; 'shardstream cluster status' shows who is in maintenance")
-
 // run proposes cmd, and then reports what is left: once, or with --wait until nothing is left.
-func (f *maintenanceFlags) run(e *cli.Env, cmd *pb.Command, state, done string, left func(*health.View, string) string) (err error) {
-	defer func() {
-		if err != nil && e.Ctx.Err() != nil {
-			err = errWaitInterrupted
-		}
-	}()
+func (f *maintenanceFlags) run(e *cli.Env, cmd *pb.Command, state, done string, left func(*health.View, string) string) error {
 	index, err := f.propose(e, cmd)
 	if err != nil {
 		return err

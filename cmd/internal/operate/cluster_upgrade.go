@@ -1,7 +1,6 @@
 package operate
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -103,12 +102,7 @@ Examples:
   shardstream backup s3://backups/shardstream && shardstream cluster upgrade finish --yes`
 }
 
-func (c *upgradeFinishCmd) Run(e *cli.Env) (err error) {
-	defer func() {
-		if err != nil && e.Ctx.Err() != nil {
-			err = errors.New("interrupted; 'shardstream cluster upgrade status' shows whether the upgrade is finished")
-		}
-	}()
+func (c *upgradeFinishCmd) Run(e *cli.Env) error {
 	u, err := c.check(e)
 	if err == nil && len(u.Blockers) == 0 {
 		u, err = c.confirm(e, u)

@@ -42,11 +42,6 @@ type keyringInitCmd struct {
 	Alias []string `placeholder:"NAME" help:"Alias of the key: alias/NAME. Repeatable."`
 }
 
-// SubcommandAdvice implements cli.PathCommand.
-func (keyringInitCmd) SubcommandAdvice() string {
-	return "Name the file to create, such as keyring.yaml"
-}
-
 func (c *keyringInitCmd) Run(e *cli.Env, ring *KeyringCmd) error {
 	err := ring.add(e, &kms.KeyringFile{}, c.File, true, c.Alias)
 	if errors.Is(err, fs.ErrExist) {

@@ -65,9 +65,6 @@ Examples:
   shardstream restore /mnt/backups/shardstream --until 2026-03-01T12:00:00Z && shardstream dev`
 }
 
-// SubcommandAdvice implements cli.PathCommand.
-func (RestoreCmd) SubcommandAdvice() string { return listAdvice }
-
 func (c *RestoreCmd) Run(e *cli.Env) error {
 	nodes := slices.Compact(slices.Sorted(slices.Values(c.Nodes)))
 	if len(nodes) == 0 {

@@ -9,7 +9,7 @@ bench:
 QUICK_COMPARE     := -rounds 1 -duration 400ms -confirm 1s -journal-budget 8388608 -kafka-warm-up 0s
 QUICK.compare     := $(QUICK_COMPARE) -tables cluster,node,stall,burst,drain -only all,node,jetstream
 QUICK.compression := $(QUICK_COMPARE) -only all,node,jetstream -memory-gb 0.4
-QUICK.deployed    := $(QUICK_COMPARE) -tables pipeline,agents,aggregates,ingest,keys,singles,latency,shards -only all -shards 4
+QUICK.deployed    := $(QUICK_COMPARE) -tables pipeline,agents,aggregates,ingest,mixed,encrypted,keys,singles,latency,shards -only all -shards 4
 QUICK.volumes     := $(QUICK_COMPARE) -only all -rebuild-mib 16 -volume-mib 16 -call-kb 50 -sustain 2s -enforce=false
 QUICK.commands    := -records 5000 -rounds 1
 QUICK.growth      := -quick

@@ -29,7 +29,7 @@ var (
 	kinesalite   = flag.String("kinesalite", "", "the program of that emulator")
 
 	tableNames = flag.String("tables", "pipeline,agents,aggregates,ingest",
-		"the tables to print; there are also keys, singles, latency, shards, cluster, node, stall, burst, drain, json, volumes, memory and memory-zeros")
+		"the tables to print; there are also mixed, encrypted, keys, singles, latency, shards, cluster, node, stall, burst, drain, json, volumes, memory and memory-zeros")
 	only = flag.String("only", "", "the systems to measure instead of each table's usual ones: all, two, leader-reads, before, all-spread, "+
 		"two-spread, small, off, node, node-before, kafka, kafka-default, kafka-synced, jetstream, ferrokinesis, kinesalite")
 	rounds   = flag.Int("rounds", 3, "how often each system is started and measured")

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"shardstream/internal/text"
+	"shardstream/test/bench/systems"
 	"shardstream/test/bench/workload"
 )
 
@@ -28,6 +29,13 @@ func pipelineTable(t table, batch int, fixedRate float64, kafkaCandidates []kafk
 		optional(acknowledgeTwo(), leaderReads(), kafka(true, kafkaCandidates...))...)
 	t.score = p.score
 	t.measure = p.measure
+	return t
+}
+
+// ownPipelineTable is like pipelineTable, for settings that the peers lack.
+func ownPipelineTable(t table, batch int, s systems.Shardstream) table {
+	t = pipelineTable(t, batch, 2000, nil)
+	t.columns = []column{thisBuild("all", "this build", s), shardstream("before", *beforeName, *before, s)}
 	return t
 }
 

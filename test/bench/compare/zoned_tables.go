@@ -38,6 +38,17 @@ func zonedTables(json workload.Records) []table {
 			producers: 48, machines: zones.Count, applications: []workload.Kind{workload.FanOut, workload.Mapping},
 		}, 16, 200, []kafkaSettings{{"snappy", 5, 0}, {"snappy", 25, 25}, {"snappy", 100, 0}}),
 		ingestTable(),
+		ownPipelineTable(table{
+			name: "mixed",
+			caption: "60 producers send calls of 80 records of 50 bytes to 3 KB to four streams of 24 shards, whose leaders are on all brokers. " +
+				"The keys have a Zipf distribution. Two fan-out applications read all records.",
+			records:   func() workload.Records { return json.Aggregates(50, 3000) },
+			producers: 60, machines: zones.Count, applications: threeFanOuts[:2],
+		}, 80, systems.Shardstream{Streams: 4, Shards: 24, SkewedKeys: true, BrokerFlags: []string{"--leaders", "spread"}}),
+		ownPipelineTable(table{
+			name: "encrypted", caption: "The table pipeline with an encrypted stream.",
+			producers: 48, machines: zones.Count, applications: threeFanOuts,
+		}, 125, systems.Shardstream{Encrypted: true}),
 		keysTable(),
 		loadsTable(table{
 			name: "singles", caption: "16 producers send one record at a time.",

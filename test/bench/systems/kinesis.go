@@ -18,21 +18,36 @@ const streamName = "compare"
 // Kinesis is a deployment with the Kinesis API.
 type Kinesis struct {
 	ownServers
-	streams  []*bench.Stream // the same stream through each gateway
-	function *function       // nil without Setup.Mapping
+	streams    [][]*bench.Stream // the same streams through each gateway
+	function   *function         // nil without Setup.Mapping
+	skewedKeys bool
+	producers  int // that are connected
 }
 
-// Stream returns the stream through the gateway of a zone, or through the only gateway.
-func (k *Kinesis) Stream(zone zones.Zone) *bench.Stream { return k.streams[int(zone)%len(k.streams)] }
+// streamsIn returns the streams through the gateway of a zone, or through the only gateway.
+func (k *Kinesis) streamsIn(zone zones.Zone) []*bench.Stream {
+	return k.streams[int(zone)%len(k.streams)]
+}
 
-// open creates the stream unless it exists, and waits until the target knows it.
-func (k *Kinesis) open(ctx context.Context, target *client.Target, shards int) error {
-	stream, err := bench.Open(ctx, bench.Config{Target: target, Name: streamName, Shards: shards, Keep: true})
-	if err != nil {
-		return err
+// Stream returns the first of the streams in a zone.
+func (k *Kinesis) Stream(zone zones.Zone) *bench.Stream { return k.streamsIn(zone)[0] }
+
+// open creates the streams unless they exist, and waits until the target knows them.
+func (k *Kinesis) open(ctx context.Context, target *client.Target, count, shards int) error {
+	var streams []*bench.Stream
+	for i := range count {
+		name := streamName
+		if i > 0 {
+			name += "-" + strconv.Itoa(i+1)
+		}
+		stream, err := bench.Open(ctx, bench.Config{Target: target, Name: name, Shards: shards, Keep: true})
+		if err != nil {
+			return err
+		}
+		k.onClose(func() { stream.Close(ctx) })
+		streams = append(streams, stream)
 	}
-	k.onClose(func() { stream.Close(ctx) })
-	k.streams = append(k.streams, stream)
+	k.streams = append(k.streams, streams)
 	return nil
 }
 
@@ -78,5 +93,5 @@ func (k *Kinesis) startEmulator(ctx context.Context, shards int) error {
 		return err
 	}
 	// kinesalite has no URL that reports readiness.
-	return cluster.Poll(ctx, 100*time.Millisecond, func(ctx context.Context) error { return k.open(ctx, target, shards) })
+	return cluster.Poll(ctx, 100*time.Millisecond, func(ctx context.Context) error { return k.open(ctx, target, 1, shards) })
 }

@@ -21,13 +21,19 @@ import (
 
 // Consume implements Deployment.
 func (k *Kinesis) Consume(ctx context.Context, zone zones.Zone, a *workload.Application) error {
+	consume := k.subscribe
 	switch a.Kind {
 	case workload.Polling:
-		return k.pollShards(ctx, k.Stream(zone), a)
+		consume = k.pollShards
 	case workload.Mapping:
-		return k.createMapping(ctx, k.Stream(zone), a)
+		consume = k.createMapping
 	}
-	return k.subscribe(ctx, k.Stream(zone), a)
+	for _, stream := range k.streamsIn(zone) {
+		if err := consume(ctx, stream, a); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // A shardReader passes the records of one shard to an application.
@@ -110,7 +116,7 @@ func (k *Kinesis) pollShards(ctx context.Context, stream *bench.Stream, a *workl
 			}
 			return response, err
 		}
-		response, err := call("GetShardIterator", `{"StreamName":%q,"ShardId":%q,"ShardIteratorType":"TRIM_HORIZON"}`, streamName, shard)
+		response, err := call("GetShardIterator", `{"StreamName":%q,"ShardId":%q,"ShardIteratorType":"TRIM_HORIZON"}`, stream.Name, shard)
 		if err != nil {
 			return err
 		}

@@ -5,11 +5,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 
 	"github.com/segmentio/asm/base64"
 
 	"shardstream/internal/bench/client"
+	"shardstream/stream"
 	"shardstream/test/bench/workload"
 	"shardstream/test/harness/zones"
 )
@@ -18,6 +20,8 @@ import (
 type kinesisProducer struct {
 	conn    *client.Conn
 	target  *client.Target
+	stream  string
+	skew    *rand.Zipf // chooses among hashKeys; nil if the partition keys choose the shards
 	added   int
 	body    []byte // an unfinished PutRecords request
 	request client.Request
@@ -25,21 +29,38 @@ type kinesisProducer struct {
 
 // Producer implements Deployment.
 func (k *Kinesis) Producer(machine int) (workload.Producer, error) {
-	target := k.Stream(zones.Of(machine)).Target
-	return &kinesisProducer{conn: k.dial(target), target: target}, nil
+	streams := k.streamsIn(zones.Of(machine))
+	to := streams[k.producers%len(streams)]
+	k.producers++
+	p := &kinesisProducer{conn: k.dial(to.Target), target: to.Target, stream: to.Name}
+	if k.skewedKeys {
+		p.skew = rand.NewZipf(rand.New(rand.NewPCG(uint64(k.producers), 0)), 1.1, 1, uint64(len(hashKeys)-1))
+	}
+	return p, nil
 }
+
+// hashKeys holds the hash keys of a skewed load. Partition keys can't repeat, because they identify the records.
+var hashKeys = func() (keys [10_000]string) {
+	for i := range keys {
+		keys[i] = stream.HashPartitionKey(fmt.Append(nil, i)).String()
+	}
+	return keys
+}()
 
 // Add appends a record to the next request.
 func (p *kinesisProducer) Add(key, data []byte) {
 	b := p.body
 	if len(b) == 0 {
-		b = fmt.Appendf(b, `{"StreamName":%q,"Records":[`, streamName)
+		b = fmt.Appendf(b, `{"StreamName":%q,"Records":[`, p.stream)
 	}
 	b = append(b, `{"Data":"`...)
 	at, size := len(b), base64.StdEncoding.EncodedLen(len(data))
 	b = slices.Grow(b, size)[:at+size]
 	base64.StdEncoding.Encode(b[at:], data)
 	b = append(append(b, `","PartitionKey":"`...), key...)
+	if p.skew != nil {
+		b = append(append(b, `","ExplicitHashKey":"`...), hashKeys[p.skew.Uint64()]...)
+	}
 	p.body = append(b, `"},`...)
 	p.added++
 }

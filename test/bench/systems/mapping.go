@@ -58,7 +58,7 @@ func (k *Kinesis) startFunction() error {
 // createMapping creates a mapping with the default settings.
 func (k *Kinesis) createMapping(ctx context.Context, stream *bench.Stream, a *workload.Application) error {
 	k.function.application.Store(a)
-	_, err := k.group.Run(ctx, "mapping", "create", functionName, streamName, "--from", "trim-horizon",
+	_, err := k.group.Run(ctx, "mapping", "create", functionName, stream.Name, "--from", "trim-horizon",
 		"--endpoint", stream.Target.URL().String())
 	return err
 }

@@ -34,6 +34,9 @@ type Shardstream struct {
 	BrokerFlags, GatewayFlags []string
 	SingleNode                bool // one `dev` process instead of a cluster, without a site
 	Shards                    int  // if set, it replaces the number in the setup
+	Streams                   int  // if set, the producers use so many streams in turn, and each application reads all of them
+	SkewedKeys                bool // a few hash keys get most of the records
+	Encrypted                 bool
 }
 
 // Settings implements System.
@@ -45,7 +48,7 @@ func (s Shardstream) Start(ctx context.Context, setup Setup) (Deployment, error)
 	if err != nil {
 		return nil, err
 	}
-	k := &Kinesis{ownServers: own}
+	k := &Kinesis{ownServers: own, skewedKeys: s.SkewedKeys}
 	if err := s.start(ctx, setup, k); err != nil {
 		return nil, errors.Join(err, k.Close(ctx))
 	}
@@ -60,6 +63,13 @@ func (s Shardstream) start(ctx context.Context, setup Setup, k *Kinesis) error {
 		if err := k.startFunction(); err != nil {
 			return err
 		}
+	}
+	if s.Encrypted {
+		keyring := filepath.Join(g.Dir, "keyring.yaml")
+		if _, err := g.Run(ctx, "keyring", "init", keyring); err != nil {
+			return err
+		}
+		g.GatewayFlags = append(g.GatewayFlags, "--kms-keyring", keyring)
 	}
 	secretKey := rand.Text()
 	var gateways []*cluster.Node
@@ -83,7 +93,20 @@ func (s Shardstream) start(ctx context.Context, setup Setup, k *Kinesis) error {
 		if err != nil {
 			return err
 		}
-		if err := k.open(ctx, target, cmp.Or(s.Shards, setup.Shards)); err != nil {
+		if err := k.open(ctx, target, max(s.Streams, 1), cmp.Or(s.Shards, setup.Shards)); err != nil {
+			return err
+		}
+	}
+	if s.Encrypted {
+		return k.encrypt(ctx)
+	}
+	return nil
+}
+
+func (k *Kinesis) encrypt(ctx context.Context) error {
+	for _, stream := range k.streams[0] {
+		_, err := k.group.Run(ctx, "stream", "encryption", stream.Name, "on", "--endpoint", stream.Target.URL().String())
+		if err != nil {
 			return err
 		}
 	}

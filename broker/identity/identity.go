@@ -19,9 +19,13 @@ import (
 	"shardstream/stream"
 )
 
-// NewestFormat is the format of a data directory that may have compressed batches. A program refuses a newer format
-// before it opens the record log, because it would take unknown batches for corruption and cut them off.
-const NewestFormat = 2
+// These are the formats of a data directory. A program refuses a newer format before it opens the record log, because it
+// would take unknown batches for corruption and cut them off.
+const (
+	CompressedFormat = 2 // may have compressed batches; the previous release opens it
+	MergedFormat     = 3 // may also have merged batches
+	NewestFormat     = MergedFormat
+)
 
 // Identity is the content of identity.json.
 type Identity struct {
@@ -87,7 +91,7 @@ func create(dir, path string, explicit, fallback stream.NodeID, lone bool) (Iden
 			return Identity{}, fmt.Errorf("data directory %s holds data but no identity.json: restore that file, or use an empty directory", dir)
 		}
 	}
-	id := Identity{NodeID: fallback, DiskID: uuid.NewString(), FormatVersion: NewestFormat}
+	id := Identity{NodeID: fallback, DiskID: uuid.NewString(), FormatVersion: CompressedFormat}
 	if lone { // a node with peers gets its cluster id later
 		id.ClusterID = uuid.NewString()
 	}
@@ -110,14 +114,14 @@ func (id *Identity) Save(dir string) error {
 	return datadir.WriteFile(filepath.Join(dir, "identity.json"), append(text, '\n'))
 }
 
-// RaiseFormat gives an older directory NewestFormat. A node calls it once no older release can run the cluster, and
-// before it takes a batch. It changes only the file, because other goroutines read the identity.
-func (id *Identity) RaiseFormat(dir string) error {
-	if id.FormatVersion == NewestFormat {
+// RaiseFormat gives an older directory a format. A node calls it before it takes a batch of that format. It changes only
+// the file, because other goroutines read the identity.
+func (id *Identity) RaiseFormat(dir string, format int) error {
+	if id.FormatVersion >= format {
 		return nil
 	}
 	raised := *id
-	raised.FormatVersion = NewestFormat
+	raised.FormatVersion = format
 	return raised.Save(dir)
 }
 

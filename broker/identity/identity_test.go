@@ -57,7 +57,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 	dir := t.TempDir()
 	id := Identity{ClusterID: "c", NodeID: "n", DiskID: "d", FormatVersion: NewestFormat + 1}
 	id.Checksum = id.checksum()
-	text := `{"cluster_id":"c","node_id":"n","disk_id":"d","format_version":3,"checksum":"` + id.Checksum + `"}`
+	text := `{"cluster_id":"c","node_id":"n","disk_id":"d","format_version":4,"checksum":"` + id.Checksum + `"}`
 	must(t, os.WriteFile(filepath.Join(dir, "identity.json"), []byte(text), 0o644))
 	if _, err := Load(dir, "", "n", true); err == nil || !strings.Contains(err.Error(), "run the newer version") {
 		t.Fatal(err)

@@ -1,6 +1,7 @@
 package recordlog
 
 import (
+	"errors"
 	"slices"
 	"sort"
 	"sync"
@@ -187,6 +188,13 @@ func (r *Replica) append(b stream.Batch, useReserve bool, done func(error)) erro
 			return stream.Errorf(stream.DiskFull, op, "free space is below the disk reserve")
 		}
 		l.inReserve.Store(true)
+	}
+	if b.Merged() && l.cfg.BeforeMerged != nil {
+		if err := l.mustNotFail(l.cfg.BeforeMerged()); errors.Is(err, errFull) {
+			return stream.Errorf(stream.DiskFull, op, "%w", err)
+		} else if err != nil {
+			return stream.Errorf(stream.Internal, op, "%w", err)
+		}
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

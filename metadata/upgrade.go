@@ -48,7 +48,7 @@ func (s *State) HeldLevel() uint32 {
 }
 
 // finishUpgrade raises the level of all brokers. It refuses nothing: the previous release stops at this
-// command, so a refusal would not keep the way back open. The operator's command checks the brokers beforehand.
+// command, so a refusal would not keep a rollback possible. The operator's command checks the brokers beforehand.
 func (d *draft) finishUpgrade(c *pb.FinishUpgrade) *pb.CommandResult {
 	for b := BrokerBelowLevel(d.brokers, c.GetLevel()); b != nil; b = BrokerBelowLevel(d.brokers, c.GetLevel()) {
 		b = proto.CloneOf(b)

@@ -124,12 +124,12 @@ func (u Upgrade) Summary() string {
 	switch u.State {
 	case UpgradeHeld:
 		since := time.UnixMilli(u.HeldSinceMs).UTC().Format(time.RFC3339)
-		return fmt.Sprintf("held at metadata level %d since %s; you can go back to the previous release", u.Level, since)
+		return fmt.Sprintf("held at metadata level %d since %s; you can roll back to the previous release", u.Level, since)
 	case UpgradeRolling:
 		if u.WaitsForGateways() {
 			return fmt.Sprintf("in progress at metadata level %d; it finishes when the older gateways are upgraded or stopped", u.Level)
 		}
-		return "in progress, and no running broker holds it; the way back ends when the other brokers are updated or removed"
+		return "in progress, and no running broker holds it; you can't roll back once the other brokers are upgraded or removed"
 	case UpgradePending:
 		return fmt.Sprintf("no running broker has this command's release; the cluster has metadata level %d", u.Level)
 	}

@@ -204,7 +204,13 @@ func (s *site) loseAllAndRestore(t *testing.T, workstation *machine, numbers ...
 	const archive = " --archive s3://history/shardstream"
 	third := s.machines[2].address
 	function := listing(t, backupPage, "restore_on() {", "10.0.0.3", third, " --nodes", archive+" --nodes")
-	out := s.operator.run(t, function+listing(t, backupPage, "restore_on 10.0.0.1"))
+	first := strings.TrimSpace(function + listing(t, backupPage, "restore_on 10.0.0.1"))
+	if s.isRestored {
+		refusal, _ := s.operator.try(first) // submatch fails unless the command has listed the clusters
+		first += " --from-cluster " + submatch(t, `the last backup is \S+ for cluster (\S+), restored from`, refusal)
+	}
+	s.isRestored = true
+	out := s.operator.run(t, first)
 	flags := submatch(t, `add: (.+)`, out)
 	t.Log(s.operator.run(t, function+listing(t, backupPage, "restore_on 10.0.0.2", "10.0.0.3", third, "--backup NAME --cluster-id ID", flags)))
 	s.follow(t, backupPage, "--take-over", "10.0.0.3", third)

@@ -29,6 +29,8 @@ type site struct {
 	client   *kinesis.Client
 	producer *kinesis.Client // of the load
 	history  *history.History
+
+	isRestored bool // so its backup location has the backups of two clusters
 }
 
 // ssh stands in for the manual's "ssh [-t] MACHINE sudo COMMAND".

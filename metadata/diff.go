@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"cmp"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -50,9 +51,11 @@ func (d differ) diff(old, new *State) []*pb.MetadataEvent {
 	if !slices.Equal(old.brokers, new.brokers) {
 		d.event().Brokers = new.brokers
 	}
-	if old.table != new.table {
-		for i := range new.table {
-			d.bucket(old.table[i], new.table[i])
+	for before, after := range new.table.changes(old.table) {
+		if after == nil {
+			d.remove(before.stream)
+		} else {
+			d.entry(cmp.Or(before, &entry{}), after)
 		}
 	}
 	for _, e := range d.events[:len(d.events)-1] {
@@ -85,29 +88,6 @@ func (d *differ) room(size int) *pb.MetadataEvent {
 	}
 	d.size += size
 	return d.event()
-}
-
-// bucket adds the differences between two buckets, which are sorted by stream
-// id.
-func (d *differ) bucket(old, new bucket) {
-	if sameList(old, new) {
-		return
-	}
-	for len(old) > 0 || len(new) > 0 {
-		switch {
-		case len(new) == 0 || len(old) > 0 && old[0].stream.GetId() < new[0].stream.GetId():
-			d.remove(old[0].stream)
-			old = old[1:]
-		case len(old) == 0 || new[0].stream.GetId() < old[0].stream.GetId():
-			d.entry(&entry{}, new[0])
-			new = new[1:]
-		default:
-			if old[0] != new[0] {
-				d.entry(old[0], new[0])
-			}
-			old, new = old[1:], new[1:]
-		}
-	}
 }
 
 // remove adds the removal of a stream, unless the receiver has never seen it.

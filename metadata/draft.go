@@ -13,10 +13,8 @@ import (
 // the draft of a refused command.
 type draft struct {
 	State
-	now     int64 // the cluster's time after this command, Unix ms
-	mayJump bool  // the command may record a gap or turn the time back; see time.go
-	ownTbl  bool
-	ownBkt  [buckets]bool
+	now     int64             // the cluster's time after this command, Unix ms
+	mayJump bool              // the command may record a gap or turn the time back; see time.go
 	edited  map[uint64]*entry // entries that this draft owns; nothing may depend on their order, which is random
 	nameTxn *iradix.Txn
 	ownInfo bool   // this draft has already copied cluster
@@ -114,12 +112,7 @@ func (d *draft) edit(e *entry) *entry {
 // put adds or replaces an entry. No earlier state may refer to e.
 func (d *draft) put(e *entry) {
 	id := e.stream.GetId()
-	b := d.ownBucket(id)
-	if i, ok := b.find(id); ok {
-		(*b)[i] = e
-	} else {
-		*b = slices.Insert(*b, i, e)
-	}
+	d.table = d.table.with(id, e, d.before.table)
 	if d.edited == nil {
 		d.edited = make(map[uint64]*entry)
 	}
@@ -127,13 +120,11 @@ func (d *draft) put(e *entry) {
 }
 
 func (d *draft) remove(id uint64) {
-	b := d.ownBucket(id)
-	if i, ok := b.find(id); ok {
-		e := (*b)[i]
+	if e := d.entry(id); e != nil {
 		d.open -= e.open
 		d.counts.add(d.before.Stream(id), -1)
 		d.ownNames().Delete([]byte(e.stream.GetName()))
-		*b = slices.Delete(*b, i, i+1)
+		d.table = d.table.with(id, nil, d.before.table)
 		delete(d.edited, id)
 	}
 }
@@ -143,18 +134,6 @@ func (d *draft) ownNames() *iradix.Txn {
 		d.nameTxn = d.names.Txn()
 	}
 	return d.nameTxn
-}
-
-func (d *draft) ownBucket(id uint64) *bucket {
-	if !d.ownTbl {
-		t := *d.table
-		d.table, d.ownTbl = &t, true
-	}
-	i := id % buckets
-	if !d.ownBkt[i] {
-		d.table[i], d.ownBkt[i] = slices.Clone(d.table[i]), true
-	}
-	return &d.table[i]
 }
 
 // copyStream returns a shallow copy. To change its tags or lists, replace them.

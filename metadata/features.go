@@ -32,7 +32,6 @@ const (
 	FeatureBackupLevels       = 13 // a backup command reports its level
 	FeatureMirrorTrims        = 14 // mirrors have trims and size limits
 	FeatureUndoReplace        = 14 // a replaced stream remembers its mirror
-	FeatureCarriedPositions   = 15 // the consumers of a replaced stream keep their positions
 	FeatureMarkedReplacements = 15 // a mirror remembers that it has replaced a stream
 	FeatureRenameReplaced     = 15 // a replaced stream can come back under another name
 )

@@ -2,10 +2,9 @@ package metadata
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"encoding/binary"
-	"errors"
-	"hash"
 	"hash/crc32"
 	"io"
 	"slices"
@@ -82,10 +81,7 @@ func (s *State) WriteSnapshot(w io.Writer) error {
 }
 
 func (s *State) byID() []*entry {
-	var all []*entry
-	s.each(func(e *entry) { all = append(all, e) })
-	slices.SortFunc(all, func(a, b *entry) int { return cmp.Compare(a.stream.GetId(), b.stream.GetId()) })
-	return all
+	return slices.SortedFunc(s.table.all, func(a, b *entry) int { return cmp.Compare(a.stream.GetId(), b.stream.GetId()) })
 }
 
 // ReadSnapshot reads a snapshot that WriteSnapshot wrote. It fails with Kind
@@ -93,12 +89,16 @@ func (s *State) byID() []*entry {
 // any other bad input.
 func ReadSnapshot(r io.Reader) (*State, error) {
 	const op = "metadata.ReadSnapshot"
-	in := &sumReader{r: bufio.NewReaderSize(r, 64<<10), sum: crc32.New(castagnoli)}
+	data, err := io.ReadAll(r)
+	if err != nil {
+		return nil, stream.Errorf(stream.Corrupt, op, "%w", err)
+	}
+	in := bytes.NewReader(data)
 	l := loader{state: NewState()}
 	for !l.done {
 		chunk := new(pb.SnapshotChunk)
 		if err := (protodelim.UnmarshalOptions{MaxSize: maxChunk}).UnmarshalFrom(in, chunk); err != nil {
-			return nil, stream.Errorf(stream.Corrupt, op, "chunk %d: %w", l.chunks, noEOF(err))
+			return nil, stream.Errorf(stream.Corrupt, op, "chunk %d: %v", l.chunks, err) // a caller must not take io.EOF for a regular end
 		}
 		if h := chunk.GetHeader(); l.chunks == 0 && h.GetFormatVersion() > formatForgotten {
 			return nil, stream.Errorf(stream.Invalid, op, "metadata snapshot has format %d, but this release reads only formats up to %d",
@@ -109,16 +109,9 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 		}
 		l.chunks++
 	}
-	want := in.sum.Sum32()
-	var got [4]byte
-	if _, err := io.ReadFull(in.r, got[:]); err != nil {
-		return nil, stream.Errorf(stream.Corrupt, op, "checksum: %w", noEOF(err))
-	}
-	if binary.BigEndian.Uint32(got[:]) != want {
-		return nil, stream.Errorf(stream.Corrupt, op, "checksum does not match")
-	}
-	if _, err := in.r.ReadByte(); err != io.EOF {
-		return nil, stream.Errorf(stream.Corrupt, op, "the snapshot does not end after its checksum: %w", err)
+	end := len(data) - in.Len()
+	if want := binary.BigEndian.AppendUint32(nil, crc32.Checksum(data[:end], castagnoli)); !bytes.Equal(data[end:], want) {
+		return nil, stream.Errorf(stream.Corrupt, op, "the snapshot does not end with its checksum")
 	}
 	l.finish()
 	return l.state, nil
@@ -155,7 +148,7 @@ func (l *loader) add(c *pb.SnapshotChunk) bool {
 			return false
 		}
 		l.last = &entry{stream: part.Stream}
-		s.table[id%buckets] = append(s.table[id%buckets], l.last)
+		s.table = s.table.with(id, l.last, nil)
 		_, taken := l.names.Insert([]byte(part.Stream.GetName()), id)
 		l.end.Streams++
 		return !taken
@@ -186,32 +179,4 @@ func (l *loader) finish() {
 		l.state.open += e.open
 		l.state.counts.add(e.stream, 1)
 	})
-}
-
-// sumReader computes the checksum of the bytes that it returns. Bytes that r
-// has only buffered do not count.
-type sumReader struct {
-	r   *bufio.Reader
-	sum hash.Hash32
-}
-
-func (s *sumReader) Read(p []byte) (int, error) {
-	n, err := s.r.Read(p)
-	s.sum.Write(p[:n])
-	return n, err
-}
-
-func (s *sumReader) ReadByte() (byte, error) {
-	b, err := s.r.ReadByte()
-	if err == nil {
-		s.sum.Write([]byte{b})
-	}
-	return b, err
-}
-
-func noEOF(err error) error {
-	if errors.Is(err, io.EOF) {
-		return io.ErrUnexpectedEOF
-	}
-	return err
 }

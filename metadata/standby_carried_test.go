@@ -9,7 +9,7 @@ import (
 // replaceWith replaces a promoted stream with a mirror that has the standby mapping m of the function f.
 func replaceWith(t *testing.T, edit func(*pb.NewMirror)) (w *world, old, mirror uint64) {
 	w, old = mirrorWorld(t, 20)
-	w.s.brokers[0].FeatureLevel = FeatureCarriedPositions
+	w.s.brokers[0].FeatureLevel = MinLevel
 	w.must(follow(&pb.FollowSource{StreamId: old, Promote: true}))
 	w.must(&pb.Command{Op: &pb.Command_FenceStream{FenceStream: &pb.FenceStream{Name: w.s.Stream(old).Name, Fenced: true}}})
 	replace := createMirror(sourceShard(7, 10, 0, 4))

@@ -10,7 +10,6 @@ package metadata
 
 import (
 	"cmp"
-	"slices"
 	"sort"
 
 	iradix "github.com/hashicorp/go-immutable-radix"
@@ -20,14 +19,11 @@ import (
 
 // State is the metadata after one raft index. It is immutable: readers share
 // it without locks, and all messages reached through it are read-only.
-//
-// Streams are spread over a fixed table of buckets by their id, so that Apply copies only the
-// buckets that change, and Diff skips what two states share by comparing pointers.
 type State struct {
 	index   uint64
 	cluster *pb.ClusterInfo // nil until InitCluster
 	brokers []*pb.Broker    // sorted by node id
-	table   *table
+	table   *table[entry]
 	names   *iradix.Tree // stream name → id, for lookups and for the order of Streams
 	open    int          // sum of entry.open
 	counts  counts       // a draft brings them up to date only in finish
@@ -46,13 +42,6 @@ func (c *counts) add(s *pb.Stream, n int) {
 	}
 }
 
-const buckets = 256
-
-type table [buckets]bucket
-
-// bucket holds the streams that share the same id % buckets, sorted by id.
-type bucket []*entry
-
 // entry is one stream with its shards; immutable once in a State.
 type entry struct {
 	stream *pb.Stream
@@ -61,7 +50,7 @@ type entry struct {
 }
 
 // NewState returns the state before the first command.
-func NewState() *State { return &State{table: new(table), names: iradix.New()} }
+func NewState() *State { return &State{names: iradix.New()} }
 
 // Index returns the raft index of the last command in the state.
 func (s *State) Index() uint64 { return s.index }
@@ -133,29 +122,17 @@ func (s *State) OpenShards() int { return s.open }
 // now returns the cluster's time, Unix ms.
 func (s *State) now() int64 { return s.cluster.GetNowMs() }
 
-func (s *State) entry(id uint64) *entry {
-	b := s.table[id%buckets]
-	if i, ok := b.find(id); ok {
-		return b[i]
-	}
-	return nil
-}
+func (s *State) entry(id uint64) *entry { return s.table.get(id) }
 
 // each calls f for every stream, in a deterministic order.
 func (s *State) each(f func(*entry)) {
-	for _, b := range s.table {
-		for _, e := range b {
-			f(e)
-		}
+	for e := range s.table.all {
+		f(e)
 	}
 }
 
 func (s *State) findBroker(node string) (int, bool) {
 	return sort.Find(len(s.brokers), func(i int) int { return cmp.Compare(node, s.brokers[i].GetNodeId()) })
-}
-
-func (b bucket) find(id uint64) (int, bool) {
-	return slices.BinarySearchFunc(b, id, func(e *entry, id uint64) int { return cmp.Compare(e.stream.GetId(), id) })
 }
 
 // countOpen returns how many shards of the stream count against the quota.

@@ -227,7 +227,7 @@ func (d *draft) successorShard(sh *pb.Shard, ledger bool, r SuccessorConfig) {
 
 // State returns the view as a state, for a backup.
 func (m *View) State() *State {
-	d := newDraft(&State{index: m.Index, cluster: m.Cluster, brokers: m.Brokers, table: new(table), names: NewState().names}, m.Index, &pb.Command{})
+	d := newDraft(&State{index: m.Index, cluster: m.Cluster, brokers: m.Brokers, names: NewState().names}, m.Index, &pb.Command{})
 	for s := range m.All {
 		e := &entry{stream: s.Stream, shards: s.Shards}
 		d.put(e)

@@ -14,28 +14,14 @@ import (
 // the events of WatchMetadata. It indexes the shards by hash key. A View is
 // immutable, so a gateway can serve a whole request from one View.
 //
-// Like a State, a View has its streams in buckets by id, and their names in radix trees. So Apply
+// Like a State, a View has its streams in a table by id, and their names in radix trees. So Apply
 // copies only the parts that change, and Changes skips what two views share. The zero View is empty.
 type View struct {
 	Index   uint64
 	Cluster *pb.ClusterInfo // nil if the watched broker has no cluster yet
 	Brokers []*pb.Broker    // sorted by node id
-	table   *[buckets]viewBucket
+	table   *table[Stream]
 	names   [nameKinds]*iradix.Tree // name → id; a nil tree is empty
-}
-
-// viewBucket holds the streams that share the same id % buckets, sorted by id.
-type viewBucket []*Stream
-
-func (b viewBucket) find(id uint64) (int, bool) {
-	return slices.BinarySearchFunc(b, id, func(v *Stream, id uint64) int { return cmp.Compare(v.Id, id) })
-}
-
-func (m *View) bucket(id uint64) viewBucket {
-	if m.table == nil {
-		return nil
-	}
-	return m.table[id%buckets]
 }
 
 // Each kind of name has its own tree, so that a list of one kind does not visit the others.
@@ -57,13 +43,7 @@ func nameKind(s *pb.Stream) int {
 }
 
 // Stream returns the stream or ledger with this id, or nil.
-func (m *View) Stream(id uint64) *Stream {
-	b := m.bucket(id)
-	if i, ok := b.find(id); ok {
-		return b[i]
-	}
-	return nil
-}
+func (m *View) Stream(id uint64) *Stream { return m.table.get(id) }
 
 // StreamByName returns the stream or ledger with this name, or nil.
 func (m *View) StreamByName(name string) *Stream {
@@ -79,15 +59,7 @@ func (m *View) StreamByName(name string) *Stream {
 }
 
 // All iterates over all streams, ledgers and kept streams, in no particular order.
-func (m *View) All(yield func(*Stream) bool) {
-	for i := range uint64(buckets) {
-		for _, v := range m.bucket(i) {
-			if !yield(v) {
-				return
-			}
-		}
-	}
-}
+func (m *View) All(yield func(*Stream) bool) { m.table.all(yield) }
 
 // StreamsAfter iterates over the streams that clients can see and whose names sort after name, in the
 // order of their names.
@@ -132,33 +104,7 @@ func (m *View) namesOf(kinds ...int) (names []string) {
 // Changes iterates over the streams that differ between old and m, in no particular order. It yields
 // each stream as old has it and as m has it; one of the two is nil if that view lacks the id. If m
 // comes from old through Apply, the cost depends on the size of the change.
-func (m *View) Changes(old *View) iter.Seq2[*Stream, *Stream] {
-	return func(yield func(before, after *Stream) bool) {
-		if m.table == old.table {
-			return
-		}
-		for i := range uint64(buckets) {
-			was, is := old.bucket(i), m.bucket(i)
-			if sameList(was, is) {
-				continue
-			}
-			for len(was)+len(is) > 0 {
-				var before, after *Stream
-				switch {
-				case len(is) == 0 || len(was) > 0 && was[0].Id < is[0].Id:
-					before, was = was[0], was[1:]
-				case len(was) == 0 || is[0].Id < was[0].Id:
-					after, is = is[0], is[1:]
-				default:
-					before, after, was, is = was[0], is[0], was[1:], is[1:]
-				}
-				if before != after && !yield(before, after) {
-					return
-				}
-			}
-		}
-	}
-}
+func (m *View) Changes(old *View) iter.Seq2[*Stream, *Stream] { return m.table.changes(old.table) }
 
 func (m *View) Broker(node string) *pb.Broker {
 	i, found := slices.BinarySearchFunc(m.Brokers, node, func(b *pb.Broker, node string) int { return cmp.Compare(b.NodeId, node) })

@@ -29,7 +29,7 @@ func (m *View) Apply(step []*pb.MetadataEvent) *View {
 		}
 		if len(e.Streams)+len(e.Shards)+len(e.RemovedStreams) > 0 {
 			if c == nil {
-				c = newStreamChanges(&next)
+				c = &streamChanges{m: &next, shared: next.table, edited: make(map[uint64]*streamEdit)}
 			}
 			c.apply(e)
 		}
@@ -45,10 +45,10 @@ func (m *View) Apply(step []*pb.MetadataEvent) *View {
 
 // streamChanges changes the streams of a view that Apply has not returned yet.
 type streamChanges struct {
-	m         *View
-	ownBucket [buckets]bool
-	edited    map[uint64]*streamEdit
-	nameTxns  [nameKinds]*iradix.Txn
+	m        *View
+	shared   *table[Stream] // of the earlier view
+	edited   map[uint64]*streamEdit
+	nameTxns [nameKinds]*iradix.Txn
 }
 
 // streamEdit is a stream that no earlier view shares, so it may be changed. Its shards and routes
@@ -58,15 +58,6 @@ type streamEdit struct {
 	ownShards bool
 	reindex   bool        // a shard is new, or its place among the routes may have changed
 	replaced  []*pb.Shard // the other changed shards, such as those with a new leader
-}
-
-func newStreamChanges(m *View) *streamChanges {
-	table := new([buckets]viewBucket)
-	if m.table != nil {
-		*table = *m.table
-	}
-	m.table = table
-	return &streamChanges{m: m, edited: make(map[uint64]*streamEdit)}
 }
 
 func (c *streamChanges) apply(e *pb.MetadataEvent) {
@@ -127,32 +118,17 @@ func (c *streamChanges) edit(id uint64) *streamEdit {
 
 // put adds or replaces a stream. No earlier view may refer to v.
 func (c *streamChanges) put(v *Stream) *streamEdit {
-	b := c.bucket(v.Id)
-	if i, ok := b.find(v.Id); ok {
-		(*b)[i] = v
-	} else {
-		*b = slices.Insert(*b, i, v)
-	}
+	c.m.table = c.m.table.with(v.Id, v, c.shared)
 	c.edited[v.Id] = &streamEdit{Stream: v}
 	return c.edited[v.Id]
 }
 
 func (c *streamChanges) remove(id uint64) {
-	b := c.bucket(id)
-	if i, ok := b.find(id); ok {
-		c.removeName((*b)[i].Stream)
-		*b = slices.Delete(*b, i, i+1)
+	if v := c.m.Stream(id); v != nil {
+		c.removeName(v.Stream)
+		c.m.table = c.m.table.with(id, nil, c.shared)
 		delete(c.edited, id)
 	}
-}
-
-// bucket returns the view's own copy of the bucket of an id.
-func (c *streamChanges) bucket(id uint64) *viewBucket {
-	i := id % buckets
-	if !c.ownBucket[i] {
-		c.m.table[i], c.ownBucket[i] = slices.Clone(c.m.table[i]), true
-	}
-	return &c.m.table[i]
 }
 
 // names returns the transaction on the tree that has the stream's kind of name.

@@ -71,7 +71,6 @@ type Broker struct {
 	recovery   *recoveryService
 	grpc       *grpc.Server
 	dir        *datadir.Dir
-	promises   promiseGate
 
 	// These are nil on a lone node.
 	group    *member.Group

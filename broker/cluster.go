@@ -3,10 +3,8 @@ package broker
 import (
 	"bytes"
 	"context"
-	"io"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -16,14 +14,9 @@ import (
 	"shardstream/broker/access"
 	"shardstream/broker/autoupgrade"
 	"shardstream/broker/controller"
-	"shardstream/broker/diskhealth"
-	"shardstream/broker/link"
-	"shardstream/broker/member"
-	"shardstream/broker/metacheck"
 	"shardstream/broker/recordlog"
 	"shardstream/broker/relay"
 	"shardstream/broker/shards"
-	"shardstream/internal/mtls"
 	"shardstream/internal/rpc"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -42,40 +35,17 @@ const (
 )
 
 // clusterService serves gateways and operators. It applies commands, and returns the
-// metadata and this node's state.
+// metadata and this node's state. No call reaches it before the node has opened its shards.
 type clusterService struct {
 	pb.UnimplementedClusterServer
-	meta       *raftfsm.Node
-	control    *link.Control
-	records    *recordlog.Log
-	host       *shards.Host
-	syncs      *diskhealth.SyncTimes
-	gossipKeys *member.Keys // nil if gossip is not encrypted
-	// answered returns how long ago the raft leader answered a beat; nil on a lone node.
-	answered    func() time.Duration
+	*Broker
 	incarnation uint64
-	stopped     <-chan struct{} // closed when the broker stops, which ends all watches
-	watches     sync.WaitGroup  // running watches of a gateway in this process
+	startedMs   int64
+	lags        lag.Exporter
+	relay       relay.Service
+	older       gatewayWatches
+	finisher    *autoupgrade.Finisher
 
-	tls       *mtls.Identity
-	version   string
-	startedMs int64
-	members   func() []*pb.Member // according to gossip; nil on a lone node
-	placement func(dryRun bool) *pb.PlacementStatus
-	stalled   func() bool   // whether the disk hangs
-	forgotten func() string // Broker.forgottenNote
-	// votersWait returns why a change of raft's voters has to wait, empty if none does. It
-	// is nil on a lone node.
-	votersWait func() string
-	leaders    func() *pb.LeadersStatus // nil on a lone node
-	lags       lag.Exporter
-	relay      relay.Service
-	older      gatewayWatches
-	finisher   *autoupgrade.Finisher
-	comparer   *metacheck.Comparer // nil on a lone node
-
-	acknowledgeTwo  bool
-	keepDeleted     time.Duration
 	heldSinceMs     int64
 	finishesUpgrade bool // no operator holds the upgrade
 }
@@ -184,7 +154,7 @@ func (s *clusterService) WatchMetadata(req *pb.WatchMetadataRequest, out grpc.Se
 }
 
 func (s *clusterService) leaderless() bool {
-	return s.answered != nil && s.answered() > leaderlessAfter
+	return s.session != nil && s.session.SinceResponse() > leaderlessAfter
 }
 
 // ReadIndex returns a raft index. Metadata with this index has everything that was
@@ -292,99 +262,44 @@ func (c inProcessCluster) AcceptDamage(ctx context.Context, in *pb.AcceptDamageR
 	return rpc.Respond(c.service.AcceptDamage(ctx, in))
 }
 
-// WatchMetadata runs the service's method in a goroutine, which ends with ctx or when the
-// broker stops.
 func (c inProcessCluster) WatchMetadata(ctx context.Context, in *pb.WatchMetadataRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[pb.MetadataEvent], error) {
-	p := &pipe{ctx: ctx, stopped: c.service.stopped, events: make(chan *pb.MetadataEvent, 16), ended: make(chan struct{})}
-	c.service.watches.Go(func() {
-		defer close(p.ended)
-		p.err = rpc.ToStatus(c.service.WatchMetadata(in, pipeServer{pipe: p}))
-	})
-	return pipeClient{pipe: p}, nil
-}
-
-// pipe is the stream of a watch in this process.
-type pipe struct {
-	ctx     context.Context
-	stopped <-chan struct{} // closed when the broker stops
-	events  chan *pb.MetadataEvent
-	ended   chan struct{} // closed when WatchMetadata has returned
-	err     error         // the result of WatchMetadata; valid after ended is closed
-}
-
-// pipeServer and pipeClient are the ends of a pipe. They support only Context, and Send or Recv.
-type (
-	pipeServer struct {
-		grpc.ServerStream
-		*pipe
-	}
-	pipeClient struct {
-		grpc.ClientStream
-		*pipe
-	}
-)
-
-func (p pipeServer) Context() context.Context { return p.ctx }
-func (p pipeClient) Context() context.Context { return p.ctx }
-
-func (p pipeServer) Send(e *pb.MetadataEvent) error {
-	select {
-	case p.events <- e:
-		return nil
-	case <-p.ctx.Done():
-		return p.ctx.Err()
-	case <-p.stopped:
-		return nil // WatchMetadata checks stopped next
-	}
-}
-
-func (p pipeClient) Recv() (*pb.MetadataEvent, error) {
-	select {
-	case e := <-p.events:
-		return e, nil
-	case <-p.ended:
-		if p.err == nil {
-			return nil, io.EOF
-		}
-		return nil, p.err
-	}
+	return rpc.Pipe(ctx, func(out grpc.BidiStreamingServer[pb.WatchMetadataRequest, pb.MetadataEvent]) error {
+		return c.service.WatchMetadata(in, out)
+	}), nil
 }
 
 func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest) (*pb.NodeStatusResponse, error) {
 	stats := s.records.Stats()
 	response := &pb.NodeStatusResponse{
 		ClusterId: s.meta.State().Cluster().GetId(), NodeId: s.control.Node, Incarnation: s.incarnation,
-		Version: s.version, StartedMs: s.startedMs, Raft: s.raftStatus(),
+		Version: s.cfg.Version, StartedMs: s.startedMs, Raft: s.raftStatus(),
 		DiskFree: stats.DiskFree, DiskFull: stats.DiskFull, OutOfFiles: s.records.OutOfFiles(), Leaders: uint32(s.host.Leading()),
-		ClockAheadMs: s.control.Clock.Skew().Milliseconds(), DiskStalled: s.stalled(),
+		ClockAheadMs: s.control.Clock.Skew().Milliseconds(), DiskStalled: s.watchdog.StalledRecently(),
 		FsyncNs: s.syncs.Median().Nanoseconds(), Archive: s.host.Archive.Status(), MetadataCheck: s.comparer.Last(),
-		KeepDeletedMs:  new(s.keepDeleted.Milliseconds()),
-		AcknowledgeTwo: s.acknowledgeTwo, Alarms: s.host.Alarms(), ForgottenNote: s.forgotten(),
+		KeepDeletedMs:  new(s.cfg.KeepDeleted.Milliseconds()),
+		AcknowledgeTwo: s.cfg.AcknowledgeTwo, Alarms: s.host.Alarms(), ForgottenNote: s.forgottenNote(),
 		FeatureLevel: metadata.FeatureLevel, HeldSinceMs: s.heldSinceMs,
 		SlowBrokers: s.host.Gray().Findings(), SlowVerdicts: s.host.Slow().Verdicts(), GrowingLags: s.host.GrowingLags(),
 		Gateways: s.relay.Gateways(), FinishesUpgrade: s.finishesUpgrade, DedupWindowMs: s.host.Memory.Window().Milliseconds(),
-		Restoring: s.host.Restoring() > 0, Saturation: s.host.Saturation(),
+		Restoring: s.host.Restoring() > 0, Saturation: s.host.Saturation(), GatewayWatches: s.older.list(),
 	}
-	s.older.addTo(response)
 	if disks := s.records.Disks(); len(disks) > 1 {
 		response.DiskFolder = strings.ToValidUTF8(disks[0].Folder, "?")
 	}
 	if err := s.records.WriteError(); err != nil {
 		response.DiskWriteError = strings.ToValidUTF8(err.Error(), "?")
 	}
-	if s.tls != nil {
-		response.TlsMode, response.CertificateExpiryMs = string(s.tls.Mode()), s.tls.Expiry().UnixMilli()
-		response.CertificatesFaulty = s.tls.Stale()
+	if tls := s.cfg.TLS; tls != nil {
+		response.TlsMode, response.CertificateExpiryMs = string(tls.Mode()), tls.Expiry().UnixMilli()
+		response.CertificatesFaulty = tls.Stale()
 	}
-	response.GossipKeysFaulty = s.gossipKeys != nil && s.gossipKeys.Stale()
-	if s.members != nil {
-		response.Members = s.members()
-	}
-	if s.leaders != nil {
-		response.LeadersStatus = s.leaders()
+	response.GossipKeysFaulty = s.cfg.GossipKeys != nil && s.cfg.GossipKeys.Stale()
+	if s.group != nil {
+		response.Members, response.LeadersStatus = memberMessages(s.group.Members()), s.controller.Leaders()
+		response.Raft.VotersWait = s.controller.VotersWait()
 	}
 	if req.Replicas {
-		response.Disk, response.Placement = s.host.DiskStatus(), s.placement(req.RebalanceDryRun)
+		response.Disk, response.Placement = s.host.DiskStatus(), s.controller.Placement(req.RebalanceDryRun)
 	}
 	if req.Lag {
 		response.Lag = s.lags.Totals()
@@ -398,9 +313,6 @@ func (s *clusterService) raftStatus() *pb.RaftStatus {
 	m := &pb.RaftStatus{LeaderNode: raftfsm.NodeOf(st.LeaderID), Term: st.Term, LastIndex: st.Last, AppliedIndex: st.Applied}
 	for _, server := range s.meta.Servers() {
 		m.Servers = append(m.Servers, &pb.RaftServer{NodeId: server.NodeID, Address: server.Addr, Voter: server.Voter})
-	}
-	if s.votersWait != nil {
-		m.VotersWait = s.votersWait()
 	}
 	return m
 }

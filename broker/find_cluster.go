@@ -5,14 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync/atomic"
 
 	"shardstream/broker/advertise"
-	"shardstream/broker/founding"
 	"shardstream/broker/recall"
 	"shardstream/internal/dns"
 	"shardstream/internal/mtls"
-	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
 	"shardstream/stream"
 )
@@ -117,7 +114,7 @@ func (b *Broker) joinGossip(self advertise.Address, hasRaft bool) (err error) {
 	if b.group, b.founding, err = startGossip(b.cfg, self, b.conns, &b.identity, hasRaft); err != nil {
 		return err
 	}
-	b.promises.Store(b.founding)
+	b.controller.Founding.Store(b.founding)
 	b.recovery.group.Store(b.group)
 	return nil
 }
@@ -129,7 +126,7 @@ func (b *Broker) serveWhileStarting(local localMetadata) {
 		b.running.Go(func() { b.endInForeignCluster(group) })
 	}
 	b.recovery.recalls = b.recalls
-	b.controller.Founding, b.controller.Remembered = &b.promises, b.recalls.Respond
+	b.controller.Remembered = b.recalls.Respond
 	if local.corruption != nil {
 		b.recalls.SetCorrupt(true)
 	}
@@ -198,12 +195,4 @@ func (b *Broker) isOldCopy(ctx context.Context, registered incarnationMark, corr
 		OnOldCopy: func() { b.recovery.oldCopy.Store(true) },
 	}
 	return inquiry.IsOldCopy(ctx)
-}
-
-// promiseGate passes requests to the current founding.Node, because rejoinAsNewDisk
-// replaces it.
-type promiseGate struct{ atomic.Pointer[founding.Node] }
-
-func (g *promiseGate) Promise(ctx context.Context, req *pb.PromiseRequest) (*pb.PromiseResponse, error) {
-	return g.Load().Promise(ctx, req)
 }

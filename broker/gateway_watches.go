@@ -45,9 +45,8 @@ func (g *gatewayWatches) track(ctx context.Context, req *pb.WatchMetadataRequest
 	}
 }
 
-// addTo adds the gateways to a status.
-func (g *gatewayWatches) addTo(status *pb.NodeStatusResponse) {
+func (g *gatewayWatches) list() []*pb.GatewayWatch {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	status.GatewayWatches = slices.Clone(g.watches)
+	return slices.Clone(g.watches)
 }

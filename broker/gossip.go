@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"shardstream/broker/advertise"
-	"shardstream/broker/datadir"
 	"shardstream/broker/founding"
 	"shardstream/broker/identity"
 	"shardstream/broker/link"
@@ -42,7 +41,7 @@ func startGossip(cfg Config, self advertise.Address, c *link.Conns, id *identity
 		return nil, nil, err
 	}
 	f, err := founding.Open(founding.Config{
-		Self: facts, Dir: cfg.DataDir, Cluster: id.ClusterID, HasRaft: hasRaft, Gossip: group, Conns: c, WriteFile: datadir.WriteFile,
+		Self: facts, Dir: cfg.DataDir, Cluster: id.ClusterID, HasRaft: hasRaft, Gossip: group, Conns: c,
 		SaveCluster: func(cluster string) error { return id.SetCluster(cfg.DataDir, cluster) }, Logger: cfg.Logger,
 	})
 	if err != nil {

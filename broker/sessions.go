@@ -18,8 +18,8 @@ import (
 // sessionSecrets returns the gossip keys, which are neither in the metadata nor in the data directory.
 // A broker that admits callers without a certificate can't keep a secret from anyone, and uses the token key.
 func (s *clusterService) sessionSecrets(state *metadata.State) [][]byte {
-	if s.tls.Mode() == mtls.Require && s.gossipKeys != nil {
-		return s.gossipKeys.Current()
+	if s.cfg.TLS.Mode() == mtls.Require && s.cfg.GossipKeys != nil {
+		return s.cfg.GossipKeys.Current()
 	}
 	if key := state.Cluster().GetTokenKey(); key != nil {
 		return [][]byte{key}
@@ -39,5 +39,5 @@ func sessionKeys(secrets [][]byte) (keys [][]byte) {
 // mayHaveSessionKeys reports whether the caller could read and write all records anyway.
 func (s *clusterService) mayHaveSessionKeys(ctx context.Context) bool {
 	from, remote := peer.FromContext(ctx)
-	return !remote || s.tls.Mode() != mtls.Require || from.AuthInfo.(access.Caller).IsGateway()
+	return !remote || s.cfg.TLS.Mode() != mtls.Require || from.AuthInfo.(access.Caller).IsGateway()
 }

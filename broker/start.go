@@ -79,10 +79,7 @@ func newBroker(cfg Config, abort context.CancelCauseFunc, stop context.CancelFun
 	}
 	b.data = &shards.Data{Stopped: b.stopped, Usage: usage.NewTotals(), Load: &b.load}
 	b.push = &shards.Replication{}
-	b.cluster = &clusterService{
-		stopped: b.stopped, tls: cfg.TLS, version: cfg.Version, startedMs: time.Now().UnixMilli(),
-		acknowledgeTwo: cfg.AcknowledgeTwo, keepDeleted: cfg.KeepDeleted, gossipKeys: cfg.GossipKeys,
-	}
+	b.cluster = &clusterService{Broker: b, startedMs: time.Now().UnixMilli()}
 	b.recovery = &recoveryService{dir: cfg.DataDir, fail: b.fail}
 	b.controller = &controller.Service{Stopped: b.stopped, KeepDeleted: cfg.KeepDeleted, Data: b.dataOf}
 	return b
@@ -170,7 +167,6 @@ func (b *Broker) watchDataDir(running context.Context) error {
 }
 
 func (b *Broker) reportForgottenShards() {
-	b.cluster.forgotten = b.forgottenNote
 	if note := b.forgottenNote(); note != "" {
 		b.logger.Error("this node has lost shards, because its metadata was older than its records; see `shardstream cluster status`", "list", note)
 	}
@@ -302,7 +298,7 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 		b.session = b.newSession(incarnation)
 		cfg.Answered = b.session.SinceResponse
 		b.comparer = metacheck.NewComparer(b.meta, b.control, b.cfg.Version, b.logger)
-		b.controller.DigestAt, b.cluster.comparer = b.comparer.DigestAt, b.comparer
+		b.controller.DigestAt = b.comparer.DigestAt
 	}
 	var err error
 	if b.host, err = shards.Open(ctx, running, cfg); err != nil {
@@ -315,19 +311,21 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 // newSession returns the session that sends this node's beats to the raft leader.
 func (b *Broker) newSession(incarnation uint64) *link.Session {
 	return link.NewSession(link.SessionConfig{
-		Control: b.control, Incarnation: incarnation, ReportsDisk: true,
-		Health: func() link.Health {
-			return link.Health{
-				Stalled: b.watchdog.Stalled(), Full: b.records.DiskFull(), Crowded: b.records.IsLowOnSpace(), Stopping: b.stopping.Load(),
-				Slow: b.host.Slow().IsSlow(b.identity.NodeID), Restoring: b.host.Restoring() > 0,
-			}
-		},
-		Frame:         func() uint64 { _, frame := b.records.Position(); return frame },
-		Load:          b.load.Report,
-		SlowEvidence:  func() *pb.SlowEvidence { return b.host.Gray().Evidence() },
+		Control: b.control, Incarnation: incarnation, Describe: b.describe,
 		SlowVerdicts:  func(v *pb.SlowVerdicts) { b.host.Slow().Adopt(v) },
 		LeaderSuspect: b.meta.LeaderSuspect, Superseded: b.fail, Logger: b.logger,
 	})
+}
+
+// describe returns the part of a heartbeat that shows this node's condition.
+func (b *Broker) describe() *pb.Beat {
+	_, frame := b.records.Position()
+	return &pb.Beat{
+		DiskStalled: b.watchdog.Stalled(), DiskFull: b.records.DiskFull(), DiskCrowded: b.records.IsLowOnSpace(), Stopping: b.stopping.Load(),
+		LinkSlow: b.host.Slow().IsSlow(b.identity.NodeID), Restoring: b.host.Restoring() > 0,
+		JournalFrame: frame, Load: b.load.Report(), SlowEvidence: b.host.Gray().Evidence(),
+		ReportsDisk: true, // a raft leader of 1.4.0 then waits for the first report before it starts copies
+	}
 }
 
 // connectServices gives the gRPC services the parts that the start has opened. No call reaches them before the node is ready.
@@ -339,14 +337,9 @@ func (b *Broker) connectServices(running context.Context, incarnation uint64) {
 	b.queues = queues.New(b.host, b.control, b.cfg.TLS, b.logger)
 	b.leases = leases.New(b.host, b.control, b.logger)
 	b.data.Host, b.data.Queues, b.data.Leases, b.push.Host = b.host, b.queues, b.leases, b.host
-	b.cluster.meta, b.cluster.control, b.cluster.records, b.cluster.host = b.meta, b.control, b.records, b.host
-	b.cluster.syncs, b.cluster.placement = b.syncs, b.controller.Placement
 	b.cluster.finisher = &autoupgrade.Finisher{Control: b.control, Status: b.statusOf, Logger: b.logger}
-	b.cluster.incarnation, b.cluster.stalled = incarnation, b.watchdog.StalledRecently
+	b.cluster.incarnation = incarnation
 	if b.group != nil {
 		b.controller.Avoided = avoided.NewFinder(b.requestStatus)
-		b.cluster.answered = b.session.SinceResponse
-		b.cluster.votersWait, b.cluster.leaders = b.controller.VotersWait, b.controller.Leaders
-		b.cluster.members = func() []*pb.Member { return memberMessages(b.group.Members()) }
 	}
 }

@@ -148,7 +148,10 @@ func (b *Broker) stopParts(ctx context.Context) error {
 		b.leaveGossip(ctx)
 	}()
 	b.drainCalls(ctx)
-	b.awaitGoroutines()
+	b.running.Wait()
+	if b.host != nil {
+		b.host.Wait()
+	}
 	b.conns.Close()
 	return b.release(left)
 }
@@ -161,27 +164,8 @@ func (b *Broker) drainCalls(ctx context.Context) {
 	// A connection to a vanished peer would block GracefulStop.
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
-	drained := make(chan struct{})
-	go func() { // ends with GracefulStop, which Stop cuts short
-		defer close(drained)
-		b.grpc.GracefulStop()
-	}()
-	select {
-	case <-drained:
-	case <-ctx.Done():
-		b.grpc.Stop()
-		<-drained
-	}
-}
-
-// awaitGoroutines waits until nothing uses the stores any more.
-func (b *Broker) awaitGoroutines() {
-	b.running.Wait()
-	if b.host != nil {
-		b.host.Wait()
-	}
-	b.cluster.watches.Wait()
-	b.controller.Wait()
+	defer context.AfterFunc(ctx, b.grpc.Stop)()
+	b.grpc.GracefulStop()
 }
 
 // leaveGossip tells the other nodes that this node stops on purpose, which takes more than half a

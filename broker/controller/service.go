@@ -3,7 +3,6 @@ package controller
 import (
 	"context"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -12,7 +11,9 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"shardstream/admin/avoided"
+	"shardstream/broker/founding"
 	"shardstream/broker/link"
+	"shardstream/internal/rpc"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
@@ -29,20 +30,16 @@ type raftServers interface {
 	TransferLeadershipTo(ctx context.Context, to raftfsm.Server) error
 }
 
-// promiser binds this node to a founding list.
-type promiser interface {
-	Promise(ctx context.Context, req *pb.PromiseRequest) (*pb.PromiseResponse, error)
-}
-
 // Service answers the calls of other brokers. It runs on every broker. Calls that only the raft
 // leader may answer return NotLeader on all other brokers. A new raft leader also returns NotLeader
 // until it has applied all earlier commits.
 type Service struct {
 	pb.UnimplementedControllerServer
-	Control  *link.Control
-	Servers  raftServers
-	Avoided  *avoided.Finder // nil on a lone node
-	Founding promiser        // nil on a lone node
+	Control *link.Control
+	Servers raftServers
+	Avoided *avoided.Finder // nil on a lone node
+	// Founding is nil on a lone node. It changes if the node continues as a new disk.
+	Founding atomic.Pointer[founding.Node]
 	// Remembered returns what this node remembers about another node's disk. It is nil if
 	// this node has no peers.
 	Remembered func(node string) (*pb.RecallResponse, error)
@@ -57,10 +54,9 @@ type Service struct {
 	// RestoreTables restores the lease tables of a stream that was just undeleted, and returns a message for the operator.
 	RestoreTables func(ctx context.Context, streamID uint64) string
 
-	current   atomic.Pointer[controller] // nil unless this node is the raft leader
-	receivers sync.WaitGroup
-	names     freedNames
-	loads     loadCounter
+	current atomic.Pointer[controller] // nil unless this node is the raft leader
+	names   freedNames
+	loads   loadCounter
 
 	// confirmed is when this node last began a ReadIndex for its own beat that succeeded.
 	confirmed atomic.Pointer[time.Time]
@@ -95,23 +91,10 @@ func (s *Service) sameCluster(op, theirs string) error {
 // leads.
 func (s *Service) Session(calls grpc.BidiStreamingServer[pb.Beat, pb.BeatAnswer]) error {
 	const op = "broker.Session"
-	// Recv blocks, so it has its own goroutine. The session can then also end because this
-	// node stops or is no longer the raft leader. The goroutine ends with the gRPC stream.
-	beats := make(chan *pb.Beat)
-	s.receivers.Go(func() {
-		defer close(beats)
-		for {
-			b, err := calls.Recv()
-			if err != nil {
-				return
-			}
-			select {
-			case beats <- b:
-			case <-calls.Context().Done():
-				return
-			}
-		}
-	})
+	ctx, end := context.WithCancelCause(calls.Context())
+	defer end(nil)
+	beats := rpc.Requests(ctx, calls, end)
+
 	var held *brokerSession
 	for {
 		var over <-chan struct{}
@@ -124,11 +107,10 @@ func (s *Service) Session(calls grpc.BidiStreamingServer[pb.Beat, pb.BeatAnswer]
 		case <-over:
 			_, err := s.leading(op)
 			return err
-		case b, ok := <-beats:
-			if !ok {
-				held.ended()
-				return nil
-			}
+		case <-ctx.Done():
+			held.ended()
+			return nil
+		case b := <-beats:
 			c, err := s.leading(op)
 			if err != nil {
 				return err
@@ -344,10 +326,11 @@ func nameTaken(node string) error {
 
 // Promise passes a request for a founding promise to Founding. A lone node refuses.
 func (s *Service) Promise(ctx context.Context, req *pb.PromiseRequest) (*pb.PromiseResponse, error) {
-	if s.Founding == nil {
+	node := s.Founding.Load()
+	if node == nil {
 		return &pb.PromiseResponse{Detail: "this node already belongs to cluster " + s.Control.ClusterID()}, nil
 	}
-	return s.Founding.Promise(ctx, req)
+	return node.Promise(ctx, req)
 }
 
 // Lead runs a controller whenever this node is the raft leader. It returns when the context
@@ -376,10 +359,6 @@ func (s *Service) Lead(ctx context.Context, cfg Config) {
 		previousLeader = s.Control.Node
 	}
 }
-
-// Wait waits until all goroutines of the service have ended. Call it after the gRPC server
-// has stopped.
-func (s *Service) Wait() { s.receivers.Wait() }
 
 // Recall returns what this node remembers about another node's disk. The raft leader
 // instead answers from the metadata, if it can confirm that it still leads.

@@ -312,8 +312,15 @@ func (w *controlWorld) start(name string) *controlNode {
 	n.health.Store(&link.Health{})
 	n.session = link.NewSession(link.SessionConfig{
 		Control: n.control, Incarnation: result.Incarnation,
-		Health:        func() link.Health { n.waitThawed(); return *n.health.Load() },
-		Load:          n.load.Load,
+		Describe: func() *pb.Beat {
+			n.waitThawed()
+			h := n.health.Load()
+			return &pb.Beat{
+				DiskStalled: h.Stalled, DiskFull: h.Full, DiskCrowded: h.Crowded, LinkSlow: h.Slow, Stopping: h.Stopping, Restoring: h.Restoring,
+				Load: n.load.Load(),
+			}
+		},
+		SlowVerdicts:  func(*pb.SlowVerdicts) {},
 		LeaderSuspect: func() { n.suspects.Store(true) },
 		Superseded:    func(err error) { n.superseded.Store(&err) },
 		Logger:        slog.New(slog.DiscardHandler),
@@ -343,7 +350,6 @@ func (n *controlNode) end() {
 	n.server.Stop()
 	n.stop()
 	n.running.Wait()
-	n.service.Wait()
 	n.control.Conns.Close()
 }
 

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"shardstream/broker/member"
-	"shardstream/internal/durable"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 	"shardstream/test/harness/testkit"
@@ -690,7 +689,7 @@ func TestAnswers(t *testing.T) {
 
 func TestPromiseFile(t *testing.T) {
 	dir := t.TempDir()
-	s := files{dir: dir, write: durable.WriteFile}
+	s := files{dir: dir}
 	if p, err := loadPromise(dir); p != nil || err != nil {
 		t.Fatalf("empty directory: %v, %v", p, err)
 	}

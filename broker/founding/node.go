@@ -93,9 +93,7 @@ type Config struct {
 	HasRaft bool   // the disk has raft state
 	Gossip  Gossip
 	Conns   *link.Conns
-	// WriteFile replaces a file, and SaveCluster saves the node's cluster id. The change is
-	// durable when they return.
-	WriteFile   func(path string, content []byte) error
+	// SaveCluster saves the node's cluster id durably.
 	SaveCluster func(id string) error
 	Logger      *slog.Logger
 }
@@ -107,7 +105,7 @@ func Open(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	store := files{cfg.Dir, cfg.WriteFile, cfg.SaveCluster}
+	store := files{cfg.Dir, cfg.SaveCluster}
 	return newNode(cfg.Self, cfg.Gossip, client{cfg.Conns}, store, cfg.Cluster, cfg.HasRaft, p, cfg.Logger), nil
 }
 

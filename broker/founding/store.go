@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"shardstream/broker/datadir"
 	"shardstream/internal/durable"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -68,8 +69,7 @@ func loadPromise(dir string) (*promise, error) {
 // files is the store in a data directory.
 type files struct {
 	dir         string
-	write       func(path string, content []byte) error // replaces a file durably
-	saveCluster func(id string) error                   // writes the cluster id to identity.json
+	saveCluster func(id string) error // writes the cluster id to identity.json
 }
 
 func (s files) SavePromise(p *promise) error {
@@ -82,7 +82,7 @@ func (s files) SavePromise(p *promise) error {
 	if err != nil {
 		return err
 	}
-	return s.write(filepath.Join(s.dir, promiseFile), append(text, '\n'))
+	return datadir.WriteFile(filepath.Join(s.dir, promiseFile), append(text, '\n'))
 }
 
 func (s files) ClearPromise() error {

@@ -15,9 +15,7 @@ import (
 	"shardstream/stream"
 )
 
-const (
-	dialTimeout = time.Second
-)
+const dialTimeout = time.Second
 
 // Dialer opens a connection to another broker. Tests replace it.
 type Dialer func(ctx context.Context, address string) (net.Conn, error)

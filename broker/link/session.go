@@ -59,16 +59,9 @@ type Health struct {
 type SessionConfig struct {
 	Control     *Control
 	Incarnation uint64
-	Health      func() Health
-	// ReportsDisk makes a raft leader of 1.4.0 wait for this node's first ReportDisk before it starts copies.
-	ReportsDisk bool
-	// Frame returns the journal's last durable frame. The field may be nil.
-	Frame func() uint64
-	// Load returns how busy this node has been. The field may be nil.
-	Load func() *pb.BrokerLoad
-	// SlowEvidence returns what this node knows about slow brokers, and SlowVerdicts gets the verdicts of
-	// another node that leads raft. The fields may be nil.
-	SlowEvidence func() *pb.SlowEvidence
+	// Describe returns a new heartbeat with the node's condition. The session adds the node's identity and times.
+	Describe func() *pb.Beat
+	// SlowVerdicts gets the verdicts of another node that leads raft.
 	SlowVerdicts func(*pb.SlowVerdicts)
 	// LeaderSuspect is called while nothing listens at the raft leader's address, or the leader
 	// answers no heartbeats.
@@ -231,9 +224,7 @@ func (s *Session) exchange(ctx context.Context, cancel context.CancelFunc, leade
 			if b, ok := sent.get(answer.Number); ok {
 				s.take(answer, b.at, b.since)
 			}
-			if s.cfg.SlowVerdicts != nil {
-				s.cfg.SlowVerdicts(answer.SlowVerdicts)
-			}
+			s.cfg.SlowVerdicts(answer.SlowVerdicts)
 			wait.Wake(heard)
 		}
 	}()
@@ -250,15 +241,12 @@ func (s *Session) exchange(ctx context.Context, cancel context.CancelFunc, leade
 		sent.add(sentHeartbeat{number, time.Now(), s.control.Clock.Since()})
 		// Send does not wait, even if nobody reads, because heartbeats are far smaller than the
 		// flow-control window.
-		if err := calls.Send(b); err != nil {
-			<-broken // the reason is in recvErr
-			return s.checkSuperseded(recvErr)
-		}
-		switch s.pulse.wait(ctx, broken) {
-		case pulseCancelled:
-			return ctx.Err()
-		case pulseBroken:
-			return s.checkSuperseded(recvErr)
+		if calls.Send(b) != nil || !s.pulse.wait(ctx, broken) {
+			<-broken // the end of ctx breaks the stream too
+			if errors.Is(recvErr, stream.Stale) {
+				s.cfg.Superseded(recvErr)
+			}
+			return recvErr
 		}
 		select {
 		case <-heard:
@@ -274,34 +262,11 @@ func (s *Session) exchange(ctx context.Context, cancel context.CancelFunc, leade
 	}
 }
 
-// checkSuperseded calls Superseded if a session ended because another process has registered as
-// this node. It returns err.
-func (s *Session) checkSuperseded(err error) error {
-	if errors.Is(err, stream.Stale) {
-		s.cfg.Superseded(err)
-	}
-	return err
-}
-
 func (s *Session) heartbeat(number uint64) *pb.Beat {
-	h := s.cfg.Health()
-	heartbeat := &pb.Beat{
-		ClusterId: s.control.ClusterID(), NodeId: s.control.Node, Incarnation: s.cfg.Incarnation,
-		Number: number, ClockMs: s.control.Clock.Wall(), LagUs: s.Lag().Microseconds(),
-		DiskStalled: h.Stalled, DiskFull: h.Full, DiskCrowded: h.Crowded, Stopping: h.Stopping, ReportsDisk: s.cfg.ReportsDisk,
-		Restoring: h.Restoring,
-		LinkSlow:  h.Slow,
-	}
-	if s.cfg.Frame != nil {
-		heartbeat.JournalFrame = s.cfg.Frame()
-	}
-	if s.cfg.Load != nil {
-		heartbeat.Load = s.cfg.Load()
-	}
-	if s.cfg.SlowEvidence != nil {
-		heartbeat.SlowEvidence = s.cfg.SlowEvidence()
-	}
-	return heartbeat
+	b := s.cfg.Describe()
+	b.ClusterId, b.NodeId, b.Incarnation = s.control.ClusterID(), s.control.Node, s.cfg.Incarnation
+	b.Number, b.ClockMs, b.LagUs = number, s.control.Clock.Wall(), s.Lag().Microseconds()
+	return b
 }
 
 // take handles the response to a heartbeat. sent and at are when the heartbeat was sent, by the
@@ -331,29 +296,18 @@ type pulse struct {
 	reported atomic.Int64
 }
 
-type pulseEnd uint8
-
-const (
-	pulseDue pulseEnd = iota
-	pulseCancelled
-	pulseBroken
-)
-
-// wait returns when the next heartbeat is due, ctx ends, or broken is closed.
-func (p *pulse) wait(ctx context.Context, broken <-chan struct{}) pulseEnd {
+// wait returns when the next heartbeat is due, ctx ends, or broken is closed. It reports whether the heartbeat is due.
+func (p *pulse) wait(ctx context.Context, broken <-chan struct{}) bool {
 	due := time.Now().Add(UntilHeartbeat())
-	timer := time.NewTimer(time.Until(due))
-	defer timer.Stop()
 	select {
 	case <-ctx.Done():
-		return pulseCancelled
 	case <-broken:
-		return pulseBroken
-	case <-timer.C:
+	case <-time.After(time.Until(due)):
 		p.meter.add(time.Since(due))
 		p.reported.Store(int64(p.meter.p99()))
-		return pulseDue
+		return true
 	}
+	return false
 }
 
 // UntilHeartbeat returns the time until the clock's next multiple of HeartbeatEvery. Periodic work waits for

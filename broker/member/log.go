@@ -4,22 +4,30 @@ import (
 	"log/slog"
 	"regexp"
 	"strings"
-	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 )
 
-// translator writes memberlist's log lines to this program's log. Most lines get the debug level,
+// translator writes memberlist's log lines to this program's log. All lines get the debug level,
 // because this package logs joins, deaths and refusals itself. A line that results from an
-// operator's mistake becomes a warning with advice, at most once a minute for each kind of mistake.
+// operator's mistake also becomes a warning with advice, at most once a minute for each kind of mistake.
 type translator struct {
 	logger *slog.Logger
 
-	mu   sync.Mutex
-	last map[string]time.Time // when each piece of advice was last logged
+	warnings [len(advices)]rate.Sometimes
+}
+
+func newTranslator(logger *slog.Logger) *translator {
+	t := &translator{logger: logger}
+	for i := range t.warnings {
+		t.warnings[i].Interval = time.Minute
+	}
+	return t
 }
 
 // advices maps memberlist's log lines to advice for the operator.
-var advices = []struct {
+var advices = [...]struct {
 	seen   *regexp.Regexp
 	advice string
 }{
@@ -41,42 +49,15 @@ var advices = []struct {
 	},
 }
 
-// Write logs one memberlist line, which has the form "[LEVEL] memberlist: text".
+// Write logs one memberlist line.
 func (t *translator) Write(line []byte) (int, error) {
 	text := strings.TrimSpace(string(line))
-	for _, a := range advices {
-		if !a.seen.MatchString(text) || strings.Contains(text, "failed to join") {
-			continue
-		}
-		if t.due(a.advice) {
-			t.logger.Warn(a.advice, "detail", withoutPrefix(text))
-			return len(line), nil
-		}
-		break
-	}
 	t.logger.Debug("memberlist", "line", text)
+	for i, a := range advices {
+		if a.seen.MatchString(text) && !strings.Contains(text, "failed to join") {
+			t.warnings[i].Do(func() { t.logger.Warn(a.advice, "detail", text) })
+			break
+		}
+	}
 	return len(line), nil
-}
-
-// due reports whether the advice may be logged now, and if so records the time.
-func (t *translator) due(advice string) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.last == nil {
-		t.last = make(map[string]time.Time)
-	}
-	now := time.Now()
-	if now.Sub(t.last[advice]) < time.Minute {
-		return false
-	}
-	t.last[advice] = now
-	return true
-}
-
-func withoutPrefix(text string) string {
-	_, rest, found := strings.Cut(text, "memberlist: ")
-	if !found {
-		return text
-	}
-	return rest
 }

@@ -27,6 +27,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+	"golang.org/x/time/rate"
 
 	"shardstream/internal/dns"
 	"shardstream/internal/mtls"
@@ -134,15 +135,15 @@ type Group struct {
 	stop       context.CancelFunc
 	wg         sync.WaitGroup
 	close      func() error
+	refusals   rate.Sometimes // limits their warnings
 
 	// memberlist calls this package while it holds its own lock. To avoid a deadlock,
 	// never call memberlist while holding mu.
 	mu      sync.Mutex
 	facts   Facts
 	left    bool
-	seen    map[string]Member    // by gossip name
-	changed chan struct{}        // closed and replaced by each change
-	refused map[string]time.Time // when a refusal was last logged, by gossip name
+	seen    map[string]Member // by gossip name
+	changed chan struct{}     // closed and replaced by each change
 }
 
 // Open starts listening, and joins the seeds in the background.
@@ -158,7 +159,7 @@ func Open(cfg Config) (*Group, error) {
 		seen:       make(map[string]Member),
 		seedsTried: make(chan struct{}),
 		changed:    make(chan struct{}),
-		refused:    make(map[string]time.Time),
+		refusals:   rate.Sometimes{Interval: time.Minute},
 	}
 	g.close = sync.OnceValue(g.shutdown)
 	if _, err := encodeFacts(g.facts, cfg.Started, false); err != nil {
@@ -189,8 +190,8 @@ func (g *Group) memberlistConfig(ctx context.Context) (*memberlist.Config, error
 	if k := g.cfg.Keys; k != nil {
 		conf.Keyring, conf.GossipVerifyIncoming, conf.GossipVerifyOutgoing = k.ring, k.mode == mtls.Require, k.mode != mtls.Accept
 	}
-	conf.Delegate, conf.Events, conf.Alive, conf.Merge = delegate{g}, events{g}, alive{g}, merge{g}
-	conf.Logger = log.New(&translator{logger: g.logger}, "", 0)
+	conf.Delegate, conf.Events, conf.Alive, conf.Merge = delegate{g}, delegate{g}, delegate{g}, delegate{g}
+	conf.Logger = log.New(newTranslator(g.logger), "", 0)
 	conf.AdvertiseAddr, conf.AdvertisePort = "", 0
 	conf.Transport = g.cfg.Transport
 	if conf.Transport != nil {
@@ -362,13 +363,7 @@ func (g *Group) admit(n *memberlist.Node) error {
 	}
 	err = fmt.Errorf("node %s at %s "+otherClusterPhrase+" %s, this node %s to cluster %s",
 		facts.NodeID, n.Address(), facts.ClusterID, g.facts.NodeID, ours)
-	if now := time.Now(); now.Sub(g.refused[n.Name]) > time.Minute {
-		if len(g.refused) > 1000 {
-			clear(g.refused)
-		}
-		g.refused[n.Name] = now
-		g.logger.Warn("refused a node of another cluster; check --join on both nodes", "reason", err)
-	}
+	g.refusals.Do(func() { g.logger.Warn("refused a node of another cluster; check --join on both nodes", "reason", err) })
 	return err
 }
 
@@ -432,13 +427,8 @@ func decodeFacts(text []byte) (f Facts, started int64, leaving bool, err error) 
 	}, w.Started, w.Leaving, nil
 }
 
-// These types implement memberlist's callbacks.
-type (
-	delegate struct{ *Group }
-	events   struct{ *Group }
-	alive    struct{ *Group }
-	merge    struct{ *Group }
-)
+// delegate implements memberlist's callbacks.
+type delegate struct{ *Group }
 
 func (d delegate) NodeMeta(int) []byte {
 	d.mu.Lock()
@@ -455,24 +445,24 @@ func (delegate) LocalState(bool) []byte { return nil }
 
 func (delegate) MergeRemoteState([]byte, bool) {}
 
-func (e events) NotifyJoin(n *memberlist.Node) { e.note(n, true) }
+func (d delegate) NotifyJoin(n *memberlist.Node) { d.note(n, true) }
 
-func (e events) NotifyUpdate(n *memberlist.Node) { e.note(n, true) }
+func (d delegate) NotifyUpdate(n *memberlist.Node) { d.note(n, true) }
 
-func (e events) NotifyLeave(n *memberlist.Node) { e.note(n, false) }
+func (d delegate) NotifyLeave(n *memberlist.Node) { d.note(n, false) }
 
 // NotifyAlive refuses nodes of another cluster. NotifyMerge is not enough, because a node without a
 // cluster may gossip about such nodes.
-func (a alive) NotifyAlive(n *memberlist.Node) error { return a.admit(n) }
+func (d delegate) NotifyAlive(n *memberlist.Node) error { return d.admit(n) }
 
 // NotifyMerge refuses to exchange members with a node that knows live nodes of another cluster.
 // Dead nodes do not matter: a node without a cluster may know nodes of several clusters.
-func (m merge) NotifyMerge(peers []*memberlist.Node) error {
+func (d delegate) NotifyMerge(peers []*memberlist.Node) error {
 	for _, n := range peers {
 		if n.State != memberlist.StateAlive && n.State != memberlist.StateSuspect {
 			continue
 		}
-		if err := m.admit(n); err != nil {
+		if err := d.admit(n); err != nil {
 			return err
 		}
 	}

@@ -16,7 +16,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -53,15 +52,15 @@ type Memory struct {
 	// must not count towards a recall majority then.
 	corrupt atomic.Bool
 
-	mu      sync.Mutex
-	nodes   map[string]Peer
-	written map[string]Peer // the content of the file
+	nodes   atomic.Pointer[map[string]Peer] // the map never changes
+	written map[string]Peer                 // the content of the file; owned by Run
 }
 
 // Load reads peers.json. If the file is damaged, it returns an error and an empty
 // Memory. The node then learns everything again from the metadata.
 func Load(dir string) (*Memory, error) {
-	r := &Memory{dir: dir, nodes: make(map[string]Peer)}
+	r := &Memory{dir: dir}
+	r.nodes.Store(&map[string]Peer{})
 	path := filepath.Join(dir, FileName)
 	text, err := os.ReadFile(path)
 	switch {
@@ -70,12 +69,13 @@ func Load(dir string) (*Memory, error) {
 	case err != nil:
 		return nil, fmt.Errorf("can't read what this node remembers of the others: %w", err)
 	}
-	if err := json.Unmarshal(text, &r.nodes); err != nil {
-		r.nodes = nil
+	var nodes map[string]Peer
+	if err := json.Unmarshal(text, &nodes); err != nil {
 		r.corrupt.Store(true)
 		return r, stream.Errorf(stream.Corrupt, "broker.Open", "%s is corrupt: %w", path, err)
 	}
-	r.written = r.nodes
+	r.nodes.Store(&nodes)
+	r.written = nodes
 	return r, nil
 }
 
@@ -83,11 +83,7 @@ func Load(dir string) (*Memory, error) {
 func (r *Memory) SetCorrupt(corrupt bool) { r.corrupt.Store(corrupt) }
 
 // Get returns what this node remembers of a peer, or the zero value.
-func (r *Memory) Get(node string) Peer {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.nodes[node]
-}
+func (r *Memory) Get(node string) Peer { return (*r.nodes.Load())[node] }
 
 // Respond serves a peer's Recall request. It fails while this node's own memory is damaged.
 func (r *Memory) Respond(node string) (*pb.RecallResponse, error) {
@@ -100,9 +96,7 @@ func (r *Memory) Respond(node string) (*pb.RecallResponse, error) {
 
 // Known returns all nodes that this node remembers, except removed ones.
 func (r *Memory) Known() (nodes []string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for node, known := range r.nodes {
+	for node, known := range *r.nodes.Load() {
 		if !known.Removed {
 			nodes = append(nodes, node)
 		}
@@ -112,9 +106,7 @@ func (r *Memory) Known() (nodes []string) {
 
 // voters returns the nodes that were raft voters at the last update.
 func (r *Memory) voters() (nodes []string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for node, known := range r.nodes {
+	for node, known := range *r.nodes.Load() {
 		if known.Voter {
 			nodes = append(nodes, node)
 		}
@@ -124,19 +116,18 @@ func (r *Memory) voters() (nodes []string) {
 
 // CorrectVoters replaces the remembered voters with those in raft's log. peers.json can lack
 // the last changes, and the start would then wait for voters that raft no longer needs. It does
-// nothing if this node remembers no nodes, as after an interrupted first start.
+// nothing if this node remembers no nodes, as after an interrupted first start. It must return before Run begins.
 func (r *Memory) CorrectVoters(voters []string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.nodes) == 0 || len(voters) == 0 {
+	nodes := maps.Clone(*r.nodes.Load())
+	if len(nodes) == 0 || len(voters) == 0 {
 		return
 	}
-	r.nodes = maps.Clone(r.nodes) // written is the same map
-	for _, node := range append(slices.Collect(maps.Keys(r.nodes)), voters...) {
-		known := r.nodes[node]
+	for _, node := range append(slices.Collect(maps.Keys(nodes)), voters...) {
+		known := nodes[node]
 		known.Voter = slices.Contains(voters, node)
-		r.nodes[node] = known
+		nodes[node] = known
 	}
+	r.nodes.Store(&nodes)
 }
 
 // HasOtherVoters reports whether this node remembers a voter besides itself.
@@ -163,9 +154,7 @@ func fromMetadata(state *metadata.State, servers []raftfsm.Server) map[string]Pe
 // hasNews reports whether anything but the journal frames has changed. Such changes are saved at
 // once, because the next start only asks voters that it remembers.
 func (r *Memory) hasNews(now map[string]Peer) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return !maps.EqualFunc(now, r.nodes, func(a, b Peer) bool {
+	return !maps.EqualFunc(now, *r.nodes.Load(), func(a, b Peer) bool {
 		a.Frame, b.Frame = 0, 0
 		return a == b
 	})
@@ -173,12 +162,9 @@ func (r *Memory) hasNews(now map[string]Peer) bool {
 
 // learn replaces what this node remembers, and saves it if it has changed.
 func (r *Memory) learn(now map[string]Peer) error {
-	r.mu.Lock()
-	same := maps.Equal(now, r.written)
-	r.nodes = now
-	r.mu.Unlock()
+	r.nodes.Store(&now)
 	r.corrupt.Store(false)
-	if same {
+	if maps.Equal(now, r.written) {
 		return nil
 	}
 	text, err := json.MarshalIndent(now, "", "  ")
@@ -188,8 +174,6 @@ func (r *Memory) learn(now map[string]Peer) error {
 	if err := datadir.WriteFileWithoutBallast(filepath.Join(r.dir, FileName), append(text, '\n')); err != nil {
 		return err
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	r.written = now
 	return nil
 }

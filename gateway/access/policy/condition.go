@@ -1,13 +1,13 @@
 package policy
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
+	"shardstream/internal/jsonscan"
 	"shardstream/stream"
 )
 
@@ -30,7 +30,7 @@ func (c *condition) lets(r Request, deny bool) bool {
 
 // parseCondition fails only if raw is not an object of objects. All other mistakes go into unknown,
 // because stored policies may contain them. A null is a condition whose value got lost.
-func parseCondition(raw json.RawMessage) (c condition, err error) {
+func parseCondition(raw []byte) (c condition, err error) {
 	var shape map[string]map[string]any
 	if err := json.Unmarshal(raw, &shape); err != nil {
 		return c, errors.New("the Condition must be an object of objects")
@@ -115,45 +115,35 @@ func parseClause(operatorName string, test entry) (clause, error) {
 // entry is a member of a JSON object.
 type entry struct {
 	name  string
-	value json.RawMessage
+	value []byte
 	// repeated means that the object has the name again. Parsers disagree about which value counts.
 	repeated bool
 }
 
 // entries returns the members of a valid JSON object in their order, and nothing for null. Names with
 // the same result of fold are the same member.
-func entries(raw json.RawMessage, fold func(string) string) (all []entry) {
-	d := json.NewDecoder(bytes.NewReader(raw))
-	if t, _ := d.Token(); t != json.Delim('{') {
-		return nil
-	}
+func entries(raw []byte, fold func(string) string) (all []entry) {
 	index := make(map[string]int)
-	for d.More() {
-		var e entry
-		t, _ := d.Token()
-		e.name, _ = t.(string)
-		if err := d.Decode(&e.value); err != nil {
-			panic(err) // parseCondition has checked the syntax
-		}
-		if i, seen := index[fold(e.name)]; seen {
+	for quoted, value := range jsonscan.Members(raw) {
+		name := unquote(quoted)
+		if i, seen := index[fold(name)]; seen {
 			all[i].repeated = true
 			continue
 		}
-		index[fold(e.name)] = len(all)
-		all = append(all, e)
+		index[fold(name)] = len(all)
+		all = append(all, entry{name: name, value: value})
 	}
 	return all
 }
 
 // scalars returns the texts of a non-empty list of strings, numbers and Booleans. A single value
 // counts as a list.
-func scalars(raw json.RawMessage) (texts []string, ok bool) {
+func scalars(raw []byte) (texts []string, ok bool) {
 	for _, item := range elements(raw) {
-		text := string(item)
-		if text == "null" || isList(item) || item[0] == '{' || isString(item) && json.Unmarshal(item, &text) != nil {
+		if string(item) == "null" || jsonscan.IsArray(item) || jsonscan.IsObject(item) {
 			return nil, false
 		}
-		texts = append(texts, text)
+		texts = append(texts, unquote(item))
 	}
 	return texts, len(texts) > 0
 }

@@ -5,17 +5,21 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
+	"shardstream/internal/jsonscan"
 	"shardstream/stream"
 )
 
 // Parse parses a resource policy in JSON. Its errors have one line, for the caller of
 // PutResourcePolicy.
 func Parse(text string) (*Document, error) {
-	m, err := members(json.RawMessage(text), "Version", "Id", "Statement")
+	var whole json.RawMessage
+	if err := json.Unmarshal([]byte(text), &whole); err != nil {
+		return nil, fmt.Errorf("not JSON: %w", err)
+	}
+	m, err := members(whole, "Version", "Id", "Statement")
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +73,7 @@ func limitWarnings(all []string) []string {
 	return all
 }
 
-func parseStatement(raw json.RawMessage) (s statement, err error) {
+func parseStatement(raw []byte) (s statement, err error) {
 	m, err := members(raw, "Sid", "Effect", "Principal", "NotPrincipal", "Action", "NotAction", "Resource", "NotResource", "Condition")
 	if err != nil {
 		return s, err
@@ -119,7 +123,7 @@ func parseStatement(raw json.RawMessage) (s statement, err error) {
 	return s, err
 }
 
-func parsePrincipals(raw json.RawMessage) (p principals, err error) {
+func parsePrincipals(raw []byte) (p principals, err error) {
 	var name string
 	if json.Unmarshal(raw, &name) == nil {
 		if name != "*" {
@@ -176,46 +180,28 @@ func rootOf(name string) (account string, ok bool) {
 
 func isAccount(s string) bool { return len(s) == 12 && strings.Trim(s, "0123456789") == "" }
 
-// members returns the members of a JSON object. It refuses unknown names. It also refuses
+// members returns the members of a valid JSON object. It refuses unknown names. It also refuses
 // a name that occurs twice, because other parsers might use the other value.
-func members(raw json.RawMessage, known ...string) (map[string]json.RawMessage, error) {
-	d := json.NewDecoder(bytes.NewReader(raw))
-	t, err := d.Token()
-	if err != nil {
-		return nil, fmt.Errorf("not JSON: %w", err)
-	}
-	if t != json.Delim('{') {
+func members(raw []byte, known ...string) (map[string][]byte, error) {
+	if !jsonscan.IsObject(raw) {
 		return nil, errors.New("must be a JSON object")
 	}
-	m := make(map[string]json.RawMessage)
-	for d.More() {
-		t, err := d.Token()
-		name, _ := t.(string)
-		var value json.RawMessage
-		if err == nil {
-			err = d.Decode(&value)
-		}
-		switch _, twice := m[name]; {
-		case err != nil:
-			return nil, fmt.Errorf("not JSON: %w", err)
+	m := make(map[string][]byte)
+	for quoted, value := range jsonscan.Members(raw) {
+		name := unquote(quoted)
+		switch {
 		case !slices.Contains(known, name):
 			return nil, fmt.Errorf("unknown field %q", name)
-		case twice:
+		case m[name] != nil:
 			return nil, fmt.Errorf("field %q occurs twice", name)
 		}
 		m[name] = value
-	}
-	if _, err := d.Token(); err != nil {
-		return nil, fmt.Errorf("not JSON: %w", err)
-	}
-	if _, err := d.Token(); err != io.EOF {
-		return nil, errors.New("there is text after the object")
 	}
 	return m, nil
 }
 
 // either returns the member called name or "Not"+name. The object must have exactly one of the two.
-func either(m map[string]json.RawMessage, name string) (raw json.RawMessage, not bool, err error) {
+func either(m map[string][]byte, name string) (raw []byte, not bool, err error) {
 	raw, plain := m[name]
 	inverse, not := m["Not"+name]
 	switch {
@@ -231,22 +217,21 @@ func either(m map[string]json.RawMessage, name string) (raw json.RawMessage, not
 
 // word sets *to to the value of a string member. If the member is missing, *to does not
 // change.
-func word(m map[string]json.RawMessage, name string, to *string) error {
+func word(m map[string][]byte, name string, to *string) error {
 	raw, there := m[name]
-	if there && (!isString(raw) || json.Unmarshal(raw, to) != nil) {
+	if there && (!jsonscan.IsString(raw) || json.Unmarshal(raw, to) != nil) {
 		return fmt.Errorf("%s must be a string", name)
 	}
 	return nil
 }
 
 // words parses a non-empty JSON list of strings. A single string counts as a list.
-func words(raw json.RawMessage) (list []string, err error) {
+func words(raw []byte) (list []string, err error) {
 	for _, item := range elements(raw) {
-		var text string
-		if !isString(item) || json.Unmarshal(item, &text) != nil {
+		if !jsonscan.IsString(item) {
 			return nil, errNoWords
 		}
-		list = append(list, text)
+		list = append(list, unquote(item))
 	}
 	if len(list) == 0 {
 		return nil, errNoWords
@@ -257,13 +242,12 @@ func words(raw json.RawMessage) (list []string, err error) {
 var errNoWords = errors.New("must be a string or a list of strings")
 
 // elements returns the elements of a valid JSON list. Any other value counts as a list of one element.
-func elements(raw json.RawMessage) (list []json.RawMessage) {
-	if !isList(raw) || json.Unmarshal(raw, &list) != nil {
-		return []json.RawMessage{raw}
+func elements(raw []byte) [][]byte {
+	if !jsonscan.IsArray(raw) {
+		return [][]byte{raw}
 	}
-	return list
+	return slices.Collect(jsonscan.Elements(raw))
 }
 
-func isString(raw json.RawMessage) bool { return len(raw) > 0 && raw[0] == '"' }
-
-func isList(raw json.RawMessage) bool { return len(raw) > 0 && raw[0] == '[' }
+// unquote returns the value of a valid JSON string, or the text of another value.
+func unquote(raw []byte) string { return string(bytes.Runes(jsonscan.Text(raw))) } // replaces invalid UTF-8, as encoding/json does

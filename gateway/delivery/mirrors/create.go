@@ -6,8 +6,8 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"math"
 	"net/http"
-	"slices"
 	"time"
 
 	"shardstream/gateway/api/operation"
@@ -61,28 +61,20 @@ type Request struct {
 
 // settings checks the request's values.
 func (in Request) settings(name, account string, nowMs int64) (*pb.Mirror, *kinesis.Error) {
-	pollMs, tables := cmp.Or(in.PollMs, defaultPollMs), slices.Compact(slices.Sorted(slices.Values(in.Leases)))
-	problem := ""
 	switch {
 	case in.Role == "":
-		problem = "A mirror needs a role of the gateway's --delivery-roles."
-	case pollMs < minPollMs || pollMs > maxPollMs:
-		problem = "The poll interval must be 200 ms to 1 minute."
+		return nil, kinesis.InvalidArgument("A mirror needs a role of the gateway's --delivery-roles.")
 	case in.FromMs < 0 || in.FromMs > nowMs || in.FromMs != 0 && in.Latest:
-		problem = "A mirror starts at the trim horizon, at the latest record, or at a time in the past."
-	case in.ShardRate < -1:
-		problem = "The rate must be bytes a second, 0 for the default, or -1 for no limit."
-	case len(tables) > metadata.MaxMirrorTables:
-		problem = fmt.Sprintf("A mirror copies at most %d lease tables.", metadata.MaxMirrorTables)
-	case slices.ContainsFunc(tables, func(t string) bool { return !tableName().MatchString(t) }):
-		problem = "The name of a lease table must have 3 to 255 letters, digits, _ . or -."
+		return nil, kinesis.InvalidArgument("A mirror starts at the trim horizon, at the latest record, or at a time in the past.")
 	}
-	if problem != "" {
-		return nil, kinesis.InvalidArgument(problem)
+	pollMs := uint32(min(max(cmp.Or(in.PollMs, defaultPollMs), 0), math.MaxUint32))
+	checked, failure := Change{AddLeases: in.Leases, ShardRate: &in.ShardRate, PollMs: &pollMs}.check()
+	if failure != nil {
+		return nil, failure
 	}
 	m := &pb.Mirror{
-		Id: rand.Text(), RoleArn: roleARN(in.Role, account), Source: cmp.Or(in.Source, name), FromMs: in.FromMs, PollMs: uint32(pollMs),
-		Tables: tables, ShardRate: in.ShardRate, CoversRole: in.CoversRole,
+		Id: rand.Text(), RoleArn: roleARN(in.Role, account), Source: cmp.Or(in.Source, name), FromMs: in.FromMs, PollMs: pollMs,
+		Tables: checked.AddTables, ShardRate: in.ShardRate, CoversRole: in.CoversRole,
 	}
 	if in.Latest {
 		m.FromMs = nowMs

@@ -53,7 +53,7 @@ func (p *protector) protect(ctx context.Context, streamID uint64) (pause time.Du
 	if v == nil || v.Mirror == nil {
 		return protectEvery, nil
 	}
-	from, err := p.open(v)
+	from, err := sourceOf(p.roles(), v.Mirror)
 	if err != nil {
 		return 0, err
 	}
@@ -63,7 +63,6 @@ func (p *protector) protect(ctx context.Context, streamID uint64) (pause time.Du
 	if err == nil && described.CreatedMs/1000 != v.CreatedMs/1000 { // another stream, for which the copier breaks the mirror
 		return protectEvery, nil
 	}
-	err = redact.Public(err)
 	if !metadata.HasAccepted(v.Stream, metadata.LossPolicies) {
 		if err == nil {
 			err = p.followRestrictions(ctx, from, described, definition.Of(m, v), streamID)
@@ -82,10 +81,6 @@ func (p *protector) protect(ctx context.Context, streamID uint64) (pause time.Du
 	return max(protectEveryAtAWS, pause), err
 }
 
-func (p *protector) open(v *metadata.Stream) (*source.Stream, error) {
-	return markPublic(sourceOf(p.roles(), v.Mirror))
-}
-
 func (p *protector) encrypt(ctx context.Context, streamID uint64, described source.Summary) error {
 	if v := p.service.Metacache.Load().Stream(streamID); v == nil || !mayStorePlain(v) {
 		return nil
@@ -100,13 +95,13 @@ func (p *protector) encrypt(ctx context.Context, streamID uint64, described sour
 // appendEncrypted is copier.Config.AppendEncrypted. Records can arrive before protect has noticed the source's encryption.
 func (p *protector) appendEncrypted(ctx context.Context, b stream.Batch) error {
 	if v := p.service.Metacache.Load().Stream(uint64(b.Shard().Stream)); v != nil && mayStorePlain(v) {
-		from, err := p.open(v)
+		from, err := sourceOf(p.roles(), v.Mirror)
 		if err != nil {
 			return err
 		}
 		described, err := from.Describe(ctx)
 		if err != nil {
-			return redact.Public(err)
+			return err
 		}
 		if err := p.encrypt(ctx, v.Id, described); err != nil {
 			return err
@@ -123,7 +118,7 @@ func (p *protector) appendEncrypted(ctx context.Context, b stream.Batch) error {
 func (p *protector) followRestrictions(ctx context.Context, from *source.Stream, described source.Summary, local definition.Set, streamID uint64) error {
 	restrictions, err := from.Restrictions(ctx, described, local)
 	if err != nil {
-		return redact.Public(err)
+		return err
 	}
 	c := p.service.OwnCall(ctx, ownAction)
 	defer c.StopWaiting()

@@ -11,6 +11,8 @@ import (
 	"shardstream/gateway/cluster/leaders"
 	"shardstream/gateway/delivery/deliveryroles"
 	"shardstream/gateway/delivery/mirrors/copier"
+	"shardstream/gateway/delivery/mirrors/redact"
+	"shardstream/gateway/delivery/outcall/source"
 	"shardstream/gateway/transport"
 	"shardstream/internal/shardread"
 	"shardstream/metadata"
@@ -28,7 +30,7 @@ func Run(ctx context.Context, s *operation.Service, roles func() *deliveryroles.
 		Propose: func(ctx context.Context, c *pb.Command) (*pb.CommandResult, error) {
 			return follow(s.OwnCall(ctx, ownAction), c)
 		},
-		Source:    func(m *pb.Mirror) (copier.Source, error) { return openSource(roles(), m) },
+		Source:    func(m *pb.Mirror) (copier.Source, error) { return sourceOf(roles(), m) },
 		Inventory: inventoryConfig(s, roles),
 		Last: func(ctx context.Context, id stream.ShardID) (end stream.Offset, last stream.Batch, err error) {
 			err = onShard(ctx, s, id, func(c *operation.Call, t leaders.Target) (err error) {
@@ -43,6 +45,15 @@ func Run(ctx context.Context, s *operation.Service, roles func() *deliveryroles.
 		AppendEncrypted: p.appendEncrypted,
 		Protect:         p.protect,
 	})
+}
+
+// sourceOf returns the source of an existing mirror. Its calls name the mirror, so that the mirror's own stream refuses them.
+func sourceOf(roles *deliveryroles.Set, m *pb.Mirror) (*source.Stream, error) {
+	from, err := roles.Source(m.RoleArn, m.Source)
+	if err == nil {
+		from.MirrorID = m.Id
+	}
+	return from, redact.Public(err)
 }
 
 // follow is copier.Config.Propose. A tenant who owns the source must not get a longer retention that way.

@@ -46,7 +46,7 @@ func (in Change) check() (*pb.MirrorUpdate, *kinesis.Error) {
 	case u.PollMs != nil && (*u.PollMs < minPollMs || *u.PollMs > maxPollMs):
 		problem = "The poll interval must be 200 ms to 1 minute."
 	case u.GetShardRate() < -1:
-		problem = "The rate must be a number of bytes, 0 for the default, or -1 for no limit."
+		problem = "The rate must be bytes a second, 0 for the default, or -1 for no limit."
 	case max(len(u.AddTables), len(u.RemoveTables)) > metadata.MaxMirrorTables:
 		problem = fmt.Sprintf("A mirror copies at most %d lease tables.", metadata.MaxMirrorTables)
 	case slices.ContainsFunc(slices.Concat(u.AddTables, u.RemoveTables), func(t string) bool { return !tableName().MatchString(t) }):

@@ -85,7 +85,7 @@ func (m *mirror) listStreams(ctx context.Context, listing *streamListing) {
 		return
 	}
 	listing.attemptedAt = time.Now()
-	listing.err = m.noteError("cannot list the streams of a mirror's role", redact.Public(err), listing.err, beganMs)
+	listing.err = noteError(m.log, "cannot list the streams of a mirror's role", redact.Public(err), listing.err, beganMs)
 	if err != nil {
 		return
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -125,7 +126,7 @@ func (c *comparer) compare(ctx context.Context, v *metadata.Stream) {
 		next.Lacks, next.Unknown = findMissing(view, v, inventory)
 		next.Settings, next.UnassignedTables = compareSettings(view, v, inventory), c.unassignedTables(view, inventory)
 	}
-	next.Error = c.noteError("cannot compare a mirror's consumers with those of its source", err, previous.GetError(), beganMs)
+	next.Error = noteError(c.log, "cannot compare a mirror's consumers with those of its source", err, previous.GetError(), beganMs)
 	c.mu.Lock()
 	c.status.Inventory = next
 	c.mu.Unlock()
@@ -175,12 +176,12 @@ func (c *comparer) publicInventory(ctx context.Context, v *metadata.Stream) sour
 }
 
 // noteError returns the status's form of the error of an attempt, or nil. It logs an error that differs from the previous one.
-func (m *mirror) noteError(message string, err error, previous *pb.MirrorError, beganMs int64) *pb.MirrorError {
+func noteError(log *slog.Logger, message string, err error, previous *pb.MirrorError, beganMs int64) *pb.MirrorError {
 	if err == nil {
 		return nil
 	}
 	if err.Error() != previous.GetText() {
-		m.log.Warn(message, "error", foreign.ForOperator(source.Detail(err)))
+		log.Warn(message, "error", foreign.ForOperator(source.Detail(err)))
 	}
 	return &pb.MirrorError{Text: err.Error(), PublicText: redact.PublicText(err), SinceMs: cmp.Or(previous.GetSinceMs(), beganMs)}
 }

@@ -13,8 +13,6 @@ import (
 
 	"shardstream/admin/lag"
 	"shardstream/gateway/delivery/mirrors/redact"
-	"shardstream/gateway/delivery/outcall/source"
-	"shardstream/internal/foreign"
 	"shardstream/internal/ownstore/mirrorstate"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
@@ -97,22 +95,12 @@ func (t *table) keepCopying(ctx context.Context) {
 		t.mu.Lock()
 		proto.Merge(status, t.status.Tables[t.name])
 		t.mu.Unlock()
-		was := status.Error
-		status.Error = nil
 
 		err := t.copyOnce(ctx, beganMs, status)
 		if ctx.Err() != nil {
 			return
 		}
-		if err != nil {
-			status.Error = &pb.MirrorError{Text: err.Error(), PublicText: redact.PublicText(err), SinceMs: beganMs}
-			if was != nil {
-				status.Error.SinceMs = was.SinceMs
-			}
-			if was.GetText() != err.Error() {
-				t.log.Warn("cannot copy a mirror's table", "table", t.name, "error", foreign.ForOperator(source.Detail(err)))
-			}
-		}
+		status.Error = noteError(t.log.With("table", t.name), "cannot copy a mirror's table", err, status.Error, beganMs)
 		t.mu.Lock()
 		t.status.Tables[t.name] = status
 		t.mu.Unlock()

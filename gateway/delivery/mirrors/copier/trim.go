@@ -6,6 +6,7 @@ import (
 
 	"shardstream/gateway/delivery/mirrors/redact"
 	"shardstream/gateway/delivery/outcall/source"
+	"shardstream/gateway/kinesis"
 	"shardstream/stream"
 )
 
@@ -13,12 +14,12 @@ import (
 
 // isLastTrimmed reports whether a trim explains why a first page lacks the last copied record. A shard that ends before
 // that record was restored or recovered, even if it was trimmed afterwards.
-func (s *shard) isLastTrimmed(t source.Trim) bool {
+func (s *shard) isLastTrimmed(t kinesis.Trim) bool {
 	return s.last.ArrivalMs < t.BeforeMs && (!s.knowsLastOffset(t) || t.Offset >= s.last.Counter)
 }
 
 // knowsLastOffset reports whether the counter of the last copied record is its offset at the source plus one.
-func (s *shard) knowsLastOffset(t source.Trim) bool {
+func (s *shard) knowsLastOffset(t kinesis.Trim) bool {
 	return !t.Mirrored || s.last.Created == t.PromotedS
 }
 

@@ -3,7 +3,7 @@ package copier
 import (
 	"time"
 
-	"shardstream/gateway/delivery/outcall/source"
+	"shardstream/gateway/kinesis"
 	"shardstream/metadata"
 )
 
@@ -13,11 +13,11 @@ func (r *remote) trim(age time.Duration) {
 }
 
 // reportTrim returns what a Shardstream gateway adds to an iterator's page.
-func (r *remote) reportTrim(it iterator) source.Trim {
+func (r *remote) reportTrim(it iterator) kinesis.Trim {
 	if r.trimmedMs == 0 {
-		return source.Trim{}
+		return kinesis.Trim{}
 	}
-	t := source.Trim{BeforeMs: r.trimmedMs, AgeMs: r.nowMs() - r.trimmedMs, Offset: it.from.Counter}
+	t := kinesis.Trim{BeforeMs: r.trimmedMs, AgeMs: r.nowMs() - r.trimmedMs, Offset: it.from.Counter}
 	if t.Offset > 0 && !it.from.Behind {
 		t.Offset--
 	}

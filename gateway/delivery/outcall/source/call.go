@@ -1,5 +1,6 @@
 // Package source reads the stream and the lease tables that a mirror follows, through the public APIs of Kinesis
 // and DynamoDB. It has no call that changes anything, follows no redirect, and takes no address from a request (M9).
+// Its errors name nothing in this cluster, so a restricted caller may see them in a mirror's status (I31).
 package source
 
 import (
@@ -18,7 +19,9 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 
+	"shardstream/gateway/delivery/mirrors/redact"
 	"shardstream/gateway/delivery/outcall"
+	"shardstream/gateway/kinesis"
 	"shardstream/gateway/transport"
 	"shardstream/internal/dns"
 	"shardstream/internal/foreign"
@@ -34,11 +37,8 @@ const (
 	freeAnswer = 16 << 10
 )
 
-// trimsHeader asks a Shardstream source to report trims. See kinesis.TrimsHeader. Other sources ignore it.
-const trimsHeader, trimsCached, trimsLatest, trimsAlways = "X-Shardstream-Trims", "cached", "latest", "always"
-
-// mirrorHeader tells a Shardstream source which mirror calls. See kinesis.MirrorHeader. Other sources ignore it.
-const mirrorHeader, codeOwnMirror = "X-Shardstream-Mirror", "OwnMirrorException"
+// trimsCached is the value of kinesis.TrimsHeader that asks a Shardstream source for no more than its cached trims.
+const trimsCached = "cached"
 
 // ErrUnreachable is wrapped by the error of a call that got no complete response.
 var ErrUnreachable = errors.New("cannot reach the source")
@@ -78,6 +78,9 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Text }
 
+// PublicText marks the error as public for package redact.
+func (e *Error) PublicText() string { return e.Text }
+
 // refusalIn returns the source's refusal in err, or a zero Error.
 func refusalIn(err error) *Error {
 	e, _ := errors.AsType[*Error](err)
@@ -114,8 +117,8 @@ type request struct {
 	op, about string
 	in        map[string]any
 	reserve   Reserve // may be nil
-	trims     string  // the value of trimsHeader, or empty
-	mirror    string  // the value of mirrorHeader, or empty
+	trims     string  // the value of kinesis.TrimsHeader, or empty
+	mirror    string  // the value of kinesis.MirrorHeader, or empty
 }
 
 func (s *Server) call(ctx context.Context, r request, out any) error {
@@ -146,7 +149,7 @@ func (s *Server) callOnce(ctx context.Context, r request, parse func(body []byte
 	defer transport.PutBuffer(body)
 	switch {
 	case err != nil:
-		return fmt.Errorf("%w: %w", ErrUnreachable, outcall.Explain(err))
+		return redact.Public(fmt.Errorf("%w: %w", ErrUnreachable, outcall.Explain(err)))
 	case response.StatusCode != http.StatusOK:
 		return s.refusal(r, response, body)
 	}
@@ -169,10 +172,10 @@ func (s *Server) exchange(ctx context.Context, r request) (*http.Response, []byt
 	}
 	sent.Header = http.Header{"Content-Type": {r.contentType}, "X-Amz-Target": {r.target + r.op}}
 	if r.trims != "" {
-		sent.Header.Set(trimsHeader, r.trims) // signed, so that no proxy can drop it unnoticed
+		sent.Header.Set(kinesis.TrimsHeader, r.trims) // signed, so that no proxy can drop it unnoticed
 	}
 	if r.mirror != "" {
-		sent.Header.Set(mirrorHeader, r.mirror)
+		sent.Header.Set(kinesis.MirrorHeader, r.mirror)
 	}
 	if err := outcall.Sign(sent, in, s.Keys, r.service, s.Region); err != nil {
 		return nil, nil, err
@@ -209,7 +212,7 @@ func (s *Server) refusal(r request, response *http.Response, body []byte) error 
 	switch {
 	case e.Throttled:
 		e.Text = "the source throttles " + r.op + " for the " + r.about + ": other consumers may use up its limits"
-	case code == codeOwnMirror:
+	case code == kinesis.CodeOwnMirror:
 		e.Text = "the role's endpoint leads to this mirror itself: give the role an address that only the source has"
 	case code == "ResourceNotFoundException" && r.in["ShardId"] != nil: // AWS has one answer for both causes
 		e.Text = fmt.Sprintf("the source has no %s any more, or that stream lacks %s", r.about, r.in["ShardId"])

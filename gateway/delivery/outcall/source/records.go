@@ -9,6 +9,7 @@ import (
 
 	"github.com/segmentio/asm/base64"
 
+	"shardstream/gateway/kinesis"
 	"shardstream/internal/jsonscan"
 	"shardstream/stream"
 )
@@ -26,20 +27,7 @@ type Page struct {
 	Records  []Record
 	Next     string // empty at the end of a closed shard
 	BehindMs int64
-	Trim     Trim // zero unless the source is a trimmed Shardstream stream
-}
-
-// Trim says where a page of a trimmed stream begins.
-type Trim struct {
-	BeforeMs int64  // the stream is trimmed before this arrival time, by the source's clock
-	AgeMs    int64  // how long ago that time is
-	Offset   uint64 // at the source: of the first record, or of the next iterator if there is none
-	Skipped  bool   // the iterator has moved past deleted records
-	Mirrored bool   // the shard is a copy itself. Otherwise a record's counter is its offset plus one
-	// PromotedS is the second of creation in the numbers of a promoted shard's own records, or 0. Their counters follow from offsets.
-	PromotedS int64
-	Ordinal   uint64 // 1 plus the number of the shard's records before Offset; 0 if the source does not report it
-	LastCopy  string // the sequence number of the record before Offset, if a trim has ended with that copied record
+	Trim     kinesis.Trim // zero unless the source is a trimmed Shardstream stream
 }
 
 // Records calls GetRecords. It calls reserve before it reads a large answer.
@@ -50,12 +38,12 @@ func (s *Stream) Records(ctx context.Context, iterator string, limit int, reserv
 // RecordsWithLatestTrim is like Records, but the page also reports a trim that is too new for the source gateway's metadata cache.
 // Records guarantees that only if the iterator has skipped records.
 func (s *Stream) RecordsWithLatestTrim(ctx context.Context, iterator string, limit int, reserve Reserve) (Page, error) {
-	return s.read(ctx, iterator, limit, reserve, trimsLatest)
+	return s.read(ctx, iterator, limit, reserve, kinesis.TrimsLatest)
 }
 
 // NextRecord is like Records with a limit of 1, but a Shardstream source sets Trim.Ordinal even if it has no trim.
 func (s *Stream) NextRecord(ctx context.Context, iterator string) (Page, error) {
-	return s.read(ctx, iterator, 1, nil, trimsAlways)
+	return s.read(ctx, iterator, 1, nil, kinesis.TrimsAlways)
 }
 
 func (s *Stream) read(ctx context.Context, iterator string, limit int, reserve Reserve, trims string) (p Page, _ error) {

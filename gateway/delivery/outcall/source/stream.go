@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"shardstream/gateway/delivery/mirrors/redact"
+	"shardstream/gateway/kinesis"
 	"shardstream/internal/lazy"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -78,7 +80,7 @@ func (s *Stream) Describe(ctx context.Context) (Summary, error) {
 			RetentionPeriodHours, MaxRecordSizeInKiB uint32
 			StreamModeDetails                        struct{ StreamMode string }
 		}
-		ShardstreamSource *struct{ IsMirror, IsFenced, HasShardLimits bool }
+		ShardstreamSource *kinesis.SourceFacts
 	}
 	r := s.request("DescribeStreamSummary", map[string]any{})
 	err := s.call(ctx, r, &out)
@@ -89,7 +91,7 @@ func (s *Stream) Describe(ctx context.Context) (Summary, error) {
 	case d.StreamCreationTimestamp <= 0 || d.RetentionPeriodHours == 0:
 		return Summary{}, r.misfit()
 	case d.StreamStatus == "CREATING" || d.StreamStatus == "DELETING":
-		return Summary{}, fmt.Errorf("the source's stream %s is %s", s.Name, d.StreamStatus)
+		return Summary{}, redact.Public(fmt.Errorf("the source's stream %s is %s", s.Name, d.StreamStatus))
 	}
 	settings := &pb.FollowSource{
 		Mode: pb.StreamMode_STREAM_MODE_PROVISIONED, AutoDistribution: d.RecordDistributionStrategy == "AUTO",
@@ -127,7 +129,7 @@ func Find(shards []Shard, number uint32) Shard {
 // maxShards ends a listing that never does.
 const maxShards = 1 << 20
 
-var errLayout = errors.New("the source's sequence numbers or shard ids have another layout than those of AWS, so a mirror can't keep them")
+var errLayout = redact.Public(errors.New("the source's sequence numbers or shard ids have another layout than those of AWS, so a mirror can't keep them"))
 
 type listedShard struct {
 	ShardID, ParentShardID, AdjacentParentShardID string

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"shardstream/gateway/api/leases/dynamodb"
+	"shardstream/gateway/delivery/mirrors/redact"
 	"shardstream/gateway/delivery/outcall"
 	"shardstream/internal/leasestore"
 	pb "shardstream/proto/shardstream/v1"
@@ -67,7 +68,8 @@ func (s *Server) Items(ctx context.Context, table string) (items []*pb.Item, _ e
 		}
 		switch in["ExclusiveStartKey"], size = out.LastEvaluatedKey, size+1024; { // even empty pages reach the limit
 		case len(items) > leasestore.DefaultLimits.TableItems || size > maxTableBytes:
-			return nil, fmt.Errorf("the table is too large for a lease table: it has more than %d items or %d MiB", leasestore.DefaultLimits.TableItems, maxTableBytes>>20)
+			return nil, redact.Public(fmt.Errorf("the table is too large for a lease table: it has more than %d items or %d MiB",
+				leasestore.DefaultLimits.TableItems, maxTableBytes>>20))
 		case len(out.LastEvaluatedKey) == 0:
 			return items, nil
 		}

@@ -10,7 +10,6 @@ import (
 
 	"shardstream/gateway/api/operation"
 	"shardstream/gateway/delivery/channels/iceberg"
-	"shardstream/gateway/delivery/channels/rounds"
 	"shardstream/gateway/delivery/deliveryroles"
 	"shardstream/gateway/kinesis"
 	"shardstream/internal/columns"
@@ -106,7 +105,7 @@ func onTable(c *operation.Call, set *deliveryroles.Set, ch operation.Channel, t 
 	changed.Settings.Destination = &pb.ChannelSettings_Table{Table: t}
 	ctx, cancel := context.WithTimeout(c.Context(), c.Config.RequestTimeout/2)
 	defer cancel()
-	err = step(ctx, iceberg.Config{Channel: changed, Stream: ch.Source.Name, Catalog: rounds.CatalogOf(role, t)})
+	err = step(ctx, iceberg.Config{Channel: changed, Stream: ch.Source.Name, Catalog: role.Catalog(t)})
 	if errors.Is(err, context.DeadlineExceeded) {
 		return errors.New("the table's catalog has not responded in time")
 	}

@@ -93,8 +93,8 @@ func (s *Set) gainsOver(old *Set) map[string][]string {
 		if was.checkOwner && !r.checkOwner {
 			gains[arn] = append(gains[arn], "buckets of any owner")
 		}
-		if c, had := r.catalog, was.catalog; c.URL != "" && (c.URL != had.URL || c.reach() != had.reach() && had.reach() != anyWarehouse) {
-			gains[arn] = append(gains[arn], c.reach()+" of "+c.URL)
+		if c, had := r.catalog, was.catalog; c.URL != "" && (c.URL != had.URL || reach(c) != reach(had) && reach(had) != anyWarehouse) {
+			gains[arn] = append(gains[arn], reach(c)+" of "+c.URL)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.functions)) {
@@ -110,7 +110,7 @@ func (s *Set) gainsOver(old *Set) map[string][]string {
 
 const anyWarehouse = "any warehouse"
 
-func (c Catalog) reach() string {
+func reach(c Catalog) string {
 	switch {
 	case c.DefaultWarehouse:
 		return "the default warehouse"

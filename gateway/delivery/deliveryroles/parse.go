@@ -142,11 +142,11 @@ func (e entry) parse(ctx context.Context) (*Role, error) {
 		*address = plainURL(*address) // connect reports a wrong one
 	}
 	c := e.Catalog
-	catalog := Catalog{
+	r := &Role{place: e.Place, checkOwner: e.Endpoint == "aws"}
+	r.catalog = Catalog{
 		URL: c.URL, Token: c.Token, Credential: c.Credential, TokenURL: c.TokenURL, Scope: c.Scope,
 		SigningName: c.SigV4, SigningRegion: c.SigV4Region,
 	}
-	r := &Role{place: e.Place, checkOwner: e.Endpoint == "aws", catalog: catalog}
 	if err := e.decodeNodes(r); err != nil {
 		return nil, err
 	}
@@ -182,8 +182,8 @@ func (e entry) decodeNodes(r *Role) error {
 
 // ForAllRoles returns a set in which every role may use every bucket at an endpoint, with the usual
 // AWS credentials.
-func ForAllRoles(ctx context.Context, endpoint string, virtualHosts bool, catalog Catalog, schemas string) (*Set, error) {
-	r := &Role{buckets: []string{"*"}, catalog: catalog, checkOwner: endpoint == "aws"}
+func ForAllRoles(ctx context.Context, endpoint string, virtualHosts bool, c Catalog, schemas string) (*Set, error) {
+	r := &Role{buckets: []string{"*"}, catalog: c, checkOwner: endpoint == "aws"}
 	e := entry{Endpoint: endpoint, VirtualHosts: virtualHosts, AWSCredentials: true, flags: "--delivery-"}
 	return &Set{anyRole: r, schemas: schemas}, e.connect(ctx, r)
 }
@@ -196,18 +196,19 @@ const directoryPrefix = "file:///"
 // connect checks a role, and gives it the entry's server.
 func (e entry) connect(ctx context.Context, r *Role) error {
 	if e.onlyCalls(r) {
-		return e.checkOptionalKeys()
+		return e.checkKeys(false)
 	}
 	if err := e.checkEndpoint(); err != nil {
 		return err
 	}
-	if err := e.checkStoreKeys(r.catalog); err != nil {
+	isDirectory := strings.HasPrefix(e.Endpoint, directoryPrefix)
+	if err := e.checkKeys(!isDirectory || r.catalog.SigningName != ""); err != nil {
 		return err
 	}
 	if r.buckets == nil {
 		return missingValue(`list the allowed buckets, or give buckets: ["*"]`)
 	}
-	if err := r.catalog.check(); err != nil {
+	if err := checkCatalog(r.catalog); err != nil {
 		return err
 	}
 	if err := checkBucketPatterns(r.buckets); err != nil {
@@ -235,26 +236,13 @@ func (e entry) checkEndpoint() error {
 	return nil
 }
 
-// checkOptionalKeys checks the credentials of a role that may have none.
-func (e entry) checkOptionalKeys() error {
+// checkKeys checks the credentials of a role. Functions and a directory need none.
+func (e entry) checkKeys(needed bool) error {
 	hasKeys := e.AccessKey != ""
 	switch {
-	case hasKeys != (e.SecretKey != ""):
+	case hasKeys != (e.SecretKey != ""), needed && !hasKeys && !e.AWSCredentials:
 		return missingValue(wantKeys)
-	case hasKeys && e.AWSCredentials:
-		return errors.New(wantKeys)
-	}
-	return nil
-}
-
-// checkStoreKeys checks the credentials of a role with an endpoint. A directory needs them only for a catalog with SigV4.
-func (e entry) checkStoreKeys(catalog Catalog) error {
-	hasKeys := e.AccessKey != ""
-	needsKeys := !strings.HasPrefix(e.Endpoint, directoryPrefix) || catalog.SigningName != ""
-	switch {
-	case hasKeys != (e.SecretKey != ""), needsKeys && !hasKeys && !e.AWSCredentials:
-		return missingValue(wantKeys)
-	case needsKeys && hasKeys && e.AWSCredentials:
+	case hasKeys && e.AWSCredentials && (needed || e.Endpoint == ""):
 		return errors.New(wantKeys)
 	}
 	return nil
@@ -304,7 +292,7 @@ func (e entry) store() bucket.S3Config {
 // scopePart matches a service or a region in the scope of a signature.
 var scopePart = regexp.MustCompile(`^[a-z0-9-]*$`)
 
-func (c Catalog) check() error {
+func checkCatalog(c Catalog) error {
 	const wantURLs = "the catalog's URLs must be http://HOST:PORT[/PATH] or https://HOST:PORT[/PATH]"
 	switch {
 	case c == Catalog{}:

@@ -12,8 +12,7 @@ import (
 	"path"
 	"strings"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
-
+	"shardstream/gateway/delivery/channels/iceberg/catalog"
 	"shardstream/gateway/delivery/outcall/function"
 	"shardstream/internal/bucket"
 	"shardstream/internal/lazy"
@@ -49,21 +48,7 @@ type Role struct {
 }
 
 // Catalog is an Iceberg REST catalog.
-type Catalog struct {
-	URL       string
-	Token     string // a secret
-	Warehouse string
-	// Credential is CLIENT_ID:SECRET, with which the gateway gets its tokens by OAuth2.
-	Credential string
-	TokenURL   string
-	Scope      string
-	// DefaultWarehouse means that requests name no warehouse, so the catalog uses its default.
-	DefaultWarehouse bool
-	// SigningName is the service for which requests are signed with SigV4, such as s3tables or glue. If it
-	// is not empty, Role.Catalog also returns SigningRegion and Keys, which are the role's own.
-	SigningName, SigningRegion string
-	Keys                       aws.CredentialsProvider
-}
+type Catalog = catalog.Config
 
 // Directory returns a set in which each bucket of each role is a subdirectory of dir.
 func Directory(dir string) *Set { return OfServer(bucket.Directory(dir)) }

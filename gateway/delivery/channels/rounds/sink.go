@@ -7,10 +7,8 @@ import (
 
 	"shardstream/gateway/delivery/channels/delivery"
 	"shardstream/gateway/delivery/channels/iceberg"
-	"shardstream/gateway/delivery/channels/iceberg/catalog"
 	"shardstream/gateway/delivery/channels/keys"
 	"shardstream/gateway/delivery/channels/objects"
-	"shardstream/gateway/delivery/deliveryroles"
 	"shardstream/internal/bucket"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -37,20 +35,11 @@ func (r *runner) sink(m *metadata.View, v *metadata.Stream, c *pb.Channel) (_ de
 	if target == nil {
 		s, err := iceberg.New(iceberg.Config{
 			Channel: c, Stream: v.Name, DeadLetters: letters.Write, TestName: r.store.TestName(),
-			Catalog: CatalogOf(role, c.Settings.GetTable()),
+			Catalog: role.Catalog(c.Settings.GetTable()),
 			Bucket:  func(_ context.Context, name string) (bucket.Store, error) { return role.Bucket(name, "") },
 		})
 		return s, letters, err
 	}
 	store, err := role.Bucket(target.GetName(), target.GetOwner())
 	return objects.Sink{Keys: letters.Keys, Bucket: objects.Bucket{Store: store, Memory: &r.store}, DeadLetters: letters.Write}, letters, err
-}
-
-// CatalogOf returns the catalog through which a role writes to a table.
-func CatalogOf(role *deliveryroles.Role, t *pb.ChannelTable) catalog.Config {
-	c := role.Catalog(t)
-	return catalog.Config{
-		URL: c.URL, Warehouse: c.Warehouse, Token: c.Token, Credential: c.Credential, TokenURL: c.TokenURL, Scope: c.Scope,
-		SigningName: c.SigningName, SigningRegion: c.SigningRegion, Keys: c.Keys,
-	}
 }

@@ -40,6 +40,8 @@ type Config struct {
 	URL       string // without /v1
 	Warehouse string // empty: the catalog's default
 	Token     string // a bearer token; may be empty
+	// DefaultWarehouse means that channels do not choose the warehouse, although Warehouse is empty.
+	DefaultWarehouse bool
 	// Credential is CLIENT_ID:SECRET for OAuth2. It is used if Token is empty.
 	Credential string
 	TokenURL   string // default: URL/v1/oauth/tokens
@@ -78,21 +80,24 @@ func Connect(ctx context.Context, cfg Config, namespace, table string) (*Client,
 // call sends a GET if the request is nil, and a POST otherwise.
 func (c *Client) call(ctx context.Context, address string, request, answer any) (err error) {
 	var body []byte
+	method := http.MethodGet
 	if request != nil {
+		method = http.MethodPost
 		if body, err = json.Marshal(request); err != nil {
 			return err
 		}
 	}
 	for renewed := false; ; renewed = true {
-		r, err := newRequest(ctx, address, "application/json", body)
+		r, err := http.NewRequestWithContext(ctx, method, address, bytes.NewReader(body))
 		if err != nil {
-			return err
+			return errors.New("the catalog's URL is invalid") // err would show a password in the URL
 		}
+		r.Header.Set("Content-Type", "application/json")
 		secret, err := c.cfg.authorize(r, body)
 		if err != nil {
 			return err
 		}
-		err = send(r, "the catalog", secret, answer)
+		err = send(r, secret, answer)
 		// After a 403, the token may be older than a right that the operator has granted.
 		expired := isUnauthenticated(Status(err))
 		if c.cfg.usesOAuth() && (expired || Status(err) == http.StatusForbidden) {
@@ -104,21 +109,9 @@ func (c *Client) call(ctx context.Context, address string, request, answer any) 
 	}
 }
 
-func newRequest(ctx context.Context, address, contentType string, body []byte) (*http.Request, error) {
-	method := http.MethodPost
-	if body == nil {
-		method = http.MethodGet
-	}
-	r, err := http.NewRequestWithContext(ctx, method, address, bytes.NewReader(body))
-	if err != nil {
-		return nil, errors.New("the catalog's URL is invalid") // err would show a password in the URL
-	}
-	r.Header.Set("Content-Type", contentType)
-	return r, nil
-}
-
-// send makes one request. Its error names the server, and omits the secret.
-func send(r *http.Request, server, secret string, answer any) error {
+// send makes one request. Its error omits the secret.
+func send(r *http.Request, secret string, answer any) error {
+	const server = "the catalog"
 	response, err := client.Do(r)
 	if err != nil {
 		return adviseOnConnection(err)

@@ -75,13 +75,17 @@ func (b *s3Bucket) ListAfter(ctx context.Context, prefix, after string) (keys []
 	return keys, err
 }
 
-func (b *s3Bucket) ListPage(ctx context.Context, prefix, after string) (objects []Object, _ error) {
+func (b *s3Bucket) ListPage(ctx context.Context, prefix, after string) ([]Object, error) {
+	return b.list(ctx, prefix, after, PageSize)
+}
+
+func (b *s3Bucket) list(ctx context.Context, prefix, after string, limit int) (objects []Object, _ error) {
 	in := &s3.ListObjectsV2Input{Bucket: &b.name, Prefix: new(b.prefix + prefix), MaxKeys: new(int32(PageSize))}
 	if after != "" {
 		in.StartAfter = new(b.prefix + after)
 	}
 	// A server may return a short or empty page although it has more keys.
-	for pages := s3.NewListObjectsV2Paginator(b.client, in); pages.HasMorePages() && len(objects) < PageSize; {
+	for pages := s3.NewListObjectsV2Paginator(b.client, in); pages.HasMorePages() && len(objects) < limit; {
 		page, err := pages.NextPage(ctx)
 		if err != nil {
 			return nil, b.explain("list", prefix, err)
@@ -90,7 +94,7 @@ func (b *s3Bucket) ListPage(ctx context.Context, prefix, after string) (objects 
 			objects = append(objects, b.describe(o))
 		}
 	}
-	return objects[:min(len(objects), PageSize)], nil
+	return objects[:min(len(objects), limit)], nil
 }
 
 func (b *s3Bucket) describe(o types.Object) Object {

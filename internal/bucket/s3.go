@@ -128,17 +128,8 @@ func (b *s3Bucket) Put(ctx context.Context, key string, content []byte) error {
 	return b.explain("write", key, err)
 }
 
-func (b *s3Bucket) List(ctx context.Context, prefix string) (objects []Object, err error) {
-	for pages := s3.NewListObjectsV2Paginator(b.client, &s3.ListObjectsV2Input{Bucket: &b.name, Prefix: new(b.prefix + prefix)}); pages.HasMorePages(); {
-		page, err := pages.NextPage(ctx)
-		if err != nil {
-			return nil, b.explain("list", prefix, err)
-		}
-		for _, o := range page.Contents {
-			objects = append(objects, b.describe(o))
-		}
-	}
-	return objects, nil
+func (b *s3Bucket) List(ctx context.Context, prefix string) ([]Object, error) {
+	return b.list(ctx, prefix, "", math.MaxInt)
 }
 
 func (b *s3Bucket) Delete(ctx context.Context, key string) error {

@@ -97,25 +97,16 @@ func compile(jsonSchema, partitionColumn string, stored bool) (*Schema, error) {
 	return newSchema(root, partitionColumn), nil
 }
 
-// notJSON adds the place to an error of syntax, and names the usual mistakes.
+// notJSON adds the line and the column to a syntax error.
 func notJSON(text string, err error) error {
-	const space = " \t\r\n"
-	syntax, ok := errors.AsType[*json.SyntaxError](err)
-	if strings.Trim(text, space) == "" {
+	if strings.TrimSpace(text) == "" {
 		return errors.New("the schema is empty")
-	} else if !ok || syntax.Offset < 1 {
-		return fmt.Errorf("the schema is not JSON: %w", err)
 	}
-	before, wrong := text[:syntax.Offset-1], text[syntax.Offset-1]
-	lineOf := func(start string) int { return strings.Count(start, "\n") + 1 }
-	switch previous := strings.TrimRight(before, space); {
-	case strings.HasSuffix(previous, ",") && (wrong == '}' || wrong == ']'):
-		return fmt.Errorf("the schema is not JSON: remove the comma in line %d, before the closing %c", lineOf(previous), wrong)
-	case wrong == '/' || wrong == '#':
-		err = errors.New("JSON has no comments")
+	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok && syntax.Offset > 0 {
+		lines := strings.Split(text[:syntax.Offset-1], "\n")
+		err = fmt.Errorf("line %d, column %d: %w", len(lines), utf8.RuneCountInString(lines[len(lines)-1])+1, err)
 	}
-	column := utf8.RuneCountInString(before[strings.LastIndexByte(before, '\n')+1:]) + 1
-	return fmt.Errorf("the schema is not JSON: line %d, column %d: %w", lineOf(before), column, err)
+	return fmt.Errorf("the schema is not JSON: %w", err)
 }
 
 // number assigns ids level by level, as most catalogs do for a new table, and returns the last.

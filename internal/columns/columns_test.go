@@ -72,9 +72,9 @@ func TestMistakes(t *testing.T) {
 	}
 	for _, c := range [][2]string{
 		{`{`, "the schema is not JSON"},
-		{"{\r\n\"é\": {},\r\n}", "the schema is not JSON: remove the comma in line 2, before the closing }"},
+		{"{\r\n\"é\": {},\r\n}", "the schema is not JSON: line 3, column 1: invalid character"},
 		{"{\n\n  \"é\": 'a'\n}", "the schema is not JSON: line 3, column 8: invalid character"},
-		{"{\n// clicks\n}", "line 2, column 1: JSON has no comments"},
+		{"{\n// clicks\n}", "line 2, column 1: invalid character '/'"},
 		{"{\"a\": \"b\n\"}", "line 1, column 9: invalid character"},
 		{"", "the schema is empty"},
 		{`[]`, "the schema must be described by one JSON object"},

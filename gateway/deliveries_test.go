@@ -421,7 +421,7 @@ func TestRightsEndDuringALongPoll(t *testing.T) {
 		"deleted":      {key: "access-key: X, secret-key: s", code: "UnrecognizedClientException"},
 		"new secret":   {key: key + "2", code: "UnrecognizedClientException"},
 		"new token":    {key: key + ", session-token: t", code: "UnrecognizedClientException"},
-		"expired":      {key: key + ", expires: 2020-01-01T00:00:00Z", code: kinesis.ExpiredToken().Code},
+		"expired":      {key: key + ", expires: 2020-01-01T00:00:00Z", code: kinesis.CodeExpiredToken},
 		"other stream": {key: key + ", streams: [b]", code: kinesis.CodeAccessDenied},
 		"denied":       {key, `{"Statement":{"Effect":"Deny","Principal":"*","Action":"*","Resource":"*"}}`, kinesis.CodeAccessDenied},
 	} {

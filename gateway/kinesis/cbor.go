@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"math"
 	"unicode/utf8"
+
+	"github.com/x448/float16"
 )
 
 // These are CBOR's major types, shifted into place, followed by some complete initial bytes.
@@ -127,7 +129,7 @@ func (r *cborReader) simple(t *token, info byte, arg uint64) bool {
 	case cborNull & 0x1f, cborUndefined & 0x1f:
 		t.kind = tokenNull
 	case 25:
-		t.kind, t.num = tokenNumber, floatNumber(halfFloat(uint16(arg)))
+		t.kind, t.num = tokenNumber, floatNumber(float64(float16.Frombits(uint16(arg)).Float32()))
 	case 26:
 		t.kind, t.num = tokenNumber, floatNumber(float64(math.Float32frombits(uint32(arg))))
 	case 27:
@@ -229,19 +231,9 @@ func (r *cborReader) rest() bool { return r.i < len(r.b) }
 func integerNumber(negative bool, n uint64) number {
 	v := int64(min(n, limit-1))
 	if negative {
-		return number{floor: -1 - v, millis: saturatedMillis(-1 - v), nonzero: true}
+		return number{floor: -1 - v}
 	}
-	return number{floor: v, millis: saturatedMillis(v), nonzero: v != 0}
-}
-
-func saturatedMillis(n int64) int64 {
-	switch {
-	case n > math.MaxInt64/1000:
-		return math.MaxInt64
-	case n < math.MinInt64/1000:
-		return math.MinInt64
-	}
-	return n * 1000
+	return number{floor: v}
 }
 
 // bigNumber returns the big-endian number n in b, or -1-n if negative is set.
@@ -258,7 +250,7 @@ func bigNumber(negative bool, b []byte) number {
 }
 
 func floatNumber(f float64) number {
-	return number{floor: floorFloat(f), millis: floorFloat(f * 1000), double: true, nonzero: f != 0}
+	return number{floor: floorFloat(f), double: true, nonzero: f != 0}
 }
 
 func floorFloat(f float64) int64 {
@@ -271,26 +263,6 @@ func floorFloat(f float64) int64 {
 		return math.MinInt64
 	}
 	return int64(f)
-}
-
-func halfFloat(h uint16) float64 {
-	exponent, mantissa := int(h>>10&0x1f), float64(h&0x3ff)
-	var f float64
-	switch exponent {
-	case 0:
-		f = math.Ldexp(mantissa, -24)
-	case 31:
-		f = math.Inf(1)
-		if mantissa != 0 {
-			f = math.NaN()
-		}
-	default:
-		f = math.Ldexp(mantissa+1024, exponent-25)
-	}
-	if h>>15 == 1 {
-		return -f
-	}
-	return f
 }
 
 // appendCBORHead appends the head of a data item in its shortest form.

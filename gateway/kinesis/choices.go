@@ -42,114 +42,114 @@ const (
 // NoStreamAddress returns the error for a call with neither StreamName nor StreamARN. The
 // text is from the time when StreamName was required.
 func NoStreamAddress() *Error {
-	return newError(CodeValidation, "1 validation error detected: Value null at 'streamName' failed to satisfy constraint: Member must not be null")
+	return Errorf(CodeValidation, "1 validation error detected: Value null at 'streamName' failed to satisfy constraint: Member must not be null")
 }
 
 // NoStreamARN returns the error for a call without StreamARN, if the operation has no
 // StreamName.
 func NoStreamARN() *Error {
-	return newError(CodeValidation, "1 validation error detected: Value null at 'streamARN' failed to satisfy constraint: Member must not be null")
+	return Errorf(CodeValidation, "1 validation error detected: Value null at 'streamARN' failed to satisfy constraint: Member must not be null")
 }
 
 // ForeignARN returns the error for an ARN that does not parse as a Kinesis stream or consumer.
 func ForeignARN(arn string) *Error {
-	return newError(CodeInvalidArgument, "The ARN %s does not name a resource of this account and region.", arn)
+	return Errorf(CodeInvalidArgument, "The ARN %s does not name a resource of this account and region.", arn)
 }
 
 // ExpiredNextToken returns the error for a page token older than TokenLifetime.
 func ExpiredNextToken() *Error {
-	return newError(CodeExpiredNextToken, "The specified NextToken has expired.")
+	return Errorf(CodeExpiredNextToken, "The specified NextToken has expired.")
 }
 
 // InvalidNextToken returns the error for a page token that no gateway of this cluster
 // made.
-func InvalidNextToken() *Error { return newError(CodeInvalidArgument, "Invalid NextToken.") }
+func InvalidNextToken() *Error { return Errorf(CodeInvalidArgument, "Invalid NextToken.") }
 
 // IteratorOfEarlierStream returns the error for an iterator of a deleted stream whose name another
 // stream has now.
 func IteratorOfEarlierStream(name, account string) *Error {
-	return newError(CodeInvalidArgument, "The ShardIterator is invalid because it came from an earlier stream %s under account %s, which was deleted.", name, account)
+	return Errorf(CodeInvalidArgument, "The ShardIterator is invalid because it came from an earlier stream %s under account %s, which was deleted.", name, account)
 }
 
 // ReservedTag returns the error for a new tag whose key begins with "aws:".
 func ReservedTag(key string) *Error {
-	return newError(CodeInvalidArgument, "The tag key %s is invalid because the prefix aws: is reserved.", key)
+	return Errorf(CodeInvalidArgument, "The tag key %s is invalid because the prefix aws: is reserved.", key)
 }
 
 // FilterMemberRequired returns the error for a ShardFilter that lacks a member that its
 // type needs.
 func FilterMemberRequired(filterType, member string) *Error {
-	return newError(CodeInvalidArgument, "%s is a required parameter for ShardFilter type %s.", member, filterType)
+	return Errorf(CodeInvalidArgument, "%s is a required parameter for ShardFilter type %s.", member, filterType)
 }
 
 // FilterMemberNotExpected returns the error for a ShardFilter with a member that its type
 // does not allow.
 func FilterMemberNotExpected(filterType, member string) *Error {
-	return newError(CodeInvalidArgument, "%s is not expected for ShardFilter type %s.", member, filterType)
+	return Errorf(CodeInvalidArgument, "%s is not expected for ShardFilter type %s.", member, filterType)
 }
 
 // TooManyCreating returns the error for a CreateStream while too many streams are in
 // CREATING.
 func TooManyCreating(account string, limit int) *Error {
-	return newError(CodeLimitExceeded, "Limit of %d streams in CREATING state exceeded for account %s.", limit, account)
+	return Errorf(CodeLimitExceeded, "Limit of %d streams in CREATING state exceeded for account %s.", limit, account)
 }
 
 // TooManyOnDemand returns the error for more on-demand streams than the account may have.
 func TooManyOnDemand(account string, limit int) *Error {
-	return newError(CodeLimitExceeded, "Limit of %d on-demand streams exceeded for account %s.", limit, account)
+	return Errorf(CodeLimitExceeded, "Limit of %d on-demand streams exceeded for account %s.", limit, account)
 }
 
 // TooManyModeUpdates returns the error for a third UpdateStreamMode in 24 hours.
 func TooManyModeUpdates(name, account string) *Error {
-	return newError(CodeLimitExceeded, "Stream %s under account %s can switch its mode only 2 times in 24 hours.", name, account)
+	return Errorf(CodeLimitExceeded, "Stream %s under account %s can switch its mode only 2 times in 24 hours.", name, account)
 }
 
 // TooManyShardCountUpdates returns the error for an eleventh UpdateShardCount in 24
 // hours.
 func TooManyShardCountUpdates(name, account string) *Error {
-	return newError(CodeLimitExceeded, "Stream %s under account %s can be scaled only 10 times in 24 hours.", name, account)
+	return Errorf(CodeLimitExceeded, "Stream %s under account %s can be scaled only 10 times in 24 hours.", name, account)
 }
 
 // ShardNotDivisible returns the error for an UpdateShardCount that would split a shard
 // with too few hash keys.
 func ShardNotDivisible(shard, name, account string) *Error {
-	return newError(CodeInvalidArgument, "Shard %s in stream %s under account %s has too few hash keys to be split.", shard, name, account)
+	return Errorf(CodeInvalidArgument, "Shard %s in stream %s under account %s has too few hash keys to be split.", shard, name, account)
 }
 
 // TooManyEncryptionChanges returns the error for a 26th start or stop of encryption in 24
 // hours.
 func TooManyEncryptionChanges(name, account string) *Error {
-	return newError(CodeLimitExceeded, "Stream %s under account %s can start or stop encryption only 25 times in 24 hours.", name, account)
+	return Errorf(CodeLimitExceeded, "Stream %s under account %s can start or stop encryption only 25 times in 24 hours.", name, account)
 }
 
 // TooManyConsumers returns the error for a RegisterStreamConsumer above the stream's
 // limit.
 func TooManyConsumers(name, account string, limit int) *Error {
-	return newError(CodeLimitExceeded, "Limit of %d consumers exceeded for stream %s under account %s.", limit, name, account)
+	return Errorf(CodeLimitExceeded, "Limit of %d consumers exceeded for stream %s under account %s.", limit, name, account)
 }
 
 // TooManyCreatingConsumers returns the error for a RegisterStreamConsumer while too many
 // consumers are in CREATING.
 func TooManyCreatingConsumers(name, account string, limit int) *Error {
-	return newError(CodeLimitExceeded, "Limit of %d consumers in CREATING state exceeded for stream %s under account %s.", limit, name, account)
+	return Errorf(CodeLimitExceeded, "Limit of %d consumers in CREATING state exceeded for stream %s under account %s.", limit, name, account)
 }
 
 // NoConsumerAddress returns the error for a call that has neither ConsumerARN nor both
 // StreamARN and ConsumerName.
 func NoConsumerAddress() *Error {
-	return newError(CodeInvalidArgument, "Either ConsumerARN or both StreamARN and ConsumerName should be provided.")
+	return Errorf(CodeInvalidArgument, "Either ConsumerARN or both StreamARN and ConsumerName should be provided.")
 }
 
 // ConsumerAddressConflict returns the error for a ConsumerARN that does not match the
 // StreamARN and ConsumerName of the same call.
 func ConsumerAddressConflict(arn string) *Error {
-	return newError(CodeInvalidArgument, "ConsumerARN %s does not match the given StreamARN and ConsumerName.", arn)
+	return Errorf(CodeInvalidArgument, "ConsumerARN %s does not match the given StreamARN and ConsumerName.", arn)
 }
 
 // SubscribeRateExceeded returns the error for more than one SubscribeToShard a second by a
 // consumer for the same shard.
 func SubscribeRateExceeded(consumer, shard, name, account string) *Error {
-	return newError(CodeLimitExceeded, "Rate exceeded for consumer %s of shard %s in stream %s under account %s.", consumer, shard, name, account)
+	return Errorf(CodeLimitExceeded, "Rate exceeded for consumer %s of shard %s in stream %s under account %s.", consumer, shard, name, account)
 }
 
 // TooManySubscriptions returns the error of a gateway that has reached its limit of subscriptions, or an access key's share of it.
@@ -163,12 +163,12 @@ func TooManySubscriptions(limit int64) *Error {
 // WarmThroughputRefused returns the error for warm throughput on a stream that cannot have
 // it.
 func WarmThroughputRefused(name, account string) *Error {
-	return newError(CodeValidation, "Warm throughput is not available for stream %s under account %s.", name, account)
+	return Errorf(CodeValidation, "Warm throughput is not available for stream %s under account %s.", name, account)
 }
 
 // WarmThroughputTooHigh returns the error for more warm throughput than a stream can have.
 func WarmThroughputTooHigh(mibps, limit uint32) *Error {
-	return newError(CodeValidation, "Warm throughput of %d MiB/s exceeds the maximum of %d MiB/s.", mibps, limit)
+	return Errorf(CodeValidation, "Warm throughput of %d MiB/s exceeds the maximum of %d MiB/s.", mibps, limit)
 }
 
 // RecordTooLarge returns the error for a record whose data exceeds the stream's maximum. index
@@ -190,17 +190,17 @@ const MaxRequestSize = 10 << 20
 // RequestTooLarge returns the error for a PutRecords above MaxRequestSize. It is AWS's text
 // for the previous limit, with the current number.
 func RequestTooLarge() *Error {
-	return newError(CodeInvalidArgument, "Records size exceeds 10 MB limit")
+	return Errorf(CodeInvalidArgument, "Records size exceeds 10 MB limit")
 }
 
 // EncryptionTypeRefused returns the error for starting or stopping encryption with a type other than
 // KMS.
 func EncryptionTypeRefused(encryptionType string) *Error {
-	return newError(CodeInvalidArgument, "EncryptionType %s is not valid for this operation.", encryptionType)
+	return Errorf(CodeInvalidArgument, "EncryptionType %s is not valid for this operation.", encryptionType)
 }
 
 // KMS returns the error for a refusal by the key service. code is a CodeKMS constant.
-func KMS(code, message string) *Error { return newError(code, "%s", message) }
+func KMS(code, message string) *Error { return Errorf(code, "%s", message) }
 
 // MaxPolicySize is the largest size of a resource policy in bytes.
 const MaxPolicySize = 20 << 10
@@ -212,5 +212,5 @@ func PolicyTooLarge(size int) *Error {
 
 // InvalidPolicy returns the error for an invalid resource policy.
 func InvalidPolicy(why string) *Error {
-	return newError(CodeInvalidArgument, "The resource policy is not valid: %s.", why)
+	return Errorf(CodeInvalidArgument, "The resource policy is not valid: %s.", why)
 }

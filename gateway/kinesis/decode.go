@@ -48,9 +48,9 @@ type token struct {
 // number holds a number in the forms that the API needs. Values out of range saturate.
 type number struct {
 	floor   int64 // the number, rounded down
-	millis  int64 // 1000 times the number, rounded down
+	millis  int64 // 1000 times the number, rounded down; only in JSON
 	double  bool  // the number is a CBOR float, or has a fraction or an exponent in JSON
-	nonzero bool
+	nonzero bool  // matters only for a double
 }
 
 // reader reads a body token by token. If the body is malformed, its methods return false
@@ -146,11 +146,6 @@ func hasElement(r reader, t *token) bool {
 	return more
 }
 
-const (
-	foundList = "Start of list found where not expected"
-	foundMap  = "Start of structure or map found where not expected."
-)
-
 // class returns the Java class that AWS's errors name for the type of a scalar.
 func (t *token) class() string {
 	switch t.kind {
@@ -176,6 +171,12 @@ func decodeValue(s *shape, r reader, t *token, v reflect.Value) *Error {
 		v.Set(reflect.New(v.Type().Elem()))
 		v = v.Elem()
 	}
+	if t.kind == tokenList && s.kind != kindList {
+		return typeError("Start of list found where not expected")
+	}
+	if t.kind == tokenMap && s.kind != kindMap && s.kind != kindStructure {
+		return typeError("Start of structure or map found where not expected.")
+	}
 	switch s.kind {
 	case kindList:
 		return decodeList(s, r, t, v)
@@ -183,14 +184,6 @@ func decodeValue(s *shape, r reader, t *token, v reflect.Value) *Error {
 		return decodeMap(s, r, t, v)
 	case kindStructure:
 		return decodeStructure(s, r, t, v)
-	}
-	switch t.kind {
-	case tokenList:
-		return typeError(foundList)
-	case tokenMap:
-		return typeError(foundMap)
-	}
-	switch s.kind {
 	case kindBlob:
 		data, err := t.blob(r)
 		v.SetBytes(data)
@@ -238,11 +231,7 @@ func decodeElement(s *shape, r reader, v reflect.Value) (null bool, err *Error) 
 }
 
 func decodeStructure(s *shape, r reader, t *token, v reflect.Value) *Error {
-	switch t.kind {
-	case tokenMap:
-	case tokenList:
-		return typeError(foundList)
-	default:
+	if t.kind != tokenMap {
 		return typeError("Expected null")
 	}
 	for hasElement(r, t) {
@@ -264,11 +253,7 @@ func decodeStructure(s *shape, r reader, t *token, v reflect.Value) *Error {
 }
 
 func decodeList(s *shape, r reader, t *token, v reflect.Value) *Error {
-	switch t.kind {
-	case tokenList:
-	case tokenMap:
-		return typeError(foundMap)
-	default:
+	if t.kind != tokenList {
 		return typeError("Expected list or null")
 	}
 	// Do not preallocate, because a CBOR body can declare any length.
@@ -290,11 +275,7 @@ func decodeList(s *shape, r reader, t *token, v reflect.Value) *Error {
 }
 
 func decodeMap(s *shape, r reader, t *token, v reflect.Value) *Error {
-	switch t.kind {
-	case tokenMap:
-	case tokenList:
-		return typeError(foundList)
-	default:
+	if t.kind != tokenMap {
 		return typeError("Expected map or null")
 	}
 	m := map[string]string{}

@@ -284,19 +284,6 @@ func floorRat(r *big.Rat) int64 {
 	return math.MaxInt64
 }
 
-func TestHalfFloats(t *testing.T) {
-	for text, want := range map[uint16]float64{
-		0: 0, 0x3c00: 1, 0xc000: -2, 0x7bff: 65504, 0x0001: 5.960464477539063e-8, 0x0400: 0.00006103515625, 0x7c00: math.Inf(1), 0xfc00: math.Inf(-1),
-	} {
-		if got := halfFloat(text); got != want {
-			t.Errorf("%04x: got %v, want %v", text, got, want)
-		}
-	}
-	if got := halfFloat(0x7e00); got == got {
-		t.Errorf("NaN is %v", got)
-	}
-}
-
 func TestOps(t *testing.T) {
 	if n := len(Ops()); n != 57 {
 		t.Errorf("%d operations", n)

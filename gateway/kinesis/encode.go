@@ -9,10 +9,28 @@ import (
 	"unicode/utf8"
 )
 
-// omitted reports whether an answer leaves out the member because it has no value. A required list,
-// map or blob is never left out, but encoded as empty.
-func (m *member) omitted(v reflect.Value) bool {
-	return absent(v) && (!m.required || v.Kind() == reflect.Pointer)
+// entry is a member of a structure, or an element of a map.
+type entry struct {
+	name  string
+	shape *shape
+	value reflect.Value
+}
+
+// entriesOf returns what a response has of a structure or a map. It leaves out the members without a value,
+// except for a required list, map or blob, which is encoded as empty.
+func entriesOf(s *shape, v reflect.Value) (entries []entry) {
+	if s.kind == kindMap {
+		m := v.Interface().(map[string]string)
+		for _, key := range slices.Sorted(maps.Keys(m)) {
+			entries = append(entries, entry{key, s.elem, reflect.ValueOf(m[key])})
+		}
+	}
+	for _, m := range s.members {
+		if field := v.Field(m.field); !absent(field) || m.required && field.Kind() != reflect.Pointer {
+			entries = append(entries, entry{m.name, m.shape, field})
+		}
+	}
+	return entries
 }
 
 func appendJSONValue(dst []byte, s *shape, v reflect.Value) []byte {
@@ -37,31 +55,13 @@ func appendJSONValue(dst []byte, s *shape, v reflect.Value) []byte {
 			dst = appendJSONValue(dst, s.elem, v.Index(i))
 		}
 		return append(dst, ']')
-	case kindMap:
-		m := v.Interface().(map[string]string)
+	case kindMap, kindStructure:
 		dst = append(dst, '{')
-		for i, k := range slices.Sorted(maps.Keys(m)) {
+		for i, e := range entriesOf(s, v) {
 			if i > 0 {
 				dst = append(dst, ',')
 			}
-			dst = appendJSONString(append(appendJSONString(dst, k), ':'), m[k])
-		}
-		return append(dst, '}')
-	case kindStructure:
-		dst = append(dst, '{')
-		comma := false
-		for i := range s.members {
-			m := &s.members[i]
-			field := v.Field(m.field)
-			if m.omitted(field) {
-				continue
-			}
-			if comma {
-				dst = append(dst, ',')
-			}
-			comma = true
-			dst = append(append(append(dst, '"'), m.name...), `":`...)
-			dst = appendJSONValue(dst, m.shape, field)
+			dst = appendJSONValue(append(appendJSONString(dst, e.name), ':'), e.shape, e.value)
 		}
 		return append(dst, '}')
 	}
@@ -87,26 +87,11 @@ func appendCBORValue(dst []byte, s *shape, v reflect.Value) []byte {
 			dst = appendCBORValue(dst, s.elem, v.Index(i))
 		}
 		return dst
-	case kindMap:
-		m := v.Interface().(map[string]string)
-		dst = appendCBORHead(dst, cborMap, uint64(len(m)))
-		for _, k := range slices.Sorted(maps.Keys(m)) {
-			dst = appendCBORString(appendCBORString(dst, k), m[k])
-		}
-		return dst
-	case kindStructure:
-		n := 0
-		for i := range s.members {
-			if !s.members[i].omitted(v.Field(s.members[i].field)) {
-				n++
-			}
-		}
-		dst = appendCBORHead(dst, cborMap, uint64(n))
-		for i := range s.members {
-			m := &s.members[i]
-			if field := v.Field(m.field); !m.omitted(field) {
-				dst = appendCBORValue(appendCBORString(dst, m.name), m.shape, field)
-			}
+	case kindMap, kindStructure:
+		entries := entriesOf(s, v)
+		dst = appendCBORHead(dst, cborMap, uint64(len(entries)))
+		for _, e := range entries {
+			dst = appendCBORValue(appendCBORString(dst, e.name), e.shape, e.value)
 		}
 		return dst
 	}

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// This file has AWS's error texts. They name an account by its 12 digits, a stream by its name (even
-// if the request has its ARN), and a shard by its full id. choices.go has the texts that we had to
-// guess.
+// This file has the error texts of AWS that several operations share. An operation's other texts are where it
+// returns them. They name an account by its 12 digits, a stream by its name (even if the request has its ARN),
+// and a shard by its full id. choices.go has the texts that we had to guess.
 
 const (
 	CodeAccessDenied                  = "AccessDeniedException"
@@ -41,12 +41,9 @@ const (
 	CodeValidation                    = "ValidationException"
 )
 
-func newError(code, format string, args ...any) *Error {
-	message := format
-	if len(args) > 0 {
-		message = fmt.Sprintf(format, args...)
-	}
-	return &Error{Status: 400, Code: code, Message: message}
+// Errorf returns an error with the status 400.
+func Errorf(code, format string, args ...any) *Error {
+	return &Error{Status: 400, Code: code, Message: fmt.Sprintf(format, args...)}
 }
 
 // maxShown limits how many bytes of a value an error quotes.
@@ -91,161 +88,84 @@ func InternalFailure() *Error { return &Error{Status: 500, Code: CodeInternalFai
 // ServiceUnavailable returns the error for a gateway that cannot serve now. SDKs retry.
 func ServiceUnavailable() *Error { return &Error{Status: 503, Code: CodeServiceUnavailable} }
 
-func InvalidArgument(message string) *Error { return newError(CodeInvalidArgument, "%s", message) }
+func InvalidArgument(message string) *Error { return Errorf(CodeInvalidArgument, "%s", message) }
 
-func Validation(message string) *Error { return newError(CodeValidation, "%s", message) }
+func Validation(message string) *Error { return Errorf(CodeValidation, "%s", message) }
 
-func Limit(message string) *Error { return newError(CodeLimitExceeded, "%s", message) }
-
-// queryAuthKeys are the parameters of a signature in the query. All are required.
-var queryAuthKeys = [...]string{"X-Amz-Algorithm", "X-Amz-Credential", "X-Amz-Signature", "X-Amz-SignedHeaders", "X-Amz-Date"}
-
-// MissingAuthenticationToken returns the error for a request without a signature.
-func MissingAuthenticationToken() *Error {
-	return newError(CodeMissingAuthenticationToken, "Missing Authentication Token")
-}
-
-// DoubleAuthentication returns the error for a request with a signature in the header and
-// another in the query.
-func DoubleAuthentication() *Error {
-	return newError(CodeInvalidSignature, "Found both 'X-Amz-Algorithm' as a query-string param and 'Authorization' as HTTP header.")
-}
-
-// HeaderParts has true for each part of a signature that the request's headers contain.
-type HeaderParts struct{ Credential, Signature, SignedHeaders, Date bool }
-
-// IncompleteHeader returns the error for an Authorization header that lacks parts.
-func IncompleteHeader(p HeaderParts, header string) *Error {
-	var b strings.Builder
-	for _, part := range []struct {
-		name string
-		ok   bool
-	}{{"Credential", p.Credential}, {"Signature", p.Signature}, {"SignedHeaders", p.SignedHeaders}} {
-		if !part.ok {
-			b.WriteString("Authorization header requires '" + part.name + "' parameter. ")
-		}
-	}
-	if !p.Date {
-		b.WriteString("Authorization header requires existence of either a 'X-Amz-Date' or a 'Date' header. ")
-	}
-	b.WriteString("Authorization=" + header)
-	return newError(CodeIncompleteSignature, "%s", b.String())
-}
-
-// IncompleteQuery returns the error for a signature in the query that lacks parts. has
-// reports whether a parameter has a value.
-func IncompleteQuery(has func(name string) bool) *Error {
-	var b strings.Builder
-	for _, name := range queryAuthKeys {
-		if !has(name) {
-			b.WriteString("AWS query-string parameters must include '" + name + "'. ")
-		}
-	}
-	b.WriteString("Re-examine the query-string parameters.")
-	return newError(CodeIncompleteSignature, "%s", b.String())
-}
+func Limit(message string) *Error { return Errorf(CodeLimitExceeded, "%s", message) }
 
 // UnrecognizedClient returns the error for an unknown access key or a wrong session token.
 func UnrecognizedClient() *Error {
-	return newError(CodeUnrecognizedClient, "The security token included in the request is invalid.")
-}
-
-// ExpiredToken returns the error for an expired session token.
-func ExpiredToken() *Error {
-	return newError(CodeExpiredToken, "The security token included in the request is expired")
-}
-
-// ClockSkew is the largest allowed difference between a request's time and the gateway's.
-const ClockSkew = 5 * time.Minute
-
-const signatureTime = "20060102T150405Z"
-
-// SignatureExpired returns the error for a request whose time is more than life ago.
-func SignatureExpired(request, now time.Time, life time.Duration) *Error {
-	request, now = request.UTC(), now.UTC()
-	count, unit := life/time.Minute, "min"
-	if life%time.Minute != 0 {
-		count, unit = life/time.Second, "sec"
-	}
-	return newError(CodeInvalidSignature, "Signature expired: %s is now earlier than %s (%s - %d %s.)",
-		request.Format(signatureTime), now.Add(-life).Format(signatureTime), now.Format(signatureTime), count, unit)
-}
-
-// SignatureNotYetCurrent returns the error for a request whose time is more than
-// ClockSkew in the future.
-func SignatureNotYetCurrent(request, now time.Time) *Error {
-	request, now = request.UTC(), now.UTC()
-	return newError(CodeInvalidSignature, "Signature not yet current: %s is still later than %s (%s + 5 min.)",
-		request.Format(signatureTime), now.Add(ClockSkew).Format(signatureTime), now.Format(signatureTime))
+	return Errorf(CodeUnrecognizedClient, "The security token included in the request is invalid.")
 }
 
 // SignatureMismatch returns the error for a wrong signature.
 func SignatureMismatch() *Error {
-	return newError(CodeInvalidSignature, "The request signature we calculated does not match the signature you provided. Check your AWS Secret Access Key and signing method. Consult the service documentation for details.")
+	return Errorf(CodeInvalidSignature, "The request signature we calculated does not match the signature you provided. Check your AWS Secret Access Key and signing method. Consult the service documentation for details.")
 }
 
 // StreamNotFound returns the error for a stream that does not exist. Puts to a stream in
 // CREATING get it too.
 func StreamNotFound(name, account string) *Error {
-	return newError(CodeResourceNotFound, "Stream %s under account %s not found.", name, account)
+	return Errorf(CodeResourceNotFound, "Stream %s under account %s not found.", name, account)
 }
 
 // StreamState returns the error for a stream that is not ACTIVE as the call requires.
 func StreamState(name, account, state string) *Error {
-	return newError(CodeResourceInUse, "Stream %s under account %s not ACTIVE, instead in state %s", name, account, state)
+	return Errorf(CodeResourceInUse, "Stream %s under account %s not ACTIVE, instead in state %s", name, account, state)
 }
 
 // StreamExists returns the error for a CreateStream whose name is in use.
 func StreamExists(name, account string) *Error {
-	return newError(CodeResourceInUse, "Stream %s under account %s already exists.", name, account)
+	return Errorf(CodeResourceInUse, "Stream %s under account %s already exists.", name, account)
 }
 
 // ShardLimitExceeded returns the error for a request that exceeds the account's limit of
 // shards.
 func ShardLimitExceeded(account, region string, current, limit, additional int) *Error {
-	return newError(CodeLimitExceeded, "This request would exceed the shard limit for the account %s in %s. Current shard count for the account: %d. Limit: %d. Number of additional shards that would have resulted from this request: %d. Refer to the AWS Service Limits page (http://docs.aws.amazon.com/general/latest/gr/aws_service_limits.html) for current limits and how to request higher limits.",
+	return Errorf(CodeLimitExceeded, "This request would exceed the shard limit for the account %s in %s. Current shard count for the account: %d. Limit: %d. Number of additional shards that would have resulted from this request: %d. Refer to the AWS Service Limits page (http://docs.aws.amazon.com/general/latest/gr/aws_service_limits.html) for current limits and how to request higher limits.",
 		account, region, current, limit, additional)
 }
 
 // ShardCountNotExpected returns the error for a CreateStream of an on-demand stream with
 // a shard count.
 func ShardCountNotExpected() *Error {
-	return newError(CodeInvalidArgument, "ShardCount cannot be set while creating stream in On-Demand StreamMode")
+	return Errorf(CodeInvalidArgument, "ShardCount cannot be set while creating stream in On-Demand StreamMode")
 }
 
 // ShardCountRequired returns the error for a CreateStream of a provisioned stream without
 // a shard count.
 func ShardCountRequired() *Error {
-	return newError(CodeInvalidArgument, "ShardCount is a required field for StreamMode=PROVISIONED")
+	return Errorf(CodeInvalidArgument, "ShardCount is a required field for StreamMode=PROVISIONED")
 }
 
 // StreamHasConsumers returns the error for a DeleteStream of a stream with consumers,
 // without EnforceConsumerDeletion.
 func StreamHasConsumers(name, account string) *Error {
-	return newError(CodeResourceInUse, "DeleteStream can\u2019t delete %s:%s because there are consumers associated with this data stream. To delete %s anyway, set the EnforceConsumerDeletion parameter to true to force the deletion of all the consumers that are associated with it.",
+	return Errorf(CodeResourceInUse, "DeleteStream can\u2019t delete %s:%s because there are consumers associated with this data stream. To delete %s anyway, set the EnforceConsumerDeletion parameter to true to force the deletion of all the consumers that are associated with it.",
 		account, name, name)
 }
 
 // StreamIsProtected returns the error for a deletion of a protected stream, or for a shorter retention period.
 // AWS has no such protection.
 func StreamIsProtected(name, account string) *Error {
-	return newError(CodeResourceInUse, "Stream %s under account %s is protected from deletion. An operator can remove the protection with: shardstream stream unprotect %s",
+	return Errorf(CodeResourceInUse, "Stream %s under account %s is protected from deletion. An operator can remove the protection with: shardstream stream unprotect %s",
 		name, account, name)
 }
 
 // OnDemandStream returns the error for a reshard of an on-demand stream.
 func OnDemandStream(name, account string) *Error {
-	return newError(CodeValidation, "Request is invalid. Stream %s under account %s is in On-Demand mode.", name, account)
+	return Errorf(CodeValidation, "Request is invalid. Stream %s under account %s is in On-Demand mode.", name, account)
 }
 
 // StreamRateExceeded returns the error for too many control calls for one stream.
 func StreamRateExceeded(name, account string) *Error {
-	return newError(CodeLimitExceeded, "Rate exceeded for stream %s under account %s.", name, account)
+	return Errorf(CodeLimitExceeded, "Rate exceeded for stream %s under account %s.", name, account)
 }
 
 // AccountRateExceeded returns the error for too many control calls of an account.
 func AccountRateExceeded(account string) *Error {
-	return newError(CodeLimitExceeded, "Rate exceeded for account %s.", account)
+	return Errorf(CodeLimitExceeded, "Rate exceeded for account %s.", account)
 }
 
 // AWS's retention errors omit "Stream" from the names of the two operations.
@@ -258,86 +178,81 @@ const (
 
 // RetentionTooShort returns the error for a period below the minimum.
 func RetentionTooShort(hours int32) *Error {
-	return newError(CodeInvalidArgument, "Minimum allowed retention period is %d hours. Requested retention period (%d hours) is too short.", MinRetentionHours, hours)
+	return Errorf(CodeInvalidArgument, "Minimum allowed retention period is %d hours. Requested retention period (%d hours) is too short.", MinRetentionHours, hours)
 }
 
 // RetentionTooLong returns the error for a period above the maximum.
 func RetentionTooLong(hours int32) *Error {
-	return newError(CodeInvalidArgument, "Maximum allowed retention period is %d hours. Requested retention period (%d hours) is too long.", MaxRetentionHours, hours)
+	return Errorf(CodeInvalidArgument, "Maximum allowed retention period is %d hours. Requested retention period (%d hours) is too long.", MaxRetentionHours, hours)
 }
 
 // RetentionBelowCurrent returns the error for an increase to less than the current
 // period.
 func RetentionBelowCurrent(name string, hours, current int32) *Error {
-	return newError(CodeInvalidArgument, "Requested retention period (%d hours) for stream %s can not be shorter than existing retention period (%d hours). Use DecreaseRetentionPeriod API.", hours, name, current)
+	return Errorf(CodeInvalidArgument, "Requested retention period (%d hours) for stream %s can not be shorter than existing retention period (%d hours). Use DecreaseRetentionPeriod API.", hours, name, current)
 }
 
 // RetentionAboveCurrent returns the error for a decrease to more than the current
 // period.
 func RetentionAboveCurrent(name string, hours, current int32) *Error {
-	return newError(CodeInvalidArgument, "Requested retention period (%d hours) for stream %s can not be longer than existing retention period (%d hours). Use IncreaseRetentionPeriod API.", hours, name, current)
+	return Errorf(CodeInvalidArgument, "Requested retention period (%d hours) for stream %s can not be longer than existing retention period (%d hours). Use IncreaseRetentionPeriod API.", hours, name, current)
 }
 
 // ShardNotFound returns the error for an invalid shard id, or for a reshard of a shard that does not
 // exist. An invalid id appears as sent, and a valid id in its full form.
 func ShardNotFound(id, name, account string) *Error {
-	return newError(CodeResourceNotFound, "Could not find shard %s in stream %s under account %s.", id, name, account)
+	return Errorf(CodeResourceNotFound, "Could not find shard %s in stream %s under account %s.", id, name, account)
 }
 
 // ShardDoesNotExist returns the error for a read from a shard or stream that does not
 // exist.
 func ShardDoesNotExist(shard, name, account string) *Error {
-	return newError(CodeResourceNotFound, "Shard %s in stream %s under account %s does not exist", shard, name, account)
+	return Errorf(CodeResourceNotFound, "Shard %s in stream %s under account %s does not exist", shard, name, account)
 }
 
 // NoTokenNorStream returns the error for a ListShards with neither a NextToken nor a
 // stream.
 func NoTokenNorStream() *Error {
-	return newError(CodeInvalidArgument, "Either NextToken or StreamName should be provided.")
-}
-
-// StreamAddressConflict returns the error for a request that names one stream, and has the ARN of another.
-func StreamAddressConflict(name, inferred string) *Error {
-	return newError(CodeInvalidArgument, "Input stream name %s doesn't match the inferred name in stream arn %s", name, inferred)
+	return Errorf(CodeInvalidArgument, "Either NextToken or StreamName should be provided.")
 }
 
 // StreamCreatedAtNotFound returns the error for a StreamCreationTimestamp that is not the stream's.
 func StreamCreatedAtNotFound(name, account string, at Timestamp) *Error {
-	return newError(CodeResourceNotFound, "Stream %s under account %s with creation time %s not found.", name, account, time.UnixMilli(int64(at)).UTC().Format(time.RFC3339Nano))
+	return Errorf(CodeResourceNotFound, "Stream %s under account %s with creation time %s not found.", name, account, time.UnixMilli(int64(at)).UTC().Format(time.RFC3339Nano))
 }
 
 // TokenOfOtherStream returns the error for a ListShards that names a stream beside the NextToken of another.
 func TokenOfOtherStream() *Error {
-	return newError(CodeInvalidArgument, "NextToken does not match the provided StreamName.")
+	return Errorf(CodeInvalidArgument, "NextToken does not match the provided StreamName.")
 }
 
 // TokenTogetherWith returns the error for a request with a NextToken and a member that
 // the token already contains.
 func TokenTogetherWith(member string) *Error {
-	return newError(CodeInvalidArgument, "NextToken and %s cannot be provided together.", member)
+	return Errorf(CodeInvalidArgument, "NextToken and %s cannot be provided together.", member)
 }
 
 // SplitKeyOutOfRange returns the error for a SplitShard at a hash key that AWS refuses: a key outside
 // the shard's range, or too close to its start or end.
 func SplitKeyOutOfRange(key, shard, name, account, start, end string) *Error {
-	return newError(CodeInvalidArgument, "NewStartingHashKey %s used in SplitShard() on shard %s in stream %s under account %s is not both greater than one plus the shard's StartingHashKey %s and less than the shard's EndingHashKey %s.",
+	return Errorf(CodeInvalidArgument, "NewStartingHashKey %s used in SplitShard() on shard %s in stream %s under account %s is not both greater than one plus the shard's StartingHashKey %s and less than the shard's EndingHashKey %s.",
 		key, shard, name, account, start, end)
 }
 
 // ShardAlreadyClosed returns the error for a split or merge of a closed shard.
 func ShardAlreadyClosed(shard, name, account string) *Error {
-	return newError(CodeInvalidArgument, "Shard %s in stream %s under account %s has already been merged or split, and thus is not eligible for merging or splitting.", shard, name, account)
+	return Errorf(CodeInvalidArgument, "Shard %s in stream %s under account %s has already been merged or split, and thus is not eligible for merging or splitting.", shard, name, account)
 }
 
 // ShardsNotAdjacent returns the error for a MergeShards of shards that are not adjacent,
 // or not in the order of their ranges.
 func ShardsNotAdjacent(shard, adjacent, name, account string) *Error {
-	return newError(CodeInvalidArgument, "Shards %s and %s in stream %s under account %s are not an adjacent pair of shards eligible for merging", shard, adjacent, name, account)
+	return Errorf(CodeInvalidArgument, "Shards %s and %s in stream %s under account %s are not an adjacent pair of shards eligible for merging", shard, adjacent, name, account)
 }
 
 // TargetOverLimit returns the error for an UpdateShardCount above a stream's limit.
 func TargetOverLimit(limit, open, target int32) *Error {
-	return newError(CodeLimitExceeded, "Target shard count or number of open shards cannot be greater than %d. Current open shard count: %d, Target shard count: %d", limit, open, target)
+	return Errorf(CodeLimitExceeded, "Target shard count or number of open shards cannot be greater than %d. Current open shard count: %d, Target shard count: %d", limit, open, target)
 }
 
 // InvalidTagCharacters returns the error for tags with invalid characters.
@@ -350,46 +265,46 @@ const illegalTags = "because some tags contained illegal characters. The allowed
 // IllegalTagsAdded returns the error for added tags that contain "%". AWS checks tags
 // twice, and only the second check refuses "%".
 func IllegalTagsAdded(name, account string) *Error {
-	return newError(CodeInvalidArgument, "Failed to add tags to stream %s under account %s %s", name, account, illegalTags)
+	return Errorf(CodeInvalidArgument, "Failed to add tags to stream %s under account %s %s", name, account, illegalTags)
 }
 
 // IllegalTagsRemoved returns the error for removed tag keys that contain "%".
 func IllegalTagsRemoved(name, account string) *Error {
-	return newError(CodeInvalidArgument, "Failed to remove tags from stream %s under account %s %s", name, account, illegalTags)
+	return Errorf(CodeInvalidArgument, "Failed to remove tags from stream %s under account %s %s", name, account, illegalTags)
 }
 
 // TooManyTags returns the error for more than 50 tags. AWS's text still has the previous
 // limit, 10.
 func TooManyTags(name, account string) *Error {
-	return newError(CodeInvalidArgument, "Failed to add tags to stream %s under account %s because a given stream cannot have more than 10 tags associated with it.", name, account)
+	return Errorf(CodeInvalidArgument, "Failed to add tags to stream %s under account %s because a given stream cannot have more than 10 tags associated with it.", name, account)
 }
 
 // ConsumerExists returns the error for a RegisterStreamConsumer whose name is in use.
 func ConsumerExists(consumer, name, account string) *Error {
-	return newError(CodeResourceInUse, "Consumer %s under stream %s already exists for account %s.", consumer, name, account)
+	return Errorf(CodeResourceInUse, "Consumer %s under stream %s already exists for account %s.", consumer, name, account)
 }
 
 // ConsumerNotFound returns the error for a consumer that does not exist. consumer is its
 // name or ARN.
 func ConsumerNotFound(consumer, account string) *Error {
-	return newError(CodeResourceNotFound, "Consumer %s, account %s not found.", consumer, account)
+	return Errorf(CodeResourceNotFound, "Consumer %s, account %s not found.", consumer, account)
 }
 
 // ConsumerNotActive returns the error for a SubscribeToShard of a consumer that is not
 // ACTIVE. created is the consumer's creation time in epoch seconds.
 func ConsumerNotActive(consumer string, created int64, name, account string) *Error {
-	return newError(CodeResourceInUse, "Consumer %s with creation timestamp %d under stream: %s , account %s is not in ACTIVE status.", consumer, created, name, account)
+	return Errorf(CodeResourceInUse, "Consumer %s with creation timestamp %d under stream: %s , account %s is not in ACTIVE status.", consumer, created, name, account)
 }
 
 // AnotherSubscription returns the error for a second subscription of a consumer to the
 // same shard.
 func AnotherSubscription(account, name, shard, consumer string) *Error {
-	return newError(CodeResourceInUse, "Another active subscription exists for this consumer: %s:%s:%s:%s", account, name, shard, consumer)
+	return Errorf(CodeResourceInUse, "Another active subscription exists for this consumer: %s:%s:%s:%s", account, name, shard, consumer)
 }
 
 // PolicyNotJSON returns the error for a resource policy that is not JSON.
 func PolicyNotJSON() *Error {
-	return newError(CodeInvalidArgument, "Policy validation error: This policy contains invalid Json")
+	return Errorf(CodeInvalidArgument, "Policy validation error: This policy contains invalid Json")
 }
 
 // CheckPolicySyntax returns an error unless a resource policy is JSON.
@@ -405,30 +320,30 @@ func CheckPolicySyntax(policy string) *Error {
 
 // DryRunPassed returns the answer to a dry run that has passed all checks.
 func DryRunPassed(op Op) *Error {
-	return newError(CodeDryRun, "DryRunOperation validation succeeded while calling %s operation.: Request would have succeeded, but DryRun flag is set.", op)
+	return Errorf(CodeDryRun, "DryRunOperation validation succeeded while calling %s operation.: Request would have succeeded, but DryRun flag is set.", op)
 }
 
 // PolicyNotFound returns the error for the deletion of a policy that does not exist.
 func PolicyNotFound(arn string) *Error {
-	return newError(CodeResourceNotFound, "No resource policy found for resource ARN %s.", arn)
+	return Errorf(CodeResourceNotFound, "No resource policy found for resource ARN %s.", arn)
 }
 
 // InvalidExplicitHashKey returns the error for a hash key of 2^128 or more. One such key
 // makes the whole PutRecords fail.
 func InvalidExplicitHashKey(key string) *Error {
-	return newError(CodeInvalidArgument, "Invalid ExplicitHashKey. ExplicitHashKey must be in the range: [0, 2^128-1]. Specified value was %s", key)
+	return Errorf(CodeInvalidArgument, "Invalid ExplicitHashKey. ExplicitHashKey must be in the range: [0, 2^128-1]. Specified value was %s", key)
 }
 
 // InvalidOrderingSequence returns the error for a SequenceNumberForOrdering that is
 // invalid or in the future.
 func InvalidOrderingSequence(number, name, account string) *Error {
-	return newError(CodeInvalidArgument, "ExclusiveMinimumSequenceNumber %s used in PutRecord on stream %s under account %s is invalid.", number, name, account)
+	return Errorf(CodeInvalidArgument, "ExclusiveMinimumSequenceNumber %s used in PutRecord on stream %s under account %s is invalid.", number, name, account)
 }
 
 // ShardRateExceeded returns the error for a read or put that exceeds a shard's limits.
 // The answer to a PutRecords has its code and message in the result of the record.
 func ShardRateExceeded(shard, name, account string) *Error {
-	return newError(CodeProvisionedThroughputExceeded, "Rate exceeded for shard %s in stream %s under account %s.", shard, name, account)
+	return Errorf(CodeProvisionedThroughputExceeded, "Rate exceeded for shard %s in stream %s under account %s.", shard, name, account)
 }
 
 // RecordFailureMessage is the message for the code InternalFailure in the result of a
@@ -442,46 +357,43 @@ func IteratorTypeMismatch(iteratorType string, hasNumber bool) *Error {
 	if hasNumber {
 		has = "also a"
 	}
-	return newError(CodeInvalidArgument, "Must either specify (1) AT_SEQUENCE_NUMBER or AFTER_SEQUENCE_NUMBER and StartingSequenceNumber or (2) TRIM_HORIZON or LATEST and no StartingSequenceNumber. Request specified %s and %s StartingSequenceNumber.", iteratorType, has)
+	return Errorf(CodeInvalidArgument, "Must either specify (1) AT_SEQUENCE_NUMBER or AFTER_SEQUENCE_NUMBER and StartingSequenceNumber or (2) TRIM_HORIZON or LATEST and no StartingSequenceNumber. Request specified %s and %s StartingSequenceNumber.", iteratorType, has)
 }
 
 // TimestampRequired returns the error for AT_TIMESTAMP without a timestamp.
 func TimestampRequired() *Error {
-	return newError(CodeInvalidArgument, "Must specify timestampInMillis parameter for iterator of type AT_TIMESTAMP. Current request has no timestamp parameter.")
+	return Errorf(CodeInvalidArgument, "Must specify timestampInMillis parameter for iterator of type AT_TIMESTAMP. Current request has no timestamp parameter.")
 }
 
 // TimestampInFuture returns the error for AT_TIMESTAMP with a time in the future.
 func TimestampInFuture(at, now Timestamp) *Error {
-	return newError(CodeInvalidArgument, "The timestampInMillis parameter cannot be greater than the currentTimestampInMillis. timestampInMillis: %d, currentTimestampInMillis: %d", at, now)
+	return Errorf(CodeInvalidArgument, "The timestampInMillis parameter cannot be greater than the currentTimestampInMillis. timestampInMillis: %d, currentTimestampInMillis: %d", at, now)
 }
 
 // InvalidStartingSequence returns the error for an invalid StartingSequenceNumber.
 func InvalidStartingSequence(number, shard, name, account string) *Error {
-	return newError(CodeInvalidArgument, "StartingSequenceNumber %s used in GetShardIterator on shard %s in stream %s under account %s is invalid.", number, shard, name, account)
+	return Errorf(CodeInvalidArgument, "StartingSequenceNumber %s used in GetShardIterator on shard %s in stream %s under account %s is invalid.", number, shard, name, account)
 }
 
 // ForeignShardSequence returns the error for a sequence number of another shard. encoded
 // is that shard's number, which can be negative.
 func ForeignShardSequence(encoded int64, shard string) *Error {
-	return newError(CodeInvalidArgument, "Invalid StartingSequenceNumber. It encodes shardId-%012d, while it was used in a call to a shard with %s", encoded, shard)
+	return Errorf(CodeInvalidArgument, "Invalid StartingSequenceNumber. It encodes shardId-%012d, while it was used in a call to a shard with %s", encoded, shard)
 }
 
 // ForeignStreamSequence returns the error for a sequence number of another stream, such as a deleted
 // stream with the same name.
 func ForeignStreamSequence(number, shard, name, account string) *Error {
-	return newError(CodeInvalidArgument, "StartingSequenceNumber %s used in GetShardIterator on shard %s in stream %s under account %s is invalid because it did not come from this stream.", number, shard, name, account)
+	return Errorf(CodeInvalidArgument, "StartingSequenceNumber %s used in GetShardIterator on shard %s in stream %s under account %s is invalid because it did not come from this stream.", number, shard, name, account)
 }
 
 // SequenceAbovePromotion returns the error for a sequence number that a mirror's source has issued after the promotion,
 // and that is above those of the shard's new records. safe is a number just before these records.
 func SequenceAbovePromotion(number, shard, name, safe string) *Error {
-	return newError(CodeInvalidArgument, "StartingSequenceNumber %s on shard %s in stream %s was issued by the stream's former source after the promotion. "+
+	return Errorf(CodeInvalidArgument, "StartingSequenceNumber %s on shard %s in stream %s was issued by the stream's former source after the promotion. "+
 		"Your library would drop all new records, because their numbers are lower. To continue at the first new record, set the checkpoint to %s.",
 		number, shard, name, safe)
 }
-
-// InvalidIterator returns the error for an iterator that no gateway of this cluster made.
-func InvalidIterator() *Error { return newError(CodeInvalidArgument, "Invalid ShardIterator.") }
 
 // TokenLifetime is how long iterators and page tokens are valid.
 const TokenLifetime = 300 * time.Second
@@ -489,6 +401,6 @@ const TokenLifetime = 300 * time.Second
 // ExpiredIterator returns the error for an iterator older than TokenLifetime.
 func ExpiredIterator(created, now time.Time) *Error {
 	const layout = "Mon Jan 02 15:04:05 UTC 2006"
-	return newError(CodeExpiredIterator, "Iterator expired. The iterator was created at time %s while right now it is %s which is further in the future than the tolerated delay of %d milliseconds.",
+	return Errorf(CodeExpiredIterator, "Iterator expired. The iterator was created at time %s while right now it is %s which is further in the future than the tolerated delay of %d milliseconds.",
 		created.UTC().Format(layout), now.UTC().Format(layout), TokenLifetime.Milliseconds())
 }

@@ -35,10 +35,6 @@ func TestErrorTexts(t *testing.T) {
 		{ForeignShardSequence(5, "shardId-000000000000"), CodeInvalidArgument, "Invalid StartingSequenceNumber. It encodes shardId-000000000005, while it was used in a call to a shard with shardId-000000000000"},
 		{ExpiredIterator(at, at.Add(400*time.Second)), CodeExpiredIterator, "Iterator expired. The iterator was created at time Thu Feb 04 13:39:20 UTC 2016 while right now it is Thu Feb 04 13:46:00 UTC 2016 which is further in the future than the tolerated delay of 300000 milliseconds."},
 		{ConsumerNotActive("c", 12, "s", account), CodeResourceInUse, "Consumer c with creation timestamp 12 under stream: s , account 000000000000 is not in ACTIVE status."},
-		{IncompleteHeader(HeaderParts{Signature: true}, "AWS4 x"), CodeIncompleteSignature, "Authorization header requires 'Credential' parameter. Authorization header requires 'SignedHeaders' parameter. Authorization header requires existence of either a 'X-Amz-Date' or a 'Date' header. Authorization=AWS4 x"},
-		{IncompleteQuery(func(name string) bool { return name != "X-Amz-Algorithm" && name != "X-Amz-Date" }), CodeIncompleteSignature, "AWS query-string parameters must include 'X-Amz-Algorithm'. AWS query-string parameters must include 'X-Amz-Date'. Re-examine the query-string parameters."},
-		{SignatureExpired(at.Add(-301*time.Second), at, ClockSkew), CodeInvalidSignature, "Signature expired: 20160204T133419Z is now earlier than 20160204T133420Z (20160204T133920Z - 5 min.)"},
-		{SignatureNotYetCurrent(at.Add(301*time.Second), at), CodeInvalidSignature, "Signature not yet current: 20160204T134421Z is still later than 20160204T134420Z (20160204T133920Z + 5 min.)"},
 		{TimestampInFuture(2, 1), CodeInvalidArgument, "The timestampInMillis parameter cannot be greater than the currentTimestampInMillis. timestampInMillis: 2, currentTimestampInMillis: 1"},
 	} {
 		if c.err.Status != 400 || c.err.Code != c.code || c.err.Message != c.want || c.err.CapitalM {

@@ -3,9 +3,10 @@ package kinesis
 import (
 	"bytes"
 	"slices"
-	"strconv"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"shardstream/internal/jsonscan"
 )
 
 // jsonReader reads JSON strictly according to RFC 8259. It refuses invalid UTF-8 and
@@ -186,8 +187,7 @@ func (r *jsonReader) blob() (Blob, bool) {
 func appendUnescaped(dst, b []byte) (out []byte, size int, ok bool) {
 	from := len(dst)
 	for i := 0; i < len(b); {
-		c := b[i]
-		switch {
+		switch c := b[i]; {
 		case c == '"':
 			return dst, i + 1, utf8.Valid(dst[from:])
 		case c < ' ':
@@ -195,55 +195,16 @@ func appendUnescaped(dst, b []byte) (out []byte, size int, ok bool) {
 		case c != '\\':
 			dst = append(dst, c)
 			i++
-			continue
-		}
-		if i+1 == len(b) {
-			return dst, 0, false
-		}
-		i += 2
-		switch b[i-1] {
-		case '"', '\\', '/':
-			dst = append(dst, b[i-1])
-		case 'b':
-			dst = append(dst, '\b')
-		case 'f':
-			dst = append(dst, '\f')
-		case 'n':
-			dst = append(dst, '\n')
-		case 'r':
-			dst = append(dst, '\r')
-		case 't':
-			dst = append(dst, '\t')
-		case 'u':
-			u, ok := hex4(b[i:])
-			if !ok {
+		default:
+			r, n := jsonscan.Unescape(b[i:])
+			if n == 0 || utf16.IsSurrogate(r) {
 				return dst, 0, false
 			}
-			i += 4
-			if utf16.IsSurrogate(u) {
-				if len(b)-i < 6 || b[i] != '\\' || b[i+1] != 'u' {
-					return dst, 0, false
-				}
-				low, ok := hex4(b[i+2:])
-				if u = utf16.DecodeRune(u, low); !ok || u == utf8.RuneError {
-					return dst, 0, false
-				}
-				i += 6
-			}
-			dst = utf8.AppendRune(dst, u)
-		default:
-			return dst, 0, false
+			dst = utf8.AppendRune(dst, r)
+			i += n
 		}
 	}
 	return dst, 0, false
-}
-
-func hex4(b []byte) (rune, bool) {
-	if len(b) < 4 {
-		return 0, false
-	}
-	n, err := strconv.ParseUint(string(b[:4]), 16, 16)
-	return rune(n), err == nil
 }
 
 func (r *jsonReader) digits() []byte {

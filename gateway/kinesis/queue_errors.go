@@ -6,36 +6,30 @@ package kinesis
 // CodeThrottling is the class for too many calls of a queue's record operations.
 const CodeThrottling = "ThrottlingException"
 
-// QueueNotFound returns the error for a queue that does not exist. Record operations also get it
-// while the queue is CREATING or DELETING.
-func QueueNotFound(id, account string) *Error {
-	return newError(CodeResourceNotFound, "Queue %s under account %s not found.", id, account)
-}
-
 // QueueExists returns the error for a CreateQueue whose name is in use.
 func QueueExists(name, account string) *Error {
-	return newError(CodeResourceInUse, "Queue %s under account %s already exists.", name, account)
+	return Errorf(CodeResourceInUse, "Queue %s under account %s already exists.", name, account)
 }
 
 // QueueState returns the error for a queue that is not ACTIVE as the call requires.
 func QueueState(name, account, state string) *Error {
-	return newError(CodeResourceInUse, "Queue %s under account %s not ACTIVE, instead in state %s.", name, account, state)
+	return Errorf(CodeResourceInUse, "Queue %s under account %s not ACTIVE, instead in state %s.", name, account, state)
 }
 
 // QueueOnProvisioned returns the error for a CreateQueue on a provisioned stream.
 func QueueOnProvisioned(name, account string) *Error {
-	return newError(CodeValidation, "Stream %s under account %s is in Provisioned mode. Queues need On-Demand mode, unless Shardstream runs with --queues-on-provisioned.", name, account)
+	return Errorf(CodeValidation, "Stream %s under account %s is in Provisioned mode. Queues need On-Demand mode, unless Shardstream runs with --queues-on-provisioned.", name, account)
 }
 
 // TooManyChangingQueues returns the error for a CreateQueue while too many queues are CREATING or
 // DELETING.
 func TooManyChangingQueues(account string, limit int) *Error {
-	return newError(CodeLimitExceeded, "Limit of %d queues in CREATING or DELETING state exceeded for account %s.", limit, account)
+	return Errorf(CodeLimitExceeded, "Limit of %d queues in CREATING or DELETING state exceeded for account %s.", limit, account)
 }
 
 // StreamHasQueues returns the error for deleting a stream with queues, or for making it provisioned.
 func StreamHasQueues(name, account string) *Error {
-	return newError(CodeResourceInUse, "Stream %s under account %s has queues. Delete the queues first.", name, account)
+	return Errorf(CodeResourceInUse, "Stream %s under account %s has queues. Delete the queues first.", name, account)
 }
 
 // InvalidReceiptHandle returns an entry's error for a handle that is unreadable or of another queue.
@@ -56,10 +50,10 @@ func RecordNotInFlight() *Error {
 // AssociationDenied returns the error for a CreateQueue without rights to the stream. As on AWS, the
 // text does not name the action.
 func AssociationDenied(user, stream string) *Error {
-	return newError(CodeAccessDenied, "User: %s is not authorized to associate a queue with resource: %s", user, shown(stream))
+	return Errorf(CodeAccessDenied, "User: %s is not authorized to associate a queue with resource: %s", user, shown(stream))
 }
 
 // TooManyQueueTags returns the error for more tags than a queue can have.
 func TooManyQueueTags(name, account string, limit int) *Error {
-	return newError(CodeInvalidArgument, "Queue %s under account %s cannot have more than %d tags.", name, account, limit)
+	return Errorf(CodeInvalidArgument, "Queue %s under account %s cannot have more than %d tags.", name, account, limit)
 }

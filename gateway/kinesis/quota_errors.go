@@ -17,15 +17,15 @@ func throttlingCode(op Op) string {
 
 // TenantRateExceeded returns the error for a tenant that has used up one of its rates.
 func TenantRateExceeded(op Op, tenant, quota string, limit int64) *Error {
-	return newError(throttlingCode(op), "Rate exceeded for tenant %s: its quota %s is %d.", tenant, quota, limit)
+	return Errorf(throttlingCode(op), "Rate exceeded for tenant %s: its quota %s is %d.", tenant, quota, limit)
 }
 
 // TenantQuotaExceeded returns the error for a request that would take a tenant above a quota.
 func TenantQuotaExceeded(op Op, tenant, quota string, limit, needed int64) *Error {
-	return newError(throttlingCode(op), "Quota exceeded for tenant %s: its quota %s is %d, and this request needs a total of %d.", tenant, quota, limit, needed)
+	return Errorf(throttlingCode(op), "Quota exceeded for tenant %s: its quota %s is %d, and this request needs a total of %d.", tenant, quota, limit, needed)
 }
 
 // NotOfTenant returns the error for a tenant that would get shards that its quotas do not count.
 func NotOfTenant(name, tenant string) *Error {
-	return newError(CodeAccessDenied, "Stream %s does not belong to tenant %s, which may create, reshard and add queues to only its own streams.", name, tenant)
+	return Errorf(CodeAccessDenied, "Stream %s does not belong to tenant %s, which may create, reshard and add queues to only its own streams.", name, tenant)
 }

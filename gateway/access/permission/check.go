@@ -21,15 +21,15 @@ func denial(q Query, v Verdict) *kinesis.Error {
 	arn := r.forLists(q.arns(r)).ARN
 	switch {
 	case v.reason == withheld:
-		return kinesis.RecordsWithheld(user, q.Action, arn)
+		return kinesis.NotAuthorized(user, q.Action, arn, "because the mirror can't follow the policies of its source: see 'shardstream mirror status'")
 	case v.reason == notShared:
-		return kinesis.AccessNotShared(user, q.Action, arn)
+		return kinesis.NotAuthorized(user, q.Action, arn, "because no resource-based policy allows the "+q.Action.Action()+" action")
 	case r.Association == kinesis.AssociateStreamsWithQueue:
 		return kinesis.AssociationDenied(user, arn)
 	case v.reason == policyDenies:
-		return kinesis.AccessForbidden(user, cmp.Or(r.Association, q.Action), arn)
+		return kinesis.NotAuthorized(user, cmp.Or(r.Association, q.Action), arn, "with an explicit deny in a resource-based policy")
 	case v.reason == notInFull:
-		return kinesis.FullNameNeeded(user, q.Action, arn)
+		return kinesis.NotAuthorized(user, q.Action, arn, "because the access key's actions must name "+string(q.Action)+" in full")
 	default:
 		return kinesis.AccessDenied(user, cmp.Or(r.Association, q.Action), arn)
 	}

@@ -33,7 +33,8 @@ func (a *Authorizer) checkDeletion(q Query) *kinesis.Error {
 		return nil
 	}
 	user, _ := q.Caller.Principal(q.clusterAccount())
-	return kinesis.DenyWouldEnd(user, q.Action, q.arns(q.Resource).ARN, q.arns(holder).ARN)
+	return kinesis.NotAuthorized(user, q.Action, q.arns(q.Resource).ARN,
+		"because that would remove an explicit deny, which needs the kinesis:DeleteResourcePolicy action on "+q.arns(holder).ARN)
 }
 
 // endedDeny returns the first resource whose Deny the deletion in q would end.

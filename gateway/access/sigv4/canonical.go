@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"net/url"
+	"path"
 	"slices"
 	"strings"
 )
@@ -133,30 +134,16 @@ func isFieldName(name []byte) bool {
 	return len(name) > 0
 }
 
-// appendPath appends the canonical form of path. path must still have the client's escapes.
-func appendPath(dst []byte, path string) []byte {
-	if path == "/" || path == "" {
+// appendPath appends the canonical form of a path, which must still have the client's escapes.
+func appendPath(dst []byte, sent string) []byte {
+	if sent == "/" { // that of each put and read
 		return append(dst, '/')
 	}
-	var segments []string
-	for segment := range strings.SplitSeq(path, "/") {
-		switch segment {
-		case "", ".":
-		case "..":
-			segments = segments[:max(0, len(segments)-1)]
-		default:
-			segments = append(segments, segment)
-		}
+	clean := path.Clean("/" + sent)
+	if _, last := path.Split(sent); clean != "/" && (last == "" || last == "." || last == "..") {
+		clean += "/"
 	}
-	for _, segment := range segments {
-		dst = append(dst, '/')
-		dst = append(dst, escape(segment)...)
-	}
-	last := path[strings.LastIndexByte(path, '/')+1:]
-	if last == "" || last == "." || last == ".." {
-		dst = append(dst, '/')
-	}
-	return dst
+	return append(dst, strings.ReplaceAll(escape(clean), "%2F", "/")...)
 }
 
 // appendQuery appends the canonical query. signed means that the query has the signature,

@@ -2,7 +2,7 @@ package sigv4
 
 import (
 	"bytes"
-	"encoding/hex"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -40,13 +40,13 @@ func (w *work) read(r *Request) *kinesis.Error {
 	w.header, _ = r.Fields.Append(w.header, fieldAuthorization, 0)
 	switch {
 	case len(w.header) > 0 && w.query:
-		return kinesis.DoubleAuthentication()
+		return kinesis.Errorf(kinesis.CodeInvalidSignature, "Found both 'X-Amz-Algorithm' as a query-string param and 'Authorization' as HTTP header.")
 	case len(w.header) > 0:
 		return w.readHeader(r)
 	case w.query:
 		return w.readQuery()
 	}
-	return kinesis.MissingAuthenticationToken()
+	return kinesis.Errorf(kinesis.CodeMissingAuthenticationToken, "Missing Authentication Token")
 }
 
 // readHeader parses "ALGORITHM Credential=…, SignedHeaders=…, Signature=…". The three
@@ -76,24 +76,39 @@ func (w *work) readHeader(r *Request) *kinesis.Error {
 			break
 		}
 	}
-	if len(w.credential) == 0 || len(w.signature) == 0 || len(w.signed) == 0 || len(w.date) == 0 {
-		has := kinesis.HeaderParts{Credential: len(w.credential) > 0, Signature: len(w.signature) > 0, SignedHeaders: len(w.signed) > 0, Date: len(w.date) > 0}
-		return kinesis.IncompleteHeader(has, string(w.header))
+	var missing string
+	require := func(value []byte, what string) {
+		if len(value) == 0 {
+			missing += "Authorization header requires " + what + ". "
+		}
+	}
+	require(w.credential, "'Credential' parameter")
+	require(w.signature, "'Signature' parameter")
+	require(w.signed, "'SignedHeaders' parameter")
+	require(w.date, "existence of either a 'X-Amz-Date' or a 'Date' header")
+	if missing != "" {
+		return kinesis.Errorf(kinesis.CodeIncompleteSignature, "%sAuthorization=%s", missing, w.header)
 	}
 	w.token, _ = r.Fields.Append(nil, fieldToken, 0)
 	return nil
 }
 
 func (w *work) readQuery() *kinesis.Error {
-	get := func(name string) []byte {
+	var missing string
+	require := func(name string) []byte {
 		value, _ := w.find(name)
+		if value == "" {
+			missing += "AWS query-string parameters must include '" + name + "'. "
+		}
 		return []byte(value)
 	}
-	w.algorithm, w.credential, w.signature = get(queryAlgorithm), get("X-Amz-Credential"), get(querySignature)
-	w.signed, w.date, w.token = get("X-Amz-SignedHeaders"), get("X-Amz-Date"), get("X-Amz-Security-Token")
-	if len(w.algorithm) == 0 || len(w.credential) == 0 || len(w.signature) == 0 || len(w.signed) == 0 || len(w.date) == 0 {
-		return kinesis.IncompleteQuery(func(name string) bool { return len(get(name)) > 0 })
+	w.algorithm, w.credential, w.signature = require(queryAlgorithm), require("X-Amz-Credential"), require(querySignature)
+	w.signed, w.date = require("X-Amz-SignedHeaders"), require("X-Amz-Date")
+	if missing != "" {
+		return kinesis.Errorf(kinesis.CodeIncompleteSignature, "%sRe-examine the query-string parameters.", missing)
 	}
+	token, _ := w.find("X-Amz-Security-Token")
+	w.token = []byte(token)
 	return nil
 }
 
@@ -119,8 +134,7 @@ func (w *work) find(name string) (string, bool) {
 	return "", false
 }
 
-// appendParams appends the decoded parameters of a query. It does not change invalid
-// escapes.
+// appendParams appends the decoded parameters of a query.
 func appendParams(dst []param, query string) []param {
 	for query != "" {
 		var part string
@@ -134,27 +148,13 @@ func appendParams(dst []param, query string) []param {
 	return dst
 }
 
-// unescape decodes a name or value of a query. A plus stands for a space, as in forms.
+// unescape decodes a name or value of a query, unless it has an invalid escape. A plus stands for a space, as in forms.
 func unescape(s string) string {
-	if !strings.ContainsAny(s, "%+") {
-		return s
+	if decoded, err := url.QueryUnescape(s); err == nil {
+		return decoded
 	}
-	b := make([]byte, 0, len(s))
-	for i := 0; i < len(s); i++ {
-		switch c := s[i]; {
-		case c == '+':
-			b = append(b, ' ')
-		case c == '%' && i+2 < len(s) && isHex(s[i+1]) && isHex(s[i+2]):
-			b, _ = hex.AppendDecode(b, []byte(s[i+1:i+3])) // both digits are valid
-			i += 2
-		default:
-			b = append(b, c)
-		}
-	}
-	return string(b)
+	return s
 }
-
-func isHex(c byte) bool { return strings.IndexByte("0123456789abcdefABCDEF", c) >= 0 }
 
 // parseTime parses a time in ISO 8601's basic format, or in the format of HTTP's Date
 // header.

@@ -94,7 +94,7 @@ func (s *Secret) Admit(token []byte, now time.Time) *kinesis.Error {
 		return kinesis.UnrecognizedClient()
 	}
 	if !s.Expires.IsZero() && !now.Before(s.Expires) {
-		return kinesis.ExpiredToken()
+		return kinesis.Errorf(kinesis.CodeExpiredToken, "The security token included in the request is expired")
 	}
 	return nil
 }

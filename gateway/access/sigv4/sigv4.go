@@ -7,6 +7,8 @@
 // time, X-Amz-Target and body. The signer decides which other header fields to sign. For a signature
 // in the query, X-Amz-Expires replaces Skew as the greatest age.
 //
+// Most error texts were recorded from DynamoDB, which has the same front end as Kinesis.
+//
 // https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_sigv-create-signed-request.html
 package sigv4
 
@@ -15,6 +17,7 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/hex"
+	"fmt"
 	"sync"
 	"time"
 
@@ -22,7 +25,7 @@ import (
 )
 
 // Skew is the largest allowed difference between a request's time and now.
-const Skew = kinesis.ClockSkew
+const Skew = 5 * time.Minute
 
 const (
 	algorithm  = "AWS4-HMAC-SHA256"
@@ -125,24 +128,31 @@ func (w *work) reset() {
 func (s Scope) judge(w *work, now time.Time) *kinesis.Error {
 	var ok bool
 	if w.time, ok = parseTime(w.date); !ok {
-		return kinesis.BadSignatureDate(string(w.date))
+		return kinesis.Errorf(kinesis.CodeIncompleteSignature,
+			"Date must be in ISO-8601 'basic format'. Got '%s'. See http://en.wikipedia.org/wiki/ISO_8601", string(w.date))
 	}
 	w.date = w.time.AppendFormat(w.date[:0], isoBasic)
 	life, ok := w.life()
 	if !ok {
-		return kinesis.BadExpires()
+		return kinesis.Errorf(kinesis.CodeIncompleteSignature, "X-Amz-Expires must be a number of seconds from 0 to 604800.")
 	}
 	if w.time.Before(now.Add(-life)) {
-		return kinesis.SignatureExpired(w.time, now, life)
+		age := fmt.Sprintf("%d min", life/time.Minute)
+		if life%time.Minute != 0 {
+			age = fmt.Sprintf("%d sec", life/time.Second)
+		}
+		return kinesis.Errorf(kinesis.CodeInvalidSignature, "Signature expired: %s is now earlier than %s (%s - %s.)",
+			w.date, now.Add(-life).Format(isoBasic), now.Format(isoBasic), age)
 	}
 	if w.time.After(now.Add(Skew)) {
-		return kinesis.SignatureNotYetCurrent(w.time, now)
+		return kinesis.Errorf(kinesis.CodeInvalidSignature, "Signature not yet current: %s is still later than %s (%s + 5 min.)",
+			w.date, now.Add(Skew).Format(isoBasic), now.Format(isoBasic))
 	}
 	if !w.signs(fieldHost) && !w.signs(fieldAuthority) {
-		return kinesis.HostNotSigned()
+		return kinesis.Errorf(kinesis.CodeInvalidSignature, "'Host' or ':authority' must be a 'SignedHeader' in the AWS Authorization.")
 	}
 	if string(w.algorithm) != algorithm {
-		return kinesis.UnsupportedAlgorithm(string(w.algorithm))
+		return kinesis.Errorf(kinesis.CodeIncompleteSignature, "Unsupported AWS 'algorithm': '%s' (only AWS4-HMAC-SHA256 for now). ", string(w.algorithm))
 	}
 	return s.judgeCredential(w)
 }
@@ -155,26 +165,28 @@ func (s Scope) judgeCredential(w *work) *kinesis.Error {
 	for i := range parts {
 		part, more, found := bytes.Cut(rest, []byte{'/'})
 		if len(part) == 0 || found != (i < len(parts)-1) {
-			return kinesis.MalformedCredential(string(w.credential))
+			return kinesis.Errorf(kinesis.CodeIncompleteSignature,
+				"Credential must have exactly 5 slash-delimited elements, e.g. keyid/date/region/service/term, got '%s'", string(w.credential))
 		}
 		parts[i], rest = part, more
 	}
 	w.accessKey, w.day, w.region = parts[0], parts[1], parts[2]
-	var wrong kinesis.ScopeFaults
+	var wrong string
 	if s.Region != "" && string(w.region) != s.Region || !IsRegion(w.region) {
-		wrong.Region = string(w.region)
+		wrong += fmt.Sprintf("Credential should be scoped to a valid region, not '%s'. ", w.region)
 	}
 	if string(parts[3]) != s.Service {
-		wrong.Service = string(parts[3])
+		wrong += fmt.Sprintf("Credential should be scoped to correct service: '%s'. ", s.Service)
 	}
 	if string(parts[4]) != terminator {
-		wrong.Terminator = string(parts[4])
+		wrong += fmt.Sprintf("Credential should be scoped with a valid terminator: 'aws4_request', not '%s'. ", parts[4])
 	}
 	if day := w.date[:len("20060102")]; !bytes.Equal(w.day, day) {
-		wrong.Day = string(w.day)
+		wrong += fmt.Sprintf("Date in Credential scope does not match YYYYMMDD from ISO-8601 version of date from HTTP: '%s' != '%s', from '%s'.",
+			w.day, day, w.date)
 	}
-	if wrong != (kinesis.ScopeFaults{}) {
-		return kinesis.WrongScope(wrong, s.Service, string(w.date))
+	if wrong != "" {
+		return kinesis.Errorf(kinesis.CodeInvalidSignature, "%s", wrong)
 	}
 	return nil
 }
@@ -211,7 +223,7 @@ func (w *work) verify(r *Request, secret *Secret, service string) *kinesis.Error
 		return kinesis.SignatureMismatch()
 	}
 	if !w.signsTarget(r) {
-		return kinesis.TargetNotSigned()
+		return kinesis.Errorf(kinesis.CodeInvalidSignature, "'X-Amz-Target' must be a 'SignedHeader' in the AWS Authorization.")
 	}
 	secret.keep(key)
 	return nil

@@ -214,7 +214,7 @@ func chooseRole(c *operation.Call, set *deliveryroles.Set, s *pb.ChannelSettings
 func resolveDestination(c *operation.Call, set *deliveryroles.Set, ch *pb.Channel) *kinesis.Error {
 	if _, err := set.Role(ch.Settings); errors.Is(err, deliveryroles.ErrRole) {
 		c.Log.Info("refused a channel", "role", ch.Settings.RoleArn, "error", err)
-		return kinesis.UnusableRole()
+		return kinesis.Validation("Unable to assume the service execution role. Verify that the role exists and the trust policy allows Kinesis service principal and sts:AssumeRole permissions.")
 	} else if err != nil {
 		return kinesis.Validation("Unable to use the destination: " + err.Error() + ".")
 	}
@@ -283,11 +283,13 @@ func propose(c *operation.Call, ch operation.Channel) (createdMs int64, _ *kines
 	case err != nil:
 		return 0, c.Fail(err, s)
 	case r.Error == pb.ErrorKind_ERROR_KIND_ALREADY_EXISTS:
-		return 0, kinesis.ChannelExists(ch.Name, s.Account)
+		return 0, kinesis.Errorf(kinesis.CodeResourceInUse, "Channel %s under account %s already exists.", ch.Name, s.Account)
 	case r.Refusal == pb.Refusal_REFUSAL_CHANNEL_MODE:
-		return 0, kinesis.ChannelOnProvisioned(s.Name, s.Account)
+		return 0, kinesis.Errorf(kinesis.CodeValidation,
+			"Request is invalid. Stream %s under account %s is in Provisioned mode. Please enable On-demand mode to use this feature.", s.Name, s.Account)
 	case r.Refusal == pb.Refusal_REFUSAL_STREAM_CHANNELS && r.Limit == 1:
-		return 0, kinesis.TooManyChannelsOfType(destinationType(ch.Settings), streamARN)
+		return 0, kinesis.Errorf(kinesis.CodeLimitExceeded,
+			"This request exceeds the limit on the number of channels with destination type %s that can be associated with stream %s. Limit: 1.", destinationType(ch.Settings), streamARN)
 	case r.Refusal == pb.Refusal_REFUSAL_STREAM_CHANNELS:
 		return 0, kinesis.TooManyChannels("stream "+streamARN, int(r.Limit))
 	case r.Refusal == pb.Refusal_REFUSAL_CHANNEL_LIMIT:

@@ -34,7 +34,7 @@ func OfStream(name, arn string) (Stream, *kinesis.Error) {
 		return Stream{}, kinesis.ForeignARN(arn)
 	}
 	if name != "" && name != a.Name {
-		return Stream{}, kinesis.StreamAddressConflict(name, a.Name)
+		return Stream{}, kinesis.Errorf(kinesis.CodeInvalidArgument, "Input stream name %s doesn't match the inferred name in stream arn %s", name, a.Name)
 	}
 	return a, nil
 }
@@ -116,7 +116,10 @@ func (a Queue) ARN(region string) string {
 }
 
 // NotFound returns AWS's error for a queue that does not exist.
-func (a Queue) NotFound() *kinesis.Error { return kinesis.QueueNotFound(a.ID, a.Account) }
+func (a Queue) NotFound() *kinesis.Error {
+	return kinesis.Errorf(kinesis.CodeResourceNotFound,
+		"Queue %s under account %s not found.", a.ID, a.Account)
+}
 
 // Find returns the queue's ledger, in any state, and the stream whose records the queue delivers.
 func (a Queue) Find(m *metadata.View) (ledger, source *metadata.Stream, exists bool) {

@@ -1,6 +1,7 @@
 package token
 
 import (
+	"cmp"
 	"encoding/binary"
 	"time"
 
@@ -60,11 +61,7 @@ func parseIterator(b []byte) (i Iterator, ok bool) {
 // SealIterator returns the text of an iterator whose lifetime starts now.
 func (s *Sealer) SealIterator(m *metadata.View, i Iterator) (string, *kinesis.Error) {
 	i.issuedMs = s.clock.NowMs()
-	text, err := s.seal(m.Cluster.TokenKey, iteratorPurpose, i.append(make([]byte, 0, iteratorFixed+len(i.Name))))
-	if err != nil {
-		return "", s.internalFailure(err)
-	}
-	return text, nil
+	return s.seal(m.Cluster.TokenKey, iteratorPurpose, i.append(make([]byte, 0, iteratorFixed+len(i.Name))))
 }
 
 // OpenIterator decodes an iterator and refuses it if it has expired. An issue
@@ -96,13 +93,10 @@ func (s *Sealer) unsealIterator(m *metadata.View, text string) (Iterator, *kines
 	if len(text) >= 2 && text[0] == '"' && text[len(text)-1] == '"' {
 		text = text[1 : len(text)-1]
 	}
-	plain, ok, err := s.open(m.Cluster.TokenKey, iteratorPurpose, text)
-	if err != nil {
-		return Iterator{}, s.internalFailure(err)
-	}
-	i, parsed := parseIterator(plain)
-	if !ok || !parsed {
-		return Iterator{}, kinesis.InvalidIterator()
+	plain, failure := s.open(m.Cluster.TokenKey, iteratorPurpose, text)
+	i, ok := parseIterator(plain)
+	if !ok {
+		return Iterator{}, cmp.Or(failure, kinesis.InvalidArgument("Invalid ShardIterator."))
 	}
 	return i, nil
 }

@@ -1,6 +1,7 @@
 package token
 
 import (
+	"cmp"
 	"encoding/json"
 	"time"
 
@@ -19,24 +20,13 @@ const (
 
 type datedToken struct {
 	IssuedMs int64
-	Content  json.RawMessage
+	Content  any
 }
 
 // SealPage returns a page token whose lifetime starts now. It stores content as JSON.
 func (s *Sealer) SealPage(m *metadata.View, purpose string, content any) (string, *kinesis.Error) {
-	inner, err := json.Marshal(content)
-	if err != nil {
-		return "", s.internalFailure(err)
-	}
-	plain, err := json.Marshal(datedToken{s.clock.NowMs(), inner})
-	if err != nil {
-		return "", s.internalFailure(err)
-	}
-	text, err := s.seal(m.Cluster.TokenKey, purpose, plain)
-	if err != nil {
-		return "", s.internalFailure(err)
-	}
-	return text, nil
+	plain, _ := json.Marshal(datedToken{s.clock.NowMs(), content}) // the contents are strings and numbers
+	return s.seal(m.Cluster.TokenKey, purpose, plain)
 }
 
 // OpenPage decodes a page token into content. It refuses invalid and expired tokens.
@@ -65,13 +55,10 @@ func (s *Sealer) StreamOfShardsPage(m *metadata.View, text string) Stream {
 
 // unsealPage decodes a page token without checking its age.
 func (s *Sealer) unsealPage(m *metadata.View, purpose, text string, content any) (issued time.Time, failure *kinesis.Error) {
-	plain, ok, err := s.open(m.Cluster.TokenKey, purpose, text)
-	if err != nil {
-		return issued, s.internalFailure(err)
-	}
-	var t datedToken
-	if !ok || json.Unmarshal(plain, &t) != nil || json.Unmarshal(t.Content, content) != nil {
-		return issued, kinesis.InvalidNextToken()
+	plain, failure := s.open(m.Cluster.TokenKey, purpose, text)
+	t := datedToken{Content: content}
+	if json.Unmarshal(plain, &t) != nil {
+		return issued, cmp.Or(failure, kinesis.InvalidNextToken())
 	}
 	return time.UnixMilli(t.IssuedMs), nil
 }

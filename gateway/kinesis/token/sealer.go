@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"shardstream/gateway/kinesis"
-	"shardstream/stream"
 )
 
 // The gateway seals iterators and page tokens with AES-256-GCM and the
@@ -53,39 +52,32 @@ type Sealer struct {
 // NewSealer returns a Sealer that dates its tokens with clock.
 func NewSealer(clock Clock, log *slog.Logger) *Sealer { return &Sealer{clock: clock, log: log} }
 
-// internalFailure logs an error that is not the client's fault, and returns AWS's error for it.
-func (s *Sealer) internalFailure(err error) *kinesis.Error {
-	s.log.Error("cannot seal or open a token", "error", err)
-	return kinesis.InternalFailure()
-}
-
 type keyedAEAD struct {
 	key  []byte
 	aead cipher.AEAD
 }
 
-func (s *Sealer) aead(key []byte) (cipher.AEAD, error) {
+// aead returns the cipher of a token key. A key that is unusable is not the client's fault.
+func (s *Sealer) aead(key []byte) (cipher.AEAD, *kinesis.Error) {
 	if k := s.cached.Load(); k != nil && bytes.Equal(k.key, key) {
 		return k.aead, nil
 	}
 	block, err := aes.NewCipher(key)
 	if err != nil {
-		return nil, stream.Errorf(stream.Internal, "gateway.seal", "token key: %w", err)
+		s.log.Error("cannot seal or open a token", "error", err)
+		return nil, kinesis.InternalFailure()
 	}
-	aead, err := cipher.NewGCMWithRandomNonce(block)
-	if err != nil {
-		return nil, stream.Errorf(stream.Internal, "gateway.seal", "%w", err)
-	}
+	aead, _ := cipher.NewGCMWithRandomNonce(block) // fails only for another cipher than AES
 	s.cached.Store(&keyedAEAD{bytes.Clone(key), aead})
 	return aead, nil
 }
 
 // seal returns the sealed form of plain, which must be at most 65,535 bytes
 // long.
-func (s *Sealer) seal(key []byte, purpose string, plain []byte) (string, error) {
-	aead, err := s.aead(key)
-	if err != nil {
-		return "", err
+func (s *Sealer) seal(key []byte, purpose string, plain []byte) (string, *kinesis.Error) {
+	aead, failure := s.aead(key)
+	if failure != nil {
+		return "", failure
 	}
 	size := 2 + len(plain)
 	if rest := (size + sealOverhead) % sealAlign; rest != 0 {
@@ -99,24 +91,24 @@ func (s *Sealer) seal(key []byte, purpose string, plain []byte) (string, error) 
 	return base64.StdEncoding.EncodeToString(aead.Seal(sealed, nil, padded, []byte(purpose))), nil
 }
 
-// open returns the plaintext of text. ok is false unless text was sealed with
-// this key and purpose. open returns an error only if the key is unusable.
-func (s *Sealer) open(key []byte, purpose, text string) (plain []byte, ok bool, err error) {
-	aead, err := s.aead(key)
-	if err != nil {
-		return nil, false, err
+// open returns the plaintext of text, or nil unless text was sealed with
+// this key and purpose. open fails only if the key is unusable.
+func (s *Sealer) open(key []byte, purpose, text string) ([]byte, *kinesis.Error) {
+	aead, failure := s.aead(key)
+	if failure != nil {
+		return nil, failure
 	}
 	sealed, err := base64.StdEncoding.DecodeString(text)
-	if err != nil || len(sealed) < sealHeader+sealOverhead || !bytes.Equal(sealed[:sealHeader], sealMark[:]) {
-		return nil, false, nil
+	if err != nil || !bytes.HasPrefix(sealed, sealMark[:]) {
+		return nil, nil
 	}
 	padded, err := aead.Open(nil, nil, sealed[sealHeader:], []byte(purpose))
 	if err != nil || len(padded) < 2 {
-		return nil, false, nil
+		return nil, nil
 	}
 	n := int(binary.BigEndian.Uint16(padded))
 	if n > len(padded)-2 {
-		return nil, false, nil
+		return nil, nil
 	}
-	return padded[2 : 2+n], true, nil
+	return padded[2 : 2+n], nil
 }

@@ -40,7 +40,7 @@ func FuzzIteratorText(f *testing.F) {
 			if i.Shard != (stream.ShardID{Stream: 1, Number: 2}) || i.Offset != 3 || i.Name != "s" {
 				t.Fatalf("%q opens as %+v", text, i)
 			}
-		} else if failure.Code != kinesis.InvalidIterator().Code {
+		} else if failure.Code != kinesis.InvalidArgument("Invalid ShardIterator.").Code {
 			t.Fatalf("%q: %v", text, failure)
 		}
 		var content Stream
@@ -91,18 +91,18 @@ func FuzzSealer(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, ok, err := s.open(key, "a", text); err != nil || !ok || !bytes.Equal(got, plain) {
-			t.Fatalf("opens as %x, %v, %v", got, ok, err)
+		if got, err := s.open(key, "a", text); err != nil || got == nil || !bytes.Equal(got, plain) {
+			t.Fatalf("opens as %x, %v", got, err)
 		}
-		if _, ok, _ := s.open(key, "b", text); ok {
+		if got, _ := s.open(key, "b", text); got != nil {
 			t.Fatal("opens for another purpose")
 		}
-		if _, ok, _ := s.open(bytes.Repeat([]byte{8}, 32), "a", text); ok {
+		if got, _ := s.open(bytes.Repeat([]byte{8}, 32), "a", text); got != nil {
 			t.Fatal("opens with another key")
 		}
 		changed := []byte(text)
 		changed[at%uint(len(changed))] ^= flip
-		if got, ok, err := s.open(key, "a", string(changed)); err != nil || ok && !bytes.Equal(got, plain) {
+		if got, err := s.open(key, "a", string(changed)); err != nil || got != nil && !bytes.Equal(got, plain) {
 			t.Fatalf("the changed text opens as %x, %v", got, err)
 		}
 	})

@@ -20,14 +20,3 @@ func TooManyChannels(of string, limit int) *Error {
 func TooManyChannelTags(name, account string, limit int) *Error {
 	return Errorf(CodeInvalidArgument, "Channel %s under account %s cannot have more than %d tags.", name, account, limit)
 }
-
-// PassRoleDenied returns the error for a caller that may not give a role to a channel. The text is IAM's.
-func PassRoleDenied(user, role string) *Error {
-	return Errorf(CodeAccessDenied, "User: %s is not authorized to perform: iam:PassRole on resource: %s because no identity-based policy allows the iam:PassRole action", user, role)
-}
-
-// StreamHasChannels returns the error for deleting a stream with channels.
-func StreamHasChannels(name, account string) *Error {
-	return Errorf(CodeResourceInUse,
-		"Stream %s under account %s cannot be deleted because it is associated with one or more channels. Delete all associated channels before deleting the stream.", name, account)
-}

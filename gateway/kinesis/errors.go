@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// This file has the error texts of AWS that several operations share. An operation's other texts are where it
-// returns them. They name an account by its 12 digits, a stream by its name (even if the request has its ARN),
-// and a shard by its full id. choices.go has the texts that we had to guess.
+// This file has AWS's error texts, except for some that only one caller returns. They name an account by its
+// 12 digits, a stream by its name (even if the request has its ARN), and a shard by its full id.
+// choices.go has the texts that we had to guess.
 
 const (
 	CodeAccessDenied                  = "AccessDeniedException"
@@ -127,18 +127,6 @@ func ShardLimitExceeded(account, region string, current, limit, additional int) 
 		account, region, current, limit, additional)
 }
 
-// ShardCountNotExpected returns the error for a CreateStream of an on-demand stream with
-// a shard count.
-func ShardCountNotExpected() *Error {
-	return Errorf(CodeInvalidArgument, "ShardCount cannot be set while creating stream in On-Demand StreamMode")
-}
-
-// ShardCountRequired returns the error for a CreateStream of a provisioned stream without
-// a shard count.
-func ShardCountRequired() *Error {
-	return Errorf(CodeInvalidArgument, "ShardCount is a required field for StreamMode=PROVISIONED")
-}
-
 // StreamHasConsumers returns the error for a DeleteStream of a stream with consumers,
 // without EnforceConsumerDeletion.
 func StreamHasConsumers(name, account string) *Error {
@@ -151,21 +139,6 @@ func StreamHasConsumers(name, account string) *Error {
 func StreamIsProtected(name, account string) *Error {
 	return Errorf(CodeResourceInUse, "Stream %s under account %s is protected from deletion. An operator can remove the protection with: shardstream stream unprotect %s",
 		name, account, name)
-}
-
-// OnDemandStream returns the error for a reshard of an on-demand stream.
-func OnDemandStream(name, account string) *Error {
-	return Errorf(CodeValidation, "Request is invalid. Stream %s under account %s is in On-Demand mode.", name, account)
-}
-
-// StreamRateExceeded returns the error for too many control calls for one stream.
-func StreamRateExceeded(name, account string) *Error {
-	return Errorf(CodeLimitExceeded, "Rate exceeded for stream %s under account %s.", name, account)
-}
-
-// AccountRateExceeded returns the error for too many control calls of an account.
-func AccountRateExceeded(account string) *Error {
-	return Errorf(CodeLimitExceeded, "Rate exceeded for account %s.", account)
 }
 
 // AWS's retention errors omit "Stream" from the names of the two operations.
@@ -210,49 +183,15 @@ func ShardDoesNotExist(shard, name, account string) *Error {
 	return Errorf(CodeResourceNotFound, "Shard %s in stream %s under account %s does not exist", shard, name, account)
 }
 
-// NoTokenNorStream returns the error for a ListShards with neither a NextToken nor a
-// stream.
-func NoTokenNorStream() *Error {
-	return Errorf(CodeInvalidArgument, "Either NextToken or StreamName should be provided.")
-}
-
 // StreamCreatedAtNotFound returns the error for a StreamCreationTimestamp that is not the stream's.
 func StreamCreatedAtNotFound(name, account string, at Timestamp) *Error {
 	return Errorf(CodeResourceNotFound, "Stream %s under account %s with creation time %s not found.", name, account, time.UnixMilli(int64(at)).UTC().Format(time.RFC3339Nano))
-}
-
-// TokenOfOtherStream returns the error for a ListShards that names a stream beside the NextToken of another.
-func TokenOfOtherStream() *Error {
-	return Errorf(CodeInvalidArgument, "NextToken does not match the provided StreamName.")
 }
 
 // TokenTogetherWith returns the error for a request with a NextToken and a member that
 // the token already contains.
 func TokenTogetherWith(member string) *Error {
 	return Errorf(CodeInvalidArgument, "NextToken and %s cannot be provided together.", member)
-}
-
-// SplitKeyOutOfRange returns the error for a SplitShard at a hash key that AWS refuses: a key outside
-// the shard's range, or too close to its start or end.
-func SplitKeyOutOfRange(key, shard, name, account, start, end string) *Error {
-	return Errorf(CodeInvalidArgument, "NewStartingHashKey %s used in SplitShard() on shard %s in stream %s under account %s is not both greater than one plus the shard's StartingHashKey %s and less than the shard's EndingHashKey %s.",
-		key, shard, name, account, start, end)
-}
-
-// ShardAlreadyClosed returns the error for a split or merge of a closed shard.
-func ShardAlreadyClosed(shard, name, account string) *Error {
-	return Errorf(CodeInvalidArgument, "Shard %s in stream %s under account %s has already been merged or split, and thus is not eligible for merging or splitting.", shard, name, account)
-}
-
-// ShardsNotAdjacent returns the error for a MergeShards of shards that are not adjacent,
-// or not in the order of their ranges.
-func ShardsNotAdjacent(shard, adjacent, name, account string) *Error {
-	return Errorf(CodeInvalidArgument, "Shards %s and %s in stream %s under account %s are not an adjacent pair of shards eligible for merging", shard, adjacent, name, account)
-}
-
-// TargetOverLimit returns the error for an UpdateShardCount above a stream's limit.
-func TargetOverLimit(limit, open, target int32) *Error {
-	return Errorf(CodeLimitExceeded, "Target shard count or number of open shards cannot be greater than %d. Current open shard count: %d, Target shard count: %d", limit, open, target)
 }
 
 // InvalidTagCharacters returns the error for tags with invalid characters.
@@ -279,11 +218,6 @@ func TooManyTags(name, account string) *Error {
 	return Errorf(CodeInvalidArgument, "Failed to add tags to stream %s under account %s because a given stream cannot have more than 10 tags associated with it.", name, account)
 }
 
-// ConsumerExists returns the error for a RegisterStreamConsumer whose name is in use.
-func ConsumerExists(consumer, name, account string) *Error {
-	return Errorf(CodeResourceInUse, "Consumer %s under stream %s already exists for account %s.", consumer, name, account)
-}
-
 // ConsumerNotFound returns the error for a consumer that does not exist. consumer is its
 // name or ARN.
 func ConsumerNotFound(consumer, account string) *Error {
@@ -294,12 +228,6 @@ func ConsumerNotFound(consumer, account string) *Error {
 // ACTIVE. created is the consumer's creation time in epoch seconds.
 func ConsumerNotActive(consumer string, created int64, name, account string) *Error {
 	return Errorf(CodeResourceInUse, "Consumer %s with creation timestamp %d under stream: %s , account %s is not in ACTIVE status.", consumer, created, name, account)
-}
-
-// AnotherSubscription returns the error for a second subscription of a consumer to the
-// same shard.
-func AnotherSubscription(account, name, shard, consumer string) *Error {
-	return Errorf(CodeResourceInUse, "Another active subscription exists for this consumer: %s:%s:%s:%s", account, name, shard, consumer)
 }
 
 // PolicyNotJSON returns the error for a resource policy that is not JSON.
@@ -321,11 +249,6 @@ func CheckPolicySyntax(policy string) *Error {
 // DryRunPassed returns the answer to a dry run that has passed all checks.
 func DryRunPassed(op Op) *Error {
 	return Errorf(CodeDryRun, "DryRunOperation validation succeeded while calling %s operation.: Request would have succeeded, but DryRun flag is set.", op)
-}
-
-// PolicyNotFound returns the error for the deletion of a policy that does not exist.
-func PolicyNotFound(arn string) *Error {
-	return Errorf(CodeResourceNotFound, "No resource policy found for resource ARN %s.", arn)
 }
 
 // InvalidExplicitHashKey returns the error for a hash key of 2^128 or more. One such key

@@ -24,8 +24,3 @@ func TenantRateExceeded(op Op, tenant, quota string, limit int64) *Error {
 func TenantQuotaExceeded(op Op, tenant, quota string, limit, needed int64) *Error {
 	return Errorf(throttlingCode(op), "Quota exceeded for tenant %s: its quota %s is %d, and this request needs a total of %d.", tenant, quota, limit, needed)
 }
-
-// NotOfTenant returns the error for a tenant that would get shards that its quotas do not count.
-func NotOfTenant(name, tenant string) *Error {
-	return Errorf(CodeAccessDenied, "Stream %s does not belong to tenant %s, which may create, reshard and add queues to only its own streams.", name, tenant)
-}

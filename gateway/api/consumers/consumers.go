@@ -51,7 +51,7 @@ func registerStreamConsumer(c *operation.Call, in *kinesis.RegisterStreamConsume
 	}
 	switch r.Refusal {
 	case pb.Refusal_REFUSAL_CONSUMER_EXISTS:
-		return nil, kinesis.ConsumerExists(name, v.Name, account)
+		return nil, kinesis.Errorf(kinesis.CodeResourceInUse, "Consumer %s under stream %s already exists for account %s.", name, v.Name, account)
 	case pb.Refusal_REFUSAL_CONSUMER_LIMIT:
 		return nil, kinesis.TooManyConsumers(v.Name, account, int(r.Limit))
 	case pb.Refusal_REFUSAL_CREATING_LIMIT:

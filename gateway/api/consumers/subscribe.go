@@ -250,7 +250,9 @@ func (s *subscription) rateExceeded() *kinesis.Error {
 // another returns the error for a conflict with another subscription of the
 // same consumer and shard.
 func (s *subscription) another() *kinesis.Error {
-	return kinesis.AnotherSubscription(s.t.Account, s.t.Stream.Name, stream.ShardName(s.t.Shard.Number), s.consumer.Name)
+	return kinesis.Errorf(kinesis.CodeResourceInUse,
+		"Another active subscription exists for this consumer: %s:%s:%s:%s",
+		s.t.Account, s.t.Stream.Name, stream.ShardName(s.t.Shard.Number), s.consumer.Name)
 }
 
 func (s *subscription) run(w *transport.EventWriter) {

@@ -81,7 +81,7 @@ func (c *Call) PassRole(role, account string) *kinesis.Error {
 		return nil
 	}
 	user, _ := c.who.Principal(account)
-	return kinesis.PassRoleDenied(user, role)
+	return kinesis.AccessDenied(user, permission.PassRole, role)
 }
 
 // AuthorizeStream refuses a put unless the caller has permission for the named stream.

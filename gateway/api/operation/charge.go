@@ -40,7 +40,8 @@ func (c *Call) ChargePut(stream string, bytes int) *kinesis.Error {
 // a tenant's quota, and leaves other refusals to the caller.
 func (c *Call) ProposeWithinQuota(command *pb.Command, s Subject) (*pb.CommandResult, *kinesis.Error) {
 	if !c.Allows(permission.AddShards, permission.Stream(s.Name), c.Metacache.Load()) {
-		return nil, kinesis.NotOfTenant(s.Name, c.who.Tenant)
+		return nil, kinesis.Errorf(kinesis.CodeAccessDenied,
+			"Stream %s does not belong to tenant %s, which may create, reshard and add queues to only its own streams.", s.Name, c.who.Tenant)
 	}
 	r, err := c.Quotas.Propose(c.Context(), s.Name, command)
 	if err != nil {
@@ -86,9 +87,9 @@ func (c *Call) countCall(in any) *kinesis.Error {
 	case c.callRates.Pass(c.Op, name):
 		return nil
 	case name == "":
-		return kinesis.AccountRateExceeded(account)
+		return kinesis.Errorf(kinesis.CodeLimitExceeded, "Rate exceeded for account %s.", account)
 	default:
-		return kinesis.StreamRateExceeded(name, account)
+		return kinesis.Errorf(kinesis.CodeLimitExceeded, "Rate exceeded for stream %s under account %s.", name, account)
 	}
 }
 

@@ -109,9 +109,10 @@ func (c *Call) Refused(r *pb.CommandResult, s Subject) *kinesis.Error {
 	}
 	switch r.Refusal {
 	case pb.Refusal_REFUSAL_HAS_QUEUES:
-		return kinesis.StreamHasQueues(s.Name, s.Account)
+		return kinesis.Errorf(kinesis.CodeResourceInUse, "Stream %s under account %s has queues. Delete the queues first.", s.Name, s.Account)
 	case pb.Refusal_REFUSAL_HAS_CHANNELS:
-		return kinesis.StreamHasChannels(s.Name, s.Account)
+		return kinesis.Errorf(kinesis.CodeResourceInUse,
+			"Stream %s under account %s cannot be deleted because it is associated with one or more channels. Delete all associated channels before deleting the stream.", s.Name, s.Account)
 	case pb.Refusal_REFUSAL_MIRROR:
 		return kinesis.StreamIsMirror(s.Name)
 	}

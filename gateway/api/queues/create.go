@@ -138,13 +138,16 @@ func proposeLedger(c *operation.Call, s operation.Subject, command *pb.CreateStr
 	case failure != nil:
 		return nil, failure
 	case stream.Kind(r.Error) == stream.AlreadyExists:
-		return nil, kinesis.QueueExists(command.NewQueue.Queue.Name, s.Account)
+		return nil, kinesis.Errorf(kinesis.CodeResourceInUse, "Queue %s under account %s already exists.", command.NewQueue.Queue.Name, s.Account)
 	case r.Refusal == pb.Refusal_REFUSAL_QUEUE_MODE:
-		return nil, kinesis.QueueOnProvisioned(s.Name, s.Account)
+		return nil, kinesis.Errorf(kinesis.CodeValidation,
+			"Stream %s under account %s is in Provisioned mode. Queues need On-Demand mode, unless Shardstream runs with --queues-on-provisioned.",
+			s.Name, s.Account)
 	case r.Refusal == pb.Refusal_REFUSAL_CONSUMER_LIMIT:
 		return nil, kinesis.TooManyConsumers(s.Name, s.Account, int(r.Limit))
 	case r.Refusal == pb.Refusal_REFUSAL_CREATING_LIMIT:
-		return nil, kinesis.TooManyChangingQueues(s.Account, int(r.Limit))
+		return nil, kinesis.Errorf(kinesis.CodeLimitExceeded,
+			"Limit of %d queues in CREATING or DELETING state exceeded for account %s.", r.Limit, s.Account)
 	}
 	return r, c.Refused(r, s)
 }

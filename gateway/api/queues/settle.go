@@ -51,7 +51,7 @@ func settleEntries[E ~entry](call *operation.Call, arn string, action pb.Settlem
 		handle, seconds := *entry(e).ReceiptHandle, operation.Deref(entry(e).VisibilityTimeoutSeconds)
 		receipt := signer.receipt(handle)
 		if receipt == nil {
-			refuse(handle, kinesis.InvalidReceiptHandle())
+			refuse(handle, kinesis.InvalidArgument("The ReceiptHandle is not valid for this queue."))
 			continue
 		}
 		handles = append(handles, handle)
@@ -69,9 +69,9 @@ func settleEntries[E ~entry](call *operation.Call, arn string, action pb.Settlem
 		case pb.SettleResponse_OUTCOME_DONE:
 			out.Successful = append(out.Successful, kinesis.AcknowledgeQueueRecordsResultEntry{ReceiptHandle: handle})
 		case pb.SettleResponse_OUTCOME_TOO_LONG:
-			refuse(handle, kinesis.HiddenTooLong())
+			refuse(handle, kinesis.InvalidArgument("A record can be hidden for at most 43200 seconds after it was received."))
 		default:
-			refuse(handle, kinesis.RecordNotInFlight())
+			refuse(handle, kinesis.InvalidArgument("The record is not in flight with this ReceiptHandle."))
 		}
 	}
 	return out, nil

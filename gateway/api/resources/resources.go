@@ -179,7 +179,7 @@ func deleteResourcePolicy(c *operation.Call, in *kinesis.DeleteResourcePolicyInp
 		return nil, failure
 	}
 	if r.policy() == "" {
-		return nil, kinesis.PolicyNotFound(r.arn)
+		return nil, kinesis.Errorf(kinesis.CodeResourceNotFound, "No resource policy found for resource ARN %s.", r.arn)
 	}
 	return nil, setPolicy(c, r, "")
 }

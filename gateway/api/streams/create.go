@@ -79,11 +79,11 @@ func createCommand(c *operation.Call, in *kinesis.CreateStreamInput) (*pb.Create
 	}
 	switch {
 	case mode == kinesis.StreamModeOnDemand && in.ShardCount != nil:
-		return nil, kinesis.ShardCountNotExpected()
+		return nil, kinesis.InvalidArgument("ShardCount cannot be set while creating stream in On-Demand StreamMode")
 	case mode == kinesis.StreamModeOnDemand:
 		command.Mode, command.ShardCount = pb.StreamMode_STREAM_MODE_ON_DEMAND, onDemandShards
 	case in.ShardCount == nil:
-		return nil, kinesis.ShardCountRequired()
+		return nil, kinesis.InvalidArgument("ShardCount is a required field for StreamMode=PROVISIONED")
 	default:
 		command.Mode, command.ShardCount = pb.StreamMode_STREAM_MODE_PROVISIONED, uint32(*in.ShardCount)
 	}

@@ -259,7 +259,7 @@ func shardsPage(c *operation.Call, in *kinesis.ListShardsInput) (*metadata.View,
 	}
 	none := shardsToken{}
 	if in.StreamName == nil && in.StreamARN == nil {
-		return nil, nil, none, kinesis.NoTokenNorStream()
+		return nil, nil, none, kinesis.InvalidArgument("Either NextToken or StreamName should be provided.")
 	}
 	filter, after, failure := readFilter(c, in)
 	if failure != nil {
@@ -308,7 +308,7 @@ func nextShardsPage(c *operation.Call, in *kinesis.ListShardsInput) (*metadata.V
 			return nil, nil, t, failure
 		}
 		if _, account := a.Find(m); a.Name != t.Name || account != m.Cluster.AccountId {
-			return nil, nil, t, kinesis.TokenOfOtherStream()
+			return nil, nil, t, kinesis.InvalidArgument("NextToken does not match the provided StreamName.")
 		}
 	}
 	v := m.StreamByName(t.Name)

@@ -106,13 +106,16 @@ func reshardRefused(c *operation.Call, t updateTarget, command *pb.Reshard, r *p
 	shard, target := stream.ShardName(r.Shard), int32(command.TargetCount)
 	switch r.Refusal {
 	case pb.Refusal_REFUSAL_ON_DEMAND:
-		return kinesis.OnDemandStream(name, account)
+		return kinesis.Errorf(kinesis.CodeValidation, "Request is invalid. Stream %s under account %s is in On-Demand mode.", name, account)
 	case pb.Refusal_REFUSAL_SHARD_UNKNOWN:
 		return kinesis.ShardNotFound(shard, name, account)
 	case pb.Refusal_REFUSAL_SHARD_NOT_OPEN:
-		return kinesis.ShardAlreadyClosed(shard, name, account)
+		return kinesis.Errorf(kinesis.CodeInvalidArgument,
+			"Shard %s in stream %s under account %s has already been merged or split, and thus is not eligible for merging or splitting.", shard, name, account)
 	case pb.Refusal_REFUSAL_NOT_ADJACENT:
-		return kinesis.ShardsNotAdjacent(stream.ShardName(command.Shard), stream.ShardName(command.AdjacentShard), name, account)
+		return kinesis.Errorf(kinesis.CodeInvalidArgument,
+			"Shards %s and %s in stream %s under account %s are not an adjacent pair of shards eligible for merging",
+			stream.ShardName(command.Shard), stream.ShardName(command.AdjacentShard), name, account)
 	case pb.Refusal_REFUSAL_SPLIT_POINT:
 		// Use the latest metadata, because the shard may be newer than t.v.
 		v := c.Metacache.Load().Stream(t.v.Id)
@@ -120,13 +123,21 @@ func reshardRefused(c *operation.Call, t updateTarget, command *pb.Reshard, r *p
 			return kinesis.ShardNotDivisible(shard, name, account)
 		}
 		keys := metadata.HashRange(v.Shard(r.Shard))
-		return kinesis.SplitKeyOutOfRange(key, shard, name, account, keys.Start.String(), keys.End.String())
+		return kinesis.Errorf(kinesis.CodeInvalidArgument, "NewStartingHashKey %s used in SplitShard() on shard %s in stream %s under account %s "+
+			"is not both greater than one plus the shard's StartingHashKey %s and less than the shard's EndingHashKey %s.",
+			key, shard, name, account, keys.Start.String(), keys.End.String())
 	case pb.Refusal_REFUSAL_ABOVE_DOUBLE:
-		return kinesis.TargetAboveDouble(int32(r.Current), target)
+		return kinesis.Errorf(kinesis.CodeInvalidArgument,
+			"UpdateShardCount cannot scale up over double your current open shard count. Current open shard count: %d Target shard count: %d",
+			r.Current, target)
 	case pb.Refusal_REFUSAL_BELOW_HALF:
-		return kinesis.TargetBelowHalf(int32(r.Current), target)
+		return kinesis.Errorf(kinesis.CodeInvalidArgument,
+			"UpdateShardCount cannot scale down below half your current open shard count. Current open shard count: %d Target shard count: %d",
+			r.Current, target)
 	case pb.Refusal_REFUSAL_ABOVE_MAXIMUM:
-		return kinesis.TargetOverLimit(int32(r.Limit), int32(r.Current), target)
+		return kinesis.Errorf(kinesis.CodeLimitExceeded,
+			"Target shard count or number of open shards cannot be greater than %d. Current open shard count: %d, Target shard count: %d",
+			r.Limit, r.Current, target)
 	case pb.Refusal_REFUSAL_DAILY_LIMIT:
 		return kinesis.TooManyShardCountUpdates(name, account)
 	case pb.Refusal_REFUSAL_SHARD_QUOTA:

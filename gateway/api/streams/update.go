@@ -197,7 +197,8 @@ func update(c *operation.Call, t updateTarget, update *pb.UpdateStream) *kinesis
 		return kinesis.TooManyEncryptionChanges(v.Name, t.account)
 	case pb.Refusal_REFUSAL_AUTO_DISTRIBUTION:
 		if update.GetSetMode() != nil {
-			return kinesis.AutoPreventsProvisioned(v.Name)
+			return kinesis.Errorf(kinesis.CodeInvalidArgument, // AWS's text is unknown
+				"RecordDistributionStrategy=AUTO is only supported for on-demand streams. Switch stream %s to USER_PARTITION_KEY first.", v.Name)
 		}
 		return kinesis.AutoNeedsOnDemand(v.Name)
 	case pb.Refusal_REFUSAL_WARM_THROUGHPUT:

@@ -65,15 +65,16 @@ func TestNoteAboutTheGatewayOfARemovedMachine(t *testing.T) {
 	}
 }
 
-func TestNoteAboutARefusedGateway(t *testing.T) {
+func TestRefusedGatewayIsUnhealthy(t *testing.T) {
 	for _, level := range []uint32{metadata.MinLevel, metadata.FeatureLevel} {
 		v := healthtest.ThreeNodes(1)
 		for _, b := range v.Meta.Brokers {
 			b.FeatureLevel = level
 		}
 		v.Nodes["node-1"].Status.Gateways = []*pb.GatewayReport{{Id: "g", Number: 1, Name: "late", Version: metadata.Releases[metadata.MinLevel]}}
-		got := fmt.Sprint(health.Examine(v).Findings)
-		if strings.Contains(got, "refuse these gateways of an older release: late") != (level == metadata.FeatureLevel) {
+		report, isRefused := health.Examine(v), level == metadata.FeatureLevel
+		got := fmt.Sprint(report.Findings)
+		if strings.Contains(got, "refuse these gateways of an older release: late") != isRefused || report.Healthy() == isRefused {
 			t.Errorf("level %d: got %s", level, got)
 		}
 	}

@@ -11,8 +11,9 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-func startRehearsal(t *testing.T) *proctest.Process {
-	p := proctest.Start(t, "playground", filepath.Join(t.TempDir(), "log"), exec.Command(program, "playground", "--dir", "cluster"))
+func startRehearsal(t *testing.T, flags ...string) *proctest.Process {
+	cmd := exec.Command(program, append([]string{"playground", "--dir", "cluster"}, flags...)...)
+	p := proctest.Start(t, "playground", filepath.Join(t.TempDir(), "log"), cmd)
 	proctest.Eventually(t, func() error {
 		if p.Running() && !strings.Contains(p.Output(), "Ctrl-C") {
 			return errors.New("the playground is starting")
@@ -43,7 +44,7 @@ func TestRehearsalOfASecuredCluster(t *testing.T) {
 	}
 	t.Chdir(t.TempDir())
 	paste(t, "shardstream cluster init localhost", 0, "shardstream playground --dir ./cluster\n")
-	paste(t, `sed -i 's/# account-id/account-id/' cluster/settings.yaml`, 0, "")
+	paste(t, `sed -i 's/# account-id/account-id/; s/^broker:$/&\n  acknowledge: two/' cluster/settings.yaml`, 0, "")
 	p := startRehearsal(t)
 	profile, err := filepath.Abs("cluster/aws-config")
 	must(t, err)
@@ -52,6 +53,7 @@ func TestRehearsalOfASecuredCluster(t *testing.T) {
 
 	paste(t, "echo hello | shardstream put greetings --create 4 --profile cluster", 0, "")
 	pasteUntilItWorks(t, "cluster status --profile cluster")
+	paste(t, "shardstream cluster status --json --profile cluster || true", 0, `"acknowledge": ?"two"`)
 	paste(t, "shardstream cluster members --profile cluster", 0, "(?s)node-1.*node-2.*node-3")
 	paste(t, "shardstream stream create orders --json --profile cluster", 0, ":123456789012:stream/orders")
 
@@ -72,7 +74,8 @@ func TestRehearsalOfASecuredCluster(t *testing.T) {
 	p.Stop(t, syscall.SIGTERM)
 	paste(t, "cat cluster/gateway/log", 0, `"event":"write".*"key":"admin"`)
 
-	p = startRehearsal(t)
+	p = startRehearsal(t, "--acknowledge", "all")
+	paste(t, "shardstream cluster status --json --profile cluster || true", 0, `"acknowledge": ?"all"`)
 	paste(t, "shardstream tail greetings --no-follow --profile cluster", 0, "hello\n")
 	p.Stop(t, syscall.SIGTERM)
 }

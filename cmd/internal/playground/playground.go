@@ -126,8 +126,8 @@ func (c *Config) broker(program string, i int) *process {
 	if c.Account != "" {
 		p.args = append(p.args, "--account-id", c.Account)
 	}
-	if c.Acknowledge == "two" {
-		p.args = append(p.args, "--acknowledge", "two")
+	if c.Acknowledge != "" {
+		p.args = append(p.args, "--acknowledge", c.Acknowledge)
 	}
 	if c.Rehearsal != nil {
 		p.args = append(p.args, c.Rehearsal.BrokerFlags...)

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/alecthomas/kong"
+
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/deployment"
@@ -46,7 +48,7 @@ Examples:
   shardstream cluster status --watch`
 }
 
-func (c *PlaygroundCmd) Run(e *cli.Env) error {
+func (c *PlaygroundCmd) Run(e *cli.Env, command *kong.Context) error {
 	if c.BasePort < 1 || c.BasePort+10*c.Nodes+3 > 65535 {
 		return cli.Usagef("--base-port %d: the ports up to %d would be used, and 65535 is the last one", c.BasePort, c.BasePort+10*c.Nodes+3)
 	}
@@ -59,6 +61,9 @@ func (c *PlaygroundCmd) Run(e *cli.Env) error {
 	rehearsal, err := deployment.OpenRehearsal(c.Dir)
 	if err != nil {
 		return cli.Usagef("--dir: %w", err)
+	}
+	if cli.OriginOf(command, "acknowledge").Rank == cli.ByDefault {
+		c.Acknowledge = "" // leaves the choice to a rehearsal's settings
 	}
 	scheme := "http://"
 	if rehearsal != nil {

@@ -15,7 +15,7 @@ import (
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
-	"shardstream/internal/bench"
+	"shardstream/internal/bench/client"
 	"shardstream/metadata"
 	"shardstream/test/harness/testkit"
 )
@@ -90,8 +90,8 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"kubernetes", "scale-down", "--replicas", "0", "--certs", "d"}, `want at least 1`},
 		{[]string{"queue", "restore", "q"}, `give either record ids or --all`},
 		{[]string{"--log-level", "loud", "version"}, `--log-level loud: want debug,`},
-		{[]string{"bench", "put", "--size", "3"}, fmt.Sprintf("--size 3: want %d to %d ", bench.MinSize, sdk.MaxRecord)},
-		{[]string{"bench", "queue", "--size", "50001"}, fmt.Sprintf("want %d to %d ", bench.MinSize, bench.MaxQueueSize)},
+		{[]string{"bench", "put", "--size", "3"}, fmt.Sprintf("--size 3: want %d to %d ", client.StampSize, sdk.MaxRecord)},
+		{[]string{"bench", "queue", "--size", "50001"}, fmt.Sprintf("want %d to 50000 ", client.StampSize)},
 		{[]string{"queue", "dead-letters", "q", "-n", "0"}, fmt.Sprintf("want 1 to %d ", sdk.MaxScan)},
 		{[]string{"bench", "put", "--rate", "fast"}, `--rate`},
 		{[]string{"cluster", "status", "--interval", "0s"}, `--interval 0s`},

@@ -2,13 +2,9 @@ package bench
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"shardstream/internal/bench/client"
 	"shardstream/internal/text"
@@ -34,95 +30,59 @@ func (s *Stream) Get(ctx context.Context, d Drain) (*Result, error) {
 			return nil, filled.Err()
 		}
 	}
-	var readers []*drainReader
-	for i := range min(d.Connections, len(s.shards)) {
-		r := &drainReader{latency: newLatency(), errors: map[string]int64{}}
-		for j := i; j < len(s.shards); j += d.Connections {
-			r.shards = append(r.shards, s.shards[j])
-		}
-		readers = append(readers, r)
-	}
-	var records, bytes atomic.Int64
-	stop := text.Progress(s.Progress, func(time.Duration) string {
-		return fmt.Sprintf("get: %s records, %s", text.Count(records.Load()), text.Bytes(bytes.Load()))
-	})
+	r := &drain{Drain: d, stream: s, requests: newTally()}
+	defer text.Progress(s.Progress, func(time.Duration) string {
+		return fmt.Sprintf("get: %s records, %s", text.Count(r.records.Load()), text.Bytes(r.bytes.Load()))
+	})()
 	ctx, cancel := context.WithTimeout(ctx, d.Duration)
 	defer cancel()
 	began := time.Now()
-	var wg sync.WaitGroup
-	for _, r := range readers {
-		wg.Go(func() {
-			conn := s.Target.NewConn()
-			defer conn.Close()
-			for again := true; again; again = d.Repeat && r.failed == nil && ctx.Err() == nil {
-				r.failed = r.read(ctx, s, conn, d.Limit, &records, &bytes)
+	err := s.readShards(d.Connections, func(conn *client.Conn, shards []string) error {
+		for i := 0; ctx.Err() == nil && (i < len(shards) || d.Repeat); i++ {
+			if err := r.read(ctx, conn, shards[i%len(shards)]); err != nil && ctx.Err() == nil { // a cancelled read is no failure
+				return err
 			}
-		})
-	}
-	wg.Wait()
-	result := s.result("get", len(readers), time.Since(began))
-	stop()
-
-	result.Records, result.Bytes = records.Load(), bytes.Load()
-	latency := newLatency()
-	var errs []error
-	for _, r := range readers {
-		errs = append(errs, r.failed)
-		latency.Merge(r.latency)
-		result.Requests += r.requests
-		result.addErrors(r.errors)
-	}
-	if result.Records > 0 {
-		result.Size = int(result.Bytes / result.Records)
-	}
-	result.finish(latency)
-	return result, errors.Join(errs...)
-}
-
-// drainReader reads some of the shards over one connection.
-type drainReader struct {
-	shards   []string
-	latency  *hdrhistogram.Histogram // microseconds
-	requests int64
-	errors   map[string]int64
-	failed   error
-}
-
-func (r *drainReader) read(ctx context.Context, s *Stream, conn *client.Conn, limit int, records, bytes *atomic.Int64) error {
-	for _, shard := range r.shards {
-		cursor, err := s.cursor(ctx, conn, shard, "TRIM_HORIZON", limit)
-		if err != nil {
-			return unlessEnded(ctx, err)
 		}
-		for caughtUp := false; !caughtUp && ctx.Err() == nil; {
-			var n int
-			var size int64
-			start := time.Now()
-			n, caughtUp, err = cursor.next(ctx, func(g client.Got) { size += int64(decodedSize(g.Data)) })
-			if err != nil {
-				var api *apiError
-				if !errors.As(err, &api) || api.code != "ProvisionedThroughputExceededException" {
-					return unlessEnded(ctx, err)
-				}
-				r.errors[api.code]++
-				_ = wait.For(ctx, 200*time.Millisecond)
-				continue
-			}
-			_ = r.latency.RecordValue(max(1, time.Since(start).Microseconds()))
-			r.requests++
-			records.Add(int64(n))
-			bytes.Add(size)
+		return nil
+	})
+	result := s.result("get", min(d.Connections, len(s.shards)), time.Since(began))
+	result.Records, result.Bytes = r.records.Load(), r.bytes.Load()
+	result.Size = int(result.Bytes / max(1, result.Records))
+	result.finish(r.requests)
+	return result, err
+}
+
+// drain is a running Drain.
+type drain struct {
+	Drain
+	stream         *Stream
+	requests       *tally
+	records, bytes atomic.Int64
+}
+
+// read reads a shard from its beginning to its end.
+func (d *drain) read(ctx context.Context, conn *client.Conn, shard string) error {
+	cursor, err := d.stream.cursor(ctx, conn, shard, "TRIM_HORIZON", d.Limit)
+	if err != nil {
+		return err
+	}
+	for caughtUp := false; !caughtUp && ctx.Err() == nil; {
+		var records, bytes int64
+		start := time.Now()
+		caughtUp, err = cursor.next(ctx, func(g client.Got) { records, bytes = records+1, bytes+int64(decodedSize(g.Data)) })
+		switch code := ErrorCode(err); {
+		case code == "ProvisionedThroughputExceededException":
+			d.requests.fail(code, "")
+			_ = wait.For(ctx, 200*time.Millisecond)
+		case err != nil:
+			return err
+		default:
+			d.requests.record(time.Since(start))
+			d.records.Add(records)
+			d.bytes.Add(bytes)
 		}
 	}
 	return nil
-}
-
-// unlessEnded returns err, or nil if ctx has ended: a cancelled read is not a failure.
-func unlessEnded(ctx context.Context, err error) error {
-	if ctx.Err() != nil {
-		return nil
-	}
-	return err
 }
 
 // decodedSize returns the size of the data that a base64 text encodes.

@@ -3,16 +3,16 @@ package bench
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"hash/maphash"
 	"iter"
-	"sync"
+	"net/http"
 	"sync/atomic"
 	"time"
 
-	"github.com/HdrHistogram/hdrhistogram-go"
-
 	"shardstream/internal/bench/client"
+	"shardstream/internal/parallel"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
 )
@@ -20,14 +20,11 @@ import (
 type Load struct {
 	Connections int // each has one request in flight
 	Duration    time.Duration
-	Size        int     // bytes of data per record, at least MinSize
+	Size        int     // bytes of data per record, at least client.StampSize
 	Keys        int     // partition keys of each connection
 	Rate        float64 // records a second over all connections; 0: as many as possible
 	Verify      bool    // read everything back and check it
 }
-
-// MinSize is the smallest size of a record's data, in bytes.
-const MinSize = client.StampSize
 
 // Put measures PutRecords with batch records each, or PutRecord if batch is 0.
 func (s *Stream) Put(ctx context.Context, l Load, batch int) (*Result, error) {
@@ -47,29 +44,17 @@ func (l Load) Call(ctx context.Context, records int, connections []func() error)
 	began := time.Now()
 	ctx, cancel := context.WithDeadline(ctx, began.Add(l.Duration))
 	defer cancel()
-	var (
-		wg      sync.WaitGroup
-		mu      sync.Mutex // guards latency
-		latency = newLatency()
-		errs    = make([]error, l.Connections)
-	)
-	for i := range l.Connections {
-		wg.Go(func() {
-			for start := range l.starts(ctx, began, i, records) {
-				if errs[i] = connections[i](); errs[i] != nil {
-					return
-				}
-				took := time.Since(start)
-				mu.Lock()
-				_ = latency.RecordValue(max(1, took.Microseconds())) // fails only above the timeout
-				mu.Unlock()
+	requests, errs := newTally(), make([]error, l.Connections)
+	parallel.Each(connections, l.Connections, func(i int, call func() error) {
+		for start := range l.starts(ctx, began, i, records) {
+			if errs[i] = call(); errs[i] != nil {
+				return
 			}
-		})
-	}
-	wg.Wait()
-	r := &Result{Seconds: time.Since(began).Seconds(), Requests: latency.TotalCount()}
-	r.Records = r.Requests * int64(records)
-	r.finish(latency)
+			requests.record(time.Since(start))
+		}
+	})
+	r := &Result{Seconds: time.Since(began).Seconds(), Records: requests.count() * int64(records)}
+	r.finish(requests)
 	return r, cmp.Or(errs...)
 }
 
@@ -114,18 +99,15 @@ type puts struct {
 	took    time.Duration
 	writers []*writer
 
+	requests     *tally // has the latencies of those with status 200
 	acknowledged atomic.Int64
 }
 
 // writer is the part of a load that uses one connection. Only its goroutine may use it until
 // the load has ended.
 type writer struct {
-	puts     *puts
-	put      *client.Put
-	latency  *hdrhistogram.Histogram // microseconds
-	requests int64                   // requests answered with status 200
-	errors   map[string]int64        // by error code: failed requests, and failed records of a PutRecords
-	cause    string                  // the message of an early failure
+	puts *puts
+	put  *client.Put
 
 	// These fields are for Load.Verify.
 	acks []uint64          // by Stamp.Seq: the result of place, or 0 if unacknowledged
@@ -133,24 +115,15 @@ type writer struct {
 	bad  []string          // descriptions of wrong acknowledgements
 }
 
-func newLatency() *hdrhistogram.Histogram {
-	return hdrhistogram.New(1, int64(2*client.Timeout/time.Microsecond), 3)
-}
-
 func (s *Stream) newPuts(l Load, batch int) *puts {
 	keys := l.Keys
 	if s.Auto {
 		keys = 0
 	}
-	p := &puts{Load: l, stream: s, format: client.NewFormat(l.Size), batch: batch}
+	p := &puts{Load: l, stream: s, format: client.NewFormat(l.Size), batch: batch, requests: newTally()}
 	for i := range l.Connections {
-		w := &writer{puts: p, latency: newLatency(), errors: map[string]int64{}, last: map[string]string{}}
-		if batch == 0 {
-			w.put = s.Target.NewPutRecord(p.format, s.Name, uint32(i), keys)
-		} else {
-			w.put = s.Target.NewPutRecords(p.format, s.Name, uint32(i), keys, batch)
-		}
-		p.writers = append(p.writers, w)
+		put := s.Target.NewPut(p.format, s.Name, uint32(i), keys, batch)
+		p.writers = append(p.writers, &writer{puts: p, put: put, last: map[string]string{}})
 	}
 	return p
 }
@@ -168,11 +141,7 @@ func (p *puts) run(ctx context.Context, mode string) {
 	p.began = time.Now()
 	ctx, cancel := context.WithDeadline(ctx, p.began.Add(p.Duration))
 	defer cancel()
-	var wg sync.WaitGroup
-	for i, w := range p.writers {
-		wg.Go(func() { w.run(ctx, i) })
-	}
-	wg.Wait()
+	parallel.Each(p.writers, len(p.writers), func(i int, w *writer) { w.run(ctx, i) })
 	p.took = time.Since(p.began)
 }
 
@@ -185,76 +154,54 @@ func (w *writer) run(ctx context.Context, number int) {
 			return
 		}
 		first := w.put.Next(int64(time.Since(p.began)))
+		if p.Verify {
+			w.acks = append(w.acks, make([]uint64, w.put.Count())...)
+		}
 		// Once a request is sent, ctx does not cancel it: its outcome would be unknown.
-		status, answer, err := conn.Do(context.WithoutCancel(ctx), w.put.Request)
+		status, response, err := conn.Do(context.WithoutCancel(ctx), w.put.Request)
 		switch {
 		case err != nil:
-			w.errors["(connection)"]++
-			w.readAnswer(first, nil)
+			p.requests.fail("(connection)", "")
 			_ = wait.For(ctx, 20*time.Millisecond)
-			continue
-		case status != 200:
-			code := client.ErrorCode(answer)
-			if code == "" {
-				code = fmt.Sprintf("HTTP %d", status)
-			}
-			w.fail(code, answer)
-			w.readAnswer(first, nil)
-			continue
+		case status != http.StatusOK:
+			p.requests.fail(cmp.Or(client.ErrorCode(response), fmt.Sprintf("HTTP %d", status)), client.ErrorMessage(response))
+		default:
+			p.requests.record(time.Since(start))
+			p.acknowledged.Add(w.readResponse(first, response))
 		}
-		_ = w.latency.RecordValue(max(1, time.Since(start).Microseconds())) // fails only above the timeout
-		w.requests++
-		p.acknowledged.Add(w.readAnswer(first, answer))
 	}
 }
 
-// fail counts an error. It decodes only the first answer with each code, so that failures stay cheap.
-func (w *writer) fail(code string, answer []byte) {
-	if w.errors[code]++; w.errors[code] == 1 {
-		w.cause = cmp.Or(client.ErrorMessage(answer), w.cause)
-	}
-}
+// putResult is the response of PutRecord, or one record's part of that of PutRecords.
+type putResult struct{ ShardID, SequenceNumber, ErrorCode, ErrorMessage string }
 
-// readAnswer returns the number of records that an answer acknowledges. The answer is nil if
-// the request failed. first is the number of the first record in the request.
-func (w *writer) readAnswer(first uint64, answer []byte) (stored int64) {
-	verify := w.puts.Verify
-	if verify {
-		for range w.put.Count() {
-			w.acks = append(w.acks, 0)
-		}
-	}
-	switch {
-	case answer == nil:
-		return 0
-	case w.puts.batch == 0:
-		if !verify {
-			return 1
-		}
-		r, ok := client.ScanPutRecord(answer)
-		if !ok {
-			w.errors["(unreadable answer)"]++
-			return 0
-		}
-		w.acknowledge(first, r)
-		return 1
-	case !verify && client.AllStored(answer):
+// readResponse returns the number of records that a response acknowledges. first is the number of the request's first record.
+func (w *writer) readResponse(first uint64, body []byte) (stored int64) {
+	p := w.puts
+	if !p.Verify && (p.batch == 0 || client.AllStored(body)) {
 		return int64(w.put.Count())
 	}
-	n := uint64(0)
-	ok := client.ScanPutRecords(answer, func(r client.PutResult) {
-		n++
-		switch {
-		case len(r.ErrorCode) > 0:
-			w.fail(string(r.ErrorCode), answer)
-			return
-		case verify && n <= uint64(w.put.Count()):
-			w.acknowledge(first+n-1, r)
+	var response struct {
+		putResult
+		Records []putResult
+	}
+	err := json.Unmarshal(body, &response)
+	if response.SequenceNumber != "" {
+		response.Records = []putResult{response.putResult}
+	}
+	if err != nil || len(response.Records) != w.put.Count() {
+		p.requests.fail("(unreadable response)", "")
+		return 0
+	}
+	for i, r := range response.Records {
+		if r.ErrorCode != "" {
+			p.requests.fail(r.ErrorCode, r.ErrorMessage)
+			continue
 		}
 		stored++
-	})
-	if !ok || n != uint64(w.put.Count()) {
-		w.errors["(unreadable answer)"]++
+		if p.Verify {
+			w.acknowledge(first+uint64(i), r)
+		}
 	}
 	return stored
 }
@@ -263,17 +210,17 @@ var ackSeed = maphash.MakeSeed()
 
 // place returns a hash of a record's shard and sequence number, never 0. The hash saves
 // memory, because the two texts have 76 characters.
-func place(shard, sequence []byte) uint64 {
-	return maphash.Bytes(ackSeed, sequence) ^ 3*maphash.Bytes(ackSeed, shard) | 1
+func place(shard, sequence string) uint64 {
+	return maphash.String(ackSeed, sequence) ^ 3*maphash.String(ackSeed, shard) | 1
 }
 
-func (w *writer) acknowledge(seq uint64, r client.PutResult) {
+func (w *writer) acknowledge(seq uint64, r putResult) {
 	w.acks[seq] = place(r.ShardID, r.SequenceNumber)
-	last := w.last[string(r.ShardID)]
-	if !lessSequence(last, string(r.SequenceNumber)) && len(w.bad) < 10 {
+	last := w.last[r.ShardID]
+	if !lessSequence(last, r.SequenceNumber) && len(w.bad) < 10 {
 		w.bad = append(w.bad, fmt.Sprintf("%s acknowledged sequence number %s after %s", r.ShardID, r.SequenceNumber, last))
 	}
-	w.last[string(r.ShardID)] = string(r.SequenceNumber)
+	w.last[r.ShardID] = r.SequenceNumber
 }
 
 // lessSequence reports whether a is numerically less than b. "" is less than every number.
@@ -284,19 +231,12 @@ func lessSequence(a, b string) bool {
 	return a < b
 }
 
-// result returns what run has measured. With Load.Verify it first reads everything back.
+// result returns what run has measured, even with an error. With Load.Verify it first reads everything back.
 func (p *puts) result(ctx context.Context, mode string) (*Result, error) {
 	r := p.stream.result(mode, p.Connections, p.took)
 	r.Size, r.Batch, r.Rate, r.Records = p.Size, p.batch, p.Rate, p.acknowledged.Load()
 	r.Bytes = r.Records * int64(p.Size)
-	latency := newLatency()
-	for _, w := range p.writers {
-		latency.Merge(w.latency)
-		r.Requests += w.requests
-		r.addErrors(w.errors)
-		r.ErrorMessage = cmp.Or(r.ErrorMessage, w.cause)
-	}
-	r.finish(latency)
+	r.finish(p.requests)
 	if !p.Verify {
 		return r, nil
 	}

@@ -7,12 +7,7 @@ import (
 	"time"
 
 	"shardstream/internal/bench/client"
-	"shardstream/internal/wait"
 )
-
-// MaxQueueSize is the largest record of a queue's load, in bytes. It keeps the puts below the limit
-// of PutRecords.
-const MaxQueueSize = 50_000
 
 // Work measures a new queue of the stream, with records of size bytes.
 func (s *Stream) Work(ctx context.Context, w Work, size int) (*Result, error) {
@@ -37,13 +32,8 @@ type kinesisQueue struct {
 // NewQueue creates a queue and waits until it is ACTIVE. Call it at most once. Close deletes the queue.
 // If Open created the stream, NewQueue first makes it on-demand, as queues require.
 func (s *Stream) NewQueue(ctx context.Context, size int) (Queue, error) {
-	type object = map[string]any
-	arn, err := s.arn(ctx)
-	if err != nil {
-		return nil, err
-	}
 	if s.created {
-		if err := s.call(ctx, "UpdateStreamMode", object{"StreamARN": arn, "StreamModeDetails": object{"StreamMode": "ON_DEMAND"}}, nil); err != nil {
+		if err := s.switchToOnDemand(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -51,29 +41,27 @@ func (s *Stream) NewQueue(ctx context.Context, size int) (Queue, error) {
 	var out struct {
 		QueueDescription struct{ QueueARN, QueueStatus string }
 	}
-	err = s.call(ctx, "CreateQueue", object{
-		"QueueName": fmt.Sprintf("bench-%x", q.format.Run), "StreamConfigurationList": []object{{"StreamARN": arn}},
-	}, &out)
-	s.queueARN = out.QueueDescription.QueueARN
-	for err == nil && out.QueueDescription.QueueStatus != "ACTIVE" {
-		if err = wait.For(ctx, 100*time.Millisecond); err == nil {
-			err = s.call(ctx, "DescribeQueue", object{"QueueARN": s.queueARN}, &out)
-		}
+	in := object{"QueueName": fmt.Sprintf("bench-%x", q.format.Run), "StreamConfigurationList": []object{{"StreamARN": s.arn}}}
+	if err := s.call(ctx, "CreateQueue", in, &out); err != nil {
+		return nil, err
 	}
-	return q, err
+	s.queueARN = out.QueueDescription.QueueARN
+	return q, await(ctx, func() (bool, error) {
+		err := s.call(ctx, "DescribeQueue", object{"QueueARN": s.queueARN}, &out)
+		return out.QueueDescription.QueueStatus == "ACTIVE", err
+	})
 }
 
 // deleteQueue tries to delete the queue, and waits until it is gone. DeleteStream fails before that.
 func (s *Stream) deleteQueue(ctx context.Context) {
-	in := map[string]any{"QueueARN": s.queueARN}
-	err := s.call(ctx, "DeleteQueue", in, nil)
-	for err == nil && wait.For(ctx, 100*time.Millisecond) == nil {
-		err = s.call(ctx, "DescribeQueue", in, nil)
+	in := object{"QueueARN": s.queueARN}
+	if s.call(ctx, "DeleteQueue", in, nil) == nil {
+		_ = await(ctx, func() (bool, error) { return false, s.call(ctx, "DescribeQueue", in, nil) })
 	}
 }
 
 func (q *kinesisQueue) Put(ctx context.Context, first, n int) error {
-	put := q.stream.Target.NewPutRecords(q.format, q.stream.Name, 0, putBatch, n)
+	put := q.stream.Target.NewPut(q.format, q.stream.Name, 0, putBatch, n)
 	put.SkipTo(uint64(first))
 	put.Next(0)
 	answer, err := send(ctx, q.stream.control, put.Request)

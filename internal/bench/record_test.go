@@ -15,7 +15,7 @@ import (
 func sentData(t *testing.T, f *client.Format) (data [][]byte) {
 	target, _ := client.NewTarget("http://127.0.0.1")
 	for writer := range uint32(2) {
-		put := target.NewPutRecords(f, "s", writer, 10, 20)
+		put := target.NewPut(f, "s", writer, 10, 20)
 		for range 2 {
 			put.Next(0)
 			var in struct{ Records []struct{ Data []byte } }

@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/HdrHistogram/hdrhistogram-go"
-
 	"shardstream/internal/text"
 )
 
@@ -35,7 +33,7 @@ type Result struct {
 	EndToEnd         *Arrivals        `json:"endToEnd,omitempty"`
 	Subscriptions    int              `json:"subscriptions,omitempty"`
 	Errors           map[string]int64 `json:"errors"`                 // by code
-	ErrorMessage     string           `json:"errorMessage,omitempty"` // of one failed put
+	ErrorMessage     string           `json:"errorMessage,omitempty"` // of one failed call
 	Verified         *Verified        `json:"verified,omitempty"`
 
 	// Acknowledgements is set for a queue. Requests and Latency then describe the receives, and
@@ -60,28 +58,14 @@ type Arrivals struct {
 	Latency Latency `json:"latency"`
 }
 
-// summarize converts a histogram of microseconds.
-func summarize(h *hdrhistogram.Histogram) Latency {
-	ms := func(percentile float64) float64 { return float64(h.ValueAtPercentile(percentile)) / 1000 }
-	return Latency{P50: ms(50), P90: ms(90), P99: ms(99), P999: ms(99.9), Max: float64(h.Max()) / 1000}
-}
-
 func (s *Stream) result(mode string, connections int, took time.Duration) *Result {
-	return &Result{
-		Mode: mode, Endpoint: s.Endpoint, Stream: s.Name, Shards: len(s.shards), Connections: connections,
-		Seconds: took.Seconds(), Errors: map[string]int64{},
-	}
+	return &Result{Mode: mode, Endpoint: s.Endpoint, Stream: s.Name, Shards: len(s.shards), Connections: connections, Seconds: took.Seconds()}
 }
 
-func (r *Result) addErrors(errs map[string]int64) {
-	for code, n := range errs {
-		r.Errors[code] += n
-	}
-}
-
-// finish computes the latency percentiles and the rates.
-func (r *Result) finish(latency *hdrhistogram.Histogram) {
-	r.Latency = summarize(latency)
+// finish adds the figures of the requests, which must have ended, and computes the rates.
+func (r *Result) finish(requests *tally) {
+	r.Requests, r.Latency = requests.count(), requests.latency()
+	r.Errors, r.ErrorMessage = requests.errors, requests.message
 	if r.Seconds > 0 {
 		r.RecordsPerSecond = float64(r.Records) / r.Seconds
 		r.MBPerSecond = float64(r.Bytes) / 1e6 / r.Seconds

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"shardstream/internal/bench/client"
+	"shardstream/internal/parallel"
 	"shardstream/internal/wait"
 )
 
@@ -31,11 +32,17 @@ type Config struct {
 
 type Stream struct {
 	Config
-	control  *client.Conn // for the calls that are not measured
-	created  bool
-	shards   []string // ids of all shards
-	queueARN string   // empty before NewQueue
+	control *client.Conn // for the calls that are not measured
+	created bool
+	arn     string
+	shards  []string // ids of all shards
+
+	queueARN     string // empty before NewQueue
+	consumerARNs []string
 }
+
+// object is a JSON object in a request.
+type object = map[string]any
 
 // apiError is an answer of the endpoint that reports a failure.
 type apiError struct {
@@ -58,7 +65,7 @@ func ErrorCode(err error) string {
 // Open finds or creates the stream, and waits until it accepts records.
 func Open(ctx context.Context, cfg Config) (*Stream, error) {
 	s := &Stream{Config: cfg, control: cfg.Target.NewConn()}
-	err := s.await(ctx)
+	err := await(ctx, func() (bool, error) { return s.findOrCreate(ctx) })
 	if err == nil && s.Auto && s.created {
 		err = s.switchToAuto(ctx)
 	}
@@ -78,7 +85,7 @@ func (s *Stream) Created() bool { return s.created }
 // ShardIDs returns the IDs of all shards. The caller must not change the slice.
 func (s *Stream) ShardIDs() []string { return s.shards }
 
-// Close deletes the stream if Open created it and Keep is false, even if ctx has ended.
+// Close deletes the queue and the consumers, and also the stream if Open created it and Keep is false. It works even if ctx has ended.
 func (s *Stream) Close(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer cancel()
@@ -86,31 +93,22 @@ func (s *Stream) Close(ctx context.Context) error {
 	if s.queueARN != "" {
 		s.deleteQueue(ctx)
 	}
+	for _, arn := range s.consumerARNs {
+		_ = s.call(ctx, "DeregisterStreamConsumer", object{"ConsumerARN": arn}, nil) // best effort
+	}
 	if s.created && !s.Keep {
-		if err := s.call(ctx, "DeleteStream", map[string]any{"StreamName": s.Name, "EnforceConsumerDeletion": true}, nil); err != nil {
+		if err := s.call(ctx, "DeleteStream", object{"StreamName": s.Name, "EnforceConsumerDeletion": true}, nil); err != nil {
 			return fmt.Errorf("stream %s is left over: %w", s.Name, err)
 		}
 	}
 	return nil
 }
 
-// await waits until the stream is ACTIVE or UPDATING, and creates it if it is absent. If a previous
-// run's stream is still DELETING, await waits for the deletion first.
-func (s *Stream) await(ctx context.Context) error {
+// await calls check until it is done or fails.
+func await(ctx context.Context, check func() (done bool, err error)) error {
 	for {
-		status, err := s.status(ctx)
-		switch {
-		case err != nil:
+		if done, err := check(); done || err != nil {
 			return err
-		case status == "ACTIVE" || status == "UPDATING":
-			return nil
-		case status == "" && s.created:
-			return fmt.Errorf("stream %s has vanished", s.Name)
-		case status == "":
-			if err := s.call(ctx, "CreateStream", map[string]any{"StreamName": s.Name, "ShardCount": s.Shards}, nil); err != nil {
-				return err
-			}
-			s.created = true
 		}
 		if err := wait.For(ctx, 50*time.Millisecond); err != nil {
 			return err
@@ -118,47 +116,47 @@ func (s *Stream) await(ctx context.Context) error {
 	}
 }
 
-func (s *Stream) arn(ctx context.Context) (string, error) {
-	var out struct{ StreamDescriptionSummary struct{ StreamARN string } }
-	err := s.call(ctx, "DescribeStreamSummary", map[string]any{"StreamName": s.Name}, &out)
-	return out.StreamDescriptionSummary.StreamARN, err
+// findOrCreate reports whether the stream accepts records, and creates it if it is absent. A previous run's stream may
+// still be DELETING.
+func (s *Stream) findOrCreate(ctx context.Context) (ready bool, _ error) {
+	var out struct {
+		StreamDescriptionSummary struct{ StreamARN, StreamStatus string }
+	}
+	err := s.call(ctx, "DescribeStreamSummary", object{"StreamName": s.Name}, &out)
+	s.arn = out.StreamDescriptionSummary.StreamARN
+	switch status := out.StreamDescriptionSummary.StreamStatus; {
+	case err != nil && ErrorCode(err) != "ResourceNotFoundException":
+		return false, err
+	case status != "":
+		return status == "ACTIVE" || status == "UPDATING", nil
+	case s.created:
+		return false, fmt.Errorf("stream %s has vanished", s.Name)
+	}
+	s.created = true
+	return false, s.call(ctx, "CreateStream", object{"StreamName": s.Name, "ShardCount": s.Shards}, nil)
+}
+
+func (s *Stream) switchToOnDemand(ctx context.Context) error {
+	return s.call(ctx, "UpdateStreamMode", object{"StreamARN": s.arn, "StreamModeDetails": object{"StreamMode": "ON_DEMAND"}}, nil)
 }
 
 // switchToAuto sets the record distribution AUTO. CreateStream can do that only with four shards.
 func (s *Stream) switchToAuto(ctx context.Context) error {
-	arn, err := s.arn(ctx)
-	if err != nil {
+	if err := s.switchToOnDemand(ctx); err != nil {
 		return err
 	}
-	if err := s.call(ctx, "UpdateStreamMode", map[string]any{"StreamARN": arn, "StreamModeDetails": map[string]any{"StreamMode": "ON_DEMAND"}}, nil); err != nil {
-		return err
-	}
-	for { // the stream is UPDATING for a while
-		err := s.call(ctx, "UpdateStreamRecordDistributionStrategy", map[string]any{"StreamARN": arn, "RecordDistributionStrategy": "AUTO"}, nil)
-		if ErrorCode(err) != "ResourceInUseException" {
-			return err
+	return await(ctx, func() (bool, error) {
+		err := s.call(ctx, "UpdateStreamRecordDistributionStrategy", object{"StreamARN": s.arn, "RecordDistributionStrategy": "AUTO"}, nil)
+		if ErrorCode(err) == "ResourceInUseException" { // the stream is UPDATING for a while
+			return false, nil
 		}
-		if err := wait.For(ctx, 250*time.Millisecond); err != nil {
-			return err
-		}
-	}
-}
-
-// status returns the stream's status, "" if there is no such stream.
-func (s *Stream) status(ctx context.Context) (string, error) {
-	var out struct {
-		StreamDescriptionSummary struct{ StreamStatus string }
-	}
-	err := s.call(ctx, "DescribeStreamSummary", map[string]any{"StreamName": s.Name}, &out)
-	if ErrorCode(err) == "ResourceNotFoundException" {
-		return "", nil
-	}
-	return out.StreamDescriptionSummary.StreamStatus, err
+		return true, err
+	})
 }
 
 func (s *Stream) list(ctx context.Context) error {
 	s.shards = nil
-	in := map[string]any{"StreamName": s.Name}
+	in := object{"StreamName": s.Name}
 	for {
 		var out struct {
 			Shards    []struct{ ShardId string } //nolint:revive // the API's spelling
@@ -173,7 +171,7 @@ func (s *Stream) list(ctx context.Context) error {
 		if out.NextToken == "" {
 			return nil
 		}
-		in = map[string]any{"NextToken": out.NextToken}
+		in = object{"NextToken": out.NextToken}
 	}
 }
 
@@ -210,6 +208,21 @@ func send(ctx context.Context, conn *client.Conn, r *client.Request) ([]byte, er
 	return answer, nil
 }
 
+// readShards shares the shards out among connections, and calls read for all connections at once.
+func (s *Stream) readShards(connections int, read func(conn *client.Conn, shards []string) error) error {
+	shares := make([][]string, min(connections, len(s.shards)))
+	for i, shard := range s.shards {
+		shares[i%connections] = append(shares[i%connections], shard)
+	}
+	errs := make([]error, len(shares))
+	parallel.Each(shares, len(shares), func(i int, shards []string) {
+		conn := s.Target.NewConn()
+		defer conn.Close()
+		errs[i] = read(conn, shards)
+	})
+	return errors.Join(errs...)
+}
+
 // cursor reads one shard over a connection.
 type cursor struct {
 	target   *client.Target
@@ -221,26 +234,27 @@ type cursor struct {
 // cursor starts to read a shard at TRIM_HORIZON or LATEST.
 func (s *Stream) cursor(ctx context.Context, conn *client.Conn, shard, from string, limit int) (*cursor, error) {
 	var out struct{ ShardIterator json.RawMessage }
-	in := map[string]any{"StreamName": s.Name, "ShardId": shard, "ShardIteratorType": from}
+	in := object{"StreamName": s.Name, "ShardId": shard, "ShardIteratorType": from}
 	err := call(ctx, s.Target, conn, "GetShardIterator", in, &out)
 	return &cursor{s.Target, conn, limit, strings.Trim(string(out.ShardIterator), `"`)}, err
 }
 
 // next calls yield with the next records, which are valid until the next call on the
 // connection. caughtUp is true if the shard has no further records at the moment.
-func (c *cursor) next(ctx context.Context, yield func(client.Got)) (n int, caughtUp bool, err error) {
+func (c *cursor) next(ctx context.Context, yield func(client.Got)) (caughtUp bool, err error) {
 	body := fmt.Appendf(nil, `{"ShardIterator":"%s","Limit":%d}`, c.iterator, c.limit)
 	answer, err := send(ctx, c.conn, c.target.NewRequest("GetRecords", body))
 	if err != nil {
-		return 0, false, err
+		return false, err
 	}
+	isEmpty := true
 	got, ok := client.ScanGetRecords(answer, func(r client.Got) {
-		n++
+		isEmpty = false
 		yield(r)
 	})
 	if !ok {
-		return n, false, fmt.Errorf("GetRecords: a response that can't be read: %.80q", answer)
+		return false, fmt.Errorf("GetRecords: a response that can't be read: %.80q", answer)
 	}
 	c.iterator = string(got.Next)
-	return n, c.iterator == "" || n == 0 && got.BehindMillis == 0, nil
+	return c.iterator == "" || isEmpty && got.BehindMillis == 0, nil
 }

@@ -2,7 +2,6 @@ package bench
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -75,20 +74,14 @@ func (p *puts) verify(ctx context.Context) (*Verified, error) {
 		defer c.mu.Unlock()
 		return fmt.Sprintf("verifying: %s of %s records found", text.Count(c.v.Found), text.Count(c.v.Acknowledged))
 	})()
-	const readers = 4
-	var wg sync.WaitGroup
-	failures := make([]error, readers)
-	for i := range readers {
-		wg.Go(func() {
-			conn := p.stream.Target.NewConn()
-			defer conn.Close()
-			for j := i; j < len(p.stream.shards) && failures[i] == nil; j += readers {
-				failures[i] = c.shard(ctx, conn, p.stream.shards[j])
+	if err := p.stream.readShards(4, func(conn *client.Conn, shards []string) error {
+		for _, shard := range shards {
+			if err := c.shard(ctx, conn, shard); err != nil {
+				return err
 			}
-		})
-	}
-	wg.Wait()
-	if err := errors.Join(failures...); err != nil {
+		}
+		return nil
+	}); err != nil {
 		return nil, fmt.Errorf("reading back: %w", err)
 	}
 	for w, writer := range p.writers {
@@ -110,7 +103,7 @@ func (c *verifier) shard(ctx context.Context, conn *client.Conn, id string) erro
 	}
 	last := "" // sequence number
 	for caughtUp := false; !caughtUp; {
-		_, caughtUp, err = cursor.next(ctx, func(g client.Got) {
+		caughtUp, err = cursor.next(ctx, func(g client.Got) {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			if !lessSequence(last, string(g.SequenceNumber)) {
@@ -152,7 +145,7 @@ func (c *verifier) recordLocked(shard string, g client.Got) {
 	switch ack := c.puts.writers[stamp.Writer].acks[stamp.Seq]; ack {
 	case 0:
 		c.v.Unknown++
-	case place([]byte(shard), g.SequenceNumber):
+	case place(shard, string(g.SequenceNumber)):
 	default:
 		c.v.Misplaced++
 		c.example("record %d of writer %d is at %s %s, which differs from its acknowledgement", stamp.Seq, stamp.Writer, shard, g.SequenceNumber)

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/HdrHistogram/hdrhistogram-go"
+	"shardstream/internal/parallel"
 )
 
 // Queue is a work queue with numbered records. It is an interface, so that the same code measures
@@ -51,12 +51,11 @@ func (w Work) Measure(ctx context.Context, q Queue) (*Result, error) {
 		defer worker.Close()
 		workers = append(workers, worker)
 	}
-	b := &backlog{batch: w.Batch, receives: newLatency(), acknowledgements: newLatency()}
+	b := &backlog{batch: w.Batch, receives: newTally(), acknowledgements: newTally()}
 	least := min(max(putBatch, w.Workers*w.Batch), maxBacklog)
 	took, err := b.round(ctx, q, workers, least)
-	b.receives.Reset()
-	b.acknowledgements.Reset()
-	r := &Result{Mode: "queue", Connections: w.Workers, Batch: w.Batch, Errors: map[string]int64{}}
+	b.receives, b.acknowledgements = newTally(), newTally()
+	r := &Result{Mode: "queue", Connections: w.Workers, Batch: w.Batch}
 	for n := least; err == nil && r.Seconds < w.Duration.Seconds(); {
 		fits := int(float64(n) / took.Seconds() * (w.Duration.Seconds() - r.Seconds))
 		n = min(max(fits, least), maxBacklog)
@@ -72,8 +71,7 @@ func (w Work) Measure(ctx context.Context, q Queue) (*Result, error) {
 	} else if len(extra) > 0 {
 		return nil, fmt.Errorf("record %d came twice", extra[0])
 	}
-	r.Requests = b.receives.TotalCount()
-	r.Acknowledgements = new(summarize(b.acknowledgements))
+	r.Acknowledgements = new(b.acknowledgements.latency())
 	r.finish(b.receives)
 	return r, nil
 }
@@ -81,12 +79,12 @@ func (w Work) Measure(ctx context.Context, q Queue) (*Result, error) {
 // backlog holds what the workers share. A worker reserves records before it asks for them, so that
 // no worker sits in a long poll when a round ends.
 type backlog struct {
-	batch int
+	batch                      int
+	receives, acknowledgements *tally
 
-	mu                         sync.Mutex
-	unreserved                 int
-	came                       []bool                  // by record number
-	receives, acknowledgements *hdrhistogram.Histogram // microseconds
+	mu         sync.Mutex
+	unreserved int
+	came       []bool // by record number
 }
 
 // round puts n records, and returns how long the workers take to acknowledge them.
@@ -102,17 +100,13 @@ func (b *backlog) round(ctx context.Context, q Queue, workers []Worker, n int) (
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	began := time.Now()
-	var wg sync.WaitGroup
-	for _, w := range workers {
-		wg.Go(func() {
-			for limit := b.reserve(); limit > 0 && ctx.Err() == nil; limit = b.reserve() {
-				if err := b.handle(ctx, w, limit); err != nil {
-					fail(err)
-				}
+	parallel.Each(workers, len(workers), func(_ int, w Worker) {
+		for limit := b.reserve(); limit > 0 && ctx.Err() == nil; limit = b.reserve() {
+			if err := b.handle(ctx, w, limit); err != nil {
+				fail(err)
 			}
-		})
-	}
-	wg.Wait()
+		}
+	})
 	return time.Since(began), context.Cause(ctx)
 }
 
@@ -139,11 +133,10 @@ func (b *backlog) handle(ctx context.Context, w Worker, limit int) error {
 	if err := w.Acknowledge(ctx); err != nil {
 		return err
 	}
-	acknowledged := time.Now()
+	b.acknowledgements.record(time.Since(received))
+	b.receives.record(received.Sub(began))
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	_ = b.receives.RecordValue(max(1, received.Sub(began).Microseconds())) // fails only above the timeout
-	_ = b.acknowledgements.RecordValue(max(1, acknowledged.Sub(received).Microseconds()))
 	b.unreserved += limit - len(numbers)
 	for _, n := range numbers {
 		if n < 0 || n >= len(b.came) {

@@ -5,12 +5,8 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
-	"errors"
-	"fmt"
-	"io"
 	"net"
-	"net/http/httputil"
-	"strconv"
+	"net/http"
 	"time"
 
 	"shardstream/internal/dns"
@@ -18,6 +14,8 @@ import (
 
 // Timeout bounds the time from the first byte of a request to the last byte of its answer.
 const Timeout = 30 * time.Second
+
+const maxResponse = 64 << 20 // bytes
 
 // Conn is one connection to a target. It dials when it is first used, and again
 // after an error. Only one goroutine may use it.
@@ -85,12 +83,13 @@ func (c *Conn) roundTrip(ctx context.Context, r *Request) (status int, body []by
 	if err != nil {
 		return 0, nil, false, err
 	}
-	h, err := c.readHeader()
+	response, err := http.ReadResponse(c.in, nil)
 	if err != nil {
-		return 0, nil, false, unexpected(err)
+		return 0, nil, false, err
 	}
-	body, err = c.readBody(h)
-	return h.status, body, h.keep, unexpected(err)
+	c.body.Reset()
+	_, err = c.body.ReadFrom(http.MaxBytesReader(nil, response.Body, maxResponse))
+	return response.StatusCode, c.body.Bytes(), !response.Close, err
 }
 
 // WriteRequest writes a header and a body, and may append to header. A small request goes in one write, because
@@ -103,71 +102,4 @@ func WriteRequest(conn net.Conn, header, body []byte) error {
 	}
 	_, err := buffers.WriteTo(conn)
 	return err
-}
-
-// unexpected turns the normal end of the connection into an error, because the answer is
-// not complete.
-func unexpected(err error) error {
-	if errors.Is(err, io.EOF) {
-		return io.ErrUnexpectedEOF
-	}
-	return err
-}
-
-func (c *Conn) readBody(h header) ([]byte, error) {
-	c.body.Reset()
-	if h.chunked {
-		if _, err := c.body.ReadFrom(httputil.NewChunkedReader(c.in)); err != nil {
-			return nil, err
-		}
-		_, err := c.in.ReadSlice('\n') // the empty trailer
-		return c.body.Bytes(), err
-	}
-	if h.length < 0 || h.length > 64<<20 {
-		return nil, fmt.Errorf("response of length %d", h.length)
-	}
-	c.body.Grow(h.length)
-	body := c.body.AvailableBuffer()[:h.length]
-	_, err := io.ReadFull(c.in, body)
-	return body, err
-}
-
-type header struct {
-	status  int
-	length  int // of the body in bytes; -1 if the header does not say
-	chunked bool
-	keep    bool // the server keeps the connection open
-}
-
-// readHeader allocates nothing, unlike http.ReadResponse.
-func (c *Conn) readHeader() (header, error) {
-	line, err := c.in.ReadSlice('\n')
-	if err != nil {
-		return header{}, err
-	}
-	if len(line) < 12 || !bytes.HasPrefix(line, []byte("HTTP/1.")) {
-		return header{}, fmt.Errorf("no HTTP/1 response: %.40q", line)
-	}
-	status, err := strconv.Atoi(string(line[9:12]))
-	if err != nil {
-		return header{}, fmt.Errorf("no HTTP/1 response: %.40q", line)
-	}
-	h := header{status: status, length: -1, keep: line[7] == '1'}
-	for {
-		if line, err = c.in.ReadSlice('\n'); err != nil || len(bytes.TrimSpace(line)) == 0 {
-			return h, err
-		}
-		name, value, _ := bytes.Cut(line, []byte(":"))
-		value = bytes.TrimSpace(value)
-		switch {
-		case bytes.EqualFold(name, []byte("Content-Length")):
-			if h.length, err = strconv.Atoi(string(value)); err != nil {
-				return header{}, fmt.Errorf("content length %q", value)
-			}
-		case bytes.EqualFold(name, []byte("Transfer-Encoding")):
-			h.chunked = bytes.EqualFold(value, []byte("chunked"))
-		case bytes.EqualFold(name, []byte("Connection")):
-			h.keep = bytes.EqualFold(value, []byte("keep-alive"))
-		}
-	}
 }

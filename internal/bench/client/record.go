@@ -108,32 +108,22 @@ type Put struct {
 	nextSeq uint64
 }
 
-func (t *Target) NewPutRecord(f *Format, streamName string, writer uint32, keys int) *Put {
-	p := newPut(f, writer, keys)
-	body := fmt.Appendf(nil, `{"StreamName":%q,`, streamName)
-	body = append(p.appendRecord(body), '}')
-	p.Request = t.NewRequest("PutRecord", body)
-	return p
-}
-
-func (t *Target) NewPutRecords(f *Format, streamName string, writer uint32, keys, count int) *Put {
-	p := newPut(f, writer, keys)
-	body := fmt.Appendf(nil, `{"StreamName":%q,"Records":[`, streamName)
-	for i := range count {
-		if i > 0 {
-			body = append(body, ',')
-		}
-		body = append(p.appendRecord(append(body, '{')), '}')
-	}
-	p.Request = t.NewRequest("PutRecords", append(body, "]}"...))
-	return p
-}
-
-func newPut(f *Format, writer uint32, keys int) *Put {
+// NewPut returns a PutRecords with batch records, or a PutRecord if batch is 0. The writer has a number of partition keys.
+func (t *Target) NewPut(f *Format, streamName string, writer uint32, keys, batch int) *Put {
 	p := &Put{format: f, writer: writer}
 	for k := range keys {
 		p.keys = append(p.keys, PartitionKey(writer, uint16(k)))
 	}
+	body := fmt.Appendf(nil, `{"StreamName":%q,`, streamName)
+	if batch == 0 {
+		p.Request = t.NewRequest("PutRecord", append(p.appendRecord(body), '}'))
+		return p
+	}
+	body = append(body, `"Records":[`...)
+	for range batch {
+		body = append(p.appendRecord(append(body, '{')), "},"...)
+	}
+	p.Request = t.NewRequest("PutRecords", append(bytes.TrimSuffix(body, []byte(",")), "]}"...))
 	return p
 }
 

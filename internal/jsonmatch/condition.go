@@ -29,7 +29,7 @@ var (
 // If the operand is a number, a test compares by value, also with a string such as "250.00", because cells of CSV files
 // are text. Everything else compares as text. So does a string if = or != has its operand in quotes: zip = "01234".
 // The console's live tail has this grammar too. gateway/console/search/testdata/filters.txt has the cases for both.
-func ParseCondition(s string) (Matcher, error) {
+func ParseCondition(s string) (Condition, error) {
 	var alternatives Condition
 	for _, alternative := range splitAt(orWord, s) {
 		var all []pathTest
@@ -82,7 +82,7 @@ func splitAt(word *regexp.Regexp, s string) (parts []string) {
 func parseTest(s string, joined bool) (pathTest, error) {
 	s = strings.TrimSpace(s)
 	path, rest := cutPath(s)
-	t := pathTest{Path: path, passes: func([]byte) bool { return true }, warning: new(atomic.Pointer[string])}
+	t := pathTest{Path: path, passes: exists, warning: new(atomic.Pointer[string])}
 	switch m := comparisonSyntax.FindStringSubmatch(rest); {
 	case strings.HasPrefix(s, "("):
 		return pathTest{}, fmt.Errorf(`%q: a condition has no parentheses; "and" binds more tightly than "or"`, s)

@@ -18,9 +18,7 @@ const (
 	shownValues    = 3
 	shownFields    = 10
 	shownRunes     = 60
-	maxFields      = 500
 	maxFieldDepth  = 6
-	maxFieldBytes  = 200
 )
 
 var (
@@ -39,7 +37,7 @@ func (c Condition) Explain(ctx context.Context, docs [][]byte) (saw []string) {
 	m := &meter{ctx: ctx}
 	for _, t := range c.firstTests() {
 		if !slices.ContainsFunc(docs, func(doc []byte) bool { return walk(m, doc, t.steps, t.passes) }) {
-			saw = appendNew(saw, t.describe(m, docs, t.isNumeric))
+			saw = appendNew(saw, t.describe(m, docs))
 		}
 	}
 	return saw
@@ -87,88 +85,57 @@ func (c Condition) UnreadNumbers(ctx context.Context, docs [][]byte) (warnings [
 	return warnings
 }
 
-// Explain implements Matcher. It describes the field at which most documents fail.
+// Explain implements Matcher. It names the field at which most documents fail.
 func (p *Pattern) Explain(ctx context.Context, docs [][]byte) []string {
-	failures, worst := map[string]int{}, ""
+	failures, worst := map[Mismatch]int{}, Mismatch{}
 	for _, doc := range docs {
 		why, ok, _ := p.Compare(ctx, doc)
 		if ok || ctx.Err() != nil {
 			return nil
 		}
-		if failures[why.Path]++; failures[why.Path] > failures[worst] {
-			worst = why.Path
+		if failures[why]++; failures[why] > failures[worst] {
+			worst = why
 		}
 	}
-	saw := fmt.Sprintf("The pattern fails most often at %s.", shorten(worst))
-	if strings.HasSuffix(worst, "$or") {
-		return []string{saw}
+	if worst.Missing {
+		return []string{fmt.Sprintf("The pattern fails most often because %s is missing.", shorten(worst.Path))}
 	}
-	// A pattern's path also leads through arrays and through keys with dots.
-	m, path := &meter{ctx: ctx}, Path{}
-	for name := range strings.SplitSeq(worst, ".") {
-		path.steps = append(path.steps, step{name, -1})
-	}
-	for _, f := range listFields(m, docs) {
-		if strings.Join(f.members(), ".") == worst {
-			path = f.Path
-		}
-	}
-	return []string{saw + " " + path.describe(m, docs, false)}
+	return []string{fmt.Sprintf(`The pattern fails most often because %s differs. A pattern distinguishes 7 from "7".`, shorten(worst.Path))}
 }
 
 // describe returns a sentence about the values at the path.
-func (p Path) describe(m *meter, docs [][]byte, asNumbers bool) string {
+func (p Path) describe(m *meter, docs [][]byte) string {
 	var examples []string
-	var low, high number
-	hasList := false
 	for _, doc := range docs {
 		walk(m, doc, p.steps, func(value []byte) bool {
-			if hasList = hasList || jsonscan.IsArray(value); len(examples) < shownValues {
+			if len(examples) < shownValues {
 				examples = appendNew(examples, shorten(string(value)))
-			}
-			n, ok := numberIn(value)
-			if ok && (low.text == nil || n.compare(low) < 0) {
-				low = n
-			}
-			if ok && (high.text == nil || n.compare(high) > 0) {
-				high = n
 			}
 			return false
 		})
 	}
-	switch {
-	case examples == nil:
-		return "No record has the field " + p.name() + p.suggest(listFields(m, docs)) + "."
-	case hasList:
-		return fmt.Sprintf("The field %s is a list: %[1]s[*] tests its elements.", p.name())
-	case asNumbers && low.text != nil:
-		return fmt.Sprintf("The field %s ranges from %s to %s.", p.name(), shorten(string(low.text)), shorten(string(high.text)))
+	if examples == nil && len(p.steps) > 0 {
+		return "No record has the field " + p.name() + p.suggest(m, docs) + "."
 	}
 	return fmt.Sprintf("The field %s has values such as %s.", p.name(), strings.Join(examples, ", "))
 }
 
-// suggest returns a clause with the field that the user probably meant, or else with the first fields.
-func (p Path) suggest(fields []*foundField) string {
-	fold := strings.NewReplacer("_", "", "-", "", " ", "")
-	whole := func(names []string) string { return fold.Replace(strings.ToLower(strings.Join(names, ""))) }
-	last := func(names []string) string { return whole(names[max(0, len(names)-1):]) }
-	for _, exact := range []bool{true, false} {
-		for _, form := range []func([]string) string{whole, last} {
-			wanted := form(p.members())
-			for _, f := range fields {
-				if name := form(f.members()); name != wanted && (exact || len(wanted) < 3 || !typo.Between(name, wanted)) {
-					continue
-				}
-				if f.docs == 1 {
-					return "; 1 has " + f.name()
-				}
-				return fmt.Sprintf("; %d have %s", f.docs, f.name())
+// suggest returns a clause with a field whose name resembles the path's last step, or else with the fields of the first document.
+func (p Path) suggest(m *meter, docs [][]byte) string {
+	for _, doc := range docs {
+		if similar, ok := findSimilar(m, doc, nil, p.steps[len(p.steps)-1].name); ok {
+			count := len(slices.DeleteFunc(slices.Clone(docs), func(doc []byte) bool { return !walk(m, doc, similar.steps, exists) }))
+			if count == 1 {
+				return "; 1 has " + similar.name()
 			}
+			return fmt.Sprintf("; %d have %s", count, similar.name())
 		}
 	}
 	var names []string
-	for _, f := range fields[:min(len(fields), shownFields)] {
-		names = append(names, f.name())
+	for name := range jsonscan.Members(docs[0]) {
+		if len(names) < shownFields {
+			names = append(names, shorten(string(jsonscan.Text(name))))
+		}
 	}
 	if names == nil {
 		return ""
@@ -176,54 +143,28 @@ func (p Path) suggest(fields []*foundField) string {
 	return "; the fields include " + strings.Join(names, ", ")
 }
 
-// A foundField is a path that some documents have. The step "*" stands for all elements of an array.
-type foundField struct {
-	Path
-	docs, lastDoc int
-}
-
-// listFields returns the first fields of the documents, in the order of their appearance.
-func listFields(m *meter, docs [][]byte) (fields []*foundField) {
-	byPath := map[string]*foundField{}
-	var visit func(doc int, value []byte, path string, steps []step)
-	visit = func(doc int, value []byte, path string, steps []step) {
-		if m.stops(len(value)) || len(path) > maxFieldBytes {
-			return
-		}
-		if len(steps) > 0 && byPath[path] == nil && len(fields) < maxFields {
-			byPath[path] = &foundField{Path: Path{slices.Clone(steps)}, lastDoc: -1}
-			fields = append(fields, byPath[path])
-		}
-		if f := byPath[path]; f != nil && f.lastDoc != doc {
-			f.docs, f.lastDoc = f.docs+1, doc
-		}
-		if len(steps) == maxFieldDepth {
-			return
-		}
-		for element := range jsonscan.Elements(value) {
-			visit(doc, element, path+"\x00*", append(steps, step{"*", -1}))
-		}
-		for raw, child := range jsonscan.Members(value) {
-			name := string(jsonscan.Text(raw))
-			visit(doc, child, path+"\x00"+name, append(steps, step{name, -1}))
+// findSimilar returns the path of the first field in a value whose name differs from the wanted one only in case or by a typo.
+// The steps lead to the value.
+func findSimilar(m *meter, value []byte, steps []step, wanted string) (Path, bool) {
+	if m.stops(len(value)) || len(steps) == maxFieldDepth {
+		return Path{}, false
+	}
+	for element := range jsonscan.Elements(value) {
+		if path, ok := findSimilar(m, element, append(steps, step{"*", -1}), wanted); ok {
+			return path, true
 		}
 	}
-	for i, doc := range docs {
-		visit(i, doc, "", make([]step, 0, maxFieldDepth))
-	}
-	return fields
-}
-
-func (s step) isElement() bool { return s.name == "*" || s.index >= 0 }
-
-// members returns the path's names, without the steps into arrays.
-func (p Path) members() (names []string) {
-	for _, s := range p.steps {
-		if !s.isElement() {
-			names = append(names, s.name)
+	for raw, child := range jsonscan.Members(value) {
+		name := string(jsonscan.Text(raw))
+		below := append(steps, step{name, -1})
+		if strings.EqualFold(name, wanted) || len(wanted) > 2 && typo.Between(strings.ToLower(name), strings.ToLower(wanted)) {
+			return Path{below}, true
+		}
+		if path, ok := findSimilar(m, child, below, wanted); ok {
+			return path, true
 		}
 	}
-	return names
+	return Path{}, false
 }
 
 // name returns the path as a condition spells it.
@@ -231,7 +172,7 @@ func (p Path) name() string {
 	parts := []string{"$"}
 	for _, s := range p.steps {
 		switch {
-		case s.isElement():
+		case s.name == "*" || s.index >= 0:
 			parts = append(parts, "["+s.name+"]")
 		case plainName.MatchString(s.name):
 			parts = append(parts, "."+s.name)

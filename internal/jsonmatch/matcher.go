@@ -12,13 +12,15 @@ import "context"
 type Matcher interface {
 	// Match fails only if ctx ends during a slow match. The document is then undecided.
 	Match(ctx context.Context, doc []byte) (bool, error)
-	// Explain returns sentences about why none of some valid, trimmed documents matches. The sentences quote the
-	// documents. They have no meaning if ctx has ended.
+	// Explain returns sentences about why none of one or more valid, trimmed documents matches. The sentences quote
+	// the documents. They have no meaning if ctx has ended.
 	Explain(ctx context.Context, docs [][]byte) []string
 }
 
 // A test examines one value as written, without space before it. An absent value is nil.
 type test func(value []byte) bool
+
+func exists([]byte) bool { return true }
 
 // checkEvery is how many bytes a match examines between two looks at its context.
 const checkEvery = 1 << 20

@@ -15,30 +15,7 @@ type number struct {
 	value float64
 }
 
-// parseShort reads up to 15 digits with at most one point, faster than strconv. Both sides of its
-// division are exact, so it rounds as strconv does.
-func parseShort(text []byte) (number, bool) {
-	if len(text) == 0 || len(text) > 15 {
-		return number{}, false
-	}
-	digits, places := int64(0), -1
-	for i, c := range text {
-		switch {
-		case '0' <= c && c <= '9':
-			digits = digits*10 + int64(c-'0')
-		case c == '.' && places < 0 && i > 0:
-			places = len(text) - 1 - i
-		default:
-			return number{}, false
-		}
-	}
-	return number{text, float64(digits) / math.Pow10(max(places, 0))}, true
-}
-
 func parseNumber(text []byte) (number, bool) {
-	if n, ok := parseShort(text); ok {
-		return n, true
-	}
 	value, err := strconv.ParseFloat(string(text), 64)
 	return number{text, value}, (err == nil || math.IsInf(value, 0)) && !math.IsNaN(value)
 }
@@ -49,9 +26,6 @@ func numberIn(value []byte) (number, bool) { return parseDecimal(jsonscan.Text(v
 // parseDecimal is like parseNumber for text that people have written. It allows spaces around the number, and no words
 // such as "inf". It drops a fraction of zeros, so that a large integer stays exact.
 func parseDecimal(text []byte) (number, bool) {
-	if n, ok := parseShort(text); ok {
-		return n, true
-	}
 	if text = bytes.TrimSpace(text); len(text) == 0 || len(bytes.TrimLeft(text, "0123456789+-.eE")) > 0 {
 		return number{}, false
 	}

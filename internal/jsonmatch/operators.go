@@ -18,7 +18,6 @@ type values struct {
 	absent        bool      // the list has {"exists":false}
 
 	takesText bool
-	operators []string
 }
 
 func (v *values) contain(m *meter, leaf []byte) bool {
@@ -39,7 +38,6 @@ func (v *values) add(element []byte) error {
 	if err != nil {
 		return err
 	}
-	v.operators = append(v.operators, name)
 	v.takesText = v.takesText || name != "numeric" && string(jsonscan.Member(element, "exists")) != "false"
 	switch {
 	case textOperators[name] != nil:
@@ -52,7 +50,7 @@ func (v *values) add(element []byte) error {
 		return fmt.Errorf("the operator %q is not supported: "+
 			"use prefix, suffix, equals-ignore-case, wildcard, cidr, anything-but, numeric or exists", name)
 	case string(operand) == "true":
-		return v.addTest(func([]byte) bool { return true }, nil)
+		return v.addTest(exists, nil)
 	case string(operand) == "false":
 		v.absent = true
 		return nil
@@ -94,7 +92,6 @@ func (v *values) addExcluded(operand []byte) error {
 	if textOperators[name] == nil || name == "cidr" {
 		return fmt.Errorf("the operator %q is not supported in anything-but: use values, prefix, suffix, equals-ignore-case or wildcard", name)
 	}
-	v.operators = append(v.operators, name)
 	return forEach(texts, func(text []byte) error { return but.addTest(parseTextOperator(name, text)) })
 }
 

@@ -23,9 +23,7 @@ type Pattern struct {
 type Field struct {
 	Path      string // the names from the top, joined with dots
 	Key       string // the first key as written, which can have dots too
-	Dotted    bool   // a key on the path has a dot
 	TakesText bool   // some string can match
-	Operators []string
 }
 
 // A node is a demand on an object. It has exactly one of values, children and alternatives.
@@ -115,7 +113,6 @@ func (p *parser) addMember(nodes *[]*node, key string, value []byte, f Field) er
 	}
 	f.Path += key
 	names := strings.Split(key, ".")
-	f.Dotted = f.Dotted || len(names) > 1
 	if p.keepsDots {
 		names = []string{key}
 	}
@@ -128,7 +125,7 @@ func (p *parser) addMember(nodes *[]*node, key string, value []byte, f Field) er
 		err := forEach(value, v.add)
 		nodes = p.childrenAt(nodes, names[:last])
 		*nodes = append(*nodes, &node{name: names[last], path: f.Path, values: v, literal: p.keepsDots})
-		f.TakesText, f.Operators = v.takesText, v.operators
+		f.TakesText = v.takesText
 		p.Fields = append(p.Fields, f)
 		return err
 	}

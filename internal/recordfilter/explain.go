@@ -4,12 +4,10 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 
-	"shardstream/internal/jsonmatch"
 	"shardstream/internal/jsonscan"
 	"shardstream/internal/text"
 )
@@ -62,24 +60,12 @@ func (s *Sample) documents() (docs [][]byte) {
 }
 
 // Warnings returns sentences about values that the filter probably misjudges, even if other records match.
-func (f *Filter) Warnings(ctx context.Context, s *Sample) (warnings []string) {
-	for _, m := range f.json {
-		if c, ok := m.(jsonmatch.Condition); ok {
-			warnings = c.UnreadNumbers(ctx, s.documents())
-		}
-	}
-	return warnings
+func (f *Filter) Warnings(ctx context.Context, s *Sample) []string {
+	return f.where.UnreadNumbers(ctx, s.documents())
 }
 
 // MatchWarnings returns sentences about doubtful results of Match so far. It needs no sample.
-func (f *Filter) MatchWarnings() []string {
-	for _, m := range f.json {
-		if c, ok := m.(jsonmatch.Condition); ok {
-			return c.MatchWarnings()
-		}
-	}
-	return nil
-}
+func (f *Filter) MatchWarnings() []string { return f.where.MatchWarnings() }
 
 // Explain returns sentences about why no record of a sample has matched. They quote the records. complete means
 // that the filter has tested all records.
@@ -87,38 +73,19 @@ func (f *Filter) Explain(ctx context.Context, s *Sample, complete bool) (saw []s
 	if len(s.records) == 0 {
 		return nil
 	}
-	if len(f.json) > 0 {
-		saw = f.explainJSON(ctx, s)
+	if len(f.json) == 0 {
+		return explainText(f.source.Text)
 	}
-	saw = append(saw, f.explainRegexp(ctx, s)...)
-	lacksText := f.text != nil && !s.hasMatch(ctx, &Filter{text: f.text})
-	if len(saw) == 0 && len(f.json) > 0 {
-		if lacksText {
-			saw = append(saw, fmt.Sprintf("No record contains %.60q.", f.source.Text))
-		} else if f.regexp == nil || s.hasMatch(ctx, &Filter{regexp: f.regexp}) {
-			saw = append(saw, "No record passes all tests together.")
-		}
-	}
+	saw = f.explainJSON(ctx, s)
 	if s.partial || !complete {
 		for i, sentence := range saw {
 			saw[i] = "In a sample of " + text.Plural(len(s.records), "record") + ", " + strings.ToLower(sentence[:1]) + sentence[1:]
 		}
 	}
-	if lacksText {
-		saw = append(saw, explainText(f.source.Text)...)
-	}
 	if ctx.Err() != nil { // the counts are incomplete
 		return nil
 	}
 	return saw
-}
-
-func (s *Sample) hasMatch(ctx context.Context, f *Filter) bool {
-	var scratch []byte
-	return slices.ContainsFunc(s.records, func(data []byte) bool {
-		matches, _ := f.Match(ctx, data, &scratch) // Explain checks ctx
-		return matches || ctx.Err() != nil
-	})
 }
 
 func (f *Filter) explainJSON(ctx context.Context, s *Sample) (saw []string) {
@@ -135,28 +102,10 @@ func (f *Filter) explainJSON(ctx context.Context, s *Sample) (saw []string) {
 	return saw
 }
 
-func (f *Filter) explainRegexp(ctx context.Context, s *Sample) []string {
-	if f.regexp == nil {
-		return nil
-	}
-	folded, err := newExpression("(?i)" + f.source.Regexp)
-	if err != nil || !s.hasMatch(ctx, &Filter{regexp: folded}) || s.hasMatch(ctx, &Filter{regexp: f.regexp}) {
-		return nil
-	}
-	return []string{"The regular expression matches only if it ignores upper and lower case: start it with (?i)."}
-}
-
-// explainText names the kind of condition that a text looks like.
+// explainText names the other kinds of conditions if a text has their operators.
 func explainText(source string) []string {
-	var kind string
-	if _, err := jsonmatch.ParsePattern(source); err == nil {
-		kind = "a JSON pattern (--pattern)"
-	} else if _, err := jsonmatch.ParseCondition(source); err == nil && strings.ContainsAny(source, "=<>") {
-		kind = "a JSON condition (--where)"
-	} else if strings.ContainsAny(source, `*|^\`) {
-		kind = "a regular expression (--regexp)"
-	} else {
+	if !strings.ContainsAny(source, `=<>{*|^\`) {
 		return nil
 	}
-	return []string{fmt.Sprintf("A text must appear letter for letter, but %.60q looks like %s.", source, kind)}
+	return []string{"A text must appear letter for letter. For other conditions, use --where, --pattern or --regexp."}
 }

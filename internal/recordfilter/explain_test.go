@@ -24,26 +24,23 @@ func TestExplain(t *testing.T) {
 		`{"total":"20","status":"Failed","user":{"id":7},"items":[{"sku":"a"},{"sku":"b"}]}`,
 		`{"total":"100","status":"paid","user":{"id":8},"first name":"Ada"}`,
 	}
-	const literal = "A text must appear letter for letter, but "
+	const literal = "A text must appear letter for letter. For other conditions, use --where, --pattern or --regexp."
 	for c, want := range map[Conditions]string{
 		{Where: "totl > 1 and totl < 9"}:      "No record has the field totl; 2 have total.",
 		{Where: "TOTAL > 1"}:                  "No record has the field TOTAL; 2 have total.",
 		{Where: "id = 7"}:                     "No record has the field id; 2 have user.id.",
-		{Where: "user_id = 7"}:                "No record has the field user_id; 2 have user.id.",
 		{Where: "items.sku = a"}:              "No record has the field items.sku; 1 has items[*].sku.",
 		{Where: "firstName"}:                  `No record has the field firstName; 1 has $["first name"].`,
-		{Where: "items = a"}:                  "The field items is a list: items[*] tests its elements.",
-		{Where: "total > 100"}:                "The field total ranges from 20 to 100.",
+		{Where: "user_id = 7"}:                "No record has the field user_id; the fields include total, status, user, items.",
+		{Where: "items = a"}:                  `The field items has values such as [{"sku":"a"},{"sku":"b"}].`,
+		{Where: "total > 100"}:                `The field total has values such as "20", "100".`,
 		{Where: "status = failed"}:            `The field status has values such as "Failed", "paid".`,
-		{Where: "total = 20 and user.id = 8"}: "No record passes all tests together.",
-		{Where: "total = 20", Text: "x"}:      `No record contains "x".`,
-		{Pattern: `{"total":[20]}`}:           `The pattern fails most often at total. The field total has values such as "20", "100".`,
-		{Pattern: `{"totl":[20]}`}:            "The pattern fails most often at totl. No record has the field totl; 2 have total.",
-		{Pattern: `{"items.sku":[1]}`}:        `The pattern fails most often at items.sku. The field items[*].sku has values such as "a", "b".`,
-		{Regexp: "failed"}:                    "The regular expression matches only if it ignores upper and lower case: start it with (?i).",
-		{Text: "total > 10"}:                  literal + `"total > 10" looks like a JSON condition (--where).`,
-		{Text: `{"a":[1]}`}:                   literal + `"{\"a\":[1]}" looks like a JSON pattern (--pattern).`,
-		{Text: "paid|new"}:                    literal + `"paid|new" looks like a regular expression (--regexp).`,
+		{Where: "total = 20 and user.id = 8"}: "",
+		{Pattern: `{"total":[20]}`}:           `The pattern fails most often because total differs. A pattern distinguishes 7 from "7".`,
+		{Pattern: `{"totl":[20]}`}:            "The pattern fails most often because totl is missing.",
+		{Text: "total > 10"}:                  literal,
+		{Text: `{"a":[1]}`}:                   literal,
+		{Text: "paid|new"}:                    literal,
 		{Text: "absent"}:                      "",
 	} {
 		if saw, warnings := explain(t.Context(), t, c, orders...); saw != want || warnings != "" {

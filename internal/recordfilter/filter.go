@@ -23,22 +23,22 @@ type Conditions struct{ Text, Regexp, Where, Pattern string }
 type Filter struct {
 	source Conditions
 	text   *needle
-	json   []jsonmatch.Matcher
+	where  jsonmatch.Condition
+	json   []jsonmatch.Matcher // where and the pattern, if they are set
 	regexp *expression
 }
 
 // New parses the conditions. Its error starts with the kind of the wrong one, such as "the pattern: ".
-func New(c Conditions) (*Filter, error) {
+func New(c Conditions) (_ *Filter, err error) {
 	f := &Filter{source: c}
 	if c.Text != "" {
 		f.text = newNeedle(c.Text)
 	}
 	if where := strings.TrimSpace(c.Where); where != "" {
-		m, err := jsonmatch.ParseCondition(where)
-		if err != nil {
+		if f.where, err = jsonmatch.ParseCondition(where); err != nil {
 			return nil, fmt.Errorf("the condition: %w", err)
 		}
-		f.json = append(f.json, m)
+		f.json = append(f.json, f.where)
 	}
 	if strings.TrimSpace(c.Pattern) != "" {
 		m, err := jsonmatch.ParsePattern(c.Pattern)
@@ -48,7 +48,6 @@ func New(c Conditions) (*Filter, error) {
 		f.json = append(f.json, m)
 	}
 	if c.Regexp != "" {
-		var err error
 		if f.regexp, err = newExpression(c.Regexp); err != nil {
 			return nil, fmt.Errorf("the regular expression: %w", err)
 		}

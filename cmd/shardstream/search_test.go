@@ -26,7 +26,7 @@ func TestSearchAndTailFindAndExplainAlike(t *testing.T) {
 		check(command+"--where total=250", exitOK, b, "")
 		check(command+"--where total!=5", exitOK, b, "")
 		check(command+"19,9 --regexp 5.0", exitOK, a, "")
-		check(command+`--pattern {"price":[30]}`, exitOK, "", `has values such as`)
+		check(command+`--pattern {"price":[30]}`, exitOK, "", `price differs. A pattern distinguishes 7 from "7"`)
 		check(command+"--where totl=5", exitOK, "", "No record has the field totl; 2 have total.")
 		check(command+"-q --where price>10", exitOK, b, `"19,90", which do not count as numbers`)
 		check(command+"total>10", exitOK, "", "--where")
@@ -139,7 +139,7 @@ func TestNumericFilterOnCSV(t *testing.T) {
 	t.Setenv("SHARDSTREAM_ENDPOINT", startNode(t, "--stream=s:1").endpoint)
 	const rows, trial = "id,total\na,250\n", `mapping create f s --dry-run --filter {"data":{"total":[{"numeric":[">",100]}]}}`
 	outputOf(t, rows, "put s --format csv")
-	expectCLI(t, trial, exitOK, "^0 of", `strings such as "250".*--numbers`)
+	expectCLI(t, trial, exitOK, "^0 of", "data.total differs")
 	outputOf(t, rows, "put s --format csv --numbers total")
 	expectCLI(t, trial, exitOK, "^1 of")
 }

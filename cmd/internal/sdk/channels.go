@@ -15,7 +15,7 @@ import (
 	"shardstream/internal/wait"
 )
 
-// deliveredPoll keeps AwaitDelivered below AWS's rate of five calls per second.
+// deliveredPoll keeps a wait below AWS's rate of five calls per second.
 const deliveredPoll = 250 * time.Millisecond
 
 // Channel is a channel with its last known description.
@@ -124,21 +124,25 @@ func (c *Channel) checkDelivers() error {
 	return nil
 }
 
-// AwaitDelivered waits until the channel has finished all records that were put before its last
-// description. It keeps waiting while the endpoint is down.
+// AwaitDelivered waits until the channel has finished all records that were put before its last description.
 func (c *Channel) AwaitDelivered(ctx context.Context) error {
 	var targets backlog
+	return c.awaitProgress(ctx, func() bool {
+		targets = targets.left(c.Progress.Shards)
+		return len(targets) == 0
+	})
+}
+
+// awaitProgress describes the channel until isDone reports true. It keeps waiting while the endpoint is down.
+func (c *Channel) awaitProgress(ctx context.Context, isDone func() bool) error {
 	for {
-		if err := c.checkDelivers(); err != nil {
+		if err := c.checkDelivers(); err != nil || isDone() {
 			return err
-		}
-		if targets = targets.left(c.Progress.Shards); len(targets) == 0 {
-			return nil
 		}
 		if err := wait.For(ctx, deliveredPoll); err != nil {
 			return err
 		}
-		if err := c.describe(ctx); Permanent(CallCode(err)) {
+		if err := c.describe(ctx); IsPermanent(err) {
 			return err
 		}
 	}
@@ -170,35 +174,20 @@ func (c *Channel) Redeliver(ctx context.Context) (records uint64, err error) {
 	if err := c.checkDelivers(); err != nil {
 		return 0, err
 	}
+	hasEnded := func() bool { return c.Progress.Redelivery != nil && !c.Progress.Redelivery.Running }
 	if r := c.Progress.Redelivery; r != nil && r.Running {
-		if records, err = c.awaitRedelivery(ctx); err != nil {
+		if err := c.awaitProgress(ctx, hasEnded); err != nil {
 			return 0, err
 		}
+		records = c.Progress.Redelivery.Records
 	}
 	in := &kinesis.UpdateChannelInput{ChannelARN: c.ChannelARN}
 	if _, err := callExtended(ctx, c.client.UpdateChannel, in, "Shardstream-Redeliver", "true", new(struct{})); err != nil {
 		return 0, err
 	}
-	more, err := c.awaitRedelivery(ctx)
-	return records + more, err
-}
-
-// awaitRedelivery returns the records of the last redelivery once it has ended. It keeps waiting while the endpoint is down.
-func (c *Channel) awaitRedelivery(ctx context.Context) (records uint64, _ error) {
-	for {
-		switch err := c.describe(ctx); {
-		case Permanent(CallCode(err)):
-			return 0, err
-		case err == nil:
-			if err := c.checkDelivers(); err != nil {
-				return 0, err
-			}
-			if r := c.Progress.Redelivery; r != nil && !r.Running {
-				return r.Records, nil
-			}
-		}
-		if err := wait.For(ctx, deliveredPoll); err != nil {
-			return 0, err
-		}
+	c.Progress.Redelivery = nil // it describes the previous redelivery
+	if err := c.awaitProgress(ctx, hasEnded); err != nil {
+		return 0, err
 	}
+	return records + c.Progress.Redelivery.Records, nil
 }

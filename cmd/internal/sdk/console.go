@@ -25,8 +25,8 @@ const (
 )
 
 // CallConsole calls the console's API with the client's endpoint, credentials and trusted
-// certificates. It sends in as JSON unless in is nil, and decodes the answer into out. The API's
-// refusals are of the type CallError, which wraps a *loss.Error if a loss has stopped the call.
+// certificates. It sends in as JSON unless in is nil, and decodes the response into out. A *bytes.Buffer gets it as it is.
+// The API's refusals are of the type CallError, which wraps a *loss.Error if a loss has stopped the call.
 func CallConsole(ctx context.Context, client *kinesis.Client, method, path string, in, out any) error {
 	return CallConsoleWithin(ctx, consoleTimeout, client, method, path, in, out)
 }
@@ -44,7 +44,12 @@ func CallConsoleWithin(ctx context.Context, timeout time.Duration, client *kines
 		return PlainError(err)
 	}
 	defer response.Body.Close()
-	answer := json.NewDecoder(io.LimitReader(response.Body, maxConsoleAnswer))
+	body := io.LimitReader(response.Body, maxConsoleAnswer)
+	if raw, ok := out.(*bytes.Buffer); ok && response.StatusCode == http.StatusOK {
+		_, err := raw.ReadFrom(body)
+		return err
+	}
+	answer := json.NewDecoder(body)
 	if response.StatusCode == http.StatusOK {
 		return answer.Decode(out)
 	}

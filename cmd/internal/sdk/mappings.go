@@ -37,14 +37,6 @@ type MappingSettings struct {
 	FilterCriteria                 struct{ Filters []struct{ Pattern string } }     `json:",omitzero"`
 }
 
-// StartMappingAt sets the starting position of a new mapping.
-func StartMappingAt(in *lambda.CreateEventSourceMappingInput, p Position) {
-	in.StartingPosition = lambdatypes.EventSourcePosition(p.kind)
-	if !p.at.IsZero() {
-		in.StartingPositionTimestamp = &p.at
-	}
-}
-
 // FilterCriteria returns the setting for a mapping's filters. Without patterns, it removes them.
 func FilterCriteria(patterns []string) *lambdatypes.FilterCriteria {
 	filters := []lambdatypes.Filter{}

@@ -291,7 +291,7 @@ func (s *Search) summarize(took time.Duration) {
 			fmt.Fprintf(s.Log, format+"\n", args...)
 		}
 	}
-	a, nothing := s.last, s.last.Done && s.found == 0 && !s.Quiet
+	a := s.last
 	note(!s.Quiet, "%s (%s, %s, %.1f s)", s.totals(), text.Bytes(a.ScannedBytes), text.Plural(a.Shards, "shard"), took.Seconds())
 	for _, sentence := range s.saw {
 		note(s.found == 0 && !s.Quiet || s.found > 0 && s.Counts != nil && s.Counts.Missing == s.found, "%s", text.Printable([]byte(sentence)))
@@ -301,8 +301,6 @@ func (s *Search) summarize(took time.Duration) {
 	}
 	note(a.Undecoded > 0 && s.incomplete() == nil, "printed as stored, because the gzip data or the aggregate is corrupt, too large or nested: %s",
 		text.Plural(a.Undecoded, "record"))
-	parsed, err := stream.ParseSequence(s.Text)
-	note(nothing && err == nil && parsed.Version == 2, "the text looks like a sequence number: --sequence finds its record")
 }
 
 // shardList names the first few shards.

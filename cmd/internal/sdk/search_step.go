@@ -1,27 +1,21 @@
 package sdk
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"net/http"
 	"net/url"
 	"time"
 
 	"shardstream/internal/recordfilter"
-	"shardstream/internal/text"
-	"shardstream/internal/wait"
 )
 
 const (
 	// stepTimeout allows for an answer of several megabytes on a slow network.
 	stepTimeout = time.Minute
-	// firstAttempts limits the attempts at an endpoint that has never answered, which is probably wrong.
-	firstAttempts = 3
+	stepRetry   = 250 * time.Millisecond
 )
 
 // searchRequest is the body of the console's route POST streams/NAME/search.
@@ -94,84 +88,35 @@ func (s *Search) request(cursor, order []byte, found int64) searchRequest {
 	return r
 }
 
-// patience is how long a failed step is repeated.
-type patience int
-
-const (
-	noPatience patience = iota
-	whileDown           // until GiveUpAfter has passed
-	whileBusy           // for ever
-)
-
-// step runs the next step, and repeats it while the gateway is busy or down.
-func (s *Search) step(ctx context.Context, in searchRequest) (searchAnswer, error) {
-	backoff := wait.Backoff{First: 100 * time.Millisecond, Max: 2 * time.Second}
-	pause, heard, reached := backoff.First, time.Now(), s.answered.Load()
-	for attempt := 1; ; attempt++ {
-		answer, patience, err := s.tryStep(ctx, in)
-		switch {
-		case err == nil:
-			return answer, nil
-		case ctx.Err() != nil:
-			return answer, ctx.Err()
-		case patience == whileBusy:
-			heard, reached = time.Now(), true
-			s.status.Store(new("waiting, because the gateway or the quota is busy"))
-		case patience == noPatience || time.Since(heard) > s.GiveUpAfter || !reached && attempt == firstAttempts:
-			return answer, err
-		default:
-			s.status.Store(new("waiting, because the gateway does not respond"))
-		}
-		if err := wait.For(ctx, pause); err != nil {
-			return answer, err
-		}
-		pause = backoff.Next(pause)
+// step runs the next step. It repeats the step for GiveUpAfter if the gateway is down, and without a limit if it is busy.
+func (s *Search) step(ctx context.Context, in searchRequest) (answer searchAnswer, err error) {
+	poll := Poll{
+		Interval: stepRetry, GiveUpAfter: s.GiveUpAfter, Reached: s.answered.Load(),
+		Warn: func(string) { s.status.Store(new("waiting, because the gateway does not respond")) },
 	}
+	err = poll.Run(ctx, func() (bool, error) {
+		answer = searchAnswer{}
+		s.response.Reset()
+		err := CallConsoleWithin(ctx, stepTimeout, s.Client, http.MethodPost, "streams/"+url.PathEscape(s.Stream)+"/search", in, &s.response)
+		switch {
+		case isBusy(err):
+			s.status.Store(new("waiting, because the gateway or the quota is busy"))
+			return false, nil
+		case err == nil && !answer.decode(s.response.Bytes()):
+			return false, fmt.Errorf("the endpoint's response is no search result: %w", ErrNoConsole)
+		}
+		return true, err
+	})
+	switch {
+	case errors.Is(err, ErrNoConsole):
+		err = fmt.Errorf("%w; with --console off, use 'shardstream tail'", err)
+	case err == nil && in.Invert && !answer.Inverted:
+		err = errors.New("this gateway can't invert a search: upgrade it, or use 'shardstream tail --no-follow --invert'")
+	}
+	return answer, err
 }
 
-func (s *Search) tryStep(ctx context.Context, in searchRequest) (answer searchAnswer, _ patience, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
-	defer cancel()
-	request, err := consoleRequest(ctx, s.Client.Options(), http.MethodPost, "streams/"+url.PathEscape(s.Stream)+"/search", in)
-	if err != nil {
-		return answer, noPatience, err
-	}
-	response, err := s.Client.Options().HTTPClient.Do(request)
-	if err != nil {
-		return answer, whileDown, PlainError(err)
-	}
-	defer response.Body.Close()
-	buffer := &s.response
-	buffer.Reset()
-	buffer.Grow(int(min(max(response.ContentLength, 0), maxConsoleAnswer)) + bytes.MinRead)
-	if _, err := buffer.ReadFrom(io.LimitReader(response.Body, maxConsoleAnswer)); err != nil {
-		return answer, whileDown, fmt.Errorf("the gateway's response broke off: %w", err)
-	}
-	body := buffer.Bytes()
-	if response.StatusCode == http.StatusOK && answer.decode(body) == nil && (answer.Done || len(answer.Cursor) > 0) {
-		if in.Invert && !answer.Inverted {
-			return answer, noPatience, errors.New("this gateway can't invert a search: upgrade it, or use 'shardstream tail --no-follow --invert'")
-		}
-		return answer, noPatience, nil
-	}
-	var failure struct{ Code, Message string }
-	_ = json.Unmarshal(body, &failure) // a proxy responds in another form
-	err = fmt.Errorf("%s: %s", failure.Code, text.Printable([]byte(failure.Message)))
-	switch status := response.StatusCode; {
-	case status == http.StatusTooManyRequests || failure.Code == "LimitExceededException" || failure.Code == "ProvisionedThroughputExceededException":
-		return answer, whileBusy, err
-	case status >= http.StatusInternalServerError:
-		if failure.Code == "" {
-			err = fmt.Errorf("the endpoint responds with %s", response.Status)
-		}
-		return answer, whileDown, err
-	case failure.Code == "":
-		err = fmt.Errorf("the endpoint has no search (%s): it runs with --console off, or is not Shardstream; 'shardstream tail' needs only the Kinesis API", response.Status)
-	default:
-		return answer, noPatience, explainResponse(err, failure.Code, response)
-	}
-	if s.answered.Load() { // a load balancer has chosen another gateway
-		return answer, whileDown, err
-	}
-	return answer, noPatience, err
+func isBusy(err error) bool {
+	failure, ok := errors.AsType[*CallError](err)
+	return ok && (failure.Status == http.StatusTooManyRequests || failure.Code == "LimitExceededException" || failure.Code == throttled)
 }

@@ -37,14 +37,10 @@ func FindStream(ctx context.Context, client *kinesis.Client, nameOrARN string) (
 }
 
 // AwaitCreated returns a new stream once it takes records.
-func AwaitCreated(ctx context.Context, client *kinesis.Client, name string) (s *Stream, err error) {
-	err = Await(ctx, "stream "+name+" is still being created", func() (done bool, err error) {
-		if s, err = FindStream(ctx, client, name); err == nil && s.StreamStatus == types.StreamStatusDeleting {
-			err = fmt.Errorf("stream %s is being deleted", name)
-		}
-		return s.StreamStatus != types.StreamStatusCreating, err
-	})
-	return s, err
+func AwaitCreated(ctx context.Context, client *kinesis.Client, name string) (*Stream, error) {
+	s := &Stream{client: client}
+	s.StreamName = &name
+	return s, s.awaitStatus(ctx, types.StreamStatusActive, types.StreamStatusUpdating)
 }
 
 func (s *Stream) describe(ctx context.Context) error {
@@ -65,27 +61,27 @@ func (s *Stream) OnDemand() bool {
 	return s.StreamModeDetails != nil && s.StreamModeDetails.StreamMode == types.StreamModeOnDemand
 }
 
-func (s *Stream) awaitActive(ctx context.Context) error {
+func (s *Stream) awaitStatus(ctx context.Context, wanted ...types.StreamStatus) error {
 	return Await(ctx, "stream "+*s.StreamName+" is still not active", func() (bool, error) {
 		err := s.describe(ctx)
 		if err == nil && s.StreamStatus == types.StreamStatusDeleting {
 			err = fmt.Errorf("stream %s is being deleted", *s.StreamName)
 		}
-		return s.StreamStatus == types.StreamStatusActive, err
+		return slices.Contains(wanted, s.StreamStatus), err
 	})
 }
 
 // ChangeStream runs an operation that needs an active stream, and waits until it has taken effect.
 func ChangeStream[In, Out any](ctx context.Context, s *Stream, operation Operation[In, Out], in *In) error {
 	if s.StreamStatus != types.StreamStatusActive {
-		if err := s.awaitActive(ctx); err != nil {
+		if err := s.awaitStatus(ctx, types.StreamStatusActive); err != nil {
 			return err
 		}
 	}
 	if _, err := Call(ctx, operation, in); err != nil {
 		return err
 	}
-	return s.awaitActive(ctx)
+	return s.awaitStatus(ctx, types.StreamStatusActive)
 }
 
 // SetRetention lengthens or shortens the retention. It decides by the last known retention, so it

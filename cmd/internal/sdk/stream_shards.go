@@ -68,7 +68,7 @@ func (s *Stream) Scale(ctx context.Context, target int32, run func(from, to int3
 	if err := s.awaitProvisioned(ctx); err != nil {
 		return err
 	}
-	for i, count := range scaleSteps(*s.OpenShardCount, target) {
+	for _, count := range scaleSteps(*s.OpenShardCount, target) {
 		err := run(*s.OpenShardCount, count, func() error {
 			return ChangeStream(ctx, s, s.client.UpdateShardCount, &kinesis.UpdateShardCountInput{
 				StreamName: s.StreamName, StreamARN: s.StreamARN, TargetShardCount: &count, ScalingType: types.ScalingTypeUniformScaling,
@@ -77,8 +77,6 @@ func (s *Stream) Scale(ctx context.Context, target int32, run func(from, to int3
 		switch {
 		case ctx.Err() != nil && count != target: // the server completes at most this step
 			return fmt.Errorf("interrupted before stream %s had %d shards: run the command again for the remaining steps", *s.StreamName, target)
-		case err != nil && i > 0:
-			return fmt.Errorf("stream %s got as far as %d shards: %w", *s.StreamName, *s.OpenShardCount, err)
 		case err != nil:
 			return err
 		case *s.OpenShardCount != count:
@@ -125,7 +123,7 @@ func (s *Stream) awaitProvisioned(ctx context.Context) error {
 	if s.OnDemand() {
 		return fmt.Errorf("stream %[1]s is on demand, so it chooses its shards itself; to choose them, run: shardstream stream mode %[1]s provisioned", *s.StreamName)
 	}
-	return s.awaitActive(ctx)
+	return s.awaitStatus(ctx, types.StreamStatusActive)
 }
 
 // openShards returns the shards with these numbers, which must be open.

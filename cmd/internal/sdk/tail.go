@@ -18,6 +18,7 @@ import (
 	"shardstream/internal/payload"
 	"shardstream/internal/recordfilter"
 	"shardstream/internal/text"
+	"shardstream/internal/values"
 	"shardstream/internal/wait"
 	"shardstream/stream"
 )
@@ -44,7 +45,7 @@ type Tail struct {
 	Endpoint string // for messages
 	Command  string // for messages; "tail" if empty
 	Stream   string
-	From     Position
+	From     values.StreamPosition
 	Last     int // start with this many of the newest records; From is then only a lower bound
 	Selection
 	// Filter, if set, selects records by their data. It implies Deaggregate and Gunzip.
@@ -62,7 +63,7 @@ type Tail struct {
 	// Visit, if set, gets the records instead of the output, one at a time.
 	Visit Visitor
 
-	end     Position // see EndAt
+	end     values.StreamPosition // see EndAt
 	readers sync.WaitGroup
 	sample  recordfilter.Sample
 	matched atomic.Bool   // a record has passed Filter, even if it was not printed
@@ -104,10 +105,10 @@ func (t *Tail) Run(ctx context.Context, w io.Writer) error {
 		}
 	}
 	if !t.JSON && !t.Quiet && text.IsTerminal(t.Log) {
-		fmt.Fprintf(t.Log, "reading %s of %s; Ctrl-C stops\n", text.Plural(countWanted(shards), "shard"), t.Stream)
+		fmt.Fprintf(t.Log, "reading %s; Ctrl-C stops\n", t.Stream)
 	}
-	if from.IsSequence() {
-		t.shards[from.shard].from, from = from, TrimHorizon
+	if from.Sequence != "" {
+		t.shards[shardOf(from)].from, from = from, TrimHorizon
 	}
 	if t.Last > 0 {
 		t.printLast(ctx, shards)
@@ -160,7 +161,7 @@ func (t *Tail) now() time.Time { return time.Now().Add(t.skew) }
 
 // startReadersLocked starts a reader for each wanted shard whose ancestors have expired or are read to
 // the end. Other shards end with their parents. from applies to shards without a position of their own.
-func (t *Tail) startReadersLocked(ctx context.Context, from Position) {
+func (t *Tail) startReadersLocked(ctx context.Context, from values.StreamPosition) {
 	stream.Waiting(t.lineage, func(s *tailShard) bool {
 		if s.wanted && !s.started {
 			s.started, s.from = true, cmp.Or(s.from, from)
@@ -172,7 +173,7 @@ func (t *Tail) startReadersLocked(ctx context.Context, from Position) {
 
 // follow reads one shard to its end, and then starts the readers of its children. An
 // error ends the whole tail.
-func (t *Tail) follow(ctx context.Context, s *tailShard, from Position) {
+func (t *Tail) follow(ctx context.Context, s *tailShard, from values.StreamPosition) {
 	gaps := t.newGapCheck(s)
 	ended, err := t.readShard(ctx, s, gaps)
 	if err != nil {
@@ -184,7 +185,7 @@ func (t *Tail) follow(ctx context.Context, s *tailShard, from Position) {
 	}
 	var shards []types.Shard
 	err = t.retry(ctx, "the list of shards", func(ctx context.Context) (err error) {
-		shards, _, err = t.list(ctx, FewAttempts)
+		shards, _, err = t.list(ctx)
 		return err
 	})
 	if err != nil {

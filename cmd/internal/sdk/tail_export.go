@@ -15,13 +15,12 @@ import (
 // Export reads a range of the tail's stream, and passes each record to save as a line of an export.
 // It omits records that have expired since the comparison, and fails unless it reaches the end of the range.
 func (t *Tail) Export(ctx context.Context, r mirrorcheck.RecordRange, save func(line []byte) error) error {
-	first, err := values.SequencePosition(r.First)
+	from, err := values.SequencePosition(r.First)
 	if err != nil {
 		return err
 	}
-	from := PositionOf(first)
 	last, hasLast := stream.ParseExactSequence(r.Last)
-	shard := &tailShard{Shard: types.Shard{ShardId: &from.shard}}
+	shard := &tailShard{Shard: types.Shard{ShardId: new(shardOf(from))}}
 	reader := t.newReader(shard, from)
 	for left := r.Records; left > 0; {
 		page, err := reader.next(ctx, int32(min(left, 10_000)))
@@ -43,7 +42,7 @@ func (t *Tail) Export(ctx context.Context, r mirrorcheck.RecordRange, save func(
 			}
 		}
 		if page.NextShardIterator == nil || len(page.Records) == 0 && aws.ToInt64(page.MillisBehindLatest) == 0 {
-			return fmt.Errorf("%s has fewer records than the comparison has counted", from.shard)
+			return fmt.Errorf("%s has fewer records than the comparison has counted", shardOf(from))
 		}
 	}
 	return nil

@@ -7,8 +7,8 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
-	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
+	"shardstream/internal/values"
 	"shardstream/stream"
 )
 
@@ -25,7 +25,7 @@ type gapCheck struct {
 	tail  *Tail
 	shard *tailShard
 
-	start Position // the user's sequence number, until it is checked
+	start values.StreamPosition // the user's sequence number, until it is checked
 	readProgress
 }
 
@@ -41,8 +41,8 @@ type readProgress struct {
 func (t *Tail) newGapCheck(s *tailShard) *gapCheck {
 	g := &gapCheck{tail: t, shard: s}
 	// The start and the end of a shard, and the place behind a record, have numbers that no record has.
-	n, err := stream.ParseSequence(s.from.sequence)
-	if s.from.IsSequence() && err == nil && !n.Behind && n.Counter != 0 && n.Counter != stream.MaxCounter {
+	n, err := stream.ParseSequence(s.from.Sequence)
+	if s.from == t.From && err == nil && !n.Behind && n.Counter != 0 && n.Counter != stream.MaxCounter {
 		g.start = s.from
 	}
 	t.mu.Lock()
@@ -91,16 +91,16 @@ func (g *gapCheck) check(ctx context.Context, page *kinesis.GetRecordsOutput) er
 // checkStart fails if the shard's first page, which starts with the record first, lacks the record of --from or its successor.
 func (g *gapCheck) checkStart(ctx context.Context, first string) (err error) {
 	start := g.start
-	g.start = Position{}
-	intact := !start.IsSequence() || start.sequence == first
-	if start.kind == types.ShardIteratorTypeAfterSequenceNumber {
-		intact, err = g.continues(ctx, g.shard, start.sequence, first)
+	g.start = values.StreamPosition{}
+	intact := start.Sequence == "" || start.Sequence == first
+	if start.After {
+		intact, err = g.continues(ctx, g.shard, start.Sequence, first)
 	}
 	if err != nil || intact {
 		return err
 	}
 	return fmt.Errorf("no record has the sequence number of --from, so retention or a trim may have deleted later records too; "+
-		"to read what is left, use --from trim-horizon --shard %s", start.shard)
+		"to read what is left, use --from trim-horizon --shard %s", shardOf(start))
 }
 
 // mayHaveMissed reports whether the reader was slow enough to lose records before the record first, or before an empty page.
@@ -125,7 +125,7 @@ func (g *gapCheck) continues(ctx context.Context, of *tailShard, previous, next 
 	if errA == nil && errB == nil && b.Counter == a.Counter+1 {
 		return true, nil
 	}
-	reader := g.tail.newReader(of, Position{kind: types.ShardIteratorTypeAtSequenceNumber, sequence: previous})
+	reader := g.tail.newReader(of, values.StreamPosition{Sequence: previous})
 	for {
 		page, err := reader.next(ctx, 1)
 		switch {

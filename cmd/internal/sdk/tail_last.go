@@ -14,6 +14,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/internal/text"
+	"shardstream/internal/values"
 	"shardstream/stream"
 )
 
@@ -140,7 +141,7 @@ func (w *walk) run(ctx context.Context, all *newest) error {
 	if !t.Until.IsZero() {
 		end = min(end, t.Until.UnixMilli())
 	}
-	earliest := max(0, t.From.at.UnixMilli())
+	earliest := max(0, t.From.At.UnixMilli())
 	first, _ := stream.ParseSequence(aws.ToString(w.shard.SequenceNumberRange.StartingSequenceNumber))
 	// While the walk bisects, crowded is the arrival time of the last record of the dropped window.
 	width, crowded := int64(firstWindow), int64(0)
@@ -152,7 +153,7 @@ func (w *walk) run(ctx context.Context, all *newest) error {
 			start = floor // most of such shards have nothing new enough, and one window shows that
 		}
 		start = max(min(max(start, floor), end-1), earliest)
-		from, canShrink := At(time.UnixMilli(start)), start < end-1
+		from, canShrink := values.StreamPosition{At: time.UnixMilli(start)}, start < end-1
 		if canShrink && start <= first.Created*1000 && crowded == 0 && earliest == 0 {
 			from = TrimHorizon
 		}
@@ -195,7 +196,7 @@ type window struct {
 
 // read reads from a position to the oldest record seen, or else to Until or the end of the shard.
 // The walk has seen all records from the time end.
-func (w *walk) read(ctx context.Context, from Position, end int64, mayDrop bool) (win window, err error) {
+func (w *walk) read(ctx context.Context, from values.StreamPosition, end int64, mayDrop bool) (win window, err error) {
 	t := w.tail
 	reader := t.newReader(w.shard, from)
 	for {

@@ -21,16 +21,15 @@ func compareSequences(a, b string) int {
 // EndAt limits the tail to the shard of a sequence number, and to the stored records up to and including that number.
 // The caller must set From and Last first.
 func (t *Tail) EndAt(number string) error {
-	position, err := values.SequencePosition(number)
-	end := PositionOf(position)
+	end, err := values.SequencePosition(number)
 	switch {
 	case err != nil:
 		return err
 	case t.From == Latest && t.Last == 0:
 		return errors.New("tail starts with new records: add --from or --last")
-	case t.From.IsSequence() && t.From.shard != end.shard:
-		return fmt.Errorf("this record is in %s, but --from is in %s: give two sequence numbers of one shard", end.shard, t.From.shard)
-	case compareSequences(end.sequence, t.From.sequence) < 0:
+	case t.From.Sequence != "" && shardOf(t.From) != shardOf(end):
+		return fmt.Errorf("this record is in %s, but --from is in %s: give two sequence numbers of one shard", shardOf(end), shardOf(t.From))
+	case compareSequences(end.Sequence, t.From.Sequence) < 0:
 		return errors.New("this sequence number is before --from: swap the two numbers")
 	}
 	t.end, t.NoFollow = end, true
@@ -38,14 +37,14 @@ func (t *Tail) EndAt(number string) error {
 }
 
 // sequenceShard returns the id of the shard that the tail's sequence numbers name, or "".
-func (t *Tail) sequenceShard() string { return cmp.Or(t.From.shard, t.end.shard) }
+func (t *Tail) sequenceShard() string { return cmp.Or(shardOf(t.From), shardOf(t.end)) }
 
 // checkEnd lets the server validate the number of EndAt. A number of another stream would select all records, or none.
 func (t *Tail) checkEnd(ctx context.Context) error {
-	if !t.end.IsSequence() {
+	if t.end.Sequence == "" {
 		return nil
 	}
-	if _, err := t.newReader(t.shards[t.end.shard], t.end).next(ctx, 1); err != nil {
+	if _, err := t.newReader(t.shards[shardOf(t.end)], t.end).next(ctx, 1); err != nil {
 		return fmt.Errorf("--until: %w", err)
 	}
 	return nil
@@ -57,7 +56,7 @@ func (t *Tail) cutAtUntil(page []types.Record) (before []types.Record, passed bo
 		if !t.Until.IsZero() && arrivalOf(r).After(t.Until) {
 			return page[:i], true
 		}
-		if t.end.IsSequence() && compareSequences(aws.ToString(r.SequenceNumber), t.end.sequence) > 0 {
+		if t.end.Sequence != "" && compareSequences(aws.ToString(r.SequenceNumber), t.end.Sequence) > 0 {
 			return page[:i], true
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/internal/payload"
+	"shardstream/internal/values"
 	"shardstream/internal/wait"
 	"shardstream/stream"
 )
@@ -20,12 +21,12 @@ import (
 type shardReader struct {
 	tail     *Tail
 	shard    *tailShard
-	from     Position // of the next page
+	from     values.StreamPosition // of the next page
 	began    time.Time
 	iterator *string // nil if the reader needs a new one
 }
 
-func (t *Tail) newReader(s *tailShard, from Position) *shardReader {
+func (t *Tail) newReader(s *tailShard, from values.StreamPosition) *shardReader {
 	return &shardReader{tail: t, shard: s, from: from, began: t.now()}
 }
 
@@ -67,17 +68,13 @@ func (r *shardReader) readOnce(ctx context.Context, limit int32) (*kinesis.GetRe
 func (r *shardReader) dropIterator() {
 	r.iterator = nil
 	if r.from == Latest {
-		r.from = At(r.began) // a new LATEST would skip the records that arrived meanwhile
+		r.from = values.StreamPosition{At: r.began} // a new LATEST would skip the records that arrived meanwhile
 	}
 }
 
 func (r *shardReader) newIterator(ctx context.Context) (*string, error) {
-	in := &kinesis.GetShardIteratorInput{StreamName: &r.tail.Stream, ShardId: r.shard.ShardId, ShardIteratorType: r.from.kind}
-	if r.from.kind == types.ShardIteratorTypeAtTimestamp {
-		in.Timestamp = &r.from.at
-	} else if r.from.sequence != "" {
-		in.StartingSequenceNumber = &r.from.sequence
-	}
+	in := &kinesis.GetShardIteratorInput{StreamName: &r.tail.Stream, ShardId: r.shard.ShardId, StartingSequenceNumber: nilIfEmpty(r.from.Sequence)}
+	in.ShardIteratorType, in.Timestamp = StartOf(r.from)
 	out, err := r.tail.Client.GetShardIterator(ctx, in, oneAttempt)
 	if err != nil {
 		return nil, err

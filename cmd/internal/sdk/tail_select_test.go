@@ -49,12 +49,12 @@ func TestLast(t *testing.T) {
 			tail.Key = []string{"", "", "7", "1*"}[r.IntN(4)]
 			if len(all) > 0 && r.IntN(3) == 0 {
 				i := r.IntN(len(all))
-				tail.From, tail.Until = At(all[r.IntN(i+1)].at), all[i].at
+				tail.From, tail.Until = values.StreamPosition{At: all[r.IntN(i+1)].at}, all[i].at
 			}
 			var want []string
 			for _, s := range all {
 				hasKey := tail.Key == "" || s.key == tail.Key || tail.Key == "1*" && s.key[0] == '1'
-				if hasKey && !s.at.Before(tail.From.at) && (tail.Until.IsZero() || !s.at.After(tail.Until)) {
+				if hasKey && !s.at.Before(tail.From.At) && (tail.Until.IsZero() || !s.at.After(tail.Until)) {
 					want = append(want, s.data)
 				}
 			}
@@ -169,7 +169,7 @@ func TestTailSelectsShards(t *testing.T) {
 			f, second := build()
 			tail := &Tail{From: TrimHorizon, NoFollow: true, Selection: c.Selection}
 			if c.fromSequence {
-				tail.From = PositionOf(values.StreamPosition{Sequence: second})
+				tail.From = values.StreamPosition{Sequence: second}
 			}
 			got, _ := f.run(t, tail)
 			wantLines(t, got, c.want)

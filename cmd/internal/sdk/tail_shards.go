@@ -11,6 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
+	"shardstream/internal/values"
 	"shardstream/stream"
 )
 
@@ -22,7 +23,7 @@ type tailShard struct {
 	// descends means that the shard is the one of the tail's sequence number, or comes from it.
 	descends bool
 	wanted   bool
-	from     Position
+	from     values.StreamPosition
 	started  bool
 	ended    bool         // all its wanted records are read
 	progress readProgress // at the shard's end
@@ -35,7 +36,7 @@ func (s *tailShard) isClosed() bool { return s.SequenceNumberRange.EndingSequenc
 
 // open lists the shards and selects those to read. It returns all shards, parents before their children.
 func (t *Tail) open(ctx context.Context) ([]*tailShard, error) {
-	listed, skew, err := t.list(ctx, FewAttempts)
+	listed, skew, err := t.list(ctx)
 	if ErrorCode(err) == "ResourceNotFoundException" {
 		return nil, fmt.Errorf("no stream %s at %s", t.Stream, t.Endpoint)
 	} else if err != nil {
@@ -58,10 +59,10 @@ func (t *Tail) open(ctx context.Context) ([]*tailShard, error) {
 }
 
 // list returns the shards, and how far the endpoint's clock is at least ahead of ours.
-func (t *Tail) list(ctx context.Context, options ...func(*kinesis.Options)) (shards []types.Shard, skew time.Duration, err error) {
+func (t *Tail) list(ctx context.Context) (shards []types.Shard, skew time.Duration, err error) {
 	in := &kinesis.ListShardsInput{StreamName: &t.Stream}
 	for {
-		out, err := t.Client.ListShards(ctx, in, options...)
+		out, err := t.Client.ListShards(ctx, in, FewAttempts)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -83,7 +84,7 @@ func (t *Tail) learnLocked(listed []types.Shard) {
 		if t.shards[*shard.ShardId] != nil {
 			continue
 		}
-		s := &tailShard{Shard: shard, index: uint32(len(t.lineage)), descends: *shard.ShardId == t.From.shard}
+		s := &tailShard{Shard: shard, index: uint32(len(t.lineage)), descends: *shard.ShardId == shardOf(t.From)}
 		for _, id := range []*string{s.ParentShardId, s.AdjacentParentShardId} {
 			if id != nil && t.shards[*id] != nil {
 				s.parents, s.descends = append(s.parents, t.shards[*id].index), s.descends || t.shards[*id].descends
@@ -96,21 +97,11 @@ func (t *Tail) learnLocked(listed []types.Shard) {
 
 func (t *Tail) wants(s *tailShard) bool {
 	switch {
-	case t.From.IsSequence() && !s.descends, t.end.IsSequence() && *s.ShardId != t.end.shard:
+	case t.From.Sequence != "" && !s.descends, t.end.Sequence != "" && *s.ShardId != shardOf(t.end):
 		return false
 	case len(t.Shards) > 0:
 		number, ok := stream.ParseShardName(*s.ShardId)
 		return ok && slices.Contains(t.Shards, number)
 	}
 	return true
-}
-
-// countWanted returns how many of the shards remain to be read.
-func countWanted(shards []*tailShard) (n int) {
-	for _, s := range shards {
-		if s.wanted && !s.ended {
-			n++
-		}
-	}
-	return n
 }

@@ -23,7 +23,6 @@ var indirectAdvice = map[string]string{
 	"consumersRewindCmd.Run":     "Printf",
 	"drainCmd.Run":               "moveWatch.show",
 	"keptFlags.find":             "an error",
-	"mappingCreateCmd.dryRun":    "filterTrial.show",
 	"mappingSkipCmd.choose":      "an error",
 	"mappingSkipCmd.skip":        "Printf",
 	"printReadiness":             "stderr",

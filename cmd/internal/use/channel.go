@@ -107,7 +107,7 @@ func (c *channelCreateCmd) Run(e *cli.Env, command *kong.Context) error {
 	if err := c.applyLocations(); err != nil {
 		return err
 	}
-	if from.ForChannel() != "" && c.Endpoint == "aws" {
+	if !from.Latest && c.Endpoint == "aws" {
 		return cli.Usagef("--from %s: AWS delivers only new records", c.From)
 	}
 	client, err := c.Client(e.Ctx)
@@ -119,9 +119,12 @@ func (c *channelCreateCmd) Run(e *cli.Env, command *kong.Context) error {
 		return err
 	}
 	in := c.input(streamARN)
-	if tag := from.ForChannel(); tag != "" {
-		in.Tags = map[string]string{delivery.FromTag: tag}
-	} else if c.Standby { // without the tag, a standby begins at the trim horizon
+	switch {
+	case from.Oldest:
+		in.Tags = map[string]string{delivery.FromTag: "trim-horizon"}
+	case !from.Latest:
+		in.Tags = map[string]string{delivery.FromTag: from.At.UTC().Format(time.RFC3339Nano)}
+	case c.Standby: // without the tag, a standby begins at the trim horizon
 		in.Tags = map[string]string{delivery.FromTag: "latest"}
 	}
 	began, said := time.Now(), ""

@@ -8,12 +8,13 @@ import (
 
 	"github.com/alecthomas/kong"
 	"github.com/aws/aws-sdk-go-v2/aws/arn"
-	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/lambda"
+	"github.com/aws/aws-sdk-go-v2/service/lambda/types"
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/values"
 )
 
 // MappingCmd is `shardstream mapping`.
@@ -107,12 +108,7 @@ func (c *mappingCreateCmd) Run(e *cli.Env, command *kong.Context) error {
 		return err
 	}
 	if c.DryRun {
-		return c.dryRun(e, client, source, from)
-	}
-	if c.CreateStream {
-		if err := c.rehearse(e, client, source, from); err != nil {
-			return c.explain(err)
-		}
+		return c.dryRun(e, client, source)
 	}
 	streamARN, err := c.awaitSource(e, client, source, "mapping")
 	if err != nil {
@@ -122,36 +118,14 @@ func (c *mappingCreateCmd) Run(e *cli.Env, command *kong.Context) error {
 	if m != nil {
 		err = excuseDenied(e, "mapping", err)
 	}
-	if err != nil {
-		return c.explain(err)
-	}
-	return c.Printf(e, mappingRowOf(m, nil), "%s", m.UUID)
-}
-
-// rehearse returns the gateway's refusal of the function or the settings, and creates nothing. --create-stream asks first,
-// because deleting its stream afterwards could lose another client's records. The request names a consumer that can't
-// exist, and a gateway looks for the source last.
-func (c *mappingCreateCmd) rehearse(e *cli.Env, client *kinesis.Client, source string, from sdk.Position) error {
-	if c.Endpoint == "aws" || !cli.ValidName(source) {
-		return nil
-	}
-	absent := arn.ARN{
-		Partition: "aws", Service: "kinesis", Region: client.Options().Region, AccountID: "000000000000",
-		Resource: "stream/" + source + "/consumer/rehearsal:1",
-	}
-	_, err := sdk.CreateMapping(e.Ctx, client, c.input(absent, from), false)
-	if sdk.CallCode(err) != "InvalidParameterValueException" || strings.Contains(err.Error(), "Stream not found") {
-		return nil // rights differ for the real source
-	}
-	return err
-}
-
-func (c *mappingCreateCmd) explain(err error) error {
-	if c.Endpoint != "aws" && strings.Contains(err.Error(), "Function does not exist") {
+	switch {
+	case err != nil && c.Endpoint != "aws" && strings.Contains(err.Error(), "Function does not exist"):
 		return fmt.Errorf("the gateway does not know the function %s: start it with --function %[1]s=URL, "+
 			"or add the function to its --delivery-roles", c.Function)
+	case err != nil:
+		return err
 	}
-	return err
+	return c.Printf(e, mappingRowOf(m, nil), "%s", m.UUID)
 }
 
 func (c *mappingCreateCmd) check() error {
@@ -169,10 +143,13 @@ func checkFailureDestination(to string) error {
 }
 
 // input returns the request for a mapping of the stream with the ARN source.
-func (c *mappingCreateCmd) input(source arn.ARN, from sdk.Position) *lambda.CreateEventSourceMappingInput {
+func (c *mappingCreateCmd) input(source arn.ARN, from values.StreamPosition) *lambda.CreateEventSourceMappingInput {
+	kind, at := sdk.StartOf(from)
 	in := &lambda.CreateEventSourceMappingInput{
 		FunctionName:                   &c.Function,
 		EventSourceArn:                 new(source.String()),
+		StartingPosition:               types.EventSourcePosition(kind),
+		StartingPositionTimestamp:      at,
 		Enabled:                        new(!c.Paused),
 		BatchSize:                      new(int32(c.BatchSize)),
 		MaximumBatchingWindowInSeconds: new(int32(c.BatchWindow.Seconds())),
@@ -183,7 +160,6 @@ func (c *mappingCreateCmd) input(source arn.ARN, from sdk.Position) *lambda.Crea
 		MaximumRecordAgeInSeconds:      new(cmp.Or(int32(c.MaxAge.Seconds()), noLimit)),
 		FunctionResponseTypes:          sdk.ResponseTypes(c.PartialFailures),
 	}
-	sdk.StartMappingAt(in, from)
 	if len(c.Filter) > 0 {
 		in.FilterCriteria = sdk.FilterCriteria(c.Filter)
 	}

@@ -14,8 +14,6 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/gateway/delivery/mappings/pump"
-	"shardstream/internal/jsonmatch"
-	"shardstream/internal/jsonscan"
 	"shardstream/internal/text"
 	"shardstream/stream"
 )
@@ -44,7 +42,7 @@ type filterReason struct {
 }
 
 // dryRun tries the filters on the stream's newest records. It reads them as any client does, with the caller's rights.
-func (c *mappingCreateCmd) dryRun(e *cli.Env, client *kinesis.Client, source string, from sdk.Position) error {
+func (c *mappingCreateCmd) dryRun(e *cli.Env, client *kinesis.Client, source string) error {
 	filters, err := pump.ParseFilters(c.Filter)
 	if err := cmp.Or(err, filters.Check()); err != nil {
 		return fmt.Errorf("--filter: %w", err)
@@ -70,7 +68,6 @@ func (c *mappingCreateCmd) dryRun(e *cli.Env, client *kinesis.Client, source str
 		for _, cause := range causes {
 			if reasons[cause] == nil {
 				reasons[cause] = &filterReason{filterCause: cause}
-				warnOfStringField(e.RawStderr(), filters[cause.Filter-1].Fields, cause, r.Data)
 			}
 			reasons[cause].Records++
 			reasons[cause].Example = sequence
@@ -90,18 +87,6 @@ func (c *mappingCreateCmd) dryRun(e *cli.Env, client *kinesis.Client, source str
 	case trial.Passed == 0:
 		trial.Warnings = append(trial.Warnings, "the function would get none of these records")
 	}
-	// A user may try filters before the function exists, so a refusal is only a warning.
-	if err := c.rehearse(e, client, trial.Stream, from); err != nil {
-		trial.Warnings = append(trial.Warnings, "the creation would fail: "+c.explain(err).Error())
-	}
-	// A rehearsal names another source, so it meets no existing mapping. A dry run needs no right to list them.
-	existing, _ := sdk.ListMappings(e.Ctx, client, trial.Stream)
-	for _, m := range existing {
-		if m.Function() == c.Function && !strings.Contains(m.EventSourceArn, "/consumer/") {
-			trial.Warnings = append(trial.Warnings, "the creation would fail: the function has a mapping of this stream; "+
-				"change it with 'shardstream mapping update "+m.UUID+"'")
-		}
-	}
 	return c.Print(e, trial, trial.show)
 }
 
@@ -115,7 +100,7 @@ func (t filterTrial) show(w io.Writer) {
 		fmt.Fprintf(w, "%d\t%s\t%s\t%s\n", r.Filter, text.Count(r.Records), r.because(), r.Example)
 	}
 	for _, warning := range t.Warnings {
-		fmt.Fprintln(w, "warning:", cli.Advice(w, warning))
+		fmt.Fprintln(w, "warning:", warning)
 	}
 }
 
@@ -133,24 +118,5 @@ func (c filterCause) because() string {
 		return "no alternative of " + member + " matches"
 	default:
 		return member + " differs"
-	}
-}
-
-// warnOfStringField warns if a filter has dropped a record because of a string in a field where no string can match.
-func warnOfStringField(w io.Writer, fields []jsonmatch.Field, cause filterCause, data []byte) {
-	name, isData := strings.CutPrefix(cause.Member, "data.")
-	ignoresType := func(f jsonmatch.Field) bool {
-		return f.Path == cause.Member && (f.TakesText || slices.Contains(f.Operators, "exists"))
-	}
-	if !isData || slices.ContainsFunc(fields, ignoresType) {
-		return
-	}
-	value := jsonscan.Trim(data)
-	for step := range strings.SplitSeq(name, ".") {
-		value = jsonscan.Member(value, step)
-	}
-	if jsonscan.IsString(value) {
-		fmt.Fprintf(w, "warning: the field %q has strings such as %.40q, but filter %d accepts no string there; "+
-			"to store a CSV column as numbers, use put --numbers COLUMN\n", name, jsonscan.Text(value), cause.Filter)
 	}
 }

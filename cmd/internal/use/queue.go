@@ -240,9 +240,11 @@ func (c *queueCreateCmd) Run(e *cli.Env, command *kong.Context) error {
 	if err != nil {
 		return err
 	}
+	kind, at := sdk.StartOf(from)
+	start := &types.QueueStartingPosition{Type: types.QueueStartingPositionType(kind), Timestamp: at}
 	q, err := sdk.CreateQueue(e.Ctx, client, &kinesis.CreateQueueInput{
 		QueueName:               &c.Name,
-		StreamConfigurationList: []types.QueueStreamConfiguration{{StreamARN: new(streamARN.String()), StartingPosition: from.ForQueue()}},
+		StreamConfigurationList: []types.QueueStreamConfiguration{{StreamARN: new(streamARN.String()), StartingPosition: start}},
 		QueueAttributes:         sdk.QueueAttributes(definition.Queue{VisibilitySeconds: uint32(c.Visibility.Seconds()), MaxReceives: uint32(c.MaxReceives)}),
 	}, c.Standby)
 	if q != nil {

@@ -15,6 +15,7 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/loss"
+	"shardstream/internal/values"
 )
 
 // sourceFlags choose the records of a new queue or channel.
@@ -27,7 +28,7 @@ type sourceFlags struct {
 	cli.LossFlag
 }
 
-func (f sourceFlags) source(e *cli.Env, command *kong.Context) (stream string, from sdk.Position, err error) {
+func (f sourceFlags) source(e *cli.Env, command *kong.Context) (stream string, from values.StreamPosition, err error) {
 	switch stream = cmp.Or(f.StreamFlag, f.StreamName); {
 	case stream == "":
 		return "", from, cli.Usagef("name the stream, as the second argument or with --stream")
@@ -38,8 +39,8 @@ func (f sourceFlags) source(e *cli.Env, command *kong.Context) (stream string, f
 	case f.Standby && cli.OriginOf(command, "from").Rank == cli.ByDefault:
 		f.From = "trim-horizon"
 	}
-	position, err := cli.ParseFrom(f.From)
-	return stream, sdk.PositionOf(position), err
+	from, err = cli.ParseFrom(f.From)
+	return stream, from, err
 }
 
 // awaitSource returns the ARN of the stream when it is ready. It refuses a standby that the endpoint would make active, and

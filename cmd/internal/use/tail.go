@@ -77,14 +77,13 @@ func (c *TailCmd) start() string {
 }
 
 // read runs the tail. command is its name in messages, and visit is optional.
-func (c *TailCmd) read(e *cli.Env, command string, visit sdk.Visitor) error {
+func (c *TailCmd) read(e *cli.Env, command string, visit sdk.Visitor) (err error) {
 	t := &sdk.Tail{
 		Endpoint: c.Endpoint, Last: c.Last, NoFollow: c.NoFollow, Deaggregate: c.Deaggregate, Gunzip: c.Gunzip,
 		JSON: c.JSON || c.Format == "json", Command: command, Quiet: c.Quiet, Visit: visit,
 		Count: c.Count, PollInterval: c.PollInterval, GiveUpAfter: c.GiveUpAfter, Limit: c.Limit, Log: e.Stderr,
 	}
-	from, err := cli.ParsePosition("--from", c.start())
-	if err != nil {
+	if t.From, err = cli.ParsePosition("--from", c.start()); err != nil {
 		return err
 	}
 	if c.conditionFlags != (conditionFlags{}) {
@@ -92,14 +91,13 @@ func (c *TailCmd) read(e *cli.Env, command string, visit sdk.Visitor) error {
 			return cli.Usagef("can't use %v", err)
 		}
 	}
-	t.From = sdk.PositionOf(from)
-	if t.Selection, err = c.selection(c.conditionFlags, c.From, t.From.Time()); err != nil {
+	if t.Selection, err = c.selection(c.conditionFlags, c.From, t.From.At); err != nil {
 		return err
 	}
 	switch {
 	case t.Last < 0 || t.Last > sdk.MaxLast:
 		return cli.Usagef("--last %d: want 0 to %s; for more records, use --from with a time", t.Last, text.Count(sdk.MaxLast))
-	case t.Last > 0 && t.From.IsSequence():
+	case t.Last > 0 && t.From.Sequence != "":
 		return cli.Usagef("--last and --from with a sequence number can't be used together")
 	case values.IsSequence(c.Until):
 		if err := t.EndAt(c.Until); err != nil {

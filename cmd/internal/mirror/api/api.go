@@ -3,12 +3,10 @@ package api
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
@@ -17,17 +15,13 @@ import (
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/loss"
 	"shardstream/internal/text"
-	"shardstream/internal/wait"
 )
 
 const (
 	// mirrorTimeout allows for the gateway's calls to the source, which precede some answers.
 	mirrorTimeout = 2 * time.Minute
 	mirrorPoll    = 500 * time.Millisecond
-	warnEvery     = 10 * time.Second
-	// maxUnreachedAttempts limits the attempts at an endpoint that has never responded, which is probably wrong.
-	maxUnreachedAttempts = 3
-	mirrorOutage         = time.Minute // how long a wait outlasts failures
+	mirrorOutage  = time.Minute // how long a wait outlasts failures
 )
 
 // NotAMirror is the code of the error for a stream that is not a mirror.
@@ -201,29 +195,7 @@ func (m Mirror) route(action string) string {
 
 // repeat calls try until it is done or refused. It outlasts an outage of a gateway that has answered before.
 func (m Mirror) repeat(ctx context.Context, try func() (done bool, err error)) error {
-	var warned time.Time
-	heard, reached := time.Now(), false
-	for attempt := 1; ; attempt++ {
-		done, err := try()
-		refusal, answered := errors.AsType[*sdk.CallError](err)
-		switch {
-		case err == nil && done:
-			return nil
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case err == nil:
-			heard, reached = time.Now(), true
-		case answered && refusal.Status < http.StatusInternalServerError && refusal.Status != http.StatusTooManyRequests,
-			!answered && !reached && attempt >= maxUnreachedAttempts, time.Since(heard) > mirrorOutage:
-			return err
-		case (answered || reached) && time.Since(warned) > warnEvery:
-			warned = time.Now()
-			m.Warn(strings.TrimSuffix(err.Error(), ".") + "; retrying")
-		}
-		if err := wait.For(ctx, mirrorPoll); err != nil {
-			return err
-		}
-	}
+	return sdk.Poll{Interval: mirrorPoll, GiveUpAfter: mirrorOutage, Warn: m.Warn}.Run(ctx, try)
 }
 
 // Exempt exempts the mirror from the parts of its source's protection that the losses name. With reset, it first withdraws

@@ -15,17 +15,17 @@ type createCmd struct {
 	mirrorOrAllFlags
 	All     bool          `env:"-" help:"Create the missing mirrors of all streams that the role may read, and report new streams from then on."`
 	Role    string        `required:"" env:"-" placeholder:"NAME" help:"Name or ARN of the role in the gateway's --delivery-roles that has the source's address and credentials."`
-	Source  string        `env:"-" placeholder:"NAME" help:"Name or ARN of the stream at the source (default: the mirror's name)."`
-	From    string        `default:"trim-horizon" aliases:"since" env:"-" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), or a time such as 10m or 2026-01-31T12:00:00Z (${default})."`
-	Poll    time.Duration `default:"1s" env:"-" placeholder:"DURATION" want:"200ms to 1m" help:"How often to ask each shard of the source for new records, from 200ms to 1m (${default})."`
+	Source  string        `env:"-" placeholder:"NAME" group:"The copy:" help:"Name or ARN of the stream at the source (default: the mirror's name)."`
+	From    string        `default:"trim-horizon" aliases:"since" env:"-" placeholder:"POSITION" group:"The copy:" help:"Where to start: trim-horizon (the oldest record), latest (new records only), or a time such as 10m or 2026-01-31T12:00:00Z (${default})."`
+	Poll    time.Duration `default:"1s" env:"-" placeholder:"DURATION" want:"200ms to 1m" group:"The copy:" help:"How often to ask each shard of the source for new records, from 200ms to 1m (${default})."`
 	Leases  []string      `env:"-" placeholder:"TABLE" help:"Lease tables to copy with their checkpoints, repeatable or comma-separated. Up to 20."`
-	KMSKey  string        `name:"kms-key" env:"-" placeholder:"ID" help:"Encrypt the copy with this key of the mirror's cluster (default: the name of the source's key, if the source is encrypted)."`
-	Rate    string        `default:"default" env:"-" placeholder:"SIZE" help:"Bytes per second to read from each shard of the source: a size, unlimited, or default, which leaves room for other consumers."`
-	Replace bool          `env:"-" help:"Replace a fenced stream of the same name. The mirror keeps its tags, policy and consumers."`
+	KMSKey  string        `name:"kms-key" env:"-" placeholder:"ID" group:"The copy:" help:"Encrypt the copy with this key of the mirror's cluster (default: the name of the source's key, if the source is encrypted)."`
+	Rate    string        `default:"default" env:"-" placeholder:"SIZE" group:"The copy:" help:"Bytes per second to read from each shard of the source: a size, unlimited, or default, which leaves room for other consumers."`
+	Replace bool          `env:"-" group:"Failback:" help:"Replace a fenced stream of the same name. The mirror keeps its tags, policy and consumers."`
 	DryRun  bool          `env:"-" help:"With --all, --replace or --with-settings, change nothing, and show what the command would create and discard."`
 
 	WithSettings bool   `env:"-" help:"Copy the settings of a Shardstream source, and create its consumers as standbys. Also updates existing mirrors."`
-	SaveDiverged string `env:"-" placeholder:"DIR" help:"With --replace, save the records that the source lacks in this directory. Also replaces protected streams, whose mirrors stay protected."`
+	SaveDiverged string `env:"-" placeholder:"DIR" group:"Failback:" help:"With --replace, save the records that the source lacks in this directory. Also replaces protected streams, whose mirrors stay protected."`
 	cli.LossFlag
 	cli.ConfirmFlag
 }

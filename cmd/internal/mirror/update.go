@@ -14,15 +14,15 @@ import (
 
 type updateCmd struct {
 	mirrorFlags
-	AddLeases        []string       `env:"-" placeholder:"TABLE" help:"Also copy these lease tables, repeatable or comma-separated."`
-	RemoveLeases     []string       `env:"-" placeholder:"TABLE" help:"Stop copying these lease tables. Their copies stay, and clients can write to them."`
-	Replace          bool           `env:"-" help:"Let --add-leases replace a table that was released or exists here. This discards its checkpoints."`
+	AddLeases        []string       `env:"-" placeholder:"TABLE" group:"Lease tables:" help:"Also copy these lease tables, repeatable or comma-separated."`
+	RemoveLeases     []string       `env:"-" placeholder:"TABLE" group:"Lease tables:" help:"Stop copying these lease tables. Their copies stay, and clients can write to them."`
+	Replace          bool           `env:"-" group:"Lease tables:" help:"Let --add-leases replace a table that was released or exists here. This discards its checkpoints."`
 	Rate             *string        `env:"-" placeholder:"SIZE" help:"How much the copy may read from each shard in a second, such as 512KiB, or default or unlimited."`
 	Poll             *time.Duration `env:"-" placeholder:"DURATION" want:"200ms to 1m" help:"How often to ask each shard of the source for new records, from 200ms to 1m."`
 	CoversRole       *bool          `env:"-" help:"Whether the status reports the role's streams that have no mirror: --covers-role=true or --covers-role=false."`
 	Resume           bool           `env:"-" help:"Continue a broken mirror whose source has the copied history again."`
-	AcceptLoss       []string       `env:"-" enum:"plaintext,policies" placeholder:"LOSS" help:"Stop following the source's encryption (plaintext), or its resource policies and deregistered consumers (policies)."`
-	FollowProtection bool           `env:"-" help:"Follow the source's encryption and resource policies again, after --accept-loss."`
+	AcceptLoss       []string       `env:"-" enum:"plaintext,policies" placeholder:"LOSS" group:"Encryption and policies:" help:"Stop following the source's encryption (plaintext), or its resource policies and deregistered consumers (policies)."`
+	FollowProtection bool           `env:"-" group:"Encryption and policies:" help:"Follow the source's encryption and resource policies again, after --accept-loss."`
 	cli.ConfirmFlag
 }
 

@@ -52,14 +52,14 @@ Examples:
 type benchTarget struct {
 	connect.EndpointFlags `set:"or_aws="`
 
-	Sign       bool   `help:"Sign every request with the AWS credentials of the environment (default: only if the endpoint checks signatures)."`
-	Insecure   bool   `help:"Trust any certificate of an https endpoint."`
-	StreamName string `name:"stream" default:"shardstream-bench" help:"Stream to use. If it does not exist, it is created and deleted at the end (${default})."`
-	Shards     int    `default:"4" want:"at least 1" help:"Number of shards if the stream is created (${default})."`
-	Auto       bool   `help:"Give a created stream the record distribution AUTO, and put records without keys."`
-	Keep       bool   `help:"Keep a stream that was created."`
-	JSON       bool   `name:"json" help:"Print the result as JSON."`
-	cli.ConfirmFlag
+	Sign            bool   `group:"Connection:" help:"Sign every request with the AWS credentials of the environment (default: only if the endpoint checks signatures)."`
+	Insecure        bool   `group:"Connection:" help:"Trust any certificate of an https endpoint."`
+	StreamName      string `name:"stream" default:"shardstream-bench" group:"Stream:" help:"Stream to use. If it does not exist, it is created and deleted at the end (${default})."`
+	Shards          int    `default:"4" want:"at least 1" group:"Stream:" help:"Number of shards if the stream is created (${default})."`
+	Auto            bool   `group:"Stream:" help:"Give a created stream the record distribution AUTO, and put records without keys."`
+	Keep            bool   `group:"Stream:" help:"Keep a stream that was created."`
+	JSON            bool   `name:"json" help:"Print the result as JSON."`
+	cli.ConfirmFlag `group:"Stream:"`
 
 	signIsSet bool // distinguishes --sign=false from the default
 }

@@ -61,20 +61,20 @@ type channelCreateCmd struct {
 	Format      string        `default:"json" enum:"json,string,byte-array,gsr-json" help:"What the records are: json, string (UTF-8), byte-array, or for tables gsr-json. Other records become dead letters."`
 	Compression string        `placeholder:"TYPE" help:"none, gzip or zstd for objects (default: none); none, snappy or zstd for tables (default: zstd)."`
 
-	KeyTemplate  string `placeholder:"TEMPLATE" help:"Keys of the objects, such as 'clicks/!{yyyy}-!{MM}-!{dd}/part!{extension:.json}' (default: by channel, date and hour, below kinesis-channel/ or the prefix of --bucket)."`
-	StorageClass string `placeholder:"CLASS" help:"Storage class of the objects: standard (the default), intelligent-tiering or glacier-ir."`
+	KeyTemplate  string `placeholder:"TEMPLATE" group:"Objects:" help:"Keys of the objects, such as 'clicks/!{yyyy}-!{MM}-!{dd}/part!{extension:.json}' (default: by channel, date and hour, below kinesis-channel/ or the prefix of --bucket)."`
+	StorageClass string `placeholder:"CLASS" group:"Objects:" help:"Storage class of the objects: standard (the default), intelligent-tiering or glacier-ir."`
 
-	Table           string `placeholder:"NAMESPACE.NAME" help:"Deliver to this Iceberg table, which the channel creates."`
-	Schema          string `placeholder:"REGISTRY/NAME" help:"The table's JSON Schema: the file REGISTRY/NAME.json in the gateway's --schemas directory, or a Glue ARN."`
-	PartitionColumn string `placeholder:"FIELD" help:"The date-time field that partitions the table by hour."`
-	TableBucket     string `default:"warehouse" placeholder:"NAME" help:"The catalog's warehouse, or the ARN of an S3 table bucket (${default})."`
+	Table           string `placeholder:"NAMESPACE.NAME" group:"Iceberg tables:" help:"Deliver to this Iceberg table, which the channel creates."`
+	Schema          string `placeholder:"REGISTRY/NAME" group:"Iceberg tables:" help:"The table's JSON Schema: the file REGISTRY/NAME.json in the gateway's --schemas directory, or a Glue ARN."`
+	PartitionColumn string `placeholder:"FIELD" group:"Iceberg tables:" help:"The date-time field that partitions the table by hour."`
+	TableBucket     string `default:"warehouse" placeholder:"NAME" group:"Iceberg tables:" help:"The catalog's warehouse, or the ARN of an S3 table bucket (${default})."`
 
-	DeadLetterBucket string `placeholder:"NAME" help:"Bucket or s3://BUCKET/PREFIX for the list of records that can't be delivered (default: the bucket of --bucket)."`
-	DeadLetterPrefix string `placeholder:"PREFIX" help:"Object key prefix for the list of undeliverable records (default: kinesis-channel/errors/NAME/ID/)."`
-	Role             string `default:"shardstream" placeholder:"NAME" help:"Name or ARN of the delivery role, which selects an entry in the gateway's --delivery-roles (${default})."`
-	BucketOwner      string `placeholder:"ACCOUNT" help:"Account that must own the buckets (default: the stream's account). Shardstream does not check 000000000000."`
-	KMSKey           string `name:"kms-key" placeholder:"ID" help:"Let the store encrypt the files with this KMS key."`
-	Logging          bool   `help:"Log each delivery."`
+	DeadLetterBucket string `placeholder:"NAME" group:"Dead letters and logs:" help:"Bucket or s3://BUCKET/PREFIX for the list of records that can't be delivered (default: the bucket of --bucket)."`
+	DeadLetterPrefix string `placeholder:"PREFIX" group:"Dead letters and logs:" help:"Object key prefix for the list of undeliverable records (default: kinesis-channel/errors/NAME/ID/)."`
+	Role             string `default:"shardstream" placeholder:"NAME" group:"Permissions and encryption:" help:"Name or ARN of the delivery role, which selects an entry in the gateway's --delivery-roles (${default})."`
+	BucketOwner      string `placeholder:"ACCOUNT" group:"Permissions and encryption:" help:"Account that must own the buckets (default: the stream's account). Shardstream does not check 000000000000."`
+	KMSKey           string `name:"kms-key" placeholder:"ID" group:"Permissions and encryption:" help:"Let the store encrypt the files with this KMS key."`
+	Logging          bool   `group:"Dead letters and logs:" help:"Log each delivery."`
 	cli.JSONFlag
 }
 

@@ -71,20 +71,20 @@ type mappingCreateCmd struct {
 	sourceFlags
 	connect.EndpointFlags
 	Paused bool `env:"-" help:"Make no calls until 'shardstream mapping resume'."`
-	DryRun bool `env:"-" help:"Create nothing. Show how many of the newest records would pass the filters, and why the others would not."`
-	Last   int  `env:"-" placeholder:"N" want:"1 to 100000" help:"With --dry-run, how many records to try, up to 100000 (default: 1000)."`
+	DryRun bool `env:"-" group:"Filters:" help:"Create nothing. Show how many of the newest records would pass the filters, and why the others would not."`
+	Last   int  `env:"-" placeholder:"N" want:"1 to 100000" group:"Filters:" help:"With --dry-run, how many records to try, up to 100000 (default: 1000)."`
 
-	BatchSize      int           `default:"100" env:"-" placeholder:"N" want:"1 to 10000" help:"Maximum number of records in one call, up to 10000 (${default})."`
-	BatchWindow    time.Duration `env:"-" placeholder:"DURATION" want:"whole seconds from 0s to 5m" help:"How long to wait for a full batch, up to 5m (default: do not wait)."`
-	Parallel       int           `default:"1" env:"-" placeholder:"N" want:"1 to 10" help:"Concurrent calls per shard, up to 10. Records with the same partition key stay in order (${default})."`
-	Filter         []string      `sep:"none" env:"-" placeholder:"PATTERN" help:"Pass only the records that match this JSON pattern. Repeat the flag for alternatives."`
-	TumblingWindow time.Duration `env:"-" placeholder:"DURATION" want:"whole seconds from 0s to 15m" help:"Pass a state from call to call within windows of this length, up to 15m."`
+	BatchSize      int           `default:"100" env:"-" placeholder:"N" want:"1 to 10000" group:"Batches:" help:"Maximum number of records in one call, up to 10000 (${default})."`
+	BatchWindow    time.Duration `env:"-" placeholder:"DURATION" want:"whole seconds from 0s to 5m" group:"Batches:" help:"How long to wait for a full batch, up to 5m (default: do not wait)."`
+	Parallel       int           `default:"1" env:"-" placeholder:"N" want:"1 to 10" group:"Batches:" help:"Concurrent calls per shard, up to 10. Records with the same partition key stay in order (${default})."`
+	Filter         []string      `sep:"none" env:"-" placeholder:"PATTERN" group:"Filters:" help:"Pass only the records that match this JSON pattern. Repeat the flag for alternatives."`
+	TumblingWindow time.Duration `env:"-" placeholder:"DURATION" want:"whole seconds from 0s to 15m" group:"Batches:" help:"Pass a state from call to call within windows of this length, up to 15m."`
 
-	Retries         *int          `env:"-" placeholder:"N" want:"0 to 10000" help:"Discard a batch after this many retries (default: no limit)."`
-	MaxAge          time.Duration `env:"-" placeholder:"DURATION" want:"whole seconds from 1m to 7d" help:"Discard the records that are older than this, from 1m to 168h (default: no limit)."`
-	Bisect          bool          `env:"-" help:"Split a failed batch in two, to find the record that fails."`
-	PartialFailures bool          `env:"-" help:"Read batchItemFailures in the function's response (ReportBatchItemFailures)."`
-	OnFailure       string        `env:"-" placeholder:"DESTINATION" help:"Where to put a failure record for each discarded batch: a stream's name, s3://BUCKET, or an ARN."`
+	Retries         *int          `env:"-" placeholder:"N" want:"0 to 10000" group:"Failures:" help:"Discard a batch after this many retries (default: no limit)."`
+	MaxAge          time.Duration `env:"-" placeholder:"DURATION" want:"whole seconds from 1m to 7d" group:"Failures:" help:"Discard the records that are older than this, from 1m to 168h (default: no limit)."`
+	Bisect          bool          `env:"-" group:"Failures:" help:"Split a failed batch in two, to find the record that fails."`
+	PartialFailures bool          `env:"-" group:"Failures:" help:"Read batchItemFailures in the function's response (ReportBatchItemFailures)."`
+	OnFailure       string        `env:"-" placeholder:"DESTINATION" group:"Failures:" help:"Where to put a failure record for each discarded batch: a stream's name, s3://BUCKET, or an ARN."`
 	cli.JSONFlag
 }
 

@@ -17,17 +17,17 @@ type mappingUpdateCmd struct {
 	mappingFlags
 	Clear []string `env:"-" placeholder:"SETTING" help:"Remove a setting: retries, max-age, filter or on-failure. Repeatable or comma-separated."`
 
-	BatchSize      int           `env:"-" placeholder:"N" want:"1 to 10000" help:"The most records in one invocation, up to 10000."`
-	BatchWindow    time.Duration `env:"-" placeholder:"DURATION" want:"whole seconds from 0s to 5m" help:"How long to wait for a full batch, up to 5m."`
-	Parallel       int           `env:"-" placeholder:"N" want:"1 to 10" help:"Concurrent invocations for each shard, up to 10."`
+	BatchSize      int           `env:"-" placeholder:"N" want:"1 to 10000" group:"Batches:" help:"The most records in one invocation, up to 10000."`
+	BatchWindow    time.Duration `env:"-" placeholder:"DURATION" want:"whole seconds from 0s to 5m" group:"Batches:" help:"How long to wait for a full batch, up to 5m."`
+	Parallel       int           `env:"-" placeholder:"N" want:"1 to 10" group:"Batches:" help:"Concurrent invocations for each shard, up to 10."`
 	Filter         []string      `sep:"none" env:"-" placeholder:"PATTERN" help:"Replace all filters with this JSON pattern. Repeat the flag for alternatives."`
-	TumblingWindow time.Duration `env:"-" placeholder:"DURATION" want:"whole seconds from 0s to 15m" help:"Length of the tumbling windows, up to 15m. 0s turns them off."`
+	TumblingWindow time.Duration `env:"-" placeholder:"DURATION" want:"whole seconds from 0s to 15m" group:"Batches:" help:"Length of the tumbling windows, up to 15m. 0s turns them off."`
 
-	Retries         int           `env:"-" placeholder:"N" want:"0 to 10000" help:"Discard a batch after this many retries."`
-	MaxAge          time.Duration `env:"-" placeholder:"DURATION" want:"whole seconds from 1m to 7d" help:"Discard the records that are older than this, from 1m to 168h."`
-	Bisect          bool          `negatable:"" env:"-" help:"Split a failed batch in two, to find the record that fails."`
-	PartialFailures bool          `negatable:"" env:"-" help:"Read batchItemFailures in the function's response."`
-	OnFailure       string        `env:"-" placeholder:"DESTINATION" help:"Where to put failure records: a stream's name, s3://BUCKET, or an ARN."`
+	Retries         int           `env:"-" placeholder:"N" want:"0 to 10000" group:"Failures:" help:"Discard a batch after this many retries."`
+	MaxAge          time.Duration `env:"-" placeholder:"DURATION" want:"whole seconds from 1m to 7d" group:"Failures:" help:"Discard the records that are older than this, from 1m to 168h."`
+	Bisect          bool          `negatable:"" env:"-" group:"Failures:" help:"Split a failed batch in two, to find the record that fails."`
+	PartialFailures bool          `negatable:"" env:"-" group:"Failures:" help:"Read batchItemFailures in the function's response."`
+	OnFailure       string        `env:"-" placeholder:"DESTINATION" group:"Failures:" help:"Where to put failure records: a stream's name, s3://BUCKET, or an ARN."`
 	cli.JSONFlag
 }
 

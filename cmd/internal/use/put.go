@@ -30,27 +30,27 @@ type PutCmd struct {
 	StreamName string   `arg:"" name:"stream" help:"Name or ARN of the stream."`
 	Files      []string `arg:"" name:"file" optional:"" help:"Files to read, in this order. Without a file, or for -, put reads stdin."`
 	formatFlags
-	keyFlags
+	keyFlags     `group:"Partition keys:"`
 	Create       int  `aliases:"shards" placeholder:"SHARDS" want:"at least 1" help:"Create the stream with this many shards if it does not exist."`
 	CreateStream bool `env:"-" help:"Create the stream in on-demand mode if it does not exist."`
 	DryRun       bool `env:"-" help:"Put nothing, and call no server. Show the format, the first records with their keys, and the count."`
 	connect.EndpointFlags
-	Batch       int           `default:"500" want:"1 to 500" help:"Maximum number of records in one PutRecords, 1 to 500 (${default})."`
-	Concurrency int           `default:"8" want:"1 to 1000" help:"PutRecords calls in flight (${default}; 1 for one shard and no key option). All lines with the same key go through the same sender, in order."`
-	GiveUpAfter time.Duration `default:"2m" help:"How long put retries a record before it gives up (${default})."`
+	Batch       int           `default:"500" want:"1 to 500" group:"Speed and retries:" help:"Maximum number of records in one PutRecords, 1 to 500 (${default})."`
+	Concurrency int           `default:"8" want:"1 to 1000" group:"Speed and retries:" help:"PutRecords calls in flight (${default}; 1 for one shard and no key option). All lines with the same key go through the same sender, in order."`
+	GiveUpAfter time.Duration `default:"2m" group:"Speed and retries:" help:"How long put retries a record before it gives up (${default})."`
 	Quiet       bool          `short:"q" help:"Print no progress and no summary, only warnings and errors."`
 	cli.JSONFlag
 }
 
 type formatFlags struct {
 	Format    string   `enum:"lines,json,csv,export" default:"lines" env:"-" help:"What becomes a record: lines (each line), json (each value), csv (each row, as a JSON object) or export (each record that tail --json, search --json or cluster salvage wrote). Without this flag, put reads lines of text, and refuses input in another format."`
-	Separator string   `env:"-" placeholder:"CHARACTER" help:"Separator of the cells in CSV, such as ';' or '\\t'. By default, the separator of the header."`
-	Columns   []string `env:"-" placeholder:"NAME" help:"Names of the columns, for CSV without a header."`
-	SkipLines int      `env:"-" placeholder:"N" want:"at least 0" help:"Number of lines above the header of each CSV file. By default, put skips a title only if it is unambiguous."`
+	Separator string   `env:"-" placeholder:"CHARACTER" group:"CSV:" help:"Separator of the cells in CSV, such as ';' or '\\t'. By default, the separator of the header."`
+	Columns   []string `env:"-" placeholder:"NAME" group:"CSV:" help:"Names of the columns, for CSV without a header."`
+	SkipLines int      `env:"-" placeholder:"N" want:"at least 0" group:"CSV:" help:"Number of lines above the header of each CSV file. By default, put skips a title only if it is unambiguous."`
 
-	DecimalComma []string `env:"-" placeholder:"COLUMN" help:"Columns of CSV with numbers such as 1.250,50. put stores 1250.50, which a search can compare."`
-	DecimalPoint []string `env:"-" placeholder:"COLUMN" help:"The same for numbers such as 1,250.50."`
-	Numbers      []string `env:"-" placeholder:"COLUMN" help:"Columns of CSV to store as JSON numbers, which numeric patterns and filters need. By default, every cell is a string."`
+	DecimalComma []string `env:"-" placeholder:"COLUMN" group:"CSV:" help:"Columns of CSV with numbers such as 1.250,50. put stores 1250.50, which a search can compare."`
+	DecimalPoint []string `env:"-" placeholder:"COLUMN" group:"CSV:" help:"The same for numbers such as 1,250.50."`
+	Numbers      []string `env:"-" placeholder:"COLUMN" group:"CSV:" help:"Columns of CSV to store as JSON numbers, which numeric patterns and filters need. By default, every cell is a string."`
 
 	SourceStream string `env:"-" placeholder:"NAME" help:"With --format export: load only this stream's records from the file of cluster salvage."`
 }

@@ -17,19 +17,19 @@ import (
 type SearchCmd struct {
 	StreamName string `arg:"" name:"stream" help:"Name or ARN of the stream."`
 	connect.EndpointFlags
-	From string `default:"trim-horizon" aliases:"since" env:"-" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), a time such as 10m or 2026-01-31T12:00:00Z, a sequence number, or after:SEQUENCE (${default})."`
-	selectionFlags
-	conditionFlags
-	Sequence string  `env:"-" placeholder:"NUMBER" help:"Find the record with this sequence number."`
-	Last     int     `env:"-" placeholder:"N" want:"at least 1" help:"Print the N newest matches. Reads like tail."`
-	Follow   bool    `short:"f" env:"-" help:"After the stored matches, print new ones until Ctrl-C. Reads like tail."`
-	Count    int64   `short:"n" aliases:"limit" env:"-" placeholder:"N" want:"at least 1" help:"Stop after N matches."`
-	CountBy  *string `env:"-" placeholder:"FIELD" help:"Count the matches by the value of this JSON field, such as type or user.id."`
-	Continue string  `env:"-" placeholder:"TOKEN" help:"Continue a search that has stopped and printed this token. Keep its other flags."`
-	Format   string  `enum:"lines,json" default:"lines" env:"-" help:"lines: the data and a line end. json: an object with partition key, sequence number, shard, arrival time and data (${default})."`
-	cli.JSONFlag
-	GiveUpAfter time.Duration `default:"1m" env:"-" help:"How long search waits for a gateway or a shard that does not respond (${default})."`
-	Quiet       bool          `short:"q" env:"-" help:"Print no progress and no summary."`
+	From           string `default:"trim-horizon" aliases:"since" env:"-" placeholder:"POSITION" group:"Which records:" help:"Where to start: trim-horizon (the oldest record), a time such as 10m or 2026-01-31T12:00:00Z, a sequence number, or after:SEQUENCE (${default})."`
+	selectionFlags `group:"Which records:"`
+	conditionFlags `group:"Which records:"`
+	Sequence       string  `env:"-" placeholder:"NUMBER" group:"Which records:" help:"Find the record with this sequence number."`
+	Last           int     `env:"-" placeholder:"N" want:"at least 1" group:"Which records:" help:"Print the N newest matches. Reads like tail."`
+	Follow         bool    `short:"f" env:"-" group:"Stop and continue:" help:"After the stored matches, print new ones until Ctrl-C. Reads like tail."`
+	Count          int64   `short:"n" aliases:"limit" env:"-" placeholder:"N" want:"at least 1" group:"Stop and continue:" help:"Stop after N matches."`
+	CountBy        *string `env:"-" placeholder:"FIELD" group:"Output:" help:"Count the matches by the value of this JSON field, such as type or user.id."`
+	Continue       string  `env:"-" placeholder:"TOKEN" group:"Stop and continue:" help:"Continue a search that has stopped and printed this token. Keep its other flags."`
+	Format         string  `enum:"lines,json" default:"lines" env:"-" group:"Output:" help:"lines: the data and a line end. json: an object with partition key, sequence number, shard, arrival time and data (${default})."`
+	cli.JSONFlag   `group:"Output:"`
+	GiveUpAfter    time.Duration `default:"1m" env:"-" group:"Stop and continue:" help:"How long search waits for a gateway or a shard that does not respond (${default})."`
+	Quiet          bool          `short:"q" env:"-" group:"Output:" help:"Print no progress and no summary."`
 }
 
 func (SearchCmd) Help() string {

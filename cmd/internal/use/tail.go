@@ -25,21 +25,21 @@ import (
 type TailCmd struct {
 	StreamName string `arg:"" name:"stream" help:"Name or ARN of the stream."`
 	connect.EndpointFlags
-	Last int    `env:"-" placeholder:"N" help:"Start with the N newest records of all shards together."`
-	From string `aliases:"since" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), a time such as 10m or 2026-01-31T12:00:00Z, a sequence number, or after:SEQUENCE (default: latest, or trim-horizon with --no-follow)."`
-	selectionFlags
-	conditionFlags
-	Follow   bool   `short:"f" env:"-" help:"Print new records until Ctrl-C. This is the default."`
-	NoFollow bool   `help:"Print the stored records, and stop at the end of every shard."`
-	Count    int64  `short:"n" placeholder:"N" help:"Stop after N records."`
-	Format   string `enum:"lines,json" default:"lines" help:"lines: the data and a line end. json: an object with partition key, sequence number, shard, arrival time and data (${default})."`
-	cli.JSONFlag
-	Quiet        bool          `short:"q" env:"-" help:"Print no progress, only warnings and errors."`
-	Deaggregate  bool          `env:"-" help:"Print the records inside KPL aggregates. --key implies this."`
-	Gunzip       bool          `env:"-" help:"Decompress records that are compressed with gzip."`
-	PollInterval time.Duration `default:"200ms" help:"Pause after an empty response from a shard (${default}). AWS allows 5 calls per second and shard."`
-	GiveUpAfter  time.Duration `env:"-" placeholder:"DURATION" want:"at least 0" help:"Exit with status 1 if a shard is unreadable for this long. By default, tail names the cause and waits."`
-	Limit        int32         `default:"10000" want:"1 to 10000" help:"Maximum number of records in one GetRecords, 1 to 10000 (${default})."`
+	Last           int    `env:"-" placeholder:"N" group:"Which records:" help:"Start with the N newest records of all shards together."`
+	From           string `aliases:"since" placeholder:"POSITION" group:"Which records:" help:"Where to start: trim-horizon (the oldest record), latest (new records only), a time such as 10m or 2026-01-31T12:00:00Z, a sequence number, or after:SEQUENCE (default: latest, or trim-horizon with --no-follow)."`
+	selectionFlags `group:"Which records:"`
+	conditionFlags `group:"Which records:"`
+	Follow         bool   `short:"f" env:"-" group:"Which records:" help:"Print new records until Ctrl-C. This is the default."`
+	NoFollow       bool   `group:"Which records:" help:"Print the stored records, and stop at the end of every shard."`
+	Count          int64  `short:"n" placeholder:"N" group:"Which records:" help:"Stop after N records."`
+	Format         string `enum:"lines,json" default:"lines" group:"Output:" help:"lines: the data and a line end. json: an object with partition key, sequence number, shard, arrival time and data (${default})."`
+	cli.JSONFlag   `group:"Output:"`
+	Quiet          bool          `short:"q" env:"-" group:"Output:" help:"Print no progress, only warnings and errors."`
+	Deaggregate    bool          `env:"-" group:"Output:" help:"Print the records inside KPL aggregates. --key implies this."`
+	Gunzip         bool          `env:"-" group:"Output:" help:"Decompress records that are compressed with gzip."`
+	PollInterval   time.Duration `default:"200ms" group:"Speed and retries:" help:"Pause after an empty response from a shard (${default}). AWS allows 5 calls per second and shard."`
+	GiveUpAfter    time.Duration `env:"-" placeholder:"DURATION" want:"at least 0" group:"Speed and retries:" help:"Exit with status 1 if a shard is unreadable for this long. By default, tail names the cause and waits."`
+	Limit          int32         `default:"10000" want:"1 to 10000" group:"Speed and retries:" help:"Maximum number of records in one GetRecords, 1 to 10000 (${default})."`
 }
 
 func (TailCmd) Help() string {

@@ -143,6 +143,12 @@ func TestRehearsalAndProductionStayApart(t *testing.T) {
 	}
 }
 
+func TestRehearsalHasTheDirectoriesThatTheManualUses(t *testing.T) {
+	t.Chdir(t.TempDir())
+	expectCLI(t, "cluster init localhost", exitOK)
+	expectCLI(t, "keyring init cluster/files/gateway/keyring.yaml", exitOK)
+}
+
 func TestInitReplacesNoSecret(t *testing.T) {
 	t.Chdir(t.TempDir())
 	expectCLI(t, initThree, exitOK)

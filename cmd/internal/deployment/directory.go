@@ -124,6 +124,11 @@ func (d *Directory) Generate(checkSyntax func([]byte) error) error {
 	if err := d.savePlan(); err != nil {
 		return err
 	}
+	for _, s := range services {
+		if err := os.MkdirAll(d.Path(s.filesDir()), 0o700); err != nil {
+			return err
+		}
+	}
 	if d.IsRehearsal() { // it has no bundle that could be installed by mistake
 		return d.writeProfile(in)
 	}
@@ -134,9 +139,6 @@ func (d *Directory) Generate(checkSyntax func([]byte) error) error {
 	}
 	d.sample = contents[0]
 	for _, s := range services {
-		if err := os.MkdirAll(d.Path(s.filesDir()), 0o700); err != nil {
-			return err
-		}
 		if in.settings[s.role]["shutdown-timeout"] != nil {
 			d.Warnings.add("%s.shutdown-timeout has no effect, because the packaged unit sets that flag", s.role)
 		}

@@ -173,7 +173,10 @@ func TestReusedValues(t *testing.T) {
 	reused := t.TempDir()
 	run(t, "cp --recursive --dereference", chart+"/.", reused)
 	run(t, "cp", previousTree+"/deploy/helm/shardstream/values.yaml", reused)
-	const values = "{image: {tag: same}, backup: {enabled: true, claim: c}}"
+	if _, err := renderChart(t, reused, "{}"); err == nil || !strings.Contains(err.Error(), "gateway.failedBatchStatus=null") {
+		t.Errorf("got %v, want an error that says how to remove the obsolete value", err)
+	}
+	const values = "{image: {tag: same}, backup: {enabled: true, claim: c}, gateway: {failedBatchStatus: null}}"
 	got, err := renderChart(t, reused, values)
 	must(t, err)
 	want, err := render(t, values)

@@ -2,7 +2,6 @@ package main
 
 import (
 	"io"
-	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -24,7 +23,7 @@ func TestEachCommandHasJSON(t *testing.T) {
 	}
 	for _, n := range kong.Must(new(commandLine)).Model.Leaves(true) {
 		reason, exempt := without[cli.CommandPath(n)]
-		has := slices.ContainsFunc(helpGroups.FlagsOf(n), func(f *kong.Flag) bool { return f.Name == "json" })
+		has := slices.ContainsFunc(slices.Concat(n.AllFlags(true)...), func(f *kong.Flag) bool { return f.Name == "json" })
 		if has && exempt {
 			t.Errorf("%s has --json, but is listed as: %s", cli.CommandPath(n), reason)
 		} else if !has && !exempt {
@@ -35,25 +34,16 @@ func TestEachCommandHasJSON(t *testing.T) {
 
 func TestLongHelpIsGrouped(t *testing.T) {
 	const mostUngrouped = 10
-	unused := maps.Clone(flagGroups)
 	for _, n := range kong.Must(new(commandLine)).Model.Leaves(true) {
 		var ungrouped []string
-		for _, f := range helpGroups.FlagsOf(n) {
+		for _, f := range slices.Concat(n.AllFlags(true)[1:]...) {
 			if f.Group == nil {
 				ungrouped = append(ungrouped, f.Name)
 			}
 		}
-		path := cli.CommandPath(n)
-		if flagGroups[path] == nil {
-			path = cli.CommandPath(n.Parent)
+		if len(ungrouped) > mostUngrouped {
+			t.Errorf("%s: give the rarer of these flags the tag group: %s", cli.CommandPath(n), strings.Join(ungrouped, " "))
 		}
-		delete(unused, path)
-		if flagGroups[path] != nil && len(ungrouped) > 0 || len(ungrouped) > mostUngrouped {
-			t.Errorf("%s: add these flags to flagGroups: %s", cli.CommandPath(n), strings.Join(ungrouped, " "))
-		}
-	}
-	if len(unused) > 0 {
-		t.Errorf("flagGroups has unknown commands: %q", slices.Collect(maps.Keys(unused)))
 	}
 }
 

@@ -61,7 +61,7 @@ func TestUnknownCommandGetsASuggestion(t *testing.T) {
 func TestHelpHasTheCommonThingsFirst(t *testing.T) {
 	for command, order := range map[string]string{
 		"":    "Run servers:|  dev |Work with streams:|  put |--config",
-		"dev": "Common flags:|--listen=|For tests:|--ephemeral  |--transition-delay=|Access and TLS:|--archive=|--config=",
+		"dev": "Flags:|--listen=|For tests:|--ephemeral  |--transition-delay=|Access and TLS:|--archive=|--config=",
 	} {
 		help := helpOf(t, strings.Fields(command)...)
 		if !regexp.MustCompile("(?s)"+strings.ReplaceAll(order, "|", ".*")).MatchString(help) || strings.Contains(help, "\nCommands:") {

@@ -34,7 +34,7 @@ import (
 	"shardstream/internal/tracing"
 )
 
-// commandLine is the command line. The manual shows the subcommands in this order. Package cli decides which
+// commandLine is the command line. The help shows the subcommands in this order. Package cli decides which
 // flags are also SHARDSTREAM_<FLAG> in the environment and keys in the file of --config. A subcommand's
 // Run method runs it, and its Help method returns what help prints below the first line.
 type commandLine struct {
@@ -44,41 +44,46 @@ type commandLine struct {
 
 	ShowVersion versionFlag `name:"version" env:"-" help:"Print the version."`
 
-	Dev        serve.DevCmd          `cmd:"" help:"Run a single node: a durable Kinesis endpoint on this machine."`
-	Gateway    serve.GatewayCmd      `cmd:"" help:"Run a gateway: the Kinesis API in front of brokers."`
-	Broker     serve.BrokerCmd       `cmd:"" help:"Run one storage node of a cluster."`
-	Playground serve.PlaygroundCmd   `cmd:"" help:"Run a cluster on this machine to try it out."`
-	Fault      use.FaultCmd          `cmd:"" help:"Inject faults to see how a cluster and your application behave."`
-	Put        use.PutCmd            `cmd:"" help:"Put lines, JSON or CSV from files or stdin into a stream."`
-	Tail       use.TailCmd           `cmd:"" help:"Print a stream's records as they arrive."`
-	Search     use.SearchCmd         `cmd:"" help:"Find records by time, key, text, JSON or sequence number."`
-	Queue      use.QueueCmd          `cmd:"" help:"Create and inspect queues, and restore their dead letters."`
-	Channel    use.ChannelCmd        `cmd:"" help:"Deliver streams to S3 buckets and Iceberg tables, and show their progress."`
-	Mapping    use.MappingCmd        `cmd:"" help:"Call Lambda handlers with the records of streams, and show their progress."`
-	Mirror     mirror.Cmd            `cmd:"" help:"Follow a stream on AWS or in another cluster, and take over from it."`
-	Work       use.WorkCmd           `cmd:"" help:"Run a command for each record of a queue."`
-	Function   use.FunctionCmd       `cmd:"" help:"Run an unchanged Lambda handler for event source mappings, without Docker."`
-	WorkGuard  use.WorkGuardCmd      `cmd:"" hidden:""`
-	Bench      use.BenchCmd          `cmd:"" help:"Measure a Kinesis endpoint under load, and check what it has stored."`
-	Cluster    operate.ClusterCmd    `cmd:"" help:"Operate a cluster."`
-	Stream     use.StreamCmd         `cmd:"" help:"Create, inspect, change and delete streams."`
-	Consumers  use.ConsumersCmd      `cmd:"" aliases:"consumer" help:"Show consumer lag, and rewind consumers."`
-	Usage      use.UsageCmd          `cmd:"" help:"Show the bytes that each tenant stores, writes and reads."`
-	Archive    operate.ArchiveCmd    `cmd:"" help:"Check the archive (tiered storage), and accept the loss of chunks."`
-	Backup     operate.BackupCmd     `cmd:"" help:"Copy a running cluster to a directory or an S3 bucket."`
-	Restore    operate.RestoreCmd    `cmd:"" help:"Create the data directories of a new cluster from a backup."`
-	Access     operate.AccessCmd     `cmd:"" help:"Create access keys, and check what keys and roles may do."`
-	Certs      operate.CertsCmd      `cmd:"" help:"Create and renew the certificates of a cluster."`
-	Keyring    operate.KeyringCmd    `cmd:"" help:"Create and change a keyring file with encryption keys."`
-	Log        operate.LogCmd        `cmd:"" help:"Check the data directory of a stopped node."`
-	Kubernetes operate.KubernetesCmd `cmd:"" hidden:"" help:"Run a job of the Helm chart."`
-	Version    versionCmd            `cmd:"" help:"Print the version."`
+	Dev        serve.DevCmd        `cmd:"" group:"Run servers:" help:"Run a single node: a durable Kinesis endpoint on this machine."`
+	Playground serve.PlaygroundCmd `cmd:"" group:"Run servers:" help:"Run a cluster on this machine to try it out."`
+	Broker     serve.BrokerCmd     `cmd:"" group:"Run servers:" help:"Run one storage node of a cluster."`
+	Gateway    serve.GatewayCmd    `cmd:"" group:"Run servers:" help:"Run a gateway: the Kinesis API in front of brokers."`
 
-	SupportBundle operate.SupportBundleCmd `cmd:"" help:"Collect settings, logs, profiles and metrics of a cluster in one archive."`
-	Help          cli.HelpCmd              `cmd:"" help:"Show the help of a command."`
-	Completion    cli.CompletionCmd        `cmd:"" help:"Print a completion script for bash, zsh or fish."`
-	Complete      cli.CompleteCmd          `cmd:"" hidden:"" help:"Complete a command line, for the completion scripts."`
-	Manual        cli.ManualCmd            `cmd:"" hidden:"" help:"Print the reference of all commands."`
+	Stream    use.StreamCmd    `cmd:"" group:"Work with streams:" help:"Create, inspect, change and delete streams."`
+	Put       use.PutCmd       `cmd:"" group:"Work with streams:" help:"Put lines, JSON or CSV from files or stdin into a stream."`
+	Tail      use.TailCmd      `cmd:"" group:"Work with streams:" help:"Print a stream's records as they arrive."`
+	Search    use.SearchCmd    `cmd:"" group:"Work with streams:" help:"Find records by time, key, text, JSON or sequence number."`
+	Consumers use.ConsumersCmd `cmd:"" aliases:"consumer" group:"Work with streams:" help:"Show consumer lag, and rewind consumers."`
+	Mirror    mirror.Cmd       `cmd:"" group:"Work with streams:" help:"Follow a stream on AWS or in another cluster, and take over from it."`
+
+	Queue    use.QueueCmd    `cmd:"" group:"Process and deliver records:" help:"Create and inspect queues, and restore their dead letters."`
+	Work     use.WorkCmd     `cmd:"" group:"Process and deliver records:" help:"Run a command for each record of a queue."`
+	Function use.FunctionCmd `cmd:"" group:"Process and deliver records:" help:"Run an unchanged Lambda handler for event source mappings, without Docker."`
+	Channel  use.ChannelCmd  `cmd:"" group:"Process and deliver records:" help:"Deliver streams to S3 buckets and Iceberg tables, and show their progress."`
+	Mapping  use.MappingCmd  `cmd:"" group:"Process and deliver records:" help:"Call Lambda handlers with the records of streams, and show their progress."`
+
+	Fault use.FaultCmd `cmd:"" group:"Test and measure:" help:"Inject faults to see how a cluster and your application behave."`
+	Bench use.BenchCmd `cmd:"" group:"Test and measure:" help:"Measure a Kinesis endpoint under load, and check what it has stored."`
+
+	Cluster       operate.ClusterCmd       `cmd:"" group:"Operate a cluster:" help:"Operate a cluster."`
+	Usage         use.UsageCmd             `cmd:"" group:"Operate a cluster:" help:"Show the bytes that each tenant stores, writes and reads."`
+	Backup        operate.BackupCmd        `cmd:"" group:"Operate a cluster:" help:"Copy a running cluster to a directory or an S3 bucket."`
+	Restore       operate.RestoreCmd       `cmd:"" group:"Operate a cluster:" help:"Create the data directories of a new cluster from a backup."`
+	Archive       operate.ArchiveCmd       `cmd:"" group:"Operate a cluster:" help:"Check the archive (tiered storage), and accept the loss of chunks."`
+	Access        operate.AccessCmd        `cmd:"" group:"Operate a cluster:" help:"Create access keys, and check what keys and roles may do."`
+	Certs         operate.CertsCmd         `cmd:"" group:"Operate a cluster:" help:"Create and renew the certificates of a cluster."`
+	Keyring       operate.KeyringCmd       `cmd:"" group:"Operate a cluster:" help:"Create and change a keyring file with encryption keys."`
+	Log           operate.LogCmd           `cmd:"" group:"Operate a cluster:" help:"Check the data directory of a stopped node."`
+	SupportBundle operate.SupportBundleCmd `cmd:"" group:"Operate a cluster:" help:"Collect settings, logs, profiles and metrics of a cluster in one archive."`
+
+	Help       cli.HelpCmd       `cmd:"" group:"About this program:" help:"Show the help of a command."`
+	Completion cli.CompletionCmd `cmd:"" group:"About this program:" help:"Print a completion script for bash, zsh or fish."`
+	Version    versionCmd        `cmd:"" group:"About this program:" help:"Print the version."`
+
+	WorkGuard  use.WorkGuardCmd      `cmd:"" hidden:""`
+	Kubernetes operate.KubernetesCmd `cmd:"" hidden:"" help:"Run a job of the Helm chart."`
+	Complete   cli.CompleteCmd       `cmd:"" hidden:"" help:"Complete a command line, for the completion scripts."`
+	Manual     cli.ManualCmd         `cmd:"" hidden:"" help:"Print the reference of all commands."`
 }
 
 // versionFlag ends the parsing as --help does, so it needs no command and no arguments.
@@ -116,7 +121,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		out = queuedOutputs(stdout, stderr, &c.LogFormat)
 	}
 	defer out.close()
-	parser, err := cli.NewParser(&c, helpGroups, kong.Description(description), kong.Writers(stdout, out.stderr), skipOtherCommands(args))
+	parser, err := cli.NewParser(&c, kong.Description(description), kong.Writers(stdout, out.stderr), skipOtherCommands(args))
 	if err != nil {
 		fmt.Fprintf(out.fatal, "shardstream: %v\n", err)
 		return cli.ExitFailure

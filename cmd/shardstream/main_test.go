@@ -42,7 +42,7 @@ func writeFile(t *testing.T, path, text string) {
 // newParser returns the program's parser for a grammar.
 func newParser(t *testing.T, grammar any, out io.Writer, options ...kong.Option) *cli.Parser {
 	t.Helper()
-	p, err := cli.NewParser(grammar, helpGroups, append(options, kong.Writers(out, out))...)
+	p, err := cli.NewParser(grammar, append(options, kong.Writers(out, out))...)
 	must(t, err)
 	return p
 }

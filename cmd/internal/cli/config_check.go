@@ -13,7 +13,7 @@ import (
 // Such a file is wrong on any machine. Whether a server can start is a question for StartupCheckFlag.
 func CheckSyntax(command *kong.Context, text []byte) error {
 	// The running command's parser may have skipped the other commands.
-	parser, err := NewParser(reflect.New(command.Model.Target.Type()).Interface(), HelpGroups{})
+	parser, err := NewParser(reflect.New(command.Model.Target.Type()).Interface())
 	if err != nil {
 		return err
 	}

@@ -41,65 +41,36 @@ func selectedNode(command *kong.Context) *kong.Node {
 	return command.Model.Node
 }
 
-// Group is a heading of the help with its commands or flags. Spaces separate the names, and a name with a final * is a prefix.
-type Group struct{ Title, Names string }
+// commonGroup has the flags of the program itself.
+var commonGroup = &kong.Group{Key: "common", Title: "Flags of all commands:"}
 
-// HelpGroups has the headings of the program's help.
-type HelpGroups struct {
-	Commands []Group
-	Flags    map[string][]Group // by the path of a command or of its parent
-	Shared   []Group            // of flags; they end the help of every command
-}
-
-// print arranges the model for reading, and lets kong print it. No command runs afterwards.
-func (h HelpGroups) print(options kong.HelpOptions, command *kong.Context) error {
+// printHelp arranges the model for reading, and lets kong print it. No command runs afterwards.
+func printHelp(options kong.HelpOptions, command *kong.Context) error {
+	for _, f := range command.Model.Flags {
+		f.Group = commonGroup
+	}
 	n := selectedNode(command)
-	flags := h.FlagsOf(n)
+	flags := slices.Concat(n.AllFlags(true)...)
+	slices.SortStableFunc(flags, func(a, b *kong.Flag) int { return placeInHelp(a) - placeInHelp(b) })
 	for _, f := range flags {
 		if f.PlaceHolder == "" && f.Default == "" { // kong would print the name of a Go type
 			f.PlaceHolder, f.HasDefault = placeholder(f.Value), false
 		}
 	}
 	for p := n; p != nil; p = p.Parent {
-		p.Flags, p.Aliases = nil, nil
+		p.Flags, p.Aliases, p.Group = nil, nil, nil
 	}
-	n.Flags = flags
-	if n.Parent == nil {
-		n.Children = arrange(visibleCommands(n), h.Commands, func(c *kong.Node) (string, **kong.Group) { return c.Name, &c.Group })
-	}
+	n.Flags, n.Children = flags, visibleCommands(n)
 	options.FlagsLast = true
 	return kong.DefaultHelpPrinter(options, command)
 }
 
-// FlagsOf returns the visible flags of a command and its parents, with their groups and in the order of the help.
-func (h HelpGroups) FlagsOf(n *kong.Node) []*kong.Flag {
-	var groups []Group
-	for p := n; p != nil && groups == nil; p = p.Parent {
-		groups = h.Flags[CommandPath(p)]
+// placeInHelp puts the groups that many commands have after a command's own groups.
+func placeInHelp(f *kong.Flag) int {
+	if f.Group == nil {
+		return -1
 	}
-	return arrange(slices.Concat(n.AllFlags(true)...), slices.Concat(groups, h.Shared),
-		func(f *kong.Flag) (string, **kong.Group) { return f.Name, &f.Group })
-}
-
-// arrange puts each item into the first group that names it, and sorts the items as the groups name them.
-// Items without a group come first. It overwrites items.
-func arrange[T any](items []T, groups []Group, fields func(T) (name string, group **kong.Group)) []T {
-	var sorted []T
-	for _, g := range groups {
-		heading := &kong.Group{Key: g.Title, Title: g.Title + ":"}
-		for pattern := range strings.FieldsSeq(g.Names) {
-			prefix, isPrefix := strings.CutSuffix(pattern, "*")
-			items = slices.DeleteFunc(items, func(item T) bool {
-				name, group := fields(item)
-				if name != pattern && !(isPrefix && strings.HasPrefix(name, prefix)) {
-					return false
-				}
-				*group, sorted = heading, append(sorted, item)
-				return true
-			})
-		}
-	}
-	return append(items, sorted...)
+	return slices.Index([]string{"Connection:", commonGroup.Key}, f.Group.Key)
 }
 
 // failParse reports a command line that the parser has refused, and returns the exit status.

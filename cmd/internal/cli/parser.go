@@ -1,7 +1,8 @@
 // Package cli reads the command line, and has what all commands share: settings, help, output and exit statuses.
 //
 // A command is a struct with kong's tags. Its Run method gets an Env, and its Help method returns what
-// the help prints below the first line. The tag "want" limits a flag's number.
+// the help prints below the first line. The tag "want" limits a flag's number. The help shows the flags
+// without the tag "group" first, so a command with many flags leaves only its common ones without it.
 package cli
 
 import (
@@ -30,7 +31,7 @@ type Parser struct {
 }
 
 // NewParser returns a parser that fills grammar, a pointer to a struct with kong's tags.
-func NewParser(grammar any, help HelpGroups, options ...kong.Option) (p *Parser, err error) {
+func NewParser(grammar any, options ...kong.Option) (p *Parser, err error) {
 	p = &Parser{Env: new(Env)}
 	p.Kong, err = kong.New(grammar, append(
 		options,
@@ -40,7 +41,7 @@ func NewParser(grammar any, help HelpGroups, options ...kong.Option) (p *Parser,
 		kong.Resolvers(kong.ResolverFunc(p.file.resolve)),
 		kong.PostBuild(wrapMappers),
 		kong.WithBeforeApply(p.checkTypedValues),
-		kong.Help(help.print),
+		kong.Help(printHelp),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true, NoExpandSubcommands: true, WrapUpperBound: 100}),
 		kong.Exit(func(int) { p.helped = true }),
 	)...)

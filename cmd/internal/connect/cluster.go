@@ -21,8 +21,8 @@ import (
 // The settings alone decide which of the two a command calls. docs/reference/settings.md has the rules.
 type ClusterFlags struct {
 	EndpointFlags
-	Broker []string `default:"127.0.0.1:7070" aliases:"brokers" placeholder:"HOST:PORT" help:"For operators: gRPC addresses of the cluster's brokers, repeatable or comma-separated (${default})."`
-	Certs  string   `placeholder:"DIR" help:"For operators: your certificate directory from 'shardstream certs issue operator', if the cluster uses TLS."`
+	Broker []string `default:"127.0.0.1:7070" aliases:"brokers" placeholder:"HOST:PORT" group:"Connection:" help:"For operators: gRPC addresses of the cluster's brokers, repeatable or comma-separated (${default})."`
+	Certs  string   `placeholder:"DIR" group:"Connection:" help:"For operators: your certificate directory from 'shardstream certs issue operator', if the cluster uses TLS."`
 
 	brokers        BrokerFlags
 	hasUsedBrokers bool // View was called

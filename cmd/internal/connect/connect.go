@@ -30,9 +30,9 @@ import (
 
 // EndpointFlags name a gateway, or AWS.
 type EndpointFlags struct {
-	Endpoint string `default:"http://127.0.0.1:4567" env:"SHARDSTREAM_ENDPOINT,AWS_ENDPOINT_URL_KINESIS,AWS_ENDPOINT_URL" placeholder:"URL" help:"Kinesis endpoint${or_aws=, or 'aws' for AWS's endpoint in the region} (${default})."`
-	Region   string `default:"us-east-1" env:"SHARDSTREAM_REGION,AWS_REGION,AWS_DEFAULT_REGION" help:"AWS region to sign requests for (${default})."`
-	Profile  string `placeholder:"NAME" help:"Take the access key, the region and the endpoint from this profile of ~/.aws/config (default: AWS_PROFILE)."`
+	Endpoint string `default:"http://127.0.0.1:4567" env:"SHARDSTREAM_ENDPOINT,AWS_ENDPOINT_URL_KINESIS,AWS_ENDPOINT_URL" placeholder:"URL" group:"Connection:" help:"Kinesis endpoint${or_aws=, or 'aws' for AWS's endpoint in the region} (${default})."`
+	Region   string `default:"us-east-1" env:"SHARDSTREAM_REGION,AWS_REGION,AWS_DEFAULT_REGION" group:"Connection:" help:"AWS region to sign requests for (${default})."`
+	Profile  string `placeholder:"NAME" group:"Connection:" help:"Take the access key, the region and the endpoint from this profile of ~/.aws/config (default: AWS_PROFILE)."`
 
 	profile    profile
 	from       cli.Origin // of Endpoint
@@ -134,9 +134,9 @@ func (f EndpointFlags) advice() string {
 
 // BrokerFlags name the brokers through which a command finds the cluster.
 type BrokerFlags struct {
-	Broker  []string `default:"127.0.0.1:7070" aliases:"brokers" placeholder:"HOST:PORT" help:"gRPC addresses of brokers, repeatable or comma-separated. One reachable broker is enough (${default})."`
-	Certs   string   `placeholder:"DIR" help:"Your certificate directory from 'shardstream certs issue ${role=operator}', if the cluster uses TLS."`
-	Profile string   `placeholder:"NAME" help:"Take the brokers and the certificate directory from this profile of ~/.aws/config (default: AWS_PROFILE)."`
+	Broker  []string `default:"127.0.0.1:7070" aliases:"brokers" placeholder:"HOST:PORT" group:"Connection:" help:"gRPC addresses of brokers, repeatable or comma-separated. One reachable broker is enough (${default})."`
+	Certs   string   `placeholder:"DIR" group:"Connection:" help:"Your certificate directory from 'shardstream certs issue ${role=operator}', if the cluster uses TLS."`
+	Profile string   `placeholder:"NAME" group:"Connection:" help:"Take the brokers and the certificate directory from this profile of ~/.aws/config (default: AWS_PROFILE)."`
 
 	profile         profile
 	from, certsFrom cli.Origin // of Broker and Certs

@@ -20,8 +20,8 @@ import (
 // bucketFlags name the location of backups.
 type bucketFlags struct {
 	Location       string `arg:"" help:"A directory, or s3://BUCKET/PREFIX. S3 takes its credentials and region from the AWS environment variables and profiles."`
-	S3Endpoint     string `name:"s3-endpoint" env:"SHARDSTREAM_S3_ENDPOINT" placeholder:"URL" help:"Address of an S3-compatible server (default: AWS)."`
-	S3VirtualHosts bool   `name:"s3-virtual-hosts" env:"SHARDSTREAM_S3_VIRTUAL_HOSTS" help:"Use virtual-hosted-style bucket addresses at --s3-endpoint, as Alibaba OSS and Tencent COS require."`
+	S3Endpoint     string `name:"s3-endpoint" env:"SHARDSTREAM_S3_ENDPOINT" placeholder:"URL" group:"S3:" help:"Address of an S3-compatible server (default: AWS)."`
+	S3VirtualHosts bool   `name:"s3-virtual-hosts" env:"SHARDSTREAM_S3_VIRTUAL_HOSTS" group:"S3:" help:"Use virtual-hosted-style bucket addresses at --s3-endpoint, as Alibaba OSS and Tencent COS require."`
 	cli.JSONFlag
 }
 
@@ -56,10 +56,10 @@ type BackupCmd struct {
 	Verify bool          `env:"-" help:"Read the whole backup back, and check its checksums."`
 	DryRun bool          `env:"-" help:"Only count what would be copied and deleted."`
 
-	AlertAfter  time.Duration `env:"-" default:"25h" placeholder:"DURATION" want:"at least 0" help:"The cluster raises an alert if the location gets no complete backup for this long. 0 means never (${default})."`
-	DropCluster []string      `env:"-" placeholder:"ID" help:"After a complete backup, delete all backups that this other cluster has in the location. It asks first."`
-	Forget      bool          `env:"-" help:"Make no backup. The cluster forgets the location, and raises no more alerts for it. The backups stay."`
-	cli.ConfirmFlag
+	AlertAfter      time.Duration `env:"-" default:"25h" placeholder:"DURATION" want:"at least 0" group:"Alerts:" help:"The cluster raises an alert if the location gets no complete backup for this long. 0 means never (${default})."`
+	DropCluster     []string      `env:"-" placeholder:"ID" group:"Backups of other clusters:" help:"After a complete backup, delete all backups that this other cluster has in the location. It asks first."`
+	Forget          bool          `env:"-" group:"Alerts:" help:"Make no backup. The cluster forgets the location, and raises no more alerts for it. The backups stay."`
+	cli.ConfirmFlag `group:"Backups of other clusters:"`
 }
 
 func (BackupCmd) Help() string {

@@ -35,7 +35,7 @@ func runCommand(t *testing.T, args ...string) (status int, stdout, stderr string
 		Cluster ClusterCmd `cmd:""`
 	}
 	var out, errs strings.Builder
-	parser, err := cli.NewParser(&grammar, cli.HelpGroups{}, kong.Writers(&out, &errs))
+	parser, err := cli.NewParser(&grammar, kong.Writers(&out, &errs))
 	must(t, err)
 	command, err := parser.Parse(args)
 	must(t, err)

@@ -27,21 +27,21 @@ import (
 type RestoreCmd struct {
 	bucketFlags
 	DataDir   string   `default:"./shardstream-data" placeholder:"DIR" help:"The data directory to create. It must be empty or absent (${default})."`
-	Nodes     []string `env:"-" placeholder:"NAME" help:"The node ids of the new cluster's brokers, comma-separated (default: only --node-id)."`
-	NodeID    string   `default:"dev" placeholder:"NAME" help:"The broker whose directory to create (${default})."`
-	Backup    string   `env:"-" placeholder:"NAME" help:"The backup to restore (default: the newest, or the first that reaches --until)."`
-	Until     string   `env:"-" placeholder:"TIME" help:"Omit the records that arrived after this time, such as 2026-03-01T12:00:00Z, '2026-03-01 12:00' (local time) or 2h (ago)."`
-	ClusterID string   `env:"-" placeholder:"ID" help:"The id that the restore of the first broker printed (default: a new id)."`
+	Nodes     []string `env:"-" placeholder:"NAME" group:"Clusters of several brokers:" help:"The node ids of the new cluster's brokers, comma-separated (default: only --node-id)."`
+	NodeID    string   `default:"dev" placeholder:"NAME" group:"Clusters of several brokers:" help:"The broker whose directory to create (${default})."`
+	Backup    string   `env:"-" placeholder:"NAME" group:"Which backup:" help:"The backup to restore (default: the newest, or the first that reaches --until)."`
+	Until     string   `env:"-" placeholder:"TIME" group:"Which backup:" help:"Omit the records that arrived after this time, such as 2026-03-01T12:00:00Z, '2026-03-01 12:00' (local time) or 2h (ago)."`
+	ClusterID string   `env:"-" placeholder:"ID" group:"Clusters of several brokers:" help:"The id that the restore of the first broker printed (default: a new id)."`
 	List      bool     `env:"-" help:"Only list the backups."`
 	DryRun    bool     `env:"-" help:"Only read the backup, check its checksums, and show what each broker would get."`
 
-	cli.LossFlag
+	cli.LossFlag `group:"Which backup:"`
 
-	FromCluster string `env:"-" placeholder:"ID" help:"Choose only among the backups of this cluster. Needed if several clusters have used the location side by side."`
+	FromCluster string `env:"-" placeholder:"ID" group:"Which backup:" help:"Choose only among the backups of this cluster. Needed if several clusters have used the location side by side."`
 	Long        bool   `env:"-" help:"With --list: also show each backup's cluster, gaps and metadata level (default on a terminal, without --json)."`
 
-	Archive string `placeholder:"LOCATION" help:"The new cluster's --archive. Shards that had archived records are restored there (default: all records go to the disks)."`
-	connect.ArchiveFlags
+	Archive              string `placeholder:"LOCATION" group:"Archive:" help:"The new cluster's --archive. Shards that had archived records are restored there (default: all records go to the disks)."`
+	connect.ArchiveFlags `group:"Archive:"`
 
 	// The Helm chart restores all brokers at once, so no broker can print the id for the others.
 	Seed uuid.UUID `hidden:"" env:"-" help:"Derive the cluster's id from this random UUID."`

@@ -36,34 +36,34 @@ type BrokerCmd struct {
 	DataDir string `default:"./shardstream-data" placeholder:"DIR" help:"Data directory, created if absent."`
 	zoneFlags
 
-	GRPCListen   string `name:"grpc-listen" default:":7070" placeholder:"HOST:PORT" help:"Port for gateways, other brokers and 'shardstream cluster' (${default})."`
-	RaftListen   string `name:"raft-listen" default:":7071" placeholder:"HOST:PORT" help:"Port for Raft, which replicates the metadata, between brokers only (${default})."`
-	GossipListen string `name:"gossip-listen" default:":7072" placeholder:"HOST:PORT" help:"Gossip port, through which brokers find each other, TCP and UDP (${default})."`
-	HTTPListen   string `name:"http-listen" default:":7073" placeholder:"HOST:PORT" help:"Admin port for health and metrics: /healthz, /readyz, /v1/restart-check, /metrics (${default}). Off when empty."`
-	adminFlags
-	Advertise string `placeholder:"HOST" help:"Hostname or address by which other nodes reach this one, without a port (default: the address it listens on, or else an address of this machine that the nodes in --join can reach)."`
+	GRPCListen   string `name:"grpc-listen" default:":7070" placeholder:"HOST:PORT" group:"Ports:" help:"Port for gateways, other brokers and 'shardstream cluster' (${default})."`
+	RaftListen   string `name:"raft-listen" default:":7071" placeholder:"HOST:PORT" group:"Ports:" help:"Port for Raft, which replicates the metadata, between brokers only (${default})."`
+	GossipListen string `name:"gossip-listen" default:":7072" placeholder:"HOST:PORT" group:"Ports:" help:"Gossip port, through which brokers find each other, TCP and UDP (${default})."`
+	HTTPListen   string `name:"http-listen" default:":7073" placeholder:"HOST:PORT" group:"Console and monitoring:" help:"Admin port for health and metrics: /healthz, /readyz, /v1/restart-check, /metrics (${default}). Off when empty."`
+	adminFlags   `group:"Console and monitoring:"`
+	Advertise    string `placeholder:"HOST" help:"Hostname or address by which other nodes reach this one, without a port (default: the address it listens on, or else an address of this machine that the nodes in --join can reach)."`
 
 	Join            []string  `placeholder:"HOST:PORT" help:"Gossip addresses of other nodes, repeatable or comma-separated. One reachable node is enough. A DNS name stands for all its addresses. The node keeps trying."`
 	BootstrapExpect int       `placeholder:"N" want:"at least 0" help:"Form a new cluster when N nodes without a cluster have found each other. Give all N nodes the same number. If a cluster exists, the node joins it and ignores this flag."`
-	GossipKeyFile   string    `type:"existingfile" placeholder:"FILE" help:"Gossip encryption keys, one per line: 16, 24 or 32 bytes in hex or base64. The first key encrypts, all keys decrypt. Changes take effect within a second (default: gossip.key in --certs)."`
-	TLSMode         mtls.Mode `name:"tls-mode" enum:"accept,prefer,require" default:"require" help:"Moves a running cluster to mTLS (--certs) in three rolling restarts: accept (also accept TLS), prefer (also connect with TLS), require (reject connections without TLS)."`
+	GossipKeyFile   string    `type:"existingfile" placeholder:"FILE" group:"Access and TLS:" help:"Gossip encryption keys, one per line: 16, 24 or 32 bytes in hex or base64. The first key encrypts, all keys decrypt. Changes take effect within a second (default: gossip.key in --certs)."`
+	TLSMode         mtls.Mode `name:"tls-mode" enum:"accept,prefer,require" default:"require" group:"Access and TLS:" help:"Moves a running cluster to mTLS (--certs) in three rolling restarts: accept (also accept TLS), prefer (also connect with TLS), require (reject connections without TLS)."`
 
-	GatewayListen string `name:"gateway-listen" placeholder:"HOST:PORT" help:"Also serve the Kinesis API in this process, like 'shardstream gateway' and with the same flags. Off when empty."`
+	GatewayListen string `name:"gateway-listen" placeholder:"HOST:PORT" group:"Ports:" help:"Also serve the Kinesis API in this process, like 'shardstream gateway' and with the same flags. Off when empty."`
 	tlsFlags
 	gatewayFlags
 
-	storageFlags
-	acknowledgeFlag
-	JournalBudget    int64         `default:"2147483648" placeholder:"BYTES" help:"Size of the journal (write-ahead log) that triggers a checkpoint. A restart replays at most about this much (${default})."`
-	DiskReserve      int64         `default:"536870912" placeholder:"BYTES" help:"Free disk space below which puts fail with a retryable error. Reads continue (${default})."`
-	AutoRebalance    string        `enum:"on,off" default:"on" help:"Move shards from a disk above --disk-high-water to brokers that have room. Give all brokers the same value (${default})."`
-	AvoidSlowBrokers string        `enum:"on,off" default:"on" help:"Take a broker that is far slower than its peers out of the in-sync sets, and let other brokers lead its shards. Give all brokers the same value (${default})."`
-	ReplaceAfter     time.Duration `default:"10m" placeholder:"TIME" want:"more than 0" help:"How long a broker must be dead before other brokers copy its replicas. A broker that lost its disk is replaced at once."`
-	Leaders          string        `enum:"by-load,spread" default:"by-load" help:"Leader placement for shards whose replicas are on the same brokers. With by-load, one broker leads them all until it is busy, which saves CPU time. With spread, all brokers always lead equal shares. Give all brokers the same value."`
-	KeepDeleted      time.Duration `default:"24h" placeholder:"TIME" want:"0s to 8760h" help:"How long 'shardstream stream undelete' can bring a deleted stream back. Its records use disk space meanwhile. Give all brokers the same value; 0s deletes at once (${default})."`
-	CatchUpRate      int64         `default:"67108864" placeholder:"BYTES" help:"Total bytes per second that this node sends to replicas that are behind, in addition to what clients write to their shards (${default})."`
-	ShutdownDelay    time.Duration `default:"0s" help:"With --gateway-listen: how long the process keeps serving after SIGTERM, while /readyz returns 503 and responses ask clients to reconnect. Other brokers learn of the stop only afterwards."`
-	ShutdownTimeout  time.Duration `default:"30s" help:"How long a shutdown may take to hand over shard leadership, finish requests in flight and checkpoint the journal."`
+	storageFlags     `group:"Storage:"`
+	acknowledgeFlag  `group:"Replication:"`
+	JournalBudget    int64         `default:"2147483648" placeholder:"BYTES" group:"Storage:" help:"Size of the journal (write-ahead log) that triggers a checkpoint. A restart replays at most about this much (${default})."`
+	DiskReserve      int64         `default:"536870912" placeholder:"BYTES" group:"Storage:" help:"Free disk space below which puts fail with a retryable error. Reads continue (${default})."`
+	AutoRebalance    string        `enum:"on,off" default:"on" group:"Replication:" help:"Move shards from a disk above --disk-high-water to brokers that have room. Give all brokers the same value (${default})."`
+	AvoidSlowBrokers string        `enum:"on,off" default:"on" group:"Replication:" help:"Take a broker that is far slower than its peers out of the in-sync sets, and let other brokers lead its shards. Give all brokers the same value (${default})."`
+	ReplaceAfter     time.Duration `default:"10m" placeholder:"TIME" want:"more than 0" group:"Replication:" help:"How long a broker must be dead before other brokers copy its replicas. A broker that lost its disk is replaced at once."`
+	Leaders          string        `enum:"by-load,spread" default:"by-load" group:"Replication:" help:"Leader placement for shards whose replicas are on the same brokers. With by-load, one broker leads them all until it is busy, which saves CPU time. With spread, all brokers always lead equal shares. Give all brokers the same value."`
+	KeepDeleted      time.Duration `default:"24h" placeholder:"TIME" want:"0s to 8760h" group:"Streams and queues:" help:"How long 'shardstream stream undelete' can bring a deleted stream back. Its records use disk space meanwhile. Give all brokers the same value; 0s deletes at once (${default})."`
+	CatchUpRate      int64         `default:"67108864" placeholder:"BYTES" group:"Replication:" help:"Total bytes per second that this node sends to replicas that are behind, in addition to what clients write to their shards (${default})."`
+	ShutdownDelay    time.Duration `default:"0s" group:"Requests and shutdown:" help:"With --gateway-listen: how long the process keeps serving after SIGTERM, while /readyz returns 503 and responses ask clients to reconnect. Other brokers learn of the stop only afterwards."`
+	ShutdownTimeout  time.Duration `default:"30s" group:"Requests and shutdown:" help:"How long a shutdown may take to hand over shard leadership, finish requests in flight and checkpoint the journal."`
 
 	checkFlag
 	InPlayground bool `hidden:"" env:"-" help:"Take network faults from the playground that started this process."`
@@ -311,25 +311,25 @@ type acknowledgeFlag struct {
 
 // storageFlags are the flags that dev and broker share for their storage.
 type storageFlags struct {
-	accountFlag
+	accountFlag `group:"Streams and queues:"`
 
 	HoldUpgrade bool `help:"Store everything as the previous release does, so that you can roll back to it. The upgrade stays unfinalized, and new features stay off, until 'shardstream cluster upgrade finish'. Give all brokers the same value."`
 
-	ShardLimits   string        `enum:"aws,off" default:"off" help:"Enforce AWS's limits per shard and second (aws): 1 MiB and 1,000 records written, 2 MiB read, five calls of GetRecords and of GetShardIterator. The shard leader counts the traffic of all gateways. Give all brokers the same value."`
+	ShardLimits   string        `enum:"aws,off" default:"off" group:"For tests:" help:"Enforce AWS's limits per shard and second (aws): 1 MiB and 1,000 records written, 2 MiB read, five calls of GetRecords and of GetShardIterator. The shard leader counts the traffic of all gateways. Give all brokers the same value."`
 	TailCache     int64         `default:"67108864" placeholder:"BYTES" help:"Memory for recent records (${default})."`
 	DiskHighWater int           `default:"80" placeholder:"PERCENT" want:"20 to 90" help:"Disk usage, from 20 to 90, above which archived records leave the disk early, and shards go to other brokers. Give all brokers the same value (${default})."`
 	ScrubInterval time.Duration `default:"168h" help:"How often the node reads and verifies all stored records. The node spreads the reads over this time, across restarts."`
 
-	Archive string `placeholder:"LOCATION" help:"Tiered storage: move older records to s3://BUCKET/PREFIX, or to a directory that all brokers share. S3 takes its credentials and region from the AWS environment variables and profiles. Give all brokers the same value. Off when empty."`
-	connect.ArchiveFlags
-	ArchiveAfter time.Duration `default:"24h" placeholder:"TIME" help:"How long records stay on the brokers' disks with --archive. Streams whose retention is not longer are not archived (${default})."`
-	ArchiveCache int64         `default:"268435456" placeholder:"BYTES" help:"Memory for readers of archived records. Each shard that is being read needs 8 MiB here or in --archive-disk-cache (${default})."`
+	Archive              string `placeholder:"LOCATION" group:"Archive:" help:"Tiered storage: move older records to s3://BUCKET/PREFIX, or to a directory that all brokers share. S3 takes its credentials and region from the AWS environment variables and profiles. Give all brokers the same value. Off when empty."`
+	connect.ArchiveFlags `group:"Archive:"`
+	ArchiveAfter         time.Duration `default:"24h" placeholder:"TIME" group:"Archive:" help:"How long records stay on the brokers' disks with --archive. Streams whose retention is not longer are not archived (${default})."`
+	ArchiveCache         int64         `default:"268435456" placeholder:"BYTES" group:"Archive:" help:"Memory for readers of archived records. Each shard that is being read needs 8 MiB here or in --archive-disk-cache (${default})."`
 
-	ArchiveDiskCache int64 `default:"68719476736" placeholder:"BYTES" want:"at least 0" help:"Disk space for readers of archived records that do not fit into --archive-cache. It takes at most half of the free space, and shrinks as the disk fills. 0 turns it off (${default})."`
+	ArchiveDiskCache int64 `default:"68719476736" placeholder:"BYTES" want:"at least 0" group:"Archive:" help:"Disk space for readers of archived records that do not fit into --archive-cache. It takes at most half of the free space, and shrinks as the disk fills. 0 turns it off (${default})."`
 
-	ArchiveWhenFull bool `help:"Above --disk-high-water, also archive the streams that --archive-after leaves out. Give all brokers the same value."`
+	ArchiveWhenFull bool `group:"Archive:" help:"Above --disk-high-water, also archive the streams that --archive-after leaves out. Give all brokers the same value."`
 
-	OnDemand onDemandFlags `embed:"" prefix:"on-demand-"`
+	OnDemand onDemandFlags `group:"Streams and queues:" embed:"" prefix:"on-demand-"`
 
 	memoryLimit, dedupMemory int64 // see fitMemory
 }

@@ -32,27 +32,27 @@ import (
 type DevCmd struct {
 	Listen    string   `default:"127.0.0.1:4567" placeholder:"HOST:PORT" help:"Address of the Kinesis API: HTTP/1.1 and HTTP/2 (h2c), JSON and CBOR. With port 0 the system chooses a free port (${default})."`
 	DataDir   string   `default:"./shardstream-data" placeholder:"DIR" help:"Data directory, created if absent. The data is still there after a restart (${default})."`
-	Ephemeral bool     `help:"Keep the data in a temporary directory and remove it when the process ends."`
+	Ephemeral bool     `group:"For tests:" help:"Keep the data in a temporary directory and remove it when the process ends."`
 	Stream    []string `placeholder:"NAME[:SHARDS]" help:"Create this stream at startup if it does not exist, with 1 shard if no number is given. Repeatable."`
 
-	ReadyFile      string `placeholder:"FILE" help:"Write the addresses to this file as JSON once the node serves. The file is removed at the start, and when the node stops."`
-	ExitWithParent bool   `help:"Stop when the process that started this one ends, even if it is killed."`
-	AllowReset     *bool  `negatable:"" help:"Let unrestricted keys delete all data with POST /_shardstream/api/reset (default: only with --ephemeral)."`
+	ReadyFile      string `placeholder:"FILE" group:"For tests:" help:"Write the addresses to this file as JSON once the node serves. The file is removed at the start, and when the node stops."`
+	ExitWithParent bool   `group:"For tests:" help:"Stop when the process that started this one ends, even if it is killed."`
+	AllowReset     *bool  `negatable:"" group:"For tests:" help:"Let unrestricted keys delete all data with POST /_shardstream/api/reset (default: only with --ephemeral)."`
 
 	gatewayFlags
 
-	TLS        bool     `name:"tls" help:"Serve HTTPS (HTTP/1.1 and h2) with a self-signed certificate, kept in DIR/tls for clients to trust."`
-	TLSHost    []string `name:"tls-host" placeholder:"HOST" help:"Another DNS name or IP address for the certificate of --tls, such as a container's service name. Repeatable."`
-	HTTPListen string   `name:"http-listen" placeholder:"HOST:PORT" help:"Admin port for health and metrics (/healthz, /readyz, /metrics). Off when empty."`
-	adminFlags
-	GRPCListen string `name:"grpc-listen" default:"127.0.0.1:7070" placeholder:"HOST:PORT" help:"Port for 'shardstream cluster' commands. If the default port is in use, dev opens a free one and prints it (${default})."`
-	NodeID     string `placeholder:"NAME" help:"Name of this node in a new data directory (default: the hostname)."`
+	TLS        bool     `name:"tls" group:"Access and TLS:" help:"Serve HTTPS (HTTP/1.1 and h2) with a self-signed certificate, kept in DIR/tls for clients to trust."`
+	TLSHost    []string `name:"tls-host" placeholder:"HOST" group:"Access and TLS:" help:"Another DNS name or IP address for the certificate of --tls, such as a container's service name. Repeatable."`
+	HTTPListen string   `name:"http-listen" placeholder:"HOST:PORT" group:"Console and monitoring:" help:"Admin port for health and metrics (/healthz, /readyz, /metrics). Off when empty."`
+	adminFlags `group:"Console and monitoring:"`
+	GRPCListen string `name:"grpc-listen" default:"127.0.0.1:7070" placeholder:"HOST:PORT" group:"Console and monitoring:" help:"Port for 'shardstream cluster' commands. If the default port is in use, dev opens a free one and prints it (${default})."`
+	NodeID     string `placeholder:"NAME" group:"Storage:" help:"Name of this node in a new data directory (default: the hostname)."`
 
-	storageFlags
-	JournalBudget   int64         `default:"268435456" placeholder:"BYTES" help:"Size of the journal (write-ahead log) that triggers a checkpoint. A start after a crash replays at most about this much (${default})."`
-	DiskReserve     int64         `default:"268435456" placeholder:"BYTES" help:"Free disk space below which puts fail with a retryable error. Reads continue (${default})."`
-	KeepDeleted     time.Duration `default:"0s" placeholder:"TIME" want:"0s to 8760h" help:"How long 'shardstream stream undelete' can bring a deleted stream back. Its records use disk space meanwhile (${default})."`
-	ShutdownTimeout time.Duration `default:"30s" help:"How long a shutdown waits for requests in flight and for the journal checkpoint (${default})."`
+	storageFlags    `group:"Storage:"`
+	JournalBudget   int64         `default:"268435456" placeholder:"BYTES" group:"Storage:" help:"Size of the journal (write-ahead log) that triggers a checkpoint. A start after a crash replays at most about this much (${default})."`
+	DiskReserve     int64         `default:"268435456" placeholder:"BYTES" group:"Storage:" help:"Free disk space below which puts fail with a retryable error. Reads continue (${default})."`
+	KeepDeleted     time.Duration `default:"0s" placeholder:"TIME" want:"0s to 8760h" group:"Streams and queues:" help:"How long 'shardstream stream undelete' can bring a deleted stream back. Its records use disk space meanwhile (${default})."`
+	ShutdownTimeout time.Duration `default:"30s" group:"Requests and shutdown:" help:"How long a shutdown waits for requests in flight and for the journal checkpoint (${default})."`
 }
 
 func (DevCmd) Help() string {

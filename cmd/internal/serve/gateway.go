@@ -25,12 +25,12 @@ type GatewayCmd struct {
 	tlsFlags
 	gatewayFlags
 
-	HTTPListen string `name:"http-listen" default:":7083" placeholder:"HOST:PORT" help:"Admin port for health and metrics (/healthz, /readyz, /metrics). Off when empty."`
-	adminFlags
+	HTTPListen string `name:"http-listen" default:":7083" placeholder:"HOST:PORT" group:"Console and monitoring:" help:"Admin port for health and metrics (/healthz, /readyz, /metrics). Off when empty."`
+	adminFlags `group:"Console and monitoring:"`
 	checkFlag
 
-	ShutdownDelay   time.Duration `default:"5s" help:"How long the gateway keeps serving after SIGTERM, while /readyz returns 503 and responses ask clients to reconnect. Load balancers must drop the gateway in this time (${default})."`
-	ShutdownTimeout time.Duration `default:"30s" help:"How long a shutdown waits for requests in flight."`
+	ShutdownDelay   time.Duration `default:"5s" group:"Requests and shutdown:" help:"How long the gateway keeps serving after SIGTERM, while /readyz returns 503 and responses ask clients to reconnect. Load balancers must drop the gateway in this time (${default})."`
+	ShutdownTimeout time.Duration `default:"30s" group:"Requests and shutdown:" help:"How long a shutdown waits for requests in flight."`
 
 	PlaygroundNodes   []string `hidden:"" env:"-" help:"Send the faults of these nodes to the playground that started this process."`
 	PlaygroundBuckets string   `hidden:"" env:"-" help:"Directory for the buckets of channels, unless other flags name destinations."`

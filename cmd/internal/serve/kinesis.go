@@ -32,33 +32,33 @@ import (
 
 // gatewayFlags are the flags that dev, gateway and broker share for their gateway.
 type gatewayFlags struct {
-	authFlags
-	deliveryFlags
-	AuditLog        string        `placeholder:"FILE|-|stream:NAME" help:"Write a JSON line for each control-plane operation, each refused request, and every 10 minutes for each identity that reads or writes a stream: to a file, to standard output (-), or to a stream of this cluster."`
-	KMSKeyring      string        `name:"kms-keyring" placeholder:"FILE" help:"Keys for StartStreamEncryption, in a file made by 'shardstream keyring'. Changes take effect within a second. All gateways need the same keys."`
-	KMSEndpoint     string        `name:"kms-endpoint" placeholder:"URL" help:"Use the keys of AWS KMS ('aws') or of a service with the same API at this URL, with the usual AWS credentials."`
-	KMSRegion       string        `name:"kms-region" placeholder:"REGION" help:"Region of AWS KMS (default: from the environment or the AWS profile)."`
-	KMSDefaultKey   string        `name:"kms-default-key" placeholder:"ID" help:"The key of --kms-endpoint that stands for alias/aws/kinesis, which only AWS's own Kinesis may use."`
-	TransitionDelay time.Duration `default:"1s" help:"Minimum time that a stream stays CREATING, UPDATING and DELETING. Clients see these states on AWS, where they take several seconds. With 0, a call returns once its change has taken effect."`
-	AccountLimits   string        `enum:"aws,off" default:"off" help:"Enforce AWS's quotas for an account (aws): calls per second of each operation at each gateway, streams and consumers being created, consumers per stream, changes per day. Shard quotas are separate."`
+	authFlags       `group:"Access and TLS:"`
+	deliveryFlags   `group:"Channels, mappings and mirrors:"`
+	AuditLog        string        `placeholder:"FILE|-|stream:NAME" group:"Access and TLS:" help:"Write a JSON line for each control-plane operation, each refused request, and every 10 minutes for each identity that reads or writes a stream: to a file, to standard output (-), or to a stream of this cluster."`
+	KMSKeyring      string        `name:"kms-keyring" placeholder:"FILE" group:"Encryption of streams:" help:"Keys for StartStreamEncryption, in a file made by 'shardstream keyring'. Changes take effect within a second. All gateways need the same keys."`
+	KMSEndpoint     string        `name:"kms-endpoint" placeholder:"URL" group:"Encryption of streams:" help:"Use the keys of AWS KMS ('aws') or of a service with the same API at this URL, with the usual AWS credentials."`
+	KMSRegion       string        `name:"kms-region" placeholder:"REGION" group:"Encryption of streams:" help:"Region of AWS KMS (default: from the environment or the AWS profile)."`
+	KMSDefaultKey   string        `name:"kms-default-key" placeholder:"ID" group:"Encryption of streams:" help:"The key of --kms-endpoint that stands for alias/aws/kinesis, which only AWS's own Kinesis may use."`
+	TransitionDelay time.Duration `default:"1s" group:"For tests:" help:"Minimum time that a stream stays CREATING, UPDATING and DELETING. Clients see these states on AWS, where they take several seconds. With 0, a call returns once its change has taken effect."`
+	AccountLimits   string        `enum:"aws,off" default:"off" group:"For tests:" help:"Enforce AWS's quotas for an account (aws): calls per second of each operation at each gateway, streams and consumers being created, consumers per stream, changes per day. Shard quotas are separate."`
 
-	QueuesOnProvisioned bool  `help:"Allow queues on provisioned streams. AWS allows them only on on-demand streams."`
-	AllowFaults         *bool `negatable:"" help:"Let unrestricted keys make this gateway fail requests, with 'shardstream fault' or the console (default: only in dev)."`
+	QueuesOnProvisioned bool  `group:"Streams and queues:" help:"Allow queues on provisioned streams. AWS allows them only on on-demand streams."`
+	AllowFaults         *bool `negatable:"" group:"For tests:" help:"Let unrestricted keys make this gateway fail requests, with 'shardstream fault' or the console (default: only in dev)."`
 
 	// The variable and the config key of the shorter name belong to 'channel create', and take other values.
-	DefaultCompression string `aliases:"compression" enum:"fast,small,off" default:"fast" help:"How to compress new records: fast (S2), small (zstd) or off. It does not apply to encrypted streams, or to those set with 'shardstream stream compression'."`
+	DefaultCompression string `aliases:"compression" enum:"fast,small,off" default:"fast" group:"Streams and queues:" help:"How to compress new records: fast (S2), small (zstd) or off. It does not apply to encrypted streams, or to those set with 'shardstream stream compression'."`
 
-	Console     string   `enum:"on,off" default:"on" help:"Serve the web console and its API on the port of the Kinesis API (on or off)."`
-	ConsoleHost []string `placeholder:"NAME" help:"Without authentication, serve the console at these domain names. IP addresses and names without a dot always work."`
+	Console     string   `enum:"on,off" default:"on" group:"Console and monitoring:" help:"Serve the web console and its API on the port of the Kinesis API (on or off)."`
+	ConsoleHost []string `placeholder:"NAME" group:"Console and monitoring:" help:"Without authentication, serve the console at these domain names. IP addresses and names without a dot always work."`
 
-	StreamMetrics []string `placeholder:"PATTERN" help:"Give only these streams their own series in the gateway's metrics, such as 'orders,team-a-*', or 'none'. The others are added up (default: all streams)."`
+	StreamMetrics []string `placeholder:"PATTERN" group:"Console and monitoring:" help:"Give only these streams their own series in the gateway's metrics, such as 'orders,team-a-*', or 'none'. The others are added up (default: all streams)."`
 
-	RequestTimeout time.Duration `default:"10s" help:"How long a request waits for a failover before it fails. At most 2m."`
-	MaxInFlight    int64         `default:"268435456" placeholder:"BYTES" help:"Memory for request and response bodies. Further requests wait (${default}, or a quarter of a lower memory limit)."`
-	MaxConnections int           `placeholder:"N" help:"Maximum number of client connections. Further clients replace idle connections, or wait (default: 20000, or fewer under a memory limit)."`
-	CORSOrigin     []string      `name:"cors-origin" placeholder:"ORIGIN" help:"Let web pages of these origins call the API, such as https://app.example.com. '*' allows all, as AWS does (default: none)."`
+	RequestTimeout time.Duration `default:"10s" group:"Requests and shutdown:" help:"How long a request waits for a failover before it fails. At most 2m."`
+	MaxInFlight    int64         `default:"268435456" placeholder:"BYTES" group:"Requests and shutdown:" help:"Memory for request and response bodies. Further requests wait (${default}, or a quarter of a lower memory limit)."`
+	MaxConnections int           `placeholder:"N" group:"Requests and shutdown:" help:"Maximum number of client connections. Further clients replace idle connections, or wait (default: 20000, or fewer under a memory limit)."`
+	CORSOrigin     []string      `name:"cors-origin" placeholder:"ORIGIN" group:"Access and TLS:" help:"Let web pages of these origins call the API, such as https://app.example.com. '*' allows all, as AWS does (default: none)."`
 
-	FanOutInterval time.Duration `default:"100ms" want:"0s to 2s" help:"Time between the events of a busy fan-out subscription, and between the reads of a busy mapping. Raise it if consumers need longer for each batch. 0 gives the lowest latency. At most 2s."`
+	FanOutInterval time.Duration `default:"100ms" want:"0s to 2s" group:"Requests and shutdown:" help:"Time between the events of a busy fan-out subscription, and between the reads of a busy mapping. Raise it if consumers need longer for each batch. 0 gives the lowest latency. At most 2s."`
 
 	memoryLimit, processMemory int64 // see fitMemory
 }

@@ -27,8 +27,8 @@ import (
 // tlsFlags name the certificates of a broker or a gateway.
 type tlsFlags struct {
 	Certs   string `placeholder:"DIR" help:"Authenticate and encrypt all connections within the cluster (mTLS). DIR is this node's directory from 'shardstream certs issue'. Changes take effect within a second."`
-	TLSCert string `name:"tls-cert" type:"existingfile" placeholder:"FILE" help:"Serve the Kinesis API over HTTPS (HTTP/1.1 and h2) with this certificate chain, PEM. Changes take effect within a second."`
-	TLSKey  string `name:"tls-key" type:"existingfile" placeholder:"FILE" help:"The certificate's private key, PEM."`
+	TLSCert string `name:"tls-cert" type:"existingfile" placeholder:"FILE" group:"Access and TLS:" help:"Serve the Kinesis API over HTTPS (HTTP/1.1 and h2) with this certificate chain, PEM. Changes take effect within a second."`
+	TLSKey  string `name:"tls-key" type:"existingfile" placeholder:"FILE" group:"Access and TLS:" help:"The certificate's private key, PEM."`
 }
 
 // identity reads the directory of --certs. It returns nil without that flag.

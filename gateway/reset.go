@@ -59,7 +59,6 @@ func (g *Gateway) reset() (*operation.Service, error) {
 	defer g.gate.Unlock()
 	old.close()
 	g.metrics.FollowStreams(old.service.Metacache.Load(), &metadata.View{})
-	g.metrics.FollowConsumers(old.service.Metacache.Load(), &metadata.View{})
 
 	err := g.cfg.Reset(&g.cfg)
 	g.core = g.startCore() // even after an error, to answer and audit the requests that wait

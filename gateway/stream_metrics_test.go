@@ -7,8 +7,6 @@ import (
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
-
-	"shardstream/test/harness/testkit"
 )
 
 // newBoundedEnv returns a gateway in which only the streams team-* have their own series.
@@ -25,6 +23,8 @@ func TestOtherStreamsShareTheirCounters(t *testing.T) {
 		e.ok("EnableEnhancedMonitoring", m{"StreamName": name, "ShardLevelMetrics": []string{"ALL"}})
 		e.put(name, "k", "data")
 		e.read(e.iterator(name, "shardId-000000000000", "TRIM_HORIZON", nil), nil)
+		e.consumer("of-"+name, e.g.service.Metacache.Load().StreamByName(name).Id)
+		e.ok("ListStreams", m{})
 		all.OfConsumer(name, "of-"+name).Records.Inc()
 		if got := all.OfStream(name).Totals(); got.Puts != 1 || got.Gets != 1 {
 			t.Errorf("the console gets %+v for %s", got, name)
@@ -53,25 +53,20 @@ func TestOtherStreamsKeepTheirHighestLags(t *testing.T) {
 	e, registry := newBoundedEnv(t)
 	const streams = 13
 	for i := range streams {
-		e.create(fmt.Sprint("s", i), 1)
+		e.consumer("c", e.create(fmt.Sprint("s", i), 1))
 	}
 	e.ok("ListStreams", m{})
 	ages, lags := map[string]float64{"{(other)}": 2}, map[string]float64{"{(other),(other)}": 2}
 	for i := range streams {
 		name, seconds := fmt.Sprint("s", i), float64(i)
 		e.g.service.Metrics.OfStream(name).Age.Set(seconds)
+		e.g.service.Metrics.OfConsumer(name, "c").Behind.Set(seconds)
 		if i > 2 {
 			ages["{"+name+"}"], lags["{c,"+name+"}"] = seconds, seconds
 		}
 	}
 	mustShow(t, shown(t, registry, "shardstream_gateway_iterator_age_seconds"), ages)
-	// The metadata lacks these consumers, so the end of its last change may still drop their series.
-	testkit.Eventually(t, "the highest lags are exported", func() bool {
-		for i := range streams {
-			e.g.service.Metrics.OfConsumer(fmt.Sprint("s", i), "c").Behind.Set(float64(i))
-		}
-		return maps.Equal(shown(t, registry, "shardstream_gateway_subscribe_behind_seconds"), lags)
-	})
+	mustShow(t, shown(t, registry, "shardstream_gateway_subscribe_behind_seconds"), lags)
 
 	for v := range e.g.service.Metacache.Load().All {
 		e.broker.remove(v.Id)

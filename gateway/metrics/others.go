@@ -14,79 +14,47 @@ const (
 	namedLags = 10
 )
 
-// others has the streams without their own series. They share their counters, so a deletion lowers no total.
-type others struct {
-	isNamed func(stream string) bool // nil if all streams have their own series
-
-	// These vectors are not registered. They have what must stay apart: the lags, and the calls for Stream.Totals.
-	age, behind *prometheus.GaugeVec
-	byStream    streamVectors
-}
-
-func (o *others) has(stream string) bool { return o.isNamed != nil && !o.isNamed(stream) }
-
 // NameOnly limits the series with a stream's name to the streams that isNamed accepts. Call it before FollowStreams.
 func (m *Metrics) NameOnly(isNamed func(stream string) bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.others.isNamed = isNamed
+	m.isNamed = isNamed
 }
 
-// otherAges returns the iterator ages of the streams without their own series.
-func (m *Metrics) otherAges() (all []prometheus.Gauge) {
-	for _, s := range m.streams.Range {
-		if s := s.(*Stream); s.isOther {
-			all = append(all, s.Age)
-		}
-	}
-	return all
-}
-
-// otherLags returns the lags of those streams' consumers.
-func (m *Metrics) otherLags() (all []prometheus.Gauge) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for stream, byName := range m.consumers {
-		if m.others.has(stream) {
-			for _, c := range byName {
-				all = append(all, c.Behind)
-			}
-		}
-	}
-	return all
-}
-
-// lagCollector exports a vector of lags, and adds those of the other streams: the highest by name, and the maximum of
-// the rest. So an alert on the maximum misses no stream.
-type lagCollector struct {
-	*prometheus.GaugeVec
-	others     func() []prometheus.Gauge
-	restLabels []string
-}
-
-func (c lagCollector) Collect(ch chan<- prometheus.Metric) {
-	c.GaugeVec.Collect(ch)
-	others := c.others()
-	if len(others) == 0 {
+// collectOthers exports the series that stand for the streams without their own.
+func (m *Metrics) collectOthers(out scrape, streams []*Stream) {
+	if !m.hasOthers.Load() {
 		return
 	}
-	type lag struct {
-		gauge   prometheus.Gauge
-		seconds float64
-	}
-	var lags []lag
-	for _, g := range others {
-		if seconds := read(g).GetGauge().GetValue(); seconds > 0 {
-			lags = append(lags, lag{g, seconds})
+	m.others.collectCounters(out)
+	m.otherConsumers.collect(out, otherLabel, otherLabel)
+
+	var ages, lags []labelledLag
+	for _, s := range streams {
+		ages = append(ages, labelledLag{s.Age.seconds(), []string{s.name}})
+		for name, c := range *s.consumers.Load() {
+			lags = append(lags, labelledLag{c.Behind.seconds(), []string{s.name, name}})
 		}
 	}
-	slices.SortFunc(lags, func(a, b lag) int { return cmp.Compare(b.seconds, a.seconds) })
+	collectHighest(out, descAge, ages, otherLabel)
+	collectHighest(out, descBehind, lags, otherLabel, otherLabel)
+}
+
+type labelledLag struct {
+	seconds float64
+	labels  []string
+}
+
+// collectHighest exports the highest lags by name, and the maximum of the rest. So an alert on the maximum misses no stream.
+func collectHighest(out scrape, d *prometheus.Desc, lags []labelledLag, restLabels ...string) {
+	slices.SortFunc(lags, func(a, b labelledLag) int { return cmp.Compare(b.seconds, a.seconds) })
 	rest := 0.0
-	if len(lags) > namedLags {
-		lags, rest = lags[:namedLags], lags[namedLags].seconds
+	for i, l := range lags {
+		if i == namedLags || l.seconds <= 0 {
+			rest = l.seconds
+			break
+		}
+		out.gauge(d, l.seconds, l.labels...)
 	}
-	for _, l := range lags {
-		ch <- l.gauge
-	}
-	ch <- prometheus.MustNewConstMetric(others[0].Desc(), prometheus.GaugeValue, rest, c.restLabels...)
+	out.gauge(d, rest, restLabels...)
 }

@@ -3,80 +3,60 @@ package metrics
 import (
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"shardstream/gateway/access/quota"
 	"shardstream/internal/usage"
 )
 
-// This file has the metrics that each scrape computes, so that a removed tenant or stream leaves no series.
-
-func desc(name, help string, labels ...string) *prometheus.Desc {
-	return prometheus.NewDesc(prefix+name, help, labels, nil)
-}
-
 var (
-	descSkew           = desc("clock_skew_seconds", "By how much this gateway's clock is ahead of the cluster's.")
-	descAccessWarnings = desc("access_warnings", "Present warnings of the resource policies and of the credentials file.", "source")
-	descUsageStored    = desc("usage_stored_bytes", "Bytes that one copy of a stream's records takes. Every gateway reports the same.", "tenant", "stream")
-	descQuotaLimit     = desc("quota_limit", "A tenant's quota, as the credentials file has it.", "tenant", "quota")
-	descQuotaUsed      = desc("quota_used", "A tenant's streams, open shards, mappings, longest retention and stored bytes.", "tenant", "quota")
-	descQuotaCharged   = desc("quota_charged_total", "Bytes and requests that this gateway has charged to a tenant's rates.", "tenant", "quota")
-	descQuotaRefusals  = desc("quota_refusals_total", "Requests that this gateway has refused because of a tenant's quota.", "tenant", "quota")
+	descSkew           = desc(prefix+"clock_skew_seconds", "By how much this gateway's clock is ahead of the cluster's.")
+	descAccessWarnings = desc(prefix+"access_warnings", "Present warnings of the resource policies and of the credentials file.", "source")
+	descUsageStored    = desc(prefix+"usage_stored_bytes", "Bytes that one copy of a stream's records takes. Every gateway reports the same.", "tenant", "stream")
+	descQuotaLimit     = desc(prefix+"quota_limit", "A tenant's quota, as the credentials file has it.", "tenant", "quota")
+	descQuotaUsed      = desc(prefix+"quota_used", "A tenant's streams, open shards, mappings, longest retention and stored bytes.", "tenant", "quota")
+	descQuotaCharged   = desc(prefix+"quota_charged_total", "Bytes and requests that this gateway has charged to a tenant's rates.", "tenant", "quota")
+	descQuotaRefusals  = desc(prefix+"quota_refusals_total", "Requests that this gateway has refused because of a tenant's quota.", "tenant", "quota")
 )
 
-// ExportSkew exports the skew of the gateway's clock.
-func (m *Metrics) ExportSkew(skew func() time.Duration) {
-	m.skew.set(func(out chan<- prometheus.Metric) {
-		out <- prometheus.MustNewConstMetric(descSkew, prometheus.GaugeValue, skew().Seconds())
-	})
+// Sources has the functions that each scrape calls, so that a removed tenant or stream leaves no series.
+type Sources struct {
+	Skew           func() time.Duration        // of the gateway's clock
+	AccessWarnings func() map[string]int       // by their source
+	Stored         func() map[usage.Key]uint64 // bytes
+	EachTenant     func(func(*quota.Tenant, *quota.Meter))
 }
 
-// ExportAccessWarnings exports the number of warnings by their source.
-func (m *Metrics) ExportAccessWarnings(count func() map[string]int) {
-	m.warnings.set(func(out chan<- prometheus.Metric) {
-		for source, n := range count() {
-			out <- prometheus.MustNewConstMetric(descAccessWarnings, prometheus.GaugeValue, float64(n), source)
+// SetSources replaces the sources, as after a reset of the gateway.
+func (m *Metrics) SetSources(s Sources) { m.sources.Store(&s) }
+
+func (m *Metrics) collectSources(out scrape, s *Sources) {
+	out.gauge(descSkew, s.Skew().Seconds())
+	for source, n := range s.AccessWarnings() {
+		out.gauge(descAccessWarnings, float64(n), source)
+	}
+	s.EachTenant(out.quotas)
+
+	stored := make(map[usage.Key]uint64)
+	for k, bytes := range s.Stored() {
+		if m.OfStream(k.Stream).isOther {
+			k.Stream = otherLabel
 		}
-	})
+		stored[k] += bytes
+	}
+	for k, bytes := range stored {
+		out.gauge(descUsageStored, float64(bytes), k.Tenant, k.Stream)
+	}
 }
 
-// ExportStored exports the stored bytes of each stream.
-func (m *Metrics) ExportStored(measure func() map[usage.Key]uint64) {
-	m.stored.set(func(out chan<- prometheus.Metric) {
-		series := make(map[usage.Key]uint64)
-		for k, bytes := range measure() {
-			if m.OfStream(k.Stream).isOther {
-				k.Stream = otherLabel
-			}
-			series[k] += bytes
-		}
-		for k, bytes := range series {
-			out <- prometheus.MustNewConstMetric(descUsageStored, prometheus.GaugeValue, float64(bytes), k.Tenant, k.Stream)
-		}
-	})
-}
-
-// ExportTenants exports the quotas and the use of the tenants that each lists.
-func (m *Metrics) ExportTenants(each func(func(*quota.Tenant, *quota.Meter))) {
-	m.quotas.set(func(out chan<- prometheus.Metric) {
-		each(func(t *quota.Tenant, meter *quota.Meter) { collectQuotas(out, t, meter) })
-	})
-}
-
-func collectQuotas(out chan<- prometheus.Metric, t *quota.Tenant, m *quota.Meter) {
+func (out scrape) quotas(t *quota.Tenant, m *quota.Meter) {
 	for k := range quota.Kinds {
-		send := func(d *prometheus.Desc, kind prometheus.ValueType, n int64) {
-			out <- prometheus.MustNewConstMetric(d, kind, float64(n), t.Name, k.String())
-		}
 		if t.Limits[k] > 0 {
-			send(descQuotaLimit, prometheus.GaugeValue, t.Limits[k])
-			send(descQuotaRefusals, prometheus.CounterValue, m.Refused[k].Load())
+			out.gauge(descQuotaLimit, float64(t.Limits[k]), t.Name, k.String())
+			out.counter(descQuotaRefusals, m.Refused[k].Load(), t.Name, k.String())
 		}
 		if k.IsRate() {
-			send(descQuotaCharged, prometheus.CounterValue, m.Used[k].Load())
+			out.counter(descQuotaCharged, m.Used[k].Load(), t.Name, k.String())
 		} else if k != quota.StoredBytes || t.Limits[k] > 0 { // gateways measure stored bytes only for a quota
-			send(descQuotaUsed, prometheus.GaugeValue, m.Used[k].Load())
+			out.gauge(descQuotaUsed, float64(m.Used[k].Load()), t.Name, k.String())
 		}
 	}
 }

@@ -25,27 +25,27 @@ func (s *shardCounts) reset(metric pb.ShardMetric) {
 	}
 }
 
+func (s *shardCounts) add(metric pb.ShardMetric, n int) {
+	if s != nil {
+		s.values[metric].Add(int64(n))
+	}
+}
+
 // CountWrite counts a stored record.
 func (s *shardCounts) CountWrite(bytes int) {
-	if s != nil {
-		s.values[pb.ShardMetric_SHARD_METRIC_INCOMING_RECORDS].Add(1)
-		s.values[pb.ShardMetric_SHARD_METRIC_INCOMING_BYTES].Add(int64(bytes))
-	}
+	s.add(pb.ShardMetric_SHARD_METRIC_INCOMING_RECORDS, 1)
+	s.add(pb.ShardMetric_SHARD_METRIC_INCOMING_BYTES, bytes)
 }
 
 // WriteExceeded counts a record that was refused because the shard is over its throughput.
 func (s *shardCounts) WriteExceeded() {
-	if s != nil {
-		s.values[pb.ShardMetric_SHARD_METRIC_WRITE_PROVISIONED_THROUGHPUT_EXCEEDED].Add(1)
-	}
+	s.add(pb.ShardMetric_SHARD_METRIC_WRITE_PROVISIONED_THROUGHPUT_EXCEEDED, 1)
 }
 
 // CountRead counts records that were returned to a reader.
 func (s *shardCounts) CountRead(records, bytes int) {
-	if s != nil {
-		s.values[pb.ShardMetric_SHARD_METRIC_OUTGOING_RECORDS].Add(int64(records))
-		s.values[pb.ShardMetric_SHARD_METRIC_OUTGOING_BYTES].Add(int64(bytes))
-	}
+	s.add(pb.ShardMetric_SHARD_METRIC_OUTGOING_RECORDS, records)
+	s.add(pb.ShardMetric_SHARD_METRIC_OUTGOING_BYTES, bytes)
 }
 
 // Behind sets the iterator age: the MillisBehindLatest of the latest GetRecords.
@@ -58,18 +58,15 @@ func (s *shardCounts) Behind(behindMs int64) {
 
 // ReadExceeded counts a GetRecords that was refused because the shard is over its throughput.
 func (s *shardCounts) ReadExceeded() {
-	if s != nil {
-		s.values[pb.ShardMetric_SHARD_METRIC_READ_PROVISIONED_THROUGHPUT_EXCEEDED].Add(1)
-	}
+	s.add(pb.ShardMetric_SHARD_METRIC_READ_PROVISIONED_THROUGHPUT_EXCEEDED, 1)
 }
 
-// shardMonitor has the counts of a stream's shards. Only streams with enabled shard-level metrics
-// have a monitor, so requests to other streams pay for one nil check.
+// shardMonitor has the counts of a stream's shards, and is replaced as a whole. Only streams with enabled shard-level
+// metrics have a monitor, so requests to other streams pay for one nil check.
 type shardMonitor struct {
-	stream uint64                                  // id; a new stream with the same name starts at zero
-	shards atomic.Pointer[map[uint32]*shardCounts] // replaced as a whole
-
-	enabled []pb.ShardMetric // protected by Metrics.mu
+	stream  uint64 // id; a new stream with the same name starts at zero
+	shards  map[uint32]*shardCounts
+	enabled []pb.ShardMetric
 }
 
 // Shard returns the counts of a shard, nil if the stream has no shard-level metrics.
@@ -78,25 +75,24 @@ func (s *Stream) Shard(number uint32) *shardCounts {
 	if m == nil {
 		return nil
 	}
-	return (*m.shards.Load())[number]
+	return m.shards[number]
 }
 
-// follow updates the monitor after a change of the stream. The caller holds all.mu.
-func (s *Stream) follow(v *metadata.Stream) {
+// followShards updates the monitor after a change of the stream.
+func (s *Stream) followShards(v *metadata.Stream) {
 	if len(v.ShardMetrics) == 0 || s.isOther {
 		s.monitor.Store(nil)
 		return
 	}
 	was := s.monitor.Load()
 	if was == nil || was.stream != v.Id {
-		was = &shardMonitor{stream: v.Id}
-		was.shards.Store(&map[uint32]*shardCounts{})
+		was = new(shardMonitor)
 	}
-	known, shards := *was.shards.Load(), make(map[uint32]*shardCounts, len(v.Shards))
+	shards := make(map[uint32]*shardCounts, len(v.Shards))
 	for _, shard := range v.Shards {
 		switch shard.State {
 		case pb.ShardState_SHARD_STATE_OPEN, pb.ShardState_SHARD_STATE_SEALING, pb.ShardState_SHARD_STATE_CLOSED:
-			counts := known[shard.Number]
+			counts := was.shards[shard.Number]
 			if counts == nil {
 				counts = new(shardCounts)
 			}
@@ -108,9 +104,7 @@ func (s *Stream) follow(v *metadata.Stream) {
 			shards[shard.Number] = counts
 		}
 	}
-	was.enabled = v.ShardMetrics
-	was.shards.Store(&shards)
-	s.monitor.Store(was)
+	s.monitor.Store(&shardMonitor{v.Id, shards, v.ShardMetrics})
 }
 
 // shardDescs describes the exported shard-level metrics.
@@ -125,36 +119,23 @@ var shardDescs = [...]*prometheus.Desc{
 }
 
 func shardDesc(name, help string) *prometheus.Desc {
-	return prometheus.NewDesc("shardstream_shard_"+name, help, []string{"stream", "shard"}, nil)
+	return desc("shardstream_shard_"+name, help, "stream", "shard")
 }
 
 // collectShards exports the enabled shard-level metrics. Each gateway counts its own requests, so a shard's count is the
 // sum over all gateways.
-func (m *Metrics) collectShards(ch chan<- prometheus.Metric) {
-	type monitored struct {
-		name    string
-		enabled []pb.ShardMetric
-		shards  map[uint32]*shardCounts
+func (s *Stream) collectShards(out scrape) {
+	monitor := s.monitor.Load()
+	if monitor == nil {
+		return
 	}
-	var all []monitored
-	m.mu.Lock()
-	for name, s := range m.streams.Range {
-		if monitor := s.(*Stream).monitor.Load(); monitor != nil {
-			all = append(all, monitored{name.(string), monitor.enabled, *monitor.shards.Load()})
-		}
-	}
-	m.mu.Unlock()
-	for _, s := range all {
-		for number, counts := range s.shards {
-			for _, metric := range s.enabled {
-				kind, value := prometheus.CounterValue, float64(counts.values[metric].Load())
-				if metric == pb.ShardMetric_SHARD_METRIC_ITERATOR_AGE_MILLISECONDS {
-					if !counts.read.Load() {
-						continue // nobody has read the shard yet
-					}
-					kind, value = prometheus.GaugeValue, value/1000
-				}
-				ch <- prometheus.MustNewConstMetric(shardDescs[metric], kind, value, s.name, stream.ShardName(number))
+	for number, counts := range monitor.shards {
+		for _, metric := range monitor.enabled {
+			value, shard := counts.values[metric].Load(), stream.ShardName(number)
+			if metric != pb.ShardMetric_SHARD_METRIC_ITERATOR_AGE_MILLISECONDS {
+				out.counter(shardDescs[metric], value, s.name, shard)
+			} else if counts.read.Load() {
+				out.gauge(shardDescs[metric], float64(value)/1000, s.name, shard)
 			}
 		}
 	}

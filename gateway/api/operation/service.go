@@ -65,6 +65,11 @@ func New(cfg config.Config, m *metrics.Metrics, draining context.Context, served
 	}
 	s.connect()
 	s.setUpAccess()
+	stored := func() map[usage.Key]uint64 {
+		bytes, _ := s.Meter.Stored(s.Draining)
+		return bytes
+	}
+	m.SetSources(metrics.Sources{Skew: s.Clock.Skew, AccessWarnings: s.countWarnings, Stored: stored, EachTenant: s.Quotas.EachTenant})
 	return s
 }
 
@@ -76,7 +81,6 @@ func (s *Service) connect() {
 		Silence: cfg.WatchSilence, Timeout: cfg.RequestTimeout, Changed: inflight.CancelMoved,
 	})
 	s.Clock = &s.Metacache.Clock
-	s.Metrics.ExportSkew(s.Clock.Skew)
 
 	s.Leaders = &leaders.Client{
 		Metacache: s.Metacache, Data: cfg.Data, OfflineWait: cfg.OfflineWait, Retries: s.Metrics.Retries, Inflight: inflight,
@@ -104,18 +108,12 @@ func (s *Service) setUpAccess() {
 	}
 
 	s.Permissions = permission.New(cfg.Credentials, s.Log)
-	s.Metrics.ExportAccessWarnings(s.countWarnings)
 
 	s.Quotas = limits.NewQuotas(limits.QuotasConfig{
 		Credentials: cfg.Credentials, Leaders: s.Leaders, Metacache: s.Metacache, Log: s.Log, Now: cfg.Now, Interval: cfg.QuotaInterval,
 		Rejections: cfg.Rejections,
 	})
-	s.Metrics.ExportTenants(s.Quotas.EachTenant)
 	s.Meter = metering.New(s.Leaders, s.Metrics, s.Quotas.TenantOf)
-	s.Metrics.ExportStored(func() map[usage.Key]uint64 {
-		stored, _ := s.Meter.Stored(s.Draining)
-		return stored
-	})
 	if cfg.AccountLimits {
 		s.callRates = limits.NewCallRates(cfg.Now)
 	}

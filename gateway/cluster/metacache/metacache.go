@@ -151,12 +151,10 @@ func (r *Cache) apply(e *pb.MetadataEvent) *metadata.View {
 	return next
 }
 
-// show replaces the metadata that requests see. The series of new streams must exist before that. The
-// series of deleted consumers are dropped afterwards, because until then a request may recreate them.
+// show replaces the metadata that requests see. The series of new streams and consumers must exist before that.
 func (r *Cache) show(next *metadata.View) {
 	old := r.current.Load()
 	r.cfg.Metrics.FollowStreams(old.View, next)
 	r.current.Store(&shown{next, make(chan struct{})})
 	close(old.replaced)
-	r.cfg.Metrics.FollowConsumers(old.View, next)
 }

@@ -76,7 +76,7 @@ func TestCacheIgnoresOlderMetadata(t *testing.T) {
 }
 
 // TestMetricsOfLateSubscriptions begins a subscription with metadata from before its stream was
-// deleted. The subscription creates new series, and the next change of the metadata must drop them.
+// deleted. The subscription must leave no series.
 func TestMetricsOfLateSubscriptions(t *testing.T) {
 	shown := prometheus.NewRegistry()
 	m, err := metrics.New(shown, func() int64 { return 0 })

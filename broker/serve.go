@@ -49,7 +49,7 @@ func (b *Broker) startPeerTasks(running context.Context) context.Context {
 // exportMetrics registers the node's collectors, and starts to measure the lag of consumers.
 func (b *Broker) exportMetrics(running context.Context) {
 	lags := &b.cluster.lags
-	lags.Leads, lags.Cluster, lags.Mirrors = b.meta.IsLeader, b.lagCluster(), mirrorcheck.Meter{}
+	lags.Leads, lags.Cluster, lags.Mirrors = b.meta.IsLeader, b.lagCluster(), mirrorcheck.Measure
 	b.cfg.Registerer.MustRegister(
 		collector{b},
 		collectors.Channels{Node: b.identity.NodeID, State: b.meta.State, Clock: b.clock, Progress: b.data.Progress},

@@ -7,7 +7,6 @@ import (
 	"shardstream/admin/lag"
 	"shardstream/admin/mirrorcheck"
 	"shardstream/internal/text"
-	pb "shardstream/proto/shardstream/v1"
 )
 
 const (
@@ -39,22 +38,13 @@ func (h *Report) ConsumersUnknown() bool {
 
 // consumers reports the troubles of consumers, and warns of those that are close to a loss.
 func (x *examiner) consumers() {
-	list, measured := x.v.Consumers, x.v.Consumers != nil
-	var problem string
-	var atRisk []*lag.Consumer
-	for _, n := range sorted(x.v.Nodes) {
-		totals := n.Status.GetLag()
-		if len(atRisk) == 0 {
-			atRisk = lag.RisksFromTotals(totals)
-		}
-		if !measured && totals.GetHasTroubles() {
-			list, measured, problem = lag.FromTotals(totals), true, totals.Problem
-		}
-	}
-	if !measured {
+	list, totals, problem := x.v.Consumers, x.v.LagTotals(), ""
+	if list == nil && totals == nil {
 		problem = "the leader of the metadata has not measured them"
+	} else if list == nil {
+		list, problem = lag.FromTotals(totals.Consumers), totals.Problem
 	}
-	for _, n := range slices.Concat(list, atRisk) {
+	for _, n := range slices.Concat(list, lag.FromTotals(totals.GetAtRisk())) {
 		for _, t := range n.Troubles {
 			if t.Reason != lag.Stopped { // an application may be meant to run only at times
 				x.trouble(n.Kind, n.Name, n.Stream, t)
@@ -129,9 +119,7 @@ func (x *examiner) channels() {
 func (x *examiner) measuredChannels() map[string][]lag.Trouble {
 	list, troubles := x.v.Channels, make(map[string][]lag.Trouble)
 	if list == nil {
-		for _, node := range x.v.Nodes {
-			list = append(list, lag.ChannelsFromTotals(node.Status.GetLag())...)
-		}
+		list = lag.ChannelsFromTotals(x.v.LagTotals())
 	}
 	for _, n := range list {
 		troubles[n.Name] = n.Troubles
@@ -146,12 +134,7 @@ const listMirrors = "see 'shardstream mirror list'"
 func (x *examiner) mirrors() {
 	list := x.v.Mirrors
 	if list == nil {
-		var totals *pb.LagTotals
-		for _, n := range sorted(x.v.Nodes) {
-			if reported := n.Status.GetLag(); totals == nil {
-				totals = reported
-			}
-		}
+		totals := x.v.LagTotals()
 		if list = mirrorcheck.MirrorsFromTotals(x.v.Meta, totals); totals == nil && len(list) > 0 {
 			x.noteOn(Consumer{Kind: lag.MirrorKind, Reason: Unmeasured}, listMirrors,
 				"the state of mirrors is unknown: the leader of the metadata has not measured them")

@@ -12,7 +12,6 @@ import (
 func TestTroublesOfConsumersLeaveTheClusterHealthy(t *testing.T) {
 	v, totals := healthtest.ThreeNodes(1), &pb.LagTotals{}
 	v.Meta.StreamByName(v.Meta.StreamNames()[0]).Mappings = []*pb.Mapping{{}}
-	v.Nodes[v.Meta.Brokers[1].NodeId].Status.Lag = totals
 	add := func(reason string) {
 		totals.Consumers = append(totals.Consumers, &pb.ConsumerLag{
 			Name: []byte("m"), Kind: "mapping", Stream: "s", Troubles: []*pb.ConsumerTrouble{{Reason: reason, What: "is " + reason}},
@@ -26,8 +25,8 @@ func TestTroublesOfConsumersLeaveTheClusterHealthy(t *testing.T) {
 		}
 		return h.Findings
 	}
-	expect(1, false, true) // the leader runs 1.0.0
-	totals.HasTroubles = true
+	expect(1, false, true) // the leader has not measured yet
+	v.Nodes[v.Meta.Brokers[1].NodeId].Status.Lag = totals
 	expect(0, false, false)
 	add("filters-all")
 	expect(1, false, false)

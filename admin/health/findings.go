@@ -61,12 +61,11 @@ type CatchUp struct {
 }
 
 func Examine(v *View) *Report {
-	x := &examiner{v: v, h: &Report{}, answers: make(map[string]bool), live: make(map[string]bool), brokers: make(map[string]*pb.Broker)}
+	x := &examiner{v: v, h: &Report{}, answers: make(map[string]bool), live: v.Live(), brokers: make(map[string]*pb.Broker)}
 	x.troubles = make(map[Consumer]int)
 	for _, b := range v.Meta.Brokers {
 		x.brokers[b.NodeId] = b
 		x.answers[b.NodeId] = v.Nodes[b.NodeId].Responds()
-		x.live[b.NodeId] = x.answers[b.NodeId] && b.State != pb.BrokerState_BROKER_STATE_FENCED
 	}
 	x.lacksSpace = len(v.Placement().GetShortages()) > 0
 	x.slow = v.slowVerdicts()
@@ -118,7 +117,7 @@ type examiner struct {
 	h       *Report
 	brokers map[string]*pb.Broker
 	answers map[string]bool // nodes that answered
-	live    map[string]bool // nodes that answered and are not fenced
+	live    map[string]bool // see View.Live
 
 	slow        map[string]*pb.SlowBroker
 	avoided     avoided.Set

@@ -43,7 +43,7 @@ func (v *View) LastCopies() []LastCopy {
 }
 
 func (x *examiner) lastCopies() {
-	shards, records, acknowledged := groups{}, make(map[string]uint64), make(map[string]uint64)
+	shards, records, acknowledged := groups[string]{}, make(map[string]uint64), make(map[string]uint64)
 	for _, c := range x.v.LastCopies() {
 		shards.add(c.Node, c.Title)
 		records[c.Node] += c.Records
@@ -65,7 +65,7 @@ func (x *examiner) lastCopies() {
 
 // lackingLeaders reports leaders that serve without committed records, and can neither get them nor give them up yet.
 func (x *examiner) lackingLeaders() {
-	shards, records, remedy := groups{}, make(map[string]uint64), make(map[string]string)
+	shards, records, remedy := groups[string]{}, make(map[string]uint64), make(map[string]string)
 	leaders := x.v.Leaders()
 	for shard := range x.v.shards {
 		for _, f := range leaders[shard.Leader].GetFollowers() {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"shardstream/admin/avoided"
 	"shardstream/internal/text"
 	"shardstream/metadata"
 	"shardstream/placement"
@@ -84,63 +85,43 @@ func Drain(v *View, node string) Movement {
 	return m
 }
 
-// Rebalance estimates what a rebalance still has to move, from the replicas that are being copied
-// and the raft leader's plan. Without that plan, it counts the replicas that brokers have above an even share.
+// Rebalance returns what a rebalance still has to move: the replicas that are being copied, and those of the raft
+// leader's plan. A new leader has no plan for a moment.
 func Rebalance(v *View) Movement {
 	m := Movement{Seconds: -1, Blocked: []string{}, Done: v.Meta.Cluster.GetRebalancingSinceMs() == 0}
 	if m.Done {
 		return m
 	}
-	leaders, avoided := v.Leaders(), v.avoidedReplicas()
-	counts := make(map[string]int)
 	for _, b := range v.Meta.Brokers {
-		if b.State == pb.BrokerState_BROKER_STATE_LIVE {
-			counts[b.NodeId] = 0
-		}
 		if b.State == pb.BrokerState_BROKER_STATE_FENCED && !b.Draining {
 			m.Blocked = append(m.Blocked, fmt.Sprintf("broker %s is down: start it, drain it, or wait for --replace-after", b.NodeId))
 		}
 	}
-	var bytes, shards uint64
-	offline, total := 0, 0
+	leaders, avoided, offline := v.Leaders(), v.avoidedReplicas(), 0
 	for shard := range v.shards {
-		if len(shard.Replicas) == 0 {
-			continue
-		}
-		report := leaders[shard.Leader]
-		bytes += report.GetBytes()
-		shards++
-		if metadata.IsOffline(shard) {
+		if len(shard.Replicas) > 0 && metadata.IsOffline(shard) {
 			offline++
 		}
-		for _, r := range shard.Replicas {
-			if _, live := counts[r.NodeId]; !live {
-				continue
-			}
-			counts[r.NodeId]++
-			total++
-			if avoided.IsBehind(shard, r) {
-				m.UnderWay++
-				m.Bytes += remaining(report, r)
-			}
-		}
+		m.addCopies(v, shard, leaders[shard.Leader], avoided)
 	}
-	if n := len(counts); n > 0 {
-		for _, have := range counts {
-			m.Replicas += max(0, have-(total+n-1)/n)
-		}
-	}
-	m.Replicas = max(m.Replicas, m.UnderWay)
-	if planned := v.Placement(); planned != nil {
-		m.Replicas, m.Bytes = m.UnderWay+int(planned.Replicas), m.Bytes+uint64(planned.Bytes)
-		m.Blocked = append(m.Blocked, Shortages(v)...)
-	} else if shards > 0 {
-		m.Bytes += uint64(m.Replicas-m.UnderWay) * (bytes / shards)
-	}
+	m.Replicas += int(v.Placement().GetReplicas())
+	m.Bytes += uint64(v.Placement().GetBytes())
+	m.Blocked = append(m.Blocked, Shortages(v)...)
 	if offline > 0 {
 		m.Blocked = append(m.Blocked, fmt.Sprintf("%s %s offline: see shardstream cluster status", text.Plural(offline, "shard"), choose(offline, "is", "are")))
 	}
 	return m
+}
+
+// addCopies adds a shard's replicas that live brokers are copying. leader is the report of its leader, or nil.
+func (m *Movement) addCopies(v *View, shard *pb.Shard, leader *pb.ReplicaStatus, set avoided.Set) {
+	for _, r := range shard.Replicas {
+		if set.IsBehind(shard, r) && v.Meta.Broker(r.NodeId).GetState() == pb.BrokerState_BROKER_STATE_LIVE {
+			m.Replicas++
+			m.UnderWay++
+			m.Bytes += remaining(leader, r)
+		}
+	}
 }
 
 // Regroup estimates what must be copied until all shards that take records are in groups. A shard may go
@@ -159,12 +140,8 @@ func Regroup(v *View) Movement {
 			}
 			m.Replicas += lacking
 			m.Bytes += uint64(lacking) * leaders[shard.Leader].GetBytes()
-			for _, r := range shard.Replicas {
-				if lacking == 0 && avoided.IsBehind(shard, r) && v.Meta.Broker(r.NodeId).GetState() == pb.BrokerState_BROKER_STATE_LIVE {
-					m.Replicas++
-					m.UnderWay++
-					m.Bytes += remaining(leaders[shard.Leader], r)
-				}
+			if lacking == 0 {
+				m.addCopies(v, shard, leaders[shard.Leader], avoided)
 			}
 		}
 	}

@@ -132,7 +132,7 @@ func unexaminedBrokers(v *View, gone []string) (nodes []string) {
 func AllCopiesKnown(v *View, gone []string) bool {
 	known := len(unexaminedBrokers(v, gone)) == 0
 	for s := range v.shards {
-		known = known && (!metadata.AwaitsCopy(s) || slices.ContainsFunc(s.Replicas, func(r *pb.Replica) bool { return r.State == pb.ReplicaState_REPLICA_STATE_CREATED }))
+		known = known && (!metadata.AwaitsCopy(s) || slices.ContainsFunc(s.Replicas, isCreated))
 	}
 	return known
 }

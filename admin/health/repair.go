@@ -12,7 +12,7 @@ import (
 // nothing is in the way. Only then may a finding say that the cluster repairs the shard. leader is the
 // report of the shard's leader, or nil.
 func (x *examiner) obstacle(shard *pb.Shard, leader *pb.ReplicaStatus) string {
-	if live := x.liveNodes(); live < int(shard.ReplicationFactor) {
+	if live := len(x.live); live < int(shard.ReplicationFactor) {
 		return fmt.Sprintf("start or add brokers: each shard needs %d, and only %d %s up", shard.ReplicationFactor, live, choose(live, "is", "are"))
 	}
 	if i := slices.IndexFunc(shard.Replicas, func(r *pb.Replica) bool { return x.v.Nodes[r.NodeId].isFull() }); i >= 0 {

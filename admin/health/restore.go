@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"shardstream/internal/text"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -32,7 +31,7 @@ func RestoreRemedy(node, cluster string) string {
 
 // shares reports the brokers that lack their shares of a restore.
 func (x *examiner) shares() {
-	missing, newDisk := groups{}, make(map[string]bool)
+	missing, newDisk := groups[string]{}, make(map[string]bool)
 	for s := range x.v.shards {
 		if r := onlyRestored(s); lacksShare(s) {
 			missing.add(r.NodeId, x.v.shardTitle(s))
@@ -44,6 +43,6 @@ func (x *examiner) shares() {
 		if newDisk[node] { // the metadata can't know whether the operator has restored this disk
 			cause, do = "has a new disk, and no broker has copied its share of the restore", "if you have restored this disk, run: shardstream cluster recover; otherwise "+do
 		}
-		x.find(Critical, do, "broker %s %s, so %s %s offline: %s", node, cause, text.Plural(t.count, "shard"), choose(t.count, "is", "are"), t)
+		x.find(Critical, do, "broker %s %s, so %s offline: %s", node, cause, t.subject("is", "are"), t)
 	}
 }

@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -18,11 +19,10 @@ type group struct {
 	count int
 }
 
-// groups holds the groups of one problem. The key is what differs between their
-// remedies, such as the names of the brokers to start.
-type groups map[string]*group
+// groups holds groups of shards by what differs between their findings, such as a broker's name.
+type groups[K comparable] map[K]*group
 
-func (g groups) add(key, name string) {
+func (g groups[K]) add(key K, name string) {
 	if g[key] == nil {
 		g[key] = &group{}
 	}
@@ -30,6 +30,11 @@ func (g groups) add(key, name string) {
 	if len(g[key].names) < 3 {
 		g[key].names = append(g[key].names, name)
 	}
+}
+
+// subject returns the number of shards and the form of a verb that fits it.
+func (g *group) subject(singular, plural string) string {
+	return text.Plural(g.count, "shard") + " " + choose(g.count, singular, plural)
 }
 
 func (g *group) String() string {
@@ -40,180 +45,155 @@ func (g *group) String() string {
 	return s
 }
 
-// shardProblems holds the groups of shards for each problem.
-type shardProblems struct {
-	unfinished      groups // offline since the cluster's recovery; by remedy
-	offline         groups // by the brokers that could lead
-	alone           groups // offline until a second copy is back; by remedy
-	lost            groups // offline without an intact copy; by the in-sync brokers
-	waiting         groups // too few in-sync replicas are up; by the brokers to start
-	stalled         groups // the leader keeps clients waiting; by remedy
-	stranded        groups // the only copy lacks records, so no follower can copy it; by remedy
-	leaderSilent    groups // by the unresponsive leader
-	underReplicated groups // by remedy
+// A shardProblem is a reason for a finding about shards. The findings appear in this order.
+type shardProblem int
 
-	irreplaceable map[string]bool // unresponsive leaders of a shard that no other broker can take over
+const (
+	unfinished shardProblem = iota // offline since the cluster's recovery
+	offline
+	lacksSecondCopy
+	noIntactCopy
+	tooFewInSync
+	stalled
+	stranded
+	leaderUnresponsive
+	underReplicated
+)
+
+// A shardFinding is what the shards of a group have in common.
+type shardFinding struct {
+	problem shardProblem
+	leader  string // only for leaderUnresponsive
+	remedy  string
 }
 
-func newShardProblems() *shardProblems {
-	return &shardProblems{
-		unfinished: groups{}, offline: groups{}, alone: groups{}, lost: groups{},
-		waiting: groups{}, stalled: groups{}, stranded: groups{}, leaderSilent: groups{}, underReplicated: groups{},
-		irreplaceable: make(map[string]bool),
+func (f shardFinding) describe(g *group) (Severity, string) {
+	switch f.problem {
+	case unfinished:
+		return Critical, g.subject("is", "are") + " offline since the cluster's recovery"
+	case offline:
+		return Critical, g.subject("is", "are") + " offline, puts and reads of " + choose(g.count, "it", "them") + " fail"
+	case lacksSecondCopy:
+		return Critical, g.subject("is", "are") + " offline, because with --acknowledge two, one copy alone may lack acknowledged records"
+	case noIntactCopy:
+		return Critical, g.subject("is", "are") + " offline, and no copy is intact"
+	case tooFewInSync:
+		return Critical, "puts to " + text.Plural(g.count, "shard") + " wait, because too few of the in-sync replicas are up"
+	case stalled:
+		return Critical, "puts to " + text.Plural(g.count, "shard") + " wait, and reads may too, although the leader runs"
+	case stranded:
+		return Critical, g.subject("accepts", "accept") +
+			" no puts, because only one broker has the records, and others can't copy a shard with records missing"
+	case leaderUnresponsive:
+		return Critical, "the leader of " + text.Plural(g.count, "shard") + ", broker " + f.leader + ", does not respond"
 	}
+	return Warning, g.subject("has", "have") + " fewer in-sync replicas than wanted"
 }
 
 // shards reports the problems of shards, grouped by remedy, so that a dead node with ten thousand
 // shards does not cause ten thousand lines.
 func (x *examiner) shards() {
-	problems := x.collectShardProblems()
-	x.reportOfflineShards(problems)
-	x.reportBlockedPuts(problems)
-	x.reportUnresponsiveLeaders(problems)
-	x.reportUnderReplication(problems)
-}
-
-// collectShardProblems examines each shard, and counts it in the report.
-func (x *examiner) collectShardProblems() *shardProblems {
-	problems := newShardProblems()
+	found := groups[shardFinding]{}
 	leaders, stalls := x.v.Leaders(), x.stalls()
 	for shard := range x.v.shards {
-		isOffline := metadata.IsOffline(shard)
-		if !isOffline && (len(shard.Replicas) == 0 || !metadata.IsListed(shard)) {
+		if metadata.IsOffline(shard) {
+			x.h.Shards.Offline++
+		} else if len(shard.Replicas) == 0 || !metadata.IsListed(shard) {
 			continue
 		}
 		x.h.Shards.Total++
-		if isOffline {
-			x.h.Shards.Offline++
+
+		note := func(p shardProblem, remedy string) {
+			f := shardFinding{problem: p, remedy: remedy}
+			if p == leaderUnresponsive {
+				f.leader = metadata.LeaderNode(shard)
+			}
+			found.add(f, x.v.shardTitle(shard))
 		}
-		title := x.v.shardTitle(shard)
 		switch {
 		case metadata.AwaitsCopy(shard):
-			problems.unfinished.add("start every broker that still has its disk, and finish the recovery: "+RecoverCommand(nil), title)
+			note(unfinished, "start every broker that still has its disk, and finish the recovery: "+RecoverCommand(nil))
 		case !metadata.IsFormed(shard): // a recovery has opened the shard
-			problems.unfinished.add("start a second broker, with an empty data directory if its disk is lost", title)
+			note(unfinished, "start a second broker, with an empty data directory if its disk is lost")
 		case lacksShare(shard): // see shares
 		default:
-			examined := examinedShard{shard: shard, title: title, place: x.placeOf(shard)}
-			x.checkShardLeader(problems, examined)
-			x.checkShardPuts(problems, examined, stalls[shard.Leader])
-			x.checkShardReplication(problems, examined, leaders[shard.Leader])
+			x.checkShardLeader(shard, note)
+			x.checkShardPuts(shard, stalls[shard.Leader], note)
+			x.checkShardReplication(shard, leaders[shard.Leader], note)
 		}
 	}
-	return problems
-}
-
-// An examinedShard holds what each check of a shard needs.
-type examinedShard struct {
-	shard *pb.Shard
-	title string
-	place shardPlace
+	for _, f := range slices.SortedFunc(maps.Keys(found), func(a, b shardFinding) int {
+		return cmp.Or(cmp.Compare(a.problem, b.problem), cmp.Compare(a.leader, b.leader), cmp.Compare(a.remedy, b.remedy))
+	}) {
+		severity, what := f.describe(found[f])
+		x.find(severity, f.remedy, "%s: %s", what, found[f])
+	}
 }
 
 // checkShardLeader notes a shard that is offline, or whose leader is unresponsive.
-func (x *examiner) checkShardLeader(problems *shardProblems, e examinedShard) {
-	isOffline, leader := metadata.IsOffline(e.shard), metadata.LeaderNode(e.shard)
-	switch {
-	case isOffline && len(e.place.electable) == 0:
-		problems.lost.add(strings.Join(e.place.inSync, ", "), e.title)
-	case isOffline && e.shard.Spare > 0:
-		problems.alone.add(x.secondCopy(e.shard, e.place.electable), e.title)
-	case isOffline:
-		problems.offline.add(strings.Join(e.place.electable, ", "), e.title)
-	case !x.answers[leader]:
-		problems.leaderSilent.add(leader, e.title)
-		if metadata.LiveInSync(e.shard, x.live) <= int(e.shard.Spare) {
-			problems.irreplaceable[leader] = true
-		}
+func (x *examiner) checkShardLeader(shard *pb.Shard, note func(shardProblem, string)) {
+	if metadata.IsOffline(shard) {
+		note(x.whyOffline(shard))
+		return
+	}
+	switch leader := metadata.LeaderNode(shard); {
+	case x.answers[leader]:
+	case x.noQuorum:
+		note(leaderUnresponsive, "start voters until the metadata has a quorum, or start broker "+leader)
+	case metadata.LiveInSync(shard, x.live) <= int(shard.Spare): // no other broker can take over
+		note(leaderUnresponsive, "start broker "+leader)
+	default:
+		note(leaderUnresponsive, "wait a few seconds: another broker takes over")
+	}
+}
+
+func (x *examiner) whyOffline(shard *pb.Shard) (_ shardProblem, remedy string) {
+	switch electable := inSyncNodes(shard, isCreated); {
+	case len(electable) == 0:
+		all := inSyncNodes(shard, func(*pb.Replica) bool { return true })
+		return noIntactCopy, "bring back the disks of " + strings.Join(all, ", ") + ", or see what can be saved with: shardstream cluster recover"
+	case shard.Spare > 0:
+		return lacksSecondCopy, x.secondCopy(shard, electable)
+	case len(electable) == 1:
+		return offline, "start broker " + electable[0] + ": only its disk has all of its records"
+	default:
+		return offline, "start any of these brokers, whose disks have all of its records: " + strings.Join(electable, ", ")
 	}
 }
 
 // checkShardPuts notes a shard whose puts wait or fail. stall is its leader's report of a stall, or nil.
-func (x *examiner) checkShardPuts(problems *shardProblems, e examinedShard, stall *pb.ReplicaStatus) {
-	missing := int(e.shard.MinInSync) - metadata.LiveInSync(e.shard, x.live)
+func (x *examiner) checkShardPuts(shard *pb.Shard, stall *pb.ReplicaStatus, note func(shardProblem, string)) {
+	missing := int(shard.MinInSync) - metadata.LiveInSync(shard, x.live)
 	switch {
-	case metadata.Stranded(e.shard):
+	case metadata.Stranded(shard):
 		x.h.Shards.BelowMinInSync++
 		do := "split each of them, or merge it with a neighbour: the new shards accept puts at once"
-		if metadata.IsLedger(x.v.Meta.Stream(e.shard.StreamId).Stream) {
+		if metadata.IsLedger(x.v.Meta.Stream(shard.StreamId).Stream) {
 			do = "start or add a broker: calls continue once the ledger has a second replica"
 		}
-		problems.stranded.add(do, e.title)
-	case metadata.LeaderNode(e.shard) != "" && missing > 0:
+		note(stranded, do)
+	case metadata.LeaderNode(shard) != "" && missing > 0:
 		x.h.Shards.BelowMinInSync++
-		problems.waiting.add(someOf(min(missing, len(e.place.silent)), e.place.silent), e.title)
-	case stall != nil && stall.Epoch == e.shard.Epoch:
-		problems.stalled.add(x.stallRemedy(e.shard, stall), e.title)
+		do := "add a broker, or wait until a replica has caught up"
+		down := inSyncNodes(shard, func(r *pb.Replica) bool { return !x.live[r.NodeId] || r.State == pb.ReplicaState_REPLICA_STATE_LOST })
+		if len(down) > 0 {
+			do = "start " + someOf(min(missing, len(down)), down)
+		}
+		note(tooFewInSync, do)
+	case stall != nil && stall.Epoch == shard.Epoch:
+		note(stalled, x.stallRemedy(shard, stall))
 	}
 }
 
 // checkShardReplication notes an under-replicated shard. leader is its leader's report, or nil.
-func (x *examiner) checkShardReplication(problems *shardProblems, e examinedShard, leader *pb.ReplicaStatus) {
-	if !metadata.IsUnderReplicated(e.shard, x.live) {
+func (x *examiner) checkShardReplication(shard *pb.Shard, leader *pb.ReplicaStatus, note func(shardProblem, string)) {
+	if !metadata.IsUnderReplicated(shard, x.live) {
 		return
 	}
 	x.h.Shards.UnderReplicated++
-	do := cmp.Or(x.obstacle(e.shard, leader), "nothing: the cluster repairs it automatically; see which broker is catching up")
-	sources := len(e.place.electable)
-	if sources > 0 && (!metadata.IsOffline(e.shard) || sources > int(e.shard.Spare)) { // otherwise there is nothing to copy from
-		problems.underReplicated.add(do, e.title)
-	}
-}
-
-func (x *examiner) reportOfflineShards(problems *shardProblems) {
-	for do, t := range sorted(problems.unfinished) {
-		x.find(Critical, do, "%s %s offline since the cluster's recovery: %s", text.Plural(t.count, "shard"), choose(t.count, "is", "are"), t)
-	}
-	for key, t := range sorted(problems.offline) {
-		do := "start any of these brokers, whose disks have all of its records: " + key
-		if !strings.Contains(key, ",") {
-			do = "start broker " + key + ": only its disk has all of its records"
-		}
-		x.find(Critical, do, "%s %s offline, puts and reads of %s fail: %s", text.Plural(t.count, "shard"), choose(t.count, "is", "are"), choose(t.count, "it", "them"), t)
-	}
-	for do, t := range sorted(problems.alone) {
-		x.find(Critical, do, "%s %s offline, because with --acknowledge two, one copy alone may lack acknowledged records: %s",
-			text.Plural(t.count, "shard"), choose(t.count, "is", "are"), t)
-	}
-	for key, t := range sorted(problems.lost) {
-		x.find(Critical, "bring back the disks of "+key+", or see what can be saved with: shardstream cluster recover",
-			"%s %s offline, and no copy is intact: %s", text.Plural(t.count, "shard"), choose(t.count, "is", "are"), t)
-	}
-}
-
-func (x *examiner) reportBlockedPuts(problems *shardProblems) {
-	for key, t := range sorted(problems.waiting) {
-		do := "start " + key
-		if key == "" {
-			do = "add a broker, or wait until a replica has caught up"
-		}
-		x.find(Critical, do, "puts to %s wait, because too few of the in-sync replicas are up: %s", text.Plural(t.count, "shard"), t)
-	}
-	for do, t := range sorted(problems.stalled) {
-		x.find(Critical, do, "puts to %s wait, and reads may too, although the leader runs: %s", text.Plural(t.count, "shard"), t)
-	}
-	for do, t := range sorted(problems.stranded) {
-		x.find(Critical, do,
-			"%s %s no puts, because only one broker has the records, and others can't copy a shard with records missing: %s",
-			text.Plural(t.count, "shard"), choose(t.count, "accepts", "accept"), t)
-	}
-}
-
-func (x *examiner) reportUnresponsiveLeaders(problems *shardProblems) {
-	for key, t := range sorted(problems.leaderSilent) {
-		do := "wait a few seconds: another broker takes over"
-		if x.noQuorum {
-			do = "start voters until the metadata has a quorum, or start broker " + key
-		} else if problems.irreplaceable[key] {
-			do = "start broker " + key
-		}
-		x.find(Critical, do, "the leader of %s, broker %s, does not respond: %s", text.Plural(t.count, "shard"), key, t)
-	}
-}
-
-func (x *examiner) reportUnderReplication(problems *shardProblems) {
-	for do, t := range sorted(problems.underReplicated) {
-		x.find(Warning, do, "%s %s fewer in-sync replicas than wanted: %s", text.Plural(t.count, "shard"), choose(t.count, "has", "have"), t)
+	sources := len(inSyncNodes(shard, isCreated))
+	if sources > 0 && (!metadata.IsOffline(shard) || sources > int(shard.Spare)) { // otherwise there is nothing to copy from
+		note(underReplicated, cmp.Or(x.obstacle(shard, leader), "nothing: the cluster repairs it automatically; see which broker is catching up"))
 	}
 }
 
@@ -258,45 +238,23 @@ func (x *examiner) downHolders(shard *pb.Shard) (nodes []string) {
 	return nodes
 }
 
-func (x *examiner) liveNodes() (n int) {
-	for _, live := range x.live {
-		if live {
-			n++
-		}
-	}
-	return n
-}
-
-// shardPlace has the nodes of a shard's in-sync set, sorted by name.
-type shardPlace struct {
-	inSync    []string
-	electable []string // nodes with a sound copy
-	silent    []string // nodes that are not live or have lost their disk
-}
-
-func (x *examiner) placeOf(shard *pb.Shard) (p shardPlace) {
+// inSyncNodes returns the sorted nodes of those in-sync replicas that match.
+func inSyncNodes(shard *pb.Shard, matches func(*pb.Replica) bool) (nodes []string) {
 	for _, r := range shard.Replicas {
-		if !slices.Contains(shard.InSync, r.Id) {
-			continue
-		}
-		p.inSync = append(p.inSync, r.NodeId)
-		if r.State == pb.ReplicaState_REPLICA_STATE_CREATED {
-			p.electable = append(p.electable, r.NodeId)
-		}
-		if !x.live[r.NodeId] || r.State == pb.ReplicaState_REPLICA_STATE_LOST {
-			p.silent = append(p.silent, r.NodeId)
+		if slices.Contains(shard.InSync, r.Id) && matches(r) {
+			nodes = append(nodes, r.NodeId)
 		}
 	}
-	slices.Sort(p.inSync)
-	slices.Sort(p.electable)
-	slices.Sort(p.silent)
-	return p
+	slices.Sort(nodes)
+	return nodes
 }
+
+func isCreated(r *pb.Replica) bool { return r.State == pb.ReplicaState_REPLICA_STATE_CREATED }
 
 // barred reports replicas that left the in-sync set because they stalled, and until
 // when their leaders keep them out.
 func (x *examiner) barred() {
-	barred, until := groups{}, make(map[string]time.Duration)
+	barred, until := groups[string]{}, make(map[string]time.Duration)
 	leaders := x.v.Leaders()
 	for shard := range x.v.shards {
 		for _, f := range leaders[shard.Leader].GetFollowers() {
@@ -332,11 +290,8 @@ func (x *examiner) progress() {
 				if !f.CatchingUp {
 					continue
 				}
-				c := behind[f.NodeId]
-				if c == nil {
-					c = &CatchUp{Node: f.NodeId}
-					behind[f.NodeId] = c
-				}
+				c := cmp.Or(behind[f.NodeId], &CatchUp{Node: f.NodeId})
+				behind[f.NodeId] = c
 				c.Replicas++
 				c.Remaining += f.RemainingBytes
 				c.Total += f.TotalBytes

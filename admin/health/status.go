@@ -40,7 +40,7 @@ func (s *Status) HasQuorum() bool {
 }
 
 type RaftStatus struct {
-	Leader    string   `json:"leader"`
+	Leader    string   `json:"leader"` // as nodes with the newest term report it; empty: none
 	Term      uint64   `json:"term"`
 	Voters    []string `json:"voters"`
 	Nonvoters []string `json:"nonvoters"`
@@ -77,7 +77,7 @@ func StatusOf(v *View, h *Report) Status {
 	raft := v.Raft()
 	r := Status{
 		Healthy: h.Healthy(), Cluster: v.Meta.Cluster.GetId(), AskedAt: v.AskedAt, Index: v.Meta.Index,
-		Raft: RaftStatus{Leader: raft.Leader, Term: raft.Term, Voters: []string{}, Nonvoters: []string{}}, Nodes: []NodeStatus{},
+		Raft: raft.RaftStatus, Nodes: []NodeStatus{},
 		Streams: len(v.Meta.StreamNames()), Shards: h.Shards, CatchUp: append([]CatchUp{}, h.CatchUp...), Findings: append([]Finding{}, h.Findings...),
 	}
 	r.Archive, r.EarlierChunks = v.archiveLocation(), v.earlierChunks()
@@ -86,15 +86,6 @@ func StatusOf(v *View, h *Report) Status {
 	if u := UpgradeOf(v); u.State == UpgradeRolling || u.State == UpgradeHeld {
 		r.Upgrade = &u
 	}
-	for _, s := range raft.Servers {
-		if s.Voter {
-			r.Raft.Voters = append(r.Raft.Voters, s.NodeId)
-		} else {
-			r.Raft.Nonvoters = append(r.Raft.Nonvoters, s.NodeId)
-		}
-	}
-	slices.Sort(r.Raft.Voters)
-	slices.Sort(r.Raft.Nonvoters)
 	leads, replicas, inSync := v.Loads()
 	for _, b := range v.Brokers() {
 		n := v.Nodes[b.NodeId]

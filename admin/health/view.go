@@ -167,6 +167,17 @@ func (v *View) Brokers() []*pb.Broker {
 	return slices.DeleteFunc(slices.Clone(v.Meta.Brokers), func(b *pb.Broker) bool { return b.State == pb.BrokerState_BROKER_STATE_GONE })
 }
 
+// Live returns the set of the brokers that have responded and are not fenced.
+func (v *View) Live() map[string]bool {
+	live := make(map[string]bool)
+	for _, b := range v.Meta.Brokers {
+		if v.Nodes[b.NodeId].Responds() && b.State != pb.BrokerState_BROKER_STATE_FENCED {
+			live[b.NodeId] = true
+		}
+	}
+	return live
+}
+
 // Address returns the address at which this process reaches a broker.
 func (v *View) Address(b *pb.Broker) string {
 	if len(v.Meta.Brokers) == 1 {
@@ -233,8 +244,7 @@ func (v *View) askNode(ctx context.Context, b *pb.Broker, req *pb.NodeStatusRequ
 
 // Raft is the metadata's raft group as the nodes that answered report it.
 type Raft struct {
-	Leader  string // as nodes with the newest term report it; empty: none
-	Term    uint64
+	RaftStatus
 	Servers []*pb.RaftServer // of the newest configuration
 	Wait    string           // which change of the voters waits, and for what
 }
@@ -255,24 +265,40 @@ func (v *View) Raft() (r Raft) {
 			newest, r.Servers = st.LastIndex, st.Servers
 		}
 	}
+	r.Voters, r.Nonvoters = []string{}, []string{}
+	for _, s := range r.Servers {
+		if s.Voter {
+			r.Voters = append(r.Voters, s.NodeId)
+		} else {
+			r.Nonvoters = append(r.Nonvoters, s.NodeId)
+		}
+	}
+	slices.Sort(r.Voters)
+	slices.Sort(r.Nonvoters)
 	return r
 }
 
 // Role returns "leader", "voter", "nonvoter", or "" for a node outside the group.
 func (r Raft) Role(node string) string {
-	if node == r.Leader {
+	switch {
+	case node == r.Leader:
 		return "leader"
-	}
-	for _, s := range r.Servers {
-		switch {
-		case s.NodeId != node:
-		case s.Voter:
-			return "voter"
-		default:
-			return "nonvoter"
-		}
+	case slices.Contains(r.Voters, node):
+		return "voter"
+	case slices.Contains(r.Nonvoters, node):
+		return "nonvoter"
 	}
 	return ""
+}
+
+// LagTotals returns the Raft leader's measurement of the consumers, or nil.
+func (v *View) LagTotals() *pb.LagTotals {
+	for _, n := range sorted(v.Nodes) {
+		if totals := n.Status.GetLag(); totals != nil {
+			return totals
+		}
+	}
+	return nil
 }
 
 // Members returns the longest list of gossip members that any node reported.

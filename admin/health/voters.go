@@ -17,31 +17,25 @@ func (x *examiner) raft() {
 	for _, s := range raft.Servers {
 		servers[s.NodeId]++
 	}
-	var voters, silent, lost []string
-	for _, s := range raft.Servers {
-		if !s.Voter {
-			continue
-		}
-		voters = append(voters, s.NodeId)
+	voters := raft.Voters
+	var silent, lost []string
+	for _, node := range voters {
 		switch {
-		case servers[s.NodeId] > 1:
-			// A node that lost its disk rejoins raft as a new server (I18). s is the old server, which
-			// never votes again.
-			servers[s.NodeId]--
-			silent, lost = append(silent, s.NodeId), append(lost, s.NodeId)
-		case !x.answers[s.NodeId]:
-			silent = append(silent, s.NodeId)
+		case servers[node] > 1:
+			// A node that lost its disk rejoins raft as a new server (I18). Its old server never votes again.
+			servers[node]--
+			silent, lost = append(silent, node), append(lost, node)
+		case !x.answers[node]:
+			silent = append(silent, node)
 		}
 	}
 	if raft.Wait != "" {
 		x.find(Note, "", "a change of the metadata's voters waits: %s", raft.Wait)
 	}
 	if len(lost) > 0 {
-		slices.Sort(lost)
 		x.find(Warning, "nothing: another voter takes its place within about a minute",
 			"the disk of %s is gone, and with it a voter of the metadata", strings.Join(lost, ", "))
 	}
-	slices.Sort(silent)
 	startable := slices.DeleteFunc(slices.Clone(silent), func(n string) bool { return slices.Contains(lost, n) })
 	need := len(voters)/2 + 1
 	answering := len(voters) - len(silent)
@@ -73,17 +67,10 @@ func (x *examiner) raft() {
 
 // hasLeaderAndQuorum reports whether the Raft leader and a quorum of the voters respond. Otherwise the metadata may be stale.
 func (v *View) hasLeaderAndQuorum() bool {
-	responds := func(node string) bool { return v.Nodes[node] != nil && v.Nodes[node].Responds() }
-	raft, voters, responding := v.Raft(), 0, 0
-	for _, s := range raft.Servers {
-		if s.Voter {
-			voters++
-			if responds(s.NodeId) {
-				responding++
-			}
-		}
-	}
-	return responds(raft.Leader) && 2*responding > voters
+	isDown := func(node string) bool { return v.Nodes[node] == nil || !v.Nodes[node].Responds() }
+	raft := v.Raft()
+	responding := slices.DeleteFunc(slices.Clone(raft.Voters), isDown)
+	return !isDown(raft.Leader) && 2*len(responding) > len(raft.Voters)
 }
 
 // wantedVoters returns how many voters the cluster should have.

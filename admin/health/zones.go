@@ -1,9 +1,6 @@
 package health
 
-import (
-	"shardstream/internal/text"
-	pb "shardstream/proto/shardstream/v1"
-)
+import pb "shardstream/proto/shardstream/v1"
 
 // zones reports what the loss of one zone would break, although the running brokers have enough zones.
 // The findings are notes, because they must not block a rolling update.
@@ -14,7 +11,7 @@ func (x *examiner) zones() {
 			running[b.Zone] = true
 		}
 	}
-	crowded := groups{}
+	crowded := groups[string]{}
 	for s := range x.v.shards {
 		used := make(map[string]bool)
 		for _, r := range s.Replicas {
@@ -29,21 +26,17 @@ func (x *examiner) zones() {
 		if x.v.Meta.Cluster.GetRebalancingSinceMs() != 0 {
 			advice = "wait for the rebalance that is in progress"
 		}
-		x.find(Note, advice, "%s %s several replicas in one zone, and none in another: %s",
-			text.Plural(t.count, "shard"), choose(t.count, "has", "have"), t)
+		x.find(Note, advice, "%s several replicas in one zone, and none in another: %s", t.subject("has", "have"), t)
 	}
 
-	voters, all := make(map[string]int), 0
-	for _, s := range x.v.Raft().Servers {
-		if s.Voter {
-			voters[x.brokers[s.NodeId].GetZone()]++
-			all++
-		}
+	voters, byZone := x.v.Raft().Voters, make(map[string]int)
+	for _, node := range voters {
+		byZone[x.brokers[node].GetZone()]++
 	}
-	for zone, n := range sorted(voters) {
-		if len(running) >= 3 && n > 1 && 2*n >= all {
+	for zone, n := range sorted(byZone) {
+		if len(running) >= 3 && n > 1 && 2*n >= len(voters) {
 			x.find(Note, "wait a minute for the votes to move; if they stay, add a broker in another zone",
-				"zone %q has %d of %d voters, so the metadata has no quorum without it", zone, n, all)
+				"zone %q has %d of %d voters, so the metadata has no quorum without it", zone, n, len(voters))
 		}
 	}
 }

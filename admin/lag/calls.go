@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"shardstream/internal/leasestore"
 	"shardstream/internal/parallel"
@@ -73,11 +74,7 @@ var (
 )
 
 func (c Cluster) lease(ctx context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
-	ledger := c.Meta.StreamByName(metadata.LeaseLedger)
-	if ledger == nil {
-		return nil, errNoTable
-	}
-	r, err := call(ctx, c, metadata.LeaderNode(ledger.Shard(0)), pb.DataClient.Lease, request)
+	r, err := c.OwnStore()(ctx, request)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("lease store: %w", err)
@@ -87,8 +84,8 @@ func (c Cluster) lease(ctx context.Context, request *pb.LeaseRequest) (*pb.Lease
 		return nil, errCopied
 	case slices.ContainsFunc(r.Failure.GetReasons(), func(f *pb.LeaseFailure) bool { return strings.HasPrefix(f.GetCode(), "ConditionalCheckFailed") }):
 		return nil, errChanged
-	case r.Failure != nil || r.Error != pb.ErrorKind_ERROR_KIND_NONE:
-		return nil, fmt.Errorf("lease store: %s", cmp.Or(r.Detail, r.Failure.GetMessage()))
+	case r.Failure != nil:
+		return nil, fmt.Errorf("lease store: %s", r.Failure.Message)
 	}
 	return r, nil
 }
@@ -158,7 +155,11 @@ func (c Cluster) readTable(ctx context.Context, t *pb.Table, f Filter) (apps []*
 		if err != nil {
 			return nil, err
 		}
-		for i, item := range page.Items {
+		for i, encoded := range page.Items {
+			item := new(pb.Item)
+			if err := proto.Unmarshal(encoded, item); err != nil {
+				return nil, err
+			}
 			from, leases := layout.parse(t.Name, item)
 			if !f.matches(from.name, cmp.Or(from.streamName, f.Stream)) {
 				continue
@@ -268,6 +269,20 @@ func (c Cluster) ask(ctx context.Context, all probes, consumer string) {
 		})
 	}
 	asking.Wait()
+}
+
+// Ask sends the leader of each shard the query that fill has completed, and returns the responses.
+func (c Cluster) Ask(ctx context.Context, shards []*pb.Shard, fill func(*pb.Shard, *pb.ProgressQuery)) map[*pb.Shard]*pb.ShardProgress {
+	all := make(probes)
+	for _, shard := range shards {
+		fill(shard, &all.of(shard).query)
+	}
+	c.ask(ctx, all, "")
+	responses := make(map[*pb.Shard]*pb.ShardProgress, len(all))
+	for shard, p := range all {
+		responses[shard] = p.answer
+	}
+	return responses
 }
 
 type queue struct {

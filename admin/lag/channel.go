@@ -73,7 +73,11 @@ func (c Cluster) MeasureChannel(ctx context.Context, s *metadata.Stream, ch *pb.
 	p := r.progress(c.Meta, nowMs)
 	p.ExpiresInSeconds = SecondsToExpiry(c.Meta, s, &p.Lag, nowMs)
 	if p.Failures > 0 || len(p.Troubles) > 0 {
-		c.nameUndeliveredRecords(ctx, s, p)
+		rows := p.AsConsumer(ch.Name, s.Name).Shards
+		c.nameOldestRecords(ctx, s, rows)
+		for i, row := range rows {
+			p.Shards[i].OldestSequence = row.OldestSequence
+		}
 	}
 	return p
 }

@@ -6,8 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"shardstream/internal/leasestore"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -36,13 +34,9 @@ func (p PreparedLeases) Positions() []stream.SequenceNumber {
 
 // Trimmed returns the number of records after the table's checkpoints that trims have deleted from a mirror.
 func (p PreparedLeases) Trimmed(v *metadata.Stream) (records uint64) {
-	passed := make(map[uint32]bool) // some libraries leave a parent's last checkpoint behind
-	for _, sh := range slices.Backward(v.Shards) {
-		checkpoint, started := p.checkpoints[sh.Number]
-		for _, parent := range sh.Parents {
-			passed[parent] = passed[parent] || passed[sh.Number] || started
-		}
-		if started && !passed[sh.Number] {
+	passed := ancestorsOf(v, func(shard uint32) bool { return p.checkpoints[shard] != stream.SequenceNumber{} })
+	for _, sh := range v.Shards {
+		if checkpoint, started := p.checkpoints[sh.Number]; started && !passed[sh.Number] { // some libraries leave a parent's last checkpoint behind
 			records += metadata.TrimmedAfter(sh, checkpoint)
 		}
 	}
@@ -58,8 +52,7 @@ func PrepareLeases(t *pb.Table, items []*pb.Item, sourceName string, created fun
 	checkpoints := make(map[uint32]stream.SequenceNumber)
 	var unread []uint32
 	for _, item := range items {
-		encoded, _ := proto.Marshal(item) // parsed items always encode
-		from, leases := l.parse(t.Name, encoded)
+		from, leases := l.parse(t.Name, item)
 		l.disown(item)
 		if from.streamName != "" && from.streamName != sourceName {
 			others[from.streamName] = true
@@ -98,7 +91,7 @@ func describesWorker(item *pb.Item) bool {
 		return true
 	}
 	// The leader of KCL 3 assigns leases to each worker that has reported its load recently. Before 3.5, those reports had a table of their own.
-	return string(leasestore.Get(item, "entityType").GetScalar()) == "WORKER_METRIC_STATS" || has("wid", "lut")
+	return scalar(item, "entityType") == "WORKER_METRIC_STATS" || has("wid", "lut")
 }
 
 // disown makes the leases in an item free.

@@ -2,12 +2,8 @@ package lag
 
 import (
 	"cmp"
-	"iter"
 	"strings"
 	"time"
-
-	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 
 	"shardstream/internal/leasestore"
 	"shardstream/metadata"
@@ -89,30 +85,12 @@ type application struct {
 	candidates []string
 }
 
-// parse returns the leases in an encoded item. Other items, such as the lock of KCL 3, have none.
-func (l *layout) parse(table string, item []byte) (source, []shardLease) {
+// parse returns the leases in an item. Other items, such as the lock of KCL 3, have none.
+func (l *layout) parse(table string, item *pb.Item) (source, []shardLease) {
 	if l == otherLayout {
 		return parseOther(table, item)
 	}
-	var one shardLease
-	var hashKey, rangeKey string
-	for name, value := range scalars(item) {
-		switch string(name) {
-		case "":
-		case l.hashKey:
-			hashKey = string(value)
-		case l.rangeKey:
-			rangeKey = string(value)
-		case l.owner:
-			one.owner = string(value)
-		case l.checkpoint:
-			one.checkpoint = string(value)
-		case l.counter:
-			one.counter = string(value)
-		case l.expiry:
-			one.expiry = string(value)
-		}
-	}
+	one, hashKey, rangeKey := l.leaseOf(item), scalar(item, l.hashKey), scalar(item, l.rangeKey)
 	from, shard := source{name: table}, cmp.Or(rangeKey, hashKey)
 	switch l.kind {
 	case KCL:
@@ -132,15 +110,24 @@ func (l *layout) parse(table string, item []byte) (source, []shardLease) {
 	return from, appendLease(nil, shard, one)
 }
 
-// parseNested returns the leases of lifion, which keeps all shards in one item.
-func (l *layout) parseNested(encoded []byte) (leases []shardLease) {
-	var item pb.Item
-	if proto.Unmarshal(encoded, &item) != nil {
-		return nil
+func (l *layout) leaseOf(item *pb.Item) shardLease {
+	return shardLease{
+		owner: scalar(item, l.owner), checkpoint: scalar(item, l.checkpoint), counter: scalar(item, l.counter), expiry: scalar(item, l.expiry),
 	}
-	for _, shard := range leasestore.Get(&item, "shards").GetMap().GetAttributes() {
-		text := func(name string) string { return string(leasestore.Get(shard.Value.GetMap(), name).GetScalar()) }
-		one := shardLease{owner: text(l.owner), checkpoint: text(l.checkpoint), expiry: text(l.expiry)}
+}
+
+// scalar returns the value of an attribute, or "". A layout has an empty name for an attribute that its library lacks.
+func scalar(item *pb.Item, name string) string {
+	if name == "" {
+		return ""
+	}
+	return string(leasestore.Get(item, name).GetScalar())
+}
+
+// parseNested returns the leases of lifion, which keeps all shards in one item.
+func (l *layout) parseNested(item *pb.Item) (leases []shardLease) {
+	for _, shard := range leasestore.Get(item, "shards").GetMap().GetAttributes() {
+		one := l.leaseOf(shard.Value.GetMap())
 		if leasestore.Get(shard.Value.GetMap(), "depleted").GetTruth() {
 			one.checkpoint = shardEnd
 		}
@@ -159,33 +146,4 @@ func appendLease(leases []shardLease, shard string, l shardLease) []shardLease {
 		l.sequence = n.SequenceNumber
 	}
 	return append(leases, l)
-}
-
-// scalars yields the name and the scalar of each attribute of an encoded Item. Decoding the item
-// would allocate four objects for each attribute.
-func scalars(item []byte) iter.Seq2[[]byte, []byte] {
-	return func(yield func(name, scalar []byte) bool) {
-		for attribute, rest := field(item, 1); attribute != nil; attribute, rest = field(rest, 1) {
-			name, _ := field(attribute, 1)
-			value, _ := field(attribute, 2)
-			if scalar, _ := field(value, 2); !yield(name, scalar) {
-				return
-			}
-		}
-	}
-}
-
-// field returns the content of a message's first field with this number, and the bytes after it.
-func field(message []byte, want protowire.Number) (content, rest []byte) {
-	for {
-		number, kind, n := protowire.ConsumeField(message)
-		if n < 0 {
-			return nil, nil
-		}
-		if number == want && kind == protowire.BytesType {
-			content, _ = protowire.ConsumeBytes(message[protowire.SizeTag(number):])
-			return content, message[n:]
-		}
-		message = message[n:]
-	}
 }

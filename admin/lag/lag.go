@@ -192,7 +192,7 @@ func (c Cluster) Measure(ctx context.Context, f Filter) ([]*Consumer, error) {
 		n.sum()
 		n.reportStop(c.Meta)
 		if f.Name != "" && n.Kind != Queue { // a queue's backlog has the sequence numbers
-			c.nameOldestRecords(ctx, n)
+			c.nameOldestRecords(ctx, c.Meta.StreamByName(n.Stream), n.Shards)
 		}
 	}
 	// A KCL can keep the leases of a deleted stream beside those of a new stream with the same name.

@@ -368,7 +368,7 @@ func TestOnlyTheLeaderExportsFreshValues(t *testing.T) {
 		expect(8)
 		list, _ := w.Measure(t.Context(), Filter{})
 		list[0].Shards = nil
-		if got := FromTotals(e.Totals())[0]; !reflect.DeepEqual(got, list[0]) {
+		if got := FromTotals(e.Totals().Consumers)[0]; !reflect.DeepEqual(got, list[0]) {
 			t.Errorf("got the totals %+v, want %+v", got, list[0])
 		}
 		leads = false
@@ -446,7 +446,7 @@ func BenchmarkMeasure(b *testing.B) {
 
 func TestTotalsKeepDeadLetters(t *testing.T) {
 	want := &Consumer{Name: "q", Kind: Queue, Lag: &Lag{}, DeadLetters: 3}
-	if got := FromTotals(&pb.LagTotals{Consumers: []*pb.ConsumerLag{want.message()}})[0]; !reflect.DeepEqual(got, want) {
+	if got := FromTotals([]*pb.ConsumerLag{want.message()})[0]; !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v", got)
 	}
 }

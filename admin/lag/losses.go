@@ -40,16 +40,8 @@ func (n *Consumer) reportLoss(m *metadata.View) {
 // consumer has a position before it, in its shard or in an ancestor. The loss is possible if a lease was waiting for
 // the shard's oldest record before the last removal: an earlier removal may have come before that lease.
 func (n *Consumer) countLost(s *metadata.Stream) (certain, possible uint64) {
-	rows := make(map[uint32]Shard, len(n.Shards))
-	for _, row := range slices.Concat(n.expired, n.Shards) {
-		rows[row.Number] = row
-	}
-	passed := make(map[uint32]bool) // the consumer has a position in a descendant
-	for _, shard := range slices.Backward(s.Shards) {
-		for _, p := range shard.Parents {
-			passed[p] = passed[p] || passed[shard.Number] || rows[shard.Number].State == Started
-		}
-	}
+	rows := byNumber(slices.Concat(n.expired, n.Shards))
+	passed := ancestorsOf(s, func(shard uint32) bool { return rows[shard].State == Started })
 	for _, shard := range s.Shards { // parents come before their children
 		row := rows[shard.Number]
 		if row.State == Unread || row.State == "" {

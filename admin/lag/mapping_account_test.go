@@ -143,7 +143,7 @@ func TestEachRecordOfAMappingIsAccountedFor(t *testing.T) {
 					series = len(f.Metric)
 				}
 			}
-			if sent := FromTotals(e.Totals())[0].Troubles; records != 40 || series != len(reasons) || !reflect.DeepEqual(sent, n.Troubles) {
+			if sent := FromTotals(e.Totals().Consumers)[0].Troubles; records != 40 || series != len(reasons) || !reflect.DeepEqual(sent, n.Troubles) {
 				t.Errorf("the metrics have %v of 40 records and %d troubles; the totals have %v", records, series, sent)
 			}
 		})

@@ -120,7 +120,7 @@ func TestProgressOfMapping(t *testing.T) {
 	if got, want := exported["shardstream_consumer_retention_used_ratio"]*24*3600, exported["shardstream_consumer_lag_seconds"]; !(want > 0 && got > want-0.01 && got < want+0.01) {
 		t.Errorf("the oldest record has used %v s of a day's retention, want %v", got, want)
 	}
-	totals := FromTotals(e.Totals())
+	totals := FromTotals(e.Totals().Consumers)
 	if NameFunctions(w.Meta, totals); *totals[0].Mapping != (MappingState{Function: "charge", Enabled: true}) {
 		t.Errorf("the totals have %+v", totals[0].Mapping)
 	}

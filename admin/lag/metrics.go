@@ -64,7 +64,8 @@ type Exporter struct {
 	// Leads reports whether this process is the one in the cluster that exports the lag.
 	Leads   func() bool
 	Cluster func() Cluster
-	Mirrors MirrorMeter // may be nil
+	// Mirrors measures the mirrors, which share a metric and the totals with consumers. It may be nil.
+	Mirrors func(context.Context, Cluster) []MirrorMeasurement
 
 	last atomic.Pointer[measurement]
 }
@@ -202,17 +203,8 @@ func (e *Exporter) fresh() *measurement {
 	return nil
 }
 
-func (e *Exporter) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{
-		descSeconds, descRecords, descUsed, descUnknown, descPartial, descShardSeconds, descShardRecords, descUnattended, descFailing, descDiscarded, descExpired,
-		descTrouble, descHandled, descFiltered, descNotJSON, descSkipped, descStalled, descCause, descLimitUsed,
-	} {
-		out <- d
-	}
-	if e.Mirrors != nil {
-		e.Mirrors.Describe(out)
-	}
-}
+// Describe describes nothing, which makes the exporter an unchecked collector.
+func (e *Exporter) Describe(chan<- *prometheus.Desc) {}
 
 func (e *Exporter) Collect(out chan<- prometheus.Metric) {
 	if m := e.fresh(); m != nil {

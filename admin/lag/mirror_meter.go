@@ -9,13 +9,7 @@ import (
 // MirrorKind is the kind in a mirror's findings and in the metric of its troubles. Measure returns no mirrors.
 const MirrorKind Kind = "mirror"
 
-// A MirrorMeter measures mirrors. An Exporter publishes its results, because mirrors and consumers share a metric and the totals.
-type MirrorMeter interface {
-	Describe(chan<- *prometheus.Desc)
-	Measure(context.Context, Cluster) []MirrorMeasurement
-}
-
-// MirrorMeasurement is a MirrorMeter's result for one mirror.
+// MirrorMeasurement is the result of Exporter.Mirrors for one mirror.
 type MirrorMeasurement struct {
 	Stream   string
 	Troubles []Trouble
@@ -26,7 +20,7 @@ func (e *Exporter) measureMirrors(ctx context.Context, c Cluster) []MirrorMeasur
 	if e.Mirrors == nil {
 		return nil
 	}
-	return e.Mirrors.Measure(ctx, c)
+	return e.Mirrors(ctx, c)
 }
 
 func (m *measurement) addMirror(mirror MirrorMeasurement, id string) {

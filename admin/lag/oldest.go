@@ -28,46 +28,19 @@ func furthestBehind(shards []Shard, limit int) []*Shard {
 	return behind[:min(len(behind), limit)]
 }
 
-func (c Cluster) nameOldestRecords(ctx context.Context, n *Consumer) {
-	behind := FurthestBehind(n.Shards)
-	offsets := make(map[uint32]uint64)
+// nameOldestRecords sets the OldestSequence of the rows that are furthest behind, if their shard leaders know it.
+func (c Cluster) nameOldestRecords(ctx context.Context, s *metadata.Stream, rows []Shard) {
+	behind, probes := FurthestBehind(rows), make(probes)
 	for _, row := range behind {
-		offsets[row.Number] = row.next
-	}
-	sequences := c.sequencesAt(ctx, c.Meta.StreamByName(n.Stream), offsets)
-	for _, row := range behind {
-		row.OldestSequence = sequences[row.Number]
-	}
-}
-
-func (c Cluster) nameUndeliveredRecords(ctx context.Context, s *metadata.Stream, ch *Channel) {
-	offsets := make(map[uint32]uint64)
-	for _, row := range ch.Shards {
-		if row.Problem == "" && len(offsets) < maxNamed {
-			offsets[row.Number] = row.Next
-		}
-	}
-	sequences := c.sequencesAt(ctx, s, offsets)
-	for i, row := range ch.Shards {
-		ch.Shards[i].OldestSequence = sequences[row.Number]
-	}
-}
-
-// sequencesAt returns, by shard, the sequence number of the first record from an offset on, if the shard leader knows it.
-func (c Cluster) sequencesAt(ctx context.Context, s *metadata.Stream, offsets map[uint32]uint64) map[uint32]string {
-	probes := make(probes)
-	for number, offset := range offsets {
-		q := &probes.of(s.Shard(number)).query
-		q.Offsets, q.Sequences = []uint64{offset}, true
+		q := &probes.of(s.Shard(row.Number)).query
+		q.Offsets, q.Sequences = []uint64{row.next}, true
 	}
 	c.ask(ctx, probes, "")
-	sequences := make(map[uint32]string)
-	for shard, p := range probes {
-		if len(p.answer.Readers) > 0 {
-			sequences[shard.Number] = p.answer.Readers[0].Sequence
+	for _, row := range behind {
+		if readers := probes[s.Shard(row.Number)].answer.Readers; len(readers) > 0 {
+			row.OldestSequence = readers[0].Sequence
 		}
 	}
-	return sequences
 }
 
 // SecondsToExpiry estimates when the oldest record of a lag expires. It returns nil if there is no such record.

@@ -3,6 +3,8 @@ package lag
 import (
 	"strconv"
 
+	"google.golang.org/protobuf/proto"
+
 	"shardstream/internal/lazy"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -21,15 +23,16 @@ var (
 	springKey = lazy.Regexp(`:([\w.-]{1,128}):shardId-\d{12}$`)
 )
 
-// parseOther treats the sequence numbers in an encoded item as checkpoints.
-func parseOther(table string, item []byte) (from source, leases []shardLease) {
+// parseOther treats the sequence numbers in an item as checkpoints.
+func parseOther(table string, item *pb.Item) (from source, leases []shardLease) {
 	from.name = table
-	for _, value := range scalars(item) {
-		if match := springKey().FindSubmatch(value); match != nil {
+	for _, a := range item.Attributes {
+		if match := springKey().FindSubmatch(a.Value.GetScalar()); match != nil {
 			from.streamName = string(match[1])
 		}
 	}
-	for _, digits := range sequenceNumber().FindAll(item, -1) {
+	encoded, _ := proto.Marshal(item) // parsed items always encode
+	for _, digits := range sequenceNumber().FindAll(encoded, -1) {
 		// The encoding puts a string's length before it, and 56 is the code of the digit 8.
 		checkpoint := string(digits[len(digits)-56:])
 		if n, err := stream.ParseSequence(checkpoint); err == nil {

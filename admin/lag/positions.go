@@ -109,16 +109,8 @@ func (a *application) rows() []Shard {
 // shards' relatives, because libraries create a child's lease late and delete a parent's lease.
 // durable means that positions are never lost, so a child without a position is unread.
 func complete(s *metadata.Stream, known []Shard, durable bool) []Shard {
-	rows := make(map[uint32]Shard, len(s.Shards))
-	for _, row := range known {
-		rows[row.Number] = row
-	}
-	passed := make(map[uint32]bool)                   // a descendant has a row
-	for _, shard := range slices.Backward(s.Shards) { // a child has a higher number than its parents
-		for _, p := range shard.Parents {
-			passed[p] = passed[p] || passed[shard.Number] || rows[shard.Number].State != ""
-		}
-	}
+	rows := byNumber(known)
+	passed := ancestorsOf(s, func(shard uint32) bool { return rows[shard].State != "" })
 	all := make([]Shard, 0, len(s.Shards))
 	for _, shard := range s.Shards {
 		var waits, follows bool
@@ -142,6 +134,25 @@ func complete(s *metadata.Stream, known []Shard, durable bool) []Shard {
 		}
 	}
 	return all
+}
+
+func byNumber(rows []Shard) map[uint32]Shard {
+	m := make(map[uint32]Shard, len(rows))
+	for _, row := range rows {
+		m[row.Number] = row
+	}
+	return m
+}
+
+// ancestorsOf returns the set of the shards that have a matching descendant.
+func ancestorsOf(s *metadata.Stream, matches func(shard uint32) bool) map[uint32]bool {
+	ancestors := make(map[uint32]bool)
+	for _, shard := range slices.Backward(s.Shards) { // a child has a higher number than its parents
+		for _, p := range shard.Parents {
+			ancestors[p] = ancestors[p] || ancestors[shard.Number] || matches(shard.Number)
+		}
+	}
+	return ancestors
 }
 
 func listed(s *metadata.Stream) []*pb.Shard {

@@ -2,11 +2,11 @@ package lag
 
 import (
 	"context"
-	"math"
 	"time"
 
 	"shardstream/internal/ownstore/mirrorstate"
 	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
 )
 
 // Deletion is a change that deletes a stream's oldest records. Exactly one field is set.
@@ -103,22 +103,18 @@ func (c Cluster) findDeepestTrim(ctx context.Context, s *metadata.Stream, limit,
 
 // measureCuts sets the sizes of a preview, and returns the cuts of the shards that may lose records before a time.
 func (c Cluster) measureCuts(ctx context.Context, s *metadata.Stream, cutoffMs int64, byCopyTime bool, p *Preview) map[uint32]cut {
-	measureFrom := func(ms int64) probes {
-		probes := make(probes)
-		for _, shard := range listed(s) {
-			q := &probes.of(shard).query
-			q.Offsets, q.SpanBytes, q.Stored = []uint64{metadata.ArchivedEnd(shard)}, math.MaxInt64, true
+	measureFrom := func(ms int64) map[*pb.Shard]*pb.ShardProgress {
+		return c.Ask(ctx, listed(s), func(shard *pb.Shard, q *pb.ProgressQuery) {
+			askForSize(shard, q)
 			q.FromMs, q.ByCopyTime = ms, byCopyTime
 			q.Offsets = append(q.Offsets, 0) // so that the leader finds an earlier trim inside an archived chunk
-		}
-		c.ask(ctx, probes, "")
-		return probes
+		})
 	}
 	// In this order, records that expire in between do not count as deleted.
 	kept := measureFrom(cutoffMs)
 	cuts := make(map[uint32]cut)
-	for shard, all := range measureFrom(0) {
-		before, after := all.answer, kept[shard].answer
+	for shard, before := range measureFrom(0) {
+		after := kept[shard]
 		p.Size.add(shard, before)
 		switch {
 		case before.Problem != "" || after.Problem != "":

@@ -199,16 +199,13 @@ func (c Cluster) checkRewind(ctx context.Context, a *application, idle time.Dura
 //   - It waits only for a shard's own parents. So a passing shard must stay unfinished as long as its
 //     parent, although it has no records.
 func (a *application) plan(to rewindTarget, oldest, targets probes) (steps []Step) {
-	leases, rows := make(map[uint32]shardLease), make(map[uint32]Shard)
+	leases, rows := make(map[uint32]shardLease), byNumber(complete(a.stream, a.rows(), true))
 	var forgotten []*pb.Shard // their leases end like those of other expired shards
 	for _, l := range a.leases {
 		leases[l.shard] = l
 		if shard := a.stream.Shard(l.shard); shard.GetForgotten() {
 			forgotten = append(forgotten, shard)
 		}
-	}
-	for _, row := range complete(a.stream, a.rows(), true) {
-		rows[row.Number] = row
 	}
 	waiting := stream.Waiting(listed(a.stream), func(shard *pb.Shard) bool { return !isEnd(shard, targets[shard].answer.Start) })
 	for _, shard := range slices.Concat(forgotten, a.stream.Shards) {

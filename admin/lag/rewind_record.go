@@ -90,10 +90,7 @@ func (c Cluster) planLeaseToRecord(ctx context.Context, apps []*application, to 
 // relatives (see plan). After a closed shard's last record, the worker ends the shard itself.
 func (a *application) planRecord(target *recordTarget) ([]Step, error) {
 	shard := target.shard
-	rows := make(map[uint32]Shard)
-	for _, row := range complete(a.stream, a.rows(), true) {
-		rows[row.Number] = row
-	}
+	rows := byNumber(complete(a.stream, a.rows(), true))
 	err := checkShardOrder(a.stream, shard, func(s *pb.Shard) (begun, finished bool) {
 		row := rows[s.Number]
 		return row.positioned || row.State == Finished, row.State == Finished

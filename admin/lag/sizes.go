@@ -24,21 +24,22 @@ type Size struct {
 // MeasureSizes returns the sizes of streams by id. It makes one call for each leader, and reads
 // nothing from the archive.
 func (c Cluster) MeasureSizes(ctx context.Context, streams ...*metadata.Stream) map[uint64]Size {
-	sizes, probes := make(map[uint64]Size), make(probes)
+	sizes := make(map[uint64]Size)
+	var shards []*pb.Shard
 	for _, s := range streams {
 		sizes[s.Id] = Size{}
-		for _, shard := range listed(s) {
-			q := &probes.of(shard).query
-			q.Offsets, q.SpanBytes, q.Stored = []uint64{metadata.ArchivedEnd(shard)}, math.MaxInt64, true
-		}
+		shards = append(shards, listed(s)...)
 	}
-	c.ask(ctx, probes, "")
-	for shard, p := range probes {
+	for shard, response := range c.Ask(ctx, shards, askForSize) {
 		size := sizes[shard.StreamId]
-		size.add(shard, p.answer)
+		size.add(shard, response)
 		sizes[shard.StreamId] = size
 	}
 	return sizes
+}
+
+func askForSize(shard *pb.Shard, q *pb.ProgressQuery) {
+	q.Offsets, q.SpanBytes, q.Stored = []uint64{metadata.ArchivedEnd(shard)}, math.MaxInt64, true
 }
 
 // add adds a shard. The leader has measured the span after the archive's end. The average size of a
@@ -65,14 +66,9 @@ func (s *Size) add(shard *pb.Shard, p *pb.ShardProgress) {
 // BytesSince returns a lower bound of the stored bytes of a stream's records from an arrival time on, in Unix ms. Unlike
 // MeasureSizes, it assumes no average size of records. problem says why the bound omits a part, or is empty.
 func (c Cluster) BytesSince(ctx context.Context, s *metadata.Stream, ms int64) (bytes int64, problem string) {
-	probes := make(probes)
-	for _, shard := range listed(s) {
-		probes.of(shard).query.BytesSinceMs = ms
-	}
-	c.ask(ctx, probes, "")
-	for _, p := range probes {
-		bytes += int64(p.answer.BytesSince)
-		problem = cmp.Or(problem, p.answer.Problem)
+	for _, response := range c.Ask(ctx, listed(s), func(_ *pb.Shard, q *pb.ProgressQuery) { q.BytesSinceMs = ms }) {
+		bytes += int64(response.BytesSince)
+		problem = cmp.Or(problem, response.Problem)
 	}
 	return bytes, problem
 }

@@ -15,8 +15,8 @@ func (e *Exporter) Totals() *pb.LagTotals {
 		return nil
 	}
 	return &pb.LagTotals{
-		AgeMs: time.Since(m.began).Milliseconds(), Problem: m.problem, Consumers: m.totals, HasTroubles: true, Channels: m.channels,
-		AtRisk: m.atRisk,
+		AgeMs: time.Since(m.began).Milliseconds(), Problem: m.problem, Consumers: m.totals, Channels: m.channels, AtRisk: m.atRisk,
+		HasTroubles: true, // the commands of 1.4.0 read it
 	}
 }
 
@@ -34,10 +34,10 @@ func (n *Consumer) message() *pb.ConsumerLag {
 	return m
 }
 
-// FromTotals returns the consumers of an exporter's measurement. They have no Shards.
-func FromTotals(totals *pb.LagTotals) []*Consumer {
-	list := make([]*Consumer, len(totals.Consumers))
-	for i, m := range totals.Consumers {
+// FromTotals converts a list of an exporter's measurement. The consumers have no Shards.
+func FromTotals(totals []*pb.ConsumerLag) []*Consumer {
+	list := make([]*Consumer, len(totals))
+	for i, m := range totals {
 		list[i] = &Consumer{
 			Name: string(m.Name), Kind: Kind(m.Kind), Stream: m.Stream, Problem: m.Problem,
 			UnknownShards: int(m.UnknownShards), Workers: int(m.Workers), DeadLetters: m.DeadLetters,
@@ -72,10 +72,5 @@ func NameFunctions(m *metadata.View, list []*Consumer) {
 
 // ChannelsFromTotals returns the channels in which a measurement has found troubles. totals may be nil.
 func ChannelsFromTotals(totals *pb.LagTotals) []*Consumer {
-	return slices.DeleteFunc(FromTotals(&pb.LagTotals{Consumers: totals.GetChannels()}), func(n *Consumer) bool { return n.Kind == MirrorKind })
-}
-
-// RisksFromTotals returns the consumers and channels that are close to a loss, each with only that warning. totals may be nil.
-func RisksFromTotals(totals *pb.LagTotals) []*Consumer {
-	return FromTotals(&pb.LagTotals{Consumers: totals.GetAtRisk()})
+	return slices.DeleteFunc(FromTotals(totals.GetChannels()), func(n *Consumer) bool { return n.Kind == MirrorKind })
 }

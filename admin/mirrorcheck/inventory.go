@@ -111,24 +111,13 @@ func (m *Mirror) standbyOf(d metadata.Delivery, inventory *pb.MirrorInventory) M
 
 // fixFor returns the command that gives the mirror what it lacks. Words in capitals stand for values that only the source has.
 func (m *Mirror) fixFor(lack *pb.MirrorLack, sourceReportsSettings bool) string {
-	if sourceReportsSettings && lack.Kind != MissingTable {
-		return m.copySettingsCommand()
-	}
 	name := cmp.Or(lack.Name, "NAME")
-	switch lack.Kind {
-	case metadata.KindMapping:
-		function, consumer, hasConsumer := strings.Cut(name, " through ")
-		if hasConsumer { // the command line can't create such a mapping
-			return "call CreateEventSourceMapping for " + function + " and the mirror's consumer " + consumer + ", with the header Shardstream-Standby: true"
-		}
-		return "shardstream mapping create " + function + " " + m.Stream + " --standby"
-	case metadata.KindQueue:
-		return "shardstream queue create " + name + " " + m.Stream + " --standby"
-	case metadata.KindChannel:
-		return "shardstream channel create " + name + " " + m.Stream + " --standby --bucket BUCKET"
-	case MissingTable:
+	switch {
+	case lack.Kind == MissingTable:
 		return "shardstream mirror update " + m.Stream + " --add-leases " + name
-	case MissingFanOut:
+	case sourceReportsSettings: // as each source does that reports mappings, queues or channels
+		return m.copySettingsCommand()
+	case lack.Kind == MissingFanOut:
 		return "aws kinesis register-stream-consumer --consumer-name " + name + " --stream-arn MIRROR_ARN"
 	}
 	return "aws kinesis put-resource-policy --resource-arn MIRROR_ARN --policy file://POLICY"

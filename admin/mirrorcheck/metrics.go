@@ -21,18 +21,8 @@ var (
 	descLeaseAge     = prometheus.NewDesc("shardstream_mirror_lease_age_seconds", "Age of the mirror's copy of a lease table, until its release.", []string{"stream", "table"}, nil)
 )
 
-// Meter measures all mirrors for a lag.Exporter.
-type Meter struct{}
-
-// Describe implements lag.MirrorMeter.
-func (Meter) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descMirrorLag, descMirrorGaps, descMirrorBroken, descLeaseAge} {
-		out <- d
-	}
-}
-
-// Measure implements lag.MirrorMeter.
-func (Meter) Measure(ctx context.Context, c lag.Cluster) (all []lag.MirrorMeasurement) {
+// Measure measures all mirrors for a lag.Exporter.
+func Measure(ctx context.Context, c lag.Cluster) (all []lag.MirrorMeasurement) {
 	for _, m := range Mirrors(ctx, c) {
 		all = append(all, lag.MirrorMeasurement{Stream: m.Stream, Troubles: m.Troubles, Metrics: m.metrics()})
 	}
@@ -70,7 +60,7 @@ func (m *Mirror) metrics() (metrics []prometheus.Metric) {
 // those of an exporter's measurement that can still hold. totals may be nil.
 func MirrorsFromTotals(meta *metadata.View, totals *pb.LagTotals) (all []*Mirror) {
 	measured := make(map[string][]lag.Trouble)
-	for _, n := range lag.FromTotals(&pb.LagTotals{Consumers: totals.GetChannels()}) {
+	for _, n := range lag.FromTotals(totals.GetChannels()) {
 		if n.Kind == lag.MirrorKind {
 			measured[n.Name] = n.Troubles
 		}

@@ -112,7 +112,7 @@ func TestMetricsOfMirrors(t *testing.T) {
 	w.addMirror("right", &pb.Mirror{Broken: "the source is a new stream"}, &pb.MirrorStatus{ThroughMs: 60_000, Gaps: 2})
 	w.addMirror("left", &pb.Mirror{Tables: []string{"billing"}, Released: []string{"audit"}},
 		&pb.MirrorStatus{ThroughMs: 99_500, Tables: map[string]*pb.MirrorTable{"billing": {ScannedMs: 93_000}}})
-	e := &lag.Exporter{Leads: func() bool { return true }, Cluster: func() lag.Cluster { return w.Cluster }, Mirrors: Meter{}}
+	e := &lag.Exporter{Leads: func() bool { return true }, Cluster: func() lag.Cluster { return w.Cluster }, Mirrors: Measure}
 	registry.MustRegister(e)
 	expect := func(troubles, want string) {
 		t.Helper()
@@ -166,7 +166,7 @@ func TestMetadataOverridesAnOlderMeasurementOfMirrors(t *testing.T) {
 	for _, name := range []string{"left", "orders", "right"} {
 		w.addMirror(name, &pb.Mirror{}, &pb.MirrorStatus{Error: &pb.MirrorError{Text: "no answer"}, LastGaps: []*pb.MirrorGap{{AtMs: 1}}})
 	}
-	e := &lag.Exporter{Leads: func() bool { return true }, Cluster: func() lag.Cluster { return w.Cluster }, Mirrors: Meter{}}
+	e := &lag.Exporter{Leads: func() bool { return true }, Cluster: func() lag.Cluster { return w.Cluster }, Mirrors: Measure}
 	e.Refresh(t.Context())
 	w.Meta.StreamByName("left").Mirror.Broken = "the source was restored"
 	w.Meta.StreamByName("orders").Mirror.Id = "created again"

@@ -2,10 +2,12 @@ package avoided
 
 import (
 	"context"
+	"maps"
 	"slices"
-	"sync"
 	"time"
 
+	"shardstream/internal/memo"
+	"shardstream/internal/parallel"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -26,15 +28,11 @@ type StatusFunc func(ctx context.Context, node string, req *pb.NodeStatusRequest
 type Finder struct {
 	status StatusFunc
 
-	lock    chan struct{} // capacity 1; guards the fields below, and is held during the requests
-	found   Set
-	expires time.Time
+	found memo.Cache[struct{}, Set]
 }
 
 // NewFinder returns a Finder that reaches the brokers through status.
-func NewFinder(status StatusFunc) *Finder {
-	return &Finder{status: status, lock: make(chan struct{}, 1)}
-}
+func NewFinder(status StatusFunc) *Finder { return &Finder{status: status} }
 
 // Find returns the avoided replicas. The caller must not change the result. If a replica's leader or its own broker does
 // not respond, the replica counts as behind. While all replicas on running brokers are in sync, Find sends no request.
@@ -42,37 +40,22 @@ func (f *Finder) Find(ctx context.Context, state *metadata.State) Set {
 	if f == nil {
 		return nil
 	}
-	f.lock <- struct{}{}
-	defer func() { <-f.lock }()
-	if time.Now().Before(f.expires) {
-		return f.found
-	}
-	statuses, lifetime := f.ask(ctx, brokersToAsk(state)), cacheFor
-	for _, status := range statuses {
-		lifetime += time.Duration(len(status.GetReplicas())) * cachePerReplica
-	}
-	f.found, f.expires = NewSet(statuses), time.Now().Add(lifetime)
-	return f.found
+	found, _ := f.found.Get(ctx, struct{}{}, func(ctx context.Context, _ Set) (Set, time.Duration) { // nil if ctx has ended
+		statuses, lifetime := f.ask(ctx, brokersToAsk(state)), cacheFor
+		for _, status := range statuses {
+			lifetime += time.Duration(len(status.GetReplicas())) * cachePerReplica
+		}
+		return NewSet(statuses), lifetime
+	})
+	return found
 }
 
 func (f *Finder) ask(ctx context.Context, nodes map[string]bool) Statuses {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	statuses := Statuses{}
-	var mu sync.Mutex // guards statuses
-	var requests sync.WaitGroup
-	for node := range nodes {
-		requests.Go(func() {
-			status, err := f.status(ctx, node, &pb.NodeStatusRequest{Replicas: true, OnlyTroubled: true})
-			if err != nil {
-				return
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			statuses[node] = status
-		})
-	}
-	requests.Wait()
+	statuses, _ := parallel.ByKey(slices.Collect(maps.Keys(nodes)), func(node string) (*pb.NodeStatusResponse, error) {
+		return f.status(ctx, node, &pb.NodeStatusRequest{Replicas: true, OnlyTroubled: true})
+	})
 	return statuses
 }
 

@@ -149,6 +149,11 @@ func (s *Console) run(r *transport.Request, path string, fields *[]transport.Fie
 		if denied := found.needs.check(c, values["stream"]); denied != nil {
 			return denied
 		}
+		if found.needs.on == theStream || found.needs.on == eachItem { // so that the handler can use Metacache.Load
+			if _, failure := c.Cached(); failure != nil {
+				return failure
+			}
+		}
 		query, _ := url.ParseQuery(r.Query) // on error, query still has the valid parameters
 		answer, failure := found.serve(c, Request{Path: values, Query: query, body: r.Body, fields: fields})
 		if failure != nil {

@@ -47,9 +47,6 @@ func measured[M interface{ Began() time.Time }](c *operation.Call, r Request, ge
 }
 
 func (s *Console) listConsumers(c *operation.Call, r Request) (any, *kinesis.Error) {
-	if _, failure := c.Cached(); failure != nil {
-		return nil, failure
-	}
 	all, err := measured(c, r, s.survey.Consumers)
 	if err != nil {
 		return nil, c.Fail(err, operation.Subject{})

@@ -7,10 +7,7 @@ import (
 )
 
 func listPolicyWarnings(c *operation.Call, _ Request) (any, *kinesis.Error) {
-	m, failure := c.Cached()
-	if failure != nil {
-		return nil, failure
-	}
+	m := c.Metacache.Load()
 	ofPolicies := c.ReviewPolicies().VisibleTo(c.PermissionQuery(c.Op, permission.ResourceRef{}, m))
 	ofCredentials := []string{}
 	if c.Config.Credentials != nil && c.IsUnrestricted() {

@@ -17,7 +17,7 @@ func (s *Console) routes() []route {
 		{pattern: "GET stream-sizes", name: "ListStreamSizes", serve: s.listStreamSizes, needs: toSeeStreams},
 		{pattern: "POST streams/{stream}/deletion-preview", name: "PreviewDeletion", serve: withBody(s.previewDeletion), needs: toSeeShards, readOnly: true},
 		{pattern: "GET keep-deleted", name: "GetKeepDeleted", serve: s.getKeepDeleted, needs: anyKey},
-		{pattern: "PUT streams/{stream}/protection", name: "SetProtection", serve: withBody(setProtection), needs: operator},
+		{pattern: "PUT streams/{stream}/protection", name: "SetProtection", serve: withBody(s.setProtection), needs: operator},
 		{pattern: "PUT streams/{stream}/compression", name: "SetCompression", serve: withBody(setCompression), needs: operator},
 		{pattern: "PUT streams/{stream}/fence", name: "SetFence", serve: withBody(setFence), needs: operator},
 		{pattern: "PUT fence", name: "SetAllFences", serve: withBody(setFence), needs: operator},

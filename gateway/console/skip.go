@@ -42,10 +42,7 @@ func (s *Console) getBatch(c *operation.Call, r Request) (any, *kinesis.Error) {
 	if err != nil {
 		return nil, errBatchRef
 	}
-	m, failure := c.Cached()
-	if failure != nil {
-		return nil, failure
-	}
+	m := c.Metacache.Load()
 	ref := batchRef{r.Query.Get("name"), uint32(shard), r.Query.Get("batch")}
 	found, failure := ref.mapping(c, m)
 	if failure != nil {

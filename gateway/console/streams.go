@@ -70,10 +70,7 @@ type mapShard struct {
 }
 
 func listStreams(c *operation.Call, r Request) (any, *kinesis.Error) {
-	m, failure := c.Cached()
-	if failure != nil {
-		return nil, failure
-	}
+	m := c.Metacache.Load()
 	streams, only := []streamSummary{}, r.Query.Get("stream")
 	for _, name := range m.StreamNames() {
 		if (only == "" || only == name) && c.May(kinesis.DescribeStreamSummary, name) {
@@ -90,10 +87,7 @@ func listStreams(c *operation.Call, r Request) (any, *kinesis.Error) {
 
 func getStreamMap(c *operation.Call, r Request) (any, *kinesis.Error) {
 	name := r.Path["stream"]
-	m, failure := c.Cached()
-	if failure != nil {
-		return nil, failure
-	}
+	m := c.Metacache.Load()
 	v, account := address.Stream{Name: name}.Find(m)
 	if v == nil {
 		return nil, kinesis.StreamNotFound(name, account)
@@ -109,10 +103,7 @@ func getStreamMap(c *operation.Call, r Request) (any, *kinesis.Error) {
 }
 
 func (s *Console) listStreamSizes(c *operation.Call, r Request) (any, *kinesis.Error) {
-	m, failure := c.Cached()
-	if failure != nil {
-		return nil, failure
-	}
+	m := c.Metacache.Load()
 	names := m.StreamNames()
 	if only := r.Query.Get("stream"); only != "" {
 		if failure := c.Require(kinesis.DescribeStreamSummary, only); failure != nil {
@@ -145,7 +136,7 @@ type protectionChange struct {
 // setProtection keeps two rules. No access key removes a protection, because the protection guards a
 // stream against the holders of keys. And if the brokers have certificates, only operators change it.
 // A broker does not enforce that for the gateway in its own process.
-func setProtection(c *operation.Call, name string, in protectionChange) (any, *kinesis.Error) {
+func (s *Console) setProtection(c *operation.Call, name string, in protectionChange) (any, *kinesis.Error) {
 	if in.Protected == nil {
 		return nil, kinesis.InvalidArgument(`Pass "protected": true or false.`)
 	}
@@ -158,8 +149,7 @@ func setProtection(c *operation.Call, name string, in protectionChange) (any, *k
 		verb = "protect"
 	}
 	c.AuditResources("stream", []string{name + "/" + verb})
-	survey := overview.New(overview.Config{Meta: c.Metacache.Load, Node: c.Config.Node})
-	if !*in.Protected && c.Config.Credentials != nil || survey.MayHaveCertificates(c.Context()) {
+	if !*in.Protected && c.Config.Credentials != nil || s.survey.MayHaveCertificates(c.Context()) {
 		return nil, refuse(http.StatusForbidden, "OperatorNeeded", "Only an operator can do this, with: shardstream stream %s %s", verb, name)
 	}
 	protect := &pb.ProtectStream{Name: name, Protected: *in.Protected}
@@ -217,20 +207,10 @@ func mapShards(v *metadata.Stream, withNodes bool) []mapShard {
 			CreatedMs: s.CreatedMs, ClosedMs: s.ClosedMs, Offline: metadata.IsOffline(s),
 		}
 		if withNodes {
-			shard.setNodes(s)
+			shard.Leader, shard.Acknowledge = metadata.LeaderNode(s), overview.Acknowledge(s)
+			shard.InSync, shard.OutOfSync = overview.NodesOf(s)
 		}
 		shards = append(shards, shard)
 	}
 	return shards
-}
-
-func (shard *mapShard) setNodes(s *pb.Shard) {
-	shard.Leader, shard.Acknowledge = metadata.LeaderNode(s), overview.Acknowledge(s)
-	for _, replica := range s.Replicas {
-		if slices.Contains(s.InSync, replica.Id) {
-			shard.InSync = append(shard.InSync, replica.NodeId)
-		} else {
-			shard.OutOfSync = append(shard.OutOfSync, replica.NodeId)
-		}
-	}
 }

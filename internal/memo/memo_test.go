@@ -8,32 +8,31 @@ import (
 	"time"
 )
 
-func TestCallersShareAResultForAPauseThatFollowsItsCost(t *testing.T) {
+func TestCallersShareAResultUntilItExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cache, runs := Cache[string, int]{Factor: 100, MaxKeys: 2}, 0
-		expect := func(key string, want int) {
+		var cache Cache[int, int]
+		expect := func(key, computations int) {
 			t.Helper()
-			got, _, err := cache.Get(t.Context(), key, func(context.Context) (int, error) {
+			got, err := cache.Get(t.Context(), key, func(_ context.Context, previous int) (int, time.Duration) {
 				time.Sleep(50 * time.Millisecond)
-				runs++
-				return runs, nil
+				return previous + 1, 5 * time.Second
 			})
-			if got != want || err != nil {
-				t.Errorf("%s: got %d, %v, want %d", key, got, err, want)
+			if got != computations || err != nil {
+				t.Errorf("key %d: got %d, %v, want %d", key, got, err, computations)
 			}
 		}
 		var callers sync.WaitGroup
 		for range 5 {
-			callers.Go(func() { expect("a", 1) })
+			callers.Go(func() { expect(0, 1) })
 		}
 		callers.Wait()
 		time.Sleep(4 * time.Second)
-		expect("a", 1)
+		expect(0, 1)
 		time.Sleep(time.Second)
-		expect("a", 2)
-		expect("b", 3)
-		expect("c", 4) // replaces a
-		expect("b", 3)
-		expect("a", 5)
+		expect(0, 2)
+		for key := range maxKeys { // the last one replaces key 0
+			expect(key+1, 1)
+		}
+		expect(0, 1)
 	})
 }

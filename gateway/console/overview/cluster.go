@@ -1,6 +1,7 @@
 package overview
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -33,13 +34,10 @@ type Move struct {
 // Cluster returns the cluster's recent state. It needs neither a majority nor any broker, and fails
 // only if ctx ends.
 func (s *Survey) Cluster(ctx context.Context) (*Cluster, error) {
-	c, _, err := s.cluster.Get(ctx, struct{}{}, func(ctx context.Context) (*Cluster, error) {
-		if last := s.lastCluster; time.Since(last.At) >= time.Duration(last.Shards.Total)*pausePerShard {
-			s.lastCluster = s.examine(ctx, last)
-		}
-		return s.lastCluster, nil
+	return s.cluster.Get(ctx, struct{}{}, func(ctx context.Context, previous *Cluster) (*Cluster, time.Duration) {
+		c := s.examine(ctx, cmp.Or(previous, &Cluster{}))
+		return c, max(minPause, time.Duration(c.Shards.Total)*pausePerShard)
 	})
-	return c, err
 }
 
 func (s *Survey) examine(ctx context.Context, previous *Cluster) *Cluster {

@@ -31,29 +31,25 @@ func (c *Consumers) Began() time.Time { return c.At }
 
 // Consumers returns all consumers, without their shards. It fails only if ctx ends.
 func (s *Survey) Consumers(ctx context.Context) (*Consumers, error) {
-	c, _, err := s.consumers.Get(ctx, struct{}{}, func(ctx context.Context) (*Consumers, error) {
-		s.lastConsumers = s.refreshConsumers(ctx, s.lastConsumers)
-		return s.lastConsumers, nil
-	})
-	return c, err
+	return s.consumers.Get(ctx, struct{}{}, s.refreshConsumers)
 }
 
-func (s *Survey) refreshConsumers(ctx context.Context, last *Consumers) *Consumers {
+func (s *Survey) refreshConsumers(ctx context.Context, last *Consumers) (_ *Consumers, pause time.Duration) {
 	m := s.cfg.Meta()
-	costUnknown := time.Since(last.At) > maxPause || last.Problem != ""
+	costUnknown := last == nil || time.Since(last.At) > maxPause || last.Problem != ""
 	if costUnknown || last.rows(m) > maxLiveRows {
 		if exported := s.exported(ctx, m); exported != nil && exported.rows(m) > maxLiveRows {
-			return exported
+			return exported, minPause
 		}
 	}
-	if time.Since(last.At) < min(time.Duration(last.rows(m))*pausePerRow, maxPause) {
-		return last
+	if last != nil && time.Since(last.At) < min(time.Duration(last.rows(m))*pausePerRow, maxPause) {
+		return last, minPause
 	}
 	measured := s.measure(ctx, selection{})
 	for _, n := range measured.List {
 		n.Shards = nil
 	}
-	return measured
+	return measured, minPause
 }
 
 func (c *Consumers) rows(m *metadata.View) int {
@@ -68,14 +64,13 @@ func (c *Consumers) rows(m *metadata.View) int {
 
 // exported returns the raft leader's measurement. It returns nil if the leader is unresponsive or new.
 func (s *Survey) exported(ctx context.Context, m *metadata.View) *Consumers {
-	for _, n := range s.askNodes(ctx, m, &pb.NodeStatusRequest{Lag: true}).Nodes {
-		if totals := n.Status.GetLag(); totals != nil {
-			list := lag.FromTotals(totals)
-			lag.NameFunctions(m, list)
-			return &Consumers{list, totals.Problem, time.Now().Add(-time.Duration(totals.AgeMs) * time.Millisecond)}
-		}
+	totals := s.askNodes(ctx, m, &pb.NodeStatusRequest{Lag: true}).LagTotals()
+	if totals == nil {
+		return nil
 	}
-	return nil
+	list := lag.FromTotals(totals.Consumers)
+	lag.NameFunctions(m, list)
+	return &Consumers{list, totals.Problem, time.Now().Add(-time.Duration(totals.AgeMs) * time.Millisecond)}
 }
 
 // scansAtOnce limits the table scans of Details and of rewinds, because callers can avoid caches with new names.
@@ -90,20 +85,19 @@ type selection struct {
 func (s *Survey) Details(ctx context.Context, name, stream string, kind lag.Kind) (*Consumers, error) {
 	// The caller may have no right to a table with the name of its fan-out consumer or queue.
 	f := selection{lag.Filter{Name: name, Stream: stream}, kind == lag.FanOut || kind == lag.Queue}
-	cache := &s.largeDetails
-	if v := s.cfg.Meta().StreamByName(stream); v != nil && time.Duration(len(v.Shards))*pausePerRow <= minPause {
-		cache = &s.smallDetails
-	}
-	c, _, err := cache.Get(ctx, f, func(ctx context.Context) (*Consumers, error) {
+	return s.details.Get(ctx, f, func(ctx context.Context, _ *Consumers) (*Consumers, time.Duration) {
 		if !f.noTables {
 			if err := s.BeginScan(ctx); err != nil {
-				return &Consumers{Problem: err.Error(), At: time.Now()}, nil
+				return &Consumers{Problem: err.Error(), At: time.Now()}, minPause
 			}
 			defer s.EndScan()
 		}
-		return s.measure(ctx, f), nil
+		c := s.measure(ctx, f)
+		if v := s.cfg.Meta().StreamByName(stream); v != nil && time.Duration(len(v.Shards))*pausePerRow <= minPause {
+			return c, minPause
+		}
+		return c, pauseAfter(c.At, time.Second, 10*time.Second)
 	})
-	return c, err
 }
 
 // BeginScan waits until the caller may scan lease tables. After a success, the caller must call EndScan.

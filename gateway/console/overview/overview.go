@@ -34,32 +34,20 @@ type Config struct {
 type Survey struct {
 	cfg Config
 
-	cluster     memo.Cache[struct{}, *Cluster]
-	lastCluster *Cluster // only the computation of cluster uses it
-
-	consumers     memo.Cache[struct{}, *Consumers]
-	lastConsumers *Consumers // only the computation of consumers uses it
-
-	// The pause after the details of a large stream grows with the duration of their measurement.
-	smallDetails, largeDetails memo.Cache[selection, *Consumers]
-
-	sizes     memo.Cache[struct{}, *Sizes]
-	lastSizes *Sizes // only the computation of sizes uses it
-
-	tables memo.Cache[struct{}, lag.LeaseTables]
+	cluster   memo.Cache[struct{}, *Cluster]
+	consumers memo.Cache[struct{}, *Consumers]
+	details   memo.Cache[selection, *Consumers]
+	sizes     memo.Cache[string, *Sizes] // by the cluster's id, because the ids of streams repeat in another cluster
+	tables    memo.Cache[struct{}, leaseTables]
 
 	scans chan struct{} // a semaphore that enforces scansAtOnce
 }
 
-func New(cfg Config) *Survey {
-	s := &Survey{cfg: cfg, lastCluster: &Cluster{}, lastConsumers: &Consumers{}, lastSizes: &Sizes{}, scans: make(chan struct{}, scansAtOnce)}
-	s.cluster.MinPause, s.cluster.MaxPause = minPause, minPause
-	s.consumers.MinPause, s.consumers.MaxPause = minPause, minPause
-	s.smallDetails.MinPause, s.smallDetails.MaxPause, s.smallDetails.MaxKeys = minPause, minPause, 16
-	s.largeDetails.MaxPause, s.largeDetails.MaxKeys = 10*time.Second, 16
-	s.sizes.MinPause, s.sizes.MaxPause, s.sizes.Timeout = pausePerShard, pausePerShard, answerTimeout
-	s.tables.MinPause, s.tables.MaxPause = tablesPause, maxPause
-	return s
+func New(cfg Config) *Survey { return &Survey{cfg: cfg, scans: make(chan struct{}, scansAtOnce)} }
+
+// pauseAfter returns a pause that keeps a measurement below 1 % of the time, as far as the bounds allow.
+func pauseAfter(began time.Time, least, most time.Duration) time.Duration {
+	return min(max(150*time.Since(began), least), most)
 }
 
 // LagCluster returns the cluster for calls of package lag whose results are not shared.

@@ -36,7 +36,7 @@ var conditionNames = [...]string{"offline", "leader-silent", "below-min-in-sync"
 // ShardsByCondition returns the shards, the most troubled first. It selects the streams whose names
 // contain search, and the shards that leader leads. An empty argument selects all.
 func (c *Cluster) ShardsByCondition(search, leader string) []*pb.Shard {
-	m, live := c.view.Meta, c.liveNodes()
+	m, live := c.view.Meta, c.view.Live()
 	var groups [len(conditionNames)][]*pb.Shard
 	for _, name := range m.AllNames() {
 		s := m.StreamByName(name)
@@ -55,42 +55,41 @@ func (c *Cluster) ShardsByCondition(search, leader string) []*pb.Shard {
 
 // Placements describes shards that ShardsByCondition has returned.
 func (c *Cluster) Placements(shards []*pb.Shard) []Placement {
-	list, live := make([]Placement, len(shards)), c.liveNodes()
+	list, live := make([]Placement, len(shards)), c.view.Live()
 	for i, shard := range shards {
 		s := c.view.Meta.Stream(shard.StreamId)
 		p := Placement{
 			Stream: s.Name, Shard: shard.Number, Condition: conditionNames[conditionOf(shard, live)],
-			Leader: metadata.LeaderNode(shard), InSync: []string{}, OutOfSync: []string{}, Acknowledge: Acknowledge(shard),
+			Leader: metadata.LeaderNode(shard), Acknowledge: Acknowledge(shard),
 		}
+		p.InSync, p.OutOfSync = NodesOf(shard)
 		if s.LeaseStore {
 			p.Ledger = "lease store"
 		} else if s.Queue != nil {
 			p.Ledger = "queue " + s.Queue.Name
 		}
-		for _, r := range shard.Replicas {
-			if slices.Contains(shard.InSync, r.Id) {
-				p.InSync = append(p.InSync, r.NodeId)
-			} else {
-				p.OutOfSync = append(p.OutOfSync, r.NodeId)
-			}
-		}
-		slices.Sort(p.InSync)
-		slices.Sort(p.OutOfSync)
 		list[i] = p
 	}
 	return list
 }
 
+// NodesOf returns the sorted nodes of a shard's replicas. Neither list is nil.
+func NodesOf(shard *pb.Shard) (inSync, outOfSync []string) {
+	inSync, outOfSync = []string{}, []string{}
+	for _, r := range shard.Replicas {
+		if slices.Contains(shard.InSync, r.Id) {
+			inSync = append(inSync, r.NodeId)
+		} else {
+			outOfSync = append(outOfSync, r.NodeId)
+		}
+	}
+	slices.Sort(inSync)
+	slices.Sort(outOfSync)
+	return inSync, outOfSync
+}
+
 // Acknowledge returns the value of --acknowledge that is in force for a shard.
 func Acknowledge(shard *pb.Shard) string { return health.Acknowledge(shard.Spare > 0) }
-
-func (c *Cluster) liveNodes() map[string]bool {
-	live := make(map[string]bool)
-	for _, b := range c.view.Meta.Brokers {
-		live[b.NodeId] = c.view.Nodes[b.NodeId].Responds() && b.State != pb.BrokerState_BROKER_STATE_FENCED
-	}
-	return live
-}
 
 func conditionOf(shard *pb.Shard, live map[string]bool) int {
 	switch leader := metadata.LeaderNode(shard); {

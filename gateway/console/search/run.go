@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"shardstream/gateway/api/operation"
+	"shardstream/gateway/cluster/leaders"
 	"shardstream/internal/parallel"
 	"shardstream/internal/recordfilter"
-	pb "shardstream/proto/shardstream/v1"
 )
 
 const (
@@ -42,13 +42,8 @@ func (s *step) run() {
 }
 
 // atLeader makes one call to a shard's leader, which ends with ctx at the latest.
-func (s *step) atLeader(ctx context.Context, sh *shard, f func(context.Context, pb.DataClient) (pb.ErrorKind, string, error)) error {
-	return s.call.OnceAtLeader(s.view, s.target(sh.Shard).ID(), func(routed context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
-		routed, cancel := context.WithCancel(routed)
-		defer cancel()
-		defer context.AfterFunc(ctx, cancel)()
-		return f(routed, data)
-	})
+func (s *step) atLeader(ctx context.Context, sh *shard, attempt leaders.Attempt) error {
+	return s.call.Leaders.CallOnce(ctx, s.view, s.target(sh.Shard).ID(), attempt)
 }
 
 // work calls f, and notes a failure as the shard's problem.

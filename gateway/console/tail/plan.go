@@ -37,8 +37,9 @@ func (p *poll) findEndsOf(shards []*shard) {
 		}
 	})
 	for _, s := range shards {
-		a := answers[s.Number]
-		if s.problem = a.Problem; s.problem != "" {
+		a := answers[s.Shard]
+		if a.Problem != "" {
+			s.problem = "No leader is ready."
 			continue
 		}
 		if !s.placed {
@@ -63,7 +64,7 @@ func (p *poll) startAtLatest() {
 		p.cost += searchCost * len(shards)
 		answers := p.askLeaders(shards, func(s *shard, q *pb.ProgressQuery) { q.Offsets = []uint64{s.high - 1} })
 		lastArrival := func(s *shard) int64 {
-			if readers := answers[s.Number].Readers; len(readers) > 0 {
+			if readers := answers[s.Shard].Readers; len(readers) > 0 {
 				return readers[0].ArrivalMs
 			}
 			return 0

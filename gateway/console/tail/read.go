@@ -3,14 +3,16 @@ package tail
 import (
 	"cmp"
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"shardstream/admin/lag"
 	"shardstream/gateway/api/operation"
 	"shardstream/gateway/cluster/leaders"
 	"shardstream/internal/shardread"
-	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -22,40 +24,19 @@ const (
 	readWidth = 4
 )
 
-func (s *shard) ref() *pb.ShardRef { return &pb.ShardRef{StreamId: s.StreamId, Shard: s.Number} }
-
-// askLeaders makes one Progress call per leader, and returns the answers by shard number.
-func (p *poll) askLeaders(shards []*shard, complete func(*shard, *pb.ProgressQuery)) map[uint32]*pb.ShardProgress {
-	byNode := make(map[string][]*pb.ProgressQuery)
-	for _, s := range shards {
-		node, q := metadata.LeaderNode(s.Shard), &pb.ProgressQuery{Shard: s.ref()}
-		complete(s, q)
-		byNode[node] = append(byNode[node], q)
-	}
+// askLeaders makes one Progress call per leader. A problem can name nodes, so the caller must not show it.
+func (p *poll) askLeaders(shards []*shard, complete func(*shard, *pb.ProgressQuery)) map[*pb.Shard]*pb.ShardProgress {
 	ctx, cancel := context.WithTimeout(p.call.Context(), leaderWait)
 	defer cancel()
-	answers := make(map[uint32]*pb.ShardProgress, len(shards))
-	var mu sync.Mutex // guards answers
-	var wg sync.WaitGroup
-	for node, queries := range byNode {
-		wg.Go(func() {
-			var response *pb.ProgressResponse
-			if data, err := p.call.Leaders.Broker(p.view, node); err == nil {
-				response, _ = data.Progress(ctx, &pb.ProgressRequest{Shards: queries}) // an error leaves all queries unanswered
-			}
-			unanswered := &pb.ShardProgress{Problem: "No leader is ready."}
-			mu.Lock()
-			defer mu.Unlock()
-			for i, q := range queries {
-				answers[q.Shard.Shard] = unanswered
-				if i < len(response.GetShards()) && response.Shards[i].Problem == "" {
-					answers[q.Shard.Shard] = response.Shards[i]
-				}
-			}
-		})
+	byListed := make(map[*pb.Shard]*shard, len(shards))
+	for _, s := range shards {
+		byListed[s.Shard] = s
 	}
-	wg.Wait()
-	return answers
+	data := func(_ context.Context, node string) (pb.DataClient, error) {
+		return p.call.Leaders.Broker(p.view, node)
+	}
+	cluster := lag.Cluster{Meta: p.view, Data: data}
+	return cluster.Ask(ctx, slices.Collect(maps.Keys(byListed)), func(s *pb.Shard, q *pb.ProgressQuery) { complete(byListed[s], q) })
 }
 
 // readAll reads the shards in order until it reaches maxCost, and passes the turn to the next shard.
@@ -84,14 +65,12 @@ func (p *poll) readAll(shards []*shard) error {
 			break
 		}
 		p.cursor.turn = uint64(s.Number) + 1
-		c := p.call.Fork()
-		c.Deadline, _ = ctx.Deadline() // OnceAtLeader takes its limit from here
 		wg.Go(func() {
 			defer func() { <-slots }()
-			bytes, err := p.read(ctx, c, s, bytesPerRecord*int(s.share))
+			bytes, err := p.read(ctx, s, bytesPerRecord*int(s.share))
 			cost.Add(int64(bytes))
 			if err != nil {
-				s.problem = cmp.Or(c.Fail(err, operation.SubjectOf(p.target(s))).Message, "The read failed.")
+				s.problem = cmp.Or(p.call.Fail(err, operation.SubjectOf(p.target(s))).Message, "The read failed.")
 			}
 		})
 	}
@@ -113,13 +92,13 @@ func (p *poll) target(s *shard) leaders.Target {
 
 // read sets s.records and s.readTo. The cost is the unpacked size of the leader's batches or the weight of the
 // records, whichever is larger.
-func (p *poll) read(ctx context.Context, c *operation.Call, s *shard, maxBytes int) (cost int, err error) {
+func (p *poll) read(ctx context.Context, s *shard, maxBytes int) (cost int, err error) {
+	c := p.call
 	var answer shardread.Response
 	large := c.ReadMemory.LargeBatch(c.Owner, false)
 	defer large.Release()
-	err = c.OnceAtLeader(p.view, p.target(s).ID(), func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
-		request := shardread.Request{Shard: p.target(s).ID(), From: s.next, Records: int(s.share), Bytes: maxBytes, Large: large}
-		request.Counted = true
+	err = c.Leaders.CallOnce(ctx, p.view, p.target(s).ID(), func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
+		request := shardread.Request{Shard: p.target(s).ID(), From: s.next, Records: int(s.share), Bytes: maxBytes, Large: large, Counted: true}
 		answer, err = shardread.Read(ctx, data, request)
 		return 0, "", err
 	})

@@ -124,10 +124,7 @@ func (p *poll) chargeRead(records []Record) *kinesis.Error {
 }
 
 func newPoll(c *operation.Call, name string, r Request) (*poll, *kinesis.Error) {
-	m, failure := c.Cached()
-	if failure != nil {
-		return nil, failure
-	}
+	m := c.Metacache.Load()
 	v, account := address.Stream{Name: name}.Find(m)
 	if v == nil {
 		return nil, kinesis.StreamNotFound(name, account)

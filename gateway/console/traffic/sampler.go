@@ -4,12 +4,15 @@ package traffic
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
 	"time"
 
+	"shardstream/gateway/api/operation/metering"
 	"shardstream/gateway/metrics"
+	"shardstream/internal/parallel"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -109,7 +112,7 @@ func (s *Sampler) askedLocked() {
 }
 
 func (s *Sampler) read(ctx context.Context, timeout time.Duration) *reading {
-	r := &reading{at: time.Now(), view: s.cfg.View(), brokers: make(map[string]*brokerCounters), gateway: make(map[string]metrics.Totals)}
+	r := &reading{at: time.Now(), view: s.cfg.View(), gateway: make(map[string]metrics.Totals)}
 	for v := range r.view.All {
 		if metadata.IsLedger(v.Stream) {
 			continue
@@ -120,33 +123,23 @@ func (s *Sampler) read(ctx context.Context, timeout time.Duration) *reading {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	answers := make([]*brokerCounters, len(r.view.Brokers))
-	var asking sync.WaitGroup
-	for i, b := range r.view.Brokers {
-		if b.State != pb.BrokerState_BROKER_STATE_FENCED && b.State != pb.BrokerState_BROKER_STATE_GONE {
-			asking.Go(func() { answers[i] = s.ask(ctx, r.view, b.NodeId) })
-		}
-	}
-	asking.Wait()
-	for i, answer := range answers {
-		if answer != nil {
-			r.brokers[r.view.Brokers[i].NodeId] = answer
-		}
-	}
+	r.brokers, _ = parallel.ByKey(metering.Serving(r.view), func(node string) (*brokerCounters, error) { return s.ask(ctx, r.view, node) })
 	return r
 }
 
-// ask returns nil if the broker is silent, or runs a release without these counters.
-func (s *Sampler) ask(ctx context.Context, view *metadata.View, node string) *brokerCounters {
+func (s *Sampler) ask(ctx context.Context, view *metadata.View, node string) (*brokerCounters, error) {
 	data, err := s.cfg.Broker(view, node)
 	if err != nil {
-		return nil
+		return nil, err
 	}
 	response, err := data.Traffic(ctx, &pb.TrafficRequest{})
 	if err != nil {
-		return nil
+		return nil, err
 	}
-	return parseCounters(response)
+	if counters := parseCounters(response); counters != nil {
+		return counters, nil
+	}
+	return nil, errors.New("the counters are malformed")
 }
 
 func (s *Sampler) record(before, now *reading) {

@@ -2,7 +2,6 @@ package metering
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -14,25 +13,30 @@ import (
 
 const callTimeout = 2 * time.Second
 
-// callBrokers calls those of the brokers that can lead shards, all at once, and returns their errors.
-func callBrokers(
-	ctx context.Context, l *leaders.Client, m *metadata.View, brokers []*pb.Broker,
-	call func(ctx context.Context, node string, data pb.DataClient) error,
-) error {
+// callBrokers calls the brokers that can lead shards, all at once. It returns their responses by node id, and their errors.
+func callBrokers[Response any](
+	ctx context.Context, l *leaders.Client, m *metadata.View, call func(ctx context.Context, node string, data pb.DataClient) (Response, error),
+) (map[string]Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	errs := make([]error, len(brokers))
-	parallel.Each(brokers, len(brokers), func(i int, b *pb.Broker) {
-		if b.State == pb.BrokerState_BROKER_STATE_FENCED || b.State == pb.BrokerState_BROKER_STATE_GONE {
-			return
-		}
-		data, err := l.Broker(m, b.NodeId)
+	return parallel.ByKey(Serving(m), func(node string) (response Response, _ error) {
+		data, err := l.Broker(m, node)
 		if err == nil {
-			err = call(ctx, b.NodeId, data)
+			response, err = call(ctx, node, data)
 		}
 		if err != nil {
-			errs[i] = fmt.Errorf("broker %s: %w", b.NodeId, err)
+			err = fmt.Errorf("broker %s: %w", node, err)
 		}
+		return response, err
 	})
-	return errors.Join(errs...)
+}
+
+// Serving returns the node ids of the brokers that can lead shards.
+func Serving(m *metadata.View) (nodes []string) {
+	for _, b := range m.Brokers {
+		if b.State != pb.BrokerState_BROKER_STATE_FENCED && b.State != pb.BrokerState_BROKER_STATE_GONE {
+			nodes = append(nodes, b.NodeId)
+		}
+	}
+	return nodes
 }

@@ -86,19 +86,14 @@ func (m *Meter) Flush(ctx context.Context) {
 	maps.DeleteFunc(m.outboxes, func(node string, _ *outbox) bool {
 		return !slices.ContainsFunc(view.Brokers, func(b *pb.Broker) bool { return b.NodeId == node })
 	})
-	var due []*pb.Broker
 	for _, b := range view.Brokers {
 		if m.outboxes[b.NodeId] == nil {
 			m.outboxes[b.NodeId] = new(outbox)
 		}
-		o := m.outboxes[b.NodeId]
-		o.add(rows, counted.since, view)
-		if !o.isEmpty() {
-			due = append(due, b)
-		}
+		m.outboxes[b.NodeId].add(rows, counted.since, view)
 	}
-	_ = callBrokers(ctx, m.leaders, view, due, func(ctx context.Context, node string, data pb.DataClient) error {
-		return m.outboxes[node].send(ctx, data, m.id)
+	_, _ = callBrokers(ctx, m.leaders, view, func(ctx context.Context, node string, data pb.DataClient) (any, error) {
+		return nil, m.outboxes[node].send(ctx, data, m.id)
 	})
 }
 

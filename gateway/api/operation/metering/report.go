@@ -5,7 +5,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"sync"
 
 	"shardstream/internal/usage"
 	"shardstream/metadata"
@@ -61,22 +60,13 @@ func (m *Meter) Report(ctx context.Context, nowMs int64) (usage.Report, error) {
 
 // readTotals returns the totals of the broker that has counted the most bytes. The others have started later, or lack a report.
 func (m *Meter) readTotals(ctx context.Context) (*pb.ReadUsageResponse, error) {
-	var mu sync.Mutex
-	var responses []*pb.ReadUsageResponse
-	view := m.leaders.Metacache.Load()
-	err := callBrokers(ctx, m.leaders, view, view.Brokers, func(ctx context.Context, _ string, data pb.DataClient) error {
-		response, err := data.ReadUsage(ctx, &pb.ReadUsageRequest{})
-		if err == nil {
-			mu.Lock()
-			defer mu.Unlock()
-			responses = append(responses, response)
-		}
-		return err
+	responses, err := callBrokers(ctx, m.leaders, m.leaders.Metacache.Load(), func(ctx context.Context, _ string, data pb.DataClient) (*pb.ReadUsageResponse, error) {
+		return data.ReadUsage(ctx, &pb.ReadUsageRequest{})
 	})
 	if len(responses) == 0 {
 		return nil, stream.Errorf(stream.Unavailable, "gateway.usage", "no broker has the usage figures: %v", err)
 	}
-	return slices.MaxFunc(responses, func(a, b *pb.ReadUsageResponse) int {
+	return slices.MaxFunc(slices.Collect(maps.Values(responses)), func(a, b *pb.ReadUsageResponse) int {
 		return cmp.Or(cmp.Compare(sumOf(a), sumOf(b)), cmp.Compare(a.PeriodMs, b.PeriodMs))
 	}), nil
 }

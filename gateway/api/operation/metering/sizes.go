@@ -1,6 +1,7 @@
 package metering
 
 import (
+	"cmp"
 	"context"
 	"sync"
 
@@ -20,26 +21,19 @@ func (s *Sizes) Measure(ctx context.Context, l *leaders.Client, m *metadata.View
 	if len(ids) == 0 {
 		return nil, nil
 	}
-	latest := make(map[string]*pb.StoredResponse)
-	err := callBrokers(ctx, l, m, m.Brokers, func(ctx context.Context, node string, data pb.DataClient) error {
-		response, err := data.Stored(ctx, &pb.StoredRequest{StreamIds: ids})
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if err != nil {
-			response = s.byNode[node]
-		}
-		latest[node] = response
-		return err
+	responses, err := callBrokers(ctx, l, m, func(ctx context.Context, _ string, data pb.DataClient) (*pb.StoredResponse, error) {
+		return data.Stored(ctx, &pb.StoredRequest{StreamIds: ids})
 	})
 	s.mu.Lock()
-	s.byNode = latest
-	s.mu.Unlock()
+	defer s.mu.Unlock()
 	bytes := make(map[uint64]uint64)
-	for _, response := range latest {
-		for id, n := range response.GetBytes() {
+	for _, node := range Serving(m) {
+		responses[node] = cmp.Or(responses[node], s.byNode[node])
+		for id, n := range responses[node].GetBytes() {
 			bytes[id] += n
 		}
 	}
+	s.byNode = responses
 	return bytes, err
 }
 

@@ -2,9 +2,10 @@ package operation
 
 import (
 	"crypto/sha256"
-	"encoding/hex"
 	"strings"
 	"time"
+
+	"github.com/google/uuid"
 
 	"shardstream/gateway/access/sigv4"
 	"shardstream/gateway/kinesis"
@@ -67,13 +68,9 @@ func (c *Call) refuseReplay() *kinesis.Error {
 }
 
 // ParseID parses a UUID in the form 8-4-4-4-12, in upper or lower case.
-func ParseID(s string) (id [16]byte, ok bool) {
-	if len(s) != 36 || s[8] != '-' || s[13] != '-' || s[18] != '-' || s[23] != '-' {
-		return id, false
+func ParseID(s string) (_ [16]byte, ok bool) {
+	if id, err := uuid.Parse(s); err == nil && len(s) == 36 {
+		return id, true
 	}
-	digits := s[:8] + s[9:13] + s[14:18] + s[19:23] + s[24:]
-	if _, err := hex.Decode(id[:], []byte(digits)); err != nil {
-		return [16]byte{}, false
-	}
-	return id, true
+	return [16]byte{}, false
 }

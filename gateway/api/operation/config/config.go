@@ -3,8 +3,6 @@ package config
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
 	"log/slog"
 	"time"
 
@@ -189,33 +187,13 @@ func (c Config) MemoryPlan() memplan.Gateway {
 // log keeps at most 1,024 segments open.
 const brokerFiles = 4096
 
-// Validate returns all mistakes in the configuration as one error of Kind
-// Invalid.
+// Validate checks the settings that users can choose. Its error has the Kind Invalid.
 func (c Config) Validate() error {
-	var errs []error
-	if c.Cluster == nil {
-		errs = append(errs, errors.New("no Cluster client"))
-	}
-	if c.Data == nil {
-		errs = append(errs, errors.New("no Data clients"))
-	}
-	for name, d := range map[string]time.Duration{
-		"RequestTimeout": c.RequestTimeout, "OfflineWait": c.OfflineWait, "BodyGrace": c.BodyGrace, "SubscriptionLife": c.SubscriptionLife, "SubscriptionBeat": c.SubscriptionBeat,
-		"HeaderTimeout": c.HeaderTimeout, "IdleTimeout": c.IdleTimeout,
-		"TransitionDelay": c.TransitionDelay, "WatchSilence": c.WatchSilence, "QuotaInterval": c.QuotaInterval,
-	} {
-		if d < 0 {
-			errs = append(errs, fmt.Errorf("%s is negative", name))
-		}
-	}
-	if c.MaxBody < 0 || c.BodyRate < 0 || c.MaxConnections < 0 {
-		errs = append(errs, errors.New("MaxBody, BodyRate and MaxConnections must not be negative"))
-	}
-	if c.MaxInFlight < int64(c.MaxBody) {
-		errs = append(errs, fmt.Errorf("MaxInFlight of %d bytes cannot hold a body of %d", c.MaxInFlight, c.MaxBody))
-	}
-	if len(errs) > 0 {
-		return &stream.Error{Kind: stream.Invalid, Op: "gateway.New", Err: errors.Join(errs...)}
+	switch {
+	case c.RequestTimeout < 0 || c.TransitionDelay < 0:
+		return stream.Errorf(stream.Invalid, "gateway.New", "RequestTimeout or TransitionDelay is negative")
+	case c.MaxInFlight < int64(c.MaxBody):
+		return stream.Errorf(stream.Invalid, "gateway.New", "MaxInFlight of %d bytes cannot hold a body of %d", c.MaxInFlight, c.MaxBody)
 	}
 	return nil
 }

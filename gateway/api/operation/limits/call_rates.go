@@ -1,6 +1,7 @@
 package limits
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -23,55 +24,30 @@ func (r callRate) rate() throttle.Rate {
 	return throttle.Rate{PerSecond: r.perSecond, Burst: r.perSecond}
 }
 
-// callRates lists the rate-limited operations. AWS publishes no rates for the
-// second group, so these get the rate of similar operations.
-// StartStreamEncryption and StopStreamEncryption have a daily limit instead.
+// callRates lists the operations whose rate is not the usual one.
 var callRates = map[kinesis.Op]callRate{
-	kinesis.AddTagsToStream:               {perSecond: 5},
-	kinesis.CreateChannel:                 {perSecond: 5},
-	kinesis.CreateQueue:                   {perSecond: 5},
-	kinesis.CreateStream:                  {perSecond: 5},
-	kinesis.DecreaseStreamRetentionPeriod: {perSecond: 5},
-	kinesis.DeleteChannel:                 {perSecond: 5},
-	kinesis.DeleteQueue:                   {perSecond: 5},
-	kinesis.DeleteStream:                  {perSecond: 5},
-	kinesis.DeregisterStreamConsumer:      {perSecond: 5, perStream: true},
-	kinesis.DescribeAccountSettings:       {perSecond: 5},
-	kinesis.DescribeChannel:               {perSecond: 5},
-	kinesis.DescribeLimits:                {perSecond: 1},
-	kinesis.DescribeQueue:                 {perSecond: 20},
-	kinesis.DescribeStream:                {perSecond: 10},
-	kinesis.DescribeStreamConsumer:        {perSecond: 20, perStream: true},
-	kinesis.DescribeStreamSummary:         {perSecond: 20},
-	kinesis.DisableEnhancedMonitoring:     {perSecond: 5},
-	kinesis.EnableEnhancedMonitoring:      {perSecond: 5},
-	kinesis.IncreaseStreamRetentionPeriod: {perSecond: 5},
-	kinesis.ListChannels:                  {perSecond: 5},
-	kinesis.ListQueues:                    {perSecond: 5},
-	kinesis.ListShards:                    {perSecond: 1000, perStream: true},
-	kinesis.ListStreamConsumers:           {perSecond: 5, perStream: true},
-	kinesis.ListStreams:                   {perSecond: 5},
-	kinesis.ListTagsForStream:             {perSecond: 5},
-	kinesis.MergeShards:                   {perSecond: 5},
-	kinesis.RegisterStreamConsumer:        {perSecond: 5, perStream: true},
-	kinesis.RemoveTagsFromStream:          {perSecond: 5},
-	kinesis.SplitShard:                    {perSecond: 5},
-	kinesis.UpdateAccountSettings:         {perSecond: 5},
-	kinesis.UpdateChannel:                 {perSecond: 5},
-	kinesis.UpdateQueue:                   {perSecond: 5},
-	kinesis.UpdateShardCount:              {perSecond: 10},
-	kinesis.UpdateStreamWarmThroughput:    {perSecond: 5},
+	kinesis.DeregisterStreamConsumer: {perSecond: 5, perStream: true},
+	kinesis.DescribeLimits:           {perSecond: 1},
+	kinesis.DescribeQueue:            {perSecond: 20},
+	kinesis.DescribeStream:           {perSecond: 10},
+	kinesis.DescribeStreamConsumer:   {perSecond: 20, perStream: true},
+	kinesis.DescribeStreamSummary:    {perSecond: 20},
+	kinesis.ListShards:               {perSecond: 1000, perStream: true},
+	kinesis.ListStreamConsumers:      {perSecond: 5, perStream: true},
+	kinesis.RegisterStreamConsumer:   {perSecond: 5, perStream: true},
+	kinesis.UpdateShardCount:         {perSecond: 10},
+}
 
-	kinesis.DeleteResourcePolicy: {perSecond: 5},
-	kinesis.GetResourcePolicy:    {perSecond: 5},
-	kinesis.ListTagsForResource:  {perSecond: 5},
-	kinesis.PutResourcePolicy:    {perSecond: 5},
-	kinesis.TagResource:          {perSecond: 5},
-	kinesis.UntagResource:        {perSecond: 5},
-	kinesis.UpdateMaxRecordSize:  {perSecond: 5},
-	kinesis.UpdateStreamMode:     {perSecond: 5},
-
-	kinesis.UpdateStreamRecordDistributionStrategy: {perSecond: 5},
+// rateOf returns an operation's rate. Most operations have 5 calls per second, which also stands for the rates that AWS
+// does not publish.
+func rateOf(op kinesis.Op) (_ callRate, limited bool) {
+	switch op {
+	case kinesis.PutRecord, kinesis.PutRecords, kinesis.GetRecords, kinesis.GetShardIterator, kinesis.SubscribeToShard:
+		return callRate{}, false
+	case kinesis.StartStreamEncryption, kinesis.StopStreamEncryption: // they have a daily limit instead
+		return callRate{}, false
+	}
+	return cmp.Or(callRates[op], callRate{perSecond: 5}), !op.IsDelivery()
 }
 
 type callKey struct {
@@ -102,7 +78,7 @@ func NewCallRates(now func() time.Time) *CallRates { return &CallRates{now: now,
 
 // Pass counts a call, and reports whether it is within its rate.
 func (s *CallRates) Pass(op kinesis.Op, stream string) bool {
-	r, limited := callRates[op]
+	r, limited := rateOf(op)
 	if !limited {
 		return true
 	}

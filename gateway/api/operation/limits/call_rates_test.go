@@ -12,7 +12,7 @@ func TestCallRatesCoverAllOperations(t *testing.T) {
 		kinesis.PutRecord: true, kinesis.PutRecords: true, kinesis.GetRecords: true, kinesis.GetShardIterator: true, kinesis.SubscribeToShard: true,
 	}
 	for _, op := range kinesis.Ops() {
-		if _, limited := callRates[op]; limited == (others[op] || op.IsDelivery()) {
+		if _, limited := rateOf(op); limited == (others[op] || op.IsDelivery()) {
 			t.Errorf("%s is limited: %v", op, limited)
 		}
 	}

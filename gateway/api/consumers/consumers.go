@@ -41,10 +41,9 @@ func registerStreamConsumer(c *operation.Call, in *kinesis.RegisterStreamConsume
 	if len(in.Tags) > resources.MaxTags {
 		return nil, kinesis.TooManyTags(v.Name, account)
 	}
-	limits := limitsOf(c, m)
 	r, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_RegisterConsumer{RegisterConsumer: &pb.RegisterConsumer{
 		StreamId: v.Id, Name: name, Tags: in.Tags, TransitionAfterMs: c.TransitionEnd(),
-		Limit: limits.all, CreatingLimit: limits.creating,
+		Limit: Limit(c, m), CreatingLimit: c.AccountLimit(awsCreatingConsumers),
 	}}})
 	if err != nil {
 		return nil, c.Fail(err, operation.Subject{Name: v.Name, Account: account})
@@ -170,22 +169,16 @@ type consumersToken struct {
 	Name      string
 }
 
-// consumerLimits holds how many consumers a stream may have, and how many may
-// be CREATING. 0 means no limit.
-type consumerLimits struct{ all, creating uint32 }
-
-func limitsOf(c *operation.Call, m *metadata.View) consumerLimits {
+// Limit returns how many consumers and queues a stream may have together.
+func Limit(c *operation.Call, m *metadata.View) uint32 {
 	switch {
 	case !c.Config.AccountLimits:
-		return consumerLimits{all: maxConsumers}
+		return maxConsumers
 	case metadata.CommitmentInForce(m.Cluster, c.Clock.NowMs()):
-		return consumerLimits{all: awsConsumersWarm, creating: awsCreatingConsumers}
+		return awsConsumersWarm
 	}
-	return consumerLimits{all: awsConsumers, creating: awsCreatingConsumers}
+	return awsConsumers
 }
-
-// Limit returns how many consumers and queues a stream may have together.
-func Limit(c *operation.Call, m *metadata.View) uint32 { return limitsOf(c, m).all }
 
 func Operations() operation.Table {
 	return operation.Table{

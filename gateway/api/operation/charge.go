@@ -1,15 +1,10 @@
 package operation
 
 import (
-	"reflect"
-	"strings"
-
 	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/access/permission"
 	"shardstream/gateway/api/operation/limits"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/kinesis/address"
-	"shardstream/gateway/kinesis/token"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -76,12 +71,9 @@ func (c *Call) countCall(in any) *kinesis.Error {
 	if failure != nil {
 		return failure
 	}
-	name := namedStream(in)
-	if list, ok := in.(*kinesis.ListShardsInput); ok && list.NextToken != nil {
-		var t token.Stream
-		if c.Tokens.OpenPage(m, token.ListShards, *list.NextToken, &t) == nil {
-			name = t.Name
-		}
+	name := ""
+	if all := permission.InInput(c.Op, in, m, c.Tokens); len(all) > 0 && all[0].Queue == "" && all[0].Channel == "" {
+		name = all[0].Stream.Name
 	}
 	switch account := m.Cluster.AccountId; {
 	case c.callRates.Pass(c.Op, name):
@@ -91,28 +83,4 @@ func (c *Call) countCall(in any) *kinesis.Error {
 	default:
 		return kinesis.Errorf(kinesis.CodeLimitExceeded, "Rate exceeded for stream %s under account %s.", name, account)
 	}
-}
-
-// namedStream returns the stream name in an input's StreamName or in one of its
-// ARNs, or "" if there is none.
-func namedStream(in any) string {
-	v := reflect.ValueOf(in).Elem()
-	for _, member := range []string{"StreamName", "StreamARN", "ResourceARN", "ConsumerARN"} {
-		field := v.FieldByName(member)
-		if !field.IsValid() {
-			continue
-		}
-		text, ok := field.Interface().(*string)
-		if !ok || text == nil {
-			continue
-		}
-		if member == "StreamName" {
-			return *text
-		}
-		if a, ok := address.ParseStream(*text); ok {
-			name, _, _ := strings.Cut(a.Name, "/")
-			return name
-		}
-	}
-	return ""
 }

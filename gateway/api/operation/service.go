@@ -119,6 +119,14 @@ func (s *Service) setUpAccess() {
 	}
 }
 
+// AccountLimit returns one of AWS's account quotas if the gateway enforces them, and otherwise 0, which means no limit.
+func (s *Service) AccountLimit(limit uint32) uint32 {
+	if !s.Config.AccountLimits {
+		return 0
+	}
+	return limit
+}
+
 // KeepSignatures makes s refuse replays of the calls that previous has seen. s must not serve yet.
 func (s *Service) KeepSignatures(previous *Service) { s.replays = previous.replays }
 

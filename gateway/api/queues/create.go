@@ -59,10 +59,7 @@ func createQueue(c *operation.Call, in *kinesis.CreateQueueInput) (*kinesis.Crea
 		return nil, failure
 	}
 	a := address.Queue{ID: c.NewQueueID(), Account: account}
-	n := &pb.NewQueue{Queue: queue, Limit: consumers.Limit(c, m), OnProvisioned: c.Config.QueuesOnProvisioned}
-	if c.Config.AccountLimits {
-		n.ChangingLimit = awsChangingQueues
-	}
+	n := &pb.NewQueue{Queue: queue, Limit: consumers.Limit(c, m), ChangingLimit: c.AccountLimit(awsChangingQueues), OnProvisioned: c.Config.QueuesOnProvisioned}
 	r, failure := proposeLedger(c, operation.Subject{Name: v.Name, Account: account}, &pb.CreateStream{
 		Name: metadata.LedgerName(a.ID), ShardCount: 1, Tags: in.Tags, TransitionAfterMs: c.TransitionEnd(), NewQueue: n,
 	})

@@ -29,6 +29,9 @@ type resource struct {
 	ref      *pb.ConsumerRef
 	queue    *operation.Queue  // if set, v is the queue's ledger
 	channel  operation.Channel // its Channel is nil unless the resource is a channel of v
+
+	tags   map[string]string // without the system tags
+	policy string
 }
 
 // locateResource returns the resource that an ARN names, from up-to-date
@@ -36,18 +39,21 @@ type resource struct {
 func locateResource(c *operation.Call, arn string) (resource, *kinesis.Error) {
 	if _, account, ok := address.Cut(arn, "channel/"); ok {
 		ch, failure := c.LocateChannel(arn)
-		return resource{arn: arn, v: ch.Source, account: account, channel: ch}, failure
+		return resource{arn: arn, v: ch.Source, account: account, channel: ch, tags: ch.GetTags()}, failure
 	}
 	if _, ok := address.ParseQueue(arn); ok {
 		q, failure := c.LocateQueue(arn)
-		return resource{arn: arn, v: q.Ledger, account: q.Account, queue: &q}, failure
+		if failure != nil {
+			return resource{}, failure
+		}
+		return resource{arn: arn, v: q.Ledger, account: q.Account, queue: &q, tags: metadata.ClientTags(q.Ledger.Tags), policy: q.Ledger.Policy}, nil
 	}
 	if strings.Contains(arn, "/consumer/") {
 		t, failure := c.LocateConsumer(nil, nil, &arn)
 		if failure != nil {
 			return resource{}, failure
 		}
-		return resource{arn: arn, v: t.Stream, account: t.Account, consumer: t.Consumer, ref: t.Ref()}, nil
+		return resource{arn: arn, v: t.Stream, account: t.Account, consumer: t.Consumer, ref: t.Ref(), tags: t.Consumer.Tags, policy: t.Consumer.Policy}, nil
 	}
 	r, failure := locateStream(c, nil, &arn)
 	r.arn = arn
@@ -59,7 +65,7 @@ func locateStream(c *operation.Call, name, arn *string) (resource, *kinesis.Erro
 	if failure != nil {
 		return resource{}, failure
 	}
-	return resource{v: v, account: m.Cluster.AccountId}, nil
+	return resource{v: v, account: m.Cluster.AccountId, tags: metadata.ClientTags(v.Tags), policy: v.Policy}, nil
 }
 
 func (r resource) streamName() string {
@@ -79,42 +85,32 @@ func (r resource) reference() permission.ResourceRef {
 	return ref
 }
 
-func (r resource) tags() map[string]string {
-	if r.channel.Channel != nil {
-		return r.channel.Tags
+// commit commits a command about the resource, and returns AWS's error for a refusal.
+func (r resource) commit(c *operation.Call, command *pb.Command) *kinesis.Error {
+	subject := operation.Subject{Name: r.v.Name, Account: r.account}
+	result, err := c.Metacache.Propose(c.Context(), command)
+	if err != nil {
+		return c.Fail(err, subject)
 	}
-	if r.consumer != nil {
-		return r.consumer.Tags
-	}
-	return metadata.ClientTags(r.v.Tags)
-}
-
-func (r resource) policy() string {
-	if r.channel.Channel != nil {
-		return ""
-	}
-	if r.consumer != nil {
-		return r.consumer.Policy
-	}
-	return r.v.Policy
-}
-
-// resourceRefused returns AWS's error for a refused command about r, or nil if
-// the command succeeded.
-func resourceRefused(c *operation.Call, r resource, result *pb.CommandResult) *kinesis.Error {
-	if r.queue != nil {
+	add := command.GetAddTags()
+	tooManyTags := add != nil && stream.Kind(result.Error) == stream.LimitExceeded && result.Limit == uint64(add.Limit)
+	switch {
+	case tooManyTags && r.queue != nil:
+		return kinesis.TooManyQueueTags(r.v.Queue.Name, r.account, MaxTags)
+	case tooManyTags && r.channel.Channel != nil:
+		return kinesis.TooManyChannelTags(r.channel.Name, r.account, MaxTags)
+	case tooManyTags:
+		return kinesis.TooManyTags(r.v.Name, r.account)
+	case r.queue != nil:
 		return c.QueueRefused(*r.queue, result)
-	}
-	if r.channel.Channel != nil {
+	case r.channel.Channel != nil:
 		return c.ChannelRefused(r.channel, result)
-	}
-	switch result.Refusal {
-	case pb.Refusal_REFUSAL_CONSUMER_UNKNOWN: // a concurrent call removed the consumer
+	case result.Refusal == pb.Refusal_REFUSAL_CONSUMER_UNKNOWN: // a concurrent call removed the consumer
 		return kinesis.ConsumerNotFound(r.arn, r.account)
-	case pb.Refusal_REFUSAL_CONSUMER_STATE:
+	case result.Refusal == pb.Refusal_REFUSAL_CONSUMER_STATE:
 		return kinesis.ConsumerNotActive(r.consumer.Name, r.consumer.CreatedMs/1000, r.v.Name, r.account)
 	}
-	return c.Refused(result, operation.Subject{Name: r.v.Name, Account: r.account})
+	return c.Refused(result, subject)
 }
 
 // Behaviour: PutResourcePolicy replaces the policy of a stream, a queue or an ACTIVE
@@ -144,7 +140,7 @@ func putResourcePolicy(c *operation.Call, in *kinesis.PutResourcePolicyInput) (*
 	if err != nil {
 		return nil, kinesis.InvalidPolicy(err.Error())
 	}
-	if unmatched := r.reference().Unmatched(d, r.policy(), c.Metacache.Load(), c.ConsoleRegion()); unmatched != nil {
+	if unmatched := r.reference().Unmatched(d, r.policy, c.Metacache.Load(), c.ConsoleRegion()); unmatched != nil {
 		return nil, kinesis.InvalidPolicy(strings.Join(unmatched, "; "))
 	}
 	if failure := setPolicy(c, r, *in.Policy); failure != nil {
@@ -170,7 +166,7 @@ func getResourcePolicy(c *operation.Call, in *kinesis.GetResourcePolicyInput) (*
 	if failure != nil {
 		return nil, failure
 	}
-	return &kinesis.GetResourcePolicyOutput{Policy: cmp.Or(r.policy(), "{}")}, nil
+	return &kinesis.GetResourcePolicyOutput{Policy: cmp.Or(r.policy, "{}")}, nil
 }
 
 func deleteResourcePolicy(c *operation.Call, in *kinesis.DeleteResourcePolicyInput) (*operation.Empty, *kinesis.Error) {
@@ -178,20 +174,14 @@ func deleteResourcePolicy(c *operation.Call, in *kinesis.DeleteResourcePolicyInp
 	if failure != nil {
 		return nil, failure
 	}
-	if r.policy() == "" {
+	if r.policy == "" {
 		return nil, kinesis.Errorf(kinesis.CodeResourceNotFound, "No resource policy found for resource ARN %s.", r.arn)
 	}
 	return nil, setPolicy(c, r, "")
 }
 
 func setPolicy(c *operation.Call, r resource, text string) *kinesis.Error {
-	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_SetPolicy{SetPolicy: &pb.SetPolicy{
-		StreamId: r.v.Id, Consumer: r.ref, Policy: text,
-	}}})
-	if err != nil {
-		return c.Fail(err, operation.Subject{Name: r.v.Name, Account: r.account})
-	}
-	return resourceRefused(c, r, result)
+	return r.commit(c, &pb.Command{Op: &pb.Command_SetPolicy{SetPolicy: &pb.SetPolicy{StreamId: r.v.Id, Consumer: r.ref, Policy: text}}})
 }
 
 func Operations() operation.Table {
@@ -275,7 +265,7 @@ func listTagsForResource(c *operation.Call, in *kinesis.ListTagsForResourceInput
 	if failure != nil {
 		return nil, failure
 	}
-	return &kinesis.ListTagsForResourceOutput{Tags: tagsAfter(r.tags(), "")}, nil
+	return &kinesis.ListTagsForResourceOutput{Tags: tagsAfter(r.tags, "")}, nil
 }
 
 // tagsAfter returns the tags whose keys sort after key, in order. The result is
@@ -299,43 +289,23 @@ func addTags(c *operation.Call, r resource, tags map[string]string) *kinesis.Err
 	}
 	limit := MaxTags
 	if r.consumer == nil && r.channel.Channel == nil { // system tags do not count
-		limit += len(r.v.Tags) - len(r.tags())
+		limit += len(r.v.Tags) - len(r.tags)
 	}
-	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_AddTags{AddTags: &pb.AddTags{
+	return r.commit(c, &pb.Command{Op: &pb.Command_AddTags{AddTags: &pb.AddTags{
 		StreamId: r.v.Id, Consumer: r.ref, ChannelId: r.channel.GetId(), Tags: tags, Limit: uint32(limit),
 	}}})
-	if err != nil {
-		return c.Fail(err, operation.Subject{Name: r.v.Name, Account: r.account})
-	}
-	if stream.Kind(result.Error) == stream.LimitExceeded && result.Limit == uint64(limit) {
-		if r.queue != nil {
-			return kinesis.TooManyQueueTags(r.v.Queue.Name, r.account, MaxTags)
-		}
-		if r.channel.Channel != nil {
-			return kinesis.TooManyChannelTags(r.channel.Name, r.account, MaxTags)
-		}
-		return kinesis.TooManyTags(r.v.Name, r.account)
-	}
-	return resourceRefused(c, r, result)
 }
 
 func removeTags(c *operation.Call, r resource, keys []string) *kinesis.Error {
 	if failure := r.taggable(); failure != nil {
 		return failure
 	}
-	switch judgeTags(slices.Values(keys)) {
-	case tagInvalid:
-		return kinesis.InvalidTagCharacters()
-	case tagIllegal:
-		return kinesis.IllegalTagsRemoved(r.streamName(), r.account)
+	if failure := checkCharacters(keys, kinesis.IllegalTagsRemoved(r.streamName(), r.account)); failure != nil {
+		return failure
 	}
-	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_RemoveTags{RemoveTags: &pb.RemoveTags{
+	return r.commit(c, &pb.Command{Op: &pb.Command_RemoveTags{RemoveTags: &pb.RemoveTags{
 		StreamId: r.v.Id, Consumer: r.ref, ChannelId: r.channel.GetId(), Keys: slices.DeleteFunc(keys, metadata.IsSystemTag),
 	}}})
-	if err != nil {
-		return c.Fail(err, operation.Subject{Name: r.v.Name, Account: r.account})
-	}
-	return resourceRefused(c, r, result)
 }
 
 func (r resource) taggable() *kinesis.Error {
@@ -349,13 +319,11 @@ func (r resource) taggable() *kinesis.Error {
 }
 
 func CheckTags(tags map[string]string, name, account string) *kinesis.Error {
-	switch max(judgeTags(maps.Keys(tags)), judgeTags(maps.Values(tags))) {
-	case tagInvalid:
-		return kinesis.InvalidTagCharacters()
-	case tagIllegal:
-		return kinesis.IllegalTagsAdded(name, account)
+	keys := slices.Sorted(maps.Keys(tags))
+	if failure := checkCharacters(slices.Concat(keys, slices.Collect(maps.Values(tags))), kinesis.IllegalTagsAdded(name, account)); failure != nil {
+		return failure
 	}
-	for _, key := range slices.Sorted(maps.Keys(tags)) {
+	for _, key := range keys {
 		if strings.HasPrefix(key, "aws:") {
 			return kinesis.ReservedTag(key)
 		}
@@ -363,26 +331,16 @@ func CheckTags(tags map[string]string, name, account string) *kinesis.Error {
 	return nil
 }
 
-type tagVerdict int
-
-const (
-	tagFine tagVerdict = iota
-	tagIllegal
-	tagInvalid
-)
-
-func judgeTags(words func(yield func(string) bool)) tagVerdict {
-	worst := tagFine
-	for word := range words {
-		for _, r := range word {
-			switch {
-			case unicode.IsLetter(r), unicode.IsDigit(r):
-			case r == '%':
-				worst = max(worst, tagIllegal)
-			case !strings.ContainsRune(" _./=+-@:", r):
-				return tagInvalid
-			}
-		}
+// checkCharacters checks the keys and values of tags. It returns illegal if their only invalid character is "%".
+func checkCharacters(words []string, illegal *kinesis.Error) *kinesis.Error {
+	isInvalid := func(r rune) bool {
+		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune(" _./=+-@:%", r)
 	}
-	return worst
+	switch all := strings.Join(words, " "); {
+	case strings.ContainsFunc(all, isInvalid):
+		return kinesis.InvalidTagCharacters()
+	case strings.Contains(all, "%"):
+		return illegal
+	}
+	return nil
 }

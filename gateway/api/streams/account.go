@@ -92,31 +92,13 @@ func describeLimits(c *operation.Call, _ *kinesis.DescribeLimitsInput) (*kinesis
 	return out, nil
 }
 
-// These are AWS's quotas. awsCreatingStreams applies only with
-// Config.AccountLimits.
+// maxWarmMibps is the highest warm throughput that a stream can request.
+const maxWarmMibps = 10 << 10
 
+// These are the quotas for Service.AccountLimit.
 const (
 	awsCreatingStreams = 5
-	// maxWarmMibps is the highest warm throughput that a stream can request.
-	maxWarmMibps = 10 << 10
+
+	// These limit how often a stream may change within 24 hours.
+	awsModeChanges, awsShardCountChanges, awsEncryptionChanges = 2, 10, 25
 )
-
-// dailyLimits holds how often a stream may change within 24 hours. 0 means no
-// limit.
-type dailyLimits struct{ modes, shardCounts, encryptions uint32 }
-
-func daily(c *operation.Call) dailyLimits {
-	if !c.Config.AccountLimits {
-		return dailyLimits{}
-	}
-	return dailyLimits{modes: 2, shardCounts: 10, encryptions: 25}
-}
-
-// creatingLimit returns how many streams may be CREATING at once. 0 means no
-// limit.
-func creatingLimit(c *operation.Call) uint32 {
-	if !c.Config.AccountLimits {
-		return 0
-	}
-	return awsCreatingStreams
-}

@@ -74,7 +74,7 @@ func createCommand(c *operation.Call, in *kinesis.CreateStreamInput) (*pb.Create
 	}
 	command := &pb.CreateStream{
 		Name: *in.StreamName, Tags: in.Tags, MaxRecordKib: uint32(operation.Deref(in.MaxRecordSizeInKiB)),
-		TransitionAfterMs: c.TransitionEnd(), WarmMibps: uint32(operation.Deref(in.WarmThroughputMiBps)), CreatingLimit: creatingLimit(c),
+		TransitionAfterMs: c.TransitionEnd(), WarmMibps: uint32(operation.Deref(in.WarmThroughputMiBps)), CreatingLimit: c.AccountLimit(awsCreatingStreams),
 		AutoDistribution: operation.Deref(in.RecordDistributionStrategy) == kinesis.RecordDistributionStrategyAuto,
 	}
 	switch {

@@ -33,7 +33,7 @@ func startStreamEncryption(c *operation.Call, in *kinesis.StartStreamEncryptionI
 		return nil, c.Fail(err, operation.Subject{Name: t.v.Name, Account: t.account})
 	}
 	return nil, update(c, t, &pb.UpdateStream{Change: &pb.UpdateStream_StartEncryption{StartEncryption: &pb.StartEncryption{
-		KeyId: *in.KeyId, Wrapped: wrapped, DailyLimit: daily(c).encryptions,
+		KeyId: *in.KeyId, Wrapped: wrapped, DailyLimit: c.AccountLimit(awsEncryptionChanges),
 	}}})
 }
 
@@ -43,7 +43,7 @@ func stopStreamEncryption(c *operation.Call, in *kinesis.StopStreamEncryptionInp
 		return nil, failure
 	}
 	return nil, update(c, t, &pb.UpdateStream{Change: &pb.UpdateStream_StopEncryption{StopEncryption: &pb.StopEncryption{
-		DailyLimit: daily(c).encryptions,
+		DailyLimit: c.AccountLimit(awsEncryptionChanges),
 	}}})
 }
 

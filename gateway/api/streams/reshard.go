@@ -54,7 +54,7 @@ func mergeShards(c *operation.Call, in *kinesis.MergeShardsInput) (*operation.Em
 
 func updateShardCount(c *operation.Call, in *kinesis.UpdateShardCountInput) (*kinesis.UpdateShardCountOutput, *kinesis.Error) {
 	t, current, failure := reshard(c, in.StreamName, in.StreamARN, &pb.Reshard{
-		Kind: pb.ReshardKind_RESHARD_KIND_COUNT, TargetCount: uint32(*in.TargetShardCount), DailyLimit: daily(c).shardCounts,
+		Kind: pb.ReshardKind_RESHARD_KIND_COUNT, TargetCount: uint32(*in.TargetShardCount), DailyLimit: c.AccountLimit(awsShardCountChanges),
 	}, "")
 	if failure != nil {
 		return nil, failure
@@ -88,7 +88,7 @@ func reshard(c *operation.Call, name, arn *string, command *pb.Reshard, key stri
 	if failure != nil {
 		return t, 0, failure
 	}
-	t = updateTarget{v: v, account: m.Cluster.AccountId, cluster: metadata.OriginID(m.Cluster)}
+	t = updateTarget{v: v, account: m.Cluster.AccountId}
 	command.StreamId, command.TransitionAfterMs = v.Id, c.TransitionEnd()
 	r, failure := c.ProposeWithinQuota(&pb.Command{Op: &pb.Command_Reshard{Reshard: command}}, operation.Subject{Name: v.Name, Account: t.account})
 	if failure != nil {

@@ -24,7 +24,7 @@ import (
 func updateStreamMode(c *operation.Call, in *kinesis.UpdateStreamModeInput) (*operation.Empty, *kinesis.Error) {
 	set := &pb.SetMode{
 		Mode:      pb.StreamMode_STREAM_MODE_PROVISIONED,
-		WarmMibps: uint32(operation.Deref(in.WarmThroughputMiBps)), DailyLimit: daily(c).modes,
+		WarmMibps: uint32(operation.Deref(in.WarmThroughputMiBps)), DailyLimit: c.AccountLimit(awsModeChanges),
 	}
 	if operation.Deref(in.StreamModeDetails.StreamMode) == kinesis.StreamModeOnDemand {
 		set.Mode = pb.StreamMode_STREAM_MODE_ON_DEMAND

@@ -12,8 +12,12 @@ import (
 	"shardstream/internal/jsonscan"
 )
 
-// valueCost is about the memory of a counted value in bytes, apart from its text.
-const valueCost = 64
+const (
+	// valueCost is about the memory of a counted value in bytes, apart from its text.
+	valueCost = 64
+	// batchBytes is the size of the values that a Counter collects before it locks its histogram.
+	batchBytes = 16 << 10
+)
 
 // Counts tell how often each value of a JSON field occurs.
 type Counts struct {
@@ -25,7 +29,8 @@ type Counts struct {
 	Overflow bool `json:"overflow,omitempty"`
 }
 
-// A Histogram counts the values of a field. Several goroutines can count at once. Read Counts only after they have finished.
+// A Histogram counts the values of a field. Several goroutines can count at once, each with its own Counter.
+// Read Counts only after they have flushed.
 type Histogram struct {
 	field    string
 	path     jsonmatch.Path
@@ -54,37 +59,26 @@ func (h *Histogram) Size() int64 { return h.size.Load() }
 
 // Add counts the values in a record's data.
 func (h *Histogram) Add(data []byte) {
-	h.sample.Add(data)
-	found := false
-	for value := range h.path.All(data) {
-		found = true
-		h.count(normalize(value), 1)
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.Records++
-	if !found {
-		h.Missing++
-	}
+	c := h.NewCounter()
+	c.Add(data)
+	c.Flush()
 }
 
 // Merge adds the counts of another histogram of the same field.
 func (h *Histogram) Merge(c Counts) {
-	for value, n := range c.Values {
-		if n != nil {
-			h.count([]byte(value), *n)
-		}
-	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.Records += c.Records
 	h.Missing += c.Missing
 	h.Overflow = h.Overflow || c.Overflow
+	for value, n := range c.Values {
+		if n != nil {
+			h.countLocked([]byte(value), *n)
+		}
+	}
 }
 
-func (h *Histogram) count(value []byte, n int64) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (h *Histogram) countLocked(value []byte, n int64) {
 	switch count := h.Values[string(value)]; {
 	case count != nil:
 		*count += n
@@ -93,6 +87,46 @@ func (h *Histogram) count(value []byte, n int64) {
 	default:
 		h.Values[string(value)] = new(n)
 	}
+}
+
+// A Counter adds the records of one goroutine to a histogram, in batches.
+type Counter struct {
+	histogram        *Histogram
+	records, missing int64
+	values           []byte // each ends with a line feed, which compact JSON lacks
+}
+
+// NewCounter returns a counter for h.
+func (h *Histogram) NewCounter() *Counter { return &Counter{histogram: h} }
+
+// Add counts the values in a record's data. The histogram may lack them until Flush.
+func (c *Counter) Add(data []byte) {
+	c.histogram.sample.Add(data)
+	found := false
+	for value := range c.histogram.path.All(data) {
+		found = true
+		c.values = append(append(c.values, normalize(value)...), '\n')
+		if len(c.values) >= batchBytes {
+			c.Flush()
+		}
+	}
+	c.records++
+	if !found {
+		c.missing++
+	}
+}
+
+// Flush moves the counts to the histogram.
+func (c *Counter) Flush() {
+	h := c.histogram
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.Records += c.records
+	h.Missing += c.missing
+	for line := range bytes.Lines(c.values) {
+		h.countLocked(line[:len(line)-1], 1)
+	}
+	c.records, c.missing, c.values = 0, 0, c.values[:0]
 }
 
 // Explain returns sentences about the fields of the records, if none of them has the counted field.

@@ -1,6 +1,7 @@
 package sdk
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -9,12 +10,16 @@ import (
 	"shardstream/internal/jsonscan"
 )
 
+// maxStepMatches is the most matches that a gateway returns in one step.
+const maxStepMatches = 10_000
+
 // decode reads a step's response, and reports whether it is valid. It reads the matches in place, because encoding/json
 // takes three times as long, and would double the time of an export.
 func (a *searchAnswer) decode(body []byte) bool {
 	c := &jsonscan.Cursor{Rest: body}
 	for c.Open('{'); c.More(); {
 		if name := c.Next(); string(name) == `"records"` {
+			a.Records = make([]searchMatch, 0, min(bytes.Count(c.Rest, []byte("}")), maxStepMatches))
 			for c.Open('['); c.More(); {
 				a.Records = append(a.Records, decodeMatch(c))
 			}

@@ -33,8 +33,9 @@ type scanner struct {
 	shard   *shard
 	turn    turn
 	scratch []byte
-	loan    rpc.Loan  // has the batches of a read from another process
-	space   rpc.Space // has those from this process
+	loan    rpc.Loan              // has the batches of a read from another process
+	space   rpc.Space             // has those from this process
+	values  *recordfilter.Counter // adds to the step's counts
 
 	readSize   int
 	share      int // of the response, in bytes
@@ -47,6 +48,9 @@ type scanner struct {
 func (w *scanner) scan(ctx context.Context, sh *shard) (err error) {
 	if sh.stage != placed {
 		err = w.place(ctx, sh)
+	}
+	if w.counts != nil {
+		w.values = w.counts.NewCounter()
 	}
 	defer w.close()
 	for err == nil && !sh.isFinished() && w.turn.take(ctx.Done()) && !w.stopped.Load() {
@@ -69,6 +73,12 @@ func (w *scanner) close() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.otherKey = cmp.Or(w.otherKey, w.skippedKey)
+	if w.values != nil {
+		w.values.Flush()
+		if w.counts.Size() >= fullCountBytes {
+			w.stopped.Store(true)
+		}
+	}
 }
 
 // advance makes one read, and examines its records.
@@ -236,7 +246,7 @@ func (w *scanner) examine(ctx context.Context, origin stream.Origin, key, stored
 	}
 	switch {
 	case passes == invert:
-	case w.counts != nil:
+	case w.values != nil:
 		if !w.count(data) {
 			return false, nil
 		}
@@ -253,7 +263,7 @@ func (w *scanner) examine(ctx context.Context, origin stream.Origin, key, stored
 func (w *scanner) count(data []byte) bool {
 	n, limit := w.matches.Add(1), cmp.Or(int64(w.request.Limit), math.MaxInt64)
 	if n <= limit {
-		w.counts.Add(data)
+		w.values.Add(data)
 	}
 	if n >= limit || w.counts.Size() >= fullCountBytes {
 		w.stopped.Store(true)

@@ -26,7 +26,7 @@ type ruleFile struct {
 var (
 	wholeName = regexp.MustCompile(`"(shardstream_[a-z0-9_]+)"`)
 	// gatewayName and shardName match calls of the gateway's helpers, which add a prefix to the metric name.
-	gatewayName = regexp.MustCompile(`\b(?:prefix \+ |(?:counter|gauge|desc)\()"([a-z0-9_]+)"`)
+	gatewayName = regexp.MustCompile(`\b(?:prefix ?\+ ?|(?:counter|gauge|desc)\()"([a-z0-9_]+)"`)
 	shardName   = regexp.MustCompile(`\bshardDesc\("([a-z0-9_]+)"`)
 	quoted      = regexp.MustCompile(`"[^"]*"`)
 	selectors   = regexp.MustCompile(`\{[^}]*\}|\b(?:by|on|without|ignoring|group_left|group_right) ?\([^)]*\)`)

@@ -40,7 +40,8 @@ func (f *Finder) Find(ctx context.Context, state *metadata.State) Set {
 	if f == nil {
 		return nil
 	}
-	found, _ := f.found.Get(ctx, struct{}{}, func(ctx context.Context, _ Set) (Set, time.Duration) { // nil if ctx has ended
+	// The requests use the caller's context, so that a controller that stops does not wait for them.
+	found, _ := f.found.Get(ctx, struct{}{}, func(context.Context, Set) (Set, time.Duration) { // nil if ctx has ended
 		statuses, lifetime := f.ask(ctx, brokersToAsk(state)), cacheFor
 		for _, status := range statuses {
 			lifetime += time.Duration(len(status.GetReplicas())) * cachePerReplica

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -27,12 +28,8 @@ var bufferPools [len(bufferSizes)]sync.Pool
 // sizeClass returns the index of the smallest buffer size for n bytes, or
 // len(bufferSizes) if none is large enough.
 func sizeClass(n int) int {
-	for i, size := range bufferSizes {
-		if n <= size {
-			return i
-		}
-	}
-	return len(bufferSizes)
+	class, _ := slices.BinarySearch(bufferSizes[:], n)
+	return class
 }
 
 // GetBuffer returns an empty buffer with room for n bytes. Release it with
@@ -97,10 +94,8 @@ type body struct {
 }
 
 func (s *Server) releaseBody(b *body) {
-	if b.bytes != nil {
-		PutBuffer(b.bytes)
-		b.bytes = nil
-	}
+	PutBuffer(b.bytes)
+	b.bytes = nil
 	s.cfg.Memory.For(b.owner).Release(b.held)
 	s.large.For(b.owner).Release(b.large)
 	s.unauthenticated.For(b.source).Release(b.unauthenticated)
@@ -129,24 +124,21 @@ func (s *Server) readBody(ctx context.Context, r bodyReader, length int64, b *bo
 	if length == 0 {
 		return nil
 	}
-	want := limit
+	want := min(limit, bufferSizes[0])
 	if length > 0 {
 		want = int(length)
-	} else {
-		want = min(limit, bufferSizes[0])
 	}
-	parent := func() context.Context { return ctx }
 	if length > firstRead {
 		// Reserve all that the body needs before it holds any memory. Otherwise large
 		// bodies could block each other.
 		n := min(BufferSize(int(length)), s.large.Size)
-		if err := s.acquireFor(parent, b, s.large, n); err != nil {
+		if err := s.acquireFor(ctx, b, s.large, n); err != nil {
 			return err
 		}
 		b.large = n
 	}
 	pace := s.newPace()
-	if err := s.growBody(parent, b, min(want, firstRead)); err != nil {
+	if err := s.growBody(ctx, b, min(want, firstRead)); err != nil {
 		return err
 	}
 	var err error
@@ -176,7 +168,7 @@ func (s *Server) readBody(ctx context.Context, r bodyReader, length int64, b *bo
 				}
 				b.large = n
 			}
-			if err = s.growBody(parent, b, next); err != nil {
+			if err = s.growBody(ctx, b, next); err != nil {
 				break
 			}
 		}
@@ -221,7 +213,7 @@ func (s *Server) acquire(ctx func() context.Context, b membudget.Share, n int64)
 
 // acquireFor acquires memory for a body that has unread bytes. It fails instead of waiting if the
 // waiting bodies could then use more than maxUnread.
-func (s *Server) acquireFor(ctx func() context.Context, b *body, from *membudget.Budget, n int64) error {
+func (s *Server) acquireFor(ctx context.Context, b *body, from *membudget.Budget, n int64) error {
 	if from.For(b.owner).TryAcquire(n) {
 		return nil
 	}
@@ -229,27 +221,25 @@ func (s *Server) acquireFor(ctx func() context.Context, b *body, from *membudget
 		return stream.Errorf(stream.Throttled, "gateway.readBody", "too many bodies wait for memory")
 	}
 	defer s.unread.For(b.owner).Release(b.window)
-	return s.acquire(ctx, from.For(b.owner), n)
+	return s.acquire(func() context.Context { return ctx }, from.For(b.owner), n)
 }
 
 // growBody moves the body to a buffer with room for n bytes.
-func (s *Server) growBody(ctx func() context.Context, b *body, n int) error {
+func (s *Server) growBody(ctx context.Context, b *body, n int) error {
 	need := min(BufferSize(n), s.cfg.Memory.Size)
 	if err := s.acquireFor(ctx, b, s.cfg.Memory, need-b.held); err != nil {
 		return err
 	}
 	b.held = need
-	b.move(n) // allocate only after acquire, because any number of requests may be waiting
+	b.bytes = moveBuffer(b.bytes, n) // allocate only after acquire, because any number of requests may be waiting
 	return nil
 }
 
-func (b *body) move(n int) {
-	larger := GetBuffer(n)
-	if b.bytes != nil {
-		larger = append(larger, b.bytes...)
-		PutBuffer(b.bytes)
-	}
-	b.bytes = larger
+// moveBuffer copies b, which may be nil, to a buffer with room for n bytes, and releases b.
+func moveBuffer(b []byte, n int) []byte {
+	larger := append(GetBuffer(n), b...)
+	PutBuffer(b)
+	return larger
 }
 
 // pace computes transfer deadlines from a grace period and a minimum rate in

@@ -69,9 +69,7 @@ func (c *combiningConn) collectLocked(p []byte) {
 		}
 	}
 	if size := len(c.pending) + len(p); size > cap(c.pending) {
-		larger := append(GetBuffer(size), c.pending...)
-		PutBuffer(c.pending)
-		c.pending = larger
+		c.pending = moveBuffer(c.pending, size)
 	}
 	c.pending = append(c.pending, p...)
 }

@@ -83,12 +83,7 @@ func ExceptionFrame(e *kinesis.Error) []byte {
 		code = kinesis.CodeInternalFailureException // the only server error that AWS defines for event streams
 	}
 	h := newFrameHeaders(":exception-type", code, ":content-type", kinesis.JSON.ContentType(), ":message-type", "exception")
-	payload, err := json.Marshal(struct {
-		Message string `json:"message"`
-	}{e.Message})
-	if err != nil { // marshalling a string cannot fail
-		panic(err)
-	}
+	payload, _ := json.Marshal(map[string]string{"message": e.Message}) // strings cannot fail
 	return EndFrame(append(BeginFrame(nil, h), payload...), h)
 }
 

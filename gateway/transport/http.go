@@ -224,10 +224,7 @@ func (s *Server) refuseBody(w http.ResponseWriter, r *http.Request, err error, s
 		// Like AWS, send no body, no request id and no Content-Length.
 		code = "BodyTooLarge"
 		h := w.Header()
-		for name := range h {
-			h.Del(name)
-			delete(h, name)
-		}
+		clear(h)
 		h["Content-Type"] = nil
 		w.WriteHeader(http.StatusRequestEntityTooLarge)
 		_ = http.NewResponseController(w).Flush() // forces chunked encoding

@@ -528,18 +528,14 @@ func (h *quickHead) parse(b []byte) bool {
 		}
 		if len(name) <= len(lower) {
 			known := lower[:len(name)]
-			if isForeign(known) || isSingle(known) && (len(value) == 0 || h.find(name) != nil) {
+			if isForeign(known) || isSingle(known) && (len(value) == 0 || findField(h, name) != nil) {
 				return false
 			}
 			switch string(known) {
 			case "host":
-				if host = isPlainHost(value); !host {
-					return false
-				}
+				host = isPlainHost(value)
 			case "content-length":
-				if h.length = parseLength(value); h.length == 0 {
-					return false
-				}
+				h.length = parseLength(value)
 			case "x-amz-target":
 				if bytes.HasSuffix(value, quickStreams) {
 					return false
@@ -569,37 +565,24 @@ func isPlainHost(b []byte) bool {
 // parseLength parses a Content-Length. It returns 0 unless b has 1 to 9 digits
 // without a leading zero.
 func parseLength(b []byte) int {
-	if len(b) == 0 || len(b) > 9 || b[0] == '0' {
+	n, err := strconv.Atoi(string(b))
+	if err != nil || len(b) > 9 || b[0] < '1' { // Atoi accepts a sign
 		return 0
-	}
-	n := 0
-	for _, c := range b {
-		if c < '0' || c > '9' {
-			return 0
-		}
-		n = 10*n + int(c-'0')
 	}
 	return n
 }
 
-// find returns the first value of a field, or nil if the field is missing or empty.
-func (h *quickHead) find(name []byte) []byte {
+// findField returns the first value of a field, or nil if the field is missing.
+func findField[T string | []byte](h *quickHead, name T) []byte {
 	for i := range h.fields {
-		if f := &h.fields[i]; len(f.name) == len(name) && bytes.EqualFold(f.name, name) {
+		if f := &h.fields[i]; len(f.name) == len(name) && equalFold(f.name, name) {
 			return f.value
 		}
 	}
 	return nil
 }
 
-func (h *quickHead) Get(name string) string {
-	for i := range h.fields {
-		if f := &h.fields[i]; len(f.name) == len(name) && equalFold(f.name, name) {
-			return string(f.value)
-		}
-	}
-	return ""
-}
+func (h *quickHead) Get(name string) string { return string(findField(h, name)) }
 
 // equalFold reports whether two ASCII names of the same length are equal,
 // ignoring case.

@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -165,11 +164,7 @@ func (s *Server) trackConnection(c net.Conn, state http.ConnState) {
 func (s *Server) Serve(l net.Listener, config *tls.Config) error {
 	if config != nil {
 		config = config.Clone()
-		for _, proto := range []string{"h2", "http/1.1"} {
-			if !slices.Contains(config.NextProtos, proto) {
-				config.NextProtos = append(config.NextProtos, proto)
-			}
-		}
+		config.NextProtos = []string{"h2", "http/1.1"}
 	}
 	if err := s.http.Serve(s.newListener(l, config)); !errors.Is(err, http.ErrServerClosed) {
 		return err
@@ -211,30 +206,25 @@ func (s *Server) route(w http.ResponseWriter, r *http.Request) *Events {
 	}
 	forSite := s.cfg.Site != nil && s.cfg.Site.Serves(r)
 	if path, own := strings.CutPrefix(r.URL.Path, "/_shardstream/"); own && !forSite {
-		s.serveOwn(w, path)
+		status, text := s.probe(path)
+		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+		w.WriteHeader(status)
+		_, _ = w.Write([]byte(text + "\n"))
 		return nil
 	}
 	return s.serveRequest(w, r, p, forSite)
 }
 
-// serveOwn answers the liveness probe (healthz) and the readiness probe
-// (readyz).
-func (s *Server) serveOwn(w http.ResponseWriter, path string) {
-	answer := func(status int, text string) {
-		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-		w.WriteHeader(status)
-		_, _ = w.Write([]byte(text + "\n"))
-	}
+// probe returns the response to the liveness probe (healthz) or the readiness probe (readyz).
+func (s *Server) probe(path string) (status int, text string) {
 	switch path {
 	case "healthz":
-		answer(http.StatusOK, "ok")
+		return http.StatusOK, "ok"
 	case "readyz":
 		if err := s.cfg.Unready(); err != nil {
-			answer(http.StatusServiceUnavailable, err.Error())
-			return
+			return http.StatusServiceUnavailable, err.Error()
 		}
-		answer(http.StatusOK, "ready")
-	default:
-		answer(http.StatusNotFound, "not found")
+		return http.StatusOK, "ready"
 	}
+	return http.StatusNotFound, "not found"
 }

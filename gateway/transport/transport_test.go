@@ -158,7 +158,7 @@ func TestWaitingRequestsHoldNoBuffer(t *testing.T) {
 	cancel()
 	ctx := func() context.Context { return over }
 	for name, wait := range map[string]func() bool{
-		"body":   func() bool { return s.growBody(ctx, &body{}, size) != nil },
+		"body":   func() bool { return s.growBody(over, &body{}, size) != nil },
 		"answer": func() bool { return (&Request{server: s}).Reserve(ctx, size) != nil },
 	} {
 		var before, after runtime.MemStats

@@ -101,7 +101,7 @@ func (s *Server) growUnauthenticated(c *Request, b *body) bool {
 		return false
 	}
 	b.held = size
-	b.move(int(size))
+	b.bytes = moveBuffer(b.bytes, int(size))
 	return true
 }
 

@@ -3,6 +3,7 @@ package records
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"shardstream/gateway/api/operation"
 	"shardstream/gateway/cluster/leaders"
@@ -93,7 +94,7 @@ func getRecords(c *operation.Call) *kinesis.Error {
 // iteratorTarget returns an iterator's shard. It looks the stream up by id,
 // because a new stream may have reused the name.
 func iteratorTarget(c *operation.Call, m *metadata.View, i token.Iterator) (leaders.Target, *kinesis.Error) {
-	if t := findTarget(c, m, i); t.Shard != nil {
+	if t := findTarget(m, i); t.Shard != nil {
 		return t, nil
 	}
 	// The iterator may come from a gateway with newer metadata. Check up-to-date
@@ -102,7 +103,7 @@ func iteratorTarget(c *operation.Call, m *metadata.View, i token.Iterator) (lead
 	if failure != nil {
 		return leaders.Target{}, failure
 	}
-	t := findTarget(c, m, i)
+	t := findTarget(m, i)
 	if namesake := m.StreamByName(i.Name); namesake != t.Stream && readableShard(m, namesake, i.Shard.Number) != nil {
 		return t, kinesis.IteratorOfEarlierStream(i.Name, t.Account)
 	}
@@ -114,7 +115,7 @@ func iteratorTarget(c *operation.Call, m *metadata.View, i token.Iterator) (lead
 
 // findTarget looks up an iterator's shard in m. Target.Shard is nil if m does
 // not list the shard.
-func findTarget(c *operation.Call, m *metadata.View, i token.Iterator) leaders.Target {
+func findTarget(m *metadata.View, i token.Iterator) leaders.Target {
 	t := leaders.Target{Metadata: m, Stream: m.Stream(uint64(i.Shard.Stream)), Account: m.Cluster.AccountId}
 	if t.Stream == nil {
 		return t
@@ -300,20 +301,15 @@ func MillisBehind(c *operation.Call, p shardread.Page) int64 {
 func ChildShards(v *metadata.Stream, parent uint32) []kinesis.ChildShard {
 	var children []kinesis.ChildShard
 	for _, s := range v.Shards {
-		if s.State == pb.ShardState_SHARD_STATE_CREATING { // children are hidden until their parents close
+		// Children are hidden until their parents close.
+		if s.State == pb.ShardState_SHARD_STATE_CREATING || !slices.Contains(s.Parents, parent) {
 			continue
 		}
+		child := kinesis.ChildShard{ShardId: stream.ShardName(s.Number), HashKeyRange: operation.HashRange(s)}
 		for _, p := range s.Parents {
-			if p != parent {
-				continue
-			}
-			child := kinesis.ChildShard{ShardId: stream.ShardName(s.Number), HashKeyRange: operation.HashRange(s)}
-			for _, p := range s.Parents {
-				child.ParentShards = append(child.ParentShards, stream.ShardName(p))
-			}
-			children = append(children, child)
-			break
+			child.ParentShards = append(child.ParentShards, stream.ShardName(p))
 		}
+		children = append(children, child)
 	}
 	return children
 }

@@ -84,25 +84,19 @@ func countIterator(c *operation.Call, t leaders.Target) *kinesis.Error {
 // ReadShard returns the shard for a read. It checks up-to-date metadata before
 // it reports a missing shard, because the stream or the shard may be new.
 func ReadShard(c *operation.Call, a address.Stream, number uint32) (leaders.Target, *kinesis.Error) {
-	m, failure := c.Cached()
-	if failure != nil {
-		return leaders.Target{}, failure
-	}
-	find := func() (leaders.Target, string) {
-		v, account := a.Find(m)
-		return leaders.Target{Metadata: m, Stream: v, Shard: readableShard(m, v, number), Account: account}, account
-	}
-	t, _ := find()
-	if t.Shard == nil {
-		if m, failure = c.Linearizable(); failure != nil {
+	var t leaders.Target
+	for _, view := range []func() (*metadata.View, *kinesis.Error){c.Cached, c.Linearizable} {
+		m, failure := view()
+		if failure != nil {
 			return leaders.Target{}, failure
 		}
-		var account string
-		if t, account = find(); t.Shard == nil {
-			return leaders.Target{}, kinesis.ShardDoesNotExist(stream.ShardName(number), a.Name, account)
+		v, account := a.Find(m)
+		t = leaders.Target{Metadata: m, Stream: v, Shard: readableShard(m, v, number), Account: account}
+		if t.Shard != nil {
+			return t, nil
 		}
 	}
-	return t, nil
+	return leaders.Target{}, kinesis.ShardDoesNotExist(stream.ShardName(number), a.Name, t.Account)
 }
 
 // readableShard returns a shard if clients can see it, or nil. v may be nil.

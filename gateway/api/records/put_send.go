@@ -153,8 +153,10 @@ func (p *put) settle(c *operation.Call, v *metadata.Stream, account string) (aga
 				g.kind = stream.Stale // the leader's or the gateway's metadata lags
 			}
 		}
-		if g.kind != 0 && leaders.MayRetry(g.kind) {
+		if leaders.MayRetry(g.kind) {
 			again = longer(again, g.kind)
+		} else if g.kind != 0 {
+			logFailure(c, g.kind, g.detail, v.Name, g.shard.Number)
 		}
 	}
 	for i := range p.records {
@@ -184,11 +186,6 @@ func (p *put) settle(c *operation.Call, v *metadata.Stream, account string) (aga
 				r.perhapsIn = int64(g.shard.Number) + 1
 				p.doubt = true
 			}
-		}
-	}
-	for i := range p.groups {
-		if g := &p.groups[i]; g.kind != 0 && !leaders.MayRetry(g.kind) {
-			logFailure(c, g.kind, g.detail, v.Name, g.shard.Number)
 		}
 	}
 	return again

@@ -1,6 +1,7 @@
 package brokers
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"net"
@@ -33,16 +34,10 @@ func (p *Pool) candidates(ctx context.Context, another bool) []string {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	current := p.current
-	slices.SortStableFunc(list, func(a, b string) int {
-		if !another && (a == current) != (b == current) {
-			if a == current {
-				return -1
-			}
-			return 1
-		}
-		return int(int64(p.tried[a]) - int64(p.tried[b]))
-	})
+	slices.SortStableFunc(list, func(a, b string) int { return cmp.Compare(p.tried[a], p.tried[b]) })
+	if i := slices.Index(list, p.current); i > 0 && !another {
+		list = slices.Insert(slices.Delete(list, i, i+1), 0, p.current)
+	}
 	return list
 }
 

@@ -119,10 +119,7 @@ func (p *Pool) Propose(ctx context.Context, in *pb.ProposeRequest, o ...grpc.Cal
 	err = p.eachBroker(ctx, func(_ context.Context, c *grpc.ClientConn) (bool, error) {
 		var err error
 		out, err = pb.NewClusterClient(c).Propose(whole, in, o...)
-		k := stream.Kind(0)
-		if err != nil {
-			k = rpc.ExplicitKind(err)
-		}
+		k := rpc.ExplicitKind(err)
 		return k != stream.NotLeader && k != stream.Unavailable, err
 	})
 	return out, err

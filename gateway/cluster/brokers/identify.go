@@ -70,7 +70,7 @@ func (p *Pool) accept(ctx context.Context, address string, c *pb.ClusterInfo) er
 	switch {
 	case c.RefoundedMs < successor.GetRefoundedMs() && cmp.Or(c.OriginId, c.Id) == successor.OriginId:
 		return stream.Errorf(stream.Stale, op, "%s belongs to cluster %s, which the recovered cluster %s has replaced: stop that broker", address, c.Id, successor.Id)
-	case known != "" && known != c.Id && !p.isSeed(ctx, address):
+	case known != c.Id && !p.isSeed(ctx, address):
 		return stream.Errorf(stream.Stale, op, "%s now belongs to another cluster, %s", address, c.Id)
 	}
 	return nil

@@ -53,11 +53,6 @@ type pathfinder struct {
 	votes      int           // comparisons in a row that were for a change
 }
 
-func (f *pathfinder) run(ctx context.Context) {
-	f.workedAt = time.Now()
-	everyReport(ctx, f.step)
-}
-
 // everyReport repeats step until ctx ends. All routes use the same moments, so that an idle gateway seldom wakes up.
 func everyReport(ctx context.Context, step func(context.Context)) {
 	for {

@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -99,14 +100,12 @@ func New(cfg Config) (*Pool, error) {
 		return nil, &stream.Error{Kind: stream.Invalid, Op: "brokers.New", Err: errors.Join(errs...)}
 	}
 	p := &Pool{
-		seeds: cfg.Seeds, tls: cfg.TLS, resolver: cmp.Or(cfg.Resolver, dns.System), log: cfg.Logger, zone: cfg.Zone,
+		seeds: cfg.Seeds, tls: cfg.TLS, resolver: cmp.Or(cfg.Resolver, dns.System), zone: cfg.Zone,
 		id: rand.Text(), name: cfg.Name, version: cfg.Version, rejections: cfg.Rejections, files: cfg.Files, routes: make(map[string]*route),
 		data: make(map[rpc.Target]*dataConn), control: make(map[rpc.Target]*grpc.ClientConn), tried: make(map[string]uint64),
+		log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
 	}
 	p.options = append(dialOptions(cfg.TLS.Dialer(p.connect)), p.identify()...)
-	if p.log == nil {
-		p.log = slog.New(slog.DiscardHandler)
-	}
 	return p, nil
 }
 
@@ -180,18 +179,12 @@ func (p *Pool) learn(list []*pb.Broker) {
 	if len(list) == 0 {
 		return
 	}
-	var good, bad []string
 	known := make(map[string]*pb.Broker)
 	for _, b := range list {
 		if b.GrpcAddress == "" || b.State == pb.BrokerState_BROKER_STATE_GONE || known[b.GrpcAddress] != nil && serves(known[b.GrpcAddress]) {
 			continue
 		}
 		known[b.GrpcAddress] = b
-		if b.State == pb.BrokerState_BROKER_STATE_LIVE || b.State == pb.BrokerState_BROKER_STATE_DRAINING {
-			good = append(good, b.GrpcAddress)
-		} else {
-			bad = append(bad, b.GrpcAddress)
-		}
 	}
 	isListed := func(to rpc.Target) bool {
 		return slices.ContainsFunc(list, func(b *pb.Broker) bool {
@@ -200,7 +193,7 @@ func (p *Pool) learn(list []*pb.Broker) {
 	}
 	var dropped []*grpc.ClientConn
 	p.mu.Lock()
-	p.members = append(good, bad...)
+	p.members = slices.Collect(maps.Keys(known))
 	p.updateRoutesLocked(known)
 	for to, c := range p.data {
 		if !isListed(to) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -192,7 +193,8 @@ func (p *Pool) restartProbesLocked(r *route, to rpc.Target) {
 	r.stop()
 	ctx, stop := context.WithCancel(context.Background())
 	r.stop = stop
-	p.running.Go(func() { (&pathfinder{pool: p, route: r, target: to}).run(ctx) })
+	finder := &pathfinder{pool: p, route: r, target: to, workedAt: time.Now()}
+	p.running.Go(func() { everyReport(ctx, finder.step) })
 	p.running.Go(func() { p.watchForBlackHole(ctx, r, to) })
 }
 

@@ -1,6 +1,7 @@
 package metacache
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"slices"
@@ -92,23 +93,17 @@ func (r *Cache) watchOnce(ctx context.Context, opened func()) (received bool, er
 	watchdog := time.AfterFunc(r.silence, func() { cancel(errSilent) })
 	defer watchdog.Stop()
 
-	reason := func(err error) error {
-		if cause := context.Cause(ctx); cause != nil {
-			return cause
-		}
-		return err
-	}
 	w, err := r.cfg.Cluster.WatchMetadata(ctx, &pb.WatchMetadataRequest{
 		WithGaps: true, WithSessionKeys: true, WithMirrors: true, WithStandbys: true, FeatureLevel: metadata.FeatureLevel,
 	})
 	if err != nil {
-		return false, reason(err)
+		return false, cmp.Or(context.Cause(ctx), err)
 	}
 	r.pending = step{} // a new watch starts with the complete metadata
 	for {
 		e, err := w.Recv()
 		if err != nil {
-			return received, reason(err)
+			return received, cmp.Or(context.Cause(ctx), err)
 		}
 		if err := metadata.CheckMinLevel(e.Brokers); err != nil {
 			return false, err
@@ -332,12 +327,11 @@ func (r *indexReader) run() {
 		r.mu.Lock()
 		a := r.next
 		r.next = nil
+		r.running = a != nil
+		r.mu.Unlock()
 		if a == nil {
-			r.running = false
-			r.mu.Unlock()
 			return
 		}
-		r.mu.Unlock()
 		a.index, a.err = r.ask()
 		close(a.done)
 	}

@@ -111,7 +111,3 @@ func (c *Client) forget(key linkKey, l *link) {
 		delete(c.links, key)
 	}
 }
-
-func refOf(shard stream.ShardID) *pb.ShardRef {
-	return &pb.ShardRef{StreamId: uint64(shard.Stream), Shard: shard.Number}
-}

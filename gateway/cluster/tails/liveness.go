@@ -33,15 +33,8 @@ func (l *liveness) noteMessage() {
 func (l *liveness) lastReceived() time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.conn == nil {
-		return l.lastMessage
+	if l.conn != nil && l.conn.LastReceived().After(l.lastMessage) {
+		return l.conn.LastReceived()
 	}
-	return later(l.lastMessage, l.conn.LastReceived())
-}
-
-func later(a, b time.Time) time.Time {
-	if a.After(b) {
-		return a
-	}
-	return b
+	return l.lastMessage
 }

@@ -188,7 +188,8 @@ func (r *Reader) canContinue(at Position) bool {
 
 func (r *Reader) connect(ctx context.Context, at Position) (err error) {
 	r.disconnect()
-	request := &pb.TailRequest{Shard: refOf(r.cfg.Shard), Offset: uint64(at.Offset), MaxSilenceMs: uint32(r.cfg.MaxSilence.Milliseconds())}
+	shard := &pb.ShardRef{StreamId: uint64(r.cfg.Shard.Stream), Shard: r.cfg.Shard.Number}
+	request := &pb.TailRequest{Shard: shard, Offset: uint64(at.Offset), MaxSilenceMs: uint32(r.cfg.MaxSilence.Milliseconds())}
 	if r.cfg.Subscription != nil {
 		request.Subscription = r.cfg.Subscription()
 	}

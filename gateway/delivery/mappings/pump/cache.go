@@ -31,8 +31,7 @@ type readCache struct {
 	budget  *cacheBudget
 	batches []stream.Batch // in order, maybe with gaps
 	bytes   int
-	busy    bool
-	timer   *time.Timer
+	timer   *time.Timer // nil unless the budget counts the cache as busy
 }
 
 // page returns some records from an offset on, if the cache has the first, and that has not arrived before oldestMs.
@@ -69,8 +68,7 @@ func (c *readCache) roomLocked() int {
 // keep copies a batch, or as many of its records from an offset on as fit.
 func (c *readCache) keep(b stream.Batch, from uint64) {
 	c.budget.mu.Lock()
-	if !c.busy {
-		c.busy = true
+	if c.timer == nil {
 		c.budget.busy++
 		c.timer = time.AfterFunc(cacheLife, c.clear)
 	}
@@ -85,7 +83,7 @@ func (c *readCache) keep(b stream.Batch, from uint64) {
 	}
 	c.budget.mu.Lock()
 	defer c.budget.mu.Unlock()
-	if c.busy && c.budget.bytes+len(b) <= maxCached {
+	if c.timer != nil && c.budget.bytes+len(b) <= maxCached {
 		c.batches = append(c.batches, b)
 		c.bytes += len(b)
 		c.budget.bytes += len(b)
@@ -117,10 +115,10 @@ func (c *readCache) clear() {
 }
 
 func (c *readCache) clearLocked() {
-	if c.busy {
+	if c.timer != nil {
 		c.timer.Stop()
 		c.budget.busy--
 		c.budget.bytes -= c.bytes
-		c.batches, c.bytes, c.busy = nil, 0, false
+		c.batches, c.bytes, c.timer = nil, 0, nil
 	}
 }

@@ -2,10 +2,9 @@ package pump
 
 import (
 	"context"
-	"sync/atomic"
+	"math"
 	"time"
 
-	"shardstream/internal/wait"
 	"shardstream/metadata"
 )
 
@@ -14,35 +13,14 @@ import (
 
 const (
 	drainTimeout = 30 * time.Second // the cycle of a failing function never ends
-	drainPoll    = 50 * time.Millisecond
+	allCycles    = math.MaxInt64
 )
 
-// cycleGate counts the running cycles of a job. The zero value is open.
-type cycleGate struct {
-	running atomic.Int32
-	closed  atomic.Bool
-}
-
-// run runs a cycle. If the gate is closed, it waits until ctx ends instead.
-func (g *cycleGate) run(ctx context.Context, step func() error) error {
-	g.running.Add(1) // before the check, so that drain misses no cycle
-	if g.closed.Load() {
-		g.running.Add(-1)
-		<-ctx.Done()
-		return ctx.Err()
-	}
-	defer g.running.Add(-1)
-	return step()
-}
-
-// drain closes the gate, and waits for the running cycles, at most for drainTimeout.
-func (g *cycleGate) drain(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
-	defer cancel()
-	g.closed.Store(true)
-	for g.running.Load() > 0 && ctx.Err() == nil {
-		_ = wait.For(ctx, drainPoll)
-	}
+// drain lets no more cycles begin, and waits for the running ones. After drainTimeout it calls stop, which must end ctx.
+func (j *job) drain(ctx context.Context, stop context.CancelFunc) {
+	timeout := time.AfterFunc(drainTimeout, stop)
+	defer timeout.Stop()
+	_ = j.cycles.Acquire(ctx, allCycles) // later cycles queue behind this call
 }
 
 // isStopped reports whether a fence has stopped the mapping.

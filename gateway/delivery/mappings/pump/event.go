@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/kinesis/address"
 	"shardstream/metadata"
@@ -35,9 +37,9 @@ type job struct {
 	filters   Filters
 	unpacks   bool
 	digest    uint64 // for replays
-	ownReads  chan struct{}
-	finishing context.Context // for calls and checkpoints; ends a grace after the job
-	cycles    cycleGate
+	ownReads  *semaphore.Weighted
+	finishing context.Context     // for calls and checkpoints; ends a grace after the job
+	cycles    *semaphore.Weighted // each running cycle holds 1 of allCycles
 
 	cluster, account     string
 	streamARN, sourceARN string
@@ -48,7 +50,8 @@ type job struct {
 func newJob(cfg *Config, m *metadata.View, v *metadata.Stream, mapping *pb.Mapping) (j *job, err error) {
 	s, account := mapping.Settings, m.Cluster.GetAccountId()
 	j = &job{
-		ownReads: make(chan struct{}, maxOwnReads), mapping: mapping, settings: s, cluster: m.Cluster.GetId(), account: account,
+		ownReads: semaphore.NewWeighted(maxOwnReads), cycles: semaphore.NewWeighted(allCycles),
+		mapping: mapping, settings: s, cluster: m.Cluster.GetId(), account: account,
 		streamARN: v.ARN(s.Region, account), sourceARN: SourceARN(v, s, account), maxRecords: maxEvent - envelope,
 	}
 	_, j.consumer, _ = address.ParseConsumer(j.sourceARN)

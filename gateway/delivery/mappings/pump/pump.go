@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"shardstream/gateway/cluster/leaders"
 	"shardstream/gateway/cluster/tails"
 	"shardstream/gateway/delivery/assign"
@@ -49,14 +51,14 @@ type pump struct {
 	cfg         *Config
 	events      *membudget.Budget
 	cacheBudget cacheBudget
-	reads       chan struct{}
+	reads       *semaphore.Weighted
 	slots       sync.Map // *slots, by the function's name
 	posting     sync.Map // the epochs of the notices that workers keep up, as keys
 }
 
 // Run works on mappings until ctx ends, and then frees its assignments.
 func Run(ctx context.Context, cfg Config) {
-	p := &pump{cfg: &cfg, events: membudget.New(maxEvents), reads: make(chan struct{}, maxReads)}
+	p := &pump{cfg: &cfg, events: membudget.New(maxEvents), reads: semaphore.NewWeighted(maxReads)}
 	assign.Run(ctx, assign.Config{
 		Name:           cfg.Name,
 		Kind:           assign.Kind{Key: "mapping", Singular: "an event source mapping", Plural: "event source mappings", Target: "the function"},
@@ -101,14 +103,4 @@ func mappingsChanged(before, after *metadata.Stream) bool {
 	}
 	same := func(a, b *pb.Mapping) bool { return a.Id == b.Id && a.Version == b.Version }
 	return before == nil || before.ConsumersStoppedMs != after.ConsumersStoppedMs || !slices.EqualFunc(before.Mappings, after.Mappings, same)
-}
-
-// acquire adds a value to a channel. The caller must take one out again, unless acquire fails.
-func acquire(ctx context.Context, slots chan struct{}) error {
-	select {
-	case slots <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -70,8 +70,9 @@ func next(s *pb.MappingSettings, b batch, r result) (rest []batch, discard bool)
 }
 
 // tooOld returns how many of the first entries have exceeded the age limit.
-func tooOld(s *pb.MappingSettings, entries []entry, nowMs int64) (n int) {
-	for s.MaxAgeS >= 0 && n < len(entries) && entries[n].arrivalMs < nowMs-int64(s.MaxAgeS)*1000 {
+// A record that has waited for a standby's promotion is only as old as the promotion.
+func (j *job) tooOld(s *pb.MappingSettings, entries []entry, nowMs int64) (n int) {
+	for s.MaxAgeS >= 0 && n < len(entries) && max(entries[n].arrivalMs, j.mapping.ActivatedMs) < nowMs-int64(s.MaxAgeS)*1000 {
 		n++
 	}
 	return n

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+	"golang.org/x/sync/semaphore"
 
 	"shardstream/internal/payload"
 	"shardstream/internal/rpc"
@@ -374,11 +375,11 @@ type page struct {
 
 // read passes a page to use, which must not keep its bytes.
 func (s *shard) read(ctx context.Context, q query, use func(page) error) error {
-	for _, slots := range []chan struct{}{s.job.ownReads, s.pump.reads} {
-		if err := acquire(ctx, slots); err != nil {
+	for _, slots := range []*semaphore.Weighted{s.job.ownReads, s.pump.reads} {
+		if err := slots.Acquire(ctx, 1); err != nil {
 			return err
 		}
-		defer func() { <-slots }()
+		defer slots.Release(1)
 	}
 	route := s.route.Load() // before the metadata, so that a later change ends the call
 	m, v, sh, err := s.locate()

@@ -4,9 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"shardstream/gateway/delivery/outcall"
 	"shardstream/internal/foreign"
@@ -147,7 +148,7 @@ func (s *shard) advance(ctx context.Context) error {
 	for ended := metadata.EndsAt(sh, next.offset); !ended; {
 		st, err := s.scan(ctx, next)
 		if err == nil {
-			err = s.job.cycles.run(ctx, func() error { return s.runCycle(ctx, st) })
+			err = s.runCycle(ctx, st)
 		}
 		if err != nil {
 			return err
@@ -163,6 +164,10 @@ func (s *shard) advance(ctx context.Context) error {
 
 // runCycle settles the records of a cycle, and then moves the checkpoint.
 func (s *shard) runCycle(ctx context.Context, st cycle) error {
+	if err := s.job.cycles.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer s.job.cycles.Release(1)
 	if len(st.entries) > 0 {
 		s.limits = s.progress.replay.limits(s.job.settings, st.entries[0].position)
 		if s.job.settings.TumblingWindowS > 0 {
@@ -198,20 +203,11 @@ func (s *shard) processLanes(ctx context.Context, st cycle) error {
 	if len(lanes) == 1 {
 		return s.process(ctx, s.job.splitBatches(lanes[0]))
 	}
-	errs := make([]error, len(lanes))
-	ctx, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
-	var running sync.WaitGroup
-	for lane, entries := range lanes {
-		running.Go(func() {
-			errs[lane] = s.process(ctx, s.job.splitBatches(entries))
-			if errs[lane] != nil {
-				stop(errs[lane])
-			}
-		})
+	running, ctx := errgroup.WithContext(ctx)
+	for _, entries := range lanes {
+		running.Go(func() error { return s.process(ctx, s.job.splitBatches(entries)) })
 	}
-	running.Wait()
-	return errors.Join(errs...)
+	return running.Wait()
 }
 
 // endWindow makes the last call of the open window. It saves first, so that a successor would repeat that call with the same state.

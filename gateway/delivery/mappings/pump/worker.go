@@ -171,7 +171,7 @@ func (w *worker) deliver(ctx, finishing context.Context, m *metadata.View, v *me
 		v, now = w.find(m)
 		if !proto.Equal(now.GetSettings(), j.settings) || m.Cluster.GetId() != j.cluster {
 			if j.settings.Lanes > 1 && w.isStopped() {
-				j.cycles.drain(ctx)
+				j.drain(ctx, stop)
 			}
 			return nil
 		}
@@ -181,18 +181,14 @@ func (w *worker) deliver(ctx, finishing context.Context, m *metadata.View, v *me
 // dropForgotten drops the shards that the cluster has forgotten, once their goroutines have returned.
 func (w *worker) dropForgotten(v *metadata.Stream, shards map[uint32]*shard) {
 	for number, exit := range w.exits {
-		if !v.Shard(number).GetForgotten() {
+		if !v.Shard(number).GetForgotten() || !wait.IsClosed(exit) {
 			continue
 		}
-		select {
-		case <-exit:
-			if s := shards[number]; s != nil {
-				s.route.Load().cancel()
-			}
-			delete(shards, number)
-			delete(w.exits, number)
-		default:
+		if s := shards[number]; s != nil {
+			s.route.Load().cancel()
 		}
+		delete(shards, number)
+		delete(w.exits, number)
 	}
 }
 
@@ -224,11 +220,11 @@ func (w *worker) launch(ctx context.Context, s *shard, stored *pb.MappingCheckpo
 // reload returns the shard's stored checkpoint, or nil. It fails only if ctx ends.
 func (s *shard) reload(ctx context.Context) (*pb.MappingCheckpoint, error) {
 	for failures := 0; ctx.Err() == nil; failures++ {
-		if err := acquire(ctx, s.job.ownReads); err != nil {
+		if err := s.job.ownReads.Acquire(ctx, 1); err != nil {
 			return nil, err
 		}
 		c, err := checkpoints.Store(s.worker.store).LoadShard(ctx, s.worker.id, s.number)
-		<-s.job.ownReads
+		s.job.ownReads.Release(1)
 		if err == nil {
 			return c, nil
 		}

@@ -28,10 +28,7 @@ type fsm struct {
 	large   chan struct{} // wakes compactLoop when bytes reaches limit
 }
 
-var (
-	_ raft.BatchingFSM        = (*fsm)(nil)
-	_ raft.ConfigurationStore = (*fsm)(nil)
-)
+var _ raft.BatchingFSM = (*fsm)(nil)
 
 func newFSM(fatal func(error), limit int) *fsm {
 	return &fsm{
@@ -84,9 +81,6 @@ func (f *fsm) applyOne(s *metadata.State, log *raft.Log) (*metadata.State, *pb.C
 	}
 	return s, result
 }
-
-// StoreConfiguration advances seen past an entry that changes raft's membership.
-func (f *fsm) StoreConfiguration(index uint64, _ raft.Configuration) { f.reached(index) }
 
 func (f *fsm) reached(index uint64) {
 	f.seen.update(func(seen uint64) uint64 { return max(seen, index) })

@@ -420,11 +420,11 @@ func (n *Node) roleLoop(notify <-chan bool) {
 		_, id := n.raft.LeaderWithID()
 		return id != "" && id != n.id
 	}
-	// The observer misses a leader that raft found before RegisterObserver.
-	n.role.update(func(r role) role {
+	noteLeader := func(r role) role {
 		r.known = known()
 		return r
-	})
+	}
+	n.role.update(noteLeader) // the observer misses a leader that raft found before RegisterObserver
 	for {
 		select {
 		case leading := <-notify:
@@ -441,10 +441,7 @@ func (n *Node) roleLoop(notify <-chan bool) {
 				n.start(func() { n.becomeReady(generation) })
 			}
 		case <-observed:
-			n.role.update(func(r role) role {
-				r.known = known()
-				return r
-			})
+			n.role.update(noteLeader)
 		case <-n.stopped:
 			return
 		}

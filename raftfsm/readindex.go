@@ -140,15 +140,11 @@ func (n *Node) askFollowers(isFollowed func() bool) error {
 // followedSince reports whether a majority of the voters has accepted an AppendEntries call of this
 // term with a higher number than the given number. This node counts as having accepted.
 func (n *Node) followedSince(term, number uint64) bool {
-	voters, follow := 0, 0
-	for _, s := range n.configuration().Servers {
-		if s.Suffrage != raft.Voter {
-			continue
-		}
-		voters++
-		if s.ID == n.id || n.trans != nil && n.trans.follows(s.ID, term, number) {
+	voters, follow := votingServers(n.configuration()), 0
+	for _, id := range voters {
+		if id == n.ID() || n.trans != nil && n.trans.follows(raft.ServerID(id), term, number) {
 			follow++
 		}
 	}
-	return follow > voters/2
+	return follow > len(voters)/2
 }

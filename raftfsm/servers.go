@@ -42,27 +42,10 @@ func (n *Node) Servers() []Server {
 	return all
 }
 
-func (n *Node) configuration() raft.Configuration {
-	// GetConfiguration does not block: it returns a completed future.
-	f := n.raft.GetConfiguration()
-	if f.Error() != nil {
-		return raft.Configuration{}
-	}
-	return f.Configuration()
-}
+// configuration neither blocks nor fails, because GetConfiguration returns a completed future.
+func (n *Node) configuration() raft.Configuration { return n.raft.GetConfiguration().Configuration() }
 
 func (n *Node) alone() bool { return len(n.configuration().Servers) <= 1 }
-
-func (n *Node) soleVoter() bool {
-	voters, mine := 0, false
-	for _, s := range n.configuration().Servers {
-		if s.Suffrage == raft.Voter {
-			voters++
-			mine = mine || s.ID == n.id
-		}
-	}
-	return voters == 1 && mine
-}
 
 // AddServer adds a server, promotes a nonvoter, or updates a server's address.
 // It never demotes a voter; use DemoteServer for that. It works only on the raft

@@ -158,11 +158,9 @@ func (s *snapStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 // snapFile reads the contents of a verified snapshot.
 type snapFile struct {
 	io.Reader
-	*os.File
+	io.Closer
 	meta *raft.SnapshotMeta
 }
-
-func (f *snapFile) Read(p []byte) (int, error) { return f.Reader.Read(p) }
 
 func (s *snapStore) open(id string) (_ *snapFile, err error) {
 	path := filepath.Join(s.dir, id)
@@ -194,7 +192,7 @@ func (s *snapStore) open(id string) (_ *snapFile, err error) {
 		return nil, corrupt(path, "it fails its checksum")
 	}
 	body := io.NewSectionReader(file, head, meta.Size)
-	return &snapFile{Reader: bufio.NewReader(body), File: file, meta: meta}, nil
+	return &snapFile{Reader: bufio.NewReader(body), Closer: file, meta: meta}, nil
 }
 
 // readSnapHead returns a snapshot's metadata and the size of its header in

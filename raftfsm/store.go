@@ -237,25 +237,21 @@ func (s *store) IsMonotonic() bool { return true }
 
 // FirstIndex returns 0 if the log is empty.
 func (s *store) FirstIndex() (uint64, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.first, s.err
+	first, _, err := s.bounds()
+	return first, err
 }
 
 // LastIndex returns 0 if the log is empty.
 func (s *store) LastIndex() (uint64, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.last, s.err
+	_, last, err := s.bounds()
+	return last, err
 }
 
 // GetLog reads and verifies an entry. It returns raft.ErrLogNotFound for an
 // index outside the log.
 func (s *store) GetLog(index uint64, log *raft.Log) error {
 	defer s.calls.begin()()
-	s.mu.Lock()
-	first, last, err := s.first, s.last, s.err
-	s.mu.Unlock()
+	first, last, err := s.bounds()
 	if err != nil {
 		return err
 	}
@@ -267,10 +263,7 @@ func (s *store) GetLog(index uint64, log *raft.Log) error {
 		return nil
 	}
 	// DeleteRange may have removed the entry during the read.
-	s.mu.Lock()
-	gone := index < s.first || index > s.last
-	s.mu.Unlock()
-	if gone {
+	if first, last, _ := s.bounds(); index < first || index > last {
 		return raft.ErrLogNotFound
 	}
 	return s.fail(err)

@@ -158,7 +158,7 @@ func (n *Node) setTimers(heartbeat time.Duration) {
 // electNow starts an election at once if this node is the only voter. Lowering
 // the heartbeat timeout makes raft check it immediately.
 func (n *Node) electNow() {
-	if n.raft.State() == raft.Follower && n.soleVoter() {
+	if n.raft.State() == raft.Follower && slices.Equal(votingServers(n.configuration()), []string{n.ID()}) {
 		n.setTimers(raftTimeout - time.Millisecond)
 		n.setTimers(raftTimeout)
 	}

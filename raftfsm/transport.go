@@ -151,10 +151,8 @@ func skipSnapshot(rpc raft.RPC, term uint64) {
 // anyVoter returns the id of a voter in this node's configuration, or id if
 // there is none.
 func anyVoter(r *raft.Raft, id []byte) []byte {
-	for _, s := range r.GetConfiguration().Configuration().Servers {
-		if s.Suffrage == raft.Voter {
-			return []byte(s.ID)
-		}
+	if voters := votingServers(r.GetConfiguration().Configuration()); len(voters) > 0 {
+		return []byte(voters[0])
 	}
 	return id
 }

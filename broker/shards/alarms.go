@@ -46,11 +46,4 @@ func (h *Host) Alarms() (recent []*pb.Alarm) {
 }
 
 // CountMissingCommitted returns how many shards this node leads although a follower has committed records that it lacks.
-func (h *Host) CountMissingCommitted() (n int) {
-	h.each(func(s *hosted) {
-		if s.IsMissingCommitted() {
-			n++
-		}
-	})
-	return n
-}
+func (h *Host) CountMissingCommitted() int { return h.count((*hosted).IsMissingCommitted) }

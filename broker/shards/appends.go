@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -46,7 +47,7 @@ func (s Appends) Exchange(calls grpc.BidiStreamingServer[pb.AppendFrame, pb.Resu
 			s.Data.submit(f.Batches, results, began, refusal, x.ended)
 		}
 		switch {
-		case x.stopping():
+		case wait.IsClosed(s.Data.Stopped):
 			submit(errStopping)
 		case records.TryAdmit(size):
 			submit(nil)

@@ -17,8 +17,7 @@ const (
 
 // exchange is a stream that the calls of one gateway share. R is the result of a call.
 type exchange[R any] struct {
-	stopped <-chan struct{}
-	wake    chan struct{} // capacity 1; has a value if a result was added
+	wake chan struct{} // capacity 1; has a value if a result was added
 
 	mu      sync.Mutex
 	next    uint64 // number of the next call
@@ -33,7 +32,7 @@ func serveExchange[R any](d *Data, receive func(*exchange[R], *sync.WaitGroup) e
 	if err := send(nil); err != nil {
 		return err
 	}
-	x, broken := &exchange[R]{stopped: d.Stopped, wake: make(chan struct{}, 1)}, make(chan error, 1)
+	x, broken := &exchange[R]{wake: make(chan struct{}, 1)}, make(chan error, 1)
 	// Don't wait for this goroutine here, because Recv only ends when the stream's handler has returned.
 	d.Host.env.peers.running.Go(func() {
 		var waiting sync.WaitGroup
@@ -62,15 +61,6 @@ func serveExchange[R any](d *Data, receive func(*exchange[R], *sync.WaitGroup) e
 		if stopped == nil && open == 0 {
 			return errStopping
 		}
-	}
-}
-
-func (x *exchange[R]) stopping() bool {
-	select {
-	case <-x.stopped:
-		return true
-	default:
-		return false
 	}
 }
 

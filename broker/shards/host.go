@@ -310,15 +310,18 @@ func (h *Host) each(f func(*hosted)) {
 	}
 }
 
-// Leading returns the number of shards that this node leads.
-func (h *Host) Leading() (n int) {
+// count returns the number of hosted shards that match.
+func (h *Host) count(matches func(*hosted) bool) (n int) {
 	h.each(func(s *hosted) {
-		if s.Leading() {
+		if matches(s) {
 			n++
 		}
 	})
 	return n
 }
+
+// Leading returns the number of shards that this node leads.
+func (h *Host) Leading() int { return h.count((*hosted).Leading) }
 
 // Remaining returns about how many bytes the followers of this node's shards are behind.
 func (h *Host) Remaining() (bytes uint64) {

@@ -184,13 +184,11 @@ func (p *peers) maintain(q *peer) {
 			p.logger.Info("no replication stream to a broker; will retry", "broker", q.node, "address", address, "error", err)
 			told = true
 		}
-		timer := time.NewTimer(pause)
 		select {
 		case <-p.ctx.Done():
 		case <-changed:
-		case <-timer.C:
+		case <-time.After(pause):
 		}
-		timer.Stop()
 		pause = backoff.Next(pause)
 	}
 }

@@ -22,18 +22,15 @@ const retryDelay = 100 * time.Millisecond
 const stuckReminder = 10 * time.Second
 
 func (h *Host) run(ctx context.Context) {
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
 	for {
 		state, changed := h.meta.Watch()
 		h.findChanges(state)
 		next := h.reconcile(ctx, state)
-		timer.Reset(next)
 		select {
 		case <-ctx.Done():
 			return
 		case <-changed:
-		case <-timer.C:
+		case <-time.After(next):
 		case <-h.wakeCorruption:
 			h.checkCorrupt()
 		}
@@ -382,9 +379,7 @@ func (h *Host) execute(ctx context.Context, p *plan) error {
 	if len(p.purge) > 0 {
 		failed = append(failed, h.records.Purge(p.purge))
 	}
-	if len(p.create) > 0 {
-		failed = append(failed, h.records.Create(p.create))
-	}
+	failed = append(failed, h.records.Create(p.create))
 	if len(p.giveUp) > 0 {
 		failed = append(failed, h.records.AcceptLoss(p.giveUp))
 	}
@@ -495,10 +490,7 @@ func (h *Host) stopServing(id stream.ShardID) {
 
 // accepted reports whether an operator has given up the whole damaged range.
 func accepted(shard *pb.Shard, d recordlog.Corruption) bool {
-	for _, r := range shard.Recoveries {
-		if !r.BehindEnd && r.ReplicaId == uint64(d.Key.Replica) && r.Start <= uint64(d.Range.Start) && uint64(d.Range.End) <= r.End {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(shard.Recoveries, func(r *pb.Recovery) bool {
+		return !r.BehindEnd && r.ReplicaId == uint64(d.Key.Replica) && r.Start <= uint64(d.Range.Start) && uint64(d.Range.End) <= r.End
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"shardstream/internal/wait"
 	"shardstream/stream"
 )
 
@@ -49,7 +50,7 @@ func (l *Log) Admit(ctx context.Context, bytes int) error {
 	if j.pendingBytes == 0 {
 		// The writer admits waiters only after a frame, so wake an idle writer with a barrier.
 		j.addLocked(&op{done: func(error) {}})
-		signal(j.wake)
+		wait.Wake(j.wake)
 	}
 	j.mu.Unlock()
 	l.wakeFlusher()
@@ -57,13 +58,11 @@ func (l *Log) Admit(ctx context.Context, bytes int) error {
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = max(limit, time.Until(deadline)/2)
 	}
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
 	cause := "timed out"
 	select {
 	case <-a.in:
 		return j.admitted()
-	case <-timer.C:
+	case <-time.After(limit):
 	case <-ctx.Done():
 		cause = ctx.Err().Error()
 	}

@@ -203,21 +203,16 @@ func (r *Replica) metaLocked() replicaMeta {
 		lastTruncation: max(r.lastTruncation, r.log.lastLost),
 		epochs:         slices.Clone(r.epochs), holes: slices.Clone(r.holes), corruption: slices.Clone(r.corruption), segs: slices.Clone(r.segs),
 	}
+	m.flushed = r.spilled
 	// Describe the last segment as of its latest sync. Recovery takes the unsynced
 	// batches from the journal.
 	if r.dirty {
 		last := &m.segs[len(m.segs)-1]
+		m.flushed = max(r.synced.end, last.base, r.start)
 		if r.synced.end <= last.base {
 			m.segs = m.segs[:len(m.segs)-1]
 		} else {
 			last.end, last.bytes, last.lastMs = r.synced.end, r.synced.bytes, r.synced.lastMs
-		}
-	}
-	m.flushed = r.spilled
-	if r.dirty {
-		m.flushed = max(r.synced.end, r.start)
-		if r.synced.end <= r.segs[len(r.segs)-1].base {
-			m.flushed = max(r.segs[len(r.segs)-1].base, r.start)
 		}
 	}
 	m.flushed = min(m.flushed, m.end)

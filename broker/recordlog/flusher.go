@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"shardstream/internal/wait"
 	"shardstream/stream"
 )
 
@@ -34,7 +35,7 @@ func (l *Log) runFlusher(stop <-chan struct{}) {
 		case <-l.flushNow:
 		case <-tick.C:
 			l.checkSpace()
-			signal(l.checkNow)
+			wait.Wake(l.checkNow)
 		}
 		l.flush()
 	}
@@ -64,8 +65,8 @@ func (l *Log) flush() {
 
 // wakeFlusher also lets runCheckpoints check whether a checkpoint is due.
 func (l *Log) wakeFlusher() {
-	signal(l.flushNow)
-	signal(l.checkNow)
+	wait.Wake(l.flushNow)
+	wait.Wake(l.checkNow)
 }
 
 // crowded reports whether makeRoom has work.
@@ -116,12 +117,7 @@ func (l *Log) isFlushBehind() bool {
 
 // isFlushUrgent reports whether Admit will soon hold back puts, or Close is waiting.
 func (l *Log) isFlushUrgent() bool {
-	select {
-	case <-l.stop:
-		return true
-	default:
-		return l.unspilled.Load() > l.recentBound()*3/4 || l.journal.exceeds(l.cfg.JournalBudget*7/8)
-	}
+	return wait.IsClosed(l.stop) || l.unspilled.Load() > l.recentBound()*3/4 || l.journal.exceeds(l.cfg.JournalBudget*7/8)
 }
 
 func (l *Log) queueSpill(r *Replica) {

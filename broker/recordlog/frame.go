@@ -265,12 +265,6 @@ func (f *frameBuf) add(o op) {
 	f.ops = append(f.ops, o)
 }
 
-func (f *frameBuf) take() []op {
-	ops := append([]op(nil), f.ops...)
-	f.reset()
-	return ops
-}
-
 func (f *frameBuf) grow(need int) {
 	if need <= len(f.buf) {
 		return

@@ -1,12 +1,15 @@
 package recordlog
 
 import (
+	"log/slog"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"shardstream/broker/recordlog/vfs"
+	"shardstream/internal/wait"
 	"shardstream/stream"
 )
 
@@ -106,7 +109,7 @@ func (j *journal) push(ops ...op) (file uint64, err error) {
 	for i := range ops {
 		j.addLocked(&ops[i])
 	}
-	signal(j.wake)
+	wait.Wake(j.wake)
 	return j.files[len(j.files)-1].seq, nil
 }
 
@@ -123,7 +126,7 @@ func (j *journal) pushAppend(o op) (file uint64, err error) {
 	}
 	j.gate.admitted = max(0, j.gate.admitted-n)
 	j.addLocked(&o)
-	signal(j.wake)
+	wait.Wake(j.wake)
 	return j.files[len(j.files)-1].seq, nil
 }
 
@@ -161,10 +164,8 @@ func (j *journal) do(ops ...op) error { return j.doUnless(nil, ops...) }
 // doUnless is like do, but returns errStarved when starved closes. The writer
 // still writes any ops that were queued by then.
 func (j *journal) doUnless(starved <-chan struct{}, ops ...op) error {
-	select {
-	case <-starved:
+	if wait.IsClosed(starved) {
 		return errStarved // retries must not grow the queue
-	default:
 	}
 	result := make(chan error, 1)
 	last := &ops[len(ops)-1]
@@ -277,7 +278,8 @@ func (j *journal) run() {
 		j.setWriteBegan(time.Time{})
 		if err != nil {
 			j.fail(err)
-			j.failFrame(b)
+			failOps(b.ops, j.err())
+			b.reset()
 			continue
 		}
 		j.complete(b)
@@ -322,7 +324,7 @@ func (l *Log) Stalled() time.Duration {
 func (l *Log) ProbeDisk() {
 	if !l.DiskFull() {
 		l.journal.probeDue.Store(true)
-		signal(l.journal.wake)
+		wait.Wake(l.journal.wake)
 	}
 }
 
@@ -332,15 +334,11 @@ var errStarved = stream.Errorf(stream.DiskFull, "recordlog", "the disk is full, 
 func (j *journal) setStarved(on bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	select {
-	case <-j.starved:
-		if !on {
-			j.starved = make(chan struct{})
-		}
-	default:
-		if on {
-			close(j.starved)
-		}
+	switch was := wait.IsClosed(j.starved); {
+	case on && !was:
+		close(j.starved)
+	case was && !on:
+		j.starved = make(chan struct{})
 	}
 }
 
@@ -397,9 +395,7 @@ func (j *journal) write(b *frameBuf) error {
 	j.synced, j.prev = j.frame, crc
 	j.pos += int64(len(bytes))
 	j.empty.Store(b.hintsOnly())
-	s := &j.log.counters
-	s.frames.Add(1)
-	s.fdatasyncs.Add(1)
+	j.log.counters.frames.Add(1)
 	return nil
 }
 
@@ -423,7 +419,7 @@ func (j *journal) complete(b *frameBuf) {
 	}
 	b.reset()
 	if bytes > 0 && j.log.crowded() {
-		signal(j.log.flushNow)
+		wait.Wake(j.log.flushNow)
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -451,33 +447,29 @@ func (j *journal) fail(cause error) {
 	j.failed = err
 	j.admitLocked()
 	j.mu.Unlock()
-	signal(j.wake)
-	signal(j.freed)
-	j.log.fatal(err)
+	wait.Wake(j.wake)
+	wait.Wake(j.freed)
+	j.log.logger.Error("the record log has stopped", slog.Any("error", err))
+	j.log.cfg.OnFatal(err)
 }
 
 // failWaiting completes all queued ops with the journal's error.
 func (j *journal) failWaiting() {
 	j.mu.Lock()
-	lost := append(j.fill.take(), j.waiting...)
+	lost := slices.Concat(j.fill.ops, j.waiting)
+	j.fill.reset()
 	j.waiting = nil
 	err := j.failed
 	j.mu.Unlock()
-	for i := range lost {
-		if lost[i].done != nil {
-			lost[i].done(err)
-		}
-	}
+	failOps(lost, err)
 }
 
-func (j *journal) failFrame(b *frameBuf) {
-	err := j.err()
-	for i := range b.ops {
-		if done := b.ops[i].done; done != nil {
+func failOps(ops []op, err error) {
+	for i := range ops {
+		if done := ops[i].done; done != nil {
 			done(err)
 		}
 	}
-	b.reset()
 }
 
 func (j *journal) close() {
@@ -485,13 +477,5 @@ func (j *journal) close() {
 	j.closing = true
 	j.admitLocked()
 	j.mu.Unlock()
-	signal(j.wake)
-}
-
-// signal sends on a channel of capacity one, unless a signal is already pending.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+	wait.Wake(j.wake)
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"shardstream/broker/recordlog/vfs"
+	"shardstream/internal/wait"
 	"shardstream/stream"
 )
 
@@ -35,12 +36,7 @@ const (
 func journalName(seq uint64) string { return fmt.Sprintf("J-%012d.log", seq) }
 
 func parseJournalName(name string) (seq uint64, ok bool) {
-	digits, found := strings.CutPrefix(name, "J-")
-	digits, suffix := strings.CutSuffix(digits, ".log")
-	if !found || !suffix {
-		return 0, false
-	}
-	seq, err := strconv.ParseUint(digits, 10, 64)
+	seq, err := strconv.ParseUint(strings.TrimSuffix(strings.TrimPrefix(name, "J-"), ".log"), 10, 64)
 	return seq, err == nil && name == journalName(seq)
 }
 
@@ -81,8 +77,8 @@ func isStandbyName(name string) bool {
 }
 
 // roll switches to the next journal file, and uses a standby file if possible. If
-// wait is set, roll waits for space on a full disk.
-func (j *journal) roll(need int64, wait bool) error {
+// mayWait is set, roll waits for space on a full disk.
+func (j *journal) roll(need int64, mayWait bool) error {
 	size := min(j.log.cfg.JournalFileSize, firstFileSize)
 	if j.log.cfg.Lazy && j.seq == 0 {
 		size = min(size, lazyFileSize)
@@ -94,7 +90,7 @@ func (j *journal) roll(need int64, wait bool) error {
 		if err == nil {
 			break
 		}
-		if !vfs.IsNoSpace(err) || !wait {
+		if !vfs.IsNoSpace(err) || !mayWait {
 			return err
 		}
 		// The disk is full, so refuse new appends. Use the last standby file for the
@@ -126,9 +122,9 @@ func (j *journal) roll(need int64, wait bool) error {
 	} {
 		for err := step(); err != nil; err = step() {
 			if i == 0 && errors.Is(err, fs.ErrNotExist) {
-				return j.roll(need, wait) // somebody has deleted the standby file
+				return j.roll(need, mayWait) // somebody has deleted the standby file
 			}
-			if !vfs.IsNoSpace(err) || !wait {
+			if !vfs.IsNoSpace(err) || !mayWait {
 				return err
 			}
 			j.log.setFull(err)
@@ -147,7 +143,7 @@ func (j *journal) roll(need int64, wait bool) error {
 	j.mu.Lock()
 	j.files = append(j.files, journalFile{seq, standby.size, j.frame + 1})
 	j.mu.Unlock()
-	signal(j.prepare)
+	wait.Wake(j.prepare)
 	j.log.wakeFlusher()
 	return nil
 }
@@ -168,12 +164,10 @@ func (j *journal) waitForSpace() error {
 // stopped returns an error if the writer must stop waiting for space. Close must end that wait,
 // because Close waits for the flusher, which may wait for the writer.
 func (j *journal) stopped() error {
-	select {
-	case <-j.log.stop:
+	if wait.IsClosed(j.log.stop) {
 		return cmp.Or[error](j.err(), stream.Errorf(stream.DiskFull, "recordlog.Close", "the disk is full, so the queued entries were not written"))
-	default:
-		return j.err()
 	}
+	return j.err()
 }
 
 // takeStandby removes and returns a standby file of at least need bytes. It returns
@@ -293,8 +287,8 @@ func (j *journal) prepareStandbys(stop <-chan struct{}) {
 		j.mu.Lock()
 		j.standbys = append(j.standbys, s)
 		j.mu.Unlock()
-		signal(j.freed)
-		signal(j.prepare) // another standby file may be missing
+		wait.Wake(j.freed)
+		wait.Wake(j.prepare) // another standby file may be missing
 	}
 }
 
@@ -357,7 +351,7 @@ func (j *journal) retire(first uint64) error {
 		j.standbys = append(j.standbys, s)
 		j.mu.Unlock()
 	}
-	signal(j.freed)
+	wait.Wake(j.freed)
 	if len(old) == 0 {
 		return nil
 	}

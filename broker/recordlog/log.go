@@ -29,6 +29,7 @@ import (
 
 	"shardstream/broker/recordlog/iosched"
 	"shardstream/broker/recordlog/vfs"
+	"shardstream/internal/wait"
 	"shardstream/stream"
 )
 
@@ -179,7 +180,6 @@ type Log struct {
 	standbyNumber atomic.Int64
 	removedNumber atomic.Int64 // number of the newest entry in removed/
 	closed        sync.Once
-	fatalOnce     sync.Once
 
 	registry
 	space
@@ -267,7 +267,7 @@ func Open(cfg Config) (_ *Log, err error) {
 	if cfg.ScrubInterval > 0 {
 		l.background.Go(func() { l.runScrub(l.stop) })
 	}
-	signal(l.journal.prepare)
+	wait.Wake(l.journal.prepare)
 	l.wakeFlusher()
 	return l, nil
 }
@@ -312,13 +312,6 @@ func (l *Log) logOffsets() {
 		}
 		r.mu.Unlock()
 	}
-}
-
-func (l *Log) fatal(err error) {
-	l.fatalOnce.Do(func() {
-		l.logger.Error("the record log has stopped", slog.Any("error", err))
-		l.cfg.OnFatal(err)
-	})
 }
 
 // removeDir removes a directory and its files. A missing directory is not an

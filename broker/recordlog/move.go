@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"shardstream/broker/recordlog/iosched"
+	"shardstream/internal/wait"
 	"shardstream/stream"
 )
 
@@ -124,10 +125,8 @@ func (l *Log) moveAll(below uint32, stop <-chan struct{}) error {
 	l.shared.mu.Unlock()
 	var held atomic.Bool
 	for replicas := range slices.Chunk(l.Replicas(), 4*parallelSyncs) {
-		select {
-		case <-stop:
+		if wait.IsClosed(stop) {
 			return errStopped
-		default:
 		}
 		// One replica at a time leaves the flusher its turns at the disk. Hurry only if the puts are faster.
 		workers := 1

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"shardstream/broker/recordlog/vfs"
+	"shardstream/internal/wait"
 	"shardstream/stream"
 )
 
@@ -149,7 +150,7 @@ func (l *Log) replaceJournal() error {
 	standbys := j.standbys
 	j.standbys = nil
 	j.mu.Unlock()
-	signal(j.prepare)
+	wait.Wake(j.prepare)
 	for _, s := range standbys {
 		if err := l.fs.Remove(path.Join(l.journalDir(), s.name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return l.mustNotFail(err)

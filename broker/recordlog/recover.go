@@ -154,10 +154,7 @@ func (l *Log) takeReplica(s *state, from *rebuilt, live []pendingBatch) error {
 	if from.truncated && m.start >= m.flushed {
 		r.startMs = 0
 	}
-	l.mu.Lock()
-	l.replicas[m.key] = r
-	l.sorted = nil
-	l.mu.Unlock()
+	l.add(r)
 	for _, p := range live {
 		file := &s.scan.files[p.file]
 		b := make(stream.Batch, p.entry.len)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/btree"
 
+	"shardstream/internal/wait"
 	"shardstream/stream"
 )
 
@@ -121,10 +122,8 @@ func (l *Log) add(r *Replica) {
 // It does not wait for a running checkpoint, and returns the same error kinds as Create.
 func (l *Log) Drop(keys []stream.ReplicaKey) error {
 	starved := l.journal.starving()
-	select {
-	case <-starved:
+	if wait.IsClosed(starved) {
 		return errStarved // retries must not grow the journal's queue
-	default:
 	}
 	for _, key := range keys {
 		if r := l.Replica(key); r != nil {

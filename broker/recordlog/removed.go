@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"path"
 	"strconv"
+
+	"shardstream/internal/wait"
 )
 
 // Unlinking a large file can take many milliseconds, and a replica can have
@@ -29,7 +31,7 @@ func (l *Log) discard(name string) error {
 	if err == nil {
 		l.syncLater(path.Dir(name)) // the next checkpoint must make the removal durable
 	}
-	signal(l.unlinkNow)
+	wait.Wake(l.unlinkNow)
 	return err
 }
 
@@ -68,10 +70,8 @@ func (l *Log) runUnlink(stop <-chan struct{}) {
 			l.logger.Error("can't list the files in removed/", slog.Any("error", err))
 		}
 		for _, e := range entries {
-			select {
-			case <-stop:
+			if wait.IsClosed(stop) {
 				return // the next process deletes the rest
-			default:
 			}
 			if err := l.unlink(path.Join(l.removedDir(), e.Name)); err != nil {
 				l.logger.Error("can't delete a file in removed/", slog.String("name", e.Name), slog.Any("error", err))

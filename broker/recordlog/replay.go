@@ -136,7 +136,7 @@ func (s *state) addFrame(seq, frame uint64) {
 	}
 }
 
-func (s *state) applyFrame(f *scannedFrame) error {
+func (s *state) applyFrame(f *scannedFrame) {
 	s.addFrame(f.file.seq, f.h.frame)
 	s.endPos = f.pos + int64(f.h.length)
 	file := slices.IndexFunc(s.scan.files, func(x scanFile) bool { return x.seq == f.file.seq })
@@ -185,7 +185,6 @@ func (s *state) applyFrame(f *scannedFrame) error {
 			s.dropped[e.key] = true
 		}
 	}
-	return nil
 }
 
 // judgeLoss concludes from a batch after a lost frame what that frame has held of a suspect replica.
@@ -259,7 +258,7 @@ func (r *rebuilt) applyTruncation(to stream.Offset, frame uint64) {
 
 // applyLost handles a run of durable frames that are wholly unreadable. Any replica may have had
 // batches in them, so it becomes suspect, unless the manifest already has the frames' result.
-func (s *state) applyLost(frame, last uint64, file string, pos, bytes int64) error {
+func (s *state) applyLost(frame, last uint64, file string, pos, bytes int64) {
 	s.lastLost = last
 	if seq, ok := parseJournalName(path.Base(file)); ok {
 		s.addFrame(seq, frame)
@@ -295,7 +294,6 @@ func (s *state) applyLost(frame, last uint64, file string, pos, bytes int64) err
 			Reason: fmt.Sprintf("journal frame %d is unreadable and may have held records of this replica", frame),
 		}
 	}
-	return nil
 }
 
 // has reports whether the log that m describes has the batch's offsets, in the batch's epoch.

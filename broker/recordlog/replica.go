@@ -316,17 +316,22 @@ func (r *Replica) recentAt(o stream.Offset) int {
 	return sort.Search(len(r.recent), func(i int) bool { return r.recent[i].end > o })
 }
 
-func (r *Replica) dropRecentLocked(n int) {
+// uncountLocked subtracts batches that leave recent from the sizes of the batches in memory.
+func (r *Replica) uncountLocked(batches []recentBatch) {
 	var bytes int64
-	for i := range n {
-		b := r.recent[i].batch
-		bytes += int64(len(b))
-		if r.recent[i].base >= r.spilled {
-			r.unspilled -= int64(len(b))
-			r.log.unspilled.Add(-int64(len(b)))
+	for _, b := range batches {
+		n := int64(len(b.batch))
+		bytes += n
+		if b.base >= r.spilled {
+			r.unspilled -= n
+			r.log.unspilled.Add(-n)
 		}
 	}
 	r.log.recentBytes.Add(-bytes)
+}
+
+func (r *Replica) dropRecentLocked(n int) {
+	r.uncountLocked(r.recent[:n])
 	switch rest := len(r.recent) - n; {
 	case rest == 0:
 		r.recent = nil

@@ -1,6 +1,7 @@
 package recordlog
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -91,9 +92,7 @@ func (l *Log) continueJournal(s *state) error {
 	}
 	next := s.frame + 1
 	for i := used - 1; i >= 0; i-- {
-		if first := s.fileHas[files[i].seq]; first != 0 {
-			next = first
-		}
+		next = cmp.Or(s.fileHas[files[i].seq], next)
 		j.files = append(j.files, journalFile{files[i].seq, files[i].size, next})
 	}
 	slices.Reverse(j.files)
@@ -120,10 +119,7 @@ func (l *Log) continueIn(s *state, f scanFile, pos int64) error {
 	}
 	j := l.journal
 	j.file, j.seq, j.size, j.pos = file, f.seq, f.size, pos
-	first := j.frame + 1
-	if has := s.fileHas[f.seq]; has != 0 {
-		first = has
-	}
+	first := cmp.Or(s.fileHas[f.seq], j.frame+1)
 	j.files = append(j.files, journalFile{f.seq, f.size, first})
 	if s.report.TornFile != f.name {
 		return nil

@@ -19,10 +19,10 @@ type journalScan struct {
 
 	// onFrame receives each frame in order. The frame is valid only during the
 	// call.
-	onFrame func(f *scannedFrame) error
+	onFrame func(f *scannedFrame)
 	// onLost receives each run of durable frames that are wholly unreadable. bytes
 	// estimates the size of the run.
-	onLost func(first, last uint64, file string, pos, bytes int64) error
+	onLost func(first, last uint64, file string, pos, bytes int64)
 
 	report   *RecoveryReport
 	cands    map[uint64]candidate // frames that search found, by number
@@ -250,9 +250,7 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 				lastCRC = s.end.crc
 			}
 			s.report.CorruptFrames += int(to - next)
-			if err := s.reportLost(i, pos, next, to); err != nil {
-				return 0, 0, err
-			}
+			s.reportLost(i, pos, next, to)
 			// Never reuse the number of a lost frame. The next recovery would find the
 			// new frame and overlook the loss.
 			last, next, chained = to-1, to, false
@@ -264,9 +262,7 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 			s.report.RepairedFrames++
 			s.report.corruptFiles = append(s.report.corruptFiles, s.files[i].seq)
 		}
-		if err := s.onFrame(fr); err != nil {
-			return 0, 0, err
-		}
+		s.onFrame(fr)
 		pos += int64(h.length)
 		prev, chained = h.crc, !fr.corrupt
 		covered = !slices.ContainsFunc(fr.entries, func(e entry) bool { return e.typ == entryAppend })
@@ -298,7 +294,7 @@ func (s *journalScan) probeEnd(i int, pos int64, next uint64, hasHead bool, h he
 
 // reportLost calls onLost for each file that may have a part of the lost frames [from, to). The
 // frames begin at pos in file i.
-func (s *journalScan) reportLost(i int, pos int64, from, to uint64) error {
+func (s *journalScan) reportLost(i int, pos int64, from, to uint64) {
 	end, found := s.cands[to]
 	if !found {
 		end = candidate{file: len(s.files)}
@@ -310,11 +306,8 @@ func (s *journalScan) reportLost(i int, pos int64, from, to uint64) error {
 			size = end.pos - pos
 		}
 		s.report.corruptFiles = append(s.report.corruptFiles, f.seq)
-		if err := s.onLost(from, to-1, f.name, pos, size); err != nil {
-			return err
-		}
+		s.onLost(from, to-1, f.name, pos, size)
 	}
-	return nil
 }
 
 func (s *journalScan) reportTorn(i int, pos int64, ok bool, h head, fr *scannedFrame) {
@@ -368,9 +361,7 @@ func (s *journalScan) search(i int, pos int64, next uint64) {
 				if start < 0 || start+int64(h.length) > f.size {
 					continue
 				}
-				if h.synced > s.synced {
-					s.synced = h.synced
-				}
+				s.synced = max(s.synced, h.synced)
 				// If two frames have the same number, prefer the frame in the later file, which
 				// replaced a torn frame.
 				if c, seen := s.cands[h.frame]; !seen || c.file < i || !tail {

@@ -12,6 +12,7 @@ import (
 
 	"shardstream/broker/recordlog/iosched"
 	"shardstream/broker/recordlog/vfs"
+	"shardstream/internal/wait"
 	"shardstream/stream"
 )
 
@@ -33,34 +34,25 @@ func (l *Log) CompleteScan(ctx context.Context) bool {
 	if l.cfg.ScrubInterval == 0 {
 		return false
 	}
-	signal(l.scan.wanted)
+	wait.Wake(l.scan.wanted)
 	select {
 	case <-l.scan.complete:
 	case <-ctx.Done():
 	}
-	return isClosed(l.scan.complete)
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
+	return wait.IsClosed(l.scan.complete)
 }
 
 // runScrub verifies all segments once per ScrubInterval. It finds corruption in unread data while other replicas still have
 // good copies.
 func (l *Log) runScrub(stop <-chan struct{}) {
 	// Corruption seldom comes alone, and an operator must know all of it before accepting a loss.
-	l.OnCorruption(func(Corruption) { signal(l.scan.wanted) })
+	l.OnCorruption(func(Corruption) { wait.Wake(l.scan.wanted) })
 	isUrgent := len(l.Corruption()) > 0
 	tick := time.NewTicker(min(max(l.cfg.ScrubInterval/100, 10*time.Millisecond), time.Minute))
 	defer tick.Stop()
 	for s := l.newScrubber(stop); ; {
 		s.run(isUrgent)
-		if s.isComplete() && !isClosed(l.scan.complete) {
+		if s.isComplete() && !wait.IsClosed(l.scan.complete) {
 			close(l.scan.complete)
 		}
 		select {
@@ -101,7 +93,7 @@ func (s *scrubber) run(isUrgent bool) {
 	now, interval := l.cfg.Now().UnixNano(), int64(l.cfg.ScrubInterval)
 	s.mark.due = min(max(cmp.Or(s.mark.due, now), now-interval), now) // the clock or the interval may have changed
 	total, unsaved := l.scrubCost(), int64(0)
-	for !isClosed(s.stop) {
+	for !wait.IsClosed(s.stop) {
 		r, seg, gen := s.next()
 		if r == nil {
 			return
@@ -159,7 +151,7 @@ func (r *Replica) segmentBelow(o stream.Offset) (_ segment, gen uint32, ok bool)
 func (s *scrubber) verify(r *Replica, seg segment, gen uint32) bool {
 	corruption, ok, _ := s.log.scrubSegment(r.key, seg, func(bytes int64) bool { // after a shortage of files, the next pass tries again
 		s.log.counters.scrubbedBytes.Add(bytes)
-		return !isClosed(s.stop)
+		return !wait.IsClosed(s.stop)
 	})
 	if len(corruption) > 0 && r.unchanged(gen, seg) {
 		s.log.foundCorruption(r, corruption)

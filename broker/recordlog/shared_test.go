@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"shardstream/broker/recordlog/vfs"
+	"shardstream/internal/wait"
 	"shardstream/stream"
 	"shardstream/test/harness/memfs"
 )
@@ -248,7 +249,7 @@ func (h *hangingFS) Open(name string, mode vfs.Mode) (vfs.File, error) {
 }
 
 func (f hangingFile) Sync() error {
-	signal(f.fs.hung)
+	wait.Wake(f.fs.hung)
 	<-f.fs.gate
 	return f.File.Sync()
 }

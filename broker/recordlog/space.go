@@ -12,6 +12,7 @@ import (
 
 	"shardstream/broker/ballast"
 	"shardstream/broker/recordlog/vfs"
+	"shardstream/internal/wait"
 )
 
 // Disk is a file system that the node writes to.
@@ -181,8 +182,8 @@ func (l *Log) checkSpace() {
 		l.logger.Info("the disk has space again: appends are accepted", free, reserve)
 	}
 	if !l.DiskFull() {
-		signal(l.journal.freed)
-		signal(l.journal.prepare)
+		wait.Wake(l.journal.freed)
+		wait.Wake(l.journal.prepare)
 	}
 }
 

@@ -30,8 +30,8 @@ type Stats struct {
 }
 
 type counters struct {
-	appends, appendBytes, throttled, frames, fdatasyncs atomic.Int64
-	checkpoints, spills, scrubbedBytes, corruption      atomic.Int64
+	appends, appendBytes, throttled, frames        atomic.Int64
+	checkpoints, spills, scrubbedBytes, corruption atomic.Int64
 }
 
 // AppendedBytes returns Stats().AppendBytes. It takes no lock.
@@ -44,7 +44,7 @@ func (l *Log) Stats() Stats {
 	l.mu.RUnlock()
 	return Stats{
 		Appends: c.appends.Load(), AppendBytes: c.appendBytes.Load(), Throttled: c.throttled.Load(),
-		Frames: c.frames.Load(), Fdatasyncs: c.fdatasyncs.Load(), Checkpoints: c.checkpoints.Load(), Spills: c.spills.Load(),
+		Frames: c.frames.Load(), Fdatasyncs: c.frames.Load(), Checkpoints: c.checkpoints.Load(), Spills: c.spills.Load(),
 		ScrubbedBytes: c.scrubbedBytes.Load(), Corruption: c.corruption.Load(),
 		Replicas: int64(replicas), OpenSegments: int64(l.cache.size()), RecentBytes: l.recentBytes.Load(),
 		JournalSize: l.journal.liveBytes(), SharedBytes: l.shared.bytes.Load(), DiskFree: l.free.Load(), DiskFull: l.DiskFull(),

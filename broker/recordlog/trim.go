@@ -3,7 +3,7 @@ package recordlog
 import (
 	"cmp"
 	"math"
-	"sort"
+	"slices"
 	"time"
 
 	"shardstream/stream"
@@ -51,8 +51,7 @@ func (r *Replica) trim(o stream.Offset, arrival int64) {
 		return
 	}
 	r.start, r.startMs = o, arrival
-	n := sort.Search(len(r.recent), func(i int) bool { return r.recent[i].end > o })
-	if n > 0 {
+	if n := r.recentAt(o); n > 0 {
 		last := r.recent[n-1].end
 		r.dropRecentLocked(n)
 		r.spilled = max(r.spilled, last)
@@ -60,13 +59,7 @@ func (r *Replica) trim(o stream.Offset, arrival int64) {
 	for len(r.holes) > 0 && r.holes[0].End <= o {
 		r.holes = r.holes[1:]
 	}
-	corruption := r.corruption[:0:0]
-	for _, d := range r.corruption {
-		if d.Range.End > o {
-			corruption = append(corruption, d)
-		}
-	}
-	r.corruption = corruption
+	r.corruption = slices.DeleteFunc(slices.Clone(r.corruption), func(d Corruption) bool { return d.Range.End <= o })
 	if len(r.segs) > 0 && r.segs[0].end <= o {
 		r.log.queueTrim(r)
 	}

@@ -181,8 +181,10 @@ func (r *Replica) truncateLocked(to stream.Offset, at truncationPoint) {
 	if r.start == to {
 		r.startMs = 0
 	}
-	n := sort.Search(len(r.recent), func(i int) bool { return r.recent[i].end > to })
-	r.truncateRecentLocked(n)
+	n := r.recentAt(to)
+	r.uncountLocked(r.recent[n:])
+	clear(r.recent[n:])
+	r.recent = r.recent[:n:n]
 	r.spilled = min(r.spilled, to)
 	for len(r.epochs) > 0 && r.epochs[len(r.epochs)-1].First >= to {
 		r.epochs = r.epochs[:len(r.epochs)-1]
@@ -219,21 +221,6 @@ func (r *Replica) truncateLocked(to stream.Offset, at truncationPoint) {
 	if !r.dirty || r.synced.end >= to {
 		r.synced, r.dirty, r.dirtyFile = *s, false, 0
 	}
-}
-
-func (r *Replica) truncateRecentLocked(n int) {
-	var bytes int64
-	for i := n; i < len(r.recent); i++ {
-		b := r.recent[i].batch
-		bytes += int64(len(b))
-		if b.Base() >= r.spilled {
-			r.unspilled -= int64(len(b))
-			r.log.unspilled.Add(-int64(len(b)))
-		}
-	}
-	r.log.recentBytes.Add(-bytes)
-	clear(r.recent[n:])
-	r.recent = r.recent[:n:n]
 }
 
 func (r *Replica) truncatedAwayLocked(segs []segment) {

@@ -21,6 +21,7 @@ import (
 
 	"shardstream/broker/recordlog/iosched"
 	"shardstream/broker/recordlog/vfs"
+	"shardstream/internal/wait"
 	"shardstream/stream"
 )
 
@@ -54,7 +55,7 @@ func (r *Replica) Intact() bool {
 			r.unreadableRanges = append(r.unreadableRanges, unreadableRange{OffsetRange: stream.OffsetRange{Start: s.base, End: s.end}})
 		}
 		r.log.suspects.Store(r, nil)
-		signal(r.log.recheckNow)
+		wait.Wake(r.log.recheckNow)
 	}
 	return len(r.corruption)+len(r.unreadableRanges) == 0
 }
@@ -80,7 +81,7 @@ func (l *Log) runRechecks(stop <-chan struct{}) {
 			progress = r.(*Replica).recheck() || progress
 		}
 		if progress {
-			signal(l.recheckNow)
+			wait.Wake(l.recheckNow)
 		}
 		next.Reset(max(l.cfg.flushTick, min(10*time.Since(began), time.Minute)))
 	}
@@ -100,9 +101,7 @@ func (r *Replica) recheck() (progress bool) {
 	for _, d := range corruption {
 		progress = d.inSegment() && r.recheckCorruption(d) || progress
 	}
-	r.mu.Lock()
-	intact := len(r.corruption)+len(r.unreadableRanges) == 0
-	r.mu.Unlock()
+	intact := !r.hasReadProblems()
 	if f := r.log.onIntact.Load(); progress && intact && f != nil {
 		(*f)()
 	}
@@ -166,10 +165,8 @@ func (r *Replica) recheckCorruption(d Corruption) (reduced bool) {
 // It returns false if the result says nothing, for example because a cut has come between.
 func (r *Replica) probe(stop <-chan struct{}, o stream.OffsetRange) (bad []Corruption, good []stream.OffsetRange, ok bool) {
 	for {
-		select {
-		case <-stop:
+		if wait.IsClosed(stop) {
 			return nil, nil, false
-		default:
 		}
 		r.mu.Lock()
 		o.Start = max(o.Start, r.start)

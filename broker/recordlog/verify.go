@@ -30,9 +30,7 @@ func (r *VerifyReport) OK() bool { return len(r.Corruption) == 0 && len(r.Proble
 // number of segment bytes read and their total. Verify lists bad data in the
 // report, and returns an error only if it cannot finish the check.
 func Verify(dir string, fsys vfs.FS, progress func(done, total int64)) (VerifyReport, error) {
-	if fsys == nil {
-		fsys = vfs.Disk{}
-	}
+	fsys = cmp.Or[vfs.FS](fsys, vfs.Disk{})
 	var report VerifyReport
 	if _, err := fsys.Stat(path.Join(dir, "journal")); err != nil {
 		return report, stream.Errorf(stream.NotFound, "recordlog.Verify", "%s is not the data directory of a node: %w", dir, err)

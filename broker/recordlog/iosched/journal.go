@@ -20,11 +20,9 @@ const (
 // AwaitJournalTurn waits while the volume is saturated and reads have not had their share.
 func (s *Scheduler) AwaitJournalTurn() {
 	for pause := s.journalPause(); pause > 0; pause = s.journalPause() {
-		timer := time.NewTimer(pause)
 		select {
-		case <-timer.C:
+		case <-time.After(pause):
 		case <-s.creditSpent:
-			timer.Stop()
 		}
 	}
 }

@@ -130,7 +130,7 @@ func TestDescriptionHasTheFactsOfAShardstreamSource(t *testing.T) {
 		}
 	}
 	_, err := always(t, 400, `{"__type":"`+kinesis.CodeOwnMirror+`"}`).Describe(t.Context())
-	if err == nil || !strings.Contains(err.Error(), "this mirror itself") || kinesis.MirrorHeader != kinesis.MirrorHeader {
+	if err == nil || !strings.Contains(err.Error(), "this mirror itself") {
 		t.Errorf("a call to the own stream: got %v", err)
 	}
 }

@@ -83,7 +83,9 @@ func ExceptionFrame(e *kinesis.Error) []byte {
 		code = kinesis.CodeInternalFailureException // the only server error that AWS defines for event streams
 	}
 	h := newFrameHeaders(":exception-type", code, ":content-type", kinesis.JSON.ContentType(), ":message-type", "exception")
-	payload, _ := json.Marshal(map[string]string{"message": e.Message}) // strings cannot fail
+	payload, _ := json.Marshal(struct { // a string always encodes
+		Message string `json:"message"`
+	}{e.Message})
 	return EndFrame(append(BeginFrame(nil, h), payload...), h)
 }
 

@@ -51,6 +51,7 @@ func startCold(t *testing.T, s *site, isPrevious bool) {
 		awaitLog(t, "older release|newer release|cannot be applied", missing)
 		missing.End() // the oldest release can hang while it stops
 		missing.Program = ""
+		cluster.Serve(t, missing) // the oldest gateway logs only its first failure, which must not be a refused connection
 
 		gateway.Kill(t)
 		gateway.Program = string(release)

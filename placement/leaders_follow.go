@@ -2,6 +2,7 @@ package placement
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"shardstream/stream"
@@ -11,7 +12,7 @@ import (
 // and the groups for the next call. A group that is not in before begins as its leaders are.
 //
 // Leaderships stay where they are unless a move gathers a group or makes the brokers more even. So a second
-// call after the moves returns none. With HoldSetting, the preferred leaders lead instead.
+// call after the moves returns none.
 func FollowLoad(shards []Shard, before LeaderGroups, c Conditions) ([]Move, LeaderGroups) {
 	shards = sortedByID(shards)
 	p := leaderPlan{shards: shards, leaders: make([]stream.NodeID, len(shards)), leads: make(map[stream.NodeID]int)}
@@ -29,12 +30,7 @@ func FollowLoad(shards []Shard, before LeaderGroups, c Conditions) ([]Move, Lead
 		state.Nodes, state.Shards = g.Nodes, len(g.shards)
 		g.LeaderGroup = state.next(c)
 	}
-	var moves []Move
-	if c.Hold == HoldSetting {
-		moves = PreferredLeaders(p.rotated(groups))
-	} else {
-		moves = p.follow(groups)
-	}
+	moves := p.follow(groups)
 	after := make(LeaderGroups, len(groups))
 	for key, g := range before {
 		if g.Shards > 0 {
@@ -55,6 +51,8 @@ type leaderPlan struct {
 	shards  []Shard
 	leaders []stream.NodeID       // for each shard
 	leads   map[stream.NodeID]int // how many shards each broker leads
+
+	spreadOn map[stream.NodeID][]*plannedGroup // each broker's spread groups
 }
 
 type plannedGroup struct {
@@ -136,9 +134,14 @@ func (p *leaderPlan) compareAlike(i, j int) int {
 // follow gathers and spreads the groups, and returns the moves. The loop ends: each step makes a set of alike
 // shards more even, or leaves these sets as even as they are and makes the brokers more even.
 func (p *leaderPlan) follow(groups []*plannedGroup) (moves []Move) {
+	p.spreadOn = make(map[stream.NodeID][]*plannedGroup)
 	for _, g := range groups {
 		if !g.Spread {
 			p.gather(g, p.gatherer(g))
+			continue
+		}
+		for _, node := range g.Nodes {
+			p.spreadOn[node] = append(p.spreadOn[node], g)
 		}
 	}
 	for again := true; again; {
@@ -151,6 +154,9 @@ func (p *leaderPlan) follow(groups []*plannedGroup) (moves []Move) {
 			for _, alike := range g.alike {
 				again = p.spread(g.Nodes, alike) || again
 			}
+		}
+		for _, node := range slices.Sorted(maps.Keys(p.spreadOn)) {
+			again = again || p.relieve(node, p.leads[node]-2, make(map[stream.NodeID]bool))
 		}
 	}
 	for i, sh := range p.shards {
@@ -224,26 +230,34 @@ func (p *leaderPlan) spread(nodes []stream.NodeID, alike []int) (moved bool) {
 	return moved
 }
 
-// goldenRatio hashes numbers evenly to 32 bits, even if a group has only every third shard of a stream.
-const goldenRatio = 0x9e3779b9
-
-// rotated returns the shards with other preferred leaders for alike shards that were placed for one leader.
-func (p *leaderPlan) rotated(groups []*plannedGroup) []Shard {
-	shards := slices.Clone(p.shards)
-	for _, g := range groups {
-		for _, alike := range g.alike {
-			differs := func(i int) bool { return shards[i].Replicas[0].Node != shards[alike[0]].Replicas[0].Node }
-			if len(g.Nodes) < 2 || len(alike) < len(g.Nodes) || slices.ContainsFunc(alike, differs) {
+// relieve moves a leadership from a broker to another that leads at most limit shards. Where groups overlap, that can take a
+// chain of brokers, each of which takes over one shard and hands over another. No set of alike shards becomes less even.
+func (p *leaderPlan) relieve(from stream.NodeID, limit int, visited map[stream.NodeID]bool) bool {
+	visited[from] = true
+	for _, g := range p.spreadOn[from] {
+		for _, to := range g.Nodes {
+			if visited[to] {
 				continue
 			}
-			for _, i := range alike {
-				replicas := shards[i].Replicas
-				first := uint64(shards[i].ID.Number*goldenRatio) * uint64(len(replicas)) >> 32
-				shards[i].Replicas = slices.Concat(replicas[first:], replicas[:first])
+			shard, ok := p.surplusShard(g, from, to)
+			if ok && (p.leads[to] <= limit || p.relieve(to, limit, visited)) {
+				p.move(shard, to)
+				return true
 			}
 		}
 	}
-	return shards
+	return false
+}
+
+// surplusShard returns a shard that can move between two brokers of a group, and of whose alike shards the first leads more.
+func (p *leaderPlan) surplusShard(g *plannedGroup, from, to stream.NodeID) (shard int, ok bool) {
+	for _, alike := range g.alike {
+		i := slices.IndexFunc(alike, func(i int) bool { return p.leaders[i] == from && p.able(to, i) })
+		if i >= 0 && p.count(from, alike) > p.count(to, alike) {
+			return alike[i], true
+		}
+	}
+	return 0, false
 }
 
 func (p *leaderPlan) move(shard int, to stream.NodeID) {

@@ -163,7 +163,8 @@ func TestFollowLoadTable(t *testing.T) {
 		{"a shard waits for its replica on the leader", []string{"Abc Abc a-Bc"}, wasGathered, "aab"},
 		{"overlapping groups get different leaders", []string{"Abc Abc Ade Ade"}, calm, "bbaa"},
 		{"but only a broker that can lead all shards", []string{"Ab-c- Abc- Ad-e- Ad-e-"}, calm, "aaaa"},
-		{"the setting spreads each stream", []string{"Abc Abc Abc Abc", "Abc Abc Abc Abc"}, hold(HoldSetting), "bbac abac"},
+		{"the setting spreads each stream", []string{"Abc Abc Abc Abc", "Abc Abc Abc Abc"}, hold(HoldSetting), "bcba cbaa"},
+		{"leaderships pass along a chain", []string{"Ab", "Ab", "Bc"}, hold(HoldSetting), "b a c"},
 		{"a rebalance spreads", []string{"Abc Abc Abc"}, hold(HoldRebalance), "bca"},
 	} {
 		t.Run(row.name, func(t *testing.T) {

@@ -24,34 +24,6 @@ func shard(number uint32, factor int, replicas ...string) Shard {
 	return sh
 }
 
-func TestPreferredLeadersTable(t *testing.T) {
-	for _, c := range []struct {
-		name   string
-		shards []Shard
-		want   string
-	}{
-		{"nothing", nil, "[]"},
-		{"the preferred leader leads", []Shard{shard(0, 3, "a*", "b", "c")}, "[]"},
-		{"another replica leads", []Shard{shard(0, 3, "a", "b*", "c")}, "[0 to a]"},
-		{"the preferred leader is not able", []Shard{shard(0, 3, "a-", "b*", "c")}, "[]"},
-		{"no replica is able", []Shard{shard(0, 3, "a-", "b-")}, "[]"},
-		{"offline", []Shard{shard(0, 3, "a", "b")}, "[0 to a]"},
-		{"even out", []Shard{shard(0, 2, "a*", "b"), shard(1, 2, "a*", "b"), shard(2, 2, "a*", "b")}, "[0 to b]"},
-		{"within one", []Shard{shard(0, 2, "a*", "b"), shard(1, 2, "b*", "a"), shard(2, 2, "a*", "b")}, "[]"},
-		{"along a chain", []Shard{shard(0, 2, "a*", "b"), shard(1, 2, "a*", "b"), shard(2, 2, "b*", "c")}, "[0 to b 2 to c]"},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			var got []string
-			for _, m := range PreferredLeaders(c.shards) {
-				got = append(got, fmt.Sprintf("%d to %s", m.Shard.Number, m.To))
-			}
-			if fmt.Sprint(got) != c.want {
-				t.Errorf("got %v, want %s", got, c.want)
-			}
-		})
-	}
-}
-
 // drawShards draws shards with replicas on some of the nodes.
 func drawShards(t *rapid.T, nodes int) []Shard {
 	shards := make([]Shard, rapid.IntRange(0, 30).Draw(t, "shards"))
@@ -78,88 +50,6 @@ func clone(shards []Shard) []Shard {
 		all[i].Replicas = slices.Clone(all[i].Replicas)
 	}
 	return all
-}
-
-func TestPreferredLeadersProperties(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		shards := drawShards(t, rapid.IntRange(1, 6).Draw(t, "nodes"))
-		before := clone(shards)
-		moves := PreferredLeaders(shards)
-		if !reflect.DeepEqual(before, shards) {
-			t.Fatal("the argument was changed")
-		}
-		if again := PreferredLeaders(rapid.Permutation(shards).Draw(t, "order")); !reflect.DeepEqual(moves, again) {
-			t.Fatalf("depends on the order of the shards:\n%v\n%v", moves, again)
-		}
-		to := make(map[stream.ShardID]stream.NodeID)
-		for _, m := range moves {
-			if _, twice := to[m.Shard]; twice {
-				t.Fatalf("shard %v is moved twice", m.Shard)
-			}
-			to[m.Shard] = m.To
-		}
-		leads := make(map[stream.NodeID]int)
-		for i := range shards {
-			sh := &shards[i]
-			target, moved := to[sh.ID]
-			for j := range sh.Replicas {
-				r := &sh.Replicas[j]
-				if moved {
-					if r.Node == target && (!r.Able || r.Leader) {
-						t.Fatalf("%v was moved to %s: %v", sh.ID, target, sh)
-					}
-					r.Leader = r.Node == target
-				}
-				if r.Leader && r.Able {
-					leads[r.Node]++
-				}
-			}
-		}
-		if more := PreferredLeaders(shards); len(more) > 0 {
-			t.Fatalf("after %v, a second call returns %v", moves, more)
-		}
-		// No leader leads two more shards than a broker that could take over from it.
-		for _, sh := range shards {
-			for _, from := range sh.Replicas {
-				for _, to := range sh.Replicas {
-					if from.Leader && from.Able && to.Able && leads[from.Node] > leads[to.Node]+1 {
-						t.Fatalf("%s leads %d, and %s only %d: %v", from.Node, leads[from.Node], to.Node, leads[to.Node], sh)
-					}
-				}
-			}
-		}
-	})
-}
-
-// TestPreferredLeadersAfterFailover checks that a broker that returns gets back the
-// leaderships that the Placer gave it, and that no others move.
-func TestPreferredLeadersAfterFailover(t *testing.T) {
-	brokers := []Broker{{Node: "a"}, {Node: "b"}, {Node: "c"}, {Node: "d"}}
-	var shards []Shard
-	away := 0
-	for i, nodes := range spreadShards(100, brokers) {
-		sh := Shard{ID: stream.ShardID{Stream: 1, Number: uint32(i)}, Factor: 3}
-		for j, n := range nodes {
-			leads := j == 0
-			if nodes[0] == "a" {
-				leads = j == 1 // a has failed
-			}
-			sh.Replicas = append(sh.Replicas, Replica{Node: n, Leader: leads, Able: true})
-		}
-		if nodes[0] == "a" {
-			away++
-		}
-		shards = append(shards, sh)
-	}
-	moves := PreferredLeaders(shards)
-	if len(moves) != away {
-		t.Errorf("%d moves for %d leaderships", len(moves), away)
-	}
-	for _, m := range moves {
-		if m.To != "a" {
-			t.Errorf("%v", m)
-		}
-	}
 }
 
 // withZones gives each replica the zone of its broker.
@@ -275,24 +165,6 @@ func TestRepairProperties(t *testing.T) {
 			}
 		}
 	})
-}
-
-func BenchmarkPreferredLeaders100kShards(b *testing.B) {
-	brokers := make([]Broker, 12)
-	for i := range brokers {
-		brokers[i] = Broker{Node: nodeName(i), Zone: fmt.Sprint(i % 3)}
-	}
-	var shards []Shard
-	for i, nodes := range spreadShards(100_000, brokers) {
-		sh := Shard{ID: stream.ShardID{Stream: 1, Number: uint32(i)}}
-		for j, n := range nodes {
-			sh.Replicas = append(sh.Replicas, Replica{Node: n, Leader: j == 1, Able: n != "n3"})
-		}
-		shards = append(shards, sh)
-	}
-	for b.Loop() {
-		PreferredLeaders(shards)
-	}
 }
 
 func TestRepairChoosesASlowBrokerLast(t *testing.T) {

@@ -7,7 +7,6 @@
 package placement
 
 import (
-	"cmp"
 	"slices"
 
 	"shardstream/stream"
@@ -18,7 +17,6 @@ type Broker struct {
 	Node     stream.NodeID
 	Zone     string // brokers without a zone share the zone ""
 	Replicas int    // how many replicas the broker has
-	Leaders  int    // how many shards have the broker as preferred leader
 	Weight   int64  // the broker's share is proportional to this; 0 for all brokers if their shares are equal
 	Slow     bool   // the broker is far slower than its peers; only Repair reads this
 }
@@ -77,7 +75,10 @@ func (p *Placer) Place(shards int, open []Group) [][]stream.NodeID {
 			f.add(g, p.members[g])
 		}
 	}
-	a := assigner{brokers: p.brokers, pairs: make(map[pair]int)}
+	turns := make([]int, len(p.groups))
+	for g, members := range p.members {
+		turns[g] = p.brokers[members[0]].Replicas // so that small streams do not all begin on one broker
+	}
 	hasRoom := p.roomiest()
 	for i := range placed {
 		g := p.take(func(g int) bool { return hasRoom[g] && f.allows(g, p.members[g]) })
@@ -85,13 +86,10 @@ func (p *Placer) Place(shards int, open []Group) [][]stream.NodeID {
 			g = p.take(func(g int) bool { return hasRoom[g] })
 		}
 		f.add(g, p.members[g])
-		placed[i], a.picks = p.groups[g], append(a.picks, p.members[g])
-	}
-	if p.SpreadLeaders {
-		a.choose()
-		a.even()
-		for i := range placed {
-			placed[i] = a.order(i)
+		placed[i] = p.groups[g]
+		if p.SpreadLeaders {
+			placed[i] = leaderOrder(p.groups[g], turns[g])
+			turns[g]++
 		}
 	}
 	return placed
@@ -164,106 +162,13 @@ func (f *footprint) add(group int, members []int) {
 	}
 }
 
-// An assigner evens out the leaderships of shards.
-type assigner struct {
-	brokers []Broker     // sorted by node; the counts include the new shards
-	picks   [][]int      // for each shard, the positions of its brokers in brokers
-	leaders []int        // for each shard, the position of its leader in brokers
-	led     [][]int      // for each broker, the positions of the shards that it leads
-	pairs   map[pair]int // number of shards with this leader and this next leader
-}
-
-type pair struct{ leader, next int }
-
-// choose picks each shard's leader: of the shard's brokers, the broker that leads the fewest so far.
-func (a *assigner) choose() {
-	for _, picked := range a.picks {
-		leader := slices.MinFunc(picked, func(x, y int) int {
-			return cmp.Or(cmp.Compare(a.brokers[x].Leaders, a.brokers[y].Leaders), cmp.Compare(x, y))
-		})
-		a.leaders = append(a.leaders, leader)
-		a.brokers[leader].Leaders++
+// leaderOrder returns a group's nodes in the order for its nth shard. The nodes take turns to be first, and so to lead. The
+// second node takes over if the leader fails, so that position alternates too.
+func leaderOrder(g Group, n int) []stream.NodeID {
+	leader := n % len(g)
+	followers := slices.Concat(g[:leader], g[leader+1:])
+	if n/len(g)%2 == 1 {
+		slices.Reverse(followers)
 	}
-}
-
-// even calls relieve for each broker until no leadership moves any more. The loop ends, because each
-// move lowers the sum of the squares of the brokers' leaderships.
-func (a *assigner) even() {
-	a.led = make([][]int, len(a.brokers))
-	for shard, leader := range a.leaders {
-		a.led[leader] = append(a.led[leader], shard)
-	}
-	for again := true; again; {
-		again = false
-		for from := range a.brokers {
-			for a.relieve(from) {
-				again = true
-			}
-		}
-	}
-}
-
-// relieve moves one leadership away from a broker, to a broker that has at least two
-// fewer. If the two brokers share no shard, a chain of brokers passes leaderships on:
-// each takes over one shard and hands over another. relieve uses the shortest chain,
-// and reports whether it found one.
-func (a *assigner) relieve(from int) bool {
-	enough := a.brokers[from].Leaders - 2
-	if !slices.ContainsFunc(a.brokers, func(b Broker) bool { return b.Leaders <= enough }) {
-		return false
-	}
-	path := []step{{from, -1, -1}}
-	seen := make([]bool, len(a.brokers))
-	seen[from] = true
-	for i := 0; i < len(path); i++ {
-		for _, shard := range a.led[path[i].broker] {
-			for _, next := range a.picks[shard] {
-				if seen[next] {
-					continue
-				}
-				seen[next] = true
-				path = append(path, step{next, shard, i})
-				if a.brokers[next].Leaders <= enough {
-					a.follow(path)
-					return true
-				}
-			}
-		}
-	}
-	return false
-}
-
-// step is a part of a chain: broker takes over shard from the broker of path[prev].
-type step struct{ broker, shard, prev int }
-
-// follow carries out the chain that ends with the last step of path.
-func (a *assigner) follow(path []step) {
-	last := len(path) - 1
-	a.brokers[path[0].broker].Leaders--
-	a.brokers[path[last].broker].Leaders++
-	for at := last; at > 0; at = path[at].prev {
-		shard, to, from := path[at].shard, path[at].broker, path[path[at].prev].broker
-		a.leaders[shard] = to
-		i := slices.Index(a.led[from], shard)
-		a.led[from] = slices.Delete(a.led[from], i, i+1)
-		a.led[to] = append(a.led[to], shard)
-	}
-}
-
-// order returns a shard's nodes with the leader first. The second node takes over if the leader
-// fails, so order chooses the node that is second for the fewest shards of this leader.
-func (a *assigner) order(shard int) []stream.NodeID {
-	leader := a.leaders[shard]
-	rest := slices.DeleteFunc(slices.Clone(a.picks[shard]), func(b int) bool { return b == leader })
-	slices.SortFunc(rest, func(x, y int) int {
-		return cmp.Or(cmp.Compare(a.pairs[pair{leader, x}], a.pairs[pair{leader, y}]), cmp.Compare(x, y))
-	})
-	if len(rest) > 0 {
-		a.pairs[pair{leader, rest[0]}]++
-	}
-	nodes := []stream.NodeID{a.brokers[leader].Node}
-	for _, b := range rest {
-		nodes = append(nodes, a.brokers[b].Node)
-	}
-	return nodes
+	return append([]stream.NodeID{g[leader]}, followers...)
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -28,7 +29,8 @@ func TestSpreadLeadersTable(t *testing.T) {
 		{"one broker", 2, []Broker{{Node: "a"}}, "[[a] [a]]"},
 		{"no broker", 1, nil, "[[]]"},
 		{"each broker leads one shard", 3, []Broker{{Node: "c"}, {Node: "a"}, {Node: "b"}}, "[[a b c] [b a c] [c a b]]"},
-		{"next leaders alternate", 4, []Broker{{Node: "a"}, {Node: "b", Leaders: 9}, {Node: "c", Leaders: 9}}, "[[a b c] [a c b] [a b c] [a c b]]"},
+		{"next leaders alternate", 4, []Broker{{Node: "a"}, {Node: "b"}, {Node: "c"}}, "[[a b c] [b a c] [c a b] [a c b]]"},
+		{"a stream continues the turns", 1, []Broker{{Node: "a", Replicas: 1}, {Node: "b", Replicas: 1}}, "[[b a]]"},
 	} {
 		if got := fmt.Sprint(spreadShards(c.shards, c.brokers)); got != c.want {
 			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
@@ -36,12 +38,25 @@ func TestSpreadLeadersTable(t *testing.T) {
 	}
 }
 
+// TestSpreadLeadersAreEven begins with any leaders, as after failovers.
 func TestSpreadLeadersAreEven(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		brokers := numbered(rapid.IntRange(1, freeBrokers).Draw(t, "brokers"), 1)
+		var shards []Shard
+		for i, nodes := range spreadShards(rapid.IntRange(50, 200).Draw(t, "shards"), brokers) {
+			sh := Shard{ID: stream.ShardID{Stream: 1, Number: uint32(i)}}
+			leader := rapid.SampledFrom(nodes).Draw(t, "leader")
+			for _, node := range nodes {
+				sh.Replicas = append(sh.Replicas, Replica{Node: node, Leader: node == leader, Able: true})
+			}
+			shards = append(shards, sh)
+		}
+		c := newFollowedCluster(shards)
+		c.Hold = HoldSetting
+		c.follow()
 		leads := make(map[stream.NodeID]int)
-		for _, nodes := range spreadShards(rapid.IntRange(50, 200).Draw(t, "shards"), brokers) {
-			leads[nodes[0]]++
+		for _, b := range brokers {
+			leads[b.Node] = strings.Count(c.leaders(), string(b.Node))
 		}
 		if gap(leads, brokers) > 1 {
 			t.Fatal(leads)

@@ -96,8 +96,7 @@ func (r *repairer) place(sh Shard) (stream.NodeID, bool) {
 			-cmp.Compare(mates[b.Node], mates[than.Node]),
 			compareBool(r.busy[b.Node] >= r.limit, r.busy[than.Node] >= r.limit),
 			cmp.Compare(fill(b), fill(than)),
-			cmp.Compare(b.Replicas, than.Replicas),
-			cmp.Compare(b.Leaders, than.Leaders)) < 0
+			cmp.Compare(b.Replicas, than.Replicas)) < 0
 	}
 	var ideal, best *Broker // of all brokers, and of those with room
 	for i := range r.brokers {

@@ -35,11 +35,7 @@ func (p *planner) balance() {
 			ID: metadata.ShardID(shard), Factor: int(shard.ReplicationFactor), Replicas: replicas[first:], Closed: shard.State == pb.ShardState_SHARD_STATE_CLOSED,
 		})
 	}
-	leaders := placement.PreferredLeaders
-	if p.view.leaders != nil {
-		leaders = p.view.leaders
-	}
-	for _, move := range leaders(shards) {
+	for _, move := range p.view.leaders(shards) {
 		shard := p.state.Shard(uint64(move.Shard.Stream), move.Shard.Number)
 		for _, r := range shard.Replicas {
 			if r.NodeId == string(move.To) && p.healthy(shard, r) {

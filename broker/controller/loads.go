@@ -10,15 +10,15 @@ import (
 	"shardstream/stream"
 )
 
-// loadCounter counts each broker's replicas and preferred leaderships. It follows the differences between
+// loadCounter counts each broker's replicas. It follows the differences between
 // the states that it gets, so placing a stream does not visit the others. The zero value is ready for use.
 type loadCounter struct {
 	spreadLeaders atomic.Bool                     // Config.SpreadLeaders: the order of new replicas evens out the leaderships
 	space         atomic.Pointer[placement.Space] // nil if no disk is known
 
-	mu                sync.Mutex // guards the fields below
-	seen              *metadata.State
-	replicas, leaders map[string]int // by node
+	mu       sync.Mutex // guards the fields below
+	seen     *metadata.State
+	replicas map[string]int // by node
 }
 
 // liveBrokers returns the live brokers of a state with their counts.
@@ -29,7 +29,7 @@ func (l *loadCounter) liveBrokers(state *metadata.State) (live []placement.Broke
 	for _, b := range state.Brokers() {
 		if b.State == pb.BrokerState_BROKER_STATE_LIVE {
 			live = append(live, placement.Broker{
-				Node: stream.NodeID(b.NodeId), Zone: b.Zone, Replicas: l.replicas[b.NodeId], Leaders: l.leaders[b.NodeId],
+				Node: stream.NodeID(b.NodeId), Zone: b.Zone, Replicas: l.replicas[b.NodeId],
 				Weight: placement.WeightOf(state.Cluster().GetGrouping().GetWeights(), b.NodeId),
 			})
 		}
@@ -40,7 +40,7 @@ func (l *loadCounter) liveBrokers(state *metadata.State) (live []placement.Broke
 // followLocked makes the counts those of state. Concurrent proposals may bring an older state than seen.
 func (l *loadCounter) followLocked(state *metadata.State) {
 	if l.seen == nil {
-		l.seen, l.replicas, l.leaders = metadata.NewState(), make(map[string]int), make(map[string]int)
+		l.seen, l.replicas = metadata.NewState(), make(map[string]int)
 	}
 	changed := make(map[uint64]bool)
 	for _, e := range metadata.Diff(l.seen, state) {
@@ -68,11 +68,8 @@ func (l *loadCounter) addLocked(shards, others []*pb.Shard, n int) {
 		if i < len(others) && others[i] == shard {
 			continue
 		}
-		for position, r := range shard.Replicas {
+		for _, r := range shard.Replicas {
 			l.replicas[r.NodeId] += n
-			if position == 0 {
-				l.leaders[r.NodeId] += n
-			}
 		}
 	}
 }

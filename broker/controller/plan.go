@@ -41,7 +41,7 @@ type planView struct {
 	inRaft map[string]bool          // brokers that have a raft server
 	// balance allows moves of leaderships that only balance the cluster.
 	balance bool
-	// leaders returns those moves. If it is nil, the preferred leaders lead.
+	// leaders returns those moves.
 	leaders func([]placement.Shard) []placement.Move
 
 	disks       map[string]diskReport

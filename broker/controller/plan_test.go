@@ -8,6 +8,7 @@ import (
 
 	"shardstream/broker/link"
 	"shardstream/metadata"
+	"shardstream/placement"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -31,6 +32,10 @@ func newPlanWorld(t testing.TB, nodes ...string) *planWorld {
 	w.view = planView{
 		replaceAfter: defaultReplaceAfter, eligible: map[string]bool{}, health: map[string]link.Health{}, away: map[string]time.Duration{},
 		holds: func(uint64) bool { return false }, balance: true,
+		leaders: func(shards []placement.Shard) []placement.Move {
+			moves, _ := placement.FollowLoad(shards, nil, placement.Conditions{Hold: placement.HoldSetting})
+			return moves
+		},
 	}
 	w.loads.spreadLeaders.Store(true)
 	w.apply(&pb.Command{Op: &pb.Command_InitCluster{InitCluster: &pb.InitCluster{

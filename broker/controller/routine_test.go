@@ -122,17 +122,12 @@ func TestLoadsFollowAnyOrderOfStates(t *testing.T) {
 		for _, b := range got {
 			for _, s := range states[i].Streams() {
 				for _, shard := range states[i].Shards(s.Id) {
-					switch slices.Index(shard.Replicas, metadata.ReplicaOn(shard, b.Node)) {
-					case -1:
-					case 0:
-						b.Leaders--
-						fallthrough
-					default:
+					if metadata.ReplicaOn(shard, b.Node) != nil {
 						b.Replicas--
 					}
 				}
 			}
-			if b.Replicas != 0 || b.Leaders != 0 {
+			if b.Replicas != 0 {
 				t.Errorf("state %d: the counts %v are wrong by %v", i, got, b)
 			}
 		}

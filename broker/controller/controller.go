@@ -33,10 +33,6 @@ const (
 	// planPause is the length of the pause after a plan, as a multiple of the time that the plan
 	// took. So each kind of plan uses at most a twentieth of one core.
 	planPause = 20
-	// routinePause replaces planPause for the full plan while all changes are routine (isRoutine), up to
-	// maxRoutinePause. So such changes cost about the same in a small and in a large cluster.
-	routinePause    = 1000
-	maxRoutinePause = time.Minute
 	// probesAtOnce is how many brokers the controller probes at the same time.
 	probesAtOnce = 16
 	// retryAfter is how long the controller waits after a failed proposal.
@@ -125,7 +121,6 @@ type schedule struct {
 	again     bool             // plan again after the rest, even for the same state
 	next      time.Time        // when to plan again for the same state
 	restUntil time.Time        // no plan before this time
-	changeAt  time.Time        // a change of the state alone causes no plan before this time
 	planning  chan planOutcome // capacity 1; nil if no plan is being carried out
 }
 
@@ -135,14 +130,10 @@ func (s *schedule) due(now time.Time, state *metadata.State) bool {
 
 // dueAt returns when the next plan for this state is due.
 func (s *schedule) dueAt(state *metadata.State) time.Time {
-	at := s.next
-	if state != s.planned && s.changeAt.Before(at) {
-		at = s.changeAt
-	}
-	if s.again || at.Before(s.restUntil) {
+	if s.again || state != s.planned || s.next.Before(s.restUntil) {
 		return s.restUntil
 	}
-	return at
+	return s.next
 }
 
 // begin runs carryOut in a new goroutine, which sends the outcome to s.planning.
@@ -167,7 +158,6 @@ type planOutcome struct {
 	next     time.Duration // time until the next plan, if the state does not change
 	took     time.Duration // how long it took to make the plan
 	balanced bool          // the plan moved leaderships to balance them
-	pressing bool          // the urgent plan has seen a change that is not routine
 	failed   bool
 }
 
@@ -222,7 +212,7 @@ func (c *controller) run(ctx context.Context) {
 		case <-changed:
 		case <-c.wakes:
 		case out := <-c.urgent.planning:
-			c.endUrgent(time.Now(), out)
+			c.urgent.end(time.Now(), out)
 		case out := <-c.full.planning:
 			c.endFull(time.Now(), out)
 		case <-c.voting:
@@ -233,14 +223,8 @@ func (c *controller) run(ctx context.Context) {
 	}
 }
 
-func (c *controller) endUrgent(now time.Time, out planOutcome) {
-	c.urgent.end(now, out)
-	c.full.again = c.full.again || out.pressing
-}
-
 func (c *controller) endFull(now time.Time, out planOutcome) {
 	c.full.end(now, out)
-	c.full.changeAt = now.Add(min(routinePause*out.took, maxRoutinePause))
 	if out.balanced {
 		c.balancedAt = now
 	}
@@ -344,9 +328,8 @@ func (c *controller) plan(ctx context.Context, now time.Time, state *metadata.St
 		view, _ := c.view(now, state)
 		c.urgent.begin(c, func() planOutcome {
 			began := time.Now()
-			pressing := !isRoutine(c.changing.seen, state, view)
 			p := urgentPlan(state, view, c.changing.follow(state))
-			return c.carryOut(ctx, p, planOutcome{state: state, next: p.next, took: time.Since(began), pressing: pressing})
+			return c.carryOut(ctx, p, planOutcome{state: state, next: p.next, took: time.Since(began)})
 		})
 	}
 	// While an urgent plan is carried out, a full plan would repeat its commands.

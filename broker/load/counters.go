@@ -1,28 +1,27 @@
 package load
 
 import (
-	"io/fs"
 	"maps"
+	"os"
 	"path"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/prometheus/procfs"
+
 	"shardstream/placement"
 )
-
-// statTick is the unit of /proc/stat on all architectures that the program runs on.
-const statTick = 10 * time.Millisecond
 
 // counters is one reading of the system's counters. Linux has them in files. If a file is missing, as on
 // other systems, its limit does not count.
 type counters struct {
 	at     time.Time
-	used   time.Duration            // processor time of this process
-	quotas map[string]quota         // GOMAXPROCS, and the cgroups with a quota by their folders
-	idle   map[string]time.Duration // of each core on which this process may run
-	sent   map[string]float64       // bytes by network interface
+	used   time.Duration     // processor time of this process
+	quotas map[string]quota  // GOMAXPROCS, and the cgroups with a quota by their folders
+	idle   map[int64]float64 // seconds of each core on which this process may run
+	sent   procfs.NetDev     // by network interface
 }
 
 // quota is a number of cores that some processes share.
@@ -31,9 +30,19 @@ type quota struct {
 	used  time.Duration
 }
 
-func readCounters(root fs.FS, now time.Time, used time.Duration, maxProcs int) counters {
-	c := counters{at: now, used: used, quotas: readQuotas(root, used), idle: readIdle(root), sent: readSent(root)}
-	c.quotas["GOMAXPROCS"] = quota{float64(maxProcs), used}
+// readCounters reads the folders proc and sys below root.
+func readCounters(root string, now time.Time, used time.Duration, maxProcs int) counters {
+	c := counters{at: now, used: used, quotas: map[string]quota{"GOMAXPROCS": {float64(maxProcs), used}}}
+	proc, err := procfs.NewFS(path.Join(root, "proc"))
+	if err != nil {
+		return c
+	}
+	c.sent, _ = proc.NetDev()
+	delete(c.sent, "lo")
+	if self, err := proc.Self(); err == nil {
+		c.idle = readIdle(proc, self)
+		maps.Copy(c.quotas, readQuotas(root, self, used))
+	}
 	return c
 }
 
@@ -48,19 +57,19 @@ func (c counters) since(before counters) placement.LoadSample {
 			free = append(free, q.cores-cores(q.used-old.used))
 		}
 	}
-	if slices.ContainsFunc(slices.Collect(maps.Values(c.idle)), func(d time.Duration) bool { return d > 0 }) { // a sandbox may show only zeros
-		var idle time.Duration
+	if slices.ContainsFunc(slices.Collect(maps.Values(c.idle)), func(idle float64) bool { return idle > 0 }) { // a sandbox may show only zeros
+		var idle float64
 		for core, d := range c.idle {
 			if old, ok := before.idle[core]; ok {
 				idle += d - old
 			}
 		}
-		free = append(free, cores(idle))
+		free = append(free, idle/seconds)
 	}
 	s.Free = max(0, slices.Min(free))
-	for name, bytes := range c.sent {
+	for name, device := range c.sent {
 		if old, ok := before.sent[name]; ok {
-			s.Sent = max(s.Sent, (bytes-old)/seconds)
+			s.Sent = max(s.Sent, (float64(device.TxBytes)-float64(old.TxBytes))/seconds)
 		}
 	}
 	return s
@@ -68,17 +77,21 @@ func (c counters) since(before counters) placement.LoadSample {
 
 // readQuotas returns the quotas of this process's cgroup and of those above it, in version 1 or 2. A
 // container may see its own cgroup as the top folder, and then the folders below do not exist.
-func readQuotas(root fs.FS, own time.Duration) map[string]quota {
+func readQuotas(root string, self procfs.Proc, own time.Duration) map[string]quota {
 	quotas := make(map[string]quota)
-	for line := range strings.Lines(readFile(root, "proc/self/cgroup")) {
-		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
-		if len(fields) < 3 || fields[1] != "" && !slices.Contains(strings.Split(fields[1], ","), "cpu") {
+	cgroups, _ := self.Cgroups()
+	for _, cgroup := range cgroups {
+		isVersion2 := len(cgroup.Controllers) == 0
+		if !isVersion2 && !slices.Contains(cgroup.Controllers, "cpu") {
 			continue
 		}
-		for dir := path.Clean("/" + fields[2]); ; dir = path.Dir(dir) {
-			file := func(mount, name string) string { return readFile(root, path.Join("sys/fs/cgroup", mount, dir, name)) }
+		for dir := path.Clean("/" + cgroup.Path); ; dir = path.Dir(dir) {
+			file := func(mount, name string) string {
+				text, _ := os.ReadFile(path.Join(root, "sys/fs/cgroup", mount, dir, name))
+				return string(text)
+			}
 			var limit, period, usedNs float64
-			if fields[1] == "" {
+			if isVersion2 {
 				l, p, _ := strings.Cut(file("", "cpu.max"), " ") // "max 100000" without a quota
 				limit, period, usedNs = number(l), number(p), 1000*number(valueOf(file("", "cpu.stat"), "usage_usec"))
 			} else {
@@ -95,47 +108,16 @@ func readQuotas(root fs.FS, own time.Duration) map[string]quota {
 	return quotas
 }
 
-func readIdle(root fs.FS) map[string]time.Duration {
-	allowed := valueOf(readFile(root, "proc/self/status"), "Cpus_allowed_list:")
-	idle := make(map[string]time.Duration)
-	for line := range strings.Lines(readFile(root, "proc/stat")) {
-		if !strings.HasPrefix(line, "cpu") {
-			break
-		}
-		// A core that waits for the disk is idle too.
-		if f := strings.Fields(line); len(f) > 5 && f[0] != "cpu" && inList(allowed, number(f[0][3:])) {
-			idle[f[0]] = time.Duration(number(f[4])+number(f[5])) * statTick
+func readIdle(proc procfs.FS, self procfs.Proc) map[int64]float64 {
+	stat, _ := proc.Stat()
+	status, _ := self.NewStatus()
+	idle := make(map[int64]float64)
+	for core, times := range stat.CPU {
+		if len(status.CpusAllowedList) == 0 || slices.Contains(status.CpusAllowedList, uint64(core)) {
+			idle[core] = times.Idle + times.Iowait // a core that waits for the disk is idle too
 		}
 	}
 	return idle
-}
-
-// inList reports whether a list such as "0-3,8" has a core. An empty list has all cores.
-func inList(list string, core float64) bool {
-	for part := range strings.SplitSeq(list, ",") {
-		first, last, isRange := strings.Cut(part, "-")
-		if core == number(first) || isRange && core > number(first) && core <= number(last) {
-			return true
-		}
-	}
-	return list == ""
-}
-
-func readSent(root fs.FS) map[string]float64 {
-	sent := make(map[string]float64)
-	for line := range strings.Lines(readFile(root, "proc/net/dev")) {
-		name, numbers, _ := strings.Cut(strings.TrimSpace(line), ":")
-		if f := strings.Fields(numbers); len(f) > 8 && name != "lo" {
-			sent[name] = number(f[8])
-		}
-	}
-	return sent
-}
-
-// readFile returns "" if it can't read the file.
-func readFile(root fs.FS, name string) string {
-	text, _ := fs.ReadFile(root, name)
-	return string(text)
 }
 
 // valueOf returns the rest of the line that begins with key.

@@ -2,12 +2,13 @@ package load
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"runtime"
 	"sync/atomic"
 	"testing"
-	"testing/fstest"
 	"testing/synctest"
 	"time"
 
@@ -24,7 +25,7 @@ func TestSample(t *testing.T) {
 		"cpu  9 9 9 900 9 9\ncpu0 1 0 1 110 20 0\ncpu1 1 0 1 140 10 0\ncpu2 1 0 1 300 10 0\nintr 1 2 3 9 9 9\n",
 	}
 	dev := func(lo, eth string) string {
-		return "Inter-| Receive | Transmit\n face |bytes\n    lo: 1 0 0 0 0 0 0 0 " + lo + " 0\n  eth0:7 0 0 0 0 0 0 0 " + eth + " 0\n"
+		return "Inter-| Receive | Transmit\n face |bytes\n    lo: 1 0 0 0 0 0 0 0 " + lo + " 0 0 0 0 0 0 0\n  eth0:7 0 0 0 0 0 0 0 " + eth + " 0 0 0 0 0 0 0\n"
 	}
 	for _, c := range []struct {
 		name  string
@@ -53,9 +54,14 @@ func TestSample(t *testing.T) {
 		{"garbage", files{"proc/stat": same("cpu\ncpux y\n"), "proc/self/cgroup": same("::\n:\n0::../..\n"), "proc/net/dev": same(":\n")}, "3.50 0"},
 	} {
 		read := func(i int) counters {
-			root := fstest.MapFS{}
+			root := t.TempDir()
+			err := errors.Join(os.MkdirAll(root+"/proc/1", 0o755), os.Symlink("1", root+"/proc/self"))
 			for name, texts := range c.files {
-				root[name] = &fstest.MapFile{Data: []byte(texts[i])}
+				file := filepath.Join(root, name)
+				err = errors.Join(err, os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(texts[i]), 0o644))
+			}
+			if err != nil {
+				t.Fatal(err)
 			}
 			return readCounters(root, time.Unix(int64(2*i), 0), time.Duration(1+i)*time.Second, 4)
 		}
@@ -70,7 +76,7 @@ func TestLinuxHasTheIdleTime(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux has /proc")
 	}
-	if idle := readIdle(os.DirFS("/")); len(idle) != runtime.NumCPU() {
+	if idle := readCounters("/", time.Now(), 0, 1).idle; len(idle) != runtime.NumCPU() {
 		t.Errorf("the process has %d cores, and their idle times are %v", runtime.NumCPU(), idle)
 	}
 }

@@ -4,7 +4,6 @@ package load
 
 import (
 	"context"
-	"os"
 	"runtime"
 	"slices"
 	"sync/atomic"
@@ -74,11 +73,10 @@ func isShortOfCPU(s placement.LoadSample) bool {
 }
 
 func systemSampler() Sampler {
-	root := os.DirFS("/")
 	read := func() counters {
 		var usage syscall.Rusage
 		_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // it fails only for wrong arguments
-		return readCounters(root, time.Now(), time.Duration(usage.Utime.Nano()+usage.Stime.Nano()), runtime.GOMAXPROCS(0))
+		return readCounters("/", time.Now(), time.Duration(usage.Utime.Nano()+usage.Stime.Nano()), runtime.GOMAXPROCS(0))
 	}
 	last := read()
 	return func() placement.LoadSample {

@@ -23,7 +23,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -44,23 +43,23 @@ const (
 	Left  State = "left" // called Leave before it stopped
 )
 
-// Facts holds what a node publishes about itself.
+// Facts holds what a node publishes about itself. memberlist allows 512 bytes, so the JSON names are short.
 type Facts struct {
-	NodeID    stream.NodeID
-	DiskID    string
-	Zone      string
-	ClusterID string // the node's current or last cluster; empty if it never had a cluster
-	GRPC      string // HOST:PORT
-	Raft      string // HOST:PORT
-	HTTP      string // HOST:PORT of the admin port; empty if there is none
+	NodeID    stream.NodeID `json:"n"`
+	DiskID    string        `json:"d,omitempty"`
+	Zone      string        `json:"z,omitempty"`
+	ClusterID string        `json:"c,omitempty"` // the node's current or last cluster; empty if it never had a cluster
+	GRPC      string        `json:"g,omitempty"` // HOST:PORT
+	Raft      string        `json:"r,omitempty"` // HOST:PORT
+	HTTP      string        `json:"h,omitempty"` // HOST:PORT of the admin port; empty if there is none
 	// Founding is the id of the cluster that the node has promised to form with others, and Founder
 	// is the node that will create that cluster. Both are empty if there is no such promise, or if
 	// the cluster already exists.
-	Founding string
-	Founder  stream.NodeID
-	Expect   int // value of --bootstrap-expect
+	Founding string        `json:"f,omitempty"`
+	Founder  stream.NodeID `json:"o,omitempty"`
+	Expect   int           `json:"e,omitempty"` // value of --bootstrap-expect
 
-	Level uint32 // the feature level of the node's release; 0 before 2.0.0
+	Level uint32 `json:"m,omitempty"` // the feature level of the node's release; 0 before 2.0.0
 }
 
 // Member is a node according to gossip.
@@ -199,7 +198,7 @@ func (g *Group) memberlistConfig(ctx context.Context) (*memberlist.Config, error
 	}
 	t, err := listen(ctx, g.cfg.Bind, g.cfg.TLS, g.cfg.Keys, g.cfg.Shaper, conf.Logger)
 	if err != nil {
-		return nil, err
+		return nil, stream.Errorf(stream.Unavailable, "member.Open", "--gossip-listen %s: %w", g.cfg.Bind, err)
 	}
 	ip := g.cfg.AdvertiseIP
 	if ip == nil {
@@ -310,13 +309,13 @@ func (g *Group) shutdown() error {
 // note records a process's facts and state. memberlist holds its own lock during the call, so note
 // must neither block nor call memberlist.
 func (g *Group) note(n *memberlist.Node, alive bool) {
-	facts, started, leaving, err := decodeFacts(n.Meta)
+	w, err := decodeFacts(n.Meta)
 	if err != nil {
 		return // NotifyAlive has refused the process
 	}
-	m := Member{Facts: facts, Gossip: n.Address(), Started: started, State: Alive}
+	m := Member{Facts: w.Facts, Gossip: n.Address(), Started: w.Started, State: Alive}
 	switch {
-	case !alive && leaving:
+	case !alive && w.Leaving:
 		m.State = Left
 	case !alive:
 		m.State = Dead
@@ -351,7 +350,7 @@ func (g *Group) note(n *memberlist.Node, alive bool) {
 
 // admit returns an error if a process may not become a member.
 func (g *Group) admit(n *memberlist.Node) error {
-	facts, _, _, err := decodeFacts(n.Meta)
+	facts, err := decodeFacts(n.Meta)
 	if err != nil {
 		return fmt.Errorf("%s at %s sends facts that this version cannot read: %w", n.Name, n.Address(), err)
 	}
@@ -367,64 +366,42 @@ func (g *Group) admit(n *memberlist.Node) error {
 	return err
 }
 
-// wire is the JSON form of Facts. memberlist allows 512 bytes, so the names are short,
-// and Raft and HTTP omit the host if it is the same as GRPC's.
+// wire is a process's metadata in gossip. Raft and HTTP omit the host if it is the same as GRPC's.
 type wire struct {
-	Version  int    `json:"v"`
-	Node     string `json:"n"`
-	Disk     string `json:"d,omitempty"`
-	Zone     string `json:"z,omitempty"`
-	Cluster  string `json:"c,omitempty"`
-	GRPC     string `json:"g,omitempty"`
-	Raft     string `json:"r,omitempty"`
-	HTTP     string `json:"h,omitempty"`
-	Founding string `json:"f,omitempty"`
-	Founder  string `json:"o,omitempty"`
-	Expect   int    `json:"e,omitempty"`
-	Level    uint32 `json:"m,omitempty"`
-	Started  int64  `json:"t"`
-	Leaving  bool   `json:"l,omitempty"`
+	Version int `json:"v"`
+	Facts
+	Started int64 `json:"t"`
+	Leaving bool  `json:"l,omitempty"`
 }
 
 func encodeFacts(f Facts, started int64, leaving bool) ([]byte, error) {
 	host, _, _ := net.SplitHostPort(f.GRPC)
-	short := func(address string) string {
-		if h, port, err := net.SplitHostPort(address); err == nil && h == host {
-			return ":" + port
+	for _, address := range []*string{&f.Raft, &f.HTTP} {
+		if h, port, err := net.SplitHostPort(*address); err == nil && h == host {
+			*address = ":" + port
 		}
-		return address
 	}
-	text, err := json.Marshal(wire{
-		Version: 1, Node: string(f.NodeID), Disk: f.DiskID, Zone: f.Zone, Cluster: f.ClusterID,
-		GRPC: f.GRPC, Raft: short(f.Raft), HTTP: short(f.HTTP), Founding: f.Founding, Founder: string(f.Founder), Expect: f.Expect,
-		Level: f.Level, Started: started, Leaving: leaving,
-	})
+	text, err := json.Marshal(wire{Version: 1, Facts: f, Started: started, Leaving: leaving})
 	if err == nil && len(text) > memberlist.MetaMaxSize {
 		err = fmt.Errorf("node id, zone and addresses are too long: they take %d bytes, and gossip allows %d", len(text), memberlist.MetaMaxSize)
 	}
 	return text, err
 }
 
-func decodeFacts(text []byte) (f Facts, started int64, leaving bool, err error) {
-	var w wire
+func decodeFacts(text []byte) (w wire, err error) {
 	if err := json.Unmarshal(text, &w); err != nil {
-		return f, 0, false, err
+		return w, err
 	}
-	if w.Version != 1 || w.Node == "" {
-		return f, 0, false, fmt.Errorf("facts of version %d of node %q", w.Version, w.Node)
+	if w.Version != 1 || w.NodeID == "" {
+		return w, fmt.Errorf("facts of version %d of node %q", w.Version, w.NodeID)
 	}
 	host, _, _ := net.SplitHostPort(w.GRPC)
-	long := func(address string) string {
-		if port, ok := strings.CutPrefix(address, ":"); ok {
-			return net.JoinHostPort(host, port)
+	for _, address := range []*string{&w.Raft, &w.HTTP} {
+		if port, ok := strings.CutPrefix(*address, ":"); ok {
+			*address = net.JoinHostPort(host, port)
 		}
-		return address
 	}
-	return Facts{
-		NodeID: stream.NodeID(w.Node), DiskID: w.Disk, Zone: w.Zone, ClusterID: w.Cluster,
-		GRPC: w.GRPC, Raft: long(w.Raft), HTTP: long(w.HTTP), Founding: w.Founding, Founder: stream.NodeID(w.Founder), Expect: w.Expect,
-		Level: w.Level,
-	}, w.Started, w.Leaving, nil
+	return w, nil
 }
 
 // delegate implements memberlist's callbacks.
@@ -467,12 +444,4 @@ func (d delegate) NotifyMerge(peers []*memberlist.Node) error {
 		}
 	}
 	return nil
-}
-
-// listenError wraps a listen error, with advice if another process uses the port.
-func listenError(bind string, err error) error {
-	if errors.Is(err, syscall.EADDRINUSE) || strings.Contains(err.Error(), "address already in use") {
-		return stream.Errorf(stream.Unavailable, "member.Open", "--gossip-listen %s: another process listens there: stop it, or choose another port", bind)
-	}
-	return stream.Errorf(stream.Unavailable, "member.Open", "--gossip-listen %s: %w", bind, err)
 }

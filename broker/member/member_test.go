@@ -302,7 +302,7 @@ func TestRealSockets(t *testing.T) {
 	var log lockedBuffer
 	a, err := open("a", "127.0.0.1:0", key, &log)
 	must(t, err)
-	if _, err := open("x", a.Self().Gossip, key, &log); err == nil || !strings.Contains(err.Error(), "another process listens") {
+	if _, err := open("x", a.Self().Gossip, key, &log); err == nil || !strings.Contains(err.Error(), "address already in use") {
 		t.Errorf("a port in use: %v", err)
 	}
 	b, err := open("b", "localhost:0", key, &log, a.Self().Gossip)

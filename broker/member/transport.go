@@ -2,10 +2,8 @@ package member
 
 import (
 	"context"
-	"fmt"
 	"log"
 	"net"
-	"strconv"
 	"sync"
 	"time"
 
@@ -33,36 +31,24 @@ type transport struct {
 var _ memberlist.NodeAwareTransport = transport{}
 
 func listen(ctx context.Context, bind string, tls *mtls.Identity, keys *Keys, shaper *tcp.Shaper, logger *log.Logger) (transport, error) {
-	host, portText, err := net.SplitHostPort(bind)
+	address, err := net.ResolveTCPAddr("tcp", bind) // memberlist would listen on all addresses if it got a name
 	if err != nil {
-		return transport{}, listenError(bind, fmt.Errorf("want HOST:PORT"))
+		return transport{}, err
 	}
-	port, err := strconv.ParseUint(portText, 10, 16)
-	if err != nil {
-		return transport{}, listenError(bind, fmt.Errorf("port %q is not a number below 65536", portText))
-	}
-	t := transport{ctx: ctx, tls: tls, keys: keys, shaper: shaper, streams: make(chan net.Conn), packets: make(chan *memberlist.Packet)}
-	if host != "" {
-		// memberlist would listen on all addresses if it got a name.
-		a, err := net.ResolveIPAddr("ip", host)
-		if err != nil {
-			return transport{}, listenError(bind, err)
-		}
-		t.bind = a.IP
-		host = a.IP.String()
-	}
+	t := transport{ctx: ctx, bind: address.IP, tls: tls, keys: keys, shaper: shaper, streams: make(chan net.Conn), packets: make(chan *memberlist.Packet)}
+	host, _, _ := net.SplitHostPort(address.String())
 	// Retry if port is 0, because the free TCP port that the kernel chose may be in use
 	// for UDP.
 	for range 10 {
 		t.NetTransport, err = memberlist.NewNetTransport(&memberlist.NetTransportConfig{
-			BindAddrs: []string{host}, BindPort: int(port), Logger: logger,
+			BindAddrs: []string{host}, BindPort: address.Port, Logger: logger,
 		})
-		if err == nil || port != 0 {
+		if err == nil || address.Port != 0 {
 			break
 		}
 	}
 	if err != nil {
-		return transport{}, listenError(bind, err)
+		return transport{}, err
 	}
 	var forwarding sync.WaitGroup
 	stopped := make(chan struct{})

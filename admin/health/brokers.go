@@ -1,8 +1,6 @@
 package health
 
 import (
-	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -133,22 +131,8 @@ func (x *examiner) disk(node string, sync time.Duration) {
 	if sync < slowSync || x.slow[node] != nil || x.isSaturated(node) {
 		return
 	}
-	var others []time.Duration
-	for name, n := range x.v.Nodes {
-		if ns := n.Status.GetFsyncNs(); ns > 0 && name != node {
-			others = append(others, time.Duration(ns))
-		}
-	}
-	comparison := ""
-	if len(others) > 0 {
-		comparison = fmt.Sprintf(" (%v on the fastest other broker)", slices.Min(others).Round(10*time.Microsecond))
-	}
-	effect := ", and puts wait for it"
-	if x.v.Nodes[node].Status.AcknowledgeTwo {
-		effect = ""
-	}
 	x.find(Note, "check the disk with 'iostat -x 1'; then follow ShardstreamDiskSlow in docs/runbooks/alerts.md",
-		"the disk of broker %s is slow%s: an fsync takes %v%s", node, effect, sync.Round(time.Millisecond), comparison)
+		"the disk of broker %s is slow: an fsync takes %v", node, sync.Round(time.Millisecond))
 }
 
 // clockLimit is the offset from the cluster's time at which a broker's clock causes a warning.

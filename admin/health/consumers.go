@@ -6,7 +6,6 @@ import (
 
 	"shardstream/admin/lag"
 	"shardstream/admin/mirrorcheck"
-	"shardstream/internal/text"
 )
 
 const (
@@ -14,7 +13,11 @@ const (
 	maxTroubles = 5
 	// Unmeasured is the reason of the finding that troubles may be missing.
 	Unmeasured lag.Reason = "unknown"
+
+	listConsumers = "see 'shardstream consumers list'"
 )
+
+var listAdvice = map[lag.Kind]string{lag.ChannelKind: "see 'shardstream channel list'", lag.MirrorKind: "see 'shardstream mirror list'"}
 
 // Consumer names the subject of a finding about a consumer. A finding that stands for several has no name and no stream.
 type Consumer struct {
@@ -56,7 +59,7 @@ func (x *examiner) consumers() {
 	}
 	for s := range x.v.Meta.StreamsAfter("") {
 		if problem != "" && len(s.Mappings)+len(s.Ledgers) > 0 {
-			x.noteOn(Consumer{Reason: Unmeasured}, "see 'shardstream consumers list'", "the state of mappings or queues is unknown: "+problem)
+			x.noteOn(Consumer{Reason: Unmeasured}, listConsumers, "the state of mappings or queues is unknown: "+problem)
 			break
 		}
 	}
@@ -70,28 +73,11 @@ func (x *examiner) trouble(kind lag.Kind, name, stream string, t lag.Trouble) {
 	if kind != lag.MirrorKind {
 		subject += " of stream " + stream
 	}
-	if x.troubles[group]++; x.troubles[group] <= maxTroubles {
+	switch x.troubles[group]++; {
+	case x.troubles[group] <= maxTroubles:
 		x.noteOn(Consumer{kind, name, stream, t.Reason}, t.Do, subject+" "+t.What)
-	}
-}
-
-// otherTroubles sums up the findings that trouble has left out.
-func (x *examiner) otherTroubles() {
-	for _, f := range x.h.Findings {
-		if f.Consumer == nil {
-			continue
-		}
-		group, do := Consumer{Kind: f.Consumer.Kind, Reason: f.Consumer.Reason}, "see 'shardstream consumers list'"
-		switch group.Kind {
-		case lag.ChannelKind:
-			do = "see 'shardstream channel list'"
-		case lag.MirrorKind:
-			do = listMirrors
-		}
-		if more := x.troubles[group] - maxTroubles; more > 0 {
-			x.noteOn(group, do, text.Plural(more, "other "+string(group.Kind))+" with a problem: "+string(group.Reason))
-			delete(x.troubles, group)
-		}
+	case x.troubles[group] == maxTroubles+1:
+		x.noteOn(group, cmp.Or(listAdvice[kind], listConsumers), "other "+string(kind)+"s have the same problem: "+string(t.Reason))
 	}
 }
 
@@ -127,8 +113,6 @@ func (x *examiner) measuredChannels() map[string][]lag.Trouble {
 	return troubles
 }
 
-const listMirrors = "see 'shardstream mirror list'"
-
 // mirrors reports the troubles of mirrors. The metadata shows a break at once. The other troubles need a measurement,
 // which can be some seconds old.
 func (x *examiner) mirrors() {
@@ -136,7 +120,7 @@ func (x *examiner) mirrors() {
 	if list == nil {
 		totals := x.v.LagTotals()
 		if list = mirrorcheck.MirrorsFromTotals(x.v.Meta, totals); totals == nil && len(list) > 0 {
-			x.noteOn(Consumer{Kind: lag.MirrorKind, Reason: Unmeasured}, listMirrors,
+			x.noteOn(Consumer{Kind: lag.MirrorKind, Reason: Unmeasured}, listAdvice[lag.MirrorKind],
 				"the state of mirrors is unknown: the leader of the metadata has not measured them")
 		}
 	}

@@ -35,7 +35,7 @@ func TestTroublesOfConsumersLeaveTheClusterHealthy(t *testing.T) {
 	}
 	add("expired")
 	f := expect(8, true, false)
-	if got := fmt.Sprint(f[6].What, "; ", f[7].What); got != "mapping m of stream s is expired; 2 other mappings with a problem: failing" {
+	if got := fmt.Sprint(f[6].What, "; ", f[7].What); got != "other mappings have the same problem: failing; mapping m of stream s is expired" {
 		t.Error(got)
 	}
 	totals.Consumers[0].Problem = "shard 0 is unreadable"

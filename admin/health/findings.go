@@ -99,7 +99,6 @@ func Examine(v *View) *Report {
 	x.consumers()
 	x.mirrors()
 	x.fences()
-	x.otherTroubles()
 	x.archives()
 	x.backups()
 	x.missingGateways()

@@ -92,7 +92,7 @@ func TestFindings(t *testing.T) {
 		{"a slow disk beside a fast one and an older broker", func(v *health.View) {
 			v.Nodes["node-1"].Status.FsyncNs = int64(49 * time.Millisecond)
 			v.Nodes["node-2"].Status.FsyncNs = int64(200 * time.Millisecond)
-		}, []string{"note: broker node-2 is slow, and puts wait for it: an fsync takes 200ms (49ms on the fastest|ShardstreamDiskSlow"}, health.ShardCounts{Total: 6}},
+		}, []string{"note: broker node-2 is slow: an fsync takes 200ms|ShardstreamDiskSlow"}, health.ShardCounts{Total: 6}},
 		{"saturated disks", func(v *health.View) {
 			orders := &pb.StreamLoad{StreamId: v.Meta.StreamByName("orders").Id, WrittenPerSecond: 1 << 20, ReadPerSecond: 2 << 20}
 			deleted := &pb.StreamLoad{StreamId: 999, WrittenPerSecond: 1 << 30}
@@ -291,7 +291,7 @@ func TestFindings(t *testing.T) {
 			}}
 		}, []string{
 			"warning: 1 shard has fewer in-sync replicas|",
-			"warning: puts had to wait for broker node-3: leaders keep 1 replica of it out of the in-sync sets until |its disk",
+			"warning: broker node-3 fell behind: leaders keep 1 replica of it out of the in-sync sets until |its disk",
 		}, health.ShardCounts{Total: 6, UnderReplicated: 1}},
 		{"a full disk keeps a replica behind", func(v *health.View) {
 			v.Nodes["node-3"].Status.DiskFull = true

@@ -44,5 +44,5 @@ func TestTroublesOfMirrorsLeaveTheClusterHealthy(t *testing.T) {
 	for i := range 7 { // the caller's own measurement replaces the leader's
 		v.Mirrors = append(v.Mirrors, &mirrorcheck.Mirror{Stream: fmt.Sprint("m", i), Troubles: []lag.Trouble{{Reason: lag.Behind}}})
 	}
-	expect(true, false, "m0", "m1", "m2", "m3", "m4", "2 other mirrors with a problem: behind; see 'shardstream mirror list'")
+	expect(true, false, "m0", "m1", "m2", "m3", "m4", "other mirrors have the same problem: behind; see 'shardstream mirror list'")
 }

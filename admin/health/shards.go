@@ -265,13 +265,9 @@ func (x *examiner) barred() {
 		}
 	}
 	for node, t := range sorted(barred) {
-		cause := "puts had to wait for broker " + node
-		if n := x.v.Nodes[node]; n != nil && n.Status.GetAcknowledgeTwo() {
-			cause = "broker " + node + " fell behind"
-		}
 		x.find(Warning, "check its disk and its network; it returns earlier if puts need it",
-			"%s: leaders keep %s of it out of the in-sync sets until %s: %s",
-			cause, text.Plural(t.count, "replica"), time.Now().Add(until[node]).UTC().Format("15:04:05 UTC"), t)
+			"broker %s fell behind: leaders keep %s of it out of the in-sync sets until %s: %s",
+			node, text.Plural(t.count, "replica"), time.Now().Add(until[node]).UTC().Format("15:04:05 UTC"), t)
 	}
 }
 

@@ -38,7 +38,6 @@ type Config struct {
 type Sampler struct {
 	cfg     Config
 	started time.Time
-	wake    chan struct{} // capacity 1; has a value if somebody asked
 
 	recent []*Sample // those of the last loadWindow; only Run uses it
 
@@ -53,7 +52,7 @@ type Sampler struct {
 // New returns a sampler. The caller must call Run.
 func New(cfg Config) *Sampler {
 	return &Sampler{
-		cfg: cfg, started: time.Now(), wake: make(chan struct{}, 1), load: new(Sample),
+		cfg: cfg, started: time.Now(), load: new(Sample),
 		streams: histories[stream.StreamID]{maxStreams, streamPoints, make(map[stream.StreamID]*history)},
 		shards:  histories[stream.ShardID]{maxShards, shardPoints, make(map[stream.ShardID]*history)},
 	}
@@ -84,31 +83,23 @@ func (r *reading) pause() time.Duration {
 	return max(minPause, time.Duration(rows)*pausePerRow+time.Duration(shards)*pausePerShard)
 }
 
-// wait waits until the next reading is due. It returns false if ctx has ended.
+// wait waits for one pause, or for up to idleFactor pauses while nobody asks. It returns false if ctx has ended.
 func (s *Sampler) wait(ctx context.Context, pause time.Duration) bool {
-	for began := time.Now(); ; {
-		due := pause
-		s.mu.Lock()
-		if time.Since(s.askedAt) > viewedFor {
-			due *= idleFactor
-		}
-		s.mu.Unlock()
-		select {
-		case <-ctx.Done():
+	for range idleFactor {
+		if wait.For(ctx, pause) != nil {
 			return false
-		case <-s.wake:
-		case <-time.After(due - time.Since(began)):
-			return true
+		}
+		if s.isViewed() {
+			break
 		}
 	}
+	return true
 }
 
-// askedLocked makes the sampler use its short pause for a while.
-func (s *Sampler) askedLocked() {
-	if time.Since(s.askedAt) > viewedFor {
-		wait.Wake(s.wake)
-	}
-	s.askedAt = time.Now()
+func (s *Sampler) isViewed() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return time.Since(s.askedAt) <= viewedFor
 }
 
 func (s *Sampler) read(ctx context.Context, timeout time.Duration) *reading {
@@ -169,7 +160,7 @@ func (s *Sampler) unixMs(t time.Time) int64 { return s.started.Add(t.Sub(s.start
 func (s *Sampler) Load() *Sample {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.askedLocked()
+	s.askedAt = time.Now()
 	return s.load
 }
 
@@ -192,7 +183,7 @@ func (s *Sampler) OfShard(streamID uint64, number uint32, afterMs int64) Series 
 
 func (s *Sampler) series(afterMs int64, findLocked func() *history) Series {
 	s.mu.Lock()
-	s.askedLocked()
+	s.askedAt = time.Now()
 	points := findLocked().after(afterMs)
 	s.mu.Unlock()
 	return newSeries(points)

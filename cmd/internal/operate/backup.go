@@ -32,9 +32,10 @@ func (f *bucketFlags) open(e *cli.Env) (bucket.Bucket, error) {
 // withProgress runs f, and shows its progress on a terminal.
 func (f *bucketFlags) withProgress(e *cli.Env, verb string, run func(*backup.Progress) error) (*backup.Progress, error) {
 	var p backup.Progress
-	defer text.Progress(e.Progress(!f.JSON), func(since time.Duration) string {
+	began := time.Now()
+	defer text.Progress(e.Progress(!f.JSON), func(time.Duration) string {
 		return fmt.Sprintf("%s %s of %s, %s/s",
-			verb, text.Count(p.Done.Load()), text.Plural(p.Total.Load(), "record"), text.Bytes(text.PerSecond(p.Bytes.Load(), since)))
+			verb, text.Count(p.Done.Load()), text.Plural(p.Total.Load(), "record"), text.Bytes(text.PerSecond(p.Bytes.Load(), time.Since(began))))
 	})()
 	err := run(&p)
 	if e.Ctx.Err() != nil { // a script must not take the command for done

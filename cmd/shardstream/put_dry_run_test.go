@@ -14,7 +14,6 @@ func TestPutDryRunNeedsNoServer(t *testing.T) {
 		{report, "--key-column k", `5     Total  {"k":"Total","n":"11,5"}`, false},
 		{report, "--format csv --shards 2", "would be put into s; 1 line left out", false},
 		{report, "--format csv --decimal-comma n", `{"k":"Total","n":"11.5"}`, false},
-		{report, "--format csv --key k -q", `--key-column "k"`, false},
 		{report, "--format csv --skip-lines 0", "2 cells for 1 column", true},
 		{report, "--format csv --decimal-comma n --numbers n", `{"k":"b","n":6.5}`, false},
 		{report, "--format csv --numbers n", `line 4: not put: --numbers: "6,5" is not`, true},

@@ -3,7 +3,6 @@ package jsonmatch
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -15,29 +14,24 @@ import (
 // These limits bound the work and the length of an explanation.
 const (
 	explainedTests = 8
-	shownValues    = 3
-	shownFields    = 10
 	shownRunes     = 60
-	maxFieldDepth  = 6
 )
 
-var (
-	// formattedNumber matches numbers as spreadsheets show them: 19,90 or 1'250.50 or $5 or 12 % or (7).
-	formattedNumber = lazy.Regexp(`^[-+−(\p{Sc}\pZ]*\d[\d.,'’\pZ]*[-)%\p{Sc}\pZ]*$`)
-	plainName       = regexp.MustCompile(`^[^\s.[\]=!<>$]+$`)
-)
+// formattedNumber matches numbers as spreadsheets show them: 19,90 or 1'250.50 or $5 or 12 % or (7).
+var formattedNumber = lazy.Regexp(`^[-+−(\p{Sc}\pZ]*\d[\d.,'’\pZ]*[-)%\p{Sc}\pZ]*$`)
 
 func (c Condition) firstTests() []pathTest {
 	all := slices.Concat(c...)
 	return all[:min(len(all), explainedTests)]
 }
 
-// Explain implements Matcher. It describes the field of each test that no document passes.
-func (c Condition) Explain(ctx context.Context, docs [][]byte) (saw []string) {
+// MissingFields returns a sentence for each tested field that none of some valid, trimmed documents has. The sentences
+// have no meaning if ctx has ended.
+func (c Condition) MissingFields(ctx context.Context, docs [][]byte) (saw []string) {
 	m := &meter{ctx: ctx}
 	for _, t := range c.firstTests() {
-		if !slices.ContainsFunc(docs, func(doc []byte) bool { return walk(m, doc, t.steps, t.passes) }) {
-			saw = appendNew(saw, t.describe(m, docs))
+		if !slices.ContainsFunc(docs, func(doc []byte) bool { return walk(m, doc, t.steps, exists) }) {
+			saw = appendNew(saw, "No record has the field "+t.name()+t.suggest(m, docs)+".")
 		}
 	}
 	return saw
@@ -85,103 +79,36 @@ func (c Condition) UnreadNumbers(ctx context.Context, docs [][]byte) (warnings [
 	return warnings
 }
 
-// Explain implements Matcher. It names the field at which most documents fail.
-func (p *Pattern) Explain(ctx context.Context, docs [][]byte) []string {
-	failures, worst := map[Mismatch]int{}, Mismatch{}
-	for _, doc := range docs {
-		why, ok, _ := p.Compare(ctx, doc)
-		if ok || ctx.Err() != nil {
-			return nil
-		}
-		if failures[why]++; failures[why] > failures[worst] {
-			worst = why
-		}
-	}
-	if worst.Missing {
-		return []string{fmt.Sprintf("The pattern fails most often because %s is missing.", shorten(worst.Path))}
-	}
-	return []string{fmt.Sprintf(`The pattern fails most often because %s differs. A pattern distinguishes 7 from "7".`, shorten(worst.Path))}
-}
-
-// describe returns a sentence about the values at the path.
-func (p Path) describe(m *meter, docs [][]byte) string {
-	var examples []string
-	for _, doc := range docs {
-		walk(m, doc, p.steps, func(value []byte) bool {
-			if len(examples) < shownValues {
-				examples = appendNew(examples, shorten(string(value)))
-			}
-			return false
-		})
-	}
-	if examples == nil && len(p.steps) > 0 {
-		return "No record has the field " + p.name() + p.suggest(m, docs) + "."
-	}
-	return fmt.Sprintf("The field %s has values such as %s.", p.name(), strings.Join(examples, ", "))
-}
-
-// suggest returns a clause with a field whose name resembles the path's last step, or else with the fields of the first document.
+// suggest returns a clause about a field whose name differs from the path's last step only in case or by a typo, or "".
 func (p Path) suggest(m *meter, docs [][]byte) string {
-	for _, doc := range docs {
-		if similar, ok := findSimilar(m, doc, nil, p.steps[len(p.steps)-1].name); ok {
-			count := len(slices.DeleteFunc(slices.Clone(docs), func(doc []byte) bool { return !walk(m, doc, similar.steps, exists) }))
-			if count == 1 {
-				return "; 1 has " + similar.name()
+	last := len(p.steps) - 1
+	wanted, similar, count := strings.ToLower(p.steps[last].name), "", 0
+	hasSimilar := func(parent []byte) bool {
+		for raw := range jsonscan.Members(parent) {
+			name := string(jsonscan.Text(raw))
+			if name == similar || similar == "" && typo.Between(strings.ToLower(name), wanted) {
+				similar = name
+				return true
 			}
-			return fmt.Sprintf("; %d have %s", count, similar.name())
+		}
+		return false
+	}
+	for _, doc := range docs {
+		if walk(m, doc, p.steps[:last], hasSimilar) {
+			count++
 		}
 	}
-	var names []string
-	for name := range jsonscan.Members(docs[0]) {
-		if len(names) < shownFields {
-			names = append(names, shorten(string(jsonscan.Text(name))))
-		}
-	}
-	if names == nil {
+	switch count {
+	case 0:
 		return ""
+	case 1:
+		return "; 1 has " + shorten(similar)
 	}
-	return "; the fields include " + strings.Join(names, ", ")
+	return fmt.Sprintf("; %d have %s", count, shorten(similar))
 }
 
-// findSimilar returns the path of the first field in a value whose name differs from the wanted one only in case or by a typo.
-// The steps lead to the value.
-func findSimilar(m *meter, value []byte, steps []step, wanted string) (Path, bool) {
-	if m.stops(len(value)) || len(steps) == maxFieldDepth {
-		return Path{}, false
-	}
-	for element := range jsonscan.Elements(value) {
-		if path, ok := findSimilar(m, element, append(steps, step{"*", -1}), wanted); ok {
-			return path, true
-		}
-	}
-	for raw, child := range jsonscan.Members(value) {
-		name := string(jsonscan.Text(raw))
-		below := append(steps, step{name, -1})
-		if strings.EqualFold(name, wanted) || len(wanted) > 2 && typo.Between(strings.ToLower(name), strings.ToLower(wanted)) {
-			return Path{below}, true
-		}
-		if path, ok := findSimilar(m, child, below, wanted); ok {
-			return path, true
-		}
-	}
-	return Path{}, false
-}
-
-// name returns the path as a condition spells it.
-func (p Path) name() string {
-	parts := []string{"$"}
-	for _, s := range p.steps {
-		switch {
-		case s.name == "*" || s.index >= 0:
-			parts = append(parts, "["+s.name+"]")
-		case plainName.MatchString(s.name):
-			parts = append(parts, "."+s.name)
-		default:
-			parts = append(parts, `["`+s.name+`"]`)
-		}
-	}
-	return shorten(strings.TrimPrefix(strings.Join(parts, ""), "$."))
-}
+// name returns the path for a sentence.
+func (p Path) name() string { return shorten(p.text) }
 
 func shorten(s string) string {
 	if short := fmt.Sprintf("%.*s", shownRunes, s); short != s {

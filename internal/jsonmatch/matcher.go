@@ -12,9 +12,6 @@ import "context"
 type Matcher interface {
 	// Match fails only if ctx ends during a slow match. The document is then undecided.
 	Match(ctx context.Context, doc []byte) (bool, error)
-	// Explain returns sentences about why none of one or more valid, trimmed documents matches. The sentences quote
-	// the documents. They have no meaning if ctx has ended.
-	Explain(ctx context.Context, docs [][]byte) []string
 }
 
 // A test examines one value as written, without space before it. An absent value is nil.

@@ -12,7 +12,13 @@ import (
 )
 
 // A Path leads to values in a document. The zero Path leads to the whole document.
-type Path struct{ steps []step }
+type Path struct {
+	steps []step
+	text  string
+}
+
+// String returns the path as the user has written it.
+func (p Path) String() string { return p.text }
 
 // A step selects the member with its name, or the element with its index. The name "*" selects all.
 type step struct {
@@ -47,6 +53,7 @@ func cutPath(s string) (path Path, rest string) {
 		path.steps = append(path.steps, step{name, index})
 		rest = rest[len(m[0]):]
 	}
+	path.text = strings.TrimSuffix(strings.TrimSpace(s), rest)
 	return path, strings.TrimSpace(rest)
 }
 

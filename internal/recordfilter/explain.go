@@ -67,45 +67,24 @@ func (f *Filter) Warnings(ctx context.Context, s *Sample) []string {
 // MatchWarnings returns sentences about doubtful results of Match so far. It needs no sample.
 func (f *Filter) MatchWarnings() []string { return f.where.MatchWarnings() }
 
-// Explain returns sentences about why no record of a sample has matched. They quote the records. complete means
-// that the filter has tested all records.
+// Explain returns sentences about why no record of a sample has matched a JSON condition or a pattern. They quote the
+// records. complete means that the filter has tested all records.
 func (f *Filter) Explain(ctx context.Context, s *Sample, complete bool) (saw []string) {
-	if len(s.records) == 0 {
+	if len(s.records) == 0 || len(f.json) == 0 {
 		return nil
 	}
-	if len(f.json) == 0 {
-		return explainText(f.source.Text)
+	if docs := s.documents(); len(docs) > 0 {
+		saw = f.where.MissingFields(ctx, docs)
+	} else {
+		saw = []string{fmt.Sprintf("No record is JSON, which conditions and patterns need. One starts with %.40q.", s.records[0])}
 	}
-	saw = f.explainJSON(ctx, s)
+	if ctx.Err() != nil { // the counts are incomplete
+		return nil
+	}
 	if s.partial || !complete {
 		for i, sentence := range saw {
 			saw[i] = "In a sample of " + text.Plural(len(s.records), "record") + ", " + strings.ToLower(sentence[:1]) + sentence[1:]
 		}
 	}
-	if ctx.Err() != nil { // the counts are incomplete
-		return nil
-	}
 	return saw
-}
-
-func (f *Filter) explainJSON(ctx context.Context, s *Sample) (saw []string) {
-	docs := s.documents()
-	if len(docs) == 0 {
-		return []string{fmt.Sprintf("No record is JSON, which conditions and patterns need. One starts with %.40q.", s.records[0])}
-	}
-	for _, m := range f.json {
-		saw = append(saw, m.Explain(ctx, docs)...)
-	}
-	if others := len(s.records) - len(docs); others > 0 && len(saw) > 0 {
-		saw = append(saw, fmt.Sprintf("The data of %s is not JSON.", text.Plural(others, "record")))
-	}
-	return saw
-}
-
-// explainText names the other kinds of conditions if a text has their operators.
-func explainText(source string) []string {
-	if !strings.ContainsAny(source, `=<>{*|^\`) {
-		return nil
-	}
-	return []string{"A text must appear letter for letter. For other conditions, use --where, --pattern or --regexp."}
 }

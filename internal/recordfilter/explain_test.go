@@ -24,23 +24,15 @@ func TestExplain(t *testing.T) {
 		`{"total":"20","status":"Failed","user":{"id":7},"items":[{"sku":"a"},{"sku":"b"}]}`,
 		`{"total":"100","status":"paid","user":{"id":8},"first name":"Ada"}`,
 	}
-	const literal = "A text must appear letter for letter. For other conditions, use --where, --pattern or --regexp."
 	for c, want := range map[Conditions]string{
 		{Where: "totl > 1 and totl < 9"}:      "No record has the field totl; 2 have total.",
 		{Where: "TOTAL > 1"}:                  "No record has the field TOTAL; 2 have total.",
-		{Where: "id = 7"}:                     "No record has the field id; 2 have user.id.",
-		{Where: "items.sku = a"}:              "No record has the field items.sku; 1 has items[*].sku.",
-		{Where: "firstName"}:                  `No record has the field firstName; 1 has $["first name"].`,
-		{Where: "user_id = 7"}:                "No record has the field user_id; the fields include total, status, user, items.",
-		{Where: "items = a"}:                  `The field items has values such as [{"sku":"a"},{"sku":"b"}].`,
-		{Where: "total > 100"}:                `The field total has values such as "20", "100".`,
-		{Where: "status = failed"}:            `The field status has values such as "Failed", "paid".`,
+		{Where: "user.Id = 7"}:                "No record has the field user.Id; 2 have id.",
+		{Where: "items[*].skus = a"}:          "No record has the field items[*].skus; 1 has sku.",
+		{Where: "user_id = 7"}:                "No record has the field user_id.",
+		{Where: "total > 100"}:                "",
 		{Where: "total = 20 and user.id = 8"}: "",
-		{Pattern: `{"total":[20]}`}:           `The pattern fails most often because total differs. A pattern distinguishes 7 from "7".`,
-		{Pattern: `{"totl":[20]}`}:            "The pattern fails most often because totl is missing.",
-		{Text: "total > 10"}:                  literal,
-		{Text: `{"a":[1]}`}:                   literal,
-		{Text: "paid|new"}:                    literal,
+		{Pattern: `{"total":[20]}`}:           "",
 		{Text: "absent"}:                      "",
 	} {
 		if saw, warnings := explain(t.Context(), t, c, orders...); saw != want || warnings != "" {
@@ -50,12 +42,12 @@ func TestExplain(t *testing.T) {
 }
 
 func TestExplainClaimsOnlyWhatItSaw(t *testing.T) {
-	const missing = "record has the field total; the fields include a."
+	const missing = "record has the field total."
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	for records, want := range map[string]string{
 		"a;b":               `No record is JSON, which conditions and patterns need. One starts with "a;b".`,
-		`{"a":1} {"total":`: "No " + missing + " The data of 1 record is not JSON.",
+		`{"a":1} {"total":`: "No " + missing,
 		strings.Repeat(`{"a":1} `, sampleRecords):      "No " + missing,
 		strings.Repeat(`{"a":1} `, sampleRecords+1):    "In a sample of 200 records, no " + missing,
 		strings.Repeat("x", maxSampled+1) + ` {"a":1}`: "In a sample of 1 record, no " + missing,

@@ -2,7 +2,6 @@ package recordfilter
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"slices"
 	"sync"
@@ -32,11 +31,9 @@ type Counts struct {
 // A Histogram counts the values of a field. Several goroutines can count at once, each with its own Counter.
 // Read Counts only after they have flushed.
 type Histogram struct {
-	field    string
 	path     jsonmatch.Path
 	maxBytes int64
 	size     atomic.Int64
-	sample   Sample
 
 	mu sync.Mutex // serializes the changes of Counts
 	Counts
@@ -48,11 +45,11 @@ func NewHistogram(field string, maxBytes int64) (*Histogram, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Histogram{Counts: Counts{Values: map[string]*int64{}}, field: field, path: path, maxBytes: maxBytes}, nil
+	return &Histogram{Counts: Counts{Values: map[string]*int64{}}, path: path, maxBytes: maxBytes}, nil
 }
 
 // Field returns the path of the field.
-func (h *Histogram) Field() string { return h.field }
+func (h *Histogram) Field() string { return h.path.String() }
 
 // Size returns about how many bytes of memory the values need.
 func (h *Histogram) Size() int64 { return h.size.Load() }
@@ -101,7 +98,6 @@ func (h *Histogram) NewCounter() *Counter { return &Counter{histogram: h} }
 
 // Add counts the values in a record's data. The histogram may lack them until Flush.
 func (c *Counter) Add(data []byte) {
-	c.histogram.sample.Add(data)
 	found := false
 	for value := range c.histogram.path.All(data) {
 		found = true
@@ -127,16 +123,6 @@ func (c *Counter) Flush() {
 		h.countLocked(line[:len(line)-1], 1)
 	}
 	c.records, c.missing, c.values = 0, 0, c.values[:0]
-}
-
-// Explain returns sentences about the fields of the records, if none of them has the counted field.
-// complete is as for Filter.Explain.
-func (h *Histogram) Explain(ctx context.Context, complete bool) []string {
-	hasField, err := New(Conditions{Where: h.field})
-	if err != nil || h.Missing < h.Records {
-		return nil
-	}
-	return hasField.Explain(ctx, &h.sample, complete)
 }
 
 // normalize returns a valid JSON value without spaces, and a string with only the necessary escapes.

@@ -33,7 +33,7 @@ func table(t Table, column string) *Reader {
 
 func byPath(s string) *Reader {
 	path, _ := jsonmatch.ParsePath(s)
-	return &Reader{Format: JSON, Keys: Keys{JSON: &JSONKey{path, s}}}
+	return &Reader{Format: JSON, Keys: Keys{JSON: &path}}
 }
 
 // read returns a line for each record, warning and error. The default limit is 100 bytes.

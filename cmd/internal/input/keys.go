@@ -21,19 +21,13 @@ type Keys struct {
 	Random bool
 
 	// A record that lacks one of these keys is refused.
-	JSON      *JSONKey
+	JSON      *jsonmatch.Path
 	Column    string
 	Field     int    // counted from 1; a column in CSV
 	Separator string // between the fields of a line; any white space if empty
 	Regexp    *regexp.Regexp
 
 	Optional bool // without a source, records get no key
-}
-
-// A JSONKey is the path of a key, with its text for messages.
-type JSONKey struct {
-	Path jsonmatch.Path
-	Text string
 }
 
 // maxPartitionKey is Kinesis's limit, in characters.
@@ -49,7 +43,7 @@ func (f *file) key(data, cell []byte) (string, error) {
 	case k.Random:
 		return hex.EncodeToString(binary.BigEndian.AppendUint64(nil, rand.Uint64())), nil
 	case k.JSON != nil:
-		key, err = k.JSON.find(data)
+		key, err = jsonKey(k.JSON, data)
 	case k.Column != "":
 		if key = bytes.TrimSpace(cell); len(key) == 0 {
 			err = fmt.Errorf("no key: the column %q is empty", k.Column)
@@ -84,17 +78,17 @@ func validKey(key []byte) string {
 	return string(key)
 }
 
-func (k *JSONKey) find(doc []byte) ([]byte, error) {
-	raw, ok := k.Path.Find(doc)
+func jsonKey(path *jsonmatch.Path, doc []byte) ([]byte, error) {
+	raw, ok := path.Find(doc)
 	switch {
-	case !ok && jsonscan.Member(jsonscan.Trim(doc), k.Text) != nil:
-		return nil, fmt.Errorf(`no key: %s is missing as a nested field; for the field with exactly this name, write $["%[1]s"]`, k.Text)
+	case !ok && jsonscan.Member(jsonscan.Trim(doc), path.String()) != nil:
+		return nil, fmt.Errorf(`no key: %s is missing as a nested field; for the field with exactly this name, write $["%[1]s"]`, path)
 	case !ok:
-		return nil, fmt.Errorf("no key: %s is missing", k.Text)
+		return nil, fmt.Errorf("no key: %s is missing", path)
 	case string(raw) == "null" || string(raw) == `""`:
-		return nil, fmt.Errorf("no key: %s is %s", k.Text, raw)
+		return nil, fmt.Errorf("no key: %s is %s", path, raw)
 	case raw[0] == '{' || raw[0] == '[':
-		return nil, fmt.Errorf("no key: %s is an object or an array; name a value inside it", k.Text)
+		return nil, fmt.Errorf("no key: %s is an object or an array; name a value inside it", path)
 	}
 	return jsonscan.Text(raw), nil
 }

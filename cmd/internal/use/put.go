@@ -18,7 +18,6 @@ import (
 	"shardstream/cmd/internal/input"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/jsonmatch"
-	"shardstream/internal/jsonscan"
 	"shardstream/internal/membudget"
 )
 
@@ -135,7 +134,7 @@ func (c *PutCmd) Run(e *cli.Env, command *kong.Context) error {
 		fmt.Fprintf(e.Stderr, "stream %s has the record distribution AUTO, so lines with the same key do not keep their order\n", c.StreamName)
 	}
 	membudget.SetMinHeap(putHeap)
-	err = p.Run(e.Ctx, c.read(in))
+	err = p.Run(e.Ctx, in.Read)
 	summary := p.Summary(in.LeftOut.Load())
 	if c.JSON {
 		err = cmp.Or(err, cli.PrintJSON(e.Stdout, summary))
@@ -148,27 +147,6 @@ func (c *PutCmd) Run(e *cli.Env, command *kong.Context) error {
 func hasTableName(file string) bool {
 	extension := strings.ToLower(filepath.Ext(file))
 	return extension == ".csv" || extension == ".tsv"
-}
-
-// read returns in.Read, with a warning if the key for all records is the name of a field in the first record.
-func (c *PutCmd) read(in *input.Reader) func(func(input.Record) bool) error {
-	if c.PartitionKey == "" {
-		return in.Read
-	}
-	flag := "--key-json"
-	if in.Format == input.CSV {
-		flag = "--key-column"
-	}
-	return func(yield func(input.Record) bool) error {
-		isFirst := true
-		return in.Read(func(r input.Record) bool {
-			if isFirst && jsonscan.Member(jsonscan.Trim(r.Data), c.PartitionKey) != nil {
-				in.Warn(fmt.Sprintf("all records get the same key %q, and go to one shard; to use the field of that name, give %s %[1]q", c.PartitionKey, flag))
-			}
-			isFirst = false
-			return yield(r)
-		})
-	}
 }
 
 // creation returns the request that creates a missing stream, or nil.
@@ -270,7 +248,7 @@ func (c *PutCmd) inputKeys() (input.Keys, error) {
 		if err != nil {
 			return input.Keys{}, cli.Usagef("--key-json: %w", err)
 		}
-		keys.JSON = &input.JSONKey{Path: path, Text: c.KeyJSON}
+		keys.JSON = &path
 	}
 	return keys, nil
 }

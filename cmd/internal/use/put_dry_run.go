@@ -8,7 +8,6 @@ import (
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/input"
-	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
 )
 
@@ -40,43 +39,29 @@ type previewRecord struct {
 	Text string `json:"text"`
 }
 
-// dryRun reads the input as a put does, until its end or Ctrl-C, and prints what a put would store.
-func (c *PutCmd) dryRun(e *cli.Env, in *input.Reader) error {
+// dryRun reads the input as a put does, and prints what a put would store.
+func (c *PutCmd) dryRun(e *cli.Env, in *input.Reader) (err error) {
 	if err := in.Check(); err != nil {
 		return err
 	}
 	p := &putPreview{Stream: c.StreamName, Files: []input.Found{}, First: []previewRecord{}}
-	// A read from a pipe can't be interrupted, so the reader may outlive the command. It leaves all effects to this goroutine.
-	steps := make(chan func(), 256)
-	do := func(step func()) bool {
-		select {
-		case steps <- step:
-			return true
-		case <-e.Ctx.Done():
-			return false
-		}
-	}
-	in.Warn = func(message string) { do(func() { fmt.Fprintln(e.Stderr, "warning:", message) }) }
-	in.Found = func(f input.Found) { do(func() { p.Files = append(p.Files, f) }) }
-	var err error
-	ended := false
-	go func() {
-		result := c.read(in)(func(r input.Record) bool { return do(func() { p.add(r, e.Stderr) }) })
-		do(func() { ended, err = true, result })
+	in.Warn = func(message string) { fmt.Fprintln(e.Stderr, "warning:", message) }
+	in.Found = func(f input.Found) { p.Files = append(p.Files, f) }
+	ended := make(chan error, 1)
+	go func() { // may outlive the command, because a read from a pipe can't be interrupted
+		ended <- in.Read(func(r input.Record) bool {
+			p.add(r, e.Stderr)
+			return e.Ctx.Err() == nil
+		})
 	}()
-	for !ended && e.Ctx.Err() == nil {
-		select {
-		case step := <-steps:
-			step()
-		case <-e.Ctx.Done():
-		}
+	select {
+	case err = <-ended:
+	case <-e.Ctx.Done():
 	}
-	switch {
-	case err != nil:
+	if err := cmp.Or(e.Ctx.Err(), err); err != nil {
 		return err
-	case e.Ctx.Err() != nil:
-		err = fmt.Errorf("%w before the end of the input", sdk.ErrInterrupted)
-	case p.Failed > 0:
+	}
+	if p.Failed > 0 {
 		err = fmt.Errorf("%s of %s could not be put", text.Count(p.Failed), text.Plural(p.Records+p.Failed, "record"))
 	}
 	p.LeftOut = in.LeftOut.Load()

@@ -51,14 +51,9 @@ func (c *SearchCmd) countBy(e *cli.Env) error {
 		return cmp.Or(cmp.Compare(b.Count, a.Count), bytes.Compare(a.Value, b.Value))
 	})
 	if c.JSON || c.Format == "json" {
-		err = cli.PrintJSON(e.Stdout, r)
-	} else {
-		err = r.print(e.Stdout)
+		return cli.PrintJSON(e.Stdout, r)
 	}
-	for _, sentence := range h.Explain(e.Ctx, true) {
-		fmt.Fprintln(e.RawStderr(), text.Printable([]byte(sentence)))
-	}
-	return err
+	return r.print(e.Stdout)
 }
 
 // print writes the table without a tabwriter, which is too slow for a million rows.

@@ -154,10 +154,8 @@ func refuseRepeats(command *kong.Context) error {
 		if p.Flag == nil || !slices.Contains([]string{"key", "where", "regexp", "pattern", "sequence", "count-by"}, p.Flag.Name) {
 			continue
 		}
-		if name := p.Flag.Name; seen[name] && name == "where" {
-			return cli.Usagef(`--where is repeated: join the tests in one --where, with "and" or "or"`)
-		} else if seen[name] {
-			return cli.Usagef("--%s is repeated, but takes only one value", name)
+		if seen[p.Flag.Name] {
+			return cli.Usagef(`--%s is repeated, but takes only one value; --where can join tests with "and" or "or"`, p.Flag.Name)
 		}
 		seen[p.Flag.Name] = true
 	}

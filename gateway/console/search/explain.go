@@ -2,7 +2,6 @@ package search
 
 import (
 	"context"
-	"fmt"
 
 	"shardstream/internal/text"
 )
@@ -15,51 +14,40 @@ func (s *step) explain() {
 	case s.sample == nil:
 	case a.Done && a.Total == 0:
 		a.Saw = []string{s.explainEmptyRange()}
-	case s.counts != nil && s.counts.Records > 0 && s.counts.Missing == s.counts.Records:
-		s.inTurn(func(ctx context.Context) { a.Saw = s.counts.Explain(ctx, a.Done) })
-	case s.sample.IsEmpty() && s.otherKey != nil && !s.request.Invert:
-		subject := "No record"
-		if !a.Done {
-			subject = "None of the first " + text.Plural(a.Scanned, "record")
-		}
-		a.Saw = []string{fmt.Sprintf("%s has the partition key %.60q; one has %.60q.", subject, s.request.Key, *s.otherKey)}
 	case !s.sample.IsEmpty() && (s.matches.Load() == 0 || s.request.Where != ""):
-		s.inTurn(func(ctx context.Context) {
-			if a.Warnings = s.filter.Warnings(ctx, s.sample); s.matches.Load() == 0 && !s.request.Invert {
-				a.Saw = s.filter.Explain(ctx, s.sample, a.Done)
-			}
-		})
+		s.explainSample()
 	}
 }
 
-// inTurn calls f with a turn of the budget, unless that takes too long.
-func (s *step) inTurn(f func(context.Context)) {
+// explainSample examines the sample with a turn of the budget, unless that takes too long.
+func (s *step) explainSample() {
 	ctx, cancel := context.WithTimeout(s.call.Context(), stepTime)
 	defer cancel()
 	t := turn{budget: s.budget}
-	if t.take(ctx.Done()) {
-		defer t.pass()
-		f(ctx)
+	if !t.take(ctx.Done()) {
+		return
+	}
+	defer t.pass()
+	s.answer.Warnings = s.filter.Warnings(ctx, s.sample)
+	if s.matches.Load() == 0 && !s.request.Invert {
+		s.answer.Saw = s.filter.Explain(ctx, s.sample, s.answer.Done)
 	}
 }
 
 func (s *step) explainEmptyRange() string {
-	q, subject := s.request.Query, "The stream has no record"
-	switch {
-	case q.Sequence != "":
+	q := s.request.Query
+	if q.Sequence != "" {
 		return "The record with this sequence number is outside the time range or the chosen shards."
-	case len(q.Shards) > 0:
-		subject = "The chosen shards have no record"
 	}
-	switch {
-	case q.ToMs == nil && q.FromMs <= 0:
-		return subject + "s."
-	case q.ToMs == nil:
-		return fmt.Sprintf("%s that arrived at %s or later.", subject, text.Time(q.FromMs))
-	case q.FromMs <= 0:
-		return fmt.Sprintf("%s that arrived at %s or earlier.", subject, text.Time(max(1, *q.ToMs)))
-	case q.FromMs == *q.ToMs:
-		return fmt.Sprintf("The time range starts and ends at %s. For a whole day, end it at the start of the next day.", text.Time(q.FromMs))
+	sentence := "The stream has no records"
+	if len(q.Shards) > 0 {
+		sentence += " in the chosen shards"
 	}
-	return fmt.Sprintf("%s that arrived from %s to %s.", subject, text.Time(q.FromMs), text.Time(*q.ToMs))
+	if q.FromMs > 0 {
+		sentence += " from " + text.Time(q.FromMs)
+	}
+	if q.ToMs != nil {
+		sentence += " until " + text.Time(max(1, *q.ToMs))
+	}
+	return sentence + "."
 }

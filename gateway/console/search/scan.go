@@ -40,8 +40,6 @@ type scanner struct {
 	readSize   int
 	share      int // of the response, in bytes
 	foundBytes int // the weight of shard.found
-
-	skippedKey *string // the first partition key that did not match
 }
 
 // scan makes one read in a shard. A count needs no order, so it continues until the range ends or the step is stopped.
@@ -72,7 +70,6 @@ func (w *scanner) close() {
 	w.turn.pass()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.otherKey = cmp.Or(w.otherKey, w.skippedKey)
 	if w.values != nil {
 		w.values.Flush()
 		if w.counts.Size() >= fullCountBytes {
@@ -228,9 +225,6 @@ func (w *scanner) examine(ctx context.Context, origin stream.Origin, key, stored
 	w.turn.spend(len(stored))
 	hasKey, invert := w.filter.key.Matches(key), w.request.Invert
 	if !hasKey && !invert {
-		if w.skippedKey == nil {
-			w.skippedKey = new(string(key))
-		}
 		return true, nil
 	}
 	data, isGzip := payload.Gunzip(stored, payload.MaxSearched)

@@ -109,10 +109,9 @@ type step struct {
 	resumed atomic.Bool  // a late shard was read
 	linger  *time.Timer  // see merge.startLinger
 
-	mu       sync.Mutex // protects the fields below while workers run
-	answer   Response
-	counts   *recordfilter.Histogram // nil without CountBy
-	otherKey *string                 // a partition key that did not match
+	mu     sync.Mutex // protects the fields below while workers run
+	answer Response
+	counts *recordfilter.Histogram // nil without CountBy
 }
 
 // Step authorizes the caller, and runs one step of a search.

@@ -27,13 +27,13 @@ func TestFirstCallNamesTheFix(t *testing.T) {
 		{"no CA", n.endpoint, "AWS_CA_BUNDLE", "", "set AWS_CA_BUNDLE"},
 		{"absent CA", n.endpoint, "AWS_CA_BUNDLE", "absent", "PEM format"},
 		{"empty CA", n.endpoint, "AWS_CA_BUNDLE", os.DevNull, "PEM format"},
-		{"no key", n.endpoint, "AWS_ACCESS_KEY_ID", "", "found no credentials"},
-		{"no secret", n.endpoint, "AWS_SECRET_ACCESS_KEY", "", "found no credentials"},
-		{"unknown key", n.endpoint, "AWS_ACCESS_KEY_ID", "B", "check that AWS_ACCESS_KEY_ID"},
+		{"no key", n.endpoint, "AWS_ACCESS_KEY_ID", "", "set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"},
+		{"no secret", n.endpoint, "AWS_SECRET_ACCESS_KEY", "", "set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"},
+		{"unknown key", n.endpoint, "AWS_ACCESS_KEY_ID", "B", "must be one of this endpoint"},
 		{"expired key", n.endpoint, "AWS_ACCESS_KEY_ID", "OLD", "new access key"},
 		{"wrong secret", n.endpoint, "AWS_SECRET_ACCESS_KEY", "x", "check AWS_SECRET_ACCESS_KEY"},
-		{"stray token", n.endpoint, "AWS_SESSION_TOKEN", "x", "unset AWS_SESSION_TOKEN"},
-		{"wrong region", n.endpoint, "AWS_REGION", "eu-west-1", "set --region"},
+		{"stray token", n.endpoint, "AWS_SESSION_TOKEN", "x", "only a temporary key has an AWS_SESSION_TOKEN"},
+		{"wrong region", n.endpoint, "AWS_REGION", "eu-west-1", "--region"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if c.variable != "" {

@@ -1,13 +1,13 @@
 package bench
 
 import (
+	"bytes"
 	"context"
-	"fmt"
+	"encoding/base64"
 	"sync/atomic"
 	"time"
 
 	"shardstream/internal/bench/client"
-	"shardstream/internal/text"
 	"shardstream/internal/wait"
 )
 
@@ -31,9 +31,6 @@ func (s *Stream) Get(ctx context.Context, d Drain) (*Result, error) {
 		}
 	}
 	r := &drain{Drain: d, stream: s, requests: newTally()}
-	defer text.Progress(s.Progress, func(time.Duration) string {
-		return fmt.Sprintf("get: %s records, %s", text.Count(r.records.Load()), text.Bytes(r.bytes.Load()))
-	})()
 	ctx, cancel := context.WithTimeout(ctx, d.Duration)
 	defer cancel()
 	began := time.Now()
@@ -87,9 +84,5 @@ func (d *drain) read(ctx context.Context, conn *client.Conn, shard string) error
 
 // decodedSize returns the size of the data that a base64 text encodes.
 func decodedSize(b []byte) int {
-	n := len(b) / 4 * 3
-	for i := len(b) - 1; i >= 0 && b[i] == '='; i-- {
-		n--
-	}
-	return n
+	return base64.RawStdEncoding.DecodedLen(len(bytes.TrimRight(b, "=")))
 }

@@ -1,7 +1,6 @@
 package bench
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -99,51 +98,44 @@ func (r *Result) errorList() string {
 	return strings.Join(list, ", ")
 }
 
-func (r *Result) Print(w io.Writer, asJSON bool) error {
-	if asJSON {
-		encoder := json.NewEncoder(w)
-		encoder.SetIndent("", "  ")
-		return encoder.Encode(r)
-	}
+// Print writes the result as text.
+func (r *Result) Print(w io.Writer) {
 	perSecond := func(n int64) int64 { return int64(float64(n) / max(r.Seconds, 1e-9)) }
-	var b strings.Builder
-	fmt.Fprintf(&b, "%s", r.Mode)
+	fmt.Fprint(w, r.Mode)
 	if r.Batch > 0 {
-		fmt.Fprintf(&b, " of %d", r.Batch)
+		fmt.Fprintf(w, " of %d", r.Batch)
 	}
-	fmt.Fprintf(&b, ": %s", r.Endpoint)
+	fmt.Fprintf(w, ": %s", r.Endpoint)
 	if r.Stream != "" {
-		fmt.Fprintf(&b, ", stream %s, %d shards", r.Stream, r.Shards)
+		fmt.Fprintf(w, ", stream %s, %d shards", r.Stream, r.Shards)
 	}
-	fmt.Fprintf(&b, ", %d connections, %s B records, %.1f s\n", r.Connections, text.Count(r.Size), r.Seconds)
-	fmt.Fprintf(&b, "  records     %12s  %10s/s  %11s/s\n", text.Count(r.Records), text.Count(perSecond(r.Records)), text.Bytes(perSecond(r.Bytes)))
+	fmt.Fprintf(w, ", %d connections, %s B records, %.1f s\n", r.Connections, text.Count(r.Size), r.Seconds)
+	fmt.Fprintf(w, "  records     %12s  %10s/s  %11s/s\n", text.Count(r.Records), text.Count(perSecond(r.Records)), text.Bytes(perSecond(r.Bytes)))
 	if r.Acknowledgements != nil {
 		calls := fmt.Sprintf("%12s  %10s/s", text.Count(r.Requests), text.Count(perSecond(r.Requests)))
-		fmt.Fprintf(&b, "  receive     %s  ms: %s\n  acknowledge %s  ms: %s\n", calls, r.Latency, calls, r.Acknowledgements)
-		b.WriteString("  verified    every record came once\n")
+		fmt.Fprintf(w, "  receive     %s  ms: %s\n  acknowledge %s  ms: %s\n", calls, r.Latency, calls, r.Acknowledgements)
+		fmt.Fprint(w, "  verified    every record came once\n")
 	} else {
-		fmt.Fprintf(&b, "  requests    %12s  %10s/s\n", text.Count(r.Requests), text.Count(perSecond(r.Requests)))
-		fmt.Fprintf(&b, "  latency ms  %s\n", r.Latency)
+		fmt.Fprintf(w, "  requests    %12s  %10s/s\n", text.Count(r.Requests), text.Count(perSecond(r.Requests)))
+		fmt.Fprintf(w, "  latency ms  %s\n", r.Latency)
 	}
 	if r.OfCeiling > 0 {
-		fmt.Fprintf(&b, "  of ceiling  %.1f %%\n", 100*r.OfCeiling)
+		fmt.Fprintf(w, "  of ceiling  %.1f %%\n", 100*r.OfCeiling)
 	}
 	if r.EndToEnd != nil {
 		to := "get"
 		if r.Subscriptions > 0 {
 			to = fmt.Sprintf("event at %s subscriptions", text.Count(r.Subscriptions))
 		}
-		fmt.Fprintf(&b, "  put to %s  %s  (%s records arrived)\n", to, r.EndToEnd.Latency, text.Count(r.EndToEnd.Records))
+		fmt.Fprintf(w, "  put to %s  %s  (%s records arrived)\n", to, r.EndToEnd.Latency, text.Count(r.EndToEnd.Records))
 	}
-	fmt.Fprintf(&b, "  errors      %s\n", r.errorList())
+	fmt.Fprintf(w, "  errors      %s\n", r.errorList())
 	if v := r.Verified; v != nil {
-		b.WriteString("  verified    " + v.String() + "\n")
+		fmt.Fprint(w, "  verified    "+v.String()+"\n")
 		for _, example := range v.Examples {
-			b.WriteString("    " + example + "\n")
+			fmt.Fprint(w, "    "+example+"\n")
 		}
 	}
-	_, err := io.WriteString(w, b.String())
-	return err
 }
 
 // String formats the percentiles as "p50 0.42  p90 …".

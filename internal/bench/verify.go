@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"shardstream/internal/bench/client"
 	"shardstream/internal/text"
@@ -69,11 +68,6 @@ func (p *puts) verify(ctx context.Context) (*Verified, error) {
 			}
 		}
 	}
-	defer text.Progress(p.stream.Progress, func(time.Duration) string {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		return fmt.Sprintf("verifying: %s of %s records found", text.Count(c.v.Found), text.Count(c.v.Acknowledged))
-	})()
 	if err := p.stream.readShards(4, func(conn *client.Conn, shards []string) error {
 		for _, shard := range shards {
 			if err := c.shard(ctx, conn, shard); err != nil {

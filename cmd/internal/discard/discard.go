@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -31,10 +32,7 @@ func Put(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusBadRequest)
 		return
 	}
-	if cap(s.body) < size {
-		s.body = make([]byte, size)
-	}
-	s.body = s.body[:size]
+	s.body = slices.Grow(s.body[:0], size)[:size]
 	if _, err := io.ReadFull(r.Body, s.body); err != nil {
 		return // the client has closed the connection
 	}

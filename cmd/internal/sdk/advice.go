@@ -11,14 +11,9 @@ import (
 	"net/url"
 	"strings"
 	"syscall"
-
-	"github.com/aws/aws-sdk-go-v2/aws"
 )
 
 // This file names the fixes for common mistakes with an endpoint's scheme, its CA and the credentials.
-
-// dummyKey is the access key ID and the secret of a client that has no credentials.
-const dummyKey = "shardstream"
 
 // SetCredentials tells the user how to give a command an access key.
 const SetCredentials = "set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or name a profile that has a key with --profile"
@@ -80,51 +75,13 @@ func isClosedByPeer(err error) bool {
 }
 
 // ExplainCredentials adds the fix to an endpoint's error with an AWS error code, if the endpoint has rejected the key.
-// The fix never quotes the access key ID, which is the secret if the user has swapped the two.
-func ExplainCredentials(err error, code string, key aws.Credentials) error {
-	return withAdvice(err, credentialsAdvice(code, err.Error(), key))
+func ExplainCredentials(err error, code string) error {
+	return withAdvice(err, credentialsAdvice[code])
 }
 
-func credentialsAdvice(code, message string, key aws.Credentials) string {
-	switch code {
-	case "UnrecognizedClientException":
-		if key.AccessKeyID == dummyKey {
-			return "this command found no credentials: " + SetCredentials
-		}
-		if key.SessionToken != "" {
-			return "check AWS_ACCESS_KEY_ID or the profile, and unset AWS_SESSION_TOKEN if it belongs to another access key"
-		}
-		return "check that AWS_ACCESS_KEY_ID or the profile names an access key of this endpoint (a temporary key also needs AWS_SESSION_TOKEN)"
-	case "ExpiredTokenException":
-		return "renew the temporary credentials, or ask for a new access key"
-	case "InvalidSignatureException":
-		return signatureAdvice(message)
-	}
-	return ""
-}
-
-func signatureAdvice(message string) string {
-	switch {
-	case strings.Contains(message, "valid region"):
-		return "set --region or AWS_REGION to the endpoint's region (a gateway's --auth-region)"
-	case strings.Contains(message, "Signature expired"), strings.Contains(message, "not yet current"):
-		return "synchronise the clocks of this machine and the cluster"
-	case strings.Contains(message, "signature we calculated"):
-		return "check AWS_SECRET_ACCESS_KEY or the profile's secret, and that no proxy changes the Host header"
-	}
-	return ""
-}
-
-// explainResponse is like ExplainCredentials, for the key that has signed a response's request.
-func explainResponse(err error, code string, response *http.Response) error {
-	if response == nil || response.Request == nil {
-		return err
-	}
-	header := response.Request.Header
-	_, scope, isSigned := strings.Cut(header.Get("Authorization"), "Credential=")
-	if !isSigned {
-		return err
-	}
-	id, _, _ := strings.Cut(scope, "/")
-	return ExplainCredentials(err, code, aws.Credentials{AccessKeyID: id, SessionToken: header.Get("X-Amz-Security-Token")})
+// credentialsAdvice has the fixes by error code.
+var credentialsAdvice = map[string]string{
+	"UnrecognizedClientException": SetCredentials + "; the key must be one of this endpoint, and only a temporary key has an AWS_SESSION_TOKEN",
+	"ExpiredTokenException":       "renew the temporary credentials, or ask for a new access key",
+	"InvalidSignatureException":   "check AWS_SECRET_ACCESS_KEY or the profile's secret, --region, and this machine's clock",
 }

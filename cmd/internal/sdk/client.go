@@ -23,8 +23,10 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/smithy-go"
 	"github.com/aws/smithy-go/logging"
-	smithyhttp "github.com/aws/smithy-go/transport/http"
 )
+
+// dummyKey is the access key ID and the secret of a client that has no credentials.
+const dummyKey = "shardstream"
 
 // Target holds a client's endpoint and the source of its access key.
 type Target struct {
@@ -150,11 +152,7 @@ func (e codedError) Error() string { return e.code + ": " + e.message }
 // error.
 func PlainError(err error) error {
 	if api, ok := errors.AsType[smithy.APIError](err); ok {
-		coded := codedError{api.ErrorCode(), api.ErrorMessage()}
-		if failed, ok := errors.AsType[*smithyhttp.ResponseError](err); ok {
-			return explainResponse(coded, coded.code, failed.Response.Response)
-		}
-		return coded
+		return ExplainCredentials(codedError{api.ErrorCode(), api.ErrorMessage()}, api.ErrorCode())
 	}
 	if advised, ok := errors.AsType[*advisedError](err); ok {
 		return advised

@@ -3,9 +3,6 @@ package sdk
 import (
 	"cmp"
 	"context"
-	"errors"
-	"io/fs"
-	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/config"
@@ -34,20 +31,11 @@ func LoadConfig(ctx context.Context, options ...func(*config.LoadOptions) error)
 			}
 		}),
 	)...)
-	if err != nil && isAboutCABundle(err) {
-		return cfg, withAdvice(err, "AWS_CA_BUNDLE, or the profile's ca_bundle, must name a readable file with certificates in PEM format")
+	if err != nil {
+		return cfg, withAdvice(err, "check AWS's config files, and that AWS_CA_BUNDLE or the profile's ca_bundle names a file in PEM format")
 	}
 	late.url = cfg.BaseEndpoint
-	return cfg, err
-}
-
-// isAboutCABundle reports whether the SDK could not read or parse the CA bundle. It has no type for these errors.
-func isAboutCABundle(err error) bool {
-	if file, ok := errors.AsType[*fs.PathError](err); ok {
-		configFile, credentialsFile := awsconfig.Files() // the only other files that it reads while loading
-		return file.Path != configFile && file.Path != credentialsFile
-	}
-	return strings.Contains(err.Error(), "CA bundle")
+	return cfg, nil
 }
 
 // lateEndpoint is the endpoint of a client of STS that has none of its own.

@@ -66,7 +66,7 @@ func CallConsoleWithin(ctx context.Context, timeout time.Duration, client *kines
 		return &CallError{Code: failure.Code, Status: response.StatusCode, Err: printableLosses(failure.Losses)}
 	}
 	message := text.Printable([]byte(failure.Code + ": " + failure.Message)) // it can quote a mirror's source
-	return &CallError{Code: failure.Code, Status: response.StatusCode, Err: explainResponse(errors.New(message), failure.Code, response)}
+	return &CallError{Code: failure.Code, Status: response.StatusCode, Err: ExplainCredentials(errors.New(message), failure.Code)}
 }
 
 // printableLosses returns a gateway's refusal as the command's own. A cause can quote a mirror's source.

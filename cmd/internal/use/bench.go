@@ -52,13 +52,13 @@ Examples:
 type benchTarget struct {
 	connect.EndpointFlags `set:"or_aws="`
 
-	Sign            bool   `group:"Connection:" help:"Sign every request with the AWS credentials of the environment (default: only if the endpoint checks signatures)."`
-	Insecure        bool   `group:"Connection:" help:"Trust any certificate of an https endpoint."`
-	StreamName      string `name:"stream" default:"shardstream-bench" group:"Stream:" help:"Stream to use. If it does not exist, it is created and deleted at the end (${default})."`
-	Shards          int    `default:"4" want:"at least 1" group:"Stream:" help:"Number of shards if the stream is created (${default})."`
-	Auto            bool   `group:"Stream:" help:"Give a created stream the record distribution AUTO, and put records without keys."`
-	Keep            bool   `group:"Stream:" help:"Keep a stream that was created."`
-	JSON            bool   `name:"json" help:"Print the result as JSON."`
+	Sign       bool   `group:"Connection:" help:"Sign every request with the AWS credentials of the environment (default: only if the endpoint checks signatures)."`
+	Insecure   bool   `group:"Connection:" help:"Trust any certificate of an https endpoint."`
+	StreamName string `name:"stream" default:"shardstream-bench" group:"Stream:" help:"Stream to use. If it does not exist, it is created and deleted at the end (${default})."`
+	Shards     int    `default:"4" want:"at least 1" group:"Stream:" help:"Number of shards if the stream is created (${default})."`
+	Auto       bool   `group:"Stream:" help:"Give a created stream the record distribution AUTO, and put records without keys."`
+	Keep       bool   `group:"Stream:" help:"Keep a stream that was created."`
+	cli.JSONFlag
 	cli.ConfirmFlag `group:"Stream:"`
 
 	signIsSet bool // distinguishes --sign=false from the default
@@ -143,7 +143,7 @@ func (f *benchTarget) measureUnasked(e *cli.Env, run measurement) (err error) {
 	if err != nil {
 		return err
 	}
-	return errors.Join(r.Print(e.Stdout, f.JSON), r.Err(), e.Ctx.Err())
+	return errors.Join(f.Print(e, r, r.Print), r.Err(), e.Ctx.Err())
 }
 
 type benchPut struct {
@@ -292,7 +292,7 @@ func (c *benchCeiling) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(ceiling.Print(e.Stdout, c.JSON), ceiling.Err(), e.Ctx.Err()); err != nil || c.Alone {
+	if err := errors.Join(c.Print(e, ceiling, ceiling.Print), ceiling.Err(), e.Ctx.Err()); err != nil || c.Alone {
 		return err
 	}
 	return c.measure(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) {

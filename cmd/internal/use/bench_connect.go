@@ -43,14 +43,13 @@ func (f *benchTarget) openSigned(e *cli.Env, cfg bench.Config) (*bench.Stream, e
 	if err != nil {
 		return nil, err
 	}
-	key, err := provider.Retrieve(e.Ctx)
-	if err != nil {
+	if _, err := provider.Retrieve(e.Ctx); err != nil {
 		return nil, fmt.Errorf("--sign needs AWS credentials: %w; %s", err, sdk.SetCredentials)
 	}
 	cfg.Target.Sign(f.Region, provider)
 	s, err := bench.Open(e.Ctx, cfg)
 	if code := bench.ErrorCode(err); code != "" {
-		return nil, sdk.ExplainCredentials(err, code, key)
+		return nil, sdk.ExplainCredentials(err, code)
 	}
 	if err != nil {
 		return nil, sdk.ExplainConnection(err, cfg.Target.URL())

@@ -94,7 +94,7 @@ func TestStreamCompression(t *testing.T) {
 	cli("stream compression none off"+atBroker, exitFailure, "there is no stream none")
 }
 
-func TestStreamDeleteNamesAllObstacles(t *testing.T) {
+func TestStreamDeleteNamesEachObstacle(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "--transition-delay=0s", "--stream=orders:1", "--queues-on-provisioned", "--keep-deleted=1h")
 	cli := n.at(t)
@@ -103,8 +103,10 @@ func TestStreamDeleteNamesAllObstacles(t *testing.T) {
 	cli("queue create jobs orders", exitOK)
 	cli("stream protect orders", exitOK, "is protected")
 	cli("stream describe orders", exitOK, "records: 3", `jobs +ACTIVE`, "protected: ")
-	cli("stream delete orders --yes", exitFailure, "is protected", "1 queue: jobs", `1 fan-out consumer: audit \(add --with-consumers`)
+	cli("stream delete orders --yes", exitFailure, "1 fan-out consumer: add --with-consumers")
+	cli("stream delete orders --with-consumers --yes", exitFailure, "is protected")
 	cli("stream unprotect "+ordersARN+" --json", exitOK, `"done":true`)
+	cli("stream delete orders --with-consumers --yes", exitFailure, "has queues")
 	cli("queue delete jobs --yes", exitOK)
 	cli("stream delete orders --with-consumers", exitFailure, `with 3 records \(\d.*add --yes`)
 	cli("stream delete orders --with-consumers --yes", exitOK, "deleted stream orders", "stream undelete orders")

@@ -89,7 +89,7 @@ func (g Gateway) Preview(ctx context.Context, s *Target, d lag.Deletion) *lag.Pr
 // lagSlack covers the age of a measurement, so that a doubt counts as a loss.
 const lagSlack = 2 * time.Second
 
-// estimate stands in for a preview if the gateway runs 1.4.0, or if the access key may not ask for one.
+// estimate stands in for a preview if the access key may not ask for one, or if the request has failed.
 func (g Gateway) estimate(ctx context.Context, s *Target, d lag.Deletion) *lag.Preview {
 	p := &lag.Preview{Size: lag.Size{Partial: true}, Deleted: lag.Size{Partial: true}}
 	if sizes, err := sdk.StreamSizes(ctx, g.Client, s.Name); err == nil {
@@ -121,7 +121,7 @@ func (g Gateway) estimate(ctx context.Context, s *Target, d lag.Deletion) *lag.P
 // readers asks the gateway for the stream's consumers and channels. After an error, the list is incomplete.
 func (g Gateway) readers(ctx context.Context, s *Target) ([]*lag.Consumer, error) {
 	list, _, err := sdk.ListConsumers(ctx, g.Client, s.Name)
-	_, channels, _ := s.described.Dependants(ctx)
+	channels := s.described.Channels(ctx)
 	if len(channels) < int(aws.ToInt32(s.described.ChannelCount)) {
 		err = errors.Join(err, errors.New("the stream has channels that the gateway does not list for you"))
 	}

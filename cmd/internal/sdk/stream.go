@@ -165,29 +165,18 @@ func (s *Stream) Queues(ctx context.Context) ([]types.QueueSummary, error) {
 	}), err
 }
 
-// Dependants returns the names of the stream's queues, channels and registered consumers, as far as
-// the key may list them. The description has their counts.
-func (s *Stream) Dependants(ctx context.Context) (queues, channels, consumers []string) {
-	own, _ := s.Queues(ctx)
-	for _, q := range own {
-		queues = append(queues, *q.QueueName)
+// Channels returns the names of the stream's channels, as far as the key may list them. The description has their count.
+func (s *Stream) Channels(ctx context.Context) (names []string) {
+	if aws.ToInt32(s.ChannelCount) == 0 {
+		return nil
 	}
-	if aws.ToInt32(s.ChannelCount) > 0 {
-		all, _ := ListChannels(ctx, s.client)
-		for _, ch := range all {
-			if len(ch.Streams) > 0 && *ch.Streams[0].StreamARN == *s.StreamARN {
-				channels = append(channels, *ch.ChannelName)
-			}
+	all, _ := ListChannels(ctx, s.client)
+	for _, ch := range all {
+		if len(ch.Streams) > 0 && *ch.Streams[0].StreamARN == *s.StreamARN {
+			names = append(names, *ch.ChannelName)
 		}
 	}
-	if aws.ToInt32(s.ConsumerCount) > 0 {
-		if out, err := Call(ctx, s.client.ListStreamConsumers, &kinesis.ListStreamConsumersInput{StreamARN: s.StreamARN}); err == nil {
-			for _, c := range out.Consumers {
-				consumers = append(consumers, *c.ConsumerName)
-			}
-		}
-	}
-	return queues, channels, consumers
+	return names
 }
 
 // Delete deletes the stream, and waits until its name is free. It fails if another stream has taken

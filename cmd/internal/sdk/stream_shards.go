@@ -62,17 +62,15 @@ func scaleSteps(from, to int32) (steps []int32) {
 	}
 }
 
-// Scale reshards the stream into target shards with equal ranges. It passes each step to run, which
-// must call it.
-func (s *Stream) Scale(ctx context.Context, target int32, run func(from, to int32, step func() error) error) error {
+// Scale reshards the stream into target shards with equal ranges. It calls announce before each step.
+func (s *Stream) Scale(ctx context.Context, target int32, announce func(from, to int32)) error {
 	if err := s.awaitProvisioned(ctx); err != nil {
 		return err
 	}
 	for _, count := range scaleSteps(*s.OpenShardCount, target) {
-		err := run(*s.OpenShardCount, count, func() error {
-			return ChangeStream(ctx, s, s.client.UpdateShardCount, &kinesis.UpdateShardCountInput{
-				StreamName: s.StreamName, StreamARN: s.StreamARN, TargetShardCount: &count, ScalingType: types.ScalingTypeUniformScaling,
-			})
+		announce(*s.OpenShardCount, count)
+		err := ChangeStream(ctx, s, s.client.UpdateShardCount, &kinesis.UpdateShardCountInput{
+			StreamName: s.StreamName, StreamARN: s.StreamARN, TargetShardCount: &count, ScalingType: types.ScalingTypeUniformScaling,
 		})
 		switch {
 		case ctx.Err() != nil && count != target: // the server completes at most this step

@@ -62,7 +62,7 @@ func (c *mappingSkipCmd) skip(e *cli.Env) error {
 	}
 	ctx, cancel := context.WithTimeout(e.Ctx, c.Timeout)
 	defer cancel()
-	if err := waitFor(e, "skipping batch "+batch.ID, func() error { return m.Skip(ctx, batch) }); err != nil {
+	if err := m.Skip(ctx, batch); err != nil {
 		return err
 	}
 	read := readBatchCommand(m.Stream(), batch)
@@ -92,8 +92,6 @@ func (c *mappingSkipCmd) choose(n *lag.Consumer) (none lag.FailingBatch, _ error
 		return none, fmt.Errorf("%d batches are failing, so choose one with --batch: %s", len(batches), see)
 	case c.Batch != nil:
 		return none, fmt.Errorf("nothing was skipped, because the mapping is not retrying a batch %q: %s", *c.Batch, see)
-	case n.Mapping.Progress.FailingShards > 0:
-		return none, errors.New("the mapping is failing, but not on a batch: " + see)
 	}
 	return none, errors.New("the mapping has no failing batch: " + see)
 }

@@ -52,7 +52,7 @@ func (c *mappingUpdateCmd) Run(e *cli.Env, command *kong.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := waitFor(e, "updating mapping "+m.UUID, func() error { return m.Update(e.Ctx, c.changes(command, source)) }); err != nil {
+	if err := m.Update(e.Ctx, c.changes(command, source)); err != nil {
 		return err
 	}
 	return c.Printf(e, mappingRowOf(m, nil), "mapping %s updated", m.UUID)

@@ -51,13 +51,10 @@ func (c *streamCreateCmd) Run(e *cli.Env) (err error) {
 	if _, err := sdk.Call(e.Ctx, client.CreateStream, in); err != nil {
 		return err
 	}
-	var s *sdk.Stream
-	err = waitFor(e, "creating stream "+name, func() (err error) {
-		if s, err = sdk.AwaitCreated(e.Ctx, client, name); err != nil || hours == 0 {
-			return err
-		}
-		return s.SetRetention(e.Ctx, hours) // CreateStream has no field for the retention
-	})
+	s, err := sdk.AwaitCreated(e.Ctx, client, name)
+	if err == nil && hours > 0 {
+		err = s.SetRetention(e.Ctx, hours) // CreateStream has no field for the retention
+	}
 	if err != nil && hours > 0 {
 		return fmt.Errorf("stream %s is created, but may keep records for only 24 hours: run 'shardstream stream retention %[1]s %dh'; "+
 			"the cause: %w", name, hours, err)

@@ -35,8 +35,8 @@ func (c *streamDeleteCmd) Run(e *cli.Env) error {
 		return err
 	}
 	name := *s.StreamName
-	if obstacles := c.obstacles(e, s); len(obstacles) > 0 {
-		return fmt.Errorf("can't delete stream %s: it %s", name, strings.Join(obstacles, "; it "))
+	if n := int(aws.ToInt32(s.ConsumerCount)); n > 0 && !c.WithConsumers { // the endpoint's error would name a field of the API
+		return fmt.Errorf("stream %s has %s: add --with-consumers", name, text.Plural(n, "fan-out consumer"))
 	}
 	records := "all its records"
 	if !c.Yes {
@@ -57,7 +57,7 @@ func (c *streamDeleteCmd) Run(e *cli.Env) error {
 	if err := c.Confirm(e, fmt.Sprintf("This deletes stream %s at %s, with %s%s", name, c.Endpoint, records, mappings), name); err != nil {
 		return err
 	}
-	if err := waitFor(e, "deleting stream "+name, func() error { return s.Delete(e.Ctx, c.WithConsumers) }); err != nil {
+	if err := s.Delete(e.Ctx, c.WithConsumers); err != nil {
 		return err
 	}
 	return c.Print(e, map[string]any{"name": name, "arn": *s.StreamARN, "status": "DELETED"}, func(w io.Writer) {
@@ -79,23 +79,4 @@ func andMappings(functions []string) string {
 		names += ", ..."
 	}
 	return fmt.Sprintf(" and its %s (%s)", text.Plural(len(functions), "mapping"), names)
-}
-
-// obstacles returns all that prevents the deletion, each with its cure. The endpoint would name only the first.
-func (c *streamDeleteCmd) obstacles(e *cli.Env, s *sdk.Stream) (list []string) {
-	if overview, _ := s.Overview(e.Ctx); overview.Protected { // without an overview, the deletion itself fails
-		list = append(list, fmt.Sprintf("is protected (an operator can run 'shardstream stream unprotect %s')", *s.StreamName))
-	}
-	add := func(count *int32, noun string, names []string, cure string) {
-		if n := int(aws.ToInt32(count)); n > 0 {
-			list = append(list, fmt.Sprintf("has %s (%s)", strings.TrimSuffix(text.Plural(n, noun)+": "+strings.Join(names, ", "), ": "), cure))
-		}
-	}
-	queues, channels, consumers := s.Dependants(e.Ctx)
-	add(s.QueueCount, "queue", queues, "run 'shardstream queue delete NAME'")
-	add(s.ChannelCount, "channel", channels, "run 'shardstream channel delete NAME'")
-	if !c.WithConsumers {
-		add(s.ConsumerCount, "fan-out consumer", consumers, "add --with-consumers")
-	}
-	return list
 }

@@ -2,6 +2,7 @@ package use
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -132,14 +133,7 @@ func (f *keptFlags) find(e *cli.Env, name string, several, replaced bool) (*heal
 	if len(found) > 0 {
 		return v, found, nil
 	}
-	what := "deleted stream"
-	if name != "" {
-		what += " " + name
-	}
-	if f.ID != 0 {
-		what += fmt.Sprintf(" with the id %d", f.ID)
-	}
-	return nil, nil, fmt.Errorf("the cluster keeps no %s %s", what, see)
+	return nil, nil, errors.New("the cluster keeps no deleted stream with that name or id " + see)
 }
 
 type streamUndeleteCmd struct {

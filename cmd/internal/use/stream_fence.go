@@ -60,9 +60,6 @@ func (f *fenceFlags) set(e *cli.Env, fenced, stopConsumers bool, result string) 
 			err = errors.Join(err, fmt.Errorf("%s: %w", given, failure))
 		}
 	}
-	if err != nil && e.Ctx.Err() != nil {
-		return errors.New("interrupted; you can retry the command")
-	}
 	return err
 }
 

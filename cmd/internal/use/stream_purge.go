@@ -6,9 +6,7 @@ import (
 	"strings"
 
 	"shardstream/admin/health"
-	"shardstream/admin/lag"
 	"shardstream/cmd/internal/cli"
-	"shardstream/cmd/internal/control"
 	"shardstream/internal/loss"
 	"shardstream/internal/text"
 	"shardstream/metadata"
@@ -45,11 +43,7 @@ func (c *streamPurgeCmd) Run(e *cli.Env) error {
 	if err := loss.Check(purgeLosses(e.Ctx, v, found), c.AcceptLoss); err != nil {
 		return err
 	}
-	action := describePurge(found)
-	if !c.Yes {
-		action += purgedAmount(e.Ctx, v, found)
-	}
-	if err := c.Confirm(e, action, "yes"); err != nil {
+	if err := c.Confirm(e, describePurge(found), "yes"); err != nil {
 		return err
 	}
 	for _, s := range found {
@@ -101,17 +95,4 @@ func describePurge(streams []*metadata.Stream) string {
 		fmt.Fprintf(&action, "  %s (id %d), deleted %s\n", s.Deletion.Name, s.Id, text.Time(s.Deletion.AtMs))
 	}
 	return action.String() + "You can't undelete a purged stream"
-}
-
-// purgedAmount returns a sentence with the size of the streams, to append to the question, or "" if the size is unknown.
-func purgedAmount(ctx context.Context, v *health.View, streams []*metadata.Stream) string {
-	var total lag.Size
-	for _, row := range control.StreamsWithSizes(ctx, v, streams...) {
-		if row.Size == nil || row.Partial {
-			return ""
-		}
-		total.Records += row.Records
-		total.Bytes += row.Bytes
-	}
-	return ". This erases " + control.AmountText(total)
 }

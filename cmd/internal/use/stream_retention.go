@@ -110,7 +110,7 @@ func (c *streamRetentionCmd) setHours(e *cli.Env, s *sdk.Stream, hours int32) er
 			return err
 		}
 	}
-	return updating(e, func(s *sdk.Stream) error { return s.SetRetention(e.Ctx, hours) })(s)
+	return s.SetRetention(e.Ctx, hours)
 }
 
 // limit returns the bytes of --max-size, or 0.
@@ -139,7 +139,7 @@ func (c *streamRetentionCmd) setMaxSize(e *cli.Env, limit int64) (row retentionR
 		}
 	}
 	err = cluster.SetMaxSize(e.Ctx, s, limit)
-	return retentionRow{s.Name, s.RetentionHours, limit}, explainInterruption(e, s.Name, err)
+	return retentionRow{s.Name, s.RetentionHours, limit}, err
 }
 
 // noteWaitingLimit explains a size limit that a mirror shows, but does not enforce.

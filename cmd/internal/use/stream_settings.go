@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
@@ -35,15 +34,6 @@ func settingsRowOf(s *sdk.Stream) settingsRow {
 	return settingsRow{Name: r.Name, ARN: *s.StreamARN, Status: r.Status, Open: r.Open, Retention: r.Retention, Mode: r.Mode, Limits: limits}
 }
 
-// waitFor runs a change, and shows on a terminal how long it has taken.
-func waitFor(e *cli.Env, doing string, change func() error) error {
-	began := time.Now()
-	defer text.Progress(e.Stderr, func(time.Duration) string {
-		return fmt.Sprintf("%s: %v", doing, time.Since(began).Round(time.Second))
-	})()
-	return change()
-}
-
 // settingFlags serve the commands that show one setting of a stream, or change it.
 type settingFlags struct {
 	streamFlags
@@ -61,13 +51,6 @@ func (f *settingFlags) showOrSet(e *cli.Env, value string, change func(*sdk.Stre
 	}
 	row := settingsRowOf(s)
 	return f.Printf(e, row, "stream %s %s", row.Name, describe(row))
-}
-
-// updating returns a change that shows progress while it runs.
-func updating(e *cli.Env, change func(*sdk.Stream) error) func(*sdk.Stream) error {
-	return func(s *sdk.Stream) error {
-		return waitFor(e, "updating stream "+*s.StreamName, func() error { return change(s) })
-	}
 }
 
 func retentionText(hours int) string {
@@ -98,7 +81,7 @@ func (c *streamModeCmd) Run(e *cli.Env) error {
 	if !known {
 		return cli.Usagef("%s: want on-demand or provisioned", c.Mode)
 	}
-	return c.showOrSet(e, string(mode), updating(e, func(s *sdk.Stream) error { return s.SetMode(e.Ctx, mode) }),
+	return c.showOrSet(e, string(mode), func(s *sdk.Stream) error { return s.SetMode(e.Ctx, mode) },
 		func(r settingsRow) string { return fmt.Sprintf("is %s, with %s", r.Mode, text.Plural(r.Open, "shard")) })
 }
 
@@ -125,7 +108,7 @@ func (c *streamEncryptionCmd) Run(e *cli.Env) error {
 	case c.KeyID != "" && state != "on":
 		return cli.Usagef("--key-id goes with on")
 	}
-	return c.showOrSet(e, state, updating(e, func(s *sdk.Stream) error {
+	return c.showOrSet(e, state, func(s *sdk.Stream) error {
 		if state == "off" {
 			return s.StopEncryption(e.Ctx)
 		}
@@ -135,7 +118,7 @@ func (c *streamEncryptionCmd) Run(e *cli.Env) error {
 		overview, _ := s.Overview(e.Ctx) // AWS and gateways without a console do not report it
 		warnOfSizes(e, *s.StreamName, overview.Compression)
 		return nil
-	}), func(r settingsRow) string {
+	}, func(r settingsRow) string {
 		if r.KeyID == "" {
 			return "does not encrypt new records"
 		}
@@ -161,7 +144,7 @@ func (c *streamRecordSizeCmd) Run(e *cli.Env) error {
 	if c.Size != "" && (err != nil || size%1024 != 0 || size < 1<<20 || size > 10<<20) {
 		return cli.Usagef("%s: want whole KiB from 1MiB to 10MiB, such as 4MiB or 1536KiB", c.Size)
 	}
-	return c.showOrSet(e, c.Size, updating(e, func(s *sdk.Stream) error { return s.SetMaxRecordSize(e.Ctx, int32(size>>10)) }),
+	return c.showOrSet(e, c.Size, func(s *sdk.Stream) error { return s.SetMaxRecordSize(e.Ctx, int32(size>>10)) },
 		func(r settingsRow) string { return "takes records of up to " + values.FormatSize(r.MaxRecord) })
 }
 
@@ -194,7 +177,7 @@ func (c *streamTagsCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	if err := updating(e, func(s *sdk.Stream) error { return s.ChangeTags(e.Ctx, set, c.Remove) })(s); err != nil {
+	if err := s.ChangeTags(e.Ctx, set, c.Remove); err != nil {
 		return err
 	}
 	tags, err := s.Tags(e.Ctx)

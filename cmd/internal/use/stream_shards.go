@@ -34,9 +34,8 @@ func (c *streamScaleCmd) Run(e *cli.Env) error {
 		return cli.Usagef("%d: want 1 to 10000 shards", c.Shards)
 	}
 	return c.showOrSet(e, "scale", func(s *sdk.Stream) error {
-		return s.Scale(e.Ctx, c.Shards, func(from, to int32, step func() error) error {
+		return s.Scale(e.Ctx, c.Shards, func(from, to int32) {
 			fmt.Fprintf(e.Stderr, "scaling from %d to %s\n", from, text.Plural(int(to), "shard"))
-			return waitFor(e, "waiting until the stream is active", step)
 		})
 	}, func(r settingsRow) string { return "has " + text.Plural(r.Open, "open shard") })
 }
@@ -96,11 +95,8 @@ func (f *settingFlags) reshard(e *cli.Env, change func(*sdk.Stream) ([]sdk.Shard
 	if err != nil {
 		return err
 	}
-	var children []sdk.Shard
-	if err := updating(e, func(s *sdk.Stream) (err error) {
-		children, err = change(s)
-		return err
-	})(s); err != nil {
+	children, err := change(s)
+	if err != nil {
 		return err
 	}
 	result := struct {

@@ -46,7 +46,7 @@ func (c *streamTrimCmd) Run(e *cli.Env) error {
 		return err
 	}
 	if err := cluster.Trim(e.Ctx, s, before); err != nil {
-		return explainInterruption(e, s.Name, err)
+		return err
 	}
 	return c.Printf(e, map[string]any{"name": s.Name, "beforeMs": ms, "consumers": losers},
 		"stream %s now has no records that arrived before %s", s.Name, text.Time(ms))
@@ -57,12 +57,4 @@ func (c *streamTrimCmd) Run(e *cli.Env) error {
 func previewDeletion(e *cli.Env, cluster control.Cluster, s *control.Target, d lag.Deletion) (amounts string, names []string) {
 	p := cluster.Preview(e.Ctx, s, d)
 	return ". " + control.AmountsText(p, d), control.WarnOfLosses(e, cluster, p)
-}
-
-// explainInterruption replaces the error of a change that a signal has interrupted, because the change may have been made.
-func explainInterruption(e *cli.Env, name string, err error) error {
-	if err != nil && e.Ctx.Err() != nil {
-		return fmt.Errorf("interrupted; 'shardstream stream describe %s' shows whether the change was made", name)
-	}
-	return err
 }

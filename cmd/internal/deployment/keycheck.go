@@ -1,5 +1,11 @@
 package deployment
 
+import (
+	"strings"
+
+	"shardstream/internal/loss"
+)
+
 // keyRecord is what a receipt remembers of one server's encryption keys.
 type keyRecord struct {
 	History keyHistory `json:"history"`
@@ -9,10 +15,10 @@ type keyRecord struct {
 
 // checkKeys detects that a server would run without keys that it has had, and returns the new records by role.
 func (in Installer) checkKeys(servers []*server, last receipt, changes []change, warnings *Warnings) (map[string]keyRecord, error) {
-	var missing keyLoss
+	var problems []string // must be complete, because one name accepts all of them
 	dropped := in.listPaths(changes, func(c change) bool { return c.losesKeys })
 	if dropped != "" && !in.accepts(lostKeys) { // otherwise writeFiles warns
-		missing.add("the bundle lacks encryption keys of "+dropped, "Copy that keyring into the cluster's directory, and run 'cluster init'.")
+		problems = append(problems, "the bundle lacks encryption keys of "+dropped)
 	}
 	records := make(map[string]keyRecord)
 	var inherited keyHistory // of a gateway that the broker no longer contains
@@ -25,16 +31,20 @@ func (in Installer) checkKeys(servers []*server, last receipt, changes []change,
 			inherited = history
 			continue
 		}
-		if missing.addMissing(s.role, history, keys) {
+		if missing := history.missingFrom(keys, s.role); missing != nil {
+			problems = append(problems, missing...)
 			clear(history) // the installation proceeds only if the operator accepts the loss
 		}
 		history.add(next.String(), keys)
 		records[s.role] = keyRecord{History: history, InvocationID: s.InvocationID}
 	}
-	if missing.problems == nil {
+	if problems == nil {
 		return records, nil
 	}
-	if err := missing.check(in.AcceptLoss); err != nil {
+	missing := strings.Join(problems, "; ")
+	lost := loss.Named(lostKeys, "%s. Restore the keyring, also in the cluster's directory, or correct the kms settings and the flags and "+
+		"variables that override them. Accept the loss only if no record needs the missing keys", missing)
+	if err := loss.Check([]loss.Loss{lost}, in.AcceptLoss); err != nil {
 		return nil, err
 	}
 	warnings.add("%s; see docs/deploy/cluster.md#another-keyring", missing)

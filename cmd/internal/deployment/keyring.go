@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"shardstream/gateway/access/kms"
-	"shardstream/internal/loss"
 )
 
 // keySet has the digests of the versions of encryption keys. A digest covers the key's id and the version number too, because a
@@ -50,42 +49,20 @@ func (h keyHistory) addAll(other keyHistory) {
 	}
 }
 
-// keyLoss lists why a server may be unable to read stored records. It must be complete, because one name accepts all of it.
-type keyLoss struct{ problems, remedies []string }
-
-func (l *keyLoss) add(problem, remedy string) {
-	l.problems = append(l.problems, problem)
-	if !slices.Contains(l.remedies, remedy) {
-		l.remedies = append(l.remedies, remedy)
-	}
-}
-
-func (l keyLoss) String() string { return strings.Join(l.problems, "; ") }
-
-// check returns an error unless the operator accepts the loss.
-func (l keyLoss) check(accepted []string) error {
-	keys := loss.Named(lostKeys, "%s. %s Accept the loss only if no record needs the missing keys", l, strings.Join(l.remedies, " "))
-	return loss.Check([]loss.Loss{keys}, accepted)
-}
-
-// addMissing adds the keys of a server's history that are not among these, and reports whether there are any.
-func (l *keyLoss) addMissing(role string, history keyHistory, keys keySet) bool {
-	before := len(l.problems)
-	for _, source := range slices.Sorted(maps.Keys(history)) {
+// missingFrom describes the keys of a server's history that are not among these.
+func (h keyHistory) missingFrom(keys keySet, role string) (problems []string) {
+	for _, source := range slices.Sorted(maps.Keys(h)) {
 		switch {
-		case history[source][unknownKeys]:
-			l.add("the previous keyring "+source+" is unreadable, so this command can't check that the "+role+" keeps its keys",
-				"Restore "+source+".")
-		case keys.hasAll(history[source]):
+		case h[source][unknownKeys]:
+			problems = append(problems, "the previous keyring "+source+" is unreadable, so this command can't check that the "+role+" keeps its keys")
+		case keys.hasAll(h[source]):
 		case strings.HasPrefix(source, keyServicePrefix):
-			l.add("the "+role+" leaves "+source+", so records that need its keys may be unreadable with these settings",
-				"Set kms-endpoint and kms-region, or the flags and variables that override them, to that service.")
+			problems = append(problems, "the "+role+" leaves "+source+", so records that need its keys may be unreadable with these settings")
 		default:
-			l.add("the "+role+" lacks encryption keys of "+source+", so records that need them are unreadable with these settings",
-				"Set kms-keyring, or the flag or variable that overrides it, to a keyring that has those keys.")
+			problems = append(problems, "the "+role+" lacks encryption keys of "+source+", so records that need them are unreadable with these settings")
 		}
 	}
-	return len(l.problems) > before
+	return problems
 }
 
 // lacksKeys reports whether a file is a keyring with a key version that none of its successors has.

@@ -235,7 +235,7 @@ func TestPreviousKeyringMustBeReadable(t *testing.T) {
 	b := m.using("moved.yaml")
 	m.refuse(b, "first.yaml is unreadable")
 	m.Installer.Restart = true
-	m.refuse(b, "Restore "+ConfigDir+"/first.yaml")
+	m.refuse(b, ConfigDir+"/first.yaml is unreadable")
 	write(t, m.path("first.yaml"), m.first)
 	expect(t, m.accept(b).Warnings)
 }
@@ -250,7 +250,7 @@ func TestUnreadableKeyringThatTheReceiptLacks(t *testing.T) {
 	b := m.using("moved.yaml")
 	m.refuse(b, unreadable)
 	m.Installer.Restart = true
-	m.refuse(b, "Restore "+ConfigDir+"/first.yaml")
+	m.refuse(b, ConfigDir+"/first.yaml is unreadable")
 	m.AcceptLoss = []string{lostKeys}
 	m.acceptWithWarning(b, unreadable)
 	m.AcceptLoss = nil

@@ -157,7 +157,7 @@ func TestCreateKeyRefusesMistakes(t *testing.T) {
 		expectError(t, "access create-key "+args, exitUsage, want)
 	}
 	for file, want := range map[string]string{
-		"keys": "line 2: the access key W exists", "config": "line 1: listen", ".": "not a regular file", "no/keys": "directory does not exist",
+		"keys": "line 2: the access key W exists", "config": "line 1: listen", ".": "not a regular file", "no/keys": "no such file or directory",
 	} {
 		expectError(t, "access create-key W --preset admin --credentials "+file, exitFailure, want)
 	}

@@ -32,7 +32,6 @@ identities: [{role: wide, issuer: i, subjects: ['*']}]`)
 		{"new --against open", "SAMPLE loses", true},
 		{"new --against open", "GONE loses", true},
 		{"new --against open", "role/wide loses", true},
-		{"jwks", "add --skip-files", false},
 		{"absent", "absent", false},
 		{"pods", "is not in the list", false},
 		{"pods --kubernetes-audience a", "pods is valid", true},

@@ -154,7 +154,7 @@ func TestWrongGatewayFlags(t *testing.T) {
 		{[]string{"--brokers", "a:1", "--max-in-flight", "5B"}, exitUsage, "cannot hold a body"},
 		{[]string{"--brokers", "a:1", "--stream-metrics", "team-*,orders|jobs"}, exitUsage, `"orders|jobs": want a stream's name`},
 		{[]string{"--brokers", "a:1", "--cors-origin", "https://page/app"}, exitUsage, "without a path"},
-		{[]string{"--brokers", "a:1", "--delivery-endpoint", "ftp://minio"}, exitUsage, "or aws, or file:///DIR"},
+		{[]string{"--brokers", "a:1", "--delivery-endpoint", "ftp://minio"}, exitUsage, "want http://HOST:PORT or https://HOST:PORT"},
 		{[]string{"--brokers", "a:1", "--iceberg-catalog", "http://catalog"}, exitUsage, "needs --delivery-endpoint"},
 		{[]string{"--brokers", "a:1", "--delivery-roles", empty}, exitUsage, "there is no list \"roles\""},
 		{[]string{"--brokers", "a:1", "--delivery-roles", empty, "--delivery-endpoint", "aws"}, exitUsage, "name the servers in the file"},

@@ -22,7 +22,7 @@ func TestPlaygroundRefusesPortsInUse(t *testing.T) {
 		want string
 	}{
 		// The port is the node's first, because other programs may use its neighbours.
-		{[]string{"--base-port", strconv.Itoa(port - 10), "--gateway-listen", ""}, "ports in use: 127.0.0.1:" + strconv.Itoa(port)},
+		{[]string{"--base-port", strconv.Itoa(port - 10), "--gateway-listen", ""}, "port in use: 127.0.0.1:" + strconv.Itoa(port)},
 		{
 			[]string{"--base-port", strconv.Itoa(free), "--gateway-listen", l.Addr().String()},
 			"--gateway-listen " + l.Addr().String() + ": another process listens",

@@ -198,17 +198,9 @@ func (r *Resolver) run(host string, e *entry, q *query) {
 	if took > slowAfter {
 		e.slowAt = time.Now()
 	}
-	switch {
-	case !responded:
-		r.warnLocked("DNS lookup failed; check all name servers in /etc/resolv.conf", "name", host, "addresses_still_in_use", e.ips, "error", q.err)
-	case took > slowAfter:
-		r.warnLocked("DNS is slow; check that the first name server in /etc/resolv.conf responds", "name", host, "took", took.Round(time.Millisecond))
-	}
-}
-
-func (r *Resolver) warnLocked(message string, args ...any) {
-	if time.Since(r.warnedAt) >= warnEvery {
+	if (!responded || took > slowAfter) && time.Since(r.warnedAt) >= warnEvery {
 		r.warnedAt = time.Now()
-		r.logger.Warn(message, args...)
+		r.logger.Warn("DNS lookup failed or was slow; check all name servers in /etc/resolv.conf",
+			"name", host, "took", took.Round(time.Millisecond), "addresses_in_use", e.ips, "error", q.err)
 	}
 }

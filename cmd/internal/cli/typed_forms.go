@@ -41,8 +41,10 @@ func convert(v *kong.Value, word string) (plain, warning string, err error) {
 	case placeholder == "HOST:PORT":
 		_, port, _ := net.SplitHostPort(v.Default)
 		plain, err = values.Address(word, cmp.Or(port, "4567"))
+	case placeholder == "URL" && strings.HasPrefix(word, "file:///") && strings.Contains(v.Help, "file:///"):
+		plain = word
 	case placeholder == "URL":
-		plain, err = convertURL(v, word)
+		plain, err = values.URL(word)
 	case placeholder == "ORIGIN":
 		plain = strings.ToLower(strings.TrimSuffix(strings.TrimSpace(word), "/"))
 		if url, err := values.URL(plain); err == nil {
@@ -95,23 +97,6 @@ func convertSize(v *kong.Value, t reflect.Type, word string) (plain, warning str
 			values.FormatSize(usual), n)
 	}
 	return plain, warning, err
-}
-
-// convertURL also takes and names the other forms that the flag's help offers.
-func convertURL(v *kong.Value, word string) (string, error) {
-	const directory = "file:///"
-	takesDirectory := strings.Contains(v.Help, directory)
-	if takesDirectory && strings.HasPrefix(word, directory) {
-		return word, nil
-	}
-	url, err := values.URL(word)
-	if err != nil && strings.Contains(v.Help, "'aws'") {
-		err = fmt.Errorf("%w, or aws", err)
-	}
-	if err != nil && takesDirectory {
-		err = fmt.Errorf("%w, or %sDIR", err, directory)
-	}
-	return url, err
 }
 
 // convertPath keeps a path that exists below a directory named ~. Older releases created that directory,

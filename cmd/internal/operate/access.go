@@ -74,12 +74,7 @@ func (c *accessCheckCmd) Run(e *cli.Env) error {
 	settings := credentials.Settings{Dir: filepath.Dir(c.File), KubernetesAudience: c.KubernetesAudience, CheckFiles: !c.SkipFiles}
 	s, mistakes := readCredentials(c.File, settings)
 	if mistakes != nil {
-		err := c.reject(e, c.File, mistakes)
-		settings.CheckFiles = false
-		if _, others := readCredentials(c.File, settings); others == nil {
-			err = fmt.Errorf("%w; if only the gateways have such files, add --skip-files", err)
-		}
-		return err
+		return c.reject(e, c.File, mistakes)
 	}
 	ofPolicy, mistakes, err := c.checkPolicy(s)
 	if err != nil {

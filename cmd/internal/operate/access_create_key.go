@@ -131,12 +131,5 @@ func (c *accessCreateKeyCmd) addToFile(path string, key credentials.Key) (_ *cre
 	if err != nil {
 		return nil, false, err
 	}
-	err = durable.Rewrite(path, text)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil, false, errors.New("its directory does not exist")
-	case errors.Is(err, fs.ErrPermission):
-		return nil, false, fmt.Errorf("%w; run the command as root, or as the owner of the file and its directory", err)
-	}
-	return set, created, err
+	return set, created, durable.Rewrite(path, text)
 }

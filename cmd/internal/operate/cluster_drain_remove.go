@@ -13,7 +13,6 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/internal/loss"
-	"shardstream/internal/text"
 	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -205,42 +204,24 @@ func (w *moveWatch) run(e *cli.Env, cmd *pb.Command) error {
 	if err != nil {
 		return err
 	}
-	redraw := text.IsTerminal(e.Stdout) && !w.JSON
 	err = w.follow(e, w.waitFlags, result.GetIndex(), true, func(v *health.View) (bool, error) {
 		m := w.movement(v)
 		m.Seconds = w.rate.SecondsLeft(time.Now(), m.Bytes)
-		return m.Done, w.show(e, m, redraw)
+		return m.Done, w.show(e, m)
 	})
 	if err != nil && e.Ctx.Err() != nil {
-		return w.interrupted(e, redraw)
+		_ = w.printNews(e, w.started+", and this continues") // Ctrl-C may have ended the output's reader too
+		return nil
 	}
 	return err
 }
 
-// interrupted reports after Ctrl-C that the move continues.
-func (w *moveWatch) interrupted(e *cli.Env, redraw bool) error {
-	if redraw {
-		fmt.Fprintln(e.Stdout)
-	}
-	if !w.JSON {
-		fmt.Fprintln(e.Stdout, w.started+", and this continues")
-	}
-	return nil
-}
-
-func (w *moveWatch) show(e *cli.Env, m health.Movement, redraw bool) error {
-	if w.JSON {
+func (w *moveWatch) show(e *cli.Env, m health.Movement) error {
+	switch {
+	case w.JSON:
 		return cli.PrintLine(e.Stdout, m)
+	case m.Done:
+		return w.printNews(e, w.done)
 	}
-	line := w.started + ": " + m.String()
-	if m.Done {
-		line = w.done
-	}
-	if !redraw || !w.Wait {
-		return w.printNews(e, line)
-	} else if m.Done {
-		line += "\n"
-	}
-	_, err := fmt.Fprint(e.Stdout, "\r\x1b[K", e.Advice(line))
-	return err
+	return w.printNews(e, w.started+": "+m.String())
 }

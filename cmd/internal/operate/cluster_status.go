@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -242,19 +241,10 @@ func tlsSummary(nodes []health.NodeStatus) string {
 	return summary
 }
 
-// age formats the time since the Unix time ms, such as "90s" or "3d".
+// age formats the time since the Unix time ms.
 func age(ms int64) string {
 	if ms == 0 {
 		return "-"
 	}
-	switch d := time.Since(time.UnixMilli(ms)); {
-	case d < 2*time.Minute:
-		return strconv.Itoa(int(d.Seconds())) + "s"
-	case d < 2*time.Hour:
-		return strconv.Itoa(int(d.Minutes())) + "m"
-	case d < 48*time.Hour:
-		return strconv.Itoa(int(d.Hours())) + "h"
-	default:
-		return strconv.Itoa(int(d.Hours()/24)) + "d"
-	}
+	return time.Since(time.UnixMilli(ms)).Round(time.Second).String()
 }

@@ -163,19 +163,15 @@ func (c *Config) gateway(program string, nodes []string) *process {
 
 // CheckPorts fails if a broker's port is in use. Otherwise the error would appear only in a child's log.
 func (c *Config) CheckPorts() error {
-	var taken []string
 	for i := range c.Nodes {
 		for offset := range 4 {
 			address := c.port(i+1, offset)
-			if l, err := net.Listen("tcp", address); err != nil {
-				taken = append(taken, address)
-			} else {
-				l.Close()
+			l, err := net.Listen("tcp", address)
+			if err != nil {
+				return fmt.Errorf("port in use: %s: stop the other playground, or give another --base-port", address)
 			}
+			l.Close()
 		}
-	}
-	if len(taken) > 0 {
-		return fmt.Errorf("ports in use: %s: stop the other playground, or give another --base-port", strings.Join(taken, ", "))
 	}
 	return nil
 }

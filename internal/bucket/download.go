@@ -44,7 +44,6 @@ type download struct {
 	body   io.ReadCloser
 	began  int64 // the position at the last request
 	pos    int64 // of the next byte for the caller
-	skip   int64 // bytes of body before pos
 	breaks int
 }
 
@@ -62,15 +61,13 @@ func (d *download) request() error {
 	if err != nil {
 		return err
 	}
-	d.body, d.began, d.skip = out.Body, d.pos, 0
+	d.body, d.began = out.Body, d.pos
 	switch etag := aws.ToString(out.ETag); {
 	case d.pos == 0:
 		d.etag, d.size = etag, aws.ToInt64(out.ContentLength)
 	case d.etag != "" && etag != d.etag:
 		return errReplaced
-	case out.ContentRange == nil: // the server ignores ranges
-		d.skip = d.pos
-	case !strings.HasPrefix(*out.ContentRange, fmt.Sprintf("bytes %d-", d.pos)):
+	case !strings.HasPrefix(aws.ToString(out.ContentRange), fmt.Sprintf("bytes %d-", d.pos)):
 		return errors.New("the store has sent another range than the requested one")
 	}
 	return nil
@@ -78,7 +75,7 @@ func (d *download) request() error {
 
 func (d *download) Read(p []byte) (int, error) {
 	for {
-		n, err := d.readBody(p)
+		n, err := d.body.Read(p)
 		d.pos += int64(n)
 		if err == nil || err == io.EOF && d.pos >= d.size {
 			return n, err
@@ -87,16 +84,6 @@ func (d *download) Read(p []byte) (int, error) {
 			return n, d.b.explain("read", d.key, err)
 		}
 	}
-}
-
-func (d *download) readBody(p []byte) (int, error) {
-	if d.skip > 0 {
-		if _, err := io.CopyN(io.Discard, d.body, d.skip); err != nil {
-			return 0, err
-		}
-		d.skip = 0
-	}
-	return d.body.Read(p)
 }
 
 // resume requests the rest after a response has ended early with cause.

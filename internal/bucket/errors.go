@@ -2,7 +2,6 @@ package bucket
 
 import (
 	"cmp"
-	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -68,7 +67,6 @@ func (b *s3Bucket) explain(action, key string, err error) error {
 	if err == nil {
 		return nil
 	}
-	mistake := b.endpointMistake(action, err)
 	api, answered := errors.AsType[smithy.APIError](err)
 	_, cause, unsigned := strings.Cut(err.Error(), "get identity: ") // the SDK has no type for this error
 	if unsigned && answered {
@@ -92,7 +90,7 @@ func (b *s3Bucket) explain(action, key string, err error) error {
 	} else if errors.As(err, new(*smithy.DeserializationError)) {
 		err = foreign.OfCall(err)
 	}
-	if cure := cmp.Or(mistake, b.cure(action, err)); cure != "" {
+	if cure := b.cure(action, err); cure != "" {
 		err = fmt.Errorf("%w (%s)", err, cure)
 	}
 	return fmt.Errorf("can't %s s3://%s/%s%s: %w", action, b.name, b.prefix, key, err)
@@ -114,33 +112,18 @@ func (b *s3Bucket) cure(action string, err error) string {
 	switch {
 	case r.code == coldCode:
 		return "it is in cold storage: thaw it with 'aws s3api restore-object', and check the bucket's lifecycle rules"
-	case r.code == "InvalidRegionName":
-		return "set " + b.setting("region", "AWS_REGION") + " to a region of this store: Cloudflare R2 takes auto"
-	case r.code == "QuotaExceeded":
-		return "raise the quota of the bucket or its owner at the store"
-	case r.code == "UserSuspended" || r.code == "NotEntitled":
-		return "the store has disabled the account: ask its administrator"
-	case r.code == "ObjectLockedByBucketPolicy":
-		return "remove the bucket's lock rule for this prefix"
 	case slices.Contains(regionCodes, r.code) && r.region != signedFor:
 		return fmt.Sprintf("the bucket is not in %s: set %s to %s", signedFor, b.setting("region", "AWS_REGION"), cmp.Or(r.region, "its region"))
 	case slices.Contains(regionCodes, r.code):
 		return "set " + b.setting("endpoint", "") + " to the address of the region " + r.region
 	case r.code == "SecondLevelDomainForbidden" || r.code == "PathStyleDomainForbidden":
-		if b.config.VirtualHosts {
-			return "virtual hosts need a host name in " + b.setting("endpoint", "") + ", and a bucket's name without periods"
-		}
 		return "the store needs the bucket's name in the host name: set " + b.setting("virtual-hosts", "")
 	case r.code == "InvalidAccessKeyId" || r.code == "SignatureDoesNotMatch" || r.code == "ExpiredToken" || r.code == "InvalidToken" || r.status == http.StatusUnauthorized:
 		return "check " + b.setting("access-key and secret-key", "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or the profile") + ", and " + b.setting("endpoint", "")
-	case r.code == "RequestTimeTooSkewed":
-		return "correct the clock of this machine or of the store"
 	case r.code == "NoSuchBucket":
 		return "create the bucket, or check " + b.setting("endpoint", "")
-	case r.code == "InvalidStorageClass":
-		return "choose another --storage-class"
-	case strings.HasSuffix(b.name, "--x-s3"):
-		return "directory buckets of S3 Express are not supported: use a general purpose bucket"
+	case r.code == "BadRequest", r.code == "NoSuchKey" && action == "list": // the SDK names a 400 without an error document BadRequest
+		return b.checkEndpoint()
 	case strings.Contains(foreign.Reveal(r), "KMS") || strings.Contains(foreign.Reveal(r), "kms:"):
 		return "the KMS key must exist and be enabled, and the credentials need kms:GenerateDataKey and kms:Decrypt for it"
 	case errors.Is(r, fs.ErrPermission) && b.owner != "":
@@ -153,19 +136,19 @@ func (b *s3Bucket) cure(action string, err error) string {
 }
 
 func (b *s3Bucket) cureConnection(err error) string {
-	_, unresolved := errors.AsType[*net.DNSError](err)
-	call, _ := errors.AsType[*net.OpError](err)
 	switch {
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return "set AWS_CA_BUNDLE to a file with the store's CA certificate"
-	case b.config.VirtualHosts && (unresolved || errors.As(err, new(x509.HostnameError))):
-		return "check " + b.setting("endpoint", "") + ", or remove " + b.setting("virtual-hosts", "")
-	case errors.As(err, new(stallError)):
-		return "check the network path to the store, and " + b.setting("endpoint", "")
-	case call != nil && call.Op == "dial" || errors.Is(err, context.DeadlineExceeded):
+	case errors.Is(err, http.ErrSchemeMismatch), err.Error() == foreign.Withheld: // as for a web page, or a URL with s3://
+		return b.checkEndpoint()
+	case errors.As(err, new(net.Error)), errors.As(err, new(stallError)):
 		return "check that the store runs, and " + b.setting("endpoint", "")
 	}
 	return ""
+}
+
+func (b *s3Bucket) checkEndpoint() string {
+	return "check that " + b.setting("endpoint", "") + " is the http:// or https:// URL of the store's S3 API, without the bucket's name"
 }
 
 // setting returns how the operator knows a setting: as the member of a role, or as a flag. If there is

@@ -11,7 +11,6 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
-	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 )
 
 // PageSize is the most keys that ListAfter returns. It is S3's limit.
@@ -67,8 +66,20 @@ func (d Dir) appendKeys(keys []string, prefix, after string) ([]string, error) {
 	return keys, err
 }
 
-func (b *s3Bucket) ListAfter(ctx context.Context, prefix, after string) (keys []string, _ error) {
-	objects, err := b.ListPage(ctx, prefix, after)
+// ListFirst is like ListAfter from the beginning, for a caller that probably needs only n keys. It may return more.
+// A whole page from S3 has about 300 kB.
+func ListFirst(ctx context.Context, from Bucket, prefix string, n int) ([]string, error) {
+	if b, ok := from.(*s3Bucket); ok {
+		return keysOf(b.list(ctx, prefix, "", n))
+	}
+	return from.ListAfter(ctx, prefix, "")
+}
+
+func (b *s3Bucket) ListAfter(ctx context.Context, prefix, after string) ([]string, error) {
+	return keysOf(b.ListPage(ctx, prefix, after))
+}
+
+func keysOf(objects []Object, err error) (keys []string, _ error) {
 	for _, o := range objects {
 		keys = append(keys, o.Key)
 	}
@@ -80,7 +91,7 @@ func (b *s3Bucket) ListPage(ctx context.Context, prefix, after string) ([]Object
 }
 
 func (b *s3Bucket) list(ctx context.Context, prefix, after string, limit int) (objects []Object, _ error) {
-	in := &s3.ListObjectsV2Input{Bucket: &b.name, Prefix: new(b.prefix + prefix), MaxKeys: new(int32(PageSize))}
+	in := &s3.ListObjectsV2Input{Bucket: &b.name, Prefix: new(b.prefix + prefix), MaxKeys: new(int32(min(limit, PageSize)))}
 	if after != "" {
 		in.StartAfter = new(b.prefix + after)
 	}
@@ -91,12 +102,9 @@ func (b *s3Bucket) list(ctx context.Context, prefix, after string, limit int) (o
 			return nil, b.explain("list", prefix, err)
 		}
 		for _, o := range page.Contents {
-			objects = append(objects, b.describe(o))
+			key := strings.TrimPrefix(aws.ToString(o.Key), b.prefix)
+			objects = append(objects, Object{key, aws.ToInt64(o.Size), aws.ToTime(o.LastModified), string(o.StorageClass)})
 		}
 	}
 	return objects[:min(len(objects), limit)], nil
-}
-
-func (b *s3Bucket) describe(o types.Object) Object {
-	return Object{strings.TrimPrefix(aws.ToString(o.Key), b.prefix), aws.ToInt64(o.Size), aws.ToTime(o.LastModified), string(o.StorageClass)}
 }

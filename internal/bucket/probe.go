@@ -30,21 +30,18 @@ func Refused(err error) bool {
 
 // Probe returns the error that a Get of a listed object would return, without a download.
 func Probe(ctx context.Context, b Bucket, o Object) error {
-	if p, ok := b.(interface {
-		probe(context.Context, Object) error
-	}); ok {
-		return p.probe(ctx, o)
+	switch b := b.(type) {
+	case *s3Bucket:
+		return b.probe(ctx, o)
+	case Dir:
+		f, err := os.Open(b.path(o.Key))
+		if err != nil {
+			return err
+		}
+		return f.Close()
 	}
 	_, err := b.Get(ctx, o.Key)
 	return err
-}
-
-func (d Dir) probe(_ context.Context, o Object) error {
-	f, err := os.Open(d.path(o.Key))
-	if err != nil {
-		return err
-	}
-	return f.Close()
 }
 
 func (b *s3Bucket) probe(ctx context.Context, o Object) error {

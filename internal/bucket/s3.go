@@ -104,15 +104,15 @@ func newServer(ctx context.Context, c S3Config, p policy) (s3Server, error) {
 			o.BaseEndpoint = &c.Endpoint
 		}
 		o.UsePathStyle = o.BaseEndpoint != nil && !c.VirtualHosts
-		o.APIOptions = append(o.APIOptions, unsignedEncoding, addMiddleware)
+		o.APIOptions = append(o.APIOptions, unsignedEncoding, confirmUploads)
 		// Many S3-compatible servers refuse the SDK's checksum trailers. All of them verify Content-MD5.
 		o.RequestChecksumCalculation, o.ResponseChecksumValidation = aws.RequestChecksumCalculationWhenRequired, aws.ResponseChecksumValidationWhenRequired
 	})
 	return s, nil
 }
 
-func addMiddleware(stack *middleware.Stack) error {
-	return errors.Join(stack.Initialize.Add(countAttempts, middleware.Before), stack.Deserialize.Add(requireETag, middleware.Before))
+func confirmUploads(stack *middleware.Stack) error {
+	return stack.Deserialize.Add(requireETag, middleware.Before)
 }
 
 // unsignedEncoding sets Accept-Encoding after the signature, because Google's front end rewrites that header.

@@ -2,10 +2,10 @@ package bucket
 
 import (
 	"context"
+	"fmt"
+	"net/http"
 	"sync"
 	"time"
-
-	"github.com/aws/smithy-go/middleware"
 )
 
 const (
@@ -49,64 +49,13 @@ type attemptsKey struct{}
 
 // withAttempts returns the context for a call that follows a number of failed attempts.
 func withAttempts(ctx context.Context, earlier int) context.Context {
-	return context.WithValue(ctx, attemptsKey{}, &earlier)
+	return context.WithValue(ctx, attemptsKey{}, earlier)
 }
 
-// nextAttempt counts an attempt of a call, and returns its number.
-func nextAttempt(ctx context.Context) int {
-	attempts := ctx.Value(attemptsKey{}).(*int)
-	*attempts++
-	return *attempts
-}
-
-// countAttempts gives each call of the SDK a counter for nextAttempt, unless its caller has done that.
-var countAttempts = middleware.InitializeMiddlewareFunc("CountAttempts",
-	func(ctx context.Context, in middleware.InitializeInput, next middleware.InitializeHandler) (middleware.InitializeOutput, middleware.Metadata, error) {
-		if ctx.Value(attemptsKey{}) == nil {
-			ctx = withAttempts(ctx, 0)
-		}
-		return next.HandleInitialize(ctx, in)
-	})
-
-// watchdog is a stopwatch that calls a function when it reaches a limit. It is safe for concurrent use.
-type watchdog struct {
-	limit time.Duration
-	timer *time.Timer
-
-	mu      sync.Mutex
-	started time.Time     // zero during a pause
-	elapsed time.Duration // before started
-}
-
-func startWatchdog(limit time.Duration, expire func()) *watchdog {
-	return &watchdog{limit: limit, timer: time.AfterFunc(limit, expire), started: time.Now()}
-}
-
-func (w *watchdog) pause() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.timer.Stop()
-	w.elapsed += time.Since(w.started)
-	w.started = time.Time{}
-}
-
-func (w *watchdog) resume() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.started = time.Now()
-	w.timer.Reset(w.limit - w.elapsed)
-}
-
-// reset sets the stopwatch to zero, and returns the time that it showed.
-func (w *watchdog) reset() time.Duration {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	elapsed := w.elapsed
-	w.elapsed = 0
-	if !w.started.IsZero() {
-		elapsed += time.Since(w.started)
-		w.started = time.Now()
-		w.timer.Reset(w.limit)
-	}
-	return elapsed
+// attemptOf returns the number of the attempt that a request makes, including the attempts of earlier calls.
+func attemptOf(r *http.Request) int {
+	attempt := 1
+	_, _ = fmt.Sscanf(r.Header.Get("Amz-Sdk-Request"), "attempt=%d", &attempt) // the SDK sets it for each attempt
+	earlier, _ := r.Context().Value(attemptsKey{}).(int)
+	return earlier + attempt
 }

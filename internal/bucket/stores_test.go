@@ -26,16 +26,14 @@ func TestEndpointMistakesAreNamed(t *testing.T) {
 		serve    http.HandlerFunc
 		want     string
 	}{
-		{"http://HOST/lake/", refuse(404, "NoSuchKey", "no"), "remove /lake from its end"},
-		{"http://HOST", refuse(404, "NoSuchKey", "no"), "must not contain a bucket's name"},
-		{"HOST", nil, "beginning with https://"},
-		{"s3://HOST", nil, "beginning with https://"},
-		{"https://HOST", nil, "does not use TLS"},
-		{"http://HOST", func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "this is an HTTPS server", 400) }, "if the server uses TLS"},
-		{"http://HOST", refuse(400, "InvalidArgument", "S3 API Requests must be made to API port."), "the store's console"},
+		{"http://HOST/lake/", refuse(404, "NoSuchKey", "no"), "without the bucket's name"},
+		{"HOST", nil, "not a valid URI"},
+		{"s3://HOST", nil, "was not a valid URI"},
 		{"http://HOST", func(w http.ResponseWriter, _ *http.Request) {
 			io.WriteString(w, "<!doctype html><html><meta charset=x></html>")
-		}, "a web page"},
+		}, "the store's S3 API"},
+		{"https://HOST", nil, "HTTP response to HTTPS client"},
+		{"http://HOST", func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "this is an HTTPS server", 400) }, "URL of the store's S3 API"},
 	} {
 		t.Run(c.want, func(t *testing.T) {
 			t.Parallel()

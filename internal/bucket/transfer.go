@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	awsmiddleware "github.com/aws/aws-sdk-go-v2/aws/middleware"
 
@@ -55,23 +56,24 @@ func followLikeSDK(r *http.Request, via []*http.Request) error {
 	return nil
 }
 
-// Do sends a request. Its watchdog runs until the response's header arrives, and then during each read of the body.
+// Do sends a request. Its timer runs until the response's header arrives, and then during each read of the body.
 func (t *transfers) Do(r *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	x := &transfer{owner: t, operation: awsmiddleware.GetOperationName(ctx), ctx: ctx, cancel: cancel, report: progressOf(ctx)}
-	limit := t.limits.of(x.operation, nextAttempt(ctx))
-	x.watchdog = startWatchdog(limit, func() { cancel(stallError{limit}) })
+	x.limit = t.limits.of(x.operation, attemptOf(r))
+	x.timer = time.AfterFunc(x.limit, func() { cancel(stallError{x.limit}) })
+	x.sentAt.Store(new(time.Now()))
 	r = r.WithContext(ctx)
 	if r.Body != nil && r.Body != http.NoBody {
 		r.Body = &requestBody{r.Body, x}
 	}
 	response, err := t.client.Do(r)
-	x.watchdog.pause()
+	x.timer.Stop()
 	if err != nil {
 		return nil, x.finish(err)
 	}
 	x.status.Store(int32(response.StatusCode))
-	x.progress()
+	x.progress(time.Since(*x.sentAt.Load()))
 	response.Body = &responseBody{ReadCloser: response.Body, transfer: x}
 	return response, nil
 }
@@ -82,15 +84,16 @@ type transfer struct {
 	operation string
 	ctx       context.Context
 	cancel    context.CancelCauseFunc
-	report    func() // see OnProgress
-	watchdog  *watchdog
-	status    atomic.Int32 // 0 before the response
+	report    func()                    // see OnProgress
+	limit     time.Duration             // of a wait for progress
+	timer     *time.Timer               // cancels the request at the limit
+	sentAt    atomic.Pointer[time.Time] // of the request's last progress
+	status    atomic.Int32              // 0 before the response
 	counted   sync.Once
 }
 
-// progress records that bytes have moved. An error response is no progress for the caller.
-func (x *transfer) progress() {
-	waited := x.watchdog.reset()
+// progress records that bytes have moved after a wait. An error response is no progress for the caller.
+func (x *transfer) progress(waited time.Duration) {
 	x.owner.limits.observe(x.operation, waited)
 	if x.status.Load() < http.StatusBadRequest {
 		x.report()
@@ -118,7 +121,9 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	traffic.addBytes(b.owner.use, b.operation, "sent", n)
 	if b.status.Load() == 0 { // a server can respond before it has the whole body
-		b.progress()
+		b.timer.Reset(b.limit)
+		b.progress(time.Since(*b.sentAt.Load()))
+		b.sentAt.Store(new(time.Now()))
 	}
 	return n, err
 }
@@ -127,19 +132,23 @@ func (b *requestBody) Read(p []byte) (int, error) {
 type responseBody struct {
 	io.ReadCloser
 	*transfer
-	received int // bytes since the last progress
+	// These count since the last progress.
+	received int
+	waited   time.Duration
 }
 
 func (b *responseBody) Read(p []byte) (int, error) {
-	b.watchdog.resume()
+	began := time.Now()
+	b.timer.Reset(b.limit - b.waited)
 	n, err := b.ReadCloser.Read(p)
-	b.watchdog.pause()
+	b.timer.Stop()
+	b.waited += time.Since(began)
 	traffic.addBytes(b.owner.use, b.operation, "received", n)
 	b.received += n
 	keepAlive := n > 0 && b.operation != "GetObject" // stores send single spaces during long operations
 	if keepAlive || b.received >= leastProgress {
-		b.received = 0
-		b.progress()
+		b.progress(b.waited)
+		b.received, b.waited = 0, 0
 	}
 	if err != nil && err != io.EOF {
 		err = b.finish(err)

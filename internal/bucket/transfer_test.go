@@ -213,10 +213,10 @@ func TestBrokenDownloadResumes(t *testing.T) {
 				}
 				serveObject(w, r)
 			})
-			if second != "replaced" {
+			if second == "range" {
 				l.call(t, http.MethodGet)
-			} else if _, err := l.Get(t.Context(), "k"); !errors.Is(err, errReplaced) {
-				t.Errorf("a mix of two objects has the error %v", err)
+			} else if _, err := l.Get(t.Context(), "k"); err == nil || errors.Is(err, errReplaced) != (second == "replaced") {
+				t.Errorf("%s: a mix of two responses has the error %v", second, err)
 			}
 		})
 	}

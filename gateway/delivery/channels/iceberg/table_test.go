@@ -67,7 +67,7 @@ func TestCheck(t *testing.T) {
 		}
 		l.wantOrphans(0)
 	}
-	wantFatal(t, start(refuse(403)).Check(t.Context()), "can't create table lake.t: the catalog responded with 403; set catalog.token")
+	wantFatal(t, start(refuse(403)).Check(t.Context()), "can't create table lake.t: the catalog responded with 403; check catalog.token")
 	wantFatal(t, start(refuse(400)).Check(t.Context()), "the catalog responded with 400")
 	wantRetryable(t, start(refuse(429)).Check(t.Context()), "429")
 	wantRetryable(t, start(refuse(503)).Check(t.Context()), "503")

@@ -5,12 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"net/url"
 	"strings"
 	"sync"
-	"time"
 
 	"golang.org/x/oauth2"
 	"golang.org/x/oauth2/clientcredentials"
@@ -19,23 +17,15 @@ import (
 	"shardstream/internal/foreign"
 )
 
-// maxTokenLife limits how long a token is kept, also if its response has no expires_in.
-const maxTokenLife = 24 * time.Hour
-
 // grant is a request for an OAuth2 token.
 type grant struct{ url, credential, scope string }
-
-type token struct {
-	value   string
-	renewAt time.Time
-}
 
 // tokens serves all channels of the process. Only the operator's roles make its keys. Channels that
 // find no token at the same time each get one, so that none waits for another's request.
 var tokens = struct {
 	sync.Mutex
-	byGrant map[grant]token
-}{byGrant: make(map[grant]token)}
+	byGrant map[grant]*oauth2.Token
+}{byGrant: make(map[grant]*oauth2.Token)}
 
 func (c Config) usesOAuth() bool { return c.SigningName == "" && c.Token == "" && c.Credential != "" }
 
@@ -49,8 +39,8 @@ func (c Config) authorize(r *http.Request, body []byte) (secret string, err erro
 		return c.sign(r, body)
 	}
 	if secret = c.Token; c.usesOAuth() {
-		if secret, err = c.grant().token(r.Context(), time.Now()); err != nil {
-			return "", fmt.Errorf("can't get a token: %w", adviseOnGrant(err))
+		if secret, err = c.grant().token(r.Context()); err != nil {
+			return "", fmt.Errorf("can't get a token: %w", adviseOnSetup(err, checkGrant))
 		}
 	}
 	if secret != "" {
@@ -70,26 +60,21 @@ func (c Config) sign(r *http.Request, body []byte) (sessionToken string, _ error
 	return keys.SessionToken, awsconfig.Sign(r, body, keys, c.SigningName, c.SigningRegion)
 }
 
-// token returns the kept token during nine tenths of its life, and otherwise gets a new one.
-func (g grant) token(ctx context.Context, now time.Time) (string, error) {
+// token returns the kept token until shortly before it expires, and otherwise gets a new one.
+func (g grant) token(ctx context.Context) (string, error) {
 	tokens.Lock()
-	maps.DeleteFunc(tokens.byGrant, func(_ grant, t token) bool { return !now.Before(t.renewAt) })
-	kept, ok := tokens.byGrant[g]
+	kept := tokens.byGrant[g]
 	tokens.Unlock()
-	if ok {
-		return kept.value, nil
+	if kept.Valid() {
+		return kept.AccessToken, nil
 	}
 	fresh, err := g.request(ctx)
 	if err != nil {
 		return "", err
 	}
-	life := maxTokenLife
-	if !fresh.Expiry.IsZero() {
-		life = min(life, time.Until(fresh.Expiry))
-	}
 	tokens.Lock()
 	defer tokens.Unlock()
-	tokens.byGrant[g] = token{fresh.AccessToken, now.Add(life - life/10)}
+	tokens.byGrant[g] = fresh
 	return fresh.AccessToken, nil
 }
 
@@ -107,7 +92,7 @@ func (g grant) request(ctx context.Context) (*oauth2.Token, error) {
 	if err != nil {
 		// The library's text is the only sign that the response broke off, after which a retry can succeed.
 		lasting := !strings.Contains(err.Error(), "cannot fetch token")
-		return nil, &advice{errors.New("got no JSON response with an access_token"), checkTokenURL, lasting}
+		return nil, &advice{errors.New("got no JSON response with an access_token"), checkGrant, lasting}
 	}
 	return fresh, nil
 }
@@ -116,7 +101,7 @@ func (g grant) request(ctx context.Context) (*oauth2.Token, error) {
 func (c Config) forget(value string) {
 	tokens.Lock()
 	defer tokens.Unlock()
-	if g := c.grant(); tokens.byGrant[g].value == value {
+	if g := c.grant(); tokens.byGrant[g] != nil && tokens.byGrant[g].AccessToken == value {
 		delete(tokens.byGrant, g)
 	}
 }

@@ -57,13 +57,17 @@ func TestTokensAreKeptAndRenewed(t *testing.T) {
 			t.Fatalf("step %d: got %v after %d tokens, want %+v", i, err, issued.Load(), step)
 		}
 	}
-	for i, want := range []string{"t6", "t7"} {
-		if got, err := cfg.grant().token(t.Context(), time.Now().Add(time.Duration(i)*901*time.Second)); got != want {
-			t.Errorf("got %s, %v, want %s", got, err, want)
-		}
+	if got, err := cfg.grant().token(t.Context()); got != "t6" {
+		t.Errorf("got %s, %v, want the kept token", got, err)
+	}
+	tokens.Lock()
+	tokens.byGrant[cfg.grant()].Expiry = time.Now()
+	tokens.Unlock()
+	if got, err := cfg.grant().token(t.Context()); got != "t7" {
+		t.Errorf("got %s, %v after the expiry", got, err)
 	}
 	cfg.Scope = "other"
-	if got, err := cfg.grant().token(t.Context(), time.Now()); got != "t8" {
+	if got, err := cfg.grant().token(t.Context()); got != "t8" {
 		t.Errorf("another scope got %s, %v", got, err)
 	}
 }
@@ -90,7 +94,7 @@ func TestSigV4(t *testing.T) {
 		{"s3tables", "s3tables", "web", `"" <nil> "s3://chosen"`},
 		{"glue", "glue", "web", `"s3://lake/web/t" <nil> "s3://lake/web/t"`},
 		{"glue", "glue", "bare", `"" the database bare is missing in Glue, or has no location; create it with a LocationUri`},
-		{"glue", "s3tables", "web", "403 wrong signature for (secret); check the permissions of the role's keys, and catalog.sigv4"},
+		{"glue", "s3tables", "web", "403 wrong signature for (secret); " + checkAccess},
 	} {
 		address := serve(t, func(w http.ResponseWriter, r *http.Request) {
 			body, _ := io.ReadAll(r.Body)

@@ -68,7 +68,7 @@ func Connect(ctx context.Context, cfg Config, namespace, table string) (*Client,
 	}
 	var answer struct{ Defaults, Overrides struct{ Prefix string } }
 	if err := c.call(ctx, base+"/config"+query, nil, &answer); err != nil {
-		return nil, fmt.Errorf("can't open the catalog's %s: %w", warehouse, adviseOnConfig(err))
+		return nil, fmt.Errorf("can't open the catalog's %s: %w", warehouse, adviseOnSetup(err, checkAddress))
 	}
 	if prefix := strings.Trim(cmp.Or(answer.Overrides.Prefix, answer.Defaults.Prefix), "/"); prefix != "" {
 		base += "/" + prefix
@@ -98,14 +98,17 @@ func (c *Client) call(ctx context.Context, address string, request, answer any) 
 			return err
 		}
 		err = send(r, secret, answer)
-		// After a 403, the token may be older than a right that the operator has granted.
 		expired := isUnauthenticated(Status(err))
-		if c.cfg.usesOAuth() && (expired || Status(err) == http.StatusForbidden) {
-			if c.cfg.forget(secret); expired && !renewed {
+		if !expired && Status(err) != http.StatusForbidden {
+			return err
+		}
+		if c.cfg.usesOAuth() { // after a 403, the token may be older than a permission that the operator has granted
+			c.cfg.forget(secret)
+			if expired && !renewed {
 				continue
 			}
 		}
-		return c.cfg.adviseOnAccess(err)
+		return &advice{err, checkAccess, true}
 	}
 }
 

@@ -37,8 +37,7 @@ func TestClient(t *testing.T) {
 		"missing": "false <nil>",
 		"proxy":   "false can't load table n.proxy: the catalog responded with 404",
 		"moved":   "false can't load table n.moved: the catalog responded with 302", // D9
-		"refused": "false can't load table n.refused: the catalog responded with 401 NotAuthorized (secret) has expired; " +
-			"the catalog refuses a new token, so check catalog.token-url and catalog.scope in the role",
+		"refused": "false can't load table n.refused: the catalog responded with 401 NotAuthorized (secret) has expired; " + checkAccess,
 	} {
 		c, err := Connect(t.Context(), Config{URL: server.URL + "/base/", Warehouse: "s3://w", Credential: "id:s:3"}, "n", table)
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 
 	"shardstream/internal/foreign"
@@ -87,23 +88,27 @@ func (a *advice) Error() string { return a.error.Error() + "; " + a.cure }
 func (a *advice) Unwrap() error { return a.error }
 
 const (
-	checkURL       = "check catalog.url in the role, or --iceberg-catalog; it ends before /v1"
-	checkTokenURL  = "check catalog.token-url in the role"
-	checkWarehouse = "set catalog.warehouse or catalog.default-warehouse in the role, or --iceberg-warehouse or --iceberg-default-warehouse"
+	checkGrant   = "check catalog.credential (ID:SECRET), catalog.scope and catalog.token-url in the role"
+	checkAccess  = "check catalog.token, catalog.credential or catalog.sigv4 in the role, and its permissions in the catalog"
+	checkAddress = "check catalog.url, which ends before /v1, and catalog.warehouse or catalog.default-warehouse in the role, or the --iceberg flags"
 )
 
-// unexplained returns the Error in err, unless err has its cure already.
-func unexplained(err error) (*Error, bool) {
-	if _, ok := errors.AsType[*advice](err); ok {
-		return nil, false
+// adviseOnSetup adds a fix to an error that a wrong setting causes in a call for a token or for the catalog's configuration.
+func adviseOnSetup(err error, cure string) error {
+	e, ok := errors.AsType[*Error](err)
+	if !ok || errors.As(err, new(*advice)) {
+		return err
 	}
-	return errors.AsType[*Error](err)
+	isOtherServer := e.Status < http.StatusBadRequest || e.Status == http.StatusNotImplemented
+	// Nessie responds to an unknown warehouse with 500.
+	isUnknownWarehouse := e.Status == http.StatusInternalServerError && unknownWarehouse.MatchString(foreign.Reveal(e.Message))
+	if IsPermanent(err) || isOtherServer || isUnknownWarehouse {
+		return &advice{err, cure, true}
+	}
+	return err
 }
 
-// wrongAddress reports whether the answer seems to come from another kind of server, or another path.
-func (e *Error) wrongAddress() bool {
-	return e.Status < 400 || e.Status == http.StatusNotFound || e.Status == http.StatusMethodNotAllowed
-}
+var unknownWarehouse = regexp.MustCompile(`(?i)warehouse.*not known`)
 
 func adviseOnConnection(err error) error {
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
@@ -113,50 +118,4 @@ func adviseOnConnection(err error) error {
 		return &advice{err, "begin the URL with http://", true}
 	}
 	return foreign.OfCall(err)
-}
-
-func adviseOnGrant(err error) error {
-	switch e, ok := unexplained(err); {
-	case !ok:
-	case e.Type == "invalid_scope":
-		return &advice{err, "set catalog.scope in the role; Polaris needs PRINCIPAL_ROLE:ALL", true}
-	case e.wrongAddress() || e.Status == http.StatusNotImplemented:
-		return &advice{err, checkTokenURL, true}
-	case IsPermanent(err):
-		return &advice{err, "check catalog.credential (ID:SECRET) and catalog.scope in the role", true}
-	}
-	return err
-}
-
-func (c Config) adviseOnAccess(err error) error {
-	status, cure := Status(err), ""
-	switch {
-	case !isUnauthenticated(status) && status != http.StatusForbidden:
-		return err
-	case c.SigningName != "":
-		cure = "check the permissions of the role's keys, and catalog.sigv4 and catalog.sigv4-region"
-	case c.Token == "" && c.Credential == "":
-		cure = "set catalog.token, catalog.credential or catalog.sigv4 in the role"
-	case status == http.StatusForbidden:
-		cure = "grant this permission to the role's user in the catalog"
-	case c.Token != "":
-		cure = "replace catalog.token in the role, or set catalog.credential for tokens that renew"
-	default:
-		cure = "the catalog refuses a new token, so check catalog.token-url and catalog.scope in the role"
-	}
-	return &advice{err, cure, true}
-}
-
-func adviseOnConfig(err error) error {
-	switch e, ok := unexplained(err); {
-	case !ok:
-	case strings.Contains(strings.ToLower(e.Type+foreign.Reveal(e.Message)), "warehouse"):
-		// Nessie answers an unknown name with 500.
-		return &advice{err, checkWarehouse, e.Status == http.StatusInternalServerError && strings.Contains(foreign.Reveal(e.Message), "not known")}
-	case e.wrongAddress():
-		return &advice{err, checkURL, true}
-	case IsPermanent(err):
-		return &advice{err, checkWarehouse, true}
-	}
-	return err
 }

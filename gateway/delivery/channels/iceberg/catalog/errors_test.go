@@ -19,20 +19,20 @@ func TestErrorsNameCauseAndCure(t *testing.T) {
 		body, want string
 		lasting    bool
 	}{
-		{oauth, 400, `{"error":"invalid_scope","error_description":"No such scope"}`, "the token endpoint responded with 400 invalid_scope No such scope; set catalog.scope", true},
+		{oauth, 400, `{"error":"invalid_scope","error_description":"No such scope"}`, "the token endpoint responded with 400 invalid_scope No such scope; " + checkGrant, true},
 		{oauth, 401, `{"error":"invalid_client","error_description":"s3cret/ or s3cret%2F"}`, "invalid_client (secret) or (secret); check catalog.credential", true},
-		{oauth, 404, `<html>`, "404; check catalog.token-url", true},
-		{oauth, 200, `{}`, "with an access_token; check catalog.token-url", true},
+		{oauth, 404, `<html>`, "404; " + checkGrant, true},
+		{oauth, 200, `{}`, "with an access_token; " + checkGrant, true},
 		{Config{Credential: "id:s", TokenURL: "http://user:s3cret@[host"}, 200, ``, "token: got no JSON response with an access_token; check", true},
 		{oauth, 503, `{"error":"temporarily_unavailable"}`, "503 temporarily_unavailable", false},
 		{oauth, 429, ``, "429", false},
-		{Config{}, 401, ``, "the catalog responded with 401; set catalog.token, catalog.credential or catalog.sigv4", true},
-		{Config{Token: "old"}, 419, ``, "419; replace catalog.token", true},
-		{Config{Token: "weak"}, 403, `{"error":{"type":"Forbidden","message":"needs X"}}`, "403 Forbidden needs X; grant this permission", true},
+		{Config{}, 401, ``, "the catalog responded with 401; " + checkAccess, true},
+		{Config{Token: "old"}, 419, ``, "419; " + checkAccess, true},
+		{Config{Token: "weak"}, 403, `{"error":{"type":"Forbidden","message":"needs X"}}`, "403 Forbidden needs X; " + checkAccess, true},
 		{Config{}, 404, ``, "404; check catalog.url", true},
 		{Config{}, 200, `<html>`, "other than the expected JSON; check catalog.url", true},
-		{Config{Warehouse: "w"}, 500, `{"error":{"message":"Warehouse 'w' is not known"}}`, "is not known; set catalog.warehouse or catalog.default-warehouse", true},
-		{Config{Warehouse: "w"}, 404, `{"error":{"type":"NoSuchWarehouseException"}}`, "NoSuchWarehouseException; set catalog.warehouse", true},
+		{Config{Warehouse: "w"}, 500, `{"error":{"message":"Warehouse 'w' is not known"}}`, "is not known; " + checkAddress, true},
+		{Config{Warehouse: "w"}, 404, `{"error":{"type":"NoSuchWarehouseException"}}`, "NoSuchWarehouseException; " + checkAddress, true},
 		{Config{}, 500, `{"error":{"message":"the database is down"}}`, "500 the database is down", false},
 	} {
 		c.cfg.URL = serve(t, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, c.body, c.status) })

@@ -99,9 +99,6 @@ func compile(jsonSchema, partitionColumn string, stored bool) (*Schema, error) {
 
 // notJSON adds the line and the column to a syntax error.
 func notJSON(text string, err error) error {
-	if strings.TrimSpace(text) == "" {
-		return errors.New("the schema is empty")
-	}
 	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok && syntax.Offset > 0 {
 		lines := strings.Split(text[:syntax.Offset-1], "\n")
 		err = fmt.Errorf("line %d, column %d: %w", len(lines), utf8.RuneCountInString(lines[len(lines)-1])+1, err)

@@ -76,7 +76,7 @@ func TestMistakes(t *testing.T) {
 		{"{\n\n  \"é\": 'a'\n}", "the schema is not JSON: line 3, column 8: invalid character"},
 		{"{\n// clicks\n}", "line 2, column 1: invalid character '/'"},
 		{"{\"a\": \"b\n\"}", "line 1, column 9: invalid character"},
-		{"", "the schema is empty"},
+		{"", "the schema is not JSON: unexpected end of JSON input"},
 		{`[]`, "the schema must be described by one JSON object"},
 		{`{"type":"string"}`, "the schema must describe an object with properties"},
 		{`{"properties":{"x":{}}}`, `the partition column "at" is not a top-level property`},

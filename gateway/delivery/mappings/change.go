@@ -67,9 +67,6 @@ func create(c call) (any, *kinesis.Error) {
 	s.Unpacks = s.Consumer != ""
 	made := found{m, v, &pb.Mapping{Id: uuid.NewString(), Enabled: in.Enabled == nil || *in.Enabled, Tags: in.Tags, Settings: s}}
 	made.Standby = c.WantsStandby()
-	if failure := checkFilters(made); failure != nil {
-		return nil, failure
-	}
 	if made.Starts, failure = locateStarts(c, made); failure != nil {
 		return nil, failure
 	}
@@ -212,11 +209,6 @@ func update(c call) (any, *kinesis.Error) {
 	if f.Enabled || !proto.Equal(f.Settings, old.Settings) {
 		denied := c.authorizeSource(f.view, address.Stream{Name: f.source.Name}, f.Settings.Consumer, f.Id)
 		if failure := cmp.Or(denied, c.checkTargets(f.view, f.source.Name, f.Settings)); failure != nil {
-			return nil, failure
-		}
-	}
-	if in.FilterCriteria != nil {
-		if failure := checkFilters(f); failure != nil {
 			return nil, failure
 		}
 	}

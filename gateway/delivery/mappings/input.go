@@ -216,7 +216,11 @@ func (in *updateInput) apply(s *pb.MappingSettings, account string) *kinesis.Err
 	case len(s.Filters) > maxFilters:
 		return invalid("FilterCriteria can have at most %d filters.", maxFilters)
 	}
-	if _, err := pump.ParseFilters(s.Filters); err != nil {
+	filters, err := pump.ParseFilters(s.Filters)
+	if err == nil && in.FilterCriteria != nil {
+		err = filters.Check() // refuses new patterns that would drop every record
+	}
+	if err != nil {
 		return invalid("Invalid filter pattern definition. Cause: %.500s", err)
 	}
 	return nil

@@ -56,11 +56,6 @@ func (a answer) errorFields() (fields map[string]json.RawMessage) {
 
 func hasText(value json.RawMessage) bool { return len(value) > len(`""`) && value[0] == '"' }
 
-// lacksPath reports whether the answer is that of the emulator to another name than emulatorName.
-func (a answer) lacksPath() bool {
-	return a.status == http.StatusNotFound && bytes.HasPrefix(a.body, []byte("404 page not found"))
-}
-
 // watchForEmulator returns a function that reports whether the endpoint may be the emulator.
 func (e *endpoint) watchForEmulator() func() bool {
 	var ruledOut atomic.Bool

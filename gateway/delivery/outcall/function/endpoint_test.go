@@ -59,7 +59,7 @@ func TestAnswers_E5(t *testing.T) {
 		{"invoke", 200, "X-Amz-Executed-Version=1", thrown, Responded, ""},
 		{"invoke", 502, "", `{"errorType":"Runtime.ExitError"}`, Failed, "Runtime.ExitError"},
 		{"invoke", 502, "", "", NotReached, "502"},
-		{"invoke", 404, "", "404 page not found\n", NotReached, "NAME=rie+URL"},
+		{"invoke", 404, "", "404 page not found\n", NotReached, "status 404"},
 		{"invoke", 200, "", strings.Repeat("x", maxAnswer), Responded, ""},
 		{"invoke", 200, "", strings.Repeat("x", maxAnswer+1), Failed, "more than 6 MiB"},
 		{"invoke", 200, "X-Amz-Function-Error=Unhandled", thrown, Failed, `the function failed: KeyError: no\nid`},

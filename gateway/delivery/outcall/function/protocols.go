@@ -5,7 +5,6 @@ import (
 	"net/http"
 
 	"shardstream/gateway/delivery/outcall"
-	"shardstream/internal/foreign"
 )
 
 const functionServer = "the function's server"
@@ -28,10 +27,6 @@ func (c Config) invoke() *endpoint {
 			switch kind := a.header.Get("X-Amz-Function-Error"); {
 			case a.status == http.StatusBadGateway && a.hasRuntimeError():
 				return a.failure(unhandled)
-			case a.lacksPath():
-				r := a.refusal(functionServer)
-				r.Quote = foreign.Own("404 page not found; AWS's runtime interface emulator needs the protocol rie, as in --function NAME=rie+URL")
-				return r
 			case a.status != http.StatusOK:
 				return a.refusal(functionServer)
 			case kind != "":

@@ -2,7 +2,6 @@ package copier
 
 import (
 	"context"
-	"path"
 	"slices"
 	"time"
 
@@ -127,7 +126,7 @@ func unmirrored(view *metadata.View, role string, names []string) []string {
 	mirrored := make(map[string]bool)
 	for v := range view.Mirrors {
 		if v.Mirror.RoleArn == role && !metadata.IsDeleted(v.Stream) {
-			mirrored[path.Base(v.Mirror.Source)] = true // an ARN ends with /NAME
+			mirrored[sourceName(v.Mirror)] = true
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return mirrored[name] || wasPromoted(view.StreamByName(name)) })

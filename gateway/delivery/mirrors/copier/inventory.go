@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"slices"
 	"time"
 
 	"shardstream/admin/mirrorcheck"
@@ -30,8 +29,7 @@ const (
 // InventorySource is source.Stream.
 type InventorySource interface {
 	Inventory(context.Context) (source.Inventory, error)
-	FanOutConsumers(context.Context) ([]string, error)
-	HasPolicy(context.Context) (bool, error)
+	PublicInventory(context.Context) source.Inventory
 }
 
 // InventoryConfig has the calls for standby consumers, lacks and coverage. The errors of Open, of its result and of
@@ -163,15 +161,10 @@ func (c *comparer) publicInventory(ctx context.Context, v *metadata.Stream) sour
 	if err != nil || !v.Mirror.GetCoversRole() {
 		return source.Inventory{Hidden: mirrorcheck.MissingKinds()}
 	}
-	if time.Since(c.publicAt) < rarely {
-		return c.public
+	if time.Since(c.publicAt) >= rarely {
+		c.public = from.PublicInventory(ctx)
+		c.publicAt = time.Now()
 	}
-	consumers, consumersErr := from.FanOutConsumers(ctx)
-	hasPolicy, policyErr := from.HasPolicy(ctx)
-	hidden := slices.DeleteFunc(mirrorcheck.MissingKinds(), func(kind string) bool {
-		return kind == mirrorcheck.MissingFanOut && consumersErr == nil || kind == mirrorcheck.MissingPolicy && policyErr == nil
-	})
-	c.public, c.publicAt = source.Inventory{FanOutConsumers: consumers, HasPolicy: hasPolicy, Hidden: hidden}, time.Now()
 	return c.public
 }
 

@@ -107,14 +107,14 @@ func (s *sites) Inventory(context.Context) (source.Inventory, error) {
 	return inventory, err
 }
 
-func (s *sites) FanOutConsumers(context.Context) (names []string, _ error) {
-	s.Do(func() { s.calls["public"]++ })
-	return []string{"reader"}, nil
-}
-
-func (s *sites) HasPolicy(context.Context) (_ bool, err error) {
-	s.Do(func() { err = s.policyErr })
-	return err == nil, err
+func (s *sites) PublicInventory(context.Context) source.Inventory {
+	s.Lock()
+	defer s.Unlock()
+	s.calls["public"]++
+	hidden := slices.DeleteFunc(mirrorcheck.MissingKinds(), func(kind string) bool {
+		return kind == mirrorcheck.MissingFanOut || kind == mirrorcheck.MissingPolicy && s.policyErr == nil
+	})
+	return source.Inventory{FanOutConsumers: []string{"reader"}, HasPolicy: s.policyErr == nil, Hidden: hidden}
 }
 
 func (s *sites) listStreams(context.Context, string) ([]string, error) {

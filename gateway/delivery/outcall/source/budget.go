@@ -11,7 +11,7 @@ import (
 	"shardstream/internal/wait"
 )
 
-// A control call is any call except those for a shard's records. At AWS, control calls use up quotas of the whole
+// A control call is any call of AWS's APIs except those for a shard's records. At AWS, control calls use up quotas of the whole
 // account, so all users of a role in a gateway share one budget.
 
 const (
@@ -43,7 +43,9 @@ func newBudget() *budget {
 	}
 }
 
-func (r request) isControl() bool { return r.op != "GetRecords" && r.op != "GetShardIterator" }
+func (r request) isControl() bool {
+	return r.route == "" && r.op != "GetRecords" && r.op != "GetShardIterator"
+}
 
 // run makes a control call in its turn, and retries it while the server throttles it.
 func (b *budget) run(ctx context.Context, r request, call func() error) error {

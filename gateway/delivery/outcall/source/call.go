@@ -119,6 +119,7 @@ type request struct {
 	reserve   Reserve // may be nil
 	trims     string  // the value of kinesis.TrimsHeader, or empty
 	mirror    string  // the value of kinesis.MirrorHeader, or empty
+	route     string  // of a GET in the console's API, which replaces op and in
 }
 
 func (s *Server) call(ctx context.Context, r request, out any) error {
@@ -150,6 +151,8 @@ func (s *Server) callOnce(ctx context.Context, r request, parse func(body []byte
 	switch {
 	case err != nil:
 		return redact.Public(fmt.Errorf("%w: %w", ErrUnreachable, outcall.Explain(err)))
+	case response.StatusCode != http.StatusOK && r.route != "":
+		return inventoryRefusal(r.about, response.StatusCode, body)
 	case response.StatusCode != http.StatusOK:
 		return s.refusal(r, response, body)
 	}
@@ -160,24 +163,35 @@ func (r request) misfit() error {
 	return &Error{Text: "the source's response is not that of " + r.op + ": check the role's endpoint"}
 }
 
-func (s *Server) exchange(ctx context.Context, r request) (*http.Response, []byte, error) {
+// newRequest returns a signed request.
+func (s *Server) newRequest(ctx context.Context, r request) (*http.Request, error) {
 	url := s.URL
 	if r.api == tablesAPI {
 		url = s.LeasesURL
 	}
+	method, path := http.MethodPost, "/"
+	header := http.Header{"Content-Type": {r.contentType}, "X-Amz-Target": {r.target + r.op}}
 	in, _ := json.Marshal(r.in) // strings and numbers always encode
-	sent, err := http.NewRequestWithContext(ctx, http.MethodPost, outcall.Server(url, r.service, s.Region)+"/", bytes.NewReader(in))
-	if err != nil {
-		return nil, nil, err
+	if r.route != "" {
+		method, path, header, in = http.MethodGet, "/_shardstream/api/"+r.route, http.Header{}, nil
 	}
-	sent.Header = http.Header{"Content-Type": {r.contentType}, "X-Amz-Target": {r.target + r.op}}
+	sent, err := http.NewRequestWithContext(ctx, method, outcall.Server(url, r.service, s.Region)+path, bytes.NewReader(in))
+	if err != nil {
+		return nil, err
+	}
+	sent.Header = header
 	if r.trims != "" {
 		sent.Header.Set(kinesis.TrimsHeader, r.trims) // signed, so that no proxy can drop it unnoticed
 	}
 	if r.mirror != "" {
 		sent.Header.Set(kinesis.MirrorHeader, r.mirror)
 	}
-	if err := outcall.Sign(sent, in, s.Keys, r.service, s.Region); err != nil {
+	return sent, outcall.Sign(sent, in, s.Keys, r.service, s.Region)
+}
+
+func (s *Server) exchange(ctx context.Context, r request) (*http.Response, []byte, error) {
+	sent, err := s.newRequest(ctx, r)
+	if err != nil {
 		return nil, nil, err
 	}
 	sent.Header["Idempotency-Key"] = nil // the transport then repeats a call that meets a closed idle connection

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 
@@ -92,22 +91,19 @@ var (
 // Inventory asks a Shardstream source for the stream's consumers. It makes no call to AWS.
 func (s *Stream) Inventory(ctx context.Context) (Inventory, error) { return s.inventory(ctx, "") }
 
-func (s *Stream) inventory(ctx context.Context, query string) (Inventory, error) {
+func (s *Stream) inventory(ctx context.Context, query string) (inventory Inventory, _ error) {
 	if s.IsAWS() {
 		return Inventory{}, ErrNoInventory
 	}
-	status, body, err := s.getFromConsole(ctx, "streams/"+s.Name+"/inventory"+query)
-	if err != nil {
-		return Inventory{}, fmt.Errorf("cannot reach the source: %w", outcall.Explain(err))
-	}
-	if status != http.StatusOK {
-		return Inventory{}, s.inventoryRefusal(status, body)
-	}
-	var inventory Inventory
-	if json.Unmarshal(body, &inventory) != nil || inventory.CreatedMs == 0 {
-		return Inventory{}, ErrNoInventory
-	}
-	return inventory, nil
+	r := request{api: kinesisAPI, about: "stream " + s.Name, route: "streams/" + s.Name + "/inventory" + query}
+	err := s.callWith(ctx, r, func(body []byte) error {
+		if json.Unmarshal(body, &inventory) != nil || inventory.CreatedMs == 0 {
+			inventory = Inventory{}
+			return ErrNoInventory
+		}
+		return nil
+	})
+	return inventory, err
 }
 
 // IsAWS reports whether the endpoint belongs to AWS.
@@ -116,50 +112,22 @@ func (s *Server) IsAWS() bool {
 	return err == nil && stream.IsAWSHost(parsed.Hostname())
 }
 
-// getFromConsole calls the console's API, and returns the result of the last attempt.
-func (s *Server) getFromConsole(ctx context.Context, path string) (status int, body []byte, err error) {
-	_ = retryTransient(ctx, func() error {
-		status, body, err = s.getFromConsoleOnce(ctx, path)
-		return &Error{transient: err != nil || outcall.IsTransient(status, "")}
-	})
-	return status, body, err
-}
-
-func (s *Server) getFromConsoleOnce(ctx context.Context, path string) (status int, body []byte, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	address := outcall.Server(s.URL, kinesisAPI.service, s.Region) + "/_shardstream/api/" + path
-	sent, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
-	if err != nil {
-		return 0, nil, err
-	}
-	if err := outcall.Sign(sent, nil, s.Keys, kinesisAPI.service, s.Region); err != nil {
-		return 0, nil, err
-	}
-	response, err := s.connections.RoundTrip(sent)
-	if err != nil {
-		return 0, nil, err
-	}
-	defer response.Body.Close()
-	body, err = io.ReadAll(io.LimitReader(response.Body, MaxResponse))
-	return response.StatusCode, body, err
-}
-
 // inventoryRefusal distinguishes a source without the route from a failure.
-func (s *Stream) inventoryRefusal(status int, body []byte) error {
+func inventoryRefusal(about string, status int, body []byte) error {
 	var refusal struct{ Code, Message string }
 	_ = json.Unmarshal(body, &refusal) // other services and proxies send other bodies
 	isTemporary := status == http.StatusTooManyRequests || status >= http.StatusInternalServerError && status != http.StatusNotImplemented
 	switch {
 	case refusal.Code == "" && isTemporary:
-		return &Error{Text: fmt.Sprintf("the source responds to the request for its consumers with status %d", status)}
+		return &Error{Text: fmt.Sprintf("the source responds to the request for its consumers with status %d", status), transient: outcall.IsTransient(status, "")}
 	case refusal.Code == "" || refusal.Code == "UnknownRoute":
 		return ErrNoInventory
 	case status == http.StatusUnauthorized || status == http.StatusForbidden:
 		return ErrInventoryDenied
 	}
 	return &Error{
-		Text:  fmt.Sprintf("the source does not list the consumers of the stream %s: %v", s.Name, foreign.Code(refusal.Code)),
-		Quote: outcall.Quote(refusal.Code, refusal.Message),
+		Text:      fmt.Sprintf("the source does not list the consumers of the %s: %v", about, foreign.Code(refusal.Code)),
+		Quote:     outcall.Quote(refusal.Code, refusal.Message),
+		transient: outcall.IsTransient(status, ""),
 	}
 }

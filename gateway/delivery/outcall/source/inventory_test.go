@@ -62,7 +62,7 @@ func TestConsumersAndPolicyThroughThePublicAPI(t *testing.T) {
 	s := serve(t, func(w http.ResponseWriter, op string, in map[string]any) {
 		switch {
 		case op == "DescribeStreamSummary":
-			_, _ = io.WriteString(w, `{"StreamDescriptionSummary":{"StreamARN":"`+arn+`"}}`)
+			_, _ = io.WriteString(w, `{"StreamDescriptionSummary":{"StreamCreationTimestamp":1,"RetentionPeriodHours":24,"StreamARN":"`+arn+`"}}`)
 		case op == "GetResourcePolicy" && in["ResourceARN"] == arn:
 			_, _ = io.WriteString(w, policy)
 			policy = `{"Policy":"{\"Statement\":[]}"}`
@@ -72,12 +72,14 @@ func TestConsumersAndPolicyThroughThePublicAPI(t *testing.T) {
 			_, _ = io.WriteString(w, `{"Consumers":[{"ConsumerName":"a"}],"NextToken":"more"}`)
 		}
 	})
-	if got, err := s.FanOutConsumers(t.Context()); err != nil || !slices.Equal(got, []string{"a", "b"}) {
-		t.Errorf("got the consumers %q, %v", got, err)
-	}
-	for _, want := range []bool{false, true} {
-		if got, err := s.HasPolicy(t.Context()); err != nil || got != want {
-			t.Errorf("HasPolicy: got %t, %v, want %t", got, err, want)
+	for _, hasPolicy := range []bool{false, true} {
+		got := s.PublicInventory(t.Context())
+		if !slices.Equal(got.FanOutConsumers, []string{"a", "b"}) || got.HasPolicy != hasPolicy || len(got.Hidden) != 4 {
+			t.Errorf("got %+v, want HasPolicy %t", got, hasPolicy)
 		}
+	}
+	policy = `{}`
+	if got := s.PublicInventory(t.Context()); !slices.Contains(got.Hidden, "policy") || len(got.Hidden) != 5 {
+		t.Errorf("without a policy in the response, got %+v", got)
 	}
 }

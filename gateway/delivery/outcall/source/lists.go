@@ -1,6 +1,11 @@
 package source
 
-import "context"
+import (
+	"context"
+	"slices"
+
+	"shardstream/admin/mirrorcheck"
+)
 
 // maxListPages ends a listing that never does.
 const maxListPages = 1000
@@ -34,17 +39,24 @@ func (s *Server) StreamNames(ctx context.Context) (names []string, _ error) {
 	return nil, r.misfit()
 }
 
-// FanOutConsumers lists the names of the stream's registered consumers.
-func (s *Stream) FanOutConsumers(ctx context.Context) (names []string, _ error) {
-	arn, err := s.findARN(ctx)
+// PublicInventory returns what the Kinesis API tells about the stream: its fan-out consumers, and whether it has a policy.
+// The other kinds are hidden, and so is a kind whose call fails.
+func (s *Stream) PublicInventory(ctx context.Context) Inventory {
+	inventory := Inventory{Hidden: mirrorcheck.MissingKinds()}
+	described, err := s.Describe(ctx)
 	if err != nil {
-		return nil, err
+		return inventory
 	}
-	consumers, err := s.listConsumers(ctx, arn)
+	consumers, consumersErr := s.listConsumers(ctx, described.ARN)
 	for _, c := range consumers {
-		names = append(names, c.ConsumerName)
+		inventory.FanOutConsumers = append(inventory.FanOutConsumers, c.ConsumerName)
 	}
-	return names, err
+	policy, policyErr := s.policy(ctx, described.ARN, "stream "+s.Name)
+	inventory.HasPolicy = policy != ""
+	inventory.Hidden = slices.DeleteFunc(inventory.Hidden, func(kind string) bool {
+		return kind == mirrorcheck.MissingFanOut && consumersErr == nil || kind == mirrorcheck.MissingPolicy && policyErr == nil
+	})
+	return inventory
 }
 
 type listedConsumer struct{ ConsumerName, ConsumerARN, ConsumerStatus string }
@@ -73,24 +85,4 @@ func (s *Stream) listConsumers(ctx context.Context, arn string) (consumers []lis
 		r.in = map[string]any{"StreamARN": arn, "NextToken": out.NextToken}
 	}
 	return nil, r.misfit()
-}
-
-// HasPolicy reports whether the stream has a resource policy.
-func (s *Stream) HasPolicy(ctx context.Context) (bool, error) {
-	arn, err := s.findARN(ctx)
-	if err != nil {
-		return false, err
-	}
-	policy, err := s.policy(ctx, arn, "stream "+s.Name)
-	return policy != "", err
-}
-
-// findARN asks the source, unless the mirror names the stream by its ARN.
-func (s *Stream) findARN(ctx context.Context) (string, error) {
-	if s.arn != "" {
-		return s.arn, nil
-	}
-	var out struct{ StreamDescriptionSummary struct{ StreamARN string } }
-	err := s.call(ctx, s.request("DescribeStreamSummary", map[string]any{}), &out)
-	return out.StreamDescriptionSummary.StreamARN, err
 }

@@ -24,9 +24,6 @@ const (
 	MissingPolicy = "policy"
 )
 
-// SkipsTable is a part of each warning about a lease table that a new mirror leaves out.
-const SkipsTable = "does not copy lease table"
-
 // MissingKinds returns all kinds of a MissingResource.
 func MissingKinds() []string {
 	return []string{metadata.KindMapping, metadata.KindQueue, metadata.KindChannel, MissingFanOut, MissingTable, MissingPolicy}

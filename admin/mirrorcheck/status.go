@@ -1,5 +1,6 @@
 // Package mirrorcheck reports whether mirrors are ready for a failover. It derives a mirror's status from the metadata and
 // from what the copier has saved (status.go, inventory.go), and the risks that the failover drill lists (drill.go).
+// It also has the messages that gateways and the mirror commands exchange (routes.go).
 package mirrorcheck
 
 import (

@@ -19,7 +19,8 @@ func TestReplacementNeedsTheNumberOfDiscardedRecords(t *testing.T) {
 	t.Parallel()
 	const replace = "mirror create orders --role far --replace"
 	const discards = `200{"relation":"sourcePromotedLast","shards":[{"shard":"s0","diverged":5,"firstDiverged":"49"}],"deadLetters":2}`
-	startScript(t, discards).expect(t, replace+" --dry-run", exitOK, "would replace the stream", `orders +s0 +5 +49`)
+	startScript(t, discards).expect(t, replace+" --dry-run", exitOK, "would replace the stream, discarding 5 records")
+	startScript(t, discards).expect(t, replace+" --dry-run --json", exitOK, `"firstDiverged": "49"`)
 	refused := startScript(t, discards).expect(t, replace+" --accept-loss 8 --yes", exitFailure, "Nothing was changed.* --accept-loss 7")
 	if len(refused.requests) != 1 {
 		t.Errorf("a refused replacement has sent %q", refused.requests)

@@ -85,7 +85,7 @@ func TestStandbysFollowBetweenTwoNodes(t *testing.T) {
 
 	here("mirror status orders", exitOK, "lacks +queue unmatched\n +do +shardstream mirror create orders --role .*far --with-settings",
 		"lacks +lease table billing\n +do +shardstream mirror update orders --add-leases billing", "unknown: .*channel", "mirror create --all")
-	here("mirror list", exitOK, "it lacks the source's queue unmatched, and 1 more", "note: .* without a mirror: other; run: shardstream mirror create --all")
+	here("mirror list", exitOK, "it lacks the source's queue unmatched, and 1 more", "covers a role that has 1 stream without a mirror, such as other")
 	expectCLI(t, "cluster status --consumers --broker "+n.broker, exitFailure, "mirror orders covers a role that has 1 stream without a mirror")
 
 	useKey(t, "WATCHER")

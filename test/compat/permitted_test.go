@@ -37,7 +37,7 @@ var permittedNames = map[string][]permission{
 	"files": {
 		{`chart gateway.failedBatchStatus is gone`, "`gateway.failedBatchStatus`"},
 		{`struct mirrorcheck.SourceCheck has lost json=unsupported`, "The check of a source has no `unsupported`"},
-		{`struct (?:mirrors.Wait has lost json=ifIdle|sdk.TableRelease is gone)`, "a release has no `ifIdle`"},
+		{`struct (?:mirrors.Wait|sdk.TableRelease) is gone`, "a release has no `ifIdle`"},
 		{`struct health.Upgrade has lost json=risks`, "has no field `risks`"},
 		{`struct catalog.token\(\) is gone`, "The token endpoint of an Iceberg catalog"},
 		{`struct deployment.(?:DataLock is gone|failedStart is gone|receipt has lost json=\w+)`, "does not start a broker that has exited"},

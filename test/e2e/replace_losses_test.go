@@ -165,7 +165,7 @@ func TestGivingUpOlderRecordsSavesOnlyTheDivergedRecords(t *testing.T) {
 	must(t, os.Symlink("missing", filepath.Join(dir, "older"))) // no file can be created there
 	a.fails(replaceAndSave+dir, "saving 7 older records (about ", "nothing was replaced", "add --accept-loss older")
 	expectExported(t, dir, 5)
-	must(t, lacks(a.stderrOf(replaceAndSave+dir+" --accept-loss older --yes"), "leaves 7 older records"))
+	must(t, lacks(a.stderrOf(replaceAndSave+dir+" --accept-loss older --yes"), "discards 7 records from before the source's oldest one"))
 	expectExported(t, dir, 5)
 	a.awaitRecords("orders", 10)
 }

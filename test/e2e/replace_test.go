@@ -179,14 +179,6 @@ func TestReplacedStreamStaysForKeepDeleted_M10(t *testing.T) {
 	must(t, lacks(a.dynamo("Scan", `{"TableName":"`+table+`"}`), leases))
 }
 
-func TestMirrorCreateWarnsOfTheSourcesSizeLimit(t *testing.T) {
-	t.Parallel()
-	a, b := sitesWithOrders(t)
-	b.run("stream retention orders --max-size 1GiB --yes")
-	_, stderr, _ := proctest.Command(program, nil, "mirror", "create", "copy", "--source", "orders", "--role", proctest.SourceRole, "--endpoint", a.Endpoint())
-	must(t, lacks(stderr, "warning: the source of copy has a size limit"))
-}
-
 func TestSharedTableStaysWithEachReplacedStream_M10(t *testing.T) {
 	t.Parallel()
 	a, b := newFailoverSites(t, "--keep-deleted", "24h", "--stream", "one", "--stream", "two", "--stream", "three")

@@ -5,6 +5,7 @@ import (
 	"io"
 	"time"
 
+	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/mirror/api"
 	"shardstream/internal/loss"
@@ -89,7 +90,7 @@ func (c *createCmd) Run(e *cli.Env) error {
 	}); err != nil {
 		return err
 	}
-	printMirrorWarnings(e, warnings)
+	printLines(e, "warning:", warnings...)
 	return c.Print(e, made, func(w io.Writer) {
 		cli.Advisef(w, "created mirror %s of %s, with %s; to wait for the copy: shardstream mirror status %[1]s --wait\n",
 			m.Name, cli.Cell(made.Source), text.Plural(len(made.Tables), "lease table"))
@@ -97,7 +98,7 @@ func (c *createCmd) Run(e *cli.Env) error {
 	})
 }
 
-func (c *createCmd) settings(e *cli.Env) (s api.MirrorSettings, err error) {
+func (c *createCmd) settings(e *cli.Env) (s mirrorcheck.Request, err error) {
 	if err := c.checkFlags(); err != nil {
 		return s, err
 	}
@@ -106,7 +107,7 @@ func (c *createCmd) settings(e *cli.Env) (s api.MirrorSettings, err error) {
 		return s, err
 	}
 	from, err := cli.ParseFrom(c.From)
-	s = api.MirrorSettings{
+	s = mirrorcheck.Request{
 		Role: c.Role, Source: c.Source, Latest: from.Latest, FromMs: max(0, from.At.UnixMilli()), Leases: trimTableNames(c.Leases),
 		PollMs: c.Poll.Milliseconds(), KMSKey: c.KMSKey, ShardRate: rate, CoversRole: c.All, Replace: c.Replace,
 		WithRanges: c.SaveDiverged != "", KeepProtection: c.SaveDiverged != "", Consent: loss.Consent{AcceptLoss: c.AcceptLoss},

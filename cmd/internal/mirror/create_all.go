@@ -48,7 +48,7 @@ var errNameTaken = errors.New("this cluster has a stream of that name, which is 
 	"If your clients now use the source, fence the stream and add --replace")
 
 // createAll is `mirror create` with --all or --with-settings. A stream that fails does not stop the others.
-func (c *createCmd) createAll(e *cli.Env, settings api.MirrorSettings) error {
+func (c *createCmd) createAll(e *cli.Env, settings mirrorcheck.Request) error {
 	client, err := c.Gateway(e.Ctx)
 	if err != nil {
 		return err
@@ -110,7 +110,7 @@ func (c *createCmd) createAll(e *cli.Env, settings api.MirrorSettings) error {
 		failures = append(failures, c.copySettings(e, client, plan)...)
 	}
 	for _, p := range plan {
-		printMirrorWarnings(e, p.warnings)
+		printLines(e, "warning:", p.warnings...)
 	}
 	return cmp.Or(c.printPlan(e, plan, failures), reportFailures(e, failures, len(streams), goal))
 }
@@ -145,7 +145,7 @@ func withoutFailed(plan []plannedMirror, failures []mirrorFailure) []plannedMirr
 	})
 }
 
-func (p *plannedMirror) carryOut(ctx context.Context, m api.Mirror, settings api.MirrorSettings) error {
+func (p *plannedMirror) carryOut(ctx context.Context, m api.Mirror, settings mirrorcheck.Request) error {
 	if p.Action == exists {
 		return nil
 	}
@@ -190,26 +190,7 @@ func (c *createCmd) printPlan(e *cli.Env, plan []plannedMirror, failures []mirro
 			fmt.Fprintf(w, "%s\t%s\n", p.Stream, result)
 		}
 		c.printCopied(w, plan)
-		if c.DryRun {
-			printDiverged(w, plan)
-		}
 	})
-}
-
-// printDiverged lists where the records begin that only this cluster has.
-func printDiverged(w io.Writer, plan []plannedMirror) {
-	header := "\nSTREAM\tSHARD\tDIVERGED\tFIRST DIVERGED SEQUENCE NUMBER\n"
-	for _, p := range plan {
-		if p.Discards == nil {
-			continue
-		}
-		for _, s := range p.Discards.Shards {
-			if s.Diverged > 0 {
-				fmt.Fprintf(w, "%s%s\t%s\t%d\t%s\n", header, p.Stream, cli.Cell(s.Shard), s.Diverged, cli.Cell(s.FirstDiverged))
-				header = ""
-			}
-		}
-	}
 }
 
 func streamsOf(plan []plannedMirror) (names []string) {

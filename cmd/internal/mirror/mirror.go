@@ -165,3 +165,10 @@ func checkMirrorLosses(losses []loss.Loss, accepted []string) error {
 	}
 	return loss.Check(losses, accepted)
 }
+
+// printLines prints warnings or notes, which can quote a source.
+func printLines(e *cli.Env, prefix string, lines ...string) {
+	for _, line := range lines {
+		fmt.Fprintln(e.Stderr, prefix, text.Printable([]byte(line)))
+	}
+}

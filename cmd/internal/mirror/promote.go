@@ -59,7 +59,7 @@ func (c *promoteCmd) Run(e *cli.Env) error {
 	case c.DryRun:
 		return c.drill(e)
 	case c.All:
-		p, err := c.prepare(e, newPromotionLog(e))
+		p, err := c.prepare(e)
 		if err != nil {
 			return err
 		}
@@ -69,19 +69,18 @@ func (c *promoteCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	log := newPromotionLog(e)
-	request, err := c.prepareOne(e, m, log)
+	request, err := c.prepareOne(e, m)
 	if err != nil {
 		return err
 	}
-	result := promotionRow{Stream: m.Name}
+	var result promotionRow
 	if err := c.await(e, m, "has not confirmed the promotion", func(ctx context.Context, m api.Mirror) (err error) {
-		result.Promotion, err = m.Promote(ctx, request)
+		result, err = promoteMirror(ctx, m, request)
 		return err
 	}); err != nil {
 		return err
 	}
-	log.print("warning:", m.Name, result.Warnings...)
+	printLines(e, "warning: "+m.Name+":", result.Warnings...)
 	return c.Print(e, result, result.print)
 }
 
@@ -111,12 +110,12 @@ func (c *promoteCmd) selected(e *cli.Env) (*kinesis.Client, []*mirrorcheck.Mirro
 	return one.Client, mirrors, nil
 }
 
-func (c *promoteCmd) request() api.PromotionRequest {
-	return api.PromotionRequest{Force: c.Force, KeepShards: true, Consent: loss.Consent{AcceptLoss: c.AcceptLoss}}
+func (c *promoteCmd) request() mirrorcheck.Wait {
+	return mirrorcheck.Wait{Force: c.Force, KeepShards: new(true), Consent: loss.Consent{AcceptLoss: c.AcceptLoss}}
 }
 
 // prepareOne checks and asks before the promotion of one mirror, and returns its request.
-func (c *promoteCmd) prepareOne(e *cli.Env, m api.Mirror, log *promotionLog) (api.PromotionRequest, error) {
+func (c *promoteCmd) prepareOne(e *cli.Env, m api.Mirror) (mirrorcheck.Wait, error) {
 	_, err := m.Status(e.Ctx)
 	switch sdk.CallCode(err) {
 	case api.NotAMirror: // the promotion only repeats its result, or fails
@@ -124,19 +123,34 @@ func (c *promoteCmd) prepareOne(e *cli.Env, m api.Mirror, log *promotionLog) (ap
 	case "AccessDeniedException": // the promotion does not need the permission to describe, and the gateway checks its losses
 		return c.request(), c.Confirm(e, fmt.Sprintf("This permanently ends the copy of mirror %s at %s", m.Name, c.Endpoint), "yes")
 	case "ResourceNotFoundException":
-		return api.PromotionRequest{}, err
+		return mirrorcheck.Wait{}, err
 	}
-	p, err := c.prepare(e, log)
+	p, err := c.prepare(e)
 	if err != nil {
-		return api.PromotionRequest{}, err
+		return mirrorcheck.Wait{}, err
 	}
 	return p.requestFor(0), nil
 }
 
 // promotionRow is a promotion as --json prints it.
 type promotionRow struct {
-	Stream string `json:"stream"`
-	api.Promotion
+	Stream string                   `json:"stream"`
+	Shards []mirrorcheck.LastRecord `json:"shards"`
+	// Only the response that begins a promotion has these fields. They are nil if they are unknown.
+	Released []string            `json:"released"`
+	Gaps     *uint64             `json:"gaps"`
+	Before   *mirrorcheck.Mirror `json:"before,omitempty"` // the mirror's last status
+	Warnings []string            `json:"warnings,omitempty"`
+	// KeptShards is false if the promotion has replaced the open shards.
+	KeptShards bool `json:"keptShards"`
+}
+
+func promoteMirror(ctx context.Context, m api.Mirror, in mirrorcheck.Wait) (promotionRow, error) {
+	s, err := m.Promote(ctx, in)
+	if err != nil {
+		return promotionRow{}, err
+	}
+	return promotionRow{m.Name, s.Shards, s.Released, s.Gaps, s.Before, s.Warnings, s.KeptShards}, nil
 }
 
 func (r promotionRow) print(w io.Writer) {
@@ -146,7 +160,7 @@ func (r promotionRow) print(w io.Writer) {
 	}
 	fmt.Fprint(w, "\nSHARD\tLAST COPIED SEQUENCE NUMBER\n")
 	for _, s := range r.Shards {
-		fmt.Fprintf(w, "%s\t%s\n", cli.Cell(s.Shard), cli.Cell(s.LastSequenceNumber))
+		fmt.Fprintf(w, "%s\t%s\n", cli.Cell(s.Shard), cli.Cell(s.Number))
 	}
 	if r.Released != nil {
 		gaps := "unknown, because the lease store has not answered"
@@ -155,20 +169,8 @@ func (r promotionRow) print(w io.Writer) {
 		}
 		fmt.Fprintf(w, "\nreleased tables: %s\ngaps: %s\n", cmp.Or(strings.Join(r.Released, ", "), "none"), gaps)
 	}
-	if r.Before == nil {
-		return
-	}
-	fmt.Fprintf(w, "lag: %s\n", r.lagText())
-	for _, t := range r.Before.Tables {
-		switch {
-		case t.Released:
-		case r.Before.Problem != "":
-			fmt.Fprintf(w, "table %s: its age is unknown\n", t.Name)
-		case t.ScannedMs == 0:
-			fmt.Fprintf(w, "table %s: never copied\n", t.Name)
-		default:
-			fmt.Fprintf(w, "table %s: copied %v before the promotion\n", t.Name, cli.AgeOf(t.AgeSeconds))
-		}
+	if r.Before != nil {
+		fmt.Fprintf(w, "lag: %s\n", r.lagText())
 	}
 }
 

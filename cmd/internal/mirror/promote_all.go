@@ -32,18 +32,17 @@ type sitePromotion struct {
 	mirrors []*mirrorcheck.Mirror
 	names   []string
 	sinceMs []int64 // for each mirror: when the wait for its source began, or 0
-	log     *promotionLog
 	// lostRoles has the roles with a source that a forced promotion has found unavailable.
 	lostRoles map[string]bool
 }
 
 // prepare runs all steps before the promotion of the selected mirrors.
-func (c *promoteCmd) prepare(e *cli.Env, log *promotionLog) (*sitePromotion, error) {
+func (c *promoteCmd) prepare(e *cli.Env) (*sitePromotion, error) {
 	client, mirrors, err := c.selected(e)
 	if err != nil {
 		return nil, err
 	}
-	p := &sitePromotion{promoteCmd: c, client: client, mirrors: mirrors, sinceMs: make([]int64, len(mirrors)), log: log}
+	p := &sitePromotion{promoteCmd: c, client: client, mirrors: mirrors, sinceMs: make([]int64, len(mirrors))}
 	p.lostRoles = make(map[string]bool)
 	for _, m := range mirrors {
 		p.names = append(p.names, m.Stream)
@@ -55,7 +54,7 @@ func (c *promoteCmd) prepare(e *cli.Env, log *promotionLog) (*sitePromotion, err
 }
 
 // requestFor returns the request for the mirror with an index.
-func (p *sitePromotion) requestFor(i int) api.PromotionRequest {
+func (p *sitePromotion) requestFor(i int) mirrorcheck.Wait {
 	in := p.request()
 	in.SinceMs = p.sinceMs[i]
 	if p.givesUpSource(p.mirrors[i]) {
@@ -66,17 +65,15 @@ func (p *sitePromotion) requestFor(i int) api.PromotionRequest {
 
 // action describes the promotion for the question.
 func (p *sitePromotion) action() string {
-	const ends = "This permanently ends the copy of %s at %s"
-	switch {
-	case p.All && p.Force:
-		return fmt.Sprintf(ends+". The records that they lack stay at their sources; --dry-run lists them", text.Plural(len(p.names), "mirror"), p.Endpoint)
-	case p.All:
-		return fmt.Sprintf(ends, text.Plural(len(p.names), "mirror"), p.Endpoint)
-	case p.Force:
-		return fmt.Sprintf(ends+". Its lag is %s, and the records that it lacks stay at the source",
-			"mirror "+p.names[0], p.Endpoint, mirrorRow{p.mirrors[0]}.lagText())
+	mirrors := text.Plural(len(p.names), "mirror")
+	if !p.All {
+		mirrors = "mirror " + p.names[0] + ", whose lag is " + mirrorRow{p.mirrors[0]}.lagText() + ","
 	}
-	return fmt.Sprintf(ends, "mirror "+p.names[0], p.Endpoint)
+	action := fmt.Sprintf("This permanently ends the copy of %s at %s", mirrors, p.Endpoint)
+	if p.Force {
+		action += ". Records that are not copied yet stay at the source"
+	}
+	return action
 }
 
 func (p *sitePromotion) prepareForced(e *cli.Env) error {
@@ -98,7 +95,9 @@ func (p *sitePromotion) preparePlanned(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	if err := p.reviewPlanned(e, late, mirrorcheck.Risk.AffectsPlannedPromotion); err != nil {
+	notes, err := p.reviewPlanned(e, late, mirrorcheck.Risk.AffectsPlannedPromotion)
+	printLines(e, "note:", notes...)
+	if err != nil {
 		return err
 	}
 	if err := p.Confirm(e, p.action(), "yes"); err != nil {
@@ -110,7 +109,7 @@ func (p *sitePromotion) preparePlanned(e *cli.Env) error {
 	if err := refreshMirrors(e, p.client, p.mirrors); err != nil {
 		return err
 	}
-	if err := p.reviewPlanned(e, nil, mirrorcheck.Risk.IsLoss); err != nil { // the source may have got a new stream during the wait
+	if _, err := p.reviewPlanned(e, nil, mirrorcheck.Risk.IsLoss); err != nil { // the source may have got a new stream during the wait
 		return err
 	}
 	return p.checkAll(e, true) // a mirror that was ready early may have failed while the command waited for another
@@ -173,19 +172,16 @@ func (p *sitePromotion) refuse(e *cli.Env, failures []mirrorFailure, cause error
 
 func (p *sitePromotion) promote(e *cli.Env) error {
 	rows := make([]promotionRow, len(p.names))
-	failures := p.eachMirror(e, p.client, p.names, promoteWidth, "promoted", func(ctx context.Context, i int, m api.Mirror) error {
-		promotion, err := m.Promote(ctx, p.requestFor(i))
-		if err == nil {
-			rows[i] = promotionRow{m.Name, promotion}
-		}
+	failures := p.eachMirror(e, p.client, p.names, promoteWidth, "promoted", func(ctx context.Context, i int, m api.Mirror) (err error) {
+		rows[i], err = promoteMirror(ctx, m, p.requestFor(i))
 		return err
 	})
 	rows = slices.DeleteFunc(rows, func(r promotionRow) bool { return r.Stream == "" })
 	for _, r := range rows {
-		p.log.print("warning:", r.Stream, r.Warnings...)
+		printLines(e, "warning: "+r.Stream+":", r.Warnings...)
 	}
 	for _, r := range p.siteRisks(e, p.client, p.mirrors) {
-		p.log.print("warning:", "", r.String())
+		printLines(e, "warning:", r.String())
 	}
 	return cmp.Or(p.print(e, rows, failures), reportFailures(e, failures, len(p.names), "promoted"))
 }
@@ -196,7 +192,7 @@ func (p *sitePromotion) print(e *cli.Env, rows []promotionRow, failures []mirror
 		fmt.Fprint(w, "\nSTREAM\tLAG\tSHARD\tLAST COPIED SEQUENCE NUMBER\n")
 		for _, r := range rows {
 			for _, s := range r.Shards {
-				fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", r.Stream, r.lagText(), cli.Cell(s.Shard), cli.Cell(s.LastSequenceNumber))
+				fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", r.Stream, r.lagText(), cli.Cell(s.Shard), cli.Cell(s.Number))
 			}
 		}
 	})

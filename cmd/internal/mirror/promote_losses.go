@@ -2,8 +2,6 @@ package mirror
 
 import (
 	"context"
-	"fmt"
-	"io"
 	"slices"
 	"sync"
 
@@ -23,29 +21,6 @@ import (
 // sourceCheckWidth bounds the parallel checks of sources.
 const sourceCheckWidth = 8
 
-// promotionLog prints each warning and note of a promotion once, although several steps can find it.
-type promotionLog struct {
-	out     io.Writer
-	printed map[string]bool
-}
-
-func newPromotionLog(e *cli.Env) *promotionLog {
-	return &promotionLog{out: e.Stderr, printed: make(map[string]bool)}
-}
-
-// print prints lines about a stream, or about no single stream if that is empty.
-func (l *promotionLog) print(level, stream string, lines ...string) {
-	for _, line := range lines {
-		if stream != "" {
-			line = stream + ": " + line
-		}
-		if !l.printed[line] {
-			l.printed[line] = true
-			fmt.Fprintln(l.out, level, cli.Cell(line))
-		}
-	}
-}
-
 // checkSources checks the source of each mirror, and updates the mirrors' coverage.
 func checkSources(ctx context.Context, client *kinesis.Client, mirrors []*mirrorcheck.Mirror) []mirrorcheck.SourceCheck {
 	checks := make([]mirrorcheck.SourceCheck, len(mirrors))
@@ -59,15 +34,17 @@ func checkSources(ctx context.Context, client *kinesis.Client, mirrors []*mirror
 }
 
 // reviewPlanned checks the sources, and fails if a risk that matters is not accepted. late has the unfinished comparisons.
-func (p *sitePromotion) reviewPlanned(e *cli.Env, late []drillRow, matters func(mirrorcheck.Risk) bool) error {
+func (p *sitePromotion) reviewPlanned(e *cli.Env, late []drillRow, matters func(mirrorcheck.Risk) bool) (notes []string, _ error) {
 	mirrors := slices.DeleteFunc(slices.Clone(p.mirrors), func(m *mirrorcheck.Mirror) bool { return m.State == mirrorcheck.MirrorPromoting })
 	var losses []loss.Loss
 	for i, check := range checkSources(e.Ctx, p.client, mirrors) {
 		name := mirrors[i].Stream
 		losses = append(losses, mirrorcheck.OfStream(name, check.Losses())...)
-		p.log.print("note:", name, check.Notes()...)
+		for _, note := range check.Notes() {
+			notes = append(notes, name+": "+note)
+		}
 	}
-	return p.checkLosses(e, append(losses, lossesOf(append(p.risks(e, p.client, mirrors), late...), matters)...))
+	return notes, p.checkLosses(e, append(losses, lossesOf(append(p.risks(e, p.client, mirrors), late...), matters)...))
 }
 
 // reviewForced fails if a source works, and its promotion has a loss that is not accepted.
@@ -76,7 +53,7 @@ func (p *sitePromotion) reviewPlanned(e *cli.Env, late []drillRow, matters func(
 // still take puts, because an application must not be split between the sites.
 func (p *sitePromotion) reviewForced(e *cli.Env) error {
 	checks := make([]mirrorcheck.SourceCheck, len(p.names))
-	var mu sync.Mutex // guards p.lostRoles and p.log
+	var mu sync.Mutex // guards p.lostRoles and e.Stderr
 	parallel.Each(p.mirrors, sourceCheckWidth, func(i int, m *mirrorcheck.Mirror) {
 		mu.Lock()
 		skips := p.givesUpSource(m) // each probe of a lost site can take its whole timeout
@@ -93,7 +70,7 @@ func (p *sitePromotion) reviewForced(e *cli.Env) error {
 		defer mu.Unlock()
 		if check.IsLost() && !p.lostRoles[m.Role] {
 			p.lostRoles[m.Role] = true
-			p.log.print("note:", m.Stream, "the source counts as lost: "+check.Error)
+			printLines(e, "note:", m.Stream+": the source counts as lost: "+check.Error)
 		}
 	})
 

@@ -3,8 +3,6 @@ package mirror
 import (
 	"cmp"
 	"fmt"
-	"io"
-	"slices"
 	"strings"
 
 	"shardstream/admin/mirrorcheck"
@@ -74,31 +72,4 @@ func coverageText(c *mirrorcheck.MirrorCoverage) string {
 		parts = append(parts, "only an unrestricted key sees all streams without a mirror")
 	}
 	return cmp.Or(strings.Join(parts, "; "), "each stream of the role has a mirror")
-}
-
-// printReadiness adds notes to the list of mirrors, whose columns scripts may read.
-func printReadiness(w io.Writer, rows []mirrorRow) {
-	note := func(format string, args ...any) {
-		fmt.Fprintln(w, "note: "+text.Printable(fmt.Appendf(nil, format, args...)))
-	}
-	var unknown []string
-	for _, r := range rows {
-		if c := r.Coverage; c != nil && (c.Count > 0 || c.Error != "") {
-			note("%s", strings.TrimSuffix("role "+r.Role+": "+coverageText(c)+"; run: "+c.Fix, "; run: "))
-		}
-		for _, lack := range r.Lacks {
-			note("mirror %s lacks the source's %s; run: %s", r.Stream, lack.Title(), lack.Fix)
-		}
-		if slices.ContainsFunc(r.Standbys, func(s mirrorcheck.MirrorStandby) bool {
-			return s.FollowedMs == 0 && s.Carried != mirrorcheck.CarriedComplete
-		}) {
-			note("mirror %s has a standby without a position from the source; see: shardstream mirror status %[1]s", r.Stream)
-		}
-		if r.LacksUnknown != "" {
-			unknown = append(unknown, r.Stream)
-		}
-	}
-	if len(unknown) > 0 {
-		note("%s may lack consumers of the source; see: shardstream mirror status %s", text.Plural(len(unknown), "mirror"), unknown[0])
-	}
 }

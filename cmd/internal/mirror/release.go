@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 
+	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/mirror/api"
 	"shardstream/internal/loss"
-	"shardstream/internal/text"
 )
 
 type releaseCmd struct {
@@ -42,18 +42,12 @@ func (c *releaseCmd) Run(e *cli.Env) error {
 	}
 	var warnings []string
 	if err := c.await(e, m, "has not confirmed the release", func(ctx context.Context, m api.Mirror) (err error) {
-		warnings, err = m.Release(ctx, api.TableRelease{Table: c.Table, Force: c.Force, Consent: loss.Consent{AcceptLoss: c.AcceptLoss}})
+		warnings, err = m.Release(ctx, mirrorcheck.Wait{Table: c.Table, Force: c.Force, Consent: loss.Consent{AcceptLoss: c.AcceptLoss}})
 		return err
 	}); err != nil {
 		return err
 	}
-	printMirrorWarnings(e, warnings)
+	printLines(e, "warning:", warnings...)
 	return c.Printf(e, map[string]any{"stream": m.Name, "released": []string{c.Table}},
 		"released table %s of mirror %s: clients can now write to it", cli.Cell(c.Table), m.Name)
-}
-
-func printMirrorWarnings(e *cli.Env, warnings []string) {
-	for _, warning := range warnings {
-		fmt.Fprintln(e.Stderr, "warning:", text.Printable([]byte(warning)))
-	}
 }

@@ -9,7 +9,6 @@ import (
 
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
-	"shardstream/cmd/internal/mirror/api"
 	"shardstream/internal/loss"
 	"shardstream/internal/text"
 )
@@ -82,7 +81,7 @@ func (c *createCmd) unsavedLosses(plan []plannedMirror) (losses []loss.Loss) {
 }
 
 // skippedReplacementLosses returns a loss if a mirror with another name keeps a fenced stream from being replaced.
-func (c *createCmd) skippedReplacementLosses(s api.RoleStream) []loss.Loss {
+func (c *createCmd) skippedReplacementLosses(s mirrorcheck.RoleStream) []loss.Loss {
 	if !c.Replace || !s.Fenced {
 		return nil
 	}

@@ -134,19 +134,11 @@ func (c *createCmd) printSaved(w io.Writer, plan []plannedMirror) {
 	advice := fmt.Sprintf("this run has saved no records; any files that earlier runs saved in %q are unchanged", c.SaveDiverged)
 	for _, p := range plan {
 		for _, f := range p.Saved {
-			earlier := ""
-			if f.Earlier > 0 {
-				earlier = ", including " + text.Count(f.Earlier) + " from earlier runs"
-			}
-			fmt.Fprintf(w, "saved %s in %s%s\n", text.Plural(f.Records, "record"), f.Path, earlier)
+			fmt.Fprintf(w, "saved %s in %s\n", text.Plural(f.Records, "record"), f.Path)
 			advice = "to load a file at the site that takes puts: shardstream put STREAM --format export --endpoint SITE_URL < FILE"
 		}
 		if p.Expired > 0 {
 			fmt.Fprintf(w, "warning: could not save %s of %s, which expired or were trimmed during the command\n", text.Plural(p.Expired, "record"), p.Stream)
-		}
-		if p.Discards != nil && p.Discards.Older() > 0 && c.skipsOlder() {
-			fmt.Fprintf(w, "note: --accept-loss older leaves %s of %s only in the replaced stream, until the cluster purges it\n",
-				text.Plural(p.Discards.Older(), "older record"), p.Stream)
 		}
 		if p.Discards != nil && p.Discards.DeadLetters > 0 {
 			fmt.Fprintf(w, "note: the queues of %s forget %s; the records themselves are saved, or are at the source\n",
@@ -157,7 +149,7 @@ func (c *createCmd) printSaved(w io.Writer, plan []plannedMirror) {
 }
 
 // accepting returns the settings for a replacement whose discards are saved or confirmed.
-func (p *plannedMirror) accepting(s api.MirrorSettings) api.MirrorSettings {
+func (p *plannedMirror) accepting(s mirrorcheck.Request) mirrorcheck.Request {
 	s.Discard = p.Discards.Total()
 	if s.WithRanges {
 		s.WithRanges, s.SavedFencedMs, s.Discard = false, p.Discards.FencedMs, p.Discards.NeverCopied()

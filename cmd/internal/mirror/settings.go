@@ -25,11 +25,11 @@ import (
 // This file has the steps that --with-settings adds to `mirror create`.
 
 // selectStreams returns the streams for which to make a plan: those of the role, or the one that the command names.
-func (c *createCmd) selectStreams(e *cli.Env, client *kinesis.Client) ([]api.RoleStream, error) {
+func (c *createCmd) selectStreams(e *cli.Env, client *kinesis.Client) ([]mirrorcheck.RoleStream, error) {
 	if c.All {
 		return api.TrackRoleStreams(e.Ctx, client, c.Role, c.DryRun)
 	}
-	named := api.RoleStream{Source: c.Name}
+	named := mirrorcheck.RoleStream{Source: c.Name}
 	switch local, err := sdk.FindStream(e.Ctx, client, c.Name); {
 	case errors.Is(err, sdk.ErrNoStream):
 	case err != nil:
@@ -39,7 +39,7 @@ func (c *createCmd) selectStreams(e *cli.Env, client *kinesis.Client) ([]api.Rol
 	default:
 		named.Taken = true
 	}
-	return []api.RoleStream{named}, nil
+	return []mirrorcheck.RoleStream{named}, nil
 }
 
 // protector returns a function that turns on deletion protection with the same access as `stream protect`.

@@ -47,7 +47,7 @@ func (c *listCmd) Run(e *cli.Env) error {
 	for _, m := range all {
 		rows = append(rows, mirrorRow{m})
 	}
-	err = cli.PrintList(e, c.JSON, "mirrors", rows, "NAME\tSTATE\tSOURCE\tLAG\tGAPS\tPROBLEM", func(w io.Writer, r mirrorRow) {
+	return cli.PrintList(e, c.JSON, "mirrors", rows, "NAME\tSTATE\tSOURCE\tLAG\tGAPS\tPROBLEM", func(w io.Writer, r mirrorRow) {
 		var problems []string
 		for _, t := range r.Troubles {
 			problems = append(problems, "it "+t.What)
@@ -59,10 +59,6 @@ func (c *listCmd) Run(e *cli.Env) error {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n",
 			r.Stream, r.State, cli.Cell(r.Source), r.lagText(), gaps, cli.Cell(cmp.Or(strings.Join(problems, "; "), r.Problem, "none")))
 	})
-	if err == nil && !c.JSON {
-		printReadiness(e.Stderr, rows)
-	}
-	return err
 }
 
 type statusCmd struct {

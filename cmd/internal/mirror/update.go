@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/mirror/api"
 	"shardstream/internal/values"
@@ -63,7 +64,7 @@ func (c *updateCmd) Run(e *cli.Env) error {
 	}); err != nil {
 		return err
 	}
-	printMirrorWarnings(e, warnings)
+	printLines(e, "warning:", warnings...)
 	return c.Print(e, updated, func(w io.Writer) {
 		cli.Advisef(w, "updated mirror %s; to wait for the copy: shardstream mirror status %[1]s --wait\n", m.Name)
 	})
@@ -77,8 +78,8 @@ func (c *updateCmd) changesProtection() bool {
 	return len(c.AcceptLoss) > 0 || c.FollowProtection
 }
 
-func (c *updateCmd) change() (api.MirrorChange, error) {
-	change := api.MirrorChange{
+func (c *updateCmd) change() (mirrorcheck.Change, error) {
+	change := mirrorcheck.Change{
 		AddLeases: trimTableNames(c.AddLeases), RemoveLeases: trimTableNames(c.RemoveLeases),
 		Replace: c.Replace, CoversRole: c.CoversRole, Resume: c.Resume,
 	}

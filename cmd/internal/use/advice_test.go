@@ -25,7 +25,6 @@ var indirectAdvice = map[string]string{
 	"keptFlags.find":             "an error",
 	"mappingSkipCmd.choose":      "an error",
 	"mappingSkipCmd.skip":        "Printf",
-	"printReadiness":             "stderr",
 	"putPreview.add":             "stderr",
 	"purgeLosses":                "an error",
 	"queueRow.setBacklog":        "stderr, or queueDetails.print",

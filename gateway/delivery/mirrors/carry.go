@@ -187,14 +187,3 @@ func (sh replacedShard) fromSource(after string) (_ stream.Offset, known bool) {
 	})
 	return offset, err == nil
 }
-
-// awaitCarried returns what a promotion must wait for until the standbys have their carried positions, or "". Like
-// awaitStandbys, it gives up after a while.
-func awaitCarried(m *mirrorcheck.Mirror, sinceMs int64) (waitsFor string) {
-	for _, s := range m.Standbys {
-		if s.Carried == mirrorcheck.CarriedPending && m.NowMs < sinceMs+3*patienceMs {
-			return "the position of " + s.Title() + " in the copy"
-		}
-	}
-	return ""
-}

@@ -6,10 +6,10 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"math"
 	"net/http"
 	"time"
 
+	"shardstream/admin/mirrorcheck"
 	"shardstream/gateway/api/operation"
 	"shardstream/gateway/cluster/leaders"
 	"shardstream/gateway/delivery/deliveryroles"
@@ -18,7 +18,6 @@ import (
 	"shardstream/gateway/kinesis"
 	"shardstream/internal/foreign"
 	"shardstream/internal/lazy"
-	"shardstream/internal/loss"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -34,46 +33,21 @@ const (
 
 var tableName = lazy.Regexp(`^[a-zA-Z0-9_.-]{3,255}$`)
 
-// Request describes a new mirror.
-type Request struct {
-	Role   string   `json:"role"`   // a name or an ARN
-	Source string   `json:"source"` // a name or an ARN; default: the mirror's name
-	Latest bool     `json:"latest"`
-	FromMs int64    `json:"fromMs"`
-	PollMs int64    `json:"pollMs"`
-	Leases []string `json:"leases"`
-	KMSKey string   `json:"kmsKey"`
-
-	ShardRate int64 `json:"shardRate"`
-	// CoversRole marks the mirror as one of all mirrors of its role. It then also copies the lease tables that a Shardstream source reports.
-	CoversRole bool `json:"coversRole"`
-	// Replace lets the mirror replace a fenced stream, if that discards at most Discard records.
-	Replace bool   `json:"replace"`
-	Discard uint64 `json:"discard"`
-	// KeepProtection lets the mirror replace a protected stream and protected lease tables. Their replacements are protected too.
-	KeepProtection bool `json:"keepProtection"`
-	// WithRanges makes a comparison list the records that it counts.
-	WithRanges bool `json:"withRanges"`
-	// SavedFencedMs is the FencedMs of a comparison whose records the caller has saved. Discard then counts only those never copied.
-	SavedFencedMs int64 `json:"savedFencedMs"`
-	loss.Consent
-}
-
-// settings checks the request's values.
-func (in Request) settings(name, account string, nowMs int64) (*pb.Mirror, *kinesis.Error) {
+// newMirror checks a request's values, and returns the mirror that it describes.
+func newMirror(in mirrorcheck.Request, name, account string, nowMs int64) (*pb.Mirror, *kinesis.Error) {
 	switch {
 	case in.Role == "":
 		return nil, kinesis.InvalidArgument("A mirror needs a role of the gateway's --delivery-roles.")
 	case in.FromMs < 0 || in.FromMs > nowMs || in.FromMs != 0 && in.Latest:
 		return nil, kinesis.InvalidArgument("A mirror starts at the trim horizon, at the latest record, or at a time in the past.")
 	}
-	pollMs := uint32(min(max(cmp.Or(in.PollMs, defaultPollMs), 0), math.MaxUint32))
-	checked, failure := Change{AddLeases: in.Leases, ShardRate: &in.ShardRate, PollMs: &pollMs}.check()
+	pollMs := cmp.Or(in.PollMs, defaultPollMs)
+	checked, failure := checkChange(mirrorcheck.Change{AddLeases: in.Leases, ShardRate: &in.ShardRate, PollMs: &pollMs})
 	if failure != nil {
 		return nil, failure
 	}
 	m := &pb.Mirror{
-		Id: rand.Text(), RoleArn: roleARN(in.Role, account), Source: cmp.Or(in.Source, name), FromMs: in.FromMs, PollMs: pollMs,
+		Id: rand.Text(), RoleArn: roleARN(in.Role, account), Source: cmp.Or(in.Source, name), FromMs: in.FromMs, PollMs: checked.GetPollMs(),
 		Tables: checked.AddTables, ShardRate: in.ShardRate, CoversRole: in.CoversRole,
 	}
 	if in.Latest {
@@ -84,18 +58,18 @@ func (in Request) settings(name, account string, nowMs int64) (*pb.Mirror, *kine
 
 // Create creates a mirror. It first makes each kind of call that the copy needs, so that a mistake fails here.
 // The caller has checked the permission to create the stream.
-func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request) (*Updated, *kinesis.Error) {
+func Create(c *operation.Call, roles *deliveryroles.Set, name string, in mirrorcheck.Request) (*mirrorcheck.Updated, *kinesis.Error) {
 	m, failure := c.Linearizable()
 	if failure != nil {
 		return nil, failure
 	}
 	subject := operation.Subject{Name: name, Account: m.Cluster.AccountId}
-	mirror, failure := in.settings(name, subject.Account, c.Clock.NowMs())
+	mirror, failure := newMirror(in, name, subject.Account, c.Clock.NowMs())
 	if failure != nil {
 		return nil, failure
 	}
 	c.AuditResources("stream", []string{name + "/mirror/" + mirror.Source})
-	if failure := in.check(c, m, name, mirror); failure != nil {
+	if failure := checkRequest(c, m, name, mirror, in); failure != nil {
 		return nil, failure
 	}
 	from, err := roles.Source(mirror.RoleArn, mirror.Source)
@@ -147,11 +121,11 @@ func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request
 	if failure != nil {
 		return nil, failure
 	}
-	return &Updated{status, append(discovered.warnings, settingsWarnings(c, from, name)...)}, nil
+	return &mirrorcheck.Updated{Mirror: status, Warnings: discovered.warnings}, nil
 }
 
-// check refuses a mirror that the caller may not create, that the cluster does not know yet, or whose name is taken.
-func (in Request) check(c *operation.Call, m *metadata.View, name string, mirror *pb.Mirror) *kinesis.Error {
+// checkRequest refuses a mirror that the caller may not create, that the cluster does not know yet, or whose name is taken.
+func checkRequest(c *operation.Call, m *metadata.View, name string, mirror *pb.Mirror, in mirrorcheck.Request) *kinesis.Error {
 	if in.KMSKey != "" {
 		if denied := c.Require(kinesis.StartStreamEncryption, name); denied != nil {
 			return denied

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"shardstream/admin/lag"
-	"shardstream/admin/mirrorcheck"
 	"shardstream/gateway/delivery/deliveryroles"
 	"shardstream/gateway/delivery/outcall/source"
 	"shardstream/internal/foreign"
@@ -73,7 +72,7 @@ func (d *discovery) has(t *pb.Table) bool { return d != nil && slices.Contains(d
 func (d *discovery) isOptional(t *pb.Table) bool { return d.has(t) && !lag.HasKnownLayout(t) }
 
 func (d *discovery) skip(t *pb.Table, reason string) {
-	d.warnings = append(d.warnings, fmt.Sprintf("mirror %s %s %s: %s", d.streamName, mirrorcheck.SkipsTable, t.Name, reason))
+	d.warnings = append(d.warnings, fmt.Sprintf("mirror %s does not copy lease table %s: %s", d.streamName, t.Name, reason))
 }
 
 // isAtSource reports whether the source's cluster has a local stream too, and so has its current checkpoints.

@@ -12,7 +12,6 @@ import (
 	"shardstream/gateway/delivery/deliveryroles"
 	"shardstream/gateway/delivery/mirrors/copier"
 	"shardstream/gateway/kinesis"
-	"shardstream/internal/loss"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -28,56 +27,32 @@ const (
 	patienceMs = 10_000
 )
 
-// Wait is a caller's request to release or to promote.
-type Wait struct {
-	SinceMs int64  `json:"sinceMs"` // 0 in the first call
-	Table   string `json:"table"`   // to release
-	Force   bool   `json:"force"`   // do not wait for the source
-	// KeepShards is true by default. If it is false, a reshard replaces the open shards at a promotion.
-	KeepShards *bool `json:"keepShards"`
-	loss.Consent
-
-	checkOnly bool // see Ready
-}
-
-// step begins again if the cluster's time was turned back.
-func (in Wait) step(c *operation.Call) *Step {
+// newStep begins again if the cluster's time was turned back.
+func newStep(c *operation.Call, in mirrorcheck.Wait) *mirrorcheck.Step {
 	if nowMs := c.Clock.NowMs(); in.SinceMs <= 0 || in.SinceMs > nowMs+copier.AheadMs {
-		return &Step{SinceMs: nowMs}
+		return &mirrorcheck.Step{SinceMs: nowMs}
 	}
-	return &Step{SinceMs: in.SinceMs}
-}
-
-// Step is the answer to a Wait.
-type Step struct {
-	Done     bool   `json:"done"`
-	SinceMs  int64  `json:"sinceMs"`
-	WaitsFor string `json:"waitsFor,omitempty"`
-	// Warnings report the losses that the caller has accepted, or that a lost source has caused. Only the step that makes the change has them.
-	Warnings []string `json:"warnings,omitempty"`
-	// The members below belong to a promotion. Released, Gaps and Before are only in the step that has begun it.
-	Shards     []LastRecord        `json:"shards,omitempty"`
-	KeptShards bool                `json:"keptShards,omitempty"` // the promotion has closed no shard
-	Released   []string            `json:"released,omitzero"`
-	Gaps       *uint64             `json:"gaps,omitempty"`   // nil if the status can't be read
-	Before     *mirrorcheck.Mirror `json:"before,omitempty"` // the mirror's last status
-}
-
-// LastRecord is the last record that a shard has copied before its promotion.
-type LastRecord struct {
-	Shard  string `json:"shard"`
-	Number string `json:"lastSequenceNumber"` // empty if the shard has no record
+	return &mirrorcheck.Step{SinceMs: in.SinceMs}
 }
 
 // Promote makes a mirror an ordinary stream. Unless it is forced, it first waits until the source is quiet and copied.
 // It refuses a loss that the caller has not accepted.
 // For a promoted stream, it responds as it did at the end. The caller has checked the permissions on the stream.
-func Promote(c *operation.Call, roles *deliveryroles.Set, name string, in Wait) (*Step, *kinesis.Error) {
+func Promote(c *operation.Call, roles *deliveryroles.Set, name string, in mirrorcheck.Wait) (*mirrorcheck.Step, *kinesis.Error) {
+	return promote(c, roles, name, in, false)
+}
+
+// Ready waits and fails like a promotion, but changes nothing.
+func Ready(c *operation.Call, roles *deliveryroles.Set, name string, in mirrorcheck.Wait) (*mirrorcheck.Step, *kinesis.Error) {
+	return promote(c, roles, name, in, true)
+}
+
+func promote(c *operation.Call, roles *deliveryroles.Set, name string, in mirrorcheck.Wait, checkOnly bool) (*mirrorcheck.Step, *kinesis.Error) {
 	t, failure := locate(c, name)
 	if failure != nil {
 		return nil, failure
 	}
-	mirror, step := t.Stream.Mirror, in.step(c)
+	mirror, step := t.Stream.Mirror, newStep(c, in)
 	if mirror == nil {
 		return step, finish(c, t, step)
 	}
@@ -106,7 +81,7 @@ func Promote(c *operation.Call, roles *deliveryroles.Set, name string, in Wait) 
 	if failure != nil || step.WaitsFor != "" {
 		return step, failure
 	}
-	if in.checkOnly {
+	if checkOnly {
 		step.Done = true
 		return step, nil
 	}
@@ -137,12 +112,6 @@ func Promote(c *operation.Call, roles *deliveryroles.Set, name string, in Wait) 
 	return step, nil
 }
 
-// Ready waits and fails like a promotion, but changes nothing.
-func Ready(c *operation.Call, roles *deliveryroles.Set, name string, in Wait) (*Step, *kinesis.Error) {
-	in.checkOnly = true
-	return Promote(c, roles, name, in)
-}
-
 // promotion returns the command that promotes a mirror.
 func promotion(t leaders.Target, keepShards bool) *pb.Command {
 	if !keepShards {
@@ -165,26 +134,29 @@ func awaitQuiet(c *operation.Call, m *mirrorcheck.Mirror, saved *pb.MirrorStatus
 		return "10 s without a new record at the source", nil
 	}
 	positionsMs := max(sinceMs, saved.CopiedMs+quietMs/2)
-	waitsFor = cmp.Or(waitsFor, awaitCarried(m, positionsMs))
 	if saved.Inventory.GetConsumersStopped() {
-		return cmp.Or(waitsFor, awaitFinalPositions(m, saved.Inventory, positionsMs)), nil
+		waitsFor = cmp.Or(waitsFor, awaitFinalPositions(m, saved.Inventory, positionsMs))
 	}
 	return cmp.Or(waitsFor, awaitStandbys(m, positionsMs)), nil
 }
 
-// awaitStandbys returns what a promotion must wait for until the standby consumers have their counterparts' positions
-// of a time, or "". It stops waiting after a while, and an old position then counts as a loss.
+// awaitStandbys returns what a promotion must wait for until the standby consumers have their carried positions, and their
+// counterparts' positions of a time, or "". It stops waiting after a while, and an old position then counts as a loss.
 func awaitStandbys(m *mirrorcheck.Mirror, sinceMs int64) (waitsFor string) {
+	if m.NowMs >= sinceMs+3*patienceMs {
+		return ""
+	}
 	for _, s := range m.Standbys {
-		if s.Counterpart == mirrorcheck.CounterpartFound && s.FollowedMs < sinceMs && m.NowMs < sinceMs+3*patienceMs {
-			return "the position of the source's " + s.Kind + " " + s.Name
+		isOld := s.Counterpart == mirrorcheck.CounterpartFound && s.FollowedMs < sinceMs
+		if isOld || s.Carried == mirrorcheck.CarriedPending {
+			return "the position of " + s.Title()
 		}
 	}
 	return ""
 }
 
 // finish sets the last copied numbers of the shards that were open at the promotion (M6).
-func finish(c *operation.Call, t leaders.Target, step *Step) *kinesis.Error {
+func finish(c *operation.Call, t leaders.Target, step *mirrorcheck.Step) *kinesis.Error {
 	for _, t.Shard = range t.Stream.Shards {
 		if !t.Shard.Mirrored || t.Shard.SourceEnd != "" || !metadata.IsListed(t.Shard) {
 			continue
@@ -197,7 +169,7 @@ func finish(c *operation.Call, t leaders.Target, step *Step) *kinesis.Error {
 		if failure != nil {
 			return failure
 		}
-		step.Shards = append(step.Shards, LastRecord{Shard: stream.ShardName(t.Shard.Number), Number: number})
+		step.Shards = append(step.Shards, mirrorcheck.LastRecord{Shard: stream.ShardName(t.Shard.Number), Number: number})
 		step.KeptShards = t.Shard.Promoted
 	}
 	if len(step.Shards) == 0 {

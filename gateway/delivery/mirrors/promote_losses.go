@@ -14,7 +14,7 @@ import (
 // This file refuses a promotion whose losses the caller has not accepted (M13).
 
 // checkPlanned runs once the source is quiet and copied. It returns what the promotion must still wait for, or "".
-func checkPlanned(c *operation.Call, roles *deliveryroles.Set, t leaders.Target, m *mirrorcheck.Mirror, in Wait) (waitsFor string, _ *kinesis.Error) {
+func checkPlanned(c *operation.Call, roles *deliveryroles.Set, t leaders.Target, m *mirrorcheck.Mirror, in mirrorcheck.Wait) (waitsFor string, _ *kinesis.Error) {
 	for _, table := range m.Tables {
 		if table.IsActive() && !slices.Contains(in.AcceptLoss, mirrorcheck.LossDuplicates) {
 			if waitsFor, failure := awaitAnotherScan(c, m, table, in.SinceMs); failure != nil || waitsFor != "" {
@@ -28,7 +28,7 @@ func checkPlanned(c *operation.Call, roles *deliveryroles.Set, t leaders.Target,
 
 // checkForced lets a forced promotion pass if the source is lost, or if the caller treats a running source as lost.
 // A source that is fenced and works has no excuse for a loss, so its mirror gets a moment to copy the last records.
-func checkForced(c *operation.Call, roles *deliveryroles.Set, t leaders.Target, m *mirrorcheck.Mirror, in Wait) (waitsFor string, _ *kinesis.Error) {
+func checkForced(c *operation.Call, roles *deliveryroles.Set, t leaders.Target, m *mirrorcheck.Mirror, in mirrorcheck.Wait) (waitsFor string, _ *kinesis.Error) {
 	if slices.Contains(in.AcceptLoss, mirrorcheck.LossUnfenced) {
 		return "", nil
 	}
@@ -49,6 +49,6 @@ func checkForced(c *operation.Call, roles *deliveryroles.Set, t leaders.Target, 
 	return "", refuseLosses(m, losses, in)
 }
 
-func refuseLosses(m *mirrorcheck.Mirror, losses []loss.Loss, in Wait) *kinesis.Error {
+func refuseLosses(m *mirrorcheck.Mirror, losses []loss.Loss, in mirrorcheck.Wait) *kinesis.Error {
 	return operation.CheckLosses(mirrorcheck.OfStream(m.Stream, losses), in.Consent)
 }

@@ -52,7 +52,7 @@ type newProtection struct {
 
 // prepareProtection refuses a mirror that would store plain text. If the source's restrictions are in doubt, a new mirror
 // withholds its records, and a replacement is refused. replaced is nil for a new stream.
-func prepareProtection(c *operation.Call, m *metadata.View, from *source.Stream, found *examined, replaced *metadata.Stream, in Request) (*newProtection, *kinesis.Error) {
+func prepareProtection(c *operation.Call, m *metadata.View, from *source.Stream, found *examined, replaced *metadata.Stream, in mirrorcheck.Request) (*newProtection, *kinesis.Error) {
 	name, mirror := found.command.Name, found.command.NewMirror.Mirror
 	accepted, failure := acceptedExemptions(c, name, in.Consent)
 	if failure != nil {

@@ -12,31 +12,30 @@ import (
 	"shardstream/gateway/delivery/mirrors/copier"
 	"shardstream/gateway/kinesis"
 	"shardstream/internal/loss"
-	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
 // Release stops the copy of a table, and lets clients write to it. Unless it is forced, it waits for a scan that began
 // after the first call, and until the scans show whether the application still runs at the source.
-func Release(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
+func Release(c *operation.Call, name string, in mirrorcheck.Wait) (*mirrorcheck.Step, *kinesis.Error) {
 	t, failure := locateMirror(c, name)
 	if failure != nil {
 		return nil, failure
 	}
-	mirror, step := t.Stream.Mirror, in.step(c)
+	mirror, step := t.Stream.Mirror, newStep(c, in)
 	if failure := mayUse(c, mirror, t.Account, permission.WriteLeases, in.Table); failure != nil {
 		return nil, failure
 	}
-	owner := findOwner(t, in.Table)
+	if failure := checkOtherOwner(c, t, in.Table, "release %s %s"); failure != nil {
+		return nil, failure
+	}
 	switch {
-	case owner == nil:
-		return nil, kinesis.InvalidArgument(fmt.Sprintf("The mirror %s copies no table %q. Its tables are %q.", name, in.Table, mirror.Tables))
-	case owner != t.Stream:
-		return nil, otherOwner(c, t, owner, in.Table, "release %s %s")
 	case slices.Contains(mirror.Tables, in.Table):
 		if failure := stopCopy(c, t, in, step); failure != nil || step.WaitsFor != "" {
 			return step, failure
 		}
+	case !slices.Contains(mirror.Released, in.Table):
+		return nil, kinesis.InvalidArgument(fmt.Sprintf("The mirror %s copies no table %q. Its tables are %q.", name, in.Table, mirror.Tables))
 	}
 	c.AuditResources("stream", []string{name + "/released/" + in.Table})
 	if failure := unlock(c, t, in.Table); failure != nil {
@@ -53,7 +52,7 @@ func Release(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 }
 
 // stopCopy commits the release of a table, or sets what the step waits for.
-func stopCopy(c *operation.Call, t leaders.Target, in Wait, step *Step) (failure *kinesis.Error) {
+func stopCopy(c *operation.Call, t leaders.Target, in mirrorcheck.Wait, step *mirrorcheck.Step) (failure *kinesis.Error) {
 	shown, _ := describe(c, t.Stream)
 	m := shown[0]
 	table := m.Tables[slices.IndexFunc(m.Tables, func(t mirrorcheck.MirrorTable) bool { return t.Name == in.Table })]
@@ -101,31 +100,22 @@ func needsAnotherScan(t mirrorcheck.MirrorTable, sinceMs int64) bool {
 	return t.IsActive() && t.ComparedMs < sinceMs // the change may be the last checkpoint of a worker that has stopped
 }
 
-// findOwner returns the mirror of the target's role that copies a table, or else one that has released it, or nil.
-// It prefers the target.
-func findOwner(t leaders.Target, table string) *metadata.Stream {
-	candidates := []*metadata.Stream{t.Stream}
+// checkOtherOwner refuses a table that only another mirror of the role copies, and names that mirror if the caller may see it.
+// command is a format for that mirror and the table.
+// The request is not passed on, because a mistyped name would then change another stream's application.
+func checkOtherOwner(c *operation.Call, t leaders.Target, table, command string) *kinesis.Error {
+	mirror := t.Stream.Mirror
 	for v := range t.Metadata.Mirrors {
-		if v.Mirror.RoleArn == t.Stream.Mirror.RoleArn {
-			candidates = append(candidates, v)
+		if v.Mirror.RoleArn != mirror.RoleArn || !slices.Contains(v.Mirror.Tables, table) || slices.Contains(mirror.Tables, table) {
+			continue
 		}
-	}
-	for _, tablesOf := range []func(*pb.Mirror) []string{(*pb.Mirror).GetTables, (*pb.Mirror).GetReleased} {
-		if i := slices.IndexFunc(candidates, func(v *metadata.Stream) bool { return slices.Contains(tablesOf(v.Mirror), table) }); i >= 0 {
-			return candidates[i]
+		text := fmt.Sprintf("The mirror %s copies no table %q. That table belongs to ", t.Stream.Name, table)
+		if !c.May(kinesis.DescribeStreamSummary, v.Name) {
+			return kinesis.InvalidArgument(text + "another mirror of its role.")
 		}
+		return kinesis.InvalidArgument(text + "the mirror " + v.Name + ", for all its streams. Run: shardstream mirror " + fmt.Sprintf(command, v.Name, table))
 	}
 	return nil
-}
-
-// otherOwner names the mirror that has a table, if the caller may see it. command is a format for that mirror and the table.
-// The request is not passed on, because a mistyped name would then change another stream's application.
-func otherOwner(c *operation.Call, t leaders.Target, owner *metadata.Stream, table, command string) *kinesis.Error {
-	text := fmt.Sprintf("The mirror %s copies no table %q. That table belongs to ", t.Stream.Name, table)
-	if !c.May(kinesis.DescribeStreamSummary, owner.Name) {
-		return kinesis.InvalidArgument(text + "another mirror of its role.")
-	}
-	return kinesis.InvalidArgument(text + "the mirror " + owner.Name + ", for all its streams. Run: shardstream mirror " + fmt.Sprintf(command, owner.Name, table))
 }
 
 func subjectOf(t leaders.Target) operation.Subject {

@@ -36,12 +36,12 @@ const (
 
 // Compare returns what a mirror of a source would discard if it replaced a stream. It changes nothing.
 // The caller is unrestricted.
-func Compare(c *operation.Call, roles *deliveryroles.Set, name string, in Request) (*mirrorcheck.Discards, *kinesis.Error) {
+func Compare(c *operation.Call, roles *deliveryroles.Set, name string, in mirrorcheck.Request) (*mirrorcheck.Discards, *kinesis.Error) {
 	t, failure := locate(c, name)
 	if failure != nil {
 		return nil, failure
 	}
-	mirror, failure := in.settings(name, t.Account, c.Clock.NowMs())
+	mirror, failure := newMirror(in, name, t.Account, c.Clock.NowMs())
 	if failure != nil {
 		return nil, failure
 	}
@@ -53,7 +53,7 @@ func Compare(c *operation.Call, roles *deliveryroles.Set, name string, in Reques
 }
 
 // checkReplacement refuses a replacement unless the caller may delete the stream, and has accepted what it discards.
-func checkReplacement(c *operation.Call, t leaders.Target, from *source.Stream, mirror *pb.Mirror, in Request) (*mirrorcheck.Discards, *kinesis.Error) {
+func checkReplacement(c *operation.Call, t leaders.Target, from *source.Stream, mirror *pb.Mirror, in mirrorcheck.Request) (*mirrorcheck.Discards, *kinesis.Error) {
 	if denied := c.Require(kinesis.DeleteStream, t.Stream.Name); denied != nil {
 		return nil, denied
 	}
@@ -76,7 +76,7 @@ func checkReplacement(c *operation.Call, t leaders.Target, from *source.Stream, 
 	return discards, nil
 }
 
-func compare(c *operation.Call, t leaders.Target, from *source.Stream, mirror *pb.Mirror, in Request) (*mirrorcheck.Discards, *kinesis.Error) {
+func compare(c *operation.Call, t leaders.Target, from *source.Stream, mirror *pb.Mirror, in mirrorcheck.Request) (*mirrorcheck.Discards, *kinesis.Error) {
 	switch obstacle := metadata.ReplaceObstacle(t.Stream.Stream, in.KeepProtection); {
 	case mirror.FromMs != 0:
 		return nil, kinesis.InvalidArgument("A mirror that replaces a stream must start at the trim horizon, so that it gets the stream's records back.")

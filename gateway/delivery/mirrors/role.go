@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"shardstream/admin/mirrorcheck"
 	"shardstream/gateway/api/operation"
 	"shardstream/gateway/delivery/deliveryroles"
 	"shardstream/gateway/kinesis"
@@ -27,18 +28,9 @@ func streamsToCover(ctx context.Context, s *operation.Service, roles *deliveryro
 	return slices.DeleteFunc(names, func(name string) bool { return name == s.Config.AuditStream }), err
 }
 
-// RoleStream is a stream of a role's source, and what this cluster has for it.
-type RoleStream struct {
-	Source string `json:"source"`
-	Mirror string `json:"mirror,omitempty"` // the name of its mirror
-	Taken  bool   `json:"taken,omitempty"`  // it has no mirror, and a stream of this cluster has its name
-	// Fenced means that a fenced stream of this cluster has its name, and is not its mirror.
-	Fenced bool `json:"fenced,omitempty"`
-}
-
 // TrackRoleStreams lists the streams that a role may mirror, so that the caller can create the missing mirrors. Unless dryRun
 // is set, it marks the role's mirrors, and their status then reports each stream without one. The caller is unrestricted.
-func TrackRoleStreams(c *operation.Call, roles *deliveryroles.Set, role string, dryRun bool) ([]RoleStream, *kinesis.Error) {
+func TrackRoleStreams(c *operation.Call, roles *deliveryroles.Set, role string, dryRun bool) ([]mirrorcheck.RoleStream, *kinesis.Error) {
 	m, failure := c.Linearizable()
 	if failure != nil {
 		return nil, failure
@@ -69,9 +61,9 @@ func TrackRoleStreams(c *operation.Call, roles *deliveryroles.Set, role string, 
 			}
 		}
 	}
-	all := []RoleStream{}
+	all := []mirrorcheck.RoleStream{}
 	for _, name := range names {
-		s := RoleStream{Source: name, Mirror: mirrorOf[name]}
+		s := mirrorcheck.RoleStream{Source: name, Mirror: mirrorOf[name]}
 		if local := m.StreamByName(name); local != nil {
 			s.Taken, s.Fenced = s.Mirror == "", local.Mirror == nil && local.FencedMs != 0
 		}

@@ -3,11 +3,11 @@ package mirrors
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
 	"time"
 
+	"shardstream/admin/mirrorcheck"
 	"shardstream/admin/mirrorcheck/definition"
 	"shardstream/gateway/api/operation"
 	"shardstream/gateway/delivery/deliveryroles"
@@ -16,25 +16,21 @@ import (
 	"shardstream/gateway/delivery/outcall/source"
 	"shardstream/gateway/kinesis"
 	"shardstream/internal/foreign"
-	"shardstream/internal/text"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
-
-// warningTimeout is short, because the mirror exists by then, and only warnings depend on the response.
-const warningTimeout = 3 * time.Second
 
 var errNoDefinitions = errors.New("only Shardstream reports them, through the console API. " +
 	"Omit --with-settings, and configure the mirror by hand")
 
 // Settings returns the definitions of a source and of the local stream, which need not exist. It changes no setting: the
 // caller copies the settings through the ordinary API, with its own permissions. The caller is unrestricted.
-func Settings(c *operation.Call, roles *deliveryroles.Set, name string, in Request) (*definition.Sites, *kinesis.Error) {
+func Settings(c *operation.Call, roles *deliveryroles.Set, name string, in mirrorcheck.Request) (*definition.Sites, *kinesis.Error) {
 	m, failure := c.Linearizable()
 	if failure != nil {
 		return nil, failure
 	}
-	mirror, failure := in.settings(name, m.Cluster.AccountId, c.Clock.NowMs())
+	mirror, failure := newMirror(in, name, m.Cluster.AccountId, c.Clock.NowMs())
 	if failure != nil {
 		return nil, failure
 	}
@@ -97,29 +93,4 @@ func fetchDefinitions(ctx context.Context, roles *deliveryroles.Set, mirror *pb.
 		err = inventory.CheckSourceOf(mirror.Id, local.CreatedMs)
 	}
 	return inventory, err
-}
-
-// settingsWarnings returns warnings about the source's settings that a new mirror does not have.
-func settingsWarnings(c *operation.Call, from *source.Stream, name string) (warnings []string) {
-	m := c.Metacache.Load()
-	v := m.StreamByName(name)
-	if v == nil {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(c.Client, warningTimeout)
-	defer cancel()
-	inventory, err := from.Inventory(ctx)
-	if err != nil {
-		return warnings
-	}
-	if inventory.MaxBytes > 0 && v.MaxBytes == 0 {
-		warnings = append(warnings, fmt.Sprintf("the source of %s has a size limit of %s, and the mirror has none: "+
-			"set one with 'shardstream stream retention %[1]s --max-size SIZE'", name, text.Bytes(inventory.MaxBytes)))
-	}
-	needsCopy := func(p definition.Pair) bool { return p.NeedsCreation() || len(p.Copyable()) > 0 }
-	if inventory.Definitions != nil && slices.ContainsFunc(definition.Compare(*inventory.Definitions, definition.Of(m, v)), needsCopy) {
-		warnings = append(warnings, fmt.Sprintf("mirror %s does not have all settings and consumers of its source: "+
-			"to copy them, repeat the command with --with-settings", name))
-	}
-	return warnings
 }

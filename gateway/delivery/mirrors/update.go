@@ -17,33 +17,19 @@ import (
 	"shardstream/stream"
 )
 
-// Change is a request to update a mirror. Absent fields stay as they are.
-type Change struct {
-	AddLeases    []string `json:"addLeases"`
-	RemoveLeases []string `json:"removeLeases"`
-	Replace      bool     `json:"replace"` // an added table may discard a local one
-	ShardRate    *int64   `json:"shardRate"`
-	PollMs       *uint32  `json:"pollMs"`
-	CoversRole   *bool    `json:"coversRole"`
-	Resume       bool     `json:"resume"`
-}
-
-// Updated is the response to a Request or a Change.
-type Updated struct {
-	*mirrorcheck.Mirror
-	Warnings []string `json:"warnings,omitempty"`
-}
-
-// check returns the metadata's form of a valid request.
-func (in Change) check() (*pb.MirrorUpdate, *kinesis.Error) {
+// checkChange returns the metadata's form of a valid request.
+func checkChange(in mirrorcheck.Change) (*pb.MirrorUpdate, *kinesis.Error) {
 	u := &pb.MirrorUpdate{
-		ShardRate: in.ShardRate, PollMs: in.PollMs, CoversRole: in.CoversRole, Resume: in.Resume,
+		ShardRate: in.ShardRate, CoversRole: in.CoversRole, Resume: in.Resume,
 		AddTables:    slices.Compact(slices.Sorted(slices.Values(in.AddLeases))),
 		RemoveTables: slices.Compact(slices.Sorted(slices.Values(in.RemoveLeases))),
 	}
+	if in.PollMs != nil {
+		u.PollMs = new(uint32(*in.PollMs))
+	}
 	problem := ""
 	switch {
-	case u.PollMs != nil && (*u.PollMs < minPollMs || *u.PollMs > maxPollMs):
+	case in.PollMs != nil && (*in.PollMs < minPollMs || *in.PollMs > maxPollMs):
 		problem = "The poll interval must be 200 ms to 1 minute."
 	case u.GetShardRate() < -1:
 		problem = "The rate must be bytes a second, 0 for the default, or -1 for no limit."
@@ -61,8 +47,8 @@ func (in Change) check() (*pb.MirrorUpdate, *kinesis.Error) {
 }
 
 // Update changes a mirror's settings and tables. It is idempotent. The caller has checked the permission to create the stream.
-func Update(c *operation.Call, roles *deliveryroles.Set, name string, in Change) (*Updated, *kinesis.Error) {
-	u, failure := in.check()
+func Update(c *operation.Call, roles *deliveryroles.Set, name string, in mirrorcheck.Change) (*mirrorcheck.Updated, *kinesis.Error) {
+	u, failure := checkChange(in)
 	if failure != nil {
 		return nil, failure
 	}
@@ -103,7 +89,7 @@ func Update(c *operation.Call, roles *deliveryroles.Set, name string, in Change)
 			warnings = append(warnings, "another mirror of the role copies the table "+table+" already")
 		}
 	}
-	return &Updated{status, warnings}, nil
+	return &mirrorcheck.Updated{Mirror: status, Warnings: warnings}, nil
 }
 
 func auditedChanges(name string, u *pb.MirrorUpdate, replace bool) (changes []string) {
@@ -138,8 +124,8 @@ func checkRemoved(c *operation.Call, t leaders.Target, tables []string) (warning
 		if slices.Contains(mirror.Tables, table) || slices.Contains(mirror.Released, table) {
 			continue
 		}
-		if owner := findOwner(t, table); owner != nil && slices.Contains(owner.Mirror.Tables, table) {
-			return nil, otherOwner(c, t, owner, table, "update %s --remove-leases %s")
+		if failure := checkOtherOwner(c, t, table, "update %s --remove-leases %s"); failure != nil {
+			return nil, failure
 		}
 		warnings = append(warnings, "the mirror has no table "+table+" to remove")
 	}

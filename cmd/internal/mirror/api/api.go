@@ -13,7 +13,6 @@ import (
 
 	"shardstream/admin/mirrorcheck"
 	"shardstream/cmd/internal/sdk"
-	"shardstream/internal/loss"
 	"shardstream/internal/text"
 )
 
@@ -26,42 +25,6 @@ const (
 
 // NotAMirror is the code of the error for a stream that is not a mirror.
 const NotAMirror = "NotAMirror"
-
-// MirrorSettings is the request for a new mirror.
-type MirrorSettings struct {
-	Role   string   `json:"role"`
-	Source string   `json:"source,omitempty"`
-	Latest bool     `json:"latest,omitempty"`
-	FromMs int64    `json:"fromMs,omitempty"`
-	PollMs int64    `json:"pollMs"`
-	Leases []string `json:"leases,omitempty"`
-	KMSKey string   `json:"kmsKey,omitempty"`
-
-	ShardRate  int64  `json:"shardRate,omitempty"`
-	CoversRole bool   `json:"coversRole,omitempty"`
-	Replace    bool   `json:"replace,omitempty"`
-	Discard    uint64 `json:"discard,omitempty"`
-
-	KeepProtection bool  `json:"keepProtection,omitempty"`
-	WithRanges     bool  `json:"withRanges,omitempty"`
-	SavedFencedMs  int64 `json:"savedFencedMs,omitempty"`
-	loss.Consent
-}
-
-// Promotion is the result of Mirror.Promote.
-type Promotion struct {
-	Shards []struct {
-		Shard              string `json:"shard"`
-		LastSequenceNumber string `json:"lastSequenceNumber"` // empty if the shard has no record
-	} `json:"shards"`
-	// Only the answer that begins a promotion has these members. They are nil if they are unknown.
-	Released []string            `json:"released"`
-	Gaps     *uint64             `json:"gaps"`
-	Before   *mirrorcheck.Mirror `json:"before,omitempty"` // the mirror's last status
-	Warnings []string            `json:"warnings,omitempty"`
-	// KeptShards is false if the promotion has replaced the open shards.
-	KeptShards bool `json:"keptShards"`
-}
 
 // Mirror calls the console's routes for one mirror. Its methods that wait need WaitsFor and Warn.
 type Mirror struct {
@@ -86,12 +49,9 @@ func (m Mirror) Status(ctx context.Context) (status *mirrorcheck.Mirror, err err
 
 // Create creates the mirror, and waits until clients can read it. It never repeats the request, because the
 // gateway would refuse the second one.
-func (m Mirror) Create(ctx context.Context, settings MirrorSettings) (_ *mirrorcheck.Mirror, warnings []string, _ error) {
+func (m Mirror) Create(ctx context.Context, settings mirrorcheck.Request) (_ *mirrorcheck.Mirror, warnings []string, _ error) {
 	made := new(mirrorcheck.Mirror)
-	response := struct {
-		*mirrorcheck.Mirror
-		Warnings []string `json:"warnings"`
-	}{Mirror: made}
+	response := mirrorcheck.Updated{Mirror: made}
 	if err := sdk.CallConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route(""), settings, &response); err != nil {
 		return nil, nil, err
 	}
@@ -113,22 +73,14 @@ func (m Mirror) Create(ctx context.Context, settings MirrorSettings) (_ *mirrorc
 }
 
 // Compare returns what the mirror would discard if it replaced the stream of its name.
-func (m Mirror) Compare(ctx context.Context, settings MirrorSettings) (*mirrorcheck.Discards, error) {
+func (m Mirror) Compare(ctx context.Context, settings mirrorcheck.Request) (*mirrorcheck.Discards, error) {
 	discards := new(mirrorcheck.Discards)
 	return discards, sdk.CallConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route("/compare"), settings, discards)
 }
 
-// RoleStream is a stream of a role's source.
-type RoleStream struct {
-	Source string
-	Mirror string // empty if it has none
-	Taken  bool   // it has no mirror, and a stream of the cluster has its name
-	Fenced bool   // a fenced stream of the cluster has its name
-}
-
 // TrackRoleStreams lists the streams of a role's source. Unless dryRun is set, the role's mirrors then report each stream without a mirror.
-func TrackRoleStreams(ctx context.Context, client *kinesis.Client, role string, dryRun bool) ([]RoleStream, error) {
-	var response struct{ Streams []RoleStream }
+func TrackRoleStreams(ctx context.Context, client *kinesis.Client, role string, dryRun bool) ([]mirrorcheck.RoleStream, error) {
+	var response struct{ Streams []mirrorcheck.RoleStream }
 	in := map[string]any{"role": role, "dryRun": dryRun}
 	err := sdk.CallConsoleWithin(ctx, mirrorTimeout, client, http.MethodPost, "mirrors/cover", in, &response)
 	return response.Streams, err
@@ -161,32 +113,39 @@ func (m Mirror) AwaitCaughtUp(ctx context.Context) (status *mirrorcheck.Mirror, 
 	return status, err
 }
 
-// PromotionRequest is the request of Mirror.Promote and Mirror.CheckReady.
-type PromotionRequest struct {
-	Force      bool  `json:"force"`      // do not wait for a quiet source
-	KeepShards bool  `json:"keepShards"` // without it, a gateway of 1.4.0 closes the shards
-	SinceMs    int64 `json:"sinceMs"`    // 0, or when an earlier wait began
-	loss.Consent
+// Promote makes the mirror an ordinary stream.
+func (m Mirror) Promote(ctx context.Context, in mirrorcheck.Wait) (mirrorcheck.Step, error) {
+	return m.takeSteps(ctx, "/promote", in, true)
 }
 
-// Promote makes the mirror an ordinary stream. The gateway keeps nothing, so each request returns the sinceMs of the last response.
-func (m Mirror) Promote(ctx context.Context, in PromotionRequest) (result Promotion, err error) {
+// Release copies a lease table a last time, and opens it for clients. It returns the gateway's warnings.
+func (m Mirror) Release(ctx context.Context, in mirrorcheck.Wait) (warnings []string, _ error) {
+	step, err := m.takeSteps(ctx, "/release", in, true)
+	return step.Warnings, err
+}
+
+// Update changes the mirror, and returns its status and the gateway's warnings.
+func (m Mirror) Update(ctx context.Context, change mirrorcheck.Change) (_ *mirrorcheck.Mirror, warnings []string, _ error) {
+	updated := mirrorcheck.Updated{Mirror: new(mirrorcheck.Mirror)}
+	err := m.repeat(ctx, func() (bool, error) {
+		return true, sdk.CallConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route("/update"), change, &updated)
+	})
+	return updated.Mirror, updated.Warnings, err
+}
+
+// takeSteps sends a request, and with wait repeats it until it is done. The result has the fields of all steps.
+func (m Mirror) takeSteps(ctx context.Context, action string, in mirrorcheck.Wait, wait bool) (step mirrorcheck.Step, err error) {
 	err = m.repeat(ctx, func() (bool, error) {
-		step := struct {
-			Promotion
-			Done     bool
-			SinceMs  int64
-			WaitsFor string
-		}{Promotion: result}
-		if err := sdk.CallConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route("/promote"), in, &step); err != nil {
+		if err := sdk.CallConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route(action), in, &step); err != nil {
 			return false, err
 		}
-		if in.SinceMs, result = step.SinceMs, step.Promotion; !step.Done {
+		in.SinceMs = step.SinceMs // the gateway keeps nothing
+		if !step.Done {
 			m.WaitsFor("it waits for " + step.WaitsFor)
 		}
-		return step.Done, nil
+		return step.Done || !wait, nil
 	})
-	return result, err
+	return step, err
 }
 
 func (m Mirror) route(action string) string {

@@ -8,28 +8,10 @@ import (
 	"shardstream/cmd/internal/sdk"
 )
 
-// Readiness says whether a promotion could begin.
-type Readiness struct {
-	Done     bool
-	SinceMs  int64 // when the wait began
-	WaitsFor string
-}
-
 // CheckReady changes nothing. It fails if the gateway would refuse the promotion. With wait, it returns only when the mirror
 // is ready.
-func (m Mirror) CheckReady(ctx context.Context, in PromotionRequest, wait bool) (Readiness, error) {
-	r := Readiness{SinceMs: in.SinceMs}
-	err := m.repeat(ctx, func() (bool, error) {
-		in.SinceMs = r.SinceMs
-		if err := sdk.CallConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route("/ready"), in, &r); err != nil {
-			return false, err
-		}
-		if !r.Done {
-			m.WaitsFor("it waits for " + r.WaitsFor)
-		}
-		return r.Done || !wait, nil
-	})
-	return r, err
+func (m Mirror) CheckReady(ctx context.Context, in mirrorcheck.Wait, wait bool) (mirrorcheck.Step, error) {
+	return m.takeSteps(ctx, "/ready", in, wait)
 }
 
 // CheckSource compares the mirror with the present state of its source. A failure is part of the result, because an operator

@@ -47,7 +47,7 @@ func (c *SettingsCopy) Load(ctx context.Context) error {
 
 func (c *SettingsCopy) fetch(ctx context.Context) error {
 	c.Sites = definition.Sites{}
-	in := MirrorSettings{Role: c.Role, Source: c.Source}
+	in := mirrorcheck.Request{Role: c.Role, Source: c.Source}
 	return sdk.CallConsoleWithin(ctx, mirrorTimeout, c.Mirror.Client, http.MethodPost, c.Mirror.route("/settings"), in, &c.Sites)
 }
 
@@ -92,8 +92,8 @@ func settingsTitle(p definition.Pair, settings ...string) string {
 }
 
 // Create is like Mirror.Create after a Load, but also copies the stream's settings, because its size limit must not wait for other mirrors.
-// It drops the gateway's warnings about missing settings: CopyAll retries what has failed, and reports what is left.
-func (c *SettingsCopy) Create(ctx context.Context, settings MirrorSettings) (_ *mirrorcheck.Mirror, warnings []string, _ error) {
+// It ignores their failures: CopyAll retries what has failed, and reports what is left.
+func (c *SettingsCopy) Create(ctx context.Context, settings mirrorcheck.Request) (_ *mirrorcheck.Mirror, warnings []string, _ error) {
 	// The mirror inherits the old stream's size limit, which must not delete copies if the command ends before its next step.
 	if limit := c.Sites.Source.MaxBytes(); c.Replaces && metadata.Tightens(limit, c.Sites.Local.MaxBytes()) {
 		if err := c.copySizeLimit(ctx, limit); err != nil {
@@ -102,7 +102,6 @@ func (c *SettingsCopy) Create(ctx context.Context, settings MirrorSettings) (_ *
 		c.Copied = append(c.Copied, mirrorcheck.MirrorDifference{Kind: definition.KindStream, Settings: []string{definition.SizeLimit}}.Title())
 	}
 	made, warnings, err := c.Mirror.Create(ctx, settings)
-	warnings = slices.DeleteFunc(warnings, func(w string) bool { return !strings.Contains(w, mirrorcheck.SkipsTable) })
 	if err != nil || c.loadMirror(ctx) != nil {
 		return made, warnings, err
 	}
@@ -139,10 +138,7 @@ func (c *SettingsCopy) CopyAll(ctx context.Context) error {
 
 func (c *SettingsCopy) addTables(ctx context.Context) {
 	for _, table := range c.Sites.MissingTables {
-		_, _, err := c.Mirror.Update(ctx, MirrorChange{AddLeases: []string{table}})
-		if err != nil {
-			err = fmt.Errorf("'shardstream mirror update %s --add-leases %s' fails: %w", c.Mirror.Name, table, err)
-		}
+		_, _, err := c.Mirror.Update(ctx, mirrorcheck.Change{AddLeases: []string{table}})
 		c.record("lease table "+table, err)
 	}
 }
@@ -253,8 +249,6 @@ func (c *SettingsCopy) reviewPair(p definition.Pair) {
 				"run 'shardstream stream unprotect %s', and repeat the command", c.Mirror.Name)
 		case d.Setting == definition.AdditionalDenies && d.Critical:
 			c.fail("the policy of %s has Deny statements that the source lacks: remove them with PutResourcePolicy, or add them at the source", p.Local.Title())
-		case d.Setting == definition.AdditionalDenies:
-			c.warn("keeps the Deny statements of %s that the source lacks", p.Local.Title())
 		case !d.Critical:
 			c.warn("keeps %s, which differs from the source's", title)
 		case d.Setting == definition.Policy:

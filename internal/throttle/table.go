@@ -2,6 +2,7 @@ package throttle
 
 import (
 	"maps"
+	"sync"
 	"time"
 )
 
@@ -40,4 +41,24 @@ func (t *Table[K, V, P]) At(key K, now time.Duration) P {
 	return s
 }
 
-func (t *Table[K, V, P]) Len() int { return len(t.states) }
+// Buckets has a token bucket for each key. It is safe for concurrent use, and its zero value is ready.
+type Buckets[K comparable] struct {
+	mu    sync.Mutex
+	table Table[K, ratedBucket, *ratedBucket]
+}
+
+type ratedBucket struct {
+	Bucket
+	rate Rate
+}
+
+func (b *ratedBucket) Idle(now time.Duration) bool { return b.Full(b.rate, now) }
+
+// Take takes one token from a key's bucket, and reports whether the bucket had it.
+func (all *Buckets[K]) Take(key K, r Rate, now time.Duration) bool {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	b := all.table.At(key, now)
+	b.rate = r
+	return b.Take(r, now, 1)
+}

@@ -308,7 +308,7 @@ func TestTableSweepsIdleStates(t *testing.T) {
 	for k := range 10_000 {
 		table.At(k, 0).Write(0, slices.Values([]int{1}))
 	}
-	if n := table.Len(); n != 10_000 {
+	if n := len(table.states); n != 10_000 {
 		t.Fatalf("%d states of 10,000 busy ones", n)
 	}
 	busy := 9 * time.Second
@@ -318,7 +318,7 @@ func TestTableSweepsIdleStates(t *testing.T) {
 	for range 10_001 {
 		table.At(1, busy)
 	}
-	if n := table.Len(); n != 1 {
+	if n := len(table.states); n != 1 {
 		t.Errorf("%d states are left, want only the busy one", n)
 	}
 	if table.At(1, busy).Idle(busy) {
@@ -335,7 +335,7 @@ func TestTableSweepsWhenAllKeysAreNew(t *testing.T) {
 		now := time.Duration(k) * 100 * time.Millisecond
 		table.At(k, now).Iterator(now)
 	}
-	if n := table.Len(); n > 2*minSweep {
+	if n := len(table.states); n > 2*minSweep {
 		t.Errorf("%d states are left", n)
 	}
 }

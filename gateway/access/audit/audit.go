@@ -82,22 +82,13 @@ type Log struct {
 	failing   bool // only write uses it
 	closeOnce sync.Once
 	accesses  accesses
-
-	mu      sync.Mutex
-	budgets throttle.Table[source, budget, *budget]
+	budgets   throttle.Buckets[source]
 }
 
 type source struct {
 	event Event
 	key   string
 }
-
-type budget struct {
-	rate   throttle.Rate
-	bucket throttle.Bucket
-}
-
-func (b *budget) Idle(now time.Duration) bool { return b.bucket.Full(b.rate, now) }
 
 // Start returns a log that writes in the background until Close.
 func Start(cfg Config) *Log {
@@ -119,25 +110,12 @@ func Start(cfg Config) *Log {
 
 // Add queues a line or drops it. Above the rate limit, it does not call line. provenKey is "" for an unknown caller.
 func (l *Log) Add(e Event, provenKey string, line func() Line) {
-	if l.admit(e, provenKey) {
+	rate, limited := rates[e]
+	if !limited || l.budgets.Take(source{e, provenKey}, rate, time.Since(l.started)) {
 		l.queue.Add(e, l.encode(e, line()))
 	} else {
 		l.queue.Drop(e)
 	}
-}
-
-// admit counts a line against its rate limit, and reports whether the limit allows it.
-func (l *Log) admit(e Event, provenKey string) bool {
-	rate, limited := rates[e]
-	if !limited {
-		return true
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	now := time.Since(l.started)
-	b := l.budgets.At(source{e, provenKey}, now)
-	b.rate = rate
-	return b.bucket.Take(rate, now, 1)
 }
 
 func (l *Log) encode(e Event, line Line) []byte {

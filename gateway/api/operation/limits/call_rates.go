@@ -2,7 +2,6 @@ package limits
 
 import (
 	"cmp"
-	"sync"
 	"time"
 
 	"shardstream/gateway/kinesis"
@@ -18,10 +17,6 @@ import (
 type callRate struct {
 	perSecond int64
 	perStream bool // count per stream instead of per account
-}
-
-func (r callRate) rate() throttle.Rate {
-	return throttle.Rate{PerSecond: r.perSecond, Burst: r.perSecond}
 }
 
 // callRates lists the operations whose rate is not the usual one.
@@ -57,21 +52,10 @@ type callKey struct {
 
 // CallRates counts the calls of the account at this gateway.
 type CallRates struct {
-	now   func() time.Time
-	start time.Time
-
-	mu     sync.Mutex
-	counts throttle.Table[callKey, callCount, *callCount] // guarded by mu
+	now     func() time.Time
+	start   time.Time
+	buckets throttle.Buckets[callKey]
 }
-
-type callCount struct {
-	rate   throttle.Rate
-	bucket throttle.Bucket
-}
-
-// Idle reports whether the bucket is full, so that the table can drop the
-// counter.
-func (c *callCount) Idle(now time.Duration) bool { return c.bucket.Full(c.rate, now) }
 
 // NewCallRates returns counters that start now.
 func NewCallRates(now func() time.Time) *CallRates { return &CallRates{now: now, start: now()} }
@@ -86,10 +70,5 @@ func (s *CallRates) Pass(op kinesis.Op, stream string) bool {
 	if r.perStream {
 		key.stream = stream
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	now := s.now().Sub(s.start)
-	count := s.counts.At(key, now)
-	count.rate = r.rate()
-	return count.bucket.Take(count.rate, now, 1)
+	return s.buckets.Take(key, throttle.Rate{PerSecond: r.perSecond, Burst: r.perSecond}, s.now().Sub(s.start))
 }

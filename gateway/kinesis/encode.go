@@ -120,7 +120,7 @@ func appendSeconds(dst []byte, t Timestamp) []byte {
 }
 
 // AppendJSONString is appendJSONString for other packages.
-func AppendJSONString(dst, s []byte) []byte { return appendJSONString(dst, s) }
+func AppendJSONString[T string | []byte](dst []byte, s T) []byte { return appendJSONString(dst, s) }
 
 // appendJSONString appends a JSON string. It escapes only the characters that JSON
 // requires to be escaped. Invalid UTF-8 becomes U+FFFD.

@@ -220,10 +220,7 @@ func (r *Request) table(s *string) string {
 
 // sorted returns the keys of m in order, so that equal requests have equal results.
 func sorted[V any](m map[string]V) []string {
-	keys := make([]string, 0, len(m))
-	for k := range m {
-		keys = append(keys, k)
-	}
+	keys := slices.AppendSeq(make([]string, 0, len(m)), maps.Keys(m))
 	slices.Sort(keys)
 	return keys
 }

@@ -23,7 +23,7 @@ const (
 
 // expression returns the body of an UpdateItem, in which :v is the number 1.
 func expression(kind, text string) string {
-	body := fmt.Sprintf(`%s,"ReturnValues":"UPDATED_NEW","%sExpression":%s`, keyed, kind, appendString(nil, text))
+	body := fmt.Sprintf(`%s,"ReturnValues":"UPDATED_NEW","%sExpression":%s`, keyed, kind, appendJSON(nil, text))
 	if strings.Contains(text, ":v") {
 		body += `,"ExpressionAttributeValues":{":v":{"N":"1.0"}}`
 	}
@@ -151,6 +151,6 @@ func FuzzExpression(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		answer(t, "UpdateItem", expression("Condition", text))
 		answer(t, "UpdateItem", expression("Update", text))
-		answer(t, "Query", fmt.Sprintf(`%s,"KeyConditionExpression":%s,"ExpressionAttributeValues":{":v":{"S":"a"}}}`, table, appendString(nil, text)))
+		answer(t, "Query", fmt.Sprintf(`%s,"KeyConditionExpression":%s,"ExpressionAttributeValues":{":v":{"S":"a"}}}`, table, appendJSON(nil, text)))
 	})
 }

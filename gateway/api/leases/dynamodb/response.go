@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 
+	"shardstream/gateway/kinesis"
 	"shardstream/internal/leasestore"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -58,20 +59,20 @@ func AppendFailure(dst []byte, f *pb.LeaseFailure) []byte {
 	case "TransactionCanceledException", "IdempotentParameterMismatchException":
 		message = "Message"
 	}
-	return appendDetails(appendString(append(dst, `{"__type":`...), namespace+f.Code), f, message)
+	return appendDetails(kinesis.AppendJSONString(append(dst, `{"__type":`...), namespace+f.Code), f, message)
 }
 
 // appendDetails completes the object of a failure or of a cancellation reason.
 func appendDetails(dst []byte, f *pb.LeaseFailure, message string) []byte {
 	if f.Message != "" {
-		dst = appendString(fmt.Appendf(dst, `,%q:`, message), f.Message)
+		dst = kinesis.AppendJSONString(fmt.Appendf(dst, `,%q:`, message), f.Message)
 	}
 	if len(f.Item) > 0 {
 		dst = appendEncoded(append(dst, `,"Item":`...), f.Item)
 	}
 	if len(f.Reasons) > 0 {
 		dst = appendAll(append(dst, `,"CancellationReasons":`...), "[]", f.Reasons, func(dst []byte, reason *pb.LeaseFailure) []byte {
-			return appendDetails(appendString(append(dst, `{"Code":`...), reason.Code), reason, "Message")
+			return appendDetails(kinesis.AppendJSONString(append(dst, `{"Code":`...), reason.Code), reason, "Message")
 		})
 	}
 	return append(dst, '}')
@@ -98,12 +99,12 @@ func appendEncoded(dst, encoded []byte) []byte {
 
 func appendItem(dst []byte, it *pb.Item) []byte {
 	return appendAll(dst, "{}", it.GetAttributes(), func(dst []byte, a *pb.Attribute) []byte {
-		return appendValue(append(appendString(dst, a.Name), ':'), a.Value)
+		return appendValue(append(kinesis.AppendJSONString(dst, a.Name), ':'), a.Value)
 	})
 }
 
 func appendValue(dst []byte, v *pb.Value) []byte {
-	dst = append(appendString(append(dst, '{'), typeNames[v.Type]), ':')
+	dst = append(kinesis.AppendJSONString(append(dst, '{'), typeNames[v.Type]), ':')
 	switch v.Type {
 	case pb.Value_TYPE_BOOL:
 		dst = strconv.AppendBool(dst, v.Truth)
@@ -125,16 +126,7 @@ func appendScalar(dst []byte, t pb.Value_Type, b []byte) []byte {
 	if t == pb.Value_TYPE_B || t == pb.Value_TYPE_BS {
 		return append(base64.StdEncoding.AppendEncode(append(dst, '"'), b), '"')
 	}
-	return appendString(dst, b)
-}
-
-func appendString[T string | []byte](dst []byte, s T) []byte {
-	for i := range len(s) {
-		if c := s[i]; c < ' ' || c > '~' || c == '"' || c == '\\' {
-			return appendJSON(dst, string(s))
-		}
-	}
-	return append(append(append(dst, '"'), s...), '"')
+	return kinesis.AppendJSONString(dst, b)
 }
 
 func appendJSON(dst []byte, v any) []byte {

@@ -39,16 +39,10 @@ const (
 	classOfTimes = "java.util.Date"
 )
 
-// NoStreamAddress returns the error for a call with neither StreamName nor StreamARN. The
-// text is from the time when StreamName was required.
-func NoStreamAddress() *Error {
-	return Errorf(CodeValidation, "1 validation error detected: Value null at 'streamName' failed to satisfy constraint: Member must not be null")
-}
-
-// NoStreamARN returns the error for a call without StreamARN, if the operation has no
-// StreamName.
-func NoStreamARN() *Error {
-	return Errorf(CodeValidation, "1 validation error detected: Value null at 'streamARN' failed to satisfy constraint: Member must not be null")
+// NoStreamAddress returns the error for a call that names no stream. member is "streamARN" if the operation has no
+// StreamName. Otherwise it is "streamName", as in the time when StreamName was required.
+func NoStreamAddress(member string) *Error {
+	return Errorf(CodeValidation, "1 validation error detected: Value null at '%s' failed to satisfy constraint: Member must not be null", member)
 }
 
 // ForeignARN returns the error for an ARN that does not parse as a Kinesis stream or consumer.
@@ -198,9 +192,6 @@ func RequestTooLarge() *Error {
 func EncryptionTypeRefused(encryptionType string) *Error {
 	return Errorf(CodeInvalidArgument, "EncryptionType %s is not valid for this operation.", encryptionType)
 }
-
-// KMS returns the error for a refusal by the key service. code is a CodeKMS constant.
-func KMS(code, message string) *Error { return Errorf(code, "%s", message) }
 
 // MaxPolicySize is the largest size of a resource policy in bytes.
 const MaxPolicySize = 20 << 10

@@ -92,8 +92,6 @@ func InvalidArgument(message string) *Error { return Errorf(CodeInvalidArgument,
 
 func Validation(message string) *Error { return Errorf(CodeValidation, "%s", message) }
 
-func Limit(message string) *Error { return Errorf(CodeLimitExceeded, "%s", message) }
-
 // UnrecognizedClient returns the error for an unknown access key or a wrong session token.
 func UnrecognizedClient() *Error {
 	return Errorf(CodeUnrecognizedClient, "The security token included in the request is invalid.")

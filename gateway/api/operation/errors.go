@@ -26,7 +26,7 @@ func SubjectOf(t leaders.Target) Subject {
 	return Subject{Name: t.Stream.Name, Account: t.Account, Shard: stream.ShardName(t.Shard.Number), read: true}
 }
 
-// answers maps each error kind to AWS's error. Kinds without an equivalent on
+// ResponseKind returns AWS's error for an error kind. Kinds without an equivalent on
 // AWS become 500 or 503, which every SDK retries. They never become throttling
 // errors, because SDKs slow down after those.
 //
@@ -34,36 +34,38 @@ func SubjectOf(t leaders.Target) Subject {
 // space instead of looking for hot shards. In PutRecords it is an
 // InternalFailure with the same message, because a record's result has only two
 // error codes.
-var answers = map[stream.Kind]func(Subject) *kinesis.Error{
-	stream.Internal: func(Subject) *kinesis.Error { return kinesis.InternalFailure() },
-	stream.NotFound: func(s Subject) *kinesis.Error {
+func ResponseKind(kind stream.Kind, s Subject) *kinesis.Error {
+	switch kind {
+	case stream.NotFound:
 		if s.read {
 			return kinesis.ShardDoesNotExist(s.Shard, s.Name, s.Account)
 		}
 		return kinesis.StreamNotFound(s.Name, s.Account)
-	},
-	stream.AlreadyExists: func(s Subject) *kinesis.Error { return kinesis.StreamExists(s.Name, s.Account) },
-	stream.WrongState:    func(s Subject) *kinesis.Error { return kinesis.StreamState(s.Name, s.Account, s.state) },
-	stream.LimitExceeded: func(Subject) *kinesis.Error { return kinesis.Limit("A limit of the account has been reached.") },
-	stream.Invalid: func(Subject) *kinesis.Error {
+	case stream.AlreadyExists:
+		return kinesis.StreamExists(s.Name, s.Account)
+	case stream.WrongState:
+		return kinesis.StreamState(s.Name, s.Account, s.state)
+	case stream.LimitExceeded:
+		return kinesis.Errorf(kinesis.CodeLimitExceeded, "A limit of the account has been reached.")
+	case stream.Invalid:
 		return kinesis.InvalidArgument("The request is invalid.")
-	},
-	stream.NotLeader: func(Subject) *kinesis.Error { return unavailable("The leader of the shard is not known yet.") },
-	stream.Offline:   func(Subject) *kinesis.Error { return unavailable("The shard is offline.") },
-	stream.Throttled: func(s Subject) *kinesis.Error {
+	case stream.NotLeader:
+		return unavailable("The leader of the shard is not known yet.")
+	case stream.Offline:
+		return unavailable("The shard is offline.")
+	case stream.Throttled:
 		if s.Shard == "" {
 			return transport.Busy()
 		}
 		return kinesis.ShardRateExceeded(s.Shard, s.Name, s.Account)
-	},
-	stream.DiskFull: func(Subject) *kinesis.Error { return unavailable(DiskFullMessage) },
-	stream.Unavailable: func(Subject) *kinesis.Error {
+	case stream.DiskFull:
+		return unavailable(DiskFullMessage)
+	case stream.Unavailable:
 		return unavailable("The service is starting or stopping, has no quorum, waits for the end of a reshard, or can't read its disk or its archive.")
-	},
-	stream.Corrupt: func(Subject) *kinesis.Error { return kinesis.InternalFailure() },
-	stream.Stale:   func(Subject) *kinesis.Error { return unavailable("The cluster changed during the request.") },
-	stream.Gap:     func(Subject) *kinesis.Error { return kinesis.InternalFailure() },
-	stream.Timeout: func(Subject) *kinesis.Error { return kinesis.InternalFailure() },
+	case stream.Stale:
+		return unavailable("The cluster changed during the request.")
+	}
+	return kinesis.InternalFailure()
 }
 
 const DiskFullMessage = "The disk of the broker is almost full."
@@ -92,13 +94,6 @@ func (c *Call) Fail(err error, s Subject) *kinesis.Error {
 		answer.Message = message
 	}
 	return answer
-}
-
-func ResponseKind(kind stream.Kind, s Subject) *kinesis.Error {
-	if answer := answers[kind]; answer != nil {
-		return answer(s)
-	}
-	return kinesis.InternalFailure()
 }
 
 // Refused returns AWS's error for a refused command, or nil if the command
@@ -143,5 +138,5 @@ func (c *Call) keyFailure(err *kms.Error, s Subject) *kinesis.Error {
 		return unavailable(err.Message)
 	}
 	c.Log.Debug("the key service refused the key", attrs...)
-	return kinesis.KMS(keyErrors[err.Reason], foreign.Reveal(err.Answer)+err.Message) // the service never sees a record
+	return kinesis.Errorf(keyErrors[err.Reason], "%s", foreign.Reveal(err.Answer)+err.Message) // the service never sees a record
 }

@@ -283,17 +283,13 @@ func shardsPage(c *operation.Call, in *kinesis.ListShardsInput) (*metadata.View,
 
 func nextShardsPage(c *operation.Call, in *kinesis.ListShardsInput) (*metadata.View, *metadata.Stream, shardsToken, *kinesis.Error) {
 	var t shardsToken
-	for _, other := range []struct {
-		given  bool
-		member string
-	}{
-		{in.ShardFilter != nil, "ShardFilter"},
-		{in.ExclusiveStartShardId != nil, "ExclusiveStartShardId"},
-		{in.StreamCreationTimestamp != nil, "StreamCreationTimestamp"},
-	} {
-		if other.given {
-			return nil, nil, t, kinesis.TokenTogetherWith(other.member)
-		}
+	switch {
+	case in.ShardFilter != nil:
+		return nil, nil, t, kinesis.TokenTogetherWith("ShardFilter")
+	case in.ExclusiveStartShardId != nil:
+		return nil, nil, t, kinesis.TokenTogetherWith("ExclusiveStartShardId")
+	case in.StreamCreationTimestamp != nil:
+		return nil, nil, t, kinesis.TokenTogetherWith("StreamCreationTimestamp")
 	}
 	m, failure := c.Linearizable()
 	if failure != nil {
@@ -347,10 +343,7 @@ func readFilter(c *operation.Call, in *kinesis.ListShardsInput) (f shardFilter, 
 	}
 	if wantsID {
 		from, failure := exclusiveStart(c, filter.ShardId, in.StreamName, in.StreamARN)
-		if failure != nil {
-			return f, after, failure
-		}
-		after = max(after, from)
+		return f, max(after, from), failure
 	}
 	return f, after, nil
 }

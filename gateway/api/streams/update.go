@@ -38,7 +38,7 @@ func updateStreamMode(c *operation.Call, in *kinesis.UpdateStreamModeInput) (*op
 
 func updateMaxRecordSize(c *operation.Call, in *kinesis.UpdateMaxRecordSizeInput) (*operation.Empty, *kinesis.Error) {
 	if in.StreamARN == nil { // AWS's model also allows a StreamId, which the gateway does not support
-		return nil, kinesis.NoStreamARN()
+		return nil, kinesis.NoStreamAddress("streamARN")
 	}
 	_, failure := updateStream(c, nil, in.StreamARN, func(*metadata.Stream) *pb.UpdateStream {
 		return &pb.UpdateStream{Change: &pb.UpdateStream_MaxRecordKib{MaxRecordKib: uint32(*in.MaxRecordSizeInKiB)}}

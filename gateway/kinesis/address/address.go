@@ -25,7 +25,7 @@ type Stream struct {
 func OfStream(name, arn string) (Stream, *kinesis.Error) {
 	switch {
 	case arn == "" && name == "":
-		return Stream{}, kinesis.NoStreamAddress()
+		return Stream{}, kinesis.NoStreamAddress("streamName")
 	case arn == "":
 		return Stream{Name: name}, nil
 	}

@@ -1,9 +1,7 @@
 package console
 
 import (
-	"bytes"
 	"cmp"
-	"compress/gzip"
 	"crypto/sha256"
 	"embed"
 	"fmt"
@@ -14,6 +12,7 @@ import (
 	"sync"
 
 	"shardstream/gateway/transport"
+	"shardstream/internal/payload"
 )
 
 // built holds what `make generate ONLY=console` builds from the folder web.
@@ -27,17 +26,13 @@ type asset struct {
 }
 
 // assets returns the built files by name. It compresses them when the first viewer arrives. Reading
-// embedded files and writing to memory cannot fail.
+// embedded files cannot fail.
 var assets = sync.OnceValue(func() map[string]asset {
 	all := make(map[string]asset)
 	files, _ := built.ReadDir("assets")
 	for _, file := range files {
 		plain, _ := built.ReadFile("assets/" + file.Name())
-		var gzipped bytes.Buffer
-		w := gzip.NewWriter(&gzipped)
-		_, _ = w.Write(plain)
-		_ = w.Close()
-		all[file.Name()] = asset{plain, gzipped.Bytes(), fmt.Sprintf(`W/"%.12x"`, sha256.Sum256(plain))}
+		all[file.Name()] = asset{plain, payload.Gzip(plain), fmt.Sprintf(`W/"%.12x"`, sha256.Sum256(plain))}
 	}
 	return all
 })

@@ -32,15 +32,13 @@ func withRoles[In, Out any](s *Console, f func(*operation.Call, *deliveryroles.S
 	})
 }
 
-func (s *Console) trackRoleStreams(c *operation.Call, r Request) (any, *kinesis.Error) {
-	var in struct {
-		Role   string `json:"role"`
-		DryRun bool   `json:"dryRun"`
-	}
-	if failure := r.Decode(&in); failure != nil {
-		return nil, failure
-	}
-	streams, failure := mirrors.TrackRoleStreams(c, s.Roles(), in.Role, in.DryRun)
+type roleRequest struct {
+	Role   string `json:"role"`
+	DryRun bool   `json:"dryRun"`
+}
+
+func trackRoleStreams(c *operation.Call, roles *deliveryroles.Set, _ string, in roleRequest) (any, *kinesis.Error) {
+	streams, failure := mirrors.TrackRoleStreams(c, roles, in.Role, in.DryRun)
 	return map[string]any{"streams": streams}, failure
 }
 

@@ -55,7 +55,7 @@ func (s *Console) routes() []route {
 		{pattern: "POST streams/{stream}/mirror/update", name: "UpdateMirror", serve: withRoles(s, mirrors.Update), needs: toCreateMirror},
 		{pattern: "POST streams/{stream}/mirror/exempt", name: "ExemptMirror", serve: withBody(mirrors.Exempt), needs: toExemptMirror},
 		{pattern: "POST streams/{stream}/mirror/settings", name: "GetMirrorSettings", serve: withRoles(s, mirrors.Settings), needs: operator, readOnly: true},
-		{pattern: "POST mirrors/cover", name: "CoverRole", serve: s.trackRoleStreams, needs: operator},
+		{pattern: "POST mirrors/cover", name: "CoverRole", serve: withRoles(s, trackRoleStreams), needs: operator},
 		{pattern: "POST streams/{stream}/mirror/compare", name: "CompareWithSource", serve: withRoles(s, mirrors.Compare), needs: operator},
 		{pattern: "POST streams/{stream}/mirror/release", name: "ReleaseMirrorTable", serve: withBody(mirrors.Release), needs: toSeeMirror},
 		{pattern: "POST streams/{stream}/mirror/promote", name: "PromoteMirror", serve: withRoles(s, mirrors.Promote), needs: toPromote},

@@ -3,6 +3,7 @@ package traffic
 import (
 	"math"
 	"slices"
+	"sort"
 )
 
 // These limits keep all histories below 30 MB. docs/reference/limits.md repeats them.
@@ -64,10 +65,7 @@ func (h *history) coarsen(n int) {
 
 // after returns a copy of the points that end after a time.
 func (h *history) after(ms int64) []point {
-	i := len(h.points)
-	for i > 0 && h.points[i-1].toMs > ms {
-		i--
-	}
+	i := sort.Search(len(h.points), func(i int) bool { return h.points[i].toMs > ms })
 	return slices.Clone(h.points[i:])
 }
 

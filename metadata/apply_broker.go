@@ -151,7 +151,7 @@ func (d *draft) newReplica(node string) *pb.Replica {
 
 // putBroker adds or replaces a broker. No earlier state may refer to b.
 func (d *draft) putBroker(b *pb.Broker) {
-	i, known := d.findBroker(b.GetNodeId())
+	i, known := findBroker(d.brokers, b.GetNodeId())
 	d.brokers = slices.Clone(d.brokers)
 	if known {
 		d.brokers[i] = b
@@ -178,7 +178,7 @@ func (d *draft) at(p shardPosition) *pb.Shard { return d.Shard(p.stream, p.shard
 // shardsOn returns the shards that have a replica on the node, in a deterministic order.
 func (d *draft) shardsOn(node string) []shardPosition {
 	var found []shardPosition
-	d.each(func(e *entry) {
+	for e := range d.table.all {
 		for _, sh := range e.shards {
 			for _, r := range sh.GetReplicas() {
 				if r.GetNodeId() == node {
@@ -187,6 +187,6 @@ func (d *draft) shardsOn(node string) []shardPosition {
 				}
 			}
 		}
-	})
+	}
 	return found
 }

@@ -60,12 +60,12 @@ func (d *draft) checkChannel(s *pb.Stream, c *pb.CreateChannel) *pb.CommandResul
 	asked := c.GetChannel()
 	var count uint64
 	taken := false
-	d.each(func(e *entry) {
+	for e := range d.table.all {
 		for _, other := range e.stream.GetChannels() {
 			count++
 			taken = taken || other.GetName() == asked.GetName() || other.GetId() == asked.GetId()
 		}
-	})
+	}
 	sameKind := func(other *pb.Channel) bool {
 		return (other.GetSettings().GetTable() == nil) == (asked.GetSettings().GetTable() == nil)
 	}

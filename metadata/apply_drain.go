@@ -112,15 +112,15 @@ func (d *draft) member(node string) (*pb.Broker, *pb.CommandResult) {
 // still need replicas.
 func (d *draft) largestFactor() int {
 	most := uint32(0)
-	d.each(func(e *entry) {
+	for e := range d.table.all {
 		if e.stream.GetStatus() == pb.StreamStatus_STREAM_STATUS_DELETING {
-			return
+			continue
 		}
 		for _, sh := range e.shards {
 			if !finished(sh) {
 				most = max(most, sh.GetReplicationFactor())
 			}
 		}
-	})
+	}
 	return int(most)
 }

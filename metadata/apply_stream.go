@@ -157,11 +157,11 @@ func (d *draft) checkOnDemand() *pb.CommandResult {
 }
 
 func (s *State) countStreams(is func(*pb.Stream) bool) (n uint64) {
-	s.each(func(e *entry) {
+	for e := range s.table.all {
 		if is(e.stream) {
 			n++
 		}
-	})
+	}
 	return n
 }
 

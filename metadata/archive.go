@@ -46,9 +46,9 @@ func lastSpan(a *pb.ShardArchive) *pb.ArchiveSpan {
 // needs it, and no broker except node has access to it.
 func (s *State) ArchiveIsUnused(node string) bool {
 	free := !slices.ContainsFunc(s.cluster.GetArchive().GetNodes(), func(n string) bool { return n != node && s.isMember(n) })
-	s.each(func(e *entry) {
+	for e := range s.table.all {
 		free = free && !slices.ContainsFunc(e.shards, func(sh *pb.Shard) bool { return len(sh.GetArchive().GetSpans()) > 0 })
-	})
+	}
 	return free
 }
 

@@ -75,11 +75,11 @@ func (s *State) SoftDeletedOverLimit() (over []*pb.Stream) {
 		return Uptime(s.cluster, e.stream.GetCreatedMs(), e.stream.GetDeletion().GetAtMs()).Milliseconds()
 	}
 	var short []*entry
-	s.each(func(e *entry) {
+	for e := range s.table.all {
 		if IsSoftDeleted(e.stream) && !MayBeReplaced(e.stream) && lifetime(e) < e.stream.GetDeletion().GetKeepMs() {
 			short = append(short, e)
 		}
-	})
+	}
 	slices.SortFunc(short, func(a, b *entry) int {
 		return cmp.Or(cmp.Compare(lifetime(b), lifetime(a)), cmp.Compare(b.stream.GetId(), a.stream.GetId()))
 	})

@@ -173,10 +173,10 @@ func (l *loader) add(c *pb.SnapshotChunk) bool {
 
 func (l *loader) finish() {
 	l.state.names = l.names.Commit()
-	l.state.each(func(e *entry) {
+	for e := range l.state.table.all {
 		e.shards = slices.Clip(e.shards)
 		e.open = countOpen(e.stream, e.shards)
 		l.state.open += e.open
 		l.state.counts.add(e.stream, 1)
-	})
+	}
 }

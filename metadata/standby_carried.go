@@ -48,11 +48,11 @@ func (d *draft) forgetRewound(mirror *pb.Stream, moved map[string]*pb.ShardCurso
 
 func (d *draft) forgetUndoPosition(mirrorID uint64, key string) {
 	var replacedID uint64
-	d.each(func(e *entry) {
+	for e := range d.table.all {
 		if r := e.stream.GetDeletion().GetReplacement(); r.GetStreamId() == mirrorID && r.GetPositions()[key] != nil {
 			replacedID = e.stream.GetId()
 		}
-	})
+	}
 	if replacedID != 0 {
 		s := d.editStream(replacedID)
 		s.Deletion = proto.CloneOf(s.GetDeletion())

@@ -63,12 +63,7 @@ func (s *State) Cluster() *pb.ClusterInfo { return s.cluster }
 func (s *State) Brokers() []*pb.Broker { return s.brokers }
 
 // Broker returns nil for an unknown node id. It also returns brokers that are GONE.
-func (s *State) Broker(node string) *pb.Broker {
-	if i, ok := s.findBroker(node); ok {
-		return s.brokers[i]
-	}
-	return nil
-}
+func (s *State) Broker(node string) *pb.Broker { return brokerIn(s.brokers, node) }
 
 func (s *State) StreamByName(name string) *pb.Stream {
 	if id, ok := s.names.Get([]byte(name)); ok {
@@ -124,15 +119,15 @@ func (s *State) now() int64 { return s.cluster.GetNowMs() }
 
 func (s *State) entry(id uint64) *entry { return s.table.get(id) }
 
-// each calls f for every stream, in a deterministic order.
-func (s *State) each(f func(*entry)) {
-	for e := range s.table.all {
-		f(e)
-	}
+func findBroker(brokers []*pb.Broker, node string) (int, bool) {
+	return sort.Find(len(brokers), func(i int) int { return cmp.Compare(node, brokers[i].GetNodeId()) })
 }
 
-func (s *State) findBroker(node string) (int, bool) {
-	return sort.Find(len(s.brokers), func(i int) int { return cmp.Compare(node, s.brokers[i].GetNodeId()) })
+func brokerIn(brokers []*pb.Broker, node string) *pb.Broker {
+	if i, ok := findBroker(brokers, node); ok {
+		return brokers[i]
+	}
+	return nil
 }
 
 // countOpen returns how many shards of the stream count against the quota.

@@ -285,14 +285,14 @@ func (h *history) check(t *rapid.T, before, after *State, c *pb.Command) {
 		if b.GetIncarnation() != old.GetIncarnation()+1 {
 			t.Fatalf("incarnation %d after %d", b.GetIncarnation(), old.GetIncarnation())
 		}
-		before.each(func(e *entry) {
+		for e := range before.table.all {
 			for i, sh := range e.shards {
 				now := after.Shard(e.stream.GetId(), uint32(i))
 				if ReplicaByID(sh, sh.GetLeader()).GetNodeId() == b.GetNodeId() && now.GetEpoch() <= sh.GetEpoch() {
 					t.Fatalf("%s restarted and still leads in epoch %d (I4)", b.GetNodeId(), sh.GetEpoch())
 				}
 			}
-		})
+		}
 	}
 }
 

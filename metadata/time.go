@@ -185,11 +185,11 @@ func (d *draft) turnBack(from, to int64) {
 		}
 	}
 	var changed []*pb.Stream
-	d.each(func(e *entry) {
+	for e := range d.table.all {
 		if s := copyStream(e.stream); turnStreamBack(s, to) {
 			changed = append(changed, s)
 		}
-	})
+	}
 	for _, s := range changed {
 		d.edit(d.entry(s.GetId())).stream = s
 	}

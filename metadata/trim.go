@@ -183,10 +183,10 @@ func Tightens(old, limit int64) bool { return limit != 0 && (old == 0 || limit <
 
 // SizeLimited returns the ids of the streams that have a size limit in force, except deleted ones.
 func (s *State) SizeLimited() (ids []uint64) {
-	s.each(func(e *entry) {
+	for e := range s.table.all {
 		if SizeLimit(e.stream) > 0 && !IsDeleted(e.stream) {
 			ids = append(ids, e.stream.GetId())
 		}
-	})
+	}
 	return ids
 }

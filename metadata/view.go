@@ -1,9 +1,7 @@
 package metadata
 
 import (
-	"cmp"
 	"iter"
-	"slices"
 
 	iradix "github.com/hashicorp/go-immutable-radix"
 
@@ -106,13 +104,7 @@ func (m *View) namesOf(kinds ...int) (names []string) {
 // comes from old through Apply, the cost depends on the size of the change.
 func (m *View) Changes(old *View) iter.Seq2[*Stream, *Stream] { return m.table.changes(old.table) }
 
-func (m *View) Broker(node string) *pb.Broker {
-	i, found := slices.BinarySearchFunc(m.Brokers, node, func(b *pb.Broker, node string) int { return cmp.Compare(b.NodeId, node) })
-	if !found {
-		return nil
-	}
-	return m.Brokers[i]
-}
+func (m *View) Broker(node string) *pb.Broker { return brokerIn(m.Brokers, node) }
 
 // CrossesZones reports whether traffic between two processes is known to leave its zone. An empty zone is unknown.
 func CrossesZones(from, to string) bool { return from != "" && to != "" && from != to }

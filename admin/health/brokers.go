@@ -69,7 +69,7 @@ func (x *examiner) nodes() {
 		x.clock(name, time.Duration(n.Status.ClockAheadMs)*time.Millisecond)
 	}
 	for _, m := range x.v.Members() {
-		if x.brokers[m.NodeId] == nil && m.State == "alive" {
+		if x.v.Meta.Broker(m.NodeId) == nil && m.State == "alive" {
 			x.find(Warning, "look at its log", "broker %s is up (gossip at %s), but has not joined the cluster yet", m.NodeId, m.Address)
 		}
 	}

@@ -61,10 +61,8 @@ type CatchUp struct {
 }
 
 func Examine(v *View) *Report {
-	x := &examiner{v: v, h: &Report{}, answers: make(map[string]bool), live: v.Live(), brokers: make(map[string]*pb.Broker)}
-	x.troubles = make(map[Consumer]int)
+	x := &examiner{v: v, h: &Report{}, answers: make(map[string]bool), live: v.Live(), troubles: make(map[Consumer]int)}
 	for _, b := range v.Meta.Brokers {
-		x.brokers[b.NodeId] = b
 		x.answers[b.NodeId] = v.Nodes[b.NodeId].Responds()
 	}
 	x.lacksSpace = len(v.Placement().GetShortages()) > 0
@@ -114,7 +112,6 @@ func rank(s Severity) int { return slices.Index([]Severity{Critical, Warning, No
 type examiner struct {
 	v       *View
 	h       *Report
-	brokers map[string]*pb.Broker
 	answers map[string]bool // nodes that answered
 	live    map[string]bool // see View.Live
 

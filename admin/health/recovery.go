@@ -72,12 +72,7 @@ func (c *Copy) CorruptRecords() (n uint64) {
 }
 
 // Records returns the size of an offset range. The size is 0 if the end is unknown.
-func Records(start, end uint64) uint64 {
-	if end < start {
-		return 0
-	}
-	return end - start
-}
+func Records(start, end uint64) uint64 { return max(start, end) - start }
 
 // Losses returns the offline shards and what each of their copies has. damage lists the damaged
 // ranges by node. gone names the nodes whose disks will not return.

@@ -22,7 +22,7 @@ func (x *examiner) obstacle(shard *pb.Shard, leader *pb.ReplicaStatus) string {
 		do := "start " + someOf(len(down), down)
 		if x.lacksSpace {
 			do += ", or make room for the replicas that wait for disk space"
-		} else if shard.Leader != 0 && !slices.ContainsFunc(down, func(node string) bool { return x.brokers[node].GetMaintenance() }) {
+		} else if shard.Leader != 0 && !slices.ContainsFunc(down, func(node string) bool { return x.v.Meta.Broker(node).GetMaintenance() }) {
 			do += "; otherwise other brokers copy the missing replicas after --replace-after (default: 10 minutes)"
 		}
 		return do
@@ -68,11 +68,11 @@ func (x *examiner) obstacle(shard *pb.Shard, leader *pb.ReplicaStatus) string {
 
 // places returns how many brokers have a sound replica of a shard, or can get one.
 func (x *examiner) places(shard *pb.Shard) (n int) {
-	for node, b := range x.brokers {
+	for _, b := range x.v.Meta.Brokers {
 		has := slices.ContainsFunc(shard.Replicas, func(r *pb.Replica) bool {
-			return r.NodeId == node && (r.State == pb.ReplicaState_REPLICA_STATE_CREATED || r.State == pb.ReplicaState_REPLICA_STATE_NEW)
+			return r.NodeId == b.NodeId && (r.State == pb.ReplicaState_REPLICA_STATE_CREATED || r.State == pb.ReplicaState_REPLICA_STATE_NEW)
 		})
-		if status := x.v.Nodes[node].Status; has || x.live[node] && !b.Draining && !status.GetDiskFull() && !status.GetDiskStalled() {
+		if status := x.v.Nodes[b.NodeId].Status; has || x.live[b.NodeId] && !b.Draining && !status.GetDiskFull() && !status.GetDiskStalled() {
 			n++
 		}
 	}
@@ -88,7 +88,7 @@ func (x *examiner) replacement(node string, ref *pb.ReplicaRef, corrupt map[uint
 	}
 	sound := metadata.CountReplicas(shard, func(sh *pb.Shard, r *pb.Replica) bool { return metadata.IsIntactMember(sh, r) && !corrupt[r.Id] })
 	if sound <= int(shard.GetSpare()) || len(x.v.Meta.Brokers) == 1 {
-		return "see shardstream cluster recover --broker " + x.brokers[node].GetGrpcAddress()
+		return "see shardstream cluster recover --broker " + x.v.Meta.Broker(node).GetGrpcAddress()
 	}
 	if do := x.obstacle(shard, nil); do != "" {
 		return do

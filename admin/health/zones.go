@@ -6,8 +6,8 @@ import pb "shardstream/proto/shardstream/v1"
 // The findings are notes, because they must not block a rolling update.
 func (x *examiner) zones() {
 	running := make(map[string]bool)
-	for node, b := range x.brokers {
-		if x.live[node] && b.State == pb.BrokerState_BROKER_STATE_LIVE {
+	for _, b := range x.v.Meta.Brokers {
+		if x.live[b.NodeId] && b.State == pb.BrokerState_BROKER_STATE_LIVE {
 			running[b.Zone] = true
 		}
 	}
@@ -15,7 +15,7 @@ func (x *examiner) zones() {
 	for s := range x.v.shards {
 		used := make(map[string]bool)
 		for _, r := range s.Replicas {
-			used[x.brokers[r.NodeId].GetZone()] = true
+			used[x.v.Meta.Broker(r.NodeId).GetZone()] = true
 		}
 		if len(s.Replicas) == int(s.ReplicationFactor) && len(used) < min(len(s.Replicas), len(running)) {
 			crowded.add("", x.v.shardTitle(s))
@@ -31,7 +31,7 @@ func (x *examiner) zones() {
 
 	voters, byZone := x.v.Raft().Voters, make(map[string]int)
 	for _, node := range voters {
-		byZone[x.brokers[node].GetZone()]++
+		byZone[x.v.Meta.Broker(node).GetZone()]++
 	}
 	for zone, n := range sorted(byZone) {
 		if len(running) >= 3 && n > 1 && 2*n >= len(voters) {

@@ -37,30 +37,9 @@ func (s *Stream) Put(ctx context.Context, l Load, batch int) (*Result, error) {
 	return p.result(ctx, mode)
 }
 
-// Call measures a system that has another API, with the pace and the statistics of Put. It calls
-// each function repeatedly in its own goroutine. A call must store the given number of records.
-func (l Load) Call(ctx context.Context, records int, connections []func() error) (*Result, error) {
-	l.Connections = len(connections)
-	began := time.Now()
-	ctx, cancel := context.WithDeadline(ctx, began.Add(l.Duration))
-	defer cancel()
-	requests, errs := newTally(), make([]error, l.Connections)
-	parallel.Each(connections, l.Connections, func(i int, call func() error) {
-		for start := range l.starts(ctx, began, i, records) {
-			if errs[i] = call(); errs[i] != nil {
-				return
-			}
-			requests.record(time.Since(start))
-		}
-	})
-	r := &Result{Seconds: time.Since(began).Seconds(), Records: requests.count() * int64(records)}
-	r.finish(requests)
-	return r, cmp.Or(errs...)
-}
-
-// starts paces the requests of one connection until ctx ends. For each request it yields the time at
+// Starts paces the requests of one connection until ctx ends. For each request it yields the time at
 // which its latency begins. If the previous answer was late, that is the time when the request was due.
-func (l Load) starts(ctx context.Context, began time.Time, connection, records int) iter.Seq[time.Time] {
+func (l Load) Starts(ctx context.Context, began time.Time, connection, records int) iter.Seq[time.Time] {
 	var interval time.Duration // between two requests of this connection
 	if l.Rate > 0 {
 		interval = time.Duration(float64(records*l.Connections) / l.Rate * float64(time.Second))
@@ -149,7 +128,7 @@ func (w *writer) run(ctx context.Context, number int) {
 	p := w.puts
 	conn := p.stream.Target.NewConn()
 	defer conn.Close()
-	for start := range p.starts(ctx, p.began, number, w.put.Count()) {
+	for start := range p.Starts(ctx, p.began, number, w.put.Count()) {
 		if p.most > 0 && p.acknowledged.Load() >= p.most {
 			return
 		}
@@ -224,12 +203,7 @@ func (w *writer) acknowledge(seq uint64, r putResult) {
 }
 
 // lessSequence reports whether a is numerically less than b. "" is less than every number.
-func lessSequence(a, b string) bool {
-	if len(a) != len(b) {
-		return len(a) < len(b)
-	}
-	return a < b
-}
+func lessSequence(a, b string) bool { return len(a) < len(b) || len(a) == len(b) && a < b }
 
 // result returns what run has measured, even with an error. With Load.Verify it first reads everything back.
 func (p *puts) result(ctx context.Context, mode string) (*Result, error) {

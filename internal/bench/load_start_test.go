@@ -1,10 +1,16 @@
 package bench
 
-import "testing"
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+)
 
 func TestLateLoadSendsOneRequest(t *testing.T) {
-	r, err := Load{Duration: -1}.Call(t.Context(), 1, []func() error{func() error { return nil }})
-	if err != nil || r.Requests != 1 {
-		t.Errorf("got %+v, %v", r, err)
+	ctx, cancel := context.WithTimeout(t.Context(), -1)
+	defer cancel()
+	if starts := slices.Collect(Load{Connections: 1}.Starts(ctx, time.Now(), 0, 1)); len(starts) != 1 {
+		t.Errorf("%d requests, want 1", len(starts))
 	}
 }

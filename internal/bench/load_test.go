@@ -16,17 +16,18 @@ import (
 
 func TestStallDelaysAllRequestsThatWereDue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		calls := 0
-		stallOnce := func() error {
-			if calls++; calls == 10 {
+		ctx, cancel := context.WithTimeout(t.Context(), 995*time.Millisecond)
+		defer cancel()
+		requests := newTally()
+		for start := range (Load{Connections: 1, Rate: 500}).Starts(ctx, time.Now(), 0, 5) {
+			if requests.count() == 9 {
 				time.Sleep(300 * time.Millisecond)
 			}
-			return nil
+			requests.record(time.Since(start))
 		}
-		r, err := Load{Duration: 995 * time.Millisecond, Rate: 500}.Call(t.Context(), 5, []func() error{stallOnce})
 		// The calls are 10 ms apart, so ten of the hundred waited for more than 200 ms.
-		if err != nil || r.Records != 500 || int(r.Latency.P50) != 0 || int(r.Latency.P90) != 200 || int(r.Latency.Max) != 300 {
-			t.Errorf("%d records, %s; error: %v", r.Records, r.Latency, err)
+		if l := requests.latency(); requests.count() != 100 || int(l.P50) != 0 || int(l.P90) != 200 || int(l.Max) != 300 {
+			t.Errorf("%d requests, %s", requests.count(), l)
 		}
 	})
 }

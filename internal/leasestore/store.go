@@ -36,9 +36,6 @@ func NewStore(limits Limits) *Store {
 	}
 }
 
-// Bytes returns an upper estimate of the store's live memory.
-func (s *Store) Bytes() int64 { return s.used.bytes + tokenCost*int64(s.tokens.Len()) }
-
 // Execute serves a request and returns the changes that it has applied. The caller must put them
 // into one ledger entry. A refused request changes nothing. Both results stay valid, but share memory
 // with the store and the request, so the caller must not modify them.

@@ -26,19 +26,16 @@ import (
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 )
 
-// api has the parts of a request that depend on the service.
-type api struct{ service, prefix, contentType string }
+// API has the parts of a request that depend on the service.
+type API struct{ Service, Prefix, ContentType string }
 
-var (
-	kinesisAPI = api{"kinesis", "Kinesis_20131202.", "application/x-amz-json-1.1"}
-	dynamoAPI  = api{"dynamodb", "DynamoDB_20120810.", "application/x-amz-json-1.0"}
-)
+var kinesisAPI = API{"kinesis", "Kinesis_20131202.", "application/x-amz-json-1.1"}
 
 type Target struct {
+	API     API // Kinesis, unless the caller changes it
 	url     *url.URL
 	address string // host and port to dial
 	tls     *tls.Config
-	api     api
 
 	// These fields are unset until Sign is called.
 	region      string
@@ -51,7 +48,7 @@ func NewTarget(endpoint string) (*Target, error) {
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
 		return nil, fmt.Errorf("want http://HOST:PORT or https://HOST:PORT")
 	}
-	t := &Target{url: u, address: u.Host, api: kinesisAPI}
+	t := &Target{url: u, address: u.Host, API: kinesisAPI}
 	if u.Port() == "" {
 		t.address = net.JoinHostPort(u.Hostname(), map[string]string{"http": "80", "https": "443"}[u.Scheme])
 	}
@@ -63,13 +60,6 @@ func NewTarget(endpoint string) (*Target, error) {
 
 // URL returns the endpoint. The caller must not change it.
 func (t *Target) URL() *url.URL { return t.url }
-
-// DynamoDB returns a target for the lease store at the same endpoint.
-func (t *Target) DynamoDB() *Target {
-	d := *t
-	d.api = dynamoAPI
-	return &d
-}
 
 // SkipVerify makes https connections trust any certificate.
 func (t *Target) SkipVerify() {
@@ -117,7 +107,7 @@ func (t *Target) SetRequest(r *Request, op string, body []byte) {
 	if t.credentials == nil {
 		// Some emulators only check that there is a signature.
 		r.wire = fmt.Appendf(r.wire, "X-Amz-Date: 20200101T000000Z\r\nAuthorization: AWS4-HMAC-SHA256 "+
-			"Credential=bench/20200101/us-east-1/%s/aws4_request, SignedHeaders=host;x-amz-date, Signature=%064d\r\n", t.api.service, 0)
+			"Credential=bench/20200101/us-east-1/%s/aws4_request, SignedHeaders=host;x-amz-date, Signature=%064d\r\n", t.API.Service, 0)
 	}
 	r.wire = append(r.wire, "\r\n"...)
 	r.body = len(r.wire)
@@ -126,8 +116,8 @@ func (t *Target) SetRequest(r *Request, op string, body []byte) {
 
 func (t *Target) appendHeader(dst []byte, op string, bodyLen int) []byte {
 	path := cmp.Or(t.url.EscapedPath(), "/")
-	dst = append(dst, "POST "+path+" HTTP/1.1\r\nHost: "+t.url.Host+"\r\nContent-Type: "+t.api.contentType+
-		"\r\nX-Amz-Target: "+t.api.prefix+op+"\r\nContent-Length: "...)
+	dst = append(dst, "POST "+path+" HTTP/1.1\r\nHost: "+t.url.Host+"\r\nContent-Type: "+t.API.ContentType+
+		"\r\nX-Amz-Target: "+t.API.Prefix+op+"\r\nContent-Length: "...)
 	dst = strconv.AppendInt(dst, int64(bodyLen), 10)
 	return append(dst, "\r\n"...)
 }
@@ -153,8 +143,8 @@ func (t *Target) httpRequest(ctx context.Context, op string, body []byte) (*http
 	if err != nil {
 		return nil, err
 	}
-	r.Header.Set("Content-Type", t.api.contentType)
-	r.Header.Set("X-Amz-Target", t.api.prefix+op)
+	r.Header.Set("Content-Type", t.API.ContentType)
+	r.Header.Set("X-Amz-Target", t.API.Prefix+op)
 	if t.credentials == nil {
 		return r, nil
 	}
@@ -163,5 +153,5 @@ func (t *Target) httpRequest(ctx context.Context, op string, body []byte) (*http
 		return nil, err
 	}
 	sum := sha256.Sum256(body)
-	return r, t.signer.SignHTTP(ctx, credentials, r, hex.EncodeToString(sum[:]), t.api.service, t.region, time.Now())
+	return r, t.signer.SignHTTP(ctx, credentials, r, hex.EncodeToString(sum[:]), t.API.Service, t.region, time.Now())
 }

@@ -19,6 +19,7 @@ import (
 
 	"shardstream/internal/bench"
 	"shardstream/internal/bench/client"
+	"shardstream/internal/parallel"
 	"shardstream/internal/wait"
 )
 
@@ -141,9 +142,9 @@ var handlerDimension = dimension{
 				return c.call(ctx, "PutRecord", object{"StreamName": streamName, "PartitionKey": fmt.Sprint(now), "Data": data}, nil)
 			})
 		}
-		paced, err := bench.Load{Connections: len(puts), Duration: seconds(10), Rate: 500, Size: recordSize}.Call(ctx, 1, puts)
+		paced, err := callPaced(ctx, puts)
 		if err == nil {
-			err = cmp.Or(paced.Err(), f.await(ctx, int64(backlog.Records+paced.Records)))
+			err = f.await(ctx, backlog.Records+paced)
 		}
 		if err != nil {
 			return err
@@ -155,4 +156,22 @@ var handlerDimension = dimension{
 		s.note(rowMappedP99, f.latencies[len(f.latencies)*99/100])
 		return nil
 	},
+}
+
+// callPaced makes 500 calls per second for ten seconds, with a goroutine for each function. It returns how many have succeeded.
+func callPaced(ctx context.Context, calls []func() error) (int64, error) {
+	load, began := bench.Load{Connections: len(calls), Rate: 500}, time.Now()
+	ctx, cancel := context.WithTimeout(ctx, seconds(10))
+	defer cancel()
+	var succeeded atomic.Int64
+	errs := make([]error, len(calls))
+	parallel.Each(calls, len(calls), func(i int, call func() error) {
+		for range load.Starts(ctx, began, i, 1) {
+			if errs[i] = call(); errs[i] != nil {
+				return
+			}
+			succeeded.Add(1)
+		}
+	})
+	return succeeded.Load(), cmp.Or(errs...)
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"shardstream/internal/bench"
+	"shardstream/internal/bench/client"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
 	"shardstream/test/harness/cluster"
@@ -37,7 +38,9 @@ func leasesPerApp() int {
 }
 
 func leaseRows(ctx context.Context, name string, s *deployment, _ bench.Queue) error {
-	f := &fleet{kinesis: s.target, dynamo: s.target.DynamoDB(), counters: make([]int, applications*leasesPerApp())}
+	dynamo := *s.target
+	dynamo.API = client.API{Service: "dynamodb", Prefix: "DynamoDB_20120810.", ContentType: "application/x-amz-json-1.0"}
+	f := &fleet{kinesis: s.target, dynamo: &dynamo, counters: make([]int, applications*leasesPerApp())}
 	if err := f.create(ctx); err != nil {
 		return err
 	}

@@ -5,7 +5,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -23,22 +22,16 @@ func main() {
 		fmt.Fprintln(os.Stderr, "usage: healthcheck URL")
 		os.Exit(2)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
-	err := check(ctx, os.Args[1])
-	cancel()
-	if err != nil {
+	if err := check(os.Args[1]); err != nil {
 		fmt.Fprintf(os.Stderr, "healthcheck: %v\n", err)
 		os.Exit(1)
 	}
 }
 
 // check returns an error unless url answers 200.
-func check(ctx context.Context, url string) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return err
-	}
-	resp, err := http.DefaultClient.Do(req)
+func check(url string) error {
+	client := http.Client{Timeout: requestTimeout}
+	resp, err := client.Get(url)
 	if err != nil {
 		return err
 	}
@@ -46,9 +39,6 @@ func check(ctx context.Context, url string) error {
 	if resp.StatusCode == http.StatusOK {
 		return nil
 	}
-	text, err := io.ReadAll(io.LimitReader(resp.Body, 1<<10))
-	if err != nil {
-		return fmt.Errorf("%s: %w", resp.Status, err)
-	}
+	text, _ := io.ReadAll(io.LimitReader(resp.Body, 1<<10)) // the status is reason enough
 	return fmt.Errorf("%s: %s", resp.Status, strings.TrimSpace(string(text)))
 }

@@ -14,14 +14,14 @@ func TestCheck(t *testing.T) {
 		}
 	}))
 	defer s.Close()
-	if err := check(t.Context(), s.URL+"/healthz"); err != nil {
+	if err := check(s.URL + "/healthz"); err != nil {
 		t.Errorf("healthy: %v", err)
 	}
-	if err := check(t.Context(), s.URL+"/readyz"); err == nil || !strings.Contains(err.Error(), "503") || !strings.Contains(err.Error(), "reading the disk") {
+	if err := check(s.URL + "/readyz"); err == nil || !strings.Contains(err.Error(), "503") || !strings.Contains(err.Error(), "reading the disk") {
 		t.Errorf("not ready: %v; want the status and the server's answer", err)
 	}
 	s.Close()
-	if err := check(t.Context(), s.URL+"/healthz"); err == nil {
+	if err := check(s.URL + "/healthz"); err == nil {
 		t.Error("no error although no server listens")
 	}
 }

@@ -33,9 +33,7 @@ const (
 
 // Measure times echoes of some size. It fails if the broker does not respond at all.
 func Measure(ctx context.Context, conn grpc.ClientConnInterface, bytes int64) (*pb.PathTimes, error) {
-	connecting, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
-	if _, err := echo(connecting, conn, nil); err != nil {
+	if err := Ping(ctx, conn); err != nil {
 		return nil, err
 	}
 	data := make([]byte, min(max(bytes, MinEcho), MaxEcho))

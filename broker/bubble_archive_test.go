@@ -241,6 +241,19 @@ func (a *archived) locate(p pb.Position, ms int64) (offset int) {
 
 func (a *archived) leaderNode() *bubbleNode { return a.c.node(a.leader(0)) }
 
+// moveLeader makes a node lead the shard.
+func (a *archived) moveLeader(to *bubbleNode) {
+	a.c.t.Helper()
+	shard := a.meta()
+	replica := metadata.ReplicaOn(shard, stream.NodeID(to.name))
+	move := &pb.ReplicaChange{StreamId: shard.StreamId, Shard: shard.Number, Version: shard.Version, ReplicaId: replica.Id}
+	command := &pb.Command{Op: &pb.Command_MoveLeaders{MoveLeaders: &pb.MoveLeaders{Moves: []*pb.ReplicaChange{move}}}}
+	if _, err := a.c.raftLeader().broker().meta.Propose(a.c.t.Context(), command); err != nil {
+		a.c.t.Fatal(err)
+	}
+	a.c.await("the leader has moved", func() bool { time.Sleep(100 * time.Millisecond); return a.leaderNode() == to })
+}
+
 func (a *archived) awaitProblem(n *bubbleNode, text string) {
 	a.c.t.Helper()
 	a.c.await(n.name+" reports: "+text, func() bool {
@@ -389,7 +402,7 @@ func TestBubbleArchiveNewReplicaAndReshard(t *testing.T) {
 			r := metadata.ReplicaOn(a.meta(), stream.NodeID(fresh.name))
 			return c.healthy() && r.GetId() > 3 && slices.Contains(a.meta().InSync, r.Id)
 		})
-		c.await("the new disk leads", func() bool { time.Sleep(100 * time.Millisecond); return a.leaderNode() == fresh })
+		a.moveLeader(fresh)
 		a.expect(0)
 		if n := fresh.broker().records.Stats().Appends; n != 0 {
 			c.t.Errorf("the new disk has copied %d batches", n)
@@ -429,7 +442,7 @@ func TestBubbleArchiveHalfOn_T1(t *testing.T) {
 		a.awaitTrimmed(30)
 		leader := c.node(a.meta().Replicas[0].NodeId)
 		restart(leader, nil)
-		c.await("the broker leads again", func() bool { time.Sleep(100 * time.Millisecond); return a.leaderNode() == leader })
+		a.moveLeader(leader)
 		time.Sleep(time.Second)
 		a.expectRefusal(0, "without the cluster's archive")
 	}, func(c *bubbleCluster) {

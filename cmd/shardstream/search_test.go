@@ -1,12 +1,15 @@
 package main
 
 import (
+	"encoding/base64"
 	"fmt"
 	"regexp"
 	"strings"
 	"testing"
 
+	"shardstream/internal/payload"
 	"shardstream/stream"
+	"shardstream/test/harness/pack"
 	"shardstream/test/harness/proctest"
 )
 
@@ -142,4 +145,44 @@ func TestNumericFilterOnCSV(t *testing.T) {
 	expectCLI(t, trial, exitOK, "^0 of", "data.total differs")
 	outputOf(t, rows, "put s --format csv --numbers total")
 	expectCLI(t, trial, exitOK, "^1 of")
+}
+
+// An export without one customer must neither have the customer's data, nor succeed if it lacks a record of the others.
+func TestInvertOmitsWhatItCannotTestAndFails(t *testing.T) {
+	t.Setenv("SHARDSTREAM_ENDPOINT", startNode(t, "--transition-delay=0s").endpoint)
+	const customer, other = `{"user":7}`, `{"user":8}`
+	corruptAggregate := pack.Aggregate("customer="+customer) + "x"
+	for name, c := range map[string]struct {
+		data, conditions string
+		status           int
+	}{
+		"two-lines":          {other + "\n" + customer, "--where user=7", exitFailure},
+		"two-values":         {customer + other, `--pattern {"user":[7]}`, exitFailure},
+		"array":              {"[" + customer + "]", "--where user=7", exitFailure},
+		"text":               {"user=7", "--where user=7", exitFailure},
+		"lines-in-gzip":      {pack.Gzip(customer + "\n" + other), "--where user=7", exitFailure},
+		"lines-in-aggregate": {pack.Aggregate("k=" + customer + "\n" + other), "--where user=7", exitFailure},
+		"nested-gzip":        {pack.Gzip(pack.Gzip(strings.Repeat(customer, 100))), "--regexp user.:7}{.user", exitFailure},
+		"binary":             {"\x28\xb5\x2f\xfd", "customer", exitFailure},
+		"oversized-gzip":     {pack.Gzip(customer + strings.Repeat(" ", payload.MaxPrinted)), "--where user=7", exitFailure},
+		"corrupt-aggregate":  {corruptAggregate, "--key customer", exitFailure},
+		"gzip":               {pack.Gzip(customer), "--where user=7", exitOK},
+		"aggregate":          {pack.Aggregate("k=" + customer), "--where user=7", exitOK},
+		"regexp-on-lines":    {other + "\n" + customer, "--regexp user.:7", exitOK},
+	} {
+		const line = `{"partitionKey":"k","dataBase64":%q}` + "\n"
+		var export string
+		for _, data := range []string{c.data, "\ufeff" + other} {
+			export += fmt.Sprintf(line, base64.StdEncoding.EncodeToString([]byte(data)))
+		}
+		if status, _, stderr := runCLI(t, export, "put", name, "--format", "export", "--create", "1"); status != exitOK {
+			t.Fatal(stderr)
+		}
+		for _, command := range []string{"search", "search --last 5", "tail --no-follow"} {
+			status, stdout, stderr := runCLI(t, "", strings.Fields(command+" "+name+" --invert "+c.conditions)...)
+			if status != c.status || stdout != "\ufeff"+other+"\n" || strings.Contains(stderr, "such as 4") != (status == exitFailure) {
+				t.Errorf("%s %s: status %d, want %d: %q\n%s", command, name, status, c.status, stdout, stderr)
+			}
+		}
+	}
 }

@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"unicode/utf8"
 
 	"shardstream/internal/jsonmatch"
+	"shardstream/internal/jsonscan"
 )
 
 // A match fails with one of these errors if its context ends while it works on a large record.
@@ -53,6 +55,16 @@ func New(c Conditions) (_ *Filter, err error) {
 		}
 	}
 	return f, nil
+}
+
+// CanRuleOut reports whether a failed Match shows that data lacks what the conditions describe. A match also fails on
+// what the conditions can't see into, such as compressed data, two lines of JSON, or an array of events.
+func (f *Filter) CanRuleOut(data []byte) bool {
+	if len(f.json) == 0 {
+		return utf8.Valid(data)
+	}
+	doc := jsonscan.Trim(data)
+	return jsonscan.IsObject(doc) && jsonscan.Valid(doc)
 }
 
 // Match runs the cheapest tests first, and reuses the memory of scratch. It fails only if ctx ends during a slow match.

@@ -136,7 +136,13 @@ func (t *Tail) Incomplete() error {
 	return fmt.Errorf("the result is incomplete, because some records could not be decoded, such as %s", t.undecoded)
 }
 
-// noteUndecodedLocked warns of a record that stays compressed or aggregated, and makes the tail fail at its end.
+// noteUndecoded warns of a record that the tail could not decode, and makes the tail fail at its end.
+func (t *Tail) noteUndecoded(r record, warning string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.noteUndecodedLocked(r, warning)
+}
+
 func (t *Tail) noteUndecodedLocked(r record, warning string) {
 	t.undecoded = cmp.Or(t.undecoded, r.sequence)
 	t.hintLocked(warning)

@@ -9,11 +9,16 @@ import (
 	"shardstream/stream"
 )
 
+const invertOmits = "--invert omits what it can't test: --where and --pattern need one JSON object, and a text and --regexp need UTF-8"
+
 // keepMatches removes the records that do not pass Filter, or with Invert, those that pass both Key and Filter.
-// If ctx ends during a slow match, it also removes that
+// Invert also removes the records that it can't test. If ctx ends during a slow match, keepMatches also removes that
 // record and all later ones.
 func (t *Tail) keepMatches(ctx context.Context, records []record) []record {
 	key := stream.ParseKeyFilter(t.Key)
+	if t.Invert { // deaggregate has noted them
+		records = slices.DeleteFunc(records, func(r record) bool { return payload.LooksAggregated(r.data) })
+	}
 	if t.Filter == nil {
 		return slices.DeleteFunc(records, func(r record) bool { return t.Invert && key.Matches([]byte(r.key)) })
 	}
@@ -25,15 +30,19 @@ func (t *Tail) keepMatches(ctx context.Context, records []record) []record {
 			continue
 		}
 		data, _ := payload.Gunzip(r.data, payload.MaxPrinted) // r stays packed, because a decoded page can be huge
-		if payload.IsGzip(r.data) && payload.IsPacked(data) {
-			t.mu.Lock()
-			t.noteUndecodedLocked(r, "gzip data that is corrupt, too large or nested is tested as stored")
-			t.mu.Unlock()
-		}
 		t.sample.Add(data)
-		if matches, err := t.Filter.Match(ctx, data, &scratch); err != nil {
+		matches, err := t.Filter.Match(ctx, data, &scratch)
+		if err != nil {
 			break
-		} else if matches != t.Invert {
+		}
+		if t.Invert && !matches && !t.Filter.CanRuleOut(data) {
+			t.noteUndecoded(r, invertOmits)
+			continue
+		}
+		if payload.IsGzip(r.data) && payload.IsPacked(data) {
+			t.noteUndecoded(r, "gzip data that is corrupt, too large or nested is tested as stored")
+		}
+		if matches != t.Invert {
 			kept = append(kept, r)
 			t.matched.Store(true)
 		}

@@ -110,9 +110,7 @@ func (t *Tail) deaggregate(s *tailShard, page []types.Record) []record {
 		content := payload.Open(stream.Record{PartitionKey: []byte(r.key), Data: r.data})
 		for i, part := range content.Parts {
 			if payload.LooksAggregated(part.Data) {
-				t.mu.Lock()
-				t.noteUndecodedLocked(r, "a KPL aggregate that is corrupt, or inside another, counts as one record with its outer key")
-				t.mu.Unlock()
+				t.noteUndecoded(r, "a KPL aggregate that is corrupt, or inside another, counts as one record with its outer key")
 			}
 			if !t.Invert && !keyFilter.Matches(part.PartitionKey) {
 				continue

@@ -200,7 +200,7 @@ func (w *scanner) examineRecord(ctx context.Context, origin stream.Origin, r str
 	}
 	content, first := payload.Open(r), w.shard.part
 	if !content.IsAggregate() {
-		if !w.filter.key.Matches(r.PartitionKey) {
+		if !w.request.Invert && !w.filter.key.Matches(r.PartitionKey) {
 			w.shard.undecoded++ // one of its parts may have the key
 		}
 		return w.examine(ctx, origin, r.PartitionKey, r.Data, -1)
@@ -238,8 +238,12 @@ func (w *scanner) examine(ctx context.Context, origin stream.Origin, key, stored
 			return false, err
 		}
 	}
+	isUndecoded := payload.IsPacked(data)
 	switch {
 	case passes == invert:
+	case invert && (isUndecoded || hasKey && !w.filter.CanRuleOut(data)):
+		isUndecoded = true
+		w.untested.CompareAndSwap(nil, new(w.sequence(origin)))
 	case w.values != nil:
 		if !w.count(data) {
 			return false, nil
@@ -247,7 +251,7 @@ func (w *scanner) examine(ctx context.Context, origin stream.Origin, key, stored
 	default:
 		w.add(w.newRecord(ctx, origin, key, data, isGzip, part))
 	}
-	if payload.IsPacked(data) {
+	if isUndecoded {
 		w.shard.undecoded++
 	}
 	return true, nil
@@ -267,7 +271,7 @@ func (w *scanner) count(data []byte) bool {
 
 // newRecord copies the data, because the batches are on loan.
 func (w *scanner) newRecord(ctx context.Context, origin stream.Origin, key, data []byte, isGzip bool, part int) *Record {
-	sh, size := w.shard, len(data)
+	size := len(data)
 	var match *recordfilter.Excerpt
 	// The page marks other matches itself. It can't run the regular expression, because a browser may backtrack for hours.
 	if w.request.Locate && !w.request.Invert && (w.request.Regexp != "" || size > tail.MaxData) {
@@ -277,14 +281,17 @@ func (w *scanner) newRecord(ctx context.Context, origin stream.Origin, key, data
 		data = data[:min(size, tail.MaxData)]
 	}
 	r := &Record{
-		Shard: sh.Number, ArrivalMs: origin.ArrivalMs, Match: match,
-		Sequence: origin.Sequence(sh.Number, metadata.CreatedSecond(sh.Shard)).String(),
-		Payload:  tail.Payload{Key: string(key), Data: bytes.Clone(data), Size: size, Gzip: isGzip},
+		Shard: w.shard.Number, Sequence: w.sequence(origin), ArrivalMs: origin.ArrivalMs, Match: match,
+		Payload: tail.Payload{Key: string(key), Data: bytes.Clone(data), Size: size, Gzip: isGzip},
 	}
 	if part >= 0 {
 		r.Part = &part
 	}
 	return r
+}
+
+func (w *scanner) sequence(origin stream.Origin) string {
+	return origin.Sequence(w.shard.Number, metadata.CreatedSecond(w.shard.Shard)).String()
 }
 
 func (w *scanner) add(r *Record) {

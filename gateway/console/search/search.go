@@ -35,6 +35,7 @@ type Query struct {
 	Pattern   string `json:"pattern"`
 	Sequence  string `json:"sequence"`
 	// Invert selects the records of the range that fail the conditions on the key and the data.
+	// It omits the records that it can't test, and counts them as undecoded.
 	Invert bool `json:"invert,omitempty"`
 }
 
@@ -69,7 +70,7 @@ type Totals struct {
 	ScannedBytes uint64 `json:"scannedBytes"`
 	Total        uint64 `json:"total"`     // records in the range, in the shards that have answered
 	Shards       uint64 `json:"shards"`    // how many shards the search reads
-	Undecoded    uint64 `json:"undecoded"` // records and parts that stay packed (payload.IsPacked)
+	Undecoded    uint64 `json:"undecoded"` // records and parts that stay packed (payload.IsPacked), or that Invert can't test
 }
 
 // Response is the result of a step.
@@ -109,6 +110,8 @@ type step struct {
 	resumed atomic.Bool  // a late shard was read
 	linger  *time.Timer  // see merge.startLinger
 
+	untested atomic.Pointer[string] // the sequence number of a record that Invert has omitted
+
 	mu     sync.Mutex // protects the fields below while workers run
 	answer Response
 	counts *recordfilter.Histogram // nil without CountBy
@@ -132,6 +135,9 @@ func Step(c *operation.Call, budget *Budget, name string, r Request) (*Response,
 	s.finish()
 	s.explain()
 	s.answer.Warnings = append(s.answer.Warnings, s.filter.MatchWarnings()...)
+	if sequence := s.untested.Load(); sequence != nil {
+		s.answer.Warnings = append(s.answer.Warnings, "Records that can't be tested are omitted, such as "+*sequence+".")
+	}
 	if s.resumed.Load() && s.answer.Shards > 1 && s.counts == nil {
 		s.answer.Warnings = append(s.answer.Warnings, "Some matches may be out of order, because a shard was unreadable for a while.")
 	}

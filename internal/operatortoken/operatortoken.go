@@ -5,6 +5,7 @@
 package operatortoken
 
 import (
+	"errors"
 	"net"
 	"os"
 	"path/filepath"
@@ -18,23 +19,22 @@ func pathOf(server net.Addr) (string, error) {
 	return filepath.Join(cache, "shardstream", "operator-"+server.String()), err
 }
 
-// Save stores the token of the server at an address. The server calls remove when it stops.
-func Save(server net.Addr, token string) (remove func(), err error) {
+// Save stores the token of the server at an address. The file outlasts the server, and the next start overwrites it in
+// place, which works on a full disk too.
+func Save(server net.Addr, token string) error {
 	path, err := pathOf(server)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-		return nil, err
+		return err
 	}
-	if err := os.WriteFile(path, []byte(token), 0o600); err != nil {
-		return nil, err
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
 	}
-	return func() {
-		if Find(server) == token { // a later server may have replaced the file
-			_ = os.Remove(path)
-		}
-	}, nil
+	n, err := f.WriteString(token)
+	return errors.Join(err, f.Truncate(int64(n)), f.Close())
 }
 
 // Find returns the token of the server at an address, or "" if this user has none.

@@ -75,6 +75,28 @@ func TestExhaustedInodes(t *testing.T) {
 	h.Verify(t, client(n.endpoint), "s")
 }
 
+// The commands that free space need the operator token, which a restart must be able to replace.
+func TestOperatorTokenOnAFullDisk(t *testing.T) {
+	home := mountTmpfs(t, "size=64k")
+	t.Setenv("XDG_CACHE_HOME", home)
+	n := startIn(t, t.TempDir(), append(signedFlags(t, nil), "--grpc-listen", proctest.Addresses(t, 1)[0])...)
+	token := func() string {
+		data, err := os.ReadFile(filepath.Join(home, "shardstream", "operator-"+n.operator))
+		must(t, err)
+		return string(data)
+	}
+	first := token()
+	n.Stop(t, syscall.SIGTERM)
+	if err := os.WriteFile(filepath.Join(home, "filler"), make([]byte, 1<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
+		t.Fatalf("the disk is not full: %v", err)
+	}
+	n.restart(t)
+	succeeds(t, "cluster", "upgrade", "status", "--broker", n.operator)
+	if token() == first {
+		t.Error("the token is reused, although another user may have listened at the port meanwhile")
+	}
+}
+
 // TestDiskFull fills a small file system. Puts must then fail with an error that clients retry, and
 // reads must continue. When there is room again, puts must succeed.
 func TestDiskFull(t *testing.T) {

@@ -156,17 +156,15 @@ func (f *authFlags) checkOpenPort(e *cli.Env, flag, address, remedy string) erro
 	return nil
 }
 
-// protectOperatorPort returns the token that callers of dev's operator port need, and a function that removes the token's
-// file. The token is "" without access keys, and for a port that --insecure has opened to the network.
-func (f *authFlags) protectOperatorPort(e *cli.Env, port net.Addr) (token string, remove func()) {
+// protectOperatorPort returns the token that callers of dev's operator port need. The token is "" without access keys,
+// and for a port that --insecure has opened to the network.
+func (f *authFlags) protectOperatorPort(e *cli.Env, port net.Addr) string {
 	if f.Auth == "none" || !port.(*net.TCPAddr).IP.IsLoopback() {
-		return "", func() {}
+		return ""
 	}
-	token = rand.Text()
-	remove, err := operatortoken.Save(port, token)
-	if err != nil {
+	token := rand.Text()
+	if err := operatortoken.Save(port, token); err != nil {
 		e.Log.Warn("operator commands can't use this server: set XDG_CACHE_HOME to a writable directory for its token", "error", err)
-		return token, func() {}
 	}
-	return token, remove
+	return token
 }

@@ -147,9 +147,7 @@ func (c *DevCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 		return err
 	}
 	defer grpcListener.Close()
-	token, removeToken := c.protectOperatorPort(e, grpcListener.Addr())
-	defer removeToken()
-	cfg.OperatorToken = token
+	cfg.OperatorToken = c.protectOperatorPort(e, grpcListener.Addr())
 	p := &kinesisPort{
 		flag: "--listen", listen: c.Listen, ownKeyring: filepath.Join(c.DataDir, "keyring.yaml"), ownBuckets: filepath.Join(c.DataDir, "buckets"),
 		brokers: []string{connect.Reachable(grpcListener.Addr().String())}, shutdownTimeout: c.ShutdownTimeout,

@@ -24,6 +24,8 @@ type Movement struct {
 	Bytes    uint64   `json:"bytesLeft"`
 	Seconds  int64    `json:"secondsLeft"` // -1: unknown
 	Blocked  []string `json:"blocked"`     // obstacles to the movement, with their remedies
+
+	lacksPlan bool // Replicas and Bytes count only the copies under way
 }
 
 // Drain returns what the drain of a broker still has to move.
@@ -104,6 +106,7 @@ func Rebalance(v *View) Movement {
 		}
 		m.addCopies(v, shard, leaders[shard.Leader], avoided)
 	}
+	m.lacksPlan = v.Placement() == nil
 	m.Replicas += int(v.Placement().GetReplicas())
 	m.Bytes += uint64(v.Placement().GetBytes())
 	m.Blocked = append(m.Blocked, Shortages(v)...)
@@ -185,6 +188,11 @@ func (m Movement) String() string {
 		parts = append(parts, "about "+(time.Duration(m.Seconds)*time.Second).String())
 	}
 	line := strings.Join(parts, ", ")
+	if m.Replicas == 0 { // the last plan may be older than the rebalance
+		line = "waiting for the raft leader's next plan"
+	} else if m.lacksPlan {
+		line = "at least " + line
+	}
 	if len(m.Blocked) > 0 {
 		line += "; it can't finish: " + strings.Join(m.Blocked, "; ")
 	}

@@ -49,3 +49,29 @@ func TestMoveToGroups(t *testing.T) {
 		}
 	}
 }
+
+func TestRebalanceShowsOnlyWhatItKnows(t *testing.T) {
+	const waiting = "waiting for the raft leader's next plan"
+	for _, c := range []struct {
+		plan      *pb.PlacementStatus
+		isCopying bool
+		want      string
+	}{
+		{nil, false, waiting},
+		{&pb.PlacementStatus{}, false, waiting},
+		{nil, true, "at least 1 replica left, 1 being copied"},
+		{&pb.PlacementStatus{Replicas: 2}, true, "3 replicas left, 1 being copied"},
+	} {
+		v := healthtest.ThreeNodes(1)
+		v.Meta.Cluster.RebalancingSinceMs = 1
+		v.Nodes[v.Raft().Leader].Status.Placement = c.plan
+		if shard := v.Meta.StreamByName("orders").Shards[0]; c.isCopying {
+			v.Meta.Brokers = append(v.Meta.Brokers, &pb.Broker{NodeId: "node-4", State: pb.BrokerState_BROKER_STATE_LIVE})
+			v.Nodes["node-4"] = v.Nodes["node-3"]
+			shard.Replicas = append(shard.Replicas, &pb.Replica{Id: 99, NodeId: "node-4"})
+		}
+		if m := health.Rebalance(v); m.Done || !strings.HasPrefix(m.String(), c.want) {
+			t.Errorf("plan %v: done %t, %q, want %q", c.plan, m.Done, m, c.want)
+		}
+	}
+}

@@ -61,7 +61,7 @@ func TestCommandsThatChangeACluster(t *testing.T) {
 			[]string{"remove", "node-3", "--yes", "--json"},
 			`{"done":true,"message":"broker node-3 is removed: its process ends by itself; delete its data directory"}` + "\n", exitOK,
 		},
-		{[]string{"rebalance"}, "the cluster is balanced\n", exitOK},
+		{[]string{"rebalance"}, "the rebalance has ended\n", exitOK},
 		{[]string{"rebalance", "--stop"}, "rebalancing is stopped\n", exitOK},
 		{
 			[]string{"rebalance", "--wait", "--interval", "0s"},

@@ -73,7 +73,7 @@ func TestScaleOutAndIn(t *testing.T) {
 	c.grow(t)
 	t.Logf("two brokers joined after %s", time.Since(began).Round(time.Millisecond))
 	out := c.operate(t, "rebalance", "--wait", "--interval", "200ms")
-	if !strings.HasSuffix(out, "the cluster is balanced\n") {
+	if !strings.HasSuffix(out, "the rebalance has ended\n") {
 		t.Errorf("rebalance --wait says:\n%s", out)
 	}
 	t.Logf("rebalanced after %s", time.Since(began).Round(time.Millisecond))

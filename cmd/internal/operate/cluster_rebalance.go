@@ -40,7 +40,7 @@ func (c *rebalanceCmd) Run(e *cli.Env) error {
 	case c.Stop:
 		return c.Change(e, c.JSON, cmd, "rebalancing is stopped")
 	}
-	w := &moveWatch{changeFlags: c.changeFlags, waitFlags: c.waitFlags, started: "the cluster is being rebalanced", done: "the cluster is balanced"}
+	w := &moveWatch{changeFlags: c.changeFlags, waitFlags: c.waitFlags, started: "the cluster is being rebalanced", done: "the rebalance has ended"}
 	w.movement = func(v *health.View) health.Movement {
 		m := health.Rebalance(v)
 		for _, b := range v.Meta.Brokers {

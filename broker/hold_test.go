@@ -81,3 +81,19 @@ func TestHoldEndsDuringARegistration(t *testing.T) {
 		t.Errorf("got %+v, %v", mark, err)
 	}
 }
+
+func TestGatewayBelowTheLevelHoldsNoRoundOfAChannel(t *testing.T) {
+	b := open(t, t.TempDir(), func(c *Config) { c.HoldUpgrade = true })
+	defer closeBroker(t, b)
+	claim := func(level uint32) error {
+		change := &pb.ChangeChannel{FeatureLevel: level, Change: &pb.ChangeChannel_Claim{Claim: &pb.ChannelClaim{Worker: "g"}}}
+		_, err := b.control.Propose(t.Context(), &pb.Command{Op: &pb.Command_ChangeChannel{ChangeChannel: change}})
+		return err
+	}
+	must(t, claim(0))
+	propose(t, b, finishAt(metadata.FeatureLevel))
+	must(t, claim(metadata.FeatureLevel))
+	if claim(0) == nil {
+		t.Error("the broker has proposed the claim of a gateway that it refuses")
+	}
+}

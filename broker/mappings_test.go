@@ -8,6 +8,7 @@ import (
 
 	"shardstream/internal/ownstore/assignments"
 	"shardstream/internal/ownstore/checkpoints"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -35,7 +36,7 @@ func TestBubbleSweepKeepsMappingsOfKeptStreams(t *testing.T) {
 			}
 		}
 		time.Sleep(3*sweepPause + time.Second)
-		assigned, err := assignments.Store(store).All(ctx)
+		assigned, err := assignments.Store(store).All(ctx, metadata.FeatureLevel)
 		must(c.t, err)
 		saved, err := checkpoints.Store(store).Load(ctx, "")
 		must(c.t, err)
@@ -74,7 +75,7 @@ func TestBubbleSweepDeletesCheckpointsOfForgottenShardsAndRemovedMappings(t *tes
 		expect := func(when, name string, want ...uint32) {
 			saved, err := checkpoints.Store(store).Load(ctx, name)
 			must(c.t, err)
-			assigned, err := assignments.Store(store).All(ctx)
+			assigned, err := assignments.Store(store).All(ctx, metadata.FeatureLevel)
 			must(c.t, err)
 			if got := slices.Sorted(maps.Keys(saved[name])); !slices.Equal(got, want) || (assigned[name].Epoch != "") != (want != nil) {
 				c.t.Errorf("%s, the mapping %s has the assignment %v and checkpoints in the shards %v, want %v",

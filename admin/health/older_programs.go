@@ -93,7 +93,7 @@ func (p OlderProgram) String() string {
 func (x *examiner) olderGateways() {
 	u := UpgradeOf(x.v)
 	if late := x.v.gatewayNames(metadata.Releases[metadata.MinLevel]); u.Level > metadata.MinLevel && len(late) > 0 {
-		x.find(Warning, "upgrade or stop them, because their mappings, channels and mirrors stall meanwhile",
+		x.find(Warning, "upgrade or stop them, because clients can't read through them",
 			"brokers refuse these gateways of an older release: %s", strings.Join(late, ", "))
 	}
 	if !u.WaitsForGateways() {

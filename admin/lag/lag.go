@@ -180,7 +180,7 @@ func (c Cluster) Measure(ctx context.Context, f Filter) ([]*Consumer, error) {
 			}
 		}
 	}
-	c.measureReaders(ctx, append(readers, locateMappings(ctx, c.OwnStore(), mappings, len(mappings) == 1)...), f.Name)
+	c.measureReaders(ctx, append(readers, c.locateMappings(ctx, c.OwnStore(), mappings, len(mappings) == 1)...), f.Name)
 	for _, n := range mappings {
 		n.account(c.Meta)
 	}

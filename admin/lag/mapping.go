@@ -125,7 +125,7 @@ func (c Cluster) LastResults(ctx context.Context, store ownstore.Store, some []S
 		n := &Consumer{Name: m.Mapping.Id, Kind: Mapping, Stream: m.Stream.Name}
 		list = append(list, &mapping{Consumer: n, stream: m.Stream, stored: m.Mapping})
 	}
-	c.measureReaders(ctx, locateMappings(ctx, store, list, true), "")
+	c.measureReaders(ctx, c.locateMappings(ctx, store, list, true), "")
 	for _, n := range list {
 		n.account(c.Meta)
 		results = append(results, n.LastResult())
@@ -135,7 +135,7 @@ func (c Cluster) LastResults(ctx context.Context, store ownstore.Store, some []S
 
 // locateMappings sets the shards and the progress of mappings, and returns the mappings whose position it knows.
 // Unless oneByOne is set, the number of its calls does not depend on the number of mappings.
-func locateMappings(ctx context.Context, store ownstore.Store, list []*mapping, oneByOne bool) (located []*Consumer) {
+func (c Cluster) locateMappings(ctx context.Context, store ownstore.Store, list []*mapping, oneByOne bool) (located []*Consumer) {
 	if len(list) == 0 {
 		return nil
 	}
@@ -146,7 +146,7 @@ func locateMappings(ctx context.Context, store ownstore.Store, list []*mapping, 
 		return r, err
 	})
 	var all map[string]checkpoints.Shards
-	assigned, err := assignments.Store(timed).All(ctx)
+	assigned, err := assignments.Store(timed).All(ctx, metadata.LevelOf(c.Meta.Brokers))
 	if err == nil && !oneByOne {
 		all, err = checkpoints.Store(timed).Load(ctx, "")
 	}
@@ -236,7 +236,7 @@ func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *p
 	if m.Enabled {
 		return nil, Refusal{InUse: true, error: fmt.Errorf("the mapping is enabled: first run 'shardstream mapping pause %s'", m.Id)}
 	}
-	assigned, err := c.Assignments().All(ctx)
+	assigned, err := c.Assignments().All(ctx, metadata.LevelOf(c.Meta.Brokers))
 	if err != nil {
 		return nil, err
 	} else if assigned[m.Id].Owner != "" {

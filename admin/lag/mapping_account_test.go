@@ -112,7 +112,7 @@ func TestEachRecordOfAMappingIsAccountedFor(t *testing.T) {
 			}
 			s.must(s.Checkpoints().Save(ctx, "m", epoch, s.saved...))
 			if s.nowMs += 1000 * s.laterS; !s.orphaned {
-				s.must(s.Assignments().Heartbeat(ctx, "g"))
+				s.must(s.Assignments().Offer(ctx, "g", assignments.Offer{}))
 			}
 			n := s.measured("m")
 			var reasons []string

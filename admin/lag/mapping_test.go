@@ -30,7 +30,7 @@ func (w *world) addMapping(id string, saved ...*pb.MappingCheckpoint) (m *pb.Map
 	m = &pb.Mapping{Id: id, Enabled: true, Settings: &pb.MappingSettings{Function: "charge"}}
 	orders.Mappings = append(orders.Mappings, m)
 	w.must(store.Create(ctx))
-	w.must(assignments.Store(store).Heartbeat(ctx, "g"))
+	w.must(assignments.Store(store).Offer(ctx, "g", assignments.Offer{}))
 	epoch, err := assignments.Store(store).Take(ctx, id, "", "g")
 	w.must(err)
 	for _, c := range saved {

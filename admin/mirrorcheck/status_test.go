@@ -101,7 +101,7 @@ func (w *world) addMirror(name string, m *pb.Mirror, status *pb.MirrorStatus) {
 	m.Id, m.CreatedMs, status.Gateway, status.AtMs = "id of "+name, 1000, "g", w.nowMs
 	w.Meta.StreamByName(name).Mirror = m
 	w.must(store.Create(ctx))
-	w.must(assignments.Store(store).Heartbeat(ctx, "g"))
+	w.must(assignments.Store(store).Offer(ctx, "g", assignments.Offer{}))
 	epoch, err := assignments.Store(store).Take(ctx, m.Id, "", "g")
 	w.must(err)
 	w.must(mirrorstate.Store(store).SaveMirror(ctx, m.Id, epoch, status))

@@ -5,13 +5,19 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws/retry"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
 	"shardstream/metadata"
 	"shardstream/test/harness/datadir"
@@ -142,6 +148,50 @@ func TestPreviousReleaseIsNamedInGatewaysAndBackups(t *testing.T) {
 	restart(t, c.gateway, program)
 	c.gateway.AwaitReady(t)
 	c.verify(t, l)
+}
+
+// A gateway that has missed the finish keeps its heartbeat, although it can't read.
+func TestPreviousReleaseLosesItsMappingsAfterTheFinish(t *testing.T) {
+	before := previousRelease(t)
+	t.Parallel()
+	var calls atomic.Int64
+	function := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { calls.Add(1) }))
+	t.Cleanup(function.Close)
+	flags := append([]string{"--function", "f=" + function.URL}, patientGateway...)
+	c := startClusterFrom(t, before, 1, nil, flags...)
+	c.createStream(t, stream, 1)
+	createMapping(t, c.endpoint, stream, `"FunctionName":"f"`)
+	expectDelivery := func(endpoint string) {
+		t.Helper()
+		earlier := calls.Load()
+		_, err := clientOf(endpoint, retry.NewStandard()).PutRecord(t.Context(),
+			&kinesis.PutRecordInput{StreamName: new(stream), PartitionKey: new("k"), Data: []byte("x")})
+		must(t, err)
+		proctest.Eventually(t, func() error {
+			if calls.Load() == earlier {
+				return errors.New("the mapping has not called its function")
+			}
+			return nil
+		})
+	}
+	expectDelivery(c.endpoint)
+
+	old := c.gateway
+	old.Signal(t, syscall.SIGSTOP)
+	restart(t, c.Brokers[0], program)
+	c.awaitUpgrade(t, "none in progress")
+	old.Signal(t, syscall.SIGCONT)
+	proctest.Eventually(t, func() error {
+		if !strings.Contains(old.Output(), "too old for the brokers") {
+			return errors.New("the broker has not refused the old gateway")
+		}
+		return nil
+	})
+
+	current, endpoint := c.startGateway(t, "current", program, flags...)
+	current.AwaitReady(t)
+	expectDelivery(endpoint)
+	must(t, old.Err())
 }
 
 // TestPreviousReleaseHeldAtALowLevel begins an upgrade of a cluster that has had --hold-upgrade since its first start.

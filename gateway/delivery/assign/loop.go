@@ -71,7 +71,7 @@ func Run(ctx context.Context, cfg Config) {
 	var heartbeating sync.WaitGroup
 	heartbeating.Go(func() {
 		for wait.For(calling, time.Second) == nil {
-			_ = l.store.Heartbeat(calling, cfg.Name) // keeps the assignments, and withdraws the offer
+			_ = l.store.Offer(calling, cfg.Name, assignments.Offer{FeatureLevel: metadata.FeatureLevel}) // keeps the assignments, and takes no more
 		}
 	})
 	l.workers.Wait()
@@ -139,7 +139,7 @@ func (l *loop) round(ctx context.Context, view *metadata.View) error {
 		return err
 	}
 	epochs := l.heldEpochs() // before the read, whose response can lack a later take
-	roster, err := l.readRoster(ctx)
+	roster, err := l.readRoster(ctx, view)
 	if err != nil {
 		return err
 	}
@@ -196,8 +196,8 @@ func (l *loop) heldEpochs() map[string]string {
 }
 
 // readRoster reads the roster, and publishes it to the workers.
-func (l *loop) readRoster(ctx context.Context) (*Roster, error) {
-	stored, err := l.store.Roster(ctx)
+func (l *loop) readRoster(ctx context.Context, view *metadata.View) (*Roster, error) {
+	stored, err := l.store.Roster(ctx, metadata.LevelOf(view.Brokers))
 	if err != nil {
 		return nil, err
 	}

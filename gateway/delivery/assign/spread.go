@@ -8,6 +8,7 @@ import (
 
 	"shardstream/internal/ownstore/assignments"
 	"shardstream/internal/wait"
+	"shardstream/metadata"
 )
 
 // This file decides which tasks move to another gateway. Only an assignment's owner moves it.
@@ -44,7 +45,7 @@ type refusal struct {
 
 // offer returns what the gateway tells the others. It also forgets old bans and refusals.
 func (l *loop) offer(tasks map[string]Task) assignments.Offer {
-	o := assignments.Offer{MissedMs: make(map[string]int64), Refusals: make(map[string]string)}
+	o := assignments.Offer{FeatureLevel: metadata.FeatureLevel, MissedMs: make(map[string]int64), Refusals: make(map[string]string)}
 	if time.Since(l.steadySince) >= minUptime {
 		o.Capabilities = capabilities(tasks)
 	}

@@ -25,7 +25,7 @@ func finishingDeliveries(ctx context.Context, cluster lag.Cluster, v *metadata.S
 	if len(v.Mappings) == 0 {
 		return finishing
 	}
-	roster, err := cluster.Assignments().Roster(ctx)
+	roster, err := cluster.Assignments().Roster(ctx, metadata.LevelOf(cluster.Meta.Brokers))
 	for _, m := range v.Mappings { // a gateway releases the assignment after its last checkpoint
 		finishing[m.Id] = err != nil || roster.Assignments[m.Id].Owner != ""
 	}

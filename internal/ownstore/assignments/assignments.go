@@ -22,6 +22,8 @@ const (
 	HeartbeatLife = 10 * time.Second
 	// sweepAge is how long an item may exist before every broker's metadata certainly has its mapping or mirror.
 	sweepAge = 10 * time.Minute
+	// impliedLevel is the feature level of a heartbeat that states none, as those of release 1.4.0 do.
+	impliedLevel = 15
 
 	heartbeatPrefix = "gateway/"
 	// noticePrefix sorts after assignments and heartbeats. So a read in pages that finds an assignment free also finds its last notice.
@@ -40,11 +42,8 @@ type Offer struct {
 	MissedMs map[string]int64 `json:"missedMs,omitempty"`
 	// Refusals has the store's reason for each mapping or mirror whose assignment or checkpoint it refuses.
 	Refusals map[string]string `json:"refusals,omitempty"`
-}
-
-// Heartbeat renews all assignments of a gateway, and offers nothing.
-func (s Store) Heartbeat(ctx context.Context, gateway string) error {
-	return s.Offer(ctx, gateway, Offer{})
+	// FeatureLevel is the metadata level that the gateway supports.
+	FeatureLevel uint32 `json:"featureLevel,omitempty"`
 }
 
 // Offer renews all assignments of a gateway.
@@ -124,8 +123,9 @@ type Roster struct {
 	skips       map[string]bool       // by skipName
 }
 
-// Roster reads all assignments, heartbeats, notices and skip requests.
-func (s Store) Roster(ctx context.Context) (Roster, error) {
+// Roster reads all assignments, heartbeats, notices and skip requests. It ignores the heartbeat of a gateway below the
+// cluster's metadata level, because the brokers send that gateway neither metadata nor records.
+func (s Store) Roster(ctx context.Context, level uint32) (Roster, error) {
 	items, err := ownstore.Store(s).Read(ctx, ownstore.AssignmentsGroup)
 	r := Roster{make(map[string]Assignment), make(map[string]*Offer), make(map[string]Notice), make(map[string]bool)}
 	lapsed := make(map[string]bool)
@@ -142,6 +142,9 @@ func (s Store) Roster(ctx context.Context) (Roster, error) {
 		default:
 			var o Offer
 			_ = json.Unmarshal([]byte(it.Get("json")), &o) // a heartbeat without a valid offer still renews the assignments
+			if cmp.Or(o.FeatureLevel, impliedLevel) < level {
+				continue
+			}
 			r.Gateways[gateway] = &o
 			for mapping, reason := range o.Refusals {
 				r.Assignments[mapping] = Assignment{Refusal: reason}
@@ -163,8 +166,8 @@ func (s Store) Roster(ctx context.Context) (Roster, error) {
 }
 
 // All returns the assignments, by the id of the mapping or mirror.
-func (s Store) All(ctx context.Context) (map[string]Assignment, error) {
-	r, err := s.Roster(ctx)
+func (s Store) All(ctx context.Context, level uint32) (map[string]Assignment, error) {
+	r, err := s.Roster(ctx, level)
 	return r.Assignments, err
 }
 

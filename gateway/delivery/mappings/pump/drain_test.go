@@ -8,6 +8,7 @@ import (
 
 	"shardstream/gateway/delivery/outcall/function"
 	"shardstream/internal/ownstore/assignments"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -44,7 +45,7 @@ func TestStoppedMappingCheckpointsAllThatItHasHandled(t *testing.T) {
 					if saved := w.summary().Totals.Handled; saved != handled || handled == records {
 						t.Errorf("%d lanes, stopped after %v: %d records are handled, and the checkpoint covers %d", lanes, stopAfter, handled, saved)
 					}
-					if assigned, err := assignments.Store(w.store()).All(w.T.Context()); err != nil || assigned[mappingID].Owner != "" {
+					if assigned, err := assignments.Store(w.store()).All(w.T.Context(), metadata.FeatureLevel); err != nil || assigned[mappingID].Owner != "" {
 						t.Errorf("the assignment is not free: %v, %v", assigned, err)
 					}
 					w.Fence(false)

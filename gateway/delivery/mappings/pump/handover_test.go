@@ -16,6 +16,7 @@ import (
 	"shardstream/internal/ownstore"
 	"shardstream/internal/ownstore/assignments"
 	"shardstream/internal/wait"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 	"shardstream/test/harness/simworld"
@@ -126,7 +127,7 @@ func (f *fleet) timedStore() ownstore.Store {
 }
 
 func (f *fleet) assignments() map[string]assignments.Assignment {
-	assigned, err := assignments.Store(f.timedStore()).All(f.T.Context())
+	assigned, err := assignments.Store(f.timedStore()).All(f.T.Context(), metadata.FeatureLevel)
 	if err != nil {
 		f.T.Error(err)
 	}
@@ -378,7 +379,7 @@ func TestSweepKeepsANoticeUntilItsTimeout_E9(t *testing.T) {
 		errPost := assignments.Store(s).Post(ctx, "epoch", assignments.Notice{Left: map[uint32]time.Duration{0: 16 * time.Minute}})
 		w.after(15*time.Minute, func() {
 			errSweep := assignments.Store(s).Sweep(ctx, func(string, int) bool { return false })
-			if r, err := assignments.Store(s).Roster(ctx); r.Notices["epoch"].Left[0] != time.Minute {
+			if r, err := assignments.Store(s).Roster(ctx, metadata.FeatureLevel); r.Notices["epoch"].Left[0] != time.Minute {
 				t.Error(r, errCreate, errPost, errSweep, err)
 			}
 		})

@@ -129,7 +129,7 @@ func (w *world) summary() checkpoints.Summary {
 func (w *world) rewind(c *pb.MappingCheckpoint) {
 	ctx, s := w.T.Context(), w.store()
 	errCreate := s.Create(ctx)
-	assigned, errAssignments := assignments.Store(s).All(ctx)
+	assigned, errAssignments := assignments.Store(s).All(ctx, metadata.FeatureLevel)
 	epoch, err := assignments.Store(s).Take(ctx, mappingID, assigned[mappingID].Epoch, "")
 	if err := errors.Join(errCreate, errAssignments, err, checkpoints.Store(s).Save(ctx, mappingID, epoch, c)); err != nil {
 		w.T.Error(err)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"shardstream/internal/ownstore/assignments"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 	"shardstream/test/harness/simworld"
@@ -131,7 +132,7 @@ func (f *fleet) expectCopied() {
 }
 
 func (f *fleet) assigned() map[string]assignments.Assignment {
-	all, err := assignments.Store(f.store()).All(f.T.Context())
+	all, err := assignments.Store(f.store()).All(f.T.Context(), metadata.FeatureLevel)
 	if err != nil {
 		f.T.Error(err)
 	}
@@ -201,7 +202,7 @@ func TestMirrorsSpreadBesideAGatewayWithoutAnOffer(t *testing.T) {
 		f.after(time.Second, func() { f.join("b") })
 		for range 20 {
 			f.after(3*time.Second, func() {
-				if err := assignments.Store(f.store()).Heartbeat(f.T.Context(), "other"); err != nil {
+				if err := assignments.Store(f.store()).Offer(f.T.Context(), "other", assignments.Offer{FeatureLevel: metadata.FeatureLevel}); err != nil {
 					f.T.Error(err)
 				}
 			})

@@ -297,7 +297,7 @@ func (s *Search) summarize(took time.Duration) {
 	a := s.last
 	note(!s.Quiet, "%s (%s, %s, %.1f s)", s.totals(), text.Bytes(a.ScannedBytes), text.Plural(a.Shards, "shard"), took.Seconds())
 	for _, sentence := range s.saw {
-		note(s.found == 0 && !s.Quiet || s.found > 0 && s.Counts != nil && s.Counts.Missing == s.found, "%s", text.Printable([]byte(sentence)))
+		note(s.found == 0 && !s.Quiet, "%s", text.Printable([]byte(sentence)))
 	}
 	for _, sentence := range s.warnings {
 		note(true, "warning: %s", text.Printable([]byte(sentence)))

@@ -36,7 +36,7 @@ func (p *planner) balance() {
 		})
 	}
 	for _, move := range p.view.leaders(shards) {
-		shard := p.state.Shard(uint64(move.Shard.Stream), move.Shard.Number)
+		shard := p.shardOf(move.Shard)
 		for _, r := range shard.Replicas {
 			if r.NodeId == string(move.To) && p.healthy(shard, r) {
 				p.balanceMoves = append(p.balanceMoves, change(shard, r.Id))

@@ -169,7 +169,7 @@ func newController(ctl *link.Control, servers raftServers, cfg Config, previousL
 		control: ctl, servers: servers, cfg: cfg, term: ctl.Meta.Status().Term, previousLeader: previousLeader,
 		done: make(chan struct{}), wakes: make(chan struct{}, 1), probes: make(chan struct{}, probesAtOnce),
 		detector: newDetector(ctl.Node, now), clocks: clockTable{}, sessions: make(map[string]uint64), loads: make(map[string]*pb.BrokerLoad),
-		balancedAt: now, notedAt: now, voters: newVoterKeeper(), votersLock: make(chan struct{}, 1), scaler: newScaler(cfg.OnDemand),
+		balancedAt: now, notedAt: now, voters: voterKeeper{}, votersLock: make(chan struct{}, 1), scaler: newScaler(cfg.OnDemand),
 		disks: newDiskTable(now), resignAt: now.Add(resignDelay),
 	}
 }
@@ -214,19 +214,16 @@ func (c *controller) run(ctx context.Context) {
 		case out := <-c.urgent.planning:
 			c.urgent.end(time.Now(), out)
 		case out := <-c.full.planning:
-			c.endFull(time.Now(), out)
+			ended := time.Now()
+			c.full.end(ended, out)
+			if out.balanced {
+				c.balancedAt = ended
+			}
 		case <-c.voting:
 			c.voting = nil
 		case <-c.scaling:
 			c.scaling = nil
 		}
-	}
-}
-
-func (c *controller) endFull(now time.Time, out planOutcome) {
-	c.full.end(now, out)
-	if out.balanced {
-		c.balancedAt = now
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"shardstream/metadata"
 	"shardstream/placement/ondemand"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 // notePause is the smallest number of intervals between two commands that store the
@@ -44,13 +45,9 @@ func (s *scaler) addReport(state *metadata.State, report *pb.LoadReport, nowMs i
 	if over <= 0 {
 		return
 	}
-	type shardID struct {
-		stream uint64
-		shard  uint32
-	}
-	got := make(map[shardID]*pb.ShardLoad, len(report.Loads))
+	got := make(map[stream.ShardID]*pb.ShardLoad, len(report.Loads))
 	for _, l := range report.Loads {
-		got[shardID{l.StreamId, l.Shard}] = l
+		got[stream.ShardID{Stream: stream.StreamID(l.StreamId), Number: l.Shard}] = l
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -61,7 +58,7 @@ func (s *scaler) addReport(state *metadata.State, report *pb.LoadReport, nowMs i
 		h := s.historyLocked(st)
 		for _, shard := range state.Shards(st.Id) {
 			if shard.State == pb.ShardState_SHARD_STATE_OPEN && metadata.LeaderNode(shard) == report.NodeId {
-				l := got[shardID{st.Id, shard.Number}]
+				l := got[metadata.ShardID(shard)]
 				h.Measure(s.rules, shard.Number, ondemand.Written{Bytes: l.GetBytes(), Records: l.GetRecords(), Over: over}, nowMs)
 			}
 		}

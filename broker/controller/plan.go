@@ -244,22 +244,17 @@ func (p *planner) leftovers() (stopAgain, fenceAgain map[string]bool) {
 	if !some {
 		return stopAgain, fenceAgain
 	}
-	for _, s := range p.state.Streams() {
-		if s.Status == pb.StreamStatus_STREAM_STATUS_DELETING {
+	for shard := range p.storedShards {
+		if shard.Leader == 0 {
 			continue
 		}
-		for _, shard := range p.state.Shards(s.Id) {
-			if shard.Leader == 0 {
-				continue
-			}
-			mayShrink := metadata.AboveMinInSync(shard)
-			for _, r := range shard.Replicas {
-				switch {
-				case stopping[r.NodeId] && (r.Id == shard.Leader && p.successor(shard, nil) != 0 || r.Id != shard.Leader && mayShrink && inSync(shard, r)):
-					stopAgain[r.NodeId] = true
-				case fenced[r.NodeId] && mayShrink && inSync(shard, r):
-					fenceAgain[r.NodeId] = true
-				}
+		mayShrink := metadata.AboveMinInSync(shard)
+		for _, r := range shard.Replicas {
+			switch {
+			case stopping[r.NodeId] && (r.Id == shard.Leader && p.successor(shard, nil) != 0 || r.Id != shard.Leader && mayShrink && inSync(shard, r)):
+				stopAgain[r.NodeId] = true
+			case fenced[r.NodeId] && mayShrink && inSync(shard, r):
+				fenceAgain[r.NodeId] = true
 			}
 		}
 	}

@@ -13,7 +13,6 @@ func (p *planner) repair() {
 		return
 	}
 	var shards []placement.Shard
-	byID := make(map[stream.ShardID]*pb.Shard, len(p.incomplete))
 	for _, shard := range p.incomplete {
 		s := placement.Shard{ID: metadata.ShardID(shard), Factor: neededReplicas(shard), Bytes: p.sizeOf(shard), Urgency: p.urgency(shard)}
 		for _, r := range shard.Replicas {
@@ -27,12 +26,11 @@ func (p *planner) repair() {
 			s.Replicas = append(s.Replicas, placement.Replica{Node: stream.NodeID(r.NodeId), Zone: p.brokers[r.NodeId].GetZone(), Lost: lost})
 		}
 		shards = append(shards, s)
-		byID[s.ID] = shard
 	}
 	brokers, underway := p.targets()
 	limits := placement.Limits{Total: itemsPerCommand, PerBroker: addsPerNode, Space: p.space}
 	for _, place := range placement.Repair(shards, p.groups, brokers, underway, limits) {
-		p.addReplica(byID[place.Shard], place.Node)
+		p.addReplica(p.shardOf(place.Shard), place.Node)
 	}
 }
 

@@ -32,13 +32,10 @@ func (s *brokerSession) ended() {
 	}
 	c := s.controller
 	c.mu.Lock()
-	current := c.sessions[s.node] == s.number
-	if current {
+	defer c.mu.Unlock()
+	if c.sessions[s.node] == s.number {
 		delete(c.sessions, s.node)
 		c.detector.connectionBroken(s.node, s.incarnation)
-	}
-	c.mu.Unlock()
-	if current {
 		c.wake()
 	}
 }

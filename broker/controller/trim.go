@@ -51,14 +51,10 @@ func (s *Service) prepareTrim(ctx context.Context, trim *pb.TrimStream) (*pb.Com
 	case isForLimit && !slices.ContainsFunc(shards, moves):
 		return &pb.CommandResult{StreamId: trim.StreamId}, err
 	case !isForLimit && err != nil: // a limit trims the other shards, and comes back for this one
-		return refuseTrim(err), nil
+		return &pb.CommandResult{Error: pb.ErrorKind_ERROR_KIND_INVALID, Detail: err.Error()}, nil
 	}
 	trim.Offsets = offsets
 	return nil, nil
-}
-
-func refuseTrim(why error) *pb.CommandResult {
-	return &pb.CommandResult{Error: pb.ErrorKind_ERROR_KIND_INVALID, Detail: why.Error()}
 }
 
 // awaitTrimTime lets a trim up to the present wait until the metadata accepts it. It does not wait for a time in the future,

@@ -29,34 +29,30 @@ const (
 
 // voterKeeper remembers how long each node has been alive or silent. Package placement uses these
 // times to decide which nodes should vote.
-type voterKeeper struct {
-	since map[string]aliveSince
-}
+type voterKeeper map[string]aliveSince
 
 type aliveSince struct {
 	alive bool
 	at    time.Time
 }
 
-func newVoterKeeper() voterKeeper { return voterKeeper{since: make(map[string]aliveSince)} }
-
 // observe records which nodes are alive now.
 func (k voterKeeper) observe(now time.Time, alive map[string]bool) {
 	for node, is := range alive {
-		if old, known := k.since[node]; !known || old.alive != is {
-			k.since[node] = aliveSince{is, now}
+		if old, known := k[node]; !known || old.alive != is {
+			k[node] = aliveSince{is, now}
 		}
 	}
-	for node := range k.since {
+	for node := range k {
 		if _, known := alive[node]; !known {
-			delete(k.since, node)
+			delete(k, node)
 		}
 	}
 }
 
 // has reports whether a node has been alive, or silent, for at least as long as patience.
 func (k voterKeeper) has(node string, alive bool, now time.Time, patience time.Duration) bool {
-	s, known := k.since[node]
+	s, known := k[node]
 	return known && s.alive == alive && now.Sub(s.at) >= patience
 }
 

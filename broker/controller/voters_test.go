@@ -26,7 +26,7 @@ type voterWorld struct {
 }
 
 func newVoterWorld(voters ...string) *voterWorld {
-	w := &voterWorld{keeper: newVoterKeeper(), now: time.Unix(1000, 0), brokers: map[string]*pb.Broker{}, well: map[string]bool{}}
+	w := &voterWorld{keeper: voterKeeper{}, now: time.Unix(1000, 0), brokers: map[string]*pb.Broker{}, well: map[string]bool{}}
 	for _, node := range voters {
 		w.add(node, true)
 	}

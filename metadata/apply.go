@@ -94,9 +94,9 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 	case *pb.Command_AddReplicas:
 		return d.addReplicas(op.AddReplicas)
 	case *pb.Command_DropReplicas:
-		return d.dropReplicas(op.DropReplicas)
+		return applyItems(op.DropReplicas.GetReplicas(), d.dropReplica)
 	case *pb.Command_SetFactors:
-		return d.setFactors(op.SetFactors)
+		return applyItems(op.SetFactors.GetChanges(), d.setFactor)
 	case *pb.Command_NoteFrames:
 		return d.noteFrames(op.NoteFrames)
 	case *pb.Command_Reshard:

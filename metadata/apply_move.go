@@ -7,10 +7,6 @@ import (
 	"shardstream/stream"
 )
 
-func (d *draft) setFactors(c *pb.SetFactors) *pb.CommandResult {
-	return applyItems(c.GetChanges(), d.setFactor)
-}
-
 func (d *draft) setFactor(c *pb.FactorChange) stream.Kind {
 	sh, kind := d.shardAt(c.GetStreamId(), c.GetShard(), c.GetVersion())
 	if sh == nil {
@@ -103,10 +99,6 @@ func (d *draft) addReplica(c *pb.ReplicaPlace) stream.Kind {
 	}
 	sh.Replicas = slices.Insert(slices.Clone(sh.GetReplicas()), at, d.newReplica(c.GetNodeId()))
 	return 0
-}
-
-func (d *draft) dropReplicas(c *pb.DropReplicas) *pb.CommandResult {
-	return applyItems(c.GetReplicas(), d.dropReplica)
 }
 
 // dropReplica removes a replica unless that could lose records. It refuses to drop the leader, the

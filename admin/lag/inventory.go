@@ -10,14 +10,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// Positions returns, by shard, the offset of the first record that a mapping, a queue or a channel has not finished.
-// It omits the shards in which it can't read that position.
-func (c Cluster) Positions(ctx context.Context, s *metadata.Stream, d metadata.Delivery) map[uint32]uint64 {
-	positions, _ := c.Progress(ctx, s, d)
-	return positions
-}
-
-// Progress is like Positions, and also returns what the consumer has finished beyond them, or nil if that is unknown.
+// Progress returns, by shard, the offset of the first record that a mapping, a queue or a channel has not finished. It omits the
+// shards in which it can't read that position. It also returns what the consumer has finished beyond them, or nil if that is unknown.
 func (c Cluster) Progress(ctx context.Context, s *metadata.Stream, d metadata.Delivery) (map[uint32]uint64, *OutOfOrder) {
 	var position func(*pb.Shard) uint64
 	beyond := &OutOfOrder{}

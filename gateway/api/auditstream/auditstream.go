@@ -73,9 +73,6 @@ func (w *writer) write(ctx context.Context, lines [][]byte) (stored int, err err
 // gateways know the stream's name.
 func (w *writer) liftSiteFence(ctx context.Context) error {
 	m, name := w.service.Metacache.Load(), w.service.Config.AuditStream
-	if m == nil {
-		return nil
-	}
 	if v := m.StreamByName(name); v == nil || !v.FencedWithAll {
 		return nil
 	}

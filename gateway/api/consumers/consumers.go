@@ -151,14 +151,11 @@ func (t consumersToken) compare(c *pb.Consumer) int {
 }
 
 func consumerShape(streamARN string, c *pb.Consumer) kinesis.Consumer {
+	arn := streamARN + "/consumer/" + c.Name + ":" + strconv.FormatInt(c.CreatedMs/1000, 10)
 	return kinesis.Consumer{
-		ConsumerName: c.Name, ConsumerARN: consumerARN(streamARN, c), ConsumerStatus: strings.TrimPrefix(c.Status.String(), "CONSUMER_STATUS_"),
+		ConsumerName: c.Name, ConsumerARN: arn, ConsumerStatus: strings.TrimPrefix(c.Status.String(), "CONSUMER_STATUS_"),
 		ConsumerCreationTimestamp: kinesis.Timestamp(c.CreatedMs / 1000 * 1000),
 	}
-}
-
-func consumerARN(streamARN string, c *pb.Consumer) string {
-	return streamARN + "/consumer/" + c.Name + ":" + strconv.FormatInt(c.CreatedMs/1000, 10)
 }
 
 // consumersToken is the content of a ListStreamConsumers page token. It

@@ -306,7 +306,8 @@ func (s *subscription) run(w *transport.EventWriter) {
 				// Retry NotFound too, because the broker's or the gateway's metadata
 				// may lag. If the shard is really gone, look ends the subscription.
 				if outage == nil {
-					outage = s.newOutage()
+					s.c.WaitAgain(s.ctx) // each outage waits up to RequestTimeout for a leader
+					outage = new(s.c.Leaders.Backoff(s.t.Stream.Id))
 				}
 				if !outage.Wait(s.c.Context(), m, kind) && s.ctx.Err() == nil {
 					failure = s.c.Fail(err, operation.SubjectOf(s.t))
@@ -374,14 +375,6 @@ func (s *subscription) heard(e *pb.TailEvent) {
 	s.pending, s.ended = e, e.Ended
 	s.tip = shardread.OfEvent(e, nil).Tip
 	s.second = max(s.second, s.c.Clock.NowMs()/1000)
-}
-
-// newOutage starts a new backoff, which waits up to RequestTimeout for a
-// leader.
-func (s *subscription) newOutage() *leaders.Backoff {
-	c := s.c
-	c.WaitAgain(s.ctx)
-	return new(c.Leaders.Backoff(s.t.Stream.Id))
 }
 
 // speak writes an empty event, so that the client does not time out. The client has made no progress, so its lag does not fall.

@@ -71,7 +71,8 @@ func (c *Call) WantsOrderedPuts() bool { return c.Header.Get(kinesis.OrderedPuts
 
 // refuse counts and audits a request that reaches no operation, and returns its answer.
 func (c *Call) refuse(t target, answer transport.Reply) transport.Reply {
-	c.Metrics.Observe(t.label(), "BadRequest", c.Started)
+	label := cmp.Or(string(t.op), "none") // unknown operations share one, so that clients cannot create new series
+	c.Metrics.Observe(label, "BadRequest", c.Started)
 	c.auditCall(t.op, answer.Status, "BadRequest")
 	return answer
 }
@@ -190,13 +191,4 @@ func parseTarget(s string) target {
 		t.op, t.known = kinesis.LookupOp(t.operation)
 	}
 	return t
-}
-
-// label returns the operation's metric label. Unknown operations share one
-// label, so that clients cannot create new series.
-func (t target) label() string {
-	if t.known {
-		return string(t.op)
-	}
-	return "none"
 }

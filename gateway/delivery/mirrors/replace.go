@@ -221,7 +221,8 @@ func consumerPositions(c *operation.Call, m *metadata.View, v *metadata.Stream) 
 	ctx, cluster, deliveries := c.Context(), lagCluster(c, m), m.Deliveries(v)
 	positions := make([]*pb.StandbyPosition, len(deliveries))
 	parallel.Each(deliveries, inventoryCalls, func(i int, d metadata.Delivery) {
-		positions[i] = &pb.StandbyPosition{Id: d.ID, Offsets: cluster.Positions(ctx, v, d)}
+		offsets, _ := cluster.Progress(ctx, v, d)
+		positions[i] = &pb.StandbyPosition{Id: d.ID, Offsets: offsets}
 	})
 	size := 0
 	for i, p := range positions {

@@ -1,6 +1,7 @@
 package dynamodb
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -172,10 +173,7 @@ func (p *parser) expect(token string) {
 
 func (p *parser) syntaxError() {
 	from := p.previous
-	token := p.next()
-	if token == "" {
-		token = "<EOF>"
-	}
+	token := cmp.Or(p.next(), "<EOF>")
 	p.invalid(`Syntax error; token: "%s", near: "%s"`, token, p.text[from:p.end])
 }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -83,9 +82,7 @@ func (m *Meter) Flush(ctx context.Context) {
 
 	rows, view := counted.Rows(), m.leaders.Metacache.Load()
 	m.metrics.CountUsage(rows)
-	maps.DeleteFunc(m.outboxes, func(node string, _ *outbox) bool {
-		return !slices.ContainsFunc(view.Brokers, func(b *pb.Broker) bool { return b.NodeId == node })
-	})
+	maps.DeleteFunc(m.outboxes, func(node string, _ *outbox) bool { return view.Broker(node) == nil })
 	for _, b := range view.Brokers {
 		if m.outboxes[b.NodeId] == nil {
 			m.outboxes[b.NodeId] = new(outbox)
@@ -97,8 +94,6 @@ func (m *Meter) Flush(ctx context.Context) {
 	})
 }
 
-func (o *outbox) isEmpty() bool { return o.sending.IsEmpty() && o.waiting.IsEmpty() }
-
 func (o *outbox) add(rows []*pb.UsageRow, since time.Time, view *metadata.View) {
 	if o.waiting.IsEmpty() {
 		o.waiting.since = since
@@ -108,7 +103,7 @@ func (o *outbox) add(rows []*pb.UsageRow, since time.Time, view *metadata.View) 
 }
 
 func (o *outbox) send(ctx context.Context, data pb.DataClient, gateway string) error {
-	for !o.isEmpty() {
+	for !o.sending.IsEmpty() || !o.waiting.IsEmpty() {
 		if o.sending.IsEmpty() {
 			o.number++
 			o.sending, o.waiting = o.waiting, backlog{}

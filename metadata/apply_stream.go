@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -33,12 +34,8 @@ func (d *draft) createStream(c *pb.CreateStream) *pb.CommandResult {
 		MaxRecordKib: c.GetMaxRecordKib(), NextShardNumber: c.GetShardCount(),
 		TransitionAfterMs: c.GetTransitionAfterMs(), WarmMibps: c.GetWarmMibps(), AutoDistribution: c.GetAutoDistribution(),
 	}
-	if s.Mode == pb.StreamMode_STREAM_MODE_UNKNOWN {
-		s.Mode = pb.StreamMode_STREAM_MODE_PROVISIONED
-	}
-	if s.MaxRecordKib == 0 {
-		s.MaxRecordKib = defaultMaxRecordKib
-	}
+	s.Mode = cmp.Or(s.Mode, pb.StreamMode_STREAM_MODE_PROVISIONED)
+	s.MaxRecordKib = cmp.Or(s.MaxRecordKib, defaultMaxRecordKib)
 	cluster.NextStreamId++
 
 	shards := make([]*pb.Shard, c.GetShardCount())

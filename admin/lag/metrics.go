@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -83,15 +84,10 @@ type measurement struct {
 
 // Run measures the lag while this process leads, until ctx ends.
 func (e *Exporter) Run(ctx context.Context) {
-	for pause := minPause; ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(pause):
-			if pause = minPause; e.Leads() {
-				e.Refresh(ctx)
-				pause = e.last.Load().pause
-			}
+	for pause := minPause; wait.For(ctx, pause) == nil; {
+		if pause = minPause; e.Leads() {
+			e.Refresh(ctx)
+			pause = e.last.Load().pause
 		}
 	}
 }

@@ -97,14 +97,13 @@ func unlessLost(err error) error {
 }
 
 // add appends a backup to a series, and returns the series.
-func (c *catalog) add(id, name string) *series {
+func (c *catalog) add(id, name string) {
 	s := c.find(id)
 	if s == nil {
 		s = &series{Lineage: Lineage{Cluster: id}}
 		c.series = append(c.series, s)
 	}
 	s.names = append(s.names, name)
-	return s
 }
 
 func (c *catalog) find(id string) *series {

@@ -106,7 +106,7 @@ func (j *Judge) Adopt(verdicts *pb.SlowVerdicts) {
 
 func (j *Judge) publishLocked(verdicts *pb.SlowVerdicts) {
 	before := j.verdicts.Swap(verdicts)
-	switch was, is := countSaturated(before) > 0, countSaturated(verdicts) > 0; {
+	switch was, is := anySaturated(before), anySaturated(verdicts); {
 	case is && !was:
 		j.cfg.Logger.Warn("the disks are saturated: high fsync latency follows the shard leaders, so the cluster stops moving them")
 	case was && !is:
@@ -137,7 +137,7 @@ func (j *Judge) review() {
 	j.load.review()
 	j.decideLocked()
 	verdicts := &pb.SlowVerdicts{LoadedDisks: j.load.disks()}
-	verdicts.ProbeDisks = countSaturated(verdicts) > 0
+	verdicts.ProbeDisks = anySaturated(verdicts)
 	for _, b := range j.brokers {
 		if b.verdict != nil {
 			verdicts.Brokers = append(verdicts.Brokers, b.verdict)

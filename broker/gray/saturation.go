@@ -148,11 +148,6 @@ func (j *Judge) isOverloadLocked(finding *pb.SlowBroker) bool {
 	})
 }
 
-func countSaturated(verdicts *pb.SlowVerdicts) (n int) {
-	for _, disk := range verdicts.GetLoadedDisks() {
-		if disk.Saturated {
-			n++
-		}
-	}
-	return n
+func anySaturated(verdicts *pb.SlowVerdicts) bool {
+	return slices.ContainsFunc(verdicts.GetLoadedDisks(), (*pb.LoadedDisk).GetSaturated)
 }

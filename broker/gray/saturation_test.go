@@ -14,7 +14,13 @@ func (j *Judge) lead(a, b, c int) {
 
 func (j *Judge) expectSaturated(t *testing.T, want int) {
 	t.Helper()
-	if countSaturated(j.Verdicts()) != want {
+	saturated := 0
+	for _, disk := range j.Verdicts().GetLoadedDisks() {
+		if disk.Saturated {
+			saturated++
+		}
+	}
+	if saturated != want {
 		t.Fatalf("want %d saturated disks: %v", want, j.Verdicts())
 	}
 }

@@ -1,6 +1,7 @@
 package use
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -34,9 +35,7 @@ func (c *consumersRewindCmd) awaitLeases(e *cli.Env, to values.StreamPosition, r
 			return err
 		}
 		latest := c.lastRenewal(e)
-		if first == 0 {
-			first = latest
-		}
+		first = cmp.Or(first, latest)
 		if _, refusal = c.plan(e, to); latest > first {
 			break
 		}

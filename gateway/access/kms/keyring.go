@@ -61,11 +61,7 @@ func OpenKeyring(path string, create bool, logger *slog.Logger) (*Keyring, error
 	k.current.Store(&keys{file: &KeyringFile{}})
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	err := k.loadLocked()
-	if errors.Is(err, fs.ErrNotExist) && create {
-		err = nil
-	}
-	if err != nil {
+	if err := k.loadLocked(); err != nil && !(create && errors.Is(err, fs.ErrNotExist)) {
 		return nil, err
 	}
 	if k.seen != nil && k.seen.Mode().Perm()&0o004 != 0 {

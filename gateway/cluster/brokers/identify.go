@@ -58,9 +58,7 @@ func (p *Pool) named(ctx context.Context) context.Context {
 func (p *Pool) accept(ctx context.Context, address string, c *pb.ClusterInfo) error {
 	const op = "brokers.WatchMetadata"
 	p.mu.Lock()
-	if p.cluster == "" {
-		p.cluster = c.Id
-	}
+	p.cluster = cmp.Or(p.cluster, c.Id)
 	known := p.cluster
 	if c.RefoundedMs > p.successor.GetRefoundedMs() {
 		p.successor = c

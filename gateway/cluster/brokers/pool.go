@@ -219,12 +219,9 @@ func (p *Pool) Close() {
 	p.mu.Lock()
 	p.closed = true
 	p.updateRoutesLocked(nil)
-	var all []*grpc.ClientConn
+	all := slices.Collect(maps.Values(p.control))
 	for _, c := range p.data {
 		all = append(all, c.all...)
-	}
-	for _, c := range p.control {
-		all = append(all, c)
 	}
 	clear(p.data)
 	clear(p.control)

@@ -2,6 +2,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -96,9 +97,7 @@ func (m Mirror) AwaitCaughtUp(ctx context.Context) (status *mirrorcheck.Mirror, 
 		if status.State == mirrorcheck.MirrorBroken {
 			return true, nil
 		}
-		if targetMs == 0 {
-			targetMs = status.NowMs
-		}
+		targetMs = cmp.Or(targetMs, status.NowMs)
 		if len(status.Troubles) > 0 {
 			m.WaitsFor("it " + status.Troubles[0].What)
 		} else {

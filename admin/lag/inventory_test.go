@@ -32,7 +32,8 @@ func TestUnreadablePositionsAreOmitted(t *testing.T) {
 		t.Helper()
 		got := ""
 		for _, d := range w.Meta.Deliveries(s) {
-			got += fmt.Sprint(d.Kind, w.Positions(t.Context(), s, d), " ")
+			positions, _ := w.Cluster.Progress(t.Context(), s, d)
+			got += fmt.Sprint(d.Kind, positions, " ")
 		}
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)

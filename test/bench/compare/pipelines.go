@@ -26,7 +26,7 @@ func pipelineTable(t table, batch int, fixedRate float64, kafkaCandidates []kafk
 	t.caption += fmt.Sprintf(" A rate is sustained if each application's put-to-get p99 is at most %s for %g s.", latencyLimit, confirm.Seconds())
 	t.columns = append(
 		[]column{defaults(), earlierBuild(), kafka(false, kafkaCandidates...), kafkaDefault(), jetStream(1, 4)},
-		optional(acknowledgeTwo(), leaderReads(), kafka(true, kafkaCandidates...))...)
+		optional(acknowledgeTwo(), leaderReads())...)
 	t.score = p.score
 	t.measure = p.measure
 	return t

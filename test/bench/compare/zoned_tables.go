@@ -19,11 +19,7 @@ var threeFanOuts = slices.Repeat([]workload.Kind{workload.FanOut}, zones.Count)
 // zonedTables returns the tables that run in three zones, with TLS, authentication and real records.
 func zonedTables(json workload.Records) []table {
 	tables := []table{
-		pipelineTable(table{
-			name:      "pipeline",
-			caption:   "48 producers send calls of 125 records with random keys. Three fan-out applications read all records.",
-			producers: 48, machines: zones.Count, applications: threeFanOuts,
-		}, 125, 2000, []kafkaSettings{{"snappy", 60, 50}, {"snappy", 100, 0}, {"snappy", 140, 0}}),
+		fanOutTable(),
 		pipelineTable(table{
 			name: "agents",
 			caption: fmt.Sprintf("200 machines send calls of 25 records with random keys. One fan-out application reads all records, "+
@@ -68,6 +64,18 @@ func zonedTables(json workload.Records) []table {
 		}
 	}
 	return tables
+}
+
+// fanOutTable returns the table pipeline. It also has synced Kafka, which is the peer with Shardstream's durability.
+func fanOutTable() table {
+	candidates := []kafkaSettings{{"snappy", 60, 50}, {"snappy", 100, 0}, {"snappy", 140, 0}}
+	t := pipelineTable(table{
+		name:      "pipeline",
+		caption:   "48 producers send calls of 125 records with random keys. Three fan-out applications read all records.",
+		producers: 48, machines: zones.Count, applications: threeFanOuts,
+	}, 125, 2000, candidates)
+	t.columns = append(t.columns, kafka(true, candidates...))
+	return t
 }
 
 func kafkaWithoutLinger() []column {

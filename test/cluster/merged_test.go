@@ -51,8 +51,8 @@ func findMergedBatch(b *broker, flags byte) error {
 	return errors.New("the journal has no such merged batch")
 }
 
+// TestMergedPutsAreStoredOnceThroughFailures_I22 is not parallel, because puts merge only if their leader gets a fair part of a core.
 func TestMergedPutsAreStoredOnceThroughFailures_I22(t *testing.T) {
-	t.Parallel()
 	const encrypted, compressed = 1, 2 // flags of a batch
 	keyring := filepath.Join(t.TempDir(), "keyring.yaml")
 	if _, stderr, status := proctest.Command(program, nil, "keyring", "init", keyring); status != 0 {

@@ -228,6 +228,6 @@ test("the explanation of an empty search is in the time zone of its fields", asy
   const server = await startDev(t, "--stream", "orders:1");
   const page = await server.open("#/streams/orders/search", { timezoneId: "Asia/Tokyo" });
   await search(page, { From: "2020-01-31 9:00", Until: "2020-01-31 10:00" });
-  const explanation = await page.getByText("no record that arrived").innerText();
-  assert.match(explanation, /from 2020-01-31 09:00:00 to 2020-01-31 10:00:00\./);
+  const explanation = await page.getByText("has no records from").innerText();
+  assert.match(explanation, /from 2020-01-31 09:00:00 until 2020-01-31 10:00:00\./);
 });

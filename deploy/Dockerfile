@@ -8,7 +8,7 @@
 # signed requests. docs/start/install.md shows how to give it access keys. To run another command, add
 # it: "docker run shardstream broker ...".
 
-FROM --platform=$BUILDPLATFORM golang:1.27.3 AS build
+FROM --platform=$BUILDPLATFORM golang:1.27.5 AS build
 WORKDIR /src
 # The modules have their own layer, so that Docker downloads them again only if they change.
 COPY go.mod go.sum ./

@@ -1,6 +1,6 @@
 module shardstream-test-clients
 
-go 1.26
+go 1.27
 
 require (
 	github.com/aws/aws-lambda-go v1.55.1

@@ -113,7 +113,7 @@ else
 	PYTHONDONTWRITEBYTECODE=1 $(PYTHON_TOOLS)/bin/pytest --verbose -rfEs --tb=short -p no:cacheprovider test/install
 endif
 
-## Run the JUnit recipe of docs/develop/testing.md, and compile the Testcontainers recipe (needs Java 17 and Maven).
+## Run the JUnit recipe of docs/develop/testing.md, and compile the Testcontainers recipe (needs Java 25 and Maven).
 test-outside.junit:
 	SHARDSTREAM_CLIENTS=1 $(GO) test -v -count=1 -run '^TestJava' ./test/recipes
 

@@ -27,7 +27,10 @@ jobs:
           go-version-file: go.mod
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          node-version: 26
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       # Root installs packages, and creates the network namespaces and mounts of the chaos tests.
       - name: Run the stage
         run: sudo env "PATH=$PATH" CI=true .ci/run ${{ matrix.stage }}

@@ -27,7 +27,14 @@ jobs:
           go-version-file: go.mod
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          node-version: 26
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
       - uses: mamba-org/setup-micromamba@v2
       - name: Install the tools
         run: sudo .ci/install-tools
@@ -40,7 +47,7 @@ jobs:
       - name: Run the slice
         env:
           SLICE: ${{ inputs.slice }}
-        run: sudo env "PATH=$PATH" make nightly ONLY="$SLICE"
+        run: sudo env "PATH=$PATH" "JAVA_HOME=$JAVA_HOME" make nightly ONLY="$SLICE"
       - name: Give root's files to the runner
         if: always()
         run: sudo chown -R "$(id -u)" .

@@ -30,7 +30,7 @@ NATS         := $(PEERS)/nats-v2.15.4/nats-server
 KINESALITE   := $(PEERS)/kinesalite-3.3.3/node_modules/.bin/kinesalite
 FERROKINESIS := $(PEERS)/ferrokinesis-0.7.0/bin/ferrokinesis
 EARTHQUAKES  := $(PEERS)/vega-datasets-3.2.1/node_modules/vega-datasets/data/earthquakes.json
-# KAFKA=1 adds Apache Kafka to the parts compare, compression, volumes and deployed. It needs Java 17 and Maven.
+# KAFKA=1 adds Apache Kafka to the parts compare, compression, volumes and deployed. It needs Java 25 and Maven.
 KAFKA_JARS   := $(if $(KAFKA),$(PEERS)/kafka/installed)
 
 $(PEERS)/nats-%/nats-server:

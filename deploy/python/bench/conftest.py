@@ -1,7 +1,5 @@
 """Gives the suite an empty Kinesis: the fixture `shardstream`, or with --moto the server of moto."""
 
-from __future__ import annotations
-
 import http.client
 import os
 import re

@@ -2,11 +2,7 @@ package lake
 
 import (
 	"net"
-	"os"
-	"os/exec"
 	"path/filepath"
-	"regexp"
-	"strconv"
 	"testing"
 
 	"shardstream/test/harness/proctest"
@@ -18,7 +14,7 @@ func StartNessie(t *testing.T, s3URL string) *Server {
 	t.Helper()
 	jar, address, dir := tool(t, "nessie-quarkus-0.99.0-runner.jar"), proctest.Addresses(t, 1)[0], t.TempDir()
 	_, port, _ := net.SplitHostPort(address)
-	s := &Server{URL: "http://" + address + "/iceberg", name: "Nessie", ready: "/v1/config", log: filepath.Join(dir, "log"), env: Env(), args: java(t, dir, 21, 99)}
+	s := &Server{URL: "http://" + address + "/iceberg", name: "Nessie", ready: "/v1/config", log: filepath.Join(dir, "log"), env: Env(), args: java("java", dir)}
 	const s3 = "nessie.catalog.service.s3.default-options."
 	for _, setting := range []string{
 		"quarkus.http.host=127.0.0.1", "quarkus.http.port=" + port, "quarkus.management.host=127.0.0.1", "quarkus.management.port=0",
@@ -33,22 +29,7 @@ func StartNessie(t *testing.T, s3URL string) *Server {
 	return s
 }
 
-var javaVersion = regexp.MustCompile(`JAVA_VERSION="(\d+)`)
-
-// java returns the command of an installed Java whose version is in a range. dir takes its temporary files.
-func java(t *testing.T, dir string, least, most int) []string {
-	t.Helper()
-	programs, _ := filepath.Glob("/usr/lib/jvm/*/bin/java")
-	usual, _ := exec.LookPath("java")
-	for _, program := range append([]string{filepath.Join(os.Getenv("JAVA21_HOME"), "bin/java"), usual}, programs...) {
-		program, _ = filepath.EvalSymlinks(program)
-		release, _ := os.ReadFile(filepath.Join(program, "../../release"))
-		if m := javaVersion.FindSubmatch(release); m != nil {
-			if version, _ := strconv.Atoi(string(m[1])); version >= least && version <= most {
-				return []string{program, "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx1g", "-Djava.io.tmpdir=" + dir}
-			}
-		}
-	}
-	t.Fatalf("found no Java %d: Spark needs 17, and Nessie 21 or later. Install them in /usr/lib/jvm, or use PATH and JAVA21_HOME", least)
-	return nil
+// java returns the command that starts the Java at program. dir takes its temporary files.
+func java(program, dir string) []string {
+	return []string{program, "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx1g", "-Djava.io.tmpdir=" + dir}
 }

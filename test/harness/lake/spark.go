@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"shardstream/test/harness/proctest"
 )
 
 //go:embed spark/Sql.java
@@ -21,7 +23,7 @@ func Spark(t *testing.T, s3 *Server, catalogs map[string]string, statements []st
 	if err := os.WriteFile(filepath.Join(dir, "Sql.java"), sparkProgram, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	args := append(java(t, dir, 17, 17), "-cp", jars)
+	args := append(java(proctest.Java17(), dir), "-cp", jars)
 	for _, name := range []string{"java.lang", "java.lang.invoke", "java.net", "java.nio", "java.util", "sun.nio.ch", "sun.util.calendar"} {
 		args = append(args, "--add-opens=java.base/"+name+"=ALL-UNNAMED")
 	}

@@ -3,6 +3,7 @@ package proctest
 import (
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"testing"
 )
 
@@ -10,8 +11,17 @@ import (
 // Its options save memory and CPU time, because several JVMs run at the same time.
 func Java(module, class string, options ...string) []string {
 	target := Repository("test", "clients", "java", module, "target")
-	args := append([]string{"java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"}, options...)
+	program := "java"
+	if module == "spark" {
+		program = Java17()
+	}
+	args := append([]string{program, "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"}, options...)
 	return append(args, "-cp", filepath.Join(target, module+".jar")+":"+filepath.Join(target, "lib", "*"), class)
+}
+
+// Java17 returns the path of Debian's Java 17, because Spark 3 runs on no later one.
+func Java17() string {
+	return "/usr/lib/jvm/java-17-openjdk-" + runtime.GOARCH + "/bin/java"
 }
 
 // TrustStore puts a certificate into a Java trust store, and returns the options

@@ -4,8 +4,6 @@ with shardstream.start("--stream", "orders") as node, node.use_env():
     boto3.client("kinesis").put_record(StreamName="orders", PartitionKey="a", Data=b"hello")
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The variables that lead AWS's SDKs to a node. deploy/npm/src/environment.ts has the same rules."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Collection, Iterator, Mapping

@@ -5,8 +5,6 @@ copy of the request with AWS's name. The request itself keeps the node's address
 call through, the call ends at the node and not at AWS.
 """
 
-from __future__ import annotations
-
 import copy
 import re
 from collections.abc import Collection, Iterator

@@ -1,7 +1,5 @@
 """The pytest fixtures. The plugin does nothing until a test or a setting asks for a node."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager

@@ -29,17 +29,17 @@
     <dependency>
       <groupId>software.amazon.awssdk</groupId>
       <artifactId>kinesis</artifactId>
-      <version>2.59.7</version>
+      <version>2.61.10</version>
     </dependency>
     <dependency>
       <groupId>software.amazon.awssdk</groupId>
       <artifactId>apache-client</artifactId>
-      <version>2.59.7</version>
+      <version>2.61.10</version>
     </dependency>
     <dependency>
       <groupId>software.amazon.awssdk</groupId>
       <artifactId>netty-nio-client</artifactId>
-      <version>2.59.7</version>
+      <version>2.61.10</version>
     </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>

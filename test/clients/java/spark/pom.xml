@@ -9,6 +9,8 @@
   <artifactId>spark</artifactId>
 
   <properties>
+    <!-- Spark 3 runs on no later Java. -->
+    <maven.compiler.release>17</maven.compiler.release>
     <!-- Spark's logger doesn't work with SLF4J 2. -->
     <slf4j.version>1.7.36</slf4j.version>
   </properties>

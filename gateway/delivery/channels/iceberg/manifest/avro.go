@@ -21,19 +21,24 @@ const (
 
 var errTooLarge = errors.New("the Avro file is too large")
 
-// encode returns an Avro file. The options can add to its header.
-func encode[T any](schema *avro.Schema, header map[string]string, records []T, options ...ocf.WriterOpt) ([]byte, error) {
-	options = append(options, ocf.WithCodec(ocf.DeflateCodec(flate.BestSpeed)))
+// encode returns an Avro file. schema has the field names of T. The file declares the schema declared, which
+// may have other names and ids, because these are not part of an encoded record.
+func encode[T any](schema, declared *avro.Schema, header map[string]string, records []T) ([]byte, error) {
+	options := []ocf.WriterOpt{ocf.WithCodec(ocf.DeflateCodec(flate.BestSpeed))}
 	for key, value := range header {
 		options = append(options, ocf.WithMetadata(map[string][]byte{key: []byte(value)}))
 	}
 	var file bytes.Buffer
-	w, err := ocf.NewWriter(&file, schema, options...)
+	w, err := ocf.NewWriter(&file, declared, options...)
 	if err != nil {
 		return nil, err
 	}
 	for i := range records {
-		if err := w.Encode(&records[i]); err != nil {
+		record, err := schema.Encode(&records[i])
+		if err != nil {
+			return nil, err
+		}
+		if _, err := w.Write(record); err != nil {
 			return nil, err
 		}
 	}

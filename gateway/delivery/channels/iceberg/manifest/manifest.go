@@ -12,7 +12,6 @@ import (
 	"strconv"
 
 	"github.com/twmb/avro"
-	"github.com/twmb/avro/ocf"
 )
 
 // These limits bound the memory of what is read, because other writers can replace any file of a table (D8).
@@ -238,7 +237,11 @@ func (l Layout) Write(path string, s Snapshot, entries []Entry) ([]byte, Manifes
 		"partition-spec-id": strconv.Itoa(l.SpecID),
 		"partition-spec":    fmt.Sprintf(`[{"name":%s,"transform":"hour","source-id":%d,"field-id":%d}]`, name, l.Column, l.FieldID),
 	}
-	content, err := encode(entrySchema, header, entries, ocf.WithSchema(fmt.Sprintf(entryJSON, l.FieldID, avroName(l.FieldName))))
+	declared, err := avro.Parse(fmt.Sprintf(entryJSON, l.FieldID, avroName(l.FieldName)))
+	if err != nil {
+		return nil, m, err
+	}
+	content, err := encode(entrySchema, declared, header, entries)
 	m.Length = int64(len(content))
 	return content, m, err
 }
@@ -256,5 +259,5 @@ func WriteList(s Snapshot, parent *int64, list []Manifest) ([]byte, error) {
 	if parent != nil {
 		header["parent-snapshot-id"] = fmt.Sprint(*parent)
 	}
-	return encode(listSchema, header, list)
+	return encode(listSchema, listSchema, header, list)
 }

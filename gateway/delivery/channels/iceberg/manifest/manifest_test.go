@@ -67,18 +67,18 @@ func TestFieldsAreFoundByID(t *testing.T) {
 		"added_files_count", "added_data_files_count", "manifest_file", "list",
 		"r508", "field_summary", "lower_bound", "least", `"field-id":519,"name":"key_metadata"`, `"field-id":777,"name":"unknown"`,
 	).Replace(listJSON)
-	if got, err := ReadList(must(encode(listSchema, nil, want, ocf.WithSchema(other)))); !reflect.DeepEqual(got, want) {
+	if got, err := ReadList(must(encode(listSchema, avro.MustParse(other), nil, want))); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v", got, err)
 	}
 	withoutContent := strings.Replace(listJSON, "517", "777", 1)
-	if got, err := ReadList(must(encode(listSchema, nil, want, ocf.WithSchema(withoutContent)))); err == nil {
+	if got, err := ReadList(must(encode(listSchema, avro.MustParse(withoutContent), nil, want))); err == nil {
 		t.Errorf("a list that does not tell delete manifests apart reads as %+v", got)
 	}
 }
 
 func TestOptionalCountsAreRead(t *testing.T) {
 	optional := avro.MustParse(strings.Replace(listJSON, `"added_files_count","type":"int"`, `"added_files_count","type":["null","int"]`, 1))
-	if got, err := ReadList(must(encode(optional, nil, []Manifest{{AddedFiles: 4}}))); err != nil || got[0].Files() != 4 {
+	if got, err := ReadList(must(encode(optional, optional, nil, []Manifest{{AddedFiles: 4}}))); err != nil || got[0].Files() != 4 {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }
@@ -94,7 +94,7 @@ func TestReadsAreBounded_D8(t *testing.T) {
 	for name, file := range map[string][]byte{
 		"many blocks":    must(WriteList(Snapshot{}, nil, large)),
 		"no compression": uncompressed.Bytes(),
-		"a large schema": must(encode(listSchema, nil, []Manifest{{}}, ocf.WithSchema(listJSON+strings.Repeat(" ", maxHeader)))),
+		"a large schema": must(encode(listSchema, avro.MustParse(listJSON+strings.Repeat(" ", maxHeader)), nil, []Manifest{{}})),
 	} {
 		if got, err := ReadList(file); err == nil {
 			t.Errorf("%s: got %d manifests", name, len(got))

@@ -9,7 +9,6 @@ require (
 	github.com/alecthomas/kong v1.17.0
 	github.com/anishathalye/porcupine v1.3.1
 	github.com/aws/aws-sdk-go-v2 v1.52.1
-	github.com/aws/aws-sdk-go-v2/aws/protocol/eventstream v1.8.5
 	github.com/aws/aws-sdk-go-v2/config v1.34.9
 	github.com/aws/aws-sdk-go-v2/credentials v1.22.9
 	github.com/aws/aws-sdk-go-v2/feature/ec2/imds v1.20.23
@@ -67,6 +66,7 @@ require (
 require (
 	github.com/andybalholm/brotli v1.4.0 // indirect
 	github.com/armon/go-metrics v0.4.1 // indirect
+	github.com/aws/aws-sdk-go-v2/aws/protocol/eventstream v1.8.5 // indirect
 	github.com/aws/aws-sdk-go-v2/internal/configsources v1.5.26 // indirect
 	github.com/aws/aws-sdk-go-v2/internal/endpoints/v2 v2.8.26 // indirect
 	github.com/aws/aws-sdk-go-v2/internal/v4a v1.5.26 // indirect

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/aws/aws-sdk-go-v2/aws/protocol/eventstream"
+	"github.com/aws/smithy-go/eventstream"
 )
 
 // Each step that creates something also registers its deletion. Each record carries the name of its round as a mark,

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/aws/aws-sdk-go-v2/aws/protocol/eventstream"
+	"github.com/aws/smithy-go/eventstream"
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 

@@ -6,11 +6,12 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"net/http"
+	"reflect"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
-	"github.com/aws/smithy-go/encoding/cbor"
 	"github.com/aws/smithy-go/middleware"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
+	"github.com/fxamacker/cbor/v2"
 )
 
 // This file encodes PutRecords for a gateway. The SDK knows only JSON with base64, which would take most of put's CPU time.
@@ -74,13 +75,15 @@ func withCBOR(body []byte) func(*kinesis.Options) {
 	})
 }
 
+var cborDecoder, _ = cbor.DecOptions{DefaultMapType: reflect.TypeFor[map[string]any]()}.DecMode() // these options are valid
+
 // asJSON returns the body of a response in JSON.
 func asJSON(response *http.Response, body []byte) ([]byte, error) {
 	if response.Header.Get("Content-Type") != contentTypeCBOR {
 		return body, nil
 	}
-	value, err := cbor.Decode(body)
-	if err != nil {
+	var value any
+	if err := cborDecoder.Unmarshal(body, &value); err != nil {
 		return nil, err
 	}
 	return json.Marshal(value)

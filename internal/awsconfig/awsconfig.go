@@ -14,19 +14,21 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/config"
+	"github.com/aws/aws-sdk-go-v2/credentials/ec2rolecreds"
 	"github.com/aws/smithy-go/logging"
 )
 
 // rotationWindow is how long after a rotation a request with the previous key can still be in flight.
 const rotationWindow = time.Minute
 
+// expiryMargin is how long temporary credentials must stay valid, so that a request that they sign arrives in time.
+const expiryMargin = time.Minute
+
 // Load is like config.LoadDefaultConfig, and the result's provider is a *Credentials. Each reload applies the options again.
 func Load(ctx context.Context, options ...func(*config.LoadOptions) error) (aws.Config, error) {
-	// By default, the SDK signs with temporary credentials until their last moment, and the request arrives too late.
-	early := config.WithCredentialsCacheOptions(func(o *aws.CredentialsCacheOptions) { o.ExpiryWindow = max(o.ExpiryWindow, time.Minute) })
 	// The SDK's default logger writes to os.Stderr, which can block a server.
 	defaults := []func(*config.LoadOptions) error{config.WithLogger(logging.NewStandardLogger(log.Writer())), config.WithHTTPClient(HTTPClient())}
-	c := &Credentials{options: append(slices.Concat(defaults, options), early)}
+	c := &Credentials{options: slices.Concat(defaults, options)}
 	c.paths[0], c.paths[1] = Files()
 	c.versions = c.stat()
 	cfg, err := config.LoadDefaultConfig(ctx, c.options...)
@@ -53,7 +55,16 @@ type Credentials struct {
 
 // Retrieve returns the credentials of the latest usable configuration.
 func (c *Credentials) Retrieve(ctx context.Context) (aws.Credentials, error) {
-	return c.refresh().Retrieve(ctx)
+	provider := c.refresh()
+	keys, err := provider.Retrieve(ctx)
+	// After a failed renewal, the SDK's cache hides the error and returns the old credentials for over a minute, even if
+	// they have expired. That helps only an instance's role, which AWS honours while the metadata service is down.
+	isExpiring := keys.CanExpire && time.Until(keys.Expires) < expiryMargin && keys.Source != ec2rolecreds.ProviderName
+	if cache, isCached := provider.(*aws.CredentialsCache); isCached && isExpiring {
+		cache.Invalidate()
+		return cache.Retrieve(ctx)
+	}
+	return keys, err
 }
 
 // JustRotated reports whether a request that a server refuses now may have had the previous key.

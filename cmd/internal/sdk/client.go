@@ -86,7 +86,18 @@ func Connect(ctx context.Context, t Target) (*kinesis.Client, error) {
 }
 
 func newRetryer() aws.Retryer {
-	return retry.NewStandard(func(o *retry.StandardOptions) { o.MaxBackoff, o.RateLimiter = 2*time.Second, ratelimit.None })
+	return retry.NewStandard(func(o *retry.StandardOptions) {
+		o.MaxBackoff, o.RateLimiter = 2*time.Second, ratelimit.None
+		o.Retryables = append([]retry.IsErrorRetryable{retry.IsErrorRetryableFunc(stopAtExpiredKey)}, o.Retryables...)
+	})
+}
+
+// stopAtExpiredKey overrides the SDK's retry. Credentials that can be renewed are renewed before they expire.
+func stopAtExpiredKey(err error) aws.Ternary {
+	if refusal, ok := errors.AsType[smithy.APIError](err); ok && refusal.ErrorCode() == "ExpiredTokenException" {
+		return aws.FalseTernary
+	}
+	return aws.UnknownTernary
 }
 
 // lacksCredentials reports whether a call's last attempt was not sent, because its credentials could not be

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -205,5 +206,20 @@ func TestPutSendsWithoutWaitingAndSaysWhereItStopped(t *testing.T) {
 	})
 	if fmt.Sprint(err) != "interrupted; stored 1 record" || problems.String() != "stopped after f, line 7\n" {
 		t.Errorf("got %v and %q", err, problems)
+	}
+}
+
+func TestExpiredKeyIsNotRetried(t *testing.T) {
+	var calls atomic.Int32
+	put, _ := putTo(t, func(w http.ResponseWriter, _ *http.Request) {
+		code := "ExpiredTokenException"
+		if calls.Add(1) > 1 {
+			code = "AccessDeniedException" // ends the retries
+		}
+		http.Error(w, fmt.Sprintf(`{"__type":%q}`, code), http.StatusBadRequest)
+	})
+	_, err := put.Client.ListStreams(t.Context(), nil)
+	if err == nil || !strings.Contains(err.Error(), "ExpiredTokenException") {
+		t.Errorf("after %d calls, got %v", calls.Load(), err)
 	}
 }

@@ -31,7 +31,7 @@
     <dependency>
       <groupId>software.amazon.kinesis</groupId>
       <artifactId>amazon-kinesis-client</artifactId>
-      <version>3.6.0</version>
+      <version>3.5.4</version>
     </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>

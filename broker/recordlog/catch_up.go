@@ -9,9 +9,11 @@ import (
 )
 
 const (
-	// A slice of catch-up waits for the flusher in steps of flushPause, but at most for maxFlushWait, so that it can't starve.
-	flushPause   = 2 * time.Millisecond
-	maxFlushWait = 200 * time.Millisecond
+	// A slice of catch-up waits for the flusher in steps of flushPause. So that it can't starve, it waits at most for
+	// maxFlushWait, or for saturatedFlushWait if puts alone keep the flusher behind.
+	flushPause         = 2 * time.Millisecond
+	maxFlushWait       = time.Second
+	saturatedFlushWait = 200 * time.Millisecond
 )
 
 // CatchUpSlice returns about how many bytes to append with one call of AdmitCatchUp.
@@ -21,7 +23,11 @@ func (l *Log) CatchUpSlice() int { return l.io.Slice(iosched.CatchUp) }
 // The caller must call appended once it has appended them. They count as background I/O until they are durable.
 func (l *Log) AdmitCatchUp(ctx context.Context, bytes int) (appended func()) {
 	// Each byte needs a flush too. If catch-up outran the flusher, flushes would become urgent, and delay the journal.
-	for began := time.Now(); l.isFlushBehind() && time.Since(began) < maxFlushWait; {
+	limit := maxFlushWait
+	if l.io.SharesByBytes() {
+		limit = saturatedFlushWait
+	}
+	for began := time.Now(); l.isFlushBehind() && time.Since(began) < limit; {
 		if wait.For(ctx, flushPause) != nil {
 			break
 		}

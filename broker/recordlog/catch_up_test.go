@@ -39,3 +39,23 @@ func TestCatchUpQueuesOneWindowInTheJournal(t *testing.T) {
 		}
 	})
 }
+
+func TestCatchUpWaitsForTheFlusherUnlessPutsKeepItBehind(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := open(t, Config{Dir: "/data", FS: memfs.New(), DiskReserve: -1, JournalFileSize: 1 << 20})
+		l.unspilled.Add(l.recentBound())
+		defer l.unspilled.Add(-l.recentBound())
+		waited := func() time.Duration { // on the bubble's clock
+			began := time.Now()
+			l.AdmitCatchUp(t.Context(), l.CatchUpSlice())()
+			return time.Since(began)
+		}
+		if got := waited(); got != time.Second {
+			t.Errorf("below saturation, a slice waited for %s", got)
+		}
+		l.io.AssumeSaturated()
+		if got := waited(); got != 200*time.Millisecond {
+			t.Errorf("on a saturated volume, a slice waited for %s", got)
+		}
+	})
+}

@@ -66,7 +66,7 @@ func (s *Scheduler) EndJournalWrite(bytes int, took time.Duration, roundTrips in
 	}
 	// Catch-up never runs alone, so the baseline does not include its further round trips.
 	if liveBytes < bytes/2 {
-		took /= time.Duration(roundTrips)
+		took = max(took-time.Duration(roundTrips-1)*s.load.latency.value, took/time.Duration(roundTrips))
 		s.window.noteCatchUp(took, bytes)
 	}
 	s.window.endWrite(took, bytes, liveBytes)
@@ -115,6 +115,14 @@ func (s *Scheduler) IsSaturated() bool {
 	defer s.mu.Unlock()
 	s.measureLocked()
 	return s.load.excess > writeBurst
+}
+
+// SharesByBytes reports whether the volume is saturated, or is assumed to be.
+func (s *Scheduler) SharesByBytes() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.measureLocked()
+	return s.load.isSaturated()
 }
 
 // AssumeSaturated shares the volume by bytes for a moment. It is for a follower whose leader is saturated: only some of the

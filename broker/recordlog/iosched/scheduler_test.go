@@ -262,3 +262,31 @@ func TestOnlyAWindowInUseStaysLarge(t *testing.T) {
 		}
 	})
 }
+
+func TestRoundTripsDoNotExcuseTheTransferTimeOfCatchUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const latency, liveBytes = 3 * time.Millisecond, 256 << 10
+		s := New(never)
+		write := func(bytes, roundTrips int) time.Duration {
+			took := time.Duration(roundTrips)*latency + time.Duration(bytes)*time.Second/(16<<20)
+			s.BeginJournalWrite(bytes)
+			s.EndJournalWrite(bytes, took, roundTrips)
+			return took
+		}
+		var alone, catchUp time.Duration
+		for range 10 {
+			write(pageSize, 1)
+			write(liveBytes, 1)
+			alone = write(liveBytes, 1)
+		}
+		for range 100 {
+			bytes := s.Window()
+			done := s.Admit(CatchUp, bytes)
+			catchUp = write(bytes, 3)
+			done()
+		}
+		if catchUp > 2*alone {
+			t.Errorf("a put takes %s alone, and waits for writes of catch-up that take %s", alone, catchUp)
+		}
+	})
+}

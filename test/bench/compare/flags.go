@@ -49,7 +49,7 @@ var (
 	sustain    = flag.Duration("sustain", 5*time.Minute, "the length of the case sustained")
 	enforce    = flag.Bool("enforce", true, "fail if -shardstream misses a target of the table volumes")
 	volumeIOPS = flag.Int("volume-iops", 1000, "I/O operations per second of each volume")
-	rebuildMiB = flag.Int("rebuild-mib", 48, "MiB of old records in the case rebuild")
+	rebuildMiB = flag.Int("rebuild-mib", 96, "MiB of old records in the case rebuild")
 )
 
 func numbersFlag(name, usage string, defaults ...int) *numberList {

@@ -4,6 +4,8 @@ package main
 
 import (
 	"context"
+	"slices"
+	"strconv"
 
 	"shardstream/internal/wait"
 	"shardstream/test/bench/systems"
@@ -23,7 +25,7 @@ func volumeCases() []volumeCase {
 	return []volumeCase{
 		{name: "alone", withKafka: true, measure: measureAlone},
 		{name: "replay", withKafka: true, measure: measureReplay},
-		{name: "rebuild", measure: measureRebuild},
+		{name: "rebuild", configure: configureRebuild, measure: measureRebuild},
 		{name: "backup", configure: configureBackup, measure: measureBackup},
 		{name: "restart", measure: measureRestart},
 		{name: "cached", configure: fewShards, measure: measureCached},
@@ -79,6 +81,12 @@ func measureReplay(ctx context.Context, v *volumeTrial) error {
 }
 
 // measureRebuild measures from the moment at which a broker with an empty disk is ready, until it is in sync.
+// configureRebuild gives the brokers half of the default cache. Catch-up slows down an eighth of the cache before flushes become
+// urgent. In the cache of the other cases, one large call exceeds that margin, which it can't do in a broker of the default size.
+func configureRebuild(_ *volumeTrial, s *systems.Shardstream) {
+	s.BrokerFlags = append(slices.Clip(s.BrokerFlags), "--tail-cache", strconv.Itoa(32*mib), "--journal-budget", strconv.Itoa(64*mib))
+}
+
 func measureRebuild(ctx context.Context, v *volumeTrial) error {
 	if err := v.startLiveLoad(ctx, *rebuildMiB*mib); err != nil {
 		return err

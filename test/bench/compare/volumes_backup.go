@@ -34,6 +34,10 @@ func measureBackup(ctx context.Context, v *volumeTrial) error {
 	if err := v.awaitUpload(ctx); err != nil {
 		progress("  WARNING: the turn begins without archive uploads: %v", err)
 	}
+	// The live load has paused meanwhile, and a broker without puts gives background I/O the whole volume.
+	if err := v.warm(ctx, v.shape.liveLoad()); err != nil {
+		return err
+	}
 	var start, end backupProgress
 	r, err := v.measureBeside(ctx, func(ctx context.Context) (err error) {
 		start, err = v.readBackupProgress(ctx, dir)

@@ -4,7 +4,7 @@ import { createServer } from "node:http";
 import { join } from "node:path";
 import { test } from "node:test";
 import { createChannel, putRecords } from "./clients.mjs";
-import { startDev, until } from "./harness.mjs";
+import { slow, startDev, until } from "./harness.mjs";
 
 const streamARN = "arn:aws:kinesis:us-east-1:000000000000:stream/orders";
 const problems = (page) => page.getByRole("region", { name: "Needs attention" });
@@ -43,23 +43,19 @@ async function startStore(t) {
   return store;
 }
 
-test(
-  "the home page lists a channel whose destination has stopped responding",
-  { skip: !!process.env.SHORT },
-  async (t) => {
-    const store = await startStore(t);
-    const server = await startDev(
-      t,
-      "--stream=orders:1",
-      `--delivery-endpoint=http://127.0.0.1:${store.address().port}`,
-    );
-    await createActiveChannel(server);
-    store.hangs = true;
-    await putRecords(server, "orders", [["k", "{}"]]);
-    const page = await server.open("#/");
-    await problems(page)
-      .getByRole("link", { name: "raw of stream orders is overdue" })
-      .waitFor({ timeout: 120_000 });
-    await page.getByRole("navigation").getByText("Attention").waitFor();
-  },
-);
+test("the home page lists a channel whose destination has stopped responding", slow, async (t) => {
+  const store = await startStore(t);
+  const server = await startDev(
+    t,
+    "--stream=orders:1",
+    `--delivery-endpoint=http://127.0.0.1:${store.address().port}`,
+  );
+  await createActiveChannel(server);
+  store.hangs = true;
+  await putRecords(server, "orders", [["k", "{}"]]);
+  const page = await server.open("#/");
+  await problems(page)
+    .getByRole("link", { name: "raw of stream orders is overdue" })
+    .waitFor({ timeout: 120_000 });
+  await page.getByRole("navigation").getByText("Attention").waitFor();
+});

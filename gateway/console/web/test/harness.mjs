@@ -258,3 +258,6 @@ async function freePorts(count) {
   }
   return base;
 }
+
+// The options of a slow test. The release gate accepts a skip only with this reason.
+export const slow = { skip: process.env.SHORT ? "`make test-long` runs it" : false };

@@ -6,10 +6,10 @@ import { createInterface } from "node:readline";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { putRecords } from "./clients.mjs";
-import { startDev, until } from "./harness.mjs";
+import { slow, startDev, until } from "./harness.mjs";
 
 const target = fileURLToPath(new URL("../../../../test/clients/java/kcl3/target", import.meta.url));
-const skip = process.env.SHORT ? "slow" : !existsSync(`${target}/kcl3.jar`) && "needs `make clients`";
+const skip = slow.skip || (!existsSync(`${target}/kcl3.jar`) && "needs `make clients`");
 
 /** Starts a worker of the KCL 3 application billing. Its list "received" grows with the data that it processes. */
 function startWorker(t, { endpoint }) {

@@ -1,9 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { aggregate, putRecords } from "./clients.mjs";
-import { screenshot, startDev } from "./harness.mjs";
+import { screenshot, slow, startDev } from "./harness.mjs";
 
-const slow = { skip: process.env.SHORT ? "`make test-long` runs it" : false };
 const markup = "<img src=x onerror=alert(1)>";
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 const column = (page, n) => page.locator(`tbody td:nth-child(${n})`).allTextContents();

@@ -39,6 +39,11 @@ type space struct {
 	replicaShare atomic.Int64 // the capacity for each replica at the last Measure; 0 before the first
 	inReserve    atomic.Bool  // the journal has grown into the disk reserve since the flusher last checked
 
+	// segmentRoom is the free space that the segments' disk will have once all accepted batches are flushed. Each append
+	// lowers it, because producers can write more than the reserve between two checks.
+	segmentRoom atomic.Int64
+	wasFull     bool // the result of DiskFull after the last check
+
 	writeError atomic.Pointer[error] // see WriteError; the first checkSpace sets it
 
 	// probeBackoff is the number of checks of the free space that skip the probe.
@@ -51,7 +56,9 @@ type space struct {
 // DiskFull reports whether the log refuses appends because space is short on any disk.
 func (l *Log) DiskFull() bool { return l.lacks(l.cfg.DiskReserve) }
 
-func (l *Log) lacks(bytes int64) bool { return l.full.Load() || l.free.Load() < bytes }
+func (l *Log) lacks(bytes int64) bool {
+	return l.full.Load() || l.free.Load() < bytes || max(0, l.segmentRoom.Load()) < bytes
+}
 
 // IsLowOnSpace reports whether the free space above the reserve is less than a quarter of the replicas' size at the last Measure.
 func (l *Log) IsLowOnSpace() bool { return l.lacks(l.cfg.DiskReserve + l.stored.Load()/4) }
@@ -148,7 +155,7 @@ func (l *Log) checkSpace() {
 	if n := l.outOfFiles.Load(); n > 0 {
 		l.outOfFiles.CompareAndSwap(n, n-1)
 	}
-	was := l.disks != nil && l.DiskFull()
+	was := l.wasFull || l.full.Load()
 	if l.disks == nil {
 		l.findDisks()
 	}
@@ -165,6 +172,7 @@ func (l *Log) checkSpace() {
 	}
 	fullest := l.Disks()[0]
 	l.free.Store(fullest.Free)
+	l.segmentRoom.Store(l.shardsDisk.free.Load() - l.unspilled.Load())
 	var writeError error
 	// Retry writes only when there is space for a whole journal file.
 	if fullest.Free > l.cfg.DiskReserve && min(l.journalDisk.free.Load(), l.shardsDisk.free.Load()) > l.cfg.JournalFileSize {
@@ -176,9 +184,10 @@ func (l *Log) checkSpace() {
 		l.inReserve.Store(true)
 	}
 	free, reserve := slog.Int64("free", fullest.Free), slog.Int64("reserve", l.cfg.DiskReserve)
-	if is := l.DiskFull(); is && !was {
+	l.wasFull = l.DiskFull()
+	if l.wasFull && !was {
 		l.logger.Warn("the disk is almost full: appends are refused until space is freed", slog.String("folder", fullest.Folder), free, reserve)
-	} else if was && !is {
+	} else if was && !l.wasFull {
 		l.logger.Info("the disk has space again: appends are accepted", free, reserve)
 	}
 	if !l.DiskFull() {

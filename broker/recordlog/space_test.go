@@ -90,6 +90,52 @@ func TestReserveProtectsEveryDisk(t *testing.T) {
 	}
 }
 
+// A fast producer can write more than the reserve between two checks of the free space.
+func TestAppendsStopAtTheReserveBetweenChecks(t *testing.T) {
+	fs, said := memfs.New(), new(bytes.Buffer)
+	fs.SetCapacity(4 << 20)
+	cfg := reserving(fs)
+	cfg.JournalBudget, cfg.SegmentSize = 256<<10, 1<<20
+	cfg.Logger = slog.New(slog.NewTextHandler(said, nil))
+	l := open(t, cfg)
+	r := create(t, l, key(1))
+	for {
+		err := appendWait(r, batch(r.key.Shard, 1, r.End(), 1, 1, 30_000))
+		if errors.Is(err, stream.DiskFull) {
+			break
+		}
+		must(t, err)
+		l.flush()
+		l.checkpointIfDue()
+	}
+	free, err := fs.Free("/data")
+	must(t, err)
+	// The journal and the segments' padding take the rest.
+	if free < cfg.DiskReserve/4 || free > cfg.DiskReserve {
+		t.Errorf("appends stopped at %d free bytes", free)
+	}
+	l.checkSpace()
+	must(t, l.Close())
+	if !strings.Contains(said.String(), "the disk is almost full") {
+		t.Errorf("the log lacks the warning:\n%s", said)
+	}
+}
+
+// Batches that are only in memory and in the journal still need their space in segments.
+func TestReserveCountsUnflushedBatches(t *testing.T) {
+	fs := newMountFS(t, "/data/shards", 1<<30)
+	cfg := reserving(fs)
+	cfg.TailCache, cfg.spillAt = 1<<20, 1<<20
+	l := open(t, cfg)
+	add(t, create(t, l, key(1)), 1, 20_000)
+	for room, want := range map[int64]bool{10_000: true, 30_000: false} {
+		fs.capacity.Store(cfg.DiskReserve + room)
+		if l.checkSpace(); l.DiskFull() != want {
+			t.Errorf("with %d bytes above the reserve, DiskFull returns %t", room, !want)
+		}
+	}
+}
+
 func TestReserveIgnoresOtherFolders(t *testing.T) {
 	add(t, create(t, open(t, reserving(newMountFS(t, "/data/certs", 0))), key(1)), 1, 100)
 }

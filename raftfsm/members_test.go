@@ -141,12 +141,8 @@ func TestMembersComeAndGo(t *testing.T) {
 			t.Errorf("added by a nonvoter: %v", err)
 		}
 		steps(lead.AddServer(t.Context(), one.ID, one.Addr, true), "n0@addr0 n1@addr1")
-		index := lead.Status().Last
 		steps(lead.AddServer(t.Context(), one.ID, one.Addr, true), "n0@addr0 n1@addr1")
 		steps(lead.AddServer(t.Context(), one.ID, one.Addr, false), "n0@addr0 n1@addr1")
-		if lead.Status().Last != index {
-			t.Error("a repeated AddServer appended an entry")
-		}
 		steps(lead.AddServer(t.Context(), two.ID, two.Addr, true), "n0@addr0 n1@addr1 n2@addr2")
 		steps(lead.DemoteServer(t.Context(), one.ID), "n0@addr0 [n1@addr1] n2@addr2")
 		steps(lead.RemoveServer(t.Context(), two.ID), "n0@addr0 [n1@addr1]")
@@ -163,6 +159,24 @@ func TestMembersComeAndGo(t *testing.T) {
 		// The removed server catches up when the leader adds it again.
 		steps(lead.AddServer(t.Context(), two.ID, two.Addr, false), "n0@addr0 [n1@addr1] [n2@addr2]")
 		c.reach(c.nodes[2], mustPropose(t, lead, register("x", "d")).GetIndex())
+	})
+}
+
+// A node that takes a lost change for its admission would later be told that it was removed.
+func TestRepeatedAddServerWaitsForTheCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, lead := initTrio(t, 3)
+		for _, i := range c.followers(lead) {
+			c.net.silence(c.addrs[i], true)
+		}
+		for attempt := range 2 {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+			err := lead.AddServer(ctx, ServerID("new", "0123456789"), "nowhere", false)
+			cancel()
+			if err == nil {
+				t.Errorf("attempt %d succeeded without a quorum", attempt)
+			}
+		}
 	})
 }
 

@@ -49,15 +49,11 @@ func (n *Node) alone() bool { return len(n.configuration().Servers) <= 1 }
 
 // AddServer adds a server, promotes a nonvoter, or updates a server's address.
 // It never demotes a voter; use DemoteServer for that. It works only on the raft
-// leader.
+// leader. It commits an entry even if Servers already lists the server, because
+// that list may come from a change that a new leader discards.
 func (n *Node) AddServer(ctx context.Context, id, addr string, voter bool) error {
 	const op = "raftfsm.AddServer"
 	server, address := raft.ServerID(id), peerAddress(raft.ServerID(id), addr)
-	for _, s := range n.configuration().Servers {
-		if s.ID == server && s.Address == address && (s.Suffrage == raft.Voter || !voter) {
-			return n.mustLead(op)
-		}
-	}
 	return n.change(ctx, op, func(wait time.Duration) raft.Future {
 		if voter {
 			return n.raft.AddVoter(server, address, 0, wait)

@@ -1052,7 +1052,7 @@ func TestCrowded(t *testing.T) {
 		t.Fatal(err)
 	}
 	for free, want := range map[int64]bool{50_000: true, 200_000: false} {
-		if l.free.Store(free); l.IsLowOnSpace() != want || l.DiskFull() {
+		if l.shardsDisk.free.Store(free); l.IsLowOnSpace() != want || l.DiskFull() {
 			t.Errorf("with %d bytes free: crowded %v, full %v", free, l.IsLowOnSpace(), l.DiskFull())
 		}
 	}

@@ -204,8 +204,10 @@ func (j *journal) createStandby(size int64) (s standbyFile, err error) {
 		if rm := j.log.fs.Remove(name); rm != nil && !errors.Is(rm, fs.ErrNotExist) {
 			err = errors.Join(err, rm)
 		}
+		return s, err
 	}
-	return s, err
+	j.log.journalDisk.free.Add(-size)
+	return s, nil
 }
 
 // allocate reserves the blocks of an empty file, so that frames find space on a full disk. It writes

@@ -215,7 +215,7 @@ func (r *Replica) append(b stream.Batch, useReserve bool, done func(error)) erro
 		return err
 	}
 	r.addLocked(b, file)
-	l.segmentRoom.Add(-int64(len(b)))
+	l.shardsDisk.free.Add(-int64(len(b)))
 	l.counters.appends.Add(1)
 	l.counters.appendBytes.Add(int64(len(b)))
 	return nil

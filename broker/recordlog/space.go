@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"maps"
+	"math"
 	"path"
 	"slices"
 	"sync/atomic"
@@ -18,10 +19,11 @@ import (
 // Disk is a file system that the node writes to.
 type Disk struct {
 	Folder string // the data directory, or the folder in it that is a mount or a link
-	Free   int64  // bytes
+	Free   int64  // bytes, less those that unflushed batches will take
 }
 
-// disk is a Disk whose free space checkSpace updates.
+// disk is a Disk whose free space checkSpace measures. Each append and each new journal file lowers
+// that figure at once, because producers can write more than the reserve between two checks.
 type disk struct {
 	folder string
 	free   atomic.Int64
@@ -33,16 +35,11 @@ type space struct {
 	disks                   []*disk
 	journalDisk, shardsDisk *disk
 
-	free         atomic.Int64 // free bytes on the fullest disk at the last check
 	full         atomic.Bool  // a write found a disk full; checkSpace clears the flag
 	stored       atomic.Int64 // bytes of all replicas at the last Measure
 	replicaShare atomic.Int64 // the capacity for each replica at the last Measure; 0 before the first
 	inReserve    atomic.Bool  // the journal has grown into the disk reserve since the flusher last checked
-
-	// segmentRoom is the free space that the segments' disk will have once all accepted batches are flushed. Each append
-	// lowers it, because producers can write more than the reserve between two checks.
-	segmentRoom atomic.Int64
-	wasFull     bool // the result of DiskFull after the last check
+	wasFull      bool         // the result of DiskFull after the last checkSpace
 
 	writeError atomic.Pointer[error] // see WriteError; the first checkSpace sets it
 
@@ -56,8 +53,15 @@ type space struct {
 // DiskFull reports whether the log refuses appends because space is short on any disk.
 func (l *Log) DiskFull() bool { return l.lacks(l.cfg.DiskReserve) }
 
-func (l *Log) lacks(bytes int64) bool {
-	return l.full.Load() || l.free.Load() < bytes || max(0, l.segmentRoom.Load()) < bytes
+func (l *Log) lacks(bytes int64) bool { return l.full.Load() || l.leastFree() < bytes }
+
+// leastFree returns the free bytes of the fullest disk.
+func (l *Log) leastFree() int64 {
+	least := int64(math.MaxInt64)
+	for _, d := range l.disks {
+		least = min(least, d.free.Load())
+	}
+	return max(0, least)
 }
 
 // IsLowOnSpace reports whether the free space above the reserve is less than a quarter of the replicas' size at the last Measure.
@@ -82,15 +86,27 @@ func (l *Log) Measure() Usage {
 			u.Used += bytes
 		}
 	}
-	unspilled := l.unspilled.Load()
-	free, err := l.freeAt(l.shardsDisk.folder) // during a copy, the flusher's value is too old
+	free, err := l.measureFree(l.shardsDisk) // during a copy, the flusher's value is too old
 	if err != nil {
 		free = l.shardsDisk.free.Load() // checkSpace reports the error
 	}
-	u.Capacity = max(1, u.Used+free-unspilled-l.cfg.DiskReserve)
+	u.Capacity = max(1, u.Used+free-l.cfg.DiskReserve)
 	l.stored.Store(u.Used)
 	l.replicaShare.Store(max(1, u.Capacity/int64(max(1, len(all)))))
 	return u
+}
+
+// measureFree returns a new value for d.free.
+func (l *Log) measureFree(d *disk) (int64, error) {
+	var unflushed int64
+	if d == l.shardsDisk {
+		unflushed = l.unspilled.Load()
+	}
+	free, err := l.freeAt(d.folder)
+	if errors.Is(err, fs.ErrNotExist) { // if the folder returns, it is on the data directory's disk
+		free, err = l.freeAt(l.cfg.Dir)
+	}
+	return free - unflushed, err
 }
 
 // freeAt returns the bytes that the log can still use on a folder's file system.
@@ -106,7 +122,7 @@ func (l *Log) freeAt(folder string) (int64, error) {
 func (l *Log) Disks() []Disk {
 	disks := make([]Disk, len(l.disks))
 	for i, d := range l.disks {
-		disks[i] = Disk{d.folder, d.free.Load()}
+		disks[i] = Disk{d.folder, max(0, d.free.Load())}
 	}
 	slices.SortStableFunc(disks, func(a, b Disk) int { return cmp.Compare(a.Free, b.Free) })
 	return disks
@@ -160,10 +176,7 @@ func (l *Log) checkSpace() {
 		l.findDisks()
 	}
 	for _, d := range l.disks {
-		free, err := l.freeAt(d.folder)
-		if errors.Is(err, fs.ErrNotExist) { // if the folder returns, it is on the data directory's disk
-			free, err = l.freeAt(l.cfg.Dir)
-		}
+		free, err := l.measureFree(d)
 		if err != nil {
 			l.logger.Error("can't measure the free disk space", slog.String("folder", d.folder), slog.Any("error", err))
 			continue
@@ -171,8 +184,6 @@ func (l *Log) checkSpace() {
 		d.free.Store(free)
 	}
 	fullest := l.Disks()[0]
-	l.free.Store(fullest.Free)
-	l.segmentRoom.Store(l.shardsDisk.free.Load() - l.unspilled.Load())
 	var writeError error
 	// Retry writes only when there is space for a whole journal file.
 	if fullest.Free > l.cfg.DiskReserve && min(l.journalDisk.free.Load(), l.shardsDisk.free.Load()) > l.cfg.JournalFileSize {

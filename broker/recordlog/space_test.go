@@ -76,7 +76,7 @@ func TestReserveProtectsEveryDisk(t *testing.T) {
 		if err := appendWait(r, batch(r.key.Shard, 1, r.End(), 1, 1, 100)); !errors.Is(err, stream.DiskFull) {
 			t.Errorf("%s is short, and the append returns %v", folder, err)
 		}
-		if d := l.Disks(); len(d) != 2 || d[0].Folder != folder || d[0].Free != l.Stats().DiskFree || d[1] != (Disk{"/data", 1 << 40}) {
+		if d := l.Disks(); len(d) != 2 || d[0].Folder != folder || d[0].Free != l.Stats().DiskFree || d[1].Folder != "/data" || d[1].Free < 1<<39 {
 			t.Errorf("%s is short, and the disks are %v", folder, d)
 		}
 
@@ -130,9 +130,20 @@ func TestReserveCountsUnflushedBatches(t *testing.T) {
 	add(t, create(t, l, key(1)), 1, 20_000)
 	for room, want := range map[int64]bool{10_000: true, 30_000: false} {
 		fs.capacity.Store(cfg.DiskReserve + room)
-		if l.checkSpace(); l.DiskFull() != want {
-			t.Errorf("with %d bytes above the reserve, DiskFull returns %t", room, !want)
+		if l.checkSpace(); l.DiskFull() != want || (l.Stats().DiskFree < cfg.DiskReserve) != want {
+			t.Errorf("with %d bytes above the reserve: %+v", room, l.Stats())
 		}
+	}
+}
+
+func TestStandbyFilesCountAtOnce(t *testing.T) {
+	fs := memfs.New()
+	fs.SetCapacity(4 << 20)
+	l := open(t, reserving(fs))
+	_, err := l.journal.createStandby(3 << 20)
+	must(t, err)
+	if !l.DiskFull() || l.journal.needsStandby() {
+		t.Errorf("the log still counts on %d free bytes", l.Stats().DiskFree)
 	}
 }
 

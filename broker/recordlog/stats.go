@@ -47,7 +47,7 @@ func (l *Log) Stats() Stats {
 		Frames: c.frames.Load(), Fdatasyncs: c.frames.Load(), Checkpoints: c.checkpoints.Load(), Spills: c.spills.Load(),
 		ScrubbedBytes: c.scrubbedBytes.Load(), Corruption: c.corruption.Load(),
 		Replicas: int64(replicas), OpenSegments: int64(l.cache.size()), RecentBytes: l.recentBytes.Load(),
-		JournalSize: l.journal.liveBytes(), SharedBytes: l.shared.bytes.Load(), DiskFree: l.free.Load(), DiskFull: l.DiskFull(),
+		JournalSize: l.journal.liveBytes(), SharedBytes: l.shared.bytes.Load(), DiskFree: l.leastFree(), DiskFull: l.DiskFull(),
 		BackgroundWindow: l.io.Window(), BackgroundWait: l.io.Waited(),
 	}
 }

@@ -163,6 +163,28 @@ func TestForcedPromotionNeedsNoOverrideInAnOutage_M13(t *testing.T) {
 	}
 }
 
+// A gateway that starts during the outage assumes AWS's quotas, so the calls of its mirrors wait for longer than a probe may.
+func TestForcedPromotionOfManyMirrorsAfterARestart_M13(t *testing.T) {
+	t.Parallel()
+	var streams []string
+	for i := range 60 {
+		streams = append(streams, "--stream", fmt.Sprintf("orders-%d:1", i))
+	}
+	a := startSite(t, streams...)
+	b := startMirrorSite(t, a.Endpoint())
+	b.run(mirrorAll)
+	b.runUntilItSucceeds(drillAll)
+
+	b.Kill(t)
+	a.Kill(t)
+	cluster.Serve(t, b.Node)
+	proctest.Eventually(t, func() error {
+		out, err := b.try("mirror list")
+		return lacks(fmt.Sprint(out, err), "cannot reach the source")
+	})
+	b.expectExit(failOverAll, 0, "60 of 60", "the source counts as lost")
+}
+
 func TestOneUnavailableStreamMakesItsSiteLost_M13(t *testing.T) {
 	t.Parallel()
 	a := startSite(t, "--stream", "orders:1", "--stream", "clicks:1")

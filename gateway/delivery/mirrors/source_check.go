@@ -76,6 +76,7 @@ func probeSource(c *operation.Call, roles *deliveryroles.Set, t leaders.Target, 
 	if err != nil { // only other gateways have the role
 		return mirrorcheck.SourceCheck{Error: err.Error(), Responds: !status.IsStalled()}
 	}
+	from.Urgent = true // during an outage, the retries of all mirrors use up the budget
 	ctx, cancel := context.WithTimeout(c.Client, probeTimeout)
 	defer cancel()
 	switch err := probe(ctx, from, status); {

@@ -69,7 +69,7 @@ func (b *budget) run(ctx context.Context, r request, call func() error) error {
 
 // awaitTurn fails at once if the turn would come after the context's deadline.
 func (b *budget) awaitTurn(ctx context.Context, r request) error {
-	if b.isShardstream.Load() && !b.hasThrottled.Load() {
+	if r.urgent || b.isShardstream.Load() && !b.hasThrottled.Load() {
 		return nil
 	}
 	limiter := b.others

@@ -120,6 +120,7 @@ type request struct {
 	trims     string  // the value of kinesis.TrimsHeader, or empty
 	mirror    string  // the value of kinesis.MirrorHeader, or empty
 	route     string  // of a GET in the console's API, which replaces op and in
+	urgent    bool    // see Stream.Urgent
 }
 
 func (s *Server) call(ctx context.Context, r request, out any) error {

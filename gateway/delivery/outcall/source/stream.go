@@ -24,6 +24,8 @@ type Stream struct {
 	arn  string // empty if the mirror gives only the name
 	// MirrorID is the id of the mirror that calls, if it exists already. The mirror's own stream refuses its calls.
 	MirrorID string
+	// Urgent lets the calls overtake those that wait for the role's budget, so that each error says something about the source.
+	Urgent bool
 }
 
 var streamAddress = lazy.Regexp(`^(?:arn:aws[-a-z]*:kinesis:([a-z0-9-]+):\d{12}:stream/)?([a-zA-Z0-9_.-]{1,128})$`)
@@ -50,7 +52,7 @@ func (s *Stream) request(op string, in map[string]any) request {
 	case op != "GetRecords":
 		in["StreamName"] = s.Name
 	}
-	return request{api: kinesisAPI, op: op, about: "stream " + s.Name, in: in, mirror: cmp.Or(s.MirrorID, "new")}
+	return request{api: kinesisAPI, op: op, about: "stream " + s.Name, in: in, mirror: cmp.Or(s.MirrorID, "new"), urgent: s.Urgent}
 }
 
 // Summary has the identity and the settings of a stream.

@@ -33,6 +33,9 @@ func (l *Log) runFlusher(stop <-chan struct{}) {
 		case <-stop:
 			return
 		case <-l.flushNow:
+			if l.leastFree() < 2*l.cfg.DiskReserve { // appends lower the figure, but only a measurement notices deletions
+				l.measureDisks()
+			}
 		case <-tick.C:
 			l.checkSpace()
 			wait.Wake(l.checkNow)

@@ -22,7 +22,7 @@ type Disk struct {
 	Free   int64  // bytes, less those that unflushed batches will take
 }
 
-// disk is a Disk whose free space checkSpace measures. Each append and each new journal file lowers
+// disk is a Disk whose free space the flusher measures. Each append and each new journal file lowers
 // that figure at once, because producers can write more than the reserve between two checks.
 type disk struct {
 	folder string
@@ -94,6 +94,18 @@ func (l *Log) Measure() Usage {
 	l.stored.Store(u.Used)
 	l.replicaShare.Store(max(1, u.Capacity/int64(max(1, len(all)))))
 	return u
+}
+
+// measureDisks updates the free space of each disk.
+func (l *Log) measureDisks() {
+	for _, d := range l.disks {
+		free, err := l.measureFree(d)
+		if err != nil {
+			l.logger.Error("can't measure the free disk space", slog.String("folder", d.folder), slog.Any("error", err))
+			continue
+		}
+		d.free.Store(free)
+	}
 }
 
 // measureFree returns a new value for d.free.
@@ -175,14 +187,7 @@ func (l *Log) checkSpace() {
 	if l.disks == nil {
 		l.findDisks()
 	}
-	for _, d := range l.disks {
-		free, err := l.measureFree(d)
-		if err != nil {
-			l.logger.Error("can't measure the free disk space", slog.String("folder", d.folder), slog.Any("error", err))
-			continue
-		}
-		d.free.Store(free)
-	}
+	l.measureDisks()
 	fullest := l.Disks()[0]
 	var writeError error
 	// Retry writes only when there is space for a whole journal file.

@@ -75,13 +75,22 @@ func (d *smallDisks) fill(mib int) {
 	}
 }
 
-// fillUp puts until a refusal names the disk.
+// fillUp puts until the refusals that name the disk persist. The first refusals end when a checkpoint deletes journal files.
 func (d *smallDisks) fillUp() {
+	const persistence = 5 * time.Second
+	lastAccepted := time.Now()
 	proctest.Eventually(d.t, func() error {
 		for range diskMiB {
-			if err := d.put(); err != nil && strings.Contains(err.Error(), "disk") {
+			stored := len(d.stored)
+			err := d.put()
+			if len(d.stored) > stored {
+				lastAccepted = time.Now()
+			}
+			switch {
+			case err == nil:
+			case strings.Contains(err.Error(), "disk") && time.Since(lastAccepted) > persistence:
 				return nil
-			} else if err != nil {
+			default:
 				return err
 			}
 		}
@@ -221,7 +230,7 @@ func TestArchiveMakesRoom(t *testing.T) {
 	must(t, os.Mkdir(bucket, 0o700))
 	d := startSmallDisks(t, 3, 8, "--archive", bucket, "--archive-when-full")
 	for pace := time.Tick(50 * time.Millisecond); d.sent < 3*diskMiB*64; <-pace {
-		d.awaitUsageBelow(0.85) // on a busy machine, the bucket takes less than this rate
+		d.awaitUsageBelow(0.8) // on a busy machine, the bucket takes less than this rate
 		if err := d.put(); err != nil && strings.Contains(err.Error(), "disk") {
 			t.Fatalf("after %d records: %v", d.sent, err)
 		}

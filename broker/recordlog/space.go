@@ -39,7 +39,7 @@ type space struct {
 	stored       atomic.Int64 // bytes of all replicas at the last Measure
 	replicaShare atomic.Int64 // the capacity for each replica at the last Measure; 0 before the first
 	inReserve    atomic.Bool  // the journal has grown into the disk reserve since the flusher last checked
-	wasFull      bool         // the result of DiskFull after the last checkSpace
+	wasFull      atomic.Bool  // the result of DiskFull after the last checkSpace
 
 	writeError atomic.Pointer[error] // see WriteError; the first checkSpace sets it
 
@@ -183,7 +183,7 @@ func (l *Log) checkSpace() {
 	if n := l.outOfFiles.Load(); n > 0 {
 		l.outOfFiles.CompareAndSwap(n, n-1)
 	}
-	was := l.wasFull || l.full.Load()
+	was := l.wasFull.Load() || l.full.Load()
 	if l.disks == nil {
 		l.findDisks()
 	}
@@ -200,10 +200,11 @@ func (l *Log) checkSpace() {
 		l.inReserve.Store(true)
 	}
 	free, reserve := slog.Int64("free", fullest.Free), slog.Int64("reserve", l.cfg.DiskReserve)
-	l.wasFull = l.DiskFull()
-	if l.wasFull && !was {
+	isFull := l.DiskFull()
+	l.wasFull.Store(isFull)
+	if isFull && !was {
 		l.logger.Warn("the disk is almost full: appends are refused until space is freed", slog.String("folder", fullest.Folder), free, reserve)
-	} else if was && !l.wasFull {
+	} else if was && !isFull {
 		l.logger.Info("the disk has space again: appends are accepted", free, reserve)
 	}
 	if !l.DiskFull() {

@@ -221,6 +221,36 @@ func TestOneStallDoesNotOpenTheWindow(t *testing.T) {
 	})
 }
 
+// Large calls are rare, so a window that needed several writes to shrink would delay puts for seconds.
+func TestOneLongDelayClosesTheWindow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := New(never)
+		s.BeginJournalWrite(pageSize)
+		s.EndJournalWrite(pageSize, 2*time.Millisecond, 1)
+		s.Admit(Replay, initialWindow)
+		s.BeginJournalWrite(pageSize)
+		s.EndJournalWrite(pageSize, 160*time.Millisecond, 1)
+		if s.Window() != minWindow {
+			t.Errorf("the window has %d bytes after it made a write 80 times as slow", s.Window())
+		}
+	})
+}
+
+func TestDelayOfLargeWritesCountsInFull(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const large = 1500 << 10
+		s := New(never)
+		s.BeginJournalWrite(large)
+		s.EndJournalWrite(large, 90*time.Millisecond, 1)
+		s.Admit(Replay, initialWindow)
+		s.BeginJournalWrite(large)
+		s.EndJournalWrite(large, 90*time.Millisecond+2*maxDelay, 1)
+		if s.Window() >= initialWindow {
+			t.Errorf("the window has %d bytes, although it adds twice the allowed delay", s.Window())
+		}
+	})
+}
+
 func TestCatchUpBesidePutsDoesNotBecomeTheBaseline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(never)

@@ -87,11 +87,12 @@ func (w *window) endWrite(took time.Duration, bytes, liveBytes int) {
 		w.ranAloneAt, w.pauseAt, w.pausedUntil = time.Now(), time.Time{}, time.Time{}
 		return
 	}
-	// A large write is slow by itself, so background I/O accounts only for its share of the bytes.
-	delay := (took - w.baseline.value).Seconds() * float64(w.peak) / float64(w.peak+liveBytes)
+	// Bytes beyond those of the baseline slow a write down too, so background I/O accounts only for its share.
+	extraBytes := max(liveBytes-w.baselineBytes.value, 0)
+	delay := (took - w.baseline.value).Seconds() * float64(w.peak) / float64(w.peak+extraBytes)
 	switch {
 	case delay > allowed.Seconds():
-		factor := max(0.9*(w.baseline.value+allowed).Seconds()/(w.baseline.value.Seconds()+delay), 0.5)
+		factor := 0.9 * (w.baseline.value + allowed).Seconds() / (w.baseline.value.Seconds() + delay)
 		w.size = max(int(float64(w.size)*factor), minWindow)
 	case !w.isUsedBy(w.peak):
 	case bytes < w.baselineBytes.value/4: // it beats the baseline of much larger writes even after a long wait

@@ -225,12 +225,14 @@ func allocate(file vfs.File, size int64) (err error) {
 
 // newFile is a journal file in its first use. A small frame that reaches unwritten blocks also
 // writes the next blocks, so that the following frames overwrite them. A large frame does not,
-// because the zeros would cost more than the metadata. The frames must come in ascending order.
+// because the zeros would cost more than the metadata. Neither does the frame after it, which
+// is usually the empty frame before the next large one. The frames must come in ascending order.
 type newFile struct {
 	vfs.File
-	size    int64
-	written int64 // end of the zeros
-	zeros   []byte
+	size       int64
+	written    int64 // end of the zeros
+	zeros      []byte
+	afterLarge bool
 }
 
 // zeroIfNew returns a newFile, unless the file had frames near its end. A wrong guess only costs
@@ -246,10 +248,12 @@ func zeroIfNew(file vfs.File, size int64) vfs.File {
 
 func (f *newFile) WriteAt(frame []byte, pos int64) (int, error) {
 	n, err := f.File.WriteAt(frame, pos)
-	if end := pos + int64(n); err == nil && n <= zeroAhead/4 && end > f.written && end < f.size {
+	isLarge := n > zeroAhead/4
+	if end := pos + int64(n); err == nil && !isLarge && !f.afterLarge && end > f.written && end < f.size {
 		f.written = min(end+zeroAhead, f.size)
 		_, err = f.File.WriteAt(f.zeros[:f.written-end], end)
 	}
+	f.afterLarge = isLarge
 	return n, err
 }
 

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
@@ -84,6 +86,23 @@ func TestZerosOfANewLogFollowItsFrames(t *testing.T) {
 		cfg.FS = fs.CrashClone(1, true)
 		wantBatches(t, open(t, cfg).Replica(r.key), want)
 	}
+}
+
+// Zeros would make the empty frames slow, and the scheduler takes those for the latency of an idle disk.
+func TestEmptyFramesBetweenLargeOnesGetNoZeros(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := &allocatingFS{FS: memfs.New()}
+		l := open(t, Config{Dir: "/data", FS: fs, JournalFileSize: 8 << 20, DiskReserve: -1})
+		r := create(t, l, key(1))
+		zeros, frames := fs.zeros.Load(), l.Stats().Frames
+		for range 10 {
+			add(t, r, 1, 200<<10)
+			synctest.Sleep(100 * time.Millisecond)
+		}
+		if zeros, frames = fs.zeros.Load()-zeros, l.Stats().Frames-frames; zeros != 0 || frames < 20 {
+			t.Errorf("%d frames wrote %d zeros, want at least 20 frames and no zeros", frames, zeros)
+		}
+	})
 }
 
 func TestReusedJournalFileGetsNoZeros(t *testing.T) {

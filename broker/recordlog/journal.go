@@ -376,7 +376,7 @@ func (j *journal) write(b *frameBuf) error {
 	}
 	h := head{uuid: j.uuid, file: j.seq, frame: j.frame + 1, synced: j.synced, prev: j.prev}
 	bytes, crc := b.finish(h)
-	j.log.io.BeginJournalWrite(len(bytes))
+	j.log.io.BeginJournalWrite(len(bytes), roundTrips(j.file, j.pos+int64(len(bytes))))
 	began := time.Now() // with O_DIRECT, the write waits for the disk too
 	if _, err := j.file.WriteAt(bytes, j.pos); err != nil {
 		return err
@@ -387,7 +387,7 @@ func (j *journal) write(b *frameBuf) error {
 		}
 	}
 	took := time.Since(began)
-	j.log.io.EndJournalWrite(len(bytes), took, roundTrips(j.file, len(bytes)))
+	j.log.io.EndJournalWrite(len(bytes), took)
 	if observe := j.log.cfg.OnSync; observe != nil {
 		observe(took)
 	}

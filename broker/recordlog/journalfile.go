@@ -257,10 +257,10 @@ func (f *newFile) WriteAt(frame []byte, pos int64) (int, error) {
 	return n, err
 }
 
-// roundTrips estimates how many consecutive requests to the disk make a frame durable. If the frame reaches unwritten
+// roundTrips estimates how many consecutive requests to the disk will make a frame durable. If the frame reaches unwritten
 // blocks, the file system also writes its own journal, and then a commit record.
-func roundTrips(file vfs.File, frameBytes int) int {
-	if _, isNew := file.(*newFile); isNew && frameBytes > zeroAhead/4 {
+func roundTrips(file vfs.File, frameEnd int64) int {
+	if f, isNew := file.(*newFile); isNew && frameEnd > f.written {
 		return 3
 	}
 	return 1

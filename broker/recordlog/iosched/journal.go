@@ -41,23 +41,26 @@ func (s *Scheduler) journalPause() time.Duration {
 	return 0
 }
 
-// BeginJournalWrite reports that the journal starts a write. Its writes must not overlap.
-func (s *Scheduler) BeginJournalWrite(bytes int) {
+// BeginJournalWrite reports that the journal starts a write, which needs some consecutive requests to the disk. Its writes must
+// not overlap.
+func (s *Scheduler) BeginJournalWrite(bytes, roundTrips int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.measureLocked()
-	s.load.beginWrite(s.liveBytesLocked(bytes))
+	s.roundTrips = roundTrips
+	s.load.beginWrite(s.liveBytesLocked(bytes), time.Duration(roundTrips)*s.load.latency.value)
 	s.window.beginWrite(s.inFlightLocked())
 }
 
-// EndJournalWrite reports that write's size, how long it took to become durable, and how many consecutive requests it needed.
-func (s *Scheduler) EndJournalWrite(bytes int, took time.Duration, roundTrips int) {
+// EndJournalWrite reports that write's size, and how long it took to become durable.
+func (s *Scheduler) EndJournalWrite(bytes int, took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.measureLocked()
 	s.load.journalBytes = 0
+	roundTrips := time.Duration(s.roundTrips)
 	if bytes <= smallWrite && s.window.peak == 0 {
-		s.load.latency.add(took)
+		s.load.latency.add(took / roundTrips)
 	}
 	s.yieldUntil = time.Now().Add(min(yieldFactor*took, maxYield))
 	liveBytes := s.liveBytesLocked(bytes)
@@ -66,7 +69,7 @@ func (s *Scheduler) EndJournalWrite(bytes int, took time.Duration, roundTrips in
 	}
 	// Catch-up never runs alone, so the baseline does not include its further round trips.
 	if liveBytes < bytes/2 {
-		took = max(took-time.Duration(roundTrips-1)*s.load.latency.value, took/time.Duration(roundTrips))
+		took = max(took-(roundTrips-1)*s.load.latency.value, took/roundTrips)
 		s.window.noteCatchUp(took, bytes)
 	}
 	s.window.endWrite(took, bytes, liveBytes)

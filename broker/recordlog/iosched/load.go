@@ -18,7 +18,7 @@ const (
 // A load estimates how much of the volume's time goes to the writes of puts. It measures only the journal, because flushes
 // come in bursts that fill the volume at any load, and include catch-up. Operations that run together divide the time by their bytes.
 type load struct {
-	latency      median[time.Duration] // of small journal writes that had the disk to themselves
+	latency      median[time.Duration] // per round trip of the small journal writes that had the disk to themselves
 	journalBytes int                   // of the running journal write, without catch-up; 0 if it is small
 	transferAt   time.Time
 	measuredAt   time.Time
@@ -30,10 +30,10 @@ func (l *load) isSaturated() bool {
 	return l.excess > writeBurst || l.measuredAt.Before(l.assumedUntil)
 }
 
-// beginWrite leaves out the volume's latency, during which other operations could use its whole throughput.
-func (l *load) beginWrite(liveBytes int) {
+// beginWrite leaves out the write's latency, during which other operations could use the volume's whole throughput.
+func (l *load) beginWrite(liveBytes int, latency time.Duration) {
 	if liveBytes > smallWrite {
-		l.journalBytes, l.transferAt = liveBytes, time.Now().Add(l.latency.value)
+		l.journalBytes, l.transferAt = liveBytes, time.Now().Add(latency)
 	}
 }
 

@@ -61,6 +61,7 @@ type Scheduler struct {
 	classes       [classes]classState
 	running       []*request
 	waited        time.Duration
+	roundTrips    int       // of the running journal write
 	yieldUntil    time.Time // the latest start of the next journal write
 	reservedUntil time.Time // see ReserveRepairShare
 }

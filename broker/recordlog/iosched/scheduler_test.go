@@ -66,11 +66,11 @@ func runLoad(v *volume, callers [classes]int) (p99 time.Duration, shares [classe
 	}
 	writeFor := func(length time.Duration) (times []time.Duration) {
 		for began := time.Now(); time.Since(began) < length; {
-			s.BeginJournalWrite(pageSize)
+			s.BeginJournalWrite(pageSize, 1)
 			at := time.Now()
 			v.transfer(pageSize)
 			times = append(times, time.Since(at))
-			s.EndJournalWrite(pageSize, time.Since(at), 1)
+			s.EndJournalWrite(pageSize, time.Since(at))
 		}
 		return times
 	}
@@ -144,8 +144,8 @@ func TestIdleJournalLeavesTheWholeDisk(t *testing.T) {
 		s := New(never)
 		s.Admit(Replay, minWindow)
 		for range 10 {
-			s.BeginJournalWrite(pageSize)
-			s.EndJournalWrite(pageSize, time.Second, 1)
+			s.BeginJournalWrite(pageSize, 1)
+			s.EndJournalWrite(pageSize, time.Second)
 		}
 		busy := s.Window()
 		time.Sleep(2 * idleAfter)
@@ -158,11 +158,11 @@ func TestIdleJournalLeavesTheWholeDisk(t *testing.T) {
 func TestLargePutsDoNotShrinkTheWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(never)
-		s.BeginJournalWrite(pageSize)
-		s.EndJournalWrite(pageSize, time.Millisecond, 1)
+		s.BeginJournalWrite(pageSize, 1)
+		s.EndJournalWrite(pageSize, time.Millisecond)
 		s.Admit(Replay, initialWindow/2)
-		s.BeginJournalWrite(pageSize)
-		s.EndJournalWrite(1500_000, 15*time.Millisecond, 1) // both at 125 MB/s
+		s.BeginJournalWrite(pageSize, 1)
+		s.EndJournalWrite(1500_000, 15*time.Millisecond) // both at 125 MB/s
 		if s.Window() <= initialWindow {
 			t.Errorf("the window is %d", s.Window())
 		}
@@ -192,9 +192,9 @@ func TestCatchUpAloneLearnsThatItsDiskIsSlow(t *testing.T) {
 		for range 50 {
 			bytes := s.Slice(CatchUp)
 			done := s.Admit(CatchUp, bytes)
-			s.BeginJournalWrite(pageSize)
+			s.BeginJournalWrite(pageSize, 1)
 			time.Sleep(syncTime) // of the bubble's clock
-			s.EndJournalWrite(bytes, syncTime, 1)
+			s.EndJournalWrite(bytes, syncTime)
 			done()
 		}
 		if s.Window() < 2*initialWindow {
@@ -207,8 +207,8 @@ func TestOneStallDoesNotOpenTheWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(never)
 		write := func(milliseconds time.Duration) {
-			s.BeginJournalWrite(pageSize)
-			s.EndJournalWrite(pageSize, milliseconds*time.Millisecond, 1)
+			s.BeginJournalWrite(pageSize, 1)
+			s.EndJournalWrite(pageSize, milliseconds*time.Millisecond)
 		}
 		for _, milliseconds := range []time.Duration{3, 3, 3, 40} {
 			write(milliseconds)
@@ -225,11 +225,11 @@ func TestOneStallDoesNotOpenTheWindow(t *testing.T) {
 func TestOneLongDelayClosesTheWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(never)
-		s.BeginJournalWrite(pageSize)
-		s.EndJournalWrite(pageSize, 2*time.Millisecond, 1)
+		s.BeginJournalWrite(pageSize, 1)
+		s.EndJournalWrite(pageSize, 2*time.Millisecond)
 		s.Admit(Replay, initialWindow)
-		s.BeginJournalWrite(pageSize)
-		s.EndJournalWrite(pageSize, 160*time.Millisecond, 1)
+		s.BeginJournalWrite(pageSize, 1)
+		s.EndJournalWrite(pageSize, 160*time.Millisecond)
 		if s.Window() != minWindow {
 			t.Errorf("the window has %d bytes after it made a write 80 times as slow", s.Window())
 		}
@@ -240,11 +240,11 @@ func TestDelayOfLargeWritesCountsInFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const large = 1500 << 10
 		s := New(never)
-		s.BeginJournalWrite(large)
-		s.EndJournalWrite(large, 90*time.Millisecond, 1)
+		s.BeginJournalWrite(large, 1)
+		s.EndJournalWrite(large, 90*time.Millisecond)
 		s.Admit(Replay, initialWindow)
-		s.BeginJournalWrite(large)
-		s.EndJournalWrite(large, 90*time.Millisecond+2*maxDelay, 1)
+		s.BeginJournalWrite(large, 1)
+		s.EndJournalWrite(large, 90*time.Millisecond+2*maxDelay)
 		if s.Window() >= initialWindow {
 			t.Errorf("the window has %d bytes, although it adds twice the allowed delay", s.Window())
 		}
@@ -254,12 +254,12 @@ func TestDelayOfLargeWritesCountsInFull(t *testing.T) {
 func TestCatchUpBesidePutsDoesNotBecomeTheBaseline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(never)
-		s.BeginJournalWrite(pageSize)
-		s.EndJournalWrite(pageSize, 3*time.Millisecond, 1)
+		s.BeginJournalWrite(pageSize, 1)
+		s.EndJournalWrite(pageSize, 3*time.Millisecond)
 		s.Admit(CatchUp, 2*minWindow)
 		for range 20 {
-			s.BeginJournalWrite(pageSize)
-			s.EndJournalWrite(pageSize, 25*time.Millisecond, 1)
+			s.BeginJournalWrite(pageSize, 1)
+			s.EndJournalWrite(pageSize, 25*time.Millisecond)
 		}
 		if s.Window() != minWindow {
 			t.Errorf("the window has %d bytes, although the catch-up delays the journal", s.Window())
@@ -274,11 +274,11 @@ func TestOnlyAWindowInUseStaysLarge(t *testing.T) {
 		run := func(readBytes func() int) {
 			for range 100 {
 				done := s.Admit(Replay, readBytes())
-				s.BeginJournalWrite(pageSize)
-				s.EndJournalWrite(pageSize, time.Millisecond, 1)
+				s.BeginJournalWrite(pageSize, 1)
+				s.EndJournalWrite(pageSize, time.Millisecond)
 				done()
-				s.BeginJournalWrite(pageSize)
-				s.EndJournalWrite(pageSize, time.Millisecond, 1)
+				s.BeginJournalWrite(pageSize, 1)
+				s.EndJournalWrite(pageSize, time.Millisecond)
 				time.Sleep(unusedAfter / 10) // of the bubble's clock
 			}
 		}
@@ -299,8 +299,8 @@ func TestRoundTripsDoNotExcuseTheTransferTimeOfCatchUp(t *testing.T) {
 		s := New(never)
 		write := func(bytes, roundTrips int) time.Duration {
 			took := time.Duration(roundTrips)*latency + time.Duration(bytes)*time.Second/(16<<20)
-			s.BeginJournalWrite(bytes)
-			s.EndJournalWrite(bytes, took, roundTrips)
+			s.BeginJournalWrite(bytes, roundTrips)
+			s.EndJournalWrite(bytes, took)
 			return took
 		}
 		var alone, catchUp time.Duration

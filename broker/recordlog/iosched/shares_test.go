@@ -81,9 +81,9 @@ func (m mix) run() (o outcome) {
 		s.mu.Lock()
 		bytes := m.frameBytes + s.classes[CatchUp].inFlight // which its callers transfer
 		s.mu.Unlock()
-		s.BeginJournalWrite(bytes)
+		s.BeginJournalWrite(bytes, 1)
 		m.volume.transfer(m.frameBytes)
-		s.EndJournalWrite(bytes, time.Since(began), 1)
+		s.EndJournalWrite(bytes, time.Since(began))
 		puts.Add(int64(m.frameBytes))
 		unflushed.Add(int64(m.frameBytes))
 		if m.putRate > 0 {
@@ -207,6 +207,27 @@ func TestSmallWritesDoNotSaturateADistantVolume(t *testing.T) {
 	})
 }
 
+func TestRoundTripsOfNewJournalFilesDoNotSaturateAVolume(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const latency, period = 2 * time.Millisecond, 16 * time.Millisecond
+		s := New(never)
+		write := func(bytes, roundTrips int) {
+			took := time.Duration(roundTrips)*latency + time.Duration(bytes)*time.Second/(16<<20)
+			s.BeginJournalWrite(bytes, roundTrips)
+			time.Sleep(took) // of the bubble's clock
+			s.EndJournalWrite(bytes, took)
+			time.Sleep(period - took)
+		}
+		write(pageSize, 1)
+		for range 500 {
+			write(52<<10, 3)
+		}
+		if s.IsSaturated() {
+			t.Error("puts that need 40 % of the throughput saturate the volume")
+		}
+	})
+}
+
 // cachedFile has its first bytes in the page cache.
 type cachedFile struct {
 	volumeFile
@@ -239,8 +260,8 @@ func TestOnlyColdBytesWaitAndOnlyUntilTheDeadline(t *testing.T) {
 func TestLargestReadsFinishOneAfterAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(never)
-		s.BeginJournalWrite(pageSize)
-		s.EndJournalWrite(pageSize, time.Millisecond, 1)
+		s.BeginJournalWrite(pageSize, 1)
+		s.EndJournalWrite(pageSize, time.Millisecond)
 		ctx, cancel := context.WithTimeout(t.Context(), 9*time.Second)
 		defer cancel()
 		f := s.FileOf(ctx, 0, volumeFile{volume: &volume{bytesPerSecond: 8 << 20}, read: new(atomic.Int64)}, Replay)
@@ -281,8 +302,8 @@ func TestFollowerOfASaturatedLeaderGivesCatchUpItsShare(t *testing.T) {
 		s := New(never)
 		defer s.Admit(CatchUp, pageSize)()
 		s.AssumeSaturated()
-		s.BeginJournalWrite(live)
-		s.EndJournalWrite(live, time.Millisecond, 1)
+		s.BeginJournalWrite(live, 1)
+		s.EndJournalWrite(live, time.Millisecond)
 		if slice := s.Slice(CatchUp); slice < live || s.IsSaturated() {
 			t.Errorf("a slice has %d bytes, and the follower's own puts saturate it: %v", slice, s.IsSaturated())
 		}

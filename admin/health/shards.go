@@ -94,7 +94,7 @@ func (f shardFinding) describe(g *group) (Severity, string) {
 // shards does not cause ten thousand lines.
 func (x *examiner) shards() {
 	found := groups[shardFinding]{}
-	leaders, stalls := x.v.Leaders(), x.stalls()
+	leaders, stalls := x.v.Leaders(), x.v.replicaReports(func(r *pb.ReplicaStatus) bool { return r.StalledMs > 0 })
 	for shard := range x.v.shards {
 		if metadata.IsOffline(shard) {
 			x.h.Shards.Offline++
@@ -195,19 +195,6 @@ func (x *examiner) checkShardReplication(shard *pb.Shard, leader *pb.ReplicaStat
 	if sources > 0 && (!metadata.IsOffline(shard) || sources > int(shard.Spare)) { // otherwise there is nothing to copy from
 		note(underReplicated, cmp.Or(x.obstacle(shard, leader), "nothing: the cluster repairs it automatically; see which broker is catching up"))
 	}
-}
-
-// stalls returns the reports of the elected replicas that have kept clients waiting for a long time, by replica id.
-func (x *examiner) stalls() map[uint64]*pb.ReplicaStatus {
-	reports := make(map[uint64]*pb.ReplicaStatus)
-	for _, n := range x.v.Nodes {
-		for _, r := range n.Status.GetReplicas() {
-			if r.StalledMs > 0 {
-				reports[r.GetReplica().GetReplicaId()] = r
-			}
-		}
-	}
-	return reports
 }
 
 func (x *examiner) stallRemedy(shard *pb.Shard, leader *pb.ReplicaStatus) string {

@@ -313,10 +313,15 @@ func (v *View) Members() (best []*pb.Member) {
 
 // Leaders returns the leaders' reports about their shards, by the leader's replica id.
 func (v *View) Leaders() map[uint64]*pb.ReplicaStatus {
+	return v.replicaReports(func(r *pb.ReplicaStatus) bool { return r.Role == pb.ReplicaRole_REPLICA_ROLE_LEADER })
+}
+
+// replicaReports returns the replicas' reports that match, by replica id.
+func (v *View) replicaReports(matches func(*pb.ReplicaStatus) bool) map[uint64]*pb.ReplicaStatus {
 	reports := make(map[uint64]*pb.ReplicaStatus)
 	for _, n := range v.Nodes {
 		for _, r := range n.Status.GetReplicas() {
-			if r.Role == pb.ReplicaRole_REPLICA_ROLE_LEADER {
+			if matches(r) {
 				reports[r.GetReplica().GetReplicaId()] = r
 			}
 		}

@@ -54,13 +54,10 @@ func (m *Mirror) addConsumers(s *metadata.Stream, deliveries []metadata.Delivery
 	}
 }
 
-func (m *Mirror) hasTrouble(reason lag.Reason) bool {
-	return slices.ContainsFunc(m.Troubles, func(t lag.Trouble) bool { return t.Reason == reason })
-}
-
 // isFollowing reports whether the mirror keeps up with its direct source, or is about to begin.
 func (m *Mirror) isFollowing() bool {
-	return m.State != MirrorBroken && !m.hasTrouble(lag.Unattended) && m.Error == "" && m.LagSeconds <= m.limitSeconds()
+	isUnattended := slices.ContainsFunc(m.Troubles, func(t lag.Trouble) bool { return t.Reason == lag.Unattended })
+	return m.State != MirrorBroken && !isUnattended && m.Error == "" && m.LagSeconds <= m.limitSeconds()
 }
 
 // IsStalled reports whether new records fail to reach the mirror in time, also because of an earlier mirror in a chain.

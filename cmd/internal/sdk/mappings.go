@@ -169,11 +169,6 @@ func CreateMapping(ctx context.Context, client *kinesis.Client, in *lambda.Creat
 	return m, m.settle(ctx)
 }
 
-// SetEnabled resumes or pauses the mapping, and waits until its state says so.
-func (m *Mapping) SetEnabled(ctx context.Context, enabled bool) error {
-	return m.Update(ctx, &lambda.UpdateEventSourceMappingInput{Enabled: &enabled})
-}
-
 // Update changes the settings that are set in the input, and waits until the mapping has settled.
 func (m *Mapping) Update(ctx context.Context, in *lambda.UpdateEventSourceMappingInput) error {
 	if err := m.settle(ctx); err != nil {

@@ -194,7 +194,7 @@ func (c *mappingSwitch) set(e *cli.Env, enabled bool, result string) error {
 	if err != nil {
 		return err
 	}
-	if err := m.SetEnabled(e.Ctx, enabled); err != nil {
+	if err := m.Update(e.Ctx, &lambda.UpdateEventSourceMappingInput{Enabled: &enabled}); err != nil {
 		return err
 	}
 	return c.Printf(e, mappingRowOf(m, nil), "mapping %s %s", m.UUID, result)

@@ -182,11 +182,11 @@ func (c *Credential) WhyPassRole(arn, account string) Decision {
 	if c.roles == nil {
 		return c.withoutList(account, "is limited to streams, and has no list of roles")
 	}
-	return c.search("roles", c.roles, func(p string) bool { return policy.Match(roleARN(p, account), arn) })
+	return c.search("roles", c.roles, func(p string) bool { return policy.Match(RoleARN(p, account), arn) })
 }
 
-// roleARN returns an item of the list of roles as a pattern of ARNs.
-func roleARN(item, account string) string {
+// RoleARN returns the ARN of a role that is given by its name or its ARN. For a pattern, it returns a pattern of ARNs.
+func RoleARN(item, account string) string {
 	if strings.HasPrefix(item, "arn:") {
 		return item
 	}

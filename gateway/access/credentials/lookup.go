@@ -28,9 +28,9 @@ func (s *Set) Trusts(n Session) bool {
 // SampleRoles returns ARNs of delivery roles. The credential may pass one of them if it may pass any role, and
 // all of them only if it may pass each role of the account.
 func (c *Credential) SampleRoles(account string) []string {
-	all := []string{roleARN("", account)}
+	all := []string{RoleARN("", account)}
 	for _, pattern := range c.roles {
-		all = append(all, roleARN(pattern, account)) // a pattern matches itself
+		all = append(all, RoleARN(pattern, account)) // a pattern matches itself
 	}
 	return all
 }

@@ -181,7 +181,7 @@ func (c *Credential) targets(action, account string) (kind string, patterns []st
 		return "roles", []string{"*"}
 	case action == passRole:
 		for _, p := range c.roles {
-			patterns = append(patterns, roleARN(p, "ACCOUNT"))
+			patterns = append(patterns, RoleARN(p, "ACCOUNT"))
 		}
 		return "roles", patterns
 	case slices.Contains(leaseActions, action):

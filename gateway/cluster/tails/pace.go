@@ -5,16 +5,12 @@ import "time"
 // Many consumers have a fixed cost per event, such as a checkpoint. Their buffers can hold hundreds of small events, which
 // nobody can merge any more. So a busy reader asks for only one event per interval, and its events grow instead.
 
-const (
-	// MaxInterval is the longest interval between a busy reader's events. It is well below the time after which a leader counts as silent.
-	MaxInterval = 2 * time.Second
-	// burstEvents is the number of events in quick succession that a reader gets without a pause.
-	burstEvents = 5
-)
+// burstEvents is the number of events in quick succession that a reader gets without a pause.
+const burstEvents = 5
 
 // A pace decides whether one reader is busy. It is a leaky bucket that fills with the reader's events.
 type pace struct {
-	interval time.Duration // 0 turns pacing off
+	interval time.Duration // 0 turns pacing off; it must be well below the time after which a leader counts as silent
 	emptyAt  time.Time
 }
 

@@ -41,16 +41,13 @@ func NewBudget() *Budget {
 	return &Budget{turns: make(chan struct{}, min(max(1, processors/2), maxTurns)), rests: processors == 1, byKey: make(map[string]int)}
 }
 
-func tooMany(message string) *kinesis.Error {
-	return &kinesis.Error{Status: http.StatusTooManyRequests, Code: "TooManySearches", Message: message}
-}
-
 // admit starts a step. After a success, the caller must call leave. Without authentication, key is "".
 func (b *Budget) admit(key string) *kinesis.Error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.steps == maxGatewaySteps || key != "" && b.byKey[key] == maxKeySteps {
-		return tooMany("This access key or gateway runs too many searches at once. Wait a moment, or stop another search.")
+		const message = "This access key or gateway runs too many searches at once. Wait a moment, or stop another search."
+		return &kinesis.Error{Status: http.StatusTooManyRequests, Code: "TooManySearches", Message: message}
 	}
 	b.steps++
 	b.byKey[key]++

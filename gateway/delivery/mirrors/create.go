@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"shardstream/admin/mirrorcheck"
+	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/api/operation"
 	"shardstream/gateway/cluster/leaders"
 	"shardstream/gateway/delivery/deliveryroles"
@@ -47,7 +48,7 @@ func newMirror(in mirrorcheck.Request, name, account string, nowMs int64) (*pb.M
 		return nil, failure
 	}
 	m := &pb.Mirror{
-		Id: rand.Text(), RoleArn: roleARN(in.Role, account), Source: cmp.Or(in.Source, name), FromMs: in.FromMs, PollMs: checked.GetPollMs(),
+		Id: rand.Text(), RoleArn: credentials.RoleARN(in.Role, account), Source: cmp.Or(in.Source, name), FromMs: in.FromMs, PollMs: checked.GetPollMs(),
 		Tables: checked.AddTables, ShardRate: in.ShardRate, CoversRole: in.CoversRole,
 	}
 	if in.Latest {

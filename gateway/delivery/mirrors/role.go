@@ -4,22 +4,14 @@ import (
 	"context"
 	"net/http"
 	"slices"
-	"strings"
 
 	"shardstream/admin/mirrorcheck"
+	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/api/operation"
 	"shardstream/gateway/delivery/deliveryroles"
 	"shardstream/gateway/kinesis"
 	pb "shardstream/proto/shardstream/v1"
 )
-
-// roleARN returns the ARN of a role that is given by its name or its ARN.
-func roleARN(role, account string) string {
-	if strings.HasPrefix(role, "arn:") {
-		return role
-	}
-	return "arn:aws:iam::" + account + ":role/" + role
-}
 
 // streamsToCover returns the source's streams that should have a mirror. It omits the name of this site's audit stream,
 // because the gateways could not write their audit log to a mirror.
@@ -35,7 +27,7 @@ func TrackRoleStreams(c *operation.Call, roles *deliveryroles.Set, role string, 
 	if failure != nil {
 		return nil, failure
 	}
-	arn := roleARN(role, m.Cluster.AccountId)
+	arn := credentials.RoleARN(role, m.Cluster.AccountId)
 	c.AuditResources("role", []string{role})
 	ctx, cancel := context.WithTimeout(c.Client, examineTimeout)
 	defer cancel()

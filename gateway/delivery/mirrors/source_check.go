@@ -144,14 +144,11 @@ func checkStream(c *operation.Call, roles *deliveryroles.Set, t leaders.Target, 
 	return check, err
 }
 
-func trimmedShards(v *metadata.Stream) []*pb.Shard {
-	return slices.DeleteFunc(slices.Clone(v.Shards), func(sh *pb.Shard) bool { return metadata.TrimmedOffset(sh) == 0 })
-}
-
 // compareOldest finds the records that a mirror has deleted before its source. It reads only trimmed shards, because a mirror's
 // retention period is at least that of its source, and counts from the time of the copy.
 func compareOldest(c *operation.Call, t leaders.Target, from *source.Stream) (result mirrorcheck.TrimmedRecords, _ error) {
-	ctx, v, shards := c.Context(), t.Stream, trimmedShards(t.Stream)
+	ctx, v := c.Context(), t.Stream
+	shards := slices.DeleteFunc(slices.Clone(v.Shards), func(sh *pb.Shard) bool { return metadata.TrimmedOffset(sh) == 0 })
 	if len(shards) == 0 {
 		return result, nil
 	}

@@ -37,7 +37,7 @@ func (s *sink) isOwn(url string) bool { return strings.HasPrefix(path.Base(url),
 // It leaves other engines' manifests alone, because they have fields that channels don't write.
 func (a *attempt) merge(ctx context.Context, l manifest.Layout, entries []manifest.Entry, list []manifest.Manifest) (_ []manifest.Entry, rest []manifest.Manifest, _ error) {
 	isSmall := func(m manifest.Manifest) bool {
-		return a.isOwn(m.Path()) && m.SpecID() == l.SpecID && m.Files() < fullManifest
+		return a.isOwn(m.Path()) && m.Spec == l.SpecID && m.Files() < fullManifest
 	}
 	small := 0
 	for _, m := range list {
@@ -133,7 +133,7 @@ func (a *attempt) unusedAfterExpiry(ctx context.Context, expired []catalog.Snaps
 			unused = append(unused, s.ManifestList)
 		}
 		for _, m := range list {
-			if a.isOwn(m.Path()) && remaining[m.AddedBy()] == nil && !manifests[m.Path()] {
+			if a.isOwn(m.Path()) && remaining[m.Snapshot] == nil && !manifests[m.Path()] {
 				if pathBytes += len(m.Path()); pathBytes > maxUnusedBytes {
 					return nil
 				}

@@ -97,9 +97,7 @@ type summary struct {
 	Upper   *[]byte `avro:"upper_bound"`
 }
 
-func (m Manifest) Path() string   { return m.URL }
-func (m Manifest) AddedBy() int64 { return m.Snapshot }
-func (m Manifest) SpecID() int    { return m.Spec }
+func (m Manifest) Path() string { return m.URL }
 
 // Files returns the number of files that the manifest keeps in the table.
 func (m Manifest) Files() int64 { return m.AddedFiles + m.ExistingFiles }

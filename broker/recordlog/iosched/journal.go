@@ -67,9 +67,9 @@ func (s *Scheduler) EndJournalWrite(bytes int, took time.Duration) {
 	if s.load.isSaturated() {
 		s.grantLocked(liveBytes)
 	}
-	// Catch-up never runs alone, so the baseline does not include its further round trips.
+	// The window compares writes to new and to reused journal files, so only one round trip counts.
+	took = max(took-(roundTrips-1)*s.load.latency.value, took/roundTrips)
 	if liveBytes < bytes/2 {
-		took = max(took-(roundTrips-1)*s.load.latency.value, took/roundTrips)
 		s.window.noteCatchUp(took, bytes)
 	}
 	s.window.endWrite(took, bytes, liveBytes)

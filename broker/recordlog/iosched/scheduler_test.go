@@ -267,6 +267,36 @@ func TestCatchUpBesidePutsDoesNotBecomeTheBaseline(t *testing.T) {
 	})
 }
 
+func TestCatchUpBesideFlushesDoesNotBecomeTheBaseline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := New(never)
+		for range 20 {
+			flushed, appended := s.Admit(Flush, minWindow), s.Admit(CatchUp, minWindow)
+			s.BeginJournalWrite(minWindow, 1)
+			s.EndJournalWrite(minWindow, 15*time.Millisecond)
+			flushed()
+			appended()
+		}
+		if s.Window() != minWindow {
+			t.Errorf("the window has %d bytes, although the flushes delay the journal", s.Window())
+		}
+	})
+}
+
+func TestRoundTripsOfNewJournalFilesDoNotRaiseTheBaseline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := New(never)
+		s.BeginJournalWrite(pageSize, 3)
+		s.EndJournalWrite(pageSize, 6*time.Millisecond)
+		s.Admit(Replay, initialWindow)
+		s.BeginJournalWrite(pageSize, 1)
+		s.EndJournalWrite(pageSize, 8*time.Millisecond)
+		if s.Window() >= initialWindow {
+			t.Errorf("the window has %d bytes, although it makes a round trip four times as slow", s.Window())
+		}
+	})
+}
+
 func TestOnlyAWindowInUseStaysLarge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(never)

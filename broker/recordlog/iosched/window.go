@@ -70,9 +70,9 @@ func (w *window) allowedDelay() time.Duration {
 }
 
 // noteCatchUp learns the baseline of a broker that only catches up, where no write runs alone. A write in the smallest
-// window comes closest to that.
+// window that meets no other I/O comes closest to that.
 func (w *window) noteCatchUp(took time.Duration, bytes int) {
-	if w.size == minWindow && w.peak <= smallWindow && time.Since(w.ranAloneAt) > baselineExpiry {
+	if w.size == minWindow && w.peak <= bytes && time.Since(w.ranAloneAt) > baselineExpiry {
 		w.baseline.add(took)
 		w.baselineBytes.add(bytes)
 	}

@@ -41,8 +41,8 @@ func (s *Scheduler) journalPause() time.Duration {
 	return 0
 }
 
-// BeginJournalWrite reports that the journal starts a write, which needs some consecutive requests to the disk. Its writes must
-// not overlap.
+// BeginJournalWrite reports that the journal starts a write, which needs one or more consecutive requests to the disk. Its writes
+// must not overlap.
 func (s *Scheduler) BeginJournalWrite(bytes, roundTrips int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

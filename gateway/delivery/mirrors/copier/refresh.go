@@ -21,6 +21,8 @@ import (
 const (
 	// An early refresh waits for refreshPause.
 	refreshEvery, refreshPause = 5 * time.Second, time.Second
+	// A scaling leaves a chain of shards, and each link takes a refresh. Shardstream has no quota that forbids a shorter pause.
+	chainPause = 20 * time.Millisecond
 	// An account at AWS has only 20 descriptions a second, whereas each stream has its own quota of listings. So a mirror
 	// rarely describes an unchanged source, and all mirrors of a cluster together do that at most once in describeSpacing.
 	describeEvery, describeSpacing = 30 * time.Second, 500 * time.Millisecond
@@ -36,6 +38,7 @@ type sourceState struct {
 	confirmedAt time.Time
 	listed      []source.Shard // nil until the source has been the mirror's, and the shards may begin
 	listedSince time.Time      // when the listing last changed
+	reshardedAt time.Time      // when the mirror last repeated a reshard
 	lacksShards bool           // the source is a mirror that has yet to create some of this mirror's shards
 	// At matchedMs, the source had no shard that the mirror lacks, and these were open.
 	matchedMs int64
@@ -65,10 +68,14 @@ func (m *mirror) keepRefreshing(ctx context.Context) {
 			continue
 		}
 		a.succeed()
-		_ = wait.For(ctx, refreshPause)
+		pause := refreshPause
+		if m.described().IsShardstream && time.Since(m.sourceState.reshardedAt) < refreshPause {
+			pause = chainPause
+		}
+		_ = wait.For(ctx, pause)
 		select {
 		case <-m.refreshNow:
-		case <-time.After(refreshEvery - refreshPause):
+		case <-time.After(refreshEvery - pause):
 		case <-ctx.Done():
 		}
 	}
@@ -121,6 +128,7 @@ func (m *mirror) refresh(ctx context.Context, began time.Time, beganMs int64) er
 		if err := m.propose(ctx, &pb.Command{Op: &pb.Command_Reshard{Reshard: r}}); err != nil {
 			return redact.InCluster("cannot repeat the source's reshard", err)
 		}
+		m.sourceState.reshardedAt = time.Now()
 	}
 	return m.takeSettings(ctx, v)
 }

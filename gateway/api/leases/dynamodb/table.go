@@ -106,6 +106,10 @@ type createTableInput struct {
 const maxIndexes = 20
 
 func (r *Request) createTable(in *createTableInput) {
+	// lifion-kinesis always enables this. The table's description shows no encryption, and an UpdateTable that insists fails.
+	if sse := in.SSESpecification; sse != nil && sse.SSEType == nil {
+		sse.Enabled = false
+	}
 	t := &pb.Table{Name: r.table(in.TableName), Tags: parseTags(in.Tags), Protected: in.DeletionProtectionEnabled != nil && *in.DeletionProtectionEnabled}
 	require("attributeDefinitions", in.AttributeDefinitions != nil)
 	s := in.parse(provisioned)

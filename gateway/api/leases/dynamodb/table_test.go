@@ -42,9 +42,17 @@ func updated(members, want string) step {
 	return step{"UpdateTable", table + "," + members + "}", want}
 }
 
+func TestTableOfLifionKinesisIsCreatedAndNotCalledEncrypted(t *testing.T) {
+	run(t,
+		step{"CreateTable", creation + `,"SSESpecification":{"Enabled":true}}`, "!SSEDescription"},
+		described("ACTIVE"),
+		described("!SSEDescription"),
+	)
+}
+
 func TestTableSettingsReadBack(t *testing.T) {
 	run(t,
-		step{"CreateTable", creation + `,"SSESpecification":{"Enabled":true}}`, "encrypt the brokers' disks"},
+		step{"CreateTable", creation + `,"SSESpecification":{"Enabled":true,"KMSMasterKeyId":"alias/own"}}`, "encrypt the brokers' disks"},
 		step{"CreateTable", creation + `,"SSESpecification":{"Enabled":false},"OnDemandThroughput":{"MaxReadRequestUnits":5,"MaxWriteRequestUnits":6}}`, `"TableId":"`},
 		updated(`"SSESpecification":{"Enabled":true}`, "Remove SSESpecification"),
 		described(`"WarmThroughput":{"ReadUnitsPerSecond":12000,"Status":"ACTIVE","WriteUnitsPerSecond":4000}`),

@@ -107,7 +107,7 @@ spec:
             matchLabels: *labels
       containers:
         - name: broker
-          image: shardstream:2.0.0
+          image: shardstream:2.1.0
           args:
             - broker
             - --node-id=$(POD_NAME)

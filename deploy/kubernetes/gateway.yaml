@@ -76,7 +76,7 @@ spec:
             matchLabels: *labels
       containers:
         - name: gateway
-          image: shardstream:2.0.0
+          image: shardstream:2.1.0
           args:
             - gateway
             - --brokers=shardstream-broker:7070

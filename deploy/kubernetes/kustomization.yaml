@@ -13,4 +13,4 @@ resources:
 images:
   - name: shardstream
     newName: shardstream
-    newTag: 2.0.0
+    newTag: 2.1.0

@@ -34,7 +34,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: shardstream:2.0.0
+          image: shardstream:2.1.0
           # The image has no "sleep". This command keeps running even if no broker answers.
           args: [cluster, status, --watch=true, --interval=5m, --json=true]
           # The commands of "kubectl exec" get these variables too.

@@ -3,7 +3,7 @@
 
 image:
   repository: shardstream
-  tag: 2.0.0
+  tag: 2.1.0
   # If set, such as sha256:0123..., the digest replaces the tag.
   digest: ""
   # Always, IfNotPresent or Never. By default, Kubernetes chooses by the tag.

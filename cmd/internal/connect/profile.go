@@ -2,6 +2,7 @@ package connect
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -10,6 +11,7 @@ import (
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/awsconfig"
 	"shardstream/internal/values"
 )
 
@@ -89,12 +91,17 @@ func parseBrokers(list string) (brokers []string, _ error) {
 
 // CheckProfile implements Command.
 func (f *EndpointFlags) CheckProfile() error {
-	return f.profile.checkAddress(f.from, "endpoint", "add --endpoint URL or --endpoint aws")
+	p := f.profile
+	needsRegion := f.Endpoint == "aws" && f.regionFrom.Rank <= p.rank()
+	if needsRegion && p.isDamaged() {
+		return cli.Usagef("%s: %w", p.title(), p.Flaw)
+	}
+	return p.checkAddress(f.from, "endpoint", "add --endpoint URL or --endpoint aws")
 }
 
 // CheckProfile implements Command.
 func (f *BrokerFlags) CheckProfile() error {
-	if p := f.profile; p.ambient && p.err == nil && p.Endpoint == "" && !p.HasServices {
+	if p := f.profile; p.ambient && p.err == nil && p.Endpoint == "" && !p.ExpectsAddresses && !p.isDamaged() {
 		return nil // the profile names no cluster, and has only a key, such as that for a backup's bucket
 	}
 	return f.profile.checkAddress(f.from, "brokers", "add --broker")
@@ -108,16 +115,21 @@ func (f *ClusterFlags) CheckProfile() error {
 	return f.EndpointFlags.CheckProfile()
 }
 
+// isDamaged reports whether the profile has a worse flaw than that only the credentials file has it.
+func (p profile) isDamaged() bool { return p.Flaw != nil && !errors.Is(p.Flaw, awsconfig.ErrNoSection) }
+
 // checkAddress returns an error if the user has selected a profile, but the command would use an address that may be another
 // cluster's. The AWS SDK skips the lines that it can't read, so a mistake in a profile looks like a missing address.
 func (p profile) checkAddress(address cli.Origin, noun, fix string) error {
 	switch {
-	case p.name == "", address == p.origin(), address.Rank > p.rank():
-		return nil
-	case address.Rank != cli.ByDefault && !p.HasServices: // the profile has only the key for that address
+	case p.name == "", address.Rank > p.rank(), address == p.origin() && !p.isDamaged():
 		return nil
 	case p.err != nil:
 		return cli.Usagef("%w", p.err)
+	case p.Flaw != nil:
+		return cli.Usagef("%s: %w; correct the file, or %s", p.title(), p.Flaw, fix)
+	case address.Rank != cli.ByDefault && !p.ExpectsAddresses: // the profile has only the key for that address
+		return nil
 	}
 	return cli.Usagef("%s names no %s: %s, or set the address in the profile as docs/reference/settings.md shows", p.title(), noun, fix)
 }

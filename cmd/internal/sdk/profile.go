@@ -8,11 +8,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/aws-sdk-go-v2/config"
 
 	"shardstream/internal/awsconfig"
+	"shardstream/internal/typo"
 	"shardstream/internal/values"
 )
 
@@ -21,8 +23,10 @@ type Profile struct {
 	Endpoint, Region, CABundle string
 	// Broker and Certs are in the block "shardstream" of the profile's services section, which AWS's tools ignore.
 	Broker, Certs string
-	// HasServices means that the profile refers to a services section, and so is meant to have addresses.
-	HasServices bool
+	// ExpectsAddresses means that the profile is meant to have addresses, even if the fields above are empty.
+	ExpectsAddresses bool
+	// Flaw is why the addresses and the region may differ from those that the user has written, or nil.
+	Flaw error
 }
 
 // LoadProfile reads a profile from AWS's files. It makes no calls.
@@ -35,11 +39,27 @@ func LoadProfile(name string) (Profile, error) {
 		return Profile{}, err
 	}
 	services := shared.Services.ServiceValues
-	return Profile{
+	p := Profile{
 		Endpoint: cmp.Or(services["kinesis"]["endpoint_url"], shared.BaseEndpoint), Region: shared.Region, CABundle: shared.CustomCABundle,
 		Broker: services["shardstream"]["broker"], Certs: services["shardstream"]["certs"],
-		HasServices: shared.ServicesSectionName != "",
-	}, nil
+		ExpectsAddresses: shared.ServicesSectionName != "",
+	}
+	settings, flaw := awsconfig.SettingNames("profile " + name)
+	_, servicesFlaw := awsconfig.SettingNames("services " + cmp.Or(shared.ServicesSectionName, name))
+	switch {
+	case p.ExpectsAddresses && !errors.Is(servicesFlaw, awsconfig.ErrNoSection):
+		flaw = cmp.Or(flaw, servicesFlaw)
+	case p.Endpoint == "" && (servicesFlaw == nil || slices.ContainsFunc(settings, resemblesAddress)):
+		p.ExpectsAddresses = true
+	}
+	p.Flaw = flaw
+	return p, nil
+}
+
+// resemblesAddress reports whether the name of a setting is that of an address, although it may be misspelt or misplaced.
+func resemblesAddress(setting string) bool {
+	names := []string{"endpoint_url", "endpoint", "services", "kinesis", "shardstream", "broker"}
+	return slices.ContainsFunc(names, func(name string) bool { return typo.Between(setting, name) })
 }
 
 // Authorities returns the certificates of the profile's ca_bundle or of AWS_CA_BUNDLE, or nil if neither is set.

@@ -137,6 +137,17 @@ func TestWorkStops(t *testing.T) {
 	j.awaitExit(pids)
 }
 
+func TestLastFailureMakesADeadLetterAtOnce(t *testing.T) {
+	t.Parallel()
+	j := startJobs(t, 2, "--max-receives", "1")
+	if w := j.work("false", "--until-empty", "--retry-after", "1h"); w.Wait(t) != 1 {
+		t.Fatalf("the failed run ends with:\n%s", w.Output())
+	}
+	if letters := j.queue("dead-letters", "q", "--json"); strings.Count(letters, "\n") != 2 {
+		t.Errorf("want 2 dead letters, got:\n%s", letters)
+	}
+}
+
 func TestWorkUntilEmptyFailsIfInterrupted(t *testing.T) {
 	t.Parallel()
 	j := startJobs(t, 1)

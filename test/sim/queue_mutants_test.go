@@ -100,7 +100,7 @@ var queueMutants = []mutant{
 		{ledgerFile, "l.attempts.add(encoded)", ""},
 	}},
 	{"one-delivery-more", "a record is a dead letter after MaxReceiveCount deliveries (Q5)", []mutants.Edit{
-		{ledgerRulesFile, "r.count >= limit", "r.count > limit"},
+		{stateFile, "s.count >= maxReceives", "s.count > maxReceives"},
 	}},
 	{"returned-record-stays-dead", "a return undoes the death that its grant has caused (Q5)", []mutants.Edit{
 		{ledgerRulesFile, "phase: received,", "phase: r.phase,"},

@@ -13,10 +13,11 @@ import (
 // Snapshot is a queue's state at one moment, including uncommitted changes. It stays valid while the
 // Leader continues, so that counting a million runs delays no call.
 type Snapshot struct {
-	now     int64
-	full    bool
-	standby bool
-	shards  []shardSnapshot
+	now         int64
+	maxReceives uint32
+	full        bool
+	standby     bool
+	shards      []shardSnapshot
 }
 
 type shardSnapshot struct {
@@ -32,7 +33,7 @@ func (l *Leader) Snapshot() (Snapshot, error) {
 	if !l.log.Ready() || l.err != nil {
 		return Snapshot{}, stream.Errorf(stream.Unavailable, "ledger.Snapshot", "the leader of queue %s is changing", l.cfg.Queue.Name)
 	}
-	s := Snapshot{now: l.now, full: l.roomForFresh() == 0, standby: l.cfg.Queue.Standby}
+	s := Snapshot{now: l.now, maxReceives: l.cfg.Queue.MaxReceives, full: l.roomForFresh() == 0, standby: l.cfg.Queue.Standby}
 	for _, meta := range l.cfg.Shards {
 		if metadata.IsListed(meta) {
 			h := l.shard(meta.Number)
@@ -57,10 +58,10 @@ func (s Snapshot) Backlog(unreachable ...string) *pb.Backlog {
 			if s.standby { // its runs do not follow the trims
 				from = max(from, h.mark.GetLogStart())
 			}
-			switch r.phase {
-			case fresh:
+			switch {
+			case r.phase == fresh:
 				to = min(to, h.mark.GetHighWatermark())
-			case dead:
+			case s.isDead(r):
 				oldest = &of.OldestDeadOffset
 			}
 			records := metadata.RecordsIn(h.meta, from, to)
@@ -81,12 +82,17 @@ func (s Snapshot) Backlog(unreachable ...string) *pb.Backlog {
 	return b
 }
 
+// isDead reports whether a run's records are dead letters, or become dead letters at the next receive.
+func (s Snapshot) isDead(r *run) bool {
+	return r.phase == dead || r.isExhausted(s.maxReceives) && r.until <= s.now
+}
+
 // figure returns the figure that counts the records of an unfinished run.
 func (s Snapshot) figure(f *pb.BacklogFigures, r *run) *uint64 {
 	switch hidden := r.until > s.now; {
 	case r.phase == dead && hidden:
 		return &f.DeadInFlight
-	case r.phase == dead:
+	case s.isDead(r):
 		return &f.DeadVisible
 	case hidden:
 		return &f.InFlight

@@ -137,6 +137,10 @@ func (l *Leader) SetMetadata(queue *pb.Queue, shards []*pb.Shard) {
 		l.Close(errReplaced)
 	case old.Standby && !sameStarts(old, queue):
 		l.resetState()
+	case queue.MaxReceives != old.MaxReceives:
+		for _, h := range l.shards {
+			h.collectedUntil = 0
+		}
 	}
 	l.cfg.Wake()
 }

@@ -141,7 +141,6 @@ func TestDeadLettersAndRestore_Q5(t *testing.T) {
 	r := newRig(t, DefaultLimits, 2)
 	r.expect(peek, "0/0#1 0/1#1")
 	last := r.expect(peek, "0/0#2 0/1#2")
-	r.expect(deadLetters, "")
 	r.expect(peek, "")
 	r.do(acknowledge, last[1], 0) // late, but for the newest delivery
 	r.do(pb.Settlement_ACTION_RESTORE, r.expect(deadLetters, "0/0#3")[0], 0)
@@ -150,6 +149,21 @@ func TestDeadLettersAndRestore_Q5(t *testing.T) {
 	if again := r.expect(peek, "0/0#1")[0]; again.FirstReceivedMs != last[0].FirstReceivedMs {
 		t.Errorf("a restore changed the time of the first receive")
 	}
+}
+
+func TestDeadLettersNeedNoFurtherWorker_Q5(t *testing.T) {
+	r := newRig(t, DefaultLimits, 3)
+	first := r.expect(hold, "0/0#1 0/1#1 0/2#1")
+	r.do(hide, first[1], 0)
+	r.expect(hold, "0/1#2")
+	r.expect(deadLetters, "")
+	r.pass(2 * time.Minute)
+	if s, _ := r.Snapshot(); s.Backlog().Total.DeadVisible != 1 || s.Backlog().Total.Visible != 2 {
+		t.Errorf("the backlog is %v", s.Backlog().Total)
+	}
+	r.expect(deadLetters, "0/1#3")
+	r.SetMetadata(&pb.Queue{MaxReceives: 1}, r.cfg.Shards)
+	r.expect(deadLetters, "0/0#2 0/2#2")
 }
 
 func TestLeaderTrimsAHole(t *testing.T) {

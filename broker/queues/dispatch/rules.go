@@ -58,6 +58,7 @@ func (l *Leader) receive(c *Call) bool {
 	l.grant++
 	switch {
 	case c.Receive.Dead:
+		l.collectDead()
 		l.fill(c, dead)
 		return len(c.Deliveries) > 0
 	case l.freshFirst:
@@ -91,7 +92,7 @@ func (l *Leader) fill(c *Call, p phase) {
 			if !found {
 				break
 			}
-			if limit := l.cfg.Queue.MaxReceives; p == open && limit > 0 && r.count >= limit { // Q5
+			if r.isExhausted(l.cfg.Queue.MaxReceives) { // Q5
 				r.phase = dead
 				l.write(h, r)
 				continue
@@ -104,6 +105,27 @@ func (l *Leader) fill(c *Call, p phase) {
 			}
 			l.turns[p] = turn
 			l.deliver(c, h, r)
+		}
+	}
+}
+
+// collectDead turns the records whose last delivery has timed out into dead letters, so that they need no further worker.
+func (l *Leader) collectDead() {
+	for _, h := range l.shards {
+		var exhausted []run
+		h.due[open].AscendGreaterOrEqual(&run{status: status{until: h.collectedUntil}}, func(r *run) bool {
+			if r.until > l.now || len(l.next.runs)+len(exhausted) >= l.cfg.Limits.EntryRuns {
+				return false
+			}
+			h.collectedUntil = r.until
+			if r.isExhausted(l.cfg.Queue.MaxReceives) {
+				exhausted = append(exhausted, *r)
+			}
+			return true
+		})
+		for _, r := range exhausted {
+			r.phase = dead
+			l.write(h, r)
 		}
 	}
 }

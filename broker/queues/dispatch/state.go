@@ -39,6 +39,12 @@ type status struct {
 	first    int64  // time of the first delivery, Unix ms
 }
 
+// isExhausted reports whether an open record has used up its deliveries. A limit of 0 means none. The record counts as a dead
+// letter once its timeout ends, although only the next receive changes its phase.
+func (s status) isExhausted(maxReceives uint32) bool {
+	return s.phase == open && maxReceives > 0 && s.count >= maxReceives
+}
+
 // run is a range [from, to) of offsets whose records have the same status. It is immutable.
 type run struct {
 	from, to uint64
@@ -60,6 +66,9 @@ type shard struct {
 	// These fields do not come from the ledger.
 	meta *pb.Shard // nil until this node's metadata has the shard
 	mark *pb.Mark  // nil until the shard's leader has reported
+
+	// No open run whose timeout ended before collectedUntil is exhausted. It is the queue's time, ms.
+	collectedUntil int64
 
 	tracked bool // the runs come from the ledger, or have followed a mark
 	// These are the times of the first and the last record that gateways have given back in a row, Unix ms.

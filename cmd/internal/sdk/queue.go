@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 	"google.golang.org/protobuf/encoding/protojson"
@@ -23,6 +24,17 @@ func IsPermanent(err error) bool { return Permanent(CallCode(err)) }
 type Queue struct {
 	types.QueueDescription
 	client *kinesis.Client
+}
+
+// MaxReceives returns the number of deliveries after which a record becomes a dead letter, or 0 if there is no limit.
+func (q *Queue) MaxReceives() int32 {
+	if q.QueueAttributes == nil {
+		return 0
+	}
+	if dead := q.QueueAttributes.DeadLetterConfiguration; dead != nil && dead.TargetType != types.TargetTypeNone {
+		return aws.ToInt32(dead.MaxReceiveCount)
+	}
+	return 0
 }
 
 // ListQueues returns all queues of the account in the client's region.

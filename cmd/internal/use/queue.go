@@ -161,10 +161,8 @@ func detailsOf(q *sdk.Queue) queueDetails {
 	}
 	if a := q.QueueAttributes; a != nil {
 		d.Visibility = aws.ToInt32(a.VisibilityTimeoutSeconds)
-		if dead := a.DeadLetterConfiguration; dead != nil && dead.TargetType != types.TargetTypeNone {
-			d.MaxReceives = aws.ToInt32(dead.MaxReceiveCount)
-		}
 	}
+	d.MaxReceives = q.MaxReceives()
 	return d
 }
 

@@ -87,7 +87,7 @@ type queueDeadLettersCmd struct {
 }
 
 func (queueDeadLettersCmd) Help() string {
-	return `A record that has used up its deliveries becomes a dead letter at the queue's next receive. It expires with the stream's
+	return `A record becomes a dead letter when its last delivery fails or times out. It expires with the stream's
 retention. This command hides the dead letters from other readers while it runs, and adds 1 to their receive counts.
 
 Examples:

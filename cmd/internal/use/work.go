@@ -82,7 +82,7 @@ func (c *WorkCmd) Run(e *cli.Env) error {
 	}
 	w := &work.Worker{
 		Queue: q, Handle: command.Handle, Concurrency: c.Concurrency, Visibility: c.Visibility, RetryAfter: c.RetryAfter,
-		Timeout: c.Timeout, MaxPause: c.MaxPause, UntilEmpty: c.UntilEmpty, Log: e.Stderr,
+		MaxReceives: q.MaxReceives(), Timeout: c.Timeout, MaxPause: c.MaxPause, UntilEmpty: c.UntilEmpty, Log: e.Stderr,
 	}
 	if !c.UntilEmpty {
 		fmt.Fprintf(e.Stderr, "waiting for records of %s; Ctrl-C lets running commands finish, a second Ctrl-C kills them\n", *q.QueueName)

@@ -50,6 +50,7 @@ type Worker struct {
 	Concurrency int
 	Visibility  time.Duration
 	RetryAfter  time.Duration // from a failure to the record's next delivery
+	MaxReceives int32         // the queue's limit of deliveries; 0: none
 	Timeout     time.Duration // for Handle; 0: none
 	MaxPause    time.Duration // see slowAfter; 0: never slow down
 	UntilEmpty  bool
@@ -194,10 +195,19 @@ func (w *Worker) own(ctx context.Context, r sdk.QueueRecord) bool {
 		_ = w.hide(ctx, r, 0) // otherwise the visibility timeout ends by itself
 		return false
 	case !errors.Is(err, sdk.ErrLost):
-		_ = w.hide(ctx, r, w.RetryAfter) // as above
+		_ = w.hide(ctx, r, w.retryDelay(r)) // as above
 	}
 	w.logf("record %s, delivery %d: %v", *r.RecordId, *r.ReceiveCount, err)
 	return false
+}
+
+// retryDelay returns how long a failed record stays hidden. After its last delivery there is no retry to wait for,
+// so the record becomes a dead letter at once.
+func (w *Worker) retryDelay(r sdk.QueueRecord) time.Duration {
+	if *r.ReceiveCount == w.MaxReceives {
+		return 0
+	}
+	return w.RetryAfter
 }
 
 // hold runs the command and keeps the record hidden meanwhile. If the queue is unreachable, the

@@ -66,3 +66,26 @@ func TestCommandsNameWhyAShardIsOffline(t *testing.T) {
 		"work q --until-empty true": true, "queue receive q --wait 1s": false,
 	})
 }
+
+func TestPutFromAPipeWaitsForItsEndpoint(t *testing.T) {
+	t.Parallel()
+	j := startJobs(t, 0)
+	j.Stop(t, syscall.SIGTERM)
+	for _, flags := range []string{"causes_test.go", "--give-up-after 1s"} {
+		_, stderr, status := proctest.Command(program, strings.NewReader("lost\n"), strings.Fields("put s --endpoint "+j.endpoint+" "+flags)...)
+		if status != 1 || !strings.Contains(stderr, "can't reach") {
+			t.Errorf("%s: status %d: %s", flags, status, stderr)
+		}
+	}
+	cmd := exec.Command(program, "put", "s", "--key", "k", "--endpoint", j.endpoint)
+	cmd.Stdin = strings.NewReader("a\nb\n")
+	put := proctest.Start(t, "put", filepath.Join(t.TempDir(), "log"), cmd)
+	j.awaitOutput(put, "; retrying")
+	j.restart(t)
+	if status := put.Wait(t); status != 0 {
+		t.Fatalf("status %d: %s", status, put.Output())
+	}
+	if stored := succeeds(t, "tail", "s", "--no-follow", "--endpoint", j.endpoint); stored != "a\nb\n" {
+		t.Errorf("the stream has %q", stored)
+	}
+}

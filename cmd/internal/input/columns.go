@@ -24,6 +24,7 @@ type column struct {
 
 func (f *file) newColumns(at LineRange, names []string, separator rune) (*columns, error) {
 	c, taken := new(columns), map[string]bool{}
+	var fields []string
 	for i, name := range names {
 		name = strings.TrimSpace(name)
 		base := cmp.Or(name, fmt.Sprintf("column_%d", i+1))
@@ -32,6 +33,7 @@ func (f *file) newColumns(at LineRange, names []string, separator rune) (*column
 			field = fmt.Sprintf("%s_%d", base, n)
 		}
 		taken[field] = true
+		fields = append(fields, field)
 		c.names = append(c.names, name)
 		c.list = append(c.list, column{field: append(jsonscan.AppendString(nil, field), ':'), isKey: i+1 == f.Keys.Field})
 	}
@@ -47,7 +49,7 @@ func (f *file) newColumns(at LineRange, names []string, separator rune) (*column
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", at, err)
 	}
-	f.found(Found{Separator: string(separator), Columns: c.names})
+	f.found(Found{Separator: string(separator), Columns: c.names, Fields: fields})
 	return c, nil
 }
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 )
 
 const (
@@ -154,7 +153,7 @@ func (f *file) checkHeader(h row, below []row) error {
 			return ambiguousTitle(h, r)
 		}
 	}
-	if h.hasNumber() {
+	if h.hasNumber() || h.resembles(below) {
 		return fmt.Errorf("%s: this can be data or the header: name the columns with --columns if it is data, or else give --skip-lines %d",
 			h.LineRange, h.Line-1)
 	}
@@ -164,11 +163,4 @@ func (f *file) checkHeader(h row, below []row) error {
 func ambiguousTitle(upper, lower row) error {
 	return fmt.Errorf("%s: this can be a title or the header: give --skip-lines %d if the header is in line %d, or else --skip-lines %d",
 		upper.LineRange, lower.Line-1, lower.Line, upper.Line-1)
-}
-
-// hasNumber reports whether a cell is a number or a date, which few columns are called.
-func (r row) hasNumber() bool {
-	return slices.ContainsFunc(r.cells, func(cell string) bool {
-		return strings.ContainsAny(cell, "0123456789") && strings.Trim(cell, "0123456789+-.,:/ ") == ""
-	})
 }

@@ -51,6 +51,7 @@ type Found struct {
 	Format    string   `json:"format"`
 	Separator string   `json:"separator,omitempty"`
 	Columns   []string `json:"columns,omitempty"`
+	Fields    []string `json:"-"` // the unique names that the columns have in the records
 }
 
 // A Reader reads records from files, one file after the other.
@@ -165,6 +166,11 @@ func (f *file) warn(at LineRange, format string, args ...any) {
 func (f *file) accept(at LineRange, data, cell []byte) error {
 	if len(data) > f.Limit {
 		return f.refuseLong(at)
+	}
+	if f.Keys.MayBeField && !f.hasAccepted {
+		if err := f.checkFixedKey(data); err != nil {
+			return fmt.Errorf("%s: %w", at, err)
+		}
 	}
 	key, err := f.key(data, cell)
 	if err != nil {

@@ -240,6 +240,34 @@ func TestCSVHeaders(t *testing.T) {
 	check(t, plain, "")
 }
 
+func TestFirstRowThatResemblesTheOthersIsAmbiguous(t *testing.T) {
+	for _, column := range [][3]string{
+		{"9f1c2a7e-0a1b-4b7a-9c1d-0a1b2c3d4e5f", "c0ffee11-aaaa-4bbb-8ccc-123456789abc", ""},
+		{"ann@example.org", "bob.b@mail.example.com", ""},
+		{"2026-03-04T05:06:07Z", "2026-03-05T15:06:07.5+01:00", ""},
+		{"4 Mar 2026", "15 Apr 2026", ""},
+		{"https://example.org", "/cart", ""},
+		{"ORD-998", "ORD-1001", ""},
+		{"$5", "$19.90", ""},
+		{"true", "FALSE", ""},
+		{"login", "login", "login"},
+	} {
+		rows := fmt.Sprintf("ann,%s\nbob,%s\ncy,%s\n", column[0], column[1], column[2])
+		got := read(table(Table{}, ""), strings.NewReader(rows))
+		if len(got) != 1 || !strings.Contains(got[0], "line 1: this can be data or the header") {
+			t.Errorf("%q: got %q", rows, got)
+		}
+		for _, header := range []string{"name,value\n", "address1,Sales 2025\n", "e-mail,utm_2025_q1\n"} {
+			if got := read(table(Table{}, ""), strings.NewReader(header+rows)); len(got) != 3 || got[0][0] != '=' {
+				t.Errorf("%q: got %q", header+rows, got)
+			}
+		}
+	}
+	check(t, table(Table{}, ""), "ann@example.org\n", "error: …this can be data or the header")
+	check(t, table(Table{}, ""), "name,type\nname,string\n", `={"name":"name","type":"string"}`)
+	check(t, table(Table{HasNoTitle: true}, ""), "Q1\nQ2\n", `={"Q1":"Q2"}`)
+}
+
 func TestBadRowsAreNamedAndSkipped(t *testing.T) {
 	const start, first = "k,v\r\na,\"1\r\n2\"\r\n", `a={"k":"a","v":"1\n2"}`
 	for bad, want := range map[string]string{

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"regexp"
+	"strings"
 	"unicode/utf8"
 
 	"shardstream/internal/jsonmatch"
@@ -27,7 +28,8 @@ type Keys struct {
 	Separator string // between the fields of a line; any white space if empty
 	Regexp    *regexp.Regexp
 
-	Optional bool // without a source, records get no key
+	Optional   bool // without a source, records get no key
+	MayBeField bool // the user may have meant Fixed as the name of a field
 }
 
 // maxPartitionKey is Kinesis's limit, in characters.
@@ -68,6 +70,30 @@ func (f *file) key(data, cell []byte) (string, error) {
 		return hashName(data), nil
 	}
 	return validKey(key), err
+}
+
+// checkFixedKey fails if a record has a field that the user may have meant instead of the fixed key.
+func (f *file) checkFixedKey(data []byte) error {
+	name, doc := f.Keys.Fixed, jsonscan.Trim(data)
+	if !jsonscan.IsObject(doc) || !jsonscan.Valid(doc) {
+		return nil
+	}
+	isField := false
+	if path, err := jsonmatch.ParsePath(name); err == nil {
+		_, isField = path.Find(doc)
+	}
+	for field := range jsonscan.Members(doc) {
+		isField = isField || strings.EqualFold(string(jsonscan.Text(field)), name)
+	}
+	if !isField {
+		return nil
+	}
+	flag := "--key-json"
+	if f.Format == CSV {
+		flag = "--key-column"
+	}
+	return fmt.Errorf("--key %q names a field: %s %[1]q uses the field's value as the partition key, "+
+		"and --partition-key %[1]q gives all records the same key", name, flag)
 }
 
 // validKey returns key, or its hash if Kinesis would refuse it. So records with equal keys stay together.

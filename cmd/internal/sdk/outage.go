@@ -20,6 +20,12 @@ const (
 
 var errNoAnswer = errors.New("the endpoint has not responded")
 
+// isOutage reports whether a call's error may pass. The SDK alone would give up on a host name that does not resolve, as that
+// of a stopped container.
+func isOutage(r aws.Retryer, err error) bool {
+	return IsUnreachable(err) || lacksCredentials(err) || r.IsErrorRetryable(err)
+}
+
 // outage follows the attempts of one call, so that the user hears why a command waits or gives up.
 type outage struct {
 	warn     func(error)

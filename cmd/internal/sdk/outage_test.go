@@ -2,12 +2,15 @@ package sdk
 
 import (
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"strings"
 	"sync"
 	"testing"
@@ -16,6 +19,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"shardstream/internal/wait"
 )
@@ -97,6 +101,39 @@ func TestPutNamesTheCauseAndStops(t *testing.T) {
 			return put.Run(ctx, linesOf("a\nb\nc\n"))
 		})
 	}
+}
+
+func TestPutWithoutALimitOutlastsAnOutageUnlessALineIsInDoubt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var downUntil time.Time
+		endpoint := inMemory(func(_ string, r *http.Request) (int, string) {
+			if body, _ := io.ReadAll(r.Body); strings.Contains(string(body), base64.StdEncoding.EncodeToString([]byte("hangs"))) {
+				return hanging.status, ""
+			}
+			return 200, `{"Records":[{}],"StreamDescriptionSummary":{"StreamStatus":"ACTIVE"}}`
+		})
+		client := kinesis.New(endpoint.client().Options(), func(o *kinesis.Options) {
+			o.HTTPClient = smithyhttp.ClientDoFunc(func(r *http.Request) (*http.Response, error) {
+				if time.Now().After(downUntil) {
+					return endpoint.Do(r)
+				}
+				if trace := httptrace.ContextClientTrace(r.Context()); trace != nil {
+					trace.GetConn("")
+				}
+				return nil, &net.OpError{Op: "dial", Err: &net.DNSError{IsNotFound: true}}
+			})
+		})
+		put := &Put{Client: client, Stream: "s", Batch: 1, Concurrency: 1, WaitsForEndpoint: true, Progress: io.Discard, Problems: io.Discard}
+		downUntil = time.Now().Add(10 * time.Minute)
+		if err := put.AwaitStream(t.Context(), nil); err != nil {
+			t.Fatal(err)
+		}
+		downUntil = time.Now().Add(10 * time.Minute)
+		err := put.Run(t.Context(), linesOf("a\nhangs\n"))
+		if n := put.counts(); err == nil || n.Records != 1 || n.InDoubt != 1 {
+			t.Errorf("%+v, error %v", n, err)
+		}
+	})
 }
 
 func TestInterruptedPutSendsWhatItHasReadAndFails(t *testing.T) {

@@ -15,7 +15,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 	"golang.org/x/sync/semaphore"
-	"golang.org/x/time/rate"
 
 	"shardstream/cmd/internal/input"
 	"shardstream/internal/text"
@@ -32,6 +31,9 @@ const (
 // stopGrace is how long the lanes may still take once the user or a failure has stopped the put. It covers a failover.
 const stopGrace = 5 * time.Second
 
+// unlimitedCallTimeout bounds one call or attempt of a put that never gives up.
+const unlimitedCallTimeout = 2 * time.Minute
+
 // ErrInterrupted means that the user has stopped a put.
 var ErrInterrupted = errors.New("interrupted")
 
@@ -39,14 +41,14 @@ var ErrInterrupted = errors.New("interrupted")
 type Order int
 
 const (
-	KeyOrder   Order = iota // the records of each partition key
-	InputOrder              // all records; needs a Concurrency of 1
-	AnyOrder                // none
+	KeyOrder Order = iota // the records of each partition key
+	AnyOrder              // none
 )
 
 // Put puts records into a stream through a fixed number of lanes. All records of a partition key go through one lane
-// (put_lane.go). A retry changes neither the number nor the order of the records. If a lane can't be sure of that
-// (put_call.go), the put stops, and names the records that are in doubt or not stored (put_report.go).
+// (put_lane.go). A retry keeps their order. It duplicates no record, unless the endpoint has stored one that it reported as
+// failed. If a lane can't be sure of that (put_call.go), the put stops, and names the records that are in doubt or not
+// stored (put_report.go).
 //
 // The queues are bounded: the reader waits for the slowest lane.
 type Put struct {
@@ -56,9 +58,11 @@ type Put struct {
 	Order       Order
 	Batch       int           // maximum number of records in one PutRecords
 	Concurrency int           // number of lanes
-	GiveUpAfter time.Duration // for the first record of a lane
+	GiveUpAfter time.Duration // for the first record of a lane; 0: no limit
 	Progress    io.Writer     // a terminal for the progress line; other writers get nothing
 	Problems    io.Writer     // gets a line for each warning and each refused record
+	// WaitsForEndpoint makes AwaitStream retry during an outage. Otherwise the user soon hears of a wrong endpoint.
+	WaitsForEndpoint bool
 
 	// AwaitStream sets these.
 	Auto   bool // the stream's record distribution is AUTO
@@ -71,7 +75,6 @@ type Put struct {
 	room       *semaphore.Weighted // for large records that are read but not yet put; see weight
 	stop       context.CancelFunc  // stops reading the input
 	began      time.Time
-	warnings   rate.Sometimes
 
 	// feed is held while a record enters a lane, so that Run can close the lanes although the reader still runs.
 	feed        sync.Mutex
@@ -83,6 +86,8 @@ type Put struct {
 	n     PutSummary
 	cause error // the first failure of a lane
 	ended bool
+	// warnedAt is when warnOfRetry has last printed.
+	warnedAt time.Time
 }
 
 // A queued record has its position in the input.
@@ -91,6 +96,8 @@ type queued struct {
 	index   int64
 	outcome outcome
 	wasSent bool
+	// hasFailed means that an endpoint without deduplication has reported an internal failure, and may still have the record.
+	hasFailed bool
 }
 
 // weight returns the room that a record takes. Small records take none, because the queues' lengths bound them.
@@ -104,15 +111,23 @@ func (p *Put) address() (name, arn *string) {
 	return &p.Stream, nil
 }
 
+// withGiveUp returns a context that ends after GiveUpAfter, if that is set.
+func (p *Put) withGiveUp(ctx context.Context) (context.Context, context.CancelFunc) {
+	if p.GiveUpAfter == 0 {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, p.GiveUpAfter)
+}
+
 // AwaitStream waits until the stream accepts records. If the stream does not exist and
 // create is not nil, AwaitStream creates it.
 func (p *Put) AwaitStream(ctx context.Context, create *kinesis.CreateStreamInput) error {
-	ctx, cancel := context.WithTimeout(ctx, p.GiveUpAfter)
+	ctx, cancel := p.withGiveUp(ctx)
 	defer cancel()
-	created := false
-	name, arn := p.address()
+	created, began := false, time.Now()
+	_, arn := p.address()
 	for {
-		out, err := p.Client.DescribeStreamSummary(ctx, &kinesis.DescribeStreamSummaryInput{StreamName: name, StreamARN: arn}, FewAttempts, p.guarantees.ask)
+		out, err := p.describe(ctx)
 		switch {
 		case err == nil:
 			p.Auto = out.StreamDescriptionSummary.RecordDistributionStrategy == types.RecordDistributionStrategyAuto
@@ -131,9 +146,8 @@ func (p *Put) AwaitStream(ctx context.Context, create *kinesis.CreateStreamInput
 		case ErrorCode(err) == "ResourceNotFoundException" && arn != nil:
 			return fmt.Errorf("no stream %s at %s (to create a stream, give its name instead of an ARN)", p.Stream, p.Endpoint)
 		case ErrorCode(err) == "ResourceNotFoundException" && create != nil && !created:
-			_, err := p.Client.CreateStream(ctx, create)
-			if err != nil && ErrorCode(err) != "ResourceInUseException" {
-				return PlainError(err)
+			if err := p.createStream(ctx, create); err != nil {
+				return err
 			}
 			created = true
 		case ErrorCode(err) == "ResourceNotFoundException" && !created:
@@ -141,10 +155,50 @@ func (p *Put) AwaitStream(ctx context.Context, create *kinesis.CreateStreamInput
 		case ErrorCode(err) != "ResourceNotFoundException":
 			return PlainError(err)
 		}
+		if time.Since(began) > silentAfter {
+			p.warnOfRetry(fmt.Errorf("stream %s is not active yet", p.Stream))
+		}
 		if err := wait.For(ctx, 100*time.Millisecond); err != nil {
 			return err
 		}
 	}
+}
+
+// describe returns the stream's summary. With WaitsForEndpoint, it retries until an outage or ctx ends.
+func (p *Put) describe(ctx context.Context) (*kinesis.DescribeStreamSummaryOutput, error) {
+	name, arn := p.address()
+	in := &kinesis.DescribeStreamSummaryInput{StreamName: name, StreamARN: arn}
+	o := watch(p.warnOfRetry)
+	defer o.end()
+	for tries := 0; ; tries++ {
+		call, cancel := context.WithTimeout(ctx, cmp.Or(p.GiveUpAfter, unlimitedCallTimeout))
+		out, err := p.Client.DescribeStreamSummary(call, in, FewAttempts, p.guarantees.ask)
+		hasTimedOut := call.Err() != nil
+		cancel()
+		if err == nil || !p.WaitsForEndpoint || !hasTimedOut && !isOutage(p.Client.Options().Retryer, err) {
+			return out, err
+		}
+		if !hasTimedOut {
+			o.failed(err)
+		}
+		if wait.For(ctx, putBackoff.Pause(tries)) != nil {
+			return nil, p.gaveUp(o)
+		}
+	}
+}
+
+func (p *Put) createStream(ctx context.Context, in *kinesis.CreateStreamInput) error {
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(p.GiveUpAfter, unlimitedCallTimeout))
+	defer cancel()
+	if _, err := p.Client.CreateStream(ctx, in); err != nil && ErrorCode(err) != "ResourceInUseException" {
+		return PlainError(err)
+	}
+	return nil
+}
+
+// gaveUp returns the error for an outage that has outlasted GiveUpAfter.
+func (p *Put) gaveUp(o *outage) error {
+	return fmt.Errorf("every attempt at %s failed for %v (--give-up-after): %v", p.Endpoint, p.GiveUpAfter, o.cause)
 }
 
 // Run puts every record that read yields, and returns when all are put or have failed. When ctx ends or a lane fails, Run
@@ -160,7 +214,7 @@ func (p *Put) Run(ctx context.Context, read func(yield func(input.Record) bool) 
 		_ = wait.For(sending, stopGrace) // fails if the lanes have ended
 		stopSending()
 	})()
-	p.stop, p.began, p.warnings.Interval, p.laneSeed = stop, time.Now(), warnEvery, maphash.MakeSeed()
+	p.stop, p.began, p.laneSeed = stop, time.Now(), maphash.MakeSeed()
 	p.room = semaphore.NewWeighted(MaxRecord + 2*maxRequest*int64(p.Concurrency))
 	defer text.Progress(p.Progress, p.progress)()
 	var lanes sync.WaitGroup

@@ -83,7 +83,8 @@ type putCall struct {
 	next       kinesis.HTTPClient
 	guarantees *guarantees
 	records    []*queued
-	isSingle   bool // the call is PutRecord
+	isSingle   bool          // the call is PutRecord
+	timeout    time.Duration // of one attempt
 
 	attempts   int
 	doubtSince time.Time // when the first attempt began that left a record in doubt
@@ -125,15 +126,16 @@ func (c *putCall) send(ctx context.Context, p *Put, body []byte, o *outage) (err
 
 // Do makes an attempt. It consumes a successful response, and gives the SDK an empty one.
 func (c *putCall) Do(r *http.Request) (*http.Response, error) {
-	ctx, began := r.Context(), time.Now()
+	began := time.Now()
+	deadline := began.Add(c.timeout)
 	if c.hasDoubt() {
 		if c.hasExpired() {
 			return nil, errRepeatsExpired
 		}
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, c.doubtSince.Add(repeatWithin))
-		defer cancel()
+		deadline = c.doubtSince.Add(repeatWithin)
 	}
+	ctx, cancel := context.WithDeadline(r.Context(), deadline)
+	defer cancel()
 	var connecting atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GetConn: func(string) { connecting.Store(true) },
@@ -195,6 +197,8 @@ func (c *putCall) settle(response *http.Response, body []byte) (doubt error) {
 			record.outcome = stored
 		case result.ErrorCode == throttled, strings.HasPrefix(result.ErrorCode, "KMS"):
 			record.outcome, c.refusal = notStored, codedError{result.ErrorCode, result.ErrorMessage}
+		case !c.guarantees.deduplicates.Load() && !Permanent(result.ErrorCode): // AWS tells producers to send the record again
+			record.outcome, record.hasFailed, c.refusal = notStored, true, codedError{result.ErrorCode, result.ErrorMessage}
 		default:
 			record.outcome, c.isUnclear = inDoubt, true
 			doubt = &smithy.GenericAPIError{Code: result.ErrorCode, Message: result.ErrorMessage}
@@ -230,5 +234,5 @@ func (c *putCall) IsErrorRetryable(err error) bool {
 	if c.hasDoubt() && (!c.guarantees.deduplicates.Load() || c.hasExpired()) {
 		return false
 	}
-	return isUnclear || lacksCredentials(err) || c.Retryer.IsErrorRetryable(err)
+	return isUnclear || isOutage(c.Retryer, err)
 }

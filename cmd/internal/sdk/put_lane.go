@@ -1,6 +1,7 @@
 package sdk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,8 @@ import (
 
 // linger is how long an idle lane lets the reader fill a batch.
 const linger = 2 * time.Millisecond
+
+var putBackoff = wait.Backoff{First: 50 * time.Millisecond, Max: 2 * time.Second}
 
 // A lane puts its records in their order, with one call in flight. One goroutine owns all fields but in.
 type lane struct {
@@ -58,11 +61,10 @@ func (l *lane) await(ctx context.Context) bool {
 
 // putFirst makes calls until the first pending record is stored or refused. Each call takes along the records that fit.
 func (l *lane) putFirst(sending context.Context) error {
-	ctx, cancel := context.WithTimeout(sending, l.GiveUpAfter)
+	ctx, cancel := l.withGiveUp(sending)
 	defer cancel()
 	o := watch(l.warnOfRetry)
 	defer o.end()
-	backoff := wait.Backoff{First: 50 * time.Millisecond, Max: 2 * time.Second}
 	for first, tries := l.pending[0].index, 0; len(l.pending) > 0 && l.pending[0].index == first; tries++ {
 		call, err := l.call(ctx, o)
 		overtaker := l.overtaker()
@@ -85,7 +87,7 @@ func (l *lane) putFirst(sending context.Context) error {
 			if len(l.pending) > 0 && l.pending[0].index != first {
 				tries = 0
 			}
-			_ = wait.For(ctx, backoff.Pause(tries)) // the next call notices the end of ctx
+			_ = wait.For(ctx, putBackoff.Pause(tries)) // the next call notices the end of ctx
 		}
 	}
 	return nil
@@ -97,7 +99,7 @@ func (l *lane) call(ctx context.Context, o *outage) (*putCall, error) {
 		l.pending = append(l.pending, <-l.in)
 	}
 	l.selectBatch()
-	call := &putCall{guarantees: &l.guarantees, records: l.batch, isSingle: needsPutRecord(l.batch)}
+	call := &putCall{guarantees: &l.guarantees, records: l.batch, isSingle: needsPutRecord(l.batch), timeout: cmp.Or(l.GiveUpAfter, unlimitedCallTimeout)}
 	var body []byte
 	if isGateway := l.guarantees.deduplicates.Load(); isGateway && !call.isSingle {
 		body = appendPutRecords(l.body[:0], l.Put, l.batch)
@@ -137,7 +139,7 @@ func (l *lane) selectBatch() {
 			l.keys[r.Key] = true
 		}
 		size += len(r.Data) + len(r.Key)
-		if i > 0 && (size > maxRequest || order == InputOrder) {
+		if i > 0 && size > maxRequest {
 			return
 		}
 		l.batch = append(l.batch, r)
@@ -172,6 +174,9 @@ func (l *lane) removeFinished(refused *queued) {
 			if len(r.Data) == 0 {
 				empty++
 			}
+			if r.hasFailed {
+				l.Warn(r.LineRange.String() + ": sent again after an internal failure of the endpoint, which may have stored it twice")
+			}
 		case r == refused:
 			room += weight(r.Data)
 		default:
@@ -190,7 +195,7 @@ func (l *lane) explain(ctx context.Context, call *putCall, o *outage, err error)
 	case errors.Is(ctx.Err(), context.Canceled):
 		return fmt.Errorf("a call has not succeeded in the %v after the stop: %v", stopGrace, o.cause)
 	case ctx.Err() != nil:
-		return fmt.Errorf("every attempt at %s failed for %v (--give-up-after): %v", l.Endpoint, l.GiveUpAfter, o.cause)
+		return l.gaveUp(o)
 	case call.hasDoubt() && call.hasExpired():
 		return fmt.Errorf("every attempt at %s failed for %v, and a later one could store records twice: %v", l.Endpoint, repeatWithin, o.cause)
 	case call.hasDoubt() && !l.guarantees.deduplicates.Load():

@@ -38,7 +38,26 @@ func (p *Put) warnOfRetry(err error) {
 	if coded, ok := errors.AsType[codedError](err); ok && coded.code == throttled {
 		return
 	}
-	p.warnings.Do(func() { p.Warn(retrying(err)) })
+	p.mu.Lock()
+	isDue := time.Since(p.warnedAt) >= warnEvery
+	if isDue {
+		p.warnedAt = time.Now()
+	}
+	p.mu.Unlock()
+	if isDue {
+		p.Warn(retrying(err))
+	}
+}
+
+// ReportFields prints the names that the columns of a table get, so that the user notices a wrong header.
+func (p *Put) ReportFields(f input.Found) {
+	var names []string
+	for _, name := range f.Fields {
+		names = append(names, fmt.Sprintf("%.60q", name))
+	}
+	if len(names) > 0 {
+		p.report(f.File + ": the field names are " + strings.Join(names, ", "))
+	}
 }
 
 // report prints a line. It prints nothing after Run, which the reading goroutine can outlive.
@@ -58,6 +77,9 @@ func (p *Put) reportUnfinished() {
 	left := map[outcome][]queued{}
 	for _, l := range p.lanes {
 		for _, r := range l.pending {
+			if r.hasFailed {
+				r.outcome = inDoubt
+			}
 			left[r.outcome] = append(left[r.outcome], r)
 		}
 	}

@@ -60,6 +60,9 @@ func (s *scriptedShard) Do(r *http.Request) (*http.Response, error) {
 	body, _ := io.ReadAll(r.Body)
 	body, _ = asJSON(&http.Response{Header: r.Header}, body)
 	_ = json.Unmarshal(body, &in)
+	if err := r.Context().Err(); err != nil {
+		return nil, err
+	}
 	s.calls++
 	var results []string
 	for _, record := range in.Records {
@@ -95,7 +98,7 @@ func (s *scriptedShard) put(t *testing.T, order Order, words string) (output str
 	return output
 }
 
-func TestRetriesChangeNeitherTheNumberNorTheOrderOfRecords(t *testing.T) {
+func TestRetriesKeepTheOrderAndHideNoDuplicate(t *testing.T) {
 	failing := func(code, data string, calls int) func(int, string) string {
 		return func(call int, d string) string {
 			if d == data && call <= calls {
@@ -110,11 +113,16 @@ func TestRetriesChangeNeitherTheNumberNorTheOrderOfRecords(t *testing.T) {
 		stored, output string
 	}{
 		"throttled without a promise": {&scriptedShard{fail: failing(throttled, "a1", 2)}, KeyOrder, "b1 b2 a1 a2", "^<nil>$"},
-		"a whole log in order":        {&scriptedShard{fail: failing(throttled, "a1", 2)}, InputOrder, "a1 b1 a2 b2", "^<nil>$"},
 		"in doubt with a promise":     {&scriptedShard{promises: true, fail: failing("lost", "b2", 9)}, KeyOrder, "a1 b1 a2 b2", "<nil>$"},
-		"in doubt without a promise": {
-			&scriptedShard{fail: failing("lost", "a1", 1)}, KeyOrder, "a1 b1",
-			"(?s)line 1: in doubt.*lines 3 to 4: not put.*could store records twice.*stored 1 record$",
+		"failed without a promise": {
+			&scriptedShard{fail: failing("InternalFailure", "a1", 2)}, KeyOrder, "b1 b2 a1 a2", "^warning: stdin, line 1: sent again.*\n<nil>$",
+		},
+		"stored although it failed": {
+			&scriptedShard{fail: failing("lost", "a1", 1)}, KeyOrder, "a1 b1 a1 b2 a2", "line 1: .*may have stored it twice\n<nil>$",
+		},
+		"failing until put gives up": {
+			&scriptedShard{fail: failing("InternalFailure", "a1", 1e6)}, KeyOrder, "b1 b2",
+			"(?s)line 1: in doubt.*line 3: not put.*--give-up-after.*stored 2 records$",
 		},
 		"in doubt for too long": {
 			&scriptedShard{promises: true, fail: failing("lost", "b2", 1000)}, KeyOrder, "a1 b1 a2 b2",

@@ -36,7 +36,7 @@ type PutCmd struct {
 	connect.EndpointFlags
 	Batch       int           `default:"500" want:"1 to 500" group:"Speed and retries:" help:"Maximum number of records in one PutRecords, 1 to 500 (${default})."`
 	Concurrency int           `default:"8" want:"1 to 1000" group:"Speed and retries:" help:"PutRecords calls in flight (${default}; 1 for one shard and no key option). All lines with the same key go through the same sender, in order."`
-	GiveUpAfter time.Duration `default:"2m" group:"Speed and retries:" help:"How long put retries a record before it gives up (${default})."`
+	GiveUpAfter time.Duration `default:"2m" group:"Speed and retries:" help:"How long put retries a record before it gives up (${default}; no limit if put reads from a pipe)."`
 	Quiet       bool          `short:"q" help:"Print no progress and no summary, only warnings and errors."`
 	cli.JSONFlag
 }
@@ -57,7 +57,8 @@ type formatFlags struct {
 type keyFlags struct {
 	KeyJSON      string         `name:"key-json" env:"-" placeholder:"PATH" xor:"key" help:"Use the value at this path as the partition key, such as user.id. Implies --format json."`
 	KeyColumn    string         `env:"-" placeholder:"NAME" xor:"key" help:"Use the cell in this column as the partition key. Implies --format csv."`
-	PartitionKey string         `aliases:"key" placeholder:"KEY" xor:"key" help:"One partition key for all lines: they keep their order, in one shard."`
+	PartitionKey string         `placeholder:"KEY" xor:"key" help:"One partition key for all lines: they keep their order, in one shard."`
+	Key          string         `env:"-" placeholder:"KEY" xor:"key" help:"Like --partition-key, but put stops if KEY is the name of a field in the first record."`
 	KeyField     int            `placeholder:"N" xor:"key" want:"at least 1" help:"Use the Nth field of a line, or the Nth column of CSV, as the partition key, counted from 1."`
 	KeySeparator string         `placeholder:"TEXT" help:"Separator between the fields of a line; '\\t' is a tab. If empty, any white space."`
 	KeyRegexp    *regexp.Regexp `placeholder:"RE" xor:"key" help:"Use the match of this expression's first group as the partition key, or the whole match if it has no group."`
@@ -69,7 +70,7 @@ func (PutCmd) Help() string {
 
 The partition key selects the shard, and records with the same key keep their order. Without a --key option the key is a hash of the record, which spreads records evenly. If the stream's record distribution is AUTO, records have no order, and no key without a --key option.
 
-If a line is malformed, is above the stream's record limit, or lacks its key, put names the line, continues, and exits with status 1. A retry changes neither the number nor the order of records. If put can't know whether lines were stored, it stops and names them.
+If a line is malformed, is above the stream's record limit, or lacks its key, put names the line, continues, and exits with status 1. Retries keep the order of each partition key. If put can't know whether lines were stored, it stops and names them. Otherwise a put from a pipe waits until an outage ends, also at its start.
 
 After Ctrl-C or SIGTERM, put stops reading, sends the lines that it has read for up to 5 s, says what it has stored, and exits with status 1.
 
@@ -110,6 +111,10 @@ func (c *PutCmd) Run(e *cli.Env, command *kong.Context) error {
 		Client: client, Endpoint: c.Endpoint, Stream: c.StreamName,
 		Batch: c.Batch, Concurrency: c.Concurrency, GiveUpAfter: c.GiveUpAfter, Progress: e.Progress(!c.Quiet), Problems: e.Stderr,
 	}
+	p.WaitsForEndpoint = readsPipe(in.Files, e.Stdin)
+	if p.WaitsForEndpoint && cli.OriginOf(command, "give-up-after").Rank == cli.ByDefault {
+		p.GiveUpAfter = 0 // nobody can read the lines of a pipe again
+	}
 	if err := p.AwaitStream(e.Ctx, c.creation()); e.Ctx.Err() != nil {
 		return fmt.Errorf("%w before the first record", sdk.ErrInterrupted)
 	} else if err != nil {
@@ -124,12 +129,12 @@ func (c *PutCmd) Run(e *cli.Env, command *kong.Context) error {
 		p.Order = sdk.AnyOrder
 	}
 	if p.Shards == 1 && c.keyFlags == (keyFlags{}) && cli.OriginOf(command, "concurrency").Rank == cli.ByDefault {
-		p.Concurrency = 1 // the shard then has the lines in their order
-		if p.Order == sdk.AnyOrder && !p.Auto {
-			p.Order = sdk.InputOrder
-		}
+		p.Concurrency = 1 // a gateway then stores the lines in their order
 	}
 	in.Limit, in.Keys.Optional, in.Warn = p.Limit, p.Auto, p.Warn
+	if !c.Quiet {
+		in.Found = p.ReportFields
+	}
 	if !c.Quiet && p.Auto && (c.keyFlags != (keyFlags{}) || c.Format == input.Export) {
 		fmt.Fprintf(e.Stderr, "stream %s has the record distribution AUTO, so lines with the same key do not keep their order\n", c.StreamName)
 	}
@@ -238,7 +243,8 @@ func (c *PutCmd) checkTableFlags(format string) error {
 // inputKeys returns the source of partition keys that the key options describe.
 func (c *PutCmd) inputKeys() (input.Keys, error) {
 	keys := input.Keys{
-		Fixed: c.PartitionKey, Random: c.KeyRandom, Column: c.KeyColumn, Field: c.KeyField, Separator: c.KeySeparator, Regexp: c.KeyRegexp,
+		Fixed: cmp.Or(c.PartitionKey, c.Key), MayBeField: c.Key != "",
+		Random: c.KeyRandom, Column: c.KeyColumn, Field: c.KeyField, Separator: c.KeySeparator, Regexp: c.KeyRegexp,
 	}
 	if keys.Separator == `\t` {
 		keys.Separator = "\t"

@@ -3,6 +3,9 @@ package use
 import (
 	"context"
 	"io"
+	"io/fs"
+	"os"
+	"slices"
 	"time"
 
 	"shardstream/cmd/internal/sdk"
@@ -29,4 +32,17 @@ func (r *interruptibleInput) Read(p []byte) (int, error) {
 		return n, sdk.ErrInterrupted
 	}
 	return n, err
+}
+
+// readsPipe reports whether one of the files is a pipe or a socket. The name "-" means stdin.
+func readsPipe(files []string, stdin io.Reader) bool {
+	return slices.ContainsFunc(files, func(name string) bool {
+		var info fs.FileInfo // stays nil after an error, which the reader reports
+		if name != "-" {
+			info, _ = os.Stat(name)
+		} else if file, ok := stdin.(*os.File); ok {
+			info, _ = file.Stat()
+		}
+		return info != nil && info.Mode()&(fs.ModeNamedPipe|fs.ModeSocket) != 0
+	})
 }

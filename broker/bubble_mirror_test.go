@@ -102,7 +102,7 @@ func TestBubbleMirroredShardTakesOnlyItsNextRecords_M3_M6(t *testing.T) {
 		m := c.mirror()
 		m.copy(0, 6)
 		for _, n := range c.nodes {
-			if id, err := identity.Load(n.dir, "", "", false); err != nil || id.FormatVersion != identity.CompressedFormat {
+			if id, err := identity.Load(n.dir, "", "", false); err != nil || id.FormatVersion != identity.NewestFormat {
 				c.t.Errorf("an earlier release would open the batches of %s: %+v, %v", n.name, id, err)
 			}
 		}

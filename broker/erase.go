@@ -20,7 +20,7 @@ func (b *Broker) erase() error {
 	dir := b.cfg.DataDir
 	if b.cfg.Erase {
 		b.identity = identity.Identity{
-			ClusterID: uuid.NewString(), NodeID: b.identity.NodeID, DiskID: uuid.NewString(), FormatVersion: identity.CompressedFormat,
+			ClusterID: uuid.NewString(), NodeID: b.identity.NodeID, DiskID: uuid.NewString(), FormatVersion: identity.NewestFormat,
 			Erasing: true, Account: b.cfg.Account,
 		}
 		if err := b.identity.Save(dir); err != nil {

@@ -113,7 +113,7 @@ func (b *Broker) start(ctx, running context.Context) error {
 	if err != nil {
 		return fmt.Errorf("can't register this node in the metadata: %w", err)
 	}
-	if err := b.identity.RaiseFormat(b.cfg.DataDir, identity.CompressedFormat); err != nil {
+	if err := b.identity.RaiseFormat(b.cfg.DataDir, identity.NewestFormat); err != nil {
 		return fmt.Errorf("can't save the data directory's new format: %w", err)
 	}
 	if err := b.openShards(ctx, running, incarnation); err != nil {
@@ -213,7 +213,7 @@ func (b *Broker) openRecords() (err error) {
 	b.records, err = recordlog.Open(recordlog.Config{
 		Dir: cfg.DataDir, FS: cfg.recordsFS, JournalBudget: cfg.JournalBudget, TailCache: cfg.TailCache,
 		DiskReserve: cfg.DiskReserve, ScrubInterval: cfg.ScrubInterval, Logger: cfg.Logger, OnFatal: b.fail,
-		OnSync: b.observeJournal, BeforeMerged: b.mergedFormatRaiser(), Lazy: cfg.LazyJournal, Borrowed: b.cfg.Archive.DiskCache.BytesOn,
+		OnSync: b.observeJournal, Lazy: cfg.LazyJournal, Borrowed: b.cfg.Archive.DiskCache.BytesOn,
 		MaxOpenFiles: min(1024, openfiles.Limit()/4), // a gateway in this process may take half of the limit
 		// With a new log, the registration would declare all replicas lost, and nobody has a copy.
 		Replicated: replicated, MustExist: !replicated && mark.Confirmed > 0,

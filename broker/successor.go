@@ -198,10 +198,7 @@ func Restore(dir, node string, state *metadata.State, r metadata.SuccessorConfig
 	if err := fill(state); err != nil {
 		return err
 	}
-	id := identity.Identity{ClusterID: r.ClusterID, NodeID: stream.NodeID(node), DiskID: uuid.NewString(), FormatVersion: identity.CompressedFormat, Successor: true}
-	if r.FeatureLevel >= metadata.FeatureMergedBatches {
-		id.FormatVersion = identity.MergedFormat
-	}
+	id := identity.Identity{ClusterID: r.ClusterID, NodeID: stream.NodeID(node), DiskID: uuid.NewString(), FormatVersion: identity.NewestFormat, Successor: true}
 	if node == r.Founder {
 		if err := raftfsm.Seed(filepath.Join(dir, "raft"), raftfsm.ServerID(node, id.DiskID), state); err != nil {
 			return err

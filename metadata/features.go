@@ -13,13 +13,9 @@ import (
 // proposes such a command until all brokers have registered with the feature level that it needs.
 const (
 	// MinLevel is the feature level of the previous release. No broker or gateway serves below it, and a hold keeps it.
-	MinLevel = 15
-	// FeatureChannelUpdates is the feature level that adds schema updates and redeliveries of channels.
-	FeatureChannelUpdates = 16
-	// FeatureMergedBatches is the feature level from which a batch may have the records of several requests.
-	FeatureMergedBatches = 16
+	MinLevel = 16
 	// FeatureLevel is the feature level of this release.
-	FeatureLevel = FeatureChannelUpdates
+	FeatureLevel = 17
 )
 
 // These levels changed the effect of existing commands. Only the replay of an old Raft log needs them.
@@ -34,6 +30,7 @@ const (
 	FeatureUndoReplace        = 14 // a replaced stream remembers its mirror
 	FeatureMarkedReplacements = 15 // a mirror remembers that it has replaced a stream
 	FeatureRenameReplaced     = 15 // a replaced stream can come back under another name
+	FeatureChannelUpdates     = 16 // only a gateway of this level delivers a channel with a new schema or with split records
 )
 
 // CommandName returns a command's name for logs and errors.

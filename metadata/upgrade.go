@@ -12,7 +12,7 @@ import (
 // The metadata has no other trace of a hold, because earlier releases would not know that trace.
 
 // Releases names the releases that can run in one cluster, by their feature levels.
-var Releases = map[uint32]string{MinLevel: "1.4.0", FeatureLevel: "2.0.0"}
+var Releases = map[uint32]string{MinLevel: "2.0.0", FeatureLevel: "2.1.0"}
 
 // UntilUpgraded ends the refusal of a feature that needs FeatureLevel. A gateway can't tell a broker that
 // holds the upgrade from one of the previous release.

@@ -21,8 +21,8 @@ type OlderProgram struct {
 
 // What fails at the programs of the previous release once the upgrade is finished.
 const (
-	gatewayFailure = "it would stop serving, because it can't read the new batches"
-	backupFailure  = "that release can't back up or restore the new batches"
+	gatewayFailure = "it would stop serving, because brokers refuse it"
+	backupFailure  = "that release can lose settings in a backup, and can't restore it"
 )
 
 func olderProgram(name string, level uint32, failure string) OlderProgram {

@@ -61,13 +61,13 @@ func TestUpgrade(t *testing.T) {
 
 func TestUpgradeNamesTheReleasesForARollback(t *testing.T) {
 	for level, want := range map[uint32]string{
-		11: "[1.4.0]", metadata.MinLevel: "[1.4.0]", metadata.FeatureLevel: "[]",
+		11: "[2.0.0]", metadata.MinLevel: "[2.0.0]", metadata.FeatureLevel: "[]",
 	} {
 		v := updating("hhh")
 		for _, b := range v.Meta.Brokers {
 			b.FeatureLevel = level
 		}
-		if u := health.UpgradeOf(v); fmt.Sprint(u.RollbackTo) != want || strings.Contains(u.Summary(), "needs level 15") != (level == 11) {
+		if u := health.UpgradeOf(v); fmt.Sprint(u.RollbackTo) != want || strings.Contains(u.Summary(), "needs level 16") != (level == 11) {
 			t.Errorf("level %d: got %+v", level, u)
 		}
 	}

@@ -183,8 +183,8 @@ func (s *Service) Propose(ctx context.Context, cmd *pb.Command) (*pb.CommandResu
 	if err := state.CheckFeature(cmd); err != nil {
 		return nil, err
 	}
-	// Such a gateway can't read, and its renewals would keep the round from the other gateways.
-	if c := cmd.GetChangeChannel(); c.GetClaim() != nil && c.FeatureLevel < metadata.FeatureChannelUpdates && state.AllHave(metadata.FeatureChannelUpdates) {
+	// Such a gateway gets no metadata, and its renewals would keep the round from the other gateways.
+	if c := cmd.GetChangeChannel(); c.GetClaim() != nil && c.FeatureLevel < metadata.LevelOf(state.Brokers()) {
 		return nil, stream.Errorf(stream.Stale, "broker.propose", "a gateway below the cluster's level can't hold a channel's round")
 	}
 	s.setKeepTime(state, cmd)

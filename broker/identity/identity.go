@@ -19,13 +19,9 @@ import (
 	"shardstream/stream"
 )
 
-// These are the formats of a data directory. A program refuses a newer format before it opens the record log, because it
-// would take unknown batches for corruption and cut them off.
-const (
-	CompressedFormat = 2 // may have compressed batches; the previous release opens it
-	MergedFormat     = 3 // may also have merged batches
-	NewestFormat     = MergedFormat
-)
+// NewestFormat is the format that a broker gives its data directory: 2 added compressed batches, and 3 merged ones. A program
+// refuses a newer format before it opens the record log, because it would take unknown batches for corruption and cut them off.
+const NewestFormat = 3
 
 // Identity is the content of identity.json.
 type Identity struct {
@@ -91,7 +87,7 @@ func create(dir, path string, explicit, fallback stream.NodeID, lone bool) (Iden
 			return Identity{}, fmt.Errorf("data directory %s holds data but no identity.json: restore that file, or use an empty directory", dir)
 		}
 	}
-	id := Identity{NodeID: fallback, DiskID: uuid.NewString(), FormatVersion: CompressedFormat}
+	id := Identity{NodeID: fallback, DiskID: uuid.NewString(), FormatVersion: NewestFormat}
 	if lone { // a node with peers gets its cluster id later
 		id.ClusterID = uuid.NewString()
 	}

@@ -85,8 +85,6 @@ type Config struct {
 	// OnSync gets the time that each journal frame took to become durable. It runs on the journal's
 	// writer, so it must not block. It may be nil.
 	OnSync func(time.Duration)
-	// BeforeMerged runs before each append of a merged batch. Its error counts as a failed write. It may be nil.
-	BeforeMerged func() error
 	// Now returns the current time. The default is time.Now.
 	Now func() time.Time
 

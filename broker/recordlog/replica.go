@@ -189,13 +189,6 @@ func (r *Replica) append(b stream.Batch, useReserve bool, done func(error)) erro
 		}
 		l.inReserve.Store(true)
 	}
-	if b.Merged() && l.cfg.BeforeMerged != nil {
-		if err := l.mustNotFail(l.cfg.BeforeMerged()); errors.Is(err, errFull) {
-			return stream.Errorf(stream.DiskFull, op, "%w", err)
-		} else if err != nil {
-			return stream.Errorf(stream.Internal, op, "%w", err)
-		}
-	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch last := r.lastEpochLocked(); {

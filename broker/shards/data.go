@@ -277,10 +277,6 @@ func (s *Data) read(ctx context.Context, req *pb.ReadRequest, space *rpc.Space, 
 	if err != nil {
 		return replica.ReadResult{}, err
 	}
-	if isOlder := req.KnownFlags != 0 && req.KnownFlags&stream.FlagMerged == 0; isOlder && s.Host.meta.State().AllHave(metadata.FeatureMergedBatches) {
-		return replica.ReadResult{}, stream.Errorf(stream.Invalid, "broker.Read",
-			"this program's release is too old for the brokers: upgrade it to release %s", metadata.Releases[metadata.FeatureLevel])
-	}
 	limits := s.Host.Limits
 	if forQueue {
 		limits = nil // Q10

@@ -71,7 +71,7 @@ func TestPreviousReleaseAfterAHold(t *testing.T) {
 	brokers(program, c.Brokers[2])
 	gateway("held", program)
 	c.awaitUpgrade(t, fmt.Sprint("update: held at metadata level ", metadata.MinLevel))
-	c.awaitUpgrade(t, "rollback: possible to release 1.4.0")
+	c.awaitUpgrade(t, "rollback: possible to release 2.0.0")
 
 	gateway("back", before)
 	brokers(before, c.Brokers...)
@@ -103,7 +103,7 @@ func TestPreviousReleaseKeepsItsLastHolder(t *testing.T) {
 	}
 	c.awaitUpgrade(t, fmt.Sprint("update: held at metadata level ", metadata.MinLevel))
 	c.refused(t, "only broker node-1 holds", "remove", "node-1", "--yes")
-	if _, errs, code := proctest.Command(before, nil, "cluster", "remove", "node-1", "--broker", c.Addresses()); code != 1 || !strings.Contains(errs, "only broker node-1 holds") {
+	if _, errs, code := proctest.Command(before, nil, "cluster", "remove", "node-1", "--yes", "--broker", c.Addresses()); code != 1 || !strings.Contains(errs, "only broker node-1 holds") {
 		t.Errorf("the previous release's command has status %d: %s", code, errs)
 	}
 }
@@ -118,10 +118,10 @@ func TestPreviousReleaseIsNamedInGatewaysAndBackups(t *testing.T) {
 	if _, stderr, status := proctest.Command(before, nil, "backup", location, "--broker", c.Addresses()); status != 0 {
 		t.Fatal(stderr)
 	}
-	const gateway = "(release 1.4.0): it would stop serving"
+	const gateway = "(release 2.0.0): it would stop serving"
 	restart(t, c.Brokers[0], program)
 	c.Brokers[0].AwaitReady(t)
-	backup := location + " (release 1.4.0)"
+	backup := location + " (release 2.0.0)"
 	for _, want := range []string{"it finishes when the older gateways", gateway, backup} {
 		c.awaitUpgrade(t, want)
 	}
@@ -135,9 +135,6 @@ func TestPreviousReleaseIsNamedInGatewaysAndBackups(t *testing.T) {
 
 	c.gateway.Kill(t)
 	c.awaitUpgrade(t, "none in progress")
-	if _, stderr, status := proctest.Command(before, nil, "backup", location, "--broker", c.Addresses()); status == 0 || !strings.Contains(stderr, "too old for the brokers") {
-		t.Errorf("the previous release's backup has status %d: %s", status, stderr)
-	}
 	c.gateway.Start(t)
 	proctest.Eventually(t, func() error {
 		if log := c.gateway.Output(); !strings.Contains(log, "too old for the brokers") {
@@ -198,7 +195,7 @@ func TestPreviousReleaseLosesItsMappingsAfterTheFinish(t *testing.T) {
 func TestPreviousReleaseHeldAtALowLevel(t *testing.T) {
 	before := previousRelease(t)
 	t.Parallel()
-	const advice = "metadata level 11, and this release needs level 15: run all brokers and gateways with release 1.4.0"
+	const advice = "metadata level 15, and this release needs level 16: run all brokers and gateways with release 2.0.0"
 	c := newCluster(t, 3)
 	c.addGateway(patientGateway...).Program = before
 	for _, n := range c.Brokers {
@@ -287,14 +284,14 @@ func TestPreviousReleaseRestartsBesideANewerBroker(t *testing.T) {
 	newer.Start(t)
 	older.Start(t)
 	awaitHealthyCluster(t, newer)
-	c.awaitUpgrade(t, "metadata level 11")
+	c.awaitUpgrade(t, "metadata level 15")
 }
 
 func TestAdviceFinishesAnOldHold(t *testing.T) {
 	t.Parallel()
 	c := startClusterOf(t, 3, []string{"--hold-upgrade"}, patientGateway...)
 	c.createStream(t, stream, 1)
-	c.awaitUpgrade(t, "schema updates of channels")
+	c.awaitUpgrade(t, "deliveries that wait after a restore")
 
 	n := c.Brokers[2]
 	n.Kill(t)

@@ -66,10 +66,6 @@ func TestMergedPutsAreStoredOnceThroughFailures_I22(t *testing.T) {
 	c.up(t).createStream(t, stream, 8)
 	l := c.startScatteredLoad(t)
 	proctest.Eventually(t, func() error { return findMergedBatch(c.Brokers[0], compressed) })
-	identity, err := os.ReadFile(filepath.Join(c.Brokers[0].Dir, "identity.json"))
-	if !bytes.Contains(identity, []byte(`"format_version": 3`)) {
-		t.Errorf("release 1.4.0 would open the journal, and take its merged batches for corruption: %s, %v", identity, err)
-	}
 
 	leader := c.Named(c.describe(t, stream)[0].Leader)
 	leader.Kill(t)
@@ -83,7 +79,7 @@ func TestMergedPutsAreStoredOnceThroughFailures_I22(t *testing.T) {
 
 	k := proctest.Retrying(c.client())
 	proctest.Split(t, k, stream, *l.shards[0].ShardId, "1000")
-	_, err = k.StartStreamEncryption(t.Context(), &kinesis.StartStreamEncryptionInput{
+	_, err := k.StartStreamEncryption(t.Context(), &kinesis.StartStreamEncryptionInput{
 		StreamName: new(stream), EncryptionType: types.EncryptionTypeKms, KeyId: new("alias/aws/kinesis"),
 	})
 	must(t, err)

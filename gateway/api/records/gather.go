@@ -32,16 +32,14 @@ const (
 	probeEvery = time.Second
 )
 
-// mayShareRound reports whether a put gains from a shared round, and whether its leaders accept merged batches. Leaders
-// deduplicate and throttle only whole batches, so a retry goes alone, as does any put to shards with limits.
+// mayShareRound reports whether a put gains from a shared round. Leaders deduplicate and throttle only whole
+// batches, so a retry goes alone, as does any put to shards with limits.
 func (p *put) mayShareRound(m *metadata.View) bool {
 	if p.key != nil && p.codec != stream.NoCodec {
 		return false // the batch's size would show one producer whether its guess matches another's records
 	}
 	isScattered := len(p.groups) >= scatteredBatches && p.bytes <= min(len(p.groups)*scatteredBatchSize, roundBytes)
-	return isScattered && p.attempt <= 1 && p.rounds == 1 &&
-		!slices.ContainsFunc(m.Brokers, (*pb.Broker).GetShardLimits) &&
-		metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureMergedBatches) == nil
+	return isScattered && p.attempt <= 1 && p.rounds == 1 && !slices.ContainsFunc(m.Brokers, (*pb.Broker).GetShardLimits)
 }
 
 // A gatherer decides which puts of a stream share a round, and when it starts. The zero value is ready for use.

@@ -148,10 +148,9 @@ func TestWhichPutsMayShareARound(t *testing.T) {
 		"a second round":       func(p *put, _ *pb.Broker) { p.rounds = 2 },
 		"a compressed secret":  func(p *put, _ *pb.Broker) { p.key = struct{ cipher.AEAD }{} },
 		"shard limits":         func(_ *put, b *pb.Broker) { b.ShardLimits = true },
-		"the previous release": func(_ *put, b *pb.Broker) { b.FeatureLevel = metadata.MinLevel },
 	} {
 		p := &put{groups: make([]putGroup, 8), bytes: 8000, attempt: 1, rounds: 1, codec: stream.S2}
-		broker := &pb.Broker{FeatureLevel: metadata.FeatureLevel}
+		broker := &pb.Broker{}
 		change(p, broker)
 		if got := p.mayShareRound(&metadata.View{Brokers: []*pb.Broker{broker}}); got != (name == "") {
 			t.Errorf("%q: %v", name, got)

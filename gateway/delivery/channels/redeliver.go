@@ -20,8 +20,6 @@ func redeliver(c *operation.Call, in *kinesis.UpdateChannelInput) (*kinesis.Upda
 	switch {
 	case failure != nil:
 		return nil, failure
-	case metadata.BrokerBelowLevel(ch.Metadata.Brokers, metadata.FeatureChannelUpdates) != nil:
-		return nil, kinesis.InvalidArgument("Redeliveries are not available " + metadata.UntilUpgraded + ".")
 	case ch.Standby:
 		return nil, kinesis.InvalidArgument("Channel " + ch.Name + " is a standby, so it delivers nothing until its mirror is promoted.")
 	case metadata.ConsumersStopped(ch.Source.Stream):

@@ -33,8 +33,6 @@ func nextTable(c *operation.Call, set *deliveryroles.Set, ch operation.Channel, 
 		return nil, kinesis.Validation("The header " + kinesis.SchemaHeader + " must be the ARN of a schema.")
 	case ch.Status != pb.ChannelStatus_CHANNEL_STATUS_ACTIVE && ch.Status != pb.ChannelStatus_CHANNEL_STATUS_UPDATING:
 		return nil, kinesis.ChannelState(ch.Name, ch.Metadata.Cluster.AccountId, operation.ChannelStatusName(ch.Status))
-	case metadata.BrokerBelowLevel(ch.Metadata.Brokers, metadata.FeatureChannelUpdates) != nil:
-		return nil, kinesis.InvalidArgument("Schema updates are not available " + metadata.UntilUpgraded + ".")
 	}
 	if failure := c.PassRole(ch.Settings.RoleArn, ch.Metadata.Cluster.AccountId); failure != nil {
 		return nil, failure

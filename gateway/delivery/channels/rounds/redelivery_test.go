@@ -12,15 +12,11 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// putParts puts a record with two valid parts around an invalid one. Before the upgrade, it is one dead letter.
+// putParts puts a record with two valid parts around an invalid one. In a round of the first version, it is one dead letter.
 func (w *world) putParts(sh *pb.Shard) {
 	w.put(sh, true)
 	r := w.all[len(w.all)-1]
 	r.data = fmt.Sprintf("{\"a\":%s}\n{broken\n{\"b\":%[1]s}", r.data)
-}
-
-func (w *world) upgrade() {
-	w.Must(&pb.Command{Op: &pb.Command_FinishUpgrade{FinishUpgrade: &pb.FinishUpgrade{Level: metadata.FeatureChannelUpdates}}})
 }
 
 func (w *world) redeliver() {
@@ -48,7 +44,7 @@ func (w *world) checkParts() {
 	}
 }
 
-// TestEachDeadLetterOnce upgrades a cluster in the middle of its rounds, and then requests redeliveries at random, with the
+// TestEachDeadLetterOnce begins with rounds of the first version, and then requests redeliveries at random, with the
 // faults of TestEachRecordOnce. Those also end redeliveries early.
 func TestEachDeadLetterOnce(t *testing.T) {
 	for seed := *from; seed < *from+uint64(*runs)/3 && !t.Failed(); seed++ {
@@ -66,9 +62,8 @@ func runRedeliveries(t *testing.T, seed uint64) {
 		w.Do(func() {
 			sh := w.openShard()
 			w.putParts(sh)
+			w.plansFirstVersion = step < 80
 			switch end := uint64(len(w.Logs[sh.Number].Records)); {
-			case step == 80:
-				w.upgrade()
 			case step > 80 && w.Chance(20) && metadata.Delivers(w.channel("lake")):
 				w.redeliver()
 			case w.Chance(1):
@@ -93,7 +88,6 @@ func TestUnreadableDeadLettersEndOnlyTheRedelivery(t *testing.T) {
 	scenario(t, 1, func(w *world, _ *process) {
 		w.Do(func() { w.putParts(w.openShard()) })
 		w.after(time.Minute, func() {
-			w.upgrade()
 			w.refusal = fs.ErrPermission
 			w.redeliver()
 		})

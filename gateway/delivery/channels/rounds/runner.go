@@ -177,9 +177,6 @@ func (r *runner) deliver(ctx context.Context, c *pb.Channel, ranges, estimated [
 	change := r.assignment(number, c.Round.GetAttempt(), assignedUntil, "")
 	if c.Round == nil {
 		round := &pb.ChannelRound{Id: rand.Uint64(), Ranges: ranges, Redelivery: redelivery, KeyVersion: keys.Version, Worker: r.Name, ClaimedUntilMs: assignedUntil}
-		if metadata.BrokerBelowLevel(r.Metadata.Load().Brokers, metadata.FeatureChannelUpdates) != nil {
-			round.KeyVersion = keys.FirstVersion // a gateway of the previous release may take the round over
-		}
 		change.Change = &pb.ChangeChannel_Plan{Plan: &pb.ChannelPlan{Number: number, Round: round}}
 	}
 	if err := r.propose(ctx, change); err != nil {
@@ -213,9 +210,7 @@ func (r *runner) propose(ctx context.Context, change *pb.ChangeChannel) error {
 	ctx, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
 	change.StreamId, change.ChannelId = r.streamID, r.id
-	if metadata.BrokerBelowLevel(r.Metadata.Load().Brokers, metadata.FeatureChannelUpdates) == nil {
-		change.FeatureLevel = metadata.FeatureLevel // a broker below that level would stop at the field
-	}
+	change.FeatureLevel = metadata.FeatureLevel
 	result, err := r.Metadata.Propose(ctx, &pb.Command{Op: &pb.Command_ChangeChannel{ChangeChannel: change}})
 	if err == nil && result.Error != pb.ErrorKind_ERROR_KIND_NONE {
 		err = fmt.Errorf("%w: %s", errRefused, result.Detail)

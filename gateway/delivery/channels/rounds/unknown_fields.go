@@ -5,20 +5,14 @@ import (
 
 	"shardstream/gateway/delivery/channels/delivery"
 	"shardstream/gateway/delivery/channels/fieldnames"
-	"shardstream/metadata"
 )
 
 // unknownNames returns the names of unknown fields that the channel keeps after this round, or nil for no change.
-// Below the feature level for unknown fields, it removes their count from the result.
 func (a *attempt) unknownNames(ctx context.Context, result delivery.Result) []byte {
-	m := a.Metadata.Load()
-	if result.Totals.GetUnknownFields() > 0 && metadata.BrokerBelowLevel(m.Brokers, metadata.FeatureChannelUpdates) != nil {
-		result.Totals.UnknownFields = 0
-		return nil
-	}
 	if len(result.UnknownNames) == 0 {
 		return nil
 	}
+	m := a.Metadata.Load()
 	older, _ := fieldnames.Decode(ctx, a.Decrypt, m, a.stream, a.channel.UnknownNames) // their data key may be gone
 	encoded, err := fieldnames.Encode(ctx, a.Encrypt, m, a.stream, fieldnames.Merge(result.UnknownNames, older))
 	if err != nil {

@@ -43,6 +43,8 @@ type world struct {
 	unreadable    error           // of each read
 	readTime      time.Duration
 	sizeFactor    int64 // of objects in listings
+
+	plansFirstVersion bool // new rounds split no records, like those that early releases have stored
 }
 
 type shardLog = simworld.Log[*record]
@@ -137,6 +139,9 @@ func (w *world) start(change ...func(*worker)) *process {
 func (p *process) Propose(ctx context.Context, c *pb.Command) (result *pb.CommandResult, _ error) {
 	err := p.Call(ctx, func() error {
 		p.w.commands++
+		if round := c.GetChangeChannel().GetPlan().GetRound(); round != nil && p.w.plansFirstVersion {
+			round.KeyVersion = keys.FirstVersion
+		}
 		result = p.w.Apply(c)
 		p.Seen = p.w.View
 		change := c.GetChangeChannel()

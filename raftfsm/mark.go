@@ -32,7 +32,7 @@ type values [len(stableKeys)][]byte
 //	slot:   magic u32 | generation u64 | first u64 | last u64 | term u64 | 3 × stable u64 | CRC32C u32
 //	values: generation u64 | 3 × (length u16 | value) | CRC32C u32
 //
-// All numbers are big-endian. Previous releases write only the slots of pages 0 and 1. If the slot
+// All numbers are big-endian. Early releases wrote only the slots of pages 0 and 1. If the slot
 // and the values have different generations, the values are stale, and the store uses the values in
 // bbolt.
 //

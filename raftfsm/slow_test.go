@@ -154,7 +154,7 @@ func TestSyncTimeFollowsTheDisk(t *testing.T) {
 			}
 		}
 		vote(1, 9*time.Second)
-		if got := s.syncTime(); got > slowSync {
+		if got := s.syncTime(); got > time.Millisecond {
 			t.Errorf("%v after one slow sync", got)
 		}
 		vote(2, 300*time.Millisecond)
@@ -162,7 +162,7 @@ func TestSyncTimeFollowsTheDisk(t *testing.T) {
 			t.Errorf("%v on a disk that has become slow", got)
 		}
 		vote(recentSyncs, time.Millisecond)
-		if got := s.syncTime(); got > slowSync {
+		if got := s.syncTime(); got > time.Millisecond {
 			t.Errorf("%v on a disk that is fast again", got)
 		}
 	})

@@ -45,8 +45,8 @@ type boltStore interface {
 //
 // A vote costs one sync of the mark. Raft sets the term, the vote's term and the candidate in turn,
 // and only the last call waits for the disk. A term alone need not be durable: raft stays safe as
-// long as no voter forgets a vote or an entry. The store copies the stable values to bbolt later,
-// because previous releases read them there.
+// long as no voter forgets a vote or an entry. The stable values are in the mark. Data
+// directories of early releases have them only in bbolt, so the store reads them there too.
 //
 // The first error is permanent. The store passes it to fatal and returns it from
 // all later calls (I15).
@@ -64,8 +64,6 @@ type store struct {
 	// goroutines.
 	writing sync.Mutex
 
-	bolted [len(stableKeys)]uint64 // change count of each stable value as stored in bbolt
-
 	mu          sync.Mutex
 	err         error    // the first error; all later calls return it
 	first, last uint64   // bounds of the log; 0 if it is empty
@@ -81,10 +79,6 @@ type store struct {
 	syncs    [recentSyncs]time.Duration // ring buffer of recent sync durations
 	synced   int                        // total number of syncs
 }
-
-// slowSync is the sync duration above which StoreLogs postpones copying the
-// stable values to bbolt. Each copy costs two syncs.
-const slowSync = 20 * time.Millisecond
 
 const recentSyncs = 8
 
@@ -194,7 +188,6 @@ func (s *store) scan() error {
 			if err != nil {
 				return err
 			}
-			s.bolted[i] = count
 			if count < s.mark.stable[i] {
 				if val, count = s.mark.values[i], s.mark.stable[i]; val == nil {
 					return corrupt(s.path, "the value of %s is older than the mark records", key)
@@ -212,14 +205,17 @@ func (s *store) scan() error {
 	})
 }
 
-// Close copies the stable values to bbolt and closes the files.
+// Close makes the stable values durable, and closes the files.
 func (s *store) Close() error {
 	var err error
 	if s.bolt != nil && s.mark != nil {
 		s.writing.Lock()
 		defer s.writing.Unlock()
-		if _, _, failed := s.bounds(); failed == nil {
-			err = trap(s.path, s.catchUp)
+		s.mu.Lock()
+		isMarkBehind := s.err == nil && s.counts != s.mark.stable
+		s.mu.Unlock()
+		if isMarkBehind {
+			err = s.setMark(s.mark.marks)
 		}
 	}
 	if s.bolt != nil {
@@ -320,10 +316,7 @@ func (s *store) StoreLogs(logs []*raft.Log) error {
 		}
 		next := s.mark.marks
 		next.first, next.last, next.term = first, end.Index, end.Term
-		if err := s.setMark(next); err != nil || s.mark.sync > slowSync {
-			return err
-		}
-		return s.catchUp()
+		return s.setMark(next)
 	}, func() {
 		s.first, s.last = first, end.Index
 	})
@@ -499,25 +492,6 @@ func (s *store) syncTime() time.Duration {
 	s.mu.Unlock()
 	slices.Sort(recent[:])
 	return recent[recentSyncs-2]
-}
-
-// catchUp copies the changed stable values to bbolt.
-func (s *store) catchUp() error {
-	s.mu.Lock()
-	vals, counts := s.values, s.counts
-	s.mu.Unlock()
-	for i, key := range stableKeys {
-		if counts[i] == s.bolted[i] {
-			continue
-		}
-		buf := append(binary.BigEndian.AppendUint64(nil, counts[i]), vals[i]...)
-		buf = binary.BigEndian.AppendUint32(buf, stableSum([]byte(key), buf))
-		if err := s.step(func() error { return s.bolt.Set([]byte(key), buf) }); err != nil {
-			return err
-		}
-		s.bolted[i] = counts[i]
-	}
-	return nil
 }
 
 // step runs one disk operation and tracks its duration for StoreStalled.

@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
@@ -210,34 +211,24 @@ func flipTried(t *testing.T, dir, file string, bad []byte, what, want string) (r
 }
 
 // TestStoreFindsLostTransaction damages the newest meta page, so that bbolt silently loses the last
-// transaction. The store must detect a lost entry, and restore a lost vote from the mark.
+// transaction. The store must detect the lost entry.
 func TestStoreFindsLostTransaction(t *testing.T) {
-	for name, want := range map[string]struct {
-		last    func(*store) error
-		refused int
-	}{
-		"entry": {func(s *store) error { return s.StoreLog(&raft.Log{Index: 101, Term: 9}) }, 1},
-		"vote":  {func(s *store) error { return s.Set([]byte("LastVoteCand"), []byte("another")) }, 0},
-	} {
-		dir, wantRefused := t.TempDir(), want.refused
-		fillStore(t, dir, 100)
-		s := openTestStore(t, dir)
-		must(t, want.last(s))
-		must(t, s.Close())
-		good, err := os.ReadFile(filepath.Join(dir, boltFile))
-		must(t, err)
-		want := flipWant(t, dir)
-		refused := 0
-		for _, page := range []int{0, 4096} {
-			bad := bytes.Clone(good)
-			bad[page+boltHeader+48] ^= 1 // the transaction id
-			if flipTried(t, dir, boltFile, bad, fmt.Sprintf("%s: meta page at %d", name, page), want) {
-				refused++
-			}
+	dir := filledDir(t, 100)
+	s := openTestStore(t, dir)
+	must(t, s.StoreLog(&raft.Log{Index: 101, Term: 9}), s.Close())
+	good, err := os.ReadFile(filepath.Join(dir, boltFile))
+	must(t, err)
+	want := flipWant(t, dir)
+	refused := 0
+	for _, page := range []int{0, 4096} {
+		bad := bytes.Clone(good)
+		bad[page+boltHeader+48] ^= 1 // the transaction id
+		if flipTried(t, dir, boltFile, bad, fmt.Sprintf("meta page at %d", page), want) {
+			refused++
 		}
-		if refused != wantRefused {
-			t.Errorf("%s: the store refused %d of 2 damaged meta pages, want %d", name, refused, wantRefused)
-		}
+	}
+	if refused != 1 {
+		t.Errorf("the store refused %d of 2 damaged meta pages, want 1", refused)
 	}
 }
 
@@ -504,47 +495,20 @@ func TestVoteIsOneSync(t *testing.T) {
 	}
 }
 
-// previousRelease reports whether the previous release would find a stable value
-// missing. That release reads only the mark's first two slots and the values in
-// bbolt.
-func previousRelease(t *testing.T, dir string) (goneBack bool) {
-	t.Helper()
-	f, err := os.ReadFile(filepath.Join(dir, markFile))
-	must(t, err)
-	var newest marks
-	var gen uint64
-	for i := range 2 {
-		if m, g, ok := decodeSlot(f[i*slotStep : i*slotStep+slotSize]); ok && g > gen {
-			newest, gen = m, g
+// TestStoreFindsAVoteInBolt opens a directory of an early release, whose mark has no stable values.
+func TestStoreFindsAVoteInBolt(t *testing.T) {
+	dir := t.TempDir()
+	s := openTestStore(t, dir)
+	key := []byte("LastVoteCand")
+	stored := append(binary.BigEndian.AppendUint64(nil, 1), "n2"...)
+	stored = binary.BigEndian.AppendUint32(stored, stableSum(key, stored))
+	must(t, s.bolt.Set(key, stored), s.Close())
+	for index := range uint64(2) {
+		s = openTestStore(t, dir)
+		if got, err := s.Get(key); string(got) != "n2" {
+			t.Errorf("start %d: the candidate is %q, %v", index, got, err)
 		}
-	}
-	s := openTestStore(t, dir)
-	defer s.Close()
-	for i, key := range stableKeys {
-		_, count, err := s.stable(key)
-		must(t, err)
-		goneBack = goneBack || count < newest.stable[i]
-	}
-	return goneBack
-}
-
-// TestStoreOfPreviousRelease checks that the previous release finds a vote in bbolt after the next
-// entry or a clean stop. Until then, that release must detect that the vote is missing.
-func TestStoreOfPreviousRelease(t *testing.T) {
-	dir := filledDir(t, 10)
-	s := openTestStore(t, dir)
-	must(t, castVote(s, 20, "n2"))
-	if !previousRelease(t, copyDir(t, dir)) {
-		t.Error("the previous release does not see that a vote is missing")
-	}
-	must(t, s.StoreLog(&raft.Log{Index: 11, Term: 20}))
-	if previousRelease(t, copyDir(t, dir)) {
-		t.Error("the previous release misses a vote after an entry")
-	}
-	must(t, castVote(s, 21, "n2"))
-	must(t, s.Close())
-	if previousRelease(t, copyDir(t, dir)) {
-		t.Error("the previous release misses a vote after a stop")
+		must(t, s.StoreLog(&raft.Log{Index: index + 1, Term: 1}), s.Close())
 	}
 }
 
@@ -560,7 +524,6 @@ func (s stepBolt) DeleteRange(a, b uint64) error {
 	defer s.after()
 	return s.boltStore.DeleteRange(a, b)
 }
-func (s stepBolt) Set(k, v []byte) error { defer s.after(); return s.boltStore.Set(k, v) }
 
 type stepMark struct {
 	markDisk

@@ -126,37 +126,3 @@ func TestWrongHint(t *testing.T) {
 	}
 	wantBatches(t, r, want)
 }
-
-// TestSealedIndexSuitsOlderReleases: they use the entries of a sealed index without verifying them.
-func TestSealedIndexSuitsOlderReleases(t *testing.T) {
-	h := newThin(t, 1, manual, func(c *Config) { c.JournalFileSize = 8 << 20 })
-	h.shared.allowed.Store(false)
-	r := h.Replica(key(0))
-	for range 40 {
-		add(t, r, 0, 10_000)
-	}
-	must(t, flushNow(r), r.Truncate(2))
-	for range 300 {
-		add(t, r, 0, 1000)
-	}
-	must(t, h.spill(r), r.Truncate(r.End()-1))
-	add(t, r, 0, 1000)
-	must(t, flushNow(r))
-	h.now.Add(h.cfg.SegmentAge.Milliseconds())
-	add(t, r, h.now.Load(), 1000)
-	must(t, flushNow(r))
-	s := r.segs[0]
-	f, err := h.fs.Open(h.pathOf(r.key, s), vfs.ReadOnly)
-	must(t, err)
-	x, ok := readIndex(f, s)
-	if !ok || !s.sealed {
-		t.Fatal("not sealed")
-	}
-	for _, e := range x {
-		sc := newScanner(f, r.key, s)
-		sc.pos, sc.next = e.pos, e.offset // as they seek
-		if step := sc.step(); step.lost.Start < step.lost.End {
-			t.Errorf("entry %+v: the old reader reports %v as lost", e, step.lost)
-		}
-	}
-}

@@ -1,7 +1,6 @@
 package recordlog
 
 import (
-	"errors"
 	"slices"
 	"sort"
 	"sync"

@@ -338,13 +338,7 @@ func (l *Log) seal(r *Replica, s segment, gen uint32) error {
 		return l.lostSegment(r, s, err)
 	}
 	defer l.cache.release(f)
-	x := f.entries(s)
-	if !l.shared.allowed.Load() { // an older release may open the log, and would trust every entry
-		sc := newScanner(f.file, r.key, s)
-		sc.chunk, sc.reuse = 0, true
-		x = slices.DeleteFunc(slices.Clone(x), func(e indexEntry) bool { return !sc.seesHeader(e) })
-	}
-	idx := x.encode()
+	idx := f.entries(s).encode()
 	at := roundUp(s.bytes)
 	if err := f.file.Truncate(at); err != nil {
 		return err

@@ -17,9 +17,10 @@ breaking:
     - FIELD_NO_DELETE           # stored data still has the field, even if its number is reserved
     - ENUM_VALUE_NO_DELETE
     - RPC_NO_DELETE             # a broker or a command of the previous release may call it
-  ignore_only:                  # these files have no stored messages, and 1.4.0 needs none of the deleted parts
+  ignore_only:                  # these files have no stored messages, and the previous release needs none of the deleted parts
     FIELD_NO_DELETE:
       - proto/shardstream/v1/cluster.proto
       - proto/shardstream/v1/data.proto
+      - proto/shardstream/v1/replication.proto
     RPC_NO_DELETE:
       - proto/shardstream/v1/data.proto

@@ -44,7 +44,7 @@ func (s *referralShard) put(batches, size int) {
 
 func (s *referralShard) read(zone string) *pb.ReadResponse {
 	out, err := s.leader.broker().Data().Read(s.t.Context(), &pb.ReadRequest{
-		Shard: s.ref, MaxRecords: 100, MaxBytes: 1 << 20, KnownFlags: stream.KnownFlags, Zone: zone, Avoid: []string{s.far.name},
+		Shard: s.ref, MaxRecords: 100, MaxBytes: 1 << 20, Zone: zone, Avoid: []string{s.far.name},
 	})
 	testkit.Must(s.t, err)
 	return out

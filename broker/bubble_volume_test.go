@@ -135,7 +135,7 @@ func TestBubbleImportLeavesALaggingConsumerItsShare(t *testing.T) {
 		c.awaitImport(busy, 8<<20) // twice the tail cache
 
 		id, putBefore := c.state().StreamByName("quiet").Id, busy.bytes.Load()
-		request := &pb.ReadRequest{Shard: &pb.ShardRef{StreamId: id}, MaxRecords: 10_000, MaxBytes: 10 << 20, KnownFlags: stream.KnownFlags}
+		request := &pb.ReadRequest{Shard: &pb.ShardRef{StreamId: id}, MaxRecords: 10_000, MaxBytes: 10 << 20}
 		read := 0
 		for read < backlog {
 			ctx, cancel := context.WithTimeout(c.t.Context(), 10*time.Second)

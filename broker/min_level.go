@@ -108,7 +108,7 @@ func (b *Broker) levelServedBy(ctx context.Context, peer *pb.Broker, clusterID s
 		return 0
 	}
 	defer conn.Close()
-	watch, err := pb.NewClusterClient(conn).WatchMetadata(ctx, &pb.WatchMetadataRequest{WithDeleted: true, WithGaps: true})
+	watch, err := pb.NewClusterClient(conn).WatchMetadata(ctx, &pb.WatchMetadataRequest{WithDeleted: true})
 	if err != nil {
 		return 0
 	}

@@ -324,7 +324,6 @@ func (b *Broker) describe() *pb.Beat {
 		DiskStalled: b.watchdog.Stalled(), DiskFull: b.records.DiskFull(), DiskCrowded: b.records.IsLowOnSpace(), Stopping: b.stopping.Load(),
 		LinkSlow: b.host.Slow().IsSlow(b.identity.NodeID), Restoring: b.host.Restoring() > 0,
 		JournalFrame: frame, Load: b.load.Report(), SlowEvidence: b.host.Gray().Evidence(),
-		ReportsDisk: true, // a raft leader of 1.4.0 then waits for the first report before it starts copies
 	}
 }
 

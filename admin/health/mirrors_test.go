@@ -35,7 +35,7 @@ func TestTroublesOfMirrorsLeaveTheClusterHealthy(t *testing.T) {
 	mirror.Broken = "this cluster was restored"
 	expect(true, true, "is unknown", "mirror "+s.Name+" has stopped permanently: this cluster was restored; keep its records")
 
-	totals := &pb.LagTotals{HasTroubles: true}
+	totals := &pb.LagTotals{}
 	mirror.Broken, v.Nodes[v.Meta.Brokers[1].NodeId].Status.Lag = "", totals
 	expect(false, false)
 	totals.Channels = []*pb.ConsumerLag{{Name: []byte("id"), Kind: "mirror", Troubles: []*pb.ConsumerTrouble{{Reason: "failing", What: "fails", Do: "mend it"}}}}

@@ -104,7 +104,7 @@ func fetchMetadata(ctx context.Context, tls *mtls.Identity, address string) (_ *
 		return nil, 0, err
 	}
 	defer conn.Close() // ends the watch
-	watch, err := pb.NewClusterClient(conn).WatchMetadata(ctx, &pb.WatchMetadataRequest{WithDeleted: true, WithGaps: true})
+	watch, err := pb.NewClusterClient(conn).WatchMetadata(ctx, &pb.WatchMetadataRequest{WithDeleted: true})
 	if err != nil {
 		return nil, 0, err
 	}

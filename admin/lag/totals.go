@@ -16,7 +16,6 @@ func (e *Exporter) Totals() *pb.LagTotals {
 	}
 	return &pb.LagTotals{
 		AgeMs: time.Since(m.began).Milliseconds(), Problem: m.problem, Consumers: m.totals, Channels: m.channels, AtRisk: m.atRisk,
-		HasTroubles: true, // the commands of 1.4.0 read it
 	}
 }
 

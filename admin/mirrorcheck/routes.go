@@ -49,7 +49,7 @@ type Updated struct {
 // Wait is a request to release a table or to promote a mirror. The caller repeats it until a Step is done.
 type Wait struct {
 	Force bool `json:"force"` // do not wait for the source
-	// KeepShards is true by default, except at a gateway of 1.4.0. If it is false, a reshard replaces the open shards at a promotion.
+	// KeepShards is true by default. If it is false, a reshard replaces the open shards at a promotion.
 	KeepShards *bool  `json:"keepShards,omitempty"`
 	SinceMs    int64  `json:"sinceMs"`         // that of the last Step; 0 in the first call
 	Table      string `json:"table,omitempty"` // to release

@@ -59,7 +59,6 @@ func (s *Source) Collect(ctx context.Context, part Part, d time.Duration, truste
 	}
 	var packed bytes.Buffer
 	w := gzip.NewWriter(&packed)
-	w.Comment = "no foreign text" // without it, the command of 1.4.0 redacts the log's errors again
 	err := errors.Join(s.write(ctx, w, part, d), w.Close())
 	return packed.Bytes(), err
 }

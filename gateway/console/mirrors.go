@@ -9,12 +9,7 @@ import (
 
 func listMirrors(c *operation.Call, _ Request) (any, *kinesis.Error) {
 	all, failure := mirrors.List(c)
-	return map[string]any{"mirrors": all, "keepsShards": true}, failure // the commands of 1.4.0 read keepsShards
-}
-
-// countOlderGateways serves the mirror drill of 1.4.0. Brokers refuse the gateways that it asks for.
-func countOlderGateways(*operation.Call, Request) (any, *kinesis.Error) {
-	return map[string]int{"older": 0}, nil
+	return map[string]any{"mirrors": all}, failure
 }
 
 func getMirror(c *operation.Call, r Request) (any, *kinesis.Error) {

@@ -48,7 +48,6 @@ func (s *Console) routes() []route {
 		// Mirrors
 		{pattern: "GET streams/{stream}/inventory", name: "GetInventory", serve: s.getInventory, needs: toSeeMirror},
 		{pattern: "GET mirrors", name: "ListMirrors", serve: listMirrors, needs: toSeeStreams},
-		{pattern: "GET mirrors/gateways", name: "CountOlderGateways", serve: countOlderGateways, needs: toSeeStreams},
 		{pattern: "GET streams/{stream}/mirror", name: "GetMirror", serve: getMirror, needs: toSeeMirror},
 		{pattern: "GET streams/{stream}/mirror/source", name: "CheckMirrorSource", serve: s.checkMirrorSource, needs: toSeeMirror},
 		{pattern: "POST streams/{stream}/mirror", name: "CreateMirror", serve: withRoles(s, mirrors.Create), needs: toCreateMirror},

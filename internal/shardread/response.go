@@ -83,7 +83,7 @@ func Read(ctx context.Context, leader pb.DataClient, r Request, options ...grpc.
 	loan.Return()
 	in := &pb.ReadRequest{
 		Shard:  &pb.ShardRef{StreamId: uint64(r.Shard.Stream), Shard: r.Shard.Number},
-		Offset: r.From, MaxRecords: uint32(r.Records), MaxBytes: uint32(r.Bytes), ForQueue: !r.Metered, KnownFlags: stream.KnownFlags,
+		Offset: r.From, MaxRecords: uint32(r.Records), MaxBytes: uint32(r.Bytes), ForQueue: !r.Metered,
 		Counted: r.Counted,
 	}
 	if r.Large != nil {

@@ -2,7 +2,6 @@ package sdk
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"time"
 
@@ -31,17 +30,5 @@ func Rewind(
 	}
 	var response struct{ Steps []lag.Step }
 	err := CallConsole(ctx, client, http.MethodPost, "consumers/rewind", in, &response)
-	if err == nil && IsMappingID(f.Name) && len(response.Steps) > 0 && response.Steps[0].WindowSeconds == nil {
-		err = refuseWindows(ctx, client, f.Name)
-	}
 	return response.Steps, err
-}
-
-// refuseWindows fails if a mapping has tumbling windows. A gateway of 1.4.0 would rewind it into the middle of one.
-func refuseWindows(ctx context.Context, client *kinesis.Client, id string) error {
-	m, err := FindMapping(ctx, client, id)
-	if err == nil && m.TumblingWindowInSeconds > 0 {
-		return errors.New("this gateway can't rewind to the start of a tumbling window: upgrade it, or use --broker")
-	}
-	return err
 }

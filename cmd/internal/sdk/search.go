@@ -250,13 +250,8 @@ func (s *Search) drawProgress() (stop func()) {
 
 // accept prints or counts the matches of a step.
 func (s *Search) accept(a searchAnswer) error {
-	if s.Counts != nil {
-		if a.Counts != nil {
-			s.Counts.Merge(*a.Counts)
-		}
-		for _, m := range a.Records {
-			s.Counts.Add(m.Data)
-		}
+	if a.Counts != nil {
+		s.Counts.Merge(*a.Counts)
 		return CheckCounts(s.Counts)
 	}
 	names := map[uint32]string{}

@@ -20,22 +20,21 @@ const (
 
 // searchRequest is the body of the console's route POST streams/NAME/search.
 type searchRequest struct {
-	FromMs    int64    `json:"fromMs,omitempty"`
-	ToMs      *int64   `json:"toMs,omitempty"`
-	Shards    []uint32 `json:"shards,omitempty"`
-	Key       string   `json:"key,omitempty"`
-	AllShards bool     `json:"allShards"` // without it, a gateway of 1.4.0 reads only the shards of the key's hash
-	Text      string   `json:"text,omitempty"`
-	Regexp    string   `json:"regexp,omitempty"`
-	Where     string   `json:"where,omitempty"`
-	Pattern   string   `json:"pattern,omitempty"`
-	Sequence  string   `json:"sequence,omitempty"`
-	Limit     int64    `json:"limit"`
-	Whole     bool     `json:"whole"`
-	Cursor    []byte   `json:"cursor,omitempty"`
-	Order     []byte   `json:"order,omitempty"`
-	Invert    bool     `json:"invert,omitempty"`
-	CountBy   string   `json:"countBy,omitempty"`
+	FromMs   int64    `json:"fromMs,omitempty"`
+	ToMs     *int64   `json:"toMs,omitempty"`
+	Shards   []uint32 `json:"shards,omitempty"`
+	Key      string   `json:"key,omitempty"`
+	Text     string   `json:"text,omitempty"`
+	Regexp   string   `json:"regexp,omitempty"`
+	Where    string   `json:"where,omitempty"`
+	Pattern  string   `json:"pattern,omitempty"`
+	Sequence string   `json:"sequence,omitempty"`
+	Limit    int64    `json:"limit"`
+	Whole    bool     `json:"whole"`
+	Cursor   []byte   `json:"cursor,omitempty"`
+	Order    []byte   `json:"order,omitempty"`
+	Invert   bool     `json:"invert,omitempty"`
+	CountBy  string   `json:"countBy,omitempty"`
 }
 
 type searchAnswer struct {
@@ -48,8 +47,7 @@ type searchAnswer struct {
 	Problem                                         string
 	Saw, Warnings                                   []string
 	PauseMs                                         int
-	Inverted                                        bool
-	Counts                                          *recordfilter.Counts // nil if the gateway returns the records instead, as 1.4.0 does
+	Counts                                          *recordfilter.Counts // nil unless the request has CountBy
 }
 
 type searchMatch struct {
@@ -72,7 +70,7 @@ func (a searchAnswer) matches() int64 {
 // request returns the request for the step at a cursor. found is the number of matches in the earlier steps.
 func (s *Search) request(cursor, order []byte, found int64) searchRequest {
 	r := searchRequest{
-		FromMs: max(0, s.From.UnixMilli()), Shards: s.Shards, Key: s.Key, AllShards: true,
+		FromMs: max(0, s.From.UnixMilli()), Shards: s.Shards, Key: s.Key,
 		Text: s.Text, Regexp: s.Regexp, Where: s.Where, Pattern: s.Pattern, Sequence: s.Sequence, Invert: s.Invert,
 		Limit: math.MaxInt32, Whole: true, Cursor: cursor, Order: order,
 	}
@@ -107,11 +105,8 @@ func (s *Search) step(ctx context.Context, in searchRequest) (answer searchAnswe
 		}
 		return true, err
 	})
-	switch {
-	case errors.Is(err, ErrNoConsole):
+	if errors.Is(err, ErrNoConsole) {
 		err = fmt.Errorf("%w; with --console off, use 'shardstream tail'", err)
-	case err == nil && in.Invert && !answer.Inverted:
-		err = errors.New("this gateway can't invert a search: upgrade it, or use 'shardstream tail --no-follow --invert'")
 	}
 	return answer, err
 }

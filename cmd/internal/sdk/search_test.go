@@ -20,8 +20,7 @@ import (
 	"shardstream/internal/recordfilter"
 )
 
-// answerStep answers a search whose matches are the digits, with at most three in a step. Like a gateway of
-// 1.4.0, it neither inverts nor counts.
+// answerStep answers a search whose matches are the digits, with at most three in a step.
 func answerStep(w http.ResponseWriter, r *http.Request) error {
 	var in searchRequest
 	if err := json.NewDecoder(r.Body).Decode(&in); err != nil {
@@ -35,6 +34,13 @@ func answerStep(w http.ResponseWriter, r *http.Request) error {
 	var a search.Response
 	for ; next < 10 && len(a.Records) < min(3, int(in.Limit)); next++ {
 		a.Records = append(a.Records, &search.Record{Payload: tail.Payload{Data: []byte(strconv.Itoa(next))}})
+	}
+	if in.CountBy != "" {
+		counts, _ := recordfilter.NewHistogram(in.CountBy, 1<<20)
+		for _, match := range a.Records {
+			counts.Add(match.Data)
+		}
+		a.Records, a.Counts = nil, &counts.Counts
 	}
 	a.Cursor, a.Done, a.Scanned, a.Total = fmt.Append(nil, in.FromMs, next), next == 10, uint64(next), 10
 	return json.NewEncoder(w).Encode(a)
@@ -77,11 +83,7 @@ func TestSearchContinues(t *testing.T) {
 	})
 }
 
-func TestSearchAtAGatewayThatIgnoresNewFields(t *testing.T) {
-	out, _, _, err := runSearch(t.Context(), &Search{Selection: Selection{Key: "k", Invert: true}}, "", answerStep)
-	if out != "" || !strings.Contains(fmt.Sprint(err), "can't invert") {
-		t.Errorf("inverted: printed %q, error %v", out, err)
-	}
+func TestSearchMergesTheCountsOfItsSteps(t *testing.T) {
 	counts, _ := recordfilter.NewHistogram("$", 1<<20)
 	if _, _, _, err := runSearch(t.Context(), &Search{Counts: counts}, "", answerStep); err != nil || len(counts.Values) != 10 {
 		t.Errorf("counted %+v, error %v", counts.Counts, err)

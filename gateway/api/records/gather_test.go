@@ -141,13 +141,13 @@ func TestOnlyMatchingPutsShareARound_I22(t *testing.T) {
 
 func TestWhichPutsMayShareARound(t *testing.T) {
 	for name, change := range map[string]func(*put, *pb.Broker){
-		"":                     func(*put, *pb.Broker) {},
-		"few shards":           func(p *put, _ *pb.Broker) { p.groups = p.groups[:scatteredBatches-1] },
-		"large batches":        func(p *put, _ *pb.Broker) { p.bytes = 1 << 20 },
-		"a retry of the SDK":   func(p *put, _ *pb.Broker) { p.attempt = 2 },
-		"a second round":       func(p *put, _ *pb.Broker) { p.rounds = 2 },
-		"a compressed secret":  func(p *put, _ *pb.Broker) { p.key = struct{ cipher.AEAD }{} },
-		"shard limits":         func(_ *put, b *pb.Broker) { b.ShardLimits = true },
+		"":                    func(*put, *pb.Broker) {},
+		"few shards":          func(p *put, _ *pb.Broker) { p.groups = p.groups[:scatteredBatches-1] },
+		"large batches":       func(p *put, _ *pb.Broker) { p.bytes = 1 << 20 },
+		"a retry of the SDK":  func(p *put, _ *pb.Broker) { p.attempt = 2 },
+		"a second round":      func(p *put, _ *pb.Broker) { p.rounds = 2 },
+		"a compressed secret": func(p *put, _ *pb.Broker) { p.key = struct{ cipher.AEAD }{} },
+		"shard limits":        func(_ *put, b *pb.Broker) { b.ShardLimits = true },
 	} {
 		p := &put{groups: make([]putGroup, 8), bytes: 8000, attempt: 1, rounds: 1, codec: stream.S2}
 		broker := &pb.Broker{}

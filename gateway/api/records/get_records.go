@@ -224,7 +224,7 @@ func answerRead(
 		answer.ChildShards = ChildShards(t.Stream, t.Shard.Number)
 	}
 	if answer.ChildShards == nil {
-		text, failure := c.Tokens.SealIterator(t.Metadata, token.Iterator{Shard: i.Shard, Offset: next, Name: i.Name, Mirrored: i.Mirrored})
+		text, failure := c.Tokens.SealIterator(t.Metadata, token.Iterator{Shard: i.Shard, Offset: next, Name: i.Name})
 		if failure != nil {
 			return run, 0, failure
 		}

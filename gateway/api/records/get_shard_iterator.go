@@ -63,7 +63,7 @@ func getShardIterator(c *operation.Call, in *kinesis.GetShardIteratorInput) (*ki
 			return nil, failure
 		}
 	}
-	text, failure := c.Tokens.SealIterator(t.Metadata, token.Iterator{Shard: t.ID(), Offset: offset, Name: t.Stream.Name, Mirrored: t.Shard.Mirrored})
+	text, failure := c.Tokens.SealIterator(t.Metadata, token.Iterator{Shard: t.ID(), Offset: offset, Name: t.Stream.Name})
 	if failure != nil {
 		return nil, failure
 	}

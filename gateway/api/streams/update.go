@@ -232,9 +232,6 @@ func setRetention(c *operation.Call, name, arn *string, hours int32, increase bo
 	if failure := checkRetention(v.Name, hours, int32(v.RetentionHours), increase); failure != nil {
 		return failure
 	}
-	if metadata.ShortensProtected(v.Stream, uint32(hours)) { // a Raft leader of release 1.4.0 does not check that
-		return kinesis.StreamIsProtected(v.Name, account)
-	}
 	if increase {
 		if failure := c.Quotas.CheckRetention(c.Op, v.Name, hours); failure != nil {
 			return failure

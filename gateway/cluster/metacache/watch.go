@@ -93,9 +93,7 @@ func (r *Cache) watchOnce(ctx context.Context, opened func()) (received bool, er
 	watchdog := time.AfterFunc(r.silence, func() { cancel(errSilent) })
 	defer watchdog.Stop()
 
-	w, err := r.cfg.Cluster.WatchMetadata(ctx, &pb.WatchMetadataRequest{
-		WithGaps: true, WithSessionKeys: true, WithMirrors: true, WithStandbys: true, FeatureLevel: metadata.FeatureLevel,
-	})
+	w, err := r.cfg.Cluster.WatchMetadata(ctx, &pb.WatchMetadataRequest{WithSessionKeys: true, FeatureLevel: metadata.FeatureLevel})
 	if err != nil {
 		return false, cmp.Or(context.Cause(ctx), err)
 	}

@@ -57,7 +57,6 @@ func (c *Client) open(ctx context.Context, request *pb.TailRequest, stays func(*
 		release()
 		return nil, err
 	}
-	request.KnownFlags = stream.KnownFlags
 	if c.leaders.AcceptsReferrals(l.broker) {
 		request.Zone = c.leaders.ZoneReads.Zone
 	}

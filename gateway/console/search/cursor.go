@@ -13,13 +13,15 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// A cursor is a digest, followed by varints: the totals, and then the positions of the unfinished
-// shards. The digest binds the varints to the stream and the query. It needs no secret, because each
+// A cursor is a digest, followed by varints: the totals, the format's version, and then the positions of the
+// unfinished shards. The digest binds the varints to the stream and the query. It needs no secret, because each
 // step checks the caller's rights to the whole stream.
 const (
 	digestSize  = 12
-	totalFields = 6
+	totalFields = 6 // including the version
 	shardFields = 5
+
+	cursorVersion = 0
 )
 
 func (s *step) digest(fields []byte) []byte {
@@ -36,7 +38,7 @@ func (s *step) cursor() []byte {
 		}
 	}
 	t := s.answer.Totals
-	add(t.Scanned, t.ScannedBytes, t.Total, t.Shards, t.Undecoded, 0) // a gateway of 1.4.0 expects the sixth field
+	add(t.Scanned, t.ScannedBytes, t.Total, t.Shards, t.Undecoded, cursorVersion)
 	for _, sh := range s.shards {
 		b = tail.Field{Value: uint64(sh.Number), Era: sh.era}.Append(b)
 		next := sh.next
@@ -60,7 +62,7 @@ func (s *step) resume(name string) *kinesis.Error {
 		return foreign
 	}
 	f := tail.ParseFields(b[digestSize:])
-	if len(f) < totalFields || (len(f)-totalFields)%shardFields != 0 {
+	if len(f) < totalFields || (len(f)-totalFields)%shardFields != 0 || f[totalFields-1].Value != cursorVersion {
 		return foreign
 	}
 	s.answer.Totals = Totals{

@@ -27,7 +27,7 @@ type Query struct {
 	ToMs   *int64   `json:"toMs"` // the last arrival time that is included
 	Shards []uint32 `json:"shards"`
 	Key    string   `json:"key"` // a partition key, or a prefix with a final "*"
-	// AllShards selects nothing here. A gateway of 1.4.0 needs it to search all shards for a key, and shares our cursors.
+	// AllShards selects nothing here. The commands of 2.0.0 send it, and a cursor's digest covers it.
 	AllShards bool   `json:"allShards"`
 	Text      string `json:"text"`
 	Regexp    string `json:"regexp"`
@@ -81,7 +81,7 @@ type Response struct {
 	Done    bool      `json:"done"`
 	Totals
 	Counts *recordfilter.Counts `json:"counts,omitempty"` // of this step's matches
-	// Inverted confirms Query.Invert, which a gateway of 1.4.0 ignores.
+	// Inverted confirms Query.Invert. The commands of 2.0.0 fail without it.
 	Inverted   bool     `json:"inverted,omitempty"`
 	Expired    uint64   `json:"expired"`    // records that were deleted before this step reached them
 	Unreadable []uint32 `json:"unreadable"` // shards that a later step tries again

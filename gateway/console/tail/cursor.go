@@ -24,8 +24,8 @@ type cursor struct {
 const (
 	modeLive   = 'L'
 	modeReplay = 'R'
-	// withGaps is a bit of the mode. It is set if the stream has forgotten shards. Each position then
-	// follows the count of the numbers that were skipped before it.
+	// withGaps is a bit of the mode. It says that each position follows the count of the shard numbers that were skipped
+	// before it. Only gateways of 2.0.0 omit it.
 	withGaps = 0x20
 
 	// spareCursorBytes leaves room for shards that this gateway does not know yet.
@@ -78,9 +78,9 @@ func (c cursor) place(v *metadata.Stream) []*shard {
 // encode returns the cursor with the shards' new positions. It keeps the positions of further shards,
 // which a gateway with newer metadata has added.
 func (c cursor) encode(shards []*shard) []byte {
-	b := []byte{modeLive}
+	b := []byte{modeLive | withGaps}
 	if c.replay {
-		b[0] = modeReplay
+		b[0] = modeReplay | withGaps
 	}
 	positions, next := make(map[uint32]Field, len(shards)), uint32(0)
 	for _, s := range shards {
@@ -93,18 +93,12 @@ func (c cursor) encode(shards []*shard) []byte {
 			positions[number] = position
 		}
 	}
-	numbers := slices.Sorted(maps.Keys(positions))
-	if n := len(numbers); n > 0 && int(numbers[n-1]) >= n {
-		b[0] |= withGaps
-	}
 	for _, field := range []uint64{c.stream, uint64(c.fromMs), c.turn, c.pace} {
 		b = binary.AppendUvarint(b, field)
 	}
 	next = 0
-	for _, number := range numbers {
-		if b[0]&withGaps != 0 {
-			b = binary.AppendUvarint(b, uint64(number-next))
-		}
+	for _, number := range slices.Sorted(maps.Keys(positions)) {
+		b = binary.AppendUvarint(b, uint64(number-next))
 		b, next = positions[number].Append(b), number+1
 	}
 	return b

@@ -18,15 +18,13 @@ type Iterator struct {
 	Offset   stream.Offset // the next record to read
 	issuedMs int64
 	Name     string
-	// Mirrored is set for a mirrored shard. A gateway of 1.4.0 refuses an iterator of such a shard without it.
-	Mirrored bool
 }
 
 // IssuedMs returns when a gateway sealed the iterator.
 func (i Iterator) IssuedMs() int64 { return i.issuedMs }
 
-// mirroredBit is a bit of the issue time.
-const mirroredBit = 1 << 60
+// ignoredBit is a bit of the issue time that gateways of 2.0.0 set for a mirrored shard.
+const ignoredBit = 1 << 60
 
 const iteratorPurpose = "shard iterator"
 
@@ -38,9 +36,6 @@ func (i Iterator) append(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, uint64(i.Shard.Stream))
 	dst = binary.BigEndian.AppendUint32(dst, i.Shard.Number)
 	dst = binary.BigEndian.AppendUint64(dst, uint64(i.Offset))
-	if i.Mirrored {
-		i.issuedMs |= mirroredBit
-	}
 	dst = binary.BigEndian.AppendUint64(dst, uint64(i.issuedMs))
 	return append(dst, i.Name...)
 }
@@ -52,8 +47,7 @@ func parseIterator(b []byte) (i Iterator, ok bool) {
 	return Iterator{
 		Shard:    stream.ShardID{Stream: stream.StreamID(binary.BigEndian.Uint64(b)), Number: binary.BigEndian.Uint32(b[8:])},
 		Offset:   stream.Offset(binary.BigEndian.Uint64(b[12:])),
-		issuedMs: int64(binary.BigEndian.Uint64(b[20:]) &^ mirroredBit),
-		Mirrored: binary.BigEndian.Uint64(b[20:])&mirroredBit != 0,
+		issuedMs: int64(binary.BigEndian.Uint64(b[20:]) &^ ignoredBit),
 		Name:     string(b[iteratorFixed:]),
 	}, true
 }

@@ -67,7 +67,7 @@ func FuzzIteratorContent(f *testing.F) {
 		}
 		want := Iterator{
 			Shard: stream.ShardID{Stream: stream.StreamID(id), Number: shard}, Offset: stream.Offset(offset), Name: name,
-			issuedMs: int64(id &^ mirroredBit), Mirrored: id&mirroredBit != 0,
+			issuedMs: int64(id &^ ignoredBit),
 		}
 		got, ok := parseIterator(want.append(nil))
 		if ok != (name != "") || ok && got != want {

@@ -22,8 +22,6 @@ const (
 	HeartbeatLife = 10 * time.Second
 	// sweepAge is how long an item may exist before every broker's metadata certainly has its mapping or mirror.
 	sweepAge = 10 * time.Minute
-	// impliedLevel is the feature level of a heartbeat that states none, as those of release 1.4.0 do.
-	impliedLevel = 15
 
 	heartbeatPrefix = "gateway/"
 	// noticePrefix sorts after assignments and heartbeats. So a read in pages that finds an assignment free also finds its last notice.
@@ -141,8 +139,8 @@ func (s Store) Roster(ctx context.Context, level uint32) (Roster, error) {
 			lapsed[gateway] = true
 		default:
 			var o Offer
-			_ = json.Unmarshal([]byte(it.Get("json")), &o) // a heartbeat without a valid offer still renews the assignments
-			if cmp.Or(o.FeatureLevel, impliedLevel) < level {
+			_ = json.Unmarshal([]byte(it.Get("json")), &o) // an invalid offer has level 0
+			if o.FeatureLevel < level {
 				continue
 			}
 			r.Gateways[gateway] = &o

@@ -175,12 +175,8 @@ type WatchMetadataRequest struct {
 	WithDeleted     bool   `protobuf:"varint,1,opt,name=with_deleted,json=withDeleted,proto3" json:"with_deleted,omitempty"`
 	WithSessionKeys bool   `protobuf:"varint,3,opt,name=with_session_keys,json=withSessionKeys,proto3" json:"with_session_keys,omitempty"` // only gateways get them
 	FeatureLevel    uint32 `protobuf:"varint,6,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`            // of a gateway's release
-	// A broker of 1.4.0 omits or rewrites metadata unless a gateway sets these three, and an operator the first.
-	WithGaps      bool `protobuf:"varint,2,opt,name=with_gaps,json=withGaps,proto3" json:"with_gaps,omitempty"`
-	WithMirrors   bool `protobuf:"varint,4,opt,name=with_mirrors,json=withMirrors,proto3" json:"with_mirrors,omitempty"`
-	WithStandbys  bool `protobuf:"varint,5,opt,name=with_standbys,json=withStandbys,proto3" json:"with_standbys,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *WatchMetadataRequest) Reset() {
@@ -232,27 +228,6 @@ func (x *WatchMetadataRequest) GetFeatureLevel() uint32 {
 		return x.FeatureLevel
 	}
 	return 0
-}
-
-func (x *WatchMetadataRequest) GetWithGaps() bool {
-	if x != nil {
-		return x.WithGaps
-	}
-	return false
-}
-
-func (x *WatchMetadataRequest) GetWithMirrors() bool {
-	if x != nil {
-		return x.WithMirrors
-	}
-	return false
-}
-
-func (x *WatchMetadataRequest) GetWithStandbys() bool {
-	if x != nil {
-		return x.WithStandbys
-	}
-	return false
 }
 
 // MetadataEvent is one step of a watch. An event without changes is a heartbeat. The
@@ -573,14 +548,14 @@ type NodeStatusResponse struct {
 	ClockAheadMs        int64            `protobuf:"varint,14,opt,name=clock_ahead_ms,json=clockAheadMs,proto3" json:"clock_ahead_ms,omitempty"`                      // how far the node's clock is ahead of the cluster's time; negative: behind
 	TlsMode             string           `protobuf:"bytes,15,opt,name=tls_mode,json=tlsMode,proto3" json:"tls_mode,omitempty"`                                        // value of --tls-mode; empty without TLS
 	CertificateExpiryMs int64            `protobuf:"varint,16,opt,name=certificate_expiry_ms,json=certificateExpiryMs,proto3" json:"certificate_expiry_ms,omitempty"` // when the node's certificate or its authority expires; 0 without TLS
-	CertificatesFaulty  bool             `protobuf:"varint,92,opt,name=certificates_faulty,json=certificatesFaulty,proto3" json:"certificates_faulty,omitempty"`      // the changed files of --certs are unusable; false from 1.4.0 and earlier
+	CertificatesFaulty  bool             `protobuf:"varint,92,opt,name=certificates_faulty,json=certificatesFaulty,proto3" json:"certificates_faulty,omitempty"`      // the changed files of --certs are unusable
 	GossipKeysFaulty    bool             `protobuf:"varint,93,opt,name=gossip_keys_faulty,json=gossipKeysFaulty,proto3" json:"gossip_keys_faulty,omitempty"`          // likewise, the file of the gossip keys
 	Lag                 *LagTotals       `protobuf:"bytes,17,opt,name=lag,proto3" json:"lag,omitempty"`                                                               // only from the raft leader, and only if it has measured lately
 	// Median time of the journal's recent syncs. 0: the node was idle lately, or its release is older.
 	FsyncNs        int64            `protobuf:"varint,24,opt,name=fsync_ns,json=fsyncNs,proto3" json:"fsync_ns,omitempty"`
 	Archive        *ArchiveStatus   `protobuf:"bytes,30,opt,name=archive,proto3" json:"archive,omitempty"`                                            // absent if neither the node nor the cluster has an archive
 	MetadataCheck  *MetadataCheck   `protobuf:"bytes,31,opt,name=metadata_check,json=metadataCheck,proto3" json:"metadata_check,omitempty"`           // absent on a lone node, and if the node's release is older
-	KeepDeletedMs  *int64           `protobuf:"varint,128,opt,name=keep_deleted_ms,json=keepDeletedMs,proto3,oneof" json:"keep_deleted_ms,omitempty"` // value of --keep-deleted; absent from 1.4.0
+	KeepDeletedMs  *int64           `protobuf:"varint,128,opt,name=keep_deleted_ms,json=keepDeletedMs,proto3,oneof" json:"keep_deleted_ms,omitempty"` // value of --keep-deleted
 	AcknowledgeTwo bool             `protobuf:"varint,33,opt,name=acknowledge_two,json=acknowledgeTwo,proto3" json:"acknowledge_two,omitempty"`       // the node runs with --acknowledge two
 	FeatureLevel   uint32           `protobuf:"varint,34,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`             // of the program, also if the node holds an update
 	HeldSinceMs    int64            `protobuf:"varint,35,opt,name=held_since_ms,json=heldSinceMs,proto3" json:"held_since_ms,omitempty"`              // when the node began to hold an update; 0 if it held none at its start
@@ -1299,9 +1274,8 @@ type LagTotals struct {
 	AgeMs         int64                  `protobuf:"varint,1,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
 	Problem       string                 `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"` // why consumers are missing
 	Consumers     []*ConsumerLag         `protobuf:"bytes,3,rep,name=consumers,proto3" json:"consumers,omitempty"`
-	HasTroubles   bool                   `protobuf:"varint,4,opt,name=has_troubles,json=hasTroubles,proto3" json:"has_troubles,omitempty"` // the node's release looks for the consumers' troubles
-	Channels      []*ConsumerLag         `protobuf:"bytes,5,rep,name=channels,proto3" json:"channels,omitempty"`                           // only those with troubles, and likewise mirrors, by their ids
-	AtRisk        []*ConsumerLag         `protobuf:"bytes,6,rep,name=at_risk,json=atRisk,proto3" json:"at_risk,omitempty"`                 // the consumers and channels that are close to a loss, with only that warning
+	Channels      []*ConsumerLag         `protobuf:"bytes,5,rep,name=channels,proto3" json:"channels,omitempty"`           // only those with troubles, and likewise mirrors, by their ids
+	AtRisk        []*ConsumerLag         `protobuf:"bytes,6,rep,name=at_risk,json=atRisk,proto3" json:"at_risk,omitempty"` // the consumers and channels that are close to a loss, with only that warning
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1355,13 +1329,6 @@ func (x *LagTotals) GetConsumers() []*ConsumerLag {
 		return x.Consumers
 	}
 	return nil
-}
-
-func (x *LagTotals) GetHasTroubles() bool {
-	if x != nil {
-		return x.HasTroubles
-	}
-	return false
 }
 
 func (x *LagTotals) GetChannels() []*ConsumerLag {
@@ -2513,14 +2480,11 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\vaccept_loss\x18\x02 \x03(\tR\n" +
 	"acceptLoss\"H\n" +
 	"\x0fProposeResponse\x125\n" +
-	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\xef\x01\n" +
+	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\xc4\x01\n" +
 	"\x14WatchMetadataRequest\x12!\n" +
 	"\fwith_deleted\x18\x01 \x01(\bR\vwithDeleted\x12*\n" +
 	"\x11with_session_keys\x18\x03 \x01(\bR\x0fwithSessionKeys\x12#\n" +
-	"\rfeature_level\x18\x06 \x01(\rR\ffeatureLevel\x12\x1b\n" +
-	"\twith_gaps\x18\x02 \x01(\bR\bwithGaps\x12!\n" +
-	"\fwith_mirrors\x18\x04 \x01(\bR\vwithMirrors\x12#\n" +
-	"\rwith_standbys\x18\x05 \x01(\bR\fwithStandbys\"\xa4\x03\n" +
+	"\rfeature_level\x18\x06 \x01(\rR\ffeatureLevelJ\x04\b\x02\x10\x03J\x04\b\x04\x10\x05J\x04\b\x05\x10\x06R\twith_gapsR\fwith_mirrorsR\rwith_standbys\"\xa4\x03\n" +
 	"\rMetadataEvent\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05reset\x18\x02 \x01(\bR\x05reset\x125\n" +
@@ -2628,14 +2592,13 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x12repeated_downloads\x18\b \x01(\rR\x11repeatedDownloads\x12$\n" +
 	"\x0ereader_wait_ms\x18\t \x01(\x03R\freaderWaitMs\x12*\n" +
 	"\x11reader_wait_shard\x18\n" +
-	" \x01(\tR\x0freaderWaitShard\"\x89\x02\n" +
+	" \x01(\tR\x0freaderWaitShard\"\xfa\x01\n" +
 	"\tLagTotals\x12\x15\n" +
 	"\x06age_ms\x18\x01 \x01(\x03R\x05ageMs\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x129\n" +
-	"\tconsumers\x18\x03 \x03(\v2\x1b.shardstream.v1.ConsumerLagR\tconsumers\x12!\n" +
-	"\fhas_troubles\x18\x04 \x01(\bR\vhasTroubles\x127\n" +
+	"\tconsumers\x18\x03 \x03(\v2\x1b.shardstream.v1.ConsumerLagR\tconsumers\x127\n" +
 	"\bchannels\x18\x05 \x03(\v2\x1b.shardstream.v1.ConsumerLagR\bchannels\x124\n" +
-	"\aat_risk\x18\x06 \x03(\v2\x1b.shardstream.v1.ConsumerLagR\x06atRisk\"\xda\x02\n" +
+	"\aat_risk\x18\x06 \x03(\v2\x1b.shardstream.v1.ConsumerLagR\x06atRiskJ\x04\b\x04\x10\x05R\fhas_troubles\"\xda\x02\n" +
 	"\vConsumerLag\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +

@@ -986,8 +986,6 @@ type ReadRequest struct {
 	MaxRecords uint32                 `protobuf:"varint,3,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
 	MaxBytes   uint32                 `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"` // of unpacked batches; the answer has at least one batch
 	ForQueue   bool                   `protobuf:"varint,5,opt,name=for_queue,json=forQueue,proto3" json:"for_queue,omitempty"` // the read does not count against the shard's limits (Q10)
-	// The flags of a batch that the reader knows. A broker of 1.4.0 decompresses or refuses batches with other flags.
-	KnownFlags uint32 `protobuf:"varint,6,opt,name=known_flags,json=knownFlags,proto3" json:"known_flags,omitempty"`
 	// The largest first batch, decompressed, for which the reader has memory; 0: any.
 	MaxBatchBytes uint32   `protobuf:"varint,7,opt,name=max_batch_bytes,json=maxBatchBytes,proto3" json:"max_batch_bytes,omitempty"`
 	Repeated      bool     `protobuf:"varint,8,opt,name=repeated,proto3" json:"repeated,omitempty"` // after a response with needs_bytes, which has counted as the call
@@ -1061,13 +1059,6 @@ func (x *ReadRequest) GetForQueue() bool {
 		return x.ForQueue
 	}
 	return false
-}
-
-func (x *ReadRequest) GetKnownFlags() uint32 {
-	if x != nil {
-		return x.KnownFlags
-	}
-	return 0
 }
 
 func (x *ReadRequest) GetMaxBatchBytes() uint32 {
@@ -1655,8 +1646,7 @@ type TailRequest struct {
 	MaxSilenceMs uint32                 `protobuf:"varint,3,opt,name=max_silence_ms,json=maxSilenceMs,proto3" json:"max_silence_ms,omitempty"` // maximum time between two events; 0: no limit
 	// The consumer's subscription. Absent: the reader is no consumer, and has no limits.
 	Subscription  *Subscription `protobuf:"bytes,4,opt,name=subscription,proto3" json:"subscription,omitempty"`
-	KnownFlags    uint32        `protobuf:"varint,5,opt,name=known_flags,json=knownFlags,proto3" json:"known_flags,omitempty"` // as in ReadRequest
-	Zone          string        `protobuf:"bytes,8,opt,name=zone,proto3" json:"zone,omitempty"`                                // as in ReadRequest
+	Zone          string        `protobuf:"bytes,8,opt,name=zone,proto3" json:"zone,omitempty"` // as in ReadRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1717,13 +1707,6 @@ func (x *TailRequest) GetSubscription() *Subscription {
 		return x.Subscription
 	}
 	return nil
-}
-
-func (x *TailRequest) GetKnownFlags() uint32 {
-	if x != nil {
-		return x.KnownFlags
-	}
-	return 0
 }
 
 func (x *TailRequest) GetZone() string {
@@ -2874,22 +2857,20 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"baseOffset\x12\x1d\n" +
 	"\n" +
 	"arrival_ms\x18\x04 \x01(\x03R\tarrivalMs\x12\x1a\n" +
-	"\badmitted\x18\x05 \x01(\rR\badmitted\"\xd9\x02\n" +
+	"\badmitted\x18\x05 \x01(\rR\badmitted\"\xcb\x02\n" +
 	"\vReadRequest\x12.\n" +
 	"\x05shard\x18\x01 \x01(\v2\x18.shardstream.v1.ShardRefR\x05shard\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x1f\n" +
 	"\vmax_records\x18\x03 \x01(\rR\n" +
 	"maxRecords\x12\x1b\n" +
 	"\tmax_bytes\x18\x04 \x01(\rR\bmaxBytes\x12\x1b\n" +
-	"\tfor_queue\x18\x05 \x01(\bR\bforQueue\x12\x1f\n" +
-	"\vknown_flags\x18\x06 \x01(\rR\n" +
-	"knownFlags\x12&\n" +
+	"\tfor_queue\x18\x05 \x01(\bR\bforQueue\x12&\n" +
 	"\x0fmax_batch_bytes\x18\a \x01(\rR\rmaxBatchBytes\x12\x1a\n" +
 	"\brepeated\x18\b \x01(\bR\brepeated\x12\x12\n" +
 	"\x04zone\x18\t \x01(\tR\x04zone\x12\x14\n" +
 	"\x05avoid\x18\n" +
 	" \x03(\tR\x05avoid\x12\x18\n" +
-	"\acounted\x18\v \x01(\bR\acounted\"\xe8\x02\n" +
+	"\acounted\x18\v \x01(\bR\acountedJ\x04\b\x06\x10\aR\vknown_flags\"\xe8\x02\n" +
 	"\fReadResponse\x12/\n" +
 	"\x05error\x18\x01 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x18\n" +
@@ -2933,16 +2914,14 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x05event\x18\x02 \x01(\v2\x19.shardstream.v1.TailEventR\x05event\x12/\n" +
 	"\x05error\x18\x03 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12\x16\n" +
 	"\x06detail\x18\x04 \x01(\tR\x06detail\x12\x16\n" +
-	"\x06reason\x18\x05 \x01(\rR\x06reason\"\xad\x02\n" +
+	"\x06reason\x18\x05 \x01(\rR\x06reason\"\x9f\x02\n" +
 	"\vTailRequest\x12.\n" +
 	"\x05shard\x18\x01 \x01(\v2\x18.shardstream.v1.ShardRefR\x05shard\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12$\n" +
 	"\x0emax_silence_ms\x18\x03 \x01(\rR\fmaxSilenceMs\x12@\n" +
-	"\fsubscription\x18\x04 \x01(\v2\x1c.shardstream.v1.SubscriptionR\fsubscription\x12\x1f\n" +
-	"\vknown_flags\x18\x05 \x01(\rR\n" +
-	"knownFlags\x12\x12\n" +
-	"\x04zone\x18\b \x01(\tR\x04zoneJ\x04\b\x06\x10\aJ\x04\b\a\x10\bJ\x04\b\t\x10\n" +
-	"R\x0fmax_event_bytesR\x0fmax_total_bytesR\x05avoid\"\x99\x01\n" +
+	"\fsubscription\x18\x04 \x01(\v2\x1c.shardstream.v1.SubscriptionR\fsubscription\x12\x12\n" +
+	"\x04zone\x18\b \x01(\tR\x04zoneJ\x04\b\x05\x10\x06J\x04\b\x06\x10\aJ\x04\b\a\x10\bJ\x04\b\t\x10\n" +
+	"R\vknown_flagsR\x0fmax_event_bytesR\x0fmax_total_bytesR\x05avoid\"\x99\x01\n" +
 	"\fSubscription\x12\x1a\n" +
 	"\bconsumer\x18\x01 \x01(\tR\bconsumer\x12,\n" +
 	"\x12consumer_created_s\x18\x02 \x01(\x03R\x10consumerCreatedS\x12\x0e\n" +

@@ -1756,7 +1756,6 @@ type Beat struct {
 	JournalFrame  uint64                 `protobuf:"varint,10,opt,name=journal_frame,json=journalFrame,proto3" json:"journal_frame,omitempty"` // last durable frame of the journal
 	Load          *BrokerLoad            `protobuf:"bytes,11,opt,name=load,proto3" json:"load,omitempty"`
 	DiskCrowded   bool                   `protobuf:"varint,12,opt,name=disk_crowded,json=diskCrowded,proto3" json:"disk_crowded,omitempty"` // too little room for moves that no operator has asked for
-	ReportsDisk   bool                   `protobuf:"varint,13,opt,name=reports_disk,json=reportsDisk,proto3" json:"reports_disk,omitempty"` // the sender's release calls ReportDisk
 	LinkSlow      bool                   `protobuf:"varint,14,opt,name=link_slow,json=linkSlow,proto3" json:"link_slow,omitempty"`          // the sender considers itself slow
 	SlowEvidence  *SlowEvidence          `protobuf:"bytes,15,opt,name=slow_evidence,json=slowEvidence,proto3" json:"slow_evidence,omitempty"`
 	Restoring     bool                   `protobuf:"varint,16,opt,name=restoring,proto3" json:"restoring,omitempty"` // the sender is rebuilding its deduplication tables after a restart
@@ -1874,13 +1873,6 @@ func (x *Beat) GetLoad() *BrokerLoad {
 func (x *Beat) GetDiskCrowded() bool {
 	if x != nil {
 		return x.DiskCrowded
-	}
-	return false
-}
-
-func (x *Beat) GetReportsDisk() bool {
-	if x != nil {
-		return x.ReportsDisk
 	}
 	return false
 }
@@ -2615,7 +2607,7 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x121\n" +
 	"\acommand\x18\x03 \x01(\v2\x17.shardstream.v1.CommandR\acommand\"G\n" +
 	"\x0eSubmitResponse\x125\n" +
-	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\x9f\x04\n" +
+	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\x90\x04\n" +
 	"\x04Beat\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2630,11 +2622,10 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\rjournal_frame\x18\n" +
 	" \x01(\x04R\fjournalFrame\x12.\n" +
 	"\x04load\x18\v \x01(\v2\x1a.shardstream.v1.BrokerLoadR\x04load\x12!\n" +
-	"\fdisk_crowded\x18\f \x01(\bR\vdiskCrowded\x12!\n" +
-	"\freports_disk\x18\r \x01(\bR\vreportsDisk\x12\x1b\n" +
+	"\fdisk_crowded\x18\f \x01(\bR\vdiskCrowded\x12\x1b\n" +
 	"\tlink_slow\x18\x0e \x01(\bR\blinkSlow\x12A\n" +
 	"\rslow_evidence\x18\x0f \x01(\v2\x1c.shardstream.v1.SlowEvidenceR\fslowEvidence\x12\x1c\n" +
-	"\trestoring\x18\x10 \x01(\bR\trestoring\"[\n" +
+	"\trestoring\x18\x10 \x01(\bR\trestoringJ\x04\b\r\x10\x0eR\freports_disk\"[\n" +
 	"\n" +
 	"BrokerLoad\x124\n" +
 	"\aseconds\x18\x01 \x03(\v2\x1a.shardstream.v1.LoadSampleR\aseconds\x12\x17\n" +

@@ -52,7 +52,7 @@ func (w *InSyncWatch) watch(ctx context.Context, address string) error {
 		return err
 	}
 	defer conn.Close()
-	events, err := pb.NewClusterClient(conn).WatchMetadata(ctx, &pb.WatchMetadataRequest{WithDeleted: true, WithGaps: true})
+	events, err := pb.NewClusterClient(conn).WatchMetadata(ctx, &pb.WatchMetadataRequest{WithDeleted: true})
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,7 @@ type Inventory struct {
 	CreatedMs int64  `json:"createdMs"`          // of the stream
 	MirrorID  string `json:"mirrorId,omitempty"` // set if the stream is a mirror itself
 	MaxBytes  int64  `json:"maxBytes,omitempty"` // the stream's size limit
-	// WithinLimit means that the size limit, if there is one, did not cause the stream's last trim. It is false before release 1.4.0.
+	// WithinLimit means that the size limit, if there is one, did not cause the stream's last trim.
 	WithinLimit bool `json:"withinLimit,omitempty"`
 	// RecoveryAgeMs is the time since the last recovery or restore of a shard, which may use sequence numbers again.
 	RecoveryAgeMs *int64 `json:"recoveryAgeMs,omitempty"`

@@ -29,7 +29,7 @@ func HidesRestrictions(err error) bool {
 // source's inventory, which takes one call and also has the queues.
 func (s *Stream) Restrictions(ctx context.Context, described Summary, local definition.Set) (restrict.Source, error) {
 	if described.IsShardstream {
-		inventory, err := s.inventory(ctx, "?only=definitions") // release 1.4.0 sends everything
+		inventory, err := s.inventory(ctx, "?only=definitions")
 		if err == nil && inventory.Definitions != nil && inventory.CheckSourceOf(cmp.Or(s.MirrorID, "new"), described.CreatedMs) == nil {
 			return restrict.Source{Set: *inventory.Definitions, IsComplete: true}, inventory.HiddenRestrictions(local)
 		}

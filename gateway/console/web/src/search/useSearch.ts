@@ -62,8 +62,7 @@ export function useSearch<Match>(stream: string, { convert, whole, room }: Optio
     setSearch({ state, request, progress });
     while (state === "running" && !signal.aborted) {
       try {
-        // Without allShards, a gateway of 1.4.0 behind the same address reads only the shards of a key's hash.
-        const options = { allShards: true, whole, locate: !whole, limit: limit() };
+        const options = { whole, locate: !whole, limit: limit() };
         const body = { ...request, ...options, cursor: progress?.cursor, order: progress?.order };
         const { records, ...step } = await api<Step>(`streams/${stream}/search`, {
           body,

@@ -115,7 +115,7 @@ func (f *ClusterFlags) CheckProfile() error {
 	return f.EndpointFlags.CheckProfile()
 }
 
-// isDamaged reports whether the profile has a worse flaw than that only the credentials file has it.
+// isDamaged reports whether the profile has a flaw other than that it exists only in the credentials file.
 func (p profile) isDamaged() bool { return p.Flaw != nil && !errors.Is(p.Flaw, awsconfig.ErrNoSection) }
 
 // checkAddress returns an error if the user has selected a profile, but the command would use an address that may be another

@@ -32,7 +32,7 @@ func TestSearchAndTailFindAndExplainAlike(t *testing.T) {
 		check(command+`--pattern {"price":[30]}`, exitOK, "", "")
 		check(command+"--where totl=5", exitOK, "", "No record has the field totl; 2 have total.")
 		check(command+"-q --where price>10", exitOK, b, `"19,90", which do not count as numbers`)
-		check(command+"total>10", exitOK, "", "")
+		check(command+"total>10", exitOK, "", `the literal text "total>10". To test a JSON field, use --where.`)
 		check(command+"--where total=250 --invert", exitOK, a, "")
 		check(command+"--where user=x --invert", exitOK, a+b, "")
 		check(command+"--key k --invert", exitOK, "", "")
@@ -51,7 +51,8 @@ func TestSearchAndTailFindAndExplainAlike(t *testing.T) {
 	check("search orders -f --sequence 1", exitUsage, "", "can't be used with")
 	check("tail orders --where a=>1", exitUsage, "", "can't use the condition")
 	check("tail orders -f --no-follow", exitUsage, "", "can't be used together")
-	check("tail orders --from trim-horizon --no-follow --limit 1", exitOK, a+b, "")
+	check("tail orders --from trim-horizon --no-follow --batch 1", exitOK, a+b, "")
+	check("tail orders --no-follow --limit 1", exitUsage, "", "-n 1 stops after that many records, and --batch 1")
 
 	followed := make(chan struct{})
 	go func() {
@@ -150,7 +151,7 @@ func TestNumericFilterOnCSV(t *testing.T) {
 // An export without one customer must neither have the customer's data, nor succeed if it lacks a record of the others.
 func TestInvertOmitsWhatItCannotTestAndFails(t *testing.T) {
 	t.Setenv("SHARDSTREAM_ENDPOINT", startNode(t, "--transition-delay=0s").endpoint)
-	const customer, other = `{"user":7}`, `{"user":8}`
+	const customer, other = `{"user":7}`, `{"user":[8,9]}`
 	corruptAggregate := pack.Aggregate("customer="+customer) + "x"
 	for name, c := range map[string]struct {
 		data, conditions string
@@ -159,6 +160,11 @@ func TestInvertOmitsWhatItCannotTestAndFails(t *testing.T) {
 		"two-lines":          {other + "\n" + customer, "--where user=7", exitFailure},
 		"two-values":         {customer + other, `--pattern {"user":[7]}`, exitFailure},
 		"array":              {"[" + customer + "]", "--where user=7", exitFailure},
+		"user-in-array":      {`{"user":[7,8]}`, "--where user=7", exitFailure},
+		"user-in-object":     {`{"user":{"id":7}}`, "--where user=7", exitFailure},
+		"array-on-the-path":  {`{"items":[{"user":7}]}`, "--where items.user=7", exitFailure},
+		"named-array":        {`{"user":[7,8]}`, "--where user=7||user[*]=7", exitOK},
+		"pattern-on-array":   {`{"user":[7,8]}`, `--pattern {"user":[7]}`, exitOK},
 		"text":               {"user=7", "--where user=7", exitFailure},
 		"lines-in-gzip":      {pack.Gzip(customer + "\n" + other), "--where user=7", exitFailure},
 		"lines-in-aggregate": {pack.Aggregate("k=" + customer + "\n" + other), "--where user=7", exitFailure},

@@ -59,10 +59,15 @@ type pathTest struct {
 // Match implements Matcher.
 func (c Condition) Match(ctx context.Context, doc []byte) (bool, error) {
 	m, doc := meter{ctx: ctx}, jsonscan.Trim(doc)
-	holds := slices.ContainsFunc(c, func(all []pathTest) bool {
-		return !slices.ContainsFunc(all, func(t pathTest) bool { return !walk(&m, doc, t.steps, t.passes) })
-	})
+	holds := c.holds(func(t pathTest) bool { return walk(&m, doc, t.steps, t.passes) })
 	return holds && m.err == nil && jsonscan.Valid(doc), m.err
+}
+
+// holds reports whether all tests of one alternative pass.
+func (c Condition) holds(passes func(pathTest) bool) bool {
+	return slices.ContainsFunc(c, func(all []pathTest) bool {
+		return !slices.ContainsFunc(all, func(t pathTest) bool { return !passes(t) })
+	})
 }
 
 // hideQuoted replaces each byte of the quoted texts with x.

@@ -57,14 +57,20 @@ func New(c Conditions) (_ *Filter, err error) {
 	return f, nil
 }
 
+// Text returns the text that the data must contain, or "".
+func (f *Filter) Text() string { return f.source.Text }
+
 // CanRuleOut reports whether a failed Match shows that data lacks what the conditions describe. A match also fails on
-// what the conditions can't see into, such as compressed data, two lines of JSON, or an array of events.
+// what the conditions can't see into, such as compressed data, two lines of JSON, an array of events, or [7,8] for user = 7.
 func (f *Filter) CanRuleOut(data []byte) bool {
 	if len(f.json) == 0 {
 		return utf8.Valid(data)
 	}
 	doc := jsonscan.Trim(data)
-	return jsonscan.IsObject(doc) && jsonscan.Valid(doc)
+	if !jsonscan.IsObject(doc) || !jsonscan.Valid(doc) {
+		return false
+	}
+	return !f.where.OverlooksNested(doc)
 }
 
 // Match runs the cheapest tests first, and reuses the memory of scratch. It fails only if ctx ends during a slow match.

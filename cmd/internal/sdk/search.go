@@ -129,7 +129,7 @@ func (s *Search) incomplete() error {
 	case s.expired > 0:
 		return fmt.Errorf("the result is incomplete, because %s expired before the search reached them", text.Plural(s.expired, "record"))
 	case s.last.Undecoded > 0 && s.Invert:
-		return fmt.Errorf("the result is incomplete, because the gateway could not decode %s (the limit for gzip is %s). %s",
+		return fmt.Errorf("the result is incomplete, because the gateway could not test %s (the limit for gzip is %s). %s",
 			text.Plural(s.last.Undecoded, "record"), text.Bytes(payload.MaxSearched), invertOmits)
 	case s.last.Undecoded > 0 && looksInside:
 		return fmt.Errorf("the result is incomplete, because the gateway could not decode %s: the gzip data or the KPL aggregate is corrupt, "+
@@ -294,6 +294,7 @@ func (s *Search) summarize(took time.Duration) {
 	for _, sentence := range s.saw {
 		note(s.found == 0 && !s.Quiet, "%s", text.Printable([]byte(sentence)))
 	}
+	note(s.found == 0 && a.Scanned > 0 && s.Text != "" && !s.Invert && !s.Quiet, "%s", explainText(s.Text))
 	for _, sentence := range s.warnings {
 		note(true, "warning: %s", text.Printable([]byte(sentence)))
 	}

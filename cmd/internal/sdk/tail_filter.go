@@ -2,6 +2,7 @@ package sdk
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"shardstream/internal/payload"
@@ -9,7 +10,8 @@ import (
 	"shardstream/stream"
 )
 
-const invertOmits = "--invert omits what it can't test: --where and --pattern need one JSON object, and a text and --regexp need UTF-8"
+const invertOmits = "--invert omits what it can't test: --where and --pattern need one JSON object, and a text and --regexp need UTF-8. " +
+	"--where must also name a value inside an array or an object, as in 'user = 7 or user[*] = 7 or user.id = 7'"
 
 // keepMatches removes the records that do not pass Filter, or with Invert, those that pass both Key and Filter.
 // Invert also removes the records that it can't test. If ctx ends during a slow match, keepMatches also removes that
@@ -55,6 +57,11 @@ func (t *Tail) keepMatches(ctx context.Context, records []record) []record {
 	return kept
 }
 
+// explainText returns the hint for a text without matches, which the user may have meant as a condition.
+func explainText(searched string) string {
+	return fmt.Sprintf("Searched for the literal text %.60q. To test a JSON field, use --where.", searched)
+}
+
 // explainFilter prints what Filter saw. All readers must have ended.
 func (t *Tail) explainFilter(ctx context.Context) {
 	complete := ctx.Err() == nil
@@ -63,6 +70,9 @@ func (t *Tail) explainFilter(ctx context.Context) {
 	sentences := t.Filter.Warnings(ctx, &t.sample)
 	if !t.matched.Load() && !t.Quiet && !t.Invert {
 		sentences = append(sentences, t.Filter.Explain(ctx, &t.sample, complete)...)
+		if !t.sample.IsEmpty() && t.Filter.Text() != "" {
+			sentences = append(sentences, explainText(t.Filter.Text()))
+		}
 	}
 	for _, sentence := range sentences {
 		t.hintLocked(text.Printable([]byte(sentence)))

@@ -104,7 +104,7 @@ func (c *SearchCmd) runAsTail(e *cli.Env, counts *recordfilter.Histogram) error 
 	tail := TailCmd{
 		StreamName: c.StreamName, EndpointFlags: c.EndpointFlags, selectionFlags: c.selectionFlags, conditionFlags: c.conditionFlags,
 		From: c.From, Last: c.Last, NoFollow: !c.Follow, Count: c.Count, Format: c.Format, JSONFlag: c.JSONFlag, Quiet: c.Quiet,
-		Deaggregate: true, Gunzip: true, GiveUpAfter: c.GiveUpAfter, PollInterval: 200 * time.Millisecond, Limit: 10_000,
+		Deaggregate: true, Gunzip: true, GiveUpAfter: c.GiveUpAfter, PollInterval: 200 * time.Millisecond, Batch: 10_000,
 	}
 	if counts == nil {
 		return tail.read(e, "search", nil)

@@ -39,7 +39,9 @@ type TailCmd struct {
 	Gunzip         bool          `env:"-" group:"Output:" help:"Decompress records that are compressed with gzip."`
 	PollInterval   time.Duration `default:"200ms" group:"Speed and retries:" help:"Pause after an empty response from a shard (${default}). AWS allows 5 calls per second and shard."`
 	GiveUpAfter    time.Duration `env:"-" placeholder:"DURATION" want:"at least 0" group:"Speed and retries:" help:"Exit with status 1 if a shard is unreadable for this long. By default, tail names the cause and waits."`
-	Limit          int32         `default:"10000" want:"1 to 10000" group:"Speed and retries:" help:"Maximum number of records in one GetRecords, 1 to 10000 (${default})."`
+	Batch          int32         `default:"10000" env:"-" want:"1 to 10000" group:"Speed and retries:" help:"Maximum number of records in one GetRecords, 1 to 10000 (${default})."`
+	// Limit is refused, because a script that means the parameter of GetRecords must not silently get fewer records.
+	Limit *string `hidden:"" env:"-"`
 }
 
 func (TailCmd) Help() string {
@@ -65,6 +67,9 @@ func (c *TailCmd) Run(e *cli.Env, command *kong.Context) error {
 	if c.Follow && c.NoFollow {
 		return cli.Usagef("--follow and --no-follow can't be used together")
 	}
+	if c.Limit != nil {
+		return cli.Usagef("--limit is ambiguous: -n %s stops after that many records, and --batch %[1]s sets the size of one GetRecords", *c.Limit)
+	}
 	return c.read(e, "tail", nil)
 }
 
@@ -81,7 +86,7 @@ func (c *TailCmd) read(e *cli.Env, command string, visit sdk.Visitor) (err error
 	t := &sdk.Tail{
 		Endpoint: c.Endpoint, Last: c.Last, NoFollow: c.NoFollow, Deaggregate: c.Deaggregate, Gunzip: c.Gunzip,
 		JSON: c.JSON || c.Format == "json", Command: command, Quiet: c.Quiet, Visit: visit,
-		Count: c.Count, PollInterval: c.PollInterval, GiveUpAfter: c.GiveUpAfter, Limit: c.Limit, Log: e.Stderr,
+		Count: c.Count, PollInterval: c.PollInterval, GiveUpAfter: c.GiveUpAfter, Limit: c.Batch, Log: e.Stderr,
 	}
 	if t.From, err = cli.ParsePosition("--from", c.start()); err != nil {
 		return err

@@ -100,7 +100,7 @@ func TestRetryAcrossTheStartOrEndOfAFault_I22(t *testing.T) {
 		data := strings.Split("abcdefghijklmnop", "")
 		var last answer
 		for i, method := range methods {
-			e.callFaults(method, faultOf(faults.Throttle, 0.5), 200)
+			e.callFaults(method, map[string]string{http.MethodPost: faultOf(faults.Throttle, 0.5)}[method], 200)
 			last = e.call("PutRecords", lowAndHigh(data...), "Amz-Sdk-Invocation-Id", "11111111-2222-3333-4444-555555555555", "Amz-Sdk-Request", fmt.Sprint("attempt=", i+1))
 		}
 		e.callFaults(http.MethodDelete, "", 200)

@@ -2,6 +2,8 @@ package main
 
 import (
 	"fmt"
+	"os"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -53,4 +55,31 @@ func TestDeletionPreviewShowsOnlyWhatTheKeyMaySee(t *testing.T) {
 	for _, body := range []string{`{}`, `{"maxBytes":-1}`, `{"maxBytes":1,"beforeMs":1}`, `{"retentionHours":9000}`} {
 		n.expect("ADMIN", preview, body, "400")
 	}
+}
+
+func TestUnknownArgumentsChangeNothing(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, "--stream", "orders")
+	n.expect("", "POST kinesis/PutRecord", `{"StreamName":"orders","PartitionKey":"k","Data":"e30="}`, "200")
+	const trim, all = "POST streams/orders/trim", `{"beforeMs":1000`
+	for _, c := range [][3]string{
+		{trim, all + `,"dryRun":true}`, `no field \"dryRun\"`},
+		{trim, all + `,"beforeMs":2000}`, "duplicate"},
+		{trim + "?dryRun=true", all + "}", `no query parameter \"dryRun\"`},
+		{"POST consumers/rewind", `{"name":"billing","to":"latest","dry_run":true}`, `no field \"dry_run\"`},
+		{"POST consumers/rewind", `{"name":"billing","to":"latest","plan":[{"shards":1}]}`, `no field \"plan/0/shards\"`},
+		{"PUT streams/orders/fence", `{"fenced":true,"streams":["other"]}`, `no field \"streams\"`},
+		{"POST kinesis/DeleteStream?dryRun", `{"StreamName":"orders"}`, `no query parameter \"dryRun\"`},
+		{"POST reset", `{"stream":"other"}`, `no field \"stream\"`},
+	} {
+		n.expect("", c[0], c[1], "400 ", c[2])
+	}
+	table, err := os.ReadFile("../../gateway/console/routes.go")
+	must(t, err)
+	for _, route := range regexp.MustCompile(`pattern: "(.+?)"`).FindAllStringSubmatch(string(table), -1) {
+		call := regexp.MustCompile(`{\w+}`).ReplaceAllString(route[1], "orders")
+		n.expect("", call, `{"unknown":true}`, "400 ", `no field \"unknown\"`)
+	}
+	n.expect("", "POST streams/orders/search", `{"Key":"k"}`, "200 ", `"data":"e30="`)
+	n.expect("", "POST streams/orders/later", `{"unknown":true}`, "404 ", "UnknownRoute")
 }

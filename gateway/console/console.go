@@ -5,6 +5,7 @@
 package console
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -54,7 +55,7 @@ func New(service *operation.Service) *Console {
 }
 
 // A handler returns a value to encode as JSON. A json.RawMessage is sent as it is, so that viewers
-// can share an encoded answer.
+// can share an encoded answer. The handler of a POST or a PUT must decode the body before it changes anything.
 type handler func(c *operation.Call, r Request) (any, *kinesis.Error)
 
 // A route is one call of the API. A GET must change nothing, and is audited only if it is denied.
@@ -67,34 +68,7 @@ type route struct {
 	waits    bool // a tenant whose rate is used up gets status 429, and not AWS's 400
 }
 
-// Request holds the arguments of a call.
-type Request struct {
-	Path   map[string]string // the decoded values of the pattern's {wildcards}
-	Query  url.Values
-	body   []byte
-	fields *[]transport.Field // further header fields of a successful answer
-}
-
-// Decode decodes the request's JSON body into v.
-func (r Request) Decode(v any) *kinesis.Error {
-	if err := json.Unmarshal(r.body, v); err != nil {
-		return kinesis.InvalidArgument("Cannot read the request's JSON: " + kinesis.ExplainJSON(err).Error())
-	}
-	return nil
-}
-
-// withBody returns a handler that calls f with the stream in the path, or "", and with the request's decoded JSON.
-func withBody[In, Out any](f func(c *operation.Call, stream string, in In) (Out, *kinesis.Error)) handler {
-	return func(c *operation.Call, r Request) (any, *kinesis.Error) {
-		var in In
-		if failure := r.Decode(&in); failure != nil {
-			return nil, failure
-		}
-		return f(c, r.Path["stream"], in)
-	}
-}
-
-// Serves  reports whether a request is for the console.
+// Serves reports whether a request is for the console.
 func (s *Console) Serves(r *http.Request) bool {
 	if r.Method == http.MethodGet && r.RequestURI == "/" {
 		// A browser is led to the page. Other clients get AWS's error.
@@ -131,7 +105,7 @@ func (s *Console) answerAPI(r *transport.Request, path string) transport.Reply {
 
 // run runs a call of the API, and leaves its answer in r.Out.
 func (s *Console) run(r *transport.Request, path string, fields *[]transport.Field) *kinesis.Error {
-	if failure := s.refuseOtherSites(r); failure != nil {
+	if failure := cmp.Or(s.refuseOtherSites(r), refuseParameters(r)); failure != nil {
 		return s.service.RunConsole(r, "none", operation.Data, func(*operation.Call) *kinesis.Error { return failure })
 	}
 	if values, ok := match("POST kinesis/{operation}", r.Method, path); ok {
@@ -155,7 +129,14 @@ func (s *Console) run(r *transport.Request, path string, fields *[]transport.Fie
 			}
 		}
 		query, _ := url.ParseQuery(r.Query) // on error, query still has the valid parameters
-		answer, failure := found.serve(c, Request{Path: values, Query: query, body: r.Body, fields: fields})
+		request := Request{Path: values, Query: query, body: r.Body, fields: fields}
+		isRoute, takesNoBody := found.pattern != "", r.Method == http.MethodGet || r.Method == http.MethodDelete
+		if isRoute && takesNoBody {
+			if failure := request.refuseFields(); failure != nil {
+				return failure
+			}
+		}
+		answer, failure := found.serve(c, request)
 		if failure != nil {
 			return failure
 		}

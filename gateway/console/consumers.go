@@ -114,7 +114,7 @@ type rewindRequest struct {
 	To       string `json:"to"`
 	AtMs     int64  `json:"atMs"`
 	Sequence string `json:"sequence"`
-	IdleMs   int64  `json:"idleMs"`
+	IdleMs   *int64 `json:"idleMs"`
 	DryRun   bool   `json:"dryRun"`
 	// Plan has the steps of the dry run that the user has confirmed.
 	Plan []lag.Step `json:"plan"`
@@ -124,7 +124,7 @@ func (in rewindRequest) target() (to values.StreamPosition, _ *kinesis.Error) {
 	switch {
 	case in.Name == "" || in.Name[0] == '/': // such a filter would scan all tables
 		return to, kinesis.InvalidArgument("Pass the name of an application or a mapping.")
-	case in.IdleMs < 0 || in.IdleMs > math.MaxInt64/int64(time.Millisecond):
+	case *in.IdleMs < 0 || *in.IdleMs > math.MaxInt64/int64(time.Millisecond):
 		return to, kinesis.InvalidArgument("idleMs is out of range.")
 	case in.To == "trim-horizon":
 		return values.StreamPosition{Oldest: true}, nil
@@ -143,10 +143,11 @@ func (in rewindRequest) target() (to values.StreamPosition, _ *kinesis.Error) {
 }
 
 func (s *Console) rewindConsumer(c *operation.Call, r Request) (any, *kinesis.Error) {
-	in := rewindRequest{IdleMs: lag.DefaultIdle.Milliseconds()}
+	var in rewindRequest
 	if failure := r.Decode(&in); failure != nil {
 		return nil, failure
 	}
+	in.IdleMs = cmp.Or(in.IdleMs, new(lag.DefaultIdle.Milliseconds()))
 	to, failure := in.target()
 	if failure != nil {
 		return nil, failure
@@ -184,7 +185,7 @@ func (s *Console) rewindConsumer(c *operation.Call, r Request) (any, *kinesis.Er
 	}
 	defer s.survey.EndScan()
 	cluster := s.survey.LagCluster(m)
-	steps, err := cluster.PlanRewind(c.Context(), lag.Filter{Name: in.Name, Stream: in.Stream}, to, time.Duration(in.IdleMs)*time.Millisecond, in.Plan...)
+	steps, err := cluster.PlanRewind(c.Context(), lag.Filter{Name: in.Name, Stream: in.Stream}, to, time.Duration(*in.IdleMs)*time.Millisecond, in.Plan...)
 	if err != nil {
 		return nil, refuseRewind(c, err)
 	}

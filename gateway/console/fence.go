@@ -8,11 +8,14 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// fenceChange is the request and the response of the routes for fences.
 type fenceChange struct {
-	Fenced        *bool    `json:"fenced"`
-	StopConsumers bool     `json:"stopConsumers,omitempty"`
-	Streams       []string `json:"streams,omitempty"` // only in the response for all streams
+	Fenced        *bool `json:"fenced"`
+	StopConsumers bool  `json:"stopConsumers,omitempty"`
+}
+
+type fenceResponse struct {
+	fenceChange
+	Streams []string `json:"streams,omitempty"` // only for a change of all streams
 }
 
 // setFence fences or unfences the stream in the path. Without one, it changes all streams.
@@ -24,9 +27,6 @@ func setFence(c *operation.Call, name string, in fenceChange) (any, *kinesis.Err
 		return nil, kinesis.InvalidArgument(`"stopConsumers" needs "fenced": true.`)
 	}
 	isNamed := name != ""
-	if !isNamed && in.Streams != nil {
-		return nil, kinesis.InvalidArgument(`This route changes all streams, so it takes no "streams".`)
-	}
 	m, failure := c.Linearizable()
 	if failure == nil && isNamed {
 		m, _, failure = c.Locate(&name, nil)
@@ -37,7 +37,7 @@ func setFence(c *operation.Call, name string, in fenceChange) (any, *kinesis.Err
 	fence := &pb.FenceStream{Name: name, Fenced: *in.Fenced, StopConsumers: in.StopConsumers, All: !isNamed}
 	c.AuditResources("stream", []string{cmp.Or(name, "*") + "/" + fenceVerb(fence)})
 	failure = commit(c, m, name, &pb.Command{Op: &pb.Command_FenceStream{FenceStream: fence}})
-	out := fenceChange{Fenced: in.Fenced, StopConsumers: in.StopConsumers}
+	out := fenceResponse{fenceChange: in}
 	if fence.All {
 		out.Streams = m.FenceTargets(fence.Fenced)
 	}

@@ -11,9 +11,12 @@ import (
 var errResetOff = refuse(http.StatusForbidden, "ResetNotAllowed",
 	"This node allows no reset, which would delete all its data. Only 'shardstream dev' with --ephemeral or --allow-reset does.")
 
-func (s *Console) reset(c *operation.Call, _ Request) (any, *kinesis.Error) {
+func (s *Console) reset(c *operation.Call, r Request) (any, *kinesis.Error) {
 	if s.Reset == nil {
 		return nil, errResetOff
+	}
+	if failure := r.refuseFields(); failure != nil {
+		return nil, failure
 	}
 	var err error
 	if c.Service, err = s.Reset(); err != nil { // the new service audits the call

@@ -16,7 +16,9 @@ func collectSupport(c *operation.Call, r Request) (any, *kinesis.Error) {
 	if c.Config.Support == nil {
 		return nil, kinesis.InvalidArgument("This process offers no support bundle.")
 	}
-	var in struct{ DurationMs int64 }
+	var in struct {
+		DurationMs int64 `json:"durationMs"`
+	}
 	if failure := r.Decode(&in); failure != nil {
 		return nil, failure
 	}

@@ -66,7 +66,7 @@ func newRoleEnv(t *testing.T) *roleEnv {
 func (r *roleEnv) edit(pairs ...string) {
 	r.t.Helper()
 	text := strings.NewReplacer("ISSUER", r.issuer.URL, "OTHER", r.other.URL).Replace(strings.NewReplacer(pairs...).Replace(roleFile))
-	set, err := r.file.Load().Next([]byte(text), false)
+	set, err := r.file.Load().Next([]byte(text + "\n...\n")) // the marker confirms removed fields
 	must(r.t, err)
 	r.file.Store(set)
 }

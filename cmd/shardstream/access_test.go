@@ -12,6 +12,8 @@ func TestAccessCheck(t *testing.T) {
 	t.Chdir(t.TempDir())
 	writeFile(t, "old", writerKey+"    streams: [orders]\n")
 	writeFile(t, "new", writerKey+"    streams: [returns]\n")
+	writeFile(t, "cut", writerKey)
+	writeFile(t, "confirmed", writerKey+"...\n")
 	writeFile(t, "dash", writerKey+"  - streams: [orders]\n  - access-key: X\n")
 	writeFile(t, "pods", "identities: [{role: r, issuer: 'https://kubernetes.default.svc', subjects: [a]}]")
 	writeFile(t, "jwks", "issuers: [{url: i, audience: a, jwks-file: absent}]")
@@ -24,6 +26,8 @@ identities: [{role: wide, issuer: i, subjects: ['*']}]`)
 	}{
 		{"old", "old is valid", true},
 		{"old --against old", "nobody gains or loses a right", true},
+		{"cut --against old", "warning: a running gateway would grant no new permission, because the file has lost a restriction (streams of W)", true},
+		{"confirmed --against old", "confirmed is valid W gains", true},
 		{"new --against=", "--against is empty", false},
 		{"new --against old", "W gains PutRecord on streams returns W loses PutRecord on streams orders", true},
 		{"dash --against old", "line 5: key 2: access-key is missing; line 6: key 3: secret-key", false},

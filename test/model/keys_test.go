@@ -171,7 +171,7 @@ func (w *world) writeKeys(all []*key) (witness string) {
 			}
 		}
 	}
-	w.must(os.WriteFile(w.path("keys.new"), []byte(text+"\n"), 0o600))
+	w.must(os.WriteFile(w.path("keys.new"), []byte(text+"\n...\n"), 0o600)) // the marker confirms removed fields
 	w.must(os.Rename(w.path("keys.new"), w.path("keys.yaml")))
 	return witness
 }

@@ -97,6 +97,9 @@ func (c *accessCheckCmd) Run(e *cli.Env) error {
 			return fmt.Errorf("--against %s: %s; compare with the last valid file", *c.Against, strings.Join(mistakes, "; "))
 		}
 		r.Changes = s.ChangesSince(old)
+		if err := s.CheckRestrictions(old); err != nil {
+			r.Warnings = append(r.Warnings, "a running gateway would grant no new permission, because "+err.Error())
+		}
 	}
 	r.MayTrim = s.Holders("kinesis:DeleteStream")
 	if len(r.MayTrim) > 0 && !c.JSON {

@@ -82,17 +82,15 @@ func (f *authFlags) open(e *cli.Env, report *brokers.File) (func() *credentials.
 // each change.
 func credentialsParser(path, kubernetesAudience string) func([]byte) (*credentials.Set, error) {
 	var inUse *credentials.Set
-	var itsFile os.FileInfo
 	return func(text []byte) (s *credentials.Set, err error) {
-		file, _ := os.Stat(path) // after an error, SameFile is false
 		if inUse == nil {
 			settings := credentials.Settings{Dir: filepath.Dir(path), KubernetesAudience: kubernetesAudience, CheckFiles: true}
 			s, err = settings.Parse(text)
 		} else {
-			s, err = inUse.Next(text, os.SameFile(file, itsFile))
+			s, err = inUse.Next(text)
 		}
 		if err == nil {
-			inUse, itsFile = s, file
+			inUse = s
 		}
 		return s, err
 	}

@@ -155,7 +155,7 @@ func TestGainsWaitForAnIssuersFile(t *testing.T) {
 				t.Errorf("complete %v: %d keys, K is free: %v, missing values %v", complete, s.Len(), free, s.Missing)
 			}
 		}
-		writeFile(t, path+".new", "issuers: [{url: i, audience: a, jwks-file: keys.jwks}]\n"+key)
+		writeFile(t, path+".new", "issuers: [{url: i, audience: a, jwks-file: keys.jwks}]\n"+key+"...\n")
 		must(t, os.Rename(path+".new", path))
 		check(false)
 		if _, err := flags.open(e, new(brokers.File)); err == nil || !strings.Contains(err.Error(), "keys.jwks") {
@@ -166,26 +166,30 @@ func TestGainsWaitForAnIssuersFile(t *testing.T) {
 	})
 }
 
-// TestOnlyAnOverwrittenFileCanBeCutOff removes the last line of a credentials file in both ways.
-func TestOnlyAnOverwrittenFileCanBeCutOff(t *testing.T) {
-	const short = "keys:\n- access-key: A\n  secret-key: s\n"
-	path := filepath.Join(t.TempDir(), "keys.yaml")
-	parse := credentialsParser(path, "")
-	isFree := func(text string) bool {
-		s, err := parse([]byte(text))
-		must(t, err)
-		return s.Find([]byte("A")).IsLocalAndUnrestricted("")
-	}
-	writeFile(t, path, "")
-	if isFree(short+"  actions: []\n") || isFree(short) {
-		t.Error("the key of an overwritten file has lost its limit")
-	}
-	isFree(short + "  actions: []\n")
-	writeFile(t, path+".new", "")
-	must(t, os.Rename(path+".new", path))
-	if !isFree(short) {
-		t.Error("the key of a replaced file keeps its limit")
-	}
+func TestMissingLineWidensNoKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const short = "keys:\n- access-key: A\n  secret-key: s\n"
+		const whole = short + "  streams: [a]\n"
+		w := watchKeys(t, map[string]string{"keys.yaml": whole})
+		for _, step := range []struct {
+			text, state    string
+			isUnrestricted bool
+		}{
+			{whole, "A=s", false},
+			{short, "A=s faulty", false},
+			{short + "  # only a\n", "A=s faulty", false},
+			{short + "- {access-key: B, secret-key: b}\n", "A=s faulty", false},
+			{short + "  streams: ['*']\n", "A=s", false},
+			{short + "...\n", "A=s", true},
+			{short, "A=s", true},
+		} {
+			w.write("keys.yaml", step.text)
+			w.expect(step.state)
+			if got := w.current().Find([]byte("A")).IsUnrestricted(""); got != step.isUnrestricted {
+				t.Errorf("%q: the key is unrestricted: %v", step.text, got)
+			}
+		}
+	})
 }
 
 // writeFile replaces a file by a rename, as Kubernetes and many editors do.

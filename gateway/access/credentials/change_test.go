@@ -57,7 +57,7 @@ func TestMemberWithoutValueIsNeverItsDefault(t *testing.T) {
 				keyK + "    <<: {%[1]s: ['*']}\n    %[1]s: %[2]s\n",
 			} {
 				text := []byte(fmt.Sprintf(form, member, blank))
-				s, err := previous.Next(text, false)
+				s, err := previous.Next(text)
 				if err != nil {
 					t.Errorf("%s: %v", text, err)
 					continue
@@ -101,12 +101,10 @@ func TestRemovalsTakeEffect(t *testing.T) {
 		" [lake]\n":                   "put lease",
 		" [PutRecord, 'dynamodb:*', 'iam:PassRole']": "",
 	} {
-		for _, inPlace := range []bool{false, true} {
-			if s, err := previous.Next([]byte(strings.Replace(text, removed, "", 1)), inPlace); err != nil {
-				t.Errorf("without %q: %v", removed, err)
-			} else if got := rightsOf(s); got != want {
-				t.Errorf("without %q: %q, want %q", removed, got, want)
-			}
+		if s, err := previous.Next([]byte(strings.Replace(text, removed, "", 1))); err != nil {
+			t.Errorf("without %q: %v", removed, err)
+		} else if got := rightsOf(s); got != want {
+			t.Errorf("without %q: %q, want %q", removed, got, want)
 		}
 	}
 }
@@ -122,7 +120,7 @@ func TestCutOffFileGivesNoRight(t *testing.T) {
 		changed, slow := strings.Replace(text, "first", "renamed", 1), whole
 		for end := range len(changed) + 1 {
 			for _, previous := range []*Set{whole, slow} {
-				s, err := previous.Next([]byte(changed[:end]), true)
+				s, err := previous.Next([]byte(changed[:end]))
 				if err != nil {
 					continue
 				}
@@ -139,8 +137,23 @@ func TestCutOffFileGivesNoRight(t *testing.T) {
 		if rightsOf(slow) != rightsOf(whole) || len(slow.Missing) > 0 {
 			t.Errorf("the finished file gives %q, %v", rightsOf(slow), slow.Missing)
 		}
-		if s, err := whole.Next([]byte(keyK+"# complete\n"), true); err != nil || !s.Find([]byte("k")).IsUnrestricted(account) {
-			t.Errorf("a comment at the end does not lift the limits: %v", err)
+		if s, err := whole.Next([]byte(strings.ReplaceAll(keyK+"...\n", "\n", "\r"))); err != nil || !s.Find([]byte("k")).IsUnrestricted(account) {
+			t.Errorf("the end marker does not lift the limits: %v", err)
+		}
+	}
+}
+
+// TestEditsThatNeedNoEndMarker removes fields whose defaults allow no more.
+func TestEditsThatNeedNoEndMarker(t *testing.T) {
+	const tenant = "tenants: [{name: t, streams: [a-test]}]\n"
+	for _, c := range [][3]string{
+		{"streams: [a-test]\n    leases: [app]", "streams: [a-test, a]", "put get other"},
+		{"streams: [a-test]", "tenant: t", "put get"},
+		{"streams: [a-test]\n    actions: ['*']", "streams: [a-test]\n    actions: [Put*]", "put"},
+	} {
+		s, err := mustParse(t, tenant+keyK+"    "+c[0]+"\n").Next([]byte(tenant + keyK + "    " + c[1] + "\n"))
+		if err != nil || s.Missing != nil || rightsOf(s) != c[2] {
+			t.Errorf("%q: %+v, %v", c, s, err)
 		}
 	}
 }

@@ -36,9 +36,8 @@ type Set struct {
 
 	// Next compares a changed file with these.
 	text     []byte
-	previous []byte // the text that text has replaced
-	inPlace  bool
-	limits   map[entryID]members
+	previous []byte              // the text that text has replaced
+	limits   map[entryID]members // see limitsToRemember
 }
 
 // Find returns the credential of an access key of the file, nil if there is none.

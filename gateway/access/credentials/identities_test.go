@@ -51,7 +51,7 @@ func TestMistakesInIdentities(t *testing.T) {
 		if _, err := Parse(text); !strings.Contains(fmt.Sprint(err), c.want) || strings.Contains(err.Error(), "password") || strings.Contains(err.Error(), "ByMistake") {
 			t.Errorf("%s: %v, want %s", text, err, c.want)
 		}
-		if s, err := mustParse(t, roleR).Next(text, false); (err == nil) != c.isMissing || c.isMissing && rightsOf(assumed(s)) != "no key" {
+		if s, err := mustParse(t, roleR).Next(text); (err == nil) != c.isMissing || c.isMissing && rightsOf(assumed(s)) != "no key" {
 			t.Errorf("%s: a running gateway has the error %v, or keeps the role", text, err)
 		}
 	}
@@ -72,7 +72,7 @@ func TestCutOffFileGivesARoleNoRight(t *testing.T) {
 	text := keyK + roleR + "    actions:\n      - PutRecord\n    streams:\n      - a-test\n  - role: other\n    issuer: https://idp\n    subjects: [shop-app]\n"
 	whole, changed := mustParse(t, text), strings.Replace(text, "secret-key: s", "secret-key: new", 1)
 	for end := range len(changed) + 1 {
-		if s, err := whole.Next([]byte(changed[:end]), true); err == nil {
+		if s, err := whole.Next([]byte(changed[:end])); err == nil {
 			if got := rightsOf(assumed(s)); got != "no key" && got != "" && got != "put" {
 				t.Fatalf("%q gives the rights %q", changed[:end], got)
 			}
@@ -80,14 +80,14 @@ func TestCutOffFileGivesARoleNoRight(t *testing.T) {
 	}
 }
 
-func TestAnIssuerKeepsItsKeys(t *testing.T) {
+func TestRoleTrustsNoIssuerThatHasLostItsKeys(t *testing.T) {
 	const cut = "identities: [{role: r, issuer: '" + issuer.OwnCluster + "', subjects: [a]}]\nissuers:\n  - url: " + issuer.OwnCluster + "\n    audience: a\n"
 	whole, err := Settings{KubernetesAudience: "flag"}.Parse([]byte(cut + "    jwks-file: /remote.json\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for text, want := range map[string]string{cut: "[{" + issuer.OwnCluster + " [a]  /remote.json}]", cut + "    jwks-file:\n": "[]"} {
-		if s, err := whole.Next([]byte(text), true); err != nil || fmt.Sprint(s.Issuers) != want || len(s.Missing) == 0 {
+	for _, text := range []string{cut, cut + "    jwks-file:\n"} {
+		if s, err := whole.Next([]byte(text)); err != nil || s.IssuersOf("r") != nil || len(s.Missing) == 0 {
 			t.Errorf("%s: %+v, %v", text, s, err)
 		}
 	}
@@ -104,7 +104,7 @@ func TestSettings(t *testing.T) {
 	} {
 		s, err := settings.Parse([]byte("keys: []"))
 		if err == nil {
-			s, err = s.Next([]byte(text), false)
+			s, err = s.Next([]byte(text))
 		}
 		if err != nil || len(s.Missing) > 0 || len(s.Issuers) != 1 || fmt.Sprint(s.Issuers[0]) != fmt.Sprint(want) {
 			t.Errorf("%s: %+v, %v", text, s, err)

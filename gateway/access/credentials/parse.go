@@ -111,7 +111,7 @@ func (settings Settings) Parse(text []byte) (*Set, error) {
 
 // ParseIncomplete is like Parse, but lists all missing values in the set. Such a set must not serve requests.
 func (settings Settings) ParseIncomplete(text []byte) (*Set, error) {
-	return (&Set{settings: settings}).Next(text, false)
+	return (&Set{settings: settings}).Next(text)
 }
 
 // set returns the content of a decoded file, which replaces old.

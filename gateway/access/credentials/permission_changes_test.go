@@ -43,7 +43,7 @@ func TestFaultyFileOnlyRemovesRights(t *testing.T) {
 		limit + "identities: [{role: r, keys: [hush]}]\n":        "put get",
 		limit + "tenants:\n  - name: t\n  - streams: [a]\n":      "put get",
 	} {
-		s, err := old.Next([]byte(keyK+rest), false)
+		s, err := old.Next([]byte(keyK + rest))
 		if err != nil {
 			t.Fatalf("%s: %v", rest, err)
 		}
@@ -54,10 +54,10 @@ func TestFaultyFileOnlyRemovesRights(t *testing.T) {
 		if strings.Contains(said, "k would gain") == strings.HasPrefix(rest, limit) || strings.Contains(said, "hush") {
 			t.Errorf("%s: missing values %v", rest, s.Missing)
 		}
-		if cut, err := s.Next([]byte(keyK), true); err != nil || strings.Contains(rightsOf(cut), "other") {
+		if cut, err := s.Next([]byte(keyK)); err != nil || strings.Contains(rightsOf(cut), "other") {
 			t.Errorf("%s: a correction that is cut off lifts the limit: %v", rest, err)
 		}
-		if fixed, err := s.Next([]byte(keyK+"    streams: [a-test, a]\n"), false); err != nil || rightsOf(fixed) != "put get other" {
+		if fixed, err := s.Next([]byte(keyK + "    streams: [a-test, a]\n...\n")); err != nil || rightsOf(fixed) != "put get other" {
 			t.Errorf("%s: the correction has no effect: %v", rest, err)
 		}
 	}
@@ -65,7 +65,7 @@ func TestFaultyFileOnlyRemovesRights(t *testing.T) {
 
 func TestKeptLimitsHideNoMissingValue(t *testing.T) {
 	const cut = "issuers:\n- url: name\n  audience: a\n"
-	s, err := mustParse(t, cut+"  jwks-file: f\ntenants: [{name: t, streams: [a], quotas: {shards: 1}}]\n").Next([]byte(cut), true)
+	s, err := mustParse(t, cut+"  jwks-file: f\ntenants: [{name: t, streams: [a], quotas: {shards: 1}}]\n").Next([]byte(cut))
 	if err != nil || s.Tenants.Owner("a") == nil {
 		t.Errorf("a file that a start refuses has lifted a quota: %v", err)
 	}
@@ -78,7 +78,7 @@ func TestWiderTenantIsAGain(t *testing.T) {
 	if got := fmt.Sprint(mustParse(t, wider).ChangesSince(old)); !strings.Contains(got, "tenant/t [new shards in streams b]") {
 		t.Errorf("changes: %s", got)
 	}
-	if s, err := old.Next([]byte(wider+"  - user: x\n"), false); err != nil || s.Tenants.Owner("b") != nil {
+	if s, err := old.Next([]byte(wider + "  - user: x\n")); err != nil || s.Tenants.Owner("b") != nil {
 		t.Errorf("a faulty file has given the tenant a stream: %v", err)
 	}
 }

@@ -79,7 +79,7 @@ func TestInvalidFileRevokesOnlyChangedEntries(t *testing.T) {
 func TestNoSlipKeepsARemovedKey(t *testing.T) {
 	old := mustParse(t, blockFile)
 	for kind, text := range slips.All(strings.Replace(blockFile, keyB, "", 1)) {
-		s, err := old.Next([]byte(text), false)
+		s, err := old.Next([]byte(text))
 		if err != nil {
 			s = old.Revoke([]byte(text))
 		}

@@ -3,6 +3,7 @@ package credentials
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"path"
 	"reflect"
@@ -165,13 +166,11 @@ func TestSingleSlips(t *testing.T) {
 			if refusal == nil && check("a start", fresh, fresh.ChangesSince(old)) {
 				wider++
 			}
-			for _, inPlace := range []bool{false, true} {
-				if next, err := old.Next([]byte(text), inPlace); err == nil {
-					check(fmt.Sprint("a reload with inPlace=", inPlace), next, next.Changes)
-					said += fmt.Sprint(next.Changes, next.Missing, next.Warnings)
-					if refusal != nil && !inPlace {
-						faulty++
-					}
+			if next, err := old.Next([]byte(text)); err == nil {
+				check("a reload", next, next.Changes)
+				said += fmt.Sprint(next.Changes, next.Missing, next.Warnings)
+				if refusal != nil {
+					faulty++
 				}
 			}
 			if strings.Contains(said, "hush") {
@@ -182,5 +181,36 @@ func TestSingleSlips(t *testing.T) {
 	t.Logf("of %d slips, %d are reloaded though a start refuses them, and %d are valid and wider", tried, faulty, wider)
 	if faulty == 0 || wider == 0 {
 		t.Error("the slips miss a case")
+	}
+}
+
+// TestMissingLinesWidenNoKeyOrRole removes each line of a file, and all lines from it on.
+func TestMissingLinesWidenNoKeyOrRole(t *testing.T) {
+	for seed := range *slipSeeds / 4 {
+		valid := validFile(rand.New(rand.NewPCG(seed, 0)))
+		old := mustParse(t, valid)
+		had, lines := abilities(old), slices.Collect(strings.Lines(valid))
+		slow := old // has seen each earlier cut
+		for i := range lines {
+			check := func(previous *Set, text string) *Set {
+				next, err := previous.Next([]byte(text))
+				if err != nil {
+					return previous
+				}
+				for a := range abilities(next) {
+					if !had[a] && !strings.HasPrefix(a.who, tenantPrefix) {
+						t.Fatalf("seed %d: without line %d, the file gives %v\n%s\nbefore:\n%s", seed, i+1, a, text, valid)
+					}
+				}
+				return next
+			}
+			start := strings.Join(lines[:i], "")
+			check(old, start+strings.Join(lines[i+1:], ""))
+			check(old, start)
+			slow = check(slow, start)
+		}
+		if done, err := slow.Next([]byte(valid)); err != nil || done.Missing != nil || !maps.Equal(abilities(done), had) {
+			t.Errorf("seed %d: the finished file is not in effect: %+v, %v", seed, done, err)
+		}
 	}
 }

@@ -35,16 +35,6 @@ func (r *role) setClaims(n yaml.Node) error {
 	return nil
 }
 
-// lacksClaims reports whether a list of claims is the beginning of a longer one, as after a cut.
-func lacksClaims(now, before *yaml.Node) bool {
-	isCut := now.Kind == yaml.MappingNode && now.Style != yaml.FlowStyle || yamlfile.IsNull(now)
-	isCut = isCut && len(now.Content) < len(before.Content)
-	for i := 0; isCut && i < len(now.Content); i += 2 {
-		isCut = now.Content[i].Value == before.Content[i].Value
-	}
-	return isCut
-}
-
 func anyValueMatches(patterns []string, values ...string) bool {
 	return slices.ContainsFunc(values, func(value string) bool {
 		return slices.ContainsFunc(patterns, func(p string) bool { return policy.Match(p, value) })

@@ -48,7 +48,7 @@ func TestWideRolesAreRefused(t *testing.T) {
 		if _, err := Parse(text); !strings.Contains(fmt.Sprint(err), c[2]) || (err == nil) != (c[2] == "") {
 			t.Errorf("%q: a start says %v", c, err)
 		}
-		if s, err := mustParse(t, "keys: []").Next(text, false); err != nil || s.HasRoles() != (c[2] == "") {
+		if s, err := mustParse(t, "keys: []").Next(text); err != nil || s.HasRoles() != (c[2] == "") {
 			t.Errorf("%q: a reload has the error %v, or the wrong roles", c, err)
 		}
 	}
@@ -83,7 +83,7 @@ func TestCutOffClaimsAdmitNobodyNew(t *testing.T) {
 		slow := whole // has seen each earlier cut
 		for end := range len(text) {
 			for _, previous := range []*Set{whole, slow} {
-				s, err := previous.Next([]byte(text[:end]), true)
+				s, err := previous.Next([]byte(text[:end]))
 				if err != nil || s.roles["r"] == nil {
 					continue
 				}

@@ -11,18 +11,24 @@ import (
 // gatewayFiles reports configuration files that have failed to load, or that differ between gateways. A difference has no
 // grace period, because an operator checks the status right after revoking an access key.
 func (x *examiner) gatewayFiles() {
-	for _, file := range []struct{ flag, name, risk string }{
-		{"credentials", "credentials", "a revoked access key may still work"},
-		{"delivery-roles", "delivery roles", "channels, mappings and mirrors may use outdated roles"},
+	const disablesEntries = "changed entries may be disabled, and the gateway can't restart; " +
+		"a missing, unreadable or empty file revokes nothing"
+	for _, file := range []struct{ flag, name, plural, ifFaulty, ifDifferent string }{
+		{"credentials", "credentials", "credentials", disablesEntries, "a revoked access key may still work"},
+		{"delivery-roles", "delivery roles", "delivery roles", disablesEntries, "channels, mappings and mirrors may use outdated roles"},
+		{
+			"kms-keyring", "keyring", "keyrings",
+			"the gateway keeps its previous encryption keys, or has none if the file is missing, and can't restart",
+			"a disabled encryption key may still work, and a new one may be missing",
+		},
 	} {
 		if names := x.v.gatewaysWithFaulty(file.flag); len(names) > 0 {
-			x.find(Warning, "correct the error that the gateway's log names; until then, changed entries may be disabled, "+
-				"and the gateway can't restart; a missing, unreadable or empty file revokes nothing",
+			x.find(Warning, "correct the error that the gateway's log names; until then, "+file.ifFaulty,
 				"the changed %s file has failed to load, fully or in part, at gateway %s", file.name, gatewayList(names))
 		}
 		if groups := x.v.groupGatewaysBy(file.flag); len(groups) > 1 {
-			x.noteTopic("gateway", "give all gateways the same file for --"+file.flag+"; until then, "+file.risk,
-				"the gateways use different %s: %s", file.name, strings.Join(groups, "; "))
+			x.noteTopic("gateway", "give all gateways the same file for --"+file.flag+"; until then, "+file.ifDifferent,
+				"the gateways use different %s: %s", file.plural, strings.Join(groups, "; "))
 		}
 	}
 }

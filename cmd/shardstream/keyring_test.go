@@ -1,10 +1,15 @@
 package main
 
 import (
+	"encoding/json"
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"shardstream/test/harness/proctest"
 )
 
 func TestKeyring(t *testing.T) {
@@ -49,5 +54,33 @@ func TestKeyring(t *testing.T) {
 	status, _, stderr := runCLI(t, "", "keyring", "add", path, "--alias", "orders")
 	if status != exitUsage || !strings.Contains(stderr, "alias orders occurs twice") {
 		t.Errorf("status %d, %q", status, stderr)
+	}
+}
+
+func TestBrokenKeyringIsReported(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "keyring.yaml")
+	expectCLI(t, "keyring init "+path, exitOK)
+	valid, err := os.ReadFile(path)
+	must(t, err)
+	n := startNode(t, "--kms-keyring", path, "--http-listen", "127.0.0.1:0", "--ready-file", path+".ready")
+	var addresses struct{ Admin string }
+	ready, err := os.ReadFile(path + ".ready")
+	must(t, errors.Join(err, json.Unmarshal(ready, &addresses)))
+	for _, c := range []struct {
+		text   string
+		faulty int
+	}{{string(valid) + "  - {oops\n", 1}, {string(valid), 0}} {
+		writeFile(t, path, c.text)
+		proctest.Eventually(t, func() error {
+			status, stdout, _ := runCLI(t, "", "cluster", "status", "--broker", n.broker)
+			if status != c.faulty || strings.Count(stdout, "the changed keyring file has failed to load") != c.faulty {
+				return fmt.Errorf("status %d: %s", status, stdout)
+			}
+			return nil
+		})
+		if _, metrics := statusOf(t, addresses.Admin+"/metrics"); !strings.Contains(metrics, fmt.Sprint("\nshardstream_keyring_file_faulty ", c.faulty)) {
+			t.Errorf("the metric is not %d", c.faulty)
+		}
 	}
 }

@@ -101,7 +101,7 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"broker", "--join", "here"}, `--join here: want HOST:PORT`},
 		{[]string{"broker", "--bootstrap-expect=-1"}, `--bootstrap-expect -1`},
 		{[]string{"broker", "--data-dir", "no/such"}, `a new node needs --join`},
-		{[]string{"gateway", "--brokers", "127.0.0.1:1", "--kms-keyring", "no/such"}, `--kms-keyring: keyring: stat no/such`},
+		{[]string{"gateway", "--brokers", "127.0.0.1:1", "--kms-keyring", "no/such"}, `--kms-keyring: open no/such`},
 		{[]string{"gateway", "--brokers", "127.0.0.1:1", "--kms-endpoint", "here"}, `--kms-endpoint here: want http://`},
 		{[]string{"gateway", "--brokers", "127.0.0.1:1", "--kms-endpoint", "aws", "--kms-keyring", "k"}, `can't be used together`},
 		{[]string{"dev", "--kms-region", "eu-west-1"}, `--kms-region goes with --kms-endpoint`},

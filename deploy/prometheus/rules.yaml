@@ -671,6 +671,14 @@ groups:
           summary: "{{ $labels.instance }} can't use all of its delivery roles file. Changed roles may be disabled."
           runbook_url: docs/runbooks/alerts.md#shardstreamdeliveryrolesfilefaulty
 
+      - alert: ShardstreamKeyringFileFaulty
+        expr: shardstream_keyring_file_faulty > 0
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} can't use its changed keyring file, and would fail to restart."
+          runbook_url: docs/runbooks/alerts.md#shardstreamkeyringfilefaulty
+
       - alert: ShardstreamAccessWarnings
         # The window bridges a restart.
         expr: max by (job, source) (max_over_time(shardstream_gateway_access_warnings[3m])) > 0

@@ -6,10 +6,13 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
+	"io/fs"
 	"log/slog"
 	"maps"
 	"os"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -28,13 +31,12 @@ type Files[T any] struct {
 	paths   []string
 	parse   func(contents [][]byte) (*T, error)
 	current atomic.Pointer[T]
-	stale   atomic.Bool
+	failure atomic.Pointer[error] // why the files are unusable; nil if they are usable
 
-	// After Open, only Watch uses these fields.
-	valid   *T       // the latest result of parse
-	parsed  [][]byte // the contents that valid was parsed from
-	applied state    // the files that current reflects
-	failure error    // why the files are unusable
+	mu      sync.Mutex // held by Refresh; protects the fields below
+	valid   *T         // the latest result of parse
+	parsed  [][]byte   // the contents that valid was parsed from
+	applied state      // the files that current reflects
 }
 
 // Open reads and parses the files. parse gets their contents as UTF-8, in the order of paths.
@@ -50,15 +52,36 @@ func Open[T any](parse func(contents [][]byte) (*T, error), paths ...string) (*F
 	return f, nil
 }
 
+// OpenOptional is like Open for a file that need not exist yet. Until it does, Current returns nil, and Err reports no error.
+func OpenOptional[T any](parse func(contents [][]byte) (*T, error), path string) (*Files[T], error) {
+	f, err := Open(parse, path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return &Files[T]{paths: []string{path}, parse: parse}, nil
+	}
+	return f, err
+}
+
 // Current returns the latest valid value, or what Revoke has left of it.
 func (f *Files[T]) Current() *T { return f.current.Load() }
 
 // Stale reports whether the files are unusable, so that Current comes from an earlier content.
-func (f *Files[T]) Stale() bool { return f.stale.Load() }
+func (f *Files[T]) Stale() bool { return f.Err() != nil }
 
-// settleTime is how long a changed file must stay the same. A file that is still being written can
-// be valid, and lack a limit.
-const settleTime = 200 * time.Millisecond
+// Err returns why the files are unusable, or nil.
+func (f *Files[T]) Err() error {
+	if failure := f.failure.Load(); failure != nil {
+		return *failure
+	}
+	return nil
+}
+
+// Together, these times stay below the second within which the help promises that a change takes effect.
+const (
+	readInterval = 700 * time.Millisecond
+	// settleTime is how long a changed file must stay the same. A file that is still being written can
+	// be valid, and lack a limit.
+	settleTime = 200 * time.Millisecond
+)
 
 // state has contents instead of modification times, because Kubernetes replaces a Secret by swapping a link.
 type state struct {
@@ -97,12 +120,19 @@ func (f *Files[T]) use(now state) error {
 	return nil
 }
 
-// update brings current and failure up to date.
-func (f *Files[T]) update(ctx context.Context) {
+// Refresh reads the files now, for a caller that can't wait for Watch. If they have changed, it takes a fraction of a second.
+func (f *Files[T]) Refresh(ctx context.Context) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	now, err := f.read()
+	if notCreatedYet := f.valid == nil && errors.Is(err, fs.ErrNotExist); notCreatedYet {
+		f.failure.Store(nil)
+		return
+	}
 	if err == nil && now.equal(state{f.parsed, f.validSources()}) {
-		f.applied, f.failure = now, nil
+		f.applied = now
 		f.current.Store(f.valid)
+		f.failure.Store(nil)
 		return
 	}
 	if wait.For(ctx, settleTime) != nil {
@@ -114,8 +144,12 @@ func (f *Files[T]) update(ctx context.Context) {
 	if err == nil {
 		err = f.use(now)
 	}
-	f.failure = err
-	if err != nil && f.Revoke != nil && !now.equal(f.applied) && !isCutOff(now.contents[0], f.applied.contents[0]) {
+	if err == nil {
+		f.failure.Store(nil)
+		return
+	}
+	f.failure.Store(&err)
+	if f.Revoke != nil && !now.equal(f.applied) && !isCutOff(now.contents[0], f.applied.contents[0]) {
 		f.applied = now
 		f.current.Store(f.Revoke(f.valid, now.contents[0]))
 	}
@@ -131,33 +165,34 @@ func isCutOff(text, previous []byte) bool {
 	return isPrefix && len(rest) > 0 && rest[0] != '\r' && rest[0] != '\n' && !bytes.HasSuffix(text, []byte("\n"))
 }
 
-// Watch reads the files every second until ctx ends. If they are unusable, for example because only
+// Watch reads the files regularly until ctx ends. If they are unusable, for example because only
 // one of them has been replaced so far, the previous value stays in use, except for what Revoke removes. Watch logs
 // each change and each new error once. It passes each new value to apply, unless apply is nil.
 func (f *Files[T]) Watch(ctx context.Context, logger *slog.Logger, apply func(*T)) {
-	ticks, logged := time.Tick(time.Second), ""
+	ticks := time.Tick(readInterval)
+	applied, logged := f.Current(), ""
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticks:
 		}
-		before := f.Current()
-		f.update(ctx)
-		f.stale.Store(f.failure != nil)
-		changed := f.Current() != before
+		f.Refresh(ctx)
+		current, failure := f.Current(), f.Err()
+		changed := current != applied
+		applied = current
 		if changed && apply != nil {
-			apply(f.Current())
+			apply(current)
 		}
 		switch {
-		case f.failure == nil:
+		case failure == nil:
 			logged = ""
 			if changed {
 				logger.Info("a changed file is now in use", "files", f.paths)
 			}
-		case f.failure.Error() != logged:
-			logged = f.failure.Error()
-			logger.Error("a changed file can't be used; correct it before the next start", "files", f.paths, "error", f.failure)
+		case failure.Error() != logged:
+			logged = failure.Error()
+			logger.Error("a changed file can't be used; correct it before the next start", "files", f.paths, "error", failure)
 		}
 	}
 }

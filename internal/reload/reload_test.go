@@ -66,7 +66,7 @@ func TestWatchSkipsAFileThatIsBeingWritten(t *testing.T) {
 			t.Fatal(err)
 		}
 		write("ne")
-		time.AfterFunc(time.Second+settleTime/2, func() { write("new") })
+		time.AfterFunc(readInterval+settleTime/2, func() { write("new") })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		applied := ""

@@ -167,12 +167,12 @@ func (p *kinesisPort) configure(
 			return cli.Usagef("--stream-metrics %q: want a stream's name, which may contain * and ?", pattern)
 		}
 	}
-	service := connect.KeyService{Keyring: f.KMSKeyring, Endpoint: f.KMSEndpoint, Region: f.KMSRegion, DefaultKey: f.KMSDefaultKey}
-	keys, err := service.Open(e.Ctx, p.ownKeyring, e.Log)
+	keyringFile, credentialsFile := brokers.File{Flag: "kms-keyring"}, brokers.File{Flag: "credentials"}
+	rolesFile := brokers.File{Flag: "delivery-roles"}
+	keys, err := f.openKeyService(e, p.ownKeyring, &keyringFile)
 	if err != nil {
 		return err
 	}
-	credentialsFile, rolesFile := brokers.File{Flag: "credentials"}, brokers.File{Flag: "delivery-roles"}
 	credentials, err := f.authFlags.open(e, &credentialsFile)
 	if err == nil && credentials == nil {
 		err = f.checkOpenPort(e, p.flag, p.listen, "add --auth sigv4 --credentials FILE, listen on 127.0.0.1")
@@ -196,7 +196,7 @@ func (p *kinesisPort) configure(
 	_, port, _ := net.SplitHostPort(address)
 	name := host + ":" + port
 	rejected := new(rejections.Tracker)
-	files := []brokers.File{credentialsFile}
+	files := []brokers.File{credentialsFile, keyringFile}
 	if f.Deliver || f.DeliveryRoles != "" {
 		files = append(files, rolesFile)
 	}

@@ -1,6 +1,7 @@
 package kms
 
 import (
+	"cmp"
 	"context"
 	"crypto/cipher"
 	"crypto/rand"
@@ -12,19 +13,16 @@ import (
 	"log/slog"
 	"os"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
+	"shardstream/internal/reload"
+	"shardstream/internal/yamlfile"
 	"shardstream/stream"
 )
 
-// lookEvery is the minimum time between Version's checks for a changed file.
-const lookEvery = time.Second
-
-// Keyring is a provider that has its keys in a file. It reads the file again after a
-// change. If the new file is invalid, the keyring keeps the previous keys. If the file is
-// missing, the keyring has no keys.
+// Keyring is a provider that has its keys in a file, which Watch follows. If the changed file is invalid, the keyring
+// keeps the previous keys. If the file is missing, the keyring has no keys, so that no record is acknowledged
+// whose key may be lost.
 //
 // A wrapped data key:
 //
@@ -40,107 +38,96 @@ type Keyring struct {
 	path   string
 	create bool
 	logger *slog.Logger
-
-	current atomic.Pointer[keys]
-	looked  atomic.Int64 // time of the last check of the file, Unix ns
-
-	mu   sync.Mutex  // held while the file is read or created; protects seen
-	seen fs.FileInfo // the file as it was last read; nil if it was missing
+	file   *reload.Files[keys]
 }
 
 // keys is the content of a keyring file. It is immutable.
 type keys struct {
 	file    *KeyringFile
-	version uint64
+	digest  string
+	version uint64 // differs for each content that was read
 }
+
+// noKeys stands for a missing file.
+var noKeys = &keys{file: &KeyringFile{}}
 
 // OpenKeyring returns the keyring in a file. If create is set, the file may be missing;
 // the first GenerateDataKey of a cluster then creates it with one key.
 func OpenKeyring(path string, create bool, logger *slog.Logger) (*Keyring, error) {
+	var version uint64
+	parse := func(contents [][]byte) (*keys, error) {
+		file, err := ParseKeyring(contents[0])
+		if err != nil {
+			return nil, fmt.Errorf("keyring %s: %w", path, err)
+		}
+		version++
+		return &keys{file: file, digest: yamlfile.Digest(contents[0]), version: version}, nil
+	}
 	k := &Keyring{path: path, create: create, logger: logger}
-	k.current.Store(&keys{file: &KeyringFile{}})
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if err := k.loadLocked(); err != nil && !(create && errors.Is(err, fs.ErrNotExist)) {
+	var err error
+	if create {
+		k.file, err = reload.OpenOptional(parse, path)
+	} else {
+		k.file, err = reload.Open(parse, path)
+	}
+	if err != nil {
 		return nil, err
 	}
-	if k.seen != nil && k.seen.Mode().Perm()&0o004 != 0 {
+	if info, err := os.Stat(path); err == nil && info.Mode().Perm()&0o004 != 0 {
 		logger.Warn("every user of this machine can read the keyring; run chmod 600 on it", "path", path)
 	}
 	return k, nil
 }
 
-// Version returns a number that changes with the keys. It checks the file at most once per lookEvery.
-func (k *Keyring) Version() uint64 {
-	if now := time.Now().UnixNano(); now-k.looked.Load() >= int64(lookEvery) && k.mu.TryLock() {
-		if err := k.loadLocked(); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			k.logger.Error("cannot use the changed keyring; keeping the previous keys", "error", err)
-		}
-		k.mu.Unlock()
-	}
-	return k.current.Load().version
-}
+// Watch applies the changes of the file until ctx ends.
+func (k *Keyring) Watch(ctx context.Context) { k.file.Watch(ctx, k.logger, nil) }
 
-// loadLocked reads the file if it has changed since it was last read.
-func (k *Keyring) loadLocked() error {
-	k.looked.Store(time.Now().UnixNano())
-	info, err := os.Stat(k.path)
-	if err != nil {
-		if errors.Is(err, fs.ErrNotExist) && k.seen != nil {
-			k.logger.Error("the keyring is missing; encrypted streams cannot be read or written until it is back", "path", k.path)
-			k.seen = nil
-			k.useLocked(&KeyringFile{})
-		}
-		return fmt.Errorf("keyring: %w", err)
-	}
-	if k.seen != nil && os.SameFile(k.seen, info) && k.seen.ModTime().Equal(info.ModTime()) && k.seen.Size() == info.Size() {
-		return nil
-	}
-	file, err := ReadKeyringFile(k.path)
-	if _, unread := errors.AsType[*fs.PathError](err); !unread {
-		k.seen = info // a failed read can succeed later, but an invalid file stays invalid
-	}
-	if err != nil {
-		return err
-	}
-	k.useLocked(file)
-	return nil
-}
+// Faulty reports whether the file has become missing or invalid.
+func (k *Keyring) Faulty() bool { return k.file.Stale() }
 
-func (k *Keyring) useLocked(f *KeyringFile) {
-	k.current.Store(&keys{file: f, version: k.current.Load().version + 1})
+// Digest returns a hash of the keys in use.
+func (k *Keyring) Digest() string { return k.current().digest }
+
+// Version returns a number that changes with the keys.
+func (k *Keyring) Version() uint64 { return k.current().version }
+
+func (k *Keyring) current() *keys {
+	if errors.Is(k.file.Err(), fs.ErrNotExist) {
+		return noKeys
+	}
+	return cmp.Or(k.file.Current(), noKeys)
 }
 
 // make creates the file if it does not exist and k.create is set. Call make only if the cluster has
 // never encrypted anything. After the first encryption, a missing file is a lost keyring, which the
 // operator must restore.
 func (k *Keyring) make() error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if !k.create || k.seen != nil {
+	if !k.create || k.current() != noKeys {
 		return nil
 	}
 	file := &KeyringFile{}
 	if _, err := file.Add(time.Now()); err != nil {
 		return err
 	}
-	if err := file.Write(k.path, true); err != nil && !errors.Is(err, fs.ErrExist) {
+	switch err := file.Write(k.path, true); {
+	case err == nil:
+		k.logger.Info("created a keyring; encrypted records cannot be read without it", "path", k.path)
+	case !errors.Is(err, fs.ErrExist):
 		return fmt.Errorf("cannot create keyring %s: %w", k.path, err)
 	}
-	k.logger.Info("created a keyring; encrypted records cannot be read without it", "path", k.path)
-	return k.loadLocked()
+	return nil
 }
 
 const wrappedMagic = "SSK1"
 
 // GenerateDataKey returns a new data key, wrapped by the newest version of the key.
-func (k *Keyring) GenerateDataKey(_ context.Context, keyID string, c Context) (plain, wrapped []byte, err error) {
-	k.Version()
+func (k *Keyring) GenerateDataKey(ctx context.Context, keyID string, c Context) (plain, wrapped []byte, err error) {
 	if c.First {
 		if err := k.make(); err != nil {
 			return nil, nil, err
 		}
 	}
+	k.file.Refresh(ctx) // the caller may have added or rotated the key a moment ago
 	key, err := k.usable(keyID)
 	if err != nil {
 		return nil, nil, err
@@ -191,7 +178,7 @@ func (k *Keyring) Unwrap(_ context.Context, _ string, wrapped []byte, c Context)
 // usable returns a key if it is enabled. The error texts are those of AWS KMS, if we know
 // them.
 func (k *Keyring) usable(keyID string) (*KeyringKey, error) {
-	key := k.current.Load().file.Find(keyID)
+	key := k.current().file.Find(keyID)
 	if key == nil {
 		name, alias, ok := parseKeyID(keyID)
 		switch {

@@ -2,6 +2,7 @@ package kms
 
 import (
 	"bytes"
+	"context"
 	"encoding/base64"
 	"errors"
 	"io/fs"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"shardstream/stream"
@@ -43,7 +45,7 @@ func openKeyring(t *testing.T, path string, create bool) *Keyring {
 
 // look checks now whether the file has changed, and returns the version.
 func (k *Keyring) look() uint64 {
-	k.looked.Store(0)
+	k.file.Refresh(context.Background())
 	return k.Version()
 }
 
@@ -103,14 +105,17 @@ func TestKeyringWrapsAndUnwraps(t *testing.T) {
 
 // TestKeyringReadsChanges checks that a change of the file changes the keys and the
 // version. An invalid file must change nothing, and a missing file must remove all keys.
-func TestKeyringReadsChanges(t *testing.T) {
+func TestKeyringReadsChanges(t *testing.T) { synctest.Test(t, testKeyringReadsChanges) }
+
+func testKeyringReadsChanges(t *testing.T) {
 	path, f := writeKeyring(t)
 	k := openKeyring(t, path, false)
 	c := Context{Cluster: "c", Stream: "s"}
 	_, wrapped, err := k.GenerateDataKey(t.Context(), "alias/orders", c)
 	must(t, err)
-	version := k.look()
-	if k.look() != version {
+	go k.Watch(t.Context())
+	version := k.Version()
+	if time.Sleep(time.Minute); k.Version() != version {
 		t.Error("the version changed, but not the file")
 	}
 	reason := func() Reason {
@@ -147,11 +152,25 @@ func TestKeyringReadsChanges(t *testing.T) {
 	} {
 		before := k.Version()
 		must(t, step.do())
-		after := k.look()
+		time.Sleep(time.Second) // simulated time; the help promises this bound
+		after := k.Version()
 		if got := reason(); got != step.want || (after != before) != step.changed {
 			t.Errorf("%s: %v, version %d after %d", step.name, got, after, before)
 		}
+		if want := step.name == "invalid" || step.name == "missing"; k.Faulty() != want {
+			t.Errorf("%s: Faulty returns %v", step.name, !want)
+		}
 	}
+}
+
+// TestNewDataKeyUsesTheLatestKeyring covers a script that adds or rotates a key, and encrypts a stream at once.
+func TestNewDataKeyUsesTheLatestKeyring(t *testing.T) {
+	path, f := writeKeyring(t)
+	k := openKeyring(t, path, false)
+	_, err := f.Add(time.Now(), "new")
+	must(t, errors.Join(err, f.Write(path, false)))
+	_, _, err = k.GenerateDataKey(t.Context(), "alias/new", Context{})
+	must(t, err)
 }
 
 func TestKeyringIsCreatedByTheFirstKey(t *testing.T) {
@@ -160,7 +179,9 @@ func TestKeyringIsCreatedByTheFirstKey(t *testing.T) {
 		t.Fatalf("a missing keyring: %v", err)
 	}
 	k := openKeyring(t, path, true)
-	k.look()
+	if k.look(); k.Faulty() {
+		t.Error("a keyring that is not needed yet counts as faulty")
+	}
 	if _, err := k.Unwrap(t.Context(), "x", []byte("y"), Context{}); err == nil {
 		t.Error("Unwrap returned a key")
 	}

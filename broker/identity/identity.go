@@ -50,13 +50,27 @@ func (id Identity) checksum() string {
 // Load reads identity.json. In an empty directory, it creates the file. The node id
 // in the file has priority over fallback, because a container's hostname can change. But it
 // must match explicit, if that is set.
-func Load(dir string, explicit, fallback stream.NodeID, lone bool) (id Identity, err error) {
+func Load(dir string, explicit, fallback stream.NodeID, lone bool) (Identity, error) {
+	id, err := read(dir, explicit)
+	if errors.Is(err, fs.ErrNotExist) {
+		return create(dir, explicit, fallback, lone)
+	}
+	return id, err
+}
+
+// Check returns the error with which Load would refuse the directory. It changes nothing, so the node may be running.
+func Check(dir string, explicit stream.NodeID) error {
+	_, err := read(dir, explicit)
+	if errors.Is(err, fs.ErrNotExist) {
+		return checkEmpty(dir)
+	}
+	return err
+}
+
+func read(dir string, explicit stream.NodeID) (id Identity, err error) {
 	path := filepath.Join(dir, "identity.json")
 	text, err := os.ReadFile(path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return create(dir, path, explicit, fallback, lone)
-	case err != nil:
+	if err != nil {
 		return id, fmt.Errorf("can't read the data directory's identity: %w", err)
 	}
 	if err := json.Unmarshal(text, &id); err != nil {
@@ -74,18 +88,25 @@ func Load(dir string, explicit, fallback stream.NodeID, lone bool) (id Identity,
 	return id, nil
 }
 
-func create(dir, path string, explicit, fallback stream.NodeID, lone bool) (Identity, error) {
-	// If there is data without identity.json, the file was lost. This disk must not become
-	// a new, empty node. An empty folder is a mount point or a link to a new disk.
+// checkEmpty returns an error if the directory has data, whose identity.json must then have been lost. This disk must not become
+// a new, empty node. An empty folder is a mount point or a link to a new disk.
+func checkEmpty(dir string) error {
 	noData := []string{"lost+found", datadir.OwnerName, recordlog.MountMarkerName}
 	for _, sub := range []string{"journal", "raft", "shards"} {
 		entries, err := os.ReadDir(filepath.Join(dir, sub))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return Identity{}, fmt.Errorf("can't check that the data directory is empty: %w", err)
+			return fmt.Errorf("can't check that the data directory is empty: %w", err)
 		}
 		if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return !slices.Contains(noData, e.Name()) }) {
-			return Identity{}, fmt.Errorf("data directory %s holds data but no identity.json: restore that file, or use an empty directory", dir)
+			return fmt.Errorf("data directory %s holds data but no identity.json: restore that file, or use an empty directory", dir)
 		}
+	}
+	return nil
+}
+
+func create(dir string, explicit, fallback stream.NodeID, lone bool) (Identity, error) {
+	if err := checkEmpty(dir); err != nil {
+		return Identity{}, err
 	}
 	id := Identity{NodeID: fallback, DiskID: uuid.NewString(), FormatVersion: NewestFormat}
 	if lone { // a node with peers gets its cluster id later

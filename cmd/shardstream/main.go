@@ -78,7 +78,7 @@ type commandLine struct {
 
 	Help       cli.HelpCmd       `cmd:"" group:"About this program:" help:"Show the help of a command."`
 	Completion cli.CompletionCmd `cmd:"" group:"About this program:" help:"Print a completion script for bash, zsh or fish."`
-	Version    versionCmd        `cmd:"" group:"About this program:" help:"Print the version."`
+	Version    versionCmd        `cmd:"" group:"About this program:" help:"Print the version, and check a config file."`
 
 	WorkGuard  use.WorkGuardCmd      `cmd:"" hidden:""`
 	Kubernetes operate.KubernetesCmd `cmd:"" hidden:"" help:"Run a job of the Helm chart."`
@@ -160,6 +160,9 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		e.Wait()
 	}
 	parser.Stderr = out.fatal
+	if path == "version" && err == nil {
+		return c.Version.checkServers(ctx, parser, command, c.ConfigFile, stderr)
+	}
 	err = checkInterruption(ctx, command, err)
 	return parser.Finish(ctx, command, vfs.ExplainFull(vfs.Disk{}, err))
 }

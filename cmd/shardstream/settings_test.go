@@ -59,6 +59,6 @@ func TestVersionChecksTheWholeConfigFile(t *testing.T) {
 	for _, problem := range []string{"unknown key count", "unknown key bench.put.keep", "remove gateway.failed-batch-status"} {
 		expectError(t, "version --config "+file, exitUsage, problem)
 	}
-	writeFile(t, file, "region: eu-west-1\nbroker: {node-id: a}\ngateway: {failed-batch-status: 503}\ntail: {endpoint: http://127.0.0.1:1}")
+	writeFile(t, file, "region: eu-west-1\ndev: {node-id: a}\ngateway: {failed-batch-status: 503}\ntail: {endpoint: http://127.0.0.1:1}")
 	expectCLI(t, "version --config "+file, exitOK, "^shardstream ")
 }

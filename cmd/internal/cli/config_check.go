@@ -2,7 +2,9 @@ package cli
 
 import (
 	"fmt"
+	"os"
 	"reflect"
+	"slices"
 
 	"github.com/alecthomas/kong"
 
@@ -39,4 +41,39 @@ func CheckSyntax(command *kong.Context, text []byte) error {
 		}
 	}
 	return nil
+}
+
+// ConfiguredServers returns the servers that the file of --config has settings for. Those are the servers with a section,
+// and as few others as explain the top-level keys. The order of servers breaks ties.
+func (p *Parser) ConfiguredServers(servers []string) (configured []string, _ error) {
+	if info, err := os.Stat(p.file.path); err == nil && !info.Mode().IsRegular() {
+		return nil, Usagef("--config %s: want a regular file, because each server's check reads it again", p.file.path)
+	}
+	root := p.Model.Node
+	var topLevel []string
+	for at := range p.file.settings {
+		switch {
+		case at.section == root:
+			topLevel = append(topLevel, at.name)
+		case at.section.Parent == root && slices.Contains(servers, at.section.Name):
+			configured = append(configured, at.section.Name)
+		}
+	}
+	hasFlag := func(server, name string) bool {
+		i := slices.IndexFunc(root.Children, func(n *kong.Node) bool { return n.Name == server })
+		return slices.ContainsFunc(root.Children[i].Flags, func(f *kong.Flag) bool { return f.Name == name })
+	}
+	keysOf := func(server string) []string {
+		return slices.DeleteFunc(slices.Clone(topLevel), func(name string) bool { return !hasFlag(server, name) })
+	}
+	for _, name := range slices.Sorted(slices.Values(topLevel)) {
+		takesKey := func(server string) bool { return hasFlag(server, name) }
+		candidates := slices.DeleteFunc(slices.Clone(servers), func(server string) bool { return !takesKey(server) })
+		mayBeForClients := slices.Contains(connectionSettings, name)
+		if len(candidates) > 0 && !mayBeForClients && !slices.ContainsFunc(configured, takesKey) {
+			configured = append(configured, slices.MaxFunc(candidates, func(a, b string) int { return len(keysOf(a)) - len(keysOf(b)) }))
+		}
+	}
+	slices.Sort(configured)
+	return slices.Compact(configured), nil
 }

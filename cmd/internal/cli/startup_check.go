@@ -1,6 +1,6 @@
 package cli
 
-// StartupCheckFlag makes a broker or a gateway print a StartupReport as JSON, run its startup checks, and exit.
+// StartupCheckFlag makes a server run its startup checks, and exit. A broker or a gateway first prints a StartupReport as JSON.
 const StartupCheckFlag = "--startup-check"
 
 // StartupReport has the effective settings that 'cluster install' needs from a server. Both run the same binary.

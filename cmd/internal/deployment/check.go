@@ -217,6 +217,9 @@ func (s stage) command(ctx context.Context, u Unit) (*exec.Cmd, error) {
 	for _, arg := range server.Args {
 		cmd.Args = append(cmd.Args, s.redirectPaths(arg))
 	}
+	if onWorkstation := s.base == ""; onWorkstation && s.service == brokerService {
+		cmd.Args = append(cmd.Args, "--data-dir", filepath.Join(s.dir, "data")) // a broker on this machine is another node
+	}
 	cmd.Args = append(cmd.Args, cli.StartupCheckFlag)
 	return cmd, nil
 }

@@ -54,7 +54,7 @@ type BrokerCmd struct {
 
 	storageFlags     `group:"Storage:"`
 	acknowledgeFlag  `group:"Replication:"`
-	JournalBudget    int64         `default:"2147483648" placeholder:"BYTES" group:"Storage:" help:"Size of the journal (write-ahead log) that triggers a checkpoint. A restart replays at most about this much (${default})."`
+	JournalBudget    int64         `default:"2147483648" placeholder:"BYTES" want:"at least 0" group:"Storage:" help:"Size of the journal (write-ahead log) that triggers a checkpoint. A restart replays at most about this much (${default})."`
 	DiskReserve      int64         `default:"536870912" placeholder:"BYTES" group:"Storage:" help:"Free disk space below which puts fail with a retryable error. Reads continue (${default})."`
 	AutoRebalance    string        `enum:"on,off" default:"on" group:"Replication:" help:"Move shards from a disk above --disk-high-water to brokers that have room. Give all brokers the same value (${default})."`
 	AvoidSlowBrokers string        `enum:"on,off" default:"on" group:"Replication:" help:"Take a broker that is far slower than its peers out of the in-sync sets, and let other brokers lead its shards. Give all brokers the same value (${default})."`
@@ -110,7 +110,7 @@ func (c *BrokerCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 		return err
 	}
 	if c.StartupCheck {
-		return c.checkPorts(e, cfg)
+		return c.check(e, cfg)
 	}
 	if c.InPlayground {
 		pipe, err := playground.InheritedPipe()
@@ -316,9 +316,9 @@ type storageFlags struct {
 	HoldUpgrade bool `help:"Store everything as the previous release does, so that you can roll back to it. The upgrade stays unfinalized, and new features stay off, until 'shardstream cluster upgrade finish'. Give all brokers the same value."`
 
 	ShardLimits   string        `enum:"aws,off" default:"off" group:"For tests:" help:"Enforce AWS's limits per shard and second (aws): 1 MiB and 1,000 records written, 2 MiB read, five calls of GetRecords and of GetShardIterator. The shard leader counts the traffic of all gateways. Give all brokers the same value."`
-	TailCache     int64         `default:"67108864" placeholder:"BYTES" help:"Memory for recent records (${default})."`
+	TailCache     int64         `default:"67108864" placeholder:"BYTES" want:"at least 0" help:"Memory for recent records (${default})."`
 	DiskHighWater int           `default:"80" placeholder:"PERCENT" want:"20 to 90" help:"Disk usage, from 20 to 90, above which archived records leave the disk early, and shards go to other brokers. Give all brokers the same value (${default})."`
-	ScrubInterval time.Duration `default:"168h" help:"How often the node reads and verifies all stored records. The node spreads the reads over this time, across restarts."`
+	ScrubInterval time.Duration `default:"168h" want:"at least 0s" help:"How often the node reads and verifies all stored records. The node spreads the reads over this time, across restarts."`
 
 	Archive              string `placeholder:"LOCATION" group:"Archive:" help:"Tiered storage: move older records to s3://BUCKET/PREFIX, or to a directory that all brokers share. S3 takes its credentials and region from the AWS environment variables and profiles. Give all brokers the same value. Off when empty."`
 	connect.ArchiveFlags `group:"Archive:"`

@@ -11,15 +11,17 @@ import (
 	"golang.org/x/sys/unix"
 
 	"shardstream/broker"
+	"shardstream/broker/identity"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/gateway/access/audit"
 	"shardstream/internal/awsconfig"
+	"shardstream/stream"
 )
 
 // checkFlag is cli.StartupCheckFlag. With it, a server follows its usual start until it would serve, dial or write.
 type checkFlag struct {
-	StartupCheck bool `hidden:"" env:"-" help:"Check the settings and their files for 'cluster install', and exit."`
+	StartupCheck bool `hidden:"" env:"-" help:"Check the settings and their files for 'version' and 'cluster install', and exit."`
 }
 
 // printReport completes a report, and prints it. It comes before the checks, because the operator can skip those.
@@ -36,9 +38,10 @@ func (f checkFlag) printReport(e *cli.Env, r cli.StartupReport, t *tlsFlags, g *
 	return cli.PrintJSON(e.DirectStdout, r)
 }
 
-// checkPorts replaces the part of Run that opens the ports.
-func (c *BrokerCmd) checkPorts(e *cli.Env, cfg broker.Config) error {
+// check replaces the part of Run that opens the ports and the data directory.
+func (c *BrokerCmd) check(e *cli.Env, cfg broker.Config) error {
 	err := cmp.Or(
+		checkIdentity(c.DataDir, c.NodeID),
 		checkAddress("--grpc-listen", c.GRPCListen), checkAddress("--raft-listen", c.RaftListen),
 		checkAddress("--gossip-listen", c.GossipListen), checkAddress("--http-listen", c.HTTPListen),
 	)
@@ -52,6 +55,26 @@ func (c *BrokerCmd) checkPorts(e *cli.Env, cfg broker.Config) error {
 	return p.check(e, &c.gatewayFlags)
 }
 
+// check replaces the part of Run that opens the ports and the data directory.
+func (c *DevCmd) check(e *cli.Env) error {
+	p := c.newKinesisPort(c.GRPCListen)
+	if c.Ephemeral {
+		p.ownKeyring = "" // the start would not use DataDir
+	} else if err := checkIdentity(c.DataDir, c.NodeID); err != nil {
+		return err
+	}
+	return cmp.Or(checkAddress("--grpc-listen", c.GRPCListen), p.check(e, &c.gatewayFlags), checkAddress("--http-listen", c.HTTPListen))
+}
+
+// checkIdentity returns an error if the data directory belongs to another node or to a later release. It accepts a directory
+// that this user can't read, because systemd changes the directory's owner at the start.
+func checkIdentity(dir, nodeID string) error {
+	if err := identity.Check(dir, stream.NodeID(nodeID)); !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	return nil
+}
+
 // check returns the error that open or start would return.
 func (p *kinesisPort) check(e *cli.Env, f *gatewayFlags) error {
 	err := p.configure(e, f, checkAuditFile, func() (string, error) { return p.listen, checkAddress(p.flag, p.listen) })
@@ -59,7 +82,10 @@ func (p *kinesisPort) check(e *cli.Env, f *gatewayFlags) error {
 		return err
 	}
 	defer p.pool.Close()
-	return p.config.WithDefaults().Validate()
+	if err := p.config.WithDefaults().Validate(); err != nil {
+		return cli.Usagef("%w", err)
+	}
+	return nil
 }
 
 // checkAuditFile is like audit.File, but changes no file and returns no sink.

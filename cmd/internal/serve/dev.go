@@ -49,10 +49,12 @@ type DevCmd struct {
 	NodeID     string `placeholder:"NAME" group:"Storage:" help:"Name of this node in a new data directory (default: the hostname)."`
 
 	storageFlags    `group:"Storage:"`
-	JournalBudget   int64         `default:"268435456" placeholder:"BYTES" group:"Storage:" help:"Size of the journal (write-ahead log) that triggers a checkpoint. A start after a crash replays at most about this much (${default})."`
+	JournalBudget   int64         `default:"268435456" placeholder:"BYTES" want:"at least 0" group:"Storage:" help:"Size of the journal (write-ahead log) that triggers a checkpoint. A start after a crash replays at most about this much (${default})."`
 	DiskReserve     int64         `default:"268435456" placeholder:"BYTES" group:"Storage:" help:"Free disk space below which puts fail with a retryable error. Reads continue (${default})."`
 	KeepDeleted     time.Duration `default:"0s" placeholder:"TIME" want:"0s to 8760h" group:"Streams and queues:" help:"How long 'shardstream stream undelete' can bring a deleted stream back. Its records use disk space meanwhile (${default})."`
 	ShutdownTimeout time.Duration `default:"30s" group:"Requests and shutdown:" help:"How long a shutdown waits for requests in flight and for the journal checkpoint (${default})."`
+
+	checkFlag
 }
 
 func (DevCmd) Help() string {
@@ -104,8 +106,13 @@ func parseSeeds(args []string) ([]seed, error) {
 func (c *DevCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 	fitMemory(e, command, &c.gatewayFlags, &c.storageFlags)
 	ready := &readyFile{path: c.ReadyFile}
-	if err := ready.prepare(); err != nil {
+	if err := ready.check(); err != nil {
 		return err
+	}
+	if !c.StartupCheck { // also if a later check fails, so that nobody takes the file for this run's
+		if err := ready.removeEarlier(); err != nil {
+			return err
+		}
 	}
 	ctx, stop := context.WithCancelCause(e.Ctx)
 	defer stop(nil)
@@ -135,12 +142,17 @@ func (c *DevCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 		if cli.OriginOf(command, "data-dir").Rank == cli.ByFlag {
 			return cli.Usagef("--ephemeral keeps no data, so it can't be used with --data-dir: remove one of them")
 		}
+	} else if err := checkDataDir(c.DataDir); err != nil {
+		return err
+	}
+	if c.StartupCheck {
+		return c.check(e)
+	}
+	if c.Ephemeral {
 		if c.DataDir, err = os.MkdirTemp("", "shardstream-"); err != nil {
 			return fmt.Errorf("can't make a temporary data directory: %w", err)
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(c.DataDir)) }()
-	} else if err := checkDataDir(c.DataDir); err != nil {
-		return err
 	}
 	grpcListener, err := c.listenGRPC()
 	if err != nil {
@@ -148,10 +160,7 @@ func (c *DevCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 	}
 	defer grpcListener.Close()
 	cfg.OperatorToken = c.protectOperatorPort(e, grpcListener.Addr())
-	p := &kinesisPort{
-		flag: "--listen", listen: c.Listen, ownKeyring: filepath.Join(c.DataDir, "keyring.yaml"), ownBuckets: filepath.Join(c.DataDir, "buckets"),
-		brokers: []string{connect.Reachable(grpcListener.Addr().String())}, shutdownTimeout: c.ShutdownTimeout,
-	}
+	p := c.newKinesisPort(grpcListener.Addr().String())
 	certificate := ""
 	if c.TLS {
 		host, _, _ := net.SplitHostPort(c.Listen)
@@ -207,6 +216,14 @@ func (c *DevCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 		fmt.Fprintln(e.Stdout, "stopping: finishing the requests in flight")
 	}
 	return err
+}
+
+// newKinesisPort returns the port of --listen, which is not open yet.
+func (c *DevCmd) newKinesisPort(grpcAddress string) *kinesisPort {
+	return &kinesisPort{
+		flag: "--listen", listen: c.Listen, ownKeyring: filepath.Join(c.DataDir, "keyring.yaml"), ownBuckets: filepath.Join(c.DataDir, "buckets"),
+		brokers: []string{connect.Reachable(grpcAddress)}, shutdownTimeout: c.ShutdownTimeout,
+	}
 }
 
 func (c *DevCmd) checkTLSHosts() error {

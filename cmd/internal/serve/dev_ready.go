@@ -31,18 +31,26 @@ type readyFile struct {
 	written []byte
 }
 
-// prepare removes the file of an earlier run, and checks that the directory takes a new file.
-func (f *readyFile) prepare() error {
+// check returns an error if the path has another file, or if its directory takes no new file.
+func (f *readyFile) check() error {
 	if f.path == "" {
 		return nil
 	}
 	if info, err := os.Lstat(f.path); err == nil && !isReadyFile(f.path, info) {
 		return cli.Usagef("--ready-file %s exists and is not the ready file of an earlier run: remove it, or name a new file", f.path)
 	}
-	if err := os.Remove(f.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	return f.unwritable(unix.Access(filepath.Dir(f.path), unix.W_OK))
+}
+
+// removeEarlier removes the file of an earlier run. It must follow check.
+func (f *readyFile) removeEarlier() error {
+	if f.path == "" {
+		return nil
+	}
+	if err := os.Remove(f.path); !errors.Is(err, fs.ErrNotExist) {
 		return f.unwritable(err)
 	}
-	return f.unwritable(unix.Access(filepath.Dir(f.path), unix.W_OK))
+	return nil
 }
 
 // isReadyFile reports whether dev may replace a file. An empty file counts, because mktemp makes one.

@@ -30,6 +30,7 @@ type PlaygroundCmd struct {
 	accountFlag
 	acknowledgeFlag
 	functionFlag
+	checkFlag
 }
 
 func (PlaygroundCmd) Help() string {
@@ -61,6 +62,9 @@ func (c *PlaygroundCmd) Run(e *cli.Env, command *kong.Context) error {
 	rehearsal, err := deployment.OpenRehearsal(c.Dir)
 	if err != nil {
 		return cli.Usagef("--dir: %w", err)
+	}
+	if c.StartupCheck { // the ports may be in use, because the playground may be running
+		return nil
 	}
 	if cli.OriginOf(command, "acknowledge").Rank == cli.ByDefault {
 		c.Acknowledge = "" // leaves the choice to a rehearsal's settings

@@ -19,6 +19,14 @@ type File struct {
 	Faulty func() bool
 }
 
+// isInUse reports whether the gateway has the file, or has lost it. A keyring that dev has not created yet has no digest.
+func (f File) isInUse() bool {
+	if f.Faulty == nil {
+		return false
+	}
+	return f.Digest == nil || f.Digest() != "" || f.Faulty()
+}
+
 func (p *Pool) describeFiles() (all []*pb.GatewayFile) {
 	for _, f := range p.files {
 		all = append(all, &pb.GatewayFile{Flag: f.Flag, Absent: f.Digest == nil, Faulty: f.Faulty != nil && f.Faulty()})
@@ -41,7 +49,7 @@ func (p *Pool) withDigests(ctx context.Context) context.Context {
 // ReportInProcess sends a report to the broker in this process, if the gateway has files. The pool has no connection to
 // that broker, so without other brokers, the cluster's status would miss a faulty file.
 func (p *Pool) ReportInProcess(broker pb.RelayServer) {
-	if !slices.ContainsFunc(p.files, func(f File) bool { return f.Faulty != nil }) {
+	if !slices.ContainsFunc(p.files, File.isInUse) {
 		return
 	}
 	headers, _ := metadata.FromOutgoingContext(p.withDigests(context.Background()))

@@ -30,6 +30,9 @@ var retryPauses = wait.Backoff{First: 200 * time.Millisecond, Max: 2 * time.Seco
 // budget paces the control calls to a server.
 type budget struct {
 	describes, streamLists, policies, others *rate.Limiter
+	// policyQueue admits one policy read without a deadline to the limiter at a time. All mirrors make such reads in the
+	// background, and a request's read must not wait behind them.
+	policyQueue chan struct{}
 	// Calls to a Shardstream cluster are paced only once it has throttled one.
 	isShardstream, hasThrottled atomic.Bool
 }
@@ -40,6 +43,7 @@ func newBudget() *budget {
 		streamLists: rate.NewLimiter(streamListsPerSecond, streamListsPerSecond),
 		policies:    rate.NewLimiter(policiesPerSecond, policiesPerSecond),
 		others:      rate.NewLimiter(othersPerSecond, othersPerSecond),
+		policyQueue: make(chan struct{}, 1),
 	}
 }
 
@@ -80,6 +84,13 @@ func (b *budget) awaitTurn(ctx context.Context, r request) error {
 		limiter = b.streamLists
 	case "GetResourcePolicy":
 		limiter = b.policies
+		if _, hasDeadline := ctx.Deadline(); !hasDeadline {
+			select {
+			case b.policyQueue <- struct{}{}:
+				defer func() { <-b.policyQueue }()
+			case <-ctx.Done():
+			}
+		}
 	}
 	if limiter.Wait(ctx) != nil {
 		return &Error{Text: "too many calls of " + r.op + " are waiting for the role's share of the source's quota: try again", Throttled: true}

@@ -49,6 +49,26 @@ func TestBudgetPacesDescriptionsUnlessTheSourceHasNoQuota(t *testing.T) {
 	})
 }
 
+func TestPolicyReadsOfManyMirrorsAllFinishAndLetARequestPass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBudget()
+		read := func(ctx context.Context) {
+			if err := b.run(ctx, request{op: "GetResourcePolicy"}, func() error { return nil }); err != nil {
+				t.Error(err)
+			}
+		}
+		var mirrors sync.WaitGroup
+		defer mirrors.Wait()
+		for range 1000 {
+			mirrors.Go(func() { read(t.Context()) })
+		}
+		synctest.Wait()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		read(ctx)
+	})
+}
+
 func TestRetriesEndWithTheThrottle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, timeout := range []time.Duration{3 * time.Second, time.Hour} {

@@ -19,6 +19,9 @@ const codeDenied = "AccessDenied"
 // codeUnknownOperation means that the source lacks a feature, as an emulator may.
 const codeUnknownOperation = "UnknownOperationException"
 
+// codeInUse means that the stream or a consumer is not ACTIVE for the moment.
+const codeInUse = "ResourceInUseException"
+
 // HidesRestrictions reports whether a working source refuses to show its restrictions, or is unable to.
 func HidesRestrictions(err error) bool {
 	e, ok := errors.AsType[*Error](err)
@@ -42,7 +45,7 @@ func (s *Stream) Restrictions(ctx context.Context, described Summary, local defi
 // still works, because a deleted stream, an expired key or the proxy of a lost site must not end the reads of a mirror.
 func (s *Stream) classifyRefusal(ctx context.Context, err error) error {
 	e, ok := errors.AsType[*Error](err)
-	if !ok || e.transient || e.Throttled || HidesRestrictions(err) {
+	if !ok || e.transient || e.Throttled || e.code == codeInUse || HidesRestrictions(err) {
 		return err
 	}
 	if _, outage := s.Describe(ctx); outage != nil {

@@ -21,6 +21,7 @@ func TestOnlyAWorkingSourceHidesItsRestrictions_M14(t *testing.T) {
 		"not implemented":       {arn: arn, status: 501, code: "InternalFailure", hides: true},
 		"no policy field":       {arn: arn, status: 200, hides: true},
 		"a server error":        {arn: arn, status: 500, code: "InternalFailure"},
+		"an updating stream":    {arn: arn, status: 400, code: "ResourceInUseException"},
 		"a deleted stream":      {arn: arn, status: 400, code: "ResourceNotFoundException", isLost: true},
 		"a lost site's proxy":   {arn: arn, status: 404, isLost: true},
 	} {

@@ -66,7 +66,8 @@ func (x *examiner) consumers() {
 }
 
 // trouble reports a consumer's loss or standstill. The finding is only a note, because a client's function or bucket, or a
-// mirror's source, must not keep an operator from updating a cluster that is otherwise healthy.
+// mirror's source, must not keep an operator from updating a cluster that is otherwise healthy. The exception is a mirror
+// that withholds its records, because this cluster then refuses every read of a stream.
 func (x *examiner) trouble(kind lag.Kind, name, stream string, t lag.Trouble) {
 	group := Consumer{Kind: kind, Reason: t.Reason}
 	subject := string(kind) + " " + name
@@ -82,7 +83,11 @@ func (x *examiner) trouble(kind lag.Kind, name, stream string, t lag.Trouble) {
 }
 
 func (x *examiner) noteOn(c Consumer, do, what string) {
-	x.h.Findings = append(x.h.Findings, Finding{Severity: Note, What: what, Do: do, Consumer: &c})
+	severity := Note
+	if c.Reason == lag.Withheld {
+		severity = Critical
+	}
+	x.h.Findings = append(x.h.Findings, Finding{Severity: severity, What: what, Do: do, Consumer: &c})
 }
 
 // channels reports the troubles and the warnings of channels. The metadata shows most troubles at once. The others need

@@ -30,6 +30,7 @@ func (clusterStatusCmd) Help() string {
 	return `Reads the metadata from one broker, asks every node about itself, and prints what is wrong and what to do about it.
 The exit status is 0 if the cluster is healthy, and 1 if it is not or if no broker responds.
 A consumer that loses records or is stalled is reported as a note. It changes the exit status only with --consumers.
+A mirror that withholds its records makes the cluster unhealthy.
 
 Examples:
   shardstream cluster status

@@ -41,6 +41,15 @@ func (t MirrorTag) Get(s *pb.Stream) string {
 	return value
 }
 
+// Former returns the tag's value from the time when a stream was a mirror. It returns "" for a mirror.
+func (t MirrorTag) Former(s *pb.Stream) string {
+	if s.GetMirror() != nil {
+		return ""
+	}
+	_, value, _ := strings.Cut(s.GetTags()[string(t)], " ")
+	return value
+}
+
 // Set stores a value for a mirror in a map of tags.
 func (t MirrorTag) Set(tags map[string]string, mirrorID, value string) {
 	tags[string(t)] = mirrorID + " " + value

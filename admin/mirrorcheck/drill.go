@@ -48,7 +48,7 @@ const (
 // Risks returns what a forced promotion would lose or repeat now, and what is not known about that.
 func (m *Mirror) Risks() []Risk {
 	if m.Problem != "" {
-		return []Risk{{Effect: RiskUnknown, What: "the mirror's lag, gaps and checkpoints: " + m.Problem}}
+		return append(m.policyRisks(), Risk{Effect: RiskUnknown, What: "the mirror's lag, gaps and checkpoints: " + m.Problem})
 	}
 	risks := m.recordRisks()
 	for _, t := range m.Tables {
@@ -64,6 +64,7 @@ func (m *Mirror) Risks() []Risk {
 		what := strings.TrimSpace("the source's "+lack.Kind+" "+lack.Name) + ", which the mirror lacks"
 		risks = append(risks, Risk{Effect: RiskLoses, What: what, LossName: LossConsumers})
 	}
+	risks = append(risks, m.policyRisks()...)
 	risks = append(risks, m.settingsRisks()...)
 	if m.LacksUnknown != "" {
 		risks = append(risks, Risk{Effect: RiskUnknown, What: "the source's consumers and policy: " + m.LacksUnknown, Routine: !m.CoversRole})

@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"shardstream/admin/mirrorcheck/definition"
-	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -63,9 +62,6 @@ func (m *Mirror) addSettings(inventory *pb.MirrorInventory) {
 
 // settingsRisks returns the risks of differing settings, and of lease tables that belong to no known stream.
 func (m *Mirror) settingsRisks() (risks []Risk) {
-	if _, withholds := m.Withholding(); withholds {
-		risks = append(risks, Risk{Effect: RiskChanges, What: "who can read the records that the mirror withholds", LossName: metadata.LossPolicies})
-	}
 	for _, d := range m.Differences {
 		risks = append(risks, Risk{Effect: RiskChanges, What: d.Title(), Routine: !d.Critical, Unverified: d.hasPolicyRanges()})
 	}

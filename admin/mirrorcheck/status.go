@@ -51,6 +51,8 @@ type Mirror struct {
 	Resumable  bool  `json:"resumable,omitempty"`  // an operator can resume the broken mirror
 	// AcceptedLosses lists the protection of its source that the mirror is exempt from.
 	AcceptedLosses []string `json:"acceptedLosses,omitempty"`
+	// Lockouts is set only by a gateway, because brokers evaluate no policies.
+	Lockouts []Lockout `json:"lockouts,omitempty"`
 
 	// Problem says why the status can't be read. The members below are unknown then, except for names and troubles.
 	Problem string `json:"problem,omitempty"`
@@ -227,7 +229,7 @@ func MirrorOf(v *metadata.Stream, saved mirrorstate.SavedMirror, err error, nowM
 	}
 	if why := metadata.WhyWithheld(s); why != "" {
 		m.addTrouble(lag.Withheld, "fix the cause, and the mirror serves its records again; to serve them under the mirror's own policies: "+
-			"shardstream mirror update "+m.Stream+" --accept-loss "+metadata.LossPolicies, "withholds its records from readers: %s", why)
+			m.exemptCommand(), "withholds its records from readers: %s", why)
 	}
 	m.findTroubles(attended)
 	return m

@@ -244,7 +244,8 @@ func TestMirrorWithholdsRecordsWhileItCannotReadPolicies(t *testing.T) {
 	}
 	b.fails("search orders second", "can't follow the policies of its source")
 	must(t, lacks(b.run("mirror status orders --wait --accept-loss policies"), whyWithheld, "mirror update orders --accept-loss policies"))
-	must(t, lacks(succeeds(t, "cluster", "status", "--broker", b.GRPC), whyWithheld))
+	report, err := b.operator.Run(t.Context(), "cluster", "status", "--broker", b.GRPC)
+	must(t, lacks(report+fmt.Sprint(err), "NOT HEALTHY", whyWithheld, "exit status 1"))
 	b.awaitMetrics(troubleMetric("orders", lag.Withheld), "!"+troubleMetric("open", lag.Withheld))
 	b.fails("mirror promote orders --force --yes --accept-loss unfenced", "may lack access restrictions", "--accept-loss policies")
 	b.awaitRecords("open", 10)
@@ -252,6 +253,7 @@ func TestMirrorWithholdsRecordsWhileItCannotReadPolicies(t *testing.T) {
 	b.as("partner").fails("mirror update orders --accept-loss policies", "not authorized", "DeleteResourcePolicy")
 	b.run("mirror update orders --accept-loss policies")
 	b.awaitRecords("orders", 10)
+	succeeds(t, "cluster", "status", "--broker", b.GRPC)
 	b.run("mirror update orders --follow-protection")
 	must(t, b.checkReaders("orders", "!ann"))
 

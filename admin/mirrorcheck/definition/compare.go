@@ -103,8 +103,7 @@ func Compare(source, local Set) []Pair {
 		if slices.Contains(local.AcceptedLosses, metadata.LossPolicies) {
 			p.Hidden = slices.DeleteFunc(p.Hidden, func(setting string) bool { return setting == Policy })
 		} else {
-			p.keepDenies(source, local)
-			p.comparePolicy(haveSameARN(source, local))
+			p.comparePolicy(source, local)
 		}
 	}
 	return pairs
@@ -158,10 +157,10 @@ func (p *Pair) compareTags() {
 }
 
 // keepDenies adds the mirror's own Denies to a policy that a copy would set, because their removal could expose records.
-// In a failback they come from the replaced stream, and only the operator knows whether the source has lifted them on purpose.
+// In a failback they come from the replaced stream, and only the operator knows whether the source should have them too.
 func (p *Pair) keepDenies(source, local Set) {
 	own := onlyIn(p.Local.Policy, p.Source.Policy, "Deny")
-	if len(own) == 0 || p.Source.Policy == "" || !haveSameARN(source, local) {
+	if len(own) == 0 || !haveSameARN(source, local) {
 		return
 	}
 	class := kept
@@ -174,12 +173,14 @@ func (p *Pair) keepDenies(source, local Set) {
 
 // comparePolicy treats a policy as copyable only between streams with the same ARN. Any other mirror gets only the source's
 // restrictions, which its gateway translates.
-func (p *Pair) comparePolicy(sameARN bool) {
+func (p *Pair) comparePolicy(sourceSet, localSet Set) {
 	const sourceIP = "aws:sourceip"
+	sameARN, isUnset := haveSameARN(sourceSet, localSet), p.Source.Policy == ""
+	p.keepDenies(sourceSet, localSet)
 	source, local := p.Source.Policy, p.Local.Policy
 	switch {
-	case source == "":
-		p.note(Policy, kept, local != "")
+	case isUnset:
+		p.note(Policy, kept, p.Local.grantsAccess())
 	case sameARN && canonicalPolicy(source, sourceIP) == canonicalPolicy(local, sourceIP):
 		p.note(PolicyRanges, minor, canonicalPolicy(source) != canonicalPolicy(local))
 	case sameARN:

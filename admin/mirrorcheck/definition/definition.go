@@ -48,6 +48,8 @@ type Resource struct {
 
 	Tags   map[string]string `json:"tags,omitempty"`
 	Policy string            `json:"policy,omitempty"`
+	// FormerDenies has the digests of the Denies that a promoted stream had from its source, whether or not it still has them.
+	FormerDenies []string `json:"formerDenies,omitempty"`
 	// Hidden lists Tags or Policy if the caller may not read them, whether or not they exist.
 	Hidden []string `json:"hidden,omitempty"`
 

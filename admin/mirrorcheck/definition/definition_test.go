@@ -165,8 +165,15 @@ func TestCompare(t *testing.T) {
 		},
 		"a Deny for another name": {edit: func(source, local *pb.Stream) { source.Policy, local.Name = `{"Statement":{"Effect":"Deny"}}`, "trial" }},
 		"a stricter mirror": {
-			func(source, local *pb.Stream) { source.DataKey, local.Protected, local.Policy = 0, true, atSource },
+			func(source, local *pb.Stream) {
+				source.DataKey, local.Protected, local.Policy = 0, true, `{"Statement":{"Effect":"Allow"}}`
+			},
 			[]Difference{{"encryption key", kept}, {Protection, kept}, {Policy, kept}},
+		},
+		"a Deny that the source lacks": {
+			func(_, local *pb.Stream) {
+				local.Mirror, local.Policy = &pb.Mirror{HasReplaced: true}, `{"Statement":{"Effect":"Deny"}}`
+			}, []Difference{{AdditionalDenies, manual}},
 		},
 		"an exempt mirror": {edit: func(source, local *pb.Stream) {
 			source.Policy, local.DataKey = atSource, 0

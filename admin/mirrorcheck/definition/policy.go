@@ -46,8 +46,11 @@ func MayWidenAccess(before, after string) bool {
 	return len(onlyIn(before, after, "Deny")) > 0 || len(onlyIn(after, before, "Allow")) > 0
 }
 
-// EncodePolicy returns the policy that has the statements.
+// EncodePolicy returns the policy that has the statements, or "" if there is none.
 func EncodePolicy(statements []Statement) string {
+	if len(statements) == 0 {
+		return ""
+	}
 	return encode(map[string]any{"Version": "2012-10-17", "Statement": statements})
 }
 

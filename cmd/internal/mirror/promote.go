@@ -36,7 +36,10 @@ A promotion can't be undone. To see the numbers again, repeat the command with t
 The command changes nothing if the source is not fenced, or if the promotion would leave records, streams or consumers behind,
 or process records twice. It names each loss for --accept-loss. --all promotes nothing until every mirror is ready.
 
---force accepts these losses if the source does not serve all its shards. With --all, that covers all mirrors of the same role.
+It also changes nothing if a Deny blocks puts or reads for the whole account, or can't be evaluated, even if the source is lost.
+--accept-loss policies removes such a Deny, and keeps the others.
+
+--force accepts the other losses if the source does not serve all its shards. With --all, that covers all mirrors of the same role.
 To treat a running source as lost, add --accept-loss unfenced.
 
 --dry-run is the failover drill. It waits up to 25 seconds for a new comparison of each consumer with the source. It exits

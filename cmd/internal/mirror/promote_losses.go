@@ -12,7 +12,6 @@ import (
 	"shardstream/cmd/internal/mirror/api"
 	"shardstream/internal/loss"
 	"shardstream/internal/parallel"
-	"shardstream/metadata"
 )
 
 // The gateway refuses each promotion that has a loss. The command also checks all mirrors before it promotes the first one,
@@ -77,7 +76,8 @@ func (p *sitePromotion) reviewForced(e *cli.Env) error {
 	var losses []loss.Loss
 	var fenced []*mirrorcheck.Mirror
 	for i, m := range p.mirrors {
-		losses = append(losses, withheldLosses(m)...)
+		// The gateway refuses these even if the source is lost, so the command must stop before it has promoted the other streams.
+		losses = append(losses, mirrorcheck.OfStream(m.Stream, m.PolicyLosses())...)
 		if p.givesUpSource(m) || checks[i].Gone {
 			continue
 		}
@@ -90,16 +90,6 @@ func (p *sitePromotion) reviewForced(e *cli.Env) error {
 		losses = append(losses, lossesOf(p.risks(e, p.client, fenced), mirrorcheck.Risk.AffectsPlannedPromotion)...)
 	}
 	return p.checkLosses(e, losses)
-}
-
-// withheldLosses returns a loss if a mirror withholds its records. The gateway refuses that promotion even if the source is lost,
-// so the command must stop before it has promoted only the other streams of an application.
-func withheldLosses(m *mirrorcheck.Mirror) []loss.Loss {
-	trouble, withholds := m.Withholding()
-	if !withholds {
-		return nil
-	}
-	return []loss.Loss{loss.Named(metadata.LossPolicies, "mirror %s may lack access restrictions of its source, and %s", m.Stream, trouble.What)}
 }
 
 // givesUpSource reports whether a forced promotion treats a mirror's source as lost, and so accepts whatever the mirror lacks.

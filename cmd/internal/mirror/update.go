@@ -22,7 +22,7 @@ type updateCmd struct {
 	Poll             *time.Duration `env:"-" placeholder:"DURATION" want:"200ms to 1m" help:"How often to ask each shard of the source for new records, from 200ms to 1m."`
 	CoversRole       *bool          `env:"-" help:"Whether the status reports the role's streams that have no mirror: --covers-role=true or --covers-role=false."`
 	Resume           bool           `env:"-" help:"Continue a broken mirror whose source has the copied history again."`
-	AcceptLoss       []string       `env:"-" enum:"plaintext,policies" placeholder:"LOSS" group:"Encryption and policies:" help:"Stop following the source's encryption (plaintext), or its resource policies and deregistered consumers (policies)."`
+	AcceptLoss       []string       `env:"-" enum:"plaintext,policies" placeholder:"LOSS" group:"Encryption and policies:" help:"Stop following the source's encryption (plaintext), or its resource policies and deregistered consumers (policies). The latter also removes each Deny that locks clients out."`
 	FollowProtection bool           `env:"-" group:"Encryption and policies:" help:"Follow the source's encryption and resource policies again, after --accept-loss."`
 	cli.ConfirmFlag
 }
@@ -52,19 +52,20 @@ func (c *updateCmd) Run(e *cli.Env) error {
 		}
 	}
 	var updated mirrorRow
-	var warnings []string
-	if err := c.await(e, m, "has not confirmed the update", func(ctx context.Context, m api.Mirror) (err error) {
+	var removed, warnings []string
+	err = c.await(e, m, "has not confirmed the update", func(ctx context.Context, m api.Mirror) (err error) {
 		if c.changesProtection() { // it comes first, because a Deny of the source can refuse the other changes
-			updated.Mirror, err = m.Exempt(ctx, c.AcceptLoss, c.FollowProtection)
+			updated.Mirror, removed, err = m.Exempt(ctx, c.AcceptLoss, c.FollowProtection)
 		}
 		if err == nil && c.changesSettings() {
 			updated.Mirror, warnings, err = m.Update(ctx, change)
 		}
 		return err
-	}); err != nil {
+	})
+	printLines(e, "warning:", append(removed, warnings...)...)
+	if err != nil {
 		return err
 	}
-	printLines(e, "warning:", warnings...)
 	return c.Print(e, updated, func(w io.Writer) {
 		cli.Advisef(w, "updated mirror %s; to wait for the copy: shardstream mirror status %[1]s --wait\n", m.Name)
 	})

@@ -10,6 +10,7 @@
 //   - A list of streams covers their queues, channels and mappings. So does a
 //     Deny in a stream's policy, which also covers its consumers. An Allow does not.
 //   - A mirror that can't follow the policies of its source gives its records to no key.
+//   - A key without lists can see and promote a mirror despite a Deny that is for the whole account, or can't be evaluated.
 //   - Only a key's own actions can let it change a policy. Those for another stream do not count.
 package permission
 
@@ -116,6 +117,17 @@ func isWithheld(q Query) bool {
 	return v != nil && metadata.WhyWithheld(v.Stream) != ""
 }
 
+// operatesMirror reports whether a key without lists makes a call that a failover needs. If a Deny from the source could refuse it to
+// everyone, the mirror would vanish from the drill, and a promotion of all mirrors would skip it.
+func operatesMirror(q Query) bool {
+	isNeeded := q.Action == kinesis.DescribeStreamSummary || q.Action == kinesis.ListShards || q.Action == kinesis.UpdateShardCount
+	if !isNeeded || !q.Caller.IsLocalAndUnrestricted(q.clusterAccount()) {
+		return false
+	}
+	v := q.Resource.findStream(q.Metadata)
+	return v != nil && v.Mirror != nil
+}
+
 // mayAddShards reports whether a caller's tenant may add shards to a stream. A tenant with a quota of streams or
 // shards must own the stream, because the quota counts only the tenant's own streams.
 func (a *Authorizer) mayAddShards(who *credentials.Credential, stream string) bool {
@@ -207,6 +219,7 @@ func policyRequest(q Query, action, arn string) policy.Request {
 		Action:          action,
 		Resource:        arn,
 		Reads:           handsOutRecords[q.Action],
+		IgnoresLockouts: operatesMirror(q),
 		TLS:             q.Conditions.TLS,
 		Source:          q.Conditions.Source,
 		ResourceAccount: ours,

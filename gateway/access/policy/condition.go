@@ -17,6 +17,8 @@ type condition struct {
 	clauses []clause
 	// unknown has the cause for each part that cannot be evaluated. Those parts are not in clauses.
 	unknown []string
+	// hasExceptions means that a clause fails for some connections, or for some callers that it names.
+	hasExceptions bool
 }
 
 // clause reports whether it holds for a request, in a Deny or in an Allow.
@@ -52,6 +54,7 @@ func parseCondition(raw []byte) (c condition, err error) {
 				c.unknown = append(c.unknown, err.Error())
 			} else {
 				c.clauses = append(c.clauses, holds)
+				c.hasExceptions = c.hasExceptions || makesExceptions(op.name, test.name)
 			}
 		}
 	}

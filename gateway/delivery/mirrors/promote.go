@@ -63,9 +63,6 @@ func promote(c *operation.Call, roles *deliveryroles.Set, name string, in mirror
 		step.WaitsFor = "the new shards"
 		return step, nil
 	}
-	if failure := checkWithheld(c, t.Stream, in.Consent); failure != nil {
-		return nil, failure
-	}
 	shown, saved := describe(c, t.Stream)
 	status := shown[0]
 	in.SinceMs = step.SinceMs
@@ -81,12 +78,16 @@ func promote(c *operation.Call, roles *deliveryroles.Set, name string, in mirror
 	if failure != nil || step.WaitsFor != "" {
 		return step, failure
 	}
+
+	c.WaitAgain(c.Client) // a lease store or a source that is down must not use up the time
+	step.Warnings, failure = settlePolicies(c, name, in, checkOnly)
+	if failure != nil {
+		return nil, failure
+	}
 	if checkOnly {
 		step.Done = true
 		return step, nil
 	}
-
-	c.WaitAgain(c.Client) // a lease store or a source that is down must not use up the time
 	r, failure := propose(c, promotion(t, in.KeepShards == nil || *in.KeepShards), subjectOf(t))
 	step.WaitsFor = "the shards"
 	if stream.Kind(r.GetError()) == stream.WrongState { // another reshard has just begun
@@ -97,7 +98,8 @@ func promote(c *operation.Call, roles *deliveryroles.Set, name string, in mirror
 	}
 	c.AuditResources("stream", []string{fmt.Sprint(name, "/promoted/force=", in.Force)})
 	step.Released = append([]string{}, mirror.Tables...)
-	step.Warnings = status.PromotionWarnings()
+	status.Lockouts = nil // they are removed
+	step.Warnings = append(step.Warnings, status.PromotionWarnings()...)
 	if c.May(kinesis.DescribeStreamSummary, name) {
 		step.Before = status
 	}

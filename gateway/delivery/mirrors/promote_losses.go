@@ -37,7 +37,7 @@ func checkForced(c *operation.Call, roles *deliveryroles.Set, t leaders.Target, 
 	case check.IsLost() || check.Gone:
 		return "", nil
 	case check.Unfenced || check.Error != "":
-		return "", refuseLosses(m, check.Losses(), in)
+		return "", refuseLosses(m, append(check.Losses(), m.PolicyLosses()...), in)
 	}
 	losses := append(check.Losses(), m.PromotionLosses()...)
 	if m.CaughtUpMs < in.SinceMs {

@@ -57,8 +57,7 @@ func (p *protector) protect(ctx context.Context, streamID uint64) (pause time.Du
 	if err != nil {
 		return 0, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
+	// Only each call has a deadline, because the time for all of them grows with the policies of all mirrors.
 	described, err := from.Describe(ctx)
 	if err == nil && described.CreatedMs/1000 != v.CreatedMs/1000 { // another stream, for which the copier breaks the mirror
 		return protectEvery, nil
@@ -156,16 +155,25 @@ func planRestrictions(c *operation.Call, m *metadata.View, v *metadata.Stream, r
 	if v == nil || v.Mirror == nil || metadata.HasAccepted(v.Stream, metadata.LossPolicies) {
 		return restrict.Plan{}, nil
 	}
-	var history restrict.History
-	_ = json.Unmarshal([]byte(metadata.TagFollowed.Get(v.Stream)), &history) // it stays nil without the tag
-	plan, err := restrict.Follow(restrictions, definition.Of(m, v), history)
-	if err != nil {
-		return plan, doubt{err}
-	}
+	plan := restrict.Follow(restrictions, definition.Of(m, v), decodeHistory(metadata.TagFollowed.Get(v.Stream)))
 	if err := setMirrorTag(c, v, metadata.TagFollowed, encodeHistory(plan.History)); err != nil {
 		return plan, redact.InCluster("cannot note the source's policies", err)
 	}
 	return plan, nil
+}
+
+// definitionsOf is like definition.Of, and adds the Denies that a promoted stream had from its source.
+func definitionsOf(m *metadata.View, v *metadata.Stream) definition.Set {
+	set, history := definition.Of(m, v), decodeHistory(metadata.TagFollowed.Former(v.Stream))
+	for i, r := range set.Resources {
+		set.Resources[i].FormerDenies = history[r.Title()].Denies
+	}
+	return set
+}
+
+func decodeHistory(text string) (history restrict.History) {
+	_ = json.Unmarshal([]byte(text), &history) // it stays nil without a text
+	return history
 }
 
 func encodeHistory(history restrict.History) string {
@@ -200,15 +208,14 @@ func applyRestrictions(c *operation.Call, streamID uint64, restrictions restrict
 	for _, r := range plan.Policies {
 		failed = cmp.Or(setPolicy(c, viewer{c, m, v}, r), failed)
 	}
+	if plan.Doubt != nil {
+		return doubt{plan.Doubt}
+	}
 	return failed
 }
 
 func setPolicy(c *operation.Call, w viewer, r definition.Resource) error {
-	set := &pb.SetPolicy{StreamId: w.stream.Id, Consumer: w.ref(r.Kind, r.ID).Consumer, Policy: r.Policy}
-	if r.Kind == metadata.KindQueue {
-		set.StreamId = w.view.StreamByName(metadata.LedgerName(r.ID)).Id
-	}
-	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_SetPolicy{SetPolicy: set}})
+	result, err := c.Metacache.Propose(c.Context(), w.policyCommand(r))
 	switch {
 	case err != nil:
 		return redact.InCluster("cannot take the source's policy", err)

@@ -11,6 +11,7 @@ import (
 	"shardstream/admin/mirrorcheck"
 	"shardstream/admin/mirrorcheck/definition"
 	"shardstream/gateway/api/operation"
+	"shardstream/gateway/cluster/leaders"
 	"shardstream/gateway/delivery/mirrors/restrict"
 	"shardstream/gateway/delivery/outcall/source"
 	"shardstream/gateway/kinesis"
@@ -47,7 +48,7 @@ func acceptedExemptions(c *operation.Call, name string, consent loss.Consent) (a
 type newProtection struct {
 	encryption   *pb.StartEncryption // nil if the mirror needs no data key of its own
 	tags         map[string]string
-	restrictions *restrict.Source // nil if they are in doubt, or if the mirror does not follow them
+	restrictions *restrict.Source // nil if the source hides them, or if the mirror does not follow them
 }
 
 // prepareProtection refuses a mirror that would store plain text. If the source's restrictions are in doubt, a new mirror
@@ -65,7 +66,7 @@ func prepareProtection(c *operation.Call, m *metadata.View, from *source.Stream,
 
 	var losses []loss.Loss
 	if !slices.Contains(accepted, metadata.LossPolicies) {
-		local := definition.Of(m, cmp.Or(replaced, &metadata.Stream{Stream: &pb.Stream{Name: name}}))
+		local := definitionsOf(m, cmp.Or(replaced, &metadata.Stream{Stream: &pb.Stream{Name: name}}))
 		local.CoversRole, local.HasReplaced = mirror.CoversRole, replaced != nil
 		switch err := p.planRestrictions(c, from, found.described, local, mirror.Id); {
 		case isDoubt(err) && replaced == nil:
@@ -102,13 +103,13 @@ func (p *newProtection) planRestrictions(c *operation.Call, from *source.Stream,
 	if err != nil {
 		return err
 	}
-	plan, err := restrict.Follow(restrictions, local, nil)
-	if err != nil {
-		return doubt{err}
-	}
+	plan := restrict.Follow(restrictions, local, nil)
 	p.restrictions = &restrictions
 	if plan.History != nil {
 		metadata.TagFollowed.Set(p.tags, mirrorID, encodeHistory(plan.History))
+	}
+	if plan.Doubt != nil {
+		return doubt{plan.Doubt}
 	}
 	return nil
 }
@@ -129,22 +130,9 @@ func (p *newProtection) apply(c *operation.Call, name string) {
 	if v == nil || p.restrictions == nil {
 		return
 	}
-	if err := applyRestrictions(c, v.Id, *p.restrictions); err != nil {
+	if err := applyRestrictions(c, v.Id, *p.restrictions); err != nil && !isDoubt(err) {
 		c.Log.Info("a new mirror waits for its source's policies", "mirror", name, "error", err)
 	}
-}
-
-// checkWithheld refuses to promote a mirror that withholds its records, because the promoted stream would serve them.
-func checkWithheld(c *operation.Call, v *metadata.Stream, consent loss.Consent) *kinesis.Error {
-	why := metadata.WhyWithheld(v.Stream)
-	if why == "" {
-		return nil
-	}
-	if _, denied := acceptedExemptions(c, v.Name, consent); denied != nil {
-		return denied
-	}
-	unknown := loss.Named(metadata.LossPolicies, "mirror %s may lack access restrictions of its source: %s", v.Name, why)
-	return operation.CheckLosses([]loss.Loss{unknown}, consent)
 }
 
 // Exemption is a request to change which of its source's protection a mirror has.
@@ -156,7 +144,7 @@ type Exemption struct {
 
 // Exempt changes the exemptions of a mirror. It is idempotent, and makes no call to the source.
 // The caller has checked the permission to delete the stream's policy.
-func Exempt(c *operation.Call, name string, in Exemption) (*mirrorcheck.Mirror, *kinesis.Error) {
+func Exempt(c *operation.Call, name string, in Exemption) (*mirrorcheck.Updated, *kinesis.Error) {
 	accepted, failure := acceptedExemptions(c, name, in.Consent)
 	switch {
 	case failure != nil:
@@ -168,14 +156,36 @@ func Exempt(c *operation.Call, name string, in Exemption) (*mirrorcheck.Mirror, 
 	if failure != nil {
 		return nil, failure
 	}
-	if !in.Reset {
-		accepted = slices.Compact(slices.Sorted(slices.Values(append(accepted, metadata.AcceptedLosses(t.Stream.Stream)...))))
+	warnings, failure := exempt(c, t, accepted, in.Reset)
+	if failure != nil {
+		return nil, failure
 	}
-	if err := setMirrorTag(c, t.Stream, metadata.TagAccepted, strings.Join(accepted, " ")); err != nil {
-		return nil, c.Fail(err, subjectOf(t))
+	status, failure := Status(c, name)
+	if failure != nil {
+		return nil, failure
 	}
 	if !c.May(kinesis.DescribeStreamSummary, name) {
-		return &mirrorcheck.Mirror{Stream: name, AcceptedLosses: accepted}, nil
+		status = &mirrorcheck.Mirror{Stream: name, AcceptedLosses: status.AcceptedLosses}
 	}
-	return Status(c, name)
+	return &mirrorcheck.Updated{Mirror: status, Warnings: warnings}, nil
+}
+
+// exempt gives a mirror the accepted exemptions. With reset, they replace the earlier ones. Accepting the loss of the source's
+// policies also removes the mirror's lockouts.
+func exempt(c *operation.Call, t leaders.Target, accepted []string, reset bool) (warnings []string, _ *kinesis.Error) {
+	all := accepted
+	if !reset {
+		all = slices.Compact(slices.Sorted(slices.Values(slices.Concat(accepted, metadata.AcceptedLosses(t.Stream.Stream)))))
+	}
+	if err := setMirrorTag(c, t.Stream, metadata.TagAccepted, strings.Join(all, " ")); err != nil {
+		return nil, c.Fail(err, subjectOf(t))
+	}
+	if !slices.Contains(accepted, metadata.LossPolicies) {
+		return nil, nil
+	}
+	t, failure := locate(c, t.Stream.Name) // the copier may have changed a policy until now
+	if failure != nil {
+		return nil, failure
+	}
+	return removeLockouts(c, t)
 }

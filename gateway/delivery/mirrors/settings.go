@@ -71,7 +71,7 @@ func noteCopyable(c *operation.Call, m *metadata.View, v *metadata.Stream, inven
 	c.Within(c.Client, time.Now().Add(c.Config.RequestTimeout))
 	m = c.Metacache.Load()
 	_, err := planRestrictions(c, m, m.Stream(v.Id), restrict.Source{Set: *inventory.Definitions, IsComplete: true})
-	if err != nil && !isDoubt(err) {
+	if err != nil {
 		return c.Fail(err, operation.Subject{Name: v.Name, Account: m.Cluster.AccountId})
 	}
 	return nil

@@ -63,7 +63,7 @@ func (w viewer) seesResource(r definition.Resource) bool {
 
 // definitions returns the definitions that the caller could also read through the ordinary API.
 func (w viewer) definitions() definition.Set {
-	set := definition.Of(w.view, w.stream)
+	set := definitionsOf(w.view, w.stream)
 	set.Resources = slices.DeleteFunc(set.Resources, func(r definition.Resource) bool { return !w.seesResource(r) })
 	for i := range set.Resources {
 		r := &set.Resources[i]
@@ -76,7 +76,7 @@ func (w viewer) definitions() definition.Set {
 		}
 		canHavePolicy := r.Kind != metadata.KindMapping && r.Kind != metadata.KindChannel
 		if canHavePolicy && !w.call.Allows(kinesis.GetResourcePolicy, ref, w.view) {
-			r.Policy, r.Hidden = "", append(r.Hidden, definition.Policy)
+			r.Policy, r.FormerDenies, r.Hidden = "", nil, append(r.Hidden, definition.Policy)
 		}
 	}
 	return set
@@ -142,6 +142,7 @@ func (w viewer) describe(saved mirrorstate.SavedMirror, err error) *mirrorcheck.
 		w.redactNames(saved.MirrorStatus, deliveries)
 	}
 	m := mirrorcheck.MirrorWithStandbys(w.stream, deliveries, saved, err, w.call.Clock.NowMs())
+	m.SetLockouts(w.lockouts())
 	if m.Coverage != nil {
 		m.Coverage.Partial = isRestricted
 	}

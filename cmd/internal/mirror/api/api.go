@@ -125,9 +125,13 @@ func (m Mirror) Release(ctx context.Context, in mirrorcheck.Wait) (warnings []st
 
 // Update changes the mirror, and returns its status and the gateway's warnings.
 func (m Mirror) Update(ctx context.Context, change mirrorcheck.Change) (_ *mirrorcheck.Mirror, warnings []string, _ error) {
+	return m.change(ctx, "/update", change)
+}
+
+func (m Mirror) change(ctx context.Context, action string, in any) (_ *mirrorcheck.Mirror, warnings []string, _ error) {
 	updated := mirrorcheck.Updated{Mirror: new(mirrorcheck.Mirror)}
 	err := m.repeat(ctx, func() (bool, error) {
-		return true, sdk.CallConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route("/update"), change, &updated)
+		return true, sdk.CallConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route(action), in, &updated)
 	})
 	return updated.Mirror, updated.Warnings, err
 }
@@ -158,10 +162,6 @@ func (m Mirror) repeat(ctx context.Context, try func() (done bool, err error)) e
 
 // Exempt exempts the mirror from the parts of its source's protection that the losses name. With reset, it first withdraws
 // the mirror's earlier exemptions.
-func (m Mirror) Exempt(ctx context.Context, acceptLoss []string, reset bool) (*mirrorcheck.Mirror, error) {
-	status, in := new(mirrorcheck.Mirror), map[string]any{"acceptLoss": acceptLoss, "reset": reset}
-	err := m.repeat(ctx, func() (bool, error) {
-		return true, sdk.CallConsole(ctx, m.Client, http.MethodPost, m.route("/exempt"), in, status)
-	})
-	return status, err
+func (m Mirror) Exempt(ctx context.Context, acceptLoss []string, reset bool) (_ *mirrorcheck.Mirror, warnings []string, _ error) {
+	return m.change(ctx, "/exempt", map[string]any{"acceptLoss": acceptLoss, "reset": reset})
 }

@@ -44,13 +44,13 @@ func narrow(s definition.Statement, principal any, actions ...any) definition.St
 	return part
 }
 
-// withoutGrants returns the statements that are left of an Allow without some grants.
-func withoutGrants(s definition.Statement, revoked map[string]bool) (left []definition.Statement) {
+// withoutParts returns the statements that are left of s without some parts, each of which has one principal and one action.
+func withoutParts(s definition.Statement, isRemoved func(part definition.Statement) bool) (left []definition.Statement) {
 	isIntact := true
 	for _, principal := range principalsOf(s) {
 		var actions []any
 		for _, action := range actionsOf(s) {
-			if revoked[digest(narrow(s, principal, action))] {
+			if isRemoved(narrow(s, principal, action)) {
 				isIntact = false
 			} else {
 				actions = append(actions, action)

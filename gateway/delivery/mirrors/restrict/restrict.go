@@ -1,14 +1,18 @@
 // Package restrict computes how a mirror must change to have the access restrictions of its source. It does no I/O.
 //
 // A plan never grants access. It adds the source's Denies, and takes away the grants and the fan-out consumers that the source
-// has had and no longer has. The only Deny that it removes is one that an earlier plan has added.
+// has had and no longer has. The only Deny that it removes is one that the source has had.
+//
+// The package also finds the Denies that would lock the users of a promoted stream out (lockouts.go).
 package restrict
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
 	"slices"
+	"time"
 
 	"shardstream/admin/mirrorcheck/definition"
 	"shardstream/gateway/access/policy"
@@ -29,7 +33,7 @@ type History map[string]Origin
 // Origin says which parts of one resource come from the source. It identifies statements by their digests.
 type Origin struct {
 	Grants []string `json:"grants,omitempty"` // those that the source has had
-	Denies []string `json:"denies,omitempty"` // those that a plan has added
+	Denies []string `json:"denies,omitempty"` // likewise
 	IsCopy bool     `json:"isCopy,omitempty"` // the source has had this fan-out consumer
 }
 
@@ -39,10 +43,12 @@ type Plan struct {
 	History    History
 	Policies   []definition.Resource // resources of the mirror, with their new policies
 	Deregister []definition.Resource
+	// Doubt says why the mirror must withhold its records. The plan still has all restrictions that the mirror can enforce.
+	Doubt error
 }
 
-// Follow returns the plan for a mirror. It fails if the mirror can't enforce one of the source's Denies.
-func Follow(source Source, local definition.Set, history History) (Plan, error) {
+// Follow returns the plan for a mirror.
+func Follow(source Source, local definition.Set, history History) Plan {
 	// A mirror that stands in for its source may have grants that the source revoked before the history began.
 	distrustsGrants := history == nil && (local.CoversRole || local.HasReplaced)
 	names := newTranslator(source.Set, local)
@@ -50,6 +56,9 @@ func Follow(source Source, local definition.Set, history History) (Plan, error) 
 	for _, r := range local.Resources {
 		before := history[r.Title()]
 		counterpart, found := source.Find(r.Kind, r.Name)
+		if history == nil && local.HasReplaced { // if one site had a Deny from the other, both have had it
+			before.Denies = sorted(slices.Concat(r.FormerDenies, counterpart.FormerDenies))
+		}
 		switch {
 		case r.Kind == metadata.KindMapping, r.Kind == metadata.KindChannel: // they have no policy
 			continue
@@ -61,13 +70,14 @@ func Follow(source Source, local definition.Set, history History) (Plan, error) 
 			plan.Deregister = append(plan.Deregister, r)
 			continue
 		}
-		wanted, err := names.translate(counterpart.Policy)
-		if err != nil {
-			return Plan{}, fmt.Errorf("the source's policy of %s %w", r.Title(), err)
+		wanted, omitted := names.translate(counterpart.Policy)
+		if err := cmp.Or(omitted, checkReadable(local, r, wanted)); err != nil {
+			plan.Doubt = cmp.Or(plan.Doubt, fmt.Errorf("the source's policy of %s %w", r.Title(), err))
 		}
-		text, origin, err := merge(wanted, r.Policy, before, distrustsGrants)
+		text, origin, err := merge(wanted, r.Policy, before, caution{distrustsGrants: distrustsGrants, keepsDenies: omitted != nil})
 		if err != nil {
-			return Plan{}, fmt.Errorf("the policy of %s %w", r.Title(), err)
+			plan.Doubt = cmp.Or(plan.Doubt, fmt.Errorf("the policy of %s %w", r.Title(), err))
+			text, origin = r.Policy, before
 		}
 		origin.IsCopy = before.IsCopy || r.Kind == definition.KindFanOut && found && source.IsComplete
 		plan.History.note(r, origin)
@@ -79,7 +89,17 @@ func Follow(source Source, local definition.Set, history History) (Plan, error) 
 	if history == nil && !distrustsGrants && len(plan.History) == 0 {
 		plan.History = nil // most mirrors never need one
 	}
-	return plan, nil
+	return plan
+}
+
+// checkReadable fails if a Deny refuses every read of the stream only because gateways can't evaluate its condition.
+func checkReadable(local definition.Set, r definition.Resource, text string) error {
+	for _, l := range (evaluator{local, r, time.Time{}}).lockouts(text) {
+		if l.Unevaluated != "" && l.Denies == useReads {
+			return fmt.Errorf("has a Deny for all readers whose condition this cluster can't evaluate (statement %d)", l.Statement)
+		}
+	}
+	return nil
 }
 
 func (h History) note(r definition.Resource, o Origin) {
@@ -88,8 +108,14 @@ func (h History) note(r definition.Resource, o Origin) {
 	}
 }
 
+// caution says in which ways a merge must be stricter than the history requires.
+type caution struct {
+	distrustsGrants bool // each grant counts as the source's
+	keepsDenies     bool // an omitted statement may have replaced a Deny that seems to be lifted
+}
+
 // merge returns a local policy with the restrictions of the source's policy. It keeps the text if nothing changes.
-func merge(source, local string, before Origin, distrustsGrants bool) (text string, after Origin, _ error) {
+func merge(source, local string, before Origin, c caution) (text string, after Origin, _ error) {
 	if _, err := policy.Parse(local); local != "" && err != nil { // gateways deny everything for such a policy
 		return local, before, nil
 	}
@@ -103,7 +129,7 @@ func merge(source, local string, before Origin, distrustsGrants bool) (text stri
 	}
 	revoked := make(map[string]bool)
 	for _, grant := range localGrants {
-		if !contains(sourceGrants, grant) && (distrustsGrants || contains(before.Grants, grant)) {
+		if !contains(sourceGrants, grant) && (c.distrustsGrants || contains(before.Grants, grant)) {
 			revoked[grant] = true
 			after.Grants = append(after.Grants, grant)
 		}
@@ -115,34 +141,26 @@ func merge(source, local string, before Origin, distrustsGrants bool) (text stri
 	for _, s := range definition.Statements(local) {
 		switch id := digest(s); {
 		case !isDeny(s):
-			merged = append(merged, withoutGrants(s, revoked)...)
-		case !contains(before.Denies, id):
+			merged = append(merged, withoutParts(s, func(grant definition.Statement) bool { return revoked[digest(grant)] })...)
+		case contains(sourceDenies, id), !contains(before.Denies, id):
 			merged = append(merged, s)
-		case contains(sourceDenies, id):
+		case c.keepsDenies:
 			merged, after.Denies = append(merged, s), append(after.Denies, id)
 		default:
 			hasChanged, after.Denies = true, append(after.Denies, id)
 		}
 	}
 	for _, s := range definition.Statements(source) {
-		if id := digest(s); isDeny(s) && !contains(localDenies, id) {
-			merged, after.Denies = append(merged, s), append(after.Denies, id)
-			hasChanged = true
+		if isDeny(s) && !contains(localDenies, digest(s)) {
+			merged, hasChanged = append(merged, s), true
 		}
 	}
-	after.Denies = sorted(after.Denies)
+	after.Denies = sorted(append(after.Denies, sourceDenies...))
 
-	switch {
-	case !hasChanged:
+	if !hasChanged {
 		return local, after, nil
-	case len(merged) == 0:
-		return "", after, nil
 	}
-	text = definition.EncodePolicy(merged)
-	if _, err := policy.Parse(text); err != nil {
-		return "", after, errUnsupported
-	}
-	return text, after, nil
+	return definition.EncodePolicy(merged), after, nil
 }
 
 func isDeny(s definition.Statement) bool { return s["Effect"] != "Allow" }

@@ -65,9 +65,9 @@ func decisions(t *testing.T, text, arn string) string {
 func settle(t *testing.T, source definition.Set, local *definition.Set, history History) History {
 	t.Helper()
 	for round := range 3 {
-		plan, err := Follow(Source{source, true}, *local, history)
-		if err != nil {
-			t.Fatal(err)
+		plan := Follow(Source{source, true}, *local, history)
+		if plan.Doubt != nil {
+			t.Fatal(plan.Doubt)
 		}
 		history = plan.History
 		if round == 1 && len(plan.Policies) > 0 {
@@ -91,7 +91,7 @@ func TestFollow(t *testing.T) {
 		"a lifted Deny":          {source: []string{document(deny("eve")), ""}},
 		"a changed Deny":         {source: []string{document(deny("eve")), document(deny("bob"))}, want: "bob:deny"},
 		"the mirror's own Deny":  {local: document(deny("bob")), source: []string{document(deny("eve")), document(allow("bob"))}, want: "bob:deny"},
-		"the same Deny at both":  {local: document(deny("bob")), source: []string{document(deny("bob")), ""}, want: "bob:deny"},
+		"the same Deny at both":  {local: document(deny("bob")), source: []string{document(deny("bob")), ""}},
 		"a new grant":            {source: []string{"", document(allow("ann"))}},
 		"a revoked grant":        {local: document(allow("ann")), source: []string{document(allow("ann")), ""}},
 		"one revoked principal":  {local: document(allow("ann", "bob")), source: []string{document(allow("ann", "bob")), document(allow("ann"))}, want: "ann:allow"},
@@ -152,17 +152,42 @@ func TestDenyIsTranslated(t *testing.T) {
 	}
 }
 
-func TestUnenforceableDenyFails(t *testing.T) {
+func TestUnenforceableDenyLeavesDoubtAndLiftsNothing(t *testing.T) {
 	local := orders("")
 	local.Stream = "trial"
-	for _, text := range []string{
-		"not JSON",
-		document(`{"Effect":"Deny","Principal":{"AWS":"AIDAEXAMPLE"},"Action":"*","Resource":"*"}`),
-		document(`{"Effect":"Deny","Principal":"*","Action":"*","NotResource":"arn:aws:kinesis:*:*:stream/tri*"}`),
+	history := settle(t, orders(document(deny("bob"))), &local, nil)
+	if plan := Follow(Source{Set: orders("not JSON")}, local, history); plan.Doubt == nil || len(plan.Policies) > 0 {
+		t.Errorf("a malformed policy gives %+v", plan)
+	}
+	for _, unenforceable := range []string{
+		`{"Effect":"Deny","Principal":{"AWS":"AIDAEXAMPLE"},"Action":"*","Resource":"*"}`,
+		`{"Effect":"Deny","Principal":"*","Action":"*","NotResource":"arn:aws:kinesis:*:*:stream/tri*"}`,
 	} {
-		if plan, err := Follow(Source{Set: orders(text)}, local, nil); err == nil {
-			t.Errorf("%s: got %+v", text, plan)
+		plan := Follow(Source{Set: orders(document(unenforceable, deny("eve")))}, local, history)
+		trialARN := strings.Replace(ordersARN, "orders", "trial", 1)
+		if plan.Doubt == nil || len(plan.Policies) != 1 || decisions(t, plan.Policies[0].Policy, trialARN) != "bob:deny eve:deny" {
+			t.Errorf("%s: got %+v", unenforceable, plan)
 		}
+	}
+}
+
+func TestUnevaluatedDenyLeavesDoubtOnlyIfNobodyCanRead(t *testing.T) {
+	for action, isInDoubt := range map[string]bool{`"Action":"kinesis:*"`: true, puts: false} {
+		plan := Follow(Source{Set: orders(document(denyAnywhere(everyone, action, inOrg)))}, orders(""), nil)
+		if (plan.Doubt != nil) != isInDoubt || len(plan.Policies) != 1 {
+			t.Errorf("%s: got %+v", action, plan)
+		}
+	}
+}
+
+func TestReplacementLiftsTheDeniesThatBothSitesHad(t *testing.T) {
+	source, local := orders(""), orders(document(deny("ann"), deny("bob"), deny("eve")))
+	statements := definition.Statements(local.Resources[0].Policy)
+	source.Resources[0].FormerDenies, local.Resources[0].FormerDenies = []string{digest(statements[0])}, []string{digest(statements[1])}
+	local.HasReplaced = true
+	settle(t, source, &local, nil)
+	if got := decisions(t, local.Resources[0].Policy, ordersARN); got != "eve:deny" {
+		t.Errorf("got %q", got)
 	}
 }
 
@@ -171,10 +196,10 @@ func TestOnlyCopiedConsumersAreDeregistered(t *testing.T) {
 	own := definition.Resource{Kind: definition.KindFanOut, Name: "own", ID: "own:1"}
 	for isComplete, want := range map[bool]int{true: 1, false: 0} {
 		local := orders("", partner, own)
-		before, _ := Follow(Source{orders("", partner), isComplete}, local, nil)
-		after, err := Follow(Source{orders(""), isComplete}, local, before.History)
-		if err != nil || len(after.Deregister) != want || want == 1 && after.Deregister[0].Name != "partner" {
-			t.Errorf("complete: %t: got %+v, %v", isComplete, after.Deregister, err)
+		before := Follow(Source{orders("", partner), isComplete}, local, nil)
+		after := Follow(Source{orders(""), isComplete}, local, before.History)
+		if after.Doubt != nil || len(after.Deregister) != want || want == 1 && after.Deregister[0].Name != "partner" {
+			t.Errorf("complete: %t: got %+v, %v", isComplete, after.Deregister, after.Doubt)
 		}
 	}
 }
@@ -182,9 +207,9 @@ func TestOnlyCopiedConsumersAreDeregistered(t *testing.T) {
 func TestUnlistedQueueKeepsItsPolicyAndHistory(t *testing.T) {
 	jobs := definition.Resource{Kind: metadata.KindQueue, Name: "jobs", ID: "q", Policy: document(allow("ann"))}
 	local := orders("", jobs)
-	seen, _ := Follow(Source{orders("", jobs), true}, local, nil)
-	unseen, _ := Follow(Source{orders(""), false}, local, seen.History)
-	deleted, _ := Follow(Source{orders(""), true}, local, unseen.History)
+	seen := Follow(Source{orders("", jobs), true}, local, nil)
+	unseen := Follow(Source{orders(""), false}, local, seen.History)
+	deleted := Follow(Source{orders(""), true}, local, unseen.History)
 	if len(unseen.Policies) != 0 || len(deleted.Policies) != 1 || deleted.Policies[0].Policy != "" {
 		t.Errorf("got %+v without a list of queues, and %+v after the deletion", unseen.Policies, deleted.Policies)
 	}

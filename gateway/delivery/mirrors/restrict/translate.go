@@ -1,7 +1,9 @@
 package restrict
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -63,7 +65,8 @@ func arnOf(set definition.Set, r definition.Resource) string {
 }
 
 // translate returns a policy that says about the mirror's resources what text says about their counterparts.
-func (t translator) translate(text string) (string, error) {
+// If the mirror can't enforce a Deny, it returns the other statements with an error.
+func (t translator) translate(text string) (_ string, omitted error) {
 	if text == "" {
 		return "", nil
 	}
@@ -72,21 +75,36 @@ func (t translator) translate(text string) (string, error) {
 	if len(translated) == 0 {
 		return "", errUnsupported
 	}
+	var enforceable []definition.Statement
 	for i, s := range translated {
-		for _, arn := range t.arns {
-			// A pattern such as stream/prod-* may match only one of the two names.
-			for _, field := range []string{"Resource", "NotResource"} {
-				matchesSource, matchesLocal := matches(original[i][field], arn.source), matches(s[field], arn.local)
-				if matchesSource && !matchesLocal {
-					s[field] = append(definition.AsList(s[field]), arn.local)
-				}
-				if matchesLocal && !matchesSource && field == "NotResource" && isDeny(s) {
-					return "", errExempts
-				}
+		if err := t.adapt(s, original[i]); err != nil {
+			omitted = cmp.Or(omitted, fmt.Errorf("%w (statement %d)", err, i+1))
+			continue
+		}
+		enforceable = append(enforceable, s)
+	}
+	return definition.EncodePolicy(enforceable), omitted
+}
+
+// adapt makes a statement match the counterpart of each resource that its original matches. It fails for a Deny that the mirror
+// can't enforce.
+func (t translator) adapt(s, original definition.Statement) error {
+	for _, arn := range t.arns {
+		// A pattern such as stream/prod-* may match only one of the two names.
+		for _, field := range []string{"Resource", "NotResource"} {
+			matchesSource, matchesLocal := matches(original[field], arn.source), matches(s[field], arn.local)
+			if matchesSource && !matchesLocal {
+				s[field] = append(definition.AsList(s[field]), arn.local)
+			}
+			if matchesLocal && !matchesSource && field == "NotResource" && isDeny(s) {
+				return errExempts
 			}
 		}
 	}
-	return definition.EncodePolicy(translated), nil
+	if _, err := policy.Parse(definition.EncodePolicy([]definition.Statement{s})); err != nil && isDeny(s) {
+		return errUnsupported
+	}
+	return nil
 }
 
 func matches(patterns any, arn string) bool {

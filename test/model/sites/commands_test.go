@@ -17,12 +17,12 @@ const protectCommand = "mirror create --all --with-settings --role " + proctest.
 
 func protect(w *world, s *site)  { w.runMaybeInsisting(s, protectCommand) }
 func drill(w *world, s *site)    { w.runMaybeInsisting(s, "mirror promote --all --dry-run") }
-func failOver(w *world, s *site) { w.runMaybeInsisting(s, "mirror promote --all --force --yes") }
+func failOver(w *world, s *site) { w.runMaybeInsisting(s, forcedPromotion) }
 func fence(w *world, s *site)    { w.run(s, "stream fence --all --stop-consumers") }
 func unfence(w *world, s *site)  { w.run(s, "stream unfence --all") }
 func promote(w *world, s *site)  { w.runMaybeInsisting(s, plannedPromotion) }
 
-const plannedPromotion = "mirror promote --all --yes"
+const plannedPromotion, forcedPromotion = "mirror promote --all --yes", "mirror promote --all --force --yes"
 
 func replace(w *world, s *site) {
 	dir := fmt.Sprint("diverged-", w.step)

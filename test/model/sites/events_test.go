@@ -86,7 +86,7 @@ func (w *world) putFew(s *site) {
 }
 
 func (w *world) put(to *stream, count int) {
-	if count <= 0 {
+	if count <= 0 || to.isLockedOut() {
 		return
 	}
 	w.begin("%s: put %d records into %s, from id %d", to.site.name, count, to.Name, w.lastID+1)

@@ -27,6 +27,7 @@ type stream struct {
 	reads        map[string][]history.Read // by shard
 	readable     recordSet
 	settledBytes int64
+	sids         []string // of the statements in its policy
 
 	// What the model expects.
 	expected recordSet // readable at the last audit, or received since then

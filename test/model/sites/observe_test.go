@@ -1,6 +1,7 @@
 package sites
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -25,6 +26,7 @@ type summary struct {
 type mirrorStatus struct {
 	Stream, Broken, Error  string
 	CaughtUpMs, ComparedMs int64
+	AcceptedLosses         []string
 }
 
 func (s *site) mirrors() (map[string]*mirrorStatus, error) {
@@ -58,7 +60,7 @@ func (s *site) observe() error {
 		current := s.all[listed.ID]
 		current.summary, current.mirror = listed, mirrors[listed.Name]
 		s.live[listed.Name] = current
-		if err := current.read(); err != nil {
+		if err := errors.Join(current.read(), current.readPolicy()); err != nil {
 			return err
 		}
 	}

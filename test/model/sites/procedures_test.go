@@ -23,6 +23,12 @@ func (s step) runFor(w *world, primary *site) {
 	}
 }
 
+// A playbook has what a run can draw.
+type playbook struct {
+	procedures   [][]step
+	strayActions []action
+}
+
 // failover ends when the primary site has returned from an outage.
 var failover = []step{{lose, atPrimary}, {failOver, atSecondary}, {produce, atSecondary}, {bringBack, atPrimary}}
 
@@ -83,7 +89,7 @@ func (w *world) withMistakes(procedure []step) []step {
 			steps = append(steps, next)
 		}
 		if oneIn(w.plans, 2) {
-			steps = append(steps, step{pick(w.plans, strayActions), role(oneIn(w.plans, 2))})
+			steps = append(steps, step{pick(w.plans, w.playbook.strayActions), role(oneIn(w.plans, 2))})
 		}
 	}
 	return steps

@@ -41,7 +41,7 @@ type site struct {
 const profileFormat = `[profile %s]
 region = us-east-1
 aws_access_key_id = dev
-aws_secret_access_key = dev
+aws_secret_access_key = s
 services = site
 
 [services site]
@@ -61,14 +61,17 @@ func newSite(t *testing.T, program, name string) *site {
 
 	config := filepath.Join(s.Dir, "aws-config")
 	testkit.Must(t, os.WriteFile(config, fmt.Appendf(nil, profileFormat, name, s.node.Endpoint(), s.Addresses()), 0o600))
-	s.Env = proctest.ClientEnv("dev", "dev", "AWS_CONFIG_FILE="+config)
+	s.Env = proctest.ClientEnv("dev", "s", "AWS_CONFIG_FILE="+config)
 	return s
 }
 
 // connect lets the site mirror its peer.
 func (s *site) connect(peer *site, keyring string) {
 	s.peer = peer
+	keysFile := filepath.Join(s.Dir, "keys.yaml")
+	testkit.Must(s.t, os.WriteFile(keysFile, []byte(keys), 0o600))
 	s.GatewayFlags = []string{
+		"--auth", "sigv4", "--credentials", keysFile,
 		"--transition-delay", "0s", "--request-timeout", "2m", "--kms-keyring", keyring,
 		"--delivery-roles", proctest.SourceRoles(s.t, peer.node.Endpoint()),
 	}
@@ -134,7 +137,7 @@ func (s *site) get(route string, into any) error {
 	if err != nil {
 		return err
 	}
-	key := aws.Credentials{AccessKeyID: "dev", SecretAccessKey: "dev"}
+	key := aws.Credentials{AccessKeyID: "dev", SecretAccessKey: "s"}
 	if err := v4.NewSigner().SignHTTP(ctx, key, request, fmt.Sprintf("%x", sha256.Sum256(nil)), "kinesis", "us-east-1", time.Now()); err != nil {
 		return err
 	}

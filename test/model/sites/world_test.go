@@ -27,8 +27,9 @@ type world struct {
 	seed  uint64
 	sites []*site
 
-	plans   *rand.Rand // chooses the steps
-	details *rand.Rand // new for each step, so that the outcome of one step does not shift the choices of the next
+	playbook playbook
+	plans    *rand.Rand // chooses the steps
+	details  *rand.Rand // new for each step, so that the outcome of one step does not shift the choices of the next
 
 	exports  string    // the parent of the directories for --save-diverged
 	exported recordSet // what those directories had after the last replacement
@@ -41,8 +42,8 @@ type world struct {
 	violations []string
 }
 
-func newWorld(t *testing.T, program string, seed uint64) *world {
-	w := &world{t: t, seed: seed, exports: t.TempDir(), plans: rand.New(rand.NewPCG(seed, 0))}
+func newWorld(t *testing.T, program string, seed uint64, p playbook) *world {
+	w := &world{t: t, seed: seed, playbook: p, exports: t.TempDir(), plans: rand.New(rand.NewPCG(seed, 0))}
 	a, b := newSite(t, program, "site-a"), newSite(t, program, "site-b")
 	w.sites = []*site{a, b}
 
@@ -62,7 +63,7 @@ func (w *world) play(steps int) []string {
 	w.t.Cleanup(func() {
 		if w.t.Failed() || testing.Verbose() {
 			w.t.Logf("the steps of seed %d:\n%s", w.seed, &w.transcript)
-			w.t.Logf("to repeat: SHARDSTREAM_SEED=%d SHARDSTREAM_STEPS=%d go test -count=1 ./test/model/sites -run TestSites", w.seed, steps)
+			w.t.Logf("to repeat: SHARDSTREAM_SEED=%d SHARDSTREAM_STEPS=%d go test -count=1 ./test/model/sites -run %s", w.seed, steps, w.t.Name())
 		}
 	})
 	primary := w.sites[0]
@@ -70,7 +71,7 @@ func (w *world) play(steps int) []string {
 	for w.step = 1; w.step <= steps; w.step++ {
 		for len(pending) == 0 {
 			primary = w.primary()
-			pending = w.withMistakes(append([]step{{repair, atPrimary}}, pick(w.plans, procedures)...))
+			pending = w.withMistakes(append([]step{{repair, atPrimary}}, pick(w.plans, w.playbook.procedures)...))
 		}
 		w.details = rand.New(rand.NewPCG(w.seed, uint64(w.step)))
 		pending[0].runFor(w, primary)

@@ -167,6 +167,7 @@ func TestMirrorCopiesEachSetting(t *testing.T) {
 	used := map[string]bool{".Active": true, ".Creating": true, ".Failed": true, ".Hidden": true, ".Stream.WarmMiBps": true} // these are not copied
 
 	used[".PredatesPromotion"] = true          // it is no setting
+	used[".FormerDenies"] = true               // likewise
 	used[".Channel.Destination.KMSKey"] = true // a bucket in a directory rejects it
 	for _, r := range a.definitions().Resources {
 		noteUsedFields(used, "", reflect.ValueOf(r))

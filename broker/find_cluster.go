@@ -19,7 +19,7 @@ import (
 func (b *Broker) findCluster(ctx context.Context) (raftfsm.Config, error) {
 	c := raftfsm.Config{
 		Dir: b.raftDir(), NodeID: string(b.identity.NodeID), DiskID: b.identity.DiskID, Logger: b.cfg.Logger, OnFatal: b.fail,
-		OnSync: b.syncs.ObserveRaft, SyncTolerance: b.diskLoad.Tolerance,
+		OnSync: b.syncs.ObserveRaft, SyncTolerance: b.diskLoad.Tolerance, Replace: b.dir.Replace,
 	}
 	if b.cfg.Lone {
 		c.Bootstrap, c.LoneVoter, c.Ephemeral = true, true, b.cfg.Ephemeral

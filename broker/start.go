@@ -334,7 +334,7 @@ func (b *Broker) connectServices(running context.Context, incarnation uint64) {
 	relay.Brokers = func() []*pb.Broker { return b.meta.State().Brokers() }
 	relay.Dial, relay.Life, relay.Running = b.cfg.dialPlain, running, &b.running
 	b.queues = queues.New(b.host, b.control, b.cfg.TLS, b.logger)
-	b.leases = leases.New(b.host, b.control, b.logger)
+	b.leases = leases.New(b.host, b.records, b.control, b.logger)
 	b.data.Host, b.data.Queues, b.data.Leases, b.push.Host = b.host, b.queues, b.leases, b.host
 	b.cluster.finisher = &autoupgrade.Finisher{Control: b.control, Status: b.statusOf, Logger: b.logger}
 	b.cluster.incarnation = incarnation

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -21,11 +22,17 @@ type fsm struct {
 	seen *latest[uint64]
 	// samples has the newest samples, the oldest first.
 	samples *latest[[]*Sample]
+	removed bool  // the current batch has removed a stream
 	broken  error // set by an undecodable command; stops all later entries
 	fatal   func(error)
 	limit   int           // bytes of entries between two snapshots
 	bytes   int           // bytes applied since the last signal on large
 	large   chan struct{} // wakes compactLoop when bytes reaches limit
+
+	// mayHaveTexts is false if no channel has existed since the last request for an erasure.
+	mayHaveTexts bool
+	purged       chan struct{} // wakes eraseLoop when a stream is gone whose channels may have left texts
+	started      atomic.Bool   // raft has restored the node's own snapshot, so a further snapshot is a leader's
 }
 
 var _ raft.BatchingFSM = (*fsm)(nil)
@@ -33,7 +40,7 @@ var _ raft.BatchingFSM = (*fsm)(nil)
 func newFSM(fatal func(error), limit int) *fsm {
 	return &fsm{
 		state: newLatest(metadata.NewState()), seen: newLatest(uint64(0)), samples: newLatest[[]*Sample](nil),
-		fatal: fatal, limit: limit, large: make(chan struct{}, 1),
+		fatal: fatal, limit: limit, large: make(chan struct{}, 1), purged: make(chan struct{}, 1),
 	}
 }
 
@@ -64,6 +71,10 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	if state != before {
 		f.state.publish(state)
 	}
+	if f.removed && f.mayHaveTexts {
+		f.requestErasure(state)
+	}
+	f.removed = false
 	f.reached(seen)
 	return results
 }
@@ -76,6 +87,12 @@ func (f *fsm) applyOne(s *metadata.State, log *raft.Log) (*metadata.State, *pb.C
 		return s, nil
 	}
 	s, result := s.Apply(log.Index, c)
+	if c.GetCreateChannel() != nil || c.GetChangeChannel() != nil {
+		f.mayHaveTexts = true
+	}
+	if r := c.GetRemoveStream(); r != nil && s.Stream(r.StreamId) == nil {
+		f.removed = true
+	}
 	if isSampled(c) {
 		f.keepSample(s)
 	}
@@ -104,9 +121,20 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 		f.fatal(err)
 		return err
 	}
+	before, _ := f.state.load()
 	f.state.publish(s)
 	f.reached(s.Index())
+	f.mayHaveTexts = true // a snapshot does not show the channels that were deleted before it
+	if f.started.Load() && s.PurgedStreams() > before.PurgedStreams() {
+		f.requestErasure(s)
+	}
 	return nil
+}
+
+// requestErasure wakes eraseLoop for a published state.
+func (f *fsm) requestErasure(s *metadata.State) {
+	f.mayHaveTexts = len(s.ChannelIDs()) > 0
+	wait.Wake(f.purged)
 }
 
 // readState decodes a snapshot's contents. It fails with Kind Internal if it can't read the file.

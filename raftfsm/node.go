@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -64,6 +65,8 @@ type Config struct {
 	SyncTolerance func() time.Duration
 	// Spend, if set, runs the writes to the log and the snapshots.
 	Spend Spender
+	// Replace renames a file over the log's file. It defaults to os.Rename.
+	Replace func(from, to string) error
 
 	onStore  func(*store) // lets tests inject disk faults
 	logBytes int          // command bytes between snapshots; defaults to defaultLogBytes
@@ -75,6 +78,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.SyncTolerance == nil {
 		c.SyncTolerance = func() time.Duration { return 0 }
+	}
+	if c.Replace == nil {
+		c.Replace = os.Rename
 	}
 	if c.logBytes == 0 {
 		c.logBytes = defaultLogBytes
@@ -141,6 +147,7 @@ type Node struct {
 	fsm   *fsm
 	raft  *raft.Raft
 	store *store
+	snaps *snapStore
 	layer *layer     // nil without peers
 	trans *transport // nil without peers
 
@@ -229,7 +236,7 @@ func Open(cfg Config) (_ *Node, err error) {
 		}
 	}
 	n := &Node{
-		id: conf.LocalID, fsm: newFSM(f.tell, cfg.logBytes), store: logs, layer: peers, trans: network, failure: f,
+		id: conf.LocalID, fsm: newFSM(f.tell, cfg.logBytes), store: logs, snaps: snaps, layer: peers, trans: network, failure: f,
 		role:      newLatest(role{}),
 		reads:     make(chan chan readResult, 128),
 		proposals: make(chan struct{}, maxProposals),
@@ -242,6 +249,7 @@ func Open(cfg Config) (_ *Node, err error) {
 	if n.raft, err = raft.NewRaft(conf, n.fsm, logs, logs, snaps, trans); err != nil {
 		return nil, err
 	}
+	n.fsm.started.Store(true)
 	if network != nil {
 		network.logs = logs
 		network.raft.Store(n.raft)
@@ -252,6 +260,9 @@ func Open(cfg Config) (_ *Node, err error) {
 	n.start(n.nudgeLoop)
 	n.start(n.suspectLoop)
 	n.start(n.compactLoop)
+	if !cfg.Ephemeral {
+		n.start(n.eraseLoop)
+	}
 	if peers != nil {
 		n.wg.Go(n.stallLoop)
 	}

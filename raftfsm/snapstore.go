@@ -147,7 +147,8 @@ func (s *snapStore) List() ([]*raft.SnapshotMeta, error) {
 func (s *snapStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	f, err := s.open(id)
 	if err != nil {
-		if !temporary(err) {
+		wasRemoved := errors.Is(err, os.ErrNotExist) && s.isSuperseded(id)
+		if !temporary(err) && !wasRemoved {
 			s.fatal(err)
 		}
 		return nil, nil, err
@@ -320,16 +321,27 @@ func (k *snapSink) Close() error {
 	if k.store.saved != nil {
 		k.store.saved(k.index, k.term)
 	}
-	names, err := k.store.names(snapSuffix)
-	for i := snapRetain; err == nil && i < len(names); i++ {
-		if err = os.Remove(filepath.Join(k.store.dir, names[i])); errors.Is(err, os.ErrNotExist) {
-			err = nil // a concurrent Close has removed the file
-		}
-	}
-	if err != nil {
+	if err := k.store.keepNewest(snapRetain); err != nil {
 		return k.store.fail(err)
 	}
 	return nil
+}
+
+// keepNewest removes all snapshots but the newest n.
+func (s *snapStore) keepNewest(n int) error {
+	names, err := s.names(snapSuffix)
+	for i := n; err == nil && i < len(names); i++ {
+		if err = os.Remove(filepath.Join(s.dir, names[i])); errors.Is(err, os.ErrNotExist) {
+			err = nil // a concurrent call has removed the file
+		}
+	}
+	return err
+}
+
+// isSuperseded reports whether a newer snapshot exists, so that keepNewest may have removed this one.
+func (s *snapStore) isSuperseded(id string) bool {
+	names, _ := s.names(snapSuffix) // an error proves nothing
+	return len(names) > 0 && names[0] > id
 }
 
 func (k *snapSink) Cancel() error {

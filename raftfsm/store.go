@@ -63,6 +63,8 @@ type store struct {
 	// writing serializes writes, because raft appends and compacts in different
 	// goroutines.
 	writing sync.Mutex
+	// replacing guards the field bolt for readers that do not hold writing; see rewrite.
+	replacing sync.RWMutex
 
 	mu          sync.Mutex
 	err         error    // the first error; all later calls return it
@@ -131,9 +133,7 @@ func openStoreWith(cfg Config, fatal func(error)) (_ *store, err error) {
 		}
 	}
 	err = trap(s.path, func() error {
-		b, err := raftboltdb.New(raftboltdb.Options{Path: s.path, NoSync: cfg.Ephemeral, BoltOptions: &bbolt.Options{
-			Timeout: time.Second, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, NoGrowSync: cfg.Ephemeral,
-		}})
+		b, err := openBolt(s.path, cfg.Ephemeral)
 		if errors.Is(err, bolterrors.ErrInvalid) {
 			// checkBolt has accepted the file. bbolt drops the errors of its first reads (I27).
 			return errors.New("can't read its first pages")
@@ -156,6 +156,12 @@ func openStoreWith(cfg Config, fatal func(error)) (_ *store, err error) {
 		}
 	}
 	return s, s.scan()
+}
+
+func openBolt(path string, noSync bool) (*raftboltdb.BoltStore, error) {
+	return raftboltdb.New(raftboltdb.Options{Path: path, NoSync: noSync, BoltOptions: &bbolt.Options{
+		Timeout: time.Second, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, NoGrowSync: noSync,
+	}})
 }
 
 // scan verifies every entry and every stable value.
@@ -266,6 +272,8 @@ func (s *store) GetLog(index uint64, log *raft.Log) error {
 }
 
 func (s *store) read(index uint64, log *raft.Log) error {
+	s.replacing.RLock()
+	defer s.replacing.RUnlock()
 	err := s.bolt.GetLog(index, log)
 	switch {
 	case errors.Is(err, raft.ErrLogNotFound):

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"sync"
 	"syscall"
 	"time"
 
@@ -30,6 +31,8 @@ var folders = []string{"journal", "raft", "shards"}
 type Dir struct {
 	path   string
 	locked []*os.File
+
+	mu     sync.Mutex             // guards places once the directory is locked
 	places map[string]fs.FileInfo // what Check expects at each path; nil: any file
 }
 
@@ -113,6 +116,8 @@ func (d *Dir) lockFile(name string, flags int) error {
 // Settle takes over the folders and files that a start has created or replaced. From then on, they
 // must stay in their places.
 func (d *Dir) Settle() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	if err := d.lockFolders(); err != nil {
 		return err
 	}
@@ -126,8 +131,28 @@ func (d *Dir) Settle() error {
 	return markOwner(d.path)
 }
 
+// Replace renames a file over another one, and makes Check expect the new file. It refuses if someone else has replaced the old file.
+func (d *Dir) Replace(from, to string) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err := vfs.CheckSameFile(to, d.places[to]); err != nil {
+		return err
+	}
+	next, err := os.Stat(from)
+	if err != nil {
+		return err
+	}
+	if err := os.Rename(from, to); err != nil {
+		return err
+	}
+	d.places[to] = next
+	return nil
+}
+
 // Check returns an error if the next start would not find what this process uses.
 func (d *Dir) Check() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	for name, found := range d.places {
 		if err := vfs.CheckSameFile(name, found); err != nil {
 			return err

@@ -10,6 +10,7 @@ import (
 
 	"shardstream/broker/ledger"
 	"shardstream/internal/leasestore"
+	"shardstream/internal/ownstore/checkpoints"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -77,6 +78,7 @@ type clock interface {
 type leader struct {
 	wake  func()
 	clock clock
+	state func() *metadata.State
 
 	callsMu      sync.Mutex // guards the next four fields, so that a new call does not wait for a Step
 	callers      map[string]*caller
@@ -91,12 +93,15 @@ type leader struct {
 	dumped     int                // bytes that the last compaction of this leader wrote
 	growth     int                // other bytes in the ledger since that compaction began
 	sweptMs    int64              // when the sweep last paused, by ClusterMs
+	texts      texts
+	redactedAt time.Time // when redact last found nothing more to do
 }
 
-func newLeader(c ledger.Config, clock clock) *leader {
+func newLeader(c ledger.Config, clock clock, state func() *metadata.State) *leader {
 	return &leader{
-		wake: c.Wake, clock: clock, callers: map[string]*caller{},
-		log: ledger.NewWriter(c.Log, c.Epoch, c.Wake), store: leasestore.NewStore(leasestore.DefaultLimits),
+		wake: c.Wake, clock: clock, state: state, callers: map[string]*caller{},
+		texts: texts{stored: map[checkpoints.Key]uint64{}, trimmed: c.Log.Status().Start > 0},
+		log:   ledger.NewWriter(c.Log, c.Epoch, c.Wake), store: leasestore.NewStore(leasestore.DefaultLimits),
 	}
 }
 
@@ -179,10 +184,14 @@ func (l *leader) Step() (time.Duration, error) {
 	}
 	entry := &pb.LeaseEntry{}
 	compacts := l.compact(entry)
+	dumped := len(entry.Changes)
 	results := l.execute(entry)
-	if expired := l.expire(entry); !compacts && !expired && len(results) == 0 {
+	expired := l.expire(entry)
+	redacted := l.redact(entry)
+	if !compacts && !expired && !redacted && len(results) == 0 {
 		return idle, nil
 	}
+	l.texts.observe(entry.Changes[dumped:])
 	l.growth += entryOverhead
 	err := l.log.Append(entry, func(err error) {
 		for _, r := range results {
@@ -204,7 +213,12 @@ func (l *leader) Step() (time.Duration, error) {
 func (l *leader) apply(data []byte) bool {
 	var e pb.LeaseEntry
 	l.growth += entryOverhead + len(data)
-	return proto.Unmarshal(data, &e) == nil && !slices.ContainsFunc(e.Changes, func(c *pb.LeaseChange) bool { return l.store.Apply(c) != nil })
+	if proto.Unmarshal(data, &e) != nil {
+		return false
+	}
+	l.texts.observe(e.Changes)
+	l.texts.eraseBelow = max(l.texts.eraseBelow, e.EraseBelow)
+	return !slices.ContainsFunc(e.Changes, func(c *pb.LeaseChange) bool { return l.store.Apply(c) != nil })
 }
 
 // execute runs the waiting calls that fit an entry.
@@ -250,12 +264,13 @@ func (l *leader) expire(entry *pb.LeaseEntry) bool {
 
 // compact puts the next part of a compaction into an empty entry, and reports whether it did. A
 // compaction begins when the ledger has doubled, so a replay reads about one to four times the store.
+// A stale text begins one too.
 func (l *leader) compact(entry *pb.LeaseEntry) bool {
 	if l.compaction == nil {
-		if l.growth < max(minGrowth, l.dumped) && !l.log.HasHole() {
+		if l.growth < max(minGrowth, l.dumped) && !l.log.HasHole() && !l.texts.mustErase() {
 			return false
 		}
-		l.log.BeginCompaction()
+		entry.EraseBelow = l.texts.beginCompaction(l.log.BeginCompaction())
 		l.compaction, l.dumped, l.growth = &leasestore.Cursor{}, 0, 0
 	}
 	var done bool

@@ -13,6 +13,7 @@ import (
 
 	"shardstream/broker/ledger"
 	"shardstream/broker/replica"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -61,7 +62,7 @@ func newRig(t *testing.T) *rig {
 }
 
 func (r *rig) failOver() {
-	r.leader = newLeader(ledger.Config{Log: r, Wake: func() {}}, r)
+	r.leader = newLeader(ledger.Config{Log: r, Wake: func() {}}, r, metadata.NewState)
 }
 
 func (r *rig) step() {

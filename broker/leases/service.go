@@ -6,12 +6,14 @@ package leases
 import (
 	"context"
 	"log/slog"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/broker/ledger"
 	"shardstream/broker/link"
+	"shardstream/broker/recordlog"
 	"shardstream/broker/shards"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -20,17 +22,25 @@ import (
 
 type Service struct {
 	leaders ledger.Leaders[*leader] // at most one
+	records *recordlog.Log
 }
 
-func New(host *shards.Host, control *link.Control, logger *slog.Logger) *Service {
-	return &Service{ledger.Leaders[*leader]{
+func New(host *shards.Host, records *recordlog.Log, control *link.Control, logger *slog.Logger) *Service {
+	return &Service{records: records, leaders: ledger.Leaders[*leader]{
 		Host: host, Control: control, Logger: logger, Serves: (*pb.Stream).GetLeaseStore,
-		New: func(_ context.Context, c ledger.Config) *leader { return newLeader(c, control.Clock) },
+		New: func(_ context.Context, c ledger.Config) *leader {
+			return newLeader(c, control.Clock, control.Meta.State)
+		},
 	}}
 }
 
 // Run leads the store whenever the metadata assigns it to this node, until ctx ends.
-func (s *Service) Run(ctx context.Context) { s.leaders.Run(ctx) }
+func (s *Service) Run(ctx context.Context) {
+	var erasing sync.WaitGroup
+	defer erasing.Wait()
+	erasing.Go(func() { s.eraseTrimmed(ctx) })
+	s.leaders.Run(ctx)
+}
 
 // Submit begins a call whose request has an encoded size in bytes. It calls done once, and done must not wait.
 // If ctx ends before the call has run, the call never runs. The store may keep parts of req and of the

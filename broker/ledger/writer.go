@@ -122,8 +122,11 @@ func (w *Writer) HasRoom() bool {
 	return w.ready && len(w.uncommitted) < maxUncommitted
 }
 
-// BeginCompaction notes that the owner writes its whole state again, from the next entry on.
-func (w *Writer) BeginCompaction() { w.began = w.end }
+// BeginCompaction notes that the owner writes its whole state again, from the next entry on. It returns that entry's offset.
+func (w *Writer) BeginCompaction() stream.Offset {
+	w.began = w.end
+	return w.began
+}
 
 // EndCompaction notes that the next entry completes the state. After that entry's commit, the Writer
 // trims the entries before the compaction.

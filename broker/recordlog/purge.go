@@ -34,7 +34,10 @@ const (
 
 type purges struct {
 	mu    semaphore    // held while a Purge runs, and while the mover removes the file
-	asked atomic.Int64 // number of purges; the file of a previous process counts as one
+	asked atomic.Int64 // number of calls of Purge and EraseTrimmed; the file of a previous process counts as one
+
+	hasDropped bool                    // a Purge awaits its erasure; mu guards it
+	trimmed    atomic.Pointer[Replica] // of the last EraseTrimmed
 
 	lastFile uint64 // the journal files up to this one must not become standby files; checkpointMu guards it
 
@@ -42,6 +45,8 @@ type purges struct {
 	done   int64 // value of asked before the last erasure
 	warned int64 // value of asked at the last warning
 	wait   int   // ticks until the next erasure
+
+	superseded []segID // files that splitAtStart has replaced, and that the last manifest may still list
 }
 
 func (l *Log) purgePath() string { return path.Join(l.journalDir(), purgeName) }
@@ -68,6 +73,7 @@ func (l *Log) Purge(keys []stream.ReplicaKey) error {
 	if err := l.mustNotFail(err); err != nil && !errors.Is(err, errFull) { // a full disk needs the drop (I30)
 		return err
 	}
+	l.purges.hasDropped = true
 	defer l.purges.asked.Add(1)
 	return l.Drop(keys)
 }
@@ -76,6 +82,7 @@ func (l *Log) Purge(keys []stream.ReplicaKey) error {
 func (l *Log) resumePurge() {
 	l.purges.mu, l.purges.wait = make(semaphore, 1), purgeTicks
 	if _, err := l.fs.Stat(l.purgePath()); !errors.Is(err, fs.ErrNotExist) {
+		l.purges.hasDropped = true
 		l.purges.asked.Add(1)
 	}
 }
@@ -105,6 +112,11 @@ func (l *Log) eraseIfDue(stop <-chan struct{}) error {
 	if p.done = asked; p.asked.Load() != asked {
 		return nil
 	}
+	if !p.hasDropped {
+		l.logger.Info("erased the errors of deleted mappings")
+		return nil
+	}
+	p.hasDropped = false
 	l.logger.Info("erased the records of purged streams from the journal and the shared files")
 	return l.fs.Remove(l.purgePath()) // if the file stays, the next start erases again
 }
@@ -120,7 +132,15 @@ func (l *Log) erase(stop <-chan struct{}) error {
 	if err := l.replaceShared(stop); err != nil {
 		return err
 	}
-	return l.replaceJournal()
+	if r := l.purges.trimmed.Load(); r != nil {
+		if err := l.splitAtStart(r); err != nil {
+			return err
+		}
+	}
+	if err := l.replaceJournal(); err != nil {
+		return err
+	}
+	return l.deleteSuperseded()
 }
 
 // replaceShared empties and deletes all shared files. If the disk lacks the room, it takes only the oldest.

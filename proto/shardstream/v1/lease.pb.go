@@ -2022,8 +2022,10 @@ func (x *LeaseFailure) GetKeyMismatch() LeaseFailure_KeyMismatch {
 
 // LeaseEntry is the data of one record of the lease store's ledger.
 type LeaseEntry struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Changes       []*LeaseChange         `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Changes []*LeaseChange         `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	// Only in the first entry of a compaction: the brokers must erase the ledger's entries below this offset from their disks.
+	EraseBelow    uint64 `protobuf:"varint,2,opt,name=erase_below,json=eraseBelow,proto3" json:"erase_below,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2063,6 +2065,13 @@ func (x *LeaseEntry) GetChanges() []*LeaseChange {
 		return x.Changes
 	}
 	return nil
+}
+
+func (x *LeaseEntry) GetEraseBelow() uint64 {
+	if x != nil {
+		return x.EraseBelow
+	}
+	return 0
 }
 
 // LeaseChange replaces or deletes one table's definition, one item or one token.
@@ -2523,10 +2532,12 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\vKeyMismatch\x12\x15\n" +
 	"\x11KEY_MISMATCH_NONE\x10\x00\x12\x16\n" +
 	"\x12KEY_MISMATCH_TABLE\x10\x01\x12\x16\n" +
-	"\x12KEY_MISMATCH_INDEX\x10\x02\"C\n" +
+	"\x12KEY_MISMATCH_INDEX\x10\x02\"d\n" +
 	"\n" +
 	"LeaseEntry\x125\n" +
-	"\achanges\x18\x01 \x03(\v2\x1b.shardstream.v1.LeaseChangeR\achanges\"\xf0\x02\n" +
+	"\achanges\x18\x01 \x03(\v2\x1b.shardstream.v1.LeaseChangeR\achanges\x12\x1f\n" +
+	"\verase_below\x18\x02 \x01(\x04R\n" +
+	"eraseBelow\"\xf0\x02\n" +
 	"\vLeaseChange\x12+\n" +
 	"\x05table\x18\x01 \x01(\v2\x15.shardstream.v1.TableR\x05table\x12\x1d\n" +
 	"\n" +

@@ -1,0 +1,52 @@
+package metadata
+
+import (
+	"strings"
+	"unicode/utf8"
+
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// A channel's errors and the names of its unknown fields can quote records, and the Raft log keeps them after the channel is gone (I31).
+
+// ChannelIDs returns the ids of all channels, including those of soft-deleted streams.
+func (s *State) ChannelIDs() map[string]bool {
+	ids := make(map[string]bool)
+	for e := range s.table.all {
+		for _, c := range e.stream.GetChannels() {
+			ids[c.GetId()] = true
+		}
+	}
+	return ids
+}
+
+// PurgedStreams returns how many streams the cluster has ever removed. Stream ids begin at 1, and are never reused.
+func (s *State) PurgedStreams() uint64 {
+	return max(s.cluster.GetNextStreamId(), 1) - 1 - uint64(s.names.Len())
+}
+
+// RedactCommand overwrites the texts in a command that can quote records, unless the command's channel is one of existing.
+// Each text keeps its size, so a replay accepts and refuses the same commands, and differs only in the channel that it later removes.
+func RedactCommand(c *pb.Command, existing map[string]bool) {
+	if created := c.GetCreateChannel().GetChannel(); created != nil && !existing[created.GetId()] {
+		created.Reason = redact(created.GetReason())
+	}
+	if existing[c.GetChangeChannel().GetChannelId()] {
+		return
+	}
+	switch change := c.GetChangeChannel().GetChange().(type) {
+	case *pb.ChangeChannel_Claim:
+		change.Claim.Error = redact(change.Claim.GetError())
+		change.Claim.Warning = redact(change.Claim.GetWarning())
+	case *pb.ChangeChannel_Fail:
+		change.Fail.Reason = redact(change.Fail.GetReason())
+	case *pb.ChangeChannel_Finish:
+		clear(change.Finish.GetUnknownNames())
+	}
+}
+
+// redact replaces each character with a placeholder of the same size, because clip cuts between characters.
+func redact(text string) string {
+	bySize := [...]rune{1: '*', 2: '\u00b7', 3: '\u2022', 4: '\U0001f784'}
+	return strings.Map(func(r rune) rune { return bySize[utf8.RuneLen(r)] }, text)
+}

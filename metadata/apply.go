@@ -134,6 +134,9 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 	case *pb.Command_RemoveBroker:
 		return d.removeBroker(op.RemoveBroker)
 	case *pb.Command_Rebalance:
+		if op.Rebalance.GetSinceMs() == resumeSinceMs {
+			return d.resumeDeliveries()
+		}
 		return d.rebalance(op.Rebalance)
 	case *pb.Command_SetGrouping:
 		return d.setGrouping(op.SetGrouping)

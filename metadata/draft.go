@@ -58,6 +58,7 @@ func (d *draft) editCluster() *pb.ClusterInfo {
 		Commitment: c.GetCommitment(), GapsMs: c.GetGapsMs(), LatestMs: c.GetLatestMs(), Quotas: c.GetQuotas(),
 		OriginId: c.GetOriginId(), RefoundedMs: c.GetRefoundedMs(), Archive: c.GetArchive(),
 		Backups: c.GetBackups(), LatestBackup: c.GetLatestBackup(), RestoredFrom: c.GetRestoredFrom(), Grouping: c.GetGrouping(),
+		DeliveriesWait: c.GetDeliveriesWait(),
 	}
 	return d.cluster
 }

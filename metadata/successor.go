@@ -62,6 +62,9 @@ func (s *State) NewSuccessorState(r SuccessorConfig) *State {
 			c.Archive = &pb.Archive{Id: r.ClusterID, Unmarked: true}
 		}
 	}
+	if r.Restored != nil {
+		c.DeliveriesWait = s.HasDeliveries()
+	}
 	d.successorBrokers(r)
 
 	var brokers []placement.Broker

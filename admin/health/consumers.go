@@ -69,6 +69,9 @@ func (x *examiner) consumers() {
 // mirror's source, must not keep an operator from updating a cluster that is otherwise healthy. The exception is a mirror
 // that withholds its records, because this cluster then refuses every read of a stream.
 func (x *examiner) trouble(kind lag.Kind, name, stream string, t lag.Trouble) {
+	if t.Do == lag.ResumeAdvice { // waitingDeliveries reports them together
+		return
+	}
 	group := Consumer{Kind: kind, Reason: t.Reason}
 	subject := string(kind) + " " + name
 	if kind != lag.MirrorKind {

@@ -97,6 +97,7 @@ func Examine(v *View) *Report {
 	x.consumers()
 	x.mirrors()
 	x.fences()
+	x.waitingDeliveries()
 	x.archives()
 	x.backups()
 	x.missingGateways()

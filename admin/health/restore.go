@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"shardstream/admin/lag"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -44,5 +45,13 @@ func (x *examiner) shares() {
 			cause, do = "has a new disk, and no broker has copied its share of the restore", "if you have restored this disk, run: shardstream cluster recover; otherwise "+do
 		}
 		x.find(Critical, do, "broker %s %s, so %s offline: %s", node, cause, t.subject("is", "are"), t)
+	}
+}
+
+// waitingDeliveries reports that mappings and channels wait after a restore. They count as consumers in trouble, because
+// their records continue to expire.
+func (x *examiner) waitingDeliveries() {
+	if x.v.Meta.DeliveriesWait() {
+		x.noteOn(Consumer{Reason: lag.Unattended}, lag.ResumeAdvice, "all mappings and channels wait, because the cluster was restored from a backup")
 	}
 }

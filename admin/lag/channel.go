@@ -26,6 +26,8 @@ type Channel struct {
 	// Standby means that the channel waits for its mirror's promotion. Lag is then what it would begin with.
 	Standby bool `json:"standby,omitempty"`
 	Stopped bool `json:"stopped,omitempty"` // by the stream's fence
+	// WaitsAfterRestore means that the channel delivers nothing until an operator resumes the cluster's deliveries.
+	WaitsAfterRestore bool `json:"waitsAfterRestore,omitempty"`
 
 	Records     uint64 `json:"records"`
 	BytesIn     uint64 `json:"bytesIn"`
@@ -111,6 +113,7 @@ func (r channelReader) progress(m *metadata.View, nowMs int64) *Channel {
 		DeadLetters: metadata.DeadLetters(ch), Expired: t.GetExpired(), DeliveredMs: ch.DeliveredMs, LastObject: ch.LastObject,
 		Error: ownWords(e), ErrorMs: e.GetAtMs(), Failures: e.GetFailures(), Standby: ch.Standby,
 		Stopped: metadata.ConsumersStopped(r.stream.Stream), Redelivery: redeliveryOf(ch),
+		WaitsAfterRestore: m.DeliveriesWait() && metadata.ChannelRuns(r.stream.Stream, ch),
 	}
 	if table := metadata.NewestTable(ch); table != nil {
 		n.SchemaVersion, n.UnknownFields, n.UnknownMs = table.SchemaVersion+1, t.GetUnknownFields(), ch.UnknownMs

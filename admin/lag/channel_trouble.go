@@ -65,6 +65,8 @@ func (p *Channel) troubles(ch *pb.Channel, missed bool, removal Removal, nowMs i
 		return nil
 	case ch.Status == pb.ChannelStatus_CHANNEL_STATUS_FAILED:
 		n.trouble(Failing, status+" shows why; fix the cause, then delete the channel and create it again", "has failed")
+	case p.WaitsAfterRestore:
+		n.waitsAfterRestore()
 	case p.Unattended:
 		n.trouble(Unattended, "start a gateway without --no-deliver; if one runs, raise its --deliver-jobs", "has no gateway")
 	case p.Failures >= failuresToReport:

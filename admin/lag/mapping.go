@@ -39,6 +39,8 @@ type MappingProgress struct {
 	// Unattended means that the mapping is enabled, and no gateway holds its assignment.
 	Unattended bool `json:"unattended"`
 	Stopped    bool `json:"stopped,omitempty"` // by the stream's fence
+	// WaitsAfterRestore means that the mapping is unattended until an operator resumes the cluster's deliveries.
+	WaitsAfterRestore bool `json:"waitsAfterRestore,omitempty"`
 
 	Handled   uint64 `json:"handled"`
 	Filtered  uint64 `json:"filtered"`
@@ -159,13 +161,13 @@ func (c Cluster) locateMappings(ctx context.Context, store ownstore.Store, list 
 			continue
 		}
 		n.nowMs = nowMs
-		n.locate(all[n.Name].OfGeneration(n.stored.Generation), assigned[n.Name])
+		n.locate(c.Meta, all[n.Name].OfGeneration(n.stored.Generation), assigned[n.Name])
 		located = append(located, n.Consumer)
 	}
 	return located
 }
 
-func (n *mapping) locate(saved checkpoints.Shards, assignment assignments.Assignment) {
+func (n *mapping) locate(m *metadata.View, saved checkpoints.Shards, assignment assignments.Assignment) {
 	sum := saved.Summary()
 	n.saved, n.cause, n.failedLast = saved, sum.Error.GetCause(), sum.FailingShards > 0
 	p := &MappingProgress{
@@ -175,7 +177,9 @@ func (n *mapping) locate(saved checkpoints.Shards, assignment assignments.Assign
 	if sum.Error != nil {
 		p.saved = saved
 	}
-	if metadata.MappingRuns(n.stream.Stream, n.stored) {
+	if runs := metadata.MappingRuns(n.stream.Stream, n.stored); runs && m.DeliveriesWait() {
+		p.Unattended, p.WaitsAfterRestore = true, true
+	} else if runs {
 		changed := time.UnixMilli(max(n.stored.ModifiedMs, n.stored.TransitionAfterMs, n.stored.ActivatedMs))
 		p.FailingShards, p.Unattended = sum.FailingShards, assignment.Owner == "" && time.Since(changed) > assignmentTime
 		if n.refusal = assignment.Refusal; n.refusal != "" { // a gateway is there, and another one would not help

@@ -73,6 +73,10 @@ func (m *MappingState) GatewayAdvice() string {
 
 func (n *mapping) findStandstill(p *MappingProgress) {
 	function := n.Mapping.Function
+	if p.WaitsAfterRestore {
+		n.waitsAfterRestore()
+		return
+	}
 	if p.Unattended {
 		n.trouble(Unattended, n.Mapping.GatewayAdvice()+"; if one runs, its log has the cause", "has no gateway")
 		return
@@ -191,6 +195,8 @@ func (n *Consumer) LastResult() string {
 	// A checkpoint that release 1.0.0 has stored has no time of a success. Its discard then counts as the last result only while it is recent.
 	discardedLast := p.automaticDiscardMs >= cmp.Or(p.HandledMs, 1) && (p.HandledMs > 0 || p.Handled == 0 || has(Discarded))
 	switch {
+	case p.WaitsAfterRestore:
+		return "PROBLEM: The mapping waits after a restore, until an operator resumes deliveries"
 	case has(Unattended):
 		return "PROBLEM: No gateway works on the mapping"
 	case n.failedLast || discardedLast:

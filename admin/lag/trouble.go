@@ -43,5 +43,11 @@ func (n *Consumer) trouble(reason Reason, do, what string, args ...any) {
 	n.Troubles = append(n.Troubles, Trouble{reason, fmt.Sprintf(what, args...), do})
 }
 
+// ResumeAdvice is the remedy for the mappings and channels that wait after a restore.
+const ResumeAdvice = "if this cluster replaces the one that made the backup, run 'shardstream cluster resume-deliveries'"
+
+// waitsAfterRestore adds the trouble of a mapping or a channel that would run if the cluster were not restored.
+func (n *Consumer) waitsAfterRestore() { n.trouble(Unattended, ResumeAdvice, "waits after a restore") }
+
 // IsRecent reports whether a loss at a time is still a trouble.
 func IsRecent(atMs, nowMs int64) bool { return atMs > 0 && nowMs-atMs < LossShown.Milliseconds() }

@@ -135,6 +135,17 @@ func (k *Backup) Trimmed() (names []string) {
 // Encrypted reports whether the restored cluster needs the keys of the previous cluster.
 func (k *Backup) Encrypted() bool { return k.view.HasDataKeys() }
 
+// HasDeliveries reports whether the restored cluster has mappings or channels, which then wait for an operator.
+func (k *Backup) HasDeliveries() bool { return k.state.HasDeliveries() }
+
+// HasMirrors reports whether the restore breaks a mirror.
+func (k *Backup) HasMirrors() bool {
+	for range k.view.Mirrors {
+		return true
+	}
+	return false
+}
+
 // batches passes the batches of a part to f, in order. If forLog is set, it compresses them again.
 func (k *Backup) batches(ctx context.Context, p *part, forLog bool, progress *Progress, f func(stream.Batch) error) error {
 	var space []byte

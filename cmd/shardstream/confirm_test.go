@@ -14,7 +14,7 @@ import (
 
 // irreversibleCommands lists the commands that can destroy something permanently.
 var irreversibleCommands = []string{
-	"archive give-up", "backup", "certs rotate", "channel delete", "cluster recover", "cluster remove", "cluster salvage",
+	"archive give-up", "backup", "certs rotate", "channel delete", "cluster recover", "cluster remove", "cluster resume-deliveries", "cluster salvage",
 	"cluster upgrade finish", "consumers rewind", "log give-up", "mapping delete", "mapping skip", "mirror create", "mirror promote",
 	"mirror release", "mirror update", "queue delete", "stream delete", "stream purge", "stream retention", "stream trim",
 	"stream undelete", // the records that --undo-replace hides expire unread

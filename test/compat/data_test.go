@@ -185,6 +185,7 @@ func restoreBackups(t *testing.T, s *site) {
 			}
 			r.start(t, today)
 			r.awaitFeatureLevel(t)
+			r.run(t, "cluster", "resume-deliveries", "--yes")
 			if len(r.Brokers) == 1 { // a restored cluster may use its predecessor's location
 				r.run(t, "backup", r.path("backups"))
 			}
@@ -204,6 +205,7 @@ func restoreBackups(t *testing.T, s *site) {
 		}
 		r := s.restore(t, today, text(report, "name"), false)
 		r.start(t, today)
+		r.run(t, "cluster", "resume-deliveries", "--yes")
 		w.shows(t, r, w.view(t, s), true)
 	})
 }

@@ -67,6 +67,7 @@ func restoreHeldBackup(t *testing.T, s *site) {
 		r := s.restore(t, p, name, true)
 		if p == today {
 			r.hold(t)
+			r.run(t, "cluster", "resume-deliveries", "--yes") // the release must replay this command
 			r.stop(t, syscall.SIGTERM)
 		}
 		r.start(t, release)

@@ -107,6 +107,7 @@ func (f *forms) restore(backup string) {
 	succeeds(f.t, "restore", backup, "--data-dir", f.dev.Dir, "--nodes", f.dev.Name, "--node-id", f.dev.Name)
 	f.dev.Flags = nil
 	f.use(f.t, f.dev)
+	succeeds(f.t, "cluster", "resume-deliveries", "--yes", "--broker", f.broker)
 }
 
 func TestEveryReaderOfEveryForm(t *testing.T) {

@@ -188,6 +188,7 @@ func (s *site) restore(location string) {
 	s.Wipe(s.t)
 	succeeds(s.t, "restore", location, "--data-dir", s.Dir, "--nodes", s.Name, "--node-id", s.Name)
 	s.StartAndWait(s.t)
+	succeeds(s.t, "cluster", "resume-deliveries", "--yes", "--broker", s.GRPC)
 }
 
 // dynamo calls DynamoDB's API with the key dev, and returns the status, a blank and the body.

@@ -104,7 +104,7 @@ func (in *installation) practiseRestore(t *testing.T) {
 	for _, flag := range []string{"--list", "--until=" + until} {
 		t.Log(w.follow("operate/backup.md", "restore.extraArgs={--list}", "helm upgrade", "helm upgrade --install", "--list", flag))
 	}
-	w.applyValues(example(t, "operate/backup.md", "{--no-deliver}"))
+	w.applyValues(example(t, "operate/backup.md", "backup.enabled=false"))
 	in.awaitHealthy(t, 3)
 	if out := w.asAdmin("restore-test", "shardstream tail drill --from trim-horizon --until now"); !strings.Contains(out, "early") || strings.Contains(out, "late") {
 		t.Errorf("want only the record from before %s:\n%s", until, out)

@@ -62,7 +62,6 @@ func backups(w *world) {
 	})
 	w.offer("restore for a drill", 2, func() bool { return restorable() && v.drill == nil }, func() {
 		v.drill = newSite(w, "drill", false)
-		v.drill.GatewayFlags = append(v.drill.GatewayFlags, "--no-deliver")
 		b := v.newest()
 		_, err := w.Run(w.t.Context(), "restore", b.path, "--backup", b.name, "--node-id", "drill", "--data-dir", v.drill.gateway.Dir)
 		w.must(err)
@@ -178,6 +177,8 @@ func (v *vault) restore(b backup, forgotten *node, flags ...string) {
 		v.startWithout(forgotten, restore)
 	}
 	v.start()
+	_, err = v.operate("cluster", "resume-deliveries", "--yes")
+	v.must(err)
 }
 
 // startWithout starts a restored cluster in which one broker lacks its share. `cluster recover` must

@@ -25,6 +25,8 @@ type ClusterCmd struct {
 	Recover   recoverCmd        `cmd:"" help:"Recover from lost disks, corrupt records or quorum loss."`
 	Salvage   salvageCmd        `cmd:"" help:"Save records that a shard has lost and one broker still has."`
 
+	ResumeDeliveries resumeDeliveriesCmd `cmd:"" help:"Start the mappings and channels of a restored cluster."`
+
 	Maintenance maintenanceCmd `cmd:"" help:"Take one broker out of service for a restart or a repair, and put it back."`
 	Upgrade     upgradeCmd     `cmd:"" help:"Show or finish an upgrade that brokers hold with --hold-upgrade."`
 

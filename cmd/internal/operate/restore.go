@@ -53,7 +53,7 @@ for the other machines. Then start the brokers as usual. Each broker restores it
 from its peers. The names need not be those of the previous brokers.
 
 Each shard that was open is closed where the backup ends, and a new shard takes its new records. So no sequence number
-is used twice, and consumers continue as after a reshard.
+is used twice, and consumers continue as after a reshard. Mappings and channels wait for 'shardstream cluster resume-deliveries'.
 
 A restore always includes all streams. To get one stream back, first try 'shardstream stream undelete'. Otherwise restore
 into a temporary directory, run 'shardstream dev' on it, and copy the stream: see "Restore one stream" in docs/operate/backup.md.
@@ -105,7 +105,8 @@ func (c *RestoreCmd) Run(e *cli.Env) error {
 		ClusterID string           `json:"clusterId"`
 		Bytes     map[string]int64 `json:"bytesByNode"`
 		Until     time.Time        `json:"until,omitzero"`
-	}{Summary: k.Summary(), Until: until}
+		Wait      bool             `json:"deliveriesWait,omitempty"`
+	}{Summary: k.Summary(), Until: until, Wait: k.HasDeliveries()}
 	if report.ClusterID, err = k.ClusterID(c.ClusterID, nodes); err != nil {
 		return cli.Usagef("%w", err)
 	}
@@ -143,6 +144,13 @@ func (c *RestoreCmd) Run(e *cli.Env) error {
 		if len(nodes) > 1 && c.ClusterID == "" && c.Seed == uuid.Nil {
 			lines = append(lines, fmt.Sprintf("For the other brokers, change --node-id and add: %s --cluster-id %s", sameRecords, report.ClusterID))
 		}
+	}
+	if report.Wait {
+		lines = append(lines, "Mappings and channels will wait. If this cluster replaces the one that made the backup, "+
+			"start it, and run 'shardstream cluster resume-deliveries'.")
+	}
+	if k.HasMirrors() {
+		lines = append(lines, "Mirrors will be BROKEN, and will not read their sources: recreate or promote them.")
 	}
 	if k.Encrypted() {
 		lines = append(lines, "Some streams are encrypted: give the gateways the previous cluster's keyring or key service.")

@@ -118,6 +118,8 @@ func (c *Channel) checkDelivers() error {
 		return errors.New("the endpoint does not report a channel's progress: only Shardstream does")
 	case c.Progress.Standby:
 		return fmt.Errorf("channel %s is a standby, so it delivers nothing until its mirror is promoted", *c.ChannelName)
+	case c.Progress.WaitsAfterRestore:
+		return fmt.Errorf("channel %s waits after a restore: %s", *c.ChannelName, lag.ResumeAdvice)
 	case c.ChannelStatus == types.ChannelStatusFailed:
 		return fmt.Errorf("channel %s has failed: %s", *c.ChannelName, text.Printable([]byte(aws.ToString(c.ChannelStatusReason))))
 	}

@@ -99,6 +99,8 @@ func (r *channelRow) obstacle() string {
 	case p == nil:
 	case p.Stopped && p.Failures == 0:
 		return stoppedByFence
+	case p.WaitsAfterRestore:
+		return waitsAfterRestore
 	case p.Unattended:
 		return "no gateway delivers: start one without --no-deliver"
 	case p.Failures > 0:

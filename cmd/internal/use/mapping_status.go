@@ -51,6 +51,8 @@ func mappingRowOf(m *sdk.Mapping, n *lag.Consumer) *mappingRow {
 	return r
 }
 
+const waitsAfterRestore = "it waits after a restore: " + lag.ResumeAdvice
+
 // problemOf returns a consumer's troubles and why its lag is unknown, or "". It can include the text of a function.
 func problemOf(n *lag.Consumer) string {
 	var parts []string
@@ -59,6 +61,8 @@ func problemOf(n *lag.Consumer) string {
 	case m == nil || m.Progress == nil:
 	case m.Progress.Stopped:
 		parts = []string{stoppedByFence}
+	case m.Progress.WaitsAfterRestore:
+		said, parts = lag.Unattended, []string{waitsAfterRestore}
 	case m.Progress.Unattended:
 		said, parts = lag.Unattended, []string{"no gateway works on it: " + m.GatewayAdvice()}
 	case m.Progress.FailingShards > 0:

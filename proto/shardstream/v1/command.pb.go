@@ -6677,7 +6677,7 @@ type Rebalance struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	End   bool                   `protobuf:"varint,1,opt,name=end,proto3" json:"end,omitempty"` // the rebalance is finished, or an operator stops it
 	// With end: when the request was made, so that its end does not cancel a newer
-	// request. 0: end any request. Feature level 5.
+	// request. 0: end any request. Feature level 5. -1: see metadata.ResumeDeliveries.
 	SinceMs       int64 `protobuf:"varint,2,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

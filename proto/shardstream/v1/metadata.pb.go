@@ -585,15 +585,17 @@ type ClusterInfo struct {
 	LatestMs int64    `protobuf:"varint,12,opt,name=latest_ms,json=latestMs,proto3" json:"latest_ms,omitempty"` // the largest now_ms that was corrected to an earlier time
 	Quotas   []*Quota `protobuf:"bytes,13,rep,name=quotas,proto3" json:"quotas,omitempty"`
 	// If this cluster is the result of a recovery or a restore: the id of the first cluster.
-	OriginId      string        `protobuf:"bytes,14,opt,name=origin_id,json=originId,proto3" json:"origin_id,omitempty"`
-	RefoundedMs   int64         `protobuf:"varint,15,opt,name=refounded_ms,json=refoundedMs,proto3" json:"refounded_ms,omitempty"`   // when that recovery or restore took place
-	Archive       *Archive      `protobuf:"bytes,20,opt,name=archive,proto3" json:"archive,omitempty"`                               // absent: no broker has had --archive. Feature level 10.
-	Backups       []*BackupNote `protobuf:"bytes,21,rep,name=backups,proto3" json:"backups,omitempty"`                               // one for each location, the last used first. Feature level 11.
-	LatestBackup  string        `protobuf:"bytes,22,opt,name=latest_backup,json=latestBackup,proto3" json:"latest_backup,omitempty"` // the greatest name that the cluster has announced, to any location. Feature level 11.
-	RestoredFrom  *RestoredFrom `protobuf:"bytes,23,opt,name=restored_from,json=restoredFrom,proto3" json:"restored_from,omitempty"` // absent unless a restore of feature level 11 created the cluster
-	Grouping      *Grouping     `protobuf:"bytes,24,opt,name=grouping,proto3" json:"grouping,omitempty"`                             // absent until the cluster has more than three brokers. Feature level 11.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	OriginId     string        `protobuf:"bytes,14,opt,name=origin_id,json=originId,proto3" json:"origin_id,omitempty"`
+	RefoundedMs  int64         `protobuf:"varint,15,opt,name=refounded_ms,json=refoundedMs,proto3" json:"refounded_ms,omitempty"`   // when that recovery or restore took place
+	Archive      *Archive      `protobuf:"bytes,20,opt,name=archive,proto3" json:"archive,omitempty"`                               // absent: no broker has had --archive. Feature level 10.
+	Backups      []*BackupNote `protobuf:"bytes,21,rep,name=backups,proto3" json:"backups,omitempty"`                               // one for each location, the last used first. Feature level 11.
+	LatestBackup string        `protobuf:"bytes,22,opt,name=latest_backup,json=latestBackup,proto3" json:"latest_backup,omitempty"` // the greatest name that the cluster has announced, to any location. Feature level 11.
+	RestoredFrom *RestoredFrom `protobuf:"bytes,23,opt,name=restored_from,json=restoredFrom,proto3" json:"restored_from,omitempty"` // absent unless a restore of feature level 11 created the cluster
+	Grouping     *Grouping     `protobuf:"bytes,24,opt,name=grouping,proto3" json:"grouping,omitempty"`                             // absent until the cluster has more than three brokers. Feature level 11.
+	// A restore has created the cluster, and no operator has resumed its mappings and channels since. Release 2.0.0 drops this field.
+	DeliveriesWait bool `protobuf:"varint,25,opt,name=deliveries_wait,json=deliveriesWait,proto3" json:"deliveries_wait,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ClusterInfo) Reset() {
@@ -764,6 +766,13 @@ func (x *ClusterInfo) GetGrouping() *Grouping {
 		return x.Grouping
 	}
 	return nil
+}
+
+func (x *ClusterInfo) GetDeliveriesWait() bool {
+	if x != nil {
+		return x.DeliveriesWait
+	}
+	return false
 }
 
 // Grouping lists the groups of brokers that hold shards together.
@@ -3372,7 +3381,7 @@ var File_shardstream_v1_metadata_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardstream/v1/metadata.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1cshardstream/v1/mapping.proto\x1a\x1bshardstream/v1/mirror.proto\"\xaf\x06\n" +
+	"\x1dshardstream/v1/metadata.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1cshardstream/v1/mapping.proto\x1a\x1bshardstream/v1/mirror.proto\"\xd8\x06\n" +
 	"\vClusterInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12%\n" +
 	"\x0eformat_version\x18\x02 \x01(\rR\rformatVersion\x12\x1b\n" +
@@ -3397,7 +3406,8 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\abackups\x18\x15 \x03(\v2\x1a.shardstream.v1.BackupNoteR\abackups\x12#\n" +
 	"\rlatest_backup\x18\x16 \x01(\tR\flatestBackup\x12A\n" +
 	"\rrestored_from\x18\x17 \x01(\v2\x1c.shardstream.v1.RestoredFromR\frestoredFrom\x124\n" +
-	"\bgrouping\x18\x18 \x01(\v2\x18.shardstream.v1.GroupingR\bgrouping\"\xd9\x01\n" +
+	"\bgrouping\x18\x18 \x01(\v2\x18.shardstream.v1.GroupingR\bgrouping\x12'\n" +
+	"\x0fdeliveries_wait\x18\x19 \x01(\bR\x0edeliveriesWait\"\xd9\x01\n" +
 	"\bGrouping\x123\n" +
 	"\x06groups\x18\x01 \x03(\v2\x1b.shardstream.v1.BrokerGroupR\x06groups\x12\x1b\n" +
 	"\thalted_by\x18\x02 \x01(\tR\bhaltedBy\x12?\n" +

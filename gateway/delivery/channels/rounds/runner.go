@@ -62,7 +62,7 @@ func (r *runner) step(ctx context.Context) time.Duration {
 	m := r.Metadata.Load()
 	v, c := r.find(m)
 	creating := c.GetStatus() == pb.ChannelStatus_CHANNEL_STATUS_CREATING
-	if c == nil || !creating && !metadata.ChannelRuns(v.Stream, c) {
+	if c == nil || !creating && (!metadata.ChannelRuns(v.Stream, c) || m.DeliveriesWait()) {
 		return maxPause
 	}
 	if d := pause(c, r.Name, r.NowMs()); d > 0 {

@@ -77,7 +77,7 @@ func Run(ctx context.Context, cfg Config) {
 func (p *pump) tasks(m *metadata.View) []assign.Task {
 	var tasks []assign.Task
 	for v, mapping := range m.Mappings {
-		if !metadata.MappingRuns(v.Stream, mapping) {
+		if !metadata.MappingRuns(v.Stream, mapping) || m.DeliveriesWait() {
 			continue
 		}
 		f := p.cfg.Function(mapping.Settings.Function)

@@ -90,7 +90,7 @@ func (w *worker) runJobs(ctx, finishing context.Context) error {
 
 // find returns nil for the mapping unless it should run.
 func (w *worker) find(m *metadata.View) (*metadata.Stream, *pb.Mapping) {
-	if v := m.Stream(w.streamID); v != nil {
+	if v := m.Stream(w.streamID); v != nil && !m.DeliveriesWait() {
 		if mapping := metadata.MappingByID(v.Stream, w.id); metadata.MappingRuns(v.Stream, mapping) {
 			return v, mapping
 		}

@@ -25,6 +25,7 @@ interface Progress {
   shards: { shard: number; problem?: string; oldestSequence?: string }[];
   expiresInSeconds?: number;
   unattended: boolean;
+  waitsAfterRestore?: boolean;
   troubles?: Consumer["troubles"];
   records: number;
   bytesOut: number;
@@ -115,6 +116,8 @@ function problemOf(channel: Channel): Answer | undefined {
   const because = (headline: string, reason?: string) => ({ headline, rest: reason ? `: ${reason}` : "." });
   const [worst] = channel.shards;
   if (channel.status === "FAILED") return because("This channel has failed", channel.reason);
+  if (channel.waitsAfterRestore)
+    return because("This channel waits after a restore", "an operator must resume the cluster's deliveries.");
   if (channel.unattended) return because("No gateway delivers", "start one without --no-deliver.");
   if (channel.failures) return because(`${plural(channel.failures, "failure")} in a row`, channel.error);
   if (worst?.problem) return because(`${shardId(worst.shard)} is unreadable`, worst.problem);

@@ -331,7 +331,7 @@ func (s *store) StoreLogs(logs []*raft.Log) error {
 }
 
 // withAnchor prepends an empty copy of the snapshot's last entry if logs begins right after the
-// snapshot. A follower needs that entry's term to replace the next entry. Raft 1.7.3 looks for the
+// snapshot. A follower needs that entry's term to replace the next entry. Raft 1.8.0 looks for the
 // term only in the log, so the leader would otherwise resend the snapshot forever. Raft never
 // replicates the empty copy, because the log lacks the term of the entry before the copy.
 func (s *store) withAnchor(logs []*raft.Log) []*raft.Log {
@@ -427,7 +427,7 @@ func (s *store) DeleteRange(lo, hi uint64) error {
 		return s.step(func() error { return s.bolt.DeleteRange(lo, hi) })
 	}, func() { replaced = next.last == 0 && 0 < s.snapshot.Index && s.snapshot.Index <= last })
 	if replaced {
-		// Raft 1.7.3 still caches the old last entry, and would refuse the entries
+		// Raft 1.8.0 still caches the old last entry, and would refuse the entries
 		// after the snapshot. Only a restart clears that cache.
 		return s.fail(stream.Errorf(stream.Unavailable, "raftfsm", "a snapshot has replaced entries up to %d, which no other node has: restart this node", last))
 	}

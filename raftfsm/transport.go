@@ -27,7 +27,7 @@ const (
 	maxHello   = 512 // longest server id, in bytes
 )
 
-// transport wraps raft's network transport to work around defects of raft 1.7.3.
+// transport wraps raft's network transport to work around defects of raft 1.8.0.
 //
 // Raft handles heartbeats outside its main loop, so that they never wait for the disk. A heartbeat
 // of a newer term can therefore change the term while the main loop still acts as leader. The
@@ -256,7 +256,7 @@ func newTransport(cfg Config, l *layer) *transport {
 		id: l.id, received: make(chan raft.RPC), closed: make(chan struct{}), answered: make(map[raft.ServerID]answeredCall),
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream: l, MaxPool: connPool, Timeout: rpcTimeout,
-			// Disable pipelining. In raft 1.7.3, a pipeline hangs if the follower refuses an entry
+			// Disable pipelining. In raft 1.8.0, a pipeline hangs if the follower refuses an entry
 			// while the leader sends the next entry. The leader then sends that follower only
 			// heartbeats, and cannot shut down.
 			MaxRPCsInFlight:       1,

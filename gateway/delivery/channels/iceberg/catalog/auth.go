@@ -3,15 +3,14 @@ package catalog
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"strings"
 	"sync"
-
-	"golang.org/x/oauth2"
-	"golang.org/x/oauth2/clientcredentials"
+	"time"
 
 	"shardstream/internal/awsconfig"
 	"shardstream/internal/foreign"
@@ -20,12 +19,20 @@ import (
 // grant is a request for an OAuth2 token.
 type grant struct{ url, credential, scope string }
 
+type token struct {
+	value   string
+	renewAt time.Time
+}
+
+// maxTokenLife limits how long a token is kept, also if its response has no expires_in.
+const maxTokenLife = 24 * time.Hour
+
 // tokens serves all channels of the process. Only the operator's roles make its keys. Channels that
 // find no token at the same time each get one, so that none waits for another's request.
 var tokens = struct {
 	sync.Mutex
-	byGrant map[grant]*oauth2.Token
-}{byGrant: make(map[grant]*oauth2.Token)}
+	byGrant map[grant]token
+}{byGrant: make(map[grant]token)}
 
 func (c Config) usesOAuth() bool { return c.SigningName == "" && c.Token == "" && c.Credential != "" }
 
@@ -65,8 +72,8 @@ func (g grant) token(ctx context.Context) (string, error) {
 	tokens.Lock()
 	kept := tokens.byGrant[g]
 	tokens.Unlock()
-	if kept.Valid() {
-		return kept.AccessToken, nil
+	if time.Now().Before(kept.renewAt) {
+		return kept.value, nil
 	}
 	fresh, err := g.request(ctx)
 	if err != nil {
@@ -75,33 +82,41 @@ func (g grant) token(ctx context.Context) (string, error) {
 	tokens.Lock()
 	defer tokens.Unlock()
 	tokens.byGrant[g] = fresh
-	return fresh.AccessToken, nil
+	return fresh.value, nil
 }
 
-// request gets a new token. It rewrites the library's errors, which can quote the secret or a password in the URL.
-func (g grant) request(ctx context.Context) (*oauth2.Token, error) {
+// request gets a new token. It does not use x/oauth2, which refuses a response whose expires_in is a number like 3600.0.
+func (g grant) request(ctx context.Context) (token, error) {
 	id, secret, _ := strings.Cut(g.credential, ":")
-	config := clientcredentials.Config{ClientID: id, ClientSecret: secret, TokenURL: g.url, Scopes: []string{g.scope}, AuthStyle: oauth2.AuthStyleInParams}
-	fresh, err := config.Token(context.WithValue(ctx, oauth2.HTTPClient, client))
-	if refusal, ok := errors.AsType[*oauth2.RetrieveError](err); ok {
-		return nil, parseError("the token endpoint", refusal.Response.StatusCode, refusal.Body, secret)
-	}
-	if call, ok := errors.AsType[*url.Error](err); ok && call.Op != "parse" {
-		return nil, adviseOnConnection(err)
-	}
+	form := url.Values{"grant_type": {"client_credentials"}, "client_id": {id}, "client_secret": {secret}, "scope": {g.scope}}
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, g.url, strings.NewReader(form.Encode()))
 	if err != nil {
-		// The library's text is the only sign that the response broke off, after which a retry can succeed.
-		lasting := !strings.Contains(err.Error(), "cannot fetch token")
-		return nil, &advice{errors.New("got no JSON response with an access_token"), checkGrant, lasting}
+		return token{}, &advice{errors.New("the token endpoint's URL is invalid"), checkGrant, true} // err would show a password in the URL
 	}
-	return fresh, nil
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	r.Header.Set("Accept", "application/json")
+	var response struct {
+		Token   string      `json:"access_token"`
+		Seconds json.Number `json:"expires_in"` // some servers send a string
+	}
+	if err := send(r, "the token endpoint", secret, &response); err != nil {
+		return token{}, err
+	}
+	if response.Token == "" {
+		return token{}, &advice{errors.New("got no JSON response with an access_token"), checkGrant, true}
+	}
+	life := maxTokenLife
+	if seconds, _ := response.Seconds.Float64(); seconds > 0 && seconds < life.Seconds() {
+		life = time.Duration(seconds * float64(time.Second))
+	}
+	return token{response.Token, time.Now().Add(life - life/10)}, nil
 }
 
 // forget drops a token that the catalog has refused, unless another call has replaced it.
 func (c Config) forget(value string) {
 	tokens.Lock()
 	defer tokens.Unlock()
-	if g := c.grant(); tokens.byGrant[g] != nil && tokens.byGrant[g].AccessToken == value {
+	if g := c.grant(); tokens.byGrant[g].value == value {
 		delete(tokens.byGrant, g)
 	}
 }

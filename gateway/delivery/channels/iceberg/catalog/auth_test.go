@@ -61,7 +61,7 @@ func TestTokensAreKeptAndRenewed(t *testing.T) {
 		t.Errorf("got %s, %v, want the kept token", got, err)
 	}
 	tokens.Lock()
-	tokens.byGrant[cfg.grant()].Expiry = time.Now()
+	tokens.byGrant[cfg.grant()] = token{"t6", time.Now()}
 	tokens.Unlock()
 	if got, err := cfg.grant().token(t.Context()); got != "t7" {
 		t.Errorf("got %s, %v after the expiry", got, err)
@@ -69,6 +69,21 @@ func TestTokensAreKeptAndRenewed(t *testing.T) {
 	cfg.Scope = "other"
 	if got, err := cfg.grant().token(t.Context()); got != "t8" {
 		t.Errorf("another scope got %s, %v", got, err)
+	}
+}
+
+func TestTokenLifeMayBeAnyNumber(t *testing.T) {
+	for expiresIn, life := range map[string]time.Duration{
+		`3600`: time.Hour, `3600.0`: time.Hour, `3.6e3`: time.Hour, `"3600"`: time.Hour, `null`: maxTokenLife, `0`: maxTokenLife, `1e99`: maxTokenLife,
+	} {
+		g := grant{url: serve(t, func(w http.ResponseWriter, _ *http.Request) {
+			fmt.Fprintf(w, `{"access_token":"t","expires_in":%s}`, expiresIn)
+		})}
+		before := time.Now()
+		got, err := g.request(t.Context())
+		if err != nil || got.value != "t" || got.renewAt.Before(before.Add(life/2)) || got.renewAt.After(time.Now().Add(life)) {
+			t.Errorf("expires_in %s: got %+v, %v", expiresIn, got, err)
+		}
 	}
 }
 

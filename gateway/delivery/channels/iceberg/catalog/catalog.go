@@ -97,7 +97,7 @@ func (c *Client) call(ctx context.Context, address string, request, answer any) 
 		if err != nil {
 			return err
 		}
-		err = send(r, secret, answer)
+		err = send(r, "the catalog", secret, answer)
 		expired := isUnauthenticated(Status(err))
 		if !expired && Status(err) != http.StatusForbidden {
 			return err
@@ -113,8 +113,7 @@ func (c *Client) call(ctx context.Context, address string, request, answer any) 
 }
 
 // send makes one request. Its error omits the secret.
-func send(r *http.Request, secret string, answer any) error {
-	const server = "the catalog"
+func send(r *http.Request, server, secret string, answer any) error {
 	response, err := client.Do(r)
 	if err != nil {
 		return adviseOnConnection(err)

@@ -23,7 +23,7 @@ func TestErrorsNameCauseAndCure(t *testing.T) {
 		{oauth, 401, `{"error":"invalid_client","error_description":"s3cret/ or s3cret%2F"}`, "invalid_client (secret) or (secret); check catalog.credential", true},
 		{oauth, 404, `<html>`, "404; " + checkGrant, true},
 		{oauth, 200, `{}`, "with an access_token; " + checkGrant, true},
-		{Config{Credential: "id:s", TokenURL: "http://user:s3cret@[host"}, 200, ``, "token: got no JSON response with an access_token; check", true},
+		{Config{Credential: "id:s", TokenURL: "http://user:s3cret@[host"}, 200, ``, "token: the token endpoint's URL is invalid; check", true},
 		{oauth, 503, `{"error":"temporarily_unavailable"}`, "503 temporarily_unavailable", false},
 		{oauth, 429, ``, "429", false},
 		{Config{}, 401, ``, "the catalog responded with 401; " + checkAccess, true},

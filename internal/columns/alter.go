@@ -1,7 +1,8 @@
 package columns
 
 import (
-	"encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,8 +14,9 @@ const unusedIDs = 1 << 30
 
 // Table is what Alter needs to know about a table.
 type Table struct {
-	Schema json.RawMessage // the current one
-	LastID int             // the highest column id that the table has ever had
+	Schema       jsontext.Value // the current one
+	NextSchemaID int            // higher than the ids of all the table's schemas
+	LastID       int            // the highest column id that the table has ever had
 	// IDs has the ids of the columns that the channel is known to own, by the paths of their fields.
 	IDs            map[string]int
 	PartitionNames []string
@@ -23,7 +25,7 @@ type Table struct {
 
 // Alteration says how a table must change, so that it has the columns of a schema.
 type Alteration struct {
-	Schema json.RawMessage // the table's next schema; nil if the current one fits
+	Schema jsontext.Value // the table's next schema; nil if the current one fits
 	LastID int
 	// Adopted has the ids of the existing columns that Table.IDs lacks, by the paths of their fields.
 	Adopted map[string]int
@@ -50,6 +52,7 @@ func (s *Schema) Alter(table Table) (*Alteration, error) {
 		return nil, err
 	}
 	if a.changed {
+		t.SchemaID = &table.NextSchemaID
 		a.Schema, _ = json.Marshal(&t) // it came from JSON
 	}
 	return a.Alteration, nil

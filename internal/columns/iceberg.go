@@ -1,7 +1,8 @@
 package columns
 
 import (
-	"encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,33 +10,37 @@ import (
 )
 
 // icebergType is a type in Iceberg's JSON. A primitive type is only a name there.
+//
+// Other, here and in icebergField, holds the JSON fields that channels do not use, such as a column's comment or default
+// value. Other engines own them, so a changed schema must still have them.
 type icebergType struct {
 	Type            string         `json:"type"`
 	SchemaID        *int           `json:"schema-id,omitempty"`
 	Identifiers     []int          `json:"identifier-field-ids,omitempty"`
 	Fields          []icebergField `json:"fields,omitzero"`
-	ElementID       int            `json:"element-id,omitempty"`
-	Element         *icebergType   `json:"element,omitempty"`
+	ElementID       int            `json:"element-id,omitzero"`
+	Element         *icebergType   `json:"element,omitzero"`
 	ElementRequired *bool          `json:"element-required,omitempty"`
-	KeyID           int            `json:"key-id,omitempty"`
-	Key             *icebergType   `json:"key,omitempty"`
-	ValueID         int            `json:"value-id,omitempty"`
-	Value           *icebergType   `json:"value,omitempty"`
+	KeyID           int            `json:"key-id,omitzero"`
+	Key             *icebergType   `json:"key,omitzero"`
+	ValueID         int            `json:"value-id,omitzero"`
+	Value           *icebergType   `json:"value,omitzero"`
 	ValueRequired   *bool          `json:"value-required,omitempty"`
+	Other           jsontext.Value `json:",embed"`
 }
 
 type icebergField struct {
-	ID       int          `json:"id"`
-	Name     string       `json:"name"`
-	Required bool         `json:"required"`
-	Type     *icebergType `json:"type"`
-	Doc      string       `json:"doc,omitempty"`
+	ID       int            `json:"id"`
+	Name     string         `json:"name"`
+	Required bool           `json:"required"`
+	Type     *icebergType   `json:"type"`
+	Other    jsontext.Value `json:",embed"`
 }
 
 type nestedType icebergType
 
 func (t *icebergType) MarshalJSON() ([]byte, error) {
-	if t.children() == nil {
+	if t.children() == nil && t.Other == nil {
 		return json.Marshal(t.Type)
 	}
 	return json.Marshal((*nestedType)(t))
@@ -143,7 +148,7 @@ func (s *Schema) clone() *Schema {
 
 // IDsIn returns the ids that a catalog has given the fields of s. It matches them by name, so original
 // must be the schema with which the table was created.
-func (s *Schema) IDsIn(original json.RawMessage) ([]int, error) {
+func (s *Schema) IDsIn(original jsontext.Value) ([]int, error) {
 	var t icebergType
 	if err := json.Unmarshal(original, &t); err != nil {
 		return nil, fmt.Errorf("its first schema is invalid: %w", err)
@@ -171,7 +176,7 @@ func appendIDs(ids []int, f *Field, t *icebergType) (_ []int, err error) {
 
 // Fits returns an error if rows of s don't fit a table's current schema. Readers match columns by
 // id, so other engines may rename, drop and widen columns, and add optional ones.
-func (s *Schema) Fits(current json.RawMessage) error {
+func (s *Schema) Fits(current jsontext.Value) error {
 	var t icebergType
 	if err := json.Unmarshal(current, &t); err != nil {
 		return errors.New("its current schema is missing or invalid")

@@ -158,7 +158,9 @@ func (l *smallLake) update(body []byte) int {
 			}
 			t.Snapshots, t.LastSequence, t.UpdatedMs = append(t.Snapshots, u.Snapshot), u.Snapshot.Sequence, u.Snapshot.TimestampMs
 		case "add-schema":
-			u.Schema["schema-id"] = len(t.Schemas)
+			if fmt.Sprint(u.Schema["schema-id"]) != fmt.Sprint(len(t.Schemas)) { // some catalogs assign no id
+				return 400
+			}
 			t.Schemas, t.LastColumnID = append(t.Schemas, must(json.Marshal(u.Schema))), u.LastID
 		case "set-current-schema":
 			t.SchemaID = len(t.Schemas) - 1

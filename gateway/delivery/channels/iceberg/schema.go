@@ -79,6 +79,9 @@ func (a *attempt) alter(ctx context.Context) error {
 
 // alteration compares the table with the channel's schema. It also returns the content of addedProperty.
 func (a *attempt) alteration() (_ *columns.Alteration, added map[string]int, err error) {
+	if err := a.checkFormat(); err != nil {
+		return nil, nil, err
+	}
 	original, err := a.numberOriginal()
 	if err != nil {
 		return nil, nil, a.cannotWrite(err)
@@ -90,7 +93,10 @@ func (a *attempt) alteration() (_ *columns.Alteration, added map[string]int, err
 	if text := a.table.Properties[addedProperty]; text != "" && (json.Unmarshal([]byte(text), &added) != nil || added == nil) {
 		return nil, nil, a.cannotWrite(invalidProperty(addedProperty))
 	}
-	table := columns.Table{Schema: a.table.Schema(a.table.SchemaID), LastID: a.table.LastColumnID, IDs: maps.Clone(added), LowerCase: a.Catalog.IsS3Tables()}
+	table := columns.Table{
+		Schema: a.table.Schema(a.table.SchemaID), NextSchemaID: a.table.NextSchemaID(), LastID: a.table.LastColumnID,
+		IDs: maps.Clone(added), LowerCase: a.Catalog.IsS3Tables(),
+	}
 	maps.Copy(table.IDs, original.IDsByPath())
 	for _, spec := range a.table.Specs {
 		for _, f := range spec.Fields {

@@ -116,6 +116,31 @@ func TestSchemaChangeKeepsTheChangesOfOtherEngines(t *testing.T) {
 	l.wantFileIDs(map[string]int{"n": 1, "at": 2, "tag": 10, "wide": 8})
 }
 
+func TestSchemaChangeKeepsUnknownJSONFields(t *testing.T) {
+	const n = `{"id":1,"name":"n","required":false,"type":"long","write-default":9007199254740993}`
+	const nested = `{"id":3,"name":"theirs","required":false,"type":{"type":"list","element-id":4,"element-required":false,"x-list":null,"element":` +
+		`{"type":"struct","x-struct":{},"fields":[{"id":5,"name":"origin","required":false,"type":"string","doc":"","write-default":""}]}}}`
+	l := newLake(t)
+	deliver(t, l.sink, counters(1))
+	l.setColumns(5, n, columnAt, nested)
+	l.edit(func() { l.table.Schemas[1] = append([]byte(`{"x-schema":[1],`), l.table.Schemas[1][1:]...) })
+	deliver(t, updated(l.sink, withTag), counters(2))
+	l.wantColumns(n, columnAt, nested, `{"id":6,"name":"Tag","required":false,"type":"string"}`)
+	if schema := l.table.Schema(l.table.SchemaID); !bytes.Contains(schema, []byte(`"x-schema":[1]`)) {
+		t.Errorf("the schema has lost its own unknown field: %s", schema)
+	}
+}
+
+func TestSchemaOfAnotherFormatVersionStays(t *testing.T) {
+	l := newLake(t)
+	deliver(t, l.sink, counters(1))
+	l.edit(func() { l.table.FormatVersion = 3 })
+	next := updated(l.sink, withTag)
+	wantRetryable(t, CheckSchema(t.Context(), next.Config), "format version is 3")
+	wantRetryable(t, ApplySchema(t.Context(), next.Config), "format version is 3")
+	l.wantColumns(columnN, columnAt)
+}
+
 func TestSchemaThatConflictsWithTheTableIsRefused(t *testing.T) {
 	for _, c := range []struct{ schema, column, want string }{
 		{withTag, `{"id":3,"name":"tag","required":false,"type":"long"}`, `the field "Tag" needs a column of the type string, but its column has the type long`},

@@ -89,9 +89,20 @@ func (a *attempt) idsToSave() string {
 	return string(text)
 }
 
+// checkFormat returns an error if another engine has changed the table's format version. It must precede each commit.
+func (a *attempt) checkFormat() error {
+	if version := a.table.FormatVersion; version != 2 {
+		return a.cannotWrite(fmt.Errorf("its format version is %d, but channels write only version 2", version))
+	}
+	return nil
+}
+
 // layout returns how the table holds the channel's files. It fails if another engine has changed
 // the table so that they don't fit.
 func (a *attempt) layout() (l manifest.Layout, err error) {
+	if err := a.checkFormat(); err != nil {
+		return l, err
+	}
 	l = manifest.Layout{Schema: a.table.Schema(a.table.SchemaID), SchemaID: a.table.SchemaID, Column: a.numbered.Partition.ID}
 	// A table keeps its previous specs, and accepts files in any of them.
 	i := slices.IndexFunc(a.table.Specs, func(s catalog.Spec) bool {
@@ -99,8 +110,6 @@ func (a *attempt) layout() (l manifest.Layout, err error) {
 	})
 	switch err = a.numbered.Fits(l.Schema); {
 	case err != nil:
-	case a.table.FormatVersion != 2:
-		err = fmt.Errorf("its format version is %d, but channels write only version 2", a.table.FormatVersion)
 	case i < 0:
 		err = errors.New("it has no partition spec with only the hour of the partition column; add that spec again")
 	default:

@@ -40,14 +40,30 @@ func (t *Table) Head() *Snapshot {
 // Schema returns the schema with an id, or nil.
 func (t *Table) Schema(id int) json.RawMessage {
 	for _, text := range t.Schemas {
-		var s struct {
-			ID *int `json:"schema-id"`
-		}
-		if json.Unmarshal(text, &s) == nil && s.ID != nil && *s.ID == id {
+		if own, ok := schemaID(text); ok && own == id {
 			return text
 		}
 	}
 	return nil
+}
+
+// NextSchemaID returns the id for a new schema. Some catalogs keep the id that a client sends.
+func (t *Table) NextSchemaID() (next int) {
+	for _, text := range t.Schemas {
+		id, _ := schemaID(text)
+		next = max(next, id+1)
+	}
+	return next
+}
+
+func schemaID(schema json.RawMessage) (id int, ok bool) {
+	var s struct {
+		ID *int `json:"schema-id"`
+	}
+	if json.Unmarshal(schema, &s) != nil || s.ID == nil {
+		return 0, false
+	}
+	return *s.ID, true
 }
 
 // Spec is a way to partition a table.

@@ -21,7 +21,9 @@ type cause string
 
 func (c cause) Error() string { return string(c) }
 
-// WhyOffline returns the message for a shard without a leader.
+const beingCreated cause = "The brokers are still creating the storage for this call. Retry the call."
+
+// WhyOffline returns the message for a shard that is offline.
 func WhyOffline(s *pb.Shard) string {
 	sound := uint32(metadata.CountReplicas(s, metadata.IsIntactMember))
 	why := "The brokers that have all its records are down."

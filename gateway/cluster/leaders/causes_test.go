@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -28,6 +29,25 @@ func TestCausesNameNothingPrivate(t *testing.T) {
 	} {
 		if !strings.Contains(got, want) || strings.Contains(got, "private") {
 			t.Errorf("got %q, want %q and no names", got, want)
+		}
+	}
+}
+
+func TestNewShardIsNotOffline(t *testing.T) {
+	for state, want := range map[pb.ShardState]struct {
+		kind  stream.Kind
+		cause string
+	}{
+		pb.ShardState_SHARD_STATE_CREATING: {stream.Unavailable, "still creating"},
+		pb.ShardState_SHARD_STATE_OPEN:     {stream.Offline, "recovery"},
+	} {
+		m := new(metadata.View).Apply([]*pb.MetadataEvent{{
+			Streams: []*pb.Stream{{Id: 1, Name: "s"}},
+			Shards:  []*pb.Shard{{StreamId: 1, State: state, Replicas: []*pb.Replica{{Id: 1}}}},
+		}})
+		_, _, _, err := LeaderOf(m, stream.ShardID{Stream: 1})
+		if stream.KindOf(err) != want.kind || !strings.Contains(CauseOf(err), want.cause) {
+			t.Errorf("%v: got %v, want %+v", state, err, want)
 		}
 	}
 }

@@ -229,10 +229,7 @@ func awaits(sh *pb.Shard) (node string, waits bool) {
 }
 
 func (d *draft) deleteStream(c *pb.DeleteStream) *pb.CommandResult {
-	s := d.Stream(c.GetStreamId())
-	if c.GetStreamId() == 0 {
-		s = d.StreamByName(c.GetName())
-	}
+	s := d.streamToDelete(c)
 	if s == nil || isHidden(s) {
 		return refuse(stream.NotFound, "no stream %q (%d)", c.GetName(), c.GetStreamId())
 	}
@@ -261,8 +258,7 @@ func (d *draft) deleteStream(c *pb.DeleteStream) *pb.CommandResult {
 		return res
 	}
 	s = d.editStream(s.GetId())
-	// A CREATING stream has no records, and a deleted queue is not kept.
-	if c.GetKeepMs() > 0 && s.GetStatus() != pb.StreamStatus_STREAM_STATUS_CREATING && !IsLedger(s) {
+	if c.GetKeepMs() > 0 && canBeKept(s) {
 		s.Deletion = &pb.Deletion{Name: s.GetName(), AtMs: d.now, KeepMs: c.GetKeepMs(), TransitionAfterMs: c.GetTransitionAfterMs()}
 	} else {
 		s.Status, s.TransitionAfterMs = pb.StreamStatus_STREAM_STATUS_DELETING, c.GetTransitionAfterMs()

@@ -24,11 +24,10 @@ const hiddenPrefix = "deleted/"
 // older gaps.
 const MaxKeep = maxRetentionHours * time.Hour
 
-// These limits apply to the total of all short-lived kept streams; see SoftDeletedOverLimit.
+// These limits apply to the total of all short-lived kept streams; see CheckRoomToKeep.
 const (
-	maxKeptStreams = 100
-	maxKeptShards  = 5_000
-	maxKeptBytes   = 64 << 20 // of settings, tags and policies
+	maxKeptShards = 5_000
+	maxKeptBytes  = 64 << 20 // of settings, tags and policies
 )
 
 // IsDeleted reports whether a client has deleted s. The cluster may still keep it.
@@ -63,36 +62,45 @@ func SoftDeletedUntil(c *pb.ClusterInfo, s *pb.Stream, nowMs int64) int64 {
 	return nowMs + s.GetDeletion().GetKeepMs() - Uptime(c, s.GetDeletion().GetAtMs(), nowMs).Milliseconds()
 }
 
-// SoftDeletedOverLimit returns the kept streams that the controller must purge early, so that a loop of
-// CreateStream and DeleteStream can't fill the cluster.
+// CheckRoomToKeep returns a refusal if the cluster would have to keep the stream that c deletes, and has no room for it.
+// Kept streams count towards no quota, so a loop of CreateStream and DeleteStream could otherwise fill the cluster.
+// The proposer calls it, so concurrent deletions can exceed the limits a little.
 //
-// Only streams that lived for less than their keep time count. The others all existed at the same
-// moment, so the quotas have limited them. The streams that lived longest stay, and the first of
-// them always does. So a loop pushes out its own streams, and not a stream that somebody misses.
-// Replaced streams never count, because only an operator can replace a stream.
-func (s *State) SoftDeletedOverLimit() (over []*pb.Stream) {
-	lifetime := func(e *entry) int64 {
-		return Uptime(s.cluster, e.stream.GetCreatedMs(), e.stream.GetDeletion().GetAtMs()).Milliseconds()
+// Only streams that lived for less than their keep time count, and only they are refused. The others all existed at the
+// same moment, so the quotas have limited them. Replaced streams never count, because only an operator can replace a stream.
+func (s *State) CheckRoomToKeep(c *pb.DeleteStream, nowMs int64) *pb.CommandResult {
+	isShortLived := func(st *pb.Stream, deletedMs, keepMs int64) bool {
+		return keepMs > 0 && Uptime(s.cluster, st.GetCreatedMs(), deletedMs).Milliseconds() < keepMs
 	}
-	var short []*entry
+	target := s.streamToDelete(c)
+	if target == nil || IsDeleted(target) || !canBeKept(target) || !isShortLived(target, nowMs, c.GetKeepMs()) {
+		return nil
+	}
+	shards, bytes := 0, 0
 	for e := range s.table.all {
-		if IsSoftDeleted(e.stream) && !MayBeReplaced(e.stream) && lifetime(e) < e.stream.GetDeletion().GetKeepMs() {
-			short = append(short, e)
+		deletion := e.stream.GetDeletion()
+		if IsSoftDeleted(e.stream) && !MayBeReplaced(e.stream) && isShortLived(e.stream, deletion.GetAtMs(), deletion.GetKeepMs()) {
+			shards += len(e.shards)
+			bytes += streamSize(e.stream)
 		}
 	}
-	slices.SortFunc(short, func(a, b *entry) int {
-		return cmp.Or(cmp.Compare(lifetime(b), lifetime(a)), cmp.Compare(b.stream.GetId(), a.stream.GetId()))
-	})
-	streams, shards, bytes := 0, 0, 0
-	for _, e := range short {
-		size := streamSize(e.stream)
-		if streams > 0 && (streams == maxKeptStreams || shards+len(e.shards) > maxKeptShards || bytes+size > maxKeptBytes) {
-			over = append(over, e.stream)
-			continue
-		}
-		streams, shards, bytes = streams+1, shards+len(e.shards), bytes+size
+	if shards < maxKeptShards && bytes < maxKeptBytes {
+		return nil
 	}
-	return over
+	return refuse(stream.LimitExceeded, "short-lived deleted streams have %d shards and %d bytes of metadata", shards, bytes)
+}
+
+func (s *State) streamToDelete(c *pb.DeleteStream) *pb.Stream {
+	if c.GetStreamId() == 0 {
+		return s.StreamByName(c.GetName())
+	}
+	return s.Stream(c.GetStreamId())
+}
+
+// canBeKept reports whether the cluster keeps s after its deletion. A CREATING stream has no records, and a deleted
+// queue is not kept.
+func canBeKept(s *pb.Stream) bool {
+	return s.GetStatus() != pb.StreamStatus_STREAM_STATUS_CREATING && !IsLedger(s)
 }
 
 // checkDeleted refuses a client's change of a kept stream, as if the stream were DELETING or gone.

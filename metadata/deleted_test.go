@@ -224,28 +224,36 @@ func TestKeepTimeCountsOnlyLivedTime(t *testing.T) {
 	}
 }
 
-func TestLoopsPushOutOnlyTheirOwnStreams(t *testing.T) {
-	for _, c := range []struct{ streams, shards, policy, over int }{
-		{maxKeptStreams + 2, 1, 0, 3},
-		{3, maxKeptShards / 2, 0, 2},
-		{17, 1, maxKeptBytes / 16, 2},
+func TestDeletionsStopAtTheLimitOfKeptStreams(t *testing.T) {
+	for _, c := range []struct{ streams, shards, policy int }{
+		{125, maxKeptShards / 125, 0},
+		{16, 1, maxKeptBytes / 16},
 	} {
 		w := newWorld(t, "a")
-		old := w.active("old", maxKeptShards+1, "a")
+		hasRoom := func(cmd *pb.Command) bool { return w.s.CheckRoomToKeep(cmd.GetDeleteStream(), w.now) == nil }
+		old, large := w.active("old", 1, "a"), w.active("large", maxKeptShards, "a")
 		w.now += keepMs
-		young := w.active("young", 1, "a")
-		w.now += 1000
-		w.keep(old)
-		w.keep(young)
+		w.keep(large)
 		policy := strings.Repeat("p", c.policy)
-		for range c.streams {
-			id := w.active("loop", c.shards, "a")
-			w.must(setPolicy(id, nil, policy))
-			w.keep(id)
+		var last uint64
+		for i := range c.streams {
+			last = w.active("loop", c.shards, "a")
+			w.must(setPolicy(last, nil, policy))
+			if !hasRoom(deleteAndKeep(last, 0)) {
+				t.Fatalf("%+v: deletion %d is refused", c, i)
+			}
+			w.keep(last)
 		}
-		over := w.s.SoftDeletedOverLimit()
-		if len(over) != c.over || slices.ContainsFunc(over, func(s *pb.Stream) bool { return s.GetDeletion().GetName() != "loop" }) {
-			t.Errorf("%+v: %d streams are over the limit", c, len(over))
+		young := w.active("young", 1, "a")
+		if hasRoom(deleteAndKeep(young, 0)) {
+			t.Errorf("%+v: the cluster would keep a stream above the limit", c)
+		}
+		if !hasRoom(deleteAndKeep(old, 0)) || !hasRoom(deleteID(young)) || !hasRoom(deleteAndKeep(last, 0)) {
+			t.Errorf("%+v: the limit refuses an old stream, a stream that is not kept, or a retry", c)
+		}
+		w.must(purge(last, false))
+		if !hasRoom(deleteAndKeep(young, 0)) {
+			t.Errorf("%+v: a purge makes no room", c)
 		}
 	}
 }

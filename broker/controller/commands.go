@@ -22,8 +22,8 @@ func removeCommand(id uint64) *pb.Command {
 	return &pb.Command{Op: &pb.Command_RemoveStream{RemoveStream: &pb.RemoveStream{StreamId: id}}}
 }
 
-func purgeCommand(id uint64, ifDue bool) *pb.Command {
-	return &pb.Command{Op: &pb.Command_PurgeStream{PurgeStream: &pb.PurgeStream{StreamId: id, IfDue: ifDue}}}
+func purgeCommand(id uint64) *pb.Command {
+	return &pb.Command{Op: &pb.Command_PurgeStream{PurgeStream: &pb.PurgeStream{StreamId: id, IfDue: true}}}
 }
 
 func moveCommand(moves []*pb.ReplicaChange) *pb.Command {

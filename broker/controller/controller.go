@@ -386,10 +386,6 @@ func (c *controller) sharedView(now time.Time, state *metadata.State) (view plan
 // failed if a command failed.
 func (c *controller) carryOut(ctx context.Context, p planned, out planOutcome) planOutcome {
 	for _, cmd := range p.commands {
-		if purge := cmd.GetPurgeStream(); purge != nil && !purge.IfDue {
-			c.cfg.Logger.Warn("purging a deleted stream early, because the cluster keeps too many short-lived streams",
-				"stream", out.state.Stream(purge.StreamId).GetDeletion().GetName(), "id", purge.StreamId)
-		}
 		err := c.proposePlanned(ctx, cmd)
 		if err == nil {
 			continue

@@ -309,16 +309,13 @@ func (p *planner) stream(s *pb.Stream) {
 	}
 }
 
-// purge ends the kept streams whose time is over, and those that exceed the limits. The metadata
-// checks the time again, because only a command reveals a jump of the clock as a gap.
+// purge ends the kept streams whose time is over. The metadata checks the time again, because only a command reveals a
+// jump of the clock as a gap.
 func (p *planner) purge() {
 	for _, s := range p.changeable {
 		if metadata.IsSoftDeleted(s) && p.dueOrSchedule(metadata.SoftDeletedUntil(p.state.Cluster(), s, p.view.nowMs)) {
-			p.purges = append(p.purges, purgeCommand(s.Id, true))
+			p.purges = append(p.purges, purgeCommand(s.Id))
 		}
-	}
-	for _, s := range p.state.SoftDeletedOverLimit() {
-		p.purges = append(p.purges, purgeCommand(s.Id, false))
 	}
 }
 

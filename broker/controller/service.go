@@ -195,6 +195,11 @@ func (s *Service) Propose(ctx context.Context, cmd *pb.Command) (*pb.CommandResu
 		s.names.takeOver(s.Control.Meta)
 		return s.names.create(ctx, create.Name, s.Control.Clock.AgreedMs, func() (*pb.CommandResult, error) { return s.proposeShards(ctx, cmd) })
 	}
+	if deletion := cmd.GetDeleteStream(); deletion != nil {
+		if refusal := state.CheckRoomToKeep(deletion, s.Control.Clock.AgreedMs()); refusal != nil {
+			return refusal, nil
+		}
+	}
 	if cmd.GetReshard() != nil {
 		return s.proposeShards(ctx, cmd)
 	}

@@ -64,6 +64,8 @@ func TestValues(t *testing.T) {
 		{"broker: {spreadZones: required}", broker, "DoNotSchedule", ""},
 		{string(threeZones), "Service/shardstream", `"trafficDistribution":"PreferClose"`, ""},
 		{string(threeZones), gateway, "DoNotSchedule", `"replicas":2`},
+		{"gateway: {replicas: null}", gateway, "RollingUpdate", `"replicas"`},
+		{"gateway: {replicas: 0}", gateway, `"replicas":0`, ""},
 		{"{}", "Service/shardstream", "ClusterIP", "trafficDistribution"},
 		{"gateway: {spreadZones: null}", gateway, "SHARDSTREAM_ZONE", "DoNotSchedule"},
 		{"tls: {hosts: [a.example]}", job, "shardstream.eu.svc.cluster.local,localhost,a.example", ""},

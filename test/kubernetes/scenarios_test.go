@@ -60,6 +60,7 @@ func TestScenarios(t *testing.T) {
 		{name: "scale up", play: in.scaleUp},
 		{name: "scale down", play: in.scaleDown},
 		{name: "scale up and roll back", play: in.scaleBack},
+		{name: "scale with kubectl", play: in.scaleWithKubectl},
 		{name: "rollout with a slow broker", before: in.useFaultyDisk, play: in.updateWithSlowBroker},
 		{name: "lost volume", play: in.loseVolume},
 		{name: "two lost volumes", play: in.loseTwoVolumes, outage: true},
@@ -357,6 +358,28 @@ func (in *installation) scaleBack(t *testing.T) {
 	in.grow(t, 4)
 	run(t, "helm rollback shardstream")
 	in.awaitShrunk(t)
+}
+
+// scaleWithKubectl checks that Helm changes nothing while its values contradict `kubectl scale`, and that the values
+// apply again once they have matched.
+func (in *installation) scaleWithKubectl(t *testing.T) {
+	refused := func(want string) {
+		t.Helper()
+		if _, err := try("helm", "upgrade", "shardstream", chart, "--reuse-values"); !strings.Contains(fmt.Sprint(err), want) {
+			t.Fatalf("got %v, want %q", err, want)
+		}
+	}
+	run(t, "kubectl scale statefulset shardstream-broker --replicas=4")
+	in.awaitHealthy(t, 4)
+	refused("first upgrade with broker.replicas=4")
+	upgrade(t, "--set broker.replicas=4")
+	upgrade(t, "--set broker.replicas=3")
+	in.awaitShrunk(t)
+
+	run(t, "kubectl scale deployment shardstream-gateway --replicas=3")
+	refused("gateway.replicas=null")
+	upgrade(t, "--set gateway.replicas=3")
+	upgrade(t, "--set gateway.replicas=2")
 }
 
 // loseVolume follows "A lost volume" in docs/deploy/kubernetes.md.

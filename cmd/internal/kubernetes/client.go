@@ -21,6 +21,7 @@ const (
 	accountDir  = "/var/run/secrets/kubernetes.io/serviceaccount/"
 	callTimeout = 30 * time.Second
 	maxAnswer   = 4 << 20
+	appsGroup   = "/apis/apps/v1"
 )
 
 var errNotFound = errors.New("not found")
@@ -72,6 +73,9 @@ func (c *Client) call(ctx context.Context, method, group, path string, in, out a
 	}
 	req.Header.Set("Authorization", "Bearer "+string(token))
 	req.Header.Set("Content-Type", "application/json")
+	if method == http.MethodPatch {
+		req.Header.Set("Content-Type", "application/json-patch+json")
+	}
 	resp, err := c.http.Do(req)
 	if err != nil {
 		return err
@@ -96,13 +100,6 @@ func ignoreNotFound(err error) error {
 		return nil
 	}
 	return err
-}
-
-// Replicas returns the wanted number of a StatefulSet's pods, or 0 if the StatefulSet does not exist.
-func (c *Client) Replicas(ctx context.Context, statefulSet string) (int, error) {
-	var set struct{ Spec struct{ Replicas int } }
-	err := c.call(ctx, http.MethodGet, "/apis/apps/v1", "statefulsets/"+statefulSet, nil, &set)
-	return set.Spec.Replicas, ignoreNotFound(err)
 }
 
 // DeleteClaim deletes a volume claim if it exists. Kubernetes keeps the volume until its pod is gone.

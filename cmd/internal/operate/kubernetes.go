@@ -3,7 +3,9 @@ package operate
 import (
 	"errors"
 	"fmt"
+	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"shardstream/admin"
@@ -71,6 +73,10 @@ func (c *kubernetesSecretsCmd) Run(e *cli.Env) error {
 // brokerSet is the name of the brokers' StatefulSet and of its Service.
 const brokerSet = "shardstream-broker"
 
+// workloadsVariable lists the workloads whose number of replicas Helm is about to set, as RESOURCE/NAME. It is not a flag,
+// because the chart and the image can be of different releases.
+const workloadsVariable = "CHART_WORKLOADS"
+
 type scaleDownCmd struct {
 	Replicas int    `required:"" env:"-" placeholder:"N" want:"at least 1" help:"How many brokers stay."`
 	Certs    string `required:"" placeholder:"DIR" help:"An operator's certificate."`
@@ -78,11 +84,16 @@ type scaleDownCmd struct {
 
 func (scaleDownCmd) Help() string {
 	return `Drains and removes the brokers with the highest numbers, and deletes their volume claims, because a later pod of the same
-name needs an empty disk. It does not change the StatefulSet. If the command is interrupted, run it again.`
+name needs an empty disk. It does not resize the StatefulSet. If the command is interrupted, run it again.`
 }
 
 func (c *scaleDownCmd) Run(e *cli.Env) error {
 	return runJob(e, func(k *kubernetes.Client) error {
+		for workload := range strings.FieldsSeq(os.Getenv(workloadsVariable)) {
+			if err := k.DisownReplicas(e.Ctx, workload); err != nil {
+				return err
+			}
+		}
 		have, err := k.Replicas(e.Ctx, brokerSet)
 		if err != nil {
 			return err

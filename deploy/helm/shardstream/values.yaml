@@ -63,6 +63,7 @@ broker:
   tolerations: []
 
 gateway:
+  # Set this value to null if an autoscaler chooses the number.
   replicas: 2
   cpu: "1"
   memory: 1Gi

@@ -45,7 +45,9 @@ metadata:
     app.kubernetes.io/name: shardstream
     app.kubernetes.io/component: gateway
 spec:
+  {{- if not (kindIs "invalid" .Values.gateway.replicas) }}
   replicas: {{ .Values.gateway.replicas }}
+  {{- end }}
   strategy:
     type: RollingUpdate
     rollingUpdate: {maxUnavailable: 0, maxSurge: 1}

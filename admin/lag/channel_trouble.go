@@ -3,7 +3,9 @@ package lag
 import (
 	"context"
 	"slices"
+	"strings"
 
+	"shardstream/internal/columns"
 	words "shardstream/internal/text"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -84,6 +86,12 @@ func (p *Channel) troubles(ch *pb.Channel, missed bool, removal Removal, nowMs i
 	if p.DeadLetters > 0 && IsRecent(ch.DeadLetterMs, nowMs) {
 		n.trouble(Discarded, status+" shows why; fix the cause, and run 'shardstream channel redeliver "+ch.Name+"' before the records expire",
 			"has made %s, most recently at %s", words.Plural(p.DeadLetters, "dead letter"), words.Time(ch.DeadLetterMs))
+	}
+	if len(ch.UnknownNames) > 0 && IsRecent(ch.UnknownMs, nowMs) { // a new schema clears the names
+		_, schema, _ := strings.Cut(metadata.NewestTable(ch).GetSchemaArn(), ":schema/")
+		update := "'shardstream channel update " + ch.Name + " --schema " + schema + "'"
+		n.trouble(Dropped, status+" names the fields; add them to the schema's properties or to its "+columns.IgnoreKeyword+", and run "+update,
+			"has dropped %s of fields that its schema lacks, most recently at %s", words.Plural(p.UnknownFields, "value"), words.Time(ch.UnknownMs))
 	}
 	return n.Troubles
 }

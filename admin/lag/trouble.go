@@ -16,6 +16,7 @@ const (
 	Warning    Reason = "warning"    // a channel delivers, but has noticed a problem at its destination
 	Throttled  Reason = "throttled"  // it is behind, and waits for a tenant's quota
 	Discarded  Reason = "discarded"  // it has given up records within LossShown, without a user's request
+	Dropped    Reason = "dropped"    // a channel has left out values within LossShown, and its schema is unchanged since
 	Expired    Reason = "expired"    // records were removed before it got to them; see Cause
 	AtRisk     Reason = "at-risk"    // a warning before Expired; it is never among the Troubles that Measure returns
 	FiltersAll Reason = "filters-all"

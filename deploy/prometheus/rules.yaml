@@ -500,6 +500,13 @@ groups:
           summary: "Records expired or were lost before channel {{ $labels.channel }} delivered them."
           runbook_url: docs/runbooks/alerts.md#shardstreamchannelrecordsexpired
 
+      - alert: ShardstreamChannelDropsFields
+        expr: max by (job, stream, consumer) (max_over_time(shardstream_consumer_trouble{kind="channel", reason="dropped"}[5m])) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "Channel {{ $labels.consumer }} drops the values of fields that its schema lacks."
+          runbook_url: docs/runbooks/alerts.md#shardstreamchanneldropsfields
+
       - alert: ShardstreamChannelDeadLetters
         # increase() misses what a new channel has refused before the first scrape. The second part covers that.
         expr: >-

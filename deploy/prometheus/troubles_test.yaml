@@ -51,6 +51,22 @@ tests:
           - {labels: '{alertname="ShardstreamMappingStuck", mapping="alone"}', value: 1}
           - {labels: '{alertname="ShardstreamMappingStuck", mapping="fails"}', value: 1}
 
+  - name: dropped values alert at once, and until the schema has changed
+    interval: 1m
+    input_series:
+      - series: shardstream_consumer_trouble{job="b", stream="orders", consumer="c", kind="channel", reason="dropped"}
+        values: 1x10 stale
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: ShardstreamChannelDropsFields
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: b, stream: orders, consumer: c}
+            exp_annotations:
+              summary: "Channel c drops the values of fields that its schema lacks."
+              runbook_url: docs/runbooks/alerts.md#shardstreamchanneldropsfields
+    promql_expr_test:
+      - {eval_time: 17m, expr: ALERTS, exp_samples: []}
+
   - name: a channel without a gateway alerts, and dead letters get no second alert
     interval: 1m
     input_series:

@@ -51,9 +51,14 @@ type Field struct {
 	Enum    map[string]bool // the allowed values of a String; nil allows all; fields can share the map
 	// A String with a Form takes only the texts that a column of that kind would take.
 	Form Kind
+	// Ignored has the names of the fields that a Struct lacks on purpose. The name "*" stands for all of them.
+	Ignored map[string]bool
 	// Added means that an update of the schema has added the field, or a field above it.
 	Added bool
 }
+
+// Ignores reports whether a Struct lacks a record's field on purpose.
+func (f *Field) Ignores(name []byte) bool { return f.Ignored[string(name)] || f.Ignored["*"] }
 
 // Schema is the columns of a table.
 type Schema struct {

@@ -16,9 +16,10 @@ type compiler struct {
 	document *value
 	// stored means that the text comes from a channel's metadata. There, one schema describes each field, and
 	// keywords beside it have no effect. This must never change, or existing channels would get other columns.
-	stored bool
-	paths  map[string]bool // in lower case
-	steps  int
+	stored  bool
+	paths   map[string]bool // in lower case
+	steps   int
+	ignored int // how many names the fields' IgnoreKeywords have had
 }
 
 // part is one of the schemas that together describe a field.
@@ -109,7 +110,31 @@ func (c *compiler) describe(all []use) (f *Field, children []child, err error) {
 		// Spark can't open a table with a time column, and misses rows when it filters by a uuid column.
 		f.Kind, f.Form = String, f.Kind
 	}
+	if err == nil {
+		f.Ignored, err = c.ignoredNames(f.Kind, parts, children)
+	}
 	return f, children, err
+}
+
+// ignoredNames returns the value for Field.Ignored. It refuses a name whose values would still reach the table.
+func (c *compiler) ignoredNames(kind Kind, parts []part, children []child) (names map[string]bool, _ error) {
+	for _, p := range parts {
+		for _, name := range p.Ignore {
+			c.ignored++
+			switch {
+			case kind != Struct:
+				return nil, fmt.Errorf("has %s, but no properties", IgnoreKeyword)
+			case c.ignored > maxFields || len(name) > 255:
+				return nil, fmt.Errorf("exceeds the limit of %s: %d names in the whole schema, of 255 bytes each", IgnoreKeyword, maxFields)
+			case slices.ContainsFunc(children, func(property child) bool { return property.name == name }):
+				return nil, fmt.Errorf("has %q both in properties and in %s", name, IgnoreKeyword)
+			case names == nil:
+				names = make(map[string]bool)
+			}
+			names[name] = true
+		}
+	}
+	return names, nil
 }
 
 // appendParts appends a schema, and all schemas that it refers to or combines.

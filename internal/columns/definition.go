@@ -10,6 +10,9 @@ import (
 	"strings"
 )
 
+// IgnoreKeyword lists the fields of an object that get no column on purpose.
+const IgnoreKeyword = "shardstream:ignore"
+
 // node holds the keywords of a JSON Schema that decide a column's type.
 type node struct {
 	Ref                                     string `json:"$ref"` // test/compat finds the keyword by this tag
@@ -20,7 +23,7 @@ type node struct {
 	Minimum, Maximum                        *float64
 	MultipleOf                              *float64
 	Properties, AdditionalProperties, Items *value
-	Required                                []string
+	Required, Ignore                        []string
 }
 
 // keywords returns the address of each of n's fields, by its keyword in lower case.
@@ -30,6 +33,7 @@ func (n *node) keywords() map[string]any {
 		"media": &n.Media, "enum": &n.Enum, "oneof": &n.OneOf, "anyof": &n.AnyOf, "allof": &n.AllOf,
 		"minimum": &n.Minimum, "maximum": &n.Maximum, "multipleof": &n.MultipleOf,
 		"properties": &n.Properties, "additionalproperties": &n.AdditionalProperties, "items": &n.Items, "required": &n.Required,
+		IgnoreKeyword: &n.Ignore,
 	}
 }
 

@@ -25,7 +25,7 @@ func (s *Schema) Stored() string {
 // Digest identifies the columns. It does not depend on their order, or on the updates that have led to them.
 func (s *Schema) Digest() string {
 	root := s.Root.clone(func(f *Field) bool {
-		f.Added = false
+		f.Added, f.Ignored = false, nil
 		if f.Form != "" { // a channel that is older than forms takes the same values
 			f.Kind, f.Form = f.Form, ""
 		}
@@ -97,7 +97,12 @@ func (w *storedWriter) structKeywords(f *Field) string {
 			required = append(required, quote(member.Name))
 		}
 	}
-	return fmt.Sprintf(`"type":"object","required":[%s],"properties":{%s}`, strings.Join(required, ","), strings.Join(properties, ","))
+	keywords := fmt.Sprintf(`"type":"object","required":[%s],"properties":{%s}`, strings.Join(required, ","), strings.Join(properties, ","))
+	if f.Ignored != nil {
+		names, _ := json.Marshal(slices.Sorted(maps.Keys(f.Ignored))) // can't fail for strings
+		keywords += fmt.Sprintf(",%q:%s", IgnoreKeyword, names)
+	}
+	return keywords
 }
 
 // item returns the schema of a List's element or of a Map's value.

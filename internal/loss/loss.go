@@ -17,7 +17,7 @@ const Unchecked = "unchecked"
 
 // A Loss is one reason to stop a change. Several losses may share a name.
 type Loss struct {
-	Name  string `json:"name"`  // a lower-case word, or a number of records
+	Name  string `json:"name"`  // a lower-case word, or a number of records or values
 	Cause string `json:"cause"` // what would be lost, and how to avoid that; without a final period
 }
 

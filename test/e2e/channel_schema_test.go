@@ -105,8 +105,9 @@ func TestTableFollowsItsProducers(t *testing.T) {
 	server := httptest.NewServer(table)
 	defer server.Close()
 	must(t, os.Mkdir(filepath.Join(dir, "web"), 0o700))
-	saveSchema := func(fields string) {
-		must(t, os.WriteFile(filepath.Join(dir, "web", "click.json"), []byte(`{"properties":{"at":{"type":"string","format":"date-time"},`+fields+`}}`), 0o600))
+	saveSchema := func(fields string, ignored ...string) {
+		schema := fmt.Appendf(nil, `{"properties":{"at":{"type":"string","format":"date-time"},%s},"shardstream:ignore":%q}`, fields, ignored)
+		must(t, os.WriteFile(filepath.Join(dir, "web", "click.json"), schema, 0o600))
 	}
 	must(t, os.WriteFile(filepath.Join(dir, "keys"), []byte(`
 keys:
@@ -132,22 +133,26 @@ keys:
 	saveSchema(`"ms":{"type":"integer"}`)
 	run("", "channel create rows s --bucket lake --freshness 1s --compression none --table web.clicks --schema web/click --partition-column at")
 	put(`"campaign":"winter-sale"`)
-	j.expect(0, "unknown fields campaign", "channel status rows --wait")
+	j.expect(1, "unknown fields campaign", "channel status rows --wait")
+	j.expectFinding(1, "'shardstream channel update rows --schema web/click")
+	j.expect(0, "has dropped 1 value", "channel status rows --wait --accept-loss 1-values")
 	run("", "stream encryption s on")
 	put(`"confidential":1`)
-	j.expect(0, "unknown fields confidential, campaign", "channel status rows --wait")
+	j.expect(1, "unknown fields confidential, campaign", "channel status rows --wait --accept-loss 1-values")
 	must(t, filepath.WalkDir(j.dir, func(path string, _ os.DirEntry, _ error) error {
 		if content, _ := os.ReadFile(path); strings.Contains(string(content), "confidential") {
 			t.Errorf("%s has a field name from an encrypted record", path)
 		}
 		return nil
 	}))
-	response, err := http.Get("http://" + admin + "/metrics")
-	must(t, err)
-	defer response.Body.Close()
-	if metrics, _ := io.ReadAll(response.Body); !strings.Contains(string(metrics), `shardstream_channel_unknown_fields_total{channel="rows",stream="s"} 2`) {
-		t.Error("no metric counts the two values")
-	}
+	proctest.Eventually(t, func() error {
+		response, err := http.Get("http://" + admin + "/metrics")
+		must(t, err)
+		defer response.Body.Close()
+		metrics, _ := io.ReadAll(response.Body)
+		return lacks(string(metrics), `shardstream_channel_unknown_fields_total{channel="rows",stream="s"} 2`,
+			`shardstream_consumer_trouble{consumer="rows",kind="channel",reason="dropped",stream="s"} 1`)
+	})
 
 	saveSchema(`"ms":{"type":"number"},"campaign":{"type":"string"}`)
 	j.expect(1, `field "ms" changes from long to double`, "channel update rows --schema web/click --freshness 2s")
@@ -171,8 +176,21 @@ keys:
 		t.Error("the table lacks the column after the update")
 	}
 	put(`"campaign":"spring-sale"`)
-	if status := run("", "channel status rows --wait"); !table.has("spring-sale") || !strings.Contains(status, "version 2") || strings.Contains(status, "campaign") {
+	if status := run("", "channel status rows --wait --accept-loss 2-values"); !table.has("spring-sale") || !strings.Contains(status, "version 2") || strings.Contains(status, "campaign") {
 		t.Errorf("the table should have the value, and the status no unknown field:\n%s", status)
+	}
+	j.expectFinding(0, "healthy")
+
+	put(`"debug":1`)
+	j.expect(1, "add --accept-loss 3-values", "channel status rows --wait --accept-loss 2-values")
+	j.expectFinding(1, "has dropped 3 values")
+	saveSchema(`"ms":{"type":"integer"},"campaign":{"type":"string"}`, "debug")
+	run("", "channel update rows --schema web/click")
+	put(`"debug":2`)
+	j.expect(0, "version 3", "channel status rows --wait --accept-loss 3-values")
+	j.expectFinding(0, "healthy")
+	if table.has("debug") {
+		t.Error("the table has an ignored field")
 	}
 	run("", "channel create raw s --bucket lake")
 	j.expect(1, "has no schema", "channel update raw --schema web/click")

@@ -15,6 +15,7 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/columns"
 	"shardstream/internal/loss"
 	"shardstream/internal/parallel"
 	"shardstream/internal/text"
@@ -184,6 +185,7 @@ type channelStatusCmd struct {
 func (channelStatusCmd) Help() string {
 	return `--wait can take as long as the channel's freshness. It fails if the destination lacks any of the channel's records, because
 they became dead letters or expired. With their number in --accept-loss, it succeeds until the channel misses another record.
+Likewise, it fails if a table lacks the values of fields that were not in its schema.
 
 Examples:
   shardstream channel status raw
@@ -216,10 +218,14 @@ func (c *channelStatusCmd) Run(e *cli.Env) error {
 	}
 	p := r.Progress
 	if missing := p.DeadLetters + p.Expired; missing > 0 {
-		return c.CheckMissing(loss.Records(missing, "the destination of channel %s lacks %s: %s, and %s expired or trimmed before delivery",
+		err = c.CheckMissing(loss.Records(missing, "the destination of channel %s lacks %s: %s, and %s expired or trimmed before delivery",
 			r.Name, text.Plural(missing, "record"), text.Plural(p.DeadLetters, "dead letter"), text.Count(p.Expired)))
 	}
-	return nil
+	if err == nil && p.UnknownFields > 0 {
+		err = c.CheckMissing(loss.Named(fmt.Sprint(p.UnknownFields, "-values"), "the table of channel %s lacks %s of fields that were not in its schema",
+			r.Name, text.Plural(p.UnknownFields, "value")))
+	}
+	return err
 }
 
 // shownShards is how many of the shards that lag most channel status prints.
@@ -254,7 +260,8 @@ func (r *channelRow) print(table io.Writer) {
 	}
 	if len(p.UnknownNames) > 0 {
 		line("unknown fields", strings.Join(p.UnknownNames, ", "))
-		line("", cli.Advice(table, "To keep them, add them to the schema, and run: shardstream channel update "+r.Name+" --schema "+r.Schema))
+		line("", "To keep them, add them to the schema's properties. To drop them on purpose, list them in its "+columns.IgnoreKeyword+".")
+		line("", cli.Advice(table, "Then run: shardstream channel update "+r.Name+" --schema "+r.Schema))
 	}
 	if p.Expired > 0 {
 		line("LOST", text.Plural(p.Expired, "record")+" expired before delivery")

@@ -235,6 +235,7 @@ func (c *Converter) object(n *node, raw []byte, repetition int) (p *Problem) {
 		switch child := n.byName[string(name)]; {
 		case child == nil && isTooDeep(value):
 			return tooDeep
+		case child == nil && n.Ignores(name):
 		case child == nil:
 			c.noteUnknown(n, name)
 		case child.seenIn == object:

@@ -13,7 +13,8 @@ import (
 // tally returns a function that converts a record with these further fields, and adds it to u.
 func tally(t *testing.T, u *UnknownFields) func(fields string) {
 	s, err := columns.Compile(`{"properties":{"at":{"type":"string","format":"date-time"},"any":{},"map":{"type":"object"},
-		"list":{"type":"array","items":{"properties":{"known":{}}}}}}`, "at")
+		"list":{"type":"array","items":{"properties":{"known":{}},"shardstream:ignore":["debug"]}},
+		"open":{"properties":{"known":{}},"shardstream:ignore":["*"]}}}`, "at")
 	testkit.Must(t, err)
 	c := NewConverter(s, false)
 	return func(fields string) {
@@ -32,6 +33,14 @@ func TestUnknownFieldsAreCountedAndNamed(t *testing.T) {
 	add(`"n\u0065w":{"c":1},"list":[{"new":1},{"new":2}]`)
 	if got, want := u.Names(), []string{"list.element.new", "new"}; u.Count != 3 || !slices.Equal(got, want) {
 		t.Errorf("got %d values of %q, want 3 of %q", u.Count, got, want)
+	}
+}
+
+func TestIgnoredFieldsAreNotCounted(t *testing.T) {
+	var u UnknownFields
+	tally(t, &u)(`"debug":1,"list":[{"debug":1,"new":1}],"open":{"a":1,"b":1}`)
+	if got, want := u.Names(), []string{"debug", "list.element.new"}; u.Count != 2 || !slices.Equal(got, want) {
+		t.Errorf("got %d values of %q, want 2 of %q", u.Count, got, want)
 	}
 }
 

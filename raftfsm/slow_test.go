@@ -121,8 +121,9 @@ func TestTransferMayTakeLongOnSlowDisks(t *testing.T) {
 		others.Go(func() { _, _ = lead.Propose(t.Context(), register("x", "d")) }) // delays the successor, which must store this entry
 		others.Go(func() {                                                         // partitions the successor when it becomes a candidate
 			for _, i := range c.followers(lead) {
+				follower := c.nodes[i] // stopAll clears the entry
 				others.Go(func() {
-					for c.nodes[i].raft.State() == raft.Follower {
+					for follower.raft.State() == raft.Follower {
 						time.Sleep(time.Millisecond)
 					}
 					c.net.silence(c.addrs[i], true)

@@ -45,6 +45,12 @@ func ExplainConnection(err error, endpoint *url.URL) error {
 	return withAdvice(err, connectionAdvice(err, endpoint))
 }
 
+// isWrongEndpoint reports whether err shows a mistake in an endpoint's scheme, port or certificate, which no wait would fix.
+func isWrongEndpoint(err error, endpoint string) bool {
+	address, invalid := url.Parse(endpoint)
+	return invalid == nil && connectionAdvice(err, address) != ""
+}
+
 func connectionAdvice(err error, endpoint *url.URL) string {
 	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
 	switch {

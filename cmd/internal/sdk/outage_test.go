@@ -2,6 +2,8 @@ package sdk
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -134,6 +136,20 @@ func TestPutWithoutALimitOutlastsAnOutageUnlessALineIsInDoubt(t *testing.T) {
 			t.Errorf("%+v, error %v", n, err)
 		}
 	})
+}
+
+func TestPutDoesNotWaitForAWrongEndpoint(t *testing.T) {
+	for _, cause := range []error{&tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}, http.ErrSchemeMismatch} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+			defer cancel()
+			client := inProcess(func(http.ResponseWriter, *http.Request) error { return cause }).client()
+			put := &Put{Client: client, Stream: "s", WaitsForEndpoint: true, Progress: io.Discard, Problems: io.Discard}
+			if err := put.AwaitStream(ctx, nil); err == nil || ctx.Err() != nil {
+				t.Errorf("%v: the put has waited, and returned %v", cause, err)
+			}
+		})
+	}
 }
 
 func TestInterruptedPutSendsWhatItHasReadAndFails(t *testing.T) {

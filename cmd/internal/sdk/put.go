@@ -175,7 +175,11 @@ func (p *Put) describe(ctx context.Context) (*kinesis.DescribeStreamSummaryOutpu
 		out, err := p.Client.DescribeStreamSummary(call, in, FewAttempts, p.guarantees.ask)
 		hasTimedOut := call.Err() != nil
 		cancel()
-		if err == nil || !p.WaitsForEndpoint || !hasTimedOut && !isOutage(p.Client.Options().Retryer, err) {
+		if err == nil || !p.WaitsForEndpoint {
+			return out, err
+		}
+		mayPass := hasTimedOut || isOutage(p.Client.Options().Retryer, err)
+		if !mayPass || isWrongEndpoint(err, p.Endpoint) {
 			return out, err
 		}
 		if !hasTimedOut {

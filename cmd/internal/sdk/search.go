@@ -129,8 +129,8 @@ func (s *Search) incomplete() error {
 	case s.expired > 0:
 		return fmt.Errorf("the result is incomplete, because %s expired before the search reached them", text.Plural(s.expired, "record"))
 	case s.last.Undecoded > 0 && s.Invert:
-		return fmt.Errorf("the result is incomplete, because the gateway could not test %s (the limit for gzip is %s). %s",
-			text.Plural(s.last.Undecoded, "record"), text.Bytes(payload.MaxSearched), invertOmits)
+		return fmt.Errorf("the result is incomplete, because the gateway could not test %s. %s. The limit for gzip is %s",
+			text.Plural(s.last.Undecoded, "record"), invertOmits, text.Bytes(payload.MaxSearched))
 	case s.last.Undecoded > 0 && looksInside:
 		return fmt.Errorf("the result is incomplete, because the gateway could not decode %s: the gzip data or the KPL aggregate is corrupt, "+
 			"nested or larger than %s. 'shardstream tail' decodes up to %s",

@@ -11,7 +11,7 @@ import (
 )
 
 const invertOmits = "--invert omits what it can't test: --where and --pattern need one JSON object, and a text and --regexp need UTF-8. " +
-	"--where must also name a value inside an array or an object, as in 'user = 7 or user[*] = 7 or user.id = 7'"
+	"--where must also name a nested value, as in 'user = 7 or user.id = 7' for an object, or 'user[*] = 7' for an array"
 
 // keepMatches removes the records that do not pass Filter, or with Invert, those that pass both Key and Filter.
 // Invert also removes the records that it can't test. If ctx ends during a slow match, keepMatches also removes that

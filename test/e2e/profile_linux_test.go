@@ -68,7 +68,8 @@ func TestProfileReachesItsClusterOrNamesTheMistake(t *testing.T) {
 	useAWSFile(t, "AWS_CONFIG_FILE", "\ufeff"+profile)
 	paste(t, "AWS_PROFILE=staging shardstream cluster members", 2, noSection)
 	useAWSFile(t, "AWS_CONFIG_FILE", "")
-	paste(t, toDefault+"shardstream stream list --profile staging", 2, noSection)
+	paste(t, "AWS_ENDPOINT_URL="+n.endpoint+" shardstream stream list --profile staging", 0, "staged") // only the credentials file has it
+	paste(t, toDefault+"shardstream stream list --profile absent", 2, "absent")
 
 	useAWSFile(t, "AWS_CONFIG_FILE", "[profile staging]\ns3 =\n  endpoint_url = http://127.0.0.1:1\n")
 	paste(t, "AWS_ENDPOINT_URL="+n.endpoint+" shardstream stream list --profile staging", 0, "staged") // the profile has only the key

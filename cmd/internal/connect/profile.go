@@ -126,10 +126,10 @@ func (p profile) checkAddress(address cli.Origin, noun, fix string) error {
 		return nil
 	case p.err != nil:
 		return cli.Usagef("%w", p.err)
+	case address.Rank != cli.ByDefault && !p.ExpectsAddresses && !p.isDamaged(): // the profile has only the key for that address
+		return nil
 	case p.Flaw != nil:
 		return cli.Usagef("%s: %w; correct the file, or %s", p.title(), p.Flaw, fix)
-	case address.Rank != cli.ByDefault && !p.ExpectsAddresses: // the profile has only the key for that address
-		return nil
 	}
 	return cli.Usagef("%s names no %s: %s, or set the address in the profile as docs/reference/settings.md shows", p.title(), noun, fix)
 }

@@ -11,7 +11,7 @@ import (
 // gatewayFiles reports configuration files that have failed to load, or that differ between gateways. A difference has no
 // grace period, because an operator checks the status right after revoking an access key.
 func (x *examiner) gatewayFiles() {
-	const disablesEntries = "changed entries may be disabled, and the gateway can't restart; " +
+	const disablesEntries = "changed entries may be disabled, and the gateway may be unable to restart; " +
 		"a missing, unreadable or empty file revokes nothing"
 	for _, file := range []struct{ flag, name, plural, ifFaulty, ifDifferent string }{
 		{"credentials", "credentials", "credentials", disablesEntries, "a revoked access key may still work"},

@@ -228,6 +228,17 @@ func TestConcurrentInitsLoseNoMachine(t *testing.T) {
 	}
 }
 
+func TestInitRefusesKeysThatHaveLostARestriction(t *testing.T) {
+	t.Chdir(t.TempDir())
+	expectCLI(t, initThree, exitOK)
+	writeFile(t, "cluster/keys.yaml", writerKey+"    streams: [orders]\n")
+	expectCLI(t, "cluster init", exitOK)
+	writeFile(t, "cluster/keys.yaml", writerKey)
+	expectCLI(t, "cluster init", exitFailure, "has lost a restriction (streams of W)")
+	writeFile(t, "cluster/keys.yaml", writerKey+"...\n")
+	expectCLI(t, "cluster init", exitOK)
+}
+
 func TestInitRunsTheStartupChecks(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("SHARDSTREAM_DISK_HIGH_WATER", "1") // the operator's variables do not reach the servers

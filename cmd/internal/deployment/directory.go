@@ -1,6 +1,7 @@
 package deployment
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -215,8 +216,11 @@ func (d *Directory) readInputs(checkSyntax func([]byte) error) (in inputs, _ err
 		}),
 		d.read(keysFile, func(text []byte) error {
 			in.keys = text
-			_, err := credentials.Parse(text)
-			return err
+			keys, err := credentials.Parse(text)
+			if err != nil {
+				return err
+			}
+			return d.checkRestrictions(keys)
 		}),
 		d.read(rolesFile, func(text []byte) error {
 			in.roles = text
@@ -243,6 +247,25 @@ func (d *Directory) readInputs(checkSyntax func([]byte) error) (in inputs, _ err
 		return in, err
 	}
 	return in, in.ca.CheckStep(holders) // bundles from a half-done rotation step would lock machines out
+}
+
+// checkRestrictions returns an error if the gateways would take the credentials file for a cut-off one. It compares the file with that
+// of the previous bundles, if one of them can be read.
+func (d *Directory) checkRestrictions(keys *credentials.Set) error {
+	for _, m := range d.Machines {
+		archive, err := os.ReadFile(d.BundlePath(m))
+		if err != nil {
+			continue
+		}
+		bundle, err := ReadBundle(bytes.NewReader(archive))
+		if err != nil {
+			continue
+		}
+		if previous, err := (credentials.Settings{Baseline: true}).Parse(bundle.Files[bundledKeys]); err == nil {
+			return keys.CheckRestrictions(previous)
+		}
+	}
+	return nil
 }
 
 // read parses a file that can't be generated again.

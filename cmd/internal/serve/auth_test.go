@@ -192,6 +192,27 @@ func TestMissingLineWidensNoKey(t *testing.T) {
 	})
 }
 
+func TestNewKeyIsJudgedByTheFileAndNotByItsName(t *testing.T) {
+	const a, b = "keys:\n- {access-key: A, secret-key: a}\n", "- access-key: B\n  secret-key: "
+	for name, steps := range map[string][][2]string{
+		"a deleted key returns with a new secret": {{a + b + "old\n  streams: [b]\n", "A=a B=old"}, {a, "A=a"}, {a + b + "new\n", "A=a B=new"}},
+		"a slow writer reaches a key":             {{a + b + "old\n  streams: [b]\n", "A=a B=old"}, {a, "A=a"}, {a + b + "old\n", "A=a faulty"}},
+		"the end marker is lost": {
+			{a + "...\n", "A=a"}, {a + b + "new\n", "A=a faulty"}, {a + b + "new\n# only b\n", "A=a faulty"}, {a + b + "new\n...\n", "A=a B=new"},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := watchKeys(t, map[string]string{"keys.yaml": steps[0][0]})
+				for _, step := range steps {
+					w.write("keys.yaml", step[0])
+					w.expect(step[1])
+				}
+			})
+		})
+	}
+}
+
 // writeFile replaces a file by a rename, as Kubernetes and many editors do.
 func writeFile(t *testing.T, path, text string) {
 	t.Helper()

@@ -32,6 +32,7 @@ func (s *Set) Next(text []byte) (*Set, error) {
 		next.Missing = append(next.Missing, err)
 	}
 	next.limits = next.limitsToRemember(f, s.limits)
+	next.expectsMarker = next.isComplete() || (s.expectsMarker && len(next.Missing) > 0)
 	if s.text == nil {
 		return next, nil
 	}

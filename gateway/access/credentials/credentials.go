@@ -36,8 +36,10 @@ type Set struct {
 
 	// Next compares a changed file with these.
 	text     []byte
-	previous []byte              // the text that text has replaced
-	limits   map[entryID]members // see limitsToRemember
+	previous []byte                  // the text that text has replaced
+	limits   map[entryID]entryLimits // see limitsToRemember
+	// expectsMarker means that the last valid file, or a later one, ended with endMarker.
+	expectsMarker bool
 }
 
 // Find returns the credential of an access key of the file, nil if there is none.

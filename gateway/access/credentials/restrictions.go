@@ -1,6 +1,7 @@
 package credentials
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -23,40 +24,63 @@ type entryID struct{ list, name string }
 // members has the optional fields of an entry, by their names. An absent field has a zero node.
 type members map[string]*yaml.Node
 
+// entryLimits is what a gateway remembers of an entry.
+type entryLimits struct {
+	fields    members
+	secret    string // or the name of its file; empty unless the entry is a key
+	isDeleted bool   // the last file lacked the entry
+}
+
+// isContinuedBy reports whether an entry of the same name is the same entry. A deleted key that returns with another secret is
+// a new key, unless that secret is merely cut off.
+func (was entryLimits) isContinuedBy(now entryLimits) bool {
+	return !was.isDeleted || strings.HasPrefix(was.secret, now.secret)
+}
+
 // limits returns the optional fields of all keys, issuers and roles. The nodes are those of f.
-func (f *file) limits() map[entryID]members {
-	all := make(map[entryID]members)
+func (f *file) limits() map[entryID]entryLimits {
+	all := make(map[entryID]entryLimits)
 	for i, e := range f.Keys {
-		all[entryID{"keys", e.AccessKey}] = f.Keys[i].limits()
+		all[entryID{"keys", e.AccessKey}] = entryLimits{fields: f.Keys[i].limits(), secret: cmp.Or(e.SecretKey, e.SecretKeyFile)}
 	}
 	for i, e := range f.Issuers {
-		all[entryID{"issuers", e.URL}] = members{"ca-file": &f.Issuers[i].CAFile, "jwks-file": &f.Issuers[i].JWKSFile}
+		all[entryID{"issuers", e.URL}] = entryLimits{fields: members{"ca-file": &f.Issuers[i].CAFile, "jwks-file": &f.Issuers[i].JWKSFile}}
 	}
 	for i, e := range f.Identities {
-		all[entryID{"identities", e.Role}] = f.Identities[i].limits()
+		all[entryID{"identities", e.Role}] = entryLimits{fields: f.Identities[i].limits()}
 	}
 	return all
 }
 
+func hasGains(changes []Change) bool {
+	return slices.ContainsFunc(changes, func(c Change) bool { return len(c.Gains) > 0 })
+}
+
 // CheckRestrictions returns an error if s grants a permission only because it lacks a field that the entry had in old.
 // Most defaults allow everything, and a file that was cut off at the end of a line is valid. The operator confirms such
-// a removal with endMarker.
+// a removal with endMarker. If old had that marker, s needs it for any gain, because a new entry may be cut off too.
 func (s *Set) CheckRestrictions(old *Set) error {
 	if s.isComplete() || len(old.limits) == 0 {
 		return nil
 	}
+	if old.expectsMarker && hasGains(s.ChangesSince(old)) {
+		return fmt.Errorf("the file has lost its last line %q, so it may be cut off: restore the missing lines", endMarker)
+	}
 	f, _ := decodeFile(s.text) // Next has decoded this text
 	var lost []string
-	for id, fields := range f.limits() {
-		if names := fields.restore(old.limits[id]); len(names) > 0 {
+	for id, now := range f.limits() {
+		was := old.limits[id]
+		if !was.isContinuedBy(now) {
+			continue
+		}
+		if names := now.fields.restore(was.fields); len(names) > 0 {
 			lost = append(lost, strings.Join(names, " and ")+" of "+id.name)
 		}
 	}
 	if len(lost) == 0 {
 		return nil
 	}
-	hasGains := func(c Change) bool { return len(c.Gains) > 0 }
-	if restricted, err := f.set(old); err == nil && !slices.ContainsFunc(s.ChangesSince(restricted), hasGains) {
+	if restricted, err := f.set(old); err == nil && !hasGains(s.ChangesSince(restricted)) {
 		return nil
 	}
 	slices.Sort(lost)
@@ -102,18 +126,21 @@ func restoreClaims(now, before *yaml.Node) bool {
 
 // limitsToRemember returns the fields with which CheckRestrictions compares the next file. f is the file of s, and before
 // is the result for the previous file. Entries that f lacks stay in the result, because a slow writer may reach them later.
-func (s *Set) limitsToRemember(f *file, before map[entryID]members) map[entryID]members {
+func (s *Set) limitsToRemember(f *file, before map[entryID]entryLimits) map[entryID]entryLimits {
 	now, isValid := f.limits(), len(s.Missing) == 0
 	if isValid && s.isComplete() {
 		return now
 	}
 	last := f.lastEntry(s.text)
 	for id, was := range before {
+		entry, isPresent := now[id]
+		mayBeCutOff := !isValid || id == last
 		switch {
-		case now[id] == nil:
+		case !isPresent:
+			was.isDeleted = true
 			now[id] = was
-		case !isValid || id == last:
-			now[id].restore(was)
+		case mayBeCutOff && was.isContinuedBy(entry):
+			entry.fields.restore(was.fields)
 		}
 	}
 	return now

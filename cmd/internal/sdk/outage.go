@@ -1,6 +1,7 @@
 package sdk
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"time"
@@ -45,7 +46,9 @@ func (o *outage) end() { o.silence.Stop() }
 // failed notes an attempt that will be repeated.
 func (o *outage) failed(err error) {
 	o.silence.Reset(silentAfter)
-	o.cause = PlainError(err)
+	if !errors.Is(err, context.DeadlineExceeded) { // the call's own deadline says nothing new
+		o.cause = PlainError(err)
+	}
 	if o.failures++; o.isNoticeable() {
 		o.warn(o.cause)
 	}

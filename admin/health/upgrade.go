@@ -52,7 +52,7 @@ type UpgradeBroker struct {
 }
 
 // newFeatures lists what metadata.FeatureLevel adds.
-var newFeatures = []string{"deliveries that wait after a restore"}
+var newFeatures = []string{}
 
 // UpgradeOf compares the cluster's level with those that the brokers' programs know.
 func UpgradeOf(v *View) Upgrade {

@@ -49,7 +49,7 @@ func TestUpgrade(t *testing.T) {
 	} {
 		v := updating(brokers)
 		u, findings := health.UpgradeOf(v), health.Examine(v).Findings
-		if u.State != want.state || (len(u.Waiting) == 0) != (u.State == health.UpgradeFinished) ||
+		if u.State != want.state || (u.State == health.UpgradeFinished && len(u.Waiting) > 0) ||
 			(len(u.Blockers) == 0) != (want.blocker == "") || !strings.Contains(fmt.Sprint(u.Blockers), want.blocker) {
 			t.Errorf("%s: got %+v", brokers, u)
 		}

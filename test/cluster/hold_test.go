@@ -291,7 +291,7 @@ func TestAdviceFinishesAnOldHold(t *testing.T) {
 	t.Parallel()
 	c := startClusterOf(t, 3, []string{"--hold-upgrade"}, patientGateway...)
 	c.createStream(t, stream, 1)
-	c.awaitUpgrade(t, "deliveries that wait after a restore")
+	c.awaitUpgrade(t, "update: held")
 
 	n := c.Brokers[2]
 	n.Kill(t)

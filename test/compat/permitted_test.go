@@ -14,7 +14,15 @@ type permission struct {
 }
 
 // permittedNames has the permissions for the differences from the previous release's list, by the part of TestListOfPreviousRelease.
-var permittedNames = map[string][]permission{}
+var permittedNames = map[string][]permission{
+	"command line": {
+		{`flag shardstream tail --limit .*`, "Replace `tail --limit` with `tail --batch`"},
+	},
+	"servers": {
+		{`route gateway api GET mirrors/gateways is gone`, "The route `GET mirrors/gateways`"},
+		{`route gateway api GET mirrors has lost member=keepsShards`, "the field `keepsShards`"},
+	},
+}
 
 // permittedBehaviour has the permissions for the kinds of input whose results differ, by scenario.
 var permittedBehaviour = map[string][]permission{}

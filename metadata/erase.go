@@ -1,8 +1,11 @@
 package metadata
 
 import (
+	"crypto/sha256"
 	"strings"
 	"unicode/utf8"
+
+	"google.golang.org/protobuf/proto"
 
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -43,6 +46,28 @@ func RedactCommand(c *pb.Command, existing map[string]bool) {
 	case *pb.ChangeChannel_Finish:
 		clear(change.Finish.GetUnknownNames())
 	}
+}
+
+// Digest returns a hash of the state that is equal on all brokers of one release (I26). It omits the texts that RedactCommand
+// overwrites, because a lagging broker can get redacted commands that the others have applied in their original form.
+func (s *State) Digest() []byte {
+	hash := sha256.New()
+	_ = s.write(hash, withoutTexts) // a state that can't be written stops the node at its next snapshot
+	return hash.Sum(nil)
+}
+
+func withoutTexts(s *pb.Stream) *pb.Stream {
+	if len(s.GetChannels()) == 0 {
+		return s
+	}
+	s = proto.CloneOf(s)
+	for _, c := range s.Channels {
+		c.Reason, c.UnknownNames = "", nil
+		if c.Error != nil {
+			c.Error.Text = ""
+		}
+	}
+	return s
 }
 
 // redact replaces each character with a placeholder of the same size, because clip cuts between characters.

@@ -42,6 +42,7 @@ func TestPurgeErasesTheTextsOfDeletedChannels_I31(t *testing.T) {
 	mustPropose(t, n, register("a", "d"))
 	failingChannel("other", kept)
 	id := failingChannel("orders", secret)
+	beforePurge := n.State()
 	must(t, n.raft.Snapshot().Error())
 	// The metadata refuses this command, and the log has it nevertheless.
 	_, err := n.Propose(t.Context(), change(id, &pb.ChangeChannel{Change: &pb.ChangeChannel_Finish{Finish: &pb.ChannelFinish{Number: 1, UnknownNames: []byte(secret)}}}))
@@ -73,5 +74,14 @@ func TestPurgeErasesTheTextsOfDeletedChannels_I31(t *testing.T) {
 	n = openNode(t, dir, nil)
 	if !bytes.Equal(encode(t, n.State()), want) || !holds(kept) {
 		t.Error("the redacted log replays to another state")
+	}
+
+	// On its way, that node compares its metadata with what the others had at the same index (I26).
+	logs, _, err := n.store.redacted(n.State())
+	must(t, err)
+	lagging := newFSM(func(err error) { t.Error(err) }, defaultLogBytes)
+	lagging.ApplyBatch(logs[:beforePurge.Index()])
+	if replayed, _ := lagging.state.load(); !bytes.Equal(replayed.Digest(), beforePurge.Digest()) {
+		t.Error("a node that gets the redacted entries would be outvoted")
 	}
 }

@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"crypto/sha256"
 	"slices"
 	"sync"
 
@@ -26,11 +25,7 @@ func isSampled(c *pb.Command) bool { return c.GetNoteFrames() != nil || c.GetReg
 
 // keepSample costs no copy, because states are immutable.
 func (f *fsm) keepSample(s *metadata.State) {
-	sample := &Sample{Index: s.Index(), Digest: sync.OnceValue(func() []byte {
-		hash := sha256.New()
-		_ = s.WriteSnapshot(hash) // a state that can't be written stops the node at its next snapshot
-		return hash.Sum(nil)
-	})}
+	sample := &Sample{Index: s.Index(), Digest: sync.OnceValue(s.Digest)}
 	f.samples.update(func(kept []*Sample) []*Sample {
 		return slices.Concat(kept[max(0, len(kept)+1-keptSamples):], []*Sample{sample})
 	})

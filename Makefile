@@ -67,9 +67,9 @@ $(WEB)/node_modules/installed: $(WEB)/package-lock.json
 include $(patsubst %,tools/make/%.mk,releases test outside long soak qualify bench lint generate site)
 include deploy/release/release.mk deploy/packages.mk
 
-## Remove everything that was built or installed.
+## Remove everything that was built or installed, including the builds of the releases.
 clean:
-	rm -rf bin dist lib $(CACHE) $(WEB)/node_modules $(NODE_TOOLS) test/clients/*/node_modules test/clients/java/*/target test/clients/go/bin
+	rm -rf bin dist lib $(CACHE) $(RELEASED) $(WEB)/node_modules $(NODE_TOOLS) test/clients/*/node_modules test/clients/java/*/target test/clients/go/bin
 
 PARTS := $(shell sed -n 's/^\([a-z-]*[.][a-z0-9-]*\):.*/\1/p' $(MAKEFILE_LIST))
 .PHONY: help run build clean $(PARTS)

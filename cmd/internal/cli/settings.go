@@ -45,7 +45,8 @@ func checkSafeguards(command *kong.Context) error {
 	for _, f := range command.Flags() {
 		isSafeguard := slices.Contains(safeguards, f.Name) || f.Name == "from" && command.Selected().Name == "create"
 		variable := "SHARDSTREAM_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
-		if isSafeguard && os.Getenv(variable) != "" && !IsOnCommandLine(command, f) {
+		isGiven := IsOnCommandLine(command, f) || (f.Name == "partition-key" && OriginOf(command, "key").Rank == ByFlag)
+		if isSafeguard && os.Getenv(variable) != "" && !isGiven {
 			return Usagef("environment variables set no options of this command: unset %s, or pass --%s", variable, f.Name)
 		}
 	}

@@ -146,8 +146,8 @@ func (c *RestoreCmd) Run(e *cli.Env) error {
 		}
 	}
 	if report.Wait {
-		lines = append(lines, "Mappings and channels will wait. If this cluster replaces the one that made the backup, "+
-			"start it, and run 'shardstream cluster resume-deliveries'.")
+		lines = append(lines, e.Advice("Mappings and channels will wait. If this cluster replaces the one that made the backup, "+
+			"start it, and run 'shardstream cluster resume-deliveries'."))
 	}
 	if k.HasMirrors() {
 		lines = append(lines, "Mirrors will be BROKEN, and will not read their sources: recreate or promote them.")

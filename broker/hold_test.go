@@ -50,15 +50,16 @@ func registerWith(t *testing.T, r *soleLeader, level uint32, cfg Config) (incarn
 }
 
 func TestHoldKeepsTheLevelOfTheCluster(t *testing.T) {
+	const previous = metadata.MinLevel
 	for _, c := range []struct {
 		flag                      bool
 		remembered, cluster, want uint32
 	}{
-		{true, 0, 15, 15},
-		{true, 11, 15, 15},
-		{true, 15, 16, 0},
-		{false, 15, 15, 15},
-		{false, 11, 15, 0}, // that hold has ended
+		{true, 0, previous, previous},
+		{true, 11, previous, previous},
+		{true, previous, metadata.FeatureLevel, 0},
+		{false, previous, previous, previous},
+		{false, 11, previous, 0}, // that hold has ended
 	} {
 		r, cfg := &soleLeader{}, Config{DataDir: t.TempDir(), HoldUpgrade: c.flag}
 		if err := (&incarnationMark{Hold: hold{Level: c.remembered}}).save(cfg.DataDir); err != nil {
@@ -90,10 +91,10 @@ func TestGatewayBelowTheLevelHoldsNoRoundOfAChannel(t *testing.T) {
 		_, err := b.control.Propose(t.Context(), &pb.Command{Op: &pb.Command_ChangeChannel{ChangeChannel: change}})
 		return err
 	}
-	must(t, claim(0))
+	must(t, claim(metadata.MinLevel))
 	propose(t, b, finishAt(metadata.FeatureLevel))
 	must(t, claim(metadata.FeatureLevel))
-	if claim(0) == nil {
+	if claim(metadata.MinLevel) == nil {
 		t.Error("the broker has proposed the claim of a gateway that it refuses")
 	}
 }

@@ -28,6 +28,8 @@ func TestStoredErrorsReachOnlyReaders_I31(t *testing.T) {
 	propose(t, b, &pb.Command{Op: &pb.Command_CreateChannel{CreateChannel: &pb.CreateChannel{
 		StreamId: streamNamed(t, b, "orders", 1).Id, Channel: &pb.Channel{Id: "id", Name: "lake", Settings: settings, Reason: mark},
 	}}})
+	mapping := &pb.Mapping{Id: "m", Version: 1, Settings: &pb.MappingSettings{Function: "f"}} // without it, the broker erases the texts
+	propose(t, b, &pb.Command{Op: &pb.Command_PutMapping{PutMapping: &pb.PutMapping{StreamId: b.meta.State().StreamByName("orders").Id, Mapping: mapping}}})
 	createLeaseTable(t, []*Broker{b})
 	own := ownstore.Store(b.data.Lease)
 	must(t, own.Create(ctx))

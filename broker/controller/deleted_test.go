@@ -42,7 +42,7 @@ func TestKeptStreamIsRepairedUntilItsPurge(t *testing.T) {
 	}
 }
 
-func TestKeptStreamsAreLimited(t *testing.T) {
+func TestNoKeptStreamIsPurgedEarly(t *testing.T) {
 	w := newPlanWorld(t, "a")
 	for range 103 {
 		id := w.create("s", 1)
@@ -50,7 +50,7 @@ func TestKeptStreamsAreLimited(t *testing.T) {
 		w.deleteAndKeep(id, time.Hour, 0)
 		w.settle()
 	}
-	if all := w.state.Streams(); len(all) != 100 || !slices.ContainsFunc(all, metadata.IsSoftDeleted) {
+	if all := w.state.Streams(); len(all) != 103 || !slices.ContainsFunc(all, metadata.IsSoftDeleted) {
 		t.Errorf("the cluster has %d streams", len(all))
 	}
 }

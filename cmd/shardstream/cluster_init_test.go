@@ -234,7 +234,7 @@ func TestInitRefusesKeysThatHaveLostARestriction(t *testing.T) {
 	writeFile(t, "cluster/keys.yaml", writerKey+"    streams: [orders]\n")
 	expectCLI(t, "cluster init", exitOK)
 	writeFile(t, "cluster/keys.yaml", writerKey)
-	expectCLI(t, "cluster init", exitFailure, "has lost a restriction (streams of W)")
+	expectCLI(t, "cluster init", exitFailure, "has lost a restriction .streams of W")
 	writeFile(t, "cluster/keys.yaml", writerKey+"...\n")
 	expectCLI(t, "cluster init", exitOK)
 }

@@ -96,7 +96,8 @@ func checkAccepted(t *testing.T, p program, list facts) {
 	text, err := json.Marshal(config) // JSON is YAML
 	must(t, err)
 	must(t, os.WriteFile(path, text, 0o600))
-	if _, err := p.run(t, nil, "--config", path, "version"); err != nil {
+	// With the flag --config, the command would also run the startup checks, which these sample values fail.
+	if _, err := p.run(t, []string{"SHARDSTREAM_CONFIG=" + path}, "version"); err != nil {
 		t.Error(err)
 	}
 }

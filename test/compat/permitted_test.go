@@ -18,6 +18,9 @@ var permittedNames = map[string][]permission{
 	"command line": {
 		{`flag shardstream tail --limit .*`, "Replace `tail --limit` with `tail --batch`"},
 	},
+	"files": {
+		{`struct columns.icebergField has lost json=doc.*`, ""}, // it is kept with all other fields that a schema update does not read
+	},
 	"servers": {
 		{`route gateway api GET mirrors/gateways is gone`, "The route `GET mirrors/gateways`"},
 		{`route gateway api GET mirrors has lost member=keepsShards`, "the field `keepsShards`"},

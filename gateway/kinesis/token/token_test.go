@@ -2,6 +2,7 @@ package token
 
 import (
 	"bytes"
+	"encoding/binary"
 	"log/slog"
 	"testing"
 	"time"
@@ -60,16 +61,19 @@ func FuzzIteratorContent(f *testing.F) {
 	f.Add([]byte{}, uint64(0), uint32(0), uint64(0), "s")
 	f.Add(make([]byte, iteratorFixed), uint64(1)<<63, ^uint32(0), ^uint64(0), "")
 	f.Add(make([]byte, iteratorFixed+1), uint64(7), uint32(1), uint64(9), "name")
-	f.Add([]byte{}, uint64(mirroredBit+7), uint32(1), uint64(9), "mirror")
+	f.Add([]byte{}, uint64(ignoredBit+7), uint32(1), uint64(9), "mirror")
 	f.Fuzz(func(t *testing.T, raw []byte, id uint64, shard uint32, offset uint64, name string) {
-		if i, ok := parseIterator(raw); ok && !bytes.Equal(i.append(nil), raw) {
+		const issueTimeAt = 20
+		hasIgnoredBit := len(raw) > iteratorFixed && binary.BigEndian.Uint64(raw[issueTimeAt:])&ignoredBit != 0
+		if i, ok := parseIterator(raw); ok && !hasIgnoredBit && !bytes.Equal(i.append(nil), raw) {
 			t.Fatalf("%x reads as %+v", raw, i)
 		}
 		want := Iterator{
 			Shard: stream.ShardID{Stream: stream.StreamID(id), Number: shard}, Offset: stream.Offset(offset), Name: name,
-			issuedMs: int64(id &^ ignoredBit),
+			issuedMs: int64(id),
 		}
 		got, ok := parseIterator(want.append(nil))
+		want.issuedMs &^= ignoredBit
 		if ok != (name != "") || ok && got != want {
 			t.Fatalf("got %+v, want %+v", got, want)
 		}

@@ -2,6 +2,7 @@ package mirrorcheck
 
 import (
 	"fmt"
+	"slices"
 
 	"shardstream/admin/lag"
 	"shardstream/admin/mirrorcheck/definition"
@@ -9,7 +10,7 @@ import (
 	"shardstream/metadata"
 )
 
-// Lockout is a Deny in a policy of a mirror that would keep clients from using the promoted stream.
+// Lockout is a Deny in a policy of a mirror that may keep clients from using the promoted stream.
 type Lockout struct {
 	Kind      string `json:"kind"`           // of the resource that has the policy
 	Name      string `json:"name,omitempty"` // empty for the stream
@@ -19,7 +20,12 @@ type Lockout struct {
 	Denies string `json:"denies,omitempty"`
 	// Unevaluated says why gateways can't evaluate the statement's condition, if they can't.
 	Unevaluated string `json:"unevaluated,omitempty"`
+	// DeniesCaller names what the statement denies to the caller who asks, if it spares others.
+	DeniesCaller string `json:"deniesCaller,omitempty"`
 }
+
+// StopsPromotion reports whether the lockout is a loss. Any other one is an allowlist or a ban, which may be right for this site.
+func (l Lockout) StopsPromotion() bool { return l.Denies != "" || l.Unevaluated != "" }
 
 // Redacted returns the lockout for a caller who may not see the policy.
 func (l Lockout) Redacted() Lockout {
@@ -37,18 +43,42 @@ func (l Lockout) String() string {
 		statement += fmt.Sprintf(" (%.80q)", l.Sid)
 	}
 	statement += " in the policy of " + definition.Resource{Kind: l.Kind, Name: l.Name}.Title()
-	if l.Unevaluated != "" {
-		return statement + " is a Deny that this cluster can't evaluate (" + l.Unevaluated + ")"
+	switch {
+	case l.Denies != "":
+		statement += " denies " + l.Denies + " to the whole account"
+	case l.DeniesCaller != "":
+		statement += " denies " + l.DeniesCaller + " to your access key on this connection"
+	default:
+		statement += " is a Deny"
 	}
-	return statement + " denies " + l.Denies + " to the whole account"
+	if l.Unevaluated != "" {
+		statement += ", and this cluster can't evaluate it (" + l.Unevaluated + ")"
+	}
+	return statement
+}
+
+func (l Lockout) risk() Risk {
+	const promote = "'mirror promote --accept-loss " + metadata.LossPolicies + "'"
+	r := Risk{Effect: RiskStalls, What: "clients, because " + l.String(), LossName: metadata.LossPolicies}
+	switch {
+	case l.Denies != "":
+		r.What += ". " + promote + " removes it, except for single callers"
+	case l.Unevaluated != "":
+		r.What += ". " + promote + " keeps it in force"
+	default:
+		r.What, r.Routine = "any clients like you, because "+l.String(), true
+	}
+	return r
 }
 
 // SetLockouts adds what a gateway has found in the mirror's policies.
 func (m *Mirror) SetLockouts(lockouts []Lockout) {
 	m.Lockouts = lockouts
 	for _, l := range lockouts {
-		m.addTrouble(lag.Incomplete, "change the policy at the source; or remove that Deny here, and stop following the source's policies: "+m.exemptCommand(),
-			"would lock clients out after a promotion: %s", l)
+		if l.StopsPromotion() {
+			m.addTrouble(lag.Incomplete, "change that statement, or add --accept-loss "+metadata.LossPolicies+" to the promotion",
+				"may lock clients out after a promotion: %s", l)
+		}
 	}
 }
 
@@ -62,9 +92,13 @@ func (m *Mirror) policyRisks() (risks []Risk) {
 		what := "who can read the records, because mirror " + m.Stream + " may lack access restrictions of its source, and " + t.What
 		risks = append(risks, Risk{Effect: RiskChanges, What: what, LossName: metadata.LossPolicies})
 	}
+	if slices.Contains(m.AcceptedLosses, metadata.LossPolicies) {
+		what := "who can use the stream, because the mirror does not follow the source's policies. To follow them again: " +
+			"'shardstream mirror update " + m.Stream + " --follow-protection'"
+		risks = append(risks, Risk{Effect: RiskChanges, What: what, Routine: true})
+	}
 	for _, l := range m.Lockouts {
-		what := fmt.Sprintf("clients, because %s. Accepting the loss removes that Deny, but keeps all bans of single callers: '%s'", l, m.exemptCommand())
-		risks = append(risks, Risk{Effect: RiskStalls, What: what, LossName: metadata.LossPolicies})
+		risks = append(risks, l.risk())
 	}
 	return risks
 }

@@ -61,4 +61,5 @@ func TestForcedPromotionOfAllStopsFirstAtWithheldRecords(t *testing.T) {
 		{"stream":"orders","state":"COPYING","troubles":[{"reason":"withheld","what":"withholds its records from readers: denied"}]}]}`
 	startScript(t, list, promoted).expect(t, failOver, exitFailure, `orders .*: denied.* --accept-loss policies\n`).got(t, "GET mirrors")
 	startScript(t, list, promoted).expect(t, failOver+",policies", exitOK, "2 of 2")
+	startScript(t, list, `403{"code":"AccessDeniedException"}`).expect(t, failOver+",policies", exitFailure, "nothing was promoted")
 }

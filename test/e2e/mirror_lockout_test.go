@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -15,7 +14,7 @@ const (
 	guardedARN = streamARNs + "orders"
 	freeze     = `{"Sid":"Freeze","Effect":"Deny","Principal":{"AWS":"000000000000"},"Action":"kinesis:PutRecord*","Resource":"` + guardedARN + `"}`
 	perimeter  = `{"Sid":"Perimeter","Effect":"Deny","Principal":"*","Action":"kinesis:*","Resource":"` + guardedARN + `",
-		"Condition":{"StringNotEquals":{"aws:PrincipalOrgID":"o-1","aws:username":"auditor"}}}`
+		"Condition":{"StringNotEquals":{"aws:PrincipalOrgID":"o-1"}}}`
 )
 
 var banOfAnn = policyStatement("Deny", "ann", guardedARN, "PutRecord", "GetRecords")
@@ -75,14 +74,39 @@ func TestDrillStopsAtADenyOfEverything_M15(t *testing.T) {
 	causes := []string{"Perimeter", "aws:PrincipalOrgID", "fan-out consumer app denies fan-out reads"}
 	b.fails(failOver, causes...)
 	out, refusal := b.try("mirror promote --all --dry-run --timeout 1s")
-	must(t, lacks(out+fmt.Sprint(refusal), append(causes, "exit status 1")...))
-	advice := regexp.MustCompile(`'shardstream (mirror update .*?)( --endpoint \S+)?'`).FindStringSubmatch(out + refusal.Error())[1]
-	b.run(advice)
-	b.run(failOver)
+	must(t, lacks(out+fmt.Sprint(refusal), append(causes, "exit status 1", "mirror promote --accept-loss policies", "!mirror update", `!\"`)...))
+	must(t, lacks(b.run("mirror update orders --accept-loss policies"), "!removed a Deny"))
+	out, _ = b.try("mirror promote --all --dry-run --timeout 1s")
+	must(t, lacks(out, append(causes, "does not follow the source's policies")...))
+	b.run(failOver + " --accept-loss policies")
 	b.checkOnlyAnnIsBanned()
 	left, err := b.k.GetResourcePolicy(t.Context(), &kinesis.GetResourcePolicyInput{ResourceARN: &app})
 	must(t, err)
 	must(t, lacks(*left.Policy, "!Deny"))
+}
+
+func TestPromotionKeepsTheDeniesThatSpareSomeone_M15(t *testing.T) {
+	t.Parallel()
+	a, b := startGuardedSites(t)
+	denyIf := func(sid, condition string) string {
+		return fmt.Sprintf(`{"Sid":%q,"Effect":"Deny","Principal":"*","Action":"kinesis:*","Resource":%q,"Condition":%s}`, sid, guardedARN, condition)
+	}
+	b.mirror("orders", "--role site")
+	b.awaitReaders("orders", "bob")
+	a.Kill(t)
+	b.putPolicy(guardedARN,
+		denyIf("Allowlist", `{"StringNotEquals":{"aws:username":["ann","bob"]}}`),
+		denyIf("Ban", `{"StringEquals":{"aws:username":"ann"},"StringNotEquals":{"aws:SourceVpce":"vpce-1"}}`),
+		denyIf("TLS", `{"Bool":{"aws:SecureTransport":"false"}}`))
+
+	const failOver = "mirror promote --all --force --yes"
+	const allowlist = `("Allowlist") in the policy of the stream denies reads to your access key`
+	out, _ := b.try("mirror promote --all --dry-run --timeout 1s")
+	must(t, lacks(out, allowlist))
+	b.fails(failOver, "aws:SourceVpce", `("TLS") in the policy of the stream denies reads to the whole account`, "!Allowlist")
+	must(t, lacks(b.run(failOver+" --accept-loss policies --json"), "removed a Deny", "stays in force: statement 1", "stays in force: statement 2"))
+	b.checkOnlyAnnIsBanned()
+	must(t, b.checkReaders("orders", "!dev"))
 }
 
 func TestLiftedDenyEndsAfterAFailback(t *testing.T) {
@@ -102,8 +126,9 @@ func TestLiftedDenyEndsAfterAFailback(t *testing.T) {
 	a.run("stream fence orders")
 	b.insist("mirror promote orders --force --yes")
 
-	a.putPolicy(guardedARN, early, late, strings.ReplaceAll(late, "late", "uncopied"))
 	b.putPolicy(guardedARN, late)
+	a.run("mirror create orders --replace --with-settings --dry-run --role " + proctest.SourceRole)
+	a.putPolicy(guardedARN, early, late, strings.ReplaceAll(late, "late", "uncopied"))
 	a.run("mirror create orders --replace --yes --role " + proctest.SourceRole)
 	must(t, lacks(policyAt(a), "!user/early", "user/late", "user/uncopied"))
 	_, err := b.k.DeleteResourcePolicy(t.Context(), &kinesis.DeleteResourcePolicyInput{ResourceARN: new(guardedARN)})

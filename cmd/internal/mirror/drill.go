@@ -57,7 +57,8 @@ func (c *promoteCmd) drillMirrors(e *cli.Env, client *kinesis.Client, mirrors []
 			} else if r.Routine {
 				usual = "yes"
 			}
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", cmp.Or(r.Stream, "-"), usual, r.Effect, e.Advice(cli.Cell(r.What)))
+			what := strings.ReplaceAll(cli.Cell(r.What), `\"`, `"`) // it is a sentence that quotes names
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", cmp.Or(r.Stream, "-"), usual, r.Effect, e.Advice(what))
 		}
 	})
 	refusal, refused := errors.AsType[*loss.Error](loss.Check(lossesOf(rows, mirrorcheck.Risk.IsLoss), c.AcceptLoss))

@@ -37,7 +37,7 @@ The command changes nothing if the source is not fenced, or if the promotion wou
 or process records twice. It names each loss for --accept-loss. --all promotes nothing until every mirror is ready.
 
 It also changes nothing if a Deny blocks puts or reads for the whole account, or can't be evaluated, even if the source is lost.
---accept-loss policies removes such a Deny, and keeps the others.
+--accept-loss policies removes what a Deny blocks for the whole account. All other restrictions stay in force.
 
 --force accepts the other losses if the source does not serve all its shards. With --all, that covers all mirrors of the same role.
 To treat a running source as lost, add --accept-loss unfenced.

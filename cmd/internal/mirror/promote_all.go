@@ -121,7 +121,7 @@ func (p *sitePromotion) checkAll(e *cli.Env, wait bool) error {
 	defer refuse()
 	failures := p.eachMirror(e, p.client, p.names, promoteWidth, "checked", func(ctx context.Context, i int, m api.Mirror) error {
 		switch status := p.mirrors[i]; {
-		case p.givesUpSource(status):
+		case p.givesUpSource(status) && len(status.PolicyLosses()) == 0: // accepting those needs more permissions
 			return nil
 		case status.State == mirrorcheck.MirrorBroken && !p.Force:
 			return fmt.Errorf("the mirror is broken: %q. See 'shardstream mirror status %s'", status.Broken, m.Name)

@@ -22,7 +22,7 @@ type updateCmd struct {
 	Poll             *time.Duration `env:"-" placeholder:"DURATION" want:"200ms to 1m" help:"How often to ask each shard of the source for new records, from 200ms to 1m."`
 	CoversRole       *bool          `env:"-" help:"Whether the status reports the role's streams that have no mirror: --covers-role=true or --covers-role=false."`
 	Resume           bool           `env:"-" help:"Continue a broken mirror whose source has the copied history again."`
-	AcceptLoss       []string       `env:"-" enum:"plaintext,policies" placeholder:"LOSS" group:"Encryption and policies:" help:"Stop following the source's encryption (plaintext), or its resource policies and deregistered consumers (policies). The latter also removes each Deny that locks clients out."`
+	AcceptLoss       []string       `env:"-" enum:"plaintext,policies" placeholder:"LOSS" group:"Encryption and policies:" help:"Stop following the source's encryption (plaintext), or its resource policies and deregistered consumers (policies). The latter also removes the source's Denies of puts or reads for the whole account."`
 	FollowProtection bool           `env:"-" group:"Encryption and policies:" help:"Follow the source's encryption and resource policies again, after --accept-loss."`
 	cli.ConfirmFlag
 }

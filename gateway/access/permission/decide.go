@@ -10,7 +10,7 @@
 //   - A list of streams covers their queues, channels and mappings. So does a
 //     Deny in a stream's policy, which also covers its consumers. An Allow does not.
 //   - A mirror that can't follow the policies of its source gives its records to no key.
-//   - A key without lists can see and promote a mirror despite a Deny that is for the whole account, or can't be evaluated.
+//   - A key without lists can describe and promote a mirror despite any Deny, since it could delete the policy.
 //   - Only a key's own actions can let it change a policy. Those for another stream do not count.
 package permission
 
@@ -117,11 +117,11 @@ func isWithheld(q Query) bool {
 	return v != nil && metadata.WhyWithheld(v.Stream) != ""
 }
 
-// operatesMirror reports whether a key without lists makes a call that a failover needs. If a Deny from the source could refuse it to
-// everyone, the mirror would vanish from the drill, and a promotion of all mirrors would skip it.
+// operatesMirror reports whether a call is about a mirror, and a failover needs it. If a Deny from the source could refuse it,
+// the mirror would vanish from the drill, and a promotion of all mirrors would skip it.
 func operatesMirror(q Query) bool {
 	isNeeded := q.Action == kinesis.DescribeStreamSummary || q.Action == kinesis.ListShards || q.Action == kinesis.UpdateShardCount
-	if !isNeeded || !q.Caller.IsLocalAndUnrestricted(q.clusterAccount()) {
+	if !isNeeded {
 		return false
 	}
 	v := q.Resource.findStream(q.Metadata)
@@ -143,7 +143,7 @@ func (a *Authorizer) mayAddShards(who *credentials.Credential, stream string) bo
 func (a *Authorizer) decideWithPolicies(q Query, scope Scope) Verdict {
 	who, r, ours := q.Caller, q.Resource, q.clusterAccount()
 	texts := r.policyTexts(q.Metadata)
-	if who.IsLocalAndUnrestricted(ours) && (texts.isEmpty() || q.Action == kinesis.DeleteResourcePolicy) {
+	if who.IsLocalAndUnrestricted(ours) && (texts.isEmpty() || q.Action == kinesis.DeleteResourcePolicy || operatesMirror(q)) {
 		return byLists(who.WhyAction("*"))
 	}
 
@@ -196,7 +196,8 @@ func (a *Authorizer) askPolicies(q Query, action string, arns credentials.Resour
 	if texts.isEmpty() {
 		return policy.None, Verdict{}
 	}
-	request := policyRequest(q, action, arns.ARN)
+	request := q.PolicyRequest()
+	request.Action, request.Resource = action, arns.ARN
 	decision, statement := policy.None, 0
 	if texts.own != "" {
 		decision, statement = a.policies.of(texts.own).Decide(request)
@@ -210,16 +211,14 @@ func (a *Authorizer) askPolicies(q Query, action string, arns credentials.Resour
 	return decision, Verdict{statement: statement}
 }
 
-func policyRequest(q Query, action, arn string) policy.Request {
+// PolicyRequest returns the query as policies see it, without the action and the resource. The query must have a caller.
+func (q Query) PolicyRequest() policy.Request {
 	ours := q.clusterAccount()
 	user, account := q.Caller.Principal(ours)
 	request := policy.Request{
 		Principal:       user,
 		Account:         account,
-		Action:          action,
-		Resource:        arn,
 		Reads:           handsOutRecords[q.Action],
-		IgnoresLockouts: operatesMirror(q),
 		TLS:             q.Conditions.TLS,
 		Source:          q.Conditions.Source,
 		ResourceAccount: ours,

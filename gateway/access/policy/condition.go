@@ -17,7 +17,7 @@ type condition struct {
 	clauses []clause
 	// unknown has the cause for each part that cannot be evaluated. Those parts are not in clauses.
 	unknown []string
-	// hasExceptions means that a clause fails for some connections, or for some callers that it names.
+	// hasExceptions means that a clause fails for some networks or sessions, or for some callers that it names.
 	hasExceptions bool
 }
 

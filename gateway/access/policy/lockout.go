@@ -1,14 +1,28 @@
 package policy
 
-import (
-	"slices"
-	"strings"
-)
+import "strings"
 
-// DeniesAccount reports whether the statement with an index denies a request to every caller of the request's account,
-// on every connection. It ignores the request's principal.
+// Denies reports whether the statement with an index denies a request.
+func (d *Document) Denies(index int, r Request) bool {
+	s := &d.statements[index]
+	return s.deny && s.names(r) != None && s.isAbout(r) && s.condition.lets(r, true)
+}
+
+// DeniesAccount reports whether the statement with an index denies a request to every caller of the resource's account, from every
+// network. Only the request's use of TLS counts as given. A statement that spares the request's own caller does not count.
 func (d *Document) DeniesAccount(index int, r Request) bool {
-	return d.statements[index].deniesAccount(r)
+	s := &d.statements[index]
+	isAllowlist := s.notPrincip && len(s.principals.arns) > 0
+	sparesCaller := r.Account == r.ResourceAccount && !d.Denies(index, r)
+	if isAllowlist || sparesCaller || s.condition.hasExceptions {
+		return false
+	}
+	// No policy can single out these names, so a statement that denies both callers denies any.
+	r.Account = r.ResourceAccount
+	user, session := r, r
+	user.Principal = "arn:aws:iam::" + r.Account + ":user/\x00"
+	session.Principal = "arn:aws:sts::" + r.Account + ":assumed-role/\x00/\x00"
+	return d.Denies(index, user) && d.Denies(index, session)
 }
 
 // WhyUnevaluated returns why the condition of the Deny with an index cannot be evaluated. It returns "" for any other statement.
@@ -20,22 +34,10 @@ func (d *Document) WhyUnevaluated(index int) string {
 	return s.condition.unknown[0]
 }
 
-func (s *statement) deniesAccount(r Request) bool {
-	namesAccount := !s.notPrincip && (s.principals.everyone || slices.Contains(s.principals.accounts, r.Account))
-	if !s.deny || !namesAccount || s.condition.hasExceptions || !s.isAbout(r) {
-		return false
-	}
-	// No policy can single out these names, so a condition that holds for both callers holds for any.
-	user, session := r, r
-	user.Principal = "arn:aws:iam::" + r.Account + ":user/\x00"
-	session.Principal = "arn:aws:sts::" + r.Account + ":assumed-role/\x00/\x00"
-	return s.condition.lets(user, true) && s.condition.lets(session, true)
-}
-
-// makesExceptions reports whether a valid clause of a Deny spares some connections, or some callers that it names.
+// makesExceptions reports whether a valid clause of a Deny spares some networks or sessions, or some callers that it names.
 func makesExceptions(operatorName, keyName string) bool {
 	switch strings.ToLower(keyName) {
-	case "aws:securetransport", "aws:sourceip", "aws:tokenissuetime":
+	case "aws:sourceip", "aws:tokenissuetime":
 		return true
 	case "aws:principalarn", "aws:username":
 		return strings.Contains(operatorName, "Not")

@@ -30,8 +30,6 @@ type Request struct {
 	Mapping string
 	// Reads means that the call hands out records. A Deny of GetRecords or GetShardIterator then applies too.
 	Reads bool
-	// IgnoresLockouts skips each Deny that refuses the call to the caller's whole account, or that cannot be evaluated.
-	IgnoresLockouts bool
 
 	// Only conditions use these fields.
 	TLS             bool       // the request reached the gateway over TLS
@@ -98,9 +96,6 @@ func (d *Document) Decide(r Request) (decision Decision, number int) {
 		s := &d.statements[i]
 		who := s.names(r)
 		if who == None || !s.isAbout(r) || !s.condition.lets(r, s.deny) {
-			continue
-		}
-		if r.IgnoresLockouts && (s.deniesAccount(r) || len(s.condition.unknown) > 0) {
 			continue
 		}
 		if s.deny {

@@ -98,7 +98,7 @@ func promote(c *operation.Call, roles *deliveryroles.Set, name string, in mirror
 	}
 	c.AuditResources("stream", []string{fmt.Sprint(name, "/promoted/force=", in.Force)})
 	step.Released = append([]string{}, mirror.Tables...)
-	status.Lockouts = nil // they are removed
+	status.Lockouts = nil // the warnings have them already
 	step.Warnings = append(step.Warnings, status.PromotionWarnings()...)
 	if c.May(kinesis.DescribeStreamSummary, name) {
 		step.Before = status
@@ -111,7 +111,22 @@ func promote(c *operation.Call, roles *deliveryroles.Set, name string, in mirror
 			break // a client's first write does it too
 		}
 	}
-	return step, nil
+	return finishAtOnce(c, name, step), nil
+}
+
+// finishAtOnce returns the last step of a promotion if it can, and otherwise step. The caller may be unable to repeat its call,
+// because the Denies of a promoted stream apply to an unrestricted key again.
+func finishAtOnce(c *operation.Call, name string, step *mirrorcheck.Step) *mirrorcheck.Step {
+	t, failure := locate(c, name)
+	if failure != nil || t.Stream.Mirror != nil {
+		return step
+	}
+	last := *step
+	last.WaitsFor = ""
+	if finish(c, t, &last) != nil {
+		return step
+	}
+	return &last
 }
 
 // promotion returns the command that promotes a mirror.

@@ -156,7 +156,7 @@ func Exempt(c *operation.Call, name string, in Exemption) (*mirrorcheck.Updated,
 	if failure != nil {
 		return nil, failure
 	}
-	warnings, failure := exempt(c, t, accepted, in.Reset)
+	warnings, failure := exempt(c, t, accepted, in.Reset, restrict.FromSource)
 	if failure != nil {
 		return nil, failure
 	}
@@ -171,8 +171,8 @@ func Exempt(c *operation.Call, name string, in Exemption) (*mirrorcheck.Updated,
 }
 
 // exempt gives a mirror the accepted exemptions. With reset, they replace the earlier ones. Accepting the loss of the source's
-// policies also removes the mirror's lockouts.
-func exempt(c *operation.Call, t leaders.Target, accepted []string, reset bool) (warnings []string, _ *kinesis.Error) {
+// policies also removes the Denies for the whole account that are in scope.
+func exempt(c *operation.Call, t leaders.Target, accepted []string, reset bool, scope restrict.Scope) (warnings []string, _ *kinesis.Error) {
 	all := accepted
 	if !reset {
 		all = slices.Compact(slices.Sorted(slices.Values(slices.Concat(accepted, metadata.AcceptedLosses(t.Stream.Stream)))))
@@ -183,9 +183,5 @@ func exempt(c *operation.Call, t leaders.Target, accepted []string, reset bool) 
 	if !slices.Contains(accepted, metadata.LossPolicies) {
 		return nil, nil
 	}
-	t, failure := locate(c, t.Stream.Name) // the copier may have changed a policy until now
-	if failure != nil {
-		return nil, failure
-	}
-	return removeLockouts(c, t)
+	return removeLockouts(c, t.Stream.Name, scope)
 }

@@ -53,9 +53,13 @@ func Settings(c *operation.Call, roles *deliveryroles.Set, name string, in mirro
 	if failure := noteCopyable(c, m, v, inventory); failure != nil {
 		return nil, failure
 	}
+	local := viewer{c, m, v}.definitions()
+	if v.Mirror == nil { // only a replacement can give this stream the source's settings
+		local = restrict.AfterReplacement(restrict.Source{Set: *inventory.Definitions, IsComplete: true}, local)
+	}
 	return &definition.Sites{
 		Source:          *inventory.Definitions,
-		Local:           viewer{c, m, v}.definitions(),
+		Local:           local,
 		IsMirror:        v.Mirror != nil,
 		MissingTables:   copier.UncopiedTables(m, inventory.LeaseTables),
 		AmbiguousTables: copier.UncopiedTables(m, inventory.AmbiguousTables),

@@ -37,7 +37,9 @@ func actionsOf(s definition.Statement) []any { return definition.AsList(s["Actio
 func narrow(s definition.Statement, principal any, actions ...any) definition.Statement {
 	part := maps.Clone(s)
 	delete(part, "Sid")
-	part["Principal"] = principal
+	if s["NotPrincipal"] == nil {
+		part["Principal"] = principal
+	}
 	if s["Action"] != nil {
 		part["Action"] = actions
 	}

@@ -3,7 +3,6 @@ package restrict
 import (
 	"maps"
 	"slices"
-	"time"
 
 	"shardstream/admin/mirrorcheck"
 	"shardstream/admin/mirrorcheck/definition"
@@ -13,6 +12,7 @@ import (
 )
 
 // A lockout is a Deny that keeps the whole account from using a resource, or whose condition gateways can't evaluate.
+// Lockouts also finds the Denies that refuse a use only to some callers, if the asking caller is one of them.
 
 // These name the uses of a resource in a mirrorcheck.Lockout.
 const usePuts, useReads, usePromotion = "puts", "reads", "the promotion"
@@ -40,76 +40,68 @@ var uses = []use{
 type evaluator struct {
 	set    definition.Set
 	holder definition.Resource
-	now    time.Time
+	asker  policy.Request // the caller, the connection and the time; it has no Principal if there is no caller
 }
 
 // Lockouts returns the lockouts in the policies of a stream and its consumers.
-func Lockouts(set definition.Set, now time.Time) (all []mirrorcheck.Lockout) {
+func Lockouts(set definition.Set, asker policy.Request) (all []mirrorcheck.Lockout) {
 	for _, r := range set.Resources {
-		all = append(all, evaluator{set, r, now}.lockouts(r.Policy)...)
+		all = append(all, evaluator{set, r, asker}.lockouts(r.Policy)...)
 	}
 	return all
 }
 
-// WithoutLockouts returns the resources that have lockouts, each with the rest of its policy.
-func WithoutLockouts(set definition.Set, now time.Time) (changed []definition.Resource) {
+// Scope selects the statements that a Removal may change.
+type Scope int
+
+const (
+	FromSource Scope = iota // those in the mirror's history
+	AnyOrigin
+)
+
+// Removal has the changes after which no Deny keeps the whole account from using a resource.
+type Removal struct {
+	// History also has what is left of the source's statements, so that it ends if the mirror follows its source again.
+	History  History
+	Policies []definition.Resource // resources of the mirror, with their new policies
+	Removed  []mirrorcheck.Lockout
+}
+
+// PlanRemoval removes from each Deny the parts that refuse a use to the whole account. All other parts and statements stay.
+func PlanRemoval(set definition.Set, asker policy.Request, history History, scope Scope) Removal {
+	plan := Removal{History: maps.Clone(history)}
+	// The rest of a statement must not lock out the consumers that the stream gets later.
+	future := set
+	future.Resources = append(slices.Clone(set.Resources),
+		definition.Resource{Kind: definition.KindFanOut, ID: "\x00"}, definition.Resource{Kind: metadata.KindQueue, ID: "\x00"})
 	for _, r := range set.Resources {
-		e := evaluator{set, r, now}
-		lockouts := e.lockouts(r.Policy)
-		if len(lockouts) == 0 {
-			continue
+		statements, origin := definition.Statements(r.Policy), history[r.Title()]
+		var removed []mirrorcheck.Lockout
+		for _, l := range slices.Backward(evaluator{set, r, asker}.lockouts(r.Policy)) {
+			s := statements[l.Statement-1]
+			isFromSource := contains(origin.Denies, digest(s))
+			if l.Denies == "" || scope == FromSource && !isFromSource {
+				continue
+			}
+			rest := withoutParts(s, evaluator{future, r, asker}.deniesAccount)
+			statements = slices.Replace(statements, l.Statement-1, l.Statement, rest...)
+			removed = slices.Insert(removed, 0, l)
+			if isFromSource {
+				origin.Denies = sorted(slices.Concat(origin.Denies, digests(rest)))
+				plan.History.note(r, origin)
+			}
 		}
-		statements := definition.Statements(r.Policy)
-		for _, l := range slices.Backward(lockouts) {
-			statements = slices.Replace(statements, l.Statement-1, l.Statement, e.restOf(statements[l.Statement-1], l)...)
-		}
-		r.Policy = definition.EncodePolicy(statements)
-		changed = append(changed, r)
-	}
-	return changed
-}
-
-// restOf returns the parts of a lockout that stay, because they ban single callers or deny other actions.
-func (e evaluator) restOf(s definition.Statement, l mirrorcheck.Lockout) []definition.Statement {
-	switch {
-	case l.Unevaluated == "":
-		return withoutParts(s, e.isLockout)
-	case s["NotPrincipal"] != nil:
-		return nil
-	}
-	// Gateways already deny the named callers as if the unknown clauses were true, so their access does not change.
-	return withoutParts(e.withoutUnknownClauses(s), func(part definition.Statement) bool {
-		return e.isLockout(denyAll(part["Principal"]))
-	})
-}
-
-func (e evaluator) withoutUnknownClauses(s definition.Statement) definition.Statement {
-	operators, _ := s["Condition"].(map[string]any)
-	known := make(map[string]any)
-	for operator, value := range operators {
-		clauses, _ := value.(map[string]any)
-		maps.DeleteFunc(clauses, func(key string, values any) bool {
-			probe := denyAll(map[string]any{"Service": "none"}) // only its condition can make it a lockout
-			probe["Condition"] = map[string]any{operator: map[string]any{key: values}}
-			return e.isLockout(probe)
-		})
-		if len(clauses) > 0 {
-			known[operator] = clauses
+		if len(removed) > 0 {
+			r.Policy = definition.EncodePolicy(statements)
+			plan.Policies, plan.Removed = append(plan.Policies, r), append(plan.Removed, removed...)
 		}
 	}
-	s["Condition"] = known
-	if len(known) == 0 {
-		delete(s, "Condition")
-	}
-	return s
+	return plan
 }
 
-func denyAll(principal any) definition.Statement {
-	return definition.Statement{"Effect": "Deny", "Principal": principal, "Action": "*", "Resource": "*"}
-}
-
-func (e evaluator) isLockout(s definition.Statement) bool {
-	return len(e.lockouts(definition.EncodePolicy([]definition.Statement{s}))) > 0
+func (e evaluator) deniesAccount(s definition.Statement) bool {
+	found := e.lockouts(definition.EncodePolicy([]definition.Statement{s}))
+	return len(found) > 0 && found[0].Denies != ""
 }
 
 func (e evaluator) lockouts(text string) (all []mirrorcheck.Lockout) {
@@ -121,19 +113,23 @@ func (e evaluator) lockouts(text string) (all []mirrorcheck.Lockout) {
 		return nil
 	}
 	for i, s := range definition.Statements(text) {
-		l := mirrorcheck.Lockout{Kind: e.holder.Kind, Name: e.holder.Name, Statement: i + 1}
+		l := mirrorcheck.Lockout{Kind: e.holder.Kind, Name: e.holder.Name, Statement: i + 1, Unevaluated: document.WhyUnevaluated(i)}
 		l.Sid, _ = s["Sid"].(string)
-		l.Denies, l.Unevaluated = e.deniedUse(document, i), document.WhyUnevaluated(i)
-		if l.Denies != "" || l.Unevaluated != "" {
+		l.Denies = e.firstUse(func(r policy.Request) bool { return document.DeniesAccount(i, r) })
+		if l.Denies == "" && e.asker.Principal != "" {
+			l.DeniesCaller = e.firstUse(func(r policy.Request) bool { return document.Denies(i, r) })
+		}
+		if l.StopsPromotion() || l.DeniesCaller != "" {
 			all = append(all, l)
 		}
 	}
 	return all
 }
 
-// deniedUse returns the name of the first use that a statement denies to the whole account, or "".
-func (e evaluator) deniedUse(document *policy.Document, index int) string {
-	request := policy.Request{Account: e.set.Account, ResourceAccount: e.set.Account, Now: e.now}
+// firstUse returns the name of the first use that the holder's policy covers and that is denied, or "".
+func (e evaluator) firstUse(isDenied func(policy.Request) bool) string {
+	request := e.asker
+	request.ResourceAccount = e.set.Account
 	covered := []definition.Resource{e.holder}
 	if e.holder.Kind == definition.KindStream { // a Deny in its policy also covers its consumers
 		request.Stream, covered = arnOf(e.set, e.holder), e.set.Resources
@@ -141,7 +137,7 @@ func (e evaluator) deniedUse(document *policy.Document, index int) string {
 	for _, r := range covered {
 		for _, u := range uses {
 			request.Action, request.Resource, request.Reads = u.op.Action(), arnOf(e.set, r), u.reads
-			if u.kind == r.Kind && document.DeniesAccount(index, request) {
+			if u.kind == r.Kind && isDenied(request) {
 				return u.name
 			}
 		}

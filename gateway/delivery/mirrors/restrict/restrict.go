@@ -12,7 +12,6 @@ import (
 	"encoding/base64"
 	"fmt"
 	"slices"
-	"time"
 
 	"shardstream/admin/mirrorcheck/definition"
 	"shardstream/gateway/access/policy"
@@ -51,13 +50,13 @@ type Plan struct {
 func Follow(source Source, local definition.Set, history History) Plan {
 	// A mirror that stands in for its source may have grants that the source revoked before the history began.
 	distrustsGrants := history == nil && (local.CoversRole || local.HasReplaced)
-	names := newTranslator(source.Set, local)
+	names, toSource := newTranslator(source.Set, local), newTranslator(local, source.Set)
 	plan := Plan{History: History{}}
 	for _, r := range local.Resources {
 		before := history[r.Title()]
 		counterpart, found := source.Find(r.Kind, r.Name)
 		if history == nil && local.HasReplaced { // if one site had a Deny from the other, both have had it
-			before.Denies = sorted(slices.Concat(r.FormerDenies, counterpart.FormerDenies))
+			before.Denies = sorted(slices.Concat(r.FormerDenies, formerlyCopied(r, counterpart, toSource)))
 		}
 		switch {
 		case r.Kind == metadata.KindMapping, r.Kind == metadata.KindChannel: // they have no policy
@@ -92,9 +91,33 @@ func Follow(source Source, local definition.Set, history History) Plan {
 	return plan
 }
 
+// AfterReplacement returns a stream's definitions with the policies that a mirror will have once it has replaced the stream.
+func AfterReplacement(source Source, stream definition.Set) definition.Set {
+	mirror := stream
+	mirror.HasReplaced = true
+	stream.Resources = slices.Clone(stream.Resources)
+	for _, changed := range Follow(source, mirror, nil).Policies {
+		i := slices.IndexFunc(stream.Resources, func(r definition.Resource) bool { return r.Title() == changed.Title() })
+		stream.Resources[i] = changed
+	}
+	return stream
+}
+
+// formerlyCopied returns the digests of a resource's Denies that its counterpart had while that was the copy. The counterpart's
+// digests are those of translated statements, because a consumer's ARN differs between the sites.
+func formerlyCopied(r, counterpart definition.Resource, toSource translator) (denies []string) {
+	for _, s := range definition.Statements(r.Policy) {
+		text, _ := toSource.translate(definition.EncodePolicy([]definition.Statement{s}))
+		if copied := definition.Statements(text); len(copied) == 1 && slices.Contains(counterpart.FormerDenies, digest(copied[0])) {
+			denies = append(denies, digest(s))
+		}
+	}
+	return denies
+}
+
 // checkReadable fails if a Deny refuses every read of the stream only because gateways can't evaluate its condition.
 func checkReadable(local definition.Set, r definition.Resource, text string) error {
-	for _, l := range (evaluator{local, r, time.Time{}}).lockouts(text) {
+	for _, l := range (evaluator{local, r, policy.Request{TLS: true}}).lockouts(text) {
 		if l.Unevaluated != "" && l.Denies == useReads {
 			return fmt.Errorf("has a Deny for all readers whose condition this cluster can't evaluate (statement %d)", l.Statement)
 		}
@@ -188,6 +211,13 @@ func split(text string) (denies, grants []string, _ error) {
 func digest(s definition.Statement) string {
 	sum := sha256.Sum256([]byte(definition.CanonicalStatement(s)))
 	return base64.RawStdEncoding.EncodeToString(sum[:12])
+}
+
+func digests(statements []definition.Statement) (all []string) {
+	for _, s := range statements {
+		all = append(all, digest(s))
+	}
+	return all
 }
 
 func sorted(digests []string) []string {

@@ -191,6 +191,17 @@ func TestReplacementLiftsTheDeniesThatBothSitesHad(t *testing.T) {
 	}
 }
 
+func TestReplacementLiftsTheDenyOfAConsumer(t *testing.T) {
+	ban := document(strings.Replace(deny("eve"), ordersARN, ordersARN+"/consumer/app:100", 1))
+	a := orders("", definition.Resource{Kind: definition.KindFanOut, Name: "app", ID: "app:100", Policy: ban})
+	b := orders("", definition.Resource{Kind: definition.KindFanOut, Name: "app", ID: "app:200"})
+	b.Resources[1].FormerDenies = Follow(Source{a, true}, b, nil).History[b.Resources[1].Title()].Denies
+	a.HasReplaced = true
+	if plan := Follow(Source{b, true}, a, nil); len(plan.Policies) != 1 || plan.Policies[0].Policy != "" {
+		t.Errorf("got %+v", plan)
+	}
+}
+
 func TestOnlyCopiedConsumersAreDeregistered(t *testing.T) {
 	partner := definition.Resource{Kind: definition.KindFanOut, Name: "partner", ID: "partner:1"}
 	own := definition.Resource{Kind: definition.KindFanOut, Name: "own", ID: "own:1"}

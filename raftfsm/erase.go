@@ -24,11 +24,13 @@ const (
 	erasePause = 30 * time.Second
 	// newBoltFile is the copy of the log until it replaces boltFile.
 	newBoltFile = boltFile + ".new"
+	// copyBytes is about how much of the log an erasure holds in memory.
+	copyBytes = 1 << 20
 )
 
 // eraseLoop erases after each purge, and at the start if a previous process has left texts in the log.
 func (n *Node) eraseLoop() {
-	_, due, _ := n.store.redacted(n.State()) // a failed read stops the node
+	due := n.store.hasTexts(n.State())
 	for {
 		if !due {
 			select {
@@ -61,32 +63,39 @@ func (n *Node) erase() error {
 	return n.snaps.keepNewest(1)
 }
 
-// redacted returns all entries without the texts of the channels that the state has removed, and reports whether any entry has changed.
-func (s *store) redacted(state *metadata.State) (logs []*raft.Log, changed bool, err error) {
-	first, last, err := s.bounds()
-	if err != nil {
-		return nil, false, err
+// A redactor removes from entries the texts of the channels that a state has removed.
+type redactor struct {
+	index    uint64          // of the state; later entries stay as they are
+	channels map[string]bool // that exist in the state
+}
+
+func newRedactor(state *metadata.State) redactor { return redactor{state.Index(), state.ChannelIDs()} }
+
+// read returns a redacted entry, and reports whether it differs from the stored one.
+func (r redactor) read(s *store, index uint64) (_ *raft.Log, changed bool, _ error) {
+	log := new(raft.Log)
+	if err := s.GetLog(index, log); err != nil || log.Type != raft.LogCommand || index > r.index {
+		return log, false, err
 	}
-	channels := state.ChannelIDs()
+	data, err := redactedCommand(log.Data, r.channels)
+	if err != nil || bytes.Equal(data, log.Data) {
+		return log, false, err
+	}
+	log.Data = data
+	log.Extensions = seal(log)
+	return log, true, nil
+}
+
+// hasTexts reports whether an entry has texts of a channel that the state has removed.
+func (s *store) hasTexts(state *metadata.State) bool {
+	r := newRedactor(state)
+	first, last, _ := s.bounds() // a failed store stops the node
 	for i := first; i > 0 && i <= last; i++ {
-		log := new(raft.Log)
-		if err := s.GetLog(i, log); err != nil {
-			return nil, false, err
-		}
-		logs = append(logs, log)
-		if log.Type != raft.LogCommand || i > state.Index() {
-			continue
-		}
-		data, err := redactedCommand(log.Data, channels)
-		if err != nil {
-			return nil, false, err
-		}
-		if !bytes.Equal(data, log.Data) {
-			log.Data, changed = data, true
-			log.Extensions = seal(log)
+		if _, changed, _ := r.read(s, i); changed { // so does a failed read, unless the entry was compacted
+			return true
 		}
 	}
-	return logs, changed, nil
+	return false
 }
 
 // redactedCommand returns data itself if the command has nothing to redact.
@@ -103,18 +112,30 @@ func redactedCommand(data []byte, channels map[string]bool) ([]byte, error) {
 	return proto.Marshal(c)
 }
 
-// rewrite replaces the log's file with a redacted copy. Appends wait meanwhile. Only an error after the rename is permanent.
+// rewrite replaces the log's file with a redacted copy. Appends wait only for the entries that have arrived during the copy.
+// Only an error after the rename is permanent.
 func (s *store) rewrite(state *metadata.State, replace func(from, to string) error) error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
-	logs, _, err := s.redacted(state)
-	if err != nil {
+	path := filepath.Join(filepath.Dir(s.path), newBoltFile)
+	if err := os.RemoveAll(path); err != nil {
 		return err
 	}
+	defer os.Remove(path) // after a failure
+
+	s.writing.Lock()
+	deletions := s.deletions.Load() // no deletion is under way
+	s.writing.Unlock()
+	r := newRedactor(state)
+	if err := s.extendCopy(path, r); err != nil {
+		return err
+	}
+
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	if s.deletions.Load() != deletions {
+		return errors.New("raft has deleted entries during the copy")
+	}
 	defer s.calls.begin()()
-	path := filepath.Join(filepath.Dir(s.path), newBoltFile)
-	defer os.Remove(path) // after a failure; the next attempt removes the file too
-	if err := trap(path, func() error { return s.writeCopy(path, logs) }); err != nil {
+	if err := s.extendCopy(path, r); err != nil {
 		return err
 	}
 	next, err := openBolt(path, false)
@@ -134,16 +155,26 @@ func (s *store) rewrite(state *metadata.State, replace func(from, to string) err
 	return nil
 }
 
-// writeCopy creates a durable bbolt file with the entries and the store's stable values.
-func (s *store) writeCopy(path string, logs []*raft.Log) (err error) {
-	if err := os.RemoveAll(path); err != nil {
-		return err
-	}
-	b, err := openBolt(path, true) // one sync at the end is enough
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, b.Close()) }()
+// extendCopy durably adds the stable values, and the entries that it lacks, to a copy of the log. It creates a missing copy.
+func (s *store) extendCopy(path string, r redactor) error {
+	return trap(path, func() (err error) {
+		b, err := openBolt(path, true) // one sync at the end is enough
+		if err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, b.Close()) }()
+		if err := s.copyStableValues(b); err != nil {
+			return err
+		}
+		if err := s.copyEntries(b, r); err != nil {
+			return err
+		}
+		return b.Sync()
+	})
+}
+
+// copyStableValues keeps the values that only bbolt has, in the directory of an early release. Only rewrite changes s.bolt.
+func (s *store) copyStableValues(to boltStore) error {
 	for _, key := range stableKeys {
 		value, err := s.bolt.Get([]byte(key))
 		if errors.Is(err, raftboltdb.ErrKeyNotFound) {
@@ -152,12 +183,38 @@ func (s *store) writeCopy(path string, logs []*raft.Log) (err error) {
 		if err != nil {
 			return err
 		}
-		if err := b.Set([]byte(key), value); err != nil {
+		if err := to.Set([]byte(key), value); err != nil {
 			return err
 		}
 	}
-	if err := b.StoreLogs(logs); err != nil {
+	return nil
+}
+
+func (s *store) copyEntries(to boltStore, r redactor) error {
+	copied, err := to.LastIndex()
+	if err != nil {
 		return err
 	}
-	return b.Sync()
+	first, last, err := s.bounds()
+	if err != nil {
+		return err
+	}
+	var logs []*raft.Log
+	size := 0
+	for i := max(first, copied+1); i <= last; i++ {
+		log, _, err := r.read(s, i)
+		if err != nil {
+			return err
+		}
+		logs = append(logs, log)
+		size += len(log.Data)
+		if size < copyBytes && i < last {
+			continue
+		}
+		if err := to.StoreLogs(logs); err != nil {
+			return err
+		}
+		logs, size = nil, 0
+	}
+	return nil
 }

@@ -2,10 +2,16 @@ package raftfsm
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
+	"sync"
+	"sync/atomic"
 	"testing"
 
+	"github.com/hashicorp/raft"
+
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/test/harness/testkit"
 )
@@ -77,11 +83,47 @@ func TestPurgeErasesTheTextsOfDeletedChannels_I31(t *testing.T) {
 	}
 
 	// On its way, that node compares its metadata with what the others had at the same index (I26).
-	logs, _, err := n.store.redacted(n.State())
-	must(t, err)
 	lagging := newFSM(func(err error) { t.Error(err) }, defaultLogBytes)
-	lagging.ApplyBatch(logs[:beforePurge.Index()])
+	for index := range beforePurge.Index() {
+		var log raft.Log
+		must(t, n.store.GetLog(index+1, &log))
+		lagging.Apply(&log)
+	}
 	if replayed, _ := lagging.state.load(); !bytes.Equal(replayed.Digest(), beforePurge.Digest()) {
 		t.Error("a node that gets the redacted entries would be outvoted")
+	}
+	if lagging.mayHaveTexts(beforePurge) || !lagging.mayHaveTexts(n.State()) {
+		t.Error("only the deletion of a channel must make the next purge copy the log")
+	}
+}
+
+// TestRewriteBesideWrites appends and compacts while the log is copied. A rewrite may then fail, but must lose nothing.
+func TestRewriteBesideWrites(t *testing.T) {
+	dir := t.TempDir()
+	s := openTestStore(t, dir)
+	var writer sync.WaitGroup
+	var isDone atomic.Bool
+	writer.Go(func() {
+		defer isDone.Store(true)
+		for index := uint64(1); index <= 120; index++ {
+			err := s.StoreLog(&raft.Log{Index: index, Term: 1, Data: make([]byte, copyBytes/20)})
+			if index%40 == 0 {
+				err = errors.Join(err, s.DeleteRange(1, index-30))
+			}
+			if err != nil {
+				t.Error(err)
+				return
+			}
+		}
+	})
+	for !isDone.Load() {
+		_ = s.rewrite(metadata.NewState(), os.Rename)
+	}
+	writer.Wait()
+	must(t, s.rewrite(metadata.NewState(), os.Rename), s.Close())
+	s = openTestStore(t, dir) // verifies each entry
+	defer s.Close()
+	if first, last, _ := s.bounds(); first != 91 || last != 120 {
+		t.Errorf("the log is [%d,%d]", first, last)
 	}
 }

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"sync"
@@ -29,10 +30,12 @@ type fsm struct {
 	bytes   int           // bytes applied since the last signal on large
 	large   chan struct{} // wakes compactLoop when bytes reaches limit
 
-	// mayHaveTexts is false if no channel has existed since the last request for an erasure.
-	mayHaveTexts bool
-	purged       chan struct{} // wakes eraseLoop when a stream is gone whose channels may have left texts
-	started      atomic.Bool   // raft has restored the node's own snapshot, so a further snapshot is a leader's
+	// channels has the ids of the channels that have existed since the last request for an erasure.
+	channels map[string]bool
+	// isHistoryUnknown means that the state has come from a snapshot since that request, so that channels may be incomplete.
+	isHistoryUnknown bool
+	purged           chan struct{} // wakes eraseLoop when a stream is gone whose channels may have left texts
+	started          atomic.Bool   // raft has restored the node's own snapshot, so a further snapshot is a leader's
 }
 
 var _ raft.BatchingFSM = (*fsm)(nil)
@@ -40,7 +43,7 @@ var _ raft.BatchingFSM = (*fsm)(nil)
 func newFSM(fatal func(error), limit int) *fsm {
 	return &fsm{
 		state: newLatest(metadata.NewState()), seen: newLatest(uint64(0)), samples: newLatest[[]*Sample](nil),
-		fatal: fatal, limit: limit, large: make(chan struct{}, 1), purged: make(chan struct{}, 1),
+		fatal: fatal, limit: limit, large: make(chan struct{}, 1), purged: make(chan struct{}, 1), channels: map[string]bool{},
 	}
 }
 
@@ -71,7 +74,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	if state != before {
 		f.state.publish(state)
 	}
-	if f.removed && f.mayHaveTexts {
+	if f.removed && f.mayHaveTexts(state) {
 		f.requestErasure(state)
 	}
 	f.removed = false
@@ -87,8 +90,8 @@ func (f *fsm) applyOne(s *metadata.State, log *raft.Log) (*metadata.State, *pb.C
 		return s, nil
 	}
 	s, result := s.Apply(log.Index, c)
-	if c.GetCreateChannel() != nil || c.GetChangeChannel() != nil {
-		f.mayHaveTexts = true
+	if id := cmp.Or(c.GetCreateChannel().GetChannel().GetId(), c.GetChangeChannel().GetChannelId()); id != "" {
+		f.channels[id] = true
 	}
 	if r := c.GetRemoveStream(); r != nil && s.Stream(r.StreamId) == nil {
 		f.removed = true
@@ -124,16 +127,30 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	before, _ := f.state.load()
 	f.state.publish(s)
 	f.reached(s.Index())
-	f.mayHaveTexts = true // a snapshot does not show the channels that were deleted before it
+	f.isHistoryUnknown = true
 	if f.started.Load() && s.PurgedStreams() > before.PurgedStreams() {
 		f.requestErasure(s)
 	}
 	return nil
 }
 
+// mayHaveTexts reports whether a channel may have been deleted since the last request for an erasure.
+func (f *fsm) mayHaveTexts(s *metadata.State) bool {
+	if f.isHistoryUnknown || len(f.channels) == 0 {
+		return f.isHistoryUnknown
+	}
+	existing := s.ChannelIDs()
+	for id := range f.channels {
+		if !existing[id] {
+			return true
+		}
+	}
+	return false
+}
+
 // requestErasure wakes eraseLoop for a published state.
 func (f *fsm) requestErasure(s *metadata.State) {
-	f.mayHaveTexts = len(s.ChannelIDs()) > 0
+	f.channels, f.isHistoryUnknown = s.ChannelIDs(), false
 	wait.Wake(f.purged)
 }
 

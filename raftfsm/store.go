@@ -11,6 +11,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -65,6 +66,8 @@ type store struct {
 	writing sync.Mutex
 	// replacing guards the field bolt for readers that do not hold writing; see rewrite.
 	replacing sync.RWMutex
+	// deletions counts the calls of DeleteRange that have changed the log. It changes only under writing.
+	deletions atomic.Uint64
 
 	mu          sync.Mutex
 	err         error    // the first error; all later calls return it
@@ -391,6 +394,7 @@ func (s *store) DeleteRange(lo, hi uint64) error {
 	if last == 0 || hi < first || lo > last {
 		return nil
 	}
+	s.deletions.Add(1)
 	lo = max(lo, first)
 	var before raft.Log // the new last entry, if the range is a suffix
 	switch {

@@ -64,6 +64,7 @@ func (m *Mirror) Risks() []Risk {
 		what := strings.TrimSpace("the source's "+lack.Kind+" "+lack.Name) + ", which the mirror lacks"
 		risks = append(risks, Risk{Effect: RiskLoses, What: what, LossName: LossConsumers})
 	}
+	risks = append(risks, m.restoreRisks()...)
 	risks = append(risks, m.policyRisks()...)
 	risks = append(risks, m.settingsRisks()...)
 	if m.LacksUnknown != "" {

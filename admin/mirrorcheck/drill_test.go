@@ -21,6 +21,7 @@ func TestPromotionWarnsOfAllButTheUsualLag(t *testing.T) {
 		"have no mirror: clicks":     func(m *Mirror) { m.Tables[0].Unmirrored = []string{"clicks"} },
 		"no position from":           func(m *Mirror) { m.Standbys[0].FollowedMs = 0 },
 		"queue jobs in the last 10m": func(m *Mirror) { m.Standbys[0].AgeSeconds, m.Standbys[0].OutOfOrder.Records = 600, 0 },
+		"cluster resume-deliveries":  func(m *Mirror) { m.WaitsAfterRestore = true },
 		"stays paused":               func(m *Mirror) { m.Standbys[0].Paused = true },
 		"source's policy":            func(m *Mirror) { m.Lacks = []MissingResource{{Kind: "policy"}} },
 		"denied":                     func(m *Mirror) { m.LacksUnknown, m.CoversRole = "denied", true },

@@ -51,6 +51,8 @@ type Mirror struct {
 	Resumable  bool  `json:"resumable,omitempty"`  // an operator can resume the broken mirror
 	// AcceptedLosses lists the protection of its source that the mirror is exempt from.
 	AcceptedLosses []string `json:"acceptedLosses,omitempty"`
+	// WaitsAfterRestore means that the standby mappings and channels would not start until an operator resumes deliveries.
+	WaitsAfterRestore bool `json:"waitsAfterRestore,omitempty"`
 	// Lockouts is set only by a gateway, because brokers evaluate no policies.
 	Lockouts []Lockout `json:"lockouts,omitempty"`
 
@@ -170,7 +172,9 @@ func Mirrors(ctx context.Context, c lag.Cluster) []*Mirror {
 	nowMs := max(c.Meta.Cluster.GetNowMs(), time.Now().UnixMilli())
 	var all []*Mirror
 	for _, v := range streams {
-		all = append(all, MirrorWithStandbys(v, c.Meta.Deliveries(v), saved[v.Mirror.Id], err, nowMs))
+		m := MirrorWithStandbys(v, c.Meta.Deliveries(v), saved[v.Mirror.Id], err, nowMs)
+		m.NoteWaitAfterRestore(c.Meta)
+		all = append(all, m)
 	}
 	return all
 }

@@ -143,6 +143,7 @@ func (w viewer) describe(saved mirrorstate.SavedMirror, err error) *mirrorcheck.
 	}
 	m := mirrorcheck.MirrorWithStandbys(w.stream, deliveries, saved, err, w.call.Clock.NowMs())
 	m.SetLockouts(w.lockouts())
+	m.NoteWaitAfterRestore(w.view)
 	if m.Coverage != nil {
 		m.Coverage.Partial = isRestricted
 	}

@@ -116,7 +116,8 @@ func deleteStream(c *operation.Call, in *kinesis.DeleteStreamInput) (*operation.
 	}
 	if stream.Kind(r.Error) == stream.LimitExceeded {
 		return nil, kinesis.Errorf(kinesis.CodeLimitExceeded, "Stream %s under account %s was not deleted, because the cluster keeps too many deleted streams. "+
-			"An operator can make room with 'shardstream stream purge', or lower --keep-deleted.", v.Name, m.Cluster.AccountId)
+			"An operator can make room with 'shardstream stream list --deleted' and 'shardstream stream purge NAME --all'. "+
+			"A lower --keep-deleted prevents a repeat.", v.Name, m.Cluster.AccountId)
 	}
 	deleting := stream.Kind(r.Error) == stream.WrongState && r.Status == pb.StreamStatus_STREAM_STATUS_DELETING
 	if deleting || r.Error == pb.ErrorKind_ERROR_KIND_NONE {

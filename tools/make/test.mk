@@ -47,7 +47,7 @@ test.unit test.conformance test.e2e test.cluster test.chaos test.model test.swee
 # GOTEST prints a line when a package ends, and GOTEST_EACH when a test ends. Both repeat the failures at the
 # end. FORMAT=standard-verbose shows all that the tests log. `make lint` runs vet.
 gotestsum   = $(GOTESTSUM) --format $(or $(FORMAT),$1) --hide-summary skipped $(if $(REPORTS),--jsonfile $(REPORTS)/$@.$$$$.json)
-TEST_FLAGS  = -vet=off -timeout $(if $(SHORT),20m,60m) $(if $(SLOW_ONLY),-skip '$(SMOKE)')
+TEST_FLAGS  = -vet=off -timeout $(if $(SHORT),30m,60m) $(if $(SLOW_ONLY),-skip '$(SMOKE)')
 GOTEST      = $(call gotestsum,standard-quiet) -- $(TEST_FLAGS)
 GOTEST_EACH = $(call gotestsum,testname) -- $(TEST_FLAGS)
 

@@ -95,7 +95,7 @@ func (b *Broker) gossipsAsOlder(peer *pb.Broker) bool {
 		return false
 	}
 	return slices.ContainsFunc(b.group.Members(), func(m member.Member) bool {
-		return string(m.NodeID) == peer.NodeId && m.State == member.Alive && m.Level == 0
+		return string(m.NodeID) == peer.NodeId && m.State == member.Alive && m.Level < metadata.FeatureLevel
 	})
 }
 

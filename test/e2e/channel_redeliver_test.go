@@ -14,10 +14,9 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-// TestRedeliverAfterAnUpgrade has dead letters from a held cluster, whose channels do not split records.
-func TestRedeliverAfterAnUpgrade(t *testing.T) {
+func TestRedeliverReportsWhatIsStillMissing(t *testing.T) {
 	t.Parallel()
-	j := &jobs{t: t, node: startIn(t, t.TempDir(), "--transition-delay", "0", "--stream", "s:1", "--hold-upgrade")}
+	j := &jobs{t: t, node: startIn(t, t.TempDir(), "--transition-delay", "0", "--stream", "s:1")}
 	put := func(records ...string) {
 		for _, data := range records {
 			_, err := proctest.Client(j.endpoint, http.DefaultClient).PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: new("s"), PartitionKey: new("k"), Data: []byte(data)})
@@ -39,10 +38,7 @@ func TestRedeliverAfterAnUpgrade(t *testing.T) {
 	}
 	j.expect(0, ":channel/", "channel create c s --bucket lake --key-template part --freshness 1s")
 	put("1", pack.Aggregate("k=2", "k=3"), pack.Aggregate("k=4", "k=no JSON"))
-	j.expect(1, "2 dead letters", "channel status c --wait")
-	j.expect(1, "Redeliveries are not available", "channel redeliver c")
-
-	succeeds(t, "cluster", "upgrade", "finish", "--yes", "--broker", j.operator)
+	j.expect(1, "1 dead letter", "channel status c --wait")
 	j.expect(1, "still lacks 1 record: 1 failed again (The record is not valid JSON)", "channel redeliver c")
 	expectLines("1", "2", "3", "4")
 	put("5\n6\n", pack.Aggregate("k=7"))

@@ -25,7 +25,9 @@ func TestTenantAddedToARunningNode(t *testing.T) {
 	})
 	write(`
 tenants: [{name: a, streams: [orders*], quotas: {shards: 8, stored-bytes: 1KiB}}]
-keys: [{access-key: AKIDWRITER, secret-key: writer, tenant: a}]`)
+keys: [{access-key: AKIDWRITER, secret-key: writer, tenant: a}]
+...
+`)
 	proctest.Eventually(t, func() error {
 		_, err := c.PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: aws.String("orders"), PartitionKey: aws.String("k"), Data: []byte(pack.Noise(1024))})
 		if !strings.Contains(fmt.Sprint(err), "its quota stored-bytes is 1024") {

@@ -137,10 +137,6 @@ func openStoreWith(cfg Config, fatal func(error)) (_ *store, err error) {
 	}
 	err = trap(s.path, func() error {
 		b, err := openBolt(s.path, cfg.Ephemeral)
-		if errors.Is(err, bolterrors.ErrInvalid) {
-			// checkBolt has accepted the file. bbolt drops the errors of its first reads (I27).
-			return errors.New("can't read its first pages")
-		}
 		if err != nil {
 			return err
 		}
@@ -162,9 +158,14 @@ func openStoreWith(cfg Config, fatal func(error)) (_ *store, err error) {
 }
 
 func openBolt(path string, noSync bool) (*raftboltdb.BoltStore, error) {
-	return raftboltdb.New(raftboltdb.Options{Path: path, NoSync: noSync, BoltOptions: &bbolt.Options{
+	b, err := raftboltdb.New(raftboltdb.Options{Path: path, NoSync: noSync, BoltOptions: &bbolt.Options{
 		Timeout: time.Second, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, NoGrowSync: noSync,
 	}})
+	if errors.Is(err, bolterrors.ErrInvalid) {
+		// The file is new, or checkBolt has accepted it. bbolt drops the errors of its first reads (I27).
+		return nil, errors.New("can't read its first pages")
+	}
+	return b, err
 }
 
 // scan verifies every entry and every stable value.

@@ -12,12 +12,8 @@ import (
 	"shardstream/stream"
 )
 
-// The Kinesis API defines these values.
-const (
-	minRetentionHours   = 24
-	maxRetentionHours   = 8760
-	defaultMaxRecordKib = 1024
-)
+// defaultMaxRecordKib is defined by the Kinesis API.
+const defaultMaxRecordKib = 1024
 
 func (d *draft) createStream(c *pb.CreateStream) *pb.CommandResult {
 	if res := d.checkCreation(c); res != nil {
@@ -86,10 +82,7 @@ func (s *State) RefusesStream(c *pb.Command) bool {
 }
 
 func retentionOf(c *pb.CreateStream) uint32 {
-	if hours := c.GetRetentionHours(); hours != 0 {
-		return hours
-	}
-	return minRetentionHours
+	return cmp.Or(c.GetRetentionHours(), stream.DefaultRetentionHours)
 }
 
 // checkCreation checks a CreateStream, except for its placement.
@@ -111,8 +104,8 @@ func (d *draft) checkCreation(c *pb.CreateStream) *pb.CommandResult {
 	if strings.HasPrefix(c.GetName(), hiddenPrefix) {
 		return refuse(stream.Invalid, "names that begin with %q are for deleted streams", hiddenPrefix)
 	}
-	if hours := retentionOf(c); hours < minRetentionHours || hours > maxRetentionHours {
-		return refuse(stream.Invalid, "retention of %d hours is not between %d and %d", hours, minRetentionHours, maxRetentionHours)
+	if why := RetentionObstacle(d.brokers, int64(retentionOf(c))); why != "" {
+		return refuse(stream.Invalid, "%s", why)
 	}
 	if c.GetNewMirror().GetReplaces() != 0 {
 		return d.checkReplacement(c)
@@ -289,8 +282,8 @@ func (d *draft) setRetention(c *pb.SetRetention) *pb.CommandResult {
 		return wrongState(s)
 	}
 	hours, current := c.GetHours(), s.GetRetentionHours()
-	if hours < minRetentionHours || hours > maxRetentionHours ||
-		c.GetIncrease() && hours < current || !c.GetIncrease() && hours > current {
+	isWrongWay := (c.GetIncrease() && hours < current) || (!c.GetIncrease() && hours > current)
+	if isWrongWay || !retentionsOf(d.brokers).Contains(int64(hours)) {
 		res := refuse(stream.Invalid, "cannot change the retention to %d hours from %d", hours, current)
 		return figures(res, uint64(current), 0)
 	}

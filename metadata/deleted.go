@@ -20,9 +20,8 @@ import (
 // hiddenPrefix begins the name of a kept stream that has freed its own name.
 const hiddenPrefix = "deleted/"
 
-// MaxKeep is the longest time for which the cluster can keep a deleted stream. The metadata forgets
-// older gaps.
-const MaxKeep = maxRetentionHours * time.Hour
+// MaxKeep is the longest time that --keep-deleted can name. At any feature level, the metadata remembers gaps for that long.
+const MaxKeep = stream.HoursPerYear * time.Hour
 
 // These limits apply to the total of all short-lived kept streams; see CheckRoomToKeep.
 const (

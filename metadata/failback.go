@@ -93,7 +93,7 @@ func (d *draft) deleteReplaced(id uint64, keepMs int64, r *pb.Replacement) {
 // KeepReplaced returns how long the cluster keeps a replaced stream unless its mirror catches up. The stream may have the
 // only copy of its records, so it stays until they have all expired (M10).
 func KeepReplaced(s *pb.Stream, keepDeleted time.Duration) time.Duration {
-	return max(keepDeleted, time.Duration(s.GetRetentionHours())*time.Hour)
+	return max(keepDeleted, Retention(s))
 }
 
 // LossUncopied names the loss of records that a purge erases before another stream has them. Their number falls while a mirror copies.

@@ -23,6 +23,8 @@ const (
 	FeatureDecoding = 17
 	// FeatureBlocks is the level at which brokers compress their segments and their journals' directories.
 	FeatureBlocks = 17
+	// FeatureRetention is the level at which a retention period can be outside AWS's range.
+	FeatureRetention = 17
 )
 
 // These levels changed the effect of existing commands. Only the replay of an old Raft log needs them.

@@ -255,8 +255,11 @@ func (d *draft) noteRenewed(s *pb.Stream, renewed *pb.SourceShard) {
 // takeSettings gives a mirror the settings of its source.
 func (d *draft) takeSettings(s *pb.Stream, c *pb.FollowSource) *pb.CommandResult {
 	hours := c.GetRetentionHours()
-	if c.GetMode() == pb.StreamMode_STREAM_MODE_UNKNOWN || c.GetMaxRecordKib() == 0 || hours > maxRetentionHours {
+	if c.GetMode() == pb.StreamMode_STREAM_MODE_UNKNOWN || c.GetMaxRecordKib() == 0 {
 		return refuse(stream.Invalid, "the source's settings are not valid")
+	}
+	if why := RetentionObstacle(d.brokers, int64(hours)); why != "" && hours > s.GetRetentionHours() {
+		return refuse(stream.Invalid, "%s", why)
 	}
 	expired := ExpiredBefore(d.cluster, s, d.now)
 	s = d.editStream(s.GetId())

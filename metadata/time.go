@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 // The cluster's time (now_ms) is the time of the last command. The raft leader
@@ -39,7 +40,7 @@ func (d *draft) setTime(c *pb.Command) {
 	switch {
 	case !d.mayJump || before == 0 || at <= 0:
 	case at-before > MaxStep.Milliseconds():
-		d.editCluster().GapsMs = withGap(d.cluster.GetGapsMs(), before, at)
+		d.editCluster().GapsMs = withGap(d.cluster.GetGapsMs(), before, at, retentionsOf(d.brokers))
 	case before-at > TimeSlack.Milliseconds():
 		d.now = at
 		d.turnBack(before, at)
@@ -47,18 +48,18 @@ func (d *draft) setTime(c *pb.Command) {
 }
 
 // ExpiredBefore returns the arrival time (Unix ms) before which a stream's records have expired.
-// nowMs is in the cluster's time.
+// nowMs is in the cluster's time. The result is 0 if the retention period reaches back before 1970.
 func ExpiredBefore(c *pb.ClusterInfo, s *pb.Stream, nowMs int64) int64 {
 	if IsLedger(s) {
 		return 0 // only the queue leader knows which records of a ledger are obsolete
 	}
-	return max(SubtractUptime(c, nowMs, time.Duration(s.GetRetentionHours())*time.Hour), s.GetExpiredBeforeMs(), s.GetTrimmedBeforeMs())
+	return max(SubtractUptime(c, nowMs, Retention(s)), s.GetExpiredBeforeMs(), s.GetTrimmedBeforeMs())
 }
 
 // RetainedSince is like ExpiredBefore, but ignores trims. A shard that closed at or after that time stays listed, because
 // consumers find its children only through it.
 func RetainedSince(c *pb.ClusterInfo, s *pb.Stream, nowMs int64) int64 {
-	since := SubtractUptime(c, nowMs, time.Duration(s.GetRetentionHours())*time.Hour)
+	since := SubtractUptime(c, nowMs, Retention(s))
 	if s.GetExpiredBeforeMs() > s.GetTrimmedBeforeMs() { // otherwise a change of the retention may have saved a trim's time there
 		since = max(since, s.GetExpiredBeforeMs())
 	}
@@ -126,12 +127,12 @@ func livedSince(nowMs, livedMs int64, gapsMs []int64) int64 {
 
 // withGap returns a copy of gapsMs with a new gap appended. It drops gaps that
 // are too old to affect any retention.
-func withGap(gapsMs []int64, from, to int64) []int64 {
+func withGap(gapsMs []int64, from, to int64, retentions stream.RetentionRange) []int64 {
 	gaps := append(slices.Clone(gapsMs), from, to)
 	if n := len(gaps); n >= 4 && gaps[n-3] == from { // the new gap continues the previous gap
 		gaps = append(gaps[:n-3], to)
 	}
-	const longest = maxRetentionHours*3600*1000 + dayMs // data keys outlive their records by a day
+	longest := retentions.Max*time.Hour.Milliseconds() + dayMs // data keys outlive their records by a day
 	for oldest := livedSince(to, longest, gaps); gaps[1] <= oldest; {
 		gaps = gaps[2:]
 	}
@@ -185,8 +186,9 @@ func (d *draft) turnBack(from, to int64) {
 		}
 	}
 	var changed []*pb.Stream
+	retentions := retentionsOf(d.brokers)
 	for e := range d.table.all {
-		if s := copyStream(e.stream); turnStreamBack(s, to) {
+		if s := copyStream(e.stream); turnStreamBack(s, to, retentions) {
 			changed = append(changed, s)
 		}
 	}
@@ -197,7 +199,7 @@ func (d *draft) turnBack(from, to int64) {
 
 // turnStreamBack corrects one stream's times for turnBack, and reports whether
 // any changed.
-func turnStreamBack(s *pb.Stream, to int64) (changed bool) {
+func turnStreamBack(s *pb.Stream, to int64, retentions stream.RetentionRange) (changed bool) {
 	limit := func(ms *int64, latest int64) {
 		if *ms > latest {
 			*ms, changed = latest, true
@@ -209,9 +211,8 @@ func turnStreamBack(s *pb.Stream, to int64) (changed bool) {
 		limit(&s.Deletion.AtMs, to)
 		limit(&s.Deletion.TransitionAfterMs, to)
 	}
-	// Retention is at least a day, so records of the last day must not count as
-	// expired.
-	limit(&s.ExpiredBeforeMs, to-dayMs)
+	// Records within the shortest retention period must not count as expired.
+	limit(&s.ExpiredBeforeMs, to-retentions.Min*time.Hour.Milliseconds())
 	limit(&s.TrimmedBeforeMs, to) // or new records would count as trimmed
 	if s.LastTrim = proto.CloneOf(s.GetLastTrim()); s.LastTrim != nil {
 		limit(&s.LastTrim.BeforeMs, to)

@@ -48,8 +48,8 @@ func TestLivedSince(t *testing.T) {
 }
 
 func TestGapsAreBounded(t *testing.T) {
-	gaps := withGap(nil, 100, 200)
-	if gaps = withGap(gaps, 200, 300); !slices.Equal(gaps, []int64{100, 300}) {
+	gaps := withGap(nil, 100, 200, stream.AWSRetentions)
+	if gaps = withGap(gaps, 200, 300, stream.AWSRetentions); !slices.Equal(gaps, []int64{100, 300}) {
 		t.Errorf("adjacent gaps were not joined: %v", gaps)
 	}
 	if gaps = mergeGaps([]int64{10, 20, 50, 60, 65, 70, 100, 110}); !slices.Equal(gaps, []int64{10, 20, 55, 70, 100, 110}) {
@@ -60,7 +60,7 @@ func TestGapsAreBounded(t *testing.T) {
 	now := int64(0)
 	for range 730 {
 		now += 16 * hourMs
-		gaps = withGap(gaps, now, now+8*hourMs)
+		gaps = withGap(gaps, now, now+8*hourMs, stream.AWSRetentions)
 		now += 8 * hourMs
 	}
 	if len(gaps) > 2*maxGaps {

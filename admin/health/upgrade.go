@@ -52,7 +52,10 @@ type UpgradeBroker struct {
 }
 
 // newFeatures lists what metadata.FeatureLevel adds.
-var newFeatures = []string{"gzip records in channels", "deduplication of resent KPL aggregates in channels"}
+var newFeatures = []string{
+	"gzip records in channels", "deduplication of resent KPL aggregates in channels",
+	"retention periods below a day or above a year",
+}
 
 // UpgradeOf compares the cluster's level with those that the brokers' programs know.
 func UpgradeOf(v *View) Upgrade {

@@ -38,7 +38,7 @@ func (a *Archive) Uploads(s *pb.Stream) bool { return a.Takes(s) && a.outlasts(s
 
 // outlasts reports whether a stream keeps its records for longer than the local time.
 func (a *Archive) outlasts(s *pb.Stream) bool {
-	return time.Duration(s.RetentionHours)*time.Hour > a.cfg.After
+	return metadata.Retention(s) > a.cfg.After
 }
 
 // IsHealthy reports whether the last round has succeeded.

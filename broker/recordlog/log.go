@@ -54,7 +54,7 @@ type Config struct {
 	// default is 64 MiB, and the maximum 1 GiB.
 	SegmentSize int64
 	// SegmentAge is the age after which a segment takes no more batches, so that retention can
-	// delete the segment. An eighth of the replica's retention applies instead, if that is longer.
+	// delete the segment. An eighth of the replica's retention applies instead, if it has one.
 	// It is also the longest time that batches wait in a shared file. The default is 3 hours.
 	SegmentAge time.Duration
 	// TailCache is the target size in bytes of all batches in memory. The default is 64 MiB.

@@ -270,7 +270,7 @@ func TestSpillsContinueDuringACheckpoint(t *testing.T) {
 
 func TestSegmentsFollowTheRetention(t *testing.T) {
 	const day = 24 * time.Hour
-	for retention, want := range map[time.Duration]int{0: 32, time.Hour: 32, day: 32, 8 * day: 4} {
+	for retention, want := range map[time.Duration]int{0: 32, day: 32, 8 * day: 4} {
 		h := newThin(t, 1)
 		r := h.Replica(key(0))
 		r.SetRetention(retention)

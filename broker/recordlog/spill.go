@@ -260,9 +260,15 @@ func (r *Replica) spilledToLocked(to stream.Offset) {
 // records stay on the disk until their whole segment has expired.
 const segmentsPerRetention = 8
 
+// minSegmentAge keeps a replica whose records move to the archive at once from getting a file for each spill.
+const minSegmentAge = time.Hour / segmentsPerRetention
+
 // segmentAge returns how long a segment takes batches.
 func (r *Replica) segmentAge() time.Duration {
-	return max(r.log.cfg.SegmentAge, time.Duration(r.retention.Load()/segmentsPerRetention))
+	if retention := time.Duration(r.retention.Load()); retention > 0 {
+		return max(minSegmentAge, retention/segmentsPerRetention)
+	}
+	return r.log.cfg.SegmentAge
 }
 
 // segmentFor returns the segment for a run. If the last segment is full, is old, or does not end

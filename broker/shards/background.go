@@ -47,7 +47,7 @@ func (h *Host) onDiskFor(s *pb.Stream) time.Duration {
 	if metadata.IsLedger(s) {
 		return recordlog.UntilTrimmed
 	}
-	retention := time.Duration(s.RetentionHours) * time.Hour
+	retention := metadata.Retention(s)
 	if h.archiveAfter > 0 {
 		return min(retention, h.archiveAfter)
 	}

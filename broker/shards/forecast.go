@@ -11,14 +11,13 @@ import (
 	"shardstream/metadata"
 	"shardstream/placement"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 const (
 	// A stream's current rate is its average over rateWindow, or over the age of its records if that is at least minRateWindow.
 	rateWindow    = 15 * time.Minute
 	minRateWindow = time.Minute
-	// forecastRange is the longest retention.
-	forecastRange = 365 * 24 * time.Hour
 	shownStreams  = 3
 )
 
@@ -51,7 +50,8 @@ func (g *streamGrowth) sizeIn(seconds float64) float64 {
 
 // fullIn returns after how many seconds the streams have grown by room, to within a twentieth, or 0 if they never do.
 func fullIn(streams []*streamGrowth, room int64) float64 {
-	for seconds := 1.0; seconds < forecastRange.Seconds(); seconds = math.Ceil(seconds * 1.05) {
+	longest := float64(stream.Retentions.Max) * time.Hour.Seconds() // no stream grows after that
+	for seconds := 1.0; seconds < longest; seconds = math.Ceil(seconds * 1.05) {
 		growth := 0.0
 		for _, g := range streams {
 			growth += g.sizeIn(seconds) - g.bytes
@@ -97,7 +97,7 @@ func (h *Host) growth(archiveKeepsUp bool) []*streamGrowth {
 		}
 		g := byID[of.Id]
 		if g == nil {
-			g = &streamGrowth{id: of.Id, keep: float64(of.RetentionHours) * time.Hour.Seconds()}
+			g = &streamGrowth{id: of.Id, keep: metadata.Retention(of).Seconds()}
 			byID[of.Id] = g
 		}
 		for _, p := range periods {

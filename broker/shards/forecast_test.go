@@ -7,6 +7,15 @@ import (
 	"shardstream/broker/recordlog"
 )
 
+func TestForecastReachesBeyondAYear(t *testing.T) {
+	const year, nowMs = 365 * 24 * 3600, 1 << 40
+	g := &streamGrowth{keep: 10 * year, most: math.Inf(1)}
+	g.add(recordlog.Period{FirstMs: nowMs - 3600_000, LastMs: nowMs, Bytes: 3600}, nowMs)
+	if got := fullIn([]*streamGrowth{g}, 3*year) / year; math.Abs(got-3) > 0.3 {
+		t.Errorf("full in %.1f years, want 3", got)
+	}
+}
+
 func TestForecastFollowsRateAndRetention(t *testing.T) {
 	const hour, nowMs = 3600, 1 << 40
 	for name, c := range map[string]struct {

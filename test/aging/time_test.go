@@ -19,16 +19,20 @@ func dayOf(length time.Duration) time.Duration {
 // shortDays returns the source edits that make a cluster reach its steady state within three days of the given length.
 func shortDays(day time.Duration) mutants.Mutant {
 	hour := day / 24
+	retention := func(file, prefix string) mutants.Edit {
+		return mutants.Edit{file, prefix + "Retention(s)", fmt.Sprintf("%sRetention(s)/time.Hour*%d", prefix, hour)}
+	}
 	return mutants.Mutant{Name: "short-days", Edits: []mutants.Edit{
 		// The retention, and the delays after which the cluster frees what has expired.
-		shorten("metadata/time.go", "max(SubtractUptime(c, nowMs, time.Duration(s.GetRetentionHours())*", "time.Hour", hour),
-		shorten("metadata/time.go", ":= SubtractUptime(c, nowMs, time.Duration(s.GetRetentionHours())*", "time.Hour", hour),
+		retention("metadata/time.go", "max(SubtractUptime(c, nowMs, "),
+		retention("metadata/time.go", ":= SubtractUptime(c, nowMs, "),
 		shorten("metadata/forget.go", "ForgetAfter = ", "time.Hour", hour),
 		{"metadata/apply_update.go", "dayMs = 24 * 3600 * 1000", fmt.Sprint("dayMs = ", day.Milliseconds())},
-		shorten("broker/shards/background.go", "(s.RetentionHours) * ", "time.Hour", hour),
+		retention("broker/shards/background.go", ":= metadata."),
 		shorten("broker/shards/background.go", "trimSlack = ", "10 * time.Minute", hour),
 		shorten("broker/recordlog/log.go", "c.SegmentAge, 3*", "time.Hour", hour),
-		shorten("broker/archive/evict.go", "(s.RetentionHours)*", "time.Hour", hour),
+		shorten("broker/recordlog/spill.go", "minSegmentAge = ", "time.Hour", day),
+		retention("broker/archive/evict.go", "return metadata."),
 		shorten("broker/archive/upload.go", "expireEvery = ", "10 * time.Minute", hour),
 		shorten("broker/archive/sweep.go", "grace = ", "time.Hour", day/4), // it must outlast a read
 

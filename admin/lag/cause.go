@@ -1,8 +1,6 @@
 package lag
 
 import (
-	"time"
-
 	words "shardstream/internal/text"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -29,8 +27,7 @@ func LastRemoval(m *metadata.View, s *metadata.Stream) Removal {
 	if s == nil {
 		return Removal{}
 	}
-	retention := time.Duration(s.RetentionHours) * time.Hour
-	expiredBeforeMs := max(0, metadata.SubtractUptime(m.Cluster, m.Cluster.GetNowMs(), retention))
+	expiredBeforeMs := max(0, metadata.SubtractUptime(m.Cluster, m.Cluster.GetNowMs(), metadata.Retention(s.Stream)))
 	trimmedBeforeMs := metadata.TrimmedBefore(s.Stream)
 	// ExpiredBeforeMs is the cutoff of an earlier, shorter retention period.
 	expiryIsLater := trimmedBeforeMs <= expiredBeforeMs || trimmedBeforeMs < s.ExpiredBeforeMs

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"time"
 
 	"shardstream/internal/columns"
 	words "shardstream/internal/text"
@@ -48,7 +47,7 @@ func (n channel) locate() {
 // observe sets the facts. Without shards, it sets those that the metadata alone shows.
 func (n channel) observe(m *metadata.View) {
 	f, ch := &n.facts, n.stored
-	f.normalWait = time.Duration(ch.Settings.GetFreshnessS()) * time.Second
+	f.normalWait = metadata.Freshness(n.stream.Stream, ch)
 	f.fenced = metadata.ConsumersStopped(n.stream.Stream) && !ch.Standby
 	f.waitsAfterRestore = m.DeliveriesWait() && metadata.ChannelRuns(n.stream.Stream, ch)
 	if ch.Round.GetClaimedUntilMs() > f.nowMs {
@@ -103,7 +102,7 @@ func (n channel) observeRounds() {
 	n.observeAttempts(ch.Error, max(ch.CreatedMs, ch.ActivatedMs, ch.DeliveredMs), see)
 	if metadata.Delivers(ch) {
 		n.facts.stall = advise("check that its destination responds; "+see,
-			"is overdue: records have waited for over a minute longer than its freshness of %d s", ch.Settings.GetFreshnessS())
+			"is overdue: records have waited for over a minute longer than its freshness of %.0f s", n.facts.normalWait.Seconds())
 	}
 }
 

@@ -24,13 +24,17 @@ const (
 )
 
 const (
-	stallTime   = time.Minute   // how long due records may wait without progress
-	behindAfter = 6 * time.Hour // a quarter of the shortest retention period
+	stallTime = time.Minute // how long due records may wait without progress
 	// riskyShare is the share of a retention period or a size limit above which unfinished records are about to be lost.
 	riskyShare = 0.75
 	// LossShown is how long a loss stays a trouble. The totals keep it after that.
 	LossShown = time.Hour
 )
+
+// behindAfter returns the lag above which a consumer is behind. The alert ShardstreamReadersBehind has the same rule.
+func behindAfter(s *metadata.Stream) time.Duration {
+	return min(6*time.Hour, metadata.Retention(s.Stream)/4)
+}
 
 // IsRecent reports whether a loss at a time is still a trouble.
 func IsRecent(atMs, nowMs int64) bool { return atMs > 0 && nowMs-atMs < LossShown.Milliseconds() }
@@ -189,7 +193,7 @@ func (n *Consumer) judgeLosses(removal Removal) {
 // judgeBacklog judges the age and the size of unfinished records.
 func (n *Consumer) judgeBacklog(m *metadata.View, s *metadata.Stream) {
 	n.report(AtRisk, n.risk(m, s)) // also after a loss, because its alerts must keep paging while more records are at stake
-	if age := seconds(n.Lag.Seconds); age > behindAfter+n.facts.normalWait && !n.isBlocked() {
+	if age := seconds(n.Lag.Seconds); age > behindAfter(s)+n.facts.normalWait && !n.isBlocked() {
 		n.report(Behind, advise("let it catch up, or delete it if nobody needs it; "+n.seeDescription(), "is %v behind", age.Round(time.Minute)))
 	}
 	// The readers of a mirror run at its source.

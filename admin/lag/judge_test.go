@@ -55,12 +55,29 @@ func (w later) Progress(ctx context.Context, in *pb.ProgressRequest, _ ...grpc.C
 	return out, err
 }
 
+func TestThresholdsFollowTheRetention(t *testing.T) {
+	for _, c := range []struct {
+		hours         uint32
+		minutesBehind int64
+		want          string
+	}{{1, 10, "app[]"}, {1, 20, "app[behind]"}, {1, 50, "app[at-risk behind]"}, {87_600, 5 * 60, "app[]"}, {87_600, 48 * 60, "app[behind]"}} {
+		w := newWorld(t)
+		w.Meta.StreamByName("orders").RetentionHours = c.hours
+		w.nowMs += c.minutesBehind * 60_000
+		w.Data = func(context.Context, string) (pb.DataClient, error) { return later{w}, nil }
+		w.put("app", KCL, "orders", kcl(3, after(3, 5)))
+		if got := w.reasons(Filter{}); got != c.want {
+			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
+
 func TestAllKindsShareTheThresholdsOfABacklog(t *testing.T) {
 	for hours, want := range map[int64]string{
 		5:  "app[] daily[] m[] raw[]",
 		7:  "app[behind] daily[] m[behind] raw[behind]",
 		17: "app[behind] daily[] m[behind] raw[behind]",
-		19: "app[at-risk behind] daily[at-risk] m[at-risk behind] raw[at-risk behind]",
+		19: "app[at-risk behind] daily[at-risk behind] m[at-risk behind] raw[at-risk behind]",
 	} {
 		w := newWorld(t)
 		w.nowMs += hours * hourMs

@@ -3,7 +3,6 @@ package lag
 import (
 	"slices"
 	"strings"
-	"time"
 
 	words "shardstream/internal/text"
 	"shardstream/metadata"
@@ -68,7 +67,7 @@ func (n *Consumer) countLost(s *metadata.Stream) (certain, possible uint64) {
 
 // precedesRemoval reports whether a time is before the expiry of a shard's first record, and before its last trim.
 func precedesRemoval(ms int64, s *metadata.Stream, shard *pb.Shard) bool {
-	firstExpiryMs := shard.CreatedMs + int64(s.RetentionHours)*time.Hour.Milliseconds()
+	firstExpiryMs := shard.CreatedMs + metadata.Retention(s.Stream).Milliseconds()
 	cutoffMs := max(metadata.TrimmedBefore(s.Stream), s.ExpiredBeforeMs)
 	return ms > 0 && ms < firstExpiryMs && (ms < cutoffMs || cutoffMs < shard.CreatedMs)
 }

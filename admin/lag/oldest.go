@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	"shardstream/metadata"
 )
@@ -54,7 +53,7 @@ func (n *Consumer) SecondsToExpiry(m *metadata.View, nowMs int64) *float64 {
 	if n.Has(AtRisk) && used <= riskyShare {
 		return nil
 	}
-	lifetime := float64(s.RetentionHours) * time.Hour.Seconds()
+	lifetime := metadata.Retention(s.Stream).Seconds()
 	if used > 0 {
 		lifetime = min(lifetime, l.Seconds/used) // a size limit can shorten it
 	}

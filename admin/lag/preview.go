@@ -56,7 +56,8 @@ func (c Cluster) Preview(ctx context.Context, s *metadata.Stream, d Deletion, no
 			p.Deleted.Partial, p.Problem = true, "a part of the stream can't be measured"
 		}
 	case d.RetentionHours > 0:
-		cuts = c.measureCuts(ctx, s, metadata.SubtractUptime(c.Meta.Cluster, nowMs, time.Duration(d.RetentionHours)*time.Hour), true, p)
+		cutoffMs := metadata.SubtractUptime(c.Meta.Cluster, nowMs, time.Duration(d.RetentionHours)*time.Hour)
+		cuts = c.measureCuts(ctx, s, max(1, cutoffMs), true, p) // decades can reach back before 1970
 	default:
 		cuts = c.measureCuts(ctx, s, d.BeforeMs, false, p)
 		if s.Mirror != nil {

@@ -3,7 +3,6 @@ package lag
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -43,7 +42,7 @@ func (w windows) align(ctx context.Context, targets map[*pb.Shard]uint64, positi
 		}
 		startMs := w.startOf(record.ArrivalMs)
 		starts.from(shard, startMs)
-		deletedMs := max(metadata.TrimmedBefore(w.stream.Stream), p.nowMs-(time.Duration(w.stream.RetentionHours)*time.Hour).Milliseconds())
+		deletedMs := max(metadata.TrimmedBefore(w.stream.Stream), p.nowMs-metadata.Retention(w.stream.Stream).Milliseconds())
 		if p.answer.Start > 0 && startMs < deletedMs {
 			ends.from(shard, startMs+w.lengthMs)
 		}

@@ -1,8 +1,23 @@
 # Run with: promtool test rules deploy/prometheus/consumers_test.yaml
-# The streams have the shortest retention, 24 hours.
+# The streams have the default retention, 24 hours, unless a test names another.
 rule_files: [rules.yaml]
 evaluation_interval: 2m
 tests:
+  - name: readers are 20 minutes behind in streams that keep records for an hour and for a day
+    interval: 2m
+    input_series:
+      - {series: 'shardstream_gateway_iterator_age_seconds{stream="hour"}', values: 1200x10}
+      - {series: 'shardstream_gateway_retention_seconds{stream="hour"}', values: 3600x10}
+      - {series: 'shardstream_gateway_iterator_age_seconds{stream="day"}', values: 1200x10}
+      - {series: 'shardstream_gateway_retention_seconds{stream="day"}', values: 86400x10}
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: ShardstreamReadersBehind
+        exp_alerts:
+          - exp_labels: {severity: ticket, stream: hour}
+            exp_annotations:
+              summary: The readers of stream hour are 20m 0s behind.
+              runbook_url: docs/runbooks/alerts.md#shardstreamreadersbehind
   - name: an application stops at 0h and catches up at 20h; the raft leader changes at 6h06m
     interval: 2m
     input_series:
@@ -17,7 +32,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, stream: s, consumer: billing, kind: kcl}
             exp_annotations:
-              summary: The kcl billing of stream s is more than six hours behind.
+              summary: The kcl billing of stream s is far behind.
               runbook_url: docs/runbooks/alerts.md#shardstreamconsumerbehind
       - {eval_time: 18h, alertname: ShardstreamConsumerRecordsAboutToExpire, exp_alerts: []}
       - eval_time: 18h12m

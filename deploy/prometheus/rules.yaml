@@ -331,8 +331,10 @@ groups:
           runbook_url: docs/runbooks/alerts.md#shardstreamthrottled
 
       - alert: ShardstreamReadersBehind
-        # The retention period is at least a day, so this leaves time before records expire.
-        expr: max by (job, stream) (shardstream_gateway_iterator_age_seconds) > 6 * 3600
+        # A quarter of a short retention period leaves time before records expire.
+        expr: >-
+          max by (job, stream) (shardstream_gateway_iterator_age_seconds) > 6 * 3600 or
+          max by (job, stream) (shardstream_gateway_iterator_age_seconds) > min by (job, stream) (shardstream_gateway_retention_seconds) / 4
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -370,7 +372,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "The {{ $labels.kind }} {{ $labels.consumer }} of stream {{ $labels.stream }} is more than six hours behind."
+          summary: "The {{ $labels.kind }} {{ $labels.consumer }} of stream {{ $labels.stream }} is far behind."
           runbook_url: docs/runbooks/alerts.md#shardstreamconsumerbehind
 
       - alert: ShardstreamConsumerRecordsAboutToExpire

@@ -3,6 +3,7 @@ package metrics
 import (
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"shardstream/metadata"
 )
@@ -13,6 +14,7 @@ var (
 	descOutRecords = desc(prefix+"outgoing_records_total", "Records returned to readers, by stream.", "stream")
 	descOutBytes   = desc(prefix+"outgoing_bytes_total", "Bytes of data and partition keys returned to readers, by stream.", "stream")
 	descAge        = desc(prefix+"iterator_age_seconds", "How far behind now the latest read of a stream ended, 0 at the tip.", "stream")
+	descRetention  = desc(prefix+"retention_seconds", "Retention period of a stream.", "stream")
 )
 
 // Stream has the metrics of one stream.
@@ -21,7 +23,8 @@ type Stream struct {
 	Age Lag
 
 	name      string
-	isOther   bool // the stream has no series of its own
+	retention atomic.Int64 // a time.Duration
+	isOther   bool         // the stream has no series of its own
 	ops       [recordOps]opCounts
 	consumers atomic.Pointer[map[string]*Consumer] // by name; replaced as a whole
 	monitor   atomic.Pointer[shardMonitor]         // nil if no shard-level metrics are enabled
@@ -60,6 +63,7 @@ func (m *Metrics) FollowStreams(old, next *metadata.View) {
 			continue
 		}
 		s := m.addStream(after.Name)
+		s.retention.Store(int64(metadata.Retention(after.Stream)))
 		m.followConsumers(s, after)
 		if !after.SharesShards(before) || !slices.Equal(after.ShardMetrics, before.ShardMetrics) {
 			s.followShards(after)
@@ -93,6 +97,7 @@ func (m *Metrics) collectStreams(out scrape) {
 		}
 		s.collectCounters(out)
 		out.gauge(descAge, s.Age.seconds(), s.name)
+		out.gauge(descRetention, time.Duration(s.retention.Load()).Seconds(), s.name)
 		s.collectConsumers(out)
 		s.collectShards(out)
 	}

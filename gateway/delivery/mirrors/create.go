@@ -96,6 +96,9 @@ func Create(c *operation.Call, roles *deliveryroles.Set, name string, in mirrorc
 		return nil, cannotMirror(c, http.StatusFailedDependency, err)
 	}
 	command, tables := found.command, found.tables
+	if why := metadata.RetentionObstacle(m.Brokers, int64(command.RetentionHours)); why != "" {
+		return nil, kinesis.InvalidArgument("The mirror can't take its source's retention period, because " + why + ".")
+	}
 	if failure := c.Quotas.CheckRetention(c.Op, name, int32(command.RetentionHours)); failure != nil {
 		return nil, failure
 	}

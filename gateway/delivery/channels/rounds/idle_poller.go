@@ -87,12 +87,12 @@ func (w *worker) pollFor(ctx context.Context, due map[*runner]time.Duration) {
 	m, asked := w.Metadata.Load(), make(questions)
 	for r, every := range due {
 		v, c := r.find(m)
-		if !metadata.Delivers(c) || c.Round != nil || c.Redelivery.GetRunning() || pollEvery(freshnessOf(c)) != every {
+		if !metadata.Delivers(c) || c.Round != nil || c.Redelivery.GetRunning() || pollEvery(metadata.Freshness(v.Stream, c)) != every {
 			w.idlePoller.wake(r)
 			continue
 		}
 		asked.add(v, c, func(b backlog) {
-			if _, poll := plan([]backlog{b}, freshnessOf(c), c.DeliveredMs, w.NowMs()); poll < every {
+			if _, poll := plan([]backlog{b}, metadata.Freshness(v.Stream, c), c.DeliveredMs, w.NowMs()); poll < every {
 				w.idlePoller.wake(r)
 			}
 		})

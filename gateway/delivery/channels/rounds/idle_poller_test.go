@@ -104,6 +104,18 @@ func TestRestingChannelKeepsItsFreshness(t *testing.T) {
 	}
 }
 
+func TestChannelDeliversBeforeItsRecordsExpire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1)
+		w.Must(&pb.Command{Op: &pb.Command_FinishUpgrade{FinishUpgrade: &pb.FinishUpgrade{Level: metadata.FeatureLevel}}})
+		w.Must(&pb.Command{Op: &pb.Command_SetRetention{SetRetention: &pb.SetRetention{StreamId: w.ID, Hours: 1}}})
+		w.create("lake", 2*3600)
+		w.Do(func() { w.start() })
+		w.after(time.Minute, func() { w.put(w.openShard(), true) })
+		w.after(31*time.Minute, func() { w.checkDelivered("lake") })
+	})
+}
+
 // A broker with a slow disk may answer each channel in time, but never all of them in one call.
 func TestChannelPollsForItselfIfTheIdlePollerGetsNoResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -69,10 +69,6 @@ func plan(backlogs []backlog, freshness time.Duration, deliveredMs, nowMs int64)
 	return ranges, 0
 }
 
-func freshnessOf(c *pb.Channel) time.Duration {
-	return time.Duration(max(1, c.Settings.FreshnessS)) * time.Second
-}
-
 // pollEvery returns the time between two polls of a channel that has no round to expect soon. So a
 // gateway sees each record before it is due.
 func pollEvery(freshness time.Duration) time.Duration { return min(freshness, maxPollPause) }

@@ -73,14 +73,15 @@ func (r *runner) step(ctx context.Context) time.Duration {
 	if !creating && c.Round == nil {
 		var poll time.Duration
 		backlogs := r.poll(ctx, m, v, c)
-		ranges, poll = plan(backlogs, freshnessOf(c), c.DeliveredMs, r.NowMs())
+		freshness := metadata.Freshness(v.Stream, c)
+		ranges, poll = plan(backlogs, freshness, c.DeliveredMs, r.NowMs())
 		if c.Redelivery.GetRunning() && (ranges == nil || c.Rounds%2 == 0) { // under load, the two kinds of rounds alternate
 			if again := r.planRedelivery(ctx, m, v, c); again != nil {
 				return r.deliver(ctx, c, again, nil, c.Redelivery.Id)
 			}
 			poll = min(poll, maxPause/2)
 		}
-		if poll == pollEvery(freshnessOf(c)) {
+		if poll == pollEvery(freshness) {
 			r.idlePoller.await(ctx, r, poll)
 			return 0
 		}

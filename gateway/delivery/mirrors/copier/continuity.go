@@ -19,8 +19,6 @@ import (
 const (
 	// trustMs is how long an iterator is used without a new comparison. A restore of the source takes longer.
 	trustMs = 5000
-	// safeAgeMs is below the shortest retention. The source's own retention can be lowered at any moment.
-	safeAgeMs = 23 * 3600_000
 	// clockSlackMs bounds the difference between the two sites' clocks. AWS refuses a signature beyond that.
 	clockSlackMs = 5 * 60_000
 	// recheckCalls bounds the throttles and empty pages for which a doubted page is kept.
@@ -48,10 +46,20 @@ func (s *shard) owedMs() int64 {
 	return max(s.throughMs, s.created*1000)
 }
 
+// safeAgeMs returns an age below which no record has expired at the source. It depends on the shortest retention period
+// that the source allows, because the present one can be lowered at any moment.
+func (s *shard) safeAgeMs() int64 {
+	allowed := stream.Retentions
+	if described := s.mirror.described(); described.Settings != nil && !described.IsShardstream {
+		allowed = stream.AWSRetentions
+	}
+	return allowed.Min*time.Hour.Milliseconds() - 2*clockSlackMs
+}
+
 // updateTrust notes whether the source may have dropped or replaced records at the iterator.
 func (s *shard) updateTrust() {
 	nowMs := s.cfg.NowMs()
-	if s.reader.joined && (nowMs-s.reader.polledMs > trustMs || s.owedMs() < nowMs-safeAgeMs) {
+	if s.reader.joined && (nowMs-s.reader.polledMs > trustMs || s.owedMs() < nowMs-s.safeAgeMs()) {
 		s.reader.untrusted = true
 	}
 }
@@ -157,7 +165,7 @@ func (s *shard) checkContinuity(ctx context.Context, page source.Page) ([]source
 // Records that arrived before expiredMs have expired here.
 func (s *shard) findOverlap(page source.Page, nowMs, expiredMs int64) (overlap, error) {
 	records, name := page.Records, stream.ShardName(s.number)
-	o := overlap{records: records, mayLack: s.owedMs() < nowMs-safeAgeMs}
+	o := overlap{records: records, mayLack: s.owedMs() < nowMs-s.safeAgeMs()}
 	switch {
 	case s.last == nil && s.end == 0:
 		o.mayLack = o.mayLack && !s.beginsShard(records)
@@ -174,7 +182,7 @@ func (s *shard) findOverlap(page source.Page, nowMs, expiredMs int64) (overlap, 
 		o.mayLack = false
 	case s.isLastTrimmed(page.Trim):
 		o.mayLack = false // countTrimmed decides
-	case s.last.ArrivalMs >= nowMs-safeAgeMs:
+	case s.last.ArrivalMs >= nowMs-s.safeAgeMs():
 		return o, divergence("the source no longer has the last copied record of " + name + ", which can't have expired: it was recovered or restored")
 	case s.last.ArrivalMs < s.horizonMs(expiredMs): // it has expired
 	case s.missed != s.last:

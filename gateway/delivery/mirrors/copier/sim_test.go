@@ -71,6 +71,30 @@ func TestSchedules(t *testing.T) {
 	}
 }
 
+// TestSourceWithAnHourOfRetention_M1 lets records expire at the source while no gateway runs. That must not break the
+// mirror, and the world checks that each lost record is in a gap.
+func TestSourceWithAnHourOfRetention_M1(t *testing.T) {
+	for seed := range uint64(8) {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t, seed)
+			w.source.dense, w.source.renews, w.source.stride = true, false, 0
+			w.begin()
+			w.busy(20)
+			w.settle()
+			w.Do(func() { w.source.setRetention(1) })
+			if seed%2 == 0 {
+				w.produce()
+			}
+			w.halt()
+			w.mayGap = true
+			time.Sleep(2 * time.Hour)
+			w.busy(40)
+			w.settle()
+			w.rest()
+		})
+	}
+}
+
 // begin gives the source a past, and creates the mirror. No record is then close to the trim horizon.
 func (w *world) begin() {
 	r := w.source

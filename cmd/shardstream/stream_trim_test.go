@@ -52,7 +52,7 @@ func TestDeletionPreviewShowsOnlyWhatTheKeyMaySee(t *testing.T) {
 	n.expect("VIEWER", preview, all, `"deleted":{"records":3`, `"name":"billing","kind":"kcl","records":3`)
 	n.expect("NOLEASES", preview, all, `"deleted":{"records":3`, `"consumers":[]`)
 	n.expect("ELSEWHERE", preview, all, "403")
-	for _, body := range []string{`{}`, `{"maxBytes":-1}`, `{"maxBytes":1,"beforeMs":1}`, `{"retentionHours":9000}`} {
+	for _, body := range []string{`{}`, `{"maxBytes":-1}`, `{"maxBytes":1,"beforeMs":1}`, `{"retentionHours":876001}`} {
 		n.expect("ADMIN", preview, body, "400")
 	}
 }

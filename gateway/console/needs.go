@@ -38,6 +38,9 @@ var (
 	toDelete     = needs(theStream, kinesis.DeleteStream)
 	toLimitSize  = need{on: theStream, actions: toDelete.actions, permissionOnly: true}
 
+	toKeepLonger  = needs(theStream, kinesis.IncreaseStreamRetentionPeriod)
+	toKeepShorter = needs(theStream, kinesis.DecreaseStreamRetentionPeriod)
+
 	// A change of a mirror also needs rights to its role and its tables, which only the handler knows.
 	toSeeMirror    = needs(theStream, kinesis.DescribeStreamSummary)
 	toCreateMirror = needs(theStream, kinesis.CreateStream)

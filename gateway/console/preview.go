@@ -7,13 +7,14 @@ import (
 	"shardstream/gateway/api/operation"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/transport"
+	"shardstream/stream"
 )
 
 func (s *Console) previewDeletion(c *operation.Call, name string, in lag.Deletion) (any, *kinesis.Error) {
-	const maxRetentionHours = 365 * 24
 	set := slices.DeleteFunc([]int64{in.BeforeMs, in.MaxBytes, int64(in.RetentionHours)}, func(n int64) bool { return n == 0 })
-	if len(set) != 1 || set[0] < 0 || in.RetentionHours > maxRetentionHours {
-		return nil, kinesis.InvalidArgument(`Pass a positive number in one of "beforeMs", "maxBytes" and "retentionHours" (up to 8760).`)
+	if len(set) != 1 || set[0] < 0 || int64(in.RetentionHours) > stream.Retentions.Max {
+		return nil, kinesis.Errorf(kinesis.CodeInvalidArgument,
+			`Pass a positive number in one of "beforeMs", "maxBytes" and "retentionHours" (up to %d).`, stream.Retentions.Max)
 	}
 	m, v, failure := c.Locate(&name, nil)
 	if failure != nil {

@@ -23,6 +23,8 @@ func (s *Console) routes() []route {
 		{pattern: "PUT fence", name: "SetAllFences", serve: withBody(setFence), needs: operator},
 		{pattern: "POST streams/{stream}/trim", name: "TrimStream", serve: trimStream, needs: toDelete},
 		{pattern: "PUT streams/{stream}/max-size", name: "SetMaxSize", serve: setMaxSize, needs: toLimitSize},
+		{pattern: "PUT streams/{stream}/increase-retention", name: "IncreaseRetention", serve: withBody(increaseRetention), needs: toKeepLonger},
+		{pattern: "PUT streams/{stream}/decrease-retention", name: "DecreaseRetention", serve: withBody(decreaseRetention), needs: toKeepShorter},
 
 		// Live tail
 		{pattern: "POST streams/{stream}/tail", name: "Tail", serve: withBody(s.pollTail), needs: toRead, readOnly: true},

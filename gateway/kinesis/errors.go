@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"shardstream/stream"
 	"strings"
 	"time"
 )
@@ -141,20 +142,14 @@ func StreamIsProtected(name, account string) *Error {
 
 // AWS's retention errors omit "Stream" from the names of the two operations.
 
-// MinRetentionHours and MaxRetentionHours are the limits of the retention period.
-const (
-	MinRetentionHours = 24
-	MaxRetentionHours = 8760
-)
-
 // RetentionTooShort returns the error for a period below the minimum.
 func RetentionTooShort(hours int32) *Error {
-	return Errorf(CodeInvalidArgument, "Minimum allowed retention period is %d hours. Requested retention period (%d hours) is too short.", MinRetentionHours, hours)
+	return Errorf(CodeInvalidArgument, "Minimum allowed retention period is %d hours. Requested retention period (%d hours) is too short.", stream.AWSRetentions.Min, hours)
 }
 
 // RetentionTooLong returns the error for a period above the maximum.
 func RetentionTooLong(hours int32) *Error {
-	return Errorf(CodeInvalidArgument, "Maximum allowed retention period is %d hours. Requested retention period (%d hours) is too long.", MaxRetentionHours, hours)
+	return Errorf(CodeInvalidArgument, "Maximum allowed retention period is %d hours. Requested retention period (%d hours) is too long.", stream.AWSRetentions.Max, hours)
 }
 
 // RetentionBelowCurrent returns the error for an increase to less than the current

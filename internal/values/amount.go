@@ -15,10 +15,11 @@ import (
 	"shardstream/internal/lazy"
 )
 
-// Day and Week have fixed lengths, also when the clocks change.
+// These units have fixed lengths, also when the clocks change and in leap years.
 const (
 	Day  = 24 * time.Hour
 	Week = 7 * Day
+	Year = 365 * Day
 )
 
 var durationPart = lazy.Regexp(`^(\d+\.?\d*|\.\d+) *(\pL*) *`)
@@ -83,6 +84,8 @@ func durationUnit(name string) time.Duration {
 		return Day
 	case "w", "week", "weeks":
 		return Week
+	case "y", "year", "years":
+		return Year
 	}
 	return 0
 }

@@ -32,8 +32,8 @@ func TestDuration(t *testing.T) {
 	check(t, Duration, map[string]string{
 		"0": "0s", "0.0": "0s", "90m": "1h30m0s", "1.5h": "1h30m0s", "-5s": "-5s", "1H": "1h0m0s", "7d": "168h0m0s", "1.5D": "36h0m0s",
 		"2w": "336h0m0s", "1d12h": "36h0m0s", "1H30M": "1h30m0s", "5M30S": "5m30s", "500MS": "500ms", "-1d": "-24h0m0s",
-		" 2 hours 5 min ": "2h5m0s", "0.1d": "2h24m0s",
-		"30": "!30s, 30m", "1M": "!minutes or months", "": "!such as", "d": "!such as", "1y": "!such as", "1h30": "!such as",
+		" 2 hours 5 min ": "2h5m0s", "0.1d": "2h24m0s", "1y": "8760h0m0s", "100 years": "876000h0m0s",
+		"30": "!30s, 30m", "1M": "!minutes or months", "": "!such as", "d": "!such as", "1q": "!such as", "1h30": "!such as",
 		"1,5h": "!such as", "99999999w": "!292 years", "15000w15000w": "!292 years",
 	})
 }

@@ -9,7 +9,7 @@ func TestCreateStreamWithRetention(t *testing.T) {
 		t.Helper()
 		paste(t, "shardstream stream "+arguments+" --endpoint "+n.endpoint, status, pattern)
 	}
-	for _, bad := range []string{"23h", "366d", "24h30m", "0", "48", "soon", "''"} {
+	for _, bad := range []string{"30m", "101y", "24h30m", "0", "48", "soon", "''"} {
 		stream("create orders --retention "+bad, 2, "--retention ")
 	}
 	stream("retention orders", 1, "there is no stream orders")

@@ -156,7 +156,7 @@ func DataKeysOf(c *pb.ClusterInfo, s *pb.Stream, now time.Time) []DataKey {
 	for _, k := range s.DataKeys {
 		r := DataKey{ID: k.Id, KeyID: k.KeyId, Created: text.Time(k.CreatedMs)}
 		if k.RetiredMs != 0 {
-			needed := time.Duration(s.RetentionHours)*time.Hour + keyMargin
+			needed := metadata.Retention(s) + keyMargin
 			r.Retired, r.Needed = text.Time(k.RetiredMs), text.Time(metadata.AddUptime(c, k.RetiredMs, needed, now.UnixMilli()))
 		}
 		rows = append(rows, r)

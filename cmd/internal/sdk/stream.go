@@ -16,7 +16,7 @@ import (
 // ErrNoStream means that the endpoint does not have a stream.
 var ErrNoStream = errors.New("there is no stream")
 
-// Stream is a stream with its last known description. Its methods use only the Kinesis API. Those
+// Stream is a stream with its last known description. Its methods use the Kinesis API where that suffices. Those
 // that change the stream wait until it is active, before and after the change.
 type Stream struct {
 	types.StreamDescriptionSummary
@@ -73,29 +73,22 @@ func (s *Stream) awaitStatus(ctx context.Context, wanted ...types.StreamStatus) 
 
 // ChangeStream runs an operation that needs an active stream, and waits until it has taken effect.
 func ChangeStream[In, Out any](ctx context.Context, s *Stream, operation Operation[In, Out], in *In) error {
+	return s.change(ctx, func() error {
+		_, err := Call(ctx, operation, in)
+		return err
+	})
+}
+
+func (s *Stream) change(ctx context.Context, call func() error) error {
 	if s.StreamStatus != types.StreamStatusActive {
 		if err := s.awaitStatus(ctx, types.StreamStatusActive); err != nil {
 			return err
 		}
 	}
-	if _, err := Call(ctx, operation, in); err != nil {
+	if err := call(); err != nil {
 		return err
 	}
 	return s.awaitStatus(ctx, types.StreamStatusActive)
-}
-
-// SetRetention lengthens or shortens the retention. It decides by the last known retention, so it
-// fails instead of shortening a retention that somebody has raised meanwhile.
-func (s *Stream) SetRetention(ctx context.Context, hours int32) error {
-	switch {
-	case hours > *s.RetentionPeriodHours:
-		return ChangeStream(ctx, s, s.client.IncreaseStreamRetentionPeriod,
-			&kinesis.IncreaseStreamRetentionPeriodInput{StreamName: s.StreamName, StreamARN: s.StreamARN, RetentionPeriodHours: &hours})
-	case hours < *s.RetentionPeriodHours:
-		return ChangeStream(ctx, s, s.client.DecreaseStreamRetentionPeriod,
-			&kinesis.DecreaseStreamRetentionPeriodInput{StreamName: s.StreamName, StreamARN: s.StreamARN, RetentionPeriodHours: &hours})
-	}
-	return nil
 }
 
 func (s *Stream) SetMode(ctx context.Context, mode types.StreamMode) error {

@@ -15,7 +15,7 @@ type streamCreateCmd struct {
 	streamFlags
 	Shards    int32   `xor:"mode" placeholder:"N" want:"at least 1" help:"Create a provisioned stream with this many shards. Otherwise the stream is on demand."`
 	Auto      bool    `xor:"mode" help:"Spread records evenly over the shards. Records then need no partition key, and have no order."`
-	Retention *string `placeholder:"TIME" help:"How long to keep records, from 24h to 365d in whole hours (default: 24h)."`
+	Retention *string `placeholder:"TIME" help:"How long to keep records, from 1h to 100y in whole hours (default: 24h)."`
 	cli.JSONFlag
 }
 
@@ -56,7 +56,7 @@ func (c *streamCreateCmd) Run(e *cli.Env) (err error) {
 		err = s.SetRetention(e.Ctx, hours) // CreateStream has no field for the retention
 	}
 	if err != nil && hours > 0 {
-		return fmt.Errorf("stream %s is created, but may keep records for only 24 hours: run 'shardstream stream retention %[1]s %dh'; "+
+		return fmt.Errorf("stream %s is created, but may still have the default retention of 24 hours: run 'shardstream stream retention %[1]s %dh'; "+
 			"the cause: %w", name, hours, err)
 	}
 	if err != nil {

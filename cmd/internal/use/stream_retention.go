@@ -12,22 +12,25 @@ import (
 	"shardstream/internal/text"
 	"shardstream/internal/values"
 	"shardstream/metadata"
+	"shardstream/stream"
 )
 
 type streamRetentionCmd struct {
 	settingFlags
-	Time    string  `arg:"" optional:"" help:"How long to keep records, from 24h to 365d in whole hours."`
+	Time    string  `arg:"" optional:"" help:"How long to keep records, from 1h to 100y in whole hours."`
 	MaxSize *string `env:"-" placeholder:"SIZE" help:"Also delete the oldest records whenever one copy of all shards exceeds this size, such as 500GiB. 'off' removes the limit."`
 	cli.ConfirmFlag
 }
 
 func (streamRetentionCmd) Help() string {
 	return `A shorter retention or a lower size limit deletes the older records permanently, so the command asks first.
-A size limit needs the permission DeleteStream, or access to the brokers.
+A size limit needs the permission DeleteStream, or access to the brokers. A retention below 24h needs that permission too.
+A year (y) has 365 days. AWS allows only 24h to 365d.
 
 Examples:
   shardstream stream retention orders
   shardstream stream retention orders 7d
+  shardstream stream retention ledger 10y
   shardstream stream retention orders 24h --yes
   shardstream stream retention clicks --max-size 500GiB`
 }
@@ -53,8 +56,8 @@ func parseRetention(period string) (int32, error) {
 	if err != nil {
 		return 0, err
 	}
-	if keep%time.Hour != 0 || keep < 24*time.Hour || keep > 365*24*time.Hour {
-		return 0, errors.New("want whole hours from 24h to 365d")
+	if keep%time.Hour != 0 || !stream.Retentions.Contains(int64(keep/time.Hour)) {
+		return 0, errors.New("want whole hours from 1h to 100y")
 	}
 	return int32(keep / time.Hour), nil
 }

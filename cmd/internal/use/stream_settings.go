@@ -16,6 +16,7 @@ import (
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
 	"shardstream/internal/values"
+	"shardstream/stream"
 )
 
 // settingsRow is a stream after a change, as --json prints it. It uses the names of control.Stream.
@@ -54,6 +55,9 @@ func (f *settingFlags) showOrSet(e *cli.Env, value string, change func(*sdk.Stre
 }
 
 func retentionText(hours int) string {
+	if hours > stream.HoursPerYear && hours%stream.HoursPerYear == 0 {
+		return text.Plural(hours/stream.HoursPerYear, "year")
+	}
 	if hours > 24 && hours%24 == 0 {
 		return text.Plural(hours/24, "day")
 	}

@@ -7,7 +7,6 @@ import (
 	"shardstream/gateway/kinesis"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/stream"
 )
 
 // Behaviour: UpdateStreamMode, UpdateMaxRecordSize, UpdateStreamWarmThroughput,
@@ -207,63 +206,4 @@ func update(c *operation.Call, t updateTarget, update *pb.UpdateStream) *kinesis
 		return kinesis.TooManyOnDemand(t.account, int(r.Limit))
 	}
 	return c.Refused(r, operation.Subject{Name: v.Name, Account: t.account})
-}
-
-// Behaviour: IncreaseStreamRetentionPeriod and DecreaseStreamRetentionPeriod
-// set the retention, from 24 to 8760 hours, and return an empty answer. The
-// stream must be ACTIVE, and is UPDATING for TransitionDelay. Setting the
-// current value succeeds and changes nothing. An increase does not bring back
-// expired records.
-
-func increaseRetention(c *operation.Call, in *kinesis.IncreaseStreamRetentionPeriodInput) (*operation.Empty, *kinesis.Error) {
-	return nil, setRetention(c, in.StreamName, in.StreamARN, *in.RetentionPeriodHours, true)
-}
-
-func decreaseRetention(c *operation.Call, in *kinesis.DecreaseStreamRetentionPeriodInput) (*operation.Empty, *kinesis.Error) {
-	return nil, setRetention(c, in.StreamName, in.StreamARN, *in.RetentionPeriodHours, false)
-}
-
-func setRetention(c *operation.Call, name, arn *string, hours int32, increase bool) *kinesis.Error {
-	t, failure := updatable(c, name, arn)
-	if failure != nil {
-		return failure
-	}
-	v, account := t.v, t.account
-	if failure := checkRetention(v.Name, hours, int32(v.RetentionHours), increase); failure != nil {
-		return failure
-	}
-	if increase {
-		if failure := c.Quotas.CheckRetention(c.Op, v.Name, hours); failure != nil {
-			return failure
-		}
-	}
-	r, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_SetRetention{SetRetention: &pb.SetRetention{
-		StreamId: v.Id, Hours: uint32(hours), Increase: increase, TransitionAfterMs: c.TransitionEnd(),
-	}}})
-	if err != nil {
-		return c.Fail(err, operation.Subject{Name: v.Name, Account: account})
-	}
-	if r.Refusal == pb.Refusal_REFUSAL_PROTECTED {
-		return kinesis.StreamIsProtected(v.Name, account)
-	}
-	if stream.Kind(r.Error) == stream.Invalid && r.Refusal != pb.Refusal_REFUSAL_MIRROR { // a concurrent call changed the retention
-		if failure := checkRetention(v.Name, hours, int32(r.Current), increase); failure != nil {
-			return failure
-		}
-	}
-	return c.Refused(r, operation.Subject{Name: v.Name, Account: account})
-}
-
-func checkRetention(name string, hours, current int32, increase bool) *kinesis.Error {
-	switch {
-	case hours < kinesis.MinRetentionHours:
-		return kinesis.RetentionTooShort(hours)
-	case hours > kinesis.MaxRetentionHours:
-		return kinesis.RetentionTooLong(hours)
-	case increase && hours < current:
-		return kinesis.RetentionBelowCurrent(name, hours, current)
-	case !increase && hours > current:
-		return kinesis.RetentionAboveCurrent(name, hours, current)
-	}
-	return nil
 }

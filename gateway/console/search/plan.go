@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 
 	"shardstream/gateway/api/operation"
 	"shardstream/gateway/api/records"
@@ -230,7 +229,7 @@ func (s *step) place(ctx context.Context, sh *shard) error {
 		return err
 	}
 	sh.stage, sh.next, sh.end = placed, min(start, end), end
-	retention := time.Duration(s.stream.RetentionHours) * time.Hour
+	retention := metadata.Retention(s.stream.Stream)
 	sh.atOldest = s.request.FromMs <= max(0, s.call.Config.Now().Add(-retention).UnixMilli())
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -312,6 +312,20 @@ test("a size limit shows what it deletes, and then qualifies the retention", asy
   await page.getByText("keeps records for 24 hours.").waitFor();
 });
 
+test("a retention can be outside AWS's range, and a shorter one shows what it deletes", async (t) => {
+  const server = await startDev(t, "--stream", "orders:1");
+  const page = await server.open("#/streams/orders/settings");
+  await change(page, "Change retention", { Retention: "87600" });
+  await page.getByText("keeps records for 87,600 hours. active").waitFor();
+
+  const dialog = await fill(page, "Change retention", { Retention: "2" });
+  await dialog.getByText("This deletes no record now.").waitFor();
+  await dialog.getByText(/^shardstream stream retention .*orders 2h$/).waitFor();
+  await submit(dialog);
+  await page.getByText("keeps records for 2 hours. active").waitFor();
+  assert.equal((await server.api("streams/orders")).retentionHours, 2);
+});
+
 test("a fenced stream is marked, and takes no put", async (t) => {
   const server = await startDev(t, "--stream", "orders:1");
   await server.api("streams/orders/fence", { fenced: true }, "PUT");

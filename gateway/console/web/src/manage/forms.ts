@@ -5,7 +5,7 @@ import { streamHref } from "../lib/router";
 import type { StreamSummary } from "../streams/summary";
 import type { Deletion } from "./Deletion";
 import type { QueueDetails, Reader, Stream } from "./model";
-import { consumerResource, policyResource, streamResource } from "./terraform";
+import { consumerResource, isAWSRetention, policyResource, streamResource } from "./terraform";
 
 /** The text of each field, by the field's name. */
 export type Values<Name extends string = string> = Record<Name, string>;
@@ -134,22 +134,34 @@ export const changeRetention = (stream: Stream) =>
         label: "Retention in hours",
         kind: "number",
         initial: stream.retentionHours,
-        hint: "From 24 to 8,760. A week has 168 hours.",
+        hint: "From 1 to 876,000. A week has 168 hours, and a year 8,760.",
       },
     },
-    call: ({ hours }) => ({
-      operation:
-        Number(hours) < stream.retentionHours
-          ? "DecreaseStreamRetentionPeriod"
-          : "IncreaseStreamRetentionPeriod",
-      input: { StreamName: stream.name, RetentionPeriodHours: Number(hours) },
-    }),
-    terraform: ({ hours }) => streamResource({ ...stream, retentionHours: Number(hours) }),
+    call: ({ hours }) => retentionCall(stream, Number(hours)),
+    terraform: ({ hours }) =>
+      isAWSRetention(Number(hours))
+        ? streamResource({ ...stream, retentionHours: Number(hours) })
+        : { note: "Terraform's AWS provider can set only 24 to 8,760 hours." },
     deletion: ({ hours }) =>
-      Number(hours) >= 24 && Number(hours) < stream.retentionHours
+      Number(hours) >= 1 && Number(hours) < stream.retentionHours
         ? { stream: stream.name, retentionHours: Number(hours) }
         : undefined,
   });
+
+function retentionCall({ name, retentionHours }: Stream, hours: number): Call {
+  const isShorter = hours < retentionHours;
+  if (isAWSRetention(hours)) {
+    return {
+      operation: isShorter ? "DecreaseStreamRetentionPeriod" : "IncreaseStreamRetentionPeriod",
+      input: { StreamName: name, RetentionPeriodHours: hours },
+    };
+  }
+  return {
+    route: `streams/${name}/${isShorter ? "decrease" : "increase"}-retention`,
+    input: { retentionHours: hours },
+    command: shardstreamCommand("stream retention", [name, `${hours}h`], {}),
+  };
+}
 
 const sizeUnits: Record<string, number> = { TiB: 2 ** 40, GiB: 2 ** 30, MiB: 2 ** 20, KiB: 2 ** 10, B: 1 };
 

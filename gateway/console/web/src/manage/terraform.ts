@@ -35,10 +35,14 @@ function resource(type: string, name: string, body: string[]): string {
   return block(`resource "${type}" "${identifier(name)}"`, body).join("\n");
 }
 
+/** Reports whether AWS's operations, and so the provider, can set a retention period. */
+export const isAWSRetention = (hours: number) => hours >= 24 && hours <= 8760;
+
 export function streamResource(stream: StreamSettings): string {
   const attributes: Attribute[] = [["name", quote(stream.name)]];
   if (stream.mode === "PROVISIONED") attributes.push(["shard_count", stream.shards]);
-  attributes.push(["retention_period", stream.retentionHours]);
+  const setsRetention = isAWSRetention(stream.retentionHours);
+  if (setsRetention) attributes.push(["retention_period", stream.retentionHours]);
   if (stream.maxRecordKiB && stream.maxRecordKiB !== defaultRecordKiB) {
     attributes.push(["max_record_size_in_kib", stream.maxRecordKiB]);
   }
@@ -53,6 +57,10 @@ export function streamResource(stream: StreamSettings): string {
     "",
     ...block("stream_mode_details", [`stream_mode = ${quote(stream.mode)}`]),
   ];
+  if (!setsRetention) {
+    const why = "# Without this, Terraform resets the retention period to 24 hours.";
+    body.push("", why, ...block("lifecycle", ["ignore_changes = [retention_period]"]));
+  }
   const tags = Object.entries(stream.tags ?? {}).map(([key, value]): Attribute => [quote(key), quote(value)]);
   if (tags.length > 0) body.push("", ...block("tags =", aligned(tags)));
   if (!stream.tags)

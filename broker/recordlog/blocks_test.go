@@ -31,6 +31,7 @@ func newShipped(t *testing.T, isBusy bool) *shipped {
 	s.isBusy.Store(isBusy)
 	s.cfg.JournalBudget, s.cfg.JournalFileSize, s.cfg.TailCache, s.cfg.spillAt = 64<<20, 256<<10, 32<<20, 32<<20
 	s.cfg.SegmentSize, s.cfg.flushTick, s.cfg.Now = 512<<10, time.Hour, time.Now
+	s.cfg.journalBlocks = false
 	s.cfg.HasSpareCPU = func() bool { return !s.isBusy.Load() }
 	s.Replica = create(t, open(t, s.cfg), key(1))
 	s.SetCompression(true)

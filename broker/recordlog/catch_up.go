@@ -32,7 +32,12 @@ func (l *Log) AdmitCatchUp(ctx context.Context, bytes int) (appended func()) {
 			break
 		}
 	}
-	done := l.io.Admit(iosched.CatchUp, bytes)
+	release := l.io.Admit(iosched.CatchUp, bytes)
+	l.catchUpSlices.Add(1)
+	done := func() {
+		l.catchUpSlices.Add(-1)
+		release()
+	}
 	return func() {
 		if _, err := l.journal.push(op{done: func(error) { done() }}); err != nil {
 			done()

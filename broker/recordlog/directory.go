@@ -1,6 +1,7 @@
 package recordlog
 
 import (
+	"cmp"
 	"encoding/binary"
 
 	"shardstream/stream"
@@ -27,6 +28,8 @@ import (
 //	type, stream id, shard number, replica id, epoch, base offset
 //	Append, Hole: end offset less base offset
 //	Append: length of the batch, and its checksum in 4 bytes; the batch follows the previous one in the payload
+//
+// If the batch is in a block, the entry has the type beginsBlock or continuesBlock. The former ends with the block's length.
 const (
 	compactVersion = 2
 	entrySize      = 56 // also the most that a compact entry takes
@@ -45,6 +48,10 @@ const (
 
 	entryRestart entryType = 8 // the log becomes empty and begins at base
 	entryHW      entryType = 9 // the high watermark is at least base
+
+	// These types stand for entryAppend, and only on the disk.
+	beginsBlock    entryType = 10
+	continuesBlock entryType = 11
 )
 
 type entry struct {
@@ -55,22 +62,30 @@ type entry struct {
 	base     stream.Offset
 	end      stream.Offset
 	pos, len uint32
+	blockLen uint32 // of the block at pos that has the batch; 0 if the batch is plain
 }
+
+// storedLen returns the length of what the payload has at pos.
+func (e *entry) storedLen() uint32 { return cmp.Or(e.blockLen, e.len) }
 
 func (e *entry) hasEnd() bool { return e.typ == entryAppend || e.typ == entryHole }
 
 // appendDirectory appends the directory of a frame of a version.
 func appendDirectory(dst []byte, ops []op, version uint32) []byte {
 	out := encoder{dst}
+	var last entry // the previous Append
 	for i := range ops {
 		if ops[i].typ == 0 {
 			continue
 		}
 		e := ops[i].entry()
 		if version == compactVersion {
-			out.compactEntry(&e)
+			out.compactEntry(&e, &last)
 		} else {
 			out.fixedEntry(&e)
+		}
+		if e.typ == entryAppend {
+			last = e
 		}
 	}
 	return out.b
@@ -83,13 +98,15 @@ func decodeDirectory(dir []byte, count, version uint32) ([]entry, bool) {
 	}
 	d := decoder{b: dir}
 	entries := make([]entry, count)
-	var pos uint32
+	last := new(entry) // the previous Append
 	for i := range entries {
 		if version == compactVersion {
-			entries[i] = d.compactEntry(pos)
-			pos += entries[i].len
+			entries[i] = d.compactEntry(last)
 		} else {
 			entries[i] = d.fixedEntry()
+		}
+		if entries[i].typ == entryAppend {
+			last = &entries[i]
 		}
 	}
 	return entries, !d.bad && len(d.b) == 0
@@ -129,8 +146,16 @@ func (d *decoder) unsigned() uint64 {
 	return v
 }
 
-func (out *encoder) compactEntry(e *entry) {
-	out.unsigned(uint64(e.typ))
+func (out *encoder) compactEntry(e, last *entry) {
+	typ := e.typ
+	switch {
+	case e.blockLen == 0:
+	case last.blockLen != 0 && last.pos == e.pos:
+		typ = continuesBlock
+	default:
+		typ = beginsBlock
+	}
+	out.unsigned(uint64(typ))
 	out.unsigned(uint64(e.key.Shard.Stream))
 	out.unsigned(uint64(e.key.Shard.Number))
 	out.unsigned(uint64(e.key.Replica))
@@ -143,11 +168,18 @@ func (out *encoder) compactEntry(e *entry) {
 		out.unsigned(uint64(e.len))
 		out.u32(e.crc)
 	}
+	if typ == beginsBlock {
+		out.unsigned(uint64(e.blockLen))
+	}
 }
 
-// compactEntry decodes an entry whose batch, if it has one, is at a position of the payload.
-func (d *decoder) compactEntry(pos uint32) (e entry) {
-	e.typ = entryType(d.unsigned())
+// compactEntry decodes an entry. last is the previous Append of its frame, or the zero entry.
+func (d *decoder) compactEntry(last *entry) (e entry) {
+	typ := entryType(d.unsigned())
+	e.typ = typ
+	if typ == beginsBlock || typ == continuesBlock {
+		e.typ = entryAppend
+	}
 	e.key.Shard.Stream = stream.StreamID(d.unsigned())
 	e.key.Shard.Number = uint32(d.unsigned())
 	e.key.Replica = stream.ReplicaID(d.unsigned())
@@ -157,8 +189,14 @@ func (d *decoder) compactEntry(pos uint32) (e entry) {
 		e.end = e.base + stream.Offset(d.unsigned())
 	}
 	if e.typ == entryAppend {
-		e.pos, e.len = pos, uint32(d.unsigned())
+		e.pos, e.len = last.pos+last.storedLen(), uint32(d.unsigned())
 		e.crc = d.u32()
+	}
+	if typ == beginsBlock {
+		e.blockLen = uint32(d.unsigned())
+	}
+	if typ == continuesBlock {
+		e.pos, e.blockLen = last.pos, last.blockLen
 	}
 	return e
 }

@@ -16,7 +16,7 @@ import (
 //	head         80 bytes, see below
 //	directory    one entry for each op in the frame; see directory.go
 //	(zeros)
-//	payload      the batches, back to back, byte for byte as given to Append
+//	payload      the batches, back to back, byte for byte as given to Append, or in blocks (journal_blocks.go)
 //	(zeros)
 //	directory    again
 //	tail         the head again, with another magic, at the frame's very end
@@ -146,13 +146,13 @@ func (h *head) directory(frame []byte) ([]entry, bool) {
 	return nil, false
 }
 
-// batch returns the verified batch of an Append entry, or an error of Kind Corrupt.
-func (h *head) batch(frame []byte, e *entry) (stream.Batch, error) {
-	if uint64(e.pos)+uint64(e.len) > uint64(h.payloadLen) {
+// batch returns the verified batch of an Append entry. u is for this frame only.
+func (h *head) batch(frame []byte, e *entry, u *unpacker) (stream.Batch, error) {
+	if uint64(e.pos)+uint64(e.storedLen()) > uint64(h.payloadLen) {
 		return nil, stream.Errorf(stream.Corrupt, "recordlog.Open", "a batch lies outside of its frame")
 	}
 	at := h.payloadPos + e.pos
-	return checkEntry(frame[at:at+e.len], e)
+	return u.batch(e, itemPlace{pos: int64(at)}, func() []byte { return frame[at : at+e.storedLen()] })
 }
 
 // checkEntry verifies that the bytes are the batch that the entry describes.

@@ -41,7 +41,7 @@ func FuzzFrame(f *testing.F) {
 				if entries[i].typ != entryAppend {
 					continue
 				}
-				got, err := h.batch(b[:h.length], &entries[i])
+				got, err := h.batch(b[:h.length], &entries[i], new(unpacker))
 				if err != nil {
 					continue
 				}

@@ -26,7 +26,7 @@ func small(fs vfs.FS) Config {
 	return Config{
 		Dir: "/data", FS: fs, JournalBudget: 512 << 10, JournalFileSize: 64 << 10, SegmentSize: 64 << 10,
 		TailCache: 64 << 10, MaxOpenFiles: 4, DiskReserve: -1, spillAt: 8 << 10, flushTick: 20 * time.Millisecond,
-		shareBelow: 8 << 10, sharedBudget: 64 << 20, Now: func() time.Time { return time.UnixMilli(10_000) },
+		shareBelow: 8 << 10, sharedBudget: 64 << 20, journalBlocks: true, Now: func() time.Time { return time.UnixMilli(10_000) },
 	}
 }
 

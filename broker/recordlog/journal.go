@@ -16,22 +16,24 @@ import (
 // op is a journal entry that waits to become durable. An op without a type is a
 // barrier: it writes nothing, and completes after all earlier ops.
 type op struct {
-	key   stream.ReplicaKey
-	r     *Replica // set only for appends
-	typ   entryType
-	epoch stream.Epoch
-	base  stream.Offset
-	end   stream.Offset
-	gen   uint32 // Replica.gen at the append; after a cut, the op must not move the durable end
-	batch stream.Batch
-	pos   int
-	done  func(error)
+	key      stream.ReplicaKey
+	r        *Replica // set only for appends
+	typ      entryType
+	epoch    stream.Epoch
+	base     stream.Offset
+	end      stream.Offset
+	gen      uint32 // Replica.gen at the append; after a cut, the op must not move the durable end
+	batch    stream.Batch
+	pos      int
+	blockLen int // see entry
+	done     func(error)
 }
 
 func (o *op) entry() entry {
 	e := entry{key: o.key, typ: o.typ, epoch: o.epoch, base: o.base, end: o.end}
 	if o.batch != nil {
 		e.crc, e.pos, e.len = o.batch.CRC(), uint32(o.pos), uint32(len(o.batch))
+		e.blockLen = uint32(o.blockLen)
 	}
 	return e
 }
@@ -83,6 +85,7 @@ type journal struct {
 	prev   uint32 // checksum of the last frame's head
 	synced uint64 // highest frame known to be durable
 	hints  []*Replica
+	isSlow bool // see slowRate
 }
 
 // journalFile is a file that recovery would read. The writer appends to the last file in
@@ -378,8 +381,15 @@ func (j *journal) write(b *frameBuf) error {
 	if j.log.compression.allowed.Load() {
 		h.version = compactVersion
 	}
+	// To the scheduler, a frame with blocks looks like a plain one on a faster disk.
+	compressedFrom := time.Now()
+	saved := 0
+	if h.version == compactVersion {
+		saved = j.compress(b)
+	}
+	compressing := time.Since(compressedFrom)
 	bytes, crc := b.finish(h)
-	j.log.io.BeginJournalWrite(len(bytes), roundTrips(j.file, j.pos+int64(len(bytes))))
+	j.log.io.BeginJournalWrite(len(bytes)+saved, roundTrips(j.file, j.pos+int64(len(bytes))))
 	began := time.Now() // with O_DIRECT, the write waits for the disk too
 	if _, err := j.file.WriteAt(bytes, j.pos); err != nil {
 		return err
@@ -390,7 +400,8 @@ func (j *journal) write(b *frameBuf) error {
 		}
 	}
 	took := time.Since(began)
-	j.log.io.EndJournalWrite(len(bytes), took)
+	j.log.io.EndJournalWrite(len(bytes)+saved, compressing+took)
+	j.noteSpeed(len(bytes), took)
 	if observe := j.log.cfg.OnSync; observe != nil {
 		observe(took)
 	}

@@ -93,17 +93,18 @@ type Config struct {
 	// Now returns the current time. The default is time.Now.
 	Now func() time.Time
 
-	inFlight     int64         // limit on the bytes that wait for the journal
-	admitWait    time.Duration // longest wait in Admit
-	idleFrame    time.Duration // idle time before the writer adds an empty frame
-	flushTick    time.Duration // interval between checks of the free space
-	noteEvery    time.Duration // interval between notes of the journal's end
-	patience     time.Duration // how long reads must fail before the records count as damaged
-	acceptLoss   bool          // what is unreadable counts as damaged at once, also in Open
-	spillAt      int64         // unspilled bytes at which a replica joins the spill queue
-	shareBelow   int64         // unspilled bytes below which an unflushed tail is small
-	sharedBudget int64         // size of the shared files at which the mover empties them
-	mutantNoSync bool          // skips fdatasync, to check that the tests notice
+	inFlight      int64         // limit on the bytes that wait for the journal
+	admitWait     time.Duration // longest wait in Admit
+	idleFrame     time.Duration // idle time before the writer adds an empty frame
+	flushTick     time.Duration // interval between checks of the free space
+	noteEvery     time.Duration // interval between notes of the journal's end
+	patience      time.Duration // how long reads must fail before the records count as damaged
+	acceptLoss    bool          // what is unreadable counts as damaged at once, also in Open
+	spillAt       int64         // unspilled bytes at which a replica joins the spill queue
+	shareBelow    int64         // unspilled bytes below which an unflushed tail is small
+	sharedBudget  int64         // size of the shared files at which the mover empties them
+	journalBlocks bool          // the journal compresses each run of batches, whatever the volume and the load
+	mutantNoSync  bool          // skips fdatasync, to check that the tests notice
 }
 
 // Validate reports every mistake in the configuration.
@@ -192,6 +193,8 @@ type Log struct {
 
 	registry
 	space
+
+	catchUpSlices atomic.Int32 // admitted, and not yet durable
 
 	compression compression
 	shared      sharedFiles

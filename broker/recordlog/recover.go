@@ -156,11 +156,16 @@ func (l *Log) takeReplica(s *state, from *rebuilt, live []pendingBatch) error {
 		r.startMs = 0
 	}
 	l.add(r)
+	var u unpacker
 	for _, p := range live {
 		file := &s.scan.files[p.file]
-		b := make(stream.Batch, p.entry.len)
-		failed := vfs.ReadBlocks(file.file, b, p.pos)
-		if _, err := checkEntry(b, &p.entry); err != nil {
+		var failed error
+		b, err := u.batch(&p.entry, itemPlace{file.seq, p.pos}, func() []byte {
+			stored := make([]byte, p.entry.storedLen())
+			failed = vfs.ReadBlocks(file.file, stored, p.pos)
+			return stored
+		})
+		if err != nil {
 			return fmt.Errorf("can't read %s again: %w", file.name, cmp.Or(failed, err))
 		}
 		end := r.end

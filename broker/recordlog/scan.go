@@ -165,12 +165,13 @@ func (s *journalScan) read(i int, pos int64, h head) *scannedFrame {
 		return nil
 	}
 	fr.batches = make([]stream.Batch, len(fr.entries))
+	var u unpacker
 	for n := range fr.entries {
 		e := &fr.entries[n]
 		if e.typ != entryAppend {
 			continue
 		}
-		b, err := h.batch(bytes, e)
+		b, err := h.batch(bytes, e, &u)
 		if err != nil {
 			fr.corrupt = true
 			continue

@@ -10,8 +10,8 @@ import (
 // assumedRecordSize is the least size that Span assumes for records that the log does not have.
 const assumedRecordSize = 1 << 10
 
-// unlimited is more bytes than any log has.
-const unlimited = 1 << 60
+// Unlimited is more bytes than any log has.
+const Unlimited = 1 << 60
 
 // A measure is a way to count the bytes of records.
 type measure int
@@ -52,8 +52,8 @@ func (r *Replica) UncompressedSpan(from, limit stream.Offset, maxBytes int64) (e
 func (r *Replica) BlockSavings(from, to stream.Offset) int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	_, stored := r.spanLocked(from, to, unlimited, onDisk)
-	_, plain := r.spanLocked(from, to, unlimited, asBatches)
+	_, stored := r.spanLocked(from, to, Unlimited, onDisk)
+	_, plain := r.spanLocked(from, to, Unlimited, asBatches)
 	return max(0, plain-stored)
 }
 
@@ -61,7 +61,7 @@ func (r *Replica) BlockSavings(from, to stream.Offset) int64 {
 func (r *Replica) PutBytes(from, to stream.Offset) int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	_, bytes := r.spanLocked(from, to, unlimited, asPut)
+	_, bytes := r.spanLocked(from, to, Unlimited, asPut)
 	return bytes
 }
 

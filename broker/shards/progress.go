@@ -25,9 +25,6 @@ const (
 	maxSampleTime = 200 * time.Millisecond
 )
 
-// maxSpanBytes is more than any log has.
-const maxSpanBytes = 1 << 60
-
 // progressCall is the state of one Progress call.
 type progressCall struct {
 	host       *Host
@@ -92,7 +89,7 @@ func (c *progressCall) shard(ctx context.Context, q *pb.ProgressQuery, nowMs int
 		p.Subscriptions = h.subscriptions.positions(c.consumersOf(shard.StreamId), c.consumer, shard.Epoch, nowMs-c.host.clock.Since().Milliseconds())
 	}
 	if from := max(start, log.Start()); q.Stored && from < end && log.Sample(from, end, c.maySample) {
-		_, stored := log.Span(from, end, maxSpanBytes)
+		_, stored := log.Span(from, end, recordlog.Unlimited)
 		p.LogBytes, p.PutBytes = uint64(stored), uint64(log.PutBytes(from, end))
 	}
 	read := make(map[stream.Offset]int64) // arrival times from the disk
@@ -144,7 +141,7 @@ func (c *progressCall) identify(ctx context.Context, h *hosted, r *pb.ReaderProg
 
 // span measures the span of a reader at o.
 func (c *progressCall) span(log *recordlog.Replica, o, end stream.Offset, q *pb.ProgressQuery) (stream.Offset, int64) {
-	maxBytes := int64(min(q.SpanBytes, maxSpanBytes))
+	maxBytes := int64(min(q.SpanBytes, recordlog.Unlimited))
 	if q.Stored {
 		return log.Span(o, end, maxBytes)
 	}

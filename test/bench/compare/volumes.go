@@ -30,7 +30,7 @@ const (
 	judgedColumn        = "all"
 	extraThreads        = 6
 	backlogBatch        = 25 // records in a call of -json-backlog-mib
-	backlogProducers    = 4  // more would make the gateway merge their calls into batches that it compresses
+	backlogProducers    = 1  // more would make the gateway merge their calls into batches that it compresses
 	// writeAmplification is the ratio of a volume's writes to the record data of the live load. It is a constant, so that
 	// all systems get the same load. The case alone reports the actual writes.
 	writeAmplification = 2.3

@@ -1,0 +1,126 @@
+package recordlog
+
+import (
+	"time"
+
+	"shardstream/broker/recordlog/block"
+	"shardstream/stream"
+)
+
+// A follower that catches up writes each batch twice, and the journal's copy would be the larger one by far. So on a slow
+// volume, the writer stores runs of a replica's batches as blocks. The directory still has an entry for each batch.
+
+const (
+	// minRun is the least bytes of consecutive batches that the journal tries to compress.
+	minRun = 8 << 10
+	// A volume is slow if a write of at least measuredWrite bytes takes longer than at slowRate, in bytes per second. A faster
+	// volume writes the batches in less time than it takes to compress them.
+	measuredWrite = 16 << 10
+	slowRate      = 100e6
+)
+
+// compress compresses the writer's next frame if that is worth it. It returns how many bytes that has saved.
+func (j *journal) compress(f *frameBuf) (saved int) {
+	switch l := j.log; {
+	case f.payload == 0:
+		return 0
+	case l.cfg.journalBlocks:
+		return f.compress(1)
+	case j.isSlow && l.catchUpSlices.Load() > 0 && l.cfg.HasSpareCPU():
+		return f.compress(minRun)
+	}
+	return 0
+}
+
+func (j *journal) noteSpeed(bytes int, took time.Duration) {
+	if bytes >= measuredWrite {
+		j.isSlow = float64(bytes) < slowRate*took.Seconds()
+	}
+}
+
+// compress lays out the payload again, with blocks for the runs that have at least minBytes and shrink.
+func (f *frameBuf) compress(minBytes int64) (saved int) {
+	payload := f.buf[frameRoom:frameRoom] // it only shrinks, and the ops have the batches
+	var run []stream.Batch
+	for ops := f.ops; len(ops) > 0; {
+		run = appendRun(run[:0], ops)
+		n := max(len(run), 1)
+		if sizeOf(run) < minBytes {
+			run = run[:0]
+		}
+		payload = appendPayload(payload, ops[:n], run)
+		ops = ops[n:]
+	}
+	saved, f.payload = f.payload-len(payload), len(payload)
+	return saved
+}
+
+// appendRun appends the batches of the first ops, as far as they could form one block.
+func appendRun(run []stream.Batch, ops []op) []stream.Batch {
+	r, next, size := ops[0].r, ops[0].base, 0
+	if ops[0].typ != entryAppend || !r.wantsBlocks() {
+		return run
+	}
+	for i := range ops {
+		o := &ops[i]
+		if o.typ != entryAppend || o.r != r || o.base != next || size > block.MaxBatchBytes {
+			break
+		}
+		run = append(run, o.batch)
+		next, size = o.end, size+len(o.batch)
+	}
+	return run[:block.Fit(run)]
+}
+
+// appendPayload appends the batches of ops, and notes where they are. run has these batches if they should form a block.
+func appendPayload(payload []byte, ops []op, run []stream.Batch) []byte {
+	pos, isBlock := len(payload), false
+	if len(run) > 0 {
+		payload, isBlock = block.Append(payload, run, 0)
+	}
+	for i := range ops {
+		o := &ops[i]
+		if isBlock {
+			o.pos, o.blockLen = pos, len(payload)-pos
+		} else {
+			o.pos = len(payload)
+			payload = append(payload, o.batch...)
+		}
+	}
+	return payload
+}
+
+// An unpacker finds the batches of directory entries. It keeps the last block, because consecutive entries share it.
+type unpacker struct {
+	at      itemPlace
+	batches []stream.Batch
+}
+
+// itemPlace is where a plain batch or a block is in the journal.
+type itemPlace struct {
+	file uint64
+	pos  int64
+}
+
+// batch returns the verified batch of an Append entry. read returns the e.storedLen bytes at the place.
+func (u *unpacker) batch(e *entry, at itemPlace, read func() []byte) (stream.Batch, error) {
+	if e.blockLen == 0 {
+		return checkEntry(read(), e)
+	}
+	if u.batches == nil || u.at != at {
+		b, err := block.Check(read())
+		if err != nil {
+			return nil, err
+		}
+		u.at = at
+		if u.batches, err = b.Decompress(nil, make([]byte, b.DecompressSpace())); err != nil {
+			return nil, err
+		}
+	}
+	for _, b := range u.batches {
+		if b.Base() == e.base {
+			return checkEntry(b, e)
+		}
+	}
+	return nil, stream.Errorf(stream.Corrupt, "recordlog", "a block lacks the batch of a directory entry")
+}

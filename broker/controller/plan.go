@@ -524,12 +524,18 @@ func unchanged(state *metadata.State, b *pb.Broker, nowMs int64) time.Duration {
 	return metadata.Uptime(state.Cluster(), b.ChangedMs, nowMs)
 }
 
-// staysIn reports whether a replica of this shard needs no replacement. If the shard has a replica
-// on a broker that is being drained, the shard also needs replacements for replicas on brokers that
-// are down. Otherwise the drain would have to wait until these brokers are given up.
+// staysIn reports whether a replica of this shard needs no replacement.
 func (p *planner) staysIn(shard *pb.Shard, r *pb.Replica) bool {
-	return p.stays(r) && (p.brokers[r.NodeId].GetState() == pb.BrokerState_BROKER_STATE_LIVE ||
-		!slices.ContainsFunc(shard.Replicas, func(r *pb.Replica) bool { return p.brokers[r.NodeId].GetDraining() }))
+	isLive := p.brokers[r.NodeId].GetState() == pb.BrokerState_BROKER_STATE_LIVE
+	return p.stays(r) && (isLive || p.canWaitForBrokers(shard))
+}
+
+// canWaitForBrokers reports whether a shard keeps its replicas on brokers that are down, until these are given up. It does not if a
+// drain would have to wait for that, or its puts: a shard that was created while a broker was down has no replica to spare.
+func (p *planner) canWaitForBrokers(shard *pb.Shard) bool {
+	isBeingDrained := slices.ContainsFunc(shard.Replicas, func(r *pb.Replica) bool { return p.brokers[r.NodeId].GetDraining() })
+	needsEachReplica := shard.Leader != 0 && shard.ReplicationFactor <= shard.MinInSync
+	return !isBeingDrained && !needsEachReplica
 }
 
 // neededReplicas returns how many replicas a shard should have. MinInSync can be above the

@@ -566,6 +566,25 @@ func TestStreamFormsWithoutADeadBroker(t *testing.T) {
 	}
 }
 
+// TestShardWithTwoReplicasMovesToTheThirdBroker creates shards while c is down. When c returns, b is down instead.
+func TestShardWithTwoReplicasMovesToTheThirdBroker(t *testing.T) {
+	w := newPlanWorld(t, "a", "b", "c")
+	w.fence("c")
+	w.create("s", 12)
+	w.settle()
+	w.fence("b")
+	w.register("c")
+	w.settle()
+	for _, shard := range w.shards() {
+		if w.healthyReplicas(shard) < int(shard.MinInSync) {
+			t.Fatalf("puts wait for b: %v", shard)
+		}
+	}
+	w.register("b")
+	w.settle()
+	w.check()
+}
+
 // TestNewShardsNeedTwoBrokers_I1 leaves one live broker of three, while one stream is being created and
 // before a second stream is created. Neither stream may take puts that only one disk would have.
 func TestNewShardsNeedTwoBrokers_I1(t *testing.T) {

@@ -17,7 +17,9 @@ const (
 )
 
 // CatchUpSlice returns about how many bytes to append with one call of AdmitCatchUp.
-func (l *Log) CatchUpSlice() int { return l.io.Slice(iosched.CatchUp) }
+func (l *Log) CatchUpSlice() int {
+	return l.io.Slice(iosched.CatchUp) * 100 / l.journal.storedPercent()
+}
 
 // AdmitCatchUp waits until the disk has room for a follower's old batches, which share the journal with live batches.
 // The caller must call appended once it has appended them. They count as background I/O until they are durable.
@@ -32,7 +34,7 @@ func (l *Log) AdmitCatchUp(ctx context.Context, bytes int) (appended func()) {
 			break
 		}
 	}
-	release := l.io.Admit(iosched.CatchUp, bytes)
+	release := l.io.Admit(iosched.CatchUp, bytes*l.journal.storedPercent()/100)
 	l.catchUpSlices.Add(1)
 	done := func() {
 		l.catchUpSlices.Add(-1)

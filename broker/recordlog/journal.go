@@ -72,7 +72,8 @@ type journal struct {
 	freed   chan struct{} // a standby file or disk space has appeared
 	prepare chan struct{} // wakes prepareStandbys
 
-	probeDue atomic.Bool // the writer must write its next frame even if it is empty
+	savedPercent atomic.Int32 // by blocks, in the last frame with batches of a catch-up
+	probeDue     atomic.Bool  // the writer must write its next frame even if it is empty
 
 	// After Open, only the writer changes these fields.
 	uuid   [16]byte
@@ -381,15 +382,13 @@ func (j *journal) write(b *frameBuf) error {
 	if j.log.compression.allowed.Load() {
 		h.version = compactVersion
 	}
-	// To the scheduler, a frame with blocks looks like a plain one on a faster disk.
 	compressedFrom := time.Now()
-	saved := 0
 	if h.version == compactVersion {
-		saved = j.compress(b)
+		j.compress(b)
 	}
 	compressing := time.Since(compressedFrom)
 	bytes, crc := b.finish(h)
-	j.log.io.BeginJournalWrite(len(bytes)+saved, roundTrips(j.file, j.pos+int64(len(bytes))))
+	j.log.io.BeginJournalWrite(len(bytes), roundTrips(j.file, j.pos+int64(len(bytes))))
 	began := time.Now() // with O_DIRECT, the write waits for the disk too
 	if _, err := j.file.WriteAt(bytes, j.pos); err != nil {
 		return err
@@ -400,7 +399,7 @@ func (j *journal) write(b *frameBuf) error {
 		}
 	}
 	took := time.Since(began)
-	j.log.io.EndJournalWrite(len(bytes)+saved, compressing+took)
+	j.log.io.EndJournalWrite(len(bytes), compressing+took)
 	j.noteSpeed(len(bytes), took)
 	if observe := j.log.cfg.OnSync; observe != nil {
 		observe(took)

@@ -17,20 +17,27 @@ const (
 	// volume writes the batches in less time than it takes to compress them.
 	measuredWrite = 16 << 10
 	slowRate      = 100e6
+	// maxSavedPercent limits the excess of a slice whose batches compress worse than those before it.
+	maxSavedPercent = 75
 )
 
-// compress compresses the writer's next frame if that is worth it. It returns how many bytes that has saved.
-func (j *journal) compress(f *frameBuf) (saved int) {
+// compress compresses the writer's next frame if that is worth it.
+func (j *journal) compress(f *frameBuf) {
 	switch l := j.log; {
 	case f.payload == 0:
-		return 0
 	case l.cfg.journalBlocks:
-		return f.compress(1)
+		f.compress(1)
 	case j.isSlow && l.catchUpSlices.Load() > 0 && l.cfg.HasSpareCPU():
-		return f.compress(minRun)
+		if tried, saved := f.compress(minRun); tried > 0 {
+			j.savedPercent.Store(int32(min(100*saved/tried, maxSavedPercent)))
+		}
+	case l.catchUpSlices.Load() > 0:
+		j.savedPercent.Store(0)
 	}
-	return 0
 }
+
+// storedPercent estimates how much the journal writes for 100 bytes of a catch-up.
+func (j *journal) storedPercent() int { return 100 - int(j.savedPercent.Load()) }
 
 func (j *journal) noteSpeed(bytes int, took time.Duration) {
 	if bytes >= measuredWrite {
@@ -38,8 +45,9 @@ func (j *journal) noteSpeed(bytes int, took time.Duration) {
 	}
 }
 
-// compress lays out the payload again, with blocks for the runs that have at least minBytes and shrink.
-func (f *frameBuf) compress(minBytes int64) (saved int) {
+// compress lays out the payload again, with blocks for the runs that have at least minBytes and shrink. It returns the size of the
+// runs that it has tried, and how much the blocks save.
+func (f *frameBuf) compress(minBytes int64) (tried, saved int) {
 	payload := f.buf[frameRoom:frameRoom] // it only shrinks, and the ops have the batches
 	var run []stream.Batch
 	for ops := f.ops; len(ops) > 0; {
@@ -48,11 +56,12 @@ func (f *frameBuf) compress(minBytes int64) (saved int) {
 		if sizeOf(run) < minBytes {
 			run = run[:0]
 		}
+		tried += int(sizeOf(run))
 		payload = appendPayload(payload, ops[:n], run)
 		ops = ops[n:]
 	}
 	saved, f.payload = f.payload-len(payload), len(payload)
-	return saved
+	return tried, saved
 }
 
 // appendRun appends the batches of the first ops, as far as they could form one block.

@@ -14,8 +14,9 @@ import (
 // every reader. So while the leaders are short of CPU, such puts of a stream share rounds.
 //
 // A put waits for the next tick of the cluster's clock, so all gateways start their rounds together. Its tick is at most half of
-// the pause that its producer has made since the last response. A put without a tick is eager: it only queues behind other eager
-// puts, if those are many.
+// the pause that its producer has made since the last response. A put without a tick is eager: it queues behind other eager puts
+// if those are many. A producer is prompt if its pause is below half of a round. An eager put also waits for prompt
+// producers that have just had their responses, at most as long as their round took. So these keep sharing their rounds.
 
 const (
 	// A put is scattered if it has at least scatteredBatches batches, of at most scatteredBatchSize bytes on average. A round
@@ -49,6 +50,8 @@ type gatherer struct {
 	next          *sharedRound  // nil if no put waits
 	unfinished    int           // puts that wait or are in flight
 	eagerInFlight int           // puts
+	returning     int           // prompt producers that have had their response
+	returnLimit   *time.Timer   // sets returning to 0; nil until that is first above 0
 	overlappedAt  time.Time     // when a put last joined while another was unfinished
 	busyRound     time.Duration // how long the last round took; 0 unless its leaders were short of CPU
 }
@@ -63,6 +66,7 @@ type sharedRound struct {
 	stream       *metadata.Stream
 	puts         []*put
 	bytes, eager int
+	prompt       int       // at most eager
 	startedAt    time.Time // set before started is closed
 	started      chan struct{}
 	done         chan struct{}
@@ -70,11 +74,7 @@ type sharedRound struct {
 
 // share returns the round in which some goroutine has called send with p. nowMs is the cluster's time.
 func (g *gatherer) share(p *put, v *metadata.Stream, nowMs int64, send func([]*put) (isShortOfCPU bool)) *sharedRound {
-	r, isFirst, tick := g.join(p, v)
-	limit := maxTick // for an eager put behind a round that hangs
-	if tick > 0 {
-		limit = tick - time.Duration(nowMs)*time.Millisecond%tick
-	}
+	r, isFirst, limit := g.join(p, v, nowMs)
 	select {
 	case <-r.started:
 	case <-time.After(limit):
@@ -90,7 +90,8 @@ func (g *gatherer) share(p *put, v *metadata.Stream, nowMs int64, send func([]*p
 	return r
 }
 
-func (g *gatherer) join(p *put, v *metadata.Stream) (r *sharedRound, isFirst bool, tick time.Duration) {
+// join adds p to the next round, and returns for how long it may wait.
+func (g *gatherer) join(p *put, v *metadata.Stream, nowMs int64) (r *sharedRound, isFirst bool, limit time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.next != nil && !g.next.accepts(p, v) {
@@ -103,14 +104,22 @@ func (g *gatherer) join(p *put, v *metadata.Stream) (r *sharedRound, isFirst boo
 		g.overlappedAt = time.Now()
 	}
 	g.unfinished++
-	r, tick = g.next, g.tickLocked(p.pause)
+	r = g.next
 	r.puts = append(r.puts, p)
 	r.bytes += p.bytes
-	if tick == 0 {
+	limit = maxTick // for an eager put behind a round that hangs
+	switch tick := g.tickLocked(p.pause); {
+	case p.pause < g.busyRound/2:
 		r.eager++
+		r.prompt++
+		g.returning = max(g.returning-1, 0)
+	case tick == 0:
+		r.eager++
+	default:
+		limit = tick - time.Duration(nowMs)*time.Millisecond%tick
 	}
 	g.startIfDueLocked()
-	return r, len(r.puts) == 1, tick
+	return r, len(r.puts) == 1, limit
 }
 
 // tickLocked returns the tick for a put whose producer has paused for this long, or 0.
@@ -141,7 +150,7 @@ func (g *gatherer) startIfDueLocked() {
 		return
 	}
 	isFull := len(r.puts) >= roundPuts || r.bytes >= roundBytes
-	hasTurn := r.eager > 0 && (g.eagerInFlight < fewEager || r.eager >= g.eagerInFlight)
+	hasTurn := r.eager > 0 && g.returning == 0 && (g.eagerInFlight < fewEager || r.eager >= g.eagerInFlight)
 	if isFull || hasTurn || g.busyRound == 0 {
 		g.startLocked()
 	}
@@ -171,6 +180,25 @@ func (g *gatherer) finish(r *sharedRound, isShortOfCPU bool) {
 	g.busyRound = 0
 	if isShortOfCPU {
 		g.busyRound = time.Since(r.startedAt)
+		g.awaitReturnLocked(r.prompt)
 	}
+	g.startIfDueLocked()
+}
+
+func (g *gatherer) awaitReturnLocked(producers int) {
+	if producers == 0 {
+		return
+	}
+	g.returning += producers
+	if g.returnLimit == nil {
+		g.returnLimit = time.AfterFunc(g.busyRound, g.stopAwaitingReturn)
+	}
+	g.returnLimit.Reset(g.busyRound)
+}
+
+func (g *gatherer) stopAwaitingReturn() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.returning = 0
 	g.startIfDueLocked()
 }

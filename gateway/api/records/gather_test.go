@@ -176,6 +176,19 @@ func TestEagerProducersQueueOnlyIfTheyAreMany(t *testing.T) {
 	}
 }
 
+func TestPromptProducersKeepSharingTheirRounds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGatherTrial(true)
+		var running sync.WaitGroup
+		running.Go(func() { g.produce(time.Millisecond) })
+		perCall := g.produce(3 * time.Millisecond)
+		running.Wait()
+		if len(g.rounds) > 110 || perCall > trialRound+4*time.Millisecond {
+			t.Errorf("200 puts needed %d rounds, and a call of the slower producer %s", len(g.rounds), perCall)
+		}
+	})
+}
+
 func TestOnlyMatchingPutsShareARound_I22(t *testing.T) {
 	for name, change := range map[string]func(first, second *put, v *metadata.Stream) *metadata.Stream{
 		"": func(_, _ *put, v *metadata.Stream) *metadata.Stream { return v },

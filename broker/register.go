@@ -11,9 +11,11 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"time"
 
 	"shardstream/broker/datadir"
 	"shardstream/broker/link"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -68,6 +70,9 @@ func (b *Broker) register(ctx context.Context) (incarnation uint64, err error) {
 	if err := b.raiseToMinLevel(ctx); err != nil {
 		return 0, err
 	}
+	if err := b.outlastStartingSecond(ctx); err != nil {
+		return 0, err
+	}
 	grpcAddress, raftAddress, gossipAddress := b.addresses()
 	_, frame := b.records.Position()
 	mark, err := registerBroker(ctx, b.control, b.logger, b.cfg, frame, &pb.Broker{
@@ -86,6 +91,16 @@ func (b *Broker) register(ctx context.Context) (incarnation uint64, err error) {
 		b.cluster.heldSinceMs, b.cluster.finishesUpgrade = b.clock.Wall(), true
 	}
 	return mark.Confirmed, err
+}
+
+// outlastStartingSecond keeps a lone node from using a second of its previous process again. If its disk was rolled back, a new
+// record would otherwise get the very sequence number of a lost one. The elections of a cluster take long enough.
+func (b *Broker) outlastStartingSecond(ctx context.Context) error {
+	if !b.cfg.Lone || len(b.records.Replicas()) == 0 {
+		return nil
+	}
+	nextSecond := time.UnixMilli(b.cluster.startedMs).Truncate(time.Second).Add(time.Second)
+	return wait.For(ctx, min(time.Until(nextSecond), time.Second))
 }
 
 // registerBroker registers the broker whose journal ends at frame, and returns the saved mark.

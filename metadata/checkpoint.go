@@ -13,6 +13,7 @@ import (
 type Checkpoint struct {
 	next     uint64 // the client has passed the records below this offset; 0 if the checkpoint can't be lost
 	byMs     int64  // it had passed them by this cluster time; 0 if that is unknown
+	issuedMs int64  // byMs without the slack for the issuer's clock; 0 if arrivalS or nothing is known
 	arrivalS int64  // the Unix second in which the last of them arrived; 0 if that is unknown
 }
 
@@ -27,7 +28,7 @@ func CheckpointOfNumber(sh *pb.Shard, n stream.SequenceNumber) Checkpoint {
 	case n.IssuedByMs() < sh.GetCreatedMs(), n.Behind && n.Arrival <= n.Created: // it has no real time, as after a rewind
 		return Checkpoint{next: n.Counter}
 	case n.Behind:
-		return Checkpoint{next: n.Counter, byMs: n.IssuedByMs()}
+		return Checkpoint{next: n.Counter, byMs: n.IssuedByMs(), issuedMs: n.Arrival*1000 + 999}
 	}
 	return Checkpoint{next: n.Counter, byMs: n.IssuedByMs(), arrivalS: n.Arrival}
 }
@@ -39,7 +40,16 @@ func CheckpointOfIterator(sh *pb.Shard, next uint64, issuedMs int64) Checkpoint 
 	if isCopy || isEndingNumber {
 		return Checkpoint{}
 	}
-	return Checkpoint{next: next, byMs: issuedMs + clockSlackMs}
+	return Checkpoint{next: next, byMs: issuedMs + clockSlackMs, issuedMs: issuedMs}
+}
+
+// BeforeRestart ends the slack at the start of the shard leader's broker, if that came after the checkpoint's issue. A rollback
+// needs such a start, and the first new records can follow within the slack.
+func (c Checkpoint) BeforeRestart(v *View, sh *pb.Shard) Checkpoint {
+	if startedMs := v.Broker(LeaderNode(sh)).GetChangedMs(); c.issuedMs != 0 && startedMs > c.issuedMs {
+		c.byMs = min(c.byMs, startedMs-1)
+	}
+	return c
 }
 
 // IsCopiedNumber reports whether a sequence number comes from a mirror's source. Its counter is no offset in this cluster, and a
@@ -82,7 +92,7 @@ func (c Checkpoint) IsLost(v *View, sh *pb.Shard, e Evidence, nowMs int64) bool 
 	if e.Shard != nil && sh.GetState() == pb.ShardState_SHARD_STATE_OPEN && c.next > e.Shard.GetHighWatermark() {
 		return true
 	}
-	if isLost, isDecided := c.judgeByWitness(v, sh, e, nowMs); isDecided {
+	if isLost, isDecided := c.BeforeRestart(v, sh).judgeByWitness(v, sh, e, nowMs); isDecided {
 		return isLost
 	}
 	return c.PrecedesRecovery(sh, nowMs)

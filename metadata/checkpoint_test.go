@@ -58,9 +58,14 @@ func TestCheckpointIsLost(t *testing.T) {
 		s.State, s.FinalOffset, s.LastArrivalMs, s.leader.HighWatermark = pb.ShardState_SHARD_STATE_CLOSED, end, lastMs, end
 	}
 	recovered := []*pb.Recovery{{AtMs: 200_000, Start: 5, BehindEnd: true}}
+	restartAt := func(s *scene, ms int64) {
+		s.Leader, s.Replicas = 1, []*pb.Replica{{Id: 1, NodeId: "a"}}
+		s.view.Brokers = []*pb.Broker{{NodeId: "a", ChangedMs: ms}}
+	}
 	promote := func(s *scene) { s.Mirrored, s.Promoted, s.RenewedS = true, true, 50 }
 	for wantLost, cases := range map[bool]map[string]func(*scene){
 		true: {
+			"right after a restart":       func(s *scene) { restartAt(s, 111_100); s.number, s.record.ArrivalMs = continuation, 111_200 },
 			"beyond the end":              func(s *scene) { s.leader.HighWatermark = 9 },
 			"a later record":              func(s *scene) { s.record.ArrivalMs = 101_000 },
 			"a rollback of the clock too": func(s *scene) { s.record.ArrivalMs = 90_000 },
@@ -71,6 +76,7 @@ func TestCheckpointIsLost(t *testing.T) {
 			"recovered, and then trimmed": func(s *scene) { s.Recoveries, s.leader.Start = recovered, 12 },
 		},
 		false: {
+			"a lagging clock":         func(s *scene) { restartAt(s, 110_500); s.number, s.record.ArrivalMs = continuation, 111_200 },
 			"the same record":         func(*scene) {},
 			"a continuation number":   func(s *scene) { s.number = continuation },
 			"a rewind's number":       func(s *scene) { s.number = stream.ContinuationSequence(0, 1, 10, 1) },

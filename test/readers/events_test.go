@@ -202,7 +202,6 @@ func (w *world) returnTo(snapshot string) {
 	node := w.home.front
 	node.Kill(w.t)
 	must(w.t, datadir.Replace(node.Dir, snapshot))
-	outlastSequenceNumbers()
 	node.StartAndWait(w.t)
 }
 

@@ -33,7 +33,7 @@ func RefuseLost(c *operation.Call, t leaders.Target, number string) *kinesis.Err
 	if !isExact {
 		return nil
 	}
-	checkpoint := metadata.CheckpointOfNumber(t.Shard, n)
+	checkpoint := metadata.CheckpointOfNumber(t.Shard, n).BeforeRestart(t.Metadata, t.Shard)
 	refusal := kinesis.SequenceOfLostRecord(number, stream.ShardName(t.Shard.Number), t.Stream.Name)
 	if c.Header.Get(kinesis.MirrorHeader) != "" { // a mirror compares the records itself, and needs to see what the shard has instead
 		return refuseIfRecovered(c, t, checkpoint, refusal)
@@ -44,7 +44,7 @@ func RefuseLost(c *operation.Call, t leaders.Target, number string) *kinesis.Err
 // refuseLostIterator refuses an iterator whose position is lost. page is the result of a read from that position. It usually
 // shows that the position is valid, because the record before it is no newer than the page's first record.
 func refuseLostIterator(c *operation.Call, t leaders.Target, i token.Iterator, page shardread.Page) *kinesis.Error {
-	checkpoint := metadata.CheckpointOfIterator(t.Shard, uint64(i.Offset), i.IssuedMs())
+	checkpoint := metadata.CheckpointOfIterator(t.Shard, uint64(i.Offset), i.IssuedMs()).BeforeRestart(c.Metacache.Load(), latestShard(c, t))
 	arrivalMs := page.LastArrivalMs
 	if len(page.Batches) > 0 {
 		arrivalMs = page.Batches[0].Arrival()

@@ -11,15 +11,15 @@ import (
 // This file handles disk rollbacks, which start no new Era. A position counts as a shard iterator, but a tail moves back
 // where a client would be refused.
 
-func (s *shard) checkpoint() metadata.Checkpoint {
-	return metadata.CheckpointOfIterator(s.Shard, s.next, s.validMs)
+func (p *poll) checkpointOf(s *shard) metadata.Checkpoint {
+	return metadata.CheckpointOfIterator(s.Shard, s.next, s.validMs).BeforeRestart(p.view, s.Shard)
 }
 
 // witnessOf returns the offset of the record that can refute a shard's position. A tail that polls without a pause needs
 // none, because no record is new enough.
 func (p *poll) witnessOf(s *shard) (offset uint64, isNeeded bool) {
-	offset, isNeeded = s.checkpoint().Witness(s.Shard)
-	return offset, isNeeded && s.validMs != 0 && s.checkpoint().Precedes(p.call.Clock.NowMs())
+	offset, isNeeded = p.checkpointOf(s).Witness(s.Shard)
+	return offset, isNeeded && s.validMs != 0 && p.checkpointOf(s).Precedes(p.call.Clock.NowMs())
 }
 
 // rewindLost moves each lost position back to the first record that has arrived since it was valid. It marks the shards for
@@ -50,10 +50,10 @@ func (p *poll) findLost(shards []*shard, responses map[*pb.Shard]*pb.ShardProgre
 		if readers := evidence.Shard.Readers; len(readers) > 0 {
 			evidence.Witness = readers[0]
 		}
-		if !s.checkpoint().IsLost(p.view, s.Shard, evidence, p.call.Clock.LatestMs()) {
+		if !p.checkpointOf(s).IsLost(p.view, s.Shard, evidence, p.call.Clock.LatestMs()) {
 			continue
 		}
-		isLost, err := records.ConfirmLost(ctx, p.call, s.Shard, s.checkpoint(), evidence)
+		isLost, err := records.ConfirmLost(ctx, p.call, s.Shard, p.checkpointOf(s), evidence)
 		s.unchecked = err != nil
 		if isLost {
 			lost = append(lost, s)

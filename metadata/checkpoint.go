@@ -20,6 +20,10 @@ type Checkpoint struct {
 // clockSlackMs is how far an arrival time can be ahead of a gateway's idea of cluster time.
 const clockSlackMs = 2000
 
+// minRestartMs is less than any restart takes, and more than a gateway's clock usually lags. It keeps a drain, during which a
+// broker takes puts, from looking like a restart.
+const minRestartMs = 20
+
 // CheckpointOfNumber returns the checkpoint of a sequence number that belongs to a shard.
 func CheckpointOfNumber(sh *pb.Shard, n stream.SequenceNumber) Checkpoint {
 	switch {
@@ -40,7 +44,7 @@ func CheckpointOfIterator(sh *pb.Shard, next uint64, issuedMs int64) Checkpoint 
 	if isCopy || isEndingNumber {
 		return Checkpoint{}
 	}
-	return Checkpoint{next: next, byMs: issuedMs + clockSlackMs, issuedMs: issuedMs}
+	return Checkpoint{next: next, byMs: issuedMs + clockSlackMs, issuedMs: issuedMs + minRestartMs}
 }
 
 // BeforeRestart ends the slack at the start of the shard leader's broker, if that came after the checkpoint's issue. A rollback

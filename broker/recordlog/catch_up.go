@@ -18,7 +18,7 @@ const (
 
 // CatchUpSlice returns about how many bytes to append with one call of AdmitCatchUp.
 func (l *Log) CatchUpSlice() int {
-	return l.io.Slice(iosched.CatchUp) * 100 / l.journal.storedPercent()
+	return l.io.Slice(iosched.CatchUp) * 100 / l.journal.catchUp.storedPercent()
 }
 
 // AdmitCatchUp waits until the disk has room for a follower's old batches, which share the journal with live batches.
@@ -34,10 +34,12 @@ func (l *Log) AdmitCatchUp(ctx context.Context, bytes int) (appended func()) {
 			break
 		}
 	}
-	release := l.io.Admit(iosched.CatchUp, bytes*l.journal.storedPercent()/100)
-	l.catchUpSlices.Add(1)
+	meter := &l.journal.catchUp
+	release := l.io.Admit(iosched.CatchUp, bytes*meter.storedPercent()/100)
+	meter.admitted.Add(int64(bytes))
+	meter.slices.Add(1)
 	done := func() {
-		l.catchUpSlices.Add(-1)
+		meter.slices.Add(-1)
 		release()
 	}
 	return func() {

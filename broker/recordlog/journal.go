@@ -72,8 +72,8 @@ type journal struct {
 	freed   chan struct{} // a standby file or disk space has appeared
 	prepare chan struct{} // wakes prepareStandbys
 
-	savedPercent atomic.Int32 // by blocks, in the last frame with batches of a catch-up
-	probeDue     atomic.Bool  // the writer must write its next frame even if it is empty
+	probeDue atomic.Bool // the writer must write its next frame even if it is empty
+	catchUp  catchUpMeter
 
 	// After Open, only the writer changes these fields.
 	uuid   [16]byte
@@ -86,7 +86,6 @@ type journal struct {
 	prev   uint32 // checksum of the last frame's head
 	synced uint64 // highest frame known to be durable
 	hints  []*Replica
-	isSlow bool // see slowRate
 }
 
 // journalFile is a file that recovery would read. The writer appends to the last file in
@@ -400,7 +399,7 @@ func (j *journal) write(b *frameBuf) error {
 	}
 	took := time.Since(began)
 	j.log.io.EndJournalWrite(len(bytes), compressing+took)
-	j.noteSpeed(len(bytes), took)
+	j.catchUp.noteWrite(len(bytes), j.log.io.TransferTime(took))
 	if observe := j.log.cfg.OnSync; observe != nil {
 		observe(took)
 	}

@@ -1,6 +1,7 @@
 package recordlog
 
 import (
+	"sync/atomic"
 	"time"
 
 	"shardstream/broker/recordlog/block"
@@ -13,41 +14,68 @@ import (
 const (
 	// minRun is the least bytes of consecutive batches that the journal tries to compress.
 	minRun = 8 << 10
-	// A volume is slow if a write of at least measuredWrite bytes takes longer than at slowRate, in bytes per second. A faster
-	// volume writes the batches in less time than it takes to compress them.
-	measuredWrite = 16 << 10
+	// A volume that transfers less than slowRate bytes per second is slower than the compression. Only writes of at least
+	// measuredWrite bytes show that rate.
 	slowRate      = 100e6
+	measuredWrite = 32 << 10
 	// maxSavedPercent limits the excess of a slice whose batches compress worse than those before it.
 	maxSavedPercent = 75
+	// meteredBytes is how many bytes each estimate of the rate and of the savings covers.
+	meteredBytes = 256 << 10
 )
+
+// catchUpMeter estimates whether blocks speed up a catch-up, and by how much. The fields that are not atomic belong to the writer.
+type catchUpMeter struct {
+	slices       atomic.Int32 // admitted, and not yet durable
+	admitted     atomic.Int64 // bytes of the current sample
+	saved        int64        // by blocks, in that sample
+	savedPercent atomic.Int32 // in the last sample
+
+	written  int // bytes of the current sample of writes
+	transfer time.Duration
+	isSlow   bool // in the last sample
+}
+
+// storedPercent returns how much the journal writes for 100 bytes of a catch-up.
+func (m *catchUpMeter) storedPercent() int { return 100 - int(m.savedPercent.Load()) }
+
+func (m *catchUpMeter) noteSaved(bytes int) {
+	m.saved += int64(bytes)
+	if m.admitted.Load() >= meteredBytes {
+		m.savedPercent.Store(int32(min(100*m.saved/m.admitted.Swap(0), maxSavedPercent)))
+		m.saved = 0
+	}
+}
+
+// noteWrite takes the duration of a write without the volume's latency.
+func (m *catchUpMeter) noteWrite(bytes int, transfer time.Duration) {
+	if bytes < measuredWrite {
+		return
+	}
+	m.written += bytes
+	m.transfer += transfer
+	if m.written >= meteredBytes {
+		m.isSlow = float64(m.written) < slowRate*m.transfer.Seconds()
+		m.written, m.transfer = 0, 0
+	}
+}
 
 // compress compresses the writer's next frame if that is worth it.
 func (j *journal) compress(f *frameBuf) {
-	switch l := j.log; {
+	switch m := &j.catchUp; {
 	case f.payload == 0:
-	case l.cfg.journalBlocks:
+	case j.log.cfg.journalBlocks:
 		f.compress(1)
-	case j.isSlow && l.catchUpSlices.Load() > 0 && l.cfg.HasSpareCPU():
-		if tried, saved := f.compress(minRun); tried > 0 {
-			j.savedPercent.Store(int32(min(100*saved/tried, maxSavedPercent)))
-		}
-	case l.catchUpSlices.Load() > 0:
-		j.savedPercent.Store(0)
+	case m.slices.Load() == 0:
+	case m.isSlow && j.log.cfg.HasSpareCPU():
+		m.noteSaved(f.compress(minRun))
+	default:
+		m.noteSaved(0)
 	}
 }
 
-// storedPercent estimates how much the journal writes for 100 bytes of a catch-up.
-func (j *journal) storedPercent() int { return 100 - int(j.savedPercent.Load()) }
-
-func (j *journal) noteSpeed(bytes int, took time.Duration) {
-	if bytes >= measuredWrite {
-		j.isSlow = float64(bytes) < slowRate*took.Seconds()
-	}
-}
-
-// compress lays out the payload again, with blocks for the runs that have at least minBytes and shrink. It returns the size of the
-// runs that it has tried, and how much the blocks save.
-func (f *frameBuf) compress(minBytes int64) (tried, saved int) {
+// compress lays out the payload again, with blocks for the runs that have at least minBytes and shrink.
+func (f *frameBuf) compress(minBytes int64) (saved int) {
 	payload := f.buf[frameRoom:frameRoom] // it only shrinks, and the ops have the batches
 	var run []stream.Batch
 	for ops := f.ops; len(ops) > 0; {
@@ -56,12 +84,11 @@ func (f *frameBuf) compress(minBytes int64) (tried, saved int) {
 		if sizeOf(run) < minBytes {
 			run = run[:0]
 		}
-		tried += int(sizeOf(run))
 		payload = appendPayload(payload, ops[:n], run)
 		ops = ops[n:]
 	}
 	saved, f.payload = f.payload-len(payload), len(payload)
-	return tried, saved
+	return saved
 }
 
 // appendRun appends the batches of the first ops, as far as they could form one block.

@@ -10,11 +10,11 @@ import (
 	"shardstream/stream"
 )
 
-// journalShipment ships 2,000 batches to a volume whose syncs take a time, and returns the blocks of the journal's last file.
+// journalShipment ships 4,000 batches to a volume whose syncs suddenly take a time, and returns the blocks of the journal's last file.
 func (s *shipped) journalShipment(syncTime time.Duration, isCatchUp bool) (file string, positions []int64, blocks []block.Block) {
 	s.fs().OnSync(func() { time.Sleep(syncTime) })
 	defer s.fs().OnSync(nil)
-	for range 4 {
+	for range 8 {
 		appended := func() {}
 		if isCatchUp {
 			appended = s.log.AdmitCatchUp(s.t.Context(), 0)
@@ -63,7 +63,7 @@ func TestCorruptionOfTheJournalLosesOneBlock_I13(t *testing.T) {
 		must(t, left.Flip(file, 8*(positions[0]+block.HeaderSize)))
 		s.reopen(left)
 		found := s.log.Corruption()
-		if len(found) == 0 || found[0].Range.Start != want.Start || found[len(found)-1].Range.End != want.End {
+		if len(found) != 1 || found[0].Range != want {
 			t.Fatalf("the log reports %v, want %v", found, want)
 		}
 		must(t, s.log.AcceptLoss(found))

@@ -194,8 +194,6 @@ type Log struct {
 	registry
 	space
 
-	catchUpSlices atomic.Int32 // admitted, and not yet durable
-
 	compression compression
 	shared      sharedFiles
 	purges      purges

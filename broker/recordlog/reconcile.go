@@ -85,9 +85,22 @@ func (s *state) reconcile(r *rebuilt) (live []pendingBatch) {
 func (s *state) addCorruption(m *replicaMeta, from, to stream.Offset, d Corruption) {
 	for _, lost := range subtract(stream.OffsetRange{Start: max(from, m.start), End: to}, m.holes, m.corruption) {
 		d.Key, d.Range = m.key, lost
-		m.corruption = append(m.corruption, d)
-		s.report.Corruption = append(s.report.Corruption, d)
+		m.corruption = appendCorruption(m.corruption, d)
+		s.report.Corruption = appendCorruption(s.report.Corruption, d)
 	}
+}
+
+// appendCorruption extends the last range if d continues it with the same cause, as the batches of one block do.
+func appendCorruption(all []Corruption, d Corruption) []Corruption {
+	if n := len(all); n > 0 {
+		last := &all[n-1]
+		hasSameCause := last.Key == d.Key && last.File == d.File && last.Pos == d.Pos && last.Reason == d.Reason
+		if hasSameCause && last.Range.End == d.Range.Start {
+			last.Range.End = d.Range.End
+			return all
+		}
+	}
+	return append(all, d)
 }
 
 // noteTrimmed keeps the epoch and the arrival time of a batch that recovery

@@ -76,6 +76,13 @@ func (s *Scheduler) EndJournalWrite(bytes int, took time.Duration) {
 	s.dispatchLocked()
 }
 
+// TransferTime returns the duration of the last journal write without the volume's usual latency.
+func (s *Scheduler) TransferTime(took time.Duration) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return took - time.Duration(s.roundTrips)*s.load.latency.value
+}
+
 // grantLocked credits each class that has demand for some bytes of puts.
 func (s *Scheduler) grantLocked(putBytes int) {
 	var shares [classes]float64

@@ -17,7 +17,9 @@ const (
 )
 
 // CatchUpSlice returns about how many bytes to append with one call of AdmitCatchUp.
-func (l *Log) CatchUpSlice() int { return l.io.Slice(iosched.CatchUp) }
+func (l *Log) CatchUpSlice() int {
+	return l.io.Slice(iosched.CatchUp) * 100 / l.journal.catchUp.storedPercent()
+}
 
 // AdmitCatchUp waits until the disk has room for a follower's old batches, which share the journal with live batches.
 // The caller must call appended once it has appended them. They count as background I/O until they are durable.
@@ -32,7 +34,14 @@ func (l *Log) AdmitCatchUp(ctx context.Context, bytes int) (appended func()) {
 			break
 		}
 	}
-	done := l.io.Admit(iosched.CatchUp, bytes)
+	meter := &l.journal.catchUp
+	release := l.io.Admit(iosched.CatchUp, bytes*meter.storedPercent()/100)
+	meter.admitted.Add(int64(bytes))
+	meter.slices.Add(1)
+	done := func() {
+		meter.slices.Add(-1)
+		release()
+	}
 	return func() {
 		if _, err := l.journal.push(op{done: func(error) { done() }}); err != nil {
 			done()

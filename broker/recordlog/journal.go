@@ -16,22 +16,24 @@ import (
 // op is a journal entry that waits to become durable. An op without a type is a
 // barrier: it writes nothing, and completes after all earlier ops.
 type op struct {
-	key   stream.ReplicaKey
-	r     *Replica // set only for appends
-	typ   entryType
-	epoch stream.Epoch
-	base  stream.Offset
-	end   stream.Offset
-	gen   uint32 // Replica.gen at the append; after a cut, the op must not move the durable end
-	batch stream.Batch
-	pos   int
-	done  func(error)
+	key      stream.ReplicaKey
+	r        *Replica // set only for appends
+	typ      entryType
+	epoch    stream.Epoch
+	base     stream.Offset
+	end      stream.Offset
+	gen      uint32 // Replica.gen at the append; after a cut, the op must not move the durable end
+	batch    stream.Batch
+	pos      int
+	blockLen int // see entry
+	done     func(error)
 }
 
 func (o *op) entry() entry {
 	e := entry{key: o.key, typ: o.typ, epoch: o.epoch, base: o.base, end: o.end}
 	if o.batch != nil {
 		e.crc, e.pos, e.len = o.batch.CRC(), uint32(o.pos), uint32(len(o.batch))
+		e.blockLen = uint32(o.blockLen)
 	}
 	return e
 }
@@ -71,6 +73,7 @@ type journal struct {
 	prepare chan struct{} // wakes prepareStandbys
 
 	probeDue atomic.Bool // the writer must write its next frame even if it is empty
+	catchUp  catchUpMeter
 
 	// After Open, only the writer changes these fields.
 	uuid   [16]byte
@@ -378,6 +381,11 @@ func (j *journal) write(b *frameBuf) error {
 	if j.log.compression.allowed.Load() {
 		h.version = compactVersion
 	}
+	compressedFrom := time.Now()
+	if h.version == compactVersion {
+		j.compress(b)
+	}
+	compressing := time.Since(compressedFrom)
 	bytes, crc := b.finish(h)
 	j.log.io.BeginJournalWrite(len(bytes), roundTrips(j.file, j.pos+int64(len(bytes))))
 	began := time.Now() // with O_DIRECT, the write waits for the disk too
@@ -390,7 +398,8 @@ func (j *journal) write(b *frameBuf) error {
 		}
 	}
 	took := time.Since(began)
-	j.log.io.EndJournalWrite(len(bytes), took)
+	j.log.io.EndJournalWrite(len(bytes), compressing+took)
+	j.catchUp.noteWrite(len(bytes), j.log.io.TransferTime(took))
 	if observe := j.log.cfg.OnSync; observe != nil {
 		observe(took)
 	}

@@ -23,11 +23,18 @@ type object struct {
 // isHole reports whether the chunk has no records.
 func (c object) isHole() bool { return c.Size == 0 && c.CRC == 0 }
 
+// batchBytes returns about the size of the chunk's batches, as the brokers had stored them.
+func (c object) batchBytes() int64 { return cmp.Or(int64(c.BatchBytes), c.Size) }
+
 // inventory has the chunks of each directory, sorted by their first offset.
 type inventory map[string][]object
 
 func listChunks(ctx context.Context, b bucket.Bucket, series string) (inventory, error) {
-	objects, err := b.List(ctx, recordsDir+series+"/")
+	return listChunksBelow(ctx, b, recordsDir+series+"/")
+}
+
+func listChunksBelow(ctx context.Context, b bucket.Bucket, prefix string) (inventory, error) {
+	objects, err := b.List(ctx, prefix)
 	slices.SortFunc(objects, func(x, y bucket.Object) int { return cmp.Compare(x.Key, y.Key) })
 	all := make(inventory)
 	for _, o := range objects {
@@ -107,18 +114,18 @@ func (p *part) cover(chunks []object) (chain []object, reached uint64) {
 // the cluster has lost records whose chunk is unreadable. That must not hide these records from this part.
 func (p *part) accepts(c *object, from uint64) bool {
 	return !c.isHole() || len(p.Pins) == 0 ||
-		slices.ContainsFunc(p.Holes, func(h hole) bool { return h.Start <= from && min(c.To, p.End) <= h.End })
+		slices.ContainsFunc(p.Holes, func(h Hole) bool { return h.Start <= from && min(c.To, p.End) <= h.End })
 }
 
 // holesIn returns the part's ranges for which a result of cover has empty chunks.
-func (p *part) holesIn(chain []object) (holes []hole) {
+func (p *part) holesIn(chain []object) (holes []Hole) {
 	from := p.Start
 	for _, c := range chain {
 		to := min(c.To, p.End)
 		if n := len(holes); c.isHole() && n > 0 && holes[n-1].End == from {
 			holes[n-1].End = to
 		} else if c.isHole() {
-			holes = append(holes, hole{from, to})
+			holes = append(holes, Hole{from, to})
 		}
 		from = to
 	}

@@ -81,15 +81,15 @@ type part struct {
 	Pins []uint32 `json:",omitempty"`
 	// Holes are the ranges that the cluster had lost, and for which the part has empty chunks. A part
 	// without pins comes from an earlier release, which did not list them.
-	Holes []hole `json:",omitempty"`
+	Holes []Hole `json:",omitempty"`
 
 	added   []object // the chunks that this run has stored
 	gone    bool     // the shard has vanished during the backup
 	holeEnd uint64   // the cluster has lost the records from Start up to here, but the bucket has some
 }
 
-// hole is the offsets [Start, End).
-type hole struct{ Start, End uint64 }
+// Hole is the offsets [Start, End).
+type Hole struct{ Start, End uint64 }
 
 // records returns how many records the part has.
 func (p *part) records() uint64 {

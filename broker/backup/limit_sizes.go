@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -47,11 +46,11 @@ func (k *Backup) keepLimitSizes(ctx context.Context, archives map[stream.ShardID
 func (k *Backup) sizes(parts ...*part) (inChunks, inBatches float64) {
 	for _, p := range parts {
 		next := p.Start
-		for _, c := range k.chunks[p] {
+		for _, c := range k.shards[p.Shard].chunks {
 			if end := min(c.To, p.End); next < end {
 				share := float64(end-next) / float64(c.To-c.From)
 				inChunks += share * float64(c.Size)
-				inBatches += share * float64(cmp.Or(int64(c.BatchBytes), c.Size))
+				inBatches += share * float64(c.batchBytes())
 				next = end
 			}
 		}
@@ -64,7 +63,7 @@ func (k *Backup) logStart(ctx context.Context, p *part) (uint64, error) {
 	if !shardOf(k.view, p.Shard).GetMirrored() {
 		return p.Start, nil
 	}
-	batches, err := k.chunks[p][0].read(ctx, k.bucket)
+	batches, err := k.shards[p.Shard].chunks[0].read(ctx, k.bucket)
 	for _, b := range batches {
 		if uint64(b.End()) > p.Start {
 			return min(p.Start, uint64(b.Base())), nil

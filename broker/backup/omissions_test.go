@@ -176,10 +176,10 @@ func TestEmptyChunksHaveNoTime(t *testing.T) {
 		t.Errorf("the archive gets %v, want the time %d", got, ms)
 	}
 	// Earlier releases gave an empty chunk the time of the chunk before it, which may have expired since.
-	k.chunks[p] = []object{{Chunk: chunk.Chunk{LastMs: ms}}, k.chunks[p][0]}
-	k.until = time.UnixMilli(1)
-	if must(t, k.cut(t.Context(), p)); p.End != 0 {
-		t.Errorf("the part ends at %d", p.End)
+	s := k.shards[p.Shard]
+	s.chunks = []object{{Chunk: chunk.Chunk{LastMs: ms}}, s.chunks[0]}
+	if must(t, s.cut(t.Context(), 1)); s.End != 0 {
+		t.Errorf("the shard ends at %d", s.End)
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
+	"sync"
 
 	"shardstream/admin/health"
 	"shardstream/broker"
@@ -21,14 +21,8 @@ import (
 
 // Backup is one backup in a bucket. The bucket has all its chunks.
 type Backup struct {
-	bucket bucket.Bucket
-	name   string
-	series string
-	until  time.Time
-	state  *metadata.State
-	view   *metadata.View
-	parts  []*part
-	chunks map[*part][]object
+	*Reader
+	shards map[stream.ShardID]*Shard
 
 	archive         bucket.Bucket // nil: the brokers' disks get all records
 	archiveLocation string
@@ -52,7 +46,7 @@ func (k *Backup) goesToArchive(p *part) bool { return k.archive != nil && k.wasA
 // archived describes a part that goes to a cluster's archive.
 func (k *Backup) archived(p *part, cluster string) *pb.ShardArchive {
 	var lastMs int64
-	for _, c := range k.chunks[p] { // the last chunk may be empty
+	for _, c := range k.shards[p.Shard].chunks { // the last chunk may be empty
 		lastMs = max(lastMs, c.LastMs)
 	}
 	if !k.until.IsZero() {
@@ -61,63 +55,29 @@ func (k *Backup) archived(p *part, cluster string) *pb.ShardArchive {
 	return &pb.ShardArchive{Start: p.Start, Spans: []*pb.ArchiveSpan{{ClusterId: cluster, Era: p.Era, End: p.End, LastMs: lastMs}}}
 }
 
-// Open returns a backup. If the choice has a time, the backup omits the records that arrived after it.
-//
-// Ledgers are never cut, because a compaction may have removed their state at that time.
+// Open is like NewReader, but also finds the objects of all shards.
 func Open(ctx context.Context, b bucket.Bucket, choice Choice) (*Backup, error) {
-	name, err := choice.resolve(ctx, b)
+	r, err := NewReader(ctx, b, choice)
 	if err != nil {
 		return nil, err
 	}
-	until := choice.Until
-	if TimeOf(name).Before(until) {
-		return nil, fmt.Errorf("the backup %s is older than --until: leave --until out to restore all of it", name)
-	}
-	m, err := readManifest(ctx, b, name)
+	have, err := listChunks(ctx, b, r.series)
 	if err != nil {
 		return nil, err
 	}
-	k := &Backup{bucket: b, name: name, series: m.Cluster, until: until, parts: m.Parts, chunks: make(map[*part][]object)}
-	if k.state, k.view, err = m.state(); err != nil {
-		return nil, err
-	}
-	if level := metadata.LevelOf(k.view.Brokers); level > metadata.FeatureLevel {
-		return nil, fmt.Errorf("the backup %s has metadata level %d, and this release knows only levels up to %d: "+
-			"use the release that the cluster ran, or a later one", name, level, metadata.FeatureLevel)
-	}
-	have, err := listChunks(ctx, b, m.Cluster)
-	if err != nil {
-		return nil, err
-	}
-	for _, p := range k.parts {
-		var reached uint64
-		if k.chunks[p], reached = p.cover(have[p.dir(m.Cluster)]); reached < p.End {
-			return nil, fmt.Errorf("the backup %s lacks the records of %s from offset %d on: an object below %s is missing; try an older backup",
-				name, title(k.view, p.Shard), reached, p.dir(m.Cluster))
+	k := &Backup{Reader: r, shards: make(map[stream.ShardID]*Shard)}
+	var mu sync.Mutex
+	return k, each(ctx, k.parts, func(ctx context.Context, p *part) error {
+		s, err := r.shardFrom(ctx, p, have[p.dir(r.series)])
+		if err != nil {
+			return err
 		}
-		p.Holes = p.holesIn(k.chunks[p])
-	}
-	if !until.IsZero() {
-		err = each(ctx, k.parts, k.cut)
-	}
-	return k, err
-}
-
-// cut ends a part before its first record that arrived after k.until.
-func (k *Backup) cut(ctx context.Context, p *part) error {
-	ms := k.until.UnixMilli()
-	i := slices.IndexFunc(k.chunks[p], func(c object) bool { return c.Size > 0 && c.LastMs > ms })
-	if i < 0 || metadata.IsLedger(k.state.Stream(uint64(p.Shard.Stream))) {
+		p.End, p.Omission, p.Holes = s.End, s.Omission, s.Holes
+		mu.Lock()
+		defer mu.Unlock()
+		k.shards[p.Shard] = s
 		return nil
-	}
-	batches, err := k.chunks[p][i].read(ctx, k.bucket)
-	for _, b := range batches {
-		if b.Arrival() > ms && uint64(b.Base()) < p.End {
-			p.End = max(p.Start, uint64(b.Base()))
-			p.Omission = "" // the omitted records arrived even later
-		}
-	}
-	return err
+	})
 }
 
 func (k *Backup) Summary() Summary { return summarize(k.name, k.series, k.view, k.parts) }
@@ -149,15 +109,10 @@ func (k *Backup) HasMirrors() bool {
 // batches passes the batches of a part to f, in order. If forLog is set, it compresses them again.
 func (k *Backup) batches(ctx context.Context, p *part, forLog bool, progress *Progress, f func(stream.Batch) error) error {
 	var space []byte
-	next := p.Start
-	for _, c := range k.chunks[p] {
-		if next >= p.End {
-			break
-		}
-		batches, err := c.read(ctx, k.bucket)
-		if err != nil {
-			return err
-		}
+	if p.Start == p.End {
+		return nil
+	}
+	return k.shards[p.Shard].eachChunk(ctx, p.Start, func(c object, batches []stream.Batch) error {
 		codec := stream.NoCodec
 		if forLog {
 			codec = k.codecOf(p, c)
@@ -165,9 +120,6 @@ func (k *Backup) batches(ctx context.Context, p *part, forLog bool, progress *Pr
 			progress.Bytes.Add(c.Size)
 		}
 		for _, b := range batches {
-			if uint64(b.End()) <= next || uint64(b.End()) > p.End {
-				continue
-			}
 			if codec != stream.NoCodec && !b.Encrypted() && !b.Compressed() {
 				space = slices.Grow(space, b.CompressSpace())
 				b = slices.Clone(b.Compress(space, codec)) // the log keeps the batch, which must not keep its whole chunk
@@ -178,9 +130,8 @@ func (k *Backup) batches(ctx context.Context, p *part, forLog bool, progress *Pr
 			}
 			progress.Done.Add(int64(b.Count()))
 		}
-		next = c.To
-	}
-	return nil
+		return nil
+	})
 }
 
 // codecOf returns the codec for a chunk's batches in a restored log. The stream's setting applies if the backup
@@ -213,9 +164,9 @@ func countRecords(parts []*part) (n int64) {
 func (k *Backup) Shares(nodes []string) (homes map[stream.ShardID]string, bytes map[string]int64) {
 	sizes := make(map[*part]int64)
 	for _, p := range k.parts {
-		for _, c := range k.chunks[p] {
+		for _, c := range k.shards[p.Shard].chunks {
 			if !k.goesToArchive(p) {
-				sizes[p] += cmp.Or(int64(c.BatchBytes), c.Size)
+				sizes[p] += c.batchBytes()
 			}
 		}
 	}
@@ -266,7 +217,7 @@ func (k *Backup) Restore(ctx context.Context, dir, cluster, node string, nodes [
 		},
 		Whole: func(sh *pb.Shard, start, end uint64) bool {
 			p := parts[metadata.ShardID(sh)] // the log begins after a hole at the part's start
-			return !slices.ContainsFunc(p.Holes, func(h hole) bool { return p.Start < h.Start && h.Start < min(end, p.End) && start < h.End })
+			return !slices.ContainsFunc(p.Holes, func(h Hole) bool { return p.Start < h.Start && h.Start < min(end, p.End) && start < h.End })
 		},
 	}
 	rand.Read(r.TokenKey) // never fails

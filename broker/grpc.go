@@ -17,6 +17,7 @@ import (
 	"shardstream/internal/rpc"
 	"shardstream/internal/tcp"
 	"shardstream/internal/wait"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -27,6 +28,7 @@ const callWorkers = 64
 
 func (b *Broker) serveGRPC(l net.Listener) {
 	guard := access.Guard{TLS: b.cfg.TLS, Token: b.cfg.OperatorToken, Logger: b.logger}
+	guard.IsRestoring = func(id uint64) bool { return wait.IsClosed(b.ready) && metadata.IsRestoring(b.meta.State().Stream(id)) }
 	node := &nodeCheck{self: string(b.identity.NodeID), logger: b.logger}
 	b.grpc = grpc.NewServer(rpc.ServerOptions(
 		grpc.Creds(guard.Credentials()),

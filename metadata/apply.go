@@ -164,6 +164,12 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 		return d.noteBackup(op.NoteBackup)
 	case *pb.Command_FollowSource:
 		return d.followSource(op.FollowSource)
+	case *pb.Command_BeginRestore:
+		return d.beginRestore(op.BeginRestore)
+	case *pb.Command_EndRestore:
+		return d.endRestore(op.EndRestore)
+	case *pb.Command_ResumeStream:
+		return d.resumeStream(op.ResumeStream)
 	}
 	if owner := ownerOf(c); owner != nil {
 		return owner.apply(d, c)

@@ -61,11 +61,16 @@ func (d *draft) createStream(c *pb.CreateStream) *pb.CommandResult {
 		// The empty Queue makes gateways of feature level 7 hide this ledger from clients too.
 		s.LeaseStore, s.Queue, s.RetentionHours = true, &pb.Queue{}, 0
 	}
+	d.addStream(s, shards)
+	return res
+}
+
+// addStream adds a new stream, whose name must be free.
+func (d *draft) addStream(s *pb.Stream, shards []*pb.Shard) {
 	e := &entry{stream: s, shards: shards, open: countOpen(s, shards)}
 	d.put(e)
 	d.open += e.open
 	d.ownNames().Insert([]byte(s.GetName()), s.GetId())
-	return res
 }
 
 // placeShard assigns replicas to a new shard. The shard has no leader and no
@@ -195,7 +200,7 @@ func (d *draft) activateStream(c *pb.ActivateStream) *pb.CommandResult {
 	if e == nil {
 		return refuse(stream.NotFound, "no stream %d", c.GetStreamId())
 	}
-	if e.stream.GetStatus() != pb.StreamStatus_STREAM_STATUS_CREATING || d.now < e.stream.GetTransitionAfterMs() {
+	if e.stream.GetStatus() != pb.StreamStatus_STREAM_STATUS_CREATING || d.now < e.stream.GetTransitionAfterMs() || IsRestoring(e.stream) {
 		return wrongState(e.stream)
 	}
 	for _, sh := range e.shards {

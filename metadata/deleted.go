@@ -219,6 +219,9 @@ func WrappedFor(s *pb.Stream, k *pb.DataKey) string {
 	return cmp.Or(k.GetStreamName(), s.GetDeletion().GetName(), s.GetName())
 }
 
+// WrappedIn returns the cluster id in the encryption context of a data key.
+func WrappedIn(c *pb.ClusterInfo, k *pb.DataKey) string { return cmp.Or(k.GetClusterId(), OriginID(c)) }
+
 func hasPolicy(s *pb.Stream) bool {
 	return s.GetPolicy() != "" || slices.ContainsFunc(s.GetConsumers(), func(c *pb.Consumer) bool { return c.GetPolicy() != "" })
 }

@@ -78,7 +78,7 @@ type Delivery struct {
 
 	Standby bool // it does nothing until its stream, a mirror, is promoted
 	Paused  bool // by its own settings
-	Stopped bool // by a fence of its stream
+	Stopped bool // by a fence or a restore of its stream
 	Waits   bool // until an operator resumes the deliveries of a restored cluster
 	// Unfinished means that the metadata has a plan whose end will move the position, even if the delivery is stopped.
 	Unfinished bool
@@ -217,6 +217,8 @@ type storedDelivery interface {
 	activated(listed []uint32)
 	// carriedTo follows the setState that makes the delivery a standby of another stream.
 	carriedTo(streamID uint64)
+	// restoredAs gives a delivery from a backup its identity, and drops its unfinished work and the texts that can quote records.
+	restoredAs(id, label string)
 }
 
 // store is the part of the state that holds the deliveries of one kind. Its methods run in Apply, so a change of their

@@ -64,6 +64,20 @@ func (c storedChannel) carriedTo(uint64) {
 	c.Error = mended(c.GetError())
 }
 
+func (c storedChannel) restoredAs(id, label string) {
+	c.carriedTo(0)
+	useNextTable(c.Channel)
+	if id != c.GetId() {
+		c.Totals, c.LastObject, c.DeliveredMs = &pb.ChannelTotals{}, "", 0
+	}
+	c.Id, c.Name, c.TransitionAfterMs = id, label, 0
+	c.Mark = nil // the destination can have later marks, which would look like those of a copy of the cluster
+	c.Reason, c.Error, c.UnknownNames = "", nil, nil
+	if c.GetStatus() == pb.ChannelStatus_CHANNEL_STATUS_FAILED {
+		c.Reason = "The channel had failed before the backup from which it was restored."
+	}
+}
+
 // ChannelStartsAtOldest is MappingStartsAtOldest for a channel.
 func ChannelStartsAtOldest(c *pb.Channel, sh *pb.Shard) bool {
 	return c.GetStandby() || hasNotBegun(c, sh) && TrimmedOffset(sh) <= c.GetCursors()[sh.GetNumber()].GetOffset()

@@ -57,6 +57,11 @@ func (m storedMapping) setState(s standbyState) {
 func (m storedMapping) activated([]uint32) { m.Version++ }
 func (m storedMapping) carriedTo(uint64)   { m.Version++ }
 
+func (m storedMapping) restoredAs(id, _ string) {
+	m.Id, m.TransitionAfterMs = id, 0
+	m.Version++
+}
+
 // keepStandbyState returns the next version of a mapping with the fields that only its mirror changes. The caller may have
 // read the mapping before its starts moved. old is nil for a new mapping.
 func keepStandbyState(old, next *pb.Mapping) *pb.Mapping {

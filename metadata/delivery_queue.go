@@ -53,6 +53,10 @@ func (q storedQueue) setState(s standbyState) {
 func (q storedQueue) activated([]uint32)        {}
 func (q storedQueue) carriedTo(streamID uint64) { q.ledger.Queue.StreamId = streamID }
 
+func (q storedQueue) restoredAs(id, label string) {
+	q.ledger.Name, q.ledger.Queue.Name = LedgerName(id), label
+}
+
 // QueueStartsAtOldest is MappingStartsAtOldest for a queue that has not begun in a shard. It also holds for a queue from
 // the trim horizon, which has no stored start.
 func QueueStartsAtOldest(q *pb.Queue, sh *pb.Shard) bool {

@@ -177,7 +177,7 @@ func streamSize(s *pb.Stream) int {
 	for _, k := range kinds {
 		size += k.store.size(s)
 	}
-	return size + proto.Size(s.GetMirror())
+	return size + proto.Size(s.GetMirror()) + proto.Size(s.GetRestore())
 }
 
 func consumerSize(c *pb.Consumer) int {
@@ -185,7 +185,7 @@ func consumerSize(c *pb.Consumer) int {
 }
 
 func dataKeySize(k *pb.DataKey) int {
-	return 48 + len(k.GetKeyId()) + len(k.GetWrapped()) + len(k.GetStreamName())
+	return 48 + len(k.GetKeyId()) + len(k.GetWrapped()) + len(k.GetStreamName()) + len(k.GetClusterId())
 }
 
 func tagsSize(tags map[string]string) int {

@@ -152,7 +152,7 @@ func copyStream(s *pb.Stream) *pb.Stream {
 		Protected: s.GetProtected(), Deletion: s.GetDeletion(), ForgottenMs: s.GetForgottenMs(),
 		Compression: s.GetCompression(), Mirror: s.GetMirror(),
 		TrimmedBeforeMs: s.GetTrimmedBeforeMs(), MaxBytes: s.GetMaxBytes(), FencedMs: s.GetFencedMs(), LastTrim: s.GetLastTrim(),
-		ConsumersStoppedMs: s.GetConsumersStoppedMs(), FencedWithAll: s.GetFencedWithAll(),
+		ConsumersStoppedMs: s.GetConsumersStoppedMs(), FencedWithAll: s.GetFencedWithAll(), Restore: s.GetRestore(),
 	}
 	for _, k := range kinds {
 		k.store.share(s, c)

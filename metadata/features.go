@@ -23,6 +23,8 @@ const (
 	FeatureDecoding = 17
 	// FeatureBlocks is the level at which brokers compress their segments and their journals' directories.
 	FeatureBlocks = 17
+	// FeatureStreamRestore is the level at which an operator can restore one stream.
+	FeatureStreamRestore = 17
 )
 
 // These levels changed the effect of existing commands. Only the replay of an old Raft log needs them.

@@ -9,6 +9,8 @@ func neededLevel(c *pb.Command) uint32 {
 		if level := op.FinishUpgrade.GetLevel(); level > FeatureLevel { // no broker could start afterwards
 			return level
 		}
+	case *pb.Command_BeginRestore, *pb.Command_EndRestore, *pb.Command_ResumeStream:
+		return FeatureStreamRestore
 	default:
 		if owner := ownerOf(c); owner != nil {
 			return owner.neededLevel(c)

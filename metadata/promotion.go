@@ -35,13 +35,17 @@ func (d *draft) promote(s *pb.Stream) *pb.CommandResult {
 	}
 	for _, sh := range d.Shards(s.GetId()) {
 		if sh.GetMirrored() && sh.GetState() == pb.ShardState_SHARD_STATE_OPEN {
-			edited := d.editShard(s.GetId(), sh.GetNumber())
-			edited.Promoted = true
-			edited.RenewedS = max(d.now/1000, CreatedSecond(sh), sh.GetRenewedS()) + 1
+			d.promoteShard(d.editShard(s.GetId(), sh.GetNumber()))
 		}
 	}
 	d.endMirror(s.GetId())
 	return nil
+}
+
+// promoteShard lets a mirrored shard take puts. The shard must come from editShard.
+func (d *draft) promoteShard(sh *pb.Shard) {
+	sh.Promoted = true
+	sh.RenewedS = max(d.now/1000, CreatedSecond(sh), sh.GetRenewedS()) + 1
 }
 
 // endMirror makes a mirror an ordinary stream, and starts its standby consumers.

@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"cmp"
 	"slices"
 
 	pb "shardstream/proto/shardstream/v1"
@@ -78,6 +79,14 @@ func IsListed(s *pb.Shard) bool {
 // CreatedSecond returns the creation time that the shard's sequence numbers contain, in Unix
 // seconds.
 func CreatedSecond(s *pb.Shard) int64 { return s.CreatedMs / 1000 }
+
+// EndingSequence returns the EndingSequenceNumber of a closed shard. As on AWS, it has the second before the children's
+// first second, but never one before the shard's own creation.
+func EndingSequence(s *pb.Shard) string {
+	created := CreatedSecond(s)
+	closed := max((s.ClosedMs+1)/1000-1, created)
+	return cmp.Or(s.SourceEnd, stream.EndSequence(s.Number, max(created, s.RenewedS), closed).String())
+}
 
 // LiveInSync returns how many in-sync replicas of a shard can confirm records now: their
 // nodes are live, and their disks have lost nothing. Puts need MinInSync of them.

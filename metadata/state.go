@@ -34,7 +34,7 @@ type counts struct{ creating, onDemand int }
 
 // add adds n to each number that s counts towards. s may be nil.
 func (c *counts) add(s *pb.Stream, n int) {
-	if s.GetStatus() == pb.StreamStatus_STREAM_STATUS_CREATING && !IsLedger(s) {
+	if s.GetStatus() == pb.StreamStatus_STREAM_STATUS_CREATING && !IsLedger(s) && !IsRestoring(s) {
 		c.creating += n
 	}
 	if s.GetMode() == pb.StreamMode_STREAM_MODE_ON_DEMAND && !IsDeleted(s) {
@@ -137,6 +137,9 @@ func countOpen(stream *pb.Stream, shards []*pb.Shard) int {
 	}
 	n := 0
 	for _, sh := range shards {
+		if IsRestoring(stream) && sh.GetSourceEnd() != "" {
+			continue // the end of the restore closes it
+		}
 		switch sh.GetState() {
 		case pb.ShardState_SHARD_STATE_CREATING, pb.ShardState_SHARD_STATE_OPEN, pb.ShardState_SHARD_STATE_SEALING:
 			n++

@@ -42,7 +42,10 @@ func (d *draft) setFence(s *pb.Stream, c *pb.FenceStream) {
 	s = d.editStream(s.GetId())
 	switch {
 	case !c.GetFenced():
-		s.FencedMs, s.ConsumersStoppedMs, s.FencedWithAll = 0, 0, false
+		s.FencedMs, s.FencedWithAll = 0, false
+		if !PausedAfterRestore(s) {
+			s.ConsumersStoppedMs = 0
+		}
 		return
 	case s.FencedMs == 0:
 		s.FencedMs, s.FencedWithAll = d.now, c.GetAll()
@@ -62,7 +65,7 @@ func (m *View) FenceTargets(fence bool) []string {
 	})
 }
 
-// ConsumersStopped reports whether a fence has stopped a stream's mappings, queues and channels.
+// ConsumersStopped reports whether a fence or a restore has stopped a stream's mappings, queues and channels.
 func ConsumersStopped(s *pb.Stream) bool { return s.GetConsumersStoppedMs() != 0 }
 
 // ChannelRuns reports whether a gateway should work on the rounds of a stream's channel.

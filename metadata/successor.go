@@ -73,7 +73,8 @@ func (s *State) NewSuccessorState(r SuccessorConfig) *State {
 	}
 	placer := placement.NewPlacer(placement.Groups(Groups(c), brokers), brokers)
 	for _, e := range slices.Backward(s.byID()) { // a queue comes before its stream
-		if e.stream.GetStatus() == pb.StreamStatus_STREAM_STATUS_DELETING {
+		// An unfinished restore of one stream may have lost records, and its backup still has them all.
+		if e.stream.GetStatus() == pb.StreamStatus_STREAM_STATUS_DELETING || IsRestoring(e.stream) {
 			if IsQueue(e.stream) {
 				d.detachQueue(e.stream)
 			}

@@ -52,7 +52,11 @@ func ExpiredBefore(c *pb.ClusterInfo, s *pb.Stream, nowMs int64) int64 {
 	if IsLedger(s) {
 		return 0 // only the queue leader knows which records of a ledger are obsolete
 	}
-	return max(SubtractUptime(c, nowMs, time.Duration(s.GetRetentionHours())*time.Hour), s.GetExpiredBeforeMs(), s.GetTrimmedBeforeMs())
+	periodStart := SubtractUptime(c, nowMs, time.Duration(s.GetRetentionHours())*time.Hour)
+	if r := s.GetRestore(); r != nil && (IsRestoring(s) || periodStart < r.GetEndedMs()) {
+		periodStart = 0 // the period of all restored records begins at the end of the restore, however long that took
+	}
+	return max(periodStart, s.GetExpiredBeforeMs(), s.GetTrimmedBeforeMs())
 }
 
 // RetainedSince is like ExpiredBefore, but ignores trims. A shard that closed at or after that time stays listed, because
@@ -205,6 +209,10 @@ func turnStreamBack(s *pb.Stream, to int64) (changed bool) {
 	}
 	limit(&s.TransitionAfterMs, to)
 	limit(&s.AutoEndedMs, to)
+	if s.Restore = proto.CloneOf(s.GetRestore()); s.Restore != nil {
+		limit(&s.Restore.BeganMs, to)
+		limit(&s.Restore.EndedMs, to)
+	}
 	if s.Deletion = proto.CloneOf(s.GetDeletion()); s.Deletion != nil {
 		limit(&s.Deletion.AtMs, to)
 		limit(&s.Deletion.TransitionAfterMs, to)

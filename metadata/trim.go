@@ -112,6 +112,9 @@ func (d *draft) trimmable(id uint64) (*pb.Stream, *pb.CommandResult) {
 	if s == nil || IsLedger(s) || IsDeleted(s) {
 		return nil, refuse(stream.NotFound, "the stream no longer exists")
 	}
+	if IsRestoring(s) {
+		return nil, wrongState(s)
+	}
 	return s, nil
 }
 

@@ -71,7 +71,7 @@ func (x *examiner) troublesOf(n *lag.Consumer) {
 		subject, seeOthers = "mirror "+n.Name, listMirrors
 	}
 	for _, t := range n.Troubles {
-		hasSharedFinding := t.Reason == lag.Unmeasured || t.Do == lag.ResumeAdvice || t.Do == lag.UnfenceAdvice
+		hasSharedFinding := t.Reason == lag.Unmeasured || slices.Contains([]string{lag.ResumeAdvice, lag.PausedAdvice, lag.UnfenceAdvice}, t.Do)
 		if hasSharedFinding || t.Reason.Level() == lag.LevelInfo {
 			continue
 		}

@@ -97,6 +97,7 @@ func Examine(v *View) *Report {
 	x.mirrors()
 	x.fences()
 	x.waitingDeliveries()
+	x.streamRestores()
 	x.archives()
 	x.backups()
 	x.missingGateways()

@@ -23,7 +23,7 @@ type Channel struct {
 	Troubles   []Trouble `json:"troubles,omitempty"`
 	// Standby means that the channel waits for its mirror's promotion. Lag is then what it would begin with.
 	Standby bool `json:"standby,omitempty"`
-	Stopped bool `json:"stopped,omitempty"` // by the stream's fence
+	Stopped bool `json:"stopped,omitempty"` // by the stream's fence or restore
 	// WaitsAfterRestore means that the channel delivers nothing until an operator resumes the cluster's deliveries.
 	WaitsAfterRestore bool `json:"waitsAfterRestore,omitempty"`
 

@@ -40,7 +40,7 @@ type facts struct {
 	nowMs      int64         // cluster time
 	normalWait time.Duration // how long its settings let records wait
 
-	fenced            bool // the fence of its stream has stopped it
+	fenced            bool // a fence or a restore of its stream has stopped it
 	waitsAfterRestore bool
 
 	ownerless time.Duration // how long it has lacked an owner while it needed one
@@ -96,7 +96,7 @@ func (f *facts) isUnattended() bool { return f.ownerless > f.claimTime && !f.fen
 // judge sets a consumer's troubles. Those that stop its progress come first.
 func (n *Consumer) judge(m *metadata.View) {
 	s, f := m.StreamByName(n.Stream), &n.facts
-	n.judgeProgress()
+	n.judgeProgress(s != nil && metadata.PausedAfterRestore(s.Stream))
 	n.judgeLosses(LastRemoval(m, s))
 	if s != nil && n.Lag != nil && n.Lag.Records > 0 && !n.Standby {
 		n.judgeBacklog(m, s)
@@ -108,7 +108,7 @@ func (n *Consumer) judge(m *metadata.View) {
 	}
 }
 
-func (n *Consumer) judgeProgress() {
+func (n *Consumer) judgeProgress(isRestored bool) {
 	f := &n.facts
 	switch {
 	case f.waitsAfterRestore:
@@ -129,7 +129,9 @@ func (n *Consumer) judgeProgress() {
 		return
 	}
 	n.report(Throttled, f.throttled)
-	if f.fenced {
+	if f.fenced && isRestored {
+		n.report(Stalled, wording{"is paused since the restore of its stream", PausedAdvice})
+	} else if f.fenced {
 		n.report(Stalled, wording{"rests, because its stream's fence has stopped it", UnfenceAdvice})
 	}
 	n.report(Stalled, f.obstacle)

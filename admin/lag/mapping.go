@@ -32,7 +32,7 @@ type MappingState struct {
 type MappingProgress struct {
 	// Unattended means that the mapping is enabled, and no gateway holds its assignment.
 	Unattended bool `json:"unattended"`
-	Stopped    bool `json:"stopped,omitempty"` // by the stream's fence
+	Stopped    bool `json:"stopped,omitempty"` // by the stream's fence or restore
 	// WaitsAfterRestore means that the mapping is unattended until an operator resumes the cluster's deliveries.
 	WaitsAfterRestore bool `json:"waitsAfterRestore,omitempty"`
 

@@ -48,7 +48,7 @@ func (a *application) findStream(m *metadata.View, name string) {
 	if len(proven) > 0 {
 		fitting = proven
 	}
-	a.chooseAmong(m, fitting)
+	a.chooseAmong(m, withoutRestoredCopies(m, fitting))
 }
 
 func (l shardLease) hasSequence() bool { return l.sequence != stream.SequenceNumber{} }

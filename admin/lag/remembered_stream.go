@@ -16,7 +16,9 @@ import (
 const streamSetting = "inferred-stream"
 
 // identityOf distinguishes a stream from an earlier one with the same name.
-func identityOf(s *metadata.Stream) string { return fmt.Sprint(s.Name, " ", s.CreatedMs) }
+func identityOf(s *metadata.Stream) string { return streamIdentity(s.Name, s.CreatedMs) }
+
+func streamIdentity(name string, createdMs int64) string { return fmt.Sprint(name, " ", createdMs) }
 
 // rememberedStream returns the stream that was last inferred for the application if its leases still fit, or nil.
 func (a *application) rememberedStream(m *metadata.View) *metadata.Stream {

@@ -116,5 +116,6 @@ func (n *Consumer) report(reason Reason, w wording) {
 // These are the remedies for troubles that affect many deliveries at once.
 const (
 	ResumeAdvice  = "if this cluster replaces the one that made the backup, run 'shardstream cluster resume-deliveries'"
+	PausedAdvice  = "run 'shardstream cluster resume-deliveries --stream STREAM'"
 	UnfenceAdvice = "if another site has taken over a stream, replace it with a mirror; otherwise run 'shardstream stream unfence STREAM'"
 )

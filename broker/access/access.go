@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/subtle"
 	"crypto/x509"
+	"fmt"
 	"log/slog"
 	"net"
 	"path"
@@ -70,6 +71,8 @@ type Guard struct {
 	TLS    *mtls.Identity // nil without certificates
 	Token  string         // that each call must have; see package operatortoken; "" for none
 	Logger *slog.Logger
+	// IsRestoring reports whether the restore of a stream has begun and not ended. Only such a stream takes an operator's records.
+	IsRestoring func(streamID uint64) bool
 }
 
 // Authorize refuses a call that the role of the caller's certificate does not allow. It logs each
@@ -103,6 +106,9 @@ func (g Guard) Authorize(ctx context.Context, method string, request any) error 
 	} else if isForOwners(r.GetCommand()) && who.role == mtls.Operator {
 		roles = operators // gateways may send it too, and have their own audit log
 	}
+	if r, ok := request.(*pb.AppendRequest); ok && who.role == mtls.Operator && g.onlyRestores(r) {
+		return nil
+	}
 	lease, _ := request.(*pb.LeaseRequest)
 	switch lease.GetCall().(type) {
 	case *pb.LeaseRequest_CreateTable, *pb.LeaseRequest_UpdateTable, *pb.LeaseRequest_DeleteTable:
@@ -125,9 +131,26 @@ func (g Guard) Authorize(ctx context.Context, method string, request any) error 
 	if collect, ok := request.(*pb.CollectRequest); ok {
 		g.Logger.Info("an operator collects a support bundle", "from", from.Addr.String(), "certificate", who.Name, "part", collect.Part)
 	} else if slices.Equal(roles, operators) {
-		g.Logger.Info("an operator sends a command", "from", from.Addr.String(), "certificate", who.Name, "request", request)
+		g.Logger.Info("an operator sends a command", "from", from.Addr.String(), "certificate", who.Name, "request", forLog(request))
 	}
 	return nil
+}
+
+func (g Guard) onlyRestores(r *pb.AppendRequest) bool {
+	isOther := func(b *pb.ShardBatch) bool { return !g.IsRestoring(b.GetShard().GetStreamId()) }
+	return len(r.Batches) > 0 && !slices.ContainsFunc(r.Batches, isOther)
+}
+
+// forLog returns a request, or a summary if it has a whole stream with its policies and wrapped keys.
+func forLog(request any) any {
+	r, _ := request.(*pb.ProposeRequest)
+	if s := r.GetCommand().GetBeginRestore().GetStream(); s != nil {
+		return fmt.Sprintf("begin to restore stream %q from {%v}", s.Name, s.Restore)
+	}
+	if end := r.GetCommand().GetEndRestore(); end != nil {
+		return fmt.Sprintf("end the restore of stream %d", end.StreamId)
+	}
+	return request
 }
 
 func (g Guard) hasToken(ctx context.Context) bool {

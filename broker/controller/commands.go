@@ -66,7 +66,7 @@ func ForOperators(c *pb.Command) bool {
 		return true
 	case *pb.Command_EnterMaintenance, *pb.Command_LeaveMaintenance, *pb.Command_ProtectStream, *pb.Command_UndeleteStream, *pb.Command_PurgeStream:
 		return true
-	case *pb.Command_FinishUpgrade:
+	case *pb.Command_FinishUpgrade, *pb.Command_BeginRestore, *pb.Command_EndRestore, *pb.Command_ResumeStream:
 		return true
 	case *pb.Command_RemoveBroker:
 		return !o.RemoveBroker.GetForget()

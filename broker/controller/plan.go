@@ -292,7 +292,8 @@ func (p *planner) stream(s *pb.Stream) {
 	if metadata.HoldsName(s) && p.dueOrSchedule(s.Deletion.TransitionAfterMs) {
 		p.urgent = append(p.urgent, removeCommand(s.Id)) // a kept stream only loses its name
 	}
-	if s.Status == pb.StreamStatus_STREAM_STATUS_CREATING && allFormed(p.state.Shards(s.Id)) && p.dueOrSchedule(s.TransitionAfterMs) {
+	awaitsReplicas := s.Status == pb.StreamStatus_STREAM_STATUS_CREATING && !metadata.IsRestoring(s)
+	if awaitsReplicas && allFormed(p.state.Shards(s.Id)) && p.dueOrSchedule(s.TransitionAfterMs) {
 		p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_ActivateStream{ActivateStream: &pb.ActivateStream{StreamId: s.Id}}})
 		return // the command changes the stream's shards
 	}

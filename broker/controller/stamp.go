@@ -35,6 +35,10 @@ func stampCommand(state *metadata.State, loads *loadCounter, nowMs int64, c *pb.
 		op.Reshard.EqualRanges = op.Reshard.Kind == pb.ReshardKind_RESHARD_KIND_COUNT
 		op.Reshard.Placement = placeShards(state, loads, state.ReshardChildren(op.Reshard), state.Shards(op.Reshard.StreamId))
 		op.Reshard.TransitionAfterMs = min(op.Reshard.TransitionAfterMs, latest)
+	case *pb.Command_BeginRestore:
+		op.BeginRestore.Placement = placeShards(state, loads, metadata.ShardsToPlace(op.BeginRestore), nil)
+	case *pb.Command_EndRestore:
+		op.EndRestore.Placement = placeShards(state, loads, len(op.EndRestore.Ledgers), nil)
 	case *pb.Command_DeleteStream:
 		op.DeleteStream.TransitionAfterMs = min(op.DeleteStream.TransitionAfterMs, latest)
 	case *pb.Command_SetRetention:

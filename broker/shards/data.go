@@ -194,7 +194,7 @@ func (s *Data) appendOne(sb *pb.ShardBatch, options replica.AppendOptions, r *ap
 		}
 		return stream.Errorf(kind, "broker.Append", "stream %s is a mirror, and is read-only until an operator promotes it", of.Name)
 	}
-	if of.GetFencedMs() != 0 {
+	if of.GetFencedMs() != 0 && !metadata.IsRestoring(of) {
 		return stream.Errorf(stream.Stale, "broker.Append", "stream %s is fenced", of.Name) // a gateway that knows the fence sends no put
 	}
 	if err := s.Host.checkNotTrimmed(of, options.Now); err != nil {

@@ -309,7 +309,7 @@ func ViewOf(state *metadata.State, shard *pb.Shard, acknowledgeTwo bool) replica
 	v := replica.View{
 		Version: shard.Version, Epoch: stream.Epoch(shard.Epoch), Leader: stream.ReplicaID(shard.Leader), MinInSync: int(shard.MinInSync),
 		CreatedMs: max(shard.CreatedMs, metadata.ArchivedMs(shard)), // an empty log does not know the last arrival time (I20)
-		Open:      shard.State == pb.ShardState_SHARD_STATE_OPEN,
+		Open:      shard.State == pb.ShardState_SHARD_STATE_OPEN || metadata.IsRestoring(state.Stream(shard.StreamId)),
 		Mirrored:  metadata.TakesCopies(shard),
 		Renewed:   metadata.PromotedSecond(shard),
 		// A sealed shard only waits for the other parents of its reshard.

@@ -32,7 +32,7 @@ var unconfirmedCommands = map[string][]string{
 	},
 	"only adds": {
 		"archive check", "certs init", "channel create", "keyring add", "keyring init", "keyring rotate", "mapping create", "put",
-		"access create-key", "channel redeliver", "queue create", "queue restore", "restore", "stream create", "support-bundle",
+		"access create-key", "channel redeliver", "queue create", "queue restore", "restore", "stream create", "stream restore", "support-bundle",
 	},
 	"can be changed back": {
 		"certs issue", "certs renew", "channel update", "cluster drain", "cluster maintenance enter", "cluster maintenance leave",

@@ -49,7 +49,7 @@ type commandLine struct {
 	Broker     serve.BrokerCmd     `cmd:"" group:"Run servers:" help:"Run one storage node of a cluster."`
 	Gateway    serve.GatewayCmd    `cmd:"" group:"Run servers:" help:"Run a gateway: the Kinesis API in front of brokers."`
 
-	Stream    use.StreamCmd    `cmd:"" group:"Work with streams:" help:"Create, inspect, change and delete streams."`
+	Stream    streamCmd        `cmd:"" group:"Work with streams:" help:"Create, inspect, change and delete streams."`
 	Put       use.PutCmd       `cmd:"" group:"Work with streams:" help:"Put lines, JSON or CSV from files or stdin into a stream."`
 	Tail      use.TailCmd      `cmd:"" group:"Work with streams:" help:"Print a stream's records as they arrive."`
 	Search    use.SearchCmd    `cmd:"" group:"Work with streams:" help:"Find records by time, key, text, JSON or sequence number."`
@@ -199,4 +199,10 @@ func newMetrics(build cli.BuildInfo) *prometheus.Registry {
 		ConstLabels: prometheus.Labels{"version": build.Version, "commit": build.Commit[:min(12, len(build.Commit))], "go_version": build.Go},
 	}, func() float64 { return 1 }))
 	return metrics
+}
+
+// streamCmd adds the operators' commands for streams to those of all users.
+type streamCmd struct {
+	use.StreamCmd
+	Restore operate.StreamRestoreCmd `cmd:"" help:"Bring one stream back from a backup."`
 }

@@ -17,6 +17,8 @@ func stateOf(v *metadata.Stream) *streamState {
 	switch {
 	case v.Status == pb.StreamStatus_STREAM_STATUS_DELETING:
 		return &streamState{"Deleting", "The stream refuses puts and reads, because it is being deleted."}
+	case metadata.IsRestoring(v.Stream):
+		return &streamState{"Restoring", "The stream refuses puts and reads until its restore from a backup has ended."}
 	case v.Status == pb.StreamStatus_STREAM_STATUS_CREATING:
 		return &streamState{"Creating", "The stream refuses puts, because it is still being created."}
 	case v.FencedMs != 0:

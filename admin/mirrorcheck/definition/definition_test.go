@@ -19,7 +19,8 @@ var excluded = map[string]string{
 	"a standby starts at its counterpart's position": `MappingSettings.starting_position MappingSettings.starting_ms
 		Queue.position Queue.position_ms Queue.horizon_ms`,
 	"each site has its own": `Stream.id Stream.name Stream.mirror Stream.fenced_ms Mapping.id MappingSettings.region Channel.id
-		Stream.consumers_stopped_ms Stream.fenced_with_all ChannelTable.schema_version Queue.stream_id DataKey.wrapped DataKey.stream_name`,
+		Stream.consumers_stopped_ms Stream.fenced_with_all ChannelTable.schema_version Queue.stream_id DataKey.wrapped DataKey.stream_name
+		DataKey.cluster_id Stream.restore`,
 	"it links a queue or the lease store to its ledger": `Stream.queue Stream.ledgers Stream.lease_store`,
 	"it is state, and no setting": `Stream.status Stream.created_ms Stream.next_shard_number Stream.transition_after_ms Stream.reshard
 		Stream.next_consumer_ms Stream.mode_changes_ms Stream.count_changes_ms Stream.encryption_starts_ms Stream.encryption_stops_ms

@@ -1,6 +1,8 @@
 package dispatch
 
 import (
+	"github.com/google/btree"
+
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -13,13 +15,7 @@ func (s Snapshot) Positions() map[uint32]uint64 {
 		if !h.known {
 			continue
 		}
-		first := uint64(endless)
-		h.runs.Ascend(func(r *run) bool {
-			if r.phase != finished {
-				first = r.from
-			}
-			return r.phase == finished
-		})
+		first := firstUnfinished(h.runs)
 		if metadata.EndsAt(h.meta, first) {
 			first = h.meta.FinalOffset
 		}
@@ -28,6 +24,18 @@ func (s Snapshot) Positions() map[uint32]uint64 {
 		}
 	}
 	return positions
+}
+
+// firstUnfinished returns the offset of a shard's first unfinished record, or endless.
+func firstUnfinished(runs *btree.BTreeG[*run]) uint64 {
+	first := uint64(endless)
+	runs.Ascend(func(r *run) bool {
+		if r.phase != finished {
+			first = r.from
+		}
+		return r.phase == finished
+	})
+	return first
 }
 
 // OutOfOrder counts the records that were acknowledged beyond the positions. A finished record has no time, but it was

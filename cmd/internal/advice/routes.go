@@ -36,6 +36,7 @@ var routes = map[string]Route{
 	"stream list --deleted": Brokers,
 	"stream protect":        Brokers, // a secured gateway rejects it
 	"stream purge":          Brokers,
+	"stream restore":        Brokers,
 	"stream undelete":       Brokers,
 	"stream unprotect":      Brokers, // a secured gateway rejects it
 	"support-bundle":        Brokers,

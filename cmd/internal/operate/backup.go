@@ -19,10 +19,14 @@ import (
 
 // bucketFlags name the location of backups.
 type bucketFlags struct {
-	Location       string `arg:"" help:"A directory, or s3://BUCKET/PREFIX. S3 takes its credentials and region from the AWS environment variables and profiles."`
+	Location string `arg:"" help:"A directory, or s3://BUCKET/PREFIX. S3 takes its credentials and region from the AWS environment variables and profiles."`
+	s3Flags
+	cli.JSONFlag
+}
+
+type s3Flags struct {
 	S3Endpoint     string `name:"s3-endpoint" env:"SHARDSTREAM_S3_ENDPOINT" placeholder:"URL" group:"S3:" help:"Address of an S3-compatible server (default: AWS)."`
 	S3VirtualHosts bool   `name:"s3-virtual-hosts" env:"SHARDSTREAM_S3_VIRTUAL_HOSTS" group:"S3:" help:"Use virtual-hosted-style bucket addresses at --s3-endpoint, as Alibaba OSS and Tencent COS require."`
-	cli.JSONFlag
 }
 
 func (f *bucketFlags) open(e *cli.Env) (bucket.Bucket, error) {

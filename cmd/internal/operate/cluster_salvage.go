@@ -6,11 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"slices"
 	"strconv"
-	"time"
 
 	"shardstream/admin"
 	"shardstream/admin/health"
@@ -30,13 +28,11 @@ import (
 type salvageCmd struct {
 	connect.BrokerFlags
 	cli.ConfirmFlag
-	Node        string `env:"-" placeholder:"NODE" help:"Only the copies on this broker."`
-	To          string `env:"-" placeholder:"FILE" help:"Save the records in this new file, as JSON lines."`
-	Release     bool   `env:"-" help:"Let the brokers move the copies to trash/, which clears the finding in 'cluster status'. Without --to, it asks first."`
-	By          string `placeholder:"NAME" help:"Who releases the copies, kept in the metadata (default: user and host)."`
-	KMSKeyring  string `name:"kms-keyring" placeholder:"FILE" help:"For encrypted streams: the gateways' keyring."`
-	KMSEndpoint string `name:"kms-endpoint" placeholder:"URL" help:"For encrypted streams: the gateways' key service, or 'aws'."`
-	KMSRegion   string `name:"kms-region" placeholder:"REGION" help:"Region of AWS KMS (default: from the environment or the AWS profile)."`
+	Node    string `env:"-" placeholder:"NODE" help:"Only the copies on this broker."`
+	To      string `env:"-" placeholder:"FILE" help:"Save the records in this new file, as JSON lines."`
+	Release bool   `env:"-" help:"Let the brokers move the copies to trash/, which clears the finding in 'cluster status'. Without --to, it asks first."`
+	By      string `placeholder:"NAME" help:"Who releases the copies, kept in the metadata (default: user and host)."`
+	keyFlags
 	cli.JSONFlag
 }
 
@@ -136,12 +132,10 @@ func (c *salvageCmd) salvage(e *cli.Env, v *health.View, report *salvageReport) 
 
 // save writes the records of all copies to a new file. After an error, the file has those that could be read.
 func (c *salvageCmd) save(ctx context.Context, v *health.View, report *salvageReport) error {
-	service := connect.KeyService{Keyring: c.KMSKeyring, Endpoint: c.KMSEndpoint, Region: c.KMSRegion}
-	provider, err := service.Open(ctx, "", slog.New(slog.DiscardHandler))
+	keys, err := c.openKeys(ctx)
 	if err != nil {
 		return err
 	}
-	keys := kms.NewKeys(provider, time.Now, func(_, _ string) {})
 	defer keys.Close()
 	file, err := os.OpenFile(c.To, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -222,10 +216,7 @@ func (s *salvager) read(ctx context.Context, l health.LastCopy) error {
 func (s *salvager) decrypt(ctx context.Context, l health.LastCopy, b stream.Batch) (stream.Batch, error) {
 	of := s.view.Meta.Stream(l.Ref.StreamId)
 	k := of.FindDataKey(b.DataKey())
-	key, err := s.keys.Get(func() context.Context { return ctx }, kms.DataKey{
-		KeyID: k.GetKeyId(), Wrapped: k.GetWrapped(),
-		Context: kms.Context{Cluster: metadata.OriginID(s.view.Meta.Cluster), Stream: metadata.WrappedFor(of.Stream, k)},
-	})
+	key, err := s.keys.Get(func() context.Context { return ctx }, kms.StoredKey(s.view.Meta.Cluster, of.Stream, k))
 	if err != nil {
 		return nil, fmt.Errorf("the records are encrypted, so this command needs the gateways' --kms-keyring or --kms-endpoint: %w", err)
 	}

@@ -55,8 +55,7 @@ from its peers. The names need not be those of the previous brokers.
 Each shard that was open is closed where the backup ends, and a new shard takes its new records. So no sequence number
 is used twice, and consumers continue as after a reshard. Mappings and channels wait for 'shardstream cluster resume-deliveries'.
 
-A restore always includes all streams. To get one stream back, first try 'shardstream stream undelete'. Otherwise restore
-into a temporary directory, run 'shardstream dev' on it, and copy the stream: see "Restore one stream" in docs/operate/backup.md.
+This command restores all streams. To get one stream back into a running cluster, use 'shardstream stream restore'.
 
 Examples:
   shardstream restore s3://backups/shardstream --list
@@ -189,25 +188,33 @@ func (c *RestoreCmd) checkRoom(e *cli.Env, bytes int64) {
 	}
 }
 
-// until returns the time of --until in UTC, or the zero time.
+// until is like parseUntil, but refuses a relative time if several brokers must agree on it.
 func (c *RestoreCmd) until(now time.Time) (time.Time, error) {
-	if c.Until == "" {
-		return time.Time{}, nil
-	}
-	at, err := values.Time(c.Until, now)
+	at, err := parseUntil(c.Until, now)
 	if err != nil {
-		return time.Time{}, cli.Usagef("--until %s: %w", c.Until, err)
+		return at, err
 	}
-	if values.IsDay(c.Until) {
-		return time.Time{}, cli.Usagef("--until %s can mean the start or the end of that day: write %sT00:00 or %[2]sT23:59:59.999",
-			c.Until, at.Format(time.DateOnly))
-	}
-	at = at.UTC().Truncate(time.Millisecond)
-	if later, _ := values.Time(c.Until, now.AddDate(0, 0, 1)); later.Sub(at) > time.Second && (c.ClusterID != "" || c.Seed != uuid.Nil) {
+	if later, _ := parseUntil(c.Until, now.AddDate(0, 0, 1)); later.Sub(at) > time.Second && (c.ClusterID != "" || c.Seed != uuid.Nil) {
 		return time.Time{}, cli.Usagef("--until %s: all brokers must restore up to the same time, so give a date, such as %s",
 			c.Until, at.Format(time.RFC3339))
 	}
 	return at, nil
+}
+
+// parseUntil returns the time of --until in UTC, or the zero time.
+func parseUntil(until string, now time.Time) (time.Time, error) {
+	if until == "" {
+		return time.Time{}, nil
+	}
+	at, err := values.Time(until, now)
+	if err != nil {
+		return time.Time{}, cli.Usagef("--until %s: %w", until, err)
+	}
+	if values.IsDay(until) {
+		return time.Time{}, cli.Usagef("--until %s can mean the start or the end of that day: write %sT00:00 or %[2]sT23:59:59.999",
+			until, at.Format(time.DateOnly))
+	}
+	return at.UTC().Truncate(time.Millisecond), nil
 }
 
 // list prints the backups. Scripts get only the names on stdout, unless they ask for more.

@@ -103,8 +103,11 @@ func printStreamHead(w io.Writer, s control.Stream, limits control.Limits) {
 	if s.FencedMs != 0 {
 		cli.Advisef(w, "fenced since %s: puts fail until you run 'shardstream stream unfence %s'\n\n", text.Time(s.FencedMs), s.Name)
 	}
-	if s.StoppedMs != 0 {
+	if s.StoppedMs != 0 && s.FencedMs != 0 {
 		fmt.Fprintf(w, "the fence has stopped its mappings, queues and channels since %s\n\n", text.Time(s.StoppedMs))
+	} else if s.StoppedMs != 0 {
+		cli.Advisef(w, "restored at %s: its mappings, queues and channels are paused until you run "+
+			"'shardstream cluster resume-deliveries --stream %s'\n\n", text.Time(s.StoppedMs), s.Name)
 	}
 	if s.MirrorOf != "" {
 		cli.Advisef(w, "mirror of %s: read-only until its promotion; see 'shardstream mirror status %s'\n\n", cli.Cell(s.MirrorOf), s.Name)

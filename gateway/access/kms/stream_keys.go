@@ -21,10 +21,15 @@ func (s StreamKeys) Open(ctx func() context.Context, m *metadata.View, v *metada
 	if k == nil {
 		return nil, stream.Errorf(stream.Corrupt, "gateway.OpenKey", "the metadata of stream %s does not have the data key", v.Name)
 	}
-	return s.Get(ctx, DataKey{
-		KeyID: k.KeyId, Wrapped: k.Wrapped,
-		Context: Context{Cluster: metadata.OriginID(m.Cluster), Stream: metadata.WrappedFor(v.Stream, k)},
-	})
+	return s.Get(ctx, StoredKey(m.Cluster, v.Stream, k))
+}
+
+// StoredKey returns one of a stream's data keys with the context in which it was wrapped.
+func StoredKey(cluster *pb.ClusterInfo, s *pb.Stream, k *pb.DataKey) DataKey {
+	return DataKey{
+		KeyID: k.GetKeyId(), Wrapped: k.GetWrapped(),
+		Context: Context{Cluster: metadata.WrappedIn(cluster, k), Stream: metadata.WrappedFor(s, k)},
+	}
 }
 
 // Check fails unless the key service allows the use of one of the stream's data keys. Number 0 means no encryption.

@@ -1,9 +1,6 @@
 package operation
 
 import (
-	"crypto/rand"
-	"strings"
-
 	"shardstream/gateway/cluster/leaders"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/kinesis/address"
@@ -70,7 +67,7 @@ func (c *Call) ServingQueue(arn string) (Queue, *kinesis.Error) {
 
 // NewQueueID returns an id with 85 random bits, and notes it for the audit log.
 func (c *Call) NewQueueID() string {
-	c.audited.newQueueID = strings.ToLower(rand.Text()[:17])
+	c.audited.newQueueID = address.NewQueueID()
 	return c.audited.newQueueID
 }
 

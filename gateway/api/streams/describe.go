@@ -1,7 +1,6 @@
 package streams
 
 import (
-	"cmp"
 	"slices"
 
 	"shardstream/gateway/api/operation"
@@ -131,14 +130,10 @@ func shardShape(s *pb.Shard) kinesis.Shard {
 		shape.AdjacentParentShardId = new(stream.ShardName(s.Parents[1]))
 	}
 	if s.State == pb.ShardState_SHARD_STATE_CLOSED || s.State == pb.ShardState_SHARD_STATE_EXPIRED {
-		shape.SequenceNumberRange.EndingSequenceNumber = new(cmp.Or(s.SourceEnd, stream.EndSequence(s.Number, max(created, s.RenewedS), closedSecond(s)).String()))
+		shape.SequenceNumberRange.EndingSequenceNumber = new(metadata.EndingSequence(s))
 	}
 	return shape
 }
-
-// closedSecond returns the Unix second for a closed shard's EndingSequenceNumber. As on AWS, that is
-// the second before the children's first second, but never before the shard's own creation.
-func closedSecond(s *pb.Shard) int64 { return max((s.ClosedMs+1)/1000-1, metadata.CreatedSecond(s)) }
 
 // Behaviour: ListStreams returns up to 100 streams in any state, sorted by
 // name. The list starts after ExclusiveStartStreamName, which need not exist.

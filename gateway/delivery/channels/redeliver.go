@@ -23,7 +23,7 @@ func redeliver(c *operation.Call, in *kinesis.UpdateChannelInput) (*kinesis.Upda
 	case ch.Standby:
 		return nil, kinesis.InvalidArgument("Channel " + ch.Name + " is a standby, so it delivers nothing until its mirror is promoted.")
 	case metadata.ConsumersStopped(ch.Source.Stream):
-		return nil, kinesis.InvalidArgument("Channel " + ch.Name + " delivers nothing while the fence of its stream stops the consumers.")
+		return nil, kinesis.InvalidArgument("Channel " + ch.Name + " delivers nothing while a fence or a restore of its stream stops the consumers.")
 	}
 	if failure := change(c, ch, &pb.ChangeChannel{Change: &pb.ChangeChannel_Redeliver{Redeliver: &pb.ChannelRedeliver{}}}); failure != nil {
 		return nil, failure

@@ -2,6 +2,7 @@
 package address
 
 import (
+	"crypto/rand"
 	"strconv"
 	"strings"
 
@@ -103,6 +104,9 @@ func ConsumerRef(c *pb.Consumer) *pb.ConsumerRef {
 
 // Queue identifies the queue that a request names by its ARN.
 type Queue struct{ ID, Account string }
+
+// NewQueueID returns a random id in the form that AWS gives to queues.
+func NewQueueID() string { return strings.ToLower(rand.Text()[:17]) }
 
 // ParseQueue parses arn:PARTITION:kinesis:REGION:ACCOUNT:queue/ID. It ignores the partition and the region.
 func ParseQueue(arn string) (a Queue, ok bool) {

@@ -296,6 +296,9 @@ type Command struct {
 	//	*Command_TrimStream
 	//	*Command_SetMaxSize
 	//	*Command_FenceStream
+	//	*Command_BeginRestore
+	//	*Command_EndRestore
+	//	*Command_ResumeStream
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -910,6 +913,33 @@ func (x *Command) GetFenceStream() *FenceStream {
 	return nil
 }
 
+func (x *Command) GetBeginRestore() *BeginRestore {
+	if x != nil {
+		if x, ok := x.Op.(*Command_BeginRestore); ok {
+			return x.BeginRestore
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetEndRestore() *EndRestore {
+	if x != nil {
+		if x, ok := x.Op.(*Command_EndRestore); ok {
+			return x.EndRestore
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetResumeStream() *ResumeStream {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ResumeStream); ok {
+			return x.ResumeStream
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1162,6 +1192,18 @@ type Command_FenceStream struct {
 	FenceStream *FenceStream `protobuf:"bytes,77,opt,name=fence_stream,json=fenceStream,proto3,oneof"`
 }
 
+type Command_BeginRestore struct {
+	BeginRestore *BeginRestore `protobuf:"bytes,80,opt,name=begin_restore,json=beginRestore,proto3,oneof"`
+}
+
+type Command_EndRestore struct {
+	EndRestore *EndRestore `protobuf:"bytes,81,opt,name=end_restore,json=endRestore,proto3,oneof"`
+}
+
+type Command_ResumeStream struct {
+	ResumeStream *ResumeStream `protobuf:"bytes,82,opt,name=resume_stream,json=resumeStream,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Op() {}
 
 func (*Command_RegisterBroker) isCommand_Op() {}
@@ -1285,6 +1327,12 @@ func (*Command_TrimStream) isCommand_Op() {}
 func (*Command_SetMaxSize) isCommand_Op() {}
 
 func (*Command_FenceStream) isCommand_Op() {}
+
+func (*Command_BeginRestore) isCommand_Op() {}
+
+func (*Command_EndRestore) isCommand_Op() {}
+
+func (*Command_ResumeStream) isCommand_Op() {}
 
 // InitCluster is the first command of a cluster. Later ones are refused.
 type InitCluster struct {
@@ -2043,6 +2091,190 @@ func (x *StandbyPosition) GetCarried() *CarriedPosition {
 	return nil
 }
 
+// BeginRestore creates a stream that takes only the copied records of a backup. A repeat returns the same stream. Feature level 17.
+type BeginRestore struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Stream *Stream                `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"` // the name, the settings and the field restore
+	// By number, with range, parents, created_ms, renewed_s and source_end. final_offset is the number of records.
+	Shards        []*Shard        `protobuf:"bytes,2,rep,name=shards,proto3" json:"shards,omitempty"`
+	Placement     []*ReplicaNodes `protobuf:"bytes,3,rep,name=placement,proto3" json:"placement,omitempty"` // chosen by the raft leader, for the shards that are open or have records
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginRestore) Reset() {
+	*x = BeginRestore{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginRestore) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginRestore) ProtoMessage() {}
+
+func (x *BeginRestore) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginRestore.ProtoReflect.Descriptor instead.
+func (*BeginRestore) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *BeginRestore) GetStream() *Stream {
+	if x != nil {
+		return x.Stream
+	}
+	return nil
+}
+
+func (x *BeginRestore) GetShards() []*Shard {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+func (x *BeginRestore) GetPlacement() []*ReplicaNodes {
+	if x != nil {
+		return x.Placement
+	}
+	return nil
+}
+
+// EndRestore makes a restored stream ACTIVE. The proposer has seen all its records committed. A repeat changes nothing. Feature level 17.
+type EndRestore struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	StreamId      uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	Ends          map[uint32]uint64      `protobuf:"bytes,2,rep,name=ends,proto3" json:"ends,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by shard: the number of records
+	Stream        *Stream                `protobuf:"bytes,3,opt,name=stream,proto3" json:"stream,omitempty"`                                                                         // protected, max_bytes, and the consumers, mappings and channels
+	Ledgers       []*Stream              `protobuf:"bytes,4,rep,name=ledgers,proto3" json:"ledgers,omitempty"`                                                                       // of the queues: name, tags, policy and queue
+	Placement     []*ReplicaNodes        `protobuf:"bytes,5,rep,name=placement,proto3" json:"placement,omitempty"`                                                                   // chosen by the raft leader, for the ledgers
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndRestore) Reset() {
+	*x = EndRestore{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndRestore) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndRestore) ProtoMessage() {}
+
+func (x *EndRestore) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndRestore.ProtoReflect.Descriptor instead.
+func (*EndRestore) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *EndRestore) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
+}
+
+func (x *EndRestore) GetEnds() map[uint32]uint64 {
+	if x != nil {
+		return x.Ends
+	}
+	return nil
+}
+
+func (x *EndRestore) GetStream() *Stream {
+	if x != nil {
+		return x.Stream
+	}
+	return nil
+}
+
+func (x *EndRestore) GetLedgers() []*Stream {
+	if x != nil {
+		return x.Ledgers
+	}
+	return nil
+}
+
+func (x *EndRestore) GetPlacement() []*ReplicaNodes {
+	if x != nil {
+		return x.Placement
+	}
+	return nil
+}
+
+// ResumeStream ends the pause of a restored stream's deliveries. Feature level 17.
+type ResumeStream struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResumeStream) Reset() {
+	*x = ResumeStream{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResumeStream) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResumeStream) ProtoMessage() {}
+
+func (x *ResumeStream) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResumeStream.ProtoReflect.Descriptor instead.
+func (*ResumeStream) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ResumeStream) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 // NewQueue is part of CreateStream. The result's field current is the queue's creation time.
 type NewQueue struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2056,7 +2288,7 @@ type NewQueue struct {
 
 func (x *NewQueue) Reset() {
 	*x = NewQueue{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[9]
+	mi := &file_shardstream_v1_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2068,7 +2300,7 @@ func (x *NewQueue) String() string {
 func (*NewQueue) ProtoMessage() {}
 
 func (x *NewQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[9]
+	mi := &file_shardstream_v1_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2081,7 +2313,7 @@ func (x *NewQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewQueue.ProtoReflect.Descriptor instead.
 func (*NewQueue) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *NewQueue) GetQueue() *Queue {
@@ -2121,7 +2353,7 @@ type ReplicaNodes struct {
 
 func (x *ReplicaNodes) Reset() {
 	*x = ReplicaNodes{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[10]
+	mi := &file_shardstream_v1_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2133,7 +2365,7 @@ func (x *ReplicaNodes) String() string {
 func (*ReplicaNodes) ProtoMessage() {}
 
 func (x *ReplicaNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[10]
+	mi := &file_shardstream_v1_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2146,7 +2378,7 @@ func (x *ReplicaNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaNodes.ProtoReflect.Descriptor instead.
 func (*ReplicaNodes) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReplicaNodes) GetNodeIds() []string {
@@ -2168,7 +2400,7 @@ type ReplicasCreated struct {
 
 func (x *ReplicasCreated) Reset() {
 	*x = ReplicasCreated{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[11]
+	mi := &file_shardstream_v1_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2180,7 +2412,7 @@ func (x *ReplicasCreated) String() string {
 func (*ReplicasCreated) ProtoMessage() {}
 
 func (x *ReplicasCreated) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[11]
+	mi := &file_shardstream_v1_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2193,7 +2425,7 @@ func (x *ReplicasCreated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicasCreated.ProtoReflect.Descriptor instead.
 func (*ReplicasCreated) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReplicasCreated) GetNodeId() string {
@@ -2234,7 +2466,7 @@ type ReplicaRef struct {
 
 func (x *ReplicaRef) Reset() {
 	*x = ReplicaRef{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[12]
+	mi := &file_shardstream_v1_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2246,7 +2478,7 @@ func (x *ReplicaRef) String() string {
 func (*ReplicaRef) ProtoMessage() {}
 
 func (x *ReplicaRef) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[12]
+	mi := &file_shardstream_v1_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2259,7 +2491,7 @@ func (x *ReplicaRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaRef.ProtoReflect.Descriptor instead.
 func (*ReplicaRef) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReplicaRef) GetStreamId() uint64 {
@@ -2308,7 +2540,7 @@ type ActivateStream struct {
 
 func (x *ActivateStream) Reset() {
 	*x = ActivateStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[13]
+	mi := &file_shardstream_v1_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2320,7 +2552,7 @@ func (x *ActivateStream) String() string {
 func (*ActivateStream) ProtoMessage() {}
 
 func (x *ActivateStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[13]
+	mi := &file_shardstream_v1_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2333,7 +2565,7 @@ func (x *ActivateStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateStream.ProtoReflect.Descriptor instead.
 func (*ActivateStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ActivateStream) GetStreamId() uint64 {
@@ -2358,7 +2590,7 @@ type DeleteStream struct {
 
 func (x *DeleteStream) Reset() {
 	*x = DeleteStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[14]
+	mi := &file_shardstream_v1_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2370,7 +2602,7 @@ func (x *DeleteStream) String() string {
 func (*DeleteStream) ProtoMessage() {}
 
 func (x *DeleteStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[14]
+	mi := &file_shardstream_v1_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2383,7 +2615,7 @@ func (x *DeleteStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStream.ProtoReflect.Descriptor instead.
 func (*DeleteStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DeleteStream) GetName() string {
@@ -2432,7 +2664,7 @@ type RemoveStream struct {
 
 func (x *RemoveStream) Reset() {
 	*x = RemoveStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[15]
+	mi := &file_shardstream_v1_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2444,7 +2676,7 @@ func (x *RemoveStream) String() string {
 func (*RemoveStream) ProtoMessage() {}
 
 func (x *RemoveStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[15]
+	mi := &file_shardstream_v1_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2457,7 +2689,7 @@ func (x *RemoveStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveStream.ProtoReflect.Descriptor instead.
 func (*RemoveStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RemoveStream) GetStreamId() uint64 {
@@ -2478,7 +2710,7 @@ type ProtectStream struct {
 
 func (x *ProtectStream) Reset() {
 	*x = ProtectStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[16]
+	mi := &file_shardstream_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2490,7 +2722,7 @@ func (x *ProtectStream) String() string {
 func (*ProtectStream) ProtoMessage() {}
 
 func (x *ProtectStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[16]
+	mi := &file_shardstream_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2503,7 +2735,7 @@ func (x *ProtectStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProtectStream.ProtoReflect.Descriptor instead.
 func (*ProtectStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ProtectStream) GetName() string {
@@ -2534,7 +2766,7 @@ type FenceStream struct {
 
 func (x *FenceStream) Reset() {
 	*x = FenceStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[17]
+	mi := &file_shardstream_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2546,7 +2778,7 @@ func (x *FenceStream) String() string {
 func (*FenceStream) ProtoMessage() {}
 
 func (x *FenceStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[17]
+	mi := &file_shardstream_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2559,7 +2791,7 @@ func (x *FenceStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceStream.ProtoReflect.Descriptor instead.
 func (*FenceStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FenceStream) GetName() string {
@@ -2605,7 +2837,7 @@ type TrimStream struct {
 
 func (x *TrimStream) Reset() {
 	*x = TrimStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[18]
+	mi := &file_shardstream_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2617,7 +2849,7 @@ func (x *TrimStream) String() string {
 func (*TrimStream) ProtoMessage() {}
 
 func (x *TrimStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[18]
+	mi := &file_shardstream_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2630,7 +2862,7 @@ func (x *TrimStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimStream.ProtoReflect.Descriptor instead.
 func (*TrimStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TrimStream) GetStreamId() uint64 {
@@ -2672,7 +2904,7 @@ type SetMaxSize struct {
 
 func (x *SetMaxSize) Reset() {
 	*x = SetMaxSize{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[19]
+	mi := &file_shardstream_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2684,7 +2916,7 @@ func (x *SetMaxSize) String() string {
 func (*SetMaxSize) ProtoMessage() {}
 
 func (x *SetMaxSize) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[19]
+	mi := &file_shardstream_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2697,7 +2929,7 @@ func (x *SetMaxSize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMaxSize.ProtoReflect.Descriptor instead.
 func (*SetMaxSize) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SetMaxSize) GetStreamId() uint64 {
@@ -2725,7 +2957,7 @@ type SetCompression struct {
 
 func (x *SetCompression) Reset() {
 	*x = SetCompression{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[20]
+	mi := &file_shardstream_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2737,7 +2969,7 @@ func (x *SetCompression) String() string {
 func (*SetCompression) ProtoMessage() {}
 
 func (x *SetCompression) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[20]
+	mi := &file_shardstream_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2750,7 +2982,7 @@ func (x *SetCompression) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCompression.ProtoReflect.Descriptor instead.
 func (*SetCompression) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SetCompression) GetName() string {
@@ -2781,7 +3013,7 @@ type UndeleteStream struct {
 
 func (x *UndeleteStream) Reset() {
 	*x = UndeleteStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[21]
+	mi := &file_shardstream_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2793,7 +3025,7 @@ func (x *UndeleteStream) String() string {
 func (*UndeleteStream) ProtoMessage() {}
 
 func (x *UndeleteStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[21]
+	mi := &file_shardstream_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2806,7 +3038,7 @@ func (x *UndeleteStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndeleteStream.ProtoReflect.Descriptor instead.
 func (*UndeleteStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *UndeleteStream) GetStreamId() uint64 {
@@ -2852,7 +3084,7 @@ type PurgeStream struct {
 
 func (x *PurgeStream) Reset() {
 	*x = PurgeStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[22]
+	mi := &file_shardstream_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2864,7 +3096,7 @@ func (x *PurgeStream) String() string {
 func (*PurgeStream) ProtoMessage() {}
 
 func (x *PurgeStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[22]
+	mi := &file_shardstream_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2877,7 +3109,7 @@ func (x *PurgeStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeStream.ProtoReflect.Descriptor instead.
 func (*PurgeStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PurgeStream) GetStreamId() uint64 {
@@ -2920,7 +3152,7 @@ type SetRetention struct {
 
 func (x *SetRetention) Reset() {
 	*x = SetRetention{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[23]
+	mi := &file_shardstream_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2932,7 +3164,7 @@ func (x *SetRetention) String() string {
 func (*SetRetention) ProtoMessage() {}
 
 func (x *SetRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[23]
+	mi := &file_shardstream_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2945,7 +3177,7 @@ func (x *SetRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetention.ProtoReflect.Descriptor instead.
 func (*SetRetention) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SetRetention) GetStreamId() uint64 {
@@ -2989,7 +3221,7 @@ type AddTags struct {
 
 func (x *AddTags) Reset() {
 	*x = AddTags{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[24]
+	mi := &file_shardstream_v1_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3001,7 +3233,7 @@ func (x *AddTags) String() string {
 func (*AddTags) ProtoMessage() {}
 
 func (x *AddTags) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[24]
+	mi := &file_shardstream_v1_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3014,7 +3246,7 @@ func (x *AddTags) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddTags.ProtoReflect.Descriptor instead.
 func (*AddTags) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AddTags) GetStreamId() uint64 {
@@ -3064,7 +3296,7 @@ type RemoveTags struct {
 
 func (x *RemoveTags) Reset() {
 	*x = RemoveTags{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[25]
+	mi := &file_shardstream_v1_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3076,7 +3308,7 @@ func (x *RemoveTags) String() string {
 func (*RemoveTags) ProtoMessage() {}
 
 func (x *RemoveTags) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[25]
+	mi := &file_shardstream_v1_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3089,7 +3321,7 @@ func (x *RemoveTags) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveTags.ProtoReflect.Descriptor instead.
 func (*RemoveTags) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RemoveTags) GetStreamId() uint64 {
@@ -3131,7 +3363,7 @@ type ConsumerRef struct {
 
 func (x *ConsumerRef) Reset() {
 	*x = ConsumerRef{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[26]
+	mi := &file_shardstream_v1_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3143,7 +3375,7 @@ func (x *ConsumerRef) String() string {
 func (*ConsumerRef) ProtoMessage() {}
 
 func (x *ConsumerRef) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[26]
+	mi := &file_shardstream_v1_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3156,7 +3388,7 @@ func (x *ConsumerRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerRef.ProtoReflect.Descriptor instead.
 func (*ConsumerRef) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{26}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ConsumerRef) GetName() string {
@@ -3187,7 +3419,7 @@ type RegisterConsumer struct {
 
 func (x *RegisterConsumer) Reset() {
 	*x = RegisterConsumer{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[27]
+	mi := &file_shardstream_v1_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3199,7 +3431,7 @@ func (x *RegisterConsumer) String() string {
 func (*RegisterConsumer) ProtoMessage() {}
 
 func (x *RegisterConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[27]
+	mi := &file_shardstream_v1_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3212,7 +3444,7 @@ func (x *RegisterConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterConsumer.ProtoReflect.Descriptor instead.
 func (*RegisterConsumer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{27}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RegisterConsumer) GetStreamId() uint64 {
@@ -3268,7 +3500,7 @@ type DeregisterConsumer struct {
 
 func (x *DeregisterConsumer) Reset() {
 	*x = DeregisterConsumer{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[28]
+	mi := &file_shardstream_v1_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3280,7 +3512,7 @@ func (x *DeregisterConsumer) String() string {
 func (*DeregisterConsumer) ProtoMessage() {}
 
 func (x *DeregisterConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[28]
+	mi := &file_shardstream_v1_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3293,7 +3525,7 @@ func (x *DeregisterConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeregisterConsumer.ProtoReflect.Descriptor instead.
 func (*DeregisterConsumer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{28}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DeregisterConsumer) GetStreamId() uint64 {
@@ -3328,7 +3560,7 @@ type AdvanceConsumers struct {
 
 func (x *AdvanceConsumers) Reset() {
 	*x = AdvanceConsumers{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[29]
+	mi := &file_shardstream_v1_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3340,7 +3572,7 @@ func (x *AdvanceConsumers) String() string {
 func (*AdvanceConsumers) ProtoMessage() {}
 
 func (x *AdvanceConsumers) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[29]
+	mi := &file_shardstream_v1_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3353,7 +3585,7 @@ func (x *AdvanceConsumers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceConsumers.ProtoReflect.Descriptor instead.
 func (*AdvanceConsumers) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{29}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AdvanceConsumers) GetStreamId() uint64 {
@@ -3375,7 +3607,7 @@ type SetPolicy struct {
 
 func (x *SetPolicy) Reset() {
 	*x = SetPolicy{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[30]
+	mi := &file_shardstream_v1_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3387,7 +3619,7 @@ func (x *SetPolicy) String() string {
 func (*SetPolicy) ProtoMessage() {}
 
 func (x *SetPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[30]
+	mi := &file_shardstream_v1_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3400,7 +3632,7 @@ func (x *SetPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPolicy.ProtoReflect.Descriptor instead.
 func (*SetPolicy) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{30}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SetPolicy) GetStreamId() uint64 {
@@ -3448,7 +3680,7 @@ type UpdateStream struct {
 
 func (x *UpdateStream) Reset() {
 	*x = UpdateStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[31]
+	mi := &file_shardstream_v1_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3460,7 +3692,7 @@ func (x *UpdateStream) String() string {
 func (*UpdateStream) ProtoMessage() {}
 
 func (x *UpdateStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[31]
+	mi := &file_shardstream_v1_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3473,7 +3705,7 @@ func (x *UpdateStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStream.ProtoReflect.Descriptor instead.
 func (*UpdateStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{31}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *UpdateStream) GetStreamId() uint64 {
@@ -3633,7 +3865,7 @@ type SetMode struct {
 
 func (x *SetMode) Reset() {
 	*x = SetMode{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[32]
+	mi := &file_shardstream_v1_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3645,7 +3877,7 @@ func (x *SetMode) String() string {
 func (*SetMode) ProtoMessage() {}
 
 func (x *SetMode) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[32]
+	mi := &file_shardstream_v1_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3658,7 +3890,7 @@ func (x *SetMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMode.ProtoReflect.Descriptor instead.
 func (*SetMode) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{32}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SetMode) GetMode() StreamMode {
@@ -3700,7 +3932,7 @@ type SetQueue struct {
 
 func (x *SetQueue) Reset() {
 	*x = SetQueue{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[33]
+	mi := &file_shardstream_v1_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3712,7 +3944,7 @@ func (x *SetQueue) String() string {
 func (*SetQueue) ProtoMessage() {}
 
 func (x *SetQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[33]
+	mi := &file_shardstream_v1_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3725,7 +3957,7 @@ func (x *SetQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQueue.ProtoReflect.Descriptor instead.
 func (*SetQueue) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{33}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SetQueue) GetVisibilityS() uint32 {
@@ -3751,7 +3983,7 @@ type SetWarm struct {
 
 func (x *SetWarm) Reset() {
 	*x = SetWarm{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[34]
+	mi := &file_shardstream_v1_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3763,7 +3995,7 @@ func (x *SetWarm) String() string {
 func (*SetWarm) ProtoMessage() {}
 
 func (x *SetWarm) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[34]
+	mi := &file_shardstream_v1_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3776,7 +4008,7 @@ func (x *SetWarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetWarm.ProtoReflect.Descriptor instead.
 func (*SetWarm) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{34}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SetWarm) GetMibps() uint32 {
@@ -3795,7 +4027,7 @@ type ShardMetrics struct {
 
 func (x *ShardMetrics) Reset() {
 	*x = ShardMetrics{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[35]
+	mi := &file_shardstream_v1_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3807,7 +4039,7 @@ func (x *ShardMetrics) String() string {
 func (*ShardMetrics) ProtoMessage() {}
 
 func (x *ShardMetrics) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[35]
+	mi := &file_shardstream_v1_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3820,7 +4052,7 @@ func (x *ShardMetrics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardMetrics.ProtoReflect.Descriptor instead.
 func (*ShardMetrics) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{35}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ShardMetrics) GetMetrics() []ShardMetric {
@@ -3841,7 +4073,7 @@ type StartEncryption struct {
 
 func (x *StartEncryption) Reset() {
 	*x = StartEncryption{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[36]
+	mi := &file_shardstream_v1_command_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3853,7 +4085,7 @@ func (x *StartEncryption) String() string {
 func (*StartEncryption) ProtoMessage() {}
 
 func (x *StartEncryption) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[36]
+	mi := &file_shardstream_v1_command_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3866,7 +4098,7 @@ func (x *StartEncryption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartEncryption.ProtoReflect.Descriptor instead.
 func (*StartEncryption) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{36}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *StartEncryption) GetKeyId() string {
@@ -3899,7 +4131,7 @@ type StopEncryption struct {
 
 func (x *StopEncryption) Reset() {
 	*x = StopEncryption{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[37]
+	mi := &file_shardstream_v1_command_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3911,7 +4143,7 @@ func (x *StopEncryption) String() string {
 func (*StopEncryption) ProtoMessage() {}
 
 func (x *StopEncryption) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[37]
+	mi := &file_shardstream_v1_command_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3924,7 +4156,7 @@ func (x *StopEncryption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopEncryption.ProtoReflect.Descriptor instead.
 func (*StopEncryption) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{37}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *StopEncryption) GetDailyLimit() uint32 {
@@ -3944,7 +4176,7 @@ type EndUpdate struct {
 
 func (x *EndUpdate) Reset() {
 	*x = EndUpdate{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[38]
+	mi := &file_shardstream_v1_command_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3956,7 +4188,7 @@ func (x *EndUpdate) String() string {
 func (*EndUpdate) ProtoMessage() {}
 
 func (x *EndUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[38]
+	mi := &file_shardstream_v1_command_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3969,7 +4201,7 @@ func (x *EndUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndUpdate.ProtoReflect.Descriptor instead.
 func (*EndUpdate) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{38}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *EndUpdate) GetStreamId() uint64 {
@@ -3990,7 +4222,7 @@ type SetCommitment struct {
 
 func (x *SetCommitment) Reset() {
 	*x = SetCommitment{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[39]
+	mi := &file_shardstream_v1_command_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4002,7 +4234,7 @@ func (x *SetCommitment) String() string {
 func (*SetCommitment) ProtoMessage() {}
 
 func (x *SetCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[39]
+	mi := &file_shardstream_v1_command_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4015,7 +4247,7 @@ func (x *SetCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCommitment.ProtoReflect.Descriptor instead.
 func (*SetCommitment) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{39}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SetCommitment) GetEnabled() bool {
@@ -4042,7 +4274,7 @@ type SetQuotas struct {
 
 func (x *SetQuotas) Reset() {
 	*x = SetQuotas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[40]
+	mi := &file_shardstream_v1_command_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4054,7 +4286,7 @@ func (x *SetQuotas) String() string {
 func (*SetQuotas) ProtoMessage() {}
 
 func (x *SetQuotas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[40]
+	mi := &file_shardstream_v1_command_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4067,7 +4299,7 @@ func (x *SetQuotas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotas.ProtoReflect.Descriptor instead.
 func (*SetQuotas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{40}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SetQuotas) GetQuotas() []*Quota {
@@ -4090,7 +4322,7 @@ type MarkSuspect struct {
 
 func (x *MarkSuspect) Reset() {
 	*x = MarkSuspect{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[41]
+	mi := &file_shardstream_v1_command_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4102,7 +4334,7 @@ func (x *MarkSuspect) String() string {
 func (*MarkSuspect) ProtoMessage() {}
 
 func (x *MarkSuspect) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[41]
+	mi := &file_shardstream_v1_command_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4115,7 +4347,7 @@ func (x *MarkSuspect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkSuspect.ProtoReflect.Descriptor instead.
 func (*MarkSuspect) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{41}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *MarkSuspect) GetNodeId() string {
@@ -4151,7 +4383,7 @@ type AcceptLoss struct {
 
 func (x *AcceptLoss) Reset() {
 	*x = AcceptLoss{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[42]
+	mi := &file_shardstream_v1_command_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4163,7 +4395,7 @@ func (x *AcceptLoss) String() string {
 func (*AcceptLoss) ProtoMessage() {}
 
 func (x *AcceptLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[42]
+	mi := &file_shardstream_v1_command_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4176,7 +4408,7 @@ func (x *AcceptLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLoss.ProtoReflect.Descriptor instead.
 func (*AcceptLoss) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{42}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AcceptLoss) GetBy() string {
@@ -4205,7 +4437,7 @@ type LostRange struct {
 
 func (x *LostRange) Reset() {
 	*x = LostRange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[43]
+	mi := &file_shardstream_v1_command_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4217,7 +4449,7 @@ func (x *LostRange) String() string {
 func (*LostRange) ProtoMessage() {}
 
 func (x *LostRange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[43]
+	mi := &file_shardstream_v1_command_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4230,7 +4462,7 @@ func (x *LostRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRange.ProtoReflect.Descriptor instead.
 func (*LostRange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{43}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *LostRange) GetReplica() *ReplicaRef {
@@ -4278,7 +4510,7 @@ type FenceBroker struct {
 
 func (x *FenceBroker) Reset() {
 	*x = FenceBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[44]
+	mi := &file_shardstream_v1_command_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4290,7 +4522,7 @@ func (x *FenceBroker) String() string {
 func (*FenceBroker) ProtoMessage() {}
 
 func (x *FenceBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[44]
+	mi := &file_shardstream_v1_command_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4303,7 +4535,7 @@ func (x *FenceBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceBroker.ProtoReflect.Descriptor instead.
 func (*FenceBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{44}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *FenceBroker) GetNodeId() string {
@@ -4346,7 +4578,7 @@ type UnfenceBroker struct {
 
 func (x *UnfenceBroker) Reset() {
 	*x = UnfenceBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[45]
+	mi := &file_shardstream_v1_command_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4358,7 +4590,7 @@ func (x *UnfenceBroker) String() string {
 func (*UnfenceBroker) ProtoMessage() {}
 
 func (x *UnfenceBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[45]
+	mi := &file_shardstream_v1_command_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4371,7 +4603,7 @@ func (x *UnfenceBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfenceBroker.ProtoReflect.Descriptor instead.
 func (*UnfenceBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{45}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *UnfenceBroker) GetNodeId() string {
@@ -4403,7 +4635,7 @@ type AlterInSync struct {
 
 func (x *AlterInSync) Reset() {
 	*x = AlterInSync{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[46]
+	mi := &file_shardstream_v1_command_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4415,7 +4647,7 @@ func (x *AlterInSync) String() string {
 func (*AlterInSync) ProtoMessage() {}
 
 func (x *AlterInSync) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[46]
+	mi := &file_shardstream_v1_command_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4428,7 +4660,7 @@ func (x *AlterInSync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterInSync.ProtoReflect.Descriptor instead.
 func (*AlterInSync) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{46}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AlterInSync) GetNodeId() string {
@@ -4475,7 +4707,7 @@ type InSyncChange struct {
 
 func (x *InSyncChange) Reset() {
 	*x = InSyncChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[47]
+	mi := &file_shardstream_v1_command_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4487,7 +4719,7 @@ func (x *InSyncChange) String() string {
 func (*InSyncChange) ProtoMessage() {}
 
 func (x *InSyncChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[47]
+	mi := &file_shardstream_v1_command_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4500,7 +4732,7 @@ func (x *InSyncChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InSyncChange.ProtoReflect.Descriptor instead.
 func (*InSyncChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{47}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *InSyncChange) GetStreamId() uint64 {
@@ -4590,7 +4822,7 @@ type FinishUpgrade struct {
 
 func (x *FinishUpgrade) Reset() {
 	*x = FinishUpgrade{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[48]
+	mi := &file_shardstream_v1_command_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4602,7 +4834,7 @@ func (x *FinishUpgrade) String() string {
 func (*FinishUpgrade) ProtoMessage() {}
 
 func (x *FinishUpgrade) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[48]
+	mi := &file_shardstream_v1_command_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4615,7 +4847,7 @@ func (x *FinishUpgrade) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgrade.ProtoReflect.Descriptor instead.
 func (*FinishUpgrade) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{48}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *FinishUpgrade) GetLevel() uint32 {
@@ -4638,7 +4870,7 @@ type KeepCopy struct {
 
 func (x *KeepCopy) Reset() {
 	*x = KeepCopy{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[49]
+	mi := &file_shardstream_v1_command_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4650,7 +4882,7 @@ func (x *KeepCopy) String() string {
 func (*KeepCopy) ProtoMessage() {}
 
 func (x *KeepCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[49]
+	mi := &file_shardstream_v1_command_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4663,7 +4895,7 @@ func (x *KeepCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepCopy.ProtoReflect.Descriptor instead.
 func (*KeepCopy) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{49}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *KeepCopy) GetStreamId() uint64 {
@@ -4707,7 +4939,7 @@ type ReleaseCopy struct {
 
 func (x *ReleaseCopy) Reset() {
 	*x = ReleaseCopy{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[50]
+	mi := &file_shardstream_v1_command_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4719,7 +4951,7 @@ func (x *ReleaseCopy) String() string {
 func (*ReleaseCopy) ProtoMessage() {}
 
 func (x *ReleaseCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[50]
+	mi := &file_shardstream_v1_command_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4732,7 +4964,7 @@ func (x *ReleaseCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCopy.ProtoReflect.Descriptor instead.
 func (*ReleaseCopy) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{50}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ReleaseCopy) GetStreamId() uint64 {
@@ -4772,7 +5004,7 @@ type MoveLeaders struct {
 
 func (x *MoveLeaders) Reset() {
 	*x = MoveLeaders{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[51]
+	mi := &file_shardstream_v1_command_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4784,7 +5016,7 @@ func (x *MoveLeaders) String() string {
 func (*MoveLeaders) ProtoMessage() {}
 
 func (x *MoveLeaders) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[51]
+	mi := &file_shardstream_v1_command_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4797,7 +5029,7 @@ func (x *MoveLeaders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaders.ProtoReflect.Descriptor instead.
 func (*MoveLeaders) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{51}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *MoveLeaders) GetMoves() []*ReplicaChange {
@@ -4820,7 +5052,7 @@ type ReplicaChange struct {
 
 func (x *ReplicaChange) Reset() {
 	*x = ReplicaChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[52]
+	mi := &file_shardstream_v1_command_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4832,7 +5064,7 @@ func (x *ReplicaChange) String() string {
 func (*ReplicaChange) ProtoMessage() {}
 
 func (x *ReplicaChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[52]
+	mi := &file_shardstream_v1_command_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4845,7 +5077,7 @@ func (x *ReplicaChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaChange.ProtoReflect.Descriptor instead.
 func (*ReplicaChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{52}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ReplicaChange) GetStreamId() uint64 {
@@ -4885,7 +5117,7 @@ type AddReplicas struct {
 
 func (x *AddReplicas) Reset() {
 	*x = AddReplicas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[53]
+	mi := &file_shardstream_v1_command_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4897,7 +5129,7 @@ func (x *AddReplicas) String() string {
 func (*AddReplicas) ProtoMessage() {}
 
 func (x *AddReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[53]
+	mi := &file_shardstream_v1_command_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4910,7 +5142,7 @@ func (x *AddReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReplicas.ProtoReflect.Descriptor instead.
 func (*AddReplicas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{53}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *AddReplicas) GetPlaces() []*ReplicaPlace {
@@ -4932,7 +5164,7 @@ type ReplicaPlace struct {
 
 func (x *ReplicaPlace) Reset() {
 	*x = ReplicaPlace{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[54]
+	mi := &file_shardstream_v1_command_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4944,7 +5176,7 @@ func (x *ReplicaPlace) String() string {
 func (*ReplicaPlace) ProtoMessage() {}
 
 func (x *ReplicaPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[54]
+	mi := &file_shardstream_v1_command_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4957,7 +5189,7 @@ func (x *ReplicaPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaPlace.ProtoReflect.Descriptor instead.
 func (*ReplicaPlace) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{54}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ReplicaPlace) GetStreamId() uint64 {
@@ -4997,7 +5229,7 @@ type DropReplicas struct {
 
 func (x *DropReplicas) Reset() {
 	*x = DropReplicas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[55]
+	mi := &file_shardstream_v1_command_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5009,7 +5241,7 @@ func (x *DropReplicas) String() string {
 func (*DropReplicas) ProtoMessage() {}
 
 func (x *DropReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[55]
+	mi := &file_shardstream_v1_command_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5022,7 +5254,7 @@ func (x *DropReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropReplicas.ProtoReflect.Descriptor instead.
 func (*DropReplicas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{55}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *DropReplicas) GetReplicas() []*ReplicaChange {
@@ -5044,7 +5276,7 @@ type StopBroker struct {
 
 func (x *StopBroker) Reset() {
 	*x = StopBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5056,7 +5288,7 @@ func (x *StopBroker) String() string {
 func (*StopBroker) ProtoMessage() {}
 
 func (x *StopBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5069,7 +5301,7 @@ func (x *StopBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBroker.ProtoReflect.Descriptor instead.
 func (*StopBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{56}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *StopBroker) GetNodeId() string {
@@ -5096,7 +5328,7 @@ type NoteFrames struct {
 
 func (x *NoteFrames) Reset() {
 	*x = NoteFrames{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5108,7 +5340,7 @@ func (x *NoteFrames) String() string {
 func (*NoteFrames) ProtoMessage() {}
 
 func (x *NoteFrames) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5121,7 +5353,7 @@ func (x *NoteFrames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteFrames.ProtoReflect.Descriptor instead.
 func (*NoteFrames) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{57}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *NoteFrames) GetNotes() []*FrameNote {
@@ -5142,7 +5374,7 @@ type FrameNote struct {
 
 func (x *FrameNote) Reset() {
 	*x = FrameNote{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	mi := &file_shardstream_v1_command_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5154,7 +5386,7 @@ func (x *FrameNote) String() string {
 func (*FrameNote) ProtoMessage() {}
 
 func (x *FrameNote) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	mi := &file_shardstream_v1_command_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5167,7 +5399,7 @@ func (x *FrameNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FrameNote.ProtoReflect.Descriptor instead.
 func (*FrameNote) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{58}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *FrameNote) GetNodeId() string {
@@ -5200,7 +5432,7 @@ type SetFactors struct {
 
 func (x *SetFactors) Reset() {
 	*x = SetFactors{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5212,7 +5444,7 @@ func (x *SetFactors) String() string {
 func (*SetFactors) ProtoMessage() {}
 
 func (x *SetFactors) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5225,7 +5457,7 @@ func (x *SetFactors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFactors.ProtoReflect.Descriptor instead.
 func (*SetFactors) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SetFactors) GetChanges() []*FactorChange {
@@ -5248,7 +5480,7 @@ type FactorChange struct {
 
 func (x *FactorChange) Reset() {
 	*x = FactorChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	mi := &file_shardstream_v1_command_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5260,7 +5492,7 @@ func (x *FactorChange) String() string {
 func (*FactorChange) ProtoMessage() {}
 
 func (x *FactorChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	mi := &file_shardstream_v1_command_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5273,7 +5505,7 @@ func (x *FactorChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactorChange.ProtoReflect.Descriptor instead.
 func (*FactorChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{60}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *FactorChange) GetStreamId() uint64 {
@@ -5348,7 +5580,7 @@ type Reshard struct {
 
 func (x *Reshard) Reset() {
 	*x = Reshard{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[61]
+	mi := &file_shardstream_v1_command_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5360,7 +5592,7 @@ func (x *Reshard) String() string {
 func (*Reshard) ProtoMessage() {}
 
 func (x *Reshard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[61]
+	mi := &file_shardstream_v1_command_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5373,7 +5605,7 @@ func (x *Reshard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reshard.ProtoReflect.Descriptor instead.
 func (*Reshard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{61}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Reshard) GetStreamId() uint64 {
@@ -5499,7 +5731,7 @@ type ShardPair struct {
 
 func (x *ShardPair) Reset() {
 	*x = ShardPair{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[62]
+	mi := &file_shardstream_v1_command_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5511,7 +5743,7 @@ func (x *ShardPair) String() string {
 func (*ShardPair) ProtoMessage() {}
 
 func (x *ShardPair) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[62]
+	mi := &file_shardstream_v1_command_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5524,7 +5756,7 @@ func (x *ShardPair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardPair.ProtoReflect.Descriptor instead.
 func (*ShardPair) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{62}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ShardPair) GetLow() uint32 {
@@ -5552,7 +5784,7 @@ type NoteDemand struct {
 
 func (x *NoteDemand) Reset() {
 	*x = NoteDemand{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[63]
+	mi := &file_shardstream_v1_command_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5564,7 +5796,7 @@ func (x *NoteDemand) String() string {
 func (*NoteDemand) ProtoMessage() {}
 
 func (x *NoteDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[63]
+	mi := &file_shardstream_v1_command_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5577,7 +5809,7 @@ func (x *NoteDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteDemand.ProtoReflect.Descriptor instead.
 func (*NoteDemand) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{63}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *NoteDemand) GetNotes() []*DemandNote {
@@ -5598,7 +5830,7 @@ type DemandNote struct {
 
 func (x *DemandNote) Reset() {
 	*x = DemandNote{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[64]
+	mi := &file_shardstream_v1_command_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5610,7 +5842,7 @@ func (x *DemandNote) String() string {
 func (*DemandNote) ProtoMessage() {}
 
 func (x *DemandNote) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[64]
+	mi := &file_shardstream_v1_command_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5623,7 +5855,7 @@ func (x *DemandNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandNote.ProtoReflect.Descriptor instead.
 func (*DemandNote) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{64}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *DemandNote) GetStreamId() uint64 {
@@ -5657,7 +5889,7 @@ type SealParents struct {
 
 func (x *SealParents) Reset() {
 	*x = SealParents{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[65]
+	mi := &file_shardstream_v1_command_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5669,7 +5901,7 @@ func (x *SealParents) String() string {
 func (*SealParents) ProtoMessage() {}
 
 func (x *SealParents) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[65]
+	mi := &file_shardstream_v1_command_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5682,7 +5914,7 @@ func (x *SealParents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealParents.ProtoReflect.Descriptor instead.
 func (*SealParents) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{65}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SealParents) GetStreamId() uint64 {
@@ -5708,7 +5940,7 @@ type SealShards struct {
 
 func (x *SealShards) Reset() {
 	*x = SealShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[66]
+	mi := &file_shardstream_v1_command_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5720,7 +5952,7 @@ func (x *SealShards) String() string {
 func (*SealShards) ProtoMessage() {}
 
 func (x *SealShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[66]
+	mi := &file_shardstream_v1_command_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5733,7 +5965,7 @@ func (x *SealShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealShards.ProtoReflect.Descriptor instead.
 func (*SealShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{66}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SealShards) GetNodeId() string {
@@ -5771,7 +6003,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[67]
+	mi := &file_shardstream_v1_command_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5783,7 +6015,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[67]
+	mi := &file_shardstream_v1_command_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5796,7 +6028,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{67}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Seal) GetStreamId() uint64 {
@@ -5855,7 +6087,7 @@ type JoinArchive struct {
 
 func (x *JoinArchive) Reset() {
 	*x = JoinArchive{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[68]
+	mi := &file_shardstream_v1_command_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5867,7 +6099,7 @@ func (x *JoinArchive) String() string {
 func (*JoinArchive) ProtoMessage() {}
 
 func (x *JoinArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[68]
+	mi := &file_shardstream_v1_command_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5880,7 +6112,7 @@ func (x *JoinArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinArchive.ProtoReflect.Descriptor instead.
 func (*JoinArchive) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{68}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *JoinArchive) GetNodeId() string {
@@ -5925,7 +6157,7 @@ type ArchiveShards struct {
 
 func (x *ArchiveShards) Reset() {
 	*x = ArchiveShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[69]
+	mi := &file_shardstream_v1_command_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5937,7 +6169,7 @@ func (x *ArchiveShards) String() string {
 func (*ArchiveShards) ProtoMessage() {}
 
 func (x *ArchiveShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[69]
+	mi := &file_shardstream_v1_command_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5950,7 +6182,7 @@ func (x *ArchiveShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveShards.ProtoReflect.Descriptor instead.
 func (*ArchiveShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{69}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ArchiveShards) GetNodeId() string {
@@ -6000,7 +6232,7 @@ type ArchiveChange struct {
 
 func (x *ArchiveChange) Reset() {
 	*x = ArchiveChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[70]
+	mi := &file_shardstream_v1_command_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6012,7 +6244,7 @@ func (x *ArchiveChange) String() string {
 func (*ArchiveChange) ProtoMessage() {}
 
 func (x *ArchiveChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[70]
+	mi := &file_shardstream_v1_command_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6025,7 +6257,7 @@ func (x *ArchiveChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveChange.ProtoReflect.Descriptor instead.
 func (*ArchiveChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{70}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ArchiveChange) GetStreamId() uint64 {
@@ -6111,7 +6343,7 @@ type StampArchive struct {
 
 func (x *StampArchive) Reset() {
 	*x = StampArchive{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[71]
+	mi := &file_shardstream_v1_command_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6123,7 +6355,7 @@ func (x *StampArchive) String() string {
 func (*StampArchive) ProtoMessage() {}
 
 func (x *StampArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[71]
+	mi := &file_shardstream_v1_command_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6136,7 +6368,7 @@ func (x *StampArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StampArchive.ProtoReflect.Descriptor instead.
 func (*StampArchive) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{71}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *StampArchive) GetStamp() *ArchiveStamp {
@@ -6173,7 +6405,7 @@ type GiveUpChunks struct {
 
 func (x *GiveUpChunks) Reset() {
 	*x = GiveUpChunks{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[72]
+	mi := &file_shardstream_v1_command_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6185,7 +6417,7 @@ func (x *GiveUpChunks) String() string {
 func (*GiveUpChunks) ProtoMessage() {}
 
 func (x *GiveUpChunks) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[72]
+	mi := &file_shardstream_v1_command_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6198,7 +6430,7 @@ func (x *GiveUpChunks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveUpChunks.ProtoReflect.Descriptor instead.
 func (*GiveUpChunks) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{72}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *GiveUpChunks) GetBy() string {
@@ -6240,7 +6472,7 @@ type LostChunks struct {
 
 func (x *LostChunks) Reset() {
 	*x = LostChunks{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[73]
+	mi := &file_shardstream_v1_command_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6252,7 +6484,7 @@ func (x *LostChunks) String() string {
 func (*LostChunks) ProtoMessage() {}
 
 func (x *LostChunks) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[73]
+	mi := &file_shardstream_v1_command_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6265,7 +6497,7 @@ func (x *LostChunks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostChunks.ProtoReflect.Descriptor instead.
 func (*LostChunks) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{73}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *LostChunks) GetStreamId() uint64 {
@@ -6337,7 +6569,7 @@ type ExpireShards struct {
 
 func (x *ExpireShards) Reset() {
 	*x = ExpireShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[74]
+	mi := &file_shardstream_v1_command_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6349,7 +6581,7 @@ func (x *ExpireShards) String() string {
 func (*ExpireShards) ProtoMessage() {}
 
 func (x *ExpireShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[74]
+	mi := &file_shardstream_v1_command_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6362,7 +6594,7 @@ func (x *ExpireShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireShards.ProtoReflect.Descriptor instead.
 func (*ExpireShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{74}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ExpireShards) GetStreamId() uint64 {
@@ -6391,7 +6623,7 @@ type ForgetShards struct {
 
 func (x *ForgetShards) Reset() {
 	*x = ForgetShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[75]
+	mi := &file_shardstream_v1_command_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6403,7 +6635,7 @@ func (x *ForgetShards) String() string {
 func (*ForgetShards) ProtoMessage() {}
 
 func (x *ForgetShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[75]
+	mi := &file_shardstream_v1_command_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6416,7 +6648,7 @@ func (x *ForgetShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetShards.ProtoReflect.Descriptor instead.
 func (*ForgetShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{75}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ForgetShards) GetStreamId() uint64 {
@@ -6445,7 +6677,7 @@ type DrainBroker struct {
 
 func (x *DrainBroker) Reset() {
 	*x = DrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[76]
+	mi := &file_shardstream_v1_command_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6457,7 +6689,7 @@ func (x *DrainBroker) String() string {
 func (*DrainBroker) ProtoMessage() {}
 
 func (x *DrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[76]
+	mi := &file_shardstream_v1_command_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6470,7 +6702,7 @@ func (x *DrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBroker.ProtoReflect.Descriptor instead.
 func (*DrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{76}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *DrainBroker) GetNodeId() string {
@@ -6489,7 +6721,7 @@ type UndrainBroker struct {
 
 func (x *UndrainBroker) Reset() {
 	*x = UndrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[77]
+	mi := &file_shardstream_v1_command_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6501,7 +6733,7 @@ func (x *UndrainBroker) String() string {
 func (*UndrainBroker) ProtoMessage() {}
 
 func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[77]
+	mi := &file_shardstream_v1_command_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6514,7 +6746,7 @@ func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainBroker.ProtoReflect.Descriptor instead.
 func (*UndrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{77}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *UndrainBroker) GetNodeId() string {
@@ -6536,7 +6768,7 @@ type EnterMaintenance struct {
 
 func (x *EnterMaintenance) Reset() {
 	*x = EnterMaintenance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[78]
+	mi := &file_shardstream_v1_command_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6548,7 +6780,7 @@ func (x *EnterMaintenance) String() string {
 func (*EnterMaintenance) ProtoMessage() {}
 
 func (x *EnterMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[78]
+	mi := &file_shardstream_v1_command_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6561,7 +6793,7 @@ func (x *EnterMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnterMaintenance.ProtoReflect.Descriptor instead.
 func (*EnterMaintenance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{78}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *EnterMaintenance) GetNodeId() string {
@@ -6581,7 +6813,7 @@ type LeaveMaintenance struct {
 
 func (x *LeaveMaintenance) Reset() {
 	*x = LeaveMaintenance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[79]
+	mi := &file_shardstream_v1_command_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6593,7 +6825,7 @@ func (x *LeaveMaintenance) String() string {
 func (*LeaveMaintenance) ProtoMessage() {}
 
 func (x *LeaveMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[79]
+	mi := &file_shardstream_v1_command_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6606,7 +6838,7 @@ func (x *LeaveMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveMaintenance.ProtoReflect.Descriptor instead.
 func (*LeaveMaintenance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{79}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *LeaveMaintenance) GetNodeId() string {
@@ -6629,7 +6861,7 @@ type RemoveBroker struct {
 
 func (x *RemoveBroker) Reset() {
 	*x = RemoveBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[80]
+	mi := &file_shardstream_v1_command_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6641,7 +6873,7 @@ func (x *RemoveBroker) String() string {
 func (*RemoveBroker) ProtoMessage() {}
 
 func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[80]
+	mi := &file_shardstream_v1_command_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6654,7 +6886,7 @@ func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveBroker.ProtoReflect.Descriptor instead.
 func (*RemoveBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{80}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *RemoveBroker) GetNodeId() string {
@@ -6685,7 +6917,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[81]
+	mi := &file_shardstream_v1_command_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6697,7 +6929,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[81]
+	mi := &file_shardstream_v1_command_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6710,7 +6942,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{81}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Rebalance) GetEnd() bool {
@@ -6737,7 +6969,7 @@ type SetGrouping struct {
 
 func (x *SetGrouping) Reset() {
 	*x = SetGrouping{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[82]
+	mi := &file_shardstream_v1_command_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6749,7 +6981,7 @@ func (x *SetGrouping) String() string {
 func (*SetGrouping) ProtoMessage() {}
 
 func (x *SetGrouping) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[82]
+	mi := &file_shardstream_v1_command_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6762,7 +6994,7 @@ func (x *SetGrouping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGrouping.ProtoReflect.Descriptor instead.
 func (*SetGrouping) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{82}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SetGrouping) GetGrouping() *Grouping {
@@ -6796,7 +7028,7 @@ type RecoverShard struct {
 
 func (x *RecoverShard) Reset() {
 	*x = RecoverShard{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[83]
+	mi := &file_shardstream_v1_command_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6808,7 +7040,7 @@ func (x *RecoverShard) String() string {
 func (*RecoverShard) ProtoMessage() {}
 
 func (x *RecoverShard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[83]
+	mi := &file_shardstream_v1_command_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6821,7 +7053,7 @@ func (x *RecoverShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShard.ProtoReflect.Descriptor instead.
 func (*RecoverShard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{83}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *RecoverShard) GetStreamId() uint64 {
@@ -6923,7 +7155,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[84]
+	mi := &file_shardstream_v1_command_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6935,7 +7167,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[84]
+	mi := &file_shardstream_v1_command_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6948,7 +7180,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{84}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *CommandResult) GetIndex() uint64 {
@@ -7060,7 +7292,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[85]
+	mi := &file_shardstream_v1_command_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7072,7 +7304,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[85]
+	mi := &file_shardstream_v1_command_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7085,7 +7317,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{85}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SnapshotChunk) GetPart() isSnapshotChunk_Part {
@@ -7185,7 +7417,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[86]
+	mi := &file_shardstream_v1_command_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7197,7 +7429,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[86]
+	mi := &file_shardstream_v1_command_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7210,7 +7442,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{86}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SnapshotHeader) GetFormatVersion() uint32 {
@@ -7245,7 +7477,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[87]
+	mi := &file_shardstream_v1_command_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7257,7 +7489,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[87]
+	mi := &file_shardstream_v1_command_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7270,7 +7502,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{87}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *SnapshotEnd) GetStreams() uint64 {
@@ -7298,7 +7530,7 @@ var File_shardstream_v1_command_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1cshardstream/v1/mapping.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1bshardstream/v1/mirror.proto\"\xc7!\n" +
+	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1cshardstream/v1/mapping.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1bshardstream/v1/mirror.proto\"\x90#\n" +
 	"\aCommand\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\"\n" +
 	"\rtime_may_jump\x18\x02 \x01(\bR\vtimeMayJump\x12@\n" +
@@ -7378,7 +7610,11 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"trimStream\x12>\n" +
 	"\fset_max_size\x18L \x01(\v2\x1a.shardstream.v1.SetMaxSizeH\x00R\n" +
 	"setMaxSize\x12@\n" +
-	"\ffence_stream\x18M \x01(\v2\x1b.shardstream.v1.FenceStreamH\x00R\vfenceStreamB\x04\n" +
+	"\ffence_stream\x18M \x01(\v2\x1b.shardstream.v1.FenceStreamH\x00R\vfenceStream\x12C\n" +
+	"\rbegin_restore\x18P \x01(\v2\x1c.shardstream.v1.BeginRestoreH\x00R\fbeginRestore\x12=\n" +
+	"\vend_restore\x18Q \x01(\v2\x1a.shardstream.v1.EndRestoreH\x00R\n" +
+	"endRestore\x12C\n" +
+	"\rresume_stream\x18R \x01(\v2\x1c.shardstream.v1.ResumeStreamH\x00R\fresumeStreamB\x04\n" +
 	"\x02op\"\x98\x01\n" +
 	"\vInitCluster\x12\x1d\n" +
 	"\n" +
@@ -7467,7 +7703,23 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\acarried\x18\x03 \x01(\v2\x1f.shardstream.v1.CarriedPositionR\acarried\x1a:\n" +
 	"\fOffsetsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x9b\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xa9\x01\n" +
+	"\fBeginRestore\x12.\n" +
+	"\x06stream\x18\x01 \x01(\v2\x16.shardstream.v1.StreamR\x06stream\x12-\n" +
+	"\x06shards\x18\x02 \x03(\v2\x15.shardstream.v1.ShardR\x06shards\x12:\n" +
+	"\tplacement\x18\x03 \x03(\v2\x1c.shardstream.v1.ReplicaNodesR\tplacement\"\xba\x02\n" +
+	"\n" +
+	"EndRestore\x12\x1b\n" +
+	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x128\n" +
+	"\x04ends\x18\x02 \x03(\v2$.shardstream.v1.EndRestore.EndsEntryR\x04ends\x12.\n" +
+	"\x06stream\x18\x03 \x01(\v2\x16.shardstream.v1.StreamR\x06stream\x120\n" +
+	"\aledgers\x18\x04 \x03(\v2\x16.shardstream.v1.StreamR\aledgers\x12:\n" +
+	"\tplacement\x18\x05 \x03(\v2\x1c.shardstream.v1.ReplicaNodesR\tplacement\x1a7\n" +
+	"\tEndsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\"\n" +
+	"\fResumeStream\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\x9b\x01\n" +
 	"\bNewQueue\x12+\n" +
 	"\x05queue\x18\x01 \x01(\v2\x15.shardstream.v1.QueueR\x05queue\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12%\n" +
@@ -7928,7 +8180,7 @@ func file_shardstream_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 94)
+var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 98)
 var file_shardstream_v1_command_proto_goTypes = []any{
 	(ReshardKind)(0),           // 0: shardstream.v1.ReshardKind
 	(Refusal)(0),               // 1: shardstream.v1.Refusal
@@ -7941,258 +8193,272 @@ var file_shardstream_v1_command_proto_goTypes = []any{
 	(*FollowSource)(nil),       // 8: shardstream.v1.FollowSource
 	(*MirrorUpdate)(nil),       // 9: shardstream.v1.MirrorUpdate
 	(*StandbyPosition)(nil),    // 10: shardstream.v1.StandbyPosition
-	(*NewQueue)(nil),           // 11: shardstream.v1.NewQueue
-	(*ReplicaNodes)(nil),       // 12: shardstream.v1.ReplicaNodes
-	(*ReplicasCreated)(nil),    // 13: shardstream.v1.ReplicasCreated
-	(*ReplicaRef)(nil),         // 14: shardstream.v1.ReplicaRef
-	(*ActivateStream)(nil),     // 15: shardstream.v1.ActivateStream
-	(*DeleteStream)(nil),       // 16: shardstream.v1.DeleteStream
-	(*RemoveStream)(nil),       // 17: shardstream.v1.RemoveStream
-	(*ProtectStream)(nil),      // 18: shardstream.v1.ProtectStream
-	(*FenceStream)(nil),        // 19: shardstream.v1.FenceStream
-	(*TrimStream)(nil),         // 20: shardstream.v1.TrimStream
-	(*SetMaxSize)(nil),         // 21: shardstream.v1.SetMaxSize
-	(*SetCompression)(nil),     // 22: shardstream.v1.SetCompression
-	(*UndeleteStream)(nil),     // 23: shardstream.v1.UndeleteStream
-	(*PurgeStream)(nil),        // 24: shardstream.v1.PurgeStream
-	(*SetRetention)(nil),       // 25: shardstream.v1.SetRetention
-	(*AddTags)(nil),            // 26: shardstream.v1.AddTags
-	(*RemoveTags)(nil),         // 27: shardstream.v1.RemoveTags
-	(*ConsumerRef)(nil),        // 28: shardstream.v1.ConsumerRef
-	(*RegisterConsumer)(nil),   // 29: shardstream.v1.RegisterConsumer
-	(*DeregisterConsumer)(nil), // 30: shardstream.v1.DeregisterConsumer
-	(*AdvanceConsumers)(nil),   // 31: shardstream.v1.AdvanceConsumers
-	(*SetPolicy)(nil),          // 32: shardstream.v1.SetPolicy
-	(*UpdateStream)(nil),       // 33: shardstream.v1.UpdateStream
-	(*SetMode)(nil),            // 34: shardstream.v1.SetMode
-	(*SetQueue)(nil),           // 35: shardstream.v1.SetQueue
-	(*SetWarm)(nil),            // 36: shardstream.v1.SetWarm
-	(*ShardMetrics)(nil),       // 37: shardstream.v1.ShardMetrics
-	(*StartEncryption)(nil),    // 38: shardstream.v1.StartEncryption
-	(*StopEncryption)(nil),     // 39: shardstream.v1.StopEncryption
-	(*EndUpdate)(nil),          // 40: shardstream.v1.EndUpdate
-	(*SetCommitment)(nil),      // 41: shardstream.v1.SetCommitment
-	(*SetQuotas)(nil),          // 42: shardstream.v1.SetQuotas
-	(*MarkSuspect)(nil),        // 43: shardstream.v1.MarkSuspect
-	(*AcceptLoss)(nil),         // 44: shardstream.v1.AcceptLoss
-	(*LostRange)(nil),          // 45: shardstream.v1.LostRange
-	(*FenceBroker)(nil),        // 46: shardstream.v1.FenceBroker
-	(*UnfenceBroker)(nil),      // 47: shardstream.v1.UnfenceBroker
-	(*AlterInSync)(nil),        // 48: shardstream.v1.AlterInSync
-	(*InSyncChange)(nil),       // 49: shardstream.v1.InSyncChange
-	(*FinishUpgrade)(nil),      // 50: shardstream.v1.FinishUpgrade
-	(*KeepCopy)(nil),           // 51: shardstream.v1.KeepCopy
-	(*ReleaseCopy)(nil),        // 52: shardstream.v1.ReleaseCopy
-	(*MoveLeaders)(nil),        // 53: shardstream.v1.MoveLeaders
-	(*ReplicaChange)(nil),      // 54: shardstream.v1.ReplicaChange
-	(*AddReplicas)(nil),        // 55: shardstream.v1.AddReplicas
-	(*ReplicaPlace)(nil),       // 56: shardstream.v1.ReplicaPlace
-	(*DropReplicas)(nil),       // 57: shardstream.v1.DropReplicas
-	(*StopBroker)(nil),         // 58: shardstream.v1.StopBroker
-	(*NoteFrames)(nil),         // 59: shardstream.v1.NoteFrames
-	(*FrameNote)(nil),          // 60: shardstream.v1.FrameNote
-	(*SetFactors)(nil),         // 61: shardstream.v1.SetFactors
-	(*FactorChange)(nil),       // 62: shardstream.v1.FactorChange
-	(*Reshard)(nil),            // 63: shardstream.v1.Reshard
-	(*ShardPair)(nil),          // 64: shardstream.v1.ShardPair
-	(*NoteDemand)(nil),         // 65: shardstream.v1.NoteDemand
-	(*DemandNote)(nil),         // 66: shardstream.v1.DemandNote
-	(*SealParents)(nil),        // 67: shardstream.v1.SealParents
-	(*SealShards)(nil),         // 68: shardstream.v1.SealShards
-	(*Seal)(nil),               // 69: shardstream.v1.Seal
-	(*JoinArchive)(nil),        // 70: shardstream.v1.JoinArchive
-	(*ArchiveShards)(nil),      // 71: shardstream.v1.ArchiveShards
-	(*ArchiveChange)(nil),      // 72: shardstream.v1.ArchiveChange
-	(*StampArchive)(nil),       // 73: shardstream.v1.StampArchive
-	(*GiveUpChunks)(nil),       // 74: shardstream.v1.GiveUpChunks
-	(*LostChunks)(nil),         // 75: shardstream.v1.LostChunks
-	(*ExpireShards)(nil),       // 76: shardstream.v1.ExpireShards
-	(*ForgetShards)(nil),       // 77: shardstream.v1.ForgetShards
-	(*DrainBroker)(nil),        // 78: shardstream.v1.DrainBroker
-	(*UndrainBroker)(nil),      // 79: shardstream.v1.UndrainBroker
-	(*EnterMaintenance)(nil),   // 80: shardstream.v1.EnterMaintenance
-	(*LeaveMaintenance)(nil),   // 81: shardstream.v1.LeaveMaintenance
-	(*RemoveBroker)(nil),       // 82: shardstream.v1.RemoveBroker
-	(*Rebalance)(nil),          // 83: shardstream.v1.Rebalance
-	(*SetGrouping)(nil),        // 84: shardstream.v1.SetGrouping
-	(*RecoverShard)(nil),       // 85: shardstream.v1.RecoverShard
-	(*CommandResult)(nil),      // 86: shardstream.v1.CommandResult
-	(*SnapshotChunk)(nil),      // 87: shardstream.v1.SnapshotChunk
-	(*SnapshotHeader)(nil),     // 88: shardstream.v1.SnapshotHeader
-	(*SnapshotEnd)(nil),        // 89: shardstream.v1.SnapshotEnd
-	nil,                        // 90: shardstream.v1.CreateStream.TagsEntry
-	nil,                        // 91: shardstream.v1.StandbyPosition.OffsetsEntry
-	nil,                        // 92: shardstream.v1.TrimStream.OffsetsEntry
-	nil,                        // 93: shardstream.v1.AddTags.TagsEntry
-	nil,                        // 94: shardstream.v1.RegisterConsumer.TagsEntry
-	nil,                        // 95: shardstream.v1.Reshard.SourceEndsEntry
-	(*CreateChannel)(nil),      // 96: shardstream.v1.CreateChannel
-	(*ChangeChannel)(nil),      // 97: shardstream.v1.ChangeChannel
-	(*NoteBackup)(nil),         // 98: shardstream.v1.NoteBackup
-	(*PutMapping)(nil),         // 99: shardstream.v1.PutMapping
-	(*Limits)(nil),             // 100: shardstream.v1.Limits
-	(*Broker)(nil),             // 101: shardstream.v1.Broker
-	(StreamMode)(0),            // 102: shardstream.v1.StreamMode
-	(*Mirror)(nil),             // 103: shardstream.v1.Mirror
-	(*HashRange)(nil),          // 104: shardstream.v1.HashRange
-	(*CarriedPosition)(nil),    // 105: shardstream.v1.CarriedPosition
-	(*Queue)(nil),              // 106: shardstream.v1.Queue
-	(Compression)(0),           // 107: shardstream.v1.Compression
-	(ShardMetric)(0),           // 108: shardstream.v1.ShardMetric
-	(*Quota)(nil),              // 109: shardstream.v1.Quota
-	(*LastCopy)(nil),           // 110: shardstream.v1.LastCopy
-	(*DemandPeak)(nil),         // 111: shardstream.v1.DemandPeak
-	(*ArchiveSize)(nil),        // 112: shardstream.v1.ArchiveSize
-	(*ArchiveStamp)(nil),       // 113: shardstream.v1.ArchiveStamp
-	(*Grouping)(nil),           // 114: shardstream.v1.Grouping
-	(ErrorKind)(0),             // 115: shardstream.v1.ErrorKind
-	(StreamStatus)(0),          // 116: shardstream.v1.StreamStatus
-	(*Stream)(nil),             // 117: shardstream.v1.Stream
-	(*Shard)(nil),              // 118: shardstream.v1.Shard
-	(*ClusterInfo)(nil),        // 119: shardstream.v1.ClusterInfo
-	(*TrimOffset)(nil),         // 120: shardstream.v1.TrimOffset
+	(*BeginRestore)(nil),       // 11: shardstream.v1.BeginRestore
+	(*EndRestore)(nil),         // 12: shardstream.v1.EndRestore
+	(*ResumeStream)(nil),       // 13: shardstream.v1.ResumeStream
+	(*NewQueue)(nil),           // 14: shardstream.v1.NewQueue
+	(*ReplicaNodes)(nil),       // 15: shardstream.v1.ReplicaNodes
+	(*ReplicasCreated)(nil),    // 16: shardstream.v1.ReplicasCreated
+	(*ReplicaRef)(nil),         // 17: shardstream.v1.ReplicaRef
+	(*ActivateStream)(nil),     // 18: shardstream.v1.ActivateStream
+	(*DeleteStream)(nil),       // 19: shardstream.v1.DeleteStream
+	(*RemoveStream)(nil),       // 20: shardstream.v1.RemoveStream
+	(*ProtectStream)(nil),      // 21: shardstream.v1.ProtectStream
+	(*FenceStream)(nil),        // 22: shardstream.v1.FenceStream
+	(*TrimStream)(nil),         // 23: shardstream.v1.TrimStream
+	(*SetMaxSize)(nil),         // 24: shardstream.v1.SetMaxSize
+	(*SetCompression)(nil),     // 25: shardstream.v1.SetCompression
+	(*UndeleteStream)(nil),     // 26: shardstream.v1.UndeleteStream
+	(*PurgeStream)(nil),        // 27: shardstream.v1.PurgeStream
+	(*SetRetention)(nil),       // 28: shardstream.v1.SetRetention
+	(*AddTags)(nil),            // 29: shardstream.v1.AddTags
+	(*RemoveTags)(nil),         // 30: shardstream.v1.RemoveTags
+	(*ConsumerRef)(nil),        // 31: shardstream.v1.ConsumerRef
+	(*RegisterConsumer)(nil),   // 32: shardstream.v1.RegisterConsumer
+	(*DeregisterConsumer)(nil), // 33: shardstream.v1.DeregisterConsumer
+	(*AdvanceConsumers)(nil),   // 34: shardstream.v1.AdvanceConsumers
+	(*SetPolicy)(nil),          // 35: shardstream.v1.SetPolicy
+	(*UpdateStream)(nil),       // 36: shardstream.v1.UpdateStream
+	(*SetMode)(nil),            // 37: shardstream.v1.SetMode
+	(*SetQueue)(nil),           // 38: shardstream.v1.SetQueue
+	(*SetWarm)(nil),            // 39: shardstream.v1.SetWarm
+	(*ShardMetrics)(nil),       // 40: shardstream.v1.ShardMetrics
+	(*StartEncryption)(nil),    // 41: shardstream.v1.StartEncryption
+	(*StopEncryption)(nil),     // 42: shardstream.v1.StopEncryption
+	(*EndUpdate)(nil),          // 43: shardstream.v1.EndUpdate
+	(*SetCommitment)(nil),      // 44: shardstream.v1.SetCommitment
+	(*SetQuotas)(nil),          // 45: shardstream.v1.SetQuotas
+	(*MarkSuspect)(nil),        // 46: shardstream.v1.MarkSuspect
+	(*AcceptLoss)(nil),         // 47: shardstream.v1.AcceptLoss
+	(*LostRange)(nil),          // 48: shardstream.v1.LostRange
+	(*FenceBroker)(nil),        // 49: shardstream.v1.FenceBroker
+	(*UnfenceBroker)(nil),      // 50: shardstream.v1.UnfenceBroker
+	(*AlterInSync)(nil),        // 51: shardstream.v1.AlterInSync
+	(*InSyncChange)(nil),       // 52: shardstream.v1.InSyncChange
+	(*FinishUpgrade)(nil),      // 53: shardstream.v1.FinishUpgrade
+	(*KeepCopy)(nil),           // 54: shardstream.v1.KeepCopy
+	(*ReleaseCopy)(nil),        // 55: shardstream.v1.ReleaseCopy
+	(*MoveLeaders)(nil),        // 56: shardstream.v1.MoveLeaders
+	(*ReplicaChange)(nil),      // 57: shardstream.v1.ReplicaChange
+	(*AddReplicas)(nil),        // 58: shardstream.v1.AddReplicas
+	(*ReplicaPlace)(nil),       // 59: shardstream.v1.ReplicaPlace
+	(*DropReplicas)(nil),       // 60: shardstream.v1.DropReplicas
+	(*StopBroker)(nil),         // 61: shardstream.v1.StopBroker
+	(*NoteFrames)(nil),         // 62: shardstream.v1.NoteFrames
+	(*FrameNote)(nil),          // 63: shardstream.v1.FrameNote
+	(*SetFactors)(nil),         // 64: shardstream.v1.SetFactors
+	(*FactorChange)(nil),       // 65: shardstream.v1.FactorChange
+	(*Reshard)(nil),            // 66: shardstream.v1.Reshard
+	(*ShardPair)(nil),          // 67: shardstream.v1.ShardPair
+	(*NoteDemand)(nil),         // 68: shardstream.v1.NoteDemand
+	(*DemandNote)(nil),         // 69: shardstream.v1.DemandNote
+	(*SealParents)(nil),        // 70: shardstream.v1.SealParents
+	(*SealShards)(nil),         // 71: shardstream.v1.SealShards
+	(*Seal)(nil),               // 72: shardstream.v1.Seal
+	(*JoinArchive)(nil),        // 73: shardstream.v1.JoinArchive
+	(*ArchiveShards)(nil),      // 74: shardstream.v1.ArchiveShards
+	(*ArchiveChange)(nil),      // 75: shardstream.v1.ArchiveChange
+	(*StampArchive)(nil),       // 76: shardstream.v1.StampArchive
+	(*GiveUpChunks)(nil),       // 77: shardstream.v1.GiveUpChunks
+	(*LostChunks)(nil),         // 78: shardstream.v1.LostChunks
+	(*ExpireShards)(nil),       // 79: shardstream.v1.ExpireShards
+	(*ForgetShards)(nil),       // 80: shardstream.v1.ForgetShards
+	(*DrainBroker)(nil),        // 81: shardstream.v1.DrainBroker
+	(*UndrainBroker)(nil),      // 82: shardstream.v1.UndrainBroker
+	(*EnterMaintenance)(nil),   // 83: shardstream.v1.EnterMaintenance
+	(*LeaveMaintenance)(nil),   // 84: shardstream.v1.LeaveMaintenance
+	(*RemoveBroker)(nil),       // 85: shardstream.v1.RemoveBroker
+	(*Rebalance)(nil),          // 86: shardstream.v1.Rebalance
+	(*SetGrouping)(nil),        // 87: shardstream.v1.SetGrouping
+	(*RecoverShard)(nil),       // 88: shardstream.v1.RecoverShard
+	(*CommandResult)(nil),      // 89: shardstream.v1.CommandResult
+	(*SnapshotChunk)(nil),      // 90: shardstream.v1.SnapshotChunk
+	(*SnapshotHeader)(nil),     // 91: shardstream.v1.SnapshotHeader
+	(*SnapshotEnd)(nil),        // 92: shardstream.v1.SnapshotEnd
+	nil,                        // 93: shardstream.v1.CreateStream.TagsEntry
+	nil,                        // 94: shardstream.v1.StandbyPosition.OffsetsEntry
+	nil,                        // 95: shardstream.v1.EndRestore.EndsEntry
+	nil,                        // 96: shardstream.v1.TrimStream.OffsetsEntry
+	nil,                        // 97: shardstream.v1.AddTags.TagsEntry
+	nil,                        // 98: shardstream.v1.RegisterConsumer.TagsEntry
+	nil,                        // 99: shardstream.v1.Reshard.SourceEndsEntry
+	(*CreateChannel)(nil),      // 100: shardstream.v1.CreateChannel
+	(*ChangeChannel)(nil),      // 101: shardstream.v1.ChangeChannel
+	(*NoteBackup)(nil),         // 102: shardstream.v1.NoteBackup
+	(*PutMapping)(nil),         // 103: shardstream.v1.PutMapping
+	(*Limits)(nil),             // 104: shardstream.v1.Limits
+	(*Broker)(nil),             // 105: shardstream.v1.Broker
+	(StreamMode)(0),            // 106: shardstream.v1.StreamMode
+	(*Mirror)(nil),             // 107: shardstream.v1.Mirror
+	(*HashRange)(nil),          // 108: shardstream.v1.HashRange
+	(*CarriedPosition)(nil),    // 109: shardstream.v1.CarriedPosition
+	(*Stream)(nil),             // 110: shardstream.v1.Stream
+	(*Shard)(nil),              // 111: shardstream.v1.Shard
+	(*Queue)(nil),              // 112: shardstream.v1.Queue
+	(Compression)(0),           // 113: shardstream.v1.Compression
+	(ShardMetric)(0),           // 114: shardstream.v1.ShardMetric
+	(*Quota)(nil),              // 115: shardstream.v1.Quota
+	(*LastCopy)(nil),           // 116: shardstream.v1.LastCopy
+	(*DemandPeak)(nil),         // 117: shardstream.v1.DemandPeak
+	(*ArchiveSize)(nil),        // 118: shardstream.v1.ArchiveSize
+	(*ArchiveStamp)(nil),       // 119: shardstream.v1.ArchiveStamp
+	(*Grouping)(nil),           // 120: shardstream.v1.Grouping
+	(ErrorKind)(0),             // 121: shardstream.v1.ErrorKind
+	(StreamStatus)(0),          // 122: shardstream.v1.StreamStatus
+	(*ClusterInfo)(nil),        // 123: shardstream.v1.ClusterInfo
+	(*TrimOffset)(nil),         // 124: shardstream.v1.TrimOffset
 }
 var file_shardstream_v1_command_proto_depIdxs = []int32{
 	3,   // 0: shardstream.v1.Command.init_cluster:type_name -> shardstream.v1.InitCluster
 	4,   // 1: shardstream.v1.Command.register_broker:type_name -> shardstream.v1.RegisterBroker
 	5,   // 2: shardstream.v1.Command.create_stream:type_name -> shardstream.v1.CreateStream
-	13,  // 3: shardstream.v1.Command.replicas_created:type_name -> shardstream.v1.ReplicasCreated
-	15,  // 4: shardstream.v1.Command.activate_stream:type_name -> shardstream.v1.ActivateStream
-	16,  // 5: shardstream.v1.Command.delete_stream:type_name -> shardstream.v1.DeleteStream
-	17,  // 6: shardstream.v1.Command.remove_stream:type_name -> shardstream.v1.RemoveStream
-	25,  // 7: shardstream.v1.Command.set_retention:type_name -> shardstream.v1.SetRetention
-	26,  // 8: shardstream.v1.Command.add_tags:type_name -> shardstream.v1.AddTags
-	27,  // 9: shardstream.v1.Command.remove_tags:type_name -> shardstream.v1.RemoveTags
-	43,  // 10: shardstream.v1.Command.mark_suspect:type_name -> shardstream.v1.MarkSuspect
-	44,  // 11: shardstream.v1.Command.accept_loss:type_name -> shardstream.v1.AcceptLoss
-	46,  // 12: shardstream.v1.Command.fence_broker:type_name -> shardstream.v1.FenceBroker
-	47,  // 13: shardstream.v1.Command.unfence_broker:type_name -> shardstream.v1.UnfenceBroker
-	48,  // 14: shardstream.v1.Command.alter_in_sync:type_name -> shardstream.v1.AlterInSync
-	53,  // 15: shardstream.v1.Command.move_leaders:type_name -> shardstream.v1.MoveLeaders
-	55,  // 16: shardstream.v1.Command.add_replicas:type_name -> shardstream.v1.AddReplicas
-	57,  // 17: shardstream.v1.Command.drop_replicas:type_name -> shardstream.v1.DropReplicas
-	58,  // 18: shardstream.v1.Command.stop_broker:type_name -> shardstream.v1.StopBroker
-	61,  // 19: shardstream.v1.Command.set_factors:type_name -> shardstream.v1.SetFactors
-	59,  // 20: shardstream.v1.Command.note_frames:type_name -> shardstream.v1.NoteFrames
-	63,  // 21: shardstream.v1.Command.reshard:type_name -> shardstream.v1.Reshard
-	67,  // 22: shardstream.v1.Command.seal_parents:type_name -> shardstream.v1.SealParents
-	68,  // 23: shardstream.v1.Command.seal_shards:type_name -> shardstream.v1.SealShards
-	76,  // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
-	78,  // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
-	79,  // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
-	82,  // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
-	83,  // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
-	85,  // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
-	29,  // 30: shardstream.v1.Command.register_consumer:type_name -> shardstream.v1.RegisterConsumer
-	30,  // 31: shardstream.v1.Command.deregister_consumer:type_name -> shardstream.v1.DeregisterConsumer
-	31,  // 32: shardstream.v1.Command.advance_consumers:type_name -> shardstream.v1.AdvanceConsumers
-	32,  // 33: shardstream.v1.Command.set_policy:type_name -> shardstream.v1.SetPolicy
-	33,  // 34: shardstream.v1.Command.update_stream:type_name -> shardstream.v1.UpdateStream
-	40,  // 35: shardstream.v1.Command.end_update:type_name -> shardstream.v1.EndUpdate
-	41,  // 36: shardstream.v1.Command.set_commitment:type_name -> shardstream.v1.SetCommitment
-	65,  // 37: shardstream.v1.Command.note_demand:type_name -> shardstream.v1.NoteDemand
-	42,  // 38: shardstream.v1.Command.set_quotas:type_name -> shardstream.v1.SetQuotas
-	80,  // 39: shardstream.v1.Command.enter_maintenance:type_name -> shardstream.v1.EnterMaintenance
-	81,  // 40: shardstream.v1.Command.leave_maintenance:type_name -> shardstream.v1.LeaveMaintenance
-	18,  // 41: shardstream.v1.Command.protect_stream:type_name -> shardstream.v1.ProtectStream
-	23,  // 42: shardstream.v1.Command.undelete_stream:type_name -> shardstream.v1.UndeleteStream
-	24,  // 43: shardstream.v1.Command.purge_stream:type_name -> shardstream.v1.PurgeStream
-	96,  // 44: shardstream.v1.Command.create_channel:type_name -> shardstream.v1.CreateChannel
-	97,  // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
-	70,  // 46: shardstream.v1.Command.join_archive:type_name -> shardstream.v1.JoinArchive
-	71,  // 47: shardstream.v1.Command.archive_shards:type_name -> shardstream.v1.ArchiveShards
-	98,  // 48: shardstream.v1.Command.note_backup:type_name -> shardstream.v1.NoteBackup
-	73,  // 49: shardstream.v1.Command.stamp_archive:type_name -> shardstream.v1.StampArchive
-	74,  // 50: shardstream.v1.Command.give_up_chunks:type_name -> shardstream.v1.GiveUpChunks
-	77,  // 51: shardstream.v1.Command.forget_shards:type_name -> shardstream.v1.ForgetShards
-	84,  // 52: shardstream.v1.Command.set_grouping:type_name -> shardstream.v1.SetGrouping
-	99,  // 53: shardstream.v1.Command.put_mapping:type_name -> shardstream.v1.PutMapping
-	51,  // 54: shardstream.v1.Command.keep_copy:type_name -> shardstream.v1.KeepCopy
-	52,  // 55: shardstream.v1.Command.release_copy:type_name -> shardstream.v1.ReleaseCopy
-	22,  // 56: shardstream.v1.Command.set_compression:type_name -> shardstream.v1.SetCompression
+	16,  // 3: shardstream.v1.Command.replicas_created:type_name -> shardstream.v1.ReplicasCreated
+	18,  // 4: shardstream.v1.Command.activate_stream:type_name -> shardstream.v1.ActivateStream
+	19,  // 5: shardstream.v1.Command.delete_stream:type_name -> shardstream.v1.DeleteStream
+	20,  // 6: shardstream.v1.Command.remove_stream:type_name -> shardstream.v1.RemoveStream
+	28,  // 7: shardstream.v1.Command.set_retention:type_name -> shardstream.v1.SetRetention
+	29,  // 8: shardstream.v1.Command.add_tags:type_name -> shardstream.v1.AddTags
+	30,  // 9: shardstream.v1.Command.remove_tags:type_name -> shardstream.v1.RemoveTags
+	46,  // 10: shardstream.v1.Command.mark_suspect:type_name -> shardstream.v1.MarkSuspect
+	47,  // 11: shardstream.v1.Command.accept_loss:type_name -> shardstream.v1.AcceptLoss
+	49,  // 12: shardstream.v1.Command.fence_broker:type_name -> shardstream.v1.FenceBroker
+	50,  // 13: shardstream.v1.Command.unfence_broker:type_name -> shardstream.v1.UnfenceBroker
+	51,  // 14: shardstream.v1.Command.alter_in_sync:type_name -> shardstream.v1.AlterInSync
+	56,  // 15: shardstream.v1.Command.move_leaders:type_name -> shardstream.v1.MoveLeaders
+	58,  // 16: shardstream.v1.Command.add_replicas:type_name -> shardstream.v1.AddReplicas
+	60,  // 17: shardstream.v1.Command.drop_replicas:type_name -> shardstream.v1.DropReplicas
+	61,  // 18: shardstream.v1.Command.stop_broker:type_name -> shardstream.v1.StopBroker
+	64,  // 19: shardstream.v1.Command.set_factors:type_name -> shardstream.v1.SetFactors
+	62,  // 20: shardstream.v1.Command.note_frames:type_name -> shardstream.v1.NoteFrames
+	66,  // 21: shardstream.v1.Command.reshard:type_name -> shardstream.v1.Reshard
+	70,  // 22: shardstream.v1.Command.seal_parents:type_name -> shardstream.v1.SealParents
+	71,  // 23: shardstream.v1.Command.seal_shards:type_name -> shardstream.v1.SealShards
+	79,  // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
+	81,  // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
+	82,  // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
+	85,  // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
+	86,  // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
+	88,  // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
+	32,  // 30: shardstream.v1.Command.register_consumer:type_name -> shardstream.v1.RegisterConsumer
+	33,  // 31: shardstream.v1.Command.deregister_consumer:type_name -> shardstream.v1.DeregisterConsumer
+	34,  // 32: shardstream.v1.Command.advance_consumers:type_name -> shardstream.v1.AdvanceConsumers
+	35,  // 33: shardstream.v1.Command.set_policy:type_name -> shardstream.v1.SetPolicy
+	36,  // 34: shardstream.v1.Command.update_stream:type_name -> shardstream.v1.UpdateStream
+	43,  // 35: shardstream.v1.Command.end_update:type_name -> shardstream.v1.EndUpdate
+	44,  // 36: shardstream.v1.Command.set_commitment:type_name -> shardstream.v1.SetCommitment
+	68,  // 37: shardstream.v1.Command.note_demand:type_name -> shardstream.v1.NoteDemand
+	45,  // 38: shardstream.v1.Command.set_quotas:type_name -> shardstream.v1.SetQuotas
+	83,  // 39: shardstream.v1.Command.enter_maintenance:type_name -> shardstream.v1.EnterMaintenance
+	84,  // 40: shardstream.v1.Command.leave_maintenance:type_name -> shardstream.v1.LeaveMaintenance
+	21,  // 41: shardstream.v1.Command.protect_stream:type_name -> shardstream.v1.ProtectStream
+	26,  // 42: shardstream.v1.Command.undelete_stream:type_name -> shardstream.v1.UndeleteStream
+	27,  // 43: shardstream.v1.Command.purge_stream:type_name -> shardstream.v1.PurgeStream
+	100, // 44: shardstream.v1.Command.create_channel:type_name -> shardstream.v1.CreateChannel
+	101, // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
+	73,  // 46: shardstream.v1.Command.join_archive:type_name -> shardstream.v1.JoinArchive
+	74,  // 47: shardstream.v1.Command.archive_shards:type_name -> shardstream.v1.ArchiveShards
+	102, // 48: shardstream.v1.Command.note_backup:type_name -> shardstream.v1.NoteBackup
+	76,  // 49: shardstream.v1.Command.stamp_archive:type_name -> shardstream.v1.StampArchive
+	77,  // 50: shardstream.v1.Command.give_up_chunks:type_name -> shardstream.v1.GiveUpChunks
+	80,  // 51: shardstream.v1.Command.forget_shards:type_name -> shardstream.v1.ForgetShards
+	87,  // 52: shardstream.v1.Command.set_grouping:type_name -> shardstream.v1.SetGrouping
+	103, // 53: shardstream.v1.Command.put_mapping:type_name -> shardstream.v1.PutMapping
+	54,  // 54: shardstream.v1.Command.keep_copy:type_name -> shardstream.v1.KeepCopy
+	55,  // 55: shardstream.v1.Command.release_copy:type_name -> shardstream.v1.ReleaseCopy
+	25,  // 56: shardstream.v1.Command.set_compression:type_name -> shardstream.v1.SetCompression
 	8,   // 57: shardstream.v1.Command.follow_source:type_name -> shardstream.v1.FollowSource
-	50,  // 58: shardstream.v1.Command.finish_upgrade:type_name -> shardstream.v1.FinishUpgrade
-	20,  // 59: shardstream.v1.Command.trim_stream:type_name -> shardstream.v1.TrimStream
-	21,  // 60: shardstream.v1.Command.set_max_size:type_name -> shardstream.v1.SetMaxSize
-	19,  // 61: shardstream.v1.Command.fence_stream:type_name -> shardstream.v1.FenceStream
-	100, // 62: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
-	101, // 63: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
-	11,  // 64: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
-	102, // 65: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
-	90,  // 66: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
-	12,  // 67: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
-	6,   // 68: shardstream.v1.CreateStream.new_mirror:type_name -> shardstream.v1.NewMirror
-	103, // 69: shardstream.v1.NewMirror.mirror:type_name -> shardstream.v1.Mirror
-	7,   // 70: shardstream.v1.NewMirror.shards:type_name -> shardstream.v1.SourceShard
-	38,  // 71: shardstream.v1.NewMirror.encryption:type_name -> shardstream.v1.StartEncryption
-	10,  // 72: shardstream.v1.NewMirror.positions:type_name -> shardstream.v1.StandbyPosition
-	104, // 73: shardstream.v1.SourceShard.range:type_name -> shardstream.v1.HashRange
-	102, // 74: shardstream.v1.FollowSource.mode:type_name -> shardstream.v1.StreamMode
-	7,   // 75: shardstream.v1.FollowSource.renewed:type_name -> shardstream.v1.SourceShard
-	9,   // 76: shardstream.v1.FollowSource.update:type_name -> shardstream.v1.MirrorUpdate
-	10,  // 77: shardstream.v1.FollowSource.standbys:type_name -> shardstream.v1.StandbyPosition
-	91,  // 78: shardstream.v1.StandbyPosition.offsets:type_name -> shardstream.v1.StandbyPosition.OffsetsEntry
-	105, // 79: shardstream.v1.StandbyPosition.carried:type_name -> shardstream.v1.CarriedPosition
-	106, // 80: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
-	14,  // 81: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
-	92,  // 82: shardstream.v1.TrimStream.offsets:type_name -> shardstream.v1.TrimStream.OffsetsEntry
-	107, // 83: shardstream.v1.SetCompression.compression:type_name -> shardstream.v1.Compression
-	93,  // 84: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
-	28,  // 85: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	28,  // 86: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	94,  // 87: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
-	28,  // 88: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
-	28,  // 89: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
-	35,  // 90: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
-	34,  // 91: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
-	36,  // 92: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
-	37,  // 93: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
-	38,  // 94: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
-	39,  // 95: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
-	102, // 96: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
-	108, // 97: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
-	109, // 98: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
-	14,  // 99: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
-	45,  // 100: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
-	14,  // 101: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
-	49,  // 102: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
-	110, // 103: shardstream.v1.InSyncChange.retire:type_name -> shardstream.v1.LastCopy
-	110, // 104: shardstream.v1.KeepCopy.copy:type_name -> shardstream.v1.LastCopy
-	54,  // 105: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
-	56,  // 106: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
-	54,  // 107: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
-	60,  // 108: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
-	62,  // 109: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
-	0,   // 110: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
-	12,  // 111: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
-	64,  // 112: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
-	7,   // 113: shardstream.v1.Reshard.children:type_name -> shardstream.v1.SourceShard
-	95,  // 114: shardstream.v1.Reshard.source_ends:type_name -> shardstream.v1.Reshard.SourceEndsEntry
-	66,  // 115: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
-	111, // 116: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
-	69,  // 117: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
-	72,  // 118: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
-	112, // 119: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
-	113, // 120: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
-	75,  // 121: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
-	114, // 122: shardstream.v1.SetGrouping.grouping:type_name -> shardstream.v1.Grouping
-	45,  // 123: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
-	115, // 124: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
-	116, // 125: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
-	115, // 126: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
-	1,   // 127: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
-	88,  // 128: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
-	117, // 129: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
-	118, // 130: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
-	101, // 131: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
-	89,  // 132: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
-	119, // 133: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
-	120, // 134: shardstream.v1.TrimStream.OffsetsEntry.value:type_name -> shardstream.v1.TrimOffset
-	135, // [135:135] is the sub-list for method output_type
-	135, // [135:135] is the sub-list for method input_type
-	135, // [135:135] is the sub-list for extension type_name
-	135, // [135:135] is the sub-list for extension extendee
-	0,   // [0:135] is the sub-list for field type_name
+	53,  // 58: shardstream.v1.Command.finish_upgrade:type_name -> shardstream.v1.FinishUpgrade
+	23,  // 59: shardstream.v1.Command.trim_stream:type_name -> shardstream.v1.TrimStream
+	24,  // 60: shardstream.v1.Command.set_max_size:type_name -> shardstream.v1.SetMaxSize
+	22,  // 61: shardstream.v1.Command.fence_stream:type_name -> shardstream.v1.FenceStream
+	11,  // 62: shardstream.v1.Command.begin_restore:type_name -> shardstream.v1.BeginRestore
+	12,  // 63: shardstream.v1.Command.end_restore:type_name -> shardstream.v1.EndRestore
+	13,  // 64: shardstream.v1.Command.resume_stream:type_name -> shardstream.v1.ResumeStream
+	104, // 65: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
+	105, // 66: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
+	14,  // 67: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
+	106, // 68: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
+	93,  // 69: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
+	15,  // 70: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
+	6,   // 71: shardstream.v1.CreateStream.new_mirror:type_name -> shardstream.v1.NewMirror
+	107, // 72: shardstream.v1.NewMirror.mirror:type_name -> shardstream.v1.Mirror
+	7,   // 73: shardstream.v1.NewMirror.shards:type_name -> shardstream.v1.SourceShard
+	41,  // 74: shardstream.v1.NewMirror.encryption:type_name -> shardstream.v1.StartEncryption
+	10,  // 75: shardstream.v1.NewMirror.positions:type_name -> shardstream.v1.StandbyPosition
+	108, // 76: shardstream.v1.SourceShard.range:type_name -> shardstream.v1.HashRange
+	106, // 77: shardstream.v1.FollowSource.mode:type_name -> shardstream.v1.StreamMode
+	7,   // 78: shardstream.v1.FollowSource.renewed:type_name -> shardstream.v1.SourceShard
+	9,   // 79: shardstream.v1.FollowSource.update:type_name -> shardstream.v1.MirrorUpdate
+	10,  // 80: shardstream.v1.FollowSource.standbys:type_name -> shardstream.v1.StandbyPosition
+	94,  // 81: shardstream.v1.StandbyPosition.offsets:type_name -> shardstream.v1.StandbyPosition.OffsetsEntry
+	109, // 82: shardstream.v1.StandbyPosition.carried:type_name -> shardstream.v1.CarriedPosition
+	110, // 83: shardstream.v1.BeginRestore.stream:type_name -> shardstream.v1.Stream
+	111, // 84: shardstream.v1.BeginRestore.shards:type_name -> shardstream.v1.Shard
+	15,  // 85: shardstream.v1.BeginRestore.placement:type_name -> shardstream.v1.ReplicaNodes
+	95,  // 86: shardstream.v1.EndRestore.ends:type_name -> shardstream.v1.EndRestore.EndsEntry
+	110, // 87: shardstream.v1.EndRestore.stream:type_name -> shardstream.v1.Stream
+	110, // 88: shardstream.v1.EndRestore.ledgers:type_name -> shardstream.v1.Stream
+	15,  // 89: shardstream.v1.EndRestore.placement:type_name -> shardstream.v1.ReplicaNodes
+	112, // 90: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
+	17,  // 91: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
+	96,  // 92: shardstream.v1.TrimStream.offsets:type_name -> shardstream.v1.TrimStream.OffsetsEntry
+	113, // 93: shardstream.v1.SetCompression.compression:type_name -> shardstream.v1.Compression
+	97,  // 94: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
+	31,  // 95: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	31,  // 96: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	98,  // 97: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
+	31,  // 98: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
+	31,  // 99: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
+	38,  // 100: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
+	37,  // 101: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
+	39,  // 102: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
+	40,  // 103: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
+	41,  // 104: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
+	42,  // 105: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
+	106, // 106: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
+	114, // 107: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
+	115, // 108: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
+	17,  // 109: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
+	48,  // 110: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
+	17,  // 111: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
+	52,  // 112: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
+	116, // 113: shardstream.v1.InSyncChange.retire:type_name -> shardstream.v1.LastCopy
+	116, // 114: shardstream.v1.KeepCopy.copy:type_name -> shardstream.v1.LastCopy
+	57,  // 115: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
+	59,  // 116: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
+	57,  // 117: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
+	63,  // 118: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
+	65,  // 119: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
+	0,   // 120: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
+	15,  // 121: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
+	67,  // 122: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
+	7,   // 123: shardstream.v1.Reshard.children:type_name -> shardstream.v1.SourceShard
+	99,  // 124: shardstream.v1.Reshard.source_ends:type_name -> shardstream.v1.Reshard.SourceEndsEntry
+	69,  // 125: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
+	117, // 126: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
+	72,  // 127: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
+	75,  // 128: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
+	118, // 129: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
+	119, // 130: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
+	78,  // 131: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
+	120, // 132: shardstream.v1.SetGrouping.grouping:type_name -> shardstream.v1.Grouping
+	48,  // 133: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
+	121, // 134: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
+	122, // 135: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
+	121, // 136: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
+	1,   // 137: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
+	91,  // 138: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
+	110, // 139: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
+	111, // 140: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
+	105, // 141: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
+	92,  // 142: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
+	123, // 143: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
+	124, // 144: shardstream.v1.TrimStream.OffsetsEntry.value:type_name -> shardstream.v1.TrimOffset
+	145, // [145:145] is the sub-list for method output_type
+	145, // [145:145] is the sub-list for method input_type
+	145, // [145:145] is the sub-list for extension type_name
+	145, // [145:145] is the sub-list for extension extendee
+	0,   // [0:145] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_command_proto_init() }
@@ -8268,11 +8534,14 @@ func file_shardstream_v1_command_proto_init() {
 		(*Command_TrimStream)(nil),
 		(*Command_SetMaxSize)(nil),
 		(*Command_FenceStream)(nil),
+		(*Command_BeginRestore)(nil),
+		(*Command_EndRestore)(nil),
+		(*Command_ResumeStream)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[2].OneofWrappers = []any{}
 	file_shardstream_v1_command_proto_msgTypes[7].OneofWrappers = []any{}
-	file_shardstream_v1_command_proto_msgTypes[12].OneofWrappers = []any{}
-	file_shardstream_v1_command_proto_msgTypes[31].OneofWrappers = []any{
+	file_shardstream_v1_command_proto_msgTypes[15].OneofWrappers = []any{}
+	file_shardstream_v1_command_proto_msgTypes[34].OneofWrappers = []any{
 		(*UpdateStream_SetQueue)(nil),
 		(*UpdateStream_SetMode)(nil),
 		(*UpdateStream_MaxRecordKib)(nil),
@@ -8282,8 +8551,8 @@ func file_shardstream_v1_command_proto_init() {
 		(*UpdateStream_StopEncryption)(nil),
 		(*UpdateStream_AutoDistribution)(nil),
 	}
-	file_shardstream_v1_command_proto_msgTypes[33].OneofWrappers = []any{}
-	file_shardstream_v1_command_proto_msgTypes[85].OneofWrappers = []any{
+	file_shardstream_v1_command_proto_msgTypes[36].OneofWrappers = []any{}
+	file_shardstream_v1_command_proto_msgTypes[88].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
 		(*SnapshotChunk_Stream)(nil),
 		(*SnapshotChunk_Shard)(nil),
@@ -8296,7 +8565,7 @@ func file_shardstream_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_command_proto_rawDesc), len(file_shardstream_v1_command_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   94,
+			NumMessages:   98,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1628,25 +1628,26 @@ type Stream struct {
 	DemandPeaks        []*DemandPeak `protobuf:"bytes,23,rep,name=demand_peaks,json=demandPeaks,proto3" json:"demand_peaks,omitempty"` // of an on-demand stream, by time
 	// All records that arrived before this time have expired, Unix ms, even if the
 	// retention was increased later.
-	ExpiredBeforeMs    int64       `protobuf:"varint,24,opt,name=expired_before_ms,json=expiredBeforeMs,proto3" json:"expired_before_ms,omitempty"`
-	Queue              *Queue      `protobuf:"bytes,25,opt,name=queue,proto3" json:"queue,omitempty"`                                                        // set if this stream is the ledger of a queue
-	Ledgers            []uint64    `protobuf:"varint,26,rep,packed,name=ledgers,proto3" json:"ledgers,omitempty"`                                            // stream ids of the ledgers of this stream's queues
-	LeaseStore         bool        `protobuf:"varint,27,opt,name=lease_store,json=leaseStore,proto3" json:"lease_store,omitempty"`                           // this stream is the ledger of the lease store
-	AutoDistribution   bool        `protobuf:"varint,30,opt,name=auto_distribution,json=autoDistribution,proto3" json:"auto_distribution,omitempty"`         // gateways choose the shards of records, and keys are optional
-	AutoEndedMs        int64       `protobuf:"varint,31,opt,name=auto_ended_ms,json=autoEndedMs,proto3" json:"auto_ended_ms,omitempty"`                      // when auto_distribution was last switched off, Unix ms; 0: never
-	Protected          bool        `protobuf:"varint,32,opt,name=protected,proto3" json:"protected,omitempty"`                                               // DeleteStream is refused. Feature level 9.
-	Deletion           *Deletion   `protobuf:"bytes,33,opt,name=deletion,proto3" json:"deletion,omitempty"`                                                  // set if a client has deleted the stream, and the cluster keeps it. Feature level 9.
-	Channels           []*Channel  `protobuf:"bytes,34,rep,name=channels,proto3" json:"channels,omitempty"`                                                  // in the order of their creation. Feature level 10.
-	ForgottenMs        int64       `protobuf:"varint,35,opt,name=forgotten_ms,json=forgottenMs,proto3" json:"forgotten_ms,omitempty"`                        // the latest closing time of a forgotten shard, Unix ms. Feature level 11.
-	Mappings           []*Mapping  `protobuf:"bytes,36,rep,name=mappings,proto3" json:"mappings,omitempty"`                                                  // in the order of their creation. Feature level 11.
-	Compression        Compression `protobuf:"varint,37,opt,name=compression,proto3,enum=shardstream.v1.Compression" json:"compression,omitempty"`           // of new batches. Feature level 12.
-	Mirror             *Mirror     `protobuf:"bytes,38,opt,name=mirror,proto3" json:"mirror,omitempty"`                                                      // set while the stream is a mirror. Feature level 12.
-	TrimmedBeforeMs    int64       `protobuf:"varint,39,opt,name=trimmed_before_ms,json=trimmedBeforeMs,proto3" json:"trimmed_before_ms,omitempty"`          // the owner has given up the records before this time, Unix ms. Feature level 13.
-	MaxBytes           int64       `protobuf:"varint,40,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`                                 // the size limit of one copy of all shards; 0: none. Feature level 13.
-	FencedMs           int64       `protobuf:"varint,41,opt,name=fenced_ms,json=fencedMs,proto3" json:"fenced_ms,omitempty"`                                 // since when the stream refuses puts, Unix ms; 0: it takes them. Feature level 13.
-	LastTrim           *LastTrim   `protobuf:"bytes,42,opt,name=last_trim,json=lastTrim,proto3" json:"last_trim,omitempty"`                                  // absent until a trim at feature level 14
-	ConsumersStoppedMs int64       `protobuf:"varint,43,opt,name=consumers_stopped_ms,json=consumersStoppedMs,proto3" json:"consumers_stopped_ms,omitempty"` // since when the fence also stops mappings, queues and channels, or 0. Feature level 14.
-	FencedWithAll      bool        `protobuf:"varint,44,opt,name=fenced_with_all,json=fencedWithAll,proto3" json:"fenced_with_all,omitempty"`                // only a fence of all streams has fenced this one. Feature level 14.
+	ExpiredBeforeMs    int64          `protobuf:"varint,24,opt,name=expired_before_ms,json=expiredBeforeMs,proto3" json:"expired_before_ms,omitempty"`
+	Queue              *Queue         `protobuf:"bytes,25,opt,name=queue,proto3" json:"queue,omitempty"`                                                        // set if this stream is the ledger of a queue
+	Ledgers            []uint64       `protobuf:"varint,26,rep,packed,name=ledgers,proto3" json:"ledgers,omitempty"`                                            // stream ids of the ledgers of this stream's queues
+	LeaseStore         bool           `protobuf:"varint,27,opt,name=lease_store,json=leaseStore,proto3" json:"lease_store,omitempty"`                           // this stream is the ledger of the lease store
+	AutoDistribution   bool           `protobuf:"varint,30,opt,name=auto_distribution,json=autoDistribution,proto3" json:"auto_distribution,omitempty"`         // gateways choose the shards of records, and keys are optional
+	AutoEndedMs        int64          `protobuf:"varint,31,opt,name=auto_ended_ms,json=autoEndedMs,proto3" json:"auto_ended_ms,omitempty"`                      // when auto_distribution was last switched off, Unix ms; 0: never
+	Protected          bool           `protobuf:"varint,32,opt,name=protected,proto3" json:"protected,omitempty"`                                               // DeleteStream is refused. Feature level 9.
+	Deletion           *Deletion      `protobuf:"bytes,33,opt,name=deletion,proto3" json:"deletion,omitempty"`                                                  // set if a client has deleted the stream, and the cluster keeps it. Feature level 9.
+	Channels           []*Channel     `protobuf:"bytes,34,rep,name=channels,proto3" json:"channels,omitempty"`                                                  // in the order of their creation. Feature level 10.
+	ForgottenMs        int64          `protobuf:"varint,35,opt,name=forgotten_ms,json=forgottenMs,proto3" json:"forgotten_ms,omitempty"`                        // the latest closing time of a forgotten shard, Unix ms. Feature level 11.
+	Mappings           []*Mapping     `protobuf:"bytes,36,rep,name=mappings,proto3" json:"mappings,omitempty"`                                                  // in the order of their creation. Feature level 11.
+	Compression        Compression    `protobuf:"varint,37,opt,name=compression,proto3,enum=shardstream.v1.Compression" json:"compression,omitempty"`           // of new batches. Feature level 12.
+	Mirror             *Mirror        `protobuf:"bytes,38,opt,name=mirror,proto3" json:"mirror,omitempty"`                                                      // set while the stream is a mirror. Feature level 12.
+	TrimmedBeforeMs    int64          `protobuf:"varint,39,opt,name=trimmed_before_ms,json=trimmedBeforeMs,proto3" json:"trimmed_before_ms,omitempty"`          // the owner has given up the records before this time, Unix ms. Feature level 13.
+	MaxBytes           int64          `protobuf:"varint,40,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`                                 // the size limit of one copy of all shards; 0: none. Feature level 13.
+	FencedMs           int64          `protobuf:"varint,41,opt,name=fenced_ms,json=fencedMs,proto3" json:"fenced_ms,omitempty"`                                 // since when the stream refuses puts, Unix ms; 0: it takes them. Feature level 13.
+	LastTrim           *LastTrim      `protobuf:"bytes,42,opt,name=last_trim,json=lastTrim,proto3" json:"last_trim,omitempty"`                                  // absent until a trim at feature level 14
+	ConsumersStoppedMs int64          `protobuf:"varint,43,opt,name=consumers_stopped_ms,json=consumersStoppedMs,proto3" json:"consumers_stopped_ms,omitempty"` // since when the fence also stops mappings, queues and channels, or 0. Feature level 14.
+	FencedWithAll      bool           `protobuf:"varint,44,opt,name=fenced_with_all,json=fencedWithAll,proto3" json:"fenced_with_all,omitempty"`                // only a fence of all streams has fenced this one. Feature level 14.
+	Restore            *StreamRestore `protobuf:"bytes,50,opt,name=restore,proto3" json:"restore,omitempty"`                                                    // absent unless the stream was restored by itself. Feature level 17.
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1975,6 +1976,106 @@ func (x *Stream) GetFencedWithAll() bool {
 	return false
 }
 
+func (x *Stream) GetRestore() *StreamRestore {
+	if x != nil {
+		return x.Restore
+	}
+	return nil
+}
+
+// StreamRestore describes the restore of one stream into a running cluster. Feature level 17.
+type StreamRestore struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	From          *RestoredFrom          `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
+	StreamId      uint64                 `protobuf:"varint,2,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`      // in the backup
+	StreamName    string                 `protobuf:"bytes,3,opt,name=stream_name,json=streamName,proto3" json:"stream_name,omitempty"` // in the backup
+	Records       uint64                 `protobuf:"varint,4,opt,name=records,proto3" json:"records,omitempty"`                        // that the whole stream has
+	BeganMs       int64                  `protobuf:"varint,5,opt,name=began_ms,json=beganMs,proto3" json:"began_ms,omitempty"`
+	EndedMs       int64                  `protobuf:"varint,6,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"` // 0 until the stream is whole; it is CREATING until then
+	Paused        bool                   `protobuf:"varint,7,opt,name=paused,proto3" json:"paused,omitempty"`                  // the restore has set consumers_stopped_ms, and no operator has resumed the deliveries
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StreamRestore) Reset() {
+	*x = StreamRestore{}
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StreamRestore) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StreamRestore) ProtoMessage() {}
+
+func (x *StreamRestore) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StreamRestore.ProtoReflect.Descriptor instead.
+func (*StreamRestore) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *StreamRestore) GetFrom() *RestoredFrom {
+	if x != nil {
+		return x.From
+	}
+	return nil
+}
+
+func (x *StreamRestore) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
+}
+
+func (x *StreamRestore) GetStreamName() string {
+	if x != nil {
+		return x.StreamName
+	}
+	return ""
+}
+
+func (x *StreamRestore) GetRecords() uint64 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
+}
+
+func (x *StreamRestore) GetBeganMs() int64 {
+	if x != nil {
+		return x.BeganMs
+	}
+	return 0
+}
+
+func (x *StreamRestore) GetEndedMs() int64 {
+	if x != nil {
+		return x.EndedMs
+	}
+	return 0
+}
+
+func (x *StreamRestore) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
 // LastTrim describes the trim with the latest cutoff. A trim by offsets leaves the stream's trimmed_before_ms as it is.
 type LastTrim struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1986,7 +2087,7 @@ type LastTrim struct {
 
 func (x *LastTrim) Reset() {
 	*x = LastTrim{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1998,7 +2099,7 @@ func (x *LastTrim) String() string {
 func (*LastTrim) ProtoMessage() {}
 
 func (x *LastTrim) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2011,7 +2112,7 @@ func (x *LastTrim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastTrim.ProtoReflect.Descriptor instead.
 func (*LastTrim) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LastTrim) GetBeforeMs() int64 {
@@ -2040,7 +2141,7 @@ type TrimOffset struct {
 
 func (x *TrimOffset) Reset() {
 	*x = TrimOffset{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2052,7 +2153,7 @@ func (x *TrimOffset) String() string {
 func (*TrimOffset) ProtoMessage() {}
 
 func (x *TrimOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2065,7 +2166,7 @@ func (x *TrimOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimOffset.ProtoReflect.Descriptor instead.
 func (*TrimOffset) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TrimOffset) GetOffset() uint64 {
@@ -2105,7 +2206,7 @@ type Deletion struct {
 
 func (x *Deletion) Reset() {
 	*x = Deletion{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2117,7 +2218,7 @@ func (x *Deletion) String() string {
 func (*Deletion) ProtoMessage() {}
 
 func (x *Deletion) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2130,7 +2231,7 @@ func (x *Deletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deletion.ProtoReflect.Descriptor instead.
 func (*Deletion) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Deletion) GetName() string {
@@ -2181,7 +2282,7 @@ type Replacement struct {
 
 func (x *Replacement) Reset() {
 	*x = Replacement{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2193,7 +2294,7 @@ func (x *Replacement) String() string {
 func (*Replacement) ProtoMessage() {}
 
 func (x *Replacement) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2206,7 +2307,7 @@ func (x *Replacement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replacement.ProtoReflect.Descriptor instead.
 func (*Replacement) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Replacement) GetStreamId() uint64 {
@@ -2239,7 +2340,7 @@ type ShardCursors struct {
 
 func (x *ShardCursors) Reset() {
 	*x = ShardCursors{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[17]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2251,7 +2352,7 @@ func (x *ShardCursors) String() string {
 func (*ShardCursors) ProtoMessage() {}
 
 func (x *ShardCursors) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[17]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2264,7 +2365,7 @@ func (x *ShardCursors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardCursors.ProtoReflect.Descriptor instead.
 func (*ShardCursors) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ShardCursors) GetShards() map[uint32]*ChannelCursor {
@@ -2298,7 +2399,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[18]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2310,7 +2411,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[18]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2323,7 +2424,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Queue) GetName() string {
@@ -2420,7 +2521,7 @@ type QueueStart struct {
 
 func (x *QueueStart) Reset() {
 	*x = QueueStart{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[19]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2432,7 +2533,7 @@ func (x *QueueStart) String() string {
 func (*QueueStart) ProtoMessage() {}
 
 func (x *QueueStart) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[19]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2445,7 +2546,7 @@ func (x *QueueStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueStart.ProtoReflect.Descriptor instead.
 func (*QueueStart) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *QueueStart) GetOffset() uint64 {
@@ -2475,7 +2576,7 @@ type DemandPeak struct {
 
 func (x *DemandPeak) Reset() {
 	*x = DemandPeak{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[20]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2487,7 +2588,7 @@ func (x *DemandPeak) String() string {
 func (*DemandPeak) ProtoMessage() {}
 
 func (x *DemandPeak) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[20]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2500,7 +2601,7 @@ func (x *DemandPeak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandPeak.ProtoReflect.Descriptor instead.
 func (*DemandPeak) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{20}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DemandPeak) GetFromMs() int64 {
@@ -2540,7 +2641,7 @@ type Consumer struct {
 
 func (x *Consumer) Reset() {
 	*x = Consumer{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[21]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2552,7 +2653,7 @@ func (x *Consumer) String() string {
 func (*Consumer) ProtoMessage() {}
 
 func (x *Consumer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[21]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2565,7 +2666,7 @@ func (x *Consumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumer.ProtoReflect.Descriptor instead.
 func (*Consumer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{21}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Consumer) GetName() string {
@@ -2620,13 +2721,14 @@ type DataKey struct {
 	CreatedMs     int64                  `protobuf:"varint,4,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	RetiredMs     int64                  `protobuf:"varint,5,opt,name=retired_ms,json=retiredMs,proto3" json:"retired_ms,omitempty"`   // when the stream stopped using it for new records; 0: in use
 	StreamName    string                 `protobuf:"bytes,6,opt,name=stream_name,json=streamName,proto3" json:"stream_name,omitempty"` // for which the key was wrapped; empty unless the stream was renamed since. Feature level 15.
+	ClusterId     string                 `protobuf:"bytes,7,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`    // for which the key was wrapped; empty unless that is another cluster. Feature level 17.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DataKey) Reset() {
 	*x = DataKey{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[22]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2638,7 +2740,7 @@ func (x *DataKey) String() string {
 func (*DataKey) ProtoMessage() {}
 
 func (x *DataKey) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[22]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2651,7 +2753,7 @@ func (x *DataKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataKey.ProtoReflect.Descriptor instead.
 func (*DataKey) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{22}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DataKey) GetId() uint32 {
@@ -2696,6 +2798,13 @@ func (x *DataKey) GetStreamName() string {
 	return ""
 }
 
+func (x *DataKey) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
 // Resharding is a reshard under way. Until all parents are sealed, ListShards returns
 // the shards as they were before.
 type Resharding struct {
@@ -2712,7 +2821,7 @@ type Resharding struct {
 
 func (x *Resharding) Reset() {
 	*x = Resharding{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[23]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2724,7 +2833,7 @@ func (x *Resharding) String() string {
 func (*Resharding) ProtoMessage() {}
 
 func (x *Resharding) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[23]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2737,7 +2846,7 @@ func (x *Resharding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resharding.ProtoReflect.Descriptor instead.
 func (*Resharding) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{23}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Resharding) GetParents() []uint32 {
@@ -2780,7 +2889,7 @@ type HashRange struct {
 
 func (x *HashRange) Reset() {
 	*x = HashRange{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[24]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2792,7 +2901,7 @@ func (x *HashRange) String() string {
 func (*HashRange) ProtoMessage() {}
 
 func (x *HashRange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[24]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2805,7 +2914,7 @@ func (x *HashRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRange.ProtoReflect.Descriptor instead.
 func (*HashRange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{24}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *HashRange) GetStartHi() uint64 {
@@ -2847,7 +2956,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[25]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2859,7 +2968,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[25]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2872,7 +2981,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{25}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Replica) GetId() uint64 {
@@ -2930,8 +3039,8 @@ type Shard struct {
 	// others, and a new leader compares its log with this many members (I2). Feature level 11.
 	Spare      uint32      `protobuf:"varint,22,opt,name=spare,proto3" json:"spare,omitempty"`
 	LastCopies []*LastCopy `protobuf:"bytes,30,rep,name=last_copies,json=lastCopies,proto3" json:"last_copies,omitempty"` // feature level 12
-	// The shard is a copy, and its batches have origins. That outlasts a promotion. created_ms is the last
-	// millisecond of the source's second of creation, and closed_ms is this cluster's time. Feature level 12.
+	// The shard is a mirror's or a restore's copy, and its batches have origins. That outlasts a promotion. A mirror's created_ms
+	// is the last millisecond of the source's second of creation. closed_ms is this cluster's time. Feature level 12.
 	Mirrored  bool   `protobuf:"varint,31,opt,name=mirrored,proto3" json:"mirrored,omitempty"`
 	SourceEnd string `protobuf:"bytes,32,opt,name=source_end,json=sourceEnd,proto3" json:"source_end,omitempty"` // the EndingSequenceNumber at the source; empty unless the source has closed the shard
 	RenewedS  int64  `protobuf:"varint,33,opt,name=renewed_s,json=renewedS,proto3" json:"renewed_s,omitempty"`   // no record's origin has a later second of creation; 0 if all have the shard's own
@@ -2945,7 +3054,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[26]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2957,7 +3066,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[26]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2970,7 +3079,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{26}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Shard) GetStreamId() uint64 {
@@ -3186,7 +3295,7 @@ type LastCopy struct {
 
 func (x *LastCopy) Reset() {
 	*x = LastCopy{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[27]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3198,7 +3307,7 @@ func (x *LastCopy) String() string {
 func (*LastCopy) ProtoMessage() {}
 
 func (x *LastCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[27]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3211,7 +3320,7 @@ func (x *LastCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastCopy.ProtoReflect.Descriptor instead.
 func (*LastCopy) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{27}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LastCopy) GetReplicaId() uint64 {
@@ -3286,7 +3395,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[28]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3298,7 +3407,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[28]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3311,7 +3420,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{28}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Recovery) GetAtMs() int64 {
@@ -3477,7 +3586,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\bdraining\x18\x0e \x01(\bR\bdraining\x12!\n" +
 	"\fshard_limits\x18\x0f \x01(\bR\vshardLimits\x12 \n" +
 	"\vmaintenance\x18\x10 \x01(\bR\vmaintenance\x124\n" +
-	"\x16maintenance_changed_ms\x18\x11 \x01(\x03R\x14maintenanceChangedMs\"\xcc\x0e\n" +
+	"\x16maintenance_changed_ms\x18\x11 \x01(\x03R\x14maintenanceChangedMs\"\x85\x0f\n" +
 	"\x06Stream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x124\n" +
@@ -3524,10 +3633,20 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\tfenced_ms\x18) \x01(\x03R\bfencedMs\x125\n" +
 	"\tlast_trim\x18* \x01(\v2\x18.shardstream.v1.LastTrimR\blastTrim\x120\n" +
 	"\x14consumers_stopped_ms\x18+ \x01(\x03R\x12consumersStoppedMs\x12&\n" +
-	"\x0ffenced_with_all\x18, \x01(\bR\rfencedWithAll\x1a7\n" +
+	"\x0ffenced_with_all\x18, \x01(\bR\rfencedWithAll\x127\n" +
+	"\arestore\x182 \x01(\v2\x1d.shardstream.v1.StreamRestoreR\arestore\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"K\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe7\x01\n" +
+	"\rStreamRestore\x120\n" +
+	"\x04from\x18\x01 \x01(\v2\x1c.shardstream.v1.RestoredFromR\x04from\x12\x1b\n" +
+	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x12\x1f\n" +
+	"\vstream_name\x18\x03 \x01(\tR\n" +
+	"streamName\x12\x18\n" +
+	"\arecords\x18\x04 \x01(\x04R\arecords\x12\x19\n" +
+	"\bbegan_ms\x18\x05 \x01(\x03R\abeganMs\x12\x19\n" +
+	"\bended_ms\x18\x06 \x01(\x03R\aendedMs\x12\x16\n" +
+	"\x06paused\x18\a \x01(\bR\x06paused\"K\n" +
 	"\bLastTrim\x12\x1b\n" +
 	"\tbefore_ms\x18\x01 \x01(\x03R\bbeforeMs\x12\"\n" +
 	"\rfor_max_bytes\x18\x02 \x01(\x03R\vforMaxBytes\"a\n" +
@@ -3598,7 +3717,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\x06policy\x18\x06 \x01(\tR\x06policy\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa9\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc8\x01\n" +
 	"\aDataKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x15\n" +
 	"\x06key_id\x18\x02 \x01(\tR\x05keyId\x12\x18\n" +
@@ -3608,7 +3727,9 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\n" +
 	"retired_ms\x18\x05 \x01(\x03R\tretiredMs\x12\x1f\n" +
 	"\vstream_name\x18\x06 \x01(\tR\n" +
-	"streamName\"{\n" +
+	"streamName\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\a \x01(\tR\tclusterId\"{\n" +
 	"\n" +
 	"Resharding\x12\x18\n" +
 	"\aparents\x18\x01 \x03(\rR\aparents\x12\x1a\n" +
@@ -3770,7 +3891,7 @@ func file_shardstream_v1_metadata_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_shardstream_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_shardstream_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_shardstream_v1_metadata_proto_goTypes = []any{
 	(ErrorKind)(0),        // 0: shardstream.v1.ErrorKind
 	(StreamStatus)(0),     // 1: shardstream.v1.StreamStatus
@@ -3794,86 +3915,89 @@ var file_shardstream_v1_metadata_proto_goTypes = []any{
 	(*Limits)(nil),        // 19: shardstream.v1.Limits
 	(*Broker)(nil),        // 20: shardstream.v1.Broker
 	(*Stream)(nil),        // 21: shardstream.v1.Stream
-	(*LastTrim)(nil),      // 22: shardstream.v1.LastTrim
-	(*TrimOffset)(nil),    // 23: shardstream.v1.TrimOffset
-	(*Deletion)(nil),      // 24: shardstream.v1.Deletion
-	(*Replacement)(nil),   // 25: shardstream.v1.Replacement
-	(*ShardCursors)(nil),  // 26: shardstream.v1.ShardCursors
-	(*Queue)(nil),         // 27: shardstream.v1.Queue
-	(*QueueStart)(nil),    // 28: shardstream.v1.QueueStart
-	(*DemandPeak)(nil),    // 29: shardstream.v1.DemandPeak
-	(*Consumer)(nil),      // 30: shardstream.v1.Consumer
-	(*DataKey)(nil),       // 31: shardstream.v1.DataKey
-	(*Resharding)(nil),    // 32: shardstream.v1.Resharding
-	(*HashRange)(nil),     // 33: shardstream.v1.HashRange
-	(*Replica)(nil),       // 34: shardstream.v1.Replica
-	(*Shard)(nil),         // 35: shardstream.v1.Shard
-	(*LastCopy)(nil),      // 36: shardstream.v1.LastCopy
-	(*Recovery)(nil),      // 37: shardstream.v1.Recovery
-	nil,                   // 38: shardstream.v1.Grouping.WeightsEntry
-	nil,                   // 39: shardstream.v1.Stream.TagsEntry
-	nil,                   // 40: shardstream.v1.Replacement.PositionsEntry
-	nil,                   // 41: shardstream.v1.ShardCursors.ShardsEntry
-	nil,                   // 42: shardstream.v1.Queue.StartsEntry
-	nil,                   // 43: shardstream.v1.Consumer.TagsEntry
-	(*BackupNote)(nil),    // 44: shardstream.v1.BackupNote
-	(*RestoredFrom)(nil),  // 45: shardstream.v1.RestoredFrom
-	(*Channel)(nil),       // 46: shardstream.v1.Channel
-	(*Mapping)(nil),       // 47: shardstream.v1.Mapping
-	(*Mirror)(nil),        // 48: shardstream.v1.Mirror
-	(*ChannelCursor)(nil), // 49: shardstream.v1.ChannelCursor
+	(*StreamRestore)(nil), // 22: shardstream.v1.StreamRestore
+	(*LastTrim)(nil),      // 23: shardstream.v1.LastTrim
+	(*TrimOffset)(nil),    // 24: shardstream.v1.TrimOffset
+	(*Deletion)(nil),      // 25: shardstream.v1.Deletion
+	(*Replacement)(nil),   // 26: shardstream.v1.Replacement
+	(*ShardCursors)(nil),  // 27: shardstream.v1.ShardCursors
+	(*Queue)(nil),         // 28: shardstream.v1.Queue
+	(*QueueStart)(nil),    // 29: shardstream.v1.QueueStart
+	(*DemandPeak)(nil),    // 30: shardstream.v1.DemandPeak
+	(*Consumer)(nil),      // 31: shardstream.v1.Consumer
+	(*DataKey)(nil),       // 32: shardstream.v1.DataKey
+	(*Resharding)(nil),    // 33: shardstream.v1.Resharding
+	(*HashRange)(nil),     // 34: shardstream.v1.HashRange
+	(*Replica)(nil),       // 35: shardstream.v1.Replica
+	(*Shard)(nil),         // 36: shardstream.v1.Shard
+	(*LastCopy)(nil),      // 37: shardstream.v1.LastCopy
+	(*Recovery)(nil),      // 38: shardstream.v1.Recovery
+	nil,                   // 39: shardstream.v1.Grouping.WeightsEntry
+	nil,                   // 40: shardstream.v1.Stream.TagsEntry
+	nil,                   // 41: shardstream.v1.Replacement.PositionsEntry
+	nil,                   // 42: shardstream.v1.ShardCursors.ShardsEntry
+	nil,                   // 43: shardstream.v1.Queue.StartsEntry
+	nil,                   // 44: shardstream.v1.Consumer.TagsEntry
+	(*BackupNote)(nil),    // 45: shardstream.v1.BackupNote
+	(*RestoredFrom)(nil),  // 46: shardstream.v1.RestoredFrom
+	(*Channel)(nil),       // 47: shardstream.v1.Channel
+	(*Mapping)(nil),       // 48: shardstream.v1.Mapping
+	(*Mirror)(nil),        // 49: shardstream.v1.Mirror
+	(*ChannelCursor)(nil), // 50: shardstream.v1.ChannelCursor
 }
 var file_shardstream_v1_metadata_proto_depIdxs = []int32{
 	19, // 0: shardstream.v1.ClusterInfo.limits:type_name -> shardstream.v1.Limits
 	18, // 1: shardstream.v1.ClusterInfo.commitment:type_name -> shardstream.v1.Commitment
 	17, // 2: shardstream.v1.ClusterInfo.quotas:type_name -> shardstream.v1.Quota
 	12, // 3: shardstream.v1.ClusterInfo.archive:type_name -> shardstream.v1.Archive
-	44, // 4: shardstream.v1.ClusterInfo.backups:type_name -> shardstream.v1.BackupNote
-	45, // 5: shardstream.v1.ClusterInfo.restored_from:type_name -> shardstream.v1.RestoredFrom
+	45, // 4: shardstream.v1.ClusterInfo.backups:type_name -> shardstream.v1.BackupNote
+	46, // 5: shardstream.v1.ClusterInfo.restored_from:type_name -> shardstream.v1.RestoredFrom
 	10, // 6: shardstream.v1.ClusterInfo.grouping:type_name -> shardstream.v1.Grouping
 	11, // 7: shardstream.v1.Grouping.groups:type_name -> shardstream.v1.BrokerGroup
-	38, // 8: shardstream.v1.Grouping.weights:type_name -> shardstream.v1.Grouping.WeightsEntry
+	39, // 8: shardstream.v1.Grouping.weights:type_name -> shardstream.v1.Grouping.WeightsEntry
 	13, // 9: shardstream.v1.Archive.stamps:type_name -> shardstream.v1.ArchiveStamp
 	16, // 10: shardstream.v1.ShardArchive.spans:type_name -> shardstream.v1.ArchiveSpan
 	15, // 11: shardstream.v1.ShardArchive.size:type_name -> shardstream.v1.ArchiveSize
 	5,  // 12: shardstream.v1.Broker.state:type_name -> shardstream.v1.BrokerState
 	1,  // 13: shardstream.v1.Stream.status:type_name -> shardstream.v1.StreamStatus
 	2,  // 14: shardstream.v1.Stream.mode:type_name -> shardstream.v1.StreamMode
-	39, // 15: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
-	32, // 16: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
-	30, // 17: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
+	40, // 15: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
+	33, // 16: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
+	31, // 17: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
 	8,  // 18: shardstream.v1.Stream.shard_metrics:type_name -> shardstream.v1.ShardMetric
-	31, // 19: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
-	29, // 20: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
-	27, // 21: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
-	24, // 22: shardstream.v1.Stream.deletion:type_name -> shardstream.v1.Deletion
-	46, // 23: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
-	47, // 24: shardstream.v1.Stream.mappings:type_name -> shardstream.v1.Mapping
+	32, // 19: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
+	30, // 20: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
+	28, // 21: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
+	25, // 22: shardstream.v1.Stream.deletion:type_name -> shardstream.v1.Deletion
+	47, // 23: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
+	48, // 24: shardstream.v1.Stream.mappings:type_name -> shardstream.v1.Mapping
 	6,  // 25: shardstream.v1.Stream.compression:type_name -> shardstream.v1.Compression
-	48, // 26: shardstream.v1.Stream.mirror:type_name -> shardstream.v1.Mirror
-	22, // 27: shardstream.v1.Stream.last_trim:type_name -> shardstream.v1.LastTrim
-	25, // 28: shardstream.v1.Deletion.replacement:type_name -> shardstream.v1.Replacement
-	40, // 29: shardstream.v1.Replacement.positions:type_name -> shardstream.v1.Replacement.PositionsEntry
-	41, // 30: shardstream.v1.ShardCursors.shards:type_name -> shardstream.v1.ShardCursors.ShardsEntry
-	42, // 31: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
-	7,  // 32: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
-	43, // 33: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
-	4,  // 34: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
-	33, // 35: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
-	3,  // 36: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
-	34, // 37: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
-	37, // 38: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
-	14, // 39: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
-	36, // 40: shardstream.v1.Shard.last_copies:type_name -> shardstream.v1.LastCopy
-	23, // 41: shardstream.v1.Shard.trimmed:type_name -> shardstream.v1.TrimOffset
-	26, // 42: shardstream.v1.Replacement.PositionsEntry.value:type_name -> shardstream.v1.ShardCursors
-	49, // 43: shardstream.v1.ShardCursors.ShardsEntry.value:type_name -> shardstream.v1.ChannelCursor
-	28, // 44: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
-	45, // [45:45] is the sub-list for method output_type
-	45, // [45:45] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	49, // 26: shardstream.v1.Stream.mirror:type_name -> shardstream.v1.Mirror
+	23, // 27: shardstream.v1.Stream.last_trim:type_name -> shardstream.v1.LastTrim
+	22, // 28: shardstream.v1.Stream.restore:type_name -> shardstream.v1.StreamRestore
+	46, // 29: shardstream.v1.StreamRestore.from:type_name -> shardstream.v1.RestoredFrom
+	26, // 30: shardstream.v1.Deletion.replacement:type_name -> shardstream.v1.Replacement
+	41, // 31: shardstream.v1.Replacement.positions:type_name -> shardstream.v1.Replacement.PositionsEntry
+	42, // 32: shardstream.v1.ShardCursors.shards:type_name -> shardstream.v1.ShardCursors.ShardsEntry
+	43, // 33: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
+	7,  // 34: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
+	44, // 35: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
+	4,  // 36: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
+	34, // 37: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
+	3,  // 38: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
+	35, // 39: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
+	38, // 40: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
+	14, // 41: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
+	37, // 42: shardstream.v1.Shard.last_copies:type_name -> shardstream.v1.LastCopy
+	24, // 43: shardstream.v1.Shard.trimmed:type_name -> shardstream.v1.TrimOffset
+	27, // 44: shardstream.v1.Replacement.PositionsEntry.value:type_name -> shardstream.v1.ShardCursors
+	50, // 45: shardstream.v1.ShardCursors.ShardsEntry.value:type_name -> shardstream.v1.ChannelCursor
+	29, // 46: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
+	47, // [47:47] is the sub-list for method output_type
+	47, // [47:47] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_metadata_proto_init() }
@@ -3891,7 +4015,7 @@ func file_shardstream_v1_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_metadata_proto_rawDesc), len(file_shardstream_v1_metadata_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   35,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

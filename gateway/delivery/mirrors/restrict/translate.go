@@ -47,6 +47,11 @@ func newTranslator(source, local definition.Set) translator {
 	return t
 }
 
+// Translate rewrites a policy of one of a stream's resources for a copy of that stream. It fails if the result lacks a Deny.
+func Translate(source, local definition.Set, text string) (string, error) {
+	return newTranslator(source, local).translate(text)
+}
+
 // arnOf returns the ARN of a resource that can have a policy, or "". Policies ignore its region.
 func arnOf(set definition.Set, r definition.Resource) string {
 	if !r.CanHavePolicy() {

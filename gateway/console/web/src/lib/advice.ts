@@ -7,7 +7,7 @@ import { formatDateTime } from "./format";
 const callsCluster =
   /^(access explain|archive|backup|bench|channel|cluster|consumers|fault|mapping|mirror|put|queue|search|stream|support-bundle|tail|usage|work)( |$)/;
 const needsBrokers =
-  /^(archive|backup|cluster|support-bundle|stream (list --deleted|protect|purge|undelete|unprotect))( |$)/;
+  /^(archive|backup|cluster|support-bundle|stream (list --deleted|protect|purge|restore|undelete|unprotect))( |$)/;
 const isLocal = /^cluster (init|install)/;
 
 const doubleQuoted = /"(?:[^"\\\n]|\\.)*"/.source;

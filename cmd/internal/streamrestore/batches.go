@@ -1,0 +1,104 @@
+package streamrestore
+
+import (
+	"cmp"
+	"context"
+	"crypto/cipher"
+
+	"github.com/google/uuid"
+
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// A new batch ends at one of these limits, as those of a mirror do. A larger record gets a batch of its own.
+const (
+	maxBatchRecords = 500
+	maxBatchBytes   = 1 << 20
+)
+
+// A batcher turns the stored batches of one shard into batches with origins. Each record keeps its data key, or stays unencrypted.
+// The records must be encrypted again, because the cipher authenticates the stream's id and the origins.
+type batcher struct {
+	shard    stream.ShardID // the new one
+	settings *pb.Stream
+	createdS int64
+	openKey  func(ctx context.Context, id uint32) (cipher.AEAD, error)
+	emit     func(stream.Batch) error
+
+	base    stream.Offset // of the next batch
+	dataKey uint32        // of the waiting records
+	origins []stream.Origin
+	records stream.Batch // the waiting records, encoded, without a header
+	space   []byte       // for decompression
+}
+
+// add takes some records of a stored batch.
+func (w *batcher) add(ctx context.Context, b stream.Batch, wanted span) error {
+	dataKey := b.DataKey()
+	b, err := w.open(ctx, b)
+	if err != nil {
+		return err
+	}
+	for o, r := range b.Records() {
+		if uint64(o) < wanted.from || uint64(o) >= wanted.to {
+			continue
+		}
+		isFull := len(w.origins) == maxBatchRecords || len(w.records)+len(r.Data) > maxBatchBytes
+		if isFull || dataKey != w.dataKey {
+			if err := w.flush(ctx); err != nil {
+				return err
+			}
+		}
+		origin := b.Origin(o)
+		origin.Created = cmp.Or(origin.Created, w.createdS)
+		r.Ordinal = uint16(len(w.origins))
+		w.dataKey, w.origins, w.records = dataKey, append(w.origins, origin), w.records.AppendRecord(r)
+	}
+	return nil
+}
+
+// open returns a batch decrypted and decompressed. The result is valid until the next call.
+func (w *batcher) open(ctx context.Context, b stream.Batch) (stream.Batch, error) {
+	if b.Encrypted() {
+		key, err := w.openKey(ctx, b.DataKey())
+		if err != nil {
+			return nil, err
+		}
+		if b, err = b.Decrypt(nil, key); err != nil {
+			return nil, err
+		}
+	}
+	if !b.Compressed() {
+		return b, nil
+	}
+	if cap(w.space) < b.DecompressSpace() {
+		w.space = make([]byte, 0, b.DecompressSpace())
+	}
+	return b.Decompress(w.space)
+}
+
+// flush emits the waiting records, if there are any.
+func (w *batcher) flush(ctx context.Context) error {
+	count := len(w.origins)
+	if count == 0 {
+		return nil
+	}
+	b := append(stream.NewMirroredBatch(w.shard, uuid.New(), w.base, w.origins, len(w.records)), w.records...)
+	stream.FinishBatch(b, count)
+	w.base += stream.Offset(count)
+	w.origins, w.records = w.origins[:0], w.records[:0]
+
+	if codec := metadata.CodecOf(w.settings, pb.Compression_COMPRESSION_DEFAULT, w.dataKey != 0); codec != stream.NoCodec {
+		b = b.Compress(make([]byte, 0, b.CompressSpace()), codec)
+	}
+	if w.dataKey != 0 {
+		key, err := w.openKey(ctx, w.dataKey)
+		if err != nil {
+			return err
+		}
+		b = b.EncryptCopy(key, w.dataKey)
+	}
+	return w.emit(b)
+}

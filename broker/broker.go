@@ -152,7 +152,7 @@ func (b *Broker) Cluster() pb.ClusterClient { return inProcessCluster{b.cluster}
 func (b *Broker) AddOwnGateway(report func(to pb.RelayServer)) { b.cluster.relay.AddOwnGateway(report) }
 
 // EnsureStream creates a provisioned stream if no stream has this name. It returns when the
-// stream is ACTIVE and this node serves the shards that it leads.
+// stream is ACTIVE and this node serves the shards that it leads, or at once if the stream is being restored.
 func (b *Broker) EnsureStream(ctx context.Context, name string, shards uint32) error {
 	response, err := b.cluster.Propose(ctx, &pb.ProposeRequest{Command: &pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{
 		Name: name, ShardCount: shards, Mode: pb.StreamMode_STREAM_MODE_PROVISIONED,
@@ -168,6 +168,8 @@ func (b *Broker) EnsureStream(ctx context.Context, name string, shards uint32) e
 		switch s := state.StreamByName(name); {
 		case s == nil || metadata.IsDeleted(s):
 			return stream.Errorf(stream.WrongState, "broker.EnsureStream", "stream %s is being deleted", name)
+		case metadata.IsRestoring(s): // only an operator's command can end that
+			return nil
 		case s.Status == pb.StreamStatus_STREAM_STATUS_ACTIVE:
 			return b.host.AwaitServed(ctx, s.Id)
 		}

@@ -40,7 +40,7 @@ var adviceTests = map[string]string{
 	"shards.go: cluster recover":                    "TestFlippedBitInSegment TestAdviceFinishesARecovery",
 	"stream_restores.go: stream restore":            "TestStreamRestoreContinuesOrIsGivenUp",
 	"stream_restores.go: stream delete":             "TestStreamRestoreContinuesOrIsGivenUp",
-	"stream_restores.go: cluster resume-deliveries": "TestStreamRestore",
+	"stream_restores.go: cluster resume-deliveries": "TestStreamRestorePausesDeliveries",
 	"upgrade.go: cluster upgrade":                   "TestAdviceFinishesAnOldHold",
 	"voters.go: cluster recover":                    "TestAdviceFinishesARecovery",
 	"zones.go: cluster rebalance":                   "TestAdviceReplacesBrokers",

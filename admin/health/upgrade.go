@@ -52,7 +52,7 @@ type UpgradeBroker struct {
 }
 
 // newFeatures lists what metadata.FeatureLevel adds.
-var newFeatures = []string{"gzip records in channels", "deduplication of resent KPL aggregates in channels"}
+var newFeatures = []string{"gzip records in channels", "deduplication of resent KPL aggregates in channels", "the restore of one stream"}
 
 // UpgradeOf compares the cluster's level with those that the brokers' programs know.
 func UpgradeOf(v *View) Upgrade {

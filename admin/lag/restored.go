@@ -8,7 +8,7 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// ApplicationsBeyond returns the applications that have read a stream beyond a reshard that its copy in a backup lacks.
+// ApplicationsBeyond returns the applications that have passed the end of a shard which is open in a stream's backup.
 // name is the stream's name before any deletion.
 func (c Cluster) ApplicationsBeyond(ctx context.Context, name string, backedUp *metadata.Stream) (names []string, err error) {
 	apps, err := c.applications(ctx, Filter{})

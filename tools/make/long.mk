@@ -20,7 +20,7 @@ ROUNDS ?= 5
 test-long.disasters:
 	$(GO) list -deps -test ./cmd/shardstream ./internal/bucket ./test/cluster >/dev/null # downloads the modules
 	SHARDSTREAM_ROUNDS=$(ROUNDS) $(OWN_NETWORK) test/with_s3.sh $(GO) test -v -count=1 -timeout 60m \
-	  -run 'TestBuckets|TestDisasters|TestDeletedStream' ./internal/bucket ./test/cluster
+	  -run 'TestBuckets|TestDisasters|TestDeletedStream|TestRestoreOneStream' ./internal/bucket ./test/cluster
 
 ## Follow the disaster recovery page, and kill either site during each step.
 test-long.failback:

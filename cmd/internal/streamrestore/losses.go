@@ -4,10 +4,8 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"time"
 
 	"shardstream/admin/health"
-	"shardstream/broker/backup"
 	"shardstream/internal/loss"
 	"shardstream/metadata"
 	"shardstream/stream"
@@ -40,7 +38,7 @@ func (r *Restore) isIncomplete(s *shard) bool {
 	return s.stored.Omission != "" && !wasCut
 }
 
-// checkpointLosses names the applications that have followed a later reshard. They would never read the restored open shards again.
+// checkpointLosses names the applications that would never read the restored open shards again.
 func (r *Restore) checkpointLosses(ctx context.Context, v *health.View) []loss.Loss {
 	cluster, disconnect := v.Connect()
 	defer disconnect()
@@ -51,7 +49,7 @@ func (r *Restore) checkpointLosses(ctx context.Context, v *health.View) []loss.L
 	case len(names) == 0:
 		return nil
 	}
-	return []loss.Loss{loss.Named("checkpoints", "stream %s was resharded after the backup of %s, and these applications have finished shards "+
-		"that the restore opens again, so they would skip all new records: %s. Stop them, delete their lease tables, and start them at "+
-		"TRIM_HORIZON after the restore", r.Stream, backup.TimeOf(r.chosen.Name()).Format(time.RFC3339), strings.Join(names, ", "))}
+	return []loss.Loss{loss.Named("checkpoints", "after a later reshard or the deletion of stream %s, these applications have finished shards that "+
+		"are open in the backup %s, so they would skip all new records: %s. Stop them, delete their lease tables, and start them at "+
+		"TRIM_HORIZON after the restore", r.Stream, r.chosen.Name(), strings.Join(names, ", "))}
 }

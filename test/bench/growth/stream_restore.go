@@ -1,0 +1,55 @@
+//go:build linux
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"shardstream/internal/bench"
+	"shardstream/internal/wait"
+)
+
+const rowRestoreShare = "the restore, as a share of the backlog read"
+
+var restoreDimension = dimension{
+	name: "restore", sizes: []int{1, 3}, labels: []string{"one broker", "three brokers"},
+	caption: "`stream restore` of 8 shards from a directory, beside a read of the same backlog on 8 connections. All share the cores and the disk.",
+	measure: func(ctx context.Context, s *system, brokers int) error {
+		if err := s.startCluster(ctx, brokers); err != nil {
+			return err
+		}
+		if err := s.createStream(ctx, 8); err != nil {
+			return err
+		}
+		backlog, _, err := s.put(ctx, "", bench.Load{Connections: 4, Duration: seconds(8)}, 500)
+		if err != nil {
+			return err
+		}
+		location := filepath.Join(s.group.Dir, "backups")
+		_, err = s.group.Operate(ctx, "backup", location)
+		if err = cmp.Or(err, wait.For(ctx, seconds(5))); err != nil { // the brokers finish their writes first
+			return err
+		}
+		read, err := s.stream.Get(ctx, bench.Drain{Connections: 8, Duration: time.Hour, Limit: 10_000})
+		if err != nil {
+			return err
+		}
+		var restored struct{ Records int64 }
+		began := time.Now()
+		if err := s.group.Ask(ctx, &restored, "stream", "restore", streamName, "--from", location, "--as", "restored"); err != nil {
+			return err
+		}
+		rate := float64(restored.Records) / time.Since(began).Seconds()
+		if restored.Records != backlog.Records || read.Records != backlog.Records {
+			return fmt.Errorf("of %d records, %d were read and %d restored", backlog.Records, read.Records, restored.Records)
+		}
+		s.note("a backlog read, records/s", read.RecordsPerSecond)
+		s.note("the restore, records/s", rate)
+		s.note(rowRestoreShare, rate/read.RecordsPerSecond)
+		return nil
+	},
+}

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
 
+	harness "shardstream/test/harness/cluster"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 )
@@ -87,7 +89,7 @@ func TestRestoreOneStream(t *testing.T) {
 			t.Errorf("a restore with a backup certificate: %v", err)
 		}
 
-		runs := c.restoreWithKills(t, slices.Concat(restore, []string{"--broker", c.Addresses(), "--certs", c.certs}), c.Brokers[round%3])
+		runs := c.restoreWithKills(t, slices.Concat(restore, []string{"--broker", c.Addresses(), "--certs", c.certs}), c.Brokers[round%3], lines.Len())
 		proctest.AwaitShards(t, k, stream, 3)
 		if restored, n := exportDigest(use("tail", stream, "--from", "trim-horizon", "--no-follow", "--json")); restored != original {
 			t.Fatalf("round %d: the export of %d restored records differs from that of the %d original ones", round, n, records)
@@ -107,29 +109,33 @@ func exportDigest(export string) (digest [sha256.Size]byte, records int) {
 	return sha256.Sum256([]byte(strings.Join(lines, ""))), len(lines)
 }
 
-// restoreWithKills kills the first run of a restore, and a broker during the second. It repeats the command until the stream
-// is whole, and returns how the runs have ended.
-func (c *cluster) restoreWithKills(t *testing.T, args []string, victim *broker) string {
-	var ends []string
+// restoreWithKills kills the first run of a restore, and a broker during the second, each after a quarter of the stream's
+// bytes. It repeats the command until the stream is whole, and returns how the runs have ended.
+func (c *cluster) restoreWithKills(t *testing.T, args []string, victim *broker, bytes int) string {
 	start := func() *proctest.Process {
 		return proctest.Start(t, "restore", filepath.Join(t.TempDir(), "log"), exec.Command(program, args...))
 	}
-	first := start()
-	proctest.Eventually(t, func() error {
-		if s, err := c.status(t); first.Running() && !strings.Contains(fmt.Sprint(s.Findings), "is not readable yet") {
-			return errors.Join(err, errors.New("the restore has not begun"))
-		}
-		return nil
-	})
+	runQuarter := func() *proctest.Process {
+		const appended = "shardstream_log_appended_bytes_total"
+		goal, p := metric(t, victim, appended)+float64(bytes/4), start()
+		must(t, harness.Poll(t.Context(), harness.RequestPause, func(context.Context) error {
+			if p.Running() && metric(t, victim, appended) < goal {
+				return errors.New("the restore has not stored enough")
+			}
+			return nil
+		}))
+		return p
+	}
+	first := runQuarter()
 	first.End()
-	ends = append(ends, fmt.Sprint(first.Err()))
+	ends := []string{first.Cmd.ProcessState.String()}
 
-	p := start()
+	p := runQuarter()
 	victim.Kill(t)
 	victim.Start(t)
 	proctest.Eventually(t, func() error {
 		status := p.Wait(t)
-		ends = append(ends, fmt.Sprint("status ", status))
+		ends = append(ends, fmt.Sprint("exit status ", status))
 		if status == 0 || strings.Contains(p.Output(), "was completed at") {
 			return nil
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"time"
 
@@ -33,13 +34,55 @@ func (b *s3Bucket) Get(ctx context.Context, key string) ([]byte, error) {
 	return buffer.Bytes(), err
 }
 
-// download reads an object. If a response breaks off or stalls, it requests the rest, which the SDK does not do.
+// GetRange returns size bytes of an object, from a position on. size must be positive. It fails if the object ends earlier.
+func GetRange(ctx context.Context, from Bucket, key string, position, size int64) ([]byte, error) {
+	var source io.Reader
+	switch b := from.(type) {
+	case *s3Bucket:
+		d := &download{ctx: ctx, b: b, key: key, first: position, pos: position, end: position + size}
+		err := d.request()
+		if d.body != nil {
+			defer d.Close()
+		}
+		if err != nil {
+			return nil, b.explain("read", key, err)
+		}
+		source = d
+	case Dir:
+		f, err := os.Open(b.path(key))
+		if err != nil {
+			return nil, err
+		}
+		defer f.Close()
+		source = io.NewSectionReader(f, position, size)
+	default:
+		content, err := b.Get(ctx, key)
+		if err != nil {
+			return nil, err
+		}
+		source = io.NewSectionReader(bytes.NewReader(content), position, size)
+	}
+	// Reading up to the end of the response lets the next request use its connection.
+	buffer := bytes.NewBuffer(make([]byte, 0, size+bytes.MinRead))
+	n, err := buffer.ReadFrom(io.LimitReader(source, size+1))
+	if err != nil {
+		return nil, err
+	}
+	if n < size {
+		return nil, fmt.Errorf("%s ends before byte %d", key, position+size)
+	}
+	return buffer.Bytes()[:size], nil
+}
+
+// download reads an object, or a range of it. If a response breaks off or stalls, it requests the rest, which the SDK does not do.
 type download struct {
 	ctx  context.Context
 	b    *s3Bucket
 	key  string
 	etag string // empty if unknown
-	size int64  // at most 0 if unknown
+	size int64  // the position at which the response ends; at most first if unknown
+
+	first, end int64 // the range; end is 0 for the whole object
 
 	body   io.ReadCloser
 	began  int64 // the position at the last request
@@ -54,7 +97,9 @@ func (b *s3Bucket) download(ctx context.Context, key string) (*download, error) 
 
 func (d *download) request() error {
 	in := &s3.GetObjectInput{Bucket: &d.b.name, Key: new(d.b.prefix + d.key)}
-	if d.pos > 0 {
+	if d.end > 0 {
+		in.Range = new(fmt.Sprintf("bytes=%d-%d", d.pos, d.end-1))
+	} else if d.pos > 0 {
 		in.Range = new(fmt.Sprintf("bytes=%d-", d.pos))
 	}
 	out, err := d.b.client.GetObject(withAttempts(d.ctx, d.breaks), in)
@@ -62,12 +107,14 @@ func (d *download) request() error {
 		return err
 	}
 	d.body, d.began = out.Body, d.pos
-	switch etag := aws.ToString(out.ETag); {
-	case d.pos == 0:
-		d.etag, d.size = etag, aws.ToInt64(out.ContentLength)
+	etag := aws.ToString(out.ETag)
+	if d.pos == d.first {
+		d.etag, d.size = etag, d.first+aws.ToInt64(out.ContentLength)
+	}
+	switch {
 	case d.etag != "" && etag != d.etag:
 		return errReplaced
-	case !strings.HasPrefix(aws.ToString(out.ContentRange), fmt.Sprintf("bytes %d-", d.pos)):
+	case d.pos > 0 && !strings.HasPrefix(aws.ToString(out.ContentRange), fmt.Sprintf("bytes %d-", d.pos)):
 		return errors.New("the store has sent another range than the requested one")
 	}
 	return nil
@@ -77,7 +124,7 @@ func (d *download) Read(p []byte) (int, error) {
 	for {
 		n, err := d.body.Read(p)
 		d.pos += int64(n)
-		if err == nil || err == io.EOF && d.pos >= d.size {
+		if err == nil || (err == io.EOF && d.pos >= d.size) {
 			return n, err
 		}
 		if err := d.resume(err); err != nil || n > 0 {

@@ -75,6 +75,24 @@ func ListFirst(ctx context.Context, from Bucket, prefix string, n int) ([]string
 	return from.ListAfter(ctx, prefix, "")
 }
 
+// ListSome returns the first n objects with a prefix whose keys are greater than after, sorted. more is false if no others follow.
+func ListSome(ctx context.Context, from Bucket, prefix, after string, n int) (objects []Object, more bool, err error) {
+	if b, ok := from.(*s3Bucket); ok {
+		objects, err = b.list(ctx, prefix, after, n)
+		return objects, len(objects) == n, err
+	}
+	for more = true; more && len(objects) < n; {
+		page, err := from.ListPage(ctx, prefix, after)
+		if err != nil || len(page) == 0 {
+			return objects, false, err
+		}
+		objects, after = append(objects, page...), page[len(page)-1].Key
+		_, isDir := from.(Dir) // its page lacks the files that were deleted during the listing
+		more = len(page) == PageSize || isDir
+	}
+	return objects[:min(len(objects), n)], len(objects) >= n, nil
+}
+
 func (b *s3Bucket) ListAfter(ctx context.Context, prefix, after string) ([]string, error) {
 	return keysOf(b.ListPage(ctx, prefix, after))
 }

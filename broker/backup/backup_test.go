@@ -283,7 +283,13 @@ func TestCorruptionIsNamedAndRepaired(t *testing.T) {
 		create(t, b, n)
 	}
 	middle := chunkFiles(t, b)[1]
+	content, err := os.ReadFile(middle)
+	must(t, err)
 	must(t, os.Truncate(middle, 0))
+	_, err = Open(t.Context(), b, Choice{})
+	fails(t, err, filepath.Base(middle)+" fails its checksum")
+	content[len(content)-1]++
+	must(t, os.WriteFile(middle, content, 0o600))
 	k, err := Open(t.Context(), b, Choice{})
 	must(t, err)
 	fails(t, k.Verify(t.Context(), new(Progress)), filepath.Base(middle)+" fails its checksum")

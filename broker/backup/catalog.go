@@ -36,31 +36,42 @@ type series struct {
 
 func (s *series) lastName() string { return s.names[len(s.names)-1] }
 
-// catalog describes the backups of a bucket.
+// catalog describes the backups of a bucket, or some of them.
 type catalog struct {
-	names      []string          // the oldest first
-	seriesOf   map[string]string // by name; lacks the lost manifests that have no label
-	series     []*series         // by their first backup
+	names      []string                   // the oldest first
+	seriesOf   map[string]string          // by name; lacks the lost manifests that have no label
+	labels     map[string][]bucket.Object // by series; some may have outlived their manifest
+	series     []*series                  // by their first backup
 	unlabelled []string
 }
 
-func readCatalog(ctx context.Context, b bucket.Bucket) (*catalog, error) {
-	c := &catalog{seriesOf: make(map[string]string)}
-	labels, err := b.List(ctx, seriesDir)
-	if err == nil {
-		c.names, err = Names(ctx, b)
+// Names returns the names of a bucket's backups, the oldest first. A name is the backup's time.
+func Names(ctx context.Context, b bucket.Bucket) ([]string, error) {
+	manifests, err := b.List(ctx, manifestsDir)
+	return namesIn(manifests), err
+}
+
+func namesIn(manifests []bucket.Object) (names []string) {
+	for _, o := range manifests {
+		if name := strings.TrimPrefix(o.Key, manifestsDir); !TimeOf(name).IsZero() {
+			names = append(names, name)
+		}
 	}
-	if err != nil {
-		return nil, err
-	}
+	slices.Sort(names)
+	return names
+}
+
+// newCatalog assigns backups to their series. It reads only the manifests that have no label.
+func newCatalog(ctx context.Context, b bucket.Bucket, names []string, labels []bucket.Object) (*catalog, error) {
+	c := &catalog{names: names, seriesOf: make(map[string]string), labels: make(map[string][]bucket.Object)}
 	for _, o := range labels {
-		if series, name, ok := strings.Cut(strings.TrimPrefix(o.Key, seriesDir), "/"); ok {
-			c.seriesOf[name] = series
+		if series, name, ok := strings.Cut(strings.TrimPrefix(o.Key, seriesDir), "/"); ok && !TimeOf(name).IsZero() {
+			c.seriesOf[name], c.labels[series] = series, append(c.labels[series], o)
 		}
 	}
 	var mu sync.Mutex
 	unknown := slices.DeleteFunc(slices.Clone(c.names), func(name string) bool { return c.seriesOf[name] != "" })
-	err = each(ctx, unknown, func(ctx context.Context, name string) error {
+	err := each(ctx, unknown, func(ctx context.Context, name string) error {
 		m, err := readManifest(ctx, b, name)
 		if err != nil {
 			return unlessLost(err)
@@ -70,15 +81,39 @@ func readCatalog(ctx context.Context, b bucket.Bucket) (*catalog, error) {
 		c.seriesOf[name], c.unlabelled = m.Cluster, append(c.unlabelled, name)
 		return nil
 	})
-	if err != nil {
-		return nil, err
-	}
 	for _, name := range c.names {
 		if id := c.seriesOf[name]; id != "" {
 			c.add(id, name)
 		}
 	}
-	return c, each(ctx, c.series, func(ctx context.Context, s *series) (err error) {
+	return c, err
+}
+
+// readNames returns a catalog of all backups, without the series' last manifests.
+func readNames(ctx context.Context, b bucket.Bucket) (*catalog, error) {
+	labels, err := b.List(ctx, seriesDir)
+	if err != nil {
+		return nil, err
+	}
+	names, err := Names(ctx, b)
+	if err != nil {
+		return nil, err
+	}
+	return newCatalog(ctx, b, names, labels)
+}
+
+// readCatalog returns a catalog of all backups.
+func readCatalog(ctx context.Context, b bucket.Bucket) (*catalog, error) {
+	c, err := readNames(ctx, b)
+	if err != nil {
+		return nil, err
+	}
+	return c, c.readLast(ctx, b)
+}
+
+// readLast reads the last manifest of each series.
+func (c *catalog) readLast(ctx context.Context, b bucket.Bucket) error {
+	return each(ctx, c.series, func(ctx context.Context, s *series) (err error) {
 		if s.last, err = readManifest(ctx, b, s.lastName()); err != nil {
 			return unlessLost(err)
 		}
@@ -203,7 +238,7 @@ func List(ctx context.Context, b bucket.Bucket, series string) ([]Entry, error) 
 			e.Problem = "unreadable"
 			return unlessLost(err)
 		}
-		if slices.ContainsFunc(m.Parts, func(p *part) bool { return p.Omission != "" }) {
+		if len(m.omissions()) > 0 {
 			e.Problem = "incomplete"
 		}
 		if _, view, err := m.state(); err == nil {

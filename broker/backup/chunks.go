@@ -4,20 +4,21 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math/rand/v2"
+	"iter"
 	"path"
 	"slices"
-	"sync"
 
 	"shardstream/broker/archive/chunk"
 	"shardstream/internal/bucket"
 	"shardstream/stream"
 )
 
-// object is a chunk in the bucket.
+// object is a chunk in the bucket. Size is that of the chunk, also if it shares its object.
 type object struct {
 	bucket.Object
 	chunk.Chunk
+	shared   bool  // the object has other chunks too
+	position int64 // of the chunk in a shared object
 }
 
 // isHole reports whether the chunk has no records.
@@ -26,117 +27,88 @@ func (c object) isHole() bool { return c.Size == 0 && c.CRC == 0 }
 // batchBytes returns about the size of the chunk's batches, as the brokers had stored them.
 func (c object) batchBytes() int64 { return cmp.Or(int64(c.BatchBytes), c.Size) }
 
-// inventory has the chunks of each directory, sorted by their first offset.
-type inventory map[string][]object
-
-func listChunks(ctx context.Context, b bucket.Bucket, series string) (inventory, error) {
-	return listChunksBelow(ctx, b, recordsDir+series+"/")
+func (c object) fetch(ctx context.Context, b bucket.Bucket) ([]byte, error) {
+	if c.shared {
+		return bucket.GetRange(ctx, b, c.Key, c.position, c.Size)
+	}
+	return b.Get(ctx, c.Key)
 }
 
-func listChunksBelow(ctx context.Context, b bucket.Bucket, prefix string) (inventory, error) {
-	objects, err := b.List(ctx, prefix)
-	slices.SortFunc(objects, func(x, y bucket.Object) int { return cmp.Compare(x.Key, y.Key) })
-	all := make(inventory)
-	for _, o := range objects {
-		dir, name := path.Split(o.Key)
-		if c, ok := chunk.Parse(name); ok {
-			all[dir] = append(all[dir], object{o, c})
-		}
+// decode returns the batches in a chunk's content, and verifies all checksums (I14).
+func (c object) decode(content []byte) ([]stream.Batch, error) {
+	batches, ok := c.Batches(content)
+	if !ok {
+		return nil, checksumError(c.Key)
 	}
-	return all, err
+	return batches, nil
 }
 
-func (v inventory) dropCold() {
-	for dir, chunks := range v {
-		v[dir] = slices.DeleteFunc(chunks, object.Cold)
+func (c object) read(ctx context.Context, b bucket.Bucket) ([]stream.Batch, error) {
+	content, err := c.fetch(ctx, b)
+	if err != nil {
+		return nil, err
 	}
+	return c.decode(content)
 }
 
-// dropUnreadable removes the chunks that a restore could not read. A request for every chunk would be too
-// slow. So it tries each shard's first and last chunk and a random one, and all if one is refused.
-func (v inventory) dropUnreadable(ctx context.Context, b bucket.Bucket) error {
-	v.dropCold()
-	var refused sync.Map // by key
-	probe := func(ctx context.Context, c object) error {
-		err := bucket.Probe(ctx, b, c.Object)
-		if bucket.Refused(err) {
-			refused.Store(c.Key, true)
-			return nil
-		}
-		return err
-	}
-	isRefused := func(c object) bool { _, found := refused.Load(c.Key); return found }
-	var samples, suspects []object
-	for _, chunks := range v {
-		if n := len(chunks); n <= 3 {
-			samples = append(samples, chunks...)
-		} else {
-			samples = append(samples, chunks[0], chunks[1+rand.IntN(n-2)], chunks[n-1])
-		}
-	}
-	if err := each(ctx, samples, probe); err != nil {
-		return err
-	}
-	for _, chunks := range v {
-		if slices.ContainsFunc(chunks, isRefused) {
-			suspects = append(suspects, chunks...)
-		}
-	}
-	err := each(ctx, suspects, probe)
-	for dir, chunks := range v {
-		v[dir] = slices.DeleteFunc(chunks, isRefused)
-	}
-	return err
+// checksumError names an object with records that is corrupt.
+type checksumError string
+
+func (key checksumError) Error() string {
+	return fmt.Sprintf("%s fails its checksum: delete it, and the next backup with --verify copies these records again if the cluster still has them", string(key))
 }
 
-// cover returns chunks that have the part's offsets from its start on without a gap, and the offset
-// that they reach. That offset is at least the part's end if the chunks are complete.
-func (p *part) cover(chunks []object) (chain []object, reached uint64) {
-	for reached = p.Start; reached < p.End; {
-		for len(chunks) > 0 && chunks[0].To <= reached {
-			chunks = chunks[1:]
-		}
-		var best *object
-		for i := 0; i < len(chunks) && chunks[i].From <= reached; i++ {
-			if c := &chunks[i]; reached < c.To && p.accepts(c, reached) && (best == nil || p.prefers(c, best)) {
-				best = c
+func (checksumError) Is(target error) bool { return target == errCorrupt }
+
+// looseChunks yields the chunks in a shard's directory that begin at an offset or later, in order.
+func looseChunks(ctx context.Context, b bucket.Bucket, dir string, from uint64) iter.Seq2[object, error] {
+	return func(yield func(object, error) bool) {
+		for o, err := range list(ctx, b, dir, keyBefore(dir, from)) {
+			c, ok := chunk.Parse(path.Base(o.Key))
+			if (ok || err != nil) && !yield(object{Object: o, Chunk: c}, err) {
+				return
 			}
 		}
-		if best == nil {
+	}
+}
+
+// findLoose returns the best chunk in a part's directory that has an offset, and reports whether there is one.
+// The chunk may begin far before the offset, so the search goes back in growing steps.
+func (p *part) findLoose(ctx context.Context, b bucket.Bucket, dir string, offset uint64) (best object, found bool, _ error) {
+	for _, distance := range []uint64{0, 1 << 4, 1 << 8, 1 << 12, 1 << 16, 1 << 20, unbounded} {
+		from := offset - min(distance, offset)
+		for c, err := range looseChunks(ctx, b, dir, from) {
+			if err != nil {
+				return object{}, false, err
+			}
+			if c.From > offset {
+				break
+			}
+			if offset < c.To && p.accepts(c) && (!found || p.prefers(c, best)) {
+				best, found = c, true
+			}
+		}
+		if found || from == 0 {
 			break
 		}
-		chain, reached = append(chain, *best), best.To
 	}
-	return chain, reached
+	return best, found, nil
 }
 
-// accepts reports whether the part may use a chunk from an offset on. A later run stores an empty chunk if
-// the cluster has lost records whose chunk is unreadable. That must not hide these records from this part.
-func (p *part) accepts(c *object, from uint64) bool {
-	return !c.isHole() || len(p.Pins) == 0 ||
-		slices.ContainsFunc(p.Holes, func(h Hole) bool { return h.Start <= from && min(c.To, p.End) <= h.End })
-}
+// accepts reports whether the part may use a loose chunk outside the holes that it lists. A later run stores an
+// empty chunk if the cluster has lost records whose chunk is unreadable. That must not hide these records from this part.
+func (p *part) accepts(c object) bool { return !c.isHole() || len(p.Pins) == 0 }
 
-// holesIn returns the part's ranges for which a result of cover has empty chunks.
-func (p *part) holesIn(chain []object) (holes []Hole) {
-	from := p.Start
-	for _, c := range chain {
-		to := min(c.To, p.End)
-		if n := len(holes); c.isHole() && n > 0 && holes[n-1].End == from {
-			holes[n-1].End = to
-		} else if c.isHole() {
-			holes = append(holes, Hole{from, to})
-		}
-		from = to
-	}
-	return holes
+// acceptsPacked reports whether the part may use a chunk of a pack.
+func (p *part) acceptsPacked(c piece) bool {
+	return c.era == p.Era && (c.To <= p.PinnedFrom || slices.Contains(p.Pins, c.CRC))
 }
 
 // prefers reports whether x is a better chunk than y for an offset that both have. A newer chunk is
 // usually the replacement of an unreadable one.
-func (p *part) prefers(x, y *object) bool {
-	if x.isHole() != y.isHole() { // a part that lists a hole has found the other chunk unreadable
-		return x.isHole() == (len(p.Pins) > 0)
+func (p *part) prefers(x, y object) bool {
+	if x.isHole() != y.isHole() {
+		return y.isHole()
 	}
 	if x.Cold() != y.Cold() {
 		return y.Cold()
@@ -145,17 +117,4 @@ func (p *part) prefers(x, y *object) bool {
 		return pinned
 	}
 	return cmp.Or(x.Modified.Compare(y.Modified), cmp.Compare(x.To, y.To)) > 0
-}
-
-// read returns a chunk's batches, and verifies all checksums (I14).
-func (c object) read(ctx context.Context, b bucket.Bucket) (batches []stream.Batch, err error) {
-	content, err := b.Get(ctx, c.Key)
-	if err != nil {
-		return nil, err
-	}
-	batches, ok := c.Batches(content)
-	if !ok {
-		return nil, fmt.Errorf("%s fails its checksum: delete it, and the next backup copies these records again if the cluster still has them", c.Key)
-	}
-	return batches, nil
 }

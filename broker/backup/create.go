@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -22,6 +23,7 @@ import (
 type Options struct {
 	Location string // the bucket's name in the cluster's notes; see LocationName
 	DryRun   bool   // only count the records that the bucket lacks
+	AuditAll bool   // look for all objects that the backup relies on, and not only for the next few thousand
 }
 
 // Result describes a new backup, and what else the run has noticed.
@@ -33,6 +35,9 @@ type Result struct {
 	Others []string `json:"otherClusters,omitempty"`
 	// Rival is one of the others that is probably still running, or empty.
 	Rival string `json:"-"`
+
+	manifest *manifest       // nil after a dry run
+	listed   []bucket.Object // the objects that the audit has listed last, in order
 }
 
 // creator is one run of Create.
@@ -42,9 +47,16 @@ type creator struct {
 	source   Source
 	progress *Progress
 
+	runName string
+
 	series   string
-	have     inventory       // the readable chunks of the series at the start
-	previous map[string]part // the parts of the series' last backup, by directory
+	last     *manifest // of the series' last backup; nil if there is none, or it is lost
+	lastTime time.Time // of that backup
+	format   int       // of the new backup
+	have     *inventory
+	audited  auditPosition
+	listed   []bucket.Object // by the audit
+	damaged  sync.Map        // the directories in which objects are missing
 
 	archiveFails atomic.Bool
 	written      atomic.Pointer[bucket.Object] // one of the new chunks
@@ -53,9 +65,9 @@ type creator struct {
 // Create copies the records that the bucket lacks, and then writes the manifest. If shards are
 // unreadable, it writes a backup with omissions and returns no error; see Summary.Incomplete.
 func Create(ctx context.Context, b bucket.Bucket, source Source, o Options, progress *Progress) (r Result, err error) {
-	c := &creator{Options: o, bucket: b, source: source, progress: progress}
+	c := &creator{Options: o, bucket: b, source: source, progress: progress, runName: newRunName()}
 	// The catalog comes before the metadata, so that it has no backup that is newer than the metadata.
-	all, err := readCatalog(ctx, b)
+	all, err := readNewest(ctx, b)
 	if err != nil {
 		return r, err
 	}
@@ -68,32 +80,53 @@ func Create(ctx context.Context, b bucket.Bucket, source Source, o Options, prog
 	}
 	warnings, err := c.chooseSeries(ctx, all, view)
 	if err == nil {
-		err = c.have.dropUnreadable(ctx, b)
+		err = c.audit(ctx)
 	}
 	if err == nil && !o.DryRun {
 		err = all.addLabels(ctx, b)
 	}
-	if err == nil {
-		r.Summary, err = c.run(ctx, view)
+	if err == nil && !o.DryRun {
+		err = markRun(ctx, b, c.series, c.runName)
 	}
 	if err != nil {
+		return r, err
+	}
+	m := c.newManifest(view)
+	if r.Summary, err = c.run(ctx, view, m); err != nil {
 		return Result{}, err
 	}
-	r.Warnings = warnings
+	if !o.DryRun {
+		r.manifest = m
+	}
+	r.Warnings, r.listed = append(warnings, c.damageWarnings()...), c.listed
 	r.addOthers(all)
 	return r, nil
+}
+
+// newManifest returns the beginning of the run's manifest, and sets the run's format.
+func (c *creator) newManifest(view *metadata.View) *manifest {
+	c.format = looseFormat
+	if metadata.LevelOf(view.Brokers) >= packLevel {
+		c.format = packFormat
+	}
+	var earlier []string
+	if c.last != nil {
+		c.format = max(c.format, c.last.Format)
+		earlier = c.last.Runs[max(0, len(c.last.Runs)-watchedRuns+1):]
+	}
+	runs := append(slices.Clone(earlier), c.runName)
+	return &manifest{Format: c.format, Cluster: c.series, Origin: metadata.OriginID(view.Cluster), Runs: runs, Audited: c.audited}
 }
 
 // run makes the backup. The order of its steps makes the backup consistent (I25). The ledgers come
 // first, so no checkpoint is ahead of the records. The metadata comes after the shards' ends, so it has
 // every shard and data key that a record needs.
-func (c *creator) run(ctx context.Context, view *metadata.View) (Summary, error) {
+func (c *creator) run(ctx context.Context, view *metadata.View, m *manifest) (Summary, error) {
 	ledgers, err := c.locate(ctx, view, true)
 	if err == nil {
 		err = c.copyAll(ctx, view, ledgers)
 	}
 	name := time.Now().UTC().Format(nameLayout)
-	m := &manifest{Cluster: c.series, Origin: metadata.OriginID(view.Cluster)}
 	if err == nil && !c.DryRun {
 		start := &pb.NoteBackup_Start{Start: &pb.BackupStart{Series: c.series, Name: name}}
 		m.Announced = c.source.Note(ctx, &pb.NoteBackup{Location: c.Location, Step: start}) == nil
@@ -170,7 +203,9 @@ func (c *creator) locate(ctx context.Context, view *metadata.View, ledgers bool)
 		// The start comes first: a ledger's entries from its start to any later end are a whole state.
 		if p.Start, err = c.start(ctx, view, p); err == nil {
 			p.End, err = c.source.Locate(ctx, p.Shard, pb.Position_POSITION_LATEST)
-			c.keepLost(view, p)
+		}
+		if err == nil {
+			err = c.keepLost(ctx, view, p)
 		}
 		if errors.Is(err, ErrUnreadable) {
 			p.Start, p.End, p.Omission, err = c.knownStart(view, p), math.MaxUint64, err.Error(), nil
@@ -211,24 +246,38 @@ func (c *creator) tryArchive(ctx context.Context, call func(context.Context) err
 
 // knownStart returns an offset below which a shard's records have expired, without a call to its leader.
 func (c *creator) knownStart(view *metadata.View, p *part) uint64 {
-	return max(c.previous[p.dir(c.series)].Start, shardOf(view, p.Shard).GetArchive().GetStart())
+	return max(c.have.of(p).previous.Start, shardOf(view, p.Shard).GetArchive().GetStart())
 }
 
 // keepLost moves a part's start back if it follows records that the cluster has lost, and that the
 // bucket has. Those records stay in the backups until they expire.
-func (c *creator) keepLost(view *metadata.View, p *part) {
+func (c *creator) keepLost(ctx context.Context, view *metadata.View, p *part) error {
 	s, start := view.Stream(uint64(p.Shard.Stream)).Stream, p.Start
 	endsHole := func(r *pb.Recovery) bool { return !r.BehindEnd && r.Start < start && start <= r.End }
 	if metadata.IsLedger(s) || !slices.ContainsFunc(shardOf(view, p.Shard).GetRecoveries(), endsHole) {
-		return
+		return nil
 	}
+	held := c.have.of(p).held.within(0, start)
+	if len(held) == 0 {
+		return nil
+	}
+	earlier := &part{Shard: p.Shard, Era: p.Era, Start: held[0].Start, End: held.end()}
+	c.have.of(p).describe(earlier)
+	earlier.Holes = earlier.Holes.plus(spans{{earlier.Start, earlier.End}}.minus(held))
 	expired := metadata.ExpiredBefore(view.Cluster, s, view.Cluster.GetNowMs())
-	for _, o := range c.have[p.dir(c.series)] {
-		if o.From < start && o.Size > 0 && o.LastMs >= expired {
-			p.Start, p.holeEnd = o.From, start
-			return
+	findFirst := func(_ context.Context, earlier *part, o object, from uint64, _ []stream.Batch) error {
+		if o.Size > 0 && o.LastMs >= expired {
+			p.Start, p.holeEnd = from, start
+			earlier.End = from
 		}
+		return nil
 	}
+	packs := map[stream.StreamID]*packSet{p.Shard.Stream: c.have.packsOf(p.Shard.Stream)}
+	err := walk{&shelf{bucket: c.bucket, series: c.series, packs: packs}, findFirst, true}.run(ctx, []*part{earlier})
+	if _, isMissing := errors.AsType[missingError](err); isMissing || isLost(err) {
+		return nil // neither the cluster nor the bucket has these records
+	}
+	return err
 }
 
 func (p *part) emptyIfGone(err error) error {
@@ -257,22 +306,16 @@ func match(view *metadata.View, located []*part, ledgers bool) []*part {
 	return parts
 }
 
-// finish checks that the bucket has all parts and that they are still valid, and writes the manifest.
+// finish checks that the parts are still valid, and writes the manifest.
 // It returns the manifest's name, which is a little earlier than name if another cluster has taken that.
 func (c *creator) finish(ctx context.Context, name string, view, now *metadata.View, m *manifest) (string, error) {
-	have, err := listChunks(ctx, c.bucket, c.series)
-	if err != nil {
-		return "", err
-	}
-	have.dropCold()
-	m.Format = formatVersion
+	m.Packs = make(map[stream.StreamID]*packSet)
 	for _, p := range m.Parts {
 		if shard := shardOf(now, p.Shard); shard != nil && metadata.Era(shard) != p.Era {
 			return "", fmt.Errorf("%s was recovered during the backup: run the backup again", title(view, p.Shard))
 		}
-		_, reached := p.cover(have[p.dir(c.series)])
-		if reached < p.End {
-			return "", fmt.Errorf("objects below %s have vanished or gone to cold storage during the backup: run the backup again", p.dir(c.series))
+		if set := c.have.packsOf(p.Shard.Stream); set.Next > 0 {
+			m.Packs[p.Shard.Stream] = set
 		}
 	}
 	if o := c.written.Load(); o != nil {

@@ -1,14 +1,22 @@
 // Package backup copies a running cluster to a bucket, and restores a new cluster from that copy.
 //
-// A bucket has three kinds of objects, and none ever changes:
+// A bucket has these objects:
 //
-//	backups/TIME                          a manifest: the metadata, and each shard's offsets
-//	records/SERIES/STREAM/SHARD.ERA/NAME  a chunk: the batches of a range of offsets
-//	series/SERIES/TIME                    empty; saves reading a manifest to learn its series
+//	backups/TIME                          a manifest: the metadata, each shard's offsets, and each stream's packs
+//	records/SERIES/STREAM/SHARD.ERA/NAME  a loose chunk: the batches of a range of offsets
+//	records/SERIES/STREAM/packs/NAME      a pack: chunks of one stream from one run (pack.go). Since format 5
+//	series/SERIES/TIME                    a label; saves reading a manifest to learn its series. Empty, except during Prune
+//	runs/SERIES/RUN                       empty; marks the start of a run (leftovers.go)
 //
 // Package chunk defines the chunks. Any chunks that cover a manifest's offsets will do, because committed
 // records never change within an era. So the backups of a series share their chunks, and an interrupted
 // backup continues where it stopped.
+//
+// The cost of a run does not grow with the age of the bucket. A run learns what the bucket has from the last
+// manifest (stock.go), and checks a bounded part of that (audit.go). New records go into packs, and all others, such as
+// those of a first backup or a repair, into loose chunks (store.go). Streams never share an object, so each stream's
+// records leave the bucket by its own retention, trims and deletion (release.go, prune.go). A reader merges the packs
+// and the loose chunks page by page (walk.go).
 //
 // A series is the backups of one cluster, and has the cluster's id as its name. Copies of a cluster's
 // disks have the same id. So a cluster that lacks something of its series starts another series, whose
@@ -26,8 +34,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -38,13 +44,19 @@ import (
 )
 
 const (
-	// formatVersion is the format of new manifests. The formats 1 to 3 have the same fields. They only kept
+	// looseFormat is the format of manifests without packs. The formats 1 to 3 have the same fields. They only kept
 	// releases from restoring what they did not know, which the level of the metadata does since format 4.
-	formatVersion = 4
-	seriesDir     = "series/"
-	manifestsDir  = "backups/"
-	recordsDir    = "records/"
-	nameLayout    = "20060102T150405.000Z"
+	looseFormat = 4
+	// packFormat is the format of new manifests from the metadata level packLevel on. A cluster below that level can
+	// still roll back to a release that does not know packs.
+	packFormat = 5
+	packLevel  = 17
+
+	runsDir      = "runs/"
+	seriesDir    = "series/"
+	manifestsDir = "backups/"
+	recordsDir   = "records/"
+	nameLayout   = "20060102T150405.000Z"
 	// shardsAtOnce limits the memory: each shard in progress holds about two chunks.
 	shardsAtOnce = 8
 )
@@ -58,6 +70,32 @@ type manifest struct {
 	Parts    []*part
 	// Announced reports that the cluster's metadata had this backup's name before the manifest existed.
 	Announced bool `json:",omitempty"`
+
+	// Releases before 2.1 lack the other fields.
+	Packs   map[stream.StreamID]*packSet `json:",omitempty"`
+	Runs    []string                     `json:",omitempty"` // of this backup and those just before it, the oldest first
+	Audited auditPosition                `json:",omitzero"`
+}
+
+// packSet describes the packs of one stream.
+type packSet struct {
+	Numbers spans  // of the packs that the backup uses
+	Next    uint64 // the first number that no pack has had
+	// Released is the fingerprint of the parts for which releasePacks has last run.
+	Released uint64
+
+	hasLoss bool // this run has lost some of the packs
+}
+
+// omissions returns the shards of which the backup lacks records.
+func (m *manifest) omissions() map[stream.ShardID]bool {
+	omitted := make(map[stream.ShardID]bool)
+	for _, p := range m.Parts {
+		if p.Omission != "" {
+			omitted[p.Shard] = true
+		}
+	}
+	return omitted
 }
 
 // state returns the metadata of the backup, also as a view.
@@ -81,15 +119,18 @@ type part struct {
 	Pins []uint32 `json:",omitempty"`
 	// Holes are the ranges that the cluster had lost, and for which the part has empty chunks. A part
 	// without pins comes from an earlier release, which did not list them.
-	Holes []Hole `json:",omitempty"`
+	Holes spans `json:",omitempty"`
 
-	added   []object // the chunks that this run has stored
-	gone    bool     // the shard has vanished during the backup
-	holeEnd uint64   // the cluster has lost the records from Start up to here, but the bucket has some
+	// Releases before 2.1 lack the other stored fields.
+	PinEnds    []uint64 `json:",omitempty"` // the end of each pin's chunk
+	PinnedFrom uint64   `json:",omitempty"` // a packed chunk that ends after this offset counts only if it is pinned
+	Loose      spans    `json:",omitempty"` // the offsets that are in loose chunks
+	Beyond     spans    `json:",omitempty"` // the offsets after End that the bucket has too
+	Tip        tip      `json:",omitzero"`  // of the last chunk
+
+	gone    bool   // the shard has vanished during the backup
+	holeEnd uint64 // the cluster has lost the records from Start up to here, but the bucket has some
 }
-
-// Hole is the offsets [Start, End).
-type Hole struct{ Start, End uint64 }
 
 // records returns how many records the part has.
 func (p *part) records() uint64 {
@@ -101,19 +142,21 @@ func (p *part) records() uint64 {
 }
 
 func (p *part) dir(series string) string {
-	return fmt.Sprintf("%s%s/%d/%d.%d/", recordsDir, series, p.Shard.Stream, p.Shard.Number, p.Era)
+	return fmt.Sprintf("%s%d.%d/", streamDir(series, p.Shard.Stream), p.Shard.Number, p.Era)
 }
 
-// Names returns the names of a bucket's backups, the oldest first. A name is the backup's time.
-func Names(ctx context.Context, b bucket.Bucket) (names []string, err error) {
-	objects, err := b.List(ctx, manifestsDir)
-	for _, o := range objects {
-		if name := strings.TrimPrefix(o.Key, manifestsDir); !TimeOf(name).IsZero() {
-			names = append(names, name)
+// byStream groups parts by their stream.
+func byStream(parts []*part) (groups [][]*part) {
+	index := make(map[stream.StreamID]int)
+	for _, p := range parts {
+		i, found := index[p.Shard.Stream]
+		if !found {
+			i, index[p.Shard.Stream] = len(groups), len(groups)
+			groups = append(groups, nil)
 		}
+		groups[i] = append(groups[i], p)
 	}
-	slices.Sort(names)
-	return names, err
+	return groups
 }
 
 // TimeOf returns the time of a backup, or the zero time for an invalid name. The backup has every
@@ -139,7 +182,7 @@ func labelOf(series, name string) string { return seriesDir + series + "/" + nam
 
 var errCorrupt = errors.New("is corrupt")
 
-// isLost reports whether a manifest can't be read, now or at a retry.
+// isLost reports whether an object can't be read, now or at a retry.
 func isLost(err error) bool { return errors.Is(err, errCorrupt) || bucket.Refused(err) }
 
 func readManifest(ctx context.Context, b bucket.Bucket, name string) (*manifest, error) {
@@ -158,8 +201,13 @@ func readManifest(ctx context.Context, b bucket.Bucket, name string) (*manifest,
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("%s%s %w: %w; delete it, and use another backup", manifestsDir, name, errCorrupt, err)
-	case m.Format > formatVersion:
+	case m.Format > packFormat:
 		return nil, fmt.Errorf("a newer release wrote the backup %s: use that release", name)
+	}
+	if len(m.Runs) == 0 { // an earlier release wrote it
+		for _, p := range m.Parts {
+			p.Loose = p.Loose.with(p.Start, p.End)
+		}
 	}
 	return &m, nil
 }
@@ -170,9 +218,13 @@ type Progress struct{ Done, Total, Bytes atomic.Int64 }
 
 // each calls f for the items concurrently. It stops at the first error.
 func each[T any](ctx context.Context, items []T, f func(context.Context, T) error) error {
+	return eachUpTo(ctx, items, shardsAtOnce, f)
+}
+
+func eachUpTo[T any](ctx context.Context, items []T, limit int, f func(context.Context, T) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	parallel.Each(items, shardsAtOnce, func(_ int, item T) {
+	parallel.Each(items, limit, func(_ int, item T) {
 		if ctx.Err() == nil {
 			if err := f(ctx, item); err != nil {
 				cancel(err)

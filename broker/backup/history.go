@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,17 +8,14 @@ import (
 	"slices"
 	"time"
 
+	"shardstream/internal/bucket"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
 
-const (
-	// tipsCompared limits the reads with which a run compares a shard with its chunks.
-	tipsCompared = 3
-	// rivalTime is how long a cluster counts as running after a backup.
-	rivalTime = 25 * time.Hour
-)
+// rivalTime is how long a cluster counts as running after a backup.
+const rivalTime = 25 * time.Hour
 
 // divergence is evidence that a cluster is not the one that wrote a series. It was started from old
 // copies of all its disks, or such a copy runs beside it.
@@ -34,9 +30,13 @@ func (c *creator) chooseSeries(ctx context.Context, all *catalog, view *metadata
 		return nil, err
 	}
 	id, note := view.Cluster.GetId(), metadata.BackupNote(view.Cluster, c.Location)
-	if name := note.GetOutcome().GetName(); name != "" && !slices.Contains(all.names, name) {
+	lacksNoted, err := c.lacksBackup(ctx, all, note.GetOutcome().GetName())
+	if err != nil {
+		return nil, err
+	}
+	if lacksNoted {
 		warnings = append(warnings, fmt.Sprintf("the location lacks the backup %s, which this cluster made there: "+
-			"it was emptied, is not mounted, or is an older copy. This run copies what is missing", name))
+			"it was emptied, is not mounted, or is an older copy. This run copies what is missing", note.Outcome.Name))
 	}
 	candidates := []string{id}
 	noted := IsSeries(note.GetSeries()) && clusterOf(note.GetSeries()) == id
@@ -55,9 +55,18 @@ func (c *creator) chooseSeries(ctx context.Context, all *catalog, view *metadata
 			return warnings, err
 		}
 	}
-	c.series, c.have, c.previous = fmt.Sprintf("%s.%08x", id, rand.Uint32()), nil, nil
+	c.series, c.have, c.last = fmt.Sprintf("%s.%08x", id, rand.Uint32()), newInventory(nil), nil
 	return append(warnings, fmt.Sprintf("this cluster has gone back in time, or a copy of its disks backs up here too: %s. "+
 		"The earlier backups stay as they are. This cluster copies all its records again, under the name %s", found, c.series)), nil
+}
+
+// lacksBackup reports whether the bucket lacks the manifest of a backup. The name may be empty.
+func (c *creator) lacksBackup(ctx context.Context, all *catalog, name string) (bool, error) {
+	if name == "" || slices.Contains(all.names, name) {
+		return false, nil
+	}
+	found, _, err := bucket.ListSome(ctx, c.bucket, manifestsDir+name, "", 1)
+	return len(found) == 0, err
 }
 
 // admit refuses a bucket that has only backups of unrelated clusters, or whose newest backup is from
@@ -77,23 +86,23 @@ func (c *catalog) admit(cluster *pb.ClusterInfo) error {
 	return refusal
 }
 
-// compare loads the chunks of c.series, and returns a divergence if the cluster lacks something that the
+// compare loads the inventory of c.series, and returns a divergence if the cluster lacks something that the
 // series has. s is nil if the series has no backup yet.
-func (c *creator) compare(ctx context.Context, s *series, view *metadata.View) (err error) {
-	c.previous = make(map[string]part)
+func (c *creator) compare(ctx context.Context, s *series, view *metadata.View) error {
+	c.last = nil
 	if s != nil && s.last != nil {
 		if err := compareMetadata(s, view); err != nil {
 			return err
 		}
-		for _, p := range s.last.Parts {
-			c.previous[p.dir(c.series)] = *p
-		}
+		c.last, c.lastTime = s.last, TimeOf(s.lastName())
 	}
-	if c.have, err = listChunks(ctx, c.bucket, c.series); err != nil {
+	c.have = newInventory(c.last)
+	parts := append(partsOf(view, true), partsOf(view, false)...)
+	if err := c.findLeftovers(ctx, parts); err != nil {
 		return err
 	}
-	return each(ctx, append(partsOf(view, true), partsOf(view, false)...), func(ctx context.Context, p *part) error {
-		for _, tip := range tips(c.have[p.dir(c.series)]) {
+	return each(ctx, parts, func(ctx context.Context, p *part) error {
+		for _, tip := range c.have.of(p).tips {
 			differs, err := c.differs(ctx, shardOf(view, p.Shard), tip)
 			switch {
 			case errors.Is(err, ErrGone), errors.Is(err, ErrUnreadable):
@@ -128,40 +137,28 @@ func compareMetadata(s *series, now *metadata.View) error {
 	return nil
 }
 
-// tips returns the last chunks that no other chunk follows. There are several if runs have overlapped.
-func tips(chunks []object) (found []object) {
-	followed := make(map[uint64]bool)
-	for _, c := range slices.Backward(chunks) {
-		if followed[c.From] = true; !followed[c.To] {
-			found = append(found, c)
-		}
-	}
-	slices.SortFunc(found, func(x, y object) int { return cmp.Compare(y.To, x.To) })
-	return found[:min(len(found), tipsCompared)]
-}
-
 // differs reports whether the shard lacks the last record of a chunk. It uses the archive only if the
 // metadata does not decide, and only while the archive answers.
-func (c *creator) differs(ctx context.Context, shard *pb.Shard, tip object) (differs bool, err error) {
+func (c *creator) differs(ctx context.Context, shard *pb.Shard, tip tip) (differs bool, err error) {
 	read := func(ctx context.Context) error {
-		r, err := c.source.Read(ctx, metadata.ShardID(shard), tip.To-1)
+		r, err := c.source.Read(ctx, metadata.ShardID(shard), tip.End-1)
 		if err != nil {
 			return err
 		}
-		if differs = r.HighWatermark < tip.To; len(r.RawBatches) == 0 || tip.isHole() {
+		if differs = r.HighWatermark < tip.End; len(r.RawBatches) == 0 || tip.Hole {
 			return nil
 		}
 		b, err := stream.CheckBatch(r.RawBatches[0])
-		differs = err == nil && uint64(b.Base()) < tip.To && (uint64(b.End()) != tip.To || b.Arrival() != tip.LastMs)
+		differs = err == nil && uint64(b.Base()) < tip.End && (uint64(b.End()) != tip.End || b.Arrival() != tip.LastMs)
 		return err
 	}
 	archivedEnd, archivedMs := metadata.ArchivedEnd(shard), metadata.ArchivedMs(shard)
 	switch {
-	case tip.To == shard.FinalOffset && tip.LastMs == shard.LastArrivalMs, tip.To == archivedEnd && tip.LastMs == archivedMs:
-	case tip.To > archivedEnd || archivedMs == 0:
+	case tip.End == shard.FinalOffset && tip.LastMs == shard.LastArrivalMs, tip.End == archivedEnd && tip.LastMs == archivedMs:
+	case tip.End > archivedEnd || archivedMs == 0:
 		err = read(ctx)
 	case !c.tryArchive(ctx, read):
-		differs = tip.To > shard.Archive.Start && tip.LastMs > archivedMs
+		differs = tip.End > shard.Archive.Start && tip.LastMs > archivedMs
 	}
 	return differs, err
 }

@@ -41,7 +41,7 @@ func chooses(t *testing.T, b bucket.Bucket, c Choice, want string) {
 
 func pruneAll(t *testing.T, b bucket.Bucket, series string) int {
 	t.Helper()
-	d, err := Prune(t.Context(), b, series, time.Now().Add(time.Hour), false)
+	d, err := Prune(t.Context(), b, Result{Summary: Summary{Lineage: Lineage{Cluster: series}}}, time.Now().Add(time.Hour), false)
 	must(t, err)
 	return d.Backups
 }
@@ -186,7 +186,7 @@ func letters(t *testing.T, b bucket.Bucket, name string) (all string) {
 	k, err := Open(t.Context(), b, Choice{Name: name})
 	must(t, err)
 	p := k.parts[slices.IndexFunc(k.parts, func(p *part) bool { return p.Shard == first })]
-	must(t, k.batches(t.Context(), p, false, new(Progress), func(b stream.Batch) error {
+	must(t, k.batches(t.Context(), []*part{p}, false, new(Progress), func(_ *part, b stream.Batch) error {
 		all += string(b[len(b)-1:])
 		return nil
 	}))

@@ -37,7 +37,7 @@ func TestNoReleaseRestoresALevelThatItDoesNotKnow(t *testing.T) {
 		must(t, err)
 		entries, err := List(t.Context(), b, "")
 		must(t, err)
-		if m.Format != formatVersion || entries[0].Level != level {
+		if (m.Format == looseFormat) != (level == metadata.MinLevel) || entries[0].Level != level {
 			t.Errorf("level %d: got format %d and %+v", level, m.Format, entries)
 		}
 		_, err = Open(t.Context(), b, Choice{})

@@ -45,15 +45,8 @@ func (k *Backup) keepLimitSizes(ctx context.Context, archives map[stream.ShardID
 // sizes returns about how many bytes some parts have in the backup, and as the batches that the backup has read.
 func (k *Backup) sizes(parts ...*part) (inChunks, inBatches float64) {
 	for _, p := range parts {
-		next := p.Start
-		for _, c := range k.shards[p.Shard].chunks {
-			if end := min(c.To, p.End); next < end {
-				share := float64(end-next) / float64(c.To-c.From)
-				inChunks += share * float64(c.Size)
-				inBatches += share * float64(c.batchBytes())
-				next = end
-			}
-		}
+		inChunks += k.shards[p.Shard].inChunks
+		inBatches += k.shards[p.Shard].inBatches
 	}
 	return inChunks, inBatches
 }
@@ -63,7 +56,11 @@ func (k *Backup) logStart(ctx context.Context, p *part) (uint64, error) {
 	if !shardOf(k.view, p.Shard).GetMirrored() {
 		return p.Start, nil
 	}
-	batches, err := k.shards[p.Shard].chunks[0].read(ctx, k.bucket)
+	first := k.shards[p.Shard].first
+	if first.Key == "" { // the part has only holes
+		return p.Start, nil
+	}
+	batches, err := first.read(ctx, k.bucket)
 	for _, b := range batches {
 		if uint64(b.End()) > p.Start {
 			return min(p.Start, uint64(b.Base())), nil

@@ -106,13 +106,13 @@ func TestRestoreToATimeBeforeAnOmissionIsComplete(t *testing.T) {
 
 func TestUnreadableLedgerKeepsItsLastWholeState(t *testing.T) {
 	p := &part{Shard: first, Start: 7, End: 20}
-	c := &creator{previous: map[string]part{p.dir(""): {Start: 2, End: 5}}, have: inventory{p.dir(""): {{Chunk: chunk.Chunk{From: 0, To: 9}}}}}
-	if c.usePrevious(p); p.Start != 2 || p.End != 5 {
+	s := stockOf(&part{Start: 2, End: 5})
+	if s.usePrevious(p); p.Start != 2 || p.End != 5 {
 		t.Errorf("got %+v", p)
 	}
-	c.have = nil
-	if c.usePrevious(p); p.End != 0 {
-		t.Errorf("without chunks, got %+v", p)
+	s.forget(spans{{3, 4}})
+	if s.usePrevious(p); p.End != 0 {
+		t.Errorf("without a chunk, got %+v", p)
 	}
 }
 
@@ -176,10 +176,10 @@ func TestEmptyChunksHaveNoTime(t *testing.T) {
 		t.Errorf("the archive gets %v, want the time %d", got, ms)
 	}
 	// Earlier releases gave an empty chunk the time of the chunk before it, which may have expired since.
-	s := k.shards[p.Shard]
-	s.chunks = []object{{Chunk: chunk.Chunk{LastMs: ms}}, s.chunks[0]}
-	if must(t, s.cut(t.Context(), 1)); s.End != 0 {
-		t.Errorf("the shard ends at %d", s.End)
+	k.until, p.End = time.UnixMilli(1), 2
+	must(t, k.shards[p.Shard].note(t.Context(), object{Chunk: chunk.Chunk{To: 1, LastMs: ms}}, 0))
+	if p.End != 2 {
+		t.Errorf("the part ends at %d", p.End)
 	}
 }
 
@@ -205,8 +205,8 @@ func (b frozen) Get(ctx context.Context, key string) ([]byte, error) {
 	return b.Bucket.Get(ctx, key)
 }
 
-func (b frozen) List(ctx context.Context, prefix string) ([]bucket.Object, error) {
-	objects, err := b.Bucket.List(ctx, prefix)
+func (b frozen) ListPage(ctx context.Context, prefix, after string) ([]bucket.Object, error) {
+	objects, err := b.Bucket.ListPage(ctx, prefix, after)
 	for i, o := range objects {
 		if b.keys[o.Key] {
 			objects[i].Class = b.class
@@ -280,9 +280,8 @@ func TestLaterHoleHidesNoRecordsOfAnEarlierBackup(t *testing.T) {
 	if got := letters(t, cold, ""); got != "ad" {
 		t.Errorf("the later backup has %q", got)
 	}
-	k, err := Open(t.Context(), cold, Choice{Name: earlier})
-	must(t, err)
-	fails(t, k.Verify(t.Context(), new(Progress)), "permission denied")
+	_, err = Open(t.Context(), cold, Choice{Name: earlier})
+	fails(t, err, "permission denied")
 
 	must(t, dir.Delete(t.Context(), chunks[1].Key))
 	_, err = Open(t.Context(), dir, Choice{Name: earlier})

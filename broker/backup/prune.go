@@ -2,12 +2,27 @@ package backup
 
 import (
 	"context"
-	"math"
+	"encoding/json"
+	"maps"
+	"path"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"time"
 
 	"shardstream/internal/bucket"
 	"shardstream/stream"
+)
+
+// Prune does not read all backups that it keeps, because of this rule: a backup uses only what the backup before it
+// uses, the offsets and pack numbers after those, and objects that were written after that backup. So the oldest
+// backup that stays decides about all older objects. Releases that write only format 4 break the rule when a stream is undeleted.
+
+const (
+	// maxCompared is the most deleted backups that Prune reads to learn where objects have become unused. With more, it lists the series.
+	maxCompared = 64
+	// storeClockSlack is how far the times of objects may be too early.
+	storeClockSlack = time.Hour
 )
 
 // Deletion counts the backups that a call has deleted, and the bytes of their records.
@@ -16,89 +31,349 @@ type Deletion struct {
 	Bytes   int64
 }
 
-// Prune deletes a series' backups from before a time. It keeps the newest backup, and for each omission of
-// that backup the last backup without this omission. It then deletes chunks from before that time that no
-// backup needs; newer chunks may belong to a running backup. A dry run only counts.
-func Prune(ctx context.Context, b bucket.Bucket, series string, before time.Time, dryRun bool) (Deletion, error) {
-	all, err := readCatalog(ctx, b)
-	if err != nil || all.find(series) == nil {
+// needs has the offsets or pack numbers that the remaining backups may use, by directory.
+type needs map[string]spans
+
+// add adds what a backup uses. With andLater, it also adds all that comes after that.
+func (n needs) add(m *manifest, andLater bool) {
+	for _, p := range m.Parts {
+		dir, end := p.dir(m.Cluster), p.End
+		if andLater || p.Omission != "" { // chunks after the omission may be the only copy of their records
+			end = unbounded
+		}
+		n[dir] = n[dir].with(p.Start, end)
+	}
+	for id, set := range m.Packs {
+		dir := packsDir(m.Cluster, id)
+		n[dir] = n[dir].plus(set.Numbers)
+		if andLater {
+			n[dir] = n[dir].with(set.Next, unbounded)
+		}
+	}
+}
+
+// searches says where objects may have become unused: for a prefix, below which offset or pack number.
+type searches map[string]uint64
+
+// add adds the places where a deleted backup has used more than the remaining backups do.
+func (s searches) add(deleted *manifest, n needs, streams map[stream.StreamID]bool) {
+	search := func(dir string, used spans) {
+		if rest := used.minus(n[dir]); len(rest) > 0 {
+			s[dir] = max(s[dir], rest.end())
+		}
+	}
+	for _, p := range deleted.Parts {
+		switch dir := p.dir(deleted.Cluster); {
+		case !streams[p.Shard.Stream]:
+			s[streamDir(deleted.Cluster, p.Shard.Stream)] = unbounded
+		case n[dir] == nil: // the shard or its era has ended
+			s[dir] = unbounded
+		default:
+			search(dir, p.Loose)
+		}
+	}
+	for id, set := range deleted.Packs {
+		if streams[id] {
+			search(packsDir(deleted.Cluster, id), set.Numbers)
+		}
+	}
+}
+
+// pruner is one call of Prune or Drop.
+type pruner struct {
+	bucket bucket.Bucket
+	series string
+	dryRun bool
+
+	old      []string // the backups to delete, the oldest first
+	needs    needs
+	streams  map[stream.StreamID]bool // those that the remaining backups have
+	searches searches
+	// newerStay protects the objects from that time on, which later backups or a running backup may use. If it is zero, it protects none.
+	newerStay time.Time
+
+	bytes atomic.Int64 // of the deleted objects
+}
+
+// Prune deletes the backups from before a time, in the series of a run that has just ended. It keeps the newest backup, and
+// for each omission of that backup the last backup without this omission. It then deletes the objects that only the
+// deleted backups needed, and the unused old objects that the run has come across. A dry run only counts.
+func Prune(ctx context.Context, b bucket.Bucket, run Result, before time.Time, dryRun bool) (Deletion, error) {
+	r := &pruner{bucket: b, series: run.Cluster, dryRun: dryRun, needs: needs{}, streams: map[stream.StreamID]bool{}, searches: searches{}}
+	all, newest, err := catalogForPrune(ctx, b, run, before)
+	if err != nil || newest == nil {
 		return Deletion{}, err
 	}
-	var old []string
-	var lacking map[stream.ShardID]bool // the shards with an omission in all backups so far; nil before the newest
-	needed := make(map[string][]part)
-	for _, name := range slices.Backward(all.names) {
-		id, expired := all.seriesOf[name], TimeOf(name).Before(before)
-		if id != series && (id != "" || expired) { // a recent manifest that is lost may be of this series
-			continue
-		}
-		if expired && lacking != nil && len(lacking) == 0 {
-			old = append(old, name)
-			continue
-		}
-		m, err := readManifest(ctx, b, name)
+	oldest, err := r.choose(ctx, all, newest, before)
+	if err == nil {
+		err = r.plan(ctx, all)
+	}
+	if err == nil && oldest.Format < packFormat && r.dropsStreams(run.listed) {
+		err = r.keepUndeleted(ctx)
+	}
+	if err == nil {
+		err = r.remove(ctx, all, before, run.listed)
+	}
+	return Deletion{len(r.old), r.bytes.Load()}, err
+}
+
+// catalogForPrune returns a catalog that has at least the series' backups up to the first from a time on, and the
+// series' newest manifest. That is nil if the series has no backup.
+func catalogForPrune(ctx context.Context, b bucket.Bucket, run Result, before time.Time) (*catalog, *manifest, error) {
+	if run.manifest != nil && len(run.manifest.omissions()) == 0 {
+		all, err := readOldest(ctx, b, append([]string{run.Cluster}, run.Others...), before)
 		if err != nil {
-			return Deletion{}, err
+			return nil, nil, err
 		}
-		newest, lacked := lacking == nil, len(lacking)
-		omitted := make(map[stream.ShardID]bool)
-		for _, p := range m.Parts {
-			if p.Omission != "" && (newest || lacking[p.Shard]) {
-				omitted[p.Shard] = true
-			}
-		}
-		if lacking = omitted; expired && !newest && len(lacking) == lacked {
-			old = append(old, name)
-			continue
-		}
-		for _, p := range m.Parts {
-			need := part{Start: p.Start, End: p.End}
-			if p.Omission != "" { // chunks after the omission may be the only copy of their records
-				need.End = math.MaxUint64
-			}
-			needed[p.dir(series)] = append(needed[p.dir(series)], need)
+		if s := all.find(run.Cluster); s != nil && !TimeOf(s.lastName()).Before(before) {
+			return all, run.manifest, nil
 		}
 	}
-	return remove(ctx, b, series, old, dryRun, func(dir string, c object) bool {
-		return c.Modified.Before(before) && !slices.ContainsFunc(needed[dir], func(p part) bool { return c.From < p.End && p.Start < c.To })
+	all, err := readNames(ctx, b)
+	if err != nil || all.find(run.Cluster) == nil {
+		return nil, nil, err
+	}
+	newest, err := readManifest(ctx, b, all.find(run.Cluster).lastName())
+	return all, newest, err
+}
+
+func (r *pruner) keep(m *manifest, andLater bool) {
+	r.needs.add(m, andLater)
+	for _, p := range m.Parts {
+		r.streams[p.Shard.Stream] = true
+	}
+}
+
+// choose finds the backups to delete, and what the others need. It returns the oldest backup that has not expired, or else the newest.
+func (r *pruner) choose(ctx context.Context, all *catalog, newest *manifest, before time.Time) (oldest *manifest, err error) {
+	// A recent manifest that is lost may be of this series.
+	names := slices.DeleteFunc(slices.Clone(all.names), func(name string) bool {
+		id := all.seriesOf[name]
+		return id != r.series && (id != "" || TimeOf(name).Before(before))
 	})
+	first := slices.IndexFunc(names, func(name string) bool { return !TimeOf(name).Before(before) })
+	if first < 0 {
+		first = len(names) - 1
+	}
+	if oldest, err = readManifest(ctx, r.bucket, names[first]); err != nil {
+		return nil, err
+	}
+	r.keep(newest, true)
+	r.keep(oldest, true)
+	r.newerStay = slices.MaxFunc([]time.Time{before, TimeOf(names[first])}, time.Time.Compare)
+
+	lacking := newest.omissions() // the shards with an omission in all backups so far
+	for i, name := range slices.Backward(names) {
+		lacked := len(lacking)
+		if lacked > 0 {
+			m, err := readManifest(ctx, r.bucket, name)
+			if err != nil {
+				return nil, err
+			}
+			omitted := m.omissions()
+			maps.DeleteFunc(lacking, func(id stream.ShardID, _ bool) bool { return !omitted[id] })
+			if len(lacking) < lacked {
+				r.keep(m, false)
+			}
+		}
+		if i < first && len(lacking) == lacked {
+			r.old = append(r.old, name)
+		}
+	}
+	slices.Reverse(r.old)
+	return oldest, nil
+}
+
+// plan finds where objects become unused, also those of an interrupted call.
+func (r *pruner) plan(ctx context.Context, all *catalog) error {
+	searchAll := func() { r.searches[recordsDir+r.series+"/"] = unbounded }
+	for _, label := range all.labels[r.series] {
+		if label.Size == 0 {
+			continue
+		}
+		content, err := r.bucket.Get(ctx, label.Key)
+		if unlessLost(err) != nil {
+			return err
+		}
+		var pending searches
+		if json.Unmarshal(content, &pending) != nil {
+			searchAll()
+		}
+		for prefix, below := range pending {
+			r.searches[prefix] = max(r.searches[prefix], below)
+		}
+	}
+	if len(r.old) > maxCompared {
+		searchAll()
+	}
+	for _, name := range r.old[max(0, len(r.old)-maxCompared):] {
+		switch m, err := readManifest(ctx, r.bucket, name); {
+		case isLost(err):
+			searchAll()
+		case err != nil:
+			return err
+		default:
+			r.searches.add(m, r.needs, r.streams)
+		}
+	}
+	return nil
+}
+
+// dropsStreams reports whether the call may delete objects of a stream that the remaining backups do not seem to have.
+func (r *pruner) dropsStreams(listed []bucket.Object) bool {
+	kept := make(map[string]bool)
+	for id := range r.streams {
+		kept[streamDir(r.series, id)] = true
+	}
+	isDropped := func(dir string) bool { return !kept[parentOf(dir)] }
+	return slices.ContainsFunc(slices.Collect(maps.Keys(r.searches)), isDropped) ||
+		slices.ContainsFunc(listed, func(o bucket.Object) bool { return r.isUnused(o) && isDropped(path.Dir(o.Key)) })
+}
+
+func parentOf(dir string) string { return path.Dir(path.Clean(dir)) + "/" }
+
+// keepUndeleted adds the needs of the remaining backups of format 4.
+func (r *pruner) keepUndeleted(ctx context.Context) error {
+	all, err := readNames(ctx, r.bucket)
+	if err != nil || all.find(r.series) == nil {
+		return err
+	}
+	for _, name := range all.find(r.series).names {
+		if _, isOld := slices.BinarySearch(r.old, name); isOld {
+			continue
+		}
+		m, err := readManifest(ctx, r.bucket, name)
+		if err != nil || m.Format >= packFormat {
+			return err
+		}
+		r.keep(m, false)
+	}
+	return nil
 }
 
 // Drop deletes all backups and chunks of a series. A dry run only counts.
 func Drop(ctx context.Context, b bucket.Bucket, series string, dryRun bool) (Deletion, error) {
-	all, err := readCatalog(ctx, b)
+	all, err := readNames(ctx, b)
 	if err != nil {
 		return Deletion{}, err
 	}
-	var names []string
+	r := &pruner{bucket: b, series: series, dryRun: dryRun, searches: searches{recordsDir + series + "/": unbounded}}
 	if s := all.find(series); s != nil {
-		names = s.names
+		r.old = s.names
 	}
-	return remove(ctx, b, series, names, dryRun, func(string, object) bool { return true })
+	err = r.remove(ctx, all, time.Now().Add(clockSlack), nil)
+	return Deletion{len(r.old), r.bytes.Load()}, err
 }
 
-// remove deletes backups of a series, and then its unused chunks.
-func remove(ctx context.Context, b bucket.Bucket, series string, names []string, dryRun bool, unused func(dir string, c object) bool) (Deletion, error) {
-	have, err := listChunks(ctx, b, series)
-	if err != nil {
-		return Deletion{}, err
+// remove deletes the old manifests first, so that no backup lacks objects, and their labels last. One of those
+// labels has the searches meanwhile, so that the next call can finish them.
+func (r *pruner) remove(ctx context.Context, all *catalog, before time.Time, listed []bucket.Object) error {
+	if r.dryRun {
+		return r.sweep(ctx, listed)
 	}
-	d := Deletion{Backups: len(names)}
-	var manifests, rest []string
-	for _, name := range names {
-		manifests, rest = append(manifests, manifestsDir+name), append(rest, labelOf(series, name))
+	var manifests, labels []string
+	for _, o := range all.labels[r.series] {
+		if _, exists := slices.BinarySearch(all.names, path.Base(o.Key)); !exists && TimeOf(path.Base(o.Key)).Before(before) {
+			labels = append(labels, o.Key)
+		}
 	}
-	for dir, chunks := range have {
-		for _, c := range chunks {
-			if unused(dir, c) {
-				rest, d.Bytes = append(rest, c.Key), d.Bytes+c.Size
+	for _, name := range r.old {
+		manifests, labels = append(manifests, manifestsDir+name), append(labels, labelOf(r.series, name))
+	}
+	if len(r.old) > 0 && len(r.searches) > 0 {
+		pending, _ := json.Marshal(r.searches) // never fails
+		if err := r.bucket.Put(ctx, labels[len(labels)-1], pending); err != nil {
+			return err
+		}
+	}
+	if err := each(ctx, manifests, r.bucket.Delete); err != nil {
+		return err
+	}
+	if err := r.sweep(ctx, listed); err != nil {
+		return err
+	}
+	if err := each(ctx, labels, r.bucket.Delete); err != nil {
+		return err
+	}
+	return r.removeRuns(ctx, before)
+}
+
+// removeRuns deletes the marks of the runs from before a time.
+func (r *pruner) removeRuns(ctx context.Context, before time.Time) error {
+	var keys []string
+	for o, err := range list(ctx, r.bucket, runsOf(r.series), "") {
+		if err != nil {
+			return err
+		}
+		if path.Base(o.Key) >= before.UTC().Format(nameLayout) {
+			break
+		}
+		keys = append(keys, o.Key)
+	}
+	return each(ctx, keys, r.bucket.Delete)
+}
+
+// sweep deletes the unused objects among those that are listed already, and those that the searches find.
+func (r *pruner) sweep(ctx context.Context, listed []bucket.Object) error {
+	if err := r.deleteUnused(ctx, listed); err != nil {
+		return err
+	}
+	prefixes := withoutNested(slices.Sorted(maps.Keys(r.searches)))
+	return each(ctx, prefixes, func(ctx context.Context, prefix string) error { return r.search(ctx, prefix, listed) })
+}
+
+// search deletes the unused objects with a prefix. It leaves out those that were listed already.
+func (r *pruner) search(ctx context.Context, prefix string, listed []bucket.Object) error {
+	var page []bucket.Object
+	for o, err := range list(ctx, r.bucket, prefix, "") {
+		if err != nil {
+			return err
+		}
+		if _, s, _ := spanOf(o); s.Start >= r.searches[prefix] {
+			break
+		}
+		if _, isDone := slices.BinarySearchFunc(listed, o.Key, func(x bucket.Object, key string) int { return strings.Compare(x.Key, key) }); !isDone {
+			page = append(page, o)
+		}
+		if len(page) == bucket.PageSize {
+			if err := r.deleteUnused(ctx, page); err != nil {
+				return err
 			}
+			page = nil
 		}
 	}
-	if !dryRun {
-		if err = each(ctx, manifests, b.Delete); err == nil {
-			err = each(ctx, rest, b.Delete)
+	return r.deleteUnused(ctx, page)
+}
+
+// withoutNested removes the sorted prefixes that begin with another of them.
+func withoutNested(prefixes []string) (outer []string) {
+	for _, p := range prefixes {
+		if len(outer) == 0 || !strings.HasPrefix(p, outer[len(outer)-1]) {
+			outer = append(outer, p)
 		}
 	}
-	return d, err
+	return outer
+}
+
+func (r *pruner) isUnused(o bucket.Object) bool {
+	dir, s, _ := spanOf(o)
+	limit := r.newerStay
+	if isKnown := r.needs[dir] != nil || r.searches[dir] > 0 || r.searches[parentOf(dir)] > 0; !isKnown {
+		limit = limit.Add(-storeClockSlack) // only its time tells whether a later backup has this shard
+	}
+	isOld := r.newerStay.IsZero() || o.Modified.Before(limit)
+	return s.Start < s.End && isOld && len(r.needs[dir].within(s.Start, s.End)) == 0
+}
+
+func (r *pruner) deleteUnused(ctx context.Context, objects []bucket.Object) error {
+	return each(ctx, objects, func(ctx context.Context, o bucket.Object) error {
+		if !r.isUnused(o) {
+			return nil
+		}
+		r.bytes.Add(o.Size)
+		if r.dryRun {
+			return nil
+		}
+		return r.bucket.Delete(ctx, o.Key)
+	})
 }

@@ -2,8 +2,10 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"shardstream/internal/bucket"
@@ -13,14 +15,15 @@ import (
 
 // Reader reads one backup, shard by shard. It is safe for concurrent use.
 type Reader struct {
-	bucket bucket.Bucket
-	name   string
-	series string
-	until  time.Time
-	state  *metadata.State
-	view   *metadata.View
-	parts  []*part
-	partOf map[stream.ShardID]*part
+	*shelf
+	name  string
+	until time.Time
+	state *metadata.State
+	view  *metadata.View
+	parts []*part
+
+	mu     sync.Mutex                // guards shards
+	shards map[stream.ShardID]*Shard // those of the streams that were surveyed
 }
 
 // NewReader reads the manifest of a backup, and no records. If the choice has a time, the reader omits the
@@ -39,16 +42,14 @@ func NewReader(ctx context.Context, b bucket.Bucket, choice Choice) (*Reader, er
 	if err != nil {
 		return nil, err
 	}
-	r := &Reader{bucket: b, name: name, series: m.Cluster, until: choice.Until, parts: m.Parts, partOf: make(map[stream.ShardID]*part)}
+	objects := &shelf{bucket: b, series: m.Cluster, packs: m.Packs, tables: make(map[string][]piece)}
+	r := &Reader{shelf: objects, name: name, until: choice.Until, parts: m.Parts, shards: make(map[stream.ShardID]*Shard)}
 	if r.state, r.view, err = m.state(); err != nil {
 		return nil, err
 	}
 	if level := metadata.LevelOf(r.view.Brokers); level > metadata.FeatureLevel {
 		return nil, fmt.Errorf("the backup %s has metadata level %d, and this release knows only levels up to %d: "+
 			"use the release that the cluster ran, or a later one", name, level, metadata.FeatureLevel)
-	}
-	for _, p := range r.parts {
-		r.partOf[p.Shard] = p
 	}
 	return r, nil
 }
@@ -73,55 +74,97 @@ type Shard struct {
 	// Bytes is about the size of the batches, as the brokers had stored them.
 	Bytes int64
 
-	bucket bucket.Bucket
-	chunks []object // cover [Start, End), in order
+	reader *Reader
+	part   *part
+	first  object // the chunk with the first record
+	lastMs int64  // the arrival time of the last chunk's last record
+	// These are about the bytes of the shard's records in the backup, and as the batches that the backup has read.
+	inChunks, inBatches float64
 }
 
-// Shard finds the objects with a shard's records, and returns an error if one is missing. The result is
-// empty if the shard had expired or was not yet formed.
+// Shard finds the objects with the records of a shard's stream, and returns an error if one is missing. The result
+// is empty if the shard had expired or was not yet formed.
 func (r *Reader) Shard(ctx context.Context, id stream.ShardID) (*Shard, error) {
-	p := r.partOf[id]
-	if p == nil {
-		return &Shard{ID: id}, nil
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.shards[id] == nil {
+		isOther := func(p *part) bool { return p.Shard.Stream != id.Stream || r.shards[p.Shard] != nil }
+		if err := r.survey(ctx, slices.DeleteFunc(slices.Clone(r.parts), isOther)); err != nil {
+			return nil, err
+		}
 	}
-	have, err := listChunksBelow(ctx, r.bucket, p.dir(r.series))
-	if err != nil {
-		return nil, err
-	}
-	return r.shardFrom(ctx, p, have[p.dir(r.series)])
-}
-
-// shardFrom chooses a part's chunks among those of its directory.
-func (r *Reader) shardFrom(ctx context.Context, p *part, have []object) (*Shard, error) {
-	chunks, reached := p.cover(have)
-	if reached < p.End {
-		return nil, fmt.Errorf("the backup %s lacks the records of %s from offset %d on: an object below %s is missing; try an older backup",
-			r.name, title(r.view, p.Shard), reached, p.dir(r.series))
-	}
-	s := &Shard{ID: p.Shard, Start: p.Start, End: p.End, Omission: p.Omission, Holes: p.holesIn(chunks), bucket: r.bucket, chunks: chunks}
-	for _, c := range chunks {
-		s.Bytes += c.batchBytes()
-	}
-	if r.until.IsZero() || metadata.IsLedger(r.state.Stream(uint64(p.Shard.Stream))) {
+	if s := r.shards[id]; s != nil {
 		return s, nil
 	}
-	return s, s.cut(ctx, r.until.UnixMilli())
+	return &Shard{ID: id}, nil
 }
 
-// cut ends the shard before its first record that arrived after a time.
-func (s *Shard) cut(ctx context.Context, ms int64) error {
-	i := slices.IndexFunc(s.chunks, func(c object) bool { return c.Size > 0 && c.LastMs > ms })
-	if i < 0 {
+// survey lists the chunks of some parts, and adds the parts to r.shards. It ends the parts at r.until.
+func (r *Reader) survey(ctx context.Context, parts []*part) error {
+	shards := make(map[*part]*Shard)
+	for _, p := range parts {
+		shards[p] = &Shard{ID: p.Shard, reader: r, part: p}
+	}
+	note := func(ctx context.Context, p *part, c object, from uint64, _ []stream.Batch) error {
+		return shards[p].note(ctx, c, from)
+	}
+	if err := r.walk(ctx, parts, note, true); err != nil {
+		return err
+	}
+	for p, s := range shards {
+		s.Start, s.End, s.Omission, s.Holes = p.Start, p.End, p.Omission, p.Holes
+		r.shards[p.Shard] = s
+	}
+	return nil
+}
+
+// note adds a chunk to the shard's description.
+func (s *Shard) note(ctx context.Context, c object, from uint64) error {
+	p, r := s.part, s.reader
+	if c.isHole() { // earlier releases do not list their holes
+		p.Holes = p.Holes.with(from, min(c.To, p.End))
 		return nil
 	}
-	batches, err := s.chunks[i].read(ctx, s.bucket)
+	if isCut := !r.until.IsZero() && c.LastMs > r.until.UnixMilli(); isCut && !isLedger(r.view, p) {
+		if err := s.cut(ctx, c, r.until.UnixMilli()); err != nil {
+			return err
+		}
+	}
+	if s.first.Key == "" {
+		s.first = c
+	}
+	share := float64(max(from, min(c.To, p.End))-from) / float64(c.To-c.From)
+	s.inChunks += share * float64(c.Size)
+	s.inBatches += share * float64(c.batchBytes())
+	s.Bytes += c.batchBytes()
+	s.lastMs = max(s.lastMs, c.LastMs)
+	return nil
+}
+
+// cut ends the shard before the first record of a chunk that arrived after a time.
+func (s *Shard) cut(ctx context.Context, c object, ms int64) error {
+	batches, err := c.read(ctx, s.reader.bucket)
 	for _, b := range batches {
-		if b.Arrival() > ms && uint64(b.Base()) < s.End {
-			s.End = max(s.Start, uint64(b.Base()))
-			s.Omission = "" // the omitted records arrived even later
+		if p := s.part; b.Arrival() > ms && uint64(b.Base()) < p.End {
+			p.End = max(p.Start, uint64(b.Base()))
+			p.Omission = "" // the omitted records arrived even later
 		}
 	}
 	return err
+}
+
+// walk visits the chunks of some parts.
+func (r *Reader) walk(ctx context.Context, parts []*part, visit visitor, listOnly bool) error {
+	err := walk{r.shelf, visit, listOnly}.run(ctx, parts)
+	missing, isMissing := errors.AsType[missingError](err)
+	if !isMissing {
+		return err
+	}
+	cause := missing.refusal
+	if cause == nil {
+		cause = fmt.Errorf("an object below %s is missing; try an older backup", streamDir(r.series, missing.Shard.Stream))
+	}
+	return fmt.Errorf("the backup %s lacks the records of %s from offset %d on: %w", r.name, title(r.view, missing.Shard), missing.next, cause)
 }
 
 // Records returns how many records the backup has of the shard.
@@ -133,35 +176,17 @@ func (s *Shard) Records() uint64 {
 // that offset, and before Start. The batches may be decompressed. They share the memory of about one chunk, so
 // f should copy a batch that it keeps for long.
 func (s *Shard) Batches(ctx context.Context, from uint64, f func(stream.Batch) error) error {
-	return s.eachChunk(ctx, from, func(_ object, batches []stream.Batch) error {
+	if max(from, s.Start) >= s.End {
+		return nil
+	}
+	rest := *s.part
+	rest.Start = max(from, s.Start)
+	return s.reader.walk(ctx, []*part{&rest}, func(_ context.Context, _ *part, _ object, _ uint64, batches []stream.Batch) error {
 		for _, b := range batches {
 			if err := f(b); err != nil {
 				return err
 			}
 		}
 		return nil
-	})
-}
-
-// eachChunk is like Batches, but passes the batches of each chunk together.
-func (s *Shard) eachChunk(ctx context.Context, from uint64, f func(object, []stream.Batch) error) error {
-	next := max(from, s.Start)
-	for _, c := range s.chunks {
-		if next >= s.End {
-			break
-		}
-		if c.To <= next {
-			continue
-		}
-		batches, err := c.read(ctx, s.bucket)
-		if err != nil {
-			return err
-		}
-		isOutside := func(b stream.Batch) bool { return uint64(b.End()) <= next || uint64(b.End()) > s.End }
-		if err := f(c, slices.DeleteFunc(batches, isOutside)); err != nil {
-			return err
-		}
-		next = c.To
-	}
-	return nil
+	}, false)
 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 
 	"shardstream/admin/health"
 	"shardstream/broker"
@@ -22,7 +21,6 @@ import (
 // Backup is one backup in a bucket. The bucket has all its chunks.
 type Backup struct {
 	*Reader
-	shards map[stream.ShardID]*Shard
 
 	archive         bucket.Bucket // nil: the brokers' disks get all records
 	archiveLocation string
@@ -45,10 +43,7 @@ func (k *Backup) goesToArchive(p *part) bool { return k.archive != nil && k.wasA
 
 // archived describes a part that goes to a cluster's archive.
 func (k *Backup) archived(p *part, cluster string) *pb.ShardArchive {
-	var lastMs int64
-	for _, c := range k.shards[p.Shard].chunks { // the last chunk may be empty
-		lastMs = max(lastMs, c.LastMs)
-	}
+	lastMs := k.shards[p.Shard].lastMs
 	if !k.until.IsZero() {
 		lastMs = min(lastMs, k.until.UnixMilli())
 	}
@@ -61,23 +56,7 @@ func Open(ctx context.Context, b bucket.Bucket, choice Choice) (*Backup, error) 
 	if err != nil {
 		return nil, err
 	}
-	have, err := listChunks(ctx, b, r.series)
-	if err != nil {
-		return nil, err
-	}
-	k := &Backup{Reader: r, shards: make(map[stream.ShardID]*Shard)}
-	var mu sync.Mutex
-	return k, each(ctx, k.parts, func(ctx context.Context, p *part) error {
-		s, err := r.shardFrom(ctx, p, have[p.dir(r.series)])
-		if err != nil {
-			return err
-		}
-		p.End, p.Omission, p.Holes = s.End, s.Omission, s.Holes
-		mu.Lock()
-		defer mu.Unlock()
-		k.shards[p.Shard] = s
-		return nil
-	})
+	return &Backup{Reader: r}, r.survey(ctx, r.parts)
 }
 
 func (k *Backup) Summary() Summary { return summarize(k.name, k.series, k.view, k.parts) }
@@ -106,32 +85,31 @@ func (k *Backup) HasMirrors() bool {
 	return false
 }
 
-// batches passes the batches of a part to f, in order. If forLog is set, it compresses them again.
-func (k *Backup) batches(ctx context.Context, p *part, forLog bool, progress *Progress, f func(stream.Batch) error) error {
-	var space []byte
-	if p.Start == p.End {
-		return nil
-	}
-	return k.shards[p.Shard].eachChunk(ctx, p.Start, func(c object, batches []stream.Batch) error {
+// batches passes the batches of some parts to f, each part's in order. If forLog is set, it compresses them again.
+func (k *Backup) batches(ctx context.Context, parts []*part, forLog bool, progress *Progress, f func(*part, stream.Batch) error) error {
+	return k.walk(ctx, parts, func(_ context.Context, p *part, c object, _ uint64, batches []stream.Batch) error {
 		codec := stream.NoCodec
 		if forLog {
 			codec = k.codecOf(p, c)
 		} else {
 			progress.Bytes.Add(c.Size)
 		}
+		var space []byte
 		for _, b := range batches {
 			if codec != stream.NoCodec && !b.Encrypted() && !b.Compressed() {
 				space = slices.Grow(space, b.CompressSpace())
 				b = slices.Clone(b.Compress(space, codec)) // the log keeps the batch, which must not keep its whole chunk
 				b.Stamp(b.Epoch(), b.Base(), b.Arrival())
+			} else if forLog && c.shared {
+				b = slices.Clone(b) // nor its whole pack
 			}
-			if err := f(b); err != nil {
+			if err := f(p, b); err != nil {
 				return err
 			}
 			progress.Done.Add(int64(b.Count()))
 		}
 		return nil
-	})
+	}, false)
 }
 
 // codecOf returns the codec for a chunk's batches in a restored log. The stream's setting applies if the backup
@@ -147,9 +125,7 @@ func (k *Backup) codecOf(p *part, c object) stream.Codec {
 // Verify reads all records of the backup, and checks their checksums.
 func (k *Backup) Verify(ctx context.Context, progress *Progress) error {
 	progress.Total.Store(countRecords(k.parts))
-	return each(ctx, k.parts, func(ctx context.Context, p *part) error {
-		return k.batches(ctx, p, false, progress, func(stream.Batch) error { return nil })
-	})
+	return k.batches(ctx, k.parts, false, progress, func(*part, stream.Batch) error { return nil })
 }
 
 func countRecords(parts []*part) (n int64) {
@@ -162,14 +138,6 @@ func countRecords(parts []*part) (n int64) {
 // Shares returns the node that restores each shard, and about how many bytes each node gets. Every
 // node computes the same result.
 func (k *Backup) Shares(nodes []string) (homes map[stream.ShardID]string, bytes map[string]int64) {
-	sizes := make(map[*part]int64)
-	for _, p := range k.parts {
-		for _, c := range k.shards[p.Shard].chunks {
-			if !k.goesToArchive(p) {
-				sizes[p] += c.batchBytes()
-			}
-		}
-	}
 	// The order uses only the manifest, because the chunks may change between the nodes' restores.
 	parts := slices.SortedStableFunc(slices.Values(k.parts), func(x, y *part) int {
 		return cmp.Or(cmp.Compare(x.Shard.Stream, y.Shard.Stream), cmp.Compare(y.End-y.Start, x.End-x.Start))
@@ -177,7 +145,11 @@ func (k *Backup) Shares(nodes []string) (homes map[stream.ShardID]string, bytes 
 	homes, bytes = make(map[stream.ShardID]string), make(map[string]int64)
 	for i, p := range parts {
 		homes[p.Shard] = nodes[i%len(nodes)]
-		bytes[homes[p.Shard]] += sizes[p]
+		size := k.shards[p.Shard].Bytes
+		if k.goesToArchive(p) {
+			size = 0
+		}
+		bytes[homes[p.Shard]] += size
 	}
 	return homes, bytes
 }
@@ -252,16 +224,10 @@ func (k *Backup) Restore(ctx context.Context, dir, cluster, node string, nodes [
 		}
 		replicas, err := createReplicas(log, state, node)
 		if err == nil {
-			err = each(ctx, mine, func(ctx context.Context, p *part) error {
-				if a := r.Archived[p.Shard]; k.goesToArchive(p) {
-					batches := func(f func(stream.Batch) error) error { return k.batches(ctx, p, false, progress, f) }
-					if err := archive.Import(ctx, k.archive, p.Shard, a, batches); err != nil {
-						return err
-					}
-					p = &part{Shard: p.Shard, Start: p.End, End: p.End} // the log begins after the archive
-				}
-				return k.write(ctx, log, log.Replica(replicas[p.Shard]), p, progress)
-			})
+			err = k.fillArchive(ctx, mine, r.Archived, progress)
+		}
+		if err == nil {
+			err = k.fillLog(ctx, log, replicas, mine, progress)
 		}
 		return cmp.Or(err, log.Close())
 	})
@@ -289,37 +255,62 @@ func createReplicas(log *recordlog.Log, state *metadata.State, node string) (map
 	return byShard, log.Adopt(epochs)
 }
 
-// write appends a part to an empty replica. Closing the log makes the batches durable, or fails.
-func (k *Backup) write(ctx context.Context, log *recordlog.Log, r *recordlog.Replica, p *part, progress *Progress) error {
-	r.SetCompression(metadata.HasBlocks(k.state.Stream(uint64(p.Shard.Stream))))
-	ignore := func(error) {}
-	moveTo := func(o stream.Offset) error {
-		switch {
-		case r.End() == o:
+// fillArchive writes the parts that go to the archive.
+func (k *Backup) fillArchive(ctx context.Context, parts []*part, archived map[stream.ShardID]*pb.ShardArchive, progress *Progress) error {
+	return each(ctx, parts, func(ctx context.Context, p *part) error {
+		if !k.goesToArchive(p) {
 			return nil
-		case r.Start() == r.End():
-			return r.Restart(o, ignore)
 		}
-		return r.Skip(o)
+		return archive.Import(ctx, k.archive, p.Shard, archived[p.Shard], func(f func(stream.Batch) error) error {
+			return k.batches(ctx, []*part{p}, false, progress, func(_ *part, b stream.Batch) error { return f(b) })
+		})
+	})
+}
+
+// fillLog appends the other parts to their empty replicas. Closing the log makes the batches durable, or fails.
+func (k *Backup) fillLog(ctx context.Context, log *recordlog.Log, keys map[stream.ShardID]stream.ReplicaKey, parts []*part, progress *Progress) error {
+	replicas := make(map[*part]*recordlog.Replica)
+	for _, p := range parts {
+		replicas[p] = log.Replica(keys[p.Shard])
+		replicas[p].SetCompression(metadata.HasBlocks(k.state.Stream(uint64(p.Shard.Stream))))
 	}
-	err := k.batches(ctx, p, true, progress, func(b stream.Batch) error {
+	err := k.batches(ctx, slices.DeleteFunc(slices.Clone(parts), k.goesToArchive), true, progress, func(p *part, b stream.Batch) error {
 		progress.Bytes.Add(int64(len(b)))
-		if err := moveTo(b.Base()); err != nil {
+		return appendBatch(ctx, log, replicas[p], b)
+	})
+	if err != nil {
+		return err
+	}
+	return each(ctx, parts, func(_ context.Context, p *part) error {
+		r := replicas[p]
+		err := moveTo(r, stream.Offset(p.End)) // the log of an archived part begins there
+		r.SetHW(r.End())
+		return err
+	})
+}
+
+func appendBatch(ctx context.Context, log *recordlog.Log, r *recordlog.Replica, b stream.Batch) error {
+	if err := moveTo(r, b.Base()); err != nil {
+		return err
+	}
+	for {
+		err := log.Admit(ctx, len(b))
+		if err == nil {
+			err = r.Append(b, func(error) {})
+		}
+		if !errors.Is(err, stream.Throttled) || ctx.Err() != nil {
 			return err
 		}
-		for {
-			err := log.Admit(ctx, len(b))
-			if err == nil {
-				err = r.Append(b, ignore)
-			}
-			if !errors.Is(err, stream.Throttled) || ctx.Err() != nil {
-				return err
-			}
-		}
-	})
-	if err == nil {
-		err = moveTo(stream.Offset(p.End))
 	}
-	r.SetHW(r.End())
-	return err
+}
+
+// moveTo makes an offset the end of a replica.
+func moveTo(r *recordlog.Replica, o stream.Offset) error {
+	switch {
+	case r.End() == o:
+		return nil
+	case r.Start() == r.End():
+		return r.Restart(o, func(error) {})
+	}
+	return r.Skip(o)
 }

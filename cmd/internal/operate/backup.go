@@ -13,6 +13,7 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/internal/bucket"
+	"shardstream/internal/membudget"
 	"shardstream/internal/mtls"
 	"shardstream/internal/text"
 )
@@ -31,6 +32,7 @@ func (f *bucketFlags) open(e *cli.Env) (bucket.Bucket, error) {
 
 // withProgress runs f, and shows its progress on a terminal.
 func (f *bucketFlags) withProgress(e *cli.Env, verb string, run func(*backup.Progress) error) (*backup.Progress, error) {
+	membudget.ProcessLimits() // so that the garbage collector keeps a job within its container's limit
 	var p backup.Progress
 	began := time.Now()
 	defer text.Progress(e.Progress(!f.JSON), func(time.Duration) string {
@@ -158,7 +160,7 @@ func (c *BackupCmd) Run(e *cli.Env) (err error) {
 func (c *BackupCmd) backUp(e *cli.Env, b bucket.Bucket, cluster backup.Source, location string, r *backupReport) error {
 	var made backup.Result
 	copied, err := c.withProgress(e, "copied", func(p *backup.Progress) (err error) {
-		made, err = backup.Create(e.Ctx, b, cluster, backup.Options{Location: location, DryRun: c.DryRun}, p)
+		made, err = backup.Create(e.Ctx, b, cluster, backup.Options{Location: location, DryRun: c.DryRun, AuditAll: c.Verify}, p)
 		return err
 	})
 	if err != nil {
@@ -205,7 +207,7 @@ func (c *BackupCmd) deleteOld(e *cli.Env, b bucket.Bucket, r *backupReport) erro
 		r.say("%s %s, %s", verb, what, text.Bytes(d.Bytes))
 	}
 	if c.Keep > 0 {
-		d, err := backup.Prune(e.Ctx, b, r.Cluster, time.Now().Add(-c.Keep), c.DryRun)
+		d, err := backup.Prune(e.Ctx, b, r.Result, time.Now().Add(-c.Keep), c.DryRun)
 		if err != nil {
 			return err
 		}

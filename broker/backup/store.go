@@ -1,0 +1,109 @@
+package backup
+
+import (
+	"context"
+	"sync"
+
+	"shardstream/broker/archive/chunk"
+	"shardstream/internal/bucket"
+	"shardstream/stream"
+)
+
+const (
+	// smallChunk is the uncompressed size below which a chunk shares its pack.
+	smallChunk = 1 << 20
+	// sharedBytes is the size at which a shared pack is complete.
+	sharedBytes = 8 << 20
+)
+
+// packer writes the packs of one stream during a run.
+type packer struct {
+	*creator
+	dir string
+
+	mu      sync.Mutex
+	set     *packSet
+	copying int // the stream's parts whose copy has not ended
+	// The other fields describe the open shared pack.
+	entries []entry
+	chunks  [][]byte
+	size    int
+}
+
+// put stores an object with records.
+func (c *creator) put(ctx context.Context, key string, content []byte) error {
+	if err := c.bucket.Put(ctx, key, content); err != nil {
+		return err
+	}
+	c.written.Store(&bucket.Object{Key: key, Size: int64(len(content))})
+	c.progress.Bytes.Add(int64(len(content)))
+	return nil
+}
+
+// store stores the batches of a part's offsets [from, to). k is nil if the part gets only loose chunks.
+//
+// Only a chunk that continues the last backup goes into a pack. So a stream's packs have each shard's chunks
+// in order, and become obsolete in the order of their bases.
+func (c *creator) store(ctx context.Context, k *packer, p *part, from, to uint64, batches []stream.Batch) (err error) {
+	open, content := chunk.Encode(from, to, batches, true)
+	size := 0
+	for _, b := range batches {
+		size += b.UncompressedLen()
+	}
+	s := c.have.of(p)
+	isNew := from >= max(s.held.end(), s.previous.End) && open.LastMs >= c.lastTime.Add(-clockSlack).UnixMilli()
+	isLoose := k == nil || len(batches) == 0 || !isNew
+	switch {
+	case isLoose:
+		err = c.put(ctx, p.dir(c.series)+open.Name(), content)
+	case size < smallChunk && to >= p.End: // a shared pack gets its number late, so no chunk of the shard may follow
+		err = k.share(ctx, p, open, content)
+	default:
+		err = k.write(ctx, describeSingle(p, open), content)
+	}
+	if err == nil {
+		s.add(object{Object: bucket.Object{Size: int64(len(content))}, Chunk: open}, from, isLoose)
+	}
+	return err
+}
+
+func (k *packer) write(ctx context.Context, description string, content []byte) error {
+	k.mu.Lock()
+	number := k.set.Next
+	k.set.Next, k.set.Numbers = number+1, k.set.Numbers.with(number, number+1)
+	k.mu.Unlock()
+	return k.put(ctx, k.dir+packName(number, k.lastTime.Format(nameLayout), k.runName, description), content)
+}
+
+// share adds a chunk to the open shared pack.
+func (k *packer) share(ctx context.Context, p *part, c chunk.Chunk, content []byte) error {
+	k.mu.Lock()
+	k.entries = append(k.entries, entry{p.Shard.Number, p.Era, c.From, c.To, c.LastMs, c.CRC, c.BatchBytes, uint32(len(content)), uint8(c.Codec)})
+	k.chunks = append(k.chunks, content)
+	k.size += cap(content) + entrySize
+	k.mu.Unlock()
+	return k.flushIfComplete(ctx)
+}
+
+// endPart notes that the copy of one of the stream's parts has ended.
+func (k *packer) endPart(ctx context.Context) error {
+	k.mu.Lock()
+	k.copying--
+	k.mu.Unlock()
+	return k.flushIfComplete(ctx)
+}
+
+func (k *packer) flushIfComplete(ctx context.Context) error {
+	k.mu.Lock()
+	entries, chunks := k.entries, k.chunks
+	isComplete := len(entries) > 0 && (k.size >= sharedBytes || k.copying == 0)
+	if isComplete {
+		k.entries, k.chunks, k.size = nil, nil, 0
+	}
+	k.mu.Unlock()
+	if !isComplete {
+		return nil
+	}
+	description, content := encodeShared(entries, chunks)
+	return k.write(ctx, description, content)
+}

@@ -28,7 +28,7 @@ const (
 
 // agedLocation returns the location that some runs leave, of which each has copied one record of each shard of the
 // wide stream. It sets the cluster's records. The first record has expired after the first run.
-func agedLocation(t *testing.T, s *synthetic, runs, format int) *memory {
+func agedLocation(t *testing.T, s *synthetic, runs int, packed bool) *memory {
 	began := time.Now().Add(-time.Duration(runs) * interval)
 	timeOf := func(run int) time.Time { return began.Add(time.Duration(run) * interval).UTC() }
 	s.arrival = func(offset uint64) int64 { return timeOf(int(offset)).UnixMilli() }
@@ -51,7 +51,7 @@ func agedLocation(t *testing.T, s *synthetic, runs, format int) *memory {
 		return encodeShared(entries, chunks)
 	}
 	manifestOf := func(run int) []byte {
-		m := manifest{Format: format, Cluster: series, Origin: template.Origin, Metadata: template.Metadata}
+		m := manifest{Format: formatVersion, Packed: packed, Cluster: series, Origin: template.Origin, Metadata: template.Metadata}
 		start, end := uint64(min(run, 1)), uint64(run+1)
 		for _, p := range template.Parts {
 			p := &part{Shard: p.Shard}
@@ -60,11 +60,11 @@ func agedLocation(t *testing.T, s *synthetic, runs, format int) *memory {
 			}
 			c, _ := chunkOf(p, run)
 			p.Start, p.End, p.Pins = start, end, []uint32{c.CRC}
-			if format == packFormat {
+			if packed {
 				p.PinEnds, p.PinnedFrom, p.Tip = []uint64{end}, c.From, tip{End: end, LastMs: c.LastMs}
 			}
 		}
-		if format == packFormat {
+		if packed {
 			m.Packs = map[stream.StreamID]*packSet{wide: {Numbers: spans{{start, end}}, Next: end}}
 			m.Runs = []string{runName(run - 3), runName(run - 2), runName(run - 1), runName(run)}
 		}
@@ -82,7 +82,7 @@ func agedLocation(t *testing.T, s *synthetic, runs, format int) *memory {
 		name := timeOf(run).Format(nameLayout)
 		add(run, manifestsDir+name, 1, func() []byte { return manifestOf(run) })
 		add(run, labelOf(series, name), 0, nothing)
-		if format == packFormat {
+		if packed {
 			add(run, runsOf(series)+runName(run), 0, nothing)
 			description, content := packOf(run)
 			add(run, packsDir(series, wide)+packName(uint64(run), timeOf(run-1).Format(nameLayout), runName(run), description), len(content), func() []byte {
@@ -92,7 +92,7 @@ func agedLocation(t *testing.T, s *synthetic, runs, format int) *memory {
 		}
 	}
 	slices.SortFunc(m.objects, func(x, y stored) int { return byKey(x, y.Key) })
-	if format == looseFormat {
+	if !packed {
 		slices.SortFunc(parts, func(x, y *part) int { return strings.Compare(x.dir(series), y.dir(series)) })
 		var dirs []string
 		for _, p := range parts {
@@ -178,7 +178,7 @@ func TestCostDoesNotGrowWithAge(t *testing.T) {
 	shards, runs := form.Size(4, 1000), form.Size(60, 365)*runsOfDay
 	keep := time.Duration(runs)*interval - interval/2
 	s := newSynthetic(t, shards)
-	young, _ := runOn(t, agedLocation(t, s, runsOfDay+4, packFormat), s, keep)
+	young, _ := runOn(t, agedLocation(t, s, runsOfDay+4, true), s, keep)
 	t.Log("the second day:", young)
 	isCheap := func(what string, old cost) {
 		t.Log(what, old)
@@ -188,7 +188,7 @@ func TestCostDoesNotGrowWithAge(t *testing.T) {
 	}
 
 	t.Run("packs", func(t *testing.T) {
-		m := agedLocation(t, s, runs, packFormat)
+		m := agedLocation(t, s, runs, true)
 		for _, id := range s.shards() {
 			s.start[id] *= 2
 		}
@@ -197,8 +197,8 @@ func TestCostDoesNotGrowWithAge(t *testing.T) {
 			t.Errorf("deleted %+v", deleted)
 		}
 	})
-	t.Run("format 4", func(t *testing.T) {
-		m := agedLocation(t, s, runs, looseFormat)
+	t.Run("loose chunks of an earlier release", func(t *testing.T) {
+		m := agedLocation(t, s, runs, false)
 		first, _ := runOn(t, m, s, 2*keep)
 		t.Log("the first run:", first)
 		if first.requests > int64(5*shards)+3*young.requests || first.heap > 128<<20 {
@@ -212,11 +212,13 @@ func TestCostDoesNotGrowWithAge(t *testing.T) {
 func TestVerifyAndRestoreReadEachPackOnce(t *testing.T) {
 	shards, runs := form.Size(20, 1000), form.Size(2, 365)*runsOfDay
 	s := newSynthetic(t, shards)
-	m := agedLocation(t, s, runs, packFormat)
+	m := agedLocation(t, s, runs, true)
 	b := m.overS3(t)
 	for name, read := range map[string]func(*Backup, *Progress) error{
-		"verify":  func(k *Backup, p *Progress) error { return k.Verify(t.Context(), p) },
-		"restore": func(k *Backup, p *Progress) error { return k.Restore(t.Context(), t.TempDir(), "id", "n", []string{"n"}, p) },
+		"verify": func(k *Backup, p *Progress) error { return k.Verify(t.Context(), p) },
+		"restore": func(k *Backup, p *Progress) error {
+			return k.Restore(t.Context(), t.TempDir(), "id", "n", []string{"n"}, p)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var p Progress

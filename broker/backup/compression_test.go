@@ -22,7 +22,7 @@ func TestSeriesContinuesWithCompression(t *testing.T) {
 		}
 		name, copied := create(t, b, &scripted{Source: n})
 		m, err := readManifest(t.Context(), b, name)
-		if must(t, err); m.Format != packFormat || copied != 4 || len(chunkFiles(t, b)) != run.chunks {
+		if must(t, err); m.Format != formatVersion || copied != 4 || len(chunkFiles(t, b)) != run.chunks {
 			t.Errorf("format %d, %d new records, chunks %v", m.Format, copied, chunkFiles(t, b))
 		}
 	}

@@ -40,7 +40,7 @@ func (c *creator) copyAll(ctx context.Context, view *metadata.View, parts []*par
 	packers := make(map[stream.StreamID]*packer)
 	for _, parts := range streams {
 		// The shards of a ledger drop their entries at different times, so a shared pack would outlive most of its chunks.
-		if id := parts[0].Shard.Stream; c.format >= packFormat && c.last != nil && !isLedger(view, parts[0]) {
+		if id := parts[0].Shard.Stream; c.packed && c.last != nil && !isLedger(view, parts[0]) {
 			packers[id] = &packer{creator: c, dir: packsDir(c.series, id), set: c.have.packsOf(id), copying: len(parts)}
 		}
 	}

@@ -52,7 +52,7 @@ type creator struct {
 	series   string
 	last     *manifest // of the series' last backup; nil if there is none, or it is lost
 	lastTime time.Time // of that backup
-	format   int       // of the new backup
+	packed   bool      // the new backup may have packs
 	have     *inventory
 	audited  auditPosition
 	listed   []bucket.Object // by the audit
@@ -78,6 +78,7 @@ func Create(ctx context.Context, b bucket.Bucket, source Source, o Options, prog
 	if err := metadata.CheckMinLevel(view.Brokers); err != nil {
 		return r, err
 	}
+	c.packed = metadata.LevelOf(view.Brokers) >= packLevel
 	warnings, err := c.chooseSeries(ctx, all, view)
 	if err == nil {
 		err = c.audit(ctx)
@@ -103,19 +104,14 @@ func Create(ctx context.Context, b bucket.Bucket, source Source, o Options, prog
 	return r, nil
 }
 
-// newManifest returns the beginning of the run's manifest, and sets the run's format.
+// newManifest returns the beginning of the run's manifest.
 func (c *creator) newManifest(view *metadata.View) *manifest {
-	c.format = looseFormat
-	if metadata.LevelOf(view.Brokers) >= packLevel {
-		c.format = packFormat
-	}
 	var earlier []string
 	if c.last != nil {
-		c.format = max(c.format, c.last.Format)
 		earlier = c.last.Runs[max(0, len(c.last.Runs)-watchedRuns+1):]
 	}
 	runs := append(slices.Clone(earlier), c.runName)
-	return &manifest{Format: c.format, Cluster: c.series, Origin: metadata.OriginID(view.Cluster), Runs: runs, Audited: c.audited}
+	return &manifest{Format: formatVersion, Cluster: c.series, Origin: metadata.OriginID(view.Cluster), Packed: c.packed, Runs: runs, Audited: c.audited}
 }
 
 // run makes the backup. The order of its steps makes the backup consistent (I25). The ledgers come

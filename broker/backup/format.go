@@ -4,7 +4,7 @@
 //
 //	backups/TIME                          a manifest: the metadata, each shard's offsets, and each stream's packs
 //	records/SERIES/STREAM/SHARD.ERA/NAME  a loose chunk: the batches of a range of offsets
-//	records/SERIES/STREAM/packs/NAME      a pack: chunks of one stream from one run (pack.go). Since format 5
+//	records/SERIES/STREAM/packs/NAME      a pack: chunks of one stream from one run (pack.go)
 //	series/SERIES/TIME                    a label; saves reading a manifest to learn its series. Empty, except during Prune
 //	runs/SERIES/RUN                       empty; marks the start of a run (leftovers.go)
 //
@@ -44,13 +44,12 @@ import (
 )
 
 const (
-	// looseFormat is the format of manifests without packs. The formats 1 to 3 have the same fields. They only kept
+	// formatVersion is the format of new manifests. The formats 1 to 3 have the same fields. They only kept
 	// releases from restoring what they did not know, which the level of the metadata does since format 4.
-	looseFormat = 4
-	// packFormat is the format of new manifests from the metadata level packLevel on. A cluster below that level can
-	// still roll back to a release that does not know packs.
-	packFormat = 5
-	packLevel  = 17
+	formatVersion = 4
+	// packLevel is the metadata level from which backups have packs. Earlier releases refuse to restore that
+	// level, but can still list the bucket, and add backups to it.
+	packLevel = 17
 
 	runsDir      = "runs/"
 	seriesDir    = "series/"
@@ -72,6 +71,7 @@ type manifest struct {
 	Announced bool `json:",omitempty"`
 
 	// Releases before 2.1 lack the other fields.
+	Packed  bool                         `json:",omitempty"` // the cluster had packLevel
 	Packs   map[stream.StreamID]*packSet `json:",omitempty"`
 	Runs    []string                     `json:",omitempty"` // of this backup and those just before it, the oldest first
 	Audited auditPosition                `json:",omitzero"`
@@ -201,7 +201,7 @@ func readManifest(ctx context.Context, b bucket.Bucket, name string) (*manifest,
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("%s%s %w: %w; delete it, and use another backup", manifestsDir, name, errCorrupt, err)
-	case m.Format > packFormat:
+	case m.Format > formatVersion:
 		return nil, fmt.Errorf("a newer release wrote the backup %s: use that release", name)
 	}
 	if len(m.Runs) == 0 { // an earlier release wrote it

@@ -41,7 +41,7 @@ func (m *manifest) watchedSince() string {
 
 // mayHaveLeftovers reports whether another run than those of the last backups may have written to the series.
 func (c *creator) mayHaveLeftovers(ctx context.Context) (bool, error) {
-	if c.last == nil || c.last.Format < packFormat { // earlier releases do not mark their runs
+	if c.last == nil || !c.last.Packed { // an earlier release may have run, which marks no runs
 		return true, nil
 	}
 	for o, err := range list(ctx, c.bucket, runsOf(c.series), runsOf(c.series)+c.last.watchedSince()) {

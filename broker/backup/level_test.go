@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -37,7 +38,7 @@ func TestNoReleaseRestoresALevelThatItDoesNotKnow(t *testing.T) {
 		must(t, err)
 		entries, err := List(t.Context(), b, "")
 		must(t, err)
-		if (m.Format == looseFormat) != (level == metadata.MinLevel) || entries[0].Level != level {
+		if m.Format != formatVersion || m.Packed != (level >= packLevel) || entries[0].Level != level {
 			t.Errorf("level %d: got format %d and %+v", level, m.Format, entries)
 		}
 		_, err = Open(t.Context(), b, Choice{})
@@ -46,6 +47,19 @@ func TestNoReleaseRestoresALevelThatItDoesNotKnow(t *testing.T) {
 		} else {
 			must(t, err)
 		}
+	}
+}
+
+func TestHeldUpgradeWritesNoPacks(t *testing.T) {
+	t.Parallel()
+	s, b := newSynthetic(t, 2), newMemory()
+	for range 3 {
+		s.grow()
+		backUp(t, b, atLevel{s, metadata.MinLevel})
+	}
+	objects := b.find(recordsDir, "", 100)
+	if len(objects) != 9 || slices.ContainsFunc(objects, func(o stored) bool { return strings.Contains(o.Key, "packs") }) {
+		t.Errorf("the location has %v", describeAll(objects))
 	}
 }
 

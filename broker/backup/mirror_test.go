@@ -38,7 +38,7 @@ func TestRestoredMirrorKeepsItsOrigins_M2(t *testing.T) {
 				return nil
 			})
 			backup, _ := create(t, location, n)
-			if m, err := readManifest(t.Context(), location, backup); err != nil || m.Format != packFormat {
+			if m, err := readManifest(t.Context(), location, backup); err != nil || m.Format != formatVersion {
 				t.Errorf("an earlier release would accept %+v, %v", m, err)
 			}
 

@@ -25,10 +25,10 @@ import (
 // several interrupted runs have written them.
 type pack struct {
 	bucket.Object
-	number uint64
+	number    uint64
 	base, run string
-	count  int // of the entries in the table; 0 for a single chunk
-	crc    uint32
+	count     int // of the entries in the table; 0 for a single chunk
+	crc       uint32
 
 	pieces  []piece // of a shared pack only after readTable
 	content []byte  // from the first piece to the last, after readPieces

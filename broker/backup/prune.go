@@ -16,7 +16,7 @@ import (
 
 // Prune does not read all backups that it keeps, because of this rule: a backup uses only what the backup before it
 // uses, the offsets and pack numbers after those, and objects that were written after that backup. So the oldest
-// backup that stays decides about all older objects. Releases that write only format 4 break the rule when a stream is undeleted.
+// backup that stays decides about all older objects. Releases before 2.1 break the rule when a stream is undeleted.
 
 const (
 	// maxCompared is the most deleted backups that Prune reads to learn where objects have become unused. With more, it lists the series.
@@ -42,6 +42,9 @@ func (n needs) add(m *manifest, andLater bool) {
 			end = unbounded
 		}
 		n[dir] = n[dir].with(p.Start, end)
+		if andLater && m.Packs[p.Shard.Stream] == nil {
+			n[packsDir(m.Cluster, p.Shard.Stream)] = spans{{0, unbounded}}
+		}
 	}
 	for id, set := range m.Packs {
 		dir := packsDir(m.Cluster, id)
@@ -87,6 +90,7 @@ type pruner struct {
 
 	old      []string // the backups to delete, the oldest first
 	needs    needs
+	ofOldest needs                    // of the oldest backup that has not expired
 	streams  map[stream.StreamID]bool // those that the remaining backups have
 	searches searches
 	// newerStay protects the objects from that time on, which later backups or a running backup may use. If it is zero, it protects none.
@@ -108,7 +112,7 @@ func Prune(ctx context.Context, b bucket.Bucket, run Result, before time.Time, d
 	if err == nil {
 		err = r.plan(ctx, all)
 	}
-	if err == nil && oldest.Format < packFormat && r.dropsStreams(run.listed) {
+	if err == nil && !oldest.Packed && r.dropsStreams(run.listed) {
 		err = r.keepUndeleted(ctx)
 	}
 	if err == nil {
@@ -158,8 +162,9 @@ func (r *pruner) choose(ctx context.Context, all *catalog, newest *manifest, bef
 	if oldest, err = readManifest(ctx, r.bucket, names[first]); err != nil {
 		return nil, err
 	}
-	r.keep(newest, true)
 	r.keep(oldest, true)
+	r.ofOldest = maps.Clone(r.needs)
+	r.keep(newest, true)
 	r.newerStay = slices.MaxFunc([]time.Time{before, TimeOf(names[first])}, time.Time.Compare)
 
 	lacking := newest.omissions() // the shards with an omission in all backups so far
@@ -232,7 +237,7 @@ func (r *pruner) dropsStreams(listed []bucket.Object) bool {
 
 func parentOf(dir string) string { return path.Dir(path.Clean(dir)) + "/" }
 
-// keepUndeleted adds the needs of the remaining backups of format 4.
+// keepUndeleted adds the needs of the remaining backups that an earlier release may have made.
 func (r *pruner) keepUndeleted(ctx context.Context) error {
 	all, err := readNames(ctx, r.bucket)
 	if err != nil || all.find(r.series) == nil {
@@ -243,7 +248,7 @@ func (r *pruner) keepUndeleted(ctx context.Context) error {
 			continue
 		}
 		m, err := readManifest(ctx, r.bucket, name)
-		if err != nil || m.Format >= packFormat {
+		if err != nil || m.Packed {
 			return err
 		}
 		r.keep(m, false)
@@ -358,7 +363,7 @@ func withoutNested(prefixes []string) (outer []string) {
 func (r *pruner) isUnused(o bucket.Object) bool {
 	dir, s, _ := spanOf(o)
 	limit := r.newerStay
-	if isKnown := r.needs[dir] != nil || r.searches[dir] > 0 || r.searches[parentOf(dir)] > 0; !isKnown {
+	if isKnown := r.ofOldest[dir] != nil || r.searches[dir] > 0 || r.searches[parentOf(dir)] > 0; !isKnown {
 		limit = limit.Add(-storeClockSlack) // only its time tells whether a later backup has this shard
 	}
 	isOld := r.newerStay.IsZero() || o.Modified.Before(limit)

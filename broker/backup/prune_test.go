@@ -280,8 +280,8 @@ func TestInterruptedPruneIsFinished(t *testing.T) {
 	}
 }
 
-// TestUndeletedStreamOfFormat4StaysWhole has the backups of a release that uses the chunks of an undeleted stream again.
-func TestUndeletedStreamOfFormat4StaysWhole(t *testing.T) {
+// TestUndeletedStreamOfAnEarlierReleaseStaysWhole has the backups of a release that uses the chunks of an undeleted stream again.
+func TestUndeletedStreamOfAnEarlierReleaseStaysWhole(t *testing.T) {
 	t.Parallel()
 	s, b := newSynthetic(t, 2), newMemory()
 	held := atLevel{s, metadata.MinLevel}

@@ -46,7 +46,7 @@ var defects = []struct {
 	}}, 13, `announced`},
 	{mutants.Mutant{Name: "backup-needs-lost-chunks", Rule: "a backup does not need the archive for records that its location has", Edits: []mutants.Edit{
 		{"broker/backup/history.go", "\t\t\tcase errors.Is(err, ErrGone), errors.Is(err, ErrUnreadable):", "\t\t\tcase errors.Is(err, ErrGone):"},
-		{"broker/backup/history.go", "\tcase tip.To == shard.FinalOffset &&", "\tcase true:\n\t\terr = read(ctx)\n\tcase tip.To == shard.FinalOffset &&"},
+		{"broker/backup/history.go", "\tcase tip.End == shard.FinalOffset &&", "\tcase true:\n\t\terr = read(ctx)\n\tcase tip.End == shard.FinalOffset &&"},
 	}}, 10, `back up: .*chunk`},
 	{mutants.Mutant{Name: "mirror-mapping-counts-offsets", Rule: "a mapping shows the source's sequence numbers", Edits: []mutants.Edit{
 		{"gateway/delivery/mappings/pump/scan.go", "arrival{arrivalMs, b.Origin(o)}", "arrival{arrivalMs, stream.Origin{Counter: uint64(o) + 1, Second: b.Origin(o).Second}}"},

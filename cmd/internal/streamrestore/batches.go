@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/cipher"
+	"slices"
 
 	"github.com/google/uuid"
 
@@ -18,6 +19,9 @@ const (
 	maxBatchBytes   = 1 << 20
 )
 
+// plainAfterFailure is how many batches stay plain after one that does not compress. The attempts would take a third of the CPU time.
+const plainAfterFailure = 15
+
 // A batcher turns the stored batches of one shard into batches with origins. Each record keeps its data key, or stays unencrypted.
 // The records must be encrypted again, because the cipher authenticates the stream's id and the origins.
 type batcher struct {
@@ -31,7 +35,9 @@ type batcher struct {
 	dataKey uint32        // of the waiting records
 	origins []stream.Origin
 	records stream.Batch // the waiting records, encoded, without a header
-	space   []byte       // for decompression
+
+	plain, compressed []byte // reused memory
+	leftPlain         int    // the batches that follow without an attempt to compress them
 }
 
 // add takes some records of a stored batch.
@@ -73,10 +79,8 @@ func (w *batcher) open(ctx context.Context, b stream.Batch) (stream.Batch, error
 	if !b.Compressed() {
 		return b, nil
 	}
-	if cap(w.space) < b.DecompressSpace() {
-		w.space = make([]byte, 0, b.DecompressSpace())
-	}
-	return b.Decompress(w.space)
+	w.plain = slices.Grow(w.plain, b.DecompressSpace())
+	return b.Decompress(w.plain)
 }
 
 // flush emits the waiting records, if there are any.
@@ -90,9 +94,7 @@ func (w *batcher) flush(ctx context.Context) error {
 	w.base += stream.Offset(count)
 	w.origins, w.records = w.origins[:0], w.records[:0]
 
-	if codec := metadata.CodecOf(w.settings, pb.Compression_COMPRESSION_DEFAULT, w.dataKey != 0); codec != stream.NoCodec {
-		b = b.Compress(make([]byte, 0, b.CompressSpace()), codec)
-	}
+	b = w.compress(b)
 	if w.dataKey != 0 {
 		key, err := w.openKey(ctx, w.dataKey)
 		if err != nil {
@@ -101,4 +103,22 @@ func (w *batcher) flush(ctx context.Context) error {
 		b = b.EncryptCopy(key, w.dataKey)
 	}
 	return w.emit(b)
+}
+
+// compress returns a batch compressed as the stream's settings say, if that saves space.
+func (w *batcher) compress(b stream.Batch) stream.Batch {
+	codec := metadata.CodecOf(w.settings, pb.Compression_COMPRESSION_DEFAULT, w.dataKey != 0)
+	if codec == stream.NoCodec {
+		return b
+	}
+	if w.leftPlain > 0 {
+		w.leftPlain--
+		return b
+	}
+	w.compressed = slices.Grow(w.compressed, b.CompressSpace())
+	if smaller := b.Compress(w.compressed, codec); smaller.Compressed() {
+		return slices.Clone(smaller)
+	}
+	w.leftPlain = plainAfterFailure
+	return b
 }

@@ -182,7 +182,7 @@ func (r *Restore) send(ctx context.Context, to destination, batches []stream.Bat
 }
 
 func (to destination) appendAll(ctx context.Context, batches []stream.Batch) ([]*pb.AppendResult, error) {
-	ctx, cancel := context.WithTimeout(ctx, admin.MaxSilence)
+	ctx, cancel := context.WithTimeout(ctx, patience) // the link may be slow, and a silent broker breaks the connection sooner
 	defer cancel()
 	request, ref := &pb.AppendRequest{}, &pb.ShardRef{StreamId: to.shard.StreamId, Shard: to.shard.Number}
 	for _, b := range batches {

@@ -39,16 +39,24 @@ var restoreDimension = dimension{
 			return err
 		}
 		var restored struct{ Records int64 }
-		began := time.Now()
-		if err := s.group.Ask(ctx, &restored, "stream", "restore", streamName, "--from", location, "--as", "restored"); err != nil {
+		var took time.Duration
+		c, err := s.costOf(ctx, "restore", seconds(8), func() error {
+			began := time.Now()
+			defer func() { took = time.Since(began) }()
+			return s.group.Ask(ctx, &restored, "stream", "restore", streamName, "--from", location, "--as", "restored")
+		})
+		if err != nil {
 			return err
 		}
-		rate := float64(restored.Records) / time.Since(began).Seconds()
+		rate := float64(restored.Records) / took.Seconds()
 		if restored.Records != backlog.Records || read.Records != backlog.Records {
 			return fmt.Errorf("of %d records, %d were read and %d restored", backlog.Records, read.Records, restored.Records)
 		}
+		s.note("the puts of the backlog, records/s", backlog.RecordsPerSecond)
 		s.note("a backlog read, records/s", read.RecordsPerSecond)
 		s.note("the restore, records/s", rate)
+		s.note("the brokers' disk writes during the restore, MB/s", c.written/1e6/took.Seconds())
+		s.note("the servers' CPU during the restore, cores", c.processor/took.Seconds())
 		s.note(rowRestoreShare, rate/read.RecordsPerSecond)
 		return nil
 	},

@@ -58,6 +58,9 @@ func choose(ctx context.Context, b bucket.Bucket, choice backup.Choice, name str
 	})
 	if err == nil && chosen.stream == nil {
 		err = fmt.Errorf("neither the backup %s nor an earlier one has a stream %s", first.Name(), name)
+		if !choice.Until.IsZero() {
+			err = fmt.Errorf("%w that was created before --until", err)
+		}
 	}
 	if live.stream == nil {
 		live = chosen

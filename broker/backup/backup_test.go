@@ -112,7 +112,7 @@ func (n *node) has(want string) {
 		}
 		var records []string
 		for next := uint64(0); ; {
-			r, err := n.Read(n.t.Context(), metadata.ShardID(shard), next)
+			r, err := n.Read(n.t.Context(), metadata.ShardID(shard), next, readBytes)
 			must(n.t, err)
 			if len(r.RawBatches) == 0 {
 				break
@@ -231,9 +231,9 @@ func (s *scripted) Locate(ctx context.Context, id stream.ShardID, p pb.Position)
 	return s.Source.Locate(ctx, id, p)
 }
 
-func (s *scripted) Read(ctx context.Context, id stream.ShardID, from uint64) (shardread.Response, error) {
+func (s *scripted) Read(ctx context.Context, id stream.ShardID, from uint64, limit int) (shardread.Response, error) {
 	s.trimmed = true
-	r, err := s.Source.Read(ctx, id, max(from, s.start))
+	r, err := s.Source.Read(ctx, id, max(from, s.start), limit)
 	if err != nil {
 		return shardread.Response{}, err
 	}
@@ -320,7 +320,7 @@ func TestUnrelatedClustersAndWrongClocksAreRefused(t *testing.T) {
 // vanishing deletes the stream at the first read.
 type vanishing struct{ *node }
 
-func (s vanishing) Read(ctx context.Context, _ stream.ShardID, _ uint64) (shardread.Response, error) {
+func (s vanishing) Read(ctx context.Context, _ stream.ShardID, _ uint64, _ int) (shardread.Response, error) {
 	_, err := s.broker.Cluster().Propose(ctx, &pb.ProposeRequest{Command: &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{StreamId: 1}}}})
 	return shardread.Response{}, errors.Join(err, ErrGone)
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // chunkBytes is the unpacked size at which a chunk is complete. Tests lower it.
-var chunkBytes = 16 << 20
+var chunkBytes = 4 << 20
 
 // copyAll stores the records of the parts that the bucket lacks. The part of an unreadable shard ends
 // with what the bucket has.
@@ -91,7 +91,7 @@ func (c *creator) dropMendedHoles(ctx context.Context, shard *pb.Shard, p *part)
 			continue
 		}
 		c.tryArchive(ctx, func(ctx context.Context) error {
-			r, err := c.source.Read(ctx, p.Shard, h.Start)
+			r, err := c.source.Read(ctx, p.Shard, h.Start, 1)
 			if err != nil || len(r.RawBatches) == 0 {
 				return err
 			}
@@ -137,7 +137,7 @@ func (c *creator) copy(ctx context.Context, k *packer, p *part, next, end uint64
 	}
 	for next < end {
 		var r shardread.Response
-		if r, err = c.source.Read(ctx, p.Shard, next); err != nil {
+		if r, err = c.source.Read(ctx, p.Shard, next, readBytes); err != nil {
 			break
 		}
 		if r.LogStart > next { // the records were trimmed, or a hole follows

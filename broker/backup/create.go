@@ -58,6 +58,8 @@ type creator struct {
 	listed   []bucket.Object // by the audit
 	damaged  sync.Map        // the directories in which objects are missing
 
+	backoffs sync.Map // a *backoff for each stream
+
 	archiveFails atomic.Bool
 	written      atomic.Pointer[bucket.Object] // one of the new chunks
 }

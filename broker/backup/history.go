@@ -141,7 +141,7 @@ func compareMetadata(s *series, now *metadata.View) error {
 // metadata does not decide, and only while the archive answers.
 func (c *creator) differs(ctx context.Context, shard *pb.Shard, tip tip) (differs bool, err error) {
 	read := func(ctx context.Context) error {
-		r, err := c.source.Read(ctx, metadata.ShardID(shard), tip.End-1)
+		r, err := c.source.Read(ctx, metadata.ShardID(shard), tip.End-1, 1)
 		if err != nil {
 			return err
 		}

@@ -44,7 +44,7 @@ func TestRestoredMirrorKeepsItsOrigins_M2(t *testing.T) {
 
 			n = restore(t, location, "", time.Time{})
 			n.view()
-			r, err := n.Read(t.Context(), id, 0)
+			r, err := n.Read(t.Context(), id, 0, readBytes)
 			must(t, err)
 			got := stream.Batch(r.RawBatches[0])
 			if plain, err := got.Plain(); err != nil || !bytes.HasSuffix(plain, data) || got.Origin(0) != origin || got.Compressed() != (name == "zeros") {

@@ -49,11 +49,11 @@ func (s faulty) Locate(ctx context.Context, id stream.ShardID, p pb.Position) (u
 	return s.Source.Locate(ctx, id, p)
 }
 
-func (s faulty) Read(ctx context.Context, id stream.ShardID, from uint64) (shardread.Response, error) {
+func (s faulty) Read(ctx context.Context, id stream.ShardID, from uint64, limit int) (shardread.Response, error) {
 	if id == first && (s.offline || s.unreadable != nil && s.unreadable(from)) {
 		return shardread.Response{}, errFault
 	}
-	r, err := s.Source.Read(ctx, id, from)
+	r, err := s.Source.Read(ctx, id, from, limit)
 	if err == nil {
 		r.RawBatches = r.RawBatches[:min(1, len(r.RawBatches))]
 	}
@@ -123,7 +123,7 @@ func TestOfflineShardIsUnreadable(t *testing.T) {
 	must(t, err)
 	n.Cluster.view.Meta = view
 	n.impatient.Store(true)
-	if _, err := n.Read(t.Context(), first, 0); !errors.Is(err, ErrUnreadable) {
+	if _, err := n.Read(t.Context(), first, 0, readBytes); !errors.Is(err, ErrUnreadable) {
 		t.Errorf("got %v", err)
 	}
 }

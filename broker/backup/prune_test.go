@@ -65,7 +65,7 @@ func TestSmallChunksOfAStreamShareOneObject(t *testing.T) {
 	}
 	restored := restore(t, b, "", time.UnixMilli(ms))
 	for number, want := range []string{"axb", "ab", "ab"} {
-		r, err := restored.Read(t.Context(), stream.ShardID{Stream: wide, Number: uint32(number)}, 0)
+		r, err := restored.Read(t.Context(), stream.ShardID{Stream: wide, Number: uint32(number)}, 0, readBytes)
 		must(t, err)
 		var got string
 		for _, batch := range r.RawBatches {

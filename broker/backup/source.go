@@ -31,7 +31,7 @@ const (
 	retryPause    = 250 * time.Millisecond
 	// clockSlack is how far this machine's clock may be wrong. It names the backups, and decides which are old.
 	clockSlack = 2 * time.Minute
-	readBytes  = 4 << 20
+	readBytes  = 1 << 20
 )
 
 // Source is the cluster that a backup reads.
@@ -39,9 +39,10 @@ type Source interface {
 	// Metadata returns metadata that has every change from before the call.
 	Metadata(context.Context) (*metadata.View, error)
 	// Locate and Read call a shard's leader. They return ErrGone if the shard has expired, or its
-	// stream was deleted. An error matches ErrUnreadable if it concerns only this shard.
+	// stream was deleted. An error matches ErrUnreadable if it concerns only this shard. Read returns at least one batch
+	// if there is any, even if it exceeds bytes.
 	Locate(context.Context, stream.ShardID, pb.Position) (uint64, error)
-	Read(ctx context.Context, id stream.ShardID, from uint64) (shardread.Response, error)
+	Read(ctx context.Context, id stream.ShardID, from uint64, bytes int) (shardread.Response, error)
 	// Note stores a note in the metadata.
 	Note(context.Context, *pb.NoteBackup) error
 }
@@ -217,9 +218,9 @@ func (c *Cluster) Locate(ctx context.Context, id stream.ShardID, p pb.Position) 
 	return r.GetOffset(), err
 }
 
-func (c *Cluster) Read(ctx context.Context, id stream.ShardID, from uint64) (r shardread.Response, err error) {
+func (c *Cluster) Read(ctx context.Context, id stream.ShardID, from uint64, bytes int) (r shardread.Response, err error) {
 	err = c.atLeader(ctx, id, func(ctx context.Context, data pb.DataClient) (err error) {
-		r, err = shardread.Read(ctx, data, shardread.Request{Shard: id, From: from, Records: readBytes, Bytes: readBytes})
+		r, err = shardread.Read(ctx, data, shardread.Request{Shard: id, From: from, Records: bytes, Bytes: bytes})
 		if r.IsEarly() {
 			err = shardread.ErrSettling
 		}

@@ -13,7 +13,7 @@ const (
 	// smallChunk is the uncompressed size below which a chunk shares its pack.
 	smallChunk = 1 << 20
 	// sharedBytes is the size at which a shared pack is complete.
-	sharedBytes = 8 << 20
+	sharedBytes = 4 << 20
 )
 
 // packer writes the packs of one stream during a run.
@@ -45,7 +45,7 @@ func (c *creator) put(ctx context.Context, key string, content []byte) error {
 // Only a chunk that continues the last backup goes into a pack. So a stream's packs have each shard's chunks
 // in order, and become obsolete in the order of their bases.
 func (c *creator) store(ctx context.Context, k *packer, p *part, from, to uint64, batches []stream.Batch) (err error) {
-	open, content := chunk.Encode(from, to, batches, true)
+	open, content := c.encode(p.Shard.Stream, from, to, batches)
 	size := 0
 	for _, b := range batches {
 		size += b.UncompressedLen()

@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -239,15 +240,28 @@ func TestStreamRestore(t *testing.T) {
 func TestStreamRestorePausesDeliveries(t *testing.T) {
 	t.Parallel()
 	calls, store := &handled{counts: map[string]int{}}, t.TempDir()
-	function := httptest.NewServer(calls)
+	var isDown atomic.Bool
+	function := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
+		if isDown.Load() {
+			w.WriteHeader(http.StatusInternalServerError)
+			return
+		}
+		calls.ServeHTTP(w, request)
+	}))
 	t.Cleanup(function.Close)
 	r := newRescue(t, "--delivery-endpoint", "file://"+store, "--function", "charge="+function.URL)
 	objects := func() string { return delivered(t, filepath.Join(store, "lake")) }
 	r.use("channel", "create", "raw", "--stream", "orders", "--bucket", "lake", "--key-template", "part", "--freshness", "1s")
 	r.use("mapping", "create", "charge", "orders", "--from", "trim-horizon")
 	queue := r.use("queue", "create", "jobs", "orders", "--from", "trim-horizon")
+	var acknowledged []string
+	work := func() string {
+		out, _, _ := proctest.Command(program, nil, "queue", "receive", strings.TrimSpace(queue), "--count", "10", "--ack", "--endpoint", r.endpoint)
+		acknowledged = append(acknowledged, strings.Fields(out)...)
+		return strings.Join(acknowledged, " ")
+	}
 	r.put("1")
-	r.use("queue", "receive", "jobs", "--ack")
+	awaitEqual(t, "1", work)
 	r.put("2")
 	r.use("channel", "status", "raw", "--wait")
 	proctest.Eventually(t, func() error {
@@ -264,7 +278,7 @@ func TestStreamRestorePausesDeliveries(t *testing.T) {
 	// The newest backup has the deleted stream with its last record, but without the queue and the channel.
 	r.use("queue", "delete", "jobs", "--yes")
 	r.use("channel", "delete", "raw", "--yes")
-	r.use("mapping", "pause", "charge")
+	isDown.Store(true)
 	r.put("3")
 	r.use("stream", "delete", "orders", "--yes")
 	r.operate("backup", r.location)
@@ -272,6 +286,7 @@ func TestStreamRestorePausesDeliveries(t *testing.T) {
 	r.awaitGone()
 	const advice = "shardstream cluster resume-deliveries --stream orders"
 	must(t, lacks(r.restore(), advice))
+	isDown.Store(false)
 	r.put("4")
 	r.use("stream", "fence", "orders")
 	r.use("stream", "unfence", "orders")
@@ -286,9 +301,7 @@ func TestStreamRestorePausesDeliveries(t *testing.T) {
 	r.operate("cluster", "resume-deliveries", "--stream", "orders", "--yes")
 	awaitEqual(t, "1 2 3 4", calls.values)
 	awaitEqual(t, "1 2 3 4", objects)
-	if got := strings.Fields(r.use("queue", "receive", strings.TrimSpace(queue), "--count", "10", "--ack")); !slices.Equal(got, []string{"2", "3", "4"}) {
-		t.Errorf("the queue delivers %q", got)
-	}
+	awaitEqual(t, "1 2 3 4", work)
 	proctest.Eventually(t, func() error {
 		if out, exit := r.status(); exit != 0 {
 			return fmt.Errorf("cluster status exits with %d:\n%s", exit, out)

@@ -25,6 +25,8 @@ const (
 	FeatureBlocks = 17
 	// FeatureRetention is the level at which a retention period can be outside AWS's range.
 	FeatureRetention = 17
+	// FeatureStreamRestore is the level at which an operator can restore one stream.
+	FeatureStreamRestore = 17
 )
 
 // These levels changed the effect of existing commands. Only the replay of an old Raft log needs them.

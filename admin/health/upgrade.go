@@ -54,7 +54,7 @@ type UpgradeBroker struct {
 // newFeatures lists what metadata.FeatureLevel adds.
 var newFeatures = []string{
 	"gzip records in channels", "deduplication of resent KPL aggregates in channels",
-	"retention periods below a day or above a year",
+	"retention periods below a day or above a year", "the restore of one stream",
 }
 
 // UpgradeOf compares the cluster's level with those that the brokers' programs know.

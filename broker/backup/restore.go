@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"shardstream/admin/health"
 	"shardstream/broker"
@@ -21,14 +20,7 @@ import (
 
 // Backup is one backup in a bucket. The bucket has all its chunks.
 type Backup struct {
-	bucket bucket.Bucket
-	name   string
-	series string
-	until  time.Time
-	state  *metadata.State
-	view   *metadata.View
-	parts  []*part
-	chunks map[*part][]object
+	*Reader
 
 	archive         bucket.Bucket // nil: the brokers' disks get all records
 	archiveLocation string
@@ -51,73 +43,20 @@ func (k *Backup) goesToArchive(p *part) bool { return k.archive != nil && k.wasA
 
 // archived describes a part that goes to a cluster's archive.
 func (k *Backup) archived(p *part, cluster string) *pb.ShardArchive {
-	var lastMs int64
-	for _, c := range k.chunks[p] { // the last chunk may be empty
-		lastMs = max(lastMs, c.LastMs)
-	}
+	lastMs := k.shards[p.Shard].lastMs
 	if !k.until.IsZero() {
 		lastMs = min(lastMs, k.until.UnixMilli())
 	}
 	return &pb.ShardArchive{Start: p.Start, Spans: []*pb.ArchiveSpan{{ClusterId: cluster, Era: p.Era, End: p.End, LastMs: lastMs}}}
 }
 
-// Open returns a backup. If the choice has a time, the backup omits the records that arrived after it.
-//
-// Ledgers are never cut, because a compaction may have removed their state at that time.
+// Open is like NewReader, but also finds the objects of all shards.
 func Open(ctx context.Context, b bucket.Bucket, choice Choice) (*Backup, error) {
-	name, err := choice.resolve(ctx, b)
+	r, err := NewReader(ctx, b, choice)
 	if err != nil {
 		return nil, err
 	}
-	until := choice.Until
-	if TimeOf(name).Before(until) {
-		return nil, fmt.Errorf("the backup %s is older than --until: leave --until out to restore all of it", name)
-	}
-	m, err := readManifest(ctx, b, name)
-	if err != nil {
-		return nil, err
-	}
-	k := &Backup{bucket: b, name: name, series: m.Cluster, until: until, parts: m.Parts, chunks: make(map[*part][]object)}
-	if k.state, k.view, err = m.state(); err != nil {
-		return nil, err
-	}
-	if level := metadata.LevelOf(k.view.Brokers); level > metadata.FeatureLevel {
-		return nil, fmt.Errorf("the backup %s has metadata level %d, and this release knows only levels up to %d: "+
-			"use the release that the cluster ran, or a later one", name, level, metadata.FeatureLevel)
-	}
-	have, err := listChunks(ctx, b, m.Cluster)
-	if err != nil {
-		return nil, err
-	}
-	for _, p := range k.parts {
-		var reached uint64
-		if k.chunks[p], reached = p.cover(have[p.dir(m.Cluster)]); reached < p.End {
-			return nil, fmt.Errorf("the backup %s lacks the records of %s from offset %d on: an object below %s is missing; try an older backup",
-				name, title(k.view, p.Shard), reached, p.dir(m.Cluster))
-		}
-		p.Holes = p.holesIn(k.chunks[p])
-	}
-	if !until.IsZero() {
-		err = each(ctx, k.parts, k.cut)
-	}
-	return k, err
-}
-
-// cut ends a part before its first record that arrived after k.until.
-func (k *Backup) cut(ctx context.Context, p *part) error {
-	ms := k.until.UnixMilli()
-	i := slices.IndexFunc(k.chunks[p], func(c object) bool { return c.Size > 0 && c.LastMs > ms })
-	if i < 0 || metadata.IsLedger(k.state.Stream(uint64(p.Shard.Stream))) {
-		return nil
-	}
-	batches, err := k.chunks[p][i].read(ctx, k.bucket)
-	for _, b := range batches {
-		if b.Arrival() > ms && uint64(b.Base()) < p.End {
-			p.End = max(p.Start, uint64(b.Base()))
-			p.Omission = "" // the omitted records arrived even later
-		}
-	}
-	return err
+	return &Backup{Reader: r}, r.survey(ctx, r.parts)
 }
 
 func (k *Backup) Summary() Summary { return summarize(k.name, k.series, k.view, k.parts) }
@@ -146,41 +85,31 @@ func (k *Backup) HasMirrors() bool {
 	return false
 }
 
-// batches passes the batches of a part to f, in order. If forLog is set, it compresses them again.
-func (k *Backup) batches(ctx context.Context, p *part, forLog bool, progress *Progress, f func(stream.Batch) error) error {
-	var space []byte
-	next := p.Start
-	for _, c := range k.chunks[p] {
-		if next >= p.End {
-			break
-		}
-		batches, err := c.read(ctx, k.bucket)
-		if err != nil {
-			return err
-		}
+// batches passes the batches of some parts to f, each part's in order. If forLog is set, it compresses them again.
+func (k *Backup) batches(ctx context.Context, parts []*part, forLog bool, progress *Progress, f func(*part, stream.Batch) error) error {
+	return k.walk(ctx, parts, func(_ context.Context, p *part, c object, _ uint64, batches []stream.Batch) error {
 		codec := stream.NoCodec
 		if forLog {
 			codec = k.codecOf(p, c)
 		} else {
 			progress.Bytes.Add(c.Size)
 		}
+		var space []byte
 		for _, b := range batches {
-			if uint64(b.End()) <= next || uint64(b.End()) > p.End {
-				continue
-			}
 			if codec != stream.NoCodec && !b.Encrypted() && !b.Compressed() {
 				space = slices.Grow(space, b.CompressSpace())
 				b = slices.Clone(b.Compress(space, codec)) // the log keeps the batch, which must not keep its whole chunk
 				b.Stamp(b.Epoch(), b.Base(), b.Arrival())
+			} else if forLog && c.shared {
+				b = slices.Clone(b) // nor its whole pack
 			}
-			if err := f(b); err != nil {
+			if err := f(p, b); err != nil {
 				return err
 			}
 			progress.Done.Add(int64(b.Count()))
 		}
-		next = c.To
-	}
-	return nil
+		return nil
+	}, false)
 }
 
 // codecOf returns the codec for a chunk's batches in a restored log. The stream's setting applies if the backup
@@ -196,9 +125,7 @@ func (k *Backup) codecOf(p *part, c object) stream.Codec {
 // Verify reads all records of the backup, and checks their checksums.
 func (k *Backup) Verify(ctx context.Context, progress *Progress) error {
 	progress.Total.Store(countRecords(k.parts))
-	return each(ctx, k.parts, func(ctx context.Context, p *part) error {
-		return k.batches(ctx, p, false, progress, func(stream.Batch) error { return nil })
-	})
+	return k.batches(ctx, k.parts, false, progress, func(*part, stream.Batch) error { return nil })
 }
 
 func countRecords(parts []*part) (n int64) {
@@ -211,14 +138,6 @@ func countRecords(parts []*part) (n int64) {
 // Shares returns the node that restores each shard, and about how many bytes each node gets. Every
 // node computes the same result.
 func (k *Backup) Shares(nodes []string) (homes map[stream.ShardID]string, bytes map[string]int64) {
-	sizes := make(map[*part]int64)
-	for _, p := range k.parts {
-		for _, c := range k.chunks[p] {
-			if !k.goesToArchive(p) {
-				sizes[p] += cmp.Or(int64(c.BatchBytes), c.Size)
-			}
-		}
-	}
 	// The order uses only the manifest, because the chunks may change between the nodes' restores.
 	parts := slices.SortedStableFunc(slices.Values(k.parts), func(x, y *part) int {
 		return cmp.Or(cmp.Compare(x.Shard.Stream, y.Shard.Stream), cmp.Compare(y.End-y.Start, x.End-x.Start))
@@ -226,7 +145,11 @@ func (k *Backup) Shares(nodes []string) (homes map[stream.ShardID]string, bytes 
 	homes, bytes = make(map[stream.ShardID]string), make(map[string]int64)
 	for i, p := range parts {
 		homes[p.Shard] = nodes[i%len(nodes)]
-		bytes[homes[p.Shard]] += sizes[p]
+		size := k.shards[p.Shard].Bytes
+		if k.goesToArchive(p) {
+			size = 0
+		}
+		bytes[homes[p.Shard]] += size
 	}
 	return homes, bytes
 }
@@ -266,7 +189,7 @@ func (k *Backup) Restore(ctx context.Context, dir, cluster, node string, nodes [
 		},
 		Whole: func(sh *pb.Shard, start, end uint64) bool {
 			p := parts[metadata.ShardID(sh)] // the log begins after a hole at the part's start
-			return !slices.ContainsFunc(p.Holes, func(h hole) bool { return p.Start < h.Start && h.Start < min(end, p.End) && start < h.End })
+			return !slices.ContainsFunc(p.Holes, func(h Hole) bool { return p.Start < h.Start && h.Start < min(end, p.End) && start < h.End })
 		},
 	}
 	rand.Read(r.TokenKey) // never fails
@@ -301,16 +224,10 @@ func (k *Backup) Restore(ctx context.Context, dir, cluster, node string, nodes [
 		}
 		replicas, err := createReplicas(log, state, node)
 		if err == nil {
-			err = each(ctx, mine, func(ctx context.Context, p *part) error {
-				if a := r.Archived[p.Shard]; k.goesToArchive(p) {
-					batches := func(f func(stream.Batch) error) error { return k.batches(ctx, p, false, progress, f) }
-					if err := archive.Import(ctx, k.archive, p.Shard, a, batches); err != nil {
-						return err
-					}
-					p = &part{Shard: p.Shard, Start: p.End, End: p.End} // the log begins after the archive
-				}
-				return k.write(ctx, log, log.Replica(replicas[p.Shard]), p, progress)
-			})
+			err = k.fillArchive(ctx, mine, r.Archived, progress)
+		}
+		if err == nil {
+			err = k.fillLog(ctx, log, replicas, mine, progress)
 		}
 		return cmp.Or(err, log.Close())
 	})
@@ -338,37 +255,62 @@ func createReplicas(log *recordlog.Log, state *metadata.State, node string) (map
 	return byShard, log.Adopt(epochs)
 }
 
-// write appends a part to an empty replica. Closing the log makes the batches durable, or fails.
-func (k *Backup) write(ctx context.Context, log *recordlog.Log, r *recordlog.Replica, p *part, progress *Progress) error {
-	r.SetCompression(metadata.HasBlocks(k.state.Stream(uint64(p.Shard.Stream))))
-	ignore := func(error) {}
-	moveTo := func(o stream.Offset) error {
-		switch {
-		case r.End() == o:
+// fillArchive writes the parts that go to the archive.
+func (k *Backup) fillArchive(ctx context.Context, parts []*part, archived map[stream.ShardID]*pb.ShardArchive, progress *Progress) error {
+	return each(ctx, parts, func(ctx context.Context, p *part) error {
+		if !k.goesToArchive(p) {
 			return nil
-		case r.Start() == r.End():
-			return r.Restart(o, ignore)
 		}
-		return r.Skip(o)
+		return archive.Import(ctx, k.archive, p.Shard, archived[p.Shard], func(f func(stream.Batch) error) error {
+			return k.batches(ctx, []*part{p}, false, progress, func(_ *part, b stream.Batch) error { return f(b) })
+		})
+	})
+}
+
+// fillLog appends the other parts to their empty replicas. Closing the log makes the batches durable, or fails.
+func (k *Backup) fillLog(ctx context.Context, log *recordlog.Log, keys map[stream.ShardID]stream.ReplicaKey, parts []*part, progress *Progress) error {
+	replicas := make(map[*part]*recordlog.Replica)
+	for _, p := range parts {
+		replicas[p] = log.Replica(keys[p.Shard])
+		replicas[p].SetCompression(metadata.HasBlocks(k.state.Stream(uint64(p.Shard.Stream))))
 	}
-	err := k.batches(ctx, p, true, progress, func(b stream.Batch) error {
+	err := k.batches(ctx, slices.DeleteFunc(slices.Clone(parts), k.goesToArchive), true, progress, func(p *part, b stream.Batch) error {
 		progress.Bytes.Add(int64(len(b)))
-		if err := moveTo(b.Base()); err != nil {
+		return appendBatch(ctx, log, replicas[p], b)
+	})
+	if err != nil {
+		return err
+	}
+	return each(ctx, parts, func(_ context.Context, p *part) error {
+		r := replicas[p]
+		err := moveTo(r, stream.Offset(p.End)) // the log of an archived part begins there
+		r.SetHW(r.End())
+		return err
+	})
+}
+
+func appendBatch(ctx context.Context, log *recordlog.Log, r *recordlog.Replica, b stream.Batch) error {
+	if err := moveTo(r, b.Base()); err != nil {
+		return err
+	}
+	for {
+		err := log.Admit(ctx, len(b))
+		if err == nil {
+			err = r.Append(b, func(error) {})
+		}
+		if !errors.Is(err, stream.Throttled) || ctx.Err() != nil {
 			return err
 		}
-		for {
-			err := log.Admit(ctx, len(b))
-			if err == nil {
-				err = r.Append(b, ignore)
-			}
-			if !errors.Is(err, stream.Throttled) || ctx.Err() != nil {
-				return err
-			}
-		}
-	})
-	if err == nil {
-		err = moveTo(stream.Offset(p.End))
 	}
-	r.SetHW(r.End())
-	return err
+}
+
+// moveTo makes an offset the end of a replica.
+func moveTo(r *recordlog.Replica, o stream.Offset) error {
+	switch {
+	case r.End() == o:
+		return nil
+	case r.Start() == r.End():
+		return r.Restart(o, func(error) {})
+	}
+	return r.Skip(o)
 }

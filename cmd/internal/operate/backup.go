@@ -13,16 +13,21 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/internal/bucket"
+	"shardstream/internal/membudget"
 	"shardstream/internal/mtls"
 	"shardstream/internal/text"
 )
 
 // bucketFlags name the location of backups.
 type bucketFlags struct {
-	Location       string `arg:"" help:"A directory, or s3://BUCKET/PREFIX. S3 takes its credentials and region from the AWS environment variables and profiles."`
+	Location string `arg:"" help:"A directory, or s3://BUCKET/PREFIX. S3 takes its credentials and region from the AWS environment variables and profiles."`
+	s3Flags
+	cli.JSONFlag
+}
+
+type s3Flags struct {
 	S3Endpoint     string `name:"s3-endpoint" env:"SHARDSTREAM_S3_ENDPOINT" placeholder:"URL" group:"S3:" help:"Address of an S3-compatible server (default: AWS)."`
 	S3VirtualHosts bool   `name:"s3-virtual-hosts" env:"SHARDSTREAM_S3_VIRTUAL_HOSTS" group:"S3:" help:"Use virtual-hosted-style bucket addresses at --s3-endpoint, as Alibaba OSS and Tencent COS require."`
-	cli.JSONFlag
 }
 
 func (f *bucketFlags) open(e *cli.Env) (bucket.Bucket, error) {
@@ -31,6 +36,7 @@ func (f *bucketFlags) open(e *cli.Env) (bucket.Bucket, error) {
 
 // withProgress runs f, and shows its progress on a terminal.
 func (f *bucketFlags) withProgress(e *cli.Env, verb string, run func(*backup.Progress) error) (*backup.Progress, error) {
+	membudget.ProcessLimits() // so that the garbage collector keeps a job within its container's limit
 	var p backup.Progress
 	began := time.Now()
 	defer text.Progress(e.Progress(!f.JSON), func(time.Duration) string {
@@ -158,7 +164,7 @@ func (c *BackupCmd) Run(e *cli.Env) (err error) {
 func (c *BackupCmd) backUp(e *cli.Env, b bucket.Bucket, cluster backup.Source, location string, r *backupReport) error {
 	var made backup.Result
 	copied, err := c.withProgress(e, "copied", func(p *backup.Progress) (err error) {
-		made, err = backup.Create(e.Ctx, b, cluster, backup.Options{Location: location, DryRun: c.DryRun}, p)
+		made, err = backup.Create(e.Ctx, b, cluster, backup.Options{Location: location, DryRun: c.DryRun, AuditAll: c.Verify}, p)
 		return err
 	})
 	if err != nil {
@@ -205,7 +211,7 @@ func (c *BackupCmd) deleteOld(e *cli.Env, b bucket.Bucket, r *backupReport) erro
 		r.say("%s %s, %s", verb, what, text.Bytes(d.Bytes))
 	}
 	if c.Keep > 0 {
-		d, err := backup.Prune(e.Ctx, b, r.Cluster, time.Now().Add(-c.Keep), c.DryRun)
+		d, err := backup.Prune(e.Ctx, b, r.Result, time.Now().Add(-c.Keep), c.DryRun)
 		if err != nil {
 			return err
 		}

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"shardstream/broker"
 	"shardstream/broker/recordlog"
 	"shardstream/internal/bucket"
@@ -231,9 +233,9 @@ func (s *scripted) Locate(ctx context.Context, id stream.ShardID, p pb.Position)
 	return s.Source.Locate(ctx, id, p)
 }
 
-func (s *scripted) Read(ctx context.Context, id stream.ShardID, from uint64, limit int) (shardread.Response, error) {
+func (s *scripted) Read(ctx context.Context, id stream.ShardID, from uint64, limit int, options ...grpc.CallOption) (shardread.Response, error) {
 	s.trimmed = true
-	r, err := s.Source.Read(ctx, id, max(from, s.start), limit)
+	r, err := s.Source.Read(ctx, id, max(from, s.start), limit, options...)
 	if err != nil {
 		return shardread.Response{}, err
 	}
@@ -320,7 +322,7 @@ func TestUnrelatedClustersAndWrongClocksAreRefused(t *testing.T) {
 // vanishing deletes the stream at the first read.
 type vanishing struct{ *node }
 
-func (s vanishing) Read(ctx context.Context, _ stream.ShardID, _ uint64, _ int) (shardread.Response, error) {
+func (s vanishing) Read(ctx context.Context, _ stream.ShardID, _ uint64, _ int, _ ...grpc.CallOption) (shardread.Response, error) {
 	_, err := s.broker.Cluster().Propose(ctx, &pb.ProposeRequest{Command: &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{StreamId: 1}}}})
 	return shardread.Response{}, errors.Join(err, ErrGone)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"shardstream/internal/rpc"
 	"shardstream/internal/shardread"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -135,9 +136,22 @@ func (c *creator) copy(ctx context.Context, k *packer, p *part, next, end uint64
 		next = to
 		return store()
 	}
+	var loans []*rpc.Loan // have the batches of the open chunk
+	returnLoans := func() {
+		for _, l := range loans {
+			l.Return()
+		}
+		loans = nil
+	}
+	defer returnLoans()
 	for next < end {
+		if len(batches) == 0 {
+			returnLoans()
+		}
+		loan := new(rpc.Loan)
+		loans = append(loans, loan)
 		var r shardread.Response
-		if r, err = c.source.Read(ctx, p.Shard, next, readBytes); err != nil {
+		if r, err = c.source.Read(ctx, p.Shard, next, readBytes, loan.Option()); err != nil {
 			break
 		}
 		if r.LogStart > next { // the records were trimmed, or a hole follows

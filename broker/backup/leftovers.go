@@ -118,8 +118,8 @@ func (s *stock) adopt(o object, from uint64, isLoose bool) {
 	}
 }
 
-// findNewStream finds the chunks of a stream that the last backup lacks. If the stream was undeleted, its chunks
-// from before that backup do not count, because Prune relies on that.
+// findNewStream finds the chunks of a stream that the last backup lacks. Chunks from before that backup
+// do not count, because Prune relies on that.
 func (c *creator) findNewStream(ctx context.Context, parts []*part) error {
 	var since time.Time
 	if c.last != nil {

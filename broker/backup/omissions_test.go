@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/broker/archive/chunk"
@@ -49,11 +50,11 @@ func (s faulty) Locate(ctx context.Context, id stream.ShardID, p pb.Position) (u
 	return s.Source.Locate(ctx, id, p)
 }
 
-func (s faulty) Read(ctx context.Context, id stream.ShardID, from uint64, limit int) (shardread.Response, error) {
+func (s faulty) Read(ctx context.Context, id stream.ShardID, from uint64, limit int, options ...grpc.CallOption) (shardread.Response, error) {
 	if id == first && (s.offline || s.unreadable != nil && s.unreadable(from)) {
 		return shardread.Response{}, errFault
 	}
-	r, err := s.Source.Read(ctx, id, from, limit)
+	r, err := s.Source.Read(ctx, id, from, limit, options...)
 	if err == nil {
 		r.RawBatches = r.RawBatches[:min(1, len(r.RawBatches))]
 	}

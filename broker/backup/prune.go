@@ -16,7 +16,7 @@ import (
 
 // Prune does not read all backups that it keeps, because of this rule: a backup uses only what the backup before it
 // uses, the offsets and pack numbers after those, and objects that were written after that backup. So the oldest
-// backup that stays decides about all older objects. Releases before 2.1 break the rule when a stream is undeleted.
+// backup that stays decides about all older objects.
 
 const (
 	// maxCompared is the most deleted backups that Prune reads to learn where objects have become unused. With more, it lists the series.
@@ -108,12 +108,9 @@ func Prune(ctx context.Context, b bucket.Bucket, run Result, before time.Time, d
 	if err != nil || newest == nil {
 		return Deletion{}, err
 	}
-	oldest, err := r.choose(ctx, all, newest, before)
+	err = r.choose(ctx, all, newest, before)
 	if err == nil {
 		err = r.plan(ctx, all)
-	}
-	if err == nil && !oldest.Packed && r.dropsStreams(run.listed) {
-		err = r.keepUndeleted(ctx)
 	}
 	if err == nil {
 		err = r.remove(ctx, all, before, run.listed)
@@ -148,8 +145,8 @@ func (r *pruner) keep(m *manifest, andLater bool) {
 	}
 }
 
-// choose finds the backups to delete, and what the others need. It returns the oldest backup that has not expired, or else the newest.
-func (r *pruner) choose(ctx context.Context, all *catalog, newest *manifest, before time.Time) (oldest *manifest, err error) {
+// choose finds the backups to delete, and what the others need.
+func (r *pruner) choose(ctx context.Context, all *catalog, newest *manifest, before time.Time) error {
 	// A recent manifest that is lost may be of this series.
 	names := slices.DeleteFunc(slices.Clone(all.names), func(name string) bool {
 		id := all.seriesOf[name]
@@ -159,8 +156,9 @@ func (r *pruner) choose(ctx context.Context, all *catalog, newest *manifest, bef
 	if first < 0 {
 		first = len(names) - 1
 	}
-	if oldest, err = readManifest(ctx, r.bucket, names[first]); err != nil {
-		return nil, err
+	oldest, err := readManifest(ctx, r.bucket, names[first])
+	if err != nil {
+		return err
 	}
 	r.keep(oldest, true)
 	r.ofOldest = maps.Clone(r.needs)
@@ -173,7 +171,7 @@ func (r *pruner) choose(ctx context.Context, all *catalog, newest *manifest, bef
 		if lacked > 0 {
 			m, err := readManifest(ctx, r.bucket, name)
 			if err != nil {
-				return nil, err
+				return err
 			}
 			omitted := m.omissions()
 			maps.DeleteFunc(lacking, func(id stream.ShardID, _ bool) bool { return !omitted[id] })
@@ -186,7 +184,7 @@ func (r *pruner) choose(ctx context.Context, all *catalog, newest *manifest, bef
 		}
 	}
 	slices.Reverse(r.old)
-	return oldest, nil
+	return nil
 }
 
 // plan finds where objects become unused, also those of an interrupted call.
@@ -224,37 +222,7 @@ func (r *pruner) plan(ctx context.Context, all *catalog) error {
 	return nil
 }
 
-// dropsStreams reports whether the call may delete objects of a stream that the remaining backups do not seem to have.
-func (r *pruner) dropsStreams(listed []bucket.Object) bool {
-	kept := make(map[string]bool)
-	for id := range r.streams {
-		kept[streamDir(r.series, id)] = true
-	}
-	isDropped := func(dir string) bool { return !kept[parentOf(dir)] }
-	return slices.ContainsFunc(slices.Collect(maps.Keys(r.searches)), isDropped) ||
-		slices.ContainsFunc(listed, func(o bucket.Object) bool { return r.isUnused(o) && isDropped(path.Dir(o.Key)) })
-}
-
 func parentOf(dir string) string { return path.Dir(path.Clean(dir)) + "/" }
-
-// keepUndeleted adds the needs of the remaining backups that an earlier release may have made.
-func (r *pruner) keepUndeleted(ctx context.Context) error {
-	all, err := readNames(ctx, r.bucket)
-	if err != nil || all.find(r.series) == nil {
-		return err
-	}
-	for _, name := range all.find(r.series).names {
-		if _, isOld := slices.BinarySearch(r.old, name); isOld {
-			continue
-		}
-		m, err := readManifest(ctx, r.bucket, name)
-		if err != nil || m.Packed {
-			return err
-		}
-		r.keep(m, false)
-	}
-	return nil
-}
 
 // Drop deletes all backups and chunks of a series. A dry run only counts.
 func Drop(ctx context.Context, b bucket.Bucket, series string, dryRun bool) (Deletion, error) {

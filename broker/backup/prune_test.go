@@ -166,7 +166,7 @@ func TestInterruptedRunContinues(t *testing.T) {
 	}
 }
 
-// TestRandomHistory interrupts runs and prunes, while streams are trimmed, deleted and undeleted. All
+// TestRandomHistory interrupts runs and prunes, while streams are trimmed, vanish and return. All
 // backups must stay whole, and what the last one lacks must leave.
 func TestRandomHistory(t *testing.T) {
 	defer func(was int) { chunkBytes = was }(chunkBytes)
@@ -278,24 +278,4 @@ func TestInterruptedPruneIsFinished(t *testing.T) {
 	if got := chunksIn(t, b); len(got) != 1 {
 		t.Errorf("the location has %v", got)
 	}
-}
-
-// TestUndeletedStreamOfAnEarlierReleaseStaysWhole has the backups of a release that uses the chunks of an undeleted stream again.
-func TestUndeletedStreamOfAnEarlierReleaseStaysWhole(t *testing.T) {
-	t.Parallel()
-	s, b := newSynthetic(t, 2), newMemory()
-	held := atLevel{s, metadata.MinLevel}
-	s.grow()
-	backUp(t, b, held)
-	chunks := b.find(recordsDir, "", 100)
-	s.hidden[wide] = true
-	oldest := backUp(t, b, held)
-	delete(s.hidden, wide)
-	undeleted, want := backUp(t, b, held), s.content()
-	for _, o := range chunks {
-		must(t, b.change(o.Key, o)) // with its first time
-	}
-	s.hidden[wide] = true
-	pruneBefore(t, b, backUp(t, b, s), oldest.Name)
-	s.check(t, b, undeleted.Name, want)
 }

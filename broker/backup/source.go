@@ -42,7 +42,7 @@ type Source interface {
 	// stream was deleted. An error matches ErrUnreadable if it concerns only this shard. Read returns at least one batch
 	// if there is any, even if it exceeds bytes.
 	Locate(context.Context, stream.ShardID, pb.Position) (uint64, error)
-	Read(ctx context.Context, id stream.ShardID, from uint64, bytes int) (shardread.Response, error)
+	Read(ctx context.Context, id stream.ShardID, from uint64, bytes int, options ...grpc.CallOption) (shardread.Response, error)
 	// Note stores a note in the metadata.
 	Note(context.Context, *pb.NoteBackup) error
 }
@@ -218,9 +218,9 @@ func (c *Cluster) Locate(ctx context.Context, id stream.ShardID, p pb.Position) 
 	return r.GetOffset(), err
 }
 
-func (c *Cluster) Read(ctx context.Context, id stream.ShardID, from uint64, bytes int) (r shardread.Response, err error) {
+func (c *Cluster) Read(ctx context.Context, id stream.ShardID, from uint64, bytes int, options ...grpc.CallOption) (r shardread.Response, err error) {
 	err = c.atLeader(ctx, id, func(ctx context.Context, data pb.DataClient) (err error) {
-		r, err = shardread.Read(ctx, data, shardread.Request{Shard: id, From: from, Records: bytes, Bytes: bytes})
+		r, err = shardread.Read(ctx, data, shardread.Request{Shard: id, From: from, Records: bytes, Bytes: bytes}, options...)
 		if r.IsEarly() {
 			err = shardread.ErrSettling
 		}

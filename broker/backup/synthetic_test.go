@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/internal/bucket"
@@ -80,7 +81,7 @@ func (s *synthetic) Locate(_ context.Context, id stream.ShardID, p pb.Position) 
 	return s.end[id], nil
 }
 
-func (s *synthetic) Read(_ context.Context, id stream.ShardID, from uint64, _ int) (r shardread.Response, _ error) {
+func (s *synthetic) Read(_ context.Context, id stream.ShardID, from uint64, _ int, _ ...grpc.CallOption) (r shardread.Response, _ error) {
 	r.HighWatermark, r.LogStart = s.end[id], s.start[id]
 	if from = max(from, s.start[id]); from < s.end[id] {
 		r.RawBatches = [][]byte{s.batch(id, from)}

@@ -156,8 +156,12 @@ func (c *BackupCmd) Run(e *cli.Env) (err error) {
 	return err
 }
 
+// backupHeap keeps the garbage collector from emptying the pools of buffers and encoders many times per second.
+const backupHeap = 64 << 20
+
 // backUp makes the backup, and the steps after it. The report has a name if the backup was written.
 func (c *BackupCmd) backUp(e *cli.Env, b bucket.Bucket, cluster backup.Source, location string, r *backupReport) error {
+	membudget.SetMinHeap(backupHeap)
 	var made backup.Result
 	copied, err := c.withProgress(e, "copied", func(p *backup.Progress) (err error) {
 		made, err = backup.Create(e.Ctx, b, cluster, backup.Options{Location: location, DryRun: c.DryRun, AuditAll: c.Verify}, p)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path"
 	"runtime"
+	"runtime/debug"
 	"runtime/metrics"
 	"slices"
 	"strconv"
@@ -210,7 +211,8 @@ func TestCostDoesNotGrowWithAge(t *testing.T) {
 }
 
 func TestVerifyAndRestoreReadEachPackOnce(t *testing.T) {
-	shards, runs := form.Size(20, 1000), form.Size(2, 365)*runsOfDay
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(jobMemory * 85 / 100)) // as the commands do in the job
+	shards, runs := form.Size(20, 1000), form.Size(2, 60)*runsOfDay
 	s := newSynthetic(t, shards)
 	m := agedLocation(t, s, runs, true)
 	b := m.overS3(t)

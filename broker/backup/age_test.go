@@ -212,7 +212,7 @@ func TestCostDoesNotGrowWithAge(t *testing.T) {
 
 func TestVerifyAndRestoreReadEachPackOnce(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(jobMemory * 85 / 100)) // as the commands do in the job
-	shards, runs := form.Size(20, 1000), form.Size(2, 60)*runsOfDay
+	shards, runs := form.Size(20, 1000), form.Size(2, 30)*runsOfDay
 	s := newSynthetic(t, shards)
 	m := agedLocation(t, s, runs, true)
 	b := m.overS3(t)

@@ -4,9 +4,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"shardstream/stream"
 	"strings"
 	"time"
+
+	"shardstream/stream"
 )
 
 // This file has AWS's error texts, except for some that only one caller returns. They name an account by its

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"time"
 
 	"shardstream/broker/recordlog"
@@ -19,7 +20,7 @@ const (
 	rowPollTime  = "empty GetRecords: processor, µs"
 	rowPollRead  = "empty GetRecords: bytes read"
 
-	retention = 24 * time.Hour // the default, and the shortest
+	retention = 24 * time.Hour // the default
 )
 
 // A history describes the batches that each shard of a stream has got in the past.
@@ -36,7 +37,8 @@ const pause = stream.ReplayWindow + time.Minute
 // No server accepts a time from a client, so the record log's package appends the batches while the
 // node is stopped. The scrub is off, because its reads would hide those of the calls.
 func (s *system) startWith(ctx context.Context, h history) error {
-	const journal = 8 << 20 // so small that even the shortest history is mostly in segments
+	const segmentSize = 1 << 20 // so that the number of segments follows the stored bytes
+	const journal = 8 << 20     // so small that even the shortest history is mostly in segments
 	if err := s.startNode(ctx, *program, "--scrub-interval=0s", fmt.Sprint("--journal-budget=", journal)); err != nil {
 		return err
 	}
@@ -44,9 +46,12 @@ func (s *system) startWith(ctx context.Context, h history) error {
 		return err
 	}
 	s.group.Stop()
-	log, err := recordlog.Open(recordlog.Config{Dir: s.group.DataDir(1), JournalBudget: journal})
+	log, err := recordlog.Open(recordlog.Config{Dir: s.group.DataDir(1), JournalBudget: journal, SegmentSize: segmentSize})
 	if err != nil {
 		return err
+	}
+	for _, r := range log.Replicas() {
+		r.SetCompression(true)
 	}
 	s.lastArrival = time.Now().Add(-pause)
 	if err := cmp.Or(h.write(ctx, log, s.lastArrival), log.Close()); err != nil {
@@ -136,17 +141,18 @@ var storedDimension = dimension{
 	prepare: func(ctx context.Context, s *system, mb int) error { return s.startWith(ctx, storedHistory(mb)) },
 	measure: func(ctx context.Context, s *system, mb int) error {
 		s.group.Stop()
-		began := time.Now()
-		if err := s.start(ctx); err != nil {
+		if err := s.start(ctx); err != nil { // its time would mostly be the node's wait for the next second
 			return err
 		}
-		took := time.Since(began)
 		errWait := wait.For(ctx, time.Second) // for what the node reads after it is ready
 		restart, err := s.used()
-		if err := cmp.Or(errWait, err); err != nil {
+		memory, _, errMemory := s.group.Usage()
+		segments, errSegments := filepath.Glob(filepath.Join(s.group.DataDir(1), "shards/*/*/*.seg"))
+		if err := cmp.Or(errWait, err, errMemory, errSegments); err != nil {
 			return err
 		}
-		s.note("restart: ms until ready", took.Seconds()*1e3)
+		s.note("segments", float64(len(segments)))
+		s.note("restart: memory, MB", float64(memory)/1e6)
 		s.note("restart: processor, ms", restart.processor*1e3)
 		s.note("restart: kB read", restart.read/1e3)
 

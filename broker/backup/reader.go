@@ -13,7 +13,7 @@ import (
 	"shardstream/stream"
 )
 
-// Reader reads one backup, shard by shard. It is safe for concurrent use.
+// Reader reads one backup. It is safe for concurrent use.
 type Reader struct {
 	*shelf
 	name  string
@@ -63,6 +63,12 @@ func (r *Reader) Series() string { return r.series }
 // Metadata returns the cluster's metadata at the time of the backup, in both forms. Callers must not change it.
 func (r *Reader) Metadata() (*metadata.State, *metadata.View) { return r.state, r.view }
 
+// WasTrimmed reports whether a trim or a size limit had shortened one of the backup's streams.
+func (r *Reader) WasTrimmed(s *metadata.Stream) bool {
+	trimmedMs := metadata.TrimmedBefore(s.Stream)
+	return trimmedMs > 0 && trimmedMs >= metadata.ExpiredBefore(r.view.Cluster, s.Stream, r.view.Cluster.GetNowMs())
+}
+
 // Shard is what a backup has of one shard: the offsets [Start, End), except for the holes.
 type Shard struct {
 	ID         stream.ShardID
@@ -96,7 +102,7 @@ func (r *Reader) Shard(ctx context.Context, id stream.ShardID) (*Shard, error) {
 	if s := r.shards[id]; s != nil {
 		return s, nil
 	}
-	return &Shard{ID: id}, nil
+	return &Shard{ID: id, reader: r}, nil
 }
 
 // survey lists the chunks of some parts, and adds the parts to r.shards. It ends the parts at r.until.
@@ -141,11 +147,17 @@ func (s *Shard) note(ctx context.Context, c object, from uint64) error {
 	return nil
 }
 
-// cut ends the shard before the first record of a chunk that arrived after a time.
+// cut ends the shard before the first batch of a chunk with a record that arrived after a time. The records that the restore of
+// a stream has copied count by their first arrival, or the stream would end in the middle of its copy.
 func (s *Shard) cut(ctx context.Context, c object, ms int64) error {
 	batches, err := c.read(ctx, s.reader.bucket)
+	wasRestored := s.reader.state.Stream(uint64(s.ID.Stream)).GetRestore() != nil
 	for _, b := range batches {
-		if p := s.part; b.Arrival() > ms && uint64(b.Base()) < p.End {
+		arrivalMs := b.Arrival()
+		if wasRestored {
+			arrivalMs = min(arrivalMs, b.Origin(b.End()-1).ArrivalMs)
+		}
+		if p := s.part; arrivalMs > ms && uint64(b.Base()) < p.End {
 			p.End = max(p.Start, uint64(b.Base()))
 			p.Omission = "" // the omitted records arrived even later
 		}
@@ -172,21 +184,41 @@ func (s *Shard) Records() uint64 {
 	return (&part{Start: s.Start, End: s.End, Holes: s.Holes}).records()
 }
 
-// Batches passes the verified batches that end after an offset to f, in order. The first may begin before
-// that offset, and before Start. The batches may be decompressed. They share the memory of about one chunk, so
-// f should copy a batch that it keeps for long.
-func (s *Shard) Batches(ctx context.Context, from uint64, f func(stream.Batch) error) error {
-	if max(from, s.Start) >= s.End {
-		return nil
+// ErrEnough ends the reading of one shard, and is no failure.
+var ErrEnough = errors.New("no more batches of the shard are needed")
+
+// ReadShards passes the verified batches of some shards to f, chunk by chunk. It reads each pack once. The shards may come from
+// any reader of this backup, and each begins at its offset in from.
+//
+// f gets a shard's chunks in order, until it returns ErrEnough. Calls for different shards can run at once. A shard's first batch
+// may begin before its offset, and before Start. The batches may be decompressed, and share the memory of their pack.
+func (r *Reader) ReadShards(ctx context.Context, from map[*Shard]uint64, f func(*Shard, []stream.Batch) error) error {
+	var parts []*part
+	shards := make(map[*part]*Shard)
+	for s, offset := range from {
+		if start := max(offset, s.Start); start < s.End {
+			rest := *s.part
+			rest.Start = start
+			parts, shards[&rest] = append(parts, &rest), s
+		}
 	}
-	rest := *s.part
-	rest.Start = max(from, s.Start)
-	return s.reader.walk(ctx, []*part{&rest}, func(_ context.Context, _ *part, _ object, _ uint64, batches []stream.Batch) error {
+	return r.walk(ctx, parts, func(_ context.Context, p *part, _ object, next uint64, batches []stream.Batch) error {
+		err := f(shards[p], batches)
+		if errors.Is(err, ErrEnough) {
+			p.End, err = next, nil
+		}
+		return err
+	}, false)
+}
+
+// Batches is like ReadShards for one shard, batch by batch.
+func (s *Shard) Batches(ctx context.Context, from uint64, f func(stream.Batch) error) error {
+	return s.reader.ReadShards(ctx, map[*Shard]uint64{s: from}, func(_ *Shard, batches []stream.Batch) error {
 		for _, b := range batches {
 			if err := f(b); err != nil {
 				return err
 			}
 		}
 		return nil
-	}, false)
+	})
 }

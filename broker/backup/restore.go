@@ -64,7 +64,7 @@ func (k *Backup) Summary() Summary { return summarize(k.name, k.series, k.view, 
 // Trimmed returns the names of the streams that a trim or a size limit had shortened at the time of the backup.
 func (k *Backup) Trimmed() (names []string) {
 	for s := range k.view.StreamsAfter("") {
-		if metadata.TrimmedBefore(s.Stream) >= metadata.ExpiredBefore(k.view.Cluster, s.Stream, k.view.Cluster.GetNowMs()) {
+		if k.WasTrimmed(s) {
 			names = append(names, s.Name)
 		}
 	}

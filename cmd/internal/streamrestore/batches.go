@@ -22,17 +22,17 @@ const (
 // plainAfterFailure is how many batches stay plain after one that does not compress. The attempts would take a third of the CPU time.
 const plainAfterFailure = 15
 
-// A batcher turns the stored batches of one shard into batches with origins. Each record keeps its data key, or stays unencrypted.
-// The records must be encrypted again, because the cipher authenticates the stream's id and the origins.
+// A batcher turns stored batches into batches with origins. Each record keeps its data key, or stays unencrypted. The records must
+// be encrypted again, because the cipher authenticates the stream's id and the origins. It keeps no record between two chunks,
+// so the memory of a restore does not grow with the number of shards.
 type batcher struct {
-	shard    stream.ShardID // the new one
 	settings *pb.Stream
-	createdS int64
 	openKey  func(ctx context.Context, id uint32) (cipher.AEAD, error)
 	emit     func(stream.Batch) error
 
-	base    stream.Offset // of the next batch
-	dataKey uint32        // of the waiting records
+	shard   stream.ShardID // the new one
+	base    stream.Offset  // of the next batch
+	dataKey uint32         // of the waiting records
 	origins []stream.Origin
 	records stream.Batch // the waiting records, encoded, without a header
 
@@ -40,15 +40,26 @@ type batcher struct {
 	leftPlain         int    // the batches that follow without an attempt to compress them
 }
 
-// add takes some records of a stored batch.
-func (w *batcher) add(ctx context.Context, b stream.Batch, wanted span) error {
-	dataKey := b.DataKey()
-	b, err := w.open(ctx, b)
+// convert emits consecutive records of a shard as batches for its copy in the stream with an id.
+func (w *batcher) convert(ctx context.Context, s *shard, excerpts []excerpt, id stream.StreamID) error {
+	w.shard, w.base = stream.ShardID{Stream: id, Number: s.meta.Number}, stream.Offset(s.newOffset(excerpts[0].from))
+	w.origins, w.records = w.origins[:0], w.records[:0] // an error may have left some
+	for _, e := range excerpts {
+		if err := w.add(ctx, e, metadata.CreatedSecond(s.meta)); err != nil {
+			return err
+		}
+	}
+	return w.flush(ctx)
+}
+
+func (w *batcher) add(ctx context.Context, e excerpt, createdS int64) error {
+	dataKey := e.batch.DataKey()
+	b, err := w.open(ctx, e.batch)
 	if err != nil {
 		return err
 	}
 	for o, r := range b.Records() {
-		if uint64(o) < wanted.from || uint64(o) >= wanted.to {
+		if uint64(o) < e.from || uint64(o) >= e.to {
 			continue
 		}
 		isFull := len(w.origins) == maxBatchRecords || len(w.records)+len(r.Data) > maxBatchBytes
@@ -58,7 +69,7 @@ func (w *batcher) add(ctx context.Context, b stream.Batch, wanted span) error {
 			}
 		}
 		origin := b.Origin(o)
-		origin.Created = cmp.Or(origin.Created, w.createdS)
+		origin.Created = cmp.Or(origin.Created, createdS)
 		r.Ordinal = uint16(len(w.origins))
 		w.dataKey, w.origins, w.records = dataKey, append(w.origins, origin), w.records.AppendRecord(r)
 	}
@@ -119,6 +130,8 @@ func (w *batcher) compress(b stream.Batch) stream.Batch {
 	if smaller := b.Compress(w.compressed, codec); smaller.Compressed() {
 		return slices.Clone(smaller)
 	}
-	w.leftPlain = plainAfterFailure
+	if w.settings.MaxBytes == 0 { // a size limit would count the plain batches in full
+		w.leftPlain = plainAfterFailure
+	}
 	return b
 }

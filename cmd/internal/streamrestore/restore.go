@@ -190,26 +190,27 @@ func (r *Restore) findShards(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	earlyEnds := make(map[*shard]uint64)
 	for _, meta := range r.chosen.stream.Shards {
-		if metadata.IsListed(meta) {
-			r.shards = append(r.shards, &shard{meta: meta})
+		if !metadata.IsListed(meta) {
+			continue
 		}
-	}
-	return each(ctx, r.shards, func(ctx context.Context, s *shard) error {
-		reader := cut
-		if s.meta.Mirrored {
-			reader = uncut
-		}
-		stored, err := reader.Shard(ctx, metadata.ShardID(s.meta))
+		early, err := cut.Shard(ctx, metadata.ShardID(meta))
 		if err != nil {
 			return err
 		}
-		*s = *newShard(s.meta, stored)
-		if s.meta.Mirrored && !r.until().IsZero() {
-			return s.cutCopies(ctx, r.until().UnixMilli())
+		s := newShard(meta, early)
+		if meta.Mirrored && cut != uncut {
+			whole, err := uncut.Shard(ctx, metadata.ShardID(meta))
+			if err != nil {
+				return err
+			}
+			s = newShard(meta, whole)
+			earlyEnds[s] = s.newOffset(early.End)
 		}
-		return nil
-	})
+		r.shards = append(r.shards, s)
+	}
+	return r.cutCopies(ctx, earlyEnds, r.until().UnixMilli())
 }
 
 // openKey returns one of the data keys that the stream has in the backup.

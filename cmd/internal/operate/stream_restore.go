@@ -12,6 +12,7 @@ import (
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/streamrestore"
 	"shardstream/internal/text"
+	"shardstream/internal/values"
 )
 
 // StreamRestoreCmd is `shardstream stream restore`.
@@ -90,6 +91,11 @@ func describeRestoredStream(r streamrestore.Result) string {
 		lines = append(lines, "omits the records that arrived after "+r.Until.Format(time.RFC3339Nano))
 	}
 	lines = append(lines, fmt.Sprintf("The restored records expire in %s, which is the stream's retention period.", text.Plural(int(r.RetentionHours), "hour")))
+	if r.MaxBytes > 0 {
+		previous := values.FormatSize(r.PreviousMaxBytes)
+		lines = append(lines, fmt.Sprintf("The restored records exceed the size limit of %s, which is now %s. To lower it, which deletes the oldest records, "+
+			"run 'shardstream stream retention %s --max-size %[1]s'.", previous, values.FormatSize(r.MaxBytes), r.Stream))
+	}
 	for _, d := range r.Paused {
 		line := fmt.Sprintf("%s %s is paused", d.Kind, d.Label)
 		if d.Label != d.OldLabel {

@@ -51,6 +51,9 @@ type Result struct {
 	Paused []metadata.RestoredDelivery `json:"paused,omitempty"`
 	// LockedPolicy means that a resource policy could not be rewritten for the new name, and now denies everything.
 	LockedPolicy bool `json:"lockedPolicy,omitempty"`
+	// These two are set only if the size limit is higher than in the backup, because it would have deleted restored records.
+	MaxBytes         int64 `json:"maxBytes,omitempty"`
+	PreviousMaxBytes int64 `json:"previousMaxBytes,omitempty"`
 }
 
 // Unfinished is an error after which the stream is still CREATING, and another run continues the copy.
@@ -255,6 +258,9 @@ func (r *Restore) end(ctx context.Context, plan metadata.RestorePlan, id uint64,
 	}
 	r.movePolicies(v.Meta.Cluster.GetAccountId(), paused, policies...)
 	r.result.Paused = paused
+	if err := r.persist(ctx, func() error { return r.fitSizeLimit(ctx, end) }); err != nil {
+		return err
+	}
 	_, err = r.propose(ctx, &pb.Command{Op: &pb.Command_EndRestore{EndRestore: end}})
 	return err
 }

@@ -313,10 +313,7 @@ func TestStreamRestorePausesDeliveries(t *testing.T) {
 func TestStreamRestoreContinuesOrIsGivenUp(t *testing.T) {
 	t.Parallel()
 	r := newRescue(t)
-	lines := strings.Repeat(strings.Repeat("x", 100)+"\n", 2000)
-	if _, stderr, status := proctest.Command(program, strings.NewReader(lines), "put", "orders", "--endpoint", r.endpoint); status != 0 {
-		t.Fatal(stderr)
-	}
+	r.putLines("orders", slices.Repeat([]string{strings.Repeat("x", 100)}, 2000))
 	r.use("stream", "split", "orders", "0")
 	r.use("stream", "encryption", "orders", "on")
 	r.put("secret")
@@ -376,4 +373,96 @@ func TestStreamRestoreNamesApplicationsBeyondAReshard(t *testing.T) {
 	r.refuses("would skip all new records: billing")
 	must(t, api.DynamoDB(t.Context(), "DeleteTable", object{"TableName": "billing"}, nil))
 	r.restore()
+}
+
+// TestStreamRestoreFromPacks has records of many shards in each of several backups, and cuts the copy of that copy at a time.
+func TestStreamRestoreFromPacks(t *testing.T) {
+	t.Parallel()
+	r := newRescue(t)
+	r.use("stream", "create", "wide", "--shards", "20")
+	sorted := func(stream string) []string { return slices.Sorted(slices.Values(r.export(stream))) }
+	var early []string
+	var until time.Time
+	for round := range 4 {
+		r.putLines("wide", slices.Repeat([]string{fmt.Sprint("round ", round)}, 50))
+		if round == 1 {
+			early, until = sorted("wide"), proctest.NextSecond()
+			proctest.NextSecond()
+		}
+		r.operate("backup", r.location)
+	}
+	r.operate("stream", "restore", "wide", "--from", r.location, "--as", "copy")
+	r.operate("backup", r.location)
+	r.operate("stream", "restore", "copy", "--from", r.location, "--as", "early", "--backup", r.lastBackup(), "--until", until.Format(time.RFC3339Nano))
+	for stream, want := range map[string][]string{"copy": sorted("wide"), "early": early} {
+		if got := sorted(stream); !slices.Equal(got, want) {
+			t.Errorf("the %d records of stream %s are not the %d original ones", len(got), stream, len(want))
+		}
+	}
+}
+
+func (r *rescue) putLines(stream string, lines []string) {
+	r.t.Helper()
+	if _, stderr, status := proctest.Command(program, strings.NewReader(strings.Join(lines, "\n")), "put", stream, "--endpoint", r.endpoint); status != 0 {
+		r.t.Fatal(stderr)
+	}
+}
+
+func (r *rescue) lastBackup() string {
+	return slices.Max(strings.Fields(succeeds(r.t, "restore", r.location, "--list")))
+}
+
+// TestStreamRestoreRaisesASizeLimitThatTheCopyExceeds restores compressed records into a stream whose compression is off.
+func TestStreamRestoreRaisesASizeLimitThatTheCopyExceeds(t *testing.T) {
+	t.Parallel()
+	r := newRescue(t)
+	r.use("stream", "retention", "orders", "--max-size", "1MiB", "--yes")
+	r.putLines("orders", slices.Repeat([]string{strings.Repeat("x", 1000)}, 3000))
+	r.operate("backup", r.location)
+	must(t, lacks(r.restore("--as", "fits"), "!size limit"), lacks(r.use("stream", "retention", "fits"), "up to 1MiB"))
+
+	r.use("stream", "compression", "orders", "off")
+	r.operate("backup", r.location)
+	must(t, lacks(r.restore("--as", "plain"), "exceed the size limit of 1MiB, which is now 4MiB"), lacks(r.use("stream", "retention", "plain"), "up to 4MiB"))
+	r.expectExport("plain", r.export("orders"))
+}
+
+func TestStreamRestoreLiftsNoProtectionUnasked(t *testing.T) {
+	t.Parallel()
+	a, b := startGuardedSites(t)
+	location := t.TempDir()
+	restore := "stream restore orders --from " + location
+	b.run("mirror create orders --role blind --poll 200ms")
+	b.operate("backup " + location)
+	must(t, lacks(b.operate(restore+" --as copy"), "withholds its records", "add --accept-loss policies", "!unfenced"))
+	b.run("stream delete orders --yes")
+	awaitRefusal := func(s *site, losses string) {
+		proctest.Eventually(t, func() error { return lacks(s.operate(restore), "add --accept-loss "+losses) })
+	}
+	awaitRefusal(b, "policies,unfenced")
+
+	location = t.TempDir()
+	restore = "stream restore orders --from " + location
+	a.run("stream fence orders")
+	a.operate("backup " + location)
+	a.run("stream delete orders --yes")
+	awaitRefusal(a, "unfenced")
+	must(t, lacks(b.operate(restore), "restored stream orders")) // the original stays fenced
+}
+
+func TestClusterRestoreToATimeKeepsARestoredStreamWhole(t *testing.T) {
+	t.Parallel()
+	r := newRescue(t)
+	r.use("stream", "retention", "orders", "100y") // which reaches back before 1970, and must not look like a trim
+	r.put("1", "2")
+	records := r.export("orders")
+	r.operate("backup", r.location)
+	until := proctest.NextSecond()
+	r.restore("--as", "copy")
+	r.operate("backup", r.location)
+
+	dir := t.TempDir()
+	succeeds(t, "restore", r.location, "--data-dir", dir, "--until", until.Format(time.RFC3339Nano))
+	r.node = startIn(t, dir)
+	r.expectExport("copy", records)
 }

@@ -6,31 +6,51 @@ import (
 	"strings"
 
 	"shardstream/admin/health"
+	"shardstream/admin/mirrorcheck"
 	"shardstream/internal/loss"
 	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
 
-// losses returns the reasons why the restored stream would lack records, or its consumers would skip some.
+// losses returns the reasons why the restored stream would lack records or protection, or its consumers would skip records.
 func (r *Restore) losses(ctx context.Context, v *health.View) (losses []loss.Loss) {
 	if i := slices.IndexFunc(r.shards, r.isIncomplete); i >= 0 {
 		losses = append(losses, loss.Named("incomplete", "the backup %s lacks records of %s, because %s. 'shardstream restore --list --long' "+
 			"shows the complete backups", r.chosen.Name(), stream.ShardName(r.shards[i].meta.Number), r.shards[i].stored.Omission))
 	}
-	_, view := r.chosen.Metadata()
-	s := r.chosen.stream.Stream
-	trimmedMs := metadata.TrimmedBefore(s)
-	if !r.until().IsZero() && trimmedMs > 0 && trimmedMs >= metadata.ExpiredBefore(view.Cluster, s, view.Cluster.GetNowMs()) {
+	if !r.until().IsZero() && r.chosen.WasTrimmed(r.chosen.stream) {
 		losses = append(losses, loss.Named("trimmed", "--until does not undo a trim or a size limit of stream %s. "+
 			"To get the deleted records, name an earlier backup with --backup", r.Stream))
 	}
 	if !r.Choice.Until.IsZero() && r.Progress.Total.Load() == 0 {
 		losses = append(losses, loss.Named("empty", "the backup %s has no record of stream %s from before --until", r.chosen.Name(), r.Stream))
 	}
+	if metadata.WhyWithheld(r.chosen.stream.Stream) != "" {
+		losses = append(losses, loss.Named(metadata.LossPolicies, "stream %s is a mirror that withholds its records, because it may lack its source's "+
+			"resource policies. The restored stream would serve them", r.Stream))
+	}
 	if r.As == r.Stream {
+		losses = append(losses, r.siteLosses(v.Meta.Cluster)...)
 		losses = append(losses, r.checkpointLosses(ctx, v)...)
 	}
 	return losses
+}
+
+// siteLosses returns a loss if the stream refused puts because another site takes them. A fenced stream may move to another cluster.
+func (r *Restore) siteLosses(here *pb.ClusterInfo) []loss.Loss {
+	_, view := r.chosen.Metadata()
+	var was string
+	switch s := r.chosen.stream; {
+	case s.Mirror != nil:
+		was = "a mirror"
+	case s.FencedMs != 0 && metadata.OriginID(view.Cluster) == metadata.OriginID(here):
+		was = "fenced"
+	default:
+		return nil
+	}
+	return []loss.Loss{loss.Named(mirrorcheck.LossUnfenced, "stream %s is %s in the backup %s, but the restored stream would accept puts, "+
+		"as another site may. To only read the records, choose another name with --as", r.Stream, was, r.chosen.Name())}
 }
 
 func (r *Restore) isIncomplete(s *shard) bool {

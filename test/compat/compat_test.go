@@ -74,6 +74,7 @@ type features struct {
 
 	trims, failback          bool // since 1.2.0
 	mirrorTrims, undoReplace bool // since 1.3.0
+	streamRestores           bool // since 2.1.0, as are retention periods outside AWS's range
 }
 
 // acceptLoss returns the flags with which the program accepts a loss: --accept-loss, or the flags of an earlier release.
@@ -102,6 +103,7 @@ func (p program) features(t *testing.T) features {
 		archive: strings.Contains(dev, "--archive="), undelete: strings.Contains(dev, "--keep-deleted="), mappings: has("mapping"),
 		compression: strings.Contains(dev, "--default-compression="), mirrors: has("mirror"),
 		trims: strings.Contains(stream, "stream trim"), failback: failback, mirrorTrims: undoReplace, undoReplace: undoReplace,
+		streamRestores: strings.Contains(stream, "stream restore"),
 	}
 }
 

@@ -113,6 +113,9 @@ func (w *work) fill(t *testing.T, s *site) {
 	if s.undelete {
 		s.run(t, "stream", "protect", "orders")
 	}
+	if s.streamRestores {
+		w.restoreStream(t, s)
+	}
 	if s.queues {
 		w.startQueues(t, s)
 	}

@@ -51,6 +51,9 @@ type Result struct {
 	Paused []metadata.RestoredDelivery `json:"paused,omitempty"`
 	// LockedPolicy means that a resource policy could not be rewritten for the new name, and now denies everything.
 	LockedPolicy bool `json:"lockedPolicy,omitempty"`
+	// These two are set only if the size limit is higher than in the backup, because it would have deleted restored records.
+	MaxBytes         int64 `json:"maxBytes,omitempty"`
+	PreviousMaxBytes int64 `json:"previousMaxBytes,omitempty"`
 }
 
 // Unfinished is an error after which the stream is still CREATING, and another run continues the copy.
@@ -190,26 +193,27 @@ func (r *Restore) findShards(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	earlyEnds := make(map[*shard]uint64)
 	for _, meta := range r.chosen.stream.Shards {
-		if metadata.IsListed(meta) {
-			r.shards = append(r.shards, &shard{meta: meta})
+		if !metadata.IsListed(meta) {
+			continue
 		}
-	}
-	return each(ctx, r.shards, func(ctx context.Context, s *shard) error {
-		reader := cut
-		if s.meta.Mirrored {
-			reader = uncut
-		}
-		stored, err := reader.Shard(ctx, metadata.ShardID(s.meta))
+		early, err := cut.Shard(ctx, metadata.ShardID(meta))
 		if err != nil {
 			return err
 		}
-		*s = *newShard(s.meta, stored)
-		if s.meta.Mirrored && !r.until().IsZero() {
-			return s.cutCopies(ctx, r.until().UnixMilli())
+		s := newShard(meta, early)
+		if meta.Mirrored && cut != uncut {
+			whole, err := uncut.Shard(ctx, metadata.ShardID(meta))
+			if err != nil {
+				return err
+			}
+			s = newShard(meta, whole)
+			earlyEnds[s] = s.newOffset(early.End)
 		}
-		return nil
-	})
+		r.shards = append(r.shards, s)
+	}
+	return r.cutCopies(ctx, earlyEnds, r.until().UnixMilli())
 }
 
 // openKey returns one of the data keys that the stream has in the backup.
@@ -254,6 +258,9 @@ func (r *Restore) end(ctx context.Context, plan metadata.RestorePlan, id uint64,
 	}
 	r.movePolicies(v.Meta.Cluster.GetAccountId(), paused, policies...)
 	r.result.Paused = paused
+	if err := r.persist(ctx, func() error { return r.fitSizeLimit(ctx, end) }); err != nil {
+		return err
+	}
 	_, err = r.propose(ctx, &pb.Command{Op: &pb.Command_EndRestore{EndRestore: end}})
 	return err
 }

@@ -33,7 +33,7 @@ type audited struct {
 
 // audit lists the next objects of the series, or all of them, and removes those from the inventory that are missing
 // or that a restore could not read.
-func (c *creator) audit(ctx context.Context) error {
+func (c *creator) audit(ctx context.Context) (err error) {
 	dirs := make(map[string]audited)
 	for key, s := range c.have.stocks {
 		if len(s.loose) > 0 {
@@ -43,31 +43,37 @@ func (c *creator) audit(ctx context.Context) error {
 	for id, set := range c.have.packs {
 		dirs[packsDir(c.series, id)] = audited{set.Numbers, nil, id}
 	}
-	if c.last != nil && !c.AuditAll {
+	for at, isDue := (auditPosition{}), c.AuditAll; isDue; isDue = at.After != "" {
+		if at, _, err = c.auditPage(ctx, dirs, at); err != nil {
+			return err
+		}
+	}
+	if c.last != nil {
 		c.audited = c.last.Audited
 	}
-	for {
-		objects, more, err := bucket.ListSome(ctx, c.bucket, recordsDir+c.series+"/", c.audited.After, auditedObjects)
-		if err != nil {
-			return err
-		}
-		readable, err := c.readable(ctx, objects, dirs)
-		if err != nil {
-			return err
-		}
-		found := spansIn(readable, dirs)
-		var next auditPosition
-		if more {
-			next = positionAfter(objects[len(objects)-1], found)
-		}
-		for name, d := range dirs {
-			c.noteMissing(name, d, d.wanted.within(c.audited.reachedIn(name, 0), next.reachedIn(name, unbounded)).minus(found[name]))
-		}
-		c.audited, c.listed = next, objects
-		if !more || !c.AuditAll {
-			return nil
-		}
+	// Every run moves the position on, because Prune finds unused objects in the page.
+	c.audited, c.listed, err = c.auditPage(ctx, dirs, c.audited)
+	return err
+}
+
+// auditPage checks the objects that follow a position, and returns them with the next position.
+func (c *creator) auditPage(ctx context.Context, dirs map[string]audited, at auditPosition) (next auditPosition, _ []bucket.Object, _ error) {
+	objects, more, err := bucket.ListSome(ctx, c.bucket, recordsDir+c.series+"/", at.After, auditedObjects)
+	if err != nil {
+		return next, nil, err
 	}
+	readable, err := c.readable(ctx, objects, dirs)
+	if err != nil {
+		return next, nil, err
+	}
+	found := spansIn(readable, dirs)
+	if more {
+		next = positionAfter(objects[len(objects)-1], found)
+	}
+	for name, d := range dirs {
+		c.noteMissing(name, d, d.wanted.within(at.reachedIn(name, 0), next.reachedIn(name, unbounded)).minus(found[name]))
+	}
+	return next, objects, nil
 }
 
 // reachedIn returns the number below which a directory is checked. For the empty position, it returns ifEmpty.
@@ -165,10 +171,11 @@ func (c *creator) losePacks(id stream.StreamID, numbers spans) {
 }
 
 // forgetLostPacks removes the chunks of a stream's lost packs from the inventory. It reads the tables of all other packs.
+// A full audit always does, because overlapping runs use the same numbers, so that a listing can't show every loss.
 func (c *creator) forgetLostPacks(ctx context.Context, parts []*part) error {
 	id := parts[0].Shard.Stream
 	set := c.have.packsOf(id)
-	if !set.hasLoss {
+	if !set.hasLoss && !c.AuditAll {
 		return nil
 	}
 	described := make(map[uint32]*part) // by shard number
@@ -194,7 +201,11 @@ func (c *creator) forgetLostPacks(ctx context.Context, parts []*part) error {
 	}
 	for _, p := range parts {
 		s := c.have.of(p)
-		s.forget(s.held.minus(s.loose).minus(found[p.Shard.Number]))
+		lost := s.held.minus(s.loose).minus(found[p.Shard.Number])
+		s.forget(lost)
+		if lost.end() > p.Start {
+			c.damaged.Store(packsDir(c.series, id), true)
+		}
 	}
 	return nil
 }

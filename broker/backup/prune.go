@@ -14,9 +14,9 @@ import (
 	"shardstream/stream"
 )
 
-// Prune does not read all backups that it keeps, because of this rule: a backup uses only what the backup before it
-// uses, the offsets and pack numbers after those, and objects that were written after that backup. So the oldest
-// backup that stays decides about all older objects.
+// Prune does not read all backups that it keeps, because of this rule: a backup uses only what the backup that it
+// continues uses, the offsets and pack numbers after those, and objects that were written after that backup. So the oldest
+// backup that stays decides about all older objects, together with a few that follow it (keepFollowers).
 
 const (
 	// maxCompared is the most deleted backups that Prune reads to learn where objects have become unused. With more, it lists the series.
@@ -163,6 +163,9 @@ func (r *pruner) choose(ctx context.Context, all *catalog, newest *manifest, bef
 	r.keep(oldest, true)
 	r.ofOldest = maps.Clone(r.needs)
 	r.keep(newest, true)
+	if err := r.keepFollowers(ctx, names[first], oldest); err != nil {
+		return err
+	}
 	r.newerStay = slices.MaxFunc([]time.Time{before, TimeOf(names[first])}, time.Time.Compare)
 
 	lacking := newest.omissions() // the shards with an omission in all backups so far
@@ -184,6 +187,31 @@ func (r *pruner) choose(ctx context.Context, all *catalog, newest *manifest, bef
 		}
 	}
 	slices.Reverse(r.old)
+	return nil
+}
+
+// keepFollowers keeps what the backups after the oldest one use, up to the first that continues a kept backup. The others
+// began before the oldest had ended, so they may have records that were trimmed or purged while it ran.
+func (r *pruner) keepFollowers(ctx context.Context, name string, oldest *manifest) error {
+	keptRuns := slices.Clone(oldest.Runs[max(0, len(oldest.Runs)-1):])
+	for label, err := range list(ctx, r.bucket, labelOf(r.series, ""), labelOf(r.series, name)) {
+		if err != nil {
+			return err
+		}
+		m, err := readManifest(ctx, r.bucket, path.Base(label.Key))
+		if isLost(err) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		r.keep(m, true)
+		n := len(m.Runs) // below 2 if an earlier release made this backup or the one that it continues
+		if n < 2 || slices.Contains(keptRuns, m.Runs[n-2]) {
+			break
+		}
+		keptRuns = append(keptRuns, m.Runs[n-1])
+	}
 	return nil
 }
 
@@ -330,12 +358,15 @@ func withoutNested(prefixes []string) (outer []string) {
 
 func (r *pruner) isUnused(o bucket.Object) bool {
 	dir, s, _ := spanOf(o)
+	isKnown := r.ofOldest[dir] != nil || r.searches[dir] > 0 || r.searches[parentOf(dir)] > 0
+	isUnfinished := strings.HasPrefix(path.Ext(o.Key), ".tmp") // a killed run leaves such files in a directory
 	limit := r.newerStay
-	if isKnown := r.ofOldest[dir] != nil || r.searches[dir] > 0 || r.searches[parentOf(dir)] > 0; !isKnown {
-		limit = limit.Add(-storeClockSlack) // only its time tells whether a later backup has this shard
+	if !isKnown || isUnfinished {
+		limit = limit.Add(-storeClockSlack) // only its time tells whether a later run needs this object
 	}
 	isOld := r.newerStay.IsZero() || o.Modified.Before(limit)
-	return s.Start < s.End && isOld && len(r.needs[dir].within(s.Start, s.End)) == 0
+	hasRecords := s.Start < s.End || isUnfinished
+	return hasRecords && isOld && len(r.needs[dir].within(s.Start, s.End)) == 0
 }
 
 func (r *pruner) deleteUnused(ctx context.Context, objects []bucket.Object) error {

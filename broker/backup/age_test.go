@@ -29,7 +29,7 @@ const (
 
 // agedLocation returns the location that some runs leave, of which each has copied one record of each shard of the
 // wide stream. It sets the cluster's records. The first record has expired after the first run.
-func agedLocation(t *testing.T, s *synthetic, runs int, packed bool) *memory {
+func agedLocation(t *testing.T, s *synthetic, runs int, interval time.Duration, packed bool) *memory {
 	began := time.Now().Add(-time.Duration(runs) * interval)
 	timeOf := func(run int) time.Time { return began.Add(time.Duration(run) * interval).UTC() }
 	s.arrival = func(offset uint64) int64 { return timeOf(int(offset)).UnixMilli() }
@@ -127,11 +127,11 @@ func agedLocation(t *testing.T, s *synthetic, runs int, packed bool) *memory {
 	return m
 }
 
-// cost is what a step has used. The heap includes the bucket and the garbage.
-type cost struct{ requests, bytes, heap int64 }
+// cost is what a step has used. The heap includes the bucket and the garbage, and live is the most that a collection has left.
+type cost struct{ requests, bytes, heap, live int64 }
 
 func (c cost) String() string {
-	return fmt.Sprintf("%d requests, %d kB, a heap of %d MiB", c.requests, c.bytes/1000, c.heap>>20)
+	return fmt.Sprintf("%d requests, %d kB, a heap of %d MiB, %d MiB live", c.requests, c.bytes/1000, c.heap>>20, c.live>>20)
 }
 
 func costOf(t *testing.T, m *memory, step func()) (c cost) {
@@ -139,10 +139,11 @@ func costOf(t *testing.T, m *memory, step func()) (c cost) {
 	ctx, stop := context.WithCancel(t.Context())
 	var sampler sync.WaitGroup
 	sampler.Go(func() {
-		sample := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
+		sample := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/live:bytes"}}
 		for ticks := time.Tick(5 * time.Millisecond); ctx.Err() == nil; <-ticks {
 			metrics.Read(sample)
 			c.heap = max(c.heap, int64(sample[0].Value.Uint64()))
+			c.live = max(c.live, int64(sample[1].Value.Uint64()))
 		}
 	})
 	m.requests.Store(0)
@@ -179,7 +180,7 @@ func TestCostDoesNotGrowWithAge(t *testing.T) {
 	shards, runs := form.Size(4, 1000), form.Size(60, 365)*runsOfDay
 	keep := time.Duration(runs)*interval - interval/2
 	s := newSynthetic(t, shards)
-	young, _ := runOn(t, agedLocation(t, s, runsOfDay+4, true), s, keep)
+	young, _ := runOn(t, agedLocation(t, s, runsOfDay+4, interval, true), s, keep)
 	t.Log("the second day:", young)
 	isCheap := func(what string, old cost) {
 		t.Log(what, old)
@@ -189,7 +190,7 @@ func TestCostDoesNotGrowWithAge(t *testing.T) {
 	}
 
 	t.Run("packs", func(t *testing.T) {
-		m := agedLocation(t, s, runs, true)
+		m := agedLocation(t, s, runs, interval, true)
 		for _, id := range s.shards() {
 			s.start[id] *= 2
 		}
@@ -199,7 +200,7 @@ func TestCostDoesNotGrowWithAge(t *testing.T) {
 		}
 	})
 	t.Run("loose chunks of an earlier release", func(t *testing.T) {
-		m := agedLocation(t, s, runs, false)
+		m := agedLocation(t, s, runs, interval, false)
 		first, _ := runOn(t, m, s, 2*keep)
 		t.Log("the first run:", first)
 		if first.requests > int64(5*shards)+3*young.requests || first.heap > 128<<20 {
@@ -214,7 +215,8 @@ func TestVerifyAndRestoreReadEachPackOnce(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(jobMemory * 85 / 100)) // as the commands do in the job
 	shards, runs := form.Size(20, 1000), form.Size(2, 30)*runsOfDay
 	s := newSynthetic(t, shards)
-	m := agedLocation(t, s, runs, true)
+	s.size = func(stream.ShardID, uint64) int { return 200 } // so that the restore compresses the batches
+	m := agedLocation(t, s, runs, 12*interval, true)         // the long form spans a year
 	b := m.overS3(t)
 	for name, read := range map[string]func(*Backup, *Progress) error{
 		"verify": func(k *Backup, p *Progress) error { return k.Verify(t.Context(), p) },
@@ -230,7 +232,7 @@ func TestVerifyAndRestoreReadEachPackOnce(t *testing.T) {
 				must(t, read(k, &p))
 			})
 			t.Log(c)
-			if int(p.Done.Load()) != shards*(runs-1) || c.requests > int64(4*runs) || c.heap > jobMemory {
+			if int(p.Done.Load()) != shards*(runs-1) || c.requests > int64(4*runs) || c.heap > jobMemory || c.live > jobMemory*2/3 {
 				t.Errorf("read %d records with %v", p.Done.Load(), c)
 			}
 		})

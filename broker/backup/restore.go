@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"shardstream/admin/health"
 	"shardstream/broker"
@@ -16,6 +17,13 @@ import (
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+)
+
+const (
+	// anyAge is the segment age of a restored log. The log keeps statistics in memory for each shard and each such period of arrival times.
+	anyAge = 200 * 365 * 24 * time.Hour
+	// maxQueued limits the batches that wait for the journal. The log limits only their bytes, and a small batch needs several times its size.
+	maxQueued = 1 << 15
 )
 
 // Backup is one backup in a bucket. The bucket has all its chunks.
@@ -98,10 +106,11 @@ func (k *Backup) batches(ctx context.Context, parts []*part, forLog bool, progre
 		for _, b := range batches {
 			if codec != stream.NoCodec && !b.Encrypted() && !b.Compressed() {
 				space = slices.Grow(space, b.CompressSpace())
-				b = slices.Clone(b.Compress(space, codec)) // the log keeps the batch, which must not keep its whole chunk
+				b = b.Compress(space, codec)
 				b.Stamp(b.Epoch(), b.Base(), b.Arrival())
-			} else if forLog && c.shared {
-				b = slices.Clone(b) // nor its whole pack
+			}
+			if forLog { // the log keeps the batch, which must not keep its whole chunk or pack
+				b = slices.Clone(b)
 			}
 			if err := f(p, b); err != nil {
 				return err
@@ -214,7 +223,7 @@ func (k *Backup) Restore(ctx context.Context, dir, cluster, node string, nodes [
 				return err
 			}
 		}
-		log, err := recordlog.Open(recordlog.Config{Dir: dir, Offline: true}) // each later call returns the error
+		log, err := recordlog.Open(recordlog.Config{Dir: dir, Offline: true, SegmentAge: anyAge}) // each later call returns the error
 		if err != nil {
 			return err
 		}
@@ -274,9 +283,20 @@ func (k *Backup) fillLog(ctx context.Context, log *recordlog.Log, keys map[strea
 		replicas[p] = log.Replica(keys[p.Shard])
 		replicas[p].SetCompression(metadata.HasBlocks(k.state.Stream(uint64(p.Shard.Stream))))
 	}
+	queued := make(chan struct{}, maxQueued)
+	dequeue := func(error) { <-queued } // also runs if the log fails
 	err := k.batches(ctx, slices.DeleteFunc(slices.Clone(parts), k.goesToArchive), true, progress, func(p *part, b stream.Batch) error {
 		progress.Bytes.Add(int64(len(b)))
-		return appendBatch(ctx, log, replicas[p], b)
+		select {
+		case queued <- struct{}{}:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		err := appendBatch(ctx, log, replicas[p], b, dequeue)
+		if err != nil {
+			<-queued
+		}
+		return err
 	})
 	if err != nil {
 		return err
@@ -289,14 +309,14 @@ func (k *Backup) fillLog(ctx context.Context, log *recordlog.Log, keys map[strea
 	})
 }
 
-func appendBatch(ctx context.Context, log *recordlog.Log, r *recordlog.Replica, b stream.Batch) error {
+func appendBatch(ctx context.Context, log *recordlog.Log, r *recordlog.Replica, b stream.Batch, done func(error)) error {
 	if err := moveTo(r, b.Base()); err != nil {
 		return err
 	}
 	for {
 		err := log.Admit(ctx, len(b))
 		if err == nil {
-			err = r.Append(b, func(error) {})
+			err = r.Append(b, done)
 		}
 		if !errors.Is(err, stream.Throttled) || ctx.Err() != nil {
 			return err

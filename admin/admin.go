@@ -40,20 +40,23 @@ func Dial(tls *mtls.Identity, address string, silence time.Duration) (*grpc.Clie
 }
 
 // DialTarget is like Dial, but brokers other than the target refuse the calls.
-func DialTarget(tls *mtls.Identity, to rpc.Target, silence time.Duration) (*grpc.ClientConn, error) {
+func DialTarget(tls *mtls.Identity, to rpc.Target, silence time.Duration, more ...grpc.DialOption) (*grpc.ClientConn, error) {
 	return dialWith(func(ctx context.Context, address string) (net.Conn, error) {
 		return dns.Dialer(connectTimeout)(ctx, "tcp", address)
-	}, tls, to, silence)
+	}, tls, to, silence, more...)
 }
 
-func dialWith(connect mtls.DialFunc, tls *mtls.Identity, to rpc.Target, silence time.Duration) (*grpc.ClientConn, error) {
+func dialWith(connect mtls.DialFunc, tls *mtls.Identity, to rpc.Target, silence time.Duration, more ...grpc.DialOption) (*grpc.ClientConn, error) {
 	deadline := &defaultDeadline{timeout: silence}
 	dial := tls.Dialer(func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := connect(ctx, address)
 		return &noSilenceConn{conn, min(greetTimeout, silence), silence, &deadline.received}, err
 	})
-	return rpc.NewClient(to, grpc.WithContextDialer(dial),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64<<20)), grpc.WithUnaryInterceptor(deadline.unary), grpc.WithStreamInterceptor(deadline.stream))
+	options := []grpc.DialOption{
+		grpc.WithContextDialer(dial), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64 << 20)),
+		grpc.WithUnaryInterceptor(deadline.unary), grpc.WithStreamInterceptor(deadline.stream),
+	}
+	return rpc.NewClient(to, append(options, more...)...)
 }
 
 type noSilenceConn struct {

@@ -197,7 +197,7 @@ func partsOf(view *metadata.View, ledgers bool) (parts []*part) {
 // an unreadable shard has an omission, and no end yet.
 func (c *creator) locate(ctx context.Context, view *metadata.View, ledgers bool) ([]*part, error) {
 	parts := partsOf(view, ledgers)
-	return parts, each(ctx, parts, func(ctx context.Context, p *part) (err error) {
+	return parts, eachUpTo(ctx, parts, queriesAtOnce, func(ctx context.Context, p *part) (err error) {
 		// The start comes first: a ledger's entries from its start to any later end are a whole state.
 		if p.Start, err = c.start(ctx, view, p); err == nil {
 			p.End, err = c.source.Locate(ctx, p.Shard, pb.Position_POSITION_LATEST)

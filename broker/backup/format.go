@@ -58,6 +58,8 @@ const (
 	nameLayout   = "20060102T150405.000Z"
 	// shardsAtOnce limits the memory: each shard in progress holds about two chunks.
 	shardsAtOnce = 8
+	// queriesAtOnce is the limit for calls whose responses have no records, so that many of them share a system call.
+	queriesAtOnce = 64
 )
 
 // manifest describes one backup. It is stored as JSON with gzip, which adds a checksum.

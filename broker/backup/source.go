@@ -32,6 +32,8 @@ const (
 	// clockSlack is how far this machine's clock may be wrong. It names the backups, and decides which are old.
 	clockSlack = 2 * time.Minute
 	readBytes  = 1 << 20
+	// gRPC's automatic windows begin at 64 KiB, and measure the connection with a ping for each small response.
+	streamWindow, connWindow = 4 << 20, 16 << 20
 )
 
 // Source is the cluster that a backup reads.
@@ -124,7 +126,8 @@ func (c *Cluster) connLocked(node, address string) (conn *grpc.ClientConn, err e
 	if conn = c.conns[to]; conn != nil {
 		return conn, nil
 	}
-	if conn, err = admin.DialTarget(c.TLS, to, patience); err == nil {
+	options := rpc.DialOptions(grpc.WithInitialWindowSize(streamWindow), grpc.WithInitialConnWindowSize(connWindow))
+	if conn, err = admin.DialTarget(c.TLS, to, patience, options...); err == nil {
 		if c.conns == nil {
 			c.conns = make(map[rpc.Target]*grpc.ClientConn)
 		}

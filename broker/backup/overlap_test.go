@@ -79,13 +79,13 @@ func TestRunsWithVerifyFindAllUnusedObjects(t *testing.T) {
 	auditedObjects = 2
 	s, b := newSynthetic(t, 4), newMemory()
 	s.grow()
-	r := backUp(t, b, s)
+	backUp(t, b, s)
 	objects, err := b.List(t.Context(), recordsDir)
 	must(t, err)
 	halfWritten := objects[0].Key + ".tmp123" // as a killed run leaves it in a directory
 	must(t, b.Put(t.Context(), halfWritten, []byte("records")))
 	for range objects {
-		r, err = Create(t.Context(), b, s, Options{AuditAll: true}, new(Progress))
+		r, err := Create(t.Context(), b, s, Options{AuditAll: true}, new(Progress))
 		must(t, err)
 		_, err = Prune(t.Context(), b, r, time.Now().Add(2*storeClockSlack), false)
 		must(t, err)

@@ -11,7 +11,7 @@ import (
 func TestReadShardsReadsEachPackOnce(t *testing.T) {
 	shards, runs := form.Size(20, 1000), form.Size(1, 10)*runsOfDay
 	s := newSynthetic(t, shards)
-	m := agedLocation(t, s, runs, true)
+	m := agedLocation(t, s, runs, interval, true)
 	r, err := NewReader(t.Context(), m.overS3(t), Choice{})
 	must(t, err)
 	from := make(map[*Shard]uint64)

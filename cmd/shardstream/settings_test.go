@@ -16,6 +16,7 @@ func TestOnlyServersAndConnectionsHaveSettings(t *testing.T) {
 		"backup":            "s3-endpoint s3-virtual-hosts",
 		"restore":           "s3-endpoint s3-virtual-hosts archive archive-endpoint archive-virtual-hosts data-dir node-id",
 		"cluster salvage":   "kms-keyring kms-endpoint kms-region",
+		"stream restore":    "s3-endpoint s3-virtual-hosts kms-keyring kms-endpoint kms-region",
 		"support-bundle":    "gateway",
 		"access check":      "kubernetes-audience",
 		"access create-key": "kubernetes-audience",

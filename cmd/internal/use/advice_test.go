@@ -21,6 +21,7 @@ import (
 var indirectAdvice = map[string]string{
 	"BackupCmd.SubcommandAdvice": "none, because it only shows the syntax",
 	"consumersRewindCmd.Run":     "Printf",
+	"describeRestoredStream":     "Printf",
 	"drainCmd.Run":               "moveWatch.show",
 	"keptFlags.find":             "an error",
 	"mappingSkipCmd.choose":      "an error",

@@ -24,8 +24,8 @@ func shortDays(day time.Duration) mutants.Mutant {
 	}
 	return mutants.Mutant{Name: "short-days", Edits: []mutants.Edit{
 		// The retention, and the delays after which the cluster frees what has expired.
-		retention("metadata/time.go", "max(SubtractUptime(c, nowMs, "),
-		retention("metadata/time.go", ":= SubtractUptime(c, nowMs, "),
+		retention("metadata/time.go", "periodStart := SubtractUptime(c, nowMs, "),
+		retention("metadata/time.go", "since := SubtractUptime(c, nowMs, "),
 		shorten("metadata/forget.go", "ForgetAfter = ", "time.Hour", hour),
 		{"metadata/apply_update.go", "dayMs = 24 * 3600 * 1000", fmt.Sprint("dayMs = ", day.Milliseconds())},
 		retention("broker/shards/background.go", ":= metadata."),

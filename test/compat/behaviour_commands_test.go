@@ -13,7 +13,7 @@ stream create zero --shards 0
 stream retention orders 48h
 stream retention orders 72h --json
 stream retention orders
-stream retention orders 1h
+stream retention orders 30m
 stream tag orders team=shop
 stream tags orders
 stream tags orders --json

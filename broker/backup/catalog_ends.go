@@ -31,10 +31,15 @@ func readNewest(ctx context.Context, b bucket.Bucket) (*catalog, error) {
 	if err == nil {
 		err = c.readLast(ctx, b)
 	}
-	if err == nil && (len(namesIn(unlabelled)) > 0 || slices.ContainsFunc(c.series, func(s *series) bool { return s.last == nil })) {
+	if err != nil {
+		return c, err
+	}
+	lacksLabels := len(namesIn(unlabelled)) > 0
+	lacksLastManifest := slices.ContainsFunc(c.series, func(s *series) bool { return s.last == nil })
+	if lacksLabels || lacksLastManifest {
 		return readCatalog(ctx, b)
 	}
-	return c, err
+	return c, nil
 }
 
 // lastLabels returns the last label of each series.

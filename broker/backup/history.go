@@ -149,8 +149,14 @@ func (c *creator) differs(ctx context.Context, shard *pb.Shard, tip tip) (differ
 			return nil
 		}
 		b, err := stream.CheckBatch(r.RawBatches[0])
-		differs = err == nil && uint64(b.Base()) < tip.End && (uint64(b.End()) != tip.End || b.Arrival() != tip.LastMs)
-		return err
+		if err != nil {
+			differs = false
+			return err
+		}
+		beginsInBackup := uint64(b.Base()) < tip.End
+		matchesTip := uint64(b.End()) == tip.End && b.Arrival() == tip.LastMs
+		differs = beginsInBackup && !matchesTip
+		return nil
 	}
 	archivedEnd, archivedMs := metadata.ArchivedEnd(shard), metadata.ArchivedMs(shard)
 	switch {

@@ -194,7 +194,10 @@ func (c *RestoreCmd) until(now time.Time) (time.Time, error) {
 	if err != nil {
 		return at, err
 	}
-	if later, _ := parseUntil(c.Until, now.AddDate(0, 0, 1)); later.Sub(at) > time.Second && (c.ClusterID != "" || c.Seed != uuid.Nil) {
+	tomorrow, _ := parseUntil(c.Until, now.AddDate(0, 0, 1))
+	isRelative := tomorrow.Sub(at) > time.Second
+	hasSeveralBrokers := c.ClusterID != "" || c.Seed != uuid.Nil
+	if isRelative && hasSeveralBrokers {
 		return time.Time{}, cli.Usagef("--until %s: all brokers must restore up to the same time, so give a date, such as %s",
 			c.Until, at.Format(time.RFC3339))
 	}

@@ -256,7 +256,12 @@ func TestPreviousReleaseRestartsBesideANewerBroker(t *testing.T) {
 	c.up(t)
 	newer, older, behind := c.Brokers[0], c.Brokers[1], c.Brokers[2]
 	behind.Kill(t)
-	c.createStream(t, stream, 1) // the broker that lacks these Raft entries can't win an election
+	// The broker that lacks these Raft entries can't win an election. Until the kill is noticed, a change may fail.
+	_, err := proctest.Retrying(c.client()).CreateStream(t.Context(), &kinesis.CreateStreamInput{StreamName: new(stream), ShardCount: new(int32(1))})
+	if err != nil && proctest.Code(err) != "ResourceInUseException" { // an earlier attempt created the stream
+		t.Fatal(err)
+	}
+	proctest.AwaitActive(t, c.client(), stream)
 	newer.Kill(t)
 	older.Kill(t)
 

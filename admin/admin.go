@@ -39,6 +39,14 @@ func Dial(tls *mtls.Identity, address string, silence time.Duration) (*grpc.Clie
 	return DialTarget(tls, rpc.Target{Node: rpc.AnyNode, Address: address}, silence)
 }
 
+// DialForRecords is like DialTarget, with buffers and windows for large messages. Their calls should have no deadline,
+// because a slow link can take any time.
+func DialForRecords(tls *mtls.Identity, to rpc.Target, silence time.Duration) (*grpc.ClientConn, error) {
+	// gRPC's automatic windows begin at 64 KiB, and measure the connection with a ping for each small response.
+	const streamWindow, connWindow = 4 << 20, 16 << 20
+	return DialTarget(tls, to, silence, rpc.DialOptions(grpc.WithInitialWindowSize(streamWindow), grpc.WithInitialConnWindowSize(connWindow))...)
+}
+
 // DialTarget is like Dial, but brokers other than the target refuse the calls.
 func DialTarget(tls *mtls.Identity, to rpc.Target, silence time.Duration, more ...grpc.DialOption) (*grpc.ClientConn, error) {
 	return dialWith(func(ctx context.Context, address string) (net.Conn, error) {
@@ -50,7 +58,7 @@ func dialWith(connect mtls.DialFunc, tls *mtls.Identity, to rpc.Target, silence 
 	deadline := &defaultDeadline{timeout: silence}
 	dial := tls.Dialer(func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := connect(ctx, address)
-		return &noSilenceConn{conn, min(greetTimeout, silence), silence, &deadline.received}, err
+		return &noSilenceConn{conn, min(greetTimeout, silence), silence, &deadline.moved}, err
 	})
 	options := []grpc.DialOption{
 		grpc.WithContextDialer(dial), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64 << 20)),
@@ -62,7 +70,7 @@ func dialWith(connect mtls.DialFunc, tls *mtls.Identity, to rpc.Target, silence 
 type noSilenceConn struct {
 	net.Conn
 	limit, later time.Duration // timeouts of the next read, and of the reads after it
-	received     *atomic.Int64 // bytes
+	moved        *atomic.Int64 // bytes
 }
 
 func (c *noSilenceConn) Read(p []byte) (int, error) {
@@ -70,9 +78,20 @@ func (c *noSilenceConn) Read(p []byte) (int, error) {
 		return 0, err
 	}
 	n, err := c.Conn.Read(p)
-	c.received.Add(int64(n))
+	c.moved.Add(int64(n))
 	c.limit = c.later
 	return n, err
+}
+
+// Write counts a large request as progress, because a broker sends nothing while it receives one.
+func (c *noSilenceConn) Write(p []byte) (int, error) {
+	const largeWrite = 4 << 10
+	n, err := c.Conn.Write(p)
+	if err != nil || n < largeWrite {
+		return n, err
+	}
+	c.moved.Add(int64(n))
+	return n, c.SetReadDeadline(time.Now().Add(c.later))
 }
 
 // OneLine joins errors into one whose text is a single line.

@@ -13,36 +13,43 @@ import (
 // StorageTimeout is the deadline for a call that waits for a bucket or a failing disk, and so can exceed MaxSilence.
 const StorageTimeout = 10 * time.Minute
 
-// minProgress is the number of received bytes that extend a default deadline. A handshake and pings have fewer.
+// minProgress is the number of transferred bytes that extend a default deadline. A handshake and pings have fewer.
 const minProgress = 16 << 10
 
 var errStalled = status.Error(codes.DeadlineExceeded, "the broker's response has stalled")
 
 // defaultDeadline limits each call of a connection whose context has no deadline, and each message of such a stream. The
-// deadline is extended while data arrives, because no fixed time suits a response of many megabytes on every link.
+// deadline is extended while data moves, because no fixed time suits a message of many megabytes on every link.
 type defaultDeadline struct {
-	timeout  time.Duration
-	received atomic.Int64 // bytes on the connection
+	timeout time.Duration
+	moved   atomic.Int64 // bytes on the connection
 }
 
 // run calls step, which cancel must interrupt, and returns errStalled if the deadline passes first.
 func (d *defaultDeadline) run(cancel context.CancelFunc, step func() error) error {
-	before := d.received.Load()
-	result := make(chan error, 1)
-	go func() { result <- step() }()
+	done, isStalled := make(chan struct{}), make(chan bool, 1)
+	go func() { isStalled <- d.watch(done, cancel) }()
+	err := step() // in a new goroutine, each call would have to grow a stack
+	close(done)
+	if <-isStalled {
+		return errStalled
+	}
+	return err
+}
+
+// watch calls cancel if the deadline passes before done is closed, and reports whether it did.
+func (d *defaultDeadline) watch(done <-chan struct{}, cancel context.CancelFunc) bool {
 	for {
+		before := d.moved.Load()
 		select {
-		case err := <-result:
-			return err
+		case <-done:
+			return false
 		case <-time.After(d.timeout):
 		}
-		now := d.received.Load()
-		if now-before < minProgress {
+		if d.moved.Load()-before < minProgress {
 			cancel()
-			<-result
-			return errStalled
+			return true
 		}
-		before = now
 	}
 }
 

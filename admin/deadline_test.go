@@ -31,6 +31,10 @@ func (b slowBroker) NodeStatus(ctx context.Context, _ *pb.NodeStatusRequest) (*p
 	return &pb.NodeStatusResponse{Version: strings.Repeat("v", b.bytes)}, wait.For(ctx, b.delay)
 }
 
+func (b slowBroker) Propose(ctx context.Context, _ *pb.ProposeRequest) (*pb.ProposeResponse, error) {
+	return new(pb.ProposeResponse), wait.For(ctx, b.delay)
+}
+
 func (b slowBroker) WatchMetadata(_ *pb.WatchMetadataRequest, watch pb.Cluster_WatchMetadataServer) error {
 	for range b.events {
 		time.Sleep(b.delay)
@@ -41,7 +45,7 @@ func (b slowBroker) WatchMetadata(_ *pb.WatchMetadataRequest, watch pb.Cluster_W
 	return wait.For(watch.Context(), time.Hour)
 }
 
-// slowLink receives 10 kB per second.
+// slowLink moves 10 kB per second in each direction.
 type slowLink struct{ net.Conn }
 
 func (l slowLink) Read(p []byte) (int, error) {
@@ -50,10 +54,15 @@ func (l slowLink) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// connect serves b with the pings of a real broker.
+func (l slowLink) Write(p []byte) (int, error) {
+	time.Sleep(time.Duration(len(p)) * time.Second / 10_000)
+	return l.Conn.Write(p)
+}
+
+// connect serves b with the windows and pings of a real broker.
 func (b slowBroker) connect(t *testing.T) pb.ClusterClient {
 	listener := bufconn.Listen(4096)
-	server := grpc.NewServer(grpc.KeepaliveParams(keepalive.ServerParameters{Time: 10 * time.Second}))
+	server := grpc.NewServer(grpc.KeepaliveParams(keepalive.ServerParameters{Time: 10 * time.Second}), grpc.InitialWindowSize(4<<20), grpc.InitialConnWindowSize(16<<20))
 	pb.RegisterClusterServer(server, b)
 	go server.Serve(listener)
 	t.Cleanup(server.Stop)
@@ -105,4 +114,15 @@ func TestStreamLastsUntilItStalls(t *testing.T) {
 			t.Errorf("got %v after %v", err, time.Since(began))
 		}
 	})
+}
+
+func TestDeadlineOfARequestThatTakesMinutes(t *testing.T) {
+	large := &pb.ProposeRequest{Command: &pb.Command{Op: &pb.Command_NoteBackup{NoteBackup: &pb.NoteBackup{Location: strings.Repeat("l", 2_000_000)}}}}
+	for delay, want := range map[time.Duration]codes.Code{0: codes.OK, time.Hour: codes.DeadlineExceeded} {
+		synctest.Test(t, func(t *testing.T) {
+			if _, err := (slowBroker{delay: delay}).connect(t).Propose(t.Context(), large); status.Code(err) != want {
+				t.Errorf("with a response after %v: got %v, want %v", delay, err, want)
+			}
+		})
+	}
 }

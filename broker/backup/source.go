@@ -32,8 +32,6 @@ const (
 	// clockSlack is how far this machine's clock may be wrong. It names the backups, and decides which are old.
 	clockSlack = 2 * time.Minute
 	readBytes  = 1 << 20
-	// gRPC's automatic windows begin at 64 KiB, and measure the connection with a ping for each small response.
-	streamWindow, connWindow = 4 << 20, 16 << 20
 )
 
 // Source is the cluster that a backup reads.
@@ -126,8 +124,7 @@ func (c *Cluster) connLocked(node, address string) (conn *grpc.ClientConn, err e
 	if conn = c.conns[to]; conn != nil {
 		return conn, nil
 	}
-	options := rpc.DialOptions(grpc.WithInitialWindowSize(streamWindow), grpc.WithInitialConnWindowSize(connWindow))
-	if conn, err = admin.DialTarget(c.TLS, to, patience, options...); err == nil {
+	if conn, err = admin.DialForRecords(c.TLS, to, admin.MaxSilence); err == nil {
 		if c.conns == nil {
 			c.conns = make(map[rpc.Target]*grpc.ClientConn)
 		}
@@ -173,9 +170,7 @@ func (c *Cluster) atLeader(ctx context.Context, id stream.ShardID, call func(con
 	for began := time.Now(); ; {
 		data, now, err := c.leader(ctx, id, v)
 		if v = now; err == nil {
-			timed, cancel := context.WithTimeout(ctx, admin.MaxSilence)
-			err = call(timed, data)
-			cancel()
+			err = call(ctx, data)
 			if admin.Denied(err) {
 				return fmt.Errorf("%w; create a certificate with 'shardstream certs issue backup NAME'", admin.BrokerError(v.AskedAt, err))
 			}

@@ -65,7 +65,10 @@ func (r *Restore) copyRest(ctx context.Context, begun *pb.CommandResult) error {
 	if err != nil {
 		return err
 	}
-	out, ctx := r.startSender(ctx, v, cluster, target)
+	if err := r.checkRoom(ctx, *v); err != nil { // or each repetition of the command would fill the disks further
+		return err
+	}
+	out, ctx := r.startSender(ctx, v, target)
 	batchers := sync.Pool{New: func() any {
 		return &batcher{settings: r.chosen.stream.Stream, openKey: r.openKey, emit: func(b stream.Batch) error { return out.add(ctx, b) }}
 	}}

@@ -10,7 +10,7 @@ import (
 
 	"shardstream/admin"
 	"shardstream/admin/health"
-	"shardstream/admin/lag"
+	"shardstream/internal/rpc"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -27,11 +27,10 @@ const (
 )
 
 // A sender stores batches in the new shards. Each shard belongs to one lane, which keeps its batches in order. A lane
-// makes one call at a time, with the batches of all its shards that have queued up meanwhile.
+// has its own connection, and makes one call at a time, with the batches of all its shards that have queued up meanwhile.
 type sender struct {
 	restore *Restore
 	view    *health.View
-	cluster lag.Cluster
 
 	lanes   map[laneID]chan stream.Batch
 	byShard map[uint32]chan stream.Batch
@@ -47,10 +46,10 @@ type laneID struct {
 }
 
 // startSender returns a sender, and a context that ends at its first failure. The caller must call finish.
-func (r *Restore) startSender(ctx context.Context, v *health.View, cluster lag.Cluster, target *metadata.Stream) (*sender, context.Context) {
+func (r *Restore) startSender(ctx context.Context, v *health.View, target *metadata.Stream) (*sender, context.Context) {
 	ctx, stop := context.WithCancelCause(ctx)
 	s := &sender{
-		restore: r, view: v, cluster: cluster, lanes: make(map[laneID]chan stream.Batch), byShard: make(map[uint32]chan stream.Batch),
+		restore: r, view: v, lanes: make(map[laneID]chan stream.Batch), byShard: make(map[uint32]chan stream.Batch),
 		held: semaphore.NewWeighted(heldBytes), stop: stop, failure: func() error { return context.Cause(ctx) },
 	}
 	led := make(map[string]int)
@@ -95,13 +94,19 @@ func (s *sender) finish(err error) error {
 }
 
 func (s *sender) run(ctx context.Context, leader string, lane <-chan stream.Batch) {
+	conn, err := admin.DialForRecords(s.view.TLS, rpc.Target{Node: leader, Address: s.view.Address(s.view.Meta.Broker(leader))}, patience)
+	if err != nil {
+		s.stop(passing{err})
+		return
+	}
+	defer conn.Close()
 	for first := range lane {
 		call, size := []stream.Batch{first}, len(first)
 		for len(lane) > 0 && size < callBytes && len(call) < callBatches {
 			b := <-lane
 			call, size = append(call, b), size+len(b)
 		}
-		if err := s.store(ctx, leader, call); err != nil {
+		if err := s.store(ctx, pb.NewDataClient(conn), leader, call); err != nil {
 			s.stop(err)
 			return
 		}
@@ -110,9 +115,9 @@ func (s *sender) run(ctx context.Context, leader string, lane <-chan stream.Batc
 }
 
 // store returns when some batches are committed. It waits while the leader is busy.
-func (s *sender) store(ctx context.Context, leader string, batches []stream.Batch) error {
+func (s *sender) store(ctx context.Context, data pb.DataClient, leader string, batches []stream.Batch) error {
 	for began := time.Now(); ; {
-		results, err := s.call(ctx, leader, batches)
+		results, err := appendBatches(ctx, data, batches)
 		if err != nil { // even a refusal can pass: a broker that is starting does not know the restore yet
 			return passing{admin.BrokerError(leader, err)}
 		}
@@ -143,14 +148,8 @@ func (s *sender) store(ctx context.Context, leader string, batches []stream.Batc
 	}
 }
 
-// call returns a result for each batch.
-func (s *sender) call(ctx context.Context, leader string, batches []stream.Batch) ([]*pb.AppendResult, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience) // the link may be slow, and a silent broker breaks the connection sooner
-	defer cancel()
-	data, err := s.cluster.Data(ctx, leader)
-	if err != nil {
-		return nil, err
-	}
+// appendBatches returns a result for each batch.
+func appendBatches(ctx context.Context, data pb.DataClient, batches []stream.Batch) ([]*pb.AppendResult, error) {
 	request := &pb.AppendRequest{}
 	for _, b := range batches {
 		ref := &pb.ShardRef{StreamId: uint64(b.Shard().Stream), Shard: b.Shard().Number}

@@ -66,6 +66,7 @@ type creator struct {
 
 // Create copies the records that the bucket lacks, and then writes the manifest. If shards are
 // unreadable, it writes a backup with omissions and returns no error; see Summary.Incomplete.
+// If the bucket is full, the result is good only for Prune.
 func Create(ctx context.Context, b bucket.Bucket, source Source, o Options, progress *Progress) (r Result, err error) {
 	c := &creator{Options: o, bucket: b, source: source, progress: progress, runName: newRunName()}
 	// The catalog comes before the metadata, so that it has no backup that is newer than the metadata.
@@ -85,6 +86,7 @@ func Create(ctx context.Context, b bucket.Bucket, source Source, o Options, prog
 	if err == nil {
 		err = c.audit(ctx)
 	}
+	r.Cluster, r.listed = c.series, c.listed
 	if err == nil && !o.DryRun {
 		err = all.addLabels(ctx, b)
 	}
@@ -95,13 +97,14 @@ func Create(ctx context.Context, b bucket.Bucket, source Source, o Options, prog
 		return r, err
 	}
 	m := c.newManifest(view)
-	if r.Summary, err = c.run(ctx, view, m); err != nil {
-		return Result{}, err
+	summary, err := c.run(ctx, view, m)
+	if err != nil {
+		return r, err
 	}
 	if !o.DryRun {
 		r.manifest = m
 	}
-	r.Warnings, r.listed = append(warnings, c.damageWarnings()...), c.listed
+	r.Summary, r.Warnings = summary, append(warnings, c.damageWarnings()...)
 	r.addOthers(all)
 	return r, nil
 }

@@ -283,7 +283,8 @@ func (r *pruner) remove(ctx context.Context, all *catalog, before time.Time, lis
 	}
 	if len(r.old) > 0 && len(r.searches) > 0 {
 		pending, _ := json.Marshal(r.searches) // never fails
-		if err := r.bucket.Put(ctx, labels[len(labels)-1], pending); err != nil {
+		// A full bucket must not keep the call from freeing space. After an interruption, the audit then finds the objects.
+		if err := r.bucket.Put(ctx, labels[len(labels)-1], pending); err != nil && !bucket.IsFull(err) {
 			return err
 		}
 	}

@@ -62,6 +62,14 @@ func IsPermanent(err error) bool {
 		answered && (r.status == http.StatusNotImplemented || slices.Contains(regionCodes, r.code) || slices.Contains(requestCodes, r.code))
 }
 
+// IsFull reports whether a write has failed for lack of space, or because of a quota.
+func IsFull(err error) bool {
+	if r, answered := errors.AsType[*refusal](err); answered {
+		return r.status == http.StatusInsufficientStorage || strings.HasSuffix(r.code, "QuotaExceeded")
+	}
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}
+
 // explain shortens the SDK's error to one line for an operator, and adds the cure.
 func (b *s3Bucket) explain(action, key string, err error) error {
 	if err == nil {

@@ -163,15 +163,33 @@ func (c *BackupCmd) Run(e *cli.Env) (err error) {
 // backupHeap keeps the garbage collector from emptying the pools of buffers and encoders many times per second.
 const backupHeap = 64 << 20
 
-// backUp makes the backup, and the steps after it. The report has a name if the backup was written.
-func (c *BackupCmd) backUp(e *cli.Env, b bucket.Bucket, cluster backup.Source, location string, r *backupReport) error {
-	membudget.SetMinHeap(backupHeap)
-	var made backup.Result
-	copied, err := c.withProgress(e, "copied", func(p *backup.Progress) (err error) {
+func (c *BackupCmd) create(e *cli.Env, b bucket.Bucket, cluster backup.Source, location string) (made backup.Result, copied *backup.Progress, err error) {
+	copied, err = c.withProgress(e, "copied", func(p *backup.Progress) (err error) {
 		made, err = backup.Create(e.Ctx, b, cluster, backup.Options{Location: location, DryRun: c.DryRun, AuditAll: c.Verify}, p)
 		return err
 	})
-	if err != nil {
+	return made, copied, err
+}
+
+// backUp makes the backup, and the steps after it. The report has a name if the backup was written.
+func (c *BackupCmd) backUp(e *cli.Env, b bucket.Bucket, cluster backup.Source, location string, r *backupReport) error {
+	membudget.SetMinHeap(backupHeap)
+	made, copied, err := c.create(e, b, cluster, location)
+	if bucket.IsFull(err) && c.Keep > 0 { // otherwise no backup would ever succeed and free space again
+		freed, pruneErr := backup.Prune(e.Ctx, b, made, time.Now().Add(-c.Keep), false)
+		if pruneErr != nil {
+			return fmt.Errorf("%w, and old backups could not be deleted: %w", err, pruneErr)
+		}
+		if freed != (backup.Deletion{}) {
+			r.DeletedBackups, r.DeletedBytes = freed.Backups, freed.Bytes
+			fmt.Fprintf(e.Stderr, "warning: the location is full, so --keep has first deleted %s, %s\n",
+				text.Plural(freed.Backups, "old backup"), text.Bytes(freed.Bytes))
+			made, copied, err = c.create(e, b, cluster, location)
+		}
+	}
+	if bucket.IsFull(err) {
+		return fmt.Errorf("the location is full: add space, or delete old backups with a shorter --keep (%w)", err)
+	} else if err != nil {
 		return err
 	}
 	r.Result, r.NewRecords, r.NewBytes = made, copied.Total.Load(), copied.Bytes.Load()

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path"
 	"runtime"
@@ -49,7 +50,7 @@ func agedLocation(t *testing.T, s *synthetic, runs int, interval time.Duration, 
 			c, content := chunkOf(p, run)
 			entries[i], chunks[i] = entry{Shard: p.Shard.Number, From: c.From, To: c.To, LastMs: c.LastMs, CRC: c.CRC, Size: uint32(len(content))}, content
 		}
-		return encodeShared(entries, chunks)
+		return encodeShared(nil, entries, chunks)
 	}
 	manifestOf := func(run int) []byte {
 		m := manifest{Format: formatVersion, Packed: packed, Cluster: series, Origin: template.Origin, Metadata: template.Metadata}
@@ -216,11 +217,19 @@ func TestVerifyAndRestoreReadEachPackOnce(t *testing.T) {
 	shards, runs := form.Size(20, 1000), form.Size(2, 30)*runsOfDay
 	s := newSynthetic(t, shards)
 	s.size = func(stream.ShardID, uint64) int { return 200 } // so that the restore compresses the batches
-	m := agedLocation(t, s, runs, 12*interval, true)         // the long form spans a year
+	s.markArchived(wide, uint64(runs))
+	m := agedLocation(t, s, runs, 12*interval, true) // the long form spans a year
 	b := m.overS3(t)
 	for name, read := range map[string]func(*Backup, *Progress) error{
 		"verify": func(k *Backup, p *Progress) error { return k.Verify(t.Context(), p) },
 		"restore": func(k *Backup, p *Progress) error {
+			return k.Restore(t.Context(), t.TempDir(), "id", "n", []string{"n"}, p)
+		},
+		"restore into an archive": func(k *Backup, p *Progress) error {
+			if !k.HadArchive() {
+				return errors.New("the backup has no archived records")
+			}
+			k.UseArchive(bucket.Dir(t.TempDir()), "archive")
 			return k.Restore(t.Context(), t.TempDir(), "id", "n", []string{"n"}, p)
 		},
 	} {

@@ -50,7 +50,7 @@ func TestCompressionResumesAfterNoise(t *testing.T) {
 		b := stream.NewBatch(nil, first, [16]byte{}, [16]byte{}, 0).AppendRecord(stream.Record{Data: data})
 		stream.FinishBatch(b, 1)
 		b.Stamp(1, 0, 1)
-		_, content := c.encode(first.Stream, 0, 1, []stream.Batch{b})
+		_, content := c.encode(nil, first.Stream, 0, 1, []stream.Batch{b})
 		return len(content) < len(b)
 	}
 	noise, zeros := make([]byte, tellingBytes), make([]byte, tellingBytes)

@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"shardstream/broker/archive/chunk"
+	"shardstream/internal/rpc"
 	"shardstream/stream"
 )
 
@@ -41,21 +42,21 @@ func (b *backoff) noteAttempt(compressed bool) {
 	b.left = b.pause
 }
 
-// encode returns the chunk for a stream's batches at the offsets [from, to), and its content.
-func (c *creator) encode(id stream.StreamID, from, to uint64, batches []stream.Batch) (chunk.Chunk, []byte) {
+// encode returns the chunk for a stream's batches at the offsets [from, to), and its content, which the loan holds.
+func (c *creator) encode(loan *rpc.Loan, id stream.StreamID, from, to uint64, batches []stream.Batch) (chunk.Chunk, []byte) {
 	size := 0
 	for _, b := range batches {
 		size += len(b)
 	}
 	if size < tellingBytes {
-		return chunk.Encode(from, to, batches, true)
+		return chunk.EncodeInto(loan.Take, from, to, batches, true)
 	}
 	found, _ := c.backoffs.LoadOrStore(id, new(backoff))
 	b := found.(*backoff)
 	if b.skips() {
-		return chunk.Encode(from, to, batches, false)
+		return chunk.EncodeInto(loan.Take, from, to, batches, false)
 	}
-	open, content := chunk.Encode(from, to, batches, true)
+	open, content := chunk.EncodeInto(loan.Take, from, to, batches, true)
 	b.noteAttempt(len(content) <= size-size/worthwhileGain)
 	return open, content
 }

@@ -186,8 +186,10 @@ func letters(t *testing.T, b bucket.Bucket, name string) (all string) {
 	k, err := Open(t.Context(), b, Choice{Name: name})
 	must(t, err)
 	p := k.parts[slices.IndexFunc(k.parts, func(p *part) bool { return p.Shard == first })]
-	must(t, k.batches(t.Context(), []*part{p}, false, new(Progress), func(_ *part, b stream.Batch) error {
-		all += string(b[len(b)-1:])
+	must(t, k.chunks(t.Context(), []*part{p}, new(Progress), func(_ context.Context, _ *part, _ object, batches []stream.Batch) error {
+		for _, b := range batches {
+			all += string(b[len(b)-1:])
+		}
 		return nil
 	}))
 	return all

@@ -61,6 +61,7 @@ func (m *memory) change(key string, replacement ...stored) error {
 }
 
 func (m *memory) Put(_ context.Context, key string, content []byte) error {
+	content = slices.Clone(content)
 	return m.change(key, stored{bucket.Object{Key: key, Size: int64(len(content)), Modified: time.Now()}, func() []byte { return slices.Clone(content) }})
 }
 

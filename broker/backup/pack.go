@@ -7,12 +7,12 @@ import (
 	"hash/crc32"
 	"iter"
 	"path"
-	"slices"
 	"strconv"
 	"strings"
 
 	"shardstream/broker/archive/chunk"
 	"shardstream/internal/bucket"
+	"shardstream/internal/rpc"
 	"shardstream/stream"
 )
 
@@ -73,11 +73,18 @@ func describeSingle(p *part, c chunk.Chunk) string {
 	return fmt.Sprintf("%d.%d_%s", p.Shard.Number, p.Era, c.Name())
 }
 
-// encodeShared returns the end of the name of a shared pack, and its content.
-func encodeShared(entries []entry, chunks [][]byte) (description string, content []byte) {
-	table, _ := binary.Append(nil, binary.LittleEndian, entries) // fails only for types without a fixed size
-	description = fmt.Sprintf("%d_%08x", len(entries), crc32.Checksum(table, castagnoli))
-	return description, slices.Concat(append([][]byte{table}, chunks...)...)
+// encodeShared returns the end of the name of a shared pack, and its content, which the loan holds.
+func encodeShared(loan *rpc.Loan, entries []entry, chunks [][]byte) (description string, content []byte) {
+	size := len(entries) * entrySize
+	for _, c := range chunks {
+		size += len(c)
+	}
+	content, _ = binary.Append(loan.Take(size)[:0], binary.LittleEndian, entries) // fails only for types without a fixed size
+	description = fmt.Sprintf("%d_%08x", len(entries), crc32.Checksum(content, castagnoli))
+	for _, c := range chunks {
+		content = append(content, c...)
+	}
+	return description, content
 }
 
 // parsePack returns the pack that an object is, or nil.

@@ -42,7 +42,7 @@ func NewReader(ctx context.Context, b bucket.Bucket, choice Choice) (*Reader, er
 	if err != nil {
 		return nil, err
 	}
-	objects := &shelf{bucket: b, series: m.Cluster, packs: m.Packs, tables: make(map[string][]piece)}
+	objects := &shelf{bucket: b, series: m.Cluster, packs: m.Packs}
 	r := &Reader{shelf: objects, name: name, until: choice.Until, parts: m.Parts, shards: make(map[stream.ShardID]*Shard)}
 	if r.state, r.view, err = m.state(); err != nil {
 		return nil, err

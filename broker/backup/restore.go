@@ -93,32 +93,29 @@ func (k *Backup) HasMirrors() bool {
 	return false
 }
 
-// batches passes the batches of some parts to f, each part's in order. If forLog is set, it compresses them again.
-func (k *Backup) batches(ctx context.Context, parts []*part, forLog bool, progress *Progress, f func(*part, stream.Batch) error) error {
-	return k.walk(ctx, parts, func(_ context.Context, p *part, c object, _ uint64, batches []stream.Batch) error {
-		codec := stream.NoCodec
-		if forLog {
-			codec = k.codecOf(p, c)
-		} else {
-			progress.Bytes.Add(c.Size)
-		}
-		var space []byte
+// chunks passes the batches of some parts to f, chunk by chunk, and each part's in order.
+func (k *Backup) chunks(ctx context.Context, parts []*part, progress *Progress, f func(context.Context, *part, object, []stream.Batch) error) error {
+	return k.walk(ctx, parts, func(ctx context.Context, p *part, c object, _ uint64, batches []stream.Batch) error {
 		for _, b := range batches {
-			if codec != stream.NoCodec && !b.Encrypted() && !b.Compressed() {
-				space = slices.Grow(space, b.CompressSpace())
-				b = b.Compress(space, codec)
-				b.Stamp(b.Epoch(), b.Base(), b.Arrival())
-			}
-			if forLog { // the log keeps the batch, which must not keep its whole chunk or pack
-				b = slices.Clone(b)
-			}
-			if err := f(p, b); err != nil {
-				return err
-			}
 			progress.Done.Add(int64(b.Count()))
 		}
-		return nil
+		return f(ctx, p, c, batches)
 	}, false)
+}
+
+// forLog returns a chunk's batches compressed again. They are copies, so that the log does not keep the whole chunk or pack.
+func (k *Backup) forLog(p *part, c object, batches []stream.Batch) []stream.Batch {
+	codec := k.codecOf(p, c)
+	var space []byte
+	for i, b := range batches {
+		if codec != stream.NoCodec && !b.Encrypted() && !b.Compressed() {
+			space = slices.Grow(space, b.CompressSpace())
+			b = b.Compress(space, codec)
+			b.Stamp(b.Epoch(), b.Base(), b.Arrival())
+		}
+		batches[i] = slices.Clone(b)
+	}
+	return batches
 }
 
 // codecOf returns the codec for a chunk's batches in a restored log. The stream's setting applies if the backup
@@ -134,7 +131,10 @@ func (k *Backup) codecOf(p *part, c object) stream.Codec {
 // Verify reads all records of the backup, and checks their checksums.
 func (k *Backup) Verify(ctx context.Context, progress *Progress) error {
 	progress.Total.Store(countRecords(k.parts))
-	return k.batches(ctx, k.parts, false, progress, func(*part, stream.Batch) error { return nil })
+	return k.chunks(ctx, k.parts, progress, func(_ context.Context, _ *part, c object, _ []stream.Batch) error {
+		progress.Bytes.Add(c.Size)
+		return nil
+	})
 }
 
 func countRecords(parts []*part) (n int64) {
@@ -264,16 +264,19 @@ func createReplicas(log *recordlog.Log, state *metadata.State, node string) (map
 	return byShard, log.Adopt(epochs)
 }
 
-// fillArchive writes the parts that go to the archive.
+// fillArchive writes the parts that go to the archive, in one pass over their packs.
 func (k *Backup) fillArchive(ctx context.Context, parts []*part, archived map[stream.ShardID]*pb.ShardArchive, progress *Progress) error {
-	return each(ctx, parts, func(ctx context.Context, p *part) error {
-		if !k.goesToArchive(p) {
-			return nil
-		}
-		return archive.Import(ctx, k.archive, p.Shard, archived[p.Shard], func(f func(stream.Batch) error) error {
-			return k.batches(ctx, []*part{p}, false, progress, func(_ *part, b stream.Batch) error { return f(b) })
-		})
-	})
+	parts = slices.DeleteFunc(slices.Clone(parts), func(p *part) bool { return !k.goesToArchive(p) })
+	shards := make(map[stream.ShardID]*pb.ShardArchive)
+	for _, p := range parts {
+		shards[p.Shard] = archived[p.Shard]
+	}
+	importer, ctx := archive.NewImporter(ctx, k.archive, shards)
+	return importer.Finish(k.chunks(ctx, parts, progress, func(ctx context.Context, p *part, c object, batches []stream.Batch) error {
+		progress.Bytes.Add(c.Size)
+		importer.Add(p.Shard, batches)
+		return ctx.Err()
+	}))
 }
 
 // fillLog appends the other parts to their empty replicas. Closing the log makes the batches durable, or fails.
@@ -285,18 +288,20 @@ func (k *Backup) fillLog(ctx context.Context, log *recordlog.Log, keys map[strea
 	}
 	queued := make(chan struct{}, maxQueued)
 	dequeue := func(error) { <-queued } // also runs if the log fails
-	err := k.batches(ctx, slices.DeleteFunc(slices.Clone(parts), k.goesToArchive), true, progress, func(p *part, b stream.Batch) error {
-		progress.Bytes.Add(int64(len(b)))
-		select {
-		case queued <- struct{}{}:
-		case <-ctx.Done():
-			return ctx.Err()
+	inLog := slices.DeleteFunc(slices.Clone(parts), k.goesToArchive)
+	err := k.chunks(ctx, inLog, progress, func(ctx context.Context, p *part, c object, batches []stream.Batch) error {
+		for _, b := range k.forLog(p, c, batches) {
+			progress.Bytes.Add(int64(len(b)))
+			select {
+			case queued <- struct{}{}:
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+			if err := appendBatch(ctx, log, replicas[p], b, dequeue); err != nil {
+				return err
+			}
 		}
-		err := appendBatch(ctx, log, replicas[p], b, dequeue)
-		if err != nil {
-			<-queued
-		}
-		return err
+		return nil
 	})
 	if err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 
 	"shardstream/broker/archive/chunk"
 	"shardstream/internal/bucket"
+	"shardstream/internal/rpc"
 	"shardstream/stream"
 )
 
@@ -27,6 +28,7 @@ type packer struct {
 	// The other fields describe the open shared pack.
 	entries []entry
 	chunks  [][]byte
+	loans   []rpc.Loan // hold the chunks
 	size    int
 }
 
@@ -45,7 +47,9 @@ func (c *creator) put(ctx context.Context, key string, content []byte) error {
 // Only a chunk that continues the last backup goes into a pack. So a stream's packs have each shard's chunks
 // in order, and become obsolete in the order of their bases.
 func (c *creator) store(ctx context.Context, k *packer, p *part, from, to uint64, batches []stream.Batch) (err error) {
-	open, content := c.encode(p.Shard.Stream, from, to, batches)
+	var loan rpc.Loan // new memory for each chunk would cost more than the copy into it
+	defer loan.Return()
+	open, content := c.encode(&loan, p.Shard.Stream, from, to, batches)
 	size := 0
 	for _, b := range batches {
 		size += b.UncompressedLen()
@@ -57,7 +61,7 @@ func (c *creator) store(ctx context.Context, k *packer, p *part, from, to uint64
 	case isLoose:
 		err = c.put(ctx, p.dir(c.series)+open.Name(), content)
 	case size < smallChunk && to >= p.End: // a shared pack gets its number late, so no chunk of the shard may follow
-		err = k.share(ctx, p, open, content)
+		err = k.share(ctx, p, open, content, &loan)
 	default:
 		err = k.write(ctx, describeSingle(p, open), content)
 	}
@@ -75,11 +79,13 @@ func (k *packer) write(ctx context.Context, description string, content []byte) 
 	return k.put(ctx, k.dir+packName(number, k.lastTime.Format(nameLayout), k.runName, description), content)
 }
 
-// share adds a chunk to the open shared pack.
-func (k *packer) share(ctx context.Context, p *part, c chunk.Chunk, content []byte) error {
+// share adds a chunk to the open shared pack, which takes over the chunk's loan.
+func (k *packer) share(ctx context.Context, p *part, c chunk.Chunk, content []byte, loan *rpc.Loan) error {
 	k.mu.Lock()
 	k.entries = append(k.entries, entry{p.Shard.Number, p.Era, c.From, c.To, c.LastMs, c.CRC, c.BatchBytes, uint32(len(content)), uint8(c.Codec)})
 	k.chunks = append(k.chunks, content)
+	k.loans = append(k.loans, *loan)
+	*loan = rpc.Loan{}
 	k.size += cap(content) + entrySize
 	k.mu.Unlock()
 	return k.flushIfComplete(ctx)
@@ -95,15 +101,20 @@ func (k *packer) endPart(ctx context.Context) error {
 
 func (k *packer) flushIfComplete(ctx context.Context) error {
 	k.mu.Lock()
-	entries, chunks := k.entries, k.chunks
+	entries, chunks, loans := k.entries, k.chunks, k.loans
 	isComplete := len(entries) > 0 && (k.size >= sharedBytes || k.copying == 0)
 	if isComplete {
-		k.entries, k.chunks, k.size = nil, nil, 0
+		k.entries, k.chunks, k.loans, k.size = nil, nil, nil, 0
 	}
 	k.mu.Unlock()
 	if !isComplete {
 		return nil
 	}
-	description, content := encodeShared(entries, chunks)
+	var loan rpc.Loan
+	defer loan.Return()
+	description, content := encodeShared(&loan, entries, chunks)
+	for i := range loans {
+		loans[i].Return()
+	}
 	return k.write(ctx, description, content)
 }

@@ -49,6 +49,17 @@ func (s *synthetic) shards() (ids []stream.ShardID) {
 	return ids
 }
 
+// markArchived makes the metadata say that the archive has a stream's records below an offset.
+func (s *synthetic) markArchived(id stream.StreamID, end uint64) {
+	e := &pb.MetadataEvent{Index: s.view.Index}
+	for _, shard := range s.view.Stream(uint64(id)).Shards {
+		shard = proto.CloneOf(shard)
+		shard.Archive = &pb.ShardArchive{Spans: []*pb.ArchiveSpan{{ClusterId: s.view.Cluster.GetId(), End: end}}}
+		e.Shards = append(e.Shards, shard)
+	}
+	s.view = s.view.Apply([]*pb.MetadataEvent{e})
+}
+
 // grow adds a record to each shard.
 func (s *synthetic) grow() {
 	for _, id := range s.shards() {

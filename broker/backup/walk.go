@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 
 	"shardstream/internal/bucket"
 	"shardstream/stream"
@@ -17,8 +16,6 @@ const (
 	streamsAtOnce = 4
 	// readAhead is about the most bytes of packs that a walk holds, for each of its parts and in all.
 	readAheadPerPart, readAhead = 4 << 20, 64 << 20
-	// cachedPieces limits the tables that a shelf keeps.
-	cachedPieces = 200_000
 )
 
 // shelf is the objects with the records of one backup.
@@ -26,11 +23,6 @@ type shelf struct {
 	bucket bucket.Bucket
 	series string
 	packs  map[stream.StreamID]*packSet
-
-	mu sync.Mutex
-	// tables spares the walks over single shards from reading the same tables again. Its keys are those of the packs.
-	tables map[string][]piece
-	cached int // the pieces in tables
 }
 
 // visitor gets a part's chunks in order. The chunk has the offset from, and the part has no record between the
@@ -222,38 +214,12 @@ func (w walk) readPiece(ctx context.Context, c *cursor, p *pack, o piece) error 
 
 // load leaves only the wanted pieces in a pack, and downloads them.
 func (w walk) load(ctx context.Context, p *pack, isWanted func(piece) bool) error {
-	all, err := w.piecesOf(ctx, p)
-	if err != nil {
+	if err := p.readTable(ctx, w.bucket); err != nil {
 		return err
 	}
-	p.pieces = nil
-	for _, o := range all {
-		if isWanted(o) {
-			p.pieces = append(p.pieces, o)
-		}
-	}
+	p.pieces = slices.DeleteFunc(p.pieces, func(o piece) bool { return !isWanted(o) })
 	if w.listOnly {
 		return nil
 	}
 	return p.readPieces(ctx, w.bucket)
-}
-
-// piecesOf returns all pieces of a pack. The caller must not change them.
-func (s *shelf) piecesOf(ctx context.Context, p *pack) ([]piece, error) {
-	s.mu.Lock()
-	known := s.tables[p.Key]
-	s.mu.Unlock()
-	if known != nil {
-		return known, nil
-	}
-	if err := p.readTable(ctx, s.bucket); err != nil {
-		return nil, err
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.tables != nil && p.count > 0 && s.cached+p.count <= cachedPieces {
-		s.tables[p.Key] = p.pieces
-		s.cached += p.count
-	}
-	return p.pieces, nil
 }

@@ -17,7 +17,7 @@ import (
 
 // Bucket is safe for concurrent use. Keys are paths with slashes.
 type Bucket interface {
-	// Put stores an object durably. Readers see either the whole object or nothing.
+	// Put stores an object durably. Readers see either the whole object or nothing. The caller may reuse content afterwards.
 	Put(ctx context.Context, key string, content []byte) error
 	Get(ctx context.Context, key string) ([]byte, error)
 	// List returns the objects below a prefix, which must end with a slash.

@@ -51,11 +51,16 @@ func Parse(name string) (c Chunk, ok bool) {
 // Encode returns the chunk for the offsets [from, to), and its object's content. The content is never
 // larger than the batches. It is compressed whole only if mayCompress is set.
 func Encode(from, to uint64, batches []stream.Batch, mayCompress bool) (Chunk, []byte) {
+	return EncodeInto(func(size int) []byte { return make([]byte, size) }, from, to, batches, mayCompress)
+}
+
+// EncodeInto is like Encode, and gets the memory for the content from take.
+func EncodeInto(take func(size int) []byte, from, to uint64, batches []stream.Batch, mayCompress bool) (Chunk, []byte) {
 	c, size := Chunk{From: from, To: to}, 0
 	for _, b := range batches {
 		c.LastMs, c.Codec, size = b.Arrival(), max(c.Codec, b.Codec()), size+len(b)
 	}
-	content := make([]byte, 0, size)
+	content := take(size)[:0:size]
 	if mayCompress {
 		if packed, sum, ok := compress(content, batches, size-size/minGain); ok {
 			c.CRC, c.BatchBytes = sum, uint32(size)

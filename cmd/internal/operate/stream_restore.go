@@ -11,6 +11,7 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/streamrestore"
+	"shardstream/internal/membudget"
 	"shardstream/internal/text"
 	"shardstream/internal/values"
 )
@@ -46,6 +47,9 @@ Examples:
   shardstream stream restore payments --from s3://backups/shardstream --kms-keyring keyring.yaml`
 }
 
+// restoreHeap keeps the runtime from returning the memory of each few chunks to the kernel, which must then clear and map it again.
+const restoreHeap = 192 << 20
+
 func (c *StreamRestoreCmd) Run(e *cli.Env) error {
 	r := &streamrestore.Restore{Stream: c.Name, As: cmp.Or(c.As, c.Name), Brokers: &c.BrokerFlags, AcceptLoss: c.AcceptLoss}
 	for _, name := range []string{r.Stream, r.As} {
@@ -68,6 +72,7 @@ func (c *StreamRestoreCmd) Run(e *cli.Env) error {
 		}
 		defer r.Keys.Close()
 	}
+	membudget.SetMinHeap(restoreHeap)
 	var result streamrestore.Result
 	var isUnfinished bool
 	_, err = location.withProgress(e, "restored", func(p *backup.Progress) (err error) {

@@ -34,16 +34,17 @@ type batcher struct {
 	base    stream.Offset  // of the next batch
 	dataKey uint32         // of the waiting records
 	origins []stream.Origin
-	records stream.Batch // the waiting records, encoded, without a header
+	records []stream.Record // the waiting ones, in the memory of their stored batches
+	size    int             // of those records in a batch
 
-	plain, compressed []byte // reused memory
-	leftPlain         int    // the batches that follow without an attempt to compress them
+	compressed []byte // reused memory
+	leftPlain  int    // the batches that follow without an attempt to compress them
 }
 
 // convert emits consecutive records of a shard as batches for its copy in the stream with an id.
 func (w *batcher) convert(ctx context.Context, s *shard, excerpts []excerpt, id stream.StreamID) error {
 	w.shard, w.base = stream.ShardID{Stream: id, Number: s.meta.Number}, stream.Offset(s.newOffset(excerpts[0].from))
-	w.origins, w.records = w.origins[:0], w.records[:0] // an error may have left some
+	defer w.reset() // an error may leave records
 	for _, e := range excerpts {
 		if err := w.add(ctx, e, metadata.CreatedSecond(s.meta)); err != nil {
 			return err
@@ -62,7 +63,7 @@ func (w *batcher) add(ctx context.Context, e excerpt, createdS int64) error {
 		if uint64(o) < e.from || uint64(o) >= e.to {
 			continue
 		}
-		isFull := len(w.origins) == maxBatchRecords || len(w.records)+len(r.Data) > maxBatchBytes
+		isFull := len(w.origins) == maxBatchRecords || w.size+len(r.Data) > maxBatchBytes
 		if isFull || dataKey != w.dataKey {
 			if err := w.flush(ctx); err != nil {
 				return err
@@ -71,12 +72,13 @@ func (w *batcher) add(ctx context.Context, e excerpt, createdS int64) error {
 		origin := b.Origin(o)
 		origin.Created = cmp.Or(origin.Created, createdS)
 		r.Ordinal = uint16(len(w.origins))
-		w.dataKey, w.origins, w.records = dataKey, append(w.origins, origin), w.records.AppendRecord(r)
+		w.dataKey, w.origins, w.records = dataKey, append(w.origins, origin), append(w.records, r)
+		w.size += stream.RecordHeaderSize + len(r.PartitionKey) + len(r.Data)
 	}
 	return nil
 }
 
-// open returns a batch decrypted and decompressed. The result is valid until the next call.
+// open returns a batch decrypted and decompressed.
 func (w *batcher) open(ctx context.Context, b stream.Batch) (stream.Batch, error) {
 	if b.Encrypted() {
 		key, err := w.openKey(ctx, b.DataKey())
@@ -90,8 +92,13 @@ func (w *batcher) open(ctx context.Context, b stream.Batch) (stream.Batch, error
 	if !b.Compressed() {
 		return b, nil
 	}
-	w.plain = slices.Grow(w.plain, b.DecompressSpace())
-	return b.Decompress(w.plain)
+	return b.Decompress(nil)
+}
+
+// reset drops the waiting records.
+func (w *batcher) reset() {
+	clear(w.records)
+	w.origins, w.records, w.size = w.origins[:0], w.records[:0], 0
 }
 
 // flush emits the waiting records, if there are any.
@@ -100,10 +107,13 @@ func (w *batcher) flush(ctx context.Context) error {
 	if count == 0 {
 		return nil
 	}
-	b := append(stream.NewMirroredBatch(w.shard, uuid.New(), w.base, w.origins, len(w.records)), w.records...)
+	b := stream.NewMirroredBatch(w.shard, uuid.New(), w.base, w.origins, w.size)
+	for _, r := range w.records {
+		b = b.AppendRecord(r)
+	}
 	stream.FinishBatch(b, count)
 	w.base += stream.Offset(count)
-	w.origins, w.records = w.origins[:0], w.records[:0]
+	w.reset()
 
 	b = w.compress(b)
 	if w.dataKey != 0 {

@@ -43,7 +43,9 @@ func Dial(tls *mtls.Identity, address string, silence time.Duration) (*grpc.Clie
 // because a slow link can take any time.
 func DialForRecords(tls *mtls.Identity, to rpc.Target, silence time.Duration) (*grpc.ClientConn, error) {
 	// gRPC's automatic windows begin at 64 KiB, and measure the connection with a ping for each small response.
-	const streamWindow, connWindow = 4 << 20, 16 << 20
+	// The caller acknowledges each quarter of connWindow. If that takes long, the broker sends a ping, and closes the
+	// connection unless the ping passes the link's queue in time.
+	const streamWindow, connWindow = 4 << 20, 2 << 20
 	return DialTarget(tls, to, silence, rpc.DialOptions(grpc.WithInitialWindowSize(streamWindow), grpc.WithInitialConnWindowSize(connWindow))...)
 }
 

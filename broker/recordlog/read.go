@@ -207,11 +207,12 @@ func (l *Log) readSegment(options readOptions, key stream.ReplicaKey, s segment,
 		return nil, l.openCorruption(key, s, err), onlyShortage(err)
 	}
 	defer l.cache.release(f)
-	sc := newScanner(l.io.FileOf(options.ctx, uint64(key.Shard.Stream), f.file, options.class), key, s)
+	owner := uint64(key.Shard.Stream)
+	sc := newScanner(l.io.FileOf(options.ctx, owner, f.file, options.class), key, s)
 	expansion := s.expansion()
 	stored := func(batchBytes int) int { return int(float64(batchBytes) / expansion) }
 	if options.class == iosched.Replay { // many readers share a busy disk, and each must get something before its timeout
-		maxBytes = min(maxBytes, int(expansion*float64(max(2*l.io.Window(), l.io.Slice(iosched.Replay)))))
+		maxBytes = min(maxBytes, int(expansion*float64(max(2*l.io.Window(), l.io.SliceOf(owner, iosched.Replay)))))
 	}
 	maxBytes = min(maxBytes, math.MaxInt32)
 	// A chunk has at most 1 MiB, because pools round up to a power of two.

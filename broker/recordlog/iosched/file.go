@@ -13,7 +13,7 @@ func (s *Scheduler) File(f vfs.File, class Class) vfs.File {
 }
 
 // FileOf is like File, but its operations fail with ErrCanceled if they need the disk after ctx has ended. Within a class,
-// owners take turns, however many callers each has.
+// owners get equal bytes, however many callers each has.
 func (s *Scheduler) FileOf(ctx context.Context, owner uint64, f vfs.File, class Class) vfs.File {
 	return file{f, ctx, s, class, owner}
 }
@@ -54,7 +54,7 @@ func (f file) Sync() error {
 func (f file) inSlices(transfer func([]byte, int64) (int, error), b []byte, pos int64) (total int, _ error) {
 	began := time.Now()
 	for total < len(b) {
-		size := min(len(b)-total, f.scheduler.Slice(f.class))
+		size := min(len(b)-total, f.scheduler.SliceOf(f.owner, f.class))
 		done, err := f.scheduler.admit(f.ctx, &request{class: f.class, owner: f.owner, cost: size, began: began})
 		if err != nil {
 			return total, err

@@ -69,9 +69,6 @@ func (s *Scheduler) EndJournalWrite(bytes int, took time.Duration) {
 	}
 	// The window compares writes to new and to reused journal files, so only one round trip counts.
 	took = max(took-(roundTrips-1)*s.load.latency.value, took/roundTrips)
-	if liveBytes < bytes/2 {
-		s.window.noteCatchUp(took, bytes)
-	}
 	s.window.endWrite(took, bytes, liveBytes)
 	s.dispatchLocked()
 }
@@ -97,7 +94,8 @@ func (s *Scheduler) grantLocked(putBytes int) {
 			share *= maxWeight / competing
 		}
 		c := &s.classes[class]
-		c.credit = min(c.credit+int(share*float64(putBytes)), maxCredit)
+		c.granted = int(share * float64(putBytes))
+		c.credit = min(c.credit+c.granted, maxCredit)
 	}
 }
 

@@ -13,10 +13,11 @@ type median[T int | time.Duration] struct {
 	samples []T // the oldest first
 }
 
-func (m *median[T]) add(sample T) {
-	if len(m.samples) == medianSamples {
-		m.samples = slices.Delete(m.samples, 0, 1)
-	}
+func (m *median[T]) add(sample T) { m.addAmong(sample, medianSamples) }
+
+// addAmong adds a sample, and keeps only the last n.
+func (m *median[T]) addAmong(sample T, n int) {
+	m.samples = slices.Delete(m.samples, 0, max(len(m.samples)+1-n, 0))
 	m.samples = append(m.samples, sample)
 	sorted := append(make([]T, 0, medianSamples), m.samples...)
 	slices.Sort(sorted)

@@ -1,11 +1,19 @@
 package iosched
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 	"time"
 )
 
-const overtakeAfter = time.Second
+const (
+	overtakeAfter = time.Second
+	// An owner without requests keeps its place for at least forgetAfter, because a consumer pauses between its calls.
+	forgetAfter = time.Second
+	// maxArrears limits the bytes that an owner may make up for, while the other owners wait.
+	maxArrears = 2 << 20
+)
 
 // A request is one slice of an operation.
 type request struct {
@@ -17,53 +25,112 @@ type request struct {
 	admitted chan struct{} // closed when it may run
 }
 
-// A queue holds the waiting requests of a class. Owners take turns. An owner's operations do too, until they are older than
-// overtakeAfter. Then the oldest goes first, because many large reads that progressed evenly would all miss their deadlines.
+// A queue holds the waiting requests of a class. It shares bytes between owners by start-time fair queuing: the owner that
+// has got the fewest goes first. An owner's operations take turns, until they are older than overtakeAfter. Then the oldest
+// goes first, because many large reads that progressed evenly would all miss their deadlines.
 type queue struct {
-	turns   []uint64 // the owners that have requests
-	byOwner map[uint64][]*request
+	accounts map[uint64]*account // by owner
+	waiting  []*account          // those that have requests
+	front    int64               // the highest position of an account so far
+	sweptAt  time.Time
 }
 
-func (q *queue) isEmpty() bool { return len(q.turns) == 0 }
+// An account is an owner's part of a queue.
+type account struct {
+	requests []*request
+	position int64 // grows by the cost of each admitted request
+	usedAt   time.Time
+}
+
+func byPosition(a, b *account) int { return cmp.Compare(a.position, b.position) }
+
+func (q *queue) isEmpty() bool { return len(q.waiting) == 0 }
 
 func (q *queue) add(r *request) {
-	if q.byOwner == nil {
-		q.byOwner = make(map[uint64][]*request)
+	q.forgetIdleOwners()
+	a := q.accountOf(r.owner)
+	a.usedAt = time.Now()
+	if len(a.requests) == 0 {
+		a.position = max(a.position, q.front-maxArrears)
+		q.waiting = append(q.waiting, a)
 	}
-	own := q.byOwner[r.owner]
-	if len(own) == 0 {
-		q.turns = append(q.turns, r.owner)
-	}
-	at := len(own)
-	for isOld := time.Since(r.began) > overtakeAfter; isOld && at > 0 && own[at-1].began.After(r.began); {
+	at := len(a.requests)
+	for isOld := time.Since(r.began) > overtakeAfter; isOld && at > 0 && a.requests[at-1].began.After(r.began); {
 		at--
 	}
-	q.byOwner[r.owner] = slices.Insert(own, at, r)
+	a.requests = slices.Insert(a.requests, at, r)
+}
+
+// accountOf returns an owner's account. A new one begins level with the owner whose turn it is.
+func (q *queue) accountOf(owner uint64) *account {
+	if a := q.accounts[owner]; a != nil {
+		return a
+	}
+	a := &account{position: q.front}
+	if !q.isEmpty() {
+		a.position = slices.MinFunc(q.waiting, byPosition).position
+	}
+	if q.accounts == nil {
+		q.accounts = make(map[uint64]*account)
+	}
+	q.accounts[owner] = a
+	return a
+}
+
+func (q *queue) forgetIdleOwners() {
+	if time.Since(q.sweptAt) < forgetAfter {
+		return
+	}
+	q.sweptAt = time.Now()
+	maps.DeleteFunc(q.accounts, func(_ uint64, a *account) bool {
+		return len(a.requests) == 0 && time.Since(a.usedAt) > forgetAfter
+	})
 }
 
 // next returns the request whose turn it is. The queue must not be empty.
-func (q *queue) next() *request { return q.byOwner[q.turns[0]][0] }
+func (q *queue) next() *request { return slices.MinFunc(q.waiting, byPosition).requests[0] }
 
-// take removes the next request, and ends its owner's turn.
+// take removes the next request, and charges its owner.
 func (q *queue) take() *request {
 	r := q.next()
-	q.turns = append(q.turns[1:], r.owner)
+	a := q.accounts[r.owner]
+	a.position += int64(r.cost)
+	q.front = max(q.front, a.position)
 	q.remove(r)
 	return r
 }
 
-// remove reports whether the queue had the request.
+// remove reports whether the queue had the request. It is also called when a request ends, which keeps its owner's place.
 func (q *queue) remove(r *request) bool {
-	own := q.byOwner[r.owner]
-	at := slices.Index(own, r)
-	switch {
-	case at < 0:
+	a := q.accounts[r.owner]
+	if a == nil {
 		return false
-	case len(own) > 1:
-		q.byOwner[r.owner] = slices.Delete(own, at, at+1)
-	default:
-		delete(q.byOwner, r.owner)
-		q.turns = slices.DeleteFunc(q.turns, func(owner uint64) bool { return owner == r.owner })
+	}
+	a.usedAt = time.Now()
+	at := slices.Index(a.requests, r)
+	if at < 0 {
+		return false
+	}
+	a.requests = slices.Delete(a.requests, at, at+1)
+	if len(a.requests) == 0 {
+		q.waiting = slices.DeleteFunc(q.waiting, func(other *account) bool { return other == a })
 	}
 	return true
+}
+
+// arrears returns how many bytes an owner has got less than another owner.
+func (q *queue) arrears(owner uint64) int {
+	a := q.accounts[owner]
+	if a == nil {
+		return 0
+	}
+	return int(min(q.front-a.position, maxArrears))
+}
+
+// rivals returns how many other owners are waiting.
+func (q *queue) rivals(owner uint64) int {
+	if a := q.accounts[owner]; a != nil && len(a.requests) > 0 {
+		return len(q.waiting) - 1
+	}
+	return len(q.waiting)
 }

@@ -70,6 +70,7 @@ type classState struct {
 	waiting  queue
 	inFlight int // bytes
 	credit   int // bytes; it counts only while the volume is saturated
+	granted  int // bytes of credit that the last journal write has earned
 	endedAt  time.Time
 }
 
@@ -213,20 +214,30 @@ func (s *Scheduler) inFlightLocked() (bytes int) {
 	return bytes
 }
 
-// Slice returns the most bytes for one operation, in whole pages. A class with a single caller can get its share of the disk
-// only through the size of its operations, so slices grow with the credit, and replays get smaller ones.
-func (s *Scheduler) Slice(class Class) int {
+// Slice is SliceOf for the I/O that has no owner.
+func (s *Scheduler) Slice(class Class) int { return s.SliceOf(0, class) }
+
+// SliceOf returns the most bytes for one operation, in whole pages. A single caller can get its share of the disk only through
+// the size of its operations. So slices grow with the owner's part of the credit and with its arrears, and replays get smaller ones.
+func (s *Scheduler) SliceOf(owner uint64, class Class) int {
 	if class == Flush && s.isUrgent() {
 		return maxWindow
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.measureLocked()
-	slice := max(s.window.limit()/2, minWindow) // smaller slices would use up a volume's operations
+	c := &s.classes[class]
+	slice := max(s.window.limit()/2, minWindow)         // smaller slices would use up a volume's operations
+	mostArrears := max(s.window.limit()*3/4, minWindow) // leaves room for one slice of another owner
+	if s.load.isSaturated() {
+		mostArrears = max(mostArrears, c.granted)
+	}
 	if class == Replay {
 		slice /= 2
 	}
-	return max(slice, s.creditLocked(class)) / pageSize * pageSize
+	credit := s.creditLocked(class) / (1 + c.waiting.rivals(owner))
+	arrears := min(c.waiting.arrears(owner), mostArrears)
+	return max(slice, credit, arrears) / pageSize * pageSize
 }
 
 // Window returns how many bytes of background I/O may be in flight now, beyond any credit.

@@ -15,18 +15,25 @@ import (
 // volume serves requests in their order of arrival, on the simulated clock.
 type volume struct {
 	bytesPerSecond int
-	latency        time.Duration
 
-	mu     sync.Mutex
-	freeAt time.Time
+	mu      sync.Mutex
+	latency time.Duration
+	freeAt  time.Time
+}
+
+func (v *volume) setLatency(latency time.Duration) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.latency = latency
 }
 
 func (v *volume) transfer(bytes int) {
 	v.mu.Lock()
 	queued := max(time.Until(v.freeAt), 0) + time.Duration(bytes)*time.Second/time.Duration(v.bytesPerSecond)
 	v.freeAt = time.Now().Add(queued)
+	took := queued + v.latency
 	v.mu.Unlock()
-	time.Sleep(queued + v.latency)
+	time.Sleep(took)
 }
 
 type volumeFile struct {
@@ -142,6 +149,8 @@ func TestWhoWaitsForAFullWindow(t *testing.T) {
 func TestIdleJournalLeavesTheWholeDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(never)
+		s.BeginJournalWrite(pageSize, 1)
+		s.EndJournalWrite(pageSize, time.Millisecond)
 		s.Admit(Replay, minWindow)
 		for range 10 {
 			s.BeginJournalWrite(pageSize, 1)
@@ -169,19 +178,20 @@ func TestLargePutsDoNotShrinkTheWindow(t *testing.T) {
 	})
 }
 
-func TestOwnersTakeTurns(t *testing.T) {
+func TestOwnersTakeTurnsByBytes(t *testing.T) {
+	costs := []int{4 * minCost, minCost, 2 * minCost} // by owner
 	var q queue
 	for _, owner := range append(make([]uint64, 100), 1, 2) {
-		q.add(&request{owner: owner})
+		q.add(&request{owner: owner, cost: costs[owner]})
 	}
-	var turns [3]int
+	var bytes [3]int
 	for range 300 {
-		owner := q.take().owner
-		turns[owner]++
-		q.add(&request{owner: owner})
+		r := q.take()
+		bytes[r.owner] += r.cost
+		q.add(r)
 	}
-	if slices.Min(turns[:]) < 60 {
-		t.Errorf("owners with 100, 1 and 1 callers get %v turns", turns)
+	if slices.Max(bytes[:])-slices.Min(bytes[:]) > slices.Max(costs) {
+		t.Errorf("owners with 100, 1 and 1 callers get %v bytes", bytes)
 	}
 }
 

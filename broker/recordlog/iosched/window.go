@@ -11,8 +11,15 @@ const (
 	// Background I/O may add half of the journal's latency, but at least minDelay and at most maxDelay.
 	minDelay = 3 * time.Millisecond
 	maxDelay = 20 * time.Millisecond
-	// baselineExpiry is the time without a write that ran alone, after which writes of catch-up count instead.
+	// baselineExpiry is the time without a write that ran alone, after which writes that come close to that count instead.
 	baselineExpiry = 3 * pauseEvery
+	// A write is rare if the previous one began rareAfter earlier. It can double the window up to initialWindow, and the baseline
+	// is the median of only rareSamples such writes. Otherwise both would take minutes to follow the volume.
+	rareAfter   = time.Second
+	rareSamples = 3
+	// A queue that never empties hides that the volume has become faster. So after restartAfter writes that came too late for
+	// a pause, the window restarts at its smallest size.
+	restartAfter = 64
 	// unusedAfter is the time after which a window that is hardly used becomes small again. Its size may come from cached
 	// reads or from a volume's burst allowance, and the next replay would fill it at once.
 	unusedAfter = time.Second
@@ -34,7 +41,9 @@ type window struct {
 	peak          int // the most bytes in flight during the current journal write
 	usedAt        time.Time
 	wroteAt       time.Time
+	gap           time.Duration // between the starts of the last two journal writes
 	ranAloneAt    time.Time
+	sparseWrites  int       // of puts, since the baseline's last sample
 	pauseAt       time.Time // zero if the last journal write ran alone
 	pausedUntil   time.Time
 }
@@ -49,7 +58,7 @@ func (w *window) limit() int {
 func (w *window) isPaused() bool { return time.Now().Before(w.pausedUntil) }
 
 func (w *window) beginWrite(inFlight int) {
-	w.wroteAt, w.peak = time.Now(), inFlight
+	w.gap, w.wroteAt, w.peak = time.Since(w.wroteAt), time.Now(), inFlight
 	if !w.isUsedBy(inFlight) && w.wroteAt.Sub(w.usedAt) > unusedAfter {
 		w.size = min(w.size, smallWindow)
 	}
@@ -69,24 +78,41 @@ func (w *window) allowedDelay() time.Duration {
 	return min(max(w.baseline.value/2, minDelay), maxDelay)
 }
 
-// noteCatchUp learns the baseline of a broker that only catches up, where no write runs alone. A write in the smallest
-// window that meets no other I/O comes closest to that.
-func (w *window) noteCatchUp(took time.Duration, bytes int) {
-	if w.size == minWindow && w.peak <= bytes && time.Since(w.ranAloneAt) > baselineExpiry {
-		w.baseline.add(took)
-		w.baselineBytes.add(bytes)
+func (w *window) addToBaseline(took time.Duration, bytes int) {
+	samples := medianSamples
+	switch {
+	case w.peak > 0 && took < w.baseline.value/2: // it beats the baseline even beside other I/O
+		samples = 1
+	case w.gap >= rareAfter:
+		samples = rareSamples
 	}
+	w.baseline.addAmong(took, samples)
+	w.baselineBytes.addAmong(bytes, samples)
+	w.sparseWrites = 0
+}
+
+// replacesLoneWrite reports whether a write that has met background I/O must count for the baseline. No write runs alone on a
+// broker that only catches up, or whose puts are so rare that they miss the pauses.
+func (w *window) replacesLoneWrite(bytes int, isCatchUp bool) bool {
+	leastPeak := minWindow
+	if isCatchUp { // its own bytes are in flight
+		leastPeak = max(leastPeak, bytes)
+	}
+	return w.size == minWindow && w.peak <= leastPeak && time.Since(w.ranAloneAt) > baselineExpiry
 }
 
 // endWrite adapts the window to a journal write, of whose bytes liveBytes were not catch-up.
 func (w *window) endWrite(took time.Duration, bytes, liveBytes int) {
-	allowed := w.allowedDelay()
 	if w.peak == 0 {
-		w.baseline.add(took)
-		w.baselineBytes.add(bytes)
+		w.addToBaseline(took, bytes)
 		w.ranAloneAt, w.pauseAt, w.pausedUntil = time.Now(), time.Time{}, time.Time{}
 		return
 	}
+	isCatchUp := liveBytes < bytes/2
+	if w.replacesLoneWrite(bytes, isCatchUp) {
+		w.addToBaseline(took, bytes)
+	}
+	allowed := w.allowedDelay()
 	// Bytes beyond those of the baseline slow a write down too, so background I/O accounts only for its share.
 	extraBytes := max(liveBytes-w.baselineBytes.value, 0)
 	delay := (took - w.baseline.value).Seconds() * float64(w.peak) / float64(w.peak+extraBytes)
@@ -97,12 +123,29 @@ func (w *window) endWrite(took time.Duration, bytes, liveBytes int) {
 	case !w.isUsedBy(w.peak):
 	case bytes < w.baselineBytes.value/4: // it beats the baseline of much larger writes even after a long wait
 	case delay < allowed.Seconds()/2:
-		w.size = min(w.size+w.size/8, maxWindow)
+		rarity := min(w.gap.Seconds()/rareAfter.Seconds(), 1)
+		reopened := min(w.size+int(rarity*float64(w.size)), initialWindow)
+		w.size = min(max(w.size+w.size/8, reopened), maxWindow)
 	default:
 		w.size = min(w.size+w.size/16, maxWindow)
 	}
 	w.pauseIfDue(took)
+	if !isCatchUp {
+		w.restartIfDue(took)
+	}
 }
+
+// restartIfDue keeps the baseline current while puts miss the pauses.
+func (w *window) restartIfDue(took time.Duration) {
+	if w.gap > pauseLength(took) {
+		w.sparseWrites++
+	}
+	if w.sparseWrites >= restartAfter {
+		w.size, w.sparseWrites = minWindow, 0
+	}
+}
+
+func pauseLength(took time.Duration) time.Duration { return min(2*took+pauseMargin, pauseEvery) }
 
 // pauseIfDue keeps the baseline current while background I/O never stops.
 func (w *window) pauseIfDue(took time.Duration) {
@@ -110,6 +153,6 @@ func (w *window) pauseIfDue(took time.Duration) {
 	case w.pauseAt.IsZero():
 		w.pauseAt = now.Add(pauseEvery)
 	case now.After(w.pauseAt):
-		w.pauseAt, w.pausedUntil = time.Time{}, now.Add(min(2*took+pauseMargin, pauseEvery))
+		w.pauseAt, w.pausedUntil = time.Time{}, now.Add(pauseLength(took))
 	}
 }

@@ -68,6 +68,7 @@ type Host struct {
 
 	// Owned by run.
 	seen          *metadata.State
+	partners      *partners
 	pending       map[stream.ShardID]struct{} // shards to compare with the metadata
 	suspected     map[stream.ShardID]struct{} // shards whose replica is not served because of damage
 	stuckLoggedAt time.Duration               // when the last failure was logged; 0 if the last step succeeded
@@ -229,6 +230,7 @@ func newHost(node stream.NodeID, incarnation uint64, records *recordlog.Log, met
 		streams:   make(map[stream.StreamID]*hostedStream),
 		leftovers: make(map[stream.ReplicaKey]struct{}), wakeLeftovers: make(chan struct{}, 1),
 		pending: make(map[stream.ShardID]struct{}), suspected: make(map[stream.ShardID]struct{}),
+		partners: newPartners(node),
 	}
 	records.OnIntact(func() { wait.Wake(h.wakeCorruption) })
 	records.OnCorruption(func(d recordlog.Corruption) {

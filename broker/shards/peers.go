@@ -33,14 +33,12 @@ const (
 	// markDelay is how long a high watermark waits for a batch to carry it, and how late a spare member gets batches.
 	markDelay   = 25 * time.Millisecond
 	openTimeout = 2 * time.Second
-	// distanceEvery is the longest time between two pings. They tell a distant peer from a slow one.
-	distanceEvery = 2 * time.Second
 
 	reconnectFirst = 20 * time.Millisecond
 	reconnectMost  = 500 * time.Millisecond
 )
 
-// peers manages the streams to and from all other brokers. One stream per direction and lane serves
+// peers manages the streams to and from this node's partners. One stream per direction and lane serves
 // all shards. Its queue holds only references to replicas with pending messages. A replica builds a
 // message only when the stream has room for it, so a slow peer costs no memory.
 type peers struct {
@@ -57,6 +55,7 @@ type peers struct {
 
 	running   sync.WaitGroup
 	crossZone atomic.Int64 // bytes of batches sent to other zones
+	followers atomic.Int64 // peers whose isFollower is set
 
 	mu     sync.RWMutex
 	byNode map[stream.NodeID]*peer
@@ -76,10 +75,12 @@ type peer struct {
 	// while clients write faster than that rate.
 	deferred    atomic.Int64
 	inOtherZone atomic.Bool
+	isFollower  atomic.Bool // of a shard that this node leads
 
 	mu         sync.Mutex
 	address    string             // empty if the broker is unknown or was removed
-	changed    chan struct{}      // closed when address changes
+	isPartner  bool               // it shares a shard with this node
+	changed    chan struct{}      // closed when targetLocked changes
 	inbound    context.CancelFunc // ends the peer's stream that carries this node's answers
 	maintained bool               // maintain runs for this peer
 }
@@ -112,15 +113,14 @@ func (p *peers) peer(node stream.NodeID) *peer {
 	return q
 }
 
-// update opens streams to new brokers, and closes those to brokers that were removed from
-// the cluster.
+// update follows the brokers' addresses, and closes the streams to brokers that were removed from the cluster.
 func (p *peers) update(state *metadata.State) {
 	for _, b := range state.Brokers() {
 		if b.NodeId != string(p.self) {
 			p.peer(stream.NodeID(b.NodeId))
 		}
 	}
-	// Release p.mu before setAddress takes a peer's lock, because holders of that lock may
+	// Release p.mu before change takes a peer's lock, because holders of that lock may
 	// call peer.
 	p.mu.RLock()
 	all := slices.Collect(maps.Values(p.byNode))
@@ -131,30 +131,54 @@ func (p *peers) update(state *metadata.State) {
 			address = b.GetGrpcAddress()
 		}
 		q.inOtherZone.Store(metadata.CrossesZones(state.Broker(string(p.self)).GetZone(), state.Broker(string(q.node)).GetZone()))
-		if q.setAddress(address) {
-			p.running.Go(func() { p.maintain(q) })
-		}
+		p.change(q, func() { q.address = address })
 	}
 }
 
-// setAddress sets the peer's address, and reports whether the peer has never had an address before.
-func (q *peer) setAddress(address string) (first bool) {
+// share opens the streams to new partners, and closes those to former ones.
+func (p *peers) share(nodes map[stream.NodeID]sharing) {
+	for node, s := range nodes {
+		q := p.peer(node)
+		isFollower := s.led > 0
+		switch wasFollower := q.isFollower.Swap(isFollower); {
+		case isFollower && !wasFollower:
+			p.followers.Add(1)
+		case wasFollower && !isFollower:
+			p.followers.Add(-1)
+		}
+		p.change(q, func() { q.isPartner = s.shards > 0 })
+	}
+}
+
+// change calls f under the peer's lock, and makes the streams follow the result.
+func (p *peers) change(q *peer, f func()) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.address == address {
-		return false
+	before := q.targetLocked()
+	f()
+	if q.targetLocked() == before {
+		return
 	}
-	q.address = address
 	close(q.changed)
 	q.changed = make(chan struct{})
-	first, q.maintained = !q.maintained, true
-	return first
+	if !q.maintained {
+		q.maintained = true
+		p.running.Go(func() { p.maintain(q) })
+	}
 }
 
-func (q *peer) currentAddress() (address string, changed <-chan struct{}) {
+// targetLocked returns the address to which streams should be open, or "" if there should be none.
+func (q *peer) targetLocked() string {
+	if !q.isPartner {
+		return ""
+	}
+	return q.address
+}
+
+func (q *peer) target() (address string, changed <-chan struct{}) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.address, q.changed
+	return q.targetLocked(), q.changed
 }
 
 // maintain keeps the streams to a peer open, and opens them again when they break.
@@ -163,19 +187,23 @@ func (p *peers) maintain(q *peer) {
 	pause := backoff.First
 	told := false
 	for {
-		address, changed := q.currentAddress()
+		address, changed := q.target()
 		if address == "" {
 			select {
 			case <-p.ctx.Done():
 				return
 			case <-changed:
 			}
+			pause, told = backoff.First, false
 			continue
 		}
 		began := p.elapsed()
 		opened, err := p.connect(q, address, changed)
 		if p.ctx.Err() != nil {
 			return
+		}
+		if wait.IsClosed(changed) {
+			continue
 		}
 		if opened && p.elapsed()-began > time.Second {
 			pause, told = backoff.First, false
@@ -219,7 +247,7 @@ func (p *peers) connect(q *peer, address string, changed <-chan struct{}) (opene
 	select {
 	case <-ctx.Done():
 	case <-changed:
-		cancel(stream.Errorf(stream.Unavailable, "broker.push", "the broker was removed, or its address has changed"))
+		cancel(stream.Errorf(stream.Unavailable, "broker.push", "the broker is no longer a partner, or its address has changed"))
 	}
 	serving.Wait()
 	return true, context.Cause(ctx)
@@ -253,12 +281,15 @@ func (p *peers) openStream(ctx context.Context, cancel context.CancelCauseFunc, 
 func (p *peers) push(ctx context.Context, q *peer, lane replica.Lane, out grpc.BidiStreamingClient[pb.PushFrame, pb.AnswerFrame]) error {
 	pinging := time.NewTimer(link.UntilHeartbeat())
 	defer pinging.Stop()
+	if lane != replica.Recent {
+		pinging.Stop()
+	}
+	pings := pinger{peers: p, peer: q}
 	queue, marks := q.pushes[lane], q.marks[lane]
 	marking := time.NewTimer(time.Hour)
 	defer marking.Stop()
 	marked := marks.wake // nil while marking runs
 	var credit int64     // deferred bytes that catch-up has not used yet
-	var pingDue time.Duration
 	for {
 		f := &pb.PushFrame{}
 		select {
@@ -276,11 +307,10 @@ func (p *peers) push(ctx context.Context, q *peer, lane replica.Lane, out grpc.B
 		case <-queue.wake:
 		case <-pinging.C:
 			pinging.Reset(link.UntilHeartbeat())
-			if lane != replica.Recent || !p.needsPings() && p.elapsed() < pingDue {
+			f.Ping = pings.beat()
+			if f.Ping == 0 {
 				continue
 			}
-			f.Ping = uint64(p.elapsed())
-			pingDue = p.elapsed() + distanceEvery
 		}
 		runtime.Gosched() // let other goroutines add messages that can share this frame
 		if lane == replica.CatchUp {
@@ -342,19 +372,6 @@ func (p *peers) takeAnswers(q *peer, lane replica.Lane, in grpc.BidiStreamingCli
 			follower.Pinged(p.elapsed() - time.Duration(f.Pong))
 		}
 	}
-}
-
-// needsPings reports whether the read lease from the raft leader may end soon. Only then do reads
-// depend on pings; see Host.reading. A ping's answer comes after all answers that were pending on
-// the other node.
-func (p *peers) needsPings() bool {
-	return p.host.answered == nil || p.host.answered() > link.HeartbeatEvery*3/2
-}
-
-// confirmed reports whether a node has answered a ping that was sent within the given time.
-func (p *peers) confirmed(node stream.NodeID, within time.Duration) bool {
-	at := p.peer(node).confirmed.Load()
-	return at > 0 && p.elapsed()-time.Duration(at) < within
 }
 
 // ready is a queue of replicas with pending messages. It holds each replica at most once.

@@ -122,8 +122,13 @@ func TestRemovedBrokerIsNotDialled(t *testing.T) {
 		defer cancel()
 		p.update(state)
 		time.Sleep(10 * time.Second)
+		if dials.Load() > 0 {
+			t.Fatal("a broker that shares no shard is dialled")
+		}
+		p.share(map[stream.NodeID]sharing{"b": {shards: 1}})
+		time.Sleep(10 * time.Second)
 		if dials.Load() == 0 {
-			t.Fatal("a broker of the cluster is not dialled")
+			t.Fatal("a partner is not dialled")
 		}
 		state = applied(t, state, &pb.Command{Op: &pb.Command_FenceBroker{FenceBroker: &pb.FenceBroker{NodeId: "b", Incarnation: 1}}})
 		state = applied(t, state, &pb.Command{Op: &pb.Command_RemoveBroker{RemoveBroker: &pb.RemoveBroker{NodeId: "b"}}})
@@ -158,6 +163,7 @@ func TestSilentBrokerIsLoggedOnce(t *testing.T) {
 		began := time.Now()
 		p := newPeers(ctx, "a", "c", 1, &Host{}, link.NewConns(dial), func() time.Duration { return time.Since(began) }, 1, slog.New(slog.NewTextHandler(&log, nil)))
 		p.update(state)
+		p.share(map[stream.NodeID]sharing{"b": {shards: 1}})
 		time.Sleep(time.Minute)
 		cancel()
 		p.wait()
@@ -244,6 +250,7 @@ type busyLink struct {
 	grpc.BidiStreamingClient[pb.PushFrame, pb.AnswerFrame]
 	ctx    context.Context
 	leader *replica.Replica
+	peer   *peer // responds to each ping
 	pings  int
 }
 
@@ -251,6 +258,7 @@ func (s *busyLink) Send(f *pb.PushFrame) error {
 	time.Sleep(10 * time.Millisecond)
 	if f.Ping > 0 {
 		s.pings++
+		s.peer.confirmed.Store(int64(f.Ping))
 	}
 	s.leader.PeerUp("n2")
 	return s.ctx.Err()
@@ -270,16 +278,24 @@ func (s *pingCounter) Send(*pb.PushFrame) error {
 // TestPingsBeginBeforeTheReadLeaseEnds checks that an idle stream is silent while the raft leader
 // answers, and has a ping on its way before reads depend on one.
 func TestPingsBeginBeforeTheReadLeaseEnds(t *testing.T) {
-	for answered, want := range map[time.Duration]bool{link.HeartbeatEvery: false, 2 * link.HeartbeatEvery: true} {
+	for _, want := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			answered := func() time.Duration {
+				if want { // no response has come since the start
+					return time.Since(began)
+				}
+				return link.HeartbeatEvery
+			}
 			e := newEnv("n1", 1, link.NewClock(), nil, slog.New(slog.DiscardHandler))
-			p := newPeers(t.Context(), "n1", "c", 1, &Host{answered: func() time.Duration { return answered }}, nil, e.Elapsed, 1, e.logger)
+			p := newPeers(t.Context(), "n1", "c", 1, &Host{answered: answered}, nil, e.Elapsed, 1, e.logger)
+			p.share(map[stream.NodeID]sharing{"n2": {shards: 1, led: 1}})
 			ctx, cancel := context.WithTimeout(t.Context(), 2*link.HeartbeatEvery+time.Millisecond)
 			defer cancel()
 			s := &pingCounter{}
 			_ = p.push(ctx, p.peer("n2"), replica.Recent, s)
 			if (s.pings > 1) != want { // the first ping measures the distance
-				t.Errorf("%d pings, %v after the raft leader's answer", s.pings, answered)
+				t.Errorf("%d pings, %v after the raft leader's answer", s.pings, answered())
 			}
 		})
 	}
@@ -299,7 +315,8 @@ func TestBusyStreamPings_I12(t *testing.T) {
 		synctest.Wait()
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
-		s := &busyLink{ctx: ctx, leader: r}
+		e.peers.share(map[stream.NodeID]sharing{"n2": {shards: 1, led: 1}})
+		s := &busyLink{ctx: ctx, leader: r, peer: e.peers.peer("n2")}
 		if err := e.peers.push(ctx, e.peers.peer("n2"), replica.Recent, s); err != context.DeadlineExceeded {
 			t.Error(err)
 		}

@@ -366,6 +366,7 @@ func (h *Host) Holds(id uint64) bool { return h.records.Holds(stream.StreamID(id
 // is reported, and a damaged replica is not served. If a step fails, the other shards' steps still run.
 // Nothing here waits for the raft leader, because this node could not follow other changes meanwhile.
 func (h *Host) execute(ctx context.Context, p *plan) error {
+	h.env.peers.share(h.partners.follow(p)) // first, so that new streams open while the disk works
 	var failed []error
 	for _, id := range p.stop {
 		h.stopServing(id)

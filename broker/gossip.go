@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"time"
 
@@ -84,12 +85,12 @@ const removedCheckEvery = time.Second
 // Until then, raft may need its vote. Raft does not notify a removed server, so the node asks its
 // peers whenever its metadata marks it as gone or it knows no raft leader.
 func (b *Broker) endWhenRemoved(ctx context.Context, group *member.Group) {
-	for wait.For(ctx, removedCheckEvery) == nil {
+	for round := 0; wait.For(ctx, removedCheckEvery) == nil; round++ {
 		gone := b.meta.State().Broker(string(b.identity.NodeID)).GetState() == pb.BrokerState_BROKER_STATE_GONE
 		if leader, _ := b.meta.Leader(); leader != "" && !gone {
 			continue
 		}
-		for _, m := range group.Members() {
+		for _, m := range whomToAsk(round, b.identity.NodeID, group.Members(), b.meta.Servers()) {
 			if answer := recall.Ask(ctx, b.conns, &b.identity, m); answer.GetRemoved() {
 				err := stream.Errorf(stream.Stale, "broker", "node %s was removed from the cluster: to add it again, start it with an empty data directory", b.identity.NodeID)
 				b.fail(err)
@@ -97,6 +98,28 @@ func (b *Broker) endWhenRemoved(ctx context.Context, group *member.Group) {
 			}
 		}
 	}
+}
+
+// whomToAsk returns at most one voter and one other member, which take turns by round. Only the raft leader knows of a removal,
+// and this node's list of voters can be outdated. Without a raft leader all nodes ask, so none may ask all others at once.
+func whomToAsk(round int, self stream.NodeID, members []member.Member, servers []raftfsm.Server) (asked []member.Member) {
+	var voters, others []member.Member
+	for _, m := range members {
+		isVoter := slices.ContainsFunc(servers, func(s raftfsm.Server) bool { return s.Voter && s.NodeID == string(m.NodeID) })
+		switch {
+		case m.NodeID == self || m.State != member.Alive:
+		case isVoter:
+			voters = append(voters, m)
+		default:
+			others = append(others, m)
+		}
+	}
+	for _, group := range [][]member.Member{voters, others} {
+		if len(group) > 0 {
+			asked = append(asked, group[round%len(group)])
+		}
+	}
+	return asked
 }
 
 // endInForeignCluster fails the broker if --join leads only to nodes of a different cluster. In

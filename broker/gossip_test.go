@@ -1,10 +1,12 @@
 package broker
 
 import (
+	"fmt"
 	"testing"
 
 	"shardstream/broker/member"
 	"shardstream/raftfsm"
+	"shardstream/stream"
 )
 
 // TestRaftServersAreFoundByGossip uses a node name with a slash, because a slash also separates the
@@ -22,5 +24,32 @@ func TestRaftServersAreFoundByGossip(t *testing.T) {
 	}
 	if got, ok := find(raftfsm.ServerID("rack", "another-disk")); ok {
 		t.Errorf("a server with an unknown disk has address %s", got)
+	}
+}
+
+func TestFewMembersAreAskedAboutARemoval(t *testing.T) {
+	const nodes, voters = 100, 5
+	var members []member.Member
+	var servers []raftfsm.Server
+	for i := range nodes {
+		members = append(members, member.Member{NodeID: stream.NodeID(fmt.Sprint(i)), State: member.Alive})
+		servers = append(servers, raftfsm.Server{NodeID: fmt.Sprint(i), Voter: i >= nodes-voters})
+	}
+	firstAsked := make(map[stream.NodeID]int)
+	for round := nodes; round >= 0; round-- {
+		asked := whomToAsk(round, "0", members, servers)
+		if len(asked) > 2 {
+			t.Fatalf("one round asks %d members", len(asked))
+		}
+		for _, m := range asked {
+			firstAsked[m.NodeID] = round
+		}
+	}
+	for i, m := range members[1:] {
+		round, isAsked := firstAsked[m.NodeID]
+		isLateVoter := servers[1+i].Voter && round >= voters
+		if !isAsked || isLateVoter {
+			t.Errorf("node %s is asked: %t, first in round %d", m.NodeID, isAsked, round)
+		}
 	}
 }

@@ -253,6 +253,7 @@ func (d *detector) tick(now time.Time) verdict {
 	d.lag, d.lastTick, d.pause = d.totalLag(now), now, link.HeartbeatEvery
 	var v verdict
 	var dead []decision
+	mostAreLate := d.mostAreLate(now)
 	for _, node := range slices.Sorted(maps.Keys(d.nodes)) {
 		w := d.nodes[node]
 		switch {
@@ -267,6 +268,10 @@ func (d *detector) tick(now time.Time) verdict {
 		case w.alive():
 			if d.silence(w, now) > 2*link.HeartbeatEvery {
 				d.pause = tickEvery
+			}
+			// A probe finds a dead process before its limit. If most brokers are late, probes would only add to an overload.
+			if d.isLate(w, now) && !w.probed && !mostAreLate {
+				w.probeDue = true
 			}
 			if reason := d.judge(w, now); reason != "" && !w.pending {
 				dead = append(dead, decision{node, w.incarnation, reason})
@@ -295,16 +300,30 @@ func (w *watched) limit() time.Duration {
 	return min(silenceLimit+lagFactor*max(0, w.reportedLag), silenceMax)
 }
 
-// judge returns the reason why the broker is dead, or "" if it may be alive. At half of
-// the limit, it asks for a probe, which finds a dead process earlier.
+// isLate reports whether the broker has been silent for half of its limit.
+func (d *detector) isLate(w *watched, now time.Time) bool { return d.silence(w, now) > w.limit()/2 }
+
+// mostAreLate reports whether more than half of the running brokers are late.
+func (d *detector) mostAreLate(now time.Time) bool {
+	running, late := 0, 0
+	for _, w := range d.nodes {
+		if !w.alive() {
+			continue
+		}
+		running++
+		if d.isLate(w, now) {
+			late++
+		}
+	}
+	return late > running/2
+}
+
+// judge returns the reason why the broker is dead, or "" if it may be alive.
 func (d *detector) judge(w *watched, now time.Time) string {
 	if w.deathReason != "" {
 		return w.deathReason
 	}
 	silent := d.silence(w, now)
-	if silent > w.limit()/2 && !w.probed {
-		w.probeDue = true
-	}
 	// A beat may have arrived that another goroutine has not passed to the detector
 	// yet. So the broker counts as dead only if the previous tick found it overdue too.
 	before := w.overdue

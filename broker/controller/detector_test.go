@@ -274,7 +274,8 @@ func TestCertainlyDeadNodesAreFencedFirst(t *testing.T) {
 	w := newDetectorWorld(t, 3, "")
 	w.run(time.Second)
 	w.silent["b"], w.silent["c"] = true, true
-	w.run(silenceLimit) // b and c are now at their limit, and were probed
+	w.d.connectionBroken("c", 1)
+	w.run(silenceLimit) // b and c are now at their limit, and c was probed
 	w.d.probeResult(w.last, probeRefused)
 	w.run(2 * tickEvery)
 	if !slices.Equal(w.fenced, []string{"c"}) {
@@ -547,5 +548,20 @@ func TestFencedRaftLeaderIsReadmitted(t *testing.T) {
 	w.run(time.Second)
 	if !slices.Equal(w.readmitted, []string{"a"}) {
 		t.Errorf("readmitted: %v, want a", w.readmitted)
+	}
+}
+
+func TestNoProbesWhileMostBrokersAreLate(t *testing.T) {
+	for late, probes := range map[int]int{4: 4, 5: 0} {
+		w := newDetectorWorld(t, 9, "")
+		w.run(time.Second)
+		for _, b := range w.brokers[1 : 1+late] {
+			w.silent[b.NodeId] = true
+		}
+		w.run(silenceLimit - tickEvery)
+		if len(w.probed) != probes {
+			t.Errorf("%d of 9 brokers are late, and %v are probed", late, w.probed)
+		}
+		w.until("b", 4*tickEvery)
 	}
 }

@@ -26,6 +26,7 @@ import (
 	"shardstream/broker/replaced"
 	"shardstream/broker/shards"
 	"shardstream/internal/memplan"
+	"shardstream/internal/netpath"
 	"shardstream/internal/openfiles"
 	"shardstream/internal/usage"
 	pb "shardstream/proto/shardstream/v1"
@@ -329,7 +330,7 @@ func (b *Broker) describe() *pb.Beat {
 
 // connectServices gives the gRPC services the parts that the start has opened. No call reaches them before the node is ready.
 func (b *Broker) connectServices(running context.Context, incarnation uint64) {
-	b.probes.Brokers, b.probes.Detector = gray.Brokers{Control: b.control}, b.host.Gray()
+	b.probes.Brokers, b.probes.Detector = gray.Brokers{Control: b.control, Budget: netpath.NewBudget()}, b.host.Gray()
 	relay := &b.cluster.relay
 	relay.Brokers = func() []*pb.Broker { return b.meta.State().Brokers() }
 	relay.Dial, relay.Life, relay.Running = b.cfg.dialPlain, running, &b.running

@@ -13,7 +13,10 @@ import (
 const callTimeout = 2 * netpath.MaxDuration
 
 // Brokers is the Network of a real cluster.
-type Brokers struct{ Control *link.Control }
+type Brokers struct {
+	Control *link.Control
+	Budget  *netpath.Budget // also for the measurements that other brokers request
+}
 
 // Measure uses a new connection, so that no other call waits behind the echoes.
 func (b Brokers) Measure(ctx context.Context, from, to stream.NodeID, bytes int64) (*pb.PathTimes, error) {
@@ -35,7 +38,7 @@ func (b Brokers) Measure(ctx context.Context, from, to stream.NodeID, bytes int6
 		return nil, err
 	}
 	defer conn.Close()
-	return netpath.Measure(ctx, conn, bytes)
+	return netpath.Measure(ctx, conn, b.Budget, bytes, netpath.MaxMeasurement)
 }
 
 // Suspect ignores errors, because the broker also suspects itself once it leads busy shards.

@@ -18,9 +18,12 @@ const (
 	// MinEcho and MaxEcho bound the bytes of one echo.
 	MinEcho = 64 << 10
 	MaxEcho = 2 << 20
-	// A measurement ends at the first of these limits. It needs many echoes, because a lost packet stalls only a few.
-	maxBytes   = 8 << 20
-	maxEchoing = time.Second
+	// minEchoes show a path's throughput, and need no spare budget. Packet loss takes many more, because it stalls only a few.
+	minEchoes = 4
+	// MinMeasurement and MaxMeasurement bound the bytes of all echoes. A measurement also ends after maxEchoing.
+	MinMeasurement = minEchoes * MinEcho
+	MaxMeasurement = minEchoes * MaxEcho
+	maxEchoing     = time.Second
 	// connectTimeout outlasts one lost SYN.
 	connectTimeout = 1500 * time.Millisecond
 	// MaxDuration is the longest time that Measure takes.
@@ -31,19 +34,23 @@ const (
 	slowMargin = 5 * time.Millisecond
 )
 
-// Measure times echoes of some size. It fails if the broker does not respond at all.
-func Measure(ctx context.Context, conn grpc.ClientConnInterface, bytes int64) (*pb.PathTimes, error) {
+// Measure times echoes of some size: a few, and then more while the budget has bytes to spare, up to mostBytes in total. It
+// fails if the broker does not respond at all.
+func Measure(ctx context.Context, conn grpc.ClientConnInterface, budget *Budget, echoBytes int64, mostBytes int) (*pb.PathTimes, error) {
 	if err := Ping(ctx, conn); err != nil {
 		return nil, err
 	}
-	data := make([]byte, min(max(bytes, MinEcho), MaxEcho))
+	data := make([]byte, min(max(echoBytes, MinEcho), MaxEcho))
 	rand.Read(data) // a link may compress
 	echoing, cancel := context.WithTimeout(ctx, maxEchoing)
 	defer cancel()
 	empty, _ := echo(echoing, conn, nil) // the next echo gets the error too
 	var times []time.Duration
 	total := empty
-	for range maxBytes / len(data) {
+	for n := range max(mostBytes/len(data), minEchoes) {
+		if n >= minEchoes && !budget.spendSpare(len(data)) {
+			break
+		}
 		took, err := echo(echoing, conn, data)
 		times, total = append(times, took), total+took
 		if status.Code(err) == codes.DeadlineExceeded { // the time so far is a lower bound

@@ -21,9 +21,12 @@ const (
 	reportTimeout = 1500 * time.Millisecond
 	// checkEvery is how often a route must carry full-sized packets, which reports do not fill.
 	checkEvery = 20 * time.Second
-	// A report is late if it takes minLate longer than the distance explains. lateReports of the last eight start a comparison.
-	minLate     = 30 * time.Millisecond
-	lateReports = 2
+	// A route is doubtful if lateReports of its last eight reports were late. Reports that were late together with those of most
+	// routes count only if they are lastingReports in a row.
+	lateReports    = 2
+	lastingReports = 4
+	// firstLook is the most bytes of echoes on the direct path while only late reports speak against it.
+	firstLook = 1 << 20
 	// compareEvery is the time between two comparisons while a route works. Each one that keeps the direct path doubles it
 	// up to compareSeldom, because overload makes reports late too.
 	compareEvery  = 5 * time.Second
@@ -43,8 +46,8 @@ type pathfinder struct {
 	route  *route
 	target rpc.Target
 
-	distance   netpath.Distance
 	late       uint8     // a bit for each of the last reports
+	lateAlone  uint8     // like late, but only while most routes were prompt
 	workedAt   time.Time // when the route last worked, or the broker was down
 	checkedAt  time.Time // when full-sized packets were last tried
 	verified   bool      // they passed, and no report has failed since
@@ -66,27 +69,42 @@ func everyReport(ctx context.Context, step func(context.Context)) {
 func (f *pathfinder) step(ctx context.Context) {
 	broker, via, _ := f.route.state()
 	if !serves(broker) {
-		f.workedAt, f.late = time.Now(), 0
+		f.workedAt, f.late, f.lateAlone = time.Now(), 0, 0
 		f.route.use("", nil)
 		return
 	}
 	works := f.probe(ctx)
+	if !works {
+		f.route.lateness.fail()
+	}
 	if works && via == "" {
 		f.route.use("", nil)
 	}
 	if works && f.late == 0 {
 		f.pause = compareEvery
 	}
-	// Reports also time out behind the puts on a saturated link, where more probes would do harm.
-	isUrgent := !works && f.pause <= 2*compareEvery || f.votes > 0 && via == ""
-	isDoubtful := !works || via != "" || bits.OnesCount8(f.late) >= lateReports
-	pause := f.pause
-	if !works {
-		pause = compareEvery
-	}
-	if isUrgent || isDoubtful && time.Since(f.comparedAt) >= pause {
+	if f.isComparisonDue(via, works) {
 		f.compare(ctx, broker.NodeId, via, works)
 	}
+}
+
+func (f *pathfinder) isComparisonDue(via string, works bool) bool {
+	since := time.Since(f.comparedAt)
+	awaitsConfirmation := f.votes > 0 && via == ""
+	switch {
+	case awaitsConfirmation:
+		return true
+	case !works:
+		// Reports also time out behind the puts on a saturated link, where more probes would do harm.
+		isUrgent := f.pause <= 2*compareEvery
+		return isUrgent || since >= compareEvery
+	case via != "":
+		return since >= f.pause && f.pool.echoBudget.HasSpare() // routes that have no good path yet go first
+	}
+	isOftenLate := bits.OnesCount8(f.lateAlone) >= lateReports
+	staysLate := bits.TrailingZeros8(^f.late) >= lastingReports
+	isDoubtful := isOftenLate || staysLate
+	return isDoubtful && since >= f.pause
 }
 
 func serves(b *pb.Broker) bool { return b.State != pb.BrokerState_BROKER_STATE_FENCED }
@@ -97,15 +115,18 @@ func (f *pathfinder) probe(ctx context.Context) bool {
 	if err != nil {
 		return false
 	}
+	f.route.lateness.begin()
 	took, err := f.pool.sendReport(ctx, conn.calls, f.pool.newReport())
 	if err != nil {
 		f.verified = false
 		return false
 	}
-	f.distance.Add(took)
-	f.late <<= 1
-	if netpath.IsFarSlower(took-minLate, 0, f.distance.RoundTrip()) {
+	f.late, f.lateAlone = f.late<<1, f.lateAlone<<1
+	if isLate := f.route.lateness.end(took); isLate {
 		f.late |= 1
+		if !f.pool.mostAreLate() {
+			f.lateAlone |= 1
+		}
 	}
 	// A failed check also blocks small calls on its connection. So without a path, the comparisons look for a recovery.
 	if time.Since(f.checkedAt) >= checkEvery || !f.verified && !f.route.hasNoPath() {
@@ -147,9 +168,19 @@ type path struct {
 func (p path) via() string { return p.relay.GetGrpcAddress() }
 
 // compare measures the direct path and some relays, and changes the route if another path is better.
+// A broken route does not wait for the budget, but then only checks which paths work.
 func (f *pathfinder) compare(ctx context.Context, node, via string, reported bool) {
-	paths := f.candidates(via)
-	parallel.Each(paths, len(paths), func(i int, p path) { paths[i] = f.measure(ctx, p) })
+	paths := f.candidates(via, reported)
+	hasAlternative := len(paths) > 1
+	if reported && !hasAlternative {
+		f.votes = 0
+		return
+	}
+	mayEcho := hasAlternative && f.pool.echoBudget.Admit(len(paths))
+	if reported && !mayEcho {
+		return
+	}
+	parallel.Each(paths, len(paths), func(i int, p path) { paths[i] = f.measure(ctx, p, f.echoBytes(p, via, mayEcho)) })
 	if ctx.Err() != nil {
 		return
 	}
@@ -173,8 +204,13 @@ func (f *pathfinder) compare(ctx context.Context, node, via string, reported boo
 	}
 }
 
-// candidates returns the direct path, the present relay, and random other relays, in different zones if possible.
-func (f *pathfinder) candidates(via string) []path {
+// candidates returns the direct path, the present relay, and random other relays, in different zones if possible. A relay
+// can replace a route that works only if its own route is prompt, and a broken one only if it responds.
+func (f *pathfinder) candidates(via string, works bool) []path {
+	worstRelay := late
+	if works {
+		worstRelay = prompt
+	}
 	routes := f.pool.allRoutes()
 	rand.Shuffle(len(routes), func(i, j int) { routes[i], routes[j] = routes[j], routes[i] })
 	var present, spread, others []path
@@ -184,6 +220,7 @@ func (f *pathfinder) candidates(via string) []path {
 		case r == f.route || detour != nil || !serves(b):
 		case r.address == via:
 			present = append(present, path{relay: b})
+		case r.lateness.condition() > worstRelay:
 		case !zones[b.Zone]:
 			zones[b.Zone] = true
 			spread = append(spread, path{relay: b})
@@ -195,7 +232,22 @@ func (f *pathfinder) candidates(via string) []path {
 	return all[:min(len(all), 1+maxRelays)]
 }
 
-func (f *pathfinder) measure(ctx context.Context, p path) path {
+// echoBytes returns the most bytes with which to measure a path. Only the direct path gets enough to show packet loss.
+func (f *pathfinder) echoBytes(p path, via string, mayEcho bool) int {
+	switch {
+	case !mayEcho:
+		return 0
+	case p.relay != nil:
+		return netpath.MinMeasurement
+	case via == "" && f.votes == 0:
+		return firstLook
+	}
+	return netpath.MaxMeasurement
+}
+
+// measure times echoes of at most echoBytes in total. If that is 0, it times only the check of the path.
+func (f *pathfinder) measure(ctx context.Context, p path, echoBytes int) path {
+	began := time.Now()
 	conn, err := f.pool.dialPath(f.target, p.via())
 	if err != nil {
 		return p
@@ -204,7 +256,10 @@ func (f *pathfinder) measure(ctx context.Context, p path) path {
 	if netpath.Check(ctx, conn) != nil {
 		return p
 	}
-	times, err := netpath.Measure(ctx, conn, netpath.MinEcho)
+	if echoBytes == 0 {
+		return path{relay: p.relay, works: true, took: time.Since(began)}
+	}
+	times, err := netpath.Measure(ctx, conn, f.pool.echoBudget, netpath.MinEcho, echoBytes)
 	return path{relay: p.relay, works: err == nil, took: time.Duration(times.GetMeanNs())}
 }
 

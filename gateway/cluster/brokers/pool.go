@@ -24,6 +24,7 @@ import (
 	"shardstream/gateway/metrics/rejections"
 	"shardstream/internal/dns"
 	"shardstream/internal/mtls"
+	"shardstream/internal/netpath"
 	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -61,6 +62,7 @@ type Pool struct {
 	rejections        *rejections.Tracker
 	files             []File
 	reports           atomic.Uint64
+	echoBudget        *netpath.Budget // of all pathfinders
 
 	zone      string
 	crossZone byteCounts
@@ -103,7 +105,7 @@ func New(cfg Config) (*Pool, error) {
 		seeds: cfg.Seeds, tls: cfg.TLS, resolver: cmp.Or(cfg.Resolver, dns.System), zone: cfg.Zone,
 		id: rand.Text(), name: cfg.Name, version: cfg.Version, rejections: cfg.Rejections, files: cfg.Files, routes: make(map[string]*route),
 		data: make(map[rpc.Target]*dataConn), control: make(map[rpc.Target]*grpc.ClientConn), tried: make(map[string]uint64),
-		log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
+		log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), echoBudget: netpath.NewBudget(),
 	}
 	p.options = append(dialOptions(cfg.TLS.Dialer(p.connect)), p.identify()...)
 	return p, nil

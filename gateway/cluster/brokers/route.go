@@ -26,6 +26,8 @@ type route struct {
 	stop    context.CancelFunc // ends its goroutines; Pool.mu protects it
 	prompt  atomic.Int64       // see promptReports
 
+	lateness lateness
+
 	mu      sync.Mutex
 	broker  *pb.Broker
 	via     string     // the address of the relay; empty for the direct path

@@ -94,8 +94,9 @@ func (s *Scheduler) grantLocked(putBytes int) {
 			share *= maxWeight / competing
 		}
 		c := &s.classes[class]
-		c.granted = int(share * float64(putBytes))
-		c.credit = min(c.credit+c.granted, maxCredit)
+		earned := int(share * float64(putBytes))
+		c.credit = min(c.credit+earned, maxCredit)
+		c.granted = max(earned, c.granted-c.granted/4) // small writes come between the large ones
 	}
 }
 

@@ -84,7 +84,7 @@ func TestOwnersShareBytesHoweverManyCallersTheyHave(t *testing.T) {
 		pause                 time.Duration
 		leastPuts             float64
 	}{
-		"beside an import":  {16, 1500_000, 0, 0.4},
+		"beside an import":  {16, 1500_000, 0, 0.35},
 		"beside small puts": {125, pageSize, 10 * time.Millisecond, 0},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -13,6 +13,8 @@ const (
 	forgetAfter = time.Second
 	// maxArrears limits the bytes that an owner may make up for, while the other owners wait.
 	maxArrears = 2 << 20
+	// nextRequestWithin is how long after a request its owner is expected to make another.
+	nextRequestWithin = 50 * time.Millisecond
 )
 
 // A request is one slice of an operation.
@@ -39,7 +41,17 @@ type queue struct {
 type account struct {
 	requests []*request
 	position int64 // grows by the cost of each admitted request
+	inFlight int   // bytes
+	lastCost int   // of the last request that has ended
 	usedAt   time.Time
+}
+
+// claim returns the bytes that the owner has in flight, or is about to have.
+func (a *account) claim() int {
+	if a.inFlight == 0 && time.Since(a.usedAt) < nextRequestWithin {
+		return a.lastCost
+	}
+	return a.inFlight
 }
 
 func byPosition(a, b *account) int { return cmp.Compare(a.position, b.position) }
@@ -83,7 +95,7 @@ func (q *queue) forgetIdleOwners() {
 	}
 	q.sweptAt = time.Now()
 	maps.DeleteFunc(q.accounts, func(_ uint64, a *account) bool {
-		return len(a.requests) == 0 && time.Since(a.usedAt) > forgetAfter
+		return len(a.requests) == 0 && a.inFlight == 0 && time.Since(a.usedAt) > forgetAfter
 	})
 }
 
@@ -95,18 +107,38 @@ func (q *queue) take() *request {
 	r := q.next()
 	a := q.accounts[r.owner]
 	a.position += int64(r.cost)
+	a.inFlight += r.cost
 	q.front = max(q.front, a.position)
 	q.remove(r)
 	return r
 }
 
-// remove reports whether the queue had the request. It is also called when a request ends, which keeps its owner's place.
+// end must be called once for each request that take has returned.
+func (q *queue) end(r *request) {
+	a := q.accounts[r.owner]
+	a.inFlight -= r.cost
+	a.lastCost, a.usedAt = r.cost, time.Now()
+}
+
+// wouldCrowdOut reports whether the next request's owner already has as much in flight as the owners that are behind it.
+// The volume serves requests in their order of arrival, so more would delay an owner that makes one request at a time.
+func (q *queue) wouldCrowdOut() bool {
+	next := q.accounts[q.next().owner]
+	behind := 0
+	for _, a := range q.accounts {
+		if a.position < next.position {
+			behind += a.claim()
+		}
+	}
+	return behind > 0 && next.inFlight >= max(behind, smallWindow)
+}
+
+// remove reports whether the queue had the request.
 func (q *queue) remove(r *request) bool {
 	a := q.accounts[r.owner]
 	if a == nil {
 		return false
 	}
-	a.usedAt = time.Now()
 	at := slices.Index(a.requests, r)
 	if at < 0 {
 		return false

@@ -70,7 +70,7 @@ type classState struct {
 	waiting  queue
 	inFlight int // bytes
 	credit   int // bytes; it counts only while the volume is saturated
-	granted  int // bytes of credit that the last journal write has earned
+	granted  int // bytes of credit that a recent large journal write has earned
 	endedAt  time.Time
 }
 
@@ -150,6 +150,7 @@ func (s *Scheduler) stopCountingLocked(matches func(*request) bool) {
 			return false
 		}
 		s.classes[r.class].inFlight -= r.cost
+		s.classes[r.class].waiting.end(r)
 		return true
 	})
 }
@@ -172,12 +173,18 @@ func (s *Scheduler) dispatchLocked() {
 			// A request that does not fit still reserves its room, or smaller requests of later classes would overtake it.
 			room -= c.waiting.next().cost
 			fits := !isPaused && (room >= 0 || c.inFlight == 0)
-			if !fits && s.creditLocked(class) == 0 {
+			mayStart := fits || s.mayUseCreditLocked(class)
+			if !mayStart {
 				break
 			}
 			s.startLocked(c.waiting.take())
 		}
 	}
+}
+
+// mayUseCreditLocked reports whether a class's next request may exceed the window.
+func (s *Scheduler) mayUseCreditLocked(class Class) bool {
+	return s.creditLocked(class) > 0 && !s.classes[class].waiting.wouldCrowdOut()
 }
 
 func (s *Scheduler) startLocked(r *request) {

@@ -74,6 +74,7 @@ func operationSuites() []suite {
 		part("test-long", "aging", 80*time.Minute),
 		part("test-long", "failback", time.Hour).withMarkdown(),
 		{name: "sites", limit: 30 * time.Minute, command: "make test-long ONLY=sites SEED=$SEED", proof: goTestPassed + "TestSites "},
+		part("test-long", "large", 30*time.Minute),
 		part("test-long", "replays", time.Hour),
 		part("test-long", "floods", 20*time.Minute),
 	}

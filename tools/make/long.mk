@@ -36,6 +36,11 @@ test-long.sites:
 test-long.links:
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 90m -run 'TestLinks.*$(RUN)' ./test/cluster
 
+# SHARDSTREAM_BUSY_PROCESSES sets how many processes starve the servers.
+## Put to 30 brokers, kill a zone, and starve all servers of CPU time for a minute (three minutes).
+test-long.large:
+	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 30m -run 'TestLargeCluster' ./test/cluster
+
 ## Replay 48 and 480 archived shards with each kind of reader. It needs 12 GB of disk.
 test-long.replays:
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 60m -run 'TestWideReplays' ./test/cluster

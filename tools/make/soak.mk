@@ -69,7 +69,7 @@ soak-disasters-%:
 
 # The part repeats runs the tests of these two steps with `--acknowledge all`.
 soak-cluster-%:
-	$(SOAK_CLUSTER) -skip '$(SOAK_KILLS)|$(SOAK_SCALING)|$(SOAK_DISASTERS)|TestLinks|TestOverload|TestWideReplays' ./test/cluster
+	$(SOAK_CLUSTER) -skip '$(SOAK_KILLS)|$(SOAK_SCALING)|$(SOAK_DISASTERS)|TestLinks|TestLargeCluster|TestOverload|TestWideReplays' ./test/cluster
 
 soak-chaos-%:
 	SHARDSTREAM_ACKNOWLEDGE=$* $(GOTEST_EACH) $(SOAK_FLAGS) ./test/chaos

@@ -21,12 +21,13 @@ import (
 
 	"shardstream/internal/text"
 	"shardstream/test/bench/report"
+	"shardstream/test/harness/cluster"
 )
 
 var (
 	program  = flag.String("shardstream", "bin/shardstream", "the program to measure")
 	release  = flag.String("release", "", "the program of a release, for the dimension \"release\"")
-	only     = flag.String("only", "", "the dimensions to measure, of shards,release,streams,queues,channels,mappings,handler,mirror,backup,restore,stored,age,brokers,start (default: all)")
+	only     = flag.String("only", "", "the dimensions to measure, of shards,release,streams,queues,channels,mappings,handler,mirror,backup,restore,stored,age,brokers,late,start (default: all)")
 	rounds   = flag.Int("rounds", 3, "measurements of each figure; the tables show their mean")
 	short    = flag.Bool("short", false, "run one round, and each load for a third of its time")
 	quick    = flag.Bool("quick", false, "only check that each dimension works: one round of the smallest size, with brief loads")
@@ -41,6 +42,7 @@ type dimension struct {
 	sizes         []int
 	labels        []string // the columns' names, if the sizes are not counts
 	turns         int      // if set, each round measures so often, for a difference that is close to the machine's noise
+	needsRoot     bool     // for a private network
 
 	// prepare builds the system of a size once, for all rounds. Without prepare, measure gets an empty
 	// system in each round.
@@ -53,7 +55,7 @@ func main() {
 	brokersDimension.sizes = []int{3, *most}
 	dimensions := []dimension{
 		shardsDimension, releaseDimension, streamsDimension, queuesDimension, channelsDimension, mappingsDimension, handlerDimension,
-		mirrorDimension, backupDimension, restoreDimension, storedDimension, ageDimension, brokersDimension, startDimension,
+		mirrorDimension, backupDimension, restoreDimension, storedDimension, ageDimension, brokersDimension, lateDimension, startDimension,
 	}
 	var names []string
 	for _, d := range dimensions {
@@ -88,6 +90,10 @@ func run(ctx context.Context, dimensions []dimension) (ok bool) {
 		fmt.Printf("\n%s\n\n", d.caption)
 		if d.name == releaseDimension.name && *release == "" {
 			fmt.Println("NOTE: this table is skipped, because -release is not set.")
+			continue
+		}
+		if d.needsRoot && !cluster.CanUseLinks() {
+			fmt.Println("NOTE: this table is skipped, because it needs root and /dev/net/tun.")
 			continue
 		}
 		began := time.Now()

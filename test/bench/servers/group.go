@@ -31,22 +31,28 @@ func NewGroup(program string) (*Group, error) {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	spawn := func(cmd *exec.Cmd) error { return startUntil(ctx, cmd) }
+	here := func(f func() error) error { return f() }
+	spawn := func(cmd *exec.Cmd) error { return StartInside(ctx, here, cmd) }
 	g := &Group{Cluster: &cluster.Cluster{Dir: dir, Program: program, Spawn: spawn, Env: proctest.ClientEnv("dev", "dev")}}
 	g.Cleanup(cancel)
 	return g, nil
 }
 
-// startUntil starts a process that dies with the benchmark. It keeps the process's parent thread until ctx ends.
-func startUntil(ctx context.Context, cmd *exec.Cmd) error {
-	started := make(chan error)
+// StartInside starts a process that dies with the benchmark, and keeps the process's parent thread until ctx ends. inside
+// runs its argument, for example in a network namespace.
+func StartInside(ctx context.Context, inside func(func() error) error, cmd *exec.Cmd) error {
+	started := make(chan error, 2) // also for the result of inside
 	go func() {
-		release, err := child.StartGroup(cmd, io.Discard)
-		started <- err
-		if err == nil {
+		started <- inside(func() error {
+			release, err := child.StartGroup(cmd, io.Discard)
+			if err != nil {
+				return err
+			}
+			started <- nil
 			<-ctx.Done()
 			release()
-		}
+			return nil
+		})
 	}()
 	return <-started
 }

@@ -45,6 +45,8 @@ type Network struct {
 	rules map[pair]Rule
 	noise *rand.Rand // for loss, jitter and reordering
 
+	traffic Traffic
+
 	Dropped int64 // number of dropped frames; guarded by mu
 }
 

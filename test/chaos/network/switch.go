@@ -62,6 +62,7 @@ func (h *Host) receive() {
 func (n *Network) forward(from int, frame []byte) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.traffic.count(frame)
 	if broadcast := frame[0]&1 == 1; broadcast {
 		for _, to := range n.hosts {
 			if to.index != from {

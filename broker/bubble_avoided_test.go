@@ -83,7 +83,7 @@ func TestBubbleRollingRestartBesideASlowBroker(t *testing.T) {
 
 func TestBubbleMovesFinishBesideASlowBroker(t *testing.T) {
 	withSlowBroker(t, 1, func(c *bubbleCluster, l *bubbleLoad, slowDown func(*bubbleNode)) {
-		c.ensureStream("wide", 24) // more than one round of copies
+		c.ensureStream("wide", 360) // more than one round of copies
 		dead, slow := c.nodes[0], c.nodes[3]
 		slow.join()
 		slow.awaitUp()

@@ -99,22 +99,16 @@ func (b *Broker) startSlowDetection(ctx context.Context) {
 		})
 	})
 	b.running.Go(func() {
+		var tally metadata.Tally
+		leads := func() map[string]int {
+			tally.Follow(b.meta.State())
+			return tally.Leaders
+		}
 		judge.Run(ctx, gray.JudgeConfig{
 			Node: b.control.Node, Evidence: detector.Evidence, Brokers: func() []*pb.Broker { return b.meta.State().Brokers() }, Logger: b.logger,
-			Leads: func() map[string]int { return countLeads(b.meta.State()) },
+			Leads: leads,
 		})
 	})
-}
-
-// countLeads returns how many shards each broker leads.
-func countLeads(state *metadata.State) map[string]int {
-	leads := make(map[string]int)
-	for _, s := range state.Streams() {
-		for _, shard := range state.Shards(s.Id) {
-			leads[metadata.LeaderNode(shard)]++
-		}
-	}
-	return leads
 }
 
 // finishUpgrade lets the cluster's level rise, unless an operator holds it. If only this node's start was missing, it

@@ -92,11 +92,14 @@ func (s *State) Streams() []*pb.Stream {
 
 // Shards returns a stream's shards, sorted by number, or nil if the stream does not exist.
 // The list lacks the forgotten shards, so a shard's number is not its index.
-func (s *State) Shards(streamID uint64) []*pb.Shard {
-	if e := s.entry(streamID); e != nil {
-		return e.shards
+func (s *State) Shards(streamID uint64) []*pb.Shard { return s.entry(streamID).allShards() }
+
+// allShards returns nil for a nil entry.
+func (e *entry) allShards() []*pb.Shard {
+	if e == nil {
+		return nil
 	}
-	return nil
+	return e.shards
 }
 
 // Shard returns nil if the stream never had the shard, and a stand-in if the shard is forgotten.

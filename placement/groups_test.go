@@ -113,7 +113,7 @@ func TestRepairStaysInAGroup(t *testing.T) {
 	brokers[4].Replicas = 9
 	groups := []Group{{"d", "e", "g"}, {"a", "b", "f"}}
 	shards := []Shard{shard(0, 3, "a", "b", "c!"), shard(1, 3, "a", "b", "c!"), shard(2, 3, "e")}
-	if got := fmt.Sprint(Repair(shards, groups, brokers, nil, Limits{Total: 9, PerBroker: 1})); got != fmt.Sprint([]Place{{shards[2].ID, "d"}, {shards[0].ID, "f"}}) {
+	if got := fmt.Sprint(repair(shards, groups, brokers, nil, Limits{Total: 9, PerBroker: 1})); got != fmt.Sprint([]Place{{shards[2].ID, "d"}, {shards[0].ID, "f"}}) {
 		t.Error(got)
 	}
 }
@@ -139,7 +139,7 @@ func TestMovesTable(t *testing.T) {
 	} {
 		got := []string{}
 		moves := NewCountBalancer(c.shards, groups).Plan(c.rebalance, func(stream.ShardID) bool { return true }, c.brokers, nil)
-		places, _ := Start(moves, nil, Limits{Total: 100, PerBroker: 2})
+		places, _ := NewCopier(groups, c.brokers, nil, Limits{Total: 100, PerBroker: 2}).Start(moves)
 		for _, p := range places {
 			got = append(got, fmt.Sprint(p.Shard.Number, p.Node))
 		}

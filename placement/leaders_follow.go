@@ -20,7 +20,7 @@ func FollowLoad(shards []Shard, before LeaderGroups, c Conditions) ([]Move, Lead
 		p.leaders[i] = startingLeader(sh)
 		p.leads[p.leaders[i]]++
 	}
-	groups := p.groups()
+	groups, closed := p.groups()
 	for _, g := range groups {
 		state, known := before[g.key]
 		if !known {
@@ -30,7 +30,7 @@ func FollowLoad(shards []Shard, before LeaderGroups, c Conditions) ([]Move, Lead
 		state.Nodes, state.Shards = g.Nodes, len(g.shards)
 		g.LeaderGroup = state.next(c)
 	}
-	moves := p.follow(groups)
+	moves := p.follow(slices.Concat(groups, closed))
 	after := make(LeaderGroups, len(groups))
 	for key, g := range before {
 		if g.Shards > 0 {
@@ -86,8 +86,9 @@ func firstAble(sh Shard) stream.NodeID {
 	return ""
 }
 
-// groups divides the shards by their brokers, in the order of each group's first shard.
-func (p *leaderPlan) groups() (groups []*plannedGroup) {
+// groups divides the shards by their brokers, in the order of each group's first shard. If only its closed shards make a
+// group too large to gather, they form a group in closed, which stays spread.
+func (p *leaderPlan) groups() (groups, closed []*plannedGroup) {
 	byKey := make(map[string]*plannedGroup)
 	var nodes []stream.NodeID
 	var key []byte
@@ -108,6 +109,11 @@ func (p *leaderPlan) groups() (groups []*plannedGroup) {
 		g.shards = append(g.shards, i)
 	}
 	for _, g := range groups {
+		if rest := p.splitOffClosed(g); rest != nil {
+			closed = append(closed, rest)
+		}
+	}
+	for _, g := range slices.Concat(groups, closed) {
 		slices.SortStableFunc(g.shards, p.compareAlike)
 		first := 0
 		for i := range g.shards {
@@ -116,7 +122,28 @@ func (p *leaderPlan) groups() (groups []*plannedGroup) {
 			}
 		}
 	}
-	return groups
+	return groups, closed
+}
+
+// splitOffClosed removes the closed shards from a group that only they take above MaxGathered, and returns them as a
+// spread group. Otherwise it returns nil.
+func (p *leaderPlan) splitOffClosed(g *plannedGroup) *plannedGroup {
+	if len(g.shards) <= MaxGathered {
+		return nil
+	}
+	var open, closed []int
+	for _, i := range g.shards {
+		if p.shards[i].Closed {
+			closed = append(closed, i)
+		} else {
+			open = append(open, i)
+		}
+	}
+	if len(open) == 0 || len(open) > MaxGathered {
+		return nil
+	}
+	g.shards = open
+	return &plannedGroup{LeaderGroup: LeaderGroup{Nodes: g.Nodes, Spread: true}, shards: closed}
 }
 
 // compareAlike orders shards by stream, with the closed ones last.

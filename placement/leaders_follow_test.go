@@ -256,6 +256,25 @@ func TestALargeGroupStaysSpread(t *testing.T) {
 	}
 }
 
+func TestClosedShardsDoNotKeepAGroupSpread(t *testing.T) {
+	const open, closed = 6, 3 * MaxGathered
+	shards := ledShards(strings.Repeat("Abc ", open+closed))
+	for i := range closed {
+		shards[open+i].Closed = true
+	}
+	c := newFollowedCluster(shards)
+	c.follow()
+	c.calm(longestCalm)
+	c.follow()
+	leaders := c.leaders()
+	if strings.Count(leaders[:open], leaders[:1]) != open {
+		t.Errorf("the leaders of the open shards are %s, want one broker", leaders[:open])
+	}
+	if n := strings.Count(leaders[open:], "a"); n != closed/3 {
+		t.Errorf("a leads %d of %d closed shards, want a third", n, closed)
+	}
+}
+
 // TestFollowLoadComesToRest draws scattered and overlapping shards, and loads that change.
 func TestFollowLoadComesToRest(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {

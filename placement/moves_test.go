@@ -62,6 +62,30 @@ func withZones(shards []Shard, brokers []Broker) []Shard {
 	return shards
 }
 
+// repair offers the shards to a Copier in their order of urgency.
+func repair(shards []Shard, groups []Group, brokers []Broker, underway map[stream.NodeID]int, limits Limits) (places []Place) {
+	c := NewCopier(groups, brokers, underway, limits)
+	for _, sh := range slices.SortedFunc(slices.Values(shards), CompareRepairs) {
+		if node, _ := c.Repair(sh); node != "" {
+			places = append(places, Place{sh.ID, node})
+		}
+	}
+	return places
+}
+
+func TestSmallCopiesTakeFewerSlots(t *testing.T) {
+	for bytes, want := range map[int64]int{0: 64, 3 * slotBytes: 16, LargeCopy * slotBytes: 4, 1 << 40: 4} {
+		shards := make([]Shard, 100)
+		for i := range shards {
+			shards[i] = shard(uint32(i), 2, "a")
+			shards[i].Bytes = bytes
+		}
+		if places := repair(shards, nil, named("a b"), nil, Limits{Total: 100, PerBroker: 4 * LargeCopy}); len(places) != want {
+			t.Errorf("%d copies of %d bytes begin at once, want %d", len(places), bytes, want)
+		}
+	}
+}
+
 func TestRepairTable(t *testing.T) {
 	brokers := []Broker{{Node: "a", Zone: "x"}, {Node: "b", Zone: "x", Replicas: 5}, {Node: "c", Zone: "y", Replicas: 9}, {Node: "d", Zone: "z", Replicas: 3}}
 	wide := Limits{Total: 100, PerBroker: 100}
@@ -84,7 +108,7 @@ func TestRepairTable(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var got []string
-			for _, p := range Repair(withZones(c.shards, brokers), nil, brokers, c.underway, c.limits) {
+			for _, p := range repair(withZones(c.shards, brokers), nil, brokers, c.underway, c.limits) {
 				got = append(got, fmt.Sprintf("%d on %s", p.Shard.Number, p.Node))
 			}
 			if fmt.Sprint(got) != c.want {
@@ -106,11 +130,11 @@ func TestRepairProperties(t *testing.T) {
 		shards := withZones(drawShards(t, n), brokers)
 		limits := Limits{Total: rapid.IntRange(0, 9).Draw(t, "total"), PerBroker: rapid.IntRange(1, 4).Draw(t, "per broker")}
 		before := clone(shards)
-		places := Repair(shards, nil, brokers, underway, limits)
+		places := repair(shards, nil, brokers, underway, limits)
 		if !reflect.DeepEqual(before, shards) {
 			t.Fatal("the argument was changed")
 		}
-		again := Repair(rapid.Permutation(shards).Draw(t, "order"), nil, rapid.Permutation(brokers).Draw(t, "order"), underway, limits)
+		again := repair(rapid.Permutation(shards).Draw(t, "order"), nil, rapid.Permutation(brokers).Draw(t, "order"), underway, limits)
 		if !reflect.DeepEqual(places, again) {
 			t.Fatalf("depends on the order:\n%v\n%v", places, again)
 		}
@@ -128,7 +152,7 @@ func TestRepairProperties(t *testing.T) {
 			switch {
 			case seen[p.Shard]:
 				t.Fatalf("two for %v", p.Shard)
-			case sh.missing() <= 0:
+			case sh.Missing() <= 0:
 				t.Fatalf("%v lacks none", sh)
 			case slices.ContainsFunc(sh.Replicas, func(r Replica) bool { return r.Node == p.Node }):
 				t.Fatalf("two replicas of %v on %s", sh, p.Node)
@@ -139,7 +163,7 @@ func TestRepairProperties(t *testing.T) {
 		}
 		// A shard gets no replica only if all brokers of its best zone are busy.
 		for _, sh := range shards {
-			if seen[sh.ID] || sh.missing() <= 0 || len(places) == limits.Total {
+			if seen[sh.ID] || sh.Missing() <= 0 || len(places) == limits.Total {
 				continue
 			}
 			best, busy := 99, false
@@ -171,7 +195,7 @@ func TestRepairChoosesASlowBrokerLast(t *testing.T) {
 	shards := []Shard{{Factor: 3, Replicas: []Replica{{Node: "a", Zone: "x"}, {Node: "b", Zone: "y"}}}}
 	for zone, want := range map[string]stream.NodeID{"z": "fast", "x": "slow"} {
 		brokers := []Broker{{Node: "slow", Zone: "z", Slow: true}, {Node: "fast", Zone: zone, Replicas: 100}}
-		got := Repair(shards, []Group{{"a", "b", "slow"}}, brokers, nil, Limits{Total: 1, PerBroker: 1})
+		got := repair(shards, []Group{{"a", "b", "slow"}}, brokers, nil, Limits{Total: 1, PerBroker: 1})
 		if len(got) != 1 || got[0].Node != want {
 			t.Errorf("with the fast broker in zone %s: got %v, want %s", zone, got, want)
 		}

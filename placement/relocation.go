@@ -1,7 +1,6 @@
 package placement
 
 import (
-	"maps"
 	"slices"
 
 	"shardstream/stream"
@@ -16,29 +15,34 @@ type Relocation struct {
 // Added returns the brokers that must copy the shard.
 func (r Relocation) Added() []stream.NodeID { return slices.DeleteFunc(slices.Clone(r.To), r.has) }
 
-// Start returns the new replicas of those moves that can begin now, and the moves that must wait. underway and limits are as
-// for Repair, except that the replicas of the last shard may exceed limits.Total.
-func Start(moves []Relocation, underway map[stream.NodeID]int, limits Limits) (places []Place, waiting []Relocation) {
-	busy := make(map[stream.NodeID]int)
-	maps.Copy(busy, underway)
-	maps.DeleteFunc(busy, func(_ stream.NodeID, copies int) bool { return copies == 0 })
-	isBusy := func(node stream.NodeID) bool { return busy[node] >= limits.PerBroker }
+// Start returns the new replicas of those moves that can begin now, and the moves that must wait.
+func (c *Copier) Start(moves []Relocation) (places []Place, waiting []Relocation) {
+	space := c.limits.Space
 	for _, move := range moves {
 		added := move.Added()
-		if len(places) >= limits.Total || slices.ContainsFunc(added, isBusy) || !limits.Space.fits(move.Bytes, CopyLimit, added...) {
+		if c.isExhausted() || slices.ContainsFunc(added, c.isBusy) || !space.fits(move.Bytes, CopyLimit, added...) {
 			waiting = append(waiting, move)
 			continue
 		}
 		for _, node := range added {
-			busy[node]++
-			limits.Space.reserve(move.Bytes, node)
+			c.begin(move.Shard, node)
 			places = append(places, Place{move.ID, node})
 		}
 	}
-	if len(busy) == 0 { // otherwise the running moves may free the space
+	if len(c.slots) == 0 { // otherwise the running moves may free the space
 		for _, move := range waiting {
-			limits.Space.await(move.Bytes, CopyLimit, move.Added()...)
+			space.await(move.Bytes, CopyLimit, move.Added()...)
 		}
 	}
 	return places, waiting
+}
+
+// Homes returns the groups in which all brokers have a replica of the shard that needs no replacement.
+func Homes(sh Shard, groups []Group) (homes []Group) {
+	for _, g := range groups {
+		if len(g) == sh.Factor && sh.overlap(g) == sh.Factor {
+			homes = append(homes, g)
+		}
+	}
+	return homes
 }

@@ -7,23 +7,13 @@ import (
 	"shardstream/stream"
 )
 
-// Place is a new replica of a shard on a broker.
-type Place struct {
-	Shard stream.ShardID
-	Node  stream.NodeID
+// CompareRepairs orders shards for Repair: the most urgent come first, and then those that lack most replicas.
+func CompareRepairs(x, y Shard) int {
+	return cmp.Or(cmp.Compare(y.Urgency, x.Urgency), cmp.Compare(y.Missing(), x.Missing()), compareIDs(x.ID, y.ID))
 }
 
-// Limits bounds the new replicas that Repair and Start return.
-type Limits struct {
-	Total     int    // new replicas in one call
-	PerBroker int    // replicas that a broker copies at a time, including those of earlier calls
-	Space     *Space // gets the copies that begin, and those that do not fit
-}
-
-// Repair returns new replicas for shards that have fewer than Factor replicas, not counting lost
-// replicas. Each call adds at most one replica to a shard. The most urgent shards come first, and then those that lack most.
-// brokers lists the brokers that may get replicas, and underway has the number of replicas that each
-// broker is still copying.
+// Repair returns the broker for a shard's next replica, or "" if the shard needs or can get none. In that case, waits
+// reports whether the shard only waits for other copies to end.
 //
 // A new replica goes to the zone that has the fewest replicas of the shard. There it goes to a broker
 // that is in a group with most of the other replicas, and then to the one with the fewest replicas. If
@@ -32,30 +22,24 @@ type Limits struct {
 // A slow broker is the last choice among equally good zones.
 //
 // Brokers without room do not count. But a planned copy waits for room instead of going to a worse zone.
-func Repair(shards []Shard, groups []Group, brokers []Broker, underway map[stream.NodeID]int, limits Limits) []Place {
-	shards = slices.SortedFunc(slices.Values(shards), func(x, y Shard) int {
-		return cmp.Or(cmp.Compare(y.Urgency, x.Urgency), cmp.Compare(y.missing(), x.missing()), compareIDs(x.ID, y.ID))
-	})
-	r := repairer{
-		groups: indexGroups(groups), brokers: sortBrokers(brokers),
-		busy: make(map[stream.NodeID]int), limit: limits.PerBroker, space: limits.Space,
+func (c *Copier) Repair(sh Shard) (node stream.NodeID, waits bool) {
+	if sh.Missing() <= 0 {
+		return "", false
 	}
-	for _, b := range brokers {
-		r.busy[b.Node] = underway[b.Node]
+	target := c.target(sh)
+	if target == nil {
+		return "", false
 	}
-	var places []Place
-	for _, sh := range shards {
-		if sh.missing() <= 0 || len(places) >= limits.Total {
-			continue
-		}
-		if node, ok := r.place(sh); ok {
-			places = append(places, Place{sh.ID, node})
-		}
+	if c.isExhausted() || c.isBusy(target.Node) {
+		return "", true
 	}
-	return places
+	target.Replicas++
+	c.begin(sh, target.Node)
+	return target.Node, false
 }
 
-func (s Shard) missing() int {
+// Missing returns how many replicas the shard lacks. Lost replicas count as missing.
+func (s Shard) Missing() int {
 	present := 0
 	for _, r := range s.Replicas {
 		if !r.Lost {
@@ -65,15 +49,9 @@ func (s Shard) missing() int {
 	return s.Factor - present
 }
 
-type repairer struct {
-	groups  groupIndex
-	brokers []Broker              // sorted by node; the counts include the new replicas
-	busy    map[stream.NodeID]int // how many replicas each broker is copying
-	limit   int                   // a broker that copies this many replicas gets no more
-	space   *Space
-}
-
-func (r *repairer) place(sh Shard) (stream.NodeID, bool) {
+// target returns the broker for a shard's next replica, or nil if none is left or has room.
+func (c *Copier) target(sh Shard) *Broker {
+	space := c.limits.Space
 	inZone := make(map[string]int)
 	mates := make(map[stream.NodeID]int) // the most replicas of the shard that one group of a broker has
 	for _, old := range sh.Replicas {
@@ -81,26 +59,26 @@ func (r *repairer) place(sh Shard) (stream.NodeID, bool) {
 			continue
 		}
 		inZone[old.Zone]++
-		for _, g := range r.groups.of[old.Node] {
-			for _, node := range r.groups.all[g] {
-				mates[node] = max(mates[node], sh.overlap(r.groups.all[g]))
+		for _, g := range c.groups.of[old.Node] {
+			for _, node := range c.groups.all[g] {
+				mates[node] = max(mates[node], sh.overlap(c.groups.all[g]))
 			}
 		}
 	}
 	// Small differences of usage say less about the future than the number of replicas does.
-	fill := func(b *Broker) int { return int(20 * r.space.disk(b.Node).Usage()) }
+	fill := func(b *Broker) int { return int(20 * space.disk(b.Node).Usage()) }
 	isBetter := func(b, than *Broker) bool {
 		return than == nil || cmp.Or(
 			cmp.Compare(inZone[b.Zone], inZone[than.Zone]),
 			compareBool(b.Slow, than.Slow),
 			-cmp.Compare(mates[b.Node], mates[than.Node]),
-			compareBool(r.busy[b.Node] >= r.limit, r.busy[than.Node] >= r.limit),
+			compareBool(c.isBusy(b.Node), c.isBusy(than.Node)),
 			cmp.Compare(fill(b), fill(than)),
 			cmp.Compare(b.Replicas, than.Replicas)) < 0
 	}
 	var ideal, best *Broker // of all brokers, and of those with room
-	for i := range r.brokers {
-		b := &r.brokers[i]
+	for i := range c.brokers {
+		b := &c.brokers[i]
 		// Lost replicas count here, because they may come back.
 		if slices.ContainsFunc(sh.Replicas, func(old Replica) bool { return old.Node == b.Node }) {
 			continue
@@ -108,23 +86,18 @@ func (r *repairer) place(sh Shard) (stream.NodeID, bool) {
 		if isBetter(b, ideal) {
 			ideal = b
 		}
-		if r.space.fits(sh.Bytes, r.space.limitFor(sh, b.Node), b.Node) && (b == ideal || isBetter(b, best)) {
+		if space.fits(sh.Bytes, space.limitFor(sh, b.Node), b.Node) && (b == ideal || isBetter(b, best)) {
 			best = b
 		}
 	}
 	switch {
 	case ideal == nil:
-		return "", false
+		return nil
 	case best == nil, sh.Urgency == Planned && inZone[best.Zone] > inZone[ideal.Zone]:
-		r.space.await(sh.Bytes, r.space.limitFor(sh, ideal.Node), ideal.Node)
-		return "", false
-	case r.busy[best.Node] >= r.limit:
-		return "", false
+		space.await(sh.Bytes, space.limitFor(sh, ideal.Node), ideal.Node)
+		return nil
 	}
-	best.Replicas++
-	r.busy[best.Node]++
-	r.space.reserve(sh.Bytes, best.Node)
-	return best.Node, true
+	return best
 }
 
 func compareBool(x, y bool) int {

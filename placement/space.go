@@ -93,6 +93,14 @@ type Shortage struct {
 	Missing  int64 // bytes
 }
 
+// Clone returns a Space with the same disks, in which no copy waits.
+func (s *Space) Clone() *Space {
+	if s == nil {
+		return nil
+	}
+	return &Space{Disks: maps.Clone(s.Disks), HighWater: s.HighWater}
+}
+
 func (s *Space) disk(node stream.NodeID) Disk {
 	if s == nil {
 		return Disk{}

@@ -25,7 +25,7 @@ func TestRepairWithLittleSpace(t *testing.T) {
 		space := &Space{Disks: map[stream.NodeID]Disk{"c": {1000, 800}, "d": {1000, c.inZone}}}
 		brokers := []Broker{{Node: "c", Zone: "3"}, {Node: "d", Zone: "1"}}
 		var places []string
-		for _, p := range Repair(c.shards, nil, brokers, nil, Limits{Total: 10, PerBroker: 10, Space: space}) {
+		for _, p := range repair(c.shards, nil, brokers, nil, Limits{Total: 10, PerBroker: 10, Space: space}) {
 			places = append(places, fmt.Sprint(p.Shard.Number, p.Node))
 		}
 		if got := fmt.Sprint(places, space.Shortages()); got != c.want {

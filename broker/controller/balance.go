@@ -77,12 +77,12 @@ func (p *planner) full(node string) bool {
 	return p.view.health[node].Full && p.brokers[node].GetState() == pb.BrokerState_BROKER_STATE_LIVE
 }
 
-// copying returns how many replicas on live brokers are catching up, except those on full disks.
-func (p *planner) copying() (n int) {
-	for node, replicas := range p.catchingUp {
+// isCopying reports whether a replica on a live broker is catching up, except on a full disk.
+func (p *planner) isCopying() bool {
+	for node := range p.slots {
 		if !p.full(node) {
-			n += replicas
+			return true
 		}
 	}
-	return n
+	return false
 }

@@ -21,7 +21,6 @@ import (
 	"shardstream/placement"
 	"shardstream/placement/ondemand"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/stream"
 )
 
 const (
@@ -30,9 +29,6 @@ const (
 	// balanceEvery is the shortest time between two rounds of leadership balancing, except during a
 	// rebalance and when a group must spread or gather.
 	balanceEvery = 5 * time.Second
-	// planPause is the length of the pause after a plan, as a multiple of the time that the plan
-	// took. So each kind of plan uses at most a twentieth of one core.
-	planPause = 20
 	// probesAtOnce is how many brokers the controller probes at the same time.
 	probesAtOnce = 16
 	// retryAfter is how long the controller waits after a failed proposal.
@@ -93,7 +89,7 @@ type controller struct {
 	loads          map[string]*pb.BrokerLoad // of each node's last beat
 	groups         placement.LeaderGroups    // of the last plan that could balance; nil before the first
 
-	outlook atomic.Pointer[outlook] // of the last full plan that knew the disks
+	outlook atomic.Pointer[outlook] // of the last plan that knew the disks
 
 	votersLock chan struct{}          // capacity 1: held while a voter changes or a broker is removed
 	votersWait atomic.Pointer[string] // why the next change of the voters waits; "" or nil if none waits
@@ -102,6 +98,8 @@ type controller struct {
 	tasks       sync.WaitGroup
 	urgent      schedule
 	full        schedule
+	incremental schedule
+	survey      *survey       // of the last plan; nil while a full or incremental plan runs, or if only a full plan can follow
 	changing    changing      // used by the goroutine of the urgent plan while it runs
 	balancedAt  time.Time     // when a plan last balanced leaderships
 	lookedAt    time.Time     // when lookAtLoads last looked
@@ -112,53 +110,6 @@ type controller struct {
 	refreshedAt time.Time // when the metadata's time was refreshed last
 	notedAt     time.Time // when the last NoteFrames was proposed
 	resignAt    time.Time // when this node gives up the Raft leadership, if it is slow until then
-}
-
-// schedule decides when the next plan of one kind is due: when the state has changed, or at a time
-// that the last plan has set.
-type schedule struct {
-	planned   *metadata.State  // state of the last plan
-	again     bool             // plan again after the rest, even for the same state
-	next      time.Time        // when to plan again for the same state
-	restUntil time.Time        // no plan before this time
-	planning  chan planOutcome // capacity 1; nil if no plan is being carried out
-}
-
-func (s *schedule) due(now time.Time, state *metadata.State) bool {
-	return s.planning == nil && !now.Before(s.dueAt(state))
-}
-
-// dueAt returns when the next plan for this state is due.
-func (s *schedule) dueAt(state *metadata.State) time.Time {
-	if s.again || state != s.planned || s.next.Before(s.restUntil) {
-		return s.restUntil
-	}
-	return s.next
-}
-
-// begin runs carryOut in a new goroutine, which sends the outcome to s.planning.
-func (s *schedule) begin(c *controller, carryOut func() planOutcome) {
-	out := make(chan planOutcome, 1)
-	s.planning, s.again = out, false
-	c.tasks.Go(func() { out <- carryOut() })
-}
-
-// end records a plan's outcome and schedules the next plan.
-func (s *schedule) end(now time.Time, out planOutcome) {
-	s.planning = nil
-	s.planned, s.next = out.state, now.Add(out.next)
-	s.restUntil = now.Add(planPause * out.took)
-	if out.failed {
-		s.again, s.restUntil = true, now.Add(max(planPause*out.took, retryAfter))
-	}
-}
-
-type planOutcome struct {
-	state    *metadata.State
-	next     time.Duration // time until the next plan, if the state does not change
-	took     time.Duration // how long it took to make the plan
-	balanced bool          // the plan moved leaderships to balance them
-	failed   bool
 }
 
 func newController(ctl *link.Control, servers raftServers, cfg Config, previousLeader string) *controller {
@@ -214,11 +165,9 @@ func (c *controller) run(ctx context.Context) {
 		case out := <-c.urgent.planning:
 			c.urgent.end(time.Now(), out)
 		case out := <-c.full.planning:
-			ended := time.Now()
-			c.full.end(ended, out)
-			if out.balanced {
-				c.balancedAt = ended
-			}
+			c.endFullPlan(time.Now(), out)
+		case out := <-c.incremental.planning:
+			c.endIncrementalPlan(time.Now(), out)
 		case <-c.voting:
 			c.voting = nil
 		case <-c.scaling:
@@ -236,9 +185,8 @@ func (c *controller) untilNextLook(now time.Time, state *metadata.State) time.Du
 		next = min(c.detector.pause, link.UntilHeartbeat())
 		c.mu.Unlock()
 	}
-	for _, s := range []*schedule{&c.urgent, &c.full} {
-		// The end of a running plan wakes run. The full plan also waits for the urgent plan.
-		if s.planning == nil && c.urgent.planning == nil {
+	for _, s := range []*schedule{&c.urgent, &c.full, &c.incremental} {
+		if c.mayBegin(s) { // otherwise the end of a running plan wakes run
 			next = min(next, s.dueAt(state).Sub(now))
 		}
 	}
@@ -311,112 +259,6 @@ func (c *controller) proposeDecision(ctx context.Context, d decision, cmd *pb.Co
 	c.detector.retry(d.node)
 	c.mu.Unlock()
 	c.wake()
-}
-
-// plan starts the urgent plan and the full plan if they are due. Clients and stopping brokers wait
-// for the urgent plan, so its cost must not grow with the cluster.
-func (c *controller) plan(ctx context.Context, now time.Time, state *metadata.State) {
-	c.mu.Lock()
-	if c.healthChanged {
-		c.healthChanged, c.urgent.again, c.full.again = false, true, true
-	}
-	c.mu.Unlock()
-	if c.urgent.due(now, state) {
-		view, _ := c.view(now, state)
-		c.urgent.begin(c, func() planOutcome {
-			began := time.Now()
-			p := urgentPlan(state, view, c.changing.follow(state))
-			return c.carryOut(ctx, p, planOutcome{state: state, next: p.next, took: time.Since(began)})
-		})
-	}
-	// While an urgent plan is carried out, a full plan would repeat its commands.
-	if c.urgent.planning == nil && c.full.due(now, state) {
-		view, waiting := c.view(now, state)
-		view.leaders, c.leadersDue = c.followLoad(now, state), false
-		c.full.begin(c, func() planOutcome {
-			began := time.Now()
-			p := fullPlan(state, view)
-			if p.outlook != nil {
-				c.outlook.Store(p.outlook)
-			}
-			if p.aborts > 0 {
-				c.cfg.Logger.Warn("aborting unfinished copies, because they would fill their disks", "replicas", p.aborts)
-			}
-			out := planOutcome{state: state, next: p.next, took: time.Since(began), balanced: p.balances}
-			if waiting && len(state.Brokers()) > 1 {
-				out.next = min(out.next, time.Second)
-			}
-			return c.carryOut(ctx, p, out)
-		})
-	}
-}
-
-// view returns what a plan needs besides the state. waiting reports whether leaderships
-// may have to move later although the state does not change.
-func (c *controller) view(now time.Time, state *metadata.State) (view planView, waiting bool) {
-	view, waiting = c.sharedView(now, state)
-	view.balance = now.Sub(c.balancedAt) >= balanceEvery || c.leadersDue || state.Cluster().GetRebalancingSinceMs() != 0
-	return view, waiting || !view.balance
-}
-
-// sharedView is the part of view that any goroutine may call.
-func (c *controller) sharedView(now time.Time, state *metadata.State) (view planView, waiting bool) {
-	view = planView{
-		nowMs: c.control.Clock.ClusterMs(), replaceAfter: c.cfg.ReplaceAfter, holds: c.cfg.Holds,
-		inRaft:   c.inRaft(),
-		eligible: make(map[string]bool), health: make(map[string]link.Health), away: make(map[string]time.Duration),
-		highWater: c.cfg.HighWater, autoBalance: c.cfg.AutoBalance,
-	}
-	view.startedMs = view.nowMs - now.Sub(c.cfg.started).Milliseconds()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, b := range state.Brokers() {
-		view.health[b.NodeId] = c.detector.healthOf(b.NodeId)
-		view.eligible[b.NodeId] = c.detector.eligibleForLeaderships(b.NodeId, now)
-		view.away[b.NodeId] = c.detector.away(b.NodeId, now)
-		waiting = waiting || b.State == pb.BrokerState_BROKER_STATE_LIVE && !view.eligible[b.NodeId]
-	}
-	c.rebalance.follow(state)
-	view.rebalance, view.avoided = c.rebalance, c.avoided
-	view.disks, view.awaitsDisks = c.disks.current(now, state, view.nowMs)
-	return view, waiting
-}
-
-// carryOut proposes a plan's commands one after the other. It returns out, and sets
-// failed if a command failed.
-func (c *controller) carryOut(ctx context.Context, p planned, out planOutcome) planOutcome {
-	for _, cmd := range p.commands {
-		err := c.proposePlanned(ctx, cmd)
-		if err == nil {
-			continue
-		}
-		out.failed = true
-		if ctx.Err() == nil {
-			c.cfg.Logger.Warn("could not make a planned change yet; the controller tries again", "change", metadata.CommandName(cmd), "error", err)
-		}
-		switch stream.KindOf(err) {
-		case stream.NotLeader, stream.Unavailable, stream.Timeout:
-			return out // the other commands would fail too
-		}
-	}
-	return out
-}
-
-// proposePlanned proposes a command. It returns nil if the metadata refuses the command
-// because the state has changed since the plan: the next plan uses the new state.
-func (c *controller) proposePlanned(ctx context.Context, cmd *pb.Command) error {
-	ctx, cancel := context.WithTimeout(ctx, link.ProposeTimeout)
-	defer cancel()
-	result, err := c.control.Here.Propose(ctx, cmd)
-	if err != nil {
-		return err
-	}
-	switch kind := stream.Kind(result.Error); kind {
-	case 0, stream.WrongState, stream.NotFound, stream.Stale:
-		return nil
-	default:
-		return stream.Errorf(kind, "broker.controller", "%s", result.Detail)
-	}
 }
 
 // clockTable records how many ms each node's clock is ahead of the raft leader's

@@ -197,7 +197,7 @@ func TestNoLeaderMovesToARestoringBroker(t *testing.T) {
 			w.nodes["b"].health.Store(&link.Health{Restoring: restoring})
 			pass(2 * returnDelay)
 			service := w.nodes["a"].service
-			view, looksAgain := service.current.Load().sharedView(time.Now(), service.Control.Meta.State())
+			view, looksAgain := service.current.Load().view(time.Now(), service.Control.Meta.State())
 			if view.eligible["b"] == restoring || looksAgain != restoring || w.broker("b").State != stateLive {
 				t.Errorf("restoring: %v, eligible: %v, looks again: %v, state: %v", restoring, view.eligible["b"], looksAgain, w.broker("b").State)
 			}

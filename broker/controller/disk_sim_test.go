@@ -21,6 +21,7 @@ func eachCluster(t *testing.T, test func(t *testing.T, w *diskWorld, expand func
 		}
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			w := newDiskWorld(t, seed, [][]string{{"a", "b", "c"}, {"a", "b", "c"}, {""}}[seed%3]...)
+			w.incremental = seed%4 >= 2
 			sizes := []float64{4}
 			if seed%2 == 1 && (len(w.zones) == 3 || brokers > 8) { // no disk can have more than a third of the bytes
 				sizes = []float64{2, 4, 6}

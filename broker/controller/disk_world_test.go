@@ -157,7 +157,16 @@ func (w *diskWorld) tick() bool {
 		w.view.health[node] = link.Health{Full: r.Used >= r.Capacity}
 	}
 	w.view.rebalance.follow(w.state)
-	before, p := w.state, w.plan()
+	before, p := w.state, planned{}
+	if w.survey != nil { // every other plan of an incremental world
+		p, w.survey = incrementalPlan(w.state, w.viewNow(), w.survey), nil
+	}
+	if p.survey == nil {
+		p = w.plan()
+		if w.incremental {
+			w.survey = p.survey
+		}
+	}
 	w.loads.space.Store(p.outlook.space)
 	w.carryOut(p)
 	w.compare(before, map[string]bool{})

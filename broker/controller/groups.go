@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strings"
 
 	"shardstream/metadata"
 	"shardstream/placement"
@@ -39,7 +38,7 @@ func (p *planner) chooseGroups() {
 // and new groups make shards move.
 func (p *planner) chooseWeights() {
 	p.weights = p.state.Cluster().GetGrouping().GetWeights()
-	if !p.rebalancing() || p.view.awaitsDisks || p.awaitsBroker() || p.copying() > 0 {
+	if !p.rebalancing() || p.view.awaitsDisks || p.awaitsBroker() || p.isCopying() {
 		return
 	}
 	if capacities := p.capacities(); placement.SizesMatter(p.storedBytes, capacities) {
@@ -53,7 +52,7 @@ func (p *planner) groupsInUse() []placement.Group {
 	for _, s := range p.state.Streams() {
 		for _, shard := range p.state.Shards(s.Id) {
 			g := metadata.GroupOf(shard)
-			key := strings.Join(metadata.NodeIDs(g), "\x00")
+			key := keyOf(g)
 			groups[key] = g
 			shards[key]++
 		}

@@ -116,7 +116,7 @@ func TestScatteredShardsMoveToGroupsFewAtATime(t *testing.T) {
 			w.scatter()
 			w.checkWaits(defaultReplaceAfter)
 			w.nowMs += defaultReplaceAfter.Milliseconds()
-			if n := w.copies(func() { w.step(); w.step(); w.step() }); n == 0 || n > regroupsPerNode*len(w.state.Brokers()) {
+			if n := w.copies(func() { w.step(); w.step(); w.step() }); n == 0 || n > regroupSlots*len(w.state.Brokers()) {
 				t.Errorf("%d copies at once", n)
 			}
 			w.settle()

@@ -124,7 +124,7 @@ func TestRebalanceEndsWhileShardsAreOffline(t *testing.T) {
 // as being copied. They can't catch up, so they would block their broker forever.
 func TestRepairContinuesWhileShardsAreOffline(t *testing.T) {
 	w := newPlanWorld(t, "a")
-	w.create("lost", 2*addsPerNode)
+	w.create("lost", slotsPerNode+1)
 	w.settle()
 	w.emptyDisk("a")
 	w.register("b", "c", "d")
@@ -165,7 +165,7 @@ func withHoles(t *testing.T, shards int, first []string) (*planWorld, uint64) {
 // such a shard until the hole has expired.
 func TestRepairContinuesBesideShardsWithHoles(t *testing.T) {
 	for _, nodes := range [][]string{{"a"}, {"a", "b", "c"}} { // shards with one replica still take puts, others don't
-		w, _ := withHoles(t, 2*addsPerNode, nodes)
+		w, _ := withHoles(t, slotsPerNode+1, nodes)
 		id := w.create("s", 8)
 		w.settle()
 		w.fence("d")
@@ -230,7 +230,7 @@ func TestPlansEnd_Property(t *testing.T) {
 		names := []string{"a1", "b2", "c3", "d1", "e2", "f3", "g1"}
 		few := names[:rapid.IntRange(1, 7).Draw(rt, "nodes")]
 		w := newPlanWorld(rapidTB{t, rt}, few...)
-		w.two = rapid.Bool().Draw(rt, "two")
+		w.two, w.incremental = rapid.Bool().Draw(rt, "two"), rapid.Bool().Draw(rt, "incremental")
 		created := 1
 		w.create("s1", 2)
 		w.rest() // so that most events find an ACTIVE stream

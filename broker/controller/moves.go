@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// regroupsPerNode replaces addsPerNode for the moves that no operator has asked for.
-	regroupsPerNode = 4
+	// regroupSlots replaces slotsPerNode for the moves that no operator has asked for.
+	regroupSlots = 4 * placement.LargeCopy
 	// reliefCalm is how long no broker must have come or gone before shards leave a filling disk.
 	reliefCalm = 30 * time.Second
 )
@@ -22,8 +22,9 @@ const (
 // By themselves, shards move into groups and away from disks above the high-water mark. A rebalance evens out all groups.
 func (p *planner) moveShards() {
 	if p.rebalancing() {
-		p.startMoves(p.planMoves(placement.Goal{Rebalance: true}), addsPerNode)
-		if p.copying()+p.joining == 0 && !p.awaitsBroker() && !p.awaitsRestore() && len(p.commands())+len(p.waitingMoves) == 0 {
+		p.startMoves(p.planMoves(placement.Goal{Rebalance: true}), slotsPerNode)
+		hasWork := p.isCopying() || p.joining > 0 || len(p.commands()) > 0 || len(p.backlog.moves) > 0
+		if !hasWork && !p.awaitsBroker() && !p.awaitsRestore() {
 			p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_Rebalance{Rebalance: &pb.Rebalance{End: true, SinceMs: p.state.Cluster().GetRebalancingSinceMs()}}})
 		}
 		return
@@ -35,7 +36,7 @@ func (p *planner) moveShards() {
 	regroups := slices.ContainsFunc(p.steady, p.regroups) && p.mayRegroup()
 	goal := placement.Goal{Shedding: p.shedding(), Regroups: func(id stream.ShardID) bool { return regroups && p.regroups(p.shardOf(id)) }}
 	if regroups || len(goal.Shedding) > 0 {
-		p.startMoves(p.planMoves(goal), regroupsPerNode)
+		p.startMoves(p.planMoves(goal), regroupSlots)
 	}
 }
 
@@ -98,9 +99,7 @@ func (p *planner) calmFor(calm time.Duration) bool {
 func (p *planner) planMoves(goal placement.Goal) []placement.Relocation {
 	movable := make(map[stream.ShardID]bool)
 	for _, shard := range p.steady {
-		// A replica on a full disk can't catch up, and the move relieves that disk.
-		lags := func(r *pb.Replica) bool { return !p.healthy(shard, r) && !p.isAvoided(shard, r) && !p.full(r.NodeId) }
-		movable[metadata.ShardID(shard)] = canCatchUp(p.state, shard) && !slices.ContainsFunc(shard.Replicas, lags)
+		movable[metadata.ShardID(shard)] = p.isMovable(shard)
 	}
 	goal.HighWater = p.view.highWater
 	goal.Movable = func(id stream.ShardID) bool { return movable[id] && !p.hasMoved(p.shardOf(id)) }
@@ -114,6 +113,13 @@ func (p *planner) planMoves(goal placement.Goal) []placement.Relocation {
 	// Equal numbers of shards would overload the small ones among disks of different sizes.
 	evensCounts := goal.Rebalance && (len(p.weights) == 0 || !placement.SizesMatter(p.storedBytes, p.capacities()))
 	return append(bySize, p.countBalancer().Plan(evensCounts, isLight, goal.Brokers, p.space)...)
+}
+
+// isMovable reports whether a shard's replicas are ready for a move.
+func (p *planner) isMovable(shard *pb.Shard) bool {
+	// A replica on a full disk can't catch up, and the move relieves that disk.
+	lags := func(r *pb.Replica) bool { return !p.healthy(shard, r) && !p.isAvoided(shard, r) && !p.full(r.NodeId) }
+	return canCatchUp(p.state, shard) && !slices.ContainsFunc(shard.Replicas, lags)
 }
 
 // hasMoved reports whether a shard has reached a group during the running rebalance.
@@ -140,12 +146,16 @@ func (r *rebalanceStart) follow(state *metadata.State) {
 	}
 }
 
-// startMoves adds the replicas of those moves that can begin now.
-func (p *planner) startMoves(moves []placement.Relocation, perNode int) {
-	_, underway := p.targets()
-	limits := placement.Limits{Total: itemsPerCommand - len(p.places) - placement.GroupSize, PerBroker: perNode, Space: p.space}
-	var places []placement.Place
-	places, p.waitingMoves = placement.Start(moves, underway, limits)
+// startMoves adds the replicas of those moves that can begin now. The others wait in the backlog.
+func (p *planner) startMoves(moves []placement.Relocation, slots int) {
+	places, waiting := p.copier(slots).Start(moves)
+	p.backlog.moveSlots = slots
+	for _, move := range moves {
+		p.backlog.homes[move.ID] = move.To
+	}
+	for _, move := range waiting {
+		p.backlog.addMove(move)
+	}
 	moving := make(map[stream.ShardID]bool)
 	for _, place := range places {
 		p.addReplica(p.shardOf(place.Shard), place.Node)
@@ -165,7 +175,7 @@ func (p *planner) countBalancer() *placement.CountBalancer {
 	return p.byCount
 }
 
-// diskBalancer is like mover for the plan's DiskBalancer.
+// diskBalancer is like countBalancer for the plan's DiskBalancer.
 func (p *planner) diskBalancer() *placement.DiskBalancer {
 	if p.byDisk == nil {
 		p.byDisk = placement.NewDiskBalancer(p.placedShards(), p.groups, p.capacities())
@@ -175,22 +185,40 @@ func (p *planner) diskBalancer() *placement.DiskBalancer {
 
 func (p *planner) placedShards() (shards []placement.Shard) {
 	for shard := range p.storedShards {
-		placed := placement.Shard{ID: metadata.ShardID(shard), Factor: int(shard.ReplicationFactor), Bytes: p.sizeOf(shard)}
-		placed.Replicas = make([]placement.Replica, len(shard.Replicas))
-		for i, r := range shard.Replicas {
-			placed.Replicas[i] = placement.Replica{Node: stream.NodeID(r.NodeId), Lost: !p.staysIn(shard, r)}
-		}
-		shards = append(shards, placed)
+		shards = append(shards, p.placed(shard))
 	}
 	return shards
 }
 
-// home returns the group that a shard is in or going to, or nil.
-func (p *planner) home(id stream.ShardID) placement.Group {
-	if p.diskBalancer().Decides(id) {
-		return p.diskBalancer().Home(id)
+// placed describes a shard for the balancers.
+func (p *planner) placed(shard *pb.Shard) placement.Shard {
+	placed := placement.Shard{ID: metadata.ShardID(shard), Factor: int(shard.ReplicationFactor), Bytes: p.sizeOf(shard)}
+	placed.Replicas = make([]placement.Replica, len(shard.Replicas))
+	for i, r := range shard.Replicas {
+		placed.Replicas[i] = placement.Replica{Node: stream.NodeID(r.NodeId), Lost: !p.staysIn(shard, r)}
 	}
-	return p.countBalancer().Home(id)
+	return placed
+}
+
+// home returns the group that a shard is in or going to, or nil. If the shard's replicas cover several groups, the balancers
+// choose. An incremental plan can only repeat the last full plan's choice, and otherwise returns false.
+func (p *planner) home(shard *pb.Shard) (home placement.Group, isKnown bool) {
+	id, homes := metadata.ShardID(shard), placement.Homes(p.placed(shard), p.groups)
+	switch {
+	case len(homes) == 0:
+		return nil, true
+	case len(homes) == 1:
+		return homes[0], true
+	case p.isIncremental:
+		home = p.backlog.homes[id]
+		return home, slices.ContainsFunc(homes, func(g placement.Group) bool { return slices.Equal(g, home) })
+	case p.diskBalancer().Decides(id):
+		home = p.diskBalancer().Home(id)
+	default:
+		home = p.countBalancer().Home(id)
+	}
+	p.backlog.homes[id] = home
+	return home, true
 }
 
 // finishMove plans the next step of a shard that has replicas in a whole group and elsewhere. It waits
@@ -203,7 +231,11 @@ func (p *planner) finishMove(shard *pb.Shard) bool {
 	if p.view.awaitsDisks { // the sizes decide which replica leaves
 		return true
 	}
-	home := p.home(metadata.ShardID(shard))
+	home, isKnown := p.home(shard)
+	if !isKnown {
+		p.needFullPlan()
+		return true
+	}
 	if home == nil {
 		return false
 	}

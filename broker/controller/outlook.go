@@ -9,10 +9,10 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// outlook is what a full plan knows about the disks and has left for later. It never changes.
+// outlook is what the last full plan knew about the disks, and the moves that have not begun. It never changes.
 type outlook struct {
 	space   *placement.Space
-	waiting []placement.Relocation
+	waiting [][]placement.Relocation // in any order
 }
 
 func (o *outlook) status() *pb.PlacementStatus {
@@ -20,7 +20,7 @@ func (o *outlook) status() *pb.PlacementStatus {
 	for _, s := range o.space.Shortages() {
 		status.Shortages = append(status.Shortages, &pb.DiskShortage{NodeId: string(s.Node), Replicas: int64(s.Replicas), MissingBytes: s.Missing})
 	}
-	for _, move := range o.waiting {
+	for _, move := range slices.Concat(o.waiting...) {
 		copies := int64(len(move.Added()))
 		status.Replicas += copies
 		status.Bytes += copies * move.Bytes
@@ -37,7 +37,7 @@ func (s *Service) Placement(dryRun bool) *pb.PlacementStatus {
 	}
 	if dryRun {
 		state := s.Control.Meta.State()
-		view, _ := c.sharedView(time.Now(), state)
+		view, _ := c.view(time.Now(), state)
 		return previewRebalance(state, view)
 	}
 	if o := c.outlook.Load(); o != nil {
@@ -75,8 +75,8 @@ func previewRebalance(state *metadata.State, view planView) *pb.PlacementStatus 
 			}
 		}
 	}
-	p.startMoves(moves, addsPerNode) // finds the shortages
-	status := (&outlook{p.space, moves}).status()
+	p.startMoves(moves, slotsPerNode) // finds the shortages
+	status := (&outlook{p.space, [][]placement.Relocation{moves}}).status()
 	status.UsedAfter = used
 	return status
 }

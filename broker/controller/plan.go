@@ -2,6 +2,7 @@ package controller
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -10,14 +11,13 @@ import (
 	"shardstream/metadata"
 	"shardstream/placement"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/stream"
 )
 
 const (
 	defaultReplaceAfter = 10 * time.Minute
-	// addsPerNode is how many replicas a broker copies at the same time. Another limit bounds the
-	// bytes; this limit keeps a new broker from opening all its replicas at once.
-	addsPerNode = 16
+	// slotsPerNode limits what a broker copies at the same time, to 16 large replicas or 256 empty ones. The catch-up rate
+	// bounds the traffic. This limit lets some shards finish early, and keeps each step short for the puts beside it.
+	slotsPerNode = 16 * placement.LargeCopy
 	// itemsPerCommand bounds the size of a raft entry: an item has about 30 bytes.
 	itemsPerCommand = 20_000
 	// retryShortage is the time between two plans while copies wait for space.
@@ -53,9 +53,11 @@ type planView struct {
 type planned struct {
 	commands []*pb.Command
 	next     time.Duration // time until the next plan, if the state does not change
+	examined int           // shards
 	balances bool          // the plan moves leaderships to balance them
 	aborts   int           // copies that no longer fit
 	outlook  *outlook      // nil while the disks are unknown
+	survey   *survey       // nil if only a full plan can follow
 }
 
 // fullPlan compares the metadata with what it should be, and returns the commands that close the
@@ -68,19 +70,22 @@ func fullPlan(state *metadata.State, view planView) planned {
 	p := newPlanner(state, view)
 	p.examine()
 	p.balance()
-	var left *outlook
 	if view.awaitsDisks {
 		p.next = min(p.next, time.Second)
 	} else {
 		p.repair()
 		p.moveShards()
-		left = &outlook{p.space, p.waitingMoves}
 	}
 	if len(p.space.Shortages()) > 0 {
 		p.next = min(p.next, retryShortage)
 	}
 	p.purge()
-	return planned{commands: p.commands(), next: p.next, balances: len(p.balanceMoves) > 0, aborts: len(p.aborted), outlook: left}
+	result := planned{commands: p.commands(), next: p.next, examined: p.examined, balances: len(p.balanceMoves) > 0, aborts: len(p.aborted)}
+	if !view.awaitsDisks {
+		result.outlook = &outlook{p.space, p.backlog.waitingMoves()}
+		result.survey = p.survey()
+	}
+	return result
 }
 
 // examine plans the changes of brokers and streams, and those of shards that need no new replica.
@@ -88,7 +93,7 @@ func (p *planner) examine() {
 	state := p.state
 	p.beginStops()
 	p.giveUpBrokers()
-	p.repeatStops()
+	p.repeatStops(p.storedShards)
 	p.forgetBrokers()
 	for _, s := range state.Streams() {
 		next := p.next
@@ -98,20 +103,32 @@ func (p *planner) examine() {
 	}
 	// Placement sorts the shards by id. That costs little if they are sorted already.
 	slices.SortFunc(p.changeable, func(x, y *pb.Stream) int { return cmp.Compare(x.Id, y.Id) })
-	p.countReplicas()
+	for shard := range p.changeableShards {
+		p.countReplicas(shard, +1)
+		p.countCopies(shard)
+	}
+	p.counted = maps.Clone(p.replicas)
 	p.measureSpace()
 	p.chooseGroups()
+	for shard := range p.changeableShards {
+		p.shard(shard)
+	}
+}
+
+func (p *planner) changeableShards(yield func(*pb.Shard) bool) {
 	for _, s := range p.changeable {
-		for _, shard := range state.Shards(s.Id) {
-			p.shard(shard)
+		for _, shard := range p.state.Shards(s.Id) {
+			if !yield(shard) {
+				return
+			}
 		}
 	}
 }
 
 func newPlanner(state *metadata.State, view planView) *planner {
 	p := &planner{
-		state: state, view: view, next: idle, brokers: make(map[string]*pb.Broker),
-		catchingUp: make(map[string]int), replicas: make(map[string]int), touched: make(map[string]bool), givenUp: make(map[string]bool),
+		state: state, view: view, next: idle, brokers: make(map[string]*pb.Broker), backlog: newBacklog(),
+		slots: make(map[string]int), replicas: make(map[string]int), touched: make(map[string]bool), givenUp: make(map[string]bool),
 	}
 	for _, b := range state.Brokers() {
 		p.brokers[b.NodeId] = b
@@ -133,17 +150,22 @@ type planner struct {
 
 	touched    map[string]bool // brokers whose shards an urgent command changes
 	changeable []*pb.Stream    // streams that no urgent command changes as a whole
-	replicas   map[string]int  // how many replicas each broker has
-	catchingUp map[string]int  // how many replicas each broker is still copying
+	counted    map[string]int  // how many replicas that stay each broker has before the plan
+	replicas   map[string]int  // counted, less the replicas that the plan drops
+	slots      map[string]int  // taken by the replicas that each broker is still copying; see placement.Slots
 	joining    int             // how many avoided replicas must join their in-sync sets to finish a move
-	incomplete []*pb.Shard     // shards that need another replica
-	steady     []*pb.Shard     // shards that need no change
+	examined   int             // how many shards the plan has looked at
+	incomplete []*pb.Shard     // examined shards that need another replica
+	steady     []*pb.Shard     // examined shards that need no change
+	backlog    *backlog
 
-	groups       []placement.Group        // of the brokers that stay; only the full plan sets them
-	byCount      *placement.CountBalancer // see mover
-	weights      map[string]int64         // of the groups
-	byDisk       *placement.DiskBalancer  // see balancer
-	waitingMoves []placement.Relocation
+	// isIncremental means that the plan may not visit all shards. So it must use neither balancer.
+	isIncremental bool
+
+	groups  []placement.Group        // of the brokers that stay; the urgent plan has none
+	weights map[string]int64         // of the groups
+	byCount *placement.CountBalancer // see countBalancer
+	byDisk  *placement.DiskBalancer  // see diskBalancer
 
 	space       *placement.Space // nil if no disk is known
 	storedBytes int64            // of one replica of each shard
@@ -194,83 +216,6 @@ func (p *planner) dueOrSchedule(ms int64) bool {
 	p.next = min(p.next, wait)
 	return false
 }
-
-// beginStops moves leaderships away from brokers that report that they are stopping.
-func (p *planner) beginStops() {
-	for _, b := range p.state.Brokers() {
-		up := b.State == pb.BrokerState_BROKER_STATE_LIVE || b.State == pb.BrokerState_BROKER_STATE_DRAINING
-		if up && p.view.health[b.NodeId].Stopping {
-			p.changeBroker(b, stopCommand(b))
-		}
-	}
-}
-
-// repeatStops repeats the commands for stopping and fenced brokers whose remaining leaderships or
-// in-sync memberships can end now.
-func (p *planner) repeatStops() {
-	stopAgain, fenceAgain := p.leftovers()
-	for _, b := range p.state.Brokers() {
-		switch {
-		case stopAgain[b.NodeId]:
-			p.changeBroker(b, stopCommand(b))
-		case fenceAgain[b.NodeId]:
-			c := fenceCommand(decision{b.NodeId, b.Incarnation, b.Reason})
-			c.GetFenceBroker().Again = true
-			p.changeBroker(b, c)
-		}
-	}
-}
-
-// changeBroker adds a command that changes all shards with a replica on the broker.
-func (p *planner) changeBroker(b *pb.Broker, c *pb.Command) {
-	p.touched[b.NodeId] = true
-	p.urgent = append(p.urgent, c)
-}
-
-// leftovers returns the stopping brokers that lead a shard which another broker could lead
-// now, and the stopping and fenced brokers in an in-sync set that may shrink now.
-func (p *planner) leftovers() (stopAgain, fenceAgain map[string]bool) {
-	stopping := make(map[string]bool)
-	fenced := make(map[string]bool)
-	some := false
-	for node, b := range p.brokers {
-		stopping[node] = b.State == pb.BrokerState_BROKER_STATE_STOPPING
-		fenced[node] = b.State == pb.BrokerState_BROKER_STATE_FENCED
-		some = some || stopping[node] || fenced[node]
-	}
-	stopAgain, fenceAgain = make(map[string]bool), make(map[string]bool)
-	if !some {
-		return stopAgain, fenceAgain
-	}
-	for shard := range p.storedShards {
-		if shard.Leader == 0 {
-			continue
-		}
-		mayShrink := metadata.AboveMinInSync(shard)
-		for _, r := range shard.Replicas {
-			switch {
-			case stopping[r.NodeId] && (r.Id == shard.Leader && p.successor(shard, nil) != 0 || r.Id != shard.Leader && mayShrink && inSync(shard, r)):
-				stopAgain[r.NodeId] = true
-			case fenced[r.NodeId] && mayShrink && inSync(shard, r):
-				fenceAgain[r.NodeId] = true
-			}
-		}
-	}
-	return stopAgain, fenceAgain
-}
-
-// successor returns the first healthy replica that can take over the shard's leadership,
-// 0 if there is none. It skips brokers for which unfit returns true; unfit may be nil.
-func (p *planner) successor(shard *pb.Shard, unfit func(node string) bool) uint64 {
-	for _, r := range shard.Replicas {
-		if r.Id != shard.Leader && p.healthy(shard, r) && (unfit == nil || !unfit(r.NodeId)) {
-			return r.Id
-		}
-	}
-	return 0
-}
-
-func inSync(shard *pb.Shard, r *pb.Replica) bool { return slices.Contains(shard.InSync, r.Id) }
 
 // stream plans the next step of a stream. CREATING can end once the first replicas of all shards
 // are on their disks.
@@ -339,303 +284,6 @@ func (p *planner) deliveries(s *pb.Stream) {
 	}
 }
 
-// canCatchUp reports whether a new replica of a shard can become in sync. The replica needs a
-// leader to copy from, and followers can't copy past a hole in the leader's log.
-func canCatchUp(state *metadata.State, shard *pb.Shard) bool {
-	return shard.Leader != 0 && !state.HasHole(shard)
-}
-
 func allFormed(shards []*pb.Shard) bool {
 	return !slices.ContainsFunc(shards, func(s *pb.Shard) bool { return !metadata.IsFormed(s) })
-}
-
-func (p *planner) countReplicas() {
-	for _, s := range p.changeable {
-		for _, shard := range p.state.Shards(s.Id) {
-			for _, r := range shard.Replicas {
-				if p.stays(r) {
-					p.replicas[r.NodeId]++
-				}
-				switch {
-				case p.isAvoided(shard, r):
-					if len(shard.Replicas) > int(shard.ReplicationFactor) {
-						p.joining++
-					}
-				case !inSync(shard, r) && canCatchUp(p.state, shard) && p.brokers[r.NodeId].GetState() == pb.BrokerState_BROKER_STATE_LIVE:
-					p.catchingUp[r.NodeId]++
-				}
-			}
-		}
-	}
-}
-
-// shard plans only the most urgent change that a shard needs.
-func (p *planner) shard(shard *pb.Shard) {
-	if shard.State == pb.ShardState_SHARD_STATE_EXPIRED || len(p.touched) > 0 && slices.ContainsFunc(shard.Replicas, func(r *pb.Replica) bool { return p.touched[r.NodeId] }) {
-		return
-	}
-	switch {
-	case !metadata.IsFormed(shard):
-		p.replaceUnformed(shard)
-	case shard.Leader == 0:
-		// Without a leader, there is nothing to copy, and each replica may be needed. But an operator can
-		// only recover a shard from a replica, so it needs at least an empty one.
-		if p.stayingReplicas(shard) == 0 {
-			p.incomplete = append(p.incomplete, shard)
-		}
-	case p.moveLeader(shard):
-	case p.abortCopies(shard):
-	case p.replaceSuspect(shard):
-	case p.raiseFactor(shard):
-	case p.finishMove(shard):
-	case p.dropSurplus(shard):
-	case p.stayingReplicas(shard) < neededReplicas(shard):
-		p.incomplete = append(p.incomplete, shard)
-	default:
-		p.steady = append(p.steady, shard)
-	}
-}
-
-// replaceUnformed drops or replaces a replica that keeps a new shard from forming, because the
-// replica is damaged or its broker is down.
-func (p *planner) replaceUnformed(shard *pb.Shard) {
-	var stuck *pb.Replica
-	usable := 0
-	for _, r := range shard.Replicas {
-		switch p.brokers[r.NodeId].GetState() {
-		case pb.BrokerState_BROKER_STATE_LIVE, pb.BrokerState_BROKER_STATE_DRAINING, pb.BrokerState_BROKER_STATE_STOPPING:
-			switch r.State {
-			case pb.ReplicaState_REPLICA_STATE_LOST:
-			case pb.ReplicaState_REPLICA_STATE_SUSPECT:
-				stuck = r
-			default:
-				usable++
-			}
-		default:
-			if r.State != pb.ReplicaState_REPLICA_STATE_CREATED {
-				stuck = r
-			}
-		}
-	}
-	switch {
-	case stuck == nil:
-	case len(shard.Replicas) <= int(shard.MinInSync) && stuck.State != pb.ReplicaState_REPLICA_STATE_SUSPECT:
-		p.incomplete = append(p.incomplete, shard) // the shard must not form on a single disk (I1)
-	case usable > 0:
-		p.unformedDrops = append(p.unformedDrops, change(shard, stuck.Id))
-	default:
-		p.incomplete = append(p.incomplete, shard)
-	}
-}
-
-func change(shard *pb.Shard, replica uint64) *pb.ReplicaChange {
-	return &pb.ReplicaChange{StreamId: shard.StreamId, Shard: shard.Number, Version: shard.Version, ReplicaId: replica}
-}
-
-// moveLeader moves the shard's leadership if the leader's broker is unfit, and reports whether it
-// did. The new leader need not be eligible: any fit broker is better, unless it would refuse retries.
-func (p *planner) moveLeader(shard *pb.Shard) bool {
-	leader := metadata.LeaderNode(shard)
-	if !p.unfit(leader) {
-		return false
-	}
-	to := p.successor(shard, p.unready)
-	if to == 0 && p.mustNotLead(leader) {
-		to = p.successor(shard, p.mustNotLead) // even a slow or restoring broker is better
-	}
-	if to == 0 {
-		return false
-	}
-	p.moves = append(p.moves, change(shard, to))
-	return true
-}
-
-// unfit reports whether a broker should lead no shards.
-func (p *planner) unfit(node string) bool { return p.view.health[node].Slow || p.mustNotLead(node) }
-
-// unready reports whether a broker should get no more shard leaders.
-func (p *planner) unready(node string) bool { return p.unfit(node) || p.restoring(node) }
-
-// mustNotLead reports whether a broker's disk hangs or is full, it is being drained or in maintenance, or it can't stay up.
-func (p *planner) mustNotLead(node string) bool {
-	h, b := p.view.health[node], p.brokers[node]
-	return h.Stalled || h.Full || b.GetState() == pb.BrokerState_BROKER_STATE_DRAINING || b.GetMaintenance() || p.givenUp[node]
-}
-
-// raiseFactor raises the shard's replication factor when brokers have joined: to three, or to the
-// number of live brokers if there are fewer. The factor never falls by itself.
-func (p *planner) raiseFactor(shard *pb.Shard) bool {
-	want := uint32(min(defaultReplicationFactor, p.live))
-	// When an operator has recovered a shard, its in-sync set can be smaller than
-	// MinInSync. Until the shard has another replica, the metadata refuses to change its
-	// factor.
-	if shard.ReplicationFactor >= want || len(shard.InSync) < int(shard.MinInSync) {
-		return false
-	}
-	p.factors = append(p.factors, &pb.FactorChange{
-		StreamId: shard.StreamId, Shard: shard.Number, Version: shard.Version, ReplicationFactor: want,
-	})
-	return true
-}
-
-// stays reports whether a replica needs no replacement: it is neither damaged nor leaving, and its
-// broker is not drained, removed or given up.
-func (p *planner) stays(r *pb.Replica) bool {
-	switch r.State {
-	case pb.ReplicaState_REPLICA_STATE_LOST, pb.ReplicaState_REPLICA_STATE_LEAVING, pb.ReplicaState_REPLICA_STATE_SUSPECT:
-		return false
-	}
-	return p.brokerStays(r.NodeId)
-}
-
-func (p *planner) brokerStays(node string) bool {
-	b := p.brokers[node]
-	switch b.GetState() {
-	case pb.BrokerState_BROKER_STATE_LIVE, pb.BrokerState_BROKER_STATE_FENCED, pb.BrokerState_BROKER_STATE_STOPPING:
-		return !b.Draining && !p.givenUp[node]
-	}
-	return false
-}
-
-// giveUpBrokers sets givenUp, and schedules a plan for when the next broker has been away
-// for too long.
-func (p *planner) giveUpBrokers() {
-	for node, b := range p.brokers {
-		away := p.view.away[node]
-		switch {
-		case b.Maintenance, b.State == pb.BrokerState_BROKER_STATE_GONE, b.State == pb.BrokerState_BROKER_STATE_LIVE && away == 0:
-			continue
-		case b.State != pb.BrokerState_BROKER_STATE_LIVE:
-			away = max(away, unchanged(p.state, b, p.view.nowMs))
-		}
-		if b.MaintenanceChangedMs != 0 { // the time in maintenance does not count
-			away = min(away, metadata.Uptime(p.state.Cluster(), b.MaintenanceChangedMs, p.view.nowMs))
-		}
-		// The whole cluster may have been down before this process started. An outage of up to
-		// MaxStep leaves no gap in the metadata, so that much of the earlier time does not count.
-		away = min(away, max(away-metadata.MaxStep, time.Duration(p.view.nowMs-p.view.startedMs)*time.Millisecond))
-		p.givenUp[node] = p.dueOrSchedule(p.view.nowMs + (p.view.replaceAfter - away).Milliseconds())
-	}
-}
-
-// unchanged returns how long a broker has been in its state. It ignores the metadata's gaps, in
-// which the whole cluster was down. So after a power cut, brokers that start a little later than
-// the others keep their replicas.
-func unchanged(state *metadata.State, b *pb.Broker, nowMs int64) time.Duration {
-	return metadata.Uptime(state.Cluster(), b.ChangedMs, nowMs)
-}
-
-// staysIn reports whether a replica of this shard needs no replacement.
-func (p *planner) staysIn(shard *pb.Shard, r *pb.Replica) bool {
-	isLive := p.brokers[r.NodeId].GetState() == pb.BrokerState_BROKER_STATE_LIVE
-	return p.stays(r) && (isLive || p.canWaitForBrokers(shard))
-}
-
-// canWaitForBrokers reports whether a shard keeps its replicas on brokers that are down, until these are given up. It does not if a
-// drain would have to wait for that, or its puts: a shard that was created while a broker was down has no replica to spare.
-func (p *planner) canWaitForBrokers(shard *pb.Shard) bool {
-	isBeingDrained := slices.ContainsFunc(shard.Replicas, func(r *pb.Replica) bool { return p.brokers[r.NodeId].GetDraining() })
-	needsEachReplica := shard.Leader != 0 && shard.ReplicationFactor <= shard.MinInSync
-	return !isBeingDrained && !needsEachReplica
-}
-
-// neededReplicas returns how many replicas a shard should have. MinInSync can be above the
-// factor if the shard has formed with an additional replica.
-func neededReplicas(shard *pb.Shard) int {
-	return int(max(shard.ReplicationFactor, shard.MinInSync))
-}
-
-// stayingReplicas returns how many replicas of a shard need no replacement.
-func (p *planner) stayingReplicas(shard *pb.Shard) int {
-	return metadata.CountReplicas(shard, p.staysIn)
-}
-
-// dropSurplus drops a replica if the shard has enough others, and reports whether it did. It prefers a
-// replica that will not return, then a lagging replica, then a full disk, then the most crowded zone, then
-// the broker with the most replicas. If it chooses the leader, it only moves the leadership. If the shard has a hole, so
-// that new replicas can't catch up, it only drops replicas that will not return.
-func (p *planner) dropSurplus(shard *pb.Shard) bool {
-	present, hole := 0, p.state.HasHole(shard)
-	for _, r := range shard.Replicas {
-		if p.healthy(shard, r) || hole && p.staysIn(shard, r) {
-			present++
-		}
-	}
-	factor := int(shard.ReplicationFactor)
-	if present < factor || len(shard.Replicas) <= factor {
-		return false
-	}
-	zones := make(map[string]int)
-	for _, r := range shard.Replicas {
-		if p.healthy(shard, r) {
-			zones[p.brokers[r.NodeId].GetZone()]++
-		}
-	}
-	rank := func(r *pb.Replica) int {
-		switch {
-		case !p.stays(r):
-			return 0
-		case !p.healthy(shard, r):
-			return 1
-		case p.full(r.NodeId):
-			return 2
-		}
-		return 3
-	}
-	leads := map[uint64]int{shard.Leader: 1}
-	var worst *pb.Replica
-	for _, r := range shard.Replicas {
-		if r.Id == shard.Leader && !p.rebalancing() || inSync(shard, r) && !metadata.AboveMinInSync(shard) {
-			continue
-		}
-		if worst == nil || cmp.Or(
-			cmp.Compare(rank(r), rank(worst)),
-			-cmp.Compare(zones[p.brokers[r.NodeId].GetZone()], zones[p.brokers[worst.NodeId].GetZone()]),
-			-cmp.Compare(p.replicas[r.NodeId], p.replicas[worst.NodeId]),
-			cmp.Compare(leads[r.Id], leads[worst.Id]),
-			cmp.Compare(r.Id, worst.Id)) < 0 {
-			worst = r
-		}
-	}
-	switch {
-	case worst == nil, p.healthy(shard, worst) && present == factor, hole && p.stays(worst):
-		return false
-	case p.rebalancing() && p.stays(worst) && !p.healthy(shard, worst) && (!p.full(worst.NodeId) || isAdded(shard, worst)):
-		return false // a rebalance has added this replica as a replacement
-	}
-	if worst.Id == shard.Leader { // the next plan drops the replica
-		to := p.successor(shard, p.unready)
-		if to != 0 {
-			p.moves = append(p.moves, change(shard, to))
-		}
-		return to != 0
-	}
-	p.replicas[worst.NodeId]--
-	p.drops = append(p.drops, change(shard, worst.Id))
-	return true
-}
-
-// isAdded reports whether the shard has as many replicas as it needs that are older than r.
-func isAdded(shard *pb.Shard, r *pb.Replica) bool {
-	older := metadata.CountReplicas(shard, func(_ *pb.Shard, other *pb.Replica) bool { return other.Id < r.Id })
-	return older >= int(shard.ReplicationFactor)
-}
-
-// healthy reports whether a replica is undamaged and in sync, and its broker is live.
-func (p *planner) healthy(shard *pb.Shard, r *pb.Replica) bool {
-	return metadata.IsIntactMember(shard, r) &&
-		p.brokers[r.NodeId].GetState() == pb.BrokerState_BROKER_STATE_LIVE
-}
-
-// Behind returns how many replicas on a node are neither in sync nor avoided, but can catch up.
-func Behind(state *metadata.State, avoidedReplicas avoided.Set, node string) (n int) {
-	for _, s := range state.Streams() {
-		for _, shard := range state.Shards(s.Id) {
-			r := metadata.ReplicaOn(shard, stream.NodeID(node))
-			if r != nil && avoidedReplicas.IsBehind(shard, r) && s.Status != pb.StreamStatus_STREAM_STATUS_DELETING && canCatchUp(state, shard) {
-				n++
-			}
-		}
-	}
-	return n
 }

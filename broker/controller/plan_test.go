@@ -25,6 +25,12 @@ type planWorld struct {
 	loads    loadCounter
 	// two makes the leaders act as with --acknowledge two.
 	two bool
+
+	// incremental makes step use an incremental plan where the controller could.
+	incremental bool
+	survey      *survey // of step's last plan
+	surveyedMs  int64   // when step made its last full plan
+	examined    int     // shards, by step's full and incremental plans
 }
 
 func newPlanWorld(t testing.TB, nodes ...string) *planWorld {
@@ -180,23 +186,26 @@ func (w *planWorld) expand(id uint64, number uint32, r *pb.Replica) {
 	}}})
 }
 
+func (w *planWorld) viewNow() planView {
+	w.view.nowMs = w.nowMs
+	return w.view
+}
+
 // plan returns the full plan, with the earlier timer of both plans.
 func (w *planWorld) plan() planned {
-	w.view.nowMs = w.nowMs
-	p := fullPlan(w.state, w.view)
+	p := fullPlan(w.state, w.viewNow())
 	p.next = min(p.next, w.urgentPlan().next)
 	return p
 }
 
 func (w *planWorld) urgentPlan() planned {
-	w.view.nowMs = w.nowMs
-	return urgentPlan(w.state, w.view, w.changing.follow(w.state))
+	return urgentPlan(w.state, w.viewNow(), w.changing.follow(w.state))
 }
 
-// step carries out an urgent plan and then a full plan.
+// step carries out an urgent plan and then a full or incremental plan.
 func (w *planWorld) step() int {
 	w.t.Helper()
-	return w.carryOut(w.urgentPlan()) + w.carryOut(w.plan())
+	return w.carryOut(w.urgentPlan()) + w.carryOut(w.nextPlan())
 }
 
 // carryOut applies the commands of a plan. The metadata must accept every item, because
@@ -655,7 +664,7 @@ func TestNewNodeCopiesFewReplicasAtATime(t *testing.T) {
 	w.register("c")
 	w.step() // raises the factors
 	w.step()
-	if n := w.on("c"); n != addsPerNode {
+	if n := w.on("c"); n != slotsPerNode {
 		t.Fatalf("%d replicas at once", n)
 	}
 	if w.step() != 0 {

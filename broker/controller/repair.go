@@ -7,30 +7,75 @@ import (
 	"shardstream/stream"
 )
 
-// repair adds a replica to each incomplete shard, as far as the brokers have room for more.
+// repair adds a replica to each incomplete shard, as far as the brokers have room for more. The others wait in the backlog.
 func (p *planner) repair() {
-	if len(p.incomplete) == 0 {
+	for _, shard := range p.incomplete {
+		p.backlog.addRepair(shard, p.toRepair(shard))
+	}
+	if len(p.backlog.repairs) == 0 {
 		return
 	}
-	var shards []placement.Shard
-	for _, shard := range p.incomplete {
-		s := placement.Shard{ID: metadata.ShardID(shard), Factor: neededReplicas(shard), Bytes: p.sizeOf(shard), Urgency: p.urgency(shard)}
-		for _, r := range shard.Replicas {
-			if r.State == pb.ReplicaState_REPLICA_STATE_LOST {
-				continue // the broker has lost this replica, and can get a new replica
-			}
-			lost := !p.staysIn(shard, r)
-			if !metadata.IsFormed(shard) {
-				lost = lost || p.brokers[r.NodeId].GetState() == pb.BrokerState_BROKER_STATE_FENCED
-			}
-			s.Replicas = append(s.Replicas, placement.Replica{Node: stream.NodeID(r.NodeId), Zone: p.brokers[r.NodeId].GetZone(), Lost: lost})
+	copier := p.copier(slotsPerNode)
+	p.backlog.takeRepairs(func(shard *pb.Shard) (waits bool) {
+		if !p.isCurrent(shard) {
+			return false // the plan that saw the change has examined the shard again
 		}
-		shards = append(shards, s)
+		node, waits := copier.Repair(p.toRepair(shard))
+		if node != "" {
+			p.addReplica(shard, node)
+		}
+		return waits
+	})
+}
+
+// toRepair describes an incomplete shard for placement.
+func (p *planner) toRepair(shard *pb.Shard) placement.Shard {
+	s := placement.Shard{ID: metadata.ShardID(shard), Factor: neededReplicas(shard), Bytes: p.sizeOf(shard), Urgency: p.urgency(shard)}
+	for _, r := range shard.Replicas {
+		if r.State == pb.ReplicaState_REPLICA_STATE_LOST {
+			continue // the broker has lost this replica, and can get a new replica
+		}
+		b := p.brokers[r.NodeId]
+		blocksForming := !metadata.IsFormed(shard) && b.GetState() == pb.BrokerState_BROKER_STATE_FENCED
+		lost := !p.staysIn(shard, r) || blocksForming
+		s.Replicas = append(s.Replicas, placement.Replica{Node: stream.NodeID(r.NodeId), Zone: b.GetZone(), Lost: lost})
 	}
+	return s
+}
+
+// copier returns a Copier that gives each broker this many slots, and fills at most one command.
+func (p *planner) copier(slots int) *placement.Copier {
 	brokers, underway := p.targets()
-	limits := placement.Limits{Total: itemsPerCommand, PerBroker: addsPerNode, Space: p.space}
-	for _, place := range placement.Repair(shards, p.groups, brokers, underway, limits) {
-		p.addReplica(p.shardOf(place.Shard), place.Node)
+	limits := placement.Limits{Total: itemsPerCommand - len(p.places) - placement.GroupSize, PerBroker: slots, Space: p.space}
+	return placement.NewCopier(p.groups, brokers, underway, limits)
+}
+
+// countReplicas adds n to p.replicas for each replica of a shard that stays. The shard may be nil.
+func (p *planner) countReplicas(shard *pb.Shard, n int) {
+	for _, r := range shard.GetReplicas() {
+		if p.stays(r) {
+			p.replicas[r.NodeId] += n
+		}
+	}
+}
+
+// countCopies counts the replicas of a shard that are not in sync. If any is catching up, the backlog notes the shard.
+func (p *planner) countCopies(shard *pb.Shard) {
+	isCopying := false
+	for _, r := range shard.Replicas {
+		switch {
+		case inSync(shard, r):
+		case p.isAvoided(shard, r):
+			if len(shard.Replicas) > int(shard.ReplicationFactor) {
+				p.joining++
+			}
+		case canCatchUp(p.state, shard) && p.brokers[r.NodeId].GetState() == pb.BrokerState_BROKER_STATE_LIVE:
+			p.slots[r.NodeId] += placement.Slots(p.sizeOf(shard))
+			isCopying = true
+		}
+	}
+	if isCopying {
+		p.backlog.copying = append(p.backlog.copying, shard)
 	}
 }
 
@@ -38,8 +83,7 @@ func (p *planner) addReplica(shard *pb.Shard, node stream.NodeID) {
 	p.places = append(p.places, &pb.ReplicaPlace{StreamId: shard.StreamId, Shard: shard.Number, Version: shard.Version, NodeId: string(node)})
 }
 
-// targets returns the brokers that may get replicas, and how many replicas each of them is
-// still copying.
+// targets returns the brokers that may get replicas, and the slots that their running copies take.
 func (p *planner) targets() (brokers []placement.Broker, underway map[stream.NodeID]int) {
 	underway = make(map[stream.NodeID]int)
 	for _, b := range p.state.Brokers() {
@@ -48,7 +92,7 @@ func (p *planner) targets() (brokers []placement.Broker, underway map[stream.Nod
 		if b.State == pb.BrokerState_BROKER_STATE_LIVE && !h.Stalled && (!h.Full || isMeasured) && !h.Stopping && !p.givenUp[b.NodeId] {
 			brokers = append(brokers, placement.Broker{Node: node, Zone: b.Zone, Replicas: p.replicas[b.NodeId], Slow: h.Slow})
 			if !h.Full {
-				underway[node] = p.catchingUp[b.NodeId]
+				underway[node] = p.slots[b.NodeId]
 			}
 		}
 	}

@@ -131,7 +131,7 @@ func TestClosedShardsExpire_I17(t *testing.T) {
 // TestDrain checks that a draining broker first loses its leaderships, all at once. Then it loses
 // its replicas, a few at a time, each after its replacement is in sync.
 func TestDrain(t *testing.T) {
-	w, _ := settledStream(t, 100, "a", "b", "c", "d")
+	w, _ := settledStream(t, 1600, "a", "b", "c", "d") // more than one round of copies
 	led := w.leaders()["a"]
 	if led == 0 {
 		t.Fatal("nothing to drain")
@@ -155,7 +155,7 @@ func TestDrain(t *testing.T) {
 			}
 		}
 		for node, n := range adding {
-			if n > addsPerNode || node == "a" {
+			if n > slotsPerNode || node == "a" {
 				t.Fatalf("%s is given %d replicas at a time", node, n)
 			}
 		}
@@ -256,7 +256,7 @@ func TestBrokerThatCantStayUpIsReplaced(t *testing.T) {
 }
 
 func TestUndrainEndsTheMoves(t *testing.T) {
-	w, _ := settledStream(t, 200, "a", "b", "c", "d")
+	w, _ := settledStream(t, 2000, "a", "b", "c", "d")
 	w.drain("a")
 	for range 3 {
 		w.step()

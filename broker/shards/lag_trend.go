@@ -77,20 +77,16 @@ func (h *Host) watchLags(ctx context.Context) {
 	for wait.For(ctx, sampleLagEvery) == nil {
 		sample := lagSample{at: time.Now(), replicas: make(map[uint64]replicaLag)}
 		state := h.meta.State()
-		for _, s := range state.Streams() {
-			for _, shard := range state.Shards(s.Id) {
-				if len(shard.InSync) < len(shard.Replicas) && metadata.LeaderNode(shard) == string(h.node) {
-					h.sampleLags(sample, state, shard)
-				}
-			}
-		}
+		h.each(func(s *hosted) { h.sampleLags(sample, state, s) })
 		h.lagTrend.add(sample)
 	}
 }
 
-func (h *Host) sampleLags(sample lagSample, state *metadata.State, shard *pb.Shard) {
-	s := h.shard(metadata.ShardID(shard))
-	if s == nil {
+// sampleLags adds the out-of-sync followers of a shard, if this node leads it.
+func (h *Host) sampleLags(sample lagSample, state *metadata.State, s *hosted) {
+	id := s.Key().Shard
+	shard := state.Shard(uint64(id.Stream), id.Number)
+	if shard == nil || len(shard.InSync) >= len(shard.Replicas) || metadata.LeaderNode(shard) != string(h.node) {
 		return
 	}
 	leader := replicaStatus(h.records, s)

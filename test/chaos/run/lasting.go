@@ -16,12 +16,8 @@ import (
 	"shardstream/test/harness/cluster"
 )
 
-const (
-	// copiesPerRound is the number of replicas that a broker copies at the same time.
-	copiesPerRound = 16
-	// lastingShards is so large that a broker with half of the shards lacks more than copiesPerRound.
-	lastingShards = 40
-)
+// lastingShards gives each broker many shards to copy and to lead.
+const lastingShards = 40
 
 // A degradation slows one broker down without stopping it.
 type degradation struct {
@@ -107,10 +103,6 @@ func (d *degraded) run(ctx context.Context, op operation) error {
 	}
 	// The broker with the fewest replicas has the most to copy.
 	d.slow = slices.MinFunc(d.some(len(d.Brokers)), func(a, b *lab.Broker) int { return cmp.Compare(replicas[a.Name], replicas[b.Name]) })
-	lacking := lastingShards - replicas[d.slow.Name]
-	if len(d.Brokers) > replicationFactor && lacking <= copiesPerRound {
-		return fmt.Errorf("the episode needs more shards, because %s can copy the %d that it lacks in one round", d.slow.Name, lacking)
-	}
 	d.Events.Add("degraded", d.slow.Name)
 	if err := d.fault.apply(d.World, d.slow); err != nil {
 		return err

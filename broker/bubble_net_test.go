@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -19,12 +20,29 @@ import (
 // its IP. If a link is cut, data waits for the link, because a real kernel would retransmit it.
 type bubbleNet struct {
 	mu      sync.Mutex
-	changed chan struct{}            // closed and replaced when a link changes
-	ports   map[string]*bubblePort   // by address
-	conns   map[*bubbleConn]struct{} // both ends of each connection
-	cut     map[[2]string]bool       // by sender and receiver
-	off     map[string]bool          // machines without power
-	life    map[string]int           // by machine: the number of processes that have ended
+	changed chan struct{}             // closed and replaced when a link changes
+	ports   map[string]*bubblePort    // by address
+	conns   map[*bubbleConn]struct{}  // both ends of each connection
+	cut     map[[2]string]bool        // by sender and receiver
+	off     map[string]bool           // machines without power
+	life    map[string]int            // by machine: the number of processes that have ended
+	sent    map[[2]string]*bubbleSent // by sender and receiver
+}
+
+// bubbleSent counts the writes from one machine to another.
+type bubbleSent struct{ messages, bytes atomic.Int64 }
+
+func (s *bubbleSent) add(bytes int) {
+	s.messages.Add(1)
+	s.bytes.Add(int64(bytes))
+}
+
+func (n *bubbleNet) sentLocked(from, to string) *bubbleSent {
+	link := [2]string{from, to}
+	if n.sent[link] == nil {
+		n.sent[link] = new(bubbleSent)
+	}
+	return n.sent[link]
 }
 
 // bubbleLatency is how long data takes from one machine to another.
@@ -36,7 +54,7 @@ const bubbleWindow = 1 << 20
 func newBubbleNet() *bubbleNet {
 	return &bubbleNet{
 		changed: make(chan struct{}), ports: make(map[string]*bubblePort), conns: make(map[*bubbleConn]struct{}),
-		cut: make(map[[2]string]bool), off: make(map[string]bool), life: make(map[string]int),
+		cut: make(map[[2]string]bool), off: make(map[string]bool), life: make(map[string]int), sent: make(map[[2]string]*bubbleSent),
 	}
 }
 
@@ -206,6 +224,7 @@ func (p *bubblePort) Addr() net.Addr { return p.at }
 type bubblePipe struct {
 	net      *bubbleNet
 	from, to string
+	sent     *bubbleSent
 
 	mu      sync.Mutex
 	changed chan struct{} // closed and replaced by each change
@@ -219,8 +238,9 @@ type bubbleChunk struct {
 	bytes []byte
 }
 
+// newBubblePipe needs n.mu.
 func newBubblePipe(n *bubbleNet, from, to string) *bubblePipe {
-	return &bubblePipe{net: n, from: from, to: to, changed: make(chan struct{})}
+	return &bubblePipe{net: n, from: from, to: to, sent: n.sentLocked(from, to), changed: make(chan struct{})}
 }
 
 // changeLocked wakes all goroutines that wait for a change of the pipe.
@@ -262,6 +282,7 @@ func (p *bubblePipe) write(b []byte, d *bubbleDeadline) (written int, err error)
 		if fits := min(bubbleWindow-p.size, len(b)); fits > 0 {
 			p.chunks = append(p.chunks, bubbleChunk{time.Now().Add(bubbleLatency), append([]byte(nil), b[:fits]...)})
 			p.size += fits
+			p.sent.add(fits)
 			written, b = written+fits, b[fits:]
 			p.changeLocked()
 		}

@@ -39,6 +39,7 @@ type bubbleCluster struct {
 	loads  []*bubbleLoad
 
 	archive            func(node string) archive.Config // nil without an archive
+	configure          func(*bubbleNode, *Config)       // nil, or changes the configuration of each process
 	replaceAfter       time.Duration
 	keepDeleted        time.Duration
 	catchUpRate        int64
@@ -169,6 +170,9 @@ func (n *bubbleNode) config() Config {
 	}
 	if len(c.nodes) == 1 {
 		cfg.Lone, cfg.Join, cfg.BootstrapExpect = true, nil, 0
+	}
+	if c.configure != nil {
+		c.configure(n, &cfg)
 	}
 	return cfg
 }

@@ -84,10 +84,12 @@ bench.volumes: bin/compare
 	@$(call RUN_COMPARE,-tables volumes -rounds 1) $(if $(CASES),-cases $(CASES)) $(if $(SUSTAIN),-sustain $(SUSTAIN)) $(COMPARE)
 
 # GROWTH passes flags, such as GROWTH='-only shards,age -short -profiles /tmp/profiles'. GROWTH=-help lists them.
+# Without flags, the simulated clusters of broker/bubble_scale_test.go follow.
 ## Measure how costs grow with shards, streams, queues, channels, stored bytes, age and brokers (45 minutes, 6 GB).
 bench.growth: build $(GROWTH_RELEASE)
 	$(GO) build -o bin/growth ./test/bench/growth
 	@exec bin/growth -shardstream $(BIN) -release '$(GROWTH_RELEASE)' $(quick) $(GROWTH)
+	$(if $(GROWTH),,$(MEASURE) -timeout 1h -run TestBubbleGrowth ./broker)
 
 ## Measure queues with busy and idle workers on one node, three nodes and NATS JetStream (five minutes).
 bench.queues: build $(NATS)

@@ -26,7 +26,7 @@ import (
 var (
 	program  = flag.String("shardstream", "bin/shardstream", "the program to measure")
 	release  = flag.String("release", "", "the program of a release, for the dimension \"release\"")
-	only     = flag.String("only", "", "the dimensions to measure, of shards,release,streams,queues,channels,mappings,handler,mirror,backup,restore,stored,age,brokers,start (default: all)")
+	only     = flag.String("only", "", "the dimensions to measure, of shards,release,streams,queues,channels,mappings,handler,mirror,backup,restore,stored,age,brokers,repair,start (default: all)")
 	rounds   = flag.Int("rounds", 3, "measurements of each figure; the tables show their mean")
 	short    = flag.Bool("short", false, "run one round, and each load for a third of its time")
 	quick    = flag.Bool("quick", false, "only check that each dimension works: one round of the smallest size, with brief loads")
@@ -53,7 +53,7 @@ func main() {
 	brokersDimension.sizes = []int{3, *most}
 	dimensions := []dimension{
 		shardsDimension, releaseDimension, streamsDimension, queuesDimension, channelsDimension, mappingsDimension, handlerDimension,
-		mirrorDimension, backupDimension, restoreDimension, storedDimension, ageDimension, brokersDimension, startDimension,
+		mirrorDimension, backupDimension, restoreDimension, storedDimension, ageDimension, brokersDimension, repairDimension, startDimension,
 	}
 	var names []string
 	for _, d := range dimensions {

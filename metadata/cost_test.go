@@ -2,7 +2,6 @@ package metadata
 
 import (
 	"fmt"
-	"io"
 	"testing"
 
 	pb "shardstream/proto/shardstream/v1"
@@ -79,12 +78,12 @@ func BenchmarkChange(b *testing.B) {
 	}
 }
 
-// BenchmarkDigest measures the encoding that each comparison of the brokers' metadata needs.
+// BenchmarkDigest measures the first comparison of the brokers' metadata, which hashes all shards.
 func BenchmarkDigest(b *testing.B) {
 	w := newWorld(b, "a", "b", "c")
 	w.active("s", 50_000, "a", "b", "c")
 	b.ReportAllocs()
 	for b.Loop() {
-		_ = w.s.WriteSnapshot(io.Discard)
+		new(Digester).Digest(w.s)
 	}
 }

@@ -1,7 +1,6 @@
 package metadata
 
 import (
-	"crypto/sha256"
 	"strings"
 	"unicode/utf8"
 
@@ -48,14 +47,7 @@ func RedactCommand(c *pb.Command, existing map[string]bool) {
 	}
 }
 
-// Digest returns a hash of the state that is equal on all brokers of one release (I26). It omits the texts that RedactCommand
-// overwrites, because a lagging broker can get redacted commands that the others have applied in their original form.
-func (s *State) Digest() []byte {
-	hash := sha256.New()
-	_ = s.write(hash, withoutTexts) // a state that can't be written stops the node at its next snapshot
-	return hash.Sum(nil)
-}
-
+// withoutTexts returns a stream without the texts that RedactCommand overwrites.
 func withoutTexts(s *pb.Stream) *pb.Stream {
 	if len(s.GetChannels()) == 0 {
 		return s

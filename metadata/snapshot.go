@@ -37,11 +37,6 @@ const maxChunk = 16 << 20 // bytes; must exceed maxStreamBytes
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 func (s *State) WriteSnapshot(w io.Writer) error {
-	return s.write(w, func(st *pb.Stream) *pb.Stream { return st })
-}
-
-// write encodes the state, with the form of each stream that the function returns.
-func (s *State) write(w io.Writer, formOf func(*pb.Stream) *pb.Stream) error {
 	sum := crc32.New(castagnoli)
 	buffered := bufio.NewWriterSize(io.MultiWriter(w, sum), 64<<10)
 	opts := protodelim.MarshalOptions{MarshalOptions: proto.MarshalOptions{Deterministic: true}}
@@ -65,7 +60,7 @@ func (s *State) write(w io.Writer, formOf func(*pb.Stream) *pb.Stream) error {
 	}
 	for _, e := range s.byID() {
 		end.Streams++
-		put(&pb.SnapshotChunk{Part: &pb.SnapshotChunk_Stream{Stream: formOf(e.stream)}})
+		put(&pb.SnapshotChunk{Part: &pb.SnapshotChunk_Stream{Stream: e.stream}})
 		for _, sh := range e.shards {
 			end.Shards++
 			put(&pb.SnapshotChunk{Part: &pb.SnapshotChunk_Shard{Shard: sh}})

@@ -89,7 +89,7 @@ func TestPurgeErasesTheTextsOfDeletedChannels_I31(t *testing.T) {
 		must(t, n.store.GetLog(index+1, &log))
 		lagging.Apply(&log)
 	}
-	if replayed, _ := lagging.state.load(); !bytes.Equal(replayed.Digest(), beforePurge.Digest()) {
+	if replayed, _ := lagging.state.load(); !bytes.Equal(new(metadata.Digester).Digest(replayed), new(metadata.Digester).Digest(beforePurge)) {
 		t.Error("a node that gets the redacted entries would be outvoted")
 	}
 	if lagging.mayHaveTexts(beforePurge) || !lagging.mayHaveTexts(n.State()) {

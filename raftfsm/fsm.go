@@ -22,13 +22,14 @@ type fsm struct {
 	// index, it also advances for entries that are not commands.
 	seen *latest[uint64]
 	// samples has the newest samples, the oldest first.
-	samples *latest[[]*Sample]
-	removed bool  // the current batch has removed a stream
-	broken  error // set by an undecodable command; stops all later entries
-	fatal   func(error)
-	limit   int           // bytes of entries between two snapshots
-	bytes   int           // bytes applied since the last signal on large
-	large   chan struct{} // wakes compactLoop when bytes reaches limit
+	samples  *latest[[]*Sample]
+	digester metadata.Digester
+	removed  bool  // the current batch has removed a stream
+	broken   error // set by an undecodable command; stops all later entries
+	fatal    func(error)
+	limit    int           // bytes of entries between two snapshots
+	bytes    int           // bytes applied since the last signal on large
+	large    chan struct{} // wakes compactLoop when bytes reaches limit
 
 	// channels has the ids of the channels that have existed since the last request for an erasure.
 	channels map[string]bool

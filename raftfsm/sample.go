@@ -25,7 +25,7 @@ func isSampled(c *pb.Command) bool { return c.GetNoteFrames() != nil || c.GetReg
 
 // keepSample costs no copy, because states are immutable.
 func (f *fsm) keepSample(s *metadata.State) {
-	sample := &Sample{Index: s.Index(), Digest: sync.OnceValue(s.Digest)}
+	sample := &Sample{Index: s.Index(), Digest: sync.OnceValue(func() []byte { return f.digester.Digest(s) })}
 	f.samples.update(func(kept []*Sample) []*Sample {
 		return slices.Concat(kept[max(0, len(kept)+1-keptSamples):], []*Sample{sample})
 	})

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"shardstream/broker/controller"
 	"shardstream/broker/member"
 	"shardstream/broker/member/memnet"
 	"shardstream/metadata"
@@ -28,7 +29,8 @@ import (
 const (
 	scaleGateways     = 20
 	scaleReplaceAfter = 10 * time.Second
-	scaleIdle         = 10 * time.Second
+	// scaleIdle covers one comparison of the brokers' metadata.
+	scaleIdle = controller.SampleEvery
 	// scaleFailover is the longest simulated time from a loss until all shards take puts.
 	scaleFailover = 5 * time.Second
 	// pairShards is the number of shards of two streams, of which one has doubled and one has halved. Half of them are closed.
@@ -95,7 +97,7 @@ func (s *scaleRun) run(shards int) {
 		s.gateways = append(s.gateways, g)
 	}
 	putToAllShards(s.gateways)
-	time.Sleep(scaleIdle) // the shard leaders settle
+	time.Sleep(5 * time.Second) // the shard leaders settle
 	s.measureIdle()
 	s.loseBroker()
 	s.loseZone()

@@ -23,7 +23,8 @@ type survey struct {
 	replicas map[string]int   // planner.counted for that state; the replicas of deleted streams count until the next full plan
 	space    *placement.Space // counts all copies that have begun, but frees nothing, so it never overstates the room
 	backlog  *backlog
-	isBusy   bool // the last plan had commands, or saw running copies
+	skipped  []uint64 // streams whose shards the last plan did not examine
+	isBusy   bool     // see planner.isBusy
 }
 
 // premises is what the decision about a shard depends on, besides the shard itself and the sizes of disks. While the
@@ -59,19 +60,23 @@ func (x premises) equal(y premises) bool {
 	return slices.Equal(x.brokers, y.brokers) && x.grouping == y.grouping && x.rebalancingSinceMs == y.rebalancingSinceMs
 }
 
-// survey returns the survey of a full plan. It returns nil if the plan's own commands outdate it: an urgent command makes
-// the plan skip shards, new groups change the premises, and aborted copies free space.
+// survey returns the survey of a full plan. It returns nil if the plan's own commands outdate it: a command for a broker
+// makes the plan skip shards of all streams, new groups change the premises, and aborted copies free space.
 func (p *planner) survey() *survey {
-	if len(p.urgent) > 0 || p.grouping != nil || len(p.aborted) > 0 {
+	if len(p.touched) > 0 || p.grouping != nil || len(p.aborted) > 0 {
 		return nil
 	}
 	return &survey{
 		premises: p.premises(), shards: p.examined, groups: p.groups, weights: p.weights, measured: p.space,
-		state: p.state, replicas: p.counted, space: p.space.Clone(), backlog: p.backlog, isBusy: p.isBusy(),
+		state: p.state, replicas: p.counted, space: p.space.Clone(), backlog: p.backlog, skipped: p.skipped, isBusy: p.isBusy(),
 	}
 }
 
-func (p *planner) isBusy() bool { return len(p.backlog.copying) > 0 || len(p.commands()) > 0 }
+// isBusy reports whether copies are running, or the plan changes replicas or leaders.
+func (p *planner) isBusy() bool {
+	changes := len(p.moves) + len(p.unformedDrops) + len(p.factors) + len(p.places) + len(p.drops) + len(p.balanceMoves)
+	return len(p.backlog.copying) > 0 || changes > 0
+}
 
 // needFullPlan asks for a full plan as soon as possible.
 func (p *planner) needFullPlan() { p.next = 0 }
@@ -89,7 +94,7 @@ func incrementalPlan(state *metadata.State, view planView, last *survey) planned
 	}
 	p.isIncremental = true
 	p.groups, p.weights, p.replicas, p.space, p.backlog = last.groups, last.weights, last.replicas, last.space.Clone(), last.backlog
-	changed := p.followChanges(last.state)
+	changed := p.followChanges(last.state, last.skipped)
 	p.repeatStops(slices.Values(changed))
 	if len(p.urgent) > 0 {
 		return planned{} // these commands change shards that this plan does not see
@@ -107,7 +112,7 @@ func incrementalPlan(state *metadata.State, view planView, last *survey) planned
 	p.purge()
 
 	next := *last
-	next.state, next.replicas, next.space, next.isBusy = state, p.counted, p.space, p.isBusy()
+	next.state, next.replicas, next.space, next.skipped, next.isBusy = state, p.counted, p.space, nil, p.isBusy()
 	if last.isBusy && !next.isBusy {
 		p.needFullPlan() // it balances the leaderships, and ends a rebalance
 	}
@@ -116,24 +121,37 @@ func incrementalPlan(state *metadata.State, view planView, last *survey) planned
 }
 
 // followChanges examines the streams that have changed since an earlier state, and updates the counts of replicas and
-// copies. It returns the shards that have changed, except those of streams that are being deleted.
-func (p *planner) followChanges(before *metadata.State) (changed []*pb.Shard) {
+// copies. It returns the shards that have changed, except those of streams that are being deleted. Skipped streams and all
+// their shards count as changed.
+func (p *planner) followChanges(before *metadata.State, skipped []uint64) (changed []*pb.Shard) {
+	streams := make(map[uint64]bool)
 	for _, e := range metadata.Diff(before, p.state) {
 		for _, s := range e.Streams {
-			if !isChanging(s) { // otherwise the urgent plan looks after it
-				p.stream(s)
-			}
+			streams[s.Id] = true
 		}
 		for _, shard := range e.Shards {
 			p.countReplicas(before.Shard(shard.StreamId, shard.Number), -1)
 			p.countReplicas(shard, +1)
-			if p.isCurrent(shard) {
+			changed = append(changed, shard)
+		}
+	}
+	for _, id := range skipped {
+		streams[id] = true
+		for _, shard := range p.state.Shards(id) {
+			if before.Shard(id, shard.Number) == shard { // otherwise it is in the list already
 				changed = append(changed, shard)
 			}
 		}
 	}
+	for _, id := range slices.Sorted(maps.Keys(streams)) {
+		if s := p.state.Stream(id); s != nil && !isChanging(s) { // the urgent plan looks after the others
+			p.stream(s)
+		}
+	}
+	isOutdated := func(shard *pb.Shard) bool { return !p.isCurrent(shard) }
+	changed = slices.DeleteFunc(changed, isOutdated)
 	p.counted = maps.Clone(p.replicas)
-	stillCopying := slices.DeleteFunc(p.backlog.copying, func(shard *pb.Shard) bool { return !p.isCurrent(shard) })
+	stillCopying := slices.DeleteFunc(p.backlog.copying, isOutdated)
 	p.backlog.copying = nil
 	for _, shard := range slices.Concat(stillCopying, changed) {
 		p.countCopies(shard)

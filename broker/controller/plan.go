@@ -103,11 +103,13 @@ func (p *planner) examine() {
 	}
 	// Placement sorts the shards by id. That costs little if they are sorted already.
 	slices.SortFunc(p.changeable, func(x, y *pb.Stream) int { return cmp.Compare(x.Id, y.Id) })
-	for shard := range p.changeableShards {
+	for shard := range p.storedShards {
 		p.countReplicas(shard, +1)
-		p.countCopies(shard)
 	}
 	p.counted = maps.Clone(p.replicas)
+	for shard := range p.changeableShards {
+		p.countCopies(shard)
+	}
 	p.measureSpace()
 	p.chooseGroups()
 	for shard := range p.changeableShards {
@@ -150,6 +152,7 @@ type planner struct {
 
 	touched    map[string]bool // brokers whose shards an urgent command changes
 	changeable []*pb.Stream    // streams that no urgent command changes as a whole
+	skipped    []uint64        // ids of the other streams, except those that are being deleted
 	counted    map[string]int  // how many replicas that stay each broker has before the plan
 	replicas   map[string]int  // counted, less the replicas that the plan drops
 	slots      map[string]int  // taken by the replicas that each broker is still copying; see placement.Slots
@@ -240,14 +243,17 @@ func (p *planner) stream(s *pb.Stream) {
 	awaitsReplicas := s.Status == pb.StreamStatus_STREAM_STATUS_CREATING && !metadata.IsRestoring(s)
 	if awaitsReplicas && allFormed(p.state.Shards(s.Id)) && p.dueOrSchedule(s.TransitionAfterMs) {
 		p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_ActivateStream{ActivateStream: &pb.ActivateStream{StreamId: s.Id}}})
-		return // the command changes the stream's shards
+		p.skipped = append(p.skipped, s.Id)
+		return
 	}
 	p.consumers(s)
 	p.deliveries(s)
 	if s.Status == pb.StreamStatus_STREAM_STATUS_UPDATING && s.Reshard == nil && p.dueOrSchedule(s.TransitionAfterMs) {
 		p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_EndUpdate{EndUpdate: &pb.EndUpdate{StreamId: s.Id}}})
 	}
-	if !p.reshard(s) {
+	if p.reshard(s) {
+		p.skipped = append(p.skipped, s.Id)
+	} else {
 		p.changeable = append(p.changeable, s)
 	}
 }

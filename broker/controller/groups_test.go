@@ -11,6 +11,7 @@ import (
 
 	"shardstream/broker/link"
 	"shardstream/metadata"
+	"shardstream/placement"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -114,9 +115,10 @@ func TestScatteredShardsMoveToGroupsFewAtATime(t *testing.T) {
 	for _, nodes := range []string{"a b c d e", "a b c d e f g", "a1 b2 c3 d1 e2 f3 g1 h2 i3"} {
 		inBothModes(t, nodes, func(t *testing.T, w *planWorld) {
 			w.scatter()
+			w.reportLargeShards()
 			w.checkWaits(defaultReplaceAfter)
 			w.nowMs += defaultReplaceAfter.Milliseconds()
-			if n := w.copies(func() { w.step(); w.step(); w.step() }); n == 0 || n > regroupSlots*len(w.state.Brokers()) {
+			if n := w.copies(func() { w.step(); w.step(); w.step() }); n == 0 || n > regroupSlots/placement.LargeCopy*len(w.state.Brokers()) {
 				t.Errorf("%d copies at once", n)
 			}
 			w.settle()

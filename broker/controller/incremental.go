@@ -1,8 +1,11 @@
 package controller
 
 import (
+	"cmp"
 	"maps"
 	"slices"
+
+	"google.golang.org/protobuf/proto"
 
 	"shardstream/broker/link"
 	"shardstream/metadata"
@@ -31,7 +34,7 @@ type survey struct {
 // premises hold, a shard that has not changed needs nothing new.
 type premises struct {
 	brokers            []brokerPremises
-	grouping           *pb.Grouping
+	grouping           *pb.Grouping // with the plan's own change
 	rebalancingSinceMs int64
 }
 
@@ -46,7 +49,7 @@ type brokerPremises struct {
 }
 
 func (p *planner) premises() premises {
-	all := premises{grouping: p.state.Cluster().GetGrouping(), rebalancingSinceMs: p.state.Cluster().GetRebalancingSinceMs()}
+	all := premises{grouping: cmp.Or(p.grouping, p.state.Cluster().GetGrouping()), rebalancingSinceMs: p.state.Cluster().GetRebalancingSinceMs()}
 	for _, b := range p.state.Brokers() {
 		all.brokers = append(all.brokers, brokerPremises{
 			node: b.NodeId, incarnation: b.Incarnation, level: b.FeatureLevel, state: b.State, health: p.view.health[b.NodeId],
@@ -57,13 +60,13 @@ func (p *planner) premises() premises {
 }
 
 func (x premises) equal(y premises) bool {
-	return slices.Equal(x.brokers, y.brokers) && x.grouping == y.grouping && x.rebalancingSinceMs == y.rebalancingSinceMs
+	return slices.Equal(x.brokers, y.brokers) && proto.Equal(x.grouping, y.grouping) && x.rebalancingSinceMs == y.rebalancingSinceMs
 }
 
 // survey returns the survey of a full plan. It returns nil if the plan's own commands outdate it: a command for a broker
-// makes the plan skip shards of all streams, new groups change the premises, and aborted copies free space.
+// makes the plan skip shards of all streams, and aborted copies free space.
 func (p *planner) survey() *survey {
-	if len(p.touched) > 0 || p.grouping != nil || len(p.aborted) > 0 {
+	if len(p.touched) > 0 || len(p.aborted) > 0 {
 		return nil
 	}
 	return &survey{

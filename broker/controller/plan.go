@@ -16,8 +16,10 @@ import (
 const (
 	defaultReplaceAfter = 10 * time.Minute
 	// slotsPerNode limits what a broker copies at the same time, to 16 large replicas or 256 empty ones. The catch-up rate
-	// bounds the traffic. This limit lets some shards finish early, and keeps each step short for the puts beside it.
+	// bounds the traffic. This limit lets some shards finish early.
 	slotsPerNode = 16 * placement.LargeCopy
+	// copiesPerGroup is how many copies one plan begins, for each replica group. The brokers create them in one step, which delays puts.
+	copiesPerGroup = 32
 	// itemsPerCommand bounds the size of a raft entry: an item has about 30 bytes.
 	itemsPerCommand = 20_000
 	// retryShortage is the time between two plans while copies wait for space.

@@ -60,6 +60,19 @@ func settledStream(t testing.TB, shards int, nodes ...string) (*planWorld, uint6
 	return w, id
 }
 
+// reportLargeShards makes each existing replica a large copy, on disks that have plenty of room.
+func (w *planWorld) reportLargeShards() {
+	const capacity = 1 << 60
+	sizes := make(map[uint64]int64)
+	for id := range w.state.Cluster().NextReplicaId {
+		sizes[id] = 1 << 30
+	}
+	w.view.disks = make(map[string]diskReport)
+	for _, b := range w.state.Brokers() {
+		w.view.disks[b.NodeId] = diskReport{DiskReport: &pb.DiskReport{Capacity: capacity, Replicas: sizes}, capacities: []int64{capacity}}
+	}
+}
+
 // shards returns the shards of all streams.
 func (w *planWorld) shards() (all []*pb.Shard) {
 	for _, s := range w.state.Streams() {
@@ -663,7 +676,12 @@ func TestNewNodeCopiesFewReplicasAtATime(t *testing.T) {
 	w, _ := settledStream(t, 500, "a", "b")
 	w.register("c")
 	w.step() // raises the factors
-	w.step()
+	if w.step(); w.on("c") != copiesPerGroup {
+		t.Fatalf("%d replicas in one step", w.on("c"))
+	}
+	for range slotsPerNode / copiesPerGroup {
+		w.step()
+	}
 	if n := w.on("c"); n != slotsPerNode {
 		t.Fatalf("%d replicas at once", n)
 	}

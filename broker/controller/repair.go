@@ -43,10 +43,11 @@ func (p *planner) toRepair(shard *pb.Shard) placement.Shard {
 	return s
 }
 
-// copier returns a Copier that gives each broker this many slots, and fills at most one command.
+// copier returns a Copier that gives each broker this many slots. Its copies fit into one command with the plan's others.
 func (p *planner) copier(slots int) *placement.Copier {
 	brokers, underway := p.targets()
-	limits := placement.Limits{Total: itemsPerCommand - len(p.places) - placement.GroupSize, PerBroker: slots, Space: p.space}
+	total := min(copiesPerGroup*max(1, len(p.groups)), itemsPerCommand-placement.GroupSize)
+	limits := placement.Limits{Total: total - len(p.places), PerBroker: slots, Space: p.space}
 	return placement.NewCopier(p.groups, brokers, underway, limits)
 }
 

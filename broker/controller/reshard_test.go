@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"shardstream/metadata"
+	"shardstream/placement"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -131,7 +132,8 @@ func TestClosedShardsExpire_I17(t *testing.T) {
 // TestDrain checks that a draining broker first loses its leaderships, all at once. Then it loses
 // its replicas, a few at a time, each after its replacement is in sync.
 func TestDrain(t *testing.T) {
-	w, _ := settledStream(t, 1600, "a", "b", "c", "d") // more than one round of copies
+	w, _ := settledStream(t, 100, "a", "b", "c", "d")
+	w.reportLargeShards()
 	led := w.leaders()["a"]
 	if led == 0 {
 		t.Fatal("nothing to drain")
@@ -155,7 +157,7 @@ func TestDrain(t *testing.T) {
 			}
 		}
 		for node, n := range adding {
-			if n > slotsPerNode || node == "a" {
+			if n > slotsPerNode/placement.LargeCopy || node == "a" {
 				t.Fatalf("%s is given %d replicas at a time", node, n)
 			}
 		}
@@ -256,7 +258,8 @@ func TestBrokerThatCantStayUpIsReplaced(t *testing.T) {
 }
 
 func TestUndrainEndsTheMoves(t *testing.T) {
-	w, _ := settledStream(t, 2000, "a", "b", "c", "d")
+	w, _ := settledStream(t, 200, "a", "b", "c", "d")
+	w.reportLargeShards()
 	w.drain("a")
 	for range 3 {
 		w.step()

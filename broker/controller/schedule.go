@@ -14,13 +14,15 @@ import (
 
 const (
 	// planPause is the length of the pause after a plan, as a multiple of the time that the plan
-	// took. So each kind of plan uses at most a twentieth of one core.
+	// took. So each kind of plan uses at most a twentieth of one core, unless longestPause ends the pause.
 	planPause = 20
+	// longestPause bounds the delay of a reaction to a failure, if the cluster is huge or this node was starved during a plan.
+	longestPause = 3 * time.Second
 	// reviewPerShard is how long incremental plans replace the full plan, for each shard of the cluster. The full plan then
 	// balances the shard leaders, and notices what changes with time or with the shards' sizes.
 	reviewPerShard = time.Millisecond
-	// incrementalPause is the shortest pause between two incremental plans, so that many copies share each Raft entry.
-	incrementalPause = 20 * time.Millisecond
+	// incrementalPause is the shortest pause between two incremental plans, which leaves the brokers time for puts.
+	incrementalPause = 70 * time.Millisecond
 )
 
 // schedule decides when the next plan of one kind is due: when the state has changed, or at a time
@@ -57,10 +59,11 @@ func (s *schedule) begin(c *controller, carryOut func() planOutcome) {
 func (s *schedule) end(now time.Time, out planOutcome) {
 	s.planning = nil
 	s.planned, s.next = out.state, now.Add(out.next)
-	s.restUntil = now.Add(planPause * out.took)
+	pause := min(planPause*out.took, longestPause)
 	if out.failed {
-		s.again, s.restUntil = true, now.Add(max(planPause*out.took, retryAfter))
+		s.again, pause = true, max(pause, retryAfter)
 	}
+	s.restUntil = now.Add(pause)
 }
 
 type planOutcome struct {

@@ -44,7 +44,7 @@ func TestBubbleGrowth(t *testing.T) {
 		t.Skip("set SHARDSTREAM_MEASURE=1 to measure")
 	}
 	table := report.NewTable("simulated brokers:shards")
-	sizes := strings.Fields(cmp.Or(os.Getenv("SHARDSTREAM_SCALE"), form.Size("6:1536", "12:12288 36:36096 100:100608")))
+	sizes := strings.Fields(cmp.Or(os.Getenv("SHARDSTREAM_SCALE"), form.Size("6:1536", "12:6144 36:6144 100:6144")))
 	for _, size := range sizes {
 		var brokers, shards int
 		if _, err := fmt.Sscanf(size, "%d:%d", &brokers, &shards); err != nil || brokers < 6 || shards%pairShards != 0 {

@@ -27,7 +27,7 @@ import (
 var (
 	program  = flag.String("shardstream", "bin/shardstream", "the program to measure")
 	release  = flag.String("release", "", "the program of a release, for the dimension \"release\"")
-	only     = flag.String("only", "", "the dimensions to measure, of shards,release,streams,queues,channels,mappings,handler,mirror,backup,restore,stored,age,brokers,late,start (default: all)")
+	only     = flag.String("only", "", "the dimensions to measure, of shards,release,streams,queues,channels,mappings,handler,mirror,backup,restore,stored,age,brokers,late,repair,start (default: all)")
 	rounds   = flag.Int("rounds", 3, "measurements of each figure; the tables show their mean")
 	short    = flag.Bool("short", false, "run one round, and each load for a third of its time")
 	quick    = flag.Bool("quick", false, "only check that each dimension works: one round of the smallest size, with brief loads")
@@ -55,7 +55,8 @@ func main() {
 	brokersDimension.sizes = []int{3, *most}
 	dimensions := []dimension{
 		shardsDimension, releaseDimension, streamsDimension, queuesDimension, channelsDimension, mappingsDimension, handlerDimension,
-		mirrorDimension, backupDimension, restoreDimension, storedDimension, ageDimension, brokersDimension, lateDimension, startDimension,
+		mirrorDimension, backupDimension, restoreDimension, storedDimension, ageDimension, brokersDimension, lateDimension, repairDimension,
+		startDimension,
 	}
 	var names []string
 	for _, d := range dimensions {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/btree"
 
+	"shardstream/internal/invariants"
 	"shardstream/internal/wait"
 	"shardstream/stream"
 )
@@ -106,6 +107,9 @@ func (l *Log) Create(keys []stream.ReplicaKey) error {
 }
 
 func (l *Log) add(r *Replica) {
+	if invariants.Enabled {
+		r.mu.Verify((&checker{r: r}).check)
+	}
 	key := r.key
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"shardstream/internal/invariants"
 	"shardstream/stream"
 )
 
@@ -43,7 +44,7 @@ type Replica struct {
 	files   sync.Mutex
 	deleted atomic.Bool // the replica is dropped, and its files are gone
 
-	mu sync.Mutex
+	mu invariants.Mutex // see checker
 	// These fields hold the logical state. Invariant: start <= durable <= end.
 	dropped          bool         // calls fail with NotFound
 	removed          bool         // the drop is queued in the journal, so manifests omit the replica

@@ -33,8 +33,15 @@ func (l *countingLog) Read(from, _ stream.Offset, _ int) ([]stream.Batch, error)
 	return []stream.Batch{batchOf(byte(from), 0, 0, from, int64(from), 1)}, nil
 }
 
+// forged returns a replica whose state a test sets by hand, and which therefore checks no invariants.
+func forged(id stream.ReplicaID, log Log, env Env, memory *DedupBudget) *Replica {
+	r := New(stream.ReplicaKey{Replica: id}, "n", 1, log, env, memory)
+	r.mu.Verify(nil)
+	return r
+}
+
 func leaderOf(log Log, env Env) *Replica {
-	r := New(stream.ReplicaKey{Replica: 1}, "n", 1, log, env, &DedupBudget{})
+	r := forged(1, log, env, &DedupBudget{})
 	r.role, r.lead, r.hw = leading, &leadership{}, log.End()
 	return r
 }

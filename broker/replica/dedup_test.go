@@ -239,8 +239,8 @@ func BenchmarkRepeats(b *testing.B) {
 func TestIdleShardForgetsRequests_I22(t *testing.T) {
 	env := &stillEnv{}
 	memory := &DedupBudget{Limit: 4 * rememberedSize, Clock: &stillEnv{}}
-	idle := New(stream.ReplicaKey{Replica: 1}, "n", 1, emptyLog{}, env, memory)
-	busy := New(stream.ReplicaKey{Replica: 2}, "n", 1, emptyLog{}, env, memory)
+	idle := forged(1, emptyLog{}, env, memory)
+	busy := forged(2, emptyLog{}, env, memory)
 	for i := range 4 {
 		idle.dedup.add(batchOf(byte(i+1), 0, 0, stream.Offset(i), 0, 1), 0)
 	}
@@ -259,7 +259,7 @@ func TestIdleShardForgetsRequests_I22(t *testing.T) {
 // for its commit.
 func TestUncommittedBatchOutlastsAnOutage_I22(t *testing.T) {
 	env := &stillEnv{}
-	r := New(stream.ReplicaKey{Replica: 1}, "n", 1, emptyLog{}, env, &DedupBudget{Limit: 1 << 20, Clock: env})
+	r := forged(1, emptyLog{}, env, &DedupBudget{Limit: 1 << 20, Clock: env})
 	committed, waiting := batchOf(1, 0, 0, 0, 0, 1), batchOf(2, 0, 0, 1, 0, 1)
 	r.dedup.add(committed, 0)
 	r.dedup.add(waiting, 0)
@@ -321,6 +321,8 @@ func (emptyLog) Start() stream.Offset { return 0 }
 func (emptyLog) HW() stream.Offset    { return 0 }
 func (emptyLog) LastArrival() int64   { return 0 }
 
+func (emptyLog) EpochOf(stream.Offset) stream.Epoch { return 0 }
+
 // TestOvertakenAttempts_I22 throttles an SDK's second attempt. The table must then refuse only a
 // late first attempt, because the SDK has told its caller that nothing is stored.
 func TestOvertakenAttempts_I22(t *testing.T) {
@@ -367,7 +369,7 @@ func TestRestoreKeepsTheMemoryLimit_I22(t *testing.T) {
 	for i := range 200 {
 		log.batches = append(log.batches, batchOf(byte(i+1), 0, 0, stream.Offset(i), 0, 1))
 	}
-	r := New(stream.ReplicaKey{Replica: 1}, "n", 1, log, &stillEnv{}, memory)
+	r := forged(1, log, &stillEnv{}, memory)
 	if err := r.Restore(); err != nil {
 		t.Fatal(err)
 	}

@@ -27,8 +27,7 @@ func TestReadTakesFewMoreRecordsThanItReturns(t *testing.T) {
 		b.Stamp(1, stream.Offset(i), 0)
 		log.batches = append(log.batches, b)
 	}
-	r := New(stream.ReplicaKey{Replica: 1}, "n", 1, log, &stillEnv{}, &DedupBudget{})
-	r.role, r.lead, r.hw = leading, &leadership{}, log.End()
+	r := leaderOf(log, &stillEnv{})
 	for _, limit := range []int{1, 100, 1000, 2500} {
 		*log.read = 0
 		res, err := r.Read(0, 0, limit, 10<<20)

@@ -13,11 +13,11 @@ package replica
 
 import (
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"shardstream/broker/recordlog"
+	"shardstream/internal/invariants"
 	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -185,7 +185,7 @@ type Replica struct {
 	env         Env
 	onDurable   func(error) // r.durable, made once because each method value is an allocation
 
-	mu       sync.Mutex // guards the fields below
+	mu       invariants.Mutex // guards the fields below; see checker
 	view     View
 	viewAt   time.Duration // when the view's epoch began, or its sealing
 	role     role
@@ -224,6 +224,9 @@ func New(key stream.ReplicaKey, node stream.NodeID, incarnation uint64, log Log,
 	// those of the closed instance.
 	r.up.session = uint64(env.Elapsed())
 	r.onDurable = r.durable
+	if invariants.Enabled {
+		r.mu.Verify(newChecker(r).check)
+	}
 	return r
 }
 

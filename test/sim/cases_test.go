@@ -14,11 +14,7 @@ import (
 // report turns a violation into a test failure. Tests must defer it.
 func report(t *testing.T) {
 	if p := recover(); p != nil {
-		v, ok := p.(violation)
-		if !ok {
-			panic(p)
-		}
-		t.Fatal(v.text)
+		t.Fatal(violationOf(p))
 	}
 }
 

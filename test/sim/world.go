@@ -8,6 +8,7 @@
 package sim
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -17,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/broker/replica"
+	"shardstream/internal/invariants"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -233,17 +235,24 @@ func (w *world) propose(i int) {
 	w.commit(c)
 }
 
+// violationOf returns the text of a panic that reports a violation, and continues any other panic.
+func violationOf(p any) string {
+	if v, ok := p.(violation); ok {
+		return v.text
+	}
+	if err, ok := p.(error); ok && errors.Is(err, invariants.ErrViolated) {
+		return err.Error()
+	}
+	panic(p)
+}
+
 // Run runs the schedule of one seed. wrong describes the first violation, and is
 // empty if there is none.
 func Run(seed uint64, o Options) (counts Counts, wrong string, trace string) {
 	var w *world
 	defer func() {
 		if p := recover(); p != nil {
-			v, ok := p.(violation)
-			if !ok {
-				panic(p)
-			}
-			wrong = v.text
+			wrong = violationOf(p)
 		}
 		if w != nil {
 			counts, trace = w.Counts, strings.Join(w.trace, "\n")

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -112,4 +113,41 @@ func TestRetryAcrossTheStartOrEndOfAFault_I22(t *testing.T) {
 		}
 		e.stored(strings.Join(acknowledged, " "))
 	}
+}
+
+func TestLostResponseStoresEachAttempt(t *testing.T) {
+	e := newEnv(t, allowFaults)
+	e.create("s", 1)
+	in := m{"StreamName": "s", "Records": []m{{"PartitionKey": "k", "Data": []byte("a")}, {"PartitionKey": "k", "Data": []byte("b")}}}
+	put := func(attempt int) answer {
+		return e.call("PutRecords", in, "Amz-Sdk-Invocation-Id", "11111111-2222-3333-4444-555555555555", "Amz-Sdk-Request", fmt.Sprint("attempt=", attempt))
+	}
+	e.inject(faults.LostResponse, "s")
+	put(1).mustBe(t, 500, "InternalFailure", "")
+	put(2).mustBe(t, 500, "InternalFailure", "")
+	e.inject(faults.Throttle, "s") // a put that stores nothing keeps its response, and counts once
+	if a := put(3); fmt.Sprint(a.body["FailedRecordCount"]) != "2" {
+		t.Errorf("%d %s", a.status, a.raw)
+	}
+	e.endFaults(2, 1)
+	for attempt := 4; attempt <= 5; attempt++ { // without the fault, a retry is deduplicated again
+		if a := put(attempt); fmt.Sprint(a.body["FailedRecordCount"]) != "0" {
+			t.Errorf("%d %s", a.status, a.raw)
+		}
+	}
+	e.stored("a b a b a b")
+}
+
+func TestLatencyDelaysEachCallToTheStream(t *testing.T) {
+	e := newEnv(t, allowFaults)
+	e.create("s", 1)
+	e.callFaults(http.MethodPost, `{"kind":"latency","stream":"s","rate":1,"delayMs":50,"durationMs":0}`, 200)
+	began := time.Now()
+	e.put("s", "k", "a")
+	e.stored("a")
+	if took := time.Since(began); took < 150*time.Millisecond { // a slow machine only adds to it
+		t.Errorf("three calls took %v", took)
+	}
+	e.ok("ListStreams", m{})
+	e.endFaults(3)
 }

@@ -28,7 +28,7 @@ type mappingEnv struct {
 }
 
 // newMappingEnv returns when the mapping waits at the end of its shard.
-func newMappingEnv(t *testing.T, interval time.Duration, batchSize uint32) *mappingEnv {
+func newMappingEnv(t *testing.T, interval time.Duration, batchSize uint32, change ...func(*Config, *fakeBroker)) *mappingEnv {
 	e := new(mappingEnv)
 	function := httptest.NewServer(http.HandlerFunc(e.handle))
 	t.Cleanup(function.Close)
@@ -37,6 +37,9 @@ func newMappingEnv(t *testing.T, interval time.Duration, batchSize uint32) *mapp
 	e.env = newEnv(t, uncompressedAndQuiet, func(c *Config, f *fakeBroker) {
 		c.DeliverJobs, c.FanOutInterval = 1, interval
 		f.destinations = func() *deliveryroles.Set { return roles }
+		for _, apply := range change {
+			apply(c, f)
+		}
 	})
 	e.id = e.create("s", 1)
 	settings := &pb.MappingSettings{Function: "f", Region: "eu-west-1", BatchSize: batchSize, Lanes: 1, MaxRetries: -1, MaxAgeS: -1}

@@ -62,6 +62,7 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 	defer buffer.Release()
 	if run.Uncompressed > 0 {
 		query.Cut.Records = run.Records // a reload of the quotas must not enlarge the page
+		query.Measured = true
 		if run, err = s.records.Open(s.ctx, s.t, query, s.pending, &buffer); err != nil {
 			return s.c.Fail(err, operation.SubjectOf(s.t))
 		}
@@ -171,4 +172,5 @@ func (s *subscription) writeFrame(w *transport.EventWriter, frame []byte) {
 func (s *subscription) countEvent() {
 	s.given = true
 	s.metrics.Events.Inc()
+	s.endIfInjected()
 }

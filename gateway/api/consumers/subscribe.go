@@ -213,6 +213,9 @@ func (s *subscription) close() {
 //
 // If a full link delays the first message, the subscription starts without it. A retry would only wait in the same queue again.
 func (s *subscription) start() *kinesis.Error {
+	if failure := s.injectedThrottle(); failure != nil {
+		return failure
+	}
 	if metadata.IsAtEnd(s.t.Shard, uint64(s.next)) {
 		return nil // at the end of a closed shard, the metadata alone can answer
 	}

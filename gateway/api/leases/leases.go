@@ -100,6 +100,9 @@ func (b budgets) serve(c *operation.Call) *kinesis.Error {
 	if denied := c.AuthorizeLeases("table", r.Tables()...); denied != nil {
 		return denied
 	}
+	if failure := injectedError(c, r.Tables()); failure != nil {
+		return failure
+	}
 	if more := substitutedFactor*int64(r.Substituted()) - cost; more > 0 {
 		if !share.TryAcquire(more) { // waiting while holding memory could deadlock
 			return busy()

@@ -41,6 +41,9 @@ func Typed[In, Out any](f func(*Call, *In) (*Out, *kinesis.Error)) Handler {
 		if failure := c.countCall(in); failure != nil {
 			return failure
 		}
+		if failure := c.meetFaults(in); failure != nil {
+			return failure
+		}
 		out, failure := f(c, in)
 		if failure != nil {
 			return failure

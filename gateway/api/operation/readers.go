@@ -56,6 +56,8 @@ type Delivery struct {
 	Role func() string
 	// NoQuota means that the tenant's read quota neither counts nor slows the delivery.
 	NoQuota bool
+	// GetsFaults means that the faults which users inject into the stream affect the delivery's reads.
+	GetsFaults bool
 }
 
 // DeliveryReader returns the reader of a delivery.

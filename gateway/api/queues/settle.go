@@ -60,6 +60,7 @@ func settleEntries[E ~entry](call *operation.Call, arn string, action pb.Settlem
 	if len(settlements) == 0 {
 		return out, nil
 	}
+	c.injectRedeliveries(q.Source.Name, settlements)
 	outcomes, err := c.settle(settlements)
 	if err != nil {
 		return nil, c.fail(err)

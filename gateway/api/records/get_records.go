@@ -164,9 +164,6 @@ func read(c *operation.Call, t leaders.Target, i token.Iterator, limit int) *kin
 func answerRead(
 	c *operation.Call, t leaders.Target, i token.Iterator, limit int,
 ) (run shardread.Page, behindMs int64, failure *kinesis.Error) {
-	if failure := readFault(c, t); failure != nil {
-		return run, 0, failure
-	}
 	var buffer reader.Buffer // holds the batches until the response is written
 	defer buffer.Release()
 	if run, failure = readPage(c, t, i, limit, &buffer); failure != nil {

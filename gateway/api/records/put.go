@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"shardstream/gateway/api/operation"
-	"shardstream/gateway/api/operation/faults"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/kinesis/address"
 	"shardstream/gateway/transport"
@@ -136,8 +135,7 @@ type put struct {
 	dedupQuery dedupQuery
 	overtaken  bool // another attempt has taken over the call, so this attempt stops
 
-	faults    faults.Rates // nil unless a user has injected faults
-	faultSeed uint64       // selects the records that fail
+	faults putFaults
 
 	stored, storedBytes, failed int
 	failure                     *kinesis.Error // the error of the last failed record, which PutRecord returns

@@ -74,6 +74,7 @@ func putAll(c *operation.Call, p *put, name, arn, ordering string) *kinesis.Erro
 	if failure != nil {
 		return failure
 	}
+	c.MeetLatency(a.Name)
 	p.invocation, p.attempt = InvocationOf(c)
 	m, v, account, failure := putTarget(c, a, p.largest())
 	if failure == nil && p.attempt > 1 && v.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND {
@@ -112,6 +113,8 @@ func putAll(c *operation.Call, p *put, name, arn, ordering string) *kinesis.Erro
 	switch {
 	case p.overtaken:
 		return operation.Overtaken
+	case p.loseResponse():
+		return kinesis.InternalFailure()
 	case c.Op == kinesis.PutRecords:
 		if failure := p.batchFailure(); failure != nil {
 			return failure

@@ -38,7 +38,8 @@ func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, acco
 	// Normally build finds invalid data before anything is sent. After an SDK's
 	// retry, a reshard or an injected fault, the first build may skip records, so
 	// check all data now.
-	if (p.attempt > 1 || !v.Settled(forgotten(c)) || p.faults != nil) && !p.decodes() {
+	maySkip := p.attempt > 1 || !v.Settled(forgotten(c)) || p.faults.active != nil
+	if maySkip && !p.decodes() {
 		return false
 	}
 	backoff := c.Leaders.Backoff(v.Id)
@@ -78,7 +79,7 @@ func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, acco
 // sendOnce sends the unfinished records in one round. It returns the reason to wait for another round, or 0.
 func sendOnce(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, account string) (again stream.Kind, decoded bool) {
 	again = askParents(c, p, m, v)
-	if p.faults != nil {
+	if p.faults.active != nil {
 		p.injectFaults(c, v, account)
 	}
 	waiting, missing := p.route(v)

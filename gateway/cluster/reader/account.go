@@ -15,6 +15,8 @@ const DeliveriesOwner = "deliveries"
 type Account interface {
 	// Permit fails unless the consumer may get records of the Target's stream now.
 	Permit(leaders.Target) error
+	// MeetFaults applies the faults that a user has injected. It may delay the read, and may fail it.
+	MeetFaults(context.Context, leaders.Target) error
 	// ReadLimit returns bytes, or less if the tenant's quota is small.
 	ReadLimit(bytes int) int
 	// Charge charges up to bytes to the tenant's quota. If that is used up, it returns a delay or a refusal.

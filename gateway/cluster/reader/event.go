@@ -18,6 +18,9 @@ func (r Reader) Open(ctx context.Context, t leaders.Target, q Query, e *pb.TailE
 
 func (r Reader) open(ctx context.Context, t leaders.Target, q Query, e *pb.TailEvent, b *Buffer) (Page, error) {
 	b.Release()
+	if err := r.meetFaults(ctx, t, q); err != nil {
+		return Page{}, err
+	}
 	if err := r.Permit(t); err != nil {
 		return Page{}, err
 	}
@@ -46,6 +49,9 @@ func (r Reader) reserveFor(ctx context.Context, q Query, bytes int, b *Buffer) e
 // Measure is like Open, but decompresses nothing and pays nothing. A consumer that reserves memory by the page's size calls
 // it first, and then Open if the page's Uncompressed is not 0.
 func (r Reader) Measure(ctx context.Context, t leaders.Target, q Query, e *pb.TailEvent) (page Page, _ error) {
+	if err := r.meetFaults(ctx, t, q); err != nil {
+		return Page{}, explain(t, err)
+	}
 	err := r.Permit(t)
 	if err == nil {
 		page, err = shardread.OfEvent(e, nil).Measure(q.From, r.limits(t, q), r.decrypter(ctx, t))

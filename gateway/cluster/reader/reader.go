@@ -1,6 +1,6 @@
 // Package reader is how a gateway reads shards, for every kind of consumer. A consumer decides when to read, and from where.
-// This package applies the rules that all consumers share, in this order: permission, the shard's end, memory, the call to the
-// shard leader, recoveries, checksums, encryption keys, the tenant's quota, and usage.
+// This package applies the rules that all consumers share, in this order: injected faults, permission, the shard's end, memory, the
+// call to the shard leader, recoveries, checksums, encryption keys, the tenant's quota, and usage.
 package reader
 
 import (
@@ -70,6 +70,8 @@ type Query struct {
 	AtTip bool
 	// OwnMemory means that the consumer itself bounds the memory for a batch of any size.
 	OwnMemory bool
+	// Measured means that Open follows a Measure of the same page, which has met the injected faults.
+	Measured bool
 	// Reserve, if it is set, reserves memory before each call to the leader. Its size replaces Fetch and Cut.
 	Reserve func() (_ Size, release func(), _ error)
 }
@@ -77,12 +79,18 @@ type Query struct {
 // Read makes one attempt to read a page, with the Target's metadata. It suits a consumer that has other shards to read meanwhile.
 // With an error, the page has the records before the failed batch.
 func (r Reader) Read(ctx context.Context, t leaders.Target, q Query, b *Buffer) (Page, error) {
+	if err := r.meetFaults(ctx, t, q); err != nil {
+		return Page{}, explain(t, err)
+	}
 	page, err := r.read(ctx, t, q, b)
 	return r.finish(ctx, t, q, page, err)
 }
 
 // Await is like Read, but follows the shard through failovers and waits for the archive, until ctx ends.
 func (r Reader) Await(ctx context.Context, t leaders.Target, q Query, b *Buffer) (page Page, _ error) {
+	if err := r.meetFaults(ctx, t, q); err != nil {
+		return Page{}, explain(t, err)
+	}
 	var keyErr error // another leader would not help
 	err := r.Leaders.Retry(ctx, t, func(m *metadata.View) error {
 		now, err := follow(t, m)
@@ -101,6 +109,14 @@ func (r Reader) Await(ctx context.Context, t leaders.Target, q Query, b *Buffer)
 		return err
 	})
 	return r.finish(ctx, t, q, page, cmp.Or(keyErr, err))
+}
+
+// meetFaults gives each page of new records one chance to meet the injected faults, however often the leader is called for it.
+func (r Reader) meetFaults(ctx context.Context, t leaders.Target, q Query) error {
+	if q.Measured || q.Payment == Free {
+		return nil
+	}
+	return r.MeetFaults(ctx, t)
 }
 
 // follow returns a Target as newer metadata describes it. m must have the stream.

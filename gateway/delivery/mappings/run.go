@@ -9,6 +9,7 @@ import (
 	"shardstream/gateway/access/permission"
 	"shardstream/gateway/api/leases"
 	"shardstream/gateway/api/operation"
+	"shardstream/gateway/api/operation/faults"
 	"shardstream/gateway/cluster/reader"
 	"shardstream/gateway/cluster/tails"
 	"shardstream/gateway/delivery/deliveryroles"
@@ -27,7 +28,11 @@ func Run(ctx context.Context, s *operation.Service, functions func() *deliveryro
 		NewTailReader: func(cfg tails.ReaderConfig) pump.TailReader { return s.Tails.NewReader(cfg) },
 		Reader: func(v *metadata.Stream, m *pb.Mapping, account string) reader.Reader {
 			role := func() string { return s.Config.MappingRole(m.Settings, account) }
-			return s.DeliveryReader(operation.Delivery{Label: "mapping/" + m.Id, Resource: permission.MappingOf(v, m), Role: role})
+			return s.DeliveryReader(operation.Delivery{Label: "mapping/" + m.Id, Resource: permission.MappingOf(v, m), Role: role, GetsFaults: true})
+		},
+		Redelivers: func(stream uint64) bool {
+			v := s.Metacache.Load().Stream(stream)
+			return v != nil && s.Config.Faults.OfStream(v.Name).Strike(faults.Redeliver) != ""
 		},
 		PutRecord: func(ctx context.Context, stream, key string, data []byte) error {
 			return putFailureRecord(ctx, s, stream, key, data)

@@ -45,10 +45,11 @@ func (p *Process[R]) Reader(broker pb.DataClient, account reader.Account) reader
 // OpenAccount is a reader.Account that permits everything, and has no quota.
 type OpenAccount struct{}
 
-func (OpenAccount) Permit(leaders.Target) error                  { return nil }
-func (OpenAccount) ReadLimit(bytes int) int                      { return bytes }
-func (OpenAccount) Charge(bytes int) (int, time.Duration, error) { return bytes, 0, nil }
-func (OpenAccount) Count(int)                                    {}
+func (OpenAccount) MeetFaults(context.Context, leaders.Target) error { return nil }
+func (OpenAccount) Permit(leaders.Target) error                      { return nil }
+func (OpenAccount) ReadLimit(bytes int) int                          { return bytes }
+func (OpenAccount) Charge(bytes int) (int, time.Duration, error)     { return bytes, 0, nil }
+func (OpenAccount) Count(int)                                        {}
 
 // DeniedAccount is like OpenAccount, but a policy denies its reads until Lifted is set.
 type DeniedAccount struct {

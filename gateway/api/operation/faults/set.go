@@ -17,6 +17,7 @@ import (
 
 const (
 	maxFaults   = 100
+	maxEnded    = 1000 // a Set forgets the faults that ended first
 	expireEvery = 100 * time.Millisecond
 )
 
@@ -27,16 +28,17 @@ type Nodes struct {
 	Apply func(Spec) error
 }
 
-// Set holds a gateway's active faults. A gateway that allows no faults has a nil Set, on which only
-// OfStream, IsRecent and Status work.
+// Set holds a gateway's faults. A gateway that allows no faults has a nil Set, on which Add, Clear and Run do not work.
+// While no fault is active, a query costs one atomic load, except for IsRecent.
 type Set struct {
 	nodes Nodes
 	log   *slog.Logger
-	rates atomic.Pointer[map[string]Rates] // by stream; nil without faults
-	added chan struct{}                    // wakes Run
+	index atomic.Pointer[index] // of active; nil if that is empty
+	added chan struct{}         // wakes Run
 
 	mu         sync.Mutex
-	active     []Fault // oldest first
+	active     []*entry // oldest first
+	ended      []*entry // in the order of their ends
 	lastID     int
 	lastActive map[string]time.Time // by stream; see IsRecent
 }
@@ -46,15 +48,32 @@ func NewSet(nodes Nodes, log *slog.Logger) *Set {
 	return &Set{nodes: nodes, log: log, added: make(chan struct{}, 1), lastActive: make(map[string]time.Time)}
 }
 
-// OfStream returns a stream's API faults. Without faults, it costs one atomic load.
-func (s *Set) OfStream(name string) Rates {
+// Any reports whether a fault is active.
+func (s *Set) Any() bool { return s != nil && s.index.Load() != nil }
+
+func (s *Set) load() index {
 	if s == nil {
-		return nil
+		return index{}
 	}
-	if all := s.rates.Load(); all != nil {
-		return (*all)[name]
+	if x := s.index.Load(); x != nil {
+		return *x
 	}
-	return nil
+	return index{}
+}
+
+// OfStream returns a stream's faults.
+func (s *Set) OfStream(name string) Active { return s.load().streams[name] }
+
+// OfTable returns a lease table's faults.
+func (s *Set) OfTable(name string) Active { return s.load().tables[name] }
+
+// CountAtNodes counts a call for the fault of each node that the call depends on.
+func (s *Set) CountAtNodes(dependsOn func(node string) bool) {
+	for _, e := range s.load().nodes {
+		if dependsOn(e.fault.Node) {
+			e.calls.Add(1)
+		}
+	}
 }
 
 // IsRecent reports whether a stream has a fault, or had one during a put that leaders may still remember.
@@ -72,40 +91,52 @@ type Status struct {
 	Allowed bool     `json:"allowed"`
 	AtMs    int64    `json:"atMs"`
 	Nodes   []string `json:"nodes"`
-	Faults  []Fault  `json:"faults"`
+	Faults  []Fault  `json:"faults"` // only the active ones
+	Ended   []Fault  `json:"ended"`
 }
 
 // Status returns the current status.
 func (s *Set) Status() Status {
-	status := Status{Allowed: s != nil, AtMs: time.Now().UnixMilli(), Nodes: []string{}, Faults: []Fault{}}
-	if s != nil {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		status.Nodes, status.Faults = append(status.Nodes, s.nodes.Names...), append(status.Faults, s.active...)
+	status := Status{Allowed: s != nil, AtMs: time.Now().UnixMilli(), Nodes: []string{}, Faults: []Fault{}, Ended: []Fault{}}
+	if s == nil {
+		return status
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	status.Nodes = append(status.Nodes, s.nodes.Names...)
+	for _, e := range s.active {
+		status.Faults = append(status.Faults, e.current())
+	}
+	for _, e := range s.ended {
+		status.Ended = append(status.Ended, e.current())
 	}
 	return status
 }
 
-// Add injects a fault. The fault replaces the node's fault, or the stream's fault of the same kind.
+// Add injects a fault. The fault replaces the node's fault, or its target's fault of the same kind.
 func (s *Set) Add(spec Spec) (Fault, error) {
 	if err := spec.validate(s.nodes.Names); err != nil {
 		return Fault{}, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	others := slices.DeleteFunc(slices.Clone(s.active), func(old Fault) bool { return spec.replaces(old.Spec) })
-	if len(others) >= maxFaults {
+	replaced := slices.IndexFunc(s.active, func(old *entry) bool { return spec.replaces(old.fault.Spec) })
+	if replaced < 0 && len(s.active) >= maxFaults {
 		return Fault{}, fmt.Errorf("%d faults are active: clear some first", maxFaults)
 	}
 	if err := s.applyToNode(spec); err != nil {
 		return Fault{}, err
+	}
+	if replaced >= 0 {
+		s.end(s.active[replaced])
 	}
 	s.lastID++
 	f := Fault{ID: s.lastID, Spec: spec, Text: spec.String()}
 	if d := spec.duration(); d > 0 {
 		f.EndsMs = time.Now().Add(d).UnixMilli()
 	}
-	s.publish(append(others, f))
+	s.active = append(s.active, &entry{fault: f})
+	s.publish()
 	s.log.Warn("injected a fault", "id", f.ID, "fault", f.Text, "duration", spec.duration())
 	wait.Wake(s.added)
 	return f, nil
@@ -115,18 +146,20 @@ func (s *Set) Add(spec Spec) (Fault, error) {
 func (s *Set) Clear(matches func(Fault) bool) (ended []Fault, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var kept []Fault
-	for _, f := range s.active {
-		if !matches(f) {
-			kept = append(kept, f)
-		} else if failed := s.applyToNode(Spec{Node: f.Node}); failed != nil {
-			kept, err = append(kept, f), errors.Join(err, failed)
-		} else {
-			ended = append(ended, f)
-			s.log.Info("an injected fault has ended", "id", f.ID, "fault", f.Text)
+	for _, e := range slices.Clone(s.active) {
+		if !matches(e.fault) {
+			continue
 		}
+		if failed := s.applyToNode(Spec{Node: e.fault.Node}); failed != nil {
+			err = errors.Join(err, failed)
+			continue
+		}
+		s.end(e)
+		ended = append(ended, e.current())
 	}
-	s.publish(kept)
+	if len(ended) > 0 {
+		s.publish()
+	}
 	return ended, err
 }
 
@@ -134,7 +167,7 @@ func (s *Set) Clear(matches func(Fault) bool) (ended []Fault, err error) {
 func (s *Set) Run(ctx context.Context) {
 	for {
 		var due <-chan time.Time
-		if s.rates.Load() != nil {
+		if s.Any() {
 			due = time.After(expireEvery)
 		}
 		select {
@@ -155,25 +188,24 @@ func (s *Set) applyToNode(spec Spec) error {
 	return s.nodes.Apply(spec)
 }
 
-// publish replaces the active faults. The caller holds s.mu.
-func (s *Set) publish(active []Fault) {
-	maps.DeleteFunc(s.lastActive, func(_ string, at time.Time) bool { return time.Since(at) >= stream.RepeatWindow })
-	for _, f := range s.active {
-		s.lastActive[f.Stream] = time.Now()
-	}
-	if s.active = active; len(active) == 0 {
-		s.rates.Store(nil)
+// end moves a fault from s.active to s.ended. The caller holds s.mu, and must publish the change.
+func (s *Set) end(e *entry) {
+	now := time.Now()
+	maps.DeleteFunc(s.lastActive, func(_ string, at time.Time) bool { return now.Sub(at) >= stream.RepeatWindow })
+	s.lastActive[e.fault.Stream] = now
+	e.fault.EndedMs = now.UnixMilli()
+	e.forget()
+	s.active = slices.DeleteFunc(s.active, func(other *entry) bool { return other == e })
+	s.ended = append(s.ended, e)
+	s.ended = slices.Delete(s.ended, 0, max(0, len(s.ended)-maxEnded))
+	s.log.Info("an injected fault has ended", "id", e.fault.ID, "fault", e.fault.Text, "calls", e.calls.Load())
+}
+
+// publish lets calls see s.active. The caller holds s.mu.
+func (s *Set) publish() {
+	if len(s.active) == 0 {
+		s.index.Store(nil)
 		return
 	}
-	all := make(map[string]Rates)
-	for _, f := range active {
-		if f.Stream == "" {
-			continue
-		}
-		if all[f.Stream] == nil {
-			all[f.Stream] = make(Rates)
-		}
-		all[f.Stream][f.Kind] = f.Rate
-	}
-	s.rates.Store(&all)
+	s.index.Store(newIndex(s.active))
 }

@@ -28,18 +28,31 @@ func TestFaultsReplaceEachOtherAndExpire(t *testing.T) {
 			}
 		}
 		for _, want := range []string{
-			`3 ["pause" "kill"] map[internal-error:0.1 throttle:0.5]`,
-			`1 ["pause" "kill" ""] map[internal-error:0.1]`,
+			`3 active, 2 ended, ["pause" "kill"] throttle`,
+			`1 active, 4 ended, ["pause" "kill" ""] `,
 		} {
 			time.Sleep(40 * time.Second)
 			s.mu.Lock() // also guards applied
-			got := fmt.Sprintf("%d %q %v", len(s.active), applied, s.OfStream("s"))
+			got := fmt.Sprintf("%d active, %d ended, %q %s", len(s.active), len(s.ended), applied, s.OfStream("s").Pick(0.4, Throttle, InternalError))
 			s.mu.Unlock()
 			if got != want {
 				t.Errorf("got %s, want %s", got, want)
 			}
 		}
 	})
+}
+
+func TestSetKeepsTheCountsOfTheFaultsThatEndedLast(t *testing.T) {
+	s := NewSet(Nodes{}, slog.New(slog.DiscardHandler))
+	for range maxEnded + 2 {
+		if _, err := s.Add(Spec{Kind: Throttle, Stream: "s", Rate: 1}); err != nil {
+			t.Fatal(err)
+		}
+		s.OfStream("s").Strike(Throttle)
+	}
+	if ended := s.Status().Ended; len(ended) != maxEnded || ended[0].ID != 2 || ended[0].Calls != 1 {
+		t.Errorf("%d faults have ended, the first is %+v", len(ended), ended[0])
+	}
 }
 
 func TestInvalidFaults(t *testing.T) {
@@ -51,6 +64,10 @@ func TestInvalidFaults(t *testing.T) {
 		{Kind: Throttle, Rate: 1},
 		{Kind: Throttle, Stream: "s", Rate: 20},
 		{Kind: Throttle, Stream: "s", Rate: 1, Node: "n"},
+		{Kind: Throttle, Stream: "s", Rate: 1, Table: "app"},
+		{Kind: Latency, Stream: "s", Rate: 1},
+		{Kind: LeaseErrors, Stream: "app", Rate: 1},
+		{Kind: LeaseErrors, Table: "app"},
 	} {
 		if spec.validate([]string{"n"}) == nil {
 			t.Errorf("%#v is valid", spec)

@@ -116,6 +116,7 @@ func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, failed *fun
 		if err != nil {
 			return nil, nil, err
 		}
+		s.repeatIfInjected(ctx, f, b, response)
 	}
 	if len(b.entries) == 0 && !b.final { // they have expired
 		return nil, nil, nil

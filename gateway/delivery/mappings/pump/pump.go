@@ -39,6 +39,8 @@ type Config struct {
 	NewTailReader func(tails.ReaderConfig) TailReader
 	// Reader returns the reader of a mapping. account is the cluster's.
 	Reader func(v *metadata.Stream, m *pb.Mapping, account string) reader.Reader
+	// Redelivers reports whether an injected fault repeats a batch of the stream with this id. It may be nil.
+	Redelivers func(stream uint64) bool
 	// PutRecord and PutObject store failure records. The bucket is one of the function's role.
 	PutRecord func(ctx context.Context, stream, key string, data []byte) error
 	PutObject func(ctx context.Context, function, bucket, key string, data []byte) error

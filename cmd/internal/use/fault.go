@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/alecthomas/kong"
@@ -15,15 +16,21 @@ import (
 
 // FaultCmd is `shardstream fault`. A subcommand that injects a fault has the name of the fault's kind.
 type FaultCmd struct {
-	Throttle        apiFaultCmd   `cmd:"" help:"Fail a stream's puts and gets with ProvisionedThroughputExceededException."`
-	InternalError   apiFaultCmd   `cmd:"" help:"Fail a stream's puts and gets with InternalFailure."`
-	ExpiredIterator apiFaultCmd   `cmd:"" help:"Fail a stream's gets with ExpiredIteratorException."`
-	Kill            nodeFaultCmd  `cmd:"" help:"Kill a node of the playground. It starts again when the fault ends."`
-	Pause           nodeFaultCmd  `cmd:"" help:"Pause a node of the playground, like a frozen machine."`
-	CutOff          nodeFaultCmd  `cmd:"" help:"Stop all traffic to and from a node of the playground."`
-	Slow            slowFaultCmd  `cmd:"" help:"Delay what a node of the playground sends."`
-	List            faultListCmd  `cmd:"" help:"List the active faults."`
-	Clear           faultClearCmd `cmd:"" help:"End one fault, or all."`
+	Chaos           faultChaosCmd   `cmd:"" help:"Play a random mix of all faults in a stream, with splits and merges."`
+	Throttle        apiFaultCmd     `cmd:"" help:"Throttle a stream's puts and all its readers, with errors such as ProvisionedThroughputExceededException."`
+	InternalError   apiFaultCmd     `cmd:"" help:"Fail a stream's puts and all its readers with InternalFailure."`
+	ExpiredIterator apiFaultCmd     `cmd:"" help:"Fail a stream's gets with ExpiredIteratorException."`
+	LostResponse    apiFaultCmd     `cmd:"" help:"Store a stream's puts, and then fail them. A retry stores the records again."`
+	Redeliver       apiFaultCmd     `cmd:"" help:"Deliver records again that a queue's worker or a mapping's function has finished."`
+	Latency         latencyFaultCmd `cmd:"" help:"Delay a stream's calls, and the events of its subscriptions."`
+	Disconnect      apiFaultCmd     `cmd:"" help:"End a stream's subscriptions early."`
+	LeaseErrors     leaseFaultCmd   `cmd:"" help:"Fail the calls to a lease table with InternalServerError, so that KCL workers lose their leases."`
+	Kill            nodeFaultCmd    `cmd:"" help:"Kill a node of the playground. It starts again when the fault ends."`
+	Pause           nodeFaultCmd    `cmd:"" help:"Pause a node of the playground, like a frozen machine."`
+	CutOff          nodeFaultCmd    `cmd:"" help:"Stop all traffic to and from a node of the playground."`
+	Slow            slowFaultCmd    `cmd:"" help:"Delay what a node of the playground sends."`
+	List            faultListCmd    `cmd:"" help:"List the active and ended faults, and how many calls each has affected."`
+	Clear           faultClearCmd   `cmd:"" help:"End one fault, or all."`
 }
 
 func (FaultCmd) Help() string {
@@ -32,6 +39,8 @@ API faults work in 'dev', in the playground, and at a gateway with --allow-fault
 Node faults need 'shardstream playground'. The command signs with the usual AWS credentials, and needs an unrestricted key.
 
 Examples:
+  shardstream fault chaos orders --seed 7         # does the application survive everything?
+  shardstream fault lost-response orders          # does the consumer ignore duplicates?
   shardstream fault throttle orders --rate 0.2    # does the producer resend failed records?
   shardstream fault expired-iterator orders       # does the consumer get a new iterator?
   shardstream fault kill node-2 --for 20s         # do puts go on?
@@ -64,7 +73,7 @@ func (f injectFlags) inject(e *cli.Env, command *kong.Context, spec faults.Spec)
 
 type apiFaultCmd struct {
 	StreamName string  `arg:"" name:"stream" help:"Name or ARN of the stream."`
-	Rate       float64 `default:"0.5" env:"-" help:"Share of the calls that fail, above 0 and at most 1. In PutRecords, each record fails on its own and is not stored."`
+	Rate       float64 `default:"0.5" env:"-" help:"Share of the calls, events or deliveries that the fault affects, above 0 and at most 1. In PutRecords, throttle and internal-error fail each record on its own."`
 	injectFlags
 }
 
@@ -74,6 +83,31 @@ func (c *apiFaultCmd) Run(e *cli.Env, command *kong.Context) error {
 		return err
 	}
 	return c.inject(e, command, faults.Spec{Stream: name, Rate: c.Rate})
+}
+
+type latencyFaultCmd struct {
+	StreamName string        `arg:"" name:"stream" help:"Name or ARN of the stream."`
+	Delay      time.Duration `default:"500ms" env:"-" help:"How long a call waits, at most 5s."`
+	Rate       float64       `default:"1" env:"-" help:"Share of the calls that wait, above 0 and at most 1."`
+	injectFlags
+}
+
+func (c *latencyFaultCmd) Run(e *cli.Env, command *kong.Context) error {
+	name, err := c.ResolveStream(e, c.StreamName)
+	if err != nil {
+		return err
+	}
+	return c.inject(e, command, faults.Spec{Stream: name, Rate: c.Rate, DelayMs: c.Delay.Milliseconds()})
+}
+
+type leaseFaultCmd struct {
+	Table string  `arg:"" help:"Name of the lease table, which is usually the application's name. It need not exist yet."`
+	Rate  float64 `default:"1" env:"-" help:"Share of the calls that fail, above 0 and at most 1. SDKs retry them, so a low rate costs no lease."`
+	injectFlags
+}
+
+func (c *leaseFaultCmd) Run(e *cli.Env, command *kong.Context) error {
+	return c.inject(e, command, faults.Spec{Table: c.Table, Rate: c.Rate})
 }
 
 type nodeFaultCmd struct {
@@ -107,17 +141,25 @@ func (c *faultListCmd) Run(e *cli.Env) error {
 	return c.Print(e, status, func(table io.Writer) {
 		if len(status.Faults) == 0 {
 			fmt.Fprintln(table, "no fault is active")
-			return
 		}
-		fmt.Fprintln(table, "ID\tFAULT\tENDS")
-		for _, f := range status.Faults {
-			ends := "when cleared"
-			if f.EndsMs != 0 {
-				ends = "in " + (time.Duration(f.EndsMs-status.AtMs) * time.Millisecond).Round(time.Second).String()
-			}
-			fmt.Fprintf(table, "%d\t%s\t%s\n", f.ID, f.Text, ends)
+		all := slices.Concat(status.Ended, status.Faults)
+		if len(all) > 0 {
+			fmt.Fprintln(table, "ID\tFAULT\tENDS\tCALLS")
+		}
+		for _, f := range all {
+			fmt.Fprintf(table, "%d\t%s\t%s\t%d\n", f.ID, f.Text, faultEnd(f, status.AtMs), f.Calls)
 		}
 	})
+}
+
+func faultEnd(f faults.Fault, nowMs int64) string {
+	switch {
+	case f.EndedMs != 0:
+		return "ended"
+	case f.EndsMs == 0:
+		return "when cleared"
+	}
+	return "in " + (time.Duration(f.EndsMs-nowMs) * time.Millisecond).Round(time.Second).String()
 }
 
 type faultClearCmd struct {

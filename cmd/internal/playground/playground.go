@@ -37,6 +37,9 @@ type Config struct {
 	Acknowledge   string
 	Functions     []string
 	CallTimeout   time.Duration // of the functions; 0 for the default
+	// Ephemeral means that the caller removes Dir afterwards, so a stop kills the processes.
+	Ephemeral       bool
+	TransitionDelay *time.Duration // nil for the default
 
 	Endpoint string // the URL at which this machine reaches the gateway
 	Console  string // the URL of the console
@@ -47,6 +50,8 @@ type Config struct {
 	Operator net.Listener
 	Out      io.Writer
 	Logger   *slog.Logger
+	// Serving runs once all processes serve. Its error ends the playground.
+	Serving func() error
 
 	// Guard is the input of child.Guard. Only Linux can kill children with their parent. Elsewhere they
 	// would keep their ports and directories after a SIGKILL or a closed terminal.
@@ -92,23 +97,12 @@ func Run(ctx context.Context, c *Config) error {
 		}
 		s.tasks.Go(func() { forward(s.ctx, c.Operator, id, strings.Split(c.ports(0), ",")) })
 	}
+	if err := c.Serving(); err != nil {
+		return err
+	}
 	c.banner(c.Out, nodes)
 	s.watch()
 	return nil
-}
-
-func (c *Config) port(node, offset int) string {
-	return net.JoinHostPort(host, strconv.Itoa(c.BasePort+10*node+offset))
-}
-
-// ports returns one address of each node, separated by commas. offset selects the port: 0 for gRPC,
-// 1 for raft, 2 for gossip, 3 for HTTP.
-func (c *Config) ports(offset int) string {
-	list := make([]string, c.Nodes)
-	for i := range list {
-		list[i] = c.port(i+1, offset)
-	}
-	return strings.Join(list, ",")
 }
 
 func (c *Config) broker(program string, i int) *process {
@@ -121,6 +115,9 @@ func (c *Config) broker(program string, i int) *process {
 			"--advertise", host, "--join", c.ports(2), "--bootstrap-expect", strconv.Itoa(c.Nodes),
 			"--journal-budget", "268435456", "--disk-reserve", "268435456", "--shutdown-timeout", "5s", "--in-playground",
 		},
+	}
+	if c.Ephemeral {
+		p.args = append(p.args, "--lazy-journal")
 	}
 	// A flag with a default value would override the settings of a rehearsal.
 	if c.Account != "" {
@@ -152,6 +149,9 @@ func (c *Config) gateway(program string, nodes []string) *process {
 		p.args = append(p.args, c.Rehearsal.GatewayFlags...)
 		p.ready = "http://" + c.port(0, 3) + "/readyz" // the admin port needs no TLS
 	}
+	if c.TransitionDelay != nil {
+		p.args = append(p.args, "--transition-delay="+c.TransitionDelay.String())
+	}
 	if c.CallTimeout > 0 {
 		p.args = append(p.args, "--function-timeout", c.CallTimeout.String())
 	}
@@ -159,21 +159,6 @@ func (c *Config) gateway(program string, nodes []string) *process {
 		p.args = append(p.args, "--function="+strings.ReplaceAll(f, ",", `\,`))
 	}
 	return p
-}
-
-// CheckPorts fails if a broker's port is in use. Otherwise the error would appear only in a child's log.
-func (c *Config) CheckPorts() error {
-	for i := range c.Nodes {
-		for offset := range 4 {
-			address := c.port(i+1, offset)
-			l, err := net.Listen("tcp", address)
-			if err != nil {
-				return fmt.Errorf("port in use: %s: stop the other playground, or give another --base-port", address)
-			}
-			l.Close()
-		}
-	}
-	return nil
 }
 
 // Lock creates the directory and reserves it for this process.

@@ -111,7 +111,7 @@ func (p *process) awaitReady(ctx context.Context) error {
 			return ctx.Err()
 		case <-p.done:
 			return fmt.Errorf("%s ended before it served (%s); its log, %s, ends with:\n%s", p.name, p.cmd.ProcessState, p.logPath(), p.lastLines())
-		case <-time.After(50 * time.Millisecond):
+		case <-time.After(20 * time.Millisecond):
 		}
 	}
 }
@@ -133,10 +133,10 @@ func (p *process) lastLines() string {
 	return "  " + strings.Join(all[max(0, len(all)-lines):], "\n  ")
 }
 
-// stopAll asks processes to end at the same time, and kills those that have not ended after killAfter.
-func stopAll(processes []*process) {
+// stopAll sends processes a signal at the same time, and kills those that have not ended after killAfter.
+func stopAll(processes []*process, first syscall.Signal) {
 	for _, p := range processes {
-		p.signal(syscall.SIGTERM)
+		p.signal(first)
 		p.signal(syscall.SIGCONT) // a paused process handles SIGTERM only afterwards
 		defer time.AfterFunc(killAfter, func() { p.signal(syscall.SIGKILL) }).Stop()
 	}

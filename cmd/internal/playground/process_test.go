@@ -53,7 +53,7 @@ func TestProcess(t *testing.T) {
 	if err := n.start(os.Stdin, io.Discard, ended); err != nil {
 		t.Fatal(err)
 	}
-	stopAll([]*process{n})
+	stopAll([]*process{n}, syscall.SIGTERM)
 	if outcome := n.cmd.ProcessState.String(); outcome != "signal: terminated" {
 		t.Errorf("the stop has ended the process with %s", outcome)
 	}

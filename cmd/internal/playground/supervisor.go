@@ -18,12 +18,13 @@ const restartPause = time.Second
 
 // supervisor owns the playground's processes. Only one goroutine calls its methods.
 type supervisor struct {
-	ctx     context.Context
-	cancel  context.CancelFunc
-	out     io.Writer
-	log     *slog.Logger
-	restart bool
-	guard   io.Writer
+	ctx        context.Context
+	cancel     context.CancelFunc
+	out        io.Writer
+	log        *slog.Logger
+	restart    bool
+	stopSignal syscall.Signal
+	guard      io.Writer
 
 	processes map[string]*process
 	ended     chan *process
@@ -38,6 +39,10 @@ func newSupervisor(ctx context.Context, c *Config) *supervisor {
 		out: c.Out, log: c.Logger, restart: c.Restart, guard: c.Guard, processes: make(map[string]*process),
 		ended: make(chan *process, c.Nodes+1), // has room for every child, as process.start requires
 		due:   make(chan *process), requests: make(chan faults.Spec),
+	}
+	s.stopSignal = syscall.SIGTERM
+	if c.Ephemeral {
+		s.stopSignal = syscall.SIGKILL
 	}
 	s.ctx, s.cancel = context.WithCancel(ctx)
 	return s
@@ -179,6 +184,6 @@ func (s *supervisor) stop() {
 			brokers = append(brokers, p)
 		}
 	}
-	stopAll(gateways)
-	stopAll(brokers)
+	stopAll(gateways, s.stopSignal)
+	stopAll(brokers, s.stopSignal)
 }

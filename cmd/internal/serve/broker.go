@@ -66,6 +66,7 @@ type BrokerCmd struct {
 	ShutdownTimeout  time.Duration `default:"30s" group:"Requests and shutdown:" help:"How long a shutdown may take to hand over shard leadership, finish requests in flight and checkpoint the journal."`
 
 	checkFlag
+	LazyJournal  bool `hidden:"" env:"-" help:"Prepare journal files only when they are needed, for a playground that a test starts."`
 	InPlayground bool `hidden:"" env:"-" help:"Take network faults from the playground that started this process."`
 }
 
@@ -220,6 +221,7 @@ func (c *BrokerCmd) config(e *cli.Env) (broker.Config, error) {
 	cfg.DataDir, cfg.NodeID, cfg.Zone = c.DataDir, stream.NodeID(c.NodeID), c.Zone
 	cfg.GossipBind, cfg.Advertise, cfg.Join, cfg.BootstrapExpect = c.GossipListen, c.Advertise, c.Join, c.BootstrapExpect
 	cfg.JournalBudget, cfg.DiskReserve, cfg.ReplaceAfter, cfg.CatchUpRate = c.JournalBudget, c.DiskReserve, c.ReplaceAfter, c.CatchUpRate
+	cfg.LazyJournal = c.LazyJournal
 	cfg.SpreadLeaders = c.Leaders == "spread"
 	cfg.KeepSlowBrokers = c.AvoidSlowBrokers == "off"
 	cfg.NoAutoBalance = c.AutoRebalance == "off"

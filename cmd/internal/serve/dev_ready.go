@@ -25,7 +25,7 @@ type readyNote struct {
 	Certificate string `json:"certificate,omitempty"`
 }
 
-// readyFile is the file that exists while dev serves. Without a path, its methods do nothing.
+// readyFile is the file that exists while dev or the playground serves. Without a path, its methods do nothing.
 type readyFile struct {
 	path    string
 	written []byte
@@ -53,7 +53,7 @@ func (f *readyFile) removeEarlier() error {
 	return nil
 }
 
-// isReadyFile reports whether dev may replace a file. An empty file counts, because mktemp makes one.
+// isReadyFile reports whether a new run may replace a file. An empty file counts, because mktemp makes one.
 func isReadyFile(path string, info fs.FileInfo) bool {
 	if !info.Mode().IsRegular() || info.Size() > 64<<10 {
 		return false

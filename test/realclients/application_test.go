@@ -30,6 +30,7 @@ type application struct {
 	deliveries int                            // how many records were processed, with repeats
 	perWorker  map[string]int                 // the deliveries of each worker
 	ended      map[string]string              // for each shard that has ended, the worker that read its end
+	lostLeases int                            // how often a worker has lost a lease
 	unknown    []string                       // lines that are not events
 	values     map[string]bool                // with valuesOnly: processed values that findPlaces has not placed yet
 }
@@ -69,7 +70,9 @@ func (a *application) recordEvent(worker, line string) {
 		a.perWorker[worker]++
 	case len(f) == 2 && f[0] == "ended":
 		a.ended[f[1]] = worker
-	case len(f) == 2 && (f[0] == "leased" || f[0] == "lost"):
+	case len(f) == 2 && f[0] == "lost":
+		a.lostLeases++
+	case len(f) == 2 && f[0] == "leased":
 	default:
 		a.unknown = append(a.unknown, worker+": "+line)
 	}

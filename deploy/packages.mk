@@ -72,6 +72,8 @@ $(PYTHON_TOOLS)/wheel-installed: $(PYTHON_TOOLS)/installed $(WHEEL_FILES)
 
 PYTEST = ln -sf '$(abspath $(BIN))' $(PYTHON_TOOLS)/bin/shardstream \
   && PYTHONDONTWRITEBYTECODE=1 $(PYTHON_TOOLS)/bin/pytest --quiet --tb=short -p no:cacheprovider
+LINK_NPM_PROGRAM = program=$(NODE_TOOLS)/shardstream-$$(node -p 'process.platform + "-" + process.arch')/bin \
+  && mkdir -p $$program && ln -sf '$(abspath $(BIN))' $$program/shardstream
 
 ## Test the pytest fixture, the npm package's start() and the recipes of docs/develop/testing.md.
 test.packages: build test-python test-npm $(GOTESTSUM)
@@ -100,8 +102,7 @@ lint.npm: $(NPM_LIBRARY)/package.json
 	cd deploy/npm && npm run --silent lint
 
 test-npm: build $(NPM_LIBRARY)/package.json
-	@program=$(NODE_TOOLS)/shardstream-$$(node -p 'process.platform + "-" + process.arch')/bin \
-	  && mkdir -p $$program && ln -sf '$(abspath $(BIN))' $$program/shardstream
+	@$(LINK_NPM_PROGRAM)
 	@cd deploy/npm && $(OWN_NETWORK) npm test --silent
 endif
 
@@ -117,7 +118,9 @@ endif
 test-outside.junit:
 	SHARDSTREAM_CLIENTS=1 $(GO) test -v -count=1 -run '^TestJava' ./test/recipes
 
-## Time a pytest suite of 50 tests with our fixture, and with moto's server.
-bench.fixture: build $(PYTHON_TOOLS)/wheel-installed $(ORACLES)/installed
+## Time a pytest suite of 50 tests with our fixture and with moto's server, and the start of a cluster of three.
+bench.fixture: build $(PYTHON_TOOLS)/wheel-installed $(NPM_LIBRARY)/package.json $(ORACLES)/installed
 	@echo 'Shardstream:' && $(PYTEST) deploy/python/bench
+	@$(PYTHON_TOOLS)/bin/python -B deploy/python/bench/cluster_start.py
+	@$(LINK_NPM_PROGRAM) && node deploy/npm/bench/cluster-start.mjs
 	@echo 'moto:' && $(PYTEST) deploy/python/bench --moto=$(abspath $(ORACLES))/venv/bin/python

@@ -42,8 +42,12 @@ export class Process {
     });
   }
 
+  get isStopped(): boolean {
+    return this.stopped !== undefined;
+  }
+
   error(what: string): Error {
-    if (this.stopped) return new Error(`${what} (it was stopped)`);
+    if (this.isStopped) return new Error(`${what} (it was stopped)`);
     const tail = Buffer.alloc(logTailBytes);
     const size = readSync(this.log, tail, 0, tail.length, Math.max(0, fstatSync(this.log).size - tail.length));
     const state = this.outcome ?? "it still runs";

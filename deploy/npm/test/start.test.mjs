@@ -180,3 +180,37 @@ for (const [name, last] of [
     while (readdirSync(TMPDIR).length > 0) await sleep(10, undefined, { signal: t.signal });
   });
 }
+
+test("chaos reports its steps and counts, which the node keeps until the reset", async (t) => {
+  const node = await started(t, "--stream", "orders");
+  const kinesis = new Kinesis({ ...node.clientConfig, maxAttempts: 1 });
+  await assert.rejects(node.chaos("missing", { seed: 1 }).done, /no stream missing/);
+  const chaos = node.chaos("orders", { seed: 1, seconds: 1 });
+  assert.equal(chaos.running, true);
+  const { calls, log } = await chaos.done;
+  assert.deepEqual([chaos.running, calls.split, calls.merge, calls.throttle], [false, 1, 1, 0]);
+  assert.match(log, /loses the response/);
+  await node.fault("lost-response", "orders");
+  await assert.rejects(kinesis.putRecord(record), { name: /^InternalFailure/ });
+  await node.fault("lease-errors", { table: "billing" });
+  await node.clearFaults();
+  assert.equal((await node.faultCounts())["lost-response"], 1);
+  await node.reset();
+  assert.deepEqual(await node.faultCounts(), {});
+});
+
+test("a cluster survives a kill, comes back empty, and leaves nothing", async (t) => {
+  setEnv(t, { TMPDIR: temporaryFolder(t) });
+  const cluster = await start({ nodes: 3, flags: ["--stream", "orders"] });
+  t.after(cluster.stop);
+  const kinesis = new Kinesis(cluster.clientConfig);
+  await kinesis.createStream({ StreamName: "other", ShardCount: 1 });
+  await cluster.fault("kill", { node: "node-1" });
+  await kinesis.putRecord(record);
+  assert.ok((await cluster.faultCounts()).kill > 0);
+  await cluster.reset();
+  assert.deepEqual((await kinesis.listStreams({})).StreamNames, ["orders"]);
+  await cluster.stop();
+  assert.deepEqual(readdirSync(process.env.TMPDIR), []);
+  await assert.rejects(cluster.reset(), /it was stopped/);
+});

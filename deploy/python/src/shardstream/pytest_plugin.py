@@ -14,6 +14,7 @@ _early_nodes: dict[pytest.Config, Node] = {}
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addini("shardstream_flags", "More flags for 'shardstream dev', such as --stream orders:4.", type="args")
+    parser.addini("shardstream_cluster_flags", "More flags for 'shardstream playground'.", type="args")
     parser.addini("shardstream_mocked", "Which of cloudwatch, dynamodb, lambda and sts your mocks serve.", type="args")
     parser.addini(
         "shardstream_early",
@@ -67,10 +68,28 @@ def shardstream_node(pytestconfig: pytest.Config) -> Iterator[Node]:
 def shardstream(shardstream_node: Node, _shardstream_boto3: _Boto3Session) -> Iterator[Node]:
     """An empty Kinesis endpoint. The AWS clients that the test creates call it."""
     shardstream_node.reset()
-    with shardstream_node.use_env(), _only_local_streams():
-        _shardstream_boto3.swap()
+    with _in_use(shardstream_node, _shardstream_boto3):
         yield shardstream_node
-        _shardstream_boto3.swap()
+
+
+@pytest.fixture
+def shardstream_cluster(pytestconfig: pytest.Config, _shardstream_boto3: _Boto3Session) -> Iterator[Node]:
+    """Like `shardstream`, but a new cluster of three nodes, which also has node faults."""
+    flags, mocked = pytestconfig.getini("shardstream_cluster_flags"), pytestconfig.getini("shardstream_mocked")
+    try:
+        cluster = start(*flags, nodes=3, mocked=mocked)
+    except (Error, ValueError) as error:
+        raise pytest.fail.Exception(str(error), pytrace=False) from None
+    with cluster, _in_use(cluster, _shardstream_boto3):
+        yield cluster
+
+
+@contextmanager
+def _in_use(node: Node, session: _Boto3Session) -> Iterator[None]:
+    with node.use_env(), _only_local_streams():
+        session.swap()
+        yield
+        session.swap()
 
 
 @contextmanager

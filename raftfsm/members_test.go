@@ -59,6 +59,18 @@ func (c *trio) otherThan(old *Node) *Node {
 	return nil
 }
 
+func TestNewClusterNeedsNoTimeoutForItsFirstLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, began := newTrio(t, 3), time.Now()
+		for i := range c.nodes {
+			c.open(len(c.nodes) - 1 - i) // this network refuses a connection to a node that is not open
+		}
+		if lead, took := c.leader(), time.Since(began); lead != c.nodes[0] || took >= raftTimeout { // simulated time
+			t.Errorf("%s leads after %v", lead.ID(), took)
+		}
+	})
+}
+
 // TestClusterIsFoundedOnce checks that the other nodes have no state until the founder calls them.
 func TestClusterIsFoundedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -266,7 +266,7 @@ func Open(cfg Config) (_ *Node, err error) {
 	if peers != nil {
 		n.wg.Go(n.stallLoop)
 	}
-	n.electNow()
+	n.electNow(cfg.Founders)
 	return n, nil
 }
 

@@ -155,10 +155,15 @@ func (n *Node) setTimers(heartbeat time.Duration) {
 	n.reload(func(r *raft.ReloadableConfig) { r.HeartbeatTimeout, r.ElectionTimeout = heartbeat, election })
 }
 
-// electNow starts an election at once if this node is the only voter. Lowering
-// the heartbeat timeout makes raft check it immediately.
-func (n *Node) electNow() {
-	if n.raft.State() == raft.Follower && slices.Equal(votingServers(n.configuration()), []string{n.ID()}) {
+// electNow starts an election at once if this node is the only voter, or the first of the founders and
+// has only the founding entry. Lowering the heartbeat timeout makes raft check it immediately.
+func (n *Node) electNow(founders []Server) {
+	isOnlyVoter := slices.Equal(votingServers(n.configuration()), []string{n.ID()})
+	isFirstFounder := len(founders) > 0 && founders[0].ID == n.ID() && n.raft.LastIndex() == 1
+	if n.raft.State() != raft.Follower {
+		return
+	}
+	if isOnlyVoter || isFirstFounder {
 		n.setTimers(raftTimeout - time.Millisecond)
 		n.setTimers(raftTimeout)
 	}

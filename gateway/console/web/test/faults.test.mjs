@@ -18,4 +18,10 @@ test("an injected throttle fails test puts, and shows on every view until it is 
   await panel.waitFor({ state: "detached" });
   await banner.getByRole("button", { name: "Undo: test-puts throttles 50 %" }).click();
   await banner.waitFor({ state: "detached" });
+
+  await page.goBack();
+  await panel.getByRole("row", { name: /^test-puts throttles 50 %.* ended [1-9]/ }).waitFor();
+  await panel.getByRole("textbox", { name: "Lease table" }).fill("billing");
+  await panel.getByRole("button", { name: "Fail calls billing" }).click();
+  await banner.getByText("billing fails 100 % of lease calls 0 calls").waitFor();
 });

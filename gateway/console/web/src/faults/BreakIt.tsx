@@ -6,6 +6,7 @@ import { useMirrors } from "../mirrors/model";
 import { Button, Card, ErrorNotice, Field } from "../ui";
 import { inject, prepareStream, testStream, undo, useFaults } from "./model";
 import type { FaultSpec, Streams } from "./model";
+import { FaultCounts } from "./FaultCounts";
 import { TestPuts } from "./TestPuts";
 
 const nodeFaults = [
@@ -16,9 +17,22 @@ const nodeFaults = [
 ];
 
 const apiFaults = [
-  { kind: "throttle", label: "Throttle", hint: "ProvisionedThroughputExceededException for puts and gets" },
-  { kind: "internal-error", label: "Internal errors", hint: "InternalFailure for puts and gets" },
+  { kind: "throttle", label: "Throttle", hint: "Throttling errors for puts and all readers" },
+  { kind: "internal-error", label: "Internal errors", hint: "InternalFailure for puts and all readers" },
   { kind: "expired-iterator", label: "Expire iterators", hint: "ExpiredIteratorException for gets" },
+  {
+    kind: "lost-response",
+    label: "Lose responses",
+    hint: "Stores puts and then fails them, so retries cause duplicates.",
+  },
+  { kind: "redeliver", label: "Redeliver", hint: "Repeats finished records for queues and mappings." },
+  {
+    kind: "latency",
+    label: "Delay",
+    hint: "Delays calls and the events of subscriptions by 500 ms.",
+    delayMs: 500,
+  },
+  { kind: "disconnect", label: "Disconnect", hint: "Ends subscriptions early." },
 ];
 
 /** The panel that injects faults. It is absent if the gateway allows none. */
@@ -27,6 +41,7 @@ export function BreakIt() {
   const [durationMs, setDurationMs] = useState(60_000);
   const [stream, setStream] = useState(testStream);
   const [rate, setRate] = useState(0.5);
+  const [table, setTable] = useState("");
   const streams = usePoll<Streams>(status?.allowed ? "streams" : null, 5000).data?.streams ?? [];
   const mirrors = useMirrors(stream !== testStream);
   if (!status?.allowed) return null;
@@ -43,7 +58,7 @@ export function BreakIt() {
           <div class="row">
             <Choice label="Stream" options={names} format={String} value={stream} onChange={setStream} />
             <Choice
-              label="Error rate"
+              label="Rate"
               options={[0.01, 0.1, 0.5, 1]}
               format={formatPercent}
               value={rate}
@@ -62,6 +77,23 @@ export function BreakIt() {
             {apiFaults.map((fault) => (
               <FaultButton {...fault} {...common} stream={stream} rate={rate} />
             ))}
+          </div>
+          <div class="fault-row">
+            <strong>Leases</strong>
+            <input
+              aria-label="Lease table"
+              placeholder="Lease table"
+              value={table}
+              onInput={(event) => setTable(event.currentTarget.value.trim())}
+            />
+            <FaultButton
+              kind="lease-errors"
+              label="Fail calls"
+              hint="Fails all calls to the table, so KCL workers lose their leases."
+              {...common}
+              table={table}
+              rate={1}
+            />
           </div>
           {status.nodes.map((node) => (
             <div class="fault-row">
@@ -85,6 +117,7 @@ export function BreakIt() {
           <TestPuts key={stream} stream={stream} />
         )}
       </div>
+      <FaultCounts status={status} />
     </Card>
   );
 }
@@ -95,9 +128,11 @@ interface FaultButtonProps extends FaultSpec {
   change: (action: () => Promise<unknown>) => void;
 }
 
+const targetOf = ({ node, stream, table }: FaultSpec) => node ?? stream ?? table;
+
 function FaultButton({ label, hint, change, ...spec }: FaultButtonProps) {
   const active = useFaults().status?.faults.find(
-    ({ kind, node, stream }) => kind === spec.kind && node === spec.node && stream === spec.stream,
+    (fault) => fault.kind === spec.kind && targetOf(fault) === targetOf(spec),
   );
   async function toggle() {
     if (active) return undo(active);
@@ -108,7 +143,8 @@ function FaultButton({ label, hint, change, ...spec }: FaultButtonProps) {
     <Button
       small
       title={hint}
-      aria-label={`${label} ${spec.node ?? spec.stream}`}
+      aria-label={`${label} ${targetOf(spec)}`}
+      disabled={!targetOf(spec)}
       aria-pressed={Boolean(active)}
       onClick={() => change(toggle)}
     >

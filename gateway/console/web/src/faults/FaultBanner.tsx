@@ -39,7 +39,9 @@ function FaultBanner({ stale }: { stale: boolean }) {
         <span class="fault" key={fault.id}>
           <span class="breakable">
             {fault.text}{" "}
-            <small class="muted">{stale ? "may have ended" : timeLeft(fault, status.atMs)}</small>
+            <small class="muted">
+              {plural(fault.calls, "call")}, {stale ? "may have ended" : timeLeft(fault, status.atMs)}
+            </small>
           </span>
           <Button small aria-label={`Undo: ${fault.text}`} onClick={() => change(() => undo(fault))}>
             Undo

@@ -6,6 +6,7 @@ import { useAction, type Poll } from "../lib/hooks";
 export interface FaultSpec {
   kind: string;
   stream?: string;
+  table?: string;
   rate?: number;
   node?: string;
   delayMs?: number;
@@ -15,7 +16,9 @@ export interface FaultSpec {
 export interface Fault extends FaultSpec {
   id: number;
   text: string;
+  calls: number;
   endsMs?: number;
+  endedMs?: number;
 }
 
 export interface FaultStatus {
@@ -23,6 +26,7 @@ export interface FaultStatus {
   atMs: number;
   nodes: string[];
   faults: Fault[];
+  ended: Fault[];
 }
 
 export const FaultsContext = createContext<Poll<FaultStatus>>({ refresh() {} });

@@ -28,9 +28,10 @@ def is_running(pid: int) -> bool:
 def test_naive_counter_fails_and_correct_one_passes(pytester: pytest.Pytester) -> None:
     """SEEDS=20 tries more schedules."""
     seeds = int(os.environ.get("SEEDS", "1"))
-    result = pytester.runpytest_subprocess(ROOT / "examples" / "orders", "-n2", "-rf", "-vv", "-p", "no:cacheprovider")
+    result = pytester.runpytest_subprocess(ROOT / "examples" / "orders", "-n2", "-p", "no:cacheprovider")
     result.assert_outcomes(passed=seeds, failed=seeds)
-    counts = re.findall(r"FAILED .*test_naive_counter.* counted (\d+) of (\d+) orders", result.stdout.str())
+    result.stdout.no_fnmatch_line("FAILED *test_correct_counter*")
+    counts = re.findall(r"(?m)^E +AssertionError: counted (\d+) of (\d+) orders", result.stdout.str())
     assert [int(counted) > int(sent) for counted, sent in counts] == [True] * seeds
 
 

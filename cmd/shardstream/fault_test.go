@@ -58,3 +58,20 @@ func TestFaultChaosNeedsAGatewayThatAllowsFaults(t *testing.T) {
 	d := startNode(t, "--stream=s", "--no-allow-faults")
 	expectError(t, "fault chaos s --endpoint "+d.endpoint, 1, "--allow-faults")
 }
+
+func TestRedeliverRepeatsAnAcknowledgedRecordOnceAndMakesNoDeadLetter(t *testing.T) {
+	d := startNode(t, "--stream=s", "--transition-delay=0", "--queues-on-provisioned")
+	t.Setenv("SHARDSTREAM_ENDPOINT", d.endpoint)
+	for _, c := range []struct{ args, want string }{
+		{"put s", ""},
+		{"queue create q s --from trim-horizon --max-receives 1", ""},
+		{"fault redeliver s --rate 1", ""},
+		{"queue receive q --ack --wait 20s", "job"},
+		{"queue receive q --ack --wait 20s", "job"},
+		{"fault list", "  1\n"},
+	} {
+		if status, stdout, stderr := runCLI(t, "job\n", strings.Fields(c.args)...); status != 0 || !strings.Contains(stdout, c.want) {
+			t.Fatalf("%s: status %d, %q, %q; want %q", c.args, status, stdout, stderr, c.want)
+		}
+	}
+}

@@ -45,12 +45,15 @@ func (d *draft) noteBackup(c *pb.NoteBackup) *pb.CommandResult {
 		note := &pb.BackupNote{
 			Location: c.GetLocation(), Series: cmp.Or(c.GetStart().GetSeries(), old.GetSeries()), Outcome: cmp.Or(c.GetOutcome(), old.GetOutcome()),
 			FirstMs: cmp.Or(old.GetFirstMs(), d.now), CompletedMs: old.GetCompletedMs(), ByOlderRelease: old.GetByOlderRelease(),
+			FailedMs: old.GetFailedMs(), Failure: old.GetFailure(),
 		}
 		if level := LevelOf(d.brokers); c.GetOutcome() != nil && level >= FeatureBackupLevels {
 			note.ByOlderRelease = c.GetOutcome().GetFeatureLevel() < level
 		}
 		if o := c.GetOutcome(); o != nil && o.GetProblem() == "" {
 			note.CompletedMs = d.now
+		} else if o != nil && d.AllHave(FeatureBackupFailures) {
+			note.FailedMs, note.Failure = d.now, o.GetProblem()
 		}
 		notes = append([]*pb.BackupNote{note}, notes[:min(len(notes), maxBackupLocations-1)]...)
 	}

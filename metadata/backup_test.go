@@ -46,3 +46,21 @@ func TestBackupNotes(t *testing.T) {
 		t.Errorf("a successor has inherited %v", c.Backups)
 	}
 }
+
+func TestBackupNoteKeepsItsLastFailure(t *testing.T) {
+	for level, want := range map[uint32]string{FeatureBackupFailures - 1: "", FeatureBackupFailures: "no space"} {
+		w := newWorld(t)
+		broker := register("a", "disk-a")
+		broker.GetRegisterBroker().Broker.FeatureLevel = level
+		w.must(broker)
+		for _, problem := range []string{"no space", ""} {
+			w.now += 1000
+			note := &pb.NoteBackup{Location: "x", Step: &pb.NoteBackup_Outcome{Outcome: &pb.BackupOutcome{Problem: problem}}}
+			w.must(&pb.Command{Op: &pb.Command_NoteBackup{NoteBackup: note}})
+		}
+		n := BackupNote(w.s.Cluster(), "x")
+		if hasTime := n.FailedMs > 0 && n.FailedMs < n.CompletedMs; n.Failure != want || hasTime != (want != "") {
+			t.Errorf("level %d: got %v", level, n)
+		}
+	}
+}

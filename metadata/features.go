@@ -27,6 +27,8 @@ const (
 	FeatureRetention = 17
 	// FeatureStreamRestore is the level at which an operator can restore one stream.
 	FeatureStreamRestore = 17
+	// FeatureBackupFailures is the level at which a location's note keeps its last failure.
+	FeatureBackupFailures = 17
 )
 
 // These levels changed the effect of existing commands. Only the replay of an old Raft log needs them.

@@ -52,6 +52,37 @@ func (v *View) Disk(node string) *DiskUsage {
 	return d
 }
 
+// Disks sums up the brokers' space for replicas.
+type Disks struct {
+	Capacity int64 `json:"capacityBytes"`
+	Used     int64 `json:"usedBytes"`
+	// FirstFull is the broker whose disk is full, or will be full first. It is empty if all have enough for the current rates.
+	FirstFull     string `json:"firstFull,omitempty"`
+	FullInSeconds int64  `json:"fullInSeconds,omitempty"` // of FirstFull; 0: now
+	Unknown       int    `json:"unknown,omitempty"`       // the brokers that the figures omit
+}
+
+func sumDisks(nodes []NodeStatus) (sum Disks) {
+	for _, n := range nodes {
+		d := n.Disk
+		if d == nil {
+			sum.Unknown++
+			continue
+		}
+		sum.Capacity += d.Capacity
+		sum.Used += d.Used
+		seconds, fills := d.FullInSeconds, d.FullInSeconds > 0
+		if d.Used >= d.Capacity {
+			seconds, fills = 0, true
+		}
+		isFirst := sum.FirstFull == "" || seconds < sum.FullInSeconds
+		if fills && isFirst {
+			sum.FirstFull, sum.FullInSeconds = n.Node, seconds
+		}
+	}
+	return sum
+}
+
 func (d *DiskUsage) space() placement.Disk { return placement.Disk{Capacity: d.Capacity, Used: d.Used} }
 
 // hasCapacity reports whether the broker would accept puts without any replica. It reports at least 1 byte.

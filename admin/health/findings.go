@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"shardstream/admin/avoided"
+	"shardstream/admin/lag"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -30,6 +31,25 @@ type Finding struct {
 	LowDisk bool `json:"lowDisk,omitempty"`
 	// Topic marks other notes that need an operator's attention. It is "backup", "gateway" or "broker".
 	Topic string `json:"topic,omitempty"`
+	// Attention names the kind of thing that needs attention, such as "cluster", "disk" or "consumer". It is empty if the
+	// finding only informs. StatusOf sets it.
+	Attention string `json:"attention,omitempty"`
+}
+
+func (f Finding) attention() string {
+	switch {
+	case f.Consumer != nil && !f.Consumer.Reason.NeedsAttention():
+		return ""
+	case f.Consumer != nil && f.Consumer.Kind == lag.MirrorKind:
+		return "mirror"
+	case f.Consumer != nil:
+		return "consumer"
+	case f.LowDisk:
+		return "disk"
+	case f.Severity != Note:
+		return cmp.Or(f.Topic, "cluster")
+	}
+	return f.Topic
 }
 
 // ShardCounts counts the shards that take or hold records, and those with each problem.

@@ -26,6 +26,8 @@ type Status struct {
 	RepairRoom    []RepairRoom `json:"repairRoom"`
 	CatchUp       []CatchUp    `json:"catchingUp"`
 	Findings      []Finding    `json:"findings"`
+	Disks         Disks        `json:"disks"`
+	Backups       []Backup     `json:"backups"`
 }
 
 // HasQuorum reports whether most voters respond. The voters are unknown only if no broker responds.
@@ -82,7 +84,10 @@ func StatusOf(v *View, h *Report) Status {
 	}
 	r.Archive, r.EarlierChunks = v.archiveLocation(), v.earlierChunks()
 	r.Leaders, r.RepairRoom = leadersOf(v, raft.Leader), RepairRooms(v)
-	r.Gateways = v.Gateways()
+	r.Gateways, r.Backups = v.Gateways(), Backups(v.Meta.Cluster)
+	for i, f := range r.Findings {
+		r.Findings[i].Attention = f.attention()
+	}
 	if u := UpgradeOf(v); u.State == UpgradeRolling || u.State == UpgradeHeld {
 		r.Upgrade = &u
 	}
@@ -99,6 +104,7 @@ func StatusOf(v *View, h *Report) Status {
 			Disk: v.Disk(b.NodeId),
 		})
 	}
+	r.Disks = sumDisks(r.Nodes)
 	return r
 }
 

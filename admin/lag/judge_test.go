@@ -202,7 +202,7 @@ func TestDefaultAdapterNeedsOnlyTheMetadata(t *testing.T) {
 
 func TestTroubleHasItsLevelInJSON(t *testing.T) {
 	got, err := json.Marshal(Trouble{Reason: AtRisk, What: "w", Do: "d"})
-	if want := `{"reason":"at-risk","what":"w","do":"d","level":"warning"}`; err != nil || string(got) != want {
+	if want := `{"reason":"at-risk","what":"w","do":"d","level":"warning","attention":true}`; err != nil || string(got) != want {
 		t.Errorf("got %s, %v", got, err)
 	}
 }

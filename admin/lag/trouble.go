@@ -79,13 +79,15 @@ type Trouble struct {
 	Detail string `json:"detail,omitempty"`
 }
 
-// MarshalJSON adds the field level.
+// MarshalJSON adds what follows from the reason, so that no client needs the rules.
 func (t Trouble) MarshalJSON() ([]byte, error) {
 	type fields Trouble
 	return json.Marshal(struct {
 		fields
-		Level Level `json:"level"`
-	}{fields(t), t.Reason.Level()})
+		Level     Level `json:"level"`
+		Attention bool  `json:"attention,omitempty"`
+		Blocks    bool  `json:"blocks,omitempty"` // the lag can't fall while the trouble lasts
+	}{fields(t), t.Reason.Level(), t.Reason.NeedsAttention(), t.Reason.stopsProgress() || t.Reason == Stopped})
 }
 
 // Text returns What with the Detail.

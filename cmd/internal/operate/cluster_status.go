@@ -156,6 +156,7 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 	if lines := diskLines(r); len(lines) > 0 {
 		fmt.Fprintf(w, "disks:    %s\n", strings.Join(lines, "\n          "))
 	}
+	fmt.Fprintf(w, "backups:  %s\n", cmp.Or(strings.Join(backupLines(r), "\n          "), "none"))
 	fmt.Fprintf(w, "shards:   %d in %s; %d offline, %d below min-in-sync, %d under-replicated\n\n", r.Shards.Total,
 		text.Plural(r.Streams, "stream"), r.Shards.Offline, r.Shards.BelowMinInSync, r.Shards.UnderReplicated)
 	table := cli.NewTable(w)
@@ -181,6 +182,13 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 		endRow(cli.Dash(n.Archive))
 	}
 	return table.Flush()
+}
+
+func backupLines(r health.Status) (lines []string) {
+	for _, b := range r.Backups {
+		lines = append(lines, b.String())
+	}
+	return lines
 }
 
 func gatewayLines(r health.Status) (lines []string) {

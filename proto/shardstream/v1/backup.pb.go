@@ -268,6 +268,8 @@ type BackupNote struct {
 	FirstMs        int64                  `protobuf:"varint,4,opt,name=first_ms,json=firstMs,proto3" json:"first_ms,omitempty"`                        // when the first run was noted
 	CompletedMs    int64                  `protobuf:"varint,5,opt,name=completed_ms,json=completedMs,proto3" json:"completed_ms,omitempty"`            // when the last complete backup ended; 0: never
 	ByOlderRelease bool                   `protobuf:"varint,6,opt,name=by_older_release,json=byOlderRelease,proto3" json:"by_older_release,omitempty"` // the command of the last run did not know the cluster's level. Feature level 13
+	FailedMs       int64                  `protobuf:"varint,10,opt,name=failed_ms,json=failedMs,proto3" json:"failed_ms,omitempty"`                    // when the last failed run ended; 0: never. Feature level 17
+	Failure        string                 `protobuf:"bytes,11,opt,name=failure,proto3" json:"failure,omitempty"`                                       // the problem of that run. Feature level 17
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -342,6 +344,20 @@ func (x *BackupNote) GetByOlderRelease() bool {
 		return x.ByOlderRelease
 	}
 	return false
+}
+
+func (x *BackupNote) GetFailedMs() int64 {
+	if x != nil {
+		return x.FailedMs
+	}
+	return 0
+}
+
+func (x *BackupNote) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
 }
 
 // RestoredFrom names the backup from which a cluster was restored.
@@ -426,7 +442,7 @@ const file_shardstream_v1_backup_proto_rawDesc = "" +
 	"\x05rival\x18\x03 \x01(\tR\x05rival\x12\x1c\n" +
 	"\n" +
 	"max_age_ms\x18\x04 \x01(\x03R\bmaxAgeMs\x12#\n" +
-	"\rfeature_level\x18\x05 \x01(\rR\ffeatureLevel\"\xe1\x01\n" +
+	"\rfeature_level\x18\x05 \x01(\rR\ffeatureLevel\"\x98\x02\n" +
 	"\n" +
 	"BackupNote\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12\x16\n" +
@@ -434,7 +450,10 @@ const file_shardstream_v1_backup_proto_rawDesc = "" +
 	"\aoutcome\x18\x03 \x01(\v2\x1d.shardstream.v1.BackupOutcomeR\aoutcome\x12\x19\n" +
 	"\bfirst_ms\x18\x04 \x01(\x03R\afirstMs\x12!\n" +
 	"\fcompleted_ms\x18\x05 \x01(\x03R\vcompletedMs\x12(\n" +
-	"\x10by_older_release\x18\x06 \x01(\bR\x0ebyOlderRelease\"U\n" +
+	"\x10by_older_release\x18\x06 \x01(\bR\x0ebyOlderRelease\x12\x1b\n" +
+	"\tfailed_ms\x18\n" +
+	" \x01(\x03R\bfailedMs\x12\x18\n" +
+	"\afailure\x18\v \x01(\tR\afailure\"U\n" +
 	"\fRestoredFrom\x12\x16\n" +
 	"\x06series\x18\x01 \x01(\tR\x06series\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +

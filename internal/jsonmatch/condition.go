@@ -52,6 +52,8 @@ type pathTest struct {
 	Path
 	passes    test
 	isNumeric bool // passes reads strings as numbers
+	// operator and operand are as the user has written them.
+	operator, operand string
 	// warning is set once the test has made a doubtful comparison. See MatchWarnings.
 	warning *atomic.Pointer[string]
 }
@@ -94,6 +96,7 @@ func parseTest(s string, joined bool) (pathTest, error) {
 	case m != nil && secondOperator.MatchString(hideQuoted(rest)):
 		return pathTest{}, fmt.Errorf(`%q has two operators: join tests with "and" or "or", or put the value in quotes`, s)
 	case m != nil:
+		t.operator, t.operand = m[1], m[2]
 		t.passes, t.isNumeric = t.comparison(m[1], m[2])
 	case rest != "":
 		return pathTest{}, fmt.Errorf("%q is not a condition: write a path like user.id, or a test like user.id = 7 or $.items[*].price > 10; "+

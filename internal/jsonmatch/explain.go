@@ -37,6 +37,23 @@ func (c Condition) MissingFields(ctx context.Context, docs [][]byte) (saw []stri
 	return saw
 }
 
+// DoubtfulOperands returns a sentence for each operand that is probably not read as its author has meant.
+func (c Condition) DoubtfulOperands() (hints []string) {
+	for _, t := range c.firstTests() {
+		isNumberAsText := !t.isNumeric && formattedNumber().MatchString(t.operand) && !isISODate([]byte(t.operand))
+		switch {
+		case HasCurlyQuotes(t.operand):
+			hints = appendNew(hints, fmt.Sprintf(`The curly quotes in %s count as part of the value. Use straight quotes, like "paid".`, shorten(t.operand)))
+		case isNumberAsText && strings.ContainsAny(t.operator, "<>"):
+			hints = appendNew(hints, fmt.Sprintf("The value %s counts as text. A number looks like 1250.5, without a unit or separators.", shorten(t.operand)))
+		}
+	}
+	return hints
+}
+
+// HasCurlyQuotes reports whether a text starts with a quotation mark that a word processor or a phone has substituted.
+func HasCurlyQuotes(s string) bool { return strings.IndexAny(s, "“”„‘’") == 0 }
+
 // noteEqualText remembers the first string that equals the operand as a number, but is spelled differently.
 func (t pathTest) noteEqualText(value []byte, operator, operand string) {
 	if t.warning.Load() != nil || string(jsonscan.Text(value)) == operand {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"shardstream/internal/jsonmatch"
 	"shardstream/internal/jsonscan"
 	"shardstream/internal/text"
 )
@@ -67,9 +68,17 @@ func (f *Filter) Warnings(ctx context.Context, s *Sample) []string {
 // MatchWarnings returns sentences about doubtful results of Match so far. It needs no sample.
 func (f *Filter) MatchWarnings() []string { return f.where.MatchWarnings() }
 
-// Explain returns sentences about why no record of a sample has matched a JSON condition or a pattern. They quote the
-// records. complete means that the filter has tested all records.
-func (f *Filter) Explain(ctx context.Context, s *Sample, complete bool) (saw []string) {
+// Explain returns sentences about why no record of a sample has matched. They quote the records. complete means that the
+// filter has tested all records.
+func (f *Filter) Explain(ctx context.Context, s *Sample, complete bool) []string {
+	hints := f.where.DoubtfulOperands()
+	if jsonmatch.HasCurlyQuotes(f.source.Text) {
+		hints = append(hints, "The curly quotes count as part of the text. A text needs no quotes.")
+	}
+	return append(f.explainJSON(ctx, s, complete), hints...)
+}
+
+func (f *Filter) explainJSON(ctx context.Context, s *Sample, complete bool) (saw []string) {
 	if len(s.records) == 0 || len(f.json) == 0 {
 		return nil
 	}

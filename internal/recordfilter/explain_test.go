@@ -33,6 +33,10 @@ func TestExplain(t *testing.T) {
 		{Where: "total > 100"}:                "",
 		{Where: "total = 20 and user.id = 8"}: "",
 		{Pattern: `{"total":[20]}`}:           "",
+		{Where: "total > $499"}:               "The value $499 counts as text. A number looks like 1250.5, without a unit or separators.",
+		{Where: "total > 2026-01-31"}:         "",
+		{Where: "status = “paid”"}:            `The curly quotes in “paid” count as part of the value. Use straight quotes, like "paid".`,
+		{Text: "“paid”"}:                      "The curly quotes count as part of the text. A text needs no quotes.",
 		{Text: "absent"}:                      "",
 	} {
 		if saw, warnings := explain(t.Context(), t, c, orders...); saw != want || warnings != "" {

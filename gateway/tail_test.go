@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"shardstream/gateway/console/hotkeys"
 	"shardstream/gateway/console/tail"
 	"shardstream/stream"
 )
@@ -129,7 +130,7 @@ func TestTailCaps(t *testing.T) {
 	e.allReleased()
 }
 
-func (e *env) sampleKeys(name, shard string) (out tail.Sample, status int) {
+func (e *env) sampleKeys(name, shard string) (out hotkeys.Sample, status int) {
 	e.t.Helper()
 	r := e.request("", "application/json", nil)
 	r.Method, r.URL.Path, r.URL.RawQuery = http.MethodGet, "/_shardstream/api/streams/"+name+"/keys", "shard="+shard
@@ -138,15 +139,20 @@ func (e *env) sampleKeys(name, shard string) (out tail.Sample, status int) {
 	return out, a.status
 }
 
+// The fake leader lists no runs, like one whose shard is idle.
 func TestSampleCountsLatestKeys(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)
 	e.putNumbers(100, 700)
 	e.broker.fill(t, e.create("large", 1), 2)
-	routed := tail.KeyCount{Key: "k", Hash: stream.HashPartitionKey([]byte("k")).String(), Records: 1, Bytes: 2}
-	for name, want := range map[string][]*tail.KeyCount{"s": {{Key: "k", Records: 499, Bytes: 499 * 4}, &routed}, "large": {&routed}} {
+	routed := hotkeys.KeyCount{Key: "k", Hash: stream.HashPartitionKey([]byte("k")).String(), Records: 1, Bytes: 2}
+	for name, want := range map[string][]hotkeys.KeyCount{"s": {{Key: "k", Records: 499, Bytes: 499 * 4}, routed}, "large": {routed}} {
 		e.ok("PutRecord", m{"StreamName": name, "PartitionKey": "k", "Data": []byte("x")})
-		if got, status := e.sampleKeys(name, "0"); !reflect.DeepEqual(got.Keys, want) {
+		got, status := e.sampleKeys(name, "0")
+		for i := range got.Keys {
+			got.Keys[i].Share = 0
+		}
+		if !reflect.DeepEqual(got.Keys, want) || got.Split != nil {
 			text, _ := json.Marshal(got)
 			t.Errorf("stream %s: status %d, %s", name, status, text)
 		}

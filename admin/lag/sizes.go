@@ -19,6 +19,7 @@ type Size struct {
 	// CompressionRatio is the bytes of data and partition keys for each byte on the leaders' disks. Headers can make it less
 	// than 1. It covers the shards that their leaders have sampled, and is 0 if these have no records.
 	CompressionRatio float64 `json:"compressionRatio,omitempty"`
+	Reach
 
 	logBytes, putBytes uint64
 }
@@ -29,16 +30,35 @@ func (s Size) LimitBytes() uint64 { return s.Bytes + s.BlockSavings }
 // MeasureSizes returns the sizes of streams by id. It makes one call for each leader, and reads
 // nothing from the archive.
 func (c Cluster) MeasureSizes(ctx context.Context, streams ...*metadata.Stream) map[uint64]Size {
-	sizes := make(map[uint64]Size)
-	var shards []*pb.Shard
+	return c.measureSizes(ctx, streams, false)
+}
+
+// MeasureSize is like MeasureSizes for one stream. In each mirrored or restored shard, it also reads a record, so that
+// the Reach has the original arrival time instead of the time of the copy.
+func (c Cluster) MeasureSize(ctx context.Context, s *metadata.Stream) Size {
+	return c.measureSizes(ctx, []*metadata.Stream{s}, true)[s.Id]
+}
+
+func (c Cluster) measureSizes(ctx context.Context, streams []*metadata.Stream, withOrigins bool) map[uint64]Size {
+	all := make(probes)
 	for _, s := range streams {
-		sizes[s.Id] = Size{}
-		shards = append(shards, listed(s)...)
+		for _, shard := range listed(s) {
+			q := &all.of(shard).query
+			askForSize(shard, q)
+			q.Sequences = withOrigins && shard.Mirrored
+		}
 	}
-	for shard, response := range c.Ask(ctx, shards, askForSize) {
-		size := sizes[shard.StreamId]
-		size.add(shard, response)
-		sizes[shard.StreamId] = size
+	c.ask(ctx, all, "")
+	sizes := make(map[uint64]Size, len(streams))
+	for _, s := range streams {
+		var size Size
+		var reach reachMeter
+		for _, shard := range listed(s) {
+			size.add(shard, all[shard].answer)
+			reach.add(c.Meta, all[shard])
+		}
+		size.Reach = reach.result(c.Meta, s, size.LimitBytes())
+		sizes[s.Id] = size
 	}
 	return sizes
 }

@@ -32,7 +32,7 @@ func TestSizesNeedOneCallAndNameGaps(t *testing.T) {
 	w.offline = true
 	orders, left := w.Meta.StreamByName("orders"), w.Meta.StreamByName("left")
 	sizes := w.MeasureSizes(t.Context(), orders, left)
-	if sizes[orders.Id] != (Size{Records: 30, Partial: true}) || sizes[left.Id] != (Size{Records: 10}) || w.calls != 1 {
+	if sizes[orders.Id] != (Size{Records: 30, Partial: true, Reach: Reach{OldestMs: 10_000}}) || sizes[left.Id] != (Size{Records: 10}) || w.calls != 1 {
 		t.Errorf("%+v after %d calls", sizes, w.calls)
 	}
 }

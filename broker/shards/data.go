@@ -359,13 +359,14 @@ func (s *Data) findRepeat(req *pb.FindRepeatRequest) (replica.Repeat, error) {
 // Stored returns about how many bytes some streams have in the shards that this node leads, including
 // their archived records. It reads nothing from the disk or the archive.
 func (s *Data) Stored(_ context.Context, req *pb.StoredRequest) (*pb.StoredResponse, error) {
-	response, state := &pb.StoredResponse{Bytes: make(map[uint64]uint64)}, s.Host.meta.State()
+	state := s.Host.meta.State()
+	response := &pb.StoredResponse{Bytes: make(map[uint64]uint64), Growth: make(map[uint64]*pb.StoredGrowth)}
 	for _, id := range req.StreamIds {
-		for _, shard := range state.Shards(id) {
-			leader := stream.ReplicaKey{Shard: stream.ShardID{Stream: stream.StreamID(id), Number: shard.Number}, Replica: stream.ReplicaID(shard.Leader)}
-			if log := s.Host.records.Replica(leader); log != nil {
-				response.Bytes[id] += archive.Bytes(shard, log)
-			}
+		for shard, log := range s.Host.ledLogs(state, id) {
+			response.Bytes[id] += archive.Bytes(shard, log)
+		}
+		if req.Growth && response.Bytes[id] > 0 {
+			response.Growth[id] = s.Host.storedGrowth(state, id)
 		}
 	}
 	return response, nil

@@ -2,12 +2,15 @@ package shards
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"math"
 	"slices"
 	"time"
 
+	"shardstream/broker/archive"
 	"shardstream/broker/recordlog"
+	"shardstream/internal/usage"
 	"shardstream/metadata"
 	"shardstream/placement"
 	pb "shardstream/proto/shardstream/v1"
@@ -27,6 +30,7 @@ type streamGrowth struct {
 	id            uint64
 	bytes, recent float64 // all, and those of the last rateWindow
 	age           float64 // of the oldest record, in seconds
+	archivedAge   float64 // the same in the archive, if bytes include it
 	keep          float64 // how long records stay on the disk, in seconds
 	most          float64 // bytes to which a size limit or the archive keeps the stream
 }
@@ -44,7 +48,7 @@ func (g *streamGrowth) rate() float64 {
 
 // sizeIn returns the stream's bytes after some seconds. It assumes that the present records arrived evenly.
 func (g *streamGrowth) sizeIn(seconds float64) float64 {
-	left := min(max((g.keep-seconds)/max(min(g.age, g.keep), 1), 0), 1)
+	left := min(max((g.keep-seconds)/max(min(max(g.age, g.archivedAge), g.keep), 1), 0), 1)
 	return min(g.bytes*left+g.rate()*min(seconds, g.keep), g.most)
 }
 
@@ -65,17 +69,17 @@ func fullIn(streams []*streamGrowth, room int64) float64 {
 
 // DiskStatus describes this node's disk, and predicts when it will be full. It returns nil before the first report.
 func (h *Host) DiskStatus() *pb.DiskStatus {
-	usage := h.disk.last.Load() // a new measurement would hang with the disk
-	if usage == nil {
+	report := h.disk.last.Load() // a new measurement would hang with the disk
+	if report == nil {
 		return nil
 	}
-	disk := placement.Disk{Capacity: usage.Capacity, Used: usage.Used}
+	disk := placement.Disk{Capacity: report.Capacity, Used: report.Used}
 	archiveKeepsUp := h.Archive.IsHealthy() && disk.Fits(0, h.disk.highWater+evictionDepth/2)
 	streams := h.growth(archiveKeepsUp)
-	seconds := fullIn(streams, usage.Capacity-usage.Used)
+	seconds := fullIn(streams, report.Capacity-report.Used)
 	status := &pb.DiskStatus{
-		Capacity: usage.Capacity, Used: usage.Used, FullInSeconds: int64(seconds),
-		HighWaterPercent: uint32(math.Round(100 * h.disk.highWater)), Evicts: usage.EvictBeforeMs != 0 && archiveKeepsUp,
+		Capacity: report.Capacity, Used: report.Used, FullInSeconds: int64(seconds),
+		HighWaterPercent: uint32(math.Round(100 * h.disk.highWater)), Evicts: report.EvictBeforeMs != 0 && archiveKeepsUp,
 	}
 	size := func(g *streamGrowth) float64 { return max(g.bytes, g.sizeIn(seconds)) }
 	slices.SortFunc(streams, func(x, y *streamGrowth) int { return cmp.Or(cmp.Compare(size(y), size(x)), cmp.Compare(x.id, y.id)) })
@@ -116,4 +120,37 @@ func (h *Host) growth(archiveKeepsUp bool) []*streamGrowth {
 		}
 	})
 	return slices.Collect(maps.Values(byID))
+}
+
+// storedGrowth predicts the growth of the shards of a stream that this node leads, with their archived records.
+func (h *Host) storedGrowth(state *metadata.State, id uint64) *pb.StoredGrowth {
+	g, nowMs := streamGrowth{most: math.Inf(1)}, h.clock.ArrivalMs()
+	var periods []recordlog.Period
+	var stored, savings uint64
+	for shard, log := range h.ledLogs(state, id) {
+		periods = log.AppendPeriods(periods)
+		stored += archive.Bytes(shard, log)
+		_, saved := log.Sizes()
+		savings += uint64(max(0, saved))
+		if a := shard.Archive; metadata.ArchivedEnd(shard) > a.GetStart() {
+			g.archivedAge = max(g.archivedAge, float64(nowMs-a.FirstMs)/1000)
+		}
+	}
+	for _, p := range periods {
+		g.add(p, nowMs)
+	}
+	g.bytes, g.keep = float64(stored), metadata.Retention(state.Stream(id)).Seconds()
+	return &pb.StoredGrowth{Bytes: int64(g.sizeIn(usage.GrowthPeriod.Seconds()) - g.bytes), BlockSavings: savings}
+}
+
+// ledLogs returns the shards of a stream that this node leads, with their logs.
+func (h *Host) ledLogs(state *metadata.State, id uint64) iter.Seq2[*pb.Shard, *recordlog.Replica] {
+	return func(yield func(*pb.Shard, *recordlog.Replica) bool) {
+		for _, shard := range state.Shards(id) {
+			leader := stream.ReplicaKey{Shard: stream.ShardID{Stream: stream.StreamID(id), Number: shard.Number}, Replica: stream.ReplicaID(shard.Leader)}
+			if log := h.records.Replica(leader); log != nil && !yield(shard, log) {
+				return
+			}
+		}
+	}
 }

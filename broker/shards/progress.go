@@ -92,6 +92,9 @@ func (c *progressCall) shard(ctx context.Context, q *pb.ProgressQuery, nowMs int
 		_, stored := log.Span(from, end, recordlog.Unlimited)
 		p.LogBytes, p.PutBytes = uint64(stored), uint64(log.PutBytes(from, end))
 	}
+	if from := max(start, log.Start()); q.Runs && from < end {
+		p.Runs = c.runsOf(ctx, log, from, end)
+	}
 	read := make(map[stream.Offset]int64) // arrival times from the disk
 	for _, r := range slices.Concat(p.Readers, p.Subscriptions) {
 		o := max(start, stream.Offset(r.Offset))

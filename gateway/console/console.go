@@ -6,6 +6,7 @@ package console
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -20,6 +21,7 @@ import (
 	"shardstream/gateway/delivery/deliveryroles"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/transport"
+	"shardstream/internal/usage"
 )
 
 const (
@@ -42,6 +44,7 @@ type Console struct {
 	table   []route
 
 	tailCaps tail.Caps
+	samples  tail.Samples
 	searches *search.Budget
 }
 
@@ -50,8 +53,13 @@ func New(service *operation.Service) *Console {
 	s := &Console{service: service, searches: search.NewBudget()}
 	s.survey = overview.New(overview.Config{
 		Meta: service.Metacache.Load, Node: service.Config.Node, Data: service.Leaders.Broker, LagTotals: service.LagTotals.Get,
+		Usage: func(ctx context.Context) (usage.Report, error) {
+			return service.Meter.Report(ctx, service.Clock.NowMs())
+		},
 	})
-	s.traffic = traffic.New(traffic.Config{View: service.Metacache.Load, Broker: service.Leaders.Broker, Metrics: service.Metrics})
+	s.traffic = traffic.New(traffic.Config{
+		View: service.Metacache.Load, Broker: service.Leaders.Broker, Metrics: service.Metrics, ClusterMs: service.Clock.NowMs,
+	})
 	s.table = s.routes()
 	return s
 }

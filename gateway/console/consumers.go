@@ -57,8 +57,10 @@ func (s *Console) listConsumers(c *operation.Call, r Request) (any, *kinesis.Err
 	if (problem != "" || slices.ContainsFunc(list, func(n shownConsumer) bool { return n.Lag == nil })) && s.lacksQuorum(c.Context()) {
 		problem = noQuorum
 	}
+	isUnmeasured := func(n shownConsumer) bool { return n.Has(lag.Unmeasured) }
 	return map[string]any{
-		"consumers": list, "channels": visibleChannels(c, only, list),
+		"unmeasured": problem != "" || slices.ContainsFunc(list, isUnmeasured),
+		"consumers":  list, "channels": visibleChannels(c, only, list),
 		"problem": problem, "ageMs": time.Since(all.At).Milliseconds(),
 	}, nil
 }
@@ -79,6 +81,12 @@ func (s *Console) listConsumerShards(c *operation.Call, r Request) (any, *kinesi
 		return nil, c.Fail(err, operation.Subject{})
 	}
 	n := found.Find(name, stream, kind)
+	if n == nil && stream == "" { // a checkpoint may have identified the application's stream since the caller saw it
+		isSame := func(n *lag.Consumer) bool { return n.Name == name && n.Kind == kind && maySeeConsumer(c, n) }
+		if i := slices.IndexFunc(found.List, isSame); i >= 0 {
+			n = found.List[i]
+		}
+	}
 	if n == nil && found.Problem != "" {
 		return nil, refuse(http.StatusServiceUnavailable, kinesis.CodeServiceUnavailable, "Cannot measure this consumer: %s.", showProblem(c, found.Problem))
 	} else if n == nil {

@@ -36,6 +36,7 @@ func (s *Console) routes() []route {
 		// Throughput and latency
 		{pattern: "GET load", name: "GetLoad", serve: s.getLoad, needs: toSeeStreams},
 		{pattern: "GET streams/{stream}/load", name: "GetStreamLoad", serve: s.getStreamLoad, needs: toSeeTraffic},
+		{pattern: "GET overview", name: "GetOverview", serve: s.getOverview, needs: toSeeStreams},
 		{pattern: "GET usage", name: "GetUsage", serve: getUsage, needs: operator},
 		{pattern: "GET traffic", name: "GetTraffic", serve: s.getTraffic, needs: operator},
 		{pattern: "GET streams/{stream}/traffic", name: "GetStreamTraffic", serve: s.getStreamTraffic, needs: toSeeTraffic},

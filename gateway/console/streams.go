@@ -1,10 +1,12 @@
 package console
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"net/http"
 	"slices"
+	"time"
 
 	"shardstream/admin/lag"
 	"shardstream/gateway/api/operation"
@@ -104,29 +106,35 @@ func getStreamMap(c *operation.Call, r Request) (any, *kinesis.Error) {
 
 func (s *Console) listStreamSizes(c *operation.Call, r Request) (any, *kinesis.Error) {
 	m := c.Metacache.Load()
-	names := m.StreamNames()
+	names, measure := m.StreamNames(), s.survey.Sizes
 	if only := r.Query.Get("stream"); only != "" {
 		if failure := c.Require(kinesis.DescribeStreamSummary, only); failure != nil {
 			return nil, failure
 		}
-		if v, account := (address.Stream{Name: only}).Find(m); v == nil {
+		v, account := address.Stream{Name: only}.Find(m)
+		if v == nil {
 			return nil, kinesis.StreamNotFound(only, account)
 		}
 		names = []string{only}
+		measure = func(ctx context.Context) (*overview.Sizes, error) { return s.survey.SizeOf(ctx, m, v) }
 	}
-	all, err := measured(c, r, s.survey.Sizes)
+	all, err := measured(c, r, measure)
 	if err != nil {
 		return nil, c.Fail(err, operation.Subject{})
 	}
-	sizes, partial := make(map[string]lag.Size), false
+	sizes, total := make(map[string]lag.Size), lag.Size{}
 	for _, name := range names {
 		if c.May(kinesis.DescribeStreamSummary, name) {
 			size, measured := all.ByID[m.StreamByName(name).Id]
 			size.Partial = size.Partial || !measured
-			sizes[name], partial = size, partial || size.Partial
+			sizes[name] = size
+			total.Records += size.Records
+			total.Bytes += size.Bytes
+			total.Partial = total.Partial || size.Partial
 		}
 	}
-	return map[string]any{"streams": sizes, "partial": partial}, nil
+	atMs := c.Clock.NowMs() - time.Since(all.Began()).Milliseconds()
+	return map[string]any{"streams": sizes, "total": total, "partial": total.Partial, "atMs": atMs}, nil
 }
 
 type protectionChange struct {

@@ -17,5 +17,5 @@ func (s *Console) sampleKeys(c *operation.Call, r Request) (any, *kinesis.Error)
 	if err != nil {
 		return nil, kinesis.InvalidArgument("Pass the number of a shard.")
 	}
-	return tail.SampleKeys(c, &s.tailCaps, r.Path["stream"], shard)
+	return s.samples.Get(c, &s.tailCaps, r.Path["stream"], shard)
 }

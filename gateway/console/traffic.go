@@ -55,6 +55,7 @@ type streamTraffic struct {
 	Load       traffic.StreamLoad  `json:"load"`
 	ShardLoad  *traffic.StreamLoad `json:"shardLoad,omitempty"`
 	WindowMs   int64               `json:"windowMs"` // of both loads
+	Mean       traffic.Mean        `json:"mean"`     // of the history's subject
 }
 
 func (s *Console) getStreamTraffic(c *operation.Call, r Request) (any, *kinesis.Error) {
@@ -70,6 +71,7 @@ func (s *Console) getStreamTraffic(c *operation.Call, r Request) (any, *kinesis.
 	answer := streamTraffic{OpenShards: v.OpenShards(), Load: load.StreamLoad(v.Id), WindowMs: load.WindowMs}
 	if !r.Query.Has("shard") {
 		answer.Series = s.traffic.OfStream(v.Id, afterMs)
+		answer.Mean = load.StreamMean(v.Id)
 		return answer, nil
 	}
 	number, err := strconv.ParseUint(r.Query.Get("shard"), 10, 32)
@@ -81,6 +83,7 @@ func (s *Console) getStreamTraffic(c *operation.Call, r Request) (any, *kinesis.
 	}
 	answer.Series = s.traffic.OfShard(v.Id, uint32(number), afterMs)
 	answer.ShardLoad = new(load.ShardLoad(v.Id, uint32(number)))
+	answer.Mean = load.ShardMean(v.Id, uint32(number))
 	return answer, nil
 }
 

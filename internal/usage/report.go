@@ -1,5 +1,10 @@
 package usage
 
+import "time"
+
+// GrowthPeriod is how far Row.GrowthBytes looks ahead.
+const GrowthPeriod = 24 * time.Hour
+
 // Report is the response of the route "GET usage", which docs/reference/http-api.md describes.
 type Report struct {
 	FromMs  int64 `json:"fromMs"` // the period of the written and read bytes
@@ -17,4 +22,14 @@ type Row struct {
 	StoredBytes  uint64 `json:"storedBytes"`
 	WrittenBytes uint64 `json:"writtenBytes"`
 	ReadBytes    uint64 `json:"readBytes"`
+	// GrowthBytes is the change of StoredBytes that the current rates, retention periods and size limits lead to.
+	GrowthBytes int64 `json:"growthBytes"`
+}
+
+// Add adds the bytes of another row.
+func (r *Row) Add(other Row) {
+	r.StoredBytes += other.StoredBytes
+	r.WrittenBytes += other.WrittenBytes
+	r.ReadBytes += other.ReadBytes
+	r.GrowthBytes += other.GrowthBytes
 }

@@ -29,7 +29,11 @@ var permittedNames = map[string][]permission{
 }
 
 // permittedBehaviour has the permissions for the kinds of input whose results differ, by scenario.
-var permittedBehaviour = map[string][]permission{}
+var permittedBehaviour = map[string][]permission{
+	"credentials": {
+		{`\w+ GET overview differs`, ""}, // a new route, which lists only the streams that the key may describe
+	},
+}
 
 // A difference is something that the program does not offer or do as the previous release did.
 type difference struct {

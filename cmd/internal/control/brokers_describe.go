@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"shardstream/admin/health"
+	"shardstream/admin/lag"
 	"shardstream/cmd/internal/cli"
 	"shardstream/internal/parallel"
 	"shardstream/internal/text"
@@ -74,7 +75,12 @@ func StreamsWithSizes(ctx context.Context, v *health.View, streams ...*metadata.
 	defer cancel()
 	cluster, disconnect := v.Connect()
 	defer disconnect()
-	sizes := cluster.MeasureSizes(ctx, streams...)
+	var sizes map[uint64]lag.Size
+	if len(streams) == 1 {
+		sizes = map[uint64]lag.Size{streams[0].Id: cluster.MeasureSize(ctx, streams[0])}
+	} else {
+		sizes = cluster.MeasureSizes(ctx, streams...)
+	}
 	rows := make([]Stream, len(streams))
 	for i, s := range streams {
 		rows[i] = StreamInMetadata(s)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"shardstream/admin/lag"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/control"
 	"shardstream/internal/text"
@@ -70,6 +71,20 @@ func (c *streamDescribeCmd) Run(e *cli.Env) error {
 	})
 }
 
+func reachText(r lag.Reach) string {
+	oldest := text.Time(r.OldestMs)
+	if r.OldestEstimated {
+		oldest = "about " + oldest
+	}
+	switch r.DeletedBy {
+	case lag.BySizeLimit:
+		return oldest + "; the size limit deletes older records"
+	case lag.ByRetention:
+		return oldest + "; the retention period deletes older records"
+	}
+	return oldest
+}
+
 func printStreamHead(w io.Writer, s control.Stream, limits control.Limits) {
 	title := s.Name
 	if s.ID != nil {
@@ -92,6 +107,9 @@ func printStreamHead(w io.Writer, s control.Stream, limits control.Limits) {
 	}
 	if s.TrimmedBeforeMs > 0 {
 		fmt.Fprintln(w, "trimmed before:", text.Time(s.TrimmedBeforeMs))
+	}
+	if s.Size != nil && s.OldestMs > 0 {
+		fmt.Fprintln(w, "oldest record:", reachText(s.Reach))
 	}
 	if len(s.Tags) > 0 {
 		fmt.Fprintln(w, "tags:", strings.Join(tagTexts(s.Tags), ", "))

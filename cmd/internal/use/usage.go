@@ -20,6 +20,7 @@ type UsageCmd struct {
 func (UsageCmd) Help() string {
 	return `STORED is the size of one copy of a stream's records, after compression, and counts for the stream's owner. WRITTEN and READ count
 data and partition keys at all gateways, for the caller's tenant. If the caller has no tenant, they count for the stream's owner.
+GROWTH predicts how STORED changes in the next 24 hours, at the rate of the last 15 minutes.
 
 The brokers keep WRITTEN and READ in memory, so the period begins at the start of the longest-running broker. For a calendar month,
 query the metrics: see docs/deploy/quotas.md. The command needs an unrestricted access key.
@@ -36,11 +37,11 @@ func (c *UsageCmd) Run(e *cli.Env) error {
 	}
 	err := c.Print(e, report, func(w io.Writer) {
 		fmt.Fprintf(w, "Written and read from %s to %s.\n\n", text.Time(report.FromMs), text.Time(report.ToMs))
-		fmt.Fprintln(w, "TENANT\tSTORED\tWRITTEN\tREAD")
+		fmt.Fprintln(w, "TENANT\tSTORED\tWRITTEN\tREAD\tGROWTH")
 		for _, r := range report.Tenants {
 			fmt.Fprintf(w, "%s\t%s\n", cli.Dash(r.Tenant), usageCells(r))
 		}
-		fmt.Fprintln(w, "\nTENANT\tSTREAM\tSTORED\tWRITTEN\tREAD")
+		fmt.Fprintln(w, "\nTENANT\tSTREAM\tSTORED\tWRITTEN\tREAD\tGROWTH")
 		for _, r := range report.Streams {
 			fmt.Fprintf(w, "%s\t%s\t%s\n", cli.Dash(r.Tenant), r.Stream, usageCells(r))
 		}
@@ -52,5 +53,9 @@ func (c *UsageCmd) Run(e *cli.Env) error {
 }
 
 func usageCells(r usage.Row) string {
-	return text.Bytes(r.StoredBytes) + "\t" + text.Bytes(r.WrittenBytes) + "\t" + text.Bytes(r.ReadBytes)
+	growth := "+" + text.Bytes(r.GrowthBytes)
+	if r.GrowthBytes < 0 {
+		growth = "-" + text.Bytes(-r.GrowthBytes)
+	}
+	return text.Bytes(r.StoredBytes) + "\t" + text.Bytes(r.WrittenBytes) + "\t" + text.Bytes(r.ReadBytes) + "\t" + growth
 }

@@ -2,12 +2,16 @@ package operation
 
 import (
 	"context"
+	"strconv"
 
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/kinesis/address"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
+
+// StreamIDHeader makes a control operation refuse any stream but the one with this id, which a user has seen.
+const StreamIDHeader = "Shardstream-Stream-Id"
 
 // Locate returns the stream that a control operation names, from up-to-date
 // metadata.
@@ -23,6 +27,10 @@ func (c *Call) Locate(name, arn *string) (*metadata.View, *metadata.Stream, *kin
 	v, account := a.Find(m)
 	if v == nil {
 		return nil, nil, kinesis.StreamNotFound(a.Name, account)
+	}
+	if id := c.Header.Get(StreamIDHeader); id != "" && id != strconv.FormatUint(v.Id, 10) {
+		return nil, nil, kinesis.Errorf(kinesis.CodeResourceNotFound,
+			"Nothing was changed, because stream %s was deleted, and another stream now has its name.", a.Name)
 	}
 	return m, v, nil
 }

@@ -1,4 +1,4 @@
-// Package overview measures the cluster's health, the streams' sizes and the consumers' lag for the
+// Package overview measures the cluster's health, the streams' sizes, the tenants' usage and the consumers' lag for the
 // console. All viewers share the results, so the results ignore rights. Nothing runs while nobody asks.
 //
 // The pause after a survey of the whole cluster grows with the cluster's size. It does not grow with
@@ -12,6 +12,7 @@ import (
 	"shardstream/admin/health"
 	"shardstream/admin/lag"
 	"shardstream/internal/memo"
+	"shardstream/internal/usage"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -30,6 +31,7 @@ type Config struct {
 	Data func(m *metadata.View, nodeID string) (pb.DataClient, error)
 	// LagTotals becomes lag.Cluster.Exported.
 	LagTotals func(context.Context) *pb.LagTotals
+	Usage     func(context.Context) (usage.Report, error)
 }
 
 // Survey is safe for concurrent use.
@@ -40,6 +42,8 @@ type Survey struct {
 	consumers memo.Cache[struct{}, *Consumers]
 	details   memo.Cache[selection, *Consumers]
 	sizes     memo.Cache[string, *Sizes] // by the cluster's id, because the ids of streams repeat in another cluster
+	oneSize   memo.Cache[streamKey, *Sizes]
+	usage     memo.Cache[string, usageResult] // by the cluster's id
 	tables    memo.Cache[struct{}, leaseTables]
 
 	scans chan struct{} // a semaphore that enforces scansAtOnce

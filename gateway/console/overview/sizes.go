@@ -6,9 +6,10 @@ import (
 	"time"
 
 	"shardstream/admin/lag"
+	"shardstream/metadata"
 )
 
-// Sizes is one measurement of all streams.
+// Sizes is one measurement of all streams, or of one.
 type Sizes struct {
 	ByID map[uint64]lag.Size
 
@@ -23,10 +24,32 @@ func (s *Survey) Sizes(ctx context.Context) (*Sizes, error) {
 		ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 		defer cancel()
 		began, m := time.Now(), s.cfg.Meta()
-		streams, shards := slices.Collect(m.StreamsAfter("")), 0
-		for _, v := range streams {
-			shards += len(v.Shards)
-		}
-		return &Sizes{s.LagCluster(m).MeasureSizes(ctx, streams...), began}, min(time.Duration(max(1, shards))*pausePerShard, maxPause)
+		streams := slices.Collect(m.StreamsAfter(""))
+		return &Sizes{s.LagCluster(m).MeasureSizes(ctx, streams...), began}, sizesPause(streams...)
 	})
+}
+
+// streamKey tells a stream from those of other clusters, which can have the same id.
+type streamKey struct {
+	id        uint64
+	createdMs int64
+}
+
+// SizeOf is like Sizes, but measures only one stream of m.
+func (s *Survey) SizeOf(ctx context.Context, m *metadata.View, v *metadata.Stream) (*Sizes, error) {
+	return s.oneSize.Get(ctx, streamKey{v.Id, v.CreatedMs}, func(ctx context.Context, _ *Sizes) (*Sizes, time.Duration) {
+		ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+		defer cancel()
+		began := time.Now()
+		return &Sizes{map[uint64]lag.Size{v.Id: s.LagCluster(m).MeasureSize(ctx, v)}, began}, sizesPause(v)
+	})
+}
+
+// sizesPause returns how long a measurement of some streams' sizes stays fresh.
+func sizesPause(streams ...*metadata.Stream) time.Duration {
+	shards := 0
+	for _, v := range streams {
+		shards += len(v.Shards)
+	}
+	return min(time.Duration(max(1, shards))*pausePerShard, maxPause)
 }

@@ -127,6 +127,10 @@ func (p *poll) chargeRead(records []Record) *kinesis.Error {
 	for _, record := range records {
 		bytes += record.Size + len(record.Key)
 	}
+	return p.charge(bytes)
+}
+
+func (p *poll) charge(bytes int) *kinesis.Error {
 	if err := p.call.Reader(p.stream.Name).Pay(p.call.Context(), bytes); err != nil {
 		return p.call.Fail(err, operation.Subject{})
 	}

@@ -1,6 +1,7 @@
 package traffic
 
 import (
+	"cmp"
 	"math"
 	"strconv"
 
@@ -40,15 +41,28 @@ type ShardLoads struct {
 	TotalReadBytes Values   `json:"totalReadBytes"`
 	Throttled      Values   `json:"throttled"`
 	Unknown        []uint32 `json:"unknown"` // shards whose leader did not answer
+
+	// YoungMs has the time that the load covers, for each shard that is younger than the window.
+	YoungMs map[uint32]int64 `json:"youngMs,omitempty"`
+	// Measuring lists the children that are too young for a load. So are all shards from NextShard on.
+	Measuring []uint32 `json:"measuring,omitempty"`
+	NextShard uint32   `json:"nextShard"`
 }
 
 // ShardLoads returns the load of each shard of a stream.
 func (s *Sample) ShardLoads(v *metadata.Stream) ShardLoads {
 	l := ShardLoads{AtMs: s.AtMs, WindowMs: s.WindowMs, Shards: []uint32{}, Unknown: []uint32{}}
+	l.YoungMs, l.NextShard = make(map[uint32]int64), metadata.NextNumber(v.Shards)
 	for _, shard := range v.Shards {
-		number := shard.Number
-		if id := shardID(v.Id, number); s.unknown[id] {
+		number, id := shard.Number, shardID(v.Id, shard.Number)
+		ms, isYoung := s.youngMs(id)
+		if isYoung && ms > 0 {
+			l.YoungMs[number] = ms
+		}
+		if s.unknown[id] {
 			l.Unknown = append(l.Unknown, number)
+		} else if isYoung && ms < measuringMs && len(shard.Parents) > 0 {
+			l.Measuring = append(l.Measuring, number)
 		} else if r := s.shards[id]; r != nil {
 			l.Shards = append(l.Shards, number)
 			l.WriteBytes = append(l.WriteBytes, r[stream.WriteBytes])
@@ -59,6 +73,46 @@ func (s *Sample) ShardLoads(v *metadata.Stream) ShardLoads {
 		}
 	}
 	return l
+}
+
+// youngMs returns the time that a shard's load covers, if the shard was opened within the window or later.
+func (s *Sample) youngMs(id stream.ShardID) (ms int64, isYoung bool) {
+	if len(s.parts) > 0 && hasOpened(s.parts[0].earlier, id) {
+		return 0, false
+	}
+	return coveredMs(s.parts, id, s.shardMsIn), true
+}
+
+// Mean is the load of a stream or a shard in the form of a history with one point.
+type Mean struct {
+	Series
+	WindowMs int64 `json:"windowMs"` // the time that it covers; 0 if there is no measurement yet
+}
+
+// StreamMean returns the means of all of a stream's counters.
+func (s *Sample) StreamMean(streamID uint64) Mean {
+	id := stream.StreamID(streamID)
+	return Mean{s.asSeries(s.streams[id], s.partial[id]), coveredMs(s.parts, id, s.streamMsIn)}
+}
+
+// ShardMean is like StreamMean for one shard.
+func (s *Sample) ShardMean(streamID uint64, number uint32) Mean {
+	id := shardID(streamID, number)
+	m := Mean{s.asSeries(s.shards[id], s.unknown[id]), coveredMs(s.parts, id, s.shardMsIn)}
+	if s.unknown[id] { // it has been measured, without a result
+		m.WindowMs = s.WindowMs
+	}
+	clear(m.Gateway) // the gateway counts by stream
+	return m
+}
+
+// asSeries accepts nil for idle.
+func (s *Sample) asSeries(r *rates, hasGap bool) Series {
+	p := point{toMs: s.AtMs, rates: *cmp.Or(r, new(rates))}
+	if hasGap {
+		p.rates = p.rates.withGap()
+	}
+	return newSeries([]point{p})
 }
 
 // StreamLoad has the rates of a whole stream.

@@ -11,10 +11,11 @@ import (
 
 // A reading has all counters at one time.
 type reading struct {
-	at      time.Time
-	view    *metadata.View
-	brokers map[string]*brokerCounters // by node; only those that answered
-	gateway map[string]metrics.Totals  // by stream name; only streams with calls
+	at        time.Time
+	clusterMs int64
+	view      *metadata.View
+	brokers   map[string]*brokerCounters // by node; only those that answered
+	gateway   map[string]metrics.Totals  // by stream name; only streams with calls
 }
 
 type brokerCounters struct {
@@ -48,7 +49,10 @@ type Sample struct {
 	AtMs     int64 // 0 before the second reading
 	WindowMs int64 // the time between the readings
 
-	view *metadata.View // of the later reading
+	view      *metadata.View // of the later reading
+	clusterMs int64          // of the later reading
+	earlier   *metadata.View // of the earlier reading
+	parts     []*Sample      // those of which this sample is the mean
 
 	// These maps omit idle streams and shards.
 	shards  map[stream.ShardID]*rates
@@ -71,6 +75,7 @@ func emptySample(view *metadata.View) *Sample {
 
 func newSample(before, now *reading) *Sample {
 	s := emptySample(now.view)
+	s.clusterMs, s.earlier = now.clusterMs, before.view
 	measured := make(map[string]bool)
 	for node, b := range now.brokers {
 		if a := before.brokers[node]; a != nil && a.incarnation == b.incarnation && a.elapsedMs < b.elapsedMs {

@@ -24,14 +24,19 @@ const (
 	minPause      = time.Second
 	pausePerShard = 50 * time.Microsecond
 	pausePerRow   = time.Millisecond // for each row of counters
-	idleFactor    = 10               // lengthens the pause while nobody asks
 	viewedFor     = 10 * time.Second // how long a question counts
 )
+
+// pausesPerStep is the length of a point in the history of a stream or a shard. While nobody asks, the sampler reads only
+// once per step. Viewers get a fresher load but the same points, so a graph's shape does not depend on who watches it.
+const pausesPerStep = 10
 
 type Config struct {
 	View    func() *metadata.View
 	Broker  func(m *metadata.View, node string) (pb.DataClient, error)
 	Metrics *metrics.Metrics
+	// ClusterMs returns the time by which the metadata dates streams and shards.
+	ClusterMs func() int64
 }
 
 // Sampler reads all counters at intervals.
@@ -39,7 +44,7 @@ type Sampler struct {
 	cfg     Config
 	started time.Time
 
-	recent []*Sample // those of the last loadWindow; only Run uses it
+	recent []*Sample // those of the last LoadWindow; only Run uses it
 
 	mu      sync.Mutex // protects all below
 	askedAt time.Time
@@ -61,13 +66,22 @@ func New(cfg Config) *Sampler {
 // Run samples until ctx ends.
 func (s *Sampler) Run(ctx context.Context) {
 	before := s.read(ctx, minPause)
-	for {
-		pause := before.pause()
-		if !s.wait(ctx, pause) {
-			return
+	stepStart, pause := before, before.pause()
+	for pauses := 1; wait.For(ctx, pause) == nil; pauses++ {
+		endsStep := pauses%pausesPerStep == 0
+		if !endsStep && !s.isViewed() {
+			continue
 		}
 		now := s.read(ctx, pause)
-		s.record(before, now)
+		sample := s.sample(before, now)
+		s.recordLoad(sample)
+		if endsStep {
+			if stepStart != before {
+				sample = s.sample(stepStart, now)
+			}
+			s.recordStep(sample)
+			stepStart, pause = now, now.pause()
+		}
 		before = now
 	}
 }
@@ -83,19 +97,6 @@ func (r *reading) pause() time.Duration {
 	return max(minPause, time.Duration(rows)*pausePerRow+time.Duration(shards)*pausePerShard)
 }
 
-// wait waits for one pause, or for up to idleFactor pauses while nobody asks. It returns false if ctx has ended.
-func (s *Sampler) wait(ctx context.Context, pause time.Duration) bool {
-	for range idleFactor {
-		if wait.For(ctx, pause) != nil {
-			return false
-		}
-		if s.isViewed() {
-			break
-		}
-	}
-	return true
-}
-
 func (s *Sampler) isViewed() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -103,7 +104,7 @@ func (s *Sampler) isViewed() bool {
 }
 
 func (s *Sampler) read(ctx context.Context, timeout time.Duration) *reading {
-	r := &reading{at: time.Now(), view: s.cfg.View(), gateway: make(map[string]metrics.Totals)}
+	r := &reading{at: time.Now(), clusterMs: s.cfg.ClusterMs(), view: s.cfg.View(), gateway: make(map[string]metrics.Totals)}
 	for v := range r.view.All {
 		if metadata.IsLedger(v.Stream) {
 			continue
@@ -133,30 +134,44 @@ func (s *Sampler) ask(ctx context.Context, view *metadata.View, node string) (*b
 	return nil, errors.New("the counters are malformed")
 }
 
-func (s *Sampler) record(before, now *reading) {
+func (s *Sampler) sample(before, now *reading) *Sample {
 	sample := newSample(before, now)
-	fromMs, toMs := s.unixMs(before.at), s.unixMs(now.at)
-	sample.AtMs, sample.WindowMs = toMs, toMs-fromMs
-	s.recent = slices.DeleteFunc(append(s.recent, sample), func(old *Sample) bool { return old.AtMs <= toMs-loadWindow.Milliseconds() })
+	sample.AtMs = s.unixMs(now.at)
+	sample.WindowMs = sample.AtMs - s.unixMs(before.at)
+	return sample
+}
+
+// recordLoad takes each sample. The total has a point for each, because it shows the effect of a fault at once.
+func (s *Sampler) recordLoad(sample *Sample) {
+	isOld := func(old *Sample) bool { return old.AtMs <= sample.AtMs-LoadWindow.Milliseconds() }
+	s.recent = slices.DeleteFunc(append(s.recent, sample), isOld)
 	load := mean(s.recent)
-	isDeleted := func(id stream.StreamID) bool { return now.view.Stream(uint64(id)) == nil }
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.load = load
-	s.total.add(point{fromMs, toMs, sample.total}, streamPoints)
+	s.total.add(point{sample.AtMs - sample.WindowMs, sample.AtMs, sample.total}, streamPoints)
+}
+
+// recordStep takes a sample that covers a whole step.
+func (s *Sampler) recordStep(step *Sample) {
+	isDeleted := func(id stream.StreamID) bool { return step.view.Stream(uint64(id)) == nil }
+	fromMs := step.AtMs - step.WindowMs
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	maps.DeleteFunc(s.streams.byKey, func(id stream.StreamID, _ *history) bool { return isDeleted(id) })
 	maps.DeleteFunc(s.shards.byKey, func(id stream.ShardID, _ *history) bool {
-		return isDeleted(id.Stream) || now.view.Stream(uint64(id.Stream)).Shard(id.Number).GetState() == pb.ShardState_SHARD_STATE_EXPIRED
+		return isDeleted(id.Stream) || step.shard(id).GetState() == pb.ShardState_SHARD_STATE_EXPIRED
 	})
-	s.streams.record(fromMs, toMs, sample.streams, sample.partial)
-	s.shards.record(fromMs, toMs, sample.shards, sample.unknown)
+	s.streams.record(fromMs, step.AtMs, step.streams, step.partial)
+	s.shards.record(fromMs, step.AtMs, step.shards, step.unknown)
 }
 
 // unixMs follows the monotonic clock, so that points stay in order if the wall clock jumps.
 func (s *Sampler) unixMs(t time.Time) int64 { return s.started.Add(t.Sub(s.started)).UnixMilli() }
 
-// Load returns the mean rates of the last loadWindow.
+// Load returns the mean rates of the last LoadWindow.
 func (s *Sampler) Load() *Sample {
 	s.mu.Lock()
 	defer s.mu.Unlock()

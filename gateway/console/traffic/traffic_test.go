@@ -39,11 +39,18 @@ func written(incarnation uint64, elapsedMs int64, records ...uint64) *pb.Traffic
 }
 
 func readingOf(second int64, view *metadata.View, a, b *pb.TrafficResponse) *reading {
-	r := &reading{at: time.Unix(second, 0), view: view, brokers: map[string]*brokerCounters{"b": parseCounters(b)}}
+	r := &reading{at: time.Unix(second, 0), clusterMs: second * 1000, view: view, brokers: map[string]*brokerCounters{"b": parseCounters(b)}}
 	if a != nil {
 		r.brokers["a"] = parseCounters(a)
 	}
 	return r
+}
+
+// record takes two readings as a whole step.
+func (s *Sampler) record(before, now *reading) {
+	sample := s.sample(before, now)
+	s.recordLoad(sample)
+	s.recordStep(sample)
 }
 
 func TestRatesHaveGapsInsteadOfZerosOrSpikes(t *testing.T) {
@@ -151,9 +158,9 @@ func TestSamplerHurriesOnlyForViewersAndSurvivesAPausedBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		view, brokers := ledBy("a", "b"), map[string]*fakeBroker{"a": {}, "b": {paused: true}}
 		s := New(Config{
-			Metrics: new(metrics.Metrics),
-			View:    func() *metadata.View { return view },
-			Broker:  func(_ *metadata.View, node string) (pb.DataClient, error) { return brokers[node], nil },
+			Metrics: new(metrics.Metrics), ClusterMs: func() int64 { return time.Now().UnixMilli() },
+			View:   func() *metadata.View { return view },
+			Broker: func(_ *metadata.View, node string) (pb.DataClient, error) { return brokers[node], nil },
 		})
 		go s.Run(t.Context())
 		time.Sleep(time.Minute)

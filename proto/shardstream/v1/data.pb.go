@@ -404,6 +404,7 @@ func (x *TrafficResponse) GetCounters() []uint64 {
 type StoredRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	StreamIds     []uint64               `protobuf:"varint,1,rep,packed,name=stream_ids,json=streamIds,proto3" json:"stream_ids,omitempty"`
+	Growth        bool                   `protobuf:"varint,2,opt,name=growth,proto3" json:"growth,omitempty"` // the response has growth
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -445,9 +446,17 @@ func (x *StoredRequest) GetStreamIds() []uint64 {
 	return nil
 }
 
+func (x *StoredRequest) GetGrowth() bool {
+	if x != nil {
+		return x.Growth
+	}
+	return false
+}
+
 type StoredResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Bytes         map[uint64]uint64      `protobuf:"bytes,1,rep,name=bytes,proto3" json:"bytes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by stream id
+	state         protoimpl.MessageState   `protogen:"open.v1"`
+	Bytes         map[uint64]uint64        `protobuf:"bytes,1,rep,name=bytes,proto3" json:"bytes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`  // by stream id
+	Growth        map[uint64]*StoredGrowth `protobuf:"bytes,2,rep,name=growth,proto3" json:"growth,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by stream id; it omits streams without records
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -489,6 +498,66 @@ func (x *StoredResponse) GetBytes() map[uint64]uint64 {
 	return nil
 }
 
+func (x *StoredResponse) GetGrowth() map[uint64]*StoredGrowth {
+	if x != nil {
+		return x.Growth
+	}
+	return nil
+}
+
+// StoredGrowth predicts how the stored bytes of a leader's shards change within a day, at the current rate.
+type StoredGrowth struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Bytes         int64                  `protobuf:"zigzag64,1,opt,name=bytes,proto3" json:"bytes,omitempty"`                                 // it allows for the retention period, but not for a size limit
+	BlockSavings  uint64                 `protobuf:"varint,2,opt,name=block_savings,json=blockSavings,proto3" json:"block_savings,omitempty"` // what a size limit counts besides the stored bytes
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoredGrowth) Reset() {
+	*x = StoredGrowth{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoredGrowth) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoredGrowth) ProtoMessage() {}
+
+func (x *StoredGrowth) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoredGrowth.ProtoReflect.Descriptor instead.
+func (*StoredGrowth) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *StoredGrowth) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *StoredGrowth) GetBlockSavings() uint64 {
+	if x != nil {
+		return x.BlockSavings
+	}
+	return 0
+}
+
 type FindRepeatRequest struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Shard        *ShardRef              `protobuf:"bytes,1,opt,name=shard,proto3" json:"shard,omitempty"`
@@ -508,7 +577,7 @@ type FindRepeatRequest struct {
 
 func (x *FindRepeatRequest) Reset() {
 	*x = FindRepeatRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[8]
+	mi := &file_shardstream_v1_data_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -520,7 +589,7 @@ func (x *FindRepeatRequest) String() string {
 func (*FindRepeatRequest) ProtoMessage() {}
 
 func (x *FindRepeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[8]
+	mi := &file_shardstream_v1_data_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -533,7 +602,7 @@ func (x *FindRepeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRepeatRequest.ProtoReflect.Descriptor instead.
 func (*FindRepeatRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *FindRepeatRequest) GetShard() *ShardRef {
@@ -600,7 +669,7 @@ type FindRepeatResponse struct {
 
 func (x *FindRepeatResponse) Reset() {
 	*x = FindRepeatResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[9]
+	mi := &file_shardstream_v1_data_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -612,7 +681,7 @@ func (x *FindRepeatResponse) String() string {
 func (*FindRepeatResponse) ProtoMessage() {}
 
 func (x *FindRepeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[9]
+	mi := &file_shardstream_v1_data_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -625,7 +694,7 @@ func (x *FindRepeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRepeatResponse.ProtoReflect.Descriptor instead.
 func (*FindRepeatResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *FindRepeatResponse) GetError() ErrorKind {
@@ -680,7 +749,7 @@ type ShardRef struct {
 
 func (x *ShardRef) Reset() {
 	*x = ShardRef{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[10]
+	mi := &file_shardstream_v1_data_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -692,7 +761,7 @@ func (x *ShardRef) String() string {
 func (*ShardRef) ProtoMessage() {}
 
 func (x *ShardRef) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[10]
+	mi := &file_shardstream_v1_data_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -705,7 +774,7 @@ func (x *ShardRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardRef.ProtoReflect.Descriptor instead.
 func (*ShardRef) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ShardRef) GetStreamId() uint64 {
@@ -742,7 +811,7 @@ type ShardBatch struct {
 
 func (x *ShardBatch) Reset() {
 	*x = ShardBatch{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[11]
+	mi := &file_shardstream_v1_data_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -754,7 +823,7 @@ func (x *ShardBatch) String() string {
 func (*ShardBatch) ProtoMessage() {}
 
 func (x *ShardBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[11]
+	mi := &file_shardstream_v1_data_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -767,7 +836,7 @@ func (x *ShardBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardBatch.ProtoReflect.Descriptor instead.
 func (*ShardBatch) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ShardBatch) GetShard() *ShardRef {
@@ -814,7 +883,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[12]
+	mi := &file_shardstream_v1_data_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -826,7 +895,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[12]
+	mi := &file_shardstream_v1_data_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -839,7 +908,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AppendRequest) GetBatches() []*ShardBatch {
@@ -859,7 +928,7 @@ type AppendResponse struct {
 
 func (x *AppendResponse) Reset() {
 	*x = AppendResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[13]
+	mi := &file_shardstream_v1_data_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -871,7 +940,7 @@ func (x *AppendResponse) String() string {
 func (*AppendResponse) ProtoMessage() {}
 
 func (x *AppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[13]
+	mi := &file_shardstream_v1_data_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -884,7 +953,7 @@ func (x *AppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResponse.ProtoReflect.Descriptor instead.
 func (*AppendResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AppendResponse) GetResults() []*AppendResult {
@@ -916,7 +985,7 @@ type AppendResult struct {
 
 func (x *AppendResult) Reset() {
 	*x = AppendResult{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[14]
+	mi := &file_shardstream_v1_data_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -928,7 +997,7 @@ func (x *AppendResult) String() string {
 func (*AppendResult) ProtoMessage() {}
 
 func (x *AppendResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[14]
+	mi := &file_shardstream_v1_data_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -941,7 +1010,7 @@ func (x *AppendResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResult.ProtoReflect.Descriptor instead.
 func (*AppendResult) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AppendResult) GetError() ErrorKind {
@@ -998,7 +1067,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[15]
+	mi := &file_shardstream_v1_data_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1010,7 +1079,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[15]
+	mi := &file_shardstream_v1_data_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1023,7 +1092,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReadRequest) GetShard() *ShardRef {
@@ -1118,7 +1187,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[16]
+	mi := &file_shardstream_v1_data_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1130,7 +1199,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[16]
+	mi := &file_shardstream_v1_data_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1143,7 +1212,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReadResponse) GetError() ErrorKind {
@@ -1232,7 +1301,7 @@ type Referral struct {
 
 func (x *Referral) Reset() {
 	*x = Referral{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[17]
+	mi := &file_shardstream_v1_data_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1244,7 +1313,7 @@ func (x *Referral) String() string {
 func (*Referral) ProtoMessage() {}
 
 func (x *Referral) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[17]
+	mi := &file_shardstream_v1_data_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1257,7 +1326,7 @@ func (x *Referral) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Referral.ProtoReflect.Descriptor instead.
 func (*Referral) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Referral) GetShard() *ShardRef {
@@ -1318,7 +1387,7 @@ type ReadReferralsRequest struct {
 
 func (x *ReadReferralsRequest) Reset() {
 	*x = ReadReferralsRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[18]
+	mi := &file_shardstream_v1_data_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1330,7 +1399,7 @@ func (x *ReadReferralsRequest) String() string {
 func (*ReadReferralsRequest) ProtoMessage() {}
 
 func (x *ReadReferralsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[18]
+	mi := &file_shardstream_v1_data_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1343,7 +1412,7 @@ func (x *ReadReferralsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadReferralsRequest.ProtoReflect.Descriptor instead.
 func (*ReadReferralsRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReadReferralsRequest) GetReferrals() []*Referral {
@@ -1362,7 +1431,7 @@ type ReadReferralsResponse struct {
 
 func (x *ReadReferralsResponse) Reset() {
 	*x = ReadReferralsResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[19]
+	mi := &file_shardstream_v1_data_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1374,7 +1443,7 @@ func (x *ReadReferralsResponse) String() string {
 func (*ReadReferralsResponse) ProtoMessage() {}
 
 func (x *ReadReferralsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[19]
+	mi := &file_shardstream_v1_data_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1387,7 +1456,7 @@ func (x *ReadReferralsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadReferralsResponse.ProtoReflect.Descriptor instead.
 func (*ReadReferralsResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReadReferralsResponse) GetResponses() []*ReadResponse {
@@ -1408,7 +1477,7 @@ type TailsRequest struct {
 
 func (x *TailsRequest) Reset() {
 	*x = TailsRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[20]
+	mi := &file_shardstream_v1_data_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1420,7 +1489,7 @@ func (x *TailsRequest) String() string {
 func (*TailsRequest) ProtoMessage() {}
 
 func (x *TailsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[20]
+	mi := &file_shardstream_v1_data_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1433,7 +1502,7 @@ func (x *TailsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailsRequest.ProtoReflect.Descriptor instead.
 func (*TailsRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{20}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TailsRequest) GetClosed() []uint64 {
@@ -1469,7 +1538,7 @@ type TailCredit struct {
 
 func (x *TailCredit) Reset() {
 	*x = TailCredit{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[21]
+	mi := &file_shardstream_v1_data_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1481,7 +1550,7 @@ func (x *TailCredit) String() string {
 func (*TailCredit) ProtoMessage() {}
 
 func (x *TailCredit) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[21]
+	mi := &file_shardstream_v1_data_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1494,7 +1563,7 @@ func (x *TailCredit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailCredit.ProtoReflect.Descriptor instead.
 func (*TailCredit) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{21}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TailCredit) GetReader() uint64 {
@@ -1527,7 +1596,7 @@ type TailsResponse struct {
 
 func (x *TailsResponse) Reset() {
 	*x = TailsResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[22]
+	mi := &file_shardstream_v1_data_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1539,7 +1608,7 @@ func (x *TailsResponse) String() string {
 func (*TailsResponse) ProtoMessage() {}
 
 func (x *TailsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[22]
+	mi := &file_shardstream_v1_data_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1552,7 +1621,7 @@ func (x *TailsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailsResponse.ProtoReflect.Descriptor instead.
 func (*TailsResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{22}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TailsResponse) GetDeliveries() []*TailDelivery {
@@ -1576,7 +1645,7 @@ type TailDelivery struct {
 
 func (x *TailDelivery) Reset() {
 	*x = TailDelivery{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[23]
+	mi := &file_shardstream_v1_data_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1588,7 +1657,7 @@ func (x *TailDelivery) String() string {
 func (*TailDelivery) ProtoMessage() {}
 
 func (x *TailDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[23]
+	mi := &file_shardstream_v1_data_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1601,7 +1670,7 @@ func (x *TailDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailDelivery.ProtoReflect.Descriptor instead.
 func (*TailDelivery) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{23}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TailDelivery) GetReaders() []uint64 {
@@ -1653,7 +1722,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[24]
+	mi := &file_shardstream_v1_data_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1665,7 +1734,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[24]
+	mi := &file_shardstream_v1_data_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1678,7 +1747,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{24}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TailRequest) GetShard() *ShardRef {
@@ -1736,7 +1805,7 @@ type Subscription struct {
 
 func (x *Subscription) Reset() {
 	*x = Subscription{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[25]
+	mi := &file_shardstream_v1_data_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1748,7 +1817,7 @@ func (x *Subscription) String() string {
 func (*Subscription) ProtoMessage() {}
 
 func (x *Subscription) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[25]
+	mi := &file_shardstream_v1_data_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1761,7 +1830,7 @@ func (x *Subscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscription.ProtoReflect.Descriptor instead.
 func (*Subscription) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{25}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Subscription) GetConsumer() string {
@@ -1819,7 +1888,7 @@ type TailEvent struct {
 
 func (x *TailEvent) Reset() {
 	*x = TailEvent{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[26]
+	mi := &file_shardstream_v1_data_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1831,7 +1900,7 @@ func (x *TailEvent) String() string {
 func (*TailEvent) ProtoMessage() {}
 
 func (x *TailEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[26]
+	mi := &file_shardstream_v1_data_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1844,7 +1913,7 @@ func (x *TailEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailEvent.ProtoReflect.Descriptor instead.
 func (*TailEvent) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{26}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TailEvent) GetBatches() [][]byte {
@@ -1917,7 +1986,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[27]
+	mi := &file_shardstream_v1_data_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1929,7 +1998,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[27]
+	mi := &file_shardstream_v1_data_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1942,7 +2011,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{27}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LocateRequest) GetShard() *ShardRef {
@@ -2000,7 +2069,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[28]
+	mi := &file_shardstream_v1_data_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2012,7 +2081,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[28]
+	mi := &file_shardstream_v1_data_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2025,7 +2094,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{28}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LocateResponse) GetError() ErrorKind {
@@ -2076,7 +2145,7 @@ type ProgressRequest struct {
 
 func (x *ProgressRequest) Reset() {
 	*x = ProgressRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[29]
+	mi := &file_shardstream_v1_data_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2088,7 +2157,7 @@ func (x *ProgressRequest) String() string {
 func (*ProgressRequest) ProtoMessage() {}
 
 func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[29]
+	mi := &file_shardstream_v1_data_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2101,7 +2170,7 @@ func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressRequest.ProtoReflect.Descriptor instead.
 func (*ProgressRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{29}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ProgressRequest) GetShards() []*ProgressQuery {
@@ -2142,13 +2211,14 @@ type ProgressQuery struct {
 	Sequences    bool              `protobuf:"varint,10,opt,name=sequences,proto3" json:"sequences,omitempty"`                            // the readers in the response have sequence numbers.
 	// If set, from_ms applies to the time at which a mirror copied a record, as the retention period does.
 	ByCopyTime    bool `protobuf:"varint,20,opt,name=by_copy_time,json=byCopyTime,proto3" json:"by_copy_time,omitempty"`
+	Runs          bool `protobuf:"varint,21,opt,name=runs,proto3" json:"runs,omitempty"` // the response has runs
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProgressQuery) Reset() {
 	*x = ProgressQuery{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[30]
+	mi := &file_shardstream_v1_data_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2160,7 +2230,7 @@ func (x *ProgressQuery) String() string {
 func (*ProgressQuery) ProtoMessage() {}
 
 func (x *ProgressQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[30]
+	mi := &file_shardstream_v1_data_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2173,7 +2243,7 @@ func (x *ProgressQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressQuery.ProtoReflect.Descriptor instead.
 func (*ProgressQuery) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{30}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ProgressQuery) GetShard() *ShardRef {
@@ -2253,6 +2323,13 @@ func (x *ProgressQuery) GetByCopyTime() bool {
 	return false
 }
 
+func (x *ProgressQuery) GetRuns() bool {
+	if x != nil {
+		return x.Runs
+	}
+	return false
+}
+
 type ProgressResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Shards        []*ShardProgress       `protobuf:"bytes,1,rep,name=shards,proto3" json:"shards,omitempty"`             // in the order of the request
@@ -2263,7 +2340,7 @@ type ProgressResponse struct {
 
 func (x *ProgressResponse) Reset() {
 	*x = ProgressResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[31]
+	mi := &file_shardstream_v1_data_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2275,7 +2352,7 @@ func (x *ProgressResponse) String() string {
 func (*ProgressResponse) ProtoMessage() {}
 
 func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[31]
+	mi := &file_shardstream_v1_data_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2288,7 +2365,7 @@ func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressResponse.ProtoReflect.Descriptor instead.
 func (*ProgressResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{31}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ProgressResponse) GetShards() []*ShardProgress {
@@ -2314,17 +2391,20 @@ type ShardProgress struct {
 	Subscriptions []*ReaderProgress      `protobuf:"bytes,5,rep,name=subscriptions,proto3" json:"subscriptions,omitempty"`
 	// The size of the leader's log on its disk, and that of the data and partition keys in it. Both are estimates.
 	// They are 0 if the leader has not sampled the log yet.
-	LogBytes      uint64 `protobuf:"varint,6,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
-	PutBytes      uint64 `protobuf:"varint,10,opt,name=put_bytes,json=putBytes,proto3" json:"put_bytes,omitempty"`
-	StartNumber   string `protobuf:"bytes,8,opt,name=start_number,json=startNumber,proto3" json:"start_number,omitempty"` // as LocateResponse.number, for start
-	BytesSince    uint64 `protobuf:"varint,9,opt,name=bytes_since,json=bytesSince,proto3" json:"bytes_since,omitempty"`   // as a size limit counts them; a lower bound, which is valid beside a problem too
+	LogBytes    uint64 `protobuf:"varint,6,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
+	PutBytes    uint64 `protobuf:"varint,10,opt,name=put_bytes,json=putBytes,proto3" json:"put_bytes,omitempty"`
+	StartNumber string `protobuf:"bytes,8,opt,name=start_number,json=startNumber,proto3" json:"start_number,omitempty"` // as LocateResponse.number, for start
+	BytesSince  uint64 `protobuf:"varint,9,opt,name=bytes_since,json=bytesSince,proto3" json:"bytes_since,omitempty"`   // as a size limit counts them; a lower bound, which is valid beside a problem too
+	// The records from start on, in order. If they are many, the runs are an evenly spread part of them. There are no runs
+	// if the leader could not read the records in time.
+	Runs          []*BatchRun `protobuf:"bytes,21,rep,name=runs,proto3" json:"runs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShardProgress) Reset() {
 	*x = ShardProgress{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[32]
+	mi := &file_shardstream_v1_data_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2336,7 +2416,7 @@ func (x *ShardProgress) String() string {
 func (*ShardProgress) ProtoMessage() {}
 
 func (x *ShardProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[32]
+	mi := &file_shardstream_v1_data_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2349,7 +2429,7 @@ func (x *ShardProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardProgress.ProtoReflect.Descriptor instead.
 func (*ShardProgress) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{32}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ShardProgress) GetProblem() string {
@@ -2415,6 +2495,74 @@ func (x *ShardProgress) GetBytesSince() uint64 {
 	return 0
 }
 
+func (x *ShardProgress) GetRuns() []*BatchRun {
+	if x != nil {
+		return x.Runs
+	}
+	return nil
+}
+
+// BatchRun describes a few consecutive batches, or one large batch.
+type BatchRun struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Offset        uint64                 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	Records       uint64                 `protobuf:"varint,2,opt,name=records,proto3" json:"records,omitempty"`
+	Bytes         uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"` // of the data and partition keys
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BatchRun) Reset() {
+	*x = BatchRun{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BatchRun) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BatchRun) ProtoMessage() {}
+
+func (x *BatchRun) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BatchRun.ProtoReflect.Descriptor instead.
+func (*BatchRun) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *BatchRun) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *BatchRun) GetRecords() uint64 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
+}
+
+func (x *BatchRun) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
 type ReaderProgress struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Offset    uint64                 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
@@ -2439,7 +2587,7 @@ type ReaderProgress struct {
 
 func (x *ReaderProgress) Reset() {
 	*x = ReaderProgress{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[33]
+	mi := &file_shardstream_v1_data_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2451,7 +2599,7 @@ func (x *ReaderProgress) String() string {
 func (*ReaderProgress) ProtoMessage() {}
 
 func (x *ReaderProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[33]
+	mi := &file_shardstream_v1_data_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2464,7 +2612,7 @@ func (x *ReaderProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReaderProgress.ProtoReflect.Descriptor instead.
 func (*ReaderProgress) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{33}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReaderProgress) GetOffset() uint64 {
@@ -2567,7 +2715,7 @@ type FindStampRequest struct {
 
 func (x *FindStampRequest) Reset() {
 	*x = FindStampRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[34]
+	mi := &file_shardstream_v1_data_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2579,7 +2727,7 @@ func (x *FindStampRequest) String() string {
 func (*FindStampRequest) ProtoMessage() {}
 
 func (x *FindStampRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[34]
+	mi := &file_shardstream_v1_data_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2592,7 +2740,7 @@ func (x *FindStampRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindStampRequest.ProtoReflect.Descriptor instead.
 func (*FindStampRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{34}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *FindStampRequest) GetKey() string {
@@ -2612,7 +2760,7 @@ type FindStampResponse struct {
 
 func (x *FindStampResponse) Reset() {
 	*x = FindStampResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[35]
+	mi := &file_shardstream_v1_data_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2624,7 +2772,7 @@ func (x *FindStampResponse) String() string {
 func (*FindStampResponse) ProtoMessage() {}
 
 func (x *FindStampResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[35]
+	mi := &file_shardstream_v1_data_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2637,7 +2785,7 @@ func (x *FindStampResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindStampResponse.ProtoReflect.Descriptor instead.
 func (*FindStampResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{35}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *FindStampResponse) GetLocation() string {
@@ -2665,7 +2813,7 @@ type CheckArchiveRequest struct {
 
 func (x *CheckArchiveRequest) Reset() {
 	*x = CheckArchiveRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[36]
+	mi := &file_shardstream_v1_data_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2677,7 +2825,7 @@ func (x *CheckArchiveRequest) String() string {
 func (*CheckArchiveRequest) ProtoMessage() {}
 
 func (x *CheckArchiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[36]
+	mi := &file_shardstream_v1_data_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2690,7 +2838,7 @@ func (x *CheckArchiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckArchiveRequest.ProtoReflect.Descriptor instead.
 func (*CheckArchiveRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{36}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CheckArchiveRequest) GetShard() *ShardRef {
@@ -2727,7 +2875,7 @@ type CheckArchiveResponse struct {
 
 func (x *CheckArchiveResponse) Reset() {
 	*x = CheckArchiveResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[37]
+	mi := &file_shardstream_v1_data_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2739,7 +2887,7 @@ func (x *CheckArchiveResponse) String() string {
 func (*CheckArchiveResponse) ProtoMessage() {}
 
 func (x *CheckArchiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[37]
+	mi := &file_shardstream_v1_data_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2752,7 +2900,7 @@ func (x *CheckArchiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckArchiveResponse.ProtoReflect.Descriptor instead.
 func (*CheckArchiveResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{37}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CheckArchiveResponse) GetError() ErrorKind {
@@ -2814,16 +2962,24 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\n" +
 	"stream_ids\x18\x03 \x03(\x04R\tstreamIds\x12\x16\n" +
 	"\x06shards\x18\x04 \x03(\rR\x06shards\x12\x1a\n" +
-	"\bcounters\x18\x05 \x03(\x04R\bcounters\".\n" +
+	"\bcounters\x18\x05 \x03(\x04R\bcounters\"F\n" +
 	"\rStoredRequest\x12\x1d\n" +
 	"\n" +
-	"stream_ids\x18\x01 \x03(\x04R\tstreamIds\"\x8b\x01\n" +
+	"stream_ids\x18\x01 \x03(\x04R\tstreamIds\x12\x16\n" +
+	"\x06growth\x18\x02 \x01(\bR\x06growth\"\xa8\x02\n" +
 	"\x0eStoredResponse\x12?\n" +
-	"\x05bytes\x18\x01 \x03(\v2).shardstream.v1.StoredResponse.BytesEntryR\x05bytes\x1a8\n" +
+	"\x05bytes\x18\x01 \x03(\v2).shardstream.v1.StoredResponse.BytesEntryR\x05bytes\x12B\n" +
+	"\x06growth\x18\x02 \x03(\v2*.shardstream.v1.StoredResponse.GrowthEntryR\x06growth\x1a8\n" +
 	"\n" +
 	"BytesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xef\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1aW\n" +
+	"\vGrowthEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x122\n" +
+	"\x05value\x18\x02 \x01(\v2\x1c.shardstream.v1.StoredGrowthR\x05value:\x028\x01\"I\n" +
+	"\fStoredGrowth\x12\x14\n" +
+	"\x05bytes\x18\x01 \x01(\x12R\x05bytes\x12#\n" +
+	"\rblock_savings\x18\x02 \x01(\x04R\fblockSavings\"\xef\x01\n" +
 	"\x11FindRepeatRequest\x12.\n" +
 	"\x05shard\x18\x01 \x01(\v2\x18.shardstream.v1.ShardRefR\x05shard\x12\x1d\n" +
 	"\n" +
@@ -2963,7 +3119,7 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x06shards\x18\x01 \x03(\v2\x1d.shardstream.v1.ProgressQueryR\x06shards\x12\x1a\n" +
 	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x1d\n" +
 	"\n" +
-	"lazy_start\x18\x03 \x01(\bR\tlazyStart\"\xea\x03\n" +
+	"lazy_start\x18\x03 \x01(\bR\tlazyStart\"\xfe\x03\n" +
 	"\rProgressQuery\x12.\n" +
 	"\x05shard\x18\x01 \x01(\v2\x18.shardstream.v1.ShardRefR\x05shard\x12\x18\n" +
 	"\aoffsets\x18\x02 \x03(\x04R\aoffsets\x12$\n" +
@@ -2978,13 +3134,14 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\tsequences\x18\n" +
 	" \x01(\bR\tsequences\x12 \n" +
 	"\fby_copy_time\x18\x14 \x01(\bR\n" +
-	"byCopyTime\x1a>\n" +
+	"byCopyTime\x12\x12\n" +
+	"\x04runs\x18\x15 \x01(\bR\x04runs\x1a>\n" +
 	"\x10CheckpointsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"`\n" +
 	"\x10ProgressResponse\x125\n" +
 	"\x06shards\x18\x01 \x03(\v2\x1d.shardstream.v1.ShardProgressR\x06shards\x12\x15\n" +
-	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs\"\xf7\x02\n" +
+	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs\"\xa5\x03\n" +
 	"\rShardProgress\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x04R\x05start\x12%\n" +
@@ -2996,7 +3153,12 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	" \x01(\x04R\bputBytes\x12!\n" +
 	"\fstart_number\x18\b \x01(\tR\vstartNumber\x12\x1f\n" +
 	"\vbytes_since\x18\t \x01(\x04R\n" +
-	"bytesSinceJ\x04\b\a\x10\bR\vsaved_bytes\"\x91\x03\n" +
+	"bytesSince\x12,\n" +
+	"\x04runs\x18\x15 \x03(\v2\x18.shardstream.v1.BatchRunR\x04runsJ\x04\b\a\x10\bR\vsaved_bytes\"R\n" +
+	"\bBatchRun\x12\x16\n" +
+	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x18\n" +
+	"\arecords\x18\x02 \x01(\x04R\arecords\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\x91\x03\n" +
 	"\x0eReaderProgress\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1d\n" +
 	"\n" +
@@ -3079,7 +3241,7 @@ func file_shardstream_v1_data_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_data_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardstream_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
+var file_shardstream_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_shardstream_v1_data_proto_goTypes = []any{
 	(Position)(0),                 // 0: shardstream.v1.Position
 	(*AppendFrame)(nil),           // 1: shardstream.v1.AppendFrame
@@ -3090,135 +3252,141 @@ var file_shardstream_v1_data_proto_goTypes = []any{
 	(*TrafficResponse)(nil),       // 6: shardstream.v1.TrafficResponse
 	(*StoredRequest)(nil),         // 7: shardstream.v1.StoredRequest
 	(*StoredResponse)(nil),        // 8: shardstream.v1.StoredResponse
-	(*FindRepeatRequest)(nil),     // 9: shardstream.v1.FindRepeatRequest
-	(*FindRepeatResponse)(nil),    // 10: shardstream.v1.FindRepeatResponse
-	(*ShardRef)(nil),              // 11: shardstream.v1.ShardRef
-	(*ShardBatch)(nil),            // 12: shardstream.v1.ShardBatch
-	(*AppendRequest)(nil),         // 13: shardstream.v1.AppendRequest
-	(*AppendResponse)(nil),        // 14: shardstream.v1.AppendResponse
-	(*AppendResult)(nil),          // 15: shardstream.v1.AppendResult
-	(*ReadRequest)(nil),           // 16: shardstream.v1.ReadRequest
-	(*ReadResponse)(nil),          // 17: shardstream.v1.ReadResponse
-	(*Referral)(nil),              // 18: shardstream.v1.Referral
-	(*ReadReferralsRequest)(nil),  // 19: shardstream.v1.ReadReferralsRequest
-	(*ReadReferralsResponse)(nil), // 20: shardstream.v1.ReadReferralsResponse
-	(*TailsRequest)(nil),          // 21: shardstream.v1.TailsRequest
-	(*TailCredit)(nil),            // 22: shardstream.v1.TailCredit
-	(*TailsResponse)(nil),         // 23: shardstream.v1.TailsResponse
-	(*TailDelivery)(nil),          // 24: shardstream.v1.TailDelivery
-	(*TailRequest)(nil),           // 25: shardstream.v1.TailRequest
-	(*Subscription)(nil),          // 26: shardstream.v1.Subscription
-	(*TailEvent)(nil),             // 27: shardstream.v1.TailEvent
-	(*LocateRequest)(nil),         // 28: shardstream.v1.LocateRequest
-	(*LocateResponse)(nil),        // 29: shardstream.v1.LocateResponse
-	(*ProgressRequest)(nil),       // 30: shardstream.v1.ProgressRequest
-	(*ProgressQuery)(nil),         // 31: shardstream.v1.ProgressQuery
-	(*ProgressResponse)(nil),      // 32: shardstream.v1.ProgressResponse
-	(*ShardProgress)(nil),         // 33: shardstream.v1.ShardProgress
-	(*ReaderProgress)(nil),        // 34: shardstream.v1.ReaderProgress
-	(*FindStampRequest)(nil),      // 35: shardstream.v1.FindStampRequest
-	(*FindStampResponse)(nil),     // 36: shardstream.v1.FindStampResponse
-	(*CheckArchiveRequest)(nil),   // 37: shardstream.v1.CheckArchiveRequest
-	(*CheckArchiveResponse)(nil),  // 38: shardstream.v1.CheckArchiveResponse
-	nil,                           // 39: shardstream.v1.StoredResponse.BytesEntry
-	nil,                           // 40: shardstream.v1.ProgressQuery.CheckpointsEntry
-	(*LeaseResponse)(nil),         // 41: shardstream.v1.LeaseResponse
-	(ErrorKind)(0),                // 42: shardstream.v1.ErrorKind
-	(*LostChunks)(nil),            // 43: shardstream.v1.LostChunks
-	(*ReceiveRequest)(nil),        // 44: shardstream.v1.ReceiveRequest
-	(*SettleRequest)(nil),         // 45: shardstream.v1.SettleRequest
-	(*BacklogRequest)(nil),        // 46: shardstream.v1.BacklogRequest
-	(*LeaseRequest)(nil),          // 47: shardstream.v1.LeaseRequest
-	(*UsageReport)(nil),           // 48: shardstream.v1.UsageReport
-	(*ReadUsageRequest)(nil),      // 49: shardstream.v1.ReadUsageRequest
-	(*ReceiveResponse)(nil),       // 50: shardstream.v1.ReceiveResponse
-	(*SettleResponse)(nil),        // 51: shardstream.v1.SettleResponse
-	(*BacklogResponse)(nil),       // 52: shardstream.v1.BacklogResponse
-	(*ReportUsageResponse)(nil),   // 53: shardstream.v1.ReportUsageResponse
-	(*ReadUsageResponse)(nil),     // 54: shardstream.v1.ReadUsageResponse
+	(*StoredGrowth)(nil),          // 9: shardstream.v1.StoredGrowth
+	(*FindRepeatRequest)(nil),     // 10: shardstream.v1.FindRepeatRequest
+	(*FindRepeatResponse)(nil),    // 11: shardstream.v1.FindRepeatResponse
+	(*ShardRef)(nil),              // 12: shardstream.v1.ShardRef
+	(*ShardBatch)(nil),            // 13: shardstream.v1.ShardBatch
+	(*AppendRequest)(nil),         // 14: shardstream.v1.AppendRequest
+	(*AppendResponse)(nil),        // 15: shardstream.v1.AppendResponse
+	(*AppendResult)(nil),          // 16: shardstream.v1.AppendResult
+	(*ReadRequest)(nil),           // 17: shardstream.v1.ReadRequest
+	(*ReadResponse)(nil),          // 18: shardstream.v1.ReadResponse
+	(*Referral)(nil),              // 19: shardstream.v1.Referral
+	(*ReadReferralsRequest)(nil),  // 20: shardstream.v1.ReadReferralsRequest
+	(*ReadReferralsResponse)(nil), // 21: shardstream.v1.ReadReferralsResponse
+	(*TailsRequest)(nil),          // 22: shardstream.v1.TailsRequest
+	(*TailCredit)(nil),            // 23: shardstream.v1.TailCredit
+	(*TailsResponse)(nil),         // 24: shardstream.v1.TailsResponse
+	(*TailDelivery)(nil),          // 25: shardstream.v1.TailDelivery
+	(*TailRequest)(nil),           // 26: shardstream.v1.TailRequest
+	(*Subscription)(nil),          // 27: shardstream.v1.Subscription
+	(*TailEvent)(nil),             // 28: shardstream.v1.TailEvent
+	(*LocateRequest)(nil),         // 29: shardstream.v1.LocateRequest
+	(*LocateResponse)(nil),        // 30: shardstream.v1.LocateResponse
+	(*ProgressRequest)(nil),       // 31: shardstream.v1.ProgressRequest
+	(*ProgressQuery)(nil),         // 32: shardstream.v1.ProgressQuery
+	(*ProgressResponse)(nil),      // 33: shardstream.v1.ProgressResponse
+	(*ShardProgress)(nil),         // 34: shardstream.v1.ShardProgress
+	(*BatchRun)(nil),              // 35: shardstream.v1.BatchRun
+	(*ReaderProgress)(nil),        // 36: shardstream.v1.ReaderProgress
+	(*FindStampRequest)(nil),      // 37: shardstream.v1.FindStampRequest
+	(*FindStampResponse)(nil),     // 38: shardstream.v1.FindStampResponse
+	(*CheckArchiveRequest)(nil),   // 39: shardstream.v1.CheckArchiveRequest
+	(*CheckArchiveResponse)(nil),  // 40: shardstream.v1.CheckArchiveResponse
+	nil,                           // 41: shardstream.v1.StoredResponse.BytesEntry
+	nil,                           // 42: shardstream.v1.StoredResponse.GrowthEntry
+	nil,                           // 43: shardstream.v1.ProgressQuery.CheckpointsEntry
+	(*LeaseResponse)(nil),         // 44: shardstream.v1.LeaseResponse
+	(ErrorKind)(0),                // 45: shardstream.v1.ErrorKind
+	(*LostChunks)(nil),            // 46: shardstream.v1.LostChunks
+	(*ReceiveRequest)(nil),        // 47: shardstream.v1.ReceiveRequest
+	(*SettleRequest)(nil),         // 48: shardstream.v1.SettleRequest
+	(*BacklogRequest)(nil),        // 49: shardstream.v1.BacklogRequest
+	(*LeaseRequest)(nil),          // 50: shardstream.v1.LeaseRequest
+	(*UsageReport)(nil),           // 51: shardstream.v1.UsageReport
+	(*ReadUsageRequest)(nil),      // 52: shardstream.v1.ReadUsageRequest
+	(*ReceiveResponse)(nil),       // 53: shardstream.v1.ReceiveResponse
+	(*SettleResponse)(nil),        // 54: shardstream.v1.SettleResponse
+	(*BacklogResponse)(nil),       // 55: shardstream.v1.BacklogResponse
+	(*ReportUsageResponse)(nil),   // 56: shardstream.v1.ReportUsageResponse
+	(*ReadUsageResponse)(nil),     // 57: shardstream.v1.ReadUsageResponse
 }
 var file_shardstream_v1_data_proto_depIdxs = []int32{
-	12, // 0: shardstream.v1.AppendFrame.batches:type_name -> shardstream.v1.ShardBatch
-	15, // 1: shardstream.v1.ResultFrame.results:type_name -> shardstream.v1.AppendResult
-	41, // 2: shardstream.v1.LeaseResultFrame.results:type_name -> shardstream.v1.LeaseResponse
-	39, // 3: shardstream.v1.StoredResponse.bytes:type_name -> shardstream.v1.StoredResponse.BytesEntry
-	11, // 4: shardstream.v1.FindRepeatRequest.shard:type_name -> shardstream.v1.ShardRef
-	42, // 5: shardstream.v1.FindRepeatResponse.error:type_name -> shardstream.v1.ErrorKind
-	11, // 6: shardstream.v1.ShardBatch.shard:type_name -> shardstream.v1.ShardRef
-	12, // 7: shardstream.v1.AppendRequest.batches:type_name -> shardstream.v1.ShardBatch
-	15, // 8: shardstream.v1.AppendResponse.results:type_name -> shardstream.v1.AppendResult
-	42, // 9: shardstream.v1.AppendResult.error:type_name -> shardstream.v1.ErrorKind
-	11, // 10: shardstream.v1.ReadRequest.shard:type_name -> shardstream.v1.ShardRef
-	42, // 11: shardstream.v1.ReadResponse.error:type_name -> shardstream.v1.ErrorKind
-	18, // 12: shardstream.v1.ReadResponse.referral:type_name -> shardstream.v1.Referral
-	11, // 13: shardstream.v1.Referral.shard:type_name -> shardstream.v1.ShardRef
-	18, // 14: shardstream.v1.ReadReferralsRequest.referrals:type_name -> shardstream.v1.Referral
-	17, // 15: shardstream.v1.ReadReferralsResponse.responses:type_name -> shardstream.v1.ReadResponse
-	22, // 16: shardstream.v1.TailsRequest.credits:type_name -> shardstream.v1.TailCredit
-	25, // 17: shardstream.v1.TailCredit.open:type_name -> shardstream.v1.TailRequest
-	24, // 18: shardstream.v1.TailsResponse.deliveries:type_name -> shardstream.v1.TailDelivery
-	27, // 19: shardstream.v1.TailDelivery.event:type_name -> shardstream.v1.TailEvent
-	42, // 20: shardstream.v1.TailDelivery.error:type_name -> shardstream.v1.ErrorKind
-	11, // 21: shardstream.v1.TailRequest.shard:type_name -> shardstream.v1.ShardRef
-	26, // 22: shardstream.v1.TailRequest.subscription:type_name -> shardstream.v1.Subscription
-	18, // 23: shardstream.v1.TailEvent.referral:type_name -> shardstream.v1.Referral
-	11, // 24: shardstream.v1.LocateRequest.shard:type_name -> shardstream.v1.ShardRef
-	0,  // 25: shardstream.v1.LocateRequest.position:type_name -> shardstream.v1.Position
-	42, // 26: shardstream.v1.LocateResponse.error:type_name -> shardstream.v1.ErrorKind
-	31, // 27: shardstream.v1.ProgressRequest.shards:type_name -> shardstream.v1.ProgressQuery
-	11, // 28: shardstream.v1.ProgressQuery.shard:type_name -> shardstream.v1.ShardRef
-	40, // 29: shardstream.v1.ProgressQuery.checkpoints:type_name -> shardstream.v1.ProgressQuery.CheckpointsEntry
-	33, // 30: shardstream.v1.ProgressResponse.shards:type_name -> shardstream.v1.ShardProgress
-	34, // 31: shardstream.v1.ShardProgress.readers:type_name -> shardstream.v1.ReaderProgress
-	34, // 32: shardstream.v1.ShardProgress.subscriptions:type_name -> shardstream.v1.ReaderProgress
-	11, // 33: shardstream.v1.CheckArchiveRequest.shard:type_name -> shardstream.v1.ShardRef
-	42, // 34: shardstream.v1.CheckArchiveResponse.error:type_name -> shardstream.v1.ErrorKind
-	43, // 35: shardstream.v1.CheckArchiveResponse.lost:type_name -> shardstream.v1.LostChunks
-	13, // 36: shardstream.v1.Data.Append:input_type -> shardstream.v1.AppendRequest
-	16, // 37: shardstream.v1.Data.Read:input_type -> shardstream.v1.ReadRequest
-	18, // 38: shardstream.v1.Data.ReadReferred:input_type -> shardstream.v1.Referral
-	19, // 39: shardstream.v1.Data.ReadReferrals:input_type -> shardstream.v1.ReadReferralsRequest
-	21, // 40: shardstream.v1.Data.Tails:input_type -> shardstream.v1.TailsRequest
-	28, // 41: shardstream.v1.Data.Locate:input_type -> shardstream.v1.LocateRequest
-	9,  // 42: shardstream.v1.Data.FindRepeat:input_type -> shardstream.v1.FindRepeatRequest
-	7,  // 43: shardstream.v1.Data.Stored:input_type -> shardstream.v1.StoredRequest
-	44, // 44: shardstream.v1.Data.Receive:input_type -> shardstream.v1.ReceiveRequest
-	45, // 45: shardstream.v1.Data.Settle:input_type -> shardstream.v1.SettleRequest
-	46, // 46: shardstream.v1.Data.Backlog:input_type -> shardstream.v1.BacklogRequest
-	47, // 47: shardstream.v1.Data.Lease:input_type -> shardstream.v1.LeaseRequest
-	30, // 48: shardstream.v1.Data.Progress:input_type -> shardstream.v1.ProgressRequest
-	5,  // 49: shardstream.v1.Data.Traffic:input_type -> shardstream.v1.TrafficRequest
-	48, // 50: shardstream.v1.Data.ReportUsage:input_type -> shardstream.v1.UsageReport
-	49, // 51: shardstream.v1.Data.ReadUsage:input_type -> shardstream.v1.ReadUsageRequest
-	35, // 52: shardstream.v1.Data.FindStamp:input_type -> shardstream.v1.FindStampRequest
-	37, // 53: shardstream.v1.Data.CheckArchive:input_type -> shardstream.v1.CheckArchiveRequest
-	1,  // 54: shardstream.v1.Appends.Exchange:input_type -> shardstream.v1.AppendFrame
-	3,  // 55: shardstream.v1.Appends.Leases:input_type -> shardstream.v1.LeaseFrame
-	14, // 56: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
-	17, // 57: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
-	17, // 58: shardstream.v1.Data.ReadReferred:output_type -> shardstream.v1.ReadResponse
-	20, // 59: shardstream.v1.Data.ReadReferrals:output_type -> shardstream.v1.ReadReferralsResponse
-	23, // 60: shardstream.v1.Data.Tails:output_type -> shardstream.v1.TailsResponse
-	29, // 61: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
-	10, // 62: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
-	8,  // 63: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
-	50, // 64: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
-	51, // 65: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
-	52, // 66: shardstream.v1.Data.Backlog:output_type -> shardstream.v1.BacklogResponse
-	41, // 67: shardstream.v1.Data.Lease:output_type -> shardstream.v1.LeaseResponse
-	32, // 68: shardstream.v1.Data.Progress:output_type -> shardstream.v1.ProgressResponse
-	6,  // 69: shardstream.v1.Data.Traffic:output_type -> shardstream.v1.TrafficResponse
-	53, // 70: shardstream.v1.Data.ReportUsage:output_type -> shardstream.v1.ReportUsageResponse
-	54, // 71: shardstream.v1.Data.ReadUsage:output_type -> shardstream.v1.ReadUsageResponse
-	36, // 72: shardstream.v1.Data.FindStamp:output_type -> shardstream.v1.FindStampResponse
-	38, // 73: shardstream.v1.Data.CheckArchive:output_type -> shardstream.v1.CheckArchiveResponse
-	2,  // 74: shardstream.v1.Appends.Exchange:output_type -> shardstream.v1.ResultFrame
-	4,  // 75: shardstream.v1.Appends.Leases:output_type -> shardstream.v1.LeaseResultFrame
-	56, // [56:76] is the sub-list for method output_type
-	36, // [36:56] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	13, // 0: shardstream.v1.AppendFrame.batches:type_name -> shardstream.v1.ShardBatch
+	16, // 1: shardstream.v1.ResultFrame.results:type_name -> shardstream.v1.AppendResult
+	44, // 2: shardstream.v1.LeaseResultFrame.results:type_name -> shardstream.v1.LeaseResponse
+	41, // 3: shardstream.v1.StoredResponse.bytes:type_name -> shardstream.v1.StoredResponse.BytesEntry
+	42, // 4: shardstream.v1.StoredResponse.growth:type_name -> shardstream.v1.StoredResponse.GrowthEntry
+	12, // 5: shardstream.v1.FindRepeatRequest.shard:type_name -> shardstream.v1.ShardRef
+	45, // 6: shardstream.v1.FindRepeatResponse.error:type_name -> shardstream.v1.ErrorKind
+	12, // 7: shardstream.v1.ShardBatch.shard:type_name -> shardstream.v1.ShardRef
+	13, // 8: shardstream.v1.AppendRequest.batches:type_name -> shardstream.v1.ShardBatch
+	16, // 9: shardstream.v1.AppendResponse.results:type_name -> shardstream.v1.AppendResult
+	45, // 10: shardstream.v1.AppendResult.error:type_name -> shardstream.v1.ErrorKind
+	12, // 11: shardstream.v1.ReadRequest.shard:type_name -> shardstream.v1.ShardRef
+	45, // 12: shardstream.v1.ReadResponse.error:type_name -> shardstream.v1.ErrorKind
+	19, // 13: shardstream.v1.ReadResponse.referral:type_name -> shardstream.v1.Referral
+	12, // 14: shardstream.v1.Referral.shard:type_name -> shardstream.v1.ShardRef
+	19, // 15: shardstream.v1.ReadReferralsRequest.referrals:type_name -> shardstream.v1.Referral
+	18, // 16: shardstream.v1.ReadReferralsResponse.responses:type_name -> shardstream.v1.ReadResponse
+	23, // 17: shardstream.v1.TailsRequest.credits:type_name -> shardstream.v1.TailCredit
+	26, // 18: shardstream.v1.TailCredit.open:type_name -> shardstream.v1.TailRequest
+	25, // 19: shardstream.v1.TailsResponse.deliveries:type_name -> shardstream.v1.TailDelivery
+	28, // 20: shardstream.v1.TailDelivery.event:type_name -> shardstream.v1.TailEvent
+	45, // 21: shardstream.v1.TailDelivery.error:type_name -> shardstream.v1.ErrorKind
+	12, // 22: shardstream.v1.TailRequest.shard:type_name -> shardstream.v1.ShardRef
+	27, // 23: shardstream.v1.TailRequest.subscription:type_name -> shardstream.v1.Subscription
+	19, // 24: shardstream.v1.TailEvent.referral:type_name -> shardstream.v1.Referral
+	12, // 25: shardstream.v1.LocateRequest.shard:type_name -> shardstream.v1.ShardRef
+	0,  // 26: shardstream.v1.LocateRequest.position:type_name -> shardstream.v1.Position
+	45, // 27: shardstream.v1.LocateResponse.error:type_name -> shardstream.v1.ErrorKind
+	32, // 28: shardstream.v1.ProgressRequest.shards:type_name -> shardstream.v1.ProgressQuery
+	12, // 29: shardstream.v1.ProgressQuery.shard:type_name -> shardstream.v1.ShardRef
+	43, // 30: shardstream.v1.ProgressQuery.checkpoints:type_name -> shardstream.v1.ProgressQuery.CheckpointsEntry
+	34, // 31: shardstream.v1.ProgressResponse.shards:type_name -> shardstream.v1.ShardProgress
+	36, // 32: shardstream.v1.ShardProgress.readers:type_name -> shardstream.v1.ReaderProgress
+	36, // 33: shardstream.v1.ShardProgress.subscriptions:type_name -> shardstream.v1.ReaderProgress
+	35, // 34: shardstream.v1.ShardProgress.runs:type_name -> shardstream.v1.BatchRun
+	12, // 35: shardstream.v1.CheckArchiveRequest.shard:type_name -> shardstream.v1.ShardRef
+	45, // 36: shardstream.v1.CheckArchiveResponse.error:type_name -> shardstream.v1.ErrorKind
+	46, // 37: shardstream.v1.CheckArchiveResponse.lost:type_name -> shardstream.v1.LostChunks
+	9,  // 38: shardstream.v1.StoredResponse.GrowthEntry.value:type_name -> shardstream.v1.StoredGrowth
+	14, // 39: shardstream.v1.Data.Append:input_type -> shardstream.v1.AppendRequest
+	17, // 40: shardstream.v1.Data.Read:input_type -> shardstream.v1.ReadRequest
+	19, // 41: shardstream.v1.Data.ReadReferred:input_type -> shardstream.v1.Referral
+	20, // 42: shardstream.v1.Data.ReadReferrals:input_type -> shardstream.v1.ReadReferralsRequest
+	22, // 43: shardstream.v1.Data.Tails:input_type -> shardstream.v1.TailsRequest
+	29, // 44: shardstream.v1.Data.Locate:input_type -> shardstream.v1.LocateRequest
+	10, // 45: shardstream.v1.Data.FindRepeat:input_type -> shardstream.v1.FindRepeatRequest
+	7,  // 46: shardstream.v1.Data.Stored:input_type -> shardstream.v1.StoredRequest
+	47, // 47: shardstream.v1.Data.Receive:input_type -> shardstream.v1.ReceiveRequest
+	48, // 48: shardstream.v1.Data.Settle:input_type -> shardstream.v1.SettleRequest
+	49, // 49: shardstream.v1.Data.Backlog:input_type -> shardstream.v1.BacklogRequest
+	50, // 50: shardstream.v1.Data.Lease:input_type -> shardstream.v1.LeaseRequest
+	31, // 51: shardstream.v1.Data.Progress:input_type -> shardstream.v1.ProgressRequest
+	5,  // 52: shardstream.v1.Data.Traffic:input_type -> shardstream.v1.TrafficRequest
+	51, // 53: shardstream.v1.Data.ReportUsage:input_type -> shardstream.v1.UsageReport
+	52, // 54: shardstream.v1.Data.ReadUsage:input_type -> shardstream.v1.ReadUsageRequest
+	37, // 55: shardstream.v1.Data.FindStamp:input_type -> shardstream.v1.FindStampRequest
+	39, // 56: shardstream.v1.Data.CheckArchive:input_type -> shardstream.v1.CheckArchiveRequest
+	1,  // 57: shardstream.v1.Appends.Exchange:input_type -> shardstream.v1.AppendFrame
+	3,  // 58: shardstream.v1.Appends.Leases:input_type -> shardstream.v1.LeaseFrame
+	15, // 59: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
+	18, // 60: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
+	18, // 61: shardstream.v1.Data.ReadReferred:output_type -> shardstream.v1.ReadResponse
+	21, // 62: shardstream.v1.Data.ReadReferrals:output_type -> shardstream.v1.ReadReferralsResponse
+	24, // 63: shardstream.v1.Data.Tails:output_type -> shardstream.v1.TailsResponse
+	30, // 64: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
+	11, // 65: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
+	8,  // 66: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
+	53, // 67: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
+	54, // 68: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
+	55, // 69: shardstream.v1.Data.Backlog:output_type -> shardstream.v1.BacklogResponse
+	44, // 70: shardstream.v1.Data.Lease:output_type -> shardstream.v1.LeaseResponse
+	33, // 71: shardstream.v1.Data.Progress:output_type -> shardstream.v1.ProgressResponse
+	6,  // 72: shardstream.v1.Data.Traffic:output_type -> shardstream.v1.TrafficResponse
+	56, // 73: shardstream.v1.Data.ReportUsage:output_type -> shardstream.v1.ReportUsageResponse
+	57, // 74: shardstream.v1.Data.ReadUsage:output_type -> shardstream.v1.ReadUsageResponse
+	38, // 75: shardstream.v1.Data.FindStamp:output_type -> shardstream.v1.FindStampResponse
+	40, // 76: shardstream.v1.Data.CheckArchive:output_type -> shardstream.v1.CheckArchiveResponse
+	2,  // 77: shardstream.v1.Appends.Exchange:output_type -> shardstream.v1.ResultFrame
+	4,  // 78: shardstream.v1.Appends.Leases:output_type -> shardstream.v1.LeaseResultFrame
+	59, // [59:79] is the sub-list for method output_type
+	39, // [39:59] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_data_proto_init() }
@@ -3237,7 +3405,7 @@ func file_shardstream_v1_data_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_data_proto_rawDesc), len(file_shardstream_v1_data_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   40,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

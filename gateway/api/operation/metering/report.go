@@ -14,6 +14,15 @@ import (
 
 // Stored returns the stored bytes of each stream, under its owner. problem says why they may be wrong, or is empty.
 func (m *Meter) Stored(ctx context.Context) (_ map[usage.Key]uint64, problem string) {
+	rows, problem := m.storedRows(ctx, false)
+	stored := make(map[usage.Key]uint64, len(rows))
+	for _, r := range rows {
+		stored[usage.Key{Tenant: r.Tenant, Stream: r.Stream}] = r.StoredBytes
+	}
+	return stored, problem
+}
+
+func (m *Meter) storedRows(ctx context.Context, withGrowth bool) (rows []usage.Row, problem string) {
 	view := m.leaders.Metacache.Load()
 	var ids []uint64
 	for v := range view.All {
@@ -25,16 +34,17 @@ func (m *Meter) Stored(ctx context.Context) (_ map[usage.Key]uint64, problem str
 			problem = "stream " + v.Name + " has a shard without a leader"
 		}
 	}
-	byID, err := m.sizes.Measure(ctx, m.leaders, view, ids)
+	sum, err := m.sizes.measure(ctx, m.leaders, view, &pb.StoredRequest{StreamIds: ids, Growth: withGrowth})
 	if err != nil {
 		problem = "a broker does not respond"
 	}
-	stored := make(map[usage.Key]uint64, len(ids))
-	for _, id := range ids {
-		name := view.Stream(id).Name
-		stored[usage.Key{Tenant: m.ownerOf(name), Stream: name}] = byID[id]
+	rows = make([]usage.Row, len(ids))
+	for i, id := range ids {
+		v, stored := view.Stream(id), sum.Bytes[id]
+		growth := growthWithin(metadata.SizeLimit(v.Stream), stored, sum.Growth[id])
+		rows[i] = usage.Row{Tenant: m.ownerOf(v.Name), Stream: v.Name, StoredBytes: stored, GrowthBytes: growth}
 	}
-	return stored, problem
+	return rows, problem
 }
 
 // Report returns the usage of the whole cluster up to the cluster time nowMs.
@@ -43,14 +53,14 @@ func (m *Meter) Report(ctx context.Context, nowMs int64) (usage.Report, error) {
 	if err != nil {
 		return usage.Report{}, err
 	}
-	stored, problem := m.Stored(ctx)
+	stored, problem := m.storedRows(ctx, true)
 	tenants, streams := rowSet{}, rowSet{}
 	add := func(r usage.Row) {
 		streams.add(usage.Key{Tenant: r.Tenant, Stream: r.Stream}, r)
 		tenants.add(usage.Key{Tenant: r.Tenant}, r)
 	}
-	for k, bytes := range stored {
-		add(usage.Row{Tenant: k.Tenant, Stream: k.Stream, StoredBytes: bytes})
+	for _, r := range stored {
+		add(r)
 	}
 	for _, r := range totals.Rows {
 		add(usage.Row{Tenant: r.Tenant, Stream: r.Stream, WrittenBytes: r.WrittenBytes, ReadBytes: r.ReadBytes})
@@ -82,10 +92,9 @@ type rowSet map[usage.Key]usage.Row
 
 func (s rowSet) add(k usage.Key, r usage.Row) {
 	sum := s[k]
-	s[k] = usage.Row{
-		Tenant: k.Tenant, Stream: k.Stream,
-		StoredBytes: sum.StoredBytes + r.StoredBytes, WrittenBytes: sum.WrittenBytes + r.WrittenBytes, ReadBytes: sum.ReadBytes + r.ReadBytes,
-	}
+	sum.Tenant, sum.Stream = k.Tenant, k.Stream
+	sum.Add(r)
+	s[k] = sum
 }
 
 // sorted never returns nil, which JSON would show as null.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"sync"
 
+	"shardstream/admin/lag"
 	"shardstream/gateway/cluster/leaders"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -18,23 +19,45 @@ type Sizes struct {
 
 // Measure returns the stored bytes by stream id. If a broker fails, its previous response counts, and Measure also returns an error.
 func (s *Sizes) Measure(ctx context.Context, l *leaders.Client, m *metadata.View, ids []uint64) (map[uint64]uint64, error) {
-	if len(ids) == 0 {
+	sum, err := s.measure(ctx, l, m, &pb.StoredRequest{StreamIds: ids})
+	return sum.GetBytes(), err
+}
+
+// measure returns the sum of the brokers' responses.
+func (s *Sizes) measure(ctx context.Context, l *leaders.Client, m *metadata.View, request *pb.StoredRequest) (*pb.StoredResponse, error) {
+	if len(request.StreamIds) == 0 {
 		return nil, nil
 	}
 	responses, err := callBrokers(ctx, l, m, func(ctx context.Context, _ string, data pb.DataClient) (*pb.StoredResponse, error) {
-		return data.Stored(ctx, &pb.StoredRequest{StreamIds: ids})
+		return data.Stored(ctx, request)
 	})
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	bytes := make(map[uint64]uint64)
+	sum := &pb.StoredResponse{Bytes: make(map[uint64]uint64), Growth: make(map[uint64]*pb.StoredGrowth)}
 	for _, node := range Serving(m) {
 		responses[node] = cmp.Or(responses[node], s.byNode[node])
 		for id, n := range responses[node].GetBytes() {
-			bytes[id] += n
+			sum.Bytes[id] += n
+		}
+		for id, g := range responses[node].GetGrowth() {
+			others := sum.Growth[id]
+			sum.Growth[id] = &pb.StoredGrowth{Bytes: others.GetBytes() + g.Bytes, BlockSavings: others.GetBlockSavings() + g.BlockSavings}
 		}
 	}
 	s.byNode = responses
-	return bytes, err
+	return sum, err
+}
+
+// growthWithin returns the growth that a size limit allows. The limit is 0 if there is none.
+func growthWithin(limit int64, stored uint64, g *pb.StoredGrowth) int64 {
+	if limit == 0 || g.GetBytes() <= 0 {
+		return g.GetBytes()
+	}
+	used := float64(stored+g.BlockSavings) / float64(limit)
+	if used >= lag.AtLimitShare {
+		return 0
+	}
+	return int64(min(float64(g.Bytes), float64(stored)/used-float64(stored)))
 }
 
 // IsMetered reports whether a stream counts for its owner. Internal and deleted streams do not.

@@ -1,0 +1,63 @@
+package lag
+
+import (
+	"cmp"
+
+	"shardstream/metadata"
+)
+
+const (
+	// AtLimitShare is the share of its size limit from which a stream counts as full. A trim leaves at least nine tenths
+	// of the limit, and sizes are estimates.
+	AtLimitShare = 0.85
+	// atPeriodShare is the share of the retention period from which the oldest record counts as due.
+	atPeriodShare = 0.9
+)
+
+// Reach says how far back a stream's records go, and why.
+type Reach struct {
+	OldestMs        int64 `json:"oldestMs,omitempty"` // the arrival of the oldest record; 0 if there is none
+	OldestEstimated bool  `json:"oldestEstimated,omitempty"`
+	// DeletedBy is ByRetention or BySizeLimit if that limit is deleting records, and otherwise empty.
+	DeletedBy Cause `json:"deletedBy,omitempty"`
+}
+
+// reachMeter finds the Reach of one stream in the responses to askForSize.
+type reachMeter struct {
+	Reach
+	periodUsed float64 // the largest share of the retention period that a record has used
+	hasRemoved bool    // some records are gone
+}
+
+func (r *reachMeter) add(m *metadata.View, p *probe) {
+	s, answer := m.Stream(p.shard.StreamId), p.answer
+	r.hasRemoved = r.hasRemoved || answer.Start > 0 || s.ExpiredMs > 0
+	if len(answer.Readers) == 0 || answer.Start >= answer.HighWatermark {
+		return
+	}
+	first := answer.Readers[0]
+	storedMs, originMs, isEstimate := first.ArrivalMs, first.OriginMs, first.Estimated
+	if answer.Start < first.Offset { // the oldest record is in the archive, of which the metadata has a lower bound
+		firstMs, cutoffMs := p.shard.Archive.GetFirstMs(), metadata.ExpiredBefore(m.Cluster, s.Stream, p.nowMs)
+		storedMs, originMs, isEstimate = max(firstMs, cutoffMs), 0, true
+		r.hasRemoved = r.hasRemoved || firstMs < cutoffMs // the start moves only by whole chunks
+	}
+	onlyCopyTime := originMs == 0 && metadata.CopiesReach(p.shard, storedMs)
+	r.periodUsed = max(r.periodUsed, metadata.PeriodUsed(m.Cluster, s.Stream, p.nowMs-storedMs, p.nowMs))
+	if ms := cmp.Or(originMs, storedMs); ms > 0 && ms <= cmp.Or(r.OldestMs, ms) {
+		r.OldestMs, r.OldestEstimated = ms, isEstimate || onlyCopyTime
+	}
+}
+
+// result takes the size that a limit counts.
+func (r *reachMeter) result(m *metadata.View, s *metadata.Stream, limitBytes uint64) Reach {
+	limit, cause := metadata.SizeLimit(s.Stream), LastRemoval(m, s).cause
+	limitHasTrimmed := cause == BySizeLimit || cause == ByTrimOrLimit
+	switch {
+	case limit > 0 && limitHasTrimmed && float64(limitBytes) >= AtLimitShare*float64(limit):
+		r.DeletedBy = BySizeLimit
+	case r.hasRemoved && r.periodUsed >= atPeriodShare:
+		r.DeletedBy = ByRetention
+	}
+	return r.Reach
+}

@@ -133,9 +133,10 @@ bench.restart:
 bench.go:
 	$(GO) test -vet=off -run '^$$' -bench '$(RUN)' $(if $(QUICK),-benchtime 1x) $(call packages-with,^func Benchmark)
 
-## Measure what each view of the console costs with 2,000 shards and 100 consumers (six minutes).
+## Measure what each view of the console costs with 2,000 shards, and the overview of 5,000 streams (nine minutes).
 bench.console: build $(WEB)/node_modules/installed
 	$(if $(QUICK),SHARDSTREAM_SECONDS=1) SHARDSTREAM_BROWSER='$(SHARDSTREAM_BROWSER)' node --test-reporter=spec $(WEB)/test/cost.mjs
+	$(if $(QUICK),SHARDSTREAM_SECONDS=1 SHARDSTREAM_STREAMS=200) SHARDSTREAM_BROWSER='$(SHARDSTREAM_BROWSER)' node --test-reporter=spec $(WEB)/test/overview-cost.mjs
 
 ## Measure what a channel costs puts, and reads of an archive that is 100 times the disk (root, 30 GB, 20 minutes).
 bench.lake: $(LAKE)/versitygw

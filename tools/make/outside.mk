@@ -58,11 +58,12 @@ $(LAKE)/venv/installed: test/harness/lake/requirements.txt
 	python3 -m venv $(@D) && $(@D)/bin/pip install --quiet --disable-pip-version-check -r $<
 	touch $@
 
-## Test channels and the archive with real S3 servers, Iceberg catalogs and readers, and RECORDS under faults (Java, Maven, micromamba).
-test-outside.lake: build $(LAKE_TOOLS)
+## Test channels and the archive with real S3 servers, Iceberg catalogs and readers, and RECORDS under faults (Java, Maven, micromamba, Chromium).
+test-outside.lake: build $(LAKE_TOOLS) $(WEB)/node_modules/installed
 	$(GO) list -deps -test ./gateway/delivery/channels/... ./internal/bucket ./test/cluster >/dev/null # downloads the modules
 	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_RECORDS=$(RECORDS) $(OWN_NETWORK) $(GO) test -v -count=1 -p 1 -timeout 60m -run '$(RUN)' ./gateway/delivery/channels/... ./internal/bucket
 	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_RECORDS=$(RECORDS) $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 60m -run '^TestLake$(RUN)' ./test/cluster
+	$(if $(RUN),,SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_BROWSER='$(SHARDSTREAM_BROWSER)' $(OWN_NETWORK) node --test-reporter=spec $(WEB)/test/lake.mjs)
 
 # The programs of Kubernetes come from conda-forge, with micromamba. To use others, name their folder
 # in KUBERNETES_BIN. RUN selects scenarios.

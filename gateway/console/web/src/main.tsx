@@ -2,8 +2,10 @@ import "./ui/tokens.css";
 import "./ui/ui.css";
 import { render } from "preact";
 import { Access } from "./access/Access";
+import { keepFocus } from "./lib/focus";
 import { App } from "./shell/App";
 
+keepFocus();
 render(
   <Access>
     <App />

@@ -5,6 +5,7 @@ import { Consumers, ConsumersPage } from "./consumers/Consumers";
 import { MappingsPage } from "./consumers/Mappings";
 import { StreamMap } from "./map/StreamMap";
 import { Settings } from "./manage/Settings";
+import { OverviewPage } from "./overview/OverviewPage";
 import { QueuesPage } from "./queues/Queues";
 import { SearchView } from "./search/SearchView";
 import { StreamList } from "./streams/StreamList";
@@ -20,6 +21,7 @@ export interface Route<Props> {
 /** The pages at #/PATH. */
 export const pages: Route<{}>[] = [
   { path: "", title: "Streams", view: StreamList },
+  { path: "overview", title: "Overview", view: OverviewPage },
   { path: "consumers", title: "Consumers", view: ConsumersPage },
   { path: "mappings", title: "Mappings", view: MappingsPage },
   { path: "queues", title: "Queues", view: QueuesPage },

@@ -4,7 +4,7 @@ import { createServer } from "node:http";
 import { join } from "node:path";
 import { test } from "node:test";
 import { createChannel, putRecords } from "./clients.mjs";
-import { slow, startDev, until } from "./harness.mjs";
+import { signIn, slow, startDev, startWithCredentials, until } from "./harness.mjs";
 
 const streamARN = "arn:aws:kinesis:us-east-1:000000000000:stream/orders";
 const problems = (page) => page.getByRole("region", { name: "Needs attention" });
@@ -43,19 +43,30 @@ async function startStore(t) {
   return store;
 }
 
-test("the home page lists a channel whose destination has stopped responding", slow, async (t) => {
-  const store = await startStore(t);
-  const server = await startDev(
-    t,
-    "--stream=orders:1",
-    `--delivery-endpoint=http://127.0.0.1:${store.address().port}`,
-  );
-  await createActiveChannel(server);
-  store.hangs = true;
-  await putRecords(server, "orders", [["k", "{}"]]);
-  const page = await server.open("#/");
-  await problems(page)
-    .getByRole("link", { name: "raw of stream orders is overdue" })
-    .waitFor({ timeout: 120_000 });
-  await page.getByRole("navigation").getByText("Attention").waitFor();
-});
+test(
+  "the home page lists a channel whose destination has stopped responding, also for its team",
+  slow,
+  async (t) => {
+    const store = await startStore(t);
+    const server = await startWithCredentials(
+      t,
+      {
+        tenants: [{ name: "shop", streams: ["orders"] }],
+        keys: [{ "access-key": "OWNER" }, { "access-key": "TEAM", tenant: "shop" }],
+      },
+      "--stream=orders:1",
+      `--delivery-endpoint=http://127.0.0.1:${store.address().port}`,
+    );
+    await createActiveChannel(server);
+    store.hangs = true;
+    await putRecords(server, "orders", [["k", "{}"]]);
+    for (const key of ["TEAM", "OWNER"]) {
+      const page = await server.open("#/", { expectedStatuses: [401] });
+      await signIn(page, key);
+      await problems(page)
+        .getByRole("link", { name: "raw of stream orders is overdue" })
+        .waitFor({ timeout: 120_000 });
+    }
+    await server.pages.at(-1).getByRole("navigation").getByText("Attention").waitFor();
+  },
+);

@@ -17,7 +17,8 @@
 //   SHORT                    if it is not empty, as in `make test`, the slow cases are skipped
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
+import { createHash, createHmac, randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
@@ -26,6 +27,7 @@ import { join } from "node:path";
 import { after } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
 import { chromium } from "playwright-core";
 
 const { env } = process;
@@ -38,6 +40,7 @@ const programEnv = {
   AWS_SECRET_ACCESS_KEY: "test",
   AWS_EC2_METADATA_DISABLED: "true",
 };
+const secretKey = "s3cret";
 const patienceMs = 60_000;
 const viewports = { wide: { width: 1440, height: 900 }, narrow: { width: 390, height: 844 } };
 
@@ -51,19 +54,24 @@ export function startDev(t, ...flags) {
 }
 
 /** Starts `shardstream dev` with one access key, whose rights are fields of keys.yaml. Pages sign in with signIn. */
-export async function startWithKey(t, rights, ...flags) {
-  const dir = await mkdtemp(join(tmpdir(), "shardstream-keys-"));
-  const keys = join(dir, "keys.yaml");
-  const key = { "access-key": "AKID", "secret-key": "s3cret", user: "alice", ...rights };
-  await writeFile(keys, JSON.stringify({ keys: [key] }), { mode: 0o600 });
-  const server = await startDev(t, "--auth=sigv4", "--credentials", keys, ...flags);
-  t.after(() => rm(dir, { recursive: true }));
-  return Object.assign(server, { credentialsFile: keys });
+export function startWithKey(t, rights, ...flags) {
+  return startWithCredentials(t, { keys: [{ "access-key": "AKID", user: "alice", ...rights }] }, ...flags);
 }
 
-export async function signIn(page) {
-  await page.getByLabel("Access key").fill("AKID");
-  await page.getByLabel("Secret key").fill("s3cret");
+/** Starts `shardstream dev` with the fields of keys.yaml, without the secrets. The server's own calls use the first key. */
+export async function startWithCredentials(t, { keys, ...rest }, ...flags) {
+  const dir = await mkdtemp(join(tmpdir(), "shardstream-keys-"));
+  const file = join(dir, "keys.yaml");
+  const withSecrets = keys.map((key) => ({ "secret-key": secretKey, ...key }));
+  await writeFile(file, JSON.stringify({ keys: withSecrets, ...rest }), { mode: 0o600 });
+  const server = await startDev(t, "--auth=sigv4", "--credentials", file, ...flags);
+  t.after(() => rm(dir, { recursive: true }));
+  return Object.assign(server, { credentialsFile: file, accessKey: keys[0]["access-key"] });
+}
+
+export async function signIn(page, accessKey = "AKID") {
+  await page.getByLabel("Access key").fill(accessKey);
+  await page.getByLabel("Secret key").fill(secretKey);
   await page.keyboard.press("Enter");
   await page.getByText("Sign out").waitFor();
 }
@@ -143,6 +151,29 @@ function printedEndpoint(child) {
   });
 }
 
+/** Runs a command of the program. It throws if the command fails. */
+export const run = (...words) => promisify(execFile)(program, words, { env: programEnv });
+
+/** Returns the header fields of Signature Version 4. */
+function sign(url, { method, body = "" }, accessKey) {
+  const hash = (text) => createHash("sha256").update(text).digest("hex");
+  const time = new Date().toISOString().replace(/[-:]|\.\d+/g, "");
+  const fields = { "amz-sdk-invocation-id": randomUUID(), host: url.host, "x-amz-date": time };
+  const names = Object.keys(fields).join(";");
+  const lines = Object.entries(fields).map((field) => field.join(":"));
+  url.searchParams.sort();
+  const canonical = [method, url.pathname, url.searchParams, ...lines, "", names, hash(body)].join("\n");
+  const scope = [time.slice(0, 8), "us-east-1", "kinesis", "aws4_request"];
+  const toSign = ["AWS4-HMAC-SHA256", time, scope.join("/"), hash(canonical)].join("\n");
+  const signature = [...scope, toSign].reduce(
+    (key, part) => createHmac("sha256", key).update(part).digest(),
+    `AWS4${secretKey}`,
+  );
+  const credential = [accessKey, ...scope].join("/");
+  const authorization = `AWS4-HMAC-SHA256 Credential=${credential}, SignedHeaders=${names}, Signature=${signature.toString("hex")}`;
+  return { ...fields, authorization };
+}
+
 class Server {
   endpoint = "";
   pages = [];
@@ -158,11 +189,18 @@ class Server {
     process.kill(Number(await readFile(join(this.dir, node, "pid"), "utf8")), "SIGKILL");
   }
 
-  /** Calls the console's API without a key, and returns the answer. It throws after an error. */
+  /** Returns the server as another access key calls it. */
+  as(accessKey) {
+    return Object.assign(Object.create(this), { accessKey });
+  }
+
+  /** Calls the console's API, and returns the answer. It throws after an error. */
   async api(path, body, method = body ? "POST" : "GET") {
-    const response = await fetch(`${this.endpoint}/_shardstream/api/${path}`, {
-      method,
-      body: JSON.stringify(body),
+    const url = new URL(`${this.endpoint}/_shardstream/api/${path}`);
+    const request = { method, body: JSON.stringify(body) };
+    const response = await fetch(url, {
+      ...request,
+      headers: this.accessKey && sign(url, request, this.accessKey),
     });
     const answer = await response.json();
     assert.ok(response.ok, `${method} ${path}: ${answer.code}: ${answer.message}`);
@@ -245,7 +283,7 @@ export async function screenshot(page, name) {
 }
 
 /** Returns the first of `count` consecutive free ports. */
-async function freePorts(count) {
+export async function freePorts(count) {
   let base = Number(env.SHARDSTREAM_BASE_PORT ?? 9000); // below the ports of test/cluster, which runs at the same time
   for (let port = base; port < base + count; port++) {
     const listener = createServer().listen(port, "127.0.0.1");

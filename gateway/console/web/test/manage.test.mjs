@@ -4,6 +4,7 @@ import { randomBytes } from "node:crypto";
 import { test } from "node:test";
 import { checkpoint, createChannel, putRecords } from "./clients.mjs";
 import { screenshot, signIn, startDev, startWithKey, until } from "./harness.mjs";
+import { queueWithDeadLetters } from "./queues.mjs";
 
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 
@@ -220,30 +221,6 @@ async function backlog(server, QueueARN) {
   });
   const { oldestAgeMs, ...counts } = (await response.json()).ShardstreamBacklog.total;
   return counts;
-}
-
-/** Creates a queue with this many dead letters, and one record in flight. It returns the queue's ARN. */
-async function queueWithDeadLetters(server, count) {
-  const { StreamARN } = (await server.kinesis("DescribeStream", { StreamName: "photos" })).StreamDescription;
-  const created = await server.kinesis("CreateQueue", {
-    QueueName: "resize",
-    StreamConfigurationList: [{ StreamARN }],
-    QueueAttributes: { DeadLetterConfiguration: { TargetType: "BUILT_IN", MaxReceiveCount: 1 } },
-  });
-  let queue = created.QueueDescription;
-  const { QueueARN } = queue;
-  while (queue.QueueStatus === "CREATING") {
-    queue = (await server.kinesis("DescribeQueue", { QueueARN })).QueueDescription;
-  }
-  for (let i = 0; i <= count; i++) {
-    await server.kinesis("PutRecord", {
-      StreamARN,
-      PartitionKey: `user-${i}`,
-      Data: btoa(`<img src="${i}.png">`),
-    });
-    await server.kinesis("ReceiveQueueRecords", { QueueARN, VisibilityTimeoutSeconds: i < count ? 0 : 3600 });
-  }
-  return QueueARN;
 }
 
 test("the dialog restores one or all dead letters, and releases the others", async (t) => {

@@ -76,7 +76,8 @@ test("the map names a hot key, and a split's preview follows the sample", async 
 
   await page.route(/keys\?shard/, (route) => route.fulfill({ status: 403, json: {} }));
   await press("Split…");
-  await expectLoads(45, 45);
+  await page.getByText("The children's load cannot be predicted").waitFor();
+  await page.getByText("Lower childUpper child").waitFor();
 });
 
 test("without enforced limits, the bars scale to the busiest shard", async (t) => {

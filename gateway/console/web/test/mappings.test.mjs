@@ -49,15 +49,13 @@ test("a mapping shows its error and failure record as text, and can be rewound w
   await page.getByLabel("Continue at").selectOption("trim-horizon");
   await click("Show the plan");
   await page.getByRole("alert").getByText("the mapping is enabled").waitFor();
-  await click("Close");
-  await click("Pause…");
+  await page.getByRole("dialog").getByRole("button", { name: "Pause…" }).click();
   await click("Pause");
   while ((await server.api("consumers?fresh=1")).consumers[0].workers > 0);
-  await click("Rewind…");
-  await page.getByLabel("Continue at").selectOption("trim-horizon");
   await click("Show the plan");
   await click("Set 1 checkpoint");
   await page.getByText("You can resume the mapping. It has 1 record to read.").waitFor();
+  await page.getByRole("dialog").getByRole("button", { name: "Resume…" }).waitFor();
   await click("Done");
   await page.getByText(/charge is paused. It has discarded 1 record.* It is behind by 1 record/).waitFor();
 

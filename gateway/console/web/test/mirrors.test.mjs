@@ -88,7 +88,15 @@ test("a mirror shows its gaps and errors as text, and no figures while its statu
       { name: "billing", ageSeconds: 9, scannedMs: 0, error: markup },
       { name: "audit", released: true },
     ],
-    troubles: [{ reason: "expired", level: "error", what: `may lack ${markup}`, do: "raise the retention" }],
+    troubles: [
+      {
+        reason: "expired",
+        level: "error",
+        attention: true,
+        what: `may lack ${markup}`,
+        do: "raise the retention",
+      },
+    ],
   };
   let answer = { json: { mirrors: [mirror] } };
   await page.route("**/api/mirrors", (route) => route.fulfill(answer));

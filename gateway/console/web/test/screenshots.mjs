@@ -43,6 +43,7 @@ test("a shop on three nodes", async (t) => {
   const page = await server.open("#/", { expectedStatuses: [500, 503] });
   await view(page, "streams", "", "is hot");
   await dialog(page, "create-stream", "Create stream", () => page.getByLabel("Name").fill("returns"));
+  await view(page, "overview", "overview", "with replicas");
   await view(page, "map-auto", "streams/clicks/map", "is the busiest");
   await view(page, "tail", "streams/payments/tail", "customer-");
   await dialog(page, "tail-record", /"order"/);

@@ -79,12 +79,15 @@ test("the home page lists filling disks, failed backups and lagging mirrors, but
   const server = await startDev(t, "--stream=orders:1");
   const page = await server.open("#/");
   const findings = [
-    { severity: "note", what: "a disk is filling up", lowDisk: true },
-    { severity: "note", what: "the last backup has failed", topic: "backup" },
+    { severity: "note", what: "a disk is filling up", attention: "disk" },
+    { severity: "note", what: "the last backup has failed", attention: "backup" },
     { severity: "note", what: "a rebalance is running" },
   ];
   const mirrors = [
-    { stream: "copy", troubles: [{ reason: "behind", level: "warning", what: "is 5m behind" }] },
+    {
+      stream: "copy",
+      troubles: [{ reason: "behind", level: "warning", attention: true, what: "is 5m behind" }],
+    },
   ];
   await page.route("**/api/cluster", (route) => route.fulfill({ json: { healthy: true, findings } }));
   await page.route("**/api/mirrors", (route) => route.fulfill({ json: { mirrors } }));

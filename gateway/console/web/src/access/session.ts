@@ -1,6 +1,6 @@
 import { createContext } from "preact";
 import { useContext } from "preact/hooks";
-import { api, ApiError, proofName } from "../lib/api";
+import { api, ApiError, proofName, unreachable } from "../lib/api";
 import { hashHex, type Key, randomHex, signPost } from "./sign";
 
 export interface Session {
@@ -31,9 +31,15 @@ export async function loadSession(): Promise<Session | null> {
 
 /** Starts a session. gateway/access/authn/session.go explains the proof. */
 export async function signIn(key: Key) {
+  if (!/^[\w.-]+$/.test(key.accessKey))
+    throw new Error("An access key has only letters (A to Z), digits, hyphens, underscores and periods.");
+  if (/[^ -~]/.test(key.sessionToken))
+    throw new Error("The session token has a wrong character. Copy it again.");
   // A refusal names the region and the cluster's time, so this computer's clock may be wrong.
   const url = new URL("../api/session", location.href);
-  const { headers } = await fetch(url, { signal: AbortSignal.timeout(10_000) });
+  const { headers } = await fetch(url, { signal: AbortSignal.timeout(10_000) }).catch(() =>
+    Promise.reject(unreachable()),
+  );
   const region = headers.get("WWW-Authenticate")?.match(/region="(.+?)"/)?.[1] ?? "us-east-1";
   const now = new Date(headers.get("Date") ?? Date.now());
 

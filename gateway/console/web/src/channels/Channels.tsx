@@ -40,6 +40,17 @@ interface Progress {
   unknownMs?: number;
   /** Only for callers who may read the stream. */
   unknownNames?: string[];
+  redelivery?: Redelivery;
+}
+
+/** See lag.Redelivery in admin/lag. */
+interface Redelivery {
+  startedMs: number;
+  running: boolean;
+  failed?: boolean;
+  records: number;
+  failedAgain: number;
+  left: number;
 }
 
 interface Channel extends Entry, Progress {
@@ -108,11 +119,19 @@ async function describe(arn: string): Promise<Channel> {
 
 const formatOldest = ({ lag }: Channel) => (lag.records ? formatDuration(lag.seconds * 1000) : "–");
 
+/** Replaces the server's advice where that names a command for something that the channel's page offers. */
+const adviceOnPage: Record<string, string> = {
+  discarded: "fix the cause, and choose Redeliver before the records expire",
+  dropped: "add the fields to the schema's file, and choose Update schema",
+};
+
 function problemOf({ status, reason, troubles }: Channel): Answer | undefined {
   if (status === "FAILED") return { headline: "This channel has failed", rest: reason ? `: ${reason}` : "." };
   return explainFirst(
     "This channel",
-    troubles?.filter((t) => t.reason !== "warning"), // the page shows a warning separately
+    troubles
+      ?.filter((t) => t.reason !== "warning") // the page shows a warning separately
+      .map((t) => ({ ...t, do: adviceOnPage[t.reason] ?? t.do })),
   );
 }
 
@@ -139,6 +158,25 @@ const deleteChannel = ({ name, arn, lag }: Channel): Form => ({
   call: () => ({ operation: "DeleteChannel", input: { ChannelARN: arn } }),
   terraform: () => ({ note: "If Terraform manages this channel, remove it there instead." }),
 });
+
+const redeliver = ({ name, arn, deadLetters }: Channel): Form => ({
+  title: `Redeliver the dead letters of ${name}`,
+  submit: "Redeliver",
+  explanation: `The channel reads ${plural(deadLetters, "record")} from the stream again, and delivers each once. Fix the cause first.`,
+  fields: {},
+  call: () => ({
+    operation: "UpdateChannel",
+    input: { ChannelARN: arn },
+    headers: { "Shardstream-Redeliver": "true" },
+    command: shardstreamCommand("channel redeliver", [name]),
+  }),
+  terraform: () => ({ note: "Terraform's AWS provider can't redeliver dead letters." }),
+});
+
+function describeRedelivery({ running, failed, records, failedAgain, left }: Redelivery) {
+  const rest = running ? "waiting" : failed ? "left after an error" : "expired or not found";
+  return `${formatCount(records)} delivered, ${formatCount(failedAgain)} failed again, ${formatCount(left)} ${rest}`;
+}
 
 const schemaMarker = ":schema/";
 const schemaName = (arn: string) => arn.slice(arn.indexOf(schemaMarker) + schemaMarker.length);
@@ -201,7 +239,7 @@ function Event({ label, atMs, text }: { label: string; atMs?: number; text?: str
 }
 
 function Page({ details: channel }: { details: Channel }) {
-  const { name, deadLetters, expired, schemaARN, unknownFields } = channel;
+  const { name, deadLetters, expired, schemaARN, unknownFields, redelivery } = channel;
   const problem = problemOf(channel);
   return (
     <>
@@ -279,9 +317,22 @@ function Page({ details: channel }: { details: Channel }) {
             </Fact>
           </dl>
         </Card>
-        <Card title="Dead letters">
+        <Card
+          title="Dead letters"
+          actions={
+            deadLetters > 0 &&
+            !redelivery?.running && <FormButton small text="Redeliver" form={redeliver(channel)} />
+          }
+        >
           <dl class="facts breakable">
             <Event label="Last reason" atMs={channel.deadLetterMs} text={channel.deadLetterReason} />
+            {redelivery && (
+              <Event
+                label="Last redelivery"
+                atMs={redelivery.startedMs}
+                text={describeRedelivery(redelivery)}
+              />
+            )}
             <Fact label="Listed in">
               <code>{channel.deadLetterList}</code>
             </Fact>

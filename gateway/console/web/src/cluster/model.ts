@@ -1,4 +1,3 @@
-import { needsAttention, type Level } from "../consumers/troubles";
 import { capitalize, plural } from "../lib/format";
 import type { Answer, Tone } from "../ui";
 
@@ -6,10 +5,9 @@ export interface Finding {
   severity: "critical" | "warning" | "note";
   what: string;
   do?: string;
-  consumer?: { kind?: string; name?: string; reason: string; level: Level };
-  lowDisk?: boolean;
-  /** Set on other notes that need attention. */
-  topic?: "backup" | "gateway" | "broker";
+  consumer?: object;
+  /** The kind of thing that needs attention, such as "disk". Absent if the finding only informs. */
+  attention?: string;
 }
 
 export interface Gateway {
@@ -53,6 +51,26 @@ export interface Cluster {
   shards: { total: number; offline: number; belowMinInSync: number; underReplicated: number };
   findings: Finding[];
   moves: Move[];
+  disks: Disks;
+  backups: Backup[];
+}
+
+/** See health.Disks in admin/health. */
+export interface Disks {
+  capacityBytes: number;
+  usedBytes: number;
+  firstFull?: string;
+  fullInSeconds?: number;
+  unknown?: number;
+}
+
+/** See health.Backup in admin/health. */
+export interface Backup {
+  location: string;
+  succeededMs?: number;
+  failure?: string;
+  failedMs?: number;
+  failing?: boolean;
 }
 
 export interface Label {
@@ -64,10 +82,8 @@ export const silentNodes = (cluster: Cluster) => cluster.nodes.filter((n) => !n.
 
 const isCritical = (cluster: Cluster) => cluster.findings.some((f) => f.severity === "critical");
 
-const isConsumerProblem = (f: Finding) => f.consumer && needsAttention(f.consumer);
-
 export function healthLabel(cluster: Cluster): Label {
-  if (cluster.healthy && cluster.findings.some((f) => f.lowDisk || f.topic || isConsumerProblem(f)))
+  if (cluster.healthy && cluster.findings.some((f) => f.attention))
     return { text: "Attention", tone: "warn" };
   if (cluster.healthy) return { text: "Healthy", tone: "good" };
   return isCritical(cluster) ? { text: "Critical", tone: "bad" } : { text: "Warning", tone: "warn" };
@@ -86,11 +102,7 @@ export function verdict(cluster: Cluster): Answer {
   const silent = silentNodes(cluster);
   if (silent.length === nodes.length)
     return { headline: "This gateway reaches no broker", rest: ", so its puts and reads fail." };
-  const inTrouble = cluster.findings.filter(isConsumerProblem);
-  const who = new Set<string>(
-    inTrouble.map((f) => (f.consumer!.kind === "mirror" ? "mirrors" : "consumers")),
-  );
-  for (const { topic } of cluster.findings) if (topic) who.add(`${topic}s`);
+  const who = new Set(cluster.findings.flatMap(({ attention }) => (attention ? [`${attention}s`] : [])));
   if (cluster.healthy && who.size > 0)
     return { headline: "The cluster is healthy", rest: `, but ${[...who].join(" and ")} need attention.` };
   if (cluster.healthy)

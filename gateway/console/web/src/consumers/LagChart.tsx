@@ -3,7 +3,6 @@ import { formatDuration, formatNumber } from "../lib/format";
 import { Chart } from "../traffic/Chart";
 import { Card } from "../ui";
 import { type Consumer, type Lag } from "./model";
-import { blocksProgress } from "./troubles";
 import { trendOf, type LagPoint, type Trend } from "./trend";
 
 const rangeMs = 15 * 60_000;
@@ -40,7 +39,7 @@ export function LagChart({ lag, atMs, expiresInSeconds, normalSeconds = 5, troub
     ]);
   }, [lag]);
   if (!lag || points.length === 0) return null;
-  const isBlocked = lag.records > 0 && troubles?.some(blocksProgress);
+  const isBlocked = lag.records > 0 && troubles?.some((t) => t.blocks);
   const trend: Trend = isBlocked ? { state: "stalled" } : trendOf(points, normalSeconds);
   return (
     <Card title="Recent lag" actions={<small class="muted">Since you opened this page</small>}>

@@ -5,7 +5,8 @@ import { formatDateTime, formatNumber, plural } from "../lib/format";
 import { useAction } from "../lib/hooks";
 import { parseTime, timeHelp } from "../lib/time";
 import { Button, Code, Dialog, ErrorNotice, Field, Notice, Table, type Column } from "../ui";
-import type { ConsumerId } from "./model";
+import type { Consumer } from "./model";
+import { PauseButton } from "./PauseButton";
 
 interface Step {
   stream: string;
@@ -39,7 +40,7 @@ const columns: Column<Step>[] = [
   { title: "After the rewind", numeric: true, cell: (step) => formatNumber(step.after) },
 ];
 
-export function RewindButton({ consumer }: { consumer: ConsumerId }) {
+export function RewindButton({ consumer }: { consumer: Consumer }) {
   const [open, setOpen] = useState(false);
   if (!["kcl", "vmware", "mapping"].includes(consumer.kind)) return null;
   return (
@@ -51,11 +52,12 @@ export function RewindButton({ consumer }: { consumer: ConsumerId }) {
 }
 
 interface Props {
-  consumer: ConsumerId;
+  consumer: Consumer;
   onClose: () => void;
 }
 
-function RewindDialog({ consumer: { name, stream, kind }, onClose }: Props) {
+function RewindDialog({ consumer, onClose }: Props) {
+  const { name, stream, kind } = consumer;
   const isMapping = kind === "mapping";
   const [values, setValues] = useState({ stream, to: "time", time: "", sequence: "", idle: "30" });
   const [timeError, setTimeError] = useState<string>();
@@ -79,14 +81,14 @@ function RewindDialog({ consumer: { name, stream, kind }, onClose }: Props) {
     const atMs = values.to === "time" ? parseTime(values.time) : undefined;
     const invalid = values.to === "time" && atMs === undefined;
     setTimeError(invalid ? timeHelp : undefined);
-    if (invalid || action.busy) return;
+    if (invalid) return;
     const sequence = values.to === "sequence" ? values.sequence.trim() : undefined;
     call(
       {
         name,
         stream: values.stream.trim(),
         to: values.to,
-        atMs,
+        atMs: atMs === 0 ? 1 : atMs, // the API takes 0 for no time
         sequence,
         idleMs: Number(values.idle) * 1000,
       },
@@ -106,14 +108,10 @@ function RewindDialog({ consumer: { name, stream, kind }, onClose }: Props) {
                 Back
               </Button>
             )}
+            {plan.applied && <PauseButton consumer={consumer} />}
             <Button onClick={onClose}>{plan.applied ? "Done" : "Cancel"}</Button>
             {!plan.applied && (
-              <Button
-                variant="danger"
-                disabled={action.busy}
-                // The second click of a double click on "Show the plan" must not confirm the plan.
-                onClick={(event) => event.detail <= 1 && call(plan.request, false)}
-              >
+              <Button variant="danger" disabled={action.busy} onClick={() => call(plan.request, false)}>
                 Set {plural(plan.steps.length, "checkpoint")}
               </Button>
             )}
@@ -121,11 +119,14 @@ function RewindDialog({ consumer: { name, stream, kind }, onClose }: Props) {
         </>
       ) : (
         <form class="stack" onSubmit={showPlan}>
-          <p>
-            {isMapping ? "Pause the mapping" : "Stop all workers"} first. Nothing changes until you confirm
-            the plan.
-          </p>
-          {isMapping && <Code label="Shell">{shardstreamCommand("mapping pause", [name])}</Code>}
+          <p>{!isMapping && "Stop all workers first. "}Nothing changes until you confirm the plan.</p>
+          {consumer.mapping?.enabled && (
+            <Notice tone="warn">
+              <div class="row spread">
+                Pause the mapping first. <PauseButton small consumer={consumer} />
+              </div>
+            </Notice>
+          )}
           {!stream && (
             <Field label="Stream" hint="The application's table does not name its stream.">
               <input type="text" spellcheck={false} {...bind("stream")} />
@@ -153,7 +154,7 @@ function RewindDialog({ consumer: { name, stream, kind }, onClose }: Props) {
               label="Idle seconds"
               hint="A worker counts as stopped after this time without a renewal. Use at least the KCL's failover time."
             >
-              <input type="number" min={1} {...bind("idle")} />
+              <input type="number" min={1} max={86_400} {...bind("idle")} />
             </Field>
           )}
           <ErrorNotice error={action.error} />
@@ -186,7 +187,6 @@ function PlanView({ plan: { request, steps, applied }, isMapping }: { plan: Plan
           {isMapping ? "You can resume the mapping. It has" : "You can start the workers. They have"}{" "}
           {plural(after, "record")} to read{scope}.
         </Notice>
-        {isMapping && <Code label="Shell">{shardstreamCommand("mapping resume", [name])}</Code>}
       </div>
     );
   }

@@ -1,7 +1,7 @@
 import { capitalize, formatDuration, formatNumber, plural } from "../lib/format";
 import { streamHref } from "../lib/router";
 import type { Answer } from "../ui";
-import { badgeOf, needsAttention, type Trouble } from "./troubles";
+import { badgeOf, type Trouble } from "./troubles";
 
 /** The libraries of applications, which keep their checkpoints in a lease table. */
 const libraries: Record<string, string> = {
@@ -48,6 +48,8 @@ export interface Consumer extends ConsumerId {
 export interface ConsumerListing {
   consumers: Consumer[];
   problem: string;
+  /** The troubles of some consumers are unknown. */
+  unmeasured: boolean;
   ageMs: number;
 }
 
@@ -152,7 +154,8 @@ export function summarize(consumers: Consumer[]): Answer {
   const [worst] = lagging(consumers);
   const unknown = consumers.filter((c) => !c.lag || c.unknownShards > 0).length;
   const caveat = unknown > 0 ? ` The lag of ${plural(unknown, "consumer")} is not fully known.` : "";
-  const stuck = consumers.find((c) => c.troubles?.some(needsAttention)) ?? consumers.find((c) => c.troubles);
+  const stuck =
+    consumers.find((c) => c.troubles?.some((t) => t.attention)) ?? consumers.find((c) => c.troubles);
   if (stuck) {
     const { headline, rest } = describe(stuck);
     return { headline, rest: rest + caveat };

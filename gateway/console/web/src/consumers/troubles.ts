@@ -3,7 +3,7 @@ import { capitalize } from "../lib/format";
 import type { Answer, Tone } from "../ui";
 
 /** See lag.Level in admin/lag. */
-export type Level = "info" | "notice" | "warning" | "error";
+type Level = "info" | "notice" | "warning" | "error";
 
 /** See lag.Trouble in admin/lag. */
 export interface Trouble {
@@ -12,15 +12,12 @@ export interface Trouble {
   what: string;
   do: string;
   detail?: string;
+  attention?: boolean;
+  /** The lag can't fall while the trouble lasts. */
+  blocks?: boolean;
 }
 
-export const needsAttention = ({ level }: { level: Level }) => level === "warning" || level === "error";
-
 export const toneOf = ({ level }: Trouble): Tone => (level === "error" ? "bad" : "warn");
-
-/** Reports whether the lag can't fall while the trouble lasts. */
-export const blocksProgress = ({ reason, level }: Trouble) =>
-  reason === "stopped" || (level === "error" && reason !== "expired");
 
 const badges: Record<string, string> = {
   "at-risk": "About to lose records",

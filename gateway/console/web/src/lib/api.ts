@@ -19,6 +19,9 @@ export class ApiError extends Error {
   }
 }
 
+export const unreachable = (isChange = false) =>
+  new ApiError(0, "Unreachable", "The gateway does not respond.", isChange);
+
 interface Options {
   method?: string;
   body?: unknown;
@@ -54,7 +57,7 @@ export async function api<T>(
     });
     answer = parseWithAdvice((await response.text()) || "{}");
   } catch {
-    throw new ApiError(0, "Unreachable", "The gateway does not respond.", isChange);
+    throw unreachable(isChange);
   }
   // Without its proof, a session stays ended even if its key comes back. Another tab may have stored a newer proof.
   if (response.status === 401 && localStorage.getItem(proofName) === proof)
@@ -79,3 +82,7 @@ export function kinesis<T = unknown>(operation: string, input: object, options?:
     readOnly: /^(Describe|Get|List)/.test(operation),
   });
 }
+
+/** Returns the header fields that make a change fail if another stream has taken the name of the one that the user saw. */
+export const onlyStream = (id?: number): Record<string, string> =>
+  id ? { "Shardstream-Stream-Id": String(id) } : {};

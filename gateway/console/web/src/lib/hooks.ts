@@ -17,6 +17,10 @@ export interface Poll<T> {
   refresh: () => void;
 }
 
+/** The pause between two polls of a list of all streams, whose cost grows with their number. */
+export const listPauseMs = (streams = 0, leastMs = 2000) => Math.max(leastMs, 3 * streams);
+
+type Pause<T> = number | ((data?: T) => number);
 type Loader<T> = (previous: T | undefined, signal: AbortSignal) => Promise<T>;
 
 /**
@@ -24,7 +28,7 @@ type Loader<T> = (previous: T | undefined, signal: AbortSignal) => Promise<T>;
  * It polls again after each action of the user.
  * If load is given, it replaces the GET request and the path only identifies the data.
  */
-export function usePoll<T>(path: string | null, pauseMs = 2000, load?: Loader<T>): Poll<T> {
+export function usePoll<T>(path: string | null, pauseMs: Pause<T> = 2000, load?: Loader<T>): Poll<T> {
   const [state, setState] = useState<Omit<Poll<T>, "refresh"> & { path?: string }>({});
   const [round, setRound] = useState(0);
   const current = state.path === path ? state : {};
@@ -52,7 +56,9 @@ export function usePoll<T>(path: string | null, pauseMs = 2000, load?: Loader<T>
       clearTimeout(timer);
       setState({ ...next, path });
       const denied = "error" in next && next.error instanceof ApiError && next.error.status === 403;
-      timer = setTimeout(poll, denied ? deniedPauseMs : latest.current.pauseMs);
+      const { pauseMs } = latest.current;
+      const usualMs = typeof pauseMs === "number" ? pauseMs : pauseMs(next.data);
+      timer = setTimeout(poll, denied ? deniedPauseMs : usualMs);
     };
     poll();
     addEventListener(changedEvent, refresh, { signal });
@@ -65,10 +71,16 @@ export function usePoll<T>(path: string | null, pauseMs = 2000, load?: Loader<T>
   return { ...current, refresh };
 }
 
-/** Tracks a change that the user starts, such as submitting a form. Whatever its outcome, all polls then read again. */
+/**
+ * Tracks a change that the user starts, such as submitting a form. It ignores further starts until the change has ended.
+ * Whatever its outcome, all polls then read again.
+ */
 export function useAction() {
   const [state, setState] = useState<{ busy: boolean; error?: Error }>({ busy: false });
+  const isRunning = useRef(false);
   async function run(action: () => Promise<unknown>) {
+    if (isRunning.current) return;
+    isRunning.current = true;
     setState({ busy: true });
     try {
       await action();
@@ -76,6 +88,7 @@ export function useAction() {
     } catch (error) {
       setState({ busy: false, error: error as Error });
     }
+    isRunning.current = false;
     dispatchEvent(new Event(changedEvent));
   }
   return { ...state, run };

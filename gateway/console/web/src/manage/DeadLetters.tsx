@@ -1,6 +1,6 @@
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { fromBase64 } from "../lib/base64";
-import { formatDateTime, formatDuration, formatNumber, plural } from "../lib/format";
+import { formatDateTime, formatDuration, formatNumber, formatTime, plural } from "../lib/format";
 import { useAction } from "../lib/hooks";
 import { Button, Code, Dialog, ErrorNotice, Meter, Table } from "../ui";
 import { loadQueue, useSetting } from "./load";
@@ -54,6 +54,8 @@ function DeadLetters({ arn }: { arn: string }) {
   // The count at the start of a running "Restore all", or 0 if that count was unknown.
   const [goal, setGoal] = useState<number>();
 
+  useEffect(() => void scan.retryReleases(), [details.atMs]); // the gateway responds again
+
   async function restoreAll() {
     setGoal(count ?? 0);
     await action.run(() => scan.restoreAll());
@@ -85,8 +87,8 @@ function DeadLetters({ arn }: { arn: string }) {
             role="status"
           >
             {scan.restored > 0 && `Restored ${plural(scan.restored, "dead letter")}. `}
-            {unseen > 0 &&
-              `The queue still has ${plural(unseen, "dead letter")}, which another reader holds or which failed again.`}
+            {scan.stopped && "You stopped the restore. "}
+            {unseen > 0 && `The queue still has ${plural(unseen, "dead letter")}, ${whyHidden(scan)}.`}
           </span>
           <div class="row">
             <Button
@@ -114,6 +116,11 @@ function DeadLetters({ arn }: { arn: string }) {
       </p>
     </div>
   );
+}
+
+function whyHidden({ hidesUntilMs }: Scan) {
+  if (hidesUntilMs < Date.now()) return "which another reader holds or which failed again";
+  return `which an interrupted call of this page may hide until ${formatTime(hidesUntilMs)}`;
 }
 
 function describeCount(count?: number) {
@@ -150,8 +157,7 @@ function Letters({
           title: "Actions",
           numeric: true,
           cell: (letter) => (
-            // The second click of a double click would hit the row that has moved up.
-            <Button small disabled={busy} onClick={(event) => event.detail < 2 && onRestore(letter)}>
+            <Button small disabled={busy} onClick={() => onRestore(letter)}>
               Restore
             </Button>
           ),

@@ -1,11 +1,19 @@
 import type { ComponentProps } from "preact";
-import { useState } from "preact/hooks";
-import { api, ApiError, kinesis } from "../lib/api";
+import { useRef, useState } from "preact/hooks";
+import { api, ApiError, kinesis, onlyStream } from "../lib/api";
 import { awsCommand } from "../lib/cli";
 import { useAction } from "../lib/hooks";
+import { useSummary } from "../streams/summary";
 import { Button, Code, Dialog, ErrorNotice, Field, Notice, type Parent } from "../ui";
 import { DeletionPreview, usePreview } from "./Deletion";
-import { type Call, type Field as FormField, type Form, initialValues, type Values } from "./forms";
+import {
+  type Call,
+  type Field as FormField,
+  type Form,
+  initialValues,
+  problemOf,
+  type Values,
+} from "./forms";
 import "./manage.css";
 
 interface Props extends Parent {
@@ -44,35 +52,50 @@ export function FormButton({
   );
 }
 
-function send(call: Call): Promise<Record<string, unknown>> {
+function send(call: Call, streamId?: number): Promise<Record<string, unknown>> {
+  const headers = { ...onlyStream(streamId), ...("headers" in call && call.headers) };
   return "route" in call
-    ? api(call.route, { method: "PUT", body: call.input })
-    : kinesis(call.operation, call.input, "headers" in call ? { headers: call.headers } : {});
+    ? api(call.route, { method: "PUT", body: call.input, headers })
+    : kinesis(call.operation, call.input, { headers });
+}
+
+/** Returns the id of the page's stream as it was when the dialog first saw it. */
+function useShownStreamId() {
+  const shown = useRef<number>(undefined);
+  const id = useSummary()?.id;
+  return (shown.current ??= id);
 }
 
 function FormDialog({ form, onDone, onClose, children }: Props & { onClose: () => void }) {
   const [values, setValues] = useState(() => initialValues(form));
-  const [receipt, setReceipt] = useState<string>();
+  const [receipt, setReceipt] = useState<{ text: string; values: Values }>();
   const action = useAction();
+  const streamId = useShownStreamId();
+  const fields = Object.entries(form.fields).filter(([, field]) => field.shown?.(values) ?? true);
+  const isValid = fields.every(([name, field]) => !problemOf(name, field, values));
   const call = form.call(values);
   const warning = form.warning?.(values);
-  const deletion = form.deletion?.(values);
+  const deletion = isValid ? form.deletion?.(values) : undefined;
   const preview = usePreview(deletion);
   const isMeasuring = deletion && !preview.data && !preview.error;
   const next =
     (receipt || (action.error instanceof ApiError && action.error.mayHaveApplied)) && form.next?.();
-  const fields = Object.entries(form.fields).filter(([, field]) => field.shown?.(values) ?? true);
+  const isReady = isValid && !isMeasuring && form.confirmed?.(values) !== false;
+  const isSent = receipt?.values === values;
 
-  function submit(event: Event) {
-    event.preventDefault();
-    if (action.busy) return;
-    setReceipt(undefined);
+  const run = () =>
     action.run(async () => {
-      const output = await send(call);
-      if (form.receipt) setReceipt(form.receipt(output));
+      setReceipt(undefined);
+      const output = await send(call, streamId);
+      if (form.receipt) setReceipt({ text: form.receipt(output), values });
       else onClose();
       onDone?.(values);
     });
+
+  function submit(event: Event) {
+    event.preventDefault();
+    event.stopPropagation(); // the children of a form can open another one
+    if (isReady && !isSent) run();
   }
 
   return (
@@ -82,7 +105,7 @@ function FormDialog({ form, onDone, onClose, children }: Props & { onClose: () =
           {form.explanation && <p>{form.explanation}</p>}
           {children}
           {fields.map(([name, field]) => (
-            <Field key={name} label={field.label} hint={field.hint}>
+            <Field key={name} label={field.label} hint={field.hint} error={problemOf(name, field, values)}>
               <Control
                 field={field}
                 value={values[name]}
@@ -95,17 +118,20 @@ function FormDialog({ form, onDone, onClose, children }: Props & { onClose: () =
           <ErrorNotice error={action.error} />
           <div class="actions">
             <Button onClick={onClose}>{receipt ? "Done" : "Cancel"}</Button>
+            {isSent && (
+              <Button disabled={!isReady} onClick={run}>
+                {form.submit} again
+              </Button>
+            )}
             <Button
               type="submit"
               variant={form.destructive ? "danger" : "primary"}
-              disabled={isMeasuring || form.confirmed?.(values) === false}
-              // A fast call ends between the clicks of a double click.
-              onClick={(event) => event.detail > 1 && event.preventDefault()}
+              disabled={!isReady || isSent}
             >
               {action.busy ? "Sending…" : form.submit}
             </Button>
           </div>
-          {form.receipt && <div role="status">{receipt && <Notice tone="good">{receipt}</Notice>}</div>}
+          {form.receipt && <div role="status">{receipt && <Notice tone="good">{receipt.text}</Notice>}</div>}
           {next && (
             <a href={next.href} onClick={onClose}>
               {next.text}
@@ -146,7 +172,7 @@ function Control({
     const rows = Math.min(22, Math.max(6, String(field.initial).split("\n").length + 2));
     return <textarea class="mono" rows={rows} spellcheck={false} {...shared} />;
   }
-  if (field.kind === "number") return <input type="number" {...shared} />;
+  if (field.kind === "number") return <input type="number" step="any" {...shared} />;
   return (
     <input
       type="text"

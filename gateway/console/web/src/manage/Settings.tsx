@@ -2,7 +2,7 @@ import { useSession } from "../access/session";
 import { capitalize, formatBytes, formatNumber, plural } from "../lib/format";
 import type { Poll } from "../lib/hooks";
 import { useIsMirror } from "../mirrors/model";
-import { useSizes } from "../streams/sizes";
+import { useSize } from "../streams/sizes";
 import { sizeLimitOf, StateBadge, useSummary } from "../streams/summary";
 import { printable } from "../tail/render";
 import { Badge, Card, Code, Loaded, Notice, type Parent, Stat, Table } from "../ui";
@@ -107,7 +107,11 @@ function CapacityCard({ stream }: { stream: Stream }) {
         </p>
       )}
       <Setting label="Retention" value={plural(stream.retentionHours, "hour")}>
-        {change(forms.changeRetention(stream))}
+        {!isMirror && (
+          <FormButton small text="Change" form={forms.changeRetention(stream, summary?.protected)}>
+            <ProtectionNotice stream={stream} />
+          </FormButton>
+        )}
       </Setting>
       {summary && (
         <Setting
@@ -118,7 +122,9 @@ function CapacityCard({ stream }: { stream: Stream }) {
               : "None"
           }
         >
-          <FormButton small text="Change" form={forms.changeSizeLimit(summary)} />
+          <FormButton small text="Change" form={forms.changeSizeLimit(summary)}>
+            <ProtectionNotice stream={stream} />
+          </FormButton>
         </Setting>
       )}
       <Setting label="Mode" value={forms.modes[stream.mode]}>
@@ -169,7 +175,7 @@ function sizeOnDisks(ratio: number) {
 function CompressionCard({ stream }: { stream: Stream }) {
   const { unrestricted } = useSession();
   const summary = useSummary();
-  const ratio = useSizes(stream.name).get(stream.name)?.compressionRatio;
+  const ratio = useSize(stream.name)?.compressionRatio;
   if (!summary) return null;
   const { compression, compressionInUse } = summary;
   const warning = stream.encryptionKey && (
@@ -335,10 +341,28 @@ function QueueRow({ queue }: { queue: Reader }) {
   );
 }
 
-function DeleteCard({ stream }: { stream: Stream }) {
+function useProtection() {
   const { unrestricted, accessKey } = useSession();
   const isProtected = useSummary()?.protected;
-  const mayChange = unrestricted && !(isProtected && accessKey); // no key removes a protection
+  return { isProtected, mayChange: unrestricted && !(isProtected && accessKey) }; // no key removes a protection
+}
+
+function ProtectionNotice({ stream }: { stream: Stream }) {
+  const { isProtected, mayChange } = useProtection();
+  if (!isProtected) return null;
+  return (
+    <Notice>
+      <div class="row spread">
+        This stream is protected. {!mayChange && "Only an operator can remove the protection."}
+        {mayChange && <FormButton small form={forms.setProtection(stream, false)} />}
+      </div>
+    </Notice>
+  );
+}
+
+function DeleteCard({ stream }: { stream: Stream }) {
+  const { accessKey } = useSession();
+  const { isProtected, mayChange } = useProtection();
   const actions = (
     <>
       {mayChange && isProtected !== undefined && (

@@ -1,8 +1,9 @@
 // Describes each form as data. FormDialog shows any of them.
 import { toBase64 } from "../lib/base64";
 import { shardstreamCommand } from "../lib/cli";
+import { formatNumber } from "../lib/format";
 import { streamHref } from "../lib/router";
-import type { StreamSummary } from "../streams/summary";
+import { sizeLimitOf, type StreamSummary } from "../streams/summary";
 import type { Deletion } from "./Deletion";
 import type { QueueDetails, Reader, Stream } from "./model";
 import { consumerResource, isAWSRetention, policyResource, streamResource } from "./terraform";
@@ -21,6 +22,8 @@ export interface Field<Name extends string = string> {
   /** Labels by value. A field with choices is a drop-down list. */
   choices?: Record<string, string>;
   optional?: boolean;
+  /** Returns why a filled field is wrong. By default, a number must be a whole one. */
+  check?(values: Values<Name>): string | undefined;
   shown?(values: Values<Name>): boolean;
 }
 
@@ -30,7 +33,7 @@ export type Call =
   | { operation: string; input: object; headers: Record<string, string>; command: string }
   | { route: string; input: object; command: string };
 
-/** A form makes one call. It leaves numeric limits to the server, so that people see AWS's errors. */
+/** A form makes one call. It leaves AWS's limits to the server, so that people see AWS's errors. */
 export interface Form<Name extends string = string> {
   title: string;
   submit: string;
@@ -46,7 +49,7 @@ export interface Form<Name extends string = string> {
   warning?(values: Values<NoInfer<Name>>): string | undefined;
   /** Returns the change whose effect the form must show before it is sent. */
   deletion?(values: Values<NoInfer<Name>>): Deletion | undefined;
-  /** Describes the call's output. A form with a receipt stays open for the next call. */
+  /** Describes the call's output. A form with a receipt stays open, and sends the same values again only on request. */
   receipt?(output: Record<string, unknown>): string;
   /** Returns a link that shows the effect of the call. */
   next?(): { text: string; href: string };
@@ -61,6 +64,21 @@ export function initialValues({ fields }: Form): Values {
   return Object.fromEntries(
     Object.entries(fields).map(([name, field]) => [name, String(field.initial ?? "")]),
   );
+}
+
+const maxInt32 = 2 ** 31 - 1;
+
+function checkWhole(text: string, least = 0, most = maxInt32) {
+  const n = Number(text);
+  if (Number.isInteger(n) && n >= least && n <= most) return undefined;
+  return `Enter a whole number from ${formatNumber(least)} to ${formatNumber(most)}.`;
+}
+
+/** Returns why a field is wrong. The browser reports an empty one. */
+export function problemOf(name: string, field: Field, values: Values) {
+  if (values[name] === "") return undefined;
+  if (field.check) return field.check(values);
+  return field.kind === "number" ? checkWhole(values[name]) : undefined;
 }
 
 export const modes: Record<string, string> = { ON_DEMAND: "On demand", PROVISIONED: "Provisioned" };
@@ -125,7 +143,9 @@ export const putRecord = (streamName: string, summary?: StreamSummary) =>
     }),
   });
 
-export const changeRetention = (stream: Stream) =>
+const maxRetentionHours = 876_000;
+
+export const changeRetention = (stream: Stream, isProtected?: boolean) =>
   form({
     title: "Change retention",
     submit: "Save",
@@ -135,6 +155,11 @@ export const changeRetention = (stream: Stream) =>
         kind: "number",
         initial: stream.retentionHours,
         hint: "From 1 to 876,000. A week has 168 hours, and a year 8,760.",
+        check: ({ hours }) =>
+          checkWhole(hours, 1, maxRetentionHours) ??
+          (isProtected && Number(hours) < stream.retentionHours
+            ? "A protected stream can't get a shorter retention."
+            : undefined),
       },
     },
     call: ({ hours }) => retentionCall(stream, Number(hours)),
@@ -143,7 +168,7 @@ export const changeRetention = (stream: Stream) =>
         ? streamResource({ ...stream, retentionHours: Number(hours) })
         : { note: "Terraform's AWS provider can set only 24 to 8,760 hours." },
     deletion: ({ hours }) =>
-      Number(hours) >= 1 && Number(hours) < stream.retentionHours
+      hours && Number(hours) < stream.retentionHours
         ? { stream: stream.name, retentionHours: Number(hours) }
         : undefined,
   });
@@ -165,9 +190,22 @@ function retentionCall({ name, retentionHours }: Stream, hours: number): Call {
 
 const sizeUnits: Record<string, number> = { TiB: 2 ** 40, GiB: 2 ** 30, MiB: 2 ** 20, KiB: 2 ** 10, B: 1 };
 
-export function changeSizeLimit({ name, id, maxBytes }: StreamSummary) {
-  const unit = maxBytes ? Object.keys(sizeUnits).find((unit) => maxBytes % sizeUnits[unit] === 0)! : "GiB";
-  const bytesOf = ({ size, unit }: Values<"size" | "unit">) => Number(size) * sizeUnits[unit];
+const largestUnitOf = (bytes: number) =>
+  Object.keys(sizeUnits).find((unit) => bytes % sizeUnits[unit] === 0) ?? "B";
+const exactSize = (bytes: number) => bytes / sizeUnits[largestUnitOf(bytes)] + largestUnitOf(bytes);
+
+function checkSizeLimit(bytes: number, stream: StreamSummary) {
+  if (bytes === 0) return undefined; // no limit
+  if (bytes < sizeUnits.MiB) return "A size limit must be at least 1 MiB.";
+  if (!Number.isSafeInteger(bytes)) return "A size limit must be below 8,192 TiB.";
+  const isTighter = bytes < (sizeLimitOf(stream) ?? Infinity);
+  return stream.protected && isTighter ? "A protected stream can't get a lower size limit." : undefined;
+}
+
+export function changeSizeLimit(stream: StreamSummary) {
+  const { name, maxBytes } = stream;
+  const unit = maxBytes ? largestUnitOf(maxBytes) : "GiB";
+  const bytesOf = ({ size, unit }: Values<"size" | "unit">) => Math.ceil(Number(size) * sizeUnits[unit]);
   return form({
     title: "Change size limit",
     submit: "Save",
@@ -180,6 +218,7 @@ export function changeSizeLimit({ name, id, maxBytes }: StreamSummary) {
         initial: maxBytes && maxBytes / sizeUnits[unit],
         optional: true,
         hint: "It counts one copy of the records, before the brokers compress them. Leave it empty for no limit.",
+        check: (values) => checkSizeLimit(bytesOf(values), stream),
       },
       unit: {
         label: "Unit",
@@ -189,9 +228,9 @@ export function changeSizeLimit({ name, id, maxBytes }: StreamSummary) {
     },
     call: (values) => ({
       route: `streams/${name}/max-size`,
-      input: { id, maxBytes: bytesOf(values) },
+      input: { maxBytes: bytesOf(values) },
       command: shardstreamCommand("stream retention", [name], {
-        "max-size": bytesOf(values) ? Number(values.size) + values.unit : "off",
+        "max-size": bytesOf(values) ? exactSize(bytesOf(values)) : "off",
       }),
     }),
     deletion: (values) => (bytesOf(values) > 0 ? { stream: name, maxBytes: bytesOf(values) } : undefined),
@@ -313,7 +352,7 @@ export const setProtection = (stream: Stream, wanted: boolean) =>
     title: wanted ? "Protect from deletion" : "Remove protection",
     submit: wanted ? "Protect" : "Remove",
     explanation: wanted
-      ? "DeleteStream and terraform destroy then fail. Clients can still shorten the retention, and delete queues and consumers."
+      ? "DeleteStream and terraform destroy then fail, and so do a trim, a shorter retention and a lower size limit. Clients can still delete queues and consumers."
       : "Every access key with the permission DeleteStream can then delete this stream.",
     destructive: !wanted,
     fields: {},

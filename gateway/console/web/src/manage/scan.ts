@@ -10,6 +10,8 @@ export interface DeadLetter {
 }
 
 export const holdMs = 5 * 60_000;
+/** A receive hides dead letters only this long, because nobody can release them if its response is lost. */
+const briefHoldMs = 45_000;
 /** The scan stops using a receipt handle this long before its hold ends. */
 const marginMs = 30_000;
 const maxBatch = 10;
@@ -42,9 +44,14 @@ export class Scan {
   changedMs = 0;
   /** Whether the last receive returned nothing. */
   exhausted = false;
+  /** Whether the user has stopped the last restore of all dead letters. */
+  stopped = false;
+  /** Until this time, failed calls of this scan may keep dead letters hidden. */
+  hidesUntilMs = 0;
   /** The end of each hold in Unix ms, by receipt handle. */
   private holds = new Map<string, number>();
-  private stopped = false;
+  /** The same for the holds whose release has failed. */
+  private unreleased = new Map<string, number>();
   private closed = false;
 
   constructor(
@@ -53,7 +60,9 @@ export class Scan {
   ) {}
 
   async showMore() {
+    await this.retryReleases();
     const letters = await this.receive();
+    await this.keep(letters);
     this.shown = [...this.shown.filter((letter) => this.isHeld(letter)), ...letters];
   }
 
@@ -86,6 +95,7 @@ export class Scan {
         const letters = await this.receive();
         if (this.stopped) break;
         await this.restore(letters.filter(({ RecordId }) => !sightings.has(RecordId)));
+        await this.keep(letters.filter(({ RecordId }) => sightings.has(RecordId)));
         for (const { RecordId } of letters) {
           const count = (sightings.get(RecordId) ?? 0) + 1;
           sightings.set(RecordId, count);
@@ -110,21 +120,48 @@ export class Scan {
     this.release();
   }
 
-  /** Makes the held dead letters visible again. If a call fails, their holds end by themselves. */
+  /** Makes the held dead letters visible again. */
   async release() {
-    const handles = [...this.holds.keys()];
+    for (const [handle, untilMs] of this.holds) this.unreleased.set(handle, untilMs);
     this.holds.clear();
     this.shown = [];
-    const reveal = (batch: string[]) => {
-      const Entries = batch.map((ReceiptHandle) => ({ ReceiptHandle, VisibilityTimeoutSeconds: 0 }));
-      return kinesis(
-        "UpdateDeadLetterQueueRecordsVisibility",
-        { QueueARN: this.queueARN, Entries },
-        { keepalive: true },
-      );
-    };
+    await this.retryReleases();
+  }
+
+  /** Tries to end the holds that the scan has given up. If that keeps failing, they end by themselves. */
+  async retryReleases() {
+    const holds = [...this.unreleased].filter(([, untilMs]) => untilMs > Date.now());
+    this.unreleased.clear();
+    const reveal = (batch: [string, number][]) =>
+      this.hide(
+        batch.map(([handle]) => handle),
+        0,
+      ).catch(() => {
+        for (const [handle, untilMs] of batch) {
+          this.unreleased.set(handle, untilMs);
+          this.hidesUntilMs = Math.max(this.hidesUntilMs, untilMs);
+        }
+      });
     // Ten calls start at once, because a closing tab cannot wait for answers.
-    for (const calls of batches(batches(handles))) await Promise.allSettled(calls.map(reveal));
+    for (const calls of batches(batches(holds))) await Promise.all(calls.map(reveal));
+  }
+
+  /** Extends the brief holds of one receive. */
+  private async keep(letters: DeadLetter[]) {
+    const handles = letters
+      .map(({ ReceiptHandle }) => ReceiptHandle)
+      .filter((handle) => this.holds.has(handle));
+    if (handles.length === 0) return;
+    const untilMs = Date.now() + holdMs;
+    const { Successful } = await this.hide(handles, holdMs);
+    for (const { ReceiptHandle } of Successful)
+      if (this.holds.has(ReceiptHandle)) this.holds.set(ReceiptHandle, untilMs);
+  }
+
+  private hide(handles: string[], ms: number) {
+    const Entries = handles.map((ReceiptHandle) => ({ ReceiptHandle, VisibilityTimeoutSeconds: ms / 1000 }));
+    const input = { QueueARN: this.queueARN, Entries };
+    return kinesis<Results>("UpdateDeadLetterQueueRecordsVisibility", input, { keepalive: true });
   }
 
   private isHeld(letter: DeadLetter) {
@@ -132,16 +169,19 @@ export class Scan {
   }
 
   private async receive() {
-    const untilMs = Date.now() + holdMs;
+    const untilMs = Date.now() + briefHoldMs;
     const { QueueRecords: letters } = await kinesis<{ QueueRecords: DeadLetter[] }>(
       "ReceiveDeadLetterQueueRecords",
       {
         QueueARN: this.queueARN,
         Limit: maxBatch,
         WaitTimeSeconds: 1,
-        VisibilityTimeoutSeconds: holdMs / 1000,
+        VisibilityTimeoutSeconds: briefHoldMs / 1000,
       },
-    );
+    ).catch((error: ApiError) => {
+      if (error.mayHaveApplied) this.hidesUntilMs = Math.max(this.hidesUntilMs, Date.now() + briefHoldMs);
+      throw error;
+    });
     for (const { ReceiptHandle } of letters) this.holds.set(ReceiptHandle, untilMs);
     this.exhausted = letters.length === 0;
     if (this.closed) await this.release();

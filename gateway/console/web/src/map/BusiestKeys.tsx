@@ -1,9 +1,8 @@
-import { useMemo } from "preact/hooks";
-import { formatAgo, formatBytes, formatDuration, formatPercent, plural } from "../lib/format";
+import { formatAgo, formatBytes, formatDuration, formatNumber, formatPercent, plural } from "../lib/format";
 import { printable } from "../tail/render";
 import { Badge, Button, Card, Table } from "../ui";
 import type { Shard, Stream } from "./data";
-import { busiestFirst, dominantShare, spreadOf, sum, useSample, type Sample, type Spread } from "./sample";
+import { useSample, type Sample } from "./sample";
 
 const shownKeys = 5;
 
@@ -19,25 +18,23 @@ export function BusiestKeys({ stream, shard }: { stream: Stream; shard: Shard })
       }
     >
       {error && <p class="muted breakable">Cannot sample the records. {error.message}</p>}
-      {data ? <Keys stream={stream} sample={data} /> : !error && <p class="muted">Sampling…</p>}
+      {data ? <Keys sample={data} /> : !error && <p class="muted">Sampling…</p>}
     </Card>
   );
 }
 
-function Keys({ stream, sample }: { stream: Stream; sample: Sample }) {
-  const spread = useMemo(() => spreadOf(stream, sample), [sample]);
-  const total = sum(sample.keys);
-  if (total.records === 0) return <p class="muted">The sample found no records.</p>;
+function Keys({ sample }: { sample: Sample }) {
+  if (sample.records === 0) return <p class="muted">The sample found no records.</p>;
   return (
     <>
-      {spread && spread.busiest.share >= dominantShare && (
+      {sample.dominated && (
         <p>
-          <BusiestKey {...spread} />
+          <BusiestKey {...sample} />
         </p>
       )}
       <Table
         label="Busiest keys"
-        rows={busiestFirst(stream, sample.keys).slice(0, shownKeys)}
+        rows={sample.keys.slice(0, shownKeys)}
         rowKey={({ key, hash }) => `${hash} ${key}`}
         columns={[
           {
@@ -48,13 +45,13 @@ function Keys({ stream, sample }: { stream: Stream; sample: Sample }) {
               </>
             ),
           },
-          { title: "Records", numeric: true, cell: ({ records }) => formatPercent(records / total.records) },
-          { title: "Bytes", numeric: true, cell: ({ bytes }) => formatPercent(bytes / (total.bytes || 1)) },
+          { title: "Records", numeric: true, cell: ({ records }) => formatPercent(records / sample.records) },
+          { title: "Bytes", numeric: true, cell: ({ bytes }) => formatPercent(bytes / (sample.bytes || 1)) },
         ]}
       />
       <p class="footnote">
-        The sample has {plural(total.records, "record")} ({formatBytes(total.bytes)}) with{" "}
-        {plural(sample.keys.length, "key")}. It spans {formatDuration(sample.toMs - sample.fromMs)} and ends{" "}
+        The sample has {formatNumber(sample.sampled)} of {plural(sample.records, "record")} (
+        {formatBytes(sample.bytes)}). They span {formatDuration(sample.toMs - sample.fromMs)}, until{" "}
         {formatAgo(sample.toMs)}.
       </p>
     </>
@@ -63,12 +60,11 @@ function Keys({ stream, sample }: { stream: Stream; sample: Sample }) {
 
 const KeyName = ({ name }: { name: string }) => <code class="breakable">{printable(name)}</code>;
 
-export function BusiestKey({ busiest: { key, share } }: Spread) {
+export function BusiestKey({ keys: [{ key, share }], dominated }: Sample) {
   return (
     <>
-      The busiest key, <KeyName name={key} />, causes {formatPercent(share)} of the sampled load.{" "}
-      {share >= dominantShare &&
-        "A split cannot divide a key. To spread this load, producers must use more keys. "}
+      The busiest key, <KeyName name={key} />, causes {formatPercent(share)} of the load.{" "}
+      {dominated && "A split cannot divide a key. To spread this load, producers must use more keys. "}
     </>
   );
 }

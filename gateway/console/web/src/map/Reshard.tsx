@@ -1,16 +1,16 @@
-import { useMemo, useState } from "preact/hooks";
-import { kinesis } from "../lib/api";
+import { useState } from "preact/hooks";
+import { kinesis, onlyStream } from "../lib/api";
 import { awsCommand } from "../lib/cli";
-import { formatPercent, shardId } from "../lib/format";
-import { useAction } from "../lib/hooks";
+import { formatDuration, formatPercent, shardId } from "../lib/format";
+import { useAction, type Poll } from "../lib/hooks";
 import { useIsMirror } from "../mirrors/model";
 import { hotShare } from "../streams/heat";
 import { Button, Code, Dialog, ErrorNotice, Field, Notice } from "../ui";
 import { BusiestKey } from "./BusiestKeys";
 import { byRange, writeShare, type LoadOf, type Shard, type Stream } from "./data";
 import { Preview, type Part } from "./Preview";
-import { clamp, contains, keyAt, positionIn, shareOf, sizeOf, splitPoints } from "./ranges";
-import { dominantShare, spreadOf, useSample, type Spread } from "./sample";
+import { clamp, contains, keyAt, positionIn, sizeOf, splitPoints } from "./ranges";
+import { loadsAfter, useSample, type Sample } from "./sample";
 
 interface Context {
   stream: Stream;
@@ -21,18 +21,20 @@ interface Context {
 
 interface DialogProps extends Context {
   parents: Shard[];
+  streamId: number;
   onClose: () => void;
 }
 
 export function ReshardButtons({ shard, ...context }: Context & { shard: Shard }) {
-  // An open dialog keeps its shards, even if the selection moves.
-  const [parents, setParents] = useState<Shard[]>([]);
   const { stream } = context;
+  // An open dialog keeps its shards, even if the selection moves or another stream takes the name.
+  const [{ parents, streamId }, setChosen] = useState({ parents: [] as Shard[], streamId: stream.id });
+  const setParents = (parents: Shard[]) => setChosen({ parents, streamId: stream.id });
   const obstacle = obstacleOf(stream, shard, useIsMirror());
   const neighbours = stream.open.filter(
     (other) => other.end + 1n === shard.start || other.start === shard.end + 1n,
   );
-  const dialog = { ...context, parents, onClose: () => setParents([]) };
+  const dialog = { ...context, parents, streamId, onClose: () => setParents([]) };
   return (
     <>
       {obstacle ? (
@@ -82,22 +84,13 @@ function SplitDialog(props: DialogProps) {
   const [shard] = props.parents;
   const load = loadOf(shard);
   const sample = useSample(stream, shard);
-  const sampling = !sample.data && !sample.error;
-  const spread = useMemo(() => sample.data && spreadOf(stream, sample.data), [sample.data]);
-  const balancePoint = spread?.balancePoint;
+  const split = sample.error ? undefined : sample.data?.split;
+  const balancePoint = split?.balance ? BigInt(split.balance) : undefined;
   const allowed = splitPoints(shard);
   const pointAt = (position: number) => clamp(keyAt(shard, position), allowed.start, allowed.end);
   const [text, setText] = useState(String(pointAt(0.5)));
   const point = /^\d+$/.test(text) && contains(allowed, BigInt(text)) ? BigInt(text) : undefined;
-  const child = (name: string, start: bigint, end: bigint): Part => ({
-    name,
-    start,
-    end,
-    share:
-      load.known && !sampling
-        ? load.share * (spread?.shareIn({ start, end }) ?? shareOf({ start, end }, shard))
-        : undefined,
-  });
+  const [lowerShare, upperShare] = split && point && load.known ? loadsAfter(stream, load, split, point) : [];
 
   return (
     <Dialog title={`Split shard ${shard.number}`} onClose={props.onClose}>
@@ -140,9 +133,12 @@ function SplitDialog(props: DialogProps) {
           <Preview
             hash={hash}
             before={currentParts(props)}
-            after={[child("Lower child", shard.start, point - 1n), child("Upper child", point, shard.end)]}
+            after={[
+              { name: "Lower child", start: shard.start, end: point - 1n, share: lowerShare },
+              { name: "Upper child", start: point, end: shard.end, share: upperShare },
+            ]}
           />
-          {spread ? <SampleNotice spread={spread} /> : !sampling && <HotKeyNotice {...props} />}
+          <SampleNotice poll={sample} />
           {load.throttled > 0 && <p>The shard throttles records, so the real demand is higher.</p>}
           <Confirmation
             {...props}
@@ -160,30 +156,23 @@ function SplitDialog(props: DialogProps) {
   );
 }
 
-function SampleNotice({ spread }: { spread: Spread }) {
-  const dominated = spread.busiest.share >= dominantShare;
+function SampleNotice({ poll: { data, error } }: { poll: Poll<Sample> }) {
+  if (!data && !error) return <p class="muted">Sampling the partition keys…</p>;
+  if (error || !data?.split) {
+    return (
+      <Notice tone="warn" title="The children's load cannot be predicted">
+        {error ? error.message : `That is because ${data?.noSplit}.`} If one key causes the load, one child
+        gets all of it.
+      </Notice>
+    );
+  }
   return (
     <Notice
-      tone={dominated ? "warn" : "info"}
-      title={dominated ? "One key dominates, so a split cannot even out the load" : undefined}
+      tone={data.dominated ? "warn" : "info"}
+      title={data.dominated ? "One key dominates, so a split cannot even out the load" : undefined}
     >
-      <BusiestKey {...spread} />
-      The estimate uses the keys of the latest {spread.records} records.
-    </Notice>
-  );
-}
-
-/** Many equally busy keys would load each shard in proportion to its range. A shard far above that has hot keys. */
-function HotKeyNotice({ stream, parents: [shard], loadOf }: DialogProps) {
-  const loads = stream.open.map(loadOf);
-  const load = loadOf(shard);
-  const expected = loads.reduce((sum, { share }) => sum + share, 0) * shareOf(shard);
-  const skewed = loads.every(({ known }) => known) && load.share > 1.5 * expected;
-  return (
-    <Notice tone={skewed ? "warn" : "info"} title="A split does not help a single hot key">
-      Without a usable sample, the estimate assumes many equally busy keys. If one key causes the load, one
-      child gets all of it.
-      {skewed && " This shard takes more load than its range explains, so hot keys are likely."}
+      <BusiestKey {...data} />
+      The estimate uses the keys of the last {formatDuration(data.toMs - data.fromMs)}.
     </Notice>
   );
 }
@@ -231,12 +220,13 @@ function Confirmation({
   label,
   operation,
   input,
+  streamId,
   onClose,
   onChanged,
 }: DialogProps & { label: string; operation: string; input: object }) {
   const { run, busy, error } = useAction();
   async function confirm() {
-    await kinesis(operation, input);
+    await kinesis(operation, input, { headers: onlyStream(streamId) });
     onClose();
     onChanged();
   }

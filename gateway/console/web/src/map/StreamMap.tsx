@@ -1,4 +1,4 @@
-import { useCallback, useEffect, useMemo, useState } from "preact/hooks";
+import { useCallback, useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { formatByteRate, formatPercent, formatRate, formatTime } from "../lib/format";
 import { useRoute } from "../lib/router";
 import { heatTone } from "../streams/heat";
@@ -86,7 +86,7 @@ function Explorer({ stream, stale, onChanged }: { stream: Stream; stale: boolean
   );
 }
 
-/** Starts with the shard in the address, or else the busiest shard. Later loads do not move the selection. */
+/** Starts with the shard in the address, or else the busiest shard. Later loads do not move the selection, but a reshard does. */
 function useSelection(stream: Stream, busiest: Shard, hasLoad: boolean) {
   const linked = useRoute().query.get("shard");
   const [number, setNumber] = useState<number>();
@@ -97,6 +97,14 @@ function useSelection(stream: Stream, busiest: Shard, hasLoad: boolean) {
     if (hasLoad) setNumber((chosen) => chosen ?? busiest.number);
   }, [hasLoad]);
   const selected = stream.shards.find((shard) => shard.number === number) ?? busiest;
+  const previous = useRef(selected);
+  useEffect(() => {
+    const hasJustClosed =
+      previous.current.number === selected.number && !previous.current.closedMs && selected.closedMs;
+    const child = hasJustClosed && stream.open.find((shard) => contains(shard, selected.start));
+    if (child) setNumber(child.number);
+    previous.current = selected;
+  }, [selected]);
   const select = useCallback((shard: Shard) => setNumber(shard.number), []);
   return [selected, select] as const;
 }
@@ -139,6 +147,8 @@ function Ranking({
               <Meter share={row.share} tone={heatTone(row.share, row.throttled)}>
                 {formatPercent(row.share)}
               </Meter>
+            ) : row.measuring ? (
+              "measuring"
             ) : (
               "unknown"
             ),

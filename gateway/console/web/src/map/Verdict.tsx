@@ -37,8 +37,11 @@ export function Verdict(props: Props) {
 
 function LoadSentence({ ranked, loadOf, windowMs = 1000 }: Props) {
   const loads = ranked.map(loadOf);
-  const unknown = loads.filter((load) => !load.known).length;
-  const caveat = unknown > 0 && `The load of ${plural(unknown, "shard")} is unknown.`;
+  const measuring = loads.filter((load) => load.measuring).length;
+  const unknown = loads.filter((load) => !load.known).length - measuring;
+  const caveat =
+    (measuring > 0 ? `Measuring the load of ${plural(measuring, "new shard")}… ` : "") +
+    (unknown > 0 ? `The load of ${plural(unknown, "shard")} is unknown.` : "");
   const [top] = loads;
   if (top.share === 0 && top.throttled === 0)
     return (
@@ -62,7 +65,7 @@ function LoadSentence({ ranked, loadOf, windowMs = 1000 }: Props) {
           <strong>Shard {number} is the busiest</strong>,{" "}
         </>
       )}
-      at {formatPercent(top.share)} of its write limit {formatWindow(windowMs)}.{" "}
+      at {formatPercent(top.share)} of its write limit {formatWindow(top.youngMs ?? windowMs)}.{" "}
       {top.throttled > 0 && `It throttles ${plural(top.throttled, "record")} per second. `}
       <span class="muted">
         {ranked.length > 1 &&

@@ -60,6 +60,10 @@ export interface Load extends Rates {
   share: number;
   /** If false, all figures are 0. */
   known: boolean;
+  /** The shard is too young for a load, which is therefore not known. */
+  measuring?: boolean;
+  /** The time that the load covers, if the shard is younger than the window. */
+  youngMs?: number;
 }
 
 export type LoadOf = (shard: Shard) => Load;
@@ -68,10 +72,14 @@ type LoadAnswer = Record<keyof Rates | "shards" | "unknown", number[]> & {
   atMs: number;
   windowMs?: number;
   totalReadBytes: number[];
+  youngMs?: Record<number, number>;
+  measuring?: number[];
+  nextShard: number;
 };
 
 const idle: Load = { writeBytes: 0, writeRecords: 0, readBytes: 0, throttled: 0, share: 0, known: true };
 const unknown: Load = { ...idle, known: false };
+const measuring: Load = { ...unknown, measuring: true };
 
 export function writeShare({ limits }: Stream, bytes: number, records: number) {
   return Math.max(bytes / limits.writeBytes, records / limits.writeRecords);
@@ -82,6 +90,7 @@ export function useLoad(stream: Stream) {
   const loadOf = useMemo((): LoadOf => {
     if (!data?.atMs || error) return () => unknown;
     const loads = new Map(data.unknown.map((number) => [number, unknown]));
+    for (const number of data.measuring ?? []) loads.set(number, measuring);
     data.shards.forEach((number, i) =>
       loads.set(number, {
         writeBytes: data.writeBytes[i],
@@ -90,9 +99,10 @@ export function useLoad(stream: Stream) {
         throttled: data.throttled[i],
         share: writeShare(stream, data.writeBytes[i], data.writeRecords[i]),
         known: true,
+        youngMs: data.youngMs?.[number],
       }),
     );
-    return (shard) => loads.get(shard.number) ?? idle;
+    return (shard) => loads.get(shard.number) ?? (shard.number >= data.nextShard ? measuring : idle);
   }, [data, error]);
   return { loadOf, error, atMs: data?.atMs, windowMs: data?.windowMs };
 }

@@ -1,80 +1,59 @@
-import { api } from "../lib/api";
+import { api, ApiError } from "../lib/api";
 import { usePoll } from "../lib/hooks";
-import { writeShare, type Shard, type Stream } from "./data";
-import { contains, type Range } from "./ranges";
+import { writeShare, type Load, type Shard, type Stream } from "./data";
 
-interface Count {
-  records: number;
-  bytes: number;
-}
-
-export interface KeyCount extends Count {
+export interface KeyCount {
   key: string;
   /** Missing if the key did not route the records. */
   hash?: string;
+  records: number;
+  bytes: number;
+  share: number;
 }
 
-/** A shard's latest records, counted by partition key. */
+/** See hotkeys.Sample in gateway/console. */
 export interface Sample {
-  keys: KeyCount[];
   fromMs: number;
   toMs: number;
+  records: number;
+  bytes: number;
+  sampled: number;
+  keys: KeyCount[];
+  dominated?: boolean;
+  split?: Split;
+  noSplit?: string;
+}
+
+interface Split {
+  /** Each has the shares of the records and of the bytes up to its hash key. */
+  steps: { hash: string; records: number; bytes: number }[];
+  balance?: string;
 }
 
 const pauseMs = 30_000;
 /** A selection that only passes over a shard takes no sample. */
 const settleMs = 250;
-const minRecords = 20;
-const minRoutedShare = 0.9;
-/** A split gains too little if one key causes this share of the load. */
-export const dominantShare = 0.75;
+const retryMs = 1000;
 
 export function useSample(stream: Stream, shard: Shard) {
   const path = `streams/${stream.name}/keys?shard=${shard.number}`;
   return usePoll<Sample>(path, pauseMs, async (_, signal) => {
-    await new Promise((resolve) => setTimeout(resolve, settleMs));
-    return api(path, { signal });
+    for (let waitMs = settleMs; ; waitMs = retryMs) {
+      await new Promise((resolve) => setTimeout(resolve, waitMs));
+      try {
+        return await api<Sample>(path, { signal });
+      } catch (error) {
+        if ((error as ApiError).status !== 429) throw error;
+      }
+    }
   });
 }
 
-export const sum = (counts: Count[]): Count => ({
-  records: counts.reduce((n, { records }) => n + records, 0),
-  bytes: counts.reduce((n, { bytes }) => n + bytes, 0),
-});
-
-/** Weighs records by the write limit that they use most. */
-const weigh = (stream: Stream, { bytes, records }: Count) => writeShare(stream, bytes, records);
-
-export const busiestFirst = (stream: Stream, keys: KeyCount[]) =>
-  keys.toSorted((a, b) => weigh(stream, b) - weigh(stream, a));
-
-/** How a shard's load spreads over its range. Shares are parts of that load. */
-export interface Spread {
-  records: number;
-  busiest: { key: string; share: number };
-  shareIn(range: Range): number;
-  /** The split point that leaves the busier child the least load. Missing if there is only one key. */
-  balancePoint?: bigint;
-}
-
-/** Returns undefined if the sample has too few records with a known hash. */
-export function spreadOf(stream: Stream, { keys: all }: Sample): Spread | undefined {
-  const routed = all.filter(({ hash }) => hash);
-  const total = sum(routed);
-  if (total.records < minRecords || weigh(stream, total) < minRoutedShare * weigh(stream, sum(all))) return;
-  const share = (counts: Count[]) => weigh(stream, sum(counts)) / weigh(stream, total);
-  const keys = routed
-    .map((key) => ({ ...key, hash: BigInt(key.hash!) }))
-    .sort((a, b) => Number(a.hash - b.hash));
-  const splits = keys.slice(1).map((upper, i) => ({
-    point: (keys[i].hash + upper.hash + 1n) / 2n,
-    peak: Math.max(share(keys.slice(0, i + 1)), share(keys.slice(i + 1))),
-  }));
-  const [busiest] = busiestFirst(stream, routed);
-  return {
-    records: total.records,
-    busiest: { key: busiest.key, share: share([busiest]) },
-    shareIn: (range) => share(keys.filter(({ hash }) => contains(range, hash))),
-    balancePoint: splits.sort((a, b) => a.peak - b.peak)[0]?.point,
-  };
+/** Returns the shares of the write limit that the lower and the upper child would use. */
+export function loadsAfter(stream: Stream, load: Load, { steps }: Split, point: bigint) {
+  const { records = 0, bytes = 0 } = steps.findLast(({ hash }) => BigInt(hash) < point) ?? {};
+  return [
+    writeShare(stream, load.writeBytes * bytes, load.writeRecords * records),
+    writeShare(stream, load.writeBytes * (1 - bytes), load.writeRecords * (1 - records)),
+  ];
 }

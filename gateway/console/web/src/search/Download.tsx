@@ -1,6 +1,6 @@
 import { useEffect } from "preact/hooks";
 import { fromBase64 } from "../lib/base64";
-import { formatBytes, plural, shardId } from "../lib/format";
+import { formatBytes, formatNumber, plural, shardId } from "../lib/format";
 import type { StoredRecord } from "../tail/rows";
 import { Button, Dialog, Notice } from "../ui";
 import type { SearchRequest } from "./query";
@@ -34,36 +34,53 @@ function save(name: string, lines: string[]) {
   setTimeout(() => URL.revokeObjectURL(href), 60_000); // the browser reads the file after the click
 }
 
+function countMissing(listed: Props["listed"], found: Props["listed"]) {
+  const sequences = new Set(found.map(({ sequence }) => sequence));
+  return listed.filter(({ sequence }) => !sequences.has(sequence)).length;
+}
+
 interface Props {
   stream: string;
   request: SearchRequest;
+  /** The matches that the user has seen. */
+  listed: { sequence: string }[];
   onClose: () => void;
 }
 
 /** Repeats a search with uncut data, and saves all matches. It saves an incomplete file only on request. */
-export function DownloadDialog({ stream, request, onClose }: Props) {
+export function DownloadDialog({ stream, request, listed, onClose }: Props) {
   const search = useSearch(stream, {
-    convert: (record) => [toLine(record)],
+    convert: (record) => [{ sequence: record.sequence, line: toLine(record) }],
     whole: true,
-    room: (lines) => (lines.reduce((sum, line) => sum + line.length, 0) < maxBytes ? matchesPerStep : 0),
+    room: (found) => (found.reduce((sum, { line }) => sum + line.length, 0) < maxBytes ? matchesPerStep : 0),
   });
   const { state, progress } = search;
-  const lines = progress?.matches ?? [];
+  const matches = progress?.matches ?? [];
+  const lines = matches.map(({ line }) => line);
+  const deleted = state === "done" ? countMissing(listed, matches) : 0;
+  const isComplete = state === "done" && deleted === 0 && !progress?.expired;
   const records = plural(lines.length, "record");
   useEffect(() => void search.start(request), []);
   useEffect(() => {
-    if (state === "done") save(`${stream}.jsonl`, lines);
+    if (isComplete) save(`${stream}.jsonl`, lines);
   }, [state]);
-  const incomplete = state === "full" || state === "blocked" || state === "failed";
+  const isStuck = state === "blocked" || state === "failed";
+  const incomplete = !isComplete && state !== "idle" && state !== "running";
   return (
     <Dialog title="Download as JSON lines" onClose={onClose}>
       <p role="status">
-        {state === "done"
+        {isComplete
           ? `Saved ${records} with whole data as ${stream}.jsonl.`
-          : `Collected ${records} so far.`}
+          : `Collected ${records}${state === "done" ? ", and saved nothing yet" : " so far"}.`}
       </p>
       {state !== "done" && <ScanMeter progress={progress} />}
       <Gaps search={search} />
+      {deleted > 0 && (
+        <Notice tone="warn">
+          The stream has deleted {formatNumber(deleted)} of the {plural(listed.length, "listed record")} since
+          the search.
+        </Notice>
+      )}
       {state === "full" && (
         <Notice tone="warn">
           A download stops at about {formatBytes(maxBytes)}. Narrow the search, or use the CLI command.
@@ -73,8 +90,8 @@ export function DownloadDialog({ stream, request, onClose }: Props) {
         {incomplete && lines.length > 0 && (
           <Button onClick={() => save(`${stream}-incomplete.jsonl`, lines)}>Save {records}</Button>
         )}
-        {incomplete && state !== "full" && <Button onClick={search.resume}>Try again</Button>}
-        <Button onClick={onClose}>{state === "done" ? "Done" : "Cancel"}</Button>
+        {isStuck && <Button onClick={search.resume}>Try again</Button>}
+        <Button onClick={onClose}>{isComplete ? "Done" : "Cancel"}</Button>
       </div>
     </Dialog>
   );

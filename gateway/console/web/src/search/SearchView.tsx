@@ -6,7 +6,7 @@ import { currentQuery, replaceQuery, streamHref, useRoute } from "../lib/router"
 import { pageSize, RecordList } from "../records/RecordList";
 import { layout } from "../records/view";
 import { roomAfter, toRows, type Row } from "../tail/rows";
-import { Button, Card, Code, Dialog, Field, Lead, Loaded, type Answer, type Tone } from "../ui";
+import { Button, Card, Code, Dialog, Field, Lead, Loaded, Notice, type Answer, type Tone } from "../ui";
 import { DownloadDialog } from "./Download";
 import {
   fromAddress,
@@ -25,12 +25,15 @@ import "./search.css";
 /** A search first stops after this many matches, because a broad query is often only a first look. */
 const firstMatches = 200;
 
+/** To reach the page of its address, a search does by itself what takes up to this many presses of Continue. */
+const maxRunsToPage = 10;
+
+const wantedPage = () => Math.floor(Number(currentQuery().get("page"))) || 1;
+
 function room(found: Row[], earlier: number) {
-  const toReachPage = (Number(currentQuery().get("page")) || 0) * pageSize;
-  return Math.min(
-    roomAfter(found),
-    earlier > 0 ? Infinity : Math.max(firstMatches, Math.floor(toReachPage)) - found.length,
-  );
+  if (earlier > 0) return roomAfter(found);
+  const wanted = Math.max(firstMatches, wantedPage() * pageSize);
+  return Math.min(roomAfter(found, wantedPage() > 1 ? maxRunsToPage : 1), wanted - found.length);
 }
 
 const fields: Record<keyof Query, [label: string, placeholder: string]> = {
@@ -74,6 +77,7 @@ export function SearchView({ stream }: { stream: string }) {
   const isWanted = queryPart(address) !== "" && isValid(linked);
   const asOfMs = Date.parse(address.get("asof") ?? "") || undefined;
   const clock = usePoll(isWanted && !asOfMs ? queryPart(address) : null, 2000, fixTime);
+  const lacksPage = rows.length <= (wantedPage() - 1) * pageSize;
   const closeDialog = () => setDialog(undefined);
 
   // A link, or the browser's Back, fills the form and starts the search of its address.
@@ -161,7 +165,12 @@ export function SearchView({ stream }: { stream: string }) {
       )}
       <Gaps search={search} />
       <Reasons search={search} />
-      {rows.length > 0 && (
+      {rows.length > 0 && lacksPage && state !== "running" && (
+        <Notice tone="warn">
+          The matches so far end before page {wantedPage()}, so this is their last page.
+        </Notice>
+      )}
+      {rows.length > 0 && !(lacksPage && state === "running") && (
         <Card>
           <RecordList
             rows={rows}
@@ -174,7 +183,9 @@ export function SearchView({ stream }: { stream: string }) {
           />
         </Card>
       )}
-      {dialog === "download" && <DownloadDialog stream={stream} request={request!} onClose={closeDialog} />}
+      {dialog === "download" && (
+        <DownloadDialog stream={stream} request={request!} listed={rows} onClose={closeDialog} />
+      )}
       {dialog === "command" && (
         <Dialog title="Search in a terminal" onClose={closeDialog}>
           <Code label="Shell">

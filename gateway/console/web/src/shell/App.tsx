@@ -12,7 +12,7 @@ import { MirrorCard } from "../mirrors/Mirror";
 import { IsMirror, useMirrors } from "../mirrors/model";
 import { layout } from "../records/view";
 import { pages, streamTabs } from "../routes";
-import { useSizes } from "../streams/sizes";
+import { describeReach, useSize } from "../streams/sizes";
 import { RefusalNotice, SummaryContext, type StreamSummary } from "../streams/summary";
 import { Empty, PageHeader } from "../ui";
 import { ThemeSwitch } from "./ThemeSwitch";
@@ -70,7 +70,7 @@ function StreamPage({ stream, tab }: { stream: string; tab: string }) {
   const View = streamTabs.find(({ path }) => path === tab)?.view ?? NotFound;
   // These tabs put the name into a path of the API, where "." and ".." would select another route.
   const unreachable = [".", ".."].includes(stream) && ["map", "tail", "search", "metrics"].includes(tab);
-  const size = useSizes(stream).get(stream);
+  const size = useSize(stream);
   // The stream's own route would also need the permission ListShards.
   const listed = usePoll<{ streams: StreamSummary[] }>(`streams?stream=${stream}`).data?.streams;
   const summary = listed?.find(({ name }) => name === stream);
@@ -90,6 +90,7 @@ function StreamPage({ stream, tab }: { stream: string; tab: string }) {
             {size &&
               `${size.partial ? "At least " : ""}${plural(size.records, "record")}, ${formatBytes(size.bytes)}`}
             {(size?.compressionRatio ?? 1) > 1 && `, compressed about ${size?.compressionRatio} times`}
+            {!!size?.oldestMs && <span>. {describeReach(size)}</span>}
           </p>
           <RefusalNotice />
           {mirror && <MirrorCard mirror={mirror} />}

@@ -2,7 +2,7 @@ import { useState } from "preact/hooks";
 import { useCluster } from "../cluster/HealthBadge";
 import { shortenShardIds, type Finding } from "../cluster/model";
 import { consumerHref, kindName, titleOf, type Consumer, type ConsumerListing } from "../consumers/model";
-import { needsAttention, type Trouble } from "../consumers/troubles";
+import type { Trouble } from "../consumers/troubles";
 import { useSession } from "../access/session";
 import { capitalize } from "../lib/format";
 import type { Poll } from "../lib/hooks";
@@ -21,7 +21,7 @@ const shownAtFirst = 6;
 
 function ofTroubles(kind: string, subject: string, href: string, troubles: Trouble[] = []): Problem[] {
   return troubles
-    .filter(needsAttention)
+    .filter((t) => t.attention)
     .map(({ level, what }) => ({ kind, href, text: `${subject} ${what}`, urgent: level === "error" }));
 }
 
@@ -31,26 +31,23 @@ const ofConsumer = (c: Consumer) =>
 const ofMirror = ({ stream, troubles }: Mirror) => ofTroubles("Mirror", stream, streamHref(stream), troubles);
 
 /** Omits the findings about consumers, because all access keys get those from the list of consumers. */
-function ofFinding({ severity, what, consumer, lowDisk, topic }: Finding): Problem[] {
-  if (consumer) return [];
-  if (severity === "note" && !lowDisk && !topic) return [];
+function ofFinding({ severity, what, consumer, attention }: Finding): Problem[] {
+  if (consumer || !attention) return [];
   const text = capitalize(shortenShardIds(what));
-  const kind = lowDisk ? "Disk" : capitalize(topic ?? "cluster");
-  return [{ kind, text, href: "#/cluster", urgent: severity === "critical" }];
+  return [{ kind: capitalize(attention), text, href: "#/cluster", urgent: severity === "critical" }];
 }
 
 /** Lists what needs attention, the urgent problems first. It shows nothing while all is well. */
 export function Problems({ listing, mirrors }: { listing: Poll<ConsumerListing>; mirrors: Mirror[] }) {
   const findings = useCluster(5000, useSession().unrestricted).data?.findings;
   const [showsAll, setShowsAll] = useState(false);
-  const { consumers = [], problem } = listing.data ?? {};
+  const { consumers = [], unmeasured } = listing.data ?? {};
   const problems = [
     ...(findings?.flatMap(ofFinding) ?? []),
     ...consumers.flatMap(ofConsumer),
     ...mirrors.flatMap(ofMirror),
   ].sort((a, b) => Number(!a.urgent) - Number(!b.urgent));
-  const isUnmeasured = (c: Consumer) => c.troubles?.some(({ reason }) => reason === "unknown");
-  if (listing.error || problem || consumers.some(isUnmeasured))
+  if (listing.error || unmeasured)
     problems.push({ kind: "Unknown", text: "Some consumers can't be measured", href: "#/consumers" });
   if (problems.length === 0) return null;
   const shown = showsAll ? problems : problems.slice(0, shownAtFirst);

@@ -20,7 +20,7 @@ import {
   formatWindow,
   plural,
 } from "../lib/format";
-import { usePoll, type Poll } from "../lib/hooks";
+import { listPauseMs, usePoll, type Poll } from "../lib/hooks";
 import { streamHref } from "../lib/router";
 import { FormButton } from "../manage/FormDialog";
 import { createStream } from "../manage/forms";
@@ -30,7 +30,7 @@ import { useMirrors, type Mirror } from "../mirrors/model";
 import { Badge, Card, Code, FilterInput, Loaded, Meter, PageHeader, Table, type Column } from "../ui";
 import { heatTone, hotShare } from "./heat";
 import { Problems } from "./Problems";
-import { useSizes, type Size } from "./sizes";
+import { formatReach, reachMs, useSizes, type Measured, type Size } from "./sizes";
 import { sizeLimitOf, StateBadge, type StreamSummary } from "./summary";
 
 interface StreamLoad {
@@ -48,16 +48,16 @@ interface Loads {
   windowMs: number;
 }
 
-type Row = StreamSummary & { load?: StreamLoad; size?: Size; mirror?: Mirror; consumers: Consumer[] };
+type Row = StreamSummary & { load?: StreamLoad; size?: Measured; mirror?: Mirror; consumers: Consumer[] };
 
 export function StreamList() {
-  const list = usePoll<{ streams: StreamSummary[] }>("streams");
-  const load = usePoll<Loads>("load");
+  const list = usePoll<{ streams: StreamSummary[] }>("streams", (data) => listPauseMs(data?.streams.length));
+  const load = usePoll<Loads>("load", (data) => listPauseMs(Object.keys(data?.streams ?? {}).length));
   const lag = usePoll<ConsumerListing>("consumers", 5000);
   const warnings = usePolicyWarnings();
   const sizes = useSizes();
   const mirrors = useMirrors();
-  const consumers = lag.data && !lag.error ? lag.data.consumers : [];
+  const consumers = Map.groupBy(lag.data && !lag.error ? lag.data.consumers : [], (c) => c.stream);
   const loads = new Map(load.data && !load.error ? Object.entries(load.data.streams) : []);
   return (
     <>
@@ -78,12 +78,13 @@ export function StreamList() {
           ) : (
             <Streams
               load={load}
+              total={sizes.total}
               rows={streams.map((stream) => ({
                 ...stream,
                 load: loads.get(stream.name),
-                size: sizes.get(stream.name),
+                size: sizes.byName.get(stream.name),
                 mirror: mirrors.get(stream.name),
-                consumers: consumers.filter((c) => c.stream === stream.name),
+                consumers: consumers.get(stream.name) ?? [],
               }))}
             />
           )
@@ -94,7 +95,7 @@ export function StreamList() {
 }
 
 const columns: Column<Row>[] = [
-  { title: "Name", cell: (row) => <Name {...row} /> },
+  { title: "Name", sortBy: (row) => row.name, cell: (row) => <Name {...row} /> },
   {
     title: "Mode",
     wideOnly: true,
@@ -108,37 +109,70 @@ const columns: Column<Row>[] = [
       formatDuration(row.retentionHours * 3_600_000) +
       (sizeLimitOf(row) ? `, at most ${formatBytes(row.maxBytes!)}` : ""),
   },
-  { title: "Shards", numeric: true, wideOnly: true, cell: (row) => formatNumber(row.openShards) },
+  {
+    title: "Oldest record",
+    numeric: true,
+    wideOnly: true,
+    sortBy: ({ size }) => reachMs(size),
+    cell: ({ size }) => (size?.oldestMs ? formatReach(size) : "–"),
+  },
+  {
+    title: "Shards",
+    numeric: true,
+    wideOnly: true,
+    sortBy: (row) => row.openShards,
+    cell: (row) => formatNumber(row.openShards),
+  },
   {
     title: "Records",
     numeric: true,
     wideOnly: true,
+    sortBy: ({ size }) => size?.records ?? 0,
     cell: ({ size }) => (size ? formatNumber(size.records) : "–"),
   },
-  { title: "Size", numeric: true, cell: ({ size }) => (size ? formatBytes(size.bytes) : "–") },
+  {
+    title: "Size",
+    numeric: true,
+    sortBy: ({ size }) => size?.bytes ?? 0,
+    cell: ({ size }) => (size ? formatBytes(size.bytes) : "–"),
+  },
   {
     title: "Put rate",
     numeric: true,
     wideOnly: true,
+    sortBy: ({ load }) => load?.writeRecords ?? 0,
     cell: ({ load }) => (load ? formatRate(load.writeRecords) : "–"),
   },
   {
     title: "Write rate",
     numeric: true,
     wideOnly: true,
+    sortBy: ({ load }) => load?.writeBytes ?? 0,
     cell: ({ load }) => (load ? formatByteRate(load.writeBytes) : "–"),
   },
   {
     title: "Read rate",
     numeric: true,
     wideOnly: true,
+    sortBy: ({ load }) => load?.totalReadBytes ?? 0,
     cell: ({ load }) => (load ? formatByteRate(load.totalReadBytes) : "–"),
   },
-  { title: "Largest lag", numeric: true, wideOnly: true, cell: (row) => <LargestLag {...row} /> },
-  { title: "Busiest shard", numeric: true, cell: (row) => <BusiestShard {...row} /> },
+  {
+    title: "Largest lag",
+    numeric: true,
+    wideOnly: true,
+    sortBy: ({ consumers }) => lagging(consumers)[0]?.lag!.seconds ?? -1,
+    cell: (row) => <LargestLag {...row} />,
+  },
+  {
+    title: "Busiest shard",
+    numeric: true,
+    sortBy: ({ load }) => load?.hottestShare ?? 0,
+    cell: (row) => <BusiestShard {...row} />,
+  },
 ];
 
-function Streams({ rows, load }: { rows: Row[]; load: Poll<Loads> }) {
+function Streams({ rows, load, total }: { rows: Row[]; load: Poll<Loads>; total?: Size }) {
   const [search, setSearch] = useState("");
   const found = rows.filter(({ name }) => name.toLowerCase().includes(search.trim().toLowerCase()));
   return (
@@ -157,8 +191,15 @@ function Streams({ rows, load }: { rows: Row[]; load: Poll<Loads> }) {
           columns={columns}
           rows={found}
           rowKey={(row) => row.name}
+          sortedBy="Name"
           empty="No stream matches."
         />
+        {total && rows.length > 1 && (
+          <p class="footnote">
+            All streams have {total.partial && "at least "}
+            {plural(total.records, "record")} and {formatBytes(total.bytes)}.
+          </p>
+        )}
       </Card>
     </>
   );
@@ -202,6 +243,7 @@ function Name({ name, state, load, size, mirror, consumers, protected: isProtect
       <StateBadge state={state} />
       {mirror && <MirrorBadges mirror={mirror} />}
       {isProtected && <Badge>Protected</Badge>}
+      {size?.deletedBy === "size-limit" && <Badge tone="info">At size limit</Badge>}
       {!!load?.throttled && <Badge tone="bad">Throttled</Badge>}
       {consumers.some(isStopped) && <Badge tone="warn">Consumer stopped</Badge>}
       {load?.partial && <Badge tone="warn">Load incomplete</Badge>}

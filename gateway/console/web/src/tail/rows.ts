@@ -72,8 +72,9 @@ const maxBytes = 16 << 20;
 
 const bytesOf = (rows: Row[]) => rows.reduce((sum, row) => sum + row.bytes.length, 0);
 
-/** Returns how many more rows fit the page's limits. */
-export const roomAfter = (rows: Row[]) => (bytesOf(rows) < maxBytes ? maxRows - rows.length : 0);
+/** Returns how many more rows fit a multiple of the page's limits. It is at most what one request may ask for. */
+export const roomAfter = (rows: Row[], times = 1) =>
+  bytesOf(rows) < times * maxBytes ? Math.min(maxRows, times * maxRows - rows.length) : 0;
 
 /** Drops the oldest rows until the rest fits the page's limits. Matching rows leave last. */
 export function trim(rows: Row[], matches: (row: Row) => boolean) {

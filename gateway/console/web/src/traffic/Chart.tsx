@@ -3,13 +3,13 @@ import uPlot from "uplot";
 import "uplot/dist/uPlot.min.css";
 import { formatTime } from "../lib/format";
 import type { Tone } from "../ui";
-import { dashes, limitDash, plotOptions, type PlotProps } from "./plot";
+import { dashes, limitDash, plotOptions, type Line, type PlotProps } from "./plot";
 import "./traffic.css";
 
 const noCursor = -10; // uPlot hides a cursor at a negative position
 const arrowSteps: Record<string, number> = { ArrowLeft: -1, ArrowRight: 1 };
 
-/** A live chart. Its legend states the latest values, or those at the cursor, which all charts share. */
+/** A live chart. Its legend states the means or the latest values, or those at the cursor, which all charts share. */
 export function Chart(props: PlotProps & { label: string }) {
   const { label, atMs, lines, unit, limit, rangeMs } = props;
   const figure = useRef<HTMLElement>(null);
@@ -38,6 +38,11 @@ export function Chart(props: PlotProps & { label: string }) {
   }, []);
   useEffect(() => plot.current!.setData(dataOf(props)), [atMs.at(-1), atMs.length, rangeMs, limit]);
 
+  function figureOf({ values, mean }: Line) {
+    const value = cursor === null && mean !== undefined ? mean : values[index];
+    return value == null ? "–" : unit.format(value);
+  }
+
   function moveCursor(event: KeyboardEvent) {
     const ms = atMs[Math.min(index + arrowSteps[event.key], atMs.length - 1)];
     if (ms >= plot.current!.scales.x.min!) {
@@ -49,13 +54,8 @@ export function Chart(props: PlotProps & { label: string }) {
   return (
     <figure class="chart" ref={figure}>
       <figcaption>
-        {lines.map(({ label, values, tone }, i) => (
-          <LegendItem
-            label={label}
-            tone={tone}
-            dash={dashes[i]}
-            value={values[index] == null ? "–" : unit.format(values[index])}
-          />
+        {lines.map((line, i) => (
+          <LegendItem label={line.label} tone={line.tone} dash={dashes[i]} value={figureOf(line)} />
         ))}
         {!!limit && (
           <LegendItem label="AWS limit" tone="neutral" dash={limitDash} value={unit.format(limit)} />

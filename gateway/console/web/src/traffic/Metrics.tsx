@@ -45,16 +45,14 @@ export function Metrics({ stream }: { stream: string }) {
         </div>
       </div>
       <Loaded poll={poll}>
-        {(history) =>
-          history.atMs.length > 0 && (
-            <Charts
-              key={shard}
-              history={history}
-              shards={shard ? 1 : history.openShards}
-              rangeMs={ranges[range]}
-            />
-          )
-        }
+        {(history) => (
+          <Charts
+            key={shard}
+            history={history}
+            shards={shard ? 1 : history.openShards}
+            rangeMs={ranges[range]}
+          />
+        )}
       </Loaded>
     </>
   );
@@ -80,10 +78,13 @@ function ShardPicker({ stream, shard }: Subject) {
 }
 
 function Summary({ stream, shard, history }: Subject & { history: StreamHistory }) {
-  const { leaders, gateway, windowMs } = history;
+  const { leaders, gateway, mean } = history;
+  const { windowMs } = mean;
   const subject = shard ? `Shard ${shard}` : "This stream";
   const load = history.shardLoad ?? history.load;
-  const { writeRecords: records, writeBytes: bytes, throttled } = load;
+  const [records, bytes, throttled] = (["writeRecords", "writeBytes", "throttled"] as const).map(
+    (name) => mean.leaders[name][0] ?? 0,
+  );
   if (!windowMs) return <>Waiting for the first measurement…</>;
   if (load.partial) {
     return (
@@ -136,8 +137,15 @@ function Charts({ history, shards, rangeMs }: { history: StreamHistory; shards: 
         ))}
       </div>
       <p class="footnote">
-        Measured from <time>{formatDateTime(atMs[0])}</time> to {formatTime(atMs.at(-1)!)}; older points are
-        means over longer times. Lines cover all gateways unless they say otherwise. Limits are those of
+        {atMs.length > 0 ? (
+          <>
+            Measured from <time>{formatDateTime(atMs[0])}</time> to {formatTime(atMs.at(-1)!)}.
+          </>
+        ) : (
+          "The first point is being measured."
+        )}{" "}
+        The figures are the means of the sentence above. A point is the mean of at least 10 s, and older
+        points cover longer times. Lines cover all gateways unless they say otherwise. Limits are those of
         Kinesis for {plural(shards, "shard")}. A gap means that a leader did not respond. Latency and lag also
         have gaps while nobody puts or reads.
       </p>

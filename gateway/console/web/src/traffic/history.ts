@@ -28,13 +28,11 @@ export interface StreamHistory extends History {
   load: Load;
   shardLoad?: Load;
   windowMs: number;
+  /** The load of the history's subject as one point, and the time that it covers. */
+  mean: History & { windowMs: number };
 }
 
-/** Mean rates per second. */
 interface Load {
-  writeRecords: number;
-  writeBytes: number;
-  throttled: number;
   hottestShard: number;
   hottestShare: number;
   partial?: boolean;

@@ -1,4 +1,4 @@
-import type { History } from "./history";
+import type { History, StreamHistory, Values } from "./history";
 import { bytesPerSecond, milliseconds, perSecond, type Line, type Unit } from "./plot";
 
 export const shardLimits = { writeBytes: 2 ** 20, writeRecords: 1000, readBytes: 2 ** 21 };
@@ -12,21 +12,24 @@ interface Panel {
 }
 
 /** Returns the charts of a history that covers a number of shards. */
-export function panelsOf({ leaders, gateway }: History, shards: number): Panel[] {
+export function panelsOf({ mean, ...history }: StreamHistory, shards: number): Panel[] {
+  const line = (values: Values, means?: Values) => ({ values, mean: mean.windowMs ? means?.[0] : null });
+  const leaders = (name: keyof History["leaders"]) => line(history.leaders[name], mean.leaders[name]);
+  const gateway = (name: keyof History["gateway"]) => line(history.gateway[name], mean.gateway[name]);
   const panels: Panel[] = [
     {
       title: "Bytes written",
       note: "Data and partition keys",
       unit: bytesPerSecond,
       limit: shards * shardLimits.writeBytes,
-      lines: [{ label: "Stored", values: leaders.writeBytes, tone: "info" }],
+      lines: [{ label: "Stored", ...leaders("writeBytes"), tone: "info" }],
     },
     {
       title: "Records written",
       note: "A KPL aggregate is one record",
       unit: perSecond,
       limit: shards * shardLimits.writeRecords,
-      lines: [{ label: "Stored", values: leaders.writeRecords, tone: "info" }],
+      lines: [{ label: "Stored", ...leaders("writeRecords"), tone: "info" }],
     },
     {
       title: "Bytes read",
@@ -34,9 +37,9 @@ export function panelsOf({ leaders, gateway }: History, shards: number): Panel[]
       unit: bytesPerSecond,
       limit: shards * shardLimits.readBytes,
       lines: [
-        { label: "GetRecords", values: leaders.readBytes, tone: "info" },
-        { label: "Fan-out", values: leaders.fanOutBytes, tone: "good" },
-        { label: "Other readers", values: leaders.otherReadBytes, tone: "warn" },
+        { label: "GetRecords", ...leaders("readBytes"), tone: "info" },
+        { label: "Fan-out", ...leaders("fanOutBytes"), tone: "good" },
+        { label: "Other readers", ...leaders("otherReadBytes"), tone: "warn" },
       ],
     },
     {
@@ -44,8 +47,8 @@ export function panelsOf({ leaders, gateway }: History, shards: number): Panel[]
       note: "Rejected by a shard",
       unit: perSecond,
       lines: [
-        { label: "Put records", values: leaders.throttled, tone: "bad" },
-        { label: "GetRecords calls", values: leaders.throttledReads, tone: "warn" },
+        { label: "Put records", ...leaders("throttled"), tone: "bad" },
+        { label: "GetRecords calls", ...leaders("throttledReads"), tone: "warn" },
       ],
     },
     {
@@ -53,8 +56,8 @@ export function panelsOf({ leaders, gateway }: History, shards: number): Panel[]
       note: "Mean",
       unit: milliseconds,
       lines: [
-        { label: "Commit", values: leaders.commitMs, tone: "info" },
-        { label: "Whole request, this gateway", values: gateway.putMs, tone: "good" },
+        { label: "Commit", ...leaders("commitMs"), tone: "info" },
+        { label: "Whole request, this gateway", ...gateway("putMs"), tone: "good" },
       ],
     },
     {
@@ -62,21 +65,21 @@ export function panelsOf({ leaders, gateway }: History, shards: number): Panel[]
       note: "Mean",
       unit: milliseconds,
       lines: [
-        { label: "Log read", values: leaders.readMs, tone: "info" },
-        { label: "Whole request, this gateway", values: gateway.getMs, tone: "good" },
+        { label: "Log read", ...leaders("readMs"), tone: "info" },
+        { label: "Whole request, this gateway", ...gateway("getMs"), tone: "good" },
       ],
     },
     {
       title: "Put-to-get time",
       note: "Age of each read's oldest record",
       unit: milliseconds,
-      lines: [{ label: "Mean", values: leaders.lagMs, tone: "info" }],
+      lines: [{ label: "Mean", ...leaders("lagMs"), tone: "info" }],
     },
     {
       title: "Failed puts",
       note: "Throttles and errors",
       unit: perSecond,
-      lines: [{ label: "Records, this gateway", values: gateway.failedRecords, tone: "bad" }],
+      lines: [{ label: "Records, this gateway", ...gateway("failedRecords"), tone: "bad" }],
     },
   ];
   // A shard's history lacks the gateway's columns.

@@ -7,6 +7,8 @@ export interface Line {
   label: string;
   values: Values;
   tone: Tone;
+  /** The legend shows this instead of the latest value. Null means that it is unknown. */
+  mean?: number | null;
 }
 
 export interface Unit {

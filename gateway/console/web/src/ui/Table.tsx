@@ -1,5 +1,5 @@
 import type { ComponentChildren } from "preact";
-import { useState } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 import { formatNumber } from "../lib/format";
 import { Button } from "./basics";
 
@@ -11,6 +11,8 @@ export interface Column<Row> {
   width?: number;
   /** Narrow screens omit the column. */
   wideOnly?: boolean;
+  /** Lets the user sort all rows by this value. Numbers start with the largest. */
+  sortBy?: (row: Row) => number | string;
 }
 
 interface Props<Row> {
@@ -20,19 +22,50 @@ interface Props<Row> {
   rowKey: (row: Row) => string | number;
   pageSize?: number;
   empty?: ComponentChildren;
+  /** The title of the column by which the rows are sorted at first. */
+  sortedBy?: string;
 }
 
-export function Table<Row>({ label, columns, rows, rowKey, pageSize = 25, empty }: Props<Row>) {
+interface Order {
+  title?: string;
+  isReversed?: boolean;
+}
+
+/** A table with more rows lets the keyboard jump past their links. */
+const shortTable = 10;
+
+function sortRows<Row>(rows: Row[], columns: Column<Row>[], { title, isReversed }: Order) {
+  const { sortBy, numeric } = columns.find((column) => column.title === title) ?? {};
+  if (!sortBy) return { sorted: rows };
+  const isDescending = !numeric === !!isReversed;
+  const ascending = (a: Row, b: Row) => Number(sortBy(a) > sortBy(b)) - Number(sortBy(a) < sortBy(b));
+  const sorted = rows.toSorted((a, b) => (isDescending ? ascending(b, a) : ascending(a, b)));
+  return { sorted, direction: isDescending ? ("descending" as const) : ("ascending" as const) };
+}
+
+export function Table<Row>({ label, columns, rows, rowKey, pageSize = 25, empty, sortedBy }: Props<Row>) {
   const [wantedPage, setPage] = useState(0);
+  const [order, setOrder] = useState<Order>({ title: sortedBy });
+  const end = useRef<HTMLDivElement>(null);
   if (rows.length === 0) return <div class="empty">{empty ?? "Nothing to show."}</div>;
   const lastPage = Math.ceil(rows.length / pageSize) - 1;
   const page = Math.min(wantedPage, lastPage);
   const first = page * pageSize;
-  const shown = rows.slice(first, first + pageSize);
+  const { sorted, direction } = sortRows(rows, columns, order);
+  const shown = sorted.slice(first, first + pageSize);
+  function sort(title: string) {
+    setOrder({ title, isReversed: title === order.title && !order.isReversed });
+    setPage(0);
+  }
   const classOf = (column: Column<Row>) =>
     `${column.numeric ? "numeric" : ""} ${column.wideOnly ? "wide-only" : ""}`;
   return (
     <div>
+      {shown.length > shortTable && (
+        <button type="button" class="button small skip" onClick={() => end.current!.focus()}>
+          Jump past the table
+        </button>
+      )}
       <div class="table">
         <table aria-label={label}>
           <thead>
@@ -42,8 +75,15 @@ export function Table<Row>({ label, columns, rows, rowKey, pageSize = 25, empty 
                   scope="col"
                   class={classOf(column)}
                   style={{ width: column.width && `${column.width}px` }}
+                  aria-sort={column.title === order.title ? direction : undefined}
                 >
-                  {column.title}
+                  {column.sortBy ? (
+                    <button type="button" onClick={() => sort(column.title)}>
+                      {column.title}
+                    </button>
+                  ) : (
+                    column.title
+                  )}
                 </th>
               ))}
             </tr>
@@ -59,6 +99,7 @@ export function Table<Row>({ label, columns, rows, rowKey, pageSize = 25, empty 
           </tbody>
         </table>
       </div>
+      <div ref={end} tabIndex={-1} />
       <Pager page={page} pageSize={pageSize} total={rows.length} onPage={setPage} />
     </div>
   );
@@ -81,18 +122,18 @@ export function Pager({ page, pageSize, total, onPage }: PagerProps) {
         {formatNumber(page * pageSize + 1)}–{formatNumber(end)} of {formatNumber(total)}
       </small>
       {lastPage > 4 && (
-        <Button small disabled={page === 0} onClick={() => onPage(0)}>
+        <Button small repeats disabled={page === 0} onClick={() => onPage(0)}>
           First
         </Button>
       )}
-      <Button small disabled={page === 0} onClick={() => onPage(page - 1)}>
+      <Button small repeats disabled={page === 0} onClick={() => onPage(page - 1)}>
         Previous
       </Button>
-      <Button small disabled={end === total} onClick={() => onPage(page + 1)}>
+      <Button small repeats disabled={end === total} onClick={() => onPage(page + 1)}>
         Next
       </Button>
       {lastPage > 4 && (
-        <Button small disabled={end === total} onClick={() => onPage(lastPage)}>
+        <Button small repeats disabled={end === total} onClick={() => onPage(lastPage)}>
           Last
         </Button>
       )}

@@ -55,10 +55,24 @@ export function Badge({ tone = "neutral", children }: Parent & { tone?: Tone }) 
 type ButtonProps = ComponentProps<"button"> & {
   variant?: "plain" | "primary" | "danger" | "quiet";
   small?: boolean;
+  /** Quick clicks each count, as in a pager. */
+  repeats?: boolean;
 };
 
-export function Button({ variant = "plain", small, ...rest }: ButtonProps) {
-  return <button type="button" class={`button ${variant} ${small ? "small" : ""}`} {...rest} />;
+/**
+ * A button ignores the second click of a double click, and a key that is held down. These would repeat a fast action, or
+ * hit the button that has taken the first one's place.
+ */
+export function Button({ variant = "plain", small, repeats, onClick, ...rest }: ButtonProps) {
+  return (
+    <button
+      type="button"
+      class={`button ${variant} ${small ? "small" : ""}`}
+      onClick={(event) => (event.detail > 1 && !repeats ? event.preventDefault() : onClick?.(event))}
+      onKeyDown={(event) => event.repeat && event.key === "Enter" && !repeats && event.preventDefault()}
+      {...rest}
+    />
+  );
 }
 
 /** Labels the one input, select or textarea inside it. */

@@ -37,6 +37,7 @@ test("the charts show a throttled shard, its readers and its idle neighbour", as
     await page.getByRole("link", { name: "Shard 1" }).click();
     await shows("Records written", /AWS limit 1,000\/s/);
     await shows("Throttles", /Put records [1-9]/);
+    await page.getByText("Measured from").waitFor();
     await page.getByRole("button", { name: "1 min" }).click();
     await chart("Throttles").getByRole("group").press("ArrowRight");
     await chart("Put latency").locator("time").waitFor();

@@ -18,7 +18,7 @@ export interface Poll<T> {
 }
 
 /** The pause between two polls of a list of all streams, whose cost grows with their number. */
-export const listPauseMs = (streams = 0, leastMs = 2000) => Math.max(leastMs, 3 * streams);
+export const listPauseMs = (streams = 0, leastMs = 2000) => Math.max(leastMs, 4 * streams);
 
 type Pause<T> = number | ((data?: T) => number);
 type Loader<T> = (previous: T | undefined, signal: AbortSignal) => Promise<T>;

@@ -70,9 +70,9 @@ export interface CopiedTable {
 }
 
 /** Polls the mirrors that the key may see, by stream. After a failed poll, each has that failure as its problem. */
-export function useMirrors(needed = true) {
+export function useMirrors(needed = true, pauseMs = 3000) {
   // The route of one mirror would fail at each poll of an ordinary stream, and for the names "." and "..".
-  const { data, error } = usePoll<{ mirrors?: Mirror[] }>(needed ? "mirrors" : null, 3000);
+  const { data, error } = usePoll<{ mirrors?: Mirror[] }>(needed ? "mirrors" : null, pauseMs);
   return new Map(data?.mirrors?.map((m) => [m.stream, { ...m, problem: error?.message ?? m.problem }]));
 }
 

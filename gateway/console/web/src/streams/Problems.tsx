@@ -37,9 +37,15 @@ function ofFinding({ severity, what, consumer, attention }: Finding): Problem[] 
   return [{ kind: capitalize(attention), text, href: "#/cluster", urgent: severity === "critical" }];
 }
 
+interface Props {
+  listing: Poll<ConsumerListing>;
+  mirrors: Mirror[];
+  pauseMs: number;
+}
+
 /** Lists what needs attention, the urgent problems first. It shows nothing while all is well. */
-export function Problems({ listing, mirrors }: { listing: Poll<ConsumerListing>; mirrors: Mirror[] }) {
-  const findings = useCluster(5000, useSession().unrestricted).data?.findings;
+export function Problems({ listing, mirrors, pauseMs }: Props) {
+  const findings = useCluster(pauseMs, useSession().unrestricted).data?.findings;
   const [showsAll, setShowsAll] = useState(false);
   const { consumers = [], unmeasured } = listing.data ?? {};
   const problems = [

@@ -52,11 +52,12 @@ type Row = StreamSummary & { load?: StreamLoad; size?: Measured; mirror?: Mirror
 
 export function StreamList() {
   const list = usePoll<{ streams: StreamSummary[] }>("streams", (data) => listPauseMs(data?.streams.length));
-  const load = usePoll<Loads>("load", (data) => listPauseMs(Object.keys(data?.streams ?? {}).length));
-  const lag = usePoll<ConsumerListing>("consumers", 5000);
+  const count = list.data?.streams.length;
+  const load = usePoll<Loads>("load", listPauseMs(count));
+  const lag = usePoll<ConsumerListing>("consumers", listPauseMs(count, 5000));
   const warnings = usePolicyWarnings();
   const sizes = useSizes();
-  const mirrors = useMirrors();
+  const mirrors = useMirrors(true, listPauseMs(count, 3000));
   const consumers = Map.groupBy(lag.data && !lag.error ? lag.data.consumers : [], (c) => c.stream);
   const loads = new Map(load.data && !load.error ? Object.entries(load.data.streams) : []);
   return (
@@ -68,7 +69,7 @@ export function StreamList() {
           onDone={({ name }) => location.assign(streamHref(name))}
         />
       </PageHeader>
-      <Problems listing={lag} mirrors={[...mirrors.values()]} />
+      <Problems listing={lag} mirrors={[...mirrors.values()]} pauseMs={listPauseMs(count, 5000)} />
       <CredentialsWarnings poll={warnings} />
       <PolicyWarnings poll={warnings} />
       <Loaded poll={list}>

@@ -40,8 +40,8 @@ soak-mappings:
 soak-mirrors:
 	$(SOAK_TEST) -run '^TestSchedules$$' ./gateway/delivery/mirrors/copier -runs=2000 -from=$(SEED)
 
-# The simulation's seeds begin at SEED. SCHEDULES overrides their number.
-SIM_FLAGS = -from=$(SEED) $(addprefix -runs=,$(SCHEDULES))
+# The simulation's seeds begin at SEED. SCHEDULES overrides their number. The tag adds the checks of internal/invariants.
+SIM_FLAGS = -tags=invariants -from=$(SEED) $(addprefix -runs=,$(SCHEDULES))
 
 soak-sim-all:
 	$(SOAK_TEST) -run '^TestSchedules$$' ./test/sim $(SIM_FLAGS)

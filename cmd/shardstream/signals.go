@@ -14,7 +14,7 @@ import (
 // exit. The others end at once when their terminal or their output closes, as in `tail | head`.
 var orderly = []string{
 	"dev", "broker", "gateway", "playground", "function", "work",
-	"put", "bench", "backup", "restore", "support-bundle", "queue dead-letters", "queue restore",
+	"put", "bench", "backup", "restore", "support-bundle", "queue dead-letters", "queue restore", "fault chaos",
 }
 
 // stopInOrder lets an orderly command survive a closed output, and returns a context that ends at SIGHUP.

@@ -1,10 +1,12 @@
 package e2e
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -22,11 +24,15 @@ func startUnread(t *testing.T, cmd *exec.Cmd) *proctest.Process {
 	return proctest.Start(t, cmd.Args[1], filepath.Join(t.TempDir(), "log"), cmd)
 }
 
-func TestClosedTerminalAndOutputStopInOrder(t *testing.T) {
-	// If this test runs under nohup, its children must not inherit that.
+// undoNohup lets the test's children get SIGHUP, even if the test runs under nohup.
+func undoNohup(t *testing.T) {
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP)
-	defer signal.Stop(hangups)
+	t.Cleanup(func() { signal.Stop(hangups) })
+}
+
+func TestClosedTerminalAndOutputStopInOrder(t *testing.T) {
+	undoNohup(t)
 	for _, s := range []syscall.Signal{syscall.SIGHUP, syscall.SIGINT} {
 		dir := t.TempDir()
 		ready := filepath.Join(dir, "ready.json")
@@ -42,6 +48,24 @@ func TestClosedTerminalAndOutputStopInOrder(t *testing.T) {
 			t.Errorf("after %v, these are left: %v", s, left)
 		}
 	}
+}
+
+func TestChaosEndsItsFaultsWhenItsTerminalAndOutputClose(t *testing.T) {
+	undoNohup(t)
+	j := startJobs(t, 0)
+	p := startUnread(t, exec.Command(program, "fault", "chaos", "s", "--seed=7", "--for=1h", "--endpoint", j.endpoint))
+	proctest.Eventually(t, func() error {
+		must(t, p.Err())
+		if !strings.Contains(succeeds(t, "fault", "list", "--endpoint", j.endpoint), "CALLS") {
+			return errors.New("no fault has begun")
+		}
+		return nil
+	})
+	p.Signal(t, syscall.SIGHUP)
+	if p.Wait(t) != 1 {
+		t.Error(p.Err())
+	}
+	j.expect(0, "no fault is active", "fault list")
 }
 
 func TestTailEndsQuietlyWithItsReader(t *testing.T) {

@@ -101,7 +101,7 @@ func (tb *table) publish() error {
 		return strings.Compare(strings.ToLower(x.client), strings.ToLower(y.client))
 	})
 	var b strings.Builder
-	fmt.Fprint(&b, "The server verified the signature of every request.\n\n")
+	fmt.Fprint(&b, "The server verified the signature of every request, except in the rows that say \"without signatures\".\n\n")
 	fmt.Fprintln(&b, "| client | version | protocol | tested | records put | records processed | result |")
 	fmt.Fprintln(&b, "| --- | --- | --- | --- | ---: | ---: | --- |")
 	for _, r := range tb.rows {

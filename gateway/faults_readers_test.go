@@ -1,12 +1,18 @@
 package gateway
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"shardstream/gateway/api/operation/faults"
+	"shardstream/gateway/delivery/deliveryroles"
+	pb "shardstream/proto/shardstream/v1"
 )
 
 // inject injects a fault into a stream at rate 1, until endFaults.
@@ -116,6 +122,52 @@ func TestFaultsReachMappings(t *testing.T) {
 	e.mu.Unlock()
 	e.callFaults(http.MethodDelete, "", 200)
 	e.awaitDelivery()
+}
+
+func TestRedeliverKeepsTheStateOfATumblingWindow(t *testing.T) {
+	var mu sync.Mutex
+	var calls []string
+	function := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var event struct {
+			Records []struct{ Kinesis struct{ Data []byte } }
+			State   struct{ Call int }
+		}
+		if err := json.NewDecoder(r.Body).Decode(&event); err != nil || len(event.Records) != 1 {
+			t.Errorf("got %+v, %v; want one record", event, err)
+			return
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		calls = append(calls, fmt.Sprintf("%s after %d", event.Records[0].Kinesis.Data, event.State.Call))
+		fmt.Fprintf(w, `{"state":{"call":%d}}`, len(calls))
+	}))
+	t.Cleanup(function.Close)
+	roles, err := deliveryroles.Directory(t.TempDir()).WithFunctions([]string{"f=" + function.URL}, 0)
+	must(t, err)
+	e := newEnv(t, allowFaults, func(c *Config, f *fakeBroker) {
+		c.DeliverJobs = 1
+		f.destinations = func() *deliveryroles.Set { return roles }
+	})
+	settings := &pb.MappingSettings{Function: "f", Region: "eu-west-1", BatchSize: 1, Lanes: 1, MaxRetries: -1, MaxAgeS: -1, TumblingWindowS: 900}
+	e.broker.editStream(e.create("s", 1), func(s *pb.Stream) {
+		s.Mappings = []*pb.Mapping{{Id: mappingID, Version: 1, Enabled: true, Settings: settings}}
+	})
+	e.awaitTails(1)
+	e.inject(faults.Redeliver, "s")
+	for _, data := range []string{"a", "b", "c"} {
+		e.put("s", "k", data)
+	}
+	want := []string{"a after 0", "a after 0", "b after 1", "b after 1", "c after 3", "c after 3"}
+	var got []string
+	eventually(t, "the function gets each record twice", func() bool {
+		mu.Lock()
+		defer mu.Unlock()
+		got = slices.Clone(calls)
+		return len(got) >= len(want)
+	})
+	if !slices.Equal(got, want) {
+		t.Errorf("the function got %q, want %q", got, want)
+	}
 }
 
 func TestLeaseErrorsFailOneTableAndChangeNothing(t *testing.T) {

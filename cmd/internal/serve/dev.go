@@ -117,7 +117,7 @@ func (c *DevCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 	ctx, stop := context.WithCancelCause(e.Ctx)
 	defer stop(nil)
 	if c.ExitWithParent {
-		stopWithParent(e, func() { stop(nil) })
+		e.StopWithParent(func() { stop(nil) })
 	}
 	if c.AllowReset != nil && *c.AllowReset && c.Console == "off" {
 		return cli.Usagef("--allow-reset can't be used with --console off, because the console's API serves the reset")

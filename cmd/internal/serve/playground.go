@@ -75,7 +75,7 @@ func (c *PlaygroundCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 	ctx, stop := context.WithCancel(e.Ctx)
 	defer stop()
 	if c.ExitWithParent {
-		stopWithParent(e, stop)
+		e.StopWithParent(stop)
 	}
 	releasePorts, err := reservePorts(cfg)
 	if err != nil {

@@ -1,6 +1,7 @@
 package use
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -21,7 +22,8 @@ type faultChaosCmd struct {
 	StreamName string  `arg:"" name:"stream" help:"Name or ARN of the stream."`
 	Seed       *uint32 `env:"-" placeholder:"N" help:"The same seed and --for give the same schedule (default: a random seed)."`
 	// The gateway remembers the counts of more faults than the longest schedule has.
-	For time.Duration `default:"1m" env:"-" want:"1s to 1h" help:"How long the schedule lasts."`
+	For            time.Duration `default:"1m" env:"-" want:"1s to 1h" help:"How long the schedule lasts."`
+	ExitWithParent bool          `env:"-" help:"End the faults and stop when the process that started this one ends, even if it is killed."`
 	connect.EndpointFlags
 	cli.JSONFlag
 }
@@ -30,6 +32,7 @@ func (faultChaosCmd) Help() string {
 	return `Plays each kind of fault once a minute, or once in a shorter run, with a random order and strength. It also splits and merges
 the shards of a provisioned stream, fails the lease tables of the stream's applications, and breaks one node at a time in the playground.
 It prints each step, and at the end how many calls each kind has affected. Run your application meanwhile.
+An interrupted run ends its faults. Those of a killed run end on their own within 15 seconds.
 
 Examples:
   shardstream fault chaos orders --seed 7
@@ -61,7 +64,12 @@ func (c *faultChaosCmd) Run(e *cli.Env) error {
 	player := chaos.Player{Client: client, Stream: s, Report: func(step chaos.Played) {
 		fmt.Fprintf(notes, "%6.1fs  %-16s  %s\n", float64(step.AtMs)/1000, step.Kind, step.Text)
 	}}
-	result, err := player.Play(e.Ctx, chaos.Plan(seed, c.For, *s.StreamName, status.Nodes), c.For)
+	ctx, stop := context.WithCancel(e.Ctx)
+	defer stop()
+	if c.ExitWithParent {
+		e.StopWithParent(stop)
+	}
+	result, err := player.Play(ctx, chaos.Plan(seed, c.For, *s.StreamName, status.Nodes), c.For)
 	if err != nil {
 		return err
 	}

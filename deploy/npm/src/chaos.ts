@@ -34,7 +34,8 @@ export class ChaosRun implements Chaos {
 
   constructor(program: string, stream: string, { seed, seconds = 10 }: ChaosOptions, env: Environment) {
     const lengthMs = Math.round(seconds * 1000);
-    const args = ["fault", "chaos", "--json", `--seed=${String(seed)}`, `--for=${String(lengthMs)}ms`, "--", stream];
+    const schedule = [`--seed=${String(seed)}`, `--for=${String(lengthMs)}ms`];
+    const args = ["fault", "chaos", "--json", "--exit-with-parent", ...schedule, "--", stream];
     this.done = new Promise((resolve, reject) => {
       this.child = execFile(program, args, { env, timeout: Math.max(0, lengthMs) + graceMs }, (error, report, log) => {
         this.running = false;

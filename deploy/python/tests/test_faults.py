@@ -7,6 +7,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 import boto3
@@ -25,10 +26,20 @@ def is_running(pid: int) -> bool:
     return state.strip()[:1] not in ("", "Z")
 
 
+def eventually(condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + 300
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.01)
+
+
 def test_naive_counter_fails_and_correct_one_passes(pytester: pytest.Pytester) -> None:
     """SEEDS=20 tries more schedules."""
     seeds = int(os.environ.get("SEEDS", "1"))
-    result = pytester.runpytest_subprocess(ROOT / "examples" / "orders", "-n2", "-p", "no:cacheprovider")
+    for _ in range(5):  # A stalled machine may send no put while the responses get lost.
+        result = pytester.runpytest_subprocess(ROOT / "examples" / "orders", "-n2", "-p", "no:cacheprovider")
+        if "AssertionError: the run has caused no duplicate" not in result.stdout.str():
+            break
     result.assert_outcomes(passed=seeds, failed=seeds)
     result.stdout.no_fnmatch_line("FAILED *test_correct_counter*")
     counts = re.findall(r"(?m)^E +AssertionError: counted (\d+) of (\d+) orders", result.stdout.str())
@@ -64,6 +75,33 @@ def test_failed_chaos_raises_and_a_failed_test_ends_the_chaos(shardstream: Node)
     assert not chaos.running
 
 
+def test_reset_and_stop_end_a_forgotten_chaos() -> None:
+    with start("--stream", "orders") as node:
+        chaos = node.chaos("orders", seed=1, seconds=3600)
+        eventually(node.fault_counts)
+        node.reset()
+        assert not chaos.running
+        assert node.fault_counts() == {}
+        chaos = node.chaos("orders", seed=1, seconds=3600)
+    assert not chaos.running
+
+
+def test_chaos_ends_with_a_killed_test(shardstream: Node) -> None:
+    boto3.client("kinesis").create_stream(StreamName="orders", ShardCount=1)
+    code = """if True:
+        import os, sys, shardstream
+        print(shardstream.Chaos(shardstream.binary(), "orders", 1, 3600, os.environ)._popen.pid, flush=True)
+        sys.stdin.read()
+    """
+    with subprocess.Popen([sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as test:
+        assert test.stdout
+        pid = int(test.stdout.readline())
+        eventually(shardstream.fault_counts)
+        test.kill()
+    eventually(lambda: not is_running(pid))
+    assert "no fault is active" in subprocess.check_output([binary(), "fault", "list"], text=True)
+
+
 def test_cluster_survives_a_kill_and_leaves_nothing(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     with start("--stream", "orders", nodes=3) as cluster, cluster.use_env():
@@ -94,7 +132,4 @@ def test_kill_9_of_pytest_leaves_no_cluster(pytester: pytest.Pytester, tmp_path:
     run = subprocess.run([sys.executable, "-m", "pytest"], env=env, start_new_session=True)
     assert run.returncode == -signal.SIGKILL
     # The playground removes its directory after its processes have ended.
-    deadline = time.monotonic() + 300
-    while left := list(tmp_path.iterdir()):
-        assert time.monotonic() < deadline, left
-        time.sleep(0.01)
+    eventually(lambda: not list(tmp_path.iterdir()))

@@ -84,6 +84,7 @@ class Node:
         self._args = args
         self._node_env = env
         self._own = own
+        self._chaos_runs: list[Chaos] = []
         self._launch()
 
     def _launch(self, *more_flags: str) -> None:
@@ -121,6 +122,7 @@ class Node:
 
         A cluster starts again at the same addresses, which takes as long as start().
         """
+        self._end_chaos()
         if self._args[0] == "dev":
             self._call("POST", "reset", {})
             return
@@ -155,9 +157,15 @@ class Node:
     def chaos(self, stream: str, *, seed: int, seconds: float = 10) -> Chaos:
         """Start a random mix of all faults in the background. Use the result in a `with` block.
 
-        The same seed and seconds give the same schedule.
+        The same seed and seconds give the same schedule. reset() and stop() end the run.
         """
-        return Chaos(binary(), stream, seed, seconds, self.env)
+        run = Chaos(binary(), stream, seed, seconds, self.env)
+        self._chaos_runs.append(run)
+        return run
+
+    def _end_chaos(self) -> None:
+        while self._chaos_runs:
+            self._chaos_runs.pop().stop()
 
     def fault_counts(self) -> Counter[str]:
         """Return how many calls each kind of fault has affected since the last reset."""
@@ -173,6 +181,7 @@ class Node:
 
     def stop(self) -> None:
         """Stop the node and remove its data. A second call does nothing."""
+        self._end_chaos()
         self._process.stop()
 
     def __enter__(self) -> Node:

@@ -24,8 +24,9 @@ class Chaos:
         # Unlike pipes, files need no reader meanwhile.
         self._report = tempfile.TemporaryFile("w+")  # noqa: SIM115
         self._steps = tempfile.TemporaryFile("w+")  # noqa: SIM115
+        schedule = [f"--seed={seed}", f"--for={round(seconds * 1000)}ms"]
         self._popen = subprocess.Popen(
-            [program, "fault", "chaos", "--json", f"--seed={seed}", f"--for={round(seconds * 1000)}ms", "--", stream],
+            [program, "fault", "chaos", "--json", "--exit-with-parent", *schedule, "--", stream],
             stdin=subprocess.DEVNULL,
             stdout=self._report,
             stderr=self._steps,
@@ -37,6 +38,11 @@ class Chaos:
         """Whether the schedule is still playing."""
         return self._popen.poll() is None
 
+    def stop(self) -> None:
+        """End the run early, and return when its faults have ended."""
+        self._popen.terminate()  # The command ends its faults first.
+        self._popen.wait()
+
     def __enter__(self) -> Chaos:
         return self
 
@@ -46,8 +52,7 @@ class Chaos:
                 if failure is None:
                     self._popen.wait(self._timeout)
             finally:
-                self._popen.terminate()  # The command ends its faults first.
-                self._popen.wait()
+                self.stop()
                 self._steps.seek(0)
                 steps = self._steps.read()
                 print(steps, end="")  # pytest shows it if the test fails.

@@ -1,4 +1,4 @@
-package serve
+package cli
 
 import (
 	"context"
@@ -7,7 +7,6 @@ import (
 	"syscall"
 	"time"
 
-	"shardstream/cmd/internal/cli"
 	"shardstream/internal/wait"
 )
 
@@ -16,10 +15,10 @@ var firstParent = os.Getppid()
 
 const parentCheckEvery = 100 * time.Millisecond
 
-// stopWithParent calls stop when the parent process has ended, which gives this process another parent.
+// StopWithParent calls stop when the parent process has ended, which gives this process another parent.
 // Linux's Pdeathsig does not serve, because it also fires when only the parent's thread ends.
-func stopWithParent(e *cli.Env, stop func()) {
-	signal.Ignore(syscall.SIGHUP) // the parent may outlive its terminal, and still need the node
+func (e *Env) StopWithParent(stop func()) {
+	signal.Ignore(syscall.SIGHUP) // the parent may outlive its terminal, and still need this process
 	e.Background(func(ctx context.Context) {
 		for os.Getppid() == firstParent {
 			if wait.For(ctx, parentCheckEvery) != nil {

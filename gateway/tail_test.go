@@ -11,6 +11,7 @@ import (
 
 	"shardstream/gateway/console/hotkeys"
 	"shardstream/gateway/console/tail"
+	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
 
@@ -161,6 +162,22 @@ func TestSampleCountsLatestKeys(t *testing.T) {
 		if _, status := e.sampleKeys("s", shard); status != http.StatusBadRequest {
 			t.Errorf("shard %q: status %d", shard, status)
 		}
+	}
+	e.allReleased()
+}
+
+func TestSampleOfAQuietShardCountsLatestKeys(t *testing.T) {
+	e := newEnv(t, func(_ *Config, b *fakeBroker) {
+		b.editProgress = func(p *pb.ShardProgress) {
+			p.Runs = []*pb.BatchRun{{Offset: p.Start, Records: p.HighWatermark - p.Start, Bytes: 10}}
+		}
+	})
+	e.create("s", 1)
+	e.putNumbers(0, 100)
+	e.clock.advance(time.Minute)
+	e.putNumbers(100, 101)
+	if got, status := e.sampleKeys("s", "0"); got.Records != 101 || got.NoSplit != hotkeys.TooFewRecords {
+		t.Errorf("status %d, %+v", status, got)
 	}
 	e.allReleased()
 }

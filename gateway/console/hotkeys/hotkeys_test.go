@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	pb "shardstream/proto/shardstream/v1"
@@ -152,5 +153,28 @@ func TestSampleSaysWhenItCannotPredict(t *testing.T) {
 	}
 	if s := Exact(Counts{{Name: "k"}: {100, 100}}); s.Split != nil || s.Keys[0].Hash != "" {
 		t.Errorf("explicit hash keys: got %+v", s)
+	}
+}
+
+// A script can take a key's share from the sum of all entries.
+func TestKeysAddUpToThePeriod(t *testing.T) {
+	counts := Counts{{Name: "hot"}: {500, 5000}, {Name: "large"}: {1, 9000}}
+	for i := range 9499 {
+		counts[Key{Name: fmt.Sprint("user-", i)}] = Amount{1, 10}
+	}
+	s, records, bytes := Exact(counts), 0, 0
+	for _, k := range s.Keys {
+		records, bytes = records+k.Records, bytes+k.Bytes
+	}
+	if records != s.Records || bytes != s.Bytes || len(s.Keys) > 1000 {
+		t.Errorf("%d keys have %d of %d records, and %d of %d bytes", len(s.Keys), records, s.Records, bytes, s.Bytes)
+	}
+	for _, want := range []KeyCount{{Key: "hot", Records: 500, Bytes: 5000}, {Key: "large", Records: 1, Bytes: 9000}} {
+		if !slices.ContainsFunc(s.Keys, func(k KeyCount) bool { k.Share = 0; return k == want }) {
+			t.Errorf("the keys lack %+v", want)
+		}
+	}
+	if s.Keys[0].Key != "hot" || s.Keys[1].Share > 0.01 {
+		t.Errorf("the busiest keys are %+v", s.Keys[:2])
 	}
 }

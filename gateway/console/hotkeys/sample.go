@@ -9,10 +9,14 @@ import (
 	"shardstream/stream"
 )
 
+// TooFewRecords is the NoSplit of a shard with less than LeastRecords in the period.
+const TooFewRecords = "the shard has too few recent records"
+
 const (
+	// Above maxKeys, an entry stands for rare keys with about 1/maxKeys of the records or of the bytes.
 	maxKeys = 500
-	// A prediction needs leastRecords, and keys that route leastRouted of the load.
-	leastRecords = 20
+	// A prediction needs LeastRecords, and keys that route leastRouted of the load.
+	LeastRecords = 20
 	leastRouted  = 0.9
 	// dominantShare is the share of the load from which one key makes a split nearly useless.
 	dominantShare = 0.75
@@ -72,11 +76,9 @@ func (s *Sample) RefuseSplit(reason string) {
 func newSample(counts Counts, sampled int) *Sample {
 	total := counts.total()
 	s := &Sample{Records: round(total.Records), Bytes: round(total.Bytes), Sampled: sampled, Keys: []KeyCount{}}
-	keys := slices.SortedFunc(maps.Keys(counts), func(a, b Key) int {
-		return cmp.Or(cmp.Compare(counts[b].load(), counts[a].load()), cmp.Compare(a.Name, b.Name))
-	})
-	for _, key := range keys[:min(len(keys), maxKeys)] {
-		a := counts[key]
+	listed := thin(counts)
+	for _, key := range listed.busiestFirst() {
+		a := listed[key]
 		count := KeyCount{Key: key.Name, Records: round(a.Records), Bytes: round(a.Bytes), Share: a.load() / total.load()}
 		if key.Routed {
 			count.Hash = key.Hash.String()
@@ -86,14 +88,43 @@ func newSample(counts Counts, sampled int) *Sample {
 	routed := maps.Clone(counts)
 	maps.DeleteFunc(routed, func(key Key, _ Amount) bool { return !key.Routed })
 	switch {
-	case sampled < leastRecords:
-		s.RefuseSplit("the shard has too few recent records")
+	case sampled < LeastRecords:
+		s.RefuseSplit(TooFewRecords)
 	case routed.total().load() < leastRouted*total.load():
 		s.RefuseSplit("producers choose the shard with explicit hash keys, which the stream does not store")
 	default:
 		s.Split, s.Dominated = predictSplit(routed), s.Keys[0].Share >= dominantShare
 	}
 	return s
+}
+
+func (c Counts) busiestFirst() []Key {
+	return slices.SortedFunc(maps.Keys(c), func(a, b Key) int {
+		return cmp.Or(cmp.Compare(c[b].load(), c[a].load()), cmp.Compare(a.Name, b.Name))
+	})
+}
+
+// thin returns at most about twice maxKeys keys with the same total. As in a sample of maxKeys records, a rare key stands
+// for others.
+func thin(counts Counts) Counts {
+	if len(counts) <= maxKeys {
+		return counts
+	}
+	least := counts.total().times(1.0 / maxKeys)
+	isRare := func(a Amount) bool { return a.Records < least.Records && a.Bytes < max(1, least.Bytes) }
+	thinned := make(Counts)
+	var standIn Key
+	for _, key := range counts.busiestFirst() {
+		if !isRare(counts[key]) {
+			thinned[key] = counts[key]
+			continue
+		}
+		if group, exists := thinned[standIn]; !exists || !isRare(group) {
+			standIn = key
+		}
+		thinned[standIn] = thinned[standIn].Plus(counts[key])
+	}
+	return thinned
 }
 
 func round(x float64) int { return int(math.Round(x)) }

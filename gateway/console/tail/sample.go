@@ -39,8 +39,9 @@ type sampledShard struct {
 }
 
 type sampleResult struct {
-	sample  *hotkeys.Sample
-	failure *kinesis.Error
+	sample    *hotkeys.Sample
+	readBytes int
+	failure   *kinesis.Error
 }
 
 // Get samples one shard, with the permissions and rate caps of a poll. The caller must not change the result.
@@ -61,7 +62,7 @@ func (all *Samples) Get(c *operation.Call, caps *Caps, name string, number uint6
 		if failure != nil {
 			return sampleResult{failure: failure}, 0
 		}
-		return sampleResult{sample: sample}, time.Duration(p.cost) * time.Second / costPerSecond
+		return sampleResult{sample: sample, readBytes: s.readBytes}, time.Duration(p.cost) * time.Second / costPerSecond
 	})
 	if err != nil {
 		return nil, c.Fail(err, operation.Subject{})
@@ -69,7 +70,8 @@ func (all *Samples) Get(c *operation.Call, caps *Caps, name string, number uint6
 	if result.failure != nil {
 		return nil, result.failure
 	}
-	return result.sample, p.charge(s.readBytes)
+	// Each caller pays as for a poll. Batches are read whole, and their full size could stop a tenant's consumers for minutes.
+	return result.sample, p.charge(c.Payer().ReadLimit(min(result.readBytes, answerBytes)))
 }
 
 // sampler is the state of one sample.
@@ -79,24 +81,29 @@ type sampler struct {
 	readBytes int // of data and partition keys
 }
 
-// sample covers the period of the shard's load. If that has no records, or the leader can't list them, it takes the latest records.
+// sample covers the period of the shard's load. If that has hardly any records, or the leader can't list them, it takes the latest records.
 func (s *sampler) sample(ctx context.Context) (*hotkeys.Sample, *kinesis.Error) {
 	nowMs := s.call.Clock.NowMs()
 	fromMs := nowMs - traffic.LoadWindow.Milliseconds()
 	period := s.askLeaders([]*shard{s.shard}, func(_ *shard, q *pb.ProgressQuery) { q.FromMs, q.Runs = fromMs, true })[s.shard.Shard]
 	s.cost += searchCost
-	if len(period.Runs) == 0 {
-		return s.sampleLatest()
-	}
+	records, listedBytes := metadata.RecordsIn(s.shard.Shard, period.Start, period.HighWatermark), 0
 	for _, run := range period.Runs {
-		s.cost += int(run.Bytes) / listedPerCost
+		listedBytes += int(run.Bytes)
+	}
+	s.cost += listedBytes / listedPerCost
+	isQuiet := period.Problem == "" && records < hotkeys.LeastRecords && listedBytes < answerBytes
+	switch {
+	case isQuiet:
+		return s.sampleLatest(hotkeys.TooFewRecords)
+	case len(period.Runs) == 0:
+		return s.sampleLatest("the sample does not cover the period of the load")
 	}
 	memory := s.call.ReadMemory.Reads.For(s.call.Owner)
 	if err := memory.Acquire(ctx, answerBytes); err != nil {
 		return nil, s.call.Fail(err, operation.Subject{})
 	}
 	defer memory.Release(answerBytes)
-	records := metadata.RecordsIn(s.shard.Shard, period.Start, period.HighWatermark)
 	read := func(run *pb.BatchRun) (hotkeys.Counts, error) { return s.countRun(ctx, run) }
 	sample, err := hotkeys.Estimate(period.Runs, records, s.call.Payer().ReadLimit(sampleBytes), read)
 	if err != nil {
@@ -136,7 +143,7 @@ func (s *sampler) count(counts hotkeys.Counts, name string, hasExplicitHash bool
 	s.readBytes += bytes
 }
 
-func (s *sampler) sampleLatest() (*hotkeys.Sample, *kinesis.Error) {
+func (s *sampler) sampleLatest(noSplit string) (*hotkeys.Sample, *kinesis.Error) {
 	sh := s.shard
 	s.findEndsOf([]*shard{sh})
 	err := s.readLatest(maxRecords)
@@ -157,7 +164,7 @@ func (s *sampler) sampleLatest() (*hotkeys.Sample, *kinesis.Error) {
 	}
 	sample := hotkeys.Exact(counts)
 	sample.FromMs, sample.ToMs = fromMs, toMs
-	sample.RefuseSplit("the sample does not cover the period of the load")
+	sample.RefuseSplit(noSplit)
 	return sample, nil
 }
 

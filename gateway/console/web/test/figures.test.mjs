@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { test } from "node:test";
 import { putRecords, shardId } from "./clients.mjs";
-import { startDev, until } from "./harness.mjs";
+import { slow, startDev, startWithCredentials, until } from "./harness.mjs";
 
 const press = (page, name) => page.getByRole("button", { name, exact: true }).press("Enter");
 const batch = (count, bytes, keyOf) =>
@@ -45,7 +45,7 @@ test("the dialog predicts a split within 10 points", async (t) => {
   const server = await startDev(t, ...Object.keys(producers).map((name) => `--stream=${name}:1`));
   const page = await server.open("#/", { expectedStatuses: [429] });
   for (const stream of Object.keys(producers)) {
-    await t.test(stream, async (t) => {
+    await t.test(stream, stream === "bursty" ? {} : slow, async (t) => {
       await until(async () => (await server.api(`streams/${stream}/load`)).atMs);
       await produce(server, stream, [0]);
       const { nowMs } = await server.api("session");
@@ -68,6 +68,26 @@ test("the dialog predicts a split within 10 points", async (t) => {
       assert.equal(/One key dominates.*whale/s.test(notice), stream === "bursty");
     });
   }
+});
+
+test("a sample of keys leaves a tenant's consumers their read quota", async (t) => {
+  const server = await startWithCredentials(
+    t,
+    {
+      tenants: [{ name: "shop", streams: ["orders"], quotas: { "read-bytes-per-second": "10KiB" } }],
+      keys: [{ "access-key": "TEAM", tenant: "shop" }, { "access-key": "OWNER" }],
+    },
+    "--stream=orders:1",
+  );
+  const records = batch(500, 9000, () => "whale");
+  await putRecords(server, "orders", records);
+  const readBytes = async () => (await server.as("OWNER").api("usage")).tenants[0].readBytes;
+  await server.api("streams/orders/keys?shard=0");
+  const charged = await until(readBytes);
+  assert.ok(charged <= 10 << 10, `the sample has cost ${charged} bytes`);
+  // A caller who shares the sample has read the keys too.
+  await server.as("OWNER").api("streams/orders/keys?shard=0");
+  await until(async () => (await readBytes()) > charged);
 });
 
 test("a chart's figure is the mean of the sentence", async (t) => {

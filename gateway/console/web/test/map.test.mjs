@@ -56,8 +56,12 @@ test("the map names a hot key, and a split's preview follows the sample", async 
   const server = await startDev(t, "--stream", "orders:1");
   // The hashes of "a" and "c" lie at 5% and 29% of the hash space.
   const Records = [..."aaaac".repeat(5)].map((PartitionKey) => ({ PartitionKey, Data: "eA==" }));
-  await server.kinesis("PutRecords", { StreamName: "orders", Records });
   const page = await server.open("#/", { expectedStatuses: [403] });
+  // A sample covers only recent records, so each gets its own, however slow the page is.
+  await page.route(/keys\?shard/, async (route) => {
+    await server.kinesis("PutRecords", { StreamName: "orders", Records });
+    await route.continue();
+  });
   const load = { shards: [0], writeRecords: [900], writeBytes: [0], totalReadBytes: [0], throttled: [0] };
   await page.route("**/orders/load", (route) => route.fulfill({ json: { ...load, atMs: 1, unknown: [] } }));
   const press = (name) => page.getByRole("button", { name, exact: true }).press("Enter");

@@ -10,7 +10,7 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// StreamIDHeader makes a control operation refuse any stream but the one with this id, which a user has seen.
+// StreamIDHeader makes a control operation or a put refuse any stream but the one with this id, which a user has seen.
 const StreamIDHeader = "Shardstream-Stream-Id"
 
 // Locate returns the stream that a control operation names, from up-to-date
@@ -28,11 +28,19 @@ func (c *Call) Locate(name, arn *string) (*metadata.View, *metadata.Stream, *kin
 	if v == nil {
 		return nil, nil, kinesis.StreamNotFound(a.Name, account)
 	}
-	if id := c.Header.Get(StreamIDHeader); id != "" && id != strconv.FormatUint(v.Id, 10) {
-		return nil, nil, kinesis.Errorf(kinesis.CodeResourceNotFound,
-			"Nothing was changed, because stream %s was deleted, and another stream now has its name.", a.Name)
+	if failure := c.MustBeIntended(v); failure != nil {
+		return nil, nil, failure
 	}
 	return m, v, nil
+}
+
+// MustBeIntended refuses a stream that differs from the one in StreamIDHeader.
+func (c *Call) MustBeIntended(v *metadata.Stream) *kinesis.Error {
+	if id := c.Header.Get(StreamIDHeader); id == "" || id == strconv.FormatUint(v.Id, 10) {
+		return nil
+	}
+	return kinesis.Errorf(kinesis.CodeResourceNotFound,
+		"Nothing was changed, because stream %s was deleted, and another stream now has its name.", v.Name)
 }
 
 // Linearizable returns up-to-date metadata, which includes every change

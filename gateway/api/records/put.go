@@ -2,6 +2,7 @@ package records
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/cipher"
 	"slices"
 	"sync"
@@ -180,8 +181,7 @@ func (p *put) add(key string, explicit *string, data []byte) {
 }
 
 // putTarget returns the stream for a put. largest is the size of the largest
-// record. If the cached metadata lacks the stream, shows it as CREATING or as a mirror, or has
-// too low a record limit, putTarget checks up-to-date metadata.
+// record. If the put would fail with the cached metadata, putTarget checks up-to-date metadata.
 func putTarget(c *operation.Call, a address.Stream, largest int) (*metadata.View, *metadata.Stream, string, *kinesis.Error) {
 	m, failure := c.Cached()
 	if failure != nil {
@@ -190,15 +190,16 @@ func putTarget(c *operation.Call, a address.Stream, largest int) (*metadata.View
 	exists := func(v *metadata.Stream) bool {
 		return v != nil && v.Status != pb.StreamStatus_STREAM_STATUS_CREATING
 	}
+	refusal := func(v *metadata.Stream) *kinesis.Error { return cmp.Or(c.MustBeIntended(v), readOnly(v)) }
 	v, account := a.Find(m)
-	if !exists(v) || readOnly(v) != nil || largest > maxRecordSize(v) {
+	if !exists(v) || refusal(v) != nil || largest > maxRecordSize(v) {
 		if m, failure = c.Linearizable(); failure != nil {
 			return nil, nil, "", failure
 		}
 		if v, account = a.Find(m); !exists(v) {
 			return nil, nil, "", kinesis.StreamNotFound(a.Name, account)
 		}
-		if failure := readOnly(v); failure != nil {
+		if failure := refusal(v); failure != nil {
 			return nil, nil, "", failure
 		}
 	}

@@ -32,12 +32,8 @@ test("the forms of a protected stream refuse what deletes records, and offer to 
   await page.getByText("keeps records for 12 hours").waitFor();
 });
 
-test("an open dialog spares a new stream of the same name", async (t) => {
-  const server = await startDev(t, "--stream=orders:1");
-  const page = await server.open("#/streams/orders/settings", { expectedStatuses: [400, 404] });
-  await page.getByText("Size limit").waitFor();
-  await press(page, "Delete stream orders");
-  await page.getByLabel("Type the stream's name").fill("orders");
+/** Deletes a stream, creates it again, and waits until its page knows that. */
+async function recreateOrders(server, page) {
   await server.kinesis("DeleteStream", { StreamName: "orders" });
   await until(() =>
     server.kinesis("CreateStream", { StreamName: "orders", ShardCount: 1 }).catch(() => false),
@@ -46,9 +42,30 @@ test("an open dialog spares a new stream of the same name", async (t) => {
   await page.waitForResponse(
     async (r) => r.url().includes("streams?stream=") && (await r.json()).streams[0]?.id === id,
   );
+}
+
+test("an open dialog spares a new stream of the same name", async (t) => {
+  const server = await startDev(t, "--stream=orders:1");
+  const page = await server.open("#/streams/orders/settings", { expectedStatuses: [400, 404] });
+  await page.getByText("Size limit").waitFor();
+  await press(page, "Delete stream orders");
+  await page.getByLabel("Type the stream's name").fill("orders");
+  await recreateOrders(server, page);
   await press(page, "Delete");
   await page.getByText("another stream now has its name").waitFor();
   assert.equal((await server.api("streams/orders")).status, "ACTIVE");
+});
+
+test("an open dialog puts no record into a new stream of the same name", async (t) => {
+  const server = await startDev(t, "--stream=orders:1");
+  const page = await server.open("#/streams/orders/settings", { expectedStatuses: [400, 404] });
+  await page.getByText("Size limit").waitFor();
+  await press(page, "Put a record");
+  await page.getByLabel("Partition key").fill("k");
+  await recreateOrders(server, page);
+  await press(page, "Put");
+  assert.match(await page.getByText(/Stored in|another stream now has its name/).innerText(), /another/);
+  assert.equal(await countRecords(server), 0);
 });
 
 test("a second Enter puts no second record", async (t) => {
@@ -92,12 +109,19 @@ test("after a network cut, a restore gets its hidden dead letters back", async (
   await queueWithDeadLetters(server, 12);
   const page = await server.open("#/queues/resize", { losesResponses: true });
   await press(page, "12 dead letters");
-  await page.route(/(Restore|Update)DeadLetter/, (route) => route.abort());
+  // The restore fails, and so does its release. The page's next release fails only after the user has started again.
+  const lateRelease = Promise.withResolvers();
+  const cut = [(route) => route.abort(), (route) => route.abort(), lateRelease.resolve];
+  await page.route(/(Restore|Update)DeadLetter/, (route) =>
+    cut.length ? cut.shift()(route) : route.continue(),
+  );
   await press(page, "Restore all");
   await page.getByText("The gateway does not respond.").waitFor();
-  await page.unrouteAll({ behavior: "wait" });
+  await until(() => cut.length === 0);
   await press(page, "Restore all");
-  await page.getByText("Restored 12 dead letters.").waitFor();
+  await (await lateRelease.promise).abort();
+  await button(page, "Restore all").waitFor();
+  assert.match(await page.getByText(/^Restored \d+/).innerText(), /^Restored 12 dead letters/);
 });
 
 test("a rewind to 1970 works, also if it identifies the application's stream", async (t) => {

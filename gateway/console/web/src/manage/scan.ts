@@ -52,6 +52,8 @@ export class Scan {
   private holds = new Map<string, number>();
   /** The same for the holds whose release has failed. */
   private unreleased = new Map<string, number>();
+  /** Ends with all releases that have begun. */
+  private releasing: Promise<unknown> = Promise.resolve();
   private closed = false;
 
   constructor(
@@ -60,6 +62,7 @@ export class Scan {
   ) {}
 
   async showMore() {
+    await this.releasing;
     await this.retryReleases();
     const letters = await this.receive();
     await this.keep(letters);
@@ -89,6 +92,7 @@ export class Scan {
     this.stopped = this.exhausted = false;
     this.restored = 0;
     const sightings = new Map<string, number>();
+    await this.releasing;
     await this.release();
     try {
       while (!this.stopped && !this.exhausted) {
@@ -129,7 +133,13 @@ export class Scan {
   }
 
   /** Tries to end the holds that the scan has given up. If that keeps failing, they end by themselves. */
-  async retryReleases() {
+  retryReleases() {
+    const attempt = this.sendReleases();
+    this.releasing = this.releasing.then(() => attempt);
+    return attempt;
+  }
+
+  private async sendReleases() {
     const holds = [...this.unreleased].filter(([, untilMs]) => untilMs > Date.now());
     this.unreleased.clear();
     const reveal = (batch: [string, number][]) =>

@@ -37,6 +37,8 @@ func (b Backup) String() string {
 	}
 	if b.FailedMs > 0 {
 		line += ", last failure " + text.Time(b.FailedMs)
+	} else if b.Failing {
+		line += ", the last run has failed"
 	}
 	return line
 }

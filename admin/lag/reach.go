@@ -18,6 +18,8 @@ const (
 type Reach struct {
 	OldestMs        int64 `json:"oldestMs,omitempty"` // the arrival of the oldest record; 0 if there is none
 	OldestEstimated bool  `json:"oldestEstimated,omitempty"`
+	// OldestIsCopy means that OldestMs is the time at which a mirror or a restore copied the record, which may be far older.
+	OldestIsCopy bool `json:"oldestIsCopy,omitempty"`
 	// DeletedBy is ByRetention or BySizeLimit if that limit is deleting records, and otherwise empty.
 	DeletedBy Cause `json:"deletedBy,omitempty"`
 }
@@ -45,7 +47,7 @@ func (r *reachMeter) add(m *metadata.View, p *probe) {
 	onlyCopyTime := originMs == 0 && metadata.CopiesReach(p.shard, storedMs)
 	r.periodUsed = max(r.periodUsed, metadata.PeriodUsed(m.Cluster, s.Stream, p.nowMs-storedMs, p.nowMs))
 	if ms := cmp.Or(originMs, storedMs); ms > 0 && ms <= cmp.Or(r.OldestMs, ms) {
-		r.OldestMs, r.OldestEstimated = ms, isEstimate || onlyCopyTime
+		r.OldestMs, r.OldestEstimated, r.OldestIsCopy = ms, isEstimate, onlyCopyTime
 	}
 }
 

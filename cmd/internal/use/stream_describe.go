@@ -73,7 +73,9 @@ func (c *streamDescribeCmd) Run(e *cli.Env) error {
 
 func reachText(r lag.Reach) string {
 	oldest := text.Time(r.OldestMs)
-	if r.OldestEstimated {
+	if r.OldestIsCopy {
+		oldest += " or earlier"
+	} else if r.OldestEstimated {
 		oldest = "about " + oldest
 	}
 	switch r.DeletedBy {

@@ -3,7 +3,7 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { screenshot, startDev } from "./harness.mjs";
+import { screenshot, startDev, until } from "./harness.mjs";
 
 const markup = "<img src=x onerror=alert(1)>";
 const cardOf = (page) => page.getByRole("region", { name: "Mirror", exact: true });
@@ -11,6 +11,7 @@ const cardOf = (page) => page.getByRole("region", { name: "Mirror", exact: true 
 test("a mirror offers no writes, and shows that its source was replaced", async (t) => {
   const source = await startDev(t, "--stream", "origin:2");
   await source.createLeaseTable("billing");
+  await source.kinesis("PutRecord", { StreamName: "origin", PartitionKey: "k", Data: "eA==" });
   const dir = await mkdtemp(join(tmpdir(), "shardstream-roles-"));
   t.after(() => rm(dir, { recursive: true }));
   const role = {
@@ -30,6 +31,11 @@ test("a mirror offers no writes, and shows that its source was replaced", async 
   const count = (name, within = page) => within.getByRole("button", { name }).count();
   await page.getByRole("row", { name: /^orders Mirror: copying, lag \d/ }).waitFor();
   assert.equal(await page.getByText("Mirror:").count(), 1);
+  // The list knows only when the oldest record was copied, and the stream's page when it arrived at the source.
+  await page.getByRole("row", { name: /^orders Mirror.* at least [\d.]+ (s|min)/ }).waitFor();
+  const oldestMs = async (site, name) =>
+    (await site.api(`stream-sizes?stream=${name}`)).streams[name].oldestMs;
+  await until(async () => (await oldestMs(server, "orders")) === (await oldestMs(source, "origin")));
   await go("orders");
   await card.getByText("This stream copies origin with the role").waitFor();
   await card.getByRole("row", { name: /^billing .*s old 0$/ }).waitFor();

@@ -11,6 +11,7 @@ export interface Size {
   partial?: boolean;
   oldestMs?: number;
   oldestEstimated?: boolean;
+  oldestIsCopy?: boolean;
   deletedBy?: keyof typeof limitNames;
 }
 
@@ -43,7 +44,7 @@ export const useSize = (stream: string) => useSizes(stream).byName.get(stream);
 export const reachMs = (size?: Measured) => (size?.oldestMs ? Math.max(1000, size.atMs - size.oldestMs) : 0);
 
 export const formatReach = (size: Measured) =>
-  (size.oldestEstimated ? "about " : "") + formatDuration(reachMs(size));
+  (size.oldestIsCopy ? "at least " : size.oldestEstimated ? "about " : "") + formatDuration(reachMs(size));
 
 /** Returns sentences about the oldest record, and about the limit that is deleting records. */
 export function describeReach(size?: Measured) {

@@ -128,6 +128,16 @@ func (c *cursor) overdue(now, tolerance time.Duration) bool {
 	return len(c.inFlight) > 0 && now-max(c.progressAt, c.inFlight[0].at) >= timeout
 }
 
+// isSettled reports whether the leader of an idle shard has nothing to repeat or to decide for this follower. That includes
+// a follower that may not join, as on a broker that is down: setView and PeerUp resume its handshake.
+func (c *cursor) isSettled(member bool, end stream.Offset) bool {
+	if member {
+		return c.acked && c.durable >= end
+	}
+	isComparing := c.state == replied || c.state == truncating
+	return !c.eligible && !isComparing && len(c.inFlight) == 0
+}
+
 // mayJoin reports whether the metadata would probably let the follower join the in-sync set. The
 // follower must have caught up in the current process of its node (I11). If the metadata has
 // refused a proposal, the leader waits before it proposes the follower again.

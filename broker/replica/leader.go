@@ -504,7 +504,7 @@ func (r *Replica) Tick() bool {
 	l.tickedAt = now
 	end := r.log.End()
 	due := max(r.log.DurableEnd(), r.hw) // a follower is not late while the leader's disk is no faster
-	quiet := l.pending == nil && r.hw == end
+	quiet := r.role == leading && l.pending == nil && r.hw == end
 	for _, c := range l.cursors {
 		c.progressAt = min(c.progressAt+paused, now)
 		if c.acked && c.durable >= due {
@@ -530,7 +530,7 @@ func (r *Replica) Tick() bool {
 		default:
 			c.awaited = r.ticksToAwait(c, now)
 		}
-		quiet = quiet && c.acked && c.durable >= end && member
+		quiet = quiet && c.isSettled(member, end)
 	}
 	r.changeInSync()
 	r.advance()

@@ -89,9 +89,15 @@ func (h *Host) sampleLags(sample lagSample, state *metadata.State, s *hosted) {
 	if shard == nil || len(shard.InSync) >= len(shard.Replicas) || metadata.LeaderNode(shard) != string(h.node) {
 		return
 	}
+	lags := func(replica uint64, node string) bool {
+		return !slices.Contains(shard.InSync, replica) && state.Broker(node).GetState() == pb.BrokerState_BROKER_STATE_LIVE
+	}
+	if !slices.ContainsFunc(shard.Replicas, func(r *pb.Replica) bool { return lags(r.Id, r.NodeId) }) {
+		return
+	}
 	leader := replicaStatus(h.records, s)
 	for _, f := range leader.Followers {
-		if !slices.Contains(shard.InSync, f.ReplicaId) && state.Broker(f.NodeId).GetState() == pb.BrokerState_BROKER_STATE_LIVE {
+		if lags(f.ReplicaId, f.NodeId) {
 			sample.replicas[f.ReplicaId] = replicaLag{node: f.NodeId, durableEnd: f.DurableEnd, leaderEnd: leader.End, bytes: int64(f.RemainingBytes)}
 		}
 	}

@@ -65,15 +65,23 @@ func brokersToAsk(state *metadata.State) map[string]bool {
 	nodes := make(map[string]bool)
 	for _, s := range state.Streams() {
 		for _, shard := range state.Shards(s.Id) {
-			if len(shard.InSync) == len(shard.Replicas) || shard.Leader == 0 {
-				continue
-			}
-			for _, r := range shard.Replicas {
-				if !slices.Contains(shard.InSync, r.Id) && state.MayJoin(r) {
-					nodes[r.NodeId], nodes[metadata.LeaderNode(shard)] = true, true
-				}
+			for _, r := range Candidates(state, shard) {
+				nodes[r.NodeId], nodes[metadata.LeaderNode(shard)] = true, true
 			}
 		}
 	}
 	return nodes
+}
+
+// Candidates returns the replicas of a shard that may join its in-sync set, but have not. The shard may be nil.
+func Candidates(state *metadata.State, shard *pb.Shard) (candidates []*pb.Replica) {
+	if shard.GetLeader() == 0 || len(shard.InSync) == len(shard.Replicas) {
+		return nil
+	}
+	for _, r := range shard.Replicas {
+		if !slices.Contains(shard.InSync, r.Id) && state.MayJoin(r) {
+			candidates = append(candidates, r)
+		}
+	}
+	return candidates
 }

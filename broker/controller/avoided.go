@@ -3,27 +3,25 @@ package controller
 import (
 	"context"
 	"maps"
+	"slices"
 	"time"
 
 	"shardstream/admin/avoided"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 const findAvoidedEvery = time.Second
 
 // watchAvoided starts a plan whenever the avoided replicas change, because the metadata does not show that their copies have ended.
 func (c *controller) watchAvoided(ctx context.Context) {
-	var scanned *metadata.State
-	isComplete := false // all replicas of scanned are in sync
+	var behind laggards
 	for wait.For(ctx, findAvoidedEvery) == nil {
-		if state := c.control.Meta.State(); state != scanned {
-			scanned, isComplete = state, allInSync(state)
-		}
 		var found avoided.Set
-		if !isComplete {
-			found = c.cfg.avoided.Find(ctx, scanned)
+		if state := c.control.Meta.State(); behind.follow(state) {
+			found = c.cfg.avoided.Find(ctx, state)
 		}
 		c.mu.Lock()
 		if !maps.Equal(found, c.avoided) {
@@ -34,15 +32,33 @@ func (c *controller) watchAvoided(ctx context.Context) {
 	}
 }
 
-func allInSync(state *metadata.State) bool {
-	for _, s := range state.Streams() {
-		for _, shard := range state.Shards(s.Id) {
-			if len(shard.InSync) < len(shard.Replicas) {
-				return false
+// laggards tracks the shards that have candidates for avoided replicas. It visits only those, and the shards that have changed.
+type laggards struct {
+	seen   *metadata.State
+	shards map[stream.ShardID]bool // in that state
+}
+
+// follow reports whether a shard has candidates both in this state and in that of the last call. Only then is it worth asking
+// the brokers, which must visit all their replicas to respond. A small copy ends sooner.
+func (l *laggards) follow(state *metadata.State) (anyStays bool) {
+	lagging := make(map[stream.ShardID]bool)
+	for id := range l.shards {
+		if len(avoided.Candidates(state, state.Shard(uint64(id.Stream), id.Number))) > 0 {
+			lagging[id], anyStays = true, true
+		}
+	}
+	if l.seen != nil && !slices.Equal(l.seen.Brokers(), state.Brokers()) {
+		l.seen = nil // a broker's state decides whether its replicas may join
+	}
+	for _, e := range metadata.Diff(l.seen, state) {
+		for _, shard := range e.Shards {
+			if len(avoided.Candidates(state, shard)) > 0 {
+				lagging[metadata.ShardID(shard)] = true
 			}
 		}
 	}
-	return true
+	l.seen, l.shards = state, lagging
+	return anyStays
 }
 
 // isAvoided reports whether a replica on a live broker is caught up, but avoided. That allows the next copy to begin. It

@@ -28,6 +28,7 @@ type Place struct {
 type Limits struct {
 	Total     int    // new replicas of all calls; the replicas of the last move may exceed it
 	PerBroker int    // a broker whose copies take this many slots gets no more
+	Step      int    // unless it is 0, a broker that has got this many new replicas gets no more
 	Space     *Space // gets the copies that begin, and those that do not fit
 }
 
@@ -37,24 +38,32 @@ type Copier struct {
 	brokers []Broker              // sorted by node; the counts include the replicas of Repair
 	slots   map[stream.NodeID]int // taken by each broker's copies; no entry is 0
 	limits  Limits
-	begun   int // new replicas so far
+	begun   int                   // new replicas so far
+	begunOn map[stream.NodeID]int // the same by broker
 }
 
 // NewCopier returns a Copier for the brokers that may get replicas. underway has the slots that each broker's running copies take.
 func NewCopier(groups []Group, brokers []Broker, underway map[stream.NodeID]int, limits Limits) *Copier {
-	c := &Copier{groups: indexGroups(groups), brokers: sortBrokers(brokers), slots: make(map[stream.NodeID]int), limits: limits}
+	c := &Copier{
+		groups: indexGroups(groups), brokers: sortBrokers(brokers), limits: limits,
+		slots: make(map[stream.NodeID]int), begunOn: make(map[stream.NodeID]int),
+	}
 	maps.Copy(c.slots, underway)
 	maps.DeleteFunc(c.slots, func(_ stream.NodeID, slots int) bool { return slots == 0 })
 	return c
 }
 
-func (c *Copier) isBusy(node stream.NodeID) bool { return c.slots[node] >= c.limits.PerBroker }
+func (c *Copier) isBusy(node stream.NodeID) bool {
+	hasFullStep := c.limits.Step > 0 && c.begunOn[node] >= c.limits.Step
+	return hasFullStep || c.slots[node] >= c.limits.PerBroker
+}
 
 func (c *Copier) isExhausted() bool { return c.begun >= c.limits.Total }
 
 // begin counts a new copy.
 func (c *Copier) begin(sh Shard, node stream.NodeID) {
 	c.begun++
+	c.begunOn[node]++
 	c.slots[node] += Slots(sh.Bytes)
 	c.limits.Space.reserve(sh.Bytes, node)
 }

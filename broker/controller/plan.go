@@ -18,8 +18,8 @@ const (
 	// slotsPerNode limits what a broker copies at the same time, to 16 large replicas or 256 empty ones. The catch-up rate
 	// bounds the traffic. This limit lets some shards finish early.
 	slotsPerNode = 16 * placement.LargeCopy
-	// copiesPerGroup is how many copies one plan begins, for each replica group. The brokers create them in one step, which delays puts.
-	copiesPerGroup = 32
+	// copiesPerStep is how many copies one plan begins on a broker. The broker creates them in one step, which delays puts.
+	copiesPerStep = 32
 	// itemsPerCommand bounds the size of a raft entry: an item has about 30 bytes.
 	itemsPerCommand = 20_000
 	// retryShortage is the time between two plans while copies wait for space.

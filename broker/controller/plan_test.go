@@ -676,10 +676,10 @@ func TestNewNodeCopiesFewReplicasAtATime(t *testing.T) {
 	w, _ := settledStream(t, 500, "a", "b")
 	w.register("c")
 	w.step() // raises the factors
-	if w.step(); w.on("c") != copiesPerGroup {
+	if w.step(); w.on("c") != copiesPerStep {
 		t.Fatalf("%d replicas in one step", w.on("c"))
 	}
-	for range slotsPerNode / copiesPerGroup {
+	for range slotsPerNode / copiesPerStep {
 		w.step()
 	}
 	if n := w.on("c"); n != slotsPerNode {
@@ -690,6 +690,18 @@ func TestNewNodeCopiesFewReplicasAtATime(t *testing.T) {
 	}
 	w.settle()
 	w.check()
+}
+
+func TestStepOfOneBrokerDoesNotGrowWithTheGroups(t *testing.T) {
+	w, _ := settledStream(t, 600, "a1", "b1", "c1", "a2", "b2", "c2", "a3", "b3", "c3")
+	w.register("d3")
+	w.drain("c3")
+	for w.on("d3") == 0 && w.step() > 0 {
+		w.runBrokers()
+	}
+	if n := w.on("d3"); n != copiesPerStep {
+		t.Errorf("%d replicas in one step", n)
+	}
 }
 
 func TestRepairKeepsZones(t *testing.T) {

@@ -46,8 +46,8 @@ func (p *planner) toRepair(shard *pb.Shard) placement.Shard {
 // copier returns a Copier that gives each broker this many slots. Its copies fit into one command with the plan's others.
 func (p *planner) copier(slots int) *placement.Copier {
 	brokers, underway := p.targets()
-	total := min(copiesPerGroup*max(1, len(p.groups)), itemsPerCommand-placement.GroupSize)
-	limits := placement.Limits{Total: total - len(p.places), PerBroker: slots, Space: p.space}
+	total := itemsPerCommand - placement.GroupSize - len(p.places)
+	limits := placement.Limits{Total: total, PerBroker: slots, Step: copiesPerStep, Space: p.space}
 	return placement.NewCopier(p.groups, brokers, underway, limits)
 }
 

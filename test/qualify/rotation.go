@@ -15,7 +15,7 @@ func rotation() []slice {
 		{"healing", []suite{healingSuite("all"), healingSuite("two")}},
 		{"links", linkSuites()},
 		{"clients", clientSuites()},
-		{"hosts", []suite{part("test-outside", "hosts", time.Hour).withMarkdown()}},
+		{"hosts", []suite{part("test-outside", "hosts", time.Hour).withMarkdown(), part("test-long", "large", 30*time.Minute)}},
 		{"kubernetes", []suite{part("test-outside", "kubernetes", 100*time.Minute).withMarkdown()}},
 		{"operations", operationSuites()},
 		{"platforms", platformSuites()},
@@ -74,7 +74,6 @@ func operationSuites() []suite {
 		part("test-long", "aging", 80*time.Minute),
 		part("test-long", "failback", time.Hour).withMarkdown(),
 		{name: "sites", limit: 30 * time.Minute, command: "make test-long ONLY=sites SEED=$SEED", proof: goTestPassed + "TestSites "},
-		part("test-long", "large", 30*time.Minute),
 		part("test-long", "replays", time.Hour),
 		part("test-long", "floods", 20*time.Minute),
 	}

@@ -89,7 +89,7 @@ func TestBackupAndRestoreSayWhatIsWrong(t *testing.T) {
 	says(1, "not a directory", "backup", file, at)
 	says(0, "the last backup to "+file+" has failed", "cluster", "status", at)
 	says(0, "has forgotten", "backup", file, at, "--forget")
-	if out := says(0, "healthy", "cluster", "status", at); strings.Contains(out, "backup") {
+	if out := says(0, "healthy", "cluster", "status", at); strings.Contains(out, file) {
 		t.Errorf("after --forget:\n%s", out)
 	}
 

@@ -143,6 +143,7 @@ var (
 	// passing matches the paths of a view whose values change with time, with a restart or by the view itself.
 	passing = regexp.MustCompile(`\.(leader|epoch|inSync|replicas|archived|oldestSeconds|seconds|estimated|active|workers|renewedMs|unattended|receiptHandle|receiveCount|neededUntil)$` +
 		`|shardList\[\d+\]\.start$|^stream .*\.(records|bytes|partial|compressionRatio|blockSavings)$` +
+		`|^stream .*\.oldest(Ms|Estimated|IsCopy)$` + // an estimate once the oldest record has left the disk for the archive
 		`|^mirror .*\.(gateway|nowMs|lagSeconds|caughtUpMs|error|errorSinceMs|troubles)$` +
 		`|^mirror status \w+\.(comparedMs|differences|settingsUnknown)$` + // from the mirror's latest comparison with its source
 		`|\.tags\.aws:shardstream:\w+$` + // see isSystemTag

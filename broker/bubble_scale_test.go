@@ -38,7 +38,7 @@ const (
 )
 
 // TestBubbleGrowth runs large clusters on the simulated clock, and prints counts that do not depend on the machine. Simulated
-// time stands still while code runs, so the times omit CPU time. SHARDSTREAM_SCALE lists the sizes as BROKERS:SHARDS.
+// time does not advance while code runs, so the times omit CPU time. SHARDSTREAM_SCALE lists the sizes as BROKERS:SHARDS.
 func TestBubbleGrowth(t *testing.T) {
 	if os.Getenv("SHARDSTREAM_MEASURE") != "1" {
 		t.Skip("set SHARDSTREAM_MEASURE=1 to measure")

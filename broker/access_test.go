@@ -19,8 +19,8 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"shardstream/admin/support"
-	"shardstream/broker/access"
-	"shardstream/broker/link"
+	"shardstream/broker/api/access"
+	"shardstream/broker/membership/link"
 	"shardstream/internal/mtls"
 	"shardstream/internal/tcp"
 	"shardstream/metadata"

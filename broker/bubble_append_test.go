@@ -11,7 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"shardstream/broker/link"
+	"shardstream/broker/membership/link"
 	"shardstream/internal/rpc"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"shardstream/broker/archive"
+	"shardstream/broker/replication/archive"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"

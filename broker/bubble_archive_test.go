@@ -15,9 +15,9 @@ import (
 
 	"github.com/google/uuid"
 
-	"shardstream/broker/archive"
-	"shardstream/broker/link"
-	"shardstream/broker/recordlog/vfs"
+	"shardstream/broker/membership/link"
+	"shardstream/broker/replication/archive"
+	"shardstream/broker/storage/recordlog/vfs"
 	"shardstream/internal/bucket"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
@@ -930,9 +930,9 @@ func besideBadUploads(t *testing.T, fault func(context.Context) error, records u
 // TestArchiveMutants removes one rule of the archive at a time, and wants a test to fail. Without
 // SHARDSTREAM_LONG, it only checks that the edits match the code.
 func TestArchiveMutants(t *testing.T) {
-	const read, upload, sweep = "broker/archive/read.go", "broker/archive/upload.go", "broker/archive/sweep.go"
-	const sending = "broker/archive/sending.go"
-	const stamps, check, keys = "broker/archive/stamps.go", "broker/archive/check.go", "broker/archive/keys.go"
+	const read, upload, sweep = "broker/replication/archive/read.go", "broker/replication/archive/upload.go", "broker/replication/archive/sweep.go"
+	const sending = "broker/replication/archive/sending.go"
+	const stamps, check, keys = "broker/replication/archive/stamps.go", "broker/replication/archive/check.go", "broker/replication/archive/keys.go"
 	for _, m := range []struct {
 		name, test string
 		edit       mutants.Edit
@@ -942,14 +942,14 @@ func TestArchiveMutants(t *testing.T) {
 		{"mended under another name", "MendsEachForm", mutants.Edit{check, `c.key == "" || c.Compressed()`, "true"}},
 		{"gap taken for expiry", "Faults", mutants.Edit{read, "if maxRecords > 1 {", `if c.key == "" { from = c.To; continue } else {`}},
 		{"half on", "HalfOn", mutants.Edit{upload, "lacking[id] = r.NodeId", ""}},
-		{"no marker", "Faults", mutants.Edit{"broker/archive/archive.go", "case slices.Contains(markers, markerOf(cluster)):", "case cluster.Archive != nil:"}},
+		{"no marker", "Faults", mutants.Edit{"broker/replication/archive/archive.go", "case slices.Contains(markers, markerOf(cluster)):", "case cluster.Archive != nil:"}},
 		{"no grace", "Expires", mutants.Edit{sweep, "a.sweep(ctx, swept, old)", "a.sweep(ctx, nil, a.control.Meta.State())"}},
 		{"no ownership key", "Replaced", mutants.Edit{sweep, "key > ownershipKey(cluster)", "false"}},
 		{"sure successor", "Successor", mutants.Edit{"metadata/archive.go", "Unsure: true", "Unsure: false"}},
 		{"successor skips", "SuccessorLacks", mutants.Edit{upload, "case afterMs >= j.Cutoff || j.allowed:", "case false:"}},
 		{"one era", "RecoveredShard", mutants.Edit{"metadata/position.go", "if r.BehindEnd {", "if r == nil {"}},
 		{"no comparison", "BackInTime", mutants.Edit{upload, "err == nil && differs", "err == nil && differs && false"}},
-		{"marks of the log", "Readers", mutants.Edit{"broker/shards/watermarks.go", "h.Archive.Start(h.whole(s))", "s.Start(h.cutoff(s))"}},
+		{"marks of the log", "Readers", mutants.Edit{"broker/replication/shards/watermarks.go", "h.Archive.Start(h.whole(s))", "s.Start(h.cutoff(s))"}},
 		{"copy taken for the bucket", "RollingMove", mutants.Edit{stamps, `case answer.GetProblem() != "":`, "case false:"}},
 		{"newest chunks unchecked", "MoveLacks", mutants.Edit{check, `case c.key != "":`, "case true:"}},
 		{"trim without the check", "MoveLacks", mutants.Edit{upload, "&& j.verified && ctx.Err()", "&& ctx.Err()"}},

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/broker/restart"
+	"shardstream/broker/control/restart"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

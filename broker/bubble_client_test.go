@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"shardstream/broker/link"
-	"shardstream/broker/recordlog"
+	"shardstream/broker/membership/link"
+	"shardstream/broker/storage/recordlog"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/broker/link"
+	"shardstream/broker/membership/link"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

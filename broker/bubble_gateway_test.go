@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"shardstream/broker/link"
+	"shardstream/broker/membership/link"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"

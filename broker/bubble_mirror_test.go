@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"shardstream/admin/lag"
-	"shardstream/broker/identity"
+	"shardstream/broker/storage/identity"
 	"shardstream/internal/values"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"shardstream/broker/link"
+	"shardstream/broker/membership/link"
 	"shardstream/internal/wait"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"shardstream/admin/health"
-	"shardstream/broker/shards"
+	"shardstream/broker/replication/shards"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

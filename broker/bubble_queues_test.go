@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/broker/ledger"
+	"shardstream/broker/consumers/ledger"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

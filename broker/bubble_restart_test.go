@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/broker/link"
-	"shardstream/broker/restart"
+	"shardstream/broker/control/restart"
+	"shardstream/broker/membership/link"
 )
 
 // A stopping broker hands its shards over, which makes gateways retry the puts in flight. A restoring broker would reject them.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"shardstream/admin/health"
-	"shardstream/broker/diskhealth"
+	"shardstream/broker/storage/diskhealth"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

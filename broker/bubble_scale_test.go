@@ -17,9 +17,9 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"shardstream/broker/controller"
-	"shardstream/broker/member"
-	"shardstream/broker/member/memnet"
+	"shardstream/broker/control/controller"
+	"shardstream/broker/membership/member"
+	"shardstream/broker/membership/member/memnet"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/test/bench/report"

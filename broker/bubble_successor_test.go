@@ -10,7 +10,7 @@ import (
 
 	"github.com/google/uuid"
 
-	"shardstream/broker/datadir"
+	"shardstream/broker/storage/datadir"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"

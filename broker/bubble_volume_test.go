@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/broker/recordlog/vfs"
+	"shardstream/broker/storage/recordlog/vfs"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"shardstream/broker/recall"
+	"shardstream/broker/control/recall"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

@@ -17,9 +17,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"shardstream/broker/archive"
-	"shardstream/broker/member"
-	"shardstream/broker/member/memnet"
+	"shardstream/broker/membership/member"
+	"shardstream/broker/membership/member/memnet"
+	"shardstream/broker/replication/archive"
 	"shardstream/metadata"
 	"shardstream/placement"
 	pb "shardstream/proto/shardstream/v1"

@@ -12,8 +12,8 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
-	"shardstream/broker/controller"
-	"shardstream/broker/link"
+	"shardstream/broker/control/controller"
+	"shardstream/broker/membership/link"
 	pb "shardstream/proto/shardstream/v1"
 )
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"shardstream/broker/datadir"
+	"shardstream/broker/storage/datadir"
 )
 
 // TestEraseSurvivesAKill ends an erasing start at each of its durable steps.

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"shardstream/broker/advertise"
-	"shardstream/broker/recall"
+	"shardstream/broker/control/recall"
+	"shardstream/broker/membership/advertise"
 	"shardstream/internal/dns"
 	"shardstream/internal/mtls"
 	"shardstream/raftfsm"

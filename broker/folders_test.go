@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"shardstream/broker/datadir"
+	"shardstream/broker/storage/datadir"
 )
 
 // TestNewNodeWithFoldersOnOtherDisks starts a node whose folders are links to empty file systems.

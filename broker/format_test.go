@@ -3,7 +3,7 @@ package broker
 import (
 	"testing"
 
-	"shardstream/broker/identity"
+	"shardstream/broker/storage/identity"
 )
 
 func TestStartRaisesTheFormat(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"shardstream/broker/ballast"
+	"shardstream/broker/storage/ballast"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )

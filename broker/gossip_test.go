@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"shardstream/broker/member"
+	"shardstream/broker/membership/member"
 	"shardstream/raftfsm"
 	"shardstream/stream"
 )

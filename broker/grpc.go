@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/keepalive"
 	grpcmetadata "google.golang.org/grpc/metadata"
 
-	"shardstream/broker/access"
-	"shardstream/broker/shards"
+	"shardstream/broker/api/access"
+	"shardstream/broker/replication/shards"
 	"shardstream/internal/membudget"
 	"shardstream/internal/rpc"
 	"shardstream/internal/tcp"

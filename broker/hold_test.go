@@ -4,8 +4,8 @@ import (
 	"log/slog"
 	"testing"
 
-	"shardstream/broker/controller"
-	"shardstream/broker/link"
+	"shardstream/broker/control/controller"
+	"shardstream/broker/membership/link"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )

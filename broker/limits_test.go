@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/broker/shards"
+	"shardstream/broker/replication/shards"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"shardstream/broker/member"
+	"shardstream/broker/membership/member"
 	"shardstream/internal/parallel"
 	"shardstream/internal/wait"
 	"shardstream/metadata"

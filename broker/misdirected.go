@@ -10,7 +10,7 @@ import (
 	grpcmetadata "google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/tap"
 
-	"shardstream/broker/access"
+	"shardstream/broker/api/access"
 	"shardstream/internal/rpc"
 	"shardstream/stream"
 )

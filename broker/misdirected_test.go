@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"shardstream/admin"
-	"shardstream/broker/link"
+	"shardstream/broker/membership/link"
 	"shardstream/gateway/cluster/brokers"
 	"shardstream/internal/mtls"
 	"shardstream/internal/rpc"

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"shardstream/broker/datadir"
+	"shardstream/broker/storage/datadir"
 	"shardstream/stream"
 )
 

@@ -6,8 +6,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"shardstream/broker/archive/spill"
-	"shardstream/broker/ballast"
+	"shardstream/broker/replication/archive/spill"
+	"shardstream/broker/storage/ballast"
 )
 
 // makePrivate sets mode 0700 on a data directory that an operator or an older release has created.

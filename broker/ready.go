@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"shardstream/admin/avoided"
-	"shardstream/broker/controller"
-	"shardstream/broker/link"
-	"shardstream/broker/restart"
+	"shardstream/broker/control/controller"
+	"shardstream/broker/control/restart"
+	"shardstream/broker/membership/link"
 )
 
 // DefaultCatchUpLimit is how long a restarted node delays a rolling restart, unless the caller chooses a time.

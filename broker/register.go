@@ -13,8 +13,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"shardstream/broker/datadir"
-	"shardstream/broker/link"
+	"shardstream/broker/membership/link"
+	"shardstream/broker/storage/datadir"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"shardstream/broker/controller"
-	"shardstream/broker/link"
+	"shardstream/broker/control/controller"
+	"shardstream/broker/membership/link"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

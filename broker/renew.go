@@ -9,8 +9,8 @@ import (
 
 	"github.com/google/uuid"
 
-	"shardstream/broker/datadir"
-	"shardstream/broker/identity"
+	"shardstream/broker/storage/datadir"
+	"shardstream/broker/storage/identity"
 	"shardstream/internal/durable"
 )
 

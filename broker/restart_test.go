@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"shardstream/broker/datadir"
-	"shardstream/broker/recordlog/vfs"
+	"shardstream/broker/storage/datadir"
+	"shardstream/broker/storage/recordlog/vfs"
 	"shardstream/test/harness/testkit"
 )
 

@@ -5,11 +5,11 @@ import (
 	"time"
 
 	"shardstream/admin/mirrorcheck"
-	"shardstream/broker/ballast"
-	"shardstream/broker/collectors"
-	"shardstream/broker/controller"
-	"shardstream/broker/gray"
-	"shardstream/broker/sizelimit"
+	"shardstream/broker/api/collectors"
+	"shardstream/broker/control/controller"
+	"shardstream/broker/control/sizelimit"
+	"shardstream/broker/replication/gray"
+	"shardstream/broker/storage/ballast"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )

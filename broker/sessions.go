@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/grpc/peer"
 
-	"shardstream/broker/access"
+	"shardstream/broker/api/access"
 	"shardstream/internal/mtls"
 	"shardstream/metadata"
 )

@@ -9,8 +9,8 @@ import (
 
 	"google.golang.org/grpc"
 
-	"shardstream/broker/link"
-	"shardstream/broker/member"
+	"shardstream/broker/membership/link"
+	"shardstream/broker/membership/member"
 	"shardstream/internal/mtls"
 	"shardstream/internal/tcp"
 	pb "shardstream/proto/shardstream/v1"

@@ -15,10 +15,10 @@ import (
 
 	"github.com/google/uuid"
 
-	"shardstream/broker/datadir"
-	"shardstream/broker/identity"
-	"shardstream/broker/member"
-	"shardstream/broker/recall"
+	"shardstream/broker/control/recall"
+	"shardstream/broker/membership/member"
+	"shardstream/broker/storage/datadir"
+	"shardstream/broker/storage/identity"
 	"shardstream/internal/durable"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"shardstream/admin/support"
-	"shardstream/broker/access"
+	"shardstream/broker/api/access"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )

@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"shardstream/broker/diskhealth"
+	"shardstream/broker/storage/diskhealth"
 	pb "shardstream/proto/shardstream/v1"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"shardstream/broker/recall"
+	"shardstream/broker/control/recall"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"shardstream/broker/link"
+	"shardstream/broker/membership/link"
 	"shardstream/internal/mtls"
 	"shardstream/internal/ownstore"
 	"shardstream/internal/ownstore/assignments"

@@ -22,8 +22,8 @@ import (
 
 	"google.golang.org/grpc"
 
-	"shardstream/broker/recordlog"
-	"shardstream/broker/replica"
+	"shardstream/broker/replication/replica"
+	"shardstream/broker/storage/recordlog"
 	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/transport"
 	"shardstream/metadata"
@@ -35,7 +35,7 @@ import (
 // This model checks that retries are stored once (I22). Clients send each
 // request to two gateways in several attempts, which can be lost, delayed,
 // duplicated and reordered. Meanwhile the test reshards, toggles encryption,
-// and moves leaders. The leaders run the real broker/replica code. The network,
+// and moves leaders. The leaders run the real broker/replication/replica code. The network,
 // disks, metadata and clock are simulated.
 
 // modelLog is a replica's log in memory. Records become durable after a moment.

@@ -10,7 +10,7 @@ import (
 )
 
 // This file keeps the copies that have committed records which their shard has lost (I29). Such a copy is no
-// replica any more, so no repair, move or drain touches it. broker/replica/missing_committed.go finds them.
+// replica any more, so no repair, move or drain touches it. broker/replication/replica/missing_committed.go finds them.
 
 // LastCopies returns a shard's last copies that wait for an operator.
 func LastCopies(sh *pb.Shard) (kept []*pb.LastCopy) {

@@ -40,8 +40,8 @@ var bans = []ban{
 		reason:   "what mappings and mirrors share has a package of its own",
 	},
 	{
-		packages: []string{"broker/recordlog", "broker/replica", "broker/queues/dispatch"},
-		imports:  []string{"raftfsm", "broker/link", "broker/member", "internal/rpc", "internal/tcp", "google.golang.org/grpc"},
+		packages: []string{"broker/storage/recordlog", "broker/replication/replica", "broker/consumers/queues/dispatch"},
+		imports:  []string{"raftfsm", "broker/membership/link", "broker/membership/member", "internal/rpc", "internal/tcp", "google.golang.org/grpc"},
 		reason:   "test/sim runs it on a simulated network",
 	},
 	{
@@ -157,7 +157,7 @@ func TestImportsRunDown(t *testing.T) {
 		}
 	}
 	for pkg, imported := range map[string]string{
-		"internal/text": "metadata", "gateway/api/records": "broker/link", "stream": "proto/shardstream/v1",
+		"internal/text": "metadata", "gateway/api/records": "broker/membership/link", "stream": "proto/shardstream/v1",
 		"cmd/shardstream": "raftfsm", "admin/lag": "raftfsm", "broker": "test/harness/bubble",
 	} {
 		if runsDown(pkg, imported) {

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/broker/archive/chunk"
+	"shardstream/broker/replication/archive/chunk"
 	"shardstream/internal/bucket"
 	"shardstream/stream"
 	"shardstream/test/harness/form"

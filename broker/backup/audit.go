@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"shardstream/broker/archive/chunk"
+	"shardstream/broker/replication/archive/chunk"
 	"shardstream/internal/bucket"
 	"shardstream/stream"
 )

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc"
 
 	"shardstream/broker"
-	"shardstream/broker/recordlog"
+	"shardstream/broker/storage/recordlog"
 	"shardstream/internal/bucket"
 	"shardstream/internal/shardread"
 	"shardstream/metadata"

@@ -8,7 +8,7 @@ import (
 	"path"
 	"slices"
 
-	"shardstream/broker/archive/chunk"
+	"shardstream/broker/replication/archive/chunk"
 	"shardstream/internal/bucket"
 	"shardstream/stream"
 )

@@ -3,7 +3,7 @@ package backup
 import (
 	"sync"
 
-	"shardstream/broker/archive/chunk"
+	"shardstream/broker/replication/archive/chunk"
 	"shardstream/internal/rpc"
 	"shardstream/stream"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"shardstream/broker/archive/chunk"
+	"shardstream/broker/replication/archive/chunk"
 	"shardstream/internal/bucket"
 	"shardstream/stream"
 )

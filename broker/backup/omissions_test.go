@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"shardstream/broker/archive/chunk"
+	"shardstream/broker/replication/archive/chunk"
 	"shardstream/internal/bucket"
 	"shardstream/internal/shardread"
 	"shardstream/metadata"

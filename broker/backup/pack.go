@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"shardstream/broker/archive/chunk"
+	"shardstream/broker/replication/archive/chunk"
 	"shardstream/internal/bucket"
 	"shardstream/internal/rpc"
 	"shardstream/stream"

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/broker/archive/chunk"
+	"shardstream/broker/replication/archive/chunk"
 	"shardstream/internal/bucket"
 	"shardstream/metadata"
 	"shardstream/stream"

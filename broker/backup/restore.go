@@ -11,8 +11,8 @@ import (
 
 	"shardstream/admin/health"
 	"shardstream/broker"
-	"shardstream/broker/archive"
-	"shardstream/broker/recordlog"
+	"shardstream/broker/replication/archive"
+	"shardstream/broker/storage/recordlog"
 	"shardstream/internal/bucket"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"

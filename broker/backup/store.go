@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"shardstream/broker/archive/chunk"
+	"shardstream/broker/replication/archive/chunk"
 	"shardstream/internal/bucket"
 	"shardstream/internal/rpc"
 	"shardstream/stream"

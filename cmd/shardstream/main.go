@@ -22,7 +22,7 @@ import (
 
 	"shardstream/admin/support"
 	"shardstream/broker"
-	"shardstream/broker/recordlog/vfs"
+	"shardstream/broker/storage/recordlog/vfs"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/mirror"

@@ -156,4 +156,4 @@ test-outside.arm64: clients
 	$(GO) list -deps -test ./test/e2e >/dev/null # downloads the modules
 	CI=1 SHARDSTREAM_PROGRAM=$(ARM64)/shardstream $(OWN_NETWORK) $(GO) test -v -short -count=1 -timeout 30m \
 	  -run '^Test(Guides|EveryReaderOfEveryForm|EncryptionAtRest|KillUnderLoad)$$' -skip '/-queue$$' ./test/e2e
-	GOARCH=arm64 $(GO) test -v -trimpath -vet=off -short -count=1 -timeout 60m -exec $(QEMU) ./broker/recordlog/... $(ASSEMBLY:%=./%)
+	GOARCH=arm64 $(GO) test -v -trimpath -vet=off -short -count=1 -timeout 60m -exec $(QEMU) ./broker/storage/recordlog/... $(ASSEMBLY:%=./%)

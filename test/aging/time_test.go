@@ -28,24 +28,24 @@ func shortDays(day time.Duration) mutants.Mutant {
 		retention("metadata/time.go", "since := SubtractUptime(c, nowMs, "),
 		shorten("metadata/forget.go", "ForgetAfter = ", "time.Hour", hour),
 		{"metadata/apply_update.go", "dayMs = 24 * 3600 * 1000", fmt.Sprint("dayMs = ", day.Milliseconds())},
-		retention("broker/shards/background.go", ":= metadata."),
-		shorten("broker/shards/background.go", "trimSlack = ", "10 * time.Minute", hour),
-		shorten("broker/recordlog/log.go", "c.SegmentAge, 3*", "time.Hour", hour),
-		shorten("broker/recordlog/spill.go", "minSegmentAge = ", "time.Hour", day),
-		retention("broker/archive/evict.go", "return metadata."),
-		shorten("broker/archive/upload.go", "expireEvery = ", "10 * time.Minute", hour),
-		shorten("broker/archive/sweep.go", "grace = ", "time.Hour", day/4), // it must outlast a read
+		retention("broker/replication/shards/background.go", ":= metadata."),
+		shorten("broker/replication/shards/background.go", "trimSlack = ", "10 * time.Minute", hour),
+		shorten("broker/storage/recordlog/log.go", "c.SegmentAge, 3*", "time.Hour", hour),
+		shorten("broker/storage/recordlog/spill.go", "minSegmentAge = ", "time.Hour", day),
+		retention("broker/replication/archive/evict.go", "return metadata."),
+		shorten("broker/replication/archive/upload.go", "expireEvery = ", "10 * time.Minute", hour),
+		shorten("broker/replication/archive/sweep.go", "grace = ", "time.Hour", day/4), // it must outlast a read
 
 		// Bounded stores that would still be filling up in the third window.
-		shorten("broker/archive/entry.go", "unfinishedLife = ", "5 * time.Minute", day/2),
-		shorten("broker/replica/dedup.go", "s.since >= now-", "stream.ReplayWindow", 5*day/2),
-		{"broker/leases/leader.go", "minGrowth = 4 << 20", "minGrowth = 128 << 10"},
+		shorten("broker/replication/archive/entry.go", "unfinishedLife = ", "5 * time.Minute", day/2),
+		shorten("broker/replication/replica/dedup.go", "s.since >= now-", "stream.ReplayWindow", 5*day/2),
+		{"broker/consumers/leases/leader.go", "minGrowth = 4 << 20", "minGrowth = 128 << 10"},
 
 		// Periodic work must run many times in a window, or the window's level would depend on the phase.
-		shorten("broker/shards/background.go", "trimEvery = ", "time.Minute", day/6),
-		shorten("broker/archive/upload.go", "return ", "max(a.cfg.After, minQuiet)", day/6),
-		{"broker/recordlog/purge.go", "purgeGap = 45", fmt.Sprint("purgeGap = ", int(day.Seconds()/6))},
-		{"broker/recordlog/purge.go", "purgePause = 20", "purgePause = 2"},
+		shorten("broker/replication/shards/background.go", "trimEvery = ", "time.Minute", day/6),
+		shorten("broker/replication/archive/upload.go", "return ", "max(a.cfg.After, minQuiet)", day/6),
+		{"broker/storage/recordlog/purge.go", "purgeGap = 45", fmt.Sprint("purgeGap = ", int(day.Seconds()/6))},
+		{"broker/storage/recordlog/purge.go", "purgePause = 20", "purgePause = 2"},
 
 		// A heap profile costs too much CPU for each sample. Only the second collection empties the pools.
 		{"cmd/internal/serve/admin.go", `"net/http/pprof"`, `"net/http/pprof"; "fmt"; "runtime"`},

@@ -17,19 +17,19 @@ var deletionFaults = []struct {
 	failure string // a regular expression
 }{
 	{mutants.Mutant{Name: "trim-expires-parents", Rule: "a trimmed closed shard stays listed (I32)", Edits: []mutants.Edit{
-		{"broker/controller/reshard.go", "expired := metadata.RetainedSince(", "expired := metadata.ExpiredBefore("},
+		{"broker/control/controller/reshard.go", "expired := metadata.RetainedSince(", "expired := metadata.ExpiredBefore("},
 		{"metadata/shard.go", "return !sh.Forgotten && sh.ClosedMs <", "return false && sh.ClosedMs <"},
 	}}, "TestTrimKeepsLineage_I32", `2 shards are listed`},
 	{mutants.Mutant{Name: "limit-uses-copy-time", Rule: "a promoted stream is trimmed by the arrival times that readers see (I32)", Edits: []mutants.Edit{
 		{"metadata/trim.go", "return ms <= PromotedSecond(sh)*1000+MaxSourceSkewMs", "return false"},
-		{"broker/shards/find_time.go", " || sh.GetPromoted() && !metadata.CopiesReach(sh, ms)", ""}, // iterators stay correct
+		{"broker/replication/shards/find_time.go", " || sh.GetPromoted() && !metadata.CopiesReach(sh, ms)", ""}, // iterators stay correct
 	}}, "TestSizeLimitDeletesTheOldestCopies_I32", `a limit of 2 MiB has kept`},
 	{mutants.Mutant{Name: "replace-erases-at-once", Rule: "a replaced stream stays recoverable (M10)", Edits: []mutants.Edit{
-		{"broker/controller/deleted.go", "n.GetReplaces() != 0 {", "false {"},
+		{"broker/control/controller/deleted.go", "n.GetReplaces() != 0 {", "false {"},
 	}}, "TestReplacedStreamStaysForKeepDeleted_M10", `want "orders" in|stream undelete`},
 	{mutants.Mutant{Name: "limit-counts-log-bytes", Rule: "records count with their archived size wherever they are (I32)", Edits: []mutants.Edit{
-		{"broker/archive/limit_size.go", "if metadata.RestoredSize(sh) != nil {", "if false {"},
-		{"broker/archive/limit_size.go", "if bytes > 0 && a.Uploads(", "if false && a.Uploads("},
+		{"broker/replication/archive/limit_size.go", "if metadata.RestoredSize(sh) != nil {", "if false {"},
+		{"broker/replication/archive/limit_size.go", "if bytes > 0 && a.Uploads(", "if false && a.Uploads("},
 	}}, "TestSizeLimitIgnoresWhereRecordsAre_I32", `old:100`},
 }
 

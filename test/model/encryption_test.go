@@ -10,7 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/broker/archive/chunk"
+	"shardstream/broker/replication/archive/chunk"
 	"shardstream/test/harness/proctest"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/broker/replica"
+	"shardstream/broker/replication/replica"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"shardstream/broker/replica"
+	"shardstream/broker/replication/replica"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

@@ -3,7 +3,7 @@ package sim
 import (
 	"slices"
 
-	"shardstream/broker/recordlog"
+	"shardstream/broker/storage/recordlog"
 	"shardstream/stream"
 )
 

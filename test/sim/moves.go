@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"shardstream/broker/diskhealth"
-	"shardstream/broker/replica"
+	"shardstream/broker/replication/replica"
+	"shardstream/broker/storage/diskhealth"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )

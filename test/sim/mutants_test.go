@@ -16,13 +16,13 @@ type mutant struct {
 }
 
 const (
-	followerFile = "broker/replica/follower.go"
-	leaderFile   = "broker/replica/leader.go"
-	cursorFile   = "broker/replica/cursor.go"
-	replicaFile  = "broker/replica/replica.go"
-	rulesFile    = "broker/replica/rules.go"
-	inSyncFile   = "broker/replica/insync.go"
-	compareFile  = "broker/replica/compare.go"
+	followerFile = "broker/replication/replica/follower.go"
+	leaderFile   = "broker/replication/replica/leader.go"
+	cursorFile   = "broker/replication/replica/cursor.go"
+	replicaFile  = "broker/replication/replica/replica.go"
+	rulesFile    = "broker/replication/replica/rules.go"
+	inSyncFile   = "broker/replication/replica/insync.go"
+	compareFile  = "broker/replication/replica/compare.go"
 )
 
 var allMutants = []mutant{
@@ -108,16 +108,16 @@ var allMutants = []mutant{
 		{cursorFile, "r.hw > c.hwSent || start > c.startSent", "r.hw > c.hwSent"},
 	}},
 	{"settled-at-once", "a new leader says that it is settling until it has committed all records that it had at its election (I12)", []mutants.Edit{
-		{"broker/replica/read.go", "Settling: !settled}", "Settling: false && settled}"},
+		{"broker/replication/replica/read.go", "Settling: !settled}", "Settling: false && settled}"},
 	}},
 	{"silent-election", "a replica that is elected deposes its previous leader (I12)", []mutants.Edit{
 		{replicaFile, "\t\tr.deposeLeader(previous, previousEpoch)\n", "\t\t_, _ = previous, previousEpoch\n"},
 	}},
 	{"nobody-confirms-reads", "a node confirms reads only for followers that have finished a handshake (I12)", []mutants.Edit{
-		{"broker/replica/read.go", "c.acked && confirmed(c.node)", "confirmed(c.node)"},
+		{"broker/replication/replica/read.go", "c.acked && confirmed(c.node)", "confirmed(c.node)"},
 	}},
 	{"old-members-confirm-reads", "all replicas that may have been elected must confirm a leader's reads (I12)", []mutants.Edit{
-		{"broker/replica/read.go", "range r.lead.commitSet", "range r.lead.inSync.members"},
+		{"broker/replication/replica/read.go", "range r.lead.commitSet", "range r.lead.inSync.members"},
 	}},
 	{"cut-keeps-requests", "a repeat is acknowledged only if the log still has the request's records (I22)", []mutants.Edit{
 		{followerFile, "\t\tr.dedup.truncate(to)\n", ""},
@@ -129,7 +129,7 @@ var allMutants = []mutant{
 		{leaderFile, " || r.dedup.mayRepeat(b))", ")"},
 	}},
 	{"first-section-only", "replicas remember each request of a merged batch (I22)", []mutants.Edit{
-		{"broker/replica/dedup.go", "\t\tt.push(s, now)\n", "\t\tt.push(s, now)\n\t\tbreak\n"},
+		{"broker/replication/replica/dedup.go", "\t\tt.push(s, now)\n", "\t\tt.push(s, now)\n\t\tbreak\n"},
 	}},
 	{"repeat-before-restore", "a leader refuses repeats until Restore has ended (I22)", []mutants.Edit{
 		{leaderFile, "r.dedup.from > 0 && (o.Repeat || b.Attempt() > 1)", "false"},

@@ -8,8 +8,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"shardstream/broker/replica"
-	"shardstream/broker/shards"
+	"shardstream/broker/replication/replica"
+	"shardstream/broker/replication/shards"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

@@ -215,7 +215,7 @@ func TestOlderFollowerCatchesUp_I29(t *testing.T) {
 	}
 }
 
-const proofFile = "broker/replica/missing_committed.go"
+const proofFile = "broker/replication/replica/missing_committed.go"
 
 var olderMutants = []mutant{
 	{"trusts-its-disk", "a leader compares a log that no leader has confirmed since the start", []mutants.Edit{

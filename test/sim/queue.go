@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"shardstream/broker/queues/dispatch"
-	"shardstream/broker/replica"
+	"shardstream/broker/consumers/queues/dispatch"
+	"shardstream/broker/replication/replica"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -20,7 +20,7 @@ type QueueOptions struct {
 	Recoveries  int    // limit on recoveries with loss
 }
 
-// queue is a queue on the world's stream. This file does the work of package broker/queues,
+// queue is a queue on the world's stream. This file does the work of package broker/consumers/queues,
 // workers.go simulates the clients, and history.go checks what they saw.
 //
 // The ledger is an ordinary stream. The queue's settings and the expiry of whole shards bypass the

@@ -7,11 +7,11 @@ import (
 )
 
 const (
-	ledgerFile      = "broker/queues/dispatch/leader.go"
-	ledgerRulesFile = "broker/queues/dispatch/rules.go"
-	writerFile      = "broker/ledger/writer.go"
-	stateFile       = "broker/queues/dispatch/state.go"
-	attemptsFile    = "broker/queues/dispatch/attempts.go"
+	ledgerFile      = "broker/consumers/queues/dispatch/leader.go"
+	ledgerRulesFile = "broker/consumers/queues/dispatch/rules.go"
+	writerFile      = "broker/consumers/ledger/writer.go"
+	stateFile       = "broker/consumers/queues/dispatch/state.go"
+	attemptsFile    = "broker/consumers/queues/dispatch/attempts.go"
 )
 
 var queueMutants = []mutant{

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/broker/queues/dispatch"
+	"shardstream/broker/consumers/queues/dispatch"
 	pb "shardstream/proto/shardstream/v1"
 )
 

@@ -36,7 +36,7 @@ var twoMutants = []mutant{
 		{leaderFile, "if r.role != leading || o.Epoch", "if r.lead == nil || o.Epoch"},
 	}},
 	{"reads-while-comparing", "a new leader serves no reader before it has all committed records (I12)", []mutants.Edit{
-		{"broker/replica/read.go", "if r.role != leading {\n\t\treturn 0, false, stream", "if r.lead == nil {\n\t\treturn 0, false, stream"},
+		{"broker/replication/replica/read.go", "if r.role != leading {\n\t\treturn 0, false, stream", "if r.lead == nil {\n\t\treturn 0, false, stream"},
 	}},
 	{"fetch-forgets-requests", "a new leader remembers which requests are in the batches that it has fetched (I22)", []mutants.Edit{
 		{compareFile, "\t\t\tr.noteRequest(b)\n", ""},
@@ -78,7 +78,7 @@ var twoMutants = []mutant{
 		{"metadata/insync.go", "sh.GetReplicationFactor() >= 3 && ", ""},
 	}},
 	{"trim-before-all-have-the-compaction", "a ledger is trimmed only when all members have its compaction", []mutants.Edit{
-		{"broker/replica/read.go", "l.inSync.spare > 0 && end < l.trimAt", "false && end < l.trimAt"},
+		{"broker/replication/replica/read.go", "l.inSync.spare > 0 && end < l.trimAt", "false && end < l.trimAt"},
 	}},
 	{"laggard-stays", "a member that lags is evicted, although commits do not need it", []mutants.Edit{
 		{inSyncFile, " || awake-c.goalAt >= max(lagLimit, tolerance)", ""},

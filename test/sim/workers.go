@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"shardstream/broker/queues/dispatch"
+	"shardstream/broker/consumers/queues/dispatch"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

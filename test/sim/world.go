@@ -17,7 +17,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"shardstream/broker/replica"
+	"shardstream/broker/replication/replica"
 	"shardstream/internal/invariants"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"

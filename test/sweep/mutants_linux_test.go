@@ -9,9 +9,9 @@ import (
 	"shardstream/test/harness/mutants"
 )
 
-const unreadable = "broker/recordlog/unreadable.go"
+const unreadable = "broker/storage/recordlog/unreadable.go"
 
-var verdictStays = mutants.Edit{"broker/shards/reconcile.go", "onDisk.Intact()", "false"}
+var verdictStays = mutants.Edit{"broker/replication/shards/reconcile.go", "onDisk.Intact()", "false"}
 
 // defects lists the mutants, each with the tests of the short form that must find it.
 var defects = []struct {
@@ -22,7 +22,7 @@ var defects = []struct {
 		{unreadable, "(failed == nil || l.cfg.acceptLoss || repairable && waited)", "(true || waited)"}, verdictStays,
 	}}, "TestDev/reads/start,read,journal"},
 	{mutants.Mutant{Name: "unreadable-segment", Rule: "a failed read is no lasting damage (I27)", Edits: []mutants.Edit{
-		{"broker/recordlog/corruption.go", "case d.unread && !l.cfg.acceptLoss:", "case false:"}, verdictStays,
+		{"broker/storage/recordlog/corruption.go", "case d.unread && !l.cfg.acceptLoss:", "case false:"}, verdictStays,
 	}}, "TestDev/reads/shards"},
 	{mutants.Mutant{Name: "late-mount", Rule: "a missing folder is no lasting damage (I27)", Edits: []mutants.Edit{
 		{unreadable, "err = l.checkFolders(s)", "err = nil"}, verdictStays,

@@ -16,7 +16,7 @@ long-files = $(shell grep -lE 'SHARDSTREAM_LONG|long\(\)|longUnless' $(1:%=%/*_t
 long-forms = $(SOAK_TEST) -run "^($$(grep -ho '^func Test[A-Za-z0-9_]*' $(long-files) | cut -c6- | paste -sd'|' -))$$" $1
 
 soak-packages:
-	$(call long-forms,./broker/founding ./broker/recordlog ./gateway ./raftfsm ./test/chaos/powerfs)
+	$(call long-forms,./broker/membership/founding ./broker/storage/recordlog ./gateway ./raftfsm ./test/chaos/powerfs)
 
 soak-broker:
 	$(call long-forms,./broker)

@@ -24,7 +24,7 @@ SUITES := ^shardstream/test(/|$$)
 
 # SIMULATIONS matches the tests that run whole clusters, or random schedules of faults, in virtual time.
 SIMULATIONS := ^Test(Bubble|Schedules|EachRecordOnce$$)
-SIMULATED_PACKAGES := ./broker ./broker/controller ./gateway/delivery/channels/rounds ./gateway/delivery/mappings/pump ./gateway/delivery/mirrors/copier
+SIMULATED_PACKAGES := ./broker ./broker/control/controller ./gateway/delivery/channels/rounds ./gateway/delivery/mappings/pump ./gateway/delivery/mirrors/copier
 
 SLOW_PARTS := cluster e2e readers console model sweep packages chaos
 OMITTED := `make test-slow` runs what `make test` omits:\n  - the simulations of brokers, the controller, channels, mappings and mirrors
@@ -161,7 +161,7 @@ RACE_IN := .
 ## On request: the tests of most packages with the race detector. RACE_IN=/broker selects those that CI runs.
 test.race: $(GOTESTSUM)
 	@$(if $(RACE),$(RACED) $(SHORT) -skip '$(LARGE)|^TestSweep$$' $$($(UNITS) | grep -vE '$(PLAIN)' | grep -E '$(RACE_IN)'),$(call skip,needs a C compiler))
-	@$(if $(RACE),$(RACED) -short -run '^TestSweep$$' ./broker/recordlog)
+	@$(if $(RACE),$(RACED) -short -run '^TestSweep$$' ./broker/storage/recordlog)
 
 # In package gateway, these are the tests of subscribe*_test.go, and all others that have subscriptions in their names.
 SUBSCRIPTION_TESTS = Subscri|$(subst $() ,|,$(shell grep -ho '^func Test[A-Za-z0-9_]*' gateway/subscribe*_test.go | cut -d' ' -f2))

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"shardstream/broker/identity"
+	"shardstream/broker/storage/identity"
 )
 
 // checkMachine checks that a machine may become the host of a bundle that it has not had before.

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"shardstream/broker/restart"
+	"shardstream/broker/control/restart"
 	"shardstream/internal/wait"
 )
 

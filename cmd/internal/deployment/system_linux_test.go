@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"shardstream/broker/datadir"
+	"shardstream/broker/storage/datadir"
 )
 
 func TestProcessShowsItsDataDirectory(t *testing.T) {

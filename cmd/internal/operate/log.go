@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"shardstream/admin/health"
-	"shardstream/broker/datadir"
-	"shardstream/broker/recordlog"
+	"shardstream/broker/storage/datadir"
+	"shardstream/broker/storage/recordlog"
 	"shardstream/cmd/internal/cli"
 	"shardstream/internal/text"
 	"shardstream/stream"

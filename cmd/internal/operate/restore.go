@@ -13,7 +13,7 @@ import (
 
 	"shardstream/admin/health"
 	"shardstream/broker/backup"
-	"shardstream/broker/recordlog/vfs"
+	"shardstream/broker/storage/recordlog/vfs"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/internal/bucket"

@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"shardstream/broker"
-	"shardstream/broker/restart"
+	"shardstream/broker/control/restart"
 	"shardstream/cmd/internal/cli"
 	"shardstream/internal/tcp"
 )

@@ -16,9 +16,9 @@ import (
 	"github.com/alecthomas/kong"
 
 	"shardstream/broker"
-	"shardstream/broker/archive"
-	"shardstream/broker/member"
-	"shardstream/broker/restart"
+	"shardstream/broker/control/restart"
+	"shardstream/broker/membership/member"
+	"shardstream/broker/replication/archive"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/playground"

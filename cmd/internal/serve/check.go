@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"shardstream/broker"
-	"shardstream/broker/identity"
+	"shardstream/broker/storage/identity"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/gateway/access/audit"

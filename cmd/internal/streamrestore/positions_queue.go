@@ -3,7 +3,7 @@ package streamrestore
 import (
 	"context"
 
-	"shardstream/broker/queues/dispatch"
+	"shardstream/broker/consumers/queues/dispatch"
 	"shardstream/metadata"
 )
 

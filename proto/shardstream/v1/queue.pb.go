@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: shardstream/v1/queue.proto
 
-// Queues: the calls of gateways, and the entries of a ledger. broker/ledger/DESIGN.md explains them.
+// Queues: the calls of gateways, and the entries of a ledger. broker/consumers/ledger/DESIGN.md explains them.
 
 package shardstreamv1
 

@@ -5,7 +5,7 @@
 // source: shardstream/v1/replication.proto
 
 // Replication of shards: leaders call followers, and brokers report to the raft leader.
-// broker/replica/DESIGN.md explains the protocol and its fields.
+// broker/replication/replica/DESIGN.md explains the protocol and its fields.
 
 package shardstreamv1
 

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"shardstream/broker/recordlog"
+	"shardstream/broker/storage/recordlog"
 	"shardstream/internal/wait"
 	"shardstream/stream"
 )

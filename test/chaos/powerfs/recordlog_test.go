@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/broker/recordlog"
+	"shardstream/broker/storage/recordlog"
 	"shardstream/stream"
 	"shardstream/test/harness/form"
 )

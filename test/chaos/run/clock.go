@@ -22,9 +22,9 @@ func clockFile(dir, node string) string { return filepath.Join(dir, "clock-"+nod
 
 // SetClocks edits the program so that setClock can shift its clock.
 var SetClocks = mutants.Mutant{Name: "clocks", Edits: []mutants.Edit{
-	{"broker/link/clock.go", "import (\n", "import (\n\t\"os\"\n\t\"strconv\"\n"},
+	{"broker/membership/link/clock.go", "import (\n", "import (\n\t\"os\"\n\t\"strconv\"\n"},
 	{
-		"broker/link/clock.go", "func() int64 { return time.Now().UnixMilli() },",
+		"broker/membership/link/clock.go", "func() int64 { return time.Now().UnixMilli() },",
 		"func() int64 {\n" +
 			"\t\t\traw, _ := os.ReadFile(os.Getenv(\"" + clockVariable + "\"))\n" +
 			"\t\t\toff, _ := strconv.ParseInt(string(raw), 10, 64)\n" +

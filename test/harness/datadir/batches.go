@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"shardstream/broker/recordlog/block"
+	"shardstream/broker/storage/recordlog/block"
 	"shardstream/stream"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"shardstream/broker/recordlog/vfs"
+	"shardstream/broker/storage/recordlog/vfs"
 )
 
 // blockSize is the number of bytes that one bad sector makes unreadable.

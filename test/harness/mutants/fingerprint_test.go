@@ -71,7 +71,7 @@ func TestFingerprintFollowsCodeAndTests(t *testing.T) {
 
 func TestPackagesInArguments(t *testing.T) {
 	got := packagesIn("broker", []string{"-run", "TestA", ".", "./archive", "shardstream/gateway", "-runs=1"})
-	if want := []string{"broker", "broker/archive", "gateway"}; !slices.Equal(got, want) {
+	if want := []string{"broker", "broker/replication/archive", "gateway"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -119,10 +119,10 @@ var awsMutants = []mutants.Mutant{
 
 // The simulation has only a model of the leader, so a test with real brokers must catch these.
 var leaderMutants = []mutants.Mutant{
-	{Name: "leader-takes-any-offset", Rule: "M3", Edits: []mutants.Edit{{"broker/replica/leader.go", "b.HasOrigins() && b.Base() != r.log.End()", "false"}}},
+	{Name: "leader-takes-any-offset", Rule: "M3", Edits: []mutants.Edit{{"broker/replication/replica/leader.go", "b.HasOrigins() && b.Base() != r.log.End()", "false"}}},
 	{Name: "leader-takes-puts", Rule: "M3", Edits: []mutants.Edit{
-		{"broker/replica/leader.go", "b.HasOrigins() != r.view.Mirrored", "b.HasOrigins() && !r.view.Mirrored"},
-		{"broker/shards/data.go", "m != nil && !b.HasOrigins()", "m != nil && false"},
+		{"broker/replication/replica/leader.go", "b.HasOrigins() != r.view.Mirrored", "b.HasOrigins() && !r.view.Mirrored"},
+		{"broker/replication/shards/data.go", "m != nil && !b.HasOrigins()", "m != nil && false"},
 	}},
 }
 

@@ -77,7 +77,7 @@ LINK_NPM_PROGRAM = program=$(NODE_TOOLS)/shardstream-$$(node -p 'process.platfor
 
 ## Test the pytest fixture, the npm package's start() and the recipes of docs/develop/testing.md.
 test.packages: build test-python test-npm $(GOTESTSUM)
-	@$(GOTEST) -count=1 ./test/recipes
+	@$(GOTEST) -count=1 ./test/packaging/recipes
 
 ifeq ($(PYTHON),)
 lint.python test-python:
@@ -85,8 +85,8 @@ lint.python test-python:
 else
 ## Check the wheel with ruff and mypy.
 lint.python: $(PYTHON_TOOLS)/installed
-	$(PYTHON_TOOLS)/bin/ruff check --no-cache deploy/python test/install
-	$(PYTHON_TOOLS)/bin/ruff format --no-cache --diff deploy/python test/install
+	$(PYTHON_TOOLS)/bin/ruff check --no-cache deploy/python test/packaging/install
+	$(PYTHON_TOOLS)/bin/ruff format --no-cache --diff deploy/python test/packaging/install
 	$(PYTHON_TOOLS)/bin/mypy --cache-dir $(PYTHON_TOOLS)/mypy
 
 test-python: build $(PYTHON_TOOLS)/wheel-installed
@@ -111,12 +111,12 @@ test.install: $(if $(PYTHON),$(PYTHON_TOOLS)/installed)
 ifeq ($(and $(PYTHON),$(NPM)),)
 	@$(call skip,needs python3 and node)
 else
-	PYTHONDONTWRITEBYTECODE=1 $(PYTHON_TOOLS)/bin/pytest --verbose -rfEs --tb=short -p no:cacheprovider test/install
+	PYTHONDONTWRITEBYTECODE=1 $(PYTHON_TOOLS)/bin/pytest --verbose -rfEs --tb=short -p no:cacheprovider test/packaging/install
 endif
 
 ## Run the JUnit recipe of docs/develop/testing.md, and compile the Testcontainers recipe (needs Java 25 and Maven).
 test-outside.junit:
-	SHARDSTREAM_CLIENTS=1 $(GO) test -v -count=1 -run '^TestJava' ./test/recipes
+	SHARDSTREAM_CLIENTS=1 $(GO) test -v -count=1 -run '^TestJava' ./test/packaging/recipes
 
 ## Time a pytest suite of 50 tests with our fixture and with moto's server, and the start of a cluster of three.
 bench.fixture: build $(PYTHON_TOOLS)/wheel-installed $(NPM_LIBRARY)/package.json $(ORACLES)/installed

@@ -40,7 +40,7 @@ func (c *clock) now() time.Time          { return time.UnixMilli(c.ms.Load()).UT
 func (c *clock) advance(d time.Duration) { c.ms.Add(d.Milliseconds()) }
 
 // env is a gateway with a fake broker. The gateway listens on a real port. Use env for tests
-// that need faults, an exact clock or the calls to brokers. test/conformance checks the rest of the API.
+// that need faults, an exact clock or the calls to brokers. test/e2e/conformance checks the rest of the API.
 type env struct {
 	t      testing.TB
 	clock  *clock

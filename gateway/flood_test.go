@@ -14,7 +14,7 @@ import (
 )
 
 // These tests check a gateway with authentication against callers without a secret key, and against
-// greedy tenants. test/flood measures the same with the program.
+// greedy tenants. test/cluster/flood measures the same with the program.
 
 // listing returns a ListStreams request with a body of size bytes.
 func (e *env) listing(size int, headers ...string) *http.Request {

@@ -15,7 +15,7 @@ const (
 	typeCBOR = "application/x-amz-cbor-1.1"
 )
 
-// TestMalformedRequests adds to the rows "1.5 malformed" of test/conformance.
+// TestMalformedRequests adds to the rows "1.5 malformed" of test/e2e/conformance.
 func TestMalformedRequests(t *testing.T) {
 	e := newEnv(t)
 	for _, c := range []struct{ target, contentType, body, class string }{

@@ -42,7 +42,7 @@ var bans = []ban{
 	{
 		packages: []string{"broker/storage/recordlog", "broker/replication/replica", "broker/consumers/queues/dispatch"},
 		imports:  []string{"raftfsm", "broker/membership/link", "broker/membership/member", "internal/rpc", "internal/tcp", "google.golang.org/grpc"},
-		reason:   "test/sim runs it on a simulated network",
+		reason:   "test/faults/sim runs it on a simulated network",
 	},
 	{
 		packages: []string{"metadata", "placement"},

@@ -19,7 +19,7 @@ for name in broker gateway operator networkpolicy; do
 done
 render certificates.yaml cert-manager --set tls.issuer=cert-manager
 
-# With these sums, test/deploy notices stale files without Helm.
+# With these sums, test/packaging/deploy notices stale files without Helm.
 export LC_ALL=C
 sha256sum helm/render.sh helm/shardstream/values.yaml helm/shardstream/templates/*.* \
 	cert-manager/certificates.yaml kubernetes/broker.yaml kubernetes/gateway.yaml kubernetes/networkpolicy.yaml kubernetes/operator.yaml >helm/rendered.sum

@@ -109,7 +109,7 @@ dist: $(RELEASE_TOOLS)/installed
 # The test gets its own mounts, network and processes, so that it leaves nothing on the machine.
 ## Install each package of dist/ and a clone, and put and read a record with each (root, Debian).
 test-outside.dist: dist
-	SHARDSTREAM_DIST=$(abspath dist) $(GO) test -v -count=1 -timeout 30m -exec 'unshare --mount --net --pid --kill-child --mount-proc' ./test/dist
+	SHARDSTREAM_DIST=$(abspath dist) $(GO) test -v -count=1 -timeout 30m -exec 'unshare --mount --net --pid --kill-child --mount-proc' ./test/packaging/dist
 
 # deb writes only the deb for this machine's processor, to $(WORK)/shardstream.deb.
 deb: $(RELEASE_TOOLS)/installed
@@ -126,7 +126,7 @@ $(RELEASED)/%.deb: | $(RELEASE_TOOLS)/installed
 	cd $@.tree && make -f $(CURDIR)/deploy/release/release.mk deb GO=$(GO) CACHE=$(abspath $(CACHE))
 	mv $@.tree/$(WORK)/shardstream.deb $@ && rm -rf $@.tree
 
-# The system that test/hosts boots. It comes from apt's mirror, or else from debootstrap's default.
+# The system that test/packaging/hosts boots. It comes from apt's mirror, or else from debootstrap's default.
 DEBIAN        ?= bookworm
 DEBIAN_MIRROR ?= $(firstword $(shell apt-get indextargets --format '$$(REPO_URI)' 'Label: Debian' 2>/dev/null))
 $(CACHE)/debian-$(DEBIAN).tar:
@@ -140,7 +140,7 @@ $(CACHE)/debian-$(DEBIAN).tar:
 test-outside.hosts: $(CACHE)/debian-$(DEBIAN).tar $(PREVIOUS_DEB) deb clients $(LAKE)/minio/bin/minio
 	SHARDSTREAM_DEBIAN=$(abspath $<) SHARDSTREAM_DEB=$(abspath $(WORK))/shardstream.deb SHARDSTREAM_PREVIOUS_DEB=$(PREVIOUS_DEB) \
 	  SHARDSTREAM_LAKE=$(abspath $(LAKE)) \
-	  $(GO) test -v -short -count=1 -timeout 55m -run '$(RUN)' -exec 'unshare --mount --net --cgroup --pid --kill-child --mount-proc' ./test/hosts
+	  $(GO) test -v -short -count=1 -timeout 55m -run '$(RUN)' -exec 'unshare --mount --net --cgroup --pid --kill-child --mount-proc' ./test/packaging/hosts
 
 # A script starts qemu, so the machine needs no binfmt_misc. Without it, the program can't start itself, so the subtests that
 # run `shardstream work` are left out. The tests of readers and encryption run the assembly of libraries.

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # usage: test/clients/install.sh [NAME...]
 #
-# Installs the client libraries that test/realclients runs, in the versions that
+# Installs the client libraries that test/e2e/realclients runs, in the versions that
 # their lock files and pom.xml files name. Without names, it installs all
 # components. For each component it writes one of two files into .cache/clients:
 #   NAME.installed   a checksum of the component's sources; as long as they stay

@@ -9,7 +9,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
-	"shardstream/test/chaos/network"
+	"shardstream/test/faults/chaos/network"
 	"shardstream/test/harness/proctest"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/test/chaos/network"
+	"shardstream/test/faults/chaos/network"
 	"shardstream/test/harness/proctest"
 )
 

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/test/chaos/lab"
-	"shardstream/test/chaos/network"
+	"shardstream/test/faults/chaos/lab"
+	"shardstream/test/faults/chaos/network"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 )

@@ -21,8 +21,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/internal/wait"
-	"shardstream/test/chaos/lab"
-	"shardstream/test/chaos/network"
+	"shardstream/test/faults/chaos/lab"
+	"shardstream/test/faults/chaos/network"
 	"shardstream/test/harness/lake"
 	"shardstream/test/harness/proctest"
 )

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/test/chaos/network"
+	"shardstream/test/faults/chaos/network"
 	harness "shardstream/test/harness/cluster"
 )
 

@@ -17,8 +17,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/test/chaos/network"
-	"shardstream/test/chaos/powerfs"
+	"shardstream/test/faults/chaos/network"
+	"shardstream/test/faults/chaos/powerfs"
 	harness "shardstream/test/harness/cluster"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"

@@ -16,7 +16,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/internal/wait"
-	"shardstream/test/chaos/network"
+	"shardstream/test/faults/chaos/network"
 	harness "shardstream/test/harness/cluster"
 	"shardstream/test/harness/proctest"
 )

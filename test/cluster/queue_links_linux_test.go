@@ -13,7 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/internal/mtls"
-	"shardstream/test/chaos/network"
+	"shardstream/test/faults/chaos/network"
 	"shardstream/test/harness/certs"
 	harness "shardstream/test/harness/cluster"
 	"shardstream/test/harness/proctest"

@@ -17,7 +17,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/test/chaos/powerfs"
+	"shardstream/test/faults/chaos/powerfs"
 	"shardstream/test/harness/proctest"
 )
 

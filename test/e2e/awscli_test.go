@@ -54,7 +54,7 @@ func pattern(expects string) *regexp.Regexp {
 }
 
 // TestGuides follows the first pages as a newcomer does: one after the other, with one node. It leaves
-// the tutorial's Java program to test/realclients.
+// the tutorial's Java program to test/e2e/realclients.
 func TestGuides(t *testing.T) {
 	t.Parallel()
 	followPages(t, []string{"README.md", "docs/start/tutorial.md", "docs/start/concepts.md"})

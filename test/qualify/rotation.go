@@ -56,7 +56,7 @@ func clientSuites() []suite {
 	return []suite{
 		{
 			name: "clients", limit: 4 * time.Hour, markdown: `^(TestClicksPage|TestTutorialKCL)$`,
-			list: "grep -rh '^func Test' test/realclients", steps: matches(`^func (Test\w+)\(t `),
+			list: "grep -rh '^func Test' test/e2e/realclients", steps: matches(`^func (Test\w+)\(t `),
 			command: `make test-outside ONLY=clients RUN="^$1\z"`, proof: goTestPassed,
 			excused: `SKIP: \S+/lifion\S*fanout `, // it always calls AWS
 		},

@@ -43,7 +43,7 @@ const (
 	episodePassed = `faults .*: ok$`
 	figures       = `^\| .*\d|\d/s\b|ns/op`
 	everyStep     = `^`
-	chaosProgram  = "go run ./test/chaos/cmd/shardstream-chaos"
+	chaosProgram  = "go run ./test/faults/chaos/cmd/shardstream-chaos"
 	minio         = ".cache/lake/minio/bin"
 
 	// leftToOthers matches the reasons of the tests that belong to another part, to a long form or to a benchmark.

@@ -9,7 +9,7 @@ func TestOmissions(t *testing.T) {
 	const (
 		pass    = "--- PASS: TestA (0.00s)\n"
 		done    = "DONE 9 tests, 2 skipped in 1.2s\n"
-		summary = done + "\nSkipped, and why:\n  run make test-outside ONLY=oracles\n      test/oracles.TestA\n"
+		summary = done + "\nSkipped, and why:\n  run make test-outside ONLY=oracles\n      test/e2e/oracles.TestA\n"
 		episode = "kill seed 1 3 faults 100 put: ok\n"
 	)
 	for _, c := range []struct {
@@ -17,7 +17,7 @@ func TestOmissions(t *testing.T) {
 		passes        bool
 	}{
 		{"ci", summary + "make test\n  indented\n", true},
-		{"ci", summary + "  needs root for network namespaces\n      test/chaos.TestB\n", false},
+		{"ci", summary + "  needs root for network namespaces\n      test/faults/chaos.TestB\n", false},
 		{"ci", summary + "  boto3 is missing (make test installs it, and needs python3 and node for that)\n", false},
 		{"ci", done + "  ﹣ pages (0.1ms) # `make test-long` runs it\n", true},
 		{"ci", done + "﹣ mocks (0.1ms) # needs a network with only loopback\n", false},
@@ -34,7 +34,7 @@ func TestOmissions(t *testing.T) {
 		{"disasters", pass + "    --- SKIP: TestBuckets/s3 (0.00s)\n", false},
 		{"disasters", pass + "NOTE: no minio: the backups go to a directory, and S3 is not tested.\n", false},
 		{"clients", pass + "NOTE: flink could not be installed: 404\n", false},
-		{"packages", "ok  \tshardstream/test/dist\t0.01s\n", false},
+		{"packages", "ok  \tshardstream/test/packaging/dist\t0.01s\n", false},
 		{"mutants", pass + "testing: warning: no tests to run\n", false},
 		{"chaos-two", episode, true},
 		{"chaos-two", episode + "NOTE: the alerts are not checked: no promtool\n", false},

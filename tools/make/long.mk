@@ -24,12 +24,12 @@ test-long.disasters:
 
 ## Follow the disaster recovery page, and kill either site during each step.
 test-long.failback:
-	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 60m -run 'TestKillDuringEachStep' ./test/failback
+	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 60m -run 'TestKillDuringEachStep' ./test/cluster/failback
 
 # Unless you set SEED, the test chooses its first seed.
 ## Run the disaster recovery page's commands with an operator's mistakes, from 20 seeds (about three minutes).
 test-long.sites:
-	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 30m ./test/model/sites $(if $(filter-out file,$(origin SEED)),-from=$(SEED))
+	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 30m ./test/faults/model/sites $(if $(filter-out file,$(origin SEED)),-from=$(SEED))
 
 # Needs root. SHARDSTREAM_MINUTES shortens the three runs without a fault.
 ## Measure the recovery from bad links and slow disks, and check for false alarms (an hour).
@@ -53,18 +53,18 @@ test-long.overload:
 # PROGRAM is the absolute path of another binary to measure. RUN selects floods.
 ## Flood the API without a key, and print memory and the latency of good clients (four minutes).
 test-long.floods:
-	SHARDSTREAM_LONG=1 SHARDSTREAM_PROGRAM=$(PROGRAM) $(GO) test -v -count=1 -timeout 20m -run '(TestFloods|TestProducersBeyond)/$(RUN)' ./test/flood
+	SHARDSTREAM_LONG=1 SHARDSTREAM_PROGRAM=$(PROGRAM) $(GO) test -v -count=1 -timeout 20m -run '(TestFloods|TestProducersBeyond)/$(RUN)' ./test/cluster/flood
 
 # Needs root, because it makes network namespaces and mounts. It prints its seed. CHAOS passes flags, such as
 # CHAOS='--queues --leases --report other.html'. CHAOS=--help lists them.
 HOURS ?= 0.5
 ## Break clusters in every way for HOURS (half an hour), and check what clients saw. Report: chaos.html.
 test-long.chaos: $(if $(UNKNOWN),,$(RELEASED)/shardstream-$(PREVIOUS)) | build
-	$(GO) run ./test/chaos/cmd/shardstream-chaos --program $(abspath $(BIN)) --hours $(HOURS) --report chaos.html $(if $^,--before $^) $(CHAOS)
+	$(GO) run ./test/faults/chaos/cmd/shardstream-chaos --program $(abspath $(BIN)) --hours $(HOURS) --report chaos.html $(if $^,--before $^) $(CHAOS)
 
 ## Check that the part chaos detects builds that lack one protection each (under an hour).
 test-long.saboteurs:
-	$(GO) run ./test/chaos/cmd/shardstream-chaos --saboteurs all $(CHAOS)
+	$(GO) run ./test/faults/chaos/cmd/shardstream-chaos --saboteurs all $(CHAOS)
 
 # MUTANTS selects tests, and MUTATED their packages.
 MUTANTS := Mutant
@@ -83,13 +83,13 @@ mutant-names:
 AGE ?= 1h
 ## Run one cluster with all features for AGE (an hour), and check that nothing grows without a reason.
 test-long.aging:
-	SHARDSTREAM_AGING=$(AGE) $(GO) test -v -count=1 -timeout 0 ./test/aging
+	SHARDSTREAM_AGING=$(AGE) $(GO) test -v -count=1 -timeout 0 ./test/cluster/aging
 
 # Needs root and haproxy. The test makes its own network namespaces.
 SEED ?= 1
 ## Rehearse a bad week in production, with two faults at a time in the order of SEED (root; about ten minutes).
 test-long.rehearsal: $(LAKE)/minio/bin/minio
-	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_REHEARSAL=$(SEED) PATH="$$PATH:/usr/sbin" $(GO) test -v -count=1 -timeout 30m ./test/rehearsal
+	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_REHEARSAL=$(SEED) PATH="$$PATH:/usr/sbin" $(GO) test -v -count=1 -timeout 30m ./test/cluster/rehearsal
 
 FUZZTIME ?= 20s
 FUZZ      = $(shell git grep --no-index --exclude-standard -o '^func Fuzz[A-Za-z0-9_]*' -- '*_test.go' | sed 's|/[^/]*:.*func |:|')

@@ -11,24 +11,24 @@ test-outside:
 ## Test with SDKs, the KCL, the KPL and tools such as Flink and Terraform, and print a table of what works.
 test-outside.clients: clients $(if $(filter .,$(RUN)),test-outside.failover)
 	@test/clients/install.sh $(CLIENTS)
-	$(GO) list -deps -test ./cmd/shardstream ./test/realclients >/dev/null # downloads the modules
-	SHARDSTREAM_CLIENTS=1 $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 150m -run '$(RUN)' ./test/realclients
+	$(GO) list -deps -test ./cmd/shardstream ./test/e2e/realclients >/dev/null # downloads the modules
+	SHARDSTREAM_CLIENTS=1 $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 150m -run '$(RUN)' ./test/e2e/realclients
 
 ## Follow the disaster recovery page with 50 streams, and with applications of KCL 2, KCL 3 and Spring.
 test-outside.failover:
 	@test/clients/install.sh kcl2 kcl3 spring
-	$(GO) list -deps -test ./cmd/shardstream ./test/failback >/dev/null # downloads the modules
-	SHARDSTREAM_CLIENTS=1 $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 30m -run TestProcedure ./test/failback
+	$(GO) list -deps -test ./cmd/shardstream ./test/cluster/failback >/dev/null # downloads the modules
+	SHARDSTREAM_CLIENTS=1 $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 30m -run TestProcedure ./test/cluster/failback
 
 ORACLES := $(CACHE)/oracles
 ## Compare the lease store with dynalite and moto on generated requests, and a mirror with kinesalite (four minutes).
 test-outside.oracles: $(ORACLES)/installed
-	$(GO) list -deps -test ./cmd/shardstream ./test/oracles >/dev/null # downloads the modules
-	SHARDSTREAM_ORACLES=$(abspath $(ORACLES)) $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 60m -run '$(RUN)' ./test/oracles
+	$(GO) list -deps -test ./cmd/shardstream ./test/e2e/oracles >/dev/null # downloads the modules
+	SHARDSTREAM_ORACLES=$(abspath $(ORACLES)) $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 60m -run '$(RUN)' ./test/e2e/oracles
 
-$(ORACLES)/installed: test/oracles/package-lock.json test/oracles/requirements.txt
-	mkdir -p $(@D) && cp test/oracles/package*.json $(@D) && cd $(@D) && npm ci --no-audit --no-fund --silent
-	python3 -m venv $(@D)/venv && $(@D)/venv/bin/pip install --quiet --disable-pip-version-check -r test/oracles/requirements.txt
+$(ORACLES)/installed: test/e2e/oracles/package-lock.json test/e2e/oracles/requirements.txt
+	mkdir -p $(@D) && cp test/e2e/oracles/package*.json $(@D) && cd $(@D) && npm ci --no-audit --no-fund --silent
+	python3 -m venv $(@D)/venv && $(@D)/venv/bin/pip install --quiet --disable-pip-version-check -r test/e2e/oracles/requirements.txt
 	touch $@
 
 # The servers and readers of package test/harness/lake. RUN selects tests.
@@ -78,7 +78,7 @@ $(CACHE)/kubernetes-$(KUBERNETES)/bin/helm:
 ## Install the chart in a real Kubernetes, and update, break and scale it under load (root; about 45 minutes).
 test-outside.kubernetes: $(KUBERNETES_BIN)/helm $(if $(UNKNOWN),,$(RELEASED)/shardstream-$(PREVIOUS) $(RELEASED)/tree-$(PREVIOUS)) | $(LAKE)/minio/bin/minio
 	SHARDSTREAM_BEFORE=$(word 2,$^) SHARDSTREAM_BEFORE_TREE=$(word 3,$^) \
-	  $(WITH_KUBERNETES) SHARDSTREAM_KUBERNETES=1 $(GO) test -C test/kubernetes -v -count=1 -timeout 90m -run '/($(RUN))'
+	  $(WITH_KUBERNETES) SHARDSTREAM_KUBERNETES=1 $(GO) test -C test/packaging/kubernetes -v -count=1 -timeout 90m -run '/($(RUN))'
 
 # Needs Debian's packages nginx and haproxy.
 ## Run the shipped configurations of nginx and HAProxy in front of two gateways.

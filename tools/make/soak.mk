@@ -16,17 +16,20 @@ long-files = $(shell grep -lE 'SHARDSTREAM_LONG|long\(\)|longUnless' $(1:%=%/*_t
 long-forms = $(SOAK_TEST) -run "^($$(grep -ho '^func Test[A-Za-z0-9_]*' $(long-files) | cut -c6- | paste -sd'|' -))$$" $1
 
 soak-packages:
-	$(call long-forms,./broker/membership/founding ./broker/storage/recordlog ./gateway ./raftfsm ./test/chaos/powerfs)
+	$(call long-forms,./broker/membership/founding ./broker/storage/recordlog ./gateway ./raftfsm ./test/faults/chaos/powerfs)
 
 soak-broker:
 	$(call long-forms,./broker)
 
 # Unless you set SEED, the model test chooses its seeds.
 soak-model:
-	$(SOAK_TEST) ./test/model $(if $(filter-out file,$(origin SEED)),-from=$(SEED))
+	$(SOAK_TEST) ./test/faults/model $(if $(filter-out file,$(origin SEED)),-from=$(SEED))
 
-soak-conformance soak-sweep: soak-%:
-	$(SOAK_TEST) ./test/$*
+soak-conformance:
+	$(SOAK_TEST) ./test/e2e/conformance
+
+soak-sweep:
+	$(SOAK_TEST) ./test/faults/sweep
 
 soak-workers:
 	$(SOAK_TEST) -run TestWorkSurvives ./test/e2e
@@ -44,13 +47,13 @@ soak-mirrors:
 SIM_FLAGS = -tags=invariants -from=$(SEED) $(addprefix -runs=,$(SCHEDULES))
 
 soak-sim-all:
-	$(SOAK_TEST) -run '^TestSchedules$$' ./test/sim $(SIM_FLAGS)
+	$(SOAK_TEST) -run '^TestSchedules$$' ./test/faults/sim $(SIM_FLAGS)
 
 soak-sim-two:
-	$(SOAK_TEST) -run '^TestSchedulesWithTwo$$' ./test/sim $(SIM_FLAGS)
+	$(SOAK_TEST) -run '^TestSchedulesWithTwo$$' ./test/faults/sim $(SIM_FLAGS)
 
 soak-sim-others:
-	$(SOAK_TEST) -skip 'Mutant|^TestSchedules(WithTwo)?$$' ./test/sim $(SIM_FLAGS)
+	$(SOAK_TEST) -skip 'Mutant|^TestSchedules(WithTwo)?$$' ./test/faults/sim $(SIM_FLAGS)
 
 # The cluster tests that have a long form run in both acknowledgement modes.
 SOAK_KILLS     := TestClusterSurvivesKills|TestSubscriptionsSurviveKills|TestRollingRestart|TestMappingsUnderFaults|TestForwardingSurvives
@@ -72,7 +75,7 @@ soak-cluster-%:
 	$(SOAK_CLUSTER) -skip '$(SOAK_KILLS)|$(SOAK_SCALING)|$(SOAK_DISASTERS)|TestLinks|TestLargeCluster|TestOverload|TestWideReplays' ./test/cluster
 
 soak-chaos-%:
-	SHARDSTREAM_ACKNOWLEDGE=$* $(GOTEST_EACH) $(SOAK_FLAGS) ./test/chaos
+	SHARDSTREAM_ACKNOWLEDGE=$* $(GOTEST_EACH) $(SOAK_FLAGS) ./test/faults/chaos
 
 # These steps include all of `make test ONLY=race`, with more packages and all seeds.
 SOAK_RACE = GOGC=400 $(RACE_ENV) $(GOTEST) -race $(SOAK_FLAGS)
@@ -81,5 +84,5 @@ soak-race-broker soak-race-gateway: soak-race-%:
 	$(if $(RACE),$(SOAK_RACE) ./$*/...,$(call skip,needs a C compiler))
 
 soak-race-others:
-	$(if $(RACE),$(SOAK_RACE) ./test/chaos/powerfs \
-	  $$($(UNITS) | grep -vE '^shardstream/(broker|gateway|placement|metadata$$|test/sim$$)'),$(call skip,needs a C compiler))
+	$(if $(RACE),$(SOAK_RACE) ./test/faults/chaos/powerfs \
+	  $$($(UNITS) | grep -vE '^shardstream/(broker|gateway|placement|metadata$$|test/faults/sim$$)'),$(call skip,needs a C compiler))

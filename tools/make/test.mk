@@ -53,7 +53,7 @@ GOTEST_EACH = $(call gotestsum,testname) -- $(TEST_FLAGS)
 
 # UNITS lists the packages that have tests and no part of their own.
 UNITS = $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... \
-  | grep -vE '/test/(model|model/sites|sweep|compat|recipes|conformance|e2e|failback|readers|cluster|flood|chaos|chaos/powerfs)$$'
+  | grep -vE '/test/(faults/(model|model/sites|sweep|chaos|chaos/powerfs)|compat|packaging/recipes|e2e|e2e/(conformance|readers)|cluster|cluster/(failback|flood))$$'
 
 # $(call packages-with,PATTERN) returns the packages in whose tests a line matches.
 packages-with = $(addprefix ./,$(sort $(dir $(shell git grep --no-index --exclude-standard -l '$1' -- '*_test.go'))))
@@ -101,35 +101,35 @@ test.unit: build $(GOTESTSUM)
 
 ## Compare the binary with the Kinesis API row by row, in JSON and CBOR.
 test.conformance: build $(GOTESTSUM)
-	@$(GOTEST) $(SHORT) -count=1 ./test/conformance
+	@$(GOTEST) $(SHORT) -count=1 ./test/e2e/conformance
 
 # With clients as a prerequisite, make would start this suite last.
 ## Test the binary with real clients: AWS CLI, boto3, Go and JS SDKs. Kill it with kill -9.
 test.e2e: build $(GOTESTSUM)
 	@$(MAKE) --no-print-directory clients
-	@$(GOTEST_EACH) $(SHORT) -count=1 $(if $(SHORT),-parallel 4) ./test/e2e ./test/failback
+	@$(GOTEST_EACH) $(SHORT) -count=1 $(if $(SHORT),-parallel 4) ./test/e2e ./test/cluster/failback
 
 ## Test each kind of reader against each event, such as a disabled key, a trim or a failover.
 test.readers: build $(GOTESTSUM)
-	@$(GOTEST) -count=1 -parallel 6 ./test/readers
+	@$(GOTEST) -count=1 -parallel 6 ./test/e2e/readers
 
 ## Kill, pause and break clusters of real processes under load.
 test.cluster: build $(GOTESTSUM)
-	@$(GOTEST_EACH) $(SHORT) -count=1 $(if $(SHORT),-parallel 4) ./test/cluster ./test/chaos/powerfs ./test/flood
+	@$(GOTEST_EACH) $(SHORT) -count=1 $(if $(SHORT),-parallel 4) ./test/cluster ./test/faults/chaos/powerfs ./test/cluster/flood
 
 # It waits for the other parts. Beside them, brokers stall for lack of processor time, and their leaders rightly keep
 # them out of the in-sync sets for minutes, so the cluster does not become healthy.
 ## Break a cluster's network, disks and processes, and check what clients saw (root).
 test.chaos: build $(GOTESTSUM) | $(filter-out test.chaos,$(filter test.%,$(MAKECMDGOALS)))
-	@$(GOTEST_EACH) $(SHORT) -count=1 ./test/chaos
+	@$(GOTEST_EACH) $(SHORT) -count=1 ./test/faults/chaos
 
 ## Combine all features and operators' mistakes from fixed seeds, and compare the binary with a model.
 test.model: build $(GOTESTSUM)
-	@$(GOTEST_EACH) $(SHORT) -count=1 ./test/model/...
+	@$(GOTEST_EACH) $(SHORT) -count=1 ./test/faults/model/...
 
 ## Fail a seeded sample of the binary's file operations, restart it, and count the records.
 test.sweep: build $(GOTESTSUM)
-	@$(GOTEST) $(SHORT) -count=1 ./test/sweep
+	@$(GOTEST) $(SHORT) -count=1 ./test/faults/sweep
 
 ## Test the binary's console in headless Chromium.
 test.console: build
@@ -150,7 +150,7 @@ RACE_ENV = $(if $(RACE),CGO_ENABLED=1 GORACE=atexit_sleep_ms=0)
 # The race detector makes a test up to ten times slower. These packages mostly compute in one goroutine or
 # start processes, so only `make test-long ONLY=soak` runs them with it.
 PLAIN := /(cmd/shardstream|cmd/internal/(cli|connect|serve|use|operate)|admin/lag|metadata|placement.*|stream|internal/leasestore)$$
-PLAIN := $(PLAIN)|/(gateway/kinesis|gateway/delivery/channels/iceberg.*|test|test/(sim|deploy|chaos/lab|kubernetes|oracles|realclients))$$
+PLAIN := $(PLAIN)|/(gateway/kinesis|gateway/delivery/channels/iceberg.*|test|test/(faults/(sim|chaos/lab)|packaging/(deploy|kubernetes)|e2e/(oracles|realclients)))$$
 # It slows these tests down most.
 LARGE := TestScannedPutsMatchTheExactDecoder|TestShardListsCoverOnce|TestGetRecordsSize|TestLargeBatchIsSplitIntoEvents|TestDistinctNamesCostNothing
 LARGE := $(LARGE)|TestExportsGiveTheSheetOrStopWithACure
@@ -174,10 +174,10 @@ test.race-fanout: $(GOTESTSUM)
 ## On request: vet the code for Linux and macOS on arm64, and test the code that macOS uses, on Linux, with the build tag portable.
 test.portable: $(GOTESTSUM)
 	GOOS=linux GOARCH=arm64 $(GO) vet ./...
-	GOOS=darwin GOARCH=arm64 $(GO) vet $$(GOOS=darwin $(GO) list ./... | grep -v /test/chaos) # the chaos tests need Linux
+	GOOS=darwin GOARCH=arm64 $(GO) vet $$(GOOS=darwin $(GO) list ./... | grep -v /test/faults/chaos) # the chaos tests need Linux
 	@GOFLAGS="$$GOFLAGS -tags=portable" $(GOTEST) -count=1 ./cmd/internal/work ./cmd/internal/function ./cmd/internal/playground
 	@GOFLAGS="$$GOFLAGS -tags=portable" $(GOTEST_EACH) -count=1 -run '^(TestRecordLog|TestDev|TestKillUnderLoad|TestWork.*|TestPlayground)$$' \
-	  ./test/chaos/powerfs ./test/e2e ./test/cluster
+	  ./test/faults/chaos/powerfs ./test/e2e ./test/cluster
 
 ifeq ($(UNKNOWN),)
 # -parallel, because the clusters mostly wait for raft's snapshots.

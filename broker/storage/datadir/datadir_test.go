@@ -23,7 +23,7 @@ func TestSecondProcessIsRefused(t *testing.T) {
 }
 
 // TestMakeDir creates directories, accepts existing ones, and refuses files.
-// test/chaos/powerfs checks that the directories survive a power loss.
+// test/faults/chaos/powerfs checks that the directories survive a power loss.
 func TestMakeDir(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a", "b")
 	for range 2 {

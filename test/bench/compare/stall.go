@@ -13,7 +13,7 @@ import (
 
 	"shardstream/test/bench/servers"
 	"shardstream/test/bench/workload"
-	"shardstream/test/chaos/powerfs"
+	"shardstream/test/faults/chaos/powerfs"
 )
 
 const stallLength = 300 * time.Millisecond

@@ -10,7 +10,7 @@ import (
 
 	"shardstream/internal/wait"
 	"shardstream/test/bench/servers"
-	"shardstream/test/chaos/network"
+	"shardstream/test/faults/chaos/network"
 	"shardstream/test/harness/cluster"
 )
 

@@ -1,4 +1,4 @@
-"""A handler that fails once in each way. test/realclients/emulator_test.go describes what it must do."""
+"""A handler that fails once in each way. test/e2e/realclients/emulator_test.go describes what it must do."""
 
 import base64
 import os

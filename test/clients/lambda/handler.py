@@ -1,4 +1,4 @@
-"""A handler with Powertools' batch processor. test/realclients/lambda_test.go describes what it must do."""
+"""A handler with Powertools' batch processor. test/e2e/realclients/lambda_test.go describes what it must do."""
 
 import os
 from typing import Any

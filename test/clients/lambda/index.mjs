@@ -1,4 +1,4 @@
-// A handler for Node.js. test/realclients/lambda_test.go describes what it must do.
+// A handler for Node.js. test/e2e/realclients/lambda_test.go describes what it must do.
 import { existsSync, mkdirSync } from "node:fs";
 
 export async function handler(event) {

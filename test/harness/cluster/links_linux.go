@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"shardstream/test/chaos/network"
+	"shardstream/test/faults/chaos/network"
 	"shardstream/test/harness/proctest"
 )
 

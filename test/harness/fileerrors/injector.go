@@ -1,5 +1,5 @@
 // Package fileerrors sweeps file errors through a program: it lists the file operations of one run, and
-// then repeats the run with an error at each of them. test/sweep/DESIGN.md describes the sweep.
+// then repeats the run with an error at each of them. test/faults/sweep/DESIGN.md describes the sweep.
 package fileerrors
 
 import (

@@ -70,7 +70,7 @@ func TestFingerprintFollowsCodeAndTests(t *testing.T) {
 }
 
 func TestPackagesInArguments(t *testing.T) {
-	got := packagesIn("broker", []string{"-run", "TestA", ".", "./archive", "shardstream/gateway", "-runs=1"})
+	got := packagesIn("broker", []string{"-run", "TestA", ".", "./replication/archive", "shardstream/gateway", "-runs=1"})
 	if want := []string{"broker", "broker/replication/archive", "gateway"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}

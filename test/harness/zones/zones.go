@@ -4,7 +4,7 @@
 // a netfilter queue, and a real-time process releases it when it is due. No payload is copied, and packets within
 // a zone skip the queue. Bandwidth is unlimited. The package needs Linux, root, ip, iptables and setpriv.
 //
-// To cut or narrow links, use test/chaos/network, which copies each frame and so needs more CPU.
+// To cut or narrow links, use test/faults/chaos/network, which copies each frame and so needs more CPU.
 package zones
 
 import (

@@ -17,7 +17,7 @@ import (
 	"shardstream/stream"
 )
 
-// memoryLog is a Log that commits at once. test/sim runs the Leader on real replicas.
+// memoryLog is a Log that commits at once. test/faults/sim runs the Leader on real replicas.
 type memoryLog struct {
 	start   stream.Offset
 	batches []stream.Batch

@@ -1,4 +1,4 @@
-// Command lambda is a handler with aws-lambda-go. test/realclients/lambda_test.go describes what it must
+// Command lambda is a handler with aws-lambda-go. test/e2e/realclients/lambda_test.go describes what it must
 // do. With the argument "windows", it prints the sum of each window's records.
 package main
 

@@ -43,6 +43,7 @@ func (f facts) addServers(t *testing.T, p program, routes, targets []string) {
 	f.addOperations(t, replicated, targets)
 	f.addRoutes(t, replicated, routes, replicated.Nodes()[0], replicated.Nodes()[len(three)])
 	f.addMetrics(t, replicated, w)
+	f.addStoppedApplication(t, replicated)
 	f.addCommands(t, replicated)
 	f.addRetries(t, replicated, w)
 	replicated.stop(t, syscall.SIGKILL)
@@ -112,6 +113,23 @@ func (f facts) addCompressionRatios(t *testing.T, s *site, w *work) {
 	if s.mirrorTrims {
 		add("stream describe recent", ".compressionRatio", "source")
 	}
+}
+
+// addStoppedApplication describes the KCL application again once it counts as stopped. Its leases count as held for half
+// a minute, so on a fast machine the view shows no trouble yet.
+func (f facts) addStoppedApplication(t *testing.T, s *site) {
+	t.Helper()
+	if !s.leases {
+		return
+	}
+	const line = "consumers describe billing"
+	s.await(t, func() error {
+		f.addOutput(line, s.json(t, strings.Fields(line)...))
+		if f["output "+line+": .consumers[].troubles"] == nil {
+			return errors.New("the application has no trouble")
+		}
+		return nil
+	})
 }
 
 // addCommands adds the JSON of the commands that a view does not run.

@@ -14,7 +14,7 @@ require (
 	github.com/aws/aws-sdk-go-v2/feature/ec2/imds v1.20.24
 	github.com/aws/aws-sdk-go-v2/service/kinesis v1.60.10
 	github.com/aws/aws-sdk-go-v2/service/kms v1.66.7
-	github.com/aws/aws-sdk-go-v2/service/lambda v1.122.9
+	github.com/aws/aws-sdk-go-v2/service/lambda v1.123.0
 	github.com/aws/aws-sdk-go-v2/service/s3 v1.119.10
 	github.com/aws/aws-sdk-go-v2/service/sts v1.57.10
 	github.com/aws/smithy-go v1.35.1
@@ -23,7 +23,6 @@ require (
 	github.com/fxamacker/cbor/v2 v2.10.0
 	github.com/go-jose/go-jose/v4 v4.1.9
 	github.com/google/btree v1.1.3
-	github.com/google/uuid v1.6.0
 	github.com/hanwen/go-fuse/v2 v2.12.1
 	github.com/hashicorp/go-hclog v1.6.3
 	github.com/hashicorp/go-immutable-radix v1.3.1
@@ -82,6 +81,7 @@ require (
 	github.com/fatih/color v1.19.0 // indirect
 	github.com/go-logr/logr v1.4.4 // indirect
 	github.com/go-logr/stdr v1.2.2 // indirect
+	github.com/google/uuid v1.6.0 // indirect
 	github.com/grpc-ecosystem/grpc-gateway/v2 v2.35.0 // indirect
 	github.com/hashicorp/errwrap v1.1.0 // indirect
 	github.com/hashicorp/go-metrics v0.6.1 // indirect

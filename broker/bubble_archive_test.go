@@ -12,8 +12,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"shardstream/broker/membership/link"
 	"shardstream/broker/replication/archive"
@@ -640,7 +639,7 @@ func (a *archived) refound(oldRaft string) string {
 	c.nodes[2].killAndWait()
 	n.expectErrors()
 	node := n.broker()
-	order := &pb.RefoundRequest{SuccessorId: uuid.NewString(), Founder: true, DiskId: node.identity.DiskID}
+	order := &pb.RefoundRequest{SuccessorId: uuid.New().String(), Founder: true, DiskId: node.identity.DiskID}
 	c.await("the node accepts the order", func() bool { _, err := node.recovery.Refound(a.ctx, order); return err == nil })
 	n.process.Wait()
 	must(c.t, errors.Join(os.RemoveAll(n.dir+"/raft"), os.CopyFS(n.dir+"/raft", os.DirFS(oldRaft))))
@@ -962,6 +961,6 @@ func TestArchiveMutants(t *testing.T) {
 		{"more skipped than given up", "GiveUp", mutants.Edit{keys, "min(c.To, span.End, until)", "min(c.To, span.End, max(until, c.To))"}},
 	} {
 		mutant := mutants.Mutant{Name: m.name, Rule: m.name, Edits: []mutants.Edit{m.edit}}
-		mutant.Catch(t, false, `--- FAIL(?s:.*)\.go:\d+: (.*)`, "-run", "BubbleArchive"+m.test+"|Test"+m.test+"_T3", ".", "./archive")
+		mutant.Catch(t, false, `--- FAIL(?s:.*)\.go:\d+: (.*)`, "-run", "BubbleArchive"+m.test+"|Test"+m.test+"_T3", ".", "./replication/archive")
 	}
 }

@@ -7,8 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"shardstream/broker/storage/datadir"
 	"shardstream/metadata"
@@ -48,7 +47,7 @@ func TestBubbleOldCopyWaitsForARaftLeader_I18(t *testing.T) {
 func TestBubbleKilledWhileRefounding(t *testing.T) {
 	inBubbleCluster(t, 3, func(c *bubbleCluster) {
 		c.ensureStream("s", 1)
-		n, request := c.nodes[0], &pb.RefoundRequest{SuccessorId: uuid.NewString(), Founder: true}
+		n, request := c.nodes[0], &pb.RefoundRequest{SuccessorId: uuid.New().String(), Founder: true}
 		recovery := n.broker().recovery
 		request.DiskId = n.broker().identity.DiskID
 		if _, err := recovery.Refound(t.Context(), request); err == nil {

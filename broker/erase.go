@@ -5,8 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"shardstream/broker/storage/datadir"
 	"shardstream/broker/storage/identity"
@@ -20,7 +19,7 @@ func (b *Broker) erase() error {
 	dir := b.cfg.DataDir
 	if b.cfg.Erase {
 		b.identity = identity.Identity{
-			ClusterID: uuid.NewString(), NodeID: b.identity.NodeID, DiskID: uuid.NewString(), FormatVersion: identity.NewestFormat,
+			ClusterID: uuid.New().String(), NodeID: b.identity.NodeID, DiskID: uuid.New().String(), FormatVersion: identity.NewestFormat,
 			Erasing: true, Account: b.cfg.Account,
 		}
 		if err := b.identity.Save(dir); err != nil {

@@ -6,8 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"shardstream/broker/storage/datadir"
 	"shardstream/broker/storage/identity"
@@ -19,7 +18,7 @@ import (
 // start calls finishRenewal.
 func (b *Broker) startAnew() error {
 	renewed := b.identity
-	renewed.DiskID = uuid.NewString()
+	renewed.DiskID = uuid.New().String()
 	return b.renewAs(renewed)
 }
 

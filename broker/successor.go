@@ -12,8 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"shardstream/broker/control/recall"
 	"shardstream/broker/membership/member"
@@ -92,10 +91,11 @@ func (s *recoveryService) Refound(ctx context.Context, req *pb.RefoundRequest) (
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	now, err := s.Inspect(ctx, nil)
+	_, malformed := uuid.Parse(req.SuccessorId)
 	switch {
 	case err != nil:
 		return nil, err
-	case uuid.Validate(req.SuccessorId) != nil || req.SuccessorId == now.ClusterId:
+	case malformed != nil || req.SuccessorId == now.ClusterId:
 		return nil, stream.Errorf(stream.Invalid, op, "%q is not a new cluster id", req.SuccessorId)
 	case req.DiskId != now.DiskId:
 		return nil, stream.Errorf(stream.Stale, op, "node %s has another disk than before", now.NodeId)
@@ -130,7 +130,7 @@ func (b *Broker) moveToSuccessor() error {
 	}
 	if b.identity.ClusterID != order.ClusterID {
 		next := b.identity
-		next.ClusterID, next.DiskID, next.Successor = order.ClusterID, uuid.NewString(), true
+		next.ClusterID, next.DiskID, next.Successor = order.ClusterID, uuid.New().String(), true
 		if err := os.RemoveAll(newRaft); err != nil {
 			return err
 		}
@@ -198,7 +198,7 @@ func Restore(dir, node string, state *metadata.State, r metadata.SuccessorConfig
 	if err := fill(state); err != nil {
 		return err
 	}
-	id := identity.Identity{ClusterID: r.ClusterID, NodeID: stream.NodeID(node), DiskID: uuid.NewString(), FormatVersion: identity.NewestFormat, Successor: true}
+	id := identity.Identity{ClusterID: r.ClusterID, NodeID: stream.NodeID(node), DiskID: uuid.New().String(), FormatVersion: identity.NewestFormat, Successor: true}
 	if node == r.Founder {
 		if err := raftfsm.Seed(filepath.Join(dir, "raft"), raftfsm.ServerID(node, id.DiskID), state); err != nil {
 			return err

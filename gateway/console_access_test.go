@@ -10,8 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"shardstream/gateway/access/audit"
 	"shardstream/gateway/access/authn"
@@ -46,7 +45,7 @@ func (e *env) expectStatus(status int, call, body string, headers ...string) ans
 var signInBody = fmt.Sprintf(`{"proofHash":"%x"}`, sha256.Sum256([]byte("proof")))
 
 func signInHeaders(origin string) []string {
-	return []string{"Host", "balancer", "Origin", origin, "Amz-Sdk-Invocation-Id", uuid.NewString(), "Amz-Sdk-Request", "attempt=1"}
+	return []string{"Host", "balancer", "Origin", origin, "Amz-Sdk-Invocation-Id", uuid.New().String(), "Amz-Sdk-Request", "attempt=1"}
 }
 
 func (e *env) signIn(origin string) *http.Cookie {

@@ -8,8 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"shardstream/admin"
 	"shardstream/internal/dns"
@@ -156,14 +155,15 @@ func judgeDisks(disks []*Disk) *QuorumLoss {
 }
 
 // NewSuccessorID returns a random cluster id that ends with a checksum of what the cluster starts from.
-func NewSuccessorID(source string) string { return uuid.NewString()[:28] + sourceSum(source) }
+func NewSuccessorID(source string) string { return uuid.New().String()[:28] + sourceSum(source) }
 
 // SeedSuccessorID replaces the random part of a successor's id with the seed, and keeps the checksum.
 func SeedSuccessorID(id string, seed uuid.UUID) string { return seed.String()[:28] + id[28:] }
 
 // IsSuccessorID reports whether NewSuccessorID can return the id for this source.
 func IsSuccessorID(id, source string) bool {
-	return uuid.Validate(id) == nil && strings.HasSuffix(id, sourceSum(source))
+	_, err := uuid.Parse(id)
+	return err == nil && strings.HasSuffix(id, sourceSum(source))
 }
 
 func sourceSum(source string) string { return fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(source))) }

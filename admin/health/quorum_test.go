@@ -3,8 +3,7 @@ package health
 import (
 	"strings"
 	"testing"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	pb "shardstream/proto/shardstream/v1"
 )

@@ -10,10 +10,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"uuid"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
-	"github.com/google/uuid"
 
 	"shardstream/test/harness/lake"
 	"shardstream/test/harness/proctest"
@@ -56,7 +56,7 @@ func TestLakeWithSpark(t *testing.T) {
 		for range count / 2 / recordsPerCall {
 			var entries []types.PutRecordsRequestEntry
 			for range recordsPerCall {
-				i, id := len(ids), uuid.NewString()
+				i, id := len(ids), uuid.New().String()
 				data := fmt.Appendf(nil, `{"n":%d,"id":%q,"opens":"08:%02d:00","price":%d.25,"at":"2026-01-01T0%d:00:00Z",`, i, id, i%60, i-count/2, i%2)
 				data = fmt.Appendf(data, `"tags":["a","t%d"],"sizes":{"x":%d},"shop":{"staff":[{"id":%q}],"closes":"18:00:00+01:00"}}`, i, -i, id)
 				ids, entries = append(ids, id), append(entries, types.PutRecordsRequestEntry{PartitionKey: &id, Data: data})

@@ -8,9 +8,9 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+	"uuid"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
-	"github.com/google/uuid"
 
 	"shardstream/test/harness/datadir"
 	"shardstream/test/harness/history"
@@ -25,7 +25,7 @@ func shipLogs(t *testing.T, endpoint, compression string, h *history.History) (p
 	for call := range 600 {
 		var entries []types.PutRecordsRequestEntry
 		for i := range 25 {
-			key, line := uuid.NewString(), fmt.Appendf(nil, `{"call":%d,"line":%d,"level":"info","msg":"%-150s"}`, call, i, "request completed")
+			key, line := uuid.New().String(), fmt.Appendf(nil, `{"call":%d,"line":%d,"level":"info","msg":"%-150s"}`, call, i, "request completed")
 			entries = append(entries, types.PutRecordsRequestEntry{PartitionKey: &key, Data: line})
 			put += float64(len(key) + len(line))
 		}

@@ -11,8 +11,7 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"shardstream/broker/membership/link"
 	"shardstream/broker/membership/member"
@@ -340,7 +339,7 @@ func (f *Node) bind(list []*pb.Founder) (*promise, error) {
 	defer f.mu.Unlock()
 	switch {
 	case f.promise == nil && list != nil:
-		p := &promise{ClusterID: uuid.NewString(), Founders: list}
+		p := &promise{ClusterID: uuid.New().String(), Founders: list}
 		if err := f.store.SavePromise(p); err != nil {
 			return nil, fmt.Errorf("can't save the founding list: %w", err)
 		}

@@ -12,8 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"shardstream/broker/membership/link"
 	"shardstream/broker/replication/archive/chunk"
@@ -117,7 +116,7 @@ type failure struct {
 
 func New(cfg Config, control *link.Control, incarnation uint64, logger *slog.Logger) *Archive {
 	cfg.CacheBytes, cfg.ChunkBytes = cmp.Or(cfg.CacheBytes, 256<<20), cmp.Or(cfg.ChunkBytes, defaultChunkBytes)
-	a := &Archive{cfg: cfg, control: control, incarnation: incarnation, logger: logger, cache: newCache(cfg.CacheBytes, cfg.DiskCache), newID: uuid.NewString()}
+	a := &Archive{cfg: cfg, control: control, incarnation: incarnation, logger: logger, cache: newCache(cfg.CacheBytes, cfg.DiskCache), newID: uuid.New().String()}
 	a.encoding = make(chan struct{}, chunk.Concurrency())
 	a.uploads = make(chan struct{}, maxSending)
 	a.wake = make(chan struct{}, 1)
@@ -243,7 +242,7 @@ func (a *Archive) join(ctx context.Context) error {
 		c.ArchiveId, err = cluster.Archive.Id, a.put(ctx, markerOf(cluster), []byte(markerText))
 	case a.cfg.Bucket != nil && state.ArchiveIsUnused(a.control.Node):
 		if a.newID == cluster.GetArchive().GetId() {
-			a.newID = uuid.NewString() // the bucket was emptied, so it is another archive
+			a.newID = uuid.New().String() // the bucket was emptied, so it is another archive
 		}
 		// With a wrong endpoint, listings fail while uploads go to another place.
 		if _, err := a.list(ctx, markersDir, ""); err != nil {

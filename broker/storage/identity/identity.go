@@ -11,8 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"shardstream/broker/storage/datadir"
 	"shardstream/broker/storage/recordlog"
@@ -108,9 +107,9 @@ func create(dir string, explicit, fallback stream.NodeID, lone bool) (Identity, 
 	if err := checkEmpty(dir); err != nil {
 		return Identity{}, err
 	}
-	id := Identity{NodeID: fallback, DiskID: uuid.NewString(), FormatVersion: NewestFormat}
+	id := Identity{NodeID: fallback, DiskID: uuid.New().String(), FormatVersion: NewestFormat}
 	if lone { // a node with peers gets its cluster id later
-		id.ClusterID = uuid.NewString()
+		id.ClusterID = uuid.New().String()
 	}
 	if explicit != "" {
 		id.NodeID = explicit

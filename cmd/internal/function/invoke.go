@@ -16,8 +16,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 )
 
 const (
@@ -140,7 +139,7 @@ func (r *Runner) invoke(serving context.Context, w http.ResponseWriter, req *htt
 			fmt.Sprintf("This port serves the function %s, not %.64s. Correct the function's URL, or --name of 'shardstream function'.", r.Name, called))
 		return
 	}
-	c := &call{id: uuid.NewString(), arn: arn, event: event, done: make(chan result, 1)}
+	c := &call{id: uuid.New().String(), arn: arn, event: event, done: make(chan result, 1)}
 	select {
 	case r.calls <- c:
 	case <-time.After(r.Patience):

@@ -8,8 +8,7 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"shardstream/admin/health"
 	"shardstream/broker/backup"
@@ -109,7 +108,7 @@ func (c *RestoreCmd) Run(e *cli.Env) error {
 	if report.ClusterID, err = k.ClusterID(c.ClusterID, nodes); err != nil {
 		return cli.Usagef("%w", err)
 	}
-	if c.Seed != uuid.Nil {
+	if c.Seed != uuid.Nil() {
 		report.ClusterID = health.SeedSuccessorID(report.ClusterID, c.Seed)
 	}
 	_, report.Bytes = k.Shares(nodes)
@@ -140,7 +139,7 @@ func (c *RestoreCmd) Run(e *cli.Env) error {
 		}
 	} else {
 		lines = append(lines, fmt.Sprintf("restored %s for broker %s in %s", text.Bytes(done.Bytes.Load()), c.NodeID, c.DataDir))
-		if len(nodes) > 1 && c.ClusterID == "" && c.Seed == uuid.Nil {
+		if len(nodes) > 1 && c.ClusterID == "" && c.Seed == uuid.Nil() {
 			lines = append(lines, fmt.Sprintf("For the other brokers, change --node-id and add: %s --cluster-id %s", sameRecords, report.ClusterID))
 		}
 	}
@@ -196,7 +195,7 @@ func (c *RestoreCmd) until(now time.Time) (time.Time, error) {
 	}
 	tomorrow, _ := parseUntil(c.Until, now.AddDate(0, 0, 1))
 	isRelative := tomorrow.Sub(at) > time.Second
-	hasSeveralBrokers := c.ClusterID != "" || c.Seed != uuid.Nil
+	hasSeveralBrokers := c.ClusterID != "" || c.Seed != uuid.Nil()
 	if isRelative && hasSeveralBrokers {
 		return time.Time{}, cli.Usagef("--until %s: all brokers must restore up to the same time, so give a date, such as %s",
 			c.Until, at.Format(time.RFC3339))

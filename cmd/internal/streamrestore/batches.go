@@ -5,8 +5,7 @@ import (
 	"context"
 	"crypto/cipher"
 	"slices"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"

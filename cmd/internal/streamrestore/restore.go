@@ -7,8 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"shardstream/admin"
 	"shardstream/admin/health"
@@ -270,7 +269,7 @@ func newID(kind string) string {
 	if kind == metadata.KindQueue {
 		return address.NewQueueID()
 	}
-	return uuid.NewString()
+	return uuid.New().String()
 }
 
 func (r *Restore) propose(ctx context.Context, c *pb.Command) (result *pb.CommandResult, err error) {

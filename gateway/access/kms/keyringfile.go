@@ -12,8 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"go.yaml.in/yaml/v3"
 
 	"shardstream/internal/durable"
@@ -127,7 +127,7 @@ func (f *KeyringFile) check() error {
 // keyring becomes the default.
 func (f *KeyringFile) Add(now time.Time, aliases ...string) (*KeyringKey, error) {
 	f.Keys = append(f.Keys, KeyringKey{
-		ID: uuid.NewString(), Aliases: aliases, State: StateEnabled, Versions: []KeyVersion{newVersion(1, now)},
+		ID: uuid.New().String(), Aliases: aliases, State: StateEnabled, Versions: []KeyVersion{newVersion(1, now)},
 	})
 	if len(f.Keys) == 1 {
 		f.Default = f.Keys[0].ID

@@ -9,8 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"shardstream/gateway/access/audit"
 	"shardstream/gateway/api/operation"
@@ -31,7 +30,7 @@ type writer struct {
 
 func (w *writer) write(ctx context.Context, lines [][]byte) (stored int, err error) {
 	if w.attempt == 0 {
-		w.invocation = uuid.NewString()
+		w.invocation = uuid.New().String()
 	}
 	w.attempt = min(w.attempt+1, math.MaxUint16)
 	if err := w.liftSiteFence(ctx); err != nil {

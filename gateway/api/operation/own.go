@@ -4,8 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/transport"

@@ -4,8 +4,7 @@ import (
 	"crypto/sha256"
 	"strings"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"shardstream/gateway/access/sigv4"
 	"shardstream/gateway/kinesis"

@@ -7,8 +7,7 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"shardstream/gateway/api/operation"
 	"shardstream/gateway/api/records"
@@ -87,7 +86,7 @@ func newChannel(c *operation.Call, in *kinesis.CreateChannelInput) (*pb.Channel,
 		RoleArn: *in.ServiceExecutionRoleARN, Format: *record.RecordFormatType,
 		KmsKeyId: operation.Deref(operation.Deref(in.EncryptionConfiguration).KeyId),
 	}
-	ch := &pb.Channel{Id: uuid.NewString(), Name: *in.ChannelName, Tags: in.Tags, Settings: s, Standby: c.WantsStandby()}
+	ch := &pb.Channel{Id: uuid.New().String(), Name: *in.ChannelName, Tags: in.Tags, Settings: s, Standby: c.WantsStandby()}
 	var failure *kinesis.Error
 	switch objects, table := in.S3DestinationConfiguration, in.S3TablesDestinationConfiguration; {
 	case (objects == nil) == (table == nil):

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"math"
 	"net/http"
+	"uuid"
 
-	"github.com/google/uuid"
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/gateway/access/permission"
@@ -65,7 +65,7 @@ func create(c call) (any, *kinesis.Error) {
 	}
 	// The choice is stored, because the handler of a mapping that release 1.0.0 created expects aggregates.
 	s.Unpacks = s.Consumer != ""
-	made := found{m, v, &pb.Mapping{Id: uuid.NewString(), Enabled: in.Enabled == nil || *in.Enabled, Tags: in.Tags, Settings: s}}
+	made := found{m, v, &pb.Mapping{Id: uuid.New().String(), Enabled: in.Enabled == nil || *in.Enabled, Tags: in.Tags, Settings: s}}
 	made.Standby = c.WantsStandby()
 	if made.Starts, failure = locateStarts(c, made); failure != nil {
 		return nil, failure

@@ -13,10 +13,10 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"uuid"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
-	"github.com/google/uuid"
 
 	"shardstream/internal/wait"
 )
@@ -109,7 +109,7 @@ func (c *client) open(r request) (*http.Response, error) {
 		return nil, err
 	}
 	out.Header.Set("Content-Type", cmp.Or(r.contentType, "application/json"))
-	out.Header.Set("Amz-Sdk-Invocation-Id", uuid.NewString())
+	out.Header.Set("Amz-Sdk-Invocation-Id", uuid.New().String())
 	out.Header.Set("Amz-Sdk-Request", "attempt=1; max=1")
 	if r.target != "" {
 		out.Header.Set("X-Amz-Target", r.target)

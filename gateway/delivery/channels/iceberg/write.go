@@ -6,8 +6,7 @@ import (
 	"context"
 	"slices"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"shardstream/gateway/delivery/channels/delivery"
 	"shardstream/gateway/delivery/channels/iceberg/manifest"

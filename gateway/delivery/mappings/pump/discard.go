@@ -8,8 +8,7 @@ import (
 	"net/http"
 	"regexp"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"shardstream/gateway/delivery/outcall/function"
 	buckets "shardstream/internal/bucket"
@@ -41,7 +40,7 @@ const (
 // discard drops a batch. It returns nil only after the mapping's destination has the failure record (E2).
 // response is nil if no call has caused the discard.
 func (s *shard) discard(ctx context.Context, b batch, condition string, calls int, response *function.Result) error {
-	now, id := time.UnixMilli(s.cfg.NowMs()).UTC(), uuid.NewString()
+	now, id := time.UnixMilli(s.cfg.NowMs()).UTC(), uuid.New().String()
 	record := s.failureRecord(b, now, map[string]any{
 		"requestId": id, "functionArn": FunctionARN(s.job.settings, s.job.account), "condition": condition, "approximateInvokeCount": calls,
 	}, response)

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"slices"
 	"time"
+	"uuid"
 
 	"github.com/cespare/xxhash/v2"
-	"github.com/google/uuid"
 
 	"shardstream/gateway/delivery/mirrors/redact"
 	"shardstream/gateway/delivery/outcall/source"

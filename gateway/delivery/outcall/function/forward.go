@@ -11,8 +11,7 @@ import (
 	"time"
 	"unicode/utf16"
 	"unicode/utf8"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"shardstream/gateway/delivery/outcall"
 	"shardstream/internal/dns"
@@ -183,7 +182,7 @@ func (f *forwarder) put(ctx context.Context, deadline time.Time, parts []*part) 
 // send repeats a request as the SDKs do, so that a Shardstream cluster stores its records once (I22).
 func (f *forwarder) send(ctx context.Context, parts []*part) (answer, error) {
 	body, _ := json.Marshal(map[string]any{"StreamName": f.stream, "Records": parts}) // strings and bytes always encode
-	id := uuid.NewString()
+	id := uuid.New().String()
 	for attempt := 1; ; attempt++ {
 		request, err := f.request(ctx, "", body, http.Header{
 			"Content-Type": {"application/x-amz-json-1.1"}, "X-Amz-Target": {"Kinesis_20131202.PutRecords"},

@@ -7,8 +7,8 @@ import (
 	"math"
 	"math/bits"
 	"strconv"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/parquet-go/parquet-go"
 
 	"shardstream/internal/columns"
@@ -58,7 +58,7 @@ func (c *Converter) fromString(f *columns.Field, text []byte) (v parquet.Value, 
 		micros, ok := parseTime("1970-01-02T", text, zone)
 		return parquet.Int64Value((micros + dayMicros) % dayMicros), unless(ok, "is not a time of the form hh:mm:ss")
 	case columns.UUID:
-		id, err := uuid.ParseBytes(text)
+		id, err := uuid.Parse(string(text))
 		c.arena = append(c.arena, id[:]...)
 		return parquet.FixedLenByteArrayValue(c.arena[start:]), unless(err == nil && len(text) == 36, "is not a UUID")
 	case columns.Binary:

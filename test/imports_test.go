@@ -18,8 +18,11 @@ import (
 // layers lists the top-level folders of the program. A folder may import only folders of later layers.
 var layers = [][]string{{"cmd"}, {"gateway", "broker"}, {"admin", "raftfsm"}, {"metadata"}, {"placement", "internal"}, {"stream", "proto"}}
 
-// gatewayGroups lists the folders of gateway/. A folder may import only later folders, and none may import the package gateway.
-var gatewayGroups = []string{"console", "delivery", "api", "cluster", "transport", "metrics", "access", "kinesis"}
+// groups lists the folders of each server. A folder may import only later folders. "." is the server's own package.
+var groups = map[string][]string{
+	"gateway": {".", "console", "delivery", "api", "cluster", "transport", "metrics", "access", "kinesis"},
+	"broker":  {"backup", ".", "consumers", "api", "control", "replication", "membership", "storage"},
+}
 
 // A ban forbids imports that the layers allow. Each path also stands for the packages below it.
 type ban struct {
@@ -166,25 +169,30 @@ func TestImportsRunDown(t *testing.T) {
 	}
 }
 
-// gatewayGroupOf returns the index in gatewayGroups of a package's folder, or -1.
-func gatewayGroupOf(pkg string) int {
-	return slices.IndexFunc(gatewayGroups, func(group string) bool { return within(pkg, []string{"gateway/" + group}) })
+// groupOf returns the index of a package's folder in the groups of its server, or -1.
+func groupOf(pkg string) int {
+	server, below, isBelow := strings.Cut(pkg, "/")
+	if !isBelow {
+		return slices.Index(groups[server], ".")
+	}
+	return slices.Index(groups[server], folderOf(below))
 }
 
-// TestGatewayImportsRunDown checks the order of the gateway's groups.
-func TestGatewayImportsRunDown(t *testing.T) {
+// TestGroupsImportDownwards checks the order of the folders within the gateway and within the broker.
+func TestGroupsImportDownwards(t *testing.T) {
 	for _, p := range packages(t) {
-		if !strings.HasPrefix(p.name(), "gateway/") {
+		server := folderOf(p.name())
+		if groups[server] == nil {
 			continue
 		}
-		group := gatewayGroupOf(p.name())
+		group := groupOf(p.name())
 		if group < 0 {
-			t.Errorf("%s is in none of the groups in gateway/DESIGN.md", p.name())
+			t.Errorf("%s is in none of the groups in %s/DESIGN.md", p.name(), server)
 		}
 		for _, imported := range p.Imports {
 			imported = strings.TrimPrefix(imported, module+"/")
-			if folderOf(imported) == "gateway" && gatewayGroupOf(imported) < group {
-				t.Errorf("%s imports %s, against the order of the groups in gateway/DESIGN.md", p.name(), imported)
+			if folderOf(imported) == server && groupOf(imported) < group {
+				t.Errorf("%s imports %s, against the order of the groups in %s/DESIGN.md", p.name(), imported, server)
 			}
 		}
 	}

@@ -23,6 +23,7 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 	"shardstream/test/harness/datadir"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/mutants"
 )
 
@@ -542,7 +543,7 @@ func TestBubbleArchiveExpires_T2(t *testing.T) {
 		a.expect(35)
 		a.expectStored(b, 0)
 
-		if os.Getenv("SHARDSTREAM_LONG") != "" { // each simulated day takes seconds
+		if form.Long() { // each simulated day takes seconds
 			b.setFault(func(context.Context, string, string) error { return errBucket })
 			a.add(5, 0)
 			time.Sleep(24*time.Hour + 2*time.Minute)

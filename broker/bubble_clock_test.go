@@ -203,7 +203,7 @@ const refreshEvery = metadata.MaxStep * 2 / 3
 func TestBubbleIdleTimeIsLived_I17(t *testing.T) {
 	for nodes, d := range map[int]time.Duration{1: form.Size(3*refreshEvery, 24*time.Hour), 3: refreshEvery + time.Minute} {
 		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
-			longUnless(t, nodes == 1 || !testing.Short())
+			longUnless(t, nodes == 1 || form.Long())
 			inBubbleCluster(t, nodes, func(c *bubbleCluster) {
 				index := c.state().Index()
 				time.Sleep(d)

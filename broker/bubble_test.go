@@ -81,8 +81,8 @@ func (l *bubbleLoad) expectWritesWithin(fault time.Time, bound time.Duration) {
 
 // longUnless skips a test that is not quick, unless SHARDSTREAM_LONG is set.
 func longUnless(t *testing.T, quick bool) {
-	if !quick && os.Getenv("SHARDSTREAM_LONG") == "" {
-		t.Skip("set SHARDSTREAM_LONG=1 to run this")
+	if !quick {
+		form.LongOnly(t)
 	}
 }
 
@@ -150,7 +150,7 @@ func cutPowerOfAll(c *bubbleCluster, seed uint64, keep bool) {
 	}
 }
 
-func TestBubblePowerCutOfAll_I1(t *testing.T) {
+func TestSmokeBubblePowerCutOfAll_I1(t *testing.T) {
 	for _, keep := range []bool{false, true} {
 		t.Run(fmt.Sprint("keep ", keep), func(t *testing.T) {
 			inLoadedCluster(t, 3, func(c *bubbleCluster, l *bubbleLoad) {
@@ -188,7 +188,7 @@ func TestBubbleMutantNoSync(t *testing.T) {
 	})
 }
 
-func TestBubblePartition(t *testing.T) {
+func TestSmokeBubblePartition(t *testing.T) {
 	ways := []struct {
 		name     string
 		to, from bool

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -17,6 +16,7 @@ import (
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/memfs"
 )
 
@@ -130,7 +130,7 @@ func (c *bubbleCluster) awaitRaftServers(want string) {
 // in the next round. With SHARDSTREAM_LONG, there are 20 rounds.
 func TestBubbleScaleOutAndInInAHurry(t *testing.T) {
 	rounds, seed := 1, uint64(1)
-	if os.Getenv("SHARDSTREAM_LONG") != "" {
+	if form.Long() {
 		rounds, seed = 20, uint64(time.Now().UnixNano())
 	}
 	t.Logf("seed %d", seed)

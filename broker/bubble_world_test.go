@@ -10,7 +10,6 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -24,6 +23,7 @@ import (
 	"shardstream/placement"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/memfs"
 )
 
@@ -76,15 +76,13 @@ const bubbleTimeout = 10 * time.Minute
 
 // underRaceDetector lists the cluster tests that run with the race detector even without
 // SHARDSTREAM_LONG.
-var underRaceDetector = []string{"TestBubbleKill/of_the_raft_leader,_3_nodes", "TestBubblePartition/of_the_raft_leader,_both_ways"}
+var underRaceDetector = []string{"TestBubbleKill/of_the_raft_leader,_3_nodes", "TestSmokeBubblePartition/of_the_raft_leader,_both_ways"}
 
 func inBubbleCluster(t *testing.T, nodes int, f func(c *bubbleCluster), options ...func(*bubbleCluster)) {
-	if !strings.Contains(t.Name(), "Bubble") {
-		t.Fatal("the name must contain Bubble, by which `make test-quick` leaves these tests out")
-	}
+	form.Slow(t)
 	dir := t.TempDir()
-	if raceDetector && os.Getenv("SHARDSTREAM_LONG") == "" && !slices.Contains(underRaceDetector, t.Name()) {
-		t.Skip("too slow with the race detector; `make test ONLY=unit` runs this without it, and SHARDSTREAM_LONG=1 with it")
+	if raceDetector && !form.Long() && !slices.Contains(underRaceDetector, t.Name()) {
+		t.Skip("too slow with the race detector; make test-slow runs it without, and SHARDSTREAM_LONG=1 with it")
 	}
 	synctest.Test(t, func(t *testing.T) {
 		c := &bubbleCluster{t: t, net: newBubbleNet(), gossip: new(memnet.Network), logger: slog.New(slog.DiscardHandler)}

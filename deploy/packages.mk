@@ -19,8 +19,6 @@ WHEEL_FILES  := pyproject.toml deploy/python/hatch_build.py $(wildcard deploy/py
 
 .PHONY: wheel npm-package pack-arguments test-python test-npm
 
-test-outside.clients: $(if $(filter .,$(RUN)),test-outside.junit)
-
 $(PYTHON_TOOLS)/installed:
 	rm -rf $(@D) && python3 -m venv $(@D) && $(@D)/bin/pip install --quiet --disable-pip-version-check -r deploy/python/requirements.txt
 	@touch $@
@@ -75,16 +73,13 @@ PYTEST = ln -sf '$(abspath $(BIN))' $(PYTHON_TOOLS)/bin/shardstream \
 LINK_NPM_PROGRAM = program=$(NODE_TOOLS)/shardstream-$$(node -p 'process.platform + "-" + process.arch')/bin \
   && mkdir -p $$program && ln -sf '$(abspath $(BIN))' $$program/shardstream
 
-## Test the pytest fixture, the npm package's start() and the recipes of docs/develop/testing.md.
-test.packages: build test-python test-npm $(GOTESTSUM)
-	@$(GOTEST) -count=1 ./test/packaging/recipes
+test.packages: test-python test-npm ## Test the pytest fixture and the npm package's start().
 
 ifeq ($(PYTHON),)
 lint.python test-python:
 	@$(call skip,needs python3)
 else
-## Check the wheel with ruff and mypy.
-lint.python: $(PYTHON_TOOLS)/installed
+lint.python: $(PYTHON_TOOLS)/installed ## Check the wheel with ruff and mypy.
 	$(PYTHON_TOOLS)/bin/ruff check --no-cache deploy/python test/packaging/install
 	$(PYTHON_TOOLS)/bin/ruff format --no-cache --diff deploy/python test/packaging/install
 	$(PYTHON_TOOLS)/bin/mypy --cache-dir $(PYTHON_TOOLS)/mypy
@@ -97,8 +92,7 @@ ifeq ($(NPM),)
 lint.npm test-npm:
 	@$(call skip,needs node)
 else
-## Check the npm package with ESLint and tsc.
-lint.npm: $(NPM_LIBRARY)/package.json
+lint.npm: $(NPM_LIBRARY)/package.json ## Check the npm package with ESLint and tsc.
 	cd deploy/npm && npm run --silent lint
 
 test-npm: build $(NPM_LIBRARY)/package.json
@@ -106,21 +100,18 @@ test-npm: build $(NPM_LIBRARY)/package.json
 	@cd deploy/npm && $(OWN_NETWORK) npm test --silent
 endif
 
-## On request: install with pip and npm from a git URL, and use the fixture beside moto.
-test.install: $(if $(PYTHON),$(PYTHON_TOOLS)/installed)
+test.install: $(if $(PYTHON),$(PYTHON_TOOLS)/installed) ## Install with pip and npm from a git URL, and use the fixture beside moto.
 ifeq ($(and $(PYTHON),$(NPM)),)
 	@$(call skip,needs python3 and node)
 else
 	PYTHONDONTWRITEBYTECODE=1 $(PYTHON_TOOLS)/bin/pytest --verbose -rfEs --tb=short -p no:cacheprovider test/packaging/install
 endif
 
-## Run the JUnit recipe of docs/develop/testing.md, and compile the Testcontainers recipe (needs Java 25 and Maven).
-test-outside.junit:
+test-outside.junit: ## Run the JUnit recipe of docs/develop/testing.md, and compile the Testcontainers recipe (needs Java 25 and Maven).
 	SHARDSTREAM_CLIENTS=1 $(GO) test -v -count=1 -run '^TestJava' ./test/packaging/recipes
 
-## Time a pytest suite of 50 tests with our fixture and with moto's server, and the start of a cluster of three.
-bench.fixture: build $(PYTHON_TOOLS)/wheel-installed $(NPM_LIBRARY)/package.json $(ORACLES)/installed
+bench.fixture: build $(PYTHON_TOOLS)/wheel-installed $(NPM_LIBRARY)/package.json $(CACHE)/oracles.installed ## Time a pytest suite of 50 tests with our fixture and with moto's server, and the start of a cluster of three.
 	@echo 'Shardstream:' && $(PYTEST) deploy/python/bench
 	@$(PYTHON_TOOLS)/bin/python -B deploy/python/bench/cluster_start.py
 	@$(LINK_NPM_PROGRAM) && node deploy/npm/bench/cluster-start.mjs
-	@echo 'moto:' && $(PYTEST) deploy/python/bench --moto=$(abspath $(ORACLES))/venv/bin/python
+	@echo 'moto:' && $(PYTEST) deploy/python/bench --moto=$(abspath $(CACHE))/oracles/venv/bin/python

@@ -24,6 +24,7 @@ import (
 
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/form"
 )
 
 // These tests check that hostile or dead clients use limited resources, and
@@ -387,7 +388,7 @@ func TestReadsWithoutALeaderHoldNoMemory(t *testing.T) {
 // create no metric series or map entries. With SHARDSTREAM_LONG, the test uses a million names.
 func TestDistinctNamesCostNothing(t *testing.T) {
 	count := 5_000
-	if os.Getenv("SHARDSTREAM_LONG") != "" {
+	if form.Long() {
 		count = 1_000_000
 	}
 	registry := prometheus.NewRegistry()

@@ -3,7 +3,6 @@ package raftfsm
 import (
 	"errors"
 	"fmt"
-	"os"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -11,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"shardstream/test/harness/form"
 )
 
 // slowBolt delays each transaction by two syncs, because bbolt syncs twice.
@@ -57,7 +58,7 @@ func (p pacedMark) Sync() error { return slowMark{p.markDisk, time.Duration(p.pa
 func TestSlowDisksElectALeader(t *testing.T) {
 	for _, sync := range []time.Duration{1, 50, 100, 150, 300, 500} {
 		sync *= time.Millisecond
-		if os.Getenv("SHARDSTREAM_LONG") == "" && sync != 300*time.Millisecond {
+		if !form.Long() && sync != 300*time.Millisecond {
 			continue
 		}
 		t.Run(fmt.Sprint(sync), func(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 
 	"shardstream/stream"
+	"shardstream/test/harness/form"
 )
 
 // contents returns the store's entries and stable values as text.
@@ -139,7 +140,7 @@ func TestStoreTruncatesTheEnd(t *testing.T) {
 // TestStoreBitFlips checks that the store either reports the damaged file or returns the same
 // contents (I13). The test samples the bytes, because each flip reopens the store.
 func TestStoreBitFlips(t *testing.T) {
-	long := os.Getenv("SHARDSTREAM_LONG") != ""
+	long := form.Long()
 	refused := 0
 	for _, entries := range []int{0, 100} {
 		t.Run(fmt.Sprint(entries), func(t *testing.T) {

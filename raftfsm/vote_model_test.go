@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"testing"
 
@@ -14,6 +13,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"shardstream/stream"
+	"shardstream/test/harness/form"
 )
 
 // The model runs real stores under a small raft implementation that calls them
@@ -685,7 +685,7 @@ const modelSteps = 1000
 
 func TestStoreKeepsRaftsPromises(t *testing.T) {
 	runs := uint64(1000)
-	if os.Getenv("SHARDSTREAM_LONG") != "" {
+	if form.Long() {
 		runs = 20_000
 	}
 	elections, commits := 0, 0

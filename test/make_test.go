@@ -9,26 +9,26 @@ import (
 
 // runMake runs make with `true` in place of Go, and without the settings of a make that runs this test.
 func runMake(t *testing.T, args string) (string, error) {
-	cmd := exec.CommandContext(t.Context(), "make", strings.Fields("-C .. --no-print-directory GO=true MICROMAMBA=true "+args)...)
+	cmd := exec.CommandContext(t.Context(), "make", strings.Fields("-C .. --no-print-directory GO=true "+args)...)
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH")}
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
 
 func TestMakeExplainsItself(t *testing.T) {
-	if out, err := runMake(t, "help"); err != nil || strings.Count(out, "  make ") > 20 || !strings.Contains(out, "make test-quick") {
+	if out, err := runMake(t, "help"); err != nil || strings.Count(out, "  make ") > 20 || !strings.Contains(out, "make test-slow") {
 		t.Errorf("want at most 20 targets: %v\n%s", err, out)
 	}
 	for _, c := range []struct {
 		args, want string
 		fails      bool
 	}{
-		{"test ONLY=help", "ONLY=e2e", false},
-		{"bench ONLY=search,queue", "ONLY=queues", true},
+		{"test ONLY=help", "ONLY=race", false},
+		{"bench ONLY=dev,queue", "ONLY=queues", true},
 		{"test ONLY=console NPM=", "Skipped, and why:\n  needs node and Chromium", false},
 		{"test ONLY=console NPM= CI=1", "needs node and Chromium", true},
 		{"test ONLY=console NPM= CI=1", "0 passed, 1 failed", true},
-		{"test ONLY=race RACE= CI=1", "needs a C compiler", true},
+		{"test ONLY=race C_COMPILER= CI=1", "needs a C compiler", true},
 	} {
 		if out, err := runMake(t, c.args); (err != nil) != c.fails || !strings.Contains(out, c.want) {
 			t.Errorf("make %s: %v, want %q in:\n%s", c.args, err, c.want, out)
@@ -36,19 +36,10 @@ func TestMakeExplainsItself(t *testing.T) {
 	}
 }
 
-func TestMakeTestNamesWhatItOmits(t *testing.T) {
-	const note = "\n`make test-slow` runs what `make test` omits:\n"
-	for args, want := range map[string]bool{"test TEST_GOALS=test.console NPM=": true, "test ONLY=console NPM=": false} {
-		if out, err := runMake(t, args); err != nil || strings.Contains(out, note) != want {
-			t.Errorf("make %s: %v, want the note: %t\n%s", args, err, want, out)
-		}
-	}
-}
-
 func TestSummaryListsOnlyMissingTools(t *testing.T) {
 	cmd := exec.CommandContext(t.Context(), "awk", "-v", "status=0", "-f", "../tools/make/skipped.awk")
 	cmd.Stdin = strings.NewReader(`{"Action":"pass","Package":"shardstream/a","Test":"TestGood"}
-{"Action":"output","Package":"shardstream/a","Test":"TestLong","Output":"    a_test.go:1: set SHARDSTREAM_LONG=1\n"}
+{"Action":"output","Package":"shardstream/a","Test":"TestLong","Output":"    a_test.go:1: make test-long runs it\n"}
 {"Action":"skip","Package":"shardstream/a","Test":"TestLong"}
 {"Action":"output","Package":"shardstream/a","Test":"TestShell","Output":"    a_test.go:2: needs fish\n"}
 {"Action":"skip","Package":"shardstream/a","Test":"TestShell"}

@@ -12,6 +12,7 @@ import (
 
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/payload"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/pack"
 	"shardstream/test/harness/proctest"
 )
@@ -98,7 +99,7 @@ func TestExportsRoundTrip(t *testing.T) {
 		deaggregated.add("a", first)
 		deaggregated.add("only in aggregates", second)
 	}
-	if !testing.Short() {
+	if form.Long() {
 		putPlain("a", strings.Repeat("\xff", sdk.MaxRecord))
 		putPlain("a", strings.Repeat("\x00", sdk.MaxRecord)) // the longest possible line
 	}

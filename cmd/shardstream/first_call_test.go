@@ -9,12 +9,11 @@ import (
 	"testing"
 
 	"shardstream/gateway/access/credentials"
+	"shardstream/test/harness/form"
 )
 
 func TestFirstCallNamesTheFix(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for the SDK's retries; make test-long ONLY=repeats runs it")
-	}
+	form.LongOnly(t) // waits for the SDK's retries
 	flags := withKeys(t, "keys: [{access-key: A, secret-key: s}, {access-key: OLD, secret-key: s, expires: 2020-01-01}]")
 	n := startNode(t, append(flags, "--tls", "--auth-region", "us-east-1")...)
 	address := strings.TrimPrefix(n.endpoint, "https://")

@@ -14,6 +14,7 @@ import (
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/form"
 )
 
 const followKeys = `keys:
@@ -25,9 +26,7 @@ const followKeys = `keys:
 `
 
 func TestStandbysFollowBetweenTwoNodes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it waits for up to two comparisons with the source; make test-long ONLY=repeats runs it")
-	}
+	form.LongOnly(t) // it waits for up to two comparisons with the source
 	useKey(t, "ADMIN")
 	source := startNode(t, append(withKeys(t, followKeys), append(startFunction(t), "--stream=secret:1", "--queues-on-provisioned")...)...)
 	there := source.at(t)

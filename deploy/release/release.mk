@@ -1,6 +1,6 @@
 # The targets that install the program and make a release. The Makefile includes this file.
 
-.PHONY: install uninstall dist deb
+.PHONY: deb
 
 # Only some shells expand the ~ in PREFIX=~/.local.
 PREFIX ?= /usr/local
@@ -20,8 +20,7 @@ umask 022 && cd $(1) && bin/shardstream completion bash >$(BASH_FILE) && bin/sha
   && bin/shardstream completion fish >$(FISH_FILE) && bin/shardstream manual --format man >$(MAN_FILE)
 endef
 
-## Install the program, its completions and its man page below PREFIX (/usr/local). SUDO=sudo copies as root.
-install:
+install: ## Install the program, its completions and its man page below PREFIX (/usr/local). SUDO=sudo copies as root.
 	@umask 022 && $(SUDO) mkdir -p "$(TARGET)/bin" && $(SUDO) test -w "$(TARGET)/bin" \
 	  || { echo "You may not write to $(TARGET)/bin. Run \"make install PREFIX=~/.local\" or \"make install SUDO=sudo\"."; exit 1; }
 	@echo "Building shardstream. The first build takes a few minutes."
@@ -33,8 +32,7 @@ install:
 	@echo "Installed $(TARGET)/bin/shardstream."
 	@test -n "$(DESTDIR)" || case ":$$PATH:" in *":$(TARGET)/bin:"*) ;; *) echo "NOTE: add $(TARGET)/bin to your PATH." ;; esac
 
-## Remove what `make install` has installed below PREFIX.
-uninstall:
+uninstall: ## Remove what `make install` has installed below PREFIX.
 	$(SUDO) rm -f $(foreach file,bin/shardstream $(SHARED),"$(TARGET)/$(file)")
 
 # The settings of a release, which have no defaults. The packages name HOMEPAGE and MAINTAINER. The
@@ -56,7 +54,8 @@ BUILT := $(WORK)/goreleaser
 READY := $(WORK)/dist
 
 $(RELEASE_TOOLS)/installed:
-	$(MICROMAMBA) --prefix $(abspath $(@D)) $(RELEASE_PACKAGES)
+	@command -v micromamba >/dev/null || { echo "The tools for a release come from conda-forge. Install micromamba first."; exit 1; }
+	micromamba create --yes --quiet --override-channels --channel conda-forge --prefix $(abspath $(@D)) $(RELEASE_PACKAGES)
 	touch $@
 
 GORELEASER := umask 022 && $(RELEASE_TOOLS)/bin/goreleaser release --snapshot --timeout 2h
@@ -69,8 +68,7 @@ umask 022 && GO=$(GO) tools/notices.sh >$(FILES)/THIRD-PARTY-LICENSES
 umask 022 && for unit in deploy/systemd/*.service; do sed 's|=/usr/local/bin/|=/usr/bin/|' $$unit >$(FILES)/$${unit##*/} || exit; done
 endef
 
-## Write archives, debs, rpms, the image, the chart, wheels and npm packages to dist/. It publishes nothing.
-dist: $(RELEASE_TOOLS)/installed
+dist: $(RELEASE_TOOLS)/installed ## Write archives, debs, rpms, the image, the chart, wheels and npm packages to dist/. It publishes nothing.
 	@for tool in python3 npm sha256sum; do command -v $$tool >/dev/null || { echo "make dist needs $$tool, which is not on your PATH."; exit 1; }; done
 	rm -rf dist $(WORK) && mkdir -p $(READY)
 	@echo "== Completions, the man page, licences and units"
@@ -107,8 +105,7 @@ dist: $(RELEASE_TOOLS)/installed
 	mv $(READY) dist && ls -l dist
 
 # The test gets its own mounts, network and processes, so that it leaves nothing on the machine.
-## Install each package of dist/ and a clone, and put and read a record with each (root, Debian).
-test-outside.dist: dist
+test-outside.dist: dist ## Install each package of dist/ and a clone, and put and read a record with each (root, Debian).
 	SHARDSTREAM_DIST=$(abspath dist) $(GO) test -v -count=1 -timeout 30m -exec 'unshare --mount --net --pid --kill-child --mount-proc' ./test/packaging/dist
 
 # deb writes only the deb for this machine's processor, to $(WORK)/shardstream.deb.
@@ -136,24 +133,21 @@ $(CACHE)/debian-$(DEBIAN).tar:
 	unshare --mount debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus $(DEBIAN) $@.root $(DEBIAN_MIRROR)
 	tar -c -f $@.part -C $@.root --numeric-owner --exclude '*.deb' --exclude './var/lib/apt/lists/*_*' . && mv $@.part $@ && rm -rf $@.root
 
-## Boot three Debian machines with systemd, follow the manual with the deb, and crash, reboot and update them (root, Debian).
-test-outside.hosts: $(CACHE)/debian-$(DEBIAN).tar $(PREVIOUS_DEB) deb clients $(LAKE)/minio/bin/minio
+test-outside.hosts: $(CACHE)/debian-$(DEBIAN).tar $(PREVIOUS_DEB) deb clients $(MINIO) ## Boot three Debian machines with systemd, follow the manual with the deb, and crash, reboot and update them (root, Debian).
 	SHARDSTREAM_DEBIAN=$(abspath $<) SHARDSTREAM_DEB=$(abspath $(WORK))/shardstream.deb SHARDSTREAM_PREVIOUS_DEB=$(PREVIOUS_DEB) \
-	  SHARDSTREAM_LAKE=$(abspath $(LAKE)) \
-	  $(GO) test -v -short -count=1 -timeout 55m -run '$(RUN)' -exec 'unshare --mount --net --cgroup --pid --kill-child --mount-proc' ./test/packaging/hosts
+	  $(WITH_LAKE) \
+	  $(GO) test -v -count=1 -timeout 55m -run '$(RUN)' -exec 'unshare --mount --net --cgroup --pid --kill-child --mount-proc' ./test/packaging/hosts
 
 # A script starts qemu, so the machine needs no binfmt_misc. Without it, the program can't start itself, so the subtests that
 # run `shardstream work` are left out. The tests of readers and encryption run the assembly of libraries.
 QEMU     ?= qemu-aarch64-static
 ARM64    := $(abspath bin/arm64)
 ASSEMBLY  = $(sort $(dir $(shell git ls-files '*.s')))
-## Run the arm64 build under qemu: the README, the guides, and the tests of the record log and of packages with assembly (Linux).
-test-outside.arm64: clients
+test-outside.arm64: clients modules ## Run the arm64 build under qemu: the README, the guides, and the tests of the record log and of packages with assembly (Linux).
 	@command -v $(QEMU) >/dev/null || { echo "This needs $(QEMU): apt-get install --no-install-recommends qemu-user-static"; exit 1; }
 	GOARCH=arm64 $(GO) build -trimpath -ldflags '-s -w' -o $(ARM64)/program ./cmd/shardstream
 	printf '#!/bin/sh\nexec $(QEMU) "$(ARM64)/program" "$$@"\n' >$(ARM64)/shardstream && chmod +x $(ARM64)/shardstream
 	$(ARM64)/shardstream version
-	$(GO) list -deps -test ./test/e2e >/dev/null # downloads the modules
-	CI=1 SHARDSTREAM_PROGRAM=$(ARM64)/shardstream $(OWN_NETWORK) $(GO) test -v -short -count=1 -timeout 30m \
-	  -run '^Test(Guides|EveryReaderOfEveryForm|EncryptionAtRest|KillUnderLoad)$$' -skip '/-queue$$' ./test/e2e
+	CI=1 SHARDSTREAM_PROGRAM=$(ARM64)/shardstream $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 40m \
+	  -run '^Test(Smoke|Guides)' -skip '/-queue$$' ./test/e2e
 	GOARCH=arm64 $(GO) test -v -trimpath -vet=off -short -count=1 -timeout 60m -exec $(QEMU) ./broker/storage/recordlog/... $(ASSEMBLY:%=./%)

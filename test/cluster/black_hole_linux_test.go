@@ -10,12 +10,13 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
 	"shardstream/test/faults/chaos/network"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
 // TestLinksOfAGatewayDropLargePackets has no traffic while it waits, like a gateway that its load balancer has dropped.
 func TestLinksOfAGatewayDropLargePackets(t *testing.T) {
-	skipUnlessLong(t, "links")
+	form.Alone(t, "test-long", "links")
 	for name, prepare := range map[string]func(*threeZones){"plain": nil, "mTLS": (*threeZones).secure} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -64,7 +65,7 @@ func TestLinksOfAGatewayDropLargePackets(t *testing.T) {
 
 // TestLinksThatAreSlowAreNoBlackHole permits other reasons for a failed readiness check, such as a lack of metadata.
 func TestLinksThatAreSlowAreNoBlackHole(t *testing.T) {
-	skipUnlessLong(t, "links")
+	form.Alone(t, "test-long", "links")
 	toBrokers := func(rule network.Rule) func(*threeZones) {
 		return func(z *threeZones) {
 			for _, b := range z.Brokers {

@@ -23,6 +23,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	harness "shardstream/test/harness/cluster"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 	"shardstream/test/harness/testkit"
@@ -35,6 +36,8 @@ func TestMain(m *testing.M) {
 	if len(os.Args) == 3 && os.Args[1] == handlerCommand {
 		panic(relayCalls(os.Args[2]))
 	}
+	form.SlowSuiteWithSmokeTests()
+	form.Parallel(4)
 	os.Exit(proctest.Run(&program, m.Run))
 }
 

@@ -16,10 +16,10 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-// TestDeletedStream deletes an encrypted stream while writers put, and uses its name for another
+// TestDisasterOfADeletedStream deletes an encrypted stream while writers put, and uses its name for another
 // stream. Then it kills a broker with kill -9, and undeletes the stream, which must have all
 // acknowledged records. SHARDSTREAM_ROUNDS=5 runs five rounds; every second round kills all brokers.
-func TestDeletedStream(t *testing.T) {
+func TestDisasterOfADeletedStream(t *testing.T) {
 	t.Parallel()
 	keyring := filepath.Join(t.TempDir(), "keyring.yaml")
 	if _, errs, code := proctest.Command(program, nil, "keyring", "init", keyring); code != 0 {

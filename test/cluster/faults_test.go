@@ -56,11 +56,11 @@ var (
 	}}
 )
 
-// TestClusterSurvivesKills kills leaders and followers with kill -9, and pauses them, while writers without
+// TestSmokeClusterSurvivesKills kills leaders and followers with kill -9, and pauses them, while writers without
 // retries put. No acknowledged record may be lost or stored twice, and each key must keep its
 // order. The test prints how long shards accepted no writes. SHARDSTREAM_ROUNDS=20 runs 20
 // rounds of each fault.
-func TestClusterSurvivesKills(t *testing.T) {
+func TestSmokeClusterSurvivesKills(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	l := c.createWithLoad(t, shards, writers)

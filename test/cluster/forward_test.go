@@ -17,15 +17,14 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/internal/tcp"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 )
 
 // TestForwardingSurvivesACutLink forwards a stream to a cluster that checks signatures and throttles.
 func TestForwardingSurvivesACutLink(t *testing.T) {
-	if !long() {
-		t.Skip("takes minutes: set SHARDSTREAM_LONG=1")
-	}
+	form.LongOnly(t)
 	write := func(text string) string {
 		path := filepath.Join(t.TempDir(), "file.yaml")
 		must(t, os.WriteFile(path, []byte(text), 0o600))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	harness "shardstream/test/harness/cluster"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 )
@@ -17,7 +18,7 @@ import (
 // TestLargeClusterRecovers puts to 30 brokers in three zones. It kills the zone of the Raft leader, and later starves all
 // servers of CPU time for a minute. After each fault, all shards must take puts and the cluster must become healthy.
 func TestLargeClusterRecovers(t *testing.T) {
-	skipUnlessLong(t, "large")
+	form.Alone(t, "test-long", "large")
 	const brokers, zones, shardsPerBroker, starvation = 30, 3, 8, time.Minute
 	c := newCluster(t, zones)
 	founders := slices.Clone(c.Brokers)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
@@ -20,6 +19,7 @@ import (
 	"shardstream/test/faults/chaos/network"
 	"shardstream/test/faults/chaos/powerfs"
 	harness "shardstream/test/harness/cluster"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 )
@@ -100,14 +100,8 @@ func (z *threeZones) rates(periods int, period time.Duration) (percent []int) {
 	return percent
 }
 
-func skipUnlessLong(t *testing.T, part string) {
-	if os.Getenv("SHARDSTREAM_LONG") == "" {
-		t.Skipf("make test-long ONLY=%s runs it", part)
-	}
-}
-
 func TestLinksOfOneBrokerAreBad(t *testing.T) {
-	skipUnlessLong(t, "links")
+	form.Alone(t, "test-long", "links")
 	for _, c := range []struct {
 		name                 string
 		leads, lossy, spread bool
@@ -159,7 +153,7 @@ func TestLinksOfOneBrokerAreBad(t *testing.T) {
 }
 
 func TestLinksRaiseNoFalseAlarm(t *testing.T) {
-	skipUnlessLong(t, "links")
+	form.Alone(t, "test-long", "links")
 	for name, strain := range map[string]func(*threeZones){
 		"saturated CPUs": func(z *threeZones) {
 			for range proctest.Count(z.t, "SHARDSTREAM_BUSY_PROCESSES", 4*runtime.NumCPU()) {
@@ -243,7 +237,7 @@ func putAndGet(ctx context.Context, k *kinesis.Client, s types.Shard) error {
 }
 
 func TestLinksBetweenZonesAreCut(t *testing.T) {
-	skipUnlessLong(t, "links")
+	form.Alone(t, "test-long", "links")
 	for _, embedded := range []bool{false, true} {
 		for zone := range 3 {
 			t.Run(fmt.Sprintf("zone %d, gateways in the brokers: %t", zone, embedded), func(t *testing.T) {

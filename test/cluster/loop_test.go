@@ -11,6 +11,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
@@ -23,7 +24,7 @@ import (
 // The test is skipped by default. The quick tests cover a round with a simulated clock
 // (TestBubbleScaleOutAndInInAHurry), and a round without a kill (TestScaleOutAndIn).
 func TestScaleLoop(t *testing.T) {
-	if !long() && os.Getenv("SHARDSTREAM_ROUNDS") == "" {
+	if !form.Long() && os.Getenv("SHARDSTREAM_ROUNDS") == "" {
 		t.Skip("set SHARDSTREAM_ROUNDS=20 to run 20 rounds")
 	}
 	random := rand.New(rand.NewPCG(proctest.Seed(t), 0))

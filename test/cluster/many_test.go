@@ -11,6 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
@@ -18,9 +19,7 @@ import (
 // without shards and then with about 100,000. Compare the two results, because the times also
 // depend on how busy the machine is.
 func TestManyShards(t *testing.T) {
-	if !long() {
-		t.Skip("takes minutes: set SHARDSTREAM_LONG=1")
-	}
+	form.LongOnly(t)
 	c := startCluster(t, 3, "--transition-delay", "1s", "--request-timeout", "2m")
 	c.timeActs(t, "small")
 	for i := range 10 {

@@ -22,6 +22,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	harness "shardstream/test/harness/cluster"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
@@ -116,7 +117,7 @@ func createMapping(t *testing.T, endpoint, stream, members string) {
 func TestMappingsUnderFaults(t *testing.T) {
 	t.Parallel()
 	total, rounds := 20_000, 1
-	if long() {
+	if form.Long() {
 		total, rounds = 1_000_000, 4
 	}
 	h, addresses := &handlers{windows: map[string]int{}}, proctest.Addresses(t, 2)

@@ -14,6 +14,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	harness "shardstream/test/harness/cluster"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
@@ -27,7 +28,7 @@ func TestMeasureAudit(t *testing.T) {
 	entry := types.PutRecordsRequestEntry{PartitionKey: new("k"), Data: make([]byte, 200)}
 	records := slices.Repeat([]types.PutRecordsRequestEntry{entry}, proctest.Count(t, "SHARDSTREAM_RECORDS", 1))
 	streams, keys := 1000, 100
-	if testing.Short() {
+	if !form.Long() {
 		streams, keys = 10, 10
 	}
 	file, text := filepath.Join(t.TempDir(), "keys.yaml"), "keys:\n"

@@ -114,7 +114,7 @@ func failovers(t *testing.T, mode string, signal syscall.Signal) (found []time.D
 	c := startMeasured(t)
 	l := c.createWithLoad(t, shards, 0)
 	g := watchGaps(l)
-	for round := range proctest.Count(t, "SHARDSTREAM_ROUNDS", 100) {
+	for round := range proctest.Count(t, "SHARDSTREAM_ROUNDS", form.Size(1, 100)) {
 		// A failover of both roles takes longer, so most rounds have it.
 		victim, leads, raft := c.arrangeLeader(t, round%5 != 4)
 		if mode == "two" {
@@ -175,7 +175,7 @@ func TestMeasureBusy(t *testing.T) {
 	for range 16 {
 		busy = append(busy, proctest.Start(t, "busy", filepath.Join(c.Dir, "busy.log"), exec.Command("sh", "-c", "while :; do :; done")))
 	}
-	period := time.Duration(proctest.Count(t, "SHARDSTREAM_SECONDS", 600)) * time.Second
+	period := time.Duration(proctest.Count(t, "SHARDSTREAM_SECONDS", form.Size(2, 600))) * time.Second
 	time.Sleep(period) // the measured period
 	for _, p := range busy {
 		p.Kill(t)
@@ -227,9 +227,9 @@ func TestMeasureTemporaryCredentials(t *testing.T) {
 
 // TestMeasureSignedPut compares a gateway of SHARDSTREAM_PROGRAM with one of this build, for a key with lists.
 func TestMeasureSignedPut(t *testing.T) {
-	other := os.Getenv("SHARDSTREAM_PROGRAM")
-	if os.Getenv("SHARDSTREAM_MEASURE") == "" || other == "" {
-		t.Skip("run make bench ONLY=failover RUN=SignedPut PROGRAM=FILE")
+	other := cmp.Or(os.Getenv("SHARDSTREAM_PROGRAM"), program)
+	if os.Getenv("SHARDSTREAM_MEASURE") == "" {
+		t.Skip("run SHARDSTREAM_PROGRAM=FILE make bench ONLY=failover RUN=SignedPut")
 	}
 	file := filepath.Join(t.TempDir(), "keys.yaml")
 	identities(t, file, idp.Start(t), "writer")

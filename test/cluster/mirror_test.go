@@ -170,7 +170,7 @@ func TestMirrorThroughFaults_M1_M2_M3_M4(t *testing.T) {
 			killed.StartAndWait(t)
 		},
 	}
-	if !testing.Short() {
+	if form.Long() {
 		faults = append(faults,
 			func() { s.handOver(syscall.SIGSTOP).Signal(t, syscall.SIGCONT) }, // then two gateways copy for a moment
 			func() {

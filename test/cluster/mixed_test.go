@@ -201,7 +201,7 @@ func mappingScript() []apiCall {
 }
 
 // TestScriptHasEveryOperation fails if an operation of the API is missing from
-// the script of TestTwoReleases.
+// the script of TestPreviousReleaseBesideThisOne.
 func TestScriptHasEveryOperation(t *testing.T) {
 	called := make(map[string]bool)
 	for _, c := range script() {
@@ -244,7 +244,7 @@ type rollout struct {
 	runs     []*run
 }
 
-// TestTwoReleases updates a cluster from the previous release, one broker after the other. Before,
+// TestPreviousReleaseBesideThisOne updates a cluster from the previous release, one broker after the other. Before,
 // during and after the update, it calls each operation of the API through a gateway of each
 // release. It checks that
 //   - no process ends by itself,
@@ -254,7 +254,7 @@ type rollout struct {
 //
 // In the mixed phase, the raft leader runs first the old release and then the new release. Brokers
 // of both releases lead shards.
-func TestTwoReleases(t *testing.T) {
+func TestPreviousReleaseBesideThisOne(t *testing.T) {
 	before := previousRelease(t)
 	keyring := filepath.Join(t.TempDir(), "keyring.yaml")
 	if _, errs, code := proctest.Command(program, nil, "keyring", "init", keyring); code != 0 {

@@ -22,6 +22,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/internal/wait"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
@@ -38,7 +39,7 @@ type overload struct {
 
 // startOverload gives each shard some batches of 19 kB records.
 func startOverload(t *testing.T, shards int32, batches, records int) *overload {
-	skipUnlessLong(t, "overload")
+	form.Alone(t, "test-long", "overload")
 	o := &overload{cluster: newCluster(t, 1), t: t}
 	o.Brokers[0].LimitMemory(t, 4<<30)
 	o.addGateway(twoKeys(t)...).LimitMemory(t, 1<<30)

@@ -16,6 +16,7 @@ import (
 	"shardstream/test/faults/chaos/network"
 	"shardstream/test/harness/certs"
 	harness "shardstream/test/harness/cluster"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
@@ -35,7 +36,7 @@ func (z *threeZones) secure() {
 
 // TestLinksOfAQueueLeaderAreCut cuts a queue leader off from a shard leader, first without a relay and then with one.
 func TestLinksOfAQueueLeaderAreCut(t *testing.T) {
-	skipUnlessLong(t, "links")
+	form.Alone(t, "test-long", "links")
 	t.Parallel()
 	z := startThreeZones(t, false, func(z *threeZones) {
 		z.secure()

@@ -204,7 +204,7 @@ func (r *replay) mirror(t *testing.T) {
 
 // TestWideReplays reads an archive with each kind of reader, with the default caches.
 func TestWideReplays(t *testing.T) {
-	skipUnlessLong(t, "replays")
+	form.Alone(t, "test-long", "replays")
 	useLakeKeys(t)
 	for _, shards := range []int32{48, 480} {
 		t.Run(fmt.Sprint(shards), func(t *testing.T) {

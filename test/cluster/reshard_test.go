@@ -32,7 +32,7 @@ func TestReshard(t *testing.T) {
 	nodes := t
 	c := startCluster(t, 3, patientGateway...)
 	rounds := 1
-	if long() {
+	if form.Long() {
 		rounds = 3 // each round has its own stream, because a stream can be resized only ten times a day
 	}
 	source := rand.New(rand.NewPCG(proctest.Seed(t), 0))
@@ -42,7 +42,7 @@ func TestReshard(t *testing.T) {
 			r := c.startReshards(t, nodes, fmt.Sprintf("peace-%d", round), source)
 			r.split(t)
 			r.merge(t)
-			if long() {
+			if form.Long() {
 				r.resize(t, 8)
 				r.resize(t, 5)
 			} else {
@@ -60,7 +60,7 @@ func TestReshard(t *testing.T) {
 	for round := range rounds {
 		t.Run(fmt.Sprintf("Killed%d", round+1), func(t *testing.T) {
 			r := c.startReshards(t, nodes, fmt.Sprintf("killed-%d", round), source)
-			if long() {
+			if form.Long() {
 				r.kills = true
 				r.split(t)
 				r.merge(t)

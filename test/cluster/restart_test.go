@@ -7,18 +7,19 @@ import (
 	"time"
 
 	harness "shardstream/test/harness/cluster"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/history"
 )
 
-// TestRollingRestart stops each broker with SIGTERM and starts it again, one after the other, while
+// TestSmokeRollingRestart stops each broker with SIGTERM and starts it again, one after the other, while
 // writers without retries put. No client may get an error. The test prints how long the slowest puts
 // took.
-func TestRollingRestart(t *testing.T) {
+func TestSmokeRollingRestart(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, patientGateway...)
 	l := c.createWithLoad(t, shards, writers)
 	times := 1
-	if long() {
+	if form.Long() {
 		times = 10
 	}
 	for range times {

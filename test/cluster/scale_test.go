@@ -3,18 +3,16 @@ package cluster
 import (
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
 // long reports whether the long forms of the tests should run.
-func long() bool { return os.Getenv("SHARDSTREAM_LONG") != "" }
-
 // operate runs `shardstream cluster ...` and fails the test if the command fails.
 func (c *cluster) operate(t *testing.T, args ...string) string {
 	t.Helper()
@@ -63,7 +61,7 @@ func TestScaleOutAndIn(t *testing.T) {
 	t.Parallel()
 	c := startClusterOf(t, 3, []string{"--leaders", "spread"}, patientGateway...)
 	n := 6
-	if long() {
+	if form.Long() {
 		n = 40
 	}
 	l := c.createWithLoad(t, int32(n), writers)

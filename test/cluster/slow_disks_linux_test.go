@@ -18,6 +18,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/test/faults/chaos/powerfs"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
@@ -97,7 +98,7 @@ func (z *threeZones) medianLatencies(shards []types.Shard, length time.Duration)
 
 // TestLinksAreGoodButOneDiskIsSlow gives each broker a turn, so that the slow disk meets each leadership.
 func TestLinksAreGoodButOneDiskIsSlow(t *testing.T) {
-	skipUnlessLong(t, "links")
+	form.Alone(t, "test-long", "links")
 	for name, flags := range map[string][]string{"defaults": nil, "spread": {"--leaders", "spread"}, "two": {"--acknowledge", "two"}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -158,7 +159,7 @@ func (z *threeZones) avoidSlowDisk(victim *broker) {
 }
 
 func TestLinksAreGoodButAllDisksAreSlow(t *testing.T) {
-	skipUnlessLong(t, "links")
+	form.Alone(t, "test-long", "links")
 	z := startThreeZones(t, false, (*threeZones).mountDisks)
 	for _, disk := range z.disks {
 		disk.Slow(slowSync)

@@ -21,10 +21,10 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-// TestRestoreOneStream brings a purged, resharded and encrypted stream back into a cluster with TLS. Meanwhile another stream
+// TestDisasterRestoresOneStream brings a purged, resharded and encrypted stream back into a cluster with TLS. Meanwhile another stream
 // takes puts, and the test kills the command and a broker. SHARDSTREAM_ROUNDS repeats that, with more records.
 // SHARDSTREAM_S3 names a bucket for the backups.
-func TestRestoreOneStream(t *testing.T) {
+func TestDisasterRestoresOneStream(t *testing.T) {
 	t.Parallel()
 	a, keyring := newAuthority(t), filepath.Join(t.TempDir(), "keyring.yaml")
 	a.run(t, "issue", "broker", "node-1", "node-2", "node-3")

@@ -19,6 +19,7 @@ import (
 	"shardstream/admin/health"
 	"shardstream/internal/mtls"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 )
@@ -220,9 +221,7 @@ func metric(t *testing.T, p *process, name string) (value float64) {
 // and a gateway. It prints puts a second, and the processor time of the four processes per put.
 // Records have 1 KiB, and clients use plain HTTP in both cases.
 func TestCostOfTLS(t *testing.T) {
-	if !long() {
-		t.Skip("set SHARDSTREAM_LONG=1, on a calm machine")
-	}
+	form.LongOnly(t)
 	a := newAuthority(t)
 	a.run(t, "issue", "broker", "broker")
 	a.run(t, "issue", "gateway", "gateway")

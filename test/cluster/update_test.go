@@ -22,11 +22,11 @@ func previousRelease(t *testing.T) string {
 	return binary
 }
 
-// TestUpdateAndRollback updates a cluster by the steps of docs/operate/upgrades.md without a pause, while
+// TestPreviousReleaseUpdatesAndRollsBack updates a cluster by the steps of docs/operate/upgrades.md without a pause, while
 // writers put through a gateway of each release. It updates two of three brokers and rolls them back.
 // Then it updates all three, and finishes the upgrade. After that, a broker that starts with the previous release must be refused,
 // and must serve again with the new release. No client may get an error, and no other process may exit.
-func TestUpdateAndRollback(t *testing.T) {
+func TestPreviousReleaseUpdatesAndRollsBack(t *testing.T) {
 	before := previousRelease(t)
 	t.Parallel()
 	c := startClusterFrom(t, before, 3, nil, patientGateway...)

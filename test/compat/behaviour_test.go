@@ -44,8 +44,8 @@ type trial struct {
 	seen   []observation
 }
 
-// TestBehaviourOfPreviousRelease compares the program under test with the previous release in each scenario.
-func TestBehaviourOfPreviousRelease(t *testing.T) {
+// TestReleasedBehaviour compares the program under test with the previous release in each scenario.
+func TestReleasedBehaviour(t *testing.T) {
 	binaries := releases(t)
 	previous := program(binaries[len(binaries)-1])
 	t.Parallel()

@@ -2,7 +2,7 @@
 // whatever the previous release offered still works, unless the changelog has an upgrade step for it.
 //
 // The tests use the command line, HTTP and the files of the repository. They import no package of the
-// product and name none, so packages can move. CONTRIBUTING.md has the steps for a new release.
+// product and name none, so packages can move. README.md has the steps for a new release.
 package compat
 
 import (
@@ -16,6 +16,7 @@ import (
 	"strings"
 	"testing"
 
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 	"shardstream/test/harness/testkit"
 )
@@ -27,6 +28,8 @@ const repository = "../.."
 var today = program(os.Getenv("SHARDSTREAM_PROGRAM"))
 
 func TestMain(m *testing.M) {
+	form.SlowSuite()
+	form.Parallel(8) // the clusters mostly wait for Raft's snapshots
 	if today != "" {
 		os.Exit(m.Run())
 	}

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"golang.org/x/sync/errgroup"
+
+	"shardstream/test/harness/form"
 )
 
 var three = []string{"a", "b", "c"}
@@ -36,8 +38,8 @@ func releaseNamed(t *testing.T, version string) program {
 	return ""
 }
 
-// TestDataOfReleases lets each release store data, and opens that data with the program under test.
-func TestDataOfReleases(t *testing.T) {
+// TestReleasedData lets each release store data, and opens that data with the program under test.
+func TestReleasedData(t *testing.T) {
 	t.Parallel()
 	binaries := releases(t)
 	for i, binary := range binaries {
@@ -56,7 +58,7 @@ func TestDataOfReleases(t *testing.T) {
 				startWithStoredHold(t, newSite(t, release, releaseNamed(t, "1.0.0").features(t), three...))
 			})
 		}
-		if !testing.Short() { // the cold start also replays raft's whole log
+		if form.Long() { // the cold start also replays raft's whole log
 			run("dev", func(t *testing.T) { takeOver(t, newSite(t, release, f)) })
 		}
 		if f.backups {
@@ -66,7 +68,7 @@ func TestDataOfReleases(t *testing.T) {
 			run("broken mirror", func(t *testing.T) { resumeBrokenMirror(t, newSite(t, release, f)) })
 		}
 		if isPrevious {
-			if !testing.Short() { // the upgrade tests also roll a cluster back
+			if form.Long() { // the upgrade tests also roll a cluster back
 				run("hold/cluster", func(t *testing.T) { goBack(t, newSite(t, release, f, three...)) })
 			}
 			run("hold/dev", func(t *testing.T) { goBack(t, newSite(t, release, f)) })

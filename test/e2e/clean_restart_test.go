@@ -59,7 +59,7 @@ func TestCleanStopEmptiesTheJournal(t *testing.T) {
 	})
 }
 
-// TestMeasureCleanRestart prints the figures of docs/reference/performance.md. `make bench ONLY=restart` runs it.
+// TestMeasureCleanRestart prints the figures of docs/reference/performance.md. `make bench ONLY=dev RUN=CleanRestart` runs it.
 func TestMeasureCleanRestart(t *testing.T) {
 	if os.Getenv("SHARDSTREAM_MEASURE") != "1" {
 		t.Skip("set SHARDSTREAM_MEASURE=1 to measure")

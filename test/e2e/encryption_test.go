@@ -58,9 +58,9 @@ func encrypt(t *testing.T, c *kinesis.Client, name, key string) {
 	awaitStream(t, c, name, types.EncryptionTypeKms)
 }
 
-// TestEncryptionAtRest checks that records put under encryption never reach the disk as plaintext,
+// TestSmokeEncryptionAtRest checks that records put under encryption never reach the disk as plaintext,
 // and that reading them needs an enabled key in the keyring.
-func TestEncryptionAtRest(t *testing.T) {
+func TestSmokeEncryptionAtRest(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	n := startIn(t, dir, "--transition-delay", "1ms", "--journal-budget", "67108864", "--compression", "off") // compression hides text too

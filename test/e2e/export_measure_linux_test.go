@@ -35,7 +35,7 @@ func peakMemory(t *testing.T, stdout io.Writer, args ...string) (peak int) {
 	}
 }
 
-// TestMeasureExport checks that memory does not grow with the size of an export. `make bench ONLY=export` runs it.
+// TestMeasureExport checks that memory does not grow with the size of an export. `make bench ONLY=dev RUN=Export` runs it.
 func TestMeasureExport(t *testing.T) {
 	if os.Getenv("SHARDSTREAM_MEASURE") != "1" {
 		t.Skip("set SHARDSTREAM_MEASURE=1 to measure")
@@ -62,7 +62,7 @@ func TestMeasureExport(t *testing.T) {
 	}
 	for command, peak := range peaks {
 		t.Logf("%s: %d MiB for %d MB, %d MiB for %d MB", command, peak[0], counts[0]/1000, peak[1], counts[1]/1000)
-		if peak[0] == 0 || !testing.Short() && peak[1] > 2*peak[0] { // a small export does not fill the buffers
+		if peak[0] == 0 || form.Long() && peak[1] > 2*peak[0] { // a small export does not fill the buffers
 			t.Errorf("the memory of %s is not flat", command)
 		}
 	}

@@ -110,7 +110,7 @@ func (f *forms) restore(backup string) {
 	succeeds(f.t, "cluster", "resume-deliveries", "--yes", "--broker", f.broker)
 }
 
-func TestEveryReaderOfEveryForm(t *testing.T) {
+func TestSmokeEveryReaderOfEveryForm(t *testing.T) {
 	t.Parallel()
 	f := startForms(t)
 	f.add("fast", stream.FlagEncrypted|byte(stream.S2))

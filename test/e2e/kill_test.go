@@ -20,10 +20,10 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-// TestKillUnderLoad repeatedly kills the node with kill -9 while writers put, and restarts it. The
+// TestSmokeKillUnderLoad repeatedly kills the node with kill -9 while writers put, and restarts it. The
 // stored records must match the acknowledgements.
-func TestKillUnderLoad(t *testing.T) {
-	rounds, seed := proctest.Count(t, "SHARDSTREAM_KILL_ROUNDS", 3), proctest.Seed(t)
+func TestSmokeKillUnderLoad(t *testing.T) {
+	rounds, seed := proctest.Count(t, "SHARDSTREAM_KILL_ROUNDS", form.Size(3, 100)), proctest.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 1))
 
 	// The journal is small, so that kills also hit checkpoints and the reuse of files.

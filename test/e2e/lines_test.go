@@ -76,7 +76,7 @@ func keyOf(line string) string {
 // TestLinesKeepTheirOrder puts hundreds of thousands of lines into 8 shards and reads them. Each
 // partition key must have the same lines in the same order.
 func TestLinesKeepTheirOrder(t *testing.T) {
-	lines := realLines(t, proctest.Count(t, "SHARDSTREAM_LOG_LINES", form.Size(50_000, 300_000)))
+	lines := realLines(t, proctest.Count(t, "SHARDSTREAM_LOG_LINES", form.Size(50_000, 1_000_000)))
 	n := startIn(t, t.TempDir())
 	_, stderr, status := proctest.Command(program, strings.NewReader(strings.Join(lines, "\n")+"\n"),
 		"put", "lines", "--format", "lines", "--create", "8", "--key-field", "1", "--endpoint", n.endpoint)

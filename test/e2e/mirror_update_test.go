@@ -7,6 +7,7 @@ import (
 	"sync"
 	"testing"
 
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
@@ -73,7 +74,7 @@ func TestMirrorUpdateUndoesARelease(t *testing.T) {
 func TestMirrorsShareATable(t *testing.T) {
 	t.Parallel()
 	count := 50
-	if testing.Short() {
+	if !form.Long() {
 		count = 6
 	}
 	source := startSite(t)

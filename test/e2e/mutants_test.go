@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"testing"
 
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/mutants"
 )
 
@@ -39,7 +40,7 @@ func TestDeletionMutants(t *testing.T) {
 	for _, f := range deletionFaults {
 		t.Run(f.Name, func(t *testing.T) {
 			overlay := f.Apply(t)
-			if os.Getenv("SHARDSTREAM_LONG") == "" {
+			if !form.Long() {
 				return
 			}
 			mutant := filepath.Join(t.TempDir(), "shardstream")
@@ -47,7 +48,7 @@ func TestDeletionMutants(t *testing.T) {
 			if out, err := build.CombinedOutput(); err != nil {
 				t.Fatalf("the mutant does not compile: %v\n%s", err, out)
 			}
-			test := exec.CommandContext(t.Context(), os.Args[0], "-test.short", "-test.run=^"+f.test+"$")
+			test := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+f.test+"$")
 			test.Env = append(os.Environ(), "SHARDSTREAM_PROGRAM="+mutant, "SHARDSTREAM_LONG=")
 			out, err := test.CombinedOutput()
 			failure := regexp.MustCompile(`\w+\.go:\d+: .*(` + f.failure + `).*`).Find(out)

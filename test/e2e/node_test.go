@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
@@ -19,6 +20,8 @@ import (
 var program = os.Getenv("SHARDSTREAM_PROGRAM")
 
 func TestMain(m *testing.M) {
+	form.SlowSuiteWithSmokeTests()
+	form.Parallel(4)
 	if program != "" {
 		os.Exit(m.Run())
 	}

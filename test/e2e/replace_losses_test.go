@@ -11,6 +11,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
@@ -172,9 +173,7 @@ func TestGivingUpOlderRecordsSavesOnlyTheDivergedRecords(t *testing.T) {
 
 // TestUndoAtTheSourceBreaksItsMirror_M7 also follows the advice that `mirror create` gives for the broken mirror.
 func TestUndoAtTheSourceBreaksItsMirror_M7(t *testing.T) {
-	if testing.Short() {
-		t.Skip("a mirror takes several seconds to confirm a divergence; make test-long ONLY=e2e runs it")
-	}
+	form.LongOnly(t) // a mirror takes several seconds to confirm a divergence
 	t.Parallel()
 	a, b := newFailoverSites(t)
 	const promote = "mirror promote orders --force --yes --accept-loss unfenced"

@@ -57,10 +57,10 @@ func resize(t *testing.T, c *kinesis.Client, stream string, to int32) {
 	}
 }
 
-// TestReshardUnderLoad splits, merges and resizes a stream while writers put and readers list shards.
+// TestSmokeReshardUnderLoad splits, merges and resizes a stream while writers put and readers list shards.
 // It kills the node during a reshard. No record may be lost or stored twice, and each key must keep
 // its order.
-func TestReshardUnderLoad(t *testing.T) {
+func TestSmokeReshardUnderLoad(t *testing.T) {
 	const inUpdating = 100 * time.Millisecond
 	n := startIn(t, t.TempDir(), "--transition-delay", inUpdating.String())
 	const name = "resharded"

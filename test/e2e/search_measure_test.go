@@ -68,7 +68,7 @@ func searchOrders(c *caller, r *search.Request) (out search.Response) {
 	return out
 }
 
-// TestMeasureSearch prints the figures of docs/reference/performance.md. `make bench ONLY=search` runs it.
+// TestMeasureSearch prints the figures of docs/reference/performance.md. `make bench ONLY=dev RUN=Search` runs it.
 // It needs 1.1 GB of disk for each million of SHARDSTREAM_RECORDS.
 func TestMeasureSearch(t *testing.T) {
 	if os.Getenv("SHARDSTREAM_MEASURE") != "1" {

@@ -43,23 +43,23 @@ func startSigned(t *testing.T, args ...string) (n *node, write func(text string)
 	return start(t, append([]string{"--ephemeral", "--auth", "sigv4", "--credentials", path}, args...)...), write
 }
 
-// TestSignedBoto3 runs boto3 against a node that requires signatures, with good and bad credentials.
-func TestSignedBoto3(t *testing.T) {
+// TestSmokeSignedBoto3 runs boto3 against a node that requires signatures, with good and bad credentials.
+func TestSmokeSignedBoto3(t *testing.T) {
 	t.Parallel()
 	n, _ := startSigned(t, "--transition-delay", "100ms")
 	runClient(t, n, "python/check.py", adminEnv...)
 	runClient(t, n, "python/refused.py")
 }
 
-// TestSignedJSSDK checks the signatures of the JS SDK, which signs :authority over HTTP/2.
-func TestSignedJSSDK(t *testing.T) {
+// TestSmokeSignedJSSDK checks the signatures of the JS SDK, which signs :authority over HTTP/2.
+func TestSmokeSignedJSSDK(t *testing.T) {
 	t.Parallel()
 	n, _ := startSigned(t, "--transition-delay", "100ms")
 	runClient(t, n, "js/check.mjs", adminEnv...)
 	runClient(t, n, "js/refused.mjs")
 }
 
-func TestSignedAWSCLI(t *testing.T) {
+func TestSmokeSignedAWSCLI(t *testing.T) {
 	t.Parallel()
 	cli := pythonTool(t, "aws")
 	n, _ := startSigned(t, "--stream", "orders")
@@ -80,8 +80,8 @@ func TestSignedAWSCLI(t *testing.T) {
 	}
 }
 
-// TestSignedGoSDK checks signatures, permissions and the removal of a key from the credentials file.
-func TestSignedGoSDK(t *testing.T) {
+// TestSmokeSignedGoSDK checks signatures, permissions and the removal of a key from the credentials file.
+func TestSmokeSignedGoSDK(t *testing.T) {
 	n, write := startSigned(t, "--stream", "orders:2", "--stream", "other")
 	as := func(access, secret, token string) *kinesis.Client {
 		return client(n.endpoint, once, func(o *kinesis.Options) {

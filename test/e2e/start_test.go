@@ -40,7 +40,7 @@ func TestEphemeralNodeWritesLittle(t *testing.T) {
 }
 
 // TestMeasureStart prints the figures of docs/reference/performance.md. SHARDSTREAM_PROGRAM names another binary.
-// `make bench ONLY=start` runs it.
+// `make bench ONLY=dev RUN=Start` runs it.
 func TestMeasureStart(t *testing.T) {
 	if os.Getenv("SHARDSTREAM_MEASURE") != "1" {
 		t.Skip("set SHARDSTREAM_MEASURE=1 to measure")

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"shardstream/internal/wait"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
@@ -52,9 +53,7 @@ func failOnPoison(handled *sync.Map) http.HandlerFunc {
 }
 
 func TestThreeCommandsLeadFromClusterStatusPastABadRecord(t *testing.T) {
-	if testing.Short() {
-		t.Skip("delivers 100,000 records; make test-long ONLY=e2e runs it")
-	}
+	form.LongOnly(t) // delivers 100,000 records
 	t.Parallel()
 	var handled sync.Map
 	function := httptest.NewServer(failOnPoison(&handled))

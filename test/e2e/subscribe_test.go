@@ -54,8 +54,8 @@ func follow(ctx context.Context, c *kinesis.Client, arn, shard string, until fun
 	}
 }
 
-// TestGoSDKSubscribes subscribes to a shard that is split, and then to its children.
-func TestGoSDKSubscribes(t *testing.T) {
+// TestSmokeGoSDKSubscribes subscribes to a shard that is split, and then to its children.
+func TestSmokeGoSDKSubscribes(t *testing.T) {
 	n := start(t, "--ephemeral", "--transition-delay", "0s")
 	c := client(n.endpoint, wholeStreams)
 	const name = "fanout"

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
@@ -89,7 +90,7 @@ const hangs = `cat >/dev/null; (trap '' TERM; exec sleep 1000) & echo $! >>pids;
 func TestWorkSurvivesKilledWorkers(t *testing.T) {
 	t.Parallel()
 	records := 200
-	if os.Getenv("SHARDSTREAM_LONG") != "" {
+	if form.Long() {
 		records = 10_000
 	}
 	j := startJobs(t, records, "--max-receives", "0")

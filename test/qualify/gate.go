@@ -33,10 +33,14 @@ func gate() []suite {
 				`CHAOS="--once --length 20 --queues --leases --nemesis $1 --seed 1 --report $LOG.html"`,
 		},
 		{
-			name: "gate-models", limit: 15 * time.Minute, list: `printf '%s\n' sim-all sim-two model`, steps: eachLine,
-			command: "SHARDSTREAM_MINUTES=3 make test-long ONLY=soak SOAK=$1 SEED=1 SCHEDULES=1000", proof: somePassed,
+			name: "gate-simulation", limit: 10 * time.Minute, list: `printf '%s\n' TestSchedules TestSchedulesWithTwo`, steps: eachLine,
+			command: `make test-long ONLY=soak IN=./test/faults/sim RUN="^$1\z" ARGS='-from=1 -runs=1000'`, proof: somePassed,
 		},
-		{name: "disasters", limit: 15 * time.Minute, command: "make " + minio + "/minio test-long ONLY=disasters", proof: goTestPassed},
+		{
+			name: "gate-model", limit: 10 * time.Minute, proof: somePassed,
+			command: "SHARDSTREAM_MINUTES=3 make test-long ONLY=soak IN=./test/faults/model ARGS=-from=1",
+		},
+		{name: "disasters", limit: 15 * time.Minute, command: "make .cache/minio.installed test-long ONLY=disasters", proof: goTestPassed},
 		{
 			name: "gate-clients", limit: 25 * time.Minute,
 			list: `printf '%s\n' TestAWSCLI TestKPL 'TestKCL 3' TestKCLAcrossReshardAndTrim`, steps: eachLine,

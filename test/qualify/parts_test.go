@@ -92,9 +92,9 @@ func TestEveryBenchmarkHasAShortRun(t *testing.T) {
 func TestListingsFindTheirSteps(t *testing.T) {
 	enterRoot(t)
 	for name, want := range map[string]string{
-		"gate-models": "sim-all model", "gate-clients": "TestKPL",
-		"ci": "site test", "repeats": "unit releases", "rehearsal": "1 2 3", "links": "RaiseNoFalseAlarm",
-		"soak": "race-broker model", "soak-all": "kills-all", "soak-two": "kills-two",
+		"gate-simulation": "TestSchedulesWithTwo", "gate-clients": "TestKPL",
+		"ci": "site test", "repeats": "console releases", "rehearsal": "1 2 3", "links": "RaiseNoFalseAlarm",
+		"soak": "broker test/e2e test/cluster/failback", "simulations": "test/faults/sim test/faults/model/sites",
 		"clients": "TestKCL TestPromotionWithDefaults",
 	} {
 		steps := stepsOf(t, name)

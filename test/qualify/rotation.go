@@ -20,9 +20,10 @@ func rotation() []slice {
 		{"operations", operationSuites()},
 		{"platforms", platformSuites()},
 		{"repeats", repeatSuites()},
-		{"soak", []suite{soakSuite("soak", "grep -v -e -all -e -two").withMarkdown()}},
-		{"soak-all", []suite{soakSuite("soak-all", "grep -e -all")}},
-		{"soak-two", []suite{soakSuite("soak-two", "grep -e -two")}},
+		{"soak", []suite{soakSuite()}},
+		{"simulations", []suite{simulationSuite()}},
+		{"soak-all", clusterSuites("all")},
+		{"soak-two", clusterSuites("two")},
 		{"mutants", mutantSuites()},
 	}
 }
@@ -72,10 +73,7 @@ func operationSuites() []suite {
 			command: "make test-long ONLY=rehearsal SEED=$SEED", proof: goTestPassed + "TestRehearsal ",
 		},
 		part("test-long", "aging", 80*time.Minute),
-		part("test-long", "failback", time.Hour).withMarkdown(),
-		{name: "sites", limit: 30 * time.Minute, command: "make test-long ONLY=sites SEED=$SEED", proof: goTestPassed + "TestSites "},
 		part("test-long", "replays", time.Hour),
-		part("test-long", "floods", 20*time.Minute),
 	}
 }
 
@@ -96,13 +94,12 @@ func platformSuites() []suite {
 func repeatSuites() []suite {
 	return []suite{
 		{
-			name: "e2e", limit: time.Hour, markdown: everyStep,
-			command: "make test-long ONLY=e2e FORMAT=testname", proof: gotestsumDone, excused: leftToOthers,
+			name: "repeats", limit: time.Hour, list: `printf '%s\n' console releases`, steps: eachLine,
+			command: "SHARDSTREAM_LONG=1 make test ONLY=$1", proof: gotestsumDone + "|" + nodePassed, excused: leftToOthers,
 		},
 		{
-			name: "repeats", limit: 2 * time.Hour, markdown: `^unit$`,
-			list: "make list-REPEATS | grep -vx race", steps: eachLine, // the soak includes all of race
-			command: "GOFLAGS=-count=1 make test-long ONLY=repeats REPEATS=$1", proof: gotestsumDone + "|" + nodePassed, excused: leftToOthers,
+			name: "race", limit: 2 * time.Hour, list: `printf '%s\n' admin broker cmd gateway internal raftfsm stream test/harness`, steps: eachLine,
+			command: "make test ONLY=race SHORT= IN=./$1/...", proof: somePassed, excused: leftToOthers,
 		},
 		{
 			name: "bench", limit: 75 * time.Minute, list: "make list-PARTS", steps: matches(`^bench\.(\S+)$`),
@@ -110,16 +107,45 @@ func repeatSuites() []suite {
 		},
 		// It is last, because a failing input changes the tree, which ends the run.
 		{
-			name: "fuzz", limit: 75 * time.Minute, list: "make fuzz-targets", steps: matches(`^(\S+:Fuzz\w*)$`),
+			name: "fuzz", limit: 75 * time.Minute, list: "make list-FUZZ", steps: matches(`^(\S+:Fuzz\w*)$`),
 			command: "make fuzz FUZZTIME=1m FUZZ=$1", proof: `^fuzz: .* execs: [1-9]`,
 		},
 	}
 }
 
-func soakSuite(name, filter string) suite {
+// The listings of the packages whose tests have a long form, and of those that take a first seed.
+const (
+	withLongForm = `git grep -lE 'form\.(Long|Size)' -- '*_test.go' | xargs -n1 dirname | sort -u`
+	withSeeds    = `git grep -l 'flag.Uint64(.from' -- '*_test.go' ':!test/qualify' | xargs -n1 dirname | sort -u`
+)
+
+// soakSuite runs the long form of each package that no other suite runs.
+func soakSuite() suite {
 	return suite{
-		name: name, limit: 330 * time.Minute, list: "make list-SOAK | " + filter, steps: eachLine,
-		command: "make test-long ONLY=soak SOAK=$1 SEED=$SEED", proof: somePassed, excused: leftToOthers,
+		name: "soak", limit: 330 * time.Minute, markdown: everyStep, steps: eachLine,
+		list:    withLongForm + ` | grep -vxF -e test/cluster -e test/compat -e test/faults/chaos -e "$(` + withSeeds + `)"`,
+		command: "make test-long ONLY=soak IN=./$1", proof: somePassed, excused: leftToOthers,
+	}
+}
+
+func simulationSuite() suite {
+	return suite{
+		name: "simulations", limit: 330 * time.Minute, list: withSeeds, steps: eachLine,
+		command: "make test-long ONLY=soak IN=./$1 ARGS=-from=$SEED", proof: somePassed, excused: leftToOthers,
+	}
+}
+
+// clusterSuites repeat each fault of the cluster tests 20 times in one acknowledgement mode.
+func clusterSuites(mode string) []suite {
+	return []suite{
+		{
+			name: "cluster-" + mode, limit: 300 * time.Minute, proof: somePassed, excused: leftToOthers,
+			command: "SHARDSTREAM_ROUNDS=20 make test-long ONLY=soak IN=./test/cluster ACKNOWLEDGE=" + mode,
+		},
+		{
+			name: "episodes-" + mode, limit: 30 * time.Minute, proof: somePassed,
+			command: "SHARDSTREAM_LONG=1 make test ONLY=chaos ACKNOWLEDGE=" + mode,
+		},
 	}
 }
 
@@ -131,7 +157,7 @@ func mutantSuites() []suite {
 		},
 		{
 			name: "mutants", limit: 4 * time.Hour, list: "make mutant-names", steps: leafTests,
-			command: `make test-long.mutants MUTATED=$1 MUTANTS="^$2\z${3:+/^$3\z}"`, proof: goTestPassed,
+			command: `make test-long.mutants IN=$1 RUN="^$2\z${3:+/^$3\z}"`, proof: goTestPassed,
 		},
 	}
 }

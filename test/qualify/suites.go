@@ -47,8 +47,7 @@ const (
 	minio         = ".cache/lake/minio/bin"
 
 	// leftToOthers matches the reasons of the tests that belong to another part, to a long form or to a benchmark.
-	leftToOthers = `make (test|test-long|test-outside|bench) ONLY=|make generate ONLY=release-lists|make test-long. runs it|` +
-		`SHARDSTREAM_(LONG|MEASURE|ROUNDS|S3|AGING)\b|no tests to run`
+	leftToOthers = `make (test|bench|generate)[a-z-]* (ONLY=|runs it)|SHARDSTREAM_(LONG|MEASURE|ROUNDS|S3|AGING)\b|no tests to run`
 )
 
 // eachLine parses a listing that prints only the names of the steps.

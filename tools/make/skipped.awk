@@ -1,12 +1,8 @@
 # Prints what `make test` skipped for lack of a tool, grouped by the reason, and then one line of totals. It reads the output of
-# `go test -json`, and files PART.skipped with one reason on each line. The variable status is the exit status of the parts,
-# and the variable note is printed before the totals.
+# `go test -json`, and files PART.skipped with one reason on each line. The variable status is the exit status of the parts.
 
 # The reasons of the tests that belong to another part, to a long form or to a benchmark.
-BEGIN {
-	elsewhere = "make (test|test-long|test-outside|bench) ONLY=|make generate ONLY=release-lists|make test-long. runs it|"
-	elsewhere = elsewhere "SHARDSTREAM_(LONG|MEASURE|ROUNDS|S3|AGING)([^A-Z_]|$)"
-}
+BEGIN { elsewhere = "make (test|bench|generate)[a-z-]* (ONLY=|runs it)|SHARDSTREAM_(LONG|MEASURE|ROUNDS|S3|AGING)([^A-Z_]|$)" }
 
 function member(name) {
 	if (!match($0, "\"" name "\":\"([^\"\\\\]|\\\\.)*")) return ""
@@ -44,7 +40,6 @@ FILENAME ~ /\.skipped$/ {
 END {
 	if (count) print "\nSkipped, and why:"
 	for (i = 1; i <= count; i++) print "  " reasons[i] "\n     " names[reasons[i]]
-	if (note) print "\n" note
 	if (status) print "\nSome tests failed. Search the output above for \"=== FAIL\" and \"***\"."
 	if (status && !failed) failed = 1 # a build, or a suite that is not written in Go
 	printf "\n%d passed, %d failed, %d skipped\n", passed, failed, skipped

@@ -39,6 +39,7 @@ func eachCluster(t *testing.T, test func(t *testing.T, w *diskWorld, expand func
 }
 
 func TestSchedulesOfRebalances(t *testing.T) {
+	form.Slow(t)
 	eachCluster(t, func(t *testing.T, w *diskWorld, expand func()) {
 		for round := range 2 {
 			w.forget()
@@ -71,6 +72,7 @@ func TestSchedulesOfRebalances(t *testing.T) {
 }
 
 func TestSchedulesOfGrowth(t *testing.T) {
+	form.Slow(t)
 	eachCluster(t, func(t *testing.T, w *diskWorld, expand func()) {
 		expand()
 		w.rest()
@@ -89,6 +91,7 @@ func TestSchedulesOfGrowth(t *testing.T) {
 }
 
 func TestSchedulesOfFailuresAndCommands(t *testing.T) {
+	form.Slow(t)
 	eachCluster(t, func(t *testing.T, w *diskWorld, expand func()) {
 		for range form.Size(4, 8) {
 			b := w.state.Brokers()[w.random.IntN(len(w.capacity))]

@@ -18,6 +18,7 @@ import (
 	"shardstream/broker/membership/member"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/testkit"
 )
 
@@ -401,7 +402,7 @@ func TestFormingSurvivesACrashAtEachStep(t *testing.T) {
 // nodes, so only one cluster may be formed.
 func TestFormingWithCrossedViews(t *testing.T) {
 	seeds := 150
-	if os.Getenv("SHARDSTREAM_LONG") != "" {
+	if form.Long() {
 		seeds = 20_000
 	}
 	for seed := range uint64(seeds) {

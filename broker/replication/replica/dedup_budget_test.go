@@ -8,6 +8,7 @@ import (
 
 	"shardstream/internal/memplan"
 	"shardstream/stream"
+	"shardstream/test/harness/form"
 )
 
 // dedupLoad puts batches into the tables of one node, and is that node's clock.
@@ -56,7 +57,7 @@ func liveHeap() int64 {
 
 func TestBrokerWith4GiBRemembers30000BatchesPerSecond_I22(t *testing.T) {
 	scale := 1
-	if testing.Short() {
+	if !form.Long() {
 		scale = 50
 	}
 	for _, shards := range []int{4, 10_000} {

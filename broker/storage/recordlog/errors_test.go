@@ -12,6 +12,7 @@ import (
 	"shardstream/stream"
 	_ "shardstream/test/harness/bubble"
 	"shardstream/test/harness/fileerrors"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/memfs"
 )
 
@@ -37,12 +38,7 @@ func TestSweep(t *testing.T) {
 		})
 	})
 	points := run.Points(t)
-	n := len(points)
-	if long() {
-		n *= fileerrors.Variants
-	} else if testing.Short() {
-		n = 50
-	}
+	n := form.Size(50, len(points)*fileerrors.Variants)
 	run.Sweep(t, fileerrors.Plan(t, points, n), runtime.GOMAXPROCS(0))
 }
 

@@ -9,7 +9,6 @@ import (
 	"hash/crc32"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"path"
 	"runtime"
 	"slices"
@@ -24,10 +23,9 @@ import (
 	"pgregory.net/rapid"
 
 	"shardstream/stream"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/memfs"
 )
-
-func long() bool { return os.Getenv("SHARDSTREAM_LONG") != "" }
 
 // script runs a fixed sequence of log operations until the first error, and records the acknowledged
 // results.
@@ -389,7 +387,7 @@ func TestJournalDoesNotGrowIntoTheReserve(t *testing.T) {
 func TestManyReplicas(t *testing.T) {
 	fs := memfs.New()
 	cfg := Config{Dir: "/data", FS: fs, MaxOpenFiles: 50, DiskReserve: -1, JournalBudget: 64 << 20, TailCache: 8 << 20}
-	if long() {
+	if form.Long() {
 		cfg.FS, cfg.Dir = nil, t.TempDir()
 	}
 	l := open(t, cfg)
@@ -478,7 +476,7 @@ func TestFlippedBits(t *testing.T) {
 	names := slices.Sorted(maps.Keys(files))
 	rng := rand.New(rand.NewPCG(1, 2))
 	perFile := 15
-	if long() {
+	if form.Long() {
 		perFile = 3000
 	}
 	seen := map[string]int{}
@@ -526,7 +524,7 @@ func TestWritingAfterCorruption(t *testing.T) {
 	}
 	slices.Sort(names)
 	rounds := 40
-	if long() {
+	if form.Long() {
 		rounds = 5000
 	}
 	for seed := range uint64(rounds) {

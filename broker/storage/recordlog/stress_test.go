@@ -14,6 +14,7 @@ import (
 
 	"shardstream/broker/storage/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/memfs"
 )
 
@@ -200,7 +201,7 @@ func (s *stressed) read(rng *rand.Rand) error {
 // model before and after a crash.
 func TestStress(t *testing.T) {
 	rounds := 8
-	if long() {
+	if form.Long() {
 		rounds = 3000
 	}
 	for round := range rounds {

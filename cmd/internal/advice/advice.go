@@ -2,7 +2,7 @@
 // cluster that the message is about.
 //
 // It works on plain text, because much advice comes from servers, which do not know how a user reaches them.
-// CONTRIBUTING.md has the rules for writing advice.
+// cmd/README.md has the rules for writing advice.
 package advice
 
 import (

@@ -3,20 +3,18 @@ package failback
 import (
 	"context"
 	"math/rand/v2"
-	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"shardstream/test/harness/cluster"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
 // TestKillDuringEachStep_M10 follows the page once for each site, and kills that site during each command that changes something.
 func TestKillDuringEachStep_M10(t *testing.T) {
-	if os.Getenv("SHARDSTREAM_LONG") == "" {
-		t.Skip("run make test-long ONLY=failback")
-	}
+	form.LongOnly(t)
 	seed := proctest.Seed(t)
 	for i, name := range []string{"site-a", "site-b"} {
 		t.Run(name, func(t *testing.T) {

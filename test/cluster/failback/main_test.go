@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"shardstream/internal/wait"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 	"shardstream/test/harness/testkit"
 )
@@ -20,6 +21,8 @@ var must = testkit.Must
 var program = os.Getenv("SHARDSTREAM_PROGRAM")
 
 func TestMain(m *testing.M) {
+	form.SlowSuite()
+	form.Parallel(4)
 	if program != "" {
 		os.Exit(m.Run())
 	}

@@ -18,13 +18,14 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 	"shardstream/test/harness/testkit"
 )
 
 var (
 	program = os.Getenv("SHARDSTREAM_PROGRAM")
-	long    = os.Getenv("SHARDSTREAM_LONG") != ""
+	long    = form.Long()
 )
 
 // maxMemory is the limit in MiB for the program's peak resident memory.
@@ -37,6 +38,7 @@ func TestMain(m *testing.M) {
 		floods[index].run(target, process, conns)
 		return
 	}
+	form.SlowSuite()
 	_ = os.Unsetenv("GOGC") // the limit is for the default
 	if program != "" {
 		os.Exit(m.Run())

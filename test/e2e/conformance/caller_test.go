@@ -7,12 +7,13 @@ import (
 	"io"
 	"maps"
 	"net/http"
-	"os"
 	"regexp"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"shardstream/test/harness/form"
 )
 
 const (
@@ -59,7 +60,7 @@ type way struct {
 var ways = func() []way {
 	over1, over2 := newClient(false), newClient(true)
 	all := []way{{"JSON", inJSON, over1}, {"CBOR", inCBOR, over2}}
-	if os.Getenv("SHARDSTREAM_LONG") != "" {
+	if form.Long() {
 		all = append(all, way{"JSON-HTTP2", inJSON, over2}, way{"CBOR-HTTP1", inCBOR, over1})
 	}
 	return all

@@ -26,12 +26,12 @@
 package conformance
 
 import (
-	"flag"
 	"os"
 	"path/filepath"
 	"testing"
 	"time"
 
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
@@ -43,18 +43,8 @@ var (
 // maxWait limits each wait. It is long, so that a slow machine does not fail a test.
 const maxWait = 2 * time.Minute
 
-// atOnce is how many rows run at the same time by default. Most of the time, rows wait for the node.
-const atOnce = "32"
-
 func TestMain(m *testing.M) {
-	flag.Parse()
-	given := false
-	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "test.parallel" })
-	if !given {
-		if err := flag.Set("test.parallel", atOnce); err != nil {
-			panic(err)
-		}
-	}
+	form.Parallel(32)
 	os.Exit(proctest.Run(&program, func() int {
 		scratch = filepath.Dir(program)
 		defer stopNodes()

@@ -1,11 +1,12 @@
 package conformance
 
 import (
-	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"shardstream/test/harness/form"
 )
 
 // row is a behaviour of the API and its test. A name that ends in ": NUMBER" is one of several tests of
@@ -53,7 +54,7 @@ func tables() []table {
 // timeRows returns the rows that depend on the clock: those with times and sequence numbers. With
 // SHARDSTREAM_LONG, it returns more of the plain node's rows.
 func timeRows() []row {
-	if os.Getenv("SHARDSTREAM_LONG") != "" {
+	if form.Long() {
 		return slices.Concat(streamRows, shardRows, scalingRows(), recordRows, iteratorRows, consumerRows, subscribeRows)
 	}
 	return slices.DeleteFunc(slices.Concat(recordRows, iteratorRows, subscribeRows), func(r row) bool {

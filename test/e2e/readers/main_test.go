@@ -16,6 +16,7 @@ import (
 	"os"
 	"testing"
 
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 	"shardstream/test/harness/testkit"
 )
@@ -26,6 +27,8 @@ var must = testkit.Must
 var program = os.Getenv("SHARDSTREAM_PROGRAM")
 
 func TestMain(m *testing.M) {
+	form.SlowSuite()
+	form.Parallel(6)
 	if program != "" {
 		os.Exit(m.Run())
 	}

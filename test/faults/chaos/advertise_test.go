@@ -11,6 +11,7 @@ import (
 
 	"shardstream/test/faults/chaos/network"
 	"shardstream/test/harness/cluster"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 	"shardstream/test/harness/testkit"
 )
@@ -18,6 +19,7 @@ import (
 // TestDefaultAdvertisedAddress forms a cluster without --advertise. Each host has a second, larger private network,
 // whose address is therefore the host's first private address.
 func TestDefaultAdvertisedAddress(t *testing.T) {
+	form.Slow(t)
 	if _, err := exec.LookPath("ip"); err != nil {
 		t.Skip(err)
 	}

@@ -17,6 +17,7 @@ import (
 
 	"shardstream/test/faults/chaos/powerfs"
 	"shardstream/test/faults/chaos/run"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 	"shardstream/test/harness/verdict"
 )
@@ -27,11 +28,13 @@ var short = []string{"clock-restart-all", "isolate-from-brokers", "power-slow", 
 // withLedgers lists those that also have a queue, leases and mappings, and aim at their leaders. A drain takes up to 20 s.
 var withLedgers = []string{"isolate-from-brokers", "everything"}
 
-// TestShort runs one episode for each nemesis in short. With -short, it runs only the last one.
+// TestShort runs one episode for each nemesis in short. Only the long form runs more than the last one.
 // It prints its random seed. SHARDSTREAM_SEED repeats a run, and
 // SHARDSTREAM_KEEP names a directory for the logs and data of failed episodes. The seed chooses the
 // brokers' --acknowledge, unless SHARDSTREAM_ACKNOWLEDGE is set.
 func TestShort(t *testing.T) {
+	// Beside other suites, brokers stall for lack of CPU time, and their leaders rightly keep them out of the in-sync sets for minutes.
+	form.Alone(t, "test", "chaos")
 	if os.Getuid() != 0 {
 		t.Skip("needs root for network namespaces and mounts")
 	}
@@ -64,7 +67,7 @@ func TestShort(t *testing.T) {
 	}
 	t.Logf("SHARDSTREAM_SEED=%d", seed)
 	for i, name := range short {
-		if testing.Short() && i < len(short)-1 {
+		if !form.Long() && i < len(short)-1 {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {

@@ -47,7 +47,7 @@ var features = []func(*world){
 
 // shortSeeds returns the number of steps for each seed of the short form. Together they draw most operations.
 // An even seed runs `dev`, and an odd seed a cluster.
-// With -short, one seed of each kind runs, seed 101 stops before it repeats the faults of seed 100, and seeds 200 and 300 stop early.
+// Except in the long form, one seed of each kind runs, seed 101 stops before it repeats the faults of seed 100, and seeds 200 and 300 stop early.
 func shortSeeds() map[uint64]int {
 	return form.Size(
 		map[uint64]int{32: 36, 7: 6, 100: len(scripts[100]), 101: 2, 200: 8, 300: 13, 304: len(scripts[304])},
@@ -96,6 +96,7 @@ var trimScript = []string{
 var program = os.Getenv("SHARDSTREAM_PROGRAM")
 
 func TestMain(m *testing.M) {
+	form.SlowSuite()
 	if program != "" {
 		os.Exit(m.Run())
 	}
@@ -122,7 +123,7 @@ func TestModel(t *testing.T) {
 	switch {
 	case os.Getenv("SHARDSTREAM_SEED") != "":
 		play(proctest.Seed(t), steps)
-	case os.Getenv("SHARDSTREAM_LONG") != "":
+	case form.Long():
 		var started atomic.Uint64
 		end := time.Now().Add(time.Duration(proctest.Count(t, "SHARDSTREAM_MINUTES", 30)) * time.Minute)
 		for range proctest.Count(t, "SHARDSTREAM_JOBS", 3) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"shardstream/test/faults/chaos/saboteur"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/mutants"
 	"shardstream/test/harness/verdict"
 )
@@ -76,7 +77,7 @@ func TestMutants(t *testing.T) {
 	for _, d := range defects {
 		t.Run(d.Name, func(t *testing.T) {
 			overlay := d.Apply(t)
-			if os.Getenv("SHARDSTREAM_LONG") == "" {
+			if !form.Long() {
 				return
 			}
 			t.Parallel()

@@ -2,7 +2,6 @@ package sim
 
 import (
 	"flag"
-	"os"
 	"testing"
 
 	"shardstream/test/harness/form"
@@ -29,7 +28,7 @@ func options(seed uint64) Options {
 	return o
 }
 
-// TestSchedules runs 100 schedules, 25 with -short, 20,000 with SHARDSTREAM_LONG=1, or the number in -runs.
+// TestSchedules runs 25 schedules, 20,000 with SHARDSTREAM_LONG=1, or the number in -runs.
 func TestSchedules(t *testing.T) {
 	runSchedules(t, 20_000, options, func(c Counts) int { return min(c.Acked, c.Elections, c.InSyncChanges, c.Losses) })
 }
@@ -58,10 +57,7 @@ func withTwo(options func(seed uint64) Options) func(seed uint64) Options {
 
 // runSchedules fails if a schedule fails, or if rarest returns 0 for the sum of all schedules.
 func runSchedules(t *testing.T, longRuns uint64, options func(seed uint64) Options, rarest func(Counts) int) {
-	runs := form.Size[uint64](25, 100)
-	if os.Getenv("SHARDSTREAM_LONG") != "" {
-		runs = longRuns
-	}
+	runs := form.Size(25, longRuns)
 	if *runsFlag > 0 {
 		runs = *runsFlag
 	}

@@ -22,7 +22,7 @@ import (
 
 var (
 	program = os.Getenv("SHARDSTREAM_PROGRAM")
-	long    = os.Getenv("SHARDSTREAM_LONG") != ""
+	long    = form.Long()
 )
 
 // parallel is the number of runs at a time. A run mostly waits for syncs and timers.
@@ -33,6 +33,7 @@ func TestMain(m *testing.M) {
 		fmt.Println(execFiltered(os.Args[2:]))
 		os.Exit(1)
 	}
+	form.SlowSuite()
 	if program == "" {
 		dir, err := os.MkdirTemp("", "shardstream-sweep-")
 		if err != nil {
@@ -55,7 +56,7 @@ func build(dir string, edits ...mutants.Edit) (program string, err error) {
 		return "", err
 	}
 	program = filepath.Join(dir, "shardstream")
-	if out, err := exec.Command("go", "build", "-ldflags=-w", "-overlay", overlay, "-o", program, "shardstream/cmd/shardstream").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-ldflags=-w", "-tags=invariants", "-overlay", overlay, "-o", program, "shardstream/cmd/shardstream").CombinedOutput(); err != nil {
 		return "", fmt.Errorf("%w\n%s", err, out)
 	}
 	return program, nil
@@ -133,12 +134,11 @@ func diskID(t *testing.T, n *node) string {
 
 const eachPoint = math.MaxInt
 
-// sweep tries faults at those points of a run that are wanted: a quarter with -short.
-// The long form tries more, up to one for each point.
+// sweep tries faults at those points of a run that are wanted. The long form tries more, up to one for each point.
 func sweep(t *testing.T, name string, run fileerrors.Run, wanted func(fileerrors.Point) bool, faults, more int) {
 	t.Run(name, func(t *testing.T) {
 		points := slices.DeleteFunc(run.Points(t), func(p fileerrors.Point) bool { return !wanted(p) })
-		faults = form.Size((faults+3)/4, faults)
+		faults = (faults + 3) / 4
 		if long {
 			faults = min(more, len(points))
 		}

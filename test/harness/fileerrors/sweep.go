@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"golang.org/x/sync/errgroup"
+
+	"shardstream/test/harness/form"
 )
 
 var (
@@ -45,7 +47,7 @@ func (run Run) Points(t *testing.T) []Point {
 
 // defaultSeed is fixed in the short form. Each run of the long form tries other faults.
 func defaultSeed() string {
-	if os.Getenv("SHARDSTREAM_LONG") == "" {
+	if !form.Long() {
 		return "1"
 	}
 	return fmt.Sprint(os.Getpid())

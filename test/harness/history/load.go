@@ -92,7 +92,7 @@ func (h *History) StartLoad(t *testing.T, k *kinesis.Client, stream, name string
 	return l
 }
 
-// Every starts a writer that calls write once per interval, with n = 0, 1, 2 and so on. With -short it is
+// Every starts a writer that calls write once per interval, with n = 0, 1, 2 and so on. Except in the long form, it is
 // slower, because the load uses most of a test's processor time.
 func (l *Load) Every(interval time.Duration, write func(n int)) {
 	l.writers.Go(func() {

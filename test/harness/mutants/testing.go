@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"shardstream/test/harness/form"
 )
 
 var repository = sync.OnceValues(func() (string, error) {
@@ -78,7 +80,7 @@ func packagesIn(dir string, args []string) (dirs []string) {
 func (m Mutant) Catch(t *testing.T, always bool, want string, args ...string) {
 	t.Run(m.Name, func(t *testing.T) {
 		overlay := m.Apply(t, args...)
-		if (!always || testing.Short()) && os.Getenv("SHARDSTREAM_LONG") == "" {
+		if (!always || testing.Short()) && !form.Long() {
 			return
 		}
 		cmd := exec.CommandContext(t.Context(), "go", append([]string{"test", "-overlay", overlay, "-vet=off", "-failfast"}, args...)...)

@@ -6,12 +6,12 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 )
 
 // Command runs a command of the program, and returns its output and exit status. stdin may be nil.
 func Command(program string, stdin io.Reader, args ...string) (stdout, stderr string, status int) {
+	dependOnSources()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*MaxWait)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, program, args...)
@@ -19,15 +19,6 @@ func Command(program string, stdin io.Reader, args ...string) (stdout, stderr st
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, &out, &errs
 	_ = cmd.Run() // the exit status has the result
 	return out.String(), errs.String(), cmd.ProcessState.ExitCode()
-}
-
-// Repository returns the absolute path of a file in this repository, for a suite directly below test.
-func Repository(path ...string) string {
-	full, err := filepath.Abs(filepath.Join(append([]string{"..", ".."}, path...)...))
-	if err != nil {
-		panic(err) // the working directory is gone
-	}
-	return full
 }
 
 // ClientEnv returns the environment for client programs: none of the user's AWS settings, an access

@@ -42,6 +42,7 @@ func Launch(name, log string, cmd *exec.Cmd) (*Process, error) {
 
 // LaunchWith is like Launch, but spawn starts the command.
 func LaunchWith(spawn func(*exec.Cmd) error, name, log string, cmd *exec.Cmd) (*Process, error) {
+	dependOnSources()
 	f, err := os.OpenFile(log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
 	if err != nil {
 		return nil, err

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strconv"
 	"testing"
 	"time"
@@ -14,49 +12,6 @@ import (
 
 // MaxWait limits each wait. It is long, so that a slow machine does not fail a test.
 const MaxWait = 5 * time.Minute
-
-// Run builds the program in a temporary directory, stores its path in program and calls tests,
-// usually m.Run. It returns the exit status for TestMain. env adds to the build's environment.
-func Run(program *string, tests func() int, env ...string) int {
-	dir, err := os.MkdirTemp("", "shardstream-test-")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	defer os.RemoveAll(dir)
-	if *program, err = build(dir, env...); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	return tests()
-}
-
-// Build builds the program for one test, and returns its path.
-func Build(t *testing.T) string {
-	t.Helper()
-	program, err := build(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return program
-}
-
-// build starts from a hard link to bin/shardstream, or a copy. The go command keeps a current file, which
-// saves seconds of linking. It replaces any other file, and does not write into it.
-func build(dir string, env ...string) (program string, err error) {
-	program = filepath.Join(dir, "shardstream")
-	if mod, err := exec.Command("go", "env", "GOMOD").Output(); err == nil {
-		if built := filepath.Join(filepath.Dir(string(mod)), "bin", "shardstream"); os.Link(built, program) != nil {
-			_ = exec.Command("cp", built, program).Run()
-		}
-	}
-	cmd := exec.Command("go", "build", fmt.Sprint("-cover=", measuresCoverage()), "-o", program, "shardstream/cmd/shardstream")
-	cmd.Env = append(os.Environ(), env...)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("building shardstream: %w\n%s", err, out)
-	}
-	return program, nil
-}
 
 // Eventually calls check until it returns nil. After MaxWait it fails the test with the last error.
 func Eventually(t testing.TB, check func() error) {

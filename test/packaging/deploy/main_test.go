@@ -23,6 +23,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 	"shardstream/test/harness/testkit"
 )
@@ -34,7 +35,10 @@ const root = "../../.."
 // program is the path of the shardstream program, which TestMain builds.
 var program string
 
-func TestMain(m *testing.M) { os.Exit(proctest.Run(&program, m.Run)) }
+func TestMain(m *testing.M) {
+	form.SlowSuite()
+	os.Exit(proctest.Run(&program, m.Run))
+}
 
 func read(t *testing.T, path string) string {
 	t.Helper()

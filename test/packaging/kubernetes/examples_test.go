@@ -85,7 +85,7 @@ func (in *installation) practiseRestore(t *testing.T) {
 	minio, err := filepath.Abs("../../../.cache/lake/minio/bin/minio")
 	must(t, err)
 	if _, err := exec.LookPath(minio); err != nil {
-		t.Skip("needs MinIO: run make .cache/lake/minio/bin/minio")
+		t.Skip("needs MinIO: run make .cache/minio.installed")
 	}
 	const store, key = "10.90.0.1:9000", "key-of-the-bucket"
 	w := newWorkstation(t)

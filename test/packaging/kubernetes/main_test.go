@@ -5,7 +5,7 @@
 // in namespaces that have no connection to other networks, and end with the test.
 //
 // The tests run only if SHARDSTREAM_KUBERNETES is set, as `make test-outside ONLY=kubernetes` does.
-// CONTRIBUTING.md lists what they need.
+// deploy/helm/README.md lists what they need.
 package kubernetes
 
 import (

@@ -12,13 +12,17 @@ import (
 	"testing"
 	"time"
 
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
 // program is the path of the shardstream program, which TestMain builds.
 var program string
 
-func TestMain(m *testing.M) { os.Exit(proctest.Run(&program, m.Run)) }
+func TestMain(m *testing.M) {
+	form.SlowSuite()
+	os.Exit(proctest.Run(&program, m.Run))
+}
 
 // recipe returns the first block of code after a heading of the page.
 func recipe(t *testing.T, heading string) string {

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"shardstream/test/harness/form"
 )
 
 // A mix is a load on a volume. Its journal writes continuously, or at putRate. The flusher writes each put once more.
@@ -141,7 +143,7 @@ func (m mix) run() (o outcome) {
 func TestEveryClassGetsItsShareForAnyMixOfSizes(t *testing.T) {
 	const tolerance = 0.7 // for the start and the end of the run, and for the cost of small requests
 	seeds := 100
-	if testing.Short() {
+	if !form.Long() {
 		seeds = 25
 	}
 	for seed := range uint64(seeds) {

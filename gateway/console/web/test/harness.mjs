@@ -14,7 +14,7 @@
 //   SHARDSTREAM_ASSETS       a folder of built assets that replace those in the binary
 //   SHARDSTREAM_SCREENSHOTS  a folder; without it, screenshot does nothing
 //   SHARDSTREAM_BASE_PORT    the playground looks for free ports from here; default: 9000
-//   SHORT                    if it is not empty, as in `make test`, the slow cases are skipped
+//   SHARDSTREAM_LONG         if it is not empty, the slow cases run too
 
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
@@ -298,4 +298,4 @@ export async function freePorts(count) {
 }
 
 // The options of a slow test. The release gate accepts a skip only with this reason.
-export const slow = { skip: process.env.SHORT ? "`make test-long` runs it" : false };
+export const slow = { skip: process.env.SHARDSTREAM_LONG ? false : "make test-long runs it" };

@@ -8,7 +8,7 @@ import { runnerImport } from "vite";
 import { screenshot, startDev } from "./harness.mjs";
 
 const poison = "<img src=x onerror=alert(1)>";
-const total = process.env.SHORT ? 1000 : 100_000;
+const total = process.env.SHARDSTREAM_LONG ? 100_000 : 1000;
 const poisonAt = total - 377;
 
 test("the home page leads to a failing batch's records, and past its bad record", async (t) => {

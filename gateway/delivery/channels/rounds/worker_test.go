@@ -18,17 +18,19 @@ import (
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/simworld"
 )
 
 var (
-	runs = flag.Int("runs", 60, "how many random schedules TestEachRecordOnce runs")
+	runs = flag.Int("runs", form.Size(60, 2000), "how many random schedules TestEachRecordOnce runs")
 	from = flag.Uint64("from", 0, "the first seed")
 )
 
 // TestEachRecordOnce runs three gateways whose calls fail, lose their answers, pause and kill them, while
 // shards split, records expire, and recoveries reuse offsets. The world checks D1, D2, D3 and D5.
 func TestEachRecordOnce(t *testing.T) {
+	form.Slow(t)
 	for seed := *from; seed < *from+uint64(*runs); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runSchedule(t, seed) }) })
 		if t.Failed() {

@@ -12,11 +12,12 @@ import (
 	"shardstream/gateway/delivery/outcall/function"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/mutants"
 )
 
 var (
-	runs = flag.Int("runs", 16, "how many random schedules TestSchedules runs")
+	runs = flag.Int("runs", form.Size(16, 2000), "how many random schedules TestSchedules runs")
 	from = flag.Uint64("from", 0, "the first seed")
 )
 
@@ -24,6 +25,7 @@ var (
 // function fails, shards split, records expire, and recoveries reuse offsets. The world checks E1 to E5, and E10.
 // Schedules with only planned changes check E9 too.
 func TestSchedules(t *testing.T) {
+	form.Slow(t)
 	for seed := *from; seed < *from+uint64(*runs); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runSchedule(t, seed) }) })
 		if seed%2 == 0 {

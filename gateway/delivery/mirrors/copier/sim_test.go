@@ -12,10 +12,11 @@ import (
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/form"
 )
 
 var (
-	runs = flag.Int("runs", 80, "how many random schedules TestSchedules runs")
+	runs = flag.Int("runs", form.Size(80, 2000), "how many random schedules TestSchedules runs")
 	from = flag.Uint64("from", 0, "the first seed")
 )
 
@@ -49,6 +50,7 @@ var stories = []struct {
 // TestSchedules runs gateways whose calls fail, come late, pause and kill them, while the source takes records,
 // reshards and throttles. Each schedule also tells one story. The world checks M1 to M9, and the status.
 func TestSchedules(t *testing.T) {
+	form.Slow(t)
 	for seed := *from; seed < *from+uint64(*runs); seed++ {
 		story := stories[int(seed)%len(stories)]
 		t.Run(fmt.Sprint(story.name, "/seed=", seed), func(t *testing.T) {

@@ -8,10 +8,12 @@ import (
 	"testing"
 	"time"
 
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
 func TestLab(t *testing.T) {
+	form.Slow(t)
 	if os.Getuid() != 0 {
 		t.Skip("needs root for network namespaces")
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -198,7 +197,7 @@ func TestStartOnFailingDisk(t *testing.T) {
 // otherwise this test detects nothing.
 func TestDev(t *testing.T) {
 	rounds := form.Size(2, 4)
-	if os.Getenv("SHARDSTREAM_LONG") != "" {
+	if form.Long() {
 		rounds = 40
 	}
 	p := mounted(t)

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/testkit"
 )
 
@@ -20,6 +21,8 @@ func TestMain(m *testing.M) {
 	case "powerfs":
 		os.Exit(Run(os.Args[1:]))
 	}
+	form.SlowSuite()
+	form.Parallel(4)
 	os.Exit(m.Run())
 }
 

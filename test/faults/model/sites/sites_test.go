@@ -22,6 +22,7 @@ var (
 )
 
 func TestMain(m *testing.M) {
+	form.SlowSuite()
 	if program != "" {
 		os.Exit(m.Run())
 	}
@@ -63,7 +64,7 @@ func selectSeeds(t *testing.T, known []fault) map[uint64]int {
 	switch {
 	case os.Getenv("SHARDSTREAM_SEED") != "":
 		seeds[proctest.Seed(t)] = steps
-	case os.Getenv("SHARDSTREAM_LONG") != "":
+	case form.Long():
 		for i := range proctest.Count(t, "SHARDSTREAM_SEEDS", 20) {
 			seeds[*firstSeed+uint64(i)] = steps
 		}

@@ -34,9 +34,11 @@ func HandOverLeft(v *View, node string) string {
 // It ignores replicas that can't catch up.
 func ReturnLeft(v *View, node string) string {
 	b := v.Meta.Broker(node)
+	process := v.Nodes[node]
 	// The metadata may still describe the broker's previous process.
-	if n := v.Nodes[node]; n == nil || n.Status.GetIncarnation() != b.GetIncarnation() ||
-		b.GetState() != pb.BrokerState_BROKER_STATE_LIVE && b.GetState() != pb.BrokerState_BROKER_STATE_DRAINING {
+	isRegistered := process != nil && process.Status.GetIncarnation() == b.GetIncarnation()
+	isUp := b.GetState() == pb.BrokerState_BROKER_STATE_LIVE || b.GetState() == pb.BrokerState_BROKER_STATE_DRAINING
+	if !isRegistered || !isUp {
 		return "it is not up: start it, or check its log"
 	}
 	n, avoided := 0, v.avoidedReplicas()

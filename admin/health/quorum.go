@@ -102,14 +102,20 @@ func inspect(ctx context.Context, tls *mtls.Identity, address string) (*pb.Inspe
 	return pb.NewClusterRecoveryClient(conn).Inspect(ctx, &pb.InspectRequest{})
 }
 
+// compareLogs orders two disks by their raft logs, as an election does. Of two equal logs, the lower node ID wins.
+func compareLogs(a, b *pb.InspectResponse) int {
+	return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.LastIndex, b.LastIndex), cmp.Compare(b.NodeId, a.NodeId))
+}
+
 // judgeDisks returns nil if no disk has metadata, or if the disks have a majority of the votes. The
 // first disk with metadata decides which cluster is meant.
 func judgeDisks(disks []*Disk) *QuorumLoss {
 	var newest *pb.InspectResponse
 	for _, d := range disks {
-		// As in an election, the newest log has every entry that one of the other nodes has applied.
-		if a := d.answer; a.LastIndex > 0 && (newest == nil || a.ClusterId == newest.ClusterId &&
-			cmp.Or(cmp.Compare(a.LastTerm, newest.LastTerm), cmp.Compare(a.LastIndex, newest.LastIndex), cmp.Compare(newest.NodeId, a.NodeId)) > 0) {
+		a := d.answer
+		// The newest log has every entry that one of the other nodes has applied.
+		isNewest := newest == nil || (a.ClusterId == newest.ClusterId && compareLogs(a, newest) > 0)
+		if a.LastIndex > 0 && isNewest {
 			newest = a
 		}
 	}

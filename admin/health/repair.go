@@ -72,7 +72,9 @@ func (x *examiner) places(shard *pb.Shard) (n int) {
 		has := slices.ContainsFunc(shard.Replicas, func(r *pb.Replica) bool {
 			return r.NodeId == b.NodeId && (r.State == pb.ReplicaState_REPLICA_STATE_CREATED || r.State == pb.ReplicaState_REPLICA_STATE_NEW)
 		})
-		if status := x.v.Nodes[b.NodeId].Status; has || x.live[b.NodeId] && !b.Draining && !status.GetDiskFull() && !status.GetDiskStalled() {
+		status := x.v.Nodes[b.NodeId].Status
+		canGetOne := x.live[b.NodeId] && !b.Draining && !status.GetDiskFull() && !status.GetDiskStalled()
+		if has || canGetOne {
 			n++
 		}
 	}

@@ -56,10 +56,16 @@ func (l shardLease) hasSequence() bool { return l.sequence != stream.SequenceNum
 // fits reports whether the lease can belong to a stream.
 func (l shardLease) fits(s *metadata.Stream) bool {
 	shard := s.Shard(l.shard)
-	if shard == nil || l.checkpoint == shardEnd && shard.State == pb.ShardState_SHARD_STATE_OPEN {
+	if shard == nil {
 		return false
 	}
-	return !l.hasSequence() || l.sequence.Shard == l.shard && metadata.MayBeCreatedAt(s.Stream, shard, l.sequence.Created)
+	if l.checkpoint == shardEnd && shard.State == pb.ShardState_SHARD_STATE_OPEN {
+		return false
+	}
+	if !l.hasSequence() {
+		return true
+	}
+	return l.sequence.Shard == l.shard && metadata.MayBeCreatedAt(s.Stream, shard, l.sequence.Created)
 }
 
 // isOfACopy reports whether the checkpoint has a number of a mirror's source, whose counter is no offset in this cluster.
@@ -123,8 +129,13 @@ func complete(s *metadata.Stream, known []Shard, durable bool) []Shard {
 		var waits, follows bool
 		for _, p := range shard.Parents {
 			state := rows[p].State // empty only for a forgotten shard
-			waits = waits || metadata.IsListed(s.Shard(p)) && (state == Started || state == Unread)
-			follows = follows || durable && state != Unknown && (state != "" || passed[p])
+			if metadata.IsListed(s.Shard(p)) && (state == Started || state == Unread) {
+				waits = true
+			}
+			parentIsKnown := state != Unknown && (state != "" || passed[p])
+			if durable && parentIsKnown {
+				follows = true
+			}
 		}
 		row := rows[shard.Number]
 		switch row.Number = shard.Number; {

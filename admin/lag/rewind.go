@@ -173,7 +173,8 @@ func (c Cluster) checkRewind(ctx context.Context, a *application, idle time.Dura
 	}
 	for _, l := range a.leases {
 		// A vmware worker keeps writing checkpoints after its lease has expired.
-		if l.held(idle) || l.owner != "" && l.readMs < l.writtenMs+idle.Milliseconds() {
+		hasWrittenRecently := l.owner != "" && l.readMs < l.writtenMs+idle.Milliseconds()
+		if l.held(idle) || hasWrittenRecently {
 			return Refusal{InUse: true, error: fmt.Errorf("worker %.300q holds the lease of shard %d, renewed %d s ago: stop all workers, and wait until their leases expire (at least %v)",
 				l.owner, l.shard, (l.readMs-l.writtenMs)/1000, idle)}
 		}

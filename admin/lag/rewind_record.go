@@ -58,7 +58,8 @@ func (c Cluster) findRecord(ctx context.Context, s *metadata.Stream, to values.S
 	if isRecord && found.Sequence == "" && p.answer.Start <= found.Offset && found.Offset < p.answer.HighWatermark {
 		return nil, Refusal{error: errors.New("the shard leader did not confirm the sequence number in time: try again")}
 	}
-	if isRecord && found.Sequence != to.Sequence || next > p.answer.HighWatermark {
+	isOtherRecord := isRecord && found.Sequence != to.Sequence
+	if isOtherRecord || next > p.answer.HighWatermark {
 		return nil, errNoRecord
 	}
 	return &recordTarget{p, next, checkpoint}, nil

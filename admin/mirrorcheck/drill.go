@@ -140,7 +140,8 @@ func (m *Mirror) standbyRisks(s MirrorStandby) []Risk {
 		risks = append(risks, trimmedRisk(s.Trimmed, s.Title()))
 	}
 	if s.Paused {
-		isIntended := s.CounterpartPaused || s.Carried != "" && s.Counterpart == CounterpartMissing // it runs at neither site
+		runsAtNeitherSite := s.Carried != "" && s.Counterpart == CounterpartMissing
+		isIntended := s.CounterpartPaused || runsAtNeitherSite
 		risks = append(risks, Risk{Effect: RiskStalls, What: "the work of " + s.Title() + ", which stays paused until you resume it", Routine: isIntended})
 	}
 	return risks

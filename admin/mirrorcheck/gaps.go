@@ -12,7 +12,8 @@ func countExpiredGaps(v *metadata.Stream, status *pb.MirrorStatus, nowMs int64) 
 	listed := status.GetLastGaps()
 	for _, gap := range listed {
 		trimmed := metadata.TrimmedOffset(v.Shard(gap.Shard))
-		if gap.AtMs < horizonMs || trimmed > 0 && trimmed >= gap.Offset {
+		isTrimmed := trimmed > 0 && trimmed >= gap.Offset
+		if gap.AtMs < horizonMs || isTrimmed {
 			count++
 		}
 	}

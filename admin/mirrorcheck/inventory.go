@@ -155,7 +155,9 @@ func (m *Mirror) hasLasted(e *pb.MirrorError) bool {
 // findStalledStandby reports the first standby consumer that has stopped following, or that a lasting error keeps from starting.
 func (m *Mirror) findStalledStandby(e *pb.MirrorError) {
 	i := slices.IndexFunc(m.Standbys, func(s MirrorStandby) bool {
-		return s.AgeSeconds > m.limitSeconds() || s.FollowedMs == 0 && s.Counterpart != CounterpartMissing && m.hasLasted(e)
+		hasStopped := s.AgeSeconds > m.limitSeconds()
+		hasNotStarted := s.FollowedMs == 0 && s.Counterpart != CounterpartMissing
+		return hasStopped || (hasNotStarted && m.hasLasted(e))
 	})
 	if i < 0 {
 		return

@@ -45,7 +45,8 @@ type TrimmedRecords struct {
 }
 
 func (t TrimmedRecords) isUsual() bool {
-	return t.Deliberate || t.SourceDeletes && t.Records*100 <= (t.Records+t.Kept)*usualTrimmedPercent
+	isSmallShare := t.Records*100 <= (t.Records+t.Kept)*usualTrimmedPercent
+	return t.Deliberate || (t.SourceDeletes && isSmallShare)
 }
 
 // Risks returns the risks that the check has found, apart from those of the coverage.

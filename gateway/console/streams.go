@@ -157,7 +157,8 @@ func (s *Console) setProtection(c *operation.Call, name string, in protectionCha
 		verb = "protect"
 	}
 	c.AuditResources("stream", []string{name + "/" + verb})
-	if !*in.Protected && c.Config.Credentials != nil || s.survey.MayHaveCertificates(c.Context()) {
+	isRemovalByKey := !*in.Protected && c.Config.Credentials != nil
+	if isRemovalByKey || s.survey.MayHaveCertificates(c.Context()) {
 		return nil, refuse(http.StatusForbidden, "OperatorNeeded", "Only an operator can do this, with: shardstream stream %s %s", verb, name)
 	}
 	protect := &pb.ProtectStream{Name: name, Protected: *in.Protected}

@@ -26,7 +26,9 @@ func entriesOf(s *shape, v reflect.Value) (entries []entry) {
 		}
 	}
 	for _, m := range s.members {
-		if field := v.Field(m.field); !absent(field) || m.required && field.Kind() != reflect.Pointer {
+		field := v.Field(m.field)
+		isAlwaysSent := m.required && field.Kind() != reflect.Pointer
+		if !absent(field) || isAlwaysSent {
 			entries = append(entries, entry{m.name, m.shape, field})
 		}
 	}

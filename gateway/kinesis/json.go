@@ -226,7 +226,8 @@ func (r *jsonReader) accept(c byte) bool {
 func (r *jsonReader) number() (n number, ok bool) {
 	negative := r.accept('-')
 	whole := r.digits()
-	if len(whole) == 0 || len(whole) > 1 && whole[0] == '0' {
+	hasLeadingZero := len(whole) > 1 && whole[0] == '0'
+	if len(whole) == 0 || hasLeadingZero {
 		return n, false
 	}
 	var fraction []byte

@@ -257,7 +257,8 @@ func (s *PutScan) member(f field, e *PutEntry) (ok bool) {
 
 func validName(name []byte) bool {
 	for _, c := range name {
-		if !('a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '_' || c == '.' || c == '-') {
+		isAlphanumeric := ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9')
+		if !isAlphanumeric && c != '_' && c != '.' && c != '-' {
 			return false
 		}
 	}
@@ -266,7 +267,8 @@ func validName(name []byte) bool {
 
 // validDecimal reports whether text is a decimal number of 1 to most digits, without leading zeros.
 func validDecimal(text []byte, most int) bool {
-	if len(text) == 0 || len(text) > most || text[0] == '0' && len(text) > 1 {
+	hasLeadingZero := len(text) > 1 && text[0] == '0'
+	if len(text) == 0 || len(text) > most || hasLeadingZero {
 		return false
 	}
 	for _, c := range text {

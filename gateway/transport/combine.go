@@ -44,7 +44,8 @@ func (c *combiningConn) Write(p []byte) (int, error) {
 	defer c.mu.Unlock()
 	events := int(c.events.Load())
 	isLast := events == 0
-	if c.err != nil || len(p) >= combinedBytes || isLast && c.pending == nil {
+	isAlone := isLast && c.pending == nil
+	if c.err != nil || len(p) >= combinedBytes || isAlone {
 		if err := c.flushLocked(); err != nil {
 			return 0, err
 		}

@@ -205,7 +205,8 @@ const maxDiscarded = 4
 // have sent everything. If the server closed the connection earlier, they would see a reset and retry.
 func (s *Server) discardBody(w http.ResponseWriter, r *http.Request, p *peer) {
 	limit := maxDiscarded * s.cfg.MaxBody
-	if r.ProtoMajor != 1 || r.ContentLength > int64(limit) || r.ContentLength > 0 && r.Header.Get("Expect") != "" {
+	awaitsContinue := r.ContentLength > 0 && r.Header.Get("Expect") != ""
+	if r.ProtoMajor != 1 || r.ContentLength > int64(limit) || awaitsContinue {
 		return
 	}
 	p.declare(r.ContentLength)

@@ -85,7 +85,8 @@ func (s *section) read(number int, line string) error {
 
 // readHeader starts the next section. It reports whether the header differs from the wanted one only in case or in its type.
 func (s *section) readHeader(header string) (isSimilar bool) {
-	s.isCurrent, s.isInBlock = header == s.header || header == "default" && s.header == "profile default", false
+	s.isCurrent = header == s.header || (header == "default" && s.header == "profile default")
+	s.isInBlock = false
 	s.isFound = s.isFound || s.isCurrent
 	_, name, _ := strings.Cut(s.header, " ")
 	return strings.EqualFold(header, s.header) || strings.EqualFold(header, name)

@@ -58,8 +58,10 @@ var (
 // IsPermanent reports whether a retry would fail too, until somebody changes a setting, a right or the bucket.
 func IsPermanent(err error) bool {
 	r, answered := errors.AsType[*refusal](err)
-	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENAMETOOLONG) || errors.Is(err, ErrNoKMS) ||
-		answered && (r.status == http.StatusNotImplemented || slices.Contains(regionCodes, r.code) || slices.Contains(requestCodes, r.code))
+	isRefused := answered &&
+		(r.status == http.StatusNotImplemented || slices.Contains(regionCodes, r.code) || slices.Contains(requestCodes, r.code))
+	return isRefused || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) ||
+		errors.Is(err, syscall.ENAMETOOLONG) || errors.Is(err, ErrNoKMS)
 }
 
 // IsFull reports whether a write has failed for lack of space, or because of a quota.

@@ -47,7 +47,8 @@ func newTransfers(t *http.Transport, use string) *transfers {
 func followLikeSDK(r *http.Request, via []*http.Request) error {
 	const maxRedirects = 10
 	status := r.Response.StatusCode
-	if status != http.StatusTemporaryRedirect && status != http.StatusPermanentRedirect || len(via) >= maxRedirects {
+	keepsMethod := status == http.StatusTemporaryRedirect || status == http.StatusPermanentRedirect
+	if !keepsMethod || len(via) >= maxRedirects {
 		return http.ErrUseLastResponse
 	}
 	if r.URL.Host != via[0].URL.Host {

@@ -73,7 +73,10 @@ func (a *alterer) alterChildren(f *Field, t *icebergType) error {
 		id, known := a.table.IDs[child.Path]
 		theirs := t.children()
 		i := slices.IndexFunc(theirs, func(c icebergField) bool {
-			return known && c.ID == id || !known && strings.EqualFold(c.Name, child.Name)
+			if known {
+				return c.ID == id
+			}
+			return strings.EqualFold(c.Name, child.Name)
 		})
 		var err error
 		switch {
@@ -132,7 +135,8 @@ func sameType(a, b string) bool {
 func promotes(from, to string) bool {
 	fromPrecision, fromScale, isDecimal := parseDecimal(from)
 	toPrecision, toScale, _ := parseDecimal(to)
-	return from == "int" && to == "long" || from == "float" && to == "double" || isDecimal && fromScale == toScale && fromPrecision < toPrecision
+	gainsDigits := isDecimal && fromScale == toScale && fromPrecision < toPrecision
+	return (from == "int" && to == "long") || (from == "float" && to == "double") || gainsDigits
 }
 
 func parseDecimal(name string) (precision, scale int, ok bool) {

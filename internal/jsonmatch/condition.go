@@ -122,7 +122,8 @@ func (t pathTest) comparison(operator, operand string) (_ test, readsNumbers boo
 	}
 	orders := strings.ContainsAny(operator, "<>")
 	// An id such as 12e45678 is too large for a number, and must not equal all other such ids.
-	readsNumbers = isNumeric && orders || isDecimal && !isQuoted && !math.IsInf(wanted.value, 0)
+	isPlainNumber := isDecimal && !isQuoted && !math.IsInf(wanted.value, 0)
+	readsNumbers = (isNumeric && orders) || isPlainNumber
 	ordersDates := orders && isISODate(text)
 	if orders {
 		t.noteDate(text)

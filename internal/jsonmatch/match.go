@@ -154,7 +154,8 @@ func (m *meter) appendMember(found []piece, n *node, object []piece) []piece {
 // begins reports whether a key has the node's name before its first dot.
 func (n *node) begins(key []byte) bool {
 	end := len(n.name)
-	return (len(key) == end || !n.literal && len(key) > end && key[end] == '.') && string(key[:end]) == n.name
+	continuesAfterDot := !n.literal && len(key) > end && key[end] == '.'
+	return (len(key) == end || continuesAfterDot) && string(key[:end]) == n.name
 }
 
 // asksAbout reports whether a key leads to n, or to a node below n.

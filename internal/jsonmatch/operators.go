@@ -38,7 +38,9 @@ func (v *values) add(element []byte) error {
 	if err != nil {
 		return err
 	}
-	v.takesText = v.takesText || name != "numeric" && string(jsonscan.Member(element, "exists")) != "false"
+	if name != "numeric" && string(jsonscan.Member(element, "exists")) != "false" {
+		v.takesText = true
+	}
 	switch {
 	case textOperators[name] != nil:
 		return v.addTest(parseTextOperator(name, operand))
@@ -144,7 +146,8 @@ func parseWildcard(operand []byte) (test, error) {
 			parts, last = append(parts, last), nil
 			continue
 		case '\\':
-			if i++; i == len(operand) || operand[i] != '*' && operand[i] != '\\' {
+			i++
+			if i == len(operand) || (operand[i] != '*' && operand[i] != '\\') {
 				return nil, fmt.Errorf("in wildcard %q, a backslash must stand before a star or a backslash", operand)
 			}
 		}

@@ -27,7 +27,8 @@ func (c *call) checkItem(item *pb.Item, depth int) *pb.LeaseFailure {
 		return malformed("item")
 	}
 	for i, a := range item.GetAttributes() {
-		if !validName(a.GetName()) || i > 0 && item.Attributes[i-1].Name >= a.Name {
+		isSorted := i == 0 || item.Attributes[i-1].Name < a.GetName()
+		if !validName(a.GetName()) || !isSorted {
 			return malformed("attribute name")
 		}
 		c.spend(len(a.Name))
@@ -52,7 +53,8 @@ func (c *call) checkValue(v *pb.Value, depth int) *pb.LeaseFailure {
 		return c.checkItem(v.Map, depth)
 	}
 	for i, m := range v.Members {
-		if !validScalar(memberType[v.Type], m) || i > 0 && bytes.Compare(v.Members[i-1], m) >= 0 {
+		isSorted := i == 0 || bytes.Compare(v.Members[i-1], m) < 0
+		if !validScalar(memberType[v.Type], m) || !isSorted {
 			return malformed("set")
 		}
 	}
@@ -156,7 +158,8 @@ func (c *call) checkExpression(e *pb.Expression, as role, depth int) *pb.LeaseFa
 }
 
 func (c *call) checkWrite(w *pb.WriteItem) *pb.LeaseFailure {
-	if w.GetKind() < pb.WriteItem_KIND_PUT || w.Kind > pb.WriteItem_KIND_CHECK || len(w.Updates) > 0 && w.Kind != pb.WriteItem_KIND_UPDATE {
+	isKnownKind := pb.WriteItem_KIND_PUT <= w.GetKind() && w.GetKind() <= pb.WriteItem_KIND_CHECK
+	if !isKnownKind || (len(w.Updates) > 0 && w.Kind != pb.WriteItem_KIND_UPDATE) {
 		return malformed("write")
 	}
 	for _, u := range w.Updates {

@@ -198,7 +198,11 @@ func (c *call) update(item, v *pb.Value, actions []*pb.ItemUpdate, depth int) (*
 		for n < len(actions) && compareSteps(actions[n].Path.Steps[depth], step) == 0 {
 			n++
 		}
-		if step.Name == "" && v.GetType() != pb.Value_TYPE_L || step.Name != "" && v.GetType() != pb.Value_TYPE_M {
+		container := pb.Value_TYPE_M
+		if step.Name == "" { // the step is an index
+			container = pb.Value_TYPE_L
+		}
+		if v.GetType() != container {
 			return nil, invalid("The document path provided in the update expression is invalid for update")
 		}
 		old := resolve(v, []*pb.PathStep{step})

@@ -206,7 +206,9 @@ func (x *index) span(q *pb.SearchItems) (span, *pb.LeaseFailure) {
 				return span{}, f
 			}
 		}
-		if i == 0 && e.Kind != pb.Expression_KIND_EQ || e.Kind == pb.Expression_KIND_BEGINS_WITH && part.Type == pb.Value_TYPE_N {
+		isRangeOfPartitions := i == 0 && e.Kind != pb.Expression_KIND_EQ
+		isPrefixOfNumber := e.Kind == pb.Expression_KIND_BEGINS_WITH && part.Type == pb.Value_TYPE_N
+		if isRangeOfPartitions || isPrefixOfNumber {
 			return span{}, unsupportedQuery()
 		}
 	}

@@ -30,7 +30,11 @@ func newNeedle(text string) *needle {
 
 // isIn reports whether data contains the text. It reuses the memory of scratch.
 func (n *needle) isIn(data []byte, scratch *[]byte) bool {
-	return n.isWrittenIn(data, scratch) || n.escapable && bytes.IndexByte(data, '\\') >= 0 && n.isWrittenIn(unescape(data), scratch)
+	if n.isWrittenIn(data, scratch) {
+		return true
+	}
+	mayBeEscaped := n.escapable && bytes.IndexByte(data, '\\') >= 0
+	return mayBeEscaped && n.isWrittenIn(unescape(data), scratch)
 }
 
 // unescape returns a copy of data in which JSON's escapes are decoded.

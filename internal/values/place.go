@@ -60,7 +60,8 @@ func URL(s string) (string, error) {
 		}
 	}
 	u, err := url.Parse(scheme + "://" + rest)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || !hasScheme && !looksLikeServer(u) {
+	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != ""
+	if !isHTTP || (!hasScheme && !looksLikeServer(u)) {
 		return "", errors.New("want http://HOST:PORT or https://HOST:PORT")
 	}
 	port := u.Port()

@@ -109,7 +109,8 @@ func (t Target) addFlags(words []string) []string {
 	}
 	route := RouteOf(words)
 	usesCA := len(words) > 0 && words[0] == "certs"
-	if route == Local && !usesCA || has("--help") || has("--endpoint") || has("--profile") {
+	needsNoFlags := route == Local && !usesCA
+	if needsNoFlags || has("--help") || has("--endpoint") || has("--profile") {
 		return words
 	}
 	var flags []string

@@ -158,7 +158,8 @@ func appendOffer(lines []string, prefix, word, help string) []string {
 func findFlag(n *kong.Node, word string) *kong.Flag {
 	for _, f := range slices.Concat(n.AllFlags(false)...) {
 		name, long := strings.CutPrefix(word, "--")
-		if long && (name == f.Name || slices.Contains(f.Aliases, name)) || word == "-"+string(f.Short) {
+		isLongForm := long && (name == f.Name || slices.Contains(f.Aliases, name))
+		if isLongForm || word == "-"+string(f.Short) {
 			return f
 		}
 	}

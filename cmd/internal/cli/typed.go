@@ -25,7 +25,9 @@ func wrapMappers(k *kong.Kong) error {
 }
 
 func wrapMapper(v *kong.Value) {
-	if _, own := v.Target.Addr().Interface().(kong.MapperValue); own || v.IsMap() || v.IsCounter() || v.Flag == nil && v.IsSlice() {
+	_, hasOwnMapper := v.Target.Addr().Interface().(kong.MapperValue)
+	isArgumentList := v.Flag == nil && v.IsSlice()
+	if hasOwnMapper || v.IsMap() || v.IsCounter() || isArgumentList {
 		return
 	}
 	v.Mapper = &typedMapper{plain: v.Mapper, isBool: v.IsBool()}
@@ -101,7 +103,9 @@ func (m *typedMapper) decodeWord(ctx *kong.DecodeContext, target reflect.Value, 
 		}
 		err = m.plain.Decode(ctx.WithScanner(kong.ScanAsType(kong.FlagValueToken, plain)), target)
 	}
-	r.hasValue = r.hasValue || err == nil && word != ""
+	if err == nil && word != "" {
+		r.hasValue = true
+	}
 	if err != nil {
 		r.errors = append(r.errors, fmt.Sprintf("%s %s: %v", v.ShortSummary(), showValue(v, word), err))
 	} else if warning != "" {

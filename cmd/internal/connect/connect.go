@@ -239,7 +239,8 @@ func (f *BrokerFlags) Change(e *cli.Env, asJSON bool, cmd *pb.Command, message s
 // Reachable replaces an unspecified host in a listen address with the loopback address.
 func Reachable(listen string) string {
 	host, port, err := net.SplitHostPort(listen)
-	if ip := net.ParseIP(host); err == nil && (host == "" || ip != nil && ip.IsUnspecified()) {
+	isUnspecified := host == "" || net.ParseIP(host).IsUnspecified()
+	if err == nil && isUnspecified {
 		return net.JoinHostPort("127.0.0.1", port)
 	}
 	return listen

@@ -63,8 +63,10 @@ func (Systemd) CheckAddress(ctx context.Context, host string) error {
 	for _, address := range addresses {
 		ip := net.ParseIP(address)
 		for _, a := range own {
+			network, ok := a.(*net.IPNet)
+			isOwn := ok && network.IP.Equal(ip)
 			// Debian's /etc/hosts maps the machine's own name to 127.0.1.1.
-			if network, ok := a.(*net.IPNet); ok && network.IP.Equal(ip) || ip.IsLoopback() {
+			if isOwn || ip.IsLoopback() {
 				return nil
 			}
 		}

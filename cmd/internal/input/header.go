@@ -47,11 +47,17 @@ func (f *file) chooseLayout(sample []byte, separators string) layout {
 	if layouts[0].width <= 1 {
 		return layouts[0]
 	}
-	layouts = prefer(layouts, func(l layout) bool { return l.rows > 0 && 2*l.misfits <= l.rows || l.rows+l.titles == 0 })
+	layouts = prefer(layouts, func(l layout) bool {
+		mostRowsFit := l.rows > 0 && 2*l.misfits <= l.rows
+		hasOnlyHeader := l.rows+l.titles == 0
+		return mostRowsFit || hasOnlyHeader
+	})
 	slices.SortStableFunc(layouts, func(a, b layout) int { return (a.misfits + a.titles) - (b.misfits + b.titles) })
 	best := layouts[0]
 	for _, other := range layouts[1:] {
-		if other.titles < best.titles || other.misfits < best.misfits || other.titles == best.titles && other.misfits == best.misfits {
+		isPartlyBetter := other.titles < best.titles || other.misfits < best.misfits
+		isEquallyGood := other.titles == best.titles && other.misfits == best.misfits
+		if isPartlyBetter || isEquallyGood {
 			best.ambiguity = fmt.Errorf("%s: the separator can be %q or %q: choose one with --separator",
 				LineRange{File: f.name, Line: f.line + 1}, best.separator, other.separator)
 		}
@@ -91,7 +97,9 @@ func (f *file) layoutOf(sample []byte, separator rune) layout {
 		l.width = len(names)
 	}
 	l.rows = len(rows)
-	l.isSettled = !l.lacksKey && (l.rows > 1 || l.rows == 1 && !rows[0].afterGap) || l.titles+1+l.rows >= sampleRows
+	hasData := l.rows > 1 || (l.rows == 1 && !rows[0].afterGap)
+	isSampleFull := l.titles+1+l.rows >= sampleRows
+	l.isSettled = (!l.lacksKey && hasData) || isSampleFull
 	l.misfits = len(slices.DeleteFunc(rows, func(r row) bool { return fits(r.cells, names) }))
 	return l
 }
@@ -149,7 +157,9 @@ func (f *file) checkHeader(h row, below []row) error {
 	for i := range len(below) - 1 {
 		r, isAboveNumber := below[i], below[i+1].hasNumber()
 		mayFollowTitle := i == 0 && len(h.cells) <= maxTitleCells && filledWidth(r.cells) == len(h.cells)
-		if !r.hasNumber() && (r.afterGap && isAboveNumber || mayFollowTitle && (r.afterGap || isAboveNumber)) {
+		// A row without numbers can be the real header. It takes two of these three signs to suspect that.
+		hasTwoSigns := (r.afterGap && isAboveNumber) || (mayFollowTitle && (r.afterGap || isAboveNumber))
+		if !r.hasNumber() && hasTwoSigns {
 			return ambiguousTitle(h, r)
 		}
 	}

@@ -84,7 +84,9 @@ var errStop = errors.New("stopped")
 func (r *Reader) Check() error {
 	trial := Reader{Format: r.Format, Table: r.Table, Keys: r.Keys, Limit: r.Limit, Warn: func(string) {}, SourceStream: r.SourceStream}
 	for _, name := range r.Files {
-		if info, err := os.Stat(name); name == "-" || err == nil && !info.Mode().IsRegular() && !info.IsDir() {
+		info, err := os.Stat(name)
+		isPipe := err == nil && !info.Mode().IsRegular() && !info.IsDir()
+		if name == "-" || isPipe {
 			continue // a pipe can be read only once
 		}
 		if err := trial.readFile(name, func(Record) bool { return trial.firstStream != "" }); err != nil && err != errStop {

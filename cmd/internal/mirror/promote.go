@@ -104,7 +104,9 @@ func (c *promoteCmd) selected(e *cli.Env) (*kinesis.Client, []*mirrorcheck.Mirro
 		return nil, nil, err
 	}
 	mirrors = slices.DeleteFunc(mirrors, func(m *mirrorcheck.Mirror) bool {
-		return !c.All && m.Stream != one.Name || c.Role != "" && m.Role != c.Role && !strings.HasSuffix(m.Role, ":role/"+c.Role)
+		hasName := c.All || m.Stream == one.Name
+		hasRole := c.Role == "" || m.Role == c.Role || strings.HasSuffix(m.Role, ":role/"+c.Role)
+		return !hasName || !hasRole
 	})
 	if len(mirrors) == 0 {
 		return nil, nil, fmt.Errorf("%s has no such mirror that your access key may describe; see 'shardstream mirror list'. "+

@@ -104,7 +104,8 @@ func (c *clusterStatusCmd) once(e *cli.Env) error {
 	} else {
 		err = printStatus(e.Report(), v, h)
 	}
-	if err == nil && (!h.Healthy() || c.Consumers && (h.ConsumersInTrouble() || h.ConsumersUnknown())) {
+	failsForConsumers := c.Consumers && (h.ConsumersInTrouble() || h.ConsumersUnknown())
+	if err == nil && (!h.Healthy() || failsForConsumers) {
 		err = cli.ErrReported
 	}
 	return err

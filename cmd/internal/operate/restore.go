@@ -68,7 +68,8 @@ func (c *RestoreCmd) Run(e *cli.Env) error {
 	if len(nodes) == 0 {
 		nodes = []string{c.NodeID}
 	}
-	if slices.Contains(nodes, "") || !slices.Contains(nodes, c.NodeID) && !c.DryRun && !c.List {
+	writesNode := !c.DryRun && !c.List
+	if slices.Contains(nodes, "") || (writesNode && !slices.Contains(nodes, c.NodeID)) {
 		return cli.Usagef("--node-id %q must be one of --nodes, and no name may be empty", c.NodeID)
 	}
 	until, err := c.until(time.Now())

@@ -99,7 +99,8 @@ func ListMirrors(ctx context.Context, client *kinesis.Client) ([]*mirrorcheck.Mi
 func DescribeConsumers(ctx context.Context, client *kinesis.Client, f lag.Filter) (list []*lag.Consumer, age time.Duration, err error) {
 	all, _, incomplete := ListConsumers(ctx, client, "")
 	for _, n := range all {
-		if n.Name != f.Name || f.Stream != "" && n.Stream != "" && n.Stream != f.Stream {
+		isOfOtherStream := f.Stream != "" && n.Stream != "" && n.Stream != f.Stream
+		if n.Name != f.Name || isOfOtherStream {
 			continue
 		}
 		if f.Stream != "" {

@@ -276,7 +276,9 @@ func (p *Put) enqueue(reading context.Context, r input.Record) bool {
 	if reading.Err() != nil { // the lanes may be closed
 		return false
 	}
-	p.sharesLines = p.sharesLines || r.File == p.last.File && r.Line <= max(p.last.Line, p.last.Last)
+	if r.File == p.last.File && r.Line <= max(p.last.Line, p.last.Last) {
+		p.sharesLines = true
+	}
 	q := queued{Record: r, index: p.read}
 	if r.Err != nil {
 		p.refuse(r.LineRange, r.Err)

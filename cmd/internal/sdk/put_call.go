@@ -178,7 +178,8 @@ func (c *putCall) exchange(r *http.Request) (*http.Response, []byte, error) {
 // settle applies the results of a response with status 200. It fails if they leave a record in doubt.
 func (c *putCall) settle(response *http.Response, body []byte) (doubt error) {
 	c.refusal = nil
-	if c.isSingle || response.Header.Get(orderedPutsHeader) == "true" && string(body) == minimalResponse {
+	allAreStored := response.Header.Get(orderedPutsHeader) == "true" && string(body) == minimalResponse
+	if c.isSingle || allAreStored {
 		for _, record := range c.records {
 			record.outcome = stored
 		}

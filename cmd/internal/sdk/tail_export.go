@@ -41,7 +41,8 @@ func (t *Tail) Export(ctx context.Context, r mirrorcheck.RecordRange, save func(
 				return err
 			}
 		}
-		if page.NextShardIterator == nil || len(page.Records) == 0 && aws.ToInt64(page.MillisBehindLatest) == 0 {
+		isAtTip := len(page.Records) == 0 && aws.ToInt64(page.MillisBehindLatest) == 0
+		if page.NextShardIterator == nil || isAtTip {
 			return fmt.Errorf("%s has fewer records than the comparison has counted", shardOf(from))
 		}
 	}

@@ -177,7 +177,9 @@ func (g *gapCheck) continues(ctx context.Context, of *tailShard, previous, next 
 			return false, err
 		case len(page.Records) > 0:
 			exists := aws.ToString(page.Records[0].SequenceNumber) == previous
-			g.sparse = g.sparse || exists && next != "" && of == g.shard
+			if exists && next != "" && of == g.shard {
+				g.sparse = true
+			}
 			return exists, nil
 		case page.NextShardIterator == nil || aws.ToInt64(page.MillisBehindLatest) == 0:
 			return false, nil

@@ -226,7 +226,8 @@ func (w *walk) read(ctx context.Context, from values.StreamPosition, end int64, 
 			}
 		}
 		// AWS rounds MillisBehindLatest, so a full page may have successors although it is 0.
-		atEnd := out.NextShardIterator == nil || aws.ToInt64(out.MillisBehindLatest) == 0 && len(out.Records) < int(limit)
+		isAtTip := aws.ToInt64(out.MillisBehindLatest) == 0 && len(out.Records) < int(limit)
+		atEnd := out.NextShardIterator == nil || isAtTip
 		if passed || atEnd || reader.skippedPast(out, time.UnixMilli(end)) {
 			return win, nil
 		}

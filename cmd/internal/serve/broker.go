@@ -245,7 +245,9 @@ func (c *BrokerCmd) config(e *cli.Env) (broker.Config, error) {
 
 // checkDataDir refuses a path that can't become a directory.
 func checkDataDir(dir string) error {
-	if info, err := os.Stat(dir); err == nil && !info.IsDir() || errors.Is(err, syscall.ENOTDIR) {
+	info, err := os.Stat(dir)
+	isFile := err == nil && !info.IsDir()
+	if isFile || errors.Is(err, syscall.ENOTDIR) {
 		return fmt.Errorf("--data-dir %s: a file is in the way: name a directory, or a path where one can be created", dir)
 	}
 	return nil

@@ -58,9 +58,13 @@ func isReadyFile(path string, info fs.FileInfo) bool {
 	if !info.Mode().IsRegular() || info.Size() > 64<<10 {
 		return false
 	}
-	var note readyNote
 	text, err := os.ReadFile(path)
-	return err == nil && (len(text) == 0 || json.Unmarshal(text, &note) == nil && note.Endpoint != "" && note.PID != 0)
+	if err != nil {
+		return false
+	}
+	var note readyNote
+	isNote := json.Unmarshal(text, &note) == nil && note.Endpoint != "" && note.PID != 0
+	return isNote || len(text) == 0
 }
 
 // write creates the file in one step, so that no reader sees a part of it. Everybody may read the file, because a

@@ -45,7 +45,9 @@ func splitLocation(flag, location string) (bucket, prefix string, err error) {
 		path = a.Resource
 	}
 	bucket, prefix, hasSlash := strings.Cut(path, "/")
-	if hasSlash && !isURL || bucket == "" && location != "" || strings.Contains(bucket, ":") {
+	hasStrayPrefix := hasSlash && !isURL
+	lacksBucket := bucket == "" && location != ""
+	if hasStrayPrefix || lacksBucket || strings.Contains(bucket, ":") {
 		return "", "", cli.Usagef("%s %s: want a bucket's name, or s3://BUCKET/PREFIX. "+
 			"The gateway's --delivery-endpoint chooses the server or the directory", flag, location)
 	}

@@ -118,8 +118,9 @@ func (c *TailCmd) read(e *cli.Env, command string, visit sdk.Visitor) (err error
 		ctx = e.UntilOutputCloses()
 	}
 	err = c.connectAndRun(ctx, t, e.Stdout)
+	wasInterrupted := ctx.Err() != nil && (errors.Is(err, context.Cause(ctx)) || errors.Is(err, context.Canceled))
 	switch {
-	case ctx.Err() == nil || !errors.Is(err, context.Cause(ctx)) && !errors.Is(err, context.Canceled):
+	case !wasInterrupted:
 		return err
 	case !t.NoFollow && c.Until == "" && c.Count == 0: // such a tail has no other end
 		return t.Incomplete()

@@ -262,10 +262,12 @@ func (w *Worker) acknowledge(ctx context.Context, r sdk.QueueRecord) error {
 		call, cancel := w.callContext(ctx)
 		err := w.Queue.Acknowledge(call, r)
 		cancel()
-		if err == nil || errors.Is(err, sdk.ErrLost) || ctx.Err() != nil && time.Since(began) > stopPatience {
+		isOutOfTime := ctx.Err() != nil && time.Since(began) > stopPatience
+		if err == nil || errors.Is(err, sdk.ErrLost) || isOutOfTime {
 			return err
 		}
-		if w.callFailed("acknowledge", err); sdk.IsPermanent(err) {
+		w.callFailed("acknowledge", err)
+		if sdk.IsPermanent(err) {
 			return err
 		}
 	}

@@ -51,7 +51,8 @@ func (s *Set) HasRoles() bool { return len(s.roles) > 0 }
 
 // HasOwner reports whether the file has the access key or the role of a Credential.Owner.
 func (s *Set) HasOwner(owner string) bool {
-	return s.byKey[owner] != nil || strings.HasPrefix(owner, rolePrefix) && s.roles[owner[len(rolePrefix):]] != nil
+	role, isRole := strings.CutPrefix(owner, rolePrefix)
+	return s.byKey[owner] != nil || (isRole && s.roles[role] != nil)
 }
 
 // Credential is an access key with its permissions.

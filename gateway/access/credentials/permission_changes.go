@@ -147,7 +147,8 @@ func (c *Credential) listsBeyond(old *Credential) (l permissionList) {
 					l.addAction(action, strings.TrimSpace(kind+" "+p))
 				}
 			}
-			isNamed := len(targets) > 0 && !old.AllowsAction(action) || slices.Contains(targets, "*") || slices.Contains(had, "*")
+			isNewAction := len(targets) > 0 && !old.AllowsAction(action)
+			isNamed := isNewAction || slices.Contains(targets, "*") || slices.Contains(had, "*")
 			if policy.IsPolicyChange(action) && !isNamed && c.HasActionEverywhere(action) && !old.HasActionEverywhere(action) {
 				l.addAction(action, "streams whose policies allow it")
 			}

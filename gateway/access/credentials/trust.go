@@ -149,5 +149,7 @@ func patternsBeyond(patterns, old []string) []string {
 
 // covers reports whether the pattern wide surely matches each text that the pattern narrow matches.
 func covers(wide, narrow string) bool {
-	return wide == narrow || policy.Match(wide, narrow) && (!strings.Contains(wide, "?") || !strings.Contains(narrow, "*"))
+	// Match takes a * in narrow for one character, which a ? in wide would match.
+	mayMislead := strings.Contains(wide, "?") && strings.Contains(narrow, "*")
+	return wide == narrow || (!mayMislead && policy.Match(wide, narrow))
 }

@@ -38,7 +38,8 @@ func (c Config) Check() error {
 // isSafe reports whether nobody on the network can change the answers of an address.
 func isSafe(u *url.URL) bool {
 	ip, _ := netip.ParseAddr(u.Hostname())
-	return u.Scheme == "https" && u.Host != "" || u.Scheme == "http" && (ip.IsLoopback() || u.Hostname() == "localhost")
+	isLocal := ip.IsLoopback() || u.Hostname() == "localhost"
+	return (u.Scheme == "https" && u.Host != "") || (u.Scheme == "http" && isLocal)
 }
 
 // CheckFiles returns an error if one of the issuer's files is unusable.

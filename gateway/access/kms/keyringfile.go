@@ -109,7 +109,8 @@ func (f *KeyringFile) check() error {
 			aliases[a] = true
 		}
 		for j, v := range k.Versions {
-			if v.Version == 0 || j > 0 && v.Version <= k.Versions[j-1].Version {
+			increases := j == 0 || v.Version > k.Versions[j-1].Version
+			if v.Version == 0 || !increases {
 				return fmt.Errorf("key %s: version numbers must be positive and increase", k.ID)
 			}
 			if material, err := base64.StdEncoding.DecodeString(v.Material); err != nil || len(material) != KeySize {

@@ -59,7 +59,8 @@ func (a *Authorizer) FindSubject(asker Query, name string) (Subject, *kinesis.Er
 		return Subject{name, who}, nil
 	}
 	if !a.IsUnrestricted(asker) {
-		if name == who.Owner || who.Session != nil && name == who.Owner+"/"+who.Session.Name {
+		isOwnSession := who.Session != nil && name == who.Owner+"/"+who.Session.Name
+		if name == who.Owner || isOwnSession {
 			return Subject{name, who}, nil
 		}
 		return Subject{}, &kinesis.Error{

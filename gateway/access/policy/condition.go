@@ -76,8 +76,9 @@ func parseClause(operatorName string, test entry) (clause, error) {
 	name, ifExists := strings.CutSuffix(name, "IfExists")
 	op, isOperator := operators[name]
 	k, isKey := keys[strings.ToLower(test.name)]
+	isQualifiedNull := name == "Null" && name != operatorName // Null takes no prefix or suffix
 	switch {
-	case !isOperator || name == "Null" && name != operatorName:
+	case !isOperator || isQualifiedNull:
 		return nil, fmt.Errorf("the operator %.80q is not supported", operatorName)
 	case !isKey:
 		return nil, fmt.Errorf("the key %.80q is not supported", test.name)

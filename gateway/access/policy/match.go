@@ -63,7 +63,8 @@ func MatchARN(pattern, arn string) bool {
 	}
 	p := strings.SplitN(pattern, ":", 6)
 	a := strings.SplitN(arn, ":", len(p))
-	hasRegion := len(p) == 6 || len(p) == 5 && strings.Index(pattern, "*") > strings.LastIndex(pattern, ":")
+	hasStarAfterRegion := len(p) == 5 && strings.Index(pattern, "*") > strings.LastIndex(pattern, ":")
+	hasRegion := len(p) == 6 || hasStarAfterRegion
 	if !hasRegion || len(a) != len(p) {
 		return false
 	}

@@ -172,7 +172,8 @@ func (s *statement) names(r Request) Decision {
 	itself := p.everyone || slices.ContainsFunc(p.arns, r.isOf)
 	inAccount := slices.Contains(p.accounts, r.Account)
 	if s.notPrincip {
-		if _, isRoot := rootOf(r.Principal); itself || inAccount && isRoot {
+		_, isRoot := rootOf(r.Principal)
+		if itself || (inAccount && isRoot) {
 			return None
 		}
 		return Allow
@@ -211,7 +212,9 @@ func lastPart(s string, separator byte) string { return s[strings.LastIndexByte(
 
 func (s *statement) isAbout(r Request) bool {
 	resource := slices.ContainsFunc(s.resources, func(p string) bool {
-		return MatchARN(p, r.Resource) || r.Stream != "" && MatchARN(p, r.Stream) || r.Mapping != "" && MatchARN(p, r.Mapping)
+		return MatchARN(p, r.Resource) ||
+			(r.Stream != "" && MatchARN(p, r.Stream)) ||
+			(r.Mapping != "" && MatchARN(p, r.Mapping))
 	})
 	return resource != s.notResource && s.coversAction(r)
 }
@@ -224,7 +227,11 @@ func (s *statement) coversAction(r Request) bool {
 	case s.notAction:
 		return !lists(MatchAction, r.Action) && (s.deny || !IsPolicyChange(r.Action))
 	case s.deny:
-		return lists(MatchAction, r.Action) || r.Reads && (lists(MatchAction, "kinesis:GetRecords") || lists(MatchAction, "kinesis:GetShardIterator"))
+		if lists(MatchAction, r.Action) {
+			return true
+		}
+		// A Deny of the usual way to read records also covers every other action that reads them.
+		return r.Reads && (lists(MatchAction, "kinesis:GetRecords") || lists(MatchAction, "kinesis:GetShardIterator"))
 	}
 	return lists(Grants, r.Action)
 }

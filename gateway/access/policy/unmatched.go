@@ -36,7 +36,11 @@ func (c Callers) Add(arn, account string) {
 
 func (c Callers) has(name string) bool {
 	owner, path, isRole := strings.Cut(name, ":role/")
-	return c[name] || c[strings.TrimSuffix(name, lastPart(name, '/'))+"*"] || isRole && c[lastPart(owner, ':')+"/"+lastPart(path, '/')]
+	anySibling := strings.TrimSuffix(name, lastPart(name, '/')) + "*"
+	if c[name] || c[anySibling] {
+		return true
+	}
+	return isRole && c[lastPart(owner, ':')+"/"+lastPart(path, '/')]
 }
 
 var callerForm = regexp.MustCompile(`^(\d{12}|arn:aws:(iam::\d{12}:(user|role)|sts::\d{12}:(assumed-role/[^/]+|federated-user))/.+)$`)

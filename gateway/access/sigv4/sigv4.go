@@ -172,7 +172,8 @@ func (s Scope) judgeCredential(w *work) *kinesis.Error {
 	}
 	w.accessKey, w.day, w.region = parts[0], parts[1], parts[2]
 	var wrong string
-	if s.Region != "" && string(w.region) != s.Region || !IsRegion(w.region) {
+	isOtherRegion := s.Region != "" && string(w.region) != s.Region
+	if isOtherRegion || !IsRegion(w.region) {
 		wrong += fmt.Sprintf("Credential should be scoped to a valid region, not '%s'. ", w.region)
 	}
 	if string(parts[3]) != s.Service {

@@ -18,8 +18,10 @@ import (
 
 // IsForm reports whether a request uses the query protocol.
 func IsForm(r *transport.Request) bool {
-	return transport.HasQueryAction(r.Query, r.Header) ||
-		r.Header.Get("X-Amz-Target") == "" && transport.MediaType(r.Header.Get("Content-Type")) == "application/x-www-form-urlencoded"
+	if transport.HasQueryAction(r.Query, r.Header) {
+		return true
+	}
+	return r.Header.Get("X-Amz-Target") == "" && transport.MediaType(r.Header.Get("Content-Type")) == "application/x-www-form-urlencoded"
 }
 
 // IsFor reports whether a request is a form for this service. A form names only the service's

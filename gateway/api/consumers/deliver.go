@@ -48,7 +48,9 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 		// Each reconnection can start with an empty message. Skip it if the client got
 		// an event recently, or is about to get records.
 		quiet, beat := time.Since(w.Spoke), s.c.Config.SubscriptionBeat
-		if s.given && quiet < beat/2 || recordsFollow && quiet < beat {
+		gotEventRecently := s.given && quiet < beat/2
+		getsRecordsInTime := recordsFollow && quiet < beat
+		if gotEventRecently || getsRecordsInTime {
 			return nil
 		}
 	}

@@ -106,7 +106,7 @@ func atLeader(c *operation.Call, ledger leaders.Target, asked *pb.LeaseRequest, 
 	var response *pb.LeaseResponse
 	err := c.AtLeader(ledger, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
 		response, err = data.Lease(ctx, request)
-		inDoubt := err != nil || response.Error != pb.ErrorKind_ERROR_KIND_NONE && !response.NoEffect
+		inDoubt := err != nil || (response.Error != pb.ErrorKind_ERROR_KIND_NONE && !response.NoEffect)
 		if inDoubt && changed != "" {
 			request = &pb.LeaseRequest{Call: &pb.LeaseRequest_DescribeTable{DescribeTable: changed}}
 		}

@@ -60,7 +60,8 @@ func (c *Call) runForConsole(serve Handler) *kinesis.Error {
 		code, status = failure.Code, failure.Status
 	}
 	c.Metrics.Observe(string(op), code, c.Started)
-	if c.class == Control || c.class == Data && c.api != nil {
+	isRead := c.class == Control || (c.class == Data && c.api != nil)
+	if isRead {
 		// The page repeats its reads every few seconds, so the audit log gets only their denials.
 		c.class = Data
 		if code != kinesis.CodeAccessDenied {

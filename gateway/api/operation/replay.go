@@ -50,7 +50,8 @@ var Overtaken = unavailable("Another attempt of this request has arrived. Send t
 // refuseReplay refuses a call of class Change or DataOnce that this gateway has seen before. The
 // outcome of the first request does not matter: a DeleteStream that failed must not succeed later.
 func (c *Call) refuseReplay() *kinesis.Error {
-	if c.who == nil || c.inSession || c.class != Change && c.class != DataOnce {
+	isOnceOnly := c.class == Change || c.class == DataOnce
+	if c.who == nil || c.inSession || !isOnceOnly {
 		return nil
 	}
 	signed := sigv4.UnverifiedOf(c.Query, c.Header)

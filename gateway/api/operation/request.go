@@ -171,7 +171,8 @@ func errorReply(e *kinesis.Error, f kinesis.Format) transport.Reply {
 // syntaxError returns an error if the body of a refused request is not an object. With authentication it
 // parses only small bodies, because the caller may be anybody. It never inflates a body.
 func (c *Call) syntaxError(f kinesis.Format) *kinesis.Error {
-	if c.IsCompressed() || c.Config.Credentials != nil && (c.DroppedHash != nil || len(c.Body) > transport.SmallBody) {
+	isLarge := c.DroppedHash != nil || len(c.Body) > transport.SmallBody
+	if c.IsCompressed() || (c.Config.Credentials != nil && isLarge) {
 		return nil
 	}
 	return kinesis.CheckSyntax(f, c.Body)

@@ -24,7 +24,8 @@ type attempts [4096]struct {
 
 // isDue reports whether to try a codec on a stream's next batch.
 func (a *attempts) isDue(id uint64, codec stream.Codec, size int) bool {
-	if codec == stream.NoCodec || size < minZstdBatch || codec == stream.S2 && size < minS2Batch {
+	isTooSmall := size < minZstdBatch || (codec == stream.S2 && size < minS2Batch)
+	if codec == stream.NoCodec || isTooSmall {
 		return false
 	}
 	s := &a[id%uint64(len(a))]

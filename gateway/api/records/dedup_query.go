@@ -42,7 +42,8 @@ const (
 // needsDedupQuery reports whether a retry may build other batches than the earlier attempts did. That
 // happens if no key routes the records, or if an injected fault begins or ends between the attempts.
 func needsDedupQuery(c *operation.Call, v *metadata.Stream) bool {
-	return v.AutoDistribution || v.AutoEndedMs != 0 && v.AutoEndedMs >= forgotten(c) || c.Config.Faults.IsRecent(v.Name)
+	wasAutoRecently := v.AutoEndedMs != 0 && v.AutoEndedMs >= forgotten(c)
+	return v.AutoDistribution || wasAutoRecently || c.Config.Faults.IsRecent(v.Name)
 }
 
 // mayRemember reports whether a closed shard may remember a batch or a takeover. The shards between

@@ -50,7 +50,8 @@ func forgotten(c *operation.Call) int64 {
 func askParents(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream) (again stream.Kind) {
 	p.held = p.held[:0]
 	fromSDK := p.invocation != [16]byte{} && (p.attempt > 1 || v.ClosedMs >= forgotten(c))
-	if !fromSDK && !p.doubt || p.dedupQuery.needed { // a dedup query includes the parents
+	mayBeStored := fromSDK || p.doubt
+	if !mayBeStored || p.dedupQuery.needed { // a dedup query includes the parents
 		return 0
 	}
 	p.held = slices.Grow(p.held, len(v.Routes))[:len(v.Routes)]

@@ -129,7 +129,8 @@ func (f *pathfinder) probe(ctx context.Context) bool {
 		}
 	}
 	// A failed check also blocks small calls on its connection. So without a path, the comparisons look for a recovery.
-	if time.Since(f.checkedAt) >= checkEvery || !f.verified && !f.route.hasNoPath() {
+	shouldRetry := !f.verified && !f.route.hasNoPath()
+	if time.Since(f.checkedAt) >= checkEvery || shouldRetry {
 		f.verified = netpath.Check(ctx, conn.calls) == nil
 		f.checkedAt = time.Now()
 	}

@@ -183,7 +183,9 @@ func (p *Pool) learn(list []*pb.Broker) {
 	}
 	known := make(map[string]*pb.Broker)
 	for _, b := range list {
-		if b.GrpcAddress == "" || b.State == pb.BrokerState_BROKER_STATE_GONE || known[b.GrpcAddress] != nil && serves(known[b.GrpcAddress]) {
+		rival := known[b.GrpcAddress] // another member with the same address
+		isTaken := rival != nil && serves(rival)
+		if b.GrpcAddress == "" || b.State == pb.BrokerState_BROKER_STATE_GONE || isTaken {
 			continue
 		}
 		known[b.GrpcAddress] = b

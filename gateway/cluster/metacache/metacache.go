@@ -138,11 +138,13 @@ func (r *Cache) apply(e *pb.MetadataEvent) *metadata.View {
 	}
 	restored := r.restored.Load() == old
 	next := base.Apply(events)
-	if next == old || next == r.pending.behind && !restored { // a heartbeat
+	isHeartbeat := next == old || (next == r.pending.behind && !restored)
+	if isHeartbeat {
 		return nil
 	}
 	older := next.Index < old.Index && next.Cluster.GetId() == old.Cluster.GetId() && !restored
-	if older || next.Cluster == nil && old.Cluster != nil {
+	hasLostCluster := next.Cluster == nil && old.Cluster != nil
+	if older || hasLostCluster {
 		r.pending.behind = next
 		return nil
 	}

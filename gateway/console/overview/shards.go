@@ -44,7 +44,8 @@ func (c *Cluster) ShardsByCondition(search, leader string) []*pb.Shard {
 			continue
 		}
 		for _, shard := range s.Shards {
-			if (metadata.IsOffline(shard) || len(shard.Replicas) > 0 && metadata.IsListed(shard)) && (leader == "" || leader == metadata.LeaderNode(shard)) {
+			isShown := metadata.IsOffline(shard) || (len(shard.Replicas) > 0 && metadata.IsListed(shard))
+			if isShown && (leader == "" || leader == metadata.LeaderNode(shard)) {
 				condition := conditionOf(shard, live)
 				groups[condition] = append(groups[condition], shard)
 			}

@@ -124,13 +124,21 @@ func (s *step) scanAll(ctx context.Context) {
 	m.respond()
 }
 
+// goesBefore reports whether a shard should be read before another: if only the other is late, or if it has reached less far.
+func (src *source) goesBefore(other *source) bool {
+	if src.late != other.late {
+		return other.late
+	}
+	return src.reached.compare(other.reached) < 0
+}
+
 // next returns the shard to read next, or nil. Late shards come last, so that an unresponsive leader can't occupy all workers.
 func (m *merge) next() (best *source) {
 	for _, src := range m.sources {
 		if !src.isActive() || src.running || len(src.held) > 0 {
 			continue
 		}
-		if best == nil || best.late && !src.late || best.late == src.late && src.reached.compare(best.reached) < 0 {
+		if best == nil || src.goesBefore(best) {
 			best = src
 		}
 	}

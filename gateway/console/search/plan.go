@@ -83,10 +83,11 @@ func (s *step) begin(name string) *kinesis.Error {
 		return s.beginAtSequence()
 	}
 	for _, sh := range s.stream.Shards {
-		switch {
-		case !metadata.IsListed(sh) || metadata.IsClosedEmpty(sh) || len(q.Shards) > 0 && !named[sh.Number]:
-		case sh.State == pb.ShardState_SHARD_STATE_CLOSED && !sh.Mirrored && sh.LastArrivalMs != 0 && sh.LastArrivalMs < q.FromMs:
-		default:
+		isEmpty := !metadata.IsListed(sh) || metadata.IsClosedEmpty(sh)
+		isSelected := len(q.Shards) == 0 || named[sh.Number]
+		hasKnownEnd := sh.State == pb.ShardState_SHARD_STATE_CLOSED && !sh.Mirrored && sh.LastArrivalMs != 0
+		endsBeforeRange := hasKnownEnd && sh.LastArrivalMs < q.FromMs
+		if isSelected && !isEmpty && !endsBeforeRange {
 			s.shards = append(s.shards, &shard{Shard: sh})
 		}
 	}

@@ -45,7 +45,10 @@ const (
 
 // parseCursor gives the time nowMs to a cursor that has none.
 func parseCursor(b []byte, shards int, nowMs int64) (c cursor, ok bool) {
-	if len(b) > 2*shards*binary.MaxVarintLen64+spareCursorBytes || b[0]&^withGaps != modeLive && b[0]&^withGaps != modeReplay {
+	if len(b) > 2*shards*binary.MaxVarintLen64+spareCursorBytes {
+		return c, false
+	}
+	if mode := b[0] &^ withGaps; mode != modeLive && mode != modeReplay {
 		return c, false
 	}
 	fields := ParseFields(b[1:])

@@ -93,7 +93,9 @@ func (s *Set) gainsOver(old *Set) map[string][]string {
 		if was.checkOwner && !r.checkOwner {
 			gains[arn] = append(gains[arn], "buckets of any owner")
 		}
-		if c, had := r.catalog, was.catalog; c.URL != "" && (c.URL != had.URL || reach(c) != reach(had) && reach(had) != anyWarehouse) {
+		c, had := r.catalog, was.catalog
+		reachesMore := reach(c) != reach(had) && reach(had) != anyWarehouse
+		if c.URL != "" && (c.URL != had.URL || reachesMore) {
 			gains[arn] = append(gains[arn], reach(c)+" of "+c.URL)
 		}
 	}

@@ -58,12 +58,13 @@ func (e entry) addSources(ctx context.Context, r *Role) error {
 	const wantEndpoint = "kinesis: an endpoint must be aws, http://HOST:PORT or https://HOST:PORT"
 	k := e.Kinesis
 	c := source.Config{URL: plainURL(k.Endpoint), LeasesURL: plainURL(cmp.Or(k.LeasesEndpoint, k.Endpoint))}
+	isEndpoint := func(url string) bool { return url == "aws" || isServer(url) }
 	switch err := yamlfile.List("streams", k.Streams, &r.sources.streams); {
 	case err != nil || !k.isSet():
 		return err
 	case c.URL == "":
 		return missingValue(wantEndpoint)
-	case c.URL != "aws" && !isServer(c.URL) || c.LeasesURL != "aws" && !isServer(c.LeasesURL):
+	case !isEndpoint(c.URL) || !isEndpoint(c.LeasesURL):
 		return errors.New(wantEndpoint)
 	case r.sources.streams == nil:
 		return missingValue(`kinesis: list the streams that the role may mirror, or give streams: ["*"]`)

@@ -57,7 +57,9 @@ func create(c call) (any, *kinesis.Error) {
 		return nil, failure
 	}
 	v, _ := addr.Find(m)
-	if _, consumer, _ := address.ParseConsumer(in.EventSourceArn); v == nil || metadata.IsDeleted(v.Stream) || consumer != nil && v.Consumer(consumer) == nil {
+	_, consumer, _ := address.ParseConsumer(in.EventSourceArn)
+	hasStream := v != nil && !metadata.IsDeleted(v.Stream)
+	if !hasStream || (consumer != nil && v.Consumer(consumer) == nil) {
 		return nil, invalid("Stream not found: %s", in.EventSourceArn)
 	}
 	if failure := cmp.Or(c.checkStandby(m, v), c.Quotas.CheckMappings(c.Op, m, v.Name)); failure != nil {

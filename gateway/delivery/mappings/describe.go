@@ -137,12 +137,21 @@ func list(c call) (any, *kinesis.Error) {
 	if failure != nil {
 		return nil, failure
 	}
-	source, function := sourceARN().FindStringSubmatch(query.Get("EventSourceArn")), functionName().FindStringSubmatch(query.Get("FunctionName"))
+	source := sourceARN().FindStringSubmatch(query.Get("EventSourceArn"))
+	function := functionName().FindStringSubmatch(query.Get("FunctionName"))
 	var all []found
 	for v, mapping := range m.Mappings {
 		s := mapping.Settings
-		ofSource := query.Get("EventSourceArn") == "" || source != nil && source[2] == m.Cluster.AccountId && source[3] == v.Name && source[4] == s.Consumer
-		ofFunction := query.Get("FunctionName") == "" || function != nil && function[2] == s.Function && (function[3] == "" || function[3] == s.Qualifier)
+		ofSource := query.Get("EventSourceArn") == ""
+		if source != nil {
+			account, streamName, consumer := source[2], source[3], source[4]
+			ofSource = account == m.Cluster.AccountId && streamName == v.Name && consumer == s.Consumer
+		}
+		ofFunction := query.Get("FunctionName") == ""
+		if function != nil {
+			name, qualifier := function[2], function[3]
+			ofFunction = name == s.Function && (qualifier == "" || qualifier == s.Qualifier)
+		}
 		if ofSource && ofFunction && mapping.Id > query.Get("Marker") && c.Allows(c.Op, permission.MappingOf(v, mapping), m) {
 			all = append(all, found{m, v, mapping})
 		}

@@ -80,7 +80,8 @@ func relationTo(ctx context.Context, local *metadata.Stream, from *source.Stream
 		}
 		var page source.Page
 		page, errs[i] = firstPage(ctx, from, sh.Number, "")
-		isEarlier[i] = !page.Trim.Mirrored || page.Trim.PromotedS != 0 && page.Trim.PromotedS < writableS
+		wasPromotedEarlier := page.Trim.PromotedS != 0 && page.Trim.PromotedS < writableS
+		isEarlier[i] = !page.Trim.Mirrored || wasPromotedEarlier
 	})
 	if err := cmp.Or(errs...); err != nil {
 		return "", err

@@ -214,7 +214,8 @@ func examine(ctx context.Context, from *source.Stream, mirror *pb.Mirror, discov
 		ShardCount: uint32(len(first)), Mode: s.Mode, AutoDistribution: s.AutoDistribution, MaxRecordKib: s.MaxRecordKib, RetentionHours: s.RetentionHours,
 		NewMirror: &pb.NewMirror{Mirror: mirror, SourceCreatedMs: described.CreatedMs, Shards: first},
 	}
-	isEncrypted := described.KeyID != "" || mirror.FromMs == 0 && len(oldest.Records) > 0 && oldest.Records[0].Encrypted
+	copiesEncrypted := mirror.FromMs == 0 && len(oldest.Records) > 0 && oldest.Records[0].Encrypted
+	isEncrypted := described.KeyID != "" || copiesEncrypted
 	return &examined{command, append(tables, discovered.tables...), described, isEncrypted}, nil
 }
 

@@ -139,7 +139,8 @@ func awaitTables(c *operation.Call, m *mirrorcheck.Mirror, sinceMs int64, tables
 	}
 	isOverdue := m.NowMs-sinceMs >= patienceMs
 	for _, trouble := range m.Troubles {
-		if trouble.Reason == lag.Broken || trouble.Reason == lag.Unattended && (isOverdue || m.Problem == "") {
+		staysUnattended := trouble.Reason == lag.Unattended && (isOverdue || m.Problem == "")
+		if trouble.Reason == lag.Broken || staysUnattended {
 			return refuse(trouble.What)
 		}
 	}

@@ -41,7 +41,8 @@ func finishingDeliveries(ctx context.Context, cluster lag.Cluster, deliveries []
 func awaitFinalPositions(m *mirrorcheck.Mirror, inventory *pb.MirrorInventory, sinceMs int64) (waitsFor string) {
 	for _, s := range m.Standbys {
 		isUnmatched := s.Counterpart == mirrorcheck.CounterpartUnknown && inventory.GetAtMs() < sinceMs
-		if isUnmatched || s.Counterpart == mirrorcheck.CounterpartFound && s.FollowedMs < sinceMs {
+		isBehind := s.Counterpart == mirrorcheck.CounterpartFound && s.FollowedMs < sinceMs
+		if isUnmatched || isBehind {
 			return "the last delivery of the source's " + s.Title() + " (if it is stuck, unfence and fence the source again, or use --force)"
 		}
 	}

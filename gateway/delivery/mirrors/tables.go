@@ -216,9 +216,14 @@ func (cl *claim) preserve(ctx context.Context, old *pb.Table) error {
 	}
 	content.Table = proto.CloneOf(old)
 	content.Table.Protected = old.Protected || cl.isProtected
-	// If a concurrent request has replaced the table meanwhile, the content may be partial, and that request has all of it.
-	if now, err := cl.store.Copy("", old.Name).Describe(ctx); err != nil || now == nil || now.Mirror != "" && now.Mirror != old.Mirror {
+	now, err := cl.store.Copy("", old.Name).Describe(ctx)
+	if err != nil {
 		return err
+	}
+	// If a concurrent request has replaced the table meanwhile, the content may be partial, and that request has all of it.
+	wasReplaced := now == nil || (now.Mirror != "" && now.Mirror != old.Mirror)
+	if wasReplaced {
+		return nil
 	}
 	if cl.replace.stream != nil {
 		saved, err := cl.store.SaveSnapshot(ctx, cl.replace.stream, content)
@@ -302,7 +307,8 @@ func (cl *claim) checkNotInUse(ctx context.Context, old *pb.Table) error {
 			"To replace them, run 'shardstream mirror update %s --add-leases %s --replace'.", cl.streamName, cl.table.Name)
 	}
 	for _, v := range streams {
-		if (d.isOptional(cl.table) || d.has(cl.table) && v.FencedWithAll) && !d.isAtSource(ctx, v) {
+		needsSource := d.isOptional(cl.table) || (d.has(cl.table) && v.FencedWithAll)
+		if needsSource && !d.isAtSource(ctx, v) {
 			cl.hasLocalStream = true
 			return conflict(kinesis.CodeResourceInUse, "This cluster's table also has the checkpoints of stream %s, which was not found at the source. "+
 				"Move them to another table, and run 'shardstream mirror update %s --add-leases %s --replace'.", v.Name, cl.streamName, cl.table.Name)

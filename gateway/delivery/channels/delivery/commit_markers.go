@@ -47,7 +47,9 @@ func (r Round) Inspect(ctx context.Context, found []*pb.ChannelMark, place, remo
 			own = m
 		case sameRound(m, last):
 		case m.Cluster == r.Cluster:
-			forked = forked || later || m.Sequence == newest && m.Round >= r.Number
+			if later || (m.Sequence == newest && m.Round >= r.Number) {
+				forked = true
+			}
 		case later && last.Cluster == r.Cluster: // otherwise this cluster is new, and m may be older than it
 			rival = m.Cluster
 		}

@@ -234,7 +234,8 @@ func (a *attempt) cleanUp(ctx context.Context, tries []*try, done *marker) {
 	var unused []string
 	data, inTable := a.dataPaths(), byID(a.table)
 	for _, t := range tries {
-		if done != nil && t.snapshot.ID == done.snapshot || inTable[t.snapshot.ID] != nil {
+		isCommitted := (done != nil && t.snapshot.ID == done.snapshot) || inTable[t.snapshot.ID] != nil
+		if isCommitted {
 			data, unused = nil, append(unused, a.unusedAfterExpiry(ctx, t.expired)...)
 		} else {
 			unused = append(unused, t.paths...)

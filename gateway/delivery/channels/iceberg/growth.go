@@ -144,7 +144,8 @@ func (a *attempt) unusedAfterExpiry(ctx context.Context, expired []catalog.Snaps
 	// A snapshot gets old manifests only from its parent. So if any remaining snapshot uses one of
 	// these manifests, then a snapshot without a remaining parent uses it too.
 	for _, s := range a.table.Snapshots {
-		if len(manifests) == 0 || s.Parent != nil && remaining[*s.Parent] != nil {
+		hasRemainingParent := s.Parent != nil && remaining[*s.Parent] != nil
+		if len(manifests) == 0 || hasRemainingParent {
 			continue
 		}
 		list, err := a.store.list(ctx, s.ManifestList)

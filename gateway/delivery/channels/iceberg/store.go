@@ -21,7 +21,8 @@ type store struct {
 func (s store) locate(ctx context.Context, url string) (b bucket.Store, key string, err error) {
 	scheme, rest, _ := strings.Cut(url, "://")
 	name, key, _ := strings.Cut(rest, "/")
-	if scheme != "s3" && scheme != "s3a" && scheme != "s3n" || !fs.ValidPath(rest) {
+	isS3 := scheme == "s3" || scheme == "s3a" || scheme == "s3n"
+	if !isS3 || !fs.ValidPath(rest) {
 		return nil, "", fmt.Errorf("the catalog names the file %q, but channels support only s3://BUCKET/KEY", url)
 	}
 	if s.buckets[name] == nil {

@@ -77,7 +77,8 @@ func (l Letters) listSeries(ctx context.Context, n keys.Namer, r *pb.ChannelRang
 			if err != nil {
 				continue // no channel has written it
 			}
-			if start >= r.End || len(objects) > limit && objects[len(objects)-1].Start > objects[limit-1].Start {
+			hasEnough := len(objects) > limit && objects[len(objects)-1].Start > objects[limit-1].Start
+			if start >= r.End || hasEnough {
 				return objects, nil
 			}
 			objects = append(objects, LetterObject{o.Key, start, o.Size})

@@ -54,12 +54,16 @@ func plan(backlogs []backlog, freshness time.Duration, deliveredMs, nowMs int64)
 		if inFuture(b) {
 			since = deliveredMs
 		}
-		left, anyUrgent = min(left, freshness+until(since, nowMs)), anyUrgent || b.urgent
+		left = min(left, freshness+until(since, nowMs))
+		anyUrgent = anyUrgent || b.urgent
 	}
 	var bytes uint64
 	for _, b := range backlogs {
-		if (left <= 0 || b.urgent || anyUrgent && inFuture(b)) && bytes < roundBytes && len(ranges) < roundRanges {
-			ranges, bytes = append(ranges, b.next), bytes+b.bytes
+		isDue := left <= 0 || b.urgent || (anyUrgent && inFuture(b))
+		hasRoom := bytes < roundBytes && len(ranges) < roundRanges
+		if isDue && hasRoom {
+			ranges = append(ranges, b.next)
+			bytes += b.bytes
 		}
 	}
 	if len(ranges) == 0 {

@@ -61,8 +61,12 @@ func (r *runner) find(m *metadata.View) (*metadata.Stream, *pb.Channel) {
 func (r *runner) step(ctx context.Context) time.Duration {
 	m := r.Metadata.Load()
 	v, c := r.find(m)
-	creating := c.GetStatus() == pb.ChannelStatus_CHANNEL_STATUS_CREATING
-	if c == nil || !creating && (!metadata.ChannelRuns(v.Stream, c) || m.DeliveriesWait()) {
+	if c == nil {
+		return maxPause
+	}
+	creating := c.Status == pb.ChannelStatus_CHANNEL_STATUS_CREATING
+	delivers := metadata.ChannelRuns(v.Stream, c) && !m.DeliveriesWait()
+	if !creating && !delivers {
 		return maxPause
 	}
 	if d := pause(c, r.Name, r.NowMs()); d > 0 {

@@ -39,7 +39,10 @@ func ParseFilters(patterns []string) (all Filters, err error) {
 		for _, field := range f.Fields {
 			switch name, _, nested := strings.Cut(field.Path, "."); name {
 			case "data":
-				f.readsData, f.readsText = true, f.readsText || !nested && field.TakesText
+				f.readsData = true
+				if !nested && field.TakesText {
+					f.readsText = true
+				}
 			case "partitionKey":
 			default:
 				return nil, fmt.Errorf(

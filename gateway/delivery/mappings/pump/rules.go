@@ -84,8 +84,9 @@ func (j *job) tooOld(s *pb.MappingSettings, entries []entry, nowMs int64) (n int
 func readResponse(s *pb.MappingSettings, body []byte, records int, place func(sequence string) int) (done int, state []byte, err error) {
 	body = bytes.TrimSpace(body)
 	var response struct{ BatchItemFailures, State json.RawMessage }
+	needsResponse := s.ReportsFailures || s.TumblingWindowS != 0
 	switch {
-	case records == 0 || !s.ReportsFailures && s.TumblingWindowS == 0:
+	case records == 0 || !needsResponse:
 		return records, nil, nil
 	case len(body) > 0 && !json.Valid(body):
 		return 0, nil, errors.New("the function's response is not JSON")

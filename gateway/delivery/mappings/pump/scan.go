@@ -232,8 +232,8 @@ func (s *shard) addEntry(ctx context.Context, st *cycle, record stream.Record, a
 
 func (s *shard) isFull(st *cycle) bool {
 	n, lanes := len(st.entries), int(s.job.settings.Lanes)
-	return n >= lanes*int(s.job.settings.BatchSize) || st.bytes >= lanes*s.job.maxRecords ||
-		n > 0 && s.progress.replay.separates(st.entries[0].position, st.end)
+	fillsLanes := n >= lanes*int(s.job.settings.BatchSize) || st.bytes >= lanes*s.job.maxRecords
+	return fillsLanes || (n > 0 && s.progress.replay.separates(st.entries[0].position, st.end))
 }
 
 // load passes the records of entries to use, and returns the entries whose records still exist.

@@ -350,7 +350,8 @@ func (s *shard) store(ctx context.Context, records []source.Record) error {
 			if size > 0 && size+len(r.Data) > maxBatchSize {
 				break
 			}
-			if r.Number.Shard != s.number || o.Created < s.created || previous != nil && !previous.precedes(r.Number) {
+			isInOrder := previous == nil || previous.precedes(r.Number)
+			if r.Number.Shard != s.number || o.Created < s.created || !isInOrder {
 				return divergence("the source has a record in " + stream.ShardName(s.number) + " whose number does not follow the copied ones")
 			}
 			if previous != nil {

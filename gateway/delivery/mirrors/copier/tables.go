@@ -167,7 +167,9 @@ func (t *table) noteScan(items []*pb.Item, beganMs int64) (hasChanged bool) {
 		encoded, _ := proto.Marshal(item) // parsed items always encode
 		hash := maphash.Bytes(t.seed, encoded)
 		hashes[hash] = true
-		hasChanged = hasChanged || t.lastHashes != nil && !t.lastHashes[hash]
+		if t.lastHashes != nil && !t.lastHashes[hash] {
+			hasChanged = true
+		}
 	}
 	t.lastHashes, t.lastMs = hashes, beganMs
 	return hasChanged

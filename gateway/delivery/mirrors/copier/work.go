@@ -100,7 +100,9 @@ func (c *startCheck) anyBefore(ctx context.Context, m *mirror, positions []strea
 	fromMs := m.stored.FromMs
 	for _, p := range positions {
 		reached, isKnown := c.reached[p.Shard]
-		if isKnown && p.Compare(reached) >= 0 || !p.Behind && p.Arrival*1000 >= fromMs {
+		hasReachedStart := isKnown && p.Compare(reached) >= 0
+		arrivedAfterStart := !p.Behind && p.Arrival*1000 >= fromMs
+		if hasReachedStart || arrivedAfterStart {
 			continue
 		}
 		page, err := m.cfg.Inventory.RecordAfter(ctx, m.stored, p)

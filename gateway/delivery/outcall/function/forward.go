@@ -89,7 +89,9 @@ func (f *forwarder) parts(records []Record) iter.Seq[*part] {
 // validKeys reports whether PutRecords takes the keys of all parts.
 func validKeys(content payload.Content) bool {
 	for p := range content.Parts {
-		if key := p.Key; !utf8.Valid(key) || len(key) > 256 && len(utf16.Encode([]rune(string(key)))) > 256 {
+		// A key has no more UTF-16 units than bytes, so only a long key needs the conversion.
+		isTooLong := len(p.Key) > 256 && len(utf16.Encode([]rune(string(p.Key)))) > 256
+		if !utf8.Valid(p.Key) || isTooLong {
 			return false
 		}
 	}
@@ -138,10 +140,13 @@ func choose(pending []*part) (chosen []*part) {
 		if p.ordered && keys[p.PartitionKey] {
 			continue
 		}
-		if size += p.size(); len(chosen) == maxPutRecords || len(chosen) > 0 && size > maxPutBytes {
+		size += p.size()
+		isTooLarge := len(chosen) > 0 && size > maxPutBytes
+		if len(chosen) == maxPutRecords || isTooLarge {
 			break
 		}
-		chosen, keys[p.PartitionKey] = append(chosen, p), true
+		chosen = append(chosen, p)
+		keys[p.PartitionKey] = true
 	}
 	return chosen
 }
@@ -192,7 +197,9 @@ func (f *forwarder) send(ctx context.Context, parts []*part) (answer, error) {
 			return answer{}, err
 		}
 		var x exchange
-		if err = x.run(distant, request); err == nil && x.status < 500 || attempt == putAttempts || wait.For(ctx, firstPause) != nil {
+		err = x.run(distant, request)
+		isFinal := (err == nil && x.status < 500) || attempt == putAttempts
+		if isFinal || wait.For(ctx, firstPause) != nil {
 			return x.answer, err
 		}
 	}

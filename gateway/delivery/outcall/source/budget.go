@@ -73,7 +73,8 @@ func (b *budget) run(ctx context.Context, r request, call func() error) error {
 
 // awaitTurn fails at once if the turn would come after the context's deadline.
 func (b *budget) awaitTurn(ctx context.Context, r request) error {
-	if r.urgent || b.isShardstream.Load() && !b.hasThrottled.Load() {
+	isUnlimited := b.isShardstream.Load() && !b.hasThrottled.Load()
+	if r.urgent || isUnlimited {
 		return nil
 	}
 	limiter := b.others

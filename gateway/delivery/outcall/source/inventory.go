@@ -116,7 +116,8 @@ func (s *Server) IsAWS() bool {
 func inventoryRefusal(about string, status int, body []byte) error {
 	var refusal struct{ Code, Message string }
 	_ = json.Unmarshal(body, &refusal) // other services and proxies send other bodies
-	isTemporary := status == http.StatusTooManyRequests || status >= http.StatusInternalServerError && status != http.StatusNotImplemented
+	isServerError := status >= http.StatusInternalServerError && status != http.StatusNotImplemented
+	isTemporary := status == http.StatusTooManyRequests || isServerError
 	switch {
 	case refusal.Code == "" && isTemporary:
 		return &Error{Text: fmt.Sprintf("the source responds to the request for its consumers with status %d", status), transient: outcall.IsTransient(status, "")}

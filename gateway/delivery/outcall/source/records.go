@@ -80,7 +80,8 @@ func parsePage(r request, body []byte) (p Page, err error) {
 	}
 	// An answer without an iterator, such as {} from a proxy, must not pass for the shard's end (M4), or one without
 	// MillisBehindLatest for its newest record.
-	if !jsonscan.IsArray(records) || p.Next != "" && p.BehindMs < 0 || !jsonscan.Valid(body) {
+	lacksLag := p.Next != "" && p.BehindMs < 0
+	if !jsonscan.IsArray(records) || lacksLag || !jsonscan.Valid(body) {
 		return Page{}, r.misfit()
 	}
 	space := make([]byte, 0, len(records)/4*3)

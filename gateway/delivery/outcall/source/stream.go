@@ -147,7 +147,10 @@ func (l listedShard) parse() (Shard, error) {
 	low, hasLow := stream.ParseHashKey(l.HashKeyRange.StartingHashKey)
 	high, hasHigh := stream.ParseHashKey(l.HashKeyRange.EndingHashKey)
 	end := l.SequenceNumberRange.EndingSequenceNumber
-	if _, errEnd := stream.ParseSequence(end); !isExact || !hasLow || !hasHigh || l.ShardID != stream.ShardName(start.Shard) || end != "" && errEnd != nil {
+	_, errEnd := stream.ParseSequence(end)
+	hasValidStart := isExact && l.ShardID == stream.ShardName(start.Shard)
+	hasValidEnd := end == "" || errEnd == nil
+	if !hasValidStart || !hasValidEnd || !hasLow || !hasHigh {
 		return Shard{}, errLayout
 	}
 	sh := &pb.SourceShard{Number: start.Shard, Range: metadata.NewHashRange(stream.HashRange{Start: low, End: high}), CreatedS: start.Created}
@@ -180,8 +183,10 @@ func (s *Stream) Shards(ctx context.Context) (shards []Shard, _ error) {
 			}
 			shards = append(shards, sh)
 		}
-		switch in = (map[string]any{"NextToken": out.NextToken}); {
-		case len(shards) == 0 || len(shards) > maxShards || len(out.Shards) == 0 && out.NextToken != "":
+		in = map[string]any{"NextToken": out.NextToken}
+		makesNoProgress := len(out.Shards) == 0 && out.NextToken != ""
+		switch {
+		case len(shards) == 0 || len(shards) > maxShards || makesNoProgress:
 			return nil, r.misfit()
 		case out.NextToken == "":
 			slices.SortFunc(shards, func(a, b Shard) int { return cmp.Compare(a.Number, b.Number) })

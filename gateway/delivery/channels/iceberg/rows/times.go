@@ -39,7 +39,9 @@ func parseUnixTime(number []byte) (micros int64, ok bool) {
 		number = strconv.AppendFloat(nil, x, 'f', -1, 64)
 	}
 	whole, fraction, _ := bytes.Cut(number, []byte("."))
-	if n := len(whole); number[0] == '-' || n != 10 && n != 13 && n != 16 && n != 19 {
+	n := len(whole)
+	showsUnit := n == 10 || n == 13 || n == 16 || n == 19 // seconds, milliseconds, microseconds or nanoseconds
+	if number[0] == '-' || !showsUnit {
 		return 0, false
 	}
 	digits := []byte("0000000000000000")

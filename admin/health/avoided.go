@@ -8,6 +8,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// A replica on a slow broker is avoided: it has all records, but is kept out of the in-sync set so that it delays no put.
+
 // avoidedReplicas returns the replicas that are caught up, but avoided.
 func (v *View) avoidedReplicas() avoided.Set {
 	statuses := avoided.Statuses{}
@@ -32,7 +34,9 @@ func (v *View) awaitsJoin(shard *pb.Shard, node string) bool {
 	if leader == nil || v.Meta.HasHole(shard) {
 		return false
 	}
-	isMember, others, joining := false, 0, 0
+	var isMember bool // the broker has an intact replica in the in-sync set
+	var others int    // the other such replicas
+	var joining int   // the replicas that can still join
 	for _, r := range shard.Replicas {
 		switch state := v.Meta.Broker(r.NodeId).GetState(); {
 		case r.NodeId == node:

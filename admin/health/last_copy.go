@@ -42,8 +42,10 @@ func (v *View) LastCopies() []LastCopy {
 	return copies
 }
 
+// lastCopies reports each broker that has last copies, and how to save their records.
 func (x *examiner) lastCopies() {
-	shards, records, acknowledged := groups[string]{}, make(map[string]uint64), make(map[string]uint64)
+	shards := groups[string]{} // all three are by broker
+	records, acknowledged := make(map[string]uint64), make(map[string]uint64)
 	for _, c := range x.v.LastCopies() {
 		shards.add(c.Node, c.Title)
 		records[c.Node] += c.Records
@@ -65,7 +67,8 @@ func (x *examiner) lastCopies() {
 
 // lackingLeaders reports leaders that serve without committed records, and can neither get them nor give them up yet.
 func (x *examiner) lackingLeaders() {
-	shards, records, remedy := groups[string]{}, make(map[string]uint64), make(map[string]string)
+	shards := groups[string]{} // all three are by the broker that has the records
+	records, remedy := make(map[string]uint64), make(map[string]string)
 	leaders := x.v.Leaders()
 	for shard := range x.v.shards {
 		for _, f := range leaders[shard.Leader].GetFollowers() {

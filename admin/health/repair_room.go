@@ -28,7 +28,9 @@ func (r RepairRoom) String() string {
 // and returns nothing while a disk is unknown.
 func RepairRooms(v *View) []RepairRoom {
 	all := []RepairRoom{}
-	disks, brokers, zones := make(map[string]placement.Disk), make(map[string]string), make(map[string]string)
+	disks := make(map[string]placement.Disk)
+	// These map each broker to its failure domain: to itself, and to its zone.
+	brokers, zones := make(map[string]string), make(map[string]string)
 	for _, b := range v.Brokers() {
 		if b.Draining {
 			continue
@@ -37,7 +39,9 @@ func RepairRooms(v *View) []RepairRoom {
 		if d == nil {
 			return all
 		}
-		disks[b.NodeId], brokers[b.NodeId], zones[b.NodeId] = d.space(), b.NodeId, b.Zone
+		disks[b.NodeId] = d.space()
+		brokers[b.NodeId] = b.NodeId
+		zones[b.NodeId] = b.Zone
 	}
 	if len(disks) <= placement.GroupSize {
 		return all
@@ -50,7 +54,8 @@ func RepairRooms(v *View) []RepairRoom {
 // that it has already; the estimate takes their share of the bytes from their share of the replicas.
 func worstLoss(v *View, disks map[string]placement.Disk, kind string, domainOf map[string]string) (worst RepairRoom) {
 	type pair struct{ domain, node string }
-	replicas, shared := make(map[string]int), make(map[pair]int)
+	replicas := make(map[string]int) // in each domain
+	shared := make(map[pair]int)     // the replicas in a domain whose shard is also on a broker
 	for shard := range v.shards {
 		for _, r := range shard.Replicas {
 			replicas[domainOf[r.NodeId]]++
@@ -60,7 +65,8 @@ func worstLoss(v *View, disks map[string]placement.Disk, kind string, domainOf m
 		}
 	}
 	for domain, count := range sorted(replicas) {
-		r, survivors := RepairRoom{Kind: kind, Name: domain}, []string(nil)
+		r := RepairRoom{Kind: kind, Name: domain}
+		var survivors []string
 		for node, d := range disks {
 			if domainOf[node] == domain {
 				r.Bytes += d.Used
@@ -73,7 +79,8 @@ func worstLoss(v *View, disks map[string]placement.Disk, kind string, domainOf m
 			eligible := r.Bytes - r.Bytes/int64(count)*int64(shared[pair{domain, node}])
 			r.Missing -= min(r.Missing, eligible, max(0, disks[node].Room(placement.CopyLimit)))
 		}
-		if domain != "" && len(survivors) >= placement.GroupSize && (worst.Name == "" || r.Missing > worst.Missing) {
+		isRepairable := domain != "" && len(survivors) >= placement.GroupSize
+		if isRepairable && (worst.Name == "" || r.Missing > worst.Missing) {
 			worst = r
 		}
 	}

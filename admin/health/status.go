@@ -80,11 +80,12 @@ func StatusOf(v *View, h *Report) Status {
 	r := Status{
 		Healthy: h.Healthy(), Cluster: v.Meta.Cluster.GetId(), AskedAt: v.AskedAt, Index: v.Meta.Index,
 		Raft: raft.RaftStatus, Nodes: []NodeStatus{},
-		Streams: len(v.Meta.StreamNames()), Shards: h.Shards, CatchUp: append([]CatchUp{}, h.CatchUp...), Findings: append([]Finding{}, h.Findings...),
+		Streams: len(v.Meta.StreamNames()), Shards: h.Shards,
+		CatchUp: append([]CatchUp{}, h.CatchUp...), Findings: append([]Finding{}, h.Findings...),
+		Archive: v.archiveLocation(), EarlierChunks: v.earlierChunks(),
+		Leaders: leadersOf(v, raft.Leader), RepairRoom: RepairRooms(v),
+		Gateways: v.Gateways(), Backups: Backups(v.Meta.Cluster),
 	}
-	r.Archive, r.EarlierChunks = v.archiveLocation(), v.earlierChunks()
-	r.Leaders, r.RepairRoom = leadersOf(v, raft.Leader), RepairRooms(v)
-	r.Gateways, r.Backups = v.Gateways(), Backups(v.Meta.Cluster)
 	for i, f := range r.Findings {
 		r.Findings[i].Attention = f.attention()
 	}

@@ -1,6 +1,8 @@
 // Package health diagnoses a cluster and suggests remedies, for the operator commands and the console.
 //
 // A View holds what the brokers answered. The diagnosis reads the View and makes no further calls.
+//
+// An examiner runs the checks (findings.go). Each adds findings, which have a severity, say what is wrong, and advise what to do.
 package health
 
 import (

@@ -11,19 +11,25 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// This file is the adapter of channels. The metadata has a channel's cursors, its totals and its last error. A channel has
-// an owner only during a round.
+// This file measures channels, and collects the facts from which judge.go derives their troubles.
+//
+// A channel delivers records to a bucket or a table in rounds. A round is a planned set of offset ranges, which one gateway
+// claims and delivers, so a channel has an owner only during a round. Its freshness is the longest time for which records
+// may wait for the next round. A record that the destination rejects becomes a dead letter, and a redelivery tries those
+// again. The metadata has all of this state, and the channel's position in each shard.
 
+// channel is a channel's status while it is measured.
 type channel struct {
 	*Consumer
 	stream *metadata.Stream
-	stored *pb.Channel
+	stored *pb.Channel // the channel in the metadata
 }
 
 func channelOf(d delivery) channel {
 	return channel{d.Consumer, d.stream, metadata.ChannelByID(d.stream.Stream, d.ID)}
 }
 
+// locateChannels implements adapter.locate.
 func locateChannels(_ context.Context, c Cluster, all []delivery) (readers []*Consumer, observe func()) {
 	for _, d := range all {
 		channelOf(d).locate()
@@ -36,8 +42,10 @@ func locateChannels(_ context.Context, c Cluster, all []delivery) (readers []*Co
 	}
 }
 
+// recallChannel implements adapter.recall.
 func recallChannel(m *metadata.View, d delivery) { channelOf(d).observe(m) }
 
+// locate sets the channel's position in each shard.
 func (n channel) locate() {
 	for _, shard := range listed(n.stream) {
 		n.Shards = append(n.Shards, rowAt(shard, metadata.ChannelStart(n.stored, shard)))
@@ -54,7 +62,8 @@ func (n channel) observe(m *metadata.View) {
 		n.Workers = 1
 	}
 	if n.needsOwner() {
-		f.ownerless, f.claimTime = milliseconds(f.nowMs-n.lastActivityMs()), roundPause
+		f.ownerless = milliseconds(f.nowMs - n.lastActivityMs())
+		f.claimTime = roundPause
 		f.noOwner = wording{"has no gateway", "start a gateway without --no-deliver; if one runs, raise its --deliver-jobs"}
 	}
 	switch {
@@ -97,6 +106,7 @@ func (n channel) lastActivityMs() int64 {
 	return max(beganMs, ch.DeliveredMs, ch.GetError().GetAtMs(), ch.Round.GetClaimedUntilMs())
 }
 
+// observeRounds sets the facts about rounds that fail or are overdue.
 func (n channel) observeRounds() {
 	ch, see := n.stored, "see "+n.statusCommand()
 	n.observeAttempts(ch.Error, max(ch.CreatedMs, ch.ActivatedMs, ch.DeliveredMs), see)
@@ -106,10 +116,11 @@ func (n channel) observeRounds() {
 	}
 }
 
+// observeLosses sets the facts about what has not reached the destination: expired records, dead letters and unknown fields.
 func (n channel) observeLosses() {
 	f, ch, missed := &n.facts, n.stored, n.missed()
 	expired := words.Plural(ch.GetTotals().GetExpired()+missed, "record")
-	f.lost = loss{missed > 0, ch.ExpiredMs, expired, "before delivery", "let the channel catch up"}
+	f.lost = loss{lasts: missed > 0, atMs: ch.ExpiredMs, amount: expired, when: "before delivery", catchUp: "let the channel catch up"}
 	if dead := metadata.DeadLetters(ch); dead > 0 {
 		do := n.statusCommand() + " shows why; fix the cause, and run 'shardstream channel redeliver " + ch.Name + "' before the records expire"
 		amount := words.Plural(dead, "dead letter")
@@ -138,6 +149,7 @@ func (n channel) next(row Shard) uint64 {
 	return max(row.next, row.leader.GetStart())
 }
 
+// startsAtOldest reports whether the channel begins at whichever record is the shard's oldest, so that it can't miss any.
 func (n channel) startsAtOldest(row Shard) bool {
 	return metadata.ChannelStartsAtOldest(n.stored, n.stream.Shard(row.Number))
 }

@@ -32,7 +32,9 @@ func (c Cluster) RecordFromNumber(ctx context.Context, shard *pb.Shard, n stream
 func (c Cluster) firstRecord(ctx context.Context, shard *pb.Shard, offset uint64, checkpoints map[uint32]string) (FoundRecord, error) {
 	all := make(probes)
 	p := all.of(shard)
-	p.query.Offsets, p.query.Checkpoints, p.query.Sequences = []uint64{offset}, checkpoints, true
+	p.query.Offsets = []uint64{offset}
+	p.query.Checkpoints = checkpoints
+	p.query.Sequences = true
 	if err := c.askAll(ctx, all); err != nil {
 		return FoundRecord{}, err
 	}

@@ -103,9 +103,9 @@ type Shard struct {
 	missed  uint64 // the records from next on that are gone
 	skipped uint64 // of a fan-out consumer: the removed records that it has passed, if it has done so recently
 	afterMs int64  // that record did not arrive before this time
-	reader  int    // index in the shard's ProgressQuery.Offsets
-	// claim is an application's checkpoint. If examined is set, the query has its witness after the reader.
-	claim    metadata.Checkpoint
+	reader  int    // the index of next in the query to the shard's leader (ProgressQuery.Offsets)
+	// claim is an application's checkpoint. If examined is set, the measurement checks whether a recovery has lost its record.
+	// The query then has the offset for that check (Checkpoint.Witness) directly after next.
 	examined bool
 	// byNumber means that next is unknown, because the shard is mirrored. Its leader must find the Checkpoint.
 	byNumber bool
@@ -152,36 +152,14 @@ func compare(a, b *Consumer) int {
 func (c Cluster) measureReaders(ctx context.Context, readers []*Consumer, only string) (nowMs int64) {
 	probes := make(probes)
 	for _, n := range readers {
-		s := c.Meta.StreamByName(n.Stream)
-		for i, row := range n.Shards {
-			if row.State == Finished {
-				continue
-			}
-			if q := &probes.of(s.Shard(row.Number)).query; row.State == Started || row.State == Unread {
-				n.Shards[i].reader, q.Offsets = len(q.Offsets), append(q.Offsets, row.next)
-				if row.byNumber {
-					if q.Checkpoints == nil {
-						q.Checkpoints = make(map[uint32]string)
-					}
-					q.Checkpoints[uint32(n.Shards[i].reader)] = row.Checkpoint
-				}
-				if witness, isNeeded := row.claim.Witness(s.Shard(row.Number)); row.examined && isNeeded {
-					q.Offsets = append(q.Offsets, witness)
-				}
-			}
-		}
+		probes.addPositions(n, c.Meta.StreamByName(n.Stream))
 	}
+	// Only the shard leaders know the positions of fan-out consumers.
 	subscribed := make(map[*metadata.Stream]map[string][]Shard) // by consumer
 	for _, n := range readers {
 		if s := c.Meta.StreamByName(n.Stream); n.Kind == FanOut && subscribed[s] == nil {
 			subscribed[s] = make(map[string][]Shard)
-			for _, shard := range listed(s) {
-				q := &probes.of(shard).query
-				q.Subscriptions = true
-				if slices.ContainsFunc(shard.Parents, func(p uint32) bool { return metadata.IsListed(s.Shard(p)) }) {
-					q.Offsets = append(q.Offsets, 0) // the last reader stands for consumers that are still in a parent
-				}
-			}
+			probes.addSubscriptions(s)
 		}
 	}
 	c.ask(ctx, probes, only)
@@ -189,8 +167,10 @@ func (c Cluster) measureReaders(ctx context.Context, readers []*Consumer, only s
 		for _, shard := range listed(s) {
 			p := probes[shard]
 			for _, r := range p.answer.Subscriptions {
-				row := Shard{Number: shard.Number, State: Started, RenewedMs: r.SubscribedMs, Active: r.Running, Lag: p.lag(r, 0)}
-				row.next, row.missed, row.positioned = r.Offset, p.missed(r), true
+				row := Shard{
+					Number: shard.Number, State: Started, RenewedMs: r.SubscribedMs, Active: r.Running, Lag: p.lag(r, 0),
+					next: r.Offset, missed: p.missed(r), positioned: true,
+				}
 				if IsRecent(r.SkippedMs, p.nowMs) {
 					row.skipped = r.Skipped
 				}
@@ -216,6 +196,43 @@ func (c Cluster) measureReaders(ctx context.Context, readers []*Consumer, only s
 		nowMs = max(nowMs, p.nowMs)
 	}
 	return nowMs
+}
+
+// addPositions adds a consumer's position in each unfinished shard to the query for that shard's leader.
+func (all probes) addPositions(n *Consumer, s *metadata.Stream) {
+	for i := range n.Shards {
+		row := &n.Shards[i]
+		if row.State == Finished {
+			continue
+		}
+		shard := s.Shard(row.Number)
+		q := &all.of(shard).query // the leader is asked for the shard's bounds even without a position
+		if row.State != Started && row.State != Unread {
+			continue
+		}
+		row.reader = len(q.Offsets)
+		q.Offsets = append(q.Offsets, row.next)
+		if row.byNumber {
+			if q.Checkpoints == nil {
+				q.Checkpoints = make(map[uint32]string)
+			}
+			q.Checkpoints[uint32(row.reader)] = row.Checkpoint
+		}
+		if witness, isNeeded := row.claim.Witness(shard); row.examined && isNeeded {
+			q.Offsets = append(q.Offsets, witness)
+		}
+	}
+}
+
+// addSubscriptions asks the leaders of a stream's shards for the positions of their subscriptions.
+func (all probes) addSubscriptions(s *metadata.Stream) {
+	for _, shard := range listed(s) {
+		q := &all.of(shard).query
+		q.Subscriptions = true
+		if slices.ContainsFunc(shard.Parents, func(p uint32) bool { return metadata.IsListed(s.Shard(p)) }) {
+			q.Offsets = append(q.Offsets, 0) // the last reader stands for consumers that are still in a parent
+		}
+	}
 }
 
 // setLag sets the lag in one shard. p may be nil if the consumer has finished the shard.

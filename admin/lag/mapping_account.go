@@ -75,6 +75,7 @@ func (m *MappingState) GatewayAdvice() string {
 	return "start a gateway that has the function " + m.Function + ", without --no-deliver"
 }
 
+// observeProgress sets the facts about what keeps a running mapping from advancing.
 func (n *mapping) observeProgress(p *MappingProgress) {
 	f := &n.facts
 	if refusal := n.assignment.Refusal; refusal != "" { // a gateway is there, and another one would not help
@@ -157,8 +158,10 @@ func (n *mapping) stalls() (shards int, longest time.Duration) {
 		if row.Lag == nil || row.Error != "" {
 			continue
 		}
-		if d := time.Duration(min(n.nowMs-sinceMs, int64(row.Lag.Seconds*1000))-windowsMs) * time.Millisecond; d > stallTime {
-			shards, longest = shards+1, max(longest, d)
+		waitedMs := min(n.nowMs-sinceMs, int64(row.Lag.Seconds*1000))
+		if overdue := milliseconds(waitedMs - windowsMs); overdue > stallTime {
+			shards++
+			longest = max(longest, overdue)
 		}
 	}
 	return shards, longest
@@ -167,7 +170,10 @@ func (n *mapping) stalls() (shards int, longest time.Duration) {
 func (n *mapping) observeLosses(p *MappingProgress, missed uint64) {
 	f := &n.facts
 	f.lossNote = n.quotaNote()
-	f.lost = loss{missed > 0, p.ExpiredMs, words.Plural(p.Expired, "record"), "before delivery", "let the mapping catch up"}
+	f.lost = loss{
+		lasts: missed > 0, atMs: p.ExpiredMs, amount: words.Plural(p.Expired, "record"),
+		when: "before delivery", catchUp: "let the mapping catch up",
+	}
 	if !n.stored.Enabled {
 		f.lost.catchUp = "run " + n.command("resume") + " or delete the mapping"
 	}
@@ -180,6 +186,7 @@ func (n *mapping) observeLosses(p *MappingProgress, missed uint64) {
 		"has discarded %s, most recently at %s", amount, words.Time(p.DiscardedMs))
 }
 
+// observeFilters sets the fact that a mapping's filters drop all records, which is usually a mistake.
 func (n *mapping) observeFilters(p *MappingProgress) {
 	if len(n.stored.Settings.GetFilters()) == 0 || p.FailingShards > 0 {
 		return
@@ -210,7 +217,8 @@ func (n *Consumer) LastResult() string {
 		return ""
 	}
 	// A checkpoint that release 1.0.0 has stored has no time of a success. Its discard then counts as the last result only while it is recent.
-	discardedLast := p.automaticDiscardMs >= cmp.Or(p.HandledMs, 1) && (p.HandledMs > 0 || p.Handled == 0 || n.Has(Discarded))
+	lacksTime := p.HandledMs <= 0 && p.Handled != 0
+	discardedLast := p.automaticDiscardMs >= cmp.Or(p.HandledMs, 1) && (!lacksTime || n.Has(Discarded))
 	switch {
 	case p.WaitsAfterRestore:
 		return "PROBLEM: The mapping waits after a restore, until an operator resumes deliveries"

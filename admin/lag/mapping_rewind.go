@@ -13,6 +13,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// A rewind of a mapping has two phases. The plan finds the new offset in each shard, and changes nothing. The rewind itself
+// then stores these offsets as checkpoints. Both need a paused mapping whose assignment, a gateway's lease on it, is free.
+
 // move is the change of a mapping's checkpoint in one shard.
 type move struct {
 	mapping    string
@@ -24,6 +27,7 @@ type move struct {
 	generation uint32 // of the mapping
 }
 
+// planMappingRewind returns the steps of a rewind. With tumbling windows, it moves each target back to the start of its window.
 func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *pb.Mapping, to rewindTarget) ([]Step, error) {
 	if m.Standby {
 		return nil, Refusal{InUse: true, error: errors.New("the mapping is a standby, so its mirror sets its position: rewind it after the promotion")}
@@ -52,8 +56,9 @@ func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *p
 			Before: new(metadata.RecordsIn(shard, max(start, from), end)), After: metadata.RecordsIn(shard, next, end),
 			WindowSeconds: new(window.lengthMs / 1000),
 			move: &move{
-				m.Id, assigned[m.Id].Epoch, &pb.ChannelCursor{Offset: next, Recoveries: uint32(len(shard.Recoveries))}, shard.CreatedMs,
-				start, p.nowMs, m.Generation,
+				mapping: m.Id, generation: m.Generation, epoch: assigned[m.Id].Epoch,
+				cursor:    &pb.ChannelCursor{Offset: next, Recoveries: uint32(len(shard.Recoveries))},
+				createdMs: shard.CreatedMs, start: start, nowMs: p.nowMs,
 			},
 		}
 	}
@@ -137,9 +142,12 @@ func (c Cluster) rewindMapping(ctx context.Context, steps []Step) error {
 		c.Totals = cmp.Or(c.Totals, &pb.MappingTotals{})
 		c.Totals.Skipped += to - min(to, max(from, s.move.start))
 		if from < s.move.start && !metadata.MappingStartsAtOldest(m, c, source.Shard(s.Shard)) { // the rewind must not hide this loss
-			c.Totals.Expired, c.ExpiredMs = c.Totals.Expired+s.move.start-from, s.move.nowMs
+			c.Totals.Expired += s.move.start - from
+			c.ExpiredMs = s.move.nowMs
 		}
-		if c.Version, c.Cursor, c.ShardCreatedMs = c.Version+1, s.move.cursor, s.move.createdMs; c.Error != nil {
+		c.Version++
+		c.Cursor, c.ShardCreatedMs = s.move.cursor, s.move.createdMs
+		if c.Error != nil {
 			c.Error.Failures = 0
 		}
 		moved = append(moved, c)

@@ -10,6 +10,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file turns an application's leases into positions. It finds the application's stream, reads each checkpoint, and
+// infers the positions in shards that have no lease. A shard is listed as long as ListShards returns it.
+
 // StreamTag is the tag of a table that names the application's stream.
 const StreamTag = "shardstream:stream"
 
@@ -35,20 +38,25 @@ func (a *application) findStream(m *metadata.View, name string) {
 	var fitting, proven []string // a forgotten or mirrored shard fits many checkpoints, so only its own second proves it
 	for s := range m.StreamsAfter("") {
 		name := s.Name
-		if !slices.ContainsFunc(a.leases, func(l shardLease) bool { return !l.fits(s) }) && (a.layout.kind != Harlow || strings.HasSuffix(a.name, "-"+name)) {
-			fitting = append(fitting, name)
-			if slices.ContainsFunc(a.leases, func(l shardLease) bool {
-				sh := s.Shard(l.shard)
-				return l.hasSequence() && (l.sequence.Created == metadata.CreatedSecond(sh) || l.sequence.Created == metadata.SecondOfPuts(sh))
-			}) {
-				proven = append(proven, name)
-			}
+		hasMisfit := slices.ContainsFunc(a.leases, func(l shardLease) bool { return !l.fits(s) })
+		isNamedOtherwise := a.layout.kind == Harlow && !strings.HasSuffix(a.name, "-"+name)
+		if hasMisfit || isNamedOtherwise {
+			continue
+		}
+		fitting = append(fitting, name)
+		if slices.ContainsFunc(a.leases, func(l shardLease) bool { return l.hasSecondOf(s.Shard(l.shard)) }) {
+			proven = append(proven, name)
 		}
 	}
 	if len(proven) > 0 {
 		fitting = proven
 	}
 	a.chooseAmong(m, withoutRestoredCopies(m, fitting))
+}
+
+// hasSecondOf reports whether the checkpoint has a second of creation that the shard puts into its own sequence numbers.
+func (l shardLease) hasSecondOf(s *pb.Shard) bool {
+	return l.hasSequence() && (l.sequence.Created == metadata.CreatedSecond(s) || l.sequence.Created == metadata.SecondOfPuts(s))
 }
 
 func (l shardLease) hasSequence() bool { return l.sequence != stream.SequenceNumber{} }
@@ -126,7 +134,8 @@ func complete(s *metadata.Stream, known []Shard, durable bool) []Shard {
 	passed := ancestorsOf(s, func(shard uint32) bool { return rows[shard].State != "" })
 	all := make([]Shard, 0, len(s.Shards))
 	for _, shard := range s.Shards {
-		var waits, follows bool
+		var waits bool   // the consumer is still in a parent
+		var follows bool // its position in a parent is known, so it will begin this shard at the oldest record
 		for _, p := range shard.Parents {
 			state := rows[p].State // empty only for a forgotten shard
 			if metadata.IsListed(s.Shard(p)) && (state == Started || state == Unread) {

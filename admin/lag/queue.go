@@ -11,13 +11,14 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// This file is the adapter of queues. A queue's leader reports its backlog, so the shard leaders are not asked.
+// This file measures queues, and collects the facts from which judge.go derives their troubles. A queue keeps its state in
+// an internal stream, its ledger. The ledger's leader reports the queue's backlog, so the shard leaders are not asked.
 
 const queuesPerCall = 200
 
 type queue struct {
 	*Consumer
-	ledger uint64
+	ledger uint64 // the stream id of the ledger
 }
 
 func locateQueues(ctx context.Context, c Cluster, all []delivery) (_ []*Consumer, observe func()) {
@@ -96,6 +97,7 @@ func (q queue) setBacklog(r *pb.BacklogResponse) {
 	}
 }
 
+// observeWorkers sets the facts about workers that don't call, or that receive records without acknowledging any.
 func (q queue) observeWorkers(b *pb.Backlog) {
 	f, total, activity := &q.facts, b.GetTotal(), b.GetActivity()
 	f.nowMs = activity.GetNowMs()
@@ -128,6 +130,7 @@ func (q queue) observeLosses(lost *pb.QueueLosses) {
 	q.facts.discarded = event{lasts: q.DeadLetters > 0, wording: advise(do, "has %s", words.Plural(q.DeadLetters, "dead letter"))}
 }
 
+// queueObstacle returns why a queue can't hand out its records, or the zero value.
 func queueObstacle(b *pb.Backlog) wording {
 	incomplete, blocked := b.GetTotal().GetIncomplete(), b.GetActivity().GetBlockedShards()
 	switch {

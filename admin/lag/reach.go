@@ -31,6 +31,7 @@ type reachMeter struct {
 	hasRemoved bool    // some records are gone
 }
 
+// add takes in the response of one shard's leader.
 func (r *reachMeter) add(m *metadata.View, p *probe) {
 	s, answer := m.Stream(p.shard.StreamId), p.answer
 	r.hasRemoved = r.hasRemoved || answer.Start > 0 || s.ExpiredMs > 0
@@ -38,20 +39,29 @@ func (r *reachMeter) add(m *metadata.View, p *probe) {
 		return
 	}
 	first := answer.Readers[0]
-	storedMs, originMs, isEstimate := first.ArrivalMs, first.OriginMs, first.Estimated
+	storedMs := first.ArrivalMs // when this cluster stored the record
+	originMs := first.OriginMs  // when a copied record arrived at its source, or 0
+	isEstimate := first.Estimated
 	if answer.Start < first.Offset { // the oldest record is in the archive, of which the metadata has a lower bound
-		firstMs, cutoffMs := p.shard.Archive.GetFirstMs(), metadata.ExpiredBefore(m.Cluster, s.Stream, p.nowMs)
-		storedMs, originMs, isEstimate = max(firstMs, cutoffMs), 0, true
+		firstMs := p.shard.Archive.GetFirstMs()
+		cutoffMs := metadata.ExpiredBefore(m.Cluster, s.Stream, p.nowMs)
+		storedMs = max(firstMs, cutoffMs)
+		originMs = 0
+		isEstimate = true
 		r.hasRemoved = r.hasRemoved || firstMs < cutoffMs // the start moves only by whole chunks
 	}
 	onlyCopyTime := originMs == 0 && metadata.CopiesReach(p.shard, storedMs)
 	r.periodUsed = max(r.periodUsed, metadata.PeriodUsed(m.Cluster, s.Stream, p.nowMs-storedMs, p.nowMs))
-	if ms := cmp.Or(originMs, storedMs); ms > 0 && ms <= cmp.Or(r.OldestMs, ms) {
-		r.OldestMs, r.OldestEstimated, r.OldestIsCopy = ms, isEstimate, onlyCopyTime
+	arrivalMs := cmp.Or(originMs, storedMs)
+	isOldest := r.OldestMs == 0 || arrivalMs <= r.OldestMs
+	if arrivalMs > 0 && isOldest {
+		r.OldestMs = arrivalMs
+		r.OldestEstimated = isEstimate
+		r.OldestIsCopy = onlyCopyTime
 	}
 }
 
-// result takes the size that a limit counts.
+// result returns the stream's reach. limitBytes is the stream's size, as its size limit counts it.
 func (r *reachMeter) result(m *metadata.View, s *metadata.Stream, limitBytes uint64) Reach {
 	limit, cause := metadata.SizeLimit(s.Stream), LastRemoval(m, s).cause
 	limitHasTrimmed := cause == BySizeLimit || cause == ByTrimOrLimit

@@ -15,6 +15,9 @@ import (
 	"shardstream/stream"
 )
 
+// A rewind moves a stopped consumer's checkpoints to another position. PlanRewind computes the steps, which a user can
+// confirm, and Rewind applies them. This file handles the leases of applications, and mapping_rewind.go handles mappings.
+
 // Step is the change of one lease, or of a mapping's checkpoint.
 type Step struct {
 	Stream string `json:"stream"`
@@ -164,6 +167,7 @@ func (c Cluster) findTargets(ctx context.Context, shards []*pb.Shard, to rewindT
 	return oldest, targets, nil
 }
 
+// checkRewind returns why an application can't be rewound now, or nil.
 func (c Cluster) checkRewind(ctx context.Context, a *application, idle time.Duration) error {
 	if a.layout.kind != KCL && a.layout.kind != VMware {
 		return Refusal{error: fmt.Errorf("its table has the kind %s, and rewind supports only %s and %s", a.layout.kind, KCL, VMware)}
@@ -213,7 +217,9 @@ func (a *application) plan(to rewindTarget, oldest, targets probes) (steps []Ste
 		old, exists := leases[shard.Number]
 		step := Step{Stream: a.stream.Name, Shard: shard.Number, From: old.checkpoint, To: shardEnd, Before: new(uint64)}
 		if metadata.IsListed(shard) {
-			start, next, end := oldest[shard].answer.Start, targets[shard].answer.Start, targets[shard].answer.HighWatermark
+			start := oldest[shard].answer.Start // of the retained records
+			next := targets[shard].answer.Start // the first record after the new checkpoint
+			end := targets[shard].answer.HighWatermark
 			switch waits := waiting[shard.Number]; {
 			case waits && next == start && a.layout.kind == KCL:
 				step.To = trimHorizon

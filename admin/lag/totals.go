@@ -8,6 +8,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// The Raft leader measures all consumers regularly (Exporter). This file converts that measurement to and from a message
+// with each consumer's totals, so that others can show the consumers without measuring them.
+
 // Totals returns the exported measurement, or nil if there is none. It makes no calls.
 func (e *Exporter) Totals() *pb.LagTotals {
 	m := e.fresh()

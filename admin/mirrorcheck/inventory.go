@@ -15,7 +15,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// This file shows how ready a mirror is for a failover: its standby consumers, what it lacks, and its role's coverage.
+// This file shows how ready a mirror is for a failover. The mirror compares itself with its source's inventory, the list of
+// the source's consumers and settings. A standby is a consumer of the mirror that follows the position of its counterpart at
+// the source, and starts at the promotion. A mirror that covers its role also reports the role's streams without a mirror.
 
 // These are the kinds of a MissingResource, besides those of metadata.Delivery.
 const (
@@ -170,6 +172,7 @@ func (m *Mirror) findStalledStandby(e *pb.MirrorError) {
 	m.addTrouble(lag.Stalled, do, "has a standby %s that does not follow the source: %s", s.Title(), cmp.Or(s.Error, "its position is old"))
 }
 
+// findIncomplete reports what the source has and the mirror lacks, or has with a critical difference.
 func (m *Mirror) findIncomplete(e *pb.MirrorError) {
 	switch status := "shardstream mirror status " + m.Stream; {
 	case len(m.Lacks) == 1:
@@ -183,6 +186,7 @@ func (m *Mirror) findIncomplete(e *pb.MirrorError) {
 	}
 }
 
+// findUnprotected reports streams of the source's site that have no mirror.
 func (m *Mirror) findUnprotected() {
 	c := cmp.Or(m.Coverage, &MirrorCoverage{})
 	table := slices.IndexFunc(m.Tables, func(t MirrorTable) bool { return len(t.Unmirrored) > 0 })

@@ -1,6 +1,10 @@
 // Package mirrorcheck reports whether mirrors are ready for a failover. It derives a mirror's status from the metadata and
 // from what the copier has saved (status.go, inventory.go), and the risks that the failover drill lists (drill.go).
 // It also has the messages that gateways and the mirror commands exchange (routes.go).
+//
+// A mirror is a read-only copy of a stream at another site, its source. A promotion makes it writable, and the drill is a dry
+// run of that. A gap is a range of records that the source has deleted before their copy. A standby is a consumer of the
+// mirror that follows the position of its counterpart at the source, and starts at the promotion.
 package mirrorcheck
 
 import (

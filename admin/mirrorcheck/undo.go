@@ -12,6 +12,9 @@ import (
 	"shardstream/stream"
 )
 
+// In a failback, a mirror replaces a stream, which the cluster keeps as a deleted stream. An undo brings that stream back,
+// and deletes the mirror. This file counts the records that an undo would lose.
+
 // countWidth is the number of shards that CountOnlyIn compares at a time.
 const countWidth = 16
 

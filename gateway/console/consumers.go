@@ -22,6 +22,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file has the routes that list consumers, show one consumer's shards, and rewind a consumer.
+
 // The actions that a key needs on a stream to see its mappings, and to rewind them.
 const seeMapping, rewindMapping = permission.GetMapping, permission.UpdateMapping
 
@@ -54,7 +56,9 @@ func (s *Console) listConsumers(c *operation.Call, r Request) (any, *kinesis.Err
 		}
 	}
 	problem := showProblem(c, all.Problem)
-	if (problem != "" || slices.ContainsFunc(list, func(n shownConsumer) bool { return n.Lag == nil })) && s.lacksQuorum(c.Context()) {
+	lacksLag := func(n shownConsumer) bool { return n.Lag == nil }
+	isIncomplete := problem != "" || slices.ContainsFunc(list, lacksLag)
+	if isIncomplete && s.lacksQuorum(c.Context()) {
 		problem = noQuorum
 	}
 	isUnmeasured := func(n shownConsumer) bool { return n.Has(lag.Unmeasured) }
@@ -66,7 +70,8 @@ func (s *Console) listConsumers(c *operation.Call, r Request) (any, *kinesis.Err
 }
 
 func (s *Console) listConsumerShards(c *operation.Call, r Request) (any, *kinesis.Error) {
-	name, stream, kind := r.Query.Get("name"), r.Query.Get("stream"), lag.Kind(r.Query.Get("kind"))
+	name, stream := r.Query.Get("name"), r.Query.Get("stream")
+	kind := lag.Kind(r.Query.Get("kind"))
 	if name == "" || name[0] == '/' { // such a filter would scan all tables
 		return nil, kinesis.InvalidArgument("Pass the name, stream and kind of a consumer.")
 	}
@@ -142,6 +147,7 @@ func (in rewindRequest) target() (to values.StreamPosition, _ *kinesis.Error) {
 	return to, kinesis.InvalidArgument(`"to" must be "trim-horizon", "latest", "time" with "atMs", or "sequence" with "sequence".`)
 }
 
+// rewindConsumer moves the checkpoints of an application or a mapping. It plans the steps, and applies them unless it is a dry run.
 func (s *Console) rewindConsumer(c *operation.Call, r Request) (any, *kinesis.Error) {
 	var in rewindRequest
 	if failure := r.Decode(&in); failure != nil {

@@ -6,6 +6,7 @@ import (
 	"shardstream/gateway/kinesis"
 )
 
+// explainAccess tells what an access key or a role may do with a stream, and why.
 func explainAccess(c *operation.Call, r Request) (any, *kinesis.Error) {
 	who := r.Query.Get("who")
 	if who == "" {

@@ -8,6 +8,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// A fence makes a stream refuse puts, so that its producers stop before a failover to its mirror.
+
 type fenceChange struct {
 	Fenced        *bool `json:"fenced"`
 	StopConsumers bool  `json:"stopConsumers,omitempty"`

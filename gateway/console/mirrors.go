@@ -7,6 +7,8 @@ import (
 	"shardstream/gateway/kinesis"
 )
 
+// These routes only pass their arguments to package mirrors.
+
 func listMirrors(c *operation.Call, _ Request) (any, *kinesis.Error) {
 	all, failure := mirrors.List(c)
 	return map[string]any{"mirrors": all}, failure

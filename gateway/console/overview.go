@@ -13,6 +13,8 @@ import (
 	"shardstream/metadata"
 )
 
+// This file has the route for the overview of usage: the stored, written and read bytes of each stream and tenant.
+
 // overviewRow is a row of the usage report with the current load. Like stored bytes, the load counts for a stream's owner.
 type overviewRow struct {
 	usage.Row
@@ -76,6 +78,7 @@ func newUsageViewer(c *operation.Call) usageViewer {
 	return v
 }
 
+// show returns a stream's row as the caller may see it. isPartial means that the load of some shards is unknown.
 func (v usageViewer) show(r usage.Row, load *traffic.Sample) (row overviewRow, isPartial, isVisible bool) {
 	owner := v.call.Quotas.TenantOf(r.Stream)
 	if !v.unrestricted {
@@ -86,7 +89,8 @@ func (v usageViewer) show(r usage.Row, load *traffic.Sample) (row overviewRow, i
 	row.Row = r
 	if s := v.meta.StreamByName(r.Stream); s != nil && r.Tenant == owner {
 		rates := load.StreamLoad(s.Id)
-		row.Streams, row.WriteRate, row.ReadRate = 1, rates.WriteBytes, rates.TotalReadBytes
+		row.Streams = 1
+		row.WriteRate, row.ReadRate = rates.WriteBytes, rates.TotalReadBytes
 		isPartial = rates.Partial
 	}
 	if !v.unrestricted {

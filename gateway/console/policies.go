@@ -6,6 +6,7 @@ import (
 	"shardstream/gateway/kinesis"
 )
 
+// listPolicyWarnings returns the warnings about resource policies and the credentials file that the caller may see.
 func listPolicyWarnings(c *operation.Call, _ Request) (any, *kinesis.Error) {
 	m := c.Metacache.Load()
 	ofPolicies := c.ReviewPolicies().VisibleTo(c.PermissionQuery(c.Op, permission.ResourceRef{}, m))

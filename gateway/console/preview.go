@@ -10,6 +10,7 @@ import (
 	"shardstream/stream"
 )
 
+// previewDeletion tells which records a trim, a size limit or a retention period would delete, and which consumers would miss them.
 func (s *Console) previewDeletion(c *operation.Call, name string, in lag.Deletion) (any, *kinesis.Error) {
 	set := slices.DeleteFunc([]int64{in.BeforeMs, in.MaxBytes, int64(in.RetentionHours)}, func(n int64) bool { return n == 0 })
 	if len(set) != 1 || set[0] < 0 || int64(in.RetentionHours) > stream.Retentions.Max {
@@ -32,6 +33,7 @@ func (s *Console) previewDeletion(c *operation.Call, name string, in lag.Deletio
 	return p, nil
 }
 
+// getKeepDeleted returns for how long the cluster keeps a deleted stream recoverable.
 func (s *Console) getKeepDeleted(c *operation.Call, _ Request) (any, *kinesis.Error) {
 	cluster, err := s.survey.Cluster(c.Context())
 	if err != nil {

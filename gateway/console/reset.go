@@ -11,6 +11,7 @@ import (
 var errResetOff = refuse(http.StatusForbidden, "ResetNotAllowed",
 	"This node allows no reset, which would delete all its data. Only 'shardstream dev' with --ephemeral or --allow-reset does.")
 
+// reset returns a development node to its empty state.
 func (s *Console) reset(c *operation.Call, r Request) (any, *kinesis.Error) {
 	if s.Reset == nil {
 		return nil, errResetOff

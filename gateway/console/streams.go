@@ -18,6 +18,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file has the routes that list streams, and that show a stream's shards, size and deletion protection.
+
 type streamSummary struct {
 	Name           string            `json:"name"`
 	Status         string            `json:"status"`
@@ -39,6 +41,7 @@ type streamSummary struct {
 	MaxBytesWaits bool `json:"maxBytesWaits,omitempty"` // a mirror's size limit is not in force before the promotion
 }
 
+// streamMap is a stream with the shards from which the console draws the map of its hash keys.
 type streamMap struct {
 	streamSummary
 	Limits   shardLimits `json:"limits"`

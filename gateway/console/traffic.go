@@ -12,6 +12,8 @@ import (
 	"shardstream/metadata"
 )
 
+// This file has the routes for the current load of streams and shards, and for the history of their traffic.
+
 // trafficRight is the right that a key needs to see a stream's traffic.
 const trafficRight = kinesis.DescribeStreamSummary
 

@@ -12,6 +12,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file has the routes that delete records early: a trim, which deletes those before a time, and a size limit.
+
 // streamBounds has the settings that end records before their retention.
 type streamBounds struct {
 	MaxBytes        int64 `json:"maxBytes,omitempty"`

@@ -5,6 +5,7 @@ import (
 	"shardstream/gateway/kinesis"
 )
 
+// getUsage returns the bytes that each tenant and stream has stored, written and read.
 func getUsage(c *operation.Call, _ Request) (any, *kinesis.Error) {
 	if _, failure := c.Cached(); failure != nil {
 		return nil, failure

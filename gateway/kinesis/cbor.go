@@ -37,6 +37,8 @@ type cborReader struct {
 	i int
 }
 
+// head reads the head of a data item. Its first byte has the major type, and five bits of additional information. Below 24,
+// those are the argument itself. 24 to 27 announce an argument of 1, 2, 4 or 8 bytes, and 31 an indefinite length.
 func (r *cborReader) head() (major, info byte, arg uint64, ok bool) {
 	if r.i == len(r.b) {
 		return 0, 0, 0, false
@@ -105,7 +107,8 @@ func (r *cborReader) item(t *token, major, info byte, arg, tag uint64) (ok bool)
 		if major == cborBytes {
 			t.kind = tokenBytes
 			if tag == 2 || tag == 3 {
-				t.kind, t.num, t.text = tokenNumber, bigNumber(tag == 3, t.text), nil
+				t.kind, t.num = tokenNumber, bigNumber(tag == 3, t.text)
+				t.text = nil
 			}
 		} else if !utf8.Valid(t.text) {
 			return false
@@ -122,6 +125,7 @@ func (r *cborReader) item(t *token, major, info byte, arg, tag uint64) (ok bool)
 	return true
 }
 
+// simple reads a boolean, a null, or a float of 16, 32 or 64 bits.
 func (r *cborReader) simple(t *token, info byte, arg uint64) bool {
 	switch info {
 	case cborFalse & 0x1f, cborTrue & 0x1f:
@@ -170,6 +174,7 @@ func (r *cborReader) stringBody(major, info byte, size uint64) ([]byte, bool) {
 	return nil, false
 }
 
+// more reports whether the array or map t has another element.
 func (r *cborReader) more(t *token) (more, ok bool) {
 	if t.indefinite {
 		if r.i == len(r.b) {

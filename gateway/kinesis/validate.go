@@ -9,6 +9,9 @@ import (
 	"unicode/utf8"
 )
 
+// This file checks an input against the constraints of its shape, the description of its type in AWS's service model. The
+// messages and their order are AWS's.
+
 // maxViolations is the largest number of violations in one error.
 const maxViolations = 10
 

@@ -39,6 +39,7 @@ func (m *Metrics) OfConsumer(stream, consumer string) *Consumer {
 	return c
 }
 
+// followConsumers gives s one entry for each registered consumer, and keeps the counts of those that it has already.
 func (m *Metrics) followConsumers(s *Stream, v *metadata.Stream) {
 	known, consumers := *s.consumers.Load(), make(map[string]*Consumer, len(v.Consumers))
 	for _, registered := range v.Consumers {

@@ -82,6 +82,7 @@ func (c *Credentials) Problem() error {
 	return c.problem
 }
 
+// refresh returns the current provider. It first loads the configuration again if a file has changed.
 func (c *Credentials) refresh() aws.CredentialsProvider {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -100,7 +101,9 @@ func (c *Credentials) refresh() aws.CredentialsProvider {
 		c.problem = fmt.Errorf("AWS's credentials or config file has changed, but the previous key stays in use: %w", err)
 		return c.current
 	}
-	c.current, c.rotatedAt, c.problem = cfg.Credentials, time.Now(), nil
+	c.current = cfg.Credentials
+	c.rotatedAt = time.Now()
+	c.problem = nil
 	return c.current
 }
 

@@ -55,6 +55,7 @@ type section struct {
 	isInBlock bool // the last top-level setting had no value, so indented settings belong to it
 }
 
+// read takes in one line of the file.
 func (s *section) read(number int, line string) error {
 	text := strings.TrimSpace(line)
 	header, setting := headerLine().FindStringSubmatch(text), settingLine().FindStringSubmatch(text)
@@ -75,7 +76,8 @@ func (s *section) read(number int, line string) error {
 		if setsAddress && slices.Contains(s.names, name) {
 			return fmt.Errorf("[%s] sets %s twice", s.header, name)
 		}
-		s.names, s.isInBlock = append(s.names, name), setting[2] == ""
+		s.names = append(s.names, name)
+		s.isInBlock = setting[2] == ""
 	}
 	if isSuspect && s.suspectLine == 0 {
 		s.suspectLine = number

@@ -9,4 +9,5 @@ import (
 
 func ownProgram() (string, error) { return os.Executable() }
 
+// dieWithThread does nothing, because only Linux can signal a child when its parent dies.
 func dieWithThread(*syscall.SysProcAttr) {}

@@ -1,4 +1,6 @@
 // Package columns compiles a JSON Schema into the columns of an Iceberg table.
+//
+// It also checks a new version of a schema against the old one, and changes an existing table's schema to match.
 package columns
 
 import (

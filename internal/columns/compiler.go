@@ -7,11 +7,16 @@ import (
 	"strings"
 )
 
+// This file turns a JSON Schema into columns. Several schemas can describe one field, through keywords such as $ref, allOf
+// and anyOf. The compiler collects them as the field's parts, and chooses the parts that decide the column's type. It then
+// compiles the field's children from all parts.
+
 // maxSteps bounds the work for a schema whose references multiply.
 const maxSteps = 500_000
 
 var errTooComplex = errors.New("combines too many schemas")
 
+// compiler is the state of one compilation.
 type compiler struct {
 	document *value
 	// stored means that the text comes from a channel's metadata. There, one schema describes each field, and
@@ -53,6 +58,7 @@ func problem(path string, err error) error {
 	return fmt.Errorf("the schema's field %q %w", path, err)
 }
 
+// field compiles a child of parent, and all fields below it.
 func (c *compiler) field(parent *Field, declared child, depth int) (*Field, error) {
 	name, path := declared.name, declared.name
 	if parent.Path != "" {
@@ -74,8 +80,10 @@ func (c *compiler) field(parent *Field, declared child, depth int) (*Field, erro
 	if err != nil {
 		return nil, problem(path, err)
 	}
-	f.Name, f.Path, f.Required = name, path, f.Required && declared.mayBeRequired
-	f.Added = parent.Added || c.stored && declared.uses[0].schema.member(addedKeyword).is("true")
+	f.Name, f.Path = name, path
+	f.Required = f.Required && declared.mayBeRequired
+	isMarkedAdded := c.stored && declared.uses[0].schema.member(addedKeyword).is("true")
+	f.Added = parent.Added || isMarkedAdded
 	for _, next := range children {
 		compiled, err := c.field(f, next, depth+1)
 		if err != nil {
@@ -204,7 +212,8 @@ func commonType(parts []part) (*Field, error) {
 		case f.Kind != other.Kind || f.Scale != other.Scale:
 			return nil, errors.New("combines several schemas with different types; a column has one type, and may allow null")
 		default:
-			f.AnyJSON, f.Enum, f.Form = f.AnyJSON || other.AnyJSON, nil, ""
+			f.AnyJSON = f.AnyJSON || other.AnyJSON
+			f.Enum, f.Form = nil, ""
 		}
 	}
 	return &f, nil
@@ -240,7 +249,8 @@ func (c *compiler) properties(parts []part) (children []child, err error) {
 			}
 			i, known := index[member.name]
 			if !known {
-				i, index[member.name] = len(children), len(children)
+				i = len(children)
+				index[member.name] = i
 				children = append(children, child{name: member.name})
 			}
 			children[i].uses = append(children[i].uses, p.inner(member))

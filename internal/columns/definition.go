@@ -10,6 +10,8 @@ import (
 	"strings"
 )
 
+// This file reads one JSON Schema, without the schemas that it refers to: its keywords, and the type of column that they mean.
+
 // IgnoreKeyword lists the fields of an object that get no column on purpose.
 const IgnoreKeyword = "shardstream:ignore"
 
@@ -46,6 +48,7 @@ func (t *typeNames) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(text, (*[]string)(t))
 }
 
+// parse reads the keywords of a schema. It ignores those that decide nothing about a column.
 func parse(schema *value) (*node, error) {
 	n := new(node)
 	if schema.is("true") {
@@ -62,7 +65,9 @@ func parse(schema *value) (*node, error) {
 		case **value:
 			*to = m
 		case *[]*value:
-			if *to, valid = nil, m.is("null"); m.text[0] == '[' {
+			*to = nil
+			valid = m.is("null")
+			if m.text[0] == '[' {
 				*to, valid = append([]*value{}, m.children...), true
 			}
 		default:
@@ -166,6 +171,7 @@ func conditions(schema *value) []*value {
 	return slices.DeleteFunc(list, func(v *value) bool { return v == nil || !v.isObject() })
 }
 
+// setType sets the type of column that holds the values of a schema.
 func (f *Field) setType(n *node) error {
 	types := slices.DeleteFunc(slices.Clone(n.Type), func(t string) bool { return t == "null" })
 	switch {

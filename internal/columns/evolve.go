@@ -20,7 +20,7 @@ func (s *Schema) Evolve(next *Schema) (*Schema, error) {
 func evolve(old, next *Field) (*Field, error) {
 	f := *next
 	f.Added, f.Fields = old.Added, nil
-	if old.Kind == next.Form { // the channel is older than forms
+	if old.Kind == next.Form { // an older release has made a column of this type, where a new schema would have a string
 		f.Kind, f.Form = old.Kind, ""
 	}
 	if err := checkChange(old, &f); err != nil {

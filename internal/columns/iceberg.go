@@ -9,6 +9,8 @@ import (
 	"strings"
 )
 
+// This file converts a channel's schema to Iceberg's JSON, and compares it with the schema of an existing table.
+
 // icebergType is a type in Iceberg's JSON. A primitive type is only a name there.
 //
 // Other, here and in icebergField, holds the JSON fields that channels do not use, such as a column's comment or default
@@ -37,6 +39,7 @@ type icebergField struct {
 	Other    jsontext.Value `json:",embed"`
 }
 
+// nestedType is icebergType without its methods, so that they can use the default encoding.
 type nestedType icebergType
 
 func (t *icebergType) MarshalJSON() ([]byte, error) {
@@ -53,6 +56,7 @@ func (t *icebergType) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(text, (*nestedType)(t))
 }
 
+// children returns the fields of a struct, the element of a list, or the key and the value of a map.
 func (t *icebergType) children() []icebergField {
 	switch {
 	case t == nil:
@@ -88,10 +92,14 @@ func (f *Field) iceberg() *icebergType {
 		}
 	case List:
 		element := f.Fields[0]
-		t.ElementID, t.Element, t.ElementRequired = element.ID, element.iceberg(), &element.Required
+		t.ElementID = element.ID
+		t.Element = element.iceberg()
+		t.ElementRequired = &element.Required
 	case Map:
 		key, value := f.Fields[0], f.Fields[1]
-		t.KeyID, t.Key, t.ValueID, t.Value, t.ValueRequired = key.ID, key.iceberg(), value.ID, value.iceberg(), &value.Required
+		t.KeyID, t.Key = key.ID, key.iceberg()
+		t.ValueID, t.Value = value.ID, value.iceberg()
+		t.ValueRequired = &value.Required
 	}
 	return t
 }

@@ -34,6 +34,7 @@ func (c Condition) namesFieldOf(parent []step) bool {
 
 func (s step) isField() bool { return s.name != "*" && s.index < 0 }
 
+// passesInside is like walk, but also looks for a passing value up to a number of levels deeper than the steps lead.
 func (t pathTest) passesInside(value []byte, steps []step, levels int, entersObjects bool) bool {
 	follow := func(child []byte) bool { return t.passesInside(child, steps[1:], levels, entersObjects) }
 	enter := func(child []byte) bool { return t.passesInside(child, steps, levels-1, entersObjects) }

@@ -36,6 +36,7 @@ func parseDecimal(text []byte) (number, bool) {
 	return n, ok
 }
 
+// compare orders two numbers. If two integers round to the same float64, their digits decide.
 func (n number) compare(other number) int {
 	if n.value != other.value {
 		return cmp.Compare(n.value, other.value)

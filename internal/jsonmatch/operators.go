@@ -10,6 +10,9 @@ import (
 	"shardstream/internal/jsonscan"
 )
 
+// This file parses the operators of EventBridge's filter patterns, such as {"prefix":"eu-"}, into tests. A leaf is a value
+// of the document that is neither an object nor an array.
+
 // values is the list of a pattern's field. A leaf matches if one element of the list does.
 type values struct {
 	texts, others map[string]bool // the plain strings; the other plain values as written
@@ -17,16 +20,22 @@ type values struct {
 	excluded      []*values // the operands of anything-but
 	absent        bool      // the list has {"exists":false}
 
-	takesText bool
+	takesText bool // an element can match a string
 }
 
+// contain reports whether a leaf matches the list. If m stops the evaluation, the result means nothing.
 func (v *values) contain(m *meter, leaf []byte) bool {
 	plain := v.others
 	if jsonscan.IsString(leaf) {
 		plain = v.texts
 	}
-	return m.stops(len(leaf)) || plain != nil && plain[string(jsonscan.Text(leaf))] ||
-		slices.ContainsFunc(v.tests, func(t test) bool { return m.stops(len(leaf)) || t(leaf) }) ||
+	if m.stops(len(leaf)) {
+		return true
+	}
+	if plain != nil && plain[string(jsonscan.Text(leaf))] {
+		return true
+	}
+	return slices.ContainsFunc(v.tests, func(t test) bool { return m.stops(len(leaf)) || t(leaf) }) ||
 		slices.ContainsFunc(v.excluded, func(but *values) bool { return !but.contain(m, leaf) })
 }
 
@@ -123,7 +132,9 @@ func comparing(matches func(text, operand []byte) bool) func([]byte) (test, erro
 
 func parseTextOperator(name string, operand []byte) (test, error) {
 	fold := func(text []byte) []byte { return text }
-	if inner, value, err := operatorOf(operand); err == nil && inner == "equals-ignore-case" && (name == "prefix" || name == "suffix") {
+	inner, value, err := operatorOf(operand)
+	ignoresCase := err == nil && inner == "equals-ignore-case"
+	if ignoresCase && (name == "prefix" || name == "suffix") {
 		fold, operand = bytes.ToLower, value
 	}
 	if !jsonscan.IsString(operand) {

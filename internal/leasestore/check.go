@@ -39,15 +39,23 @@ func (c *call) checkItem(item *pb.Item, depth int) *pb.LeaseFailure {
 	return nil
 }
 
+// setsOnlyOwnField reports whether a value uses no field that belongs to another type. A set must have members.
+func setsOnlyOwnField(v *pb.Value) bool {
+	t := v.Type
+	return (len(v.Scalar) == 0 || isScalar(t)) &&
+		(!v.Truth || t == pb.Value_TYPE_BOOL) &&
+		(len(v.Members) > 0) == isSet(t) &&
+		(len(v.List) == 0 || t == pb.Value_TYPE_L) &&
+		(v.Map == nil || t == pb.Value_TYPE_M)
+}
+
 func (c *call) checkValue(v *pb.Value, depth int) *pb.LeaseFailure {
 	switch t := v.GetType(); {
 	case depth > maxDepth:
 		return invalid("Nesting Levels have exceeded supported limits")
 	case !c.spend(valueWork*(1+len(v.GetMembers())) + len(v.GetScalar())):
 		return c.overspent()
-	case t < pb.Value_TYPE_S, t > pb.Value_TYPE_M, !validScalar(t, v.Scalar),
-		len(v.Scalar) > 0 && !isScalar(t), v.Truth && t != pb.Value_TYPE_BOOL, (len(v.Members) > 0) != isSet(t),
-		len(v.List) > 0 && t != pb.Value_TYPE_L, v.Map != nil && t != pb.Value_TYPE_M:
+	case t < pb.Value_TYPE_S, t > pb.Value_TYPE_M, !validScalar(t, v.Scalar), !setsOnlyOwnField(v):
 		return malformed("value")
 	case t == pb.Value_TYPE_M:
 		return c.checkItem(v.Map, depth)
@@ -66,6 +74,7 @@ func (c *call) checkValue(v *pb.Value, depth int) *pb.LeaseFailure {
 	return nil
 }
 
+// pathWork returns what paths count against the limit on one call's work.
 func pathWork(paths ...*pb.Path) (work int) {
 	for _, p := range paths {
 		for _, step := range p.GetSteps() {
@@ -179,16 +188,22 @@ func (c *call) checkWrite(w *pb.WriteItem) *pb.LeaseFailure {
 	return cmp.Or(c.checkItem(w.Item, 0), c.checkCondition(w.Condition))
 }
 
+// checkDefinition checks the names and the keys of a table and its indexes.
 func checkDefinition(def *pb.Table) *pb.LeaseFailure {
 	seen, types := names{}, map[string]pb.Value_Type{}
 	validKey := func(name string, key []*pb.KeyPart) bool {
 		for _, part := range key {
-			if !validName(part.GetName()) || len(part.Name) > 255 || !isScalar(part.Type) || cmp.Or(types[part.Name], part.Type) != part.Type {
+			isValid := validName(part.GetName()) && len(part.Name) <= 255 && isScalar(part.Type)
+			if !isValid {
+				return false
+			}
+			if earlier, isKnown := types[part.Name]; isKnown && earlier != part.Type { // another key has the attribute too
 				return false
 			}
 			types[part.Name] = part.Type
 		}
-		return validName(name) && len(name) <= 255 && (len(key) == 1 || len(key) == 2 && key[0].Name != key[1].Name)
+		hasDistinctParts := len(key) == 1 || (len(key) == 2 && key[0].Name != key[1].Name)
+		return validName(name) && len(name) <= 255 && hasDistinctParts
 	}
 	if !validKey(def.GetName(), def.GetKey()) {
 		return malformed("table")

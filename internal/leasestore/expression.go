@@ -9,6 +9,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file evaluates DynamoDB's conditions and updates on an item. check.go has validated their form. Each step spends some
+// of the work that one call may do, so that no expression can stall the store.
+
 // operand returns the value of a condition's operand, or nil if the value does not exist.
 func (c *call) operand(e *pb.Expression, item *pb.Value) (v *pb.Value) {
 	if !c.spend(pathWork(e.Path)) {

@@ -8,6 +8,10 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file runs GetItem, Scan and Query. Each index is a B-tree, in which a query or a segment of a scan is one contiguous
+// span of sort keys.
+
+// encodeParts encodes the parts of an item that a projection selects.
 func encodeParts(item *pb.Item, sorted []*pb.Path) []byte {
 	return encode(project(asMap(item), sorted, 0).GetMap())
 }
@@ -38,6 +42,7 @@ type span struct{ from, to string }
 
 func (s span) has(key string) bool { return s.from <= key && key < s.to }
 
+// search returns one page of a scan or a query.
 func (s *Store) search(c *call, q *pb.SearchItems, out *pb.LeaseResponse) *pb.LeaseFailure {
 	t := s.tables[q.GetTable()]
 	if t == nil {
@@ -62,7 +67,7 @@ func (s *Store) search(c *call, q *pb.SearchItems, out *pb.LeaseResponse) *pb.Le
 	if f := cmp.Or(f, t.checkKeyPaths(q.Projection), t.checkKeyPaths(filtered)); f != nil {
 		return f
 	}
-	read := names{}
+	read := names{} // the attributes that the filter and the projection need
 	for _, p := range filtered {
 		read[p.Steps[0].Name] = true
 	}
@@ -107,11 +112,13 @@ func (c *call) page(x *index, q *pb.SearchItems, keys span, read names, out *pb.
 			if len(projection) > 0 {
 				data = encodeParts(item, projection)
 			}
-			out.Items, out.WrittenMs = append(out.Items, data), append(out.WrittenMs, e.row.writtenMs)
+			out.Items = append(out.Items, data)
+			out.WrittenMs = append(out.WrittenMs, e.row.writtenMs)
 			c.bytes += len(data)
 		}
 		out.Scanned++
-		last, pageBytes = e.row, pageBytes+size
+		last = e.row
+		pageBytes += size
 		full = out.Scanned == q.Limit || pageBytes >= pageSize || c.bytes >= maxCallBytes
 		return !full
 	}
@@ -219,6 +226,7 @@ func (x *index) span(q *pb.SearchItems) (span, *pb.LeaseFailure) {
 	return rangeSpan(prefix, terms[x.Key[1].Name]), nil
 }
 
+// rangeSpan returns the sort keys in the partition prefix whose range key meets a condition.
 func rangeSpan(prefix string, e *pb.Expression) span {
 	at := prefix + sortPart(e.Arguments[1].Value)
 	switch e.Kind {

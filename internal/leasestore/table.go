@@ -13,12 +13,14 @@ const treeDegree = 16
 
 // row is a stored item. Responses and changes share data, so nobody may modify its bytes.
 type row struct {
-	data         []byte
-	keys         []string // one for each of table.indexes; "" if the item is not in that index
-	writtenMs    int64
-	size, weight int
+	data      []byte
+	keys      []string // one for each of table.indexes; "" if the item is not in that index
+	writtenMs int64
+	size      int // as DynamoDB counts it
+	weight    int // the work of reading it
 }
 
+// usage returns what a row counts against the store's limits. r may be nil.
 func (r *row) usage() usage {
 	if r == nil {
 		return usage{}
@@ -56,6 +58,7 @@ func (x *index) sizeOf(i int, r *row) int {
 	return x.shown.size(r.data)
 }
 
+// table is a table in memory. Each of its indexes is a B-tree of the same rows.
 type table struct {
 	def      *pb.Table // never modified
 	identity *pb.Table // for LeaseChange.Table
@@ -63,6 +66,7 @@ type table struct {
 	used     usage     // includes the definition
 }
 
+// definitionCost estimates the memory of a table without its items.
 func definitionCost(def *pb.Table) int64 {
 	texts := len(def.Tags) + len(def.Settings)
 	for _, x := range def.Indexes {
@@ -89,7 +93,9 @@ func redefine(old *table, def *pb.Table, maxBytes int64) *table {
 		// A free list would keep memory that no item pays for.
 		x.entries = btree.NewWithFreeListG(treeDegree, func(a, b entry) bool { return a.key < b.key }, btree.NewFreeListG[entry](0))
 		for _, part := range slices.Concat(def.Key, d.Key) {
-			x.keyNames[part.Name], x.shown[part.Name], allKeys[part.Name] = true, true, true
+			x.keyNames[part.Name] = true
+			x.shown[part.Name] = true
+			allKeys[part.Name] = true
 		}
 		for _, name := range d.Included {
 			x.shown[name] = true
@@ -122,6 +128,7 @@ func (t *table) describe() *pb.Table {
 	return def
 }
 
+// keys returns an item's sort key in each index. That of a secondary index ends with the primary key, so it is unique.
 func (t *table) keys(primary string, item *pb.Item) []string {
 	keys := make([]string, len(t.indexes))
 	keys[0] = primary

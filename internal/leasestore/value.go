@@ -9,6 +9,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file has the operations on DynamoDB's values: their sizes, their order, and the parts that a path selects.
+
 // memberType maps the type of a set to the type of its members.
 var memberType = map[pb.Value_Type]pb.Value_Type{pb.Value_TYPE_SS: pb.Value_TYPE_S, pb.Value_TYPE_NS: pb.Value_TYPE_N, pb.Value_TYPE_BS: pb.Value_TYPE_B}
 
@@ -24,6 +26,7 @@ func typeName(t pb.Value_Type) string { return strings.TrimPrefix(t.String(), "T
 
 func asMap(item *pb.Item) *pb.Value { return &pb.Value{Type: pb.Value_TYPE_M, Map: item} }
 
+// position returns the index at which an item has an attribute, or would have it.
 func position(item *pb.Item, name string) (int, bool) {
 	return slices.BinarySearchFunc(item.GetAttributes(), name, func(a *pb.Attribute, name string) int {
 		return strings.Compare(a.GetName(), name)
@@ -96,6 +99,7 @@ func Compare(a, b *pb.Value) (order int, ok bool) {
 	return bytes.Compare(sortable(a), sortable(b)), true
 }
 
+// sortable returns bytes whose order is that of a scalar.
 func sortable(v *pb.Value) []byte {
 	if v.Type == pb.Value_TYPE_N {
 		return sortableNumber(v.Scalar)

@@ -19,6 +19,7 @@ type plan struct {
 	failure   *pb.LeaseFailure
 }
 
+// write runs the writes of one call, all or none. It first evaluates each into a plan, and applies the plans only if all pass.
 func (s *Store) write(c *call, w *pb.WriteItems, nowMs int64, out *pb.LeaseResponse) ([]*pb.LeaseChange, *pb.LeaseFailure) {
 	if n := len(w.GetWrites()); n == 0 || n > maxWrites {
 		return nil, malformed("list of writes")
@@ -174,6 +175,7 @@ func (c *call) evaluate(p *plan, nowMs int64) (f *pb.LeaseFailure) {
 	return nil
 }
 
+// updatedItem applies an update's actions to an item, or to its key if it does not exist yet.
 func (c *call) updatedItem(p *plan, old *pb.Item) (*pb.Item, *pb.LeaseFailure) {
 	actions := slices.Clone(p.Updates)
 	slices.SortFunc(actions, func(a, b *pb.ItemUpdate) int { return comparePaths(a.Path, b.Path) })
@@ -219,12 +221,14 @@ func refusal(plans []*plan, transaction bool) *pb.LeaseFailure {
 	return f
 }
 
+// admitPlans checks the growth of the tables and of the store against their limits.
 func (s *Store) admitPlans(plans []*plan) *pb.LeaseFailure {
 	var total usage
 	byTable, small := map[*table]usage{}, true
 	for _, p := range plans {
 		growth := p.next.usage().minus(p.old.usage())
-		total, byTable[p.table] = total.plus(growth), byTable[p.table].plus(growth)
+		total = total.plus(growth)
+		byTable[p.table] = byTable[p.table].plus(growth)
 		small = small && growth.bytes <= smallGrowth // A new item always costs more.
 	}
 	for _, p := range plans {

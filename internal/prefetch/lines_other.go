@@ -4,4 +4,5 @@ package prefetch
 
 import "unsafe"
 
+// lines does nothing on this architecture, because prefetching is only a hint.
 func lines(unsafe.Pointer, uintptr) {}

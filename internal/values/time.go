@@ -25,7 +25,9 @@ const minBareUnixTime = 1e9
 func Time(s string, now time.Time) (time.Time, error) {
 	s = strings.TrimSpace(s)
 	t, err := Instant(s, now.Location())
-	if _, notNumber := strconv.ParseFloat(s, 64); err == nil && notNumber == nil && t.UnixMilli() > 0 && t.Unix() < minBareUnixTime {
+	_, notNumber := strconv.ParseFloat(s, 64)
+	isBareNumber := err == nil && notNumber == nil
+	if isBareNumber && t.UnixMilli() > 0 && t.Unix() < minBareUnixTime {
 		return time.Time{}, fmt.Errorf("this is a Unix time in %d, not an offset: write %ss for an age, or @%[2]s for that time", t.UTC().Year(), s)
 	}
 	if err != errInstant {
@@ -94,15 +96,17 @@ var (
 func date(m []string, zone *time.Location) (time.Time, error) {
 	two := func(s string) string { return "00"[len(s):] + s }
 	wall := m[0] + "-" + two(m[1]) + "-" + two(m[2]) + "T" + two(m[3]) + ":" + two(m[4]) + ":" + two(m[5])
+	fraction, utcName := m[6], m[7]
+	offsetHours, offsetMinutes := m[8], m[9]
 	offset := "Z"
-	if m[8] != "" {
-		offset = m[8] + ":" + two(m[9])
+	if offsetHours != "" {
+		offset = offsetHours + ":" + two(offsetMinutes)
 	}
-	t, err := time.Parse(time.RFC3339, wall+m[6]+offset)
+	t, err := time.Parse(time.RFC3339, wall+fraction+offset)
 	if err != nil {
 		return time.Time{}, errors.New("there is no such day or time: the order is year-month-day hour:minute:second")
 	}
-	if m[7] != "" || m[8] != "" {
+	if utcName != "" || offsetHours != "" {
 		return t, nil
 	}
 	// On the day when the clocks change, a local time can occur twice or never.
@@ -141,6 +145,7 @@ func asDate(number string) string {
 	return t.Format(time.DateOnly)
 }
 
+// unix reads a Unix time, whose size tells seconds from milliseconds.
 func unix(number string, n float64) (time.Time, error) {
 	switch {
 	case n < 1e11: // the year 5138 as seconds, and 1973 as milliseconds

@@ -60,6 +60,7 @@ func failureDestinationClass(source, local Mapping) Class {
 	return minor
 }
 
+// compareMappings notes each setting in which a mapping differs from its counterpart at the source, with the difference's Class.
 func compareMappings(p *Pair) {
 	source, local := p.Source.Mapping, p.Local.Mapping
 	p.note("filters", critical, !slices.Equal(canonicalFilters(source.Filters), canonicalFilters(local.Filters)))

@@ -21,7 +21,8 @@ func Of(m *metadata.View, v *metadata.Stream) Set {
 		}
 	}
 	for _, d := range m.Deliveries(v) {
-		r := Resource{Kind: d.Kind, Name: d.Name, ID: d.ID, Active: v.Mirror != nil && !d.Standby, Tags: d.Tags, Policy: d.Policy}
+		r := Resource{Kind: d.Kind, Name: d.Name, ID: d.ID, Tags: d.Tags, Policy: d.Policy}
+		r.Active = v.Mirror != nil && !d.Standby // it already runs on the mirror
 		r.PredatesPromotion = r.CanHavePolicy() && d.CreatedMs < promotedMs
 		if s, found := settingsOf[d.Kind]; found {
 			s.define(&r, m, v)

@@ -14,6 +14,9 @@ import (
 	"shardstream/internal/values"
 )
 
+// Flags accept more forms than the parser kong knows, such as sizes with units. This file wraps the decoders of kong, which
+// calls them mappers. A value can come from a flag, an environment variable or a key of the configuration file.
+
 // wrapMappers makes kong pass all flags, variables and keys through convert.
 func wrapMappers(k *kong.Kong) error {
 	return kong.Visit(k.Model, func(n kong.Visitable, next kong.Next) error {
@@ -61,8 +64,9 @@ type remarks struct {
 func (m *typedMapper) IsBool() bool { return m.isBool }
 
 func (m *typedMapper) Decode(ctx *kong.DecodeContext, target reflect.Value) error {
-	v, token, r := ctx.Value, ctx.Scan.Peek(), &m.given
-	if target.Addr().Equal(v.Target.Addr()) {
+	v, token := ctx.Value, ctx.Scan.Peek()
+	r := &m.given
+	if target.Addr().Equal(v.Target.Addr()) { // kong decodes defaults and environment variables directly into the field
 		r = &m.ambient
 	}
 	text, isText := token.Value.(string)

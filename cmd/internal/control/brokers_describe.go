@@ -17,6 +17,8 @@ import (
 	"shardstream/stream"
 )
 
+// This file lists and describes streams for a command that calls the brokers directly, and so also sees the replicas.
+
 func (b brokers) Streams(e *cli.Env, _ bool) ([]Stream, error) {
 	var streams []*metadata.Stream
 	for _, name := range b.view.Meta.StreamNames() {

@@ -15,6 +15,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file lists and describes streams for a command that calls a gateway. It prefers the HTTP API, whose overview of a
+// stream has more facts, and falls back to the Kinesis API.
+
 func streamOfOverview(o sdk.StreamOverview) Stream {
 	return Stream{
 		Name: o.Name, ID: &o.ID, Status: o.Status, Open: o.OpenShards, Shards: &o.AllShards, Offline: &o.OfflineShards,
@@ -165,7 +168,8 @@ func (g Gateway) addOverview(e *cli.Env, d *Description, o sdk.StreamOverview) {
 		if r == nil {
 			continue
 		}
-		r.Offline, r.InSync, r.Acknowledge = &s.Offline, s.InSync, s.Acknowledge
+		r.Offline = &s.Offline
+		r.InSync, r.Acknowledge = s.InSync, s.Acknowledge
 		if s.Leader != "" {
 			r.Leader = &s.Leader
 		}

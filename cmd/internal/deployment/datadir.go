@@ -89,6 +89,7 @@ func (in Installer) planDataDir(dir string, broker *server, hasRun bool, warning
 	return true, nil
 }
 
+// hasIdentity reports whether a directory holds a broker's data.
 func hasIdentity(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, "identity.json"))
 	return err == nil

@@ -22,6 +22,7 @@ type column struct {
 	isNumber, isKey bool
 }
 
+// newColumns gives each column a unique field name, and applies the options that name columns.
 func (f *file) newColumns(at LineRange, names []string, separator rune) (*columns, error) {
 	c, taken := new(columns), map[string]bool{}
 	var fields []string
@@ -29,7 +30,8 @@ func (f *file) newColumns(at LineRange, names []string, separator rune) (*column
 		name = strings.TrimSpace(name)
 		base := cmp.Or(name, fmt.Sprintf("column_%d", i+1))
 		field := base
-		for n := 2; taken[field] || field != name && len(findColumn(names, field)) > 0; n++ {
+		isTaken := func(field string) bool { return taken[field] || (field != name && len(findColumn(names, field)) > 0) }
+		for n := 2; isTaken(field); n++ {
 			field = fmt.Sprintf("%s_%d", base, n)
 		}
 		taken[field] = true

@@ -109,6 +109,7 @@ func (f *file) acceptRow(r row, c *columns) error {
 	return f.accept(r.LineRange, object, []byte(key))
 }
 
+// row is a row of a CSV file, which can span several lines.
 type row struct {
 	LineRange
 	cells    []string
@@ -123,7 +124,9 @@ type rowReader struct {
 
 func newRowReader(s *source, separator rune) rowReader {
 	r := csv.NewReader(s)
-	r.Comma, r.FieldsPerRecord, r.TrimLeadingSpace = separator, -1, separator != '\t' && separator != ' '
+	r.Comma = separator
+	r.FieldsPerRecord = -1
+	r.TrimLeadingSpace = separator != '\t' && separator != ' '
 	return rowReader{r, s}
 }
 

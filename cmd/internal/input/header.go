@@ -8,6 +8,9 @@ import (
 	"slices"
 )
 
+// This file finds the separator and the header of a CSV file. A title is a row above the header, as spreadsheets export
+// them. If two readings are plausible, the user must choose, because a wrong guess would store wrong records.
+
 const (
 	sampleRows    = 40 // how many rows decide about the separator and the header
 	maxTitleCells = 2  // as in "Sales report, May"
@@ -37,6 +40,7 @@ func (f *file) findLayout(separators string) (best layout) {
 	return best
 }
 
+// chooseLayout returns the layout with the fewest titles and misfits. It is ambiguous unless no other has as few of both.
 func (f *file) chooseLayout(sample []byte, separators string) layout {
 	var layouts []layout
 	for _, separator := range separators {
@@ -73,6 +77,7 @@ func prefer(layouts []layout, passes func(layout) bool) []layout {
 	return slices.DeleteFunc(layouts, func(l layout) bool { return !passes(l) })
 }
 
+// layoutOf reads the sample with one separator.
 func (f *file) layoutOf(sample []byte, separator rune) layout {
 	source := newSource(f.name, bytes.NewReader(sample))
 	source.line = f.line
@@ -138,7 +143,8 @@ func (f *file) checkTitles(rows []row, header int) error {
 		// Some programs write a header with one name less than the rows have cells.
 		isShort := len(r.cells) == 1 || len(r.cells) < len(h.cells)-1
 		// Without a number below it, h could be a row of a single column, such as "Smith, Ann".
-		isTitle := r.err == nil && len(below) > 0 && !h.hasNumber() && (isApart || isShort && below[0].hasNumber())
+		standsOut := isApart || (isShort && len(below) > 0 && below[0].hasNumber())
+		isTitle := r.err == nil && len(below) > 0 && !h.hasNumber() && standsOut
 		if f.hasKeyColumn(h) { // several full rows would be a table in which a cell equals the column's name
 			isTitle = i == 0 || isApart || filledWidth(r.cells) < filledWidth(h.cells)
 		}

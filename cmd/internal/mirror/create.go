@@ -12,6 +12,8 @@ import (
 	"shardstream/internal/text"
 )
 
+// A mirror is a read-only copy of a stream in another cluster, its source. Help explains replacing, which a failback needs.
+
 type createCmd struct {
 	mirrorOrAllFlags
 	All     bool          `env:"-" help:"Create the missing mirrors of all streams that the role may read, and report new streams from then on."`

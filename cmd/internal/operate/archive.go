@@ -17,7 +17,8 @@ import (
 	"shardstream/stream"
 )
 
-// ArchiveCmd is `shardstream archive`.
+// ArchiveCmd is `shardstream archive`. The archive (tiered storage) keeps a shard's older records in a bucket, in objects
+// called chunks.
 type ArchiveCmd struct {
 	Check  archiveCheckCmd  `cmd:"" help:"List the archived records that can't be read."`
 	GiveUp archiveGiveUpCmd `cmd:"" help:"Accept the loss of missing or corrupt chunks, so that readers can continue."`

@@ -28,6 +28,8 @@ func (p Poll) Run(ctx context.Context, try func() (done bool, err error)) error 
 	for attempt := 1; ; attempt++ {
 		done, err := try()
 		failure, responded := errors.AsType[*CallError](err)
+		isRefused := responded && failure.Status < http.StatusInternalServerError && failure.Status != http.StatusTooManyRequests
+		isUnreachable := !responded && !p.Reached && attempt >= maxUnreachedAttempts
 		switch {
 		case err == nil && done:
 			return nil
@@ -35,9 +37,7 @@ func (p Poll) Run(ctx context.Context, try func() (done bool, err error)) error 
 			return ctx.Err()
 		case err == nil:
 			heard, p.Reached = time.Now(), true
-		case responded && failure.Status < http.StatusInternalServerError && failure.Status != http.StatusTooManyRequests,
-			!responded && !p.Reached && attempt >= maxUnreachedAttempts,
-			time.Since(heard) > p.GiveUpAfter:
+		case isRefused || isUnreachable || time.Since(heard) > p.GiveUpAfter:
 			return err
 		case responded || p.Reached:
 			warnings.Do(func() { p.Warn(retrying(err)) })

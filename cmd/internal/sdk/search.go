@@ -26,7 +26,8 @@ import (
 	"shardstream/stream"
 )
 
-// Search prints the records that a gateway finds in a stream. A record must meet all conditions.
+// Search prints the records that a gateway finds in a stream. A record must meet all conditions. The search is a series of
+// requests, called steps. Each returns some matches, and a cursor for the next step.
 type Search struct {
 	Client *kinesis.Client
 	Stream string
@@ -67,7 +68,9 @@ func (s *Search) Continue(token string) error {
 	for i, at := range []*time.Time{&s.From, &s.Until} {
 		if ms, err := strconv.ParseInt(fields[i], 36, 64); err == nil {
 			*at = time.UnixMilli(ms)
-		} else if *at = (time.Time{}); fields[i] != "_" {
+		} else if fields[i] == "_" {
+			*at = time.Time{}
+		} else {
 			return bad
 		}
 	}
@@ -83,6 +86,7 @@ func (s *Search) Continue(token string) error {
 	return nil
 }
 
+// token returns the argument of Continue: From, Until, the cursor and its order, separated by dots.
 func (s *Search) token() string {
 	format := func(t time.Time) string {
 		if t.IsZero() {
@@ -112,8 +116,9 @@ func (s *Search) Run(ctx context.Context, w io.Writer) error {
 	if s.answered.Load() {
 		s.summarize(time.Since(began))
 	}
+	isUnfinished := s.Counts == nil && !s.last.Done && len(s.last.Cursor) > 0
 	// After a failed write, the output has an unknown part of the last step.
-	if s.Counts == nil && !s.last.Done && len(s.last.Cursor) > 0 && s.out.Flush() == nil && (s.answered.Load() || ctx.Err() != nil) {
+	if isUnfinished && s.out.Flush() == nil && (s.answered.Load() || ctx.Err() != nil) {
 		appending := ""
 		if isFile(w) {
 			appending = " (and >> instead of >)"
@@ -156,6 +161,7 @@ func isFile(w io.Writer) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
+// runSteps prints the matches of each step. offScreen means that they can't appear where the progress line is.
 func (s *Search) runSteps(ctx context.Context, offScreen bool) error {
 	s.status.Store(new("searching " + s.Stream))
 	stopProgress := s.drawProgress()
@@ -184,7 +190,9 @@ func (s *Search) runSteps(ctx context.Context, offScreen bool) error {
 		if len(answer.Unreadable) == 0 || len(answer.Records) > 0 || answer.Scanned > s.last.Scanned {
 			advanced = time.Now()
 		}
-		s.last, s.found, s.expired = answer, s.found+answer.matches(), s.expired+answer.Expired
+		s.last = answer
+		s.found += answer.matches()
+		s.expired += answer.Expired
 		s.deletedBeforeMs = max(s.deletedBeforeMs, answer.DeletedBeforeMs)
 		if s.saw == nil {
 			s.saw = answer.Saw
@@ -234,7 +242,8 @@ func (s *Search) fetch(ctx context.Context, cursor, order []byte, steps chan<- s
 		case <-ctx.Done():
 			return
 		}
-		cursor, order, found = answer.Cursor, answer.Order, found+answer.matches()
+		cursor, order = answer.Cursor, answer.Order
+		found += answer.matches()
 		if err != nil || s.isLast(answer, found) || wait.For(ctx, time.Duration(answer.PauseMs)*time.Millisecond) != nil {
 			return
 		}

@@ -175,8 +175,10 @@ func (c *DevCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 	defer p.close() // matters only if the broker does not start
 
 	allowReset := *cmp.Or(c.AllowReset, &c.Ephemeral)
-	cfg.DataDir, cfg.NodeID, cfg.Lone = c.DataDir, stream.NodeID(c.NodeID), true
-	cfg.Ephemeral, cfg.LazyJournal = c.Ephemeral, c.Ephemeral || allowReset
+	cfg.DataDir, cfg.NodeID = c.DataDir, stream.NodeID(c.NodeID)
+	cfg.Lone = true
+	cfg.Ephemeral = c.Ephemeral
+	cfg.LazyJournal = c.Ephemeral || allowReset
 	cfg.JournalBudget, cfg.DiskReserve = c.JournalBudget, c.DiskReserve
 	cfg.Support, cfg.Tracer = e.Support, e.Tracer
 	node := &devBroker{config: cfg, seeds: seeds, operator: grpcListener.(*net.TCPListener), fail: stop}
@@ -288,7 +290,8 @@ func (c *DevCmd) banner(out io.Writer, p *kinesisPort, grpc net.Addr, certificat
 		fmt.Fprintf(out, "hosts:    %s  (--tls-host adds more)\n", strings.Join(hostsOf(p.tls.Certificates[0].Leaf), " "))
 		verify = " --ca-bundle " + certificate
 	}
-	hint, keys, region := "any credentials work", "AWS_ACCESS_KEY_ID=dev AWS_SECRET_ACCESS_KEY=dev", "us-east-1"
+	hint, keys := "any credentials work", "AWS_ACCESS_KEY_ID=dev AWS_SECRET_ACCESS_KEY=dev"
+	region := "us-east-1"
 	if c.Auth != "none" {
 		hint, keys = "with a key of "+c.Credentials, "AWS_ACCESS_KEY_ID=... AWS_SECRET_ACCESS_KEY=..."
 		region = cmp.Or(c.AuthRegion, region)

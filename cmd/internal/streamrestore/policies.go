@@ -15,7 +15,8 @@ func (r *Restore) movePolicies(account string, deliveries []metadata.RestoredDel
 	old := definition.Of(view, r.live.stream)
 	old.Stream = r.Stream
 	moved := old
-	moved.Account, moved.Stream, moved.Resources = account, r.As, slices.Clone(old.Resources)
+	moved.Account, moved.Stream = account, r.As
+	moved.Resources = slices.Clone(old.Resources)
 	hasMoved := moved.Account != old.Account || moved.Stream != old.Stream
 	for _, d := range deliveries {
 		i := slices.IndexFunc(moved.Resources, func(res definition.Resource) bool { return res.Kind == d.Kind && res.ID == d.OldID })

@@ -1,4 +1,7 @@
-// Package streamrestore restores one stream from a backup into a running cluster. DESIGN.md explains how.
+// Package streamrestore restores one stream from a backup into a running cluster.
+//
+// It creates the stream as CREATING, which hides it from readers, and appends the backup's records as a mirror would, with their
+// sequence numbers. One command then opens the stream and adds its consumers. The new log is the only checkpoint of the copy.
 package streamrestore
 
 import (

@@ -59,15 +59,19 @@ func channelRowOf(c *sdk.Channel) *channelRow {
 	url := func(bucketARN *string) string { return "s3://" + (*bucketARN)[strings.LastIndex(*bucketARN, ":")+1:] }
 	if d := c.S3DestinationConfiguration; d != nil {
 		s, dead := d.StorageConfiguration, d.DeadLetterQueueS3Configuration
-		r.Destination, r.KeyTemplate, r.Compression = url(s.BucketARN), aws.ToString(s.OutputKeyTemplate), flagWord(s.CompressionType)
-		r.Freshness, r.DeadLetters = *d.DataFreshnessInSeconds, url(dead.BucketARN)+"/"+aws.ToString(dead.ErrorOutputPrefix)
+		r.Destination = url(s.BucketARN)
+		r.KeyTemplate = aws.ToString(s.OutputKeyTemplate)
+		r.Compression = flagWord(s.CompressionType)
+		r.Freshness = *d.DataFreshnessInSeconds
+		r.DeadLetters = url(dead.BucketARN) + "/" + aws.ToString(dead.ErrorOutputPrefix)
 	}
 	if d := c.S3TablesDestinationConfiguration; d != nil {
 		for _, t := range d.S3TablesConfigurationList { // there is one
 			r.Destination, r.Compression = *t.Namespace+"."+*t.TableName, flagWord(t.CompressionType)
 		}
 		dead := d.DeadLetterQueueS3Configuration
-		r.Freshness, r.DeadLetters = *d.DataFreshnessInSeconds, url(dead.BucketARN)+"/"+aws.ToString(dead.ErrorOutputPrefix)
+		r.Freshness = *d.DataFreshnessInSeconds
+		r.DeadLetters = url(dead.BucketARN) + "/" + aws.ToString(dead.ErrorOutputPrefix)
 	}
 	r.Problem = r.problem(io.Discard)
 	return r

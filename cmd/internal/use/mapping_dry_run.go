@@ -18,6 +18,8 @@ import (
 	"shardstream/stream"
 )
 
+// This file tries a mapping's filters on a stream's newest records, and explains why they would drop some.
+
 // filterTrial is the result of 'mapping create --dry-run'.
 type filterTrial struct {
 	Stream   string          `json:"stream"`

@@ -42,8 +42,9 @@ func mappingRowOf(m *sdk.Mapping, n *lag.Consumer) *mappingRow {
 		LastResult: m.LastProcessingResult, Settings: m.MappingSettings, Standby: m.ShardstreamStandby,
 	}
 	if n != nil && n.Mapping != nil {
-		r.Lag, r.Progress, r.shards, r.Troubles, r.Problem = n.Lag, n.Mapping.Progress, n.Shards, n.Troubles, problemOf(n)
-		r.Unpacks = n.Mapping.Unpacks
+		r.Lag, r.shards = n.Lag, n.Shards
+		r.Troubles, r.Problem = n.Troubles, problemOf(n)
+		r.Progress, r.Unpacks = n.Mapping.Progress, n.Mapping.Unpacks
 	}
 	if problem, ok := strings.CutPrefix(r.LastResult, "PROBLEM: "); ok && r.Progress == nil {
 		r.Problem = cmp.Or(r.Problem, problem)

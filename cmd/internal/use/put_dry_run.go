@@ -79,7 +79,9 @@ func (p *putPreview) add(r input.Record, problems io.Writer) {
 			"'shardstream stream record-size', or split an array inside a JSON object with jq -c '.FIELD[]'\n",
 			r.LineRange, text.Bytes(len(r.Data)), text.Bytes(defaultRecordLimit))
 	}
-	p.Records, p.Bytes, p.Largest = p.Records+1, p.Bytes+int64(len(r.Data)), max(p.Largest, len(r.Data))
+	p.Records++
+	p.Bytes += int64(len(r.Data))
+	p.Largest = max(p.Largest, len(r.Data))
 	if len(p.First) < previewRecords {
 		start := fmt.Sprintf("%.*s", previewLength, r.Data)
 		if len(start) < len(r.Data) {

@@ -117,7 +117,9 @@ func (f *keptFlags) find(e *cli.Env, name string, several, replaced bool) (*heal
 	}
 	name = control.NameIn(v, name)
 	found := slices.DeleteFunc(keptStreams(v.Meta), func(s *metadata.Stream) bool {
-		return name != "" && s.Deletion.Name != name || f.ID != 0 && s.Id != f.ID
+		hasName := name == "" || s.Deletion.Name == name
+		hasID := f.ID == 0 || s.Id == f.ID
+		return !hasName || !hasID
 	})
 	if holder := v.Meta.StreamByName(name); replaced && holder != nil {
 		for _, s := range found {

@@ -14,6 +14,9 @@ import (
 	"shardstream/internal/yamlfile"
 )
 
+// This file reads two lists of the credentials file. "issuers" has the OpenID Connect providers whose tokens the gateway
+// accepts. "identities" has the IAM-style roles, which such a token or an access key can assume for a session.
+
 type issuerEntry struct {
 	URL      string    `yaml:"url"`
 	Audience yaml.Node `yaml:"audience"`
@@ -35,7 +38,9 @@ type identityEntry struct {
 
 func (e *identityEntry) limits() members {
 	all := e.rightsEntry.limits()
-	all["max-session"], all["claims"], all["subjects"] = &e.MaxSession, &e.Claims, &e.Subjects
+	all["max-session"] = &e.MaxSession
+	all["claims"] = &e.Claims
+	all["subjects"] = &e.Subjects
 	return all
 }
 

@@ -12,6 +12,9 @@ import (
 	"shardstream/gateway/access/quota"
 )
 
+// This file compares two versions of the credentials file. A function named xBeyond returns what its receiver allows, and
+// its argument does not. The losses are the gains with the two versions swapped.
+
 // Change lists what a key, a role or a tenant gains and loses with a new file. It has no secrets.
 type Change struct {
 	Who    string       `json:"who"` // an access key, role/NAME or tenant/NAME
@@ -116,6 +119,7 @@ func (s *Set) beyond(old *Set) map[string]permissionList {
 	return all
 }
 
+// signInBeyond compares the identity, the secrets and the expiry of an access key. old is nil for a new key.
 func (c *Credential) signInBeyond(old *Credential) (l permissionList) {
 	l.addIf(old == nil || c.user != old.user, "access as the user %s", c.user) // policies name users
 	if old == nil {
@@ -130,6 +134,7 @@ func (c *Credential) signInBeyond(old *Credential) (l permissionList) {
 	return l
 }
 
+// listsBeyond compares the actions of a key or a role, and its lists of streams, lease tables and roles.
 func (c *Credential) listsBeyond(old *Credential) (l permissionList) {
 	if c.user == old.user && c.equal(&old.rights) {
 		return nil
@@ -153,8 +158,12 @@ func (c *Credential) listsBeyond(old *Credential) (l permissionList) {
 				l.addAction(action, "streams whose policies allow it")
 			}
 		}
-		operates = operates || c.IsUnrestricted(account) && !old.IsUnrestricted(account)
-		unlocks = unlocks || c.IsLocalAndUnrestricted(account) && !old.IsLocalAndUnrestricted(account)
+		if c.IsUnrestricted(account) && !old.IsUnrestricted(account) {
+			operates = true
+		}
+		if c.IsLocalAndUnrestricted(account) && !old.IsLocalAndUnrestricted(account) {
+			unlocks = true
+		}
 	}
 	l.addIf(operates, "unrestricted access")
 	l.addIf(unlocks && !operates, "the deletion of any policy, despite a Deny")
@@ -207,8 +216,12 @@ func quotasBeyond(t, old *quota.Tenant) (l permissionList) {
 	limitsStreams := false
 	for k := range quota.Kinds {
 		limit := old.Limits[k]
-		limitsStreams = limitsStreams || limit != 0 && !k.IsRate()
-		l.addIf(limit != 0 && t != nil && (t.Limits[k] == 0 || t.Limits[k] > limit), "more than %d %s", limit, k)
+		if limit == 0 { // it was unlimited
+			continue
+		}
+		limitsStreams = limitsStreams || !k.IsRate()
+		isRaised := t != nil && (t.Limits[k] == 0 || t.Limits[k] > limit)
+		l.addIf(isRaised, "more than %d %s", limit, k)
 	}
 	for _, p := range old.Patterns {
 		l.addIf(limitsStreams && (t == nil || !anyCovers(t.Patterns, p)), "streams %s outside its quotas", p)

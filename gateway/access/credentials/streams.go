@@ -10,6 +10,8 @@ import (
 	"shardstream/internal/yamlfile"
 )
 
+// This file handles the field streams of an access key or a role in the credentials file.
+
 // setStreams reads the member streams: a list of patterns, or patterns that each have a list of actions.
 func (c *rights) setStreams(n yaml.Node) error {
 	if n.Kind != yaml.MappingNode {

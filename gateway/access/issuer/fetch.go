@@ -65,7 +65,9 @@ func newServer(c Config, podFiles string) (s server, err error) {
 		if c.CAFile == "" {
 			c.CAFile = filepath.Join(podFiles, "ca.crt")
 		}
-		s.transport.Proxy, s.kubernetes, s.bearer = nil, true, strings.TrimSpace(string(token))
+		s.transport.Proxy = nil
+		s.kubernetes = true
+		s.bearer = strings.TrimSpace(string(token))
 	}
 	if c.CAFile != "" {
 		s.transport.TLSClientConfig.RootCAs, err = readAuthorities(c.CAFile)
@@ -73,6 +75,7 @@ func newServer(c Config, podFiles string) (s server, err error) {
 	return s, err
 }
 
+// discover follows the issuer's OpenID Connect discovery document to its signing keys.
 func (s server) discover(ctx context.Context, base string) (name string, keys []jose.JSONWebKey, err error) {
 	at := strings.TrimSuffix(base, "/") + "/.well-known/openid-configuration"
 	text, err := s.get(ctx, at)

@@ -83,7 +83,8 @@ func (s *server) serve(c *operation.Call) *kinesis.Error {
 		return transport.Busy()
 	}
 	defer share.Release(1)
-	p, compressed, body := protocolOf(c.Request), isCompressed(c.Request), c.Body
+	p, compressed := protocolOf(c.Request), isCompressed(c.Request)
+	body := c.Body
 	if p == query && !compressed {
 		body = awsquery.Form(c.Request)
 	}
@@ -105,13 +106,17 @@ var shapes = map[string]string{
 	codeMissing:     "com.amazonaws.cloudwatch#MissingRequiredParameterException",
 }
 
+// reply encodes the response in the request's protocol.
 func reply(c *operation.Call, failure *kinesis.Error) transport.Reply {
-	format, answer := kinesis.JSON, transport.Reply{Status: http.StatusOK, ContentType: "application/x-amz-json-1.0", Body: []byte("{}")}
+	format := kinesis.JSON
+	answer := transport.Reply{Status: http.StatusOK, ContentType: "application/x-amz-json-1.0", Body: []byte("{}")}
 	switch protocolOf(c.Request) {
 	case query:
 		return awsquery.Reply(c.Request, "http://monitoring.amazonaws.com/doc/"+version+"/", putMetricData, failure)
 	case rpcCBOR:
-		format, answer.ContentType, answer.Body = kinesis.CBOR, "application/cbor", []byte{0xbf, 0xff} // an empty map
+		format = kinesis.CBOR
+		answer.ContentType = "application/cbor"
+		answer.Body = []byte{0xbf, 0xff} // an empty map
 		answer.Fields = []transport.Field{{Name: "Smithy-Protocol", Value: "rpc-v2-cbor"}}
 	}
 	if failure != nil {

@@ -80,12 +80,16 @@ func checkName(parameter, name string) *kinesis.Error {
 }
 
 func (d *datum) validate(path string) *kinesis.Error {
-	values, counts, forms := slices.Clone(d.Values), slices.Clone(d.Counts), min(len(d.Values), 1)
+	values, counts := slices.Clone(d.Values), slices.Clone(d.Counts)
+	forms := min(len(d.Values), 1) // how many of Values, Value and StatisticValues it has
 	if d.Value != nil {
-		values, forms = append(values, *d.Value), forms+1
+		values = append(values, *d.Value)
+		forms++
 	}
 	if s := d.StatisticValues; s != nil {
-		values, counts, forms = append(values, s.Sum, s.Minimum, s.Maximum), append(counts, s.SampleCount), forms+1
+		values = append(values, s.Sum, s.Minimum, s.Maximum)
+		counts = append(counts, s.SampleCount)
+		forms++
 	}
 	isInvalid := func(n dimension) bool { return !utf8.ValidString(n.Name) || !utf8.ValidString(n.Value) }
 	switch {

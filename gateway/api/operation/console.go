@@ -52,7 +52,9 @@ func (s *Service) UpdateMappingForConsole(r *transport.Request, id string) *kine
 
 func (c *Call) runForConsole(serve Handler) *kinesis.Error {
 	defer c.StopWaiting()
-	c.Format, c.Out, c.Deadline = kinesis.JSON, transport.GetBuffer(0), time.Now().Add(c.Config.RequestTimeout)
+	c.Format = kinesis.JSON
+	c.Out = transport.GetBuffer(0)
+	c.Deadline = time.Now().Add(c.Config.RequestTimeout)
 	op := c.Op
 	failure := c.run(serve)
 	code, status := "ok", http.StatusOK

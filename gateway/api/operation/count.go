@@ -14,11 +14,13 @@ func (c *Call) count(direction audit.Event, stream string, bytes int) {
 	if c.isOwn { // its maker knows on whose behalf it runs
 		return
 	}
-	tenant, access := "", audit.Access{Direction: direction, Stream: stream}
+	var tenant string
+	access := audit.Access{Direction: direction, Stream: stream}
 	if c.who == nil {
 		access.Address = c.From.Addr()
 	} else {
-		tenant, access.Owner, access.Subject = c.who.Tenant, c.who.Owner, c.sessionSubject()
+		tenant = c.who.Tenant
+		access.Owner, access.Subject = c.who.Owner, c.sessionSubject()
 	}
 	c.countAccess(tenant, access, bytes, func() audit.Line { return c.callerLine(c.Op, "ok") })
 }

@@ -16,8 +16,8 @@ import (
 	"shardstream/stream"
 )
 
-// Behaviour: CreateQueue adds a queue to an on-demand stream that is ACTIVE or UPDATING. The queue
-// is CREATING until its ledger is on disk, and at least for TransitionDelay.
+// Behaviour: CreateQueue adds a queue to an on-demand stream that is ACTIVE or UPDATING. The queue is CREATING until its
+// ledger, the internal stream that holds its state, is on disk, and at least for TransitionDelay.
 //   - The queue delivers every record that is put after the answer.
 //   - LATEST and AT_TIMESTAMP need the shards' leaders, so they fail while a shard is offline.
 //   - If a queue of any stream and in any state has the name, the error is ResourceInUse.

@@ -68,6 +68,7 @@ func describeQueue(c *operation.Call, in *kinesis.DescribeQueueInput) (*kinesis.
 	return out, nil
 }
 
+// describe returns a queue's description. source is the stream that the queue reads, and ledger holds the queue's settings.
 func describe(c *operation.Call, a address.Queue, source *metadata.Stream, ledger *pb.Stream) *kinesis.QueueDescription {
 	q := ledger.Queue
 	start := &kinesis.QueueStartingPosition{Type: new(q.Position)}
@@ -118,6 +119,7 @@ func updateQueue(c *operation.Call, in *kinesis.UpdateQueueInput) (*kinesis.Upda
 	return &kinesis.UpdateQueueOutput{QueueDescription: describe(c, q.Queue, q.Source, ledger)}, nil
 }
 
+// settings converts a request's attributes to a change, which leaves the absent ones as they are.
 func settings(a kinesis.QueueAttributes) (*pb.SetQueue, *kinesis.Error) {
 	set := &pb.SetQueue{}
 	if a.VisibilityTimeoutSeconds != nil {
@@ -180,7 +182,11 @@ func listQueues(c *operation.Call, in *kinesis.ListQueuesInput) (*kinesis.ListQu
 	var queues []operation.Queue
 	for _, name := range m.LedgerNames() {
 		q, ok := operation.FindQueue(m, address.Queue{ID: metadata.QueueID(m.StreamByName(name).Stream), Account: m.Cluster.AccountId})
-		if ok && q.Ledger.Queue.Name > after && (len(in.StreamFilter) == 0 || wanted[q.Source]) && mayList(c, q) {
+		if !ok || q.Ledger.Queue.Name <= after {
+			continue
+		}
+		passesFilter := len(in.StreamFilter) == 0 || wanted[q.Source]
+		if passesFilter && mayList(c, q) {
 			queues = append(queues, q)
 		}
 	}

@@ -35,6 +35,7 @@ func plainEntries[E ~plainEntry](list []E) []entry {
 	return entries
 }
 
+// settleEntries checks the entries' receipt handles, and asks the queue leader to apply an action to their records.
 func settleEntries[E ~entry](call *operation.Call, arn string, action pb.Settlement_Action, entries []E) (*results, *kinesis.Error) {
 	q, failure := call.ServingQueue(arn)
 	if failure != nil {

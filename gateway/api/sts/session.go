@@ -47,7 +47,8 @@ func startSession(c *operation.Call, a assumption) (*credentials.Credential, iss
 		if failure != nil {
 			return nil, id, failure
 		}
-		wanted.Issuer, wanted.Subject, wanted.Audience, wanted.Claims = id.Issuer.URL, id.Subject, id.Audience, id.Claims
+		wanted.Issuer, wanted.Subject = id.Issuer.URL, id.Subject
+		wanted.Audience, wanted.Claims = id.Audience, id.Claims
 		denial = fmt.Sprintf("Not authorized to perform sts:AssumeRoleWithWebIdentity: account %s has no role %s for the subject %q of this issuer."+
 			" A role can also require claims, and email counts only with email_verified.", a.Account, a.Role, id.Subject)
 	} else {

@@ -28,6 +28,7 @@ type dataClient struct {
 	isRelayed     func() bool
 }
 
+// dialData prepares three connections to a broker: for ordinary calls, for live subscriptions, and for replays of backlogs.
 func (p *Pool) dialData(to rpc.Target) (*dataConn, error) {
 	var all []*grpc.ClientConn
 	liveActivity, replayActivity := newActivity(), newActivity()
@@ -51,6 +52,7 @@ func (p *Pool) dialData(to rpc.Target) (*dataConn, error) {
 	return &dataConn{calls: calls, all: all, client: client}, nil
 }
 
+// reportingTo makes a connection note in a when it receives bytes.
 func (p *Pool) reportingTo(a *activity) grpc.DialOption {
 	return grpc.WithContextDialer(p.tls.Dialer(a.watch(p.connect)))
 }
@@ -74,6 +76,7 @@ func (c watchedClient) Tails(ctx context.Context, o ...grpc.CallOption) (pb.Data
 	return watchedTails{call, c.activity}, nil
 }
 
+// forRead returns the connection that a call's options ask for.
 func (c dataClient) forRead(o []grpc.CallOption) pb.DataClient {
 	switch {
 	case slices.Contains(o, rpc.Replay):

@@ -10,6 +10,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// To save traffic between zones, a shard leader can respond with a referral instead of a read's first batches. The referral
+// names a follower in the gateway's zone that has those batches.
+
 // Wrap returns a client for a broker in another zone. Its Read adds the zone to the request, and
 // replaces a referral with its batches. So callers see the responses that the leader alone would give.
 func (r *Reader) Wrap(leader pb.DataClient) pb.DataClient { return client{leader, r} }

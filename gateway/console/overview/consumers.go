@@ -33,6 +33,7 @@ func (s *Survey) Consumers(ctx context.Context) (*Consumers, error) {
 	return s.consumers.Get(ctx, struct{}{}, s.refreshConsumers)
 }
 
+// refreshConsumers measures again, unless that would cost too much. It then returns the raft leader's totals, or the last result.
 func (s *Survey) refreshConsumers(ctx context.Context, last *Consumers) (_ *Consumers, pause time.Duration) {
 	m := s.cfg.Meta()
 	costUnknown := last == nil || time.Since(last.At) > maxPause || last.Problem != ""

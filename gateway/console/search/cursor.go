@@ -13,6 +13,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// A search takes several requests, called steps. The cursor carries its state from one step to the next, at any gateway.
+//
 // A cursor is a digest, followed by varints: the totals, the format's version, and then the positions of the
 // unfinished shards. The digest binds the varints to the stream and the query. It needs no secret, because each
 // step checks the caller's rights to the whole stream.
@@ -55,10 +57,11 @@ func (s *step) resume(name string) *kinesis.Error {
 	if failure := s.findStream(name); failure != nil {
 		return failure
 	}
-	foreign := kinesis.InvalidArgument("The cursor belongs to another search, or the stream was deleted and created again. Repeat the conditions of the first step, or start a new search.")
+	foreign := kinesis.InvalidArgument("The cursor belongs to another search, or the stream was deleted and created again. " +
+		"Repeat the conditions of the first step, or start a new search.")
 	b, numbers := s.request.Cursor, metadata.NextNumber(s.stream.Shards)
-	if len(b) < digestSize || len(b) > digestSize+(totalFields+shardFields*int(numbers))*binary.MaxVarintLen64 ||
-		!bytes.Equal(b[:digestSize], s.digest(b[digestSize:])) {
+	maxSize := digestSize + (totalFields+shardFields*int(numbers))*binary.MaxVarintLen64
+	if len(b) < digestSize || len(b) > maxSize || !bytes.Equal(b[:digestSize], s.digest(b[digestSize:])) {
 		return foreign
 	}
 	f := tail.ParseFields(b[digestSize:])
@@ -74,20 +77,23 @@ func (s *step) resume(name string) *kinesis.Error {
 	begun := make(map[uint32]bool)
 	hasBegun := func(number uint32) bool { return begun[number] }
 	for f = f[totalFields:]; len(f) > 0; f = f[shardFields:] {
-		number, at, next, end := f[0].Value, f[1].Value, f[2].Value, f[2].Value+f[3].Value
-		if number >= uint64(numbers) || taken[number] || at > uint64(placed) || end < next ||
-			s.stream.Shard(uint32(number)).State == pb.ShardState_SHARD_STATE_CREATING {
+		number, atStage := f[0].Value, f[1].Value
+		next, part := f[2].Value, f[4].Value
+		end := next + f[3].Value
+		if number >= uint64(numbers) || taken[number] || atStage > uint64(placed) || end < next {
+			return foreign
+		}
+		stored := s.stream.Shard(uint32(number))
+		if stored.State == pb.ShardState_SHARD_STATE_CREATING {
 			return foreign
 		}
 		taken[number] = true
+		atOldest := next == 0 && part == 0 && !slices.ContainsFunc(stored.Parents, hasBegun)
+		begun[uint32(number)] = !atOldest
 		s.shards = append(s.shards, &shard{
-			Shard: s.stream.Shard(uint32(number)), stage: stage(at), end: end, era: f[0].Era,
-			progress: progress{
-				next: next, part: f[4].Value,
-				atOldest: next == 0 && f[4].Value == 0 && !slices.ContainsFunc(s.stream.Shard(uint32(number)).Parents, hasBegun),
-			},
+			Shard: stored, stage: stage(atStage), end: end, era: f[0].Era,
+			progress: progress{next: next, part: part, atOldest: atOldest},
 		})
-		begun[uint32(number)] = !s.shards[len(s.shards)-1].atOldest
 	}
 	return s.resumeOrder()
 }
@@ -106,6 +112,7 @@ func (s *step) order() (b []byte) {
 	return b
 }
 
+// resumeOrder is the inverse of order.
 func (s *step) resumeOrder() *kinesis.Error {
 	b := s.request.Order
 	if len(b) == 0 {

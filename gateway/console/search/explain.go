@@ -6,6 +6,9 @@ import (
 	"shardstream/internal/text"
 )
 
+// If a search finds nothing, the response says what the records look like instead (Saw), and warns of conditions that
+// probably don't do what the user meant. Both come from a sample of the first records.
+
 // explain sets the answer's Saw and Warnings. Only the step that examines a search's first records has a sample, so
 // the cost does not grow with the stream, and the cursor carries nothing for it.
 func (s *step) explain() {

@@ -76,15 +76,19 @@ func (src *source) isActive() bool { return !src.finished && !src.failed && !src
 func (src *source) refresh() {
 	sh := src.shard
 	sh.late = sh.late || sh.problem != ""
-	src.reached, src.finished, src.failed, src.late = rank{sh.timeMs, sh.Number}, sh.isFinished(), sh.problem != "", sh.late
+	src.reached = rank{sh.timeMs, sh.Number}
+	src.finished = sh.isFinished()
+	src.failed = sh.problem != ""
+	src.late = sh.late
 }
 
+// merge is the state of the k-way merge during one step, that is, one request of a search.
 type merge struct {
 	*step
 	sources               []*source
 	ready                 []match // no later match of the search precedes them
 	readyBytes, heldBytes int
-	isLingering           bool
+	isLingering           bool // the timer that ends the step runs; see startLinger
 }
 
 // scanAll scans shards in parallel, and puts the search's next matches into the response.
@@ -166,7 +170,9 @@ func (m *merge) newScanner(sh *shard, dense bool) *scanner {
 
 // collect takes over a shard from its worker.
 func (m *merge) collect(src *source) {
-	src.running, src.held, src.shard.found = false, src.shard.found, nil
+	src.running = false
+	src.held = src.shard.found
+	src.shard.found = nil
 	for _, found := range src.held {
 		m.heldBytes += found.weight()
 	}
@@ -181,7 +187,8 @@ func (m *merge) collect(src *source) {
 func (m *merge) followLineage() {
 	byNumber, times := make(map[uint32]*source), make(map[uint32]int64)
 	for _, src := range m.sources {
-		byNumber[src.reached.shard], times[src.reached.shard] = src, src.reached.timeMs
+		byNumber[src.reached.shard] = src
+		times[src.reached.shard] = src.reached.timeMs
 	}
 	blocked := stream.Waiting(m.stream.Shards, func(sh *pb.Shard) bool {
 		stream.Inherit(times, sh)
@@ -196,9 +203,10 @@ func (m *merge) followLineage() {
 
 // release moves the held matches that no shard can precede to ready.
 func (m *merge) release() {
-	var earliest *rank
+	var earliest *rank // the rank up to which all shards are examined; nil if no shard holds matches back
 	for _, src := range m.sources {
-		if src.isActive() && !src.late && m.request.isOrdered() && (earliest == nil || src.reached.compare(*earliest) < 0) {
+		holdsBack := src.isActive() && !src.late && m.request.isOrdered()
+		if holdsBack && (earliest == nil || src.reached.compare(*earliest) < 0) {
 			earliest = &src.reached
 		}
 	}
@@ -228,10 +236,11 @@ func (m *merge) startLinger() {
 // respond fills the response, and rolls each shard back to its first match that does not fit or is still held.
 func (m *merge) respond() {
 	slices.SortStableFunc(m.ready, func(a, b match) int { return a.rank().compare(b.rank()) })
-	rest := m.ready
-	for bytes := 0; len(rest) > 0 && len(m.answer.Records) < m.request.maxRecords() && bytes < m.request.maxBytes(); rest = rest[1:] {
+	rest, bytes := m.ready, 0
+	for len(rest) > 0 && len(m.answer.Records) < m.request.maxRecords() && bytes < m.request.maxBytes() {
 		m.answer.Records = append(m.answer.Records, rest[0].Record)
 		bytes += rest[0].weight()
+		rest = rest[1:]
 	}
 	for _, src := range m.sources {
 		rest = append(rest, src.held...)

@@ -4,4 +4,5 @@ package search
 
 import "runtime"
 
+// yield lets other goroutines run.
 func yield() { runtime.Gosched() }

@@ -9,6 +9,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file decides what one poll of a tail reads. A shard is placed once the poll knows its next offset, and its share is
+// the number of records that the poll takes from it. A live tail that falls too far behind skips records.
+
 // A live tail starts with at most latestRecords records, from the most recently written shards.
 const (
 	latestRecords = 200
@@ -33,6 +36,7 @@ func (p *poll) findEnds() {
 	}))
 }
 
+// findEndsOf asks the shards' leaders. It also asks about the records by which it detects a recovery (witnessOf).
 func (p *poll) findEndsOf(shards []*shard) {
 	answers := p.askLeaders(shards, func(s *shard, q *pb.ProgressQuery) {
 		if !s.placed {
@@ -53,7 +57,9 @@ func (p *poll) findEndsOf(shards []*shard) {
 		} else if a.Start > s.next {
 			p.answer.Expired += a.Start - s.next
 		}
-		s.placed, s.next, s.high = true, max(s.next, a.Start), a.HighWatermark
+		s.placed = true
+		s.next = max(s.next, a.Start)
+		s.high = a.HighWatermark
 	}
 }
 
@@ -96,7 +102,8 @@ func (p *poll) plan() []*shard {
 	isReady := func(s *shard) bool { return s.backlog() > 0 && !blocked[s.Number] }
 	ready := p.filter(isReady)
 	backlog := backlogOf(ready)
-	pace, limit := cmp.Or(p.cursor.pace, maxRecords), uint64(maxRecords)
+	pace := cmp.Or(p.cursor.pace, maxRecords)
+	limit := uint64(maxRecords)
 	skip := !p.cursor.replay && backlog > maxPollsBehind*pace
 	if skip {
 		limit = pace
@@ -106,7 +113,8 @@ func (p *poll) plan() []*shard {
 		ready = p.filter(isReady)
 	}
 	first := max(0, slices.IndexFunc(ready, func(s *shard) bool { return uint64(s.Number) >= p.cursor.turn }))
-	chosen := slices.Concat(ready[first:], ready[:first])[:min(len(ready), maxShards, int(limit))]
+	inTurn := slices.Concat(ready[first:], ready[:first])
+	chosen := inTurn[:min(len(ready), maxShards, int(limit))]
 	setShares(chosen, limit)
 	if skip {
 		for _, s := range ready {

@@ -18,6 +18,10 @@ import (
 	"shardstream/stream"
 )
 
+// This file finds a shard's busiest partition keys by reading a sample of its recent records. The shard leader lists the
+// sizes of runs of consecutive batches, and package hotkeys chooses which runs to read. A sample counts as a poll of the
+// live tail: its cost, in bytes, is charged to the caller's allowance.
+
 const (
 	// sampleBytes is the budget for the reads of one sample.
 	sampleBytes = 4 << 20
@@ -143,6 +147,7 @@ func (s *sampler) count(counts hotkeys.Counts, name string, hasExplicitHash bool
 	s.readBytes += bytes
 }
 
+// sampleLatest counts the shard's latest records. noSplit is why such a sample can't suggest where to split the shard.
 func (s *sampler) sampleLatest(noSplit string) (*hotkeys.Sample, *kinesis.Error) {
 	sh := s.shard
 	s.findEndsOf([]*shard{sh})
@@ -168,9 +173,11 @@ func (s *sampler) sampleLatest(noSplit string) (*hotkeys.Sample, *kinesis.Error)
 	return sample, nil
 }
 
+// readLatest reads up to count records from the end of the shard.
 func (s *sampler) readLatest(count uint64) error {
 	sh := s.shard
-	if sh.share = min(sh.backlog(), count); sh.share == 0 {
+	sh.share = min(sh.backlog(), count)
+	if sh.share == 0 {
 		return nil
 	}
 	sh.next, sh.records = sh.high-sh.share, nil

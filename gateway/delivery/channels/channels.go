@@ -1,4 +1,5 @@
-// Package channels implements the five operations of channels. Package rounds delivers their records.
+// Package channels implements the five operations of channels. A channel delivers a stream's records to an S3 bucket or an
+// Iceberg table, and its freshness is the longest time for which it buffers them. Package rounds does the delivery.
 package channels
 
 import (
@@ -19,6 +20,7 @@ import (
 	"shardstream/stream"
 )
 
+// Operations returns the operations of channels. destinations returns the current delivery roles.
 func Operations(destinations func() *deliveryroles.Set) operation.Table {
 	return operation.Table{
 		kinesis.CreateChannel: operation.Typed(func(c *operation.Call, in *kinesis.CreateChannelInput) (*kinesis.CreateChannelOutput, *kinesis.Error) {
@@ -214,6 +216,7 @@ func source(m *metadata.View, ch operation.Channel) *pb.Stream {
 	return nil
 }
 
+// change commits a change of a channel to the metadata.
 func change(c *operation.Call, ch operation.Channel, command *pb.ChangeChannel) *kinesis.Error {
 	command.StreamId, command.ChannelId = ch.Source.Id, ch.Id
 	r, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_ChangeChannel{ChangeChannel: command}})
@@ -250,7 +253,9 @@ func listChannels(c *operation.Call, in *kinesis.ListChannelsInput) (*kinesis.Li
 	}
 	var all []operation.Channel
 	for v, found := range m.Channels {
-		if ch := (operation.Channel{Channel: found, Metadata: m, Source: v}); ch.Name > after && (len(wanted) == 0 || wanted[v]) && mayList(c, ch) {
+		ch := operation.Channel{Channel: found, Metadata: m, Source: v}
+		passesFilter := len(wanted) == 0 || wanted[v]
+		if ch.Name > after && passesFilter && mayList(c, ch) {
 			all = append(all, ch)
 		}
 	}

@@ -22,14 +22,19 @@ func wantsProgress(c *operation.Call) bool {
 	return c.Format == kinesis.JSON && c.Header.Get("Shardstream-Progress") == "true"
 }
 
+// answerWithProgress writes the response to DescribeChannel, with the channel's progress as an additional field.
 func answerWithProgress(c *operation.Call, ch operation.Channel, out *kinesis.DescribeChannelOutput) *kinesis.Error {
 	cluster := lag.Cluster{Meta: ch.Metadata, Exported: c.LagTotals.Get, Data: func(_ context.Context, node string) (pb.DataClient, error) {
 		return c.Leaders.Broker(ch.Metadata, node)
 	}}
 	p := cluster.MeasureChannel(c.Context(), ch.Source, ch.Channel, c.Clock.NowMs(), maySeeErrors(c, ch))
+	// The metadata's error field holds either a failure, or a note with the reason for a round's last dead letter.
 	if note, ok := delivery.ParseLetterNote(ch.Error.GetText()); ok {
 		if p.DeadLetters > 0 { // a redelivery may have delivered them all
-			p.DeadLetterReason, p.DeadLetterMs, p.OnlyDeadLetters = note.Reason, p.ErrorMs, note.Round >= ch.Rounds && note.DeadLetters == note.Records
+			p.DeadLetterReason = note.Reason
+			p.DeadLetterMs = p.ErrorMs
+			isOfLastRound := note.Round >= ch.Rounds
+			p.OnlyDeadLetters = isOfLastRound && note.DeadLetters == note.Records
 		}
 		p.Error, p.ErrorMs, p.Failures = "", 0, 0
 		if i := slices.IndexFunc(p.Troubles, func(t lag.Trouble) bool { return t.Reason == lag.Discarded }); i >= 0 {

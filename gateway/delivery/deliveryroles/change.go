@@ -12,6 +12,8 @@ import (
 	"shardstream/internal/yamlfile"
 )
 
+// This file decides what takes effect when the file of delivery roles changes while the gateway runs.
+
 // follow compares s with the set that it replaces. A file with missing values can only remove roles, buckets, catalogs,
 // sources and functions: a stray dash moves an entry's limits into a new entry, and leaves a valid entry without them.
 func (s *Set) follow(old *Set) {
@@ -30,7 +32,8 @@ func (s *Set) follow(old *Set) {
 		}
 		kept := *old.roles[arn]
 		kept.place = r.place
-		kept.buckets, kept.sources.streams = common(kept.buckets, r.buckets), common(kept.sources.streams, r.sources.streams)
+		kept.buckets = common(kept.buckets, r.buckets)
+		kept.sources.streams = common(kept.sources.streams, r.sources.streams)
 		if r.catalog.URL == "" {
 			kept.catalog = Catalog{}
 		}
@@ -76,6 +79,7 @@ func covers(patterns []string, name string) bool {
 	})
 }
 
+// gainsOver describes what s allows and old does not, by the role's ARN.
 func (s *Set) gainsOver(old *Set) map[string][]string {
 	gains := make(map[string][]string)
 	for arn, r := range s.roles {
@@ -112,6 +116,7 @@ func (s *Set) gainsOver(old *Set) map[string][]string {
 
 const anyWarehouse = "any warehouse"
 
+// reach describes the warehouses that a role may use in its catalog.
 func reach(c Catalog) string {
 	switch {
 	case c.DefaultWarehouse:

@@ -18,6 +18,9 @@ import (
 	"shardstream/internal/yamlfile"
 )
 
+// This file reads the functions that event source mappings may call. The operator names them in --function, or in a role of
+// the file of --delivery-roles.
+
 // Function returns the function with this name, or nil.
 func (s *Set) Function(name string) *function.Function { return s.functions[name] }
 
@@ -124,7 +127,9 @@ func (e functionEntry) parse(role string, signing aws.Config) (*function.Functio
 		yamlfile.Value("ordered", e.Ordered, &ordered)); err != nil {
 		return nil, err
 	}
-	c.Protocol, c.Concurrency, c.Unordered = values.Word(c.Protocol), int(concurrency), !ordered
+	c.Protocol = values.Word(c.Protocol)
+	c.Concurrency = int(concurrency)
+	c.Unordered = !ordered
 	switch {
 	case e.Name == "":
 		return nil, missingValue("name is missing")

@@ -107,14 +107,17 @@ func invalid(format string, args ...any) *kinesis.Error {
 	return &kinesis.Error{Status: http.StatusBadRequest, Code: codeInvalid, Message: fmt.Sprintf(format, args...)}
 }
 
+// reply encodes a response as Lambda does, which spells the field with an error's text differently for some errors.
 func reply(c *operation.Call, failure *kinesis.Error) transport.Reply {
 	if failure == nil {
 		return transport.Reply{Status: routeOf(c.Request).status, ContentType: "application/json", Body: c.Out}
 	}
-	status, code, kind, member := failure.Status, failure.Code, "User", "message"
+	status, code := failure.Status, failure.Code
+	kind, member := "User", "message"
 	switch {
 	case status >= http.StatusInternalServerError:
-		code, kind, member = "ServiceException", "Service", "Message"
+		code, kind = "ServiceException", "Service"
+		member = "Message"
 	case code == codeNotFound, code == codeInUse:
 		member = "Message"
 	case code == kinesis.CodeLimitExceeded, code == kinesis.CodeThrottling: // a tenant's rate of calls

@@ -51,9 +51,12 @@ func create(c call) (any, *kinesis.Error) {
 	if failure != nil {
 		return nil, failure
 	}
-	account, source := m.Cluster.AccountId, sourceARN().FindStringSubmatch(in.EventSourceArn)
+	account := m.Cluster.AccountId
+	source := sourceARN().FindStringSubmatch(in.EventSourceArn)
 	addr := address.Stream{Name: source[3], Account: source[2]}
-	if failure := cmp.Or(c.authorizeSource(m, addr, s.Consumer, permission.AnyID), in.apply(s, account), c.checkTargets(m, addr.Name, s)); failure != nil {
+	denied := c.authorizeSource(m, addr, s.Consumer, permission.AnyID)
+	malformed := in.apply(s, account)
+	if failure := cmp.Or(denied, malformed, c.checkTargets(m, addr.Name, s)); failure != nil {
 		return nil, failure
 	}
 	v, _ := addr.Find(m)
@@ -177,6 +180,7 @@ func checkpointsOf(v *metadata.Stream, mapping *pb.Mapping) (count int) {
 	return count
 }
 
+// locateStarts returns a new mapping's first offset in each shard where that offset is above 0.
 func locateStarts(c call, f found) (map[uint32]*pb.ChannelCursor, *kinesis.Error) {
 	at := kinesis.Timestamp(f.Settings.StartingMs)
 	offsets, failure := records.Positions(c.Call, f.view, f.source, f.Settings.StartingPosition, at)
@@ -217,7 +221,9 @@ func update(c call) (any, *kinesis.Error) {
 		return nil, failure
 	}
 	if in.Enabled != nil && *in.Enabled != old.Enabled {
-		if f.Enabled, transition = *in.Enabled, pb.MappingTransition_MAPPING_TRANSITION_DISABLING; f.Enabled {
+		f.Enabled = *in.Enabled
+		transition = pb.MappingTransition_MAPPING_TRANSITION_DISABLING
+		if f.Enabled {
 			transition = pb.MappingTransition_MAPPING_TRANSITION_ENABLING
 		}
 	}
@@ -246,7 +252,9 @@ func remove(c call) (any, *kinesis.Error) {
 
 // transit stores a changed copy of a mapping. The answer shows the transition even if that takes no time.
 func (c call) transit(f found, t pb.MappingTransition) (any, *kinesis.Error) {
-	f.Transition, f.TransitionAfterMs, f.ModifiedMs = t, c.TransitionEnd(), c.Clock.NowMs()
+	f.Transition = t
+	f.TransitionAfterMs = c.TransitionEnd()
+	f.ModifiedMs = c.Clock.NowMs()
 	if failure := c.put(f); failure != nil {
 		return nil, failure
 	}

@@ -43,6 +43,7 @@ func (c call) find(id string) (found, *kinesis.Error) {
 	return found{m, v, mapping}, nil
 }
 
+// description is Lambda's EventSourceMappingConfiguration.
 type description struct {
 	UUID, EventSourceMappingArn, EventSourceArn, FunctionArn string
 	State, StateTransitionReason                             string
@@ -66,7 +67,8 @@ var transitionNames = map[pb.MappingTransition]string{
 
 // describe shows the mapping in a transition, which may be NONE.
 func (f found) describe(t pb.MappingTransition) *description {
-	s, account, state := f.Settings, f.view.Cluster.AccountId, "Disabled"
+	s, account := f.Settings, f.view.Cluster.AccountId
+	state := "Disabled"
 	if f.Enabled {
 		state = "Enabled"
 	}
@@ -82,6 +84,7 @@ func (f found) describe(t pb.MappingTransition) *description {
 	return d
 }
 
+// describeNow is like describe, but shows the mapping's last transition only while that lasts.
 func (c call) describeNow(f found) *description {
 	if metadata.IsDeletingMapping(f.Mapping) || c.Clock.NowMs() < f.TransitionAfterMs {
 		return f.describe(f.Transition)
@@ -99,7 +102,8 @@ func (c call) withResults(all ...*description) []*description {
 	var m *metadata.View
 	var some []lag.StreamMapping
 	for _, d := range all {
-		m, some = d.of.view, append(some, lag.StreamMapping{Stream: d.of.source, Mapping: d.of.Mapping})
+		m = d.of.view
+		some = append(some, lag.StreamMapping{Stream: d.of.source, Mapping: d.of.Mapping})
 	}
 	cluster := lag.Cluster{Meta: m, Data: func(_ context.Context, node string) (pb.DataClient, error) { return c.Leaders.Broker(m, node) }}
 	for i, result := range cluster.LastResults(ctx, leases.OwnStore(c.Service), some) {

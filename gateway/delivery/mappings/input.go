@@ -85,7 +85,9 @@ func decode[In any](body []byte) (*In, *kinesis.Error) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(members)) {
 		_, known := reflect.TypeFor[In]().FieldByName(name)
-		if text, _ := json.Marshal(members[name]); !known && !slices.Contains([]string{"null", `""`, "[]", "{}"}, string(text)) {
+		text, _ := json.Marshal(members[name])
+		isEmpty := slices.Contains([]string{"null", `""`, "[]", "{}"}, string(text))
+		if !known && !isEmpty {
 			return nil, invalid("Unsupported %.100s parameter for given event source mapping type.", name)
 		}
 	}
@@ -229,9 +231,15 @@ func (in *updateInput) apply(s *pb.MappingSettings, account string) *kinesis.Err
 // changesOf is the reverse of apply.
 func changesOf(s *pb.MappingSettings) changes {
 	c := changes{
-		BatchSize: new(int64(s.BatchSize)), MaximumBatchingWindowInSeconds: new(int64(s.BatchingWindowS)), ParallelizationFactor: new(int64(s.Lanes)),
-		MaximumRetryAttempts: new(int64(s.MaxRetries)), MaximumRecordAgeInSeconds: new(int64(s.MaxAgeS)), TumblingWindowInSeconds: new(int64(s.TumblingWindowS)),
-		BisectBatchOnFunctionError: &s.Bisect, FunctionResponseTypes: []string{}, DestinationConfig: &destinationConfig{OnFailure: target{s.OnFailure}},
+		BatchSize:                      new(int64(s.BatchSize)),
+		MaximumBatchingWindowInSeconds: new(int64(s.BatchingWindowS)),
+		ParallelizationFactor:          new(int64(s.Lanes)),
+		MaximumRetryAttempts:           new(int64(s.MaxRetries)),
+		MaximumRecordAgeInSeconds:      new(int64(s.MaxAgeS)),
+		TumblingWindowInSeconds:        new(int64(s.TumblingWindowS)),
+		BisectBatchOnFunctionError:     &s.Bisect,
+		FunctionResponseTypes:          []string{},
+		DestinationConfig:              &destinationConfig{OnFailure: target{s.OnFailure}},
 	}
 	if s.ReportsFailures {
 		c.FunctionResponseTypes = []string{reportsFailed}

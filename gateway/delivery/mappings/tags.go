@@ -22,7 +22,10 @@ var mappingARN = regexp.MustCompile(`^arn:aws[-a-z]*:lambda:[-a-z0-9]+:(\d{12}):
 // findTagged returns the mapping whose ARN is in the path.
 func (c call) findTagged() (found, *kinesis.Error) {
 	if parts := mappingARN.FindStringSubmatch(c.target); parts != nil {
-		if f, failure := c.find(parts[2]); failure != errNoMapping && (failure != nil || parts[1] == f.view.Cluster.AccountId) {
+		account, id := parts[1], parts[2]
+		f, failure := c.find(id)
+		isMissing := failure == errNoMapping || (failure == nil && account != f.view.Cluster.AccountId)
+		if !isMissing {
 			return f, failure
 		}
 	}

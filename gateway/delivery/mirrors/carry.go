@@ -20,8 +20,9 @@ import (
 	"shardstream/stream"
 )
 
-// A replacement converts the positions of consumers between the replaced stream and the mirror's source. Sequence numbers
-// order only the records that both have, so no converted position lies beyond the last of those records (M12).
+// In a failback, a new mirror replaces a local stream whose newest records may have diverged from the mirror's source. This
+// file carries the positions of consumers over: from the replaced stream to the source, and back for an undo. Sequence
+// numbers order only the records that both have, so no converted position lies beyond the last of those records (M12).
 
 const (
 	carryTimeout = 15 * time.Second
@@ -56,6 +57,8 @@ func carryPositions(c *operation.Call, t leaders.Target, from *source.Stream, di
 	return undoPositions(shards, deliveries, inventory.Deliveries)
 }
 
+// carriedPosition converts a consumer's offsets to sequence numbers. beyond counts the records that it has finished after an
+// unfinished one. It would repeat those, which makes the position partial.
 func carriedPosition(shards []replacedShard, offsets map[uint32]uint64, beyond *lag.OutOfOrder) *pb.CarriedPosition {
 	numbers, known := make([]string, len(shards)), make([]bool, len(shards))
 	parallel.Each(shards, compareWidth, func(i int, sh replacedShard) {
@@ -96,6 +99,7 @@ func undoPositions(shards []replacedShard, local []metadata.Delivery, remote []s
 	return positions
 }
 
+// undoOffsets converts the positions of one of the source's consumers to local offsets. It fails if any is unknown.
 func undoOffsets(shards []replacedShard, positions []source.ShardPosition) (_ map[uint32]uint64, known bool) {
 	offsets := make(map[uint32]uint64)
 	for _, sh := range shards {

@@ -39,7 +39,7 @@ func newMirror(in mirrorcheck.Request, name, account string, nowMs int64) (*pb.M
 	switch {
 	case in.Role == "":
 		return nil, kinesis.InvalidArgument("A mirror needs a role of the gateway's --delivery-roles.")
-	case in.FromMs < 0 || in.FromMs > nowMs || in.FromMs != 0 && in.Latest:
+	case in.FromMs < 0 || in.FromMs > nowMs || (in.FromMs != 0 && in.Latest):
 		return nil, kinesis.InvalidArgument("A mirror starts at the trim horizon, at the latest record, or at a time in the past.")
 	}
 	pollMs := cmp.Or(in.PollMs, defaultPollMs)

@@ -101,7 +101,8 @@ func recoveryAgeMs(v *metadata.Stream, nowMs int64) *int64 {
 	return new(max(0, nowMs-lastMs))
 }
 
-// withPositions reads the position of each consumer in each shard.
+// withPositions reads the position of each consumer in each shard. It reports them as sequence numbers, because offsets
+// differ between the sites.
 func withPositions(c *operation.Call, cluster lag.Cluster, t leaders.Target, deliveries []metadata.Delivery) []source.Delivery {
 	offsets := make([]map[uint32]uint64, len(deliveries))
 	beyond := make([]*lag.OutOfOrder, len(deliveries))

@@ -1,5 +1,9 @@
 // Package mirrors creates, shows and promotes mirrors: read-only streams that follow a stream elsewhere.
 // The console's API calls it, and its copier does the work. See DESIGN.md.
+//
+// A mirror reads its source stream with a delivery role, which the operator has configured. In a failover, a fence makes the
+// source refuse puts, and a promotion makes the mirror writable. In the failback, a new mirror replaces the original stream.
+// A standby is a consumer of a mirror that follows the position of its counterpart at the source, and starts at the promotion.
 package mirrors
 
 import (

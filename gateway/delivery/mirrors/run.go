@@ -20,6 +20,8 @@ import (
 	"shardstream/stream"
 )
 
+// This file connects package copier, which has no clients of its own, to a gateway's metadata, shard leaders and sources.
+
 const ownAction = "shardstream:Mirror"
 
 // Run copies mirrors with a gateway's service, until ctx ends.
@@ -68,6 +70,7 @@ func follow(c *operation.Call, command *pb.Command) (*pb.CommandResult, error) {
 	return c.Metacache.Propose(c.Context(), command)
 }
 
+// onShard runs f with a call of the gateway's own, which is bound to a local shard.
 func onShard(ctx context.Context, s *operation.Service, id stream.ShardID, f func(*operation.Call, leaders.Target) error) error {
 	m := s.Metacache.Load()
 	v := m.Stream(uint64(id.Stream))

@@ -12,6 +12,9 @@ import (
 	"shardstream/stream"
 )
 
+// A mirror regularly fetches its source's inventory: the stream's consumers, with their positions as sequence numbers. This
+// file gives the copier the calls with which it fetches the inventory, and converts those positions to local offsets.
+
 // recordReads limits the concurrent calls of RecordAfter in a gateway, and so the memory of their responses.
 const recordReads = 2
 
@@ -40,6 +43,7 @@ func inventoryConfig(s *operation.Service, roles func() *deliveryroles.Set) *cop
 	}
 }
 
+// recordAfter reads the source's record after a sequence number. Counter 0 stands for the start of the shard.
 func recordAfter(ctx context.Context, roles *deliveryroles.Set, m *pb.Mirror, n stream.SequenceNumber) (source.Page, error) {
 	from, err := roles.Source(m.RoleArn, m.Source)
 	if err != nil {
@@ -56,6 +60,7 @@ func recordAfter(ctx context.Context, roles *deliveryroles.Set, m *pb.Mirror, n 
 	return from.NextRecord(ctx, iterator)
 }
 
+// offsetAfter asks the local shard's leader for the offset that follows a sequence number.
 func offsetAfter(c *operation.Call, t leaders.Target, number string) (offset uint64, _ error) {
 	request := &pb.LocateRequest{
 		Shard: &pb.ShardRef{StreamId: t.Stream.Id, Shard: t.Shard.Number}, Position: pb.Position_POSITION_AFTER_NUMBER, Number: number,

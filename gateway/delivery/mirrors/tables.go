@@ -24,6 +24,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// A mirror can copy the lease tables of its source's applications. This file creates the local copies, which clients can't
+// write to, and replaces existing tables. A table is discovered if the source has reported it, and the request has not named it.
+
 const (
 	deleteTable kinesis.Op = "dynamodb:DeleteTable"
 
@@ -123,6 +126,7 @@ type claim struct {
 	saved       *mirrorstate.Snapshot // nil unless the claim has saved a snapshot
 }
 
+// run repeats try until the table is the mirror's copy or another mirror's, or until it is refused.
 func (cl *claim) run() *kinesis.Error {
 	c := cl.c
 	giveUp := time.Now().Add(2 * c.Config.RequestTimeout)
@@ -170,7 +174,9 @@ func (cl *claim) try(ctx context.Context) (done bool, _ error) {
 		return true, cl.share(ctx, owner)
 	}
 	// An empty table may belong to a request that has yet to commit its command. Any other was left by its mirror.
-	if age := cl.c.Clock.NowMs() - old.CreatedMs; old.Items == 0 && max(age, -age) < cl.c.Config.RequestTimeout.Milliseconds() {
+	ageMs := cl.c.Clock.NowMs() - old.CreatedMs
+	isNew := max(ageMs, -ageMs) < cl.c.Config.RequestTimeout.Milliseconds()
+	if old.Items == 0 && isNew {
 		return false, nil
 	}
 	if old.Items > 0 {
@@ -245,6 +251,7 @@ func (cl *claim) recreate(ctx context.Context, old *pb.Table) (done bool, _ erro
 	return cl.create(ctx)
 }
 
+// create creates the mirror's copy. It is not done if another request has created the table first.
 func (cl *claim) create(ctx context.Context) (done bool, _ error) {
 	tags := make(map[string]string)
 	if len(cl.table.Tags) < leasestore.DefaultLimits.Tags {
@@ -260,6 +267,7 @@ func (cl *claim) create(ctx context.Context) (done bool, _ error) {
 	return err == nil, err
 }
 
+// replaceClients replaces a table that belongs to clients, if the request allows that.
 func (cl *claim) replaceClients(ctx context.Context, old *pb.Table) (done bool, _ error) {
 	if !cl.replace.tables {
 		return false, conflict(kinesis.CodeResourceInUse, "The table %s exists in this cluster. A mirror creates its tables, so leave that one out, or delete it.", old.Name)
@@ -363,6 +371,7 @@ func (cl *claim) shareSnapshot(ctx context.Context) error {
 	return err
 }
 
+// undo deletes the copy that the claim has created, and restores the table that it has replaced.
 func (cl *claim) undo() {
 	ctx := cl.c.Context()
 	if cl.isShared {

@@ -85,7 +85,8 @@ func Update(c *operation.Call, roles *deliveryroles.Set, name string, in mirrorc
 		return nil, failure
 	}
 	for _, table := range requested {
-		if !slices.Contains(u.AddTables, table) && !slices.ContainsFunc(status.Tables, func(t mirrorcheck.MirrorTable) bool { return t.Name == table && !t.Released }) {
+		isCopiedHere := slices.ContainsFunc(status.Tables, func(t mirrorcheck.MirrorTable) bool { return t.Name == table && !t.Released })
+		if !slices.Contains(u.AddTables, table) && !isCopiedHere {
 			warnings = append(warnings, "another mirror of the role copies the table "+table+" already")
 		}
 	}

@@ -63,7 +63,8 @@ func (w viewer) definitions() definition.Set {
 			r.Tags, r.Hidden = nil, append(r.Hidden, definition.Tags)
 		}
 		if r.CanHavePolicy() && !w.call.Allows(kinesis.GetResourcePolicy, ref, w.view) {
-			r.Policy, r.FormerDenies, r.Hidden = "", nil, append(r.Hidden, definition.Policy)
+			r.Policy, r.FormerDenies = "", nil
+			r.Hidden = append(r.Hidden, definition.Policy)
 		}
 	}
 	return set

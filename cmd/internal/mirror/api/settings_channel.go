@@ -15,6 +15,8 @@ import (
 	"shardstream/metadata"
 )
 
+// This file copies the channels of a mirror's source. The copies are standbys, which start at the promotion.
+
 func init() {
 	standbyCopiers[metadata.KindChannel] = standbyCopier{create: (*SettingsCopy).createChannel, update: (*SettingsCopy).updateChannel}
 }

@@ -13,6 +13,8 @@ import (
 	"shardstream/metadata"
 )
 
+// This file copies the event source mappings of a mirror's source. The copies are standbys, which start at the promotion.
+
 func init() {
 	standbyCopiers[metadata.KindMapping] = standbyCopier{create: (*SettingsCopy).createMapping, update: (*SettingsCopy).updateMapping}
 }

@@ -11,6 +11,8 @@ import (
 	"shardstream/metadata"
 )
 
+// This file copies the queues of a mirror's source. The copies are standbys, which start at the promotion.
+
 func init() {
 	standbyCopiers[metadata.KindQueue] = standbyCopier{create: (*SettingsCopy).createQueue, update: (*SettingsCopy).updateQueue}
 }

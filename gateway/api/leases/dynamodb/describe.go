@@ -11,6 +11,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file builds the JSON responses of the operations on tables, in DynamoDB's format.
+
 type object = map[string]any
 
 // tableAnswer returns the answer of an operation on tables.
@@ -55,6 +57,7 @@ func (r *Request) tableAnswer(tables []*pb.Table, arnPrefix string) object {
 	return object{}
 }
 
+// describe returns DynamoDB's TableDescription.
 func describe(t *pb.Table, arnPrefix, status string) object {
 	arn, s := arnPrefix+t.Name, settings(t.Settings)
 	var definitions []definition
@@ -105,7 +108,8 @@ func tableID(t *pb.Table) string {
 // withThroughput adds the throughput to the description of an index, or of the table if index is "".
 func (s settings) withThroughput(index, status string, d object) object {
 	// Terraform takes other defaults of the warm throughput for a setting that it must change.
-	read, write, warmRead, warmWrite := "0", "0", "12000", "4000"
+	read, write := "0", "0"
+	warmRead, warmWrite := "12000", "4000"
 	if s[billingSetting] == onDemand {
 		limits := object{}
 		for member, key := range map[string]string{"MaxReadRequestUnits": maxReadSetting, "MaxWriteRequestUnits": maxWriteSetting} {
@@ -117,7 +121,8 @@ func (s settings) withThroughput(index, status string, d object) object {
 			d["OnDemandThroughput"] = limits
 		}
 	} else if r, w, ok := strings.Cut(s[capacitySetting+index], " "); ok {
-		read, write, warmRead, warmWrite = r, w, r, w
+		read, write = r, w
+		warmRead, warmWrite = r, w
 	}
 	d["ProvisionedThroughput"] = object{"ReadCapacityUnits": json.Number(read), "WriteCapacityUnits": json.Number(write), "NumberOfDecreasesToday": 0}
 	d["WarmThroughput"] = object{

@@ -13,6 +13,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file has the tokenizer of DynamoDB's expressions, and parses their paths and placeholders (#name and :value).
+// grammar.go builds on it. A failed check, such as invalid, does not return, but ends the parsing.
+
 // DynamoDB's limits. The first also bounds the parser's recursion.
 const (
 	maxExpression  = 4096
@@ -82,6 +85,7 @@ func (r *Request) newParser(names map[string]string, values item, expressions, l
 	return p
 }
 
+// define parses the value of a placeholder, and adds the placeholder's name to the message of a failure.
 func (p *parser) define(key string, v *value) {
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -94,6 +98,7 @@ func (p *parser) define(key string, v *value) {
 	p.values[key] = v.parse(0)
 }
 
+// placeholders checks the keys of a map of placeholders, and returns them in order.
 func placeholders[V any](member string, sign byte, m map[string]V) []string {
 	if m != nil && len(m) == 0 {
 		invalid("%s must not be empty", member)
@@ -125,8 +130,11 @@ func (p *parser) invalid(format string, args ...any) {
 	invalid("Invalid %s: %s", p.member, fmt.Sprintf(format, args...))
 }
 
+// begin starts to parse the expression in a field of the request.
 func (p *parser) begin(member, text string) {
-	p.member, p.text, p.start, p.end, p.operators = member, text, 0, 0, 0
+	p.member, p.text = member, text
+	p.start, p.end = 0, 0
+	p.operators = 0
 	if text == "" {
 		p.invalid("The expression can not be empty;")
 	}

@@ -10,6 +10,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file is a recursive descent parser of DynamoDB's expressions. From the weakest binding to the strongest, a condition
+// has the levels or, and, not, comparison and primary. A failed check does not return, but ends the parsing.
+
 var comparisons = map[string]pb.Expression_Kind{
 	"=": pb.Expression_KIND_EQ, "<>": pb.Expression_KIND_NE,
 	"<": pb.Expression_KIND_LT, "<=": pb.Expression_KIND_LE,
@@ -17,9 +20,10 @@ var comparisons = map[string]pb.Expression_Kind{
 }
 
 var functions = map[string]struct {
-	kind              pb.Expression_Kind
-	arguments         int
-	pathFirst, update bool
+	kind      pb.Expression_Kind
+	arguments int
+	pathFirst bool // the first argument must be a path
+	update    bool // only updates may use it; the other functions are only for conditions
 }{
 	"attribute_exists":     {pb.Expression_KIND_EXISTS, 1, true, false},
 	"attribute_not_exists": {pb.Expression_KIND_NOT, 1, true, false},
@@ -262,6 +266,7 @@ var (
 	longTypeNames = map[string]string{"S": "STRING", "N": "NUMBER", "B": "BINARY", "BOOL": "BOOLEAN", "NULL": "NULL", "L": "LIST", "M": "MAP"}
 )
 
+// update parses an UpdateExpression, which has up to four sections: SET, REMOVE, ADD and DELETE.
 func (p *parser) update(text string) (updates []*pb.ItemUpdate) {
 	p.begin("UpdateExpression", text)
 	var paths []*pb.Path
@@ -287,7 +292,8 @@ func (p *parser) update(text string) (updates []*pb.ItemUpdate) {
 					p.invalid("Incorrect operand type for operator or function; operator: %s, operand type: %s", section, longTypeNames[typeNames[v.Type]])
 				}
 			}
-			updates, paths = append(updates, u), append(paths, u.Path)
+			updates = append(updates, u)
+			paths = append(paths, u.Path)
 		}
 	}
 	return updates

@@ -6,6 +6,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file translates the parameters that DynamoDB had before expressions, such as Expected, ScanFilter and
+// AttributeUpdates, into expressions. A failed check, such as invalid, does not return, but ends the parsing.
+
 // maxLegacy bounds the entries of a legacy parameter, as maxExpression bounds an expression.
 const maxLegacy = 1000
 

@@ -6,6 +6,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file parses GetItem, Scan and Query. Each accepts expressions, or DynamoDB's legacy parameters, but no mix of both.
+// A failed check, such as invalid or require, does not return, but ends the parsing.
+
 type readInput struct {
 	TableName, ProjectionExpression, ReturnConsumedCapacity *string
 

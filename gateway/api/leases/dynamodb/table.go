@@ -9,6 +9,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file parses the operations on tables and their tags. The messages and their order are DynamoDB's. A failed check,
+// such as invalid or require, does not return, but ends the parsing.
+
 // tableInput has the members that CreateTable and UpdateTable share.
 type tableInput struct {
 	settingsInput
@@ -48,7 +51,8 @@ func (s schema) key(in []keyElement) (key []*pb.KeyPart) {
 	var names []string
 	for i, e := range in {
 		enum(fmt.Sprintf("keySchema.%d.member.keyType", i+1), &e.KeyType, "HASH", "RANGE")
-		key, names = append(key, &pb.KeyPart{Name: e.AttributeName, Type: s.types[e.AttributeName]}), append(names, e.AttributeName)
+		key = append(key, &pb.KeyPart{Name: e.AttributeName, Type: s.types[e.AttributeName]})
+		names = append(names, e.AttributeName)
 		s.used[e.AttributeName] = true
 	}
 	switch {

@@ -14,8 +14,10 @@ const maxDepth = 32
 
 var typeNames = []string{"", "S", "N", "B", "BOOL", "NULL", "SS", "NS", "BS", "L", "M"} // by pb.Value_Type
 
+// item is an item, or the content of a map, in DynamoDB's JSON.
 type item map[string]*value
 
+// value is DynamoDB's AttributeValue. Exactly one field must be set, and its name is the value's type.
 type value struct {
 	S, N       *string
 	B          *[]byte
@@ -49,7 +51,11 @@ func (in *value) kind() (t pb.Value_Type) {
 	if in == nil {
 		in = &value{}
 	}
-	for i, set := range [...]bool{in.S != nil, in.N != nil, in.B != nil, in.BOOL != nil, in.NULL != nil, in.SS != nil, in.NS != nil, in.BS != nil, in.L != nil, in.M != nil} {
+	isSet := [...]bool{ // in the order of pb.Value_Type
+		in.S != nil, in.N != nil, in.B != nil, in.BOOL != nil, in.NULL != nil,
+		in.SS != nil, in.NS != nil, in.BS != nil, in.L != nil, in.M != nil,
+	}
+	for i, set := range isSet {
 		if set && t != 0 {
 			invalid("Supplied AttributeValue has more than one datatypes set, must contain exactly one of the supported datatypes")
 		} else if set {

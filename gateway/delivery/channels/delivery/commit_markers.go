@@ -10,6 +10,10 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// Each round of deliveries leaves a commit marker in the destination, with a sequence number above that of all markers
+// there. The metadata has the channel's last marker. Comparing them shows whether a copy of this cluster delivers too, and
+// whether the destination is an older copy.
+
 // Forked is the cause and the cure if a destination has deliveries of this cluster that the cluster does not know.
 const Forked = "This cluster was started from an older copy of its disks, or a copy of it delivers too. " +
 	"Some records can be in the destination twice. If a copy runs, restart its gateways with --no-deliver."
@@ -38,7 +42,9 @@ func (r Round) Inspect(ctx context.Context, found []*pb.ChannelMark, place, remo
 			newest = max(newest, m.Sequence)
 		}
 	}
-	behind, forked, rival := last != nil, false, ""
+	behind := last != nil // the destination has only markers from before the last one
+	var forked bool       // it has a round under this cluster's id that the metadata does not know
+	var rival string      // another cluster that has delivered since the last marker
 	for _, m := range found {
 		later := last != nil && m.Sequence > last.Sequence
 		behind = behind && !later && (m.Cluster != last.Cluster || m.Round < last.Round)

@@ -10,8 +10,9 @@ import (
 // Problem explains why a sink rejects some data. It never contains that data.
 type Problem struct{ Code, Message string }
 
-// Scanner passes the records of a round to a sink, and writes a dead letter for whatever the sink rejects (D1). If the sink
-// rejects a record that has parts, it gets each part instead. A Scanner is not safe for concurrent use.
+// Scanner passes the records of a round to a sink, and writes a dead letter for whatever the sink rejects (D1). A record's
+// parts are the user records in it, as in a KPL aggregate or in gzip data. If the sink rejects a record that has parts, it
+// gets each part instead. A Scanner is not safe for concurrent use.
 type Scanner struct {
 	Round  Round
 	Format string
@@ -34,7 +35,8 @@ type Scanner struct {
 
 // Scan reads one range.
 func (s *Scanner) Scan(ctx context.Context, r *pb.ChannelRange) error {
-	s.r, s.span, s.written, s.pending = r, r.Start, 0, nil
+	s.r, s.span = r, r.Start
+	s.written, s.pending = 0, nil
 	var read uint64
 	for record, err := range s.Round.Read(ctx, r) {
 		if err != nil {
@@ -70,6 +72,7 @@ func (s *Scanner) addRecord(ctx context.Context, record *Record) error {
 	return s.reject(ctx, record, Part{}, problem)
 }
 
+// reject adds a dead letter. It first stores the pending letters if they fill an object, or belong to another span.
 func (s *Scanner) reject(ctx context.Context, record *Record, part Part, problem *Problem) error {
 	span := record.Offset - (record.Offset-s.r.Start)%s.LetterSpan
 	if span != s.span || uint64(len(s.pending)) == s.LetterSpan {
@@ -86,6 +89,7 @@ func (s *Scanner) reject(ctx context.Context, record *Record, part Part, problem
 	return nil
 }
 
+// flush stores the pending letters as one object.
 func (s *Scanner) flush(ctx context.Context) error {
 	if len(s.pending) == 0 {
 		return nil

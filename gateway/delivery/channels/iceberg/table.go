@@ -13,6 +13,8 @@ import (
 	"shardstream/internal/columns"
 )
 
+// This file creates a channel's table, and checks before a commit that the table still fits the channel's files.
+
 const (
 	// ownerProperty holds the id of the channel that has created the table.
 	ownerProperty = "shardstream.channel"
@@ -20,6 +22,7 @@ const (
 	idsProperty = "shardstream.column-ids"
 )
 
+// definition returns the request for a new table, which is partitioned by the hour of the partition column.
 func (s *sink) definition() catalog.Definition {
 	schema := s.schema
 	properties := map[string]string{
@@ -67,7 +70,7 @@ func (a *attempt) numberOriginal() (*columns.Schema, error) {
 		return nil, invalidProperty(idsProperty)
 	}
 	first := a.table.Schema(0)
-	if first == nil && a.table.LastSequence > 0 {
+	if first == nil && a.table.LastSequence > 0 { // a commit would have saved any other ids than the original ones
 		return original, nil
 	} else if first == nil {
 		first = a.table.Schema(a.table.SchemaID)

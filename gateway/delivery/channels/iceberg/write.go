@@ -103,6 +103,7 @@ func (w *writer) addOrDelay(ctx context.Context, row rows.Row, data []byte) erro
 	return w.flush(ctx)
 }
 
+// add adds a row to the file of its hour. If the open files together become too large, it uploads the largest.
 func (w *writer) add(ctx context.Context, row rows.Row) error {
 	if !w.ready {
 		if err := w.openTable(ctx); err != nil {
@@ -111,7 +112,9 @@ func (w *writer) add(ctx context.Context, row rows.Row) error {
 	}
 	i := w.find(row.Hour())
 	if i < 0 {
-		i, w.open = len(w.open), append(w.open, openFile{w.converter.NewFile(w.Channel.GetSettings().GetCompression()), row.Hour()})
+		file := w.converter.NewFile(w.Channel.GetSettings().GetCompression())
+		i = len(w.open)
+		w.open = append(w.open, openFile{file, row.Hour()})
 	}
 	if err := w.open[i].Add(row); err != nil {
 		return err
@@ -146,7 +149,8 @@ func (w *writer) flush(ctx context.Context) error {
 			return err
 		}
 	}
-	for w.delayed, w.delayedBytes = nil, 0; len(w.open) > 0; {
+	w.delayed, w.delayedBytes = nil, 0
+	for len(w.open) > 0 {
 		if err := w.upload(ctx, 0); err != nil {
 			return err
 		}

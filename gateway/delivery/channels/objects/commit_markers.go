@@ -27,6 +27,7 @@ type markers struct {
 	own    *pb.ChannelMark // nil if the role may not list
 }
 
+// inspect lists the bucket's markers, compares them with the channel's last one, and chooses the marker for this round.
 func (s Sink) inspect(ctx context.Context, round delivery.Round) (m markers, err error) {
 	m = markers{Sink: s, prefix: keys.MarkerPrefix(s.Keys.Channel.Id)}
 	listed, err := s.Bucket.ListAfter(ctx, m.prefix, "")
@@ -38,7 +39,8 @@ func (s Sink) inspect(ctx context.Context, round delivery.Round) (m markers, err
 		f := new(pb.ChannelMark)
 		if _, err := fmt.Sscanf(strings.TrimPrefix(key, m.prefix), markerName, &f.Sequence, &f.Round, &f.Plan, &f.Cluster); err == nil {
 			f.Sequence = math.MaxUint64 - f.Sequence
-			found, m.old = append(found, f), append(m.old, key)
+			found = append(found, f)
+			m.old = append(m.old, key)
 		}
 	}
 	m.own, err = round.Inspect(ctx, found, "bucket "+s.Keys.Channel.Settings.GetObjects().GetBucket().GetName(), "delete the objects below "+m.prefix)

@@ -10,6 +10,9 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
+// This file writes the content of a channel's objects. It also compares an existing object with the records that it should
+// have, by which a retry recognises the object of an earlier attempt.
+
 type compressor interface {
 	io.WriteCloser
 	Reset(io.Writer)
@@ -33,7 +36,7 @@ var newline = []byte{'\n'}
 // encoder turns records into the bytes of an object.
 type encoder struct {
 	content io.Writer // takes the uncompressed bytes
-	lines   bool
+	lines   bool      // each record ends with a newline
 	out     countingWriter
 	pool    *sync.Pool // of content; nil without compression
 }
@@ -125,6 +128,7 @@ func newMatcher(object io.Reader, compression string, lines bool) *matcher {
 	return m
 }
 
+// add searches the rest of the object for the next record. It fails only if the store does.
 func (m *matcher) add(data []byte) error {
 	wanted, overlap := data, 0
 	if m.lines {
@@ -133,11 +137,13 @@ func (m *matcher) add(data []byte) error {
 	}
 	for !m.missing {
 		if i := bytes.Index(m.unread, wanted); i >= 0 {
-			m.surplus, m.unread = m.surplus || i > 0, m.unread[i+len(wanted)-overlap:]
+			m.surplus = m.surplus || i > 0
+			m.unread = m.unread[i+len(wanted)-overlap:]
 			break
 		}
 		if passed := len(m.unread) - len(wanted); passed > 0 {
-			m.surplus, m.unread = true, m.unread[passed:]
+			m.surplus = true
+			m.unread = m.unread[passed:]
 		}
 		if !m.fill(len(wanted)) {
 			m.missing = true
@@ -154,7 +160,8 @@ func (m *matcher) fill(n int) bool {
 	buffer := bytes.NewBuffer(m.unread)
 	read, err := io.CopyN(buffer, m.content, int64(max(n, 64<<10)))
 	if m.unread = buffer.Bytes(); err != nil {
-		m.content, m.missing = nil, m.missing || err != io.EOF
+		m.content = nil
+		m.missing = m.missing || err != io.EOF
 	}
 	return read > 0
 }

@@ -1,5 +1,8 @@
 // Package objects delivers the rounds of a channel to a bucket, as one object per range, and writes
 // the dead letters of all channels.
+//
+// A round is a fixed set of offset ranges, one for each of some shards. A dead letter names a record that the destination can't
+// take, and the reason. The keys of a range's object depend only on the round's plan, and no object is ever overwritten.
 package objects
 
 import (

@@ -16,6 +16,8 @@ import (
 	"shardstream/stream"
 )
 
+// This file reads the records of a round's ranges from their shard leaders. An attempt is one gateway's try at a round.
+
 // readPatience is how long an attempt waits for a failover.
 const readPatience = 30 * time.Second
 
@@ -65,6 +67,7 @@ func (a *attempt) read(ctx context.Context, r *pb.ChannelRange, from, limit uint
 	return reader.Page{}, context.Cause(ctx)
 }
 
+// readAtLeader makes one read. It returns an empty page up to the range's end if the rest has expired, or a recovery has lost it.
 func (a *attempt) readAtLeader(ctx context.Context, r *pb.ChannelRange, from, limit uint64, buffer *reader.Buffer) (reader.Page, error) {
 	m := a.Metadata.Load()
 	v := m.Stream(a.stream.Id)

@@ -14,14 +14,19 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// sink returns a channel's sink and the writer of its dead letters, by the current configuration (D9).
+// sink returns a channel's sink, which writes its records to a bucket or a table, and the writer of its dead letters. Both
+// use the channel's delivery role as the operator has configured it now (D9).
 func (r *runner) sink(m *metadata.View, v *metadata.Stream, c *pb.Channel) (_ delivery.Sink, letters objects.Letters, err error) {
 	role, err := r.Destinations().Role(c.Settings)
 	if err != nil {
 		return nil, letters, fmt.Errorf("%s: %w", c.Settings.RoleArn, err)
 	}
+	namer := keys.Namer{
+		Cluster: m.Cluster.GetId(), Stream: v.Name, Channel: c,
+		Version: cmp.Or(c.Round.GetKeyVersion(), keys.Version), Redelivery: c.Round.GetRedelivery(),
+	}
 	letters = objects.Letters{
-		Keys:          keys.Namer{Cluster: m.Cluster.GetId(), Stream: v.Name, Channel: c, Version: cmp.Or(c.Round.GetKeyVersion(), keys.Version), Redelivery: c.Round.GetRedelivery()},
+		Keys:          namer,
 		OriginCluster: m.Cluster.GetOriginId(),
 		StreamARN:     v.ARN(r.Region, m.Cluster.GetAccountId()),
 		Bucket:        objects.Bucket{Memory: &r.store},
@@ -32,7 +37,7 @@ func (r *runner) sink(m *metadata.View, v *metadata.Stream, c *pb.Channel) (_ de
 	if letters.Bucket.Store, err = role.Bucket(dead.GetName(), dead.GetOwner()); err != nil {
 		return nil, letters, err
 	}
-	if target == nil {
+	if target == nil { // the destination is a table
 		s, err := iceberg.New(iceberg.Config{
 			Channel: c, Stream: v.Name, DeadLetters: letters.Write, TestName: r.store.TestName(),
 			Catalog: role.Catalog(c.Settings.GetTable()),

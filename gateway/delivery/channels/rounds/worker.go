@@ -1,5 +1,9 @@
 // Package rounds plans and runs the rounds of all channels, in competition with the other gateways.
 // gateway/delivery/channels/DESIGN.md explains why each record is delivered once.
+//
+// A round delivers one range of offsets for each of some shards. A gateway proposes these ranges as a plan, and the first plan
+// that the metadata commits never changes. An attempt reads the ranges, and passes their records to a sink, which writes to a
+// bucket or a table. One command then advances the channel's cursors. After a failure, any gateway can repeat the same plan.
 package rounds
 
 import (

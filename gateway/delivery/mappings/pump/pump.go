@@ -1,5 +1,9 @@
 // Package pump calls the functions of event source mappings with their records, in competition with the
 // other gateways. gateway/delivery/mappings/DESIGN.md explains why no record is skipped.
+//
+// Each shard has a goroutine, which repeats a cycle. It scans records, and keeps a small entry for each. It divides the entries
+// among lanes by partition key (Lambda's ParallelizationFactor), and the lanes invoke the function concurrently. Last, it
+// checkpoints the first record that any lane has not finished.
 package pump
 
 import (

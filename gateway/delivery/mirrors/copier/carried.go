@@ -10,8 +10,9 @@ import (
 	"shardstream/stream"
 )
 
-// A standby without a counterpart follows the position that it had in the stream which the mirror has replaced, until the
-// copy has reached that position.
+// In a failback, a mirror replaces a local stream, whose consumers become standbys. A standby usually follows its counterpart,
+// the source's consumer of the same name. One without a counterpart follows its carried position instead: the position that
+// it had in the replaced stream. That ends when the copy has reached the position, which then counts as located.
 
 // followCarried moves the standby consumers that follow has not matched to their carried positions. The inventory is
 // empty if the source has not sent one.

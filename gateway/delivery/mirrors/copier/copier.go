@@ -1,5 +1,10 @@
 // Package copier copies the records and the lease tables of mirrors from their sources, in competition with the
 // other gateways. gateway/delivery/mirrors/DESIGN.md explains why no record is skipped or stored twice.
+//
+// Each shard has a goroutine, which polls the source for pages of records. Its only checkpoint is the last record in the local
+// log. A gap is a range of records that the source has deleted before their copy. A divergence is a source whose history no
+// longer matches the copy, and stops the mirror permanently. The source's inventory lists its consumers with their positions,
+// which the mirror's standby consumers follow.
 package copier
 
 import (

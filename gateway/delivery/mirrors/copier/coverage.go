@@ -11,7 +11,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// One of the mirrors that cover a role lists the role's streams, and reports those without a mirror.
+// A delivery role gives access to streams at another site. The mirrors that 'mirror create --all' makes cover their role:
+// each of the role's streams should have a mirror. One of them lists the role's streams, and reports those without one.
 
 const (
 	listEvery = time.Minute
@@ -42,6 +43,7 @@ func ListCoverage(ctx context.Context, cfg *InventoryConfig, view *metadata.View
 	return streamListing{atMs: nowMs, names: names}.coverage(view, role), nil
 }
 
+// keepCovering keeps the coverage in the mirror's status up to date until ctx ends.
 func (m *mirror) keepCovering(ctx context.Context) {
 	var listing streamListing
 	for pause := time.Duration(0); wait.For(ctx, pause) == nil; pause = coverEvery {

@@ -9,6 +9,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file finds what a failover would leave behind: the consumers, lease tables and policy that the source lists in its
+// inventory, and that the mirror lacks.
+
 // These limits bound the status, which is one item of the lease store.
 const maxMissing, maxMissingName = 100, 400
 

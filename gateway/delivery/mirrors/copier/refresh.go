@@ -16,7 +16,9 @@ import (
 	"shardstream/stream"
 )
 
-// A refresh compares the source's description and shards with the mirror's, and repeats the source's changes.
+// A refresh compares the source's description and shards with the mirror's, and repeats the source's changes. A description
+// is a response to DescribeStreamSummary, and a listing one to ListShards. A divergence is an error that says that the
+// source's history no longer matches the copy.
 
 const (
 	// An early refresh waits for refreshPause.
@@ -143,7 +145,9 @@ func (m *mirror) needsDescription(view *metadata.View, nowMs int64) bool {
 	defer m.mu.Unlock()
 	s := &m.sourceState
 	isOtherStream := s.described.CreatedMs/1000 != view.Stream(m.id).CreatedMs/1000
-	return s.described.IsShardstream || isOtherStream || s.describedMs < s.wantedMs || nowMs-s.describedMs >= max(describeEvery, spaced).Milliseconds()
+	isWanted := s.describedMs < s.wantedMs
+	isOld := nowMs-s.describedMs >= max(describeEvery, spaced).Milliseconds()
+	return s.described.IsShardstream || isOtherStream || isWanted || isOld
 }
 
 func (m *mirror) describe(ctx context.Context, from Source) error {
@@ -201,11 +205,13 @@ func compare(v *metadata.Stream, listed []source.Shard, ended map[uint32]string)
 		case sh.SourceEnd != "" && there.End == "":
 			return nil, false, divergence("the source has opened " + name + " again: it was restored")
 		case isOpen:
-			open, matches = append(open, sh.Number), matches && there.End == ""
+			open = append(open, sh.Number)
+			matches = matches && there.End == ""
 		}
 	}
+	isMissing := func(number uint32) bool { return number >= next && source.Find(listed, number).SourceShard == nil }
 	for _, sh := range listed {
-		if sh.Number >= next && slices.ContainsFunc(sh.Parents, func(p uint32) bool { return p >= next && source.Find(listed, p).SourceShard == nil }) {
+		if sh.Number >= next && slices.ContainsFunc(sh.Parents, isMissing) {
 			return nil, false, divergence("a parent of " + stream.ShardName(sh.Number) + " has expired at the source before its copy")
 		}
 	}

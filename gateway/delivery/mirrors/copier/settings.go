@@ -12,7 +12,8 @@ import (
 // maxDifferences bounds the status, which is one item of the lease store.
 const maxDifferences = 50
 
-// compareSettings returns nil if the source does not report its settings. The result has no values, and no text of the source.
+// compareSettings returns the names of the settings in which a mirror or its consumers differ from the source, the critical
+// ones first. It returns nil if the source does not report its settings. The result has no values, and no text of the source.
 func compareSettings(view *metadata.View, v *metadata.Stream, inventory source.Inventory) *pb.MirrorSettings {
 	if inventory.Definitions == nil {
 		return nil

@@ -15,6 +15,9 @@ import (
 	"shardstream/stream"
 )
 
+// The copier regularly saves a mirror's status in the lease store, where commands and the console read it. The status has
+// the mirror's error, its gaps (records that the source deleted before their copy), and the times up to which it is complete.
+
 const (
 	saveEvery = 2 * time.Second
 	shownGaps = 10
@@ -68,18 +71,20 @@ func (m *mirror) hasPolledLocked() bool {
 	return len(m.shards) > 0
 }
 
-// shownLocked returns the oldest error that has outlasted its grace, or nil.
+// shownLocked returns the oldest error that has lasted long enough to be shown, or nil.
 func (m *mirror) shownLocked() (shown *pb.MirrorError) {
 	nowMs := m.cfg.NowMs()
 	for _, f := range m.failures {
-		if f.showMs <= nowMs && (shown == nil || cmp.Or(cmp.Compare(f.sinceMs, shown.SinceMs), cmp.Compare(f.text, shown.Text)) < 0) {
+		isOldest := shown == nil || cmp.Or(cmp.Compare(f.sinceMs, shown.SinceMs), cmp.Compare(f.text, shown.Text)) < 0
+		if f.showMs <= nowMs && isOldest {
 			shown = &pb.MirrorError{Text: f.text, PublicText: f.publicText, SinceMs: f.sinceMs}
 		}
 	}
 	return shown
 }
 
-// sumLocked advances the times that hold for all shards.
+// sumLocked advances the times that hold for all shards. At CompleteMs, all shards had caught up. At ThroughMs, each had
+// caught up, or has copied a record that arrived then, so that time gives the lag. No time ever decreases.
 func (m *mirror) sumLocked() {
 	if len(m.shards) == 0 {
 		return

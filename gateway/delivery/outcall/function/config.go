@@ -18,7 +18,7 @@ import (
 type Config struct {
 	Name, Role  string
 	URL         string // or aws
-	Protocol    string
+	Protocol    string // invoke (Lambda's API, the default), http, http-status, rie (Lambda's Runtime Interface Emulator) or kinesis
 	Timeout     time.Duration
 	Concurrency int
 	// Stream and Unordered are for the protocol kinesis.
@@ -66,7 +66,9 @@ func New(c Config) (*Function, error) {
 	switch c.Protocol {
 	case "", "invoke":
 		e := c.invoke()
-		if f.Invoke, f.Timeout = e.call, e.timeout; c.Name == emulatorName && c.Protocol == "" && c.Concurrency == 0 {
+		f.Invoke, f.Timeout = e.call, e.timeout
+		hasDefaults := c.Protocol == "" && c.Concurrency == 0
+		if c.Name == emulatorName && hasDefaults {
 			f.mayBeEmulator = e.watchForEmulator()
 		}
 	case "http":
@@ -77,10 +79,12 @@ func New(c Config) (*Function, error) {
 		f.Invoke, f.Timeout = e.call, e.timeout
 	case "rie":
 		e := c.rie()
-		f.Invoke, f.Timeout, f.Concurrency = e.call, e.timeout, 1
+		f.Invoke, f.Timeout = e.call, e.timeout
+		f.Concurrency = 1
 	case "kinesis":
 		e := c.kinesis()
-		f.Invoke, f.Timeout, f.Forwards = e.call, e.timeout, true
+		f.Invoke, f.Timeout = e.call, e.timeout
+		f.Forwards = true
 	default:
 		return nil, errors.New("the protocol must be invoke, http, http-status, rie or kinesis")
 	}

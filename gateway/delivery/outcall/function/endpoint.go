@@ -20,7 +20,7 @@ import (
 
 const maxAnswer = 6 << 20
 
-// endpoint is a URL that takes events.
+// endpoint is a URL at which a function takes events. Its fields hold what differs between the protocols.
 type endpoint struct {
 	url             string
 	timeout         time.Duration
@@ -28,9 +28,10 @@ type endpoint struct {
 	service, region string
 	keys            aws.CredentialsProvider // nil: no signature
 	broken          Outcome                 // of a call whose connection ends between request and answer
-	judge           func(answer) Result
+	judge           func(answer) Result     // interprets a complete response
 }
 
+// call invokes the function. Only a call that has reached the function counts as a failed attempt (E5).
 func (e *endpoint) call(parent context.Context, c Call) Result {
 	ctx, cancel := context.WithTimeout(parent, e.timeout)
 	defer cancel()
@@ -65,7 +66,10 @@ func (e *endpoint) call(parent context.Context, c Call) Result {
 	default:
 		r = Result{Outcome: e.broken, Problem: "the function's server gave no complete response", Quote: outcall.Explain(err)}
 	}
-	r.Status, r.Version, r.FunctionError = http.StatusOK, "$LATEST", unhandled // as Lambda reports a timeout or a crash
+	// Lambda reports a timeout or a crash in this way.
+	r.Status = http.StatusOK
+	r.Version = "$LATEST"
+	r.FunctionError = unhandled
 	return r
 }
 

@@ -14,6 +14,9 @@ import (
 	"shardstream/metadata"
 )
 
+// This file reads the restrictions of a mirror's source: the resource policies of the stream and of its consumers. It tells
+// a source that hides them, whose mirror must withhold its records, from an outage, which changes nothing.
+
 // codeDenied begins the codes with which a source refuses a caller that it knows.
 const codeDenied = "AccessDenied"
 

@@ -110,7 +110,8 @@ func (s *Stream) Describe(ctx context.Context) (Summary, error) {
 	}
 	if facts := out.ShardstreamSource; facts != nil {
 		summary.IsShardstream = true
-		summary.IsMirror, summary.IsFenced, summary.HasShardLimits = facts.IsMirror, facts.IsFenced, facts.HasShardLimits
+		summary.IsMirror, summary.IsFenced = facts.IsMirror, facts.IsFenced
+		summary.HasShardLimits = facts.HasShardLimits
 		summary.AnswersIdle = facts.AnswersIdle
 	}
 	s.budget.isShardstream.Store(summary.IsShardstream)

@@ -15,6 +15,9 @@ import (
 	"shardstream/internal/jsonscan"
 )
 
+// This file converts JSON values to the values of leaf columns, which have no children. A complaint says why a value does
+// not fit its column, and becomes a part of the record's dead letter.
+
 // leaf converts a value. If the value does not fit the field, leaf returns a complaint.
 func (c *Converter) leaf(f *columns.Field, raw []byte) (v parquet.Value, complaint string) {
 	switch f.Kind {
@@ -83,7 +86,7 @@ func (c *Converter) fromNumber(f *columns.Field, text []byte) (v parquet.Value, 
 	}
 	hi, lo, ok := scaled(text, f.Scale)
 	x := int64(lo)
-	isLong := ok && int64(hi) == x>>63
+	isLong := ok && int64(hi) == x>>63 // the upper half only repeats the sign
 	switch f.Kind {
 	case columns.Int:
 		return parquet.Int32Value(int32(x)), unless(isLong && x >= math.MinInt32 && x <= math.MaxInt32, "is not an integer of 32 bits")

@@ -1,4 +1,7 @@
 // Package rows converts JSON records into the rows of Parquet files.
+//
+// Parquet stores nested data as flat leaf columns. Each value there has two levels. Its definition level counts the
+// optional or repeated fields on its path that are present. Its repetition level says which list or map gets a new item.
 package rows
 
 import (
@@ -90,6 +93,7 @@ func NewConverter(s *columns.Schema, gsr bool) *Converter {
 	return c
 }
 
+// plan returns the node of a field, and adds its leaf columns to c.row. The levels are those of the field's parent.
 func (c *Converter) plan(f *columns.Field, definition, repetition int) *node {
 	if !f.Required {
 		definition++
@@ -101,7 +105,8 @@ func (c *Converter) plan(f *columns.Field, definition, repetition int) *node {
 	}
 	for _, member := range f.Fields {
 		child := c.plan(member, definition, repetition)
-		n.children, n.byName[member.Name] = append(n.children, child), child
+		n.children = append(n.children, child)
+		n.byName[member.Name] = child
 	}
 	if f.Fields == nil {
 		c.row = append(c.row, nil)
@@ -154,7 +159,10 @@ func (c *Converter) Convert(record []byte) (Row, *Problem) {
 	if p := c.value(c.root, jsonscan.Trim(text), 0); p != nil {
 		return Row{}, p
 	}
-	return Row{c.row[c.partition.first][0].Int64(), len(text) + 8*c.values, c.row, c.unknown, c.unknownCount}, nil
+	return Row{
+		Micros: c.row[c.partition.first][0].Int64(), Size: len(text) + 8*c.values,
+		columns: c.row, unknown: c.unknown, unknownCount: c.unknownCount,
+	}, nil
 }
 
 // unwrap removes the registry's header: a version, a compression, and the UUID of the schema.

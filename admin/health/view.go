@@ -258,7 +258,7 @@ func (v *View) Raft() (r Raft) {
 		if st == nil {
 			continue
 		}
-		if st.Term > r.Term || st.Term == r.Term && r.Leader == "" {
+		if st.Term > r.Term || (st.Term == r.Term && r.Leader == "") {
 			r.Term, r.Leader = st.Term, st.LeaderNode
 		}
 		r.Wait = cmp.Or(r.Wait, st.VotersWait)

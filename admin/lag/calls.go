@@ -99,7 +99,7 @@ func (c Cluster) listTables(ctx context.Context, only string) ([]*pb.Table, erro
 	}
 	r, err := c.lease(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_ListTables{ListTables: true}})
 	return slices.DeleteFunc(slices.Clone(r.GetTables()), func(t *pb.Table) bool {
-		return strings.HasPrefix(t.Name, leasestore.OwnPrefix) || only != "" && only != t.Name
+		return strings.HasPrefix(t.Name, leasestore.OwnPrefix) || (only != "" && only != t.Name)
 	}), err
 }
 

@@ -257,7 +257,7 @@ func (n *Consumer) setLag(m *metadata.View, row *Shard, shard *pb.Shard, p *prob
 		row.Lag = &Lag{}
 	case row.State == Foreign || row.next > p.answer.HighWatermark:
 		row.State, n.Problem = Foreign, foreignProblem(row.Number, n.Stream)
-	case p.answer.HighWatermark == 0 || row.State == Unknown && p.answer.Start == p.answer.HighWatermark:
+	case p.answer.HighWatermark == 0 || (row.State == Unknown && p.answer.Start == p.answer.HighWatermark):
 		row.Lag = &Lag{}
 	case row.State == Unknown:
 	default:

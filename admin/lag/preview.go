@@ -141,7 +141,7 @@ func (n *Consumer) affectedBy(s *metadata.Stream, cuts map[uint32]cut) Affected 
 			continue
 		}
 		unknown := removed == cut{}
-		if row.Lag == nil || unknown && row.Lag.Records > 0 {
+		if row.Lag == nil || (unknown && row.Lag.Records > 0) {
 			a.Unknown = true
 		} else {
 			a.Records += min(row.Lag.Records, metadata.RecordsIn(s.Shard(row.Number), max(row.next, removed.from), removed.to))

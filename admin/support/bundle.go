@@ -100,7 +100,7 @@ func (b *Bundle) AddMetadata(name string, v *metadata.View) {
 	Withhold(all)
 	eachMessage(all, func(m protoreflect.Message) {
 		m.Range(func(f protoreflect.FieldDescriptor, _ protoreflect.Value) bool {
-			if f.Kind() == protoreflect.BytesKind || f.IsMap() && f.MapValue().Kind() == protoreflect.BytesKind {
+			if f.Kind() == protoreflect.BytesKind || (f.IsMap() && f.MapValue().Kind() == protoreflect.BytesKind) {
 				m.Clear(f)
 			}
 			return true

@@ -45,7 +45,7 @@ func answerAsset(r *transport.Request) transport.Reply {
 	}
 	name = cmp.Or(name, "index.html")
 	file, ok := assets()[name]
-	if !ok || r.Method != http.MethodGet && r.Method != http.MethodHead {
+	if !ok || (r.Method != http.MethodGet && r.Method != http.MethodHead) {
 		return errorReply(refuse(http.StatusNotFound, "UnknownRoute", "The console is at %s.", PagePath))
 	}
 	reply := transport.Reply{

@@ -32,7 +32,7 @@ func visibleChannels(c *operation.Call, stream string, consumers []shownConsumer
 	m := c.Metacache.Load()
 	list := []shownChannel{}
 	for source, ch := range m.Channels {
-		if metadata.IsDeleted(source.Stream) || stream != "" && stream != source.Name {
+		if metadata.IsDeleted(source.Stream) || (stream != "" && stream != source.Name) {
 			continue
 		}
 		arn := address.ChannelARN(c.Region(), m.Cluster.GetAccountId(), ch.Id)

@@ -166,7 +166,7 @@ func (r *cborReader) stringBody(major, info byte, size uint64) ([]byte, bool) {
 			return nil, false
 		}
 		chunk, ok := r.stringBody(major, chunkInfo, size)
-		if !ok || major == cborText && !utf8.Valid(chunk) {
+		if !ok || (major == cborText && !utf8.Valid(chunk)) {
 			return nil, false
 		}
 		s = append(s, chunk...)

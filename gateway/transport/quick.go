@@ -529,7 +529,7 @@ func (h *quickHead) parse(b []byte) bool {
 		}
 		if len(name) <= len(lower) {
 			known := lower[:len(name)]
-			if isForeign(known) || isSingle(known) && (len(value) == 0 || findField(h, name) != nil) {
+			if isForeign(known) || (isSingle(known) && (len(value) == 0 || findField(h, name) != nil)) {
 				return false
 			}
 			switch string(known) {

@@ -48,7 +48,7 @@ func (l Load) Starts(ctx context.Context, began time.Time, connection, records i
 		// The connections' requests are spread over the interval.
 		due := began.Add(interval * time.Duration(connection) / time.Duration(l.Connections))
 		// On a busy machine, a short run can be over before its first request. That request is still sent.
-		for first := connection == 0; ctx.Err() == nil || first && ctx.Err() == context.DeadlineExceeded; due = due.Add(interval) {
+		for first := connection == 0; ctx.Err() == nil || (first && ctx.Err() == context.DeadlineExceeded); due = due.Add(interval) {
 			first = false
 			start := time.Now()
 			if due.After(start) {
@@ -203,7 +203,7 @@ func (w *writer) acknowledge(seq uint64, r putResult) {
 }
 
 // lessSequence reports whether a is numerically less than b. "" is less than every number.
-func lessSequence(a, b string) bool { return len(a) < len(b) || len(a) == len(b) && a < b }
+func lessSequence(a, b string) bool { return len(a) < len(b) || (len(a) == len(b) && a < b) }
 
 // result returns what run has measured, even with an error. With Load.Verify it first reads everything back.
 func (p *puts) result(ctx context.Context, mode string) (*Result, error) {

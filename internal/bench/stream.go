@@ -256,5 +256,5 @@ func (c *cursor) next(ctx context.Context, yield func(client.Got)) (caughtUp boo
 		return false, fmt.Errorf("GetRecords: a response that can't be read: %.80q", answer)
 	}
 	c.iterator = string(got.Next)
-	return c.iterator == "" || isEmpty && got.BehindMillis == 0, nil
+	return c.iterator == "" || (isEmpty && got.BehindMillis == 0), nil
 }

@@ -48,7 +48,7 @@ func (d Dir) appendKeys(keys []string, prefix, after string) ([]string, error) {
 		if e.IsDir() {
 			name += "/"
 		}
-		if name > after || e.IsDir() && strings.HasPrefix(after, name) {
+		if name > after || (e.IsDir() && strings.HasPrefix(after, name)) {
 			names = append(names, name)
 		}
 	}

@@ -25,7 +25,7 @@ func (o Object) Cold() bool {
 // Refused reports whether the error of a read is about the object, so that a retry would fail too.
 func Refused(err error) bool {
 	r, answered := errors.AsType[*refusal](err)
-	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || answered && strings.HasPrefix(r.code, "KMS.")
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || (answered && strings.HasPrefix(r.code, "KMS."))
 }
 
 // Probe returns the error that a Get of a listed object would return, without a download.

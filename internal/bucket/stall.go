@@ -32,7 +32,7 @@ func (l *stallLimits) of(operation string, attempt int) time.Duration {
 		return completionStall
 	}
 	until, wasSlow := l.slowUntil.Load(operation)
-	if attempt > quickAttempts || wasSlow && time.Now().Before(until.(time.Time)) {
+	if attempt > quickAttempts || (wasSlow && time.Now().Before(until.(time.Time))) {
 		return longStall
 	}
 	return shortStall

@@ -85,7 +85,7 @@ func (t Trial) writeParts(ctx context.Context, b *s3Bucket) error {
 	})
 	r, _ := errors.AsType[*refusal](err)
 	switch {
-	case err == nil || r != nil && r.code == "NoSuchBucket":
+	case err == nil || (r != nil && r.code == "NoSuchBucket"):
 		return err
 	case errors.Is(err, fs.ErrNotExist): // this is no refusal: a server may also have lost the upload
 		t.Lacks(fmt.Errorf("objects above 8 MiB may fail, because the store responds to a multipart upload with 404: %w", err))

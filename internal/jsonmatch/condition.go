@@ -166,5 +166,5 @@ func holds(operator string, order int) bool {
 	if order == 0 {
 		return operator != "!=" && strings.HasSuffix(operator, "=")
 	}
-	return operator == "!=" || operator[0] == '<' && order < 0 || operator[0] == '>' && order > 0
+	return operator == "!=" || (operator[0] == '<' && order < 0) || (operator[0] == '>' && order > 0)
 }

@@ -103,7 +103,7 @@ func (p Path) suggest(m *meter, docs [][]byte) string {
 	hasSimilar := func(parent []byte) bool {
 		for raw := range jsonscan.Members(parent) {
 			name := string(jsonscan.Text(raw))
-			if name == similar || similar == "" && typo.Between(strings.ToLower(name), wanted) {
+			if name == similar || (similar == "" && typo.Between(strings.ToLower(name), wanted)) {
 				similar = name
 				return true
 			}

@@ -112,7 +112,7 @@ func (c *comparer) holds(n *node, object []piece) bool {
 		hasLeaf = true
 		return n.values.contain(&c.meter, leaf)
 	}
-	if slices.ContainsFunc(value, func(p piece) bool { return inArrays(p.value, passes) }) || n.values.absent && !hasLeaf {
+	if slices.ContainsFunc(value, func(p piece) bool { return inArrays(p.value, passes) }) || (n.values.absent && !hasLeaf) {
 		return true
 	}
 	c.why = Mismatch{Path: n.path, Missing: len(value) == 0}

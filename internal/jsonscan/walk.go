@@ -18,7 +18,7 @@ func IsObject(value []byte) bool { return len(value) > 0 && value[0] == '{' }
 func IsArray(value []byte) bool  { return len(value) > 0 && value[0] == '[' }
 func IsString(value []byte) bool { return len(value) > 0 && value[0] == '"' }
 func IsNumber(value []byte) bool {
-	return len(value) > 0 && (value[0] == '-' || '0' <= value[0] && value[0] <= '9')
+	return len(value) > 0 && (value[0] == '-' || ('0' <= value[0] && value[0] <= '9'))
 }
 
 // Members yields the names and values of an object, both as written. It yields nothing for other values.

@@ -90,7 +90,7 @@ func (c *call) checkPaths(paths ...*pb.Path) *pb.LeaseFailure {
 			return malformed("path")
 		}
 		for _, step := range p.Steps {
-			if step == nil || step.Name != "" && step.Index != 0 {
+			if step == nil || (step.Name != "" && step.Index != 0) {
 				return malformed("path")
 			}
 		}

@@ -41,7 +41,7 @@ func Decode(data []byte) (*pb.Item, error) {
 		name, rest := cutField(attribute)
 		value, rest := cutField(rest)
 		a, v := &attributes[i], &values[i]
-		if len(value) == 0 || len(rest) > 0 || !decodeScalar(value, v) && proto.Unmarshal(value, v) != nil {
+		if len(value) == 0 || len(rest) > 0 || (!decodeScalar(value, v) && proto.Unmarshal(value, v) != nil) {
 			return nil, errEncoding
 		}
 		item.Attributes[i], a.Name, a.Value = a, string(name), v

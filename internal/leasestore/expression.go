@@ -91,8 +91,8 @@ func (c *call) holds(e *pb.Expression, item *pb.Value) bool {
 	case pb.Expression_KIND_BEGINS_WITH:
 		return texts && bytes.HasPrefix(a.Scalar, b.Scalar)
 	default: // contains
-		return texts && bytes.Contains(a.Scalar, b.Scalar) ||
-			memberType[a.Type] == b.Type && hasMember(a, b.Scalar) ||
+		return (texts && bytes.Contains(a.Scalar, b.Scalar)) ||
+			(memberType[a.Type] == b.Type && hasMember(a, b.Scalar)) ||
 			slices.ContainsFunc(a.List, func(v *pb.Value) bool { return equal(v, b) })
 	}
 }
@@ -175,7 +175,7 @@ func (c *call) outcome(u *pb.ItemUpdate, item *pb.Value) (*pb.Value, *pb.LeaseFa
 	if u.Action == pb.ItemUpdate_ACTION_ADD {
 		return add(old, v)
 	}
-	if !isSet(v.Type) || old != nil && old.Type != v.Type {
+	if !isSet(v.Type) || (old != nil && old.Type != v.Type) {
 		return nil, wrongOperand()
 	}
 	members := slices.DeleteFunc(slices.Clone(old.GetMembers()), func(m []byte) bool { return hasMember(v, m) })

@@ -149,7 +149,7 @@ func sortedPaths(paths []*pb.Path) []*pb.Path {
 // project returns the parts of v at the paths, or nil. The paths are sorted, and their first depth
 // steps lead to v.
 func project(v *pb.Value, paths []*pb.Path, depth int) *pb.Value {
-	if v == nil || len(paths) > 0 && len(paths[0].Steps) == depth {
+	if v == nil || (len(paths) > 0 && len(paths[0].Steps) == depth) {
 		return v
 	}
 	var attributes []*pb.Attribute

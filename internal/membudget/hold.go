@@ -60,7 +60,7 @@ func (h *Hold) IsContended() bool { return h.bytes > 0 && h.share.budget.Waiting
 // IsScarce reports whether the reservation holds bytes of a budget for which callers are waiting, or of which its share can't
 // get another half.
 func (h *Hold) IsScarce() bool {
-	return h.IsContended() || h.bytes > 0 && !h.share.Has(h.share.budget.Size/2)
+	return h.IsContended() || (h.bytes > 0 && !h.share.Has(h.share.budget.Size/2))
 }
 
 // StarvesOthers reports whether the reservation holds bytes for which a part that holds nothing is waiting.

@@ -77,7 +77,7 @@ func gunzip(data []byte, limit int) (plain []byte, ok bool) {
 		n, err := d.gzip.Read(plain[len(plain):cap(plain)])
 		plain = plain[:len(plain)+n]
 		switch {
-		case len(plain) > limit || err != nil && err != io.EOF:
+		case len(plain) > limit || (err != nil && err != io.EOF):
 			return data, false
 		case err == io.EOF:
 			return plain, true

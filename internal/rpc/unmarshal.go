@@ -186,7 +186,7 @@ func largeFieldOf(m protoreflect.Message, number protowire.Number, length, depth
 		return nil
 	}
 	f := m.Descriptor().Fields().ByNumber(number)
-	if f == nil || f.IsMap() || f.Kind() != protoreflect.BytesKind && f.Kind() != protoreflect.MessageKind {
+	if f == nil || f.IsMap() || (f.Kind() != protoreflect.BytesKind && f.Kind() != protoreflect.MessageKind) {
 		return nil
 	}
 	return f

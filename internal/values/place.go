@@ -86,7 +86,7 @@ func looksLikeServer(u *url.URL) bool {
 // IsLoopback reports whether a host is localhost or a loopback address. It resolves no name.
 func IsLoopback(host string) bool {
 	ip, err := netip.ParseAddr(host)
-	return strings.EqualFold(host, "localhost") || err == nil && ip.IsLoopback()
+	return strings.EqualFold(host, "localhost") || (err == nil && ip.IsLoopback())
 }
 
 // Path replaces a leading ~ by the home directory. A shell does not do that in files or after =.

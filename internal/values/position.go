@@ -42,7 +42,7 @@ const AfterPrefix = "after:"
 // IsSequence reports whether s is meant as a SequencePosition: it has AfterPrefix, or more digits than any Unix time.
 func IsSequence(s string) bool {
 	number, after := cutAfter(s)
-	return after || len(number) > 20 && strings.Trim(number, "0123456789") == ""
+	return after || (len(number) > 20 && strings.Trim(number, "0123456789") == "")
 }
 
 // SequencePosition reads a sequence number, with or without AfterPrefix.

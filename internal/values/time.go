@@ -62,7 +62,7 @@ func Time(s string, now time.Time) (time.Time, error) {
 func IsDay(s string) bool {
 	s = strings.ToUpper(strings.TrimSpace(s))
 	m := dateForm().FindStringSubmatch(s)
-	return m != nil && m[4] == "" || s == "TODAY" || s == "YESTERDAY"
+	return (m != nil && m[4] == "") || s == "TODAY" || s == "YESTERDAY"
 }
 
 // Instant reads a date with or without a time and a zone, or Unix seconds or milliseconds.

@@ -128,7 +128,7 @@ func (t Target) addFlags(words []string) []string {
 		return slices.Insert(words, end, flags...)
 	}
 	add("--profile", t.Profile)
-	if route == Brokers || route == Either && t.PrefersBrokers || has("--broker") {
+	if route == Brokers || (route == Either && t.PrefersBrokers) || has("--broker") {
 		add("--broker", t.Broker)
 		add("--certs", t.Certs)
 	} else {

@@ -140,7 +140,7 @@ func completeCommand(n *kong.Node, prefix string) (lines []string) {
 // completeArgument completes the positional argument with the given index.
 func completeArgument(n *kong.Node, index int, prefix string) []string {
 	for i, p := range n.Positional {
-		if i == index || i < index && p.IsCumulative() {
+		if i == index || (i < index && p.IsCumulative()) {
 			return completeValue(p, prefix)
 		}
 	}

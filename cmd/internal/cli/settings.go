@@ -43,7 +43,7 @@ var safeguards = []string{"partition-key", "key-field", "key-regexp", "max-recei
 // checkSafeguards returns an error if only an environment variable asks for a safeguard, which the command would then omit.
 func checkSafeguards(command *kong.Context) error {
 	for _, f := range command.Flags() {
-		isSafeguard := slices.Contains(safeguards, f.Name) || f.Name == "from" && command.Selected().Name == "create"
+		isSafeguard := slices.Contains(safeguards, f.Name) || (f.Name == "from" && command.Selected().Name == "create")
 		variable := "SHARDSTREAM_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
 		isGiven := IsOnCommandLine(command, f) || (f.Name == "partition-key" && OriginOf(command, "key").Rank == ByFlag)
 		if isSafeguard && os.Getenv(variable) != "" && !isGiven {

@@ -142,7 +142,7 @@ func (n *notation) plain(cell string) (string, error) {
 	return strings.Map(func(c rune) rune {
 		if c == n.mark {
 			return '.'
-		} else if c == '-' || '0' <= c && c <= '9' {
+		} else if c == '-' || ('0' <= c && c <= '9') {
 			return c
 		}
 		return -1

@@ -122,7 +122,7 @@ func (c *recoverCmd) recoverNode(e *cli.Env, v *health.View) error {
 		return cmp.Or(c.printJSON(e.Stdout, report),
 			fmt.Errorf("%s is offline, but has no corrupt records to discard: see the node's log", offline[0].Title))
 	}
-	if len(report.Corruption) == 0 || c.JSON && !c.isUnattended() {
+	if len(report.Corruption) == 0 || (c.JSON && !c.isUnattended()) {
 		return c.printJSON(e.Stdout, report)
 	}
 	records := uint64(0)
@@ -260,7 +260,7 @@ func (c *recoverCmd) recoverCluster(e *cli.Env, v *health.View) error {
 		return cmp.Or(c.printJSON(e.Stdout, report),
 			fmt.Errorf("%s can't be recovered yet; nothing was changed", text.Plural(len(report.Shards), "offline shard")))
 	}
-	if len(ready) == 0 || c.JSON && !c.isUnattended() {
+	if len(ready) == 0 || (c.JSON && !c.isUnattended()) {
 		return cmp.Or(c.printJSON(e.Stdout, report), unrecovered(v, len(report.Shards)-len(ready)))
 	}
 	if err := c.acceptRecords(e, report.Accepting, uncounted); err != nil {

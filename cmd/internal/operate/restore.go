@@ -230,7 +230,7 @@ func (c *RestoreCmd) list(e *cli.Env, b bucket.Bucket) error {
 		return fmt.Errorf("there is no backup in %s", c.Location)
 	case c.Long && c.JSON:
 		return cli.PrintJSON(e.Stdout, entries)
-	case c.Long || !c.JSON && text.IsTerminal(e.Stdout):
+	case c.Long || (!c.JSON && text.IsTerminal(e.Stdout)):
 		return printBackups(e.Stdout, entries)
 	}
 	var names []string

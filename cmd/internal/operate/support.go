@@ -166,7 +166,7 @@ func brokerProcess(id *mtls.Identity, node, address string) support.Process {
 func (c *SupportBundleCmd) gateways(ctx context.Context) (list []support.Process, err error) {
 	for _, endpoint := range slices.Compact(slices.Sorted(slices.Values(c.Gateway))) {
 		u, err := url.Parse(endpoint)
-		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
+		if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
 			return nil, cli.Usagef("--gateway %s: want http://HOST:PORT or https://HOST:PORT, the address of the Kinesis API", endpoint)
 		}
 		client, err := sdk.Connect(ctx, sdk.Target{Endpoint: endpoint, Region: c.Region, Profile: c.Profile})

@@ -98,7 +98,7 @@ func (s *supervisor) watch() {
 			s.startAgain(p)
 		case fault := <-s.requests:
 			for _, p := range s.processes {
-				if p.name == fault.Node || fault.Node == "" && p.fault.Kind != "" {
+				if p.name == fault.Node || (fault.Node == "" && p.fault.Kind != "") {
 					s.setFault(p, fault)
 				}
 			}

@@ -251,7 +251,7 @@ func (s *Search) fetch(ctx context.Context, cursor, order []byte, steps chan<- s
 }
 
 func (s *Search) isLast(a searchAnswer, found int64) bool {
-	return a.Done || s.Count > 0 && found >= s.Count
+	return a.Done || (s.Count > 0 && found >= s.Count)
 }
 
 func (s *Search) drawProgress() (stop func()) {

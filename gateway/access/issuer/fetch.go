@@ -95,7 +95,7 @@ func (s server) discover(ctx context.Context, base string) (name string, keys []
 		found.Keys = base + "/openid/v1/jwks" // jwks_uri is an address for outsiders, and must not get the pod's token
 	case found.Issuer != base:
 		return "", nil, fmt.Errorf("the issuer calls itself %.200q, and its url must be exactly that", found.Issuer)
-	case err != nil || !isSafe(keysAt) || keysAt.Scheme == "http" && !strings.HasPrefix(base, "http:"):
+	case err != nil || !isSafe(keysAt) || (keysAt.Scheme == "http" && !strings.HasPrefix(base, "http:")):
 		return "", nil, fmt.Errorf("its jwks_uri %.200q does not use https", found.Keys)
 	}
 	if text, err = s.get(ctx, found.Keys); err != nil {

@@ -109,7 +109,7 @@ func parseClause(operatorName string, test entry) (clause, error) {
 		matchers = append(matchers, m)
 	}
 	// Each key has at most one value, so ForAllValues and ForAnyValue differ only for a missing key.
-	ifMissing := ifExists || forAll || op.negated && !forAny
+	ifMissing := ifExists || forAll || (op.negated && !forAny)
 	return func(r Request, deny bool) bool {
 		f := k.of(r)
 		if r.Case != Actual && varies(test.name, f) {

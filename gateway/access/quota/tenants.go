@@ -75,7 +75,7 @@ type pattern struct {
 }
 
 func (p pattern) matches(name string) bool {
-	return name == p.prefix || p.wild && strings.HasPrefix(name, p.prefix)
+	return name == p.prefix || (p.wild && strings.HasPrefix(name, p.prefix))
 }
 
 // Owner returns the tenant that owns a stream name, or nil.

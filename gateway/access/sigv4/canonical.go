@@ -127,7 +127,7 @@ func isFieldName(name []byte) bool {
 		return true
 	}
 	for _, c := range name {
-		if c <= ' ' || c >= 0x7f || c == ':' || 'A' <= c && c <= 'Z' {
+		if c <= ' ' || c >= 0x7f || c == ':' || ('A' <= c && c <= 'Z') {
 			return false
 		}
 	}

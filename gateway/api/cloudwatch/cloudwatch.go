@@ -49,7 +49,7 @@ func protocolOf(r *transport.Request) protocol {
 }
 
 func serves(r *transport.Request) bool {
-	return protocolOf(r) != query || awsquery.IsFor(r, service, version) || awsquery.IsForm(r) && isCompressed(r)
+	return protocolOf(r) != query || awsquery.IsFor(r, service, version) || (awsquery.IsForm(r) && isCompressed(r))
 }
 
 func isCompressed(r *transport.Request) bool {

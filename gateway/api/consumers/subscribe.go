@@ -414,7 +414,7 @@ func (s *subscription) awaitEnd(until time.Time) {
 			return true
 		}
 		shard := v.Shard(number)
-		return shard == nil || shard.State != pb.ShardState_SHARD_STATE_OPEN && shard.State != pb.ShardState_SHARD_STATE_SEALING
+		return shard == nil || (shard.State != pb.ShardState_SHARD_STATE_OPEN && shard.State != pb.ShardState_SHARD_STATE_SEALING)
 	})
 	if err != nil {
 		return

@@ -147,7 +147,7 @@ func (c *Call) auditedName(r permission.ResourceRef) string {
 // the end, because a client may have swapped its access key and its secret.
 func (c *Call) unverifiedKey() string {
 	key := sigv4.UnverifiedOf(c.Query, c.Header).AccessKey
-	if key == "" || c.Config.Credentials != nil && c.Config.Credentials().Find([]byte(key)) != nil {
+	if key == "" || (c.Config.Credentials != nil && c.Config.Credentials().Find([]byte(key)) != nil) {
 		return key
 	}
 	return "..." + key[len(key)-min(4, len(key)/2):]

@@ -101,7 +101,7 @@ func (c *Call) AuthorizeStream(name, arn string) *kinesis.Error {
 // authorizeInput authorizes a call by its decoded input. failure is the decoder's
 // error, if any. A denial takes precedence over a type error in the input.
 func (c *Call) authorizeInput(in any, failure *kinesis.Error) *kinesis.Error {
-	if c.who == nil || failure != nil && !failure.CapitalM {
+	if c.who == nil || (failure != nil && !failure.CapitalM) {
 		return failure // a malformed body takes precedence over a denial
 	}
 	m, unready := c.Cached()

@@ -108,7 +108,7 @@ func (c *cache) add(key cacheKey, added chunk) {
 	s.chunks = append(s.chunks, added)
 	c.cost += added.cost
 	// A shard's used chunks must not push out the newest chunks of other shards.
-	for len(s.chunks) > maxChunks || len(s.chunks) > 2 && c.cost > c.limit {
+	for len(s.chunks) > maxChunks || (len(s.chunks) > 2 && c.cost > c.limit) {
 		c.dropChunkLocked(s)
 	}
 	c.evictLocked()

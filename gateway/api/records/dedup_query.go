@@ -49,7 +49,7 @@ func needsDedupQuery(c *operation.Call, v *metadata.Stream) bool {
 // mayRemember reports whether a closed shard may remember a batch or a takeover. The shards between
 // the parents and the children of a reshard have no replicas to ask.
 func mayRemember(c *operation.Call, v *metadata.Stream, s *pb.Shard) bool {
-	return s.FinalOffset > 0 || s.Leader != 0 && needsDedupQuery(c, v)
+	return s.FinalOffset > 0 || (s.Leader != 0 && needsDedupQuery(c, v))
 }
 
 // refresh updates the cached metadata for a retry, because the first attempt's gateway may have

@@ -253,7 +253,7 @@ const maxShortSequence = 39
 func mayOrder(c *operation.Call, m *metadata.View, v *metadata.Stream, account, number string) *kinesis.Error {
 	invalid := kinesis.InvalidOrderingSequence(number, v.Name, account)
 	n, err := stream.ParseSequence(number)
-	if err != nil || n.Version == 0 && len(number) > maxShortSequence {
+	if err != nil || (n.Version == 0 && len(number) > maxShortSequence) {
 		return invalid
 	}
 	if n.Arrival <= c.Clock.LatestMs()/1000 {

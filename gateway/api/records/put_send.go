@@ -129,7 +129,7 @@ func (p *put) resumeRefused(old, now *metadata.Stream) {
 // longer returns the kind for which a request waits longer, or 0 if both are 0.
 // Offline has the shortest wait.
 func longer(a, b stream.Kind) stream.Kind {
-	if a == 0 || a == stream.Offline && b != 0 {
+	if a == 0 || (a == stream.Offline && b != 0) {
 		return b
 	}
 	return a

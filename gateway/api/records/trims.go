@@ -20,7 +20,7 @@ func reportTrim(c *operation.Call, t leaders.Target, from stream.Offset, p shard
 	first := stream.Offset(p.First())
 	v, skipped := t.Stream, first > from
 	// The shard leader can know of a trim before this gateway does.
-	if skipped || first > 0 && wanted == kinesis.TrimsLatest {
+	if skipped || (first > 0 && wanted == kinesis.TrimsLatest) {
 		m, failure := c.Linearizable()
 		if failure != nil {
 			return nil, failure

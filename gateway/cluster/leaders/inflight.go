@@ -88,7 +88,7 @@ func (c *NodeCall) isRouted(v *metadata.Stream) bool {
 	if v == nil {
 		return true
 	}
-	if !c.Stream.IsSame(v) || c.Stays != nil && !c.Stays(v) {
+	if !c.Stream.IsSame(v) || (c.Stays != nil && !c.Stays(v)) {
 		return false
 	}
 	return !slices.ContainsFunc(c.Shards, func(number uint32) bool {

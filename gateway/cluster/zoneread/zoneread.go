@@ -117,7 +117,7 @@ func timeoutFor(bytes int) time.Duration {
 // hasEnded also looks at the clock, because a broker can report a deadline before the context's timer fires.
 func hasEnded(ctx context.Context) bool {
 	deadline, ok := ctx.Deadline()
-	return ctx.Err() != nil || ok && time.Until(deadline) <= 0
+	return ctx.Err() != nil || (ok && time.Until(deadline) <= 0)
 }
 
 func (r *Reader) count(outcome string) { r.Outcomes.WithLabelValues(outcome).Inc() }

@@ -45,7 +45,7 @@ func NewBudget() *Budget {
 func (b *Budget) admit(key string) *kinesis.Error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.steps == maxGatewaySteps || key != "" && b.byKey[key] == maxKeySteps {
+	if b.steps == maxGatewaySteps || (key != "" && b.byKey[key] == maxKeySteps) {
 		const message = "This access key or gateway runs too many searches at once. Wait a moment, or stop another search."
 		return &kinesis.Error{Status: http.StatusTooManyRequests, Code: "TooManySearches", Message: message}
 	}

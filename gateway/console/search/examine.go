@@ -82,7 +82,7 @@ func (w *scanner) examine(ctx context.Context, origin stream.Origin, u *payload.
 	}
 	switch {
 	case passes == invert:
-	case invert && (isUndecoded || hasKey && !w.filter.CanRuleOut(u.Data)):
+	case invert && (isUndecoded || (hasKey && !w.filter.CanRuleOut(u.Data))):
 		isUndecoded = true
 		w.untested.CompareAndSwap(nil, new(w.sequence(origin)))
 	case w.values != nil:

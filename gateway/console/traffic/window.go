@@ -118,5 +118,5 @@ func shardIn(view *metadata.View, id stream.ShardID) *pb.Shard {
 
 func (s *Sample) isHotter(a, b stream.ShardID) bool {
 	more := s.shards[a].demand() - s.shards[b].demand()
-	return more > 0 || more == 0 && a.Number < b.Number
+	return more > 0 || (more == 0 && a.Number < b.Number)
 }

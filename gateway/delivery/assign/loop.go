@@ -153,7 +153,7 @@ func (l *loop) round(ctx context.Context, view *metadata.View) error {
 func (l *loop) stopUnwanted(tasks map[string]Task) {
 	for id, a := range l.held {
 		t, exists := tasks[id]
-		if exists && !t.CanRun || !exists && l.cfg.Interruptible {
+		if (exists && !t.CanRun) || (!exists && l.cfg.Interruptible) {
 			a.Stop()
 		}
 	}

@@ -151,7 +151,7 @@ func updateChannel(c *operation.Call, set *deliveryroles.Set, in *kinesis.Update
 	if failure != nil {
 		return nil, failure
 	}
-	if objects != nil && ch.Settings.GetObjects() == nil || table != nil && ch.Settings.GetTable() == nil {
+	if (objects != nil && ch.Settings.GetObjects() == nil) || (table != nil && ch.Settings.GetTable() == nil) {
 		return nil, kinesis.Validation("The destination configuration does not match the channel's destination type " + destinationType(ch.Settings) + ".")
 	}
 	if l := in.LoggingConfiguration; l != nil {

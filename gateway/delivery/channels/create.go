@@ -242,7 +242,7 @@ func resolveDestination(c *operation.Call, set *deliveryroles.Set, ch *pb.Channe
 func startOf(tags map[string]string, standby bool) (kind string, _ kinesis.Timestamp, _ *kinesis.Error) {
 	from, tagged := tags[delivery.FromTag]
 	switch {
-	case !tagged && standby || from == "trim-horizon":
+	case (!tagged && standby) || from == "trim-horizon":
 		return kinesis.ShardIteratorTypeTrimHorizon, 0, nil
 	case !tagged || from == "latest":
 		return kinesis.ShardIteratorTypeLatest, 0, nil

@@ -298,7 +298,7 @@ func checkCatalog(c Catalog) error {
 	case c == Catalog{}:
 	case c.URL == "":
 		return missingValue(wantURLs)
-	case !isServer(c.URL) || c.TokenURL != "" && !isServer(c.TokenURL):
+	case !isServer(c.URL) || (c.TokenURL != "" && !isServer(c.TokenURL)):
 		return errors.New(wantURLs)
 	case c.DefaultWarehouse && c.Warehouse != "":
 		return errors.New("give either warehouse or default-warehouse")

@@ -39,7 +39,7 @@ func Settings(c *operation.Call, roles *deliveryroles.Set, name string, in mirro
 		v = &metadata.Stream{Stream: &pb.Stream{Name: name}}
 	}
 	if v.Mirror != nil {
-		if v.Mirror.RoleArn != mirror.RoleArn || in.Source != "" && in.Source != v.Mirror.Source {
+		if v.Mirror.RoleArn != mirror.RoleArn || (in.Source != "" && in.Source != v.Mirror.Source) {
 			return nil, conflict(kinesis.CodeResourceInUse, "Stream %s is a mirror with another role or source.", name)
 		}
 		mirror = v.Mirror

@@ -96,7 +96,7 @@ func (w viewer) redactNames(status *pb.MirrorStatus, deliveries []metadata.Deliv
 		}
 	}
 	for _, lack := range status.GetInventory().GetLacks() {
-		isVisible := w.seesAll(lack.Kind) || lack.Kind == mirrorcheck.MissingTable && w.seesTable(lack.Name)
+		isVisible := w.seesAll(lack.Kind) || (lack.Kind == mirrorcheck.MissingTable && w.seesTable(lack.Name))
 		if !isVisible {
 			lack.Name = ""
 		}

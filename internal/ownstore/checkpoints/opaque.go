@@ -26,7 +26,7 @@ func Probes(request *pb.LeaseRequest) bool {
 
 func namesValue(e *pb.Expression) bool {
 	steps := e.GetPath().GetSteps()
-	return len(steps) > 0 && steps[0].Name == "value" || slices.ContainsFunc(e.GetArguments(), namesValue)
+	return (len(steps) > 0 && steps[0].Name == "value") || slices.ContainsFunc(e.GetArguments(), namesValue)
 }
 
 // Edit changes the checkpoints in the response to a read.

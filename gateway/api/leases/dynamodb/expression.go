@@ -144,9 +144,9 @@ func (p *parser) begin(member, text string) {
 	p.next()
 }
 
-func isLetter(c rune) bool { return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' }
+func isLetter(c rune) bool { return ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') }
 
-func inWord(c rune) bool { return isLetter(c) || '0' <= c && c <= '9' || c == '_' }
+func inWord(c rune) bool { return isLetter(c) || ('0' <= c && c <= '9') || c == '_' }
 
 // rest returns the text from the next token on.
 func (p *parser) rest() string { return strings.TrimLeft(p.text[p.end:], " \t\r\n") }

@@ -139,7 +139,7 @@ var (
 
 // accepts reports whether the action ADD or DELETE can take v.
 func accepts(action string, v *pb.Value) bool {
-	return slices.Contains(setTypes, v.Type) || action == "ADD" && v.Type == pb.Value_TYPE_N
+	return slices.Contains(setTypes, v.Type) || (action == "ADD" && v.Type == pb.Value_TYPE_N)
 }
 
 func greater(a, b *pb.Value) bool {

@@ -142,7 +142,7 @@ func (s *sink) name() string {
 func (a *attempt) load(ctx context.Context) error {
 	t, err := a.client.Load(ctx)
 	existed := a.table != nil || a.Channel.GetTotals().GetRecords() > 0
-	foreign := t != nil && (t.Properties[ownerProperty] != a.Channel.GetId() || a.table != nil && a.table.UUID != t.UUID)
+	foreign := t != nil && (t.Properties[ownerProperty] != a.Channel.GetId() || (a.table != nil && a.table.UUID != t.UUID))
 	switch {
 	case err != nil:
 		return err

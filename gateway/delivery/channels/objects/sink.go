@@ -202,7 +202,7 @@ var (
 // check returns why data does not have the format, or nil.
 func check(format string, data []byte) *delivery.Problem {
 	switch {
-	case format == "BYTE_ARRAY" || format == "JSON" && jsonscan.Rules{UTF8: true}.Valid(data):
+	case format == "BYTE_ARRAY" || (format == "JSON" && jsonscan.Rules{UTF8: true}.Valid(data)):
 		return nil
 	case !utf8.Valid(data):
 		return notUTF8

@@ -61,7 +61,7 @@ func ParseFilters(patterns []string) (all Filters, err error) {
 func (all Filters) Check() error {
 	for i, f := range all {
 		for _, field := range f.Fields {
-			if strings.HasPrefix(field.Path, "partitionKey.") || field.Path == "partitionKey" && !field.TakesText {
+			if strings.HasPrefix(field.Path, "partitionKey.") || (field.Path == "partitionKey" && !field.TakesText) {
 				return fmt.Errorf(
 					`filter %d can find no value for %q, because a partition key is always a string: write {"partitionKey":["7"]}`, i+1, field.Path)
 			}

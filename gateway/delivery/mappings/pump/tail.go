@@ -77,7 +77,7 @@ func (t *tail) close() {
 func (s *shard) awaitEvent(offset uint64, behind bool, limit time.Duration) *pb.TailEvent {
 	t := &s.tail
 	hasMore := offset < t.highWatermark
-	if !t.isLive || offset != t.next || behind && !hasMore {
+	if !t.isLive || offset != t.next || (behind && !hasMore) {
 		return nil
 	}
 	t.isLive = false // until the scan has used the event

@@ -109,7 +109,7 @@ func (c *comparer) matchStandbys(inventory source.Inventory, next *pb.MirrorInve
 		})
 		switch {
 		case len(counterparts) > 0:
-			hasFollowed := d.Followed && d.Carried == nil || previous[d.ID] != 0
+			hasFollowed := (d.Followed && d.Carried == nil) || previous[d.ID] != 0
 			matched = append(matched, standby{d, counterparts, hasFollowed})
 		case slices.Contains(inventory.Hidden, d.Kind):
 			err = redact.Public(fmt.Errorf("the role's key may not see the source's %ss", d.Kind))

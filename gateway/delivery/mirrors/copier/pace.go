@@ -150,7 +150,7 @@ func (s *shard) pollInterval(page *polledPage) time.Duration {
 		return refreshPause
 	case page.isFull:
 		return 0
-	case page.hasCaughtUp() || page.atTip && !page.isFirst:
+	case page.hasCaughtUp() || (page.atTip && !page.isFirst):
 		return s.mirror.pollInterval()
 	}
 	return s.shortPause()

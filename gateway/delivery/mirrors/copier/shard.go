@@ -65,7 +65,7 @@ type copied struct {
 
 // precedes ignores the arrival second of a number, because two records never share the rest.
 func (c *copied) precedes(n stream.SequenceNumber) bool {
-	return c.Created < n.Created || c.Created == n.Created && c.Counter < n.Counter
+	return c.Created < n.Created || (c.Created == n.Created && c.Counter < n.Counter)
 }
 
 func copyOf(o stream.Origin, key, data []byte) *copied {

@@ -80,7 +80,7 @@ func PlanRemoval(set definition.Set, asker policy.Request, history History, scop
 		for _, l := range slices.Backward(evaluator{set, r, asker}.lockouts(r.Policy)) {
 			s := statements[l.Statement-1]
 			isFromSource := contains(origin.Denies, digest(s))
-			if l.Denies == "" || scope == FromSource && !isFromSource {
+			if l.Denies == "" || (scope == FromSource && !isFromSource) {
 				continue
 			}
 			rest := withoutParts(s, evaluator{future, r, asker}.deniesAccount)

@@ -77,7 +77,7 @@ func Follow(source Source, local definition.Set, history History) Plan {
 			plan.Doubt = cmp.Or(plan.Doubt, fmt.Errorf("the policy of %s %w", r.Title(), err))
 			text, origin = r.Policy, before
 		}
-		origin.IsCopy = before.IsCopy || r.Kind == definition.KindFanOut && found && source.IsComplete
+		origin.IsCopy = before.IsCopy || (r.Kind == definition.KindFanOut && found && source.IsComplete)
 		plan.History.note(r, origin)
 		if text != r.Policy {
 			r.Policy = text

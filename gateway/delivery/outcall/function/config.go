@@ -96,5 +96,5 @@ func ValidName(name string) bool { return functionName.MatchString(name) }
 
 func validPort(port string) bool {
 	n, err := strconv.ParseUint(port, 10, 16)
-	return port == "" || err == nil && n > 0
+	return port == "" || (err == nil && n > 0)
 }

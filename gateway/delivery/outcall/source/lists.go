@@ -54,7 +54,7 @@ func (s *Stream) PublicInventory(ctx context.Context) Inventory {
 	policy, policyErr := s.policy(ctx, described.ARN, "stream "+s.Name)
 	inventory.HasPolicy = policy != ""
 	inventory.Hidden = slices.DeleteFunc(inventory.Hidden, func(kind string) bool {
-		return kind == mirrorcheck.MissingFanOut && consumersErr == nil || kind == mirrorcheck.MissingPolicy && policyErr == nil
+		return (kind == mirrorcheck.MissingFanOut && consumersErr == nil) || (kind == mirrorcheck.MissingPolicy && policyErr == nil)
 	})
 	return inventory
 }

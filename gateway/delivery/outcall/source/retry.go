@@ -32,5 +32,5 @@ func retryTransient(ctx context.Context, call func() error) error {
 
 func isTransient(err error) bool {
 	e, ok := errors.AsType[*Error](err)
-	return ok && e.transient && !e.Throttled || errors.Is(err, ErrUnreachable)
+	return (ok && e.transient && !e.Throttled) || errors.Is(err, ErrUnreachable)
 }

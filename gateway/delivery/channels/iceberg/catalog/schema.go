@@ -9,7 +9,7 @@ import (
 
 // IsS3Tables reports whether the catalog is that of Amazon S3 Tables, directly or through Glue.
 func (c Config) IsS3Tables() bool {
-	return c.SigningName == "s3tables" || c.SigningName == "glue" && strings.Contains(c.Warehouse, "s3tablescatalog")
+	return c.SigningName == "s3tables" || (c.SigningName == "glue" && strings.Contains(c.Warehouse, "s3tablescatalog"))
 }
 
 // SetSchema makes a schema the table's current one. lastID is the highest column id that the table has then had.

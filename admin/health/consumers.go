@@ -103,7 +103,8 @@ func (x *examiner) mirrors() {
 	list := x.v.Mirrors
 	if list == nil {
 		totals := x.v.LagTotals()
-		if list = mirrorcheck.MirrorsFromTotals(x.v.Meta, totals); totals == nil && len(list) > 0 {
+		list = mirrorcheck.MirrorsFromTotals(x.v.Meta, totals)
+		if totals == nil && len(list) > 0 {
 			x.noteOn(Consumer{Kind: lag.MirrorKind, Reason: lag.Unmeasured}, listMirrors,
 				"the state of mirrors is unknown: the leader of the metadata has not measured them")
 		}

@@ -138,7 +138,8 @@ func judgeDisks(disks []*Disk) *QuorumLoss {
 		case a.OldCopy:
 			d.State = DiskOldCopy
 		default:
-			if d.State = DiskSound; a.Votes {
+			d.State = DiskSound
+			if a.Votes {
 				m.usable++
 			}
 		}

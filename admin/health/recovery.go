@@ -169,7 +169,8 @@ func (l *Loss) compare(trimmed uint64) {
 		l.Copies[i].Shared = l.Copies[i].sharedWith(&newest)
 	}
 	committed, final := recordedEnd(l.shard)
-	if l.end = committed; !final {
+	l.end = committed
+	if !final {
 		l.end = max(committed, l.highest(func(c *Copy) uint64 { return c.End }))
 		committed = max(committed, l.highest(func(c *Copy) uint64 { return min(c.HW, c.Shared) }))
 	}

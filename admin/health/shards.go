@@ -208,7 +208,8 @@ func (x *examiner) stallRemedy(shard *pb.Shard, leader *pb.ReplicaStatus) string
 		}
 	}
 	do := "check the log and the disk of the leader, broker " + metadata.LeaderNode(shard)
-	if slices.Sort(awaited); len(awaited) > 0 {
+	slices.Sort(awaited)
+	if len(awaited) > 0 {
 		do += "; it waits for " + strings.Join(awaited, ", ") + ", so check the disks there, and the network in between"
 	}
 	return do

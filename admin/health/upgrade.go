@@ -67,7 +67,8 @@ func UpgradeOf(v *View) Upgrade {
 		row := UpgradeBroker{Node: b.NodeId, level: b.FeatureLevel}
 		if s := v.Nodes[b.NodeId].Status; s != nil && s.Incarnation == b.Incarnation {
 			row.Version, row.Knows = s.Version, cmp.Or(s.FeatureLevel, b.FeatureLevel)
-			if row.Holds = row.Knows > b.FeatureLevel && !s.FinishesUpgrade; row.Holds {
+			row.Holds = row.Knows > b.FeatureLevel && !s.FinishesUpgrade
+			if row.Holds {
 				u.State, u.HeldSinceMs = UpgradeHeld, min(cmp.Or(u.HeldSinceMs, s.HeldSinceMs), s.HeldSinceMs)
 			}
 		}

@@ -114,7 +114,8 @@ func fetchMetadata(ctx context.Context, tls *mtls.Identity, address string) (_ *
 		if err != nil {
 			return nil, 0, err
 		}
-		if step = append(step, e); !e.More {
+		step = append(step, e)
+		if !e.More {
 			if e.ClusterMs != 0 {
 				clockAhead = time.Since(time.UnixMilli(e.ClusterMs))
 			}

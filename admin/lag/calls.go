@@ -126,7 +126,8 @@ func (c Cluster) readTables(ctx context.Context, tables []*pb.Table, f Filter) (
 		var found [tablesAtOnce][]*application
 		var errs [tablesAtOnce]error
 		parallel.Each(some, tablesAtOnce, func(i int, t *pb.Table) {
-			if found[i], errs[i] = c.readTable(ctx, t, f); errs[i] == errNoTable {
+			found[i], errs[i] = c.readTable(ctx, t, f)
+			if errs[i] == errNoTable {
 				errs[i] = nil
 			}
 		})
@@ -189,7 +190,8 @@ func (c Cluster) readTable(ctx context.Context, t *pb.Table, f Filter) (apps []*
 		slices.SortFunc(a.leases, func(x, y shardLease) int { return cmp.Compare(x.shard, y.shard) })
 		name := cmp.Or(a.streamName, streamName)
 		a.findStream(c.Meta, name)
-		if c.narrowCandidates(ctx, a); a.stream != nil {
+		c.narrowCandidates(ctx, a)
+		if a.stream != nil {
 			name = a.stream.Name
 		}
 		return !f.matches(a.name, name)

@@ -173,7 +173,8 @@ func (c Cluster) loadMappings(ctx context.Context, store ownstore.Store, list []
 		if err == nil && oneByOne {
 			all, err = checkpoints.Store(timed).Load(ctx, n.Name)
 		}
-		if n.Mapping = stateOf(n.stored); err != nil {
+		n.Mapping = stateOf(n.stored)
+		if err != nil {
 			n.Problem = err.Error()
 			continue
 		}

@@ -152,7 +152,8 @@ func (n *mapping) stalls() (shards int, longest time.Duration) {
 		for _, parent := range n.stream.Shard(row.Number).Parents {
 			sinceMs = max(sinceMs, finishedMs[parent])
 		}
-		if finishedMs[row.Number] = n.nowMs; row.State == Finished {
+		finishedMs[row.Number] = n.nowMs
+		if row.State == Finished {
 			finishedMs[row.Number] = sinceMs
 		}
 		if row.Lag == nil || row.Error != "" {

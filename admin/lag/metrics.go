@@ -68,7 +68,8 @@ type measurement struct {
 // Run measures the lag while this process leads, until ctx ends.
 func (e *Exporter) Run(ctx context.Context) {
 	for pause := minPause; wait.For(ctx, pause) == nil; {
-		if pause = minPause; e.Leads() {
+		pause = minPause
+		if e.Leads() {
 			e.Refresh(ctx)
 			pause = e.last.Load().pause
 		}

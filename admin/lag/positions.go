@@ -147,7 +147,8 @@ func complete(s *metadata.Stream, known []Shard, durable bool) []Shard {
 			}
 		}
 		row := rows[shard.Number]
-		switch row.Number = shard.Number; {
+		row.Number = shard.Number
+		switch {
 		case row.State != "" && row.State != Unknown:
 		case row.State == "" && passed[shard.Number] && !waits:
 			row.State = Finished
@@ -156,7 +157,8 @@ func complete(s *metadata.Stream, known []Shard, durable bool) []Shard {
 		default:
 			row.State = Unknown
 		}
-		if rows[shard.Number] = row; metadata.IsListed(shard) {
+		rows[shard.Number] = row
+		if metadata.IsListed(shard) {
 			all = append(all, row)
 		}
 	}

@@ -86,7 +86,8 @@ func (c Cluster) findDeepestTrim(ctx context.Context, s *metadata.Stream, limit,
 	const least, closeEnough = 0.90, 0.91                     // of the limit, which keeps at least nine tenths of itself
 	cutoffMs = max(1, s.CreatedMs-2*metadata.MaxSourceSkewMs) // before all records, also copied ones
 	size, problem := c.BytesSince(ctx, s, cutoffMs)
-	if kept = size; size <= limit {
+	kept = size
+	if size <= limit {
 		return 0, size, kept, problem == ""
 	}
 	for highMs := nowMs + 1; problem == "" && highMs-cutoffMs > 1 && float64(kept) > closeEnough*float64(limit); {

@@ -189,7 +189,8 @@ func (c Cluster) checkRewind(ctx context.Context, a *application, idle time.Dura
 	if a.inferred { // the stream's records must confirm the inference
 		n := &Consumer{Kind: a.layout.kind, Stream: a.stream.Name}
 		n.locate(a)
-		if c.measureReaders(ctx, []*Consumer{n}, ""); n.Problem != "" {
+		c.measureReaders(ctx, []*Consumer{n}, "")
+		if n.Problem != "" {
 			return errors.New(n.Problem)
 		}
 	}

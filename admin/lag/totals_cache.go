@@ -46,7 +46,8 @@ func (t *TotalsCache) ask(ctx context.Context, _ *pb.LagTotals) (_ *pb.LagTotals
 			return
 		}
 		status, _ := client.NodeStatus(ctx, &pb.NodeStatusRequest{Lag: true}) // another broker may lead
-		if found[i] = status.GetLag(); found[i] != nil {
+		found[i] = status.GetLag()
+		if found[i] != nil {
 			cancel()
 		}
 	})

@@ -225,7 +225,8 @@ func MirrorOf(v *metadata.Stream, saved mirrorstate.SavedMirror, err error, nowM
 	if attended {
 		m.Gateway, m.Error, m.ErrorSinceMs = saved.GetGateway(), saved.GetError().GetText(), saved.GetError().GetSinceMs()
 	}
-	if atMs = max(atMs, m.NowMs-mirrorFresh.Milliseconds()); m.Gateway == "" {
+	atMs = max(atMs, m.NowMs-mirrorFresh.Milliseconds())
+	if m.Gateway == "" {
 		atMs = m.NowMs
 	}
 	since := func(ms int64) float64 { return float64(max(0, atMs-cmp.Or(ms, stored.CreatedMs))) / 1000 }

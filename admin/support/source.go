@@ -139,7 +139,8 @@ type Recent struct {
 func (r *Recent) Write(p []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.lines = append(r.lines, p...); len(r.lines) > 2*recentBytes {
+	r.lines = append(r.lines, p...)
+	if len(r.lines) > 2*recentBytes {
 		_, kept, _ := bytes.Cut(r.lines[len(r.lines)-recentBytes:], []byte("\n"))
 		r.lines = append(r.lines[:0], kept...)
 	}

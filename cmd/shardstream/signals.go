@@ -21,7 +21,8 @@ var orderly = []string{
 // A second SIGHUP has no effect, because both the shell and the kernel send one when a terminal closes.
 func stopInOrder(ctx context.Context, path string) (_ context.Context, release func()) {
 	group, _, _ := strings.Cut(path, " ")
-	if release = func() {}; !slices.Contains(orderly, group) && !slices.Contains(orderly, path) {
+	release = func() {}
+	if !slices.Contains(orderly, group) && !slices.Contains(orderly, path) {
 		return ctx, release
 	}
 	// The commands of work share its output. If work went on without that output, they would fail for each record.

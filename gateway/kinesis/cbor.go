@@ -80,7 +80,8 @@ func (r *cborReader) next(t *token) bool {
 		}
 		if major == cborTag {
 			// If there are several tags, the last tag applies.
-			if tags++; tags > maxDepth {
+			tags++
+			if tags > maxDepth {
 				t.tooDeep = true
 				return false
 			}
@@ -259,7 +260,8 @@ func floatNumber(f float64) number {
 }
 
 func floorFloat(f float64) int64 {
-	switch f = math.Floor(f); {
+	f = math.Floor(f)
+	switch {
 	case f != f:
 		return 0
 	case f >= limit:

@@ -115,7 +115,8 @@ func appendSeconds(dst []byte, t Timestamp) []byte {
 		ms = -ms
 	}
 	dst = strconv.AppendUint(dst, ms/1000, 10)
-	if ms %= 1000; ms != 0 {
+	ms %= 1000
+	if ms != 0 {
 		dst = append(dst, '.', byte('0'+ms/100), byte('0'+ms/10%10), byte('0'+ms%10))
 	}
 	return dst

@@ -171,7 +171,8 @@ func (r *jsonReader) blob() (Blob, bool) {
 	text, ok := slices.Clip(r.b[start:start+n]), true
 	r.i = start + n + 1
 	const short = 256
-	if r.blobs++; (r.escapes || r.blobs == 1 || n < short) && bytes.IndexByte(text, '\\') >= 0 {
+	r.blobs++
+	if (r.escapes || r.blobs == 1 || n < short) && bytes.IndexByte(text, '\\') >= 0 {
 		r.escapes = true
 		r.scratch = slices.Grow(r.scratch, n)
 		text, ok = r.escaped(start)
@@ -233,7 +234,8 @@ func (r *jsonReader) number() (n number, ok bool) {
 	var fraction []byte
 	if r.accept('.') {
 		n.double = true
-		if fraction = r.digits(); len(fraction) == 0 {
+		fraction = r.digits()
+		if len(fraction) == 0 {
 			return n, false
 		}
 	}

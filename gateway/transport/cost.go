@@ -51,7 +51,8 @@ func (m *meter) cost(b []byte, inBody bool) (cost int) {
 			m.payload -= n
 		default:
 			n = copy(m.header[m.have:], b)
-			if m.have += n; m.have == len(m.header) {
+			m.have += n
+			if m.have == len(m.header) {
 				cost += m.beginFrame()
 			}
 		}

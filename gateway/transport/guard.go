@@ -70,7 +70,8 @@ func addrPort(a net.Addr) netip.AddrPort {
 
 // sourceOf returns an IPv4 address, or the /64 of an IPv6 address, because one host often owns a /64.
 func sourceOf(a netip.Addr) string {
-	if a = a.Unmap(); a.Is6() {
+	a = a.Unmap()
+	if a.Is6() {
 		return netip.PrefixFrom(a, 64).Masked().String()
 	}
 	return a.String()

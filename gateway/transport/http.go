@@ -133,7 +133,8 @@ func (s *Server) serveRequest(w http.ResponseWriter, r *http.Request, p *peer, f
 
 	b := &c.body
 	if r.ProtoMajor == 2 {
-		if b.window = streamWindow; r.ContentLength >= 0 {
+		b.window = streamWindow
+		if r.ContentLength >= 0 {
 			b.window = min(r.ContentLength, streamWindow)
 		}
 	}
@@ -216,7 +217,8 @@ func (s *Server) discardBody(w http.ResponseWriter, r *http.Request, p *peer) {
 		_ = rc.SetReadDeadline(pace.deadline(total))
 		n, err := r.Body.Read(buf[:cap(buf)])
 		p.charge(-n*byteCost, 0) // the bytes have left the connection's buffers
-		if total += n; err != nil {
+		total += n
+		if err != nil {
 			return
 		}
 	}

@@ -33,7 +33,8 @@ func (q *quickConn) watch(parent context.Context) (client context.Context, stop 
 		defer close(done)
 		for q.to < len(q.buf) {
 			n, err := q.Conn.Read(q.buf[q.to:])
-			if q.to += n; err != nil {
+			q.to += n
+			if err != nil {
 				cancel()
 				return
 			}

@@ -186,7 +186,8 @@ func (q *quickConn) Read(p []byte) (n int, err error) {
 	}
 	if q.from < q.to {
 		n = copy(p, q.buf[q.from:q.to])
-		if q.from += n; q.from == q.to {
+		q.from += n
+		if q.from == q.to {
 			q.buf = nil
 		}
 	} else {

@@ -126,7 +126,8 @@ func (t *turns) leave(source string, mine *turn) {
 	defer t.mu.Unlock()
 	i := slices.Index(t.lanes[source], mine)
 	lane := slices.Delete(t.lanes[source], i, i+1)
-	if t.lanes[source] = lane; len(lane) == 0 {
+	t.lanes[source] = lane
+	if len(lane) == 0 {
 		delete(t.lanes, source)
 	} else if i == 0 {
 		if rand.N(4) == 0 { // ignore the ranks, so that small bodies cannot starve large bodies

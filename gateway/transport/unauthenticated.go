@@ -65,7 +65,8 @@ func (s *Server) readUnauthenticated(c *Request, r bodyReader, length int64, b *
 		n, err := r.Read(b.bytes[len(b.bytes):cap(b.bytes)])
 		b.bytes = b.bytes[:len(b.bytes)+n]
 		c.peer.charge(-n*byteCost, 0) // the bytes have left the connection's buffers
-		if total += n; total > s.cfg.MaxBody {
+		total += n
+		if total > s.cfg.MaxBody {
 			return errBodyTooLarge
 		}
 		if err == io.EOF && int64(total) >= length {

@@ -240,7 +240,8 @@ func (c *compiler) properties(parts []part) (children []child, err error) {
 		if !p.Properties.isObject() {
 			return nil, errors.New(`has an invalid value for the keyword "properties"`)
 		}
-		if c.steps += len(p.Properties.children); c.steps > maxSteps {
+		c.steps += len(p.Properties.children)
+		if c.steps > maxSteps {
 			return nil, errTooComplex
 		}
 		for _, member := range p.Properties.children {

@@ -207,7 +207,8 @@ func (f *Field) setType(n *node) error {
 		f.Kind = Double
 		if n.MultipleOf != nil {
 			_, fraction, _ := strings.Cut(strconv.FormatFloat(*n.MultipleOf, 'f', -1, 64), ".")
-			if f.Kind, f.Scale = Decimal, len(fraction); *n.MultipleOf <= 0 || f.Scale > Precision {
+			f.Kind, f.Scale = Decimal, len(fraction)
+			if *n.MultipleOf <= 0 || f.Scale > Precision {
 				return fmt.Errorf("needs a positive multipleOf with at most %d decimal places", Precision)
 			}
 		}

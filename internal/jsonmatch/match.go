@@ -19,7 +19,8 @@ type Mismatch struct {
 
 // Match implements Matcher.
 func (p *Pattern) Match(ctx context.Context, doc []byte) (bool, error) {
-	if doc = jsonscan.Trim(doc); !jsonscan.IsObject(doc) && !jsonscan.IsArray(doc) {
+	doc = jsonscan.Trim(doc)
+	if !jsonscan.IsObject(doc) && !jsonscan.IsArray(doc) {
 		return false, nil
 	}
 	_, ok, err := p.Compare(ctx, doc)
@@ -30,7 +31,8 @@ func (p *Pattern) Match(ctx context.Context, doc []byte) (bool, error) {
 func (p *Pattern) Compare(ctx context.Context, object []byte) (why Mismatch, ok bool, err error) {
 	c := comparer{meter: meter{ctx: ctx}}
 	ok = c.holdWithin(p.root, []piece{{value: object}})
-	if why = c.why; !ok && p.literal != nil {
+	why = c.why
+	if !ok && p.literal != nil {
 		ok = c.holdWithin(p.literal, []piece{{value: object}})
 	}
 	return why, ok && c.err == nil, c.err

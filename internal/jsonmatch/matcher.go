@@ -32,7 +32,8 @@ type meter struct {
 
 // stops counts some bytes of work, and reports whether the match must end.
 func (m *meter) stops(bytes int) bool {
-	if m.spent += bytes + 1; m.spent >= checkEvery {
+	m.spent += bytes + 1
+	if m.spent >= checkEvery {
 		m.spent, m.err = 0, m.ctx.Err()
 	}
 	return m.err != nil

@@ -26,7 +26,8 @@ func numberIn(value []byte) (number, bool) { return parseDecimal(jsonscan.Text(v
 // parseDecimal is like parseNumber for text that people have written. It allows spaces around the number, and no words
 // such as "inf". It drops a fraction of zeros, so that a large integer stays exact.
 func parseDecimal(text []byte) (number, bool) {
-	if text = bytes.TrimSpace(text); len(text) == 0 || len(bytes.TrimLeft(text, "0123456789+-.eE")) > 0 {
+	text = bytes.TrimSpace(text)
+	if len(text) == 0 || len(bytes.TrimLeft(text, "0123456789+-.eE")) > 0 {
 		return number{}, false
 	}
 	n, ok := parseNumber(text)

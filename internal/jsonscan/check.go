@@ -36,7 +36,8 @@ func (r Rules) Valid(b []byte) bool {
 value:
 	switch c := at(b, i); {
 	case c == '"':
-		if i++; i+8 <= len(b) {
+		i++
+		if i+8 <= len(b) {
 			i += plainBytes(b[i : i+8])
 		}
 		if is(b, i, '"') {
@@ -57,7 +58,8 @@ value:
 			i = skipDigits(b, i+1)
 		}
 		if at(b, i)|0x20 == 'e' {
-			if i++; is(b, i, '+') || is(b, i, '-') {
+			i++
+			if is(b, i, '+') || is(b, i, '-') {
 				i++
 			}
 			i = skipDigits(b, i)
@@ -66,7 +68,8 @@ value:
 		if len(outer) == depth {
 			return false
 		}
-		if i = skipSpace(b, i+1); !is(b, i, c+2) { // in ASCII, that is } or ]
+		i = skipSpace(b, i+1)
+		if !is(b, i, c+2) { // in ASCII, that is } or ]
 			outer, end = append(outer, end), c+2
 			goto member
 		}
@@ -105,10 +108,12 @@ member:
 			goto value
 		}
 	}
-	if i = skipSpace(b, i); !is(b, i, '"') {
+	i = skipSpace(b, i)
+	if !is(b, i, '"') {
 		return false
 	}
-	if i = skipSpace(b, r.skipString(b, i+1)); !is(b, i, ':') {
+	i = skipSpace(b, r.skipString(b, i+1))
+	if !is(b, i, ':') {
 		return false
 	}
 	i++

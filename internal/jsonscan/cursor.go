@@ -27,7 +27,8 @@ func (c *Cursor) More() bool {
 
 // Next consumes a name or a value, and returns it as written.
 func (c *Cursor) Next() (value []byte) {
-	if value, c.Rest = Next(c.Rest); len(c.Rest) == 0 { // a bracket must follow
+	value, c.Rest = Next(c.Rest)
+	if len(c.Rest) == 0 { // a bracket must follow
 		c.Failed = true
 		return nil
 	}

@@ -29,7 +29,8 @@ func unescapeAll(rest []byte) []byte {
 		}
 		text, rest = utf8.AppendRune(append(text, rest[:i]...), r), rest[i+size:]
 	}
-	if text = append(text, rest...); !utf8.Valid(text) {
+	text = append(text, rest...)
+	if !utf8.Valid(text) {
 		return []byte(string(bytes.Runes(text)))
 	}
 	return text
@@ -42,7 +43,8 @@ func Unescape(text []byte) (r rune, size int) {
 	if c := shortEscapes[at(text, 1)]; c != 0 && text[0] == '\\' {
 		return rune(c), 2
 	}
-	if r = codeUnit(text); r < 0 {
+	r = codeUnit(text)
+	if r < 0 {
 		return 0, 0
 	}
 	if utf16.IsSurrogate(r) {

@@ -29,7 +29,8 @@ func Members(object []byte) iter.Seq2[[]byte, []byte] {
 		}
 		for name, rest := Next(object[1:]); IsString(name); name, rest = Next(rest) {
 			var value []byte
-			if value, rest = Next(rest); value == nil || !yield(name, value) {
+			value, rest = Next(rest)
+			if value == nil || !yield(name, value) {
 				return
 			}
 		}
@@ -87,7 +88,8 @@ func Next(b []byte) (value, rest []byte) {
 // stringEnd returns the index after the string that starts at b[start], or len(b).
 func stringEnd(b []byte, start int) int {
 	if i := start + 1; i+8 < len(b) { // most names end here, without the cost of a call
-		if i += plainBytes(b[i : i+8]); b[i] == '"' {
+		i += plainBytes(b[i : i+8])
+		if b[i] == '"' {
 			return i + 1
 		}
 	}
@@ -117,7 +119,8 @@ func containerEnd(b []byte) int {
 		case '{', '[':
 			depth++
 		case '}', ']':
-			if depth--; depth == 0 {
+			depth--
+			if depth == 0 {
 				return i + 1
 			}
 		}

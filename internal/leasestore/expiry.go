@@ -58,7 +58,8 @@ func (s *Store) Expire(nowMs int64) (changes []*pb.LeaseChange, more bool) {
 			if isDue(Get(attribute.scalars(e.row.data), t.def.ExpiryAttribute), nowMs) {
 				expired = append(expired, e.row)
 			}
-			if more = len(changes)+len(expired) == sweepDeletions; !c.spend(e.row.weight) || more {
+			more = len(changes)+len(expired) == sweepDeletions
+			if !c.spend(e.row.weight) || more {
 				s.sweep = Cursor{table: name, key: e.key + "\x00"}
 			}
 			return s.sweep.table == ""

@@ -23,7 +23,8 @@ type decimal struct {
 }
 
 func parseDecimal(text string) (d decimal, ok bool) {
-	if text, d.negative = strings.CutPrefix(text, "-"); !d.negative {
+	text, d.negative = strings.CutPrefix(text, "-")
+	if !d.negative {
 		text = strings.TrimPrefix(text, "+")
 	}
 	if i := strings.IndexAny(text, "eE"); i >= 0 {
@@ -38,7 +39,8 @@ func parseDecimal(text string) (d decimal, ok bool) {
 	if digits == "" || strings.Trim(digits, "0123456789") != "" {
 		return decimal{}, false
 	}
-	if digits = strings.TrimLeft(digits, "0"); digits == "" {
+	digits = strings.TrimLeft(digits, "0")
+	if digits == "" {
 		return decimal{}, true
 	}
 	d.exponent += len(digits) - len(fraction) - 1

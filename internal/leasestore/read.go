@@ -102,7 +102,8 @@ func (c *call) page(x *index, q *pb.SearchItems, keys span, read names, out *pb.
 			item = decode(read.pick(data))
 		}
 		matches := c.holds(q.Filter, asMap(item))
-		if full = !c.spend(e.row.weight + projectionWork); full {
+		full = !c.spend(e.row.weight + projectionWork)
+		if full {
 			return false
 		}
 		if matches {

@@ -98,7 +98,8 @@ func (s *Store) Dump(c *Cursor, maxBytes int) (changes []*pb.LeaseChange, done b
 	fits := true
 	emit := func(change *pb.LeaseChange, next Cursor) bool {
 		maxBytes -= 1 + protowire.SizeBytes(proto.Size(change))
-		if fits = maxBytes >= 0 || len(changes) == 0; fits {
+		fits = maxBytes >= 0 || len(changes) == 0
+		if fits {
 			changes, *c = append(changes, change), next
 		}
 		return fits

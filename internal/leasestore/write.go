@@ -48,7 +48,8 @@ func (s *Store) write(c *call, w *pb.WriteItems, nowMs int64, out *pb.LeaseRespo
 		if f := c.overspent(); f != nil {
 			return nil, f
 		}
-		if c.bytes += len(p.returned) + len(p.failure.GetItem()); c.bytes > maxCallBytes {
+		c.bytes += len(p.returned) + len(p.failure.GetItem())
+		if c.bytes > maxCallBytes {
 			return nil, exceeded(codeInvalid, "%d bytes of items in one call", maxCallBytes)
 		}
 	}

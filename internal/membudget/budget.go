@@ -104,7 +104,8 @@ func (s Share) addLocked(n int64) {
 	if s.owner == "" {
 		return
 	}
-	if b.mu.held[s.owner] += n; s.heldLocked() == 0 {
+	b.mu.held[s.owner] += n
+	if s.heldLocked() == 0 {
 		delete(b.mu.held, s.owner)
 	}
 }
@@ -144,7 +145,8 @@ func (s Share) Acquire(ctx context.Context, n int64) error {
 
 func (s Share) dequeueLocked(place *list.Element) {
 	queue := s.budget.mu.waiters[s]
-	if queue.Remove(place); queue.Len() == 0 {
+	queue.Remove(place)
+	if queue.Len() == 0 {
 		delete(s.budget.mu.waiters, s)
 	}
 }

@@ -51,7 +51,8 @@ func isOneContainer(data []byte) bool {
 // isSequence reports whether data consists of valid JSON values.
 func isSequence(data []byte) (valid bool) {
 	for value := range values(data) {
-		if valid = jsonscan.Valid(value); !valid {
+		valid = jsonscan.Valid(value)
+		if !valid {
 			break
 		}
 	}

@@ -74,7 +74,8 @@ func required(re *syntax.Regexp) (texts []string) {
 	case syntax.OpAlternate:
 		for _, sub := range re.Sub {
 			more := required(sub)
-			if texts = append(texts, more...); len(more) == 0 || len(texts) > maxHints {
+			texts = append(texts, more...)
+			if len(more) == 0 || len(texts) > maxHints {
 				return nil
 			}
 		}
@@ -125,7 +126,8 @@ type interruptible struct {
 }
 
 func (r *interruptible) ReadRune() (rune, int, error) {
-	if r.runes++; r.runes%1024 == 0 && r.ctx.Err() != nil {
+	r.runes++
+	if r.runes%1024 == 0 && r.ctx.Err() != nil {
 		r.interrupted = true
 	}
 	if r.interrupted {

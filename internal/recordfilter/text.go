@@ -57,7 +57,8 @@ func unescape(data []byte) []byte {
 func (n *needle) isWrittenIn(data []byte, scratch *[]byte) bool {
 	if n.isASCII {
 		var found bool
-		if found, data = skimASCII(data, n.lower); found || len(data) < len(n.lower) {
+		found, data = skimASCII(data, n.lower)
+		if found || len(data) < len(n.lower) {
 			return found
 		}
 		*scratch = appendLowerASCII((*scratch)[:0], data)
@@ -134,7 +135,8 @@ func appendLower(dst, data []byte) []byte {
 		for plain < len(data) && data[plain] < utf8.RuneSelf && data[plain] != '\\' {
 			plain++
 		}
-		if dst, data = appendLowerASCII(dst, data[:plain]), data[plain:]; len(data) == 0 {
+		dst, data = appendLowerASCII(dst, data[:plain]), data[plain:]
+		if len(data) == 0 {
 			break
 		}
 		r, size := nextRune(data)
@@ -150,7 +152,8 @@ func appendLower(dst, data []byte) []byte {
 
 func nextRune(data []byte) (r rune, size int) {
 	if data[0] == '\\' {
-		if r, size = jsonscan.Unescape(data); r >= utf8.RuneSelf && utf8.ValidRune(r) {
+		r, size = jsonscan.Unescape(data)
+		if r >= utf8.RuneSelf && utf8.ValidRune(r) {
 			return r, size
 		}
 	}

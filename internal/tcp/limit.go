@@ -31,7 +31,8 @@ func (l *Limit) Add(conn net.Conn) {
 func (l *Limit) add(c client) (evicted net.Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.clients = append(l.clients, c); len(l.clients) <= l.Max {
+	l.clients = append(l.clients, c)
+	if len(l.clients) <= l.Max {
 		return nil
 	}
 	perHost := make(map[string]int)

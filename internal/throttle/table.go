@@ -26,7 +26,8 @@ type Table[K comparable, V any, P Idler[V]] struct {
 // the next call.
 func (t *Table[K, V, P]) At(key K, now time.Duration) P {
 	// Each call can add a state, so the calls might never reach the whole length.
-	if t.calls++; t.calls > max(minSweep, len(t.states)/2) {
+	t.calls++
+	if t.calls > max(minSweep, len(t.states)/2) {
 		t.calls = 0
 		maps.DeleteFunc(t.states, func(_ K, s P) bool { return s.Idle(now) })
 	}

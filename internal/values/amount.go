@@ -50,7 +50,8 @@ func Duration(s string) (time.Duration, error) {
 			return 0, errDuration
 		}
 		part, fits := times(number, int64(unit))
-		if sum += time.Duration(part); !fits || sum < 0 {
+		sum += time.Duration(part)
+		if !fits || sum < 0 {
 			return 0, errors.New("want at most 292 years")
 		}
 		rest = rest[len(m[0]):]

@@ -51,7 +51,8 @@ func Value(name string, n yaml.Node, into any) error {
 
 // List decodes a list of strings, without its blank entries. *into is nil only if the member is absent.
 func List(name string, n yaml.Node, into *[]string) error {
-	if *into = nil; n.IsZero() {
+	*into = nil
+	if n.IsZero() {
 		return nil
 	}
 	*into = []string{}

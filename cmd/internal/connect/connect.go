@@ -50,10 +50,12 @@ func (f *EndpointFlags) AfterApply(command *kong.Context) error {
 func (f *EndpointFlags) apply(p profile) (err error) {
 	f.profile, f.stderr = p, p.command.Stderr
 	var replaces bool
-	if f.regionFrom, replaces = p.overrides("region", p.Region); replaces {
+	f.regionFrom, replaces = p.overrides("region", p.Region)
+	if replaces {
 		f.Region = p.Region
 	}
-	if f.from, replaces = p.overrides("endpoint", p.Endpoint); replaces {
+	f.from, replaces = p.overrides("endpoint", p.Endpoint)
+	if replaces {
 		if f.Endpoint, err = values.URL(p.Endpoint); err != nil {
 			return fmt.Errorf("profile %s: endpoint_url %s: %w", p.name, p.Endpoint, err)
 		}
@@ -151,12 +153,14 @@ func (f *BrokerFlags) AfterApply(command *kong.Context) error {
 func (f *BrokerFlags) apply(p profile) (err error) {
 	f.profile = p
 	var replaces bool
-	if f.from, replaces = p.overrides("broker", p.Broker); replaces {
+	f.from, replaces = p.overrides("broker", p.Broker)
+	if replaces {
 		if f.Broker, err = parseBrokers(p.Broker); err != nil {
 			return fmt.Errorf("profile %s: %w", p.name, err)
 		}
 	}
-	if f.certsFrom, replaces = p.overrides("certs", p.Certs); replaces {
+	f.certsFrom, replaces = p.overrides("certs", p.Certs)
+	if replaces {
 		f.Certs, err = values.Path(p.Certs)
 	} else if f.Certs == "" {
 		f.certsFrom = cli.Origin{}

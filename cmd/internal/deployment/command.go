@@ -36,7 +36,8 @@ func (c Command) variable(name string) (value string, found bool) {
 
 // override returns the value of a setting's flag, or else of its variable. Even an empty one overrides the config file.
 func (c Command) override(key string) (value string, found bool) {
-	if value, found = c.flag(key); found {
+	value, found = c.flag(key)
+	if found {
 		return value, true
 	}
 	return c.variable(variableOf(key))

@@ -77,7 +77,8 @@ func findColumn(cells []string, name string) []int {
 	var exact, folded []int
 	name = strings.TrimSpace(name)
 	for i, cell := range cells {
-		if cell = strings.TrimSpace(cell); cell == name {
+		cell = strings.TrimSpace(cell)
+		if cell == name {
 			exact = append(exact, i)
 		} else if strings.EqualFold(cell, name) {
 			folded = append(folded, i)

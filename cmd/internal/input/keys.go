@@ -47,11 +47,13 @@ func (f *file) key(data, cell []byte) (string, error) {
 	case k.JSON != nil:
 		key, err = jsonKey(k.JSON, data)
 	case k.Column != "":
-		if key = bytes.TrimSpace(cell); len(key) == 0 {
+		key = bytes.TrimSpace(cell)
+		if len(key) == 0 {
 			err = fmt.Errorf("no key: the column %q is empty", k.Column)
 		}
 	case k.Field > 0:
-		if key = cell; f.Format != CSV {
+		key = cell
+		if f.Format != CSV {
 			key, err = k.field(data)
 		}
 		if err == nil && len(key) == 0 {

@@ -121,7 +121,8 @@ type secret struct {
 func (c *Client) secret(ctx context.Context, name string) (*secret, error) {
 	s := &secret{name: name, Data: map[string][]byte{}}
 	err := c.call(ctx, http.MethodGet, "/api/v1", "secrets/"+name, nil, s)
-	if s.exists = err == nil; !s.exists {
+	s.exists = err == nil
+	if !s.exists {
 		s.Metadata = map[string]any{"name": name, "labels": map[string]string{"app.kubernetes.io/name": "shardstream"}}
 	}
 	return s, ignoreNotFound(err)

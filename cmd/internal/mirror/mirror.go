@@ -81,7 +81,8 @@ func (f *mirrorWaitFlags) await(e *cli.Env, m api.Mirror, unfinished string, cal
 		return fmt.Sprintf("%v: %.70s", time.Since(began).Round(time.Second), *reason.Load()) // a wrapped line can't be erased
 	})
 	err := call(ctx, m)
-	if stop(); err != nil && ctx.Err() != nil {
+	stop()
+	if err != nil && ctx.Err() != nil {
 		return fmt.Errorf("mirror %s %s after %v: %s. You can retry the command",
 			m.Name, unfinished, time.Since(began).Round(time.Second), strings.TrimSuffix(*reason.Load(), "."))
 	}

@@ -165,7 +165,8 @@ func (f policyCheckFlags) checkPolicy(keys *credentials.Set) (warnings, mistakes
 	}
 	scope := permission.PolicyScope(f.Resource, owner[1])
 	scope.PartsUnknown = true
-	if mistakes = d.Unmatched(scope); mistakes != nil {
+	mistakes = d.Unmatched(scope)
+	if mistakes != nil {
 		return nil, mistakes, nil
 	}
 	scope.Callers = keys.Callers(owner[1])

@@ -221,7 +221,8 @@ func (f *archiveCheckFlags) checkShard(
 				After: text.Time(l.AfterMs), Before: text.Time(l.BeforeMs), Problem: problem, Object: l.Object,
 			})
 		}
-		if request.Offset = answer.Next; answer.Next == 0 {
+		request.Offset = answer.Next
+		if answer.Next == 0 {
 			return nil
 		}
 	}
@@ -245,7 +246,8 @@ func (f *archiveCheckFlags) print(w io.Writer, report *archiveReport) error {
 		other = "other "
 	}
 	if len(report.Lost) == 0 && len(report.Unchecked) == 0 {
-		if fmt.Fprintf(table, "The archive has %s, and no %srecord is lost.\n", text.Plural(report.Chunks, "chunk"), other); !f.Read {
+		fmt.Fprintf(table, "The archive has %s, and no %srecord is lost.\n", text.Plural(report.Chunks, "chunk"), other)
+		if !f.Read {
 			fmt.Fprintln(table, "Add --read to verify their checksums too.")
 		}
 	}

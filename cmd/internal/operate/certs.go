@@ -213,7 +213,8 @@ func (r *certsRenewCmd) Run(e *cli.Env, c *CertsCmd) error {
 			}
 		}
 		for _, h := range holders {
-			if h.Expiry = r.expiry(); len(r.Names) == 0 || slices.Contains(r.Names, h.Name) {
+			h.Expiry = r.expiry()
+			if len(r.Names) == 0 || slices.Contains(r.Names, h.Name) {
 				if err := a.Issue(h); err != nil {
 					return err
 				}

@@ -240,7 +240,8 @@ func (c *recoverCmd) recoverCluster(e *cli.Env, v *health.View) error {
 	for _, l := range report.Shards {
 		if l.Recoverable() {
 			ready = append(ready, l)
-			if report.Accepting += l.Most; !l.EndKnown {
+			report.Accepting += l.Most
+			if !l.EndKnown {
 				uncounted = ", and any that only lost disks had,"
 			}
 		}

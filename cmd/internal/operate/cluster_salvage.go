@@ -150,7 +150,8 @@ func (c *salvageCmd) save(ctx context.Context, v *health.View, report *salvageRe
 		}
 	}
 	failed = append(failed, out.Flush(), file.Sync(), file.Close())
-	if report.Saved = s.saved; s.saved == 0 { // the next attempt can have the same name
+	report.Saved = s.saved
+	if s.saved == 0 { // the next attempt can have the same name
 		failed = append(failed, os.Remove(c.To))
 	}
 	return errors.Join(failed...)

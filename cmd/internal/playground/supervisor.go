@@ -107,7 +107,8 @@ func (s *supervisor) watch() {
 }
 
 func (s *supervisor) setFault(p *process, fault faults.Spec) {
-	if p.fault = fault; fault.Kind == "" {
+	p.fault = fault
+	if fault.Kind == "" {
 		fmt.Fprintf(s.out, "the fault of %s has ended\n", p.name)
 	} else {
 		fmt.Fprintf(s.out, "fault: %s\n", fault)

@@ -34,7 +34,8 @@ func ListChannels(ctx context.Context, client *kinesis.Client) (all []types.Chan
 			return nil, err
 		}
 		all = append(all, out.ChannelSummaries...)
-		if in.NextToken = out.NextToken; in.NextToken == nil {
+		in.NextToken = out.NextToken
+		if in.NextToken == nil {
 			return all, nil
 		}
 	}

@@ -94,7 +94,8 @@ func ListMappings(ctx context.Context, client *kinesis.Client, stream string) (a
 			return nil, err
 		}
 		for _, m := range page.EventSourceMappings {
-			if m.client = client; m.Stream() != "" && (stream == "" || stream == m.Stream()) {
+			m.client = client
+			if m.Stream() != "" && (stream == "" || stream == m.Stream()) {
 				all = append(all, m)
 			}
 		}

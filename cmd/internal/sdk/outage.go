@@ -49,7 +49,8 @@ func (o *outage) failed(err error) {
 	if !errors.Is(err, context.DeadlineExceeded) { // the call's own deadline says nothing new
 		o.cause = PlainError(err)
 	}
-	if o.failures++; o.isNoticeable() {
+	o.failures++
+	if o.isNoticeable() {
 		o.warn(o.cause)
 	}
 }

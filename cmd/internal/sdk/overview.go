@@ -130,7 +130,8 @@ func addShards(ctx context.Context, client *kinesis.Client, n *lag.Consumer) (ag
 		if err := CallConsole(ctx, client, http.MethodGet, "consumers/shards?"+query.Encode(), nil, &page); err != nil {
 			return 0, err
 		}
-		if shards = append(shards, page.Shards...); len(shards) >= page.Total || len(page.Shards) == 0 {
+		shards = append(shards, page.Shards...)
+		if len(shards) >= page.Total || len(page.Shards) == 0 {
 			*n = page.Consumer
 			n.Shards = shards
 			return time.Duration(page.AgeMs) * time.Millisecond, nil

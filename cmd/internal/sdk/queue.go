@@ -47,7 +47,8 @@ func ListQueues(ctx context.Context, client *kinesis.Client) (all []types.QueueS
 			return nil, err
 		}
 		all = append(all, out.QueueSummaries...)
-		if in.NextToken = out.NextToken; in.NextToken == nil {
+		in.NextToken = out.NextToken
+		if in.NextToken == nil {
 			return all, nil
 		}
 	}

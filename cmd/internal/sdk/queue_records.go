@@ -116,7 +116,8 @@ func (q *Queue) ScanDeadLetters(ctx context.Context, visit func(QueueRecord) (re
 			seen[id], held[id] = true, r.ReceiptHandle
 		}
 		n, err := q.restore(ctx, selected)
-		if restored += n; err != nil {
+		restored += n
+		if err != nil {
 			return restored, err
 		}
 		for _, r := range selected {

@@ -190,7 +190,8 @@ func ListStreams(ctx context.Context, client *kinesis.Client) (all []types.Strea
 			return nil, err
 		}
 		all = append(all, out.StreamSummaries...)
-		if in.NextToken = out.NextToken; in.NextToken == nil {
+		in.NextToken = out.NextToken
+		if in.NextToken == nil {
 			return all, nil
 		}
 	}

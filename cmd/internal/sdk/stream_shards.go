@@ -56,7 +56,8 @@ func (s *Stream) Shards(ctx context.Context) (all []Shard, err error) {
 func scaleSteps(from, to int32) (steps []int32) {
 	for {
 		from = min(max(to, (from+1)/2), 2*max(from, 1))
-		if steps = append(steps, from); from == to {
+		steps = append(steps, from)
+		if from == to {
 			return steps
 		}
 	}

@@ -55,7 +55,8 @@ func compareRanked(a, b ranked) int {
 func (n *newest) add(records []ranked) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.records = append(n.records, records...); len(n.records) >= n.want && len(records) > 0 {
+	n.records = append(n.records, records...)
+	if len(n.records) >= n.want && len(records) > 0 {
 		slices.SortFunc(n.records, compareRanked)
 		n.records = slices.Delete(n.records, 0, len(n.records)-n.want)
 	}
@@ -171,7 +172,8 @@ func (w *walk) run(ctx context.Context, all *newest) error {
 			continue
 		}
 		if w.seen == 0 {
-			if w.shard.from = from; win.count > 0 {
+			w.shard.from = from
+			if win.count > 0 {
 				w.shard.from = afterSequence(*win.last.SequenceNumber)
 			}
 		}
@@ -231,7 +233,8 @@ func (w *walk) read(ctx context.Context, from values.StreamPosition, end int64, 
 		if passed || atEnd || reader.skippedPast(out, time.UnixMilli(end)) {
 			return win, nil
 		}
-		if win.isCrowded = mayDrop && win.count >= w.budget(); win.isCrowded {
+		win.isCrowded = mayDrop && win.count >= w.budget()
+		if win.isCrowded {
 			return win, nil
 		}
 	}

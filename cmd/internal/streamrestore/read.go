@@ -31,7 +31,8 @@ func (u *unread) take(batches []stream.Batch) (taken []excerpt, _ error) {
 			}
 			to := min(next.to, uint64(b.End()))
 			taken = append(taken, excerpt{b, span{next.from, to}})
-			if next.from = to; next.from == next.to {
+			next.from = to
+			if next.from == next.to {
 				u.rest = u.rest[1:]
 			}
 		}

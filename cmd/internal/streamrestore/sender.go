@@ -139,7 +139,8 @@ func (s *sender) store(ctx context.Context, data pb.DataClient, leader string, b
 				return passing{fmt.Errorf("%s: %s", stream.ShardName(number), result.Detail)}
 			}
 		}
-		if batches = again; len(batches) == 0 {
+		batches = again
+		if len(batches) == 0 {
 			return nil
 		}
 		if err := wait.For(ctx, retryPause); err != nil {

@@ -220,7 +220,8 @@ func (r *channelRow) print(table io.Writer) {
 	line := cli.DetailLines(table)
 	fmt.Fprintf(table, "channel %s: %s, created %s\n", r.Name, withStandby(r.Status, r.Standby), r.Created)
 	line("PROBLEM", strings.ReplaceAll(r.problem(table), cli.Advice(table, "'shardstream channel status "+r.Name+"'"), "the output below"))
-	if line("WARNING", r.warning()); r.warning() != "" {
+	line("WARNING", r.warning())
+	if r.warning() != "" {
 		line("", cli.Advice(table, "Then run: shardstream channel update "+r.Name+" --clear-warning"))
 	}
 	line("ARN", r.ARN)

@@ -36,7 +36,8 @@ func (c *consumersRewindCmd) awaitLeases(e *cli.Env, to values.StreamPosition, r
 		}
 		latest := c.lastRenewal(e)
 		first = cmp.Or(first, latest)
-		if _, refusal = c.plan(e, to); latest > first {
+		_, refusal = c.plan(e, to)
+		if latest > first {
 			break
 		}
 	}

@@ -62,7 +62,8 @@ func (c *mappingCreateCmd) dryRun(e *cli.Env, client *kinesis.Client, source str
 	tail.Visit = func(sequence string, r stream.Record) error {
 		var causes []filterCause
 		verdict, err := filters.Explain(e.Ctx, r, &scratch, func(c pump.Cause) { causes = append(causes, filterCause{len(causes) + 1, c}) })
-		if trial.Records++; verdict == pump.Passes {
+		trial.Records++
+		if verdict == pump.Passes {
 			trial.Passed++
 			return nil
 		}

@@ -29,7 +29,8 @@ type sourceFlags struct {
 }
 
 func (f sourceFlags) source(e *cli.Env, command *kong.Context) (stream string, from values.StreamPosition, err error) {
-	switch stream = cmp.Or(f.StreamFlag, f.StreamName); {
+	stream = cmp.Or(f.StreamFlag, f.StreamName)
+	switch {
 	case stream == "":
 		return "", from, cli.Usagef("name the stream, as the second argument or with --stream")
 	case f.StreamName != "" && f.StreamName != stream:

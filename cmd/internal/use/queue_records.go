@@ -105,7 +105,8 @@ func (c *queueDeadLettersCmd) Run(e *cli.Env) error {
 	var printed int
 	var printErr error
 	_, err = q.ScanDeadLetters(e.Ctx, func(r sdk.QueueRecord) (restore, stop bool) {
-		if printed++; c.JSON {
+		printed++
+		if c.JSON {
 			printErr = printDelivery(e.Stdout, r)
 		} else {
 			if printed == 1 {

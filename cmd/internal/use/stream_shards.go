@@ -45,7 +45,8 @@ type shardArg struct{ number uint32 }
 
 func (s *shardArg) UnmarshalText(b []byte) error {
 	n, err := strconv.ParseUint(strings.TrimPrefix(string(b), "shardId-"), 10, 32)
-	if s.number = uint32(n); err != nil {
+	s.number = uint32(n)
+	if err != nil {
 		return fmt.Errorf("%s is no shard: want a number such as 3, or an id such as %s", b, stream.ShardName(3))
 	}
 	return nil

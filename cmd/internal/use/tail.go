@@ -171,11 +171,13 @@ func refuseRepeats(command *kong.Context) error {
 
 // selection checks the flags. start is the value of --from, and from is its time, if it has one.
 func (f selectionFlags) selection(conditions conditionFlags, start string, from time.Time) (s sdk.Selection, err error) {
-	if s.Invert = f.Invert; f.Invert && f.Key == nil && conditions == (conditionFlags{}) {
+	s.Invert = f.Invert
+	if f.Invert && f.Key == nil && conditions == (conditionFlags{}) {
 		return s, cli.Usagef("--invert needs --key, a text, --where, --pattern or --regexp")
 	}
 	if f.Key != nil {
-		if s.Key = *f.Key; s.Key == "" {
+		s.Key = *f.Key
+		if s.Key == "" {
 			return s, cli.Usagef("--key is empty: name a partition key, or leave the flag out")
 		}
 	}

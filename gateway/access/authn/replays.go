@@ -42,10 +42,12 @@ func (s *Replays) Note(owner string, op kinesis.Op, signature []byte, now time.D
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	a := s.bySigner.At(signer{owner, op}, now)
-	if first, seen = a.newer[hash]; seen {
+	first, seen = a.newer[hash]
+	if seen {
 		return first, true
 	}
-	if first, seen = a.older[hash]; seen {
+	first, seen = a.older[hash]
+	if seen {
 		return first, true
 	}
 	if a.newer == nil || len(a.newer) == maxArrivals {

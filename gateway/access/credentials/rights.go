@@ -54,7 +54,8 @@ func (c *rights) set(e *rightsEntry, tenants *quota.Tenants) error {
 		return err
 	}
 	for i, a := range c.actions {
-		if c.actions[i] = withService(a); !matchesAny(c.actions[i], allActions) {
+		c.actions[i] = withService(a)
+		if !matchesAny(c.actions[i], allActions) {
 			return c.place.WrapAt("actions", a, fmt.Errorf(
 				"action %q of %s matches no operation; valid ones are for example PutRecord, kinesis:Get*, dynamodb:* and *",
 				c.actions[i], c.Owner))

@@ -98,7 +98,8 @@ func (s *Set) derive(token string, key []byte, wanted func(*Credential) bool) *C
 	text := string(plain)
 	var claims claimLists
 	if first, rest, ok := strings.Cut(text, "\n"); ok {
-		if text = rest; json.Unmarshal([]byte(first), &claims) != nil {
+		text = rest
+		if json.Unmarshal([]byte(first), &claims) != nil {
 			return nil
 		}
 	}
@@ -119,7 +120,8 @@ func (s *Set) derive(token string, key []byte, wanted func(*Credential) bool) *C
 		for _, from := range r.issuers {
 			for _, audience := range from.Audiences {
 				n.Issuer, n.Audience = from.URL, audience
-				if c.setKeys(from.URL, audience); wanted(c) {
+				c.setKeys(from.URL, audience)
+				if wanted(c) {
 					return c
 				}
 			}
@@ -128,7 +130,8 @@ func (s *Set) derive(token string, key []byte, wanted func(*Credential) bool) *C
 		if end := source.Secret.Expires; !end.IsZero() && end.Before(c.Secret.Expires) {
 			n.Expires, c.Secret.Expires = end.Add(-grace), end
 		}
-		if c.setKeys(source.Secret.Key, source.Secret.Token); wanted(c) {
+		c.setKeys(source.Secret.Key, source.Secret.Token)
+		if wanted(c) {
 			return c
 		}
 	}
@@ -180,7 +183,8 @@ func (s *Set) FindSession(accessKey, token []byte, keys [][]byte) *Credential {
 		}
 	}
 	for _, key := range keys {
-		if c = s.derive(string(token), key, func(c *Credential) bool { return hmac.Equal([]byte(c.AccessKey), accessKey) }); c != nil {
+		c = s.derive(string(token), key, func(c *Credential) bool { return hmac.Equal([]byte(c.AccessKey), accessKey) })
+		if c != nil {
 			cache.mu.Lock()
 			defer cache.mu.Unlock()
 			if cache.byKey == nil || len(cache.byKey) >= maxSessions {

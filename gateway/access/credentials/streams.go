@@ -32,7 +32,8 @@ func (c *rights) setStreams(n yaml.Node) error {
 			return err
 		}
 		for i, a := range actions {
-			if actions[i] = withService(a); !matchesAny(actions[i], streamActions) {
+			actions[i] = withService(a)
+			if !matchesAny(actions[i], streamActions) {
 				return m.Errorf("action %q of %s matches no operation on a stream; try PutRecord, Get*, lambda:* or *",
 					a, c.Owner)
 			}

@@ -80,7 +80,8 @@ func (r *role) matching(token issuer.Claims) claimLists {
 				continue
 			}
 			if values[name] != nil {
-				if spare -= len(value) + len(`"",`); spare < 0 {
+				spare -= len(value) + len(`"",`)
+				if spare < 0 {
 					break
 				}
 			}

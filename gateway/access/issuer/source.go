@@ -48,7 +48,8 @@ func (v *Verifier) Run(ctx context.Context) {
 		for _, s := range v.sourcesOf(v.Trusted()) {
 			fetches.Go(func() { s.refresh(ctx, ctx, time.Now().Add(-refreshEvery)) })
 		}
-		if fetches.Wait(); wait.For(ctx, minPause) != nil {
+		fetches.Wait()
+		if wait.For(ctx, minPause) != nil {
 			return
 		}
 	}
@@ -61,7 +62,8 @@ func (v *Verifier) sourcesOf(trusted []Config) []*source {
 	all, kept := make([]*source, len(trusted)), make(map[origin]*source)
 	for i, c := range trusted {
 		from := origin{c.URL, c.CAFile, c.JWKSFile}
-		if all[i] = v.sources[from]; all[i] == nil {
+		all[i] = v.sources[from]
+		if all[i] == nil {
 			all[i] = &source{config: c, log: v.Log, turn: make(chan struct{}, 1)}
 			first := &fetched{name: c.URL}
 			if c.URL == OwnCluster && c.JWKSFile == "" {

@@ -238,7 +238,8 @@ func parseKeyID(text string) (name string, alias, ok bool) {
 			return "", false, false
 		}
 	}
-	if name, alias = strings.CutPrefix(name, "alias/"); alias {
+	name, alias = strings.CutPrefix(name, "alias/")
+	if alias {
 		return name, true, aliasPattern().MatchString(name)
 	}
 	return name, false, keyIDPattern.MatchString(name)

@@ -69,7 +69,8 @@ func onARN(value string) matcher {
 }
 
 func onBool(value string) matcher {
-	if value = strings.ToLower(value); value != "true" && value != "false" {
+	value = strings.ToLower(value)
+	if value != "true" && value != "false" {
 		return nil
 	}
 	return onText(isEqual)(value)

@@ -93,7 +93,8 @@ func appendField(dst []byte, fields Fields, name []byte) []byte {
 		}
 		begin := len(dst)
 		var there bool
-		if dst, there = fields.Append(dst, name, i); !there {
+		dst, there = fields.Append(dst, name, i)
+		if !there {
 			return append(dst[:from], '\n')
 		}
 		dst = dst[:begin+fold(dst[begin:])]

@@ -72,7 +72,8 @@ func (w *work) readHeader(r *Request) *kinesis.Error {
 		}
 	}
 	for _, name := range [...][]byte{fieldAmzDate, fieldDate} {
-		if w.date, _ = r.Fields.Append(w.date[:0], name, 0); len(w.date) > 0 {
+		w.date, _ = r.Fields.Append(w.date[:0], name, 0)
+		if len(w.date) > 0 {
 			break
 		}
 	}

@@ -114,7 +114,8 @@ func (b budgets) serve(c *operation.Call) *kinesis.Error {
 		sum := sha256.Sum256([]byte(r.Tables()[0] + "/" + w.Token))
 		w.Token = hex.EncodeToString(sum[:16])
 	}
-	if r.Lease.Caller = c.Owner; c.Owner == "" && len(r.Tables()) > 0 {
+	r.Lease.Caller = c.Owner
+	if c.Owner == "" && len(r.Tables()) > 0 {
 		r.Lease.Caller = r.Tables()[0]
 	}
 	changed := ""

@@ -102,7 +102,8 @@ func (c *Call) answerAPI() transport.Reply {
 	answer := c.api.Reply(c, failure)
 	code, status := "ok", http.StatusOK
 	if failure != nil {
-		if code = failure.Code; code != c.api.Routine {
+		code = failure.Code
+		if code != c.api.Routine {
 			status = failure.Status
 		}
 	}

@@ -119,7 +119,8 @@ func (p *poll) run() *kinesis.Error {
 			return p.answer(a)
 		}
 		var pause time.Duration
-		if unreadable = a.err; unreadable != nil {
+		unreadable = a.err
+		if unreadable != nil {
 			pause = unreadablePause
 		}
 		// Another receive must not get the records before they are returned, or this delivery counts.

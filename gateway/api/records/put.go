@@ -194,7 +194,8 @@ func putTarget(c *operation.Call, a address.Stream, largest int) (*metadata.View
 		if m, failure = c.Linearizable(); failure != nil {
 			return nil, nil, "", failure
 		}
-		if v, account = a.Find(m); !exists(v) {
+		v, account = a.Find(m)
+		if !exists(v) {
 			return nil, nil, "", kinesis.StreamNotFound(a.Name, account)
 		}
 		if failure := refusal(v); failure != nil {

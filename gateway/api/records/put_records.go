@@ -84,7 +84,8 @@ func putAll(c *operation.Call, p *put, name, arn, ordering string) *kinesis.Erro
 	if failure != nil {
 		return failure
 	}
-	if p.auto = v.AutoDistribution; !p.auto && p.lacksKey() {
+	p.auto = v.AutoDistribution
+	if !p.auto && p.lacksKey() {
 		return undecoded // decodePut checks up-to-date metadata, and has the error text
 	}
 	if ordering != "" {

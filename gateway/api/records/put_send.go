@@ -47,7 +47,8 @@ func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, acco
 		parts, again := p.parts, p.place(c, m, v, account)
 		if again == 0 && !p.overtaken {
 			var decoded bool
-			if again, decoded = sendOnce(c, p, m, v, account); !decoded {
+			again, decoded = sendOnce(c, p, m, v, account)
+			if !decoded {
 				return false
 			}
 		}

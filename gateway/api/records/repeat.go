@@ -97,7 +97,8 @@ func (q *inquiry) ask(number uint32, child *metadata.Route) stream.Kind {
 	}
 	kind, known := q.silent[number]
 	if !known {
-		if kind = q.askShard(number); kind == 0 {
+		kind = q.askShard(number)
+		if kind == 0 {
 			q.p.asked = append(q.p.asked, number)
 			return 0
 		}
@@ -222,7 +223,8 @@ func (q *inquiry) mayHaveRetry(parent *pb.Shard) bool {
 	s := q.p.shared.retries.of(id, parent.ClosedMs, forgotten(q.c))
 	known := s.known.Load()
 	if known == nil {
-		if known = q.askRetries(id, s); known == nil {
+		known = q.askRetries(id, s)
+		if known == nil {
 			return true
 		}
 	}

@@ -55,7 +55,8 @@ func (r *round) appendAll(batches []shardBatch) {
 	defer others.Wait()
 	left := len(batches)
 	for ofNode := range runs(batches, func(a, b shardBatch) bool { return a.groups[0].node == b.groups[0].node }) {
-		if left -= len(ofNode); left == 0 {
+		left -= len(ofNode)
+		if left == 0 {
 			r.appendAt(ofNode)
 		} else {
 			others.Go(func() { r.appendAt(ofNode) })

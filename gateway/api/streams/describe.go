@@ -159,7 +159,8 @@ func listStreams(c *operation.Call, in *kinesis.ListStreamsInput) (*kinesis.List
 	limit := operation.PageSize(in.Limit, maxListedStreams)
 	out := &kinesis.ListStreamsOutput{StreamNames: []string{}, StreamSummaries: []kinesis.StreamSummary{}}
 	for v := range m.StreamsAfter(after) {
-		if out.HasMoreStreams = len(out.StreamNames) == limit; out.HasMoreStreams {
+		out.HasMoreStreams = len(out.StreamNames) == limit
+		if out.HasMoreStreams {
 			break
 		}
 		out.StreamNames = append(out.StreamNames, v.Name)

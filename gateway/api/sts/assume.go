@@ -77,7 +77,8 @@ func parseAssumption(body []byte, withToken bool) (a assumption, failure *kinesi
 	}
 	if form.Has("DurationSeconds") {
 		seconds, _ := strconv.ParseInt(form.Get("DurationSeconds"), 10, 32) // the next check refuses what an error returns
-		if a.Life = time.Duration(seconds) * time.Second; a.Life < minSession {
+		a.Life = time.Duration(seconds) * time.Second
+		if a.Life < minSession {
 			return a, invalid("DurationSeconds", "have value greater than or equal to 900")
 		} else if a.Life > credentials.MaxSession {
 			return a, invalid("DurationSeconds", "have value less than or equal to 43200")

@@ -134,7 +134,8 @@ func (x *exchange[In, Out]) call(ctx context.Context, request In) (none Out, _ e
 		x.mu.Unlock()
 		return none, x.failed
 	}
-	if c.queued = x.queue.PushBack(c); x.queue.Len() == 1 {
+	c.queued = x.queue.PushBack(c)
+	if x.queue.Len() == 1 {
 		wait.Wake(x.wake)
 	}
 	x.mu.Unlock()

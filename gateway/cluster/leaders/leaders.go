@@ -180,17 +180,20 @@ func IsStreamDeleted(err error) bool {
 // with Kind NotFound, Unavailable or Offline.
 func LeaderOf(m *metadata.View, id stream.ShardID) (v *metadata.Stream, s *pb.Shard, node string, err error) {
 	const op = "gateway.leader"
-	if v = m.Stream(uint64(id.Stream)); v == nil {
+	v = m.Stream(uint64(id.Stream))
+	if v == nil {
 		return nil, nil, "", stream.Errorf(stream.NotFound, op, "no stream %d", id.Stream)
 	}
-	if s = v.Shard(id.Number); s == nil || s.State == pb.ShardState_SHARD_STATE_EXPIRED {
+	s = v.Shard(id.Number)
+	if s == nil || s.State == pb.ShardState_SHARD_STATE_EXPIRED {
 		return nil, nil, "", stream.Errorf(stream.NotFound, op, "no shard %s", id)
 	}
 	if s.State == pb.ShardState_SHARD_STATE_CREATING && !metadata.IsFormed(s) {
 		// The shard is not offline and needs no operator, so callers wait for as long as their deadline allows.
 		return nil, nil, "", stream.Errorf(stream.Unavailable, op, "shard %s has no leader yet: %w", id, beingCreated)
 	}
-	if node = metadata.LeaderNode(s); node == "" {
+	node = metadata.LeaderNode(s)
+	if node == "" {
 		return nil, nil, "", stream.Errorf(stream.Offline, op, "shard %s has no leader: %w", id, cause(WhyOffline(s)))
 	}
 	return v, s, node, nil

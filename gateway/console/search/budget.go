@@ -58,7 +58,8 @@ func (b *Budget) leave(key string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.steps--
-	if b.byKey[key]--; b.byKey[key] == 0 {
+	b.byKey[key]--
+	if b.byKey[key] == 0 {
 		delete(b.byKey, key)
 	}
 }
@@ -96,7 +97,8 @@ func (t *turn) pass() {
 
 // spend counts a record that the worker is about to examine.
 func (t *turn) spend(bytes int) {
-	if t.bytes += bytes + recordCost; t.bytes >= yieldBytes {
+	t.bytes += bytes + recordCost
+	if t.bytes >= yieldBytes {
 		t.bytes = 0
 		yield()
 	}

@@ -195,7 +195,8 @@ func (m *merge) followLineage() {
 		return byNumber[sh.Number] != nil && !byNumber[sh.Number].finished
 	})
 	for number, src := range byNumber {
-		if src.blocked = blocked[number]; !src.running {
+		src.blocked = blocked[number]
+		if !src.running {
 			src.shard.timeMs, src.reached.timeMs = times[number], times[number]
 		}
 	}

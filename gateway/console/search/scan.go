@@ -101,7 +101,8 @@ func (w *scanner) advance(ctx context.Context) error {
 			if uint64(o) < run.From || uint64(o) >= run.End {
 				continue
 			}
-			if w.skipTo(uint64(o)); sh.isFinished() {
+			w.skipTo(uint64(o))
+			if sh.isFinished() {
 				return nil
 			}
 			origin := b.Origin(o)
@@ -158,7 +159,8 @@ func (w *scanner) confirmLeader(ctx context.Context) error {
 func (w *scanner) skipDeleted(start uint64) {
 	sh := w.shard
 	before := sh.next
-	if w.skipTo(start); !sh.atOldest {
+	w.skipTo(start)
+	if !sh.atOldest {
 		sh.expired += sh.next - before
 	}
 }

@@ -191,7 +191,8 @@ func (s *step) open(name string) (failure *kinesis.Error) {
 
 func (s *step) findStream(name string) *kinesis.Error {
 	var account string
-	if s.stream, account = (address.Stream{Name: name}).Find(s.view); s.stream == nil {
+	s.stream, account = (address.Stream{Name: name}).Find(s.view)
+	if s.stream == nil {
 		return kinesis.StreamNotFound(name, account)
 	}
 	return nil
@@ -200,7 +201,8 @@ func (s *step) findStream(name string) *kinesis.Error {
 // finish completes the answer.
 func (s *step) finish() {
 	a := &s.answer
-	if a.Inverted = s.request.Invert; s.counts != nil {
+	a.Inverted = s.request.Invert
+	if s.counts != nil {
 		a.Counts = &s.counts.Counts
 	}
 	var readParents, healthy, failed []*shard

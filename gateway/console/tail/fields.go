@@ -29,7 +29,8 @@ type Field struct {
 // Append omits an era for which the varint has no room.
 func (f Field) Append(b []byte) []byte {
 	start := len(b)
-	if b = binary.AppendUvarint(b, f.Value); len(b)-start+int(f.Era) <= binary.MaxVarintLen64 {
+	b = binary.AppendUvarint(b, f.Value)
+	if len(b)-start+int(f.Era) <= binary.MaxVarintLen64 {
 		for range f.Era {
 			b[len(b)-1] |= 0x80
 			b = append(b, 0)

@@ -67,7 +67,8 @@ func (p *poll) findEndsOf(shards []*shard) {
 func (p *poll) startAtLatest() {
 	p.answer.Expired = 0
 	for _, s := range p.filter(func(s *shard) bool { return s.problem != "" }) {
-		if s.placed = s.isClosed(); s.placed {
+		s.placed = s.isClosed()
+		if s.placed {
 			s.next = s.FinalOffset // an old shard must not block its children
 		}
 	}
@@ -130,7 +131,8 @@ func (p *poll) plan() []*shard {
 func setShares(shards []*shard, limit uint64) {
 	total := backlogOf(shards)
 	for _, s := range shards {
-		if s.share = s.backlog(); total > limit {
+		s.share = s.backlog()
+		if total > limit {
 			s.share = 1 + s.backlog()*(limit-uint64(len(shards)))/total
 		}
 	}

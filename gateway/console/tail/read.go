@@ -60,7 +60,8 @@ func (p *poll) readAll(shards []*shard) error {
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, readWidth)
 	for _, s := range shards {
-		if slots <- struct{}{}; cost.Load() >= maxCost || ctx.Err() != nil {
+		slots <- struct{}{}
+		if cost.Load() >= maxCost || ctx.Err() != nil {
 			break
 		}
 		p.cursor.turn = uint64(s.Number) + 1

@@ -80,7 +80,8 @@ func (e entry) addSources(ctx context.Context, r *Role) error {
 	}
 	if k.CAFile != "" {
 		text, err := os.ReadFile(k.CAFile)
-		if c.Authorities = x509.NewCertPool(); err != nil || !c.Authorities.AppendCertsFromPEM(values.TextOf(text)) {
+		c.Authorities = x509.NewCertPool()
+		if err != nil || !c.Authorities.AppendCertsFromPEM(values.TextOf(text)) {
 			// Any other kind of error would keep a running gateway from losing rights.
 			return missingValue(fmt.Sprintf("kinesis: ca-file: %v", cmp.Or(err, fmt.Errorf("%s has no certificate in PEM", k.CAFile))))
 		}

@@ -165,7 +165,8 @@ func list(c call) (any, *kinesis.Error) {
 		EventSourceMappings []*description
 		NextMarker          string `json:",omitempty"`
 	}{EventSourceMappings: []*description{}}
-	if limit = min(limit, maxListed); len(all) > int(limit) {
+	limit = min(limit, maxListed)
+	if len(all) > int(limit) {
 		all, out.NextMarker = all[:limit], all[limit-1].Id
 	}
 	for _, f := range all {

@@ -180,7 +180,8 @@ func set[T int32 | uint32](field *T, value *int64) {
 func (in *updateInput) apply(s *pb.MappingSettings, account string) *kinesis.Error {
 	if in.FunctionName != nil {
 		parts := functionName().FindStringSubmatch(*in.FunctionName)
-		if s.Function, s.Qualifier = parts[2], parts[3]; parts[1] != "" && parts[1] != account {
+		s.Function, s.Qualifier = parts[2], parts[3]
+		if parts[1] != "" && parts[1] != account {
 			return errNoFunction
 		}
 	}
@@ -197,7 +198,8 @@ func (in *updateInput) apply(s *pb.MappingSettings, account string) *kinesis.Err
 		s.ReportsFailures = len(in.FunctionResponseTypes) > 0
 	}
 	if d := in.DestinationConfig; d != nil {
-		if s.OnFailure = d.OnFailure.Destination; d.OnSuccess.Destination != "" {
+		s.OnFailure = d.OnFailure.Destination
+		if d.OnSuccess.Destination != "" {
 			return invalid("Unsupported DestinationConfig parameter for given event source mapping type.")
 		}
 	}

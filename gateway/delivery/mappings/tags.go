@@ -77,7 +77,8 @@ func (c call) changeTags(change func(map[string]string)) *kinesis.Error {
 		if failure != nil {
 			return failure
 		}
-		if f.Mapping = proto.CloneOf(f.Mapping); f.Tags == nil {
+		f.Mapping = proto.CloneOf(f.Mapping)
+		if f.Tags == nil {
 			f.Tags = make(map[string]string)
 		}
 		change(f.Tags)

@@ -46,7 +46,8 @@ func carryPositions(c *operation.Call, t leaders.Target, from *source.Stream, di
 	for _, d := range deliveries {
 		offsets, beyond := lagCluster(c, t.Metadata).Progress(c.Context(), t.Stream, d)
 		carried := carriedPosition(shards, offsets, beyond)
-		if size += proto.Size(carried); size <= maxCarriedBytes {
+		size += proto.Size(carried)
+		if size <= maxCarriedBytes {
 			mirror.Carried[d.ID] = carried
 		}
 	}
@@ -92,7 +93,8 @@ func undoPositions(shards []replacedShard, local []metadata.Delivery, remote []s
 		}
 		offsets, known := undoOffsets(shards, d.Positions)
 		p := &pb.StandbyPosition{Id: key, Offsets: offsets}
-		if size += proto.Size(p); known && size <= maxCarriedBytes {
+		size += proto.Size(p)
+		if known && size <= maxCarriedBytes {
 			positions = append(positions, p)
 		}
 	}
@@ -106,7 +108,8 @@ func undoOffsets(shards []replacedShard, positions []source.ShardPosition) (_ ma
 		offset := sh.start
 		i := slices.IndexFunc(positions, func(p source.ShardPosition) bool { return p.Shard == sh.Number })
 		if i >= 0 && metadata.IsListed(sh.Shard) {
-			if offset, known = sh.fromSource(positions[i].After); !known {
+			offset, known = sh.fromSource(positions[i].After)
+			if !known {
 				return nil, false
 			}
 		}

@@ -73,7 +73,8 @@ func Status(c *operation.Call, name string) (*mirrorcheck.Mirror, *kinesis.Error
 // describe also returns the saved statuses, by the mirrors' ids.
 func describe(c *operation.Call, streams ...*metadata.Stream) (shown []*mirrorcheck.Mirror, saved map[string]mirrorstate.SavedMirror) {
 	var err error
-	if shown = []*mirrorcheck.Mirror{}; len(streams) > 0 {
+	shown = []*mirrorcheck.Mirror{}
+	if len(streams) > 0 {
 		saved, err = mirrorstate.Store(leases.OwnStore(c.Service)).Mirrors(c.Context())
 	}
 	if err != nil && !c.IsUnrestricted() {

@@ -226,7 +226,8 @@ func consumerPositions(c *operation.Call, m *metadata.View, v *metadata.Stream) 
 	})
 	size := 0
 	for i, p := range positions {
-		if size += proto.Size(p); size > maxPositionBytes {
+		size += proto.Size(p)
+		if size > maxPositionBytes {
 			return positions[:i]
 		}
 	}

@@ -118,7 +118,8 @@ func knownCause(err error) string {
 func Quote(texts ...string) foreign.Text {
 	var parts []string
 	for _, t := range texts {
-		if t = clip(t); t != "" {
+		t = clip(t)
+		if t != "" {
 			parts = append(parts, t)
 		}
 	}
@@ -127,7 +128,8 @@ func Quote(texts ...string) foreign.Text {
 
 // clip returns a server's text as one short line.
 func clip(s string) string {
-	if s = strings.TrimSpace(s); len(s) > maxQuote {
+	s = strings.TrimSpace(s)
+	if len(s) > maxQuote {
 		s = strings.ToValidUTF8(s[:maxQuote], "") + "..."
 	}
 	return text.Printable([]byte(s))

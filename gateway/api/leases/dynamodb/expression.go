@@ -118,7 +118,8 @@ func placeholders[V any](member string, sign byte, m map[string]V) []string {
 // finish refuses placeholders that no expression has used.
 func (p *parser) finish() {
 	check := func(member string, keys []string) {
-		if keys = slices.DeleteFunc(keys, func(k string) bool { return p.used[k] }); len(keys) > 0 {
+		keys = slices.DeleteFunc(keys, func(k string) bool { return p.used[k] })
+		if len(keys) > 0 {
 			invalid("Value provided in %s unused in expressions: keys: {%s}", member, strings.Join(keys, ", "))
 		}
 	}
@@ -188,7 +189,8 @@ func (p *parser) syntaxError() {
 // substitute consumes a placeholder that stands for size bytes.
 func (p *parser) substitute(size int) {
 	p.used[p.next()] = true
-	if p.request.substituted += size; p.request.substituted > maxSubstituted {
+	p.request.substituted += size
+	if p.request.substituted > maxSubstituted {
 		unsupported("expressions whose names and values, counted at each use, exceed 2 MiB")
 	}
 }
@@ -277,7 +279,8 @@ func (p *parser) distinctPath(earlier []*pb.Path) *pb.Path {
 func showPath(path *pb.Path) string {
 	steps := make([]string, len(path.Steps))
 	for i, s := range path.Steps {
-		if steps[i] = s.Name; s.Name == "" {
+		steps[i] = s.Name
+		if s.Name == "" {
 			steps[i] = fmt.Sprintf("[%d]", s.Index)
 		}
 	}

@@ -55,7 +55,8 @@ func isCondition(e *pb.Expression) bool { return e.Kind >= pb.Expression_KIND_AN
 func (p *parser) updating() bool { return p.member == "UpdateExpression" }
 
 func (p *parser) countOperator() {
-	if p.operators++; p.operators > maxOperators {
+	p.operators++
+	if p.operators > maxOperators {
 		p.invalid("The expression contains too many operators; operator count: %d", p.operators)
 	}
 }

@@ -16,11 +16,13 @@ import (
 func (r *Request) AppendResponse(dst []byte, resp *pb.LeaseResponse, arnPrefix string) []byte {
 	switch call := r.Lease.Call.(type) {
 	case *pb.LeaseRequest_Get:
-		if dst = append(dst, '{'); len(resp.Items) > 0 {
+		dst = append(dst, '{')
+		if len(resp.Items) > 0 {
 			dst = appendEncoded(append(dst, `"Item":`...), resp.Items[0])
 		}
 	case *pb.LeaseRequest_Write:
-		if dst = append(dst, '{'); len(resp.Items) > 0 && len(resp.Items[0]) > 0 {
+		dst = append(dst, '{')
+		if len(resp.Items) > 0 && len(resp.Items[0]) > 0 {
 			dst = appendEncoded(append(dst, `"Attributes":`...), resp.Items[0])
 		} else if r.op == "BatchWriteItem" {
 			dst = append(dst, `"UnprocessedItems":{}`...)

@@ -96,7 +96,8 @@ func (in *settingsInput) settings(billing string) settings {
 	if in.StreamSpecification != nil && in.StreamSpecification.StreamEnabled {
 		unsupported("streams of tables")
 	}
-	if billing = cmp.Or(enum("billingMode", in.BillingMode, provisioned, onDemand), billing); billing != "" {
+	billing = cmp.Or(enum("billingMode", in.BillingMode, provisioned, onDemand), billing)
+	if billing != "" {
 		s[billingSetting] = billing
 	}
 	if in.TableClass != nil {

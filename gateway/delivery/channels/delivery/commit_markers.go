@@ -38,7 +38,8 @@ func (r Round) Inspect(ctx context.Context, found []*pb.ChannelMark, place, remo
 	next := &pb.ChannelMark{Sequence: last.GetSequence() + 1, Cluster: r.Cluster, Round: r.Number, Plan: r.PlanID()}
 	var newest uint64 // the highest sequence of this cluster
 	for _, m := range found {
-		if next.Sequence = max(next.Sequence, m.Sequence+1); m.Cluster == r.Cluster {
+		next.Sequence = max(next.Sequence, m.Sequence+1)
+		if m.Cluster == r.Cluster {
 			newest = max(newest, m.Sequence)
 		}
 	}

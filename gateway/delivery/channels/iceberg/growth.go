@@ -70,7 +70,8 @@ func byID(t *catalog.Table) map[int64]*catalog.Snapshot {
 // history returns a snapshot and its remaining ancestors, the newest first.
 func history(snapshots map[int64]*catalog.Snapshot, id int64) (line []*catalog.Snapshot) {
 	for s := snapshots[id]; s != nil && len(line) < len(snapshots); s = snapshots[*s.Parent] {
-		if line = append(line, s); s.Parent == nil {
+		line = append(line, s)
+		if s.Parent == nil {
 			break
 		}
 	}
@@ -101,7 +102,8 @@ func (a *attempt) expirable(t *catalog.Table, nowMs int64) (expired []catalog.Sn
 		expires[s.ID] = older
 	}
 	for name, ref := range t.Refs {
-		if expires[ref.SnapshotID] = false; name != catalog.Main && ref.Type != "tag" {
+		expires[ref.SnapshotID] = false
+		if name != catalog.Main && ref.Type != "tag" {
 			for _, s := range history(snapshots, ref.SnapshotID) {
 				expires[s.ID] = false
 			}
@@ -134,7 +136,8 @@ func (a *attempt) unusedAfterExpiry(ctx context.Context, expired []catalog.Snaps
 		}
 		for _, m := range list {
 			if a.isOwn(m.Path()) && remaining[m.Snapshot] == nil && !manifests[m.Path()] {
-				if pathBytes += len(m.Path()); pathBytes > maxUnusedBytes {
+				pathBytes += len(m.Path())
+				if pathBytes > maxUnusedBytes {
 					return nil
 				}
 				manifests[m.Path()] = true

@@ -111,7 +111,8 @@ func (a *attempt) layout() (l manifest.Layout, err error) {
 	i := slices.IndexFunc(a.table.Specs, func(s catalog.Spec) bool {
 		return len(s.Fields) == 1 && s.Fields[0].Transform == "hour" && s.Fields[0].Source == l.Column
 	})
-	switch err = a.numbered.Fits(l.Schema); {
+	err = a.numbered.Fits(l.Schema)
+	switch {
 	case err != nil:
 	case i < 0:
 		err = errors.New("it has no partition spec with only the hour of the partition column; add that spec again")

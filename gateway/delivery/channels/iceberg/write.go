@@ -97,7 +97,8 @@ func (w *writer) addOrDelay(ctx context.Context, row rows.Row, data []byte) erro
 		return w.add(ctx, row)
 	}
 	w.delayed = append(w.delayed, delayedRecord{row.Hour(), bytes.Clone(data)})
-	if w.delayedBytes += len(data); w.delayedBytes < w.limits.delayedBytes {
+	w.delayedBytes += len(data)
+	if w.delayedBytes < w.limits.delayedBytes {
 		return nil
 	}
 	return w.flush(ctx)
@@ -119,13 +120,15 @@ func (w *writer) add(ctx context.Context, row rows.Row) error {
 	if err := w.open[i].Add(row); err != nil {
 		return err
 	}
-	if w.unchecked += row.Size; w.unchecked < w.limits.fileBytes/64 {
+	w.unchecked += row.Size
+	if w.unchecked < w.limits.fileBytes/64 {
 		return nil
 	}
 	w.unchecked = 0
 	var total int64
 	for j, f := range w.open {
-		if total += f.Size(); f.Size() > w.open[i].Size() {
+		total += f.Size()
+		if f.Size() > w.open[i].Size() {
 			i = j
 		}
 	}

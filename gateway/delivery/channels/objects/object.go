@@ -113,7 +113,8 @@ func (r *failureReader) Read(p []byte) (int, error) {
 func newMatcher(object io.Reader, compression string, lines bool) *matcher {
 	m := &matcher{source: failureReader{Reader: object}, lines: lines}
 	var err error
-	switch m.content = &m.source; compression {
+	m.content = &m.source
+	switch compression {
 	case "GZIP":
 		m.content, err = gzip.NewReader(m.content)
 	case "ZSTD": // without concurrency, the decoder needs no Close
@@ -159,7 +160,8 @@ func (m *matcher) fill(n int) bool {
 	}
 	buffer := bytes.NewBuffer(m.unread)
 	read, err := io.CopyN(buffer, m.content, int64(max(n, 64<<10)))
-	if m.unread = buffer.Bytes(); err != nil {
+	m.unread = buffer.Bytes()
+	if err != nil {
 		m.content = nil
 		m.missing = m.missing || err != io.EOF
 	}

@@ -181,7 +181,8 @@ func (d *rangeWriter) isIn(ctx context.Context, key string) (same bool, err erro
 		complete := d.totals.Expired == 0 && d.Keys.Redelivery == 0 // a redelivery does not count what has expired
 		same, err = m.result(complete)
 	}
-	if d.totals.BytesOut = size; err == nil && !same {
+	d.totals.BytesOut = size
+	if err == nil && !same {
 		err = d.warn(ctx, key+" has other records.")
 	}
 	return same, err

@@ -46,7 +46,8 @@ func (c *comparer) followCarried(ctx context.Context, inventory source.Inventory
 // carriedStandbys returns the mirror, and the standbys that have yet to reach their carried positions.
 func (c *comparer) carriedStandbys(next *pb.MirrorInventory) (v *metadata.Stream, standbys []standby) {
 	view := c.cfg.Metadata.Load()
-	if v = view.Stream(c.id); v == nil {
+	v = view.Stream(c.id)
+	if v == nil {
 		return nil, nil
 	}
 	for _, d := range view.Deliveries(v) {

@@ -111,7 +111,8 @@ func (c *comparer) compare(ctx context.Context, v *metadata.Stream) {
 	}
 	err = cmp.Or(err, c.followCarried(ctx, inventory, next))
 	view := c.cfg.Metadata.Load()
-	if v = view.Stream(c.id); ctx.Err() != nil || v == nil {
+	v = view.Stream(c.id)
+	if ctx.Err() != nil || v == nil {
 		return
 	}
 	if hasInventory {

@@ -118,7 +118,8 @@ func (f *forwarder) call(ctx context.Context, c Call) Result {
 		}
 		r, retry := f.put(ctx, deadline, choose(pending))
 		before := len(pending)
-		if pending = slices.DeleteFunc(pending, func(p *part) bool { return p.stored }); len(pending) < before {
+		pending = slices.DeleteFunc(pending, func(p *part) bool { return p.stored })
+		if len(pending) < before {
 			deadline = time.Now().Add(f.timeout)
 		}
 		if r.Outcome == Responded {
@@ -177,7 +178,8 @@ func (f *forwarder) put(ctx context.Context, deadline time.Time, parts []*part) 
 	}
 	r.Outcome = Responded
 	for i, o := range out.Records {
-		if parts[i].stored = o.SequenceNumber != "" && o.ErrorCode == ""; !parts[i].stored && r.Outcome == Responded {
+		parts[i].stored = o.SequenceNumber != "" && o.ErrorCode == ""
+		if !parts[i].stored && r.Outcome == Responded {
 			r = Result{Problem: "the destination has not taken a record", Quote: outcall.Quote(o.ErrorCode, o.ErrorMessage), Status: a.status}
 		}
 	}

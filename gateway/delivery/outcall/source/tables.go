@@ -66,7 +66,8 @@ func (s *Server) Items(ctx context.Context, table string) (items []*pb.Item, _ e
 			}
 			items, size = append(items, put.GetWrite().GetWrites()[0].Item), size+len(item)
 		}
-		switch in["ExclusiveStartKey"], size = out.LastEvaluatedKey, size+1024; { // even empty pages reach the limit
+		in["ExclusiveStartKey"], size = out.LastEvaluatedKey, size+1024
+		switch { // even empty pages reach the limit
 		case len(items) > leasestore.DefaultLimits.TableItems || size > maxTableBytes:
 			return nil, redact.Public(fmt.Errorf("the table is too large for a lease table: it has more than %d items or %d MiB",
 				leasestore.DefaultLimits.TableItems, maxTableBytes>>20))

@@ -45,7 +45,8 @@ func (c Config) authorize(r *http.Request, body []byte) (secret string, err erro
 	if c.SigningName != "" {
 		return c.sign(r, body)
 	}
-	if secret = c.Token; c.usesOAuth() {
+	secret = c.Token
+	if c.usesOAuth() {
 		if secret, err = c.grant().token(r.Context()); err != nil {
 			return "", fmt.Errorf("can't get a token: %w", adviseOnSetup(err, checkGrant))
 		}

@@ -40,7 +40,8 @@ func parseError(server string, status int, body []byte, secret string) *Error {
 		Message     string
 	}
 	var e struct{ Type, Message string }
-	if _ = json.Unmarshal(body, &answer); json.Unmarshal(answer.Error, &e.Type) != nil {
+	_ = json.Unmarshal(body, &answer)
+	if json.Unmarshal(answer.Error, &e.Type) != nil {
 		_ = json.Unmarshal(answer.Error, &e)
 	}
 	e.Message = cmp.Or(e.Message, answer.Description, answer.Message)

@@ -102,7 +102,8 @@ func (c *Converter) fromNumber(f *columns.Field, text []byte) (v parquet.Value, 
 func scaled(text []byte, scale int) (hi, lo uint64, ok bool) {
 	digits, zeros := 0, 0 // zeros are the trailing ones, which hi and lo lack
 	shift := func(by int) bool {
-		if digits += by; by < 0 || digits > columns.Precision {
+		digits += by
+		if by < 0 || digits > columns.Precision {
 			return false
 		}
 		for range by {

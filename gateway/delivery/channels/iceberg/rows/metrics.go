@@ -129,7 +129,8 @@ func shortString(prefix []byte, upper bool) []byte {
 	}
 	for len(prefix) > 0 {
 		last, size := utf8.DecodeLastRune(prefix)
-		if prefix = prefix[:len(prefix)-size]; utf8.ValidRune(last + 1) {
+		prefix = prefix[:len(prefix)-size]
+		if utf8.ValidRune(last + 1) {
 			return utf8.AppendRune(prefix, last+1)
 		}
 	}

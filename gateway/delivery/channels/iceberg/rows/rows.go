@@ -151,7 +151,8 @@ func (c *Converter) Convert(record []byte) (Row, *Problem) {
 	clear(c.unknown)
 	c.unknown, c.unknownCount = c.unknown[:0], 0
 	for i, values := range c.row {
-		if clear(values); cap(values) > 1024 {
+		clear(values)
+		if cap(values) > 1024 {
 			values = nil
 		}
 		c.row[i] = values[:0]
@@ -184,7 +185,8 @@ func (c *Converter) unwrap(record []byte) ([]byte, *Problem) {
 	} else {
 		c.inflater, err = zlib.NewReader(bytes.NewReader(record[size:]))
 	}
-	if c.inflated.Reset(); err == nil {
+	c.inflated.Reset()
+	if err == nil {
 		_, err = c.inflated.ReadFrom(io.LimitReader(c.inflater, maxInflated+1))
 	}
 	if err != nil || c.inflated.Len() > maxInflated {
@@ -195,7 +197,8 @@ func (c *Converter) unwrap(record []byte) ([]byte, *Problem) {
 
 // add appends a value to each leaf column of a field. Only null goes to several columns.
 func (c *Converter) add(n *node, v parquet.Value, repetition, definition int) *Problem {
-	if c.values += n.end - n.first; c.values > maxValues {
+	c.values += n.end - n.first
+	if c.values > maxValues {
 		return tooManyValues
 	}
 	for i := n.first; i < n.end; i++ {

@@ -7,6 +7,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// With --acknowledge two, a put commits once any two of a shard's three in-sync replicas have it, instead of all three.
+
 // Acknowledge returns a value of --acknowledge.
 func Acknowledge(two bool) string {
 	if two {

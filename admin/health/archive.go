@@ -10,6 +10,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file reports problems with the archive (tiered storage), which keeps older records in a bucket, in objects called
+// chunks.
+
 const (
 	// maxArchiveDelay is how long an upload may be overdue without a finding.
 	maxArchiveDelay = 15 * time.Minute

@@ -10,6 +10,8 @@ import (
 	"shardstream/stream"
 )
 
+// This file has the checks of single brokers: their state, their disks, their clocks, and settings that should be equal.
+
 func (x *examiner) nodes() {
 	led := x.answers[x.v.Raft().Leader]
 	for _, b := range x.v.Brokers() {

@@ -9,6 +9,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// An operator puts a broker into maintenance before stopping it. The broker then hands over the shards that it leads, and
+// the cluster does not replace its replicas. This file tells how far that has got, and how far the broker's return has.
+
 // HandOverLeft returns what a broker in maintenance still has to hand over, or "" if it leads no shard
 // that another broker could lead, and no shard waits for a replica to take its place in the in-sync set.
 func HandOverLeft(v *View, node string) string {

@@ -9,6 +9,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// A restore from a backup gives each shard one copy, on one broker. The shards that a broker has got are its share. This
+// file reports missing shares, and the deliveries that wait for an operator after the restore.
+
 // onlyRestored returns the copy that a restore has given a shard, or nil if there is none or if
 // another broker has copied it.
 func onlyRestored(s *pb.Shard) *pb.Replica {

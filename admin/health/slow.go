@@ -10,6 +10,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// The cluster avoids a broker that is far slower than its peers, so that it delays no put. A verdict names such a broker.
+// This file reports those brokers, and the brokers whose replicas fall further and further behind.
+
 // slowVerdicts returns the brokers that the cluster avoids, by name.
 func (v *View) slowVerdicts() map[string]*pb.SlowBroker {
 	slow := make(map[string]*pb.SlowBroker)

@@ -106,6 +106,7 @@ type Shard struct {
 	reader  int    // the index of next in the query to the shard's leader (ProgressQuery.Offsets)
 	// claim is an application's checkpoint. If examined is set, the measurement checks whether a recovery has lost its record.
 	// The query then has the offset for that check (Checkpoint.Witness) directly after next.
+	claim    metadata.Checkpoint
 	examined bool
 	// byNumber means that next is unknown, because the shard is mirrored. Its leader must find the Checkpoint.
 	byNumber bool

@@ -7,6 +7,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// A checkpoint is lost if the shard no longer has its record, because a recovery or an older disk has given the record's
+// offset to another one. Gateways refuse such a checkpoint, so the application needs a rewind.
+
 // examineNewest makes the measurement compare an application's newest checkpoint with its record. A comparison can cost a read
 // of the disk, and one is enough: a disk rollback that loses any of the checkpoints loses the newest.
 func (n *Consumer) examineNewest() {

@@ -110,7 +110,6 @@ type mapping struct {
 	evidence
 }
 
-// StreamMapping is a mapping with its stream.
 type StreamMapping struct {
 	Stream  *metadata.Stream
 	Mapping *pb.Mapping

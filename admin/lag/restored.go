@@ -8,6 +8,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file relates applications to a stream that comes back from a backup, whose shards may end before their checkpoints.
+
 // ApplicationsBeyond returns the applications that have passed the end of a shard which is open in a stream's backup.
 // name is the stream's name before any deletion.
 func (c Cluster) ApplicationsBeyond(ctx context.Context, name string, backedUp *metadata.Stream) (names []string, err error) {

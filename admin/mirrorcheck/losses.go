@@ -6,6 +6,8 @@ import (
 	"shardstream/internal/loss"
 )
 
+// A loss is a side effect of a promotion or a release that the operator must accept by its name (package loss).
+
 // These are the names by which an operator accepts the losses of a mirror command. See also loss.Unchecked.
 const (
 	LossUnfenced   = "unfenced"   // the source still accepts puts

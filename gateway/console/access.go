@@ -11,6 +11,8 @@ import (
 	"shardstream/gateway/transport"
 )
 
+// This file signs users in to the console and out of it, and refuses the requests of other sites' pages.
+
 // securityFields are part of every answer.
 var securityFields = []transport.Field{
 	{Name: "Content-Security-Policy", Value: "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; " +

@@ -10,6 +10,8 @@ import (
 	"shardstream/gateway/kinesis/address"
 )
 
+// This file has the routes that list, inject and clear the faults with which users test their applications.
+
 var errFaultsOff = refuse(http.StatusForbidden, "FaultsNotAllowed", "This gateway allows no faults. Start it with --allow-faults, or use 'shardstream playground'.")
 
 func listFaults(c *operation.Call, _ Request) (any, *kinesis.Error) {

@@ -9,6 +9,8 @@ import (
 	"unicode/utf8"
 )
 
+// This file decodes a JSON or CBOR body into an input, by the shape that describes its type. Its errors are those of AWS.
+
 // maxDepth limits the nesting of a body, and so the depth of recursion. The API's
 // deepest input has seven levels.
 const maxDepth = 64

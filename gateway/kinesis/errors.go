@@ -188,7 +188,6 @@ func TokenTogetherWith(member string) *Error {
 	return Errorf(CodeInvalidArgument, "NextToken and %s cannot be provided together.", member)
 }
 
-// InvalidTagCharacters returns the error for tags with invalid characters.
 func InvalidTagCharacters() *Error {
 	return InvalidArgument("Some tags contain invalid characters. Valid characters: Unicode letters, digits, white space, _ . / = + - % @.")
 }
@@ -287,7 +286,6 @@ func TimestampInFuture(at, now Timestamp) *Error {
 	return Errorf(CodeInvalidArgument, "The timestampInMillis parameter cannot be greater than the currentTimestampInMillis. timestampInMillis: %d, currentTimestampInMillis: %d", at, now)
 }
 
-// InvalidStartingSequence returns the error for an invalid StartingSequenceNumber.
 func InvalidStartingSequence(number, shard, name, account string) *Error {
 	return Errorf(CodeInvalidArgument, "StartingSequenceNumber %s used in GetShardIterator on shard %s in stream %s under account %s is invalid.", number, shard, name, account)
 }

@@ -11,6 +11,9 @@ import (
 	"shardstream/internal/typo"
 )
 
+// This file explains to a user why a condition may not do what was meant: a field that no record has, an operand of the
+// wrong form, or numbers and dates that the condition can't read.
+
 // These limits bound the work and the length of an explanation.
 const (
 	explainedTests = 8

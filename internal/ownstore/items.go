@@ -116,7 +116,6 @@ func Remove(group, name string) *pb.WriteItem {
 	return w
 }
 
-// Attribute returns a scalar attribute.
 func Attribute(name string, kind pb.Value_Type, scalar string) *pb.Attribute {
 	return &pb.Attribute{Name: name, Value: &pb.Value{Type: kind, Scalar: []byte(scalar)}}
 }

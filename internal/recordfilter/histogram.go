@@ -93,7 +93,6 @@ type Counter struct {
 	values           []byte // each ends with a line feed, which compact JSON lacks
 }
 
-// NewCounter returns a counter for h.
 func (h *Histogram) NewCounter() *Counter { return &Counter{histogram: h} }
 
 // Add counts the values in a record's data. The histogram may lack them until Flush.

@@ -7,6 +7,9 @@ import (
 	"shardstream/stream"
 )
 
+// A page of records can end inside a compressed batch, which is then unfinished. This file caches such batches in
+// decompressed form, so that the next read need not decompress them again.
+
 // These limit the memory of the unfinished batches in bytes, and their age. Many readers never come back.
 const (
 	maxUnfinished = 64 << 20

@@ -85,7 +85,6 @@ type Stream struct {
 	WarmMiBps      uint32   `json:"warmMiBps"`
 }
 
-// Find returns the resource with a kind and a name.
 func (s Set) Find(kind, name string) (_ Resource, found bool) {
 	i := slices.IndexFunc(s.Resources, func(r Resource) bool { return r.Kind == kind && r.Name == name })
 	if i < 0 {

@@ -83,7 +83,6 @@ func (f EndpointFlags) IsDefault() bool {
 // Err returns why the variable with the endpoint is unusable, or nil.
 func (f EndpointFlags) Err() error { return f.invalid }
 
-// Client returns a client of the endpoint.
 func (f EndpointFlags) Client(ctx context.Context) (*kinesis.Client, error) {
 	if f.invalid != nil {
 		return nil, f.invalid

@@ -15,7 +15,6 @@ type ArchiveFlags struct {
 	ArchiveVirtualHosts bool   `help:"Use virtual-hosted-style bucket addresses at --archive-endpoint, as Alibaba OSS and Tencent COS require."`
 }
 
-// OpenArchive returns the archive's bucket.
 func (f ArchiveFlags) OpenArchive(ctx context.Context, location string) (bucket.Bucket, error) {
 	return bucket.S3Config{Endpoint: f.ArchiveEndpoint, VirtualHosts: f.ArchiveVirtualHosts, Flags: "--archive-"}.Open(ctx, location)
 }

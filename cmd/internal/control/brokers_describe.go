@@ -158,7 +158,6 @@ func (b brokers) queues(ctx context.Context, s *metadata.Stream) []Queue {
 // margin.
 const keyMargin = 24 * time.Hour
 
-// DataKeysOf returns a stream's data keys.
 func DataKeysOf(c *pb.ClusterInfo, s *pb.Stream, now time.Time) []DataKey {
 	rows := []DataKey{}
 	for _, k := range s.DataKeys {

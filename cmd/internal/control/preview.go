@@ -16,6 +16,9 @@ import (
 	"shardstream/internal/text"
 )
 
+// Before a trim, a size limit or a shorter retention deletes records, a preview tells the user how many, and which consumers
+// have not finished them.
+
 // WarnOfLosses prints the warnings of a preview, and returns the names of the affected consumers.
 func WarnOfLosses(e *cli.Env, c Cluster, p *lag.Preview) (names []string) {
 	if p.Problem != "" {

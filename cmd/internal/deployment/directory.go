@@ -91,7 +91,6 @@ func (d *Directory) Path(names ...string) string {
 	return filepath.Join(d.path, filepath.Join(names...))
 }
 
-// BundlePath returns the path of a machine's bundle.
 func (d *Directory) BundlePath(m Machine) string { return d.Path(bundlesDir, m.NodeID()+".tar.gz") }
 
 // Generate saves the plan, and writes the bundles and the clients' files. The caller must have created and locked the

@@ -13,6 +13,9 @@ import (
 	"shardstream/internal/lazy"
 )
 
+// Extra files are those that the operator puts into files/broker and files/gateway of the cluster's directory, for the
+// bundles.
+
 const (
 	// filesDir has a directory of extra files for each service. It has this name in a Directory, in a bundle and in ConfigDir.
 	filesDir = "files"

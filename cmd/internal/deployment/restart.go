@@ -19,6 +19,8 @@ import (
 	"shardstream/internal/wait"
 )
 
+// This file restarts the servers of a machine after an installation, and waits until they are ready.
+
 const (
 	pollInterval     = 250 * time.Millisecond
 	progressInterval = 10 * time.Second

@@ -56,7 +56,6 @@ type mirrorWaitFlags struct {
 	cli.JSONFlag
 }
 
-// find returns the mirror with a name or an ARN.
 func (f *mirrorWaitFlags) find(e *cli.Env, nameOrARN string) (m api.Mirror, err error) {
 	if name, _ := control.ParseStreamARN(nameOrARN); !cli.ValidName(name) {
 		return m, cli.Usagef("%q: want a stream's name or ARN", nameOrARN)

@@ -25,7 +25,6 @@ const (
 	maxDescriptionBytes = 64 << 20
 )
 
-// CallError is the error of a call.
 type CallError struct {
 	Code   string // AWS's error code; "" if the endpoint did not answer
 	Status int    // HTTP's; only for calls of the console's API

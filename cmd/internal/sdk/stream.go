@@ -25,7 +25,6 @@ type Stream struct {
 	client   *kinesis.Client
 }
 
-// FindStream returns the stream with a name or an ARN.
 func FindStream(ctx context.Context, client *kinesis.Client, nameOrARN string) (*Stream, error) {
 	s := &Stream{client: client}
 	if arn.IsARN(nameOrARN) {
@@ -147,7 +146,6 @@ func (s *Stream) ChangeTags(ctx context.Context, set map[string]string, remove [
 	return ChangeStream(ctx, s, s.client.RemoveTagsFromStream, &kinesis.RemoveTagsFromStreamInput{StreamName: s.StreamName, StreamARN: s.StreamARN, TagKeys: remove})
 }
 
-// Queues returns the stream's queues.
 func (s *Stream) Queues(ctx context.Context) ([]types.QueueSummary, error) {
 	if aws.ToInt32(s.QueueCount) == 0 {
 		return nil, nil

@@ -13,6 +13,8 @@ import (
 	"shardstream/stream"
 )
 
+// A loss is a side effect of the restore that the user must accept by its name (package loss).
+
 // losses returns the reasons why the restored stream would lack records or protection, or its consumers would skip records.
 func (r *Restore) losses(ctx context.Context, v *health.View) (losses []loss.Loss) {
 	if i := slices.IndexFunc(r.shards, r.isIncomplete); i >= 0 {

@@ -9,6 +9,9 @@ import (
 	"shardstream/gateway/access/issuer"
 )
 
+// A role's patterns say whose tokens may assume it. At an issuer such as GitHub, anybody can get a token, so this file finds
+// patterns that would admit such callers.
+
 // These expressions match patterns of the file, not values of tokens.
 var (
 	exact       = regexp.MustCompile(`^[^*?]+$`)

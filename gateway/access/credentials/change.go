@@ -8,6 +8,9 @@ import (
 	"shardstream/internal/yamlfile"
 )
 
+// This file decides what takes effect when the credentials file changes while the gateway runs. A missing value is a field
+// that an entry needs and lacks, which may be the sign of a typo or of a file that was cut off.
+
 // Next parses the file that replaces the file of s. If Next fails, a gateway uses the result of Revoke. Next never
 // fails because something was removed. It disables the entries that lack a value, and lists them in Missing. A lost
 // restriction is a missing value too. A file with missing values gives nobody a new right.

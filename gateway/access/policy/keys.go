@@ -78,7 +78,6 @@ func splitARN(arn string) (parts [6]string, ok bool) {
 	return parts, true
 }
 
-// AccountOf returns the account in an ARN.
 func AccountOf(arn string) string {
 	parts, _ := splitARN(arn)
 	return parts[4]

@@ -2,6 +2,8 @@ package policy
 
 import "strings"
 
+// This file evaluates single statements, so that a mirror can find the Denies that would lock its own account out.
+
 // Denies reports whether the statement with an index denies a request.
 func (d *Document) Denies(index int, r Request) bool {
 	s := &d.statements[index]

@@ -14,6 +14,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file turns the records that a subscription has got from its shard leader into events for the client. Each event needs
+// the tenant's quota and memory before it is encoded.
+
 const (
 	maxEventRecords = 10_000
 	// maxEventBytes limits the data and partition keys in one event. A larger

@@ -11,6 +11,8 @@ import (
 	"shardstream/stream"
 )
 
+// This file decides what happens to a subscription whose client has stopped reading, or reads too slowly.
+
 // checkStall implements transport.Events.CheckStall.
 func (s *subscription) checkStall(stall transport.Stall) error {
 	s.mu.Lock()

@@ -15,6 +15,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file sends requests to the lease store. The store keeps its state in a ledger, an internal stream with one shard, and
+// that shard's leader runs all requests.
+
 var (
 	unknownOutcome = &kinesis.Error{
 		Status: http.StatusInternalServerError, Code: kinesis.CodeInternalFailure,

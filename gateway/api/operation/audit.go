@@ -108,7 +108,6 @@ func (c *Call) sessionSubject() string {
 	return c.who.Session.Subject
 }
 
-// auditedResources returns the names of the call's resources.
 func (c *Call) auditedResources(m *metadata.View) (names []string) {
 	all := permission.AppendStreams(nil, c.audited.streamName, c.audited.streamARN)
 	if c.audited.input != nil && m.Cluster != nil {

@@ -10,6 +10,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file has the steps that many operations share: finding a request's stream or consumer in the metadata, and waiting
+// for a transition, such as from CREATING to ACTIVE.
+
 // StreamIDHeader makes a control operation or a put refuse any stream but the one with this id, which a user has seen.
 const StreamIDHeader = "Shardstream-Stream-Id"
 

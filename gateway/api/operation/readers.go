@@ -60,7 +60,6 @@ type Delivery struct {
 	GetsFaults bool
 }
 
-// DeliveryReader returns the reader of a delivery.
 func (s *Service) DeliveryReader(d Delivery) reader.Reader {
 	return reader.Reader{Service: s.readers, Account: &deliveryAccount{s, d}, Owner: reader.DeliveriesOwner}
 }

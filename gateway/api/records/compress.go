@@ -8,6 +8,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file prepares the batches of a round, which sends the records of one or more puts to the shard leaders. It merges,
+// compresses and encrypts them. An attempt to compress that gains too little is a miss, after which the stream pauses.
+
 // Smaller batches than these, in bytes, rarely gain enough.
 const minS2Batch, minZstdBatch = 1024, 256
 

@@ -9,6 +9,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// Small puts and small writes of leases share one gRPC stream to each broker, instead of making a call each.
+
 // smallWrite is the size in bytes of the largest write that shares a stream. A call of its own costs
 // more CPU time than such a write. A larger write gains little, and would delay the others.
 const smallWrite = 32 << 10

@@ -11,6 +11,8 @@ import (
 	"shardstream/stream"
 )
 
+// An MTU black hole is a path that carries small packets, and silently drops full-sized ones.
+
 const (
 	// A route without a usable path is a black hole once promptReports small reports in a row have each taken less than
 	// promptWithin. That is TCP's shortest retransmission timeout, so a link with long queues or losses does not qualify.

@@ -9,6 +9,8 @@ import (
 	"time"
 )
 
+// This file chooses the broker for calls that any broker can answer. The seeds are the addresses in --brokers.
+
 // lookupWait is how long a slow name may delay the other candidates. Its lookup continues afterwards.
 const lookupWait = 500 * time.Millisecond
 

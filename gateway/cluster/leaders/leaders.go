@@ -23,7 +23,6 @@ type Target struct {
 	Account  string
 }
 
-// ID returns the id of the shard.
 func (t Target) ID() stream.ShardID {
 	return stream.ShardID{Stream: stream.StreamID(t.Stream.Id), Number: t.Shard.Number}
 }

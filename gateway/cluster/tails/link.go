@@ -14,6 +14,9 @@ import (
 	"shardstream/stream"
 )
 
+// A cursor is one reader's place on a link. It sends a credit for each event that it wants, so the link never gets an event
+// that nobody can take. A referral names a follower in the gateway's zone from which to fetch an event's batches.
+
 type tailsCall = grpc.BidiStreamingClient[pb.TailsRequest, pb.TailsResponse]
 
 // A link is one Tails stream to a broker. It sends the credits of its cursors, and passes the events to them. It never

@@ -7,6 +7,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file tells how far a sample can be wrong about where to split a shard. A stratum is a group of runs of batches whose
+// records have similar sizes, and a draw is one run that the sample has read.
+
 // maxError is the share of a shard's load by which a prediction may be wrong.
 const maxError = 0.1
 

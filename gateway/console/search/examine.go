@@ -13,6 +13,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file tests records against a search's query. A stored record can hold several user records, called parts, as a KPL
+// aggregate or gzip data does. A step is one request of a search.
+
 func (s *step) newDecoder() payload.Decoder {
 	d := payload.Decoder{MaxGzip: payload.MaxSearched, SplitJSON: s.filter.ReadsJSON() || s.request.CountBy != ""}
 	if !s.request.Invert {

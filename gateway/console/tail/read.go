@@ -16,6 +16,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file makes the calls of one poll to the shard leaders. Each adds to the poll's cost, which is counted in bytes.
+
 const (
 	// leaderWait limits each step of a poll, so that a silent leader does not stop the other shards.
 	leaderWait = 2 * time.Second

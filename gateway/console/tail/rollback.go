@@ -8,8 +8,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// This file handles disk rollbacks, which start no new Era. A position counts as a shard iterator, but a tail moves back
-// where a client would be refused.
+// A disk that returns to an earlier state, as from a snapshot, gives used offsets to new records. Unlike a recovery, that
+// leaves no trace in the metadata. So the tail checks a witness, a stored record whose arrival time can show that a position
+// is older than the records before it. The check is that of a shard iterator, but a tail moves back where a client is refused.
 
 func (p *poll) checkpointOf(s *shard) metadata.Checkpoint {
 	return metadata.CheckpointOfIterator(s.Shard, s.next, s.validMs).BeforeRestart(p.view, s.Shard)

@@ -9,6 +9,9 @@ import (
 	"shardstream/stream"
 )
 
+// A sample has the rates of all streams and shards in one interval. A load is the mean of the latest samples, which this
+// file computes.
+
 // LoadWindow is the least time that a load covers, so that a producer that sends in bursts has a steady rate.
 const LoadWindow = 30 * time.Second
 

@@ -15,6 +15,10 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// A mirror's copy of a lease table is locked against clients. A release ends that copy, so that one application can move to
+// this site while the mirror keeps copying records. The gateway keeps no state, so a caller repeats its call until it is
+// done.
+
 // Release stops the copy of a table, and lets clients write to it. Unless it is forced, it waits for a scan that began
 // after the first call, and until the scans show whether the application still runs at the source.
 func Release(c *operation.Call, name string, in mirrorcheck.Wait) (*mirrorcheck.Step, *kinesis.Error) {

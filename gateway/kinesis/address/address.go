@@ -114,7 +114,6 @@ func ParseQueue(arn string) (a Queue, ok bool) {
 	return a, ok
 }
 
-// ARN returns the queue's ARN.
 func (a Queue) ARN(region string) string {
 	return stream.ARN("kinesis", region, a.Account, "queue/"+a.ID)
 }
@@ -135,7 +134,6 @@ func (a Queue) Find(m *metadata.View) (ledger, source *metadata.Stream, exists b
 	return ledger, source, source != nil
 }
 
-// ChannelARN returns the ARN of a channel.
 func ChannelARN(region, account, id string) string {
 	return stream.ARN("kinesis", region, account, "channel/"+id)
 }

@@ -10,6 +10,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// A mirror can replace a lease table that belongs to clients with its own copy, which is locked against them. This file has
+// the calls that read, delete and restore such a table.
+
 // ReadTable returns a snapshot of a table.
 func (s Store) ReadTable(ctx context.Context, t *pb.Table) (*pb.TableSnapshot, error) {
 	items, err := ownstore.Store(s).Search(ctx, t.Name, nil)
@@ -38,7 +41,7 @@ func (s Store) RestoreTable(ctx context.Context, name string, snapshot *pb.Table
 }
 
 // DeleteTable deletes a table that the caller has seen, even if it was protected then. It does nothing if the table has
-// changed its owner or has been protected since.
+// changed its owner or has been protected since. It is one call, so that an interruption can't leave the table unprotected.
 func (s Store) DeleteTable(ctx context.Context, seen *pb.Table) error {
 	return s.Copy(seen.Mirror, seen.Name).ifLocked(ctx, &pb.LeaseRequest{
 		Call:             &pb.LeaseRequest_DeleteTable{DeleteTable: seen.Name},

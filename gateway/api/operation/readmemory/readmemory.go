@@ -23,7 +23,6 @@ type Budgets struct {
 	Tips *Tips
 }
 
-// New returns the budgets of a plan.
 func New(plan memplan.Gateway) Budgets {
 	return Budgets{
 		Reads:         membudget.New(plan.Reads),

@@ -18,6 +18,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file commits a round's files to the table exactly once. The same request sets a marker, a table property that names
+// the round, from which any later attempt learns that the round is done.
+
 const (
 	maxTries    = 10 // commits of one attempt
 	maxFailures = 3  // of those, the ones that fail for another reason than a conflict

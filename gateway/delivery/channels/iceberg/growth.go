@@ -13,6 +13,9 @@ import (
 	"shardstream/gateway/delivery/channels/iceberg/manifest"
 )
 
+// Each commit adds a snapshot and a manifest to the table. This file keeps that metadata small: it merges the channel's
+// small manifests, expires old snapshots, and finds the files that only those have used.
+
 const (
 	// A manifest with fewer files is small. One merge takes about twice as many at most.
 	fullManifest = 5000

@@ -13,6 +13,8 @@ import (
 	"shardstream/internal/columns"
 )
 
+// This file gives an existing table the columns of the channel's newest schema.
+
 // addedProperty holds the column ids of the fields that updates of the schema have added, by their paths.
 const addedProperty = "shardstream.added-columns"
 

@@ -14,6 +14,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// A new channel stays CREATING until a gateway has tried each kind of call that delivery needs. This file makes those calls.
+
 // TestName returns the name of this gateway's test objects. Retries keep the name, so they leave at most one object
 // if the role may not delete. Query engines skip a name that begins with an underscore.
 func (m *Memory) TestName() string {

@@ -10,6 +10,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// A dead letter names a record that the destination has rejected. A redelivery tries those records again. It is a series of
+// rounds that move no cursor, and that alternate with the channel's regular rounds.
+
 // These limits keep a round of a redelivery short, because the channel's new records wait for it.
 const (
 	redeliveryShards  = 100

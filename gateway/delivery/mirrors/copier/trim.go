@@ -26,19 +26,19 @@ func (s *shard) knowsLastOffset(t kinesis.Trim) bool {
 // lacksTrimmed reports whether the source may have trimmed records between the log's end and a page.
 func (s *shard) lacksTrimmed(page source.Page, isFirstPage bool) bool {
 	switch t := page.Trim; {
-	case !isFirstPage:
+	case !isFirstPage: // the iterator has passed the continuity check
 		return t.Skipped
 	case t.Offset <= s.passed: // also without a trim
 		return false
 	case s.last != nil && s.knowsLastOffset(t):
 		return t.Offset > s.last.Counter
-	case s.last != nil && t.LastCopy == s.lastNumber():
+	case s.last != nil && t.LastCopy == s.lastNumber(): // the trim has ended with the last copied record
 		return false
-	case s.last != nil:
+	case s.last != nil: // the source has mirrored that record too, so its offset there is unknown
 		return len(page.Records) == 0 || s.last.precedes(page.Records[0].Number)
 	case s.end == 0 && !s.isFirst && s.position().FromMs == 0: // the mirror owes the whole shard
 		return true
-	default:
+	default: // the shard had not caught up at the time of the trim
 		return s.owedMs() < s.cfg.NowMs()-t.AgeMs
 	}
 }

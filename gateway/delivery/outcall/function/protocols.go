@@ -7,6 +7,9 @@ import (
 	"shardstream/gateway/delivery/outcall"
 )
 
+// This file has one endpoint for each protocol in which a function can be called. They differ in how a response shows a
+// failure.
+
 const functionServer = "the function's server"
 
 // These warnings are for responses whose status contradicts their content.

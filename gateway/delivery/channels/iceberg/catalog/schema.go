@@ -25,7 +25,6 @@ func (c *Client) SetSchema(ctx context.Context, base *Table, schema json.RawMess
 		object{"type": "assert-last-assigned-field-id", "last-assigned-field-id": base.LastColumnID})
 }
 
-// SetProperty sets a property of the table.
 func (c *Client) SetProperty(ctx context.Context, base *Table, name, value string) (*Table, error) {
 	return c.commit(ctx, base, []any{object{"action": "set-properties", "updates": object{name: value}}})
 }

@@ -21,7 +21,7 @@ var defects = []struct {
 	failure string // a regular expression
 }{
 	{mutants.Mutant{Name: "empty-list-grants-all", Rule: "a key's list without a value allows nothing", Edits: []mutants.Edit{
-		{"internal/yamlfile/yamlfile.go", "if *into = nil; n.IsZero() {", `if *into = nil; n.IsZero() || n.Tag == "!!null" {`},
+		{"internal/yamlfile/yamlfile.go", "*into = nil\n\tif n.IsZero() {", `*into = nil; if n.IsZero() || n.Tag == "!!null" {`},
 	}}, 2, `allowed is true.* \[\]`},
 	{mutants.Mutant{Name: "put-star-stores-policies", Rule: "a partial pattern does not grant the change of a policy", Edits: []mutants.Edit{
 		{"gateway/access/policy/match.go", "\tif IsPolicyChange(action) {", "\tif false {"},

@@ -9,6 +9,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// An operator puts a broker into maintenance before stopping it. The broker then hands over the shards that it leads, and
+// the cluster does not replace its replicas. This file tells how far that has got, and how far the broker's return has.
+
 // HandOverLeft returns what a broker in maintenance still has to hand over, or "" if it leads no shard
 // that another broker could lead, and no shard waits for a replica to take its place in the in-sync set.
 func HandOverLeft(v *View, node string) string {
@@ -34,9 +37,11 @@ func HandOverLeft(v *View, node string) string {
 // It ignores replicas that can't catch up.
 func ReturnLeft(v *View, node string) string {
 	b := v.Meta.Broker(node)
+	process := v.Nodes[node]
 	// The metadata may still describe the broker's previous process.
-	if n := v.Nodes[node]; n == nil || n.Status.GetIncarnation() != b.GetIncarnation() ||
-		b.GetState() != pb.BrokerState_BROKER_STATE_LIVE && b.GetState() != pb.BrokerState_BROKER_STATE_DRAINING {
+	isRegistered := process != nil && process.Status.GetIncarnation() == b.GetIncarnation()
+	isUp := b.GetState() == pb.BrokerState_BROKER_STATE_LIVE || b.GetState() == pb.BrokerState_BROKER_STATE_DRAINING
+	if !isRegistered || !isUp {
 		return "it is not up: start it, or check its log"
 	}
 	n, avoided := 0, v.avoidedReplicas()

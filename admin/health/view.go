@@ -1,6 +1,8 @@
 // Package health diagnoses a cluster and suggests remedies, for the operator commands and the console.
 //
 // A View holds what the brokers answered. The diagnosis reads the View and makes no further calls.
+//
+// An examiner runs the checks (findings.go). Each adds findings, which have a severity, say what is wrong, and advise what to do.
 package health
 
 import (
@@ -112,7 +114,8 @@ func fetchMetadata(ctx context.Context, tls *mtls.Identity, address string) (_ *
 		if err != nil {
 			return nil, 0, err
 		}
-		if step = append(step, e); !e.More {
+		step = append(step, e)
+		if !e.More {
 			if e.ClusterMs != 0 {
 				clockAhead = time.Since(time.UnixMilli(e.ClusterMs))
 			}
@@ -256,7 +259,7 @@ func (v *View) Raft() (r Raft) {
 		if st == nil {
 			continue
 		}
-		if st.Term > r.Term || st.Term == r.Term && r.Leader == "" {
+		if st.Term > r.Term || (st.Term == r.Term && r.Leader == "") {
 			r.Term, r.Leader = st.Term, st.LeaderNode
 		}
 		r.Wait = cmp.Or(r.Wait, st.VotersWait)

@@ -110,7 +110,6 @@ type mapping struct {
 	evidence
 }
 
-// StreamMapping is a mapping with its stream.
 type StreamMapping struct {
 	Stream  *metadata.Stream
 	Mapping *pb.Mapping
@@ -173,7 +172,8 @@ func (c Cluster) loadMappings(ctx context.Context, store ownstore.Store, list []
 		if err == nil && oneByOne {
 			all, err = checkpoints.Store(timed).Load(ctx, n.Name)
 		}
-		if n.Mapping = stateOf(n.stored); err != nil {
+		n.Mapping = stateOf(n.stored)
+		if err != nil {
 			n.Problem = err.Error()
 			continue
 		}

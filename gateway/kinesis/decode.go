@@ -9,6 +9,8 @@ import (
 	"unicode/utf8"
 )
 
+// This file decodes a JSON or CBOR body into an input, by the shape that describes its type. Its errors are those of AWS.
+
 // maxDepth limits the nesting of a body, and so the depth of recursion. The API's
 // deepest input has seven levels.
 const maxDepth = 64
@@ -390,5 +392,5 @@ func blobError(text []byte) *Error {
 }
 
 func isBase64(r rune) bool {
-	return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || r == '+' || r == '/'
+	return ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z') || ('0' <= r && r <= '9') || r == '+' || r == '/'
 }

@@ -26,7 +26,9 @@ func entriesOf(s *shape, v reflect.Value) (entries []entry) {
 		}
 	}
 	for _, m := range s.members {
-		if field := v.Field(m.field); !absent(field) || m.required && field.Kind() != reflect.Pointer {
+		field := v.Field(m.field)
+		isAlwaysSent := m.required && field.Kind() != reflect.Pointer
+		if !absent(field) || isAlwaysSent {
 			entries = append(entries, entry{m.name, m.shape, field})
 		}
 	}
@@ -113,7 +115,8 @@ func appendSeconds(dst []byte, t Timestamp) []byte {
 		ms = -ms
 	}
 	dst = strconv.AppendUint(dst, ms/1000, 10)
-	if ms %= 1000; ms != 0 {
+	ms %= 1000
+	if ms != 0 {
 		dst = append(dst, '.', byte('0'+ms/100), byte('0'+ms/10%10), byte('0'+ms%10))
 	}
 	return dst

@@ -133,7 +133,8 @@ func (s *Server) serveRequest(w http.ResponseWriter, r *http.Request, p *peer, f
 
 	b := &c.body
 	if r.ProtoMajor == 2 {
-		if b.window = streamWindow; r.ContentLength >= 0 {
+		b.window = streamWindow
+		if r.ContentLength >= 0 {
 			b.window = min(r.ContentLength, streamWindow)
 		}
 	}
@@ -205,7 +206,8 @@ const maxDiscarded = 4
 // have sent everything. If the server closed the connection earlier, they would see a reset and retry.
 func (s *Server) discardBody(w http.ResponseWriter, r *http.Request, p *peer) {
 	limit := maxDiscarded * s.cfg.MaxBody
-	if r.ProtoMajor != 1 || r.ContentLength > int64(limit) || r.ContentLength > 0 && r.Header.Get("Expect") != "" {
+	awaitsContinue := r.ContentLength > 0 && r.Header.Get("Expect") != ""
+	if r.ProtoMajor != 1 || r.ContentLength > int64(limit) || awaitsContinue {
 		return
 	}
 	p.declare(r.ContentLength)
@@ -215,7 +217,8 @@ func (s *Server) discardBody(w http.ResponseWriter, r *http.Request, p *peer) {
 		_ = rc.SetReadDeadline(pace.deadline(total))
 		n, err := r.Body.Read(buf[:cap(buf)])
 		p.charge(-n*byteCost, 0) // the bytes have left the connection's buffers
-		if total += n; err != nil {
+		total += n
+		if err != nil {
 			return
 		}
 	}

@@ -186,7 +186,8 @@ func (q *quickConn) Read(p []byte) (n int, err error) {
 	}
 	if q.from < q.to {
 		n = copy(p, q.buf[q.from:q.to])
-		if q.from += n; q.from == q.to {
+		q.from += n
+		if q.from == q.to {
 			q.buf = nil
 		}
 	} else {
@@ -529,7 +530,7 @@ func (h *quickHead) parse(b []byte) bool {
 		}
 		if len(name) <= len(lower) {
 			known := lower[:len(name)]
-			if isForeign(known) || isSingle(known) && (len(value) == 0 || findField(h, name) != nil) {
+			if isForeign(known) || (isSingle(known) && (len(value) == 0 || findField(h, name) != nil)) {
 				return false
 			}
 			switch string(known) {

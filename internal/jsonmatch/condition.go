@@ -122,7 +122,8 @@ func (t pathTest) comparison(operator, operand string) (_ test, readsNumbers boo
 	}
 	orders := strings.ContainsAny(operator, "<>")
 	// An id such as 12e45678 is too large for a number, and must not equal all other such ids.
-	readsNumbers = isNumeric && orders || isDecimal && !isQuoted && !math.IsInf(wanted.value, 0)
+	isPlainNumber := isDecimal && !isQuoted && !math.IsInf(wanted.value, 0)
+	readsNumbers = (isNumeric && orders) || isPlainNumber
 	ordersDates := orders && isISODate(text)
 	if orders {
 		t.noteDate(text)
@@ -165,5 +166,5 @@ func holds(operator string, order int) bool {
 	if order == 0 {
 		return operator != "!=" && strings.HasSuffix(operator, "=")
 	}
-	return operator == "!=" || operator[0] == '<' && order < 0 || operator[0] == '>' && order > 0
+	return operator == "!=" || (operator[0] == '<' && order < 0) || (operator[0] == '>' && order > 0)
 }

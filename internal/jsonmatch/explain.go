@@ -11,6 +11,9 @@ import (
 	"shardstream/internal/typo"
 )
 
+// This file explains to a user why a condition may not do what was meant: a field that no record has, an operand of the
+// wrong form, or numbers and dates that the condition can't read.
+
 // These limits bound the work and the length of an explanation.
 const (
 	explainedTests = 8
@@ -103,7 +106,7 @@ func (p Path) suggest(m *meter, docs [][]byte) string {
 	hasSimilar := func(parent []byte) bool {
 		for raw := range jsonscan.Members(parent) {
 			name := string(jsonscan.Text(raw))
-			if name == similar || similar == "" && typo.Between(strings.ToLower(name), wanted) {
+			if name == similar || (similar == "" && typo.Between(strings.ToLower(name), wanted)) {
 				similar = name
 				return true
 			}

@@ -19,7 +19,8 @@ type Mismatch struct {
 
 // Match implements Matcher.
 func (p *Pattern) Match(ctx context.Context, doc []byte) (bool, error) {
-	if doc = jsonscan.Trim(doc); !jsonscan.IsObject(doc) && !jsonscan.IsArray(doc) {
+	doc = jsonscan.Trim(doc)
+	if !jsonscan.IsObject(doc) && !jsonscan.IsArray(doc) {
 		return false, nil
 	}
 	_, ok, err := p.Compare(ctx, doc)
@@ -30,7 +31,8 @@ func (p *Pattern) Match(ctx context.Context, doc []byte) (bool, error) {
 func (p *Pattern) Compare(ctx context.Context, object []byte) (why Mismatch, ok bool, err error) {
 	c := comparer{meter: meter{ctx: ctx}}
 	ok = c.holdWithin(p.root, []piece{{value: object}})
-	if why = c.why; !ok && p.literal != nil {
+	why = c.why
+	if !ok && p.literal != nil {
 		ok = c.holdWithin(p.literal, []piece{{value: object}})
 	}
 	return why, ok && c.err == nil, c.err
@@ -112,7 +114,7 @@ func (c *comparer) holds(n *node, object []piece) bool {
 		hasLeaf = true
 		return n.values.contain(&c.meter, leaf)
 	}
-	if slices.ContainsFunc(value, func(p piece) bool { return inArrays(p.value, passes) }) || n.values.absent && !hasLeaf {
+	if slices.ContainsFunc(value, func(p piece) bool { return inArrays(p.value, passes) }) || (n.values.absent && !hasLeaf) {
 		return true
 	}
 	c.why = Mismatch{Path: n.path, Missing: len(value) == 0}
@@ -154,7 +156,8 @@ func (m *meter) appendMember(found []piece, n *node, object []piece) []piece {
 // begins reports whether a key has the node's name before its first dot.
 func (n *node) begins(key []byte) bool {
 	end := len(n.name)
-	return (len(key) == end || !n.literal && len(key) > end && key[end] == '.') && string(key[:end]) == n.name
+	continuesAfterDot := !n.literal && len(key) > end && key[end] == '.'
+	return (len(key) == end || continuesAfterDot) && string(key[:end]) == n.name
 }
 
 // asksAbout reports whether a key leads to n, or to a node below n.

@@ -26,7 +26,8 @@ func numberIn(value []byte) (number, bool) { return parseDecimal(jsonscan.Text(v
 // parseDecimal is like parseNumber for text that people have written. It allows spaces around the number, and no words
 // such as "inf". It drops a fraction of zeros, so that a large integer stays exact.
 func parseDecimal(text []byte) (number, bool) {
-	if text = bytes.TrimSpace(text); len(text) == 0 || len(bytes.TrimLeft(text, "0123456789+-.eE")) > 0 {
+	text = bytes.TrimSpace(text)
+	if len(text) == 0 || len(bytes.TrimLeft(text, "0123456789+-.eE")) > 0 {
 		return number{}, false
 	}
 	n, ok := parseNumber(text)
@@ -36,6 +37,7 @@ func parseDecimal(text []byte) (number, bool) {
 	return n, ok
 }
 
+// compare orders two numbers. If two integers round to the same float64, their digits decide.
 func (n number) compare(other number) int {
 	if n.value != other.value {
 		return cmp.Compare(n.value, other.value)

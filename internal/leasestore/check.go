@@ -27,7 +27,8 @@ func (c *call) checkItem(item *pb.Item, depth int) *pb.LeaseFailure {
 		return malformed("item")
 	}
 	for i, a := range item.GetAttributes() {
-		if !validName(a.GetName()) || i > 0 && item.Attributes[i-1].Name >= a.Name {
+		isSorted := i == 0 || item.Attributes[i-1].Name < a.GetName()
+		if !validName(a.GetName()) || !isSorted {
 			return malformed("attribute name")
 		}
 		c.spend(len(a.Name))
@@ -38,21 +39,30 @@ func (c *call) checkItem(item *pb.Item, depth int) *pb.LeaseFailure {
 	return nil
 }
 
+// setsOnlyOwnField reports whether a value uses no field that belongs to another type. A set must have members.
+func setsOnlyOwnField(v *pb.Value) bool {
+	t := v.Type
+	return (len(v.Scalar) == 0 || isScalar(t)) &&
+		(!v.Truth || t == pb.Value_TYPE_BOOL) &&
+		(len(v.Members) > 0) == isSet(t) &&
+		(len(v.List) == 0 || t == pb.Value_TYPE_L) &&
+		(v.Map == nil || t == pb.Value_TYPE_M)
+}
+
 func (c *call) checkValue(v *pb.Value, depth int) *pb.LeaseFailure {
 	switch t := v.GetType(); {
 	case depth > maxDepth:
 		return invalid("Nesting Levels have exceeded supported limits")
 	case !c.spend(valueWork*(1+len(v.GetMembers())) + len(v.GetScalar())):
 		return c.overspent()
-	case t < pb.Value_TYPE_S, t > pb.Value_TYPE_M, !validScalar(t, v.Scalar),
-		len(v.Scalar) > 0 && !isScalar(t), v.Truth && t != pb.Value_TYPE_BOOL, (len(v.Members) > 0) != isSet(t),
-		len(v.List) > 0 && t != pb.Value_TYPE_L, v.Map != nil && t != pb.Value_TYPE_M:
+	case t < pb.Value_TYPE_S, t > pb.Value_TYPE_M, !validScalar(t, v.Scalar), !setsOnlyOwnField(v):
 		return malformed("value")
 	case t == pb.Value_TYPE_M:
 		return c.checkItem(v.Map, depth)
 	}
 	for i, m := range v.Members {
-		if !validScalar(memberType[v.Type], m) || i > 0 && bytes.Compare(v.Members[i-1], m) >= 0 {
+		isSorted := i == 0 || bytes.Compare(v.Members[i-1], m) < 0
+		if !validScalar(memberType[v.Type], m) || !isSorted {
 			return malformed("set")
 		}
 	}
@@ -64,6 +74,7 @@ func (c *call) checkValue(v *pb.Value, depth int) *pb.LeaseFailure {
 	return nil
 }
 
+// pathWork returns what paths count against the limit on one call's work.
 func pathWork(paths ...*pb.Path) (work int) {
 	for _, p := range paths {
 		for _, step := range p.GetSteps() {
@@ -79,7 +90,7 @@ func (c *call) checkPaths(paths ...*pb.Path) *pb.LeaseFailure {
 			return malformed("path")
 		}
 		for _, step := range p.Steps {
-			if step == nil || step.Name != "" && step.Index != 0 {
+			if step == nil || (step.Name != "" && step.Index != 0) {
 				return malformed("path")
 			}
 		}
@@ -156,7 +167,8 @@ func (c *call) checkExpression(e *pb.Expression, as role, depth int) *pb.LeaseFa
 }
 
 func (c *call) checkWrite(w *pb.WriteItem) *pb.LeaseFailure {
-	if w.GetKind() < pb.WriteItem_KIND_PUT || w.Kind > pb.WriteItem_KIND_CHECK || len(w.Updates) > 0 && w.Kind != pb.WriteItem_KIND_UPDATE {
+	isKnownKind := pb.WriteItem_KIND_PUT <= w.GetKind() && w.GetKind() <= pb.WriteItem_KIND_CHECK
+	if !isKnownKind || (len(w.Updates) > 0 && w.Kind != pb.WriteItem_KIND_UPDATE) {
 		return malformed("write")
 	}
 	for _, u := range w.Updates {
@@ -176,16 +188,22 @@ func (c *call) checkWrite(w *pb.WriteItem) *pb.LeaseFailure {
 	return cmp.Or(c.checkItem(w.Item, 0), c.checkCondition(w.Condition))
 }
 
+// checkDefinition checks the names and the keys of a table and its indexes.
 func checkDefinition(def *pb.Table) *pb.LeaseFailure {
 	seen, types := names{}, map[string]pb.Value_Type{}
 	validKey := func(name string, key []*pb.KeyPart) bool {
 		for _, part := range key {
-			if !validName(part.GetName()) || len(part.Name) > 255 || !isScalar(part.Type) || cmp.Or(types[part.Name], part.Type) != part.Type {
+			isValid := validName(part.GetName()) && len(part.Name) <= 255 && isScalar(part.Type)
+			if !isValid {
+				return false
+			}
+			if earlier, isKnown := types[part.Name]; isKnown && earlier != part.Type { // another key has the attribute too
 				return false
 			}
 			types[part.Name] = part.Type
 		}
-		return validName(name) && len(name) <= 255 && (len(key) == 1 || len(key) == 2 && key[0].Name != key[1].Name)
+		hasDistinctParts := len(key) == 1 || (len(key) == 2 && key[0].Name != key[1].Name)
+		return validName(name) && len(name) <= 255 && hasDistinctParts
 	}
 	if !validKey(def.GetName(), def.GetKey()) {
 		return malformed("table")

@@ -9,6 +9,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file evaluates DynamoDB's conditions and updates on an item. check.go has validated their form. Each step spends some
+// of the work that one call may do, so that no expression can stall the store.
+
 // operand returns the value of a condition's operand, or nil if the value does not exist.
 func (c *call) operand(e *pb.Expression, item *pb.Value) (v *pb.Value) {
 	if !c.spend(pathWork(e.Path)) {
@@ -88,8 +91,8 @@ func (c *call) holds(e *pb.Expression, item *pb.Value) bool {
 	case pb.Expression_KIND_BEGINS_WITH:
 		return texts && bytes.HasPrefix(a.Scalar, b.Scalar)
 	default: // contains
-		return texts && bytes.Contains(a.Scalar, b.Scalar) ||
-			memberType[a.Type] == b.Type && hasMember(a, b.Scalar) ||
+		return (texts && bytes.Contains(a.Scalar, b.Scalar)) ||
+			(memberType[a.Type] == b.Type && hasMember(a, b.Scalar)) ||
 			slices.ContainsFunc(a.List, func(v *pb.Value) bool { return equal(v, b) })
 	}
 }
@@ -172,7 +175,7 @@ func (c *call) outcome(u *pb.ItemUpdate, item *pb.Value) (*pb.Value, *pb.LeaseFa
 	if u.Action == pb.ItemUpdate_ACTION_ADD {
 		return add(old, v)
 	}
-	if !isSet(v.Type) || old != nil && old.Type != v.Type {
+	if !isSet(v.Type) || (old != nil && old.Type != v.Type) {
 		return nil, wrongOperand()
 	}
 	members := slices.DeleteFunc(slices.Clone(old.GetMembers()), func(m []byte) bool { return hasMember(v, m) })
@@ -198,7 +201,11 @@ func (c *call) update(item, v *pb.Value, actions []*pb.ItemUpdate, depth int) (*
 		for n < len(actions) && compareSteps(actions[n].Path.Steps[depth], step) == 0 {
 			n++
 		}
-		if step.Name == "" && v.GetType() != pb.Value_TYPE_L || step.Name != "" && v.GetType() != pb.Value_TYPE_M {
+		container := pb.Value_TYPE_M
+		if step.Name == "" { // the step is an index
+			container = pb.Value_TYPE_L
+		}
+		if v.GetType() != container {
 			return nil, invalid("The document path provided in the update expression is invalid for update")
 		}
 		old := resolve(v, []*pb.PathStep{step})

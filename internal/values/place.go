@@ -60,7 +60,8 @@ func URL(s string) (string, error) {
 		}
 	}
 	u, err := url.Parse(scheme + "://" + rest)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || !hasScheme && !looksLikeServer(u) {
+	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != ""
+	if !isHTTP || (!hasScheme && !looksLikeServer(u)) {
 		return "", errors.New("want http://HOST:PORT or https://HOST:PORT")
 	}
 	port := u.Port()
@@ -85,7 +86,7 @@ func looksLikeServer(u *url.URL) bool {
 // IsLoopback reports whether a host is localhost or a loopback address. It resolves no name.
 func IsLoopback(host string) bool {
 	ip, err := netip.ParseAddr(host)
-	return strings.EqualFold(host, "localhost") || err == nil && ip.IsLoopback()
+	return strings.EqualFold(host, "localhost") || (err == nil && ip.IsLoopback())
 }
 
 // Path replaces a leading ~ by the home directory. A shell does not do that in files or after =.

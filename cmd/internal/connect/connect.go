@@ -50,10 +50,12 @@ func (f *EndpointFlags) AfterApply(command *kong.Context) error {
 func (f *EndpointFlags) apply(p profile) (err error) {
 	f.profile, f.stderr = p, p.command.Stderr
 	var replaces bool
-	if f.regionFrom, replaces = p.overrides("region", p.Region); replaces {
+	f.regionFrom, replaces = p.overrides("region", p.Region)
+	if replaces {
 		f.Region = p.Region
 	}
-	if f.from, replaces = p.overrides("endpoint", p.Endpoint); replaces {
+	f.from, replaces = p.overrides("endpoint", p.Endpoint)
+	if replaces {
 		if f.Endpoint, err = values.URL(p.Endpoint); err != nil {
 			return fmt.Errorf("profile %s: endpoint_url %s: %w", p.name, p.Endpoint, err)
 		}
@@ -81,7 +83,6 @@ func (f EndpointFlags) IsDefault() bool {
 // Err returns why the variable with the endpoint is unusable, or nil.
 func (f EndpointFlags) Err() error { return f.invalid }
 
-// Client returns a client of the endpoint.
 func (f EndpointFlags) Client(ctx context.Context) (*kinesis.Client, error) {
 	if f.invalid != nil {
 		return nil, f.invalid
@@ -151,12 +152,14 @@ func (f *BrokerFlags) AfterApply(command *kong.Context) error {
 func (f *BrokerFlags) apply(p profile) (err error) {
 	f.profile = p
 	var replaces bool
-	if f.from, replaces = p.overrides("broker", p.Broker); replaces {
+	f.from, replaces = p.overrides("broker", p.Broker)
+	if replaces {
 		if f.Broker, err = parseBrokers(p.Broker); err != nil {
 			return fmt.Errorf("profile %s: %w", p.name, err)
 		}
 	}
-	if f.certsFrom, replaces = p.overrides("certs", p.Certs); replaces {
+	f.certsFrom, replaces = p.overrides("certs", p.Certs)
+	if replaces {
 		f.Certs, err = values.Path(p.Certs)
 	} else if f.Certs == "" {
 		f.certsFrom = cli.Origin{}
@@ -239,7 +242,8 @@ func (f *BrokerFlags) Change(e *cli.Env, asJSON bool, cmd *pb.Command, message s
 // Reachable replaces an unspecified host in a listen address with the loopback address.
 func Reachable(listen string) string {
 	host, port, err := net.SplitHostPort(listen)
-	if ip := net.ParseIP(host); err == nil && (host == "" || ip != nil && ip.IsUnspecified()) {
+	isUnspecified := host == "" || net.ParseIP(host).IsUnspecified()
+	if err == nil && isUnspecified {
 		return net.JoinHostPort("127.0.0.1", port)
 	}
 	return listen

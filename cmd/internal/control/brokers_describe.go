@@ -17,6 +17,8 @@ import (
 	"shardstream/stream"
 )
 
+// This file lists and describes streams for a command that calls the brokers directly, and so also sees the replicas.
+
 func (b brokers) Streams(e *cli.Env, _ bool) ([]Stream, error) {
 	var streams []*metadata.Stream
 	for _, name := range b.view.Meta.StreamNames() {
@@ -156,7 +158,6 @@ func (b brokers) queues(ctx context.Context, s *metadata.Stream) []Queue {
 // margin.
 const keyMargin = 24 * time.Hour
 
-// DataKeysOf returns a stream's data keys.
 func DataKeysOf(c *pb.ClusterInfo, s *pb.Stream, now time.Time) []DataKey {
 	rows := []DataKey{}
 	for _, k := range s.DataKeys {

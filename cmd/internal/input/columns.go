@@ -22,6 +22,7 @@ type column struct {
 	isNumber, isKey bool
 }
 
+// newColumns gives each column a unique field name, and applies the options that name columns.
 func (f *file) newColumns(at LineRange, names []string, separator rune) (*columns, error) {
 	c, taken := new(columns), map[string]bool{}
 	var fields []string
@@ -29,7 +30,8 @@ func (f *file) newColumns(at LineRange, names []string, separator rune) (*column
 		name = strings.TrimSpace(name)
 		base := cmp.Or(name, fmt.Sprintf("column_%d", i+1))
 		field := base
-		for n := 2; taken[field] || field != name && len(findColumn(names, field)) > 0; n++ {
+		isTaken := func(field string) bool { return taken[field] || (field != name && len(findColumn(names, field)) > 0) }
+		for n := 2; isTaken(field); n++ {
 			field = fmt.Sprintf("%s_%d", base, n)
 		}
 		taken[field] = true
@@ -75,7 +77,8 @@ func findColumn(cells []string, name string) []int {
 	var exact, folded []int
 	name = strings.TrimSpace(name)
 	for i, cell := range cells {
-		if cell = strings.TrimSpace(cell); cell == name {
+		cell = strings.TrimSpace(cell)
+		if cell == name {
 			exact = append(exact, i)
 		} else if strings.EqualFold(cell, name) {
 			folded = append(folded, i)
@@ -140,7 +143,7 @@ func (n *notation) plain(cell string) (string, error) {
 	return strings.Map(func(c rune) rune {
 		if c == n.mark {
 			return '.'
-		} else if c == '-' || '0' <= c && c <= '9' {
+		} else if c == '-' || ('0' <= c && c <= '9') {
 			return c
 		}
 		return -1

@@ -8,6 +8,9 @@ import (
 	"slices"
 )
 
+// This file finds the separator and the header of a CSV file. A title is a row above the header, as spreadsheets export
+// them. If two readings are plausible, the user must choose, because a wrong guess would store wrong records.
+
 const (
 	sampleRows    = 40 // how many rows decide about the separator and the header
 	maxTitleCells = 2  // as in "Sales report, May"
@@ -37,6 +40,7 @@ func (f *file) findLayout(separators string) (best layout) {
 	return best
 }
 
+// chooseLayout returns the layout with the fewest titles and misfits. It is ambiguous unless no other has as few of both.
 func (f *file) chooseLayout(sample []byte, separators string) layout {
 	var layouts []layout
 	for _, separator := range separators {
@@ -47,11 +51,17 @@ func (f *file) chooseLayout(sample []byte, separators string) layout {
 	if layouts[0].width <= 1 {
 		return layouts[0]
 	}
-	layouts = prefer(layouts, func(l layout) bool { return l.rows > 0 && 2*l.misfits <= l.rows || l.rows+l.titles == 0 })
+	layouts = prefer(layouts, func(l layout) bool {
+		mostRowsFit := l.rows > 0 && 2*l.misfits <= l.rows
+		hasOnlyHeader := l.rows+l.titles == 0
+		return mostRowsFit || hasOnlyHeader
+	})
 	slices.SortStableFunc(layouts, func(a, b layout) int { return (a.misfits + a.titles) - (b.misfits + b.titles) })
 	best := layouts[0]
 	for _, other := range layouts[1:] {
-		if other.titles < best.titles || other.misfits < best.misfits || other.titles == best.titles && other.misfits == best.misfits {
+		isPartlyBetter := other.titles < best.titles || other.misfits < best.misfits
+		isEquallyGood := other.titles == best.titles && other.misfits == best.misfits
+		if isPartlyBetter || isEquallyGood {
 			best.ambiguity = fmt.Errorf("%s: the separator can be %q or %q: choose one with --separator",
 				LineRange{File: f.name, Line: f.line + 1}, best.separator, other.separator)
 		}
@@ -67,6 +77,7 @@ func prefer(layouts []layout, passes func(layout) bool) []layout {
 	return slices.DeleteFunc(layouts, func(l layout) bool { return !passes(l) })
 }
 
+// layoutOf reads the sample with one separator.
 func (f *file) layoutOf(sample []byte, separator rune) layout {
 	source := newSource(f.name, bytes.NewReader(sample))
 	source.line = f.line
@@ -91,7 +102,9 @@ func (f *file) layoutOf(sample []byte, separator rune) layout {
 		l.width = len(names)
 	}
 	l.rows = len(rows)
-	l.isSettled = !l.lacksKey && (l.rows > 1 || l.rows == 1 && !rows[0].afterGap) || l.titles+1+l.rows >= sampleRows
+	hasData := l.rows > 1 || (l.rows == 1 && !rows[0].afterGap)
+	isSampleFull := l.titles+1+l.rows >= sampleRows
+	l.isSettled = (!l.lacksKey && hasData) || isSampleFull
 	l.misfits = len(slices.DeleteFunc(rows, func(r row) bool { return fits(r.cells, names) }))
 	return l
 }
@@ -130,7 +143,8 @@ func (f *file) checkTitles(rows []row, header int) error {
 		// Some programs write a header with one name less than the rows have cells.
 		isShort := len(r.cells) == 1 || len(r.cells) < len(h.cells)-1
 		// Without a number below it, h could be a row of a single column, such as "Smith, Ann".
-		isTitle := r.err == nil && len(below) > 0 && !h.hasNumber() && (isApart || isShort && below[0].hasNumber())
+		standsOut := isApart || (isShort && len(below) > 0 && below[0].hasNumber())
+		isTitle := r.err == nil && len(below) > 0 && !h.hasNumber() && standsOut
 		if f.hasKeyColumn(h) { // several full rows would be a table in which a cell equals the column's name
 			isTitle = i == 0 || isApart || filledWidth(r.cells) < filledWidth(h.cells)
 		}
@@ -149,7 +163,9 @@ func (f *file) checkHeader(h row, below []row) error {
 	for i := range len(below) - 1 {
 		r, isAboveNumber := below[i], below[i+1].hasNumber()
 		mayFollowTitle := i == 0 && len(h.cells) <= maxTitleCells && filledWidth(r.cells) == len(h.cells)
-		if !r.hasNumber() && (r.afterGap && isAboveNumber || mayFollowTitle && (r.afterGap || isAboveNumber)) {
+		// A row without numbers can be the real header. It takes two of these three signs to suspect that.
+		hasTwoSigns := (r.afterGap && isAboveNumber) || (mayFollowTitle && (r.afterGap || isAboveNumber))
+		if !r.hasNumber() && hasTwoSigns {
 			return ambiguousTitle(h, r)
 		}
 	}

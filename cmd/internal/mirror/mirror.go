@@ -56,7 +56,6 @@ type mirrorWaitFlags struct {
 	cli.JSONFlag
 }
 
-// find returns the mirror with a name or an ARN.
 func (f *mirrorWaitFlags) find(e *cli.Env, nameOrARN string) (m api.Mirror, err error) {
 	if name, _ := control.ParseStreamARN(nameOrARN); !cli.ValidName(name) {
 		return m, cli.Usagef("%q: want a stream's name or ARN", nameOrARN)
@@ -81,7 +80,8 @@ func (f *mirrorWaitFlags) await(e *cli.Env, m api.Mirror, unfinished string, cal
 		return fmt.Sprintf("%v: %.70s", time.Since(began).Round(time.Second), *reason.Load()) // a wrapped line can't be erased
 	})
 	err := call(ctx, m)
-	if stop(); err != nil && ctx.Err() != nil {
+	stop()
+	if err != nil && ctx.Err() != nil {
 		return fmt.Errorf("mirror %s %s after %v: %s. You can retry the command",
 			m.Name, unfinished, time.Since(began).Round(time.Second), strings.TrimSuffix(*reason.Load(), "."))
 	}

@@ -17,7 +17,8 @@ import (
 	"shardstream/stream"
 )
 
-// ArchiveCmd is `shardstream archive`.
+// ArchiveCmd is `shardstream archive`. The archive (tiered storage) keeps a shard's older records in a bucket, in objects
+// called chunks.
 type ArchiveCmd struct {
 	Check  archiveCheckCmd  `cmd:"" help:"List the archived records that can't be read."`
 	GiveUp archiveGiveUpCmd `cmd:"" help:"Accept the loss of missing or corrupt chunks, so that readers can continue."`
@@ -220,7 +221,8 @@ func (f *archiveCheckFlags) checkShard(
 				After: text.Time(l.AfterMs), Before: text.Time(l.BeforeMs), Problem: problem, Object: l.Object,
 			})
 		}
-		if request.Offset = answer.Next; answer.Next == 0 {
+		request.Offset = answer.Next
+		if answer.Next == 0 {
 			return nil
 		}
 	}
@@ -244,7 +246,8 @@ func (f *archiveCheckFlags) print(w io.Writer, report *archiveReport) error {
 		other = "other "
 	}
 	if len(report.Lost) == 0 && len(report.Unchecked) == 0 {
-		if fmt.Fprintf(table, "The archive has %s, and no %srecord is lost.\n", text.Plural(report.Chunks, "chunk"), other); !f.Read {
+		fmt.Fprintf(table, "The archive has %s, and no %srecord is lost.\n", text.Plural(report.Chunks, "chunk"), other)
+		if !f.Read {
 			fmt.Fprintln(table, "Add --read to verify their checksums too.")
 		}
 	}

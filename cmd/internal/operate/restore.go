@@ -68,7 +68,8 @@ func (c *RestoreCmd) Run(e *cli.Env) error {
 	if len(nodes) == 0 {
 		nodes = []string{c.NodeID}
 	}
-	if slices.Contains(nodes, "") || !slices.Contains(nodes, c.NodeID) && !c.DryRun && !c.List {
+	writesNode := !c.DryRun && !c.List
+	if slices.Contains(nodes, "") || (writesNode && !slices.Contains(nodes, c.NodeID)) {
 		return cli.Usagef("--node-id %q must be one of --nodes, and no name may be empty", c.NodeID)
 	}
 	until, err := c.until(time.Now())
@@ -229,7 +230,7 @@ func (c *RestoreCmd) list(e *cli.Env, b bucket.Bucket) error {
 		return fmt.Errorf("there is no backup in %s", c.Location)
 	case c.Long && c.JSON:
 		return cli.PrintJSON(e.Stdout, entries)
-	case c.Long || !c.JSON && text.IsTerminal(e.Stdout):
+	case c.Long || (!c.JSON && text.IsTerminal(e.Stdout)):
 		return printBackups(e.Stdout, entries)
 	}
 	var names []string

@@ -99,7 +99,8 @@ func ListMirrors(ctx context.Context, client *kinesis.Client) ([]*mirrorcheck.Mi
 func DescribeConsumers(ctx context.Context, client *kinesis.Client, f lag.Filter) (list []*lag.Consumer, age time.Duration, err error) {
 	all, _, incomplete := ListConsumers(ctx, client, "")
 	for _, n := range all {
-		if n.Name != f.Name || f.Stream != "" && n.Stream != "" && n.Stream != f.Stream {
+		isOfOtherStream := f.Stream != "" && n.Stream != "" && n.Stream != f.Stream
+		if n.Name != f.Name || isOfOtherStream {
 			continue
 		}
 		if f.Stream != "" {
@@ -129,7 +130,8 @@ func addShards(ctx context.Context, client *kinesis.Client, n *lag.Consumer) (ag
 		if err := CallConsole(ctx, client, http.MethodGet, "consumers/shards?"+query.Encode(), nil, &page); err != nil {
 			return 0, err
 		}
-		if shards = append(shards, page.Shards...); len(shards) >= page.Total || len(page.Shards) == 0 {
+		shards = append(shards, page.Shards...)
+		if len(shards) >= page.Total || len(page.Shards) == 0 {
 			*n = page.Consumer
 			n.Shards = shards
 			return time.Duration(page.AgeMs) * time.Millisecond, nil

@@ -18,6 +18,8 @@ import (
 	"shardstream/stream"
 )
 
+// This file tries a mapping's filters on a stream's newest records, and explains why they would drop some.
+
 // filterTrial is the result of 'mapping create --dry-run'.
 type filterTrial struct {
 	Stream   string          `json:"stream"`
@@ -60,7 +62,8 @@ func (c *mappingCreateCmd) dryRun(e *cli.Env, client *kinesis.Client, source str
 	tail.Visit = func(sequence string, r stream.Record) error {
 		var causes []filterCause
 		verdict, err := filters.Explain(e.Ctx, r, &scratch, func(c pump.Cause) { causes = append(causes, filterCause{len(causes) + 1, c}) })
-		if trial.Records++; verdict == pump.Passes {
+		trial.Records++
+		if verdict == pump.Passes {
 			trial.Passed++
 			return nil
 		}

@@ -10,6 +10,8 @@ import (
 	"shardstream/internal/yamlfile"
 )
 
+// This file handles the field streams of an access key or a role in the credentials file.
+
 // setStreams reads the member streams: a list of patterns, or patterns that each have a list of actions.
 func (c *rights) setStreams(n yaml.Node) error {
 	if n.Kind != yaml.MappingNode {
@@ -30,7 +32,8 @@ func (c *rights) setStreams(n yaml.Node) error {
 			return err
 		}
 		for i, a := range actions {
-			if actions[i] = withService(a); !matchesAny(actions[i], streamActions) {
+			actions[i] = withService(a)
+			if !matchesAny(actions[i], streamActions) {
 				return m.Errorf("action %q of %s matches no operation on a stream; try PutRecord, Get*, lambda:* or *",
 					a, c.Owner)
 			}

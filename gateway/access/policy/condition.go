@@ -76,8 +76,9 @@ func parseClause(operatorName string, test entry) (clause, error) {
 	name, ifExists := strings.CutSuffix(name, "IfExists")
 	op, isOperator := operators[name]
 	k, isKey := keys[strings.ToLower(test.name)]
+	isQualifiedNull := name == "Null" && name != operatorName // Null takes no prefix or suffix
 	switch {
-	case !isOperator || name == "Null" && name != operatorName:
+	case !isOperator || isQualifiedNull:
 		return nil, fmt.Errorf("the operator %.80q is not supported", operatorName)
 	case !isKey:
 		return nil, fmt.Errorf("the key %.80q is not supported", test.name)
@@ -108,7 +109,7 @@ func parseClause(operatorName string, test entry) (clause, error) {
 		matchers = append(matchers, m)
 	}
 	// Each key has at most one value, so ForAllValues and ForAnyValue differ only for a missing key.
-	ifMissing := ifExists || forAll || op.negated && !forAny
+	ifMissing := ifExists || forAll || (op.negated && !forAny)
 	return func(r Request, deny bool) bool {
 		f := k.of(r)
 		if r.Case != Actual && varies(test.name, f) {

@@ -14,6 +14,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file turns the records that a subscription has got from its shard leader into events for the client. Each event needs
+// the tenant's quota and memory before it is encoded.
+
 const (
 	maxEventRecords = 10_000
 	// maxEventBytes limits the data and partition keys in one event. A larger
@@ -48,7 +51,9 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 		// Each reconnection can start with an empty message. Skip it if the client got
 		// an event recently, or is about to get records.
 		quiet, beat := time.Since(w.Spoke), s.c.Config.SubscriptionBeat
-		if s.given && quiet < beat/2 || recordsFollow && quiet < beat {
+		gotEventRecently := s.given && quiet < beat/2
+		getsRecordsInTime := recordsFollow && quiet < beat
+		if gotEventRecently || getsRecordsInTime {
 			return nil
 		}
 	}

@@ -15,6 +15,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file sends requests to the lease store. The store keeps its state in a ledger, an internal stream with one shard, and
+// that shard's leader runs all requests.
+
 var (
 	unknownOutcome = &kinesis.Error{
 		Status: http.StatusInternalServerError, Code: kinesis.CodeInternalFailure,
@@ -106,7 +109,7 @@ func atLeader(c *operation.Call, ledger leaders.Target, asked *pb.LeaseRequest, 
 	var response *pb.LeaseResponse
 	err := c.AtLeader(ledger, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
 		response, err = data.Lease(ctx, request)
-		inDoubt := err != nil || response.Error != pb.ErrorKind_ERROR_KIND_NONE && !response.NoEffect
+		inDoubt := err != nil || (response.Error != pb.ErrorKind_ERROR_KIND_NONE && !response.NoEffect)
 		if inDoubt && changed != "" {
 			request = &pb.LeaseRequest{Call: &pb.LeaseRequest_DescribeTable{DescribeTable: changed}}
 		}

@@ -8,6 +8,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file prepares the batches of a round, which sends the records of one or more puts to the shard leaders. It merges,
+// compresses and encrypts them. An attempt to compress that gains too little is a miss, after which the stream pauses.
+
 // Smaller batches than these, in bytes, rarely gain enough.
 const minS2Batch, minZstdBatch = 1024, 256
 
@@ -24,7 +27,8 @@ type attempts [4096]struct {
 
 // isDue reports whether to try a codec on a stream's next batch.
 func (a *attempts) isDue(id uint64, codec stream.Codec, size int) bool {
-	if codec == stream.NoCodec || size < minZstdBatch || codec == stream.S2 && size < minS2Batch {
+	isTooSmall := size < minZstdBatch || (codec == stream.S2 && size < minS2Batch)
+	if codec == stream.NoCodec || isTooSmall {
 		return false
 	}
 	s := &a[id%uint64(len(a))]

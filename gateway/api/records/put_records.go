@@ -84,7 +84,8 @@ func putAll(c *operation.Call, p *put, name, arn, ordering string) *kinesis.Erro
 	if failure != nil {
 		return failure
 	}
-	if p.auto = v.AutoDistribution; !p.auto && p.lacksKey() {
+	p.auto = v.AutoDistribution
+	if !p.auto && p.lacksKey() {
 		return undecoded // decodePut checks up-to-date metadata, and has the error text
 	}
 	if ordering != "" {
@@ -253,7 +254,7 @@ const maxShortSequence = 39
 func mayOrder(c *operation.Call, m *metadata.View, v *metadata.Stream, account, number string) *kinesis.Error {
 	invalid := kinesis.InvalidOrderingSequence(number, v.Name, account)
 	n, err := stream.ParseSequence(number)
-	if err != nil || n.Version == 0 && len(number) > maxShortSequence {
+	if err != nil || (n.Version == 0 && len(number) > maxShortSequence) {
 		return invalid
 	}
 	if n.Arrival <= c.Clock.LatestMs()/1000 {

@@ -47,7 +47,8 @@ func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, acco
 		parts, again := p.parts, p.place(c, m, v, account)
 		if again == 0 && !p.overtaken {
 			var decoded bool
-			if again, decoded = sendOnce(c, p, m, v, account); !decoded {
+			again, decoded = sendOnce(c, p, m, v, account)
+			if !decoded {
 				return false
 			}
 		}
@@ -129,7 +130,7 @@ func (p *put) resumeRefused(old, now *metadata.Stream) {
 // longer returns the kind for which a request waits longer, or 0 if both are 0.
 // Offline has the shortest wait.
 func longer(a, b stream.Kind) stream.Kind {
-	if a == 0 || a == stream.Offline && b != 0 {
+	if a == 0 || (a == stream.Offline && b != 0) {
 		return b
 	}
 	return a

@@ -50,7 +50,8 @@ func forgotten(c *operation.Call) int64 {
 func askParents(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream) (again stream.Kind) {
 	p.held = p.held[:0]
 	fromSDK := p.invocation != [16]byte{} && (p.attempt > 1 || v.ClosedMs >= forgotten(c))
-	if !fromSDK && !p.doubt || p.dedupQuery.needed { // a dedup query includes the parents
+	mayBeStored := fromSDK || p.doubt
+	if !mayBeStored || p.dedupQuery.needed { // a dedup query includes the parents
 		return 0
 	}
 	p.held = slices.Grow(p.held, len(v.Routes))[:len(v.Routes)]
@@ -96,7 +97,8 @@ func (q *inquiry) ask(number uint32, child *metadata.Route) stream.Kind {
 	}
 	kind, known := q.silent[number]
 	if !known {
-		if kind = q.askShard(number); kind == 0 {
+		kind = q.askShard(number)
+		if kind == 0 {
 			q.p.asked = append(q.p.asked, number)
 			return 0
 		}
@@ -221,7 +223,8 @@ func (q *inquiry) mayHaveRetry(parent *pb.Shard) bool {
 	s := q.p.shared.retries.of(id, parent.ClosedMs, forgotten(q.c))
 	known := s.known.Load()
 	if known == nil {
-		if known = q.askRetries(id, s); known == nil {
+		known = q.askRetries(id, s)
+		if known == nil {
 			return true
 		}
 	}

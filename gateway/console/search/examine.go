@@ -13,6 +13,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file tests records against a search's query. A stored record can hold several user records, called parts, as a KPL
+// aggregate or gzip data does. A step is one request of a search.
+
 func (s *step) newDecoder() payload.Decoder {
 	d := payload.Decoder{MaxGzip: payload.MaxSearched, SplitJSON: s.filter.ReadsJSON() || s.request.CountBy != ""}
 	if !s.request.Invert {
@@ -82,7 +85,7 @@ func (w *scanner) examine(ctx context.Context, origin stream.Origin, u *payload.
 	}
 	switch {
 	case passes == invert:
-	case invert && (isUndecoded || hasKey && !w.filter.CanRuleOut(u.Data)):
+	case invert && (isUndecoded || (hasKey && !w.filter.CanRuleOut(u.Data))):
 		isUndecoded = true
 		w.untested.CompareAndSwap(nil, new(w.sequence(origin)))
 	case w.values != nil:

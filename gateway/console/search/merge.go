@@ -76,15 +76,19 @@ func (src *source) isActive() bool { return !src.finished && !src.failed && !src
 func (src *source) refresh() {
 	sh := src.shard
 	sh.late = sh.late || sh.problem != ""
-	src.reached, src.finished, src.failed, src.late = rank{sh.timeMs, sh.Number}, sh.isFinished(), sh.problem != "", sh.late
+	src.reached = rank{sh.timeMs, sh.Number}
+	src.finished = sh.isFinished()
+	src.failed = sh.problem != ""
+	src.late = sh.late
 }
 
+// merge is the state of the k-way merge during one step, that is, one request of a search.
 type merge struct {
 	*step
 	sources               []*source
 	ready                 []match // no later match of the search precedes them
 	readyBytes, heldBytes int
-	isLingering           bool
+	isLingering           bool // the timer that ends the step runs; see startLinger
 }
 
 // scanAll scans shards in parallel, and puts the search's next matches into the response.
@@ -124,13 +128,21 @@ func (s *step) scanAll(ctx context.Context) {
 	m.respond()
 }
 
+// goesBefore reports whether a shard should be read before another: if only the other is late, or if it has reached less far.
+func (src *source) goesBefore(other *source) bool {
+	if src.late != other.late {
+		return other.late
+	}
+	return src.reached.compare(other.reached) < 0
+}
+
 // next returns the shard to read next, or nil. Late shards come last, so that an unresponsive leader can't occupy all workers.
 func (m *merge) next() (best *source) {
 	for _, src := range m.sources {
 		if !src.isActive() || src.running || len(src.held) > 0 {
 			continue
 		}
-		if best == nil || best.late && !src.late || best.late == src.late && src.reached.compare(best.reached) < 0 {
+		if best == nil || src.goesBefore(best) {
 			best = src
 		}
 	}
@@ -158,7 +170,9 @@ func (m *merge) newScanner(sh *shard, dense bool) *scanner {
 
 // collect takes over a shard from its worker.
 func (m *merge) collect(src *source) {
-	src.running, src.held, src.shard.found = false, src.shard.found, nil
+	src.running = false
+	src.held = src.shard.found
+	src.shard.found = nil
 	for _, found := range src.held {
 		m.heldBytes += found.weight()
 	}
@@ -173,14 +187,16 @@ func (m *merge) collect(src *source) {
 func (m *merge) followLineage() {
 	byNumber, times := make(map[uint32]*source), make(map[uint32]int64)
 	for _, src := range m.sources {
-		byNumber[src.reached.shard], times[src.reached.shard] = src, src.reached.timeMs
+		byNumber[src.reached.shard] = src
+		times[src.reached.shard] = src.reached.timeMs
 	}
 	blocked := stream.Waiting(m.stream.Shards, func(sh *pb.Shard) bool {
 		stream.Inherit(times, sh)
 		return byNumber[sh.Number] != nil && !byNumber[sh.Number].finished
 	})
 	for number, src := range byNumber {
-		if src.blocked = blocked[number]; !src.running {
+		src.blocked = blocked[number]
+		if !src.running {
 			src.shard.timeMs, src.reached.timeMs = times[number], times[number]
 		}
 	}
@@ -188,9 +204,10 @@ func (m *merge) followLineage() {
 
 // release moves the held matches that no shard can precede to ready.
 func (m *merge) release() {
-	var earliest *rank
+	var earliest *rank // the rank up to which all shards are examined; nil if no shard holds matches back
 	for _, src := range m.sources {
-		if src.isActive() && !src.late && m.request.isOrdered() && (earliest == nil || src.reached.compare(*earliest) < 0) {
+		holdsBack := src.isActive() && !src.late && m.request.isOrdered()
+		if holdsBack && (earliest == nil || src.reached.compare(*earliest) < 0) {
 			earliest = &src.reached
 		}
 	}
@@ -220,10 +237,11 @@ func (m *merge) startLinger() {
 // respond fills the response, and rolls each shard back to its first match that does not fit or is still held.
 func (m *merge) respond() {
 	slices.SortStableFunc(m.ready, func(a, b match) int { return a.rank().compare(b.rank()) })
-	rest := m.ready
-	for bytes := 0; len(rest) > 0 && len(m.answer.Records) < m.request.maxRecords() && bytes < m.request.maxBytes(); rest = rest[1:] {
+	rest, bytes := m.ready, 0
+	for len(rest) > 0 && len(m.answer.Records) < m.request.maxRecords() && bytes < m.request.maxBytes() {
 		m.answer.Records = append(m.answer.Records, rest[0].Record)
 		bytes += rest[0].weight()
+		rest = rest[1:]
 	}
 	for _, src := range m.sources {
 		rest = append(rest, src.held...)

@@ -16,6 +16,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file makes the calls of one poll to the shard leaders. Each adds to the poll's cost, which is counted in bytes.
+
 const (
 	// leaderWait limits each step of a poll, so that a silent leader does not stop the other shards.
 	leaderWait = 2 * time.Second
@@ -60,7 +62,8 @@ func (p *poll) readAll(shards []*shard) error {
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, readWidth)
 	for _, s := range shards {
-		if slots <- struct{}{}; cost.Load() >= maxCost || ctx.Err() != nil {
+		slots <- struct{}{}
+		if cost.Load() >= maxCost || ctx.Err() != nil {
 			break
 		}
 		p.cursor.turn = uint64(s.Number) + 1

@@ -9,6 +9,9 @@ import (
 	"shardstream/stream"
 )
 
+// A sample has the rates of all streams and shards in one interval. A load is the mean of the latest samples, which this
+// file computes.
+
 // LoadWindow is the least time that a load covers, so that a producer that sends in bursts has a steady rate.
 const LoadWindow = 30 * time.Second
 
@@ -118,5 +121,5 @@ func shardIn(view *metadata.View, id stream.ShardID) *pb.Shard {
 
 func (s *Sample) isHotter(a, b stream.ShardID) bool {
 	more := s.shards[a].demand() - s.shards[b].demand()
-	return more > 0 || more == 0 && a.Number < b.Number
+	return more > 0 || (more == 0 && a.Number < b.Number)
 }

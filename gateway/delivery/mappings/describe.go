@@ -43,6 +43,7 @@ func (c call) find(id string) (found, *kinesis.Error) {
 	return found{m, v, mapping}, nil
 }
 
+// description is Lambda's EventSourceMappingConfiguration.
 type description struct {
 	UUID, EventSourceMappingArn, EventSourceArn, FunctionArn string
 	State, StateTransitionReason                             string
@@ -66,7 +67,8 @@ var transitionNames = map[pb.MappingTransition]string{
 
 // describe shows the mapping in a transition, which may be NONE.
 func (f found) describe(t pb.MappingTransition) *description {
-	s, account, state := f.Settings, f.view.Cluster.AccountId, "Disabled"
+	s, account := f.Settings, f.view.Cluster.AccountId
+	state := "Disabled"
 	if f.Enabled {
 		state = "Enabled"
 	}
@@ -82,6 +84,7 @@ func (f found) describe(t pb.MappingTransition) *description {
 	return d
 }
 
+// describeNow is like describe, but shows the mapping's last transition only while that lasts.
 func (c call) describeNow(f found) *description {
 	if metadata.IsDeletingMapping(f.Mapping) || c.Clock.NowMs() < f.TransitionAfterMs {
 		return f.describe(f.Transition)
@@ -99,7 +102,8 @@ func (c call) withResults(all ...*description) []*description {
 	var m *metadata.View
 	var some []lag.StreamMapping
 	for _, d := range all {
-		m, some = d.of.view, append(some, lag.StreamMapping{Stream: d.of.source, Mapping: d.of.Mapping})
+		m = d.of.view
+		some = append(some, lag.StreamMapping{Stream: d.of.source, Mapping: d.of.Mapping})
 	}
 	cluster := lag.Cluster{Meta: m, Data: func(_ context.Context, node string) (pb.DataClient, error) { return c.Leaders.Broker(m, node) }}
 	for i, result := range cluster.LastResults(ctx, leases.OwnStore(c.Service), some) {
@@ -137,12 +141,21 @@ func list(c call) (any, *kinesis.Error) {
 	if failure != nil {
 		return nil, failure
 	}
-	source, function := sourceARN().FindStringSubmatch(query.Get("EventSourceArn")), functionName().FindStringSubmatch(query.Get("FunctionName"))
+	source := sourceARN().FindStringSubmatch(query.Get("EventSourceArn"))
+	function := functionName().FindStringSubmatch(query.Get("FunctionName"))
 	var all []found
 	for v, mapping := range m.Mappings {
 		s := mapping.Settings
-		ofSource := query.Get("EventSourceArn") == "" || source != nil && source[2] == m.Cluster.AccountId && source[3] == v.Name && source[4] == s.Consumer
-		ofFunction := query.Get("FunctionName") == "" || function != nil && function[2] == s.Function && (function[3] == "" || function[3] == s.Qualifier)
+		ofSource := query.Get("EventSourceArn") == ""
+		if source != nil {
+			account, streamName, consumer := source[2], source[3], source[4]
+			ofSource = account == m.Cluster.AccountId && streamName == v.Name && consumer == s.Consumer
+		}
+		ofFunction := query.Get("FunctionName") == ""
+		if function != nil {
+			name, qualifier := function[2], function[3]
+			ofFunction = name == s.Function && (qualifier == "" || qualifier == s.Qualifier)
+		}
 		if ofSource && ofFunction && mapping.Id > query.Get("Marker") && c.Allows(c.Op, permission.MappingOf(v, mapping), m) {
 			all = append(all, found{m, v, mapping})
 		}
@@ -152,7 +165,8 @@ func list(c call) (any, *kinesis.Error) {
 		EventSourceMappings []*description
 		NextMarker          string `json:",omitempty"`
 	}{EventSourceMappings: []*description{}}
-	if limit = min(limit, maxListed); len(all) > int(limit) {
+	limit = min(limit, maxListed)
+	if len(all) > int(limit) {
 		all, out.NextMarker = all[:limit], all[limit-1].Id
 	}
 	for _, f := range all {

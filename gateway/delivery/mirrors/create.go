@@ -39,7 +39,7 @@ func newMirror(in mirrorcheck.Request, name, account string, nowMs int64) (*pb.M
 	switch {
 	case in.Role == "":
 		return nil, kinesis.InvalidArgument("A mirror needs a role of the gateway's --delivery-roles.")
-	case in.FromMs < 0 || in.FromMs > nowMs || in.FromMs != 0 && in.Latest:
+	case in.FromMs < 0 || in.FromMs > nowMs || (in.FromMs != 0 && in.Latest):
 		return nil, kinesis.InvalidArgument("A mirror starts at the trim horizon, at the latest record, or at a time in the past.")
 	}
 	pollMs := cmp.Or(in.PollMs, defaultPollMs)
@@ -214,7 +214,8 @@ func examine(ctx context.Context, from *source.Stream, mirror *pb.Mirror, discov
 		ShardCount: uint32(len(first)), Mode: s.Mode, AutoDistribution: s.AutoDistribution, MaxRecordKib: s.MaxRecordKib, RetentionHours: s.RetentionHours,
 		NewMirror: &pb.NewMirror{Mirror: mirror, SourceCreatedMs: described.CreatedMs, Shards: first},
 	}
-	isEncrypted := described.KeyID != "" || mirror.FromMs == 0 && len(oldest.Records) > 0 && oldest.Records[0].Encrypted
+	copiesEncrypted := mirror.FromMs == 0 && len(oldest.Records) > 0 && oldest.Records[0].Encrypted
+	isEncrypted := described.KeyID != "" || copiesEncrypted
 	return &examined{command, append(tables, discovered.tables...), described, isEncrypted}, nil
 }
 

@@ -1,5 +1,9 @@
 // Package mirrors creates, shows and promotes mirrors: read-only streams that follow a stream elsewhere.
 // The console's API calls it, and its copier does the work. See DESIGN.md.
+//
+// A mirror reads its source stream with a delivery role, which the operator has configured. In a failover, a fence makes the
+// source refuse puts, and a promotion makes the mirror writable. In the failback, a new mirror replaces the original stream.
+// A standby is a consumer of a mirror that follows the position of its counterpart at the source, and starts at the promotion.
 package mirrors
 
 import (
@@ -69,7 +73,8 @@ func Status(c *operation.Call, name string) (*mirrorcheck.Mirror, *kinesis.Error
 // describe also returns the saved statuses, by the mirrors' ids.
 func describe(c *operation.Call, streams ...*metadata.Stream) (shown []*mirrorcheck.Mirror, saved map[string]mirrorstate.SavedMirror) {
 	var err error
-	if shown = []*mirrorcheck.Mirror{}; len(streams) > 0 {
+	shown = []*mirrorcheck.Mirror{}
+	if len(streams) > 0 {
 		saved, err = mirrorstate.Store(leases.OwnStore(c.Service)).Mirrors(c.Context())
 	}
 	if err != nil && !c.IsUnrestricted() {

@@ -13,6 +13,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file has the tokenizer of DynamoDB's expressions, and parses their paths and placeholders (#name and :value).
+// grammar.go builds on it. A failed check, such as invalid, does not return, but ends the parsing.
+
 // DynamoDB's limits. The first also bounds the parser's recursion.
 const (
 	maxExpression  = 4096
@@ -82,6 +85,7 @@ func (r *Request) newParser(names map[string]string, values item, expressions, l
 	return p
 }
 
+// define parses the value of a placeholder, and adds the placeholder's name to the message of a failure.
 func (p *parser) define(key string, v *value) {
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -94,6 +98,7 @@ func (p *parser) define(key string, v *value) {
 	p.values[key] = v.parse(0)
 }
 
+// placeholders checks the keys of a map of placeholders, and returns them in order.
 func placeholders[V any](member string, sign byte, m map[string]V) []string {
 	if m != nil && len(m) == 0 {
 		invalid("%s must not be empty", member)
@@ -113,7 +118,8 @@ func placeholders[V any](member string, sign byte, m map[string]V) []string {
 // finish refuses placeholders that no expression has used.
 func (p *parser) finish() {
 	check := func(member string, keys []string) {
-		if keys = slices.DeleteFunc(keys, func(k string) bool { return p.used[k] }); len(keys) > 0 {
+		keys = slices.DeleteFunc(keys, func(k string) bool { return p.used[k] })
+		if len(keys) > 0 {
 			invalid("Value provided in %s unused in expressions: keys: {%s}", member, strings.Join(keys, ", "))
 		}
 	}
@@ -125,8 +131,11 @@ func (p *parser) invalid(format string, args ...any) {
 	invalid("Invalid %s: %s", p.member, fmt.Sprintf(format, args...))
 }
 
+// begin starts to parse the expression in a field of the request.
 func (p *parser) begin(member, text string) {
-	p.member, p.text, p.start, p.end, p.operators = member, text, 0, 0, 0
+	p.member, p.text = member, text
+	p.start, p.end = 0, 0
+	p.operators = 0
 	if text == "" {
 		p.invalid("The expression can not be empty;")
 	}
@@ -136,9 +145,9 @@ func (p *parser) begin(member, text string) {
 	p.next()
 }
 
-func isLetter(c rune) bool { return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' }
+func isLetter(c rune) bool { return ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') }
 
-func inWord(c rune) bool { return isLetter(c) || '0' <= c && c <= '9' || c == '_' }
+func inWord(c rune) bool { return isLetter(c) || ('0' <= c && c <= '9') || c == '_' }
 
 // rest returns the text from the next token on.
 func (p *parser) rest() string { return strings.TrimLeft(p.text[p.end:], " \t\r\n") }
@@ -180,7 +189,8 @@ func (p *parser) syntaxError() {
 // substitute consumes a placeholder that stands for size bytes.
 func (p *parser) substitute(size int) {
 	p.used[p.next()] = true
-	if p.request.substituted += size; p.request.substituted > maxSubstituted {
+	p.request.substituted += size
+	if p.request.substituted > maxSubstituted {
 		unsupported("expressions whose names and values, counted at each use, exceed 2 MiB")
 	}
 }
@@ -269,7 +279,8 @@ func (p *parser) distinctPath(earlier []*pb.Path) *pb.Path {
 func showPath(path *pb.Path) string {
 	steps := make([]string, len(path.Steps))
 	for i, s := range path.Steps {
-		if steps[i] = s.Name; s.Name == "" {
+		steps[i] = s.Name
+		if s.Name == "" {
 			steps[i] = fmt.Sprintf("[%d]", s.Index)
 		}
 	}

@@ -18,6 +18,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file commits a round's files to the table exactly once. The same request sets a marker, a table property that names
+// the round, from which any later attempt learns that the round is done.
+
 const (
 	maxTries    = 10 // commits of one attempt
 	maxFailures = 3  // of those, the ones that fail for another reason than a conflict
@@ -234,7 +237,8 @@ func (a *attempt) cleanUp(ctx context.Context, tries []*try, done *marker) {
 	var unused []string
 	data, inTable := a.dataPaths(), byID(a.table)
 	for _, t := range tries {
-		if done != nil && t.snapshot.ID == done.snapshot || inTable[t.snapshot.ID] != nil {
+		isCommitted := (done != nil && t.snapshot.ID == done.snapshot) || inTable[t.snapshot.ID] != nil
+		if isCommitted {
 			data, unused = nil, append(unused, a.unusedAfterExpiry(ctx, t.expired)...)
 		} else {
 			unused = append(unused, t.paths...)

@@ -13,6 +13,9 @@ import (
 	"shardstream/gateway/delivery/channels/iceberg/manifest"
 )
 
+// Each commit adds a snapshot and a manifest to the table. This file keeps that metadata small: it merges the channel's
+// small manifests, expires old snapshots, and finds the files that only those have used.
+
 const (
 	// A manifest with fewer files is small. One merge takes about twice as many at most.
 	fullManifest = 5000
@@ -70,7 +73,8 @@ func byID(t *catalog.Table) map[int64]*catalog.Snapshot {
 // history returns a snapshot and its remaining ancestors, the newest first.
 func history(snapshots map[int64]*catalog.Snapshot, id int64) (line []*catalog.Snapshot) {
 	for s := snapshots[id]; s != nil && len(line) < len(snapshots); s = snapshots[*s.Parent] {
-		if line = append(line, s); s.Parent == nil {
+		line = append(line, s)
+		if s.Parent == nil {
 			break
 		}
 	}
@@ -101,7 +105,8 @@ func (a *attempt) expirable(t *catalog.Table, nowMs int64) (expired []catalog.Sn
 		expires[s.ID] = older
 	}
 	for name, ref := range t.Refs {
-		if expires[ref.SnapshotID] = false; name != catalog.Main && ref.Type != "tag" {
+		expires[ref.SnapshotID] = false
+		if name != catalog.Main && ref.Type != "tag" {
 			for _, s := range history(snapshots, ref.SnapshotID) {
 				expires[s.ID] = false
 			}
@@ -134,7 +139,8 @@ func (a *attempt) unusedAfterExpiry(ctx context.Context, expired []catalog.Snaps
 		}
 		for _, m := range list {
 			if a.isOwn(m.Path()) && remaining[m.Snapshot] == nil && !manifests[m.Path()] {
-				if pathBytes += len(m.Path()); pathBytes > maxUnusedBytes {
+				pathBytes += len(m.Path())
+				if pathBytes > maxUnusedBytes {
 					return nil
 				}
 				manifests[m.Path()] = true
@@ -144,7 +150,8 @@ func (a *attempt) unusedAfterExpiry(ctx context.Context, expired []catalog.Snaps
 	// A snapshot gets old manifests only from its parent. So if any remaining snapshot uses one of
 	// these manifests, then a snapshot without a remaining parent uses it too.
 	for _, s := range a.table.Snapshots {
-		if len(manifests) == 0 || s.Parent != nil && remaining[*s.Parent] != nil {
+		hasRemainingParent := s.Parent != nil && remaining[*s.Parent] != nil
+		if len(manifests) == 0 || hasRemainingParent {
 			continue
 		}
 		list, err := a.store.list(ctx, s.ManifestList)

@@ -1,5 +1,8 @@
 // Package iceberg delivers the rounds of a channel to an Iceberg table, exactly once. DESIGN.md
 // explains the protocol.
+//
+// A round is a numbered, fixed set of offset ranges. An attempt writes their records to Parquet files, and commits those
+// together with a commit marker, a table property that names the round. So a retry can see that the round is done.
 package iceberg
 
 import (
@@ -139,7 +142,7 @@ func (s *sink) name() string {
 func (a *attempt) load(ctx context.Context) error {
 	t, err := a.client.Load(ctx)
 	existed := a.table != nil || a.Channel.GetTotals().GetRecords() > 0
-	foreign := t != nil && (t.Properties[ownerProperty] != a.Channel.GetId() || a.table != nil && a.table.UUID != t.UUID)
+	foreign := t != nil && (t.Properties[ownerProperty] != a.Channel.GetId() || (a.table != nil && a.table.UUID != t.UUID))
 	switch {
 	case err != nil:
 		return err

@@ -97,12 +97,14 @@ func (w *writer) addOrDelay(ctx context.Context, row rows.Row, data []byte) erro
 		return w.add(ctx, row)
 	}
 	w.delayed = append(w.delayed, delayedRecord{row.Hour(), bytes.Clone(data)})
-	if w.delayedBytes += len(data); w.delayedBytes < w.limits.delayedBytes {
+	w.delayedBytes += len(data)
+	if w.delayedBytes < w.limits.delayedBytes {
 		return nil
 	}
 	return w.flush(ctx)
 }
 
+// add adds a row to the file of its hour. If the open files together become too large, it uploads the largest.
 func (w *writer) add(ctx context.Context, row rows.Row) error {
 	if !w.ready {
 		if err := w.openTable(ctx); err != nil {
@@ -111,18 +113,22 @@ func (w *writer) add(ctx context.Context, row rows.Row) error {
 	}
 	i := w.find(row.Hour())
 	if i < 0 {
-		i, w.open = len(w.open), append(w.open, openFile{w.converter.NewFile(w.Channel.GetSettings().GetCompression()), row.Hour()})
+		file := w.converter.NewFile(w.Channel.GetSettings().GetCompression())
+		i = len(w.open)
+		w.open = append(w.open, openFile{file, row.Hour()})
 	}
 	if err := w.open[i].Add(row); err != nil {
 		return err
 	}
-	if w.unchecked += row.Size; w.unchecked < w.limits.fileBytes/64 {
+	w.unchecked += row.Size
+	if w.unchecked < w.limits.fileBytes/64 {
 		return nil
 	}
 	w.unchecked = 0
 	var total int64
 	for j, f := range w.open {
-		if total += f.Size(); f.Size() > w.open[i].Size() {
+		total += f.Size()
+		if f.Size() > w.open[i].Size() {
 			i = j
 		}
 	}
@@ -146,7 +152,8 @@ func (w *writer) flush(ctx context.Context) error {
 			return err
 		}
 	}
-	for w.delayed, w.delayedBytes = nil, 0; len(w.open) > 0; {
+	w.delayed, w.delayedBytes = nil, 0
+	for len(w.open) > 0 {
 		if err := w.upload(ctx, 0); err != nil {
 			return err
 		}

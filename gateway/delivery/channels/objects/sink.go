@@ -1,5 +1,8 @@
 // Package objects delivers the rounds of a channel to a bucket, as one object per range, and writes
 // the dead letters of all channels.
+//
+// A round is a fixed set of offset ranges, one for each of some shards. A dead letter names a record that the destination can't
+// take, and the reason. The keys of a range's object depend only on the round's plan, and no object is ever overwritten.
 package objects
 
 import (
@@ -178,7 +181,8 @@ func (d *rangeWriter) isIn(ctx context.Context, key string) (same bool, err erro
 		complete := d.totals.Expired == 0 && d.Keys.Redelivery == 0 // a redelivery does not count what has expired
 		same, err = m.result(complete)
 	}
-	if d.totals.BytesOut = size; err == nil && !same {
+	d.totals.BytesOut = size
+	if err == nil && !same {
 		err = d.warn(ctx, key+" has other records.")
 	}
 	return same, err
@@ -199,7 +203,7 @@ var (
 // check returns why data does not have the format, or nil.
 func check(format string, data []byte) *delivery.Problem {
 	switch {
-	case format == "BYTE_ARRAY" || format == "JSON" && jsonscan.Rules{UTF8: true}.Valid(data):
+	case format == "BYTE_ARRAY" || (format == "JSON" && jsonscan.Rules{UTF8: true}.Valid(data)):
 		return nil
 	case !utf8.Valid(data):
 		return notUTF8

@@ -65,7 +65,7 @@ type copied struct {
 
 // precedes ignores the arrival second of a number, because two records never share the rest.
 func (c *copied) precedes(n stream.SequenceNumber) bool {
-	return c.Created < n.Created || c.Created == n.Created && c.Counter < n.Counter
+	return c.Created < n.Created || (c.Created == n.Created && c.Counter < n.Counter)
 }
 
 func copyOf(o stream.Origin, key, data []byte) *copied {
@@ -350,7 +350,8 @@ func (s *shard) store(ctx context.Context, records []source.Record) error {
 			if size > 0 && size+len(r.Data) > maxBatchSize {
 				break
 			}
-			if r.Number.Shard != s.number || o.Created < s.created || previous != nil && !previous.precedes(r.Number) {
+			isInOrder := previous == nil || previous.precedes(r.Number)
+			if r.Number.Shard != s.number || o.Created < s.created || !isInOrder {
 				return divergence("the source has a record in " + stream.ShardName(s.number) + " whose number does not follow the copied ones")
 			}
 			if previous != nil {

@@ -89,7 +89,9 @@ func (f *forwarder) parts(records []Record) iter.Seq[*part] {
 // validKeys reports whether PutRecords takes the keys of all parts.
 func validKeys(content payload.Content) bool {
 	for p := range content.Parts {
-		if key := p.Key; !utf8.Valid(key) || len(key) > 256 && len(utf16.Encode([]rune(string(key)))) > 256 {
+		// A key has no more UTF-16 units than bytes, so only a long key needs the conversion.
+		isTooLong := len(p.Key) > 256 && len(utf16.Encode([]rune(string(p.Key)))) > 256
+		if !utf8.Valid(p.Key) || isTooLong {
 			return false
 		}
 	}
@@ -116,7 +118,8 @@ func (f *forwarder) call(ctx context.Context, c Call) Result {
 		}
 		r, retry := f.put(ctx, deadline, choose(pending))
 		before := len(pending)
-		if pending = slices.DeleteFunc(pending, func(p *part) bool { return p.stored }); len(pending) < before {
+		pending = slices.DeleteFunc(pending, func(p *part) bool { return p.stored })
+		if len(pending) < before {
 			deadline = time.Now().Add(f.timeout)
 		}
 		if r.Outcome == Responded {
@@ -138,10 +141,13 @@ func choose(pending []*part) (chosen []*part) {
 		if p.ordered && keys[p.PartitionKey] {
 			continue
 		}
-		if size += p.size(); len(chosen) == maxPutRecords || len(chosen) > 0 && size > maxPutBytes {
+		size += p.size()
+		isTooLarge := len(chosen) > 0 && size > maxPutBytes
+		if len(chosen) == maxPutRecords || isTooLarge {
 			break
 		}
-		chosen, keys[p.PartitionKey] = append(chosen, p), true
+		chosen = append(chosen, p)
+		keys[p.PartitionKey] = true
 	}
 	return chosen
 }
@@ -172,7 +178,8 @@ func (f *forwarder) put(ctx context.Context, deadline time.Time, parts []*part) 
 	}
 	r.Outcome = Responded
 	for i, o := range out.Records {
-		if parts[i].stored = o.SequenceNumber != "" && o.ErrorCode == ""; !parts[i].stored && r.Outcome == Responded {
+		parts[i].stored = o.SequenceNumber != "" && o.ErrorCode == ""
+		if !parts[i].stored && r.Outcome == Responded {
 			r = Result{Problem: "the destination has not taken a record", Quote: outcall.Quote(o.ErrorCode, o.ErrorMessage), Status: a.status}
 		}
 	}
@@ -192,7 +199,9 @@ func (f *forwarder) send(ctx context.Context, parts []*part) (answer, error) {
 			return answer{}, err
 		}
 		var x exchange
-		if err = x.run(distant, request); err == nil && x.status < 500 || attempt == putAttempts || wait.For(ctx, firstPause) != nil {
+		err = x.run(distant, request)
+		isFinal := (err == nil && x.status < 500) || attempt == putAttempts
+		if isFinal || wait.For(ctx, firstPause) != nil {
 			return x.answer, err
 		}
 	}

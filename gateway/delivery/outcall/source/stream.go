@@ -110,7 +110,8 @@ func (s *Stream) Describe(ctx context.Context) (Summary, error) {
 	}
 	if facts := out.ShardstreamSource; facts != nil {
 		summary.IsShardstream = true
-		summary.IsMirror, summary.IsFenced, summary.HasShardLimits = facts.IsMirror, facts.IsFenced, facts.HasShardLimits
+		summary.IsMirror, summary.IsFenced = facts.IsMirror, facts.IsFenced
+		summary.HasShardLimits = facts.HasShardLimits
 		summary.AnswersIdle = facts.AnswersIdle
 	}
 	s.budget.isShardstream.Store(summary.IsShardstream)
@@ -147,7 +148,10 @@ func (l listedShard) parse() (Shard, error) {
 	low, hasLow := stream.ParseHashKey(l.HashKeyRange.StartingHashKey)
 	high, hasHigh := stream.ParseHashKey(l.HashKeyRange.EndingHashKey)
 	end := l.SequenceNumberRange.EndingSequenceNumber
-	if _, errEnd := stream.ParseSequence(end); !isExact || !hasLow || !hasHigh || l.ShardID != stream.ShardName(start.Shard) || end != "" && errEnd != nil {
+	_, errEnd := stream.ParseSequence(end)
+	hasValidStart := isExact && l.ShardID == stream.ShardName(start.Shard)
+	hasValidEnd := end == "" || errEnd == nil
+	if !hasValidStart || !hasValidEnd || !hasLow || !hasHigh {
 		return Shard{}, errLayout
 	}
 	sh := &pb.SourceShard{Number: start.Shard, Range: metadata.NewHashRange(stream.HashRange{Start: low, End: high}), CreatedS: start.Created}
@@ -180,8 +184,10 @@ func (s *Stream) Shards(ctx context.Context) (shards []Shard, _ error) {
 			}
 			shards = append(shards, sh)
 		}
-		switch in = (map[string]any{"NextToken": out.NextToken}); {
-		case len(shards) == 0 || len(shards) > maxShards || len(out.Shards) == 0 && out.NextToken != "":
+		in = map[string]any{"NextToken": out.NextToken}
+		makesNoProgress := len(out.Shards) == 0 && out.NextToken != ""
+		switch {
+		case len(shards) == 0 || len(shards) > maxShards || makesNoProgress:
 			return nil, r.misfit()
 		case out.NextToken == "":
 			slices.SortFunc(shards, func(a, b Shard) int { return cmp.Compare(a.Number, b.Number) })

@@ -9,7 +9,7 @@ import (
 
 // IsS3Tables reports whether the catalog is that of Amazon S3 Tables, directly or through Glue.
 func (c Config) IsS3Tables() bool {
-	return c.SigningName == "s3tables" || c.SigningName == "glue" && strings.Contains(c.Warehouse, "s3tablescatalog")
+	return c.SigningName == "s3tables" || (c.SigningName == "glue" && strings.Contains(c.Warehouse, "s3tablescatalog"))
 }
 
 // SetSchema makes a schema the table's current one. lastID is the highest column id that the table has then had.
@@ -25,7 +25,6 @@ func (c *Client) SetSchema(ctx context.Context, base *Table, schema json.RawMess
 		object{"type": "assert-last-assigned-field-id", "last-assigned-field-id": base.LastColumnID})
 }
 
-// SetProperty sets a property of the table.
 func (c *Client) SetProperty(ctx context.Context, base *Table, name, value string) (*Table, error) {
 	return c.commit(ctx, base, []any{object{"action": "set-properties", "updates": object{name: value}}})
 }

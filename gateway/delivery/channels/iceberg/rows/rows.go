@@ -1,4 +1,7 @@
 // Package rows converts JSON records into the rows of Parquet files.
+//
+// Parquet stores nested data as flat leaf columns. Each value there has two levels. Its definition level counts the
+// optional or repeated fields on its path that are present. Its repetition level says which list or map gets a new item.
 package rows
 
 import (
@@ -90,6 +93,7 @@ func NewConverter(s *columns.Schema, gsr bool) *Converter {
 	return c
 }
 
+// plan returns the node of a field, and adds its leaf columns to c.row. The levels are those of the field's parent.
 func (c *Converter) plan(f *columns.Field, definition, repetition int) *node {
 	if !f.Required {
 		definition++
@@ -101,7 +105,8 @@ func (c *Converter) plan(f *columns.Field, definition, repetition int) *node {
 	}
 	for _, member := range f.Fields {
 		child := c.plan(member, definition, repetition)
-		n.children, n.byName[member.Name] = append(n.children, child), child
+		n.children = append(n.children, child)
+		n.byName[member.Name] = child
 	}
 	if f.Fields == nil {
 		c.row = append(c.row, nil)
@@ -146,7 +151,8 @@ func (c *Converter) Convert(record []byte) (Row, *Problem) {
 	clear(c.unknown)
 	c.unknown, c.unknownCount = c.unknown[:0], 0
 	for i, values := range c.row {
-		if clear(values); cap(values) > 1024 {
+		clear(values)
+		if cap(values) > 1024 {
 			values = nil
 		}
 		c.row[i] = values[:0]
@@ -154,7 +160,10 @@ func (c *Converter) Convert(record []byte) (Row, *Problem) {
 	if p := c.value(c.root, jsonscan.Trim(text), 0); p != nil {
 		return Row{}, p
 	}
-	return Row{c.row[c.partition.first][0].Int64(), len(text) + 8*c.values, c.row, c.unknown, c.unknownCount}, nil
+	return Row{
+		Micros: c.row[c.partition.first][0].Int64(), Size: len(text) + 8*c.values,
+		columns: c.row, unknown: c.unknown, unknownCount: c.unknownCount,
+	}, nil
 }
 
 // unwrap removes the registry's header: a version, a compression, and the UUID of the schema.
@@ -176,7 +185,8 @@ func (c *Converter) unwrap(record []byte) ([]byte, *Problem) {
 	} else {
 		c.inflater, err = zlib.NewReader(bytes.NewReader(record[size:]))
 	}
-	if c.inflated.Reset(); err == nil {
+	c.inflated.Reset()
+	if err == nil {
 		_, err = c.inflated.ReadFrom(io.LimitReader(c.inflater, maxInflated+1))
 	}
 	if err != nil || c.inflated.Len() > maxInflated {
@@ -187,7 +197,8 @@ func (c *Converter) unwrap(record []byte) ([]byte, *Problem) {
 
 // add appends a value to each leaf column of a field. Only null goes to several columns.
 func (c *Converter) add(n *node, v parquet.Value, repetition, definition int) *Problem {
-	if c.values += n.end - n.first; c.values > maxValues {
+	c.values += n.end - n.first
+	if c.values > maxValues {
 		return tooManyValues
 	}
 	for i := n.first; i < n.end; i++ {

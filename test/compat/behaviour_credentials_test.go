@@ -33,7 +33,7 @@ func (tr *trial) callRoutesWithOldKeys() {
 	for _, route := range routes {
 		method, path, _ := strings.Cut(routeValues.Replace(route), " ")
 		for _, key := range oldKeys {
-			r := request{method: method, url: tr.endpoint + "/_shardstream/api/" + path + queries[route], key: key.name, service: "kinesis"}
+			r := request{method: method, url: tr.Endpoint() + "/_shardstream/api/" + path + queries[route], key: key.name, service: "kinesis"}
 			if method != http.MethodGet {
 				r.body = cmp.Or(bodies[route], "{}")
 			}
@@ -55,7 +55,7 @@ func (tr *trial) relaxSizeLimit() {
 	tr.run(tr.t, "stream", "retention", "orders", "--max-size", "1GiB", "--yes")
 	for _, limit := range []int64{1 << 30, 2 << 30, 0} {
 		body := fmt.Sprintf(`{"maxBytes":%d}`, limit)
-		url := tr.endpoint + "/_shardstream/api/streams/orders/max-size"
+		url := tr.Endpoint() + "/_shardstream/api/streams/orders/max-size"
 		status, _ := tr.send(tr.t, request{method: http.MethodPut, url: url, body: body, key: "RESTRICTED", service: "kinesis"})
 		tr.note("limits: a size limit that deletes no more, with an unrelated Deny", body, fmt.Sprint(status))
 	}
@@ -68,7 +68,7 @@ func (tr *trial) startWithOldKeys() string {
 		file += fmt.Sprintf("  - {access-key: %s, secret-key: %s, %s}\n", key.name, secret, key.grants)
 	}
 	tr.writeFile("keys.yaml", file)
-	tr.start(tr.t, tr.program)
+	tr.start(tr.t, tr.program())
 	tr.fillStream("orders")
 	const policy = `{"Version":"2012-10-17","Statement":[{"Effect":"Deny","Principal":{"AWS":"arn:aws:iam::000000000000:user/RESTRICTED"},` +
 		`"Action":"kinesis:DecreaseStreamRetentionPeriod","Resource":%q}]}`

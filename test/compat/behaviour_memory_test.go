@@ -25,13 +25,13 @@ const (
 // runWithMemoryLimit gives a single node a load that fits into its memory limit. A gateway manages its connections
 // differently with and without authentication.
 func (tr *trial) runWithMemoryLimit() {
-	tr.Env = append(tr.Env, memoryLimit)
-	tr.start(tr.t, tr.program)
+	tr.setenv(memoryLimit)
+	tr.start(tr.t, tr.program())
 	tr.connectClients("with authentication")
 	tr.stop(tr.t, syscall.SIGTERM)
 
 	tr.writeFile("config.yaml", "disk-reserve: 67108864\n")
-	tr.start(tr.t, tr.program)
+	tr.start(tr.t, tr.program())
 	tr.connectClients("without authentication")
 }
 
@@ -41,7 +41,7 @@ func (tr *trial) connectClients(variant string) {
 	served := 0
 	for len(conns) < clients && served == len(conns) {
 		for range clientsAtOnce {
-			conn, err := net.Dial("tcp", strings.TrimPrefix(tr.endpoint, "http://"))
+			conn, err := net.Dial("tcp", strings.TrimPrefix(tr.Endpoint(), "http://"))
 			must(tr.t, err)
 			defer conn.Close()
 			conns = append(conns, conn)

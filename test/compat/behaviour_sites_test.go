@@ -12,19 +12,19 @@ import (
 // the checks of that site.
 func (tr *trial) drillHandMadeSite() {
 	t := tr.t
-	primary := newSite(t, tr.program, tr.features)
+	primary := newInstallation(t, tr.program(), tr.features)
 	function := httptest.NewServer(&tr.handler)
 	t.Cleanup(function.Close)
-	for s, bucket := range map[*site]string{primary: "lake", tr.site: "pond"} {
-		must(t, os.MkdirAll(s.path("buckets", bucket), 0o700))
+	for s, bucket := range map[*installation]string{primary: "lake", tr.installation: "pond"} {
+		must(t, os.MkdirAll(s.Path("buckets", bucket), 0o700))
 		grants := fmt.Sprintf("[%s], functions: [{name: mail, protocol: http, url: %q}]", bucket, function.URL)
-		file := fmt.Sprintf(roles, "file://"+s.path("buckets"), primary.endpoint)
+		file := fmt.Sprintf(roles, "file://"+s.Path("buckets"), primary.Endpoint())
 		file = strings.NewReplacer("[lake]", grants, "[source, jobs]", "[jobs]").Replace(file)
-		must(t, os.WriteFile(s.path("roles.yaml"), []byte(file), 0o600))
+		must(t, os.WriteFile(s.Path("roles.yaml"), []byte(file), 0o600))
 	}
-	primary.start(t, tr.program)
-	tr.start(t, tr.program)
-	putPolicy := func(s *site, sid string) {
+	primary.start(t, tr.program())
+	tr.start(t, tr.program())
+	putPolicy := func(s *installation, sid string) {
 		const policy = `{"Statement":[{"Sid":%q,"Effect":"Allow","Principal":{"AWS":"111122223333"},"Action":"kinesis:GetRecords","Resource":%q}]}`
 		s.call(t, kinesis+"PutResourcePolicy", m{"ResourceARN": arnOf("jobs"), "Policy": fmt.Sprintf(policy, sid, arnOf("jobs"))})
 	}
@@ -33,7 +33,7 @@ func (tr *trial) drillHandMadeSite() {
 	primary.run(t, "mapping", "create", "mail", "jobs", "--on-failure", "s3://lake")
 	tr.run(t, "mirror", "create", "--all", "--role", "self")
 	tr.run(t, "mirror", "status", "jobs", "--wait")
-	putPolicy(tr.site, "Secondary")
+	putPolicy(tr.installation, "Secondary")
 	tr.run(t, "mapping", "create", "mail", "jobs", "--standby", "--on-failure", "s3://pond")
 
 	configuredMs := fmt.Sprint(time.Now().UnixMilli())
@@ -48,7 +48,7 @@ func (tr *trial) drillHandMadeSite() {
 		o.stdout, o.stderr = "", o.stdout+o.stderr // the report has durations
 		tr.seen = append(tr.seen, o)
 	}
-	if tr.program == today { // the copy would fail if it replaced the bucket
+	if tr.program() == today { // the copy would fail if it replaced the bucket
 		primary.run(t, "mapping", "update", "mail", "--batch-size", "7")
 		tr.run(t, "mirror", "create", "--all", "--role", "self", "--with-settings")
 	}

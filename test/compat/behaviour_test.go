@@ -38,7 +38,7 @@ var scenarios = map[string]func(*trial){
 
 // A trial runs one scenario with one program, and collects the observations.
 type trial struct {
-	*site
+	*installation
 	t      *testing.T
 	random *rand.Rand
 	seen   []observation
@@ -68,8 +68,8 @@ func observe(t *testing.T, scenario func(*trial), programs ...program) []*trial 
 	for i, p := range programs {
 		wg.Go(func() {
 			t.Run(filepath.Base(string(p)), func(t *testing.T) {
-				site := newSite(t, p, features{channels: true, mappings: true, mirrors: true})
-				tr := &trial{site: site, t: t, random: rand.New(rand.NewPCG(seed, 0))}
+				s := newInstallation(t, p, features{channels: true, mappings: true, mirrors: true})
+				tr := &trial{installation: s, t: t, random: rand.New(rand.NewPCG(seed, 0))}
 				scenario(tr)
 				must(t, tr.Terminate(t.Context()))
 				trials[i] = tr
@@ -86,7 +86,7 @@ func observe(t *testing.T, scenario func(*trial), programs ...program) []*trial 
 // runInputs tries command lines, files, searches, filters and the responses of handlers.
 func (tr *trial) runInputs() {
 	functions := tr.serveFunctions()
-	tr.start(tr.t, tr.program)
+	tr.start(tr.t, tr.program())
 	tr.runCommandLines(commandLines)
 	tr.putFiles()
 	tr.putDocuments()
@@ -164,7 +164,7 @@ func (tr *trial) execute(kind, stdin string, args ...string) observation {
 	ctx, cancel := context.WithTimeout(tr.t.Context(), proctest.MaxWait)
 	defer cancel()
 	var stdout, stderr bytes.Buffer
-	cmd := tr.program.command(ctx, tr.operator, args...)
+	cmd := tr.program().command(ctx, tr.ClientEnv(), args...)
 	cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr = tr.Dir, strings.NewReader(stdin), &stdout, &stderr
 	if err := cmd.Run(); cmd.ProcessState.ExitCode() < 0 {
 		tr.t.Fatalf("%q: %v", args, err)
@@ -178,5 +178,5 @@ func (tr *trial) execute(kind, stdin string, args ...string) observation {
 func (tr *trial) pick(from ...string) string { return from[tr.random.IntN(len(from))] }
 
 func (tr *trial) writeFile(name, content string) {
-	must(tr.t, os.WriteFile(tr.path(name), []byte(content), 0o600))
+	must(tr.t, os.WriteFile(tr.Path(name), []byte(content), 0o600))
 }

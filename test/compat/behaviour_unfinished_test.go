@@ -26,7 +26,7 @@ cluster status | head -1`
 // continueUnfinishedWork kills release 1.1.0 while its work is broken or half finished, and observes how the
 // trial's program continues on the same directories.
 func (tr *trial) continueUnfinishedWork() {
-	t, successor := tr.t, tr.program
+	t, successor := tr.t, tr.program()
 	writer := releaseNamed(t, "1.1.0")
 	tr.handler.failing.Store(true)
 	tr.start(t, writer)
@@ -56,17 +56,17 @@ func (tr *trial) leaveUnfinishedWork() {
 	t := tr.t
 	tr.fillStream("jobs", "first")
 	tr.run(t, "mapping", "create", "charge", "jobs", "--from", "trim-horizon")
-	newWork().breakMirror(t, tr.site)
+	newWork().breakMirror(t, tr.installation)
 	tr.await(t, func() error {
 		if tr.handler.failures.Load() == 0 {
 			return errors.New("the mapping has not called its handler")
 		}
 		return nil
 	})
-	backup := text(tr.json(t, "backup", tr.path("backups")), "name")
-	must(t, os.Remove(tr.path("backups", "backups", backup)))
-	tr.run(t, "certs", "init", "--dir", tr.path("certs"))
-	tr.run(t, "certs", "rotate", "add", "--dir", tr.path("certs"))
+	backup := text(tr.json(t, "backup", tr.Path("backups")), "name")
+	must(t, os.Remove(tr.Path("backups", "backups", backup)))
+	tr.run(t, "certs", "init", "--dir", tr.Path("certs"))
+	tr.run(t, "certs", "rotate", "add", "--dir", tr.Path("certs"))
 }
 
 // leaveTransitions kills the node while one stream is CREATING and another is UPDATING.

@@ -14,8 +14,8 @@ import (
 
 // handOverRounds lets the release and the program under test finish each other's delivery rounds. Such rounds keep the
 // release's rules: gzip becomes a dead letter, and an aggregate that the KPL has resent arrives twice.
-func handOverRounds(t *testing.T, s *site) {
-	release := s.program
+func handOverRounds(t *testing.T, s *installation) {
+	release := s.program()
 	s.start(t, release)
 	s.run(t, "stream", "create", "logs", "--shards", "2")
 	s.run(t, "channel", "create", "raw", "logs", "--bucket", "lake", "--from", "trim-horizon", "--freshness", "1s", "--key-template", "raw/part")
@@ -40,7 +40,7 @@ func handOverRounds(t *testing.T, s *site) {
 		t.Helper()
 		s.run(t, "channel", "status", "raw", "--wait", "--accept-loss", fmt.Sprint(deadLetters))
 		got := map[string]int{}
-		objects, _ := filepath.Glob(s.path("buckets", "lake", "raw", "part*"))
+		objects, _ := filepath.Glob(s.Path("buckets", "lake", "raw", "part*"))
 		for _, path := range objects {
 			content, err := os.ReadFile(path)
 			must(t, err)
@@ -53,7 +53,7 @@ func handOverRounds(t *testing.T, s *site) {
 		}
 	}
 
-	data, aside := s.path("buckets", "lake", "raw"), s.path("aside")
+	data, aside := s.Path("buckets", "lake", "raw"), s.Path("aside")
 	must(t, os.MkdirAll(data, 0o700))
 	for i, next := range []func(){
 		func() { s.hold(t) },

@@ -44,12 +44,12 @@ type request struct {
 }
 
 // open sends a request. The caller must close the answer's body.
-func (s *site) open(t *testing.T, r request) (*http.Response, error) {
+func (s *installation) open(t *testing.T, r request) (*http.Response, error) {
 	out, err := r.build(t)
 	if err != nil {
 		return nil, err
 	}
-	return s.http.Do(out)
+	return s.HTTP.Do(out)
 }
 
 func (r request) build(t *testing.T) (*http.Request, error) {
@@ -74,7 +74,7 @@ func (r request) build(t *testing.T) (*http.Request, error) {
 }
 
 // send sends a request, and returns the answer's status and body.
-func (s *site) send(t *testing.T, r request) (int, []byte) {
+func (s *installation) send(t *testing.T, r request) (int, []byte) {
 	t.Helper()
 	answer, err := s.open(t, r)
 	must(t, err)
@@ -85,25 +85,25 @@ func (s *site) send(t *testing.T, r request) (int, []byte) {
 }
 
 // operation returns the request for a target, such as kinesis+"PutRecord".
-func (s *site) operation(key, target string, in m) request {
+func (s *installation) operation(key, target string, in m) request {
 	service := services[target[:strings.Index(target, ".")+1]]
 	body, _ := json.Marshal(in) // in has only JSON's types
 	return request{
-		method: http.MethodPost, url: s.endpoint + "/", body: string(body), key: key, service: service.name,
+		method: http.MethodPost, url: s.Endpoint() + "/", body: string(body), key: key, service: service.name,
 		header: map[string]string{"X-Amz-Target": target, "Content-Type": service.contentType},
 	}
 }
 
 // callerIdentity returns the administrator's request for GetCallerIdentity of STS.
-func (s *site) callerIdentity() request {
+func (s *installation) callerIdentity() request {
 	return request{
-		method: http.MethodPost, url: s.endpoint + "/", body: "Action=GetCallerIdentity&Version=2011-06-15", key: admin, service: "sts",
+		method: http.MethodPost, url: s.Endpoint() + "/", body: "Action=GetCallerIdentity&Version=2011-06-15", key: admin, service: "sts",
 		header: map[string]string{"Content-Type": "application/x-www-form-urlencoded"},
 	}
 }
 
 // try calls an operation with an access key. It returns the answer, and "ok" or the error's code.
-func (s *site) try(t *testing.T, key, target string, in m) (answer any, code string) {
+func (s *installation) try(t *testing.T, key, target string, in m) (answer any, code string) {
 	t.Helper()
 	status, body := s.send(t, s.operation(key, target, in))
 	if len(body) > 0 {
@@ -117,7 +117,7 @@ func (s *site) try(t *testing.T, key, target string, in m) (answer any, code str
 }
 
 // call calls an operation as the administrator. The call must succeed.
-func (s *site) call(t *testing.T, target string, in m) any {
+func (s *installation) call(t *testing.T, target string, in m) any {
 	t.Helper()
 	answer, code := s.try(t, admin, target, in)
 	if code != "ok" {
@@ -128,7 +128,7 @@ func (s *site) call(t *testing.T, target string, in m) any {
 
 // callIdempotent is like call, but retries a change of the lease store whose outcome is unknown, as an SDK does. The gateway
 // leaves that retry to its client, and a busy machine can delay the store's leader enough to need it.
-func (s *site) callIdempotent(t *testing.T, target string, in m) {
+func (s *installation) callIdempotent(t *testing.T, target string, in m) {
 	t.Helper()
 	s.await(t, func() error {
 		response, code := s.try(t, admin, target, in)
@@ -143,7 +143,7 @@ func (s *site) callIdempotent(t *testing.T, target string, in m) {
 }
 
 // change calls an operation on a stream, and waits until the stream is ACTIVE.
-func (s *site) change(t *testing.T, op, stream string, in m) {
+func (s *installation) change(t *testing.T, op, stream string, in m) {
 	t.Helper()
 	if in["StreamARN"] == nil {
 		in["StreamName"] = stream
@@ -153,7 +153,7 @@ func (s *site) change(t *testing.T, op, stream string, in m) {
 }
 
 // awaitActive repeats a call until the answer has ACTIVE at a path.
-func (s *site) awaitActive(t *testing.T, path, target string, in m) {
+func (s *installation) awaitActive(t *testing.T, path, target string, in m) {
 	t.Helper()
 	s.await(t, func() error {
 		if answer := s.call(t, target, in); text(answer, path) != "ACTIVE" {
@@ -169,7 +169,7 @@ func iterator(stream, shard string) m {
 }
 
 // records returns all records of a stream, shard by shard. Each has the added member ShardId.
-func (s *site) records(t *testing.T, stream string) []any {
+func (s *installation) records(t *testing.T, stream string) []any {
 	t.Helper()
 	all := []any{}
 	for _, shard := range list(s.call(t, kinesis+"ListShards", m{"StreamName": stream}), "Shards") {

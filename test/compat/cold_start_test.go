@@ -17,14 +17,14 @@ import (
 
 // fillAndKill lets the site's release use all its features, and kills it before Raft has compacted its log.
 // It returns the work, and what the release has shown of it.
-func fillAndKill(t *testing.T, s *site) (*work, m) {
-	s.start(t, s.program)
+func fillAndKill(t *testing.T, s *installation) (*work, m) {
+	s.start(t, s.program())
 	w := begin(t, s)
 	w.fill(t, s)
 	s.awaitArchived(t)
 	before := w.view(t, s)
 	s.stop(t, syscall.SIGKILL)
-	if found, _ := filepath.Glob(s.path("*", "raft", "snapshots", "*.snap")); len(found) > 0 {
+	if found, _ := filepath.Glob(s.Path("*", "raft", "snapshots", "*.snap")); len(found) > 0 {
 		t.Fatalf("Raft has written snapshots: %v", found)
 	}
 	return w, before
@@ -32,10 +32,10 @@ func fillAndKill(t *testing.T, s *site) (*work, m) {
 
 // startCold starts the program under test on a killed cluster while one broker is missing, and kills that
 // first start too. The missing broker returns after the level has risen.
-func startCold(t *testing.T, s *site, isPrevious bool) {
-	release := s.program
+func startCold(t *testing.T, s *installation, isPrevious bool) {
+	release := s.program()
 	w, before := fillAndKill(t, s)
-	s.program, s.Program = today, string(today)
+	s.Program = string(today)
 	present, missing, gateway := s.Brokers[:2], s.Brokers[2], s.Nodes()[3]
 	for _, progress := range []string{".", "raised the metadata level|broker is up"} {
 		killAt(t, progress, present)
@@ -69,9 +69,9 @@ func startCold(t *testing.T, s *site, isPrevious bool) {
 }
 
 // startWithStoredHold starts the program under test on a killed cluster that has held its level since its first start.
-func startWithStoredHold(t *testing.T, s *site) {
-	env := s.Env
-	s.Env = append(slices.Clone(env), "SHARDSTREAM_HOLD_UPGRADE=true")
+func startWithStoredHold(t *testing.T, s *installation) {
+	const hold = "SHARDSTREAM_HOLD_UPGRADE=true"
+	s.setenv(hold)
 	w, before := fillAndKill(t, s)
 
 	s.Program = string(today)
@@ -86,7 +86,9 @@ func startWithStoredHold(t *testing.T, s *site) {
 		}
 	}
 
-	s.Env = env
+	for _, n := range s.Nodes() {
+		n.Env = slices.DeleteFunc(n.Env, func(variable string) bool { return variable == hold })
+	}
 	s.start(t, today)
 	s.awaitField(t, "state", "finished", "cluster", "upgrade", "status")
 	w.shows(t, s, before, false)

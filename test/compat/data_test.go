@@ -49,29 +49,29 @@ func TestDataOfReleases(t *testing.T) {
 				test(t)
 			})
 		}
-		run("cluster", func(t *testing.T) { takeOver(t, newSite(t, release, f, three...)) })
-		run("cold start", func(t *testing.T) { startCold(t, newSite(t, release, f, three...), isPrevious) })
+		run("cluster", func(t *testing.T) { takeOver(t, newInstallation(t, release, f, three...)) })
+		run("cold start", func(t *testing.T) { startCold(t, newInstallation(t, release, f, three...), isPrevious) })
 		if f.compression { // since 1.1.0, which added --hold-upgrade
 			run("stored hold", func(t *testing.T) {
-				startWithStoredHold(t, newSite(t, release, releaseNamed(t, "1.0.0").features(t), three...))
+				startWithStoredHold(t, newInstallation(t, release, releaseNamed(t, "1.0.0").features(t), three...))
 			})
 		}
 		if !testing.Short() { // the cold start also replays raft's whole log
-			run("dev", func(t *testing.T) { takeOver(t, newSite(t, release, f)) })
+			run("dev", func(t *testing.T) { takeOver(t, newInstallation(t, release, f)) })
 		}
 		if f.backups {
-			run("backup", func(t *testing.T) { restoreBackups(t, newSite(t, release, f)) })
+			run("backup", func(t *testing.T) { restoreBackups(t, newInstallation(t, release, f)) })
 		}
 		if f.mirrors {
-			run("broken mirror", func(t *testing.T) { resumeBrokenMirror(t, newSite(t, release, f)) })
+			run("broken mirror", func(t *testing.T) { resumeBrokenMirror(t, newInstallation(t, release, f)) })
 		}
 		if isPrevious {
 			if !testing.Short() { // the upgrade tests also roll a cluster back
-				run("hold/cluster", func(t *testing.T) { goBack(t, newSite(t, release, f, three...)) })
+				run("hold/cluster", func(t *testing.T) { goBack(t, newInstallation(t, release, f, three...)) })
 			}
-			run("hold/dev", func(t *testing.T) { goBack(t, newSite(t, release, f)) })
-			run("hold/channel", func(t *testing.T) { handOverRounds(t, newSite(t, release, features{channels: true})) })
-			run("hold/backup", func(t *testing.T) { restoreHeldBackup(t, newSite(t, release, f)) })
+			run("hold/dev", func(t *testing.T) { goBack(t, newInstallation(t, release, f)) })
+			run("hold/channel", func(t *testing.T) { handOverRounds(t, newInstallation(t, release, features{channels: true})) })
+			run("hold/backup", func(t *testing.T) { restoreHeldBackup(t, newInstallation(t, release, f)) })
 		}
 	}
 }
@@ -79,11 +79,11 @@ func TestDataOfReleases(t *testing.T) {
 // takeOver kills a release in mid-work, and starts the program under test on its directories. An
 // orderly stop has put the first records into segments, and the journal has the others. The brokers of
 // a cluster have raft snapshots and some later entries; `dev` replays raft's whole log.
-func takeOver(t *testing.T, s *site) {
-	s.start(t, s.program)
+func takeOver(t *testing.T, s *installation) {
+	s.start(t, s.program())
 	w := begin(t, s)
 	s.stop(t, syscall.SIGTERM)
-	s.start(t, s.program)
+	s.start(t, s.program())
 	w.fill(t, s)
 	if len(s.Brokers) > 1 {
 		s.provokeSnapshots(t)
@@ -119,7 +119,7 @@ func takeOver(t *testing.T, s *site) {
 
 // provokeSnapshots waits until each broker has a raft snapshot. Raft looks every 30 to 60 s whether
 // its log has 4,096 new entries.
-func (s *site) provokeSnapshots(t *testing.T) {
+func (s *installation) provokeSnapshots(t *testing.T) {
 	t.Helper()
 	var calls errgroup.Group
 	calls.SetLimit(64)
@@ -140,7 +140,7 @@ func (s *site) provokeSnapshots(t *testing.T) {
 	must(t, calls.Wait())
 	s.await(t, func() error {
 		for _, n := range s.Brokers {
-			if found, _ := filepath.Glob(s.path(n.Name, "raft", "snapshots", "*.snap")); len(found) == 0 {
+			if found, _ := filepath.Glob(s.Path(n.Name, "raft", "snapshots", "*.snap")); len(found) == 0 {
 				return fmt.Errorf("broker %s has no snapshot", n.Name)
 			}
 		}
@@ -149,7 +149,7 @@ func (s *site) provokeSnapshots(t *testing.T) {
 }
 
 // awaitArchived waits until only the archive has the records of the closed shards of orders.
-func (s *site) awaitArchived(t *testing.T) {
+func (s *installation) awaitArchived(t *testing.T) {
 	t.Helper()
 	if !s.archive {
 		return
@@ -166,9 +166,9 @@ func (s *site) awaitArchived(t *testing.T) {
 
 // restoreBackups lets a release with an archive make two backups, of which the second is incremental.
 // The program under test restores the second one with and without an archive, and adds a third.
-func restoreBackups(t *testing.T, s *site) {
-	location := s.path("backups")
-	s.start(t, s.program)
+func restoreBackups(t *testing.T, s *installation) {
+	location := s.Path("backups")
+	s.start(t, s.program())
 	w := begin(t, s)
 	s.run(t, "backup", location)
 	w.fill(t, s)
@@ -178,17 +178,17 @@ func restoreBackups(t *testing.T, s *site) {
 	s.stop(t, syscall.SIGKILL)
 	w.handles = nil // a restored cluster accepts no receipt handle of its predecessor
 
-	for name, r := range map[string]*site{"to disks": s.restore(t, today, name, false), "to an archive": s.restore(t, today, name, true, three...)} {
+	for name, r := range map[string]*installation{"to disks": s.restore(t, today, name, false), "to an archive": s.restore(t, today, name, true, three...)} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			if r.archive && len(linesBelow(t, r.path("archive", "chunks"))) == 0 {
+			if r.archive && len(linesBelow(t, r.Path("archive", "chunks"))) == 0 {
 				t.Error("the restore has written no records to the archive")
 			}
 			r.start(t, today)
 			r.awaitFeatureLevel(t)
 			r.run(t, "cluster", "resume-deliveries", "--yes")
 			if len(r.Brokers) == 1 { // a restored cluster may use its predecessor's location
-				r.run(t, "backup", r.path("backups"))
+				r.run(t, "backup", r.Path("backups"))
 			}
 			w.shows(t, r, before, true)
 			w.clone().goOn(t, r)
@@ -213,25 +213,25 @@ func restoreBackups(t *testing.T, s *site) {
 
 // restore restores a backup of s as another site, which has copies of the keyring, the backups and the
 // channel's bucket.
-func (s *site) restore(t *testing.T, p program, name string, archive bool, nodes ...string) *site {
+func (s *installation) restore(t *testing.T, p program, name string, archive bool, nodes ...string) *installation {
 	f := s.features
 	f.archive = archive
-	r := newSite(t, p, f, nodes...)
-	keyring, err := os.ReadFile(s.path("keyring.yaml"))
+	r := newInstallation(t, p, f, nodes...)
+	keyring, err := os.ReadFile(s.Path("keyring.yaml"))
 	must(t, err)
-	must(t, os.WriteFile(r.path("keyring.yaml"), keyring, 0o600))
+	must(t, os.WriteFile(r.Path("keyring.yaml"), keyring, 0o600))
 	for _, dir := range []string{"backups", "buckets"} {
-		must(t, os.CopyFS(r.path(dir), os.DirFS(s.path(dir))))
+		must(t, os.CopyFS(r.Path(dir), os.DirFS(s.Path(dir))))
 	}
-	args := []string{"restore", r.path("backups"), "--backup", name}
+	args := []string{"restore", r.Path("backups"), "--backup", name}
 	if archive {
-		args = append(args, "--archive", r.path("archive"))
+		args = append(args, "--archive", r.Path("archive"))
 	}
 	if len(nodes) > 0 {
 		args = append(args, "--nodes", strings.Join(nodes, ","))
 	}
 	for i, n := range r.Brokers {
-		if report := r.json(t, append(args, "--node-id", n.Name, "--data-dir", r.path(n.Name))...); i == 0 {
+		if report := r.json(t, append(args, "--node-id", n.Name, "--data-dir", r.Path(n.Name))...); i == 0 {
 			args = append(args, "--cluster-id", text(report, "clusterId"))
 		}
 	}

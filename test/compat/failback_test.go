@@ -7,7 +7,7 @@ import (
 )
 
 // startFailback leaves the stream fenced, and the mirror replaced, which has taken the place of a stream with records.
-func (w *work) startFailback(t *testing.T, s *site) {
+func (w *work) startFailback(t *testing.T, s *installation) {
 	t.Helper()
 	s.change(t, "CreateStream", "fenced", m{"ShardCount": 1})
 	s.change(t, "CreateStream", "replaced", m{"ShardCount": 1, "Tags": m{"site": "first"}})
@@ -17,7 +17,7 @@ func (w *work) startFailback(t *testing.T, s *site) {
 	s.run(t, "stream", "fence", "fenced")
 	s.run(t, "stream", "fence", "replaced")
 	replace := []string{"mirror", "create", "replaced", "--role", "self", "--source", "source", "--replace"}
-	s.run(t, append(replace, s.program.acceptLoss(t, fmt.Sprint("unrelated,", batch), "--discard", fmt.Sprint(batch))...)...)
+	s.run(t, append(replace, s.program().acceptLoss(t, fmt.Sprint("unrelated,", batch), "--discard", fmt.Sprint(batch))...)...)
 	s.awaitMirror(t, "replaced")
 	// The Raft leader notices a few seconds later. That changes the list, and must not happen between two views.
 	s.await(t, func() error {
@@ -28,7 +28,7 @@ func (w *work) startFailback(t *testing.T, s *site) {
 	})
 }
 
-func (s *site) checkFence(t *testing.T) {
+func (s *installation) checkFence(t *testing.T) {
 	t.Helper()
 	response, _ := s.try(t, admin, kinesis+"PutRecord", m{"StreamName": "fenced", "PartitionKey": "k", "Data": []byte("late")})
 	if !strings.Contains(text(response, "message"), "is fenced") {
@@ -37,7 +37,7 @@ func (s *site) checkFence(t *testing.T) {
 }
 
 // undoReplacement checks that the replaced stream comes back with its records.
-func (w *work) undoReplacement(t *testing.T, s *site) {
+func (w *work) undoReplacement(t *testing.T, s *installation) {
 	t.Helper()
 	s.awaitFeatureLevel(t)
 	s.run(t, "stream", "undelete", "replaced", "--undo-replace", "--accept-loss", "hidden", "--yes")

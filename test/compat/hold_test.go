@@ -6,16 +6,16 @@ import (
 )
 
 // hold starts the program under test with a held update. The variable stays, and a release ignores it.
-func (s *site) hold(t *testing.T) {
+func (s *installation) hold(t *testing.T) {
 	t.Helper()
-	s.Env = append(s.Env, "SHARDSTREAM_HOLD_UPGRADE=true")
+	s.setenv("SHARDSTREAM_HOLD_UPGRADE=true")
 	s.start(t, today)
 }
 
 // fillDuringHold lets a release begin the work, and the program under test use all features of that release.
-func fillDuringHold(t *testing.T, s *site) *work {
+func fillDuringHold(t *testing.T, s *installation) *work {
 	t.Helper()
-	s.start(t, s.program)
+	s.start(t, s.program())
 	w := begin(t, s)
 	s.stop(t, syscall.SIGTERM)
 	s.hold(t)
@@ -26,8 +26,8 @@ func fillDuringHold(t *testing.T, s *site) *work {
 
 // goBack kills a held update in mid-work. The release continues that work, and the update then takes
 // over again and is finished.
-func goBack(t *testing.T, s *site) {
-	release := s.program
+func goBack(t *testing.T, s *installation) {
+	release := s.program()
 	w := fillDuringHold(t, s)
 	if len(s.Brokers) > 1 {
 		s.provokeSnapshots(t)
@@ -57,10 +57,10 @@ func goBack(t *testing.T, s *site) {
 
 // restoreHeldBackup makes a backup during a hold. The release must run on its own restore of that backup, and
 // on that of the program under test.
-func restoreHeldBackup(t *testing.T, s *site) {
-	release := s.program
+func restoreHeldBackup(t *testing.T, s *installation) {
+	release := s.program()
 	w := fillDuringHold(t, s)
-	name := text(s.json(t, "backup", s.path("backups")), "name")
+	name := text(s.json(t, "backup", s.Path("backups")), "name")
 	s.stop(t, syscall.SIGKILL)
 	w.handles = nil // a restored cluster accepts no receipt handle of its predecessor
 	for _, p := range []program{release, today} {

@@ -49,7 +49,7 @@ func (h *handler) take() (data []string) {
 }
 
 // startMapping leaves a paused mapping that has handled the present records of jobs.
-func (w *work) startMapping(t *testing.T, s *site) {
+func (w *work) startMapping(t *testing.T, s *installation) {
 	t.Helper()
 	w.mapping = strings.TrimSpace(string(s.run(t, "mapping", "create", "charge", "jobs", "--from", "trim-horizon", "--batch-size", "3",
 		"--retries", "5", "--filter", `{"data":{"stream":["jobs"]}}`)))
@@ -57,7 +57,7 @@ func (w *work) startMapping(t *testing.T, s *site) {
 }
 
 // drainMapping checks that the mapping delivers exactly the records after its checkpoints, and pauses it.
-func (w *work) drainMapping(t *testing.T, s *site) {
+func (w *work) drainMapping(t *testing.T, s *installation) {
 	t.Helper()
 	s.awaitField(t, "progress.handled", fmt.Sprint(len(w.written["jobs"])), "mapping", "describe", w.mapping)
 	sameData(t, "the handler", s.handler.take(), w.written["jobs"][w.handled:])

@@ -9,7 +9,7 @@ import (
 
 // startMirrors leaves two mirrors of the stream source, which has a split and a merge. The mirror copy is encrypted
 // and still runs. The mirror moved is promoted, and has records of its own.
-func (w *work) startMirrors(t *testing.T, s *site) {
+func (w *work) startMirrors(t *testing.T, s *installation) {
 	t.Helper()
 	s.change(t, "CreateStream", "source", m{"ShardCount": 1})
 	w.put(t, s, "source")
@@ -21,13 +21,13 @@ func (w *work) startMirrors(t *testing.T, s *site) {
 	w.put(t, s, "source")
 	s.awaitMirror(t, "copy")
 	s.awaitMirror(t, "moved")
-	s.run(t, append([]string{"mirror", "promote", "moved", "--force"}, s.program.acceptLoss(t, "unfenced", "--yes")...)...)
+	s.run(t, append([]string{"mirror", "promote", "moved", "--force"}, s.program().acceptLoss(t, "unfenced", "--yes")...)...)
 	w.written["moved"] = slices.Clone(w.written["source"])
 	w.put(t, s, "moved")
 }
 
 // awaitMirror checks that a mirror catches up, and then has the records of the stream source with their numbers and times.
-func (s *site) awaitMirror(t *testing.T, name string) {
+func (s *installation) awaitMirror(t *testing.T, name string) {
 	t.Helper()
 	s.run(t, "mirror", "status", name, "--wait")
 	got, want := s.records(t, name), s.records(t, "source")
@@ -40,7 +40,7 @@ func (s *site) awaitMirror(t *testing.T, name string) {
 }
 
 // breakMirror creates the mirror copy, and breaks it by giving the name of its source to a new stream.
-func (w *work) breakMirror(t *testing.T, s *site) {
+func (w *work) breakMirror(t *testing.T, s *installation) {
 	t.Helper()
 	s.change(t, "CreateStream", "source", m{"ShardCount": 1})
 	w.put(t, s, "source")
@@ -52,8 +52,8 @@ func (w *work) breakMirror(t *testing.T, s *site) {
 }
 
 // resumeBrokenMirror lets a release break a mirror. Once the source is back, the program under test must resume the copy.
-func resumeBrokenMirror(t *testing.T, s *site) {
-	s.start(t, s.program)
+func resumeBrokenMirror(t *testing.T, s *installation) {
+	s.start(t, s.program())
 	w := newWork()
 	w.breakMirror(t, s)
 	original := text(list(s.json(t, "stream", "list", "--deleted"), "streams")[0], "id")

@@ -29,9 +29,8 @@ var ownRoutes = []string{"GET /_shardstream/healthz", "GET /_shardstream/readyz"
 func (f facts) addServers(t *testing.T, p program, routes, targets []string) {
 	t.Helper()
 	has := p.features(t)
-	replicated := newSite(t, p, has, three...)
-	replicated.Env = append(replicated.Env,
-		"SHARDSTREAM_PPROF=true", "SHARDSTREAM_ALLOW_FAULTS=true", "SHARDSTREAM_AUDIT_LOG="+replicated.path("audit.log"))
+	replicated := newInstallation(t, p, has, three...)
+	replicated.setenv("SHARDSTREAM_PPROF=true", "SHARDSTREAM_ALLOW_FAULTS=true", "SHARDSTREAM_AUDIT_LOG="+replicated.Path("audit.log"))
 	replicated.start(t, p)
 	w := begin(t, replicated)
 	w.fill(t, replicated)
@@ -47,10 +46,10 @@ func (f facts) addServers(t *testing.T, p program, routes, targets []string) {
 	f.addCommands(t, replicated)
 	f.addRetries(t, replicated, w)
 	replicated.stop(t, syscall.SIGKILL)
-	f.addOutput("log verify", replicated.json(t, "log", "verify", replicated.path(three[0])))
+	f.addOutput("log verify", replicated.json(t, "log", "verify", replicated.Path(three[0])))
 
-	dev := newSite(t, p, has)
-	dev.Env = append(dev.Env, "SHARDSTREAM_SHARD_LIMITS=aws")
+	dev := newInstallation(t, p, has)
+	dev.setenv("SHARDSTREAM_SHARD_LIMITS=aws")
 	dev.start(t, p)
 	f.addRoutes(t, dev, routes, dev.Nodes()[0])
 	f.addThrottles(t, dev)
@@ -91,7 +90,7 @@ func (f facts) addOutput(name string, answer any) {
 
 // addCompressionRatios describes the streams again whose view had no compression ratio. The ratio covers only records on
 // the disks, and those move to the archive after a minute. So on a slow machine, a stream needs new records.
-func (f facts) addCompressionRatios(t *testing.T, s *site, w *work) {
+func (f facts) addCompressionRatios(t *testing.T, s *installation, w *work) {
 	t.Helper()
 	if !s.compression {
 		return
@@ -117,7 +116,7 @@ func (f facts) addCompressionRatios(t *testing.T, s *site, w *work) {
 
 // addStoppedApplication describes the KCL application again once it counts as stopped. Its leases count as held for half
 // a minute, so on a fast machine the view shows no trouble yet.
-func (f facts) addStoppedApplication(t *testing.T, s *site) {
+func (f facts) addStoppedApplication(t *testing.T, s *installation) {
 	t.Helper()
 	if !s.leases {
 		return
@@ -133,7 +132,7 @@ func (f facts) addStoppedApplication(t *testing.T, s *site) {
 }
 
 // addCommands adds the JSON of the commands that a view does not run.
-func (f facts) addCommands(t *testing.T, s *site) {
+func (f facts) addCommands(t *testing.T, s *installation) {
 	t.Helper()
 	command := func(line string, more ...string) {
 		f.addOutput(line, s.json(t, append(strings.Fields(line), more...)...))
@@ -146,7 +145,7 @@ func (f facts) addCommands(t *testing.T, s *site) {
 	bench := []string{"--sign", "--stream", "bench", "--yes", "--shards", "1", "--keep", "-c", "1", "-d", "200ms", "--size", "30"}
 	for _, line := range []string{"bench put-batch --batch 2 --rate 100 --verify", "bench e2e", "bench subscribe --consumers 1", "bench get"} {
 		s.await(t, func() error { // on a slow machine, a run can end before its first answer
-			out, err := s.program.run(t, s.operator, append(strings.Fields(line+" --json"), bench...)...)
+			out, err := s.program().run(t, s.ClientEnv(), append(strings.Fields(line+" --json"), bench...)...)
 			if err == nil {
 				f.addOutput(line, decode(t, out))
 			}
@@ -167,9 +166,9 @@ func (f facts) addCommands(t *testing.T, s *site) {
 		command("mapping list")
 	}
 	if s.backups {
-		command("backup", s.path("backups"), "--certs", s.path("certs", "backup"))
-		command("restore --list", s.path("backups"))
-		command("restore --dry-run", s.path("backups"))
+		command("backup", s.Path("backups"), "--certs", s.Path("certs", "backup"))
+		command("restore --list", s.Path("backups"))
+		command("restore --dry-run", s.Path("backups"))
 		s.awaitHealthy(t)
 		command("cluster maintenance leave a")
 	}
@@ -178,7 +177,7 @@ func (f facts) addCommands(t *testing.T, s *site) {
 }
 
 // addOperations adds the targets that the API knows. Without input, a call changes nothing.
-func (f facts) addOperations(t *testing.T, s *site, targets []string) {
+func (f facts) addOperations(t *testing.T, s *installation, targets []string) {
 	t.Helper()
 	for _, target := range targets {
 		if strings.HasPrefix(target, dynamoDB) && !s.leases {
@@ -196,7 +195,7 @@ func (f facts) addOperations(t *testing.T, s *site, targets []string) {
 
 // addRoutes adds the routes that answer on the API's port and on the admin ports of some servers. A path
 // without a slash at its start belongs to the console's API, and counts only for a cluster.
-func (f facts) addRoutes(t *testing.T, s *site, routes []string, servers ...*cluster.Node) {
+func (f facts) addRoutes(t *testing.T, s *installation, routes []string, servers ...*cluster.Node) {
 	t.Helper()
 	for _, route := range routes {
 		method, path, _ := strings.Cut(routeValues.Replace(route), " ")
@@ -210,7 +209,7 @@ func (f facts) addRoutes(t *testing.T, s *site, routes []string, servers ...*clu
 		}
 		switch api := string(servers[len(servers)-1].Role) + " api"; {
 		case strings.HasPrefix(path, "/_shardstream/"):
-			try(api, request{method: method, url: s.endpoint + path})
+			try(api, request{method: method, url: s.Endpoint() + path})
 		case strings.HasPrefix(path, "/"):
 			if strings.HasSuffix(path, "/profile") {
 				path += "?seconds=1"
@@ -221,7 +220,7 @@ func (f facts) addRoutes(t *testing.T, s *site, routes []string, servers ...*clu
 				try(string(n.Role)+" admin", request{method: method, url: "http://" + n.Admin + path})
 			}
 		case len(servers) > 1:
-			r := request{method: method, url: s.endpoint + "/_shardstream/api/" + path + consoleQueries[path], body: consoleBodies[route], key: admin, service: "kinesis"}
+			r := request{method: method, url: s.Endpoint() + "/_shardstream/api/" + path + consoleQueries[path], body: consoleBodies[route], key: admin, service: "kinesis"}
 			if body := try(api, r); body != nil {
 				answer, _ := decode(t, body).(m)
 				for member := range answer { // deeper members depend on the load, and the facts of structs cover them
@@ -245,7 +244,7 @@ var (
 )
 
 // addMetrics uses the features that only a running client shows, and adds the metrics of all servers.
-func (f facts) addMetrics(t *testing.T, s *site, w *work) {
+func (f facts) addMetrics(t *testing.T, s *installation, w *work) {
 	t.Helper()
 	subscription, err := s.open(t, s.operation(admin, kinesis+"SubscribeToShard", m{
 		"ConsumerARN": w.consumer, "ShardId": shardID(0), "StartingPosition": m{"Type": "TRIM_HORIZON"},
@@ -276,7 +275,7 @@ func (f facts) addMetrics(t *testing.T, s *site, w *work) {
 }
 
 // addRetries makes the gateway repeat a put, because the shard's leader is paused, and adds the metrics.
-func (f facts) addRetries(t *testing.T, s *site, w *work) {
+func (f facts) addRetries(t *testing.T, s *installation, w *work) {
 	t.Helper()
 	s.await(t, func() error {
 		if f.scrape(t, s); f["metric shardstream_gateway_retries_total"] != nil {
@@ -293,7 +292,7 @@ func (f facts) addRetries(t *testing.T, s *site, w *work) {
 }
 
 // addThrottles exceeds AWS's limits of a shard, and adds the metrics.
-func (f facts) addThrottles(t *testing.T, s *site) {
+func (f facts) addThrottles(t *testing.T, s *installation) {
 	t.Helper()
 	s.change(t, "CreateStream", "hot", m{"ShardCount": 1})
 	s.change(t, "EnableEnhancedMonitoring", "hot", m{"ShardLevelMetrics": []string{"ALL"}})
@@ -309,7 +308,7 @@ func (f facts) addThrottles(t *testing.T, s *site) {
 
 // scrape adds the name, type and labels of each metric. The metrics of Go and of the process depend on
 // the toolchain and the system, so one of each stands for them.
-func (f facts) scrape(t *testing.T, s *site) {
+func (f facts) scrape(t *testing.T, s *installation) {
 	t.Helper()
 	for _, n := range s.Nodes() {
 		_, body := s.send(t, request{method: http.MethodGet, url: "http://" + n.Admin + "/metrics"})
@@ -329,9 +328,9 @@ func (f facts) scrape(t *testing.T, s *site) {
 }
 
 // addBehaviour adds what `dev` does by default where a safer default is conceivable.
-func (f facts) addBehaviour(t *testing.T, s *site) {
+func (f facts) addBehaviour(t *testing.T, s *installation) {
 	t.Helper()
-	status, _ := s.send(t, request{method: http.MethodOptions, url: s.endpoint + "/", header: map[string]string{
+	status, _ := s.send(t, request{method: http.MethodOptions, url: s.Endpoint() + "/", header: map[string]string{
 		"Origin": "https://app.example.org", "Access-Control-Request-Method": "POST",
 	}})
 	if status == http.StatusOK {
@@ -342,7 +341,7 @@ func (f facts) addBehaviour(t *testing.T, s *site) {
 	if status, _ := s.send(t, unsigned); status == http.StatusOK {
 		f.add("behaviour signature with UNSIGNED-PAYLOAD")
 	}
-	info, err := os.Stat(s.path("dev"))
+	info, err := os.Stat(s.Path("dev"))
 	must(t, err)
 	if info.Mode().Perm() != 0o700 {
 		f.add("behaviour mode of the data directory", "open to others")

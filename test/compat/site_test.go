@@ -3,15 +3,13 @@ package compat
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"net/http/httptest"
 	"os"
-	"path/filepath"
 	"syscall"
 	"testing"
 
 	"shardstream/test/harness/cluster"
-	"shardstream/test/harness/proctest"
+	"shardstream/test/harness/site"
 )
 
 // The access keys. The policy of the stream orders denies reads to the outcast, and allows them to
@@ -29,6 +27,14 @@ const (
 tenants:
   - {name: shop, streams: [again*], quotas: {streams: 1, stored-bytes: 1000000000, requests-per-second: 10000}}
 `
+	config = `auth: sigv4
+credentials: %q
+kms-keyring: %q
+transition-delay: 0s
+request-timeout: 2m
+disk-reserve: 67108864
+broker: {journal-budget: 67108864}
+`
 	// roles has the default role of channels, and a role whose source is the site itself.
 	roles = `roles:
   - {arn: "arn:aws:iam::000000000000:role/shardstream", endpoint: %q, buckets: [lake]}
@@ -36,108 +42,94 @@ tenants:
 `
 )
 
-// site is an installation: `dev`, or brokers and a gateway. It keeps its directories, ports and
-// settings when another program takes over.
-type site struct {
-	*cluster.Cluster
-	features         // what the site uses
-	program  program // runs the servers and the commands
-	endpoint string
-	operator []string // the variables of commands
-	http     *http.Client
+// installation is a site that keeps its directories, ports and settings when another program takes over.
+type installation struct {
+	*site.Site
+	features // what the site uses
 	handler  handler
 }
 
-// newSite prepares `dev` if nodes is empty, and otherwise a cluster with these brokers. The program
-// creates the keyring and the certificates.
-func newSite(t *testing.T, p program, f features, nodes ...string) *site {
-	t.Helper()
-	s := &site{
-		features: f, Cluster: cluster.New(t, string(p)), program: p,
-		http: &http.Client{Timeout: proctest.MaxWait, Transport: &http.Transport{MaxIdleConnsPerHost: 64}},
-	}
-	credentials := keys
-	if f.tenants {
-		credentials += tenants
-	}
-	must(t, os.WriteFile(s.path("keys.yaml"), []byte(credentials), 0o600))
-	must(t, os.WriteFile(s.path("config.yaml"), fmt.Appendf(nil,
-		"auth: sigv4\ncredentials: %q\nkms-keyring: %q\ntransition-delay: 0s\nrequest-timeout: 2m\ndisk-reserve: 67108864\nbroker: {journal-budget: 67108864}\n",
-		s.path("keys.yaml"), s.path("keyring.yaml")), 0o600))
-	s.run(t, "keyring", "init", s.path("keyring.yaml"))
-	s.run(t, "keyring", "add", s.path("keyring.yaml"), "--alias", "second")
-	s.run(t, "keyring", "rotate", s.path("keyring.yaml"), "alias/second")
-	home := "HOME=" + t.TempDir() // where dev leaves the token for operator commands
-	// A release ignores the variables that it does not know.
-	s.Env = append(p.command(t.Context(), nil).Env, home, "SHARDSTREAM_CONFIG="+s.path("config.yaml"), "SHARDSTREAM_KEEP_DELETED=24h")
-	if f.channels {
-		must(t, os.MkdirAll(s.path("buckets", "lake"), 0o700))
-	}
-	if f.mappings {
-		function := httptest.NewServer(&s.handler)
-		t.Cleanup(function.Close)
-		s.Env = append(s.Env, "SHARDSTREAM_FUNCTION=charge="+function.URL)
-	}
-	if f.archive {
-		must(t, os.Mkdir(s.path("archive"), 0o700))
-		s.Env = append(s.Env, "SHARDSTREAM_ARCHIVE="+s.path("archive"), "SHARDSTREAM_ARCHIVE_AFTER=1s")
-	}
+// program returns the program that runs the servers and the commands.
+func (s *installation) program() program { return program(s.Program) }
 
+// newInstallation prepares `dev` if nodes is empty, and otherwise a cluster with these brokers. The program
+// creates the keyring and the certificates.
+func newInstallation(t *testing.T, p program, f features, nodes ...string) *installation {
+	t.Helper()
+	s := &installation{Site: site.New(t, string(p), site.Key{ID: admin, Secret: secret}), features: f}
+	s.BrokerFlags, s.GatewayFlags = nil, nil                             // the settings are in config.yaml and in the environment
+	s.Env = append(p.command(t.Context(), nil).Env, "HOME="+t.TempDir()) // dev leaves the token for operator commands there
 	for _, n := range s.AddFounders(nodes...) {
-		n.Flags = []string{"--zone", "zone-" + n.Name}
+		n.Zone = "zone-" + n.Name
 	}
 	role := cluster.Gateway
 	if len(nodes) == 0 {
 		role = cluster.Dev
 	}
-	s.endpoint = s.Add(role, string(role)).Endpoint()
+	s.Gateway = s.Add(role, string(role))
+
+	credentials := keys
+	if f.tenants {
+		credentials += tenants
+	}
+	must(t, s.WriteFile("keys.yaml", credentials))
+	must(t, s.WriteFile("config.yaml", fmt.Sprintf(config, s.Path("keys.yaml"), s.Path("keyring.yaml"))))
+	s.MustRun("keyring", "init", s.Path("keyring.yaml"))
+	s.MustRun("keyring", "add", s.Path("keyring.yaml"), "--alias", "second")
+	s.MustRun("keyring", "rotate", s.Path("keyring.yaml"), "alias/second")
+	s.setenv("SHARDSTREAM_CONFIG="+s.Path("config.yaml"), "SHARDSTREAM_KEEP_DELETED=24h")
+	s.OperatorEnv = append(s.OperatorEnv, "SHARDSTREAM_ENDPOINT="+s.Endpoint(), "SHARDSTREAM_BROKER="+s.Addresses())
+	if f.channels {
+		must(t, os.MkdirAll(s.Path("buckets", "lake"), 0o700))
+	}
+	if f.mappings {
+		function := httptest.NewServer(&s.handler)
+		t.Cleanup(function.Close)
+		s.setenv("SHARDSTREAM_FUNCTION=charge=" + function.URL)
+	}
+	if f.archive {
+		must(t, os.Mkdir(s.Path("archive"), 0o700))
+		s.setenv("SHARDSTREAM_ARCHIVE="+s.Path("archive"), "SHARDSTREAM_ARCHIVE_AFTER=1s")
+	}
 	switch { // a gateway takes only one of these settings
 	case f.mirrors:
-		must(t, os.WriteFile(s.path("roles.yaml"), fmt.Appendf(nil, roles, "file://"+s.path("buckets"), s.endpoint), 0o600))
-		s.Env = append(s.Env, "SHARDSTREAM_DELIVERY_ROLES="+s.path("roles.yaml"))
+		must(t, s.WriteFile("roles.yaml", fmt.Sprintf(roles, "file://"+s.Path("buckets"), s.Endpoint())))
+		s.setenv("SHARDSTREAM_DELIVERY_ROLES=" + s.Path("roles.yaml"))
 	case f.channels:
-		s.Env = append(s.Env, "SHARDSTREAM_DELIVERY_ENDPOINT=file://"+s.path("buckets"))
-	}
-	s.operator = []string{
-		"SHARDSTREAM_ENDPOINT=" + s.endpoint, "SHARDSTREAM_BROKER=" + s.Addresses(),
-		"AWS_ACCESS_KEY_ID=" + admin, "AWS_SECRET_ACCESS_KEY=" + secret, home,
+		s.setenv("SHARDSTREAM_DELIVERY_ENDPOINT=file://" + s.Path("buckets"))
 	}
 	if f.certs && role != cluster.Dev {
-		s.run(t, "certs", "init", "--dir", s.path("certs"))
-		for _, role := range []string{"broker", "gateway", "operator", "backup"} {
-			s.run(t, "certs", "issue", role, role, "--dir", s.path("certs"))
-		}
-		for _, n := range s.Nodes() {
-			n.Flags = append(n.Flags, "--certs", s.path("certs", string(n.Role)))
-		}
-		s.operator = append(s.operator, "SHARDSTREAM_CERTS="+s.path("certs", "operator"))
+		s.UseCerts()
 	}
 	return s
 }
 
-func (s *site) path(names ...string) string {
-	return filepath.Join(s.Dir, filepath.Join(names...))
+// setenv gives the servers environment variables, from their next start on. A release ignores those that it does not know.
+func (s *installation) setenv(variables ...string) {
+	for _, n := range s.Nodes() {
+		n.Env = append(n.Env, variables...)
+	}
 }
 
 // start starts all servers with a program, and waits until the site is healthy.
-func (s *site) start(t *testing.T, p program) {
+func (s *installation) start(t *testing.T, p program) {
 	t.Helper()
-	s.program, s.Program = p, string(p)
-	cluster.Serve(t, s.Nodes()...)
+	s.Program = string(p)
+	s.In(t).StartAll()
 	s.awaitHealthy(t)
 }
 
 // awaitHealthy waits until `cluster status` succeeds. No server may end meanwhile.
-func (s *site) awaitHealthy(t *testing.T) {
+func (s *installation) awaitHealthy(t *testing.T) {
 	t.Helper()
 	s.await(t, func() error {
-		_, err := s.program.run(t, s.operator, "cluster", "status")
+		_, err := s.program().run(t, s.ClientEnv(), "cluster", "status")
 		return err
 	})
 }
 
 // awaitFeatureLevel waits until the feature level has stopped rising, which can be some seconds after the start.
-func (s *site) awaitFeatureLevel(t *testing.T) {
+func (s *installation) awaitFeatureLevel(t *testing.T) {
 	t.Helper()
 	s.await(t, func() error {
 		status := s.json(t, "cluster", "upgrade", "status")
@@ -149,7 +141,7 @@ func (s *site) awaitFeatureLevel(t *testing.T) {
 }
 
 // awaitField repeats a command until its JSON has a value at a path.
-func (s *site) awaitField(t *testing.T, path, want string, args ...string) {
+func (s *installation) awaitField(t *testing.T, path, want string, args ...string) {
 	t.Helper()
 	s.await(t, func() error {
 		if got := s.json(t, args...); text(got, path) != want {
@@ -160,7 +152,7 @@ func (s *site) awaitField(t *testing.T, path, want string, args ...string) {
 }
 
 // await is proctest.Eventually for checks that are expensive. It fails at once if a server ends.
-func (s *site) await(t *testing.T, done func() error) {
+func (s *installation) await(t *testing.T, done func() error) {
 	t.Helper()
 	must(t, cluster.Poll(t.Context(), 2*cluster.CommandPause, func(context.Context) error {
 		for _, n := range s.Nodes() {
@@ -171,27 +163,19 @@ func (s *site) await(t *testing.T, done func() error) {
 }
 
 // stop sends a signal to all servers at once, and waits for their end.
-func (s *site) stop(t *testing.T, signal syscall.Signal) {
+func (s *installation) stop(t *testing.T, signal syscall.Signal) {
 	t.Helper()
-	s.http.CloseIdleConnections()
-	for _, n := range s.Nodes() {
-		n.Signal(t, signal)
-	}
-	for _, n := range s.Nodes() {
-		n.Wait(t)
-	}
+	s.In(t).EndNodes(signal, s.Nodes()...)
 }
 
 // run runs a command as the operator, and returns its stdout.
-func (s *site) run(t *testing.T, args ...string) []byte {
+func (s *installation) run(t *testing.T, args ...string) []byte {
 	t.Helper()
-	out, err := s.program.run(t, s.operator, args...)
-	must(t, err)
-	return out
+	return []byte(s.In(t).MustRun(args...))
 }
 
 // json runs a command with --json, and returns the first value that the command prints.
-func (s *site) json(t *testing.T, args ...string) any {
+func (s *installation) json(t *testing.T, args ...string) any {
 	t.Helper()
 	return decode(t, s.run(t, append(args, "--json")...))
 }

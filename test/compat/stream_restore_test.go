@@ -7,12 +7,12 @@ import (
 
 // restoreStream leaves a restored copy of the stream again with records of its own, and retention periods at both sides of AWS's
 // range. The copy has one shard, so that the checkpoints of the stream jobs can't fit it.
-func (w *work) restoreStream(t *testing.T, s *site) {
+func (w *work) restoreStream(t *testing.T, s *installation) {
 	t.Helper()
-	location := s.path("stream-backups")
+	location := s.Path("stream-backups")
 	backup := []string{"backup", location}
-	if slices.Contains(s.operator, "SHARDSTREAM_CERTS="+s.path("certs", "operator")) {
-		backup = append(backup, "--certs", s.path("certs", "backup"))
+	if slices.Contains(s.OperatorEnv, "SHARDSTREAM_CERTS="+s.Path("certs", "operator")) {
+		backup = append(backup, "--certs", s.Path("certs", "backup"))
 	}
 	s.run(t, backup...)
 	s.run(t, append(backup, "--forget")...)

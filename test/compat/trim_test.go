@@ -9,7 +9,7 @@ import (
 )
 
 // trimStream leaves the stream trimmed with a size limit, and without its first records.
-func (w *work) trimStream(t *testing.T, s *site) {
+func (w *work) trimStream(t *testing.T, s *installation) {
 	t.Helper()
 	s.change(t, "CreateStream", "trimmed", m{"ShardCount": 1})
 	s.call(t, kinesis+"PutRecord", m{"StreamName": "trimmed", "PartitionKey": "k", "Data": []byte("before the trim")})
@@ -19,7 +19,7 @@ func (w *work) trimStream(t *testing.T, s *site) {
 }
 
 // trimMirror leaves the mirror recent with a size limit, and without the first batch of its source.
-func (s *site) trimMirror(t *testing.T) {
+func (s *installation) trimMirror(t *testing.T) {
 	t.Helper()
 	s.run(t, "mirror", "create", "recent", "--role", "self", "--source", "source")
 	s.awaitMirror(t, "recent")
@@ -28,7 +28,7 @@ func (s *site) trimMirror(t *testing.T) {
 }
 
 // trim deletes the first records of a stream. They must have arrived before all others.
-func (s *site) trim(t *testing.T, stream string, count int) {
+func (s *installation) trim(t *testing.T, stream string, count int) {
 	t.Helper()
 	records := s.records(t, stream)
 	seconds, err := strconv.ParseFloat(text(records[count-1], "ApproximateArrivalTimestamp"), 64)

@@ -11,7 +11,7 @@ import (
 )
 
 // describeWithOffsets repeats `stream describe` while a shard lacks its offsets, as it does when its leader changes during the command.
-func (s *site) describeWithOffsets(t *testing.T, stream string) (description any) {
+func (s *installation) describeWithOffsets(t *testing.T, stream string) (description any) {
 	t.Helper()
 	s.await(t, func() error {
 		description = s.json(t, "stream", "describe", stream)
@@ -26,7 +26,7 @@ func (s *site) describeWithOffsets(t *testing.T, stream string) (description any
 }
 
 // view returns all that the site shows of the work, by the call or command that shows it.
-func (w *work) view(t *testing.T, s *site) m {
+func (w *work) view(t *testing.T, s *installation) m {
 	t.Helper()
 	v := m{}
 	call := func(target, subject string, in m) {
@@ -117,7 +117,7 @@ func sortBy(objects []any, member string) {
 }
 
 // checkRights checks that the site enforces the policies, the protection and the tenant's quota.
-func (w *work) checkRights(t *testing.T, s *site) {
+func (w *work) checkRights(t *testing.T, s *installation) {
 	t.Helper()
 	want := func(want, key, op string, in m) {
 		t.Helper()
@@ -201,7 +201,7 @@ func differences(path string, was, is any, restored bool) (found []string) {
 
 // shows checks that the site shows all of an earlier view. It checks again after a change of each
 // stream, because a change copies the stream's metadata.
-func (w *work) shows(t *testing.T, s *site, earlier m, restored bool) {
+func (w *work) shows(t *testing.T, s *installation, earlier m, restored bool) {
 	t.Helper()
 	compare := func(when string) {
 		t.Helper()

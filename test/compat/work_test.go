@@ -49,7 +49,7 @@ const (
 )
 
 // put puts a batch of records. Their data is JSON that compresses, and is unique in the stream.
-func (w *work) put(t *testing.T, s *site, stream string) {
+func (w *work) put(t *testing.T, s *installation, stream string) {
 	t.Helper()
 	var records []any
 	for range batch {
@@ -64,7 +64,7 @@ func (w *work) put(t *testing.T, s *site, stream string) {
 }
 
 // split splits the stream's newest shard near its first hash key.
-func (s *site) split(t *testing.T, stream string) {
+func (s *installation) split(t *testing.T, stream string) {
 	t.Helper()
 	shards := list(s.call(t, kinesis+"ListShards", m{"StreamName": stream}), "Shards")
 	last := shards[len(shards)-1]
@@ -73,7 +73,7 @@ func (s *site) split(t *testing.T, stream string) {
 }
 
 // begin creates the streams, and puts their first records.
-func begin(t *testing.T, s *site) *work {
+func begin(t *testing.T, s *installation) *work {
 	t.Helper()
 	w := newWork()
 	s.change(t, "CreateStream", "orders", m{"ShardCount": 3, "Tags": m{"team": "shop", "removed": "soon"}})
@@ -86,7 +86,7 @@ func begin(t *testing.T, s *site) *work {
 }
 
 // fill uses all features of the site, and leaves queues, leases and the channel in mid-work.
-func (w *work) fill(t *testing.T, s *site) {
+func (w *work) fill(t *testing.T, s *installation) {
 	t.Helper()
 	if s.mirrors { // earlier releases do not report their feature level
 		s.awaitFeatureLevel(t)
@@ -153,7 +153,7 @@ func (w *work) fill(t *testing.T, s *site) {
 }
 
 // fillOrders gives orders its settings, and puts records between reshards and changes of the encryption.
-func (w *work) fillOrders(t *testing.T, s *site) {
+func (w *work) fillOrders(t *testing.T, s *installation) {
 	t.Helper()
 	for _, step := range []struct {
 		op string
@@ -180,7 +180,7 @@ func (w *work) fillOrders(t *testing.T, s *site) {
 }
 
 // grant registers a consumer of orders, and gives both a policy.
-func (w *work) grant(t *testing.T, s *site) {
+func (w *work) grant(t *testing.T, s *installation) {
 	t.Helper()
 	registered := s.call(t, kinesis+"RegisterStreamConsumer", m{"StreamARN": arnOf("orders"), "ConsumerName": "audit", "Tags": m{"team": "law"}})
 	w.consumer = text(registered, "Consumer.ConsumerARN")
@@ -194,7 +194,7 @@ func (w *work) grant(t *testing.T, s *site) {
 
 // startQueues leaves the queue workers with records that are acknowledged, in flight and waiting, and
 // the queue failing with dead letters. It also adds a stream without keys, which came with queues.
-func (w *work) startQueues(t *testing.T, s *site) {
+func (w *work) startQueues(t *testing.T, s *installation) {
 	t.Helper()
 	create := func(name string, flags ...string) string {
 		arn := strings.TrimSpace(string(s.run(t, append([]string{"queue", "create", name, "jobs", "--from", "trim-horizon"}, flags...)...)))
@@ -207,7 +207,7 @@ func (w *work) startQueues(t *testing.T, s *site) {
 
 	create("failing", "--max-receives", "1")
 	s.await(t, func() error {
-		_, failure := s.program.run(t, s.operator, "work", "failing", "--concurrency", "4", "--until-empty", "--retry-after", "0s", "--max-pause", "0", "--", "false")
+		_, failure := s.program().run(t, s.ClientEnv(), "work", "failing", "--concurrency", "4", "--until-empty", "--retry-after", "0s", "--max-pause", "0", "--", "false")
 		if q := s.json(t, "queue", "describe", "failing"); text(q, "backlog.deadLetters") != fmt.Sprint(len(w.written["jobs"])) {
 			return fmt.Errorf("not all records are dead letters: %v\n%w", q, failure)
 		}
@@ -220,7 +220,7 @@ func (w *work) startQueues(t *testing.T, s *site) {
 }
 
 // receive receives some records of the queue workers, and returns entries with their receipt handles.
-func (w *work) receive(t *testing.T, s *site) (handles []any) {
+func (w *work) receive(t *testing.T, s *installation) (handles []any) {
 	t.Helper()
 	records := list(s.call(t, kinesis+"ReceiveQueueRecords", m{"QueueARN": w.queue, "Limit": 5, "WaitTimeSeconds": 20}), "QueueRecords")
 	if len(records) == 0 {
@@ -233,7 +233,7 @@ func (w *work) receive(t *testing.T, s *site) (handles []any) {
 	return handles
 }
 
-func (s *site) acknowledge(t *testing.T, queue string, handles []any) {
+func (s *installation) acknowledge(t *testing.T, queue string, handles []any) {
 	t.Helper()
 	if answer := s.call(t, kinesis+"AcknowledgeQueueRecords", m{"QueueARN": queue, "Entries": handles}); len(list(answer, "Failed")) > 0 {
 		t.Errorf("AcknowledgeQueueRecords: %v", answer)
@@ -241,7 +241,7 @@ func (s *site) acknowledge(t *testing.T, queue string, handles []any) {
 }
 
 // startLeases creates the table of a KCL application that has read the first record of each shard of jobs.
-func startLeases(t *testing.T, s *site) {
+func startLeases(t *testing.T, s *installation) {
 	t.Helper()
 	key := func(name string) []any { return []any{m{"AttributeName": name, "KeyType": "HASH"}} }
 	s.call(t, dynamoDB+"CreateTable", m{
@@ -260,7 +260,7 @@ func startLeases(t *testing.T, s *site) {
 
 // goOn continues the work with the site's current program. It checks that the streams, the queue and
 // the channel each yield every record once, and that the lease's owner can renew it.
-func (w *work) goOn(t *testing.T, s *site) {
+func (w *work) goOn(t *testing.T, s *installation) {
 	t.Helper()
 	s.split(t, "orders")
 	for _, stream := range w.streams() {
@@ -288,7 +288,7 @@ func (w *work) goOn(t *testing.T, s *site) {
 		if total := text(s.json(t, "channel", "status", "raw", "--wait"), "progress.records"); total != fmt.Sprint(len(w.written["jobs"])) {
 			t.Errorf("the channel counts %s of %d records", total, len(w.written["jobs"]))
 		}
-		sameData(t, "the channel's bucket", linesBelow(t, s.path("buckets", "lake", "raw")), w.written["jobs"])
+		sameData(t, "the channel's bucket", linesBelow(t, s.Path("buckets", "lake", "raw")), w.written["jobs"])
 	}
 	if s.mappings {
 		s.run(t, "mapping", "resume", w.mapping)

@@ -74,7 +74,7 @@ func TestAuditLogNamesEachReaderAndWriterOnce(t *testing.T) {
 	events := proctest.Subscribe(t, subscriber, proctest.RegisterConsumer(t, s.k, "orders", "app"), types.ShardIteratorTypeTrimHorizon)
 	<-events.Events()
 	must(t, events.Close())
-	_, err := s.as("worker").operator.Run(t.Context(), "work", "jobs", "--until-empty", "--endpoint", s.Endpoint(), "--", "true")
+	_, err := s.As("worker").Exec(t.Context(), "work", "jobs", "--until-empty", "--endpoint", s.Endpoint(), "--", "true")
 	must(t, err)
 	s.run("channel create lake --stream orders --bucket lake --from trim-horizon --freshness 1s")
 	l := lambda{t, s.Endpoint(), "dev"}

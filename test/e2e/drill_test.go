@@ -28,7 +28,7 @@ func TestFailoverCostsNoMoreThanTheDrillSaid(t *testing.T) {
 		change := drillChanges[seed%changes]
 		t.Run(fmt.Sprint(seed, " ", change.consumer, " ", change.name), func(t *testing.T) {
 			within := func(s *failoverSite) *failoverSite {
-				return &failoverSite{site: s.in(t), handled: s.handled, lake: s.lake}
+				return &failoverSite{mirrorSite: s.in(t), handled: s.handled, lake: s.lake}
 			}
 			c := &drillCase{
 				drillChange: change, t: t, a: within(a), b: within(b), stream: fmt.Sprint("s", i),
@@ -218,7 +218,7 @@ func (c *drillCase) failOver() (lost, repeated int) {
 	return lost, repeated
 }
 
-func (s *site) runUntilItSucceeds(line string) {
+func (s *mirrorSite) runUntilItSucceeds(line string) {
 	s.t.Helper()
 	proctest.Eventually(s.t, func() error {
 		if out, err := s.try(line); err != nil {

@@ -60,7 +60,7 @@ func (h *handled) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 
 // failoverSite is one of two sites that can mirror each other.
 type failoverSite struct {
-	*site
+	*mirrorSite
 	handled *handled
 	lake    string // the folder of its bucket
 }
@@ -69,10 +69,9 @@ type failoverSite struct {
 func newFailoverSites(t *testing.T, flags ...string) (a, b *failoverSite) {
 	var sites [2]*failoverSite
 	for i := range sites {
-		c := cluster.New(t, program)
-		n := c.Add(cluster.Dev, "dev", slices.Concat(cluster.SmallDisk, []string{"--transition-delay", "0s", "--queues-on-provisioned"}, flags)...)
-		s := &site{n, t, c, &cluster.Cluster{Program: program, Env: clientEnv()}, client(n.Endpoint(), wholeStreams)}
-		sites[i] = &failoverSite{site: s, handled: &handled{counts: map[string]int{}}, lake: filepath.Join(t.TempDir(), "lake")}
+		s := newMirrorSite(t)
+		s.Flags = append([]string{"--transition-delay", "0s", "--queues-on-provisioned"}, flags...)
+		sites[i] = &failoverSite{mirrorSite: s, handled: &handled{counts: map[string]int{}}, lake: filepath.Join(t.TempDir(), "lake")}
 		must(t, os.Mkdir(sites[i].lake, 0o700))
 	}
 	for i, s := range sites {

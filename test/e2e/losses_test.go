@@ -13,20 +13,20 @@ import (
 )
 
 // checkpoint gives an application a checkpoint at a record.
-func (s *site) checkpoint(table string, r types.PutRecordsResultEntry) {
+func (s *mirrorSite) checkpoint(table string, r types.PutRecordsResultEntry) {
 	s.t.Helper()
 	must(s.t, lacks(s.putLease(table, *r.ShardId, *r.SequenceNumber), "200 "))
 }
 
 // awaitConsumerStatus waits until lacks accepts the output and the exit status of `cluster status --consumers`, and the metrics.
-func (s *site) awaitConsumerStatus(metric string, parts ...string) {
+func (s *mirrorSite) awaitConsumerStatus(metric string, parts ...string) {
 	s.t.Helper()
 	proctest.Eventually(s.t, func() error {
 		page, err := s.Get(s.t.Context(), "/metrics")
 		if err != nil || lacks(page, metric) != nil {
 			return errors.Join(err, fmt.Errorf("the metrics lack %s", metric))
 		}
-		return lacks(fmt.Sprint(s.cluster.Operate(s.t.Context(), "cluster", "status", "--consumers")), parts...)
+		return lacks(fmt.Sprint(s.Operate(s.t.Context(), "cluster", "status", "--consumers")), parts...)
 	})
 }
 
@@ -182,7 +182,7 @@ func TestTrimInsideAnArchivedChunkReportsTheLoss(t *testing.T) {
 	})
 	must(t, err)
 	proctest.Eventually(t, func() error { // until only the archive has the records
-		return lacks(fmt.Sprint(s.cluster.Operate(t.Context(), "stream", "describe", "orders", "--json")), `"start": 9`)
+		return lacks(fmt.Sprint(s.Operate(t.Context(), "stream", "describe", "orders", "--json")), `"start": 9`)
 	})
 
 	s.run("stream trim orders --yes --before " + cutoff.Format(time.RFC3339Nano))

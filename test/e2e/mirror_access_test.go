@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/test/harness/cluster"
 	"shardstream/test/harness/proctest"
 )
 
@@ -27,8 +26,8 @@ func signedFlags(t *testing.T, keys map[string]string) []string {
 }
 
 // as returns the site for commands with a key of signedFlags.
-func (s site) as(key string) *site {
-	s.operator = &cluster.Cluster{Program: program, Env: proctest.ClientEnv(key, "s")}
+func (s mirrorSite) as(key string) *mirrorSite {
+	s.Site = s.As(key)
 	return &s
 }
 

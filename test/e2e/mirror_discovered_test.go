@@ -9,7 +9,7 @@ import (
 )
 
 // startSpringApplication creates a stream, and saves a checkpoint in the table that all of the site's applications share.
-func (s *site) startSpringApplication(stream string) {
+func (s *mirrorSite) startSpringApplication(stream string) {
 	s.run("stream create " + stream + " --shards 1")
 	s.put(stream, "r", 1)
 	s.createSpringTable()
@@ -18,7 +18,7 @@ func (s *site) startSpringApplication(stream string) {
 	must(s.t, lacks(s.dynamo("PutItem", `{"TableName":"spring","Item":`+item+`}`), "200 "))
 }
 
-func (s *site) createSpringTable() {
+func (s *mirrorSite) createSpringTable() {
 	s.dynamo("CreateTable", `{"TableName":"spring","BillingMode":"PAY_PER_REQUEST",
 		"KeySchema":[{"AttributeName":"metadataKey","KeyType":"HASH"}],"AttributeDefinitions":[{"AttributeName":"metadataKey","AttributeType":"S"}]}`)
 }

@@ -20,7 +20,7 @@ const (
 var banOfAnn = policyStatement("Deny", "ann", guardedARN, "PutRecord", "GetRecords")
 
 // checkOnlyAnnIsBanned requires that bob can put and read, and that ann can do neither.
-func (s *site) checkOnlyAnnIsBanned() {
+func (s *mirrorSite) checkOnlyAnnIsBanned() {
 	s.t.Helper()
 	for key, want := range map[string]string{"ann": "AccessDeniedException", "bob": ""} {
 		_, err := s.clientOf(key).PutRecord(s.t.Context(), &kinesis.PutRecordInput{StreamName: new("orders"), PartitionKey: &key, Data: []byte(key)})

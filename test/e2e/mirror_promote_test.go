@@ -21,7 +21,7 @@ import (
 
 // promote promotes a mirror, and checks that the command prints the last number of each shard that was open.
 // It returns these numbers by shard, and all records.
-func (s *site) promote(name, flags string) (last map[string]string, reads []history.Read) {
+func (s *mirrorSite) promote(name, flags string) (last map[string]string, reads []history.Read) {
 	t := s.t
 	t.Helper()
 	var printed struct {
@@ -143,7 +143,7 @@ func TestMirrorTablesAndPlannedMove_M5_M9(t *testing.T) {
 		return lake.None
 	})
 	m := startMirrorSite(t, link.URL)
-	write := func(s *site, table, checkpoint string) string {
+	write := func(s *mirrorSite, table, checkpoint string) string {
 		return s.dynamo("PutItem", `{"TableName":"`+table+`","Item":{"leaseKey":{"S":"`+shard0+`"},"leaseOwner":{"S":"worker"},"checkpoint":{"S":"`+checkpoint+`"}}}`)
 	}
 	scan := func(table string) string { return m.dynamo("Scan", `{"TableName":"`+table+`"}`) }

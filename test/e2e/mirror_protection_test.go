@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
@@ -25,14 +24,14 @@ func guardedKeys(t *testing.T) []string {
 }
 
 // startGuardedSites starts a source with the stream orders, and a site that can mirror it.
-func startGuardedSites(t *testing.T, sourceFlags ...string) (a, b *site) {
+func startGuardedSites(t *testing.T, sourceFlags ...string) (a, b *mirrorSite) {
 	a = startSite(t, append(append(sourceFlags, guardedKeys(t)...), "--stream", "orders:1")...)
 	a.put("orders", "first", 5)
 	return a, startGuardedMirrorSite(t, a)
 }
 
 // startGuardedMirrorSite starts a site whose roles site, blind and admin use the source's keys of those names.
-func startGuardedMirrorSite(t *testing.T, source *site) *site {
+func startGuardedMirrorSite(t *testing.T, source *mirrorSite) *mirrorSite {
 	role := func(key string) string { return sourceRole(key, key, "s", "us-east-1", source.Endpoint(), "*") }
 	roles := proctest.SourceRoles(t, source.Endpoint(), role("site"), role("blind"), role("admin"))
 	return startSite(t, append(guardedKeys(t), "--delivery-roles", roles)...)
@@ -47,7 +46,7 @@ func readStatement(effect, user, stream string) string {
 	return policyStatement(effect, user, streamARNs+stream, "GetShardIterator", "GetRecords")
 }
 
-func (s *site) putPolicy(arn string, statements ...string) {
+func (s *mirrorSite) putPolicy(arn string, statements ...string) {
 	s.t.Helper()
 	_, err := s.k.PutResourcePolicy(s.t.Context(), &kinesis.PutResourcePolicyInput{
 		ResourceARN: &arn, Policy: new(`{"Statement":[` + strings.Join(statements, ",") + `]}`),
@@ -55,12 +54,12 @@ func (s *site) putPolicy(arn string, statements ...string) {
 	must(s.t, err)
 }
 
-func (s *site) clientOf(key string) *kinesis.Client {
-	return client(s.Endpoint(), once, func(o *kinesis.Options) { o.Credentials = credentials.NewStaticCredentialsProvider(key, "s", "") })
+func (s *mirrorSite) clientOf(key string) *kinesis.Client {
+	return client(s.Endpoint(), once, signedAs(key))
 }
 
 // readAs returns the first page of a stream's first shard.
-func (s *site) readAs(key, stream string) ([]types.Record, error) {
+func (s *mirrorSite) readAs(key, stream string) ([]types.Record, error) {
 	k := s.clientOf(key)
 	from, err := k.GetShardIterator(s.t.Context(), &kinesis.GetShardIteratorInput{
 		StreamName: &stream, ShardId: new(shard0), ShardIteratorType: types.ShardIteratorTypeTrimHorizon,
@@ -76,7 +75,7 @@ func (s *site) readAs(key, stream string) ([]types.Record, error) {
 }
 
 // checkReaders returns an error unless each key can read a record. A key that begins with ! must be denied.
-func (s *site) checkReaders(stream string, keys ...string) error {
+func (s *mirrorSite) checkReaders(stream string, keys ...string) error {
 	for _, key := range keys {
 		name, isDenied := strings.CutPrefix(key, "!")
 		records, err := s.readAs(name, stream)
@@ -87,7 +86,7 @@ func (s *site) checkReaders(stream string, keys ...string) error {
 	return nil
 }
 
-func (s *site) awaitReaders(stream string, keys ...string) {
+func (s *mirrorSite) awaitReaders(stream string, keys ...string) {
 	s.t.Helper()
 	proctest.Eventually(s.t, func() error { return s.checkReaders(stream, keys...) })
 }
@@ -244,7 +243,7 @@ func TestMirrorWithholdsRecordsWhileItCannotReadPolicies(t *testing.T) {
 	}
 	b.fails("search orders second", "can't follow the policies of its source")
 	must(t, lacks(b.run("mirror status orders --wait --accept-loss policies"), whyWithheld, "mirror update orders --accept-loss policies"))
-	report, err := b.operator.Run(t.Context(), "cluster", "status", "--broker", b.GRPC)
+	report, err := b.Operate(t.Context(), "cluster", "status")
 	must(t, lacks(report+fmt.Sprint(err), "NOT HEALTHY", whyWithheld, "exit status 1"))
 	b.awaitMetrics(troubleMetric("orders", lag.Withheld), "!"+troubleMetric("open", lag.Withheld))
 	b.fails("mirror promote orders --force --yes --accept-loss unfenced", "may lack access restrictions", "--accept-loss policies")

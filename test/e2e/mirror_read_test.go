@@ -76,9 +76,9 @@ func TestMirrorAsClientsSeeIt(t *testing.T) {
 var nextSecond = proctest.NextSecond
 
 // compareIterators starts at and after records, at their times, and a millisecond later.
-func compareIterators(source, m *site) {
+func compareIterators(source, m *mirrorSite) {
 	t := m.t
-	read := func(s *site, in kinesis.GetShardIteratorInput) []history.Read {
+	read := func(s *mirrorSite, in kinesis.GetShardIteratorInput) []history.Read {
 		in.StreamName = new("orders")
 		reads, err := history.ReadShard(t.Context(), s.k, &in)
 		must(t, err)
@@ -128,8 +128,8 @@ func compareIterators(source, m *site) {
 }
 
 // compareFilters needs times outside the seconds of reshards, because a mirror knows only those seconds.
-func compareFilters(source, m *site, times []time.Time) {
-	list := func(s *site, filter types.ShardFilter) (ids []string) {
+func compareFilters(source, m *mirrorSite, times []time.Time) {
+	list := func(s *mirrorSite, filter types.ShardFilter) (ids []string) {
 		out, err := s.k.ListShards(m.t.Context(), &kinesis.ListShardsInput{StreamName: new("orders"), ShardFilter: &filter})
 		must(m.t, err)
 		for _, shard := range out.Shards {
@@ -155,7 +155,7 @@ func compareFilters(source, m *site, times []time.Time) {
 }
 
 // compareSubscriptions reads each shard by fan-out. Then it takes continuation numbers from each site to the other.
-func compareSubscriptions(source, m *site) {
+func compareSubscriptions(source, m *mirrorSite) {
 	t := m.t
 	arn := proctest.RegisterConsumer(t, m.k, "orders", "c")
 	all := history.MustReadAll(t, source.k, "orders")
@@ -175,7 +175,7 @@ func compareSubscriptions(source, m *site) {
 
 	newest, consumers := all[len(all)-1].Place, 0
 	// firstEvent uses a new consumer, because a consumer may subscribe to a shard only every five seconds.
-	firstEvent := func(s *site, kind types.ShardIteratorType, number string) types.SubscribeToShardEvent {
+	firstEvent := func(s *mirrorSite, kind types.ShardIteratorType, number string) types.SubscribeToShardEvent {
 		consumers++
 		out, err := s.k.SubscribeToShard(t.Context(), &kinesis.SubscribeToShardInput{
 			ConsumerARN: new(proctest.RegisterConsumer(t, s.k, "orders", fmt.Sprint("c", consumers))),
@@ -206,7 +206,7 @@ func compareSubscriptions(source, m *site) {
 	}
 }
 
-func refuseChanges(source, m *site) {
+func refuseChanges(source, m *mirrorSite) {
 	t, c := m.t, newCaller(m.t, m.Endpoint())
 	const name, arn = `{"StreamName":"since",`, `{"StreamARN":"` + streamARNs + `since",`
 	raise := name + `"RetentionPeriodHours":48}`

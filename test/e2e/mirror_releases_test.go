@@ -17,7 +17,7 @@ func TestPreviousReleaseMirrorsBothWays(t *testing.T) {
 	t.Parallel()
 	older, newer := newFailoverSites(t)
 	older.startEmpty(before)
-	for name, sites := range map[string][2]*site{"forward": {older.site, newer.site}, "backward": {newer.site, older.site}} {
+	for name, sites := range map[string][2]*mirrorSite{"forward": {older.mirrorSite, newer.mirrorSite}, "backward": {newer.mirrorSite, older.mirrorSite}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			primary, secondary := sites[0].in(t), sites[1].in(t)

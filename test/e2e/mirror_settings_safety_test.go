@@ -12,7 +12,7 @@ import (
 )
 
 // warnsOf requires a command to succeed, and lacks to accept its stderr.
-func (s *site) warnsOf(line string, parts ...string) {
+func (s *mirrorSite) warnsOf(line string, parts ...string) {
 	s.t.Helper()
 	must(s.t, lacks(s.stderrOf(line), parts...))
 }
@@ -48,7 +48,7 @@ func TestCopiedSizeLimitDeletesNothingSilently(t *testing.T) {
 }
 
 // admitPartner registers a fan-out consumer whose policy lets another account read, and returns its ARN.
-func (s *site) admitPartner(name string) string {
+func (s *mirrorSite) admitPartner(name string) string {
 	c := newCaller(s.t, s.Endpoint())
 	c.expect("RegisterStreamConsumer", fmt.Sprintf(`{"StreamARN":"%sstream/orders","ConsumerName":%q}`, kinesisARNPrefix, name), "200 ")
 	arn := kinesisARNPrefix + "stream/orders/consumer/" + s.consumerID(definition.KindFanOut, name)
@@ -57,7 +57,7 @@ func (s *site) admitPartner(name string) string {
 	return arn
 }
 
-func (s *site) deregister(arn, name string) {
+func (s *mirrorSite) deregister(arn, name string) {
 	c := newCaller(s.t, s.Endpoint())
 	c.expect("DeregisterStreamConsumer", fmt.Sprintf(`{"ConsumerARN":%q}`, arn), "200 ")
 	proctest.Eventually(s.t, func() error {

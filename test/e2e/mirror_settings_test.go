@@ -29,13 +29,8 @@ const (
 )
 
 // newSettingsSites returns two sites that can mirror each other. Each has its own keyring, bucket and catalog.
-func newSettingsSites(t *testing.T) (a, b *site) {
-	var sites [2]*site
-	for i := range sites {
-		c := cluster.New(t, program)
-		n := c.Add(cluster.Dev, "dev", cluster.SmallDisk...)
-		sites[i] = &site{n, t, c, &cluster.Cluster{Program: program, Env: clientEnv()}, client(n.Endpoint(), wholeStreams)}
-	}
+func newSettingsSites(t *testing.T) (a, b *mirrorSite) {
+	sites := [2]*mirrorSite{newMirrorSite(t), newMirrorSite(t)}
 	for i, s := range sites {
 		// The server is both the function and an empty Iceberg catalog.
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -47,15 +42,13 @@ func newSettingsSites(t *testing.T) (a, b *site) {
 		}))
 		t.Cleanup(server.Close)
 		dir := t.TempDir()
-		keyring := filepath.Join(dir, "keyring.yaml")
-		_, err := s.operator.Run(t.Context(), "keyring", "init", keyring)
-		must(t, err)
+		s.UseKeyring()
 		must(t, os.Mkdir(filepath.Join(dir, "lake"), 0o700))
 		must(t, os.Mkdir(filepath.Join(dir, "web"), 0o700))
 		const schema = `{"type":"object","required":["time"],"properties":{"time":{"type":"string","format":"date-time"}}}`
 		must(t, os.WriteFile(filepath.Join(dir, "web", "click.json"), []byte(schema), 0o600))
 		role := fmt.Sprintf(`{arn: "arn:aws:iam::000000000000:role/shardstream", endpoint: "file://%s", buckets: [lake], catalog: {url: %q}}`, dir, server.URL)
-		s.Flags = append(s.Flags, "--transition-delay=0s", "--queues-on-provisioned", "--audit-log=stream:audit", "--kms-keyring", keyring,
+		s.Flags = append(s.Flags, "--transition-delay=0s", "--queues-on-provisioned", "--audit-log=stream:audit",
 			"--schemas", dir, "--function", "charge="+server.URL, "--delivery-roles", proctest.SourceRoles(t, sites[1-i].Endpoint(), role))
 		cluster.Serve(t, s.Node)
 	}
@@ -63,7 +56,7 @@ func newSettingsSites(t *testing.T) (a, b *site) {
 }
 
 // definitions returns those of the stream orders.
-func (s *site) definitions() definition.Set {
+func (s *mirrorSite) definitions() definition.Set {
 	s.t.Helper()
 	var inventory struct{ Definitions definition.Set }
 	response := newCaller(s.t, s.Endpoint()).expect("GET streams/orders/inventory", "", "200 ")
@@ -71,12 +64,12 @@ func (s *site) definitions() definition.Set {
 	return inventory.Definitions
 }
 
-func (s *site) consumerID(kind, name string) string {
+func (s *mirrorSite) consumerID(kind, name string) string {
 	r, _ := s.definitions().Find(kind, name)
 	return r.ID
 }
 
-func (s *site) postToLambda(path, body string) {
+func (s *mirrorSite) postToLambda(path, body string) {
 	s.t.Helper()
 	response, err := http.Post(s.Endpoint()+path, "application/json", strings.NewReader(body))
 	must(s.t, err)
@@ -87,7 +80,7 @@ func (s *site) postToLambda(path, body string) {
 }
 
 // setTagsAndPolicies gives each resource a tag and, if it can have one, a policy that contains its own ARN.
-func (s *site) setTagsAndPolicies(account string) {
+func (s *mirrorSite) setTagsAndPolicies(account string) {
 	c := newCaller(s.t, s.Endpoint())
 	for path, action := range map[string]string{
 		"stream/orders": "GetRecords",
@@ -106,7 +99,7 @@ func (s *site) setTagsAndPolicies(account string) {
 	s.postToLambda("/2017-03-31/tags/"+arn, `{"Tags":{"partner":"`+account+`"}}`)
 }
 
-func (s *site) useEachSetting() {
+func (s *mirrorSite) useEachSetting() {
 	for _, line := range []string{
 		"stream create orders --shards 1",
 		"stream create rejected --shards 1",
@@ -147,7 +140,7 @@ func noteUsedFields(used map[string]bool, path string, v reflect.Value) {
 }
 
 // expectSameDefinitions does not use definition.Compare, so that it also finds what that overlooks.
-func expectSameDefinitions(t *testing.T, source, mirror *site) {
+func expectSameDefinitions(t *testing.T, source, mirror *mirrorSite) {
 	t.Helper()
 	copies := mirror.definitions()
 	for _, want := range source.definitions().Resources {
@@ -210,7 +203,7 @@ func TestMirrorCopiesEachSetting(t *testing.T) {
 		"QueueAttributes":{"VisibilityTimeoutSeconds":0,"DeadLetterConfiguration":{"TargetType":"NONE"}}}`, "200 ")
 	b.setTagsAndPolicies("444455556666")
 	replace := mirrorAllSettings + " --replace --save-diverged " + t.TempDir()
-	failBack := func(from, to *site) {
+	failBack := func(from, to *mirrorSite) {
 		to.run("stream fence orders rejected")
 		to.run(replace)
 		expectSameDefinitions(t, from, to)
@@ -270,7 +263,7 @@ func TestDrillFailsUntilTheSettingsAreCopied(t *testing.T) {
 func TestDrillFailsUntilTheStandbyHasTheNewSchema(t *testing.T) {
 	t.Parallel()
 	a, b := newSettingsSites(t)
-	addField := func(s *site) {
+	addField := func(s *mirrorSite) {
 		const schema = `{"properties":{"campaign":{"type":"string"},"time":{"type":"string","format":"date-time"}}}`
 		dir := s.Flags[slices.Index(s.Flags, "--schemas")+1]
 		must(t, os.WriteFile(filepath.Join(dir, "web", "click.json"), []byte(schema), 0o600))

@@ -1,18 +1,15 @@
 package e2e
 
 import (
-	"crypto/sha256"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
-	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
@@ -21,6 +18,7 @@ import (
 	"shardstream/test/harness/cluster"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
+	"shardstream/test/harness/site"
 )
 
 const (
@@ -28,25 +26,43 @@ const (
 	middleHash = "170141183460469231731687303715884105728"
 )
 
-// site is a `dev` that has mirrors or their sources.
-type site struct {
-	*cluster.Node
-	t        *testing.T
-	cluster  *cluster.Cluster
-	operator *cluster.Cluster // runs the commands, with one access key
-	k        *kinesis.Client
+// mirrorSite is a `dev` that has mirrors or their sources.
+type mirrorSite struct {
+	*site.Site
+	*cluster.Node // the site's Gateway
+	t             *testing.T
+	k             *kinesis.Client // retries as the SDK does by default
 }
 
-func startSite(t *testing.T, flags ...string) *site {
-	t.Helper()
-	c := cluster.New(t, program)
-	n := c.Add(cluster.Dev, "dev", slices.Concat(cluster.SmallDisk, []string{"--transition-delay", "0s", "--request-timeout", "60s"}, flags)...)
-	cluster.Serve(t, n)
-	return &site{n, t, c, &cluster.Cluster{Program: program, Env: clientEnv()}, client(n.Endpoint(), wholeStreams)}
+// newMirrorSite prepares a site with `dev`, or with these brokers and a gateway. That node has the product's default flags.
+func newMirrorSite(t *testing.T, brokers ...string) *mirrorSite {
+	s := site.New(t, program, site.DevKey)
+	s.GatewayFlags = nil
+	role := cluster.Dev
+	if len(brokers) > 0 {
+		s.AddFounders(brokers...)
+		role = cluster.Gateway
+	}
+	s.Gateway = s.Add(role, string(role))
+	for _, n := range s.Nodes() {
+		n.Env = os.Environ() // such as SHARDSTREAM_ACKNOWLEDGE
+	}
+	return &mirrorSite{s, s.Gateway, t, client(s.Endpoint(), wholeStreams)}
 }
+
+func startSite(t *testing.T, flags ...string) *mirrorSite {
+	t.Helper()
+	s := newMirrorSite(t)
+	s.Flags = append([]string{"--transition-delay", "0s", "--request-timeout", "60s"}, flags...)
+	s.StartAll()
+	return s
+}
+
+// Endpoint chooses between the equal methods of the site and the node.
+func (s *mirrorSite) Endpoint() string { return s.Site.Endpoint() }
 
 // startMirrorSite starts a site whose role proctest.SourceRole reads at an endpoint.
-func startMirrorSite(t *testing.T, endpoint string, flags ...string) *site {
+func startMirrorSite(t *testing.T, endpoint string, flags ...string) *mirrorSite {
 	t.Helper()
 	return startSite(t, append(flags, "--delivery-roles", proctest.SourceRoles(t, endpoint))...)
 }
@@ -58,25 +74,23 @@ func sourceRole(name, key, secret, region, endpoint, streams string) string {
 }
 
 // in returns the site for a subtest.
-func (s site) in(t *testing.T) *site {
-	s.t = t
+func (s mirrorSite) in(t *testing.T) *mirrorSite {
+	s.Site, s.t = s.In(t), t
 	return &s
 }
 
 // try runs a command line against the gateway. An error has the exit status and stderr.
-func (s *site) try(line string) (string, error) {
-	return s.operator.Run(s.t.Context(), append(strings.Fields(line), "--endpoint", s.Endpoint())...)
+func (s *mirrorSite) try(line string) (string, error) {
+	return s.Use(s.t.Context(), strings.Fields(line)...)
 }
 
-func (s *site) run(line string) string {
+func (s *mirrorSite) run(line string) string {
 	s.t.Helper()
-	out, err := s.try(line)
-	must(s.t, err)
-	return out
+	return s.MustUse(strings.Fields(line)...)
 }
 
 // insist runs a command, and repeats it with the override if it stops at a loss.
-func (s *site) insist(line string) string {
+func (s *mirrorSite) insist(line string) string {
 	s.t.Helper()
 	out, err := s.try(line)
 	if override := proctest.LossOverride(fmt.Sprint(err)); override != "" {
@@ -87,7 +101,7 @@ func (s *site) insist(line string) string {
 }
 
 // fails requires a command to exit with status 1, and to print each of the parts.
-func (s *site) fails(line string, parts ...string) {
+func (s *mirrorSite) fails(line string, parts ...string) {
 	s.t.Helper()
 	_, err := s.try(line)
 	if err := lacks(fmt.Sprint(err), append(parts, "exit status 1")...); err != nil {
@@ -106,13 +120,13 @@ func lacks(text string, parts ...string) error {
 }
 
 // awaitOutput repeats a command until lacks accepts its output.
-func (s *site) awaitOutput(line string, parts ...string) {
+func (s *mirrorSite) awaitOutput(line string, parts ...string) {
 	s.t.Helper()
 	proctest.Eventually(s.t, func() error { return lacks(s.run(line), parts...) })
 }
 
 // awaitMetrics waits until lacks accepts the metrics of mirrors and their troubles.
-func (s *site) awaitMetrics(parts ...string) {
+func (s *mirrorSite) awaitMetrics(parts ...string) {
 	s.t.Helper()
 	proctest.Eventually(s.t, func() error {
 		page, err := s.Get(s.t.Context(), "/metrics")
@@ -127,15 +141,15 @@ func troubleMetric(stream string, reason lag.Reason) string {
 }
 
 // mirror creates a mirror with the role proctest.SourceRole, unless the flags name another.
-func (s *site) mirror(name string, flags ...string) {
+func (s *mirrorSite) mirror(name string, flags ...string) {
 	s.t.Helper()
 	s.run("mirror create " + name + " --poll 200ms --role " + proctest.SourceRole + " " + strings.Join(flags, " "))
 }
 
 // catchUp waits until a mirror has all that its source has now, and requires that it has no trouble.
-func (s *site) catchUp(name string) (m mirrorcheck.Mirror) {
+func (s *mirrorSite) catchUp(name string) (m mirrorcheck.Mirror) {
 	s.t.Helper()
-	must(s.t, json.Unmarshal([]byte(s.run("mirror status --wait --json "+name)), &m))
+	must(s.t, s.UseJSON(s.t.Context(), &m, "mirror", "status", "--wait", name))
 	if m.State != mirrorcheck.MirrorCopying || m.Gaps > 0 {
 		s.t.Fatalf("the mirror is %+v", m)
 	}
@@ -143,7 +157,7 @@ func (s *site) catchUp(name string) (m mirrorcheck.Mirror) {
 }
 
 // awaitRecords waits until a stream has a number of records, which is quicker than catchUp.
-func (s *site) awaitRecords(name string, want int) (reads []history.Read) {
+func (s *mirrorSite) awaitRecords(name string, want int) (reads []history.Read) {
 	s.t.Helper()
 	proctest.Eventually(s.t, func() error {
 		if reads = history.MustReadAll(s.t, s.k, name); len(reads) < want {
@@ -158,7 +172,7 @@ func (s *site) awaitRecords(name string, want int) (reads []history.Read) {
 }
 
 // equals requires that a mirror has the shards and the records of its source from a time on, and that these are want records.
-func (s *site) equals(source *site, name string, from time.Time, want int) {
+func (s *mirrorSite) equals(source *mirrorSite, name string, from time.Time, want int) {
 	s.t.Helper()
 	if n, err := history.CompareMirror(s.t.Context(), source.k, s.k, name, from); err != nil || n != want {
 		s.t.Fatalf("%s: %d equal records, want %d: %v", name, n, want, err)
@@ -166,7 +180,7 @@ func (s *site) equals(source *site, name string, from time.Time, want int) {
 }
 
 // put puts count records, whose data begins with "TAG-0-", in one call.
-func (s *site) put(name, tag string, count int) []types.PutRecordsResultEntry {
+func (s *mirrorSite) put(name, tag string, count int) []types.PutRecordsResultEntry {
 	s.t.Helper()
 	out, err := s.k.PutRecords(s.t.Context(), &kinesis.PutRecordsInput{StreamName: &name, Records: batchOf(tag, 0, count, 10)})
 	if must(s.t, err); *out.FailedRecordCount > 0 {
@@ -175,14 +189,14 @@ func (s *site) put(name, tag string, count int) []types.PutRecordsResultEntry {
 	return out.Records
 }
 
-func (s *site) backUp() (location string) {
+func (s *mirrorSite) backUp() (location string) {
 	s.t.Helper()
 	location = s.t.TempDir()
 	succeeds(s.t, "backup", location, "--broker", s.GRPC)
 	return location
 }
 
-func (s *site) restore(location string) {
+func (s *mirrorSite) restore(location string) {
 	s.t.Helper()
 	s.Kill(s.t)
 	s.Wipe(s.t)
@@ -192,20 +206,17 @@ func (s *site) restore(location string) {
 }
 
 // dynamo calls DynamoDB's API with the key dev, and returns the status, a blank and the body.
-func (s *site) dynamo(op, body string) string {
+func (s *mirrorSite) dynamo(op, body string) string {
 	s.t.Helper()
-	r, _ := http.NewRequestWithContext(s.t.Context(), http.MethodPost, s.Endpoint(), strings.NewReader(body))
-	r.Header = http.Header{"X-Amz-Target": {"DynamoDB_20120810." + op}, "Content-Type": {"application/x-amz-json-1.0"}}
-	key, hash := aws.Credentials{AccessKeyID: "dev", SecretAccessKey: "s"}, fmt.Sprintf("%x", sha256.Sum256([]byte(body)))
-	must(s.t, v4.NewSigner().SignHTTP(r.Context(), key, r, hash, "dynamodb", "us-east-1", time.Now()))
-	answer, err := (&http.Client{Timeout: proctest.MaxWait}).Do(r)
+	header := http.Header{"X-Amz-Target": {"DynamoDB_20120810." + op}, "Content-Type": {"application/x-amz-json-1.0"}}
+	answer, err := s.As(site.DevKey.ID).API().Open(s.t.Context(), "dynamodb", http.MethodPost, "/", header, []byte(body))
 	must(s.t, err)
 	defer answer.Body.Close()
 	text, _ := io.ReadAll(answer.Body)
 	return fmt.Sprint(answer.StatusCode, " ", string(text))
 }
 
-func (s *site) createLeaseTables(names ...string) {
+func (s *mirrorSite) createLeaseTables(names ...string) {
 	s.t.Helper()
 	for _, name := range names {
 		must(s.t, lacks(s.dynamo("CreateTable", `{"TableName":"`+name+`","BillingMode":"PAY_PER_REQUEST",

@@ -24,22 +24,22 @@ import (
 )
 
 // expectTrouble waits until each view of an operator shows a mirror's trouble.
-func (s *site) expectTrouble(name string, reason lag.Reason, cause string) {
+func (s *mirrorSite) expectTrouble(name string, reason lag.Reason, cause string) {
 	t := s.t
 	t.Helper()
 	s.awaitOutput("mirror status "+name, "PROBLEM", cause)
 	must(t, lacks(s.run("mirror list"), cause))
-	out, err := s.cluster.Operate(t.Context(), "cluster", "status", "--consumers")
+	out, err := s.Operate(t.Context(), "cluster", "status", "--consumers")
 	must(t, lacks(fmt.Sprint(out, err), "mirror "+name, cause, "exit status 1"))
 	s.awaitMetrics(troubleMetric(name, reason))
 	proctest.Eventually(t, func() error { // a trouble is only a note here, so that it stops no rolling update
-		out, err := s.cluster.Operate(t.Context(), "cluster", "status")
+		out, err := s.Operate(t.Context(), "cluster", "status")
 		return errors.Join(err, lacks(out, "mirror "+name, cause))
 	})
 }
 
 // expectBroken requires that a mirror breaks, keeps its records, and takes puts after a forced promotion.
-func (s *site) expectBroken(name, cause string, records []history.Read) {
+func (s *mirrorSite) expectBroken(name, cause string, records []history.Read) {
 	t := s.t
 	t.Helper()
 	s.fails("mirror status --wait "+name, "is broken", cause)
@@ -64,8 +64,8 @@ func TestMirrorOfATroubledSource_M7(t *testing.T) {
 	link := lake.NewProxy(t, source.Endpoint())
 	m := startSite(t, "--delivery-roles", proctest.SourceRoles(t, link.URL,
 		sourceRole("down", "dev", "dev", "us-east-1", down.Endpoint(), "*"), sourceRole("restored", "dev", "dev", "us-east-1", restored.Endpoint(), "*")))
-	sources := map[string]*site{"down": down, "restored": restored, "intact": restored, "replaced": source, "deleted": source, "recovered": source}
-	roles := map[*site]string{down: "down", restored: "restored", source: proctest.SourceRole}
+	sources := map[string]*mirrorSite{"down": down, "restored": restored, "intact": restored, "replaced": source, "deleted": source, "recovered": source}
+	roles := map[*mirrorSite]string{down: "down", restored: "restored", source: proctest.SourceRole}
 	for name, s := range sources {
 		s.put(name, "first", 10)
 		m.mirror(name, "--role", roles[s])
@@ -137,7 +137,7 @@ func TestMirrorOfATroubledSource_M7(t *testing.T) {
 }
 
 // loseRecords damages the batches of a stream that contain the texts, and gives them up with `cluster recover`.
-func loseRecords(s *site, name string, texts ...string) {
+func loseRecords(s *mirrorSite, name string, texts ...string) {
 	t, segments := s.t, make(map[string]string)
 	proctest.Eventually(t, func() error {
 		err := filepath.WalkDir(filepath.Join(s.Dir, "shards"), func(path string, d fs.DirEntry, err error) error {

@@ -10,11 +10,11 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-func (s *site) putLease(table, key, checkpoint string) string {
+func (s *mirrorSite) putLease(table, key, checkpoint string) string {
 	return s.dynamo("PutItem", `{"TableName":"`+table+`","Item":{"leaseKey":{"S":"`+key+`"},"checkpoint":{"S":"`+checkpoint+`"}}}`)
 }
 
-func (s *site) awaitItem(table, text string) {
+func (s *mirrorSite) awaitItem(table, text string) {
 	s.t.Helper()
 	proctest.Eventually(s.t, func() error { return lacks(s.dynamo("Scan", `{"TableName":"`+table+`"}`), text) })
 }

@@ -21,7 +21,7 @@ type checkpoints struct {
 	iterator             *string
 }
 
-func (s *site) iteratorAt(kind types.ShardIteratorType, number *string) (*string, error) {
+func (s *mirrorSite) iteratorAt(kind types.ShardIteratorType, number *string) (*string, error) {
 	out, err := s.k.GetShardIterator(s.t.Context(), &kinesis.GetShardIteratorInput{
 		StreamName: new("orders"), ShardId: new(shard0), ShardIteratorType: kind, StartingSequenceNumber: number,
 	})
@@ -32,7 +32,7 @@ func (s *site) iteratorAt(kind types.ShardIteratorType, number *string) (*string
 }
 
 // firstEvent subscribes with a new consumer, because one consumer may not subscribe again at once.
-func (s *site) firstEvent(at types.StartingPosition) (types.SubscribeToShardEvent, error) {
+func (s *mirrorSite) firstEvent(at types.StartingPosition) (types.SubscribeToShardEvent, error) {
 	arn := proctest.RegisterConsumer(s.t, s.k, "orders", fmt.Sprint("c", time.Now().UnixNano()))
 	out, err := s.k.SubscribeToShard(s.t.Context(), &kinesis.SubscribeToShardInput{ConsumerARN: &arn, ShardId: new(shard0), StartingPosition: &at})
 	if err != nil {
@@ -46,7 +46,7 @@ func (s *site) firstEvent(at types.StartingPosition) (types.SubscribeToShardEven
 }
 
 // putAndCheckpoint puts from several clients at once, so that the gateway can merge their batches.
-func (s *site) putAndCheckpoint(tag string) (c checkpoints) {
+func (s *mirrorSite) putAndCheckpoint(tag string) (c checkpoints) {
 	var puts sync.WaitGroup
 	var numbers [5]string
 	for i := range numbers {
@@ -65,7 +65,7 @@ func (s *site) putAndCheckpoint(tag string) (c checkpoints) {
 }
 
 // expectCheckpoints requires that the gateway refuses all forms of a position, or none.
-func (s *site) expectCheckpoints(c checkpoints, wantRefused bool) {
+func (s *mirrorSite) expectCheckpoints(c checkpoints, wantRefused bool) {
 	s.t.Helper()
 	expect := func(call string, err error) {
 		s.t.Helper()
@@ -139,17 +139,15 @@ func TestCheckpointsOutliveTheirRecords(t *testing.T) {
 
 func TestCheckpointsSurviveAFailover(t *testing.T) {
 	t.Parallel()
-	c := cluster.New(t, program)
-	c.AddFounders(cluster.Names(3)...)
-	gateway := c.Add(cluster.Gateway, "gateway", "--transition-delay", "0s", "--request-timeout", "60s")
-	cluster.Serve(t, c.Nodes()...)
-	s := &site{gateway, t, c, &cluster.Cluster{Program: program, Env: clientEnv()}, client(gateway.Endpoint(), wholeStreams)}
+	s := newMirrorSite(t, cluster.Names(3)...)
+	s.Flags = []string{"--transition-delay", "0s", "--request-timeout", "60s"}
+	s.StartAll()
 	proctest.CreateStream(t, s.k, "orders", 1)
 	nextSecond()
 	before := s.putAndCheckpoint("before")
-	shards, err := c.Shards(t.Context(), "orders")
+	shards, err := s.Shards(t.Context(), "orders")
 	must(t, err)
-	c.Named(shards[0].Leader).Kill(t)
+	s.Named(shards[0].Leader).Kill(t)
 	s.expectCheckpoints(before, false)
 	s.put("orders", "after", 5)
 	s.expectCheckpoints(before, false)

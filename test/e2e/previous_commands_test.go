@@ -16,7 +16,7 @@ func TestPreviousReleaseCommandsWork(t *testing.T) {
 	}
 	t.Parallel()
 	primary, secondary := newFailoverSites(t)
-	primary.operator.Program, secondary.operator.Program = before, before
+	primary.Cluster.Program, secondary.Cluster.Program = before, before // the servers already run
 
 	primary.run("stream create orders --shards 1")
 	primary.put("orders", "first", 10)
@@ -35,7 +35,7 @@ func TestPreviousReleaseCommandsWork(t *testing.T) {
 	} {
 		primary.run(line)
 	}
-	_, err := primary.operator.Run(t.Context(), "support-bundle", "--broker", primary.GRPC, "--gateway", primary.Endpoint(),
+	_, err := primary.Run(t.Context(), "support-bundle", "--broker", primary.GRPC, "--gateway", primary.Endpoint(),
 		"--duration", "100ms", "--output", filepath.Join(t.TempDir(), "bundle.tar.gz"))
 	must(t, err)
 

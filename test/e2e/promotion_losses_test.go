@@ -19,7 +19,7 @@ const (
 )
 
 // expectExit requires an exit status of a command, and that lacks accepts its stdout and stderr together.
-func (s *site) expectExit(line string, want int, parts ...string) {
+func (s *mirrorSite) expectExit(line string, want int, parts ...string) {
 	s.t.Helper()
 	stdout, stderr, status := proctest.Command(program, nil, strings.Fields(line+" --endpoint "+s.Endpoint())...)
 	if err := lacks(fmt.Sprintf("status %d: %s%s", status, stdout, stderr), append(parts, fmt.Sprintf("status %d:", want))...); err != nil {
@@ -149,7 +149,7 @@ func TestForcedPromotionNeedsNoOverrideInAnOutage_M13(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a := startSite(t, "--stream", "orders:2", "--stream", "clicks:1")
-			gateway := a.cluster.Add(cluster.Gateway, "gateway")
+			gateway := a.Add(cluster.Gateway, "gateway")
 			cluster.Serve(t, gateway)
 			b := startMirrorSite(t, gateway.Endpoint())
 			a.put("orders", "copied", 10)
@@ -211,7 +211,7 @@ func TestDrillAndPromotionCompareTheOldestRecords(t *testing.T) {
 		must(t, err)
 	}
 	b.catchUp("orders")
-	for _, s := range []*site{a, b} {
+	for _, s := range []*mirrorSite{a, b} {
 		s.run("stream retention orders --max-size 1MiB --yes")
 	}
 	proctest.Eventually(t, func() error { return lacks(fmt.Sprint(b.countByTag("orders")["reading"] < total), "true") })
@@ -240,7 +240,7 @@ func TestDrillToleratesNoLossToALimitThatTheSourceFits(t *testing.T) {
 		}
 	}
 	b.catchUp("orders")
-	for _, s := range []*site{a, b} {
+	for _, s := range []*mirrorSite{a, b} {
 		s.run("stream retention orders --max-size 4MiB --yes")
 	}
 	b.awaitFewer("orders", "reading", total)

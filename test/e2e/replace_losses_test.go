@@ -3,7 +3,6 @@ package e2e
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -17,15 +16,11 @@ import (
 const replaceAndSave = "mirror create --all --poll 200ms --replace --role " + proctest.SourceRole + " --save-diverged "
 
 // stderrOf requires a command to succeed, and returns its stderr.
-func (s *site) stderrOf(line string) string {
+func (s *mirrorSite) stderrOf(line string) string {
 	s.t.Helper()
-	var stderr strings.Builder
-	cmd := exec.CommandContext(s.t.Context(), program, append(strings.Fields(line), "--endpoint", s.Endpoint())...)
-	cmd.Env, cmd.Stderr = s.operator.Env, &stderr
-	if err := cmd.Run(); err != nil {
-		s.t.Fatalf("%s: %v: %s", line, err, &stderr)
-	}
-	return stderr.String()
+	outcome, err := s.Exec(s.t.Context(), append(strings.Fields(line), "--endpoint", s.Endpoint())...)
+	must(s.t, err)
+	return outcome.Stderr
 }
 
 func expectExported(t *testing.T, dir string, want int) {

@@ -17,9 +17,9 @@ import (
 const replaceOrders = "mirror create orders --replace --role " + proctest.SourceRole
 
 // operate runs a command that connects to the site's broker.
-func (s *site) operate(line string) string {
+func (s *mirrorSite) operate(line string) string {
 	s.t.Helper()
-	out, err := s.operator.Run(s.t.Context(), append(strings.Fields(line), "--broker", s.GRPC)...)
+	out, err := s.Operate(s.t.Context(), strings.Fields(line)...)
 	if err != nil {
 		return err.Error()
 	}
@@ -27,7 +27,7 @@ func (s *site) operate(line string) string {
 }
 
 // undoReplace undoes the replacement of a stream, and accepts the loss that the command names.
-func (s *site) undoReplace(name string) string {
+func (s *mirrorSite) undoReplace(name string) string {
 	s.t.Helper()
 	line := "stream undelete --undo-replace " + name
 	out := s.operate(line)
@@ -37,7 +37,7 @@ func (s *site) undoReplace(name string) string {
 	return out
 }
 
-func (s *site) scanLeases() string { return s.dynamo("Scan", `{"TableName":"app-orders"}`) }
+func (s *mirrorSite) scanLeases() string { return s.dynamo("Scan", `{"TableName":"app-orders"}`) }
 
 // sitesWithOrders returns two sites with different streams of the same name. Each has 10 records, which an application has read.
 func sitesWithOrders(t *testing.T, flags ...string) (a, b *failoverSite) {

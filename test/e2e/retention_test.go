@@ -8,7 +8,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 )
 
-func (s *site) expectRetention(name string, hours int32) {
+func (s *mirrorSite) expectRetention(name string, hours int32) {
 	s.t.Helper()
 	out, err := s.k.DescribeStreamSummary(s.t.Context(), &kinesis.DescribeStreamSummaryInput{StreamName: &name})
 	must(s.t, err)

@@ -436,7 +436,7 @@ func TestStreamRestoreLiftsNoProtectionUnasked(t *testing.T) {
 	b.operate("backup " + location)
 	must(t, lacks(b.operate(restore+" --as copy"), "withholds its records", "add --accept-loss policies", "!unfenced"))
 	b.run("stream delete orders --yes")
-	awaitRefusal := func(s *site, losses string) {
+	awaitRefusal := func(s *mirrorSite, losses string) {
 		proctest.Eventually(t, func() error { return lacks(s.operate(restore), "add --accept-loss "+losses) })
 	}
 	awaitRefusal(b, "policies,unfenced")

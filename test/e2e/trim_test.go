@@ -16,13 +16,13 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-func (s *site) trim(name string, before time.Time) {
+func (s *mirrorSite) trim(name string, before time.Time) {
 	s.t.Helper()
 	s.run(fmt.Sprint("stream trim ", name, " --yes --before ", before.UnixMilli()))
 }
 
-// countByTag returns how many readable records have each tag of site.put.
-func (s *site) countByTag(name string) map[string]int {
+// countByTag returns how many readable records have each tag of put.
+func (s *mirrorSite) countByTag(name string) map[string]int {
 	s.t.Helper()
 	counts := make(map[string]int)
 	for _, r := range history.MustReadAll(s.t, s.k, name) {
@@ -32,7 +32,7 @@ func (s *site) countByTag(name string) map[string]int {
 	return counts
 }
 
-func (s *site) expectTags(name, want string) {
+func (s *mirrorSite) expectTags(name, want string) {
 	s.t.Helper()
 	if got := fmt.Sprint(s.countByTag(name)); got != "map["+want+"]" {
 		s.t.Fatalf("%s has %s, want %s", name, got, want)
@@ -40,7 +40,7 @@ func (s *site) expectTags(name, want string) {
 }
 
 // putLarge puts records of 64 KiB into the shard with a hash key, each in its own batch.
-func (s *site) putLarge(name, hashKey, tag string, count int) {
+func (s *mirrorSite) putLarge(name, hashKey, tag string, count int) {
 	s.t.Helper()
 	for _, e := range batchOf(tag, 0, count, 64<<10) {
 		_, err := s.k.PutRecord(s.t.Context(), &kinesis.PutRecordInput{StreamName: &name, PartitionKey: e.PartitionKey, ExplicitHashKey: &hashKey, Data: e.Data})
@@ -48,7 +48,7 @@ func (s *site) putLarge(name, hashKey, tag string, count int) {
 	}
 }
 
-func (s *site) awaitFewer(name, tag string, than int) {
+func (s *mirrorSite) awaitFewer(name, tag string, than int) {
 	s.t.Helper()
 	proctest.Eventually(s.t, func() error {
 		if n := s.countByTag(name)[tag]; n >= than {
@@ -59,7 +59,7 @@ func (s *site) awaitFewer(name, tag string, than int) {
 }
 
 // awaitLimitCheck returns after the cluster has enforced its size limits, which it shows with a new stream.
-func (s *site) awaitLimitCheck() {
+func (s *mirrorSite) awaitLimitCheck() {
 	s.t.Helper()
 	name := fmt.Sprint("control", time.Now().UnixMilli())
 	s.run("stream create " + name + " --shards 1")
@@ -71,7 +71,7 @@ func (s *site) awaitLimitCheck() {
 }
 
 // trimPastASplit leaves shard 0 of a stream closed and empty.
-func (s *site) trimPastASplit(name string) (checkpoint string) {
+func (s *mirrorSite) trimPastASplit(name string) (checkpoint string) {
 	s.t.Helper()
 	checkpoint = *s.put(name, "old", 5)[0].SequenceNumber
 	proctest.Split(s.t, s.k, name, shard0, middleHash)
@@ -83,7 +83,7 @@ func (s *site) trimPastASplit(name string) (checkpoint string) {
 }
 
 // expectEmptyParent requires that each kind of reader gets from shard 0 to its two children.
-func (s *site) expectEmptyParent(name, checkpoint string) {
+func (s *mirrorSite) expectEmptyParent(name, checkpoint string) {
 	t := s.t
 	t.Helper()
 	described, err := s.k.DescribeStream(t.Context(), &kinesis.DescribeStreamInput{StreamName: &name})
@@ -119,10 +119,10 @@ func TestTrimKeepsLineage_I32(t *testing.T) {
 }
 
 // startEmpty gives the site a new data directory, and another release for its server and its commands.
-func (s *site) startEmpty(binary string) {
+func (s *mirrorSite) startEmpty(binary string) {
 	s.Kill(s.t)
 	s.Wipe(s.t)
-	s.Program, s.operator.Program = binary, binary
+	s.Cluster.Program = binary
 	cluster.Serve(s.t, s.Node)
 }
 
@@ -203,7 +203,7 @@ func TestOtherSitesKnowWhatATrimmedMirrorHadCopied_M1(t *testing.T) {
 	c := startMirrorSite(t, b.Endpoint())
 	a.run("stream create orders --shards 1")
 	last := *a.put("orders", "old", 10)[9].SequenceNumber
-	for _, m := range []*site{b.site, c} {
+	for _, m := range []*mirrorSite{b.mirrorSite, c} {
 		m.mirror("orders")
 		m.awaitRecords("orders", 10)
 	}
@@ -315,7 +315,7 @@ func TestPreviousReleaseAndItsTrims(t *testing.T) {
 	s.awaitRecords("replaced", 64)
 
 	s.Kill(t)
-	s.Program, s.operator.Program = program, program
+	s.Cluster.Program = program
 	cluster.Serve(t, s.Node)
 	s.expectEmptyParent("split", checkpoint)
 	s.awaitLimitCheck()

@@ -7,8 +7,6 @@ import (
 	"os"
 	"strings"
 	"time"
-
-	"github.com/aws/aws-sdk-go-v2/aws"
 )
 
 // An activity runs its rounds on a fixed schedule. It catches up after a delay, so that all windows get the same work.
@@ -71,7 +69,7 @@ func useSteady(c *client) {
 }
 
 func useStream(c *client) {
-	c.key.AccessKeyID = "TENANT"
+	c.api.AccessKey = "TENANT"
 	if c.round%3 == 0 {
 		c.createStream(c.name, m{"StreamModeDetails": m{"StreamMode": "ON_DEMAND"}})
 	} else {
@@ -80,7 +78,7 @@ func useStream(c *client) {
 		c.scale(c.name, 2)
 	}
 	c.refused("Quota exceeded", func() { c.change("IncreaseStreamRetentionPeriod", c.name, m{"RetentionPeriodHours": 72}) })
-	c.key.AccessKeyID = "ADMIN"
+	c.api.AccessKey = "ADMIN"
 	c.grant(arnOf(c.name), "GetRecords")
 	c.encrypt(c.name)
 	c.change("EnableEnhancedMonitoring", c.name, m{"ShardLevelMetrics": []string{"ALL"}})
@@ -159,8 +157,9 @@ func useSession(c *client) {
 	}
 	body := c.send(request{service: "sts", contentType: "application/x-www-form-urlencoded", body: []byte(form.Encode())})
 	c.must(xml.Unmarshal(body, &answer))
-	key := answer.Key
-	c.key = aws.Credentials{AccessKeyID: key.AccessKeyId, SecretAccessKey: key.SecretAccessKey, SessionToken: key.SessionToken}
+	c.api.AccessKey = answer.Key.AccessKeyId
+	c.api.SecretKey = answer.Key.SecretAccessKey
+	c.api.SessionToken = answer.Key.SessionToken
 	c.kinesis("PutRecord", m{"StreamName": "steady", "PartitionKey": c.name, "Data": encode(m{"mark": c.name})})
 	c.console("POST", "session", m{"proofHash": strings.Repeat("0", 64)})
 	c.refused("AccessDenied", func() { c.shards(c.name) })
@@ -179,11 +178,11 @@ func useConsole(c *client) {
 
 // backUp uses a new location, because a location keeps its backups for at least an hour.
 func backUp(c *client) {
-	args := []string{"backup", c.path(c.name), "--certs", c.path("certs/backup")}
+	args := []string{"backup", c.Path(c.name), "--certs", c.Path("certs/backup")}
 	c.cleanup(func() {
 		_, err := c.Operate(c.ctx, append(args, "--forget")...)
 		c.must(err)
-		c.must(os.RemoveAll(c.path(c.name)))
+		c.must(os.RemoveAll(c.Path(c.name)))
 	})
 	var made struct{ Records int }
 	c.put("history", 1)

@@ -32,7 +32,7 @@ func TestAging(t *testing.T) {
 	s := startSite(t, dayOf(length))
 	testkit.Must(t, s.visit(t.Context(), "lasting", 0, settle))
 
-	r := run{site: s, began: time.Now(), window: length / windows}
+	r := run{agingSite: s, began: time.Now(), window: length / windows}
 	tallies := make([]tally, len(activities))
 	var clients sync.WaitGroup
 	t.Cleanup(clients.Wait)
@@ -44,11 +44,11 @@ func TestAging(t *testing.T) {
 
 	r.report(t, samples, tallies)
 	r.checkBackground(t)
-	s.awaitHealthy(t)
+	s.AwaitHealthy()
 }
 
 type run struct {
-	*site
+	*agingSite
 	began  time.Time
 	window time.Duration
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -15,10 +14,8 @@ import (
 	"time"
 	"uuid"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
-	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
-
 	"shardstream/internal/wait"
+	"shardstream/test/harness/proctest"
 )
 
 const (
@@ -29,27 +26,22 @@ const (
 
 // client runs one round of an activity, on its own connections. After its first error, its methods do nothing.
 type client struct {
-	*site
+	*agingSite
 	ctx      context.Context
 	name     string // no other round has it
 	round    int
-	endpoint string
-	key      aws.Credentials
-	http     *http.Client
+	api      proctest.API
 	cleanups []func()
 	err      error
 }
 
 // visit runs work with a new client. The rounds take turns at the gateways, and with HTTP/1.1 and HTTP/2.
-func (s *site) visit(ctx context.Context, activity string, round int, work func(*client)) error {
+func (s *agingSite) visit(ctx context.Context, activity string, round int, work func(*client)) error {
 	ctx, endRound := context.WithCancel(ctx)
 	defer endRound()
 	transport := &http.Transport{DialContext: dialUntil(ctx), TLSClientConfig: s.tls.Clone(), ForceAttemptHTTP2: round%4 < 2}
-	c := &client{
-		site: s, name: fmt.Sprintf("%s-%06d", activity, round), round: round, endpoint: "https://" + s.gateways[round%2].API,
-		key:  aws.Credentials{AccessKeyID: "ADMIN", SecretAccessKey: secret},
-		http: &http.Client{Transport: transport},
-	}
+	c := &client{agingSite: s, name: fmt.Sprintf("%s-%06d", activity, round), round: round, api: s.Via(s.gateways[round%2]).API()}
+	c.api.HTTP = &http.Client{Transport: transport}
 	run := func(f func()) error {
 		ctx, cancel := context.WithTimeout(ctx, patience)
 		defer cancel()
@@ -104,21 +96,15 @@ type request struct {
 
 // open sends a signed request once. The caller must close the answer's body.
 func (c *client) open(r request) (*http.Response, error) {
-	out, err := http.NewRequestWithContext(c.ctx, cmp.Or(r.method, http.MethodPost), c.endpoint+"/"+r.path, bytes.NewReader(r.body))
-	if err != nil {
-		return nil, err
+	header := http.Header{
+		"Content-Type":          {cmp.Or(r.contentType, "application/json")},
+		"Amz-Sdk-Invocation-Id": {uuid.New().String()},
+		"Amz-Sdk-Request":       {"attempt=1; max=1"},
 	}
-	out.Header.Set("Content-Type", cmp.Or(r.contentType, "application/json"))
-	out.Header.Set("Amz-Sdk-Invocation-Id", uuid.New().String())
-	out.Header.Set("Amz-Sdk-Request", "attempt=1; max=1")
 	if r.target != "" {
-		out.Header.Set("X-Amz-Target", r.target)
+		header.Set("X-Amz-Target", r.target)
 	}
-	hash := fmt.Sprintf("%x", sha256.Sum256(r.body))
-	if err := v4.NewSigner().SignHTTP(c.ctx, c.key, out, hash, r.service, "us-east-1", time.Now()); err != nil {
-		return nil, err
-	}
-	return c.http.Do(out)
+	return c.api.Open(c.ctx, r.service, cmp.Or(r.method, http.MethodPost), "/"+r.path, header, r.body)
 }
 
 // send returns the body of the answer. It repeats the request while the cluster or the resource is busy.

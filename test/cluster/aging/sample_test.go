@@ -25,11 +25,11 @@ const liveHeap = "live heap, KiB"
 
 type sample map[gauge]float64
 
-func (s *site) sample(ctx context.Context) (sample, error) {
+func (s *agingSite) sample(ctx context.Context) (sample, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	all := make(sample)
-	all[gauge{"disk, KiB", "archive", "archive"}], all[gauge{"files and folders", "archive", "archive"}] = diskUse(s.path("archive"))
+	all[gauge{"disk, KiB", "archive", "archive"}], all[gauge{"files and folders", "archive", "archive"}] = diskUse(s.Path("archive"))
 	var mu sync.Mutex
 	nodes := s.Nodes()
 	errs := make([]error, len(nodes))
@@ -69,7 +69,7 @@ func sampleProcess(ctx context.Context, n *cluster.Node, note func(string, float
 	return errors.Join(errs...)
 }
 
-func (s *site) sampleStorage(ctx context.Context, n *cluster.Node, note func(string, float64)) error {
+func (s *agingSite) sampleStorage(ctx context.Context, n *cluster.Node, note func(string, float64)) error {
 	kib, entries := diskUse(n.Dir)
 	note("disk, KiB", kib)
 	note("files and folders", entries)
@@ -110,7 +110,7 @@ func eachFile(dir string, visit func(path string, info fs.FileInfo)) {
 }
 
 // keepProfiles writes what explains a growth to files whose names begin with prefix.
-func (s *site) keepProfiles(ctx context.Context, prefix string) (err error) {
+func (s *agingSite) keepProfiles(ctx context.Context, prefix string) (err error) {
 	for _, n := range s.Nodes() {
 		keep := func(name, content string) {
 			err = errors.Join(err, os.WriteFile(prefix+"-"+n.Name+"-"+name, []byte(content), 0o644))

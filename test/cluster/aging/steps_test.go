@@ -181,7 +181,7 @@ func (c *client) awaitHandled() {
 }
 
 func (c *client) createChannel(stream, bucket string) {
-	c.must(os.Mkdir(c.path("buckets", bucket), 0o700))
+	c.must(os.Mkdir(c.Path("buckets", bucket), 0o700))
 	bucketARN := "arn:aws:s3:::" + bucket
 	arn := text(c.kinesis("CreateChannel", m{
 		"ChannelName": c.name, "ServiceExecutionRoleARN": roleARN + "lake",
@@ -199,7 +199,7 @@ func (c *client) createChannel(stream, bucket string) {
 // awaitDelivered deletes the objects with records that it has read.
 func (c *client) awaitDelivered(bucket string) {
 	c.await("an object in "+bucket, func() (found bool) {
-		eachFile(c.path("buckets", bucket), func(path string, _ fs.FileInfo) {
+		eachFile(c.Path("buckets", bucket), func(path string, _ fs.FileInfo) {
 			if content, _ := os.ReadFile(path); bytes.HasPrefix(content, []byte(`{"mark"`)) {
 				found = found || bytes.Contains(content, []byte(c.name))
 				c.must(os.Remove(path))

@@ -14,16 +14,16 @@ import (
 )
 
 // text returns the data of all records of a stream.
-func (s *site) text(stream string) string {
+func (s *securedSite) text(stream string) string {
 	var all strings.Builder
-	for _, r := range history.MustReadAll(s.t, proctest.Retrying(s.k), stream) {
+	for _, r := range history.MustReadAll(s.t, proctest.Retrying(s.Client()), stream) {
 		all.WriteString(r.Value)
 	}
 	return all.String()
 }
 
 // stored returns how often a site has each record of the streams.
-func (w *world) stored(s *site, streams ...stream) map[record]int {
+func (w *world) stored(s *securedSite, streams ...stream) map[record]int {
 	counts := map[record]int{}
 	for _, st := range streams {
 		for _, r := range recordsIn(s.text(st.name)) {
@@ -34,7 +34,7 @@ func (w *world) stored(s *site, streams ...stream) map[record]int {
 }
 
 // awaitStored waits until the streams of a site have exactly the wanted records.
-func (w *world) awaitStored(s *site, want map[record]int, streams ...stream) {
+func (w *world) awaitStored(s *securedSite, want map[record]int, streams ...stream) {
 	w.t.Helper()
 	proctest.Eventually(w.t, func() error {
 		if got := w.stored(s, streams...); !maps.Equal(got, want) {
@@ -67,7 +67,7 @@ func (w *world) exported(pattern string) map[record]int {
 func (r record) isDue() bool { return r.Status == paid || r.Consumer != byMapping }
 
 // awaitProcessed waits until the consumers of either site have processed all that one site has.
-func (w *world) awaitProcessed(s *site) {
+func (w *world) awaitProcessed(s *securedSite) {
 	w.t.Helper()
 	stored := w.stored(s, w.streams...)
 	proctest.Eventually(w.t, func() error {
@@ -123,13 +123,13 @@ func (w *world) checkOnce(p phase, kinds ...consumer) {
 	history.Report(w.t, "duplicates", violations)
 }
 
-func (w *world) checkIdle(s *site) {
+func (w *world) checkIdle(s *securedSite) {
 	if batches := w.handlers[s].batches.Load(); batches > 0 {
 		w.t.Errorf("%s has delivered %d batches before its promotion", s.name, batches)
 	}
 }
 
-func (w *world) checkRejectsPuts(s *site) {
+func (w *world) checkRejectsPuts(s *securedSite) {
 	for _, st := range w.streams {
 		proctest.Eventually(w.t, func() error {
 			if err := w.put(s, st, switching, paid); !strings.Contains(fmt.Sprint(err), "is fenced") {
@@ -140,14 +140,14 @@ func (w *world) checkRejectsPuts(s *site) {
 	}
 }
 
-func (w *world) checkSettings(s *site) {
+func (w *world) checkSettings(s *securedSite) {
 	for _, want := range w.streams {
 		var described struct {
 			Protected bool
 			MaxBytes  int64
 		}
 		must(w.t, json.Unmarshal([]byte(w.runAt(s, "stream describe --json "+want.name)), &described))
-		encrypted := proctest.AwaitActive(w.t, s.k, want.name).KeyId != nil
+		encrypted := proctest.AwaitActive(w.t, s.Client(), want.name).KeyId != nil
 		if got := (stream{want.name, want.consumer, encrypted, described.MaxBytes == 4<<20, described.Protected}); got != want {
 			w.t.Errorf("%s has %+v, want %+v", s.name, got, want)
 		}
@@ -155,7 +155,7 @@ func (w *world) checkSettings(s *site) {
 }
 
 // checkAuditLog requires that a site still writes to its own audit stream.
-func (w *world) checkAuditLog(s *site) {
+func (w *world) checkAuditLog(s *securedSite) {
 	name := rand.Text()
 	_ = s.callKinesis("DeleteStream", object{"StreamName": name}, nil) // the failure is audited too
 	proctest.Eventually(w.t, func() error {

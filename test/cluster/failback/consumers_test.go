@@ -56,7 +56,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // startApplications starts the consumers that run outside a site. They retry after each error.
-func (w *world) startApplications(s *site) (stop func()) {
+func (w *world) startApplications(s *securedSite) (stop func()) {
 	var stops []func()
 	if withJava {
 		stops = w.startJava(s)
@@ -78,7 +78,7 @@ func (w *world) startApplications(s *site) (stop func()) {
 	}
 }
 
-func (w *world) drainQueue(s *site, arn string) error {
+func (w *world) drainQueue(s *securedSite, arn string) error {
 	const limit = 10
 	for {
 		var received struct {
@@ -120,7 +120,7 @@ func (st stream) leaseLayout() leaseLayout {
 	return leaseLayout{"app-" + st.name, "leaseKey", "", "checkpoint"}
 }
 
-func (s *site) createLeaseTable(l leaseLayout) error {
+func (s *securedSite) createLeaseTable(l leaseLayout) error {
 	err := s.callDynamoDB("CreateTable", object{
 		"TableName": l.table, "BillingMode": "PAY_PER_REQUEST",
 		"KeySchema":            []object{{"AttributeName": l.key, "KeyType": "HASH"}},
@@ -133,7 +133,7 @@ func (s *site) createLeaseTable(l leaseLayout) error {
 }
 
 // readFromCheckpoints stands in for the KCL and Spring where Java is not installed.
-func (w *world) readFromCheckpoints(s *site, st stream) error {
+func (w *world) readFromCheckpoints(s *securedSite, st stream) error {
 	l := st.leaseLayout()
 	for _, shard := range []string{"shardId-000000000000", "shardId-000000000001"} {
 		lease := item{l.key: {l.keyPrefix + shard}}
@@ -145,7 +145,7 @@ func (w *world) readFromCheckpoints(s *site, st stream) error {
 		if checkpoint := stored.Item[l.checkpoint].S; checkpoint != "" {
 			from.ShardIteratorType, from.StartingSequenceNumber = types.ShardIteratorTypeAfterSequenceNumber, &checkpoint
 		}
-		reads, err := history.ReadShard(w.t.Context(), s.k, from)
+		reads, err := history.ReadShard(w.t.Context(), s.Client(), from)
 		for _, r := range reads {
 			w.process(r.Value)
 			lease[l.checkpoint] = struct{ S string }{r.SequenceNumber}

@@ -32,7 +32,7 @@ func (h holdings) covers(earlier holdings) error {
 }
 
 // awaitHoldings waits until a site has at least its earlier holdings, and returns what it has.
-func (w *world) awaitHoldings(s *site, earlier holdings) (h holdings) {
+func (w *world) awaitHoldings(s *securedSite, earlier holdings) (h holdings) {
 	w.t.Helper()
 	proctest.Eventually(w.t, func() error {
 		h = holdings{map[history.Read]bool{}, map[string]string{}}
@@ -50,7 +50,7 @@ func (w *world) awaitHoldings(s *site, earlier holdings) (h holdings) {
 
 // awaitMappingCheckpoints waits until the mappings have checkpointed the records of a phase. The handler counts a record
 // before it responds, so a site that is killed earlier rightly delivers the record again.
-func (w *world) awaitMappingCheckpoints(s *site, p phase) {
+func (w *world) awaitMappingCheckpoints(s *securedSite, p phase) {
 	w.t.Helper()
 	proctest.Eventually(w.t, func() error {
 		h := w.awaitHoldings(s, holdings{})
@@ -69,8 +69,8 @@ func (w *world) awaitMappingCheckpoints(s *site, p phase) {
 func checkpointKey(kind, stream, shard string) string { return kind + " of " + stream + " in " + shard }
 
 // addStream adds a stream's records, and the last record that each of its mappings, queues and channels has finished.
-func (h holdings) addStream(s *site, name string) error {
-	reads, err := history.ReadAll(s.t.Context(), s.k, name)
+func (h holdings) addStream(s *securedSite, name string) error {
+	reads, err := history.ReadAll(s.t.Context(), s.Client(), name)
 	if proctest.Code(err) == "ResourceNotFoundException" {
 		return nil
 	}
@@ -90,7 +90,7 @@ func (h holdings) addStream(s *site, name string) error {
 }
 
 // addTables adds the checkpoints of the lease tables.
-func (h holdings) addTables(s *site) error {
+func (h holdings) addTables(s *securedSite) error {
 	var list struct{ TableNames []string }
 	err := s.callDynamoDB("ListTables", object{}, &list)
 	for _, table := range list.TableNames {

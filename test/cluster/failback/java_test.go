@@ -13,12 +13,12 @@ import (
 var withJava = os.Getenv("SHARDSTREAM_CLIENTS") != ""
 
 // startJava starts KCL 2 for one stream, one application of KCL 3 for the KCL's other streams, and one of Spring.
-func (w *world) startJava(s *site) (stops []func()) {
-	trust := proctest.TrustStore(w.t, s.caFile())
+func (w *world) startJava(s *securedSite) (stops []func()) {
+	trust := proctest.TrustStore(w.t, s.CAFile)
 	start := func(module, class string, streams []string, options ...string) (stop func()) {
 		line := proctest.Java(module, class, append(options, trust...)...)
 		cmd := exec.Command(line[0], line[1:]...)
-		cmd.Env = proctest.ClientEnv(adminKey, s.secret(), "ENDPOINT="+s.endpoint(), "DYNAMODB="+s.endpoint(),
+		cmd.Env = proctest.ClientEnv(adminKey, s.secret(), "ENDPOINT="+s.Endpoint(), "DYNAMODB="+s.Endpoint(),
 			"STREAM="+strings.Join(streams, ","), "COPY="+springOutput, "RETRIEVAL=polling", "APPLICATION="+module, "WORKER="+s.name)
 		cmd.Stdout = proctest.EachLine(w.process)
 		_, err := cmd.StdinPipe() // the program runs while it is open

@@ -22,7 +22,7 @@ func TestKillDuringEachStep_M10(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t, 1, 2*len(consumers))
-			k := killer{w, []*site{w.a, w.b}[i], rand.New(rand.NewPCG(seed, uint64(i))), map[*site]holdings{}}
+			k := killer{w, []*securedSite{w.a, w.b}[i], rand.New(rand.NewPCG(seed, uint64(i))), map[*securedSite]holdings{}}
 			w.followPage(k.step)
 		})
 	}
@@ -31,9 +31,9 @@ func TestKillDuringEachStep_M10(t *testing.T) {
 // killer runs the steps of the procedure while a site keeps failing.
 type killer struct {
 	*world
-	victim *site
+	victim *securedSite
 	random *rand.Rand
-	had    map[*site]holdings // before the current step, or when the site last had a gateway
+	had    map[*securedSite]holdings // before the current step, or when the site last had a gateway
 }
 
 // step kills the victim ever later in a command, until the command succeeds first. It then repeats the command with both sites up.
@@ -42,8 +42,8 @@ func (k killer) step(line string) {
 	if strings.Contains(line, "--profile "+k.b.name) {
 		target = k.b
 	}
-	for _, s := range []*site{k.a, k.b} {
-		if s.gateway.Running() {
+	for _, s := range []*securedSite{k.a, k.b} {
+		if s.Gateway.Running() {
 			k.had[s] = k.awaitHoldings(s, k.had[s])
 		}
 	}
@@ -56,7 +56,7 @@ func (k killer) step(line string) {
 		if replaces && survivor == target {
 			k.undoReplacements(survivor)
 		}
-		if survivor.gateway.Running() { // otherwise the next step checks it
+		if survivor.Gateway.Running() { // otherwise the next step checks it
 			k.awaitHoldings(survivor, k.had[survivor])
 		}
 		cluster.Serve(k.t, killed...)
@@ -83,7 +83,7 @@ type killPoint struct {
 }
 
 // killDuring starts a command, kills the victim at a point or after the command, and moves that point later.
-func (k killer) killDuring(line string, target *site, at *killPoint) (killed []*cluster.Node, succeeded bool) {
+func (k killer) killDuring(line string, target *securedSite, at *killPoint) (killed []*cluster.Node, succeeded bool) {
 	before, began := len(target.mirrors()), time.Now()
 	ctx, interrupt := context.WithCancel(k.t.Context())
 	defer interrupt()
@@ -111,7 +111,7 @@ func (k killer) killDuring(line string, target *site, at *killPoint) (killed []*
 }
 
 // mirrors returns the names of a site's mirrors, or nothing if it has no gateway.
-func (s *site) mirrors() (names []string) {
+func (s *securedSite) mirrors() (names []string) {
 	var list struct{ Mirrors []struct{ Stream string } }
 	_ = s.getConsole("mirrors", &list)
 	for _, m := range list.Mirrors {
@@ -121,7 +121,7 @@ func (s *site) mirrors() (names []string) {
 }
 
 // undoReplacements brings the replaced streams back with the page's command. They stay fenced, so the step can be repeated.
-func (k killer) undoReplacements(s *site) {
+func (k killer) undoReplacements(s *securedSite) {
 	example := k.page.commands(k.t, "Undo a replacement", 3)[0]
 	for _, name := range s.mirrors() {
 		k.run(strings.NewReplacer("orders", name, "site-a", s.name).Replace(example) + " --yes --accept-loss hidden")

@@ -67,7 +67,7 @@ type ledger struct {
 }
 
 // put makes one attempt to put a record of each status.
-func (l *ledger) put(s *site, to stream, p phase, statuses ...status) error {
+func (l *ledger) put(s *securedSite, to stream, p phase, statuses ...status) error {
 	var records []record
 	var entries []types.PutRecordsRequestEntry
 	l.mu.Lock()
@@ -80,7 +80,7 @@ func (l *ledger) put(s *site, to stream, p phase, statuses ...status) error {
 	}
 	l.mu.Unlock()
 
-	out, err := s.k.PutRecords(s.t.Context(), &kinesis.PutRecordsInput{StreamName: &to.name, Records: entries})
+	out, err := s.Client().PutRecords(s.t.Context(), &kinesis.PutRecordsInput{StreamName: &to.name, Records: entries})
 	if err != nil {
 		return err
 	}

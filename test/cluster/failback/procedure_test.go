@@ -127,7 +127,7 @@ func (w *world) followPage(step func(line string)) {
 	stopProducers = w.startProducers(b, switching)
 	cluster.Serve(t, a.Brokers...)
 	step(failback[0])
-	cluster.Serve(t, a.gateway)
+	cluster.Serve(t, a.Gateway)
 	w.checkRejectsPuts(a)
 	step(failback[1])
 	w.retry(failback[2])
@@ -146,7 +146,7 @@ func (w *world) followPage(step func(line string)) {
 	w.checkOnce(early, byMapping, byChannel, byKCL, bySpring)
 	w.checkOnce(outage, byMapping, byChannel, byKCL, bySpring)
 	w.retry(w.page.commands(t, "Run a failover drill", 1)[0])
-	for _, s := range []*site{a, b} {
+	for _, s := range []*securedSite{a, b} {
 		w.checkSettings(s)
 		w.checkAuditLog(s)
 	}
@@ -184,17 +184,17 @@ func (w *world) makeDeadLetters() {
 // loseSiteA kills site A while each stream has records that site B has not copied, and each mapping has a backlog.
 func (w *world) loseSiteA() {
 	function := w.handlers[w.a]
-	must(w.t, w.b.gateway.Terminate(w.t.Context()))
+	must(w.t, w.b.Gateway.Terminate(w.t.Context()))
 	function.unavailable.Store(true)
 	w.putToEach(w.a, protected)
 	w.a.kill()
-	cluster.Serve(w.t, w.b.gateway)
+	cluster.Serve(w.t, w.b.Gateway)
 	function.batches.Store(0)
 	function.unavailable.Store(false)
 }
 
 // changeStreams makes the changes that a failback must carry to the other site: new shards, and a new setting.
-func (w *world) changeStreams(s *site) {
+func (w *world) changeStreams(s *securedSite) {
 	for _, st := range w.streams[:3] {
 		w.runAt(s, "stream split "+st.name+" 0")
 	}
@@ -203,14 +203,14 @@ func (w *world) changeStreams(s *site) {
 }
 
 // exceedSizeLimit makes a site delete the oldest records of a stream, which the other site still has.
-func (w *world) exceedSizeLimit(s *site, st stream) {
+func (w *world) exceedSizeLimit(s *securedSite, st stream) {
 	filler := make([]byte, 256<<10)
 	proctest.Eventually(w.t, func() error {
 		if stored := w.stored(s, st); len(stored) == 0 {
 			return nil
 		}
 		rand.Read(filler)
-		_, err := s.k.PutRecord(w.t.Context(), &kinesis.PutRecordInput{StreamName: &st.name, PartitionKey: new(rand.Text()), Data: filler})
+		_, err := s.Client().PutRecord(w.t.Context(), &kinesis.PutRecordInput{StreamName: &st.name, PartitionKey: new(rand.Text()), Data: filler})
 		must(w.t, err)
 		return fmt.Errorf("%s still has its old records", st.name)
 	})

@@ -35,8 +35,8 @@ type world struct {
 	*ledger
 	t        *testing.T
 	page     page
-	a, b     *site
-	handlers map[*site]*handler
+	a, b     *securedSite
+	handlers map[*securedSite]*handler
 	streams  []stream
 	workDir  string   // of the shell
 	env      []string // of the shell
@@ -48,24 +48,27 @@ type world struct {
 // newWorld starts both sites. Only site A has streams.
 func newWorld(t *testing.T, brokers, streams int) *world {
 	w := &world{
-		t: t, page: currentPage, a: newSite(t, "site-a", brokers), b: newSite(t, "site-b", brokers), handlers: map[*site]*handler{}, workDir: t.TempDir(),
+		t: t, page: currentPage, a: newSite(t, "site-a", brokers), b: newSite(t, "site-b", brokers), handlers: map[*securedSite]*handler{}, workDir: t.TempDir(),
 		ledger: &ledger{bucket: filepath.Join(t.TempDir(), "lake"), numbers: map[record]string{}, processed: map[record]int{}},
 	}
 	bin := t.TempDir()
 	must(t, os.Mkdir(w.bucket, 0o700), os.Symlink(program, filepath.Join(bin, "shardstream")))
-	w.env = proctest.ClientEnv("", "", "AWS_CONFIG_FILE="+writeFile(t, w.a.profile()+w.b.profile()), "PATH="+bin+":"+os.Getenv("PATH"))
+	awsConfig := filepath.Join(t.TempDir(), "config")
+	must(t, os.WriteFile(awsConfig, []byte(w.a.profile()+w.b.profile()), 0o600))
+	w.env = proctest.ClientEnv("", "", "AWS_CONFIG_FILE="+awsConfig, "PATH="+bin+":"+os.Getenv("PATH"))
 
 	lakeRole := fmt.Sprintf(`  - {arn: "arn:aws:iam::000000000000:role/lake", endpoint: "file://%s", buckets: [lake]}`, filepath.Dir(w.bucket))
-	for _, s := range []*site{w.a, w.b} {
+	for _, s := range []*securedSite{w.a, w.b} {
 		w.handlers[s] = &handler{ledger: w.ledger}
 		function := httptest.NewServer(w.handlers[s])
 		t.Cleanup(function.Close)
-		s.GatewayFlags = []string{"--function", "charge=http+" + function.URL, "--delivery-roles", writeFile(t, w.other(s).rolesFile()+lakeRole)}
+		s.GatewayFlags = append(s.GatewayFlags, "--function", "charge=http+"+function.URL)
+		s.UseRoles(w.other(s).rolesFile() + lakeRole)
 	}
 	cluster.Serve(t, append(w.a.Nodes(), w.b.Nodes()...)...)
 
-	proctest.CreateStream(t, w.a.k, failureStream, 1)
-	proctest.CreateStream(t, w.a.k, springOutput, 1)
+	proctest.CreateStream(t, w.a.Client(), failureStream, 1)
+	proctest.CreateStream(t, w.a.Client(), springOutput, 1)
 	for i := range streams {
 		st := stream{fmt.Sprint("stream-", i), consumers[i%len(consumers)], i%2 == 0, i%3 == 0, i%7 < 2}
 		if i == 0 {
@@ -79,7 +82,7 @@ func newWorld(t *testing.T, brokers, streams int) *world {
 	return w
 }
 
-func (w *world) other(s *site) *site {
+func (w *world) other(s *securedSite) *securedSite {
 	if s == w.a {
 		return w.b
 	}
@@ -138,7 +141,7 @@ func (w *world) run(line string) string {
 	return out
 }
 
-func (w *world) runAt(s *site, arguments string) string {
+func (w *world) runAt(s *securedSite, arguments string) string {
 	w.t.Helper()
 	return w.run("shardstream " + arguments + " --profile " + s.name)
 }
@@ -153,14 +156,14 @@ func (w *world) retry(line string) {
 }
 
 // putToEach puts a few records into each stream.
-func (w *world) putToEach(s *site, p phase) {
+func (w *world) putToEach(s *securedSite, p phase) {
 	for _, st := range w.streams {
 		proctest.Eventually(w.t, func() error { return w.put(s, st, p, paid, paid, paid, paid, paid, cancelled) })
 	}
 }
 
 // startProducers keeps putting records into each stream, even while the site is down or fenced.
-func (w *world) startProducers(s *site, p phase) (stop func()) {
+func (w *world) startProducers(s *securedSite, p phase) (stop func()) {
 	return repeat(w.t, func() {
 		for _, st := range w.streams {
 			_ = w.put(s, st, p, paid, cancelled) // the ledger has only acknowledged records

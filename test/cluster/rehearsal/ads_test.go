@@ -28,7 +28,7 @@ const (
 
 // ads is the careless tenant's wide stream of large records. It takes most of the disks.
 type ads struct {
-	*site
+	*deployment
 	*producer
 	log        *logbook
 	api, batch *kinesis.Client
@@ -39,12 +39,12 @@ type ads struct {
 }
 
 // openAds loads the backlog with a key that has no quota.
-func openAds(s *site, log *logbook) *ads {
-	a := &ads{site: s, log: log}
-	a.api = s.client(s.endpoint(), s.links.Clients, keyOf("ADS"))
-	a.batch = s.client(s.endpoint(), s.batchHost, keyOf("ADS"))
+func openAds(s *deployment, log *logbook) *ads {
+	a := &ads{deployment: s, log: log}
+	a.api = s.client(s.Endpoint(), s.links.Clients, keyOf("ADS"))
+	a.batch = s.client(s.Endpoint(), s.batchHost, keyOf("ADS"))
 	a.producer = newProducer(s.t, a.api, "ads-logs", logShards)
-	admin := s.client(s.endpoint(), s.links.Clients, keyOf("ADMIN"))
+	admin := s.client(s.Endpoint(), s.links.Clients, keyOf("ADMIN"))
 	const perRequest = 128
 	for range backlog / logRecord / perRequest {
 		testkit.Must(s.t, a.put(s.t.Context(), admin, incompressible(perRequest, logRecord)...))

@@ -24,12 +24,12 @@ import (
 // An application is a stream with the writers and consumers of the chaos test.
 type application struct {
 	*load.Load
-	site *site
-	cfg  load.Config
+	deployment *deployment
+	cfg        load.Config
 }
 
-func startApplication(s *site, watcher *verdict.Watcher, cfg load.Config) *application {
-	cfg.Endpoints, cfg.HTTP = []string{s.endpoint()}, s.https(s.links.Clients)
+func startApplication(s *deployment, watcher *verdict.Watcher, cfg load.Config) *application {
+	cfg.Endpoints, cfg.HTTP = []string{s.Endpoint()}, s.https(s.links.Clients)
 	cfg.HTTP.Timeout = 30 * time.Second
 	cfg.Shards, cfg.Writers = 3, 2
 	cfg.Slowdown, cfg.Probe = 25, 2*time.Second
@@ -56,14 +56,14 @@ func (a *application) keepResharding(ctx context.Context) {
 	rnd := rand.New(rand.NewPCG(a.cfg.Seed, 0))
 	every(ctx, 70*time.Second, func(int) {
 		if err := a.Reshard(ctx, rnd, 2, 5); err != nil && ctx.Err() == nil {
-			a.site.t.Logf("a reshard of %s failed: %v", a.cfg.Stream, err)
+			a.deployment.t.Logf("a reshard of %s failed: %v", a.cfg.Stream, err)
 		}
 	})
 }
 
 // finish lets all consumers reach the end, and returns what they got.
 func (a *application) finish() *judge.History {
-	t := a.site.t
+	t := a.deployment.t
 	ctx, cancel := context.WithTimeout(t.Context(), proctest.MaxWait)
 	defer cancel()
 	testkit.Must(t, a.Finish(ctx))
@@ -72,7 +72,7 @@ func (a *application) finish() *judge.History {
 	a.Stop()
 	h := a.History()
 	for _, m := range a.Mappings {
-		seen, err := m.Finish(ctx, func() (string, error) { return a.site.Operate(ctx, "consumers", "describe", m.UUID, "--json") })
+		seen, err := m.Finish(ctx, func() (string, error) { return a.deployment.Operate(ctx, "consumers", "describe", m.UUID, "--json") })
 		testkit.Must(t, err)
 		seen.Unsafe = []judge.Span{{To: math.MaxInt64}} // unplanned faults may repeat calls
 		h.Mappings = append(h.Mappings, seen)
@@ -92,7 +92,7 @@ func (a *application) checkRecords() {
 	if text := judge.CheckLeases(a.LeaseOps(), time.Minute); text != "" {
 		wrong = append(wrong, text)
 	}
-	history.Report(a.site.t, a.cfg.Stream, wrong)
+	history.Report(a.deployment.t, a.cfg.Stream, wrong)
 	_, acknowledged, _ := a.Counts()
-	a.site.t.Logf("%s: %d records acknowledged, %d violations", a.cfg.Stream, acknowledged, len(wrong))
+	a.deployment.t.Logf("%s: %d records acknowledged, %d violations", a.cfg.Stream, acknowledged, len(wrong))
 }

@@ -25,7 +25,7 @@ const (
 
 // mountSlowDisk puts a file system whose syncs can be delayed on top of a broker's disk. That file system takes over the size
 // limit, because its backing directory keeps deleted files until their directory is synced.
-func (s *site) mountSlowDisk(n *cluster.Node) {
+func (s *deployment) mountSlowDisk(n *cluster.Node) {
 	backing := n.Dir + "-backing"
 	testkit.Must(s.t, errors.Join(n.ResizeDisk(16*diskSize), os.Mkdir(n.Dir, 0o700), os.Mkdir(backing, 0o700)))
 	var err error
@@ -36,7 +36,7 @@ func (s *site) mountSlowDisk(n *cluster.Node) {
 	s.onSlowDisk = n
 }
 
-func (s *site) resizeDisk(n *cluster.Node, bytes int64) error {
+func (s *deployment) resizeDisk(n *cluster.Node, bytes int64) error {
 	if n != s.onSlowDisk {
 		return n.ResizeDisk(bytes)
 	}

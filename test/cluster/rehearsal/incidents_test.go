@@ -21,7 +21,7 @@ type incident func(context.Context) error
 
 // week has the targets of the incidents.
 type week struct {
-	*site
+	*deployment
 	schedule schedule
 	log      *logbook
 	shop     *shop
@@ -126,14 +126,14 @@ func (w week) rotateKeys(ctx context.Context) error {
 		return func() error { return w.distribute(patient, file, change) }
 	}
 	rotateCA := func(step string) func() error {
-		return edit("certs", command("certs", "rotate", step, "--yes", "--dir", w.path("certs")))
+		return edit("certs", command("certs", "rotate", step, "--yes", "--dir", w.Path("certs")))
 	}
 	for _, step := range []func() error{
 		edit("keys.yaml", func() error { return w.writeKeys("SHOP1", "SHOP2") }),
 		func() error { w.shop.key.id.Store(new("SHOP2")); return nil },
 		rotateCA("add"),
 		rotateCA("use"),
-		command("keyring", "rotate", w.path("keyring.yaml"), "alias/aws/kinesis"),
+		command("keyring", "rotate", w.Path("keyring.yaml"), "alias/aws/kinesis"),
 		command("stream", "encryption", orders, "on"),
 		rotateCA("retire"),
 		edit("keys.yaml", func() error { return w.writeKeys("SHOP2") }),

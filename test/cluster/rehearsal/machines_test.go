@@ -35,7 +35,7 @@ func (m *machines) isDark(n *cluster.Node) bool { return n.Zone != "" && n.Zone 
 
 // change edits the state, and makes links and processes match it. The links go first, so that a process that loses
 // power can't close its connections.
-func (s *site) change(edit func(*machines)) error {
+func (s *deployment) change(edit func(*machines)) error {
 	m := &s.machines
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -54,7 +54,7 @@ func (s *site) change(edit func(*machines)) error {
 	return nil
 }
 
-func (s *site) shapeLinks() {
+func (s *deployment) shapeLinks() {
 	m := &s.machines
 	isCut := func(n *cluster.Node) bool { return m.isDark(n) || n == s.store && m.storeCut }
 	for a, from := range s.links.Hosts {
@@ -82,7 +82,7 @@ func (s *site) shapeLinks() {
 }
 
 // running returns the current process of each server that has power.
-func (s *site) running() map[*cluster.Node]*proctest.Process {
+func (s *deployment) running() map[*cluster.Node]*proctest.Process {
 	s.machines.mu.Lock()
 	defer s.machines.mu.Unlock()
 	all := make(map[*cluster.Node]*proctest.Process)
@@ -95,7 +95,7 @@ func (s *site) running() map[*cluster.Node]*proctest.Process {
 }
 
 // checkProcesses fails the test if a server has ended by itself, and records the peaks of memory. The caller holds the lock.
-func (s *site) checkProcesses() {
+func (s *deployment) checkProcesses() {
 	m := &s.machines
 	for _, n := range m.inService {
 		if m.isDark(n) {
@@ -109,7 +109,7 @@ func (s *site) checkProcesses() {
 	}
 }
 
-func (s *site) checkMemory() {
+func (s *deployment) checkMemory() {
 	m := &s.machines
 	m.mu.Lock()
 	defer m.mu.Unlock()

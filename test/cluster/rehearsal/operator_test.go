@@ -28,7 +28,7 @@ var (
 
 // The operator knows only what `cluster status` says at the two sites.
 type operator struct {
-	*site
+	*deployment
 	log      *logbook
 	since    map[string]time.Time // of each current finding, by its text without figures
 	enlarged map[string]int64     // additional bytes, by broker
@@ -103,7 +103,7 @@ func (o *operator) enlarge(broker string) bool {
 }
 
 // watch starts the checker of outages and alerts.
-func (s *site) watch() *verdict.Watcher {
+func (s *deployment) watch() *verdict.Watcher {
 	jobs := map[cluster.Role]string{cluster.Broker: verdict.BrokerJob, cluster.Gateway: verdict.GatewayJob}
 	w := verdict.Watch(s.t.Context(), verdict.Cluster{
 		Rules: verdict.RulesFor(s.t, "../../.."), HTTP: s.HTTP,

@@ -35,14 +35,14 @@ func TestRehearsal(t *testing.T) {
 		}
 	}
 	t.Logf("seed %d: %+v", seed, plan)
-	s, log := startSite(t, plan.slowDisk), newLogbook()
-	w := week{site: s, schedule: plan, log: log, ads: openAds(s, log), shop: openShop(s, log)}
+	s, log := startDeployment(t, plan.slowDisk), newLogbook()
+	w := week{deployment: s, schedule: plan, log: log, ads: openAds(s, log), shop: openShop(s, log)}
 	views, watcher := openViews(s, log, w.shop.key), s.watch()
 	events := startApplication(s, watcher, load.Config{
 		Stream: "shop-events", Key: w.shop.key, Seed: seed, Style: load.Style{Queue: true, Leases: true, Mappings: true},
 	})
 	clicks := startApplication(s, watcher, load.Config{Stream: "ads-clicks", Key: keyOf("ADS"), Seed: seed + 1})
-	stopOperator := background(t, (&operator{site: s, log: log}).work)
+	stopOperator := background(t, (&operator{deployment: s, log: log}).work)
 	stopTraffic := background(t, w.shop.takeOrders, w.shop.watchMirror, w.ads.shipLogs, views.write,
 		views.keepResharding, events.keepResharding, clicks.keepResharding)
 

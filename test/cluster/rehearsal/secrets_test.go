@@ -4,8 +4,6 @@ package rehearsal
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"fmt"
 	"net/http"
 	"strings"
@@ -55,30 +53,31 @@ keys:
 )
 
 // createSecrets gives the proxy a CA of its own, as a public one would be.
-func (s *site) createSecrets() {
-	proctest.Setup(s.t, s.Program, s.Dir, "127.0.0.1")
-	s.mustRun("keyring", "init", s.path("keyring.yaml"))
-	s.mustRun("certs", "init", "--dir", s.path("public"))
-	s.mustRun("certs", "issue", "gateway", "gateway", "--dir", s.path("public"), "--host", s.links.Hosts[s.proxy].Address)
-	testkit.Must(s.t, s.write("proxy.pem", s.read(s.path("public/gateway/tls.crt"))+s.read(s.path("public/gateway/tls.key"))))
+func (s *deployment) createSecrets() {
+	s.UseCerts()
+	s.CAFile = s.Path("public/ca.crt")
+	s.MustRun("keyring", "init", s.Path("keyring.yaml"))
+	s.MustRun("certs", "init", "--dir", s.Path("public"))
+	s.MustRun("certs", "issue", "gateway", "gateway", "--dir", s.Path("public"), "--host", s.links.Hosts[s.Gateway].Address)
+	testkit.Must(s.t, s.WriteFile("proxy.pem", s.ReadFile("public/gateway/tls.crt")+s.ReadFile("public/gateway/tls.key")))
 	testkit.Must(s.t, s.writeKeys("SHOP1"))
-	roles := fmt.Sprintf(rolesFile, s.store.Endpoint(), s.functionAddress(), s.endpoint(), s.path("public/ca.crt"))
-	testkit.Must(s.t, s.write("roles.yaml", roles))
+	roles := fmt.Sprintf(rolesFile, s.store.Endpoint(), s.functionAddress(), s.Endpoint(), s.CAFile)
+	testkit.Must(s.t, s.WriteFile("roles.yaml", roles))
 }
 
-func (s *site) writeKeys(ofShop ...string) error {
+func (s *deployment) writeKeys(ofShop ...string) error {
 	text := keysFile
 	for _, id := range ofShop {
 		text += fmt.Sprintf(shopKey, id)
 	}
-	return s.write("keys.yaml", text)
+	return s.WriteFile("keys.yaml", text)
 }
 
 // distribute changes files, and waits until each running server that uses them has logged the reload.
-func (s *site) distribute(ctx context.Context, file string, change func() error) error {
+func (s *deployment) distribute(ctx context.Context, file string, change func() error) error {
 	reloads := func(p *proctest.Process) (n int) {
 		for line := range strings.Lines(p.Output()) {
-			if strings.Contains(line, "a changed file is now in use") && strings.Contains(line, s.path(file)) {
+			if strings.Contains(line, "a changed file is now in use") && strings.Contains(line, s.Path(file)) {
 				n++
 			}
 		}
@@ -86,7 +85,7 @@ func (s *site) distribute(ctx context.Context, file string, change func() error)
 	}
 	before := make(map[*proctest.Process]int)
 	for n, p := range s.running() {
-		if strings.Contains(strings.Join(n.Flags, " "), s.path(file)) {
+		if strings.Contains(strings.Join(n.Flags, " "), s.Path(file)) {
 			before[p] = reloads(p)
 		}
 	}
@@ -117,13 +116,12 @@ func (k *accessKey) Retrieve(context.Context) (aws.Credentials, error) {
 }
 
 // https returns a client on a host that trusts the proxy. Like the SDK's own client, it prefers HTTP/2 and has no timeout.
-func (s *site) https(from *network.Host) *http.Client {
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM([]byte(s.read(s.path("public/ca.crt"))))
-	return &http.Client{Transport: &http.Transport{DialContext: from.Dial, TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true}}
+func (s *deployment) https(from *network.Host) *http.Client {
+	trust := proctest.Trusting(s.ReadFile("public/ca.crt"))
+	return &http.Client{Transport: &http.Transport{DialContext: from.Dial, TLSClientConfig: trust, ForceAttemptHTTP2: true}}
 }
 
 // client returns an SDK client with the default retries.
-func (s *site) client(endpoint string, from *network.Host, key *accessKey) *kinesis.Client {
+func (s *deployment) client(endpoint string, from *network.Host, key *accessKey) *kinesis.Client {
 	return kinesis.New(kinesis.Options{Region: "us-east-1", BaseEndpoint: &endpoint, Credentials: key, HTTPClient: s.https(from)})
 }

@@ -30,7 +30,7 @@ const (
 
 // shop is the well-behaved tenant's encrypted stream of orders, with a channel, a mirror and enhanced fan-out applications.
 type shop struct {
-	*site
+	*deployment
 	*producer
 	log           *logbook
 	key           *accessKey
@@ -46,16 +46,16 @@ type call struct {
 	err error
 }
 
-func openShop(s *site, log *logbook) *shop {
-	p := &shop{site: s, log: log, key: keyOf("SHOP1")}
-	p.api = s.client(s.endpoint(), s.links.Clients, p.key)
+func openShop(s *deployment, log *logbook) *shop {
+	p := &shop{deployment: s, log: log, key: keyOf("SHOP1")}
+	p.api = s.client(s.Endpoint(), s.links.Clients, p.key)
 	p.atMirror = s.client(s.mirror.Endpoint(), s.links.Clients, keyOf("ADMIN"))
 	p.producer = newProducer(s.t, p.api, orders, 6)
-	s.mustRun("stream", "encryption", orders, "on")
-	s.mustRun("channel", "create", "orders", orders, "--role", "shop", "--bucket", "s3://lake/orders", "--from", "trim-horizon", "--freshness", "10s")
-	s.mustRun("mirror", "create", orders, "--role", "first-site", "--endpoint", s.mirror.Endpoint())
+	s.MustRun("stream", "encryption", orders, "on")
+	s.MustRun("channel", "create", "orders", orders, "--role", "shop", "--bucket", "s3://lake/orders", "--from", "trim-horizon", "--freshness", "10s")
+	s.MustRun("mirror", "create", orders, "--role", "first-site", "--endpoint", s.mirror.Endpoint())
 	for _, name := range []string{"billing", "shipping", "fraud"} {
-		p.subscribers = append(p.subscribers, startSubscriber(s.t, s.client(s.endpoint(), s.links.Clients, p.key), log, p.producer, name))
+		p.subscribers = append(p.subscribers, startSubscriber(s.t, s.client(s.Endpoint(), s.links.Clients, p.key), log, p.producer, name))
 	}
 	return p
 }
@@ -133,7 +133,7 @@ func (p *shop) checkRecords() {
 		s.checkRecords(stored)
 	}
 
-	p.mustRun("channel", "status", "orders", "--wait")
+	p.MustRun("channel", "status", "orders", "--wait")
 	var want []string
 	for _, r := range stored {
 		want = append(want, r.Value)
@@ -143,7 +143,7 @@ func (p *shop) checkRecords() {
 		p.t.Errorf("the channel's %d records differ from the stream's %d", len(got), len(want))
 	}
 
-	p.mustRun("mirror", "status", orders, "--wait", "--endpoint", p.mirror.Endpoint())
+	p.MustRun("mirror", "status", orders, "--wait", "--endpoint", p.mirror.Endpoint())
 	_, err := history.CompareMirror(p.t.Context(), p.api, p.atMirror, orders, time.Time{})
 	testkit.Must(p.t, err)
 }

@@ -5,7 +5,6 @@ package rehearsal
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -18,6 +17,7 @@ import (
 	"shardstream/test/harness/cluster"
 	"shardstream/test/harness/lake"
 	"shardstream/test/harness/proctest"
+	"shardstream/test/harness/site"
 	"shardstream/test/harness/testkit"
 )
 
@@ -29,23 +29,23 @@ const (
 
 var zones = []string{"a", "b", "c"}
 
-// site is the deployment. Each node has a host of its own.
-type site struct {
-	*cluster.Cluster
-	t     *testing.T
-	links *cluster.Links
+// deployment is three zones behind a proxy, an object store and a second site. Each node has a host of its own.
+type deployment struct {
+	*site.Site // its Gateway is the proxy
+	t          *testing.T
+	links      *cluster.Links
 
-	gateways, spares     []*cluster.Node // one of each in each zone
-	proxy, store, mirror *cluster.Node
-	batchHost            *network.Host // of the runaway producer and the replay
-	slowDisk             *powerfs.Mount
-	onSlowDisk           *cluster.Node
-	machines             machines
+	gateways, spares []*cluster.Node // one of each in each zone
+	store, mirror    *cluster.Node
+	batchHost        *network.Host // of the runaway producer and the replay
+	slowDisk         *powerfs.Mount
+	onSlowDisk       *cluster.Node
+	machines         machines
 }
 
-// startSite starts the deployment. Only one broker gets a disk that can become slow, because FUSE costs CPU time.
-func startSite(t *testing.T, withSlowDisk string) *site {
-	s := &site{Cluster: cluster.New(t, proctest.Build(t)), t: t}
+// startDeployment starts the deployment. Only one broker gets a disk that can become slow, because FUSE costs CPU time.
+func startDeployment(t *testing.T, withSlowDisk string) *deployment {
+	s := &deployment{Site: site.New(t, proctest.Build(t), site.Key{ID: "ADMIN", Secret: secret}), t: t}
 	s.machines.peaks = make(map[string]int)
 	s.addNodes()
 	s.createSecrets()
@@ -55,15 +55,14 @@ func startSite(t *testing.T, withSlowDisk string) *site {
 	s.startStore()
 	s.machines.inService = slices.Concat(s.Brokers, s.gateways, []*cluster.Node{s.mirror})
 	cluster.Serve(t, s.machines.inService...)
-	s.proxy.Start(t)
-	s.proxy.Process.AwaitReady(t, s.https(s.links.Clients), s.endpoint()+"/_shardstream/readyz")
+	s.Gateway.Start(t)
+	s.Gateway.Process.AwaitReady(t, s.https(s.links.Clients), s.Endpoint()+"/_shardstream/readyz")
 	s.shapeLinks()
-	_, err := s.AwaitStatus(t.Context(), cluster.Healthy)
-	testkit.Must(t, err)
+	s.AwaitHealthy()
 	return s
 }
 
-func (s *site) addNodes() {
+func (s *deployment) addNodes() {
 	for _, n := range s.AddFounders(founders...) {
 		n.Zone = zoneOf(n.Name)
 	}
@@ -74,7 +73,7 @@ func (s *site) addNodes() {
 		s.spares = append(s.spares, spare)
 		s.Forget(spare)
 	}
-	s.proxy = s.Add(cluster.Other, "proxy")
+	s.Gateway = s.Add(cluster.Other, "proxy")
 	s.store = s.Add(cluster.Other, "store")
 	s.mirror = s.Add(cluster.Dev, "second-site")
 	s.Forget(s.mirror)
@@ -89,15 +88,13 @@ func (s *site) addNodes() {
 }
 
 // configureServers scales sizes and times down, and leaves all automatic actions on.
-func (s *site) configureServers() {
+func (s *deployment) configureServers() {
 	s.Env = proctest.ClientEnv(lake.AccessKey, lake.SecretKey)
-	s.OperatorEnv = []string{
-		"AWS_ACCESS_KEY_ID=ADMIN", "AWS_SECRET_ACCESS_KEY=" + secret,
-		"AWS_ENDPOINT_URL=" + s.endpoint(), "AWS_CA_BUNDLE=" + s.path("public/ca.crt"), "SHARDSTREAM_CERTS=" + s.path("certs/operator"),
-	}
+	s.OperatorEnv = append(s.OperatorEnv, "AWS_ENDPOINT_URL="+s.Endpoint(), "AWS_CA_BUNDLE="+s.CAFile)
+	s.BrokerFlags, s.GatewayFlags = nil, nil
 	for _, n := range slices.Concat(s.Brokers, s.spares) {
 		n.Flags = slices.Concat(cluster.TinyDisk, []string{
-			"--certs", s.path("certs/broker"), "--replace-after", "1m",
+			"--certs", s.Path("certs/broker"), "--replace-after", "1m",
 			"--archive", "s3://archive/main", "--archive-endpoint", s.store.Endpoint(), "--archive-after", "2m",
 		})
 		// The kernel charges the disk's files to the cgroup, so checkMemory enforces the broker's own share.
@@ -106,10 +103,10 @@ func (s *site) configureServers() {
 		n.Env = []string{fmt.Sprint("GOMEMLIMIT=", memoryLimit*85/100)}
 	}
 	forAPI := []string{
-		"--auth", "sigv4", "--credentials", s.path("keys.yaml"), "--delivery-roles", s.path("roles.yaml"), "--kms-keyring", s.path("keyring.yaml"),
+		"--auth", "sigv4", "--credentials", s.Path("keys.yaml"), "--delivery-roles", s.Path("roles.yaml"), "--kms-keyring", s.Path("keyring.yaml"),
 	}
 	for _, n := range s.gateways {
-		n.Flags = slices.Concat(forAPI, []string{"--certs", s.path("certs/gateway"), "--zone", n.Zone, "--queues-on-provisioned"})
+		n.Flags = slices.Concat(forAPI, []string{"--certs", s.Path("certs/gateway"), "--zone", n.Zone, "--queues-on-provisioned"})
 		n.LimitMemory(s.t, memoryLimit)
 	}
 	s.mirror.Flags = slices.Concat(forAPI, cluster.SmallDisk, []string{"--insecure"})
@@ -118,25 +115,27 @@ func (s *site) configureServers() {
 
 // configureProxy changes the addresses, the user and the certificate of the shipped configuration, and calls the gateways
 // over plain HTTP.
-func (s *site) configureProxy() {
-	shipped := s.read(proctest.Repository("deploy/proxy/haproxy.cfg"))
+func (s *deployment) configureProxy() {
+	content, err := os.ReadFile(proctest.Repository("deploy/proxy/haproxy.cfg"))
+	testkit.Must(s.t, err)
+	shipped := string(content)
 	_, lastServer, _ := strings.Cut(shipped, "server gateway-2 10.0.0.2:4567")
 	shipped += "    server gateway-3 " + s.gateways[2].API + lastServer
 	config := strings.NewReplacer(
 		"10.0.0.1:4567", s.gateways[0].API,
 		"10.0.0.2:4567", s.gateways[1].API,
-		"bind :443", "bind "+s.proxy.API,
-		"/etc/shardstream/proxy.pem", s.path("proxy.pem"),
+		"bind :443", "bind "+s.Gateway.API,
+		"/etc/shardstream/proxy.pem", s.Path("proxy.pem"),
 		"default-server ssl ", "# ",
 		"user haproxy", "",
 		"group haproxy", "",
 	).Replace(shipped)
-	testkit.Must(s.t, s.write("haproxy.cfg", config))
-	s.proxy.Program = "haproxy"
-	s.proxy.Flags = []string{"-db", "-f", s.path("haproxy.cfg")}
+	testkit.Must(s.t, s.WriteFile("haproxy.cfg", config))
+	s.Gateway.Program = "haproxy"
+	s.Gateway.Flags = []string{"-db", "-f", s.Path("haproxy.cfg")}
 }
 
-func (s *site) startStore() {
+func (s *deployment) startStore() {
 	args, env := lake.MinIOCommand(s.t, s.store.API, s.t.TempDir())
 	s.store.Program, s.store.Flags, s.store.Env = args[0], args[1:], env
 	s.store.ReadyURL = s.store.Endpoint() + lake.MinIOReady
@@ -147,39 +146,15 @@ func (s *site) startStore() {
 	}
 }
 
-func (s *site) s3() *s3.Client {
+func (s *deployment) s3() *s3.Client {
 	return s3.New(s3.Options{
 		Region: "us-east-1", BaseEndpoint: new(s.store.Endpoint()), UsePathStyle: true, HTTPClient: s.HTTP,
 		Credentials: credentials.NewStaticCredentialsProvider(lake.AccessKey, lake.SecretKey, ""),
 	})
 }
 
-func (s *site) broker(name string) *cluster.Node {
+func (s *deployment) broker(name string) *cluster.Node {
 	return s.Brokers[slices.IndexFunc(s.Brokers, func(n *cluster.Node) bool { return n.Name == name })]
 }
 
-func (s *site) endpoint() string { return "https://" + s.proxy.API }
-
-func (s *site) functionAddress() string { return s.links.Clients.Address + ":9100" }
-
-func (s *site) mustRun(args ...string) {
-	s.t.Helper()
-	_, err := s.Run(s.t.Context(), args...)
-	testkit.Must(s.t, err)
-}
-
-func (s *site) path(name string) string { return filepath.Join(s.Dir, name) }
-
-func (s *site) read(path string) string {
-	text, err := os.ReadFile(path)
-	testkit.Must(s.t, err)
-	return string(text)
-}
-
-// write replaces a file atomically, because servers reload it.
-func (s *site) write(name, text string) error {
-	if err := os.WriteFile(s.path(name+".new"), []byte(text), 0o600); err != nil {
-		return err
-	}
-	return os.Rename(s.path(name+".new"), s.path(name))
-}
+func (s *deployment) functionAddress() string { return s.links.Clients.Address + ":9100" }

@@ -26,17 +26,17 @@ const (
 
 // views is a stream that is resharded while a size limit deletes its oldest records.
 type views struct {
-	*site
+	*deployment
 	*producer
 	log  *logbook
 	api  *kinesis.Client
 	live *subscriber
 }
 
-func openViews(s *site, log *logbook, key *accessKey) *views {
-	v := &views{site: s, log: log, api: s.client(s.endpoint(), s.links.Clients, key)}
+func openViews(s *deployment, log *logbook, key *accessKey) *views {
+	v := &views{deployment: s, log: log, api: s.client(s.Endpoint(), s.links.Clients, key)}
 	v.producer = newProducer(s.t, v.api, "shop-views", 2)
-	s.mustRun("stream", "retention", v.stream, "--max-size", fmt.Sprint(viewLimit>>20, "MiB"), "--yes")
+	s.MustRun("stream", "retention", v.stream, "--max-size", fmt.Sprint(viewLimit>>20, "MiB"), "--yes")
 	v.live = startSubscriber(s.t, v.api, log, v.producer, "live")
 	return v
 }
@@ -65,7 +65,7 @@ func (v *views) keepResharding(ctx context.Context) {
 // It reports whether the limit has deleted records of a shard that a reshard created.
 func (v *views) checkRecords() (trimmedPastReshard bool) {
 	t, k := v.t, proctest.Retrying(v.api)
-	v.mustRun("stream", "retention", v.stream, "--max-size", "off") // so that all readers below see the same records
+	v.MustRun("stream", "retention", v.stream, "--max-size", "off") // so that all readers below see the same records
 	proctest.AwaitActive(t, k, v.stream)
 	arrivals, err := history.ReadArrivals(t.Context(), k, v.stream)
 	testkit.Must(t, err)

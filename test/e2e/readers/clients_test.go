@@ -65,7 +65,7 @@ func (r *reader) followShards(read readShard) {
 			}
 		}
 	}
-	first := proctest.Shards(r.w.t, r.w.home.client, r.stream)[0]
+	first := proctest.Shards(r.w.t, r.w.home.Client(), r.stream)[0]
 	r.w.background.Go(func() { follow(types.ChildShard{ShardId: first.ShardId, HashKeyRange: first.HashKeyRange}) })
 }
 
@@ -80,7 +80,7 @@ func startApplication(r *reader) {
 	if r.w.ownStreams { // checkpoints can't tell streams apart that were created in the same second
 		table["Tags"] = []object{{"Key": "shardstream:stream", "Value": r.stream}}
 	}
-	must(r.w.t, r.w.home.api.DynamoDB(r.w.t.Context(), "CreateTable", table, nil))
+	must(r.w.t, r.w.home.API().DynamoDB(r.w.t.Context(), "CreateTable", table, nil))
 	r.followShards(r.pollShard)
 }
 
@@ -90,7 +90,7 @@ func (r *reader) pollShard(ctx context.Context, p *shardPosition) ([]types.Child
 		return nil, err
 	}
 	saved := time.Now()
-	client := r.client()
+	client := r.site().Client()
 	first, err := client.GetShardIterator(ctx, &kinesis.GetShardIteratorInput{
 		StreamName: &r.stream, ShardId: p.ShardId,
 		ShardIteratorType: p.Type, StartingSequenceNumber: p.SequenceNumber, Timestamp: p.Timestamp,
@@ -150,15 +150,15 @@ func (r *reader) saveLease(ctx context.Context, shard types.ChildShard, checkpoi
 	if len(shard.ParentShards) > 0 {
 		item["parentShardId"] = object{"SS": shard.ParentShards}
 	}
-	return r.w.home.api.DynamoDB(ctx, "PutItem", object{"TableName": r.name, "Item": item}, nil)
+	return r.w.home.API().DynamoDB(ctx, "PutItem", object{"TableName": r.name, "Item": item}, nil)
 }
 
 // startSubscription reads with enhanced fan-out, and subscribes again after its last event.
 func startSubscription(r *reader) {
 	r.listedAt, r.listedAs = r.w.home, r.name
-	consumer := proctest.RegisterConsumer(r.w.t, r.w.home.client, r.stream, r.name)
+	consumer := proctest.RegisterConsumer(r.w.t, r.w.home.Client(), r.stream, r.name)
 	r.followShards(func(ctx context.Context, p *shardPosition) ([]types.ChildShard, error) {
-		out, err := r.client().SubscribeToShard(ctx, &kinesis.SubscribeToShardInput{
+		out, err := r.site().Client().SubscribeToShard(ctx, &kinesis.SubscribeToShardInput{
 			ConsumerARN: &consumer, ShardId: p.ShardId, StartingPosition: new(p.StartingPosition),
 		})
 		if err != nil {
@@ -193,14 +193,14 @@ func startQueue(r *reader) {
 					Data          []byte
 				}
 			}
-			if err := r.api().Kinesis(ctx, "ReceiveQueueRecords", object{"QueueARN": arn, "Limit": 1, "WaitTimeSeconds": 1}, &received); err != nil {
+			if err := r.site().API().Kinesis(ctx, "ReceiveQueueRecords", object{"QueueARN": arn, "Limit": 1, "WaitTimeSeconds": 1}, &received); err != nil {
 				return err
 			}
 			r.note(nil)
 			for _, record := range received.QueueRecords {
 				r.handle(record.Data)
 				done := object{"QueueARN": arn, "Entries": []object{{"ReceiptHandle": record.ReceiptHandle}}}
-				if err := r.api().Kinesis(ctx, "AcknowledgeQueueRecords", done, nil); err != nil {
+				if err := r.site().API().Kinesis(ctx, "AcknowledgeQueueRecords", done, nil); err != nil {
 					return err
 				}
 			}
@@ -228,7 +228,7 @@ func startConsoleTail(r *reader) {
 			Expired, DeletedBeforeMs int64
 			Problem                  string
 		}
-		if err := r.api().Console(ctx, http.MethodPost, "streams/"+r.stream+"/tail", request, &response); err != nil {
+		if err := r.site().API().Console(ctx, http.MethodPost, "streams/"+r.stream+"/tail", request, &response); err != nil {
 			return err
 		}
 		request = object{"cursor": response.Cursor}

@@ -39,7 +39,7 @@ func startTail(r *reader) {
 	from := r.w.fromFlag()
 	r.repeat(time.Second, func(ctx context.Context) error {
 		cmd := exec.CommandContext(ctx, program, append([]string{"tail", r.stream, "--from", from}, everyRecord...)...)
-		cmd.Env = r.commands().Env
+		cmd.Env = r.site().ClientEnv("SHARDSTREAM_ENDPOINT=" + r.w.gateway.Endpoint())
 		var lastWarning error
 		// With one writer for both, the lines keep their order.
 		cmd.Stdout = proctest.EachLine(func(line string) {
@@ -66,7 +66,7 @@ func (r *reader) runCommand(args ...string) error {
 	args = append(args, r.stream, "--from", r.w.fromFlag(), "--give-up-after", r.w.giveUpAfter.String())
 	ctx, cancel := context.WithTimeout(r.w.t.Context(), r.w.interruptAfter)
 	defer cancel()
-	out, err := r.commands().Run(ctx, append(args, everyRecord...)...)
+	out, err := r.site().Use(ctx, append(args, everyRecord...)...)
 	for line := range strings.Lines(out) {
 		r.addPrinted(line)
 	}
@@ -92,7 +92,7 @@ func runBackup(r *reader) error {
 	if err := cluster.Up(ctx, node); err != nil {
 		return err
 	}
-	reads, err := history.ReadAll(ctx, proctest.Retrying(proctest.Client(node.Endpoint(), r.w.http)), r.stream)
+	reads, err := history.ReadAll(ctx, proctest.Retrying(proctest.Client(node.Endpoint(), r.w.home.HTTP)), r.stream)
 	for _, record := range reads {
 		r.add([]byte(record.Value))
 	}

@@ -21,7 +21,7 @@ func (r *reader) create(command string, flags ...string) string {
 	if r.w.standby {
 		flags = append(flags, "--standby")
 	}
-	return r.w.home.run(slices.Concat([]string{command, "create", r.name, r.stream, "--from", r.w.fromFlag()}, flags)...)
+	return r.w.home.MustUse(slices.Concat([]string{command, "create", r.name, r.stream, "--from", r.w.fromFlag()}, flags)...)
 }
 
 func startMapping(r *reader) {
@@ -31,7 +31,7 @@ func startMapping(r *reader) {
 
 func startFanOutMapping(r *reader) {
 	r.serveFunction()
-	r.createMapping(proctest.RegisterConsumer(r.w.t, r.w.home.client, r.stream, r.name))
+	r.createMapping(proctest.RegisterConsumer(r.w.t, r.w.home.Client(), r.stream, r.name))
 }
 
 func (r *reader) serveFunction() {
@@ -79,7 +79,7 @@ func (r *reader) createMapping(source string) {
 		header.Set("Shardstream-Standby", "true")
 	}
 	var created struct{ UUID string }
-	must(r.w.t, r.w.home.api.Send(r.w.t.Context(), "lambda", http.MethodPost, "/2015-03-31/event-source-mappings", header, request, &created))
+	must(r.w.t, r.w.home.API().Send(r.w.t.Context(), "lambda", http.MethodPost, "/2015-03-31/event-source-mappings", header, request, &created))
 	r.listedAt, r.listedAs = r.w.home, created.UUID
 }
 
@@ -110,8 +110,8 @@ func startChannel(r *reader) {
 // startMirror creates a mirror at the other site, and reads it there.
 func startMirror(r *reader) {
 	r.listedAt, r.listedAs = r.w.other, r.name
-	r.w.other.run("mirror", "create", r.name, "--source", r.stream, "--role", r.name, "--poll", "200ms", "--from", r.w.fromFlag())
-	copies := history.NewConsumer(r.w.other.client, r.name)
+	r.w.other.MustUse("mirror", "create", r.name, "--source", r.stream, "--role", r.name, "--poll", "200ms", "--from", r.w.fromFlag())
+	copies := history.NewConsumer(r.w.other.Client(), r.name)
 	r.repeat(pollPause, func(ctx context.Context) error {
 		if len(copies.Known) == 0 {
 			if err := copies.Begin(ctx, &types.ShardFilter{Type: types.ShardFilterTypeAtTrimHorizon}); err != nil {

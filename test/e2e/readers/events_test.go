@@ -71,7 +71,7 @@ func consumersList(w *world) {
 		if r.listedAt == nil {
 			return nil
 		}
-		if out := r.listedAt.run("consumers", "list", "--json"); !strings.Contains(out, fmt.Sprintf(`"name": %q`, r.listedAs)) {
+		if out := r.listedAt.MustUse("consumers", "list", "--json"); !strings.Contains(out, fmt.Sprintf(`"name": %q`, r.listedAs)) {
 			return fmt.Errorf("consumers list lacks it: %s", out)
 		}
 		return nil
@@ -81,13 +81,13 @@ func consumersList(w *world) {
 func disabledKey(w *world) {
 	w.startNode()
 	w.createStream()
-	w.home.run("stream", "encryption", orders, "on", "--key-id", masterKey)
+	w.home.MustUse("stream", "encryption", orders, "on", "--key-id", masterKey)
 	w.attach()
 	setState := func(state string, want problem) {
 		_, err := w.home.Run(w.t.Context(), "keyring", "state", w.readersKeyring, masterKey, state)
 		must(w.t, err)
 		proctest.Eventually(w.t, func() error {
-			client := (&reader{name: operatorKey, w: w}).client()
+			client := (&reader{name: operatorKey, w: w}).site().Client()
 			if _, err := history.ReadAll(w.t.Context(), client, orders); problemOf(err) != want {
 				return fmt.Errorf("with the key %s, a read returns %v", state, err)
 			}
@@ -154,7 +154,7 @@ func (w *world) setPolicy(statements ...object) {
 	policy, err := json.Marshal(object{"Version": "2012-10-17", "Statement": statements})
 	must(w.t, err)
 	request := &kinesis.PutResourcePolicyInput{ResourceARN: new(streamARN(orders)), Policy: new(string(policy))}
-	_, err = w.home.client.PutResourcePolicy(w.t.Context(), request)
+	_, err = w.home.Client().PutResourcePolicy(w.t.Context(), request)
 	must(w.t, err)
 	w.syncGateway()
 }
@@ -188,7 +188,7 @@ func idleRollback(w *world) {
 
 // takeSnapshot copies the node's disk, and returns the path of the copy.
 func (w *world) takeSnapshot() string {
-	node := w.home.front
+	node := w.home.Gateway
 	snapshot := node.Dir + "-snapshot"
 	w.withoutReaders(func() {
 		node.Stop(w.t, syscall.SIGTERM)
@@ -199,7 +199,7 @@ func (w *world) takeSnapshot() string {
 }
 
 func (w *world) returnTo(snapshot string) {
-	node := w.home.front
+	node := w.home.Gateway
 	node.Kill(w.t)
 	must(w.t, datadir.Replace(node.Dir, snapshot))
 	node.StartAndWait(w.t)
@@ -288,7 +288,7 @@ func failover(w *world) {
 // restore replaces the node with its newest backup, which has all records. So each position is still valid.
 func restore(w *world) {
 	w.begin()
-	node := w.home.front
+	node := w.home.Gateway
 	w.withoutReaders(func() {
 		name, err := w.backUp()
 		must(w.t, err)
@@ -307,14 +307,14 @@ func restore(w *world) {
 // promotion attaches the readers to a mirror of a stream of the other site.
 func promotion(w *world) {
 	w.startNode()
-	proctest.CreateStream(w.t, w.other.client, orders, 1)
-	w.other.put(orders, types.PutRecordsRequestEntry{PartitionKey: new("key"), Data: []byte(w.record("a"))})
-	w.home.run("mirror", "create", orders, "--role", proctest.SourceRole, "--poll", "200ms")
+	proctest.CreateStream(w.t, w.other.Client(), orders, 1)
+	w.putAt(w.other, orders, types.PutRecordsRequestEntry{PartitionKey: new("key"), Data: []byte(w.record("a"))})
+	w.home.MustUse("mirror", "create", orders, "--role", proctest.SourceRole, "--poll", "200ms")
 	w.standby = true
 	w.startReaders()
 	w.await(gets("a"), except("is a standby", gets("").behind(1), append([]string{queue, channel}, mappings...)...))
 
-	w.home.run("mirror", "promote", orders, "--force", "--yes", "--accept-loss", "unfenced")
+	w.home.MustUse("mirror", "promote", orders, "--force", "--yes", "--accept-loss", "unfenced")
 	w.put("b")
 	w.expect(gets("a b"))
 }
@@ -348,13 +348,13 @@ func deletedRange(w *world) {
 
 // trimNow deletes all records that the stream has.
 func (w *world) trimNow() {
-	w.home.run("stream", "trim", orders, "--yes", "--before", proctest.NextSecond().Format(time.RFC3339))
+	w.home.MustUse("stream", "trim", orders, "--yes", "--before", proctest.NextSecond().Format(time.RFC3339))
 }
 
 func reshard(w *world) {
 	w.begin()
 	proctest.Eventually(w.t, func() error { // the cluster must have measured the application once
-		_, err := w.home.front.Metric(w.t.Context(), `shardstream_consumer_lag_records{consumer="application",kind="kcl",stream="orders"}`)
+		_, err := w.home.Gateway.Metric(w.t.Context(), `shardstream_consumer_lag_records{consumer="application",kind="kcl",stream="orders"}`)
 		return err
 	})
 	release := w.holdHandlers()
@@ -375,7 +375,7 @@ func reshard(w *world) {
 			return nil
 		}
 		before := w.listings()
-		w.home.run("tail", orders, "--no-follow")
+		w.home.MustUse("tail", orders, "--no-follow")
 		if calls := w.listings() - before; calls > 2 {
 			return fmt.Errorf("it calls ListShards %v times, although the end of each shard names its children", calls)
 		}
@@ -384,16 +384,16 @@ func reshard(w *world) {
 }
 
 func (w *world) scale(shards int32) {
-	_, err := w.home.client.UpdateShardCount(w.t.Context(), &kinesis.UpdateShardCountInput{
+	_, err := w.home.Client().UpdateShardCount(w.t.Context(), &kinesis.UpdateShardCountInput{
 		StreamName: new(orders), TargetShardCount: &shards, ScalingType: types.ScalingTypeUniformScaling,
 	})
 	must(w.t, err)
-	proctest.AwaitShards(w.t, w.home.client, orders, shards)
+	proctest.AwaitShards(w.t, w.home.Client(), orders, shards)
 }
 
 // listings returns the number of ListShards calls at the gateway that no reader uses.
 func (w *world) listings() float64 {
-	calls, err := w.home.front.Metric(w.t.Context(), `shardstream_gateway_requests_total{code="ok",operation="ListShards"}`)
+	calls, err := w.home.Gateway.Metric(w.t.Context(), `shardstream_gateway_requests_total{code="ok",operation="ListShards"}`)
 	must(w.t, err)
 	return calls
 }
@@ -462,8 +462,8 @@ func quota(w *world) {
 	w.setReadQuota(1)
 	for _, r := range w.readers {
 		// Each call uses up an allowance for hours, and may then fail. The console's API has its own.
-		_, _ = history.ReadAll(w.t.Context(), r.client(), r.stream)
-		_ = r.api().Console(w.t.Context(), http.MethodPost, "streams/"+r.stream+"/search", object{}, nil)
+		_, _ = history.ReadAll(w.t.Context(), r.site().Client(), r.stream)
+		_ = r.site().API().Console(w.t.Context(), http.MethodPost, "streams/"+r.stream+"/search", object{}, nil)
 	}
 	w.put("b")
 	w.interruptAfter = 2 * time.Second
@@ -525,7 +525,7 @@ func kplResend(w *world) {
 	w.scale(2)
 	put := func(name, outerKey, hashKey string, pairs ...string) {
 		data := w.named(name, pack.Aggregate(pairs...))
-		w.home.put(orders, types.PutRecordsRequestEntry{PartitionKey: &outerKey, ExplicitHashKey: &hashKey, Data: []byte(data)})
+		w.putAt(w.home, orders, types.PutRecordsRequestEntry{PartitionKey: &outerKey, ExplicitHashKey: &hashKey, Data: []byte(data)})
 	}
 	b, c := lowKey+"="+w.record("b"), highKey+"="+w.record("c")
 	put("kpl(b,c)", "a", "0", b, c)
@@ -542,24 +542,24 @@ func kplResend(w *world) {
 func kplInMirror(w *world) {
 	w.only = []string{tail, tailNoFollow, search, channel, forwarding}
 	w.startNode()
-	proctest.CreateStream(w.t, w.other.client, orders, 2)
+	proctest.CreateStream(w.t, w.other.Client(), orders, 2)
 	low := func(name string) string { return pack.LowKey + "=" + w.record(name) }
 	high := func(name string) string { return pack.HighKey + "=" + w.record(name) }
 	put := func(hashKey *string, pairs ...string) {
 		data := []byte(pack.Aggregate(pairs...))
-		w.other.put(orders, types.PutRecordsRequestEntry{PartitionKey: new(pack.KPLKey), ExplicitHashKey: hashKey, Data: data})
+		w.putAt(w.other, orders, types.PutRecordsRequestEntry{PartitionKey: new(pack.KPLKey), ExplicitHashKey: hashKey, Data: data})
 	}
 	put(new("0"), low("a"), high("b"))
 	put(new("0"), low("a"))
 	put(new(middleHash), high("b"))
 	put(nil, low("c"), high("d"))
-	w.home.run("mirror", "create", orders, "--role", proctest.SourceRole, "--poll", "200ms")
+	w.home.MustUse("mirror", "create", orders, "--role", proctest.SourceRole, "--poll", "200ms")
 	w.standby = true
 	w.unordered = true
 	w.startReaders()
 	w.await(gets("a b c d"), except("is a standby", gets("").behind(anyLag), channel, forwarding))
 
-	w.home.run("mirror", "promote", orders, "--force", "--yes", "--accept-loss", "unfenced")
+	w.home.MustUse("mirror", "promote", orders, "--force", "--yes", "--accept-loss", "unfenced")
 	w.expect(gets("a b c d"))
 }
 

@@ -2,7 +2,6 @@ package readers
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -15,6 +14,7 @@ import (
 
 	"shardstream/internal/wait"
 	"shardstream/test/harness/cluster"
+	"shardstream/test/harness/site"
 )
 
 // outcome is what one reader has after a step.
@@ -235,13 +235,9 @@ type listEntry struct {
 
 func (w *world) list() (listing, error) {
 	listed := make(listing)
-	for _, s := range []*site{w.home, w.other} {
+	for _, s := range []*site.Site{w.home, w.other} {
 		var list struct{ Consumers []listEntry }
-		out, err := s.Run(w.t.Context(), "consumers", "list", "--json", "--endpoint", s.front.Endpoint())
-		if err != nil {
-			return nil, err
-		}
-		if err := json.Unmarshal([]byte(out), &list); err != nil {
+		if err := s.UseJSON(w.t.Context(), &list, "consumers", "list"); err != nil {
 			return nil, err
 		}
 		for _, r := range w.readers {
@@ -255,7 +251,7 @@ func (w *world) list() (listing, error) {
 }
 
 // checkStatus requires that `cluster status --consumers` exits with 1 if a consumer of the site has a trouble, and else with 0.
-func (w *world) checkStatus(s *site, listed listing) {
+func (w *world) checkStatus(s *site.Site, listed listing) {
 	w.t.Helper()
 	hasFailedReader := slices.ContainsFunc(w.readers, func(r *reader) bool { return r.listedAt == s && r.failure != nil })
 	if hasFailedReader || s == w.home && w.unhealthy {

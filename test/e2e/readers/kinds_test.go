@@ -8,12 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/aws/aws-sdk-go-v2/credentials"
-	"github.com/aws/aws-sdk-go-v2/service/kinesis"
-
 	"shardstream/internal/wait"
-	"shardstream/test/harness/cluster"
-	"shardstream/test/harness/proctest"
+	"shardstream/test/harness/site"
 )
 
 // The name of a kind is also that of its reader's access key, and of the consumer, function or bucket that the reader needs.
@@ -66,8 +62,8 @@ type reader struct {
 	w      *world
 	stream string
 
-	listedAt *site  // the site that reports its troubles, or nil
-	listedAs string // its name there
+	listedAt *site.Site // the site that reports its troubles, or nil
+	listedAs string     // its name there
 
 	failure error // the first step that the reader has failed; later steps ignore the reader
 
@@ -165,19 +161,5 @@ func (r *reader) repeat(pause time.Duration, step func(context.Context) error) {
 	})
 }
 
-// client, api and commands call the readers' gateway with the reader's own access key.
-
-func (r *reader) client() *kinesis.Client {
-	return proctest.Client(r.w.gateway.Endpoint(), r.w.http, func(o *kinesis.Options) {
-		o.Credentials = credentials.NewStaticCredentialsProvider(r.name, secretKey, "")
-	})
-}
-
-func (r *reader) api() proctest.API {
-	return proctest.API{Endpoint: r.w.gateway.Endpoint(), AccessKey: r.name, SecretKey: secretKey, HTTP: r.w.http}
-}
-
-func (r *reader) commands() *cluster.Cluster {
-	env := proctest.ClientEnv(r.name, secretKey, "SHARDSTREAM_ENDPOINT="+r.w.gateway.Endpoint())
-	return &cluster.Cluster{Program: program, Env: env}
-}
+// site returns the home site as the reader sees it: through the readers' gateway, and with its own access key.
+func (r *reader) site() *site.Site { return r.w.home.Via(r.w.gateway).As(r.name) }

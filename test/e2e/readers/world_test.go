@@ -20,6 +20,7 @@ import (
 	"shardstream/test/harness/cluster"
 	"shardstream/test/harness/pack"
 	"shardstream/test/harness/proctest"
+	"shardstream/test/harness/site"
 )
 
 const (
@@ -36,23 +37,6 @@ func streamARN(name string) string { return "arn:aws:kinesis:us-east-1:000000000
 
 func iamARN(resource string) string { return "arn:aws:iam::000000000000:" + resource }
 
-// site is a cluster with a gateway for its producers and its operator, which checks no permissions.
-type site struct {
-	*cluster.Cluster
-	t      *testing.T
-	front  *cluster.Node // that gateway
-	client *kinesis.Client
-	api    proctest.API
-}
-
-// run runs a command against the site's gateway, and returns its output.
-func (s *site) run(args ...string) string {
-	s.t.Helper()
-	out, err := s.Run(s.t.Context(), append(args, "--endpoint", s.front.Endpoint())...)
-	must(s.t, err)
-	return out
-}
-
 // world has the servers and the readers of one event.
 //
 // All readers use a gateway of their own, which also runs the deliveries. So an event can stop them all, or take their
@@ -60,13 +44,12 @@ func (s *site) run(args ...string) string {
 type world struct {
 	t           *testing.T
 	dir         string
-	home, other *site // the other site has the mirror
+	home, other *site.Site // the other site has the mirror; the Gateway of each checks no permissions
 	gateway     *cluster.Node
-	http        *http.Client
 	functions   *http.ServeMux
 
 	// These are the paths of files. Only the readers' gateway uses readersKeyring, which begins as a copy of keyring.
-	keyring, readersKeyring, credentials string
+	keyring, readersKeyring string
 
 	// An event may set these before it starts the readers.
 	from       time.Time // where the readers begin; zero is the oldest record
@@ -93,15 +76,13 @@ func newWorld(t *testing.T) *world {
 	w := &world{
 		t: t, dir: t.TempDir(), functions: http.NewServeMux(),
 		giveUpAfter: proctest.MaxWait, interruptAfter: proctest.MaxWait,
-		http:     &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 16}},
-		patience: time.Duration(proctest.Count(t, "SHARDSTREAM_PATIENCE", int(proctest.MaxWait.Seconds()))) * time.Second,
+		patience: proctest.Patience(t),
 	}
-	w.home = &site{Cluster: cluster.New(t, program), t: t}
-	w.other = &site{Cluster: cluster.New(t, program), t: t}
-	w.keyring = filepath.Join(w.dir, "keyring.yaml")
-	w.readersKeyring = filepath.Join(w.dir, "readers-keyring.yaml")
-	w.credentials = filepath.Join(w.dir, "credentials.yaml")
-	t.Cleanup(w.http.CloseIdleConnections)
+	operator := site.Key{ID: operatorKey, Secret: secretKey}
+	w.home, w.other = site.New(t, program, operator), site.New(t, program, operator)
+	w.home.HTTP.Timeout = 0 // it would end subscriptions
+	w.keyring = w.home.Path("keyring.yaml")
+	w.readersKeyring = w.home.Path("readers-keyring.yaml")
 	t.Cleanup(w.background.Wait)
 	return w
 }
@@ -121,42 +102,30 @@ func (w *world) attach() {
 }
 
 func (w *world) startNode(flags ...string) {
-	w.home.front = w.home.Add(cluster.Dev, "dev", append(flags, "--no-deliver")...)
+	w.home.Gateway = w.home.Add(cluster.Dev, "dev", append(flags, "--no-deliver")...)
 	w.startServers()
 }
 
 func (w *world) startBrokers(count int) {
 	w.home.AddFounders(cluster.Names(count)...)
-	w.home.front = w.home.Add(cluster.Gateway, "front", "--no-deliver")
+	w.home.Gateway = w.home.Add(cluster.Gateway, "front", "--no-deliver")
 	w.startServers()
 }
 
 // startServers adds the readers' gateway and the other site, and starts all nodes.
 func (w *world) startServers() {
-	w.gateway = w.home.Add(cluster.Gateway, "readers", "--auth", "sigv4", "--credentials", w.credentials, "--kms-keyring", w.readersKeyring)
-	w.other.front = w.other.Add(cluster.Dev, "other")
-	w.writeKeyrings()
+	w.gateway = w.home.Add(cluster.Gateway, "readers", "--auth", "sigv4", "--credentials", w.home.Path("keys.yaml"), "--kms-keyring", w.readersKeyring)
+	w.other.Gateway = w.other.Add(cluster.Dev, "other")
+	w.home.MustRun("keyring", "init", w.keyring, "--alias", masterKey)
+	must(w.t, w.home.WriteFile("readers-keyring.yaml", w.home.ReadFile("keyring.yaml")))
 	w.writeCredentials("")
-	w.configure(w.home, proctest.SourceRoles(w.t, w.other.front.Endpoint(), w.deliveryRole()))
+	w.configure(w.home, proctest.SourceRoles(w.t, w.other.Gateway.Endpoint(), w.deliveryRole()))
 	w.configure(w.other, proctest.SourceRoles(w.t, w.gateway.Endpoint(), w.mirrorRole()))
 	cluster.Serve(w.t, slices.Concat(w.home.Nodes(), w.other.Nodes())...)
 }
 
-func (w *world) configure(s *site, roles string) {
-	s.Env = proctest.ClientEnv(operatorKey, secretKey)
-	s.BrokerFlags = cluster.SmallDisk
-	s.GatewayFlags = []string{
-		"--transition-delay", "0s", "--request-timeout", "2m", "--queues-on-provisioned", "--kms-keyring", w.keyring, "--delivery-roles", roles,
-	}
-	s.client = proctest.Client(s.front.Endpoint(), w.http)
-	s.api = proctest.API{Endpoint: s.front.Endpoint(), AccessKey: operatorKey, SecretKey: secretKey, HTTP: w.http}
-}
-
-func (w *world) writeKeyrings() {
-	_, err := w.home.Run(w.t.Context(), "keyring", "init", w.keyring, "--alias", masterKey)
-	must(w.t, err)
-	content, err := os.ReadFile(w.keyring)
-	must(w.t, err, os.WriteFile(w.readersKeyring, content, 0o600))
+func (w *world) configure(s *site.Site, roles string) {
+	s.GatewayFlags = append(s.GatewayFlags, "--queues-on-provisioned", "--kms-keyring", w.keyring, "--delivery-roles", roles)
 }
 
 // writeCredentials gives each kind an access key. With ownStreams, each key also has a tenant with these quotas.
@@ -172,7 +141,7 @@ func (w *world) writeCredentials(quotas string) {
 		keys = append(keys, "{"+key+"}")
 	}
 	text := fmt.Sprintf("tenants: [%s]\nkeys: [%s]\n...\n", strings.Join(tenants, ", "), strings.Join(keys, ", "))
-	must(w.t, os.WriteFile(w.credentials+".new", []byte(text), 0o600), os.Rename(w.credentials+".new", w.credentials))
+	must(w.t, w.home.WriteFile("keys.yaml", text))
 }
 
 // deliveryRole starts the server of all functions, and returns the role of all deliveries. Buckets are directories in w.dir.
@@ -216,7 +185,7 @@ func (w *world) streams() (names []string) {
 
 func (w *world) createStream() {
 	for _, name := range w.streams() {
-		proctest.CreateStream(w.t, w.home.client, name, 1)
+		proctest.CreateStream(w.t, w.home.Client(), name, 1)
 	}
 }
 
@@ -240,11 +209,7 @@ func (w *world) syncGateway() {
 }
 
 // gatewayAPI calls the readers' gateway as the operator.
-func (w *world) gatewayAPI() proctest.API {
-	api := w.home.api
-	api.Endpoint = w.gateway.Endpoint()
-	return api
-}
+func (w *world) gatewayAPI() proctest.API { return w.home.Via(w.gateway).API() }
 
 // fromFlag returns the value for --from.
 func (w *world) fromFlag() string {
@@ -309,17 +274,18 @@ func (w *world) putData(data ...string) {
 		entries = append(entries, types.PutRecordsRequestEntry{PartitionKey: new("key"), Data: []byte(d)})
 	}
 	for _, name := range w.streams() {
-		w.home.put(name, entries...)
+		w.putAt(w.home, name, entries...)
 	}
 }
 
-func (s *site) put(stream string, entries ...types.PutRecordsRequestEntry) {
-	s.t.Helper()
-	out, err := s.client.PutRecords(s.t.Context(), &kinesis.PutRecordsInput{StreamName: &stream, Records: entries})
-	must(s.t, err)
+// putAt puts one batch at a site.
+func (w *world) putAt(s *site.Site, stream string, entries ...types.PutRecordsRequestEntry) {
+	w.t.Helper()
+	out, err := s.Client().PutRecords(w.t.Context(), &kinesis.PutRecordsInput{StreamName: &stream, Records: entries})
+	must(w.t, err)
 	for _, r := range out.Records {
 		if failure := cmp.Or(r.ErrorMessage, r.ErrorCode); failure != nil {
-			s.t.Fatal("a put has failed: ", *failure)
+			w.t.Fatal("a put has failed: ", *failure)
 		}
 	}
 }

@@ -4,31 +4,29 @@ import (
 	"testing"
 
 	"shardstream/test/harness/cluster"
+	"shardstream/test/harness/site"
 )
 
-// site is three brokers and a gateway that verifies signatures.
-type site struct {
+// replicatedServer is three brokers and a gateway that verifies signatures.
+type replicatedServer struct {
 	server
-	*cluster.Cluster
+	*site.Site
 }
 
 // startCluster starts a cluster and waits until it is healthy.
-func startCluster(t *testing.T) *site {
+func startCluster(t *testing.T) *replicatedServer {
 	t.Helper()
-	c := cluster.New(t, program)
-	c.Env, c.BrokerFlags = clientEnv(), cluster.SmallDisk
-	c.AddFounders(cluster.Names(3)...)
-	gateway := c.Add(cluster.Gateway, "gateway",
+	s := site.New(t, program, site.Key{ID: accessKey, Secret: secretKey})
+	s.AddFounders(cluster.Names(3)...)
+	s.Gateway = s.Add(cluster.Gateway, "gateway",
 		"--request-timeout", "60s", "--transition-delay", "100ms", "--auth", "sigv4", "--credentials", writeKeys(t))
-	cluster.Serve(t, c.Nodes()...)
-	if _, err := c.AwaitStatus(t.Context(), cluster.Healthy); err != nil {
-		t.Fatal(err)
-	}
-	return &site{server{endpoint: gateway.Endpoint(), admin: gateway.Admin}, c}
+	s.StartAll()
+	s.AwaitHealthy()
+	return &replicatedServer{server{endpoint: s.Endpoint(), admin: s.Gateway.Admin}, s}
 }
 
 // killLeader kills the broker that leads the first shard of a stream.
-func (s *site) killLeader(t *testing.T, stream string) {
+func (s *replicatedServer) killLeader(t *testing.T, stream string) {
 	t.Helper()
 	shards, err := s.Shards(t.Context(), stream)
 	if err != nil || s.Named(shards[0].Leader) == nil {

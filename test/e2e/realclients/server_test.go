@@ -1,8 +1,6 @@
 package realclients
 
 import (
-	"crypto/tls"
-	"crypto/x509"
 	"fmt"
 	"io"
 	"net/http"
@@ -70,10 +68,8 @@ func (s *server) client(t testing.TB) *kinesis.Client {
 	if s.trust != "" {
 		certificate, err := os.ReadFile(s.trust)
 		must(t, err)
-		roots := x509.NewCertPool()
-		roots.AppendCertsFromPEM(certificate)
 		options.HTTPClient = awshttp.NewBuildableClient().WithTransportOptions(func(tr *http.Transport) {
-			tr.TLSClientConfig = &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}
+			tr.TLSClientConfig = proctest.Trusting(string(certificate))
 		})
 	}
 	return kinesis.New(options)

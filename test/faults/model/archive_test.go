@@ -19,7 +19,7 @@ import (
 func archive(w *world) {
 	var previous string // the location of the straggler
 	if !w.chance(5) || slices.Contains(scripts[w.seed], "await the archive") {
-		w.setArchive(w.path("copies", w.newName("archive")))
+		w.setArchive(w.Path("copies", w.newName("archive")))
 	}
 	intact := func() bool { return w.archive() != "" && w.intact() }
 	archivable := func(s *stream) bool { return w.archive() != "" && s.closed && w.readable(s) }
@@ -29,7 +29,7 @@ func archive(w *world) {
 	move := func() {
 		previous = w.archive()
 		w.killAll()
-		w.setArchive(w.path("copies", w.newName("archive")))
+		w.setArchive(w.Path("copies", w.newName("archive")))
 		w.copyMissing(previous, w.archive())
 	}
 	w.offer("move the archive", 0.5, intact, func() {
@@ -50,7 +50,7 @@ func archive(w *world) {
 			warned = warned || !w.awaitArchived(s)
 		}
 		w.note("warned: %v", warned)
-		w.kill(w.straggler)
+		w.KillNodes(w.straggler)
 		if warned { // otherwise the operator has no reason to look at the previous location again
 			w.copyMissing(previous, w.archive())
 		}
@@ -139,7 +139,7 @@ func archive(w *world) {
 }
 
 // archive returns the archive's location, or "".
-func (s *site) archive() string {
+func (s *modelSite) archive() string {
 	if flags := s.Brokers[0].Flags; flags != nil {
 		return flags[1]
 	}
@@ -153,7 +153,7 @@ func setArchive(n *node, location string) {
 	}
 }
 
-func (s *site) setArchive(location string) {
+func (s *modelSite) setArchive(location string) {
 	if location != "" {
 		s.w.must(os.MkdirAll(location, 0o755))
 	}

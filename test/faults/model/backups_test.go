@@ -31,8 +31,8 @@ type vault struct {
 	*world
 	current  *location // of production's job
 	made     []backup
-	restores int   // of production. Each one founds a new cluster
-	drill    *site // its process runs only during its steps
+	restores int        // of production. Each one founds a new cluster
+	drill    *modelSite // its process runs only during its steps
 }
 
 // backups backs production up, restores it, and runs drills beside it.
@@ -63,7 +63,7 @@ func backups(w *world) {
 	w.offer("restore for a drill", 2, func() bool { return restorable() && v.drill == nil }, func() {
 		v.drill = newSite(w, "drill", false)
 		b := v.newest()
-		_, err := w.Run(w.t.Context(), "restore", b.path, "--backup", b.name, "--node-id", "drill", "--data-dir", v.drill.gateway.Dir)
+		_, err := w.Run(w.t.Context(), "restore", b.path, "--backup", b.name, "--node-id", "drill", "--data-dir", v.drill.Gateway.Dir)
 		w.must(err)
 	})
 	w.offer("mistake: the drill backs up to production's location", 4, func() bool { return v.drill != nil }, func() {
@@ -84,7 +84,7 @@ func backups(w *world) {
 func (v *vault) newest() backup { return v.made[len(v.made)-1] }
 
 func (v *vault) moveOn() {
-	v.current = &location{path: v.path("copies", v.newName("backups")), rollbacks: v.rollbacks, giveUps: v.giveUps}
+	v.current = &location{path: v.Path("copies", v.newName("backups")), rollbacks: v.rollbacks, giveUps: v.giveUps}
 }
 
 // inDoubt reports whether a location may have backups of two histories.
@@ -191,7 +191,7 @@ func (v *vault) startWithout(forgotten *node, restore func(*node) (string, error
 	// The model can't say what is left of a ledger, or read a deleted stream.
 	if slices.ContainsFunc(plan.Shards, func(l loss) bool { return v.streams[l.Stream] == nil }) || v.chance(3) {
 		v.note("restores it after all")
-		v.kill(forgotten)
+		v.KillNodes(forgotten)
 		v.wipe(forgotten)
 		_, err := restore(forgotten)
 		v.must(err)

@@ -23,11 +23,11 @@ type bucket struct {
 
 // channels gives a stream one channel, which delivers to a directory.
 func channels(w *world) {
-	if lake := "file://" + w.path("lake"); w.upstream == nil {
+	if lake := "file://" + w.Path("lake"); w.upstream == nil {
 		w.GatewayFlags = append(w.GatewayFlags, "--delivery-endpoint", lake)
 	} else {
 		role := fmt.Sprintf(`{arn: "arn:aws:iam::000000000000:role/shardstream", endpoint: %q, buckets: ["*"]}`, lake)
-		w.GatewayFlags = append(w.GatewayFlags, "--delivery-roles", proctest.SourceRoles(w.t, w.upstream.endpoint, role))
+		w.GatewayFlags = append(w.GatewayFlags, "--delivery-roles", proctest.SourceRoles(w.t, w.upstream.Endpoint(), role))
 	}
 	all, buckets := newTable[channel](w), map[string]*bucket{}
 	has := func(s *stream) bool { return all[s.name] != nil && w.readable(s) }
@@ -107,7 +107,7 @@ func channels(w *world) {
 // delivered returns how often a bucket has each value.
 func (w *world) delivered(bucket string) map[string]int {
 	counts := map[string]int{}
-	for _, content := range w.objects(w.path("lake", bucket)) {
+	for _, content := range w.objects(w.Path("lake", bucket)) {
 		for value := range strings.FieldsSeq(string(content)) {
 			counts[value]++
 		}

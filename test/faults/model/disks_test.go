@@ -13,8 +13,8 @@ func disks(w *world) {
 	w.offer("restart a process", 1, always, func() {
 		n := pick(w, w.Nodes())
 		w.note("%s", n.Name)
-		if n == w.gateway && !w.intact() {
-			w.kill(n) // it would wait for the reads that it retries
+		if n == w.Gateway && !w.intact() {
+			w.KillNodes(n) // it would wait for the reads that it retries
 			w.start()
 		} else {
 			w.restart(n)
@@ -44,7 +44,7 @@ func disks(w *world) {
 	}
 	w.offer("copy the data directories", 2, func() bool { return w.intact() && len(w.streams) > 0 && (copied.goBack == nil || copied.age < age()) }, func() {
 		w.killAll()
-		copied.dir, copied.age, copied.goBack = w.path(w.newName("copy")), age(), w.snapshot()
+		copied.dir, copied.age, copied.goBack = w.Path(w.newName("copy")), age(), w.snapshot()
 		for _, n := range w.Brokers {
 			w.copyMissing(n.Dir, copied.dir+n.Name)
 		}
@@ -89,8 +89,8 @@ func (w *world) crash(s *stream) {
 		}
 	})
 	<-began
-	w.kill(victims...)
-	if slices.Contains(victims, w.gateway) {
+	w.KillNodes(victims...)
+	if slices.Contains(victims, w.Gateway) {
 		producer.Wait()
 	}
 	w.start()
@@ -110,7 +110,7 @@ func (w *world) loseDisks(nodes ...*node) {
 		return err
 	})
 	w.settle()
-	w.kill(nodes...)
+	w.KillNodes(nodes...)
 	w.wipe(nodes...)
 }
 

@@ -21,7 +21,7 @@ const keyAlias = "alias/model"
 
 // encryption starts and stops the encryption of streams, and rotates their key.
 func encryption(w *world) {
-	ctx, keyring, key := w.t.Context(), w.path("keyring.yaml"), keyAlias
+	ctx, keyring, key := w.t.Context(), w.Path("keyring.yaml"), keyAlias
 	_, err := w.Run(w.t.Context(), "keyring", "init", keyring, "--alias", key)
 	w.must(err)
 	w.GatewayFlags = append(w.GatewayFlags, "--kms-keyring", keyring)
@@ -45,7 +45,7 @@ func encryption(w *world) {
 		s.encrypted = false
 	})
 	w.guarantee("backups and the archive never have an encrypted record in plain form", func() {
-		for path, content := range w.objects(w.path("copies")) {
+		for path, content := range w.objects(w.Path("copies")) {
 			if bytes.Contains(w.unpacked(path, content), []byte(secretMark)) {
 				w.failf("%s has one", path)
 			}

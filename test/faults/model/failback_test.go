@@ -32,7 +32,7 @@ func failback(w *world) {
 	if w.seed < firstTrimSeed {
 		return
 	}
-	w.upstream.GatewayFlags = append(w.upstream.GatewayFlags, "--delivery-roles", proctest.SourceRoles(w.t, w.endpoint))
+	w.upstream.GatewayFlags = append(w.upstream.GatewayFlags, "--delivery-roles", proctest.SourceRoles(w.t, w.Endpoint()))
 	var moved set // the second site keeps these streams, even if production is reverted
 	movable := func(s *stream) bool {
 		// A mirror without encryption would store the formerly encrypted records in plaintext.

@@ -56,7 +56,7 @@ func (w *world) endBrokers() {
 	for _, n := range w.Brokers {
 		n.End()
 	}
-	w.http.CloseIdleConnections()
+	w.HTTP.CloseIdleConnections()
 }
 
 // whileFrozen calls f while the running brokers among nodes are paused.
@@ -180,7 +180,7 @@ func (w *world) returnOlder(s *stream) {
 		w.put(s, 10)
 	}
 	w.settle()
-	w.kill(w.Brokers...)
+	w.KillNodes(w.Brokers...)
 	w.must(datadir.Replace(older.Dir, older.Dir+"-older"))
 	w.launch(order[2], older)
 	// If the metadata shows that the disk is old, these two have no majority.

@@ -3,7 +3,6 @@ package model
 import (
 	"encoding/json"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
@@ -58,7 +57,7 @@ func (p *policy) has(effect string, k *key) bool {
 func keys(w *world) {
 	ctx, policies := w.t.Context(), newTable[policy](w)
 	all := []*key{{name: "reader", actions: actionLists[2]}, {name: "writer", actions: actionLists[3]}, {name: "other", streams: []string{"elsewhere"}}}
-	w.GatewayFlags = append(w.GatewayFlags, "--auth", "sigv4", "--credentials", w.path("keys.yaml"))
+	w.GatewayFlags = append(w.GatewayFlags, "--auth", "sigv4", "--credentials", w.Path("keys.yaml"))
 	w.writeKeys(all)
 
 	edit := func(change func(*key)) func() {
@@ -171,8 +170,7 @@ func (w *world) writeKeys(all []*key) (witness string) {
 			}
 		}
 	}
-	w.must(os.WriteFile(w.path("keys.new"), []byte(text+"\n...\n"), 0o600)) // the marker confirms removed fields
-	w.must(os.Rename(w.path("keys.new"), w.path("keys.yaml")))
+	w.must(w.WriteFile("keys.yaml", text+"\n...\n")) // the marker confirms removed fields
 	return witness
 }
 

@@ -1,17 +1,11 @@
 package model
 
 import (
-	"bytes"
-	"crypto/sha256"
-	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
 	"time"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
-	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
@@ -75,7 +69,7 @@ func (w *world) startApplication(s *stream) {
 	w.consume(s, app)
 }
 
-func (s *site) createTable(of *stream, app *application) {
+func (s *modelSite) createTable(of *stream, app *application) {
 	s.w.must(s.dynamoDB("CreateTable", nil, members{
 		"TableName": app.table, "BillingMode": "PAY_PER_REQUEST", "Tags": []members{{"Key": "shardstream:stream", "Value": of.name}},
 		"KeySchema":            []members{{"AttributeName": "leaseKey", "KeyType": "HASH"}},
@@ -84,7 +78,7 @@ func (s *site) createTable(of *stream, app *application) {
 }
 
 // checkpoints returns the checkpoints in an application's table, by shard.
-func (s *site) checkpoints(app *application) map[string]string {
+func (s *modelSite) checkpoints(app *application) map[string]string {
 	var table struct {
 		Items []struct{ LeaseKey, Checkpoint struct{ S string } }
 	}
@@ -97,7 +91,7 @@ func (s *site) checkpoints(app *application) map[string]string {
 }
 
 // consume reads each shard from its checkpoint to its end, and stores the new checkpoints. A copied table must refuse them.
-func (s *site) consume(of *stream, app *application) {
+func (s *modelSite) consume(of *stream, app *application) {
 	w := s.w
 	w.meet("leases", of, of.except(app.done)...)
 	checkpoints := s.checkpoints(app)
@@ -141,7 +135,7 @@ type shardRead struct {
 }
 
 // readAfter reads a shard after a checkpoint.
-func (s *site) readAfter(of *stream, shard, checkpoint string) (read shardRead, _ error) {
+func (s *modelSite) readAfter(of *stream, shard, checkpoint string) (read shardRead, _ error) {
 	from := &kinesis.GetShardIteratorInput{StreamName: &of.name, ShardId: &shard, ShardIteratorType: types.ShardIteratorTypeTrimHorizon}
 	switch read.checkpoint = checkpoint; checkpoint {
 	case shardEnd:
@@ -173,24 +167,11 @@ func (s *site) readAfter(of *stream, shard, checkpoint string) (read shardRead, 
 }
 
 // dynamoDB calls the lease store as admin. answer may be nil.
-func (s *site) dynamoDB(operation string, answer any, request members) error {
-	w := s.w
-	body, err := json.Marshal(request)
-	w.must(err)
-	r, err := http.NewRequestWithContext(w.t.Context(), http.MethodPost, s.endpoint, bytes.NewReader(body))
-	w.must(err)
-	r.Header.Set("Content-Type", "application/x-amz-json-1.0")
-	r.Header.Set("X-Amz-Target", "DynamoDB_20120810."+operation)
-	r.Header.Set("X-Nonce", fmt.Sprint(time.Now().UnixNano())) // an equal write in the same second would count as a replay
-	key := aws.Credentials{AccessKeyID: admin, SecretAccessKey: admin}
-	w.must(v4.NewSigner().SignHTTP(r.Context(), key, r, fmt.Sprintf("%x", sha256.Sum256(body)), "dynamodb", "us-east-1", time.Now()))
-	response, err := s.http.Do(r)
-	if err != nil {
-		return err
+func (s *modelSite) dynamoDB(operation string, answer any, request members) error {
+	header := http.Header{
+		"Content-Type": {"application/x-amz-json-1.0"},
+		"X-Amz-Target": {"DynamoDB_20120810." + operation},
+		"X-Nonce":      {fmt.Sprint(time.Now().UnixNano())}, // an equal write in the same second would count as a replay
 	}
-	defer response.Body.Close()
-	if body, err = io.ReadAll(response.Body); err != nil || response.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s: %s %s: %v", operation, response.Status, body, err)
-	}
-	return json.Unmarshal(body, &answer)
+	return s.API().Send(s.w.t.Context(), "dynamodb", http.MethodPost, "/", header, request, answer)
 }

@@ -116,7 +116,7 @@ func (w *world) putSkewed(s *stream, hotKey string) {
 // copyBacklog lets a mirror fall behind a skewed source. The quiet shards catch up first, so the mirror stores the newest
 // records before older ones.
 func (w *world) copyBacklog(s *stream) {
-	w.stop(w.gateway)
+	w.stop(w.Gateway)
 	w.putSkewed(s, ballastKey)
 	w.start()
 	w.awaitCopy(s)

@@ -67,11 +67,11 @@ func (m *mirror) breakMirror() {
 }
 
 // writable returns the place of a stream's producers: its source if it is a mirror, or else the stream itself.
-func (w *world) writable(s *stream) (*site, *stream) {
+func (w *world) writable(s *stream) (*modelSite, *stream) {
 	if s.isMirror() {
 		return w.upstream, s.origin.stream
 	}
-	return w.site, s
+	return w.modelSite, s
 }
 
 // attach runs a command that creates an active queue, channel or mapping. On a mirror, that needs the operator's consent.
@@ -114,7 +114,7 @@ func mirrors(w *world) {
 	})
 	w.offerOn(promoteEarly, 1, is(copying), w.promoteEarly)
 	w.offerOn(loseSource, 0.7, is(copying), func(s *stream) {
-		w.stop(w.gateway) // so that the mirror lacks the source's last records and checkpoints
+		w.stop(w.Gateway) // so that the mirror lacks the source's last records and checkpoints
 		w.putAtSource(s, 8)
 		w.upstream.consume(s.origin.stream, s.origin.app)
 		w.upstream.killAll()

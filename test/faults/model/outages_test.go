@@ -46,7 +46,7 @@ func outages(w *world) {
 
 // duringOutage calls f while a file has the place of the archive's directory, so that all reads, listings and uploads fail.
 func (w *world) duringOutage(f func()) {
-	dir, away := w.archive(), w.path("unreachable")
+	dir, away := w.archive(), w.Path("unreachable")
 	w.whileFrozen(w.Brokers, func() {
 		w.must(os.Rename(dir, away))
 		w.await(func() error { // a broker's last system call can still create the directory again

@@ -134,7 +134,7 @@ func (w *world) tryPut(to *stream, keys []string) (failed []string, err error) {
 			err = errors.New(*out.Records[i].ErrorMessage)
 		}
 	}
-	if at == w.site {
+	if at == w.modelSite {
 		w.watcher.Observe("puts to "+s.name, s.name+"/", called, err == nil)
 	}
 	s.records = slices.Concat(s.records, batch)

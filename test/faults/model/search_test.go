@@ -1,21 +1,16 @@
 package model
 
 import (
-	"bytes"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
-	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	"github.com/aws/smithy-go"
 
 	"shardstream/gateway/console/search"
+	"shardstream/test/harness/site"
 )
 
 // searches looks for records after each step: for all of them, or for those of one key, of one sequence
@@ -77,10 +72,8 @@ func (w *world) searchStep(key string, s *stream, r search.Request) (out search.
 func (w *world) callAPI(key string, s *stream, route string, in, out any) error {
 	body, err := json.Marshal(in)
 	w.must(err)
-	request, err := http.NewRequestWithContext(w.t.Context(), http.MethodPost, w.endpoint+"/_shardstream/api/streams/"+s.name+"/"+route, bytes.NewReader(body))
-	w.must(err)
-	w.must(v4.NewSigner().SignHTTP(w.t.Context(), aws.Credentials{AccessKeyID: key, SecretAccessKey: key}, request, fmt.Sprintf("%x", sha256.Sum256(body)), "kinesis", "us-east-1", time.Now()))
-	response, err := w.http.Do(request)
+	api := w.With(site.Key{ID: key, Secret: key}).API()
+	response, err := api.Open(w.t.Context(), "kinesis", http.MethodPost, "/_shardstream/api/streams/"+s.name+"/"+route, nil, body)
 	if err != nil {
 		return err
 	}

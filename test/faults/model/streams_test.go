@@ -60,20 +60,20 @@ func streams(w *world) {
 		s.consumer, w.streams[s.name] = proctest.RegisterConsumer(w.t, w.api, s.name, "reader"), s
 		w.put(s, 12)
 	})
-	reshard := func(name string, weight float64, fits func(*stream) bool, run func(*site, *stream)) {
+	reshard := func(name string, weight float64, fits func(*stream) bool, run func(*modelSite, *stream)) {
 		w.offerOn(name, weight, func(s *stream) bool { return s.stage != broken && fits(s) }, func(s *stream) {
 			run(w.writable(s))
 			w.meet("reshards", s, values(s.records)...)
 		})
 	}
-	reshard("split a shard", 2, func(s *stream) bool { return s.open < maxOpenShards }, func(at *site, s *stream) {
+	reshard("split a shard", 2, func(s *stream) bool { return s.open < maxOpenShards }, func(at *modelSite, s *stream) {
 		shard := pick(w, at.openShards(s))
 		from, _ := new(big.Int).SetString(*shard.HashKeyRange.StartingHashKey, 10)
 		to, _ := new(big.Int).SetString(*shard.HashKeyRange.EndingHashKey, 10)
 		proctest.Split(w.t, at.api, s.name, *shard.ShardId, to.Rsh(to.Add(from, to), 1).String())
 		s.open++
 	})
-	reshard("merge two shards", 2, func(s *stream) bool { return s.open > 1 }, func(at *site, s *stream) {
+	reshard("merge two shards", 2, func(s *stream) bool { return s.open > 1 }, func(at *modelSite, s *stream) {
 		pair := at.openShards(s)[w.rand.Int32N(s.open-1):]
 		proctest.Merge(w.t, at.api, s.name, *pair[0].ShardId, *pair[1].ShardId)
 		s.open--
@@ -134,7 +134,7 @@ func (w *world) purge(s *stream) {
 	w.must(err)
 }
 
-func (w *world) scale(at *site, s *stream) {
+func (w *world) scale(at *modelSite, s *stream) {
 	s.open = pick(w, [][]int32{1: {2}, 2: {1, 3, 3, 4}, 3: {2, 4}, 4: {2, 3}}[s.open])
 	w.note("to %d shards", s.open)
 	_, err := at.api.UpdateShardCount(w.t.Context(), &kinesis.UpdateShardCountInput{StreamName: &s.name, TargetShardCount: &s.open, ScalingType: types.ScalingTypeUniformScaling})
@@ -148,7 +148,7 @@ func (w *world) scale(at *site, s *stream) {
 func isOpen(shard types.Shard) bool { return shard.SequenceNumberRange.EndingSequenceNumber == nil }
 
 // openShards returns the open shards in the order of their hash keys.
-func (s *site) openShards(of *stream) []types.Shard {
+func (s *modelSite) openShards(of *stream) []types.Shard {
 	open := slices.DeleteFunc(proctest.Shards(s.w.t, s.api, of.name), func(shard types.Shard) bool { return !isOpen(shard) })
 	slices.SortFunc(open, func(a, b types.Shard) int {
 		return history.Compare(*a.HashKeyRange.StartingHashKey, *b.HashKeyRange.StartingHashKey)

@@ -76,7 +76,7 @@ func (w *world) trim(s *stream, before time.Time) error {
 	return err
 }
 
-func (s *site) requestTrim(of *stream, before time.Time) error {
+func (s *modelSite) requestTrim(of *stream, before time.Time) error {
 	_, err := s.tryUse("stream", "trim", of.name, "--before", before.Format(time.RFC3339Nano), "--yes")
 	return err
 }
@@ -89,7 +89,7 @@ func (w *world) trimSource(s *stream) {
 	o.cut = true
 	w.sourceChanges++
 	w.use("mirror", "status", s.name, "--wait")
-	w.restart(w.gateway)
+	w.restart(w.Gateway)
 	w.put(s, 8)
 }
 
@@ -98,7 +98,7 @@ func (w *world) trimSource(s *stream) {
 func (w *world) trimAheadOfMirror(s *stream) {
 	o := s.origin
 	copied := len(o.records)
-	w.stop(w.gateway)
+	w.stop(w.Gateway)
 	w.putAtSource(s, 8)
 	w.scale(w.upstream, o.stream)
 	w.must(w.upstream.requestTrim(o.stream, time.Now()))

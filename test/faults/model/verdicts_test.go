@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"shardstream/test/harness/proctest"
 	"shardstream/test/harness/verdict"
 )
 
@@ -26,7 +27,7 @@ func (w *world) watch() *verdict.Watcher {
 		targets = append(targets, verdict.Target{Job: job, Name: n.Name, URL: "http://" + n.Admin + "/metrics"})
 	}
 	watcher := verdict.Watch(w.t.Context(), verdict.Cluster{
-		Rules: verdict.RulesFor(w.t, "../../.."), HTTP: w.http, Targets: func() []verdict.Target { return targets },
+		Rules: verdict.RulesFor(w.t, "../../.."), HTTP: w.HTTP, Targets: func() []verdict.Target { return targets },
 		Status: func(context.Context) (string, error) { return w.operate("cluster", "status", "--json") },
 	})
 	w.t.Cleanup(watcher.Stop)
@@ -35,7 +36,7 @@ func (w *world) watch() *verdict.Watcher {
 
 // patient returns a context for one wait.
 func (w *world) patient() context.Context {
-	ctx, cancel := context.WithTimeout(w.t.Context(), w.patience())
+	ctx, cancel := context.WithTimeout(w.t.Context(), proctest.Patience(w.t))
 	w.t.Cleanup(cancel)
 	return ctx
 }

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -20,10 +19,10 @@ import (
 
 // world is one run: the product's processes, the model of what they must have, and the draw.
 type world struct {
-	*site // production
-	t     *testing.T
-	seed  uint64
-	rand  *rand.Rand // new for each step, so that the choices of one step do not shift those of the next
+	*modelSite // production
+	t          *testing.T
+	seed       uint64
+	rand       *rand.Rand // new for each step, so that the choices of one step do not shift those of the next
 
 	watcher *verdict.Watcher
 
@@ -44,7 +43,7 @@ type world struct {
 	queues   table[queue]          // by stream
 	apps     table[application]    // by stream
 	// upstream has the sources of mirrors. It starts with the first one, and never goes back in time.
-	upstream *site
+	upstream *modelSite
 	met      meetings
 	// returns counts the restores, recoveries and starts from old copies, and rollbacks only the last kind.
 	returns, rollbacks int
@@ -80,7 +79,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 	w := &world{t: t, seed: seed, checking: "start", lost: map[string][]record{}, met: meetings{}, arrivals: map[history.Read]time.Time{}}
 	w.rand = w.source("setup")
 	w.streams, w.replaced = newTable[stream](w), newTable[replacedStream](w)
-	w.site = newSite(w, "production", seed%2 == 1)
+	w.modelSite = newSite(w, "production", seed%2 == 1)
 	w.watcher = w.watch()
 	t.Cleanup(w.report)
 	for _, add := range features {
@@ -227,14 +226,10 @@ func (w *world) must(err error) {
 	}
 }
 
-func (w *world) patience() time.Duration {
-	return time.Duration(proctest.Count(w.t, "SHARDSTREAM_PATIENCE", int(proctest.MaxWait.Seconds()))) * time.Second
-}
-
 // await calls try until it returns nil. SHARDSTREAM_PATIENCE limits that, in seconds.
 func (w *world) await(try func() error) {
 	w.t.Helper()
-	patience := w.patience()
+	patience := proctest.Patience(w.t)
 	deadline := time.Now().Add(patience)
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 200*time.Millisecond) {
 		began := time.Now()
@@ -270,8 +265,6 @@ func (w *world) newName(kind string) string {
 	w.names++
 	return fmt.Sprint(kind, "-", w.names)
 }
-
-func (w *world) path(name ...string) string { return filepath.Join(w.Dir, filepath.Join(name...)) }
 
 // chance returns true once in n times.
 func (w *world) chance(n int) bool { return w.rand.IntN(n) == 0 }

@@ -9,7 +9,9 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"time"
 
@@ -94,19 +96,35 @@ func (n *Node) Metric(ctx context.Context, name string) (value float64, err erro
 
 // Run runs a command of the program. If the command fails, the error has its stderr.
 func (c *Cluster) Run(ctx context.Context, args ...string) (stdout string, err error) {
+	env := c.Env
+	if env == nil {
+		env = os.Environ()
+	}
+	outcome, err := c.RunWith(ctx, slices.Concat(env, c.OperatorEnv), args...)
+	return outcome.Stdout, err
+}
+
+// Outcome is what a command has printed, and how it has ended.
+type Outcome struct {
+	Stdout, Stderr string
+	Status         int // -1 if the command did not start, or was killed
+}
+
+// RunWith is like Run, but the command has only the environment env.
+func (c *Cluster) RunWith(ctx context.Context, env []string, args ...string) (Outcome, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*proctest.MaxWait)
 	defer cancel()
 	var out, errs bytes.Buffer
 	cmd := exec.CommandContext(ctx, c.Program, args...)
-	cmd.Stdout, cmd.Stderr, cmd.Env = &out, &errs, c.Env
-	cmd.Env = append(cmd.Environ(), c.OperatorEnv...)
-	if err = c.spawn(cmd); err == nil {
+	cmd.Stdout, cmd.Stderr, cmd.Env = &out, &errs, env
+	err := c.spawn(cmd)
+	if err == nil {
 		err = cmd.Wait()
 	}
 	if err != nil {
 		err = fmt.Errorf("shardstream %s: %w: %s", strings.Join(args[:min(2, len(args))], " "), err, bytes.TrimSpace(errs.Bytes()))
 	}
-	return out.String(), err
+	return Outcome{out.String(), errs.String(), cmd.ProcessState.ExitCode()}, err
 }
 
 // Operate runs a command that calls the brokers.

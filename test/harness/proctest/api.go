@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -17,9 +19,10 @@ import (
 
 // API makes the signed calls for which the tests have no SDK. It never retries.
 //
-// Each method sends in as JSON, and decodes the response into out. Both may be nil.
+// The methods send in as JSON, and decode the response into out. Both may be nil.
 type API struct {
 	Endpoint, AccessKey, SecretKey string
+	SessionToken                   string // of a temporary key
 	HTTP                           *http.Client
 }
 
@@ -48,27 +51,39 @@ func (a API) Send(ctx context.Context, service, method, path string, header http
 			return err
 		}
 	}
-	request, err := http.NewRequestWithContext(ctx, method, a.Endpoint+path, bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	maps.Copy(request.Header, header)
-	key := aws.Credentials{AccessKeyID: a.AccessKey, SecretAccessKey: a.SecretKey}
-	hash := fmt.Sprintf("%x", sha256.Sum256(body))
-	if err := v4.NewSigner().SignHTTP(ctx, key, request, hash, service, "us-east-1", time.Now()); err != nil {
-		return err
-	}
-	response, err := a.HTTP.Do(request)
+	response, err := a.Open(ctx, service, method, path, header, body)
 	if err != nil {
 		return err
 	}
 	defer response.Body.Close()
 	text, err := io.ReadAll(response.Body)
 	if response.StatusCode/100 != 2 {
-		return fmt.Errorf("%s%s: %s: %s", request.URL, header.Get("X-Amz-Target"), response.Status, text)
+		return fmt.Errorf("%s%s: %s: %s", a.Endpoint+path, header.Get("X-Amz-Target"), response.Status, text)
 	}
 	if err != nil || out == nil {
 		return err
 	}
 	return json.Unmarshal(text, out)
+}
+
+// Open signs and sends a request with any body. The caller must close the response's body.
+func (a API) Open(ctx context.Context, service, method, path string, header http.Header, body []byte) (*http.Response, error) {
+	request, err := http.NewRequestWithContext(ctx, method, a.Endpoint+path, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(request.Header, header)
+	key := aws.Credentials{AccessKeyID: a.AccessKey, SecretAccessKey: a.SecretKey, SessionToken: a.SessionToken}
+	hash := fmt.Sprintf("%x", sha256.Sum256(body))
+	if err := v4.NewSigner().SignHTTP(ctx, key, request, hash, service, "us-east-1", time.Now()); err != nil {
+		return nil, err
+	}
+	return a.HTTP.Do(request)
+}
+
+// Trusting returns the TLS configuration of a client that trusts only the certificates in a PEM text.
+func Trusting(pem string) *tls.Config {
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM([]byte(pem))
+	return &tls.Config{RootCAs: roots}
 }

@@ -103,6 +103,11 @@ func Count(t *testing.T, variable string, otherwise int) int {
 	return n
 }
 
+// Patience returns how long a test waits for an outcome: SHARDSTREAM_PATIENCE in seconds, or else MaxWait.
+func Patience(t *testing.T) time.Duration {
+	return time.Duration(Count(t, "SHARDSTREAM_PATIENCE", int(MaxWait.Seconds()))) * time.Second
+}
+
 // Seed logs and returns a seed: SHARDSTREAM_SEED if set, or else a random number.
 func Seed(t *testing.T) uint64 {
 	t.Helper()

@@ -162,7 +162,7 @@ func checkSandbox(t *testing.T, m *machine, unit, user, othersSecret string) {
 }
 
 // crash ends a server with a signal. Within the manual's 30 s, a new process must serve, and the cluster must be healthy.
-func (s *site) crash(t *testing.T, m *machine, unit, signal string) {
+func (s *systemdSite) crash(t *testing.T, m *machine, unit, signal string) {
 	t.Helper()
 	pid, began := m.property(t, unit, "MainPID"), time.Now()
 	m.run(t, "systemctl kill --signal $2 $1", unit, signal)

@@ -100,12 +100,12 @@ func TestInitWithIPv6AndNames(t *testing.T) {
 }
 
 // useProfile selects the generated profile for the operator's commands, and waits for the cluster.
-func (s *site) useProfile(t *testing.T) {
+func (s *systemdSite) useProfile(t *testing.T) {
 	s.operator = append(s.operator, "AWS_CONFIG_FILE=cluster/aws-config", "SHARDSTREAM_PROFILE=cluster")
 	s.awaitHealthy(t)
 }
 
-func (s *site) connectAsAdmin(t *testing.T) {
+func (s *systemdSite) connectAsAdmin(t *testing.T) {
 	s.connect(t, "cluster/certs/ca.crt", s.operator.run(t, "sed -n 's/^aws_secret_access_key = //p' cluster/aws-config"))
 }
 

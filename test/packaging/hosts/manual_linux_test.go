@@ -40,7 +40,7 @@ func listing(t *testing.T, page, text string, edits ...string) string {
 }
 
 // follow runs a code block as the operator. The block must select its profile itself.
-func (s *site) follow(t *testing.T, page, text string, edits ...string) string {
+func (s *systemdSite) follow(t *testing.T, page, text string, edits ...string) string {
 	t.Helper()
 	out := s.operator.run(t, "unset SHARDSTREAM_PROFILE\n"+listing(t, page, text, edits...))
 	t.Logf("%s, %q:\n%s", page, text, out)
@@ -48,7 +48,7 @@ func (s *site) follow(t *testing.T, page, text string, edits ...string) string {
 }
 
 // hosts returns the addresses of the site's machines.
-func (s *site) hosts() (addresses []string) {
+func (s *systemdSite) hosts() (addresses []string) {
 	for _, m := range s.machines {
 		addresses = append(addresses, m.address)
 	}
@@ -56,7 +56,7 @@ func (s *site) hosts() (addresses []string) {
 }
 
 // applyChange runs the manual's loop, and checks how many servers it restarts.
-func (s *site) applyChange(t *testing.T, restarts int) {
+func (s *systemdSite) applyChange(t *testing.T, restarts int) {
 	t.Helper()
 	out := s.follow(t, clusterPage, "for host in", "10.0.0.1 10.0.0.2 10.0.0.3", strings.Join(s.hosts(), " "))
 	if got := strings.Count(out, ": restarted "); got != restarts || strings.Contains(out, "warning:") {
@@ -65,13 +65,13 @@ func (s *site) applyChange(t *testing.T, restarts int) {
 }
 
 // write creates a file in the operator's directory.
-func (s *site) write(t *testing.T, name, content string) {
+func (s *systemdSite) write(t *testing.T, name, content string) {
 	t.Helper()
 	must(t, os.WriteFile(filepath.Join(s.dir, name), []byte(content), 0o600))
 }
 
 // addSettings adds the keys of a YAML text to the sections of the cluster's settings.
-func (s *site) addSettings(t *testing.T, text string) {
+func (s *systemdSite) addSettings(t *testing.T, text string) {
 	t.Helper()
 	merged := map[string]map[string]any{"broker": {}, "gateway": {}}
 	for _, source := range []string{s.operator.run(t, "cat cluster/settings.yaml"), text} {

@@ -98,7 +98,7 @@ func storeEnvironment(t *testing.T, page string) string {
 }
 
 // newWorkstation boots a machine outside the cluster, which shares ./cluster with the operator's shell.
-func (s *site) newWorkstation(t *testing.T) *machine {
+func (s *systemdSite) newWorkstation(t *testing.T) *machine {
 	m := s.newMachine(t, currentDeb, 9)
 	m.run(t, "mkdir -m 700 cluster; ln -s env /usr/bin/sudo")
 	s.operator.run(t, `ln -s "$1/root/cluster"`, m.root)
@@ -114,19 +114,19 @@ func mountDataDisks(t *testing.T, machines ...*machine) {
 	}
 }
 
-func (s *site) checkDataDisks(t *testing.T) {
+func (s *systemdSite) checkDataDisks(t *testing.T) {
 	for _, m := range s.machines {
 		m.run(t, `find /srv/disk/shardstream/journal -type f | grep .; test -z "$(find /var/lib/shardstream -type f)"`)
 	}
 }
 
-func (s *site) expectInSummary(t *testing.T, text string) {
+func (s *systemdSite) expectInSummary(t *testing.T, text string) {
 	t.Helper()
 	s.operator.await(t, `aws kinesis describe-stream-summary --stream-name $1 --profile cluster | grep -F "$2"`, stream, text)
 }
 
 // addKeys gives access to a colleague and to an application. The load then uses the application's key.
-func (s *site) addKeys(t *testing.T) {
+func (s *systemdSite) addKeys(t *testing.T) {
 	s.follow(t, clusterPage, "issue operator alice")
 	secret := submatch(t, `AWS_SECRET_ACCESS_KEY=(\S+)`, s.follow(t, accessPage, "create-key shop"))
 	s.applyChange(t, 0)
@@ -145,7 +145,7 @@ func submatch(t *testing.T, pattern, text string) string {
 	return match[1]
 }
 
-func (s *site) encrypt(t *testing.T) {
+func (s *systemdSite) encrypt(t *testing.T) {
 	s.follow(t, encryptionPage, "keyring init")
 	s.addSettings(t, listing(t, encryptionPage, "kms-keyring"))
 	s.applyChange(t, len(s.machines))
@@ -154,7 +154,7 @@ func (s *site) encrypt(t *testing.T) {
 	checkSandbox(t, s.machines[0], broker, "shardstream", "/etc/shardstream/files/gateway/keyring.yaml")
 }
 
-func (s *site) enableArchive(t *testing.T) {
+func (s *systemdSite) enableArchive(t *testing.T) {
 	s.addSettings(t, listing(t, diskSpacePage, "archive-after", "24h", "10s"))
 	s.write(t, "cluster/files/broker/environment", storeEnvironment(t, diskSpacePage))
 	s.applyChange(t, 3)
@@ -162,7 +162,7 @@ func (s *site) enableArchive(t *testing.T) {
 	t.Log(s.operator.await(t, `shardstream archive check --read --json >check; grep -E '"chunks": ?[1-9]' check`))
 }
 
-func (s *site) scheduleBackups(t *testing.T, workstation *machine) {
+func (s *systemdSite) scheduleBackups(t *testing.T, workstation *machine) {
 	environment := storeEnvironment(t, backupPage)
 	s.write(t, "cluster/backup.env", environment)
 	t.Log(s.operator.run(t, "set -a; . cluster/backup.env\n"+listing(t, backupPage, "certs issue backup")))
@@ -191,7 +191,7 @@ func awaitBackup(t *testing.T, workstation *machine) string {
 
 // loseAllAndRestore replaces all servers by empty machines with these numbers, and restores the timer's last backup.
 // No load may run, because a restore loses the records after that backup.
-func (s *site) loseAllAndRestore(t *testing.T, workstation *machine, numbers ...int) {
+func (s *systemdSite) loseAllAndRestore(t *testing.T, workstation *machine, numbers ...int) {
 	awaitBackup(t, workstation)
 	for _, m := range s.machines {
 		m.erase(t)
@@ -218,7 +218,7 @@ func (s *site) loseAllAndRestore(t *testing.T, workstation *machine, numbers ...
 }
 
 // tryWrongChange checks that the loop fails at the first machine, and changes nothing.
-func (s *site) tryWrongChange(t *testing.T) {
+func (s *systemdSite) tryWrongChange(t *testing.T) {
 	settings := s.operator.run(t, "cat cluster/settings.yaml")
 	s.addSettings(t, "gateway: {kms-keyring: /etc/shardstream/missing.yaml}")
 	out, err := s.operator.try("set +e\n" + listing(t, clusterPage, "for host in"))
@@ -230,7 +230,7 @@ func (s *site) tryWrongChange(t *testing.T) {
 }
 
 // tryLosingKeys checks that the loop does not drop a key that only the running gateway's environment still names.
-func (s *site) tryLosingKeys(t *testing.T) {
+func (s *systemdSite) tryLosingKeys(t *testing.T) {
 	const dropIn, keyring = "/etc/systemd/system/" + gateway + ".service.d/keyring.conf", "/etc/shardstream/local.yaml"
 	s.machines[0].run(t, `cp /etc/shardstream/files/gateway/keyring.yaml $2; shardstream keyring add $2; chown shardstream-gateway $2
 		printf '%s\n' '[Service]' Environment=SHARDSTREAM_KMS_KEYRING=$2 >$1
@@ -244,7 +244,7 @@ func (s *site) tryLosingKeys(t *testing.T) {
 }
 
 // tryFailedRestart checks that the loop refuses a changed unit, and stops at a broker that exits until the operator starts it.
-func (s *site) tryFailedRestart(t *testing.T) {
+func (s *systemdSite) tryFailedRestart(t *testing.T) {
 	const dropIn = "/etc/systemd/system/" + broker + ".service.d/wrong.conf"
 	expectOneFailure := func(want string, replacements ...string) {
 		t.Helper()
@@ -263,7 +263,7 @@ func (s *site) tryFailedRestart(t *testing.T) {
 	s.applyChange(t, 0)
 }
 
-func (s *site) replaceThirdMachine(t *testing.T, spare *machine) {
+func (s *systemdSite) replaceThirdMachine(t *testing.T, spare *machine) {
 	old := s.machines[2]
 	old.kill(t)
 	s.follow(t, clusterPage, "cluster init 10.0.0.4")
@@ -284,7 +284,7 @@ func (s *site) replaceThirdMachine(t *testing.T, spare *machine) {
 }
 
 // renew lets all certificates come close to their expiry, and renews them.
-func (s *site) renew(t *testing.T, workstation *machine) {
+func (s *systemdSite) renew(t *testing.T, workstation *machine) {
 	const warning = "the backup certificate expires"
 	s.operator.run(t, "shardstream certs renew --days 5")
 	s.applyChange(t, 0)

@@ -1,8 +1,6 @@
 package hosts
 
 import (
-	"crypto/tls"
-	"crypto/x509"
 	"net/http"
 	"path/filepath"
 	"testing"
@@ -21,8 +19,8 @@ const (
 	stream  = "orders"
 )
 
-// site is three machines, their operator, and a client of the first machine's gateway.
-type site struct {
+// systemdSite is three machines, their operator, and a client of the first machine's gateway.
+type systemdSite struct {
 	machines []*machine
 	operator shell
 	dir      string // the operator's
@@ -39,12 +37,12 @@ const ssh = `#!/bin/sh
 machine=$1 && shift 2 && exec "./$machine.enter" "$@"`
 
 // newBareSite returns three machines on which only the package is installed.
-func newBareSite(t *testing.T, deb string) *site {
+func newBareSite(t *testing.T, deb string) *systemdSite {
 	if debian == "" {
 		t.Skip("needs root and a Debian system to boot: run make test-outside ONLY=hosts")
 	}
 	must(t, prepare())
-	s := &site{dir: t.TempDir(), history: history.New()}
+	s := &systemdSite{dir: t.TempDir(), history: history.New()}
 	path := s.dir + "/usr/bin:" + proctest.Repository(".cache/venv/bin") + ":" + systemPath
 	s.operator = shell{"env", "-C", s.dir, "HOME=" + s.dir, "PATH=" + path, "AWS_EC2_METADATA_DISABLED=true"}
 	s.operator.run(t, `dpkg-deb --extract "$1" .; ln -s usr/share/shardstream deploy
@@ -56,7 +54,7 @@ func newBareSite(t *testing.T, deb string) *site {
 }
 
 // newMachine boots machine number n, and installs the package.
-func (s *site) newMachine(t *testing.T, deb string, n int) *machine {
+func (s *systemdSite) newMachine(t *testing.T, deb string, n int) *machine {
 	m := newMachine(t, s.dir, n)
 	m.upload(t, deb, "shardstream.deb")
 	m.run(t, "apt install ./shardstream.deb")
@@ -66,7 +64,7 @@ func (s *site) newMachine(t *testing.T, deb string, n int) *machine {
 }
 
 // newSite configures the machines manually, as docs/reference/servers.md shows. The shipped settings already have their addresses.
-func newSite(t *testing.T, deb string) *site {
+func newSite(t *testing.T, deb string) *systemdSite {
 	s := newBareSite(t, deb)
 	s.operator.run(t, listing(t, serversPage, "deploy/setup.sh"))
 	for _, m := range s.machines {
@@ -76,7 +74,7 @@ func newSite(t *testing.T, deb string) *site {
 	return s
 }
 
-func (s *site) uploadSecrets(t *testing.T) {
+func (s *systemdSite) uploadSecrets(t *testing.T) {
 	for _, m := range s.machines {
 		for _, folder := range []string{"certs/broker", "certs/gateway", "certs/keys"} {
 			m.upload(t, filepath.Join(s.dir, folder), folder)
@@ -90,7 +88,7 @@ func startCommands(t *testing.T) string {
 }
 
 // start runs the commands on each machine, waits for the cluster, and creates the stream. port is the gRPC port of brokers.
-func (s *site) start(t *testing.T, commands, port string) {
+func (s *systemdSite) start(t *testing.T, commands, port string) {
 	for _, m := range s.machines {
 		m.run(t, commands)
 	}
@@ -101,10 +99,9 @@ func (s *site) start(t *testing.T, commands, port string) {
 }
 
 // connect creates the client, with the secret of the access key admin.
-func (s *site) connect(t *testing.T, caFile, secret string) {
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM([]byte(s.operator.run(t, "cat $1", caFile)))
-	https := &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}}
+func (s *systemdSite) connect(t *testing.T, caFile, secret string) {
+	trust := proctest.Trusting(s.operator.run(t, "cat $1", caFile))
+	https := &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{TLSClientConfig: trust}}
 	t.Cleanup(https.CloseIdleConnections)
 	s.client = proctest.Client("https://10.0.0.1:4567", https, func(o *kinesis.Options) {
 		o.Credentials = credentials.NewStaticCredentialsProvider("admin", secret, "")
@@ -113,7 +110,7 @@ func (s *site) connect(t *testing.T, caFile, secret string) {
 }
 
 // awaitHealthy waits until all gateways serve, and all brokers are live and in sync.
-func (s *site) awaitHealthy(t *testing.T) {
+func (s *systemdSite) awaitHealthy(t *testing.T) {
 	t.Helper()
 	for _, m := range s.machines {
 		m.awaitServing(t, gateway)
@@ -123,7 +120,7 @@ func (s *site) awaitHealthy(t *testing.T) {
 
 // step runs a subtest while clients put records without retries. The cluster must then become healthy, and have each acknowledged
 // record of all steps exactly once. A failed step ends the test.
-func (s *site) step(t *testing.T, name string, act func(*testing.T)) {
+func (s *systemdSite) step(t *testing.T, name string, act func(*testing.T)) {
 	passed := t.Run(name, func(t *testing.T) {
 		load := s.history.StartLoad(t, s.producer, stream, name, 2)
 		s.history.AwaitMore(t, 100)

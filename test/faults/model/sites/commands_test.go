@@ -15,16 +15,16 @@ import (
 
 const protectCommand = "mirror create --all --with-settings --role " + proctest.SourceRole
 
-func protect(w *world, s *site)  { w.runMaybeInsisting(s, protectCommand) }
-func drill(w *world, s *site)    { w.runMaybeInsisting(s, "mirror promote --all --dry-run") }
-func failOver(w *world, s *site) { w.runMaybeInsisting(s, forcedPromotion) }
-func fence(w *world, s *site)    { w.run(s, "stream fence --all --stop-consumers") }
-func unfence(w *world, s *site)  { w.run(s, "stream unfence --all") }
-func promote(w *world, s *site)  { w.runMaybeInsisting(s, plannedPromotion) }
+func protect(w *world, s *observedSite)  { w.runMaybeInsisting(s, protectCommand) }
+func drill(w *world, s *observedSite)    { w.runMaybeInsisting(s, "mirror promote --all --dry-run") }
+func failOver(w *world, s *observedSite) { w.runMaybeInsisting(s, forcedPromotion) }
+func fence(w *world, s *observedSite)    { w.run(s, "stream fence --all --stop-consumers") }
+func unfence(w *world, s *observedSite)  { w.run(s, "stream unfence --all") }
+func promote(w *world, s *observedSite)  { w.runMaybeInsisting(s, plannedPromotion) }
 
 const plannedPromotion, forcedPromotion = "mirror promote --all --yes", "mirror promote --all --force --yes"
 
-func replace(w *world, s *site) {
+func replace(w *world, s *observedSite) {
 	dir := fmt.Sprint("diverged-", w.step)
 	if oneIn(w.details, 3) {
 		dir = "reused"
@@ -33,7 +33,7 @@ func replace(w *world, s *site) {
 }
 
 // repair tries to make a site the protected primary site. Without it, most procedures after a mistake would find no mirror.
-func repair(w *world, s *site) {
+func repair(w *world, s *observedSite) {
 	bringBack(w, s)
 	bringBack(w, s.peer)
 	if len(s.writable()) < len(streamNames) {
@@ -45,13 +45,13 @@ func repair(w *world, s *site) {
 	}
 }
 
-func undoReplace(w *world, s *site) {
+func undoReplace(w *world, s *observedSite) {
 	for _, name := range streamNames {
 		w.runMaybeInsisting(s, "stream undelete "+name+" --undo-replace")
 	}
 }
 
-func loadSaved(w *world, s *site) {
+func loadSaved(w *world, s *observedSite) {
 	files, err := filepath.Glob(filepath.Join(w.exports, "*", orders+".jsonl"))
 	testkit.Must(w.t, err)
 	if len(files) > 0 && s.acceptsPuts(orders) {
@@ -63,14 +63,14 @@ func loadSaved(w *world, s *site) {
 var suggestion = regexp.MustCompile(`shardstream ([^;,'\n]+?) --profile site-`)
 
 // applyFix runs one of the commands that `mirror status` prints for each mirror.
-func applyFix(w *world, s *site) {
+func applyFix(w *world, s *observedSite) {
 	began := time.Now()
 	for _, name := range streamNames {
 		if s.isLost || !s.isMirror(name) {
 			continue
 		}
 		s.awaitComparison(name, began)
-		fixes := suggestion.FindAllStringSubmatch(s.run("mirror status "+name).stdout, -1)
+		fixes := suggestion.FindAllStringSubmatch(s.run("mirror status "+name).Stdout, -1)
 		if len(fixes) == 0 {
 			continue
 		}
@@ -85,7 +85,7 @@ func applyFix(w *world, s *site) {
 const limitCommand = "stream retention " + meters + " --yes --max-size "
 
 // toggleLimit sets or removes the size limit deliberately, for which it lifts any deletion protection.
-func toggleLimit(w *world, s *site) {
+func toggleLimit(w *world, s *observedSite) {
 	switch current := s.live[meters]; {
 	case current == nil:
 	case current.MaxBytes > 0:
@@ -99,7 +99,7 @@ func toggleLimit(w *world, s *site) {
 	}
 }
 
-func toggleProtection(w *world, s *site) {
+func toggleProtection(w *world, s *observedSite) {
 	name := pick(w.details, streamNames)
 	if current := s.live[name]; current != nil && current.Protected {
 		w.run(s, "stream unprotect "+name)
@@ -109,30 +109,32 @@ func toggleProtection(w *world, s *site) {
 }
 
 // runMaybeInsisting runs a command. If that stops at a loss, the operator usually accepts the loss.
-func (w *world) runMaybeInsisting(s *site, command string) {
+func (w *world) runMaybeInsisting(s *observedSite, command string) {
 	reconsiders, insists := oneIn(w.details, 3), !oneIn(w.details, 4)
-	refusal := w.runAfter("", s, command).stderr
+	refusal := w.runAfter("", s, command).Stderr
 	if override := proctest.LossOverride(refusal); override != "" && (insists || !reconsiders) {
 		w.runAfter(refusal, s, command+" --yes "+override)
 	}
 }
 
 // run runs a command unless the site is lost, audits its effects, and reports whether it has succeeded.
-func (w *world) run(s *site, command string) bool { return w.runAfter("", s, command).status == 0 }
+func (w *world) run(s *observedSite, command string) bool {
+	return w.runAfter("", s, command).Status == 0
+}
 
 // runAfter is like run, but returns the result. The command accepts the losses of the refusal, if that is not empty.
-func (w *world) runAfter(refusal string, s *site, command string) result {
+func (w *world) runAfter(refusal string, s *observedSite, command string) result {
 	if s.isLost {
-		return result{status: 1}
+		return result{Status: 1}
 	}
 	w.begin("%s$ %s", s.name, command)
 	r := s.run(command)
-	w.note(r.stderr)
-	if r.status != 0 {
-		w.note(fmt.Sprint("exit status ", r.status))
+	w.note(r.Stderr)
+	if r.Status != 0 {
+		w.note(fmt.Sprint("exit status ", r.Status))
 	}
-	if r.status != 0 && r.status != 1 {
-		w.t.Fatalf("%s is invalid, has crashed or has timed out: %s", w.event, r.stderr)
+	if r.Status != 0 && r.Status != 1 {
+		w.t.Fatalf("%s is invalid, has crashed or has timed out: %s", w.event, r.Stderr)
 	}
 	w.accepted = consent{s, refusal}
 	w.audit(r)

@@ -13,9 +13,9 @@ import (
 
 // This file has the actions of producers and disasters.
 
-func createStreams(w *world, s *site) {
+func createStreams(w *world, s *observedSite) {
 	for _, name := range streamNames {
-		proctest.CreateStream(w.t, s.api, name, 1+w.details.Int32N(2))
+		proctest.CreateStream(w.t, s.Client(), name, 1+w.details.Int32N(2))
 	}
 	settings := []string{
 		fmt.Sprint(limitCommand, sizeLimit), "stream protect " + meters, "stream protect " + orders, "stream encryption " + orders + " on",
@@ -29,13 +29,13 @@ func createStreams(w *world, s *site) {
 	produce(w, s)
 }
 
-func produce(w *world, s *site) {
+func produce(w *world, s *observedSite) {
 	w.putFew(s)
 	w.audit(result{})
 }
 
 // fill brings meters close to the size limit, whether or not that limit is set.
-func fill(w *world, s *site) {
+func fill(w *world, s *observedSite) {
 	if s.acceptsPuts(meters) {
 		w.put(s.live[meters], recordsWithinLimit-recordsPerPut-len(s.live[meters].readable))
 		w.audit(result{})
@@ -43,7 +43,7 @@ func fill(w *world, s *site) {
 }
 
 // overfill exceeds the size limit. It lets the mirror catch up in between, so that the mirror misses no record.
-func overfill(w *world, s *site) {
+func overfill(w *world, s *observedSite) {
 	fill(w, s)
 	if s.acceptsPuts(meters) {
 		w.put(s.live[meters], recordsWithinLimit/4)
@@ -52,7 +52,7 @@ func overfill(w *world, s *site) {
 }
 
 // lose kills a site just after a put, which the other site has probably not copied. At most one site is lost at a time.
-func lose(w *world, s *site) {
+func lose(w *world, s *observedSite) {
 	if s.isLost {
 		return
 	}
@@ -63,7 +63,7 @@ func lose(w *world, s *site) {
 	w.audit(result{})
 }
 
-func bringBack(w *world, s *site) {
+func bringBack(w *world, s *observedSite) {
 	if s.isLost {
 		w.begin("%s returns with %d streams", s.name, len(s.live))
 		s.start()
@@ -72,14 +72,14 @@ func bringBack(w *world, s *site) {
 }
 
 // rebuild brings a lost site back with empty disks.
-func rebuild(w *world, s *site) {
+func rebuild(w *world, s *observedSite) {
 	if s.isLost && len(s.peer.live) > 0 {
 		s.wipe()
 	}
 	bringBack(w, s)
 }
 
-func (w *world) putFew(s *site) {
+func (w *world) putFew(s *observedSite) {
 	for _, to := range s.writable() {
 		w.put(to, 5+w.details.IntN(10))
 	}
@@ -98,7 +98,7 @@ func (w *world) put(to *stream, count int) {
 			added[w.lastID] = true
 			in.Records = append(in.Records, types.PutRecordsRequestEntry{Data: w.lastID.data(), PartitionKey: new(fmt.Sprint(w.lastID % 10))})
 		}
-		out, err := to.site.api.PutRecords(w.t.Context(), in)
+		out, err := to.site.Client().PutRecords(w.t.Context(), in)
 		testkit.Must(w.t, err)
 		if failed := aws.ToInt32(out.FailedRecordCount); failed > 0 {
 			w.t.Fatalf("%s: %d records have failed", w.event, failed)

@@ -19,7 +19,7 @@ const (
 
 // stream is one site's copy of a stream. A replacement creates another one, and an undo brings the earlier one back.
 type stream struct {
-	site *site
+	site *observedSite
 
 	// What the site has shown.
 	summary
@@ -34,7 +34,7 @@ type stream struct {
 	covered  recordSet // may be missing because of a setting or an accepted loss, or already reported
 }
 
-func newStream(at *site) *stream {
+func newStream(at *observedSite) *stream {
 	return &stream{site: at, reads: map[string][]history.Read{}, expected: recordSet{}, covered: recordSet{}}
 }
 

@@ -15,7 +15,7 @@ var (
 
 // consent is a refusal whose losses the operator has accepted.
 type consent struct {
-	site    *site
+	site    *observedSite
 	refusal string
 }
 

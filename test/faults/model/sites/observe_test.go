@@ -29,7 +29,7 @@ type mirrorStatus struct {
 	AcceptedLosses         []string
 }
 
-func (s *site) mirrors() (map[string]*mirrorStatus, error) {
+func (s *observedSite) mirrors() (map[string]*mirrorStatus, error) {
 	var list struct{ Mirrors []*mirrorStatus }
 	err := s.get("mirrors", &list)
 	byName := map[string]*mirrorStatus{}
@@ -40,7 +40,7 @@ func (s *site) mirrors() (map[string]*mirrorStatus, error) {
 }
 
 // observe updates the site's streams and their readable records.
-func (s *site) observe() error {
+func (s *observedSite) observe() error {
 	var list struct{ Streams []summary }
 	if err := s.get("streams", &list); err != nil {
 		return err
@@ -67,14 +67,14 @@ func (s *site) observe() error {
 	return nil
 }
 
-func (s *site) forgetReads() {
+func (s *observedSite) forgetReads() {
 	for _, each := range s.all {
 		clear(each.reads)
 	}
 }
 
 func (s *stream) read() error {
-	listed, err := s.site.api.ListShards(s.site.t.Context(), &kinesis.ListShardsInput{StreamName: &s.Name})
+	listed, err := s.site.Client().ListShards(s.site.t.Context(), &kinesis.ListShardsInput{StreamName: &s.Name})
 	if err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func (s *stream) read() error {
 
 // readShard returns a shard's records. To save CPU time, it reads only the oldest record and those that it has not seen yet.
 func (s *stream) readShard(shard string) ([]history.Read, error) {
-	ctx, api := s.site.t.Context(), s.site.api
+	ctx, api := s.site.t.Context(), s.site.Client()
 	from := &kinesis.GetShardIteratorInput{StreamName: &s.Name, ShardId: &shard, ShardIteratorType: types.ShardIteratorTypeTrimHorizon}
 	iterator, err := api.GetShardIterator(ctx, from)
 	if err != nil {
@@ -198,7 +198,7 @@ func (s *stream) awaitTrim() {
 }
 
 // awaitComparison waits until a mirror has compared its settings with those of its source, or reports why it can't.
-func (s *site) awaitComparison(name string, since time.Time) {
+func (s *observedSite) awaitComparison(name string, since time.Time) {
 	await(s.t, func() error {
 		mirrors, err := s.mirrors()
 		if m := mirrors[name]; m != nil && m.Broken == "" && m.Error == "" && m.ComparedMs < since.UnixMilli() {

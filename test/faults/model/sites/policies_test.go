@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
@@ -69,7 +68,7 @@ func (s *stream) readPolicy() error {
 	if s.Name != orders {
 		return nil
 	}
-	out, err := s.site.api.GetResourcePolicy(s.site.t.Context(), &kinesis.GetResourcePolicyInput{ResourceARN: new(ordersARN)})
+	out, err := s.site.Client().GetResourcePolicy(s.site.t.Context(), &kinesis.GetResourcePolicyInput{ResourceARN: new(ordersARN)})
 	if err != nil {
 		return err
 	}
@@ -91,7 +90,7 @@ func (s *stream) followsPolicy() bool {
 }
 
 // changePolicy gives a stream a random policy, or none, and waits until its mirror has the new statements.
-func changePolicy(w *world, s *site) {
+func changePolicy(w *world, s *observedSite) {
 	if s.isLost || s.live[orders] == nil || s.isMirror(orders) {
 		return
 	}
@@ -107,9 +106,9 @@ func changePolicy(w *world, s *site) {
 	var err error
 	if len(sids) > 0 {
 		text := `{"Statement":[` + strings.Join(statements, ",") + `]}`
-		_, err = s.api.PutResourcePolicy(w.t.Context(), &kinesis.PutResourcePolicyInput{ResourceARN: new(ordersARN), Policy: &text})
+		_, err = s.Client().PutResourcePolicy(w.t.Context(), &kinesis.PutResourcePolicyInput{ResourceARN: new(ordersARN), Policy: &text})
 	} else if len(s.live[orders].sids) > 0 {
-		_, err = s.api.DeleteResourcePolicy(w.t.Context(), &kinesis.DeleteResourcePolicyInput{ResourceARN: new(ordersARN)})
+		_, err = s.Client().DeleteResourcePolicy(w.t.Context(), &kinesis.DeleteResourcePolicyInput{ResourceARN: new(ordersARN)})
 	}
 	testkit.Must(w.t, err)
 	w.audit(result{})
@@ -117,7 +116,7 @@ func changePolicy(w *world, s *site) {
 }
 
 // awaitDenies waits until a mirror that follows its source's policy has all statements of that policy.
-func (s *site) awaitDenies() {
+func (s *observedSite) awaitDenies() {
 	mirror := s.live[orders]
 	if s.isLost || mirror == nil || !mirror.followsPolicy() {
 		return
@@ -132,7 +131,7 @@ func (s *site) awaitDenies() {
 }
 
 // switchAfterDrill runs the drill, and then a planned switch or a failover. It accepts the losses that the promotion names.
-func switchAfterDrill(w *world, s *site) {
+func switchAfterDrill(w *world, s *observedSite) {
 	mirror := s.live[orders]
 	if s.isLost || mirror == nil || !mirror.followsPolicy() {
 		return
@@ -148,7 +147,7 @@ func switchAfterDrill(w *world, s *site) {
 		lose(w, s.peer)
 		command = forcedPromotion
 	}
-	refusal := w.runAfter("", s, command).stderr
+	refusal := w.runAfter("", s, command).Stderr
 	override := proctest.LossOverride(refusal)
 	if hasPassed && strings.Contains(override, "policies") {
 		w.t.Errorf("step %d: the drill has passed, but the promotion stops at the policy", w.step)
@@ -178,15 +177,13 @@ func (w *world) auditAccess(s *stream, atSource []string, hasPassed bool) {
 // try reports whether the stream allows an attempt.
 func (w *world) try(s *stream, a attempt) bool {
 	ctx := w.t.Context()
-	api := proctest.Client(s.site.node.Endpoint(), s.site.http, func(o *kinesis.Options) {
-		o.Credentials = credentials.NewStaticCredentialsProvider(a.key, "s", "")
-	})
+	api := s.site.As(a.key).Client()
 	var err error
 	if a.isPut {
 		w.lastID++
 		_, err = api.PutRecord(ctx, &kinesis.PutRecordInput{StreamName: &s.Name, PartitionKey: &a.key, Data: w.lastID.data()})
 	} else {
-		from, noIterator := s.site.api.GetShardIterator(ctx, &kinesis.GetShardIteratorInput{
+		from, noIterator := s.site.Client().GetShardIterator(ctx, &kinesis.GetShardIteratorInput{
 			StreamName: &s.Name, ShardId: new("shardId-000000000000"), ShardIteratorType: types.ShardIteratorTypeLatest,
 		})
 		testkit.Must(w.t, noIterator)

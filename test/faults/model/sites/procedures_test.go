@@ -3,7 +3,7 @@ package sites
 import "slices"
 
 // An action is something that an operator, a producer or a disaster does at a site. It audits its own effects.
-type action func(*world, *site)
+type action func(*world, *observedSite)
 
 // A role selects a site by what it was at the start of a procedure.
 type role bool
@@ -15,7 +15,7 @@ type step struct {
 	at     role
 }
 
-func (s step) runFor(w *world, primary *site) {
+func (s step) runFor(w *world, primary *observedSite) {
 	if s.at == atPrimary {
 		s.action(w, primary)
 	} else {

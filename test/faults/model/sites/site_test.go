@@ -2,36 +2,24 @@ package sites
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/json"
 	"fmt"
 	"net/http"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
-
-	"github.com/aws/aws-sdk-go-v2/aws"
-	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
-	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
 	"shardstream/test/harness/cluster"
 	"shardstream/test/harness/proctest"
+	"shardstream/test/harness/site"
 	"shardstream/test/harness/testkit"
 )
 
-// site is one `dev` node.
-type site struct {
-	*cluster.Cluster
+// observedSite is one `dev` node, and the streams that the model has seen there.
+type observedSite struct {
+	*site.Site
 	t      *testing.T
 	name   string // also of its profile
-	node   *cluster.Node
-	peer   *site
-	http   *http.Client
-	api    *kinesis.Client
+	peer   *observedSite
 	isLost bool
 
 	live map[string]*stream // by name, as last observed
@@ -51,58 +39,49 @@ shardstream =
   broker = %s
 `
 
-func newSite(t *testing.T, program, name string) *site {
-	s := &site{Cluster: cluster.New(t, program), t: t, name: name, all: map[uint64]*stream{}}
+func newSite(t *testing.T, program, name string) *observedSite {
+	s := &observedSite{Site: site.New(t, program, site.DevKey), t: t, name: name, all: map[uint64]*stream{}}
 	s.BrokerFlags = []string{"--journal-budget", "16MiB", "--disk-reserve", "64MiB", "--keep-deleted", "24h"}
-	s.node = s.Add(cluster.Dev, name)
-	s.http = &http.Client{Transport: &http.Transport{}, Timeout: proctest.MaxWait}
-	t.Cleanup(s.http.CloseIdleConnections)
-	s.api = proctest.Client(s.node.Endpoint(), s.http)
-
-	config := filepath.Join(s.Dir, "aws-config")
-	testkit.Must(t, os.WriteFile(config, fmt.Appendf(nil, profileFormat, name, s.node.Endpoint(), s.Addresses()), 0o600))
-	s.Env = proctest.ClientEnv("dev", "s", "AWS_CONFIG_FILE="+config)
+	s.Gateway = s.Add(cluster.Dev, name)
+	s.RequireKeys(keys)
+	testkit.Must(t, s.WriteFile("aws-config", fmt.Sprintf(profileFormat, name, s.Endpoint(), s.Addresses())))
+	s.OperatorEnv = append(s.OperatorEnv, "AWS_CONFIG_FILE="+s.Path("aws-config"))
 	return s
 }
 
 // connect lets the site mirror its peer.
-func (s *site) connect(peer *site, keyring string) {
+func (s *observedSite) connect(peer *observedSite, keyring string) {
 	s.peer = peer
-	keysFile := filepath.Join(s.Dir, "keys.yaml")
-	testkit.Must(s.t, os.WriteFile(keysFile, []byte(keys), 0o600))
-	s.GatewayFlags = []string{
-		"--auth", "sigv4", "--credentials", keysFile,
-		"--transition-delay", "0s", "--request-timeout", "2m", "--kms-keyring", keyring,
-		"--delivery-roles", proctest.SourceRoles(s.t, peer.node.Endpoint()),
-	}
+	s.GatewayFlags = append(s.GatewayFlags, "--kms-keyring", keyring, "--delivery-roles", proctest.SourceRoles(s.t, peer.Endpoint()))
 }
 
-func (s *site) start() {
-	cluster.Serve(s.t, s.node)
+func (s *observedSite) start() {
+	s.StartAll()
 	s.isLost = false
 }
 
-func (s *site) kill() {
-	s.node.End()
-	s.http.CloseIdleConnections()
+func (s *observedSite) kill() {
+	s.KillNodes(s.Gateway)
 	s.isLost = true
 }
 
-func (s *site) wipe() {
-	s.node.Wipe(s.t)
+func (s *observedSite) wipe() {
+	s.Gateway.Wipe(s.t)
 	clear(s.live)
 	clear(s.all)
 }
 
-func (s *site) isMirror(name string) bool { return s.live[name] != nil && s.live[name].mirror != nil }
+func (s *observedSite) isMirror(name string) bool {
+	return s.live[name] != nil && s.live[name].mirror != nil
+}
 
-func (s *site) hasMirror() bool { return slices.ContainsFunc(streamNames, s.isMirror) }
+func (s *observedSite) hasMirror() bool { return slices.ContainsFunc(streamNames, s.isMirror) }
 
-func (s *site) acceptsPuts(name string) bool {
+func (s *observedSite) acceptsPuts(name string) bool {
 	return !s.isLost && s.live[name] != nil && !s.isMirror(name) && s.live[name].FencedMs == 0
 }
 
-func (s *site) writable() (streams []*stream) {
+func (s *observedSite) writable() (streams []*stream) {
 	for _, name := range streamNames {
 		if s.acceptsPuts(name) {
 			streams = append(streams, s.live[name])
@@ -113,41 +92,20 @@ func (s *site) writable() (streams []*stream) {
 
 // result is the outcome of a command. The zero value stands for an event that is not a command.
 type result struct {
-	site           *site
-	command        string
-	stdout, stderr string
-	status         int
+	site    *observedSite
+	command string
+	cluster.Outcome
 }
 
 // run runs a command as a script does, without a terminal.
-func (s *site) run(command string) result {
+func (s *observedSite) run(command string) result {
 	ctx, cancel := context.WithTimeout(s.t.Context(), proctest.MaxWait)
 	defer cancel()
-	var stdout, stderr strings.Builder
-	cmd := exec.CommandContext(ctx, s.Program, append(strings.Fields(command), "--profile", s.name)...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = s.Env, &stdout, &stderr
-	_ = cmd.Run() // the exit status has the result
-	return result{s, command, stdout.String(), stderr.String(), cmd.ProcessState.ExitCode()}
+	outcome, _ := s.Exec(ctx, append(strings.Fields(command), "--profile", s.name)...) // the exit status has the result
+	return result{s, command, outcome}
 }
 
 // get calls the console API, which takes much less CPU time than a command.
-func (s *site) get(route string, into any) error {
-	ctx := s.t.Context()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, s.node.Endpoint()+"/_shardstream/api/"+route, nil)
-	if err != nil {
-		return err
-	}
-	key := aws.Credentials{AccessKeyID: "dev", SecretAccessKey: "s"}
-	if err := v4.NewSigner().SignHTTP(ctx, key, request, fmt.Sprintf("%x", sha256.Sum256(nil)), "kinesis", "us-east-1", time.Now()); err != nil {
-		return err
-	}
-	response, err := s.http.Do(request)
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s of %s: %s", route, s.name, response.Status)
-	}
-	return json.NewDecoder(response.Body).Decode(into)
+func (s *observedSite) get(route string, into any) error {
+	return s.API().Console(s.t.Context(), http.MethodGet, route, nil, into)
 }

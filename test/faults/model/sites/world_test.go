@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"shardstream/test/harness/proctest"
-	"shardstream/test/harness/testkit"
 )
 
 // Only meters gets size limits, and only orders gets saved records loaded back. So the ids of a limited stream's records are
@@ -25,7 +24,7 @@ var streamNames = []string{meters, orders}
 type world struct {
 	t     *testing.T
 	seed  uint64
-	sites []*site
+	sites []*observedSite
 
 	playbook playbook
 	plans    *rand.Rand // chooses the steps
@@ -45,11 +44,10 @@ type world struct {
 func newWorld(t *testing.T, program string, seed uint64, p playbook) *world {
 	w := &world{t: t, seed: seed, playbook: p, exports: t.TempDir(), plans: rand.New(rand.NewPCG(seed, 0))}
 	a, b := newSite(t, program, "site-a"), newSite(t, program, "site-b")
-	w.sites = []*site{a, b}
+	w.sites = []*observedSite{a, b}
 
 	keyring := filepath.Join(t.TempDir(), "keyring.yaml")
-	_, err := a.Run(t.Context(), "keyring", "init", keyring)
-	testkit.Must(t, err)
+	a.MustRun("keyring", "init", keyring)
 
 	a.connect(b, keyring)
 	b.connect(a, keyring)
@@ -90,7 +88,7 @@ func (w *world) play(steps int) []string {
 }
 
 // primary returns the site that an operator would consider the primary one.
-func (w *world) primary() *site {
+func (w *world) primary() *observedSite {
 	a, b := w.sites[0], w.sites[1]
 	if len(b.writable()) > len(a.writable()) || a.isLost || a.hasMirror() && !b.hasMirror() {
 		return b
@@ -124,7 +122,7 @@ const pollInterval = 500 * time.Millisecond
 // await calls try until it returns nil.
 func await(t *testing.T, try func() error) {
 	t.Helper()
-	timeout := time.Duration(proctest.Count(t, "SHARDSTREAM_PATIENCE", int(proctest.MaxWait.Seconds()))) * time.Second
+	timeout := proctest.Patience(t)
 	deadline := time.Now().Add(timeout)
 	for err := try(); err != nil; err = try() {
 		if time.Now().After(deadline) {

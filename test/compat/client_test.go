@@ -14,6 +14,8 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
+
+	"shardstream/test/harness/testkit"
 )
 
 // The tests keep answers as plain JSON, because an SDK would drop the members that it does not know.
@@ -210,25 +212,4 @@ func decode(t *testing.T, text []byte) (v any) {
 	return v
 }
 
-// at returns the value at a path of member names, such as "raft.leader", or nil.
-func at(v any, path string) any {
-	for name := range strings.SplitSeq(path, ".") {
-		object, _ := v.(m)
-		v = object[name]
-	}
-	return v
-}
-
-// text returns the string or number at a path, or "".
-func text(v any, path string) string {
-	if v = at(v, path); v == nil {
-		return ""
-	}
-	return fmt.Sprint(v)
-}
-
-// list returns the array at a path, or nil.
-func list(v any, path string) []any {
-	array, _ := at(v, path).([]any)
-	return array
-}
+var at, text, list = testkit.At, testkit.Text, testkit.List

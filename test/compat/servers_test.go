@@ -145,9 +145,9 @@ func (f facts) addCommands(t *testing.T, s *installation) {
 	bench := []string{"--sign", "--stream", "bench", "--yes", "--shards", "1", "--keep", "-c", "1", "-d", "200ms", "--size", "30"}
 	for _, line := range []string{"bench put-batch --batch 2 --rate 100 --verify", "bench e2e", "bench subscribe --consumers 1", "bench get"} {
 		s.await(t, func() error { // on a slow machine, a run can end before its first answer
-			out, err := s.program().run(t, s.ClientEnv(), append(strings.Fields(line+" --json"), bench...)...)
+			out, err := s.Run(t.Context(), append(strings.Fields(line+" --json"), bench...)...)
 			if err == nil {
-				f.addOutput(line, decode(t, out))
+				f.addOutput(line, decode(t, []byte(out)))
 			}
 			return err
 		})

@@ -123,8 +123,10 @@ func (s *installation) start(t *testing.T, p program) {
 func (s *installation) awaitHealthy(t *testing.T) {
 	t.Helper()
 	s.await(t, func() error {
-		_, err := s.program().run(t, s.ClientEnv(), "cluster", "status")
-		return err
+		if report, err := s.Run(t.Context(), "cluster", "status"); err != nil {
+			return fmt.Errorf("%w\n%s", err, report)
+		}
+		return nil
 	})
 }
 

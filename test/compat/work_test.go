@@ -207,7 +207,7 @@ func (w *work) startQueues(t *testing.T, s *installation) {
 
 	create("failing", "--max-receives", "1")
 	s.await(t, func() error {
-		_, failure := s.program().run(t, s.ClientEnv(), "work", "failing", "--concurrency", "4", "--until-empty", "--retry-after", "0s", "--max-pause", "0", "--", "false")
+		_, failure := s.Exec(t.Context(), "work", "failing", "--concurrency", "4", "--until-empty", "--retry-after", "0s", "--max-pause", "0", "--", "false")
 		if q := s.json(t, "queue", "describe", "failing"); text(q, "backlog.deadLetters") != fmt.Sprint(len(w.written["jobs"])) {
 			return fmt.Errorf("not all records are dead letters: %v\n%w", q, failure)
 		}

@@ -182,11 +182,7 @@ func (s *mirrorSite) equals(source *mirrorSite, name string, from time.Time, wan
 // put puts count records, whose data begins with "TAG-0-", in one call.
 func (s *mirrorSite) put(name, tag string, count int) []types.PutRecordsResultEntry {
 	s.t.Helper()
-	out, err := s.k.PutRecords(s.t.Context(), &kinesis.PutRecordsInput{StreamName: &name, Records: batchOf(tag, 0, count, 10)})
-	if must(s.t, err); *out.FailedRecordCount > 0 {
-		s.t.Fatalf("%d puts failed", *out.FailedRecordCount)
-	}
-	return out.Records
+	return proctest.Put(s.t, s.k, name, batchOf(tag, 0, count, 10)...)
 }
 
 func (s *mirrorSite) backUp() (location string) {
@@ -219,7 +215,6 @@ func (s *mirrorSite) dynamo(op, body string) string {
 func (s *mirrorSite) createLeaseTables(names ...string) {
 	s.t.Helper()
 	for _, name := range names {
-		must(s.t, lacks(s.dynamo("CreateTable", `{"TableName":"`+name+`","BillingMode":"PAY_PER_REQUEST",
-			"KeySchema":[{"AttributeName":"leaseKey","KeyType":"HASH"}],"AttributeDefinitions":[{"AttributeName":"leaseKey","AttributeType":"S"}]}`), "200 "))
+		must(s.t, s.As(site.DevKey.ID).CreateLeaseTable(name, "leaseKey", ""))
 	}
 }

@@ -16,6 +16,7 @@ import (
 
 	"shardstream/internal/wait"
 	"shardstream/test/harness/proctest"
+	"shardstream/test/harness/testkit"
 )
 
 const (
@@ -178,21 +179,4 @@ func encode(in m) (body []byte) {
 	return body
 }
 
-// at returns the value at a path of member names, or nil.
-func at(v any, path string) any {
-	for name := range strings.SplitSeq(path, ".") {
-		object, _ := v.(m)
-		v = object[name]
-	}
-	return v
-}
-
-func text(v any, path string) string {
-	s, _ := at(v, path).(string)
-	return s
-}
-
-func list(v any, path string) []any {
-	array, _ := at(v, path).([]any)
-	return array
-}
+var at, text, list = testkit.At, testkit.Text, testkit.List

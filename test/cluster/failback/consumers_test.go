@@ -121,11 +121,7 @@ func (st stream) leaseLayout() leaseLayout {
 }
 
 func (s *securedSite) createLeaseTable(l leaseLayout) error {
-	err := s.callDynamoDB("CreateTable", object{
-		"TableName": l.table, "BillingMode": "PAY_PER_REQUEST",
-		"KeySchema":            []object{{"AttributeName": l.key, "KeyType": "HASH"}},
-		"AttributeDefinitions": []object{{"AttributeName": l.key, "AttributeType": "S"}},
-	}, nil)
+	err := s.CreateLeaseTable(l.table, l.key, "")
 	if strings.Contains(fmt.Sprint(err), "ResourceInUse") { // Spring's streams share a table
 		return nil
 	}

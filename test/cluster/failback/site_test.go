@@ -47,25 +47,6 @@ func (s *securedSite) rolesFile() string {
 	return strings.NewReplacer("https://site-a.example.org:4567", s.Endpoint(), caFile, s.CAFile, "site-a", s.name, sampleSecret, mirrorSecret).Replace(example)
 }
 
-// profile returns the site's part of the operator's AWS config file.
-func (s *securedSite) profile() string {
-	return fmt.Sprintf(`[profile %s]
-region = us-east-1
-aws_access_key_id = %s
-aws_secret_access_key = %s
-ca_bundle = %s
-services = %[1]s
-
-[services %[1]s]
-kinesis =
-  endpoint_url = %[5]s
-shardstream =
-  broker = %s
-  certs = %s
-
-`, s.name, adminKey, s.secret(), s.CAFile, s.Endpoint(), s.Addresses(), s.Path("certs/operator"))
-}
-
 // kill ends all processes of the site at once, and returns the nodes that were running.
 func (s *securedSite) kill() []*cluster.Node {
 	running := slices.DeleteFunc(s.Nodes(), func(n *cluster.Node) bool { return !n.Running() })

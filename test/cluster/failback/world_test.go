@@ -54,7 +54,7 @@ func newWorld(t *testing.T, brokers, streams int) *world {
 	bin := t.TempDir()
 	must(t, os.Mkdir(w.bucket, 0o700), os.Symlink(program, filepath.Join(bin, "shardstream")))
 	awsConfig := filepath.Join(t.TempDir(), "config")
-	must(t, os.WriteFile(awsConfig, []byte(w.a.profile()+w.b.profile()), 0o600))
+	must(t, os.WriteFile(awsConfig, []byte(w.a.Profile(w.a.name)+w.b.Profile(w.b.name)), 0o600))
 	w.env = proctest.ClientEnv("", "", "AWS_CONFIG_FILE="+awsConfig, "PATH="+bin+":"+os.Getenv("PATH"))
 
 	lakeRole := fmt.Sprintf(`  - {arn: "arn:aws:iam::000000000000:role/lake", endpoint: "file://%s", buckets: [lake]}`, filepath.Dir(w.bucket))

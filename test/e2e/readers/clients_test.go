@@ -72,15 +72,11 @@ func (r *reader) followShards(read readShard) {
 // startApplication polls like the KCL, and keeps its checkpoints in a lease table.
 func startApplication(r *reader) {
 	r.listedAt, r.listedAs = r.w.home, r.name
-	table := object{
-		"TableName": r.name, "BillingMode": "PAY_PER_REQUEST",
-		"KeySchema":            []object{{"AttributeName": "leaseKey", "KeyType": "HASH"}},
-		"AttributeDefinitions": []object{{"AttributeName": "leaseKey", "AttributeType": "S"}},
-	}
+	var taggedStream string
 	if r.w.ownStreams { // checkpoints can't tell streams apart that were created in the same second
-		table["Tags"] = []object{{"Key": "shardstream:stream", "Value": r.stream}}
+		taggedStream = r.stream
 	}
-	must(r.w.t, r.w.home.API().DynamoDB(r.w.t.Context(), "CreateTable", table, nil))
+	must(r.w.t, r.w.home.CreateLeaseTable(r.name, "leaseKey", taggedStream))
 	r.followShards(r.pollShard)
 }
 

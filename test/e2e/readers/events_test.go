@@ -308,7 +308,7 @@ func restore(w *world) {
 func promotion(w *world) {
 	w.startNode()
 	proctest.CreateStream(w.t, w.other.Client(), orders, 1)
-	w.putAt(w.other, orders, types.PutRecordsRequestEntry{PartitionKey: new("key"), Data: []byte(w.record("a"))})
+	proctest.Put(w.t, w.other.Client(), orders, types.PutRecordsRequestEntry{PartitionKey: new("key"), Data: []byte(w.record("a"))})
 	w.home.MustUse("mirror", "create", orders, "--role", proctest.SourceRole, "--poll", "200ms")
 	w.standby = true
 	w.startReaders()
@@ -525,7 +525,7 @@ func kplResend(w *world) {
 	w.scale(2)
 	put := func(name, outerKey, hashKey string, pairs ...string) {
 		data := w.named(name, pack.Aggregate(pairs...))
-		w.putAt(w.home, orders, types.PutRecordsRequestEntry{PartitionKey: &outerKey, ExplicitHashKey: &hashKey, Data: []byte(data)})
+		proctest.Put(w.t, w.home.Client(), orders, types.PutRecordsRequestEntry{PartitionKey: &outerKey, ExplicitHashKey: &hashKey, Data: []byte(data)})
 	}
 	b, c := lowKey+"="+w.record("b"), highKey+"="+w.record("c")
 	put("kpl(b,c)", "a", "0", b, c)
@@ -547,7 +547,7 @@ func kplInMirror(w *world) {
 	high := func(name string) string { return pack.HighKey + "=" + w.record(name) }
 	put := func(hashKey *string, pairs ...string) {
 		data := []byte(pack.Aggregate(pairs...))
-		w.putAt(w.other, orders, types.PutRecordsRequestEntry{PartitionKey: new(pack.KPLKey), ExplicitHashKey: hashKey, Data: data})
+		proctest.Put(w.t, w.other.Client(), orders, types.PutRecordsRequestEntry{PartitionKey: new(pack.KPLKey), ExplicitHashKey: hashKey, Data: data})
 	}
 	put(new("0"), low("a"), high("b"))
 	put(new("0"), low("a"))

@@ -1,7 +1,6 @@
 package readers
 
 import (
-	"cmp"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -14,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/test/harness/cluster"
@@ -274,18 +272,6 @@ func (w *world) putData(data ...string) {
 		entries = append(entries, types.PutRecordsRequestEntry{PartitionKey: new("key"), Data: []byte(d)})
 	}
 	for _, name := range w.streams() {
-		w.putAt(w.home, name, entries...)
-	}
-}
-
-// putAt puts one batch at a site.
-func (w *world) putAt(s *site.Site, stream string, entries ...types.PutRecordsRequestEntry) {
-	w.t.Helper()
-	out, err := s.Client().PutRecords(w.t.Context(), &kinesis.PutRecordsInput{StreamName: &stream, Records: entries})
-	must(w.t, err)
-	for _, r := range out.Records {
-		if failure := cmp.Or(r.ErrorMessage, r.ErrorCode); failure != nil {
-			w.t.Fatal("a put has failed: ", *failure)
-		}
+		proctest.Put(w.t, w.home.Client(), name, entries...)
 	}
 }

@@ -70,11 +70,7 @@ func (w *world) startApplication(s *stream) {
 }
 
 func (s *modelSite) createTable(of *stream, app *application) {
-	s.w.must(s.dynamoDB("CreateTable", nil, members{
-		"TableName": app.table, "BillingMode": "PAY_PER_REQUEST", "Tags": []members{{"Key": "shardstream:stream", "Value": of.name}},
-		"KeySchema":            []members{{"AttributeName": "leaseKey", "KeyType": "HASH"}},
-		"AttributeDefinitions": []members{{"AttributeName": "leaseKey", "AttributeType": "S"}},
-	}))
+	s.w.must(s.CreateLeaseTable(app.table, "leaseKey", of.name))
 }
 
 // checkpoints returns the checkpoints in an application's table, by shard.

@@ -83,6 +83,21 @@ func AwaitShards(t *testing.T, k *kinesis.Client, name string, shards int32) {
 	})
 }
 
+// Put puts one batch, all of whose records must succeed.
+func Put(t *testing.T, k *kinesis.Client, stream string, entries ...types.PutRecordsRequestEntry) []types.PutRecordsResultEntry {
+	t.Helper()
+	out, err := k.PutRecords(t.Context(), &kinesis.PutRecordsInput{StreamName: &stream, Records: entries})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, r := range out.Records {
+		if r.ErrorCode != nil {
+			t.Fatalf("a put to %s has failed: %s: %s", stream, *r.ErrorCode, aws.ToString(r.ErrorMessage))
+		}
+	}
+	return out.Records
+}
+
 // Shards returns the open and the closed shards of a stream.
 func Shards(t *testing.T, k *kinesis.Client, stream string) []types.Shard {
 	t.Helper()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
 
 	"github.com/aws/aws-sdk-go-v2/credentials"
@@ -40,6 +41,46 @@ func (s *Site) Client(options ...func(*kinesis.Options)) *kinesis.Client {
 func (s *Site) API() proctest.API {
 	return proctest.API{Endpoint: s.Endpoint(), AccessKey: s.key.ID, SecretKey: s.key.Secret, HTTP: s.HTTP}
 }
+
+// CreateLeaseTable creates a table whose hash key is a string. Unless stream is empty, a tag assigns the table to that stream.
+func (s *Site) CreateLeaseTable(name, key, stream string) error {
+	type object = map[string]any
+	table := object{
+		"TableName": name, "BillingMode": "PAY_PER_REQUEST",
+		"KeySchema":            []object{{"AttributeName": key, "KeyType": "HASH"}},
+		"AttributeDefinitions": []object{{"AttributeName": key, "AttributeType": "S"}},
+	}
+	if stream != "" {
+		table["Tags"] = []object{{"Key": "shardstream:stream", "Value": stream}}
+	}
+	return s.API().DynamoDB(s.t.Context(), "CreateTable", table, nil)
+}
+
+// Profile returns a profile for an AWS config file, with which commands reach the site's gateway and brokers.
+func (s *Site) Profile(name string) string {
+	var caBundle, certs string
+	if s.CAFile != "" {
+		caBundle = "ca_bundle = " + s.CAFile
+		certs = "  certs = " + s.Path("certs/operator")
+	}
+	return fmt.Sprintf(profile, name, s.key.ID, s.key.Secret, caBundle, s.Endpoint(), s.Addresses(), certs)
+}
+
+const profile = `[profile %s]
+region = us-east-1
+aws_access_key_id = %s
+aws_secret_access_key = %s
+services = %[1]s
+%[4]s
+
+[services %[1]s]
+kinesis =
+  endpoint_url = %[5]s
+shardstream =
+  broker = %s
+%s
+
+`
 
 // ClientEnv returns the environment of the site's commands, for a process that the test starts itself.
 func (s *Site) ClientEnv(more ...string) []string {

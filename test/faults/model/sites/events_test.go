@@ -3,12 +3,9 @@ package sites
 import (
 	"fmt"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
-	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/test/harness/proctest"
-	"shardstream/test/harness/testkit"
 )
 
 // This file has the actions of producers and disasters.
@@ -92,17 +89,13 @@ func (w *world) put(to *stream, count int) {
 	w.begin("%s: put %d records into %s, from id %d", to.site.name, count, to.Name, w.lastID+1)
 	added := recordSet{}
 	for len(added) < count {
-		in := &kinesis.PutRecordsInput{StreamName: &to.Name}
+		var batch []types.PutRecordsRequestEntry
 		for range min(recordsPerPut, count-len(added)) {
 			w.lastID++
 			added[w.lastID] = true
-			in.Records = append(in.Records, types.PutRecordsRequestEntry{Data: w.lastID.data(), PartitionKey: new(fmt.Sprint(w.lastID % 10))})
+			batch = append(batch, types.PutRecordsRequestEntry{Data: w.lastID.data(), PartitionKey: new(fmt.Sprint(w.lastID % 10))})
 		}
-		out, err := to.site.Client().PutRecords(w.t.Context(), in)
-		testkit.Must(w.t, err)
-		if failed := aws.ToInt32(out.FailedRecordCount); failed > 0 {
-			w.t.Fatalf("%s: %d records have failed", w.event, failed)
-		}
+		proctest.Put(w.t, to.site.Client(), to.Name, batch...)
 	}
 	to.expect(added)
 }

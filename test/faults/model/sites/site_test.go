@@ -2,7 +2,6 @@ package sites
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -26,25 +25,12 @@ type observedSite struct {
 	all  map[uint64]*stream // by id, including deleted streams
 }
 
-const profileFormat = `[profile %s]
-region = us-east-1
-aws_access_key_id = dev
-aws_secret_access_key = s
-services = site
-
-[services site]
-kinesis =
-  endpoint_url = %s
-shardstream =
-  broker = %s
-`
-
 func newSite(t *testing.T, program, name string) *observedSite {
 	s := &observedSite{Site: site.New(t, program, site.DevKey), t: t, name: name, all: map[uint64]*stream{}}
 	s.BrokerFlags = []string{"--journal-budget", "16MiB", "--disk-reserve", "64MiB", "--keep-deleted", "24h"}
 	s.Gateway = s.Add(cluster.Dev, name)
 	s.RequireKeys(keys)
-	testkit.Must(t, s.WriteFile("aws-config", fmt.Sprintf(profileFormat, name, s.Endpoint(), s.Addresses())))
+	testkit.Must(t, s.WriteFile("aws-config", s.Profile(name)))
 	s.OperatorEnv = append(s.OperatorEnv, "AWS_CONFIG_FILE="+s.Path("aws-config"))
 	return s
 }

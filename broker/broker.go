@@ -193,10 +193,13 @@ func replacesVoter(servers []raftfsm.Server, self string) bool {
 		if !s.Voter {
 			continue
 		}
-		if voters++; s.NodeID == raftfsm.NodeOf(self) && s.ID != self {
+		voters++
+		isPreviousDisk := s.NodeID == raftfsm.NodeOf(self) && s.ID != self
+		if isPreviousDisk {
 			return true
 		}
 		votes = votes || s.ID == self
 	}
-	return voters == 2 || !votes && voters%2 == 0
+	awaitsVote := !votes && voters%2 == 0
+	return voters == 2 || awaitsVote
 }

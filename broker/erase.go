@@ -49,7 +49,7 @@ func (b *Broker) erase() error {
 // stays, because it may be a mount point.
 func EmptyDir(dir string) error {
 	entries, err := os.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && len(entries) == 0 {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && len(entries) == 0) {
 		return nil
 	}
 	for _, e := range entries {

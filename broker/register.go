@@ -170,7 +170,8 @@ func registerBroker(
 // lacksLeader reports whether a call failed because there is no raft leader, and logs a warning if
 // so. The start then repeats the call.
 func lacksLeader(ctx context.Context, logger *slog.Logger, err error) bool {
-	if ctx.Err() != nil || !errors.Is(err, stream.Timeout) && !errors.Is(err, stream.Unavailable) && !errors.Is(err, stream.NotLeader) {
+	noLeader := errors.Is(err, stream.Timeout) || errors.Is(err, stream.Unavailable) || errors.Is(err, stream.NotLeader)
+	if ctx.Err() != nil || !noLeader {
 		return false
 	}
 	logger.Warn("this broker can't start yet, because no raft leader responds; will retry", "error", err)

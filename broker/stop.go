@@ -66,7 +66,8 @@ func (b *Broker) handOver(ctx context.Context) {
 	var judged *metadata.State // the last state checked; each check scans all shards
 	for {
 		state, changed := b.meta.Watch()
-		if b.session.SinceResponse() > handOverPatience || state != judged && !b.stillNeeded(state) {
+		leaderIsUnresponsive := b.session.SinceResponse() > handOverPatience
+		if leaderIsUnresponsive || (state != judged && !b.stillNeeded(state)) {
 			break
 		}
 		judged = state
@@ -107,7 +108,11 @@ func needed(state *metadata.State, node stream.NodeID) bool {
 	for _, s := range state.Streams() {
 		for _, shard := range state.Shards(s.Id) {
 			mine := metadata.ReplicaOn(shard, node)
-			if mine != nil && (shard.Leader == mine.Id || slices.Contains(shard.InSync, mine.Id) && willRelease(state, shard)) {
+			if mine == nil {
+				continue
+			}
+			isMember := slices.Contains(shard.InSync, mine.Id)
+			if shard.Leader == mine.Id || (isMember && willRelease(state, shard)) {
 				return true
 			}
 		}
@@ -119,7 +124,10 @@ func needed(state *metadata.State, node stream.NodeID) bool {
 // spare, the other members may lack records that this member has. At min-in-sync, another replica must
 // catch up first.
 func willRelease(state *metadata.State, shard *pb.Shard) bool {
-	return shard.Spare > 0 && shard.Leader != 0 || !metadata.AboveMinInSync(shard) && couldJoin(state, shard)
+	if shard.Spare > 0 && shard.Leader != 0 {
+		return true
+	}
+	return !metadata.AboveMinInSync(shard) && couldJoin(state, shard)
 }
 
 // couldJoin reports whether a live node has a replica that is not in sync.

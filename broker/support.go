@@ -27,7 +27,9 @@ func (s supportService) Collect(ctx context.Context, req *pb.CollectRequest) (*p
 	// The guard has admitted an operator, or a caller without a certificate if TLS is not required.
 	from, _ := peer.FromContext(ctx)
 	address, _ := from.Addr.(*net.TCPAddr)
-	trusted := from.AuthInfo.(access.Caller).Name != "" || address != nil && address.IP.IsLoopback()
+	hasCertificate := from.AuthInfo.(access.Caller).Name != ""
+	isLocal := address != nil && address.IP.IsLoopback()
+	trusted := hasCertificate || isLocal
 	packed, err := s.source.Collect(ctx, support.Part(req.Part), time.Duration(req.DurationMs)*time.Millisecond, trusted)
 	if err != nil {
 		return nil, stream.Errorf(stream.Invalid, op, "%w", err)

@@ -204,7 +204,7 @@ func hasUnknown(m protoreflect.Message) bool {
 	found := len(m.GetUnknown()) > 0
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		switch {
-		case f.Message() == nil || f.IsMap() && f.MapValue().Message() == nil:
+		case f.Message() == nil, f.IsMap() && f.MapValue().Message() == nil: // scalars have no fields
 		case f.IsMap():
 			for _, value := range v.Map().Range {
 				found = found || hasUnknown(value.Message())

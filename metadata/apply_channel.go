@@ -226,8 +226,9 @@ func (d *draft) planRound(s *pb.Stream, ch *pb.Channel, c *pb.ChannelPlan) *pb.C
 	}
 	for i, r := range round.GetRanges() {
 		sh := d.Shard(s.GetId(), r.GetShard())
+		isOutOfOrder := i > 0 && r.GetShard() <= round.GetRanges()[i-1].GetShard()
 		switch {
-		case r.GetStart() >= r.GetEnd() || i > 0 && r.GetShard() <= round.GetRanges()[i-1].GetShard():
+		case r.GetStart() >= r.GetEnd() || isOutOfOrder:
 			return refuse(stream.Invalid, "the range of shard %d is empty or out of order", r.GetShard())
 		case sh == nil || !IsListed(sh):
 			return refuse(stream.Stale, "shard %d has no records", r.GetShard())
@@ -252,7 +253,7 @@ func (d *draft) planRound(s *pb.Stream, ch *pb.Channel, c *pb.ChannelPlan) *pb.C
 // continuesAt reports whether a channel's next range of a shard may begin at an offset.
 func continuesAt(ch *pb.Channel, sh *pb.Shard, offset uint64) bool {
 	start := ChannelStart(ch, sh)
-	return offset == start || offset > start && hasNotBegun(ch, sh)
+	return offset == start || (offset > start && hasNotBegun(ch, sh))
 }
 
 func (d *draft) assignRound(ch *pb.Channel, c *pb.ChannelClaim) *pb.CommandResult {

@@ -62,8 +62,9 @@ func validChange(sh *pb.Shard, c *pb.InSyncChange) bool {
 		return false
 	}
 	for i, id := range ids {
-		if slices.Contains(ids[:i], id) || ReplicaByID(sh, id) == nil ||
-			id != c.GetAdded() && !slices.Contains(sh.GetInSync(), id) {
+		isDuplicate := slices.Contains(ids[:i], id)
+		mayBeMember := id == c.GetAdded() || slices.Contains(sh.GetInSync(), id)
+		if isDuplicate || ReplicaByID(sh, id) == nil || !mayBeMember {
 			return false
 		}
 	}

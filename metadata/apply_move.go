@@ -118,12 +118,15 @@ func (d *draft) dropReplica(c *pb.ReplicaChange) stream.Kind {
 	}
 	r := sh.GetReplicas()[i]
 	member := slices.Contains(sh.GetInSync(), r.GetId())
-	if r.GetState() == pb.ReplicaState_REPLICA_STATE_SUSPECT && member && !AboveMinInSync(sh) && sh.GetLeader() != 0 && d.AllHave(FeatureSwapCorrupt) {
+	isRequired := member && !AboveMinInSync(sh)
+	isSuspect := r.GetState() == pb.ReplicaState_REPLICA_STATE_SUSPECT
+	if isSuspect && isRequired && sh.GetLeader() != 0 && d.AllHave(FeatureSwapCorrupt) {
 		d.void(sh, r.GetNodeId())
 		return 0
 	}
 	empty := r.GetState() == pb.ReplicaState_REPLICA_STATE_NEW || !IsFormed(sh)
-	if r.GetId() == sh.GetLeader() || member && !AboveMinInSync(sh) || len(sh.GetReplicas()) == 1 || sh.GetLeader() == 0 && !empty {
+	mayServeRecovery := sh.GetLeader() == 0 && !empty
+	if r.GetId() == sh.GetLeader() || isRequired || len(sh.GetReplicas()) == 1 || mayServeRecovery {
 		return stream.WrongState
 	}
 	sh = d.editShard(sh.GetStreamId(), sh.GetNumber())

@@ -31,7 +31,8 @@ func (d *draft) setQuotas(c *pb.SetQuotas) *pb.CommandResult {
 func (s *State) QuotaOf(name string) *pb.Quota {
 	for _, q := range s.cluster.GetQuotas() {
 		for _, pattern := range q.GetPatterns() {
-			if prefix, wild := strings.CutSuffix(pattern, "*"); name == pattern || wild && strings.HasPrefix(name, prefix) {
+			prefix, wild := strings.CutSuffix(pattern, "*")
+			if name == pattern || (wild && strings.HasPrefix(name, prefix)) {
 				return q
 			}
 		}

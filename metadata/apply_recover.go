@@ -131,7 +131,8 @@ func (d *draft) checkRecovery(sh *pb.Shard, c *pb.RecoverShard) *pb.CommandResul
 		return refuse(stream.WrongState, "broker %q is %s", c.GetNodeId(), b.GetState())
 	case c.GetReplicaId() == 0 || c.GetReplicaId() >= d.cluster.GetNextReplicaId():
 		return refuse(stream.Invalid, "replica %d never existed", c.GetReplicaId()) // I8
-	case listed != nil && (listed.GetNodeId() != c.GetNodeId() || listed.GetState() == pb.ReplicaState_REPLICA_STATE_LOST && !d.AllHave(FeatureSwapCorrupt)):
+	case listed != nil && listed.GetNodeId() != c.GetNodeId(),
+		listed != nil && listed.GetState() == pb.ReplicaState_REPLICA_STATE_LOST && !d.AllHave(FeatureSwapCorrupt):
 		return refuse(stream.Invalid, "replica %d is not on the disk of broker %q", c.GetReplicaId(), c.GetNodeId()) // I8
 	case c.GetLostFrom() > c.GetLostTo():
 		return refuse(stream.Invalid, "lost range [%d,%d) ends before it starts", c.GetLostFrom(), c.GetLostTo())

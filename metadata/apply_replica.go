@@ -39,9 +39,12 @@ func (d *draft) markSuspect(c *pb.MarkSuspect) *pb.CommandResult {
 	}
 	for _, ref := range c.GetReplicas() {
 		sh, i := d.findReplica(ref)
-		if sh == nil || sh.GetReplicas()[i].GetNodeId() != c.GetNodeId() ||
-			sh.GetReplicas()[i].GetState() != pb.ReplicaState_REPLICA_STATE_CREATED ||
-			ref.Recoveries != nil && ref.GetRecoveries() != uint64(len(sh.GetRecoveries())) {
+		if sh == nil {
+			continue
+		}
+		r := sh.GetReplicas()[i]
+		isStale := ref.Recoveries != nil && ref.GetRecoveries() != uint64(len(sh.GetRecoveries()))
+		if r.GetNodeId() != c.GetNodeId() || r.GetState() != pb.ReplicaState_REPLICA_STATE_CREATED || isStale {
 			continue
 		}
 		sh = d.editShard(sh.GetStreamId(), sh.GetNumber())

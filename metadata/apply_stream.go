@@ -218,8 +218,11 @@ func (d *draft) activateStream(c *pb.ActivateStream) *pb.CommandResult {
 // count.
 func awaits(sh *pb.Shard) (node string, waits bool) {
 	for _, r := range sh.GetReplicas() {
-		if r.GetState() != pb.ReplicaState_REPLICA_STATE_CREATED && (!IsFormed(sh) || r.GetState() == pb.ReplicaState_REPLICA_STATE_NEW &&
-			slices.Contains(sh.GetInSync(), r.GetId())) {
+		if r.GetState() == pb.ReplicaState_REPLICA_STATE_CREATED {
+			continue
+		}
+		isNewMember := r.GetState() == pb.ReplicaState_REPLICA_STATE_NEW && slices.Contains(sh.GetInSync(), r.GetId())
+		if !IsFormed(sh) || isNewMember {
 			return r.GetNodeId(), true
 		}
 	}

@@ -181,7 +181,9 @@ func (d *draft) archiveShard(node string, c *pb.ArchiveChange) stream.Kind {
 	}
 	if c.GetTo() > end {
 		span := &pb.ArchiveSpan{ClusterId: d.cluster.GetId(), Era: Era(sh), End: c.GetTo(), LastMs: max(c.GetLastMs(), ArchivedMs(sh))}
-		if last := lastSpan(old); c.GetFound() || last.GetClusterId() == span.ClusterId && last.GetEra() == span.Era {
+		last := lastSpan(old)
+		continuesLast := last.GetClusterId() == span.ClusterId && last.GetEra() == span.Era
+		if c.GetFound() || continuesLast {
 			span.ClusterId, span.Era = last.GetClusterId(), last.GetEra()
 			a.Spans = a.Spans[:len(a.Spans)-1]
 		}

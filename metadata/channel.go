@@ -98,5 +98,6 @@ func ChannelStart(c *pb.Channel, sh *pb.Shard) uint64 {
 
 // ChannelDone reports whether a shard has ended, and a channel has nothing left to deliver from it.
 func ChannelDone(c *pb.Channel, sh *pb.Shard) bool {
-	return hasEnd(sh) && ChannelStart(c, sh) >= sh.GetFinalOffset() || sh.GetState() == pb.ShardState_SHARD_STATE_EXPIRED
+	isDelivered := hasEnd(sh) && ChannelStart(c, sh) >= sh.GetFinalOffset()
+	return isDelivered || sh.GetState() == pb.ShardState_SHARD_STATE_EXPIRED
 }

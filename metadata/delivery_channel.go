@@ -80,7 +80,7 @@ func (c storedChannel) restoredAs(id, label string) {
 
 // ChannelStartsAtOldest is MappingStartsAtOldest for a channel.
 func ChannelStartsAtOldest(c *pb.Channel, sh *pb.Shard) bool {
-	return c.GetStandby() || hasNotBegun(c, sh) && TrimmedOffset(sh) <= c.GetCursors()[sh.GetNumber()].GetOffset()
+	return c.GetStandby() || (hasNotBegun(c, sh) && TrimmedOffset(sh) <= c.GetCursors()[sh.GetNumber()].GetOffset())
 }
 
 // hasNotBegun reports whether a channel that began as a standby has delivered nothing from a shard of that time.

@@ -65,7 +65,7 @@ func (m storedMapping) restoredAs(id, _ string) {
 // keepStandbyState returns the next version of a mapping with the fields that only its mirror changes. The caller may have
 // read the mapping before its starts moved. old is nil for a new mapping.
 func keepStandbyState(old, next *pb.Mapping) *pb.Mapping {
-	if old == nil || !BeganAsStandby(old) && !BeganAsStandby(next) {
+	if old == nil || (!BeganAsStandby(old) && !BeganAsStandby(next)) {
 		return next
 	}
 	next = proto.CloneOf(next)
@@ -78,7 +78,7 @@ func keepStandbyState(old, next *pb.Mapping) *pb.Mapping {
 func MappingStartsAtOldest(m *pb.Mapping, c *pb.MappingCheckpoint, sh *pb.Shard) bool {
 	notBegun := c.GetCursor() == nil && m.GetActivatedMs() != 0 && sh.GetMirrored()
 	located := m.GetFollowed() && IsListed(sh) // a standby stops following in a shard that has expired
-	return m.GetStandby() || notBegun && !located && TrimmedOffset(sh) <= MappingPosition(m, nil, sh)
+	return m.GetStandby() || (notBegun && !located && TrimmedOffset(sh) <= MappingPosition(m, nil, sh))
 }
 
 type mappingStore struct{ defaultRules }

@@ -77,7 +77,8 @@ func (d *draft) electOffline(sh *pb.Shard) {
 // finished reports whether a shard will never have replicas again, because it
 // has expired or is an intermediate shard of a reshard.
 func finished(sh *pb.Shard) bool {
-	return sh.GetState() == pb.ShardState_SHARD_STATE_EXPIRED || sh.GetReplicationFactor() == 0 && len(sh.GetReplicas()) == 0
+	isIntermediate := sh.GetReplicationFactor() == 0 && len(sh.GetReplicas()) == 0
+	return sh.GetState() == pb.ShardState_SHARD_STATE_EXPIRED || isIntermediate
 }
 
 // form gives a new shard its in-sync set and leader once all its replicas are on disk. The replicas

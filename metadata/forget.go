@@ -111,7 +111,7 @@ func MayBeCreatedAt(s *pb.Stream, sh *pb.Shard, second int64) bool {
 	if sh.GetForgotten() {
 		return s.GetCreatedMs()/1000 <= second && second <= sh.GetClosedMs()/1000
 	}
-	return second == CreatedSecond(sh) || sh.GetMirrored() && second > CreatedSecond(sh) // see stream.Origin
+	return second == CreatedSecond(sh) || (sh.GetMirrored() && second > CreatedSecond(sh)) // see stream.Origin
 }
 
 // standIn describes a forgotten shard. Older gateways take the trim horizon from its closing time.

@@ -77,7 +77,7 @@ func (d *draft) putMapping(c *pb.PutMapping) *pb.CommandResult {
 	switch {
 	case m.GetId() == "" || m.GetSettings() == nil:
 		return refuse(stream.Invalid, "a mapping needs an id and settings")
-	case s == nil || IsLedger(s) || old == nil && m.GetVersion() != 1:
+	case s == nil, IsLedger(s), old == nil && m.GetVersion() != 1:
 		return refuse(stream.NotFound, "stream %d has no mapping %s", c.GetStreamId(), m.GetId())
 	case old == nil && comesOrGoes(s):
 		return wrongState(s)

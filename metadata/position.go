@@ -146,5 +146,5 @@ func EndsAt(sh *pb.Shard, offset uint64) bool {
 // IsAtEnd reports whether a client at an offset has finished a shard, and may continue with its children (I21). Unlike EndsAt,
 // it waits until the shard is closed.
 func IsAtEnd(sh *pb.Shard, offset uint64) bool {
-	return isExpired(sh) || sh.GetState() == pb.ShardState_SHARD_STATE_CLOSED && offset >= sh.GetFinalOffset()
+	return isExpired(sh) || (sh.GetState() == pb.ShardState_SHARD_STATE_CLOSED && offset >= sh.GetFinalOffset())
 }

@@ -106,7 +106,8 @@ func (d *draft) endRedelivery(s *pb.Stream, ch *pb.Channel, c *pb.ChannelEndRede
 		return nil // the command is a repeat
 	}
 	hasRange := func(sh *pb.Shard) bool { return NextRedeliveryRange(ch, sh) != nil }
-	if ch.GetRound() != nil || !c.GetFailed() && slices.ContainsFunc(d.Shards(s.GetId()), hasRange) {
+	hasWork := ch.GetRound() != nil || (!c.GetFailed() && slices.ContainsFunc(d.Shards(s.GetId()), hasRange))
+	if hasWork {
 		return refuse(stream.Stale, "the redelivery of channel %q has work left", ch.GetName())
 	}
 	rd.Running, rd.Failed = false, c.GetFailed()

@@ -144,7 +144,8 @@ func (l *loader) add(c *pb.SnapshotChunk) bool {
 		return l.chunks > 0 && l.last == nil && ordered
 	case *pb.SnapshotChunk_Stream:
 		id := part.Stream.GetId()
-		if l.chunks == 0 || l.last != nil && l.last.stream.GetId() >= id {
+		isOutOfOrder := l.last != nil && l.last.stream.GetId() >= id
+		if l.chunks == 0 || isOutOfOrder {
 			return false
 		}
 		l.last = &entry{stream: part.Stream}
@@ -157,7 +158,9 @@ func (l *loader) add(c *pb.SnapshotChunk) bool {
 		if l.last == nil || sh.GetStreamId() != l.last.stream.GetId() || sh.GetForgotten() {
 			return false
 		}
-		if next := NextNumber(l.last.shards); sh.GetNumber() < next || sh.GetNumber() > next && l.last.stream.GetForgottenMs() == 0 {
+		next := NextNumber(l.last.shards)
+		maySkipNumbers := l.last.stream.GetForgottenMs() != 0
+		if sh.GetNumber() < next || (sh.GetNumber() > next && !maySkipNumbers) {
 			return false
 		}
 		l.last.shards = append(l.last.shards, sh)

@@ -61,7 +61,7 @@ func (d *draft) setFence(s *pb.Stream, c *pb.FenceStream) {
 func (m *View) FenceTargets(fence bool) []string {
 	return slices.DeleteFunc(m.StreamNames(), func(name string) bool {
 		s := m.StreamByName(name).Stream
-		return !canFence(s) || !fence && s.GetFencedMs() == 0
+		return !canFence(s) || (!fence && s.GetFencedMs() == 0)
 	})
 }
 
@@ -76,5 +76,9 @@ func ChannelRuns(s *pb.Stream, c *pb.Channel) bool {
 	if !Delivers(c) || c.GetStandby() {
 		return false
 	}
-	return !ConsumersStopped(s) || c.GetRound() != nil && c.GetRound().GetClaimedUntilMs()+abandonedRoundMs > s.GetConsumersStoppedMs()
+	if !ConsumersStopped(s) {
+		return true
+	}
+	round := c.GetRound()
+	return round != nil && round.GetClaimedUntilMs()+abandonedRoundMs > s.GetConsumersStoppedMs()
 }

@@ -62,12 +62,13 @@ func (t *table[T]) changes(old *table[T]) iter.Seq2[*T, *T] {
 			for len(was)+len(is) > 0 {
 				var before, after *T
 				switch {
-				case len(is) == 0 || len(was) > 0 && was[0].id < is[0].id:
+				case len(is) == 0, len(was) > 0 && was[0].id < is[0].id: // removed
 					before, was = was[0].value, was[1:]
-				case len(was) == 0 || is[0].id < was[0].id:
+				case len(was) == 0, is[0].id < was[0].id: // added
 					after, is = is[0].value, is[1:]
 				default:
-					before, after, was, is = was[0].value, is[0].value, was[1:], is[1:]
+					before, was = was[0].value, was[1:]
+					after, is = is[0].value, is[1:]
 				}
 				if before != after && !yield(before, after) {
 					return

@@ -31,7 +31,7 @@ func (m *View) DeletedBefore(v *Stream, r TimeRange, nowMs int64, hasLostAny fun
 		isSelected := len(r.Shards) == 0 || slices.Contains(r.Shards, sh.GetNumber())
 		return !isSelected || !mayHaveRecords(sh, r.FromMs, lastMs)
 	})
-	if hasForgotten || slices.ContainsFunc(candidates, isExpired) || len(candidates) > 0 && hasLostAny(candidates) {
+	if hasForgotten || slices.ContainsFunc(candidates, isExpired) || (len(candidates) > 0 && hasLostAny(candidates)) {
 		return cutoff(nowMs)
 	}
 	return 0

@@ -112,14 +112,21 @@ func (m *CountBalancer) Plan(rebalance bool, movable func(stream.ShardID) bool, 
 	brokers = sortBrokers(brokers)
 	var waiting []int
 	for i, sh := range m.shards {
-		if g := m.homes[i]; len(sh.Replicas) == sh.Factor && (g < 0 || rebalance && m.uneven && m.wants[g] < 0) && movable(sh.ID) {
+		isStray := m.homes[i] < 0
+		isSurplus := !isStray && rebalance && m.uneven && m.wants[m.homes[i]] < 0
+		if len(sh.Replicas) == sh.Factor && (isStray || isSurplus) && movable(sh.ID) {
 			waiting = append(waiting, i)
 		}
 	}
-	for _, stray := range []bool{true, false} {
+	for _, strayPass := range []bool{true, false} { // shards without a group move first
 		for copies := 1; copies <= GroupSize; copies++ {
 			for k, i := range waiting {
-				if i < 0 || m.homes[i] < 0 != stray || !stray && m.wants[m.homes[i]] >= 0 {
+				if i < 0 { // the shard has moved already
+					continue
+				}
+				isStray := m.homes[i] < 0
+				isSurplus := !isStray && m.wants[m.homes[i]] < 0
+				if (strayPass && !isStray) || (!strayPass && !isSurplus) {
 					continue
 				}
 				sh := m.shards[i]

@@ -115,7 +115,7 @@ func (p *balancePlan) newRoute(on []*modelDisk, from, to int) (r route, open boo
 
 func (p *balancePlan) routes() (all []route) {
 	for from, disks := range p.sets {
-		if len(p.heavy) == 0 || !p.Rebalance && !slices.ContainsFunc(disks, p.mustShed) {
+		if len(p.heavy) == 0 || (!p.Rebalance && !slices.ContainsFunc(disks, p.mustShed)) {
 			continue
 		}
 		for to := range p.sets {
@@ -155,10 +155,11 @@ func (p *balancePlan) regroup(sh *heavyShard) {
 	best, bestFits, bestCost := -1, false, 0.0
 	for g := range p.sets {
 		r, open := p.newRoute(sh.on, -1, g)
-		if !open || !regroups && !slices.ContainsFunc(r.leaves, p.mustShed) {
+		if !open || (!regroups && !slices.ContainsFunc(r.leaves, p.mustShed)) {
 			continue
 		}
-		fits, cost := sh.Bytes <= r.room(max(p.limit, p.HighWater)), p.load(g)+copyCost*float64(len(r.arrives))
+		fits := sh.Bytes <= r.room(max(p.limit, p.HighWater))
+		cost := p.load(g) + copyCost*float64(len(r.arrives))
 		if best < 0 || cmp.Or(compareBool(bestFits, fits), cmp.Compare(cost, bestCost)) < 0 {
 			best, bestFits, bestCost = g, fits, cost
 		}

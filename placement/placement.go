@@ -146,7 +146,7 @@ func (f *footprint) allows(group int, members []int) bool {
 			left--
 		}
 	}
-	return f.groups[group] || f.groupsLeft > 0 && left >= 0
+	return f.groups[group] || (f.groupsLeft > 0 && left >= 0)
 }
 
 func (f *footprint) add(group int, members []int) {

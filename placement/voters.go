@@ -224,7 +224,8 @@ func (v voters) hasSuccessor() bool {
 // candidate if the number of voters is odd and no voter is dead or leaving, because the promotion
 // would leave an even number of voters.
 func (v voters) next() string {
-	if len(v.waiting) == 0 || len(v.dead)+len(v.leaving) == 0 && v.all()%2 == 1 && len(v.waiting) == 1 {
+	wouldLeaveEven := len(v.dead)+len(v.leaving) == 0 && v.all()%2 == 1 && len(v.waiting) == 1
+	if len(v.waiting) == 0 || wouldLeaveEven {
 		return ""
 	}
 	return slices.MinFunc(v.waiting, func(x, y Member) int { return cmp.Compare(v.inZone[x.Zone], v.inZone[y.Zone]) }).ID

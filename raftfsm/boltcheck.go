@@ -122,7 +122,8 @@ func (w *boltWalk) elements(id uint64, body, first, limit []byte, depth int) (us
 		return 0, corrupt(w.path, "page %d has flags %#x", id, flags)
 	}
 	used = boltHeader + count*boltElem
-	if count == 0 && (flags == boltBranch || first != nil) || used > uint64(len(body)) {
+	mayBeEmpty := flags == boltLeaf && first == nil
+	if (count == 0 && !mayBeEmpty) || used > uint64(len(body)) {
 		return 0, corrupt(w.path, "page %d has %d elements", id, count)
 	}
 	var before, childKey []byte

@@ -140,7 +140,7 @@ func HasState(dir string) (bool, error) {
 
 func hasState(dir string) (held bool, err error) {
 	snaps, err := os.ReadDir(filepath.Join(dir, "snapshots"))
-	if err != nil && !errors.Is(err, os.ErrNotExist) || len(snaps) > 0 {
+	if (err != nil && !errors.Is(err, os.ErrNotExist)) || len(snaps) > 0 {
 		return true, err
 	}
 	_, boltErr := os.Stat(filepath.Join(dir, boltFile))

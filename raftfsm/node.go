@@ -404,7 +404,7 @@ func (n *Node) LeaderChanged() <-chan struct{} {
 func (n *Node) WaitLeader(ctx context.Context) error {
 	for {
 		r, changed := n.role.load()
-		if r.leading && r.ready || !r.leading && r.known {
+		if (r.leading && r.ready) || (!r.leading && r.known) {
 			return nil
 		}
 		select {
@@ -482,7 +482,9 @@ func (n *Node) becomeReady(generation uint64) {
 		return // the node has lost the leadership or is closing
 	}
 	n.role.update(func(r role) role {
-		r.ready = r.ready || r.leading && r.generation == generation
+		if r.leading && r.generation == generation {
+			r.ready = true
+		}
 		return r
 	})
 	n.nudge() // the barrier may have committed commands of earlier terms

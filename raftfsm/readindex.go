@@ -142,7 +142,7 @@ func (n *Node) askFollowers(isFollowed func() bool) error {
 func (n *Node) followedSince(term, number uint64) bool {
 	voters, follow := votingServers(n.configuration()), 0
 	for _, id := range voters {
-		if id == n.ID() || n.trans != nil && n.trans.follows(raft.ServerID(id), term, number) {
+		if id == n.ID() || (n.trans != nil && n.trans.follows(raft.ServerID(id), term, number)) {
 			follow++
 		}
 	}

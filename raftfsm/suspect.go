@@ -63,7 +63,7 @@ func (t *transport) admitPreVote(r *raft.Raft, c *raft.RequestPreVoteRequest) bo
 	if leader, _ := r.LeaderWithID(); t.lostLeader(r) {
 		c.Addr = []byte(leader)
 		last := r.LastIndex()
-		return c.LastLogIndex > last || c.LastLogIndex == last && raft.ServerID(c.ID) < t.id
+		return c.LastLogIndex > last || (c.LastLogIndex == last && raft.ServerID(c.ID) < t.id)
 	}
 	electionBegan := t.electionBegan.Load()
 	return electionBegan == nil || time.Since(*electionBegan) > leaderQuiet

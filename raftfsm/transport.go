@@ -239,12 +239,20 @@ func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
 		beat, ok := rpc.Command.(*raft.AppendEntriesRequest)
 		r := t.raft.Load()
-		if !ok || r == nil || beat.Term > r.CurrentTerm() || beat.Term == r.CurrentTerm() && r.State() != raft.Follower {
+		if !ok || r == nil || changesTermOrRole(r, beat) {
 			rpc.Respond(nil, errNewLeader)
 			return
 		}
 		handle(rpc)
 	})
+}
+
+// changesTermOrRole reports whether raft would adopt a heartbeat's term, or become a follower because of it.
+func changesTermOrRole(r *raft.Raft, beat *raft.AppendEntriesRequest) bool {
+	if beat.Term > r.CurrentTerm() {
+		return true
+	}
+	return beat.Term == r.CurrentTerm() && r.State() != raft.Follower
 }
 
 func newTransport(cfg Config, l *layer) *transport {

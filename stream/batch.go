@@ -324,7 +324,7 @@ func (b Batch) checkRecords() error {
 	switch count, rest := b.Count(), len(b)-b.prefixLen(); {
 	case b.isPlain() && rest >= 0:
 		return b.walkRecords()
-	case count == 0 || rest < 0 || b.Encrypted() && rest < encryptedNonce+encryptedTag:
+	case count == 0, rest < 0, b.Encrypted() && rest < encryptedNonce+encryptedTag:
 		return fmt.Errorf("%d records in a batch of %d bytes", count, len(b))
 	case b.DataBytes() < 0 || b.UncompressedLen() > MaxBatchSize:
 		return fmt.Errorf("%d records of %d bytes", count, b.RecordBytes())

@@ -26,7 +26,7 @@ func HashPartitionKey(key []byte) HashKey {
 // Compare returns -1 if k < o, 0 if k == o, and +1 if k > o.
 func (k HashKey) Compare(o HashKey) int {
 	switch {
-	case k.Hi < o.Hi || k.Hi == o.Hi && k.Lo < o.Lo:
+	case k.Hi < o.Hi || (k.Hi == o.Hi && k.Lo < o.Lo):
 		return -1
 	case k == o:
 		return 0
@@ -90,7 +90,8 @@ func (k HashKey) AppendDecimal(dst []byte) []byte {
 // ParseHashKey parses a decimal hash key. It refuses an empty string, a non-digit,
 // a leading zero (except in "0"), and a value of 2^128 or more.
 func ParseHashKey[T string | []byte](s T) (k HashKey, ok bool) {
-	if len(s) == 0 || len(s) > 39 || len(s) > 1 && s[0] == '0' {
+	hasLeadingZero := len(s) > 1 && s[0] == '0'
+	if len(s) == 0 || len(s) > 39 || hasLeadingZero {
 		return HashKey{}, false
 	}
 	for i := range len(s) {

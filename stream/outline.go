@@ -85,10 +85,12 @@ func (b Batch) Fit(from Offset, maxRecords, maxBytes int, isEmpty bool) (records
 		return b.Count(), b.DataBytes() // avoids a cache miss for each record
 	}
 	for size := range b.Sizes() {
-		if at++; at <= from {
+		at++
+		if at <= from {
 			continue
 		}
-		if records == maxRecords || (records > 0 || !isEmpty) && bytes+size > maxBytes {
+		isFirstOfPage := isEmpty && records == 0
+		if records == maxRecords || (bytes+size > maxBytes && !isFirstOfPage) {
 			break
 		}
 		records, bytes = records+1, bytes+size

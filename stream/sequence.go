@@ -161,7 +161,8 @@ var (
 // version 0. Any other value must have 47 hexadecimal digits; the first is 2 and the
 // last is the version, 0 to 2. Errors are of type *SequenceError.
 func ParseSequence(s string) (ParsedSequence, error) {
-	if s == "" || len(s) > 129 || len(s) > 1 && s[0] == '0' {
+	hasLeadingZero := len(s) > 1 && s[0] == '0'
+	if s == "" || len(s) > 129 || hasLeadingZero {
 		return ParsedSequence{}, &SequenceError{"not a decimal number"}
 	}
 	for _, c := range []byte(s) {

@@ -77,9 +77,12 @@ func (c *catalog) admit(cluster *pb.ClusterInfo) error {
 	}
 	var refusal error
 	for _, s := range c.series {
-		if clusterOf(s.Cluster) == cluster.GetId() || s.last != nil && s.last.Origin == metadata.OriginID(cluster) {
+		sameCluster := clusterOf(s.Cluster) == cluster.GetId()
+		sameOrigin := s.last != nil && s.last.Origin == metadata.OriginID(cluster)
+		if sameCluster || sameOrigin {
 			return nil
-		} else if s.last != nil {
+		}
+		if s.last != nil {
 			refusal = fmt.Errorf("this location has backups of another cluster, %s: name an empty directory or another prefix", s.Cluster)
 		}
 	}
@@ -130,7 +133,9 @@ func compareMetadata(s *series, now *metadata.View) error {
 	for _, p := range s.last.Parts {
 		was, is := s.view.Stream(uint64(p.Shard.Stream)), now.Stream(uint64(p.Shard.Stream))
 		shard := shardOf(now, p.Shard)
-		if is != nil && (is.CreatedMs != was.CreatedMs || p.Shard.Number >= is.NextShardNumber) || shard != nil && metadata.Era(shard) < p.Era {
+		streamDiffers := is != nil && (is.CreatedMs != was.CreatedMs || p.Shard.Number >= is.NextShardNumber)
+		shardIsOlder := shard != nil && metadata.Era(shard) < p.Era
+		if streamDiffers || shardIsOlder {
 			return divergence(fmt.Sprintf("it does not know %s as the backup %s has it", title(s.view, p.Shard), s.lastName()))
 		}
 	}

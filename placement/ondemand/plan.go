@@ -178,7 +178,7 @@ func (l *look) merges(n int) [][2]uint32 {
 	}
 	var pairs []int // i means the pair of shards i and i+1
 	for i := range len(l.shards) - 1 {
-		if l.even || l.quiet(i) && l.quiet(i+1) {
+		if l.even || (l.quiet(i) && l.quiet(i+1)) {
 			pairs = append(pairs, i)
 		}
 	}

@@ -22,7 +22,7 @@ var deletionFaults = []struct {
 	}}, "TestTrimKeepsLineage_I32", `2 shards are listed`},
 	{mutants.Mutant{Name: "limit-uses-copy-time", Rule: "a promoted stream is trimmed by the arrival times that readers see (I32)", Edits: []mutants.Edit{
 		{"metadata/trim.go", "return ms <= PromotedSecond(sh)*1000+MaxSourceSkewMs", "return false"},
-		{"broker/replication/shards/find_time.go", " || sh.GetPromoted() && !metadata.CopiesReach(sh, ms)", ""}, // iterators stay correct
+		{"broker/replication/shards/find_time.go", " || (sh.GetPromoted() && !metadata.CopiesReach(sh, ms))", ""}, // iterators stay correct
 	}}, "TestSizeLimitDeletesTheOldestCopies_I32", `a limit of 2 MiB has kept`},
 	{mutants.Mutant{Name: "replace-erases-at-once", Rule: "a replaced stream stays recoverable (M10)", Edits: []mutants.Edit{
 		{"broker/control/controller/deleted.go", "n.GetReplaces() != 0 {", "false {"},

@@ -22,7 +22,7 @@ func (s *Service) eraseTrimmed(ctx context.Context) {
 	var start, erased stream.Offset // of seen: its start at the last look, and the offset below which it needs no erasure
 	for ; ctx.Err() == nil; _ = wait.For(ctx, erasePoll) {
 		r := s.localReplica()
-		if r == nil || r == seen && r.Start() == start {
+		if r == nil || (r == seen && r.Start() == start) {
 			continue
 		}
 		first, entry := firstEntry(r)

@@ -250,7 +250,9 @@ func (l *leader) execute(entry *pb.LeaseEntry) (results []result) {
 // The ledger gets ordinary deletions, so a replay needs no clock.
 func (l *leader) expire(entry *pb.LeaseEntry) bool {
 	nowMs := l.clock.ClusterMs()
-	if since := nowMs - l.sweptMs; since >= 0 && since < idle.Milliseconds() || l.log.HasHole() {
+	sinceSweepMs := nowMs - l.sweptMs
+	sweptRecently := sinceSweepMs >= 0 && sinceSweepMs < idle.Milliseconds()
+	if sweptRecently || l.log.HasHole() {
 		return false
 	}
 	changes, more := l.store.Expire(nowMs)

@@ -33,7 +33,10 @@ type texts struct {
 
 // mustErase reports whether the brokers' disks may have texts that no checkpoint has. That also holds for a ledger
 // that was trimmed and never erased, because release 2.0.0 trimmed texts without an erasure.
-func (t *texts) mustErase() bool { return t.stale || t.trimmed && t.hasTable && t.eraseBelow == 0 }
+func (t *texts) mustErase() bool {
+	neverErased := t.trimmed && t.hasTable && t.eraseBelow == 0
+	return t.stale || neverErased
+}
 
 // observe notes changes that the ledger has or will get.
 func (t *texts) observe(changes []*pb.LeaseChange) {

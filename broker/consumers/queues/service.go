@@ -62,7 +62,10 @@ func (s *Service) Settle(ctx context.Context, req *pb.SettleRequest) (*pb.Settle
 		return nil, stream.Errorf(stream.Invalid, "queues.Settle", "%d settlements are too many", len(req.Settlements))
 	}
 	for _, settlement := range req.Settlements {
-		if a := settlement.Action; a < pb.Settlement_ACTION_ACKNOWLEDGE || a > pb.Settlement_ACTION_GONE || a == pb.Settlement_ACTION_RESTORE && !req.Dead {
+		a := settlement.Action
+		isUnknown := a < pb.Settlement_ACTION_ACKNOWLEDGE || a > pb.Settlement_ACTION_GONE
+		restoresLiveRecord := a == pb.Settlement_ACTION_RESTORE && !req.Dead
+		if isUnknown || restoresLiveRecord {
 			return nil, stream.Errorf(stream.Invalid, "queues.Settle", "action %s is not possible", a)
 		}
 	}

@@ -48,7 +48,7 @@ func (p *planner) balance() {
 // mayGainLeaders reports whether leaderships may move to a broker to balance the cluster. A rebalance does not wait until the
 // broker has been up for some time.
 func (p *planner) mayGainLeaders(node string) bool {
-	return p.view.eligible[node] || p.rebalancing() && !p.restoring(node)
+	return p.view.eligible[node] || (p.rebalancing() && !p.restoring(node))
 }
 
 // restoring reports whether a live broker is rebuilding its deduplication tables. As a leader, it would refuse retries.

@@ -180,7 +180,8 @@ func (c *controller) run(ctx context.Context) {
 // the detector has nothing to do, so run waits longer and an idle node uses little CPU.
 func (c *controller) untilNextLook(now time.Time, state *metadata.State) time.Duration {
 	next := time.Second
-	if len(state.Brokers()) > 1 || c.servers != nil && len(c.servers.Servers()) > 1 {
+	hasPeers := len(state.Brokers()) > 1 || (c.servers != nil && len(c.servers.Servers()) > 1)
+	if hasPeers {
 		c.mu.Lock()
 		next = min(c.detector.pause, link.UntilHeartbeat())
 		c.mu.Unlock()

@@ -397,7 +397,8 @@ func (d *detector) heard(node string, incarnation uint64, now time.Time) bool {
 func (d *detector) restoring() []string {
 	var nodes []string
 	for node, w := range d.nodes {
-		if w.health.Restoring || w.alive() && w.beats == 0 {
+		awaitsFirstBeat := w.alive() && w.beats == 0
+		if w.health.Restoring || awaitsFirstBeat {
 			nodes = append(nodes, node)
 		}
 	}

@@ -22,14 +22,19 @@ func (p *planner) chooseGroups() {
 		}
 	}
 	stored := metadata.Groups(p.state.Cluster())
-	stores := len(brokers) > placement.GroupSize || len(stored) > 0 && len(brokers) > 0
+	stores := len(brokers) > placement.GroupSize || (len(stored) > 0 && len(brokers) > 0)
 	previous := stored
 	if stores && len(stored) == 0 {
 		previous = p.groupsInUse()
 	}
 	p.groups = placement.Groups(previous, brokers)
+	if !stores {
+		return
+	}
 	reweighed := !maps.Equal(p.weights, p.state.Cluster().GetGrouping().GetWeights())
-	if stores && (reweighed || !slices.EqualFunc(p.groups, stored, slices.Equal) || p.halted() && p.rebalancing()) {
+	regrouped := !slices.EqualFunc(p.groups, stored, slices.Equal)
+	resumes := p.halted() && p.rebalancing()
+	if reweighed || regrouped || resumes {
 		p.storeGroups("")
 	}
 }

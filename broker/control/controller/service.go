@@ -304,7 +304,9 @@ func (s *Service) Join(ctx context.Context, req *pb.JoinRequest) (*pb.JoinRespon
 	}
 	response := &pb.JoinResponse{ClusterId: s.Control.ClusterID()}
 	for _, server := range s.Servers.Servers() {
-		response.Voter = response.Voter || server.ID == id && server.Voter
+		if server.ID == id && server.Voter {
+			response.Voter = true
+		}
 	}
 	return response, nil
 }

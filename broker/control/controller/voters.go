@@ -67,13 +67,17 @@ func (k voterKeeper) members(now time.Time, self string, broker func(node string
 		b := broker(s.NodeID)
 		return b != nil && s.ID == raftfsm.ServerID(b.NodeId, b.DiskId)
 	}
-	voters, hurry, replaced := 0, false, make(map[string]bool)
+	voters := 0
+	hurry := false                    // a voter is leaving the cluster
+	replaced := make(map[string]bool) // nodes whose previous disk still has a vote
 	for _, s := range servers {
 		if s.Voter {
 			b := broker(s.NodeID)
 			voters++
 			hurry = hurry || b.GetDraining() || b.GetState() == pb.BrokerState_BROKER_STATE_GONE
-			replaced[s.NodeID] = replaced[s.NodeID] || b != nil && !registered(s)
+			if b != nil && !registered(s) {
+				replaced[s.NodeID] = true
+			}
 		}
 	}
 	var members []placement.Member
@@ -87,13 +91,16 @@ func (k voterKeeper) members(now time.Time, self string, broker func(node string
 		m := placement.Member{ID: s.ID, Node: stream.NodeID(s.NodeID), Zone: b.GetZone(), Voter: s.Voter}
 		switch {
 		case registered(s):
-			m.Leader, m.Draining, m.Removed = s.NodeID == self, b.Draining, gone
-			m.Alive, m.Well = k.has(s.NodeID, true, now, 0), k.has(s.NodeID, true, now, patience)
+			m.Leader = s.NodeID == self
+			m.Draining, m.Removed = b.Draining, gone
+			m.Alive = k.has(s.NodeID, true, now, 0)
+			m.Well = k.has(s.NodeID, true, now, patience)
 			m.Dead = k.has(s.NodeID, false, now, voterPatience)
 		case b == nil:
 			m.Dead = k.has(s.NodeID, false, now, voterPatience)
-		default:
-			m.Dead, m.Removed = true, gone && s.Voter || k.has(s.NodeID, true, now, voterSwapPatience)
+		default: // the node has registered another disk
+			m.Dead = true
+			m.Removed = (gone && s.Voter) || k.has(s.NodeID, true, now, voterSwapPatience)
 		}
 		if registered(s) || s.Voter || m.Removed {
 			members = append(members, m)
@@ -221,11 +228,17 @@ func (c *controller) remove(ctx context.Context, cmd *pb.Command) (*pb.CommandRe
 	// registered. If a previous disk still has a vote, changeVoters removes its server.
 	var unregistered []string
 	for _, s := range servers {
-		if s.NodeID == node && (b == nil || !s.Voter && s.ID != raftfsm.ServerID(node, b.DiskId)) {
+		if s.NodeID != node {
+			continue
+		}
+		isPreviousDisk := b != nil && s.ID != raftfsm.ServerID(node, b.DiskId)
+		if b == nil || (isPreviousDisk && !s.Voter) {
 			unregistered = append(unregistered, s.ID)
 		}
 	}
-	if _, result := state.Apply(state.Index()+1, cmd); result.Error != pb.ErrorKind_ERROR_KIND_NONE && (b != nil || len(unregistered) == 0) {
+	_, result := state.Apply(state.Index()+1, cmd) // a dry run
+	onlyRaftKnowsNode := b == nil && len(unregistered) > 0
+	if result.Error != pb.ErrorKind_ERROR_KIND_NONE && !onlyRaftKnowsNode {
 		return result, nil // a newer state could accept a proposal without the check below
 	}
 	c.mu.Lock()

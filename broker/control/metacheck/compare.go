@@ -101,7 +101,8 @@ func (c *Comparer) compare(ctx context.Context, sample *raftfsm.Sample) {
 	}
 	result.Index = sample.Index
 	before := c.result.Swap(result)
-	if result.Outvoted || len(result.DiffersFrom) > 0 && len(before.DiffersFrom) == 0 {
+	beginsToDiffer := len(result.DiffersFrom) > 0 && len(before.DiffersFrom) == 0
+	if result.Outvoted || beginsToDiffer {
 		c.logger.Error("this node's metadata differs from that of other brokers; run `shardstream cluster status`",
 			"index", result.Index, "brokers", result.DiffersFrom, "outvoted", result.Outvoted)
 	}

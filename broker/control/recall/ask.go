@@ -58,7 +58,10 @@ func rolledBack(answer *pb.RecallResponse, disk Disk) bool {
 	if answer.DiskId != disk.Identity.DiskID {
 		return answer.DiskId != "" && answer.Incarnation > disk.newest()
 	}
-	return answer.Incarnation > disk.newest() || answer.Incarnation == disk.newest() && answer.JournalFrame > disk.Frame
+	if answer.Incarnation != disk.newest() {
+		return answer.Incarnation > disk.newest()
+	}
+	return answer.JournalFrame > disk.Frame
 }
 
 // Ask asks a member what it remembers of this node's disk. It returns nil if the member

@@ -41,8 +41,13 @@ func hasTurn(f Facts) bool {
 			brokers++
 		}
 	}
+	if brokers < 2 {
+		return true
+	}
 	length := turnLength.Milliseconds()
-	return brokers < 2 || f.NowMs/length%brokers == position && f.NowMs%length < turnOpen.Milliseconds()
+	isOwnTurn := (f.NowMs/length)%brokers == position
+	isOpen := f.NowMs%length < turnOpen.Milliseconds()
+	return isOwnTurn && isOpen
 }
 
 // Handler serves GET /v1/restart-check. It changes nothing.
@@ -101,7 +106,7 @@ func (h *Handler) await(ctx context.Context, wait time.Duration) Verdict {
 		if verdict.awaitsCatchUp {
 			began = time.Now()
 		}
-		if verdict.Safe && turn || ctx.Err() != nil || time.Since(began) >= wait {
+		if (verdict.Safe && turn) || ctx.Err() != nil || time.Since(began) >= wait {
 			return verdict
 		}
 		select {

@@ -384,7 +384,10 @@ func promised(answer *pb.PromiseResponse, err error) bool { return err == nil &&
 // unfounded accepts a node that has no state of the list's cluster. Stale means that the node has
 // another disk now.
 func unfounded(answer *pb.PromiseResponse, err error) bool {
-	return errors.Is(err, stream.Stale) || err == nil && (answer.Promised || answer.Outside)
+	if err != nil {
+		return errors.Is(err, stream.Stale)
+	}
+	return answer.Promised || answer.Outside
 }
 
 // askFounder removes the promise if the cluster of the list will never be formed, because its founder

@@ -57,7 +57,8 @@ func (g *Group) seek(ctx context.Context) {
 			// Do not warn about a silent seed in the first seconds, or if the node
 			// has found others.
 			mistake := errors.Is(err, errNoGossip) || errors.Is(err, errRefused)
-			if (mistake || !foundOthers && now.Sub(started) > 3*time.Second) && now.Sub(warned[seed]) > warnEvery {
+			aloneTooLong := !foundOthers && now.Sub(started) > 3*time.Second
+			if (mistake || aloneTooLong) && now.Sub(warned[seed]) > warnEvery {
 				warned[seed] = now
 				g.logger.Warn("cannot join through this seed; will retry", "seed", seed, "reason", err)
 			}
@@ -97,7 +98,9 @@ func (g *Group) seekOnce(ctx context.Context) (foundOthers bool, problems map[st
 		}
 	}
 	for _, m := range g.Members() {
-		foundOthers = foundOthers || m.State == Alive && m.NodeID != g.cfg.Facts.NodeID
+		if m.State == Alive && m.NodeID != g.cfg.Facts.NodeID {
+			foundOthers = true
+		}
 	}
 	return foundOthers, problems
 }

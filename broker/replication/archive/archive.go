@@ -285,6 +285,9 @@ func (a *Archive) propose(ctx context.Context, c *pb.Command) error {
 
 // inUse reports whether the node has a bucket, or the cluster needs one.
 func (a *Archive) inUse(state *metadata.State) bool {
+	if a.cfg.Bucket != nil {
+		return true
+	}
 	known := state.Cluster().GetArchive()
-	return a.cfg.Bucket != nil || known != nil && (len(known.Nodes) > 0 || !state.ArchiveIsUnused(""))
+	return known != nil && (len(known.Nodes) > 0 || !state.ArchiveIsUnused(""))
 }

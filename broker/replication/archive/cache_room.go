@@ -54,7 +54,11 @@ func (c *cache) evictLocked(e *entry) {
 func (c *cache) freeMemoryLocked() {
 	for c.size > c.limit-c.forResponsesLocked() {
 		victim := c.victimLocked()
-		if victim == nil || c.size <= c.limit && (!victim.finished || victim.isOnDisk()) {
+		if victim == nil {
+			return
+		}
+		onlyForResponses := c.size <= c.limit
+		if onlyForResponses && (!victim.finished || victim.isOnDisk()) {
 			return
 		}
 		c.evictLocked(victim)

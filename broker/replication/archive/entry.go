@@ -66,7 +66,11 @@ func (e *entry) outdated() bool {
 // pinned reports whether the entry must keep its memory. The readers of a slow load have given up, and
 // need time to ask again. Otherwise busy readers would evict each other's loads forever.
 func (e *entry) pinned() bool {
-	return !e.loaded() || e.ended.Sub(e.began) >= readerWait && time.Since(e.ended) < readerWait
+	if !e.loaded() {
+		return true
+	}
+	wasSlow := e.ended.Sub(e.began) >= readerWait
+	return wasSlow && time.Since(e.ended) < readerWait
 }
 
 // read returns a loaded chunk's wanted batches in order. An error ends the sequence.

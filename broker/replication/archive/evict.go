@@ -19,7 +19,11 @@ import (
 func (a *Archive) Evict(beforeMs map[string]int64, leading func() []Shard) {
 	const repeatAfter = 5 * time.Second // an eviction that makes no progress must not hammer the bucket
 	old := a.evictions.Swap(&beforeMs)
-	if len(beforeMs) == 0 || a.cfg.Bucket == nil || old != nil && maps.Equal(*old, beforeMs) && time.Since(a.evictedAt) < repeatAfter {
+	if len(beforeMs) == 0 || a.cfg.Bucket == nil {
+		return
+	}
+	isUnchanged := old != nil && maps.Equal(*old, beforeMs)
+	if isUnchanged && time.Since(a.evictedAt) < repeatAfter {
 		return
 	}
 	a.evictedAt = time.Now()

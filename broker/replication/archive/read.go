@@ -102,8 +102,11 @@ func (a *Archive) NearTime(ctx context.Context, s Shard, ms int64) (stream.Offse
 func (a *Archive) locate(ctx context.Context, s Shard, ms int64, inLog func() (stream.Offset, error)) (o stream.Offset, err error) {
 	p, err := a.withLog(s, func(stream.Offset) (err error) { o, err = inLog(); return err })
 	o = max(o, s.Trimmed)
-	if err != nil || p.empty() || ms > metadata.ArchivedMs(p.shard) && !p.shard.Archive.Unsure {
+	if err != nil || p.empty() {
 		return o, err
+	}
+	if isAfterArchive := ms > metadata.ArchivedMs(p.shard); isAfterArchive && !p.shard.Archive.Unsure {
+		return o, nil
 	}
 	if earlier, _ := s.Log.Read(stream.Offset(p.end), o, 1); len(earlier) > 0 {
 		return o, nil // the log has an earlier record, so the archive has only earlier records
@@ -226,7 +229,7 @@ func (a *Archive) search(ctx context.Context, p part, lo uint64, ms int64, exact
 			return 0, err
 		case c.LastMs < ms:
 			lo = min(c.To, hi)
-		case c.firstMs >= ms || c.key == "" && c.From > lo || !exact:
+		case c.firstMs >= ms || (c.key == "" && c.From > lo) || !exact:
 			hi = max(c.From, lo)
 		default:
 			e, err := a.load(ctx, p.id, c)

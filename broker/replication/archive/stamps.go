@@ -247,7 +247,9 @@ func unknownStamp(cluster *pb.ClusterInfo, keys []string) string {
 	for _, key := range keys {
 		_, s := parseStamp(key)
 		known := metadata.StampOf(cluster, s.NodeId)
-		if s.Number > known.GetNumber() || s.Number != 0 && s.Number == known.GetNumber() && s.Token != known.Token {
+		isNewer := s.Number > known.GetNumber()
+		hasOtherToken := s.Number != 0 && s.Number == known.GetNumber() && s.Token != known.Token
+		if isNewer || hasOtherToken {
 			return key
 		}
 	}

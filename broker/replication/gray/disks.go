@@ -57,7 +57,7 @@ func syncTimeOf(disk *pb.DiskLatency) time.Duration {
 func (j *Judge) reviewDiskLocked(node string) *pb.SlowBroker {
 	b, faster := j.brokers[node], j.fasterDisksLocked(node)
 	isNew := b.verdict == nil // one peer can confirm a verdict, which therefore survives the failure of another
-	if len(faster) == 0 || isNew && len(faster) < namedPeers {
+	if len(faster) == 0 || (isNew && len(faster) < namedPeers) {
 		b.slowDiskRounds = 0
 		return nil
 	}

@@ -161,7 +161,7 @@ func (r *Replica) HandleReply(from stream.NodeID, m *pb.HandReply) {
 	r.mu.Lock()
 	defer r.unlock()
 	c := r.cursorFor(from, m.Epoch, m.Replica)
-	if c == nil || m.Incarnation < c.incarnation || m.Incarnation == c.incarnation && m.Session <= c.session {
+	if c == nil || m.Incarnation < c.incarnation || (m.Incarnation == c.incarnation && m.Session <= c.session) {
 		return // the reply belongs to an earlier epoch or handshake
 	}
 	c.stopPushing()

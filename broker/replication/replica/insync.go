@@ -95,8 +95,10 @@ func (r *Replica) candidates(others []candidate, now time.Duration) []candidate 
 		}
 		if member && l.inSync.spare > 0 {
 			// The metadata can't remove a member that is down, because it does not know what the others have.
-			needed := !c.matched || r.view.Sealing || l.next.members != nil && l.next.spare == 0
-			o.stalled = o.stalled && needed || o.down || awake-c.goalAt >= max(lagLimit, tolerance)
+			givesUpSpare := l.next.members != nil && l.next.spare == 0
+			needed := !c.matched || r.view.Sealing || givesUpSpare
+			lagsTooLong := awake-c.goalAt >= max(lagLimit, tolerance)
+			o.stalled = (o.stalled && needed) || o.down || lagsTooLong
 			o.end, _ = r.durableEnd(c.replica)
 		}
 		others = append(others, o)

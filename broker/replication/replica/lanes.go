@@ -13,7 +13,7 @@ const smallBacklog = 64 << 10
 
 // laneFor returns the lane for a follower's next batch. Batches that commits wait for are never held back as a backlog.
 func (r *Replica) laneFor(c *cursor) Lane {
-	if c.next < r.log.RecentStart() || c.hasBacklog && !r.isNeeded(c) {
+	if c.next < r.log.RecentStart() || (c.hasBacklog && !r.isNeeded(c)) {
 		return CatchUp
 	}
 	return Recent
@@ -45,7 +45,8 @@ func (r *Replica) CatchUpRank(node stream.NodeID) int64 {
 func (r *Replica) isNeeded(c *cursor) bool {
 	return slices.ContainsFunc(r.lead.commitSet, func(id stream.ReplicaID) bool {
 		member := r.lead.cursorOf(id)
-		return member == c || id != r.key.Replica && (member == nil || !member.eligible)
+		isDown := id != r.key.Replica && (member == nil || !member.eligible)
+		return member == c || isDown
 	})
 }
 

@@ -348,15 +348,18 @@ func errThrottled(op string, shard stream.ShardID, n int, b stream.Batch) error 
 // Append does not store a repeat of a batch that is in the log. It returns the place of the first
 // attempt, and calls done when that attempt is committed (I22).
 //
-// Kinds: NotLeader; Throttled if too many bytes are uncommitted, or if the batch exceeds the
-// shard's limits (see Admitted); Unavailable if the shard accepts no records now, or if the batch
-// may be a repeat of a batch that Restore has not read yet, or if a merged batch meets limits or may contain a repeat; Gap if a batch with origins names another offset than
-// the log's end (M3); and those of the log.
+// The error has one of these kinds, or a kind of the log:
+//   - NotLeader.
+//   - Throttled: too many bytes are uncommitted, or the batch exceeds the shard's limits (see Admitted).
+//   - Unavailable: the shard accepts no records now, the batch may repeat one that Restore has not
+//     read yet, or a merged batch meets limits or may contain a repeat.
+//   - Gap: a batch with origins names another offset than the log's end (M3).
 func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (stream.Offset, int64, error) {
 	const op = "replica.Append"
 	r.mu.Lock()
 	defer r.unlock()
-	if r.role != leading || o.Epoch != 0 && o.Epoch != r.epoch {
+	wantsOtherEpoch := o.Epoch != 0 && o.Epoch != r.epoch
+	if r.role != leading || wantsOtherEpoch {
 		return 0, 0, stream.Errorf(stream.NotLeader, op, "this node does not lead shard %s", r.key.Shard)
 	}
 	if r.view.Stranded && !o.Rewrite {
@@ -522,8 +525,9 @@ func (r *Replica) Tick() bool {
 		if c.eligible && len(c.inFlight) > 0 { // on a very slow link, acknowledgements are too rare to judge by
 			r.reportWait(c, now-max(c.progressAt, c.inFlight[0].at), now)
 		}
+		isBehindOutsider := !member && l.pending == nil && c.mayJoin(now) && c.durable < r.hw
 		switch {
-		case member || l.pending != nil || !c.mayJoin(now) || c.durable >= r.hw || r.isBarred(c, now) && !r.isRequired(c, now):
+		case !isBehindOutsider, r.isBarred(c, now) && !r.isRequired(c, now):
 			c.awaited = 0
 		case c.awaited > 0:
 			c.awaited--

@@ -102,13 +102,14 @@ func (r *Replica) completesMove(c *cursor, now time.Duration) bool {
 
 // isCaughtUp reports whether a follower could join the in-sync set if commits paused for at most lagLimit.
 func (r *Replica) isCaughtUp(c *cursor, now time.Duration) bool {
-	return c.mayJoin(now) && (c.durable >= r.hw || c.lane == Recent && c.pace.isKept)
+	keepsUp := c.lane == Recent && c.pace.isKept
+	return c.mayJoin(now) && (c.durable >= r.hw || keepsUp)
 }
 
 // isCatchingUp reports whether a follower gets old batches, or is barred and also too far behind to join.
 func (r *Replica) isCatchingUp(c *cursor, now time.Duration) bool {
 	isOutside := c.eligible && c.acked && !slices.Contains(r.lead.inSync.members, c.replica)
-	return c.lane == CatchUp || isOutside && r.isBarred(c, now) && !r.isCaughtUp(c, now)
+	return c.lane == CatchUp || (isOutside && r.isBarred(c, now) && !r.isCaughtUp(c, now))
 }
 
 // pace measures again and again how long a follower takes to reach the end of the leader's log.

@@ -290,7 +290,7 @@ func (s *Data) read(ctx context.Context, req *pb.ReadRequest, space *rpc.Space, 
 	began := time.Now()
 	q := boundedRead{from, maxRecords, maxBytes, space, isCopierRead(req, s.Host.metadataOf(h))}
 	r, err := s.Host.readBounded(ctx, h, q, hold)
-	if err != nil || forQueue && !req.Counted || isTooLarge(req, r) {
+	if err != nil || (forQueue && !req.Counted) || isTooLarge(req, r) {
 		return r, err
 	}
 	bytes := bytesRead(r.Batches, from, maxRecords, maxBytes)

@@ -10,7 +10,7 @@ import (
 // findTime returns the offset of the first visible record that clients see as arrived at or after a time, Unix ms.
 func (h *Host) findTime(ctx context.Context, s *hosted, ms int64) (stream.Offset, error) {
 	sh := h.metadataOf(s)
-	if !sh.GetMirrored() || sh.GetPromoted() && !metadata.CopiesReach(sh, ms) {
+	if !sh.GetMirrored() || (sh.GetPromoted() && !metadata.CopiesReach(sh, ms)) {
 		return h.Archive.FindTime(ctx, h.whole(s), ms)
 	}
 	// If the source's clock was ahead, times go back at a promotion. So the copied records and the later ones need a search each.
@@ -56,6 +56,9 @@ func (h *Host) findCopyTime(ctx context.Context, s *hosted, ms, promoted int64) 
 			return 0, err
 		}
 	}
-	reached := func(o stream.Origin) bool { return o.ArrivalMs >= ms || promoted != 0 && o.Created == promoted }
+	reached := func(o stream.Origin) bool {
+		isAfterCopies := promoted != 0 && o.Created == promoted
+		return o.ArrivalMs >= ms || isAfterCopies
+	}
 	return searchOrigins(lo, hi, near, reached, read)
 }

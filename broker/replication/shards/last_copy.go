@@ -124,7 +124,9 @@ func (h *Host) compareLeftovers(ctx context.Context, leader string, id stream.St
 			h.env.Dropped(KeyOf(own.Replica), from, end, own.LastArrivalMs)
 		}
 		// An operator has given up the records from before a recovery, but not those that took their offsets.
-		if given, _ := metadata.LastRecovery(shard); last == nil || given != nil && last.Start <= given.Start && own.LastArrivalMs <= given.AtMs {
+		recovery, _ := metadata.LastRecovery(shard)
+		isGivenUp := last != nil && recovery != nil && last.Start <= recovery.Start && own.LastArrivalMs <= recovery.AtMs
+		if last == nil || isGivenUp {
 			drop = append(drop, KeyOf(own.Replica))
 			continue
 		}

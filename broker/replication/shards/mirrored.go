@@ -40,7 +40,7 @@ func (h *Host) findNumber(ctx context.Context, s *hosted, number string, after b
 	created := metadata.CreatedSecond(sh)
 	return h.findOrigin(ctx, s, near, func(o stream.Origin) bool {
 		order := o.Sequence(n.Shard, created).Compare(n.SequenceNumber)
-		return order > 0 || order == 0 && !after
+		return order > 0 || (order == 0 && !after)
 	})
 }
 

@@ -42,7 +42,8 @@ func (h *Host) refer(batches []stream.Batch, zone string, avoid []string) (_ *pb
 // consecutiveBelow returns how many of the first batches end at or before limit, and have no hole between them.
 func consecutiveBelow(batches []stream.Batch, limit stream.Offset) int {
 	for i, b := range batches {
-		if b.End() > limit || i > 0 && b.Base() != batches[i-1].End() {
+		followsHole := i > 0 && b.Base() != batches[i-1].End()
+		if b.End() > limit || followsHole {
 			return i
 		}
 	}

@@ -16,24 +16,34 @@ const longStall = 10 * time.Second
 // Status returns the status of the replicas that this node serves, and of the other copies
 // on its disk, if the request asks for them. A damaged copy is not served, but comes with the replicas.
 func (h *Host) Status(req *pb.NodeStatusRequest) (served, others []*pb.ReplicaStatus) {
+	isRequested := func(key stream.ReplicaKey) bool {
+		return req.StreamId == 0 || stream.StreamID(req.StreamId) == key.Shard.Stream
+	}
+	hasProblem := func(status *pb.ReplicaStatus) bool {
+		return isTroubled(status) ||
+			slices.ContainsFunc(status.Followers, h.isCutOff) ||
+			slices.ContainsFunc(status.Followers, h.isSlow)
+	}
 	if req.Replicas {
 		h.each(func(s *hosted) {
-			if req.StreamId == 0 || stream.StreamID(req.StreamId) == s.Key().Shard.Stream {
-				status := replicaStatus(h.records, s)
-				if log := h.records.Replica(s.Key()); log != nil && req.OnDisk {
-					status.Epochs = epochMessages(log)
-				}
-				if !req.OnlyTroubled || isTroubled(status) || slices.ContainsFunc(status.Followers, h.isCutOff) || slices.ContainsFunc(status.Followers, h.isSlow) {
-					served = append(served, status)
-				}
+			if !isRequested(s.Key()) {
+				return
+			}
+			status := replicaStatus(h.records, s)
+			if log := h.records.Replica(s.Key()); log != nil && req.OnDisk {
+				status.Epochs = epochMessages(log)
+			}
+			if !req.OnlyTroubled || hasProblem(status) {
+				served = append(served, status)
 			}
 		})
 	}
-	if req.OnDisk || req.Replicas && len(h.records.Corruption()) > 0 {
+	if req.OnDisk || (req.Replicas && len(h.records.Corruption()) > 0) {
 		for _, log := range h.records.Replicas() {
 			key := log.Key()
 			hosted := h.shard(key.Shard)
-			if (req.StreamId == 0 || stream.StreamID(req.StreamId) == key.Shard.Stream) && (hosted == nil || hosted.Key() != key) && (req.OnDisk || log.Corrupt()) {
+			isServed := hosted != nil && hosted.Key() == key
+			if isRequested(key) && !isServed && (req.OnDisk || log.Corrupt()) {
 				others = append(others, copyStatus(log))
 			}
 		}

@@ -107,7 +107,8 @@ func (d *Dir) lockFile(name string, flags int) error {
 	}
 	d.locked = append(d.locked, f)
 	err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
-	if err == nil || found.IsDir() && !errors.Is(err, syscall.EWOULDBLOCK) { // some network file systems can't lock a folder
+	isUnsupported := found.IsDir() && !errors.Is(err, syscall.EWOULDBLOCK) // some network file systems can't lock a folder
+	if err == nil || isUnsupported {
 		return nil
 	}
 	return fmt.Errorf("can't lock %s: %w", name, err)

@@ -87,7 +87,9 @@ func (l *Load) endInterval(now time.Time, appended int64, paused time.Duration) 
 	l.tolerance.Store(int64(min(toleranceFactor*longest, MaxTolerance)))
 	isHeavy := recent.bytes >= saturatedLoad
 	isSaturated := isHeavy && recent.busy >= max(saturatedBusy, time.Duration(recent.syncs)*saturatedSync)
-	if l.OnRelief != nil && (l.IsSaturated() && !isSaturated || l.wasHeavy && !isHeavy) {
+	saturationEnds := l.IsSaturated() && !isSaturated
+	heavyLoadEnds := l.wasHeavy && !isHeavy
+	if l.OnRelief != nil && (saturationEnds || heavyLoadEnds) {
 		l.OnRelief()
 	}
 	l.wasHeavy = isHeavy

@@ -302,7 +302,7 @@ func (j *journal) prepareStandbys(stop <-chan struct{}) {
 func (j *journal) needsStandby() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.failed != nil || j.log.cfg.Lazy && j.files[len(j.files)-1].seq <= lazyFiles {
+	if j.failed != nil || (j.log.cfg.Lazy && j.files[len(j.files)-1].seq <= lazyFiles) {
 		return false
 	}
 	missing := standbysWanted

@@ -340,7 +340,8 @@ func (r *Replica) searchTime(ms int64) (stream.Offset, int64, error) {
 			continue
 		}
 		i := sort.Search(len(r.segs), func(i int) bool { return r.segs[i].lastMs >= ms && r.segs[i].end > r.start })
-		if i == len(r.segs) || len(r.recent) > 0 && r.recent[0].base <= r.start {
+		wholeLogIsRecent := len(r.recent) > 0 && r.recent[0].base <= r.start
+		if i == len(r.segs) || wholeLogIsRecent {
 			j := sort.Search(len(r.recent), func(j int) bool {
 				b := r.recent[j].batch
 				return b.Arrival() >= ms && b.End() > r.start

@@ -51,7 +51,8 @@ func (s *state) reconcile(r *rebuilt) (live []pendingBatch) {
 			missing(e.base, where)
 		}
 		// A batch may begin before end only if the log start lies inside the batch.
-		if p.lost || e.base < end && end > m.start {
+		overlaps := e.base < end && end > m.start
+		if p.lost || overlaps {
 			where.Reason = "a batch in the journal fails its checksum"
 			missing(e.end, where)
 			continue

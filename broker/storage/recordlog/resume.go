@@ -140,7 +140,8 @@ func (l *Log) reuseLeftovers(s *state, used int) error {
 	}
 	for _, e := range entries {
 		seq, ok := parseJournalName(e.Name)
-		if !ok || seq >= s.manifest.firstFile && seq <= s.manifest.firstFile+uint64(used) {
+		inUse := seq >= s.manifest.firstFile && seq <= s.manifest.firstFile+uint64(used)
+		if !ok || inUse {
 			continue
 		}
 		standby := standbyFile{fmt.Sprintf("spare-%d.log", l.standbyNumber.Add(1)), e.Size / pageSize * pageSize}

@@ -300,7 +300,8 @@ func (s *journalScan) reportLost(i int, pos int64, from, to uint64) {
 	if !found {
 		end = candidate{file: len(s.files)}
 	}
-	for first := i; i == first || i < end.file || i == end.file && end.pos > 0; i, pos = i+1, 0 {
+	beginsBeforeEnd := func(file int) bool { return file < end.file || (file == end.file && end.pos > 0) }
+	for first := i; i == first || beginsBeforeEnd(i); i, pos = i+1, 0 {
 		f := &s.files[i]
 		size := f.size - pos
 		if i == end.file {

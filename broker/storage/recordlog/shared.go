@@ -90,7 +90,8 @@ func (l *Log) takeShared(s *state) error {
 		now := l.cfg.Now().UnixMilli()
 		sh.files[n] = &sharedFile{size: size, created: min(now, cmp.Or(needed[n], now))}
 		// What was written after the manifest may be the only copy of records that the journal has lost.
-		if corrupt[sharedPath(l.cfg.Dir, n)] || n >= newestNeeded && s.report.CorruptFrames > 0 {
+		mayBeOnlyCopy := n >= newestNeeded && s.report.CorruptFrames > 0
+		if corrupt[sharedPath(l.cfg.Dir, n)] || mayBeOnlyCopy {
 			sh.corrupt.Store(n, nil)
 		}
 		sh.bytes.Add(size)
@@ -155,7 +156,8 @@ func (l *Log) share(replicas []*Replica) error {
 			buf, piece = l.appendPiece(buf, r, run, spilled)
 			pieces = append(pieces, piece)
 		}
-		if len(buf) >= spillChunk || len(buf) > 0 && i == len(replicas)-1 {
+		isLast := i == len(replicas)-1
+		if len(buf) >= spillChunk || (isLast && len(buf) > 0) {
 			if err := l.writePieces(buf, pieces); err != nil {
 				return l.mustNotFail(err)
 			}

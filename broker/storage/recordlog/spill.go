@@ -125,7 +125,8 @@ func (r *Replica) unspilledDurableLocked(list []stream.Batch) (run spillRun) {
 	for i := r.recentAt(r.spilled); i < len(r.recent); i++ {
 		t := r.recent[i]
 		n := len(run.batches)
-		if t.end > r.durable || n > 0 && run.size+int64(len(t.batch)) > spillChunk {
+		overflows := n > 0 && run.size+int64(len(t.batch)) > spillChunk
+		if t.end > r.durable || overflows {
 			break
 		}
 		if n > 0 && t.base != run.batches[n-1].End() {

@@ -168,7 +168,8 @@ func (r *Replica) truncationPointLocked(to stream.Offset) (at truncationPoint, o
 	}
 	hole := slices.ContainsFunc(r.holes, func(h stream.OffsetRange) bool { return h.End == to })
 	lost := slices.ContainsFunc(r.corruption, func(d Corruption) bool { return d.Range.End == to })
-	return at, to <= r.start || hole || lost || i > 0 && r.segs[i-1].end == to
+	endsSegment := i > 0 && r.segs[i-1].end == to
+	return at, to <= r.start || hole || lost || endsSegment
 }
 
 // truncateLocked applies a cut to the replica's state in memory.
@@ -331,7 +332,8 @@ func (r *Replica) corruptTruncation(s segment) error {
 
 // truncatePendingLocked reports whether truncateFiles must run before the next spill.
 func (r *Replica) truncatePendingLocked() bool {
-	return r.beforeTruncation != nil || r.overlong != 0 && r.overlong <= r.durableGen ||
+	mustShortenFile := r.overlong != 0 && r.overlong <= r.durableGen
+	return r.beforeTruncation != nil || mustShortenFile ||
 		slices.ContainsFunc(r.truncatedAway, func(d removedSegment) bool { return d.gen <= r.durableGen })
 }
 
@@ -342,7 +344,7 @@ func (l *Log) truncateFiles(r *Replica) error {
 		return err
 	}
 	r.mu.Lock()
-	if len(r.truncatedAway) == 0 && r.overlong == 0 || r.dropped {
+	if (len(r.truncatedAway) == 0 && r.overlong == 0) || r.dropped {
 		r.mu.Unlock()
 		return nil
 	}

@@ -93,13 +93,18 @@ const rechecksPerRound = 16
 // recheck reports whether it has ended any doubt or damage.
 func (r *Replica) recheck() (progress bool) {
 	r.mu.Lock()
-	unreadableRanges, corruption := slices.Clone(r.unreadableRanges[:min(len(r.unreadableRanges), rechecksPerRound)]), slices.Clone(r.corruption)
+	unreadableRanges := slices.Clone(r.unreadableRanges[:min(len(r.unreadableRanges), rechecksPerRound)])
+	corruption := slices.Clone(r.corruption)
 	r.mu.Unlock()
 	for _, d := range unreadableRanges {
-		progress = r.recheckUnreadable(d) || progress
+		if r.recheckUnreadable(d) {
+			progress = true
+		}
 	}
 	for _, d := range corruption {
-		progress = d.inSegment() && r.recheckCorruption(d) || progress
+		if d.inSegment() && r.recheckCorruption(d) {
+			progress = true
+		}
 	}
 	intact := !r.hasReadProblems()
 	if f := r.log.onIntact.Load(); progress && intact && f != nil {
@@ -173,15 +178,19 @@ func (r *Replica) probe(stop <-chan struct{}, o stream.OffsetRange) (bad []Corru
 		s, found := r.segmentAtLocked(o.Start)
 		gen := r.gen
 		r.mu.Unlock()
-		if o.Start = max(o.Start, s.base); !found || o.Start >= o.End {
+		o.Start = max(o.Start, s.base)
+		if !found || o.Start >= o.End {
 			return bad, good, true
 		}
 		part := stream.OffsetRange{Start: o.Start, End: min(o.End, s.end)}
 		lost, err := r.probeSegment(s, part)
-		if err != nil && lost == nil || !r.unchanged(gen, s) {
+		isInconclusive := err != nil && lost == nil
+		if isInconclusive || !r.unchanged(gen, s) {
 			return nil, nil, false
 		}
-		bad, good, o.Start = append(bad, lost...), append(good, subtract(part, nil, lost)...), s.end
+		bad = append(bad, lost...)
+		good = append(good, subtract(part, nil, lost)...)
+		o.Start = s.end
 	}
 }
 
@@ -266,8 +275,10 @@ func (l *Log) load() (*state, error) {
 				err = s.checkSegments(s.replicas[key])
 			}
 		}
-		failed, repairable := cmp.Or(s.scan.unsure(), s.failed), l.cfg.Replicated && s.scan.onlySectors()
-		if err == nil && (failed == nil || l.cfg.acceptLoss || repairable && waited) {
+		failed := cmp.Or(s.scan.unsure(), s.failed)
+		repairable := l.cfg.Replicated && s.scan.onlySectors()
+		mayIgnoreFailure := l.cfg.acceptLoss || (repairable && waited)
+		if err == nil && (failed == nil || mayIgnoreFailure) {
 			return s, nil
 		}
 		if err == nil && !repairable {
@@ -311,7 +322,7 @@ func (l *Log) checkFolders(s *state) error {
 		} else if err != nil {
 			return err
 		}
-		if absent == len(needed) || len(entries) == 0 && !l.cfg.Replicated {
+		if absent == len(needed) || (len(entries) == 0 && !l.cfg.Replicated) {
 			return l.refuseStart(errors.New(dir + " is missing or empty, but should have records"))
 		}
 	}

@@ -160,7 +160,9 @@ func (v *verifier) unmentioned(s *state) error {
 		}
 		for _, rep := range replicas {
 			dir := path.Join(streamDir, rep.Name)
-			if key, ok := parseReplicaDir(dir); !ok || s.replicas[key] == nil && !s.dropped[key] {
+			key, ok := parseReplicaDir(dir)
+			isKnown := ok && (s.replicas[key] != nil || s.dropped[key])
+			if !isKnown {
 				v.problem("%s: unknown replica; the next start moves it to trash/", dir)
 			}
 		}

@@ -33,7 +33,7 @@ var twoMutants = []mutant{
 		{cursorFile, "\t\tr.compare()\n", "\t\tr.compare()\n\t\tif c.state == replied {\n\t\t\tr.truncate(c)\n\t\t}\n"},
 	}},
 	{"puts-while-comparing", "a new leader takes no put before it has all committed records (I2)", []mutants.Edit{
-		{leaderFile, "if r.role != leading || o.Epoch", "if r.lead == nil || o.Epoch"},
+		{leaderFile, "if r.role != leading || wantsOtherEpoch", "if r.lead == nil || wantsOtherEpoch"},
 	}},
 	{"reads-while-comparing", "a new leader serves no reader before it has all committed records (I12)", []mutants.Edit{
 		{"broker/replication/replica/read.go", "if r.role != leading {\n\t\treturn 0, false, stream", "if r.lead == nil {\n\t\treturn 0, false, stream"},
@@ -81,7 +81,7 @@ var twoMutants = []mutant{
 		{"broker/replication/replica/read.go", "l.inSync.spare > 0 && end < l.trimAt", "false && end < l.trimAt"},
 	}},
 	{"laggard-stays", "a member that lags is evicted, although commits do not need it", []mutants.Edit{
-		{inSyncFile, " || awake-c.goalAt >= max(lagLimit, tolerance)", ""},
+		{inSyncFile, "lagsTooLong := awake-c.goalAt >= max(lagLimit, tolerance)", "lagsTooLong := false"},
 	}},
 	{"lone-survivor-is-elected", "a shard whose members can't compare their logs is offline", []mutants.Edit{
 		{"metadata/elect.go", "return n > int(sh.GetSpare())", "return n > 0"},

@@ -19,7 +19,7 @@ var defects = []struct {
 	tests string
 }{
 	{mutants.Mutant{Name: "unreadable-journal", Rule: "a start fails if it can't read the journal (I27)", Edits: []mutants.Edit{
-		{unreadable, "(failed == nil || l.cfg.acceptLoss || repairable && waited)", "(true || waited)"}, verdictStays,
+		{unreadable, "(failed == nil || mayIgnoreFailure)", "(true || mayIgnoreFailure)"}, verdictStays,
 	}}, "TestDev/reads/start,read,journal"},
 	{mutants.Mutant{Name: "unreadable-segment", Rule: "a failed read is no lasting damage (I27)", Edits: []mutants.Edit{
 		{"broker/storage/recordlog/corruption.go", "case d.unread && !l.cfg.acceptLoss:", "case false:"}, verdictStays,

@@ -37,7 +37,7 @@ func (l *Leader) Snapshot() (Snapshot, error) {
 	for _, meta := range l.cfg.Shards {
 		if metadata.IsListed(meta) {
 			h := l.shard(meta.Number)
-			known := h.served() || metadata.IsClosedEmpty(meta) || s.standby && h.mark != nil
+			known := h.served() || metadata.IsClosedEmpty(meta) || (s.standby && h.mark != nil)
 			s.shards = append(s.shards, shardSnapshot{meta, h.runs.Clone(), h.mark, known})
 		}
 	}
@@ -73,7 +73,9 @@ func (s Snapshot) Backlog(unreachable ...string) *pb.Backlog {
 			}
 			*s.figure(of.Figures, r) += records
 			*s.figure(b.Total, r) += records
-			b.HeldBack = b.HeldBack || s.full && r.phase == fresh
+			if s.full && r.phase == fresh {
+				b.HeldBack = true
+			}
 			return true
 		})
 		b.Shards = append(b.Shards, of)
@@ -84,7 +86,7 @@ func (s Snapshot) Backlog(unreachable ...string) *pb.Backlog {
 
 // isDead reports whether a run's records are dead letters, or become dead letters at the next receive.
 func (s Snapshot) isDead(r *run) bool {
-	return r.phase == dead || r.isExhausted(s.maxReceives) && r.until <= s.now
+	return r.phase == dead || (r.isExhausted(s.maxReceives) && r.until <= s.now)
 }
 
 // figure returns the figure that counts the records of an unfinished run.

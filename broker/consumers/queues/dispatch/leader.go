@@ -158,7 +158,12 @@ func (l *Leader) SetStopped(stopped bool) {
 func (l *Leader) SetWatermark(m *pb.Mark) {
 	h := l.shard(m.Shard)
 	old := h.mark
-	if m.Epoch < old.GetEpoch() || m.Epoch == old.GetEpoch() && cmp.Or(cmp.Compare(m.HighWatermark, old.GetHighWatermark()), cmp.Compare(m.LogStart, old.GetLogStart())) < 0 {
+	isOlder := cmp.Or(
+		cmp.Compare(m.Epoch, old.GetEpoch()),
+		cmp.Compare(m.HighWatermark, old.GetHighWatermark()),
+		cmp.Compare(m.LogStart, old.GetLogStart()),
+	) < 0
+	if isOlder {
 		return
 	}
 	h.mark = m

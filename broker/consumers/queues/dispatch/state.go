@@ -105,7 +105,7 @@ func (s *state) shard(number uint32) *shard {
 	h.runs = btree.NewWithFreeListG(degree, func(a, b *run) bool { return a.from < b.from }, s.nodes)
 	for p := range h.due {
 		h.due[p] = btree.NewWithFreeListG(degree, func(a, b *run) bool {
-			return a.until < b.until || a.until == b.until && a.from < b.from
+			return a.until < b.until || (a.until == b.until && a.from < b.from)
 		}, s.nodes)
 	}
 	s.shards = slices.Insert(s.shards, i, h)

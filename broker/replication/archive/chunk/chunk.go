@@ -58,7 +58,9 @@ func Encode(from, to uint64, batches []stream.Batch, mayCompress bool) (Chunk, [
 func EncodeInto(take func(size int) []byte, from, to uint64, batches []stream.Batch, mayCompress bool) (Chunk, []byte) {
 	c, size := Chunk{From: from, To: to}, 0
 	for _, b := range batches {
-		c.LastMs, c.Codec, size = b.Arrival(), max(c.Codec, b.Codec()), size+len(b)
+		c.LastMs = b.Arrival()
+		c.Codec = max(c.Codec, b.Codec())
+		size += len(b)
 	}
 	content := take(size)[:0:size]
 	if mayCompress {
@@ -70,7 +72,9 @@ func EncodeInto(take func(size int) []byte, from, to uint64, batches []stream.Ba
 	for _, b := range batches {
 		content = append(content, b...)
 	}
-	if c.CRC = crc32.Checksum(content, castagnoli); c.Codec != stream.NoCodec || len(batches) > 0 && (batches[0].HasOrigins() || batches[0].HasPromotedSecond()) {
+	c.CRC = crc32.Checksum(content, castagnoli)
+	isMirrored := len(batches) > 0 && (batches[0].HasOrigins() || batches[0].HasPromotedSecond())
+	if c.Codec != stream.NoCodec || isMirrored {
 		c.BatchBytes = uint32(size)
 	}
 	return c, content

@@ -240,8 +240,11 @@ func (f *File) read(wants Start, yield func(stream.Batch, error) bool) error {
 		}
 		for len(content) > 0 {
 			b, err := stream.CheckBatch(content)
-			if err != nil || wants(b.End(), b.Arrival()) && !yield(b, nil) {
+			if err != nil {
 				return err
+			}
+			if wants(b.End(), b.Arrival()) && !yield(b, nil) {
+				return nil
 			}
 			content = content[len(b):]
 		}

@@ -204,7 +204,7 @@ func (s *Scheduler) isActiveLocked(class Class) bool {
 
 // hasDemandLocked reports whether a class claims its share.
 func (s *Scheduler) hasDemandLocked(class Class) bool {
-	return s.isActiveLocked(class) || class == Repair && time.Now().Before(s.reservedUntil)
+	return s.isActiveLocked(class) || (class == Repair && time.Now().Before(s.reservedUntil))
 }
 
 func (s *Scheduler) creditLocked(class Class) int {

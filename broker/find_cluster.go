@@ -22,22 +22,26 @@ func (b *Broker) findCluster(ctx context.Context) (raftfsm.Config, error) {
 		OnSync: b.syncs.ObserveRaft, SyncTolerance: b.diskLoad.Tolerance, Replace: b.dir.Replace,
 	}
 	if b.cfg.Lone {
-		c.Bootstrap, c.LoneVoter, c.Ephemeral = true, true, b.cfg.Ephemeral
+		c.Bootstrap, c.LoneVoter = true, true
+		c.Ephemeral = b.cfg.Ephemeral
 		return c, nil
 	}
 	if err := b.contactPeers(ctx); err != nil {
 		return c, err
 	}
-	c.DiskID = b.identity.DiskID
+	c.DiskID = b.identity.DiskID // contactPeers may have renewed it
 	place, err := b.founding.Find(ctx)
 	if err != nil {
 		return c, err
 	}
 	b.identity.ClusterID = place.ClusterID
 	c.Listener = b.cfg.TLS.Listener(b.cfg.RaftListener, mtls.Broker)
-	c.Advertise, c.AddressOf, c.Dial = b.group.Self().Raft, addressOf(b.group.Members), b.cfg.dial
+	c.Advertise = b.group.Self().Raft
+	c.AddressOf = addressOf(b.group.Members)
+	c.Dial = b.cfg.dial
 	for _, f := range place.Bootstrap {
-		c.Founders = append(c.Founders, raftfsm.Server{ID: raftfsm.ServerID(f.NodeId, f.DiskId), NodeID: f.NodeId, Addr: f.RaftAddress, Voter: true})
+		id := raftfsm.ServerID(f.NodeId, f.DiskId)
+		c.Founders = append(c.Founders, raftfsm.Server{ID: id, NodeID: f.NodeId, Addr: f.RaftAddress, Voter: true})
 	}
 	return c, nil
 }

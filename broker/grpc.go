@@ -26,6 +26,8 @@ import (
 // growing its stack than on an empty poll. Streams occupy workers too, and a call that finds none gets a new goroutine.
 const callWorkers = 64
 
+// serveGRPC starts the node's gRPC server. Each call must be meant for this node, come from an
+// authorized caller, and arrive after the start, unless it is in servedWhileStarting.
 func (b *Broker) serveGRPC(l net.Listener) {
 	guard := access.Guard{TLS: b.cfg.TLS, Token: b.cfg.OperatorToken, Logger: b.logger}
 	guard.IsRestoring = func(id uint64) bool { return wait.IsClosed(b.ready) && metadata.IsRestoring(b.meta.State().Stream(id)) }
@@ -115,11 +117,14 @@ func (b *Broker) serveRead(ctx context.Context, method string, req any) (any, er
 	return rpc.Held{Message: response, Release: holds.Release, Space: &space}, nil
 }
 
+// servedWhileStarting lists the calls that must work without a raft leader, because brokers need
+// them to find or recover their cluster, or an operator needs them to learn why a start hangs.
 var servedWhileStarting = map[string]bool{
-	pb.ClusterRecovery_Inspect_FullMethodName: true, pb.ClusterRecovery_Refound_FullMethodName: true,
-	pb.Controller_Promise_FullMethodName: true,
-	pb.Controller_Recall_FullMethodName:  true,
-	pb.Support_Collect_FullMethodName:    true,
+	pb.ClusterRecovery_Inspect_FullMethodName: true,
+	pb.ClusterRecovery_Refound_FullMethodName: true,
+	pb.Controller_Promise_FullMethodName:      true,
+	pb.Controller_Recall_FullMethodName:       true,
+	pb.Support_Collect_FullMethodName:         true,
 }
 
 // admit refuses calls while the node is starting, and calls for another cluster that had a

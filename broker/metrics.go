@@ -11,6 +11,7 @@ import (
 	"shardstream/raftfsm"
 )
 
+// scrape has the costly inputs of the metrics, which one scrape gathers only once.
 type scrape struct {
 	b       *Broker
 	log     recordlog.Stats
@@ -117,6 +118,8 @@ func toInt(b bool) int {
 	return 0
 }
 
+// shardCounts are totals of the whole cluster. belowFloor counts the shards below min-in-sync, under
+// the under-replicated shards, and fenced the fenced brokers.
 type shardCounts struct{ leaderless, belowFloor, under, spare, fenced, lastCopies, epochs int }
 
 func countShards(state *metadata.State) (f shardCounts) {

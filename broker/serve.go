@@ -49,7 +49,9 @@ func (b *Broker) startPeerTasks(running context.Context) context.Context {
 // exportMetrics registers the node's collectors, and starts to measure the lag of consumers.
 func (b *Broker) exportMetrics(running context.Context) {
 	lags := &b.cluster.lags
-	lags.Leads, lags.Cluster, lags.Mirrors = b.meta.IsLeader, b.lagCluster(), mirrorcheck.Measure
+	lags.Leads = b.meta.IsLeader
+	lags.Cluster = b.lagCluster()
+	lags.Mirrors = mirrorcheck.Measure
 	b.cfg.Registerer.MustRegister(
 		collector{b},
 		collectors.Channels{Node: b.identity.NodeID, State: b.meta.State, Clock: b.clock, Progress: b.data.Progress},
@@ -78,8 +80,9 @@ func (b *Broker) startLeaderTasks(trusted context.Context) {
 	limits := &sizelimit.Keeper{Control: b.control, Cluster: b.lagCluster(), Logger: b.logger}
 	b.running.Go(func() { limits.Run(trusted) })
 	controls := controller.Config{
-		ReplaceAfter: b.cfg.ReplaceAfter, SpreadLeaders: b.cfg.SpreadLeaders, OnDemand: b.cfg.OnDemand, Holds: b.host.Holds, Logger: b.logger,
-		HighWater: b.cfg.HighWater, AutoBalance: !b.cfg.NoAutoBalance, Slow: b.host.Slow(),
+		ReplaceAfter: b.cfg.ReplaceAfter, SpreadLeaders: b.cfg.SpreadLeaders, OnDemand: b.cfg.OnDemand,
+		HighWater: b.cfg.HighWater, AutoBalance: !b.cfg.NoAutoBalance,
+		Holds: b.host.Holds, Slow: b.host.Slow(), Logger: b.logger,
 	}
 	if b.session != nil {
 		controls.Lag = b.session.Lag
@@ -92,10 +95,14 @@ func (b *Broker) startLeaderTasks(trusted context.Context) {
 // startSlowDetection starts to collect evidence of slow brokers, and to reach or adopt verdicts on them.
 func (b *Broker) startSlowDetection(ctx context.Context) {
 	detector, judge := b.host.Gray(), b.host.Slow()
-	disk := gray.Disk{SyncTime: b.syncs.MedianWithin, Written: b.records.AppendedBytes, IsSaturated: b.diskLoad.IsSaturated, Probe: b.records.ProbeDisk}
+	disk := gray.Disk{
+		SyncTime: b.syncs.MedianWithin, Written: b.records.AppendedBytes,
+		IsSaturated: b.diskLoad.IsSaturated, Probe: b.records.ProbeDisk,
+	}
 	b.running.Go(func() {
 		detector.Run(ctx, gray.Config{
-			Node: b.identity.NodeID, Network: b.probes.Brokers, Sent: b.load.Sent, Lag: b.session.Lag, Disk: disk, Verdicts: judge.Verdicts,
+			Node: b.identity.NodeID, Network: b.probes.Brokers, Disk: disk,
+			Sent: b.load.Sent, Lag: b.session.Lag, Verdicts: judge.Verdicts,
 		})
 	})
 	b.running.Go(func() {
@@ -105,8 +112,8 @@ func (b *Broker) startSlowDetection(ctx context.Context) {
 			return tally.Leaders
 		}
 		judge.Run(ctx, gray.JudgeConfig{
-			Node: b.control.Node, Evidence: detector.Evidence, Brokers: func() []*pb.Broker { return b.meta.State().Brokers() }, Logger: b.logger,
-			Leads: leads,
+			Node: b.control.Node, Evidence: detector.Evidence, Leads: leads, Logger: b.logger,
+			Brokers: func() []*pb.Broker { return b.meta.State().Brokers() },
 		})
 	})
 }

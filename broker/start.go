@@ -71,8 +71,10 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 // newBroker returns a node that has opened and started nothing yet.
 func newBroker(cfg Config, abort context.CancelCauseFunc, stop context.CancelFunc) *Broker {
 	b := &Broker{
-		cfg: cfg, logger: cfg.Logger, clock: link.NewClock(), conns: link.NewConns(cfg.dial), syncs: diskhealth.NewSyncTimes(),
-		ready: make(chan struct{}), abort: abort, stop: stop, stopped: make(chan struct{}), failed: make(chan error, 1),
+		cfg: cfg, logger: cfg.Logger,
+		clock: link.NewClock(), conns: link.NewConns(cfg.dial), syncs: diskhealth.NewSyncTimes(),
+		abort: abort, stop: stop,
+		ready: make(chan struct{}), stopped: make(chan struct{}), failed: make(chan error, 1),
 	}
 	b.clock.Lone = cfg.Lone
 	if cfg.wall != nil {
@@ -173,8 +175,8 @@ func (b *Broker) reportForgottenShards() {
 	}
 }
 
-// openStores opens the record log and the metadata. A lone node opens them concurrently, to start
-// faster. A node with peers must contact its peers in between.
+// openStores opens the record log and the metadata. A lone node, which can have no peers, opens them
+// concurrently to start faster. A node with peers must contact its peers in between.
 func (b *Broker) openStores(ctx context.Context) (err error) {
 	if b.cfg.Lone {
 		raftConfig, err := b.findCluster(ctx)
@@ -205,7 +207,8 @@ func (b *Broker) openStores(ctx context.Context) (err error) {
 
 func (b *Broker) openRecords() (err error) {
 	cfg := b.cfg
-	replicated := !cfg.Lone && slices.ContainsFunc(b.recalls.Known(), func(node string) bool { return node != string(b.identity.NodeID) })
+	isPeer := func(node string) bool { return node != string(b.identity.NodeID) }
+	replicated := !cfg.Lone && slices.ContainsFunc(b.recalls.Known(), isPeer)
 	mark, err := loadIncarnation(cfg.DataDir)
 	if err != nil && !errors.Is(err, stream.Corrupt) { // findCluster and register handle damage
 		return err
@@ -240,11 +243,14 @@ func (b *Broker) openMetadata(raftConfig raftfsm.Config) (err error) {
 // awaitMetadata waits until raft has a leader and the cluster's metadata exists.
 func (b *Broker) awaitMetadata(ctx, running context.Context) error {
 	b.control = &link.Control{
-		Node: string(b.identity.NodeID), ClusterID: func() string { return b.identity.ClusterID }, Meta: b.meta, Clock: b.clock, Conns: b.conns,
-		Address: b.grpcAddressOf, Here: b.controller,
+		Node: string(b.identity.NodeID), ClusterID: func() string { return b.identity.ClusterID },
+		Meta: b.meta, Clock: b.clock, Conns: b.conns, Address: b.grpcAddressOf, Here: b.controller,
 	}
 	b.controller.Control = b.control
-	b.replaced = &replaced.Keeper{Meta: b.meta, Cluster: b.lagCluster(), Propose: b.controller.Propose, KeepDeleted: b.cfg.KeepDeleted, Logger: b.logger}
+	b.replaced = &replaced.Keeper{
+		Meta: b.meta, Cluster: b.lagCluster(), Propose: b.controller.Propose,
+		KeepDeleted: b.cfg.KeepDeleted, Logger: b.logger,
+	}
 	b.controller.RestoreTables = b.replaced.RestoreTables
 	if b.group != nil {
 		b.controller.Servers = b.meta
@@ -290,10 +296,19 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 		StalledFor: func() time.Duration { return max(b.records.Stalled(), b.meta.StoreStalled()) },
 	}
 	cfg := shards.Config{
-		Control: b.control, Incarnation: incarnation, Records: b.records, ShardLimits: b.cfg.ShardLimits, CatchUpRate: b.cfg.CatchUpRate,
-		AcknowledgeTwo: b.cfg.AcknowledgeTwo, HighWater: b.cfg.HighWater, ReadMemory: memplan.ForBroker(b.cfg.MemoryLimit).Reads,
-		LoadsEvery: b.cfg.OnDemand.Interval / controller.ReportsPerInterval, Archive: b.cfg.Archive, Logger: b.logger,
-		DedupMemory: b.cfg.DedupMemory, DiskLoad: &b.diskLoad,
+		Control:        b.control,
+		Incarnation:    incarnation,
+		Records:        b.records,
+		ShardLimits:    b.cfg.ShardLimits,
+		CatchUpRate:    b.cfg.CatchUpRate,
+		AcknowledgeTwo: b.cfg.AcknowledgeTwo,
+		HighWater:      b.cfg.HighWater,
+		ReadMemory:     memplan.ForBroker(b.cfg.MemoryLimit).Reads,
+		LoadsEvery:     b.cfg.OnDemand.Interval / controller.ReportsPerInterval,
+		Archive:        b.cfg.Archive,
+		DedupMemory:    b.cfg.DedupMemory,
+		DiskLoad:       &b.diskLoad,
+		Logger:         b.logger,
 	}
 	if b.group != nil {
 		b.session = b.newSession(incarnation)
@@ -322,21 +337,32 @@ func (b *Broker) newSession(incarnation uint64) *link.Session {
 func (b *Broker) describe() *pb.Beat {
 	_, frame := b.records.Position()
 	return &pb.Beat{
-		DiskStalled: b.watchdog.Stalled(), DiskFull: b.records.DiskFull(), DiskCrowded: b.records.IsLowOnSpace(), Stopping: b.stopping.Load(),
-		LinkSlow: b.host.Slow().IsSlow(b.identity.NodeID), Restoring: b.host.Restoring() > 0,
-		JournalFrame: frame, Load: b.load.Report(), SlowEvidence: b.host.Gray().Evidence(),
+		DiskStalled:  b.watchdog.Stalled(),
+		DiskFull:     b.records.DiskFull(),
+		DiskCrowded:  b.records.IsLowOnSpace(),
+		Stopping:     b.stopping.Load(),
+		LinkSlow:     b.host.Slow().IsSlow(b.identity.NodeID),
+		Restoring:    b.host.Restoring() > 0,
+		JournalFrame: frame,
+		Load:         b.load.Report(),
+		SlowEvidence: b.host.Gray().Evidence(),
 	}
 }
 
 // connectServices gives the gRPC services the parts that the start has opened. No call reaches them before the node is ready.
 func (b *Broker) connectServices(running context.Context, incarnation uint64) {
-	b.probes.Brokers, b.probes.Detector = gray.Brokers{Control: b.control, Budget: netpath.NewBudget()}, b.host.Gray()
+	b.probes.Brokers = gray.Brokers{Control: b.control, Budget: netpath.NewBudget()}
+	b.probes.Detector = b.host.Gray()
 	relay := &b.cluster.relay
 	relay.Brokers = func() []*pb.Broker { return b.meta.State().Brokers() }
-	relay.Dial, relay.Life, relay.Running = b.cfg.dialPlain, running, &b.running
+	relay.Dial = b.cfg.dialPlain
+	relay.Life, relay.Running = running, &b.running
 	b.queues = queues.New(b.host, b.control, b.cfg.TLS, b.logger)
 	b.leases = leases.New(b.host, b.records, b.control, b.logger)
-	b.data.Host, b.data.Queues, b.data.Leases, b.push.Host = b.host, b.queues, b.leases, b.host
+	b.data.Host = b.host
+	b.data.Queues = b.queues
+	b.data.Leases = b.leases
+	b.push.Host = b.host
 	b.cluster.finisher = &autoupgrade.Finisher{Control: b.control, Status: b.statusOf, Logger: b.logger}
 	b.cluster.incarnation = incarnation
 	if b.group != nil {

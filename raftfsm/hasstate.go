@@ -163,6 +163,6 @@ func hasState(dir string) (held bool, err error) {
 	if err != nil || last > 0 {
 		return true, err
 	}
-	term, err := logs.GetUint64([]byte(stableKeys[0]))
+	term, err := logs.GetUint64([]byte(stableKeys[currentTerm]))
 	return term > 0, err
 }

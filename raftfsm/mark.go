@@ -102,7 +102,7 @@ func readMark(path string, f markDisk) (*mark, error) {
 		got, vals, gen, ok := decodePage(page)
 		// Damage can make a page appear to have no values, so prefer a copy that has values.
 		isValid := ok && gen%2 == uint64(i%2)
-		isBetter := gen > m.gen || (gen == m.gen && m.values[0] == nil)
+		isBetter := gen > m.gen || (gen == m.gen && m.values[currentTerm] == nil)
 		if isValid && isBetter {
 			m.marks, m.values, m.gen = got, vals, gen
 		}

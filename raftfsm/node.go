@@ -362,7 +362,7 @@ func bootstrap(conf *raft.Config, logs *store, snaps *snapStore, trans raft.Tran
 	if last > 0 || len(list) > 0 {
 		return nil
 	}
-	term, err := logs.GetUint64([]byte(stableKeys[0]))
+	term, err := logs.GetUint64([]byte(stableKeys[currentTerm]))
 	if err != nil {
 		return err
 	}
@@ -370,7 +370,7 @@ func bootstrap(conf *raft.Config, logs *store, snaps *snapStore, trans raft.Tran
 		return corrupt(logs.path, "it has no entry, but is in term %d", term)
 	}
 	if term == 1 {
-		if err := logs.SetUint64([]byte(stableKeys[0]), 0); err != nil {
+		if err := logs.SetUint64([]byte(stableKeys[currentTerm]), 0); err != nil {
 			return err
 		}
 	}

@@ -1,14 +1,11 @@
 package raftfsm
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"hash/crc32"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -36,8 +33,8 @@ type boltStore interface {
 	Close() error
 }
 
-// store is raft's log store and stable store. It wraps raft-boltdb and adds
-// checksums and a mark file.
+// store is raft's log store and stable store. The stable values are the current term and the last
+// vote. The store wraps raft-boltdb, and adds checksums and a small second file, the mark.
 //
 // bbolt has checksums only on its meta pages, so each log entry carries a CRC32C in its Extensions,
 // even over the network, and each stable value ends with a CRC32C. The mark records how far the log
@@ -168,7 +165,7 @@ func openBolt(path string, noSync bool) (*raftboltdb.BoltStore, error) {
 	return b, err
 }
 
-// scan verifies every entry and every stable value.
+// scan verifies every entry and every stable value, and loads the log's bounds and the stable values.
 func (s *store) scan() error {
 	return trap(s.path, func() error {
 		var err error
@@ -193,25 +190,7 @@ func (s *store) scan() error {
 				return corrupt(s.path, "entry %d has term %d, but had term %d", i, log.Term, s.mark.term)
 			}
 		}
-		for i, key := range stableKeys {
-			val, count, err := s.stable(key)
-			if err != nil {
-				return err
-			}
-			if count < s.mark.stable[i] {
-				if val, count = s.mark.values[i], s.mark.stable[i]; val == nil {
-					return corrupt(s.path, "the value of %s is older than the mark records", key)
-				}
-			}
-			s.values[i], s.counts[i] = val, count
-		}
-		// After a crash, an entry may be durable while its term is not yet in the
-		// mark.
-		if term := s.values[0]; s.last > 0 && (len(term) != 8 || binary.BigEndian.Uint64(term) < log.Term) {
-			s.values[0] = binary.BigEndian.AppendUint64(nil, log.Term)
-			s.counts[0]++
-		}
-		return nil
+		return s.loadStableValues(log.Term)
 	})
 }
 
@@ -388,37 +367,37 @@ func (s *store) DeleteRange(lo, hi uint64) error {
 		return err
 	}
 	s.mu.Lock()
-	if 0 < hi && hi < last && hi == s.snapshot.Index {
+	endsAtAnchor := 0 < hi && hi < last && hi == s.snapshot.Index
+	s.mu.Unlock()
+	if endsAtAnchor {
 		hi--
 	}
-	s.mu.Unlock()
 	if last == 0 || hi < first || lo > last {
 		return nil
 	}
 	s.deletions.Add(1)
 	lo = max(lo, first)
-	var before raft.Log // the new last entry, if the range is a suffix
+	deletesStart, deletesEnd := lo == first, hi >= last
+	var next marks // the bounds of the remaining log
 	switch {
-	case hi < last && lo > first: // raft deletes only a prefix or a suffix
-		return s.fail(stream.Errorf(stream.Internal, "raftfsm.DeleteRange", "[%d,%d] would leave a gap in [%d,%d]", lo, hi, first, last))
-	case hi >= last && lo > first:
-		if err := s.GetLog(lo-1, &before); err != nil {
+	case deletesStart && deletesEnd: // nothing remains
+	case deletesStart:
+		next = marks{first: hi + 1, last: last}
+	case deletesEnd:
+		var newLast raft.Log
+		if err := s.GetLog(lo-1, &newLast); err != nil {
 			return s.fail(err)
 		}
-	}
-	next := marks{first: first, last: before.Index, term: before.Term}
-	switch {
-	case hi < last:
-		next.first, next.last = hi+1, last
-	case lo == first:
-		next.first = 0
+		next = marks{first: first, last: newLast.Index, term: newLast.Term}
+	default:
+		return s.fail(stream.Errorf(stream.Internal, "raftfsm.DeleteRange", "[%d,%d] would leave a gap in [%d,%d]", lo, hi, first, last))
 	}
 	replaced := false // whether a snapshot replaced a log that had reached its index
 	err = s.write(func() error {
 		// Update the mark first, so that it never promises deleted entries.
 		m := s.mark.marks
 		m.first = next.first
-		if hi >= last { // deleting a prefix keeps the mark's end, which may lag the log's end
+		if deletesEnd { // deleting a prefix keeps the mark's end, which may lag the log's end
 			m.last, m.term = next.last, next.term
 		}
 		if err := s.setMark(m); err != nil {
@@ -437,47 +416,6 @@ func (s *store) DeleteRange(lo, hi uint64) error {
 		return s.fail(stream.Errorf(stream.Unavailable, "raftfsm", "a snapshot has replaced entries up to %d, which no other node has: restart this node", last))
 	}
 	return err
-}
-
-// stableKeys are the keys of raft's stable store, in the order in which raft
-// sets them when it votes.
-var stableKeys = [...]string{"CurrentTerm", "LastVoteTerm", "LastVoteCand"}
-
-// Set changes a stable value. The value becomes durable with the next complete
-// vote or the next entry.
-func (s *store) Set(key, val []byte) error {
-	slot := slices.Index(stableKeys[:], string(key))
-	if slot < 0 {
-		return s.fail(stream.Errorf(stream.Internal, "raftfsm.Set", "unknown key %q", key))
-	}
-	s.mu.Lock()
-	err := s.err
-	switch {
-	case err != nil:
-	case slot == 1:
-		s.voteTerm = bytes.Clone(val)
-	default:
-		s.change(slot, val)
-		if slot == 2 && s.voteTerm != nil {
-			s.change(1, s.voteTerm)
-			s.voteTerm = nil
-		}
-	}
-	s.mu.Unlock()
-	if err != nil || slot < len(stableKeys)-1 {
-		return err
-	}
-	s.writing.Lock()
-	defer s.writing.Unlock()
-	return s.write(func() error { return s.setMark(s.mark.marks) }, func() {})
-}
-
-// change sets a stable value in memory. The caller holds mu.
-func (s *store) change(slot int, val []byte) {
-	if !bytes.Equal(s.values[slot], val) {
-		s.values[slot] = bytes.Clone(val)
-		s.counts[slot]++
-	}
 }
 
 // setMark makes m and the current stable values durable.
@@ -511,46 +449,6 @@ func (s *store) syncTime() time.Duration {
 func (s *store) step(f func() error) error {
 	defer s.calls.begin()()
 	return s.spend.do(f)
-}
-
-// Get returns a stable value, or nil if it was never set.
-func (s *store) Get(key []byte) ([]byte, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if slot := slices.Index(stableKeys[:], string(key)); slot >= 0 && s.err == nil {
-		return s.values[slot], nil
-	}
-	return nil, s.err
-}
-
-func (s *store) SetUint64(key []byte, val uint64) error {
-	return s.Set(key, binary.BigEndian.AppendUint64(nil, val))
-}
-
-// GetUint64 returns a stable number, or 0 if it was never set.
-func (s *store) GetUint64(key []byte) (uint64, error) {
-	val, err := s.Get(key)
-	if err != nil || val == nil {
-		return 0, err
-	}
-	if len(val) != 8 {
-		return 0, s.fail(corrupt(s.path, "the value of %s has %d bytes", key, len(val)))
-	}
-	return binary.BigEndian.Uint64(val), nil
-}
-
-// stable reads a stable value and its change count from bbolt.
-func (s *store) stable(key string) (val []byte, seq uint64, err error) {
-	buf, err := s.bolt.Get([]byte(key))
-	switch {
-	case errors.Is(err, raftboltdb.ErrKeyNotFound):
-		return nil, 0, nil
-	case err != nil:
-		return nil, 0, err
-	case len(buf) < 12 || stableSum([]byte(key), buf[:len(buf)-4]) != binary.BigEndian.Uint32(buf[len(buf)-4:]):
-		return nil, 0, corrupt(s.path, "the value of %s fails its checksum", key)
-	}
-	return buf[8 : len(buf)-4], binary.BigEndian.Uint64(buf), nil
 }
 
 func (s *store) bounds() (first, last uint64, err error) {
@@ -590,45 +488,6 @@ func (s *store) fail(err error) error {
 	return err
 }
 
-// trap runs f and gives its error a Kind. It also turns panics into errors:
-// bbolt panics on a damaged page, and its memory map faults on an unreadable
-// sector.
-func trap(path string, f func() error) (err error) {
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() {
-		if p := recover(); p != nil {
-			err = corrupt(path, "%v", p)
-		}
-	}()
-	if err = f(); err == nil {
-		return nil
-	}
-	var ours *stream.Error
-	if errors.As(err, &ours) || errors.Is(err, bolterrors.ErrTimeout) {
-		return err
-	}
-	switch {
-	case errors.Is(err, bolterrors.ErrInvalid), errors.Is(err, bolterrors.ErrChecksum), errors.Is(err, bolterrors.ErrVersionMismatch),
-		errors.Is(err, bolterrors.ErrIncompatibleValue): // damage turned a bucket into a value, or the reverse
-		return corrupt(path, "%w", err)
-	}
-	return stream.Errorf(stream.Internal, "raftfsm", "%s: %w", path, err)
-}
-
-// corrupt returns an error of Kind Corrupt, unless the reason is a failed file operation.
-func corrupt(path, format string, args ...any) error {
-	return fileErrorOr(stream.Errorf(stream.Corrupt, "raftfsm", "%s is corrupt: %w", path, fmt.Errorf(format, args...)))
-}
-
-// fileErrorOr returns the failed file operation that caused err, or else err. A failed operation proves
-// nothing about the file's content, and a broker gives up a disk whose metadata is corrupt (I27).
-func fileErrorOr(err error) error {
-	if failed, ok := errors.AsType[*os.PathError](err); ok {
-		return stream.Errorf(stream.Internal, "raftfsm", "%w", failed)
-	}
-	return err
-}
-
 const sealVersion = 1
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -646,7 +505,3 @@ func seal(log *raft.Log) []byte {
 }
 
 func sealed(log *raft.Log) bool { return string(log.Extensions) == string(seal(log)) }
-
-func stableSum(key, val []byte) uint32 {
-	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, val)
-}

@@ -13,6 +13,9 @@ import (
 	"shardstream/stream"
 )
 
+// A replica is avoided if it has caught up, but its leader keeps it out of the in-sync set because
+// its broker is slow. Only the shard leaders know that, so the controller asks them.
+
 const findAvoidedEvery = time.Second
 
 // watchAvoided starts a plan whenever the avoided replicas change, because the metadata does not show that their copies have ended.

@@ -6,6 +6,8 @@ import (
 	"shardstream/stream"
 )
 
+// This file builds the controller's commands, and says who may propose which command.
+
 func stopCommand(b *pb.Broker) *pb.Command {
 	return &pb.Command{Op: &pb.Command_StopBroker{StopBroker: &pb.StopBroker{NodeId: b.NodeId, Incarnation: b.Incarnation}}}
 }
@@ -46,10 +48,10 @@ func addCommand(places []*pb.ReplicaPlace) *pb.Command {
 // All other commands come from brokers.
 func ForCallers(c *pb.Command) bool {
 	switch o := c.GetOp().(type) {
-	case *pb.Command_CreateStream, *pb.Command_DeleteStream, *pb.Command_SetRetention, *pb.Command_AddTags, *pb.Command_RemoveTags,
-		*pb.Command_RegisterConsumer, *pb.Command_DeregisterConsumer, *pb.Command_SetPolicy, *pb.Command_UpdateStream, *pb.Command_SetCommitment,
-		*pb.Command_NoteBackup, *pb.Command_SetQuotas, *pb.Command_SetCompression, *pb.Command_FollowSource, *pb.Command_SetMaxSize,
-		*pb.Command_FenceStream:
+	case *pb.Command_CreateStream, *pb.Command_DeleteStream, *pb.Command_UpdateStream, *pb.Command_FenceStream,
+		*pb.Command_SetRetention, *pb.Command_SetPolicy, *pb.Command_SetCompression, *pb.Command_SetMaxSize,
+		*pb.Command_AddTags, *pb.Command_RemoveTags, *pb.Command_RegisterConsumer, *pb.Command_DeregisterConsumer,
+		*pb.Command_SetCommitment, *pb.Command_SetQuotas, *pb.Command_NoteBackup, *pb.Command_FollowSource:
 		return true
 	case *pb.Command_TrimStream:
 		return o.TrimStream.GetForMaxBytes() == 0 // such a trim ignores the stream's protection
@@ -62,11 +64,11 @@ func ForCallers(c *pb.Command) bool {
 // ForOperators reports whether a command needs an operator's certificate.
 func ForOperators(c *pb.Command) bool {
 	switch o := c.GetOp().(type) {
-	case *pb.Command_DrainBroker, *pb.Command_UndrainBroker, *pb.Command_Rebalance, *pb.Command_RecoverShard, *pb.Command_GiveUpChunks, *pb.Command_ReleaseCopy:
-		return true
-	case *pb.Command_EnterMaintenance, *pb.Command_LeaveMaintenance, *pb.Command_ProtectStream, *pb.Command_UndeleteStream, *pb.Command_PurgeStream:
-		return true
-	case *pb.Command_FinishUpgrade, *pb.Command_BeginRestore, *pb.Command_EndRestore, *pb.Command_ResumeStream:
+	case *pb.Command_DrainBroker, *pb.Command_UndrainBroker, *pb.Command_Rebalance,
+		*pb.Command_EnterMaintenance, *pb.Command_LeaveMaintenance, *pb.Command_FinishUpgrade,
+		*pb.Command_RecoverShard, *pb.Command_GiveUpChunks, *pb.Command_ReleaseCopy,
+		*pb.Command_ProtectStream, *pb.Command_UndeleteStream, *pb.Command_PurgeStream,
+		*pb.Command_BeginRestore, *pb.Command_EndRestore, *pb.Command_ResumeStream:
 		return true
 	case *pb.Command_RemoveBroker:
 		return !o.RemoveBroker.GetForget()
@@ -78,7 +80,7 @@ func ForOperators(c *pb.Command) bool {
 // callers' commands, and propose InitCluster, AcceptLoss and commands about itself.
 func (c *controller) checkProposal(node string, cmd *pb.Command) error {
 	const op = "broker.Submit"
-	about := ""
+	about := "" // the node that the command concerns
 	switch o := cmd.GetOp().(type) {
 	case *pb.Command_RegisterBroker:
 		about = o.RegisterBroker.GetBroker().GetNodeId()

@@ -11,14 +11,16 @@ import (
 	"shardstream/stream"
 )
 
-// chooseGroups sets p.groups for the brokers that stay in the cluster, and stores them if they have
-// changed. Up to three brokers are one group, which needs no record.
+// chooseGroups sets p.groups, the sets of brokers that hold the replicas of the same shards. It considers
+// the brokers that stay in the cluster, and stores the groups if they have changed. Up to three brokers
+// are one group, which needs no record.
 func (p *planner) chooseGroups() {
 	p.chooseWeights()
 	var brokers []placement.Broker
 	for _, b := range p.state.Brokers() {
 		if p.brokerStays(b.NodeId) {
-			brokers = append(brokers, placement.Broker{Node: stream.NodeID(b.NodeId), Zone: b.Zone, Weight: placement.WeightOf(p.weights, b.NodeId)})
+			weight := placement.WeightOf(p.weights, b.NodeId)
+			brokers = append(brokers, placement.Broker{Node: stream.NodeID(b.NodeId), Zone: b.Zone, Weight: weight})
 		}
 	}
 	stored := metadata.Groups(p.state.Cluster())
@@ -63,7 +65,8 @@ func (p *planner) groupsInUse() []placement.Group {
 		}
 	}
 	var all []placement.Group
-	for _, key := range slices.SortedFunc(maps.Keys(groups), func(x, y string) int { return cmp.Or(cmp.Compare(shards[y], shards[x]), cmp.Compare(x, y)) }) {
+	mostShardsFirst := func(x, y string) int { return cmp.Or(cmp.Compare(shards[y], shards[x]), cmp.Compare(x, y)) }
+	for _, key := range slices.SortedFunc(maps.Keys(groups), mostShardsFirst) {
 		all = append(all, groups[key])
 	}
 	return all

@@ -49,7 +49,10 @@ type brokerPremises struct {
 }
 
 func (p *planner) premises() premises {
-	all := premises{grouping: cmp.Or(p.grouping, p.state.Cluster().GetGrouping()), rebalancingSinceMs: p.state.Cluster().GetRebalancingSinceMs()}
+	all := premises{
+		grouping:           cmp.Or(p.grouping, p.state.Cluster().GetGrouping()),
+		rebalancingSinceMs: p.state.Cluster().GetRebalancingSinceMs(),
+	}
 	for _, b := range p.state.Brokers() {
 		all.brokers = append(all.brokers, brokerPremises{
 			node: b.NodeId, incarnation: b.Incarnation, level: b.FeatureLevel, state: b.State, health: p.view.health[b.NodeId],
@@ -96,7 +99,10 @@ func incrementalPlan(state *metadata.State, view planView, last *survey) planned
 		return planned{}
 	}
 	p.isIncremental = true
-	p.groups, p.weights, p.replicas, p.space, p.backlog = last.groups, last.weights, last.replicas, last.space.Clone(), last.backlog
+	p.groups, p.weights = last.groups, last.weights
+	p.replicas = last.replicas
+	p.space = last.space.Clone()
+	p.backlog = last.backlog
 	changed := p.followChanges(last.state, last.skipped)
 	p.repeatStops(slices.Values(changed))
 	if len(p.urgent) > 0 {
@@ -115,7 +121,11 @@ func incrementalPlan(state *metadata.State, view planView, last *survey) planned
 	p.purge()
 
 	next := *last
-	next.state, next.replicas, next.space, next.skipped, next.isBusy = state, p.counted, p.space, nil, p.isBusy()
+	next.state = state
+	next.replicas = p.counted
+	next.space = p.space
+	next.skipped = nil
+	next.isBusy = p.isBusy()
 	if last.isBusy && !next.isBusy {
 		p.needFullPlan() // it balances the leaderships, and ends a rebalance
 	}
@@ -173,7 +183,7 @@ func (p *planner) continueMoves(changed []*pb.Shard) {
 	if len(p.backlog.moves) == 0 {
 		return
 	}
-	needsMore := make(map[*pb.Shard]bool) // than a move
+	needsMore := make(map[*pb.Shard]bool) // shards that need a more urgent change than a move
 	for _, shard := range changed {
 		needsMore[shard] = true
 	}

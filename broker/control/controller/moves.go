@@ -25,16 +25,24 @@ func (p *planner) moveShards() {
 		p.startMoves(p.planMoves(placement.Goal{Rebalance: true}), slotsPerNode)
 		hasWork := p.isCopying() || p.joining > 0 || len(p.commands()) > 0 || len(p.backlog.moves) > 0
 		if !hasWork && !p.awaitsBroker() && !p.awaitsRestore() {
-			p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_Rebalance{Rebalance: &pb.Rebalance{End: true, SinceMs: p.state.Cluster().GetRebalancingSinceMs()}}})
+			end := &pb.Rebalance{End: true, SinceMs: p.state.Cluster().GetRebalancingSinceMs()}
+			p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_Rebalance{Rebalance: end}})
 		}
 		return
 	}
-	// The groups must be stored, and repairs come first.
-	if len(p.groups) < 2 || p.state.Cluster().GetGrouping() == nil || p.grouping != nil || len(p.places) > 0 {
+	groupsAreStored := p.state.Cluster().GetGrouping() != nil && p.grouping == nil
+	isRepairing := len(p.places) > 0 // repairs come first
+	if len(p.groups) < 2 || !groupsAreStored || isRepairing {
 		return
 	}
-	regroups := slices.ContainsFunc(p.steady, p.regroups) && p.mayRegroup()
-	goal := placement.Goal{Shedding: p.shedding(), Regroups: func(id stream.ShardID) bool { return regroups && p.regroups(p.shardOf(id)) }}
+	regroups := false
+	if slices.ContainsFunc(p.steady, p.regroups) && p.allAreWell() && !p.halted() {
+		regroups = p.awaitCalm(defaultReplaceAfter)
+	}
+	goal := placement.Goal{
+		Shedding: p.shedding(),
+		Regroups: func(id stream.ShardID) bool { return regroups && p.regroups(p.shardOf(id)) },
+	}
 	if regroups || len(goal.Shedding) > 0 {
 		p.startMoves(p.planMoves(goal), regroupSlots)
 	}
@@ -56,7 +64,10 @@ func (p *planner) shedding() (nodes []stream.NodeID) {
 		}
 	}
 	// While a broker is down, its repair may need the room.
-	if len(nodes) == 0 || p.awaitsBroker() || !p.calmFor(reliefCalm) {
+	if len(nodes) == 0 || p.awaitsBroker() {
+		return nil
+	}
+	if isCalm := p.awaitCalm(reliefCalm); !isCalm {
 		return nil
 	}
 	return nodes
@@ -67,8 +78,8 @@ func (p *planner) regroups(shard *pb.Shard) bool {
 	return !metadata.InGroup(shard, p.groups) && metadata.Regroups(p.state.Stream(shard.StreamId), shard)
 }
 
-// mayRegroup reports whether all brokers have been well for some time.
-func (p *planner) mayRegroup() bool {
+// allAreWell reports whether all brokers are live, in service and healthy.
+func (p *planner) allAreWell() bool {
 	for node, b := range p.brokers {
 		health := p.view.health[node]
 		if p.view.disks[node].DiskReport != nil {
@@ -80,19 +91,22 @@ func (p *planner) mayRegroup() bool {
 			return false
 		}
 	}
-	return !p.halted() && p.calmFor(defaultReplaceAfter)
+	return true
 }
 
-// calmFor reports whether no broker has changed its state for a time, or for replaceAfter if that is shorter. That
-// lets an operator finish an upgrade, or add more brokers, before shards move.
-func (p *planner) calmFor(calm time.Duration) bool {
+// awaitCalm reports whether no broker has changed its state for a time, or for replaceAfter if that is
+// shorter. If one has, it schedules a plan for the end of that time. The wait lets an operator finish
+// an upgrade, or add more brokers, before shards move.
+func (p *planner) awaitCalm(calm time.Duration) (isCalm bool) {
 	var wait time.Duration
 	for _, b := range p.brokers {
 		if b.State != pb.BrokerState_BROKER_STATE_GONE {
 			wait = max(wait, min(calm, p.view.replaceAfter)-unchanged(p.state, b, p.view.nowMs))
 		}
 	}
-	return p.dueOrSchedule(p.view.nowMs + wait.Milliseconds())
+	calmMs := p.view.nowMs + wait.Milliseconds()
+	p.planAgainAt(calmMs)
+	return p.isDue(calmMs)
 }
 
 // planMoves returns the moves that reach a goal, of the shards that need no other change.
@@ -138,7 +152,8 @@ type rebalanceStart struct {
 
 // follow begins again if a broker has joined, which needs its share of the moved shards too.
 func (r *rebalanceStart) follow(state *metadata.State) {
-	switch since, brokers := state.Cluster().GetRebalancingSinceMs(), len(state.Brokers()); {
+	since, brokers := state.Cluster().GetRebalancingSinceMs(), len(state.Brokers())
+	switch {
 	case since == 0:
 		*r = rebalanceStart{}
 	case since != r.sinceMs || brokers != r.brokers:

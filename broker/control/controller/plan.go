@@ -26,14 +26,15 @@ const (
 	retryShortage = 5 * time.Second
 )
 
-// planView is what a plan needs besides the metadata. The maps are by node.
+// planView is what a plan needs besides the metadata: what the raft leader knows from heartbeats,
+// its clock and its settings. The maps are by node.
 type planView struct {
 	nowMs        int64 // the cluster's time
 	startedMs    int64 // the cluster's time at which this process began to serve
 	replaceAfter time.Duration
 	eligible     map[string]bool // leaderships may move to these brokers to balance the cluster
 	health       map[string]link.Health
-	avoided      avoided.Set
+	avoided      avoided.Set // replicas that have caught up, but stay out of their in-sync sets because their brokers are slow
 	// away is how long each broker has been away. Short returns don't end an absence. So a broker
 	// that crashes soon after each start can be away and LIVE.
 	away   map[string]time.Duration
@@ -52,6 +53,7 @@ type planView struct {
 	dryRun      bool // plan as if an operator had asked for a rebalance
 }
 
+// planned is the result of a plan.
 type planned struct {
 	commands []*pb.Command
 	next     time.Duration // time until the next plan, if the state does not change
@@ -82,7 +84,10 @@ func fullPlan(state *metadata.State, view planView) planned {
 		p.next = min(p.next, retryShortage)
 	}
 	p.purge()
-	result := planned{commands: p.commands(), next: p.next, examined: p.examined, balances: len(p.balanceMoves) > 0, aborts: len(p.aborted)}
+	result := planned{
+		commands: p.commands(), next: p.next, examined: p.examined,
+		balances: len(p.balanceMoves) > 0, aborts: len(p.aborted),
+	}
 	if !view.awaitsDisks {
 		result.outlook = &outlook{p.space, p.backlog.waitingMoves()}
 		result.survey = p.survey()
@@ -99,7 +104,8 @@ func (p *planner) examine() {
 	p.forgetBrokers()
 	for _, s := range state.Streams() {
 		next := p.next
-		if p.stream(s); isChanging(s) {
+		p.stream(s)
+		if isChanging(s) {
 			p.next = next // the urgent plan waits for the next step of this stream
 		}
 	}
@@ -131,8 +137,13 @@ func (p *planner) changeableShards(yield func(*pb.Shard) bool) {
 
 func newPlanner(state *metadata.State, view planView) *planner {
 	p := &planner{
-		state: state, view: view, next: idle, brokers: make(map[string]*pb.Broker), backlog: newBacklog(),
-		slots: make(map[string]int), replicas: make(map[string]int), touched: make(map[string]bool), givenUp: make(map[string]bool),
+		state:   state,
+		view:    view,
+		next:    idle,
+		brokers: make(map[string]*pb.Broker),
+		givenUp: make(map[string]bool),
+		scope:   scope{touched: make(map[string]bool)},
+		census:  census{replicas: make(map[string]int), slots: make(map[string]int), backlog: newBacklog()},
 	}
 	for _, b := range state.Brokers() {
 		p.brokers[b.NodeId] = b
@@ -143,49 +154,70 @@ func newPlanner(state *metadata.State, view planView) *planner {
 	return p
 }
 
-// planner collects the changes of one plan. The maps are by node.
+// planner makes one plan, and is then discarded. It decides about brokers and streams first, which
+// limits its scope. Then it takes a census of the shards, chooses their layout, and decides about
+// each shard. All maps in it are by node, unless their comments say otherwise.
 type planner struct {
 	state   *metadata.State
 	view    planView
 	brokers map[string]*pb.Broker
 	live    int             // number of live brokers
 	givenUp map[string]bool // brokers away for too long, whose replicas must be replaced
-	next    time.Duration   // time until the next plan, if the state does not change
 
+	scope
+	census
+	layout
+	decisions
+	next time.Duration // time until the next plan, if the state does not change
+}
+
+// scope is which shards a plan may change. No shard may be in two commands of a plan, so the plan
+// leaves a shard alone if a command for its broker or its stream changes it.
+type scope struct {
 	touched    map[string]bool // brokers whose shards an urgent command changes
 	changeable []*pb.Stream    // streams that no urgent command changes as a whole
 	skipped    []uint64        // ids of the other streams, except those that are being deleted
-	counted    map[string]int  // how many replicas that stay each broker has before the plan
-	replicas   map[string]int  // counted, less the replicas that the plan drops
-	slots      map[string]int  // taken by the replicas that each broker is still copying; see placement.Slots
-	joining    int             // how many avoided replicas must join their in-sync sets to finish a move
-	examined   int             // how many shards the plan has looked at
-	incomplete []*pb.Shard     // examined shards that need another replica
-	steady     []*pb.Shard     // examined shards that need no change
-	backlog    *backlog
 
 	// isIncremental means that the plan may not visit all shards. So it must use neither balancer.
 	isIncremental bool
+}
 
+// census is what a plan has found out about the shards. A copy is a replica that is still catching up.
+type census struct {
+	counted    map[string]int // how many replicas that stay each broker has before the plan
+	replicas   map[string]int // counted, less the replicas that the plan drops
+	slots      map[string]int // taken by each broker's copies; see placement.Slots
+	joining    int            // how many avoided replicas must join their in-sync sets to finish a move
+	examined   int            // how many shards the plan has looked at
+	incomplete []*pb.Shard    // examined shards that need another replica
+	steady     []*pb.Shard    // examined shards that need no change
+	backlog    *backlog       // the copies that run or wait
+}
+
+// layout is where replicas should be, and where they fit. A group is a set of brokers that hold the
+// replicas of the same shards.
+type layout struct {
 	groups  []placement.Group        // of the brokers that stay; the urgent plan has none
-	weights map[string]int64         // of the groups
+	weights map[string]int64         // the brokers' relative capacities, from which the groups were made
 	byCount *placement.CountBalancer // see countBalancer
 	byDisk  *placement.DiskBalancer  // see diskBalancer
 
 	space       *placement.Space // nil if no disk is known
 	storedBytes int64            // of one replica of each shard
-	aborted     map[uint64]bool  // ids of the copies that no longer fit
+	aborted     map[uint64]bool  // replica ids of the copies that no longer fit
+}
 
-	// These are the planned changes, in the order of their commands.
-	urgent        []*pb.Command
-	moves         []*pb.ReplicaChange
-	unformedDrops []*pb.ReplicaChange // replicas of shards that wait for their first replicas
+// decisions are the planned changes, in the order of their commands.
+type decisions struct {
+	urgent        []*pb.Command       // steps of brokers and streams, for which callers wait
+	moves         []*pb.ReplicaChange // new leaders for shards whose leaders must go
+	unformedDrops []*pb.ReplicaChange // replicas that keep new shards from forming
 	grouping      *pb.Grouping        // nil if the stored one is right
-	factors       []*pb.FactorChange
-	places        []*pb.ReplicaPlace
-	drops         []*pb.ReplicaChange
-	balanceMoves  []*pb.ReplicaChange
-	purges        []*pb.Command
+	factors       []*pb.FactorChange  // higher replication factors
+	places        []*pb.ReplicaPlace  // new replicas
+	drops         []*pb.ReplicaChange // surplus, corrupt and aborted replicas
+	balanceMoves  []*pb.ReplicaChange // new leaders that only balance the cluster
+	purges        []*pb.Command       // deleted streams whose time for an undelete is over
 }
 
 // commands returns the commands of the plan, the most urgent first.
@@ -211,87 +243,20 @@ func inParts[T any](all []*pb.Command, items []T, command func([]T) *pb.Command)
 	return all
 }
 
-// dueOrSchedule reports whether the cluster's time has reached ms. If not, it schedules
-// the next plan for that time.
-func (p *planner) dueOrSchedule(ms int64) bool {
-	wait := time.Duration(ms-p.view.nowMs) * time.Millisecond
-	if wait <= 0 {
-		return true
-	}
-	p.next = min(p.next, wait)
-	return false
-}
+// isDue reports whether the cluster's time has reached ms.
+func (p *planner) isDue(ms int64) bool { return ms <= p.view.nowMs }
 
-// stream plans the next step of a stream. CREATING can end once the first replicas of all shards
-// are on their disks.
-//
-// DELETING tells the brokers to delete their replicas (I16). It can end once this node has deleted
-// its replicas. It does not wait for other brokers, because clients may need the stream's name
-// again. A broker that is down deletes its replicas when it returns.
-func (p *planner) stream(s *pb.Stream) {
-	if s.Status == pb.StreamStatus_STREAM_STATUS_DELETING {
-		switch {
-		case !p.dueOrSchedule(s.TransitionAfterMs):
-		case p.view.holds(s.Id):
-			p.next = min(p.next, retryAfter)
-		default:
-			p.urgent = append(p.urgent, removeCommand(s.Id))
-		}
-		return
-	}
-	if metadata.HoldsName(s) && p.dueOrSchedule(s.Deletion.TransitionAfterMs) {
-		p.urgent = append(p.urgent, removeCommand(s.Id)) // a kept stream only loses its name
-	}
-	awaitsReplicas := s.Status == pb.StreamStatus_STREAM_STATUS_CREATING && !metadata.IsRestoring(s)
-	if awaitsReplicas && allFormed(p.state.Shards(s.Id)) && p.dueOrSchedule(s.TransitionAfterMs) {
-		p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_ActivateStream{ActivateStream: &pb.ActivateStream{StreamId: s.Id}}})
-		p.skipped = append(p.skipped, s.Id)
-		return
-	}
-	p.consumers(s)
-	p.deliveries(s)
-	if s.Status == pb.StreamStatus_STREAM_STATUS_UPDATING && s.Reshard == nil && p.dueOrSchedule(s.TransitionAfterMs) {
-		p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_EndUpdate{EndUpdate: &pb.EndUpdate{StreamId: s.Id}}})
-	}
-	if p.reshard(s) {
-		p.skipped = append(p.skipped, s.Id)
-	} else {
-		p.changeable = append(p.changeable, s)
+// planAgainAt schedules the next plan for the cluster's time ms at the latest, unless that is due already.
+func (p *planner) planAgainAt(ms int64) {
+	if wait := time.Duration(ms-p.view.nowMs) * time.Millisecond; wait > 0 {
+		p.next = min(p.next, wait)
 	}
 }
 
-// purge ends the kept streams whose time is over. The metadata checks the time again, because only a command reveals a
-// jump of the clock as a gap.
-func (p *planner) purge() {
-	for _, s := range p.changeable {
-		if metadata.IsSoftDeleted(s) && p.dueOrSchedule(metadata.SoftDeletedUntil(p.state.Cluster(), s, p.view.nowMs)) {
-			p.purges = append(p.purges, purgeCommand(s.Id))
-		}
+// proposeAt adds an urgent command if ms is due. Otherwise it schedules a plan for that time.
+func (p *planner) proposeAt(ms int64, c *pb.Command) {
+	p.planAgainAt(ms)
+	if p.isDue(ms) {
+		p.urgent = append(p.urgent, c)
 	}
-}
-
-// consumers ends the states CREATING and DELETING of a stream's consumers.
-func (p *planner) consumers(s *pb.Stream) {
-	due := false
-	for _, c := range s.Consumers {
-		if c.Status != pb.ConsumerStatus_CONSUMER_STATUS_ACTIVE && p.dueOrSchedule(c.TransitionAfterMs) {
-			due = true
-		}
-	}
-	if due {
-		p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_AdvanceConsumers{AdvanceConsumers: &pb.AdvanceConsumers{StreamId: s.Id}}})
-	}
-}
-
-// deliveries ends the passing states of a stream's deliveries.
-func (p *planner) deliveries(s *pb.Stream) {
-	for _, t := range metadata.DeliveryTransitions(s) {
-		if p.dueOrSchedule(t.AfterMs) {
-			p.urgent = append(p.urgent, t.End)
-		}
-	}
-}
-
-func allFormed(shards []*pb.Shard) bool {
-	return !slices.ContainsFunc(shards, func(s *pb.Shard) bool { return !metadata.IsFormed(s) })
 }

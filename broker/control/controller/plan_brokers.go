@@ -66,7 +66,8 @@ func (p *planner) leftovers(shards iter.Seq[*pb.Shard]) (stopAgain, fenceAgain m
 			leads := r.Id == shard.Leader
 			mayLeave := mayShrink && inSync(shard, r)
 			switch {
-			case stopping[r.NodeId] && leads && p.successor(shard, nil) != 0, stopping[r.NodeId] && !leads && mayLeave:
+			case stopping[r.NodeId] && leads && p.successor(shard, nil) != 0,
+				stopping[r.NodeId] && !leads && mayLeave:
 				stopAgain[r.NodeId] = true
 			case fenced[r.NodeId] && mayLeave:
 				fenceAgain[r.NodeId] = true
@@ -88,6 +89,7 @@ func (p *planner) mustNotLead(node string) bool {
 	return h.Stalled || h.Full || b.GetState() == pb.BrokerState_BROKER_STATE_DRAINING || b.GetMaintenance() || p.givenUp[node]
 }
 
+// brokerStays reports whether a broker is expected to keep its replicas, even if it is down now.
 func (p *planner) brokerStays(node string) bool {
 	b := p.brokers[node]
 	switch b.GetState() {
@@ -114,7 +116,9 @@ func (p *planner) giveUpBrokers() {
 		// The whole cluster may have been down before this process started. An outage of up to
 		// MaxStep leaves no gap in the metadata, so that much of the earlier time does not count.
 		away = min(away, max(away-metadata.MaxStep, time.Duration(p.view.nowMs-p.view.startedMs)*time.Millisecond))
-		p.givenUp[node] = p.dueOrSchedule(p.view.nowMs + (p.view.replaceAfter - away).Milliseconds())
+		giveUpMs := p.view.nowMs + (p.view.replaceAfter - away).Milliseconds()
+		p.planAgainAt(giveUpMs)
+		p.givenUp[node] = p.isDue(giveUpMs)
 	}
 }
 

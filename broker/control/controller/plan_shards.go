@@ -18,26 +18,40 @@ func (p *planner) shard(shard *pb.Shard) {
 	if shard.State == pb.ShardState_SHARD_STATE_EXPIRED || p.isTouched(shard) {
 		return
 	}
-	switch {
-	case !metadata.IsFormed(shard):
+	if !metadata.IsFormed(shard) {
 		p.replaceUnformed(shard)
-	case shard.Leader == 0:
+		return
+	}
+	if shard.Leader == 0 {
 		// Without a leader, there is nothing to copy, and each replica may be needed. But an operator can
 		// only recover a shard from a replica, so it needs at least an empty one.
 		if p.stayingReplicas(shard) == 0 {
 			p.incomplete = append(p.incomplete, shard)
 		}
-	case p.moveLeader(shard):
-	case p.abortCopies(shard):
-	case p.replaceSuspect(shard):
-	case p.raiseFactor(shard):
-	case p.finishMove(shard):
-	case p.dropSurplus(shard):
-	case p.stayingReplicas(shard) < neededReplicas(shard):
+		return
+	}
+	for _, rule := range shardRules {
+		hasPlanned := rule(p, shard)
+		if hasPlanned {
+			return
+		}
+	}
+	if p.stayingReplicas(shard) < neededReplicas(shard) {
 		p.incomplete = append(p.incomplete, shard)
-	default:
+	} else {
 		p.steady = append(p.steady, shard)
 	}
+}
+
+// shardRules are the changes that a shard with a leader can need, the most urgent first. Each rule
+// adds its change to the plan if the shard needs it, and reports whether it did.
+var shardRules = []func(*planner, *pb.Shard) bool{
+	(*planner).moveLeader,
+	(*planner).abortCopies,
+	(*planner).replaceSuspect,
+	(*planner).raiseFactor,
+	(*planner).finishMove,
+	(*planner).dropSurplus,
 }
 
 // isTouched reports whether a command for one of the shard's brokers changes it.
@@ -46,7 +60,7 @@ func (p *planner) isTouched(shard *pb.Shard) bool {
 }
 
 // replaceUnformed drops or replaces a replica that keeps a new shard from forming, because the
-// replica is damaged or its broker is down.
+// replica is damaged or its broker is down. A shard forms once its first replicas are on their disks.
 func (p *planner) replaceUnformed(shard *pb.Shard) {
 	var stuck *pb.Replica
 	usable := 0

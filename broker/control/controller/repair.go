@@ -90,7 +90,8 @@ func (p *planner) targets() (brokers []placement.Broker, underway map[stream.Nod
 	for _, b := range p.state.Brokers() {
 		node, h := stream.NodeID(b.NodeId), p.view.health[b.NodeId]
 		isMeasured := p.view.disks[b.NodeId].DiskReport != nil // then p.space refuses a copy, and notes what is missing
-		if b.State == pb.BrokerState_BROKER_STATE_LIVE && !h.Stalled && (!h.Full || isMeasured) && !h.Stopping && !p.givenUp[b.NodeId] {
+		isServing := b.State == pb.BrokerState_BROKER_STATE_LIVE && !h.Stalled && !h.Stopping && !p.givenUp[b.NodeId]
+		if isServing && (!h.Full || isMeasured) {
 			brokers = append(brokers, placement.Broker{Node: node, Zone: b.Zone, Replicas: p.replicas[b.NodeId], Slow: h.Slow})
 			if !h.Full {
 				underway[node] = p.slots[b.NodeId]

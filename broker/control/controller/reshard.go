@@ -20,14 +20,27 @@ const goneFor = 30 * 24 * time.Hour
 // caller of the API has asked for, and the rest of the second in which a parent was created. The
 // children need a later second, because their sequence numbers begin with their creation second.
 func (p *planner) reshard(s *pb.Stream) bool {
-	re := s.Reshard
-	if re != nil && p.state.Shard(s.Id, re.Parents[0]).GetState() == pb.ShardState_SHARD_STATE_OPEN &&
-		p.dueOrSchedule(s.TransitionAfterMs) && p.dueOrSchedule(p.secondAfter(s.Id, re.Parents)) && p.state.SealWaitsFor(s.Id) == "" &&
-		p.allCommit(s.Id, re.Parents) && p.allCommit(s.Id, re.Children) {
-		p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_SealParents{SealParents: &pb.SealParents{StreamId: s.Id}}})
-		return true
+	if !p.awaitSeal(s) {
+		return p.expire(s)
 	}
-	return p.expire(s)
+	p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_SealParents{SealParents: &pb.SealParents{StreamId: s.Id}}})
+	return true
+}
+
+// awaitSeal reports whether the sealing of a reshard's parents can begin now. If it must wait for a
+// time, awaitSeal schedules a plan for then.
+func (p *planner) awaitSeal(s *pb.Stream) (isReady bool) {
+	re := s.Reshard
+	if re == nil || p.state.Shard(s.Id, re.Parents[0]).GetState() != pb.ShardState_SHARD_STATE_OPEN {
+		return false
+	}
+	for _, ms := range []int64{s.TransitionAfterMs, p.secondAfter(s.Id, re.Parents)} {
+		if !p.isDue(ms) {
+			p.planAgainAt(ms)
+			return false
+		}
+	}
+	return p.state.SealWaitsFor(s.Id) == "" && p.allCommit(s.Id, re.Parents) && p.allCommit(s.Id, re.Children)
 }
 
 // allCommit reports whether all of these shards can commit records now, because no member
@@ -37,7 +50,9 @@ func (p *planner) allCommit(id uint64, shards []uint32) bool {
 	for _, n := range shards {
 		shard := p.state.Shard(id, n)
 		for _, r := range shard.Replicas {
-			if inSync(shard, r) && (r.State != pb.ReplicaState_REPLICA_STATE_CREATED || p.brokers[r.NodeId].GetState() == pb.BrokerState_BROKER_STATE_FENCED) {
+			isIntact := r.State == pb.ReplicaState_REPLICA_STATE_CREATED
+			isFenced := p.brokers[r.NodeId].GetState() == pb.BrokerState_BROKER_STATE_FENCED
+			if inSync(shard, r) && (!isIntact || isFenced) {
 				return false
 			}
 		}
@@ -70,27 +85,38 @@ func (p *planner) expire(s *pb.Stream) bool {
 	expired := metadata.RetainedSince(p.state.Cluster(), s, p.view.nowMs)
 	var old []uint32
 	for _, shard := range p.state.Shards(s.Id) {
-		if shard.State == pb.ShardState_SHARD_STATE_CLOSED && p.dueOrSchedule(p.view.nowMs+shard.ClosedMs+1-expired) && len(old) < itemsPerCommand {
+		if shard.State != pb.ShardState_SHARD_STATE_CLOSED {
+			continue
+		}
+		expiryMs := p.whenPassed(shard.ClosedMs, expired)
+		p.planAgainAt(expiryMs)
+		if p.isDue(expiryMs) && len(old) < itemsPerCommand {
 			old = append(old, shard.Number)
 		}
 	}
-	if len(old) == 0 {
-		before := expired - metadata.ForgetAfter.Milliseconds()
-		if closedMs, ok := p.state.OldestForgettable(s.Id); ok && p.dueOrSchedule(p.view.nowMs+closedMs+1-before) {
-			p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_ForgetShards{ForgetShards: &pb.ForgetShards{StreamId: s.Id, ClosedBeforeMs: before}}})
-		}
-		return false
+	if len(old) > 0 {
+		expire := &pb.ExpireShards{StreamId: s.Id, Shards: old}
+		p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_ExpireShards{ExpireShards: expire}})
+		return true
 	}
-	p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_ExpireShards{ExpireShards: &pb.ExpireShards{StreamId: s.Id, Shards: old}}})
-	return true
+	if closedMs, ok := p.state.OldestForgettable(s.Id); ok {
+		before := expired - metadata.ForgetAfter.Milliseconds()
+		forget := &pb.ForgetShards{StreamId: s.Id, ClosedBeforeMs: before}
+		p.proposeAt(p.whenPassed(closedMs, before), &pb.Command{Op: &pb.Command_ForgetShards{ForgetShards: forget}})
+	}
+	return false
 }
+
+// whenPassed returns when a cutoff that advances with the cluster's time, and is at cutoffMs now, is past ms.
+func (p *planner) whenPassed(ms, cutoffMs int64) int64 { return p.view.nowMs + (ms + 1 - cutoffMs) }
 
 // forgetBrokers deletes brokers from the metadata that left the cluster long ago. It keeps brokers
 // that still have a raft server, so that the controller knows which servers to remove.
 func (p *planner) forgetBrokers() {
 	for _, b := range p.state.Brokers() {
-		if b.State == pb.BrokerState_BROKER_STATE_GONE && !p.view.inRaft[b.NodeId] && p.dueOrSchedule(b.ChangedMs+goneFor.Milliseconds()) {
-			p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_RemoveBroker{RemoveBroker: &pb.RemoveBroker{NodeId: b.NodeId, Forget: true}}})
+		if b.State == pb.BrokerState_BROKER_STATE_GONE && !p.view.inRaft[b.NodeId] {
+			forget := &pb.RemoveBroker{NodeId: b.NodeId, Forget: true}
+			p.proposeAt(b.ChangedMs+goneFor.Milliseconds(), &pb.Command{Op: &pb.Command_RemoveBroker{RemoveBroker: forget}})
 		}
 	}
 }

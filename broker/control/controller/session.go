@@ -40,6 +40,8 @@ func (s *brokerSession) ended() {
 	}
 }
 
+// answerBeat records what a heartbeat says about a broker's health, clock and load. The response
+// has the cluster's time, and tells the broker whether it is fenced.
 func (c *controller) answerBeat(s *brokerSession, b *pb.Beat) (*pb.BeatAnswer, error) {
 	const op = "broker.Session"
 	state := c.control.Meta.State()
@@ -53,11 +55,16 @@ func (c *controller) answerBeat(s *brokerSession, b *pb.Beat) (*pb.BeatAnswer, e
 	now, monotonic := time.Now(), c.control.Clock.Since().Milliseconds()
 	c.cfg.Slow.Report(s.node, b.SlowEvidence)
 	isSlow := c.cfg.Slow.IsSlow(stream.NodeID(s.node)) || b.LinkSlow
-	health := link.Health{Stalled: b.DiskStalled, Full: b.DiskFull, Crowded: b.DiskCrowded, Slow: isSlow, Stopping: b.Stopping, Restoring: b.Restoring}
+	health := link.Health{
+		Stalled: b.DiskStalled, Full: b.DiskFull, Crowded: b.DiskCrowded,
+		Slow: isSlow, Stopping: b.Stopping, Restoring: b.Restoring,
+	}
 	c.mu.Lock()
 	c.updateBrokersLocked(now, state) // the broker may have registered since the last tick
 	changed := c.detector.healthOf(s.node) != health
-	if !c.detector.beat(now, beat{node: s.node, incarnation: s.incarnation, lag: time.Duration(b.LagUs) * time.Microsecond, health: health}) {
+	lag := time.Duration(b.LagUs) * time.Microsecond
+	isMember := c.detector.beat(now, beat{node: s.node, incarnation: s.incarnation, lag: lag, health: health})
+	if !isMember {
 		c.mu.Unlock()
 		return nil, stream.Errorf(stream.Unavailable, op, "node %s is not part of this cluster", s.node)
 	}
@@ -72,7 +79,10 @@ func (c *controller) answerBeat(s *brokerSession, b *pb.Beat) (*pb.BeatAnswer, e
 	if changed || fenced {
 		c.wake()
 	}
-	answer := &pb.BeatAnswer{Number: b.Number, RaftIndex: state.Index(), Fenced: fenced, SlowVerdicts: c.cfg.Slow.Verdicts(), Restoring: restoring}
+	answer := &pb.BeatAnswer{
+		Number: b.Number, RaftIndex: state.Index(), Fenced: fenced,
+		SlowVerdicts: c.cfg.Slow.Verdicts(), Restoring: restoring,
+	}
 	if ok {
 		answer.ClusterMs = monotonic + offset
 	}

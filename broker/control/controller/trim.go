@@ -16,6 +16,10 @@ import (
 	"shardstream/stream"
 )
 
+// A trim deletes a stream's records before a time. The records of a mirrored shard keep the arrival
+// times of their source, so before the raft leader proposes such a trim, it asks the shard leaders
+// for the offsets of that time.
+
 const (
 	// locateTimeout limits the search for a trim's offsets. Shard leaders remember how far they have come.
 	locateTimeout = 20 * time.Second
@@ -31,7 +35,7 @@ func (s *Service) prepareTrim(ctx context.Context, trim *pb.TrimStream) (*pb.Com
 	}
 	state := s.Control.Meta.State()
 	shards := slices.DeleteFunc(slices.Clone(state.Shards(trim.StreamId)), func(sh *pb.Shard) bool { return !metadata.IsListed(sh) })
-	isForLimit := trim.ForMaxBytes != 0
+	isForLimit := trim.ForMaxBytes != 0 // the stream's size limit asks for the trim, not a user
 	switch {
 	case !metadata.NeedsTrimOffsets(shards, trim.BeforeMs), !s.Control.Meta.IsLeader():
 		return nil, nil

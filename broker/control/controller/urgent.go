@@ -49,6 +49,9 @@ func (c *changing) follow(state *metadata.State) []uint64 {
 }
 
 func isChanging(s *pb.Stream) bool {
-	return s.Status != pb.StreamStatus_STREAM_STATUS_ACTIVE || metadata.HoldsName(s) || len(metadata.DeliveryTransitions(s)) > 0 ||
-		slices.ContainsFunc(s.Consumers, func(c *pb.Consumer) bool { return c.Status != pb.ConsumerStatus_CONSUMER_STATUS_ACTIVE })
+	inTransition := func(c *pb.Consumer) bool { return c.Status != pb.ConsumerStatus_CONSUMER_STATUS_ACTIVE }
+	return s.Status != pb.StreamStatus_STREAM_STATUS_ACTIVE ||
+		metadata.HoldsName(s) ||
+		len(metadata.DeliveryTransitions(s)) > 0 ||
+		slices.ContainsFunc(s.Consumers, inTransition)
 }
